@@ -1,4 +1,4 @@
-# An image with the package installed. doc/install.md says how to run it.
+# An image with the package installed. doc/start/install.md says how to run it.
 FROM docker.io/library/golang:1.26-bookworm AS build
 ARG VERSION
 WORKDIR /src

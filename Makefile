@@ -152,7 +152,7 @@ sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or th
 	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/test/sim -run '^TestCluster$$' -campaign
 	RUNS=3 $(call gotest,sim-devices) -count=1 -tags sim ./internal/test/sim -run '^Test((MountOn)?BadDevice|StorageHiccup|ServerFlushFails|Reserved.*)$$'
 
-campaign: ## fresh seeds, long runs and emulated kernels, into doc/campaigns.md: root, hours
+campaign: ## fresh seeds, long runs and emulated kernels, into doc/design/campaigns.md: root, hours
 	GO="$(GO)" scripts/campaign
 
 fuzz: ## every fuzz target for FUZZTIME each
@@ -163,7 +163,7 @@ fuzz: ## every fuzz target for FUZZTIME each
 bench: ## Go benchmarks of all packages
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-figures: ## measure against fio, ext4 and a null FUSE server, into doc/performance.md: root, 1.5 hours
+figures: ## measure against fio, ext4 and a null FUSE server, into doc/reference/performance.md: root, 1.5 hours
 	scripts/figures
 
 # iceber/iouring-go refers to private names of package syscall.

@@ -90,7 +90,7 @@ type Roomer interface {
 }
 
 // Blocks that changes of free-extent trees may use.
-// See doc/protocol.md#block-flow.
+// See doc/reference/protocol.md#block-flow.
 const (
 	extentBlocks = 15 // worst case for each level and one more
 	moveReserve  = 50 // left over by moves for the rest of the commit

@@ -13,13 +13,13 @@ import (
 
 // dataChunk is the least request that is served directly from the tree, and
 // the length of the extent that smaller ones are cut from, in 4 KiB blocks.
-// See doc/semantics.md#data-allocation.
+// See doc/reference/semantics.md#data-allocation.
 const dataChunk = 2048
 
 // Data is the data space of a mount's transaction: a tree of extents to
 // allocate from and one of those freed. Small requests are cut from an extent
 // held in memory. It belongs to one transaction at a time and is not safe for
-// concurrent use. See doc/semantics.md#data-allocation.
+// concurrent use. See doc/reference/semantics.md#data-allocation.
 type Data struct {
 	avail, freed format.AllocRoot
 	cached       extent   // out of avail's tree, no part of it is in use

@@ -137,7 +137,7 @@ func parseExtent(k *format.Key) (x extent, err error) {
 // InsertExtent adds n free blocks from start on and merges them with free
 // neighbours. Nothing happens if n is 0. It returns ErrAgain if the
 // transaction may lack room, a CorruptError if a block is free already, and
-// changes nothing then. See doc/format.md#free-extents.
+// changes nothing then. See doc/reference/format.md#free-extents.
 func InsertExtent(t *btree.Tx, root *format.AllocRoot, start format.Blkno, n uint64) error {
 	if n == 0 {
 		return nil
@@ -252,7 +252,7 @@ func RemoveExtent(t *btree.Tx, root *format.AllocRoot, start format.Blkno, n uin
 // TakeExtent takes at most want blocks: the front of the first extent of the
 // greatest size class. It returns ErrNoSpace if the tree is empty, ErrAgain if
 // the transaction may lack room. On error nothing has changed.
-// See doc/format.md#free-extents.
+// See doc/reference/format.md#free-extents.
 func TakeExtent(t *btree.Tx, root *format.AllocRoot, want uint64) (start format.Blkno, n uint64, err error) {
 	x, ok, err := largest(t, root)
 	if err == nil && !ok {

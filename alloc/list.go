@@ -149,7 +149,7 @@ func CopyBlock(t *btree.Tx, b *block.Block) (*block.Block, error) {
 // from root's tree if it has fewer than low. It stops early, without error, if
 // the transaction's room runs low, and returns ErrNoSpace if the tree is empty
 // before that. list and root stay consistent in any case.
-// See doc/protocol.md#block-flow.
+// See doc/reference/protocol.md#block-flow.
 func FillList(t *btree.Tx, list *format.AllocList, root *format.AllocRoot, low, target uint32) error {
 	return FillListWith(t, list, func() int { return ExtentCost(root) }, low, target,
 		func(t *btree.Tx, want uint64) (format.Blkno, uint64, error) { return TakeExtent(t, root, want) })
@@ -194,7 +194,7 @@ func FillListWith(t *btree.Tx, list *format.AllocList, cost func() int, low, tar
 // transaction's room and never its last ones. done is false if entries are
 // left. list and root stay consistent in any case. A block must not be drained
 // before the transaction that freed it is durable.
-// See doc/protocol.md#server-commits.
+// See doc/reference/protocol.md#server-commits.
 func DrainList(t *btree.Tx, root *format.AllocRoot, list *format.AllocList, budget int) (done bool, err error) {
 	m := newMeter(t.Alloc, budget)
 	for !list.Ref.IsNull() {
@@ -315,7 +315,7 @@ func headAfter(c *block.Cache, list *format.AllocList, b *block.Block) (format.A
 // Each block of src is copied, because the last one has to refer to dst.
 // Flags stay with their heads. It returns ErrAgain if the room only allowed
 // for a part, which then is in dst and no more in src. The heads are
-// consistent in any case. See doc/format.md#transaction-lists.
+// consistent in any case. See doc/reference/format.md#transaction-lists.
 func SpliceList(t *btree.Tx, dst, src *format.AllocList) error {
 	for !src.Ref.IsNull() {
 		// Each block costs one allocation, its old place, and the undoing of both.

@@ -40,7 +40,7 @@ func (m *meter) progress() { m.moved = true }
 // prefer. There are [format.MaxZones] at most. A volume that the original has enlarged
 // has blocks beyond the last zone, which belong to none. Moves take them like those of
 // other zones, when no preferred zone has free blocks.
-// See doc/format.md#data-zones.
+// See doc/reference/format.md#data-zones.
 type Zones struct {
 	Blocks uint64    // length of a zone in blocks; 0: no zones
 	Prefer []ZoneSet // in this order
@@ -107,7 +107,7 @@ type MoveOptions struct {
 // MoveExtents moves free extents from src to dst. done is true if nothing is
 // left to do: Total was moved or src has no more to give; false if budget, room or Extents ran
 // out, then commit and call again. Each extent is in exactly one of the trees
-// also on error. See doc/protocol.md#block-flow.
+// also on error. See doc/reference/protocol.md#block-flow.
 func MoveExtents(t *btree.Tx, dst, src *format.AllocRoot, o MoveOptions) (moved uint64, done bool, err error) {
 	left := o.Total
 	if left == 0 || left > src.TotalLen {

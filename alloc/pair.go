@@ -13,13 +13,13 @@ import (
 )
 
 // freshFreedBelow is the number of free slots below which the first use in a
-// transaction starts a new freed block. See doc/format.md#transaction-lists.
+// transaction starts a new freed block. See doc/reference/format.md#transaction-lists.
 const freshFreedBelow = 2046
 
 // Pair is one transaction's use of a list of blocks to allocate and a list of
 // blocks freed. Only the first block of each list is used. It implements
 // [btree.Allocator] and [Roomer]. It belongs to one transaction at a time and
-// is not safe for concurrent use. See doc/format.md#transaction-lists.
+// is not safe for concurrent use. See doc/reference/format.md#transaction-lists.
 type Pair struct {
 	c            *block.Cache
 	w            *block.Writer
@@ -66,7 +66,7 @@ func (p *Pair) Dirty() bool { return p.ab != nil && p.w.IsDirty(p.ab) }
 
 // Room is how many more blocks this transaction can allocate and free. Before the first
 // use it subtracts the blocks that [Pair.Prepare] takes.
-// See doc/protocol.md#commit-budget.
+// See doc/reference/protocol.md#commit-budget.
 func (p *Pair) Room() (avail, freed int) {
 	avail, freed = int(p.avail.FirstNr), format.AllocListNr-int(p.freed.FirstNr)
 	if p.Dirty() {
@@ -138,7 +138,7 @@ type headPlan struct {
 // AllocBlock or FreeBlock does by itself. It is idempotent. If a commit fails after the
 // blocks were written and the transaction continues, Prepare copies them again. It returns
 // ErrNoSpace if the avail list has less than the two blocks that this takes;
-// on error nothing has changed. See doc/format.md#transaction-lists.
+// on error nothing has changed. See doc/reference/format.md#transaction-lists.
 func (p *Pair) Prepare() error {
 	if p.Dirty() {
 		return nil

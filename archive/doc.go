@@ -2,7 +2,7 @@
 
 // Package archive is the manager behind `scoutfs archive`: it copies files to directories and
 // buckets, releases and recalls their data, and rebuilds a volume from the copies. It wires the
-// parts that doc/architecture.md#the-archiver lists.
+// parts that doc/design/architecture.md#the-archiver lists.
 //
 //	meta_seq index -> scan -> queue -> examine -> write an object -> read back -> record in xattrs -> release
 //	DATA_WAITING, stage requests -> sort by object -> fetch -> compare -> stage

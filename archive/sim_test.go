@@ -18,7 +18,7 @@ import (
 	"scoutfs/internal/test/testenv"
 )
 
-// The simulation of the archiver: see doc/testing.md#the-archiver.
+// The simulation of the archiver: see doc/design/testing.md#the-archiver.
 //
 //	simrun_test.go     the processes of a run
 //	simkinds_test.go   the kinds of destinations

@@ -15,7 +15,7 @@ import (
 
 // TestPageHasAllParts: a run must not find out at its end that the page has no place for a table.
 func TestPageHasAllParts(t *testing.T) {
-	page, err := os.ReadFile("../doc/performance.md")
+	page, err := os.ReadFile("../doc/reference/performance.md")
 	if err != nil {
 		t.Fatal(err)
 	}

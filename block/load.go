@@ -78,7 +78,7 @@ func (c *Cache) verifyFully(b *Block) error {
 }
 
 // mismatch describes how b's header differs from its reference and kind, or returns "".
-// See doc/format.md#block-references.
+// See doc/reference/format.md#block-references.
 func (c *Cache) mismatch(b *Block) string {
 	h := format.Overlay[format.BlockHeader](b.buf)
 	switch {

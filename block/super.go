@@ -46,7 +46,7 @@ func Refuse(err error, f string, args ...any) error {
 // volume. Only their format versions may differ. If data is nil, it checks the metadata device
 // alone. Errors are a *[DeviceError]; then m has the contents of the block for display, or is
 // nil if the block is no super block.
-// See doc/format.md#devices.
+// See doc/reference/format.md#devices.
 func ReadSupers(meta, data Device) (m, d *format.Super, err error) {
 	if m, err = readSuper("metadata", meta); err != nil {
 		return m, nil, err
@@ -119,7 +119,7 @@ func loadSuper(d Device, buf []byte) (s *format.Super, err error) {
 
 // untorn returns the spare that stands in for a super block which a power cut has torn, until the
 // next server has replaced it. For other damage it returns the error.
-// See doc/format.md#spare-super-blocks.
+// See doc/reference/format.md#spare-super-blocks.
 func untorn(d Device, damage error) (*format.Super, error) {
 	buf := AlignedBuf(durable.SupersReadSize)
 	defer FreeBuf(buf)

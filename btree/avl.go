@@ -4,7 +4,7 @@ package btree
 
 import "scoutfs/format"
 
-// The AVL tree that orders a block's items. See doc/format.md#avl-tree.
+// The AVL tree that orders a block's items. See doc/reference/format.md#avl-tree.
 
 func (n *node) avl(slot uint16) *format.AvlNode {
 	return format.Overlay[format.AvlNode](n[format.AvlBase+int(slot):])

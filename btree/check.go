@@ -27,7 +27,7 @@ type CheckOptions struct {
 
 // Check reads a whole tree and returns the first violation of the rules for writers as a
 // *format.CorruptError, or the first error of a read or of a function of o.
-// See doc/format.md#btree-rules.
+// See doc/reference/format.md#btree-rules.
 func Check(c *block.Cache, root *format.BtreeRoot, o CheckOptions) error {
 	if empty, err := checkRoot(c, root); empty || err != nil {
 		return err

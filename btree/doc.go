@@ -6,7 +6,7 @@
 // Inside a block items are a dense unsorted array that an AVL tree orders.
 // Leaves have a hash table as well, and exact lookups use only that. Values are
 // allocated downwards from the block's end and abandoned when they change, until
-// the block is compacted. See doc/format.md#btrees.
+// the block is compacted. See doc/reference/format.md#btrees.
 //
 //	0    32     48                                      62512   65536
 //	| hdr | btree | items, 56 bytes each -> | free | values | hash |   leaf

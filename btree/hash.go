@@ -11,7 +11,7 @@ import (
 // The hash table at the end of a leaf: open addressing, linear probing. A
 // bucket holds an item's offset from the block's start, or 0. There are more
 // buckets than a leaf can have items, so that probing ends.
-// See doc/format.md#leaf-hash-table.
+// See doc/reference/format.md#leaf-hash-table.
 
 const (
 	fnvOffset = 0x811c9dc5

@@ -11,7 +11,7 @@ import (
 )
 
 // What log merging does with trees: work on a part of the filesystem tree, put
-// the result back, free dead log trees. See doc/format.md#log-merges.
+// the result back, free dead log trees. See doc/reference/format.md#log-merges.
 
 // errRemain stops a merge whose root must not change its shape any more.
 var errRemain = errors.New("btree: root of a subtree would change its shape")

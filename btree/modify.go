@@ -34,7 +34,7 @@ const maxRestarts = 8 * format.MaxHeight
 
 // descend returns the pinned dirty leaf that covers key, prepared as w says,
 // and the greatest key that it may hold. The root must not be empty.
-// See doc/format.md#splits-and-joins.
+// See doc/reference/format.md#splits-and-joins.
 func (t *Tx) descend(root *format.BtreeRoot, key *format.Key, w intent) (*block.Block, format.Key, error) {
 	t.freeSpare()
 	t.Cache.Events().BtreeWalk.Add(1)

@@ -205,7 +205,7 @@ func (n *node) moveItems(src *node, amount int, greatest bool) {
 }
 
 // fixQuirk gives a block with the heights that mkfs stores its true ones.
-// See doc/format.md#avl-tree.
+// See doc/reference/format.md#avl-tree.
 func (n *node) fixQuirk() {
 	if n.hasQuirk() {
 		n.avl(n.hdr().ItemRoot).Height = 2

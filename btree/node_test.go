@@ -307,7 +307,7 @@ func TestVerifyRejects(t *testing.T) {
 	}
 }
 
-// TestVerifyTolerates lists what readers accept: see doc/format.md#btree-rules.
+// TestVerifyTolerates lists what readers accept: see doc/reference/format.md#btree-rules.
 func TestVerifyTolerates(t *testing.T) {
 	for name, make := range map[string]func(n *node){
 		"empty leaf":     func(*node) {},

@@ -13,7 +13,7 @@ import (
 // them, which should be that of ascending keys: then a run of neighbours costs
 // one walk from the root. An item replaces value, seq and flags of one with its
 // key. Items of zone 12 that are not deletions are differences; they are added to an
-// existing one, which gets the greater seq. See doc/format.md#item-versions.
+// existing one, which gets the greater seq. See doc/reference/format.md#item-versions.
 //
 // The memory of an item must stay valid until the next call of next. maxSeq is
 // the greatest seq of the items that were put, 0 without any. On an error all

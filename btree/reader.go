@@ -23,7 +23,7 @@ const (
 
 // Reader reads the items around a key from several committed trees at once. It remembers which
 // leaves were used lately, so that it can read ahead of scans and do little for random lookups.
-// Many goroutines may use it. See doc/semantics.md#reading-ahead.
+// Many goroutines may use it. See doc/reference/semantics.md#reading-ahead.
 type Reader struct {
 	c       *block.Cache
 	history history

@@ -10,7 +10,7 @@ import (
 )
 
 // Splits and joins. Both first do everything that can fail and then change the
-// blocks. See doc/format.md#splits-and-joins.
+// blocks. See doc/reference/format.md#splits-and-joins.
 
 // split moves items of cur to a new neighbour: the smaller half to the left, or, in the
 // middle of a run, the items behind the run to the right, so that the run leaves full

@@ -19,7 +19,7 @@ import (
 // that no bytes make it panic or loop. b is the whole block, 8-byte aligned.
 // The header (crc, magic, fsid, seq, blkno) is the cache's business.
 //
-// What readers accept (doc/format.md#btree-rules) passes: any occupancy, a gap
+// What readers accept (doc/reference/format.md#btree-rules) passes: any occupancy, a gap
 // that is recorded smaller than it is, stale bytes, item seqs in any tree, and
 // the AVL heights that mkfs stores.
 func VerifyBlock(b []byte) error {

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package check reads a whole unmounted volume and reports violations of the format: the 40 rules
-// of doc/format.md#check-rules, whose numbers the findings carry.
+// of doc/reference/format.md#check-rules, whose numbers the findings carry.
 //
 // It is an independent reader. It shares package format with the rest, but walks blocks with its
 // own code, so that it does not repeat a mistake of the btree or the allocators. It reads every
@@ -67,7 +67,7 @@ func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil
 
 // Finding is one violation of a rule.
 type Finding struct {
-	Rule      int          `json:"rule"` // see doc/format.md#check-rules
+	Rule      int          `json:"rule"` // see doc/reference/format.md#check-rules
 	Severity  Severity     `json:"severity"`
 	Structure string       `json:"structure"`       // the structure that it is in, such as "fs_root" or "inode 12"
 	Block     format.Blkno `json:"block,omitempty"` // metadata block, or super's or quorum's small block; 0 if none

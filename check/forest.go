@@ -140,7 +140,7 @@ func (c *checker) start(t *tree, log *logTree) *source {
 }
 
 // checkForest merges the items of fs_root and of all log trees in key order and checks the
-// current ones: rules 25 to 39. See doc/format.md#item-versions.
+// current ones: rules 25 to 39. See doc/reference/format.md#item-versions.
 func (c *checker) checkForest() {
 	f := newFsCheck(c)
 	var m view.Merge

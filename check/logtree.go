@@ -143,7 +143,7 @@ func (c *checker) readBloom(l *logTree) {
 }
 
 // lockStart is the start key of the lock that covers an item's key.
-// See doc/format.md#bloom-filters.
+// See doc/reference/format.md#bloom-filters.
 func lockStart(k *format.Key) format.Key {
 	switch k.Zone {
 	case format.ZoneFS:

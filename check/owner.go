@@ -288,7 +288,7 @@ func (g *gapFinder) flush() {
 }
 
 // leftBehind reports whether a block without owner is a level 1 parent of a tree: merges of the
-// original never free those. See doc/format.md#log-merges.
+// original never free those. See doc/reference/format.md#log-merges.
 func (c *checker) leftBehind(b format.Blkno) bool {
 	buf := block.AlignedBuf(format.LargeSize)
 	defer block.FreeBuf(buf)

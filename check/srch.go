@@ -97,7 +97,7 @@ func (c *checker) checkCompact(m *treeItem[format.SrchCompact], refs map[format.
 }
 
 // freedPart returns which blocks of an input in phase DELETE are freed, by level and first data
-// block that they cover. See doc/format.md#compactions.
+// block that they cover. See doc/reference/format.md#compactions.
 func freedPart(in *format.SrchInput) func(level int, first uint64) bool {
 	at := max(in.Pos, 1)
 	return func(level int, first uint64) bool {

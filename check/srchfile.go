@@ -271,7 +271,7 @@ func maxEntry(a, b format.SrchEntry) format.SrchEntry {
 }
 
 // decodeEntry replaces *e, the previous entry, by the one at an offset of the entries' bytes. See
-// doc/format.md#search-entries.
+// doc/reference/format.md#search-entries.
 func decodeEntry(enc []byte, at int, e *format.SrchEntry) (n int, ok bool) {
 	if at > format.SrchMaxStart || at+2 > len(enc) {
 		return 0, false

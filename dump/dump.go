@@ -31,7 +31,7 @@ type Options struct {
 // Print writes the metadata of the volume on dev, a metadata device, to w. It blocks for the I/O.
 // A line of the text names each damaged structure; Print returns the first such error, after
 // everything else was printed. A data device gives an error that matches syscall.EINVAL after its
-// super block. See doc/interfaces.md#command-output.
+// super block. See doc/reference/interfaces.md#command-output.
 func Print(w io.Writer, dev block.Device, o Options) error {
 	p := &printer{
 		w:      bufio.NewWriterSize(w, 1<<20),

@@ -202,7 +202,7 @@ func TestServerTrees(t *testing.T) {
 			copy(b[32+16*i:], ref(v.putLarge(blkno, format.MagicSrchBlock, func(b []byte) {
 				h := format.SrchBlock{EntryNr: 2, EntryBytes: 14}
 				copy(b, format.Bytes(&h))
-				// Examples of doc/format.md#search-entries.
+				// Examples of doc/reference/format.md#search-entries.
 				copy(b[112:], "\x28\x00\xe0\xbd\x79\x35\xf1\xac\x68\x24\x02\x08\x10\x00\x02")
 			})))
 		}

@@ -38,7 +38,7 @@ func (m Magic) String() string {
 }
 
 // BlockHeader starts every super, quorum and large block.
-// See doc/format.md#block-header.
+// See doc/reference/format.md#block-header.
 type BlockHeader struct {
 	CRC   uint32 // of bytes 4..end of the block, see [Checksum]
 	Magic Magic
@@ -67,7 +67,7 @@ type BtreeRoot struct {
 
 // BtreeBlock is the header of a btree block. An array of NrItems [BtreeItem]
 // follows it; values lie at the block's end; leaves end in a hash table.
-// See doc/format.md#btree-blocks.
+// See doc/reference/format.md#btree-blocks.
 type BtreeBlock struct {
 	Hdr            BlockHeader
 	ItemRoot       uint16 // AVL offset of the root item, 0 if there are no items
@@ -97,7 +97,7 @@ type BtreeItem struct {
 	_      [3]byte
 }
 
-// Geometry of btree blocks. See doc/format.md#btrees.
+// Geometry of btree blocks. See doc/reference/format.md#btrees.
 const (
 	ItemFlagDeletion = 1
 

@@ -10,7 +10,7 @@ import (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Checksum is the value for a block's CRC field: CRC-32C without the final
-// inversion over bytes 4..end. b is the whole block. See doc/format.md#checksums.
+// inversion over bytes 4..end. b is the whole block. See doc/reference/format.md#checksums.
 func Checksum(b []byte) uint32 { return ^crc32.Checksum(b[4:], castagnoli) }
 
 // CRC32C is CRC-32C of all of b without the final inversion.
@@ -76,7 +76,7 @@ func hashWord(h uint32, v uint64) uint32 {
 func (k *Key) Hash64() uint64 { return Hash64(Bytes(k)) }
 
 // BloomBitNrs returns the three bits of a bloom block for the lock with start key k.
-// See doc/format.md#bloom-filters.
+// See doc/reference/format.md#bloom-filters.
 func BloomBitNrs(k *Key) (nrs [3]uint32) {
 	h := k.Hash64()
 	for i := range nrs {
@@ -88,7 +88,7 @@ func BloomBitNrs(k *Key) (nrs [3]uint32) {
 
 // NameHash is the hash of a directory entry's name: in the high half 32
 // of the name's bits, in the low half FNV-1a.
-// See doc/format.md#name-hash.
+// See doc/reference/format.md#name-hash.
 func NameHash(name string) uint64 { return uint64(fingerprint(name))<<32 | uint64(Hash32(name)) }
 
 // fingerprint is 32 of a name's bits, at equal distances. Each quarter of the name gives one byte,

@@ -11,7 +11,7 @@ import (
 	"scoutfs/internal/test/testenv"
 )
 
-// TestChecksum compares checksums with known ones, some from doc/format.md#checksums.
+// TestChecksum compares checksums with known ones, some from doc/reference/format.md#checksums.
 func TestChecksum(t *testing.T) {
 	if got := format.CRC32C([]byte("123456789")); got != 0x1cf96d7c {
 		t.Errorf("123456789: %08x", got)
@@ -33,7 +33,7 @@ func TestChecksum(t *testing.T) {
 	}
 }
 
-// TestKeyHash compares hashes of keys with known ones. See doc/format.md#hashes.
+// TestKeyHash compares hashes of keys with known ones. See doc/reference/format.md#hashes.
 func TestKeyHash(t *testing.T) {
 	for _, v := range []struct {
 		key    format.Key
@@ -79,7 +79,7 @@ func TestKeyHash(t *testing.T) {
 	}
 }
 
-// TestHash compares hashes with known ones. See doc/format.md#hashes.
+// TestHash compares hashes with known ones. See doc/reference/format.md#hashes.
 func TestHash(t *testing.T) {
 	for s, want := range map[string]struct {
 		h32 uint32
@@ -104,7 +104,7 @@ func TestHash(t *testing.T) {
 	}
 }
 
-// TestNameHash compares hashes with known ones, some from doc/format.md#name-hash.
+// TestNameHash compares hashes with known ones, some from doc/reference/format.md#name-hash.
 func TestNameHash(t *testing.T) {
 	for name, want := range map[string]uint64{
 		"a":                      0x61000000e40c292c,
@@ -155,7 +155,7 @@ func TestNameFingerprint(t *testing.T) {
 	}
 }
 
-// TestXattrNameHash compares hashes with known ones. See doc/format.md#xattrs.
+// TestXattrNameHash compares hashes with known ones. See doc/reference/format.md#xattrs.
 func TestXattrNameHash(t *testing.T) {
 	for name, want := range map[string]uint32{
 		"user.test":               0xf21778d1,
@@ -170,7 +170,7 @@ func TestXattrNameHash(t *testing.T) {
 	}
 }
 
-// TestBloomBits compares bits with known ones, some from doc/format.md#bloom-filters.
+// TestBloomBits compares bits with known ones, some from doc/reference/format.md#bloom-filters.
 func TestBloomBits(t *testing.T) {
 	for _, v := range []struct {
 		key  format.Key
@@ -205,7 +205,7 @@ func TestBloomBits(t *testing.T) {
 	}
 }
 
-// TestQuotaHash compares encodings and hashes with known ones. See doc/format.md#quota-rules.
+// TestQuotaHash compares encodings and hashes with known ones. See doc/reference/format.md#quota-rules.
 func TestQuotaHash(t *testing.T) {
 	r := format.QuotaRule{NameVal: [3]uint64{7, 1000, 0}, Limit: 1048576, Prio: 10, Op: format.QuotaOpData,
 		NameSource: [3]uint8{0, format.QuotaUID, 0}, NameFlags: [3]uint8{0, format.QuotaSelect, 0}}

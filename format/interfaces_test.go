@@ -15,7 +15,7 @@ import (
 	"scoutfs/internal/disk/formatext"
 )
 
-// documented are the structures that doc/interfaces.md describes, in the order of the tables of
+// documented are the structures that doc/reference/interfaces.md describes, in the order of the tables of
 // each heading.
 var documented = map[string][]any{
 	"WALK_INODES":           {format.IocWalkInodesArgs{}, format.IocWalkEntry{}},
@@ -45,10 +45,10 @@ var documented = map[string][]any{
 	"Quota rules":           {format.QuotaRule{}},
 }
 
-// TestDocumentedIoctls compares the numbers and structures in doc/interfaces.md with those of this
+// TestDocumentedIoctls compares the numbers and structures in doc/reference/interfaces.md with those of this
 // package.
 func TestDocumentedIoctls(t *testing.T) {
-	text, err := os.ReadFile("../doc/interfaces.md")
+	text, err := os.ReadFile("../doc/reference/interfaces.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ type SrchFile struct {
 	_           [7]byte
 }
 
-// Geometry of srch files. See doc/format.md#search-files.
+// Geometry of srch files. See doc/reference/format.md#search-files.
 const (
 	SrchParentRefs   = 4094
 	SrchHdrSize      = 112
@@ -96,7 +96,7 @@ type LogTrees struct {
 const LogTreesFinalized = 1
 
 // MergeInput reports whether the log merge whose status has the number seq takes items
-// from the log tree. See doc/format.md#log-merges.
+// from the log tree. See doc/reference/format.md#log-merges.
 func (lt *LogTrees) MergeInput(seq uint64) bool {
 	return lt.Flags&LogTreesFinalized != 0 && lt.FinalizeSeq < seq
 }

@@ -10,7 +10,7 @@ import (
 
 // Key is the 32 byte key of a btree item. It sorts by Zone, First, Type,
 // Second, Third, Fourth, which is not the order in memory.
-// See doc/format.md#keys.
+// See doc/reference/format.md#keys.
 type Key struct {
 	First  uint64
 	Second uint64
@@ -152,7 +152,7 @@ func KeyOrphan(ino Ino) Key { return Key{Zone: ZoneOrphan, Type: TypeOrphan, Sec
 func KeyTotl(a, b, c uint64) Key { return Key{Zone: ZoneTotl, First: a, Second: b, Third: c} }
 
 // KeyXattrIndex is the index item of an indx tagged xattr: 8 + 64 + 64 + 64
-// bits packed most significant first. See doc/format.md#xattr-index.
+// bits packed most significant first. See doc/reference/format.md#xattr-index.
 func KeyXattrIndex(major uint8, minor uint64, ino Ino, id uint64) Key {
 	return Key{
 		Zone:   ZoneXattrIndex,

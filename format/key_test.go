@@ -15,7 +15,7 @@ import (
 )
 
 // big35 is the key as one number whose digits are its fields in comparison
-// order, as doc/format.md#keys defines its arithmetic: 27 bytes, big endian.
+// order, as doc/reference/format.md#keys defines its arithmetic: 27 bytes, big endian.
 func big35(k format.Key) []byte {
 	b := []byte{k.Zone}
 	b = binary.BigEndian.AppendUint64(b, k.First)
@@ -94,7 +94,7 @@ func TestKeyDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// TestXattrIndexKey compares keys with known ones, one from doc/format.md#xattr-index.
+// TestXattrIndexKey compares keys with known ones, one from doc/reference/format.md#xattr-index.
 func TestXattrIndexKey(t *testing.T) {
 	for _, v := range []struct {
 		major     uint8
@@ -125,7 +125,7 @@ func TestXattrIndexKey(t *testing.T) {
 	}
 }
 
-// TestFreeOrder has the values of doc/format.md#free-extents and the golden volume.
+// TestFreeOrder has the values of doc/reference/format.md#free-extents and the golden volume.
 func TestFreeOrder(t *testing.T) {
 	for n, want := range map[uint64]uint64{0: 0, 1: 0, 7: 0, 8: 1, 63: 1, 64: 2, 511: 2, 512: 3,
 		4095: 3, 4096: 4, 8138: 4,
@@ -147,7 +147,7 @@ func TestFreeOrder(t *testing.T) {
 	}
 }
 
-// TestKeyConstructors compares every constructor with the table of doc/format.md#item-types.
+// TestKeyConstructors compares every constructor with the table of doc/reference/format.md#item-types.
 func TestKeyConstructors(t *testing.T) {
 	for _, v := range []struct {
 		key  format.Key

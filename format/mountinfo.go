@@ -9,7 +9,7 @@ import (
 )
 
 // infoGroups is the first byte of the groups of OPEN_INO_MAP that ask one mount for its
-// [MountInfo]. They contain no inode. See doc/protocol.md#open_ino_map.
+// [MountInfo]. They contain no inode. See doc/reference/protocol.md#open_ino_map.
 const infoGroups = 0xfe
 
 // InfoGroup is the group that asks the mount rid. A server without this request passes it to all
@@ -34,7 +34,7 @@ type MountInfo struct {
 	FenceAgent bool          // a fence daemon runs on its host
 	Version    string        // of its program; the first 45 bytes are sent
 	Host       string        // the first 56 bytes are sent
-	FileLocks  uint8         // 0 to 3, where its file locks hold: see doc/protocol.md#open_ino_map
+	FileLocks  uint8         // 0 to 3, where its file locks hold: see doc/reference/protocol.md#open_ino_map
 
 	AgentRefused bool          // the fence daemon of its host does not trust its agent
 	Stalled      time.Duration // as in [Health], in whole seconds; at most 16383 s are sent

@@ -2,7 +2,7 @@
 
 package format
 
-// QuorumMsg is an election datagram. See doc/protocol.md#election-messages.
+// QuorumMsg is an election datagram. See doc/reference/protocol.md#election-messages.
 type QuorumMsg struct {
 	Fsid    uint64
 	Version uint64 // sent 0, not checked
@@ -22,7 +22,7 @@ const (
 	QuorumMsgTypes
 )
 
-// NetHeader precedes every message of the TCP stream. See doc/protocol.md#message-header.
+// NetHeader precedes every message of the TCP stream. See doc/reference/protocol.md#message-header.
 type NetHeader struct {
 	Seq     uint64 // non-zero, +1 for each message queued on the connection
 	RecvSeq uint64 // greatest received from the peer
@@ -43,7 +43,7 @@ const (
 // NetCmd is the number of a command.
 type NetCmd uint8
 
-// The commands. See doc/protocol.md#commands.
+// The commands. See doc/reference/protocol.md#commands.
 const (
 	CmdGreeting NetCmd = iota
 	CmdAllocInodes
@@ -104,7 +104,7 @@ func (c NetCmd) String() string {
 // NetErr is an error code of a response.
 type NetErr uint8
 
-// The error codes. See doc/protocol.md#error-codes.
+// The error codes. See doc/reference/protocol.md#error-codes.
 const (
 	NetOK NetErr = iota
 	NetENOENT
@@ -161,7 +161,7 @@ type NetLock struct {
 // LockMode is how a lock may be used.
 type LockMode uint8
 
-// Lock modes. See doc/protocol.md#lock-modes.
+// Lock modes. See doc/reference/protocol.md#lock-modes.
 const (
 	LockNull LockMode = iota
 	LockRead

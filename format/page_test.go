@@ -18,10 +18,10 @@ var (
 	pageField  = regexp.MustCompile(`^\| (\d+) \| (\d+) \| (\w+) \|`)
 )
 
-// TestPage compares the tables of doc/format.md with the structures on disk. Each has a
+// TestPage compares the tables of doc/reference/format.md with the structures on disk. Each has a
 // line with its name and size, and a table of all fields but padding.
 func TestPage(t *testing.T) {
-	page, err := os.ReadFile("../doc/format.md")
+	page, err := os.ReadFile("../doc/reference/format.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +48,7 @@ func TestPage(t *testing.T) {
 			}
 		}
 		if diff := cmp.Diff(want, got[f.name]); diff != "" {
-			t.Errorf("%s in doc/format.md (-structure +page):\n%s", f.name, diff)
+			t.Errorf("%s in doc/reference/format.md (-structure +page):\n%s", f.name, diff)
 		}
 	}
 }

@@ -4,7 +4,7 @@ package format
 
 import "cmp"
 
-// Fields of [QuotaRule]. See doc/semantics.md#quota.
+// Fields of [QuotaRule]. See doc/reference/semantics.md#quota.
 const (
 	QuotaLiteral = 0 // NameSource: the component is NameVal
 	QuotaProj    = 1 // it is the project id

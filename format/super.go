@@ -38,7 +38,7 @@ type VolumeOptions struct {
 }
 
 // Super is the used part of the super block at small block 16 of both devices.
-// Only the metadata device's is updated after mkfs. See doc/format.md#super-block.
+// Only the metadata device's is updated after mkfs. See doc/reference/format.md#super-block.
 type Super struct {
 	Hdr             BlockHeader
 	ID              uint64 // unused, 0
@@ -63,7 +63,7 @@ type Super struct {
 	VolOpt          VolumeOptions
 }
 
-// Quorum events. See doc/protocol.md#quorum-blocks.
+// Quorum events. See doc/reference/protocol.md#quorum-blocks.
 const (
 	QuorumBegin = iota
 	QuorumTerm

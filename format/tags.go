@@ -7,7 +7,7 @@ import "strings"
 // Tags is the set of tags of an xattr's name.
 type Tags uint8
 
-// The tags. See doc/interfaces.md#xattr-tags.
+// The tags. See doc/reference/interfaces.md#xattr-tags.
 const (
 	TagHide Tags = 1 << iota // not listed by listxattr
 	TagIndx                  // places the inode in the volume's xattr index (version 2)
@@ -63,7 +63,7 @@ const maxNumberLen = 23
 
 // ParseNumber decodes a number as names of totl and indx xattrs and values of
 // totl xattrs hold it: 1 to 23 characters, 0x hexadecimal, 0 octal, otherwise
-// decimal, no sign, at most 64 bits. See doc/interfaces.md#xattr-tags.
+// decimal, no sign, at most 64 bits. See doc/reference/interfaces.md#xattr-tags.
 func ParseNumber[T string | []byte](s T) (v uint64, ok bool) {
 	if len(s) == 0 || len(s) > maxNumberLen {
 		return 0, false
@@ -101,7 +101,7 @@ func digit(c byte) uint64 {
 }
 
 // ParseTotlName returns the total a.b.c that a totl tagged name ends with.
-// See doc/interfaces.md#xattr-tags.
+// See doc/reference/interfaces.md#xattr-tags.
 func ParseTotlName(name string) (abc [3]uint64, ok bool) {
 	for i := 2; i >= 0; i-- {
 		dot := strings.LastIndexByte(name, '.')
@@ -117,7 +117,7 @@ func ParseTotlName(name string) (abc [3]uint64, ok bool) {
 }
 
 // ParseIndxName returns the position major.minor that an indx tagged name ends
-// with. See doc/interfaces.md#xattr-tags.
+// with. See doc/reference/interfaces.md#xattr-tags.
 func ParseIndxName(name string) (major uint8, minor uint64, ok bool) {
 	dot := strings.LastIndexByte(name, '.')
 	if dot < 0 {

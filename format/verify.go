@@ -45,7 +45,7 @@ func VerifyHeader(b []byte, want BlockHeader) error {
 // VerifySuper decodes and checks the super block b, the 4 KiB small block 16
 // of the named device. It accepts both the metadata and the data device's. The
 // error is a *[CorruptError]. [Super.VerifyRoots] checks the references of the super.
-// See doc/format.md#devices.
+// See doc/reference/format.md#devices.
 func VerifySuper(b []byte, device string) (*Super, error) {
 	s, err := verifySuper(b)
 	if err != nil {
@@ -81,7 +81,7 @@ func verifySuper(b []byte) (*Super, error) {
 
 // VerifyRoots checks the references that only the metadata device's super has,
 // and the volume options. The error is a *[CorruptError].
-// These are rules 3 and 4 of doc/format.md#check-rules.
+// These are rules 3 and 4 of doc/reference/format.md#check-rules.
 func (s *Super) VerifyRoots(device string) error {
 	if err := s.verifyRoots(); err != nil {
 		return &CorruptError{Device: device, Blkno: SuperBlkno, Reason: "super: " + err.Error()}
@@ -159,7 +159,7 @@ const (
 func VerifyZoneBlocks(zone, total uint64) error { return verifyZoneBlocks(zone, MinZoneBlocks, total) }
 
 // VerifyNewZoneBlocks checks a new value of that option.
-// See doc/format.md#volume-options.
+// See doc/reference/format.md#volume-options.
 func VerifyNewZoneBlocks(zone, total uint64) error {
 	return verifyZoneBlocks(zone, max(MinZoneBlocks, total/MaxZones), total)
 }
@@ -180,7 +180,7 @@ func UUIDString(u [16]byte) string {
 }
 
 // VerifyQuorumBlock decodes and checks the whole 4 KiB quorum block of a slot.
-// The error is a *[CorruptError]. See doc/format.md#quorum-blocks.
+// The error is a *[CorruptError]. See doc/reference/format.md#quorum-blocks.
 func VerifyQuorumBlock(b []byte, device string, fsid uint64, slot int) (*QuorumBlock, error) {
 	blkno := QuorumBlkno + Blkno(slot)
 	bad := func(err error) error {
@@ -197,7 +197,7 @@ func VerifyQuorumBlock(b []byte, device string, fsid uint64, slot int) (*QuorumB
 }
 
 // InUse reports whether a member that owns this slot has started and not ended: offline writers
-// must leave the volume alone. See doc/format.md#changes-to-unmounted-volumes.
+// must leave the volume alone. See doc/reference/format.md#changes-to-unmounted-volumes.
 func (q *QuorumBlock) InUse() bool {
 	return q.Events[QuorumBegin].WriteNr > q.Events[QuorumEnd].WriteNr
 }

@@ -200,7 +200,7 @@ func FuzzVerifySuper(f *testing.F) {
 func TestInet(t *testing.T) {
 	a := netip.MustParseAddrPort("127.0.0.1:53000")
 	i := format.InetOf(a)
-	// see doc/format.md#quorum-slots
+	// see doc/reference/format.md#quorum-slots
 	if got := string(format.Bytes(&i)[:8]); got != "\x01\x00\x08\xcf\x01\x00\x00\x7f" {
 		t.Errorf("%x", got)
 	}

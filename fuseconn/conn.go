@@ -9,7 +9,7 @@
 // sends the reply, so the common case wakes no other thread. A handler may
 // block: whenever the last idle one takes a request another one is started, so
 // a request that waits for a lock, a commit or offline data never keeps other requests
-// from being read. Idle loops end, except for a few. doc/transport.md
+// from being read. Idle loops end, except for a few. doc/design/transport.md
 // has what the kernel does and does not do.
 //
 // The payload of a WRITE request, and the buffer that a READ request fills,

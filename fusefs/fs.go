@@ -133,7 +133,7 @@ func (f *FS) Init(*fuse.Server) {}
 // NodeID is the FUSE node id of an inode: its number with the halves swapped,
 // so that the first 8 bytes of a file handle are the number as the original
 // stores it. The root must have 1; the inode whose swapped number is 1 takes
-// the root's place. See doc/semantics.md#file-handles.
+// the root's place. See doc/reference/semantics.md#file-handles.
 func NodeID(ino format.Ino) uint64 {
 	if ino == format.RootIno || ino == 1<<32 {
 		return uint64(ino)

@@ -20,7 +20,7 @@ import (
 const maxInodeRead = 4 << 20
 
 // inodeCall serves the operations on an inode that is named by its number. See
-// doc/interfaces.md#inode_call.
+// doc/reference/interfaces.md#inode_call.
 func (r *request) inodeCall() (int, error) {
 	const needed = 1<<volume.CapSysAdmin | 1<<volume.CapDacOverride | 1<<volume.CapDacReadSearch
 	caps := capabilitiesOf(&r.caller)

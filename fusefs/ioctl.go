@@ -69,7 +69,7 @@ var ioctls = map[format.IoctlNr]func(*request) (int, error){
 	fitrim:                        (*request).trim,
 }
 
-// Ioctl serves the archive interface. See doc/interfaces.md#ioctls.
+// Ioctl serves the archive interface. See doc/reference/interfaces.md#ioctls.
 func (f *FS) Ioctl(
 	cancel <-chan struct{}, in *fuse.IoctlIn, inbuf []byte, out *fuse.IoctlOut, outbuf []byte,
 ) fuse.Status {
@@ -413,7 +413,7 @@ func (r *request) getQuotaRules() (int, error) {
 	return n, store(r, &a)
 }
 
-// getExtents needs a descriptor that is open for reading. See doc/semantics.md#lseek-and-fiemap.
+// getExtents needs a descriptor that is open for reading. See doc/reference/semantics.md#lseek-and-fiemap.
 func (r *request) getExtents() (int, error) {
 	if r.flags&syscall.O_ACCMODE == syscall.O_WRONLY {
 		return 0, syscall.EBADF

@@ -175,7 +175,7 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 }
 
 // dirEntry describes e for the reply, into which the name is copied at once. next is the position
-// from which a listing continues after e. See doc/semantics.md#readdir.
+// from which a listing continues after e. See doc/reference/semantics.md#readdir.
 func dirEntry(e *volume.DirEntry, next uint64) fuse.DirEntry {
 	return fuse.DirEntry{Ino: uint64(e.Ino), Off: next, Mode: uint32(e.Type) << 12, Name: shared(e.Name)}
 }

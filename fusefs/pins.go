@@ -12,7 +12,7 @@ import (
 	"scoutfs/internal/disk/formatext"
 )
 
-// pinView serves PIN_VIEW. See doc/interfaces.md#pin_view.
+// pinView serves PIN_VIEW. See doc/reference/interfaces.md#pin_view.
 func (r *request) pinView() (int, error) {
 	if err := r.admin(); err != nil {
 		return 0, err

@@ -14,7 +14,7 @@ import (
 )
 
 // capabilities are what we ask of the kernel beyond go-fuse's own list:
-// see doc/semantics.md#fuse-flags.
+// see doc/reference/semantics.md#fuse-flags.
 const capabilities = fuse.CAP_DONT_MASK | fuse.CAP_EXPORT_SUPPORT | fuse.CAP_IOCTL_DIR | fuse.CAP_ASYNC_DIO |
 	fuse.CAP_HANDLE_KILLPRIV_V2 | fuse.CAP_SETXATTR_EXT | fuse.CAP_CACHE_SYMLINKS | fuse.CAP_DIRECT_IO_ALLOW_MMAP
 

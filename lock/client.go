@@ -24,7 +24,7 @@
 // Lock order: Lock.mu, then Client.mu or sweeper.mu or pool.mu. No mutex is held
 // over a call of a function in [ClientOptions].
 //
-// See doc/protocol.md#locks and doc/locking.md#cluster-locks.
+// See doc/reference/protocol.md#locks and doc/design/locking.md#cluster-locks.
 package lock
 
 import (
@@ -135,7 +135,7 @@ func NewClient(o ClientOptions) *Client {
 
 // Acquire makes the caller a user of the lock that covers r, and waits for the
 // server if the mount does not hold it in a mode that serves mode. Locks are
-// acquired in the order of doc/locking.md#order and before a transaction is held.
+// acquired in the order of doc/design/locking.md#order and before a transaction is held.
 //
 // Errors: EINTR when ctx is done first, ESHUTDOWN after Shutdown, EINVAL for a
 // mode other than R, W and WO.

@@ -85,7 +85,7 @@ func (c *Client) giveBack(lk *Lock) (sent bool) {
 }
 
 // PurgeIdle gives back all idle locks and returns their number. It does not wait. The
-// trigger statfs_lock_purge needs it: doc/interfaces.md#triggers.
+// trigger statfs_lock_purge needs it: doc/reference/interfaces.md#triggers.
 func (c *Client) PurgeIdle() int {
 	n := 0
 	for _, lk := range c.all() {

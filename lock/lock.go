@@ -89,7 +89,7 @@ func (l *Lock) revokedMode() format.LockMode {
 func (l *Lock) mode() format.LockMode { return word(l.state.Load()).mode() }
 
 // WriteSeq is the sequence number that came with the grant of W or WO. Items
-// written under the lock have at least this seq. See doc/protocol.md#sequence-numbers.
+// written under the lock have at least this seq. See doc/reference/protocol.md#sequence-numbers.
 func (l *Lock) WriteSeq() uint64 { return l.writeSeq.Load() }
 
 // RefreshGen changes each time the lock becomes readable again: items that were loaded

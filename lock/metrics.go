@@ -24,7 +24,7 @@ type liveCounters struct {
 func (c *Client) WaitTimes() stats.Counts { return c.count.waitTimes.Counts() }
 
 // ClientMetrics is a snapshot. The counters have their names in
-// doc/interfaces.md#counters, without the prefix "lock_".
+// doc/reference/interfaces.md#counters, without the prefix "lock_".
 type ClientMetrics counterTable[uint64]
 
 // counterTable lists the counters. N is a number, or an atomic one for the live values.
@@ -62,7 +62,7 @@ func (c *Client) Metrics() ClientMetrics {
 }
 
 // Dump writes one line a lock, in key order, as the file client_locks has
-// it. See doc/interfaces.md#debug-files.
+// it. See doc/reference/interfaces.md#debug-files.
 func (c *Client) Dump(w io.Writer) error {
 	locks := c.all()
 	slices.SortFunc(locks, func(a, b *Lock) int { return a.Start.Compare(&b.Start) })

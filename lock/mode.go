@@ -5,7 +5,7 @@ package lock
 import "scoutfs/format"
 
 // serves reports whether a user that wants a mode may use a lock that its
-// mount holds in the mode have. See doc/protocol.md#lock-modes.
+// mount holds in the mode have. See doc/reference/protocol.md#lock-modes.
 func serves(have, want format.LockMode) bool {
 	return have == want && want != format.LockNull || have == format.LockWrite && want == format.LockRead
 }
@@ -26,7 +26,7 @@ func reduce(have, to format.LockMode) format.LockMode {
 }
 
 // compatible reports whether a grant and a request of two mounts, or of one,
-// can be granted together. See doc/protocol.md#lock-modes.
+// can be granted together. See doc/reference/protocol.md#lock-modes.
 func compatible(granted, requested format.LockMode, sameMount bool) bool {
 	switch {
 	case granted == requested && (granted == format.LockRead || granted == format.LockWriteOnly):

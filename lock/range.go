@@ -6,7 +6,7 @@ import "scoutfs/format"
 
 // Range is what one lock covers: all keys from Start to End, both included.
 // The start key is the lock's name. Ranges never overlap.
-// See doc/protocol.md#lock-ranges.
+// See doc/reference/protocol.md#lock-ranges.
 //
 // It is two words, and not the keys, because it is made for each use of a lock.
 type Range struct {

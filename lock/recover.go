@@ -20,7 +20,7 @@ type recovery struct {
 // Recover returns the locks that the mount holds, at most format.NetLockRecoverMax, in key
 // order and none before the key. An empty result ends the recovery. During a revocation it
 // reports the mode before, because there are still dirty items. It does not block.
-// See doc/protocol.md#lock-recovery.
+// See doc/reference/protocol.md#lock-recovery.
 func (c *Client) Recover(from format.Key) []format.NetLock {
 	c.count.RecoverRequest.Add(1)
 	r := &c.recovery

@@ -289,7 +289,7 @@ func sorted(locks iter.Seq[*serverLock]) []*serverLock {
 
 // process grants requests strictly in order, and invalidates grants that conflict with the
 // first one. It frees the lock if it has no entries.
-// See doc/protocol.md#lock-grants.
+// See doc/reference/protocol.md#lock-grants.
 func (s *Server) process(k *serverLock, outs []Out) []Out {
 	for len(k.requested) > 0 && len(k.invalidated) == 0 && len(s.pending) == 0 {
 		r := k.requested[0]

@@ -16,7 +16,7 @@ func (s *Server) Stats() ServerStats {
 }
 
 // DumpLocks writes one line for each entry of a lock, in key
-// order, as the file server_locks has it. See doc/interfaces.md#debug-files.
+// order, as the file server_locks has it. See doc/reference/interfaces.md#debug-files.
 func (s *Server) DumpLocks(w io.Writer) error {
 	for _, k := range sorted(maps.Values(s.locks)) {
 		for _, l := range []struct {

@@ -33,7 +33,7 @@ const (
 )
 
 // turn is the time after a grant in which an invalidation waits while the mount keeps using the
-// lock for new work. The zero value is no turn. See doc/locking.md#turns.
+// lock for new work. The zero value is no turn. See doc/design/locking.md#turns.
 type turn struct {
 	began, ends time.Time
 	patient     bool // the users may pause for maxQuietTime from the beginning

@@ -19,8 +19,8 @@ import (
 //
 // After a crash each device has its old or its new super block. If only the first one is
 // written the versions differ and the volume cannot be mounted. Calling ChangeVersion again
-// writes the second one. See doc/operations.md#change-a-volume and
-// doc/format.md#format-versions.
+// writes the second one. See doc/guide/operations.md#change-a-volume and
+// doc/reference/format.md#format-versions.
 func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, changed bool, err error) {
 	if vers < format.MinVersion || vers > format.MaxVersion {
 		return nil, false, invalid(nil, "format version %d is not in the supported range %d-%d", vers,
@@ -65,7 +65,7 @@ func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, chang
 // its server write.
 //
 // After a crash the volume has all its old slots or all new ones.
-// See doc/operations.md#change-a-volume and doc/protocol.md#quorum-slots.
+// See doc/guide/operations.md#change-a-volume and doc/reference/protocol.md#quorum-slots.
 func ChangeQuorum(
 	meta block.Device, slots map[int]netip.AddrPort, dead []int,
 ) (s *format.Super, changed bool, err error) {
@@ -116,7 +116,7 @@ func sameSlots(a, b *format.QuorumConfig) bool {
 // CheckEmptyData makes sure that an unmounted volume has no file data, and that data can
 // become its data device: it must have at least as many blocks as the volume's data, and no
 // other file system or partition table unless force is set. data may be nil. It returns the
-// super block for data. See doc/operations.md#change-a-volume.
+// super block for data. See doc/guide/operations.md#change-a-volume.
 func CheckEmptyData(meta, data block.Device, force bool) (*format.Super, error) {
 	s, err := unused(meta, nil)
 	if err != nil {

@@ -42,7 +42,7 @@ type Options struct {
 	Version     uint64                 // format version 1 or 2; 0: 2
 	AllowSmall  bool                   // devices below 64 GiB become a note instead of an error
 	Force       bool                   // do not check the contents of the devices
-	ClusterKey  bool                   // only mounts with key support can join; see doc/cluster-key.md
+	ClusterKey  bool                   // only mounts with key support can join; see doc/guide/cluster-key.md
 
 	Fsid uint64    // 0: random
 	UUID [16]byte  // zero: random, RFC 4122 version 4
@@ -56,7 +56,7 @@ type Options struct {
 // Format writes an empty volume on meta and data, which must be two different
 // devices, and returns its super block as it is on meta. It blocks for the
 // I/O. Errors are *[block.DeviceError], or the devices'. See
-// doc/format.md#new-volumes and doc/interfaces.md#scoutfs-mkfs.
+// doc/reference/format.md#new-volumes and doc/reference/interfaces.md#scoutfs-mkfs.
 func Format(meta, data block.Device, o Options) (*format.Super, error) {
 	o = o.withDefaults()
 	if meta == data {
@@ -160,7 +160,7 @@ func Text(title string, width int, lines []Line) string {
 }
 
 // Summary describes a new volume in several whole lines, as the command prints
-// them. See doc/interfaces.md#scoutfs-mkfs.
+// them. See doc/reference/interfaces.md#scoutfs-mkfs.
 func Summary(metaPath, dataPath string, s *format.Super) string {
 	return Text("Created scoutfs filesystem", 24, append(DeviceLines(metaPath, dataPath, s), QuorumLines(s)...))
 }
@@ -192,7 +192,7 @@ func QuorumLines(s *format.Super) []Line {
 }
 
 // SizeText is a count of blocks of size bytes and, in parentheses, what they
-// hold in a unit with a power of 1024. See doc/interfaces.md#scoutfs-mkfs.
+// hold in a unit with a power of 1024. See doc/reference/interfaces.md#scoutfs-mkfs.
 func SizeText(count, size uint64) string {
 	v, unit := Scale(count, size)
 	return fmt.Sprintf("%d (%.2f %s)", count, v, unit)

@@ -91,7 +91,7 @@ func unused(meta block.Device, dead []int) (*format.Super, error) {
 //
 // It ignores a damaged quorum block: no mount can use its slot any more, and the volume's own
 // list has the last mount of the slot until another mount has cleared it.
-// See doc/format.md#changes-to-unmounted-volumes.
+// See doc/reference/format.md#changes-to-unmounted-volumes.
 func CheckUnused(meta block.Device, dead []int) error {
 	s, err := block.ReadSuper(meta)
 	if err != nil {

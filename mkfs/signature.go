@@ -106,7 +106,7 @@ func areSwapped(meta, data block.Device) bool {
 }
 
 // checkEmpty fails with EPERM if the device has a foreign signature and with
-// EINVAL if it is part of a ScoutFS volume. See doc/interfaces.md#scoutfs-mkfs.
+// EINVAL if it is part of a ScoutFS volume. See doc/reference/interfaces.md#scoutfs-mkfs.
 func checkEmpty(d block.Device, swapped func() bool) error {
 	size := d.Size() &^ (format.SmallSize - 1)
 	head, tail := block.AlignedBuf(probeSize), block.AlignedBuf(tailSize)

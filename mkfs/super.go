@@ -13,7 +13,7 @@ import (
 	"scoutfs/quorum"
 )
 
-// Fixed places of a new volume, in 64 KiB blocks. See doc/format.md#new-volumes.
+// Fixed places of a new volume, in 64 KiB blocks. See doc/reference/format.md#new-volumes.
 const (
 	fsRootBlkno    = format.FirstMetaBlkno
 	availBlkno     = fsRootBlkno + 1
@@ -108,7 +108,7 @@ func deviceBlocks(d block.Device, what string, limit uint64, shift uint, least u
 	return blocks, nil
 }
 
-// setSlots checks the quorum slots and stores them. See doc/format.md#quorum-slots.
+// setSlots checks the quorum slots and stores them. See doc/reference/format.md#quorum-slots.
 func setSlots(q *format.QuorumConfig, slots map[int]netip.AddrPort) error {
 	if len(slots) == 0 {
 		return invalid(nil, "a volume needs at least one quorum slot")
@@ -155,7 +155,7 @@ func checkSlot(nr int, a netip.AddrPort) error {
 // Metadata blocks of one half of a volume's free space that mounts need before
 // their allocators count as low on space: each its share of the reserve, and
 // what its two lists hold; besides what the server's active list holds.
-// See doc/protocol.md#low-space.
+// See doc/reference/protocol.md#low-space.
 const (
 	listBlocks  = 8185
 	mountBlocks = 18311 + 2*listBlocks

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package monitor judges the health of a mount, and exports its figures to Prometheus.
-// See doc/monitoring.md.
+// See doc/guide/monitoring.md.
 package monitor
 
 import (

@@ -173,10 +173,10 @@ func TestCodes(t *testing.T) {
 			t.Errorf("case %d: want only %q, got %v: %+v", i, c.code, worst, found)
 		}
 	}
-	page := read(t, "../doc/monitoring.md")
+	page := read(t, "../doc/guide/monitoring.md")
 	for _, c := range Checks {
 		if !covered[c.Code] || !strings.Contains(page, "| `"+c.Code+"` | "+c.Severity.String()+" |") {
-			t.Errorf("%s lacks a case here, or its row in doc/monitoring.md", c.Code)
+			t.Errorf("%s lacks a case here, or its row in doc/guide/monitoring.md", c.Code)
 		}
 	}
 	if f := healthy(); f.command("df -p") != `scoutfs df -p '/mnt/it'\''s'` {
@@ -247,7 +247,7 @@ func TestNamedMetricsExist(t *testing.T) {
 		t.Fatalf("not OpenMetrics: %s", scraped)
 	}
 	alerts, panels, page := read(t, "../packaging/monitoring/alerts.yml"), read(t,
-		"../packaging/monitoring/dashboard.json"), read(t, "../doc/monitoring.md")
+		"../packaging/monitoring/dashboard.json"), read(t, "../doc/guide/monitoring.md")
 	if !json.Valid([]byte(panels)) {
 		t.Error("the dashboard is not JSON")
 	}
@@ -260,7 +260,7 @@ func TestNamedMetricsExist(t *testing.T) {
 	}
 	for _, m := range regexp.MustCompile(`# TYPE (scoutfs_\w+)`).FindAllStringSubmatch(scraped, -1) {
 		if !strings.Contains(page, m[1]) {
-			t.Errorf("doc/monitoring.md lacks %s", m[1])
+			t.Errorf("doc/guide/monitoring.md lacks %s", m[1])
 		}
 	}
 	for _, m := range regexp.MustCompile(`code=~?"(.*?)"`).FindAllStringSubmatch(alerts, -1) {

@@ -25,7 +25,7 @@ import (
 
 // dial finds the server on the metadata device and connects to it. If that fails and the
 // server's mount is known to be dead, the quorum member of this mount stands for election
-// without waiting for the heartbeat timeout. See doc/protocol.md#finding-the-server.
+// without waiting for the heartbeat timeout. See doc/reference/protocol.md#finding-the-server.
 func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	leader, err := m.findServer()
 	m.excuse(errors.Is(err, quorum.ErrNoServer))

@@ -18,7 +18,7 @@ import (
 )
 
 // unusedCounters are counters of the original that stay 0, by prefix. They exist as files.
-// doc/interfaces.md#counters says why nothing adds to them.
+// doc/reference/interfaces.md#counters says why nothing adds to them.
 var unusedCounters = map[string]string{
 	"block_cache": "alloc_failure alloc_page_order alloc_virt count_objects free_work scan_objects",
 	"btree":       "compact_values_enomem leaf_item_hash_search",

@@ -34,7 +34,7 @@ func TestCounterNames(t *testing.T) {
 			t.Errorf("%s is listed as unused, but is counted", name)
 		}
 	}
-	page, err := os.ReadFile("../doc/interfaces.md")
+	page, err := os.ReadFile("../doc/reference/interfaces.md")
 	must(t, err)
 	_, table, _ := strings.Cut(string(page), "| always 0 |")
 	table, _, _ = strings.Cut(table, "\n\n")
@@ -43,6 +43,6 @@ func TestCounterNames(t *testing.T) {
 		listed = append(listed, quoted[1])
 	}
 	if slices.Sort(listed); !slices.Equal(listed, mount.UnusedCounters()) || len(all) != len(live)+len(listed) {
-		t.Errorf("doc/interfaces.md lists as always 0\n%q\nand the code\n%q", listed, mount.UnusedCounters())
+		t.Errorf("doc/reference/interfaces.md lists as always 0\n%q\nand the code\n%q", listed, mount.UnusedCounters())
 	}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // A host that has a proof or a confirmation of a mount's death announces it on the metadata device,
-// where each present and later leader finds it. See doc/fencing-design.md#announced-deaths.
+// where each present and later leader finds it. See doc/design/fencing.md#announced-deaths.
 
 const (
 	announcePoll = time.Second            // how often a mount looks for deaths on its host

@@ -149,7 +149,7 @@ func openDevice(what, path string, h *Host, o block.OpenOptions) (Device, error)
 }
 
 // checkSupers reads both super blocks and returns an error if they do not belong together. See
-// doc/format.md#devices.
+// doc/reference/format.md#devices.
 func checkSupers(meta, data block.Device) (format.Super, error) {
 	m, d, err := block.ReadSupers(meta, data)
 	switch {

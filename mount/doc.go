@@ -17,5 +17,5 @@
 // Lock order: Mount.mu, then serverRunner.mu; neither is held during I/O or
 // while another package is called, except for atomic reads.
 //
-// See doc/protocol.md#mount-and-unmount and doc/fencing.md.
+// See doc/reference/protocol.md#mount-and-unmount and doc/guide/fencing.md.
 package mount

@@ -26,7 +26,7 @@ const lateFarewell = 3 * time.Second
 // member. It blocks until the server has answered; a quorum member may have to wait until all
 // other mounts have ended, or until [Options.Stopping]. If ctx ends first, or a step fails, the
 // remaining steps are those of Abort and the error says so. Committed data is safe in any case. See
-// doc/protocol.md#mount-and-unmount.
+// doc/reference/protocol.md#mount-and-unmount.
 func (m *Mount) Close(ctx context.Context) error {
 	if !m.begin() {
 		return m.unlessHung(ctx.Done(), m.isDown)
@@ -96,7 +96,7 @@ func (m *Mount) isForgotten() bool {
 // Abort is a forced unmount: no more I/O leaves this process, every blocked caller gets an error,
 // and uncommitted changes are lost. It returns in bounded time. The volume's server fences this
 // mount. On this host the server has proof as soon as Done is closed, which is before Abort
-// returns unless a device hangs. See doc/protocol.md#mount-and-unmount.
+// returns unless a device hangs. See doc/reference/protocol.md#mount-and-unmount.
 func (m *Mount) Abort() {
 	m.shutOff()
 	end := m.isDown
@@ -218,7 +218,7 @@ func (m *Mount) endQuorum(how ending) error {
 
 // unwind ends a mount that Open could not finish. It abandons pending requests as a forced
 // unmount does, but a quorum member still records its end if it can, so that no other member has
-// to fence it. See doc/protocol.md#mount-and-unmount.
+// to fence it. See doc/reference/protocol.md#mount-and-unmount.
 func (m *Mount) unwind() {
 	m.begin()
 	greeted := m.o.Inherit != nil // by the previous program

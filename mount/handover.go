@@ -22,7 +22,7 @@ import (
 
 // A mount goes to a new program in the same process with its rid, its cluster locks and its
 // conversation with the server. The server sees a connection that broke, and the kernel keeps its
-// caches. See doc/upgrade-design.md.
+// caches. See doc/design/upgrade.md.
 //
 //	PauseWork, Commit, Suspend     can be undone
 //	HandOver                       ends the quorum member and all I/O

@@ -19,7 +19,7 @@ import (
 // if it sent a request less than leaseTime ago that was answered since, and what it writes now
 // arrives before it can be fenced. When the lease has expired, writes wait until a server
 // answers. That limits the damage if an administrator wrongly confirms that a mount is fenced;
-// correctness does not depend on it. doc/fencing-design.md has the whole argument.
+// correctness does not depend on it. doc/design/fencing.md has the whole argument.
 //
 // The server in the same process would always answer. While it runs, the mount and the server
 // instead rely on a leaderLease.

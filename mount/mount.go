@@ -138,7 +138,7 @@ type Mount struct {
 // Open mounts a volume: it returns when the root directory can be used. It blocks while no quorum
 // member runs; ctx ends the wait with EINTR. After an error nothing is left behind. An error
 // about the devices is a *[block.DeviceError] with a line for the user. See
-// doc/protocol.md#mount-and-unmount.
+// doc/reference/protocol.md#mount-and-unmount.
 func Open(ctx context.Context, o Options) (*Mount, error) {
 	m, err := prepareInTime(o)
 	if err != nil {
@@ -454,7 +454,7 @@ func (m *Mount) Status() *Node { return m.status.root }
 // Vitals returns within some seconds, also if devices, the server or other mounts hang.
 func (m *Mount) Vitals() *Vitals { return m.status.vitals() }
 
-// Counters returns all counters of the mount by name. See doc/interfaces.md#counters.
+// Counters returns all counters of the mount by name. See doc/reference/interfaces.md#counters.
 func (m *Mount) Counters() map[string]uint64 { return m.status.allCounters() }
 
 // LiveCounters are [Mount.Counters] without those that only exist for programs of the original.

@@ -15,7 +15,7 @@ import (
 
 // MountOptions are the options of -o. Get them from [ParseOptions] or
 // [DefaultOptions]; the zero value is not valid.
-// See doc/interfaces.md#mount-options.
+// See doc/reference/interfaces.md#mount-options.
 type MountOptions struct {
 	ACL                    bool   // POSIX ACLs are on
 	CacheSizeMB            uint64 // of the caches of blocks and items together; 0: their defaults
@@ -25,7 +25,7 @@ type MountOptions struct {
 	CheckRateMB            uint64
 	DataPreallocBlocks     uint64 // 4 KiB blocks
 	DataPreallocContigOnly bool
-	Durable                string // fsync, sync or syncfs, see doc/sync.md; empty: sync where the host allows it
+	Durable                string // fsync, sync or syncfs, see doc/reference/sync.md; empty: sync where the host allows it
 	ENOSPCWaitMS           uint64
 	InoAllocPerLock        uint64
 	LockIdleCount          uint64

@@ -35,7 +35,7 @@ func docRow(opt *option) string {
 
 // The table of mount options in the manual has the rows of the code, and no others.
 func TestOptionsDoc(t *testing.T) {
-	page, err := os.ReadFile("../doc/interfaces.md")
+	page, err := os.ReadFile("../doc/reference/interfaces.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,11 +44,11 @@ func TestOptionsDoc(t *testing.T) {
 	table, _, _ = strings.Cut(table, "\n\n")
 	rows := strings.Split(table, "\n")
 	if len(rows) != len(optionTable) {
-		t.Errorf("doc/interfaces.md has %d mount options, and the code has %d", len(rows), len(optionTable))
+		t.Errorf("doc/reference/interfaces.md has %d mount options, and the code has %d", len(rows), len(optionTable))
 	}
 	for i := range optionTable {
 		if want := docRow(&optionTable[i]); i >= len(rows) || !strings.HasPrefix(rows[i], want) {
-			t.Fatalf("row %d of the mount options in doc/interfaces.md must begin with\n%s", i+1, want)
+			t.Fatalf("row %d of the mount options in doc/reference/interfaces.md must begin with\n%s", i+1, want)
 		}
 	}
 }

@@ -16,7 +16,7 @@ import (
 const maxKeepalive = 1<<31 - 1
 
 // optionTable has all mount options, in the order of the help and of
-// doc/interfaces.md#mount-options.
+// doc/reference/interfaces.md#mount-options.
 var optionTable = []option{
 	{
 		name: "metadev_path", help: "metadata device", required: true,

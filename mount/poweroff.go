@@ -15,7 +15,7 @@ import (
 
 // The server holds back the farewell of a member that a majority needs. A host that shuts down
 // cannot wait for that, so its mount leaves without the answer, and sees to it that the remaining
-// mounts keep a server. See doc/protocol.md#leaving-at-shutdown.
+// mounts keep a server. See doc/reference/protocol.md#leaving-at-shutdown.
 
 const (
 	partPoll = 100 * time.Millisecond

@@ -19,7 +19,7 @@ import (
 
 // A mount of read-only devices is a mount of a snapshot. The snapshot has the id, the slots and the
 // key of a volume that may be live, even on this host. So the mount joins no cluster, opens no
-// socket, and leaves the host's registry alone. See doc/protocol.md#snapshots.
+// socket, and leaves the host's registry alone. See doc/reference/protocol.md#snapshots.
 
 // IsSnapshot reports whether the devices are read-only, so that the mount can never write. See
 // [Options].ReadOnly.

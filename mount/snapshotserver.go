@@ -2,7 +2,7 @@
 
 // Package snapshot stands in for the server of a volume on read-only devices. It answers one mount
 // of the same process from one super block, over a connection in memory. So the mount reads as any
-// other does, but needs no quorum and no network. See doc/protocol.md#snapshots.
+// other does, but needs no quorum and no network. See doc/reference/protocol.md#snapshots.
 package mount
 
 import (

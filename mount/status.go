@@ -50,7 +50,7 @@ func newStatusTree(m *Mount) *statusTree {
 }
 
 // sysfsChildren and debugfsChildren are the contents of the mount's directories in the trees of the
-// original. See doc/interfaces.md#status-tree.
+// original. See doc/reference/interfaces.md#status-tree.
 func (t *statusTree) sysfsChildren() []*Node {
 	nodes := []*Node{
 		file("data_device_maj_min", func() string { return t.m.dataMajMin + "\n" }),
@@ -179,7 +179,7 @@ func (t *statusTree) setOption(opt *option, b []byte) error {
 	return nil
 }
 
-// The range and the default of srch/compact_delay_ms. See doc/interfaces.md#status-tree.
+// The range and the default of srch/compact_delay_ms. See doc/reference/interfaces.md#status-tree.
 var compactDelayRange = number{1000, 60000}
 
 const defaultCompactDelayMS = 10000
@@ -243,7 +243,7 @@ func (t *statusTree) writeZoneBlocks(b []byte) error {
 }
 
 // fenceNodes are the directories of the requests of this mount's server.
-// See doc/interfaces.md#fence-requests.
+// See doc/reference/interfaces.md#fence-requests.
 func (t *statusTree) fenceNodes() []*Node {
 	var nodes []*Node
 	list, answers := t.m.fenceRequests()

@@ -12,7 +12,7 @@ import (
 )
 
 // yielder keeps one of two members that do not hear each other from taking the lead, unless
-// that can help. See doc/fencing.md#when-a-fence-fails.
+// that can help. See doc/guide/fencing.md#when-a-fence-fails.
 type yielder struct {
 	unfenced sync.Map    // has the rids for which a request of this mount's server has failed
 	seen     stamp.Stamp // of the goroutine that calls keepYielding

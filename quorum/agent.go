@@ -232,7 +232,7 @@ func (a *Agent) Hurry() {
 }
 
 // Excuse names the slots, as bits, whose members have left. Until this member next knows a leader,
-// it also wins with the votes of all other slots. See doc/protocol.md#leaving-at-shutdown.
+// it also wins with the votes of all other slots. See doc/reference/protocol.md#leaving-at-shutdown.
 func (a *Agent) Excuse(slots uint16) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -241,7 +241,7 @@ func (a *Agent) Excuse(slots uint16) {
 
 // KeepYielding lets one of two members that leaves the lead to the other one do so for at least a
 // heartbeat timeout more, if wanted returns true. wanted is called only on such a member, and may
-// block. See doc/protocol.md#election-rules.
+// block. See doc/reference/protocol.md#election-rules.
 func (a *Agent) KeepYielding(wanted func() bool) {
 	a.mu.Lock()
 	yields := a.now() < a.core.yield

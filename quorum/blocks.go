@@ -199,7 +199,7 @@ func advertises(qb *format.QuorumBlock) bool {
 
 // FindServer returns the slot whose server is to be tried: the greatest term
 // that was elected and not stopped. ErrNoServer if there is none. A wrong guess
-// only costs a failed connect. It blocks for I/O. See doc/protocol.md#finding-the-server.
+// only costs a failed connect. It blocks for I/O. See doc/reference/protocol.md#finding-the-server.
 func FindServer(dev block.Device, super *format.Super) (Leader, error) {
 	blocks, err := Slots(dev, super)
 	if err != nil {
@@ -225,7 +225,7 @@ func FindServer(dev block.Device, super *format.Super) (Leader, error) {
 // it touches the super, at most two for each slot. greaterTerm is true if some
 // slot already recorded a greater term: the start must then be given up, since
 // another member is or will be leader. Any unreadable block is an error. It
-// blocks for I/O. See doc/protocol.md#earlier-leaders.
+// blocks for I/O. See doc/reference/protocol.md#earlier-leaders.
 func Suspects(
 	dev block.Device, super *format.Super, ownTerm format.Term, ownRid format.Rid,
 ) (list []Suspect, greaterTerm bool, err error) {
@@ -285,7 +285,7 @@ func unstopped(qb *format.QuorumBlock) (evs []format.QuorumEvent) {
 // [ErrSlotStolen] if another mount took over, [ErrReconfigured] if the volume has other slots
 // than super, that of the device if the own block cannot be read, or that of ctx. MayWrite
 // ignores blocks of other slots that cannot be read or verified.
-// See doc/protocol.md#split-brain.
+// See doc/reference/protocol.md#split-brain.
 func MayWrite(ctx context.Context, dev block.Device, super *format.Super, l Leader) error {
 	for try := 1; ; try++ {
 		blocks, err := slotsAtOnce(dev, super, l.Slot)
@@ -423,7 +423,7 @@ func Unicast(ip netip.Addr) bool { return slotaddr.Unicast(ip) }
 
 // Validate checks the table of slots for a member with the given slot. The
 // error matches syscall.EINVAL and says what is wrong in one line.
-// See doc/protocol.md#quorum-slots.
+// See doc/reference/protocol.md#quorum-slots.
 func Validate(cfg *format.QuorumConfig, slot int) error {
 	seen := make(map[netip.AddrPort]int)
 	bad := func(f string, args ...any) error {

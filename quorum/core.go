@@ -12,7 +12,7 @@ import (
 	"scoutfs/internal/base/syncs"
 )
 
-// Timers of the election. See doc/protocol.md#constants.
+// Timers of the election. See doc/reference/protocol.md#constants.
 const (
 	HeartbeatInterval       = 100 * time.Millisecond
 	ElectionTimeout         = 250 * time.Millisecond // plus up to electionSpread
@@ -223,7 +223,7 @@ type Counts struct {
 }
 
 // VotesNeeded is how many votes win an election of a volume with so many slots.
-// See doc/protocol.md#quorum-slots.
+// See doc/reference/protocol.md#quorum-slots.
 func VotesNeeded(present int) int {
 	if present < 3 {
 		return 1
@@ -406,7 +406,7 @@ func (c *Core) Ready() Ready {
 
 // adoptTerm adopts the greater term of a message. If that shows that there is a leader, the
 // member waits for it for a heartbeat timeout.
-// See doc/protocol.md#election-rules.
+// See doc/reference/protocol.md#election-rules.
 func (c *Core) adoptTerm(now time.Duration, m Msg) {
 	c.become(RoleFollower)
 	c.term = m.Term
@@ -482,7 +482,7 @@ func (c *Core) isUnanimous(slots uint16) bool {
 }
 
 // stand makes the member a candidate of the next term. The term is recorded
-// before the member requests votes. See doc/protocol.md#election-rules.
+// before the member requests votes. See doc/reference/protocol.md#election-rules.
 func (c *Core) stand(now time.Duration) {
 	c.due, c.free = now+c.electionTimeout(), 0
 	if c.server != Down {
@@ -498,7 +498,7 @@ func (c *Core) stand(now time.Duration) {
 }
 
 // advance makes the transitions that the state allows. Every input ends with it. m is its
-// message, or nil. See doc/protocol.md#election-rules.
+// message, or nil. See doc/reference/protocol.md#election-rules.
 func (c *Core) advance(now time.Duration, m *Msg) {
 	if c.done {
 		return

@@ -52,7 +52,7 @@ func (a *Agent) receive() (m Msg, got received, err error) {
 const unknownType = "its type is unknown"
 
 // decode checks the envelope. It returns the reason why a datagram is invalid, or "".
-// See doc/protocol.md#election-messages.
+// See doc/reference/protocol.md#election-messages.
 func (a *Agent) decode(b []byte) (m Msg, reason string) {
 	q, ok := format.Load[format.QuorumMsg](b)
 	_, present := SlotAddr(&a.cfg, int(q.From))

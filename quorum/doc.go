@@ -35,5 +35,5 @@
 //
 // Lock order: Agent.mu is a leaf. It is never held during I/O.
 //
-// See doc/protocol.md#elections.
+// See doc/reference/protocol.md#elections.
 package quorum

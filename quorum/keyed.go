@@ -23,7 +23,7 @@ const (
 )
 
 // sender is what the agent knows of the keyed datagrams of one slot. See
-// doc/protocol.md#keyed-datagrams.
+// doc/reference/protocol.md#keyed-datagrams.
 type sender struct {
 	rid    format.Rid
 	stamps [msgTypes]uint64 // the last of each type, since datagrams can overtake each other

@@ -11,7 +11,7 @@ import (
 	"scoutfs/format"
 )
 
-// The model of the safety argument of doc/protocol.md#split-brain: mounts of one volume,
+// The model of the safety argument of doc/reference/protocol.md#split-brain: mounts of one volume,
 // each the real [Core], the real judgement of the slots' blocks, and a server
 // that fences, loads the super and writes it. Time does not exist: whatever can
 // happen may happen next, so that a mount which takes no step is one that is

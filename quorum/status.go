@@ -113,7 +113,7 @@ func (c *Core) Status(now time.Duration) Status {
 	return s
 }
 
-// Text is the content of the file quorum/status. See doc/interfaces.md#quorum-status.
+// Text is the content of the file quorum/status. See doc/reference/interfaces.md#quorum-status.
 func (s *Status) Text() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "quorum_slot_nr %d\n", s.Slot)

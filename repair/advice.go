@@ -10,7 +10,7 @@ import (
 )
 
 // advices say how to handle findings that no tool can repair without a guess, by rule of
-// doc/format.md#check-rules.
+// doc/reference/format.md#check-rules.
 var advices = []struct {
 	first, last int // rules
 	text        string

@@ -20,7 +20,7 @@
 // Lock order: Server.mu or Client.mu, then session.mu. None of them is held while
 // a handler or callback runs.
 //
-// See doc/protocol.md#connections.
+// See doc/reference/protocol.md#connections.
 package rpc
 
 import (
@@ -299,7 +299,7 @@ func (c *Client) DumpMessages(w io.Writer) error { return c.s.dumpMessages(w, c.
 // said farewell before.
 //
 // Errors: EINTR when ctx is done; ECONNABORTED after Abort.
-// See doc/protocol.md#farewell.
+// See doc/reference/protocol.md#farewell.
 func (c *Client) Farewell(ctx context.Context, gone func() bool) error {
 	c.mu.Lock()
 	if !c.greeted {

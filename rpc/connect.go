@@ -11,7 +11,7 @@ import (
 	"scoutfs/format"
 )
 
-// connectLoop keeps the client connected. See doc/protocol.md#reconnection.
+// connectLoop keeps the client connected. See doc/reference/protocol.md#reconnection.
 func (c *Client) connectLoop() {
 	for c.ctx.Err() == nil {
 		if c.isGone() {

@@ -10,10 +10,10 @@ import (
 )
 
 // ErrClose as the error of a reply closes the connection instead of answering.
-// The client connects again and repeats the request. See doc/protocol.md#delivery.
+// The client connects again and repeats the request. See doc/reference/protocol.md#delivery.
 var ErrClose = errors.New("rpc: close the connection")
 
-// wireErrs is the table of doc/protocol.md#error-codes.
+// wireErrs is the table of doc/reference/protocol.md#error-codes.
 var wireErrs = [format.NetErrNr]syscall.Errno{
 	format.NetENOENT:  syscall.ENOENT,
 	format.NetENOMEM:  syscall.ENOMEM,

@@ -31,7 +31,7 @@ func appendFrame(buf []byte, h *format.NetHeader, data []byte) []byte {
 }
 
 // parseHeader decodes a header and makes the checks that clients and servers share. b has
-// headerSize bytes. See doc/protocol.md#message-header.
+// headerSize bytes. See doc/reference/protocol.md#message-header.
 func parseHeader(b []byte) (format.NetHeader, error) {
 	h, ok := format.Load[format.NetHeader](b)
 	switch {

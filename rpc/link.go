@@ -18,7 +18,7 @@ import (
 )
 
 // DefaultKeepalive is how long a connection stays open without any packet of the peer.
-// See doc/protocol.md#keepalive.
+// See doc/reference/protocol.md#keepalive.
 const DefaultKeepalive = 24 * time.Second
 
 // link is one socket.

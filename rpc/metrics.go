@@ -15,7 +15,7 @@ import (
 type liveCounters counterTable[atomic.Uint64]
 
 // Metrics is a snapshot of counters. They have their names in
-// doc/interfaces.md#counters, without the prefix "net_".
+// doc/reference/interfaces.md#counters, without the prefix "net_".
 type Metrics counterTable[uint64]
 
 // counterTable lists the counters. N is a number, or an atomic one for the live values.

@@ -9,7 +9,7 @@ import (
 )
 
 // The commands that the server sends to a mount: number, request, response. See
-// doc/protocol.md#commands.
+// doc/reference/protocol.md#commands.
 var (
 	MountSyncLogTrees = toMount(define(format.CmdSyncLogTrees, ignored, ignored))
 	MountInvalidate   = toMount(define(format.CmdLock, prefix[format.NetLock](), fixed[format.NetLock]()).closing())

@@ -196,7 +196,7 @@ func (s *Server) answerGreeting(l *link, r *format.NetHeader, g *format.NetGreet
 }
 
 // admit finds or makes the peer of a valid greeting, and closes the peer's previous
-// connection. See doc/protocol.md#greeting.
+// connection. See doc/reference/protocol.md#greeting.
 func (s *Server) admit(l *link, h *format.NetHeader, g *format.NetGreeting) (*peer, error) {
 	back := g.ServerTerm == s.o.Term
 	if !back && s.o.OnGreeting != nil {

@@ -46,7 +46,7 @@ var errNoCompact = errors.New("server: no srch files to compact")
 
 // get gives a mount work on srch files; Nr is 0 if there is none. A compaction
 // is an item: busy while a mount works on it, pending between its pieces, when any
-// mount may go on. See doc/protocol.md#search-file-compaction.
+// mount may go on. See doc/reference/protocol.md#search-file-compaction.
 func (k *compactor) get(ctx context.Context, rid format.Rid) (c format.SrchCompact, err error) {
 	if _, _, err := k.find(&k.store.Written().SrchRoot, rid); errors.Is(err, errNoCompact) {
 		return c, nil // most of the time, and without waiting for a commit

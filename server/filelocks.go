@@ -10,7 +10,7 @@ import (
 	"scoutfs/internal/cluster/filelock"
 )
 
-// fileLocks has the locks of flock and fcntl. See doc/protocol.md#file-locks.
+// fileLocks has the locks of flock and fcntl. See doc/reference/protocol.md#file-locks.
 type fileLocks struct {
 	mu    sync.Mutex
 	table *filelock.Server // +checklocks:mu

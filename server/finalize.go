@@ -24,7 +24,7 @@ import (
 //
 // When a log tree becomes final, its allocators move to the next one of the same mount, which
 // is empty. The mount has no transaction open, so it learns of both only when it opens one.
-// See doc/protocol.md#merge-start.
+// See doc/reference/protocol.md#merge-start.
 const (
 	// A log tree that is higher is merged. Where metadata is low, mergeHeightLow counts: a
 	// tree of a single block would not free as much as a merge takes.

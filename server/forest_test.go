@@ -19,7 +19,7 @@ import (
 )
 
 // forest is what the items of a volume are: the digest of the newest value of each
-// key, deletions left out, and the totals. See doc/format.md#item-versions.
+// key, deletions left out, and the totals. See doc/reference/format.md#item-versions.
 type forest map[format.Key]string
 
 // digest is short for a long value.
@@ -287,7 +287,7 @@ func (m *mount) inputs(req *format.MergeRequest) ([]btree.Item, error) {
 }
 
 // merge does the work of a request. It stops before a leaf now and then, one time
-// in so many. See doc/protocol.md#merge-work.
+// in so many. See doc/reference/protocol.md#merge-work.
 func (m *mount) merge(req *format.MergeRequest, r *rand.Rand, stop int) (format.MergeComplete, error) {
 	comp := format.MergeComplete{Start: req.Start, End: req.End, Rid: req.Rid, Seq: req.Seq, Root: req.Root}
 	items, err := m.inputs(req)

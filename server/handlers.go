@@ -15,7 +15,7 @@ import (
 	"scoutfs/rpc"
 )
 
-// table maps each command to its handler. See doc/protocol.md#commands.
+// table maps each command to its handler. See doc/reference/protocol.md#commands.
 func (s *Server) table() map[format.NetCmd]rpc.ServerHandler {
 	routes := []rpc.Route{
 		rpc.CmdAllocInodes.Serve(s.handleAllocInodes),

@@ -140,7 +140,7 @@ func (v *volume) check(without ...int) {
 
 // audit checks the volume, whose mounts may have died and whose devices may be larger than
 // the simulated ones, and that all items which a running merge does not take are newer than
-// it. It returns the log trees. See doc/protocol.md#merge-start.
+// it. It returns the log trees. See doc/reference/protocol.md#merge-start.
 func (v *volume) audit() (s *format.Super, trees []format.LogTrees) {
 	v.t.Helper()
 	v.check(2, 23)

@@ -22,7 +22,7 @@ const (
 )
 
 // keyChanger changes the cluster key. All that the next server needs to finish a change is in the
-// key blocks. See doc/protocol.md#key-changes.
+// key blocks. See doc/reference/protocol.md#key-changes.
 type keyChanger struct {
 	s        *Server
 	ring     *clusterkey.Ring

@@ -13,7 +13,7 @@ import (
 )
 
 // fenceLeaders makes sure that no earlier leader writes any more.
-// See doc/protocol.md#earlier-leaders.
+// See doc/reference/protocol.md#earlier-leaders.
 func (s *Server) fenceLeaders(ctx context.Context) error {
 	limit := time.NewTimer(fenceWait)
 	defer limit.Stop()

@@ -63,7 +63,7 @@ type openTransReq struct {
 }
 
 // open opens a transaction of a mount, or returns the one that is open
-// already. See doc/protocol.md#get_log_trees.
+// already. See doc/reference/protocol.md#get_log_trees.
 func (l *logTrees) open(ctx context.Context, rid format.Rid) (format.LogTrees, error) {
 	if lt, ok := l.takeEarly(rid); ok {
 		return lt, nil
@@ -206,7 +206,7 @@ func (op *openTransReq) proceed(h *store.Hold) error {
 }
 
 // fill takes what the mount freed and gives it blocks to allocate, as far as
-// the hold allows. See doc/protocol.md#block-flow.
+// the hold allows. See doc/reference/protocol.md#block-flow.
 func (op *openTransReq) fill(h *store.Hold, lt *format.LogTrees) error {
 	l := op.l
 	if _, err := h.TakeMeta(&lt.MetaFreed); err != nil {
@@ -230,7 +230,7 @@ func (op *openTransReq) fill(h *store.Hold, lt *format.LogTrees) error {
 }
 
 // commit records what a mount's transaction has written. Repeating it
-// does nothing. See doc/protocol.md#commit_log_trees.
+// does nothing. See doc/reference/protocol.md#commit_log_trees.
 func (l *logTrees) commit(ctx context.Context, rid format.Rid, lt *format.LogTrees) error {
 	err := l.store.Update(ctx, func(h *store.Hold) error { return l.record(h, rid, lt, l.srchRotated) })
 	if err == nil {
@@ -313,7 +313,7 @@ func (l *logTrees) srchRotated() {
 
 // rotateSrch moves the log file of an item to the tree of srch files. On
 // error nothing has changed. Once it is moved the item must be stored.
-// See doc/protocol.md#commit_log_trees.
+// See doc/reference/protocol.md#commit_log_trees.
 func (l *logTrees) rotateSrch(h *store.Hold, lt *format.LogTrees) error {
 	if lt.SrchFile.Ref.IsNull() {
 		return nil
@@ -337,7 +337,7 @@ func moveSrchLog(h *store.Hold, lt *format.LogTrees) error {
 }
 
 // lastSeq is a sequence number so small that no transaction that can still
-// commit has one that is not greater. See doc/protocol.md#get_last_seq.
+// commit has one that is not greater. See doc/reference/protocol.md#get_last_seq.
 func (l *logTrees) lastSeq() (last uint64, err error) {
 	l.store.Lock()
 	defer l.store.Unlock()

@@ -36,7 +36,7 @@ type merger struct {
 
 // start begins a log merge of the log trees that are final now. There
 // must be none yet, and every mounted client's newest log tree must be without items.
-// See doc/protocol.md#merge-start.
+// See doc/reference/protocol.md#merge-start.
 func (m *merger) start(h *store.Hold) error {
 	rng := format.MergeRange{End: format.KeyMax}
 	status := format.MergeStatus{Seq: m.store.NextSeq()}

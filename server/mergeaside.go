@@ -186,7 +186,7 @@ func (b *bypass) putWaiting(h *store.Hold, p *piece) error {
 	return h.StoreLogTrees(&lt, err)
 }
 
-// bloom is the bytes of a bloom block. See doc/format.md#bloom-filters.
+// bloom is the bytes of a bloom block. See doc/reference/format.md#bloom-filters.
 type bloom []byte
 
 var bloomKind = &block.Kind{Magic: format.MagicBloom}

@@ -128,7 +128,7 @@ type mergeReq struct {
 }
 
 // get hands out a piece of the running merge. It fails with ENOENT if
-// there is no work now. See doc/protocol.md#merge-requests.
+// there is no work now. See doc/reference/protocol.md#merge-requests.
 func (m *merger) get(ctx context.Context, rid format.Rid) (format.MergeRequest, error) {
 	if _, err := mergeStatus(m.store.Cache(), &m.store.Written().LogMerge); errors.Is(err, syscall.ENOENT) {
 		return format.MergeRequest{}, err // most of the time, and without waiting for a commit

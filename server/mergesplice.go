@@ -22,7 +22,7 @@ func hasRoom(h *store.Hold) bool { return h.Least() >= spliceRoom }
 // spliceCompletions makes the completions a part of fs_root, when no request is
 // out. left says whether there are ranges for new requests then. done is false if
 // the hold was used up: what is left is for the next one, also for that of another
-// server. See doc/protocol.md#splicing.
+// server. See doc/reference/protocol.md#splicing.
 func (m *merger) spliceCompletions(h *store.Hold, st *format.MergeStatus) (done, left bool, err error) {
 	list, err := mergeItems[format.MergeComplete](h, format.KeyMergeComplete(0))
 	if err != nil {

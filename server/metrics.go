@@ -43,7 +43,7 @@ type Counters struct {
 }
 
 // CounterValues is a snapshot of Counters. The fields have the names of
-// counters, see doc/interfaces.md#counters.
+// counters, see doc/reference/interfaces.md#counters.
 type CounterValues counterTable[uint64]
 
 // counterTable lists the counters. N is a number, or an atomic one for the live values.

@@ -17,7 +17,7 @@ import (
 )
 
 // greet makes a mount known, or refuses it, before its greeting is answered.
-// See doc/protocol.md#greeting.
+// See doc/reference/protocol.md#greeting.
 func (s *Server) greet(rid format.Rid, flags uint64, addr netip.AddrPort, first bool) error {
 	if first && s.o.OnJoin != nil {
 		s.o.OnJoin()

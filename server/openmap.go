@@ -14,7 +14,7 @@ import (
 )
 
 // openMap finds out which inodes of a group any mount has open.
-// See doc/protocol.md#open_ino_map.
+// See doc/reference/protocol.md#open_ino_map.
 type openMap struct {
 	s *Server
 

@@ -17,7 +17,7 @@ import (
 	"scoutfs/quorum"
 )
 
-// Times of the server. See doc/protocol.md#constants.
+// Times of the server. See doc/reference/protocol.md#constants.
 const (
 	reclaimPoll = time.Second
 	suspectPoll = 100 * time.Millisecond
@@ -42,7 +42,7 @@ var (
 	blameTime = syncs.Scaled(10 * time.Second)
 )
 
-// Why a mount is to be fenced. See doc/fencing.md#fence-requests.
+// Why a mount is to be fenced. See doc/guide/fencing.md#fence-requests.
 const (
 	ReasonLeader    = "quorum_block_leader"
 	ReasonRecovery  = "client_recovery"

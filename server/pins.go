@@ -18,7 +18,7 @@ type pinName struct {
 	nr  uint64
 }
 
-// pinTable says which mount has which pin of the store. See doc/protocol.md#pins.
+// pinTable says which mount has which pin of the store. See doc/reference/protocol.md#pins.
 type pinTable struct {
 	mu   sync.Mutex             // a leaf: it is taken under the lock of the connections
 	pins map[pinName]*store.Pin // +checklocks:mu

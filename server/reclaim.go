@@ -17,7 +17,7 @@ import (
 	"scoutfs/server/membership"
 )
 
-// reclaimLoop takes back what fenced mounts had. See doc/protocol.md#reclaim.
+// reclaimLoop takes back what fenced mounts had. See doc/reference/protocol.md#reclaim.
 func (s *Server) reclaimLoop() {
 	tick := time.NewTicker(reclaimPoll)
 	defer tick.Stop()

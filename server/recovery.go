@@ -11,7 +11,7 @@ import (
 )
 
 // startRecovery waits for all mounts that have an item until each has greeted and reported its
-// locks, or was fenced and reclaimed. See doc/protocol.md#recovery.
+// locks, or was fenced and reclaimed. See doc/reference/protocol.md#recovery.
 func (s *Server) startRecovery() {
 	s.members.mu.Lock()
 	rids := s.members.table.StartRecovery()

@@ -65,7 +65,7 @@ type Server struct {
 // Start runs a server: it waits until earlier leaders are fenced, reads the volume and begins to
 // serve. Without [FenceOptions.Stay] it waits at most 15 seconds for a fence. ctx only bounds
 // Start. The server runs until Stop, or until it fails, which Done tells. See
-// doc/protocol.md#server-start.
+// doc/reference/protocol.md#server-start.
 func Start(ctx context.Context, o Options) (*Server, error) {
 	s := newServer(o)
 	if err := s.prepare(ctx); err != nil {
@@ -187,7 +187,7 @@ func (s *Server) checkWriterLocked(h *store.Hold, rid format.Rid) error {
 	return s.checkMountedLocked(rid)
 }
 
-// load reads the volume. See doc/protocol.md#server-start.
+// load reads the volume. See doc/reference/protocol.md#server-start.
 func (s *Server) load() error {
 	if err := s.store.Load(); err != nil {
 		return err
@@ -318,7 +318,7 @@ func (s *Server) fail(err error) {
 }
 
 // Stop ends the server and waits until it will write nothing any more. What was not committed is
-// dropped. It is idempotent. See doc/protocol.md#server-stop.
+// dropped. It is idempotent. See doc/reference/protocol.md#server-stop.
 //
 // Stop does not wait while a device reports a hang, see [block.Staller]. Writes of the server can
 // then still reach the metadata device, until Done is closed.

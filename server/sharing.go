@@ -17,7 +17,7 @@ import (
 // none. The GET_LOG_TREES of that one asks the others to commit. Each of them donates half of
 // its free blocks when it opens its next transaction, and returns what it has freed. The
 // request takes the blocks as they arrive, and ends when all mounts have opened a transaction.
-// See doc/protocol.md#space-sharing.
+// See doc/reference/protocol.md#space-sharing.
 const (
 	shareWait = 5 * time.Second // for other mounts, which may have much to commit, unless Options say so
 	// After a request that found no space, the next one waits shareBackoff times as long as

@@ -33,7 +33,7 @@ var silencePeriod = syncs.Scaled(time.Second)
 const lateAnswer = 3
 
 // silenceWatch has mounts fenced that the disks can fence and that do not respond, whatever the
-// state of their connections. See doc/fencing-design.md#reservations.
+// state of their connections. See doc/design/fencing.md#reservations.
 type silenceWatch struct {
 	s     *Server
 	disks diskFencer

@@ -13,7 +13,7 @@ import (
 )
 
 // sizeRelay passes the new size of a file from the mount that writes to the others.
-// See doc/protocol.md#new-sizes.
+// See doc/reference/protocol.md#new-sizes.
 type sizeRelay struct {
 	mu       sync.Mutex
 	watchers [256]watchers           // by group; a lost entry costs a request to all; +checklocks:mu

@@ -13,7 +13,7 @@ import (
 	"scoutfs/server/internal/store"
 )
 
-// Blocks of a mount's transaction. See doc/protocol.md#block-flow.
+// Blocks of a mount's transaction. See doc/reference/protocol.md#block-flow.
 const (
 	dataLow    = 262144 // data blocks: 1 GiB
 	dataTarget = 1048576
@@ -46,7 +46,7 @@ type space struct {
 func (sp *space) reserved() uint64 { return reserved(len(sp.mounted)) }
 
 // reserved is how many metadata blocks must be free for so many mounts to continue.
-// See doc/protocol.md#low-space.
+// See doc/reference/protocol.md#low-space.
 func reserved(mounts int) uint64 {
 	return 2*format.AllocListNr + uint64(max(1, mounts))*(2*format.AllocListNr+1028+913)
 }
@@ -87,7 +87,7 @@ func (sp *space) fillMeta(h *store.Hold, lt *format.LogTrees) (done bool, err er
 // metaLow reports whether metadata is low for the mount whose newest log tree is lt. Lists
 // are filled at once when they are half empty. So what those of the server and of mounts have
 // beyond half counts as free: else metadata would get low when a mount fills its own, and
-// stay so after much was deleted. See doc/protocol.md#low-space.
+// stay so after much was deleted. See doc/reference/protocol.md#low-space.
 func (sp *space) metaLow(h *store.Hold, lt *format.LogTrees) (bool, error) {
 	mounts := uint64(max(1, len(sp.mounted)))
 	need := sp.reserved() + (2+mounts)*store.FillLow

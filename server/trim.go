@@ -21,7 +21,7 @@ import (
 
 // The server discards free data blocks itself, one window at a time, and hands out no block of the
 // window meanwhile. That needs no record on the device: the next server starts only when all I/O of
-// this one has finished, or when its host is fenced. See doc/protocol.md#trimming.
+// this one has finished, or when its host is fenced. See doc/reference/protocol.md#trimming.
 const (
 	trimTime   = time.Second            // after which a request starts no further discard
 	trimRemind = 500 * time.Millisecond // between two SYNC_LOG_TREES for the same window

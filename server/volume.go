@@ -23,7 +23,7 @@ type volume struct {
 }
 
 // allocInodes hands out inode numbers. Nr 0 means that there are no more.
-// See doc/protocol.md#alloc_inodes.
+// See doc/reference/protocol.md#alloc_inodes.
 func (v *volume) allocInodes(ctx context.Context, count uint64) (r format.NetInoRange, err error) {
 	err = v.store.Update(ctx, func(h *store.Hold) error {
 		next := h.Super().NextIno
@@ -44,7 +44,7 @@ func (v *volume) roots(context.Context, format.Rid) (format.NetRoots, error) {
 }
 
 // statfs counts free space and inodes as of the last super that was written.
-// See doc/protocol.md#statfs.
+// See doc/reference/protocol.md#statfs.
 func (v *volume) statfs(ctx context.Context, _ format.Rid) (format.NetStatfs, error) {
 	var last *format.Super
 	for {
@@ -99,7 +99,7 @@ func (v *volume) getOptions(context.Context, format.Rid) (format.VolumeOptions, 
 }
 
 // setOptions sets the options whose bits are set in o.
-// See doc/interfaces.md#volume-options.
+// See doc/reference/interfaces.md#volume-options.
 func (v *volume) setOptions(ctx context.Context, _ format.Rid, o *format.VolumeOptions) error {
 	return v.changeOptions(ctx, o, func(have *format.VolumeOptions) error {
 		if o.SetBits == 0 {
@@ -161,7 +161,7 @@ func (v *volume) changeOptions(
 // resize makes the volume use more of its devices. Zero and equal totals
 // change nothing. Data allocation zones grow if there would be too many of them, so that
 // mounts keep zones of their own everywhere; the original keeps the old size, and what it
-// adds beyond the last zone has none, see [alloc.Zones]. See doc/protocol.md#resize_devices.
+// adds beyond the last zone has none, see [alloc.Zones]. See doc/reference/protocol.md#resize_devices.
 func (v *volume) resize(ctx context.Context, _ format.Rid, r *format.NetResize) error {
 	return v.store.Update(ctx, func(h *store.Hold) error {
 		sup := h.Super()

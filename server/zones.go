@@ -18,7 +18,7 @@ func zoneBlocks(h *store.Hold) uint64 {
 }
 
 // preferredZones finds the zones that a mount should get data blocks from: those that only
-// this mount has, then those that no mount has. See doc/protocol.md#data-zones.
+// this mount has, then those that no mount has. See doc/reference/protocol.md#data-zones.
 func preferredZones(h *store.Hold, rid format.Rid) (z alloc.Zones, err error) {
 	z.Blocks = zoneBlocks(h)
 	if z.Blocks == 0 {

@@ -13,7 +13,7 @@ import (
 )
 
 // CompactBlocks is how many data blocks of sorted files are merged before the
-// result is committed. See doc/protocol.md#search-file-compaction.
+// result is committed. See doc/reference/protocol.md#search-file-compaction.
 const CompactBlocks = 32 << 20 >> format.LargeShift
 
 const (
@@ -22,7 +22,7 @@ const (
 )
 
 // CompactCounts are the counters of compactions. Programs see them with the prefix srch_.
-// See doc/interfaces.md#counters.
+// See doc/reference/interfaces.md#counters.
 type CompactCounts struct {
 	CompactLogPage      int64 // blocks of log files that were read
 	CompactEntry        int64 // entries that were read
@@ -49,7 +49,7 @@ type CompactOptions struct {
 }
 
 // Order is the size class of a sorted file of so many blocks. Files of one class
-// are merged. See doc/format.md#sorted-files.
+// are merged. See doc/reference/format.md#sorted-files.
 func Order(blocks uint64) int { return bits.Len64(blocks) / 2 }
 
 // CompactRoom is how many blocks to allocate the next piece of work on c may need.
@@ -87,7 +87,7 @@ func inputs(c *format.SrchCompact) []format.SrchInput { return c.In[:min(int(c.N
 // A compaction of log files is one piece, and fails with alloc.ErrAgain if the transaction
 // has no room for it.
 //
-// The output never has both of two equal entries. See doc/format.md#compactions.
+// The output never has both of two equal entries. See doc/reference/format.md#compactions.
 func Compact(t *btree.Tx, c *format.SrchCompact, o CompactOptions) (done bool, err error) {
 	if o.Blocks == 0 {
 		o.Blocks = CompactBlocks
@@ -217,7 +217,7 @@ func (d *deleter) files(c *format.SrchCompact) (done bool, err error) {
 
 // file frees a file level by level, data blocks first, without reading those. in.Pos is the
 // level of the parents of the blocks that are freed now, in.Blk the first data block at or
-// below the rest. See doc/format.md#compactions.
+// below the rest. See doc/reference/format.md#compactions.
 func (d *deleter) file(in *format.SrchInput) (done bool, err error) {
 	f := &in.File
 	for in.Pos = max(in.Pos, 1); in.Pos < uint64(f.Height); in.Pos, in.Blk = in.Pos+1, 0 {

@@ -349,7 +349,7 @@ func TestProperty59_MergesStopBeforeThePaddedEntry(t *testing.T) {
 }
 
 // TestEmptyBlocks searches and merges a file with empty data blocks that have stale
-// bounds, as other implementations write them. See doc/format.md#sorted-files.
+// bounds, as other implementations write them. See doc/reference/format.md#sorted-files.
 func TestEmptyBlocks(t *testing.T) {
 	v := newVolume(t)
 	var f format.SrchFile

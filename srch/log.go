@@ -15,7 +15,7 @@ import (
 // blocks that it changes. Either all are appended or, on error, none is: it
 // returns alloc.ErrAgain if the transaction may lack room for them, or an
 // error of reading f's last path. f is valid in any case.
-// See doc/format.md#search-logs.
+// See doc/reference/format.md#search-logs.
 func AppendLog(t *btree.Tx, f *format.SrchFile, entries []format.SrchEntry) error {
 	if len(entries) == 0 {
 		return nil

@@ -41,7 +41,7 @@ func (r *sortedReader) atStop() bool {
 
 // lengthen codes an entry in n bytes if it has fewer, by high bytes of zero. Readers take
 // the number of bytes of each difference as it is, so that the entry stays the same.
-// See doc/format.md#search-entries.
+// See doc/reference/format.md#search-entries.
 func lengthen(enc []byte, n int) []byte {
 	lens, at := binary.LittleEndian.Uint16(enc), 2
 	for i := 0; i < 12; i += 4 {

@@ -10,7 +10,7 @@ import (
 	"scoutfs/format"
 )
 
-// MaxFound is how many entries a search holds at most. See doc/semantics.md#srch.
+// MaxFound is how many entries a search holds at most. See doc/reference/semantics.md#srch.
 const MaxFound = 1_000_000
 
 // minFound is how many entries a search keeps at least, also if the caller wants fewer, so
@@ -18,7 +18,7 @@ const MaxFound = 1_000_000
 const minFound = 4096
 
 // SearchCounts are the counters of searches. Programs see them with the prefix srch_. See
-// doc/interfaces.md#counters.
+// doc/reference/interfaces.md#counters.
 type SearchCounts struct {
 	SearchLog         int64 // log files
 	SearchLogBlock    int64 // data blocks of them
@@ -28,7 +28,7 @@ type SearchCounts struct {
 
 // Search finds the entries of one hash that are in a set of files an odd number of
 // times. It must see all files of one state of the volume. If there are too many
-// entries it finds the least ones. See doc/semantics.md#srch.
+// entries it finds the least ones. See doc/reference/semantics.md#srch.
 type Search struct {
 	Counts SearchCounts
 
@@ -53,7 +53,7 @@ func NewSearch(c *block.Cache, hash uint64, first, last format.Ino, most int) *S
 }
 
 // Log searches a log file. What the file says about its least and greatest entry may
-// be wrong, so all blocks are read. See doc/format.md#search-logs.
+// be wrong, so all blocks are read. See doc/reference/format.md#search-logs.
 func (s *Search) Log(f *format.SrchFile) error {
 	s.Counts.SearchLog++
 	return Blocks(s.cache, f, func(ref format.BlockRef, level int) error {
@@ -113,7 +113,7 @@ func (s *Search) sortedBlock(f *format.SrchFile, n uint64) error {
 }
 
 // firstBlock returns a data block such that all entries of the search are in it or behind
-// it. It skips blocks without entries. See doc/format.md#sorted-files.
+// it. It skips blocks without entries. See doc/reference/format.md#sorted-files.
 func (s *Search) firstBlock(f *format.SrchFile) (uint64, error) {
 	lo, hi := uint64(0), f.Blocks
 	for lo < hi {

@@ -23,7 +23,7 @@
 //
 // Lengths of files count data blocks, lengths of entries bytes. Nothing here
 // locks: a file belongs to the transaction that changes it.
-// See doc/format.md#search-files.
+// See doc/reference/format.md#search-files.
 package srch
 
 import (
@@ -63,7 +63,7 @@ func unzigzag(z uint64) uint64 {
 }
 
 // AppendEntry appends e's encoding after the entry prev, which is zero at the
-// start of a block. See doc/format.md#search-entries.
+// start of a block. See doc/reference/format.md#search-entries.
 func AppendEntry(b []byte, prev, e *format.SrchEntry) []byte {
 	z := [3]uint64{zigzag(e.Hash - prev.Hash), zigzag(uint64(e.Ino - prev.Ino)), zigzag(e.ID - prev.ID)}
 	at := len(b)

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// script runs commands of doc/operations.md in the directory of the volume's files. up mounts the
+// script runs commands of doc/guide/operations.md in the directory of the volume's files. up mounts the
 // volume, and down unmounts it.
 func (v *volume) script(text string) {
 	v.t.Helper()

@@ -22,7 +22,7 @@ import (
 )
 
 // These tests cover the caches of the kernels of several mounts, and the revocation of a lock
-// while requests of a mount's kernel wait: see doc/locking.md#cluster-locks. Each has a time
+// while requests of a mount's kernel wait: see doc/design/locking.md#cluster-locks. Each has a time
 // limit, since errors here cause hangs.
 
 const coherenceLimit = time.Minute
@@ -414,7 +414,7 @@ func TestOwnWritesWhileRevoked(t *testing.T) {
 }
 
 // A reader that follows a growing file sees no zeros in the place of records. The kernel leaves a
-// gap of microseconds in which it may (doc/status.md#known-limits); then the next read has them.
+// gap of microseconds in which it may (doc/reference/limits.md#known-limits); then the next read has them.
 func TestReadWhileAppended(t *testing.T) {
 	nodes := newCluster(t, 1)
 	log := nodes[0].on("log")

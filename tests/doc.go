@@ -2,5 +2,5 @@
 
 // Package tests runs the programs on real mounts: real daemons, the real
 // kernel, files or loop devices as devices. Its tests need root, /dev/fuse and
-// the build tag "system"; see doc/testing.md.
+// the build tag "system"; see doc/design/testing.md.
 package tests

@@ -86,7 +86,7 @@ func (v *volume) keepStalling(stall time.Duration) (stop func()) {
 }
 
 // judge reports the violations of a run, and adds it to some sums. The page cache may give zeros
-// while the size changes: see doc/locking.md#what-the-page-cache-cannot-promise.
+// while the size changes: see doc/design/locking.md#what-the-page-cache-cannot-promise.
 func judge(t *testing.T, c *checker, option string, sums ...*checked) {
 	var racing, others int64
 	for kind, n := range c.found {

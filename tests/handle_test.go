@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestHandlesOfTheOriginal checks the statements of doc/posix.md about file handles of the
+// TestHandlesOfTheOriginal checks the statements of doc/reference/posix.md about file handles of the
 // original. The kernel's FUSE decodes them before it asks the daemon: it expects three words, of
 // which the third is a generation.
 func TestHandlesOfTheOriginal(t *testing.T) {
@@ -54,7 +54,7 @@ func TestHandlesOfTheOriginal(t *testing.T) {
 				unix.Close(fd)
 			}
 			if (err == nil) != tc.works || err != nil && !errors.Is(err, unix.ESTALE) {
-				t.Errorf("%s: %v; if the kernel takes more handles now, doc/posix.md has to say so", tc.what, err)
+				t.Errorf("%s: %v; if the kernel takes more handles now, doc/reference/posix.md has to say so", tc.what, err)
 			}
 		}
 	}

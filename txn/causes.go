@@ -5,7 +5,7 @@ package txn
 import "scoutfs/internal/base/stats"
 
 // Causes counts why the engine has committed or dropped items. The fields have the names of
-// counters, see doc/interfaces.md#counters.
+// counters, see doc/reference/interfaces.md#counters.
 type Causes causeTable[int64]
 
 // causeTable lists the counters. N is a number, or an atomic one for the live values.

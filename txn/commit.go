@@ -23,7 +23,7 @@ var errLost = fmt.Errorf("txn: file data may be lost, its device could not be wr
 
 // Sync commits everything that operations did before the call and returns when
 // that is durable. Calls at the same time share a commit. It fails with EINTR
-// when ctx is done, and ENOLINK after Abort. See doc/semantics.md#fsync.
+// when ctx is done, and ENOLINK after Abort. See doc/reference/semantics.md#fsync.
 //
 // It fails with EIO if the data device could not be flushed during the commit: the
 // lost data is no longer in memory and cannot be written again. The commit itself is
@@ -119,7 +119,7 @@ func (e *Engine) commitLoop() {
 
 // commit ends the open transaction and opens the next one. It fails only when
 // the engine ends. flushErr is the error of a flush of the data device during this transaction, or
-// nil. See doc/protocol.md#mount-commits.
+// nil. See doc/reference/protocol.md#mount-commits.
 func (e *Engine) commit(flushErr error) error {
 	if err := e.wait(e.ctx, e.admission.entered()); err != nil {
 		return err
@@ -305,7 +305,7 @@ const (
 )
 
 // stepBloom sets the bits of all locks under which items were dirtied. An
-// empty log tree gets its bloom block here. See doc/format.md#bloom-filters.
+// empty log tree gets its bloom block here. See doc/reference/format.md#bloom-filters.
 func (e *Engine) stepBloom(*attempt) error {
 	if len(e.blooms) == 0 {
 		return nil

@@ -16,7 +16,7 @@ import (
 )
 
 // compactLoop compacts srch files: it requests the next piece at once while there is work.
-// See doc/protocol.md#search-file-compaction.
+// See doc/reference/protocol.md#search-file-compaction.
 func (e *Engine) compactLoop() {
 	for {
 		timer := time.NewTimer(e.o.CompactDelay())

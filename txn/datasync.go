@@ -11,7 +11,7 @@ import (
 
 // While the open transaction only records overwrites in place, the committed metadata leads to all
 // data that was written. A flush of the data device then makes that data durable, and a crash loses
-// nothing but times and versions. See doc/semantics.md#fdatasync.
+// nothing but times and versions. See doc/reference/semantics.md#fdatasync.
 //
 // The goroutine that commits also makes these flushes. A device reports a lost write to only one
 // flush, so two flushes must not overlap.

@@ -25,7 +25,7 @@
 //
 // A counter, the barrier, keeps old versions out: it rises when a commit completes,
 // before its items become clean and thus evictable. The result of a read that began
-// before is discarded. See doc/semantics.md#item-cache.
+// before is discarded. See doc/reference/semantics.md#item-cache.
 //
 // Totals and the xattr index cannot be read under a lock: see [Weak].
 //

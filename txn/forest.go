@@ -18,7 +18,7 @@ import (
 
 // forest is the state that the server has published: the fs root and all log trees. Reads
 // share a snapshot of it. A snapshot is valid for locks that were granted before the request
-// for its roots, and until this mount's next commit. See doc/semantics.md#reading-log-trees.
+// for its roots, and until this mount's next commit. See doc/reference/semantics.md#reading-log-trees.
 type forest struct {
 	reader *btree.Reader
 	fetch  chan struct{}            // a token: one request to the server at a time
@@ -131,7 +131,7 @@ func walkLogTrees(c *block.Cache, logsRoot *format.BtreeRoot, fn func(*format.Lo
 // withRoots calls read with a snapshot, and again with newer ones while blocks are stale. If
 // a request after the stale read returns the same roots, the blocks are damaged: that is an
 // error. Roots of an earlier request, which another task may have made, do not count.
-// See doc/format.md#block-references.
+// See doc/reference/format.md#block-references.
 func (e *Engine) withRoots(get func() (*snapshot, error), read func(*snapshot) error) error {
 	var stale *snapshot
 	var since int64 // stale reads up to that of stale
@@ -252,7 +252,7 @@ func release(blocks []*block.Block) {
 // NextHint returns the smallest key that is not below *key in any tree, deleted
 // or not, as the last commits left them; ENOENT if there is none. It needs no
 // lock: the caller then reads under the lock of that key.
-// See doc/semantics.md#reading-log-trees.
+// See doc/reference/semantics.md#reading-log-trees.
 func (e *Engine) NextHint(ctx context.Context, key *format.Key) (format.Key, error) {
 	if e.dead.Load() {
 		return format.Key{}, syscall.ENOLINK

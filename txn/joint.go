@@ -10,7 +10,7 @@ import (
 )
 
 // JointCommitter is a [Service] whose server may run in this process, on the same open metadata
-// device. See doc/protocol.md#joint-commits.
+// device. See doc/reference/protocol.md#joint-commits.
 type JointCommitter interface {
 	// CommitJointly is w.WriteFlush and CommitLogTrees with one flush less. It commits only if
 	// ready reports that the file data is durable. If ok is false both calls are still to be made.

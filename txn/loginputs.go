@@ -24,7 +24,7 @@ const (
 // logInputs are the items of several log trees in a range of keys, in ascending
 // order and one for each key: the one with the greatest seq, or the sum of all
 // differences of a total, with the greatest of their seqs. Sums of zero are left
-// out. See doc/protocol.md#merge-work.
+// out. See doc/reference/protocol.md#merge-work.
 //
 // It copies items from the trees a piece at a time, so that it needs only a few blocks in
 // memory at once, whatever the number and size of the trees.

@@ -17,7 +17,7 @@ import (
 	"scoutfs/format"
 )
 
-// Limits of the work on one request. See doc/protocol.md#merge-work.
+// Limits of the work on one request. See doc/reference/protocol.md#merge-work.
 const (
 	mergeDirty = 64 << 20 >> format.LargeShift // blocks that are written for it
 	// blocks that must be left to allocate and to free: more than one leaf takes
@@ -28,7 +28,7 @@ const (
 )
 
 // MergeCounts is what merges of log trees have done, as counters that begin with
-// btree_. See doc/interfaces.md#counters.
+// btree_. See doc/reference/interfaces.md#counters.
 type MergeCounts struct {
 	Merge              int64 // requests
 	MergeWalk          int64
@@ -43,7 +43,7 @@ type MergeCounts struct {
 }
 
 // mergeLoop does pieces of the log merges that the server has begun: it requests the next
-// piece at once while there are any. See doc/protocol.md#merge-requests.
+// piece at once while there are any. See doc/reference/protocol.md#merge-requests.
 func (e *Engine) mergeLoop() {
 	poll := time.NewTicker(e.o.MergePoll)
 	defer poll.Stop()
@@ -93,7 +93,7 @@ func (e *Engine) mergePiece() bool {
 
 // mergeInputs finds the log trees that take part in a merge. Commits replace the list
 // of log trees that the request names, but while the request is out they leave its
-// inputs alone, so that a newer list is as good. See doc/format.md#log-merges.
+// inputs alone, so that a newer list is as good. See doc/reference/format.md#log-merges.
 func (e *Engine) mergeInputs(req *format.MergeRequest) (roots []format.BtreeRoot, err error) {
 	for list := req.LogsRoot; ; {
 		roots = roots[:0]

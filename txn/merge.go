@@ -98,7 +98,7 @@ func (m *merge) join() {
 }
 
 // combine returns the current version of an item of which there are two; two parts
-// of a total are added. See doc/format.md#item-versions.
+// of a total are added. See doc/reference/format.md#item-versions.
 func combine(a, b *item) item {
 	if a.seq < b.seq {
 		a, b = b, a

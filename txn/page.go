@@ -11,7 +11,7 @@ import (
 	"scoutfs/internal/base/invariants"
 )
 
-// Flags of a cached item. See doc/semantics.md#item-cache.
+// Flags of a cached item. See doc/reference/semantics.md#item-cache.
 const (
 	itemDirty      = 1 << iota // must be written with the open transaction
 	itemPersistent             // a version exists or may exist in some tree

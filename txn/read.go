@@ -14,7 +14,7 @@ import (
 // full length. lk covers the key and is held R or W. It sees the changes of open
 // operations of this mount. A hit neither blocks nor allocates; a miss asks the
 // server for roots and reads the device. If ctx has a method IsScan that returns true, a miss
-// may read ahead: see doc/semantics.md#reading-ahead.
+// may read ahead: see doc/reference/semantics.md#reading-ahead.
 //
 // It fails with ENOENT, EINVAL for a wrong lock, EINTR when ctx is done, ENOLINK
 // after Abort, or as reading blocks does, EIO at the latest.
@@ -111,7 +111,7 @@ func (e *Engine) miss(ctx context.Context, lk *lock.Lock, k pkey) error {
 // Revoke is the items' part of a lock's revocation: it commits the dirty items under lk
 // and, unless W becomes R, drops all items in its range. Meanwhile lk has no user in a
 // mode that new does not serve. Revoke waits for the commit without a limit and fails
-// only after Abort. See doc/locking.md#cluster-locks.
+// only after Abort. See doc/design/locking.md#cluster-locks.
 func (e *Engine) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint64) error {
 	start, end := packKey(&lk.Start), packKey(&lk.End)
 	if old == format.LockWrite || old == format.LockWriteOnly {

@@ -68,7 +68,7 @@ type testServer struct {
 	commitMerge   func(*format.MergeComplete) error
 	getCompact    func() (format.SrchCompact, error) // nil: there is no work
 	commitCompact func(*format.SrchCompact) error
-	low, target   uint32 // entries of a mount's list of metadata blocks, as in doc/protocol.md#block-flow
+	low, target   uint32 // entries of a mount's list of metadata blocks, as in doc/reference/protocol.md#block-flow
 }
 
 func openServer(t testing.TB, meta block.Device) *testServer {
@@ -106,7 +106,7 @@ func (s *testServer) begin() {
 	s.tree = btree.Tx{Cache: s.cache, Writer: w, Alloc: s.pair}
 }
 
-// commit makes the changes durable. See doc/protocol.md#server-commits.
+// commit makes the changes durable. See doc/reference/protocol.md#server-commits.
 func (s *testServer) commit() error {
 	other, n := 1-s.cur, &s.next
 	if err := alloc.FillList(&s.tree, &n.ServerMetaAvail[other], &n.MetaAlloc[s.av], 4092, 8185); err != nil {
@@ -196,7 +196,7 @@ func (c testClient) GetLogTrees(context.Context) (lt format.LogTrees, err error)
 	return lt, err
 }
 
-// get opens a transaction. See doc/protocol.md#get_log_trees.
+// get opens a transaction. See doc/reference/protocol.md#get_log_trees.
 func (s *testServer) get(rid format.Rid) (lt format.LogTrees, err error) {
 	lt, ok, err := s.last(rid)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"scoutfs/srch"
 )
 
-// Triggers of a commit. See doc/protocol.md#mount-commits.
+// Triggers of a commit. See doc/reference/protocol.md#mount-commits.
 const (
 	minMetaRoom  = 16    // metadata blocks
 	minDataAvail = 65536 // data blocks

@@ -18,7 +18,7 @@ import (
 // Kind is the effect of an operation on free space.
 type Kind int
 
-// Kinds of operations. See doc/semantics.md#enospc.
+// Kinds of operations. See doc/reference/semantics.md#enospc.
 const (
 	Allocating Kind = iota // may use space: ENOSPC once metadata is low
 	Freeing                // frees space or changes in place: always admitted

@@ -35,7 +35,7 @@ const (
 // the merge's own items list as not merged yet. Seqs and counts of items do not show
 // that: some inputs may be deleted already, and a mount that has left may have changed a
 // total that a remaining mount created.
-// See doc/semantics.md#weak-reads and doc/format.md#log-merges.
+// See doc/reference/semantics.md#weak-reads and doc/reference/format.md#log-merges.
 type Weak struct {
 	cache *block.Cache
 	mu    syncs.Mutex // held over reads of the super and the lists of trees, which concurrent callers share

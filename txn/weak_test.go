@@ -172,7 +172,7 @@ func (m *merging) isInput(lt *format.LogTrees) bool {
 	return lt.Flags != 0 && m.status != nil && lt.FinalizeSeq < m.status.Seq
 }
 
-// inputs are the merged input items of a range. See doc/format.md#log-merges.
+// inputs are the merged input items of a range. See doc/reference/format.md#log-merges.
 func (m *merging) inputs(start, end format.Key) []btree.Item {
 	all := map[format.Key]btree.Item{}
 	for _, lt := range m.logs {

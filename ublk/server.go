@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package ublk serves files of a volume as block devices, through the kernel's ublk driver. See
-// doc/block.md.
+// doc/guide/block.md.
 //
 // A [Server] has the devices of one mount. Each is a [volume.Attachment], a device of the driver
 // with a thread and a ring for each queue, and a [Record], by which the next daemon finds the

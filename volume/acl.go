@@ -212,7 +212,7 @@ func (o *op) getACL(s *inodeEdit, name string) (acl, error) {
 }
 
 // inheritACLs gives the new inode s what the default ACL of dir says, or else
-// applies the caller's umask to its mode. See doc/semantics.md#acls.
+// applies the caller's umask to its mode. See doc/reference/semantics.md#acls.
 func (o *op) inheritACLs(dir, s *inodeEdit) (n newACLs, err error) {
 	if s.in.Mode&modeType == modeLnk {
 		return n, nil

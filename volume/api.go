@@ -267,7 +267,7 @@ type DirEntry struct {
 	Name []byte
 }
 
-// Statfs is the answer of [Volume.Statfs]. See doc/semantics.md#statfs.
+// Statfs is the answer of [Volume.Statfs]. See doc/reference/semantics.md#statfs.
 type Statfs struct {
 	Type          uint32 // format.StatfsMagic
 	Bsize, Frsize uint32 // 4096
@@ -279,7 +279,7 @@ type Statfs struct {
 	Inodes        uint64 // in use
 }
 
-// StatfsMore is the answer of [Volume.StatfsMore]. See doc/interfaces.md#statfs_more.
+// StatfsMore is the answer of [Volume.StatfsMore]. See doc/reference/interfaces.md#statfs_more.
 type StatfsMore struct {
 	Fsid               uint64
 	Rid                format.Rid
@@ -318,7 +318,7 @@ type Referring struct {
 	Name   string
 }
 
-// AllocEntry is one allocator of the volume. See doc/interfaces.md#alloc_detail.
+// AllocEntry is one allocator of the volume. See doc/reference/interfaces.md#alloc_detail.
 type AllocEntry struct {
 	ID     uint64
 	Blocks uint64 // 64 KiB if Meta, otherwise 4 KiB

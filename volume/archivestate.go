@@ -9,7 +9,7 @@ import (
 )
 
 // The archiver keeps its state in a directory in the volume's root. Released files cannot be
-// recalled without it. See doc/semantics.md#the-archivers-state-directory.
+// recalled without it. See doc/reference/semantics.md#the-archivers-state-directory.
 const (
 	archiveStateName = ".scoutfs-archive"
 	archiveIDXattr   = "trusted.archive.id"

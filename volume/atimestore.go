@@ -17,7 +17,7 @@ import (
 // An archive releases the files that were not read for the longest time, so all mounts have to
 // learn of a read. Storing its time needs W, which makes the other mounts drop their caches of the
 // whole group. So times are stored in batches, only for regular files, and only if the stored time
-// is much older. See doc/semantics.md#time-of-last-access.
+// is much older. See doc/reference/semantics.md#time-of-last-access.
 
 const (
 	// atimeSlack is by how many seconds the stored time may be behind. It keeps the readers of new

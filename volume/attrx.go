@@ -64,8 +64,8 @@ func checkAttrX(in *format.Inode, a *format.IocAttrX) error {
 	return nil
 }
 
-// setAttrX sets the attributes in the open transaction. See doc/semantics.md#set-attr-x
-// and doc/interfaces.md#set_attr_x.
+// setAttrX sets the attributes in the open transaction. See doc/reference/semantics.md#set-attr-x
+// and doc/reference/interfaces.md#set_attr_x.
 func (o *op) setAttrX(s *inodeEdit, a *format.IocAttrX) error {
 	in := &s.in
 	if err := checkAttrX(in, a); err != nil {

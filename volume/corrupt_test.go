@@ -53,7 +53,7 @@ func (l *logBuffer) String() string {
 }
 
 // TestCorruptItems reads items that contradict the format: the answer is EIO,
-// a line in the log with the identifier from doc/semantics.md#corruption, and a count.
+// a line in the log with the identifier from doc/reference/semantics.md#corruption, and a count.
 func TestCorruptItems(t *testing.T) {
 	w := newWorld(t, 2)
 	log := &logBuffer{}

@@ -77,7 +77,7 @@ func (v *Volume) create(c *Caller, n newInode) (Attr, error) {
 	return o.create(&n)
 }
 
-// create makes an inode. See doc/semantics.md#create.
+// create makes an inode. See doc/reference/semantics.md#create.
 func (o *op) create(n *newInode) (Attr, error) {
 	ino, err := o.v.newIno(&o.wait, n.mode&modeType == modeDir)
 	if err != nil {
@@ -168,7 +168,7 @@ func (o *op) expectRoom(dir *inodeEdit, n *newInode) error {
 }
 
 // initInode fills the new inode of s and returns the ACLs that it gets.
-// See doc/semantics.md#new-inodes.
+// See doc/reference/semantics.md#new-inodes.
 func (o *op) initInode(dir, s *inodeEdit, n *newInode, now format.Timespec) (newACLs, error) {
 	s.in = format.Inode{
 		NextReaddirPos: format.FirstReaddirPos,
@@ -236,7 +236,7 @@ func (v *Volume) Readlink(c *Caller, ino format.Ino) (string, error) {
 	return o.readSymlink(lk, ino, in.Size)
 }
 
-// readSymlink assembles and checks a target. See doc/semantics.md#symlink.
+// readSymlink assembles and checks a target. See doc/reference/semantics.md#symlink.
 func (o *op) readSymlink(lk *lock.Lock, ino format.Ino, size uint64) (string, error) {
 	m, log := &o.v.m, o.v.log
 	if size == 0 || size > format.MaxSymlink {

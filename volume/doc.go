@@ -66,5 +66,5 @@
 // held, and a hold never with a stripe held. So a commit waits at most for the
 // device, and a revocation at most for a commit.
 //
-// See doc/semantics.md.
+// See doc/reference/semantics.md.
 package volume

@@ -22,7 +22,7 @@ func (e *Extent) mapped() bool { return e.Blkno != 0 }
 func (e *Extent) written() bool { return e.Blkno != 0 && e.Flags&format.ExtentUnwritten == 0 }
 
 // online and offline are what e adds to the counts of its inode.
-// See doc/semantics.md#extents.
+// See doc/reference/semantics.md#extents.
 func (e *Extent) online() uint64 {
 	if e.written() {
 		return e.Blocks
@@ -86,7 +86,7 @@ func (w *window) at(b uint64) Extent {
 }
 
 // set makes the blocks of x what x says; no blocks and no flags remove them.
-// They must be a hole or lie inside of one extent. See doc/semantics.md#extents.
+// They must be a hole or lie inside of one extent. See doc/reference/semantics.md#extents.
 func (w *window) set(x Extent) error {
 	if x.Blocks == 0 || x.Iblock < w.from || x.end() > w.to {
 		return errOverlap

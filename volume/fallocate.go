@@ -149,7 +149,7 @@ func (o *op) fallocateIn(
 }
 
 // fallocateStep gives blocks to up to extentsPerStep extents, or makes them unwritten.
-// See doc/semantics.md#fallocate.
+// See doc/reference/semantics.md#fallocate.
 func (o *op) fallocateStep(s *inodeEdit, f *fallocating) (zeroed bool, err error) {
 	w, end := &o.win, blocksOf(f.end)
 	if err := o.load(w, o.v.engine, s.lk, s.ino, f.b, end, extentsPerStep+2); err != nil {

@@ -55,7 +55,7 @@ func (o *op) readInode(lk *lock.Lock, ino format.Ino, in *format.Inode) error {
 }
 
 // writeInode stores s.in as the inode of the open transaction, with its index
-// items. It sets meta_seq, and data_seq if s.data. See doc/semantics.md#inode-fields.
+// items. It sets meta_seq, and data_seq if s.data. See doc/reference/semantics.md#inode-fields.
 func (o *op) writeInode(s *inodeEdit) error {
 	if !s.fresh && isReg(&s.in) {
 		o.call.Resizing(s.ino, s.old.Size, s.in.Size)
@@ -200,7 +200,7 @@ func (v *Volume) Fsync(c *Caller, ino format.Ino) error {
 }
 
 // Fdatasync is [Volume.Fsync], except that a crash may take back the times and versions of files
-// that were only overwritten in place. See doc/semantics.md#fdatasync.
+// that were only overwritten in place. See doc/reference/semantics.md#fdatasync.
 func (v *Volume) Fdatasync(c *Caller, ino format.Ino) error {
 	v.m.TransCommitFsync.Add(1)
 	o := v.start(c)

@@ -41,7 +41,7 @@ func (l *lanes) abandon(grp uint64) {
 
 // newIno returns a number that no inode ever had. Directories have numbers of their own, so that
 // they and files are in different lock groups. It blocks when it has to ask the server for a
-// batch. See doc/semantics.md#inode-numbers.
+// batch. See doc/reference/semantics.md#inode-numbers.
 func (v *Volume) newIno(c context.Context, dir bool) (format.Ino, error) {
 	perLock := v.tun.inoAllocPerLock()
 	if dir && perLock == format.LockGroup {

@@ -16,7 +16,7 @@ type counter = *atomic.Int64
 type liveCounters counterTable[atomic.Int64]
 
 // Metrics are the counters of this package since the volume was opened. Their names
-// are an interface, see doc/interfaces.md#counters.
+// are an interface, see doc/reference/interfaces.md#counters.
 type Metrics counterTable[int64]
 
 // counterTable lists the counters. N is a number, or an atomic one for the live values.

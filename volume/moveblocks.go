@@ -77,7 +77,7 @@ type moving struct {
 	win      window // of From; the operation's is that of To
 }
 
-// checkMove refuses moves in the order that callers rely on. See doc/interfaces.md#move_blocks.
+// checkMove refuses moves in the order that callers rely on. See doc/reference/interfaces.md#move_blocks.
 func (o *op) checkMove(m *moving) error {
 	from, to := &m.from.in, &m.to.in
 	switch {
@@ -269,7 +269,7 @@ func (v *Volume) punchOffline(c *Caller, ino format.Ino, off, n, version uint64,
 
 // punchStep removes up to extentsPerPunch offline extents of the blocks [b, end) in the open
 // transaction, and returns the block from which on more may be there. Extents before one with data
-// are removed. See doc/semantics.md#punch-offline.
+// are removed. See doc/reference/semantics.md#punch-offline.
 func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint64, error) {
 	in := &s.in
 	if !isReg(in) {

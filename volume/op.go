@@ -304,7 +304,7 @@ func compareIndex(a, b indexRange) int {
 }
 
 // indexes collects the index groups that the inodes need if they are written in
-// transaction seq, in order. See doc/semantics.md#inode-indexes.
+// transaction seq, in order. See doc/reference/semantics.md#inode-indexes.
 func (o *op) indexes(set []indexRange, seq uint64) []indexRange {
 	add := func(r indexRange) {
 		if !slices.Contains(set, r) {

@@ -304,7 +304,7 @@ func groups(inos []format.Ino) iter.Seq[[]format.Ino] {
 //
 // It tells done of each inode how that went: EAGAIN if it is in use here or has a link,
 // errElsewhere if another mount uses it, errGone or nil if it was deleted already.
-// See doc/semantics.md#deletion.
+// See doc/reference/semantics.md#deletion.
 func (v *Volume) deleteGroup(c *Caller, inos []format.Ino, done func(ino format.Ino, err error)) {
 	o := v.start(c)
 	defer o.end()

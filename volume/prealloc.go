@@ -23,7 +23,7 @@ type request struct {
 
 // plan decides what to allocate for block b, which has no blocks. w knows the
 // extents from the start of b's region on and one behind b; online is the
-// inode's count. See doc/semantics.md#data-allocation.
+// inode's count. See doc/reference/semantics.md#data-allocation.
 func (p policy) plan(w *window, b, online uint64) request {
 	r := request{start: b, want: 1, flags: format.ExtentUnwritten}
 	e := w.at(b)

@@ -14,7 +14,7 @@ import (
 
 // An inode counts for its project if it has the project's usage xattr. The xattr changes in the
 // same transaction as the extents, so the total is right after any crash.
-// See doc/semantics.md#project-limits.
+// See doc/reference/semantics.md#project-limits.
 
 const (
 	// countedIDs is where the xattr ids of an inode continue when it is first counted. So the inode
@@ -344,7 +344,7 @@ func (o *op) isProjectTop(s *inodeEdit) (bool, error) {
 }
 
 // StatfsOf is [Volume.Statfs] for the caller of statfs on ino. In a project with limits, they are
-// the size, and its usage is what is used. See doc/semantics.md#statfs.
+// the size, and its usage is what is used. See doc/reference/semantics.md#statfs.
 func (v *Volume) StatfsOf(c *Caller, ino format.Ino) (Statfs, error) {
 	s, err := v.Statfs(c)
 	if err != nil || v.vers < 2 || ino == format.RootIno {

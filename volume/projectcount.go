@@ -18,7 +18,7 @@ import (
 //
 // It returns the directories among these entries, the next position or 0 at the end, and how many
 // inodes it has changed. EPERM without CAP_SYS_ADMIN, EOPNOTSUPP with format version 1, EINVAL for
-// the root, ENOENT or ESTALE if dir was removed. See doc/semantics.md#project-limits.
+// the root, ENOENT or ESTALE if dir was removed. See doc/reference/semantics.md#project-limits.
 func (v *Volume) CountProject(
 	c *Caller, dir format.Ino, id, pos uint64, limit int,
 ) (dirs []format.Ino, next uint64, changed int, err error) {

@@ -20,7 +20,7 @@ import (
 // earlier transactions of the mount and nothing of the open one, whose changes the ledger knows. So
 // a single mount keeps a limit exactly. It cannot see the open transactions of other mounts.
 // Therefore each mount takes only a share of the room before it commits and reads the total again.
-// See doc/semantics.md#project-limits.
+// See doc/reference/semantics.md#project-limits.
 
 const (
 	ledgerFresh = time.Second // how long a total is used
@@ -231,7 +231,7 @@ func (o *op) makeRoom(err error, hasWaited *bool) (again bool, _ error) {
 }
 
 // ProjectUsage returns the bytes and the inodes that count for a project. They include all changes
-// of this mount, and what other mounts have committed. See doc/semantics.md#project-limits.
+// of this mount, and what other mounts have committed. See doc/reference/semantics.md#project-limits.
 func (v *Volume) ProjectUsage(c *Caller, id uint64) (bytes, inodes uint64, err error) {
 	o := v.start(c)
 	defer o.end()

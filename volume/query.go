@@ -13,7 +13,7 @@ import (
 
 // Statfs returns space and inode counts as last committed by all mounts. Free space
 // counts both devices; available is only what files can take. It
-// waits for a server. See doc/semantics.md#statfs.
+// waits for a server. See doc/reference/semantics.md#statfs.
 func (v *Volume) Statfs(c *Caller) (Statfs, error) {
 	v.m.Statfs.Add(1)
 	o := v.start(c)
@@ -42,7 +42,7 @@ func (v *Volume) Statfs(c *Caller) (Statfs, error) {
 }
 
 // Metadata blocks that the server keeps for itself, and for each mount.
-// See doc/interfaces.md#statfs_more.
+// See doc/reference/interfaces.md#statfs_more.
 const (
 	reservedServer = 2 * format.AllocListNr
 	reservedMount  = format.AllocListNr + format.AllocListNr + 1028 + 913
@@ -82,7 +82,7 @@ func (v *Volume) StatfsMore(c *Caller) (StatfsMore, error) {
 // IndexDataSeq, from first to last in order of sequence number and inode. It
 // stops at the last sequence number that is stable in the whole cluster.
 // After at least one item an error is not reported. EINVAL for other indexes.
-// See doc/semantics.md#walk-inodes and doc/interfaces.md#walk_inodes.
+// See doc/reference/semantics.md#walk-inodes and doc/reference/interfaces.md#walk_inodes.
 func (v *Volume) WalkInodes(c *Caller, index int, first, last WalkEntry, limit int) ([]WalkEntry, error) {
 	var typ uint8
 	switch index {
@@ -184,7 +184,7 @@ func (o *op) walkGroup(out *[]WalkEntry, typ uint8, key, end format.Key, limit i
 // InoPath returns the path of ino by its first entry at or after (dir, pos).
 // EPERM without CAP_DAC_READ_SEARCH, ENOENT if there is no such entry,
 // ENAMETOOLONG if the path with a NUL has more than limit bytes, ELOOP if
-// directories above are being removed. See doc/semantics.md#inode-paths.
+// directories above are being removed. See doc/reference/semantics.md#inode-paths.
 func (v *Volume) InoPath(c *Caller, ino, dir format.Ino, pos uint64, limit int) (Path, error) {
 	if !c.Has(CapDacReadSearch) {
 		return Path{}, syscall.EPERM
@@ -288,7 +288,7 @@ func (v *Volume) ReferringEntries(c *Caller, ino, dir format.Ino, pos uint64, li
 }
 
 // AllocatedInos returns the numbers of inodes that have items of any kind, from ino on
-// in its lock group, in ascending order, at most limit. See doc/interfaces.md#get_allocated_inos.
+// in its lock group, in ascending order, at most limit. See doc/reference/interfaces.md#get_allocated_inos.
 func (v *Volume) AllocatedInos(c *Caller, ino format.Ino, limit int) (inos []format.Ino, err error) {
 	o := v.start(c)
 	defer o.end()

@@ -15,7 +15,7 @@ import (
 )
 
 // quotaFresh is how long the answer to a check is used again.
-// See doc/semantics.md#quota.
+// See doc/reference/semantics.md#quota.
 const quotaFresh = 5 * time.Second
 
 // maxQuotaAnswers is how many answers are kept.
@@ -123,7 +123,7 @@ func (o *op) eachRule(
 	}
 }
 
-// mayCreate checks the quota for a new inode in a directory. See doc/semantics.md#quota.
+// mayCreate checks the quota for a new inode in a directory. See doc/reference/semantics.md#quota.
 func (o *op) mayCreate(dir *inodeEdit) error {
 	set, err := o.quotaRules()
 	if set == nil || err != nil {
@@ -149,7 +149,7 @@ func (o *op) mayWrite(in *format.Inode) error {
 }
 
 // checkQuota fails with EDQUOT if the rule that applies to a user says so.
-// See doc/semantics.md#quota.
+// See doc/reference/semantics.md#quota.
 func (o *op) checkQuota(set *quotaSet, u quotaUse) error {
 	set.mu.Lock()
 	a, ok := set.answers[u]

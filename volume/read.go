@@ -55,7 +55,7 @@ func (v *Volume) Read(c *Caller, ino format.Ino, off int64, buf []byte) (n int, 
 	}
 }
 
-// read is one attempt. See doc/semantics.md#read.
+// read is one attempt. See doc/reference/semantics.md#read.
 func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 	lk, err := o.acquireToRead(ino, coherence.UseBackground)
 	if err != nil {

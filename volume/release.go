@@ -91,7 +91,7 @@ type releasing struct {
 }
 
 // releaseStep releases up to extentsPerStep extents in the open transaction.
-// See doc/semantics.md#release.
+// See doc/reference/semantics.md#release.
 func (o *op) releaseStep(s *inodeEdit, r *releasing) error {
 	if err := checkArchived(&s.in, r.version); err != nil {
 		return err

@@ -60,7 +60,7 @@ func (v *Volume) Rename(c *Caller, odir format.Ino, oname string, ndir format.In
 	return o.again(func() error { return o.rename(&r) })
 }
 
-// rename is one attempt. See doc/semantics.md#rename.
+// rename is one attempt. See doc/reference/semantics.md#rename.
 func (o *op) rename(r *renaming) error {
 	if r.odir != r.ndir {
 		if _, err := o.acquire(lock.Rename(), format.LockWrite); err != nil {

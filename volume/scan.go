@@ -49,7 +49,7 @@ func (v *Volume) RescheduleScan() { poke(v.orphans.resched) }
 // those of mounts that died and were reclaimed; items in log trees that living mounts
 // still write are theirs to delete, and they remember them. Several mounts may scan at the
 // same time: each leaves out the lock groups that another one deletes in.
-// See doc/semantics.md#deletion.
+// See doc/reference/semantics.md#deletion.
 func (v *Volume) ScanOrphans(ctx context.Context) error {
 	v.m.OrphanScan.Add(1)
 	s := orphanScan{
@@ -166,7 +166,7 @@ func (s *orphanScan) delete(inos []format.Ino) (used, rest []format.Ino, err err
 
 // readCommitted runs fn with the current roots, again with newer ones when
 // blocks turn out to be stale. EIO if the same roots are stale twice.
-// See doc/format.md#block-references.
+// See doc/reference/format.md#block-references.
 func (v *Volume) readCommitted(c *Caller, fn func(r *format.NetRoots) error) error {
 	var prev format.NetRoots
 	for {

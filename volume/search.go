@@ -19,7 +19,7 @@ import (
 //
 // It finds what was committed, and other inodes too: those whose xattr has a name of
 // the same hash, or was removed since. EINVAL for a name without the tag srch.
-// See doc/semantics.md#srch.
+// See doc/reference/semantics.md#srch.
 func (v *Volume) SearchXattrs(
 	c *Caller, name string, first, last format.Ino, limit int,
 ) (inos []format.Ino, end bool, err error) {

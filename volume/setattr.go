@@ -42,7 +42,7 @@ func (v *Volume) Setattr(c *Caller, ino format.Ino, s *SetAttr) (a Attr, err err
 	return a, err
 }
 
-// setattr is one attempt. See doc/semantics.md#setattr.
+// setattr is one attempt. See doc/reference/semantics.md#setattr.
 func (o *op) setattr(ino format.Ino, set *SetAttr) (Attr, error) {
 	var s *inodeEdit
 	var err error

@@ -16,7 +16,7 @@ import (
 // A call that finds no data blocks may wait for an archive to release some. The server does not
 // announce free blocks: a mount gets them with a commit, which each attempt causes. So only one of
 // the waiting calls tries again after each pause, and the others follow when it has found blocks.
-// See doc/semantics.md#waiting-for-space.
+// See doc/reference/semantics.md#waiting-for-space.
 
 const (
 	// spacePause is the time between two attempts of a mount's waiting calls.

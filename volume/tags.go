@@ -61,7 +61,7 @@ func totlValue(val []byte, valLen int) (uint64, error) {
 
 // tagEffects changes what hangs on an xattr's tags after it was created,
 // replaced (existed) or removed. oldTotal is the value that a totl xattr had.
-// See doc/semantics.md#xattr-tags.
+// See doc/reference/semantics.md#xattr-tags.
 func (o *op) tagEffects(s *inodeEdit, x *xattrChange, id uint64, existed bool, oldTotal uint64) error {
 	t, gone := &x.tags, x.val == nil
 	if t.set&format.TagSrch != 0 && existed == gone {
@@ -99,7 +99,7 @@ func (o *op) tagEffects(s *inodeEdit, x *xattrChange, id uint64, existed bool, o
 
 // deleteXattr removes the first xattr of an inode that is being deleted, in a transaction of
 // its own with what hangs on its tags. found is false if there is none.
-// See doc/semantics.md#deletion.
+// See doc/reference/semantics.md#deletion.
 func (o *op) deleteXattr(s *inodeEdit) (found bool, err error) {
 	if s.in.NextXattrID == 0 {
 		return false, nil // it never had one

@@ -9,7 +9,7 @@ import (
 
 // Totals returns up to limit totals in the order of their names, from a name on,
 // as they were committed by all mounts at a moment in the last 5 s. It asks for no
-// permission. See doc/semantics.md#totl.
+// permission. See doc/reference/semantics.md#totl.
 func (v *Volume) Totals(from [3]uint64, limit int) ([]format.IocXattrTotal, error) {
 	items := make([]txn.WeakItem, limit)
 	first, last := format.KeyTotl(from[0], from[1], from[2]), format.Key{Zone: format.ZoneTotl + 1}.Dec()
@@ -28,7 +28,7 @@ func (v *Volume) Totals(from [3]uint64, limit int) ([]format.IocXattrTotal, erro
 // XattrIndex returns up to limit places of inodes in the xattr index, from first to
 // last, in order and each once; only none at all means that no more follow. Else it is
 // as [Volume.Totals].
-// See doc/semantics.md#indx.
+// See doc/reference/semantics.md#indx.
 func (v *Volume) XattrIndex(first, last *format.IocXattrIndexEntry, limit int) ([]format.IocXattrIndexEntry, error) {
 	from := format.KeyXattrIndex(first.Major, first.Minor, first.Ino, 0)
 	to := format.KeyXattrIndex(last.Major, last.Minor, last.Ino, format.MaxKeyU64)

@@ -13,7 +13,7 @@ import (
 // Transfer is a direct read or overwrite whose one device operation the caller submits itself, so
 // that a thread can have many under way. It holds what [Volume.Read] and an overwrite hold while
 // the device works: the cluster lock, the inode's stripe for reading, and for a write the
-// transaction. It may end on another goroutine. See doc/transport.md#pipelines.
+// transaction. It may end on another goroutine. See doc/design/transport.md#pipelines.
 type Transfer struct {
 	FD int      // of the data device
 	Op block.Op // the caller sets Err

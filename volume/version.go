@@ -9,7 +9,7 @@ import (
 )
 
 // After a crash, changed contents must have a data version that no program has seen with other
-// contents. Two rules achieve that (doc/semantics.md#data-version):
+// contents. Two rules achieve that (doc/reference/semantics.md#data-version):
 //
 //   - A program learns only versions that are committed, so that none is given out twice.
 //   - Blocks of the committed file are overwritten in place only while no program can have seen the

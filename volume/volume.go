@@ -120,7 +120,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	return v, nil
 }
 
-// readRoot loads inode 1. See doc/protocol.md#mount-and-unmount.
+// readRoot loads inode 1. See doc/reference/protocol.md#mount-and-unmount.
 func (v *Volume) readRoot(ctx context.Context) error {
 	_, err := v.Getattr(&Caller{Cancel: ctx.Done()}, format.RootIno)
 	return err
@@ -165,7 +165,7 @@ func (v *Volume) Abort() {
 // Revoke is what [lock.Client] calls when the server takes a lock away or
 // reduces it: it makes the kernel and the item cache forget what the lock
 // covered, after committing what was changed under it. Pages go first, and
-// writes that this brings are served under the old mode: see doc/locking.md#cluster-locks.
+// writes that this brings are served under the old mode: see doc/design/locking.md#cluster-locks.
 // It implements [lock.Revoker].
 func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint64) error {
 	isInodes := lk.Start.Zone == format.ZoneFS

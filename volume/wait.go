@@ -14,7 +14,7 @@ import (
 	"scoutfs/internal/kernel/callers"
 )
 
-// What a waiter for offline data was doing. See doc/semantics.md#data-waiting.
+// What a waiter for offline data was doing. See doc/reference/semantics.md#data-waiting.
 const (
 	waitRead       = 1
 	waitWrite      = 2

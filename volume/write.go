@@ -77,7 +77,7 @@ type writing struct {
 	mapped bool // it was more than an overwrite in place
 }
 
-// write is one attempt. See doc/semantics.md#write.
+// write is one attempt. See doc/reference/semantics.md#write.
 func (o *op) write(ino format.Ino, w *writing) error {
 	s, err := o.lockToWrite(ino)
 	if err != nil {
@@ -239,7 +239,7 @@ type piece struct {
 
 // mapBlocks gives all blocks of p a place on the device, in o.win. If space runs
 // out it makes p shorter; ENOSPC and ENOBUFS are returned if nothing is left.
-// See doc/semantics.md#data-allocation.
+// See doc/reference/semantics.md#data-allocation.
 func (o *op) mapBlocks(s *inodeEdit, p *piece) error {
 	pol := o.v.tun.policy()
 	from, err := o.windowStart(s, p, pol)

@@ -14,7 +14,7 @@ import (
 )
 
 // checkXattrName refuses names outside of the name spaces.
-// See doc/semantics.md#xattrs.
+// See doc/reference/semantics.md#xattrs.
 func checkXattrName(name string) error {
 	if isACLName(name) {
 		return nil
@@ -124,7 +124,7 @@ func (v *Volume) Getxattr(c *Caller, ino format.Ino, name string, buf []byte) (i
 
 // Setxattr sets an xattr. flags is 0, XattrCreate (EEXIST if it is there) or
 // XattrReplace (ENODATA if it is not), and XattrKillSGID. ERANGE, E2BIG,
-// EINVAL, EOPNOTSUPP, EPERM. See doc/semantics.md#xattrs.
+// EINVAL, EOPNOTSUPP, EPERM. See doc/reference/semantics.md#xattrs.
 func (v *Volume) Setxattr(c *Caller, ino format.Ino, name string, val []byte, flags uint32) error {
 	switch {
 	case len(name) > format.MaxNameLen:
@@ -328,7 +328,7 @@ func (o *op) storeParts(s *inodeEdit, x *xattrChange, id uint64, oldParts int) e
 
 // Listxattr copies the names of all xattrs but those with the tag hide to buf,
 // each with a NUL, and returns how many bytes they need; with an empty buf only
-// that. ERANGE if buf is too small. See doc/semantics.md#xattrs.
+// that. ERANGE if buf is too small. See doc/reference/semantics.md#xattrs.
 func (v *Volume) Listxattr(c *Caller, ino format.Ino, buf []byte) (int, error) {
 	n := 0
 	err := v.walkXattrs(c, ino, 0, 0, func(_ uint32, _ uint64, name []byte, hidden bool) error {

@@ -13,7 +13,7 @@
 //
 // So tar gets the files back, and two short reads from the end tell what an object holds. The index
 // also has entries without a member: files of which only names or attributes have changed. See
-// doc/archive-design.md#objects.
+// doc/design/archive.md#objects.
 package container
 
 import (

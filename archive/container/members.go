@@ -27,7 +27,7 @@ type Tree interface {
 	WasDirectory(path string) bool
 }
 
-// SetTree makes the object fit for recovery with tar, as doc/archive-design.md#members-for-tar
+// SetTree makes the object fit for recovery with tar, as doc/design/archive.md#members-for-tar
 // describes it. It must precede the first member.
 func (w *Writer) SetTree(t Tree) { w.tree, w.anchors = t, make(map[string]string) }
 

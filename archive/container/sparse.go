@@ -19,7 +19,7 @@ import (
 const SparseSuffix = "-sparse"
 
 // IsSparse reports whether the copy is a map and the data without the holes. Its checksum then
-// leaves out the blocks of zeros: see doc/archive-design.md#sparse-members.
+// leaves out the blocks of zeros: see doc/design/archive.md#sparse-members.
 func (c *Copy) IsSparse() bool { return strings.HasSuffix(c.Object, SparseSuffix) }
 
 // maxHashedHoles is how many bytes of holes are worth hashing so that xxhsum can check a file.

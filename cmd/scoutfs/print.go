@@ -20,7 +20,7 @@ but then blocks change while they are read.
 
 With --json each line is an object: "structure" is its type, "of" the tree, list or file
 that it belongs to, "blkno" its block, and "value" holds its fields, with the names of
-doc/format.md. The structures are super, quorum, btree_block, item, alloc_list_block,
+doc/reference/format.md. The structures are super, quorum, btree_block, item, alloc_list_block,
 srch_parent, srch_block, bloom, and fault, which has a "message" about damage. An item
 also has its "key", "seq", "deletion" and "type". Numbers have up to 64 bits.
 

@@ -2,7 +2,7 @@
 
 package client
 
-// Xattrs that the daemon computes. See doc/interfaces.md#computed-xattrs.
+// Xattrs that the daemon computes. See doc/reference/interfaces.md#computed-xattrs.
 const (
 	// StateXattr has the word that `archive ls` prints for a file.
 	StateXattr = "user.scoutfs.state"

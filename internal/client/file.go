@@ -13,7 +13,7 @@ import (
 )
 
 // File is an open file or directory of a mount, with one method for each ioctl that this project
-// calls (doc/interfaces.md#ioctls). The methods return the errno of the ioctl as it is: ENOTTY says
+// calls (doc/reference/interfaces.md#ioctls). The methods return the errno of the ioctl as it is: ENOTTY says
 // that the file is of another file system. Those in lists.go make as many calls as a list needs.
 type File struct {
 	Fd int
@@ -134,7 +134,7 @@ func (f File) AllocDetail() ([]format.IocAllocDetailEntry, error) {
 }
 
 // FreeBlocks sums the allocators of a volume. The reserved metadata blocks do not count as free.
-// See doc/interfaces.md#scoutfs-df.
+// See doc/reference/interfaces.md#scoutfs-df.
 func FreeBlocks(s *format.IocStatfsMoreResult, allocators []format.IocAllocDetailEntry) (meta, data uint64) {
 	for _, e := range allocators {
 		if e.Bits&format.IocAllocMeta != 0 {
@@ -165,7 +165,7 @@ func (f File) StatInode(ino format.Ino) (Stat, error) {
 	return statOf(&st), err
 }
 
-// openInode opens any inode but the root by its number. See doc/interfaces.md#open-by-inode-number.
+// openInode opens any inode but the root by its number. See doc/reference/interfaces.md#open-by-inode-number.
 func (f File) openInode(ino format.Ino, flags int) (int, error) {
 	const inodeHandle = 0x81
 	var handle [16]byte

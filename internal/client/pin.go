@@ -26,7 +26,7 @@ var (
 
 // Pin keeps the metadata blocks of one super block from being used again. It protects no file data.
 // It ends with Close or with its process, when the mount loses its connection to the leader, and
-// when metadata space runs low. See doc/protocol.md#pins.
+// when metadata space runs low. See doc/reference/protocol.md#pins.
 type Pin struct {
 	file  File
 	id    uint64

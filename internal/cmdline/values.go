@@ -13,7 +13,7 @@ import (
 	"scoutfs/internal/base/text"
 )
 
-// Number decodes a count or an id. See doc/interfaces.md#numbers-in-arguments.
+// Number decodes a count or an id. See doc/reference/interfaces.md#numbers-in-arguments.
 func Number(what, s string) (uint64, error) {
 	v, err := text.ParseNumber(s)
 	if err != nil {

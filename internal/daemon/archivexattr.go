@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package archivexattr computes the xattrs through which the archive serves ordinary users. They
-// are not stored and not listed. See doc/interfaces.md#computed-xattrs.
+// are not stored and not listed. See doc/reference/interfaces.md#computed-xattrs.
 package daemon
 
 import (

@@ -2,7 +2,7 @@
 
 // Package query answers questions about the files of a volume from a view of its metadata device.
 // [Open] takes the view, and [Run] visits the files at and below some paths: by a scan of all
-// inodes, or by a walk of the directories if that is cheaper. See doc/query.md.
+// inodes, or by a walk of the directories if that is cheaper. See doc/guide/query.md.
 package query
 
 import (

@@ -1,4 +1,4 @@
-# Alerts for ScoutFS: see doc/monitoring.md. ScoutFSMountGone expects the scrape job "scoutfs".
+# Alerts for ScoutFS: see doc/guide/monitoring.md. ScoutFSMountGone expects the scrape job "scoutfs".
 groups:
   - name: scoutfs
     rules:

@@ -55,7 +55,7 @@ func (t *Table) Members() []format.Rid {
 //
 // The last members that make a majority stay until all other mounts have left and all members want
 // to leave. Members that may be dead do not count for that majority: the others could not elect a
-// server that lets them leave. See doc/protocol.md#farewell.
+// server that lets them leave. See doc/reference/protocol.md#farewell.
 func (t *Table) Depart() (leave []Departure, quiet []format.Rid) {
 	voters := make(map[format.Rid]bool)
 	for _, rid := range t.list(func(m *mount) bool {

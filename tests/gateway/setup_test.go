@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package gateway tests the S3 gateway of the original, built as it is released, on a mount. It is
-// a module of its own, since the gateway brings a hundred others. See doc/testing.md.
+// a module of its own, since the gateway brings a hundred others. See doc/design/testing.md.
 package gateway
 
 import (

@@ -24,7 +24,7 @@ import (
 // A guide says which pieces of a dump, and of the indexes of some objects, have a name or an inode.
 // It only saves time: all that it leads to can be found without it. It is a table of package spill,
 // a [guideHeader] in JSON, and the size and the checksum of that header. See
-// doc/archive-design.md#guides.
+// doc/design/archive.md#guides.
 
 // The kinds of records, with what follows in their keys, and their values.
 const (

@@ -19,7 +19,7 @@ import (
 )
 
 // Marks are the hidden xattrs in which a file records its copies and its state. See
-// doc/archive-design.md#xattrs.
+// doc/design/archive.md#xattrs.
 const (
 	copyMark = "scoutfs.hide.archive.copy." // + VERSION.DESTINATION.OBJECT
 	// the same; apart, so that a late update of the copy does not clear it
@@ -228,7 +228,7 @@ func (t *Table) RejectDissent(f *File) error {
 			}
 			f.Xattrs = append(slices.Clip(f.Xattrs), container.Xattr{Name: container.Name(rejectedName(c))})
 			t.env.Log.Error("a copy has other contents than an older one of the same version: it is kept, "+
-				"and not used; see doc/archive.md",
+				"and not used; see doc/guide/archive.md",
 				"path", f.Path(), "destination", c.Destination, "object", c.Object)
 		}
 	}

@@ -2,7 +2,7 @@
 
 // Package pieces has the table of checksums with which any part of a large copy can be verified
 // without the rest. A piece is a fixed number of the data bytes of a tar member, so holes take no
-// room in it. See doc/archive-design.md#pieces.
+// room in it. See doc/design/archive.md#pieces.
 package layout
 
 import (

@@ -2,7 +2,7 @@
 
 // Package segment has the names of segmented copies. The data of such a copy is cut into segments,
 // which are objects of their own and form a set. A further object, the head, has the tar headers
-// and the index, and its ID names the set. See doc/archive-design.md#segments.
+// and the index, and its ID names the set. See doc/design/archive.md#segments.
 package layout
 
 import (

@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// attachedMark is the xattr of a file that is a block device. See doc/block.md#the-mark.
+	// attachedMark is the xattr of a file that is a block device. See doc/guide/block.md#the-mark.
 	attachedMark = "scoutfs.hide.block"
 
 	positionNote = "scrub-position"

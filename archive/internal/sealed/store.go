@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package sealed compresses and encrypts the objects of a store. Callers keep the keys, offsets and
-// sizes of the plain objects. doc/archive-design.md#compressed-and-encrypted-objects has the
+// sizes of the plain objects. doc/design/archive.md#compressed-and-encrypted-objects has the
 // format.
 //
 //	plain object -> zstd frames and their table -> age -> KEY.zst.age in the store

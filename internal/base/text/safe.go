@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package printable keeps names that users chose from controlling a terminal or forging lines of a
-// log. See doc/security.md#names-in-output.
+// log. See doc/guide/security.md#names-in-output.
 package text
 
 import (

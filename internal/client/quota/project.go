@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package project sets, shows and removes the limits of directory trees, for `scoutfs project`. The
-// mounts count and enforce: see doc/semantics.md#project-limits.
+// mounts count and enforce: see doc/reference/semantics.md#project-limits.
 //
 // Each step leaves a state from which the same command can continue.
 package quota

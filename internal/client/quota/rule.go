@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package quotarule reads and writes quota rules as text. See doc/interfaces.md#quota-rules.
+// Package quotarule reads and writes quota rules as text. See doc/reference/interfaces.md#quota-rules.
 package quota
 
 import (

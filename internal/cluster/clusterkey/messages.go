@@ -13,7 +13,7 @@ import (
 )
 
 // The requests are forms of OPEN_INO_MAP, so that programs without key support answer with zeros.
-// See doc/protocol.md#key-changes.
+// See doc/reference/protocol.md#key-changes.
 const (
 	// ReloadGroup asks a mount to read the key blocks, and to reconnect if its key is outdated.
 	ReloadGroup = 0xfa << 56

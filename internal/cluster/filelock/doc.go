@@ -13,5 +13,5 @@
 //
 // Lock order: Client.mu, then the mutexes of the [Link] and of the functions given to [Call.Then].
 //
-// See doc/protocol.md#file-locks.
+// See doc/reference/protocol.md#file-locks.
 package filelock

@@ -51,7 +51,7 @@ const (
 	refused // the mount has too many locks
 )
 
-// message is a request or an answer. See doc/protocol.md#file-locks.
+// message is a request or an answer. See doc/reference/protocol.md#file-locks.
 type message struct {
 	verb   verb
 	ticket uint64 // names a request among those of its mount

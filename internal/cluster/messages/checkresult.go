@@ -2,7 +2,7 @@
 
 // Package checkresult has the summary of a check of a whole volume. Mounts pass the newest one to
 // each other through the server, and each host keeps it in a file. The volume itself is the wrong
-// place for the news that it is damaged. See doc/operations.md#check-a-mounted-volume.
+// place for the news that it is damaged. See doc/guide/operations.md#check-a-mounted-volume.
 package messages
 
 import (

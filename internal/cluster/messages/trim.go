@@ -5,7 +5,7 @@
 //
 // A trim goes from the end of the data device to its start. Mounts get their blocks from the front
 // of the largest free extent, so in the other direction they would keep getting blocks just ahead
-// of the trim, and each window would cost a commit. See doc/protocol.md#trimming.
+// of the trim, and each window would cost a commit. See doc/reference/protocol.md#trimming.
 package messages
 
 import (

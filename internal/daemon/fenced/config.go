@@ -31,7 +31,7 @@ const (
 	agentOutputWait = time.Second
 )
 
-// Environment variables of a fence agent. See doc/interfaces.md#fence-agents.
+// Environment variables of a fence agent. See doc/reference/interfaces.md#fence-agents.
 const (
 	RidEnv = "SCOUTFS_FENCED_REQ_RID"
 	IPEnv  = "SCOUTFS_FENCED_REQ_IP"

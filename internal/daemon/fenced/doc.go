@@ -8,5 +8,5 @@
 // host off from the devices, so only the agent itself can show the difference: [Inspect] reads its
 // files, and [Watch] sees the programs that it runs.
 //
-// See doc/fencing.md#agents-of-the-kernel-module.
+// See doc/guide/fencing.md#agents-of-the-kernel-module.
 package fenced

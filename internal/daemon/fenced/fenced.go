@@ -2,7 +2,7 @@
 
 // Package fenced is the fence daemon. It finds the fence requests in the status trees of all mounts
 // of its host, runs the fence agent for each, and reports the result to the server that asked. See
-// doc/interfaces.md#fence-agents.
+// doc/reference/interfaces.md#fence-agents.
 package fenced
 
 import (

@@ -24,7 +24,7 @@ import (
 	"scoutfs/mount"
 )
 
-// Variables that the installed agents use. See doc/interfaces.md#fence-agents.
+// Variables that the installed agents use. See doc/reference/interfaces.md#fence-agents.
 const (
 	runDirEnv   = "SCOUTFS_FENCED_RUN_DIR"
 	requestEnv  = "SCOUTFS_FENCED_REQ_DIR"
@@ -69,7 +69,7 @@ func (v variables) table() (*Table, error) {
 }
 
 // HostsAgent is the fence agent scoutfs-fence-hosts. It switches a host off only if it finds no
-// gentler proof. See doc/fencing-design.md#hosts-that-have-booted-since.
+// gentler proof. See doc/design/fencing.md#hosts-that-have-booted-since.
 type HostsAgent struct {
 	Env              []string
 	RunDir, Registry string

@@ -2,7 +2,7 @@
 
 // Package fencehosts switches hosts off with the programs of the distribution's package
 // fence-agents. One table says which program and which options belong to the address of a host.
-// See doc/fencing.md#the-table-of-hosts.
+// See doc/guide/fencing.md#the-table-of-hosts.
 package fenced
 
 import (

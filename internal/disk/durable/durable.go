@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package durable writes to a device that has other users. A failed flush may lose the writes of
-// each of them, but only its caller gets the error. See doc/protocol.md#failed-flushes.
+// each of them, but only its caller gets the error. See doc/reference/protocol.md#failed-flushes.
 package durable
 
 import (

@@ -2,7 +2,7 @@
 
 // Package spare keeps two copies of the super block on the metadata device. Each write of the super
 // block also replaces the older copy, in the same batch. So one copy is whole after a power cut,
-// and both are after a write that was flushed. See doc/format.md#spare-super-blocks.
+// and both are after a write that was flushed. See doc/reference/format.md#spare-super-blocks.
 //
 // Callers pass the buffers, which must be aligned for direct I/O.
 package durable

@@ -11,7 +11,7 @@ import (
 	"scoutfs/format"
 )
 
-// InodeCall is the number of INODE_CALL. See doc/interfaces.md#inode_call.
+// InodeCall is the number of INODE_CALL. See doc/reference/interfaces.md#inode_call.
 const InodeCall format.IoctlNr = 0x4040e881
 
 // InodeOp is what an INODE_CALL does.

@@ -4,7 +4,7 @@ package formatext
 
 import "scoutfs/format"
 
-// PinView is the number of PIN_VIEW. See doc/interfaces.md#pin_view.
+// PinView is the number of PIN_VIEW. See doc/reference/interfaces.md#pin_view.
 const PinView format.IoctlNr = 0x4018e882
 
 // PinOp is what a PIN_VIEW does.

@@ -2,7 +2,7 @@
 
 // Package projectquota says how the limits and the usage of projects are stored. It uses only quota
 // rules and tagged xattrs, which every program for format version 2 knows. See
-// doc/semantics.md#project-limits.
+// doc/reference/semantics.md#project-limits.
 package formatext
 
 import (

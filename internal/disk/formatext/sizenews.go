@@ -2,7 +2,7 @@
 
 // Package sizenews encodes the request by which a mount tells the others that it has made a file
 // longer. It is a form of OPEN_INO_MAP, so that servers and mounts without it answer with zeros.
-// See doc/protocol.md#new-sizes.
+// See doc/reference/protocol.md#new-sizes.
 package formatext
 
 import (

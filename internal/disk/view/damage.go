@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package damage describes metadata blocks that a mount or its server cannot read, for logs and
-// for health. See doc/protocol.md#merges-beside-damage.
+// for health. See doc/reference/protocol.md#merges-beside-damage.
 package view
 
 import (

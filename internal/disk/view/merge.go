@@ -33,7 +33,7 @@ func (l Spans) contains(k *format.Key) bool {
 }
 
 // Unmerged returns the keys of a completion that are still to be merged. inPlace reports whether
-// the completion's tree is a part of fs_root already. See doc/format.md#log-merges.
+// the completion's tree is a part of fs_root already. See doc/reference/format.md#log-merges.
 func Unmerged(c *format.MergeComplete, inPlace func() bool) (_ Span, ok bool) {
 	ownsBlocks := !c.MetaAvail.Ref.IsNull() || !c.MetaFreed.Ref.IsNull()
 	if ownsBlocks && !inPlace() {
@@ -56,7 +56,7 @@ type input struct {
 }
 
 // Merge finds the current version of each item among several trees.
-// See doc/format.md#item-versions.
+// See doc/reference/format.md#item-versions.
 type Merge struct {
 	// Unmerged has the keys that the running log merge has not brought to fs_root yet. Its inputs
 	// count only there. Elsewhere the inputs that remain while the merge deletes them one by one

@@ -3,7 +3,7 @@
 // Package fenceblocks reads and writes the two blocks of the metadata device through which hosts
 // tell each other which mounts are dead, and which ones the leader cannot fence. The device is the
 // channel because it needs no leader, outlasts every process, and takes writes only from hosts that
-// are trusted with the whole volume. See doc/format.md#fence-blocks.
+// are trusted with the whole volume. See doc/reference/format.md#fence-blocks.
 package proof
 
 import (

@@ -17,7 +17,7 @@ import (
 )
 
 // An entry of another boot comes from this host before a reboot, or from the host of which this one
-// is a clone. See doc/fencing-design.md#reboots-and-clones.
+// is a clone. See doc/design/fencing.md#reboots-and-clones.
 
 // Values of Entry.pulse. It is empty for a program that writes no pulses.
 const (

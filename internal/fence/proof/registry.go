@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package registry lists the mounts of this host in a durable directory, proves that one of them
-// is dead, and ends a mount that has to be fenced. See doc/fencing.md.
+// is dead, and ends a mount that has to be fenced. See doc/guide/fencing.md.
 package proof
 
 import (

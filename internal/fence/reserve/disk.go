@@ -4,7 +4,7 @@
 //
 // A reserved disk takes writes only from the paths that have registered a key. Each mount registers
 // its rid, and the leader removes the key of a mount to fence it. The reservation is the only
-// setting: nothing about it is stored in the volume. See doc/fencing-design.md#reservations.
+// setting: nothing about it is stored in the volume. See doc/design/fencing.md#reservations.
 package reserve
 
 import (

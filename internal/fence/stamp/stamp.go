@@ -3,7 +3,7 @@
 // Package stamp marks both devices of a mounted volume. The leader writes a [Stamp] to both each
 // second, and the other mounts write a pulse. Stamps show whether two devices have the same
 // history, and stamps and pulses show through any path that mounts live. See
-// doc/format.md#stamps-and-pulses and doc/fencing-design.md#stamps.
+// doc/reference/format.md#stamps-and-pulses and doc/design/fencing.md#stamps.
 package stamp
 
 import (

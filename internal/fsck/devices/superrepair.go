@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package superrepair brings back the super blocks of an unmounted volume. It comes before all
-// other repairs, which need both. See doc/operations.md#a-damaged-super-block.
+// other repairs, which need both. See doc/guide/operations.md#a-damaged-super-block.
 package devices
 
 import (

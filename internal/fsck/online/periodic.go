@@ -2,7 +2,7 @@
 
 // Package periodiccheck is the task of a daemon that checks its volume while its mount leads. So a
 // volume has one such check, however many mounts it has. On all mounts the task passes the last
-// result on. See doc/operations.md#the-periodic-check.
+// result on. See doc/guide/operations.md#the-periodic-check.
 package online
 
 import (

@@ -30,7 +30,7 @@ type Archive func(
 var ErrNoAddress = errors.New("the volume has an archive, but the policy with its addresses is lost: " +
 	"name the destinations with --archive ADDRESS, or give up their files with --without-archive")
 
-// What the archiver keeps in a volume. See doc/archive-design.md#xattrs.
+// What the archiver keeps in a volume. See doc/design/archive.md#xattrs.
 const (
 	policyNote  = "trusted.archive.policy"
 	policyFile  = "policy.toml"

@@ -2,7 +2,7 @@
 
 // Package hostdir makes and checks the directories in which daemons keep their state on a host:
 // the run directory and the registry. Root acts on what it finds there, so other users must not be
-// able to change it. No mode depends on the umask. See doc/security.md#files-of-the-host.
+// able to change it. No mode depends on the umask. See doc/guide/security.md#files-of-the-host.
 package hostdir
 
 import (

@@ -4,7 +4,7 @@
 // is named by its id in the pid namespace of this process.
 //
 // The methods of [Process] use libraries. The functions that take a thread serve FUSE requests,
-// and are written by hand: doc/dependencies.md says why.
+// and are written by hand: doc/design/dependencies.md says why.
 package procfs
 
 import (

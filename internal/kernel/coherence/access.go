@@ -12,7 +12,7 @@ import (
 
 // The kernel checks permissions by its own copy of a file's mode and owner, which it renews with
 // GETATTR. If it ignores that reply, it decides by the old copy. It does so after Grow, and after a
-// write that has returned meanwhile. See doc/locking.md#permissions.
+// write that has returned meanwhile. See doc/design/locking.md#permissions.
 
 // Access is what the kernel checks permissions by, apart from the ACL. The zero value stands for
 // unknown, and no inode has it.

@@ -13,7 +13,7 @@ import (
 
 // The kernel sends no request for mmap, and none for a page fault behind the size that it knows:
 // the program gets SIGBUS. So a call that adds a page to a file returns only when the kernels of
-// all mounts that use the file know its new size. See doc/locking.md#sizes.
+// all mounts that use the file know its new size. See doc/design/locking.md#sizes.
 
 // announceWait bounds the wait for a server that does not answer.
 const announceWait = formatext.SizeNewsWait + time.Second

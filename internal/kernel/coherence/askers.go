@@ -12,7 +12,7 @@ import (
 // After most changes the kernel only marks its attributes as invalid, and leaves their version. A
 // thread that takes an older reply afterwards makes them valid again, and so hides the change. A
 // notification raises the version, but costs the next call a GETATTR. So a change sends one only if
-// another thread has asked lately. See doc/locking.md#changes-beside-a-stat.
+// another thread has asked lately. See doc/design/locking.md#changes-beside-a-stat.
 
 // askTime is how long a thread may need to take the attributes from its reply.
 const askTime = 10 * time.Second

@@ -13,7 +13,7 @@ import (
 // A buffered WRITE has its data in the kernel's pages until the daemon takes the request, and a
 // valid page is not locked meanwhile. So the thread of lateclear.go can clear that data too, and
 // the daemon would store zeros. Where that is possible, zeros are compared with the writer's own
-// memory. See doc/locking.md#writes-that-the-kernel-clears.
+// memory. See doc/design/locking.md#writes-that-the-kernel-clears.
 
 const (
 	// suspectTime is how long after the last reply with a new size WRITEs are compared. The first

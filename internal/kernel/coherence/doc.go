@@ -21,7 +21,7 @@
 //  5. No notification waits for a request that waits for the notification.
 //  6. Every revocation finishes, whatever applications do.
 //
-// doc/locking.md#what-the-page-cache-cannot-promise lists the exceptions that the kernel imposes.
+// doc/design/locking.md#what-the-page-cache-cannot-promise lists the exceptions that the kernel imposes.
 //
 // # Rules
 //
@@ -63,7 +63,7 @@
 //     It is dropped with the attributes, and before its last reply if the directory has changed.
 //
 // The tests have a model of the kernel's side. They run this code in all orders of events, and
-// check the invariants. See doc/testing.md#the-model-of-the-kernels-caches.
+// check the invariants. See doc/design/testing.md#the-model-of-the-kernels-caches.
 //
 // Lock order: a turn of a revocation's drops or of a group's updates of sizes is held while the
 // kernel blocks. All mutexes are leaf mutexes.

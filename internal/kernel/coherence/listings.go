@@ -17,7 +17,7 @@ import (
 //
 // Only one handle of a directory at a time may use these pages. So when that handle asks for the
 // end, the kernel has stored all earlier replies, and the pages can be dropped if they are wrong.
-// See doc/locking.md#listings.
+// See doc/design/locking.md#listings.
 
 // maxListings bounds the listings of closed directories that the mount remembers, to about 8 MiB.
 const maxListings = 1 << 15

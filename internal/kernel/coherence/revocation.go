@@ -21,7 +21,7 @@ import (
 //     drops its own pages. Writeback and truncations are served, since dirty pages need both.
 //   - Sealed, when its pages have been dropped once more: all requests wait for the next grant.
 //
-// See doc/locking.md#every-revocation-ends.
+// See doc/design/locking.md#every-revocation-ends.
 
 const (
 	// maxLateRequests is how many requests for one inode a revocation serves before it shuts the

@@ -12,7 +12,7 @@ import (
 // The kernel takes over the size that a write or a truncation gives a file only when the thread
 // that made the call continues. Until then it ignores the sizes in replies to other threads. It
 // may also ignore them after another mount had the lock. So before such a reply this mount makes
-// sure that the kernel has the size. See doc/locking.md#sizes.
+// sure that the kernel has the size. See doc/design/locking.md#sizes.
 
 // resize has the last changes of a file's size on this mount. A thread's own change needs no care,
 // since its call has returned when it sends the next request.

@@ -8,7 +8,7 @@
 // the handler gets that as its buffer. Whatever the device does not transfer itself is copied
 // between the shadow and the pages.
 //
-// See doc/transport.md#zero-copy.
+// See doc/design/transport.md#zero-copy.
 package zerocopy
 
 import (

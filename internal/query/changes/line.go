@@ -11,7 +11,7 @@ import (
 
 // Line is what 'scoutfs watch' prints for a change, as JSON.
 // See
-// doc/interfaces.md#deletions-and-renames.
+// doc/reference/interfaces.md#deletions-and-renames.
 type Line struct {
 	Seq     uint64     `json:"seq"`
 	Ino     format.Ino `json:"ino"`

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// TestDuckDB needs the program duckdb. See doc/testing.md#duckdb.
+// TestDuckDB needs the program duckdb. See doc/design/testing.md#duckdb.
 func TestDuckDB(t *testing.T) {
 	asJSON, asParquet := tables(t)
 	for name, table := range map[string][]byte{"files.jsonl": asJSON, "files.parquet": asParquet} {

@@ -148,11 +148,11 @@ func TestBothFormats(t *testing.T) {
 }
 
 func TestHelpNamesAllColumns(t *testing.T) {
-	page, err := os.ReadFile("../../../doc/query.md")
+	page, err := os.ReadFile("../../../doc/guide/query.md")
 	must(t, err)
 	for _, c := range columns {
 		if !strings.Contains(Help, " "+c.name) || !bytes.Contains(page, []byte("`"+c.name+"`")) {
-			t.Errorf("the help or doc/query.md lacks %s", c.name)
+			t.Errorf("the help or doc/guide/query.md lacks %s", c.name)
 		}
 	}
 }

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package archtest checks the groups of packages and conventions that no linter checks: see
-// doc/architecture.md.
+// doc/design/architecture.md.
 package archtest
 
 import (

@@ -52,7 +52,7 @@ var utilities = []string{
 	"internal/callermem",
 }
 
-// groups are the six groups of doc/architecture.md, and the commands that wire them together.
+// groups are the six groups of doc/design/architecture.md, and the commands that wire them together.
 var groups = []group{
 	{"disk", nil, []string{
 		"format",
@@ -213,7 +213,7 @@ func TestGroups(t *testing.T) {
 		}
 		own, known := groupOf(f.dir)
 		if !known {
-			t.Errorf("%s: package %s is in no group: add it to this test and to doc/architecture.md", f.path(), f.dir)
+			t.Errorf("%s: package %s is in no group: add it to this test and to doc/design/architecture.md", f.path(), f.dir)
 			continue
 		}
 		for _, im := range f.imports() {

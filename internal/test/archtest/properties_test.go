@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// properties is how many rows doc/properties.md has.
+// properties is how many rows doc/design/properties.md has.
 const properties = 65
 
 var (
@@ -20,9 +20,9 @@ var (
 	propertyTest = regexp.MustCompile("([a-z/]+) `(TestProperty(\\d\\d)_\\w+)`")
 )
 
-// TestPropertyTable: doc/properties.md has a row for each property, with the tests that there are.
+// TestPropertyTable: doc/design/properties.md has a row for each property, with the tests that there are.
 func TestPropertyTable(t *testing.T) {
-	table, err := os.ReadFile(filepath.Join(root, "doc/properties.md"))
+	table, err := os.ReadFile(filepath.Join(root, "doc/design/properties.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,17 +37,17 @@ func TestPropertyTable(t *testing.T) {
 	}
 	rows := propertyRow.FindAllStringSubmatch(string(table), -1)
 	if len(rows) != properties {
-		t.Errorf("doc/properties.md has %d rows, want %d", len(rows), properties)
+		t.Errorf("doc/design/properties.md has %d rows, want %d", len(rows), properties)
 	}
 	for i, row := range rows {
 		tests := propertyTest.FindAllStringSubmatch(row[2], -1)
 		if row[1] != strconv.Itoa(i+1) || len(tests) == 0 && !strings.HasPrefix(row[2], "none yet: ") {
-			t.Errorf("doc/properties.md: row %d is about property %s, with %d tests", i+1, row[1], len(tests))
+			t.Errorf("doc/design/properties.md: row %d is about property %s, with %d tests", i+1, row[1], len(tests))
 		}
 		for _, test := range tests {
 			name := test[1] + " " + test[2]
 			if nr, _ := strconv.Atoi(test[3]); !exists[name] || nr != i+1 {
-				t.Errorf("doc/properties.md: row %d has test %s, which does not exist or is another property's",
+				t.Errorf("doc/design/properties.md: row %d has test %s, which does not exist or is another property's",
 					i+1, name)
 			}
 			exists[name] = false
@@ -55,7 +55,7 @@ func TestPropertyTable(t *testing.T) {
 	}
 	for name, missing := range exists {
 		if missing {
-			t.Errorf("test %s is not in doc/properties.md", name)
+			t.Errorf("test %s is not in doc/design/properties.md", name)
 		}
 	}
 }

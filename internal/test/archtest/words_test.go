@@ -24,7 +24,7 @@ func TestCommentsNameActors(t *testing.T) {
 	}
 }
 
-// bannedWords are the words for which the project uses another one. See doc/glossary.md.
+// bannedWords are the words for which the project uses another one. See doc/reference/glossary.md.
 var bannedWords = []struct {
 	pattern *regexp.Regexp
 	advice  string

@@ -24,7 +24,7 @@ import (
 const healTime = 10 * time.Minute
 
 // noticeTime is how long a mount may seem healthy after the last fault although the server has
-// fenced it, or is about to: doc/fencing.md.
+// fenced it, or is about to: doc/guide/fencing.md.
 const noticeTime = time.Minute
 
 // alive reports whether the host with this address has a mount that was not killed and

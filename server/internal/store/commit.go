@@ -13,7 +13,7 @@ import (
 
 const (
 	// Lists of free metadata blocks are filled up to FillTarget when their first block has
-	// fewer than FillLow. See doc/protocol.md#block-flow.
+	// fewer than FillLow. See doc/reference/protocol.md#block-flow.
 	FillLow    = 4092
 	FillTarget = format.AllocListNr
 
@@ -78,7 +78,7 @@ func (s *Store) breakLocked(err error) {
 }
 
 // commit writes everything that is dirty and then the super block. After an
-// error all of it is still to be written. See doc/protocol.md#server-commits.
+// error all of it is still to be written. See doc/reference/protocol.md#server-commits.
 func (s *Store) commit() error {
 	// A server that was stopped for long may have been replaced: what it takes for
 	// free blocks is the other one's by now. The first check may block, so it comes before
@@ -197,7 +197,7 @@ func (s *Store) fillLocked(t *btree.Tx, list *format.AllocList, most uint64) (do
 
 // startTransLocked begins the next transaction with the other pair of lists,
 // and exchanges the trees if the one to allocate from gets low.
-// See doc/protocol.md#block-flow.
+// See doc/reference/protocol.md#block-flow.
 func (s *Store) startTransLocked() {
 	s.pair.Reset(s.writer, s.super.ServerMetaAvail[s.active], s.super.ServerMetaFreed[s.active])
 	avail, freed := s.metaAvailLocked().TotalLen, s.metaFreedLocked().TotalLen

@@ -19,7 +19,7 @@ func (r room) least() int { return min(r.avail, r.freed) }
 // committer admits changes to a commit and decides when that runs: when no change is
 // being made and at least one waits for it. Changes that arrive while none is admitted
 // queue up, and are admitted together when the commit ends.
-// See doc/protocol.md#server-commits.
+// See doc/reference/protocol.md#server-commits.
 type committer struct {
 	mu        sync.Mutex
 	holders   int            // +checklocks:mu; changes between enter and leave

@@ -14,7 +14,7 @@ import (
 
 const (
 	// HoldBudget is how many blocks a change may allocate, and free.
-	// See doc/protocol.md#commit-budget.
+	// See doc/reference/protocol.md#commit-budget.
 	HoldBudget = 500
 	// MoveBudget is how much of it one move of extents may use. moveExtents is how many
 	// extents it may move, which takes some 50 ms: all other changes wait.

@@ -26,7 +26,7 @@ var errDeclined = errors.New("server: joint commit declined")
 // of the trees that needs an undo.
 //
 // ok is false if the Store is busy or anything fails. Then the outcome is not known: the caller has
-// to make its blocks durable itself, and call Update. See doc/protocol.md#joint-commits.
+// to make its blocks durable itself, and call Update. See doc/reference/protocol.md#joint-commits.
 func (s *Store) CommitJointly(w *block.Writer, ready func() bool, fn func(h *Hold) error) (ok bool) {
 	if s.check() != nil || !s.commits.runAlone() {
 		return false

@@ -17,7 +17,7 @@ import (
 // can enter a list only by way of a tree, and can enter a tree only when a commit drains a list of
 // freed blocks. So a pin notes blocks at the drain, and fills pass over them. Nothing else changes,
 // and no rollback has to undo a note: it is a fact about the pinned super block, or errs on the
-// safe side. See doc/protocol.md#pins.
+// safe side. See doc/reference/protocol.md#pins.
 
 // PinState says whether a pin has ended, and why.
 type PinState uint32
