@@ -67,13 +67,7 @@ RACE = -race -tags invariants -timeout $(TEST_TIME) $(UNOPTIMIZED:%=-gcflags='%/
 PLAIN_CHECKER = -gcflags='scoutfs/check=-race=false -d=checkptr=0'
 
 # These run one goroutine at a time and have no invariants, so the run would repeat that of `make test`.
-SEQUENTIAL = ./server/membership ./internal/kernel/coherence ./internal/test/archtest $(NO_GOROUTINES)
-
-# TestNoGoroutines fails when one of these starts a goroutine.
-NO_GOROUTINES = ./archive/container ./archive/internal/traits ./archive/internal/layout ./internal/base/spill \
-	./internal/base/stats ./internal/daemon/lifecycle ./internal/base/text ./internal/host/hostdir ./internal/base/stats \
-	./internal/base/syncs ./internal/cmdline ./internal/host/process ./internal/base/text ./internal/base/stats \
-	./internal/measure ./internal/test/testenv ./internal/base/syncs
+SEQUENTIAL = ./server/membership ./internal/kernel/coherence ./internal/test/archtest ./internal/daemon/lifecycle
 
 # These tests run on one goroutine too, and take several times as long with the race detector. Those
 # that reach invariants get them, and the checks of pointers, in a run without it.

@@ -12,8 +12,8 @@
 //     doc/reference/interfaces.md#commands.
 //   - The ioctls and xattr tags, which find changed files, release their data and stage it back.
 //     See doc/reference/interfaces.md#ioctls and doc/reference/interfaces.md#xattr-tags.
-//   - The status files below /run/scoutfs/sysfs. See doc/reference/interfaces.md#status-tree. Monitoring
-//     programs can also read the metrics of doc/guide/monitoring.md.
+//   - The status files below /run/scoutfs/sysfs. See doc/reference/interfaces.md#status-tree.
+//     Monitoring programs can also read the metrics of doc/guide/monitoring.md.
 //
 // These interfaces include those of the original ScoutFS kernel module. So a Go program can make
 // the ioctls with the original's client, github.com/versity/scoutfs-go, as the example does.
@@ -25,6 +25,6 @@
 // programs. New code goes into internal packages. The path of the module is "scoutfs", so go get
 // cannot fetch it, and another module needs a replace directive to import it.
 //
-// doc/design/architecture.md shows how the packages fit together, and CONTRIBUTING.md says how to change
-// them.
+// doc/design/architecture.md shows how the packages fit together, and CONTRIBUTING.md says how to
+// change them.
 package scoutfs

@@ -94,8 +94,9 @@ func (f *figures) runPart(ctx context.Context, name string, run func(*figures, c
 	return nil
 }
 
-// newPart returns the empty results of a part. Two parts get no table in doc/reference/performance.md,
-// because posix has the same calls, and each figure stands there once.
+// newPart returns the empty results of a part. Two parts get no table in
+// doc/reference/performance.md, because posix has the same calls, and each figure stands there
+// once.
 func newPart(name string, rounds int) measure.Part {
 	return measure.Part{Name: name, Rounds: rounds, Partial: name == "fuse" || name == "data"}
 }
@@ -177,7 +178,8 @@ func (f *figures) sizes(format string, numbers ...int) {
 	f.part.Sizes += fmt.Sprintf(format, args...)
 }
 
-// figureRow is a line of the text table, and the same figure as doc/reference/performance.md shows it.
+// figureRow is a line of the text table, and the same figure as doc/reference/performance.md shows
+// it.
 type figureRow struct {
 	what         string
 	ours, theirs string

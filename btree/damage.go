@@ -10,7 +10,8 @@ import (
 	"scoutfs/format"
 )
 
-// Lost is a block of a tree that cannot be read. See doc/reference/protocol.md#merges-beside-damage.
+// Lost is a block of a tree that cannot be read. See
+// doc/reference/protocol.md#merges-beside-damage.
 type Lost struct {
 	Ref        format.BlockRef
 	Level      int

@@ -11,7 +11,8 @@ import (
 
 // tree is a btree to walk.
 type tree struct {
-	// holes: the server may have put empty leaves in. See doc/reference/protocol.md#merges-beside-damage.
+	// holes: the server may have put empty leaves in. See
+	// doc/reference/protocol.md#merges-beside-damage.
 	holes bool
 
 	name    string // for messages, and as owner of its blocks

@@ -205,7 +205,8 @@ func TestBloomBits(t *testing.T) {
 	}
 }
 
-// TestQuotaHash compares encodings and hashes with known ones. See doc/reference/format.md#quota-rules.
+// TestQuotaHash compares encodings and hashes with known ones. See
+// doc/reference/format.md#quota-rules.
 func TestQuotaHash(t *testing.T) {
 	r := format.QuotaRule{NameVal: [3]uint64{7, 1000, 0}, Limit: 1048576, Prio: 10, Op: format.QuotaOpData,
 		NameSource: [3]uint8{0, format.QuotaUID, 0}, NameFlags: [3]uint8{0, format.QuotaSelect, 0}}

@@ -15,8 +15,8 @@ import (
 	"scoutfs/internal/disk/formatext"
 )
 
-// documented are the structures that doc/reference/interfaces.md describes, in the order of the tables of
-// each heading.
+// documented are the structures that doc/reference/interfaces.md describes, in the order of the
+// tables of each heading.
 var documented = map[string][]any{
 	"WALK_INODES":           {format.IocWalkInodesArgs{}, format.IocWalkEntry{}},
 	"INO_PATH":              {format.IocInoPathArgs{}, format.IocInoPathResult{}},
@@ -45,8 +45,8 @@ var documented = map[string][]any{
 	"Quota rules":           {format.QuotaRule{}},
 }
 
-// TestDocumentedIoctls compares the numbers and structures in doc/reference/interfaces.md with those of this
-// package.
+// TestDocumentedIoctls compares the numbers and structures in doc/reference/interfaces.md with
+// those of this package.
 func TestDocumentedIoctls(t *testing.T) {
 	text, err := os.ReadFile("../doc/reference/interfaces.md")
 	if err != nil {

@@ -147,7 +147,8 @@ func TestFreeOrder(t *testing.T) {
 	}
 }
 
-// TestKeyConstructors compares every constructor with the table of doc/reference/format.md#item-types.
+// TestKeyConstructors compares every constructor with the table of
+// doc/reference/format.md#item-types.
 func TestKeyConstructors(t *testing.T) {
 	for _, v := range []struct {
 		key  format.Key

@@ -125,7 +125,7 @@ func (e *entry) kept() KeptRequest {
 }
 
 // Adopt continues a connection that this process has frozen before an exec. It has to be called
-// before anything else maps memory through package fixedmem. It changes nothing in the kernel, so
+// before anything else maps memory through process.MapFixed. It changes nothing in the kernel, so
 // after an error another program can adopt the same state. Of o only MinIdle, Log, Sync, Buffer,
 // Free and ZeroCopy count.
 func Adopt(s *State, o Options) (*Conn, error) {

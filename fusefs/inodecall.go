@@ -70,8 +70,8 @@ func (r *request) inodeOp(a *formatext.InodeArgs) (int, error) {
 		return 0, r.batch(a)
 	case formatext.OpProjectUsage:
 		return 0, r.projectUsage(a)
-	case formatext.OpSetHidden, formatext.OpRemoveHidden, formatext.OpStage, formatext.OpStageFrom, formatext.OpStageHole, formatext.OpRelease,
-		formatext.OpRecreate, formatext.OpCountProject:
+	case formatext.OpSetHidden, formatext.OpRemoveHidden, formatext.OpStage, formatext.OpStageFrom,
+		formatext.OpStageHole, formatext.OpRelease, formatext.OpRecreate, formatext.OpCountProject:
 		return r.changeInode(a)
 	}
 	return 0, syscall.EINVAL

@@ -413,7 +413,8 @@ func (r *request) getQuotaRules() (int, error) {
 	return n, store(r, &a)
 }
 
-// getExtents needs a descriptor that is open for reading. See doc/reference/semantics.md#lseek-and-fiemap.
+// getExtents needs a descriptor that is open for reading. See
+// doc/reference/semantics.md#lseek-and-fiemap.
 func (r *request) getExtents() (int, error) {
 	if r.flags&syscall.O_ACCMODE == syscall.O_WRONLY {
 		return 0, syscall.EBADF

@@ -1,7 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package kernelcache connects the kernel's FUSE client to the rules that keep its caches coherent
-// with the rest of the cluster. The comment of package scoutfs/internal/kernel/coherence states the rules.
+// with the rest of the cluster. The comment of package scoutfs/internal/kernel/coherence states the
+// rules.
 //
 // [Cache] sends their notifications, and [Files] serves the requests whose replies the kernel
 // caches or trusts. This package also has the parts that depend on the state of threads in /proc,

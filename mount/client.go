@@ -249,7 +249,8 @@ func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply fun
 
 // announceSize is [volume.Options].AnnounceSize.
 func (m *Mount) announceSize(ctx context.Context, ino format.Ino, size uint64, again bool) ([16]uint64, error) {
-	resp, err := rpc.CmdOpenInoMap.Call(ctx, m.client.Load(), formatext.SizeNews{Ino: ino, Size: size, Again: again}.Args())
+	news := formatext.SizeNews{Ino: ino, Size: size, Again: again}
+	resp, err := rpc.CmdOpenInoMap.Call(ctx, m.client.Load(), news.Args())
 	return resp.Bits, err
 }
 

@@ -53,8 +53,8 @@ func (l pinLink) Send(request []byte, reply func([]byte, error)) {
 	}
 }
 
-// Withdraw implements [messages.PinLink]. The first server may answer before the mount has stored its
-// connection, and then nothing was sent.
+// Withdraw implements [messages.PinLink]. The first server may answer before the mount has stored
+// its connection, and then nothing was sent.
 func (l pinLink) Withdraw() {
 	if c := l.m.client.Load(); c != nil {
 		c.Withdraw(format.CmdPin)

@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package snapshot stands in for the server of a volume on read-only devices. It answers one mount
-// of the same process from one super block, over a connection in memory. So the mount reads as any
-// other does, but needs no quorum and no network. See doc/reference/protocol.md#snapshots.
 package mount
 
 import (
@@ -17,6 +14,10 @@ import (
 	"scoutfs/server"
 )
 
+// This file stands in for the server of a volume on read-only devices. It answers one mount
+// of the same process from one super block, over a connection in memory. So the mount reads as any
+// other does, but needs no quorum and no network. See doc/reference/protocol.md#snapshots.
+
 // snapshotServer answers the requests of a mount that only reads.
 type snapshotServer struct {
 	cache  *block.Cache
@@ -26,8 +27,8 @@ type snapshotServer struct {
 	checks messages.CheckBoard
 }
 
-// newSnapshotServer starts a server for a super block that never changes. term must be greater than that of
-// any server that the mount had before an upgrade.
+// newSnapshotServer starts a server for a super block that never changes. term must be greater than
+// that of any server that the mount had before an upgrade.
 func newSnapshotServer(cache *block.Cache, super *format.Super, term uint64) *snapshotServer {
 	s := &snapshotServer{cache: cache, super: super, pipes: pipes{make(chan net.Conn), make(chan struct{})}}
 	roots := format.NetRoots{FSRoot: super.FSRoot, LogsRoot: super.LogsRoot, SrchRoot: super.SrchRoot}
@@ -67,8 +68,8 @@ func (s *snapshotServer) Dial(ctx context.Context) (net.Conn, error) {
 // Close stops the server.
 func (s *snapshotServer) Close() { s.rpc.Close() }
 
-// refuseChange answers the requests that would change the volume. Without a handler the connection would
-// break, and the mount would repeat the request forever.
+// refuseChange answers the requests that would change the volume. Without a handler the connection
+// would break, and the mount would repeat the request forever.
 func refuseChange(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
 	reply(nil, syscall.EINVAL)
 }

@@ -14,8 +14,8 @@ type trigger struct{ armed atomic.Bool }
 // fire reports whether the trigger is armed, and disarms it. It may be called on hot paths.
 func (t *trigger) fire() bool { return t.armed.Load() && t.armed.Swap(false) }
 
-// triggers are listed in doc/reference/interfaces.md#triggers. Those of the server fire only on the mount
-// that runs it.
+// triggers are listed in doc/reference/interfaces.md#triggers. Those of the server fire only on the
+// mount that runs it.
 type triggers struct {
 	blockRemoveStale, forceFinalizeOurs, forcePartial, reclaimSkipFinalize, forceLogRotate,
 	compactLogsPad, srchMergeStop, statfsLockPurge, fillFreedList trigger

@@ -18,9 +18,9 @@ var (
 	_ messages.TrimDevice = (*fencedDevice)(nil)
 )
 
-// Trim implements [messages.TrimDevice] for the server, which checks its own lease. The mount's check would
-// wait for a replaced server to stop, and then let the discard pass. A discard that hangs makes the
-// device count as stalled, but one that fails does not.
+// Trim implements [messages.TrimDevice] for the server, which checks its own lease. The mount's
+// check would wait for a replaced server to stop, and then let the discard pass. A discard that
+// hangs makes the device count as stalled, but one that fails does not.
 func (g *fencedDevice) Trim(off, n int64) error {
 	d, ok := g.Device.(messages.TrimDevice)
 	switch {

@@ -232,7 +232,8 @@ func (a *Agent) Hurry() {
 }
 
 // Excuse names the slots, as bits, whose members have left. Until this member next knows a leader,
-// it also wins with the votes of all other slots. See doc/reference/protocol.md#leaving-at-shutdown.
+// it also wins with the votes of all other slots. See
+// doc/reference/protocol.md#leaving-at-shutdown.
 func (a *Agent) Excuse(slots uint16) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

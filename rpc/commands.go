@@ -10,7 +10,8 @@ import (
 	"scoutfs/format"
 )
 
-// The commands that a mount sends: number, request, response. See doc/reference/protocol.md#commands.
+// The commands that a mount sends: number, request, response. See
+// doc/reference/protocol.md#commands.
 var (
 	CmdAllocInodes       = define(format.CmdAllocInodes, u64, fixed[format.NetInoRange]())
 	CmdGetLogTrees       = define(format.CmdGetLogTrees, none, fixed[format.LogTrees]())

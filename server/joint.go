@@ -11,7 +11,8 @@ import (
 // CommitJointly is COMMIT_LOG_TREES for a mount of this process whose transaction is not durable
 // yet. The server writes the dirty blocks of w with its own, and the super block only if ready then
 // reports that the file data is durable. All other commits wait for ready. If ok is false the mount
-// has to write and flush w itself, and send COMMIT_LOG_TREES. See doc/reference/protocol.md#joint-commits.
+// has to write and flush w itself, and send COMMIT_LOG_TREES. See
+// doc/reference/protocol.md#joint-commits.
 func (s *Server) CommitJointly(lt format.LogTrees, w *block.Writer, ready func() bool) (ok bool) {
 	l := &s.logs
 	if !l.mayReopen(lt.Rid) { // it has not greeted this server

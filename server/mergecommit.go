@@ -14,7 +14,8 @@ import (
 )
 
 // commit records the result of a mount's request. It fails with ENOENT if the mount does
-// not have that request (any more): repeating it is harmless. See doc/reference/protocol.md#merge-work.
+// not have that request (any more): repeating it is harmless. See
+// doc/reference/protocol.md#merge-work.
 func (m *merger) commit(ctx context.Context, rid format.Rid, comp *format.MergeComplete) error {
 	return m.store.UpdateUntil(ctx, func(h *store.Hold) (bool, error) { return m.complete(h, rid, comp) })
 }

@@ -21,7 +21,8 @@ import (
 
 // A merge cannot finish while a range is left, and no other merge can start before it finishes. So
 // the server looks for damage wherever work has failed, and moves what a damaged block holds up
-// into log trees that are no inputs of this merge. See doc/reference/protocol.md#merges-beside-damage.
+// into log trees that are no inputs of this merge. See
+// doc/reference/protocol.md#merges-beside-damage.
 
 // asideRetry is how long the log trees that were set aside are no reason for another merge.
 const asideRetry = time.Hour

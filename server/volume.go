@@ -161,7 +161,8 @@ func (v *volume) changeOptions(
 // resize makes the volume use more of its devices. Zero and equal totals
 // change nothing. Data allocation zones grow if there would be too many of them, so that
 // mounts keep zones of their own everywhere; the original keeps the old size, and what it
-// adds beyond the last zone has none, see [alloc.Zones]. See doc/reference/protocol.md#resize_devices.
+// adds beyond the last zone has none, see [alloc.Zones]. See
+// doc/reference/protocol.md#resize_devices.
 func (v *volume) resize(ctx context.Context, _ format.Rid, r *format.NetResize) error {
 	return v.store.Update(ctx, func(h *store.Hold) error {
 		sup := h.Super()

@@ -29,7 +29,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// TestVectors encodes a sequence of entries, which begins as in doc/reference/format.md#search-entries.
+// TestVectors encodes a sequence of entries, which begins as in
+// doc/reference/format.md#search-entries.
 func TestVectors(t *testing.T) {
 	var prev format.SrchEntry
 	for i, c := range []struct {

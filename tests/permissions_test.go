@@ -77,9 +77,11 @@ func moveBlock(to, from int, toOff, version, flags uint64) error {
 
 func inodeOp(op formatext.InodeOp) func(*subject) error {
 	return func(s *subject) error {
-		a := formatext.InodeArgs{Ino: s.ino, Op: op, Version: s.version, Length: 4096, Ptr: s.buffer(), From: s.otherIno}
+		a := formatext.InodeArgs{Ino: s.ino, Op: op, Version: s.version, Length: 4096, Ptr: s.buffer(),
+			From: s.otherIno}
 		a.NameLen = uint64(copy(s.data, "scoutfs.hide.mark"))
-		_, _, e := unix.Syscall(unix.SYS_IOCTL, uintptr(s.fd), uintptr(formatext.InodeCall), uintptr(unsafe.Pointer(&a)))
+		_, _, e := unix.Syscall(unix.SYS_IOCTL, uintptr(s.fd), uintptr(formatext.InodeCall),
+			uintptr(unsafe.Pointer(&a)))
 		if e != 0 {
 			return e
 		}
@@ -151,7 +153,8 @@ var fileChanges = []fileChange{
 		name: "hole by number", nr: formatext.InodeCall, offline: true, rootOnly: true, keeps: true,
 		call: inodeOp(formatext.OpStageHole),
 	},
-	{name: "xattr by number", nr: formatext.InodeCall, rootOnly: true, keeps: true, call: inodeOp(formatext.OpSetHidden)},
+	{name: "xattr by number", nr: formatext.InodeCall, rootOnly: true, keeps: true,
+		call: inodeOp(formatext.OpSetHidden)},
 }
 
 func stageBlock(s *subject) error {

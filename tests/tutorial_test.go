@@ -51,8 +51,8 @@ func withoutVarying(output string) string {
 	return slowNotice.ReplaceAllString(output, "")
 }
 
-// TestTutorial types the commands of doc/start/tutorial.md into one shell. Each must succeed, and print
-// what the page shows. The page itself checks the volume at its end.
+// TestTutorial types the commands of doc/start/tutorial.md into one shell. Each must succeed, and
+// print what the page shows. The page itself checks the volume at its end.
 func TestTutorial(t *testing.T) {
 	page, err := os.ReadFile("../doc/start/tutorial.md")
 	if err != nil {

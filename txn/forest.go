@@ -18,7 +18,8 @@ import (
 
 // forest is the state that the server has published: the fs root and all log trees. Reads
 // share a snapshot of it. A snapshot is valid for locks that were granted before the request
-// for its roots, and until this mount's next commit. See doc/reference/semantics.md#reading-log-trees.
+// for its roots, and until this mount's next commit. See
+// doc/reference/semantics.md#reading-log-trees.
 type forest struct {
 	reader *btree.Reader
 	fetch  chan struct{}            // a token: one request to the server at a time

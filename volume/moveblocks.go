@@ -77,7 +77,8 @@ type moving struct {
 	win      window // of From; the operation's is that of To
 }
 
-// checkMove refuses moves in the order that callers rely on. See doc/reference/interfaces.md#move_blocks.
+// checkMove refuses moves in the order that callers rely on. See
+// doc/reference/interfaces.md#move_blocks.
 func (o *op) checkMove(m *moving) error {
 	from, to := &m.from.in, &m.to.in
 	switch {

@@ -231,7 +231,8 @@ func (o *op) makeRoom(err error, hasWaited *bool) (again bool, _ error) {
 }
 
 // ProjectUsage returns the bytes and the inodes that count for a project. They include all changes
-// of this mount, and what other mounts have committed. See doc/reference/semantics.md#project-limits.
+// of this mount, and what other mounts have committed. See
+// doc/reference/semantics.md#project-limits.
 func (v *Volume) ProjectUsage(c *Caller, id uint64) (bytes, inodes uint64, err error) {
 	o := v.start(c)
 	defer o.end()

@@ -288,7 +288,8 @@ func (v *Volume) ReferringEntries(c *Caller, ino, dir format.Ino, pos uint64, li
 }
 
 // AllocatedInos returns the numbers of inodes that have items of any kind, from ino on
-// in its lock group, in ascending order, at most limit. See doc/reference/interfaces.md#get_allocated_inos.
+// in its lock group, in ascending order, at most limit. See
+// doc/reference/interfaces.md#get_allocated_inos.
 func (v *Volume) AllocatedInos(c *Caller, ino format.Ino, limit int) (inos []format.Ino, err error) {
 	o := v.start(c)
 	defer o.end()

@@ -107,7 +107,8 @@ func (v *Volume) stage(c *Caller, ino format.Ino, st *staging) error {
 	return err
 }
 
-// stageStep writes as much of st.data as one transaction can take. See doc/reference/semantics.md#stage.
+// stageStep writes as much of st.data as one transaction can take. See
+// doc/reference/semantics.md#stage.
 func (o *op) stageStep(s *inodeEdit, st *staging) error {
 	in := &s.in
 	if err := st.check(o, in); err != nil {

@@ -15,8 +15,8 @@ import (
 	"syscall"
 )
 
-// program is a Store whose calls run a program of the host. doc/guide/archive-exec.md has the protocol.
-// The store checks keys, markers and sizes itself, so that a program can be simple.
+// program is a Store whose calls run a program of the host. doc/guide/archive-exec.md has the
+// protocol. The store checks keys, markers and sizes itself, so that a program can be simple.
 type program struct {
 	name string
 	root string // before each key; empty except in [Test]

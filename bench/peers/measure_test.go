@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package peers measures other rings and stores beside ours: see doc/reference/benchmarks.md#peers. A test
-// fails on an error or on wrong data, never on a figure.
+// Package peers measures other rings and stores beside ours: see doc/reference/benchmarks.md#peers.
+// A test fails on an error or on wrong data, never on a figure.
 package peers
 
 import (

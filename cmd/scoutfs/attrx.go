@@ -26,7 +26,8 @@ type attrX struct {
 	set         func(a *format.IocAttrX, text string) error // nil: only the file system sets it
 }
 
-// attrsX are in the order in which get-attr-x prints them. See doc/reference/interfaces.md#command-output.
+// attrsX are in the order in which get-attr-x prints them. See
+// doc/reference/interfaces.md#command-output.
 var attrsX = []attrX{
 	{"m", "meta_seq", "sequence number of the last change", format.IocAttrMetaSeq,
 		func(a *format.IocAttrX) any { return a.MetaSeq }, nil},

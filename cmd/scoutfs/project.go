@@ -11,7 +11,8 @@ import (
 
 func newProjectCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use: "project COMMAND", Short: "limit the space of directory trees", Long: quota.ProjectHelp, RunE: listCommands,
+		Use: "project COMMAND", Short: "limit the space of directory trees", Long: quota.ProjectHelp,
+		RunE:    listCommands,
 		Example: "  scoutfs project set /mnt/archive/physics --limit 20T",
 	}
 	// add makes a command that runs fn, and then prints the projects that show returns.

@@ -13,8 +13,9 @@ import (
 )
 
 // File is an open file or directory of a mount, with one method for each ioctl that this project
-// calls (doc/reference/interfaces.md#ioctls). The methods return the errno of the ioctl as it is: ENOTTY says
-// that the file is of another file system. Those in lists.go make as many calls as a list needs.
+// calls (doc/reference/interfaces.md#ioctls). The methods return the errno of the ioctl as it is:
+// ENOTTY says that the file is of another file system. Those in lists.go make as many calls as a
+// list needs.
 type File struct {
 	Fd int
 	// Kernel answers the ioctls instead of the real kernel, unless it is nil. Tests set it.
@@ -165,7 +166,8 @@ func (f File) StatInode(ino format.Ino) (Stat, error) {
 	return statOf(&st), err
 }
 
-// openInode opens any inode but the root by its number. See doc/reference/interfaces.md#open-by-inode-number.
+// openInode opens any inode but the root by its number. See
+// doc/reference/interfaces.md#open-by-inode-number.
 func (f File) openInode(ino format.Ino, flags int) (int, error) {
 	const inodeHandle = 0x81
 	var handle [16]byte

@@ -173,8 +173,8 @@ func (m *Mount) RemoveHidden(ino format.Ino, name string) error {
 // with EAGAIN. An empty value stands for a missing xattr. With the daemon of a release that cannot
 // compare, the call is not atomic.
 func (m *Mount) SwapHidden(ino format.Ino, name, old, value string) error {
-	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpSetHidden, Flags: formatext.SetHiddenSwap, NameLen: uint64(len(name)),
-		Offset: uint64(len(old))}
+	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpSetHidden, Flags: formatext.SetHiddenSwap,
+		NameLen: uint64(len(name)), Offset: uint64(len(old))}
 	if _, err := m.inodeCall(&a, []byte(name+old+value)); err != unix.ENOTTY && err != unix.EINVAL {
 		return err
 	}
@@ -211,7 +211,8 @@ func (m *Mount) Extents(ino format.Ino, off int64) ([]Extent, error) {
 // ReadOnline reads up to 4 MiB from the data device. ESTALE if the range has offline data, or if
 // the file does not have the version afterwards. Version 0 stands for any.
 func (m *Mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
-	n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpRead, Version: version, Offset: uint64(off)}, buf)
+	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpRead, Version: version, Offset: uint64(off)}
+	n, err := m.inodeCall(&a, buf)
 	if err == unix.ENOTTY {
 		return m.openedRead(ino, version, off, buf)
 	}
@@ -221,7 +222,8 @@ func (m *Mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte
 // Stage writes bytes that an archive has of a version of a file. Version, size and times stay.
 func (m *Mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error {
 	for len(b) > 0 {
-		n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpStage, Version: version, Offset: uint64(off)}, b)
+		a := formatext.InodeArgs{Ino: ino, Op: formatext.OpStage, Version: version, Offset: uint64(off)}
+		n, err := m.inodeCall(&a, b)
 		if err == unix.ENOTTY {
 			n, err = m.openedStage(ino, version, off, b)
 		}
@@ -236,8 +238,8 @@ func (m *Mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error
 // StageFrom moves the blocks of a range of another file into the same range of ino, which is
 // offline.
 func (m *Mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) error {
-	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpStageFrom, Version: version, Offset: uint64(off), Length: uint64(n),
-		From: from}
+	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpStageFrom, Version: version, Offset: uint64(off),
+		Length: uint64(n), From: from}
 	_, err := m.inodeCall(&a, nil)
 	if err == unix.ENOTTY {
 		return m.openedStageFrom(&a)
@@ -247,7 +249,8 @@ func (m *Mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) er
 
 // StageHole makes an offline range a hole, up to the end of its last block.
 func (m *Mount) StageHole(ino format.Ino, version uint64, off, n int64) error {
-	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpStageHole, Version: version, Offset: uint64(off), Length: WholeBlocks(n)}
+	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpStageHole, Version: version, Offset: uint64(off),
+		Length: WholeBlocks(n)}
 	_, err := m.inodeCall(&a, nil)
 	if err == unix.ENOTTY {
 		return m.openedStageHole(&a)
@@ -261,8 +264,8 @@ func WholeBlocks(n int64) uint64 { return (uint64(n) + format.SmallSize - 1) &^ 
 // Release takes all data of a file offline. It opens a file that may be in use, so that the kernel
 // refuses a running program with ETXTBSY, and a file with a lease with EWOULDBLOCK.
 func (m *Mount) Release(ino format.Ino, version uint64, size int64) error {
-	_, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpRelease, Version: version, Length: WholeBlocks(size)},
-		nil)
+	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpRelease, Version: version, Length: WholeBlocks(size)}
+	_, err := m.inodeCall(&a, nil)
 	if err != unix.EBUSY && !isUnknown(err) {
 		return err
 	}

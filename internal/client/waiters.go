@@ -30,7 +30,8 @@ func (m *Mount) AwaitWaiters(ctx context.Context, seen uint32, limit time.Durati
 		}
 	}()
 	count, err := m.inodeCall(&formatext.InodeArgs{
-		Op: formatext.OpAwaitWaiters, Version: uint64(seen), Length: uint64(min(limit, formatext.MaxAwait).Milliseconds()),
+		Op: formatext.OpAwaitWaiters, Version: uint64(seen), Length: uint64(min(limit,
+			formatext.MaxAwait).Milliseconds()),
 	}, nil)
 	if !isUnknown(err) {
 		return uint32(count), err

@@ -1,6 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package manpage makes manual pages from the help of commands and from Markdown.
 package cmdline
 
 import (
@@ -17,6 +16,8 @@ import (
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
 )
+
+// This file makes manual pages from the help of commands and from Markdown.
 
 // GroupList returns Markdown that names the pages of those commands that belong to a group.
 func GroupList(g *cobra.Group, commands []*cobra.Command) string {

@@ -1,7 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package archivexattr computes the xattrs through which the archive serves ordinary users. They
-// are not stored and not listed. See doc/reference/interfaces.md#computed-xattrs.
 package daemon
 
 import (
@@ -21,6 +19,9 @@ import (
 	"scoutfs/internal/disk/view"
 	"scoutfs/volume"
 )
+
+// This file computes the xattrs through which the archive serves ordinary users. They
+// are not stored and not listed. See doc/reference/interfaces.md#computed-xattrs.
 
 // maxPath bounds the work for one name of a file.
 const maxPath = 64 << 10

@@ -1,6 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package fusetrace counts the requests of a FUSE mount with a tracepoint of the kernel.
 package measure
 
 import (
@@ -13,6 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 )
+
+// This file counts the requests of a FUSE mount with a tracepoint of the kernel.
 
 const event = "events/fuse/fuse_request_send/"
 

@@ -1,18 +1,19 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package results holds the results of measurements and campaigns, and writes them as tables into
-// the pages below doc. A page marks the place of each table:
-//
-//	<!-- begin NAME -->
-//	<!-- end NAME -->
-//
-// The scripts figures and campaign call it through the program in the directory tables.
 package measure
 
 import (
 	"fmt"
 	"strings"
 )
+
+// This file holds the results of measurements and campaigns, and writes them as tables into
+// the pages below doc. A page marks the place of each table:
+//
+//	<!-- begin NAME -->
+//	<!-- end NAME -->
+//
+// The scripts figures and campaign call it through the program in the directory tables.
 
 // Machine is what a table says about the machine that it was measured on.
 type Machine struct {

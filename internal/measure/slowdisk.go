@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package slowdisk serves files as disks with latency and a deep queue, for measurements. Each
-// read, write and flush is answered after a fixed delay, any number of them at once. Nothing is
-// durable.
 package measure
 
 import (
@@ -17,6 +14,10 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 )
+
+// This file serves files as disks with latency and a deep queue, for measurements. Each
+// read, write and flush is answered after a fixed delay, any number of them at once. Nothing is
+// durable.
 
 // firstNode is the node id of the first disk. The root has 1.
 const firstNode = 2
@@ -48,8 +49,8 @@ func ReadWaits(dir string) (int, error) {
 	return int(st.Files), nil
 }
 
-// ServeSlowDisks mounts a directory on dir that has each of the files under its base name, and serves it
-// until it is unmounted. It calls ready once the directory can be used, and needs root.
+// ServeSlowDisks mounts a directory on dir that has each of the files under its base name, and
+// serves it until it is unmounted. It calls ready once the directory can be used, and needs root.
 func ServeSlowDisks(dir string, paths []string, delay time.Duration, ready func()) error {
 	d := &disks{RawFileSystem: fuse.NewDefaultRawFileSystem(), delay: delay}
 	for _, path := range paths {

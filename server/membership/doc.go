@@ -3,8 +3,8 @@
 // Package membership decides what each mount is to the server: whether it belongs to the volume,
 // whether a new server still waits for it, whether it has to be fenced, and when it may leave.
 // [Table] has one state for each mount. It takes events and returns the actions that follow. It
-// does no I/O, has no clock and starts no goroutines. See doc/reference/protocol.md#recovery, #reclaim
-// and #farewell.
+// does no I/O, has no clock and starts no goroutines. See doc/reference/protocol.md#recovery,
+// #reclaim and #farewell.
 //
 //	        Join          Farewell             Depart             Reclaimed
 //	ABSENT ------> JOINED --------> DEPARTING --------> RELEASED -----------> ABSENT

@@ -240,17 +240,18 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 		var report env.Report
 		limits := c.dir.Policy().Objects
 		wanted := func(j *state.Job) bool { return j.Destination == to && c.isDue(j) }
-		more, err := c.worker.Work(state.CopyJob, limits.Files, wanted, func(jobs []*state.Job, inos []format.Ino) error {
-			r := c.newRound(to, &report)
-			// With so many inodes some need no work, so waiting would not fill an object either.
-			r.flush = limits.Wait.Duration == 0 || groupOf(jobs) == dueGroup || len(inos) >= limits.Files
-			rest := r.gather(ctx, inos)
-			spec := state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: jobs[0].Due, Destination: to}
-			if err := c.worker.Add(spec, rest); err != nil {
-				return err
-			}
-			return r.run(ctx) // a file that has changed comes again through the index
-		})
+		more, err := c.worker.Work(state.CopyJob, limits.Files, wanted,
+			func(jobs []*state.Job, inos []format.Ino) error {
+				r := c.newRound(to, &report)
+				// With so many inodes some need no work, so waiting would not fill an object either.
+				r.flush = limits.Wait.Duration == 0 || groupOf(jobs) == dueGroup || len(inos) >= limits.Files
+				rest := r.gather(ctx, inos)
+				spec := state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: jobs[0].Due, Destination: to}
+				if err := c.worker.Add(spec, rest); err != nil {
+					return err
+				}
+				return r.run(ctx) // a file that has changed comes again through the index
+			})
 		if report.Objects > 0 {
 			c.env.Log.Info("copied", "destination", to, "files", report.Files, "bytes", report.Bytes,
 				"objects", report.Objects)

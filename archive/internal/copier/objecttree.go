@@ -34,8 +34,8 @@ func pathNote(to string, dir format.Ino) string {
 // maxRemembered bounds each cache of an objectTree.
 const maxRemembered = 4096
 
-// objectTree is the [container.Tree] of one object. Its failures must not keep a file from its copy, so
-// it only logs them.
+// objectTree is the [container.Tree] of one object. Its failures must not keep a file from its
+// copy, so it only logs them.
 type objectTree struct {
 	*Copier
 	to    string
@@ -179,8 +179,9 @@ func (l *objectTree) WasDirectory(path string) bool {
 	return was
 }
 
-// enterAhead calls [objectTree.Directory] for the directories of the first names of files, in lockstep.
-// It takes each directory and each path once, since a second call must see the notes of the first.
+// enterAhead calls [objectTree.Directory] for the directories of the first names of files, in
+// lockstep. It takes each directory and each path once, since a second call must see the notes of
+// the first.
 func (l *objectTree) enterAhead(items []*item) {
 	var dirs []container.Link
 	for _, it := range items {

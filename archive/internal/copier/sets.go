@@ -172,7 +172,8 @@ func (c *Copier) SweepSegments(ctx context.Context, s destination.Store, to stri
 			return err
 		}
 	}
-	w := sweep{Copier: c, store: s, to: to, prefix: layout.SegmentPrefix, needed: needed, mayDelete: mayDelete, report: r}
+	w := sweep{Copier: c, store: s, to: to, prefix: layout.SegmentPrefix, needed: needed, mayDelete: mayDelete,
+		report: r}
 	return w.run(ctx)
 }
 

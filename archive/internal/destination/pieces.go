@@ -82,8 +82,8 @@ func (f *Fetcher) CheckPieces(ctx context.Context, c *container.Copy) error {
 	return err
 }
 
-// Pieces returns the verified table of a copy. After [layout.ErrBadPieces], [Fetcher.Read] may still
-// find the whole copy good.
+// Pieces returns the verified table of a copy. After [layout.ErrBadPieces], [Fetcher.Read] may
+// still find the whole copy good.
 func (f *Fetcher) Pieces(ctx context.Context, c *container.Copy) (*layout.Pieces, error) {
 	b, err := f.table(ctx, c)
 	if IsLost(err) && dataOf(c) != PlaceOf(c) { // the segments may have outlasted their head

@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package pieces has the table of checksums with which any part of a large copy can be verified
-// without the rest. A piece is a fixed number of the data bytes of a tar member, so holes take no
-// room in it. See doc/design/archive.md#pieces.
 package layout
 
 import (
@@ -13,6 +10,10 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 )
+
+// This file has the table of checksums with which any part of a large copy can be verified
+// without the rest. A piece is a fixed number of the data bytes of a tar member, so holes take no
+// room in it. See doc/design/archive.md#pieces.
 
 const (
 	// DefaultPieceSize is the size of the pieces of new copies, in bytes.
@@ -38,7 +39,8 @@ type PiecesBuilder struct {
 	size, filled int64
 }
 
-// NewPiecesBuilder starts the table of a member. encodedMap is what precedes the data of a sparse one.
+// NewPiecesBuilder starts the table of a member. encodedMap is what precedes the data of a sparse
+// one.
 func NewPiecesBuilder(pieceSize int64, encodedMap []byte) *PiecesBuilder {
 	b := &PiecesBuilder{digest: xxhash.New(), size: pieceSize}
 	for _, n := range []uint64{uint64(pieceSize), uint64(len(encodedMap)), xxhash.Sum64(encodedMap)} {

@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package segment has the names of segmented copies. The data of such a copy is cut into segments,
-// which are objects of their own and form a set. A further object, the head, has the tar headers
-// and the index, and its ID names the set. See doc/design/archive.md#segments.
 package layout
 
 import (
@@ -10,6 +7,10 @@ import (
 	"strconv"
 	"strings"
 )
+
+// This file has the names of segmented copies. The data of such a copy is cut into segments,
+// which are objects of their own and form a set. A further object, the head, has the tar headers
+// and the index, and its ID names the set. See doc/design/archive.md#segments.
 
 const (
 	// SegmentPrefix starts the keys of segments. The first release lists no such key.

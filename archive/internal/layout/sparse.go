@@ -1,10 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package sparse describes files with holes: the map of their data, its form in a tar member, and
-// checksums that do not depend on where the holes are.
-//
-// The contents of a file travel as calls of [io.WriterAt] with ascending offsets. Each call starts
-// at a multiple of [BlockSize], and what no call covers is zeros.
 package layout
 
 import (
@@ -14,6 +9,12 @@ import (
 	"io"
 	"strconv"
 )
+
+// This file describes files with holes: the map of their data, its form in a tar member, and
+// checksums that do not depend on where the holes are.
+//
+// The contents of a file travel as calls of [io.WriterAt] with ascending offsets. Each call starts
+// at a multiple of [BlockSize], and what no call covers is zeros.
 
 const (
 	// BlockSize is the unit of holes.

@@ -16,7 +16,8 @@ import (
 	"scoutfs/format"
 )
 
-// totalsLag is how long it takes at most until totals show a change. See doc/reference/semantics.md#quota.
+// totalsLag is how long it takes at most until totals show a change. See
+// doc/reference/semantics.md#quota.
 const totalsLag = 20 * time.Second
 
 // quotaLedger applies the volume's quota rules on online bytes to recalls, which the volume does

@@ -1,10 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package queue keeps the archive's work in the volume, and knows the processes that do it.
-//
-// A job is a list of inodes: an empty file with the list in an xattr. A worker claims a job by a
-// rename into its own directory, and removes it when each inode is done or in another job. The jobs
-// of a worker that has died go back to the queue. So a job may be done twice, but is never lost.
 package state
 
 import (
@@ -23,6 +18,12 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/client"
 )
+
+// This file keeps the archive's work in the volume, and knows the processes that do it.
+//
+// A job is a list of inodes: an empty file with the list in an xattr. A worker claims a job by a
+// rename into its own directory, and removes it when each inode is done or in another job. The jobs
+// of a worker that has died go back to the queue. So a job may be done twice, but is never lost.
 
 // Kinds of jobs.
 const (

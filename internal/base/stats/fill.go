@@ -1,16 +1,18 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package counters fills the snapshots of counters, and has those counters that several packages
-// add to. A field's name is that of its counter: FooBar is foo_bar. See doc/reference/interfaces.md#counters.
-//
-// A package lists its counters once, in a struct with a type parameter. With an atomic integer for
-// that parameter the struct holds the live values, and with a plain one it is the snapshot.
 package stats
 
 import (
 	"reflect"
 	"sync/atomic"
 )
+
+// This file fills the snapshots of counters, and has those counters that several packages
+// add to. A field's name is that of its counter: FooBar is foo_bar. See
+// doc/reference/interfaces.md#counters.
+//
+// A package lists its counters once, in a struct with a type parameter. With an atomic integer for
+// that parameter the struct holds the live values, and with a plain one it is the snapshot.
 
 // Fill copies each exported atomic integer of the struct *live to the field of the same name in the
 // struct *snapshot, which must exist. It leaves all other fields as they are.

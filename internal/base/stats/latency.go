@@ -1,6 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package latency counts durations in buckets that double, without locks or allocations.
 package stats
 
 import (
@@ -8,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 )
+
+// This file counts durations in buckets that double, without locks or allocations.
 
 // Buckets is how many buckets there are. The last one has no upper bound.
 const Buckets = 28

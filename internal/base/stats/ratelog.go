@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package ratelog limits the rate of log lines that a peer or a failing device can
-// cause at any rate. It logs the first event of each kind at once, then at most one a
-// minute.
 package stats
 
 import (
@@ -11,6 +8,10 @@ import (
 	"sync"
 	"time"
 )
+
+// This file limits the rate of log lines that a peer or a failing device can
+// cause at any rate. It logs the first event of each kind at once, then at most one a
+// minute.
 
 const (
 	interval = time.Minute

@@ -1,12 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package synctestlock has mutexes for locks that are held over I/O, and that work with
-// the fake time of testing/synctest. Locks that are never held over I/O use package sync.
-//
-// In ordinary builds the types are those of package sync. Builds with the race detector
-// or one of the tags sim and invariants have their own. Fake time stands still while any
-// goroutine is blocked in a sync.Mutex. A simulation in which I/O takes time would
-// therefore hang as soon as a goroutine waits for the holder of a mutex that waits for a
-// disk. Waiting for a mutex of this package is like waiting for a channel: fake time
-// advances.
+// Package syncs coordinates goroutines in ways that package sync lacks: mutexes that work in fake
+// time, a gate that pauses background work, fair shares for users, calls in lockstep, samples of
+// sources that may hang, and one scale for timeouts.
 package syncs

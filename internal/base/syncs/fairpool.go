@@ -1,12 +1,13 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package share divides a bounded resource among users, so that no user can take all of it.
 package syncs
 
 import "sync"
 
-// FairPool is an amount of which a user may hold at most as much as remains free. So the first user can
-// take half of it, the second one half of the rest, and a user with small needs is refused only
+// This file divides a bounded resource among users, so that no user can take all of it.
+
+// FairPool is an amount of which a user may hold at most as much as remains free. So the first user
+// can take half of it, the second one half of the rest, and a user with small needs is refused only
 // after many others have taken all that they could. The zero value has no room.
 type FairPool struct {
 	Size int

@@ -7,10 +7,10 @@ import (
 	"sync"
 )
 
-// FairSlots limits how many tasks run at once. One user can have all ordinary slots. A user that has
-// none gets one of the spare slots, and so does not wait for the long tasks of others. A slot that
-// becomes free goes to the waiting user that has the fewest, and among those to the user that has
-// waited longest since the last one.
+// FairSlots limits how many tasks run at once. One user can have all ordinary slots. A user that
+// has none gets one of the spare slots, and so does not wait for the long tasks of others. A slot
+// that becomes free goes to the waiting user that has the fewest, and among those to the user that
+// has waited longest since the last one.
 type FairSlots struct {
 	ordinary, spare int
 

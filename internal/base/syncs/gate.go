@@ -1,6 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package workgate pauses background work between two of its pieces.
 package syncs
 
 import (
@@ -8,6 +7,8 @@ import (
 	"sync"
 	"time"
 )
+
+// This file pauses background work between two of its pieces.
 
 // Gate counts the pieces of work that run. The zero value admits all.
 type Gate struct {

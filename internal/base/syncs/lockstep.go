@@ -1,13 +1,14 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package lockstep runs many copies of sequential code in turns, so that one request can serve the
-// next call of all of them.
 package syncs
 
 import "iter"
 
-// Lockstep runs tasks. Only one task runs at any time, so they need no locks among themselves. A task
-// must not wait for a lock that another task of its group holds during [Lockstep.Wait].
+// This file runs many copies of sequential code in turns, so that one request can serve the
+// next call of all of them.
+
+// Lockstep runs tasks. Only one task runs at any time, so they need no locks among themselves. A
+// task must not wait for a lock that another task of its group holds during [Lockstep.Wait].
 type Lockstep struct {
 	yield func(struct{}) bool // of the task that runs
 }

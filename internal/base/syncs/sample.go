@@ -1,12 +1,13 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package sample reads values from sources that may hang, for callers that must not.
 package syncs
 
 import (
 	"sync"
 	"time"
 )
+
+// This file reads values from sources that may hang, for callers that must not.
 
 // Sample is the last result of a source. At most one read runs at a time, however long it takes.
 // The zero value is ready, and safe for concurrent use.

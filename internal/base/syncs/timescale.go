@@ -1,11 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package timescale lets tests on real mounts shorten the timeouts of the cluster protocol that no
-// mount option changes.
-//
-// Those timeouts depend on each other: for example, a mount's lease must expire before a server may
-// fence the mount. So one factor scales them all, and all mounts of a volume must have the same
-// factor. It is not a setting for administrators.
 package syncs
 
 import (
@@ -14,7 +8,15 @@ import (
 	"time"
 )
 
-// TimeScaleEnv names the environment variable with the factor, from 0.1 to 1. Any other value counts as 1.
+// This file lets tests on real mounts shorten the timeouts of the cluster protocol that no
+// mount option changes.
+//
+// Those timeouts depend on each other: for example, a mount's lease must expire before a server may
+// fence the mount. So one factor scales them all, and all mounts of a volume must have the same
+// factor. It is not a setting for administrators.
+
+// TimeScaleEnv names the environment variable with the factor, from 0.1 to 1. Any other value
+// counts as 1.
 const TimeScaleEnv = "SCOUTFS_TEST_TIME_SCALE"
 
 var factor = parse(os.Getenv(TimeScaleEnv))

@@ -1,6 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package userinput reads numbers, sizes, times and text files as people type and save them.
 package text
 
 import (
@@ -18,6 +17,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
+
+// This file reads numbers, sizes, times and text files as people type and save them.
 
 // leadingZero matches the numbers that differ in octal and in decimal: 010, but not 0 or 07.
 var leadingZero = regexp.MustCompile(`^\s*[+-]?0+([89]\d*|[1-7]\d+)`)
@@ -37,8 +38,8 @@ func CheckOctal(s string) error {
 	return fmt.Errorf("'%s' has a leading zero: write %s: %w", s, write, Explained(syscall.EINVAL))
 }
 
-// ParseNumber decodes a decimal number, or a hexadecimal one with 0x. Errors match EINVAL, or ERANGE
-// if the number has more than 64 bits.
+// ParseNumber decodes a decimal number, or a hexadecimal one with 0x. Errors match EINVAL, or
+// ERANGE if the number has more than 64 bits.
 func ParseNumber(s string) (uint64, error) {
 	if err := CheckOctal(s); err != nil {
 		return 0, err
@@ -67,9 +68,9 @@ func ParseNumber(s string) (uint64, error) {
 
 var sizeSyntax = regexp.MustCompile(`^\+?(0x[0-9a-f]+|\d+(?:\.\d+)?) ?(?:([kmgtp])i?)?b?$`)
 
-// ParseSize decodes a number of bytes such as 4096, 0x1000, 16g, 16GiB or 1.5T. All units are powers
-// of 1024. A fraction of a byte is dropped. Errors match ERANGE, or EINVAL for a leading zero or a
-// text without digits.
+// ParseSize decodes a number of bytes such as 4096, 0x1000, 16g, 16GiB or 1.5T. All units are
+// powers of 1024. A fraction of a byte is dropped. Errors match ERANGE, or EINVAL for a leading
+// zero or a text without digits.
 func ParseSize(s string) (uint64, error) {
 	m := sizeSyntax.FindStringSubmatch(strings.ToLower(strings.TrimSpace(s)))
 	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {

@@ -10,7 +10,8 @@ import (
 	"syscall"
 )
 
-// Limits for files that people write, in bytes. doc/guide/security.md#limits-on-input lists their uses.
+// Limits for files that people write, in bytes. doc/guide/security.md#limits-on-input lists their
+// uses.
 const (
 	MaxConfig = 1 << 20
 	MaxList   = 16 << 20

@@ -1,7 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package printable keeps names that users chose from controlling a terminal or forging lines of a
-// log. See doc/guide/security.md#names-in-output.
 package text
 
 import (
@@ -13,6 +11,9 @@ import (
 	"unicode"
 	"unicode/utf8"
 )
+
+// This file keeps names that users chose from controlling a terminal or forging lines of a
+// log. See doc/guide/security.md#names-in-output.
 
 // escape replaces bytes that are not UTF-8, control characters other than those in keep, line and
 // paragraph separators, and the characters that change the direction of text. Characters from DEL
@@ -56,8 +57,8 @@ func SafeName(s string) string {
 	return s
 }
 
-// SafeWriter applies [Safe] to a stream. It cannot tell a newline in a name from the end of a line, so
-// printers still pass names through [SafeName] or [SafeLine].
+// SafeWriter applies [Safe] to a stream. It cannot tell a newline in a name from the end of a line,
+// so printers still pass names through [SafeName] or [SafeLine].
 type SafeWriter struct {
 	w io.Writer
 
@@ -86,8 +87,8 @@ func (w *SafeWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Unwrap returns the stream below w if that is a [SafeWriter], and otherwise w. It is for output that
-// has to control a terminal, and for bytes that a program reads.
+// Unwrap returns the stream below w if that is a [SafeWriter], and otherwise w. It is for output
+// that has to control a terminal, and for bytes that a program reads.
 func Unwrap(w io.Writer) io.Writer {
 	if p, ok := w.(*SafeWriter); ok {
 		return p.w

@@ -1,9 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package project sets, shows and removes the limits of directory trees, for `scoutfs project`. The
-// mounts count and enforce: see doc/reference/semantics.md#project-limits.
-//
-// Each step leaves a state from which the same command can continue.
 package quota
 
 import (
@@ -19,6 +15,11 @@ import (
 	"scoutfs/internal/client"
 	"scoutfs/internal/disk/formatext"
 )
+
+// This file sets, shows and removes the limits of directory trees, for `scoutfs project`. The
+// mounts count and enforce: see doc/reference/semantics.md#project-limits.
+//
+// Each step leaves a state from which the same command can continue.
 
 // firstID plus the inode number of its top directory is the number of a new project. Smaller
 // numbers are left to the administrator.

@@ -1,6 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package quotarule reads and writes quota rules as text. See doc/reference/interfaces.md#quota-rules.
 package quota
 
 import (
@@ -15,6 +14,8 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
 )
+
+// This file reads and writes quota rules as text. See doc/reference/interfaces.md#quota-rules.
 
 // The letters of a rule's text, indexed by their numbers.
 const (

@@ -14,7 +14,8 @@ import (
 	"scoutfs/internal/disk/formatext"
 )
 
-// The first parts of the totals that the agents of the archive keep. See doc/guide/archive.md#quotas.
+// The first parts of the totals that the agents of the archive keep. See
+// doc/guide/archive.md#quotas.
 const archiveOnline, archiveSize = 7701, 7702
 
 // WarnUnkept prints a warning for each rule that can refuse nothing, because the volume has none of

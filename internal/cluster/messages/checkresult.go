@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package checkresult has the summary of a check of a whole volume. Mounts pass the newest one to
-// each other through the server, and each host keeps it in a file. The volume itself is the wrong
-// place for the news that it is damaged. See doc/guide/operations.md#check-a-mounted-volume.
 package messages
 
 import (
@@ -16,6 +13,10 @@ import (
 
 	"scoutfs/internal/host/hostdir"
 )
+
+// This file has the summary of a check of a whole volume. Mounts pass the newest one to
+// each other through the server, and each host keeps it in a file. The volume itself is the wrong
+// place for the news that it is damaged. See doc/guide/operations.md#check-a-mounted-volume.
 
 // CheckResultSize is the length of an encoded [CheckResult].
 const CheckResultSize = 40

@@ -106,8 +106,8 @@ func (c *Checks) learn(r CheckResult) {
 	}
 }
 
-// CheckBoard is the server's side of [Checks.Exchange]. The zero value is ready, and safe for concurrent
-// use.
+// CheckBoard is the server's side of [Checks.Exchange]. The zero value is ready, and safe for
+// concurrent use.
 type CheckBoard struct {
 	mu       sync.Mutex
 	newest   CheckResult // +checklocks:mu

@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package pin has the messages of the command PIN, and a mount's side of it. A pin keeps the
-// metadata blocks of one super block from being used again. It belongs to one connection of a mount
-// to the server, and ends with that. See doc/reference/protocol.md#pins.
 package messages
 
 import (
@@ -10,6 +7,10 @@ import (
 	"fmt"
 	"syscall"
 )
+
+// This file has the messages of the command PIN, and a mount's side of it. A pin keeps the
+// metadata blocks of one super block from being used again. It belongs to one connection of a mount
+// to the server, and ends with that. See doc/reference/protocol.md#pins.
 
 const (
 	// MaxPins is how many pins a volume can have at once.

@@ -42,8 +42,8 @@ type held struct {
 	nr   uint64
 }
 
-// PinClient has the pins of a mount's applications. Its methods are safe for concurrent use, and their
-// errors are those of the ioctl: see doc/reference/interfaces.md#pin_view.
+// PinClient has the pins of a mount's applications. Its methods are safe for concurrent use, and
+// their errors are those of the ioctl: see doc/reference/interfaces.md#pin_view.
 type PinClient struct {
 	link PinLink
 

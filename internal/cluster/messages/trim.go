@@ -1,11 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package trim has the parts of fstrim that need no server: the messages of TRIM, the loop of the
-// mount that sends them, and the choice of the free blocks for one request.
-//
-// A trim goes from the end of the data device to its start. Mounts get their blocks from the front
-// of the largest free extent, so in the other direction they would keep getting blocks just ahead
-// of the trim, and each window would cost a commit. See doc/reference/protocol.md#trimming.
 package messages
 
 import (
@@ -16,6 +10,13 @@ import (
 
 	"scoutfs/format"
 )
+
+// This file has the parts of fstrim that need no server: the messages of TRIM, the loop of the
+// mount that sends them, and the choice of the free blocks for one request.
+//
+// A trim goes from the end of the data device to its start. Mounts get their blocks from the front
+// of the largest free extent, so in the other direction they would keep getting blocks just ahead
+// of the trim, and each window would cost a commit. See doc/reference/protocol.md#trimming.
 
 // TrimDevice is a device that can discard.
 type TrimDevice interface {
@@ -73,7 +74,8 @@ func (r TrimRange) request() TrimRequest {
 }
 
 // RunTrim trims r and returns the number of bytes that were discarded. call sends a TRIM request.
-func RunTrim(ctx context.Context, r TrimRange, call func(context.Context, []byte) ([]byte, error)) (bytes uint64, err error) {
+func RunTrim(ctx context.Context, r TrimRange, call func(context.Context, []byte) ([]byte, error),
+) (bytes uint64, err error) {
 	if r.Len < format.SmallSize {
 		return 0, syscall.EINVAL
 	}

@@ -1,7 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package slotaddr has the rules for the addresses of quorum slots: how a user types them, which of
-// them a member can have, and how a mount connects to one. See doc/reference/format.md#quorum-slots.
+// them a member can have, and how a mount connects to one. See
+// doc/reference/format.md#quorum-slots.
 package slotaddr
 
 import (

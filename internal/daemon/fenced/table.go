@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package fencehosts switches hosts off with the programs of the distribution's package
-// fence-agents. One table says which program and which options belong to the address of a host.
-// See doc/guide/fencing.md#the-table-of-hosts.
 package fenced
 
 import (
@@ -19,6 +16,10 @@ import (
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/host/hostdir"
 )
+
+// This file switches hosts off with the programs of the distribution's package
+// fence-agents. One table says which program and which options belong to the address of a host.
+// See doc/guide/fencing.md#the-table-of-hosts.
 
 // DefaultTable is the file of the table.
 const DefaultTable = "/etc/scoutfs/fence-hosts.conf"
@@ -49,7 +50,8 @@ type Table struct {
 	Exposed  bool // it has secrets, and other users can read it
 }
 
-// ReadTable reads a table. Its errors never quote the file, since any word may be a part of a password.
+// ReadTable reads a table. Its errors never quote the file, since any word may be a part of a
+// password.
 func ReadTable(path string) (*Table, error) {
 	info, err := os.Stat(path)
 	if err != nil {

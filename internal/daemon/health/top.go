@@ -1,6 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package top samples the totals of a daemon's requests, and turns them into rates and latencies.
 package health
 
 import (
@@ -16,6 +15,8 @@ import (
 	"scoutfs/internal/client/rundir"
 	"scoutfs/monitor"
 )
+
+// This file samples the totals of a daemon's requests, and turns them into rates and latencies.
 
 // Grouping says what a row stands for.
 type Grouping string

@@ -1,10 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package spare keeps two copies of the super block on the metadata device. Each write of the super
-// block also replaces the older copy, in the same batch. So one copy is whole after a power cut,
-// and both are after a write that was flushed. See doc/reference/format.md#spare-super-blocks.
-//
-// Callers pass the buffers, which must be aligned for direct I/O.
 package durable
 
 import (
@@ -16,10 +11,17 @@ import (
 	"scoutfs/iouring"
 )
 
+// This file keeps two copies of the super block on the metadata device. Each write of the super
+// block also replaces the older copy, in the same batch. So one copy is whole after a power cut,
+// and both are after a write that was flushed. See doc/reference/format.md#spare-super-blocks.
+//
+// Callers pass the buffers, which must be aligned for direct I/O.
+
 const (
 	// SpareBlkno is the first of the two 4 KiB blocks.
 	SpareBlkno format.Blkno = 11
-	// SupersReadSize is the size of the buffer of [ReadSupers]: from there to the last quorum block.
+	// SupersReadSize is the size of the buffer of [ReadSupers]: from there to the last quorum
+	// block.
 	SupersReadSize = int(format.QuorumBlkno+format.QuorumSlots-SpareBlkno) * format.SmallSize
 	// SpareWriteSize is the size of the buffer of [SpareKeeper.Write].
 	SpareWriteSize = 3 * format.SmallSize
@@ -52,8 +54,8 @@ type Supers struct {
 	quorum []byte
 }
 
-// ReadSupers reads the state through buf, which the result refers to. Blocks that cannot be read count as
-// zeros. It fails if none can be read.
+// ReadSupers reads the state through buf, which the result refers to. Blocks that cannot be read
+// count as zeros. It fails if none can be read.
 func ReadSupers(d SpareDevice, buf []byte) (*Supers, error) {
 	if err := d.Do([]iouring.Op{{Off: offset(SpareBlkno), Buf: buf}}); err != nil {
 		if !readEach(d, buf) {

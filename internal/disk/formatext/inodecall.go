@@ -1,7 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package ioctl has the number, the argument and the results of INODE_CALL, which package fusefs
-// answers and package client calls. The other ioctls are defined in package format.
 package formatext
 
 import (
@@ -10,6 +8,9 @@ import (
 
 	"scoutfs/format"
 )
+
+// This file has the number, the argument and the results of INODE_CALL, which package fusefs
+// answers and package client calls. The other ioctls are defined in package format.
 
 // InodeCall is the number of INODE_CALL. See doc/reference/interfaces.md#inode_call.
 const InodeCall format.IoctlNr = 0x4040e881

@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package projectquota says how the limits and the usage of projects are stored. It uses only quota
-// rules and tagged xattrs, which every program for format version 2 knows. See
-// doc/reference/semantics.md#project-limits.
 package formatext
 
 import (
@@ -11,6 +8,10 @@ import (
 
 	"scoutfs/format"
 )
+
+// This file says how the limits and the usage of projects are stored. It uses only quota
+// rules and tagged xattrs, which every program for format version 2 knows. See
+// doc/reference/semantics.md#project-limits.
 
 // ProjectTotal is the first part of the names of the totals and rules of projects.
 const ProjectTotal = 7703
@@ -75,8 +76,8 @@ func ProjectOf(r *format.QuotaRule) uint64 {
 	return id
 }
 
-// SplitRules returns the limits of all projects, and the other rules. A project has two rules of a kind
-// while its limit is being changed, and then the smaller limit applies.
+// SplitRules returns the limits of all projects, and the other rules. A project has two rules of a
+// kind while its limit is being changed, and then the smaller limit applies.
 func SplitRules(rules []format.QuotaRule) (projects map[uint64]ProjectLimits, others []format.QuotaRule) {
 	for _, r := range rules {
 		id := ProjectOf(&r)

@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package sizenews encodes the request by which a mount tells the others that it has made a file
-// longer. It is a form of OPEN_INO_MAP, so that servers and mounts without it answer with zeros.
-// See doc/reference/protocol.md#new-sizes.
 package formatext
 
 import (
@@ -10,6 +7,10 @@ import (
 
 	"scoutfs/format"
 )
+
+// This file encodes the request by which a mount tells the others that it has made a file
+// longer. It is a form of OPEN_INO_MAP, so that servers and mounts without it answer with zeros.
+// See doc/reference/protocol.md#new-sizes.
 
 // SizeNewsWait is how long the server waits for the answer of a mount. The sender waits longer.
 const SizeNewsWait = 2 * time.Second
@@ -45,7 +46,8 @@ func (n SizeNews) Args() format.NetOpenInoMapArgs {
 	return format.NetOpenInoMapArgs{Group: to<<56 | uint64(n.Ino), ReqID: sizeMark | n.Size}
 }
 
-// ParseSizeNews decodes a request. ok is false for other requests, and if a server has dropped the size.
+// ParseSizeNews decodes a request. ok is false for other requests, and if a server has dropped the
+// size.
 func ParseSizeNews(a format.NetOpenInoMapArgs) (n SizeNews, ok bool) {
 	to := a.Group >> 56
 	if to != toAll && to != toWatchers || a.ReqID&sizeMark == 0 {

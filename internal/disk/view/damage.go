@@ -1,7 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package damage describes metadata blocks that a mount or its server cannot read, for logs and
-// for health. See doc/reference/protocol.md#merges-beside-damage.
 package view
 
 import (
@@ -10,6 +8,9 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 )
+
+// This file describes metadata blocks that a mount or its server cannot read, for logs and
+// for health. See doc/reference/protocol.md#merges-beside-damage.
 
 // Rids of the log trees in which the server keeps what a merge has to leave out. They belong to no
 // mount.
@@ -21,8 +22,8 @@ const (
 // IsSetAside reports whether a rid is one of these.
 func IsSetAside(rid format.Rid) bool { return rid == WaitingRid || rid == LostRid }
 
-// DamagedBlock is a block of items that cannot be read. Its JSON is part of vitals.json, so its field
-// names must not change.
+// DamagedBlock is a block of items that cannot be read. Its JSON is part of vitals.json, so its
+// field names must not change.
 type DamagedBlock struct {
 	Blkno format.Blkno `json:"block"`
 	Log   bool         `json:"in_log_tree"` // otherwise it is in fs_root

@@ -1,9 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package fenceblocks reads and writes the two blocks of the metadata device through which hosts
-// tell each other which mounts are dead, and which ones the leader cannot fence. The device is the
-// channel because it needs no leader, outlasts every process, and takes writes only from hosts that
-// are trusted with the whole volume. See doc/reference/format.md#fence-blocks.
 package proof
 
 import (
@@ -18,6 +14,11 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/disk/durable"
 )
+
+// This file reads and writes the two blocks of the metadata device through which hosts
+// tell each other which mounts are dead, and which ones the leader cannot fence. The device is the
+// channel because it needs no leader, outlasts every process, and takes writes only from hosts that
+// are trusted with the whole volume. See doc/reference/format.md#fence-blocks.
 
 // The 4 KiB blocks.
 const (

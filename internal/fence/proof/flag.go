@@ -11,8 +11,8 @@ import (
 	"scoutfs/internal/host/hostdir"
 )
 
-// DaemonFlag is a fact that the fence daemon shows to the mounts of its host. It is a lock on a file of
-// the run directory, so that it ends with the daemon.
+// DaemonFlag is a fact that the fence daemon shows to the mounts of its host. It is a lock on a
+// file of the run directory, so that it ends with the daemon.
 type DaemonFlag string
 
 // The flags, by the names of their files.

@@ -1,7 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package registry lists the mounts of this host in a durable directory, proves that one of them
-// is dead, and ends a mount that has to be fenced. See doc/guide/fencing.md.
 package proof
 
 import (
@@ -18,6 +16,9 @@ import (
 	"scoutfs/internal/host/hostdir"
 	"scoutfs/internal/host/procfs"
 )
+
+// This file lists the mounts of this host in a durable directory, proves that one of them
+// is dead, and ends a mount that has to be fenced. See doc/guide/fencing.md.
 
 // DefaultDir is where mounts of this host are registered.
 const DefaultDir = "/var/lib/scoutfs"

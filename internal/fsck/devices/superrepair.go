@@ -1,7 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package superrepair brings back the super blocks of an unmounted volume. It comes before all
-// other repairs, which need both. See doc/guide/operations.md#a-damaged-super-block.
 package devices
 
 import (
@@ -16,6 +14,9 @@ import (
 	"scoutfs/internal/disk/durable"
 	"scoutfs/mkfs"
 )
+
+// This file brings back the super blocks of an unmounted volume. It comes before all
+// other repairs, which need both. See doc/guide/operations.md#a-damaged-super-block.
 
 // SuperPlan has the super blocks that are to be written.
 type SuperPlan struct {
@@ -36,8 +37,8 @@ type SuperOptions struct {
 	Unused mkfs.Proof // that no mount writes
 }
 
-// RepairSupers prints and executes the plan for a volume. pending is true if a super block stays damaged
-// that it could have written.
+// RepairSupers prints and executes the plan for a volume. pending is true if a super block stays
+// damaged that it could have written.
 func RepairSupers(ctx context.Context, w io.Writer, meta, data block.Device, o SuperOptions) (pending bool, err error) {
 	p, err := PlanSupers(ctx, meta, data)
 	if err != nil {
@@ -77,8 +78,8 @@ func RepairSupers(ctx context.Context, w io.Writer, meta, data block.Device, o S
 	return true, nil
 }
 
-// PlanSupers reads both devices, and plans the repair of their super blocks. It leaves a block with a
-// right checksum alone, whatever is in it.
+// PlanSupers reads both devices, and plans the repair of their super blocks. It leaves a block with
+// a right checksum alone, whatever is in it.
 func PlanSupers(ctx context.Context, meta, data block.Device) (*SuperPlan, error) {
 	p := &SuperPlan{}
 	if meta.Size() < int64(format.FirstMetaBlkno)<<format.LargeShift || data.Size() < block.SuperOff+format.SmallSize {

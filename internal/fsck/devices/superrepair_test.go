@@ -186,7 +186,8 @@ func TestLostSuper(t *testing.T) {
 			must(v.t, err)
 		}},
 		"after another leader": {before: (*volume).otherLeader, risk: "elected later"},
-		"with a spare":         {before: func(v *volume) { v.write(v.meta, durable.SpareBlkno+1, nil) }, risk: "other spare"},
+		"with a spare": {before: func(v *volume) { v.write(v.meta, durable.SpareBlkno+1, nil) },
+			risk: "other spare"},
 		"with a quorum block": {
 			before: func(v *volume) { v.write(v.meta, format.QuorumBlkno+3, nil) }, risk: "quorum",
 		},
@@ -357,7 +358,8 @@ func TestInterruptedRepair(t *testing.T) {
 				}
 				return nil
 			})
-			if _, err := devices.RepairSupers(t.Context(), io.Discard, v.meta, v.data, write); !errors.Is(err, syscall.EIO) {
+			_, err := devices.RepairSupers(t.Context(), io.Discard, v.meta, v.data, write)
+			if !errors.Is(err, syscall.EIO) {
 				t.Fatalf("operation %d: %v", n, err)
 			}
 			v.meta = v.meta.Crash(rand.New(rand.NewPCG(seed, 0)), 70)

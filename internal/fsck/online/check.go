@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package onlinecheck checks a mounted volume: it runs package check on a pinned super block.
+// Package online checks a mounted volume: it runs package check on a pinned super block.
 // [Mounted] is the command, and [Periodic] the task of the leader's daemon. See
 // doc/guide/operations.md#check-a-mounted-volume.
 package online

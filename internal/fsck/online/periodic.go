@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package periodiccheck is the task of a daemon that checks its volume while its mount leads. So a
-// volume has one such check, however many mounts it has. On all mounts the task passes the last
-// result on. See doc/guide/operations.md#the-periodic-check.
 package online
 
 import (
@@ -17,6 +14,10 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/cluster/messages"
 )
+
+// This file is the task of a daemon that checks its volume while its mount leads. So a
+// volume has one such check, however many mounts it has. On all mounts the task passes the last
+// result on. See doc/guide/operations.md#the-periodic-check.
 
 const (
 	tick        = time.Second      // between looks at the options and the role, which cost no message

@@ -1,10 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package child runs a command with a limit on its time.
-//
-// A process cannot exit, not even by SIGKILL, while one of its threads waits for a device or a
-// daemon that hangs. So a command that must always finish does its work in a child: this program
-// again, with the same arguments. A child that does not answer is left behind.
 package process
 
 import (
@@ -16,6 +11,12 @@ import (
 	"os/exec"
 	"time"
 )
+
+// This file runs a command with a limit on its time.
+//
+// A process cannot exit, not even by SIGKILL, while one of its threads waits for a device or a
+// daemon that hangs. So a command that must always finish does its work in a child: this program
+// again, with the same arguments. A child that does not answer is left behind.
 
 // boundedEnv marks the child. It writes a Result to descriptor 3 before it exits.
 const boundedEnv = "SCOUTFS_BOUNDED_CHILD"
@@ -29,7 +30,8 @@ type ChildResult struct {
 // IsChild reports whether this process is a child, and so has to call [AnswerParent].
 func IsChild() bool { return os.Getenv(boundedEnv) != "" }
 
-// AnswerParent runs the command of a child, passes its result to the parent, and returns the exit code.
+// AnswerParent runs the command of a child, passes its result to the parent, and returns the exit
+// code.
 func AnswerParent(run func(stdout, stderr io.Writer) int) int {
 	var out, errs bytes.Buffer
 	code := run(&out, &errs)

@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package fixedmem maps memory at addresses that are free in each new program, so that a process
-// can map the same addresses again after an exec. The kernel knows FUSE's io_uring entries by their
-// addresses, and they outlive an exec.
 package process
 
 import (
@@ -12,6 +9,10 @@ import (
 
 	"golang.org/x/sys/unix"
 )
+
+// This file maps memory at addresses that are free in each new program, so that a process
+// can map the same addresses again after an exec. The kernel knows FUSE's io_uring entries by their
+// addresses, and they outlive an exec.
 
 // The range lies above the Go heap of amd64, and below programs, libraries and the addresses that
 // the kernel chooses.
@@ -35,7 +36,8 @@ func MapFixed(n, flags int) ([]byte, error) {
 	return mapLocked(all.next, n, flags)
 }
 
-// MapFixedAt is Map at an address that Map has returned before an exec. It has to be called before Map.
+// MapFixedAt is Map at an address that Map has returned before an exec. It has to be called before
+// Map.
 func MapFixedAt(addr uint64, n, flags int) ([]byte, error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()

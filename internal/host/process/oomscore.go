@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package oomscore protects a daemon when memory is short. The kernel then kills the process with
-// the highest score. If it kills a mount's daemon, all applications on the mount fail, and the
-// cluster has to fence the mount.
 package process
 
 import (
@@ -11,6 +8,10 @@ import (
 	"strings"
 	"sync"
 )
+
+// This file protects a daemon when memory is short. The kernel then kills the process with
+// the highest score. If it kills a mount's daemon, all applications on the mount fail, and the
+// cluster has to fence the mount.
 
 var oomFile = "/proc/self/oom_score_adj" // replaced by tests: lowering the score is a privilege
 

@@ -1,17 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package callermem reads and writes the buffers of a thread that waits in an ioctl or a write.
-//
-// The thread that copies takes the page faults, and nothing can interrupt it. The caller decides
-// how long they last: its buffer may map an offline file, a file of its own FUSE mount, or a region
-// of userfaultfd. So the way of a copy depends on the buffer:
-//
-//	resident pages               process_vm_readv and process_vm_writev
-//	files that FUSE may serve    the same in a child process, which is killed with the caller
-//	other memory                 the file "mem" in /proc, which fails where userfaultfd would wait
-//
-// A caller can change its memory between the look and the copy. So each user also has only a few
-// copies under way.
 package callers
 
 import (
@@ -27,6 +15,19 @@ import (
 
 	"scoutfs/internal/host/procfs"
 )
+
+// This file reads and writes the buffers of a thread that waits in an ioctl or a write.
+//
+// The thread that copies takes the page faults, and nothing can interrupt it. The caller decides
+// how long they last: its buffer may map an offline file, a file of its own FUSE mount, or a region
+// of userfaultfd. So the way of a copy depends on the buffer:
+//
+//	resident pages               process_vm_readv and process_vm_writev
+//	files that FUSE may serve    the same in a child process, which is killed with the caller
+//	other memory                 the file "mem" in /proc, which fails where userfaultfd would wait
+//
+// A caller can change its memory between the look and the copy. So each user also has only a few
+// copies under way.
 
 const (
 	commonSlots = 64 // copies under way for which the user is not looked up

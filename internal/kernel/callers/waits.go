@@ -1,10 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package waits accounts for the requests of a mount that may wait for hours: for offline data, for
-// free space, or for memory of their caller. It gives each user a share of them, keeps them from
-// using up the kernel's background requests, and finds those whose process has exited.
-//
-// See doc/guide/security.md#resources.
 package callers
 
 import (
@@ -19,6 +14,12 @@ import (
 	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/host/procfs"
 )
+
+// This file accounts for the requests of a mount that may wait for hours: for offline data, for
+// free space, or for memory of their caller. It gives each user a share of them, keeps them from
+// using up the kernel's background requests, and finds those whose process has exited.
+//
+// See doc/guide/security.md#resources.
 
 // A wait costs one unit, and one more for each unitBytes of memory that it holds now or needs when
 // it continues.

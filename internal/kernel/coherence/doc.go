@@ -21,7 +21,8 @@
 //  5. No notification waits for a request that waits for the notification.
 //  6. Every revocation finishes, whatever applications do.
 //
-// doc/design/locking.md#what-the-page-cache-cannot-promise lists the exceptions that the kernel imposes.
+// doc/design/locking.md#what-the-page-cache-cannot-promise lists the exceptions that the kernel
+// imposes.
 //
 // # Rules
 //

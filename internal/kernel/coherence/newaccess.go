@@ -11,7 +11,8 @@ import (
 // The notification of a [Change] makes the kernel ignore all replies that are under way. If one of
 // them brings a new mode or owner, its thread is checked by the old ones. So until the kernel has
 // taken these, it caches no reply about the inode, and changes need no notification. The revocation
-// or the ACL that led to them has made all earlier replies void. See doc/design/locking.md#permissions.
+// or the ACL that led to them has made all earlier replies void. See
+// doc/design/locking.md#permissions.
 
 // sentAccess is a mode and an owner that the kernel gets from a reply.
 type sentAccess struct {

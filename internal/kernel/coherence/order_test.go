@@ -409,7 +409,8 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 	}
 }
 
-// TestLimitsOfThePageCache shows the orders of doc/design/locking.md#what-the-page-cache-cannot-promise.
+// TestLimitsOfThePageCache shows the orders of
+// doc/design/locking.md#what-the-page-cache-cannot-promise.
 func TestLimitsOfThePageCache(t *testing.T) {
 	t.Run("a read loses its CPU", func(t *testing.T) {
 		sc := named(t, "tail follows appends")

@@ -14,7 +14,8 @@ import (
 // kernel count on from the old end, whatever size it was told during the append.
 //
 // A READ that ends early would show zeros up to that size. So it steps aside for the writes, has
-// the kernel ask for the size between two of them, and reads again. See doc/design/locking.md#sizes.
+// the kernel ask for the size between two of them, and reads again. See
+// doc/design/locking.md#sizes.
 
 func (k *Cache) markOverlong(ino format.Ino)    { k.overlong.set(ino, true) }
 func (k *Cache) isOverlong(ino format.Ino) bool { return k.overlong.get(ino) }

@@ -133,7 +133,8 @@ func (w *world) sample(generate generator, seed uint64, trace *strings.Builder) 
 var stallOrZeros = regexp.MustCompile("do not finish|deadlock|zeros")
 
 // TestRandomOrders counts the two results of another mount's truncation that
-// doc/design/locking.md#what-the-page-cache-cannot-promise describes, and fails on all other violations.
+// doc/design/locking.md#what-the-page-cache-cannot-promise describes, and fails on all other
+// violations.
 func TestRandomOrders(t *testing.T) {
 	testenv.Slow(t)
 	orders := uint64(3000)

@@ -10,7 +10,8 @@ import (
 
 // A mapping can read a page and make it dirty while a WRITE that bypasses the page is under way.
 // Writeback sends the whole page, and would undo that WRITE. So until the WRITE has dropped its
-// pages, its bytes replace those of each writeback. See doc/design/locking.md#writes-beside-a-mapping.
+// pages, its bytes replace those of each writeback. See
+// doc/design/locking.md#writes-beside-a-mapping.
 
 // writeback is a WRITE of dirty pages that is being served.
 type writeback struct {

@@ -14,19 +14,18 @@ import (
 )
 
 var (
-	// citation is how comments and pages name a heading of a page below doc.
-	citation = regexp.MustCompile(`\b(doc/[\w-]+\.md)#([\p{L}\p{N}_-]+)`)
+	// citation is how comments and pages name a page below doc, or one of its headings.
+	citation = regexp.MustCompile(`\b(doc/[\w/-]+\.md)(?:#([\p{L}\p{N}_-]+))?`)
 
-	// pageLink is a link of Markdown to a heading of the same page or, by a path
-	// relative to the page's directory, of another one.
-	pageLink = regexp.MustCompile(`\]\(([\w./-]*)#([^)\s]+)\)`)
+	// pageLink is a link of Markdown to a page or a heading, relative to the page that has it.
+	pageLink = regexp.MustCompile(`\]\(([\w./-]+\.md|)(?:#([^)\s]+))?\)`)
 
 	heading   = regexp.MustCompile(`^ {0,3}#{1,6}[ \t]+(.*?)(?:[ \t]+#+)?[ \t]*$`)
 	codeFence = regexp.MustCompile("^ {0,3}(```|~~~)")
 	textLink  = regexp.MustCompile(`!?\[([^\]]*)\]\([^)]*\)`)
 )
 
-// TestAnchors checks that every heading that a comment or a page refers to exists.
+// TestAnchors checks that every page and heading that a comment or a page refers to exists.
 func TestAnchors(t *testing.T) {
 	pages := markdownPages(t)
 	anchors := map[string]map[string]bool{}
@@ -37,7 +36,7 @@ func TestAnchors(t *testing.T) {
 		t.Helper()
 		if anchors[page] == nil {
 			t.Errorf("%s cites %s#%s, but there is no such page", from, page, anchor)
-		} else if !anchors[page][anchor] {
+		} else if anchor != "" && !anchors[page][anchor] {
 			t.Errorf("%s cites %s#%s, but the page has no heading with that anchor", from, page, anchor)
 		}
 	}
@@ -68,12 +67,12 @@ func TestAnchors(t *testing.T) {
 // paths from the root of the repository.
 func markdownPages(t *testing.T) map[string]string {
 	t.Helper()
-	names, err := filepath.Glob(root + "/doc/*.md")
+	names, err := filepath.Glob(root + "/doc/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	pages := map[string]string{}
-	for _, name := range append(names, root+"/README.md", root+"/CONTRIBUTING.md") {
+	for _, name := range append(names, root+"/doc/README.md", root+"/README.md", root+"/CONTRIBUTING.md") {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package archtest checks the groups of packages and conventions that no linter checks: see
+// Package archtest checks the order of the folders and conventions that no linter checks: see
 // doc/design/architecture.md.
 package archtest
 
@@ -19,7 +19,7 @@ import (
 )
 
 // overlayUsers may look at verified blocks in place.
-var overlayUsers = []string{"format", "block", "btree", "alloc", "srch", "internal/view"}
+var overlayUsers = []string{"format", "block", "btree", "alloc", "srch", "internal/disk/view"}
 
 const root = "../../.."
 

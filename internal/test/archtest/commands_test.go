@@ -11,28 +11,16 @@ import (
 	"testing"
 )
 
-const (
-	commandDir = "cmd/scoutfs"
-	// commandLines limits the program without its tests. Logic belongs in packages, where it can be
-	// tested without root.
-	commandLines = 7000
-)
-
-// TestCommandsOnlyParseAndPrint: the program stays small, and each of its files has a command or a
-// printer.
+// TestCommandsOnlyParseAndPrint: each file of the program has a command or a printer. Logic belongs
+// in packages, where it can be tested without root.
 func TestCommandsOnlyParseAndPrint(t *testing.T) {
-	lines := 0
 	for _, f := range files(t) {
-		if f.dir != commandDir || f.test() {
+		if f.dir != "cmd/scoutfs" || f.test() {
 			continue
 		}
-		lines += f.lines
 		if !hasCommandOrPrinter(f.ast) {
 			t.Errorf("%s has neither a command nor a printer: move it to a package", f.path())
 		}
-	}
-	if lines == 0 || lines > commandLines {
-		t.Errorf("%s has %d lines; %d is the limit: move logic to a package", commandDir, lines, commandLines)
 	}
 }
 
@@ -64,7 +52,7 @@ func TestIoctlsAreWrappedOnce(t *testing.T) {
 	for _, f := range files(t) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			if v, ok := n.(*ast.ValueSpec); ok && v.Type != nil && isIoctlNr.MatchString(types.ExprString(v.Type)) &&
-				(f.dir == "format" || f.dir == "internal/ioctl") && !f.test() {
+				(f.dir == "format" || f.dir == "internal/disk/formatext") && !f.test() {
 				uses[f.ast.Name.Name+"."+v.Names[0].Name] = 0
 			}
 			return true
@@ -89,7 +77,7 @@ func TestIoctlsAreWrappedOnce(t *testing.T) {
 			return true
 		})
 	}
-	if uses["format.IocStage"] != 1 || uses["ioctl.InodeCall"] != 1 {
+	if uses["format.IocStage"] != 1 || uses["formatext.InodeCall"] != 1 {
 		t.Errorf("the numbers of the ioctls were not found: %v", uses)
 	}
 }

@@ -20,7 +20,8 @@ var (
 	propertyTest = regexp.MustCompile("([a-z/]+) `(TestProperty(\\d\\d)_\\w+)`")
 )
 
-// TestPropertyTable: doc/design/properties.md has a row for each property, with the tests that there are.
+// TestPropertyTable: doc/design/properties.md has a row for each property, with the tests that
+// there are.
 func TestPropertyTable(t *testing.T) {
 	table, err := os.ReadFile(filepath.Join(root, "doc/design/properties.md"))
 	if err != nil {

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // A new leader holds a mutex while it waits for time to pass, so these tests need the mutexes of
-// package synctestlock.
+// package syncs.
 
 //go:build race || invariants || sim
 

@@ -548,7 +548,8 @@ func TestTrimBesideFailedCommit(t *testing.T) {
 			t.Fatal(err)
 		}
 		file := messages.TrimRange{Start: uint64(extents[0].Blkno) * page, Len: 2 * page}
-		c.expectTrim(c.v(0), messages.TrimRange{Start: 31 << 30, Len: page}, page) // a server's first trim always commits
+		// A server's first trim always commits.
+		c.expectTrim(c.v(0), messages.TrimRange{Start: 31 << 30, Len: page}, page)
 		_, err = c.v(1).Setattr(root, a.Ino, &volume.SetAttr{Valid: volume.SetSize})
 		c.must("truncate", err)
 		c.disks[metaDisk].SetFault(func(op simdisk.FaultOp) error {

@@ -1,7 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Command caller32 makes ioctls with each kind of transfer on a file with three blocks of data, and prints what it got. It
-// is built for 32 bits, so it shares no package with the project, whose formats need 64.
+// Command caller32 makes ioctls with each kind of transfer on a file with three blocks of data, and
+// prints what it got. It is built for 32 bits, so it shares no package with the project, whose
+// formats need 64.
 package main
 
 import (
@@ -20,7 +21,8 @@ func address[T any](p *T) uint64 {
 	return uint64(uintptr(unsafe.Pointer(p)))
 }
 
-// call makes an ioctl. Its argument is made of little-endian fields of 64 bits, the last of which may hold a smaller one.
+// call makes an ioctl. Its argument is made of little-endian fields of 64 bits, the last of which
+// may hold a smaller one.
 func call(f *os.File, nr uint32, arg ...uint64) (int, []uint64) {
 	n, _, errno := syscall.Syscall(syscall.SYS_IOCTL, f.Fd(), uintptr(nr), uintptr(unsafe.Pointer(&arg[0])))
 	if errno != 0 {
