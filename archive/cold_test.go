@@ -124,7 +124,8 @@ func TestColdUploadInterrupted(t *testing.T) {
 					if c.Op != "store.Put" || c.Store != store2 || !strings.HasPrefix(c.Name, prefix) {
 						return err
 					}
-					if isHit.Store(true); isKilled {
+					isHit.Store(true)
+					if isKilled {
 						p.Kill()
 					}
 					return syscall.EIO

@@ -161,7 +161,8 @@ func TestDestinationDelaysNoOther(t *testing.T) {
 					})
 				}
 				if start := time.Now(); condition.Bandwidth == 0 {
-					if w.expectData("old", contents("old", 100_000)); time.Since(start) > 11*time.Second {
+					w.expectData("old", contents("old", 100_000))
+					if time.Since(start) > 11*time.Second {
 						t.Errorf("the recall took %v", time.Since(start))
 					}
 				}

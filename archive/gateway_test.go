@@ -99,7 +99,8 @@ func TestGatewayRequestBesideOthers(t *testing.T) {
 					return do()
 				})
 				_, _ = runIn(p, runOnce)
-				if w.run(runOnce); !isDone {
+				w.run(runOnce)
+				if !isDone {
 					t.Error("the first process has not changed the flags")
 				}
 				w.expectState(Releasable, "f")

@@ -206,7 +206,8 @@ func TestGuidesChangeNoAnswer(t *testing.T) {
 						}
 					})
 				}
-				if w.run(runNow); round%2 == 0 {
+				w.run(runNow)
+				if round%2 == 0 {
 					w.run(dumpLater)
 				}
 				if round == 3 {

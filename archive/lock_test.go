@@ -48,7 +48,8 @@ func TestLocksFollowKeepDeleted(t *testing.T) {
 			w.run(task("repack"))
 			time.Sleep(lockTime * 3 / 4)
 		}
-		if w.store2.RemoveUnlocked(); !storeHolds(w.store2, gone) || dumpCount(w.store2) != 4 {
+		w.store2.RemoveUnlocked()
+		if !storeHolds(w.store2, gone) || dumpCount(w.store2) != 4 {
 			t.Errorf("%d dumps are left, or the deleted file is not", dumpCount(w.store2))
 		}
 	})
@@ -72,11 +73,13 @@ func TestLockedDumpKeepsObjects(t *testing.T) {
 		}
 		w.store2.Set(simtest.Condition{})
 		w.Remove("gone")
-		if w.run(task("repack")); !storeHolds(w.store2, gone) {
+		w.run(task("repack"))
+		if !storeHolds(w.store2, gone) {
 			t.Error("the object of a locked dump is deleted")
 		}
 		time.Sleep(2 * lockTime)
-		if w.run(task("repack")); storeHolds(w.store2, gone) {
+		w.run(task("repack"))
+		if storeHolds(w.store2, gone) {
 			t.Error("the object has outlived the lock")
 		}
 	})

@@ -140,7 +140,8 @@ func TestLimitsOfNeighbours(t *testing.T) {
 				names := w.releasedFiles(7, "f%d", 8)
 				c.prepare(w, names)
 				w.startAgent()
-				if w.readTwo(names); w.online(names) != c.online {
+				w.readTwo(names)
+				if w.online(names) != c.online {
 					t.Errorf("%d files are online, want %d", w.online(names), c.online)
 				}
 				for _, name := range names {
@@ -211,7 +212,8 @@ func TestFaultsAmongNeighbours(t *testing.T) {
 					return syscall.EIO
 				})
 				w.startAgentIn(p)
-				if w.readTwo(names); blow == crashHost {
+				w.readTwo(names)
+				if blow == crashHost {
 					w.Crash()
 					h = w.another("again")
 				}
@@ -242,7 +244,8 @@ func TestReadersTakeTurns(t *testing.T) {
 		w.startAgent()
 		time.Sleep(time.Second)
 		start := time.Now()
-		if w.As(8, 8).Read("short"); time.Since(start) > 50*time.Second {
+		w.As(8, 8).Read("short")
+		if time.Since(start) > 50*time.Second {
 			t.Errorf("the read of another user took %v", time.Since(start))
 		}
 		w.store1.Set(simtest.Condition{})

@@ -439,7 +439,8 @@ func TestBucketIsProbedEachMinute(t *testing.T) {
 		w.startAgentIn(p)
 		time.Sleep(1500 * time.Millisecond)
 		first := len(requests)
-		if time.Sleep(time.Minute); len(requests) != first+1 {
+		time.Sleep(time.Minute)
+		if len(requests) != first+1 {
 			t.Errorf("%d requests in a minute", len(requests)-first)
 		}
 	})
@@ -502,7 +503,8 @@ func TestLongestWait(t *testing.T) {
 			time.Sleep(7 * time.Second)
 			second.SetXattr("f", "user.wake", time.Now().String())
 		}
-		if time.Sleep(time.Second); longest() < 21*time.Second {
+		time.Sleep(time.Second)
+		if longest() < 21*time.Second {
 			t.Errorf("the program has waited for %v", longest())
 		}
 		w.startAgent()

@@ -135,7 +135,8 @@ func TestCtimeStays(t *testing.T) {
 		before := [2]any{w.Stat("small").Stat, w.Stat("large").Stat}
 		for _, c := range []command{runNow, release("."), stage("."), task("verify"), runNow} {
 			time.Sleep(time.Second)
-			if w.run(c); before != [2]any{w.Stat("small").Stat, w.Stat("large").Stat} {
+			w.run(c)
+			if before != [2]any{w.Stat("small").Stat, w.Stat("large").Stat} {
 				t.Fatalf("%+v has become %+v and %+v", before, w.Stat("small"), w.Stat("large"))
 			}
 		}

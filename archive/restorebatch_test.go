@@ -196,7 +196,8 @@ func TestInterruptedBatch(t *testing.T) {
 				return err
 			})
 			_, _ = restoreVolume(p.Ctx, p.Env, []string{store1}, time.Time{}, false) // it may be killed
-			if p.Kill(); c.name == "power cut" {
+			p.Kill()
+			if c.name == "power cut" {
 				h = h.another("rebooted")
 			}
 			expectWhole := func(n int) {

@@ -196,7 +196,8 @@ func (a *Archive) findUses(ctx context.Context, p *policy.Policy, open map[strin
 		return nil
 	}
 	err := maintenance.EachInode(ctx, a.env, a.dir, a.inodes, func(f *inode.File) error {
-		if noteUses(p, f, open); len(open) == 0 {
+		noteUses(p, f, open)
+		if len(open) == 0 {
 			return filepath.SkipAll
 		}
 		return nil
@@ -238,7 +239,8 @@ func (g *agent) review(ctx context.Context, last *reviewed) error {
 	*last = reviewed{p.Text, start.Add(reviewPause)} // in case it fails
 	if isNew {
 		list, err := g.reviewRules(p)
-		if g.logFindings(list); err != nil {
+		g.logFindings(list)
+		if err != nil {
 			return err
 		}
 	}

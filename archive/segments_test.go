@@ -166,7 +166,8 @@ func TestAbandonedSegmentsAreDeleted(t *testing.T) {
 				w.store2.Set(simtest.Condition{})
 				first := w.store1.Keys(layout.SegmentPrefix)[0]
 				c.change(w)
-				if expectSegments(t, w.store1, c.left); w.store1.Bytes(first) != nil {
+				expectSegments(t, w.store1, c.left)
+				if w.store1.Bytes(first) != nil {
 					t.Errorf("%s is left", first)
 				}
 			})
@@ -234,7 +235,8 @@ func TestRecallOfSegmentsStartsWhereTheApplicationWaits(t *testing.T) {
 		data := w.cutFile(8)
 		w.run(runNow, release("f"))
 		w.startAgent()
-		if w.expectRange(data, 5*segmentBytes+piece+1, 10); w.Stat("f").Online != piece {
+		w.expectRange(data, 5*segmentBytes+piece+1, 10)
+		if w.Stat("f").Online != piece {
 			t.Errorf("%d bytes are online", w.Stat("f").Online)
 		}
 		w.expectData("f", data)
@@ -274,7 +276,8 @@ func TestSegmentsOutlastTheirHead(t *testing.T) {
 		for i, s := range []*simtest.Store{w.store1, w.store2} {
 			s.Remove(destination.ObjectKey(w.ls("f").Copies[i].Object))
 		}
-		if w.run(task("repack")); failureOf(w.try(task("verify"))) == nil {
+		w.run(task("repack"))
+		if failureOf(w.try(task("verify"))) == nil {
 			t.Error("verify accepts copies without heads")
 		}
 		w.run(stage("f"))
@@ -310,7 +313,8 @@ func TestColdSegmentsAreFetchedTogether(t *testing.T) {
 		h := w.restore(false, store2)
 		w.store1.Set(simtest.Condition{Down: true})
 		start := time.Now()
-		if h.run(stage("f")); time.Since(start) > 2*coldBucket.Cold+10*time.Second {
+		h.run(stage("f"))
+		if time.Since(start) > 2*coldBucket.Cold+10*time.Second {
 			t.Errorf("the recall takes %v", time.Since(start))
 		}
 		h.expectData("f", data)

@@ -241,7 +241,8 @@ func TestSealedWithoutKey(t *testing.T) {
 		stored, name := fmt.Sprint(w.store2.Keys("")), keysPath+"/"+w.List(keysPath)[0]
 		wrong, _ := new(sealed.Ring).WithNew()
 		for _, text := range []string{wrong.Encode(), "rubbish", ""} {
-			if w.Write(name, []byte(text)); text == "" {
+			w.Write(name, []byte(text))
+			if text == "" {
 				w.Remove(name)
 			}
 			for _, c := range []command{release("online"), task("verify"), task("repack"), task("drill")} {

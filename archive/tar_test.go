@@ -171,7 +171,8 @@ func TestTarAfterRandomHistory(t *testing.T) {
 				for _, name := range namesBelow(w, ".") {
 					wasDir[path.Dir(name)] = true
 				}
-				if runLater(w, runNow); round > 5 && round%2 == 1 {
+				runLater(w, runNow)
+				if round > 5 && round%2 == 1 {
 					runLater(w, task("repack"))
 				}
 				if round == 5 || round == 11 {

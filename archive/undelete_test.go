@@ -261,7 +261,8 @@ func TestDeepDirectoriesTakeLinearTime(t *testing.T) {
 		})
 		var calls, moves atomic.Int64
 		count := func(_ *simtest.Process, c simtest.Call) error {
-			if calls.Add(1); c.Op == "Rename" && strings.HasPrefix(c.Name, "new-") {
+			calls.Add(1)
+			if c.Op == "Rename" && strings.HasPrefix(c.Name, "new-") {
 				moves.Add(1)
 			}
 			return nil

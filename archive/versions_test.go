@@ -79,7 +79,8 @@ func TestEachListedVersionComesBack(t *testing.T) {
 		w.run(runNow)
 		w.Rename("d", "moved")
 		list = nil
-		if w.run(versions("moved/f", &list)); len(list) != len(want)+1 || !list[len(want)].IsCurrent {
+		w.run(versions("moved/f", &list))
+		if len(list) != len(want)+1 || !list[len(want)].IsCurrent {
 			t.Errorf("after the rename of the directory, the versions are %v", list)
 		}
 		w.run(undeleteAt("moved/f", list[0].Time, "by new path"))
@@ -95,7 +96,8 @@ func TestEachListedVersionComesBack(t *testing.T) {
 // ruinTree makes the tree t, and lets a bad script change it after the time that it returns.
 func (w *world) ruinTree(withDumps bool) time.Time {
 	dump := func() {
-		if w.run(runNow); withDumps {
+		w.run(runNow)
+		if withDumps {
 			w.run(dumpLater)
 		}
 	}

@@ -229,7 +229,8 @@ func TestFullPassQueuesOnlyWhatNeedsWork(t *testing.T) {
 		simulate(t, func(t *testing.T, w *world) {
 			w.addRule("name = \"*.log\"\ncopies = [{ to = \"copy1\" }]")
 			for _, name := range names[1:] {
-				if w.Write(name, nil); !strings.Contains(name, "empty") {
+				w.Write(name, nil)
+				if !strings.Contains(name, "empty") {
 					w.Write(name, contents(name, 100))
 				}
 			}

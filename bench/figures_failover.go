@@ -136,7 +136,8 @@ func (f *figures) repeatDeath(ctx context.Context, c *death) (took []float64, er
 			}
 		}
 		d, err := killOne(ctx, net, nodes, at, c.lost, fmt.Sprint("locked", n))
-		if stop(); err != nil {
+		stop()
+		if err != nil {
 			return nil, err
 		}
 		took = append(took, d.Seconds())

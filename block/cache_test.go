@@ -499,7 +499,8 @@ func TestProperty33_ReadersWritersAndEvictionDoNotDeadlock(t *testing.T) {
 			src.Release()
 			setBody(b, byte(round))
 			ref := b.Ref()
-			if b.Release(); rng.IntN(8) == 0 {
+			b.Release()
+			if rng.IntN(8) == 0 {
 				w.Forget(b)
 				continue
 			}

@@ -27,7 +27,8 @@ func TestReadAhead(t *testing.T) {
 			i++
 			return items[min(i, len(items))-1], i <= n
 		})
-		if e.must(err); !done {
+		e.must(err)
+		if !done {
 			t.Fatal("merge stopped")
 		}
 		if got := e.disk.Counters(); got.Reads != reads.Reads {

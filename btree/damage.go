@@ -56,14 +56,16 @@ func (w *detour) visit(ref format.BlockRef, level int, s span) error {
 	var it Item
 	for slot := n.ge(w.from); slot != 0 && err == nil; slot = n.next(slot) {
 		if level == 0 {
-			if n.view(slot, &it); w.to.Less(&it.Key) {
+			n.view(slot, &it)
+			if w.to.Less(&it.Key) {
 				break
 			}
 			err = w.fn(&it)
 			continue
 		}
 		child := s
-		if n.narrow(slot, &child); w.to.Less(&child.lo) {
+		n.narrow(slot, &child)
+		if w.to.Less(&child.lo) {
 			break
 		}
 		err = w.visit(*n.child(slot), level-1, child)

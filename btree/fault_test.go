@@ -227,7 +227,8 @@ func TestFaultsTall(t *testing.T) {
 		e.commit()
 		insert := change{"insert", func(e *env) error { return e.tx.Insert(&e.root, key(n), value(n, 896)) }}
 		probe := e.clone()
-		if e.must(insert.do(probe)); probe.root.Height == 3 {
+		e.must(insert.do(probe))
+		if probe.root.Height == 3 {
 			if faults := failEach(t, e, insert, 1); faults < 5 {
 				t.Fatalf("the split of the root block met %d faults", faults)
 			}

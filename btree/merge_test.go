@@ -58,7 +58,8 @@ func TestMergeModel(t *testing.T) {
 			batch.put(it)
 		}
 		_, done, err := r.tx.MergeItems(&r.root, btree.MergeOptions{}, from(batch))
-		if r.must(err); !done {
+		r.must(err)
+		if !done {
 			t.Fatal("merge stopped")
 		}
 		for _, it := range batch {
@@ -77,7 +78,8 @@ func TestMergeEmptiesLeaf(t *testing.T) {
 		{Key: *key(1), Seq: 2, Flags: format.ItemFlagDeletion}, {Key: *key(2), Seq: 2, Flags: format.ItemFlagDeletion},
 	}
 	_, done, err := e.tx.MergeItems(&e.root, btree.MergeOptions{}, from(gone))
-	if e.must(err); !done || e.root.Height != 1 {
+	e.must(err)
+	if !done || e.root.Height != 1 {
 		t.Fatalf("done %v, height %d", done, e.root.Height)
 	}
 	e.commit()
@@ -109,7 +111,8 @@ func TestMergeStops(t *testing.T) {
 		items = append(items, btree.Item{Key: *key(n), Seq: 9, Val: value(n, 50)})
 	}
 	remain, done, err := e.tx.MergeItems(&e.root, btree.MergeOptions{Stop: stop}, from(items))
-	if e.must(err); done || remain == (format.Key{}) {
+	e.must(err)
+	if done || remain == (format.Key{}) {
 		t.Fatalf("done %v, remain %v", done, remain)
 	}
 	for _, it := range e.check() {
@@ -135,13 +138,15 @@ func tall(t *testing.T) (*env, int) {
 func TestSubtree(t *testing.T) {
 	e, n := tall(t)
 	sub, end, part, err := btree.Subtree(e.cache, &e.root, key(0))
-	if e.must(err); !part || sub.Height != 2 || end == format.KeyMax {
+	e.must(err)
+	if !part || sub.Height != 2 || end == format.KeyMax {
 		t.Fatalf("subtree %+v to %v, part %v", sub, end, part)
 	}
 	e.must(btree.Check(e.cache, &sub, btree.CheckOptions{Subtree: true}))
 	wantErr(t, lastErr(btree.Next(e.cache, &sub, key(n), nil)), btree.ErrNotFound)
 	it, err := btree.Prev(e.cache, &sub, &format.KeyMax, nil)
-	if e.must(err); it.Key != end {
+	e.must(err)
+	if it.Key != end {
 		t.Fatalf("last item %v, bound %v", it.Key, end)
 	}
 	_, err = btree.Lookup(e.cache, &sub, key(n), nil)
@@ -155,7 +160,8 @@ func TestSubtree(t *testing.T) {
 		items = append(items, btree.Item{Key: *key(i), Seq: 3, Flags: format.ItemFlagDeletion})
 	}
 	remain, done, err := e.tx.MergeItems(&sub, btree.MergeOptions{Subtree: true}, from(items))
-	if e.must(err); done || sub.Height != 2 {
+	e.must(err)
+	if done || sub.Height != 2 {
 		t.Fatalf("done %v, height %d", done, sub.Height)
 	}
 	e.must(btree.Check(e.cache, &sub, btree.CheckOptions{Subtree: true}))

@@ -78,7 +78,8 @@ func (s *script) line(out *strings.Builder, d *datadriven.TestData, f []string) 
 	a, _ := strconv.Atoi(from)
 	b, _ := strconv.Atoi(to)
 	for step := 1; ; a += step {
-		if s.one(out, d, *key(a), f); a == b {
+		s.one(out, d, *key(a), f)
+		if a == b {
 			return
 		}
 		if step = 1; a > b {
@@ -122,7 +123,8 @@ func (s *script) one(out *strings.Builder, d *datadriven.TestData, k format.Key,
 			d.Fatalf(s.t, "unknown command")
 		}
 		it, err := read()
-		if s.report(out, err); err == nil {
+		s.report(out, err)
+		if err == nil {
 			printItem(out, &it)
 		}
 	}

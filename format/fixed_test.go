@@ -262,7 +262,8 @@ func TestLoadSlice(t *testing.T) {
 			t.Errorf("item %d: %+v, want %+v", i, items[i], want)
 		}
 	}
-	if clear(b); items[0].Key.Zone == 0 {
+	clear(b)
+	if items[0].Key.Zone == 0 {
 		t.Error("the copies share memory with the slice")
 	}
 }

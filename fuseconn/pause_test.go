@@ -68,11 +68,13 @@ func testPauseIsUndone(t *testing.T, over fuseconn.Transport) {
 		if round%3 > 1 && err == nil {
 			_, err = c.Freeze(ctx)
 			before = size()
-			if time.Sleep(5 * time.Millisecond); size() != before {
+			time.Sleep(5 * time.Millisecond)
+			if size() != before {
 				t.Error("a frozen connection has served a write")
 			}
 		}
-		if c.Continue(); err != nil {
+		c.Continue()
+		if err != nil {
 			t.Errorf("round %d: %v", round, err)
 			break
 		}

@@ -121,7 +121,8 @@ func (u *uring) addPools() error {
 			cmd.FD = u.c.fd
 			ring.Push(&cmd)
 			if _, res := ring.Wait(); res < 0 {
-				if p.close(); cpu > 0 || step > 0 {
+				p.close()
+				if cpu > 0 || step > 0 {
 					u.ended(unix.Errno(-res))
 				}
 				return fmt.Errorf("add a queue with a pool: %w", unix.Errno(-res))

@@ -13,18 +13,21 @@ import (
 func TestIdentify(t *testing.T) {
 	us := uint32(os.Geteuid())
 	told := volume.Caller{UID: 7, GID: 8, PID: int32(os.Getpid())}
-	if identify(&told); told.UID != 7 || told.GID != 8 {
+	identify(&told)
+	if told.UID != 7 || told.GID != 8 {
 		t.Errorf("ids that the kernel told became %d:%d", told.UID, told.GID)
 	}
 	c := volume.Caller{UID: unknownID, GID: unknownID, PID: int32(os.Getpid())}
-	if identify(&c); c.UID != us || c.GID != uint32(os.Getegid()) {
+	identify(&c)
+	if c.UID != us || c.GID != uint32(os.Getegid()) {
 		t.Errorf("this process has %d:%d", c.UID, c.GID)
 	}
 	if uid, _, _ := procfs.FileIDs(c.PID); uid != us { // for kernels that cannot be asked otherwise
 		t.Errorf("/proc says %d", uid)
 	}
 	unseen := volume.Caller{UID: unknownID, GID: unknownID}
-	if identify(&unseen); unseen.UID != unknownID || unseen.GID != unknownID {
+	identify(&unseen)
+	if unseen.UID != unknownID || unseen.GID != unknownID {
 		t.Errorf("a process of another PID namespace has %d:%d", unseen.UID, unseen.GID)
 	}
 }

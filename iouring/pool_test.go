@@ -148,7 +148,8 @@ func TestManyBuffersAndRings(t *testing.T) {
 				}
 				err = errors.Join(err, f.Do(ops))
 				want := make([]byte, len(buf))
-				if fill(want, byte(i)); err != nil || !bytes.Equal(buf, want) {
+				fill(want, byte(i))
+				if err != nil || !bytes.Equal(buf, want) {
 					t.Errorf("worker %d: error %v or wrong bytes", i, err)
 				}
 			}

@@ -285,7 +285,8 @@ func (f *Files) store(c *volume.Caller, w *Write, t *coherence.Transfer, data []
 	if protected && appends && n > 0 { // its offset is known only now
 		k.Protect(t, int64(a.Size)-int64(n), data[:n])
 	}
-	if k.Written(t, n, a.Size); protected && n > 0 && k.Settle(t, a.Size) {
+	k.Written(t, n, a.Size)
+	if protected && n > 0 && k.Settle(t, a.Size) {
 		f.cache.SyncPages([]format.Ino{w.Ino})
 	}
 	return n, a, err

@@ -95,7 +95,8 @@ func TestLockLastsUntilReply(t *testing.T) {
 					t.Errorf("the lock lasts: %t, the reply is followed: %t, want %t", got, reply != nil, c.lasts)
 				}
 				if reply != nil {
-					if reply.Replied(); !revoked() {
+					reply.Replied()
+					if !revoked() {
 						t.Error("the lock lasts after the reply")
 					}
 				}
@@ -121,11 +122,13 @@ func TestWriteWaitsForReplyToRead(t *testing.T) {
 			_, err := f.Write(&volume.Caller{}, &Write{Ino: ino}, []byte("y"))
 			written <- err
 		}()
-		if time.Sleep(100 * time.Millisecond); len(written) > 0 {
+		time.Sleep(100 * time.Millisecond)
+		if len(written) > 0 {
 			t.Error("the WRITE has not waited")
 		}
 		reply.Replied()
-		if time.Sleep(100 * time.Millisecond); len(written) == 0 {
+		time.Sleep(100 * time.Millisecond)
+		if len(written) == 0 {
 			t.Error("the WRITE still waits")
 		}
 		if err := <-written; err != nil {

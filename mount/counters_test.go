@@ -42,7 +42,8 @@ func TestCounterNames(t *testing.T) {
 	for _, quoted := range regexp.MustCompile("`(\\w+)`").FindAllStringSubmatch(table, -1) {
 		listed = append(listed, quoted[1])
 	}
-	if slices.Sort(listed); !slices.Equal(listed, mount.UnusedCounters()) || len(all) != len(live)+len(listed) {
+	slices.Sort(listed)
+	if !slices.Equal(listed, mount.UnusedCounters()) || len(all) != len(live)+len(listed) {
 		t.Errorf("doc/reference/interfaces.md lists as always 0\n%q\nand the code\n%q", listed, mount.UnusedCounters())
 	}
 }

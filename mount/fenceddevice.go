@@ -60,7 +60,8 @@ func (g *fencedDevice) Do(ops []block.Op) error {
 		g.aside.begin(&ops[0])
 	}
 	err := g.Device.Do(ops)
-	if g.keeper.NoteError(err); !write && g.confirmsReads && !g.keeper.ConfirmRead() {
+	g.keeper.NoteError(err)
+	if !write && g.confirmsReads && !g.keeper.ConfirmRead() {
 		err = refuse(ops, block.ErrShut)
 	}
 	g.progress.End(write, err)

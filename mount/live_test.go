@@ -29,7 +29,8 @@ func TestLiveOptionsAtOnce(t *testing.T) {
 				if err := l.set(&opt, strconv.FormatUint(v, 10)); err != nil {
 					t.Error(err)
 				}
-				if runtime.Gosched(); read() != v {
+				runtime.Gosched()
+				if read() != v {
 					t.Errorf("%s: wrote %d, read %d", name, v, read())
 					return
 				}

@@ -87,7 +87,8 @@ func (d *mergeDamage) enterLocked(seq uint64) {
 func (d *mergeDamage) add(seq uint64, s suspect) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.enterLocked(seq); seq == d.seq && !slices.Contains(d.suspects, s) {
+	d.enterLocked(seq)
+	if seq == d.seq && !slices.Contains(d.suspects, s) {
 		d.suspects = append(d.suspects, s)
 	}
 }
@@ -96,7 +97,8 @@ func (d *mergeDamage) add(seq uint64, s suspect) {
 func (d *mergeDamage) next(seq uint64) (s suspect, ok bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.enterLocked(seq); seq != d.seq || len(d.suspects) == 0 {
+	d.enterLocked(seq)
+	if seq != d.seq || len(d.suspects) == 0 {
 		return s, false
 	}
 	return d.suspects[0], true

@@ -168,7 +168,8 @@ func TestMergesContinueBesideDamage(t *testing.T) {
 			for _, b := range s.DamagedBlocks() {
 				named = append(named, b.Blkno)
 			}
-			if slices.Sort(named); !slices.Equal(named, bad) {
+			slices.Sort(named)
+			if !slices.Equal(named, bad) {
 				t.Errorf("the server names the blocks %v, want %v", named, bad)
 			}
 			must(t, m.commit(t.Context(), 1))

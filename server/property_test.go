@@ -127,7 +127,8 @@ func TestProperty34_RepeatedToTheNextServer(t *testing.T) {
 		must(t, m.open(t.Context()))
 		opened := m.lt
 		next()
-		if must(t, m.open(t.Context())); m.lt != opened {
+		must(t, m.open(t.Context()))
+		if m.lt != opened {
 			t.Errorf("opened %+v, the next server opens %+v", opened, m.lt)
 		}
 		must(t, m.write(5, 40000))

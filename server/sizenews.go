@@ -97,7 +97,8 @@ func (l *sizeRelay) answered(r *relayed, rid format.Rid, bits [16]uint64, err er
 		bits = everyInode
 	}
 	r.add(rid, bits)
-	if delete(r.waiting, rid); len(r.waiting) == 0 {
+	delete(r.waiting, rid)
+	if len(r.waiting) == 0 {
 		r.timer.Stop()
 		l.finishLocked(r)
 	}

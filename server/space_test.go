@@ -71,7 +71,8 @@ func TestMetadataLow(t *testing.T) {
 		must(t, m.open(t.Context()))
 	}
 	must(t, m.commit(t.Context(), 1))
-	if must(t, m.open(t.Context())); low() {
+	must(t, m.open(t.Context()))
+	if low() {
 		t.Error("low after all was freed")
 	}
 	v.audit()

@@ -74,7 +74,8 @@ func (t *trimmer) serve(ctx context.Context, r messages.TrimRequest) (a messages
 		return messages.TrimAnswer{Next: next}, err
 	}
 	defer t.close(w)
-	if t.collect(ctx, w); ctx.Err() != nil {
+	t.collect(ctx, w)
+	if ctx.Err() != nil {
 		return a, errStopped
 	}
 	free, err := t.unassigned(ctx, w)

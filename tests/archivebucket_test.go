@@ -83,7 +83,8 @@ func TestArchiverBucket(t *testing.T) {
 		touch ../shaky; random 40M t/parts; cp t/parts ../want; A run --now .; A release t; A dump .; A drill --sample 5 .; rm ../shaky`)
 	// One read for each object, one for each table of pieces, and one to go on after a table.
 	reads.Store(0)
-	if a.do(`A stage t; diff -r ../want t`); reads.Load() != 6 {
+	a.do(`A stage t; diff -r ../want t`)
+	if reads.Load() != 6 {
 		t.Errorf("the recall of three objects took %d reads", reads.Load())
 	}
 	a.do(

@@ -187,7 +187,8 @@ func TestSizesWhileFilesAreClosed(t *testing.T) {
 				wrong++
 			}
 		}
-		if t.Log(n, "reads"); wrong > 0 {
+		t.Log(n, "reads")
+		if wrong > 0 {
 			t.Errorf("%d of %d reads did not end where the file ends", wrong, n)
 		}
 	})

@@ -72,7 +72,8 @@ func (v *volume) blockPeer() *volume {
 // TestBlockPowerCut has two halves, in two boots. It is the first test, since those before it would
 // run twice.
 func TestBlockPowerCut(t *testing.T) {
-	if needUblk(t); !emulated {
+	needUblk(t)
+	if !emulated {
 		t.Skip("only an emulated machine can be switched off")
 	}
 	const dir = "/tmp/powercut"

@@ -112,7 +112,8 @@ var cachedListingCases = []struct {
 		fd, err := unix.Open(d.path, unix.O_RDONLY|unix.O_NOATIME|unix.O_CLOEXEC, 0)
 		noError(d.t, "open", err)
 		d.expect(fd, 0, "a b")
-		if d.expect(d.open(), 0, "a b"); accessTime(d.t, d.path).Unix() == 0 {
+		d.expect(d.open(), 0, "a b")
+		if accessTime(d.t, d.path).Unix() == 0 {
 			d.t.Error("the listing has not moved atime")
 		}
 	}},

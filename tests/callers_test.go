@@ -91,7 +91,8 @@ func TestLongStage(t *testing.T) {
 		var offline int
 		_, err := fmt.Sscanf(v.must("get-attr-x", "-n", "-f", path), "online_blocks: %d\noffline_blocks: %d\n",
 			&n, &offline)
-		if noError(t, "blocks", err); n+offline != longStage/format.SmallSize {
+		noError(t, "blocks", err)
+		if n+offline != longStage/format.SmallSize {
 			t.Errorf("%d blocks are online and %d offline", n, offline)
 		}
 		return n

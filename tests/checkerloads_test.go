@@ -335,7 +335,8 @@ func (c *checker) continuedListings() {
 	from := func(offset int64) func(fd int) error {
 		return func(fd int) error {
 			names, err := namesFrom(fd, offset)
-			if c.reads.Add(1); !slices.Equal(names, []string{fmt.Sprint(n)}) {
+			c.reads.Add(1)
+			if !slices.Equal(names, []string{fmt.Sprint(n)}) {
 				c.violation(oldListing, "%v from %d on after step %d", names, offset, n)
 			}
 			return err

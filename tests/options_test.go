@@ -184,7 +184,8 @@ func TestOptionEffects(t *testing.T) {
 		}
 		must("lock_idle_count", 32)
 		for began := time.Now(); locks() > 50; {
-			if v.sh("stat many* >/dev/null"); time.Since(began) > time.Minute {
+			v.sh("stat many* >/dev/null")
+			if time.Since(began) > time.Minute {
 				t.Fatalf("%d locks stay", locks())
 			}
 		}

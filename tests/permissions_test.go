@@ -260,7 +260,8 @@ func (p *permissions) privileges(c *fileChange, user uintptr, wantMode uint32, w
 	var st unix.Stat_t
 	noError(p.T, "stat", unix.Fstat(s.fd, &st))
 	p.expect(fmt.Sprint("user ", user), asUser(user, nil, func() error { return c.call(s) }), nil)
-	if noError(p.T, "stat", unix.Fstat(s.fd, &st)); st.Mode&0o7777 != wantMode {
+	noError(p.T, "stat", unix.Fstat(s.fd, &st))
+	if st.Mode&0o7777 != wantMode {
 		p.Errorf("after the call of user %d the kernel has the mode %o, want %o", user, st.Mode&0o7777, wantMode)
 	}
 	look("after", wantMode, wantCaps)
@@ -397,7 +398,8 @@ func (p *permissions) readPermission() {
 	} {
 		name, s := p.create(&fileChange{})
 		noError(p.T, "chown", unix.Fchown(s.fd, 0, 0))
-		if noError(p.T, "chmod", unix.Fchmod(s.fd, c.mode)); c.acl != nil {
+		noError(p.T, "chmod", unix.Fchmod(s.fd, c.mode))
+		if c.acl != nil {
 			noError(p.T, "set the ACL", unix.Fsetxattr(s.fd, "system.posix_acl_access", c.acl, 0))
 		}
 		fd := p.open(p.v.on(name), unix.O_WRONLY)

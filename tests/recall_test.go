@@ -107,7 +107,8 @@ func followRecalls(t *testing.T, agent *helper, o recallOrder, stages *atomic.In
 		if round.Err != "" {
 			t.Errorf("agent on %s: %s", o.Mount, round.Err)
 		}
-		if stages.Add(int64(round.Staged)); round.Last {
+		stages.Add(int64(round.Staged))
+		if round.Last {
 			return
 		}
 	}

@@ -187,7 +187,8 @@ func TestNewModeBesideChange(t *testing.T) {
 			noError(t, "chmod", os.Chmod(nodes[1].on(name), new))
 			var got error
 			nodes[0].whileLockedBy(nodes[1], func() { noError(t, c.name, c.change(f)) }, func() { got = mayRead(f) })
-			if noError(t, "close", f.Close()); got != want {
+			noError(t, "close", f.Close())
+			if got != want {
 				wrong++
 			}
 		}

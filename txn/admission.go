@@ -158,7 +158,8 @@ func (a *admission) wakeLocked() {
 	if a.last == nil {
 		return
 	}
-	if close(a.last.opened); a.last.n == 0 { // all have given up
+	close(a.last.opened)
+	if a.last.n == 0 { // all have given up
 		close(a.last.entered)
 	}
 }

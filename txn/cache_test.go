@@ -503,12 +503,14 @@ func TestPageEvents(t *testing.T) {
 	if n.ItemPageSplit.Load() != pages-1 || n.ItemPageAlloc.Load() != pages || n.ItemPageCompact.Load() == 0 {
 		t.Errorf("%d splits and %d allocations for %d pages", n.ItemPageSplit.Load(), n.ItemPageAlloc.Load(), pages)
 	}
-	if c.evictSome(0); n.ItemShrinkPageDirty.Load() != pages || n.ItemShrinkPage.Load() != 0 {
+	c.evictSome(0)
+	if n.ItemShrinkPageDirty.Load() != pages || n.ItemShrinkPage.Load() != 0 {
 		t.Errorf("%d of %d dirty pages were spared", n.ItemShrinkPageDirty.Load(), pages)
 	}
 	c.clean()
 	c.evictSome(0) // it clears the marks of use
-	if c.evictSome(0); n.ItemShrinkPage.Load() != pages || n.ItemPageFree.Load() != pages {
+	c.evictSome(0)
+	if n.ItemShrinkPage.Load() != pages || n.ItemPageFree.Load() != pages {
 		t.Errorf("%d of %d clean pages were evicted", n.ItemShrinkPage.Load(), pages)
 	}
 	items := make([]item, 100)

@@ -374,7 +374,8 @@ func TestMergeLogsFaults(t *testing.T) {
 		}
 		if err != nil {
 			failed++
-			if meta.Drop(); fs.differs(m.items(&m.super.FSRoot)) != "" {
+			meta.Drop()
+			if fs.differs(m.items(&m.super.FSRoot)) != "" {
 				t.Fatalf("operation %d: the tree has changed", n)
 			}
 			m.complete(&req, &c)

@@ -218,16 +218,19 @@ func TestPause(t *testing.T) {
 		ok(t, d.start(4096))
 		f.gate, f.err = make(chan struct{}), volume.ErrRestart
 		restarted := s.send(0, request{op: opFlush})
-		if synctest.Wait(); d.requests.Pause() {
+		synctest.Wait()
+		if d.requests.Pause() {
 			t.Error("the pause does not wait for a request")
 		}
 		close(f.gate)
-		if synctest.Wait(); !d.requests.Pause() || len(restarted) > 0 {
+		synctest.Wait()
+		if !d.requests.Pause() || len(restarted) > 0 {
 			t.Error("the pause waits for a request that was restarted, or that has an answer")
 		}
 		f.calls, f.err, f.gate = nil, nil, make(chan struct{})
 		kept := s.send(1, request{op: opWrite, n: 512})
-		if synctest.Wait(); len(f.calls) > 0 || len(kept) > 0 {
+		synctest.Wait()
+		if len(f.calls) > 0 || len(kept) > 0 {
 			t.Errorf("a request was served during the pause: %q", f.calls)
 		}
 		d.requests.Resume()

@@ -91,7 +91,8 @@ func (s *Server) drop(a *attached, keep bool) {
 	close(a.ended)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if delete(s.devices, a.record.Token); len(s.devices) == 0 {
+	delete(s.devices, a.record.Token)
+	if len(s.devices) == 0 {
 		close(s.idle)
 	}
 }

@@ -37,7 +37,8 @@ func TestAnnouncedSizes(t *testing.T) {
 		m := w.mount(mountOptions{vol: func(o *volume.Options) {
 			o.Kernel = newGrowingKernel()
 			o.AnnounceSize = func(ctx context.Context, ino format.Ino, size uint64, _ bool) ([16]uint64, error) {
-				if sent.Add(1); hangs.Load() {
+				sent.Add(1)
+				if hangs.Load() {
 					<-ctx.Done()
 					return [16]uint64{}, ctx.Err()
 				}

@@ -562,7 +562,8 @@ func TestWrittenOfflineExtent(t *testing.T) {
 		volume.Extent{Iblock: 1, Blocks: 1, Flags: format.ExtentOffline})
 	buf := make([]byte, 4096)
 	ahead := &volume.Caller{Ahead: true} // EAGAIN instead of waiting
-	if must[int](t)(v.Read(ahead, f, 0, buf)); !bytes.Equal(buf, pattern(4096, 1)) {
+	must[int](t)(v.Read(ahead, f, 0, buf))
+	if !bytes.Equal(buf, pattern(4096, 1)) {
 		t.Error("wrong data")
 	}
 	_, err := v.Read(ahead, f, 4096, buf)

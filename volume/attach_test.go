@@ -89,7 +89,8 @@ func TestAttachmentAfterDeath(t *testing.T) {
 		}
 	}
 	at := must[*volume.Attachment](t)(b.v().Attach(root, kept, 1, true))
-	if ok(t, at.Read(0, got)); !bytes.Equal(got, buf) {
+	ok(t, at.Read(0, got))
+	if !bytes.Equal(got, buf) {
 		t.Errorf("the file begins with %q after the recovery", got[:16])
 	}
 	ok(t, at.Detach(root))

@@ -64,10 +64,12 @@ func TestListingEnds(t *testing.T) {
 		t.Errorf("%d names are listed, want %d", len(seen), files+2)
 	}
 	clear(seen)
-	if list(end, func(string) {}); len(seen) != 0 {
+	list(end, func(string) {})
+	if len(seen) != 0 {
 		t.Errorf("%d names behind the end", len(seen))
 	}
-	if list(0, func(string) {}); len(seen) != files+2 || seen["new7"] != 1 {
+	list(0, func(string) {})
+	if len(seen) != files+2 || seen["new7"] != 1 {
 		t.Errorf("%d names from the start on, want %d", len(seen), files+2)
 	}
 	m.close()

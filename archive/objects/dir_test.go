@@ -217,7 +217,8 @@ func TestDirSweptBeforeLock(t *testing.T) {
 		if err == nil {
 			_, err = root.Lstat(u.tmp)
 		}
-		if u.close(); err != nil {
+		u.close()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -254,7 +254,8 @@ func TestProgramLeavesChildren(t *testing.T) {
 		setsid sh -c "echo >$HOOKS/ready; exec sleep 1000" & echo $! >$HOOKS/daemon; read x <$HOOKS/ready ;;`)
 	got := get(t, e, "meta/a", 0, -1)
 	mustDo(t, syscall.Kill(e.pid("daemon"), syscall.SIGKILL))
-	if awaitExit(t, e.pid("child")); string(got) != "data" {
+	awaitExit(t, e.pid("child"))
+	if string(got) != "data" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -201,7 +201,8 @@ func (r *process) Read(b []byte) (int, error) {
 	if err == nil {
 		return n, nil
 	}
-	if <-r.done; r.err != nil {
+	<-r.done
+	if r.err != nil {
 		return 0, r.err
 	}
 	return 0, err
@@ -213,7 +214,8 @@ func (r *process) write(b []byte) error {
 	if _, err := r.stdin.Write(b); err == nil {
 		return nil
 	}
-	if <-r.done; r.err != nil {
+	<-r.done
+	if r.err != nil {
 		return r.err
 	}
 	return errors.New("the program exited with 0 before it had read its input: correct it")

@@ -50,7 +50,8 @@ func (f *fakeS3) serveVersioned(w http.ResponseWriter, r *http.Request, key stri
 		if n := len(f.versions[key]); n > 0 {
 			w.Header().Set("X-Amz-Version-Id", f.versions[key][n-1].id)
 		}
-		if f.serve(w, r, key, body); f.objects[key] != old {
+		f.serve(w, r, key, body)
+		if f.objects[key] != old {
 			f.addVersion(w, key, f.objects[key])
 		}
 	}

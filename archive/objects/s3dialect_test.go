@@ -57,7 +57,8 @@ func TestS3Dialects(t *testing.T) {
 		refused := f.refuseHeaders(t, c.status, c.code, strings.Fields(c.headers)...)
 		for _, key := range []string{"a", "b"} {
 			refused.Store(0)
-			if put(t, s, key, large[:c.size]); !bytes.Equal(get(t, s, key, 0, -1), large[:c.size]) {
+			put(t, s, key, large[:c.size])
+			if !bytes.Equal(get(t, s, key, 0, -1), large[:c.size]) {
 				t.Errorf("%+v: other bytes came back", c)
 			}
 		}
@@ -80,7 +81,8 @@ func TestS3ChosenChecksum(t *testing.T) {
 		t.Setenv("AWS_REQUEST_CHECKSUM_CALCULATION", setting)
 		f := newFakeS3(t)
 		refused := f.refuseHeaders(t, 403, "SignatureDoesNotMatch", "X-Amz-Checksum-")
-		if put(t, f.open(t, options), Marker, []byte("m")); refused.Load() > 0 {
+		put(t, f.open(t, options), Marker, []byte("m"))
+		if refused.Load() > 0 {
 			t.Errorf("%q: a request had a checksum header", options)
 		}
 	}

@@ -125,7 +125,8 @@ func (b *bucket) delete(ctx context.Context, key string) error {
 	if err := cause(ctx, err); err != nil {
 		return ignoreMissing(err)
 	}
-	if b.noteVersion(out.VersionId); !wasVersioned && b.versioned.Load() && b.versions != "keep" {
+	b.noteVersion(out.VersionId)
+	if !wasVersioned && b.versioned.Load() && b.versions != "keep" {
 		if err := b.deleteVersions(ctx, key); !isForbidden(err) {
 			return err
 		}

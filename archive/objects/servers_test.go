@@ -38,7 +38,8 @@ func startServer(t *testing.T, port int, variable string, args ...string) *realS
 	}
 	t.Cleanup(func() {
 		c.Process.Kill()
-		if c.Wait(); t.Failed() {
+		c.Wait()
+		if t.Failed() {
 			t.Logf("the server said last:\n%s", log.Bytes()[max(log.Len()-4096, 0):])
 		}
 	})
@@ -85,7 +86,8 @@ func (r *realServer) test(t *testing.T) {
 		put(t, open(""), Marker, nil)
 		for _, sum := range []string{"crc32c", "md5"} {
 			s := open("&checksum=" + sum)
-			if put(t, s, sum, data); !bytes.Equal(get(t, s, sum, 0, -1), data) {
+			put(t, s, sum, data)
+			if !bytes.Equal(get(t, s, sum, 0, -1), data) {
 				t.Errorf("%s: other bytes came back", sum)
 			}
 		}

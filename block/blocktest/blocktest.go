@@ -167,7 +167,8 @@ func testLongBatch(t *testing.T, d block.Device) {
 	}
 	want := make([]byte, sector)
 	for i, at := range order {
-		if fill(want, uint64(at)); !bytes.Equal(ops[i].Buf, want) {
+		fill(want, uint64(at))
+		if !bytes.Equal(ops[i].Buf, want) {
 			t.Fatalf("sector %d: wrong bytes", at)
 		}
 	}
@@ -273,7 +274,8 @@ func concurrentWorker(t *testing.T, d block.Device, w, rounds int, bufs [][]byte
 			err = errors.Join(err, d.Flush())
 		}
 		for i, b := range bufs[:n] {
-			if fill(want, uint64(w<<20|round<<8|i)); !bytes.Equal(b, want) {
+			fill(want, uint64(w<<20|round<<8|i))
+			if !bytes.Equal(b, want) {
 				err = errors.Join(err, fmt.Errorf("worker %d round %d: wrong bytes in sector %d", w, round, i))
 			}
 		}

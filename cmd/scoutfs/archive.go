@@ -134,7 +134,8 @@ func onFiles(fn func(*archiveCall) error) func(*cobra.Command, []string) error {
 
 // print prints v if JSON is wanted, otherwise a line of text.
 func (a *archiveCall) print(v any, text string, args ...any) {
-	if a.endProgress(); wantsJSON(a.c) {
+	a.endProgress()
+	if wantsJSON(a.c) {
 		_ = printJSON(a.c.OutOrStdout(), v) // the output keeps the error
 	} else {
 		fmt.Fprintf(a.c.OutOrStdout(), text+"\n", args...)

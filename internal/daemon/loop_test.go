@@ -68,7 +68,8 @@ func (f *fakeSteps) expect(want ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	slices.Sort(want)
-	if slices.Sort(f.calls); !slices.Equal(f.calls, want) {
+	slices.Sort(f.calls)
+	if !slices.Equal(f.calls, want) {
 		f.t.Errorf("calls %q, want %q", f.calls, want)
 	}
 	f.calls = nil

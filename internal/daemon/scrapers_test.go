@@ -40,7 +40,8 @@ func TestOldestScraperMakesRoom(t *testing.T) {
 				state, oldest.closed, regular.closed, second.closed, newest.closed, len(all.open))
 		}
 		all.changed(newest, http.StateClosed)
-		if connect(); second.closed {
+		connect()
+		if second.closed {
 			t.Errorf("%v: a connection that was closed keeps its place", state)
 		}
 	}

@@ -127,7 +127,8 @@ func (v *visitor) allNames() iter.Seq[view.Name] {
 
 func (v *visitor) readNames(b *batch, dir format.Ino, pos uint64) {
 	for n := range v.file.NamesFrom(dir, pos) {
-		if b.add(n); len(b.names) == nameBatch {
+		b.add(n)
+		if len(b.names) == nameBatch {
 			return
 		}
 	}

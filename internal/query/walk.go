@@ -237,7 +237,8 @@ func (w *walker) visitAt(c *view.Cursor, f File, ino format.Ino) (isDir bool, er
 	case why == nil:
 		why = syscall.ENOENT
 	default:
-		if c.Reset(); !errors.As(why, new(*view.Damage)) {
+		c.Reset()
+		if !errors.As(why, new(*view.Damage)) {
 			return false, why
 		}
 	}
@@ -257,7 +258,8 @@ func (w *walker) step(fn func(lost map[format.Ino]bool) error) error {
 		w.reset()
 		err := fn(lost)
 		if file, ok := err.(*lostFile); ok {
-			if w.Report(file.error); lost == nil {
+			w.Report(file.error)
+			if lost == nil {
 				lost = make(map[format.Ino]bool)
 			}
 			lost[file.ino] = true

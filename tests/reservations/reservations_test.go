@@ -85,7 +85,8 @@ func TestFrozenGuest(t *testing.T) {
 			t.Log("after the thaw:", err)
 			break
 		}
-		if fmt.Fprintln(conn, line); n == 0 {
+		fmt.Fprintln(conn, line)
+		if n == 0 {
 			_, err := bufio.NewReader(conn).ReadString('\n')
 			must(t, err)
 		}

@@ -107,7 +107,8 @@ func (c *Catalog) findBase(ctx context.Context) (present Inodes, _ error) {
 			c.Dump = d.Summary
 			break
 		}
-		if present.keys.Clear(); ok && c.base == 0 && d.HasEarlier {
+		present.keys.Clear()
+		if ok && c.base == 0 && d.HasEarlier {
 			return present, tooEarly(time.Unix(0, last))
 		}
 	}

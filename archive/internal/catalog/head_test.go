@@ -28,7 +28,8 @@ func FuzzHead(f *testing.F) {
 		}
 		line, _ := json.Marshal(e)
 		var got, want head
-		if want.set(e); got.parse(line, true) != nil || fmt.Sprint(got) != fmt.Sprint(want) {
+		want.set(e)
+		if got.parse(line, true) != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 			t.Errorf("%s gives %v", line, got)
 		}
 		if path == "a/b" && ino == 7 && seen > 0 && !got.parsePlain(line) {

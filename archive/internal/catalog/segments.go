@@ -61,7 +61,8 @@ func (s *Summary) unalias() {
 		if name == alias {
 			continue
 		}
-		if delete(s.Live, alias); s.Live[name] == nil {
+		delete(s.Live, alias)
+		if s.Live[name] == nil {
 			s.Live[name] = make(map[string]int64)
 		}
 		maps.Copy(s.Live[name], live)

@@ -177,7 +177,8 @@ func (s *Source) readSummary(ctx context.Context, store destination.Store, id st
 		}
 	}
 	newer := sum
-	if clear(sum.Covered); s.oldest == nil || OldestFirst(sum, s.oldest) < 0 {
+	clear(sum.Covered)
+	if s.oldest == nil || OldestFirst(sum, s.oldest) < 0 {
 		s.oldest, newer = sum, s.oldest
 	}
 	if newer != nil {
@@ -265,7 +266,8 @@ func (s *Source) readIndexes(ctx context.Context, list []destination.Place, fn f
 	env.Parallel(list, func(_ int, at destination.Place) {
 		release := lock.Acquire()
 		isStopped := ctx.Err() != nil || s.Err() != nil
-		if release(); isStopped {
+		release()
+		if isStopped {
 			return
 		}
 		err := s.stores[at.Destination].ReadIndex(ctx, s.Objects[at], func(fsid uint64, e *container.Entry) error {

@@ -243,7 +243,8 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 		more, err := c.worker.Work(state.CopyJob, limits.Files, wanted,
 			func(jobs []*state.Job, inos []format.Ino) error {
 				r := c.newRound(to, &report)
-				// With so many inodes some need no work, so waiting would not fill an object either.
+				// With so many inodes some need no work, so waiting would not fill an object
+				// either.
 				r.flush = limits.Wait.Duration == 0 || groupOf(jobs) == dueGroup || len(inos) >= limits.Files
 				rest := r.gather(ctx, inos)
 				spec := state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: jobs[0].Due, Destination: to}

@@ -57,7 +57,8 @@ func (c *Copier) newObjectTree(to string) *objectTree {
 			st, err = v.Lookup(c.dir.Ino(), directoriesFile)
 		}
 	}
-	if l.warn(err); err == nil {
+	l.warn(err)
+	if err == nil {
 		l.notes = st.Ino
 	}
 	return l
@@ -154,7 +155,8 @@ func (l *objectTree) examine(ino format.Ino) *container.Entry {
 		return nil
 	}
 	f, err := l.table.Examine(ino, inode.Brief)
-	if l.warn(err); f == nil {
+	l.warn(err)
+	if f == nil {
 		return nil
 	}
 	return &f.Entry

@@ -282,7 +282,8 @@ func (r *round) failed(it *item) {
 	case r.isOnce && errors.Is(it.err, objects.ErrCold):
 		r.env.Fail(r.report, "a file cannot move before the store has fetched its object", it.Path(), it.err)
 	default:
-		if r.postpone(retryFile, it.Ino); r.anyAge || !errors.Is(it.err, objects.ErrCold) {
+		r.postpone(retryFile, it.Ino)
+		if r.anyAge || !errors.Is(it.err, objects.ErrCold) {
 			r.env.Fail(r.report, "cannot copy a file: it is tried again later", it.Path(), it.err)
 		}
 	}

@@ -79,7 +79,8 @@ func TestAdoptGrowth(t *testing.T) {
 		"written, and a part released": {File{Offline: 1, Online: 1, DataSeq: 1, Marks: released}, 20, false},
 	} {
 		c.Entry = container.Entry{Size: c.size, Version: 2, Copies: copies("a1x")}
-		if c.adoptGrowth(); (c.Version == 1) != c.adopted {
+		c.adoptGrowth()
+		if (c.Version == 1) != c.adopted {
 			t.Errorf("%s: version %d", name, c.Version)
 		}
 	}

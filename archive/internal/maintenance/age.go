@@ -50,7 +50,8 @@ func ages(moments []moment, usual time.Duration) []time.Duration {
 			gap = 0
 		case gap-maxSkew > usual:
 			longest, gap = append(longest, gap), 0
-			if slices.Sort(longest); len(longest) > jumps {
+			slices.Sort(longest)
+			if len(longest) > jumps {
 				longest, gap = longest[1:], longest[0]
 			}
 		}

@@ -67,7 +67,8 @@ func (l *line) link(link *container.Link) {
 }
 
 func (l *line) xattr(x *container.Xattr) {
-	if l.name(`{"name":`, x.Name); x.Value == nil {
+	l.name(`{"name":`, x.Name)
+	if x.Value == nil {
 		l.add(`,"value":null`)
 		return
 	}
@@ -138,7 +139,8 @@ func (l *line) name(key string, n container.Name) {
 }
 
 func (l *line) text(key, s string) {
-	if l.add(key); isPlain(s) {
+	l.add(key)
+	if isPlain(s) {
 		*l = append(append(append(*l, '"'), s...), '"')
 		return
 	}

@@ -44,11 +44,13 @@ func TestLineIsThatOfEncodingJSON(t *testing.T) {
 	var got line
 	for i := range 1024 {
 		var e container.Entry
-		if fill(reflect.ValueOf(&e).Elem(), rng); i < 256 {
+		fill(reflect.ValueOf(&e).Elem(), rng)
+		if i < 256 {
 			e.Target = container.Name([]byte{byte(i)})
 		}
 		want, err := json.Marshal(&e)
-		if got.encode(&e); err != nil || string(got) != string(want)+"\n" {
+		got.encode(&e)
+		if err != nil || string(got) != string(want)+"\n" {
 			t.Fatalf("got\n%swant\n%s, %v", got, want, err)
 		}
 	}

@@ -85,7 +85,8 @@ type verifier struct {
 
 func (v *verifier) run(ctx context.Context, paths []string, walked *env.Report) error {
 	err := v.eachFile(ctx, paths, walked, func(f *inode.File) error {
-		if v.add(f); len(v.checks) < verifyBatch && v.memory < verifyMemory {
+		v.add(f)
+		if len(v.checks) < verifyBatch && v.memory < verifyMemory {
 			return nil
 		}
 		return v.flush(ctx)

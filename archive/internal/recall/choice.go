@@ -76,7 +76,8 @@ func (r *Releaser) free(ctx context.Context, n int64, isUrgent func() bool) (env
 	since := time.Now()
 	err := r.env.Volume.Search(inode.StateMark(inode.Releasable), func(inos []format.Ino) error {
 		for step := range slices.Chunk(inos, searchStep) {
-			if c.read(step); time.Since(since) < turn {
+			c.read(step)
+			if time.Since(since) < turn {
 				continue
 			}
 			if len(c.best) > 0 && isUrgent() {

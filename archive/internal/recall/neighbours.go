@@ -167,7 +167,8 @@ func (r *Recaller) recallNeighbours(ctx context.Context, o *missed) {
 		}
 		release := o.turns.Acquire(o.user)
 		n, err := a.stageNext(ctx, last.offset)
-		if release(); err != nil {
+		release()
+		if err != nil {
 			return // the log gets a failure when an application needs the file
 		}
 		bytes += n

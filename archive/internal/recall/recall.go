@@ -188,7 +188,8 @@ func (r *Recaller) tryFirst(ctx context.Context, list []*recall, pace func(int) 
 		if isFetched {
 			continue
 		}
-		if rc.tried(err); len(rc.sources) > 0 {
+		rc.tried(err)
+		if len(rc.sources) > 0 {
 			next = append(next, rc)
 			continue
 		}

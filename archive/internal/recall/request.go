@@ -102,7 +102,8 @@ func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *e
 		if left == 0 {
 			break
 		}
-		if progress(left); !worked {
+		progress(left)
+		if !worked {
 			_ = env.Sleep(ctx, state.QueuePoll/4)
 		}
 	}

@@ -38,7 +38,8 @@ func (p *pieceRecall) stageSegments(ctx context.Context, size int64) (lost error
 		if failure.Load() != nil {
 			return
 		}
-		if p.stageShare(ctx, s, pace); s.err != nil && !destination.IsLost(s.err) {
+		p.stageShare(ctx, s, pace)
+		if s.err != nil && !destination.IsLost(s.err) {
 			failure.CompareAndSwap(nil, &s.err)
 		}
 	})

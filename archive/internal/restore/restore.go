@@ -45,7 +45,8 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Repor
 	}
 	if root := b.dirEntry(format.RootIno); root != nil {
 		lost, err := b.fill(format.RootIno, root)
-		if b.reportXattrs(".", lost); err != nil {
+		b.reportXattrs(".", lost)
+		if err != nil {
 			b.fail("cannot restore the attributes of the root directory", ".", err)
 		}
 	}
@@ -58,7 +59,8 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Repor
 		}
 		return b.stopped()
 	})
-	if b.flush(); err == nil {
+	b.flush()
+	if err == nil {
 		err = b.restorePredecessors()
 	}
 	if err != nil {

@@ -197,7 +197,8 @@ func (w *rewind) rewindFile(e *container.Entry) {
 		w.fail("cannot bring back a file", free[0].path(), err)
 		return
 	}
-	if w.done(e, free[0]); isOlder {
+	w.done(e, free[0])
+	if isOlder {
 		w.warn("a file has older contents: those that it had at that time were not copied", free[0].path())
 	}
 }

@@ -206,7 +206,8 @@ func TestRequests(t *testing.T) {
 		expect := func(ctx context.Context, off, n int64, opens, limit int) {
 			t.Helper()
 			f.raw.opens, f.raw.bytes = 0, 0
-			if f.expect(ctx, data, off, n); f.raw.opens != opens || f.raw.bytes > limit {
+			f.expect(ctx, data, off, n)
+			if f.raw.opens != opens || f.raw.bytes > limit {
 				t.Errorf("%d bytes at %d: %d requests for %d bytes", n, off, f.raw.opens, f.raw.bytes)
 			}
 		}
@@ -292,7 +293,8 @@ func TestFailedBody(t *testing.T) {
 		if len(f.raw.data) > 0 {
 			t.Error("a part of an object is stored")
 		}
-		if f.put(10 * testFrame); f.Compress && f.raw.hint < int64(len(f.raw.data[f.Name("o")])) {
+		f.put(10 * testFrame)
+		if f.Compress && f.raw.hint < int64(len(f.raw.data[f.Name("o")])) {
 			t.Errorf("the store was told to expect %d bytes", f.raw.hint)
 		}
 	})

@@ -104,7 +104,8 @@ func Serve(ctx context.Context, l Listener, busy any, session func(context.Conte
 			return err
 		}
 		c := &Conn{UID: uid, conn: conn, lines: bufio.NewScanner(conn), table: t, heard: time.Now()}
-		if c.lines.Buffer(nil, maxRequest); !t.add(c) {
+		c.lines.Buffer(nil, maxRequest)
+		if !t.add(c) {
 			_ = c.Send(busy) // a new socket has room for it
 			conn.Close()
 			continue

@@ -35,7 +35,8 @@ func TestConnectionsAreShared(t *testing.T) {
 	if len(tab.open) != maxOpen || !tab.open[all[0]] || tab.open[all[1]] {
 		t.Error("the oldest connection of the greediest user has not made room")
 	}
-	if tab.remove(all[1]); !add(2) {
+	tab.remove(all[1])
+	if !add(2) {
 		t.Error("a connection that has finished still counts")
 	}
 }

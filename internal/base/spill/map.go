@@ -87,7 +87,8 @@ func (m *Map) Get(key string) (value string, ok bool) {
 			continue
 		}
 		c, err := r.seek(key)
-		if m.space.Fail(err); err != nil {
+		m.space.Fail(err)
+		if err != nil {
 			break
 		}
 		if len(c.leaf) > 0 && c.leaf[0].key == key {

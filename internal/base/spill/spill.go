@@ -116,7 +116,8 @@ type run struct {
 // newRun writes records. It returns nil after a failure.
 func (s *Space) newRun(records iter.Seq2[string, string], level int) *run {
 	f, err := s.options.Create(s.options.Dir)
-	if s.Fail(err); err != nil {
+	s.Fail(err)
+	if err != nil {
 		return nil
 	}
 	s.files[f] = true
@@ -132,7 +133,8 @@ func (s *Space) newRun(records iter.Seq2[string, string], level int) *run {
 	}
 	root, err := w.Close()
 	s.Fail(err)
-	if s.Fail(out.Flush()); s.err != nil {
+	s.Fail(out.Flush())
+	if s.err != nil {
 		return nil
 	}
 	r.first, r.last = strings.Clone(r.first), strings.Clone(r.last)

@@ -54,7 +54,8 @@ func TestMapAgreesWithModel(t *testing.T) {
 	if names, err := os.ReadDir(dir); len(s.files) == 0 || len(names) > 0 || err != nil || s.Err() != nil {
 		t.Errorf("%d files are open, with the names %v: %v, %v", len(s.files), names, err, s.Err())
 	}
-	if m.Clear(); len(s.files) > 0 {
+	m.Clear()
+	if len(s.files) > 0 {
 		t.Errorf("%d files stay open", len(s.files))
 	}
 }

@@ -22,7 +22,8 @@ func TestFill(t *testing.T) {
 	live.Writes.Add(-1)
 	live.private.Add(1)
 	got := table[int64]{Wait: time.Second}
-	if Fill(&got, &live); got != (table[int64]{3, -1, time.Second}) {
+	Fill(&got, &live)
+	if got != (table[int64]{3, -1, time.Second}) {
 		t.Errorf("got %+v", got)
 	}
 }

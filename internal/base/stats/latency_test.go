@@ -12,7 +12,8 @@ func TestBuckets(t *testing.T) {
 		-1: 0, 0: 0, 1000: 0, 1001: 1, 2000: 1, 2001: 2, Bound(26): 26, Bound(26) + 1: 27, 1000 * time.Hour: 27,
 	} {
 		var h Histogram
-		if h.Observe(d); h.Counts().Buckets[want] != 1 {
+		h.Observe(d)
+		if h.Counts().Buckets[want] != 1 {
 			t.Errorf("%v is not in bucket %d: %v", d, want, h.Counts())
 		}
 	}

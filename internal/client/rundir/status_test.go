@@ -37,7 +37,8 @@ func TestClusterOf(t *testing.T) {
 	if err != nil || *s.Slot != follower || s.Fencing != nil {
 		t.Fatalf("the status of the follower is %+v: %v", s, err)
 	}
-	if run.AskLeader(s); len(s.Fencing) != 1 || *s.Slot != follower {
+	run.AskLeader(s)
+	if len(s.Fencing) != 1 || *s.Slot != follower {
 		t.Errorf("with the view of the leader it is %+v", s)
 	}
 	_, err = run.ClusterOf(t.TempDir(), io.Discard)

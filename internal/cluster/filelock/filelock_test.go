@@ -62,7 +62,8 @@ func TestMessageCounts(t *testing.T) {
 		} {
 			a.sent = 0
 			step.do()
-			if w.run(); a.sent != step.want {
+			w.run()
+			if a.sent != step.want {
 				w.t.Errorf("step %d sends %d messages, want %d", i, a.sent, step.want)
 			}
 		}
@@ -83,7 +84,8 @@ func TestLockCountsBeforeItsCallEnds(t *testing.T) {
 	a, files := w.mounts[0], int32(0)
 	k := a.Set(flock(1, Exclusive))
 	k.Then(func() { files = a.inUse.Load() })
-	if w.want(k, nil); files != 1 {
+	w.want(k, nil)
+	if files != 1 {
 		t.Errorf("%d files have locks", files)
 	}
 }
@@ -260,7 +262,8 @@ func TestHandOver(t *testing.T) {
 			w.want(a.Set(flock(1, Exclusive)), nil)
 			k := w.want(a.Set(waiting(flock(2, Shared))), errWaits)
 			a.Pause()
-			if w.want(k, errWaits); k.sent {
+			w.want(k, errWaits)
+			if k.sent {
 				w.t.Fatal("the server still has the call")
 			}
 			var b bytes.Buffer

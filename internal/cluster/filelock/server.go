@@ -339,7 +339,8 @@ func (s *Server) StartRecovery(rids []format.Rid) {
 
 // FinishRecovery says that a mount has reported all its locks, or was removed.
 func (s *Server) FinishRecovery(rid format.Rid) {
-	if delete(s.recovering, rid); len(s.recovering) > 0 {
+	delete(s.recovering, rid)
+	if len(s.recovering) > 0 {
 		return
 	}
 	early := s.early

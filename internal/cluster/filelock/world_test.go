@@ -97,7 +97,8 @@ func (w *world) elect(offers bool) {
 // join connects the mount to the leader. Its recovery ends behind its reports.
 func (m *testMount) join() {
 	server := m.w.server
-	if m.NewLeader(server != nil); server != nil {
+	m.NewLeader(server != nil)
+	if server != nil {
 		m.up = append(m.up, func() { server.FinishRecovery(m.rid) })
 	}
 }

@@ -100,7 +100,8 @@ func TestLogHangsOrIsFull(t *testing.T) {
 	hang, full := make(chan struct{}), true
 	var got strings.Builder
 	q := newLogQueue(func(_ syslog.Priority, line []byte) error {
-		if <-hang; full {
+		<-hang
+		if full {
 			return syscall.ENOSPC
 		}
 		got.Write(line)

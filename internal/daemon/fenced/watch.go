@@ -91,7 +91,8 @@ func trace(agent int, exited chan<- result) {
 			return
 		}
 		if !status.Stopped() {
-			if delete(known, pid); pid == agent {
+			delete(known, pid)
+			if pid == agent {
 				exited <- result{status, where}
 				agent = 0
 			}

@@ -64,7 +64,8 @@ func TestEveryStepOfAMerge(t *testing.T) {
 		var mu sync.Mutex
 		var steps []*simdisk.Disk
 		w.Meta.OnWrite(func(op simdisk.FaultOp) {
-			if mu.Lock(); op.Off == block.SuperOff {
+			mu.Lock()
+			if op.Off == block.SuperOff {
 				steps = append(steps, w.Meta.Clone())
 			}
 			mu.Unlock()
@@ -87,7 +88,8 @@ func TestEveryStepOfAMerge(t *testing.T) {
 			for it := range c.Items(key, key) {
 				sum, _ = format.Load[format.Totl](it.Value)
 			}
-			if c.Close(); sum != (format.Totl{Total: 42, Count: 2}) {
+			c.Close()
+			if sum != (format.Totl{Total: 42, Count: 2}) {
 				t.Fatalf("super block %d has the total %+v", v.Super().Hdr.Seq, sum)
 			}
 		}
@@ -280,7 +282,8 @@ func TestCostOfAScan(t *testing.T) {
 			}
 			w.must(c.Err())
 		}
-		if scan(); names != len(w.model)-1 {
+		scan()
+		if names != len(w.model)-1 {
 			t.Fatalf("%d names of %d", names, len(w.model)-1)
 		}
 		if most := slices.Max(slices.Collect(maps.Values(reads))); most != 1 {

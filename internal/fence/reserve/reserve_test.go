@@ -215,7 +215,8 @@ func TestPathThatComesLater(t *testing.T) {
 		b.expectWrites(4, 2) // registering the path would race with a fence
 		w.must(a.fence(b))
 		time.Sleep(time.Minute)
-		if b.expectWrites(0, 0); !b.fenced.Load() {
+		b.expectWrites(0, 0)
+		if !b.fenced.Load() {
 			w.Error("the mount has not noticed the fence")
 		}
 		w.must(b.mount())
@@ -253,7 +254,8 @@ func TestReadsAfterFence(t *testing.T) {
 		var looks atomic.Int64
 		b.ports[1].SetFault(func(*reserve.Command) error { looks.Add(1); return nil })
 		for range 300 {
-			if time.Sleep(10 * time.Millisecond); !b.keeper.ConfirmRead() {
+			time.Sleep(10 * time.Millisecond)
+			if !b.keeper.ConfirmRead() {
 				w.Fatal("a read of a healthy mount fails")
 			}
 		}

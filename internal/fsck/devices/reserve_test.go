@@ -68,10 +68,12 @@ func testReservation(t *testing.T) {
 		t.Errorf("a command has registered on a disk without a reservation: %v", s)
 	}
 	must(r.Enable())
-	if nextHost(); mayWrite() || strings.Count(out.String(), " is reserved") != 2 {
+	nextHost()
+	if mayWrite() || strings.Count(out.String(), " is reserved") != 2 {
 		t.Fatalf("another host can write after:\n%s", &out)
 	}
-	if offline(func([]*block.File) error { return nil }); !mayWrite() {
+	offline(func([]*block.File) error { return nil })
+	if !mayWrite() {
 		t.Error("a command cannot write")
 	}
 
@@ -85,7 +87,8 @@ func testReservation(t *testing.T) {
 	must(r.Enable()) // only lists the keys
 	release, err := ForWriting(meta, data)
 	must(err)
-	if release(); !mayWrite() {
+	release()
+	if !mayWrite() {
 		t.Error("a repair cannot write")
 	}
 	checktest.Verify(t, meta, data)
@@ -99,7 +102,8 @@ func testReservation(t *testing.T) {
 	if err := r.Enable(); !errors.Is(err, syscall.EBUSY) {
 		t.Errorf("reserve while another host has a mount: %v", err)
 	}
-	if nextHost(); !mayWrite() {
+	nextHost()
+	if !mayWrite() {
 		t.Error("the reservation is still there")
 	}
 }

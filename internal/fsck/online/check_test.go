@@ -137,7 +137,8 @@ func (d *tearing) Do(ops []block.Op) error {
 		if _, again := d.seen.LoadAndDelete(ops[i].Off); again {
 			continue
 		}
-		if d.seen.Store(ops[i].Off, true); len(ops[i].Buf) == format.SmallSize {
+		d.seen.Store(ops[i].Off, true)
+		if len(ops[i].Buf) == format.SmallSize {
 			ops[i].Buf[100]++
 		} else {
 			ops[i].Err, err = simdisk.ErrInjected, simdisk.ErrInjected

@@ -48,7 +48,8 @@ func (s *survey) findHoles() error {
 			return err
 		}
 		h := &hole{span: d.branch.span, tree: d.tree}
-		if s.remains.add(items); isComplete {
+		s.remains.add(items)
+		if isComplete {
 			h.changed, h.isShown = changedBy(items), true
 		}
 		s.holes = append(s.holes, h)

@@ -189,7 +189,8 @@ func (r *rebuild) restoreNames() error {
 			if !ok || holder != nil {
 				continue
 			}
-			if r.attach(p, l); p.isCurrent && p.source == fromArchive {
+			r.attach(p, l)
+			if p.isCurrent && p.source == fromArchive {
 				p.note(Restored, "a name of it is from "+p.source)
 			} else {
 				p.note(Changed, "a name of it is from "+p.source+", and may not be the last")

@@ -130,7 +130,8 @@ func (r *rebuild) load(ino format.Ino) (*patient, error) {
 			return nil
 		}
 		it.Value = bytes.Clone(it.Value) // so that the leaf need not stay in memory
-		if p.add(it); it.Key.Type != format.TypeDirent && it.Key.Type != format.TypeReaddir {
+		p.add(it)
+		if it.Key.Type != format.TypeDirent && it.Key.Type != format.TypeReaddir {
 			p.old[it.Key] = it.Value
 		}
 		return nil

@@ -88,7 +88,8 @@ func TestInterruption(t *testing.T) {
 			return nil
 		})
 		first, want := salvaged(t, d, o), *s
-		if d.meta.SetFault(nil); mayLackLogTree(list, first) {
+		d.meta.SetFault(nil)
+		if mayLackLogTree(list, first) {
 			want.files = d.read(t, s.archive) // an interruption must lose no more
 		}
 		for i, meta := range cuts {
@@ -219,7 +220,8 @@ func TestSeveralBlocks(t *testing.T) {
 			if mayLackLogTree(list, r) {
 				return
 			}
-			if s.compare(t, d, r); i < 2 && len(r.Files) > 0 {
+			s.compare(t, d, r)
+			if i < 2 && len(r.Files) > 0 {
 				t.Errorf("lost parents concern files: %+v", r.Files)
 			}
 			if t.Failed() {

@@ -220,7 +220,8 @@ func (w *world) create(v *volume.Volume) {
 
 func (w *world) write(v *volume.Volume, ino format.Ino) {
 	a, err := v.Getattr(root, ino)
-	if must(w.t, err); a.OfflineBlocks == 0 {
+	must(w.t, err)
+	if a.OfflineBlocks == 0 {
 		_, _, err = v.Write(root, ino, int64(w.rng.IntN(4))*8192, w.bytes(1+w.rng.IntN(5000)), 0)
 		must(w.t, err)
 	}

@@ -105,10 +105,12 @@ func TestWaitsLeaveRoom(t *testing.T) {
 		if k.limit != 1512 || k.congestion != 1384 || k.sets != len(many) {
 			t.Errorf("after %d changes the limits for 1000 waits are %d and %d", k.sets, k.limit, k.congestion)
 		}
-		if end(many); k.limit > MaxBackground+2*slack {
+		end(many)
+		if k.limit > MaxBackground+2*slack {
 			t.Errorf("the limit for %d waits is %d", slack, k.limit)
 		}
-		if end(few); k.limit != 512 || k.congestion != 384 {
+		end(few)
+		if k.limit != 512 || k.congestion != 384 {
 			t.Errorf("without waits the limits are %d and %d", k.limit, k.congestion)
 		}
 	})

@@ -114,7 +114,8 @@ func (r *Rules) announce(ino format.Ino, size uint64) {
 		defer close(answered)
 		bits, err = a.send(ino, size, known)
 	})
-	if r.tasks.Wait(announceWait, answered, nil); !isClosed(answered) {
+	r.tasks.Wait(announceWait, answered, nil)
+	if !isClosed(answered) {
 		a.overdue.Add(1)
 		r.tasks.Go(func() {
 			r.tasks.Wait(noLimit, answered, nil)

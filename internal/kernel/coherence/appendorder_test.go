@@ -81,7 +81,8 @@ func (f *appendedFile) serve(off int64) {
 		f.cache.Failed(&t)
 		return
 	}
-	if time.Sleep(f.takes); off == f.failsAt {
+	time.Sleep(f.takes)
+	if off == f.failsAt {
 		f.cache.Failed(&t)
 		return
 	}
@@ -148,7 +149,8 @@ func TestOrderOfAppend(t *testing.T) {
 					f := newAppendedFile()
 					f.hidden = hidden
 					c.event(f)
-					if f.append(at[0]*gap, at[1]*gap, at[2]*gap); !slices.IsSorted(f.written) {
+					f.append(at[0]*gap, at[1]*gap, at[2]*gap)
+					if !slices.IsSorted(f.written) {
 						t.Errorf("%s, arrivals %d, hidden size %t: wrote %d", c.name, at, hidden, f.written)
 					}
 				})
@@ -180,11 +182,13 @@ func TestFailedPartOfAppend(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newAppendedFile()
 				f.takes, f.failsAt = takes, f.size.Load()+int64(good)*appendPart
-				if f.append(0, 1, 2, 3); len(f.written) != good {
+				f.append(0, 1, 2, 3)
+				if len(f.written) != good {
 					t.Errorf("the part at %d failed after %v: wrote %d", f.failsAt, takes, f.written)
 				}
 				f.failsAt = -1
-				if f.append(4, 3, 2, 1, 0); len(f.written) != 5 || !slices.IsSorted(f.written) {
+				f.append(4, 3, 2, 1, 0)
+				if len(f.written) != 5 || !slices.IsSorted(f.written) {
 					t.Errorf("the next call wrote %d", f.written)
 				}
 			})
@@ -198,7 +202,8 @@ func TestSlowPartOfAppend(t *testing.T) {
 		f := newAppendedFile()
 		f.takes = time.Second
 		f.waits.Store(0)
-		if f.append(0, 1, 2, 3); f.waits.Load() != 3 {
+		f.append(0, 1, 2, 3)
+		if f.waits.Load() != 3 {
 			t.Errorf("three parts waited %d times", f.waits.Load())
 		}
 	})

@@ -12,7 +12,8 @@ import (
 
 func readFirstPage(k *Cache, ino format.Ino) {
 	var r Transfer
-	if k.BeginRead(&r, Read{Ino: ino, N: pageSize}); r.End() {
+	k.BeginRead(&r, Read{Ino: ino, N: pageSize})
+	if r.End() {
 		r.Replied()
 	}
 }
@@ -52,7 +53,8 @@ func TestDropsOfBypassingWrites(t *testing.T) {
 			if drops.n != c.want {
 				t.Errorf("%d drops after %s, want %d", drops.n, c.event, c.want)
 			}
-			if closes(k, theFile); len(k.transfers.shard(theFile).written) > 0 {
+			closes(k, theFile)
+			if len(k.transfers.shard(theFile).written) > 0 {
 				t.Errorf("the file stays in the table after %s", c.event)
 			}
 		})
@@ -71,7 +73,8 @@ func TestReadWhileAllIsDropped(t *testing.T) {
 		t.Error("the pages are forgotten before they are dropped")
 	}
 	readFirstPage(k, theFile)
-	if k.transfers.endClearing(theFile); !k.MayHavePages(theFile) {
+	k.transfers.endClearing(theFile)
+	if !k.MayHavePages(theFile) {
 		t.Error("a READ during the drop is forgotten")
 	}
 }

@@ -151,7 +151,8 @@ func (k *Cache) compareWithSource(t *Transfer, off int64, got []byte) bool {
 		defer close(done)
 		ok = k.conn.ReadWritten(thread, ino, off, want)
 	})
-	if k.tasks.Wait(MaxSourceWait, done, nil); !isClosed(done) || !ok {
+	k.tasks.Wait(MaxSourceWait, done, nil)
+	if !isClosed(done) || !ok {
 		return false
 	}
 	var cleared byteRange

@@ -131,7 +131,8 @@ func (m *mount) serve(q *request) {
 // replyAndFollow keeps a lock, or a READ, or both until the kernel has the reply.
 func (m *mount) replyAndFollow(q *request, kept format.LockMode, read *Transfer) {
 	m.w.note(flags(read != nil))
-	if m.reply(q); kept == format.LockNull && read == nil {
+	m.reply(q)
+	if kept == format.LockNull && read == nil {
 		return
 	}
 	m.w.preempt("has replied")
@@ -345,7 +346,8 @@ func (m *mount) serveLookup(q *request) {
 		m.cache.GuardSize(theFile)
 	}
 	if q.op == opReaddirplus {
-		if m.cache.Listed(); !m.w.plant.forgetsLists {
+		m.cache.Listed()
+		if !m.w.plant.forgetsLists {
 			m.cache.Listing(names, uint64(q.thread))
 		}
 	}

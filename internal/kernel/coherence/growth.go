@@ -202,7 +202,8 @@ func (c *Call) refreshSize(lk *lock.Lock, ino format.Ino) (again bool) {
 		p.end()
 		r.Refs.clearUntoldSize(ino)
 	default:
-		if r.tellSizes(maxSizeWait, p); !p.wasTaken() && r.revocations.isShut(ino) {
+		r.tellSizes(maxSizeWait, p)
+		if !p.wasTaken() && r.revocations.isShut(ino) {
 			return c.SizeReply
 		}
 		r.Refs.clearStaleSize(ino)

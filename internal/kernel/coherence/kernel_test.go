@@ -363,7 +363,8 @@ func (m *mount) write(thread int32, off, n int, value uint8) {
 	partial := !p.uptodate
 	p.locked = partial
 	m.w.note(flags(partial))
-	if m.ask(q); partial {
+	m.ask(q)
+	if partial {
 		p.locked = false
 	}
 	m.written(off + n)
@@ -441,7 +442,8 @@ func (m connection) InvalInode(ino format.Ino, off, n int64) (known bool) {
 	}
 	m.w.note(int(off), int(n))
 	m.w.step("invalidates")
-	if m.w.note(flags(m.known)); !m.known {
+	m.w.note(flags(m.known))
+	if !m.known {
 		m.w.logf("invalidates an inode that the kernel does not know")
 		return false
 	}
@@ -462,7 +464,8 @@ func (m connection) InvalInode(ino format.Ino, off, n int64) (known bool) {
 func (m connection) Grow(_ format.Ino, bytes uint64) {
 	size := int(bytes / cellSize)
 	m.w.note(size)
-	if m.w.step("tells a size"); !m.known || size == 0 {
+	m.w.step("tells a size")
+	if !m.known || size == 0 {
 		return
 	}
 	if size > m.size {

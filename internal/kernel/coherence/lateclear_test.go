@@ -63,7 +63,8 @@ func TestGuardEntry(t *testing.T) {
 				r, k := new(Rules), new(dropLog)
 				r.Init(Options{Kernel: k, Tasks: Goroutines{}})
 				r.Refs.Add(theFile, 1, false)
-				if lose(r, 5000); c.between != nil {
+				lose(r, 5000)
+				if c.between != nil {
 					c.between(r)
 				}
 				for _, f := range c.found {
@@ -71,7 +72,8 @@ func TestGuardEntry(t *testing.T) {
 					r.Refs.MarkCached(theFile)
 				}
 				time.Sleep(10 * clearTime)
-				if synctest.Wait(); !slices.Equal(k.drops, c.want) {
+				synctest.Wait()
+				if !slices.Equal(k.drops, c.want) {
 					t.Errorf("dropped %v, want %v", k.drops, c.want)
 				}
 			})
@@ -92,7 +94,8 @@ func TestLateDropSparesNewAccess(t *testing.T) {
 				r.Refs.Add(theFile, 1, false)
 				r.dropEndLater(theFile, 10)
 				time.Sleep(clearTime - time.Millisecond)
-				if r.Refs.markStale(0, true, nil); c.answered {
+				r.Refs.markStale(0, true, nil)
+				if c.answered {
 					r.Refs.isNewAccess(theFile, Access{UID: 1})
 					r.Refs.MarkCached(theFile)
 				}

@@ -71,10 +71,12 @@ func TestListingEvents(t *testing.T) {
 			}
 			k.CloseListing(dir, 2)
 			drops.n = 0
-			if k.EndListing(d, 1, 3); (drops.n > 0) != (early && c.wrong) {
+			k.EndListing(d, 1, 3)
+			if (drops.n > 0) != (early && c.wrong) {
 				t.Errorf("%s, early %t: %d drops at the end", c.what, early, drops.n)
 			}
-			if k.CloseListing(dir, 1); !early {
+			k.CloseListing(dir, 1)
+			if !early {
 				c.event(k, &d)
 			}
 			for handle := range uint64(2) { // one that lists nothing changes nothing

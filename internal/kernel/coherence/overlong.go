@@ -63,7 +63,8 @@ func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
 // lowering the size, and if it is an append, its WRITE makes the file overlong again.
 func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) {
 	for time.Now().Before(t.sizeDue) {
-		if k.tasks.Wait(returnTime, between, nil); isClosed(between) {
+		k.tasks.Wait(returnTime, between, nil)
+		if isClosed(between) {
 			return
 		}
 		paused := false

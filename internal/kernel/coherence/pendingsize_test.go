@@ -21,7 +21,8 @@ type slowGrowth struct {
 }
 
 func (k *slowGrowth) GrowPending(p *PendingSize) {
-	if time.Sleep(k.before); !k.skips {
+	time.Sleep(k.before)
+	if !k.skips {
 		k.told = p.Take()
 		time.Sleep(k.during)
 	}
@@ -74,7 +75,8 @@ func TestUntoldSize(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			writer, getattr := (&slowGrowth{skips: c.skips}).appended(t)
 			rev := &revocation{rules: writer.Rules, lk: theLock}
-			if rev.begin(); c.shut {
+			rev.begin()
+			if c.shut {
 				rev.shut.Set(theFile)
 			}
 			if again := getattr(); again != (c.skips && c.shut) {

@@ -26,7 +26,8 @@ func TestRecentInodes(t *testing.T) {
 			if got := r.get(last); got != 2 {
 				t.Fatalf("inode %d has %d after its second change", last, got)
 			}
-			if r.set(last, int(last%2)); r.get(last) != int(last%2) {
+			r.set(last, int(last%2))
+			if r.get(last) != int(last%2) {
 				t.Fatalf("inode %d has an earlier value", last)
 			}
 			if gone := ino - 4*kept; r.get(gone) != 0 {

@@ -211,7 +211,8 @@ func (s *refShard) set(g *refGroup, ino format.Ino, was, e ref) {
 		delete(s.many, ino)
 	}
 	g.dirs = g.dirs || e.dir
-	if g.set(uint32(ino%format.LockGroup), w); g.n == 0 {
+	g.set(uint32(ino%format.LockGroup), w)
+	if g.n == 0 {
 		delete(s.groups, group(ino))
 		g.dirs, g.stale = false, nil
 		s.spare = g

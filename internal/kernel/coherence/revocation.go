@@ -204,7 +204,8 @@ func (c *Call) admit(ino format.Ino, mode format.LockMode, use Use) (*revocation
 		if changed == nil {
 			return shut, err
 		}
-		if c.Rules.tasks.Wait(noLimit, changed, c.Context.Done()); !isClosed(changed) {
+		c.Rules.tasks.Wait(noLimit, changed, c.Context.Done())
+		if !isClosed(changed) {
 			return nil, syscall.EINTR
 		}
 	}

@@ -171,14 +171,16 @@ func (s *scheduler) preempt(label string) {
 
 // await blocks a task of the daemon until ready returns true.
 func (s *scheduler) await(label string, ready func() bool) {
-	if s.pass(label); !ready() {
+	s.pass(label)
+	if !ready() {
 		s.park(label, ready, false)
 	}
 }
 
 // sleep is await in the kernel. The wakeup is an event.
 func (s *scheduler) sleep(label string, ready func() bool) {
-	if s.pass(label); !ready() {
+	s.pass(label)
+	if !ready() {
 		s.logf("waits for %s", label)
 		s.current.asleep = true
 		s.park(label, ready, true)
@@ -187,7 +189,8 @@ func (s *scheduler) sleep(label string, ready func() bool) {
 
 // awaitWithin is await with a time limit.
 func (s *scheduler) awaitWithin(limit time.Duration, label string, ready func() bool) {
-	if s.pass(label); !ready() {
+	s.pass(label)
+	if !ready() {
 		if limit >= 0 {
 			s.current.deadline = time.Now().Add(limit)
 		}
@@ -365,7 +368,8 @@ func search(sc *scenario) result {
 		}
 	}
 	for {
-		if run(nil); w.wrong != "" {
+		run(nil)
+		if w.wrong != "" {
 			var trace strings.Builder
 			run(&trace)
 			return result{len(seen), w.wrong, trace.String()}

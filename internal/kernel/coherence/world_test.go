@@ -144,7 +144,8 @@ func (w *world) begin(sc *scenario, trace *strings.Builder) {
 	w.possible.add(&w.truth)
 	for i := range w.mounts {
 		m := &w.mounts[i]
-		if m.init(w, i); i > 0 || !sc.unopened {
+		m.init(w, i)
+		if i > 0 || !sc.unopened {
 			m.lock.mode = format.LockRead
 			m.kernel = kernel{known: true, users: 1, lookups: 1, size: sc.size, valid: true}
 			m.rules.Refs.Add(theFile, 1, false)
@@ -304,7 +305,8 @@ func askSize(th *thread) {
 func (th *thread) checkedSize() int {
 	th.w.logf("calls stat")
 	size := th.stat(th.id, opGetattr)
-	if th.w.logf("gets size %d", size); th.allowed.sizes>>size&1 == 0 {
+	th.w.logf("gets size %d", size)
+	if th.allowed.sizes>>size&1 == 0 {
 		th.w.failf("%s gets the stale size %d", th.task.name, size)
 	}
 	return size

@@ -29,7 +29,8 @@ func TestProtect(t *testing.T) {
 
 		w, began := new(Transfer), time.Now()
 		k.BeginWrite(w, Write{Ino: theFile, Off: 2, N: 3, Bypass: true})
-		if k.Protect(w, 2, []byte("abc")); time.Since(began) != time.Minute {
+		k.Protect(w, 2, []byte("abc"))
+		if time.Since(began) != time.Minute {
 			t.Errorf("the write has waited for %v", time.Since(began))
 		}
 		writeBack(theFile, 0, "..ab")()

@@ -70,7 +70,8 @@ func (c *counter) results(visitRow func(*row) error, visitDir func(*directory) e
 	var last []byte
 	closeUpTo := func(key []byte) error {
 		for ; open != nil && !bytes.HasPrefix(key, last[:open.keyLength]); open = open.parent {
-			if open.add(&open.own); open.parent != nil {
+			open.add(&open.own)
+			if open.parent != nil {
 				open.parent.add(&open.Usage)
 			}
 			if err := visitDir(open); err != nil {

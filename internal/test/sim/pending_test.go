@@ -174,7 +174,8 @@ func TestPartitionedPairSettles(t *testing.T) {
 			} else {
 				c.processOf(all[0]).kill()
 			}
-			if time.Sleep(13 * time.Second); !leads(t, all[1]) {
+			time.Sleep(13 * time.Second)
+			if !leads(t, all[1]) {
 				t.Errorf("fence daemon %v: the other member does not lead", daemon)
 			}
 			c.processOf(all[0]).kill()
@@ -273,7 +274,8 @@ func TestAnnouncementOutlastsDevice(t *testing.T) {
 		if arrives(done, 4*time.Second) {
 			t.Error("the leader knows of a confirmation that was not written")
 		}
-		if close(healed); !arrives(done, time.Second) {
+		close(healed)
+		if !arrives(done, time.Second) {
 			t.Error("the confirmation is lost")
 			c.confirm(all[0], all[2].Rid())
 			<-done

@@ -55,7 +55,8 @@ func (h *host) onCommand(d *shared, fn func(reserve.Command)) {
 		if p == nil {
 			return nil
 		}
-		if p.travel(); c != nil {
+		p.travel()
+		if c != nil {
 			fn(*c)
 		}
 		return p.ctx.Err()
@@ -151,7 +152,8 @@ func TestReservedFrozenHost(t *testing.T) {
 		s.expectRefusal(h)
 		s.buryHolder()
 		again, err := h.boot().mount()
-		if s.must("mount again", err); err == nil {
+		s.must("mount again", err)
+		if err == nil {
 			s.expect(again.Volume(), s.dir, "in0")
 			s.put(again.Volume(), s.dir, "again")
 		}
@@ -217,7 +219,8 @@ func TestReservedTwoLeaders(t *testing.T) {
 				var once sync.Once
 				s.processOf(m).h.onCommand(s.disks[metaDisk], func(reserve.Command) {
 					once.Do(sent.Done)
-					if sent.Wait(); loses {
+					sent.Wait()
+					if loses {
 						time.Sleep(time.Millisecond)
 					}
 				})

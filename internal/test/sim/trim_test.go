@@ -228,7 +228,8 @@ func TestTrimCoversAll(t *testing.T) {
 				free, commits := c.free(c.v(1)), c.superWrites()
 				c.expectTrim(c.v(1), everything, free)
 				commits = c.superWrites() - commits
-				if t.Logf("campaign: trims: %d GiB in %d commits", tc.size>>30, commits); commits > 60 {
+				t.Logf("campaign: trims: %d GiB in %d commits", tc.size>>30, commits)
+				if commits > 60 {
 					t.Error("too many commits")
 				}
 				if n := c.disks[dataDisk].Allocated(first); n != 6 || c.free(c.v(0)) != free {

@@ -53,7 +53,8 @@ func (s *Store) CommitJointly(w *block.Writer, ready func() bool, fn func(h *Hol
 func (s *Store) writeJointlyLocked(w *block.Writer, ready func() bool, fn func(h *Hold) error) (err error) {
 	// Without dirty blocks each change goes to a copy, so that the roots are all there is to roll
 	// back.
-	if s.pollFillFreedLocked(); s.broken != nil || s.torn || s.writer.DirtyBlocks() > 0 || s.toFill > 0 {
+	s.pollFillFreedLocked()
+	if s.broken != nil || s.torn || s.writer.DirtyBlocks() > 0 || s.toFill > 0 {
 		return errDeclined
 	}
 	super, avail, freed, drained := s.super, s.pair.Avail(), s.pair.Freed(), s.drained

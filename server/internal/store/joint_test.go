@@ -131,7 +131,8 @@ func TestJointCommitRunsAlone(t *testing.T) {
 				}
 				return true
 			}, put(s, 2+uint64(i)))
-			if synctest.Wait(); !done.Load() {
+			synctest.Wait()
+			if !done.Load() {
 				t.Errorf("call %d still waits", i)
 			}
 		}

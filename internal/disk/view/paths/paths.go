@@ -219,7 +219,8 @@ func (r *Resolver) climb(ino format.Ino) (*Dir, error) {
 func (r *Resolver) entry(ino format.Ino) (Entry, error) {
 	s := r.source
 	if r.reader == nil && s.leaves.Load() > max(s.view.Inodes()/inodesPerLeaf, minLeaves) {
-		if s.once.Do(func() { s.table = r.p.tryBuild(s.view) }); s.table != nil {
+		s.once.Do(func() { s.table = r.p.tryBuild(s.view) })
+		if s.table != nil {
 			r.reader = s.table.Reader()
 		}
 	}

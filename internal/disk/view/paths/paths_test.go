@@ -54,7 +54,8 @@ func TestTableSpills(t *testing.T) {
 	r, count := table.Reader(), 0
 	for ino := range 3*n + 3 {
 		e, ok, err := r.Lookup(format.Ino(ino))
-		if must(t, err); ok != (ino > 0 && ino%3 == 0) || ok && !equal(e, entry(ino/3)) {
+		must(t, err)
+		if ok != (ino > 0 && ino%3 == 0) || ok && !equal(e, entry(ino/3)) {
 			t.Fatalf("inode %d: %+v, %v", ino, e, ok)
 		}
 	}
@@ -170,7 +171,8 @@ func TestLoopsAndLongChains(t *testing.T) {
 		climbed := 0
 		for ino := format.Ino(first); ino < first+5*deep; ino++ {
 			d, err := r.Dir(v, ino)
-			if must(t, err); ino == first+deep-1 && string(d.AppendPath(nil, nil)) != strings.Repeat("d/", deep) {
+			must(t, err)
+			if ino == first+deep-1 && string(d.AppendPath(nil, nil)) != strings.Repeat("d/", deep) {
 				t.Error("the longest path is wrong")
 			}
 			climbed += len(r.chain)
