@@ -38,6 +38,7 @@ func Run() {}
 package count
 type Counts struct{ Hits int }
 type Sum int
+func (Sum) Half() int { return 0 }
 `
 
 // build checks the types of a module in that form.
@@ -78,22 +79,13 @@ func (s *sources) Import(path string) (*types.Package, error) {
 	return s.done[path], err
 }
 
-// compareChanged replaces text in the released module, and compares the result with the
-// declarations that were written for the release.
-func compareChanged(t *testing.T, from, to, list string) findings {
+// compareChanged replaces text in the released module, and compares the result with the release.
+func compareChanged(t *testing.T, from, to string) findings {
 	t.Helper()
 	if !strings.Contains(released, from) {
 		t.Fatalf("the module has no %q", from)
 	}
-	files, err := declarations(build(t, released))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var text string
-	for path, src := range files {
-		text += "\n== " + path + "\n" + string(src)
-	}
-	return compare(build(t, text), build(t, strings.ReplaceAll(released, from, to)), list)
+	return compare(build(t, released), build(t, strings.ReplaceAll(released, from, to)))
 }
 
 func TestBreaks(t *testing.T) {
@@ -115,9 +107,11 @@ func TestBreaks(t *testing.T) {
 		{"Close()", "close()", "Close: removed"},
 		{"Read()", "Read(); Write()", "Device.Write: added"},
 		{"[T any]", "[T comparable]", "List"},
+		{"Half()", "half()", "Total.Half: removed"},
+		{"Half() int", "Half() uint", "Total.Half: changed from"},
 		{"Total() count.Sum", "Total() int", "Total: changed from"},
 	} {
-		f := compareChanged(t, c.from, c.to, "")
+		f := compareChanged(t, c.from, c.to)
 		if !strings.Contains(strings.Join(f.broken, "\n"), c.want) {
 			t.Errorf("%q in place of %q: breaks are %q, want %q", c.to, c.from, f.broken, c.want)
 		}
@@ -133,6 +127,8 @@ func TestAdditions(t *testing.T) {
 		{run, run + "\n== m/cmd/r\npackage main; func New() {}; func main() {}", ""},
 		{"internal/count", "internal/more/count", ""},
 		{"handle", "file", ""},
+		{"count", "stats", ""},
+		{"Sum", "Amount", ""},
 		{run, run + "; func Stop() {}", "m/q.Stop"},
 		{run, run + "; const A = 1; var B int", "m/q.A m/q.B"},
 		{run, run + "; type T struct{ F int }; func (*T) M() {}", "m/q.T m/q.T.F m/q.T.M"},
@@ -145,23 +141,9 @@ func TestAdditions(t *testing.T) {
 		{"Hits int", "Hits, Misses int", "m/p.Options.Misses"},
 		{"Next *List[T]", "Next, Prev *List[T]", "m/p.List.Prev"},
 	} {
-		f := compareChanged(t, c.from, c.to, "")
+		f := compareChanged(t, c.from, c.to)
 		if strings.Join(f.added, " ") != c.want || len(f.broken) > 0 {
 			t.Errorf("%q in place of %q: %+v, want the new names %q", c.to, c.from, f, c.want)
-		}
-	}
-}
-
-func TestList(t *testing.T) {
-	for list, want := range map[string]string{
-		"# a comment\n\nm/q.Stop: a reason\n":   "",
-		"m/q.Stop\n":                            "m/q.Stop has no reason",
-		"m/q.Stop: \n":                          "m/q.Stop has no reason",
-		"m/q.Stop: a reason\nm/q.Run: a reason": "m/q.Run is not a new exported name, or is listed twice",
-	} {
-		f := compareChanged(t, "func Run() {}", "func Run() {}; func Stop() {}", list)
-		if strings.Join(f.badLines, "\n") != want || len(f.added) > 0 {
-			t.Errorf("list %q: %+v, want %q", list, f, want)
 		}
 	}
 }

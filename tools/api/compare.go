@@ -7,36 +7,22 @@ import (
 	"maps"
 	"regexp"
 	"slices"
-	"strings"
 
 	"golang.org/x/exp/apidiff"
 )
 
 // findings are the reasons for which a check fails.
 type findings struct {
-	broken   []string // changes that break programs
-	added    []string // new exported names that are not in the list
-	badLines []string // of the list
+	broken []string // changes that break programs
+	added  []string // new exported names
 }
 
-// compare compares a module with its release. list is the text of the list of new names.
-func compare(release, now module, list string) (f findings) {
+// compare compares a module with its release.
+func compare(release, now module) (f findings) {
 	f.broken = breaks(release, now)
-	added := names(now)
-	for name := range names(release) {
-		delete(added, name)
-	}
-	for line := range strings.Lines(list) {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
-			continue
-		}
-		name, reason, _ := strings.Cut(line, ":")
-		switch {
-		case !added[name]:
-			f.badLines = append(f.badLines, name+" is not a new exported name, or is listed twice")
-		case reason == "":
-			f.badLines = append(f.badLines, name+" has no reason")
-		}
+	f.broken = append(f.broken, changedMembers(release, now)...)
+	added := names(now, isUnexported)
+	for name := range names(release, isUnexported) {
 		delete(added, name)
 	}
 	f.added = slices.Sorted(maps.Keys(added))
@@ -61,22 +47,61 @@ func breaks(release, now module) (list []string) {
 }
 
 var (
-	changedType = regexp.MustCompile(`: changed from (.*) to (.*)$`)
-	internalDir = regexp.MustCompile(`[\w./-]*/internal/([\w.-]+/)*`)
+	changedType  = regexp.MustCompile(`: changed from (.*) to (.*)$`)
+	internalType = regexp.MustCompile(`[\w./-]*/internal/[\w/-]+\.\w+`)
 )
 
-// isInternalMove reports whether a message of apidiff only says that an internal package has
-// another directory. No program of another module can name that package.
+// withoutInternalNames hides the names of internal types, which no other module can write.
+func withoutInternalNames(s string) string { return internalType.ReplaceAllString(s, "internal") }
+
+// isInternalMove reports whether a message of apidiff only says that an internal type has another
+// package or name. changedMembers compares what such types contain.
 func isInternalMove(message string) bool {
 	m := changedType.FindStringSubmatch(message)
-	strip := func(s string) string { return internalDir.ReplaceAllString(s, "internal/") }
-	return m != nil && m[1] != m[2] && strip(m[1]) == strip(m[2])
+	return m != nil && m[1] != m[2] && withoutInternalNames(m[1]) == withoutInternalNames(m[2])
 }
+
+// changedMembers returns the methods and fields of internal types that a program could select in
+// the release, and that are gone or have another type.
+func changedMembers(release, now module) (list []string) {
+	isHidden := func(o types.Object) bool { return isUnexported(o) || isInternal(o.Pkg().Path()) }
+	current := names(now, isHidden)
+	for name, old := range names(release, isHidden) {
+		if old.Pkg() == nil || !isInternal(old.Pkg().Path()) {
+			continue
+		}
+		if o := current[name]; o == nil {
+			list = append(list, name+": removed")
+		} else if shape(o.Type()) != shape(old.Type()) {
+			list = append(list, name+": changed from "+old.Type().String())
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// shape describes a type without the names of its parameters and of internal types.
+func shape(t types.Type) (s string) {
+	f, ok := t.(*types.Signature)
+	if !ok {
+		return withoutInternalNames(t.String())
+	}
+	for _, tuple := range []*types.Tuple{f.Params(), f.Results()} {
+		for v := range tuple.Variables() {
+			s += shape(v.Type()) + ","
+		}
+		s += ";"
+	}
+	return s
+}
+
+func isUnexported(o types.Object) bool { return !o.Exported() }
 
 // names returns all exported names of a module: "scoutfs/rpc" for a package that exports something,
 // "scoutfs/rpc.Client" for a declaration, and "scoutfs/rpc.Client.Call" for a method or a field.
-func names(m module) map[string]bool {
-	n := namer{module: m.path, found: map[string]bool{}, open: map[types.Type]bool{}}
+// It includes the members of those types of the module that follow chooses.
+func names(m module, follow func(types.Object) bool) map[string]types.Object {
+	n := namer{module: m.path, follow: follow, found: map[string]types.Object{}, open: map[types.Type]bool{}}
 	for _, p := range m.public {
 		for _, name := range p.Scope().Names() {
 			o := p.Scope().Lookup(name)
@@ -84,7 +109,8 @@ func names(m module) map[string]bool {
 				continue
 			}
 			name = p.Path() + "." + name
-			n.found[p.Path()], n.found[name] = true, true
+			n.found[p.Path()] = o
+			n.found[name] = o
 			if _, ok := o.(*types.TypeName); ok {
 				n.members(name, o.Type())
 			} else {
@@ -98,7 +124,8 @@ func names(m module) map[string]bool {
 // namer collects the methods and fields that programs can select.
 type namer struct {
 	module string
-	found  map[string]bool
+	follow func(types.Object) bool
+	found  map[string]types.Object
 	open   map[types.Type]bool // types whose members are being collected: a type may refer to itself
 }
 
@@ -118,7 +145,7 @@ func (n *namer) members(prefix string, t types.Type) {
 	defer delete(n.open, t)
 	member := func(o types.Object) {
 		if o.Exported() {
-			n.found[prefix+"."+o.Name()] = true
+			n.found[prefix+"."+o.Name()] = o
 			n.reach(prefix+"."+o.Name(), o.Type())
 		}
 	}
@@ -148,7 +175,7 @@ func (n *namer) members(prefix string, t types.Type) {
 func (n *namer) reach(prefix string, t types.Type) {
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:
-		if inModule(n.module, t.Obj()) && !t.Obj().Exported() {
+		if inModule(n.module, t.Obj()) && n.follow(t.Obj()) {
 			n.members(prefix, t)
 		}
 	case *types.Struct, *types.Interface:

@@ -1,15 +1,12 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Command api guards the exported Go API of a module. scripts/api runs it; see
-// tools/api/testdata/release/README.md.
+// Command api guards the exported Go API of a module. scripts/api runs it.
 //
-//	api write SOURCE DIR
-//	api check RELEASE SOURCE LIST
+//	api RELEASE SOURCE
 //
-// write puts the exported declarations of the module in the directory SOURCE below DIR, one file
-// for each package. check compares the module in SOURCE with the module in RELEASE. It fails if a
-// program that was written for the release would no longer build, or if there is a new exported
-// name that the file LIST does not give with a reason.
+// It compares the module in the directory SOURCE with that in RELEASE. It fails if a program that
+// was written for the release would no longer build, or if there is a new exported name. Methods
+// and fields also count if a program reaches them through an embedded, aliased or unexported type.
 package main
 
 import (
@@ -18,7 +15,6 @@ import (
 	"go/types"
 	"log"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"golang.org/x/tools/go/packages"
@@ -26,46 +22,15 @@ import (
 
 func main() {
 	log.SetFlags(0)
-	var err error
-	switch args := os.Args[1:]; {
-	case len(args) == 3 && args[0] == "write":
-		err = write(args[1], args[2])
-	case len(args) == 4 && args[0] == "check":
-		err = check(args[1], args[2], args[3])
-	default:
-		err = errors.New("usage: api write SOURCE DIR, or api check RELEASE SOURCE LIST")
+	if len(os.Args) != 3 {
+		log.Fatal("usage: api RELEASE SOURCE")
 	}
-	if err != nil {
+	if err := check(os.Args[1], os.Args[2]); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func write(source, dir string) error {
-	m, err := load(source)
-	if err != nil {
-		return err
-	}
-	files, err := declarations(m)
-	if err != nil {
-		return err
-	}
-	for path, src := range files {
-		to := filepath.Join(dir, strings.TrimPrefix(path, m.path))
-		if err := os.MkdirAll(to, 0o755); err != nil {
-			return err
-		}
-		if err := os.WriteFile(filepath.Join(to, "api.go"), src, 0o644); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func check(releaseDir, sourceDir, listFile string) error {
-	list, err := os.ReadFile(listFile)
-	if err != nil {
-		return err
-	}
+func check(releaseDir, sourceDir string) error {
 	release, err := load(releaseDir)
 	if err != nil {
 		return err
@@ -74,15 +39,12 @@ func check(releaseDir, sourceDir, listFile string) error {
 	if err != nil {
 		return err
 	}
-	f := compare(release, now, string(list))
+	f := compare(release, now)
 	return errors.Join(
 		explain("These changes break programs that were written for the release:", f.broken,
 			`Keep the old name as a thin wrapper, and end its comment with "Deprecated: use NEW."`),
 		explain("These exported names are new:", f.added,
-			"Unexport them or move them to an internal package. If programs of other modules need\n"+
-				"them, add each to "+listFile+" with the reason."),
-		explain("These lines of "+listFile+" are wrong:", f.badLines,
-			"Each line gives a new exported name, a colon and the reason."))
+			"Every later release would have to keep them: unexport them, or move them to an internal package."))
 }
 
 // explain returns nil if there are no findings.
