@@ -1,6 +1,8 @@
 # packaging/build appends the files that packaging/install installs.
 name: scoutfs-go
 arch: ${ARCH}
+# Up to release 0.3 the version was 0.DATE.TIME.gHASH, which would sort above 0.4.
+epoch: 1
 version: ${VERSION}
 version_schema: none
 release: 1

@@ -3,6 +3,7 @@
 package main
 
 import (
+	_ "embed"
 	"fmt"
 	"io"
 	"runtime/debug"
@@ -209,15 +210,27 @@ func ordered(root *cobra.Command) (list []*cobra.Command) {
 // packageVersion is set by packaging/build, through the linker.
 var packageVersion string
 
-// version is that of the package, or else what the go command recorded in the program.
+// release is the number of the release. Between two releases it is that of the next one, with
+// "~dev", which dpkg and rpm sort before that release.
+//
+//go:embed VERSION
+var release string
+
+// version is that of the package, or otherwise the release. Between two releases it also names the
+// commit if the go command has recorded it, so that health can tell the builds of a cluster apart.
 func version() string {
 	if packageVersion != "" {
 		return packageVersion
 	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" {
-		return info.Main.Version
+	number := strings.TrimSpace(release)
+	if info, ok := debug.ReadBuildInfo(); ok && strings.HasSuffix(number, "~dev") {
+		for _, s := range info.Settings {
+			if s.Key == "vcs.revision" {
+				return fmt.Sprintf("%s.g%.8s", number, s.Value)
+			}
+		}
 	}
-	return "unknown"
+	return number
 }
 
 // takesNegatives are the commands whose arguments may be negative numbers.
