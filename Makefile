@@ -104,11 +104,12 @@ lint: format ## format, vet, staticcheck, go.mod tidy, arch rules
 	$(GO) test -vet=off ./internal/test/archtest
 	$(GO) vet -C tools ./...
 
-api: ## fail if the exported Go API breaks programs written for the release, or grows unlisted
+api: ## fail if the exported Go API breaks programs written for the release, or grows
 	@GO="$(GO)" scripts/api
 
 system: build ## tests of bin/scoutfs on real mounts, or those of RUN=: root, /dev/fuse, loop devices
-	SCOUTFS_RELEASE=$$(GO="$(GO)" scripts/release-program) && export SCOUTFS_RELEASE && \
+	SCOUTFS_RELEASE=$$(GO="$(GO)" scripts/release-program) && \
+	  SCOUTFS_RELEASE_0_2=$$(GO="$(GO)" scripts/release-program 0.2) && export SCOUTFS_RELEASE SCOUTFS_RELEASE_0_2 && \
 	  SCOUTFS=$(CURDIR)/bin/scoutfs $(call gotest,system,testname) -tags system -count=1 -timeout $(TEST_TIME) \
 	  $(if $(RUN),-v -run '$(RUN)') ./tests
 

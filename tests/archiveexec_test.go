@@ -86,7 +86,7 @@ func TestArchiverProgram(t *testing.T) {
 
 // TestReleaseRefusesProgram also has a directory whose name is the address.
 func TestReleaseRefusesProgram(t *testing.T) {
-	old := releaseProgram(t)
+	old := release02(t)
 	a := newTapeArchiver(newVolume(t).mount())
 	a.do(`random 5000 a; A run --now .; random 5000 b; cp -a ../tape ../before
 		mnt=$PWD; mkdir ../exec:tape; cd ..

@@ -51,7 +51,7 @@ func TestArchiverSealedProgram(t *testing.T) {
 
 // TestReleaseRefusesSealed removes [storage], so that only the markers stop the release.
 func TestReleaseRefusesSealed(t *testing.T) {
-	old := releaseProgram(t)
+	old := release02(t)
 	a := archiver{newVolume(t).mount()}
 	a.do(`mkdir ../one ../two; A init --compress --to ../one .
 		sed -i "s|^\[destinations\]|&\ncopy2 = '${PWD%/*}/two'|; s|^\[storage\]|&\ncopy2 = { encrypt = true }|

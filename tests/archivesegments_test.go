@@ -41,7 +41,7 @@ func TestArchiverSegments(t *testing.T) {
 
 // TestReleaseLeavesSegmentsAlone downgrades an archive that has segmented copies, and upgrades it.
 func TestReleaseLeavesSegmentsAlone(t *testing.T) {
-	old := releaseProgram(t)
+	old := release02(t)
 	a := newArchiver(newVolume(t).mount())
 	a.do(cutInto + `O() { ` + old + ` archive "$@"; }
 		cut_into 8K; random 30000 kept; random 30000 gone; cp kept gone ..; A run --now .; A release .

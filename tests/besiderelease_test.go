@@ -16,25 +16,34 @@ import (
 )
 
 // releaseProgram is the path of scoutfs of the last release.
-func releaseProgram(t *testing.T) string {
-	old := os.Getenv("SCOUTFS_RELEASE")
+func releaseProgram(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE") }
+
+// release02 is the path of scoutfs of release 0.2. Like the original, it lacks the cluster key,
+// file locks across mounts, pins and trims. Its archiver knows neither segments nor encryption.
+func release02(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE_0_2") }
+
+func builtRelease(t *testing.T, variable string) string {
+	old := os.Getenv(variable)
 	if old == "" {
-		t.Skip("make system builds the last release from the git history")
+		t.Skip("make system builds the releases from the git history")
 	}
 	return old
 }
 
-// newKeylessVolume is newVolume for tests that mix this program with the release.
+// newKeylessVolume is newVolume for tests that mix this program with release 0.2.
 func newKeylessVolume(t *testing.T) *volume {
 	v := unformatted(t)
 	v.must("mkfs", "-A", "--no-cluster-key", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
 	return v
 }
 
-// mountBesideRelease mounts a volume twice, once by the last release. One of the two leads.
-func mountBesideRelease(t *testing.T, releaseLeads bool) (ours, theirs *volume) {
-	old := releaseProgram(t)
-	leader := newKeylessVolume(t)
+// mountBeside02 is mountBeside with release 0.2.
+func mountBeside02(t *testing.T, releaseLeads bool) (ours, theirs *volume) {
+	return mountBeside(t, release02(t), newKeylessVolume(t), releaseLeads)
+}
+
+// mountBeside mounts a volume twice, once by the program old. One of the two leads.
+func mountBeside(t *testing.T, old string, leader *volume, releaseLeads bool) (ours, theirs *volume) {
 	member := &volume{
 		t: t, meta: leader.meta, data: leader.data, mnt: leader.mnt + "1", port: leader.port, slot: -1, run: runDir,
 	}
@@ -53,12 +62,55 @@ func mountBesideRelease(t *testing.T, releaseLeads bool) (ours, theirs *volume) 
 	return ours, theirs
 }
 
+// TestClusterBesideRelease: a cluster with a key lacks nothing while one mount runs the last
+// release.
+func TestClusterBesideRelease(t *testing.T) {
+	for _, releaseLeads := range []bool{false, true} {
+		t.Run(fmt.Sprint("release leads=", releaseLeads), func(t *testing.T) {
+			ours, theirs := mountBeside(t, releaseProgram(t), newVolume(t), releaseLeads)
+			ours.keyIs("status", "on")
+			ours.sh("echo ours > f")
+			theirs.sh("echo theirs >> f")
+			ours.sh(`test "$(xargs < f)" = "ours theirs"`)
+
+			a := newLocker(t, ours)
+			b := newLocker(t, theirs)
+			a.do(flockCall(a.open("f"), tryExclusive), 0)
+			b.do(flockCall(b.open("f"), tryExclusive), unix.EAGAIN)
+
+			theirs.sh(comeAndGo)
+			ours.sh("fstrim .; " + keptIsIntact)
+			theirs.sh("fstrim .; " + keptIsIntact)
+			ours.must("check", "--online", ours.mnt)
+			theirs.must("check", "--online", theirs.mnt)
+		})
+	}
+}
+
+// TestUpgradeBesideRelease takes a mount over from the last release and gives it back, while a
+// program has a file open and locked.
+func TestUpgradeBesideRelease(t *testing.T) {
+	old := releaseProgram(t)
+	v := newVolume(t)
+	v.mountWith(old)
+	holder := newLocker(t, v)
+	holder.do(flockCall(holder.open("f"), tryExclusive), 0)
+	for _, program := range []string{bin, old, bin} {
+		v.sh("echo line >> f")
+		if out, err := v.upgrade("--program", program); err != nil {
+			t.Fatalf("upgrade to %s: %v\n%s", program, err, out)
+		}
+		holder.do(flockCall(holder.open("f"), tryExclusive), unix.EAGAIN)
+	}
+	v.sh("test $(wc -l < f) = 3")
+}
+
 // TestTurnsBesideRelease: our mount takes turns with one that knows none. The other one makes
 // progress however busy ours is, and both see all names at the end.
 func TestTurnsBesideRelease(t *testing.T) {
 	for _, releaseLeads := range []bool{false, true} {
 		t.Run(fmt.Sprint("release leads=", releaseLeads), func(t *testing.T) {
-			ours, theirs := mountBesideRelease(t, releaseLeads)
+			ours, theirs := mountBeside02(t, releaseLeads)
 			within(t, []*volume{ours, theirs}, 2*time.Minute, func() {
 				const files = 10
 				noError(t, "mkdir", os.Mkdir(ours.on("d"), 0o755))
@@ -87,11 +139,11 @@ func TestTurnsBesideRelease(t *testing.T) {
 }
 
 // TestFileLocksBesideRelease: file locks exclude programs of our mount from each other, but not
-// those of the release's mount, and health says so.
+// those of a mount of 0.2, and health says so.
 func TestFileLocksBesideRelease(t *testing.T) {
 	for _, releaseLeads := range []bool{false, true} {
 		t.Run(fmt.Sprint("release leads=", releaseLeads), func(t *testing.T) {
-			ours, theirs := mountBesideRelease(t, releaseLeads)
+			ours, theirs := mountBeside02(t, releaseLeads)
 			a, b := newLocker(t, ours), newLocker(t, theirs)
 			a.do(flockCall(a.open("f"), tryExclusive), 0)
 			a.do(flockCall(a.open("f"), tryExclusive), unix.EAGAIN)
@@ -101,10 +153,13 @@ func TestFileLocksBesideRelease(t *testing.T) {
 	}
 }
 
-// TestArchiverBesideRelease mixes our commands with the agents, commands and daemons of the last
-// release.
+// TestArchiverBesideRelease mixes our commands with the agents, commands and daemons of releases.
 func TestArchiverBesideRelease(t *testing.T) {
-	old := releaseProgram(t)
+	t.Run("last", func(t *testing.T) { archiveBeside(t, releaseProgram(t)) })
+	t.Run("0.2", func(t *testing.T) { archiveBeside(t, release02(t)) })
+}
+
+func archiveBeside(t *testing.T, old string) {
 	prelude := "O() { " + old + ` archive "$@"; }
 		agent() { "$@" archive run . 2>> ../agent.log & agent=$!; trap 'kill $agent' EXIT; soon says '^agent .*process' A status; }
 		stop() { kill $agent; wait $agent; trap - EXIT; }
@@ -136,9 +191,9 @@ func TestArchiverBesideRelease(t *testing.T) {
 	})
 }
 
-// upgradedVolume returns a mount that the last release has started, and that runs this program.
+// upgradedVolume returns a mount that release 0.2 has started, and that runs this program.
 func upgradedVolume(t *testing.T) *volume {
-	old, v := releaseProgram(t), newKeylessVolume(t)
+	old, v := release02(t), newKeylessVolume(t)
 	if out, err := command(limit, old, v.mountArgs()...); err != nil {
 		t.Fatalf("mount: %v\n%s", err, out)
 	}
@@ -150,7 +205,7 @@ func upgradedVolume(t *testing.T) *volume {
 
 // TestRulesBesideRelease: such a mount lacks some fast paths, but no rule for the kernel's caches.
 func TestRulesBesideRelease(t *testing.T) {
-	releaseProgram(t)
+	release02(t)
 	t.Run("changes", func(t *testing.T) { changeBesideListing(t, upgradedVolume(t)) })
 	t.Run("zeros", func(t *testing.T) { copyZerosAfterCut(t, upgradedVolume(t)) })
 }

@@ -226,10 +226,10 @@ func TestCachedListings(t *testing.T) {
 	}
 }
 
-// TestListingsBesideRelease: no handle with a cached listing reaches the last release. A mount that
+// TestListingsBesideRelease: no handle with a cached listing reaches release 0.2. A mount that
 // it has started caches none, and another mount cannot go back to it.
 func TestListingsBesideRelease(t *testing.T) {
-	old, trace, v := releaseProgram(t), newRequestTrace(t), upgradedVolume(t)
+	old, trace, v := release02(t), newRequestTrace(t), upgradedVolume(t)
 	v.sh("mkdir d; echo > d/a")
 	trace.follow(v.mnt)
 	d := listedDir{t, trace, v.on("d")}

@@ -37,7 +37,7 @@ func number(t *testing.T, name string, other uint64) uint64 {
 	return n
 }
 
-func rounds(t *testing.T) int { return int(number(t, "SCOUTFS_ROUNDS", 3)) }
+func rounds(t *testing.T) int { return int(number(t, "SCOUTFS_ROUNDS", testenv.Size[uint64](3, 1))) }
 
 // seeded returns a generator, and logs how to repeat it.
 func seeded(t *testing.T) (uint64, *rand.Rand) {

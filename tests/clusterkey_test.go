@@ -115,10 +115,10 @@ func TestWipedKey(t *testing.T) {
 	v.mount().keyIs("status", "off")
 }
 
-// TestKeyBesideRelease: the release mounts a volume with a key while no mount of ours runs. Each
+// TestKeyBesideRelease: release 0.2 mounts a volume with a key while no mount of ours runs. Each
 // way of mixing the two is refused with the command that allows it.
 func TestKeyBesideRelease(t *testing.T) {
-	old := releaseProgram(t)
+	old := release02(t)
 	leader := newVolume(t)
 	client := leader.furtherMount()
 	leader.mountWith(old)

@@ -49,7 +49,7 @@ func TestIPv6(t *testing.T) {
 	wantText(t, v.must(change...), "1: "+slot1)
 	wantText(t, v.refusal("mount", "-o", "server_addr=fd00::2,metadev_path="+v.meta, v.data, v.mnt),
 		"quorum_slot_nr=1 ")
-	old := os.Getenv("SCOUTFS_RELEASE") // make system builds it
+	old := os.Getenv("SCOUTFS_RELEASE_0_2") // make system builds it
 	if old != "" {
 		out, _ := command(limit, old, v.mountArgs()...)
 		wantText(t, out, "no slot is configured")

@@ -184,10 +184,10 @@ func TestSync(t *testing.T) {
 	v.mount()
 }
 
-// TestSyncBesideRelease: the last release leaves no relay that sync would wait for, and the next
+// TestSyncBesideRelease: release 0.2 leaves no relay that sync would wait for, and the next
 // upgrade makes a new one. That also covers mappings of files that the release has opened.
 func TestSyncBesideRelease(t *testing.T) {
-	old, v := releaseProgram(t), newKeylessVolume(t)
+	old, v := release02(t), newKeylessVolume(t)
 	if out, err := command(limit, old, v.mountArgs()...); err != nil {
 		t.Fatalf("mount: %v\n%s", err, out)
 	}

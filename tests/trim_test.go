@@ -52,17 +52,17 @@ func TestFstrim(t *testing.T) {
 	}
 }
 
-// A leader of the last release refuses fstrim, and a member of it returns its blocks for one.
+// A leader of release 0.2 refuses fstrim, and a member of it returns its blocks for one.
 func TestFstrimBesideRelease(t *testing.T) {
 	t.Run("release leads", func(t *testing.T) {
-		ours, _ := mountBesideRelease(t, true)
+		ours, _ := mountBeside02(t, true)
 		ours.refuses("fstrim "+ours.mnt, "not supported")
 		if log := ours.log(); !strings.Contains(log, "upgrade the leader") {
 			t.Errorf("the log gives no reason:\n%s", log)
 		}
 	})
 	t.Run("release follows", func(t *testing.T) {
-		ours, theirs := mountBesideRelease(t, false)
+		ours, theirs := mountBeside02(t, false)
 		theirs.sh(comeAndGo)
 		ours.sh("fstrim .; " + keptIsIntact)
 		if n := allocatedMiB(t, ours.data); n != 1 {

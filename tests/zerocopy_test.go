@@ -144,7 +144,7 @@ func expectMapped(t *testing.T, path string, want []byte) {
 }
 
 // TestZeroCopyUpgrade: requests keep their pages while they wait for offline data, also across
-// upgrades. The release cannot take such a mount over.
+// upgrades. Release 0.2 cannot take such a mount over.
 func TestZeroCopyUpgrade(t *testing.T) {
 	v, data := mountZeroCopy(newKeylessVolume(t)), stamped(9, 1<<20)
 	noError(t, "write", os.WriteFile(v.on("whole"), data, 0o600))
@@ -160,7 +160,7 @@ func TestZeroCopyUpgrade(t *testing.T) {
 		finish = append(finish, stage, func() error { return <-ended })
 	}
 	v.awaitPlaces(3)
-	if old := os.Getenv("SCOUTFS_RELEASE"); old != "" {
+	if old := os.Getenv("SCOUTFS_RELEASE_0_2"); old != "" {
 		if out, err := v.upgrade("--program=" + old); err == nil || !strings.Contains(out, "cannot take") {
 			t.Errorf("upgrade to the release: %v: %s", err, out)
 		}
