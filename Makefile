@@ -9,7 +9,7 @@ TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test race race-clusters race-others check format lint api fuzz system kernels ublk reservations gateway bucket rclone ipmi sim campaign bench figures peers perf-ci perf-times perf-counts cover cover-archive clean install uninstall packages packages-test image-test
+.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint api fuzz system kernels ublk reservations gateway bucket rclone ipmi sim campaign bench figures peers perf-ci perf-times perf-counts cover cover-archive clean install uninstall packages packages-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -18,7 +18,7 @@ export GOFLAGS += -trimpath
 export AWS_EC2_METADATA_DISABLED = true
 
 # The compiler and the linters take a fifth less time if they collect garbage less often.
-build quick test race-clusters race-others lint api system sim: export GOGC = 400
+build quick test race-short race-clusters race-others lint api system sim: export GOGC = 400
 
 # The daemons of tests stay out of the host's journal and /var/log.
 gateway: export SCOUTFS_LOG_FILE = /dev/null
@@ -77,8 +77,8 @@ SWEEPS = ^Test($(BTREE_SWEEPS)|EveryState|BrokenRules|Wander|Shrink|Compaction|H
 
 race: race-clusters race-others ## the same with the race detector and invariants: a C compiler
 
-race-clusters race-others: export CGO_ENABLED = 1
-race-clusters race-others: export GORACE += atexit_sleep_ms=0
+race-short race-clusters race-others: export CGO_ENABLED = 1
+race-short race-clusters race-others: export GORACE += atexit_sleep_ms=0
 race-clusters:
 	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -cpu 1 $(CLUSTERS)
 
@@ -86,6 +86,19 @@ race-others:
 	$(call gotest,race) $(RACE) $$($(GO) list ./... | grep -vxF $(patsubst ./%,-e scoutfs/%,$(CLUSTERS) $(SEQUENTIAL) $(SWEEPERS)))
 	$(call gotest,race-sweepers) $(RACE) -skip '$(SWEEPS)' $(SWEEPERS)
 	CGO_ENABLED=0 $(call gotest,invariants) -tags invariants -gcflags=scoutfs/...=-d=checkptr -run '$(SWEEPS)' ./btree ./srch
+
+# Test programs that link the client of S3 take longest to build and to start.
+LINK_S3 = $(shell $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | sed -n 's,^scoutfs\([^ ]*\)\.test .*/service/s3.*,.\1,p')
+TESTED = $(patsubst scoutfs%,.%,$(shell $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
+RACE_SHORT = $(filter-out $(LINK_S3) $(SEQUENTIAL) ./internal/test/%,$(TESTED))
+
+race-short: ## the short tests with the race detector, without the archiver, the daemon and the simulation
+	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -short -cpu 1 $(filter $(RACE_SHORT),$(CLUSTERS))
+	$(call gotest,race) $(RACE) -short $(filter-out $(CLUSTERS) $(SWEEPERS),$(RACE_SHORT))
+	$(call gotest,race-sweepers) $(RACE) -short -skip '$(SWEEPS)' $(SWEEPERS)
+
+nightly: ## all checks of .ci/run, with every test at its full size: root, half an hour
+	.ci/run nightly
 
 check: lint race ## the linters and the race detector on all packages
 
@@ -111,7 +124,7 @@ system: build ## tests of bin/scoutfs on real mounts, or those of RUN=: root, /d
 	SCOUTFS_RELEASE=$$(GO="$(GO)" scripts/release-program) && \
 	  SCOUTFS_RELEASE_0_2=$$(GO="$(GO)" scripts/release-program 0.2) && export SCOUTFS_RELEASE SCOUTFS_RELEASE_0_2 && \
 	  SCOUTFS=$(CURDIR)/bin/scoutfs $(call gotest,system,testname) -tags system -count=1 -timeout $(TEST_TIME) \
-	  $(if $(RUN),-v -run '$(RUN)') ./tests
+	  $(if $(SHORT),-short) $(if $(RUN),-v -run '$(RUN)') ./tests
 
 kernels: ## tests on real mounts with KERNELS of Debian, in emulated machines: root, minutes for each
 	@GO="$(GO)" scripts/kernels $(KERNELS)
@@ -147,7 +160,7 @@ sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or th
 	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/test/sim -run '^TestCluster$$' -campaign
 	RUNS=3 $(call gotest,sim-devices) -count=1 -tags sim ./internal/test/sim -run '^Test((MountOn)?BadDevice|StorageHiccup|ServerFlushFails|Reserved.*)$$'
 
-campaign: ## fresh seeds, long runs and emulated kernels, into doc/design/campaigns.md: root, hours
+campaign: ## fresh seeds, long runs and emulated kernels: root, hours
 	GO="$(GO)" scripts/campaign
 
 fuzz: ## every fuzz target for FUZZTIME each
@@ -158,7 +171,7 @@ fuzz: ## every fuzz target for FUZZTIME each
 bench: ## Go benchmarks of all packages
 	$(GO) test -run '^$$' -bench . -benchmem ./...
 
-figures: ## measure against fio, ext4 and a null FUSE server, into doc/reference/performance.md: root, 1.5 hours
+figures: ## measure against fio, ext4 and a null FUSE server: root, 1.5 hours
 	scripts/figures
 
 # iceber/iouring-go refers to private names of package syscall.

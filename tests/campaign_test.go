@@ -285,7 +285,7 @@ func TestKillRounds(t *testing.T) {
 func TestSignalRounds(t *testing.T) {
 	seed, rng := seeded(t)
 	v := loopVolume(t)
-	for round := range rounds(t) {
+	for round := range max(rounds(t), 2) {
 		sig := []syscall.Signal{unix.SIGTERM, unix.SIGINT}[round%2]
 		v.mount()
 		l := v.begin(fmt.Sprint("s", round), seed+uint64(round), nil)
@@ -311,7 +311,7 @@ func TestSignalRounds(t *testing.T) {
 			t.Fatalf("in round %d", round)
 		}
 	}
-	t.Logf("campaign: SIGTERM and SIGINT under load: seed %d, %d rounds", seed, rounds(t))
+	t.Logf("campaign: SIGTERM and SIGINT under load: seed %d, %d rounds", seed, max(rounds(t), 2))
 }
 
 // running reports whether a process exists and has not ended.

@@ -150,7 +150,8 @@ func TestDamagedMetadata(t *testing.T) {
 	}
 	good := [2][][2]int64{goodBlocks(t, base[0][0]), goodBlocks(t, base[1][0])}
 	mounted := 0
-	for round := range rounds(t) {
+	n := max(rounds(t), len(base))
+	for round := range n {
 		k := round % 2
 		c := *v
 		c.meta, c.data = filepath.Join(dir, "meta"), filepath.Join(dir, "data")
@@ -167,7 +168,7 @@ func TestDamagedMetadata(t *testing.T) {
 		}
 	}
 	t.Logf("campaign: damaged metadata: seed %d, %d and %d blocks, %d rounds, %d of them could be mounted", seed,
-		len(good[0]), len(good[1]), rounds(t), mounted)
+		len(good[0]), len(good[1]), n, mounted)
 }
 
 // survive runs the programs on a damaged volume. It reports whether the volume could be mounted.

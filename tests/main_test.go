@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"testing"
 	"time"
@@ -65,6 +66,9 @@ func runTests(m *testing.M) (passed bool, err error) {
 
 // runAll runs each test in a process of its own.
 func runAll() (passed bool, err error) {
+	if signal.Ignored(os.Interrupt) { // in a background job; the programs of the tests would inherit that
+		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
+	}
 	dir, err := os.MkdirTemp("", "scoutfs")
 	if err != nil {
 		return false, err
