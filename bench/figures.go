@@ -382,17 +382,6 @@ func (f *figures) self(before []string, args ...string) side {
 	}
 }
 
-// fio is a side that runs a job by fio's io_uring engine.
-func (f *figures) fio(args ...string) side {
-	return func(ctx context.Context) (sample, error) {
-		argv := slices.Concat([]string{
-			"fio", "--ioengine=io_uring", "--fixedbufs=1", "--registerfiles=1", "--direct=1", "--thread",
-			"--group_reporting",
-		}, args, []string{"--output-format=json"})
-		return runForJSON(ctx, argv)
-	}
-}
-
 // describeIO puts fio's options rw and bs into words.
 func describeIO(rw, bs string) string {
 	order := "sequential "
