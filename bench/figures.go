@@ -88,15 +88,14 @@ func (f *figures) runPart(ctx context.Context, name string, run func(*figures, c
 		return err
 	}
 	for _, r := range f.rows[first:] {
-		f.part.Rows = append(f.part.Rows, r.page)
+		f.part.Rows = append(f.part.Rows, r.json)
 	}
 	f.sheet.Parts = append(f.sheet.Parts, f.part)
 	return nil
 }
 
-// newPart returns the empty results of a part. Two parts get no table in
-// doc/reference/performance.md, because posix has the same calls, and each figure stands there
-// once.
+// newPart returns the empty results of a part. Two parts always count as partial, because they
+// repeat some of the calls of posix.
 func newPart(name string, rounds int) measure.Part {
 	return measure.Part{Name: name, Rounds: rounds, Partial: name == "fuse" || name == "data"}
 }
@@ -141,7 +140,7 @@ func (f *figures) wants(part, row string) bool {
 	return f.Only == ""
 }
 
-// wantsRow is wants for a row of the current part, which gets no table without that row.
+// wantsRow is wants for a row of the current part, which is partial without that row.
 func (f *figures) wantsRow(row string) bool {
 	wanted := f.wants(f.part.Name, row)
 	f.part.Partial = f.part.Partial || !wanted
@@ -178,28 +177,27 @@ func (f *figures) sizes(format string, numbers ...int) {
 	f.part.Sizes += fmt.Sprintf(format, args...)
 }
 
-// figureRow is a line of the text table, and the same figure as doc/reference/performance.md shows
-// it.
+// figureRow is a line of the text table, and the same figure for the JSON file.
 type figureRow struct {
 	what         string
 	ours, theirs string
 	unit         string
-	page         measure.Row
+	json         measure.Row
 }
 
-// plain names a figure for the page. rounds has its value in each round.
+// plain names a figure for the JSON file. rounds has its value in each round.
 func (r *figureRow) plain(what, unit string, rounds ...float64) {
-	r.page.What, r.page.Unit, r.page.Rounds = what, unit, rounds
+	r.json.What, r.json.Unit, r.json.Rounds = what, unit, rounds
 }
 
-// ratio names a ratio for the page. ours and theirs have its two sides in each round.
+// ratio names a ratio for the JSON file. ours and theirs have its two sides in each round.
 func (r *figureRow) ratio(what, of, unit string, ours, theirs []float64) {
 	rounds := make([]float64, len(ours))
 	for i := range ours {
 		rounds[i] = ours[i] / theirs[i]
 	}
 	r.plain(what, "times "+of, rounds...)
-	r.page.Detail = measure.Rounded(middle(ours)) + unit + " against " + measure.Rounded(middle(theirs)) + unit
+	r.json.Detail = measure.Rounded(middle(ours)) + unit + " against " + measure.Rounded(middle(theirs)) + unit
 }
 
 func (f *figures) print(w io.Writer) error {
@@ -207,14 +205,14 @@ func (f *figures) print(w io.Writer) error {
 	_, err := fmt.Fprintln(t, "figure\tours\tother\tvalue\tmust be\t")
 	for _, r := range f.rows {
 		verdict, sign := "", "<="
-		if !r.page.Met() {
+		if !r.json.Met() {
 			verdict = "SHORT"
 		}
-		if r.page.AtLeast {
+		if r.json.AtLeast {
 			sign = ">="
 		}
-		_, e := fmt.Fprintf(t, "%s\t%s\t%s\t%s%s\t%s %s%s\t%s\n", r.what, r.ours, r.theirs, number(r.page.Value),
-			r.unit, sign, number(r.page.Goal), r.unit, verdict)
+		_, e := fmt.Fprintf(t, "%s\t%s\t%s\t%s%s\t%s %s%s\t%s\n", r.what, r.ours, r.theirs, number(r.json.Value),
+			r.unit, sign, number(r.json.Goal), r.unit, verdict)
 		err = errors.Join(err, e)
 	}
 	return errors.Join(err, t.Flush())
@@ -236,7 +234,7 @@ func number(v float64) string {
 // least adds a row whose value must not be less than limit.
 func (f *figures) least(what, ours, theirs string, value, limit float64, unit string) *figureRow {
 	r := f.most(what, ours, theirs, value, limit, unit)
-	r.page.AtLeast = true
+	r.json.AtLeast = true
 	return r
 }
 

@@ -43,8 +43,7 @@ const crowdRow = "fsync100"
 // streamRow names the row that runs on devices of its own.
 const streamRow = "bufwrite"
 
-// posixTitles has the rows as doc/reference/performance.md names them, where that differs from the
-// text table.
+// posixTitles has the rows as the JSON file names them, where that differs from the text table.
 var posixTitles = map[string]string{
 	"fsync":      "append 4 KiB, then fsync",
 	"fdatasync":  "overwrite 4 KiB, then fdatasync",

@@ -89,7 +89,7 @@ func (f *figures) requestCounts(ctx context.Context, ours, release string) (err 
 		a, b := median(s[0], count), median(s[1], count)
 		row := f.most(r.what+": "+r.unit, number(a), number(b), a, r.goal, "")
 		row.plain(r.what, r.unit, each(s[0], count)...)
-		row.page.Detail = "the release needs " + measure.Rounded(b)
+		row.json.Detail = "the release needs " + measure.Rounded(b)
 	}
 	return nil
 }

@@ -13,21 +13,6 @@ import (
 	"scoutfs/internal/measure"
 )
 
-// TestPageHasAllParts: a run must not find out at its end that the page has no place for a table.
-func TestPageHasAllParts(t *testing.T) {
-	page, err := os.ReadFile("../doc/reference/performance.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var s measure.Sheet
-	for _, p := range figureParts {
-		s.Parts = append(s.Parts, newPart(p.name, 1))
-	}
-	if _, _, err := measure.WriteFigures(string(page), &s, "abc1234"); err != nil {
-		t.Error(err)
-	}
-}
-
 // TestRunPart: the sheet gets the rows of a part that runs to its end, and none of one that fails.
 func TestRunPart(t *testing.T) {
 	f := &figures{FigureOptions: FigureOptions{Rounds: 3}, sheet: &measure.Sheet{Scale: 0.25}}
@@ -57,7 +42,7 @@ func TestRunPart(t *testing.T) {
 	}
 }
 
-// A part of which only some rows are measured must not replace the whole table.
+// A part of which only some rows are measured is marked as partial.
 func TestSomeRows(t *testing.T) {
 	for only, want := range map[string]bool{"": false, "contention": false, "contention/ls": true} {
 		f := &figures{FigureOptions: FigureOptions{Only: only}, part: newPart("contention", 1)}

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"strconv"
-	"strings"
 )
 
 // Sheet takes the results of a run of figures. A caller passes it to bench.Figures as the writer,
@@ -20,12 +18,19 @@ type Sheet struct {
 	Parts     []Part  `json:"parts"`   // those that ran to their end
 }
 
-// Part is one table.
+// Machine is the machine of a run.
+type Machine struct {
+	CPU    string `json:"cpu"`
+	Cores  int    `json:"cores"`
+	Kernel string `json:"kernel"` // release
+}
+
+// Part is a group of figures that are measured together.
 type Part struct {
 	Name    string `json:"name"`
 	Rounds  int    `json:"rounds"`
 	Sizes   string `json:"sizes"`   // a phrase, such as "10,000 files"
-	Partial bool   `json:"partial"` // it gets no table, as when only some rows were selected
+	Partial bool   `json:"partial"` // rows are missing, as when only some were selected
 	Rows    []Row  `json:"rows"`
 }
 
@@ -48,68 +53,13 @@ func (r *Row) Met() bool {
 	return r.Value <= r.Goal
 }
 
-// WriteFigures returns the page with new tables for the parts of the sheet. It leaves out a partial
-// part, whose table would lose rows, and returns the names of the parts that it has written.
-func WriteFigures(page string, s *Sheet, commit string) (_ string, written []string, _ error) {
-	for _, p := range s.Parts {
-		if p.Partial {
-			continue
-		}
-		before, _, after, err := split(page, p.Name)
-		if err != nil {
-			return "", nil, err
-		}
-		table := wrap(
-			fmt.Sprintf("Commit %s was measured in %s on %s. The load average before the run was %.1f. Sizes: %s.",
-				commit, count(p.Rounds, "round"), s.Machine, s.Load, p.Sizes))
-		table += "\n" + tableHead("measurement", "result", "range of the rounds", "goal")
-		for _, r := range p.Rows {
-			table += tableRow(r.What, r.result(), r.spread(), r.goal())
-		}
-		page, written = before+"\n"+table+"\n"+after, append(written, p.Name)
+// Grouped prints a number with commas between the thousands.
+func Grouped(n int) string {
+	s := fmt.Sprint(n)
+	for i := len(s) - 3; i > 0 && s[i-1] != '-'; i -= 3 {
+		s = s[:i] + "," + s[i:]
 	}
-	return page, written, nil
-}
-
-func (r *Row) result() string {
-	value := Rounded(r.Value)
-	if !r.Met() && value == Rounded(r.Goal) { // the figure must not look as if it reached the goal
-		value = strconv.FormatFloat(r.Value, 'f', 4, 64)
-	}
-	if r.Detail == "" {
-		return value + " " + r.Unit
-	}
-	return fmt.Sprintf("%s %s (%s)", value, r.Unit, r.Detail)
-}
-
-func (r *Row) spread() string {
-	if len(r.Rounds) < 2 {
-		return "measured once"
-	}
-	low, high := math.Inf(1), math.Inf(-1)
-	for _, v := range r.Rounds {
-		low, high = min(low, v), max(high, v)
-	}
-	return Rounded(low) + " to " + Rounded(high)
-}
-
-func (r *Row) goal() string {
-	if r.AtLeast && r.Goal == 0 {
-		return "none"
-	}
-	text := Rounded(r.Goal)
-	if strings.Contains(text, ".") {
-		text = strings.TrimSuffix(strings.TrimRight(text, "0"), ".")
-	}
-	if r.AtLeast {
-		text = "at least " + text
-	} else {
-		text = "at most " + text
-	}
-	if !r.Met() {
-		text += ": **missed**"
-	}
-	return text
+	return s
 }
 
 // Rounded prints three significant digits, but at most two decimals.
