@@ -414,8 +414,7 @@ func TestOwnWritesWhileRevoked(t *testing.T) {
 }
 
 // A reader that follows a growing file sees no zeros in the place of records. The kernel leaves a
-// gap of microseconds in which it may (doc/reference/limits.md#known-limits); then the next read
-// has them.
+// gap of microseconds in which it may (doc/reference/limits.md); then the next read has them.
 func TestReadWhileAppended(t *testing.T) {
 	nodes := newCluster(t, 1)
 	log := nodes[0].on("log")

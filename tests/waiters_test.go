@@ -23,7 +23,7 @@ import (
 const (
 	manyReaders  = 10_000
 	waitersLimit = 100 << 20        // bytes of memory that they may use in a mount's daemon
-	wakeLimit    = 10 * time.Second // 100 ms on a quiet machine, see doc/reference/performance.md
+	wakeLimit    = 10 * time.Second // 100 ms on a quiet machine
 	wakePause    = 100 * time.Millisecond
 	wakeStep     = 100 // blocks that are staged at once
 )
