@@ -88,7 +88,7 @@ type Attachment struct {
 // EBUSY if it is attached or open for writing on this mount.
 func (v *Volume) Attach(c *Caller, ino format.Ino, token uint64, resume bool) (*Attachment, error) {
 	a := v.newAttachment(c, ino, token)
-	err := a.edit(c, txn.Allocating, func(o *op, s *inodeEdit) error { return o.attachIn(s, a, resume) })
+	err := a.edit(c, txn.Allocating, func(o *op, s *inodeEdit) error { return o.marks.attach(s, a, resume) })
 	if resume && errors.Is(err, syscall.ESTALE) {
 		err = ErrChanged
 	}
@@ -134,28 +134,33 @@ func (a *Attachment) edit(c *Caller, kind txn.Kind, fn func(*op, *inodeEdit) err
 	})
 }
 
-func (o *op) attachIn(s *inodeEdit, a *Attachment, resume bool) error {
+// markOp is the part of an operation that keeps the marks of attached files, and refuses the
+// changes that they forbid. Its state outlasts the operation, and so is in Volume.attached.
+type markOp struct{ op *op }
+
+// attach gives s to a. See [Volume.Attach].
+func (m *markOp) attach(s *inodeEdit, a *Attachment, resume bool) error {
 	if !isReg(&s.in) {
 		return fmt.Errorf("it is not a regular file: %w", text.Explained(syscall.EINVAL))
 	}
-	m, marked, err := o.readMark(s)
+	found, marked, err := m.read(s)
 	if err != nil {
 		return err
 	}
-	switch other := o.v.attached.get(s.ino); {
-	case resume && (!marked || m.token != a.token || m.dataSeq != s.in.DataSeq || s.in.Nlink == 0):
+	switch other := m.op.v.attached.get(s.ino); {
+	case resume && (!marked || found.token != a.token || found.dataSeq != s.in.DataSeq || s.in.Nlink == 0):
 		return ErrChanged
 	case other != nil && other != a:
 		return fmt.Errorf("it is attached already, see scoutfs block list: %w", syscall.EBUSY)
 	case resume:
 	case s.in.Nlink == 0:
 		return syscall.ENOENT
-	case o.v.rules.IsWritable(s.ino):
+	case m.op.v.rules.IsWritable(s.ino):
 		return fmt.Errorf("a program has it open for writing: %w", syscall.EBUSY)
 	default:
-		if err := o.checkAttached(s); err == syscall.ETXTBSY {
+		if err := m.check(s); err == syscall.ETXTBSY {
 			return fmt.Errorf("the mount with rid %016x has it attached, see scoutfs mounts: %w",
-				uint64(m.rid), syscall.EBUSY)
+				uint64(found.rid), syscall.EBUSY)
 		} else if err != nil {
 			return err
 		}
@@ -167,110 +172,111 @@ func (o *op) attachIn(s *inodeEdit, a *Attachment, resume bool) error {
 	}
 	s.in.NextXattrID = max(s.in.NextXattrID, markedIDs)
 	a.archived.Store(s.in.OfflineBlocks > 0)
-	o.v.attached.byIno.Store(s.ino, a)
-	return o.writeInode(s)
+	m.op.v.attached.byIno.Store(s.ino, a)
+	return m.op.writeInode(s)
 }
 
-// readMark returns the mark of a file, if it has one.
-func (o *op) readMark(s *inodeEdit) (m mark, marked bool, err error) {
+// read returns the mark of a file, if it has one.
+func (m *markOp) read(s *inodeEdit) (_ mark, marked bool, err error) {
 	if s.in.NextXattrID < markedIDs {
-		return m, false, nil
+		return mark{}, false, nil
 	}
-	_, val, err := o.findXattr(s.lk, s.ino, markName)
+	_, val, err := m.op.findXattr(s.lk, s.ino, markName)
 	if err == errNoAttr || err == nil && len(val) != 24 {
-		return m, false, nil
+		return mark{}, false, nil
 	}
 	if err != nil {
-		return m, false, err
+		return mark{}, false, err
 	}
 	le := binary.LittleEndian
 	return mark{format.Rid(le.Uint64(val)), le.Uint64(val[8:]), le.Uint64(val[16:])}, true, nil
 }
 
-// updateMark keeps the mark of a file that is attached here up to date with s.in, which is about to
+// update keeps the mark of a file that is attached here up to date with s.in, which is about to
 // be stored.
-func (o *op) updateMark(s *inodeEdit) error {
-	a := o.v.attached.get(s.ino)
-	if a == nil || o.isOwner() && s.in.DataSeq == s.old.DataSeq {
+func (m *markOp) update(s *inodeEdit) error {
+	a := m.op.v.attached.get(s.ino)
+	if a == nil || m.isOwner() && s.in.DataSeq == s.old.DataSeq {
 		return nil
 	}
 	le := binary.LittleEndian
-	val := le.AppendUint64(le.AppendUint64(le.AppendUint64(nil, uint64(o.v.rid)), a.token), s.in.DataSeq)
-	_, err := o.storeXattr(s, &xattrChange{name: markName, val: val})
+	val := le.AppendUint64(le.AppendUint64(le.AppendUint64(nil, uint64(m.op.v.rid)), a.token), s.in.DataSeq)
+	_, err := m.op.storeXattr(s, &xattrChange{name: markName, val: val})
 	return err
 }
 
-func (o *op) isOwner() bool { return o.c != nil && o.c.attachment != nil }
+func (m *markOp) isOwner() bool { return m.op.c != nil && m.op.c.attachment != nil }
 
-// mayBeAttached reports whether a change of the file has to ask checkAttached.
-func (o *op) mayBeAttached(in *format.Inode) bool { return in.NextXattrID >= markedIDs && !o.isOwner() }
+// mayApply reports whether the file can have a mark that binds the caller. Only then can check
+// fail.
+func (m *markOp) mayApply(in *format.Inode) bool { return in.NextXattrID >= markedIDs && !m.isOwner() }
 
-// checkAttached refuses to change a file that is attached, unless its device is the caller. The
+// check refuses to change a file that is attached, unless its device is the caller. The
 // inode's stripe is locked.
-func (o *op) checkAttached(s *inodeEdit) error {
-	if !o.mayBeAttached(&s.in) {
+func (m *markOp) check(s *inodeEdit) error {
+	if !m.mayApply(&s.in) {
 		return nil
 	}
-	if o.v.attached.get(s.ino) != nil {
+	if m.op.v.attached.get(s.ino) != nil {
 		return syscall.ETXTBSY
 	}
-	m, marked, err := o.readMark(s)
-	if !marked || m.rid == o.v.rid {
+	found, marked, err := m.read(s)
+	if !marked || found.rid == m.op.v.rid {
 		return err
 	}
-	lives, err := o.v.attached.lives(m.rid)
+	lives, err := m.op.v.attached.lives(found.rid)
 	if lives {
 		return syscall.ETXTBSY
 	}
 	return err
 }
 
-// checkAttachedUnless is checkAttached for a change that the mount of the device allows if it keeps
+// checkUnless is check for a change that the mount of the device allows if it keeps
 // all data.
-func (o *op) checkAttachedUnless(keepsData bool, s *inodeEdit) error {
-	if keepsData && o.mayBeAttached(&s.in) && o.v.attached.get(s.ino) != nil {
+func (m *markOp) checkUnless(keepsData bool, s *inodeEdit) error {
+	if keepsData && m.mayApply(&s.in) && m.op.v.attached.get(s.ino) != nil {
 		return nil
 	}
-	return o.checkAttached(s)
+	return m.check(s)
 }
 
 // checkLastName refuses to remove the last name of an attached file.
-func (o *op) checkLastName(s *inodeEdit) error {
+func (m *markOp) checkLastName(s *inodeEdit) error {
 	if s.in.Nlink > 1 {
 		return nil
 	}
-	return o.checkAttached(s)
+	return m.check(s)
 }
 
-// dropDeadMark removes a mark whose mount has died, before a release. The last overwrites of its
+// dropDead removes a mark whose mount has died, before a release. The last overwrites of its
 // device may be in the file but not in its version, so the archive's copy is out of date.
-func (o *op) dropDeadMark(s *inodeEdit) error {
-	if !o.mayBeAttached(&s.in) {
+func (m *markOp) dropDead(s *inodeEdit) error {
+	if !m.mayApply(&s.in) {
 		return nil
 	}
 	s.data = true
 	defer func() { s.data = false }()
-	return o.change(txn.Freeing, func() error {
-		if err := o.checkAttached(s); err != nil {
+	return m.op.change(txn.Freeing, func() error {
+		if err := m.check(s); err != nil {
 			return err
 		}
-		if _, marked, err := o.readMark(s); !marked {
+		if _, marked, err := m.read(s); !marked {
 			return err
 		}
-		if _, err := o.storeXattr(s, &xattrChange{name: markName}); err != nil {
+		if _, err := m.op.storeXattr(s, &xattrChange{name: markName}); err != nil {
 			return err
 		}
 		if s.data = s.in.OfflineBlocks == 0; s.data { // else the device could not write
 			s.in.DataVersion++
 		}
-		return o.writeInode(s)
+		return m.op.writeInode(s)
 	})
 }
 
 // notePages notes that the kernel reads pages of a file.
-func (o *op) notePages(ino format.Ino, in *format.Inode) {
-	if in.NextXattrID >= markedIDs && o.kernel.Pages {
-		if a := o.v.attached.get(ino); a != nil {
+func (m *markOp) notePages(ino format.Ino, in *format.Inode) {
+	if in.NextXattrID >= markedIDs && m.op.kernel.Pages {
+		if a := m.op.v.attached.get(ino); a != nil {
 			a.reads.Add(1)
 		}
 	}
@@ -281,7 +287,7 @@ func (a *Attachment) Detach(c *Caller) error {
 	defer a.v.attached.byIno.CompareAndDelete(a.ino, a)
 	err := a.edit(c, txn.Freeing, func(o *op, s *inodeEdit) error {
 		o.v.attached.byIno.CompareAndDelete(a.ino, a)
-		if m, marked, err := o.readMark(s); !marked || m.token != a.token {
+		if found, marked, err := o.marks.read(s); !marked || found.token != a.token {
 			return err
 		}
 		if _, err := o.storeXattr(s, &xattrChange{name: markName}); err != nil {

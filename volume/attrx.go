@@ -32,7 +32,7 @@ func (v *Volume) SetAttrX(c *Caller, ino format.Ino, a *format.IocAttrX) error {
 		return err
 	}
 	if a.Mask&format.IocAttrProjectID != 0 {
-		if err := o.prepareSetProject(a.ProjectID); err != nil {
+		if err := o.projects.prepareAssign(a.ProjectID); err != nil {
 			return err
 		}
 	}
@@ -72,7 +72,7 @@ func (o *op) setAttrX(s *inodeEdit, a *format.IocAttrX) error {
 		return err
 	}
 	if a.Mask&format.IocAttrBits != 0 && a.Bits&format.IocAttrRetention != 0 {
-		if err := o.checkAttached(s); err != nil {
+		if err := o.marks.check(s); err != nil {
 			return err
 		}
 	}
@@ -95,7 +95,7 @@ func (o *op) setAttrX(s *inodeEdit, a *format.IocAttrX) error {
 		in.Crtime = format.Timespec{Sec: a.CrtimeSec, Nsec: a.CrtimeNsec}
 	}
 	if has(format.IocAttrProjectID) {
-		if err := o.setProject(s, a.ProjectID); err != nil {
+		if err := o.projects.assign(s, a.ProjectID); err != nil {
 			return err
 		}
 	}

@@ -194,7 +194,7 @@ func (o *op) initInode(dir, s *inodeEdit, n *newInode, now format.Timespec) (new
 			s.in.Mode |= modeSGID
 		}
 	}
-	if err := o.inheritUsage(dir, s); err != nil {
+	if err := o.projects.inherit(dir, s); err != nil {
 		return newACLs{}, err
 	}
 	return o.inheritACLs(dir, s)

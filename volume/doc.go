@@ -37,6 +37,10 @@
 // may meet offline data runs in op.await. A step that overwrites data in place has to ask first
 // whether a program can have seen its version: see version.go.
 //
+// Two parts of an op have types of their own. A step that changes file data first calls
+// op.marks.check, since the file may be attached as a block device. It gets new blocks from
+// op.projects.alloc, which keeps the limits of projects.
+//
 //	o := v.start(c)
 //	defer o.end()
 //	s, err := o.lockInode(ino)

@@ -22,10 +22,10 @@ func (o *op) exchangeIn(r *renaming) error {
 	if (r.src.in.Flags|r.dst.in.Flags)&format.InodeRetention != 0 {
 		return syscall.EPERM
 	}
-	if err := o.crossBorder(r.src, r.from, r.to); err != nil {
+	if err := o.projects.crossBorder(r.src, r.from, r.to); err != nil {
 		return err
 	}
-	if err := o.crossBorder(r.dst, r.to, r.from); err != nil {
+	if err := o.projects.crossBorder(r.dst, r.to, r.from); err != nil {
 		return err
 	}
 	if err := o.replaceEntry(r.from, r.src, r.dst, src, r.oname); err != nil {

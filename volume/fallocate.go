@@ -109,7 +109,7 @@ func (o *op) fallocateIn(
 		return syscall.ENODEV
 	}
 	zeroes := f.zero || f.punch
-	if err := o.checkAttachedUnless(!zeroes, s); err != nil {
+	if err := o.marks.checkUnless(!zeroes, s); err != nil {
 		return err
 	}
 	if err := o.checkRetention(&s.in); err != nil {
@@ -155,7 +155,7 @@ func (o *op) fallocateStep(s *inodeEdit, f *fallocating) (zeroed bool, err error
 	if err := o.load(w, o.v.engine, s.lk, s.ino, f.b, end, extentsPerStep+2); err != nil {
 		return false, err
 	}
-	project, err := o.limitedProject(s)
+	project, err := o.projects.limiting(s)
 	if err != nil {
 		return false, err
 	}
@@ -178,7 +178,7 @@ func (o *op) fallocateStep(s *inodeEdit, f *fallocating) (zeroed bool, err error
 			b = to
 			continue
 		}
-		blkno, got, err := o.allocFor(project, min(to-b, maxFallocate))
+		blkno, got, err := o.projects.alloc(project, min(to-b, maxFallocate))
 		if err != nil {
 			if b == f.b || !isSpace(err) {
 				return false, err

@@ -69,7 +69,7 @@ func (o *op) writeInode(s *inodeEdit) error {
 		s.in.Atime = o.v.atimes.get(s.ino, s.in.Atime)
 	}
 	if s.in.NextXattrID >= markedIDs {
-		if err := o.updateMark(s); err != nil {
+		if err := o.marks.update(s); err != nil {
 			return err
 		}
 	}
@@ -139,7 +139,7 @@ func (o *op) addBlocks(s *inodeEdit, w *window) error {
 		on, off = uint64(max(0, int64(on))), uint64(max(0, int64(off)))
 	}
 	in.OnlineBlocks, in.OfflineBlocks = on, off
-	return o.chargeBlocks(s, w)
+	return o.projects.chargeBlocks(s, w)
 }
 
 // attr is what s became.

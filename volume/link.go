@@ -71,7 +71,7 @@ func (o *op) linkIn(dir, s *inodeEdit, name string, orphans *lock.Lock) error {
 	if s.in.Nlink >= format.MaxLinks {
 		return syscall.EMLINK
 	}
-	if err := o.crossBorder(s, nil, dir); err != nil {
+	if err := o.projects.crossBorder(s, nil, dir); err != nil {
 		return err
 	}
 	if s.in.Nlink == 0 {
@@ -199,7 +199,7 @@ func (o *op) removeIn(dir, s *inodeEdit, name string, wantDir bool, orphans *loc
 	case s.in.Flags&format.InodeRetention != 0:
 		return syscall.EPERM
 	}
-	if err := o.checkLastName(s); err != nil {
+	if err := o.marks.checkLastName(s); err != nil {
 		return err
 	}
 	now := o.v.timestamp()

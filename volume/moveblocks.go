@@ -104,7 +104,7 @@ func (o *op) checkMove(m *moving) error {
 			return err
 		}
 		if s == m.from || !m.Stage {
-			if err := o.checkAttached(s); err != nil {
+			if err := o.marks.check(s); err != nil {
 				return err
 			}
 		}
@@ -184,7 +184,7 @@ func (o *op) moveExtent(m *moving, p Extent) error {
 		return syscall.EINVAL
 	}
 	if !there.mapped() {
-		if err := o.reserveMove(m, p); err != nil {
+		if err := o.projects.reserveMove(m, p); err != nil {
 			return err
 		}
 	}
@@ -288,7 +288,7 @@ func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint
 	case in.Flags&format.InodeRetention != 0 && !isStage, o.checkRetention(in) != nil:
 		return 0, syscall.EPERM
 	}
-	if err := o.checkAttached(s); err != nil {
+	if err := o.marks.check(s); err != nil {
 		return 0, err
 	}
 	w := &o.win

@@ -78,10 +78,8 @@ type op struct {
 
 	noData bool // the last allocation of this attempt has found no data blocks
 
-	rules    *quotaSet  // nil until the operation has needed them
-	totals   *lock.Lock // held during a change that may alter the usage of a project
-	recounts bool       // the operation may begin to count an inode for a project
-	charges  []charge   // of the running change
+	projects projectOp
+	marks    markOp
 
 	locks   [maxLocks]held
 	nlocks  int
@@ -107,6 +105,8 @@ type op struct {
 var opPool = sync.Pool{New: func() any {
 	o := new(op)
 	o.call.Context, o.call.Operation = &o.wait, o
+	o.projects.op = o
+	o.marks.op = o
 	return o
 }}
 
@@ -138,7 +138,7 @@ func (o *op) unlock() {
 	o.call.Unlocking()
 	o.releaseFrom(0)
 	o.nindex, o.ninodes, o.dirty = 0, 0, 0
-	o.rules, o.recounts = nil, false
+	o.projects.reset()
 }
 
 // releaseFrom releases the cluster locks from number n on.
@@ -430,7 +430,7 @@ func (o *op) changeOnce(kind txn.Kind, fn func() error) error {
 	for hasWaited := false; ; {
 		again, err := o.tryChange(kind, fn)
 		if err != nil {
-			again, err = o.makeRoom(err, &hasWaited)
+			again, err = o.projects.makeRoom(err, &hasWaited)
 		}
 		if !again {
 			return err
@@ -448,9 +448,10 @@ func (o *op) tryChange(kind txn.Kind, fn func() error) (again bool, err error) {
 	n := o.nlocks
 	defer func() {
 		o.releaseFrom(n)
-		o.nindex, o.totals = 0, nil
+		o.nindex = 0
+		o.projects.unlocked()
 	}()
-	if err := o.lockProjects(); err != nil {
+	if err := o.projects.lock(); err != nil {
 		return false, err
 	}
 	if err := o.lockIndexes(o.v.engine.Seq()); err != nil {
@@ -483,12 +484,12 @@ func (o *op) inHold(indexed bool, fn func() error) (again bool, err error) {
 	o.lockStripes()
 	defer o.unlockStripes()
 	if err = o.readInodes(); err == nil {
-		if again = indexed && (!o.covered() || o.totals == nil && o.mayCharge()); !again {
+		if again = indexed && (!o.covered() || !o.projects.covered()); !again {
 			err = fn()
 		}
 	}
 	o.tx = nil
-	o.settle(!again && err == nil)
+	o.projects.settle(!again && err == nil)
 	if again || err != nil {
 		o.hold.Undo()
 		return again, err

@@ -79,7 +79,7 @@ func (o *op) mapInPlace(s *inodeEdit, w *writing) (ok bool, err error) {
 		return false, nil
 	}
 	if in.NextXattrID != 0 {
-		if err := o.checkAttached(s); err != nil {
+		if err := o.marks.check(s); err != nil {
 			return false, err
 		}
 		if _, _, err := o.findXattr(s.lk, s.ino, capabilities); err != errNoAttr {

@@ -25,6 +25,22 @@ const (
 	maxAdoptedExtents = 4096
 )
 
+// projectOp is the part of an operation that counts the usage of projects and keeps their limits.
+// Each attempt of a change calls lock before its hold, settle within it, and unlocked after it.
+type projectOp struct {
+	op       *op
+	rules    *quotaSet  // nil until the operation has needed them
+	totals   *lock.Lock // held during a change that may alter the usage of a project
+	recounts bool       // the operation may begin to count an inode for a project
+	charges  []charge   // of the running change
+}
+
+// reset forgets what was decided under the locks that the operation has released.
+func (p *projectOp) reset() {
+	p.rules = nil
+	p.recounts = false
+}
+
 func mayBeCounted(in *format.Inode) bool { return in.Proj != 0 && in.NextXattrID >= countedIDs }
 
 func (set *quotaSet) hasProject(id uint64) bool {
@@ -33,48 +49,57 @@ func (set *quotaSet) hasProject(id uint64) bool {
 }
 
 // mayCharge reports whether the next change may alter the usage of a project.
-func (o *op) mayCharge() bool {
-	for i := range o.inodes[:o.ninodes] {
-		if s := &o.inodes[i]; !s.fresh && mayBeCounted(&s.old) {
+func (p *projectOp) mayCharge() bool {
+	for i := range p.op.inodes[:p.op.ninodes] {
+		if s := &p.op.inodes[i]; !s.fresh && mayBeCounted(&s.old) {
 			return true
 		}
 	}
-	return o.recounts
+	return p.recounts
 }
 
-// loadRules sets o.rules. It does not keep their lock: pages must be written back while a change of
+// useRules takes the limits from the quota rules that the operation has read.
+func (p *projectOp) useRules(set *quotaSet) { p.rules = set }
+
+// loadRules sets p.rules. It does not keep their lock: pages must be written back while a change of
 // the rules waits for operations that in turn wait for these pages.
-func (o *op) loadRules() error {
-	if o.rules != nil {
+func (p *projectOp) loadRules() error {
+	if p.rules != nil {
 		return nil
 	}
-	if set := o.v.quota.Load(); set != nil && set.known {
-		o.rules = set
+	if set := p.op.v.quota.Load(); set != nil && set.known {
+		p.rules = set
 		return nil
 	}
-	defer o.releaseFrom(o.nlocks)
-	_, err := o.quotaRules()
+	defer p.op.releaseFrom(p.op.nlocks)
+	_, err := p.op.quotaRules()
 	return err
 }
 
-// lockProjects gets the limits and the lock of the totals, if the next change may need them.
-func (o *op) lockProjects() (err error) {
-	if !o.mayCharge() {
+// lock gets the limits and the lock of the totals, if the next change may need them.
+func (p *projectOp) lock() (err error) {
+	if !p.mayCharge() {
 		return nil
 	}
-	if err := o.loadRules(); err != nil {
+	if err := p.loadRules(); err != nil {
 		return err
 	}
-	o.totals, err = o.acquire(lock.Totl(), format.LockWriteOnly)
+	p.totals, err = p.op.acquire(lock.Totl(), format.LockWriteOnly)
 	return err
 }
 
+// covered reports whether what lock has acquired suffices for the inodes as they are now.
+func (p *projectOp) covered() bool { return p.totals != nil || !p.mayCharge() }
+
+// unlocked notes that the operation has released the lock of the totals.
+func (p *projectOp) unlocked() { p.totals = nil }
+
 // usageOf returns the bytes with which s counts for its project, if it does.
-func (o *op) usageOf(s *inodeEdit) (bytes int64, isCounted bool, err error) {
+func (p *projectOp) usageOf(s *inodeEdit) (bytes int64, isCounted bool, err error) {
 	if !mayBeCounted(&s.in) {
 		return 0, false, nil
 	}
-	x, val, err := o.findXattr(s.lk, s.ino, formatext.UsageXattr(s.in.Proj))
+	x, val, err := p.op.findXattr(s.lk, s.ino, formatext.UsageXattr(s.in.Proj))
 	if err == errNoAttr {
 		return 0, false, nil
 	}
@@ -86,26 +111,26 @@ func (o *op) usageOf(s *inodeEdit) (bytes int64, isCounted bool, err error) {
 }
 
 // storeUsage sets a usage xattr, or removes it if val is nil.
-func (o *op) storeUsage(s *inodeEdit, name string, val []byte) error {
-	if o.totals == nil { // the inode was counted after its deletion had begun
+func (p *projectOp) storeUsage(s *inodeEdit, name string, val []byte) error {
+	if p.totals == nil { // the inode was counted after its deletion had begun
 		return syscall.EAGAIN
 	}
 	tags, err := parseTagged(name)
 	if err != nil {
 		return err
 	}
-	_, err = o.storeXattr(s, &xattrChange{name: name, val: val, tags: tags, totl: o.totals})
+	_, err = p.op.storeXattr(s, &xattrChange{name: name, val: val, tags: tags, totl: p.totals})
 	return err
 }
 
 // setUsage makes s count for its project. If it did not before, the caller stores the inode.
-func (o *op) setUsage(s *inodeEdit, bytes int64) error {
+func (p *projectOp) setUsage(s *inodeEdit, bytes int64) error {
 	s.in.NextXattrID = max(s.in.NextXattrID, countedIDs)
-	return o.storeUsage(s, formatext.UsageXattr(s.in.Proj), strconv.AppendInt(nil, bytes, 10))
+	return p.storeUsage(s, formatext.UsageXattr(s.in.Proj), strconv.AppendInt(nil, bytes, 10))
 }
 
 // chargeBlocks adds to the usage of s what w changes.
-func (o *op) chargeBlocks(s *inodeEdit, w *window) error {
+func (p *projectOp) chargeBlocks(s *inodeEdit, w *window) error {
 	if !mayBeCounted(&s.in) {
 		return nil
 	}
@@ -113,11 +138,11 @@ func (o *op) chargeBlocks(s *inodeEdit, w *window) error {
 	if added == 0 {
 		return nil
 	}
-	bytes, isCounted, err := o.usageOf(s)
+	bytes, isCounted, err := p.usageOf(s)
 	if !isCounted || err != nil {
 		return err
 	}
-	return o.setUsage(s, max(bytes+added, 0)) // an older program may have added blocks
+	return p.setUsage(s, max(bytes+added, 0)) // an older program may have added blocks
 }
 
 func mappedBytes(extents ...Extent) (n int64) {
@@ -130,9 +155,9 @@ func mappedBytes(extents ...Extent) (n int64) {
 }
 
 // sumExtents returns the bytes of the data blocks of s. EXDEV if it has more than limit extents.
-func (o *op) sumExtents(s *inodeEdit, limit int) (bytes int64, err error) {
+func (p *projectOp) sumExtents(s *inodeEdit, limit int) (bytes int64, err error) {
 	for b := uint64(0); isReg(&s.in); limit-- {
-		e, err := o.nextExtent(o.v.engine, s.lk, s.ino, b)
+		e, err := p.op.nextExtent(p.op.v.engine, s.lk, s.ino, b)
 		switch {
 		case notFound(err):
 			return bytes, nil
@@ -146,129 +171,134 @@ func (o *op) sumExtents(s *inodeEdit, limit int) (bytes int64, err error) {
 	return 0, nil
 }
 
-// limitedProject returns the project that s counts for, or 0 if there is none that has rules.
-func (o *op) limitedProject(s *inodeEdit) (uint64, error) {
+// limiting returns the project that s counts for, or 0 if there is none that has rules.
+func (p *projectOp) limiting(s *inodeEdit) (uint64, error) {
 	if !mayBeCounted(&s.in) {
 		return 0, nil
 	}
-	if !o.rules.hasProject(s.in.Proj) {
+	if !p.rules.hasProject(s.in.Proj) {
 		return 0, nil
 	}
-	if _, isCounted, err := o.usageOf(s); !isCounted || err != nil {
+	if _, isCounted, err := p.usageOf(s); !isCounted || err != nil {
 		return 0, err
 	}
 	return s.in.Proj, nil
 }
 
-// allocFor is allocData within the limit of a project, which is 0 if no limit applies.
-func (o *op) allocFor(project, want uint64) (format.Blkno, uint64, error) {
+// alloc is allocData within the limit of a project, which is 0 if no limit applies.
+func (p *projectOp) alloc(project, want uint64) (format.Blkno, uint64, error) {
 	if project == 0 {
-		return o.allocData(want)
+		return p.op.allocData(want)
 	}
 	key := accountKey{project, projectBytes}
-	bytes, err := o.reserve(key, format.SmallSize, int64(want)<<format.SmallShift)
+	bytes, err := p.reserve(key, format.SmallSize, int64(want)<<format.SmallShift)
 	if err != nil {
 		return 0, 0, err
 	}
-	blkno, got, err := o.allocData(uint64(bytes) >> format.SmallShift)
-	o.unreserve(key, bytes-int64(got)<<format.SmallShift)
+	blkno, got, err := p.op.allocData(uint64(bytes) >> format.SmallShift)
+	p.unreserve(key, bytes-int64(got)<<format.SmallShift)
 	return blkno, got, err
 }
 
 // reserveAll sets aside room for bytes and inodes in a project, or fails with EDQUOT.
-func (o *op) reserveAll(project uint64, bytes, inodes int64) error {
-	if _, err := o.reserve(accountKey{project, projectInodes}, inodes, inodes); err != nil {
+func (p *projectOp) reserveAll(project uint64, bytes, inodes int64) error {
+	if _, err := p.reserve(accountKey{project, projectInodes}, inodes, inodes); err != nil {
 		return err
 	}
-	_, err := o.reserve(accountKey{project, projectBytes}, bytes, bytes)
+	_, err := p.reserve(accountKey{project, projectBytes}, bytes, bytes)
 	return err
 }
 
 // isRecall reports whether a stage may exceed a limit. Archive software must always be able to
 // bring a file back, but users can stage any data to their own files.
-func (o *op) isRecall(isStage bool) bool { return isStage && o.c.Has(CapSysAdmin) }
+func (p *projectOp) isRecall(isStage bool) bool { return isStage && p.op.c.Has(CapSysAdmin) }
 
 // reserveMove sets aside room for blocks that move into a file.
-func (o *op) reserveMove(m *moving, p Extent) error {
-	to, err := o.limitedProject(m.to)
-	if to == 0 || err != nil || o.isRecall(m.Stage) {
+func (p *projectOp) reserveMove(m *moving, e Extent) error {
+	to, err := p.limiting(m.to)
+	if to == 0 || err != nil || p.isRecall(m.Stage) {
 		return err
 	}
-	if from, err := o.limitedProject(m.from); from == to || err != nil {
+	if from, err := p.limiting(m.from); from == to || err != nil {
 		return err
 	}
-	return o.reserveAll(to, mappedBytes(p), 0)
+	return p.reserveAll(to, mappedBytes(e), 0)
 }
 
-// inheritUsage counts the new inode s if its directory is counted.
-func (o *op) inheritUsage(dir, s *inodeEdit) error {
-	if _, isCounted, err := o.usageOf(dir); !isCounted || err != nil {
+// inherit counts the new inode s if its directory is counted.
+func (p *projectOp) inherit(dir, s *inodeEdit) error {
+	if _, isCounted, err := p.usageOf(dir); !isCounted || err != nil {
 		return err
 	}
 	s.in.Proj = dir.in.Proj
-	if err := o.reserveAll(s.in.Proj, 0, 1); err != nil {
+	if err := p.reserveAll(s.in.Proj, 0, 1); err != nil {
 		return err
 	}
-	return o.setUsage(s, 0)
+	return p.setUsage(s, 0)
 }
 
-// countRecreated is inheritUsage for an inode from an archive, which may be the top of a project.
-func (o *op) countRecreated(dir, s *inodeEdit) error {
-	if o.recounts {
-		isTop, err := o.isProjectTop(s)
+// prepareRecreate comes after op.mayCreate, and before a change that calls countRecreated.
+func (p *projectOp) prepareRecreate(in *format.Inode) {
+	p.recounts = isDir(in) && p.rules != nil && p.rules.hasProject(in.Proj)
+}
+
+// countRecreated is inherit for an inode from an archive, which may be the top of a project.
+func (p *projectOp) countRecreated(dir, s *inodeEdit) error {
+	if p.recounts {
+		isTop, err := p.isTop(s)
 		if err != nil {
 			return err
 		}
 		if isTop {
-			return o.setUsage(s, 0)
+			return p.setUsage(s, 0)
 		}
 	}
-	return o.inheritUsage(dir, s)
+	return p.inherit(dir, s)
 }
 
-// leaveProject stops counting s, and gives it another project. The caller stores the inode.
-func (o *op) leaveProject(s *inodeEdit, id uint64) error {
-	_, isCounted, err := o.usageOf(s)
+// leave stops counting s, and gives it another project. The caller stores the inode.
+func (p *projectOp) leave(s *inodeEdit, id uint64) error {
+	_, isCounted, err := p.usageOf(s)
 	if isCounted && err == nil {
-		err = o.storeUsage(s, formatext.UsageXattr(s.in.Proj), nil)
+		err = p.storeUsage(s, formatext.UsageXattr(s.in.Proj), nil)
 	}
 	s.in.Proj = id
 	return err
 }
 
-// setProject gives s another project, and counts it if that project has rules. It ignores the
+// assign gives s another project, and counts it if that project has rules. It ignores the
 // limit, since an administrator asks. The caller stores the inode.
-func (o *op) setProject(s *inodeEdit, id uint64) error {
+func (p *projectOp) assign(s *inodeEdit, id uint64) error {
 	if id == s.in.Proj {
 		return nil
 	}
-	if err := o.leaveProject(s, id); err != nil || !o.recounts {
+	if err := p.leave(s, id); err != nil || !p.recounts {
 		return err
 	}
-	bytes, err := o.sumExtents(s, math.MaxInt)
+	bytes, err := p.sumExtents(s, math.MaxInt)
 	if err != nil {
 		return err
 	}
-	return o.setUsage(s, bytes)
+	return p.setUsage(s, bytes)
 }
 
-// prepareSetProject comes before a change that calls setProject.
-func (o *op) prepareSetProject(id uint64) error {
+// prepareAssign comes before a change that calls assign.
+func (p *projectOp) prepareAssign(id uint64) error {
 	if id == 0 {
 		return nil
 	}
-	if err := o.loadRules(); err != nil {
+	if err := p.loadRules(); err != nil {
 		return err
 	}
-	o.recounts = o.rules.hasProject(id)
+	p.recounts = p.rules.hasProject(id)
 	return nil
 }
 
 // crossBorder prepares s for a name in the directory to. from is the directory in which s loses a
 // name, or nil. If s has to change to the project of to and cannot, the result is EXDEV, after
 // which mv copies the files. The caller stores the inode.
-func (o *op) crossBorder(s, from, to *inodeEdit) error {
-	if o.totals == nil || from == to && s.in.Proj == to.in.Proj {
+func (p *projectOp) crossBorder(s, from, to *inodeEdit) error {
+	if p.totals == nil || from == to && s.in.Proj == to.in.Proj {
 		return nil
 	}
 	var projects [3]uint64
@@ -277,21 +307,21 @@ func (o *op) crossBorder(s, from, to *inodeEdit) error {
 			continue
 		}
 		var err error
-		if projects[i], err = o.limitedProject(of); err != nil {
+		if projects[i], err = p.limiting(of); err != nil {
 			return err
 		}
 	}
-	isTop, err := o.isProjectTop(s)
+	isTop, err := p.isTop(s)
 	if err != nil {
 		return err
 	}
 	own, left, entered := projects[0], projects[1], projects[2]
-	isOpen := func(id uint64) bool { return id == 0 || o.rules.projects[id].Counting }
+	isOpen := func(id uint64) bool { return id == 0 || p.rules.projects[id].Counting }
 	switch {
-	case own == entered, isTop, from == to && (entered == 0 || !o.mayAdopt(s, true, entered)):
+	case own == entered, isTop, from == to && (entered == 0 || !p.mayAdopt(s, true, entered)):
 		return nil
-	case o.mayAdopt(s, from != nil, entered):
-		err := o.adopt(s, to, entered)
+	case p.mayAdopt(s, from != nil, entered):
+		err := p.adopt(s, to, entered)
 		if err == syscall.EXDEV && isOpen(own) && isOpen(entered) {
 			return nil
 		}
@@ -305,38 +335,38 @@ func (o *op) crossBorder(s, from, to *inodeEdit) error {
 
 // mayAdopt reports whether s can change to a project alone, without other names or entries that
 // would stay behind. An undelete prepares a file elsewhere, links it, and removes the first name.
-func (o *op) mayAdopt(s *inodeEdit, isRename bool, id uint64) bool {
+func (p *projectOp) mayAdopt(s *inodeEdit, isRename bool, id uint64) bool {
 	if isDir(&s.in) {
 		return s.in.Size == 0
 	}
-	return s.in.Nlink == 0 || s.in.Nlink == 1 && (isRename || id != 0 && o.c.Has(CapSysAdmin))
+	return s.in.Nlink == 0 || s.in.Nlink == 1 && (isRename || id != 0 && p.op.c.Has(CapSysAdmin))
 }
 
-// adopt moves s to the project of a directory. id is the result of limitedProject for it.
-func (o *op) adopt(s, dir *inodeEdit, id uint64) error {
+// adopt moves s to the project of a directory. id is what p.limiting returns for dir.
+func (p *projectOp) adopt(s, dir *inodeEdit, id uint64) error {
 	if id == 0 {
-		return o.leaveProject(s, dir.in.Proj)
+		return p.leave(s, dir.in.Proj)
 	}
-	bytes, err := o.sumExtents(s, maxAdoptedExtents)
+	bytes, err := p.sumExtents(s, maxAdoptedExtents)
 	if err != nil {
 		return err
 	}
-	if !o.rules.projects[id].Counting { // otherwise the file may be in the tree already
-		if err := o.reserveAll(id, bytes, 1); err != nil {
+	if !p.rules.projects[id].Counting { // otherwise the file may be in the tree already
+		if err := p.reserveAll(id, bytes, 1); err != nil {
 			return err
 		}
 	}
-	if err := o.leaveProject(s, id); err != nil {
+	if err := p.leave(s, id); err != nil {
 		return err
 	}
-	return o.setUsage(s, bytes)
+	return p.setUsage(s, bytes)
 }
 
-func (o *op) isProjectTop(s *inodeEdit) (bool, error) {
+func (p *projectOp) isTop(s *inodeEdit) (bool, error) {
 	if !isDir(&s.in) || s.in.NextXattrID == 0 {
 		return false, nil
 	}
-	_, _, err := o.findXattr(s.lk, s.ino, formatext.TopXattr)
+	_, _, err := p.op.findXattr(s.lk, s.ino, formatext.TopXattr)
 	if err == errNoAttr {
 		return false, nil
 	}
@@ -387,12 +417,17 @@ func (v *Volume) limitsAt(c *Caller, ino format.Ino) (id uint64, l formatext.Pro
 		}
 		return 0, l, err
 	}
-	if err := o.loadRules(); err != nil {
+	return o.projects.limits(in.Proj)
+}
+
+// limits returns id and the limits of that project, or 0 if it has no rules.
+func (p *projectOp) limits(id uint64) (_ uint64, l formatext.ProjectLimits, _ error) {
+	if err := p.loadRules(); err != nil {
 		return 0, l, err
 	}
-	l, ok := o.rules.projects[in.Proj]
+	l, ok := p.rules.projects[id]
 	if !ok {
 		return 0, l, nil
 	}
-	return in.Proj, l, nil
+	return id, l, nil
 }

@@ -83,20 +83,20 @@ func (v *Volume) countEntry(c *Caller, dir, ino format.Ino, name string, id uint
 	if err := o.lockInodes(); err != nil {
 		return false, false, err
 	}
-	o.recounts = true
+	o.projects.prepareRecount()
 	err := o.changeFull(nil, kindOf(id != 0), func() (err error) {
 		if name != "" {
 			if _, err := o.expect(d, s, name); err != nil {
 				return err
 			}
-			if isTop, err := o.isProjectTop(s); isTop || err != nil {
+			if isTop, err := o.projects.isTop(s); isTop || err != nil {
 				return err
 			}
 			descend = isDir(&s.in)
 		} else if s.in.Nlink == 0 {
 			return syscall.ESTALE
 		}
-		if changed, err = o.recount(s, id); !changed || err != nil {
+		if changed, err = o.projects.recount(s, id); !changed || err != nil {
 			return err
 		}
 		s.in.Version++
@@ -105,63 +105,67 @@ func (v *Volume) countEntry(c *Caller, dir, ino format.Ino, name string, id uint
 	return descend, changed, err
 }
 
+// prepareRecount comes before a change that calls recount.
+func (p *projectOp) prepareRecount() { p.recounts = true }
+
 // recount makes s count for project id and no other, whatever an older program has done to it.
-func (o *op) recount(s *inodeEdit, id uint64) (changed bool, err error) {
-	stale, err := o.otherUsages(s, id)
+func (p *projectOp) recount(s *inodeEdit, id uint64) (changed bool, err error) {
+	stale, err := p.otherUsages(s, id)
 	if err != nil {
 		return false, err
 	}
 	for _, name := range stale {
-		if err := o.storeUsage(s, name, nil); err != nil {
+		if err := p.storeUsage(s, name, nil); err != nil {
 			return false, err
 		}
 	}
 	if id != 0 && !mayBeCounted(&s.in) {
-		if err := o.trimPreallocation(s); err != nil {
+		if err := p.trimPreallocation(s); err != nil {
 			return false, err
 		}
 	}
 	changed = len(stale) > 0 || s.in.Proj != id
-	if s.in.Proj = id; id == 0 {
+	s.in.Proj = id
+	if id == 0 {
 		return changed, nil
 	}
-	bytes, err := o.sumExtents(s, math.MaxInt)
+	bytes, err := p.sumExtents(s, math.MaxInt)
 	if err != nil {
 		return false, err
 	}
-	if old, isCounted, err := o.usageOf(s); err != nil || isCounted && old == bytes {
+	if old, isCounted, err := p.usageOf(s); err != nil || isCounted && old == bytes {
 		return changed, err
 	}
-	return true, o.setUsage(s, bytes)
+	return true, p.setUsage(s, bytes)
 }
 
 // trimPreallocation frees the blocks behind the end of a file, if there are no more than a write
 // may have added by itself. They would nearly double the usage of small files.
-func (o *op) trimPreallocation(s *inodeEdit) error {
-	if !isReg(&s.in) || s.in.Flags&format.InodeTruncate != 0 || o.mayBeAttached(&s.in) {
+func (p *projectOp) trimPreallocation(s *inodeEdit) error {
+	if !isReg(&s.in) || s.in.Flags&format.InodeTruncate != 0 || p.op.marks.mayApply(&s.in) {
 		return nil
 	}
 	end := blocksOf(s.in.Size)
-	e, err := o.nextExtent(o.v.engine, s.lk, s.ino, end)
+	e, err := p.op.nextExtent(p.op.v.engine, s.lk, s.ino, end)
 	if notFound(err) {
 		return nil
 	}
 	if err != nil || e.Iblock != end || e.Flags != format.ExtentUnwritten ||
-		e.Blocks >= min(s.in.OnlineBlocks, o.v.tun.policy().blocks) {
+		e.Blocks >= min(s.in.OnlineBlocks, p.op.v.tun.policy().blocks) {
 		return err
 	}
-	if _, err := o.nextExtent(o.v.engine, s.lk, s.ino, e.end()); !notFound(err) {
+	if _, err := p.op.nextExtent(p.op.v.engine, s.lk, s.ino, e.end()); !notFound(err) {
 		return err
 	}
-	_, err = o.removeExtents(s, end, e.end())
+	_, err = p.op.removeExtents(s, end, e.end())
 	return err
 }
 
 // otherUsages returns the names of the usage xattrs of s for other projects than id.
-func (o *op) otherUsages(s *inodeEdit, id uint64) (names []string, err error) {
+func (p *projectOp) otherUsages(s *inodeEdit, id uint64) (names []string, err error) {
 	own := formatext.UsageXattr(id)
 	for key, more := format.KeyXattr(s.ino, 0, 0, 0), s.in.NextXattrID != 0; more; key, more = afterXattr(key) {
-		b, err := o.nextXattr(s.lk, &key)
+		b, err := p.op.nextXattr(s.lk, &key)
 		if notFound(err) {
 			break
 		}

@@ -116,19 +116,19 @@ func (v *Volume) refresh(key accountKey, a *account) error {
 }
 
 // chargeOf returns the running change's entry for an account. The next call may move it.
-func (o *op) chargeOf(key accountKey) *charge {
-	for i := range o.charges {
-		if o.charges[i].accountKey == key {
-			return &o.charges[i]
+func (p *projectOp) chargeOf(key accountKey) *charge {
+	for i := range p.charges {
+		if p.charges[i].accountKey == key {
+			return &p.charges[i]
 		}
 	}
-	o.charges = append(o.charges, charge{accountKey: key})
-	return &o.charges[len(o.charges)-1]
+	p.charges = append(p.charges, charge{accountKey: key})
+	return &p.charges[len(p.charges)-1]
 }
 
 // limitOf returns the limit of an account, if it has one.
-func (o *op) limitOf(key accountKey) (limit int64, ok bool) {
-	l, ok := o.rules.projects[key.id]
+func (p *projectOp) limitOf(key accountKey) (limit int64, ok bool) {
+	l, ok := p.rules.projects[key.id]
 	n := [...]uint64{projectBytes: l.Bytes, projectInodes: l.Inodes}[key.of]
 	return int64(n), ok && n < math.MaxInt64/2
 }
@@ -136,15 +136,15 @@ func (o *op) limitOf(key accountKey) (limit int64, ok bool) {
 // reserve sets aside between least and most of a resource for the running change, and returns how
 // much. EDQUOT if the project has no room. ENOBUFS if the change has to finish with what it has
 // reserved before; that happens only if least is less than most.
-func (o *op) reserve(key accountKey, least, most int64) (int64, error) {
-	limit, ok := o.limitOf(key)
+func (p *projectOp) reserve(key accountKey, least, most int64) (int64, error) {
+	limit, ok := p.limitOf(key)
 	if !ok || most == 0 {
 		return most, nil
 	}
-	l, c, unit := &o.v.ledger, o.chargeOf(key), resourceUnit[key.of]
+	l, c, unit := &p.op.v.ledger, p.chargeOf(key), resourceUnit[key.of]
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	a := l.account(key, o.tx.Seq())
+	a := l.account(key, p.op.tx.Seq())
 	room := func() int64 { return limit - a.committed - a.open - a.reserved }
 	share := func() int64 { return max((limit-a.committed)/roomShares, leastShare[key.of]) - a.taken }
 	if share() < least && c.reserved > 0 && least < most {
@@ -152,7 +152,7 @@ func (o *op) reserve(key accountKey, least, most int64) (int64, error) {
 	}
 	if room() < least || share() < least || time.Since(a.read) >= ledgerFresh {
 		isSpent := share() < unit
-		if err := o.v.refresh(key, a); err != nil {
+		if err := p.op.v.refresh(key, a); err != nil {
 			return 0, err
 		}
 		if room() < least {
@@ -165,42 +165,42 @@ func (o *op) reserve(key accountKey, least, most int64) (int64, error) {
 	n := max(least, min(most, room(), share())/unit*unit)
 	a.reserved, a.taken, c.reserved = a.reserved+n, a.taken+n, c.reserved+n
 	if least > leastShare[key.of] && share() < 0 {
-		o.v.engine.SyncAsync() // other mounts must soon see what exceeds the share
+		p.op.v.engine.SyncAsync() // other mounts must soon see what exceeds the share
 	}
 	return n, nil
 }
 
 // unreserve gives back a part of what reserve has returned.
-func (o *op) unreserve(key accountKey, n int64) {
-	if _, ok := o.limitOf(key); !ok || n == 0 {
+func (p *projectOp) unreserve(key accountKey, n int64) {
+	if _, ok := p.limitOf(key); !ok || n == 0 {
 		return
 	}
-	l := &o.v.ledger
+	l := &p.op.v.ledger
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	a := l.account(key, o.tx.Seq())
+	a := l.account(key, p.op.tx.Seq())
 	a.reserved, a.taken = a.reserved-n, a.taken-n
-	o.chargeOf(key).reserved -= n
+	p.chargeOf(key).reserved -= n
 }
 
 // noteTotal tells the ledger of a change of a total, if that is the usage of a project.
-func (o *op) noteTotal(name [3]uint64, total, count uint64) {
+func (p *projectOp) noteTotal(name [3]uint64, total, count uint64) {
 	if id := name[2]; name == formatext.UsageTotal(id) {
-		o.chargeOf(accountKey{id, projectBytes}).added += int64(total)
-		o.chargeOf(accountKey{id, projectInodes}).added += int64(count)
+		p.chargeOf(accountKey{id, projectBytes}).added += int64(total)
+		p.chargeOf(accountKey{id, projectInodes}).added += int64(count)
 	}
 }
 
 // settle replaces the reservations of a change by what it has added, before its hold ends.
-func (o *op) settle(isKept bool) {
-	if len(o.charges) == 0 {
+func (p *projectOp) settle(isKept bool) {
+	if len(p.charges) == 0 {
 		return
 	}
-	l := &o.v.ledger
+	l := &p.op.v.ledger
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, c := range o.charges {
-		a := l.account(c.accountKey, o.hold.Seq())
+	for _, c := range p.charges {
+		a := l.account(c.accountKey, p.op.hold.Seq())
 		a.reserved -= c.reserved
 		if isKept {
 			a.open += c.added
@@ -208,23 +208,23 @@ func (o *op) settle(isKept bool) {
 			a.taken -= c.reserved
 		}
 	}
-	o.charges = o.charges[:0]
+	p.charges = p.charges[:0]
 }
 
 // makeRoom does what may let a change succeed that has failed with err, and reports whether to
 // repeat it. Otherwise it returns the error of the change. hasWaited is kept between attempts.
-func (o *op) makeRoom(err error, hasWaited *bool) (again bool, _ error) {
+func (p *projectOp) makeRoom(err error, hasWaited *bool) (again bool, _ error) {
 	switch {
 	case err == errShareSpent:
-		if err := o.v.engine.Commit(&o.wait); err != nil {
-			return false, o.lockError(err)
+		if err := p.op.v.engine.Commit(&p.op.wait); err != nil {
+			return false, p.op.lockError(err)
 		}
 		return true, nil
-	case err == syscall.EDQUOT && !*hasWaited && !o.kernel.Pages: // a revocation may wait for pages
+	case err == syscall.EDQUOT && !*hasWaited && !p.op.kernel.Pages: // a revocation may wait for pages
 		*hasWaited = true
 		ctx, cancel := context.WithTimeout(context.Background(), freeingWait)
 		defer cancel()
-		o.v.orphans.awaitDeletions(ctx)
+		p.op.v.orphans.awaitDeletions(ctx)
 		return true, nil
 	}
 	return false, err

@@ -66,7 +66,8 @@ func (o *op) quotaRules() (*quotaSet, error) {
 			return nil, err
 		}
 	}
-	if o.rules = set; len(set.rules) == 0 {
+	o.projects.useRules(set)
+	if len(set.rules) == 0 {
 		return nil, nil
 	}
 	return set, nil

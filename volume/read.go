@@ -76,7 +76,7 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		}
 		return 0, syscall.EINVAL
 	}
-	o.notePages(ino, &in)
+	o.marks.notePages(ino, &in)
 	if o.kernel.Pages && o.v.rules.PagesClosed(ino) {
 		if o.kernel.Readahead {
 			return 0, syscall.EAGAIN

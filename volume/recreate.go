@@ -80,7 +80,7 @@ func (v *Volume) recreate(c *Caller, parent format.Ino, name string, in *format.
 	if err := o.mayCreate(dir); err != nil {
 		return 0, err
 	}
-	o.recounts = isDir(in) && o.rules != nil && o.rules.hasProject(in.Proj)
+	o.projects.prepareRecreate(in)
 	return ino, o.change(txn.Allocating, func() error { return o.recreateIn(dir, s, name, in, xattrs(o.tx.Seq())) })
 }
 
@@ -112,7 +112,7 @@ func (o *op) recreateIn(dir, s *inodeEdit, name string, in *format.Inode, xattrs
 	if err := o.storePlainXattrs(s, xattrs); err != nil {
 		return err
 	}
-	if err := o.countRecreated(dir, s); err != nil {
+	if err := o.projects.countRecreated(dir, s); err != nil {
 		return err
 	}
 	if err := o.writeInode(s); err != nil {

@@ -46,7 +46,7 @@ func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) erro
 	if err := o.readInode(s.lk, ino, &s.in); err != nil {
 		return err
 	}
-	if err := o.dropDeadMark(s); err != nil {
+	if err := o.marks.dropDead(s); err != nil {
 		return err
 	}
 	if err := checkArchived(&s.in, version); err != nil {
@@ -99,7 +99,7 @@ func (o *op) releaseStep(s *inodeEdit, r *releasing) error {
 	if err := o.checkRetention(&s.in); err != nil {
 		return err
 	}
-	if err := o.checkAttached(s); err != nil {
+	if err := o.marks.check(s); err != nil {
 		return err
 	}
 	s.named = true

@@ -224,7 +224,7 @@ func (o *op) renameIn(r *renaming) error {
 	if r.src.in.Flags&format.InodeRetention != 0 {
 		return syscall.EPERM
 	}
-	if err := o.crossBorder(r.src, r.from, r.to); err != nil {
+	if err := o.projects.crossBorder(r.src, r.from, r.to); err != nil {
 		return err
 	}
 	if r.dst != nil {
@@ -288,7 +288,7 @@ func (o *op) checkTarget(r *renaming) (format.DirentHdr, error) {
 	case in.Flags&format.InodeRetention != 0:
 		err = syscall.EPERM
 	default:
-		err = o.checkLastName(r.dst)
+		err = o.marks.checkLastName(r.dst)
 	}
 	return d, err
 }

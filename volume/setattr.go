@@ -199,7 +199,7 @@ func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 	if in.Flags&format.InodeRetention != 0 {
 		return syscall.EPERM
 	}
-	if err := o.checkAttachedUnless(size >= in.Size, s); err != nil {
+	if err := o.marks.checkUnless(size >= in.Size, s); err != nil {
 		return err
 	}
 	if size > 0 && size != in.Size {

@@ -84,7 +84,7 @@ func (o *op) tagEffects(s *inodeEdit, x *xattrChange, id uint64, existed bool, o
 			if err := o.tx.Delta(x.totl, &key, total, count); err != nil {
 				return err
 			}
-			o.noteTotal(t.total, total, count)
+			o.projects.noteTotal(t.total, total, count)
 		}
 	}
 	if t.set&format.TagIndx != 0 {

@@ -101,7 +101,7 @@ func (t *Transfer) cachedInode() bool {
 func (t *Transfer) isPlainOverwrite() bool {
 	o, s := t.o, t.s
 	if s.in.Flags&(format.InodeRetention|format.InodeTruncate) != 0 || s.in.Mode&(modeSUID|modeSGID) != 0 ||
-		o.mayBeAttached(&s.in) {
+		o.marks.mayApply(&s.in) {
 		return false
 	}
 	if !o.v.versions.isUnseen(s.ino, o.seq) {

@@ -136,7 +136,7 @@ func (o *op) checkWrite(s *inodeEdit, w *writing) error {
 	if in.Flags&format.InodeRetention != 0 {
 		return syscall.EPERM
 	}
-	if err := o.checkAttached(s); err != nil {
+	if err := o.marks.check(s); err != nil {
 		return err
 	}
 	if o.kernel.Pages { // a revocation waits for them, and the archive software may need the lock to stage the data
@@ -253,10 +253,10 @@ func (o *op) mapBlocks(s *inodeEdit, p *piece) error {
 	if w.to <= p.last { // too many extents for one step
 		p.cut(w.to)
 	}
-	if pol.project, err = o.limitedProject(s); err != nil {
+	if pol.project, err = o.projects.limiting(s); err != nil {
 		return err
 	}
-	pol.isExempt = pol.project != 0 && o.isRecall(p.isStage)
+	pol.isExempt = pol.project != 0 && o.projects.isRecall(p.isStage)
 	online := s.in.OnlineBlocks
 	for b := p.first; b <= p.last; {
 		n, fresh, err := o.mapRun(w, pol, b, p.last, online)
@@ -325,7 +325,7 @@ func (o *op) mapRun(w *window, pol policy, b, last, online uint64) (n uint64, fr
 	if pol.isExempt {
 		project = 0
 	}
-	blkno, got, err := o.allocFor(project, r.want)
+	blkno, got, err := o.projects.alloc(project, r.want)
 	if err != nil {
 		return 0, false, err
 	}

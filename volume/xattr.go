@@ -235,7 +235,7 @@ func (o *op) setXattrIn(s *inodeEdit, x *xattrChange) error {
 		return syscall.EPERM
 	}
 	if x.name == markName {
-		if err := o.checkAttached(s); err != nil {
+		if err := o.marks.check(s); err != nil {
 			return err
 		}
 	}
