@@ -9,19 +9,20 @@ import (
 	"testing"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/fsmodel"
 	"scoutfs/volume"
 )
 
 // whiteout takes over what a rename has left at the old name.
-func (f *tester) whiteout(d *node, name string) {
+func (f *tester) whiteout(d *fsmodel.Inode, name string) {
 	if f.faults != nil {
 		f.faults(false)
 	}
-	a, err := f.v.Lookup(f.c, d.ino, name)
+	a, err := f.v.Lookup(f.c, d.Ino, name)
 	if err != nil || a.Mode != sIFCHR || a.Rdev != 0 || a.Nlink != 1 || a.Size != 0 {
 		f.fatal("whiteout: %+v, %v", a, err)
 	}
-	f.m.add(d, name, a)
+	f.m.Create(d, name, a)
 }
 
 // entries are the positions, names and types of a directory's entries.

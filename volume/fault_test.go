@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"scoutfs/internal/test/fsmodel"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
@@ -27,7 +28,7 @@ func TestInjectedErrors(t *testing.T) {
 			f := &tester{t: t, rng: testenv.Rand(t), v: m.v(), c: &volume.Caller{}}
 			a, err := f.v.Getattr(f.c, rootIno)
 			f.want(err, 0)
-			f.m = newModel(a)
+			f.m = fsmodel.Empty(a)
 			var on atomic.Bool
 			f.faults = func(b bool) { on.Store(b) }
 			disk := map[string]*simdisk.Disk{"meta": w.meta, "data": w.data}[dev]

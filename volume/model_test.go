@@ -15,6 +15,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/test/fsmodel"
 	"scoutfs/volume"
 )
 
@@ -27,83 +28,12 @@ const (
 	sIFCHR = 0o020000
 )
 
-// node is an inode of the model.
-type node struct {
-	ino      format.Ino
-	mode     uint32
-	nlink    uint32
-	uid, gid uint32
-	data     []byte
-	target   string
-	ents     map[string]*node
-	parent   *node // of directories
-	xattrs   map[string]string
-	refs     uint64
-}
-
-func (n *node) dir() bool { return n.mode&sIFMT == sIFDIR }
-
-// model is an in-memory file system that says what a volume must do.
-type model struct {
-	root  *node
-	nodes map[format.Ino]*node // with a link or a reference
-}
-
-func newModel(root volume.Attr) *model {
-	n := &node{
-		ino: root.Ino, mode: root.Mode, nlink: root.Nlink, uid: root.UID, gid: root.GID, ents: map[string]*node{},
-		xattrs: map[string]string{},
-	}
-	n.parent = n
-	return &model{root: n, nodes: map[format.Ino]*node{root.Ino: n}}
-}
-
-func (m *model) add(dir *node, name string, a volume.Attr) *node {
-	n := &node{ino: a.Ino, mode: a.Mode, nlink: a.Nlink, uid: a.UID, gid: a.GID, xattrs: map[string]string{}, refs: 1}
-	if n.dir() {
-		n.ents, n.parent = map[string]*node{}, dir
-		dir.nlink++
-	}
-	if name != "" {
-		dir.ents[name] = n
-	}
-	m.nodes[n.ino] = n
-	return n
-}
-
-// forgetUnused forgets a node that has neither links nor references.
-func (m *model) forgetUnused(n *node) {
-	if n.nlink == 0 && n.refs == 0 {
-		delete(m.nodes, n.ino)
-	}
-}
-
-func (m *model) unlink(dir *node, name string) {
-	n := dir.ents[name]
-	delete(dir.ents, name)
-	n.nlink--
-	if n.dir() {
-		n.nlink = 0
-		dir.nlink--
-	}
-	m.forgetUnused(n)
-}
-
-func (m *model) below(n, top *node) bool {
-	for ; n != n.parent; n = n.parent {
-		if n == top {
-			return true
-		}
-	}
-	return n == top
-}
-
 // tester runs random operations on a volume and the model.
 type tester struct {
 	t     *testing.T
 	rng   *rand.Rand
 	v     *volume.Volume
-	m     *model
+	m     *fsmodel.Model
 	c     *volume.Caller
 	steps int
 	trace []string
@@ -143,27 +73,9 @@ func (f *tester) want(err error, want syscall.Errno) bool {
 
 func pick[T any](rng *rand.Rand, s []T) T { return s[rng.IntN(len(s))] }
 
-func (f *tester) all(keep func(n *node) bool) []*node {
-	var out []*node
-	for _, ino := range slices.Sorted(maps.Keys(f.m.nodes)) {
-		if n := f.m.nodes[ino]; keep(n) {
-			out = append(out, n)
-		}
-	}
-	return out
-}
+func (f *tester) someDir() *fsmodel.Inode { return f.m.SomeDir(f.rng) }
 
-func (f *tester) someDir() *node {
-	return pick(f.rng, f.all(func(n *node) bool { return n.dir() && n.nlink > 0 }))
-}
-
-func (f *tester) someFile() *node {
-	l := f.all(func(n *node) bool { return n.mode&sIFMT == sIFREG })
-	if len(l) == 0 {
-		return nil
-	}
-	return pick(f.rng, l)
-}
+func (f *tester) someFile() *fsmodel.Inode { return f.m.Some(f.rng, (*fsmodel.Inode).IsFile) }
 
 func (f *tester) someName() string {
 	n := f.rng.IntN(40)
@@ -177,12 +89,12 @@ func (f *tester) someName() string {
 }
 
 // someEntry returns a directory and usually a name that is in it.
-func (f *tester) someEntry() (*node, string) {
+func (f *tester) someEntry() (*fsmodel.Inode, string) {
 	d := f.someDir()
-	if len(d.ents) == 0 || f.rng.IntN(10) == 0 {
+	if len(d.Entries) == 0 || f.rng.IntN(10) == 0 {
 		return d, f.someName()
 	}
-	return d, pick(f.rng, slices.Sorted(maps.Keys(d.ents)))
+	return d, pick(f.rng, slices.Sorted(maps.Keys(d.Entries)))
 }
 
 func (f *tester) step() {
@@ -211,9 +123,9 @@ var operations = []struct {
 	{5, (*tester).read}, {5, (*tester).readdir}, {1, (*tester).stat},
 }
 
-func (f *tester) made(dir *node, name string, a volume.Attr, err error, mode uint32) *node {
+func (f *tester) made(dir *fsmodel.Inode, name string, a volume.Attr, err error, mode uint32) *fsmodel.Inode {
 	want := syscall.Errno(0)
-	if dir.ents[name] != nil {
+	if f.m.Lookup(dir, name) != nil {
 		want = syscall.EEXIST
 	}
 	if !f.want(err, want) {
@@ -222,101 +134,98 @@ func (f *tester) made(dir *node, name string, a volume.Attr, err error, mode uin
 	if a.Mode != mode {
 		f.fatal("mode %o, want %o", a.Mode, mode)
 	}
-	return f.m.add(dir, name, a)
+	return f.m.Create(dir, name, a)
 }
 
 func (f *tester) create() {
 	d, name := f.someDir(), f.someName()
-	f.logf("create %d %s", d.ino, name)
-	a, err := f.v.Create(f.c, d.ino, name, 0o640)
+	f.logf("create %d %s", d.Ino, name)
+	a, err := f.v.Create(f.c, d.Ino, name, 0o640)
 	f.made(d, name, a, err, sIFREG|0o640)
 }
 
 func (f *tester) mkdir() {
 	d, name := f.someDir(), f.someName()
-	f.logf("mkdir %d %s", d.ino, name)
-	a, err := f.v.Mkdir(f.c, d.ino, name, 0o755)
+	f.logf("mkdir %d %s", d.Ino, name)
+	a, err := f.v.Mkdir(f.c, d.Ino, name, 0o755)
 	f.made(d, name, a, err, sIFDIR|0o755)
 }
 
 func (f *tester) mknod() {
 	d, name := f.someDir(), f.someName()
-	f.logf("mknod %d %s", d.ino, name)
-	a, err := f.v.Mknod(f.c, d.ino, name, sIFIFO|0o600, 0)
+	f.logf("mknod %d %s", d.Ino, name)
+	a, err := f.v.Mknod(f.c, d.Ino, name, sIFIFO|0o600, 0)
 	f.made(d, name, a, err, sIFIFO|0o600)
 }
 
 func (f *tester) symlink() {
 	d, name := f.someDir(), f.someName()
 	target := strings.Repeat("t/", 1+f.rng.IntN(2047))
-	f.logf("symlink %d %s (%d)", d.ino, name, len(target))
-	a, err := f.v.Symlink(f.c, d.ino, name, target)
+	f.logf("symlink %d %s (%d)", d.Ino, name, len(target))
+	a, err := f.v.Symlink(f.c, d.Ino, name, target)
 	if n := f.made(d, name, a, err, sIFLNK|0o777); n != nil {
-		n.target = target
+		n.Change(func(s *fsmodel.State) { s.Target = target })
 	}
 }
 
 func (f *tester) tmpfile() {
 	d := f.someDir()
-	f.logf("tmpfile %d", d.ino)
-	a, err := f.v.Tmpfile(f.c, d.ino, 0o600)
+	f.logf("tmpfile %d", d.Ino)
+	a, err := f.v.Tmpfile(f.c, d.Ino, 0o600)
 	if f.want(err, 0) {
-		f.m.add(d, "", a)
+		f.m.Create(d, "", a)
 	}
 }
 
 func (f *tester) link() {
 	d, name := f.someDir(), f.someName()
-	l := f.all(func(n *node) bool { return !n.dir() })
-	if len(l) == 0 {
+	n := f.m.Some(f.rng, func(n *fsmodel.Inode) bool { return !n.IsDir() })
+	if n == nil {
 		return
 	}
-	n := pick(f.rng, l)
-	f.logf("link %d (nlink %d) %d %s", n.ino, n.nlink, d.ino, name)
+	f.logf("link %d (nlink %d) %d %s", n.Ino, n.Nlink, d.Ino, name)
 	want := syscall.Errno(0)
-	if d.ents[name] != nil {
+	if f.m.Lookup(d, name) != nil {
 		want = syscall.EEXIST
 	}
-	a, err := f.v.Link(f.c, n.ino, d.ino, name)
+	a, err := f.v.Link(f.c, n.Ino, d.Ino, name)
 	if f.want(err, want) {
-		n.nlink++
-		n.refs++
-		d.ents[name] = n
-		if a.Nlink != n.nlink {
-			f.fatal("nlink %d, want %d", a.Nlink, n.nlink)
+		f.m.Link(n, d, name)
+		if a.Nlink != n.Nlink {
+			f.fatal("nlink %d, want %d", a.Nlink, n.Nlink)
 		}
 	}
 }
 
 func (f *tester) unlink() {
 	d, name := f.someEntry()
-	f.logf("unlink %d %s", d.ino, name)
-	n, want := d.ents[name], syscall.Errno(0)
+	f.logf("unlink %d %s", d.Ino, name)
+	n, want := f.m.Lookup(d, name), syscall.Errno(0)
 	switch {
 	case n == nil:
 		want = syscall.ENOENT
-	case n.dir():
+	case n.IsDir():
 		want = syscall.EISDIR
 	}
-	if f.want(f.v.Unlink(f.c, d.ino, name), want) {
-		f.m.unlink(d, name)
+	if f.want(f.v.Unlink(f.c, d.Ino, name), want) {
+		f.m.Remove(d, name)
 	}
 }
 
 func (f *tester) rmdir() {
 	d, name := f.someEntry()
-	f.logf("rmdir %d %s", d.ino, name)
-	n, want := d.ents[name], syscall.Errno(0)
+	f.logf("rmdir %d %s", d.Ino, name)
+	n, want := f.m.Lookup(d, name), syscall.Errno(0)
 	switch {
 	case n == nil:
 		want = syscall.ENOENT
-	case !n.dir():
+	case !n.IsDir():
 		want = syscall.ENOTDIR
-	case len(n.ents) > 0:
+	case len(n.Entries) > 0:
 		want = syscall.ENOTEMPTY
 	}
-	if f.want(f.v.Rmdir(f.c, d.ino, name), want) {
-		f.m.unlink(d, name)
+	if f.want(f.v.Rmdir(f.c, d.Ino, name), want) {
+		f.m.Remove(d, name)
 	}
 }
 
@@ -330,8 +239,8 @@ func (f *tester) rename() {
 	if f.rng.IntN(2) == 0 {
 		flags = pick(f.rng, []uint32{volume.RenameNoreplace, volume.RenameExchange, volume.RenameWhiteout})
 	}
-	f.logf("rename %d %s -> %d %s flags %d", d.ino, name, d2.ino, name2, flags)
-	n, n2, want := d.ents[name], d2.ents[name2], syscall.Errno(0)
+	f.logf("rename %d %s -> %d %s flags %d", d.Ino, name, d2.Ino, name2, flags)
+	n, n2, want := f.m.Lookup(d, name), f.m.Lookup(d2, name2), syscall.Errno(0)
 	switch {
 	case n == nil:
 		want = syscall.ENOENT
@@ -340,47 +249,30 @@ func (f *tester) rename() {
 	case n2 == nil && flags == volume.RenameExchange:
 		want = syscall.ENOENT
 	case n == n2:
-	case d != d2 && (n.dir() && f.m.below(d2, n) || n2 != nil && n2.dir() && f.m.below(d, n2)):
+	case d != d2 && (n.IsDir() && d2.IsBelow(n) || n2 != nil && n2.IsDir() && d.IsBelow(n2)):
 		want = syscall.EINVAL
 	case flags == volume.RenameExchange:
-	case n2 != nil && n.dir() && !n2.dir():
+	case n2 != nil && n.IsDir() && !n2.IsDir():
 		want = syscall.ENOTDIR
-	case n2 != nil && !n.dir() && n2.dir():
+	case n2 != nil && !n.IsDir() && n2.IsDir():
 		want = syscall.EISDIR
-	case n2 != nil && len(n2.ents) > 0:
+	case n2 != nil && len(n2.Entries) > 0:
 		want = syscall.ENOTEMPTY
 	}
-	if !f.want(f.v.Rename(f.c, d.ino, name, d2.ino, name2, flags), want) || n == n2 {
+	if !f.want(f.v.Rename(f.c, d.Ino, name, d2.Ino, name2, flags), want) || n == n2 {
 		return
 	}
-	delete(d.ents, name)
-	switch {
-	case flags == volume.RenameExchange:
-		f.m.move(n2, d2, d, name)
-	case n2 != nil:
-		f.m.unlink(d2, name2)
-	}
-	f.m.move(n, d, d2, name2)
+	f.m.Rename(d, name, d2, name2, flags)
 	if flags == volume.RenameWhiteout {
 		f.whiteout(d, name)
 	}
 }
 
-// move gives a node another name.
-func (m *model) move(n, from, to *node, name string) {
-	to.ents[name] = n
-	if n.dir() {
-		from.nlink--
-		to.nlink++
-		n.parent = to
-	}
-}
-
 // span is a random range of a file, often on block boundaries and near the end.
-func (f *tester) span(n *node) (off, size int) {
-	off = f.rng.IntN(len(n.data) + 20000)
+func (f *tester) span(n *fsmodel.Inode) (off, size int) {
+	off = f.rng.IntN(len(n.Data) + 20000)
 	if f.rng.IntN(3) == 0 {
-		off = len(n.data)
+		off = len(n.Data)
 	}
 	size = 1 + f.rng.IntN(1<<f.rng.IntN(18))
 	if f.rng.IntN(2) == 0 {
@@ -402,9 +294,9 @@ func (f *tester) write() {
 	}
 	flags := uint32(0)
 	if f.rng.IntN(8) == 0 {
-		flags, off = volume.WriteAppend, len(n.data)
+		flags, off = volume.WriteAppend, len(n.Data)
 	}
-	f.logf("write %d off %d size %d flags %d", n.ino, off, size, flags)
+	f.logf("write %d off %d size %d flags %d", n.Ino, off, size, flags)
 	pos := int64(off)
 	if flags != 0 {
 		pos = 12345
@@ -412,7 +304,7 @@ func (f *tester) write() {
 	if f.rng.IntN(2) == 0 {
 		flags |= volume.WriteDirect
 	}
-	got, a, err := f.v.Write(f.c, n.ino, pos, data, flags)
+	got, a, err := f.v.Write(f.c, n.Ino, pos, data, flags)
 	if !f.want(err, 0) {
 		f.adopt(n, off, size)
 		return
@@ -423,35 +315,26 @@ func (f *tester) write() {
 	if f.faults != nil && got < size {
 		defer f.adopt(n, off, size)
 	}
-	data, size = data[:got], got
-	n.data = append(n.data, make([]byte, max(0, off+size-len(n.data)))...)
-	copy(n.data[off:], data)
-	if a.Size != uint64(len(n.data)) {
-		f.fatal("size %d, want %d", a.Size, len(n.data))
+	n.Write(off, data[:got])
+	if a.Size != uint64(len(n.Data)) {
+		f.fatal("size %d, want %d", a.Size, len(n.Data))
 	}
 }
 
 // adopt takes over what a write that failed has left in blocks that the file
 // had before. Its size is what the last successful piece made it.
-func (f *tester) adopt(n *node, off, size int) {
+func (f *tester) adopt(n *fsmodel.Inode, off, size int) {
 	f.t.Helper()
 	f.faults(false)
-	end := min(off+size, len(n.data))
+	end := min(off+size, len(n.Data))
 	if off >= end {
 		return
 	}
-	_, err := f.v.Read(f.c, n.ino, int64(off), n.data[off:end:end])
-	if err != nil {
+	data := slices.Clone(n.Data[off:end])
+	if _, err := f.v.Read(f.c, n.Ino, int64(off), slices.Clip(data)); err != nil {
 		f.fatal("read after a failed write: %v", err)
 	}
-}
-
-func (f *tester) resize(n *node, size int) {
-	if size < len(n.data) {
-		n.data = slices.Clone(n.data[:size])
-	} else {
-		n.data = append(n.data, make([]byte, size-len(n.data))...)
-	}
+	n.Write(off, data)
 }
 
 func (f *tester) truncate() {
@@ -459,21 +342,21 @@ func (f *tester) truncate() {
 	if n == nil {
 		return
 	}
-	size := f.rng.IntN(len(n.data)*2 + 2)
+	size := f.rng.IntN(len(n.Data)*2 + 2)
 	switch f.rng.IntN(4) {
 	case 0:
 		size = 0
 	case 1:
-		size = len(n.data)
+		size = len(n.Data)
 	}
 	size = min(size, 1<<20)
-	f.logf("truncate %d to %d", n.ino, size)
-	a, err := f.v.Setattr(f.c, n.ino, &volume.SetAttr{Valid: volume.SetSize, Size: uint64(size)})
+	f.logf("truncate %d to %d", n.Ino, size)
+	a, err := f.v.Setattr(f.c, n.Ino, &volume.SetAttr{Valid: volume.SetSize, Size: uint64(size)})
 	if !f.want(err, 0) {
 		f.halfDone(n, size)
 		return
 	}
-	f.resize(n, size)
+	n.Truncate(size)
 	if a.Size != uint64(size) {
 		f.fatal("size %d, want %d", a.Size, size)
 	}
@@ -486,44 +369,42 @@ func (f *tester) fallocate() {
 	}
 	off, size := f.span(n)
 	mode := pick(f.rng, []uint32{0, volume.FallocKeepSize, punch, zero, zeroKeep})
-	f.logf("fallocate %d mode %d off %d size %d", n.ino, mode, off, size)
-	if !f.want(f.v.Fallocate(f.c, n.ino, mode, int64(off), int64(size)), 0) {
+	f.logf("fallocate %d mode %d off %d size %d", n.Ino, mode, off, size)
+	if !f.want(f.v.Fallocate(f.c, n.Ino, mode, int64(off), int64(size)), 0) {
 		f.halfDone(n, 0)
-		f.adopt(n, off, min(size, len(n.data)-off))
+		f.adopt(n, off, min(size, len(n.Data)-off))
 		return
 	}
-	if mode&volume.FallocKeepSize == 0 && off+size > len(n.data) {
-		f.resize(n, off+size)
-	}
-	if mode > volume.FallocKeepSize && off < len(n.data) {
-		clear(n.data[off:min(off+size, len(n.data))])
-	}
+	n.Fallocate(mode, off, size)
 }
 
 // halfDone takes over the size of a file after a call that may end in the
 // middle. A truncation to size may also have zeroed the rest of a block already.
-func (f *tester) halfDone(n *node, size int) {
+func (f *tester) halfDone(n *fsmodel.Inode, size int) {
 	f.t.Helper()
 	f.faults(false)
-	a, err := f.v.Getattr(f.c, n.ino)
+	a, err := f.v.Getattr(f.c, n.Ino)
 	if err != nil {
 		f.fatal("attributes after a failure: %v", err)
 	}
-	f.resize(n, int(a.Size))
-	if size > 0 && size < len(n.data) {
+	n.Truncate(int(a.Size))
+	if size > 0 && size < len(n.Data) {
 		f.adopt(n, size, -size&4095)
 	}
 }
 
 func (f *tester) attrs() {
-	n := pick(f.rng, f.all(func(n *node) bool { return n.mode&sIFMT != sIFLNK }))
+	n := f.m.Some(f.rng, func(n *fsmodel.Inode) bool { return n.Kind() != sIFLNK })
 	mode := f.rng.Uint32N(0o1000)
 	s := volume.SetAttr{Valid: volume.SetMode | volume.SetUID | volume.SetMtimeNow, Mode: mode, UID: f.rng.Uint32N(5)}
-	f.logf("setattr %d mode %o uid %d", n.ino, mode, s.UID)
-	if _, err := f.v.Setattr(f.c, n.ino, &s); !f.want(err, 0) {
+	f.logf("setattr %d mode %o uid %d", n.Ino, mode, s.UID)
+	if _, err := f.v.Setattr(f.c, n.Ino, &s); !f.want(err, 0) {
 		return
 	}
-	n.mode, n.uid = n.mode&sIFMT|mode, s.UID
+	n.Change(func(st *fsmodel.State) {
+		st.Mode = st.Kind() | mode
+		st.UID = s.UID
+	})
 }
 
 func (f *tester) someXattr() (name, val string) {
@@ -544,11 +425,11 @@ func (f *tester) someXattr() (name, val string) {
 }
 
 func (f *tester) setxattr() {
-	n := pick(f.rng, f.all(func(n *node) bool { return true }))
+	n := pick(f.rng, f.m.All())
 	name, val := f.someXattr()
 	flags := uint32(f.rng.IntN(3))
-	f.logf("setxattr %d %.40s (%d) flags %d", n.ino, name, len(val), flags)
-	_, has := n.xattrs[name]
+	f.logf("setxattr %d %.40s (%d) flags %d", n.Ino, name, len(val), flags)
+	_, has := n.Xattrs[name]
 	want := syscall.Errno(0)
 	switch {
 	case f.v1 && strings.HasPrefix(name, "scoutfs.indx."):
@@ -558,81 +439,79 @@ func (f *tester) setxattr() {
 	case flags == volume.XattrReplace && !has:
 		want = syscall.ENODATA
 	}
-	if f.want(f.v.Setxattr(f.c, n.ino, name, []byte(val), flags), want) {
-		n.xattrs[name] = val
+	if f.want(f.v.Setxattr(f.c, n.Ino, name, []byte(val), flags), want) {
+		n.SetXattr(name, val)
 	}
 }
 
 func (f *tester) removexattr() {
-	n := pick(f.rng, f.all(func(n *node) bool { return true }))
+	n := pick(f.rng, f.m.All())
 	name, _ := f.someXattr()
-	if len(n.xattrs) > 0 && f.rng.IntN(4) > 0 {
-		name = pick(f.rng, slices.Sorted(maps.Keys(n.xattrs)))
+	if len(n.Xattrs) > 0 && f.rng.IntN(4) > 0 {
+		name = pick(f.rng, slices.Sorted(maps.Keys(n.Xattrs)))
 	}
-	f.logf("removexattr %d %.40s", n.ino, name)
+	f.logf("removexattr %d %.40s", n.Ino, name)
 	want := syscall.Errno(0)
-	if _, has := n.xattrs[name]; !has {
+	if _, has := n.Xattrs[name]; !has {
 		want = syscall.ENODATA
 	}
 	if f.v1 && strings.HasPrefix(name, "scoutfs.indx.") {
 		want = syscall.EOPNOTSUPP
 	}
-	if f.want(f.v.Removexattr(f.c, n.ino, name), want) {
-		delete(n.xattrs, name)
+	if f.want(f.v.Removexattr(f.c, n.Ino, name), want) {
+		n.RemoveXattr(name)
 	}
 }
 
 func (f *tester) lookup() {
 	d, name := f.someEntry()
-	n, want := d.ents[name], syscall.Errno(0)
+	n, want := f.m.Lookup(d, name), syscall.Errno(0)
 	if n == nil {
 		want = syscall.ENOENT
 	}
-	f.logf("lookup %d %s", d.ino, name)
-	a, err := f.v.Lookup(f.c, d.ino, name)
+	f.logf("lookup %d %s", d.Ino, name)
+	a, err := f.v.Lookup(f.c, d.Ino, name)
 	if f.want(err, want) {
-		if a.Ino != n.ino {
-			f.fatal("found inode %d, want %d", a.Ino, n.ino)
+		if a.Ino != n.Ino {
+			f.fatal("found inode %d, want %d", a.Ino, n.Ino)
 		}
-		n.refs++
+		n.Refs++
 	}
 }
 
 func (f *tester) forget() {
-	l := f.all(func(n *node) bool { return n.refs > 0 })
-	if len(l) == 0 {
+	n := f.m.Some(f.rng, func(n *fsmodel.Inode) bool { return n.Refs > 0 })
+	if n == nil {
 		return
 	}
-	n := pick(f.rng, l)
-	f.logf("forget %d (nlink %d)", n.ino, n.nlink)
-	f.v.Forget(n.ino, n.refs)
-	n.refs = 0
-	f.m.forgetUnused(n)
+	f.logf("forget %d (nlink %d)", n.Ino, n.Nlink)
+	f.v.Forget(n.Ino, n.Refs)
+	f.m.Forget(n)
 }
 
 func (f *tester) read() {
 	if n := f.someFile(); n != nil {
 		off, size := f.span(n)
-		f.logf("read %d off %d size %d", n.ino, off, size)
+		f.logf("read %d off %d size %d", n.Ino, off, size)
 		f.readRange(n, off, size)
 	}
 }
 
-func (f *tester) readRange(n *node, off, size int) {
+func (f *tester) readRange(n *fsmodel.Inode, off, size int) {
 	f.t.Helper()
 	buf := block.AlignedBuf(size)
 	defer block.FreeBuf(buf)
-	got, err := f.v.Read(f.c, n.ino, int64(off), buf)
+	got, err := f.v.Read(f.c, n.Ino, int64(off), buf)
 	if !f.want(err, 0) {
 		return
 	}
-	want := n.data[min(off, len(n.data)):min(off+size, len(n.data))]
+	want := n.Data[min(off, len(n.Data)):min(off+size, len(n.Data))]
 	if !bytes.Equal(buf[:got], want) {
 		i := 0
 		for i < min(got, len(want)) && buf[i] == want[i] {
 			i++
 		}
-		f.fatal("inode %d: read %d bytes at %d, want %d; first difference at %d", n.ino, got, off, len(want), off+i)
+		f.fatal("inode %d: read %d bytes at %d, want %d; first difference at %d", n.Ino, got, off, len(want), off+i)
 	}
 }
 
@@ -641,14 +520,14 @@ func (f *tester) readdir() {
 }
 
 // compareDir reads a directory in random pieces.
-func (f *tester) compareDir(d *node) {
+func (f *tester) compareDir(d *fsmodel.Inode) {
 	f.t.Helper()
 	got := map[string]format.Ino{}
 	pos, last := uint64(0), uint64(0)
 	for more := true; more; {
 		room := 1 + f.rng.IntN(50)
 		more = false
-		err := f.v.ReadDir(f.c, d.ino, pos, func(e *volume.DirEntry) bool {
+		err := f.v.ReadDir(f.c, d.Ino, pos, func(e *volume.DirEntry) bool {
 			if room--; room < 0 {
 				more = true
 				return false
@@ -667,61 +546,59 @@ func (f *tester) compareDir(d *node) {
 			return
 		}
 	}
-	want := map[string]format.Ino{".": d.ino, "..": d.parent.ino}
-	for name, n := range d.ents {
-		want[name] = n.ino
-	}
+	want := map[string]format.Ino{".": d.Ino, "..": d.Parent.Ino}
+	maps.Copy(want, d.Entries)
 	if !maps.Equal(got, want) {
-		f.fatal("directory %d holds %v, want %v", d.ino, got, want)
+		f.fatal("directory %d holds %v, want %v", d.Ino, got, want)
 	}
 }
 
 func (f *tester) stat() {
-	f.compareAttr(pick(f.rng, f.all(func(*node) bool { return true })))
+	f.compareAttr(pick(f.rng, f.m.All()))
 }
 
-func (f *tester) compareAttr(n *node) {
+func (f *tester) compareAttr(n *fsmodel.Inode) {
 	f.t.Helper()
-	a, err := f.v.Getattr(f.c, n.ino)
+	a, err := f.v.Getattr(f.c, n.Ino)
 	if !f.want(err, 0) {
 		return
 	}
-	size := uint64(len(n.data))
-	switch n.mode & sIFMT {
+	size := uint64(len(n.Data))
+	switch n.Kind() {
 	case sIFDIR:
-		for name := range n.ents {
+		for name := range n.Entries {
 			size += uint64(len(name))
 		}
 	case sIFLNK:
-		size = uint64(len(n.target)) + 1
+		size = uint64(len(n.Target)) + 1
 	}
-	if a.Mode != n.mode || a.Nlink != n.nlink || a.UID != n.uid || a.Size != size {
-		f.fatal("inode %d: mode %o nlink %d uid %d size %d, want %o %d %d %d", n.ino, a.Mode, a.Nlink, a.UID, a.Size,
-			n.mode, n.nlink, n.uid, size)
+	if a.Mode != n.Mode || a.Nlink != n.Nlink || a.UID != n.UID || a.Size != size {
+		f.fatal("inode %d: mode %o nlink %d uid %d size %d, want %o %d %d %d", n.Ino, a.Mode, a.Nlink, a.UID, a.Size,
+			n.Mode, n.Nlink, n.UID, size)
 	}
 }
 
-func (f *tester) compareXattrs(n *node) {
+func (f *tester) compareXattrs(n *fsmodel.Inode) {
 	f.t.Helper()
 	if f.buf == nil {
 		f.buf = make([]byte, 1<<17)
 	}
 	buf := f.buf
-	size, err := f.v.Listxattr(f.c, n.ino, buf)
+	size, err := f.v.Listxattr(f.c, n.Ino, buf)
 	f.want(err, 0)
 	got := splitNames(buf[:size])
-	hidden, _, _, err := f.v.ListHidden(f.c, n.ino, 0, 0, buf)
+	hidden, _, _, err := f.v.ListHidden(f.c, n.Ino, 0, 0, buf)
 	f.want(err, 0)
 	got = append(got, splitNames(buf[:hidden])...)
 	slices.Sort(got)
-	if want := slices.Sorted(maps.Keys(n.xattrs)); !slices.Equal(got, want) {
-		f.fatal("inode %d has xattrs %v, want %v", n.ino, got, want)
+	if want := slices.Sorted(maps.Keys(n.Xattrs)); !slices.Equal(got, want) {
+		f.fatal("inode %d has xattrs %v, want %v", n.Ino, got, want)
 	}
-	for name, want := range n.xattrs {
-		size, err := f.v.Getxattr(f.c, n.ino, name, buf)
+	for name, want := range n.Xattrs {
+		size, err := f.v.Getxattr(f.c, n.Ino, name, buf)
 		f.want(err, 0)
 		if string(buf[:size]) != want {
-			f.fatal("inode %d: xattr %s of %d bytes, want %d", n.ino, name, size, len(want))
+			f.fatal("inode %d: xattr %s of %d bytes, want %d", n.Ino, name, size, len(want))
 		}
 	}
 }
@@ -737,22 +614,22 @@ func splitNames(b []byte) []string {
 func (f *tester) compareAll() {
 	f.t.Helper()
 	f.logf("compare all")
-	for _, n := range f.all(func(*node) bool { return true }) {
+	for _, n := range f.m.All() {
 		f.compareAttr(n)
 		f.compareXattrs(n)
-		switch n.mode & sIFMT {
+		switch n.Kind() {
 		case sIFDIR:
-			if n.nlink > 0 {
+			if n.Nlink > 0 {
 				f.compareDir(n)
 			}
 		case sIFLNK:
-			target, err := f.v.Readlink(f.c, n.ino)
+			target, err := f.v.Readlink(f.c, n.Ino)
 			f.want(err, 0)
-			if target != n.target {
-				f.fatal("inode %d leads to %q, want %q", n.ino, target, n.target)
+			if target != n.Target {
+				f.fatal("inode %d leads to %q, want %q", n.Ino, target, n.Target)
 			}
 		case sIFREG:
-			for off := 0; off <= len(n.data); off += 300000 {
+			for off := 0; off <= len(n.Data); off += 300000 {
 				f.readRange(n, off, 300000)
 			}
 			f.compareHoles(n)
@@ -762,25 +639,25 @@ func (f *tester) compareAll() {
 
 // compareHoles checks that what Seek calls holes is zero, and that data and
 // holes alternate up to the end.
-func (f *tester) compareHoles(n *node) {
+func (f *tester) compareHoles(n *fsmodel.Inode) {
 	f.t.Helper()
-	for pos := int64(0); pos < int64(len(n.data)); {
-		data, err := f.v.Seek(f.c, n.ino, pos, volume.SeekData)
+	for pos := int64(0); pos < int64(len(n.Data)); {
+		data, err := f.v.Seek(f.c, n.Ino, pos, volume.SeekData)
 		if errors.Is(err, syscall.ENXIO) {
-			data = int64(len(n.data))
+			data = int64(len(n.Data))
 		} else {
 			f.want(err, 0)
 		}
-		if i := bytes.IndexFunc(n.data[pos:data], func(r rune) bool { return r != 0 }); i >= 0 {
-			f.fatal("inode %d: hole %d..%d has data at %d", n.ino, pos, data, pos+int64(i))
+		if i := bytes.IndexFunc(n.Data[pos:data], func(r rune) bool { return r != 0 }); i >= 0 {
+			f.fatal("inode %d: hole %d..%d has data at %d", n.Ino, pos, data, pos+int64(i))
 		}
-		if data == int64(len(n.data)) {
+		if data == int64(len(n.Data)) {
 			return
 		}
-		hole, err := f.v.Seek(f.c, n.ino, data, volume.SeekHole)
+		hole, err := f.v.Seek(f.c, n.Ino, data, volume.SeekHole)
 		f.want(err, 0)
 		if hole <= data {
-			f.fatal("inode %d: hole at %d, data at %d", n.ino, hole, data)
+			f.fatal("inode %d: hole at %d, data at %d", n.Ino, hole, data)
 		}
 		pos = hole
 	}
@@ -788,8 +665,7 @@ func (f *tester) compareHoles(n *node) {
 
 // forgetAll drops all references, as an unmount does.
 func (f *tester) forgetAll() {
-	for _, n := range f.all(func(*node) bool { return true }) {
-		n.refs = 0
-		f.m.forgetUnused(n)
+	for _, n := range f.m.All() {
+		f.m.Forget(n)
 	}
 }

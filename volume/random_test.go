@@ -6,6 +6,7 @@ import (
 	"flag"
 	"testing"
 
+	"scoutfs/internal/test/fsmodel"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
@@ -26,7 +27,7 @@ func TestAgainstModel(t *testing.T) {
 			f := &tester{t: t, rng: testenv.Rand(t), v: m.v(), c: &volume.Caller{}, v1: vers == 1}
 			a, err := f.v.Getattr(f.c, rootIno)
 			f.want(err, 0)
-			f.m = newModel(a)
+			f.m = fsmodel.Empty(a)
 			steps := testenv.Bulk(*stepsFlag)
 			for range steps {
 				f.step()

@@ -61,8 +61,8 @@ func (f *tester) compareTagged(m *mount) {
 	f.t.Helper()
 	totals := map[[3]uint64]format.IocXattrTotal{}
 	var places []format.IocXattrIndexEntry
-	for _, n := range f.all(func(*node) bool { return true }) {
-		for name, val := range n.xattrs {
+	for _, n := range f.m.All() {
+		for name, val := range n.Xattrs {
 			tags, _ := format.ParseTags(name)
 			if tags&format.TagTotl != 0 {
 				abc, _ := format.ParseTotlName(name)
@@ -73,7 +73,7 @@ func (f *tester) compareTagged(m *mount) {
 			}
 			if tags&format.TagIndx != 0 {
 				major, minor, _ := format.ParseIndxName(name)
-				places = append(places, format.IocXattrIndexEntry{Major: major, Minor: minor, Ino: n.ino})
+				places = append(places, format.IocXattrIndexEntry{Major: major, Minor: minor, Ino: n.Ino})
 			}
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"scoutfs/check"
 	"scoutfs/format"
 	"scoutfs/internal/base/invariants"
+	"scoutfs/internal/test/fsmodel"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 )
@@ -69,16 +70,16 @@ func stepsOf(t testing.TB, short, long uint64) int {
 type history struct {
 	base   [2]*simdisk.Disk
 	events []event
-	states []snapshot // states[k] is after operation k
-	sizes  []sizes    // sizes[k] too
-	began  []int      // began[k] is how many events there were before operation k
-	synced []int      // synced[k] is how many there were when sync k returned; -1: k is no sync
+	states []fsmodel.Snapshot // states[k] is after operation k
+	sizes  []sizes            // sizes[k] too
+	began  []int              // began[k] is how many events there were before operation k
+	synced []int              // synced[k] is how many there were when sync k returned; -1: k is no sync
 	trace  *workload
 	merged uint64 // how many merges of log trees have ended
 	packed int64  // how many pieces of compactions were done
 
-	between      map[int][]snapshot // by operation: see workload.between
-	ignoresTimes bool               // the states are withoutTimes
+	between      map[int][]fsmodel.Snapshot // by operation: see workload.between
+	ignoresTimes bool                       // the states are withoutTimes
 }
 
 // perform runs a workload from a seed and records it.
@@ -106,8 +107,8 @@ func perform(t *testing.T, seed uint64, steps int, step func(*workload) (bool, e
 		t.Fatal(err)
 	}
 	h.trace = w
-	h.states, h.sizes, h.began, h.synced = []snapshot{w.m.snap()}, []sizes{w.sizes}, []int{0}, []int{0}
-	h.between = make(map[int][]snapshot)
+	h.states, h.sizes, h.began, h.synced = []fsmodel.Snapshot{w.m.Snapshot()}, []sizes{w.sizes}, []int{0}, []int{0}
+	h.between = make(map[int][]fsmodel.Snapshot)
 	for range steps {
 		h.began = append(h.began, tape.pos())
 		at := -1
@@ -116,7 +117,9 @@ func perform(t *testing.T, seed uint64, steps int, step func(*workload) (bool, e
 			t.Fatalf("seed %d: %v\n  %s", seed, err, w.last(len(w.trace)))
 		}
 		h.between[len(h.states)] = w.between
-		h.states, h.sizes, h.synced = append(h.states, w.m.snap()), append(h.sizes, w.sizes), append(h.synced, at)
+		h.states = append(h.states, w.m.Snapshot())
+		h.sizes = append(h.sizes, w.sizes)
+		h.synced = append(h.synced, at)
 	}
 	if err := w.verify(); err != nil {
 		t.Fatalf("seed %d: %v", seed, err)
@@ -126,7 +129,9 @@ func perform(t *testing.T, seed uint64, steps int, step func(*workload) (bool, e
 	if err := n.close(); err != nil {
 		t.Fatalf("seed %d: %v", seed, err)
 	}
-	h.states, h.sizes, h.synced = append(h.states, w.m.snap()), append(h.sizes, w.sizes), append(h.synced, tape.pos())
+	h.states = append(h.states, w.m.Snapshot())
+	h.sizes = append(h.sizes, w.sizes)
+	h.synced = append(h.synced, tape.pos())
 	h.events, h.merged, h.packed = tape.events, n.merged(), n.compacted()
 	if steps >= 100 && h.merged == 0 {
 		t.Errorf("seed %d: no log trees were merged", seed)
@@ -316,7 +321,7 @@ func (h *history) find(t *testing.T, n *node, what string, cut int) (inodes int)
 		return 0
 	}
 	if h.ignoresTimes {
-		got = got.withoutTimes()
+		got = withoutTimes(got)
 	}
 	first, last := h.window(cut)
 	var diffs string
@@ -335,12 +340,12 @@ func (h *history) find(t *testing.T, n *node, what string, cut int) (inodes int)
 }
 
 // isWithin reports whether a volume is as between two calls of operation k.
-func (h *history) isWithin(got snapshot, k, last int) bool {
-	return slices.ContainsFunc(h.between[k], func(s snapshot) bool {
+func (h *history) isWithin(got fsmodel.Snapshot, k, last int) bool {
+	return slices.ContainsFunc(h.between[k], func(s fsmodel.Snapshot) bool {
 		if h.ignoresTimes {
-			s = s.withoutTimes()
+			s = withoutTimes(s)
 		}
-		states := append([]snapshot{s}, h.states[k:last+1]...)
+		states := append([]fsmodel.Snapshot{s}, h.states[k:last+1]...)
 		return compare(got, states, 0, len(states)-1) == ""
 	})
 }

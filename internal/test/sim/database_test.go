@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/fsmodel"
 	"scoutfs/volume"
 )
 
@@ -21,17 +22,17 @@ func (w *workload) databaseStep() (sync bool, err error) {
 	switch {
 	case n == nil:
 		err = w.create()
-	case len(n.data) == 0 || w.rng.IntN(8) == 0:
+	case len(n.Data) == 0 || w.rng.IntN(8) == 0:
 		err = w.write()
 	default:
 		off, size := w.span(n)
-		off %= len(n.data)
-		err = w.put(n, off, min(size, len(n.data)-off), pick(w.rng, []uint32{0, volume.WriteDirect}))
+		off %= len(n.Data)
+		err = w.put(n, off, min(size, len(n.Data)-off), pick(w.rng, []uint32{0, volume.WriteDirect}))
 	}
 	if sync = err == nil && n != nil && w.rng.IntN(2) == 0; sync {
 		commits := w.n.eng.Metrics().Commits
 		w.logf(", fdatasync")
-		err = w.n.v().Fdatasync(root, n.attr.Ino)
+		err = w.n.v().Fdatasync(root, n.Ino)
 		w.acked()
 		if w.n.eng.Metrics().Commits == commits {
 			w.flushed++
@@ -41,11 +42,11 @@ func (w *workload) databaseStep() (sync bool, err error) {
 }
 
 // withoutTimes returns the state without what fdatasync need not make durable.
-func (s snapshot) withoutTimes() snapshot {
-	out := make(snapshot, len(s))
+func withoutTimes(s fsmodel.Snapshot) fsmodel.Snapshot {
+	out := make(fsmodel.Snapshot, len(s))
 	for ino, old := range s {
 		st := *old
-		if a := &st.attr; st.kind() == sIFREG {
+		if a := &st.Attr; st.IsFile() {
 			var none format.Inode
 			a.Mtime, a.Ctime = none.Mtime, none.Ctime
 			a.DataVersion, a.Version, a.DataSeq, a.MetaSeq = 0, 0, 0, 0
@@ -76,7 +77,7 @@ func TestPowerCutAfterFdatasync(t *testing.T) {
 		}
 		h.ignoresTimes = true
 		for k, s := range h.states {
-			h.states[k] = s.withoutTimes()
+			h.states[k] = withoutTimes(s)
 		}
 		cuts := h.cutAll(t, 4, fmt.Sprintf("SEED=%d STEPS=%d", seed, steps), seed)
 		t.Logf("campaign: power cut after fdatasync: seed %d, %d syncs without a commit, %d cuts",

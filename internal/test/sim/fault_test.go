@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/internal/base/invariants"
+	"scoutfs/internal/test/fsmodel"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 )
@@ -118,10 +119,10 @@ type faultRun struct {
 	f      *injector
 	d      [2]*simdisk.Disk
 	w      *workload
-	states []snapshot // at the start those that the volume may be in
-	synced int        // the newest state that a sync has made durable
-	errs   int        // operations that failed
-	told   bool       // by a sync or another operation that failed
+	states []fsmodel.Snapshot // at the start those that the volume may be in
+	synced int                // the newest state that a sync has made durable
+	errs   int                // operations that failed
+	told   bool               // by a sync or another operation that failed
 	merged uint64
 }
 
@@ -182,7 +183,7 @@ func (r *faultRun) work(n *node, steps int, rng *rand.Rand) (ok bool) {
 		}
 		return false
 	}
-	r.states = []snapshot{r.w.m.snap()}
+	r.states = []fsmodel.Snapshot{r.w.m.Snapshot()}
 	if err := again(func() error { return n.v().ScanOrphans(context.Background()) }); err != nil && n.alive() {
 		r.fail("delete what dead mounts had open: %v", err)
 	}
@@ -195,13 +196,13 @@ func (r *faultRun) work(n *node, steps int, rng *rand.Rand) (ok bool) {
 			sync, err = true, r.sync(n)
 		}
 		if !n.alive() {
-			r.states = append(r.states, r.w.m.snap()) // perhaps
+			r.states = append(r.states, r.w.m.Snapshot()) // perhaps
 			return false
 		}
 		if err != nil && !r.excuse(err) {
 			return true
 		}
-		r.states = append(r.states, r.w.m.snap())
+		r.states = append(r.states, r.w.m.Snapshot())
 		if sync && err == nil {
 			r.synced = len(r.states) - 1
 		}
@@ -251,26 +252,26 @@ func (r *faultRun) excuse(err error) bool {
 // adopt takes over a file that an operation may have changed in part: its
 // size is the old or the new one or between, and before the place where the
 // operation began it is as before.
-func (r *faultRun) adopt(n *inode) error {
-	s, err := readState(r.w.n.v(), n.attr.Ino)
+func (r *faultRun) adopt(n *fsmodel.Inode) error {
+	s, err := readState(r.w.n.v(), n.Ino)
 	if err != nil {
 		return err
 	}
-	same := min(len(n.data), len(s.data))
-	for same > 0 && !bytes.Equal(s.data[:same], n.data[:same]) {
+	same := min(len(n.Data), len(s.Data))
+	for same > 0 && !bytes.Equal(s.Data[:same], n.Data[:same]) {
 		same -= min(same, sectorSize) // the rest may be new, or zeroed
 	}
-	if s.attr.Nlink != n.attr.Nlink || s.attr.Mode != n.attr.Mode || s.attr.UID != n.attr.UID {
-		return fmt.Errorf("inode %d has other attributes: %+v, had %+v", s.attr.Ino, s.attr, n.attr)
+	if s.Nlink != n.Nlink || s.Mode != n.Mode || s.UID != n.UID {
+		return fmt.Errorf("inode %d has other attributes: %+v, had %+v", s.Ino, s.Attr, n.Attr)
 	}
-	n.change(func(old *state) { old.attr, old.data = s.attr, s.data })
+	n.Change(func(old *fsmodel.State) { old.Attr, old.Data = s.Attr, s.Data })
 	return nil
 }
 
 // end unmounts. ok is false if the node ended before.
 func (r *faultRun) end(n *node) (ok bool) {
 	r.w.forgetAll()
-	r.states = append(r.states, r.w.m.snap())
+	r.states = append(r.states, r.w.m.Snapshot())
 	err := n.close()
 	if err != nil && n.alive() {
 		r.fail("unmount: %v", err)
@@ -291,7 +292,7 @@ func (r *faultRun) died(n *node) {
 }
 
 // restart starts a node without a fault on what is there, and compares.
-func (r *faultRun) restart(states []snapshot) {
+func (r *faultRun) restart(states []fsmodel.Snapshot) {
 	checkDisks(r.t, r.what+": before the restart", disks{r.d[0], r.d[1]})
 	if s := superSizes(r.t, r.d[metaDisk]); r.w != nil && s != r.w.sizes && s != r.w.next {
 		r.fail("the super block says %+v, not %+v or %+v", s, r.w.sizes, r.w.next)
@@ -318,7 +319,7 @@ func (r *faultRun) restart(states []snapshot) {
 }
 
 // match returns "" if the volume is in one of the states, otherwise how it differs from the first.
-func match(got snapshot, states []snapshot) (d string) {
+func match(got fsmodel.Snapshot, states []fsmodel.Snapshot) (d string) {
 	for k := len(states) - 1; k >= 0; k-- {
 		if d = compare(got, states, k, len(states)-1); d == "" {
 			return ""
@@ -336,7 +337,7 @@ func TestEveryIO(t *testing.T) {
 	for _, seed := range seeds(t, 1, 2) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			var base [2]*simdisk.Disk
-			var states []snapshot
+			var states []fsmodel.Snapshot
 			var total int64
 			var merged uint64
 			synctest.Test(t, func(t *testing.T) {

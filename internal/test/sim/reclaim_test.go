@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/fsmodel"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 )
@@ -50,7 +51,7 @@ func (n *node) inhabit(nr int) error {
 
 // crashed makes a volume with something in it and mounts that died, with pieces of a log merge
 // in hand. The volume is in one of the states.
-func crashed(t *testing.T, seed uint64, filled, steps int) (base [2]*simdisk.Disk, states []snapshot) {
+func crashed(t *testing.T, seed uint64, filled, steps int) (base [2]*simdisk.Disk, states []fsmodel.Snapshot) {
 	t.Helper()
 	base = newDisks(t, dataSize)
 	if seed%4 == 0 { // as in perform
@@ -67,12 +68,12 @@ func crashed(t *testing.T, seed uint64, filled, steps int) (base [2]*simdisk.Dis
 		if w, err = newWorkload(n, rng); err != nil {
 			t.Fatal(err)
 		}
-		states = []snapshot{w.m.snap()}
+		states = []fsmodel.Snapshot{w.m.Snapshot()}
 		for range steps {
 			if _, err := w.step(); err != nil {
 				t.Fatalf("seed %d: %v\n  %s", seed, err, w.last(len(w.trace)))
 			}
-			states = append(append(states, w.between...), w.m.snap())
+			states = append(append(states, w.between...), w.m.Snapshot())
 		}
 	}
 	work(steps)
@@ -116,9 +117,10 @@ func (n *node) crowd(rng *rand.Rand) error {
 }
 
 // oneState is a history in which a volume stays as a node sees it.
-func oneState(base [2]*simdisk.Disk, s snapshot, n *node) *history {
+func oneState(base [2]*simdisk.Disk, s fsmodel.Snapshot, n *node) *history {
 	return &history{
-		base: base, states: []snapshot{s}, sizes: []sizes{sizesOf(n.srv.Super())}, began: []int{0}, synced: []int{0},
+		base: base, states: []fsmodel.Snapshot{s}, sizes: []sizes{sizesOf(n.srv.Super())},
+		began: []int{0}, synced: []int{0},
 		trace: &workload{},
 	}
 }

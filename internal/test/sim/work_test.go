@@ -16,6 +16,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/test/fsmodel"
 	"scoutfs/volume"
 )
 
@@ -23,17 +24,17 @@ import (
 // injected error may end leave the model as the volume then is.
 type workload struct {
 	n     *node
-	m     *model
+	m     *fsmodel.Model
 	rng   *rand.Rand
-	trace []string // what each operation was
-	held  []*inode // touched by the operation that runs
-	part  *inode   // a file whose contents a failed operation may have changed in part
-	sizes sizes    // what the super block says
-	next  sizes    // what it may say instead, if the last change of them failed
-	acked func()   // called when a sync has returned, before anything else goes on
+	trace []string         // what each operation was
+	held  []*fsmodel.Inode // touched by the operation that runs
+	part  *fsmodel.Inode   // a file whose contents a failed operation may have changed in part
+	sizes sizes            // what the super block says
+	next  sizes            // what it may say instead, if the last change of them failed
+	acked func()           // called when a sync has returned, before anything else goes on
 
-	between []snapshot // the states between the calls of the last operation, which a commit may store
-	flushed int        // calls of fdatasync that needed no commit
+	between []fsmodel.Snapshot // the states between the calls of the last operation, which a commit may store
+	flushed int                // calls of fdatasync that needed no commit
 }
 
 // newWorkload makes a model of what the volume holds.
@@ -42,21 +43,8 @@ func newWorkload(n *node, rng *rand.Rand) (*workload, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &workload{n: n, m: newModel(snap[1].attr), rng: rng, acked: func() {}, sizes: sizesOf(n.srv.Super())}
+	w := &workload{n: n, m: fsmodel.New(snap), rng: rng, acked: func() {}, sizes: sizesOf(n.srv.Super())}
 	w.next = w.sizes
-	for ino, s := range snap {
-		if ino == 1 {
-			w.m.root.state = s
-			continue
-		}
-		s.mapped = slices.Repeat([]bool{true}, (len(s.data)+sectorSize-1)/sectorSize) // perhaps
-		w.m.nodes[ino] = &inode{state: s}
-	}
-	for _, d := range w.m.nodes {
-		for _, ino := range d.ents {
-			w.m.nodes[ino].parent = d // of directories, which have one
-		}
-	}
 	return w, nil
 }
 
@@ -141,14 +129,15 @@ func (w *workload) reread() error {
 	if w.part == nil {
 		return nil
 	}
-	s, err := readState(w.n.v(), w.part.attr.Ino)
+	s, err := readState(w.n.v(), w.part.Ino)
 	if err != nil {
 		return err
 	}
-	w.part.change(func(old *state) {
-		old.attr, old.data = s.attr, s.data
-		old.mapped = slices.Repeat([]bool{true}, (len(s.data)+sectorSize-1)/sectorSize) // perhaps
+	w.part.Change(func(old *fsmodel.State) {
+		old.Attr = s.Attr
+		old.Data = s.Data
 	})
+	w.part.AssumeMapped()
 	return nil
 }
 
@@ -169,63 +158,55 @@ func (w *workload) operation() error {
 // note takes over the attributes of what an operation has touched.
 func (w *workload) note() error {
 	for _, n := range w.held {
-		if w.m.nodes[n.attr.Ino] != n {
+		if !w.m.Has(n) {
 			continue
 		}
-		a, err := w.n.v().Getattr(root, n.attr.Ino)
+		a, err := w.n.v().Getattr(root, n.Ino)
 		if err != nil {
 			return fmt.Errorf("attributes after the operation: %w", err)
 		}
-		if a.Nlink != n.attr.Nlink || n.kind() == sIFREG && a.Size != uint64(len(n.data)) {
+		if a.Nlink != n.Nlink || n.IsFile() && a.Size != uint64(len(n.Data)) {
 			return fmt.Errorf("inode %d has %d links and size %d, want %d and %d", a.Ino, a.Nlink, a.Size,
-				n.attr.Nlink, len(n.data))
+				n.Nlink, len(n.Data))
 		}
-		n.change(func(s *state) { s.attr = a })
+		n.Change(func(s *fsmodel.State) { s.Attr = a })
 	}
 	return nil
 }
 
-func (w *workload) touch(nodes ...*inode) { w.held = append(w.held, nodes...) }
+func (w *workload) touch(nodes ...*fsmodel.Inode) { w.held = append(w.held, nodes...) }
 
-func (w *workload) someDir() *inode {
-	return pick(w.rng, w.m.all(func(n *inode) bool { return n.dir() && n.attr.Nlink > 0 }))
-}
+func (w *workload) someDir() *fsmodel.Inode { return w.m.SomeDir(w.rng) }
 
-func (w *workload) someFile() *inode {
-	l := w.m.all(func(n *inode) bool { return n.kind() == sIFREG })
-	if len(l) == 0 {
-		return nil
-	}
-	return pick(w.rng, l)
-}
+func (w *workload) someFile() *fsmodel.Inode { return w.m.Some(w.rng, (*fsmodel.Inode).IsFile) }
 
 // freeName is a name that d does not have.
-func (w *workload) freeName(d *inode) string {
+func (w *workload) freeName(d *fsmodel.Inode) string {
 	for {
 		name := fmt.Sprintf("n%03d", w.rng.IntN(1000))
 		if w.rng.IntN(20) == 0 {
 			name += strings.Repeat("x", 240)
 		}
-		if d.ents[name] == 0 {
+		if d.Entries[name] == 0 {
 			return name
 		}
 	}
 }
 
 // someEntry finds an entry; d is nil if there is none that fits.
-func (w *workload) someEntry(fits func(n *inode) bool) (d *inode, name string, n *inode) {
-	dirs := w.m.all(func(n *inode) bool { return n.dir() && n.attr.Nlink > 0 && len(n.ents) > 0 })
+func (w *workload) someEntry(fits func(n *fsmodel.Inode) bool) (d *fsmodel.Inode, name string, n *fsmodel.Inode) {
+	dirs := w.m.Select(func(n *fsmodel.Inode) bool { return n.IsDir() && n.Nlink > 0 && len(n.Entries) > 0 })
 	for len(dirs) > 0 {
 		i := w.rng.IntN(len(dirs))
 		var names []string
-		for _, name := range slices.Sorted(maps.Keys(dirs[i].ents)) {
-			if fits(w.m.nodes[dirs[i].ents[name]]) {
+		for _, name := range slices.Sorted(maps.Keys(dirs[i].Entries)) {
+			if fits(w.m.Lookup(dirs[i], name)) {
 				names = append(names, name)
 			}
 		}
 		if len(names) > 0 {
 			name = pick(w.rng, names)
-			return dirs[i], name, w.m.nodes[dirs[i].ents[name]]
+			return dirs[i], name, w.m.Lookup(dirs[i], name)
 		}
 		dirs = slices.Delete(dirs, i, i+1)
 	}
@@ -233,16 +214,8 @@ func (w *workload) someEntry(fits func(n *inode) bool) (d *inode, name string, n
 }
 
 // made adds a new inode to the model.
-func (w *workload) made(d *inode, name string, a volume.Attr) *inode {
-	n := &inode{state: &state{attr: a}, refs: 1}
-	if n.dir() {
-		n.parent = d
-		d.change(func(s *state) { s.attr.Nlink++ })
-	}
-	if name != "" {
-		d.setEntry(name, a.Ino)
-	}
-	w.m.nodes[a.Ino] = n
+func (w *workload) made(d *fsmodel.Inode, name string, a volume.Attr) *fsmodel.Inode {
+	n := w.m.Create(d, name, a)
 	w.touch(d, n)
 	return n
 }
@@ -250,8 +223,8 @@ func (w *workload) made(d *inode, name string, a volume.Attr) *inode {
 func (w *workload) create() error {
 	d := w.someDir()
 	name := w.freeName(d)
-	w.logf("create %d/%s", d.attr.Ino, name)
-	a, err := w.n.v().Create(root, d.attr.Ino, name, 0o640)
+	w.logf("create %d/%s", d.Ino, name)
+	a, err := w.n.v().Create(root, d.Ino, name, 0o640)
 	if err == nil {
 		w.made(d, name, a)
 	}
@@ -261,8 +234,8 @@ func (w *workload) create() error {
 func (w *workload) mkdir() error {
 	d := w.someDir()
 	name := w.freeName(d)
-	w.logf("mkdir %d/%s", d.attr.Ino, name)
-	a, err := w.n.v().Mkdir(root, d.attr.Ino, name, 0o755)
+	w.logf("mkdir %d/%s", d.Ino, name)
+	a, err := w.n.v().Mkdir(root, d.Ino, name, 0o755)
 	if err == nil {
 		w.made(d, name, a)
 	}
@@ -272,18 +245,18 @@ func (w *workload) mkdir() error {
 func (w *workload) symlink() error {
 	d := w.someDir()
 	name, target := w.freeName(d), strings.Repeat("t/", 1+w.rng.IntN(2000))
-	w.logf("symlink %d/%s of %d bytes", d.attr.Ino, name, len(target))
-	a, err := w.n.v().Symlink(root, d.attr.Ino, name, target)
+	w.logf("symlink %d/%s of %d bytes", d.Ino, name, len(target))
+	a, err := w.n.v().Symlink(root, d.Ino, name, target)
 	if err == nil {
-		w.made(d, name, a).change(func(s *state) { s.target = target })
+		w.made(d, name, a).Change(func(s *fsmodel.State) { s.Target = target })
 	}
 	return err
 }
 
 func (w *workload) tmpfile() error {
 	d := w.someDir()
-	w.logf("tmpfile in %d", d.attr.Ino)
-	a, err := w.n.v().Tmpfile(root, d.attr.Ino, 0o600)
+	w.logf("tmpfile in %d", d.Ino)
+	a, err := w.n.v().Tmpfile(root, d.Ino, 0o600)
 	if err == nil {
 		w.made(d, "", a)
 	}
@@ -291,96 +264,74 @@ func (w *workload) tmpfile() error {
 }
 
 func (w *workload) link() error {
-	l := w.m.all(func(n *inode) bool { return !n.dir() && (n.attr.Nlink > 0 || n.refs > 0) })
+	l := w.m.Select(func(n *fsmodel.Inode) bool { return !n.IsDir() && (n.Nlink > 0 || n.Refs > 0) })
 	if len(l) == 0 {
 		return nil
 	}
 	d, n := w.someDir(), pick(w.rng, l)
 	name := w.freeName(d)
-	w.logf("link %d with %d links as %d/%s", n.attr.Ino, n.attr.Nlink, d.attr.Ino, name)
-	_, err := w.n.v().Link(root, n.attr.Ino, d.attr.Ino, name)
+	w.logf("link %d with %d links as %d/%s", n.Ino, n.Nlink, d.Ino, name)
+	_, err := w.n.v().Link(root, n.Ino, d.Ino, name)
 	if err != nil {
 		return err
 	}
-	n.refs++
-	n.change(func(s *state) { s.attr.Nlink++ })
-	d.setEntry(name, n.attr.Ino)
+	w.m.Link(n, d, name)
 	w.touch(d, n)
 	return nil
 }
 
-// lose takes a name away from what it leads to.
-func (w *workload) lose(d *inode, name string, n *inode) {
-	d.setEntry(name, 0)
-	n.change(func(s *state) {
-		s.attr.Nlink--
-		if n.dir() {
-			s.attr.Nlink = 0
-		}
-	})
-	if n.dir() {
-		d.change(func(s *state) { s.attr.Nlink-- })
-	}
-	w.touch(d, n)
-	w.m.dropUnused(n)
-}
-
 func (w *workload) unlink() error {
-	d, name, n := w.someEntry(func(n *inode) bool { return !n.dir() })
+	d, name, n := w.someEntry(func(n *fsmodel.Inode) bool { return !n.IsDir() })
 	if d == nil {
 		return nil
 	}
-	w.logf("unlink %d/%s, inode %d with %d links and %d references", d.attr.Ino, name, n.attr.Ino, n.attr.Nlink, n.refs)
-	err := w.n.v().Unlink(root, d.attr.Ino, name)
+	w.logf("unlink %d/%s, inode %d with %d links and %d references", d.Ino, name, n.Ino, n.Nlink, n.Refs)
+	err := w.n.v().Unlink(root, d.Ino, name)
 	if err == nil {
-		w.lose(d, name, n)
+		w.m.Remove(d, name)
+		w.touch(d, n)
 	}
 	return err
 }
 
 func (w *workload) rmdir() error {
-	d, name, n := w.someEntry(func(n *inode) bool { return n.dir() && len(n.ents) == 0 })
+	d, name, n := w.someEntry(func(n *fsmodel.Inode) bool { return n.IsDir() && len(n.Entries) == 0 })
 	if d == nil {
 		return nil
 	}
-	w.logf("rmdir %d/%s, inode %d", d.attr.Ino, name, n.attr.Ino)
-	err := w.n.v().Rmdir(root, d.attr.Ino, name)
+	w.logf("rmdir %d/%s, inode %d", d.Ino, name, n.Ino)
+	err := w.n.v().Rmdir(root, d.Ino, name)
 	if err == nil {
-		w.lose(d, name, n)
+		w.m.Remove(d, name)
+		w.touch(d, n)
 	}
 	return err
 }
 
 // rename moves an entry, sometimes over another one.
 func (w *workload) rename() error {
-	d, name, n := w.someEntry(func(*inode) bool { return true })
+	d, name, n := w.someEntry(func(*fsmodel.Inode) bool { return true })
 	if d == nil {
 		return nil
 	}
-	d2, name2, n2 := w.someEntry(func(o *inode) bool {
-		return o != n && o.dir() == n.dir() && len(o.ents) == 0 && !w.m.below(d, o)
+	d2, name2, n2 := w.someEntry(func(o *fsmodel.Inode) bool {
+		return o != n && o.IsDir() == n.IsDir() && len(o.Entries) == 0 && !d.IsBelow(o)
 	})
 	if d2 == nil || w.rng.IntN(2) == 0 {
 		d2, n2 = w.someDir(), nil
 		name2 = w.freeName(d2)
 	}
-	if n.dir() && w.m.below(d2, n) {
+	if n.IsDir() && d2.IsBelow(n) {
 		return nil
 	}
-	w.logf("rename %d/%s to %d/%s, inode %d over %v", d.attr.Ino, name, d2.attr.Ino, name2, n.attr.Ino, n2 != nil)
-	if err := w.n.v().Rename(root, d.attr.Ino, name, d2.attr.Ino, name2, 0); err != nil {
+	w.logf("rename %d/%s to %d/%s, inode %d over %v", d.Ino, name, d2.Ino, name2, n.Ino, n2 != nil)
+	if err := w.n.v().Rename(root, d.Ino, name, d2.Ino, name2, 0); err != nil {
 		return err
 	}
 	if n2 != nil {
-		w.lose(d2, name2, n2)
+		w.touch(d2, n2)
 	}
-	d.setEntry(name, 0)
-	d2.setEntry(name2, n.attr.Ino)
-	if n.dir() {
-		d.change(func(s *state) { s.attr.Nlink-- })
-		d2.change(func(s *state) { s.attr.Nlink++ })
-		n.parent = d2
-	}
+	w.m.Rename(d, name, d2, name2, 0)
 	w.touch(d, d2, n)
 	return nil
 }
@@ -394,8 +345,8 @@ func (w *workload) bytes(n int) []byte {
 	return b
 }
 
-func (w *workload) span(n *inode) (off, size int) {
-	off = w.rng.IntN(len(n.data) + 9000)
+func (w *workload) span(n *fsmodel.Inode) (off, size int) {
+	off = w.rng.IntN(len(n.Data) + 9000)
 	size = 1 + w.rng.IntN(1<<w.rng.IntN(17))
 	if w.rng.IntN(2) == 0 {
 		off, size = off&^(sectorSize-1), max(size&^(sectorSize-1), sectorSize)
@@ -410,43 +361,35 @@ func (w *workload) write() error {
 		return nil
 	}
 	off, size := w.span(n)
-	if len(n.data) > 0 && w.rng.IntN(2) == 0 {
-		off = w.rng.IntN(len(n.data))
-		size = min(size, len(n.data)-off)
+	if len(n.Data) > 0 && w.rng.IntN(2) == 0 {
+		off = w.rng.IntN(len(n.Data))
+		size = min(size, len(n.Data)-off)
 	}
 	return w.put(n, off, size, 0)
 }
 
 func (w *workload) appendTo() error {
 	n := w.someFile()
-	if n == nil || len(n.data) > 400_000 {
+	if n == nil || len(n.Data) > 400_000 {
 		return nil
 	}
 	_, size := w.span(n)
-	return w.put(n, len(n.data), size, volume.WriteAppend)
+	return w.put(n, len(n.Data), size, volume.WriteAppend)
 }
 
-func (w *workload) put(n *inode, off, size int, flags uint32) error {
+func (w *workload) put(n *fsmodel.Inode, off, size int, flags uint32) error {
 	data := w.bytes(size)
 	defer block.FreeBuf(data)
-	w.logf("write %d of %d bytes: %d at %d, flags %d", n.attr.Ino, len(n.data), size, off, flags)
+	w.logf("write %d of %d bytes: %d at %d, flags %d", n.Ino, len(n.Data), size, off, flags)
 	w.part = n
-	done, _, err := w.n.v().Write(root, n.attr.Ino, int64(off), data, flags)
+	done, _, err := w.n.v().Write(root, n.Ino, int64(off), data, flags)
 	if err == nil && done < size {
 		err = fmt.Errorf("wrote only %d of %d bytes: %w", done, size, syscall.ENOSPC)
 	}
 	if err != nil {
 		return err
 	}
-	n.change(func(s *state) {
-		s.data = append(slices.Clone(s.data), make([]byte, max(0, off+size-len(s.data)))...)
-		copy(s.data[off:], data)
-		s.mapped = append(slices.Clone(s.mapped),
-			make([]bool, max(0, (off+size+sectorSize-1)/sectorSize-len(s.mapped)))...)
-		for b := off / sectorSize; b*sectorSize < off+size; b++ {
-			s.mapped[b] = true
-		}
-	})
+	n.Write(off, data)
 	w.touch(n)
 	return nil
 }
@@ -456,16 +399,16 @@ func (w *workload) truncate() error {
 	if n == nil {
 		return nil
 	}
-	size := w.rng.IntN(len(n.data)*3/2 + 2)
+	size := w.rng.IntN(len(n.Data)*3/2 + 2)
 	if w.rng.IntN(4) == 0 {
 		size = 0
 	}
 	size = min(size, 400_000)
-	w.logf("truncate %d of %d bytes to %d", n.attr.Ino, len(n.data), size)
+	w.logf("truncate %d of %d bytes to %d", n.Ino, len(n.Data), size)
 	w.part = n
-	_, err := w.n.v().Setattr(root, n.attr.Ino, &volume.SetAttr{Valid: volume.SetSize, Size: uint64(size)})
+	_, err := w.n.v().Setattr(root, n.Ino, &volume.SetAttr{Valid: volume.SetSize, Size: uint64(size)})
 	if err == nil {
-		n.setSize(size)
+		n.Truncate(size)
 		w.touch(n)
 	}
 	return err
@@ -478,13 +421,11 @@ func (w *workload) fallocate() error {
 	}
 	off, size := w.span(n)
 	mode := uint32(w.rng.IntN(2))
-	w.logf("fallocate %d of %d bytes: %d at %d, mode %d", n.attr.Ino, len(n.data), size, off, mode)
+	w.logf("fallocate %d of %d bytes: %d at %d, mode %d", n.Ino, len(n.Data), size, off, mode)
 	w.part = n
-	err := w.n.v().Fallocate(root, n.attr.Ino, mode, int64(off), int64(size))
+	err := w.n.v().Fallocate(root, n.Ino, mode, int64(off), int64(size))
 	if err == nil {
-		if mode == 0 {
-			n.setSize(max(len(n.data), off+size))
-		}
+		n.Fallocate(mode, off, size)
 		w.touch(n)
 	}
 	return err
@@ -493,11 +434,11 @@ func (w *workload) fallocate() error {
 // scatter adds many extents to a file that do not touch.
 func (w *workload) scatter() error {
 	n := w.someFile()
-	if n == nil || len(n.data) > 200_000 {
+	if n == nil || len(n.Data) > 200_000 {
 		return nil
 	}
-	off, extents := (len(n.data)+sectorSize)&^(sectorSize-1), 1+w.rng.IntN(24)
-	w.logf("add %d extents to %d of %d bytes from %d", extents, n.attr.Ino, len(n.data), off)
+	off, extents := (len(n.Data)+sectorSize)&^(sectorSize-1), 1+w.rng.IntN(24)
+	w.logf("add %d extents to %d of %d bytes from %d", extents, n.Ino, len(n.Data), off)
 	w.part = n
 	w.touch(n)
 	for i := range extents {
@@ -505,13 +446,13 @@ func (w *workload) scatter() error {
 			if err := w.note(); err != nil {
 				return err
 			}
-			w.between = append(w.between, w.m.snap())
+			w.between = append(w.between, w.m.Snapshot())
 		}
 		at := off + 2*i*sectorSize
-		if err := scatter(w.n.v(), n.attr.Ino, at, 1); err != nil {
+		if err := scatter(w.n.v(), n.Ino, at, 1); err != nil {
 			return err
 		}
-		n.setSize(at + sectorSize)
+		n.Truncate(at + sectorSize)
 	}
 	return nil
 }
@@ -526,12 +467,12 @@ func scatter(v *volume.Volume, ino format.Ino, off, extents int) error {
 }
 
 func (w *workload) chmod() error {
-	n := pick(w.rng, w.m.all(func(n *inode) bool { return n.kind() != sIFLNK }))
+	n := w.m.Some(w.rng, func(n *fsmodel.Inode) bool { return n.Kind() != syscall.S_IFLNK })
 	s := volume.SetAttr{
 		Valid: volume.SetMode | volume.SetUID | volume.SetMtimeNow, Mode: w.rng.Uint32N(0o1000), UID: w.rng.Uint32N(5),
 	}
-	w.logf("chmod %d to %o of %d", n.attr.Ino, s.Mode, s.UID)
-	_, err := w.n.v().Setattr(root, n.attr.Ino, &s)
+	w.logf("chmod %d to %o of %d", n.Ino, s.Mode, s.UID)
+	_, err := w.n.v().Setattr(root, n.Ino, &s)
 	w.touch(n)
 	return err
 }
@@ -554,35 +495,34 @@ func (w *workload) someXattr() (name, val string) {
 }
 
 func (w *workload) setxattr() error {
-	n := pick(w.rng, w.m.all(func(*inode) bool { return true }))
+	n := pick(w.rng, w.m.All())
 	name, val := w.someXattr()
 	return w.set(n, name, val)
 }
 
-func (w *workload) set(n *inode, name, val string) error {
-	w.logf("setxattr %d %s of %d bytes", n.attr.Ino, name, len(val))
-	err := w.n.v().Setxattr(root, n.attr.Ino, name, []byte(val), 0)
+func (w *workload) set(n *fsmodel.Inode, name, val string) error {
+	w.logf("setxattr %d %s of %d bytes", n.Ino, name, len(val))
+	err := w.n.v().Setxattr(root, n.Ino, name, []byte(val), 0)
 	if err == nil {
-		n.setXattr(name, &val)
+		n.SetXattr(name, val)
 	}
 	w.touch(n)
 	return err
 }
 
 func (w *workload) removexattr() error {
-	l := w.m.all(func(n *inode) bool { return len(n.xattrs) > 0 })
-	if len(l) == 0 {
+	n := w.m.Some(w.rng, func(n *fsmodel.Inode) bool { return len(n.Xattrs) > 0 })
+	if n == nil {
 		return nil
 	}
-	n := pick(w.rng, l)
-	return w.remove(n, pick(w.rng, slices.Sorted(maps.Keys(n.xattrs))))
+	return w.remove(n, pick(w.rng, slices.Sorted(maps.Keys(n.Xattrs))))
 }
 
-func (w *workload) remove(n *inode, name string) error {
-	w.logf("removexattr %d %s", n.attr.Ino, name)
-	err := w.n.v().Removexattr(root, n.attr.Ino, name)
+func (w *workload) remove(n *fsmodel.Inode, name string) error {
+	w.logf("removexattr %d %s", n.Ino, name)
+	err := w.n.v().Removexattr(root, n.Ino, name)
 	if err == nil {
-		n.setXattr(name, nil)
+		n.RemoveXattr(name)
 	}
 	w.touch(n)
 	return err
@@ -591,8 +531,8 @@ func (w *workload) remove(n *inode, name string) error {
 // tag gives or takes a searchable xattr.
 func (w *workload) tag() (err error) {
 	const name = "scoutfs.srch.tag"
-	n := pick(w.rng, w.m.all(func(*inode) bool { return true }))
-	if _, ok := n.xattrs[name]; ok {
+	n := pick(w.rng, w.m.All())
+	if _, ok := n.Xattrs[name]; ok {
 		err = w.remove(n, name)
 	} else {
 		err = w.set(n, name, "")
@@ -603,15 +543,13 @@ func (w *workload) tag() (err error) {
 
 // forget gives up all references to an inode, which deletes it if it has no name.
 func (w *workload) forget() error {
-	l := w.m.all(func(n *inode) bool { return n.refs > 0 })
-	if len(l) == 0 {
+	n := w.m.Some(w.rng, func(n *fsmodel.Inode) bool { return n.Refs > 0 })
+	if n == nil {
 		return nil
 	}
-	n := pick(w.rng, l)
-	w.logf("forget %d with %d links", n.attr.Ino, n.attr.Nlink)
-	w.n.v().Forget(n.attr.Ino, n.refs)
-	n.refs = 0
-	w.m.dropUnused(n)
+	w.logf("forget %d with %d links", n.Ino, n.Nlink)
+	w.n.v().Forget(n.Ino, n.Refs)
+	w.m.Forget(n)
 	return nil
 }
 
@@ -621,16 +559,16 @@ func (w *workload) verify() error {
 	if err != nil {
 		return err
 	}
-	if d := compare(got, []snapshot{w.m.snap()}, 0, 0); d != "" {
+	if d := compare(got, []fsmodel.Snapshot{w.m.Snapshot()}, 0, 0); d != "" {
 		return fmt.Errorf("not as the model: %s", d)
 	}
-	for _, n := range w.m.all(func(n *inode) bool { return n.attr.Nlink == 0 }) {
-		s, err := readState(w.n.v(), n.attr.Ino)
+	for _, n := range w.m.Select(func(n *fsmodel.Inode) bool { return n.Nlink == 0 }) {
+		s, err := readState(w.n.v(), n.Ino)
 		if err != nil {
 			return err
 		}
-		if d := differ(s, n.state); d != "" || !bytes.Equal(s.data, n.data) {
-			return fmt.Errorf("inode %d without a name: %s", n.attr.Ino, d)
+		if d := differ(s, n.State); d != "" || !bytes.Equal(s.Data, n.Data) {
+			return fmt.Errorf("inode %d without a name: %s", n.Ino, d)
 		}
 	}
 	return nil
@@ -639,10 +577,9 @@ func (w *workload) verify() error {
 // forgetAll gives up all references, as the kernel does before an unmount, in an
 // order that is the same always.
 func (w *workload) forgetAll() {
-	for _, n := range w.m.all(func(*inode) bool { return true }) {
-		w.n.v().Forget(n.attr.Ino, n.refs)
-		n.refs = 0
-		w.m.dropUnused(n)
+	for _, n := range w.m.All() {
+		w.n.v().Forget(n.Ino, n.Refs)
+		w.m.Forget(n)
 		synctest.Wait()
 	}
 }
