@@ -97,9 +97,9 @@ type lockCost struct{ commits, requests, revocations int }
 func (r *readers) total() (sum lockCost) {
 	synctest.Wait()
 	for _, m := range []*mount{r.a, r.b, r.c} {
-		sum.commits += int(m.eng.Metrics().Commits)
-		sum.requests += int(m.locks.Metrics().GrantRequest)
-		sum.revocations += int(m.locks.Metrics().InvalidateRequest)
+		sum.commits += int(m.Engine.Metrics().Commits)
+		sum.requests += int(m.Locks.Metrics().GrantRequest)
+		sum.revocations += int(m.Locks.Metrics().InvalidateRequest)
 	}
 	return sum
 }

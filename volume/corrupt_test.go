@@ -22,9 +22,9 @@ import (
 func (m *mount) put(t *testing.T, ino format.Ino, key format.Key, val []byte) {
 	t.Helper()
 	ctx := context.Background()
-	lk := must[*lock.Lock](t)(m.locks.Acquire(ctx, lock.InodeGroup(ino), format.LockWrite))
-	tx := must[*txn.Tx](t)(m.eng.Begin(ctx, txn.Allocating))
-	defer func() { m.locks.Release(lk, format.LockWrite, tx.Seq()) }()
+	lk := must[*lock.Lock](t)(m.Locks.Acquire(ctx, lock.InodeGroup(ino), format.LockWrite))
+	tx := must[*txn.Tx](t)(m.Engine.Begin(ctx, txn.Allocating))
+	defer func() { m.Locks.Release(lk, format.LockWrite, tx.Seq()) }()
 	if err := tx.Delete(lk, &key); err != nil && err != syscall.ENOENT {
 		t.Fatal(err)
 	}

@@ -46,7 +46,7 @@ func TestDirectoryGroups(t *testing.T) {
 		}
 	}
 	fill(0, 1)
-	revoked := func() uint64 { return m1.locks.Metrics().InvalidateRequest + m2.locks.Metrics().InvalidateRequest }
+	revoked := func() uint64 { return m1.Locks.Metrics().InvalidateRequest + m2.Locks.Metrics().InvalidateRequest }
 	before := revoked()
 	fill(1, 500)
 	if n := revoked() - before; n != 0 {

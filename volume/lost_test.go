@@ -53,7 +53,7 @@ func testLostData(t *testing.T) {
 		must[volume.Attr](t)(v.Setattr(root, files["before"], &volume.SetAttr{Valid: volume.SetMode, Mode: 0o640}))
 		ok(t, v.Fallocate(root, files["preallocated"], 0, 0, 100_000))
 		fail.Store(true)
-		ok(t, m.eng.Commit(t.Context())) // as by time: no call waits that could return the error
+		ok(t, m.Engine.Commit(t.Context())) // as by time: no call waits that could return the error
 		if fail.Load() {
 			t.Fatal("no flush")
 		}

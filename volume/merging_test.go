@@ -193,7 +193,7 @@ func readAcrossMerge(t *testing.T, reader, writer *mount, merge func()) {
 		return nil
 	})
 	defer disk.SetFault(nil)
-	before := reader.eng.Metrics().StaleReads
+	before := reader.Engine.Metrics().StaleReads
 	looked := make(chan error, 1)
 	go func() { looked <- s.look(reader.v()) }()
 	select {
@@ -209,7 +209,7 @@ func readAcrossMerge(t *testing.T, reader, writer *mount, merge func()) {
 		})
 	}()
 	ok(t, <-looked)
-	if reader.eng.Metrics().StaleReads == before {
+	if reader.Engine.Metrics().StaleReads == before {
 		t.Error("the read of an overwritten block was not counted as stale")
 	}
 }
@@ -301,9 +301,9 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 		}
 	}
 	for _, m := range ms {
-		n := m.eng.Metrics()
+		n := m.Engine.Metrics()
 		t.Logf("%d commits, %d reads of trees, %d of them stale, merges %+v", n.Commits, n.Misses,
-			n.StaleReads, m.eng.Merges())
+			n.StaleReads, m.Engine.Merges())
 		m.close()
 	}
 	w.check()

@@ -114,7 +114,7 @@ func TestProperty43_FsyncFailsInAForcedUnmount(t *testing.T) {
 	v := m.v()
 	f := must[volume.Attr](t)(v.Create(root, rootIno, "f", 0o600)).Ino
 	tmp := must[volume.Attr](t)(v.Tmpfile(root, rootIno, 0o600)).Ino
-	m.eng.Abort()
+	m.Engine.Abort()
 	v.Abort()
 	_, err := v.Create(root, rootIno, "g", 0o600)
 	wantErr(t, "create", err, syscall.ENOLINK)
@@ -123,8 +123,8 @@ func TestProperty43_FsyncFailsInAForcedUnmount(t *testing.T) {
 	wantErr(t, "fsync", v.Fsync(root, f), syscall.ENOLINK)
 	v.Forget(tmp, 1)
 	ok(t, v.Close(t.Context()))
-	m.local.Close()
-	m.locks.Close()
+	m.Client.Close()
+	m.Locks.Close()
 }
 
 // TestInterrupted has calls wait for a lock that another mount does not give

@@ -152,7 +152,7 @@ func TestSpaceComesBack(t *testing.T) {
 	m := w.mount(mountOptions{})
 	v, ctx := m.v(), context.Background()
 	m.tun.DataPreallocBlocks.Store(1)
-	before := must[format.NetStatfs](t)(m.local.Statfs(ctx))
+	before := must[format.NetStatfs](t)(m.Client.Statfs(ctx))
 	extents := uint64(fewer(9000))
 	var inos []format.Ino
 	for _, name := range []string{"cut", "dead"} {
@@ -163,7 +163,7 @@ func TestSpaceComesBack(t *testing.T) {
 		inos = append(inos, f)
 	}
 	ok(t, v.Fsync(root, rootIno))
-	full := must[format.NetStatfs](t)(m.local.Statfs(ctx))
+	full := must[format.NetStatfs](t)(m.Client.Statfs(ctx))
 	if full.FreeData+2*extents != before.FreeData {
 		t.Errorf("%d blocks free before, %d after %d were written", before.FreeData, full.FreeData, 2*extents)
 	}
@@ -175,7 +175,7 @@ func TestSpaceComesBack(t *testing.T) {
 	v.Forget(inos[1], 1)
 	testenv.Await(t, "free space", func() bool {
 		ok(t, v.Fsync(root, rootIno))
-		return must[format.NetStatfs](t)(m.local.Statfs(ctx)).FreeData == before.FreeData-1
+		return must[format.NetStatfs](t)(m.Client.Statfs(ctx)).FreeData == before.FreeData-1
 	})
 	a = must[volume.Attr](t)(v.Getattr(root, inos[0]))
 	if a.OnlineBlocks != 1 || a.Flags&format.InodeTruncate != 0 {
@@ -185,7 +185,7 @@ func TestSpaceComesBack(t *testing.T) {
 	w.merge()
 	w.check()
 	m = w.mount(mountOptions{})
-	after := must[format.NetStatfs](t)(m.local.Statfs(ctx))
+	after := must[format.NetStatfs](t)(m.Client.Statfs(ctx))
 	if after.FreeData != before.FreeData-1 || after.FreeMeta+4 < before.FreeMeta || full.FreeMeta >= before.FreeMeta {
 		t.Errorf("free before %+v, full %+v, after the merge %+v", before, full, after)
 	}

@@ -77,11 +77,11 @@ func ok(t testing.TB, err error) {
 func (m *mount) edit(t testing.TB, ino format.Ino, fn func(in *format.Inode), add ...volume.Extent) {
 	t.Helper()
 	ctx := context.Background()
-	lk := must[*lock.Lock](t)(m.locks.Acquire(ctx, lock.InodeGroup(ino), format.LockWrite))
-	tx := must[*txn.Tx](t)(m.eng.Begin(ctx, txn.Allocating))
-	defer func() { m.locks.Release(lk, format.LockWrite, tx.Seq()) }()
+	lk := must[*lock.Lock](t)(m.Locks.Acquire(ctx, lock.InodeGroup(ino), format.LockWrite))
+	tx := must[*txn.Tx](t)(m.Engine.Begin(ctx, txn.Allocating))
+	defer func() { m.Locks.Release(lk, format.LockWrite, tx.Seq()) }()
 	key, buf := format.KeyInode(ino), make([]byte, 168)
-	must[int](t)(m.eng.Lookup(ctx, lk, &key, buf))
+	must[int](t)(m.Engine.Lookup(ctx, lk, &key, buf))
 	in, _ := format.LoadInode(buf, 2)
 	if fn != nil {
 		fn(&in)
@@ -98,8 +98,8 @@ func (m *mount) edit(t testing.TB, ino format.Ino, fn func(in *format.Inode), ad
 // hold takes W on the group of ino until the function that it returns is called.
 func (m *mount) hold(t *testing.T, ino format.Ino) (release func()) {
 	t.Helper()
-	lk := must[*lock.Lock](t)(m.locks.Acquire(context.Background(), lock.InodeGroup(ino), format.LockWrite))
-	return func() { m.locks.Release(lk, format.LockWrite, 0) }
+	lk := must[*lock.Lock](t)(m.Locks.Acquire(context.Background(), lock.InodeGroup(ino), format.LockWrite))
+	return func() { m.Locks.Release(lk, format.LockWrite, 0) }
 }
 
 func TestCreateDefaults(t *testing.T) {

@@ -87,8 +87,8 @@ func TestProperty65_IndexDeletionsBeatOlderCreations(t *testing.T) {
 	early, late := w.quietMount(), w.quietMount()
 	f := must[volume.Attr](t)(late.v().Create(root, rootIno, "f", 0o600)).Ino
 	ok(t, late.v().Fsync(root, f)) // now its transaction is the newer one
-	if early.eng.Seq() >= late.eng.Seq() {
-		t.Fatalf("transactions %d and %d", early.eng.Seq(), late.eng.Seq())
+	if early.Engine.Seq() >= late.Engine.Seq() {
+		t.Fatalf("transactions %d and %d", early.Engine.Seq(), late.Engine.Seq())
 	}
 	ok(t, late.v().Setxattr(root, f, "scoutfs.indx.x.5.6", nil, 0))
 	ok(t, early.v().Removexattr(root, f, "scoutfs.indx.x.5.6"))

@@ -37,7 +37,7 @@ func TestWalkInodes(t *testing.T) {
 		want[a.Ino] = 0
 	}
 	// An idle mount may have an older transaction open, which no fsync commits.
-	newest := max(m1.eng.Seq(), m2.eng.Seq())
+	newest := max(m1.Engine.Seq(), m2.Engine.Seq())
 	testenv.Await(t, "all changes are stable", func() bool {
 		return must[volume.StatfsMore](t)(m1.v().StatfsMore(root)).CommittedSeq >= newest
 	})

@@ -37,10 +37,10 @@ func TestRecreate(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, vers)
 			m, other := w.quietMount(), w.quietMount()
-			v, want, commits := m.v(), offlineItem(), m.eng.Metrics().Commits
+			v, want, commits := m.v(), offlineItem(), m.Engine.Metrics().Commits
 			ino := must[format.Ino](t)(v.Recreate(root, format.RootIno, "f", want, math.MaxUint64,
 				withXattrs(hiddenName, "scoutfs.srch.a")))
-			if n := m.eng.Metrics().Commits - commits; n != 0 {
+			if n := m.Engine.Metrics().Commits - commits; n != 0 {
 				t.Errorf("%d commits", n)
 			}
 			got, buf := must[volume.Attr](t)(other.v().Getattr(root, ino)), make([]byte, 20)

@@ -104,7 +104,7 @@ func TestProperty58_SearchesFindWhatIsCommitted(t *testing.T) {
 	s, rng := newSearched(t, ms[0], 300), testenv.Rand(t)
 	var n txn.SrchCounts
 	count := func(m *mount) {
-		c := m.eng.Srch()
+		c := m.Engine.Srch()
 		n.AddEntry += c.AddEntry
 		n.CompactFlush += c.CompactFlush
 		n.CompactRemovedEntry += c.CompactRemovedEntry
@@ -113,7 +113,7 @@ func TestProperty58_SearchesFindWhatIsCommitted(t *testing.T) {
 	for round := range 9 {
 		m := ms[round%len(ms)] // the others only compact
 		for range 6 {
-			if err := errors.Join(s.change(m, rng, 40), m.eng.Sync(context.Background())); err != nil {
+			if err := errors.Join(s.change(m, rng, 40), m.Engine.Sync(context.Background())); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -190,7 +190,7 @@ func TestProperty60_FailedCompactionsGiveTheirBlocksBack(t *testing.T) {
 	}})
 	s, rng := newSearched(t, writer, 100), testenv.Rand(t)
 	for range 17 {
-		if err := errors.Join(s.change(writer, rng, 40), writer.eng.Sync(context.Background())); err != nil {
+		if err := errors.Join(s.change(writer, rng, 40), writer.Engine.Sync(context.Background())); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -205,7 +205,7 @@ func TestProperty60_FailedCompactionsGiveTheirBlocksBack(t *testing.T) {
 	// Four times log files, once sorted ones, and what is left of them.
 	testenv.Await(t, "the end of compactions", func() bool { return f.pieces.Load() == 10 })
 	w.meta.SetFault(nil)
-	if n := worker.eng.Srch(); n.CompactError < 20 {
+	if n := worker.Engine.Srch(); n.CompactError < 20 {
 		t.Errorf("counters %+v", n)
 	}
 	s.compare(writer)
@@ -241,14 +241,14 @@ func TestDamagedSearchFile(t *testing.T) {
 	}
 	writer := w.mount(mountOptions{txn: idle})
 	s, rng := newSearched(t, writer, 100), testenv.Rand(t)
-	change := func() error { return errors.Join(s.change(writer, rng, 40), writer.eng.Sync(context.Background())) }
+	change := func() error { return errors.Join(s.change(writer, rng, 40), writer.Engine.Sync(context.Background())) }
 	for range 12 {
 		ok(t, change())
 	}
 	logs := func() (blocks []format.Blkno) {
 		from, to := format.KeySrchLog(0), format.KeySrchLog(^format.Blkno(0))
-		roots := must[format.NetRoots](t)(writer.local.GetRoots(context.Background()))
-		ok(t, btree.Walk(writer.cache, &roots.SrchRoot, &from, &to, func(it *btree.Item) error {
+		roots := must[format.NetRoots](t)(writer.Client.GetRoots(context.Background()))
+		ok(t, btree.Walk(writer.Cache, &roots.SrchRoot, &from, &to, func(it *btree.Item) error {
 			blocks = append(blocks, format.Blkno(it.Key.Second)) // each has one block, its root
 			return nil
 		}))
@@ -269,7 +269,7 @@ func TestDamagedSearchFile(t *testing.T) {
 	_, _, err := worker.v().SearchXattrs(root, s.names[0], 0, ^format.Ino(0), 50)
 	wantErr(t, "search", err, syscall.EIO)
 	testenv.Await(t, "the compaction of the other logs", func() bool {
-		return len(logs()) < 8 && worker.eng.Srch().CompactError > 5
+		return len(logs()) < 8 && worker.Engine.Srch().CompactError > 5
 	})
 	if text := log.String(); strings.Count(text, "scoutfs check") != 1 ||
 		!strings.Contains(text, fmt.Sprintf("block=%d ", damaged)) {

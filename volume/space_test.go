@@ -26,7 +26,7 @@ import (
 func (m *mount) statfs(t testing.TB) format.NetStatfs {
 	t.Helper()
 	ok(t, m.v().Fsync(root, rootIno))
-	return must[format.NetStatfs](t)(m.local.Statfs(context.Background()))
+	return must[format.NetStatfs](t)(m.Client.Statfs(context.Background()))
 }
 
 // fill makes files in a new directory, each of so many bytes, until there are no data
@@ -240,7 +240,7 @@ func (m *mount) mergesHelp(t *testing.T) bool {
 		if err := m.v().Setxattr(root, rootIno, "user.probe", nil, 0); err == nil {
 			return true
 		}
-		if quiet++; !must[*format.Super](t)(m.cache.ReadSuper()).LogMerge.Ref.IsNull() {
+		if quiet++; !must[*format.Super](t)(m.Cache.ReadSuper()).LogMerge.Ref.IsNull() {
 			quiet = 0
 		}
 		if quiet > 20 {

@@ -247,9 +247,9 @@ func TestWaitersShareAttempts(t *testing.T) {
 		time.Sleep(time.Second)
 		f.wantWaiters(limit)
 		wantErr(t, "one more write-back", f.write(writeback(), limit)(), syscall.ENOSPC)
-		before := f.a.eng.Metrics().Commits
+		before := f.a.Engine.Metrics().Commits
 		time.Sleep(5 * time.Second)
-		if n := f.a.eng.Metrics().Commits - before; n > 2*21 { // an attempt commits twice at most
+		if n := f.a.Engine.Metrics().Commits - before; n > 2*21 { // an attempt commits twice at most
 			t.Errorf("%d commits in 5 s", n)
 		} else {
 			t.Logf("%d commits in 5 s", n)

@@ -67,10 +67,10 @@ func (f *versionFile) places() map[uint64]format.Blkno {
 // cost returns how many commits fn makes, and how many blocks of the file it gives another place.
 func (f *versionFile) cost(fn func()) (commits, relocated int) {
 	synctest.Wait()
-	places, before := f.places(), f.m.eng.Metrics().Commits
+	places, before := f.places(), f.m.Engine.Metrics().Commits
 	fn()
 	synctest.Wait()
-	commits = int(f.m.eng.Metrics().Commits - before)
+	commits = int(f.m.Engine.Metrics().Commits - before)
 	for b, now := range f.places() {
 		if was, ok := places[b]; ok && was != now {
 			relocated++
@@ -180,11 +180,11 @@ func testVersionsOfManyFiles(t *testing.T) {
 		do      func(format.Ino)
 		commits int64
 	}{{overwrite, 0}, {see, 1}, {see, 0}, {overwrite, 0}} {
-		before := m.eng.Metrics().Commits
+		before := m.Engine.Metrics().Commits
 		for _, ino := range inos {
 			c.do(ino)
 		}
-		if got := m.eng.Metrics().Commits - before; got != c.commits {
+		if got := m.Engine.Metrics().Commits - before; got != c.commits {
 			t.Errorf("pass %d: %d commits, want %d", i, got, c.commits)
 		}
 	}

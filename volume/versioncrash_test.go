@@ -88,7 +88,7 @@ func (r *versionRun) live(t *testing.T) {
 		r.step()
 	}
 	if !r.isCut() {
-		ok(t, r.m.data.Flush()) // as writeback does
+		ok(t, r.m.Data.Flush()) // as writeback does
 	}
 	r.mu.Lock()
 	r.cutLocked()
@@ -225,7 +225,7 @@ func (r *versionRun) transfer(ino format.Ino, off int64) {
 		r.write(root, ino, off, data, volume.WriteDirect)
 		return
 	}
-	x.Op.Err = r.m.data.Do([]block.Op{x.Op})
+	x.Op.Err = r.m.Data.Do([]block.Op{x.Op})
 	if !x.Finish() {
 		r.t.Error("a transfer has failed")
 	}

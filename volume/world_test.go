@@ -6,22 +6,18 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
-	"net/netip"
 	"runtime"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"scoutfs/block"
-	"scoutfs/check"
 	"scoutfs/format"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testcluster"
 	"scoutfs/internal/test/testenv"
-	"scoutfs/lock"
-	"scoutfs/mkfs"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/quorum"
-	"scoutfs/rpc"
 	"scoutfs/server"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -60,15 +56,7 @@ func newWorld(t testing.TB, vers uint64) *world {
 
 func newSized(t testing.TB, vers uint64, metaSize, dataSize int64, tune ...func(*server.Options)) *world {
 	t.Helper()
-	meta, data := simdisk.New(metaSize, simdisk.Options{Name: "meta"}), simdisk.New(dataSize,
-		simdisk.Options{Name: "data"})
-	_, err := mkfs.Format(meta, data, mkfs.Options{
-		Slots: map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:12345")}, Version: vers,
-		AllowSmall: true, Force: true,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	meta, data := testvolume.Format(t, testvolume.Options{Version: vers, MetaSize: metaSize, DataSize: dataSize})
 	return openWorld(t, meta, data, tune...)
 }
 
@@ -117,15 +105,10 @@ func readSuper(t testing.TB, d block.Device) *format.Super {
 
 // mount is one mount of a world.
 type mount struct {
-	w     *world
-	rid   format.Rid
-	local *testcluster.Client
-	cache *block.Cache
-	data  block.Device // with the write-back cache
-	eng   *txn.Engine
-	locks *lock.Client
-	vol   atomic.Pointer[volume.Volume]
-	tun   *volume.Tunables
+	testvolume.Stack
+	w   *world
+	rid format.Rid
+	tun *volume.Tunables
 }
 
 // mountOptions changes what a mount of a test is made with.
@@ -152,100 +135,45 @@ func (w *world) mount(opts mountOptions) *mount {
 	return m
 }
 
-// Revoke lets the lock client be made before the volume.
-func (m *mount) Revoke(lk *lock.Lock, old, new format.LockMode, dirty uint64) error {
-	if v := m.vol.Load(); v != nil {
-		return v.Revoke(lk, old, new, dirty)
-	}
-	return m.eng.Revoke(lk, old, new, dirty)
-}
-
-func (m *mount) open(opts mountOptions) (err error) {
+func (m *mount) open(opts mountOptions) error {
 	w := m.w
-	m.locks = lock.NewClient(lock.ClientOptions{
-		Send: func(l format.NetLock) {
-			rpc.CmdLock.Send(m.local.Client, l, func(g format.NetLock, err error) {
-				if err == nil {
-					m.locks.HandleGrant(g)
-				}
-			})
-		},
-		Respond: func(id uint64, l format.NetLock) { rpc.MountInvalidate.Respond(m.local.Client, id, l) },
-		Revoker: m, Log: w.log,
-	})
-	handle := rpc.Handlers(
-		rpc.MountInvalidate.Serve(
-			func(id uint64, l format.NetLock, _ func(format.NetLock, error)) { m.locks.HandleInvalidate(id, l) }),
-		rpc.MountOpenInoMap.Serve(
-			func(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
-				r := format.NetOpenInoMap{Args: args}
-				if v := m.vol.Load(); v != nil {
-					r.Bits = v.OpenMap(args.Group)
-				}
-				reply(r, nil)
-			}),
-		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
-			if m.vol.Load() != nil {
-				m.eng.SyncAsync()
-			}
-			reply(rpc.Empty{}, nil)
-		}),
-	)
-	if m.local, err = w.net.Connect(context.Background(), w.srv,
-		testcluster.ClientOptions{Rid: m.rid, Handle: handle}); err != nil {
+	if err := m.Connect(w.net, w.srv, testcluster.ClientOptions{Rid: m.rid}, w.log); err != nil {
 		return err
 	}
 	if opts.cache == 0 {
 		opts.cache = testCache
 	}
 	if opts.meta == nil {
-		opts.meta, opts.data = w.meta, w.data
+		opts.meta = w.meta
+		opts.data = w.data
 	}
-	opts.data = block.NewWriteback(opts.data)
-	m.data = opts.data
-	m.cache = block.NewCache(opts.meta, block.CacheOptions{Fsid: w.super.Hdr.Fsid, Budget: opts.cache, Log: w.log})
-	eo := txn.Options{
-		Cache: m.cache, Data: opts.data, Service: m.local, Rid: m.rid, ItemBudget: opts.budget,
-		CommitInterval: 200 * time.Millisecond, RetryPause: time.Millisecond, Log: w.log,
-	}
-	if opts.txn != nil {
-		opts.txn(&eo)
-	}
-	m.eng, err = txn.Open(context.Background(), eo)
+	cache := block.NewCache(opts.meta, block.CacheOptions{Fsid: w.super.Hdr.Fsid, Budget: opts.cache, Log: w.log})
+	err := m.OpenEngine(context.Background(), cache, opts.data, func(o *txn.Options) {
+		o.ItemBudget = opts.budget
+		o.CommitInterval = 200 * time.Millisecond
+		o.RetryPause = time.Millisecond
+		if opts.txn != nil {
+			opts.txn(o)
+		}
+	})
 	if err != nil {
 		return err
 	}
-	o := volume.Options{
-		Engine: m.eng, Locks: m.locks, Service: m.local, Cache: m.cache, Data: opts.data,
-		Super: *w.super, Rid: m.rid, Tunables: m.tun, NoOrphanScan: true, Log: w.log,
-	}
-	if opts.vol != nil {
-		opts.vol(&o)
-	}
-	v, err := volume.Open(context.Background(), o)
-	if err != nil {
-		return err
-	}
-	m.vol.Store(v)
-	return nil
+	return m.OpenVolume(context.Background(), w.super, func(o *volume.Options) {
+		o.Tunables = m.tun
+		if opts.vol != nil {
+			opts.vol(o)
+		}
+	})
 }
 
-func (m *mount) v() *volume.Volume { return m.vol.Load() }
+func (m *mount) v() *volume.Volume { return m.Volume() }
 
 // close unmounts.
 func (m *mount) close() {
 	m.w.t.Helper()
-	ctx := context.Background()
-	if err := m.v().Close(ctx); err != nil {
-		m.w.t.Errorf("close volume: %v", err)
-	}
-	m.locks.Shutdown()
-	if err := m.eng.Close(ctx); err != nil {
-		m.w.t.Errorf("close engine: %v", err)
-	}
-	m.locks.Close()
-	if err := m.local.Farewell(ctx); err != nil {
-		m.w.t.Errorf("farewell: %v", err)
+	if err := m.Unmount(context.Background()); err != nil {
+		m.w.t.Errorf("unmount: %v", err)
 	}
 }
 
@@ -253,10 +181,10 @@ func (m *mount) close() {
 // it left.
 func (m *mount) kill() {
 	m.w.t.Helper()
-	m.local.Close()
-	m.eng.Abort()
+	m.Client.Close()
+	m.Engine.Abort()
 	_ = m.v().Close(context.Background())
-	m.locks.Close()
+	m.Locks.Close()
 	testenv.Await(m.w.t, "the fence request", func() bool { return m.w.srv.Fences().MarkFenced(m.rid) == nil })
 	testenv.Await(m.w.t, "the reclaim", func() bool { return len(m.w.srv.Fences().List()) == 0 })
 }
@@ -264,14 +192,5 @@ func (m *mount) kill() {
 // check runs the offline checker; no mount may be changing the volume.
 func (w *world) check() {
 	w.t.Helper()
-	r, err := check.Run(context.Background(), w.meta, w.data, check.Options{})
-	if err != nil {
-		w.t.Errorf("check: %v", err)
-		return
-	}
-	for i, f := range r.Findings {
-		if f.Severity != check.Oddity && i < 20 {
-			w.t.Errorf("check: %v", f)
-		}
-	}
+	testvolume.Check(w.t, w.meta, w.data)
 }

@@ -141,7 +141,7 @@ func survive(t *testing.T, d [2]*simdisk.Disk, rng *rand.Rand) {
 	defer cancel()
 	_ = n.v().ScanOrphans(ctx)
 	useDamaged(n)
-	_ = n.eng.Sync(ctx)
+	_ = n.Engine.Sync(ctx)
 	time.Sleep(3 * time.Second) // search files are compacted
 	n.kill()
 }

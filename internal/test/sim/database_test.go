@@ -30,11 +30,11 @@ func (w *workload) databaseStep() (sync bool, err error) {
 		err = w.put(n, off, min(size, len(n.Data)-off), pick(w.rng, []uint32{0, volume.WriteDirect}))
 	}
 	if sync = err == nil && n != nil && w.rng.IntN(2) == 0; sync {
-		commits := w.n.eng.Metrics().Commits
+		commits := w.n.Engine.Metrics().Commits
 		w.logf(", fdatasync")
 		err = w.n.v().Fdatasync(root, n.Ino)
 		w.acked()
-		if w.n.eng.Metrics().Commits == commits {
+		if w.n.Engine.Metrics().Commits == commits {
 			w.flushed++
 		}
 	}

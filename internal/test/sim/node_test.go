@@ -19,10 +19,9 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testcluster"
-	"scoutfs/lock"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/mkfs"
 	"scoutfs/quorum"
-	"scoutfs/rpc"
 	"scoutfs/server"
 	"scoutfs/txn"
 	"scoutfs/volume"
@@ -76,17 +75,13 @@ func newDisksOf(t testing.TB, meta uint64, data int64) (d [2]*simdisk.Disk) {
 
 // node is a server and a mount of it in this process.
 type node struct {
+	testvolume.Stack
 	d     disks
 	log   *slog.Logger
 	super *format.Super
 	rid   format.Rid
 	srv   *server.Server
 	net   *testcluster.Cluster
-	local *testcluster.Client
-	locks *lock.Client
-	eng   *txn.Engine
-	data  *block.Writeback
-	vol   atomic.Pointer[volume.Volume]
 
 	merge  atomic.Bool     // a log merge is to start with the next transaction
 	count  server.Counters // of merges, above all
@@ -174,48 +169,9 @@ func lockedSeq(rng *rand.Rand) func() uint64 {
 	}
 }
 
-// Revoke lets the lock client be made before the volume.
-func (n *node) Revoke(lk *lock.Lock, old, new format.LockMode, dirty uint64) error {
-	if v := n.vol.Load(); v != nil {
-		return v.Revoke(lk, old, new, dirty)
-	}
-	return n.eng.Revoke(lk, old, new, dirty)
-}
-
-func (n *node) handlers() map[format.NetCmd]rpc.Handler {
-	return rpc.Handlers(
-		rpc.MountInvalidate.Serve(
-			func(id uint64, l format.NetLock, _ func(format.NetLock, error)) { n.locks.HandleInvalidate(id, l) }),
-		rpc.MountOpenInoMap.Serve(
-			func(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
-				r := format.NetOpenInoMap{Args: args}
-				if v := n.vol.Load(); v != nil {
-					r.Bits = v.OpenMap(args.Group)
-				}
-				reply(r, nil)
-			}),
-		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
-			n.eng.SyncAsync()
-			reply(rpc.Empty{}, nil)
-		}),
-	)
-}
-
-func (n *node) mount(rng *rand.Rand) (err error) {
-	n.locks = lock.NewClient(lock.ClientOptions{
-		Send: func(l format.NetLock) {
-			rpc.CmdLock.Send(n.local.Client, l, func(g format.NetLock, err error) {
-				if err == nil {
-					n.locks.HandleGrant(g)
-				}
-			})
-		},
-		Respond: func(id uint64, l format.NetLock) { rpc.MountInvalidate.Respond(n.local.Client, id, l) },
-		Revoker: n, Log: n.log,
-	})
+func (n *node) mount(rng *rand.Rand) error {
 	// a guest that rests must have no transaction open
-	o := testcluster.ClientOptions{Rid: n.rid, Reopen: n.leads, Handle: n.handlers()}
-	if n.local, err = n.net.Connect(context.Background(), n.srv, o); err != nil {
+	if err := n.Connect(n.net, n.srv, testcluster.ClientOptions{Rid: n.rid, Reopen: n.leads}, n.log); err != nil {
 		return err
 	}
 	seqs := rand.New(rand.NewPCG(rng.Uint64(), 2))
@@ -225,30 +181,22 @@ func (n *node) mount(rng *rand.Rand) (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var pieces atomic.Int64
-	data := block.NewWriteback(n.d[dataDisk])
-	n.data = data
-	n.eng, err = txn.Open(ctx, txn.Options{
-		Cache: cache, Data: data, Service: service{n.local, n}, Rid: n.rid, ItemBudget: n.items, Log: n.log,
-		MergePoll: mergePause, MergeOne: func() bool { return pieces.Add(1)%4 == 1 },
-		CompactDelay: func() time.Duration { return compactPause },
+	err := n.OpenEngine(ctx, cache, n.d[dataDisk], func(o *txn.Options) {
+		o.Service = service{n.Client, n}
+		o.ItemBudget = n.items
+		o.MergePoll = mergePause
+		o.MergeOne = func() bool { return pieces.Add(1)%4 == 1 }
+		o.CompactDelay = func() time.Duration { return compactPause }
 	})
 	if err != nil {
 		return err
 	}
 	go func() { // there is no other node that could be elected
 		<-n.srv.Done()
-		n.eng.Abort()
-		n.locks.Shutdown()
+		n.Engine.Abort()
+		n.Locks.Shutdown()
 	}()
-	v, err := volume.Open(ctx, volume.Options{
-		Engine: n.eng, Locks: n.locks, Service: service{n.local, n}, Cache: cache, Data: data,
-		Super: *n.super, Rid: n.rid, NoOrphanScan: true, Log: n.log,
-	})
-	if err != nil {
-		return err
-	}
-	n.vol.Store(v)
-	return nil
+	return n.OpenVolume(ctx, n.super, func(o *volume.Options) { o.Service = service{n.Client, n} })
 }
 
 // service is the mount's connection to the server. It hides the flag for low
@@ -311,7 +259,7 @@ func (s service) GetLogTrees(ctx context.Context) (format.LogTrees, error) {
 	return lt, err
 }
 
-func (n *node) v() *volume.Volume { return n.vol.Load() }
+func (n *node) v() *volume.Volume { return n.Volume() }
 
 // alive reports whether the server runs and has not begun to end.
 func (n *node) alive() bool {
@@ -329,7 +277,7 @@ func (n *node) alive() bool {
 // reclaimed reports whether all mounts that died before are reclaimed.
 func (n *node) reclaimed() bool {
 	own := 0
-	if n.local != nil {
+	if n.Client != nil {
 		own = 1
 	}
 	return len(n.srv.Fences().List()) == 0 && n.srv.Metrics().Mounts <= own
@@ -347,11 +295,11 @@ func (n *node) awaitReclaim() (ok bool) {
 func (n *node) merged() uint64 { return n.count.Snapshot().LogMergeComplete }
 
 // compacted is how many pieces of compactions of search files were done.
-func (n *node) compacted() int64 { return n.eng.Srch().CompactFlush }
+func (n *node) compacted() int64 { return n.Engine.Srch().CompactFlush }
 
 // compacting is how many compactions are not finished.
 func (n *node) compacting() (nr int, err error) {
-	roots, err := n.local.GetRoots(context.Background())
+	roots, err := n.Client.GetRoots(context.Background())
 	if err != nil {
 		return 0, err
 	}
@@ -364,19 +312,20 @@ func (n *node) compacting() (nr int, err error) {
 	return nr, err
 }
 
-// close unmounts and stops the server.
+// close unmounts and stops the server. Unlike Unmount it stops at the first error, so that an
+// injected fault leaves a mount that the next server has to reclaim.
 func (n *node) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	if err := n.v().Close(ctx); err != nil {
 		return fmt.Errorf("close the volume: %w", err)
 	}
-	n.locks.Shutdown()
-	if err := n.eng.Close(ctx); err != nil {
+	n.Locks.Shutdown()
+	if err := n.Engine.Close(ctx); err != nil {
 		return fmt.Errorf("close the engine: %w", err)
 	}
-	n.locks.Close()
-	if err := n.local.Farewell(ctx); err != nil {
+	n.Locks.Close()
+	if err := n.Client.Farewell(ctx); err != nil {
 		return fmt.Errorf("farewell: %w", err)
 	}
 	n.srv.Stop()
@@ -385,18 +334,18 @@ func (n *node) close() error {
 
 // kill ends the node without any message to the server.
 func (n *node) kill() {
-	if n.data != nil {
-		defer n.data.Discard()
+	if n.Data != nil {
+		defer n.Data.Discard()
 	}
 	n.killed.Store(true)
 	for _, g := range n.guests {
 		g.kill()
 	}
-	if n.local != nil {
-		n.local.Close()
+	if n.Client != nil {
+		n.Client.Close()
 	}
-	if n.eng != nil {
-		n.eng.Abort()
+	if n.Engine != nil {
+		n.Engine.Abort()
 	}
 	if v := n.v(); v != nil {
 		v.Abort()
@@ -404,13 +353,13 @@ func (n *node) kill() {
 		_ = v.Close(ctx)
 		cancel()
 	}
-	if n.eng != nil {
+	if n.Engine != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-		_ = n.eng.Close(ctx)
+		_ = n.Engine.Close(ctx)
 		cancel()
 	}
-	if n.locks != nil {
-		n.locks.Close()
+	if n.Locks != nil {
+		n.Locks.Close()
 	}
 	n.srv.Stop()
 }

@@ -99,12 +99,12 @@ func (n *node) crowd(rng *rand.Rand) error {
 			return err
 		}
 		g.rest.Store(true)
-		g.eng.SyncAsync()
+		g.Engine.SyncAsync()
 		time.Sleep(mergePause / 7)
 	}
 	n.work.keep.Store(true)
 	n.merge.Store(true)
-	n.eng.SyncAsync()
+	n.Engine.SyncAsync()
 	time.Sleep(5 * mergePause)
 	if n.work.held.Load() == 0 {
 		return errors.New("no mount has a piece of a log merge")

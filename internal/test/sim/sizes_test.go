@@ -36,7 +36,7 @@ func superSizes(t testing.TB, meta block.Device) sizes {
 func (w *workload) ask(cmd format.NetCmd, req []byte, next sizes) error {
 	w.next = next
 	err := again(func() error {
-		_, err := w.n.local.Call(context.Background(), cmd, req)
+		_, err := w.n.Client.Call(context.Background(), cmd, req)
 		return err
 	})
 	if err == nil {

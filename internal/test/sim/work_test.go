@@ -91,11 +91,11 @@ func (w *workload) step() (sync bool, err error) {
 		time.Sleep(11 * time.Second)
 	case n < 12:
 		w.logf("commit")
-		w.n.eng.SyncAsync()
+		w.n.Engine.SyncAsync()
 	case n < 16:
 		w.logf("commit and merge log trees, if none are being merged")
 		w.n.merge.Store(true)
-		w.n.eng.SyncAsync()
+		w.n.Engine.SyncAsync()
 	case n < 36: // a merge goes on, if there is one
 		pause := time.Duration(1+w.rng.IntN(5)) * mergePause / 2
 		w.logf("nothing for %v", pause)

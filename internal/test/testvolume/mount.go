@@ -15,8 +15,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testcluster"
-	"scoutfs/lock"
-	"scoutfs/rpc"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )
@@ -31,10 +29,7 @@ type Mount struct {
 	Tunables volume.Tunables
 
 	meta, data *simdisk.Opener
-	client     *testcluster.Client
-	engine     *txn.Engine
-	locks      *lock.Client
-	vol        atomic.Pointer[volume.Volume]
+	stack      Stack
 	offset     atomic.Int64 // of the clock
 	calls      sync.WaitGroup
 }
@@ -69,69 +64,25 @@ func (v *Volume) mount(k volume.KernelCache, blocks, items int64) *Mount {
 	return m
 }
 
-func (m *Mount) open(k volume.KernelCache, blocks, items int64) (err error) {
-	v, ctx := m.Of, context.Background()
-	m.locks = lock.NewClient(lock.ClientOptions{
-		Send: func(l format.NetLock) {
-			rpc.CmdLock.Send(m.client.Client, l, func(grant format.NetLock, err error) {
-				if err == nil {
-					m.locks.HandleGrant(grant)
-				}
-			})
-		},
-		Respond: func(id uint64, l format.NetLock) { rpc.MountInvalidate.Respond(m.client.Client, id, l) },
-		Revoker: revoker{m}, Log: v.log,
-	})
-	m.client, err = v.net.Connect(ctx, v.server, testcluster.ClientOptions{Rid: m.Rid, Handle: m.handlers()})
-	if err != nil {
+func (m *Mount) open(k volume.KernelCache, blocks, items int64) error {
+	v := m.Of
+	if err := m.stack.Connect(v.net, v.server, testcluster.ClientOptions{Rid: m.Rid}, v.log); err != nil {
 		return err
 	}
-	data := block.NewWriteback(m.data)
 	cache := block.NewCache(m.meta, block.CacheOptions{Fsid: v.Super.Hdr.Fsid, Budget: blocks, Log: v.log})
-	m.engine, err = txn.Open(ctx, txn.Options{
-		Cache: cache, Data: data, Service: m.client, Rid: m.Rid, ItemBudget: items, Log: v.log,
-		MergePoll: time.Minute, CompactDelay: func() time.Duration { return 10 * time.Minute }, // idle days stay cheap
+	err := m.stack.OpenEngine(context.Background(), cache, m.data, func(o *txn.Options) {
+		o.ItemBudget = items
+		o.MergePoll = time.Minute // idle days stay cheap
+		o.CompactDelay = func() time.Duration { return 10 * time.Minute }
 	})
 	if err != nil {
 		return err
 	}
-	vol, err := volume.Open(ctx, volume.Options{
-		Engine: m.engine, Locks: m.locks, Service: m.client, Cache: cache, Data: data, Super: *v.Super, Rid: m.Rid,
-		Tunables: &m.Tunables, NoOrphanScan: true, Now: m.Now, Kernel: k, Log: v.log,
+	return m.stack.OpenVolume(context.Background(), v.Super, func(o *volume.Options) {
+		o.Tunables = &m.Tunables
+		o.Now = m.Now
+		o.Kernel = k
 	})
-	m.vol.Store(vol)
-	return err
-}
-
-func (m *Mount) handlers() map[format.NetCmd]rpc.Handler {
-	return rpc.Handlers(
-		rpc.MountInvalidate.Serve(func(id uint64, l format.NetLock, _ func(format.NetLock, error)) {
-			m.locks.HandleInvalidate(id, l)
-		}),
-		rpc.MountOpenInoMap.Serve(func(_ uint64, a format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
-			r := format.NetOpenInoMap{Args: a}
-			if vol := m.vol.Load(); vol != nil {
-				r.Bits = vol.OpenMap(a.Group)
-			}
-			reply(r, nil)
-		}),
-		rpc.MountSyncLogTrees.Serve(func(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) {
-			if m.vol.Load() != nil {
-				m.engine.SyncAsync()
-			}
-			reply(rpc.Empty{}, nil)
-		}),
-	)
-}
-
-// revoker lets the lock client be made before the volume.
-type revoker struct{ m *Mount }
-
-func (r revoker) Revoke(lk *lock.Lock, old, new format.LockMode, dirty uint64) error {
-	if vol := r.m.vol.Load(); vol != nil {
-		return vol.Revoke(lk, old, new, dirty)
-	}
-	return r.m.engine.Revoke(lk, old, new, dirty)
 }
 
 // Use calls fn with the file system, which is not closed before fn returns.
@@ -146,7 +97,7 @@ func (m *Mount) Use(fn func(*volume.Volume) error) error {
 		return ErrNotMounted
 	}
 	defer m.calls.Done()
-	return fn(m.vol.Load())
+	return fn(m.stack.Volume())
 }
 
 // Now is the time of day of the mount's host, which timestamps have.
@@ -172,12 +123,7 @@ func (m *Mount) Unmount() {
 		return
 	}
 	m.calls.Wait()
-	ctx := context.Background()
-	volumeErr := m.vol.Load().Close(ctx)
-	m.locks.Shutdown()
-	engineErr := m.engine.Close(ctx)
-	m.locks.Close()
-	if err := errors.Join(volumeErr, engineErr, m.client.Farewell(ctx)); err != nil {
+	if err := m.stack.Unmount(context.Background()); err != nil {
 		m.Of.t.Errorf("unmount: %v", err)
 	}
 }
@@ -196,16 +142,16 @@ func (m *Mount) cutOff() bool {
 	if !m.leave() {
 		return false
 	}
-	m.client.Close()
+	m.stack.Client.Close()
 	m.meta.Kill()
 	m.data.Kill()
 	return true
 }
 
 func (m *Mount) abort() {
-	m.engine.Abort()
-	m.vol.Load().Abort()
-	m.locks.Close()
+	m.stack.Engine.Abort()
+	m.stack.Volume().Abort()
+	m.stack.Locks.Close()
 	m.calls.Wait()
-	_ = m.vol.Load().Close(context.Background()) // nothing can be written
+	_ = m.stack.Volume().Close(context.Background()) // nothing can be written
 }

@@ -28,3 +28,9 @@ func (v *Volume) Stop() {
 	}
 	v.server.Stop()
 }
+
+// Check is [Volume.Check] for the disks of any volume. It makes no allowance for a crash.
+func Check(t testing.TB, meta, data *simdisk.Disk) {
+	t.Helper()
+	(&Volume{Meta: meta, Data: data, t: t}).Check()
+}

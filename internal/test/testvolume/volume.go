@@ -63,16 +63,26 @@ type Volume struct {
 // New formats a volume and starts its server.
 func New(t testing.TB, o Options) *Volume {
 	t.Helper()
-	v := onDisks(t, simdisk.New(cmp.Or(o.MetaSize, metaSize), simdisk.Options{Name: "meta"}),
-		simdisk.New(cmp.Or(o.DataSize, 24<<30), simdisk.Options{Name: "data"}))
-	_, err := mkfs.Format(v.Meta, v.Data, mkfs.Options{
-		Slots:   map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:12345")},
-		Version: cmp.Or(o.Version, 2), AllowSmall: true, Force: true,
-	})
-	v.must("format", err)
+	meta, data := Format(t, o)
+	v := onDisks(t, meta, data)
 	v.start()
 	t.Cleanup(v.Close)
 	return v
+}
+
+// Format returns the disks of a new volume.
+func Format(t testing.TB, o Options) (meta, data *simdisk.Disk) {
+	t.Helper()
+	meta = simdisk.New(cmp.Or(o.MetaSize, metaSize), simdisk.Options{Name: "meta"})
+	data = simdisk.New(cmp.Or(o.DataSize, 24<<30), simdisk.Options{Name: "data"})
+	_, err := mkfs.Format(meta, data, mkfs.Options{
+		Slots:   map[int]netip.AddrPort{0: netip.MustParseAddrPort("127.0.0.1:12345")},
+		Version: cmp.Or(o.Version, 2), AllowSmall: true, Force: true,
+	})
+	if err != nil {
+		t.Fatalf("format: %v", err)
+	}
+	return meta, data
 }
 
 func onDisks(t testing.TB, meta, data *simdisk.Disk) *Volume {
