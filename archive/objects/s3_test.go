@@ -57,11 +57,12 @@ func TestS3Huge(t *testing.T) {
 	wantError(t, s.Put(traits.WithSizeHint(t.Context(), 1<<59), "a", strings.NewReader(""), -1), syscall.EFBIG)
 }
 
-// TestNoMetadataService: the module that asks a cloud's metadata address for credentials is not
-// part of the program.
-func TestNoMetadataService(t *testing.T) {
+// TestNoDefaultChain: the module whose chain of providers asks a cloud's metadata address unbidden
+// is not part of the program.
+func TestNoDefaultChain(t *testing.T) {
 	mod, err := os.ReadFile("../../go.mod")
-	if err != nil || !strings.Contains(string(mod), "aws-sdk-go-v2") || strings.Contains(string(mod), "imds") {
-		t.Errorf("go.mod has an imds module, or none of AWS: %v", err)
+	if err != nil || !strings.Contains(string(mod), "aws-sdk-go-v2") ||
+		strings.Contains(string(mod), "aws-sdk-go-v2/config") {
+		t.Errorf("go.mod has the module config of AWS, or none of AWS: %v", err)
 	}
 }

@@ -64,6 +64,26 @@ func TestS3Settings(t *testing.T) {
 	}
 }
 
+// TestProfileForms has files that release 0.3 accepts. If one lost its endpoint, the requests would
+// go to AWS.
+func TestProfileForms(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "config")
+	t.Setenv("AWS_CONFIG_FILE", file)
+	for _, text := range []string{
+		"[profile a]\ns3 =\n  endpoint_url = here\n",
+		"[a]\nendpoint_url = here\n",
+		"\ufeff[profile a]\r\nendpoint_url = here\r\n",
+		"[profile a]\nretry_mode = legacy\nendpoint_url = here\n",
+	} {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if p, err := readProfile("a"); err != nil || p["endpoint_url"] != "here" {
+			t.Errorf("%q: %v, %v", text, p, err)
+		}
+	}
+}
+
 // TestS3ChangedKeys: credentials may change under a running program; a file that is being written
 // does no harm.
 func TestS3ChangedKeys(t *testing.T) {

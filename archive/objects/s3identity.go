@@ -5,6 +5,7 @@ package objects
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -149,6 +150,24 @@ func (p profile) ownCredentials(ctx context.Context, name string) (aws.Credentia
 		return c, fmt.Errorf("credential_process of the profile %q: %w", name, err)
 	}
 	return c, nil
+}
+
+// errNoKeys does not have the error of a decoder, which may quote a secret.
+var errNoKeys = errors.New("the answer must have AccessKeyId, SecretAccessKey, and any Expiration as in RFC 3339")
+
+// decodeCredentials reads the output of a credential_process.
+func decodeCredentials(b []byte) (aws.Credentials, error) {
+	var out struct {
+		AccessKeyID, SecretAccessKey, SessionToken, Token string
+		Expiration                                        time.Time
+	}
+	if json.Unmarshal(b, &out) != nil || out.AccessKeyID == "" || out.SecretAccessKey == "" {
+		return aws.Credentials{}, errNoKeys
+	}
+	return aws.Credentials{
+		AccessKeyID: out.AccessKeyID, SecretAccessKey: out.SecretAccessKey,
+		SessionToken: cmp.Or(out.SessionToken, out.Token), Expires: out.Expiration,
+	}, nil
 }
 
 // shortText keeps the start of what a program prints.

@@ -36,6 +36,12 @@ source_profile = process
 [profile chain]
 role_arn = two
 source_profile = role
+[profile settings]
+role_arn = one
+source_profile = process
+external_id = outside
+role_session_name = night
+duration_seconds = 1800
 [profile machine]
 role_arn = three
 credential_source = Ec2InstanceMetadata
@@ -72,7 +78,7 @@ func (m *issuer) serve(w http.ResponseWriter, r *http.Request) bool {
 	}
 	m.asked.Add(1)
 	expires := time.Now().Add(time.Hour).Format(time.RFC3339)
-	const keys = `{"AccessKeyId": %q, "SecretAccessKey": "s", "Token": "t", "Expiration": %q}`
+	const keys = `{"Code": "Success", "AccessKeyId": %q, "SecretAccessKey": "s", "Token": "t", "Expiration": %q}`
 	switch path, hasToken := r.URL.Path, r.Header.Get("X-Aws-Ec2-Metadata-Token") == "session"; {
 	case m.isDown.Load():
 		w.WriteHeader(500)
@@ -85,6 +91,7 @@ func (m *issuer) serve(w http.ResponseWriter, r *http.Request) bool {
 	case path == "/container" && r.Header.Get("Authorization") == "TOKEN":
 		fmt.Fprintf(w, keys, "CONTAINER", expires)
 	case path == "/latest/api/token" && r.Method == "PUT":
+		w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "300")
 		fmt.Fprint(w, "session")
 	case path == "/latest/meta-data/iam/security-credentials/" && hasToken:
 		fmt.Fprint(w, "archiver\n")
@@ -115,6 +122,63 @@ func TestS3Identities(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestS3RoleSettings(t *testing.T) {
+	withIssuer(t, func(t *testing.T, f *fakeS3, m *issuer) {
+		var got atomic.Value
+		f.before = func(w http.ResponseWriter, r *http.Request) bool {
+			if strings.HasPrefix(r.URL.Path, "/sts") {
+				got.Store(fmt.Sprintf("%s,%s,%s",
+					r.FormValue("RoleSessionName"), r.FormValue("DurationSeconds"), r.FormValue("ExternalId")))
+			}
+			return m.serve(w, r)
+		}
+		for name, want := range map[string]string{
+			"settings": "night,1800,outside", "role": "scoutfs-archive,3600,", "web": "scoutfs-archive,,",
+		} {
+			f.open(t, "&identity=profile&profile="+name)
+			if got.Load() != want {
+				t.Errorf("%s: STS got %q, want %q", name, got.Load(), want)
+			}
+		}
+	})
+}
+
+// TestS3IdentityBadAnswers: each source is asked once, and its error is one line without secrets.
+func TestS3IdentityBadAnswers(t *testing.T) {
+	for _, c := range []struct {
+		status     int
+		body, want string
+	}{
+		{200, "", "no credentials"},
+		{200, "null", "RFC 3339"},
+		{200, "<R></R>", "no credentials"},
+		{200, `{"AccessKeyId": "a", "SecretAccessKey": "s", "Expiration": "hidden"}`, "no credentials"},
+		{500, "hidden\n", "answers HTTP 500"},
+		{403, "<R><Error><Code>Denied</Code><Message>no</Message></Error></R>", `answers "Denied: no"`},
+	} {
+		withIssuer(t, func(t *testing.T, f *fakeS3, m *issuer) {
+			var asked atomic.Int32
+			f.before = func(w http.ResponseWriter, r *http.Request) bool {
+				if r.Method == "PUT" || strings.HasSuffix(r.URL.Path, "/security-credentials/") {
+					return m.serve(w, r)
+				}
+				asked.Add(1)
+				w.WriteHeader(c.status)
+				fmt.Fprint(w, c.body)
+				return true
+			}
+			for _, kind := range []string{"instance", "container", "web", "profile&profile=role"} {
+				_, err := Open(t.Context(), "s3://bucket?endpoint="+f.url+"&identity="+kind)
+				said := fmt.Sprint(err)
+				if n := asked.Swap(0); n != 1 || !strings.Contains(said, c.want) ||
+					strings.Contains(said, "hidden") || strings.Contains(said, "\n") {
+					t.Errorf("%s answers %q: %d requests, %v", kind, c.body, n, err)
+				}
+			}
+		})
+	}
 }
 
 // TestS3NoIdentityUnasked: without the option, no program runs and no service is asked.

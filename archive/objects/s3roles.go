@@ -3,11 +3,9 @@
 package objects
 
 import (
+	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
 	"encoding/xml"
 	"errors"
 	"fmt"
@@ -18,58 +16,70 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
+	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
+	"github.com/aws/smithy-go"
+	smithyhttp "github.com/aws/smithy-go/transport/http"
 
 	"scoutfs/internal/base/text"
 )
 
-// issued is credentials as programs, metadata services and STS write them.
-type issued struct {
-	AccessKeyID                          string `xml:"AccessKeyId"`
-	SecretAccessKey, SessionToken, Token string
-	Expiration                           time.Time
-}
+// issuerClient carries the requests of the SDK's providers. Alone they would read an answer of any
+// length, and quote it in their errors.
+type issuerClient struct{ web *http.Client }
 
-func (i issued) credentials() aws.Credentials {
-	return aws.Credentials{
-		AccessKeyID: i.AccessKeyID, SecretAccessKey: i.SecretAccessKey, SessionToken: cmp.Or(i.SessionToken, i.Token),
-		Expires: i.Expiration,
-	}
-}
-
-// errNoKeys does not have the error of a decoder, which may quote a secret.
-var errNoKeys = errors.New("the answer must have AccessKeyId, SecretAccessKey, and any Expiration as in RFC 3339")
-
-func decodeCredentials(b []byte) (aws.Credentials, error) {
-	var i issued
-	if json.Unmarshal(b, &i) != nil || i.AccessKeyID == "" || i.SecretAccessKey == "" {
-		return aws.Credentials{}, errNoKeys
-	}
-	return i.credentials(), nil
-}
-
-// send returns the body of the answer to a request.
-func send(web *http.Client, r *http.Request) ([]byte, error) {
-	response, err := web.Do(r)
+func (c issuerClient) Do(r *http.Request) (*http.Response, error) {
+	response, err := c.web.Do(r)
 	if err != nil {
 		return nil, err
 	}
-	defer response.Body.Close()
 	b, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
-	if err != nil || response.StatusCode == http.StatusOK {
-		return b, err
-	}
+	response.Body.Close()
+	response.Body = io.NopCloser(bytes.NewReader(b))
 	var refusal struct {
 		Error struct{ Code, Message string }
 	}
-	if xml.Unmarshal(b, &refusal) == nil && refusal.Error.Code != "" {
+	switch {
+	case err != nil:
+		return nil, err
+	case string(bytes.TrimSpace(b)) == "null": // the provider for containers would panic
+		return nil, errNoKeys
+	case response.StatusCode == http.StatusOK:
+		return response, nil
+	case xml.Unmarshal(b, &refusal) == nil && refusal.Error.Code != "":
 		return nil, fmt.Errorf("%s answers %.300q", r.URL.Host, refusal.Error.Code+": "+refusal.Error.Message)
 	}
 	return nil, fmt.Errorf("%s answers HTTP %d", r.URL.Host, response.StatusCode)
+}
+
+// localClient reaches the services of this machine past any proxy.
+func (id *identity) localClient() issuerClient {
+	direct := id.web.Transport.(*http.Transport).Clone()
+	direct.Proxy = nil
+	direct.DisableKeepAlives = true
+	return issuerClient{&http.Client{Transport: direct, CheckRedirect: id.web.CheckRedirect}}
+}
+
+// ask shortens the error of a provider, and drops that of its decoder.
+func ask(ctx context.Context, provider aws.CredentialsProvider) (aws.Credentials, error) {
+	c, err := provider.Retrieve(ctx)
+	if failure, ok := errors.AsType[*smithyhttp.RequestSendError](err); ok {
+		return c, failure.Err
+	}
+	_, isGarbled := errors.AsType[*smithy.DeserializationError](err)
+	if _, isBadTime := errors.AsType[*time.ParseError](err); isGarbled || isBadTime {
+		return c, errNoKeys
+	}
+	return c, err
 }
 
 var regionName = regexp.MustCompile(`^[a-z]+(-[a-z]+)+-\d+$`)
@@ -94,66 +104,44 @@ func (id *identity) assumeRole(ctx context.Context, p profile, source aws.Creden
 	if err != nil {
 		return c, err
 	}
-	form := url.Values{
-		"Action": {"AssumeRole"}, "Version": {"2011-06-15"}, "RoleArn": {p["role_arn"]},
-		"RoleSessionName": {cmp.Or(p["role_session_name"], "scoutfs-archive")},
+	seconds, err := strconv.ParseUint(cmp.Or(p["duration_seconds"], "0"), 10, 31)
+	if err != nil {
+		return c, fmt.Errorf("assume the role %s: duration_seconds must be a number", p["role_arn"])
 	}
-	for name, setting := range map[string]string{"ExternalId": "external_id", "DurationSeconds": "duration_seconds"} {
-		if p[setting] != "" {
-			form.Set(name, p[setting])
-		}
-	}
+	duration := time.Duration(seconds) * time.Second
+	session := cmp.Or(p["role_session_name"], "scoutfs-archive")
+	client := sts.New(sts.Options{
+		Region: id.region, BaseEndpoint: &endpoint, HTTPClient: issuerClient{id.web}, Retryer: aws.NopRetryer{},
+		Credentials: credentials.StaticCredentialsProvider{Value: source},
+	})
+	var provider aws.CredentialsProvider
 	if file := p["web_identity_token_file"]; file != "" {
-		token, err := readToken(file)
-		if err != nil {
-			return c, err
-		}
-		form.Set("Action", "AssumeRoleWithWebIdentity")
-		form.Set("WebIdentityToken", token)
+		provider = stscreds.NewWebIdentityRoleProvider(client, p["role_arn"], tokenFile(file),
+			func(o *stscreds.WebIdentityRoleOptions) {
+				o.RoleSessionName = session
+				o.Duration = duration
+			})
+	} else {
+		provider = stscreds.NewAssumeRoleProvider(client, p["role_arn"], func(o *stscreds.AssumeRoleOptions) {
+			o.RoleSessionName = session
+			o.Duration = cmp.Or(duration, time.Hour) // the default of STS; that of the SDK is 15 minutes
+			if external := p["external_id"]; external != "" {
+				o.ExternalID = &external
+			}
+		})
 	}
-	body := form.Encode()
-	r, err := http.NewRequestWithContext(ctx, "POST", endpoint, strings.NewReader(body))
-	if err != nil {
-		return c, err
-	}
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	if sum := sha256.Sum256([]byte(body)); source.HasKeys() {
-		err := v4.NewSigner().SignHTTP(ctx, source, r, hex.EncodeToString(sum[:]), "sts", id.region, time.Now())
-		if err != nil {
-			return c, err
-		}
-	}
-	b, err := send(id.web, r)
-	if err != nil {
+	if c, err = ask(ctx, provider); err != nil {
 		return c, fmt.Errorf("assume the role %s: %w", p["role_arn"], err)
 	}
-	var answer struct {
-		Role *issued `xml:"AssumeRoleResult>Credentials"`
-		Web  *issued `xml:"AssumeRoleWithWebIdentityResult>Credentials"`
-	}
-	if xml.Unmarshal(b, &answer) != nil || answer.Role == nil && answer.Web == nil {
-		return c, errNoKeys
-	}
-	return cmp.Or(answer.Role, answer.Web).credentials(), nil
+	return c, nil
 }
 
-func readToken(file string) (string, error) {
-	b, err := text.ReadFile(file, text.MaxConfig)
-	return strings.TrimSpace(string(b)), err
-}
+// tokenFile is the name of a file with a token, which may be followed by a newline.
+type tokenFile string
 
-// askLocal sends a request with one header to a service of this machine, past any proxy.
-func (id *identity) askLocal(ctx context.Context, method, address, header, value string) ([]byte, error) {
-	r, err := http.NewRequestWithContext(ctx, method, address, nil)
-	if err != nil {
-		return nil, err
-	}
-	if value != "" {
-		r.Header.Set(header, value)
-	}
-	web, direct := *id.web, id.web.Transport.(*http.Transport).Clone()
-	direct.Proxy, direct.DisableKeepAlives, web.Transport = nil, true, direct
-	return send(&web, r)
+func (f tokenFile) GetIdentityToken() ([]byte, error) {
+	b, err := text.ReadFile(string(f), text.MaxConfig)
+	return bytes.TrimSpace(b), err
 }
 
 // ofInstance asks the metadata service of EC2, in version 2 of its protocol.
@@ -161,22 +149,12 @@ func (id *identity) ofInstance(ctx context.Context, p profile) (c aws.Credential
 	if strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
 		return c, errors.New("AWS_EC2_METADATA_DISABLED forbids this host to ask the metadata service")
 	}
-	base := strings.TrimSuffix(cmp.Or(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"),
-		p["ec2_metadata_service_endpoint"], "http://169.254.169.254"), "/")
-	token, err := id.askLocal(ctx, "PUT", base+"/latest/api/token", "X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "300")
-	if err != nil {
-		return c, err
-	}
-	const roles, header = "/latest/meta-data/iam/security-credentials/", "X-Aws-Ec2-Metadata-Token"
-	b, err := id.askLocal(ctx, "GET", base+roles, header, string(token))
-	if err != nil {
-		return c, fmt.Errorf("find the role of the instance: %w", err)
-	}
-	role, _, _ := strings.Cut(strings.TrimSpace(string(b)), "\n")
-	if b, err = id.askLocal(ctx, "GET", base+roles+role, header, string(token)); err != nil {
-		return c, err
-	}
-	return decodeCredentials(b)
+	client := imds.New(imds.Options{
+		Endpoint:   cmp.Or(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), p["ec2_metadata_service_endpoint"]),
+		HTTPClient: id.localClient(), Retryer: aws.NopRetryer{},
+		EnableFallback: aws.FalseTernary, DisableDefaultTimeout: true,
+	})
+	return ask(ctx, ec2rolecreds.New(func(o *ec2rolecreds.Options) { o.Client = client }))
 }
 
 // containerHosts are the addresses at which ECS and EKS serve credentials.
@@ -197,15 +175,15 @@ func (id *identity) ofContainer(ctx context.Context) (c aws.Credentials, _ error
 		!slices.Contains(containerHosts, u.Hostname()) {
 		return c, errors.New("AWS_CONTAINER_CREDENTIALS_FULL_URI must use https for another machine")
 	}
-	token := os.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN")
+	token := []byte(os.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN"))
 	if file := os.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"); file != "" {
-		if token, err = readToken(file); err != nil {
+		if token, err = tokenFile(file).GetIdentityToken(); err != nil {
 			return c, err
 		}
 	}
-	b, err := id.askLocal(ctx, "GET", address, "Authorization", token)
-	if err != nil {
-		return c, err
-	}
-	return decodeCredentials(b)
+	return ask(ctx, endpointcreds.New(address, func(o *endpointcreds.Options) {
+		o.HTTPClient = id.localClient()
+		o.Retryer = aws.NopRetryer{}
+		o.AuthorizationToken = string(token)
+	}))
 }
