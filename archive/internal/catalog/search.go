@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/format"
@@ -127,12 +128,29 @@ func (s *Source) isNeedless(at destination.Place, wantsCopies bool) bool {
 
 // isSearched reports whether the entries of an object count in a search.
 func (s *Source) isSearched(at destination.Place, wantsCopies bool) bool {
-	first := 0
-	if len(s.dumps) > 0 && (s.dumps[0].HasEarlier || s.isCut) && !s.dumps[0].isPartial() && !s.hasDamage {
-		first = 1 // a repack has given up what was deleted before it
+	if _, exists := s.Objects[at]; !exists || s.failed[at] || copier.HasEmptyIndex(at.Object) {
+		return false
 	}
-	_, exists := s.Objects[at]
-	return exists && !s.failed[at] && s.isOf(at, first, uncovered) && !s.isNeedless(at, wantsCopies)
+	// A complete dump has all files that existed at its time. So a search that starts there can skip
+	// the objects that this dump covers. A damaged or partial dump proves nothing.
+	if s.startsAtOldestDump() && s.oldestDumpIsComplete() && s.isCoveredByOldestDump(at) {
+		return false
+	}
+	return !s.isNeedless(at, wantsCopies)
+}
+
+// startsAtOldestDump reports whether a search leaves out the files that were deleted before the
+// oldest dump. Either a repack has given them up, or the search asks for a later state.
+func (s *Source) startsAtOldestDump() bool {
+	return len(s.dumps) > 0 && (s.dumps[0].HasEarlier || s.isCut)
+}
+
+// oldestDumpIsComplete is false after damage to any dump, since that may have been the oldest.
+func (s *Source) oldestDumpIsComplete() bool { return !s.dumps[0].isPartial() && !s.hasDamage }
+
+func (s *Source) isCoveredByOldestDump(at destination.Place) bool {
+	generation, isCovered := s.generations[at]
+	return isCovered && generation == 0
 }
 
 func (s *Source) searched(wantsCopies bool) (list []destination.Place) {
