@@ -193,9 +193,7 @@ func (r *round) read(ctx context.Context, t *inode.Table, from *destination.Fetc
 	case it.source == nil:
 		return t.ReadOnline(ctx, w, it.File, it.layout, it.anyVersion)
 	}
-	if it.source.Destination != r.to { // another destination must not hold this one up
-		ctx = destination.Hasty(ctx)
-	}
+	from.IsHasty = it.source.Destination != r.to // another destination must not hold this one up
 	_, err := from.Read(ctx, inode.Padded(w, it.Size), it.source)
 	return err
 }

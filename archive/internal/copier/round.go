@@ -94,7 +94,7 @@ func (r *round) postpone(pause time.Duration, ino format.Ino) {
 // inodes are sorted.
 func (r *round) gather(ctx context.Context, inos []format.Ino) (rest []format.Ino) {
 	slices.Sort(inos)
-	from := r.destinations.NewFetcher()
+	from := r.destinations.Hasty().NewFetcher()
 	defer from.Close()
 	for f, err := range r.inodes.Each(inos, inode.Whole) {
 		if err != nil {
@@ -157,7 +157,7 @@ func (r *round) chooseSource(ctx context.Context, from *destination.Fetcher, it 
 	} else if list := r.inodes.Sources(it.File); len(list) == 0 || list[0].Damaged {
 		return inode.ErrNoCopy
 	} else if it.source, it.layout = list[0], layout.Whole(it.Size); it.source.IsSparse() {
-		it.layout, err = from.Layout(destination.Hasty(ctx), it.source)
+		it.layout, err = from.Layout(ctx, it.source)
 		it.layout = inode.PaddedMap(it.layout, it.Size)
 	}
 	holes := it.Size - it.layout.Bytes()
@@ -181,7 +181,7 @@ func (r *round) isBesideOldAgent() (bool, error) {
 }
 
 func (r *round) run(ctx context.Context) error {
-	r.inodes.Verify(ctx, r.checks, nil, func(c inode.Check, err error) {
+	r.inodes.Verify(ctx, r.destinations, r.checks, nil, func(c inode.Check, err error) {
 		if errors.Is(err, objects.ErrCold) {
 			r.postpone(retryFile, c.File.Ino)
 		} else if err != nil {

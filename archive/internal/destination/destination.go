@@ -58,6 +58,12 @@ func (s Store) Owner(ctx context.Context) (o Owner, nr int, _ error) {
 
 // Set is the destinations of the policy that is in force.
 type Set struct {
+	*shared
+	isHasty bool
+}
+
+// shared is what a set has in common with the result of [Set.Hasty].
+type shared struct {
 	env  *env.Env
 	dir  *state.Dir
 	ring atomic.Pointer[sealed.Ring] // all keys that this process has seen
@@ -69,8 +75,14 @@ type Set struct {
 
 // NewSet returns the destinations of an archive.
 func NewSet(e *env.Env, dir *state.Dir) *Set {
-	return &Set{env: e, dir: dir, known: make(map[[2]string]*Destination), unsaved: make(map[countKey]uint64)}
+	return &Set{shared: &shared{
+		env: e, dir: dir, known: make(map[[2]string]*Destination), unsaved: make(map[countKey]uint64),
+	}}
 }
+
+// Hasty returns the same destinations for a caller that has another one to turn to. Calls to their
+// stores fail after 10 s without progress.
+func (set *Set) Hasty() *Set { return &Set{shared: set.shared, isHasty: true} }
 
 // Destination is what this process knows of a destination.
 type Destination struct {
@@ -78,7 +90,7 @@ type Destination struct {
 	// Reads and Writes are apart, since a full destination still serves recalls.
 	Reads, Writes Health
 
-	store Store // +checklocks:Set.mu; zero until it was reached
+	store Store // +checklocks:shared.mu; zero until it was reached
 }
 
 // Get returns a destination by its name.
@@ -107,6 +119,12 @@ func (set *Set) Failing() map[string]string {
 // Store returns the store of a destination for reading. Another disk at its address would make all
 // copies look lost, so the marker must fit.
 func (set *Set) Store(ctx context.Context, name string) (Store, error) {
+	s, err := set.sharedStore(ctx, name)
+	s.isHasty = set.isHasty
+	return s, err
+}
+
+func (set *Set) sharedStore(ctx context.Context, name string) (Store, error) {
 	d := set.Get(name)
 	set.mu.Lock()
 	s := d.store

@@ -71,6 +71,8 @@ type Fetcher struct {
 	// Pace is called with the number of bytes of each read, also between copies. Its error ends the
 	// reading. It may be nil.
 	Pace func(n int) error
+	// IsHasty gives the requests that start from now on the time limit of [Set.Hasty].
+	IsHasty bool
 
 	set  *Set
 	ends map[Place]int64 // of the last announced copy
@@ -87,8 +89,11 @@ type Fetcher struct {
 
 // NewFetcher returns a fetcher. The caller must close it.
 func (set *Set) NewFetcher() *Fetcher {
-	return &Fetcher{set: set, ends: make(map[Place]int64), errs: make(map[Place]error)}
+	return &Fetcher{IsHasty: set.isHasty, set: set, ends: make(map[Place]int64), errs: make(map[Place]error)}
 }
+
+// Destinations returns the destinations with the time limit that the fetcher has now.
+func (f *Fetcher) Destinations() *Set { return &Set{shared: f.set.shared, isHasty: f.IsHasty} }
 
 // Announce says that a copy will be read.
 func (f *Fetcher) Announce(c *container.Copy) {
@@ -188,7 +193,7 @@ func (f *Fetcher) seekTo(ctx context.Context, at Place, r layout.Range, until, g
 	if f.end == toTheEnd {
 		n = -1
 	}
-	s, err := f.set.Store(ctx, at.Destination)
+	s, err := f.Destinations().Store(ctx, at.Destination)
 	if err == nil {
 		f.body, f.done, err = s.openAt(ctx, at, f.pos, n)
 	}
@@ -233,7 +238,7 @@ func (f *Fetcher) fill(ctx context.Context, b []byte) error {
 
 // lost returns the error for a copy that is wrong or gone, unless the whole disk is another one.
 func (f *Fetcher) lost(ctx context.Context, why error) error {
-	if _, err := f.set.Checked(ctx, f.at.Destination); err != nil {
+	if _, err := f.Destinations().Checked(ctx, f.at.Destination); err != nil {
 		return f.failed(ctx, fmt.Errorf("destination %s: %v", f.at.Destination, err))
 	}
 	return &FetchError{why, true}

@@ -15,7 +15,7 @@ func (s Store) Retain(ctx context.Context, key string, until time.Time) error {
 	if !ok || s.Traits().Lock == 0 {
 		return nil
 	}
-	dog := newWatchdog(ctx)
+	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	return dog.explain(s, r.Retain(dog.ctx, key, until))
 }

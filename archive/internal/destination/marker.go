@@ -38,7 +38,8 @@ const sealedFormat = 1
 // Open returns the store at an address and its marker, which is zero if it has none. The error
 // matches [sealed.ErrKey] unless this process has all keys of the store.
 func (set *Set) Open(ctx context.Context, address string) (s Store, _ Marker, err error) {
-	dog := newWatchdog(ctx)
+	s.isHasty = set.isHasty
+	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	if s.raw, err = set.env.OpenStore(dog.ctx, address); err != nil {
 		return s, Marker{}, err

@@ -38,12 +38,13 @@ func (set *Set) SortForRecall(ctx context.Context, places []Place) {
 }
 
 func (set *Set) positions(ctx context.Context, name string, keys []string) map[string]string {
-	s, err := set.Store(Hasty(ctx), name)
+	s, err := set.Hasty().Store(ctx, name)
 	store, ok := s.raw.(traits.Ordered)
 	if err != nil || !ok {
 		return nil
 	}
-	dog := newWatchdog(ctx)
+	s.isHasty = false // the destination has answered, and may need long to find many objects
+	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	positions, err := store.Positions(dog.ctx, ObjectsPrefix, keys)
 	if err != nil {

@@ -134,7 +134,7 @@ func (s Store) HasOldKey(ctx context.Context, o objects.Info) (bool, error) {
 	if o.Cold || s.Traits().IsSlow {
 		slices.Reverse(keys)
 	}
-	dog := newWatchdog(ctx)
+	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	var objectErr error
 	for _, key := range keys {
@@ -153,7 +153,7 @@ func (s Store) HasOldKey(ctx context.Context, o objects.Info) (bool, error) {
 }
 
 func (s Store) warm(ctx context.Context, key string) error {
-	dog := newWatchdog(ctx)
+	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	return dog.explain(s, s.raw.Warm(dog.ctx, key))
 }
@@ -183,7 +183,7 @@ func (s Store) Measure(ctx context.Context, o objects.Info) (_ objects.Info, err
 			return o, err
 		}
 	}
-	dog := newWatchdog(ctx)
+	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	if o.Size, err = s.seal.Size(dog.ctx, o.Key); errors.Is(err, objects.ErrCold) {
 		o.Size, o.Cold = UnknownSize, true

@@ -77,7 +77,7 @@ func (s Store) warmAll(ctx context.Context, set layout.Set) error {
 	if err != nil {
 		return err
 	}
-	dog := newWatchdog(ctx)
+	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	for _, o := range list {
 		dog.restart(0)

@@ -49,9 +49,10 @@ func ObjectID(key string) string {
 }
 
 const (
-	// stallTime is how long a call to a store may make no progress, unless its context says
-	// otherwise.
+	// stallTime is how long a call to a store may make no progress.
 	stallTime = 5 * time.Minute
+	// hastyStallTime replaces stallTime for a caller that has another destination to turn to.
+	hastyStallTime = 10 * time.Second
 	// maxRecord bounds what is read of a marker or an owner, in bytes.
 	maxRecord = 4 << 20
 	// maxSummary does so for the summary of a dump, which lists objects.
@@ -60,14 +61,6 @@ const (
 
 // ErrStalled says that a call to a store was given up.
 var ErrStalled = fmt.Errorf("the destination makes no progress: %w", unix.ETIMEDOUT)
-
-type stallKey struct{}
-
-// Hasty returns a context whose calls to stores fail after 10 s without progress. It is for a
-// caller that has another destination to turn to.
-func Hasty(ctx context.Context) context.Context {
-	return context.WithValue(ctx, stallKey{}, 10*time.Second)
-}
 
 // watchdog ends its context when the store has reported no progress for too long.
 type watchdog struct {
@@ -80,10 +73,10 @@ type watchdog struct {
 	allowed time.Duration // +checklocks:mu; after each report, 0 during a pause
 }
 
-func newWatchdog(ctx context.Context) *watchdog {
-	limit, ok := ctx.Value(stallKey{}).(time.Duration)
-	if !ok {
-		limit = stallTime
+func (s Store) newWatchdog(ctx context.Context) *watchdog {
+	limit := stallTime
+	if s.isHasty {
+		limit = hastyStallTime
 	}
 	w := &watchdog{limit: limit, allowed: limit}
 	ctx, w.cancel = context.WithCancelCause(ctx)
@@ -132,6 +125,7 @@ type Store struct {
 	raw           objects.Store
 	seal          *sealed.Store // the same as raw; nil if the destination is plain
 	reads, writes *limiter      // nil without a policy
+	isHasty       bool          // see [Set.Hasty]
 }
 
 // String returns the address, without secrets.
@@ -140,7 +134,7 @@ func (s Store) String() string { return s.raw.String() }
 // List returns the objects whose keys start with prefix, sorted by key. Their sizes are right only
 // after [Store.Measure].
 func (s Store) List(ctx context.Context, prefix string) (list []objects.Info, _ error) {
-	dog := newWatchdog(ctx)
+	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	for info, err := range s.raw.List(dog.ctx, prefix) {
 		if err != nil {
@@ -154,7 +148,7 @@ func (s Store) List(ctx context.Context, prefix string) (list []objects.Info, _ 
 
 // Stat describes an object. The size may be [UnknownSize].
 func (s Store) Stat(ctx context.Context, key string) (objects.Info, error) {
-	dog := newWatchdog(ctx)
+	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	info, err := s.raw.Stat(dog.ctx, key)
 	if err != nil {
@@ -166,14 +160,14 @@ func (s Store) Stat(ctx context.Context, key string) (objects.Info, error) {
 
 // Delete removes an object.
 func (s Store) Delete(ctx context.Context, key string) error {
-	dog := newWatchdog(ctx)
+	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	return dog.explain(s, s.raw.Delete(dog.ctx, key))
 }
 
 // Open reads n bytes of an object, or up to its end if n is -1. It asks for an object that is cold.
 func (s Store) Open(ctx context.Context, key string, off, n int64) (_ io.Reader, done func(), _ error) {
-	dog := newWatchdog(ctx)
+	dog := s.newWatchdog(ctx)
 	body, err := s.raw.Open(dog.ctx, key, off, n)
 	if errors.Is(err, objects.ErrCold) {
 		err = env.First(s.raw.Warm(dog.ctx, key), explainCold(key, err))
@@ -248,7 +242,7 @@ func (s Store) Create(ctx context.Context, key string, size int64) (_ io.Writer,
 }
 
 func (s Store) createUnbuffered(ctx context.Context, key string, size int64) (_ io.Writer, end func(error) error) {
-	dog := newWatchdog(ctx)
+	dog := s.newWatchdog(ctx)
 	r, w := io.Pipe()
 	stored := make(chan error, 1)
 	go func() {

@@ -158,10 +158,11 @@ type Check struct {
 
 // Verify reads copies object by object, and records what it finds. pace is
 // [destination.Fetcher.Pace].
-func (t *Table) Verify(ctx context.Context, list []Check, pace func(n int) error, done func(Check, error)) {
+func (t *Table) Verify(ctx context.Context, set *destination.Set, list []Check, pace func(n int) error,
+	done func(Check, error)) {
 	slices.SortFunc(list, func(x, y Check) int { return destination.Compare(x.Copy, y.Copy) })
 	ctx = sealed.Fresh(ctx)
-	from := t.destinations.NewFetcher()
+	from := set.NewFetcher()
 	defer from.Close()
 	from.Pace = pace
 	for _, c := range list {
@@ -181,7 +182,7 @@ func (t *Table) Verify(ctx context.Context, list []Check, pace func(n int) error
 		if ctx.Err() != nil {
 			return
 		}
-		t.destinations.CountVerification(c.Copy.Destination, err)
+		set.CountVerification(c.Copy.Destination, err)
 		if destination.IsLost(err) {
 			t.MarkDamaged(c.File, c.Copy, err)
 		} else if err == nil {

@@ -128,7 +128,7 @@ func (v *verifier) flush(ctx context.Context) error {
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	v.inodes.Verify(ctx, v.checks, v.pace, func(c inode.Check, err error) {
+	v.inodes.Verify(ctx, v.destinations, v.checks, v.pace, func(c inode.Check, err error) {
 		switch v.seen[c.Copy.Object] = true; {
 		case err == nil:
 			v.env.Count(v.report, c.File.Size)

@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/format"
@@ -72,7 +71,7 @@ func (r *Releaser) Free(ctx context.Context, n int64) (env.Report, error) {
 // free releases about n bytes. It passes over the files of a destination that hangs. It ranks all
 // releasable files first, but while isUrgent holds it takes turns with releasing the best so far.
 func (r *Releaser) free(ctx context.Context, n int64, isUrgent func() bool) (env.Report, error) {
-	c := &choice{pass: r.newPass(), want: n, start: r.env.Now().Unix()}
+	c := &choice{pass: r.newPass(r.destinations.Hasty()), want: n, start: r.env.Now().Unix()}
 	since := time.Now()
 	err := r.env.Volume.Search(inode.StateMark(inode.Releasable), func(inos []format.Ino) error {
 		for step := range slices.Chunk(inos, searchStep) {
@@ -207,7 +206,7 @@ func (c *choice) releaseFirst(ctx context.Context) {
 			files = append(files, f)
 		}
 	}
-	c.release(destination.Hasty(ctx), files, func(i int, err error) { c.failed(files[i].Ino, err) })
+	c.release(ctx, files, func(i int, err error) { c.failed(files[i].Ino, err) })
 }
 
 // confirm takes the first n candidates, and returns those that the mount ranks first too. It drops

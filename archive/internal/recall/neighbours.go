@@ -277,7 +277,7 @@ func (a *readAhead) stageNext(ctx context.Context, offset int64) (int64, error) 
 // fetch reads files until another application waits, and returns how many of the inodes it has
 // dealt with.
 func (a *readAhead) fetch(ctx context.Context, b *smallBatch, inos []format.Ino) (int, error) {
-	from := a.destinations.NewFetcher()
+	from := a.destinations.Hasty().NewFetcher()
 	defer from.Close()
 	from.Pace = func(n int) error { a.env.Progress(int64(n)); return nil }
 	wanted := make(map[format.Ino]*recall)
@@ -297,7 +297,7 @@ func (a *readAhead) fetch(ctx context.Context, b *smallBatch, inos []format.Ino)
 			return i, ctx.Err()
 		}
 		if rc := wanted[ino]; rc != nil {
-			if err := b.fetch(destination.Hasty(ctx), from, rc); err != nil && !destination.IsLost(err) {
+			if err := b.fetch(ctx, from, rc); err != nil && !destination.IsLost(err) {
 				return i, err
 			}
 		}

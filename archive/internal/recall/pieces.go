@@ -34,13 +34,6 @@ const (
 	restRepeat = time.Minute
 )
 
-type waitersKey struct{}
-
-// forWaiters marks the recalls that go where applications wait, and leave the rest to a job.
-func forWaiters(ctx context.Context) context.Context {
-	return context.WithValue(ctx, waitersKey{}, true)
-}
-
 // attempt is what the reading of one copy has achieved, beside its error.
 type attempt struct {
 	isPartial bool       // not all of the copy was compared
@@ -68,25 +61,25 @@ type pieceRecall struct {
 }
 
 // stageCopy stages a file in pieces, or whole if the copy has no table that can be trusted.
-func (r *Recaller) stageCopy(ctx context.Context, from *destination.Fetcher, rc *recall, c *container.Copy) error {
+func (r *round) stageCopy(ctx context.Context, rc *recall, c *container.Copy) error {
 	if !r.canStagePieces(rc, c) {
-		return r.stageOnce(ctx, from, rc.File, c)
+		return r.stageOnce(ctx, r.from, rc.File, c)
 	}
-	table, err := from.Pieces(ctx, c)
+	table, err := r.from.Pieces(ctx, c)
 	if errors.Is(err, layout.ErrBadPieces) {
-		return r.stageOnce(ctx, from, rc.File, c)
+		return r.stageOnce(ctx, r.from, rc.File, c)
 	}
 	if err != nil {
 		return err
 	}
 	if err := r.inodes.MarkStaging(rc.File); err != nil { // a full metadata device must not stop a recall
-		return r.stageOnce(ctx, from, rc.File, c)
+		return r.stageOnce(ctx, r.from, rc.File, c)
 	}
 	r.releaser.staging.Store(rc.Ino, nil)
 	defer r.releaser.staging.Delete(rc.Ino)
-	p := &pieceRecall{Recaller: r, file: rc, from: from, copy: c, table: table}
+	p := &pieceRecall{Recaller: r.Recaller, file: rc, from: r.from, copy: c, table: table}
 	defer func() { rc.last.isPartial = p.inOrder < table.Len() }()
-	if ctx.Value(waitersKey{}) != nil {
+	if r.followsWaiters {
 		return p.followWaiters(ctx)
 	}
 	return p.stageAll(ctx)
@@ -95,7 +88,7 @@ func (r *Recaller) stageCopy(ctx context.Context, from *destination.Fetcher, rc 
 func (p *pieceRecall) stageAll(ctx context.Context) error {
 	if set := layout.SetOf(p.copy.Object); set != "" {
 		// The reads report an error.
-		if s, err := p.destinations.Store(ctx, p.copy.Destination); err == nil && !s.Traits().IsSerial {
+		if s, err := p.from.Destinations().Store(ctx, p.copy.Destination); err == nil && !s.Traits().IsSerial {
 			return p.stageSegments(ctx, set.Size())
 		}
 	}

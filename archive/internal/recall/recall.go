@@ -129,11 +129,16 @@ func (r *Recaller) slotsOf(name string) *syncs.FairSlots {
 	return r.slots[name]
 }
 
+// options say how files are recalled.
+type options struct {
+	pace           func(int) error // see [destination.Fetcher.Pace]; its error stops the recall
+	batchesSmall   bool            // small files wait for each other, and are staged together
+	followsWaiters bool            // the recall goes where applications wait, and leaves the rest to a job
+}
+
 // recallAll stages files in the order of their objects, then those whose copy failed from their
-// next one. pace is [destination.Fetcher.Pace]; the call ends if that fails. Small files wait
-// for each other in the batch, unless that is nil.
-func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, pace func(int) error, small *smallBatch,
-	done func(*recall)) {
+// next one. It calls done for each file that needs no further try.
+func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, o options, done func(*recall)) {
 	var list []*recall
 	for _, f := range files {
 		rc := &recall{File: f, outcome: failed, err: inode.ErrNoCopy, lost: make(map[*container.Copy]error)}
@@ -147,56 +152,10 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, pace func
 		r.finish(rc)
 		done(rc)
 	}
-	for ; len(list) > 0; small = nil {
-		list = r.tryFirst(ctx, list, pace, small, done)
+	for len(list) > 0 {
+		list = r.tryFirst(ctx, list, o, done)
+		o.batchesSmall = false // only a file that is staged alone can make room or report its failure
 	}
-}
-
-// tryFirst tries the first source of each file, and returns the files that need another try.
-func (r *Recaller) tryFirst(ctx context.Context, list []*recall, pace func(int) error, small *smallBatch,
-	done func(*recall)) (next []*recall) {
-	from := r.destinations.NewFetcher()
-	defer from.Close()
-	from.Pace = func(n int) error { r.env.Progress(int64(n)); return pace(n) }
-	slices.SortFunc(list, func(x, y *recall) int { return destination.Compare(x.sources[0].Copy, y.sources[0].Copy) })
-	for _, rc := range list {
-		from.Announce(rc.sources[0].Copy)
-	}
-	joins := func(i int) bool {
-		return small != nil && i < len(list) && isSmall(list[i].File, list[i].sources[0].Copy)
-	}
-	for i, rc := range list {
-		var err error
-		isBatched := joins(i)
-		if isBatched {
-			err = small.fetch(rc.context(ctx), from, rc)
-		} else {
-			err = r.stage(rc.context(ctx), from, rc)
-		}
-		isFetched := isBatched && err == nil
-		isBatchDue := isBatched && (small.isFull() || !joins(i+1))
-		if ctx.Err() != nil || (!isFetched || isBatchDue) && pace(0) != nil {
-			return nil
-		}
-		if isBatchDue {
-			staged, failed := r.stageSmall(small, requested)
-			for _, rc := range staged {
-				done(rc)
-			}
-			next = append(next, failed...)
-		}
-		if isFetched {
-			continue
-		}
-		rc.tried(err)
-		if len(rc.sources) > 0 {
-			next = append(next, rc)
-			continue
-		}
-		r.finish(rc)
-		done(rc)
-	}
-	return next
 }
 
 // isHasty reports whether the first source should be given up soon, since there is another good
@@ -205,13 +164,6 @@ func (rc *recall) isHasty() bool {
 	first := rc.sources[0]
 	return !first.isPatient && slices.ContainsFunc(rc.sources,
 		func(s source) bool { return s.Destination != first.Destination && !s.Damaged })
-}
-
-func (rc *recall) context(ctx context.Context) context.Context {
-	if rc.isHasty() {
-		return destination.Hasty(ctx)
-	}
-	return ctx
 }
 
 // tried records the outcome for the first source. It leaves no sources if another one would not

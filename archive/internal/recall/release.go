@@ -35,14 +35,15 @@ func NewReleaser(e *env.Env, dir *state.Dir, destinations *destination.Set, inod
 // pass is the release of some files. It asks once for each destination and each object.
 type pass struct {
 	*Releaser
+	from   *destination.Set // may be hasty
 	report env.Report
 	stores map[string]destination.Store
 	errs   map[string]error // of destinations
 	sizes  map[destination.Place]int64
 }
 
-func (r *Releaser) newPass() *pass {
-	return &pass{Releaser: r, stores: map[string]destination.Store{}, errs: map[string]error{},
+func (r *Releaser) newPass(from *destination.Set) *pass {
+	return &pass{Releaser: r, from: from, stores: map[string]destination.Store{}, errs: map[string]error{},
 		sizes: map[destination.Place]int64{}}
 }
 
@@ -50,7 +51,7 @@ func (r *Releaser) newPass() *pass {
 func (p *pass) objectSize(ctx context.Context, at destination.Place) (int64, error) {
 	name := at.Destination
 	if _, ok := p.stores[name]; !ok {
-		p.stores[name], p.errs[name] = p.destinations.Own(ctx, name)
+		p.stores[name], p.errs[name] = p.from.Own(ctx, name)
 	}
 	if size, ok := p.sizes[at]; ok || p.errs[name] != nil {
 		return size, p.errs[name]
@@ -85,7 +86,7 @@ func (p *pass) checkCopies(ctx context.Context, f *inode.File) error {
 		}
 	}
 	var failure error
-	p.inodes.Verify(ctx, stale, nil, func(c inode.Check, err error) {
+	p.inodes.Verify(ctx, p.from, stale, nil, func(c inode.Check, err error) {
 		failure = env.First(failure, env.Wrap(err, "verify its copy in %s", c.Copy.Destination))
 	})
 	return env.First(ctx.Err(), failure)
@@ -126,7 +127,7 @@ func (p *pass) releaseOne(ctx context.Context, t *inode.Table, f *inode.File) er
 // Release frees the space of the files at and below the paths. Those that their rule keeps online
 // are left out; those that lack a verified copy count as failed.
 func (r *Releaser) Release(ctx context.Context, paths []string) (env.Report, error) {
-	p := r.newPass()
+	p := r.newPass(r.destinations)
 	var files []*inode.File
 	var names []string
 	bytes := int64(0)

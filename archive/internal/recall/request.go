@@ -44,9 +44,9 @@ func (b Batch) Cold(ctx context.Context, destinations *destination.Set) (n int) 
 		if unreachable[at.Destination] {
 			continue
 		}
-		s, err := destinations.Store(destination.Hasty(ctx), at.Destination)
+		s, err := destinations.Hasty().Store(ctx, at.Destination)
 		if err == nil {
-			info, statErr := s.StatData(destination.Hasty(ctx), at.Object)
+			info, statErr := s.StatData(ctx, at.Object)
 			if err = env.Ignore(statErr, unix.ENOENT); info.Cold {
 				n++
 			}
@@ -196,7 +196,8 @@ func (r *Recaller) recallSome(ctx context.Context, wanted func(*state.Job) bool)
 		var pause time.Duration
 		for at, group := range r.byObject(files) {
 			done.Objects++
-			r.recallAll(ctx, group, r.yielding(ctx, j, r.slotsOf(at.Destination)), new(smallBatch), func(rc *recall) {
+			o := options{pace: r.yielding(ctx, j, r.slotsOf(at.Destination)), batchesSmall: true}
+			r.recallAll(ctx, group, o, func(rc *recall) {
 				if rc.outcome == staged {
 					r.env.Count(&done, rc.Size)
 				} else if rc.outcome != failed {

@@ -61,8 +61,8 @@ func (p *pieceRecall) stageSegments(ctx context.Context, size int64) (lost error
 }
 
 func (p *pieceRecall) stageShare(ctx context.Context, s *segmentShare, pace func(int) error) {
-	own := pieceRecall{Recaller: p.Recaller, file: &recall{File: p.file.File}, from: p.destinations.NewFetcher(),
-		copy: p.copy, table: p.table, inOrder: s.first}
+	own := pieceRecall{Recaller: p.Recaller, file: &recall{File: p.file.File},
+		from: p.from.Destinations().NewFetcher(), copy: p.copy, table: p.table, inOrder: s.first}
 	defer own.from.Close()
 	own.from.Pace = pace
 	s.err = own.stageRange(ctx, s.first, s.end, s.end)

@@ -25,7 +25,7 @@ import (
 const memoryFile = 4 << 20
 
 // stage brings a file back from a copy. If the volume is full it releases other files.
-func (r *Recaller) stage(ctx context.Context, from *destination.Fetcher, rc *recall) error {
+func (r *round) stage(ctx context.Context, rc *recall) error {
 	f, c := rc.File, rc.sources[0].Copy
 	rc.last = attempt{}
 	// After a restore the holes of a sparse file count as offline.
@@ -35,7 +35,7 @@ func (r *Recaller) stage(ctx context.Context, from *destination.Fetcher, rc *rec
 		return err
 	}
 	for {
-		if err = r.stageCopy(ctx, from, rc, c); !errors.Is(err, unix.ENOSPC) {
+		if err = r.stageCopy(ctx, rc, c); !errors.Is(err, unix.ENOSPC) {
 			break
 		}
 		if released, _ := r.releaser.Free(ctx, need); released.Files == 0 {

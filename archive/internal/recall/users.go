@@ -91,9 +91,10 @@ func (r *Recaller) FilesLeft(ctx context.Context, request string) (int64, error)
 // inode, and logs none.
 func (r *Releaser) ReleaseOf(ctx context.Context, uid uint32, inos []format.Ino) (env.Report, map[format.Ino]error,
 	error) {
-	p, failures := r.newPass(), make(map[format.Ino]error)
+	p := r.newPass(r.destinations.Hasty())
+	failures := make(map[format.Ino]error)
 	for _, ino := range inos {
-		if err := p.releaseOf(destination.Hasty(ctx), uid, ino); err != nil {
+		if err := p.releaseOf(ctx, uid, ino); err != nil {
 			failures[ino] = err
 		}
 	}

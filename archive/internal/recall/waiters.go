@@ -89,7 +89,8 @@ func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, a
 	files []*inode.File) {
 	defer r.neighbours.giveWay(at, files)()
 	defer r.slotsOf(at.Destination).Acquire(user)()
-	r.recallAll(forWaiters(ctx), files, func(int) error { return nil }, nil, func(rc *recall) {
+	o := options{pace: func(int) error { return nil }, followsWaiters: true}
+	r.recallAll(ctx, files, o, func(rc *recall) {
 		time.AfterFunc(rc.outcome.pause(), func() { r.active.Delete(rc.Ino) })
 		if rc.used == nil || r.env.Volume.MayWait() {
 			return

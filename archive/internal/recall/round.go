@@ -1,0 +1,131 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"context"
+	"slices"
+
+	"scoutfs/archive/internal/destination"
+)
+
+// round tries one source of each of some files.
+type round struct {
+	*Recaller
+	options
+	from *destination.Fetcher
+	done func(*recall)
+	next []*recall // the files that need another try
+}
+
+// tryFirst tries the first source of each file, and returns the files that need another try. It
+// returns none if the recall was stopped.
+func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done func(*recall)) []*recall {
+	from := r.destinations.NewFetcher()
+	defer from.Close()
+	from.Pace = func(n int) error {
+		r.env.Progress(int64(n))
+		return o.pace(n)
+	}
+	slices.SortFunc(list, func(x, y *recall) int { return destination.Compare(x.sources[0].Copy, y.sources[0].Copy) })
+	for _, rc := range list {
+		from.Announce(rc.sources[0].Copy)
+	}
+	try := &round{Recaller: r, options: o, from: from, done: done}
+	for _, run := range splitBySize(list) {
+		stage := try.stageEach
+		if run.isSmall && o.batchesSmall {
+			stage = try.stageBatches
+		}
+		if stage(ctx, run.files) != nil {
+			return nil
+		}
+	}
+	return try.next
+}
+
+// run is consecutive files of which all or none are small.
+type run struct {
+	files   []*recall
+	isSmall bool
+}
+
+// splitBySize keeps the order of the files, so that one request still reads each object.
+func splitBySize(list []*recall) (runs []run) {
+	for _, rc := range list {
+		small := isSmall(rc.File, rc.sources[0].Copy)
+		if len(runs) == 0 || runs[len(runs)-1].isSmall != small {
+			runs = append(runs, run{isSmall: small})
+		}
+		last := &runs[len(runs)-1]
+		last.files = append(last.files, rc)
+	}
+	return runs
+}
+
+// stageEach stages one file at a time. It fails only if the recall was stopped.
+func (r *round) stageEach(ctx context.Context, files []*recall) error {
+	for _, rc := range files {
+		r.from.IsHasty = rc.isHasty()
+		result := r.stage(ctx, rc)
+		if err := r.record(ctx, rc, result); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stageBatches stages many small files at a time. It fails only if the recall was stopped.
+func (r *round) stageBatches(ctx context.Context, files []*recall) error {
+	var batch smallBatch
+	for i, rc := range files {
+		if err := r.fetchInto(ctx, &batch, rc); err != nil {
+			return err
+		}
+		if !batch.isFull() && i < len(files)-1 {
+			continue
+		}
+		if err := r.yield(ctx); err != nil {
+			return err
+		}
+		staged, failed := r.stageSmall(&batch, requested)
+		for _, rc := range staged {
+			r.done(rc)
+		}
+		r.next = append(r.next, failed...)
+	}
+	return nil
+}
+
+// fetchInto adds a file to a batch, or records the failure of its source.
+func (r *round) fetchInto(ctx context.Context, batch *smallBatch, rc *recall) error {
+	r.from.IsHasty = rc.isHasty()
+	if result := batch.fetch(ctx, r.from, rc); result != nil {
+		return r.record(ctx, rc, result)
+	}
+	return ctx.Err()
+}
+
+// record finishes a file, or keeps it for the next round. If the recall was stopped it fails
+// instead, because the result then says nothing about the copy.
+func (r *round) record(ctx context.Context, rc *recall, result error) error {
+	if err := r.yield(ctx); err != nil {
+		return err
+	}
+	rc.tried(result)
+	if len(rc.sources) > 0 {
+		r.next = append(r.next, rc)
+		return nil
+	}
+	r.finish(rc)
+	r.done(rc)
+	return nil
+}
+
+// yield gives way to more urgent recalls, and fails if this one was stopped.
+func (r *round) yield(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return r.pace(0)
+}
