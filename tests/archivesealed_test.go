@@ -22,52 +22,116 @@ func sealedRecipe(t *testing.T) string {
 	return recipe
 }
 
+// step is do for a script that proves one claim. The last claim in the log is the one that failed.
+func (a archiver) step(claim, script string) {
+	a.t.Helper()
+	a.t.Log(claim)
+	a.do(script)
+}
+
 func TestArchiverSealed(t *testing.T) {
 	a := archiver{newVolume(t).mount()}
-	a.do(cutInto + `mkdir ../one t; refuses 'is in the volume' A init --encrypt --save-key t/key --to ../one .
-		says 'a lost key is a lost archive' A init --compress --encrypt --save-key ../key1 --to ../one .
-		cut_into 4200K; seq 700000 >t/hush-name; A run --now .; test -f ../one/segments/*1.zst.age
-		A init --rotate-key --save-key ../key2 .; random 5000 t/b; A run --now .; A dump .; cp -a t ../want
-		if grep -rq hush-name ../one; then false; fi
-		refuses 'Permission denied' setpriv --reuid 1234 --regid 1234 --clear-groups cat .scoutfs-archive/keys/*
-		mkdir ../plain; (key=../key2; archive=../one; cd ../plain; ` + sealedRecipe(t) + `)
-		diff -r ../plain/t ../want
-		refuses 'lacks key' A drill --key ../key1 .; says 'compared 2 files' A drill --key ../key2 .
-		rm .scoutfs-archive/keys/*; refuses 'the key is missing or wrong' A release t
-		refuses 'archive_key_missing' scoutfs health
-		A init --key ../key2 .; A release t; says 'moved 1 file' A repack --rekey .`)
+	a.do(`mkdir ../one t`)
+	a.step("the key cannot be saved in the volume", `
+		refuses 'is in the volume' A init --encrypt --save-key t/key --to ../one .`)
+	a.step("init warns of a lost key", `
+		says 'a lost key is a lost archive' A init --compress --encrypt --save-key ../key1 --to ../one .`)
+	a.step("segments are compressed and encrypted", cutInto+`
+		cut_into 4200K
+		seq 700000 >t/hush-name
+		A run --now .
+		test -f ../one/segments/*1.zst.age`)
+	a.step("copies and dumps go on with a new key", `
+		A init --rotate-key --save-key ../key2 .
+		random 5000 t/b
+		A run --now .
+		A dump .
+		cp -a t ../want`)
+	a.step("the destination shows no file name", `refuses '^$' grep -rl hush-name ../one`)
+	a.step("a user cannot read the keys", `
+		refuses 'Permission denied' setpriv --reuid 1234 --regid 1234 --clear-groups cat .scoutfs-archive/keys/*`)
+	a.step("the recipe of the manual recovers the files", `
+		mkdir ../plain
+		cd ../plain
+		key=../key2
+		archive=../one
+		(`+sealedRecipe(t)+`)
+		diff -r t ../want`)
+	a.step("the old key file lacks the new key", `refuses 'lacks key' A drill --key ../key1 .`)
+	a.step("the new key file has both keys", `says 'compared 2 files' A drill --key ../key2 .`)
+	a.step("no file is released without the keys", `
+		rm .scoutfs-archive/keys/*
+		refuses 'the key is missing or wrong' A release t`)
+	a.step("health reports the missing keys", `refuses 'archive_key_missing' scoutfs health`)
+	a.step("init puts the keys back", `
+		A init --key ../key2 .
+		A release t`)
+	a.step("a repack moves only the file with the old key", `says 'moved 1 file' A repack --rekey .`)
+
 	a.replaceVolume()
-	a.do(`refuses 'the key is missing or wrong' A restore --from ../one .; A restore --from ../one --key ../key2 .`)
+	a.step("a restore fails without the keys", `refuses 'the key is missing or wrong' A restore --from ../one .`)
+	a.step("a restore works with the key file", `A restore --from ../one --key ../key2 .`)
 	a.agent()
-	a.do(`diff -r t ../want`)
+	a.step("an agent recalls the restored files", `diff -r t ../want`)
 }
 
 func TestArchiverSealedProgram(t *testing.T) {
 	a := newTapeArchiver(newVolume(t).mount(), "--compress --encrypt --save-key ../key")
-	a.do(`mkdir t; for f in a b; do random 100000 t/$f; A run --now .; done; cp -a t ../want; A release t
-		: >../read; A stage t; diff -r t ../want; diff <(uniq ../read) <(tac ../written)
-		A dump .; says 'compared 2 files' A drill --key ../key .`)
+	a.step("the program stores two objects", `
+		mkdir t
+		random 100000 t/a
+		A run --now .
+		random 100000 t/b
+		A run --now .
+		cp -a t ../want
+		A release t`)
+	a.step("the files come back", `
+		: >../read
+		A stage t
+		diff -r t ../want`)
+	a.step("the objects were read in the program's order", `diff <(uniq ../read) <(tac ../written)`)
+	a.step("a drill works with the key file", `
+		A dump .
+		says 'compared 2 files' A drill --key ../key .`)
 }
 
-// TestReleaseRefusesSealed removes [storage], so that only the markers stop the release.
+// TestReleaseRefusesSealed: release 0.2 knows neither compression nor encryption.
 func TestReleaseRefusesSealed(t *testing.T) {
 	old := release02(t)
 	a := archiver{newVolume(t).mount()}
-	a.do(`mkdir ../one ../two; A init --compress --to ../one .
-		sed -i "s|^\[destinations\]|&\ncopy2 = '${PWD%/*}/two'|; s|^\[storage\]|&\ncopy2 = { encrypt = true }|
-			s|^copies = \[|&{ to = 'copy2' }, |" $policy; A init --save-key ../key .
-		random 5000 a; random 5000 b; A run --now .; A dump .; A release a; random 5000 c
-		mkdir ../before; cp -a ../one ../two ../before
-		O() { ` + old + ` archive "$@"; }
-		refuses 'storage' O run --once .
+	a.step("one destination is compressed, and one is encrypted", `
+		mkdir ../one ../two
+		A init --compress --to ../one .
+		sed -i "s|^\[destinations\]|&\ncopy2 = '${PWD%/*}/two'|" $policy
+		sed -i "s|^\[storage\]|&\ncopy2 = { encrypt = true }|" $policy
+		sed -i "s|^copies = \[|&{ to = 'copy2' }, |" $policy
+		A init --save-key ../key .`)
+	a.step("one file is released, one is releasable, and one is new", `
+		random 5000 a
+		random 5000 b
+		A run --now .
+		A dump .
+		A release a
+		random 5000 c
+		mkdir ../before
+		cp -a ../one ../two ../before`)
+	a.step("0.2 refuses the policy", `refuses 'storage' `+old+` archive run --once .`)
+	a.step("without [storage], the markers stop 0.2", `
 		sed -i '/^\[storage\]/d; /encrypt = /d' $policy
 		for command in 'run --now .' 'verify .' 'release b' 'repack .' 'dump .' 'drill .' 'init .'; do
-			refuses 'upgrade scoutfs' O $command
-		done
-		diff -r ../one ../before/one; diff -r ../two ../before/two
-		all released a; all releasable b; A verify .`)
+			refuses 'upgrade scoutfs' `+old+` archive $command
+		done`)
+	a.step("the destinations are unchanged", `
+		diff -r ../one ../before/one
+		diff -r ../two ../before/two`)
+	a.step("the files keep their states and copies", `
+		all released a
+		all releasable b
+		A verify .`)
+
 	a.replaceVolume()
-	a.do(`for from in one two; do refuses 'no object scoutfs-archive' ` + old +
-		` archive restore --from ../$from .; done
+	a.step("0.2 restores nothing", `
+		refuses 'no object scoutfs-archive' `+old+` archive restore --from ../one .
+		refuses 'no object scoutfs-archive' `+old+` archive restore --from ../two .
 		test -z "$(ls -A)"`)
 }
