@@ -12,14 +12,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
-// These tests open volumes and archives that releases have written. One archive is part of the
+// These tests open volumes and archives that releases have written. Two archives are part of the
 // project. The larger ones lie beside it, and their tests are skipped where they are missing.
 const (
-	storedArchive   = "testdata/archive/"
-	released44ad158 = golden + "released-44ad158/"
-	releasedCe639c2 = golden + "released-ce639c2/"
+	storedArchive = "testdata/archive/"
+	storedSealed  = "testdata/sealed/"
+	released01    = golden + "released-44ad158/"
+	released02    = golden + "released-ce639c2/"
+	released03    = golden + "released-cdfcae24/"
 )
 
 func needReleased(t *testing.T, dir string) {
@@ -58,10 +61,10 @@ func openArchive(v *volume) archiver {
 
 // restoreArchive makes a new volume in the place of an unpacked one, and restores it from the
 // destinations alone.
-func restoreArchive(v *volume, destinations ...string) archiver {
+func restoreArchive(v *volume, flags string) archiver {
 	v.must("mkfs", "-f", "-A", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
 	a := archiver{v.mount()}
-	a.do(`A restore --from ../` + strings.Join(destinations, " --from ../") + ` .
+	a.do(`A restore ` + flags + ` .
 		for task in dump repack drill verify; do setting ${task}_every '"0"'; done`)
 	return a
 }
@@ -92,16 +95,53 @@ func TestStoredArchive(t *testing.T) {
 
 // TestStoredArchiveRestore rebuilds the volume from the destinations that ce639c2 has written.
 func TestStoredArchiveRestore(t *testing.T) {
-	a := restoreArchive(unpackVolume(t, storedArchive+"archive.tar.zst", "."), "one", "two")
+	a := restoreArchive(unpackVolume(t, storedArchive+"archive.tar.zst", "."), "--from ../one --from ../two")
 	a.do(`test ! -e gone; says '^released ' A ls kept/online/file; says '^path = "kept/pinned"' cat $policy`)
 	a.agent()
 	expectSaid(a, "kept")
 }
 
+// TestStoredSealed reads the compressed and encrypted archive that release 0.3 has written.
+func TestStoredSealed(t *testing.T) {
+	a := openArchive(unpackVolume(t, storedSealed+"archive.tar.zst", "."))
+	a.step("the files are offline, and their copies are good", `
+		all released kept
+		A verify .`)
+	a.step("a deleted tree comes back", `
+		A undelete gone
+		A stage gone`)
+	expectSaid(a, "gone")
+	a.step("an older version comes back", `
+		A undelete --at "$(cat ../said/time)" --to old kept/twice
+		A stage old
+		says '^first version$' cat old/twice`)
+	a.agent()
+	expectSaid(a, "kept")
+}
+
+// TestStoredSealedRestore rebuilds the volume from that destination and its key file.
+func TestStoredSealedRestore(t *testing.T) {
+	a := restoreArchive(unpackVolume(t, storedSealed+"archive.tar.zst", "."), "--from ../one --key ../key")
+	a.step("the deleted tree stays deleted", `test ! -e gone`)
+	a.step("the dumped files are released", `all released kept/{d,segmented,sparse,twice}`)
+	a.agent()
+	expectSaid(a, "kept")
+}
+
+// TestReleasedSealed runs the script that comes with a larger archive of release 0.3. The script
+// recalls from each destination alone, undeletes, restores, and checks each volume.
+func TestReleasedSealed(t *testing.T) {
+	needReleased(t, released03)
+	out, err := command(10*time.Minute, released03+"check", bin, t.TempDir())
+	if err != nil || strings.Count(out, "entries as they were") != 3 {
+		t.Fatalf("check must find three volumes as they were: %v\n%s", err, out)
+	}
+}
+
 // TestReleasedArchive undeletes, verifies and recalls the files of a larger archive of ce639c2.
 func TestReleasedArchive(t *testing.T) {
-	needReleased(t, releasedCe639c2)
-	a := openArchive(unpackVolume(t, releasedCe639c2+"volume.tar.zst", "."))
+	needReleased(t, released02)
+	a := openArchive(unpackVolume(t, released02+"volume.tar.zst", "."))
 	a.do(`
 		A verify .; says '^released ' A ls released/sparse
 		A undelete gone; A stage gone; test "$(cat gone/file)" = 'deleted after its copy'`)
@@ -110,15 +150,15 @@ func TestReleasedArchive(t *testing.T) {
 
 // TestReleasedArchiveRestore rebuilds the volume of that archive from its destination.
 func TestReleasedArchiveRestore(t *testing.T) {
-	needReleased(t, releasedCe639c2)
-	expectReleasedTrees(restoreArchive(unpackVolume(t, releasedCe639c2+"volume.tar.zst", "."), "copies"))
+	needReleased(t, released02)
+	expectReleasedTrees(restoreArchive(unpackVolume(t, released02+"volume.tar.zst", "."), "--from ../copies"))
 }
 
 func expectReleasedTrees(a archiver) {
 	a.agent()
 	// The agent looks for waiting readers every 50 ms, so a single reader would take long.
 	a.do(`find released online -type f -print0 | xargs -0 -P32 -n8 cat >/dev/null`)
-	m := readManifest(a.t, releasedCe639c2)
+	m := readManifest(a.t, released02)
 	for _, tree := range []string{"released", "online"} {
 		a.expectTree(filepath.Join(a.mnt, tree), m[tree])
 	}
@@ -131,10 +171,10 @@ func TestReleasedVolume(t *testing.T) { testReleasedVolume(t, "clean") }
 func TestReleasedVolumeAfterKill(t *testing.T) { testReleasedVolume(t, "killed") }
 
 func testReleasedVolume(t *testing.T, name string) {
-	needReleased(t, released44ad158)
-	v := unpackVolume(t, released44ad158+"volumes.tar.zst", name, name)
+	needReleased(t, released01)
+	v := unpackVolume(t, released01+"volumes.tar.zst", name, name)
 	v.check()
-	m := readManifest(t, released44ad158)
+	m := readManifest(t, released01)
 
 	// The killed mounts ran on another host, so an administrator has to confirm their death.
 	registry := v.beside("registry")
