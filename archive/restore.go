@@ -140,8 +140,8 @@ type sources struct {
 	owner     destination.Owner // the last one
 }
 
-// policy returns the last policy with the present addresses, and without the passwords that the
-// first release may have stored.
+// policy returns the last policy with the present addresses, and without the passwords that release
+// 0.2 may have stored.
 func (from *sources) policy(e *env.Env, dump *catalog.Summary) (string, error) {
 	if dump != nil {
 		text, err := policy.WithAddresses(dump.Policy, from.addresses)

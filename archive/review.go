@@ -160,7 +160,7 @@ func (a *Archive) formerDestinations(ctx context.Context, p *policy.Policy) (lis
 	if err != nil {
 		return nil, err
 	}
-	counts, err := a.destinations.Verifications() // the first release notes no uses
+	counts, err := a.destinations.Verifications() // release 0.2 notes no uses
 	if err != nil {
 		return nil, err
 	}

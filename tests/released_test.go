@@ -77,7 +77,7 @@ func expectSaid(a archiver, tree string) {
 	a.do(fmt.Sprintf(`SCOUTFS=scoutfs %q %s > ../now; diff -a ../said/%[2]s ../now`, say, tree))
 }
 
-// TestStoredArchive reads the marks, objects and dumps that the release ce639c2 has written.
+// TestStoredArchive reads the marks, objects and dumps that release 0.2 has written.
 func TestStoredArchive(t *testing.T) {
 	a := openArchive(unpackVolume(t, storedArchive+"archive.tar.zst", "."))
 	a.do(`
@@ -93,7 +93,7 @@ func TestStoredArchive(t *testing.T) {
 	a.do(`A run --now .; says '^releasable .* copy1,copy2 ' A ls kept/offline/damaged`)
 }
 
-// TestStoredArchiveRestore rebuilds the volume from the destinations that ce639c2 has written.
+// TestStoredArchiveRestore rebuilds the volume from the destinations that release 0.2 has written.
 func TestStoredArchiveRestore(t *testing.T) {
 	a := restoreArchive(unpackVolume(t, storedArchive+"archive.tar.zst", "."), "--from ../one --from ../two")
 	a.do(`test ! -e gone; says '^released ' A ls kept/online/file; says '^path = "kept/pinned"' cat $policy`)
@@ -138,7 +138,7 @@ func TestReleasedSealed(t *testing.T) {
 	}
 }
 
-// TestReleasedArchive undeletes, verifies and recalls the files of a larger archive of ce639c2.
+// TestReleasedArchive undeletes, verifies and recalls the files of a larger archive of release 0.2.
 func TestReleasedArchive(t *testing.T) {
 	needReleased(t, released02)
 	a := openArchive(unpackVolume(t, released02+"volume.tar.zst", "."))
@@ -164,10 +164,10 @@ func expectReleasedTrees(a archiver) {
 	}
 }
 
-// TestReleasedVolume opens a volume that the release 44ad158 has unmounted.
+// TestReleasedVolume opens a volume that release 0.1 has unmounted.
 func TestReleasedVolume(t *testing.T) { testReleasedVolume(t, "clean") }
 
-// TestReleasedVolumeAfterKill recovers a volume whose two mounts of 44ad158 were killed.
+// TestReleasedVolumeAfterKill recovers a volume whose two mounts of release 0.1 were killed.
 func TestReleasedVolumeAfterKill(t *testing.T) { testReleasedVolume(t, "killed") }
 
 func testReleasedVolume(t *testing.T, name string) {

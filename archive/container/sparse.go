@@ -14,7 +14,7 @@ import (
 )
 
 // SparseSuffix ends the names of the objects in which all files are sparse members. The name says
-// so because agents of the first release drop unknown fields when they rewrite the record of a
+// so because agents of release 0.2 drop unknown fields when they rewrite the record of a
 // copy.
 const SparseSuffix = "-sparse"
 

@@ -25,7 +25,7 @@ import (
 var defaults string
 
 // laterDefaults are the values of the settings that a new file only explains in comments: agents of
-// the first release refuse a file with a key that they do not know.
+// release 0.2 refuse a file with a key that they do not know.
 const laterDefaults = `
 [objects]
 segment_size = "16G"

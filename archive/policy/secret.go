@@ -26,7 +26,7 @@ var (
 )
 
 // Redacted returns the text of a policy without the users, passwords and keys in its addresses,
-// also in those of comments. [Parse] refuses such addresses, but the first release stored them.
+// also in those of comments. [Parse] refuses such addresses, but release 0.2 stored them.
 func Redacted(text string) string {
 	var b strings.Builder
 	done := 0

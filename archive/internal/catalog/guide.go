@@ -184,7 +184,7 @@ func (s *Source) warnOfGuide(name, id string, err error) {
 		"destination", name, "dump", id, "err", err)
 }
 
-// DeleteStrayGuides deletes the guides whose dumps are gone. The first release deletes only dumps.
+// DeleteStrayGuides deletes the guides whose dumps are gone. Release 0.2 deletes only dumps.
 func DeleteStrayGuides(ctx context.Context, store destination.Store, mayDelete func() error) error {
 	list, err := store.List(ctx, destination.GuidesPrefix) // first, since a guide is written last
 	if err != nil {

@@ -19,7 +19,7 @@ import (
 	"scoutfs/internal/base/text"
 )
 
-// A search asks the guides, and reads whole what they do not know: the dumps of the first release,
+// A search asks the guides, and reads whole what they do not know: the dumps of release 0.2,
 // and the objects that have cold indexes or are newer than the last dump.
 
 // AddGuided is [Source.AddStore] for a search. It takes what it needs of each summary from the
@@ -131,8 +131,8 @@ func (s *Source) isSearched(at destination.Place, wantsCopies bool) bool {
 	if _, exists := s.Objects[at]; !exists || s.failed[at] || copier.HasEmptyIndex(at.Object) {
 		return false
 	}
-	// A complete dump has all files that existed at its time. So a search that starts there can skip
-	// the objects that this dump covers. A damaged or partial dump proves nothing.
+	// A complete dump has all files that existed at its time. So a search that starts there can
+	// skip the objects that this dump covers. A damaged or partial dump proves nothing.
 	if s.startsAtOldestDump() && s.oldestDumpIsComplete() && s.isCoveredByOldestDump(at) {
 		return false
 	}

@@ -46,7 +46,7 @@ func (s *Source) lacksSegments(c *container.Copy) bool {
 	return set != "" && s.segments[destination.PlaceOf(c)] < set.Count(destination.StoredBytes(c))
 }
 
-// unalias corrects the destinations of segmented copies in an entry of the first release.
+// unalias corrects the destinations of segmented copies in an entry of release 0.2.
 func unalias(e *container.Entry) *container.Entry {
 	for i := range e.Copies {
 		e.Copies[i].Destination = layout.Unalias(e.Copies[i].Destination)

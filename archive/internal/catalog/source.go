@@ -156,7 +156,7 @@ func (s *Source) add(ctx context.Context, name string, store destination.Store, 
 }
 
 // readSummary keeps one list of objects instead of those of each dump. Only the oldest dump and
-// those of the first release keep Live.
+// those of release 0.2 keep Live.
 func (s *Source) readSummary(ctx context.Context, store destination.Store, id string) (*Summary, error) {
 	sum, err := ReadSummary(ctx, store, id)
 	if err != nil {
@@ -199,7 +199,7 @@ func (s *Source) findGenerations() {
 		if d.Covered != nil || d.isBrief || i == 0 || s.dumps[i-1].Seq == d.Seq {
 			continue
 		}
-		// A dump of the first release may refer to an object whose copies were being recorded
+		// A dump of release 0.2 may refer to an object whose copies were being recorded
 		// while it ran. That is over if the dump before has found the same copies.
 		for name, live := range d.Live {
 			for id, bytes := range live {

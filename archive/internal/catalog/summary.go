@@ -18,7 +18,7 @@ import (
 	"scoutfs/format"
 )
 
-// Summary describes a dump. The first release neither writes nor reads the fields after Live.
+// Summary describes a dump. Release 0.2 neither writes nor reads the fields after Live.
 type Summary struct {
 	ID      string        `json:"id"`
 	Fsid    container.Sum `json:"fsid"`
@@ -29,7 +29,7 @@ type Summary struct {
 	Policy  string        `json:"policy"`
 
 	// Uptime is of the writer's host at the end of the dump. It tells a repack the age of the dump
-	// even if the time of day has jumped. The first release does not write it.
+	// even if the time of day has jumped. Release 0.2 does not write it.
 	Uptime env.Uptime `json:"uptime,omitzero"`
 
 	// Live has the bytes that entries refer to, by destination and object.
@@ -88,7 +88,7 @@ func (s *Summary) AddUnreadable(first, last format.Ino) {
 	s.Unreadable = append(s.Unreadable, Range{first, last})
 }
 
-// MayLack reports whether the dump may lack an inode that existed. A dump of the first release does
+// MayLack reports whether the dump may lack an inode that existed. A dump of release 0.2 does
 // not say which inodes it could not read.
 func (s *Summary) MayLack(ino format.Ino) bool {
 	if len(s.Unreadable) == 0 {

@@ -17,7 +17,7 @@ import (
 // ErrNotArchived says that a file cannot be restored.
 var ErrNotArchived = fmt.Errorf("these destinations have no copy of its data: %w", unix.ENODATA)
 
-// withMtimes gives the copies of the present version the mtime that records of the first release
+// withMtimes gives the copies of the present version the mtime that records of release 0.2
 // lack.
 func withMtimes(e *container.Entry) *container.Entry {
 	for i := range e.Copies {

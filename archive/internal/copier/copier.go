@@ -60,9 +60,9 @@ type Cursor struct {
 	Ino    format.Ino
 	MaxIno format.Ino // no file with a greater number has a copy
 	Policy uint64     // checksum of its text: another one needs all files again
-	// Watched says that the queue was marked as intact. Agents of the first release drop it.
+	// Watched says that the queue was marked as intact. Agents of release 0.2 drop it.
 	Watched bool `json:",omitempty"`
-	// Pass is set while Policy is 0. Agents of the first release then start from the beginning.
+	// Pass is set while Policy is 0. Agents of release 0.2 then start from the beginning.
 	Pass Pass `json:",omitzero"`
 }
 

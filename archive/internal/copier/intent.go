@@ -79,7 +79,7 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 		items[0].err = err // the destination may have room for all others, so it must not count as failing
 		if errors.Is(err, unix.EFBIG) {
 			items[0].err = fmt.Errorf("%w: set segment_size in [objects] of the policy below the destination's "+
-				"limit, and stop any agent of the release ce639c2", err)
+				"limit, and stop any agent of release 0.2", err)
 		}
 		return nil
 	}

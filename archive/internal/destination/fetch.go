@@ -39,7 +39,7 @@ func Compare(x, y *container.Copy) int {
 }
 
 // StoredBytes returns how many bytes a copy takes in its object. It is 0 for a sparse copy whose
-// record an agent of the first release has rewritten.
+// record an agent of release 0.2 has rewritten.
 func StoredBytes(c *container.Copy) int64 {
 	if c.IsSparse() {
 		return c.Stored

@@ -127,8 +127,8 @@ func TrustIn(e *container.Entry, c *container.Copy) Trust {
 	return Verified
 }
 
-// Dissents reports whether a copy has other contents than the oldest copy of its version. The first
-// release made such copies from online data that had rotted. They are kept, and never used.
+// Dissents reports whether a copy has other contents than the oldest copy of its version. Release
+// 0.2 made such copies from online data that had rotted. They are kept, and never used.
 func Dissents(e *container.Entry, c *container.Copy) bool {
 	oldest := c
 	for i := range e.Copies {

@@ -27,7 +27,7 @@ const (
 	differsMark = damagedMark + "online"          // the version whose online data differs from its copies
 	errorMark   = "scoutfs.hide.archive.error"    // why the last recall failed
 	recallMark  = "scoutfs.hide.archive.recalled" // when the last recall succeeded
-	// the version that is being staged in pieces; the first release takes it for a faulty copy
+	// the version that is being staged in pieces; release 0.2 takes it for a faulty copy
 	stagingMark = copyMark + "staging"
 	stateMark   = "scoutfs.hide.srch.totl.archive."
 	usageMark   = "scoutfs.hide.totl.archive."
@@ -96,7 +96,7 @@ func isRejected(e *container.Entry, c *container.Copy) bool {
 }
 
 // IsMark reports whether an xattr is a mark, which has a meaning only in its own volume. Entries
-// that the first release has written have the marks that it does not know among their xattrs.
+// that release 0.2 has written have the marks that it does not know among their xattrs.
 func IsMark(name string) bool { return new(File).takeMark(name, "") }
 
 // takeMark decodes an xattr and reports whether it is a mark. One that cannot be decoded counts as

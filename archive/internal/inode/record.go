@@ -15,7 +15,7 @@ import (
 // The value of the mark of a copy. Each later part is optional.
 const (
 	copyValue  = "offset=%d size=%d xxh64=%016x verified=%d metadata=%016x data_seq=%d"
-	copyMore   = " mtime=%d.%d stored=%d" // the first release ignores these
+	copyMore   = " mtime=%d.%d stored=%d" // release 0.2 ignores these
 	copyTar    = " overhead=%d anchor=%s"
 	copyTable  = " pieces=%d,%d,%016x"
 	copyDigest = " sha256=%s"

@@ -161,7 +161,7 @@ func (p *repacker) coverage(ctx context.Context, h *history, d *catalog.Summary)
 			return found
 		}
 	}
-	// A dump of the first release does not say, so both clocks and the index must agree.
+	// A dump of release 0.2 does not say, so both clocks and the index must agree.
 	return func(o objects.Info) bool {
 		isOlder := destination.ObjectID(o.Key) < d.ID && !o.Modified.After(h.stored(d))
 		if !isOlder || o.Cold {

@@ -24,7 +24,7 @@ type treeNote struct {
 
 func treeNoteName(destination string) string { return "tree." + destination }
 
-// listTrees puts the tree objects into a summary, so that an agent of the first release keeps them.
+// listTrees puts the tree objects into a summary, so that an agent of release 0.2 keeps them.
 func (m *Tasks) listTrees(sum *catalog.Summary) error {
 	for _, name := range m.dir.Policy().Names() {
 		var note treeNote

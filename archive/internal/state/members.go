@@ -21,7 +21,7 @@ const (
 	// AgentRole is the role of the members that run until they are stopped.
 	AgentRole = "agent"
 
-	// level says what this program can read. Members of the first release have 0.
+	// level says what this program can read. Members of release 0.2 have 0.
 	level = 1
 )
 
@@ -41,7 +41,7 @@ type Member struct {
 type MemberNote struct {
 	Member
 	Level   int    `json:"level,omitempty"`
-	MountID string `json:"mount_id,omitempty"` // the first release has none
+	MountID string `json:"mount_id,omitempty"` // release 0.2 has none
 
 	home format.Ino
 }
@@ -100,7 +100,7 @@ func (q *Queue) Coordinator() string {
 	return ""
 }
 
-// HasOldAgent reports whether an agent of the first release runs, which cannot read sparse copies.
+// HasOldAgent reports whether an agent of release 0.2 runs, which cannot read sparse copies.
 func (q *Queue) HasOldAgent() (bool, error) {
 	alive, _, err := q.Members()
 	return slices.ContainsFunc(alive, func(n MemberNote) bool { return n.Role == AgentRole && n.Level == 0 }), err

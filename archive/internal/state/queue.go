@@ -45,7 +45,7 @@ type JobSpec struct {
 	Group string // why it was queued, or the request that it is a part of
 	Due   time.Time
 	// Destination is the only one that the job is about, or empty. It stands last in the name,
-	// where agents of the first release ignore it and do the job for all destinations.
+	// where agents of release 0.2 ignore it and do the job for all destinations.
 	Destination string
 }
 
