@@ -159,20 +159,26 @@ func surviveBadDevice(h *hangingHosts, leads bool, fault routeFault, health bool
 	return waited
 }
 
-// TestAgentOfKernelModule: only the run of an agent shows that it looks for the mount where the
-// kernel module has it. A stopped mount keeps its locks, and health on the other hosts says why.
+// TestAgentOfKernelModule: an agent that looks for the mount where the kernel module has it is
+// refused. A stopped mount keeps its locks, and health on the other hosts says why.
 func TestAgentOfKernelModule(t *testing.T) {
 	shortenTimeouts(t)
 	nodes := newCluster(t, 3, quickDeath)
 	h := separate(t, nodes)
 	defer endAll(nodes) // before the directories of the hosts are removed
-	noError(t, "write", os.WriteFile(filepath.Join(h.dir, "tree"), []byte("/sys/fs/scoutfs"), 0o644))
-	h.fenced(`! sh -c "grep -qs $SCOUTFS_FENCED_REQ_RID $(cat DIR/tree)/f.*/rid"`)
+	h.fenced(`! sh -c "grep -qs $SCOUTFS_FENCED_REQ_RID /sys/fs/scoutfs/f.*/rid"`)
 	x := victim(t, nodes, false)
 	rest, pid := others(nodes, x), x.pid()
 	x.sh("echo kept > f")
 	noError(t, "stop", syscall.Kill(pid, syscall.SIGSTOP))
 	defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }()
+	awaitText(t, func() (logs string) {
+		for _, v := range rest {
+			b, _ := os.ReadFile(filepath.Join(v.run, "fenced.log"))
+			logs += string(b)
+		}
+		return logs
+	}, `could not be fenced.*the fence agent is refused`)
 	for _, v := range rest {
 		awaitText(t, v.outputOf("health"), `^warning fence_agent_refused .*scoutfs-fence-ssh`)
 	}

@@ -14,12 +14,14 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/host/process"
 )
 
 const (
@@ -42,7 +44,8 @@ type configuration struct {
 	delay time.Duration
 	run   []string // the agent and its arguments
 	env   []string // the daemon's environment and the variables that the configuration exports
-	watch bool     // the programs that the agent runs are checked
+
+	found atomic.Value // the string that the last inspection has returned
 }
 
 // sourceConfig runs a configuration and prints the result: delay, agent and its arguments, an
@@ -128,7 +131,7 @@ func parseConfig(fields []string) (*configuration, error) {
 	if err != nil {
 		return nil, fmt.Errorf("SCOUTFS_FENCED_RUN: %w", err)
 	}
-	c := &configuration{delay: time.Duration(seconds * float64(time.Second)), run: []string{agent}, watch: mayWatch()}
+	c := &configuration{delay: time.Duration(seconds * float64(time.Second)), run: []string{agent}}
 	for i, arg := range rest {
 		if arg == "" {
 			c.env = rest[i+1:]
@@ -152,16 +155,17 @@ func (c *configuration) runAgent(ctx context.Context, r request, runDir string, 
 	if err := c.inspect(); err != nil {
 		return err
 	}
-	err := c.runWatched(func() *exec.Cmd {
-		cmd := exec.CommandContext(ctx, c.run[0], c.run[1:]...)
-		cmd.Env = append(c.env[:len(c.env):len(c.env)], RidEnv+"="+r.rid, IPEnv+"="+r.ip,
-			requestEnv+"="+r.dir, runDirEnv+"="+runDir)
-		cmd.Stdout, cmd.Stderr = out, out
-		cmd.WaitDelay = agentOutputWait
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-		cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-		return cmd
-	})
+	cmd := exec.CommandContext(ctx, c.run[0], c.run[1:]...)
+	cmd.Env = append(c.env[:len(c.env):len(c.env)], RidEnv+"="+r.rid, IPEnv+"="+r.ip,
+		requestEnv+"="+r.dir, runDirEnv+"="+runDir)
+	cmd.Stdout, cmd.Stderr = out, out
+	cmd.WaitDelay = agentOutputWait
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	err := process.Unprotected(cmd.Start)
+	if err == nil {
+		err = cmd.Wait()
+	}
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return fmt.Errorf("%s: %w", c.run[0], cmp.Or(context.Cause(ctx), err))
 	}

@@ -19,7 +19,7 @@ import (
 // success if no file has it. No mount of this implementation is there, so the agent reports success
 // for a mount that can still write. Its exit code looks like that of an agent that has cut a living
 // host off from the devices, so only the agent itself can show the difference: [Inspect] reads its
-// files, and [Watch] sees the programs that it runs.
+// files.
 //
 // See doc/guide/fencing.md#agents-of-the-kernel-module.
 
@@ -55,7 +55,7 @@ func Inspect(argv, env []string) (where string) {
 	if looks(withoutComments(args)) {
 		return "its arguments"
 	}
-	s := newScan(true)
+	s := &scan{seen: make(map[[2]uint64]bool)}
 	if where = s.file(argv[0]); where != "" {
 		return where
 	}
@@ -89,12 +89,7 @@ func isBinary(text []byte) bool { return bytes.IndexByte(text[:min(len(text), 51
 func withoutComments(text []byte) []byte { return comment.ReplaceAll(text, nil) }
 
 // scan reads each file once.
-type scan struct {
-	programs bool // also read the programs that a script names, not only the files that it sources
-	seen     map[[2]uint64]bool
-}
-
-func newScan(programs bool) *scan { return &scan{programs: programs, seen: make(map[[2]uint64]bool)} }
+type scan struct{ seen map[[2]uint64]bool }
 
 // file returns the name of a file with the directory: this one, or one that it names.
 func (s *scan) file(path string) (where string) {
@@ -122,11 +117,9 @@ func (s *scan) follow(text []byte, dir string) (where string) {
 		name := strings.Trim(string(m[1]), `"' `+"\t")
 		paths = append(paths, name, filepath.Join(dir, filepath.Base(name))) // such as "$(dirname "$0")/NAME"
 	}
-	if s.programs {
-		for _, m := range absolute.FindAllSubmatch(text, -1) {
-			if path, err := exec.LookPath(string(m[1])); err == nil {
-				paths = append(paths, path)
-			}
+	for _, m := range absolute.FindAllSubmatch(text, -1) {
+		if path, err := exec.LookPath(string(m[1])); err == nil {
+			paths = append(paths, path)
 		}
 	}
 	for _, path := range paths {

@@ -3,11 +3,7 @@
 package fenced
 
 import (
-	"bufio"
-	"errors"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -35,52 +31,47 @@ func install(t *testing.T, files map[string]string) (dir string) {
 	return dir
 }
 
-func watch(cmd *exec.Cmd) (where string, err error) {
-	cmd.SysProcAttr = &syscall.SysProcAttr{}
-	return Watch(cmd, cmd.Start)
-}
-
 type files = map[string]string
 
 func TestAgents(t *testing.T) {
 	const look = "! grep -qsw $SCOUTFS_FENCED_REQ_RID /sys/fs/scoutfs/*/rid"
 	for _, c := range []struct {
-		name               string
-		inspected, watched bool
-		files              files
+		name  string
+		found bool
+		files files
 	}{
-		{"local", true, true, files{"agent": look}},
-		{"through ssh", true, true, files{"agent": "DIR/ssh host '" + look + "'", "ssh": "exit 0"}},
-		{"builtins only", true, true, files{
+		{"local", true, files{"agent": look}},
+		{"through ssh", true, files{"agent": "DIR/ssh host '" + look + "'", "ssh": "exit 0"}},
+		{"builtins only", true, files{
 			"agent": `d=/sys/fs; for f in $d/scoutfs/*/rid; do [ -e $f ] && exit 1; done; :`,
 		}},
-		{"any file system", true, true, files{"agent": `! grep -qs x /sys/fs/*/*/rid`}},
-		{"after cd", true, true, files{"agent": `cd /sys; [ ! -d fs/scoutfs ]`}},
-		{"joined from its parts", true, true, files{"agent": `: 'os.path.join("/sys", "fs", "scoutfs")'`}},
-		{"wrapped twice", true, true, files{
+		{"any file system", true, files{"agent": `! grep -qs x /sys/fs/*/*/rid`}},
+		{"after cd", true, files{"agent": `cd /sys; [ ! -d fs/scoutfs ]`}},
+		{"joined from its parts", true, files{"agent": `: 'os.path.join("/sys", "fs", "scoutfs")'`}},
+		{"wrapped twice", true, files{
 			"agent": "timeout 60 DIR/second", "second": "exec DIR/third", "third": look,
 		}},
-		{"sourced", true, true, files{"agent": `. "$(dirname "$0")/lib.sh"`, "lib.sh": look}},
-		{"wrapped by a computed name", false, true, files{"agent": `n=ir; "${0%/*}/th${n}d" & wait`, "third": look}},
-		{"given to a shell", false, true, files{"agent": `cd DIR; sh -e old.sh`, "old.sh": look}},
-		{"input of a shell", false, true, files{"agent": `sh <DIR/old.sh`, "old.sh": look}},
-		{"command from a data file", false, true, files{
+		{"sourced", true, files{"agent": `. "$(dirname "$0")/lib.sh"`, "lib.sh": look}},
+		// The guide lists these wrappers as not found.
+		{"found through PATH", false, files{"agent": "PATH=DIR; third", "third": look}},
+		{"wrapped by a computed name", false, files{"agent": `n=ir; "${0%/*}/th${n}d" & wait`, "third": look}},
+		{"given to a shell", false, files{"agent": `cd DIR; sh -e old.sh`, "old.sh": look}},
+		{"input of a shell", false, files{"agent": `sh <DIR/old.sh`, "old.sh": look}},
+		{"command from a data file", false, files{
 			"agent": `DIR/ssh host "$(cat DIR/c.txt)"`, "c.txt": look, "ssh": ":",
 		}},
-		{"a comment", false, false, files{"agent": "# It doesn't use /sys/fs/scoutfs.\ntrue # or /sys/fs/scoutfs"}},
-		{"another file system", false, false, files{
+		// These agents are harmless.
+		{"a comment", false, files{"agent": "# It doesn't use /sys/fs/scoutfs.\ntrue # or /sys/fs/scoutfs"}},
+		{"another file system", false, files{
 			"agent": "ls /sys/fs/fuse /sys/fs/cgroup $SCOUTFS_FENCED_REQ_RID; :",
 		}},
-		{"its log", false, false, files{"agent": "echo x | tee -a DIR/a.log", "a.log": proof.RefusalReason}},
-		{"calls itself", false, false, files{"agent": `[ "$1" ] || DIR/agent again`}},
+		{"its log", false, files{"agent": "echo x | tee -a DIR/a.log", "a.log": proof.RefusalReason}},
+		{"calls itself", false, files{"agent": `[ "$1" ] || DIR/agent again`}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			agent := filepath.Join(install(t, c.files), "agent")
-			if where := Inspect([]string{agent}, nil); (where != "") != c.inspected {
+			if where := Inspect([]string{agent}, nil); (where != "") != c.found {
 				t.Errorf("Inspect has found %q", where)
-			}
-			if where, err := watch(exec.Command(agent)); (where != "") != c.watched || err != nil {
-				t.Errorf("Watch has found %q, and the agent says %v", where, err)
 			}
 		})
 	}
@@ -117,31 +108,5 @@ func TestCompiledProgram(t *testing.T) {
 		if where := Inspect([]string{program}, nil); (where != "") != want {
 			t.Errorf("%q: found %q", text, where)
 		}
-	}
-}
-
-// A watched agent gets its signals and keeps its exit code, and what it leaves running continues.
-func TestWatchChangesNothing(t *testing.T) {
-	dir := install(t, files{
-		"agent": `exec 3<&0; (read line <&3; /bin/echo $line) & trap 'exit 7' USR1; kill -USR1 $$; exit 1`,
-	})
-	stdin, feed, err := os.Pipe()
-	output, stdout, err2 := os.Pipe()
-	if err := errors.Join(err, err2); err != nil {
-		t.Fatal(err)
-	}
-	defer output.Close()
-	defer feed.Close()
-	cmd := exec.Command(dir + "/agent")
-	cmd.Stdin, cmd.Stdout = stdin, stdout
-	if where, err := watch(cmd); where != "" || err == nil || err.Error() != "exit status 7" {
-		t.Errorf("found %q, %v", where, err)
-	}
-	_, err = io.WriteString(feed, "still here\n")
-	if err := errors.Join(err, stdin.Close(), stdout.Close()); err != nil {
-		t.Fatal(err)
-	}
-	if line, err := bufio.NewReader(output).ReadString('\n'); line != "still here\n" {
-		t.Errorf("the child of the agent says %q, %v", line, err)
 	}
 }

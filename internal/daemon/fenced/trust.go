@@ -3,22 +3,18 @@
 package fenced
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"slices"
 	"time"
 
 	"scoutfs/internal/fence/proof"
-	"scoutfs/internal/host/process"
 )
 
 // trustEnv is the variable of the configuration by which an administrator vouches for an agent.
 const trustEnv = "SCOUTFS_FENCED_TRUST"
 
 // inspectLimit bounds the inspection of an agent, which may name files on a mount that hangs.
-const inspectLimit = 2 * time.Second
+var inspectLimit = 2 * time.Second
 
 // refusedError says that an agent was written for the kernel module.
 type refusedError struct{ where string }
@@ -38,44 +34,26 @@ func refusal(where string) error {
 
 func (c *configuration) trusted() bool { return slices.Contains(c.env, trustEnv+"=1") }
 
-// inspect returns a *refusedError if the files of the agent show that it cannot be trusted.
+// inspect returns a *refusedError if the files of the agent show that it cannot be trusted. If
+// they cannot be read in time, the last result holds: their mount may be waiting for this fence.
 func (c *configuration) inspect() error {
 	if c.trusted() {
 		return nil
 	}
 	found := make(chan string, 1)
-	go func() { found <- Inspect(c.run, c.env) }()
+	go func() {
+		where := Inspect(c.run, c.env)
+		c.found.Store(where)
+		found <- where
+	}()
 	select {
 	case where := <-found:
 		return refusal(where)
 	case <-time.After(inspectLimit):
-		return nil // the run is still watched
+		where, _ := c.found.Load().(string)
+		return refusal(where)
 	}
 }
-
-// runWatched runs the command that newCmd makes. It returns a *refusedError if a program of the
-// agent has looked for mounts of the kernel module.
-func (c *configuration) runWatched(newCmd func() *exec.Cmd) error {
-	if c.watch && !c.trusted() {
-		cmd := newCmd()
-		where, err := Watch(cmd, func() error { return process.Unprotected(cmd.Start) })
-		if where != "" {
-			return refusal(where)
-		}
-		if !errors.Is(err, ErrNoTrace) {
-			return err
-		}
-	}
-	cmd := newCmd()
-	if err := process.Unprotected(cmd.Start); err != nil {
-		return err
-	}
-	return cmd.Wait()
-}
-
-// mayWatch reports whether agents work the same when they are watched. The agent of another user
-// than root may need sudo.
-var mayWatch = func() bool { return os.Geteuid() == 0 }
 
 // inspectAgent looks at the agent of a new configuration, so that a refusal is known before a mount
 // fails.

@@ -60,9 +60,6 @@ func (p Process) Name() (string, error) { return read(p, procfs.Proc.Comm) }
 // Args returns the command line, with the name of the program. A zombie has none.
 func (p Process) Args() ([]string, error) { return read(p, procfs.Proc.CmdLine) }
 
-// Executable returns the path of the program file. A kernel thread has none.
-func (p Process) Executable() (string, error) { return read(p, procfs.Proc.Executable) }
-
 // Threads returns the threads of the process.
 func (p Process) Threads() ([]Process, error) {
 	threads, err := read(p, func(proc procfs.Proc) (procfs.Procs, error) { return procfs.AllThreads(proc.PID) })
