@@ -42,7 +42,7 @@ func parseRid(id string) format.Rid {
 // survivor returns another mount of the lost mount's volume that works on its host while the lost
 // one is silent, or "". That is no proof of death, but the host has then probably booted, and
 // announces the death by itself.
-func (vs volumes) survivor(rid string, host Host) string {
+func (vs volumes) survivor(rid string, host hostEntry) string {
 	if vs.answering([]string{rid}) != "" {
 		return ""
 	}
@@ -58,15 +58,15 @@ func (vs volumes) survivor(rid string, host Host) string {
 }
 
 // mountsOf returns the rids of a host's mounts, without the mount that reports them.
-func (vs volumes) mountsOf(host Host) (rids []string) {
+func (vs volumes) mountsOf(host hostEntry) (rids []string) {
 	for _, v := range vs {
 		for _, p := range v.Mounts {
-			if host.Has(p.Address) && !p.Self {
+			if host.has(p.Address) && !p.Self {
 				rids = append(rids, p.Rid)
 			}
 		}
 		for _, s := range v.Cluster.Slots {
-			if host.Has(s.Address) && s.Rid != "" && s.Rid != v.Cluster.Rid && s.State != mount.SlotUnmounted {
+			if host.has(s.Address) && s.Rid != "" && s.Rid != v.Cluster.Rid && s.State != mount.SlotUnmounted {
 				rids = append(rids, s.Rid)
 			}
 		}
@@ -103,7 +103,7 @@ func (vs volumes) addresses() (all []netip.Addr) {
 			}
 		}
 		for _, p := range v.Mounts {
-			if a, err := ParseAddr(p.Address); err == nil && !a.IsUnspecified() {
+			if a, err := parseAddr(p.Address); err == nil && !a.IsUnspecified() {
 				list = append(list, a)
 			}
 		}

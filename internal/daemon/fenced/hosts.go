@@ -57,11 +57,11 @@ func (v variables) get(name string) string {
 	return ""
 }
 
-func (v variables) tablePath() string { return cmp.Or(v.get(tableEnv), DefaultTable) }
+func (v variables) tablePath() string { return cmp.Or(v.get(tableEnv), defaultTable) }
 
 // table returns nil and no error if there is no table.
-func (v variables) table() (*Table, error) {
-	t, err := ReadTable(v.tablePath())
+func (v variables) table() (*hostTable, error) {
+	t, err := readTable(v.tablePath())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -89,13 +89,13 @@ func (a *HostsAgent) volumes() volumes {
 	return askMounts(a.RunDir)
 }
 
-func (a *HostsAgent) power() Power {
-	return Power{Env: a.Env, IPMITool: a.get(ipmitoolEnv)}
+func (a *HostsAgent) power() powerControl {
+	return powerControl{Env: a.Env, IPMITool: a.get(ipmitoolEnv)}
 }
 
 // Fence returns nil if a mount cannot write any more. The environment has the address of its host.
 func (a *HostsAgent) Fence(ctx context.Context, rid format.Rid) error {
-	addr, err := ParseAddr(a.get(IPEnv))
+	addr, err := parseAddr(a.get(IPEnv))
 	if err != nil {
 		return fmt.Errorf("%s is %q, not the address of a host", IPEnv, a.get(IPEnv))
 	}
@@ -105,7 +105,7 @@ func (a *HostsAgent) Fence(ctx context.Context, rid format.Rid) error {
 		return nil
 	}
 	table, badTable := variables(a.Env).table()
-	host := table.Host(addr)
+	host := table.host(addr)
 	login := a.login(ctx, cmp.Or(host.SSH, addr.String()), id)
 	if login.err == nil {
 		return nil
@@ -173,7 +173,7 @@ type loginResult struct {
 
 // login runs `scoutfs fence` on another host.
 func (a *HostsAgent) login(ctx context.Context, target, rid string) loginResult {
-	if target == NoSSH {
+	if target == noSSH {
 		return loginResult{err: errors.New("the table says ssh=no")}
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, stopLimit, fmt.Errorf("no result within %v", stopLimit))
@@ -196,10 +196,10 @@ func (a *HostsAgent) login(ctx context.Context, target, rid string) loginResult 
 
 // switchOff switches a host off, and records the death of all its mounts. Otherwise a later request
 // for one of them would hit the host after its next boot.
-func (a *HostsAgent) switchOff(ctx context.Context, rid string, host Host, before volumes) error {
+func (a *HostsAgent) switchOff(ctx context.Context, rid string, host hostEntry, before volumes) error {
 	addr := host.Addrs[0]
 	a.say("switching off %v", addr)
-	if err := a.power().Off(ctx, host); err != nil {
+	if err := a.power().off(ctx, host); err != nil {
 		return fmt.Errorf("%v may still be on: %w", addr, err)
 	}
 	dead := append(before.mountsOf(host), rid)
@@ -226,7 +226,7 @@ func (a *HostsAgent) switchOff(ctx context.Context, rid string, host Host, befor
 var answerAge = heardSecs * time.Second
 
 // isThisHost leaves loopback addresses out, which stand for other hosts only in trials.
-func isThisHost(h Host) bool {
+func isThisHost(h hostEntry) bool {
 	own, _ := net.InterfaceAddrs() // without them the host counts as another one
 	return slices.ContainsFunc(own, func(a net.Addr) bool {
 		prefix, err := netip.ParsePrefix(a.String())
@@ -237,7 +237,7 @@ func isThisHost(h Host) bool {
 // HostsHelp is the part of the help of `scoutfs fence` about the agent.
 const HostsHelp = `With --agent the command is the fence agent ` + hostsAgent + `, which scoutfs fenced
 runs. It stops the mount through ssh, or switches its host off with a program of the package
-fence-agents. ` + DefaultTable + ` has a line for each host:
+fence-agents. ` + defaultTable + ` has a line for each host:
 
   10.0.0.7  fence_ipmilan  ip=10.0.9.7 lanplus=1 username=fence password='two words'
 

@@ -151,11 +151,11 @@ func TestIsThisHost(t *testing.T) {
 	}
 	for _, a := range own {
 		addr := netip.MustParsePrefix(a.String()).Addr()
-		if isThisHost(Host{Addrs: []netip.Addr{addr}}) == addr.IsLoopback() {
+		if isThisHost(hostEntry{Addrs: []netip.Addr{addr}}) == addr.IsLoopback() {
 			t.Errorf("wrong for %v", addr)
 		}
 	}
-	if isThisHost(Host{}) {
+	if isThisHost(hostEntry{}) {
 		t.Error("a host without addresses is this one")
 	}
 }

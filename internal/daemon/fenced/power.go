@@ -28,16 +28,16 @@ const (
 	shownMax    = 500      // bytes of that in a message
 )
 
-// Power runs the agents of the table.
-type Power struct {
+// powerControl runs the agents of the table.
+type powerControl struct {
 	Env []string // of the agents; not nil
 	// IPMITool is the program scoutfs-ipmitool, which takes the password from the environment.
 	// Without it, the agents for IPMI put the password into the arguments of ipmitool.
 	IPMITool string
 }
 
-// Program returns the path of a switch's agent.
-func (s Switch) Program() (path string, err error) {
+// program returns the path of a switch's agent.
+func (s powerSwitch) program() (path string, err error) {
 	for _, name := range []string{s.Agent, filepath.Join("/usr/sbin", s.Agent)} {
 		if path, err = exec.LookPath(name); err == nil {
 			return path, checkTrusted(path)
@@ -48,44 +48,44 @@ func (s Switch) Program() (path string, err error) {
 	return "", fmt.Errorf("%s is not installed: install the package fence-agents, or correct the name", s.Agent)
 }
 
-// IsUsable reports whether all agents of some level are installed.
-func (h Host) IsUsable() bool {
-	return slices.ContainsFunc(h.Levels, func(level []Switch) bool {
-		return !slices.ContainsFunc(level, func(s Switch) bool { _, err := s.Program(); return err != nil })
+// isUsable reports whether all agents of some level are installed.
+func (h hostEntry) isUsable() bool {
+	return slices.ContainsFunc(h.Levels, func(level []powerSwitch) bool {
+		return !slices.ContainsFunc(level, func(s powerSwitch) bool { _, err := s.program(); return err != nil })
 	})
 }
 
-// PowerStatus is the answer of a switch.
-type PowerStatus struct {
+// powerStatus is the answer of a switch.
+type powerStatus struct {
 	Off     bool
 	Remarks string // what else the agent has printed, such as that it ignores an option
 }
 
 var statusLine = regexp.MustCompile(`(?im)^\s*Status: (on|off)\s*$`)
 
-// Status asks for the power of a host. The exit code 2 stands for "off", but interpreters and some
+// status asks for the power of a host. The exit code 2 stands for "off", but interpreters and some
 // agents also use it for errors. So the agent must print that state too.
-func (p Power) Status(ctx context.Context, s Switch) (PowerStatus, error) {
+func (p powerControl) status(ctx context.Context, s powerSwitch) (powerStatus, error) {
 	code, out, err := p.run(ctx, s, "status", statusLimit)
 	if err != nil {
-		return PowerStatus{}, err
+		return powerStatus{}, err
 	}
 	var said string
 	if m := statusLine.FindStringSubmatch(out); m != nil {
 		said = strings.ToLower(m[1])
 	}
 	if code == 0 && said != "off" || code == 2 && said == "off" {
-		return PowerStatus{Off: code == 2, Remarks: s.shown(statusLine.ReplaceAllString(out, ""))}, nil
+		return powerStatus{Off: code == 2, Remarks: s.shown(statusLine.ReplaceAllString(out, ""))}, nil
 	}
-	return PowerStatus{}, fmt.Errorf("%v reports no power state (exit code %d): %s", s, code, s.shown(out))
+	return powerStatus{}, fmt.Errorf("%v reports no power state (exit code %d): %s", s, code, s.shown(out))
 }
 
-// Off returns nil if all switches of one level have confirmed that the host is off. Each switch is
+// off returns nil if all switches of one level have confirmed that the host is off. Each switch is
 // asked after all have been switched, since only then was the host without power.
-func (p Power) Off(ctx context.Context, h Host) error {
+func (p powerControl) off(ctx context.Context, h hostEntry) error {
 	var failures []string
 	for _, level := range h.Levels {
-		err := each(level, func(s Switch) error {
+		err := each(level, func(s powerSwitch) error {
 			code, out, err := p.run(ctx, s, "off", offLimit) // it does nothing to a host that is off
 			if err == nil && code != 0 {
 				err = fmt.Errorf("%v has not switched it off (exit code %d): %s", s, code, s.shown(out))
@@ -93,7 +93,7 @@ func (p Power) Off(ctx context.Context, h Host) error {
 			return err
 		})
 		if err == nil {
-			err = each(level, func(s Switch) error { return p.confirm(ctx, s) })
+			err = each(level, func(s powerSwitch) error { return p.confirm(ctx, s) })
 		}
 		if err == nil {
 			return nil
@@ -108,9 +108,9 @@ const confirmTries = 3
 
 var confirmPause = time.Second
 
-func (p Power) confirm(ctx context.Context, s Switch) error {
+func (p powerControl) confirm(ctx context.Context, s powerSwitch) error {
 	for try := 1; ; try++ {
-		st, err := p.Status(ctx, s)
+		st, err := p.status(ctx, s)
 		if st.Off {
 			return nil
 		} else if err == nil {
@@ -124,7 +124,7 @@ func (p Power) confirm(ctx context.Context, s Switch) error {
 }
 
 // each calls fn for all switches at once, and returns the first error.
-func each(switches []Switch, fn func(Switch) error) error {
+func each(switches []powerSwitch, fn func(powerSwitch) error) error {
 	errs := make([]error, len(switches))
 	var wg sync.WaitGroup
 	for i, s := range switches {
@@ -135,10 +135,10 @@ func each(switches []Switch, fn func(Switch) error) error {
 }
 
 // run runs an agent with its options on standard input. out may have secrets.
-func (p Power) run(
-	ctx context.Context, s Switch, action string, limit time.Duration,
+func (p powerControl) run(
+	ctx context.Context, s powerSwitch, action string, limit time.Duration,
 ) (code int, out string, err error) {
-	program, err := s.Program()
+	program, err := s.program()
 	if err != nil {
 		return 0, "", fmt.Errorf("line %d: %w", s.Line, err)
 	}
@@ -168,8 +168,8 @@ func (p Power) run(
 var ipmiAgents = []string{"fence_ipmilan", "fence_ipmilanplus", "fence_idrac", "fence_imm", "fence_ilo3", "fence_ilo4",
 	"fence_ilo5"}
 
-// hidePassword returns the options and the environment for an agent. See [Power.IPMITool].
-func (p Power) hidePassword(s Switch) (options []option, env []string) {
+// hidePassword returns the options and the environment for an agent. See [powerControl.IPMITool].
+func (p powerControl) hidePassword(s powerSwitch) (options []option, env []string) {
 	env = slices.Clip(p.Env)
 	if p.IPMITool == "" || !slices.Contains(ipmiAgents, filepath.Base(s.Agent)) ||
 		slices.ContainsFunc(s.options, func(o option) bool { return o.name == "use_sudo" || o.name == "sudo" }) {
@@ -191,7 +191,7 @@ func (p Power) hidePassword(s Switch) (options []option, env []string) {
 var secretName = regexp.MustCompile(`pass|secret|token|key|community|_kg$`)
 
 // secrets returns the values that must not be shown, the longest first.
-func (s Switch) secrets() (list []string) {
+func (s powerSwitch) secrets() (list []string) {
 	for _, o := range s.options {
 		isPath := strings.HasSuffix(o.name, "_script") || strings.HasSuffix(o.name, "_file")
 		if v := strings.TrimSpace(o.value); v != "" && secretName.MatchString(o.name) && !isPath {
@@ -206,7 +206,7 @@ func (s Switch) secrets() (list []string) {
 var unknownOption = regexp.MustCompile(`(unknown option '[^=\n]*)=.*`)
 
 // shown returns the end of an agent's output as one line without secrets.
-func (s Switch) shown(out string) string {
+func (s powerSwitch) shown(out string) string {
 	out = unknownOption.ReplaceAllString(out, "$1'")
 	for _, secret := range s.secrets() {
 		out = strings.ReplaceAll(out, secret, "***")

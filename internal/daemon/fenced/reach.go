@@ -46,8 +46,8 @@ func (c *configuration) reach() (*proof.Reach, error) {
 		return r, nil
 	}
 	table, err := variables(c.env).table()
-	for _, addr := range table.Addrs() {
-		if table.Host(addr).IsUsable() {
+	for _, addr := range table.addrs() {
+		if table.host(addr).isUsable() {
 			r.Hosts = append(r.Hosts, addr)
 		}
 	}

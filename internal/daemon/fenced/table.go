@@ -21,14 +21,14 @@ import (
 // fence-agents. One table says which program and which options belong to the address of a host.
 // See doc/guide/fencing.md#the-table-of-hosts.
 
-// DefaultTable is the file of the table.
-const DefaultTable = "/etc/scoutfs/fence-hosts.conf"
+// defaultTable is the file of the table.
+const defaultTable = "/etc/scoutfs/fence-hosts.conf"
 
-// NoSSH as the [Switch.SSH] of a host says that the host takes no logins.
-const NoSSH = "no"
+// noSSH as the [powerSwitch.SSH] of a host says that the host takes no logins.
+const noSSH = "no"
 
-// Switch is one line of the table: a way to ask for the power of a host, and to cut it.
-type Switch struct {
+// powerSwitch is one line of the table: a way to ask for the power of a host, and to cut it.
+type powerSwitch struct {
 	Line  int
 	Addrs []netip.Addr // of the host
 	Agent string       // a name or an absolute path
@@ -41,18 +41,20 @@ type Switch struct {
 type option struct{ name, value string }
 
 // String names the switch without its options.
-func (s Switch) String() string { return fmt.Sprintf("%s of line %d", filepath.Base(s.Agent), s.Line) }
+func (s powerSwitch) String() string {
+	return fmt.Sprintf("%s of line %d", filepath.Base(s.Agent), s.Line)
+}
 
-// Table is the table of hosts.
-type Table struct {
+// hostTable is the table of hosts.
+type hostTable struct {
 	Path     string
-	Switches []Switch
+	Switches []powerSwitch
 	Exposed  bool // it has secrets, and other users can read it
 }
 
-// ReadTable reads a table. Its errors never quote the file, since any word may be a part of a
+// readTable reads a table. Its errors never quote the file, since any word may be a part of a
 // password.
-func ReadTable(path string) (*Table, error) {
+func readTable(path string) (*hostTable, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, err
@@ -67,7 +69,7 @@ func ReadTable(path string) (*Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Table{Path: path}
+	t := &hostTable{Path: path}
 	for i, line := range strings.Split(string(text.Decode(saved)), "\n") {
 		words, err := split(line)
 		if err == nil && len(words) > 0 {
@@ -78,7 +80,7 @@ func ReadTable(path string) (*Table, error) {
 		}
 	}
 	t.Exposed = info.Mode()&0o044 != 0 &&
-		slices.ContainsFunc(t.Switches, func(s Switch) bool { return len(s.secrets()) > 0 })
+		slices.ContainsFunc(t.Switches, func(s powerSwitch) bool { return len(s.secrets()) > 0 })
 	return t, nil
 }
 
@@ -138,10 +140,10 @@ var (
 var unfit = []string{"fence_scsi", "fence_mpath", "fence_sbd", "fence_kdump", "fence_ack_manual",
 	"fence_heuristics_ping"}
 
-func (t *Table) add(line int, words []string) error {
-	s := Switch{Line: line, Level: 1}
+func (t *hostTable) add(line int, words []string) error {
+	s := powerSwitch{Line: line, Level: 1}
 	for text := range strings.SplitSeq(words[0], ",") {
-		addr, err := ParseAddr(text)
+		addr, err := parseAddr(text)
 		if err != nil {
 			return errors.New("it must begin with the IP addresses of a host, with commas between them, " +
 				"and without a port")
@@ -163,7 +165,7 @@ func (t *Table) add(line int, words []string) error {
 	return nil
 }
 
-func (s *Switch) set(word string) (err error) {
+func (s *powerSwitch) set(word string) (err error) {
 	name, value, ok := strings.Cut(word, "=")
 	if !ok || !optionName.MatchString(name) {
 		return errors.New("is not NAME=VALUE: write a flag like lanplus=1, and put a value with spaces into quotes")
@@ -185,8 +187,8 @@ func (s *Switch) set(word string) (err error) {
 	return nil
 }
 
-// ParseAddr decodes the address of a host, so that all ways to write it are equal.
-func ParseAddr(text string) (netip.Addr, error) {
+// parseAddr decodes the address of a host, so that all ways to write it are equal.
+func parseAddr(text string) (netip.Addr, error) {
 	if len(text) > 2 && text[0] == '[' && text[len(text)-1] == ']' {
 		text = text[1 : len(text)-1]
 	}
@@ -194,8 +196,8 @@ func ParseAddr(text string) (netip.Addr, error) {
 	return addr.Unmap().WithZone(""), err
 }
 
-// Addrs returns the addresses that a table has, in its order. A nil table has none.
-func (t *Table) Addrs() (list []netip.Addr) {
+// addrs returns the addresses that a table has, in its order. A nil table has none.
+func (t *hostTable) addrs() (list []netip.Addr) {
 	if t == nil {
 		return nil
 	}
@@ -209,17 +211,17 @@ func (t *Table) Addrs() (list []netip.Addr) {
 	return list
 }
 
-// Host is what the table has for one host.
-type Host struct {
+// hostEntry is what the table has for one host.
+type hostEntry struct {
 	Addrs  []netip.Addr
-	SSH    string     // as in [Switch]
-	Levels [][]Switch // in the order in which they are tried; empty if the table lacks the host
+	SSH    string          // as in [powerSwitch]
+	Levels [][]powerSwitch // in the order in which they are tried; empty if the table lacks the host
 }
 
-// Host returns the lines of the host with an address. Lines that share an address belong to the
+// host returns the lines of the host with an address. Lines that share an address belong to the
 // same host, so that no power supply is missed because its line lacks a second address.
-func (t *Table) Host(addr netip.Addr) Host {
-	h := Host{Addrs: []netip.Addr{addr}}
+func (t *hostTable) host(addr netip.Addr) hostEntry {
+	h := hostEntry{Addrs: []netip.Addr{addr}}
 	if t == nil {
 		return h
 	}
@@ -232,7 +234,7 @@ func (t *Table) Host(addr netip.Addr) Host {
 			}
 		}
 	}
-	var levels [10][]Switch
+	var levels [10][]powerSwitch
 	for _, s := range t.Switches {
 		if slices.Contains(h.Addrs, s.Addrs[0]) {
 			levels[s.Level] = append(levels[s.Level], s)
@@ -241,15 +243,15 @@ func (t *Table) Host(addr netip.Addr) Host {
 			}
 		}
 	}
-	h.Levels = slices.DeleteFunc(levels[:], func(l []Switch) bool { return l == nil })
+	h.Levels = slices.DeleteFunc(levels[:], func(l []powerSwitch) bool { return l == nil })
 	return h
 }
 
-// Has reports whether the host has an address, which may have a port.
-func (h Host) Has(address string) bool {
+// has reports whether the host has an address, which may have a port.
+func (h hostEntry) has(address string) bool {
 	if withPort, err := netip.ParseAddrPort(address); err == nil {
 		address = withPort.Addr().String()
 	}
-	addr, err := ParseAddr(address)
+	addr, err := parseAddr(address)
 	return err == nil && slices.Contains(h.Addrs, addr)
 }

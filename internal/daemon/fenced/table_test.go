@@ -23,8 +23,8 @@ func write(t *testing.T, path, text string, mode os.FileMode) string {
 	return path
 }
 
-func read(t *testing.T, text string) (*Table, error) {
-	return ReadTable(write(t, filepath.Join(t.TempDir(), "table"), text, 0o600))
+func read(t *testing.T, text string) (*hostTable, error) {
+	return readTable(write(t, filepath.Join(t.TempDir(), "table"), text, 0o600))
 }
 
 func TestTableAsPeopleSaveIt(t *testing.T) {
@@ -41,11 +41,11 @@ func TestTableAsPeopleSaveIt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		h := table.Host(netip.MustParseAddr("10.0.0.1"))
-		got := fmt.Sprint(table.Addrs(), h.Levels, h.SSH, h.Levels[0][0].options, h.Levels[0][1].options)
+		h := table.host(netip.MustParseAddr("10.0.0.1"))
+		got := fmt.Sprint(table.addrs(), h.Levels, h.SSH, h.Levels[0][0].options, h.Levels[0][1].options)
 		const want = `[10.0.0.1 2001:db8::1 10.0.0.2] [[fence_a of line 3 fence_d of line 6] [b of line 4]]::2` +
 			`[{password a "b" #c} {x d#e} {login_timeout }] [{p \'}]`
-		if got != want || !h.Has("[2001:db8::1]:7") || h.Has("10.0.0.2") {
+		if got != want || !h.has("[2001:db8::1]:7") || h.has("10.0.0.2") {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
@@ -79,7 +79,7 @@ func TestTableErrorsHideSecrets(t *testing.T) {
 func TestFilesThatOthersMayWrite(t *testing.T) {
 	dir := t.TempDir()
 	path, link := write(t, dir+"/table", "10.0.0.1 fence_a password=x", 0o644), t.TempDir()+"/link"
-	if table, err := ReadTable(path); err != nil || !table.Exposed {
+	if table, err := readTable(path); err != nil || !table.Exposed {
 		t.Errorf("a table that all can read: %+v, %v", table, err)
 	}
 	if err := os.Symlink(path, link); err != nil {
@@ -90,12 +90,12 @@ func TestFilesThatOthersMayWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, p := range []string{path, link} {
-			if _, err := ReadTable(p); !errors.Is(err, syscall.EPERM) {
+			if _, err := readTable(p); !errors.Is(err, syscall.EPERM) {
 				t.Errorf("%s with the modes %o: %v", p, modes, err)
 			}
 		}
 	}
-	if _, err := (Switch{Agent: write(t, t.TempDir()+"/a", "", 0o757)}).Program(); !errors.Is(err, syscall.EPERM) {
+	if _, err := (powerSwitch{Agent: write(t, t.TempDir()+"/a", "", 0o757)}).program(); !errors.Is(err, syscall.EPERM) {
 		t.Errorf("an agent that all can write: %v", err)
 	}
 }
@@ -137,7 +137,7 @@ func TestOff(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = Power{Env: []string{}}.Off(t.Context(), table.Host(netip.IPv6Loopback()))
+		err = powerControl{Env: []string{}}.off(t.Context(), table.host(netip.IPv6Loopback()))
 		a, _ := os.ReadFile(dir + "/a")
 		b, _ := os.ReadFile(dir + "/b")
 		if states := strings.Join(strings.Fields(string(a)+string(b)), " "); states != c.states ||
@@ -145,14 +145,14 @@ func TestOff(t *testing.T) {
 			t.Errorf("%s: %s, %v", c.lines, states, err)
 		}
 	}
-	if err := (Power{}).Off(t.Context(), Host{}); err == nil {
+	if err := (powerControl{}).off(t.Context(), hostEntry{}); err == nil {
 		t.Error("a host without a switch counts as off")
 	}
 }
 
 func TestAgentHangs(t *testing.T) {
-	s := Switch{Agent: write(t, t.TempDir()+"/fence_mock", "#!/bin/sh\nexec sleep 600", 0o755)}
-	_, _, err := Power{Env: os.Environ()}.run(t.Context(), s, "off", 20*time.Millisecond)
+	s := powerSwitch{Agent: write(t, t.TempDir()+"/fence_mock", "#!/bin/sh\nexec sleep 600", 0o755)}
+	_, _, err := powerControl{Env: os.Environ()}.run(t.Context(), s, "off", 20*time.Millisecond)
 	if !strings.Contains(fmt.Sprint(err), "no answer within 20ms") {
 		t.Error(err)
 	}
@@ -161,8 +161,8 @@ func TestAgentHangs(t *testing.T) {
 func TestPasswordOfIPMI(t *testing.T) {
 	dir := t.TempDir()
 	tool := write(t, dir+"/ipmitool", "#!/bin/sh\necho \"$IPMITOOL_PASSWORD|$*\"", 0o755)
-	s := Switch{Agent: "fence_ilo4", options: []option{{"ip", "b"}, {"password", "a b"}, {"ipmitool_path", tool}}}
-	options, env := Power{Env: []string{}, IPMITool: "/w"}.hidePassword(s)
+	s := powerSwitch{Agent: "fence_ilo4", options: []option{{"ip", "b"}, {"password", "a b"}, {"ipmitool_path", tool}}}
+	options, env := powerControl{Env: []string{}, IPMITool: "/w"}.hidePassword(s)
 	if got := fmt.Sprint(options); got != "[{ip b} {ipmitool_path /w}]" {
 		t.Errorf("options: %s", got)
 	}

@@ -62,11 +62,11 @@ func (c *configuration) try(ctx context.Context, a *HostsAgent, out io.Writer) e
 	var done []netip.Addr
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, agentsMax)
-	for _, addr := range append(table.Addrs(), seen.addresses()...) {
+	for _, addr := range append(table.addrs(), seen.addresses()...) {
 		if slices.Contains(done, addr) {
 			continue
 		}
-		host, t := table.Host(addr), &trial{subject: addr.String()}
+		host, t := table.host(addr), &trial{subject: addr.String()}
 		done, trials = append(done, host.Addrs...), append(trials, t)
 		wg.Go(func() {
 			slots <- struct{}{}
@@ -100,7 +100,7 @@ func (c *configuration) addScriptDefaults(a *HostsAgent) {
 }
 
 // tryHere checks the daemon and the table of this host. The table is nil if it is of no use.
-func (c *configuration) tryHere(a *HostsAgent) (*trial, *Table) {
+func (c *configuration) tryHere(a *HostsAgent) (*trial, *hostTable) {
 	t, env := &trial{subject: "this host"}, variables(c.env)
 	if proof.DaemonRuns.IsSet(a.RunDir) {
 		t.add("ok", "the fence daemon runs")
@@ -121,7 +121,7 @@ func (c *configuration) tryHere(a *HostsAgent) (*trial, *Table) {
 	switch {
 	case err != nil:
 		t.fail("%v", err)
-	case len(table.Addrs()) == 0 && env.get(powerOffEnv) == "":
+	case len(table.addrs()) == 0 && env.get(powerOffEnv) == "":
 		t.fail("no dead host can be fenced: list the hosts in %s", env.tablePath())
 	case table != nil && table.Exposed:
 		t.fail("other users can read the passwords: chmod 600 %s", table.Path)
@@ -129,7 +129,7 @@ func (c *configuration) tryHere(a *HostsAgent) (*trial, *Table) {
 	return t, table
 }
 
-func (c *configuration) tryPower(ctx context.Context, a *HostsAgent, t *trial, host Host, seen volumes) {
+func (c *configuration) tryPower(ctx context.Context, a *HostsAgent, t *trial, host hostEntry, seen volumes) {
 	switch env := variables(c.env); {
 	case len(host.Levels) > 0:
 	case env.hasPowerOff():
@@ -138,7 +138,7 @@ func (c *configuration) tryPower(ctx context.Context, a *HostsAgent, t *trial, h
 		t.fail("this host of the volume cannot be switched off: add a line for it to %s", env.tablePath())
 	}
 	for _, s := range slices.Concat(host.Levels...) {
-		status, err := a.power().Status(ctx, s)
+		status, err := a.power().status(ctx, s)
 		switch {
 		case err != nil:
 			t.fail("%v", err)
@@ -155,8 +155,8 @@ func (c *configuration) tryPower(ctx context.Context, a *HostsAgent, t *trial, h
 	}
 }
 
-func (a *HostsAgent) tryLogin(ctx context.Context, t *trial, host Host) {
-	if host.SSH == NoSSH || isThisHost(host) {
+func (a *HostsAgent) tryLogin(ctx context.Context, t *trial, host hostEntry) {
+	if host.SSH == noSSH || isThisHost(host) {
 		return
 	}
 	if r := a.login(ctx, cmp.Or(host.SSH, host.Addrs[0].String()), noMount); r.unknown {
