@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/host/hostdir"
 	"scoutfs/ublk"
 )
 
@@ -72,9 +73,9 @@ func (d *Daemon) serveBlocks() (stop func()) {
 }
 
 // acceptBlocks answers commands until l is closed.
-func (d *Daemon) acceptBlocks(l *rundir.Listener) {
+func (d *Daemon) acceptBlocks(l *hostdir.Listener) {
 	for {
-		c, err := l.AcceptUnix()
+		c, err := l.AcceptTrusted()
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}

@@ -18,6 +18,7 @@ import (
 	"scoutfs/internal/daemon/lifecycle"
 	"scoutfs/internal/daemon/systemd"
 	"scoutfs/internal/fsck/online"
+	"scoutfs/internal/host/hostdir"
 	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/host/process"
 	"scoutfs/internal/kernel/zerocopy"
@@ -47,9 +48,9 @@ type Daemon struct {
 	blocks  *ublk.Server
 	checks  *online.Periodic
 
-	upgrades *rundir.Listener // nil if there is none
-	unserved chan struct{}    // closed when the kernel has closed conn, and its last request has returned
-	serveErr error            // valid from then on
+	upgrades *hostdir.Listener // nil if there is none
+	unserved chan struct{}     // closed when the kernel has closed conn, and its last request has returned
+	serveErr error             // valid from then on
 
 	use       useMonitor
 	stats     fuseconn.Stats

@@ -21,6 +21,7 @@ import (
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/lifecycle"
+	"scoutfs/internal/host/hostdir"
 	"scoutfs/mount"
 )
 
@@ -79,7 +80,7 @@ func askUpgrade(run rundir.Dir, dir, program string, out, say io.Writer) error {
 	}
 	if err == nil {
 		defer socket.Close()
-		err = unix.Sendmsg(int(socket.Fd()), []byte{0}, unix.UnixRights(int(file.Fd())), nil, unix.MSG_NOSIGNAL)
+		_, _, err = socket.WriteMsgUnix([]byte{0}, unix.UnixRights(int(file.Fd())), nil)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot reach the daemon of %s, which may be ending or in another upgrade: %w", dir, err)
@@ -166,8 +167,8 @@ func (d *Daemon) refuse(u *upgrade, why error) {
 	u.program.Close()
 }
 
-func acceptUpgrade(l *rundir.Listener) (*upgrade, error) {
-	c, err := l.AcceptUnix()
+func acceptUpgrade(l *hostdir.Listener) (*upgrade, error) {
+	c, err := l.AcceptTrusted()
 	if err != nil {
 		return nil, err
 	}

@@ -42,17 +42,16 @@ func TestConnectionsAreShared(t *testing.T) {
 }
 
 func TestSocket(t *testing.T) {
-	top, err := os.MkdirTemp("", "s") // an address has room for 108 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(top)
-	dir := filepath.Join(top, "agents")
+	dir := filepath.Join(t.TempDir(), "agents")
 	dead, err := Listen(dir, 7)
 	if err != nil {
 		t.Fatal(err)
 	}
-	dead.(*socket).UnixListener.Close()
+	names, _ := filepath.Glob(dir + "/7.*")
+	if err := os.Rename(names[0], dir+"/7.dead"); err != nil { // so that Close leaves the file
+		t.Fatal(err)
+	}
+	dead.Close()
 	if _, err := Dial(dir, 7); err != ErrNoAgent {
 		t.Errorf("with the socket of a dead agent: %v", err)
 	}

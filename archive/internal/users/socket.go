@@ -32,11 +32,6 @@ type Listener interface {
 	Close() error
 }
 
-type socket struct {
-	*net.UnixListener
-	path string
-}
-
 // unready starts the name of a socket that does not listen yet.
 const unready = "new."
 
@@ -51,63 +46,22 @@ func Listen(dir string, dev uint64) (Listener, error) {
 		if strings.HasPrefix(e.Name(), unready) {
 			continue
 		}
-		if c, err := net.Dial("unix", path); err == nil {
+		if c, err := hostdir.Dial(path); err == nil {
 			c.Close()
 		} else if errors.Is(err, unix.ECONNREFUSED) {
 			_ = os.Remove(path)
 		}
 	}
 	name := env.RandomName()
-	tmp := filepath.Join(dir, unready+name)
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: tmp})
+	l, err := hostdir.Listen(filepath.Join(dir, unready+name), 0o666)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("listen in %s: %w", dir, err)
 	}
-	s := &socket{l, filepath.Join(dir, fmt.Sprint(dev, ".", name))}
-	if err = os.Chmod(tmp, 0o666); err == nil {
-		err = os.Rename(tmp, s.path)
-	}
-	if err != nil {
+	if err := l.Rename(filepath.Join(dir, fmt.Sprint(dev, ".", name))); err != nil {
 		l.Close()
 		return nil, err
 	}
-	return s, nil
-}
-
-// Accept implements [Listener].
-func (s *socket) Accept() (net.Conn, uint32, error) {
-	for {
-		c, err := s.AcceptUnix()
-		if err != nil {
-			return nil, 0, err
-		}
-		if uid, err := peerOf(c); err == nil {
-			return c, uid, nil
-		}
-		c.Close()
-	}
-}
-
-// Close implements [Listener].
-func (s *socket) Close() error {
-	_ = os.Remove(s.path)
-	return s.UnixListener.Close()
-}
-
-func peerOf(c *net.UnixConn) (uid uint32, _ error) {
-	raw, err := c.SyscallConn()
-	if err != nil {
-		return 0, err
-	}
-	var peer *unix.Ucred
-	ask := func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }
-	if err := raw.Control(ask); err != nil {
-		return 0, err
-	}
-	if err != nil {
-		return 0, err
-	}
-	return peer.Uid, nil
+	return l, nil
 }
 
 // ErrNoAgent says that no agent of root listens for a mount.
@@ -124,17 +78,13 @@ func Dial(dir string, dev uint64) (net.Conn, error) {
 		if !strings.HasPrefix(e.Name(), fmt.Sprint(dev, ".")) {
 			continue
 		}
-		c, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: filepath.Join(dir, e.Name())})
-		if err != nil {
-			if !env.Is(err, unix.ECONNREFUSED, unix.ENOENT) {
-				failure = fmt.Errorf("cannot reach the archive agent, try again: %w", err)
-			}
-			continue
-		}
-		if uid, err := peerOf(c); err == nil && hostdir.IsTrusted(uid) {
+		c, err := hostdir.Dial(filepath.Join(dir, e.Name()))
+		if err == nil {
 			return c, nil
 		}
-		c.Close()
+		if !env.Is(err, unix.ECONNREFUSED, unix.ENOENT, unix.EPERM) {
+			failure = fmt.Errorf("cannot reach the archive agent, try again: %w", err)
+		}
 	}
 	return nil, failure
 }

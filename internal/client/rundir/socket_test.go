@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/internal/host/hostdir"
 	"scoutfs/mount"
 )
 
@@ -19,7 +20,7 @@ func TestSockets(t *testing.T) {
 	if _, err := run.Add("other", "data", "/mnt/other", mount.MountOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	var last *Listener
+	var last *hostdir.Listener
 	for _, id := range []string{"killed", "other", "own", "own"} {
 		l, err := run.Listen(Upgrades, id)
 		if err != nil {
