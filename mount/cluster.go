@@ -9,6 +9,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 )
@@ -168,7 +169,7 @@ func (v *clusterView) leader() int {
 }
 
 func (v *clusterView) status() ClusterStatus {
-	s := ClusterStatus{Fsid: hex16(v.super.Hdr.Fsid)}
+	s := ClusterStatus{Fsid: text.Hex16(v.super.Hdr.Fsid)}
 	if v.member != nil {
 		s.Slot, s.Term = &v.member.Slot, v.member.Term
 	}
@@ -229,7 +230,7 @@ func (v *clusterView) slot(slot, leader int) SlotState {
 		begin := qb.Events[format.QuorumBegin]
 		s.State = SlotUnmounted
 		if begin.Rid != 0 {
-			s.Rid = hex16(uint64(begin.Rid))
+			s.Rid = text.Hex16(begin.Rid)
 		}
 		if begin.WriteNr > qb.Events[format.QuorumEnd].WriteNr {
 			s.State = SlotMounted
@@ -285,7 +286,7 @@ func (t *statusTree) clusterStatus() ClusterStatus {
 		v.server = format.Term(c.Term())
 	}
 	s := v.status()
-	s.Rid, s.Stalled = hex16(uint64(t.m.rid)), t.m.stalledDevices()
+	s.Rid, s.Stalled = text.Hex16(t.m.rid), t.m.stalledDevices()
 	s.Unreachable = v.unreachable(t.m.lastingDialFailure())
 	if err := t.m.runner.damage.Load(); err != nil {
 		s.Damage = (*err).Error()
@@ -302,7 +303,7 @@ func (t *statusTree) clusterStatus() ClusterStatus {
 		s.Server.Mounts, s.Server.Recovering = &mounts, &recovering
 		for _, x := range missing {
 			s.Server.Missing = append(s.Server.Missing, MissingState{
-				Rid: hex16(uint64(x.Rid)), Address: dotted(x.Addr), Confirm: t.m.confirmCommand(x.Rid),
+				Rid: text.Hex16(x.Rid), Address: dotted(x.Addr), Confirm: t.m.confirmCommand(x.Rid),
 			})
 		}
 	}
@@ -310,7 +311,7 @@ func (t *statusTree) clusterStatus() ClusterStatus {
 	s.Fencing = []FenceState{}
 	for _, r := range t.m.runner.fences.List() {
 		s.Fencing = append(s.Fencing, FenceState{
-			Rid: hex16(uint64(r.Rid)), Address: dotted(r.Addr), Reason: r.Reason,
+			Rid: text.Hex16(r.Rid), Address: dotted(r.Addr), Reason: r.Reason,
 			Elapsed: int(time.Since(r.Created).Seconds()), Fenced: r.Fenced, Error: r.Error, Answers: r.Answers,
 			File: t.m.requestFile(r.Rid), Confirm: t.m.confirmCommand(r.Rid),
 		})
@@ -325,7 +326,7 @@ func (t *statusTree) lateLocks() (list []LateState) {
 	}
 	for _, x := range srv.LateMounts() {
 		l := LateState{
-			Rid: hex16(uint64(x.Rid)), Address: dotted(x.Addr), Lock: x.Lock, Mode: x.Mode.String(), Locks: x.Locks,
+			Rid: text.Hex16(x.Rid), Address: dotted(x.Addr), Lock: x.Lock, Mode: x.Mode.String(), Locks: x.Locks,
 			Waited: int(x.Waited.Seconds()),
 		}
 		if x.Reports {

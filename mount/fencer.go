@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/fence/proof"
 	"scoutfs/internal/fence/reserve"
 	"scoutfs/quorum"
@@ -45,7 +46,7 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 	if _, err := f.m.registry.Get(r.Rid); err == nil && r.Reason != server.ReasonLeader {
 		f.m.runner.fences.Seen(r.Rid)
 	}
-	log := f.m.log.With("fence_rid", hex16(uint64(r.Rid)), "reason", r.Reason, "addr", dotted(r.Addr))
+	log := f.m.log.With("fence_rid", text.Hex16(r.Rid), "reason", r.Reason, "addr", dotted(r.Addr))
 	late := time.AfterFunc(fenceTimeout, func() { f.logRequest(log, r) })
 	defer late.Stop()
 	if f.fenceByDisks(ctx, r, log) {
@@ -99,7 +100,7 @@ func (f localFencer) logRequest(log *slog.Logger, r server.Request) {
 // confirmCommand is the command that an administrator runs after making sure that a mount is
 // dead. It also counts for later requests, and for later servers.
 func (m *Mount) confirmCommand(rid format.Rid) string {
-	c := "scoutfs fence --confirm " + hex16(uint64(rid))
+	c := "scoutfs fence --confirm " + text.Hex16(rid)
 	if dir := m.o.RegistryDir; dir != "" && dir != DefaultRegistryDir {
 		c += " --registry-dir " + dir
 	}
@@ -108,7 +109,7 @@ func (m *Mount) confirmCommand(rid format.Rid) string {
 
 // requestFile is the file of the status tree by which a request is confirmed.
 func (m *Mount) requestFile(rid format.Rid) string {
-	return filepath.Join(m.o.RunDir, "sysfs", m.ID(), "fence", hex16(uint64(rid)), "fenced")
+	return filepath.Join(m.o.RunDir, "sysfs", m.ID(), "fence", text.Hex16(rid), "fenced")
 }
 
 // sweepLoop cleans the registry periodically while this mount runs the server.

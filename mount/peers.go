@@ -12,6 +12,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/fence/proof"
 	"scoutfs/rpc"
 )
@@ -94,7 +95,7 @@ func (t *statusTree) peers() []Peer {
 	for i, l := range listed {
 		p := &peers[i]
 		*p = Peer{
-			Rid: hex16(uint64(l.rid)), Address: dotted(l.Addr.AddrPort().Addr()), Role: RoleClient,
+			Rid: text.Hex16(l.rid), Address: dotted(l.Addr.AddrPort().Addr()), Role: RoleClient,
 			Self: l.rid == t.m.rid, Version: UnknownVersion,
 		}
 		if l.Flags&format.MountedClientQuorum != 0 {

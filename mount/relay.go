@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/fence/proof"
 	"scoutfs/quorum"
@@ -183,6 +184,6 @@ func (m *Mount) staysLeader(r server.FenceStatus) bool {
 	// An earlier release on the host of the lost mount uses its proof only when it leads.
 	return time.Since(r.Created) < oldMemberWait ||
 		!slices.ContainsFunc(m.keys.Blocks().Members(&m.super.Quorum), func(o clusterkey.Member) bool {
-			return !o.KnowsKeys() && o.Addr.Addr() == r.Addr && o.Rid != r.Rid && follows(hex16(uint64(o.Rid)))
+			return !o.KnowsKeys() && o.Addr.Addr() == r.Addr && o.Rid != r.Rid && follows(text.Hex16(o.Rid))
 		})
 }

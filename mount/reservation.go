@@ -99,7 +99,7 @@ func (m *Mount) checkAlone() error {
 	for _, rid := range rids {
 		v, e := m.registry.Judge(rid, m.dev.metaFile, m.dev.dataFile)
 		if rid != m.rid && v != proof.Dead && v != proof.Unknown {
-			return fmt.Errorf("process %d still has mount %s: %w", e.PID, hex16(uint64(rid)),
+			return fmt.Errorf("process %d still has mount %s: %w", e.PID, text.Hex16(rid),
 				text.Explained(block.ErrBusy))
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/cluster/messages"
 	"scoutfs/rpc"
@@ -128,7 +129,7 @@ func (m *Mount) watchSnapshot() {
 // snapshotStatus is the state of a mount without a cluster.
 func (t *statusTree) snapshotStatus() ClusterStatus {
 	return ClusterStatus{
-		Fsid: hex16(t.m.super.Hdr.Fsid), Rid: hex16(uint64(t.m.rid)), Snapshot: true, Slots: []SlotState{},
+		Fsid: text.Hex16(t.m.super.Hdr.Fsid), Rid: text.Hex16(t.m.rid), Snapshot: true, Slots: []SlotState{},
 		Stalled: t.m.stalledDevices(),
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/base/text"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 	"scoutfs/server"
@@ -19,10 +20,8 @@ import (
 
 // StatusID names the directory of a mount in both trees: f.FFFFFF.r.RRRRRR.
 func StatusID(fsid uint64, rid format.Rid) string {
-	return fmt.Sprintf("f.%s.r.%s", hex16(fsid)[:6], hex16(uint64(rid))[:6])
+	return fmt.Sprintf("f.%s.r.%s", text.Hex16(fsid)[:6], text.Hex16(rid)[:6])
 }
-
-func hex16(v uint64) string { return fmt.Sprintf("%016x", v) }
 
 // statusTree makes what a mount reports of itself: the files of the status tree, the vitals, the
 // state of the cluster and of its peers, and the counters. It only reads the parts of the mount,
@@ -55,8 +54,8 @@ func (t *statusTree) sysfsChildren() []*Node {
 	nodes := []*Node{
 		file("data_device_maj_min", func() string { return t.m.dataMajMin + "\n" }),
 		file("format_version", func() string { return fmt.Sprintf("%d\n", t.m.super.FmtVers) }),
-		file("fsid", func() string { return hex16(t.m.super.Hdr.Fsid) + "\n" }),
-		file("rid", func() string { return hex16(uint64(t.m.rid)) + "\n" }),
+		file("fsid", func() string { return text.Hex16(t.m.super.Hdr.Fsid) + "\n" }),
+		file("rid", func() string { return text.Hex16(t.m.rid) + "\n" }),
 		file("space_waiters", func() string { return fmt.Sprintf("%d\n", t.spaceWaiters()) }),
 		dynamicDir("counters", t.counterNodes),
 		dir("mount_options", t.optionNodes()...),
@@ -249,7 +248,7 @@ func (t *statusTree) fenceNodes() []*Node {
 	list, answers := t.m.fenceRequests()
 	for _, r := range list {
 		addr := func() string { answers.Seen(r.Rid); return dotted(r.Addr) }
-		nodes = append(nodes, dir(hex16(uint64(r.Rid)),
+		nodes = append(nodes, dir(text.Hex16(r.Rid),
 			file("elapsed_secs", func() string {
 				return strconv.FormatInt(int64(time.Since(r.Created).Seconds()), 10)
 			}),
@@ -260,7 +259,7 @@ func (t *statusTree) fenceNodes() []*Node {
 			file("inet_addr", addr),
 			file("ipv4_addr", addr),
 			file("reason", func() string { return r.Reason }),
-			file("rid", func() string { return hex16(uint64(r.Rid)) }),
+			file("rid", func() string { return text.Hex16(r.Rid) }),
 		))
 	}
 	return nodes

@@ -153,7 +153,7 @@ func (a *archiveCall) report(text string) func(archive.Report, error) error {
 	}
 }
 
-func plural(n int64, noun string) string { return counted(int(n), noun, noun+"s") }
+func plural(n int64, noun string) string { return text.Counted(int(n), noun, noun+"s") }
 
 func failures(r archive.Report, err error) error {
 	if err == nil && r.Failed > 0 {

@@ -323,24 +323,18 @@ func (p *reportPrinter) summary(name string, r *check.Report) {
 func summary(r *check.Report) string {
 	s := "clean"
 	if !r.Clean() {
-		s = counted(r.Counts.Errors, "error", "errors") + ", " +
-			counted(r.Counts.Warnings, "warning", "warnings") + ", " + counted(r.Counts.Leaks, "leak", "leaks")
+		s = text.Counted(r.Counts.Errors, "error", "errors") + ", " +
+			text.Counted(r.Counts.Warnings, "warning", "warnings") + ", " +
+			text.Counted(r.Counts.Leaks, "leak", "leaks")
 	}
 	if r.Counts.Oddities > 0 {
-		s += ", " + counted(r.Counts.Oddities, "known oddity", "known oddities")
+		s += ", " + text.Counted(r.Counts.Oddities, "known oddity", "known oddities")
 	}
 	if r.Doubtful > 0 {
-		s += ", " + counted(r.Doubtful, "doubtful conclusion", "doubtful conclusions") + " left out"
+		s += ", " + text.Counted(r.Doubtful, "doubtful conclusion", "doubtful conclusions") + " left out"
 	}
 	return s + fmt.Sprintf(", %d inodes, %d of %d metadata blocks used, %d of %d data blocks used",
 		r.Inodes, r.MetaUsed, r.MetaBlocks, r.DataUsed, r.DataBlocks)
-}
-
-func counted(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprintf("%d %s", n, many)
 }
 
 // checkBar shows on a terminal how much has been read, at which rate, and the time left.

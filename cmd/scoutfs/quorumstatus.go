@@ -220,7 +220,7 @@ func printDelays(w io.Writer, s *mount.ClusterStatus) {
 		}
 		fmt.Fprintf(w, "late: mount %s of host %s does not give back %s that other mounts wait for, "+
 			"for %d s the one of %s (%s)\n  %s\n",
-			l.Rid, l.Address, counted(l.Locks, "lock", "locks"), l.Waited, l.Lock, l.Mode, why)
+			l.Rid, l.Address, text.Counted(l.Locks, "lock", "locks"), l.Waited, l.Lock, l.Mode, why)
 	}
 }
 
@@ -234,23 +234,23 @@ func headline(s *mount.ClusterStatus) string {
 			}
 		}
 		if s.Slot == nil {
-			return fmt.Sprintf("no leader; an election needs %s", counted(s.VotesNeeded, "vote", "votes"))
+			return fmt.Sprintf("no leader; an election needs %s", text.Counted(s.VotesNeeded, "vote", "votes"))
 		}
 		if alive >= s.VotesNeeded {
 			return "no leader can be heard from here"
 		}
 		return fmt.Sprintf("no leader; %d of the %s needed can be heard",
-			alive, counted(s.VotesNeeded, "vote", "votes"))
+			alive, text.Counted(s.VotesNeeded, "vote", "votes"))
 	}
-	text := fmt.Sprintf("slot %d leads, its server is %s", *s.LeaderSlot, s.Server.State)
+	line := fmt.Sprintf("slot %d leads, its server is %s", *s.LeaderSlot, s.Server.State)
 	if s.Server.Mounts != nil {
-		text += fmt.Sprintf(" with %s", counted(*s.Server.Mounts, "mount", "mounts"))
+		line += fmt.Sprintf(" with %s", text.Counted(*s.Server.Mounts, "mount", "mounts"))
 	}
 	if n := s.Server.Recovering; n != nil && *n > 0 {
-		text += fmt.Sprintf(", %d of them not back yet", *n)
+		line += fmt.Sprintf(", %d of them not back yet", *n)
 	}
 	if s.Fencing == nil {
-		text += "; ask on its host what it waits for, if anything"
+		line += "; ask on its host what it waits for, if anything"
 	}
-	return text
+	return line
 }

@@ -99,10 +99,10 @@ func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger)
 	if dir == "" {
 		dir = DefaultDir
 	}
-	paths, _ := filepath.Glob(filepath.Join(dir, "*", hex16(uint64(rid))))
+	paths, _ := filepath.Glob(filepath.Join(dir, "*", text.Hex16(rid)))
 	if len(paths) == 0 {
 		return fmt.Errorf("%s has no entry of mount %s: run the command on the host of that mount, or switch "+
-			"that host off and use --confirm: %w", dir, hex16(uint64(rid)), text.Explained(ErrUnknown))
+			"that host off and use --confirm: %w", dir, text.Hex16(rid), text.Explained(ErrUnknown))
 	}
 	e, err := readEntry(paths[0])
 	if err != nil {
@@ -119,7 +119,7 @@ func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger)
 	for _, path := range []string{e.Meta, e.Data} {
 		f, err := block.Open(path, block.OpenOptions{ReadOnly: true, NoRing: true})
 		if err != nil {
-			return fmt.Errorf("device %q of mount %s: %w", path, hex16(uint64(rid)), err)
+			return fmt.Errorf("device %q of mount %s: %w", path, text.Hex16(rid), err)
 		}
 		defer f.Close() // nothing was written
 		devices = append(devices, f)

@@ -200,5 +200,5 @@ func (r *Registry) isDataDevice(d block.Device) (fsid uint64, ok bool) {
 	if err != nil {
 		return 0, false
 	}
-	return s.Hdr.Fsid, !s.IsMeta() && hex16(s.Hdr.Fsid) == filepath.Base(r.dir)
+	return s.Hdr.Fsid, !s.IsMeta() && text.Hex16(s.Hdr.Fsid) == filepath.Base(r.dir)
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/host/hostdir"
 	"scoutfs/internal/host/procfs"
 )
@@ -41,11 +42,11 @@ type Device interface {
 
 // OpenRegistry opens the volume's directory below dir and creates it if needed.
 func OpenRegistry(dir string, fsid uint64) (*Registry, error) {
-	r, err := registryAt(filepath.Join(dir, hex16(fsid)))
+	r, err := registryAt(filepath.Join(dir, text.Hex16(fsid)))
 	if err != nil {
 		return nil, err
 	}
-	if err := hostdir.Make(dir, hex16(fsid), 0o755); err != nil {
+	if err := hostdir.Make(dir, text.Hex16(fsid), 0o755); err != nil {
 		return nil, fmt.Errorf("mount: registry: %w", err)
 	}
 	return r, nil
@@ -66,8 +67,6 @@ func registryAt(dir string) (*Registry, error) {
 	return &Registry{dir: dir, host: hostID(), boot: boot, machine: strings.Join(machineMarks(), " ")}, nil
 }
 
-func hex16(v uint64) string { return fmt.Sprintf("%016x", v) }
-
 // hostID identifies a host among those that share the registry's file system.
 func hostID() string {
 	if id, err := os.ReadFile("/etc/machine-id"); err == nil && len(strings.TrimSpace(string(id))) > 0 {
@@ -80,7 +79,7 @@ func hostID() string {
 	return name
 }
 
-func (r *Registry) path(rid format.Rid) string { return filepath.Join(r.dir, hex16(uint64(rid))) }
+func (r *Registry) path(rid format.Rid) string { return filepath.Join(r.dir, text.Hex16(rid)) }
 
 // Add registers a mount of this process, or replaces its entry. The entry is durable when Add
 // returns. The caller already holds the rid's lock on its devices.

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/disk/view"
 )
 
@@ -220,7 +221,7 @@ func (s *survey) adoptChildren(lost []*damage, found *strays, fn func(*view.Item
 		if len(lost) > 1 {
 			d.tree.isInput = false
 		}
-		d.action = fmt.Sprintf("rebuild it from %s", counted(len(children), "child", "children"))
+		d.action = fmt.Sprintf("rebuild it from %s", text.Counted(len(children), "child", "children"))
 		var patch []branch
 		for _, c := range children {
 			patch = append(patch, c.branch)

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/disk/view"
 )
 
@@ -84,7 +85,7 @@ func (r *rebuild) place() error {
 			continue
 		}
 		if !p.isGone && !p.isStale && !p.isDir() && nlink < p.in.Nlink && r.lost.meets(inodeSpan(p.ino)) {
-			p.note(Changed, "it has lost "+counted(int(p.in.Nlink-nlink), "name", "names"))
+			p.note(Changed, "it has lost "+text.Counted(int(p.in.Nlink-nlink), "name", "names"))
 		}
 		if p.in.Nlink = nlink; p.isChanged {
 			p.in.MetaSeq, p.in.Version = r.seq, p.in.Version+1
@@ -306,7 +307,7 @@ func (r *rebuild) addFragments() error {
 	p.setExtents(list)
 	p.in.Size = at << format.SmallShift
 	p.note(Created, fmt.Sprintf("it has the %s that lost extents have mapped: remove it to free them",
-		counted(int(at), "data block", "data blocks")))
+		text.Counted(int(at), "data block", "data blocks")))
 	return r.putAside(p, "blocks-without-owner")
 }
 

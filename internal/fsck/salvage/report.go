@@ -82,7 +82,7 @@ func (r *Report) Print(w io.Writer, would string) {
 			would, b.Action)
 	}
 	if r.Items > 0 {
-		fmt.Fprintf(w, "salvage: %sadd, change or remove %s\n", would, counted(r.Items, "item", "items"))
+		fmt.Fprintf(w, "salvage: %sadd, change or remove %s\n", would, text.Counted(r.Items, "item", "items"))
 	}
 	for _, address := range r.Archives {
 		fmt.Fprintln(w, "archive: "+text.SafeName(address))
@@ -107,13 +107,6 @@ func (r *Report) Print(w io.Writer, would string) {
 		}
 	}
 	fmt.Fprintln(w, "files: "+strings.Join(counts, ", "))
-}
-
-func counted(n int, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return fmt.Sprint(n, " ", many)
 }
 
 func (r *rebuild) report(items int) (Report, error) {
