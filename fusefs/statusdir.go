@@ -15,6 +15,7 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/internal/host/hostdir"
+	"scoutfs/internal/host/mountpoint"
 )
 
 // statusDir is a directory that a status tree is mounted on. Its daemon holds a lock
@@ -112,10 +113,10 @@ func clearDead(dir string) {
 	}
 	for _, e := range entries {
 		p := filepath.Join(dir, e.Name())
-		if fuseconn.IsDead(p) {
-			_ = fuseconn.Unmount(p, false, true)
+		if mountpoint.IsDead(p) {
+			_ = mountpoint.Unmount(p, false, true)
 		}
-		if fuseconn.IsMounted(p) {
+		if mountpoint.IsMounted(p) {
 			continue
 		}
 		fd, err := lockDir(p, unix.LOCK_EX)

@@ -17,10 +17,10 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/fuseconn"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/health"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/mount"
 )
 
@@ -103,7 +103,7 @@ func (t *topCall) run(c *cobra.Command) (err error) {
 
 func (t *topCall) explain(err error) error {
 	switch {
-	case !t.r.Lives() || !errors.Is(err, syscall.ETIMEDOUT) && fuseconn.IsDead(t.r.Dir):
+	case !t.r.Lives() || !errors.Is(err, syscall.ETIMEDOUT) && mountpoint.IsDead(t.r.Dir):
 		return fmt.Errorf("the daemon of %s has ended, see scoutfs health: %w", t.r.Dir, syscall.ENOTCONN)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("only root can see requests by %s: run the command as root: %w",

@@ -133,7 +133,7 @@ func (d *Daemon) prepareHost() error {
 	}
 	releaser := mount.Releaser{Dir: d.args.RegistryDir, Log: d.log}
 	releaser.Release() // otherwise an earlier daemon may still hold the directory and the devices
-	if _, err := fuseconn.UsableMountPoint(d.args.Dir); err != nil {
+	if _, err := mountpoint.Check(d.args.Dir); err != nil {
 		return err
 	}
 	if err := checkFuse(); err != nil {

@@ -16,6 +16,7 @@ import (
 	"scoutfs/fuseconn"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/host/procfs"
 )
 
@@ -101,7 +102,7 @@ func fromKernel(opcode uint32) bool {
 // leaveWhenFree unmounts when no program uses the mount any more. ctx ends when the kernel has
 // closed the connection, after the last mount namespace has dropped the mount.
 func (d *Daemon) leaveWhenFree(ctx context.Context) {
-	dev := fuseconn.MountDev(d.args.Dir)
+	dev := mountpoint.Dev(d.args.Dir)
 	began := time.Now()
 	d.use.last.Store(began.UnixNano())
 	d.use.on.Store(true)

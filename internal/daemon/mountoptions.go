@@ -23,7 +23,7 @@ import (
 // mountOptions are the options of a mount command, sorted by the layer that handles them.
 type mountOptions struct {
 	remount  bool
-	flags    []string // of mount(2), see [fuseconn.IsMountFlag]
+	flags    []string // of mount(2), see [mountpoint.IsFlag]
 	security []string // for SELinux or Smack, quotes included
 	ours     string   // see [mount.ParseOptions]
 }
@@ -41,9 +41,9 @@ func parseMountOptions(given []string) (o mountOptions, err error) {
 		switch {
 		case word == "remount":
 			o.remount = true
-		case fuseconn.IsMountFlag(word):
+		case mountpoint.IsFlag(word):
 			o.flags = append(o.flags, word)
-		case fuseconn.IsSecurityOption(opt):
+		case mountpoint.IsSecurityOption(opt):
 			o.security = append(o.security, opt)
 		case isOurFlag(word):
 			ours = append(ours, word)
@@ -93,16 +93,16 @@ func remount(a *Args, o mountOptions) error {
 	}
 	flags := o.flags
 	if !IsMountHelper(os.Args[0]) { // mount(8) passes the complete list
-		flags = append(fuseconn.CurrentFlags(a.Dir), flags...)
+		flags = append(mountpoint.CurrentFlags(a.Dir), flags...)
 	}
 	if r.Snapshot && !isReadOnly(flags) {
 		return fmt.Errorf("remount of %s: its devices are read-only: unmount it, and mount writable devices: %w",
 			a.Dir, syscall.EROFS)
 	}
-	if err := fuseconn.Remount(a.Dir, flags); err != nil {
+	if err := mountpoint.Remount(a.Dir, flags); err != nil {
 		return err
 	}
-	if slices.Contains(fuseconn.CurrentFlags(a.Dir), "ro") {
+	if slices.Contains(mountpoint.CurrentFlags(a.Dir), "ro") {
 		return commit(a.Dir)
 	}
 	return nil

@@ -8,7 +8,6 @@ import (
 	"os"
 	"syscall"
 
-	"scoutfs/fuseconn"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/host/mountpoint"
@@ -108,7 +107,7 @@ func (p *Program) mountInBackground(a *Args) error {
 	if err := a.runDir().Check(); err != nil { // before the log is opened there
 		return err
 	}
-	if err := fuseconn.TimeLimit(); err != nil {
+	if err := mountpoint.CheckTimeLimits(); err != nil {
 		fmt.Fprintf(a.Say, "%s: %v\n", a.Dir, err)
 	}
 	return p.launch(a)

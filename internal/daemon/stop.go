@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/fuseconn"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/mount"
 	"scoutfs/quorum"
 )
@@ -57,7 +57,7 @@ func (d *Daemon) forceOff() error {
 	switch {
 	case d.conn == nil:
 		return nil
-	case rundir.IsVolumeType(fuseconn.MountType(d.args.Dir)):
+	case rundir.IsVolumeType(mountpoint.Type(d.args.Dir)):
 		return errors.Join(d.conn.Unmount(true, true), d.lastRequests())
 	}
 	return errors.Join(d.conn.Abort(), d.lastRequests())

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/fuseconn"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/mount"
 )
 
@@ -57,12 +57,12 @@ func (p *Program) supervise(a *Args) error {
 		return err
 	}
 	// A remount may have changed the generic options, for example to ro.
-	flags := fuseconn.CurrentFlags(a.Dir)
+	flags := mountpoint.CurrentFlags(a.Dir)
 	if !slices.Contains(flags, "relatime") && !slices.Contains(flags, "noatime") {
 		flags = append(flags, "strictatime") // the mount table has no word for it
 	}
 	a.Options = slices.Concat([]string{o.ours}, o.security, flags)
-	if err := p.launch(a); err != nil && fuseconn.IsMounted(a.Dir) {
+	if err := p.launch(a); err != nil && mountpoint.IsMounted(a.Dir) {
 		return err
 	} else if err != nil {
 		log.Warn("the directory is unmounted, giving up: mount it by hand if it is needed", "dir", a.Dir, "err", err)

@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/fuseconn"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/host/procfs"
 )
 
@@ -59,7 +59,7 @@ func (u *unmounter) unmount() error {
 		defer proc.Close()
 		return u.stopDaemon(r, proc)
 	}
-	dev := fuseconn.MountDev(u.dir)
+	dev := mountpoint.Dev(u.dir)
 	if r, proc := u.findBound(dev); r != nil {
 		defer proc.Close()
 		return u.unmountBound(r, proc)
@@ -73,9 +73,9 @@ func (u *unmounter) unmount() error {
 
 // unmountVolume unmounts the volume that is mounted on dir. It fails with EINVAL if there is none.
 func unmountVolume(run rundir.Dir, dir string, force, lazy bool) error {
-	switch typ := fuseconn.MountType(dir); {
+	switch typ := mountpoint.Type(dir); {
 	case rundir.IsVolumeType(typ):
-		return fuseconn.Unmount(dir, force, lazy)
+		return mountpoint.Unmount(dir, force, lazy)
 	case typ == "":
 		return refusal(syscall.EINVAL, "nothing is mounted on %s%s", dir, daemonsOf(run, dir))
 	default:
@@ -100,7 +100,7 @@ func (u *unmounter) withUsers(err error, dev string) error {
 
 // stopDaemon unmounts a directory that has a live daemon.
 func (u *unmounter) stopDaemon(r *rundir.Record, proc *rundir.Process) error {
-	dev := fuseconn.MountDev(u.dir)
+	dev := mountpoint.Dev(u.dir)
 	stopping := !u.lazy && u.hostStops()
 	if !u.lazy && !stopping {
 		if err := checkNoDevices(u.run, r); err != nil {
@@ -284,9 +284,9 @@ func ForceUnmount(run rundir.Dir, dir string) error {
 
 // detach removes the mount that a forced unmount has left. It leaves other file systems alone.
 func detach(r *rundir.Record) error {
-	typ := fuseconn.MountType(r.Dir)
+	typ := mountpoint.Type(r.Dir)
 	if rundir.IsVolumeType(typ) {
-		return fuseconn.Unmount(r.Dir, true, true)
+		return mountpoint.Unmount(r.Dir, true, true)
 	}
 	if slices.Contains(rundir.PointsOf(r.Dev, rundir.MountTable(procfs.Current)), r.Dir) {
 		return fmt.Errorf("the daemon of %s was ended, but a mount of type %s hides its dead mount: "+

@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"slices"
 
-	"scoutfs/fuseconn"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/host/procfs"
 )
 
@@ -22,7 +22,7 @@ import (
 // after the unmount.
 func passNote(run rundir.Dir, dir string) (drop func()) {
 	log := slog.New(slog.DiscardHandler) // the daemon has warned if libmount keeps no notes
-	dev, records := fuseconn.MountDev(dir), run.Records()
+	dev, records := mountpoint.Dev(dir), run.Records()
 	i := slices.IndexFunc(records, func(r *rundir.Record) bool { return dev != "" && r.Dev == dev })
 	if i < 0 {
 		return func() {}

@@ -6,8 +6,8 @@ import (
 	"encoding/json"
 	"os"
 
-	"scoutfs/fuseconn"
 	"scoutfs/internal/host/hostdir"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/mount"
 )
 
@@ -46,7 +46,7 @@ func (r *Record) Siblings() (mounted, held []*Record) {
 		case o.ID == r.ID || SourceName(o.Meta) != SourceName(r.Meta) || !o.Lives():
 		case o.HeldBelow > 0:
 			held = append(held, o)
-		case o.Dev != "" && o.Dev == fuseconn.MountDev(o.Dir):
+		case o.Dev != "" && o.Dev == mountpoint.Dev(o.Dir):
 			mounted = append(mounted, o)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"scoutfs/fuseconn"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/host/procfs"
 )
 
@@ -40,9 +40,9 @@ func IsBelow(path string, dirs []string) bool {
 
 // IsDeadVolume reports whether dir has the mount of a daemon that has ended.
 func IsDeadVolume(dir string) bool {
-	if !IsVolumeType(fuseconn.MountType(dir)) {
+	if !IsVolumeType(mountpoint.Type(dir)) {
 		return false
 	}
-	dead, _ := fuseconn.UsableMountPoint(dir)
+	dead, _ := mountpoint.Check(dir)
 	return dead
 }

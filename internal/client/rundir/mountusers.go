@@ -46,7 +46,7 @@ type UserSearch struct {
 // A look inspects one candidate, and may block. It returns the name of the user, or "".
 type look func() string
 
-// SearchUsers starts a search, which ends with ctx. dev is that of [scoutfs/fuseconn.MountDev].
+// SearchUsers starts a search, which ends with ctx. dev is that of mountpoint.Dev.
 func SearchUsers(ctx context.Context, dev string) *UserSearch {
 	return startSearch(ctx, candidates(dev))
 }

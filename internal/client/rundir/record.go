@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/fuseconn"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/host/hostdir"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/host/procfs"
 	"scoutfs/mount"
 )
@@ -96,7 +96,7 @@ func (r *Record) MarkMounted() error {
 		return syscall.ENOENT
 	}
 	waiting := r.path
-	r.Dev = fuseconn.MountDev(r.Dir)
+	r.Dev = mountpoint.Dev(r.Dir)
 	if err := r.write(recordsMounted); err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func mountNamespace() string { return procfs.Current.Namespace("mnt") }
 // Here reports whether this process sees the daemon's mount on the record's directory: it is in
 // the daemon's mount namespace, or in one with a copy of the mount.
 func (r *Record) Here() bool {
-	return r.NS == "" || r.NS == mountNamespace() || r.Dev != "" && r.Dev == fuseconn.MountDev(r.Dir)
+	return r.NS == "" || r.NS == mountNamespace() || r.Dev != "" && r.Dev == mountpoint.Dev(r.Dir)
 }
 
 // Remove deletes the record, unless a later mount has replaced it.

@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/host/procfs"
 	"scoutfs/mount"
 )
@@ -87,7 +87,7 @@ func (d Dir) AskLeader(s *mount.ClusterStatus) {
 
 // ClearStatus removes the status trees that a daemon has left because it was killed.
 func (r *Record) ClearStatus() {
-	if fuseconn.IsMounted(filepath.Join(r.run.StatusTrees(), r.ID)) {
+	if mountpoint.IsMounted(filepath.Join(r.run.StatusTrees(), r.ID)) {
 		r.run.ClearStatus()
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/fence/proof"
 	"scoutfs/mount"
 )
 
@@ -36,7 +37,7 @@ func Announce(ctx context.Context, registry string) error {
 // Confirm records an administrator's statement that a mount of another host is dead, and says which
 // hosts know it now.
 func Confirm(ctx context.Context, registry string, rid format.Rid, say io.Writer) error {
-	refusal := mount.Confirm(registry, rid)
+	refusal := proof.Confirm(registry, rid)
 	if refusal != nil && !errors.Is(refusal, syscall.EEXIST) {
 		return refusal
 	}

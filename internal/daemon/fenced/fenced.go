@@ -25,7 +25,6 @@ import (
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/fence/proof"
 	"scoutfs/internal/host/hostdir"
-	"scoutfs/mount"
 )
 
 const (
@@ -97,7 +96,7 @@ func (d *Daemon) Serve(ctx context.Context, again <-chan os.Signal) {
 	d.log.Info("waiting for fence requests", "dir", rundir.Dir(d.runDir).StatusTrees(), "agent", d.config.run,
 		"delay", d.config.delay)
 	d.announceReach() // first, so that the daemon never looks more able than it is
-	if f, err := mount.AnnounceFenceDaemon(d.runDir); err != nil {
+	if f, err := proof.DaemonRuns.Set(d.runDir); err != nil {
 		d.log.Warn("scoutfs health will not see that this daemon runs: check the run directory", "err", err)
 	} else {
 		defer f.Close()

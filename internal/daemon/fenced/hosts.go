@@ -21,7 +21,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/rundir"
-	"scoutfs/mount"
+	"scoutfs/internal/fence/proof"
 )
 
 // Variables that the installed agents use. See doc/reference/interfaces.md#fence-agents.
@@ -145,7 +145,7 @@ func (a *HostsAgent) Fence(ctx context.Context, rid format.Rid) error {
 func (a *HostsAgent) endHere(ctx context.Context, rid format.Rid) error {
 	ctx, cancel := context.WithTimeout(ctx, stopLimit)
 	defer cancel()
-	return mount.EndMount(ctx, a.Registry, rid, slog.New(slog.NewTextHandler(a.Say, nil)))
+	return proof.EndMount(ctx, a.Registry, rid, slog.New(slog.NewTextHandler(a.Say, nil)))
 }
 
 // isAnswered looks whether the request has got its proof in another way, for example from a host

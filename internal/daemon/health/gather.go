@@ -16,7 +16,6 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/fuseconn"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/host/procfs"
@@ -113,7 +112,7 @@ func hasNoDaemon(all []*rundir.Record, m procfs.Mount) bool {
 	if slices.ContainsFunc(all, ended) {
 		return !mountpoint.Answers(m.Point)
 	}
-	return fuseconn.IsDead(m.Point)
+	return mountpoint.IsDead(m.Point)
 }
 
 // DeadOfVolume returns the mounts that killed daemons have left of the volume of the status tree
@@ -152,7 +151,7 @@ func AskDaemon(runDir string, r *rundir.Record) monitor.Facts {
 		return f
 	case errors.Is(err, syscall.ETIMEDOUT):
 		err = fmt.Errorf("no answer within %v", rundir.StatusWait)
-	case fuseconn.IsDead(r.Dir): // a killed daemon stays a process until its last thread has ended
+	case mountpoint.IsDead(r.Dir): // a killed daemon stays a process until its last thread has ended
 		return monitor.Facts{Dir: r.Dir, Dead: true}
 	}
 	f = monitor.Facts{Dir: r.Dir,

@@ -17,7 +17,7 @@ import (
 	"github.com/coreos/go-systemd/v22/unit"
 	"github.com/godbus/dbus/v5"
 
-	"scoutfs/fuseconn"
+	"scoutfs/internal/host/mountpoint"
 )
 
 // systemd ends the processes of a login session or service with it, and at shutdown it stops all
@@ -208,7 +208,7 @@ func HostStops() bool {
 // fstab, so that it is unmounted before the network stops. The note also makes umount(8) run the
 // helper that waits for the last commit.
 func NoteNetwork(source, dir string, log *slog.Logger) {
-	if err := libmount("/bin/mount", "-t", fuseconn.MountType(dir), "-o", "_netdev", source, dir); err != nil {
+	if err := libmount("/bin/mount", "-t", mountpoint.Type(dir), "-o", "_netdev", source, dir); err != nil {
 		log.Warn("libmount has no note of this mount, so umount may not wait for the last commit: "+
 			"use scoutfs umount", "dir", dir, "err", err)
 	}
