@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/disk/blockset"
 )
 
 // checker is the state of one run.
@@ -39,10 +40,10 @@ type checker struct {
 	errors   [Rules + 1]int               // +checklocks:mu; findings of severity Error
 	owners   ownerMap                     // +checklocks:mu
 
-	dataUsed    blockSet     // data blocks that have an owner
-	dataExtents []dataExtent // the same with their owners; only if exact
-	sum         digest       // only if not exact
-	unequal     bool         // only if not exact: a contradiction needs an exact run
+	dataUsed    *blockset.Set // data blocks that have an owner
+	dataExtents []dataExtent  // the same with their owners; only if exact
+	sum         digest        // only if not exact
+	unequal     bool          // only if not exact: a contradiction needs an exact run
 	logs        []*logTree
 	merge       mergeState
 	srch        entrySet // entries that the files contain an odd number of times

@@ -29,9 +29,10 @@ func (c *checker) addData(start, n uint64, by owner, ino format.Ino) {
 	if ino == 0 {
 		c.report.DataFree += n
 	}
-	if !c.dataUsed.add(start, n) {
+	if c.dataUsed.HasAny(start, n) {
 		c.unequal = true
 	}
+	c.dataUsed.Add(start, n)
 	if c.exact {
 		c.dataExtents = append(c.dataExtents, dataExtent{start: start, n: n | uint64(by)<<lenBits, ino: ino})
 	}
@@ -62,7 +63,9 @@ func (c *checker) checkDataOwners() {
 		}
 	}
 	total := c.super.TotalDataBlocks
-	c.dataUsed.gaps(uint64(format.FirstDataBlkno), total, c.dataGap)
+	for start, n := range c.dataUsed.Runs(uint64(format.FirstDataBlkno), total, false) {
+		c.dataGap(start, n)
+	}
 	c.report.DataBlocks = total
 	c.report.DataUsed = total - min(total, c.report.DataFree)
 }

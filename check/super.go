@@ -10,6 +10,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/slotaddr"
+	"scoutfs/internal/disk/blockset"
 )
 
 // checkSupers reads both supers: rules 1 to 4. ok is false if that of the metadata device cannot
@@ -34,7 +35,7 @@ func (c *checker) checkSupers() (ok bool, err error) {
 	}
 	c.super = meta
 	c.total = min(meta.TotalMetaBlocks, uint64(c.meta.Size())>>format.LargeShift)
-	c.dataUsed = newBlockSet(min(meta.TotalDataBlocks, uint64(c.data.Size())>>format.SmallShift))
+	c.dataUsed = blockset.New(min(meta.TotalDataBlocks, uint64(c.data.Size())>>format.SmallShift))
 	c.report.Fsid, c.report.FmtVers = meta.Hdr.Fsid, meta.FmtVers
 	c.checkSizes(meta)
 	if data != nil {

@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/disk/blockset"
 	"scoutfs/internal/disk/view"
 )
 
@@ -30,7 +31,7 @@ type strays struct {
 	trees []*subtree // ascending by their first keys
 	// listed has the entries of list blocks without an owner. Those lists are of several moments,
 	// so an entry need not be free.
-	listed   *blockSet
+	listed   *blockset.Set
 	hasLists bool
 	// hasDamaged says that some block is in no subtree, and of no known kind. It may have been the
 	// child of a lost parent.
@@ -86,15 +87,15 @@ func (s *survey) lostParents(kind span) (list []*damage) {
 
 // isStray reports whether a block has no owner.
 func (s *survey) isStray(b format.Blkno) bool {
-	return s.isInside(b) && !s.used.has(uint64(b)) && !s.free.has(uint64(b))
+	return s.isInside(b) && !s.used.Has(uint64(b)) && !s.free.Has(uint64(b))
 }
 
 func (s *survey) findStrays() (*strays, error) {
-	found := &strays{listed: newBlockSet(s.total)}
+	found := &strays{listed: blockset.New(s.total)}
 	var levels [format.MaxHeight][]format.BlockRef
 	var lists []format.BlockRef
 	var unknown []uint64
-	err := s.eachHeader(inNeither(s.used, s.free, uint64(format.FirstMetaBlkno)),
+	err := s.eachHeader(blockset.InNeither(s.used, s.free, uint64(format.FirstMetaBlkno)),
 		func(b format.Blkno, h format.BtreeBlock) {
 			ref := format.BlockRef{Blkno: b, Seq: h.Hdr.Seq}
 			switch isOurs := h.Hdr.Fsid == s.fsid && h.Hdr.Blkno == b; {
@@ -115,15 +116,15 @@ func (s *survey) findStrays() (*strays, error) {
 		b, err := s.block(ref, format.MagicAllocList)
 		if err == nil {
 			found.hasLists = addEntries(found.listed, b) || found.hasLists
-			s.evidence.add(uint64(ref.Blkno), 1)
+			s.evidence.Add(uint64(ref.Blkno), 1)
 		} else if asDamage(err) == nil {
 			return nil, err
 		}
 	}
-	below := newBlockSet(s.total) // blocks in subtrees
+	below := blockset.New(s.total) // blocks in subtrees
 	for level, refs := range slices.Backward(levels[:]) {
 		for _, ref := range refs {
-			if below.has(uint64(ref.Blkno)) {
+			if below.Has(uint64(ref.Blkno)) {
 				continue
 			}
 			t := &subtree{branch: branch{ref, level, allKeys}}
@@ -135,7 +136,7 @@ func (s *survey) findStrays() (*strays, error) {
 			case ok && t.items > 0:
 				found.trees = append(found.trees, t)
 				for _, b := range blocks {
-					below.add(uint64(b), 1)
+					below.Add(uint64(b), 1)
 				}
 			case ok && t.isBroken:
 				unknown = append(unknown, uint64(ref.Blkno))
@@ -143,7 +144,7 @@ func (s *survey) findStrays() (*strays, error) {
 		}
 	}
 	found.hasDamaged = slices.ContainsFunc(unknown, func(b uint64) bool {
-		return !below.has(b) && !found.listed.has(b)
+		return !below.Has(b) && !found.listed.Has(b)
 	})
 	slices.SortStableFunc(found.trees, func(a, b *subtree) int { return a.lo.Compare(&b.lo) })
 	return found, nil
@@ -303,7 +304,7 @@ func (s *survey) adoptLogs(found *strays) error {
 		}
 		t := &tree{name: fmt.Sprint("the log tree in block ", c.ref.Blkno), keys: itemKeys}
 		t.roots = []branch{{c.ref, c.level, allKeys}}
-		if s.hidesBlocks || found.listed.has(uint64(c.ref.Blkno)) {
+		if s.hidesBlocks || found.listed.Has(uint64(c.ref.Blkno)) {
 			if c.isBroken || c.lo.Zone != format.ZoneInodeIndex || c.hi.Zone != format.ZoneFS || c.maxSeq <= merged {
 				continue
 			}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"scoutfs/format"
+	"scoutfs/internal/disk/blockset"
 	"scoutfs/internal/disk/view"
 )
 
@@ -27,8 +28,8 @@ type audit struct {
 	hasMarks  bool // some file records a copy in an archive
 	lastIno   format.Ino
 
-	usedData *blockSet
-	disputed *blockSet // data blocks that have two owners, or that are also free
+	usedData *blockset.Set
+	disputed *blockset.Set // data blocks that have two owners, or that are also free
 
 	// unsure counts the files that may be stale, and for which maxUnsure has no room.
 	unsure, unsureMarked int
@@ -81,7 +82,7 @@ func newAudit(s *survey) *audit {
 	return &audit{
 		survey: s, marked: make(map[format.Ino]bool), sums: newDigests(s.reader.count),
 		totals: make(map[format.Key]format.Totl), oldTotals: make(map[format.Key]format.Totl),
-		usedData: newBlockSet(s.freeData.size), disputed: newBlockSet(s.freeData.size),
+		usedData: blockset.New(s.freeData.Size()), disputed: blockset.New(s.freeData.Size()),
 	}
 }
 
@@ -188,12 +189,12 @@ func (a *audit) count(f *file, sign int) {
 }
 
 func (a *audit) useData(start, n uint64) {
-	for _, other := range [...]*blockSet{a.usedData, a.freeData} {
-		for start, n := range other.runs(start, start+n, true) {
-			a.disputed.add(start, n)
+	for _, other := range [...]*blockset.Set{a.usedData, a.freeData} {
+		for start, n := range other.Runs(start, start+n, true) {
+			a.disputed.Add(start, n)
 		}
 	}
-	a.usedData.add(start, n)
+	a.usedData.Add(start, n)
 }
 
 // markCycles finds directories that are their own ancestors, because a rename was lost.
@@ -244,5 +245,5 @@ func (a *audit) gather() (map[format.Ino][]view.Item, error) {
 
 func (a *audit) isDisputed(it *view.Item) bool {
 	e, _ := format.Load[format.Extent](it.Value)
-	return e.Blkno != 0 && a.stale.has(it.Key) && a.disputed.hasAny(uint64(e.Blkno), it.Key.Third)
+	return e.Blkno != 0 && a.stale.has(it.Key) && a.disputed.HasAny(uint64(e.Blkno), it.Key.Third)
 }

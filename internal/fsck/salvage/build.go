@@ -154,7 +154,7 @@ func (s *sharer) put(it view.Item) error {
 		return err
 	}
 	s.equal = 0
-	s.w.inUse.add(uint64(s.leaf.ref.Blkno), 1)
+	s.w.inUse.Add(uint64(s.leaf.ref.Blkno), 1)
 	return s.addBlock(0, s.leaf.ref, it.Key)
 }
 

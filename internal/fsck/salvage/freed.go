@@ -42,7 +42,7 @@ func (r *rebuild) eachFreed(into func(*view.Item) oldItems) (failure error) {
 	if r.o.noFreed {
 		return nil
 	}
-	err := r.eachHeader(r.used.runs(uint64(format.FirstMetaBlkno), r.total, false),
+	err := r.eachHeader(r.used.Runs(uint64(format.FirstMetaBlkno), r.total, false),
 		func(b format.Blkno, h format.BtreeBlock) {
 			ref := format.BlockRef{Blkno: b, Seq: h.Hdr.Seq}
 			isLeaf := h.Hdr.Magic == format.MagicBtree && h.Hdr.Fsid == r.fsid && h.Level == 0
@@ -70,7 +70,7 @@ func (r *rebuild) collect(n *node, into func(*view.Item) oldItems) {
 		if old, ok := items[it.Key]; items != nil && (!ok || old.Seq < it.Seq) {
 			it.Value = bytes.Clone(it.Value)
 			items[it.Key] = it
-			r.evidence.add(uint64(n.ref.Blkno), 1)
+			r.evidence.Add(uint64(n.ref.Blkno), 1)
 		}
 	}
 }

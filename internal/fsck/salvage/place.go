@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/disk/blockset"
 	"scoutfs/internal/disk/view"
 )
 
@@ -297,7 +298,7 @@ func (r *rebuild) addFragments() error {
 	}
 	var list []extent
 	at := uint64(0)
-	for start, n := range inNeither(r.usedData, r.freeData, uint64(format.FirstDataBlkno)) {
+	for start, n := range blockset.InNeither(r.usedData, r.freeData, uint64(format.FirstDataBlkno)) {
 		list, at = append(list, extent{start: at, n: n, Extent: format.Extent{Blkno: format.Blkno(start)}}), at+n
 	}
 	if len(list) == 0 {

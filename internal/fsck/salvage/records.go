@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"scoutfs/format"
+	"scoutfs/internal/disk/blockset"
 	"scoutfs/internal/disk/view"
 )
 
@@ -91,10 +92,10 @@ func (s *survey) walkDerived(
 	return isDamaged, err
 }
 
-func (s *survey) walkExtents(name string, root format.AllocRoot, free *blockSet) error {
+func (s *survey) walkExtents(name string, root format.AllocRoot, free *blockset.Set) error {
 	isDamaged, err := s.walkDerived(name, root.Root, rebuildSpace, func(it *view.Item) error {
 		start, n := it.Key.FreeExtent()
-		free.add(uint64(start), n)
+		free.Add(uint64(start), n)
 		return nil
 	})
 	if free == s.free {
@@ -131,13 +132,13 @@ func (s *survey) walkList(name string, l format.AllocList) error {
 }
 
 // addEntries adds the entries of a list block to a set.
-func addEntries(set *blockSet, b []byte) (ok bool) {
+func addEntries(set *blockset.Set, b []byte) (ok bool) {
 	l, _ := format.Load[format.AllocListBlock](b)
 	if uint64(l.Start)+uint64(l.Nr) > format.AllocListNr {
 		return false
 	}
 	for _, blkno := range l.Blknos[l.Start:][:l.Nr] {
-		set.add(blkno, 1)
+		set.Add(blkno, 1)
 	}
 	return true
 }

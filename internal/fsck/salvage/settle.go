@@ -213,7 +213,7 @@ func (r *rebuild) dropStaleExtents(p *patient) {
 		i, _ := slices.BinarySearchFunc(kept, e.start, func(o extent, start uint64) int {
 			return cmp.Compare(o.end()-1, start)
 		})
-		isDisputed := e.Blkno != 0 && r.stale.has(e.key(p.ino)) && r.disputed.hasAny(uint64(e.Blkno), e.n)
+		isDisputed := e.Blkno != 0 && r.stale.has(e.key(p.ino)) && r.disputed.HasAny(uint64(e.Blkno), e.n)
 		if !isDisputed && (i == len(kept) || kept[i].start >= e.end()) {
 			kept = slices.Insert(kept, i, e)
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"scoutfs/format"
+	"scoutfs/internal/disk/blockset"
 	"scoutfs/internal/disk/view"
 )
 
@@ -38,10 +39,10 @@ type survey struct {
 	holes    []*hole
 	notes    []string
 
-	used     *blockSet // what the super block reaches, or may reach through a damaged block
-	free     *blockSet // what the records of free space have; used takes precedence
-	freeData *blockSet
-	evidence *blockSet // blocks without an owner that a second run must find as they are
+	used     *blockset.Set // what the super block reaches, or may reach through a damaged block
+	free     *blockset.Set // what the records of free space have; used takes precedence
+	freeData *blockset.Set
+	evidence *blockset.Set // blocks without an owner that a second run must find as they are
 
 	// hidesBlocks says that a damaged block has referred to blocks that are free or out of date. So
 	// a block without an owner need not be the child of a lost parent.
@@ -61,9 +62,9 @@ func newSurvey(r *reader, s *format.Super) *survey {
 			reader: r, patches: make(map[format.BlockRef][]branch),
 			main: &tree{name: "fs_root", keys: itemKeys, roots: rootOf(s.FSRoot)},
 		},
-		super: s, used: newBlockSet(r.total), free: newBlockSet(r.total), freeData: newBlockSet(s.TotalDataBlocks),
+		super: s, used: blockset.New(r.total), free: blockset.New(r.total), freeData: blockset.New(s.TotalDataBlocks),
 		damageOf: make(map[format.BlockRef]*damage),
-		evidence: newBlockSet(r.total), unsureSeqs: make(map[uint64]bool),
+		evidence: blockset.New(r.total), unsureSeqs: make(map[uint64]bool),
 	}
 }
 
@@ -85,7 +86,7 @@ func (s *survey) run() error {
 	return nil
 }
 
-func (s *survey) use(b format.Blkno) { s.used.add(uint64(b), 1) }
+func (s *survey) use(b format.Blkno) { s.used.Add(uint64(b), 1) }
 
 // noteDamage records a damaged block, and returns other errors.
 func (s *survey) noteDamage(err error, d *damage) error {

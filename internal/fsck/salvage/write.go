@@ -16,6 +16,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/disk/blockset"
 	"scoutfs/internal/disk/view"
 	"scoutfs/srch"
 )
@@ -43,8 +44,8 @@ type writer struct {
 	next  func() (format.Blkno, bool)
 	pool  []format.Blkno // if not nil, blocks come from here
 	size  uint64         // blocks of the metadata device
-	inUse *blockSet      // by the new state
-	data  *blockSet      // the same
+	inUse *blockset.Set  // by the new state
+	data  *blockset.Set  // the same
 }
 
 // spareBlocks returns the blocks that can be written without harm to the old state. Those without
@@ -53,8 +54,8 @@ type writer struct {
 func (w *writer) spareBlocks(yield func(format.Blkno) bool) {
 	first := uint64(format.FirstMetaBlkno)
 	for _, isFree := range []bool{true, false} {
-		for start, n := range inNeither(w.used, w.evidence, first) {
-			for start, n := range w.free.runs(start, start+n, isFree) {
+		for start, n := range blockset.InNeither(w.used, w.evidence, first) {
+			for start, n := range w.free.Runs(start, start+n, isFree) {
 				for b := start; b < start+n; b++ {
 					if !yield(format.Blkno(b)) {
 						return
@@ -63,8 +64,8 @@ func (w *writer) spareBlocks(yield func(format.Blkno) bool) {
 			}
 		}
 	}
-	for b := w.total; b < w.inUse.size; b++ {
-		if w.size = w.inUse.size; !yield(format.Blkno(b)) {
+	for b := w.total; b < w.inUse.Size(); b++ {
+		if w.size = w.inUse.Size(); !yield(format.Blkno(b)) {
 			return
 		}
 	}
@@ -85,7 +86,7 @@ func (w *writer) AllocBlock() (format.Blkno, error) {
 		return 0, fmt.Errorf("%s has too few free blocks for the new trees: make the device larger, and run the "+
 			"salvage again: %w", w.dev.Name(), text.Explained(syscall.ENOSPC))
 	}
-	w.inUse.add(uint64(b), 1)
+	w.inUse.Add(uint64(b), 1)
 	return b, nil
 }
 
@@ -108,8 +109,8 @@ func (p *Plan) write() (*format.Super, error) {
 		Seq: func() uint64 { return tag | uint64(rand.Uint32()) },
 	})
 	w := &writer{
-		survey: s, fill: p.r.o.fill, size: s.total, data: newBlockSet(old.TotalDataBlocks),
-		inUse: newBlockSet(uint64(s.dev.Size()) >> format.LargeShift),
+		survey: s, fill: p.r.o.fill, size: s.total, data: blockset.New(old.TotalDataBlocks),
+		inUse: blockset.New(uint64(s.dev.Size()) >> format.LargeShift),
 	}
 	w.tx = &btree.Tx{Cache: cache, Writer: cache.NewWriter(), Alloc: w}
 	defer w.tx.Writer.Discard()
@@ -195,7 +196,7 @@ func (w *writer) note(it *view.Item, entries []format.SrchEntry) []format.SrchEn
 	case k.Zone != format.ZoneFS:
 	case k.Type == format.TypeExtent:
 		if e, _ := format.Load[format.Extent](it.Value); e.Blkno != 0 {
-			w.data.add(uint64(e.Blkno), k.Third)
+			w.data.Add(uint64(e.Blkno), k.Third)
 		}
 	case k.Type == format.TypeXattr && k.Fourth == 0:
 		_, name, _, _ := format.ParseXattr(it.Value)
@@ -231,10 +232,10 @@ func (w *writer) writeTree(items iter.Seq[view.Item]) (format.BtreeRoot, error) 
 }
 
 // writeExtents writes a tree of the blocks from first to before end that are not in a set.
-func (w *writer) writeExtents(inUse *blockSet, first, end uint64) (root format.AllocRoot, err error) {
+func (w *writer) writeExtents(inUse *blockset.Set, first, end uint64) (root format.AllocRoot, err error) {
 	root.Root, err = w.writeTree(func(yield func(view.Item) bool) {
 		var orders []uint64
-		for start, n := range inUse.runs(first, end, false) {
+		for start, n := range inUse.Runs(first, end, false) {
 			if root.TotalLen += n; !slices.Contains(orders, format.FreeOrder(n)) {
 				orders = append(orders, format.FreeOrder(n))
 			}
@@ -244,7 +245,7 @@ func (w *writer) writeExtents(inUse *blockSet, first, end uint64) (root format.A
 		}
 		slices.SortFunc(orders, func(a, b uint64) int { return cmp.Compare(b, a) })
 		for _, order := range orders {
-			for start, n := range inUse.runs(first, end, false) {
+			for start, n := range inUse.Runs(first, end, false) {
 				if format.FreeOrder(n) == order && !yield(view.Item{Key: format.KeyFreeOrder(format.Blkno(start), n)}) {
 					return
 				}
@@ -258,11 +259,11 @@ func (w *writer) writeExtents(inUse *blockSet, first, end uint64) (root format.A
 // metadata blocks cannot take blocks from themselves, so they take them from a pool that is set
 // aside first. The rest of the pool becomes the server's list.
 func (w *writer) writeFreeSpace(sup *format.Super) (err error) {
-	if sup.DataAlloc, err = w.writeExtents(w.data, uint64(format.FirstDataBlkno), w.data.size); err != nil {
+	if sup.DataAlloc, err = w.writeExtents(w.data, uint64(format.FirstDataBlkno), w.data.Size()); err != nil {
 		return err
 	}
 	first, extents := uint64(format.FirstMetaBlkno), 0
-	for range w.inUse.runs(first, w.inUse.size, false) {
+	for range w.inUse.Runs(first, w.inUse.Size(), false) {
 		extents++
 	}
 	var pool []format.Blkno
@@ -277,10 +278,10 @@ func (w *writer) writeFreeSpace(sup *format.Super) (err error) {
 	}
 	w.pool, sup.TotalMetaBlocks = pool, w.size
 	free, middle := uint64(0), w.size
-	for _, n := range w.inUse.runs(first, w.size, false) {
+	for _, n := range w.inUse.Runs(first, w.size, false) {
 		free += n
 	}
-	for start, n := range w.inUse.runs(first, w.size, false) { // each tree gets one half
+	for start, n := range w.inUse.Runs(first, w.size, false) { // each tree gets one half
 		if free <= 2*n {
 			middle = start + free/2
 			break

@@ -1,6 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package salvage
+// Package blockset has sets of block numbers, as bitmaps in chunks of 4 KiB.
+package blockset
 
 import (
 	"iter"
@@ -18,26 +19,24 @@ type chunk struct {
 }
 
 // fullChunk stands for every chunk that has all its blocks.
-var fullChunk = func() *chunk {
-	c := &chunk{count: chunkSize}
-	for i := range c.words {
-		c.words[i] = ^uint64(0)
-	}
-	return c
-}()
+var fullChunk = new(chunk)
 
-// blockSet is a set of the blocks of a device. Chunks that are empty or full take no memory.
-type blockSet struct {
+// Set is a set of the blocks of a device. Chunks that are empty or full take no memory.
+type Set struct {
 	chunks []*chunk
 	size   uint64 // blocks of the device
 }
 
-func newBlockSet(size uint64) *blockSet {
-	return &blockSet{chunks: make([]*chunk, size>>chunkShift+1), size: size}
+// New returns an empty set for a device with size blocks.
+func New(size uint64) *Set {
+	return &Set{chunks: make([]*chunk, size>>chunkShift+1), size: size}
 }
 
-// add adds n blocks, and ignores those behind the end of the device.
-func (s *blockSet) add(start, n uint64) {
+// Size returns the number of blocks of the device.
+func (s *Set) Size() uint64 { return s.size }
+
+// Add adds n blocks, and ignores those behind the end of the device.
+func (s *Set) Add(start, n uint64) {
 	start = min(start, s.size)
 	for end := start + min(n, s.size-start); start < end; {
 		c, stop := &s.chunks[start>>chunkShift], min(end, start|(chunkSize-1)+1)
@@ -60,16 +59,18 @@ func (s *blockSet) add(start, n uint64) {
 	}
 }
 
-func (s *blockSet) has(b uint64) bool { return s.hasAny(b, 1) }
+// Has reports whether a block is in the set.
+func (s *Set) Has(b uint64) bool { return s.HasAny(b, 1) }
 
-func (s *blockSet) hasAny(start, n uint64) bool {
+// HasAny reports whether one of n blocks is in the set.
+func (s *Set) HasAny(start, n uint64) bool {
 	start = min(start, s.size)
 	end := start + min(n, s.size-start)
 	return s.next(start, end, true) < end
 }
 
 // next returns the first block before end that is in the set, or that is not, or otherwise end.
-func (s *blockSet) next(at, end uint64, inSet bool) uint64 {
+func (s *Set) next(at, end uint64, inSet bool) uint64 {
 	for at < end {
 		c := s.chunks[at>>chunkShift]
 		if c == nil || c == fullChunk {
@@ -91,9 +92,9 @@ func (s *blockSet) next(at, end uint64, inSet bool) uint64 {
 	return end
 }
 
-// runs returns start and length of the runs from first to before end that are in the set, or that
+// Runs returns start and length of the runs from first to before end that are in the set, or that
 // are not.
-func (s *blockSet) runs(first, end uint64, inSet bool) iter.Seq2[uint64, uint64] {
+func (s *Set) Runs(first, end uint64, inSet bool) iter.Seq2[uint64, uint64] {
 	return func(yield func(uint64, uint64) bool) {
 		end := min(end, s.size)
 		for at := s.next(first, end, inSet); at < end; {
@@ -106,11 +107,11 @@ func (s *blockSet) runs(first, end uint64, inSet bool) iter.Seq2[uint64, uint64]
 	}
 }
 
-// inNeither returns the runs of blocks from first on that are in neither set.
-func inNeither(a, b *blockSet, first uint64) iter.Seq2[uint64, uint64] {
+// InNeither returns the runs of blocks from first on that are in neither set.
+func InNeither(a, b *Set, first uint64) iter.Seq2[uint64, uint64] {
 	return func(yield func(uint64, uint64) bool) {
-		for start, n := range a.runs(first, a.size, false) {
-			for start, n := range b.runs(start, start+n, false) {
+		for start, n := range a.Runs(first, a.size, false) {
+			for start, n := range b.Runs(start, start+n, false) {
 				if !yield(start, n) {
 					return
 				}
