@@ -95,6 +95,14 @@ func (n *node) items(level int, out []*format.BtreeItem) ([]*format.BtreeItem, e
 	return out, nil
 }
 
+// BlockItems returns the items of a btree block in ascending order. They share its memory. The
+// caller must have verified the block's header.
+func BlockItems(b []byte) ([]*format.BtreeItem, error) {
+	h := format.Overlay[format.BtreeBlock](b)
+	n := node{child: child{Span: everything}, buf: b}
+	return n.items(int(h.Level), make([]*format.BtreeItem, 0, h.NrItems))
+}
+
 const refSize = 16 // of a format.BlockRef
 
 func (n *node) value(it *format.BtreeItem) []byte {

@@ -215,20 +215,16 @@ func parseNode(b []byte, ref format.BlockRef) (*node, error) {
 	if err := btree.VerifyBlock(b); err != nil {
 		return nil, err
 	}
-	h, _ := format.Load[format.BtreeBlock](b)
-	n := &node{ref: ref, level: int(h.Level), items: make([]view.Item, 0, h.NrItems)}
-	n.addItems(b, h.ItemRoot)
-	return n, nil
-}
-
-// addItems appends the items below a slot of the block's AVL tree, in order.
-func (n *node) addItems(b []byte, slot uint16) {
-	for slot != 0 {
-		it, _ := format.Load[format.BtreeItem](b[format.AvlBase+int(slot):])
-		n.addItems(b, it.Node.Left)
-		n.items = append(n.items, itemOf(b, &it))
-		slot = it.Node.Right
+	items, err := view.BlockItems(b)
+	if err != nil {
+		return nil, err
 	}
+	h, _ := format.Load[format.BtreeBlock](b)
+	n := &node{ref: ref, level: int(h.Level), items: make([]view.Item, len(items))}
+	for i, it := range items {
+		n.items[i] = itemOf(b, it)
+	}
+	return n, nil
 }
 
 func itemOf(b []byte, it *format.BtreeItem) view.Item {

@@ -112,14 +112,16 @@ func (s *survey) walk(t *tree, list []branch, fn func(*view.Item) error) error {
 			continue
 		}
 		n, err := s.node(list[i:])
-		if err != nil {
+		s.use(b.ref.Blkno)
+		switch {
+		case err != nil:
 			s.patches[b.ref] = nil
 			err = s.noteDamage(err, &damage{
 				structure: t.name, ref: b.ref, magic: format.MagicBtree, tree: t, branch: b,
 			})
-		} else if s.use(b.ref.Blkno); n.level > 0 {
+		case n.level > 0:
 			err = s.walk(t, n.children(b, allKeys), fn)
-		} else {
+		default:
 			err = t.visit(n, fn)
 		}
 		if err != nil {
@@ -151,10 +153,12 @@ func (s *survey) protect(name string, list []branch, from format.Key) (isWhole b
 		if asDamage(err) != nil && b.hi.Less(&from) {
 			continue
 		}
+		s.use(b.ref.Blkno)
 		if err != nil {
-			isWhole, s.hidesBlocks = false, s.hidesBlocks || b.level > 0
+			isWhole = false
+			s.hidesBlocks = s.hidesBlocks || b.level > 0
 			err = s.noteDamage(err, &damage{structure: name, ref: b.ref, magic: format.MagicBtree, action: notNeeded})
-		} else if s.use(b.ref.Blkno); n.level > 0 {
+		} else if n.level > 0 {
 			var ok bool
 			ok, err = s.protect(name, n.children(b, allKeys), from)
 			isWhole = isWhole && ok
