@@ -90,8 +90,12 @@ func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 		}
 		return Uptime{self.Space, time.Duration(ts.Nano())}
 	}
+	var temp spill.Options
+	if v != nil {
+		temp.Avoid = v.Contains
+	}
 	return &Env{
-		Uptime: uptime,
+		Uptime: uptime, Spill: temp,
 		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: stats.NewRateLog(log),
 		Progress: progress,
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -25,13 +26,17 @@ import (
 
 // drill restores a sample of files from each destination alone, as after the loss of the volume.
 func (m *Tasks) drill(ctx context.Context, o Options, r *env.Report) error {
-	probe, err := spill.CreateTemp(o.Dir)
+	var probe *os.File
+	dir, err := spill.TempDir(o.Dir, m.env.Spill.Avoid)
+	if err == nil {
+		probe, err = spill.CreateTemp(dir)
+	}
 	if err != nil {
 		return fmt.Errorf("make a temporary file: name another directory with --dir: %w", err)
 	}
 	probe.Close()
 	ctx = sealed.Fresh(ctx)
-	m.eachDestination(func(_ int, name string) { m.drillFrom(ctx, name, o.Dir, cmp.Or(o.Sample, 100), r) })
+	m.eachDestination(func(_ int, name string) { m.drillFrom(ctx, name, dir, cmp.Or(o.Sample, 100), r) })
 	return nil
 }
 

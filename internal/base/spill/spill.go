@@ -29,8 +29,10 @@ type File interface {
 
 // Options are the resources of a [Space]. The zero value is the default.
 type Options struct {
-	Dir    string // default: $TMPDIR, /var/tmp or /tmp
-	Memory int    // bytes for each map, and half of those for the cache; default 2 MiB
+	Dir   string                // default [TempDir]
+	Avoid func(dir string) bool // for [TempDir]
+	// Memory is the bytes for each map, and half of those for the cache; default 2 MiB.
+	Memory int
 	// Create makes a file that goes away when it is closed; default [CreateTemp].
 	Create func(dir string) (File, error)
 }
@@ -49,10 +51,19 @@ type Space struct {
 // New returns a space. It makes no file until a map needs one.
 func New(o Options) *Space {
 	o.Memory = cmp.Or(o.Memory, 2<<20)
+	s := &Space{options: o, cache: cache{limit: o.Memory}, files: make(map[File]bool)}
 	if o.Create == nil {
-		o.Create = func(dir string) (File, error) { return CreateTemp(dir) }
+		s.options.Create = s.create
 	}
-	return &Space{options: o, cache: cache{limit: o.Memory}, files: make(map[File]bool)}
+	return s
+}
+
+// create keeps the directory that it has chosen, so that an error can name it.
+func (s *Space) create(dir string) (_ File, err error) {
+	if s.options.Dir, err = TempDir(dir, s.options.Avoid); err != nil {
+		return nil, err
+	}
+	return CreateTemp(s.options.Dir)
 }
 
 // Err returns the first failure.
@@ -62,7 +73,7 @@ func (s *Space) Err() error { return s.err }
 func (s *Space) Fail(err error) {
 	if s.err == nil && err != nil {
 		s.err = fmt.Errorf("cannot keep temporary files in %s: make room there, or set TMPDIR to another directory: %w",
-			cmp.Or(s.options.Dir, TempDir()), err)
+			cmp.Or(s.options.Dir, "$TMPDIR, /var/tmp or /tmp"), err)
 	}
 }
 
@@ -78,18 +89,28 @@ func (s *Space) drop(f File) {
 	delete(s.files, f)
 }
 
-// TempDir returns the default directory. /var/tmp comes before /tmp, which is often in memory.
-func TempDir() string {
-	if os.Getenv("TMPDIR") == "" && unix.Access("/var/tmp", unix.W_OK) == nil {
-		return "/var/tmp"
+// TempDir returns the directory that the user has named, or otherwise the first of $TMPDIR,
+// /var/tmp and /tmp that takes a file. /tmp comes last because it is often in memory. avoid reports
+// whether one of the three is in the volume, and may be nil.
+func TempDir(named string, avoid func(dir string) bool) (string, error) {
+	if named != "" {
+		return named, nil
 	}
-	return os.TempDir()
+	err := errors.New("all temporary directories are in the volume")
+	for _, dir := range []string{os.Getenv("TMPDIR"), "/var/tmp", "/tmp"} {
+		if dir == "" || avoid != nil && avoid(dir) {
+			continue
+		}
+		var probe *os.File
+		if probe, err = CreateTemp(dir); err == nil {
+			return dir, probe.Close()
+		}
+	}
+	return "", err
 }
 
-// CreateTemp makes a file without a name, so that even a killed process leaves nothing. An empty
-// dir means [TempDir].
+// CreateTemp makes a file without a name, so that even a killed process leaves nothing.
 func CreateTemp(dir string) (*os.File, error) {
-	dir = cmp.Or(dir, TempDir())
 	f, err := os.OpenFile(dir, os.O_RDWR|os.O_EXCL|unix.O_TMPFILE, 0o600)
 	if !errors.Is(err, unix.EOPNOTSUPP) {
 		return f, err

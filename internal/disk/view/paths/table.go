@@ -5,7 +5,6 @@ package paths
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"iter"
 	"os"
@@ -13,6 +12,7 @@ import (
 	"sort"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // A page has whole records, and zeros after them. A record has the inode, the parent, the position,
@@ -30,23 +30,17 @@ type Options struct {
 	Avoid func(dir string) bool
 }
 
-// TempFile makes a file without a name in $TMPDIR, /var/tmp or /tmp, but not in the volume.
+// TempFile makes a file without a name in [spill.TempDir].
 func (o *Options) TempFile() (*os.File, error) {
-	err := errors.New("all temporary directories are in the volume")
-	for _, dir := range []string{os.Getenv("TMPDIR"), "/var/tmp", "/tmp"} {
-		if dir == "" || o.Avoid != nil && o.Avoid(dir) {
-			continue
-		}
-		var f *os.File
-		if f, err = os.CreateTemp(dir, "scoutfs-"); err != nil {
-			continue
-		}
-		if err = os.Remove(f.Name()); err == nil {
-			return f, nil
-		}
-		f.Close()
+	dir, err := spill.TempDir("", o.Avoid)
+	if err != nil {
+		return nil, TempError(err)
 	}
-	return nil, TempError(err)
+	f, err := spill.CreateTemp(dir)
+	if err != nil {
+		return nil, TempError(err)
+	}
+	return f, nil
 }
 
 // TempError adds advice to the failure of a temporary file.
