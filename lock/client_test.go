@@ -573,13 +573,34 @@ start 20.0.4.0.0.0 end 20.0.4.0.0.0 refresh_gen 1 mode 2 waiters: rd 0 wr 0 wo 0
 	})
 }
 
-// TestStrangers: messages that fit nothing do no harm.
+// TestStrangers: a message for an unknown lock or with an invalid mode changes no lock. An
+// invalidation still gets its response, since the server waits for that.
 func TestStrangers(t *testing.T) {
-	w := newWire()
-	w.cl.HandleGrant(msg(group(0), null, read))
-	w.cl.HandleGrant(msg(group(0), null, 77))
-	w.cl.HandleInvalidate(1, msg(group(0), 77, 77))
-	w.cl.Close()
+	synctest.Test(t, func(t *testing.T) {
+		const invalid = 77
+		w := newWire()
+		defer w.cl.Close()
+		w.generous()
+		unknown := group(0)
+		held := group(1)
+		w.cl.Release(get(t, w, held, write), write, 0)
+		w.take()
+
+		w.cl.HandleInvalidate(1, msg(unknown, invalid, invalid))
+		w.cl.HandleInvalidate(2, msg(held, write, invalid))
+		w.cl.HandleGrant(msg(unknown, null, read))
+		w.cl.HandleGrant(msg(unknown, null, invalid))
+		w.cl.HandleGrant(msg(held, write, invalid))
+		w.cl.HandleGrant(msg(held, invalid, null))
+		synctest.Wait()
+
+		w.cl.Release(get(t, w, held, write), write, 0)
+		w.cl.Release(get(t, w, unknown, read), read, 0)
+		sent, answers, revoked := w.take()
+		equal(t, "requests", sent, []format.NetLock{msg(unknown, null, read)})
+		equal(t, "responses", answers, []uint64{1, 2})
+		equal(t, "revocations", revoked, nil)
+	})
 }
 
 func BenchmarkAcquire(b *testing.B) {
