@@ -43,7 +43,7 @@ func (c *Conn) watchFlags() (stop func()) {
 	done.Go(func() {
 		fds := []unix.PollFd{{Fd: int32(end[0])}, {Fd: int32(table), Events: unix.POLLPRI}}
 		for {
-			err := mountpoint.Poll(fds)
+			_, err := unix.Poll(fds, -1)
 			if fds[0].Revents != 0 || err != nil && err != unix.EINTR {
 				return
 			}

@@ -110,7 +110,7 @@ func copyMessages(device, socket int, onReply func()) {
 	b := make([]byte, relayBuffer)
 	fds := []unix.PollFd{{Fd: int32(device), Events: unix.POLLIN}, {Fd: int32(socket), Events: unix.POLLIN}}
 	for {
-		if err := mountpoint.Poll(fds); err != nil {
+		if _, err := unix.Poll(fds, -1); err != nil {
 			continue // it was interrupted, or memory is short
 		}
 		for i, from := range fds {

@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/host/procfs"
 	"scoutfs/volume"
 )
@@ -75,7 +74,7 @@ func (f *FS) awaitHolder(wake *os.File) (why string, err error) {
 			return "a file system is mounted on " + dir, nil
 		}
 		fds := []unix.PollFd{{Fd: int32(table), Events: unix.POLLPRI}, {Fd: int32(wake.Fd()), Events: unix.POLLIN}}
-		if err := mountpoint.Poll(fds); err != nil && err != unix.EINTR {
+		if _, err := unix.Poll(fds, -1); err != nil && err != unix.EINTR {
 			return "", err
 		}
 		time.Sleep(tablePause)
