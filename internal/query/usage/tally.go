@@ -23,7 +23,8 @@ const (
 )
 
 // tally has a sum for each of any number of keys. Those that do not fit into its memory are in
-// temporary files, as sorted runs.
+// temporary files, as sorted runs. A map of package spill cannot add to a value, and a second map
+// in front of it makes du slower.
 type tally struct {
 	ctx      context.Context
 	limit    int // bytes

@@ -58,6 +58,7 @@ type Entry struct {
 
 // Table has the parent and the name of directories. Its memory is bounded: the rest is in a
 // temporary file. After the last Add, many goroutines may read it, each with its own [Reader].
+// A [spill.Map] is too slow for this, since a random lookup in it decodes a compressed page.
 type Table struct {
 	o      Options
 	memory [][]byte // the first pages
