@@ -103,7 +103,7 @@ func TestRottenDataGetsNoCopy(t *testing.T) {
 	}
 }
 
-// TestOldestCopyWins has a second copy as the first release made it from rotten data.
+// TestOldestCopyWins has a second copy as release 0.2 made it from rotten data.
 func TestOldestCopyWins(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		data := contents("f", 1000)
@@ -404,7 +404,7 @@ func TestSparseCopyOfReleasedFile(t *testing.T) {
 	})
 }
 
-// TestNoSparseCopyBesideOldAgent: an agent of the first release could not recall one.
+// TestNoSparseCopyBesideOldAgent: an agent of release 0.2 could not recall one.
 func TestNoSparseCopyBesideOldAgent(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		const home = ".scoutfs-archive/members/old"

@@ -276,7 +276,7 @@ func TestGuidesFollowTheirDumps(t *testing.T) {
 		if got := w.countReads(undelete("brief")); got.objects != 1 || got.wholeDumps != 2 {
 			t.Errorf("fetched %+v", got)
 		}
-		w.store1.SetBytes(destination.GuidesPrefix+"of a dump that the first release has deleted", nil)
+		w.store1.SetBytes(destination.GuidesPrefix+"of a dump that release 0.2 has deleted", nil)
 		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
 		w.run(task("repack"))
 		if keys := w.store1.Keys(destination.GuidesPrefix); len(keys) != 1 || dumpCount(w.store1) != 1 {

@@ -32,7 +32,7 @@ func (h *host) tryInit(takeOver bool, addresses ...string) error {
 	return err
 }
 
-// loseState removes the state directory, as a daemon of the first release lets root do.
+// loseState removes the state directory, as a daemon of release 0.2 lets root do.
 func (h *host) loseState() {
 	h.RemoveXattr(container.Dir, state.NotePrefix+"id")
 	h.Remove(container.Dir)

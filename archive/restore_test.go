@@ -41,8 +41,8 @@ func (d *storedDump) drop(path string) *container.Entry {
 	return e
 }
 
-// asFirstRelease removes what the first release did not write.
-func (d *storedDump) asFirstRelease() {
+// asRelease02 removes what release 0.2 did not write.
+func (d *storedDump) asRelease02() {
 	d.Covered, d.Unreadable, d.HasEarlier, d.End = nil, nil, false, time.Time{}
 	for _, e := range d.entries {
 		for i := range e.Copies {
@@ -268,7 +268,7 @@ func TestRestoreReadsObjectsThatOldDumpsMayLack(t *testing.T) {
 		w.writeText("b", "b")
 		w.run(runNow, dumpLater)
 		rewriteDump(t, w.store1, func(d *storedDump) { // it ran while the copies were recorded
-			d.asFirstRelease()
+			d.asRelease02()
 			d.entry("b").Copies = nil
 			for id := range d.Live["copy1"] {
 				d.Live["copy1"][id] /= 2
@@ -279,7 +279,7 @@ func TestRestoreReadsObjectsThatOldDumpsMayLack(t *testing.T) {
 			w.writeText("scratch", "")
 			w.Remove("scratch")
 			w.run(dumpLater)
-			rewriteDump(t, w.store1, (*storedDump).asFirstRelease)
+			rewriteDump(t, w.store1, (*storedDump).asRelease02)
 			if r := w.trialRestore(store1).expectFailures(0); len(r.indexes) != want {
 				t.Errorf("the restore has read %v, want %d objects", r.indexes, want)
 			}
@@ -378,7 +378,7 @@ func TestRestoreGivesOlderContentsTheirTime(t *testing.T) {
 			r.expectTexts("f", "old")
 			rewriteDump(t, w.store2, func(d *storedDump) {
 				covered := d.Covered // so that the index is read only for the mtime
-				d.asFirstRelease()
+				d.asRelease02()
 				d.Covered = covered
 			})
 		}
@@ -490,7 +490,7 @@ func TestRestoreTakesUnreadableInodesFromEarlier(t *testing.T) {
 						d.AddUnreadable(ino, ino)
 					}
 					if isFirstRelease {
-						d.asFirstRelease()
+						d.asRelease02()
 					}
 				})
 			}

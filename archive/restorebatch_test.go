@@ -140,7 +140,7 @@ func (h *host) describeRestored(name string) string {
 	return fmt.Sprintf("%+v %.300q", a, xattrs)
 }
 
-// asOlderDaemon refuses the call that the first release lacks.
+// asOlderDaemon refuses the call that release 0.2 lacks.
 func asOlderDaemon(_ *simtest.Process, c simtest.Call) error {
 	if c.Op == "Recreate" {
 		return syscall.ENOTTY

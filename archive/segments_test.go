@@ -367,7 +367,7 @@ func TestEarlierVersionWithSegments(t *testing.T) {
 	})
 }
 
-// TestNoSegmentsBesideOldAgent: an agent of the first release could not recall them.
+// TestNoSegmentsBesideOldAgent: an agent of release 0.2 could not recall them.
 func TestNoSegmentsBesideOldAgent(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		const home = ".scoutfs-archive/members/old"

@@ -366,7 +366,7 @@ func TestTarGetsAnchorForOldCopy(t *testing.T) {
 		runLater(w, runNow, func(_ context.Context, a *Archive) (Report, error) {
 			f, err := a.inodes.Examine(w.Stat("f").Ino, inode.Brief)
 			for i := 0; err == nil && i < len(f.Copies); i++ {
-				f.Copies[i].Anchor = "" // as in the records of the first release
+				f.Copies[i].Anchor = "" // as in the records of release 0.2
 				err = a.inodes.ChangeCopy(f.Ino, &f.Copies[i])
 			}
 			return Report{}, err

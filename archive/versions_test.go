@@ -227,7 +227,7 @@ func TestTimeDuringADump(t *testing.T) {
 		w.writeText("f", "bad")
 		w.run(runNow, dumpLater)
 		for i, edit := range []func(*storedDump){
-			func(d *storedDump) { d.asFirstRelease() },
+			func(d *storedDump) { d.asRelease02() },
 			func(d *storedDump) { d.End, d.entry("f").Seen = w.Mount.Now(), at.UnixNano() }, // as from a view
 		} {
 			for _, s := range []*simtest.Store{w.store1, w.store2} {

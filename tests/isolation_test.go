@@ -42,7 +42,9 @@ const testsPerCPU = 3
 const crowdSlack = 500 * time.Microsecond
 
 // longTests start first, so that none of them is left to run alone at the end.
-var longTests = []string{"TestHosts", "TestDifferential", "TestFenceByAgent", "TestDamagedMetadata", "TestPrograms"}
+var longTests = []string{
+	"TestHosts", "TestDifferential", "TestFenceByAgent", "TestDamagedMetadata", "TestPrograms", "TestReleasedSealed",
+}
 
 // hostTests depend on state of the kernel that no namespace separates. They run one at a time,
 // after all others.
