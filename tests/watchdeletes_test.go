@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,7 +22,9 @@ func TestWatchDeletes(t *testing.T) {
 	v := newVolume(t).mount()
 	v.sh(`mkdir d; echo 1 >d/a; echo 22 >d/b; ln d/a link; ln -s target $'\xff<'; mkfifo pipe; sync .`)
 	plain := v.must("watch", "-p", v.mnt, "--once")
-	if got := v.must("watch", "-p", v.mnt, "--once", "--deletes"); got != plain || strings.Count(got, "\n") < 5 {
+	got := v.must("watch", "-p", v.mnt, "--once", "--deletes")
+	otherName := regexp.MustCompile(`.*"changed":"metadata".*"path":"d/a".*\n`)
+	if got == plain || otherName.ReplaceAllString(got, "") != plain || strings.Count(plain, "\n") < 5 {
 		t.Errorf("with --deletes:\n%s\nwithout:\n%s", got, plain)
 	}
 	other := v.furtherMount().mount()

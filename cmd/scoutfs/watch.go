@@ -52,7 +52,9 @@ these values of changed:
            "reused" if the volume has overwritten the older view
 
 The deletions and renames up to a line with batch_end are simultaneous: their old paths are
-those before the batch, and their new paths are those after it.`,
+those before the batch, and their new paths are those after it.
+
+With --deletes, each further hard link of a file also gets a line, as a change of "metadata".`,
 		Example: `  scoutfs watch -p /mnt/archive --once  # the last change of each inode
   scoutfs watch -p /mnt/archive --from 81230 | jq -r 'select(.changed == "data") | .path'
   scoutfs watch -p /mnt/archive --deletes | jq -c 'select(.changed != "metadata")'`,

@@ -32,8 +32,8 @@ type Views interface {
 	Committed() (*scan.Snapshot, error)
 }
 
-// Follower is a [Feed] that also delivers deletions and renames. It takes views one after the
-// other, and compares each with the one before.
+// Follower is a [Feed] that also delivers deletions, renames and hard links. It takes views one
+// after the other, and compares each with the one before.
 //
 // The other changes come from the same views. A path that was read from the mount could come and go
 // between two views, and its deletion would never be delivered.
@@ -42,6 +42,8 @@ type Follower struct {
 	feed  Feed
 	base  *scan.Snapshot // the last view, whose names the consumer may know
 	gap   string         // why deletions before base may be missing, until that is delivered
+
+	toldLinks bool // the consumer knows the hard links of base: see links.go
 }
 
 // NewFollower returns a follower that starts with the changes of a sequence number. resumed says
@@ -70,6 +72,9 @@ func (f *Follower) CatchUp(ctx context.Context, fn func(*Line) error, flush func
 	}
 	for lost := 0; ; {
 		more, err := f.round(ctx, s.CommittedSeq, fn, flush)
+		if err == nil && !more {
+			err = f.finishLinks(ctx, fn, flush)
+		}
 		switch {
 		case errors.Is(err, view.ErrStale) && lost < maxLostViews:
 			lost++
@@ -107,11 +112,17 @@ func (f *Follower) round(ctx context.Context, stable uint64, fn func(*Line) erro
 	r := newReader(f.base.View)
 	defer r.close()
 	f.feed.inodes = r
+	deliver := func(c Change) error {
+		if err := fn(c.Line()); err != nil || f.toldLinks {
+			return err
+		}
+		return r.deliverOtherNames(c, fn)
+	}
 	for range batchesPerView {
 		if f.feed.next.Major > stable || ctx.Err() != nil {
 			return false, nil
 		}
-		if err := f.feed.deliverSome(stable, func(c Change) error { return fn(c.Line()) }); err != nil {
+		if err := f.feed.deliverSome(stable, deliver); err != nil {
 			return false, err
 		}
 		if err := flush(); err != nil {
@@ -119,6 +130,18 @@ func (f *Follower) round(ctx context.Context, stable uint64, fn func(*Line) erro
 		}
 	}
 	return true, nil
+}
+
+// finishLinks delivers the hard links that the consumer still lacks when the feed has caught up.
+func (f *Follower) finishLinks(ctx context.Context, fn func(*Line) error, flush func() error) error {
+	if f.toldLinks {
+		return nil
+	}
+	if err := deliverUnstableLinks(ctx, f.base.View, f.feed.next, fn); err != nil {
+		return err
+	}
+	f.toldLinks = true
+	return flush()
 }
 
 // advance replaces the base if the volume has a newer view, and delivers the difference.
@@ -143,8 +166,13 @@ func (f *Follower) advance(ctx context.Context, fn func(*Line) error) error {
 	}
 	defer old.Close()
 	err = compare(ctx, old.View, next.View, f.feed.next.Major, fn)
+	if err == nil && f.toldLinks {
+		err = deliverNewLinks(ctx, old.View, next.View, f.feed.next.Major, fn)
+	}
 	if errors.Is(err, view.ErrStale) {
-		f.gap, err = gapReused, nil
+		f.gap = gapReused
+		f.toldLinks = false
+		return nil
 	}
 	return err
 }

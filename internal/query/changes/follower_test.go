@@ -218,6 +218,51 @@ func TestManyLinksChange(t *testing.T) {
 	})
 }
 
+// expectFiles waits until all changes are stable, and compares the paths in the lines for files.
+func (w *world) expectFiles(earlier []*Line, want string) {
+	w.t.Helper()
+	time.Sleep(time.Minute)
+	var paths []string
+	for _, l := range append(earlier, w.lines()...) {
+		if l.Type == "file" {
+			paths = append(paths, l.Path)
+		}
+	}
+	slices.Sort(paths)
+	if got := strings.Join(slices.Compact(paths), " "); got != want {
+		w.t.Errorf("the lines name %q, want %q", got, want)
+	}
+}
+
+func TestEachNewNameIsReported(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.do(0, "mkdir d; touch a; ln a b; ln a c")
+		w.expectFiles(nil, "a b c")
+		w.do(1, "ln a d/more")
+		w.expectFiles(nil, "a d/more") // not all of its names again
+		w.do(0, "touch x; ln x y; ln x z")
+		w.expectFiles(nil, "x y z")
+
+		// The feed has not reached the first name, and will deliver the second one.
+		w.do(0, "touch d/first")
+		early := w.lines()
+		w.do(0, "ln d/first second")
+		w.expectFiles(early, "d/first second")
+
+		// A resumed follower, which starts before a link is stable.
+		w.f = NewFollower(w, w, w.f.feed.next.Major, true)
+		w.do(1, "ln a missed")
+		w.do(0, "touch new; ln new unstable")
+		w.expectFiles(w.lines(), "a b c d/more missed new unstable")
+
+		w.do(0, "ln x in-gap")
+		w.failReads(false)
+		early = w.lines()
+		w.vol.Meta.SetFault(nil)
+		w.expectFiles(early, "in-gap x y z")
+	})
+}
+
 // known is what a consumer knows: the inode of each path that it was told.
 type known map[string]format.Ino
 
@@ -257,7 +302,7 @@ func (k known) apply(t *testing.T, lines []*Line) {
 }
 
 // Each path that the consumer knows exists, whatever happened between two views. In the end it
-// knows each inode.
+// knows each name.
 func TestConsumerStaysRight(t *testing.T) {
 	inWorld(t, func(w *world) {
 		rng, k, last := rand.New(rand.NewPCG(2, 0)), known{}, uint64(0)
@@ -309,9 +354,13 @@ func TestConsumerStaysRight(t *testing.T) {
 		w.must(err)
 		c := now.Cursor()
 		defer c.Close()
+		r := newReader(now)
+		defer r.close()
 		for in := range c.Inodes(format.RootIno+1, format.Ino(format.MaxKeyU64)) {
-			if in.Nlink > 0 && !slices.Contains(slices.Collect(maps.Values(k)), in.Ino) {
-				t.Errorf("the consumer does not know inode %d", in.Ino)
+			for p, err := range r.Paths(in.Ino) {
+				if err != nil || k[string(p.Path)] != in.Ino {
+					t.Errorf("the consumer does not know %s of inode %d: %v", p.Path, in.Ino, err)
+				}
 			}
 		}
 		if c.Err() != nil || counts["deleted"] < 10 || counts["renamed"] < 10 {

@@ -10,8 +10,7 @@ import (
 )
 
 // Line is what 'scoutfs watch' prints for a change, as JSON.
-// See
-// doc/reference/interfaces.md#deletions-and-renames.
+// See doc/reference/interfaces.md#deletions-and-renames.
 type Line struct {
 	Seq     uint64     `json:"seq"`
 	Ino     format.Ino `json:"ino"`

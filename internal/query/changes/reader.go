@@ -66,11 +66,14 @@ func (r *reader) StatInode(ino format.Ino) (client.Stat, error) {
 	if in == nil {
 		return client.Stat{}, syscall.ESTALE
 	}
-	st := client.Stat{Ino: ino, Mode: in.Mode, Nlink: in.Nlink, Size: int64(in.Size)}
-	if in.Type() == syscall.S_IFLNK && st.Size > 0 {
-		st.Size-- // the stored size counts a NUL
+	return client.Stat{Ino: ino, Mode: in.Mode, Nlink: in.Nlink, Size: sizeOf(in)}, nil
+}
+
+func sizeOf(in *view.Inode) int64 {
+	if in.Type() == syscall.S_IFLNK && in.Size > 0 {
+		return int64(in.Size) - 1 // the stored size counts a NUL
 	}
-	return st, nil
+	return int64(in.Size)
 }
 
 // Paths implements [Inodes].
