@@ -9,7 +9,7 @@ TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint api fuzz system kernels ublk reservations gateway bucket rclone ipmi sim campaign bench figures peers perf-ci perf-times perf-counts cover cover-archive clean install uninstall packages packages-test image-test
+.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket rclone ipmi sim campaign bench figures peers perf-ci perf-times perf-counts cover cover-archive clean install uninstall packages packages-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -24,7 +24,7 @@ build quick test race-short race-clusters race-others lint api system sim: expor
 gateway: export SCOUTFS_LOG_FILE = /dev/null
 
 help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build static programs to bin/
 	$(GO) build -o bin/ ./cmd/...
@@ -116,6 +116,9 @@ lint: format ## format, vet, staticcheck, go.mod tidy, arch rules
 	$(GO) mod tidy -diff
 	$(GO) test -vet=off ./internal/test/archtest
 	$(GO) vet -C tools ./...
+
+vet-arm64: ## vet the programs for the other architecture of the packages
+	GOARCH=arm64 $(GO) vet ./cmd/...
 
 api: ## fail if the exported Go API breaks programs written for the release, or grows
 	@GO="$(GO)" scripts/api

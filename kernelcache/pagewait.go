@@ -20,7 +20,7 @@ import (
 // program reads. So such a read has to fail. A read that a thread waits for must not fail: the
 // program would get the error. The state of the thread tells them apart.
 
-const pageSize = format.SmallSize
+const pageSize = format.SmallSize // see coherence.CheckPageSize
 
 // byteRange is the bytes [from, to) of a file.
 type byteRange struct{ from, to int64 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"scoutfs/block"
@@ -17,6 +18,7 @@ import (
 	"scoutfs/internal/daemon/systemd"
 	"scoutfs/internal/fsck/online"
 	"scoutfs/internal/host/procfs"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/monitor"
 	"scoutfs/mount"
@@ -47,6 +49,9 @@ func (d *Daemon) start(ctx context.Context) (lifecycle.Event, error) {
 func (d *Daemon) open(ctx context.Context) (err error) {
 	a := d.args
 	if err := a.runDir().Check(); err != nil && d.successor == nil {
+		return err
+	}
+	if err := coherence.CheckPageSize(os.Getpagesize()); err != nil && d.successor == nil {
 		return err
 	}
 	late := time.AfterFunc(sayAfter, func() {

@@ -25,8 +25,6 @@ import (
 // the host is busy. bypass.go and redrop.go have the rules for a WRITE that takes longer.
 const deliveryTime = 50 * time.Millisecond
 
-const pageSize = format.SmallSize
-
 // Transfer is a READ of pages or a WRITE that is being served. The caller provides its memory.
 type Transfer struct {
 	shard    *transferShard
