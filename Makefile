@@ -36,7 +36,10 @@ down: build ## stop the archive agent and unmount the volume of `make up`; its f
 	@MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up down
 
 # The longest come first, so that all processors have work until the end.
-PACKAGES = ./server ./volume ./txn ./check ./btree ./internal/test/sim ./...
+PACKAGES = ./archive ./mount ./server ./volume ./txn ./check ./btree ./internal/test/sim ./...
+
+# Some test programs mostly wait, so more of them run at once than there are processors.
+PROGRAMS = $(shell expr $$(nproc) + 2)
 
 # gotest is the command for one run of tests. With REPORTS=DIR the run takes no result from Go's
 # cache, and leaves its events in DIR/NAME.json for scripts/test-report. lint runs vet.
@@ -51,7 +54,7 @@ quick: format ## before a commit: format, vet, arch rules, short tests of what a
 	@GO="$(GO)" scripts/quick
 
 test: ## unit tests: no root needed
-	$(call gotest,test) -timeout $(TEST_TIME) $(PACKAGES)
+	$(call gotest,test) -p $(PROGRAMS) -timeout $(TEST_TIME) $(PACKAGES)
 
 # Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
 # one context of the race detector, which then crashes. The detector goes by the order of events, not by their overlap.
@@ -90,14 +93,15 @@ race-others:
 # Test programs that link the client of S3 take longest to build and to start.
 LINK_S3 = $(shell $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | sed -n 's,^scoutfs\([^ ]*\)\.test .*/service/s3.*,.\1,p')
 TESTED = $(patsubst scoutfs%,.%,$(shell $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
-RACE_SHORT = $(filter-out $(LINK_S3) $(SEQUENTIAL) ./internal/test/%,$(TESTED))
+OFFLINE = ./check ./dump ./repair ./mkfs ./internal/fsck/salvage ./internal/fsck/devices
+RACE_SHORT = $(filter-out $(LINK_S3) $(SEQUENTIAL) $(OFFLINE) ./internal/test/%,$(TESTED))
 
-race-short: ## the short tests with the race detector, without the archiver, the daemon and the simulation
+race-short: ## the short tests with the race detector, for the packages that serve a mount
 	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -short -cpu 1 $(filter $(RACE_SHORT),$(CLUSTERS))
-	$(call gotest,race) $(RACE) -short $(filter-out $(CLUSTERS) $(SWEEPERS),$(RACE_SHORT))
-	$(call gotest,race-sweepers) $(RACE) -short -skip '$(SWEEPS)' $(SWEEPERS)
+	$(call gotest,race) $(RACE) $(PLAIN_CHECKER) -p $(PROGRAMS) -short $(filter-out $(CLUSTERS) $(SWEEPERS),$(RACE_SHORT))
+	$(call gotest,race-sweepers) $(RACE) $(PLAIN_CHECKER) -short -skip '$(SWEEPS)' $(SWEEPERS)
 
-nightly: ## all checks of .ci/run, with every test at its full size: root, half an hour
+nightly: ## all checks of .ci/run, with every test at its full size: root, 20 minutes
 	.ci/run nightly
 
 check: lint race ## the linters and the race detector on all packages

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/internal/test/testenv"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -156,7 +158,10 @@ func TestFileLocksBesideRelease(t *testing.T) {
 // TestArchiverBesideRelease mixes our commands with the agents, commands and daemons of releases.
 func TestArchiverBesideRelease(t *testing.T) {
 	t.Run("last", func(t *testing.T) { archiveBeside(t, releaseProgram(t)) })
-	t.Run("0.2", func(t *testing.T) { archiveBeside(t, release02(t)) })
+	t.Run("0.2", func(t *testing.T) {
+		testenv.Slow(t)
+		archiveBeside(t, release02(t))
+	})
 }
 
 func archiveBeside(t *testing.T, old string) {

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // A blow is a failure of one or two of three hosts at the same time. If lasts is set the other
@@ -155,7 +157,7 @@ func (d *death) round(seed uint64, n int, b *blow) {
 
 	hurry := func() { // while the failure begins, when it ends, and when the others go on
 		for _, l := range loads {
-			l.hurry(time.Second)
+			l.hurry(testenv.Size(time.Second, time.Second/3))
 		}
 	}
 	hurry()

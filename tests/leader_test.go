@@ -5,6 +5,7 @@
 package tests
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"strings"
@@ -31,6 +32,12 @@ func leader(t *testing.T, nodes []*volume) *volume {
 // status is the path of a file of the mount's status tree.
 func (v *volume) status(name string) string {
 	v.t.Helper()
+	var record struct{ ID string }
+	b, _ := os.ReadFile(v.run + "/mounts/" + v.escaped() + ".json")
+	if json.Unmarshal(b, &record) == nil && record.ID != "" {
+		return fmt.Sprintf("%s/sysfs/%s/%s", v.run, record.ID, name)
+	}
+	// The record has another name. Asking the mount costs two processes.
 	fsid, rid := field(v.t, v.must("statfs", "-s", "fsid", "-p", v.mnt)), field(v.t,
 		v.must("statfs", "-s", "rid", "-p", v.mnt))
 	return fmt.Sprintf("%s/sysfs/f.%s.r.%s/%s", v.run, fsid[:6], rid[:6], name)

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // metadata lists all properties of files, except their contents, that must survive.
@@ -17,7 +19,7 @@ const metadata = `find . -mindepth 1 \( -type d -printf '%P d %m %n %U %G %T@\n'
 
 func TestSourceTreeRoundTrip(t *testing.T) {
 	v := newVolume(t).mount()
-	src := filepath.Join(goRoot(t), "src")
+	src := filepath.Join(goRoot(t), testenv.Size("src", "src/go"))
 	v.sh("cp -a " + src + " tree")
 	want, err := command(limit, "bash", "-euc", "cd "+src+"; "+metadata)
 	if err != nil {
@@ -90,7 +92,7 @@ func TestPrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 		v.t = t
-		v.sh("git -c safe.directory='*' clone -q file://" + repo +
+		v.sh("git -c safe.directory='*' clone -q " + testenv.Size("", "--depth=1") + " file://" + repo +
 			" repo; git -C repo fsck --strict; git -C repo status --porcelain")
 	})
 	t.Run("go build", func(t *testing.T) {

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/internal/test/testenv"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -42,7 +44,7 @@ func TestTotalsWhileMerging(t *testing.T) {
 	if strings.Count(index, "\n") != files {
 		t.Fatal(index)
 	}
-	stop := time.Now().Add(15 * time.Second)
+	stop := time.Now().Add(testenv.Size(15*time.Second, 5*time.Second))
 	for n, v := range nodes {
 		wg.Go(func() { // each mount changes every second file
 			r := rand.New(rand.NewPCG(uint64(n), 0))
