@@ -252,14 +252,18 @@ func (r *faultRun) excuse(err error) bool {
 // adopt takes over a file that an operation may have changed in part: its
 // size is the old or the new one or between, and before the place where the
 // operation began it is as before.
-func (r *faultRun) adopt(n *fsmodel.Inode) error {
+func (r *faultRun) adopt(n *fileEdit) error {
 	s, err := readState(r.w.n.v(), n.Ino)
 	if err != nil {
 		return err
 	}
-	same := min(len(n.Data), len(s.Data))
-	for same > 0 && !bytes.Equal(s.Data[:same], n.Data[:same]) {
-		same -= min(same, sectorSize) // the rest may be new, or zeroed
+	if size := len(s.Data); size < min(len(n.Data), n.size) || size > max(len(n.Data), n.size) {
+		return fmt.Errorf("inode %d has %d bytes, had %d and was to get %d", s.Ino, size, len(n.Data), n.size)
+	}
+	before := make([]byte, min(n.from, len(s.Data))) // a gap behind the old end has zeros
+	copy(before, n.Data)
+	if !bytes.HasPrefix(s.Data, before) && !r.lost() {
+		return fmt.Errorf("inode %d has changed before byte %d, where the operation began", s.Ino, n.from)
 	}
 	if s.Nlink != n.Nlink || s.Mode != n.Mode || s.UID != n.UID {
 		return fmt.Errorf("inode %d has other attributes: %+v, had %+v", s.Ino, s.Attr, n.Attr)

@@ -28,13 +28,20 @@ type workload struct {
 	rng   *rand.Rand
 	trace []string         // what each operation was
 	held  []*fsmodel.Inode // touched by the operation that runs
-	part  *fsmodel.Inode   // a file whose contents a failed operation may have changed in part
+	part  *fileEdit        // what the operation that runs may have done in part if it fails
 	sizes sizes            // what the super block says
 	next  sizes            // what it may say instead, if the last change of them failed
 	acked func()           // called when a sync has returned, before anything else goes on
 
 	between []fsmodel.Snapshot // the states between the calls of the last operation, which a commit may store
 	flushed int                // calls of fdatasync that needed no commit
+}
+
+// fileEdit is a change of the contents of a file.
+type fileEdit struct {
+	*fsmodel.Inode
+	from int // the first byte that may change
+	size int // of the file if the change succeeds
 }
 
 // newWorkload makes a model of what the volume holds.
@@ -381,7 +388,7 @@ func (w *workload) put(n *fsmodel.Inode, off, size int, flags uint32) error {
 	data := w.bytes(size)
 	defer block.FreeBuf(data)
 	w.logf("write %d of %d bytes: %d at %d, flags %d", n.Ino, len(n.Data), size, off, flags)
-	w.part = n
+	w.part = &fileEdit{n, off, max(len(n.Data), off+size)}
 	done, _, err := w.n.v().Write(root, n.Ino, int64(off), data, flags)
 	if err == nil && done < size {
 		err = fmt.Errorf("wrote only %d of %d bytes: %w", done, size, syscall.ENOSPC)
@@ -405,7 +412,7 @@ func (w *workload) truncate() error {
 	}
 	size = min(size, 400_000)
 	w.logf("truncate %d of %d bytes to %d", n.Ino, len(n.Data), size)
-	w.part = n
+	w.part = &fileEdit{n, size, size}
 	_, err := w.n.v().Setattr(root, n.Ino, &volume.SetAttr{Valid: volume.SetSize, Size: uint64(size)})
 	if err == nil {
 		n.Truncate(size)
@@ -422,7 +429,10 @@ func (w *workload) fallocate() error {
 	off, size := w.span(n)
 	mode := uint32(w.rng.IntN(2))
 	w.logf("fallocate %d of %d bytes: %d at %d, mode %d", n.Ino, len(n.Data), size, off, mode)
-	w.part = n
+	w.part = &fileEdit{n, len(n.Data), len(n.Data)}
+	if mode&volume.FallocKeepSize == 0 {
+		w.part.size = max(len(n.Data), off+size)
+	}
 	err := w.n.v().Fallocate(root, n.Ino, mode, int64(off), int64(size))
 	if err == nil {
 		n.Fallocate(mode, off, size)
@@ -439,7 +449,7 @@ func (w *workload) scatter() error {
 	}
 	off, extents := (len(n.Data)+sectorSize)&^(sectorSize-1), 1+w.rng.IntN(24)
 	w.logf("add %d extents to %d of %d bytes from %d", extents, n.Ino, len(n.Data), off)
-	w.part = n
+	w.part = &fileEdit{n, len(n.Data), off + (2*extents-1)*sectorSize}
 	w.touch(n)
 	for i := range extents {
 		if i > 0 {
