@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/test/testenv"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
@@ -338,6 +339,7 @@ func TestArchiveModel(t *testing.T) {
 		m.close()
 	}
 	w.check()
+	ok(t, testvolume.FitsOriginal(w.meta, w.data))
 }
 
 const modelBlocks = 24

@@ -18,6 +18,7 @@ import (
 	"scoutfs/internal/base/invariants"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )
@@ -89,6 +90,7 @@ func TestFallocateModel(t *testing.T) {
 			m.close()
 		}
 		w.check()
+		ok(t, testvolume.FitsOriginal(w.meta, w.data))
 	}
 }
 

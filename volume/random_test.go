@@ -8,6 +8,7 @@ import (
 
 	"scoutfs/internal/test/fsmodel"
 	"scoutfs/internal/test/testenv"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
@@ -48,6 +49,7 @@ func TestAgainstModel(t *testing.T) {
 			f.compareAll()
 			m.close()
 			w.check()
+			ok(t, testvolume.FitsOriginal(w.meta, w.data))
 		})
 	}
 }

@@ -172,7 +172,7 @@ func (o *op) setSize(s *inodeEdit, size uint64) error {
 		s.data = true
 		err := o.changeFull(nil, txn.Freeing, func() error { return o.setSizeIn(s, size) })
 		s.data = false
-		if err == errAgain {
+		if err == errAgain || err == nil && s.in.Size != size {
 			continue
 		}
 		if err != nil {
@@ -190,7 +190,7 @@ func (o *op) setSize(s *inodeEdit, size uint64) error {
 
 // setSizeIn changes the size in the open transaction and removes extents behind
 // it. If some remain the flag TRUNCATE keeps that in mind. errAgain if it is
-// set already.
+// set already. It may stop at a larger size: see cutTail.
 func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 	in := &s.in
 	if in.Flags&format.InodeTruncate != 0 {
@@ -207,14 +207,14 @@ func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 			return err
 		}
 	}
-	if size > in.Size {
-		if err := o.zeroTail(s, in.Size); err != nil {
-			return err
-		}
-	} else if size < in.Size {
-		if err := o.cutTail(s, size); err != nil {
-			return err
-		}
+	var err error
+	if size < in.Size {
+		size, err = o.cutTail(s, size)
+	} else {
+		err = o.zeroTail(s, in.Size)
+	}
+	if err != nil {
+		return err
 	}
 	if err := o.dropCapabilities(s); err != nil {
 		return err
@@ -241,7 +241,7 @@ func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 // zeroTail zeroes what the last block of a file of the given size holds behind
 // its end, if the block is written. Holes stay holes. It is for an end that is
 // about to be inside of the file: a crash may have left data there that was written
-// in place but never became part of the file, and so may cutTail.
+// in place but never became part of the file, and so may a truncation by release 0.3.
 func (o *op) zeroTail(s *inodeEdit, size uint64) error {
 	tail := size & (format.SmallSize - 1)
 	if tail == 0 {
@@ -251,19 +251,22 @@ func (o *op) zeroTail(s *inodeEdit, size uint64) error {
 	return err
 }
 
-// cutTail is zeroTail for a size that a file is cut to. If the block is exposed and cannot be
-// relocated, it stays as it is. To commit a new version first would be wrong: after a crash the
-// archive could not stage the offline blocks that were to be cut off.
-func (o *op) cutTail(s *inodeEdit, size uint64) error {
+// cutTail is zeroTail for a size that a file is cut to. It returns the size that this step may set.
+//
+// A block that is exposed and cannot be relocated needs the commit of a new version first. After a
+// crash the archive could not stage offline blocks under that version. So a file that has some is
+// first cut at the end of the block, which removes them.
+func (o *op) cutTail(s *inodeEdit, size uint64) (uint64, error) {
 	tail := size & (format.SmallSize - 1)
 	if tail == 0 {
-		return nil
+		return size, nil
 	}
 	_, err := o.zeroBytes(s, size>>format.SmallShift, tail, format.SmallSize, true)
-	if _, ok := err.(*exposedError); ok {
-		return nil
+	end := blocksOf(size) << format.SmallShift
+	if _, ok := err.(*exposedError); ok && s.in.OfflineBlocks > 0 && end < s.in.Size {
+		return end, nil
 	}
-	return err
+	return size, err
 }
 
 // zeroBytes zeroes the bytes [from, to) of block b of a file, if the block is written. It

@@ -14,7 +14,6 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 
@@ -47,6 +46,15 @@ func (f *versionFile) scatter(n int) {
 	for i := range n {
 		f.overwrite(2 * i)
 	}
+}
+
+// crowd gives a seen file too many extents for a relocation.
+func (f *versionFile) crowd() {
+	for b := range int64(64) {
+		ok(f.t, f.m.v().Fallocate(root, f.ino, volume.FallocKeepSize, (1000+2*b)*blockSize, blockSize))
+	}
+	f.sync()
+	f.see()
 }
 
 func (f *versionFile) truncate(size uint64) {
@@ -115,12 +123,8 @@ func testVersionCosts(t *testing.T) {
 		}, 0, 65},
 		{"9 MiB in order", func(f file) { m.write(t, f.ino, 0, make([]byte, 9<<20)); f.see() },
 			func(f file) { m.write(t, f.ino, 0, make([]byte, 9<<20)) }, 1, 2048},
-		{"a file in many pieces", func(f file) {
-			for b := range int64(64) {
-				ok(t, v.Fallocate(root, f.ino, 0, (1000+2*b)*blockSize, blockSize))
-			}
-			f.see()
-		}, many, 1, 0},
+		{"a file in many pieces", file.crowd, many, 1, 0},
+		{"a truncation of such a file", file.crowd, func(f file) { f.truncate(5000) }, 1, 0},
 		{"appends", see, func(f file) {
 			for i := range int64(50) {
 				m.write(t, f.ino, versionFileSize+i*1000, pattern(1000, 2))
@@ -257,43 +261,6 @@ func testVersionOnFullVolume(t *testing.T) {
 	}
 	f.m.close()
 	f.w.check()
-}
-
-// A truncation that cannot relocate its last block leaves the block alone. When the file grows
-// again, the zeros reach the block only after a commit.
-func TestCutOnFullVolume(t *testing.T) {
-	var cut, grown crashImage
-	var ino format.Ino
-	var version uint64
-	rng := testenv.Rand(t)
-	synctest.Test(t, func(t *testing.T) {
-		f := fillUp(t)
-		ino, version = f.ino, f.see()
-		image := func() crashImage {
-			synctest.Wait()
-			return crashImage{meta: f.w.meta.Crash(rng, 0), data: f.w.data.Crash(rng, 100)}
-		}
-		f.truncate(versionFileSize - 50)
-		cut = image()
-		f.truncate(versionFileSize)
-		grown = image()
-		f.m.holds(t, "grown", ino, append(pattern(versionFileSize, 1)[:versionFileSize-50], make([]byte, 50)...))
-		f.m.close()
-		f.w.check()
-	})
-	for _, img := range []crashImage{cut, grown} {
-		synctest.Test(t, func(t *testing.T) {
-			w := openWorld(t, img.meta, img.data)
-			defer w.confirmDeath()()
-			m := w.quietMount()
-			now := must[volume.Attr](t)(m.v().GetVersion(root, ino)).DataVersion
-			if now == version && !bytes.Equal(m.read(t, ino), pattern(versionFileSize, 1)) {
-				t.Errorf("version %d has new contents", version)
-			}
-			m.close()
-			w.check()
-		})
-	}
 }
 
 // The archive reads the version of a file while a writer waits for its recall.

@@ -16,6 +16,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )
@@ -96,6 +97,7 @@ func (r *versionRun) live(t *testing.T) {
 	r.other.close()
 	r.m.close()
 	r.w.check()
+	ok(t, testvolume.FitsOriginal(r.w.meta, nil))
 }
 
 // beforeIO keeps all other I/O waiting while it takes the image.
