@@ -169,10 +169,8 @@ func (v *volume) pid() int {
 
 func (v *volume) check() {
 	v.t.Helper()
-	// An inode without a name is an oddity if the original has left it, but damage if this
-	// implementation has.
 	out, err := v.scoutfs("check", "-v", "--no-progress", v.meta, v.data)
-	if err != nil || strings.Contains(out, "oddity: rule 29: ") {
+	if err != nil || foreignOddity.MatchString(out) {
 		v.t.Errorf("check: %v\n%s", err, out)
 	}
 }
@@ -181,6 +179,7 @@ func (v *volume) cleanup() {
 	endAll(append(v.peers, v))
 	if b := make([]byte, 4); formatted(v.meta, b) && !v.damaged {
 		v.check()
+		v.checkForOriginal()
 	}
 }
 
