@@ -23,6 +23,12 @@ const (
 
 	// maxAdoptedExtents is how many extents a rename adds up, while commits wait for it.
 	maxAdoptedExtents = 4096
+
+	// Preallocated blocks count for a project although no application has asked for them, and they
+	// stay when the file is closed. So a file gets one for every writtenPerSpare blocks of its data
+	// at most, and none if fewer than nearLimit bytes are left.
+	writtenPerSpare = 4
+	nearLimit       = 64 << 20
 )
 
 // projectOp is the part of an operation that counts the usage of projects and keeps their limits.
@@ -183,6 +189,25 @@ func (p *projectOp) limiting(s *inodeEdit) (uint64, error) {
 		return 0, err
 	}
 	return s.in.Proj, nil
+}
+
+// restrain adapts r to a file of a project. The write needs n blocks from b on, and the file has
+// online written blocks.
+func (p *projectOp) restrain(project uint64, r request, b, n, online uint64) (request, error) {
+	spare := max(r.start+r.want, b+n) - (b + n)
+	if r.flags&format.ExtentOffline == 0 { // otherwise the rest of a recall fills them
+		spare = min(spare, online/writtenPerSpare)
+	}
+	r.start = b
+	r.want = n
+	if spare == 0 {
+		return r, nil
+	}
+	room, err := p.room(accountKey{project, projectBytes})
+	if room >= nearLimit {
+		r.want += spare
+	}
+	return r, err
 }
 
 // alloc is allocData within the limit of a project, which is 0 if no limit applies.

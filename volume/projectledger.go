@@ -61,6 +61,8 @@ type account struct {
 	taken     int64 // of this mount's share
 }
 
+func (a *account) used() int64 { return a.committed + a.open + a.reserved }
+
 type ledger struct {
 	mu       syncs.Mutex             // held while a total is read
 	accounts map[accountKey]*account // +checklocks:mu
@@ -133,6 +135,24 @@ func (p *projectOp) limitOf(key accountKey) (limit int64, ok bool) {
 	return int64(n), ok && n < math.MaxInt64/2
 }
 
+// room returns how much of a resource is left, as far as this mount knows.
+func (p *projectOp) room(key accountKey) (int64, error) {
+	limit, ok := p.limitOf(key)
+	if !ok {
+		return math.MaxInt64, nil
+	}
+	l := &p.op.v.ledger
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	a := l.account(key, p.op.tx.Seq())
+	if time.Since(a.read) >= ledgerFresh {
+		if err := p.op.v.refresh(key, a); err != nil {
+			return 0, err
+		}
+	}
+	return limit - a.used(), nil
+}
+
 // reserve sets aside between least and most of a resource for the running change, and returns how
 // much. EDQUOT if the project has no room. ENOBUFS if the change has to finish with what it has
 // reserved before; that happens only if least is less than most.
@@ -145,7 +165,7 @@ func (p *projectOp) reserve(key accountKey, least, most int64) (int64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := l.account(key, p.op.tx.Seq())
-	room := func() int64 { return limit - a.committed - a.open - a.reserved }
+	room := func() int64 { return limit - a.used() }
 	share := func() int64 { return max((limit-a.committed)/roomShares, leastShare[key.of]) - a.taken }
 	if share() < least && c.reserved > 0 && least < most {
 		return 0, syscall.ENOBUFS

@@ -318,8 +318,10 @@ func (o *op) mapRun(w *window, pol policy, b, last, online uint64) (n uint64, fr
 		return n, true, w.set(x)
 	}
 	r := pol.plan(w, b, online)
-	if pol.project != 0 { // blocks that no application has asked for must not use up a limit
-		r.start, r.want = b, n
+	if pol.project != 0 {
+		if r, err = o.projects.restrain(pol.project, r, b, n, online); err != nil {
+			return 0, false, err
+		}
 	}
 	project := pol.project
 	if pol.isExempt {

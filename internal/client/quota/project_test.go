@@ -444,3 +444,42 @@ func TestExistingAndRecreatedFiles(t *testing.T) {
 		n.uses("recalled", dir, 124*kib, 4)
 	})
 }
+
+// TestPreallocation appends to two files in turns, and recalls them in the same way.
+func TestPreallocation(t *testing.T) {
+	run(t, func(t *testing.T, _ *testvolume.Volume, n *node) {
+		const writes, size = 260, 260 * 4 * kib
+		inTurns := func(files []format.Ino, write func(f format.Ino, off int64) (int, error)) (extents int) {
+			for i := range int64(2 * writes) {
+				_, err := write(files[i%2], i/2*4*kib)
+				n.ok(err)
+			}
+			list, err := n.v.Extents(root, files[0], 0, 1000)
+			n.ok(err)
+			return len(list)
+		}
+		write := func(f format.Ino, off int64) (int, error) { return n.write(user, f, off, 4*kib) }
+		for _, limit := range []uint64{0, 100 * mib} {
+			dir := n.limited(fmt.Sprint(limit), limit)
+			files := []format.Ino{n.file(dir, "a", 0), n.file(dir, "b", 0)}
+			if extents, used := inTurns(files, write), n.status(dir).Bytes; extents > 25 || used > 2*size*5/4 {
+				t.Errorf("limit %d: %d extents and %d bytes", limit, extents, used)
+			}
+			n.exact("written", dir)
+			for _, f := range files {
+				n.ok(n.v.Release(root, f, 0, size, writes))
+			}
+			extents := inTurns(files, func(f format.Ino, off int64) (int, error) {
+				return n.v.Stage(root, f, writes, uint64(off), 4*kib, func([]byte) error { return nil })
+			})
+			if extents > 2 {
+				t.Errorf("limit %d: %d extents after a recall", limit, extents)
+			}
+			n.uses("recalled", dir, 2*size, 3)
+		}
+		dir := n.limited("nearly full", 100*mib)
+		n.file(dir, "large", 100*mib-2*size)
+		inTurns([]format.Ino{n.file(dir, "a", 0), n.file(dir, "b", 0)}, write)
+		n.uses("filled with data", dir, 100*mib, 4)
+	})
+}
