@@ -59,7 +59,7 @@ type Change struct{ Bytes, Inodes *uint64 }
 // The values of [Status].State.
 const (
 	Counted    = "counted"
-	Unfinished = "unfinished" // a count runs, or was interrupted
+	Unfinished = "unfinished" // a count runs, was interrupted, or is due after a salvage
 	NoRules    = "no-rules"   // the quota rules were deleted, so nothing is limited
 )
 

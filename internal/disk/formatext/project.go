@@ -56,10 +56,15 @@ func rule(kind, id uint64, op uint8, limit uint64) format.QuotaRule {
 	return r
 }
 
+// CountingRule returns the rule that marks the count of a project as unfinished.
+func CountingRule(id uint64) format.QuotaRule {
+	return rule(counting, id, format.QuotaOpInode, NoLimit)
+}
+
 // Rules returns the rules that store l, in the order in which they have to be added.
 func (l ProjectLimits) Rules(id uint64) (rules []format.QuotaRule) {
 	if l.Counting {
-		rules = append(rules, rule(counting, id, format.QuotaOpInode, NoLimit))
+		rules = append(rules, CountingRule(id))
 	}
 	if l.Inodes != NoLimit {
 		rules = append(rules, rule(usage, id, format.QuotaOpInode, l.Inodes))

@@ -93,7 +93,10 @@ func prepare(ctx context.Context, meta, data block.Device, o *Options) (*Plan, e
 	}
 	p.edits = p.r.edits()
 	p.Report, err = p.r.report(len(p.edits))
-	return p, err
+	if err != nil || p.IsEmpty() {
+		return p, err
+	}
+	return p, p.uncountProjects()
 }
 
 // Apply executes the plan, and blocks until it is durable. After an error the volume is in its old

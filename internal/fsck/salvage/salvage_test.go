@@ -23,6 +23,7 @@ import (
 	"scoutfs/check"
 	"scoutfs/check/checktest"
 	"scoutfs/format"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/disk/view"
 	"scoutfs/internal/fsck/salvage"
 	"scoutfs/internal/test/simdisk"
@@ -421,5 +422,44 @@ func TestFullDevice(t *testing.T) {
 	salvaged(t, disks{larger, d.data}, salvage.Options{})
 	if sup, err := block.ReadSuper(larger); err != nil || sup.TotalMetaBlocks != 2*blocks {
 		t.Errorf("the volume has not grown: %v", err)
+	}
+}
+
+// TestProjectsNeedCount: a salvage keeps the limits of projects, and marks their counts as
+// unfinished. That also holds for rules that it takes from the damaged leaf.
+func TestProjectsNeedCount(t *testing.T) {
+	want := map[uint64]formatext.ProjectLimits{5: {Bytes: 1 << 20, Inodes: 9}, 6: {Bytes: 1 << 30, Counting: true}}
+	intact, leaf := small(t, testvolume.Options{}, func(v *volume.Volume, dir format.Ino) {
+		for id, limits := range want {
+			for _, rule := range limits.Rules(id) {
+				must(t, v.AddQuotaRule(root, rule))
+			}
+		}
+		write(t, v, dir, "f", "data")
+		_, _, _, err := v.CountProject(root, dir, 5, 0, 10)
+		must(t, err)
+	})
+	expect := func(what string, d disks, count int) {
+		synctest.Test(t, func(t *testing.T) {
+			must(t, testvolume.Open(t, d.meta.Clone(), d.data).Mount().Use(func(v *volume.Volume) error {
+				rules, _, err := v.QuotaRules(root, [2]uint64{}, 100)
+				if got, _ := formatext.SplitRules(rules); !reflect.DeepEqual(got, want) || len(rules) != count {
+					t.Errorf("%s: %d rules say %+v, want %+v", what, len(rules), got, want)
+				}
+				return err
+			}))
+		})
+	}
+	expect("without damage", intact, 5)
+	want[5] = formatext.ProjectLimits{Bytes: 1 << 20, Inodes: 9, Counting: true}
+	sup, err := block.ReadSuper(intact.meta)
+	must(t, err)
+	for what, off := range map[string]int64{"leaf": leaf, "srch": int64(sup.SrchRoot.Ref.Blkno) << format.LargeShift} {
+		d := intact.clone()
+		d.meta.Corrupt(off+30000, 4)
+		if r := salvaged(t, d, salvage.Options{}.WithoutFreed()); !strings.Contains(fmt.Sprint(r.Notes), "recount") {
+			t.Errorf("%s: the notes are %q", what, r.Notes)
+		}
+		expect(what, d, 6)
 	}
 }
