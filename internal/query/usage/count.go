@@ -26,13 +26,14 @@ type counter struct {
 	now        int64
 	hasArchive bool
 	key        []byte
+	tops       map[uint64]string // the paths of projects
 }
 
 // count reads the files. The caller must close the result.
 func count(ctx context.Context, q *query.Query, o Options, ways ...By) (*counter, error) {
 	c := &counter{
 		tally: tally{ctx: ctx, limit: cmp.Or(o.memory, tallyMemory), tempFile: q.Spill.TempFile},
-		q:     q, o: o, ways: ways, now: q.Now.Unix(),
+		q:     q, o: o, ways: ways, now: q.Now.Unix(), tops: make(map[uint64]string),
 	}
 	if slices.Contains(ways, State) {
 		err := q.UseArchive()
@@ -81,8 +82,15 @@ type part struct {
 	numbers [State]sums[uint64] // by the ways before State
 	states  sums[string]
 	dirs    sums[dirKey]
+	tops    []projectTop
 
 	deep, above *paths.Dir // the last directory that was too deep, and the one that it counts in
+}
+
+// projectTop is the top directory of a project.
+type projectTop struct {
+	id   uint64
+	path string
 }
 
 // dirKey is dir, or its subdirectory if there is a name. A nil dir is the root.
@@ -99,9 +107,15 @@ func (p *part) Reset() {
 	}
 	p.states.reset()
 	p.dirs.reset()
+	p.tops = p.tops[:0]
 }
 
 func (c *counter) visit(p *part, f *query.File) error {
+	if f.Proj != 0 && slices.Contains(c.ways, Project) {
+		if path := f.ProjectPath(); path != "" {
+			p.tops = append(p.tops, projectTop{f.Proj, path})
+		}
+	}
 	state := ""
 	if slices.Contains(c.ways, State) {
 		state = c.stateOf(f) // before the extents, which follow the names
@@ -185,6 +199,9 @@ func (p *part) dirOf(f *query.File, depth int) dirKey {
 
 // collect moves the sums of a part to the tally.
 func (c *counter) collect(p *part) error {
+	for _, top := range p.tops { // an undelete can make a second one
+		c.tops[top.id] = min(top.path, cmp.Or(c.tops[top.id], top.path))
+	}
 	for by := range p.numbers {
 		if err := collect(c, By(by), &p.numbers[by], binary.BigEndian.AppendUint64); err != nil {
 			return err

@@ -198,7 +198,7 @@ func (p *page) table(b *strings.Builder, by By, heading string) {
 	var list []Usage
 	rest := p.total
 	for _, r := range p.tables[by].sorted() {
-		name := r.name()
+		name := cmp.Or(r.path, r.name())
 		if classes := map[By][]class{Age: ages, Size: sizes}[by]; classes != nil {
 			name = classes[r.id].text
 		}

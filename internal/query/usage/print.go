@@ -56,6 +56,13 @@ type line struct {
 	*Usage
 }
 
+func (l *line) setPath(path string) {
+	l.Path = path
+	if !utf8.ValidString(path) {
+		l.Raw = []byte(path)
+	}
+}
+
 // namesAtOnce is how many owners are looked up together, since each look-up may start a program.
 const namesAtOnce = 1000
 
@@ -86,9 +93,14 @@ func (p *printer) printRows() error {
 func (p *printer) row(r *row) error {
 	p.total.add(&r.Usage)
 	if !p.o.JSON {
-		return p.text(&r.Usage, r.name())
+		name := text.SafeName(r.name())
+		if r.path != "" {
+			name += "  " + text.SafeName(r.path)
+		}
+		return p.text(&r.Usage, name)
 	}
 	l := line{Name: r.name(), Usage: &r.Usage}
+	l.setPath(r.path)
 	if r.by <= Project {
 		l.ID = &r.id
 	}
@@ -99,22 +111,19 @@ func (p *printer) directory(d *directory) error {
 	p.total.add(&d.own)
 	p.path = d.appendPath(p.path[:0])
 	if !p.o.JSON {
-		return p.text(&d.Usage, string(p.path))
+		return p.text(&d.Usage, text.SafeName(string(p.path)))
 	}
-	l := line{Path: string(p.path), Depth: &d.depth, Usage: &d.Usage}
-	if !utf8.Valid(p.path) {
-		l.Raw = p.path
-	}
+	l := line{Depth: &d.depth, Usage: &d.Usage}
+	l.setPath(string(p.path))
 	return json.NewEncoder(p.w).Encode(&l)
 }
 
-func (p *printer) text(u *Usage, name string) error {
+func (p *printer) text(u *Usage, safeName string) error {
 	amount := Bytes.String
 	if p.o.Human {
 		amount = Bytes.human
 	}
-	return p.columns(amount(u.Online), amount(u.Offline), amount(u.Size), Bytes{lo: u.Inodes}.String(),
-		text.SafeName(name))
+	return p.columns(amount(u.Online), amount(u.Offline), amount(u.Size), Bytes{lo: u.Inodes}.String(), safeName)
 }
 
 // columns has fixed widths, because there can be more lines than fit into memory.

@@ -17,6 +17,7 @@ type row struct {
 	by    By
 	id    uint64 // of the owner or the class
 	state string
+	path  string // of the top directory of a project, if it is known
 	Usage
 }
 
@@ -84,7 +85,11 @@ func (c *counter) results(visitRow func(*row) error, visitDir func(*directory) e
 		if by := By(key[0]); by == State {
 			return visitRow(&row{by: by, state: string(key[1:]), Usage: *u})
 		} else if by != Dir {
-			return visitRow(&row{by: by, id: binary.BigEndian.Uint64(key[1:]), Usage: *u})
+			r := &row{by: by, id: binary.BigEndian.Uint64(key[1:]), Usage: *u}
+			if by == Project {
+				r.path = c.tops[r.id]
+			}
+			return visitRow(r)
 		}
 		if err := closeUpTo(key); err != nil {
 			return err

@@ -20,6 +20,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/disk/view"
 	"scoutfs/internal/query"
 	"scoutfs/internal/test/testvolume"
@@ -353,4 +354,44 @@ func TestPageKeepsATreeOfTheLargest(t *testing.T) {
 			t.Fatalf("directory %d is %s, want %s", i, got, want)
 		}
 	}
+}
+
+func TestProjectPaths(t *testing.T) {
+	inWorld(t, func(w *world) {
+		project := func(dir format.Ino, name string, id uint64, isTop bool) format.Ino {
+			ino := w.made(w.Mkdir(root, dir, name, 0o755))
+			w.must(w.SetAttrX(root, ino, &format.IocAttrX{Mask: format.IocAttrProjectID, ProjectID: id}))
+			if isTop {
+				w.must(w.Setxattr(root, ino, formatext.TopXattr, fmt.Append(nil, id), 0))
+			}
+			return ino
+		}
+		sub := project(project(format.RootIno, "physics", 5, true), "sub", 5, false)
+		w.file(sub, "f", 1)
+		project(sub, "in\nner", 6, true)
+		project(format.RootIno, "numbered", 7, false)
+		project(format.RootIno, "undeleted", 5, true)
+		for path, want := range map[string]string{
+			".":             `PROJECT|0|5 physics|6 "physics/sub/in\nner"|7|total|`,
+			"physics/sub":   `PROJECT|5 physics|6 "physics/sub/in\nner"|total|`,
+			"physics/sub/f": `PROJECT|5 physics|total|`,
+			"numbered":      `PROJECT|7|total|`,
+		} {
+			got := ""
+			for line := range strings.Lines(w.print(Options{By: Project}, path)) {
+				got += strings.Join(strings.Fields(line)[4:], " ") + "|"
+			}
+			if got != want {
+				w.t.Errorf("%s: %s, want %s", path, got, want)
+			}
+		}
+		if out := w.print(Options{By: Project, JSON: true}); !strings.Contains(out, `"name":"5","path":"physics",`) {
+			w.t.Errorf("JSON:\n%s", out)
+		}
+		var page strings.Builder
+		w.must(WritePage(w.t.Context(), &page, w.query(), Options{}))
+		if !strings.Contains(page.String(), "<bdi>physics</bdi>") {
+			w.t.Error("the page does not name the project")
+		}
+	})
 }
