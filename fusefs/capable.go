@@ -20,6 +20,12 @@ func capable(c *volume.Caller, capability int) bool {
 	return capabilitiesOf(c)>>capability&1 != 0
 }
 
+// capableProcess is capable, except that a kernel thread has no capabilities. A thread of the NFS
+// server shows all of them, whichever user it works for.
+func capableProcess(c *volume.Caller, capability int) bool {
+	return capable(c, capability) && procfs.AccountOf(c.PID).Process != 0
+}
+
 // capabilitiesOf returns a bit for each capability of the thread that asks.
 func capabilitiesOf(c *volume.Caller) uint64 {
 	head, sets := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3, Pid: c.PID}, [2]unix.CapUserData{}

@@ -31,3 +31,21 @@ func TestIdentify(t *testing.T) {
 		t.Errorf("a process of another PID namespace has %d:%d", unseen.UID, unseen.GID)
 	}
 }
+
+func TestKernelThreadIsNotCapable(t *testing.T) {
+	own := &volume.Caller{PID: int32(os.Getpid())}
+	if capableProcess(own, volume.CapSysAdmin) != capable(own, volume.CapSysAdmin) {
+		t.Error("a process has lost its capabilities")
+	}
+	all, _ := procfs.All()
+	for _, p := range all {
+		c := &volume.Caller{PID: int32(p)}
+		if name, _ := p.Name(); name == "ksoftirqd/0" && capable(c, volume.CapSysAdmin) {
+			if capableProcess(c, volume.CapSysAdmin) {
+				t.Error("a kernel thread counts as an administrator")
+			}
+			return
+		}
+	}
+	t.Skip("this process cannot look at kernel threads")
+}

@@ -51,6 +51,9 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, attr string, 
 	if err := f.checkXattrChange(&c, Ino(in.NodeId), attr); err != nil {
 		return f.errno(err)
 	}
+	if strings.HasPrefix(attr, "user.") { // for the bound on the xattrs of an inode
+		c.Capable = capableProcess
+	}
 	flags := in.Flags
 	if in.SetXAttrFlags&fuse.SETXATTR_ACL_KILL_SGID != 0 {
 		flags |= volume.XattrKillSGID

@@ -434,6 +434,25 @@ func (p *permissions) manyGroups() {
 	}
 }
 
+// TestXattrBound: only root of the host can give an inode any amount of xattrs.
+func TestXattrBound(t *testing.T) {
+	v := newVolume(t).mount()
+	v.sh("install -m 666 /dev/null f")
+	fill := func() (err error) {
+		for i := 0; i < 30 && err == nil; i++ {
+			err = unix.Setxattr(v.on("f"), fmt.Sprint("user.", i), make([]byte, 65000), 0)
+		}
+		return err
+	}
+	if err := asUser(1000, nil, fill); err != unix.ENOSPC {
+		t.Errorf("as a user: %v", err)
+	}
+	noError(t, "as root", fill())
+	if out, _ := v.trySh("unshare -Ur setfattr -n user.more f"); !strings.Contains(out, "No space left") {
+		t.Errorf("as root of a user namespace: %q", out)
+	}
+}
+
 // rootOfContainer: capabilities in a user namespace do not lift retention.
 func (p *permissions) rootOfContainer() {
 	name, s := p.create(&fileChange{})

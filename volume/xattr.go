@@ -124,7 +124,7 @@ func (v *Volume) Getxattr(c *Caller, ino format.Ino, name string, buf []byte) (i
 
 // Setxattr sets an xattr. flags is 0, XattrCreate (EEXIST if it is there) or
 // XattrReplace (ENODATA if it is not), and XattrKillSGID. ERANGE, E2BIG,
-// EINVAL, EOPNOTSUPP, EPERM. See doc/reference/semantics.md#xattrs.
+// EINVAL, EOPNOTSUPP, EPERM, ENOSPC. See doc/reference/semantics.md#xattrs.
 func (v *Volume) Setxattr(c *Caller, ino format.Ino, name string, val []byte, flags uint32) error {
 	switch {
 	case len(name) > format.MaxNameLen:
@@ -271,6 +271,13 @@ func (o *op) storeXattr(s *inodeEdit, x *xattrChange) (noop bool, err error) {
 		return false, errNoAttr
 	case exists && x.val != nil && x.tags.set&format.TagIndx != 0:
 		return true, nil
+	}
+	// Only administrators and the mount set tags. An inode has two ACLs at most, and its owner must
+	// always be able to protect it.
+	if x.val != nil && x.tags.set == 0 && !isACLName(x.name) {
+		if err := o.checkXattrRoom(s, format.XattrParts(len(x.name), len(x.val))-old.parts); err != nil {
+			return false, err
+		}
 	}
 	var oldTotal uint64
 	if exists && x.tags.set&format.TagTotl != 0 {
