@@ -451,6 +451,9 @@ func TestXattrBound(t *testing.T) {
 	if out, _ := v.trySh("unshare -Ur setfattr -n user.more f"); !strings.Contains(out, "No space left") {
 		t.Errorf("as root of a user namespace: %q", out)
 	}
+	newArchiver(v).do(`
+		echo data > f; chown 1000 f; getfattr -d f > ../want; A run --now .
+		rm f; A undelete f; getfattr -d f | cmp - ../want`)
 }
 
 // rootOfContainer: capabilities in a user namespace do not lift retention.
