@@ -161,7 +161,7 @@ rclone: ## the adapter for rclone against `rclone serve` on loopback: root, rclo
 	unshare -n sh -c 'ip link set lo up && $(GO) test -tags rclone -count=1 -timeout 30m -v -run ^TestRclone ./archive/objects'
 
 ipmi: build ## the fence agent with fence_ipmilan and a simulated BMC: root, fence-agents, ipmitool, openipmi
-	SCOUTFS=$(CURDIR)/bin/scoutfs $(GO) test -tags system,ipmi -count=1 -v -run '^TestFenceByIPMI$$' ./tests
+	SCOUTFS=$(CURDIR)/bin/scoutfs $(GO) test -tags system,ipmi -count=1 -v -run '^TestFenceByIPMI' ./tests
 
 sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or the one of SEED=
 	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/test/sim -run '^TestCluster$$' -campaign
