@@ -186,8 +186,32 @@ func TestUnfitDevices(t *testing.T) {
 	refused(t, "no persistent reservations", "scoutfs", "reserve", disks[1], "/dev/vda")
 }
 
-// TestLoopbackSCSI runs on both kernels, since the old one has no ioctls that read the keys. It
-// fences no host, since "preempt and abort" hangs with tcm_loop.
+// TestWithoutReservations has SCSI disks that do not know the commands, which is no fault.
+func TestWithoutReservations(t *testing.T) {
+	disks := newSCSIDisks(t)
+	for _, disk := range disks {
+		configure(t, disk, "attrib/emulate_pr=0")
+	}
+	h := newHost(t, disks.connect(t))
+	_, err := unix.Klogctl(unix.SYSLOG_ACTION_CLEAR, nil)
+	must(t, err)
+	h.mkfs(local)
+	refused(t, "no persistent reservations", h.offline("reserve")...)
+	h.mount(0)
+	h.umount()
+	if strings.Contains(h.log(), "is reserved") {
+		t.Error("the mount warns of reservations")
+	}
+	log := make([]byte, 1<<20)
+	n, err := unix.Klogctl(unix.SYSLOG_ACTION_READ_ALL, log)
+	must(t, err)
+	if strings.Contains(string(log[:n]), "PR command failed") {
+		t.Errorf("the kernel has logged failures:\n%s", log[:n])
+	}
+	run(t, h.offline("check")...)
+}
+
+// TestLoopbackSCSI fences no host, since "preempt and abort" hangs with tcm_loop.
 func TestLoopbackSCSI(t *testing.T) {
 	disks := newSCSIDisks(t)
 	a := newHost(t, disks.connect(t))

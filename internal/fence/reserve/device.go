@@ -23,6 +23,7 @@ type device struct {
 	name      string
 	file      *os.File // nil if unfit is set
 	unfit     error    // why the device cannot be reserved
+	mapDir    string   // its directory in sysfs, if it belongs to the device mapper
 	multipath string   // the name of its map, if it has one
 }
 
@@ -39,21 +40,33 @@ func Open(path, name string) Disk {
 		d.unfit = unsupported(name, "it is no block device")
 		return d
 	}
-	dir := fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(uint64(st.Rdev)), unix.Minor(uint64(st.Rdev)))
+	dir := "/sys/dev/block/" + deviceNumber(&st)
 	if why := whyNotWhole(dir); why != "" {
 		d.unfit = unsupported(name, why+", and a reservation covers a whole disk")
 		return d
 	}
+	if isMapped(dir) {
+		d.mapDir = dir
+	}
 	if isMultipath(dir) {
 		d.multipath = attribute(dir, "dm/name")
 	}
-	// Root needs no write access. When such a descriptor closes, udev looks at the device again.
-	flags := os.O_RDONLY
-	if os.Geteuid() != 0 {
-		flags = os.O_RDWR
-	}
-	d.file, d.unfit = os.OpenFile(path, flags, 0)
+	d.file, d.unfit = openNode(path)
 	return d
+}
+
+// openNode asks for no write access, which root does not need. When a descriptor with that access
+// closes, udev looks at the device again.
+func openNode(path string) (*os.File, error) {
+	if os.Geteuid() != 0 {
+		return os.OpenFile(path, os.O_RDWR, 0)
+	}
+	return os.Open(path)
+}
+
+// deviceNumber formats the number of a device as sysfs does.
+func deviceNumber(st *unix.Stat_t) string {
+	return fmt.Sprintf("%d:%d", unix.Major(uint64(st.Rdev)), unix.Minor(uint64(st.Rdev)))
 }
 
 func unsupported(name, why string) error {
@@ -121,10 +134,11 @@ func (d *device) use(fn func(fd uintptr) error) error {
 	return err
 }
 
-// State implements [Disk]. On older kernels only the commands of SCSI and NVMe can read it.
+// State implements [Disk]. It sends the commands of NVMe and SCSI itself. Only new kernels have
+// ioctls that read the keys, and those report a SCSI disk without reservations as an I/O error.
 func (d *device) State() (s State, err error) {
 	err = d.use(func(fd uintptr) (err error) {
-		for _, read := range []func(uintptr) (State, error){readByKernel, readNVMe, readSCSI} {
+		for _, read := range []func(uintptr) (State, error){readNVMe, readSCSI} {
 			for range attempts {
 				if s, err = read(fd); !errors.Is(err, errStatus) {
 					break
@@ -158,7 +172,11 @@ func isUnknownCommand(err error) bool {
 // Do implements [Disk].
 func (d *device) Do(c Command) (status int, err error) {
 	err = d.use(func(fd uintptr) (err error) {
-		status, err = send(fd, c)
+		if c.Op == PreemptAbort && d.mapDir != "" {
+			status, err = tryPaths(d.mapDir, func(dir string) (int, error) { return sendToPath(dir, c) })
+		} else {
+			status, err = send(fd, c)
+		}
 		return err
 	})
 	if err == nil && status == 0 && c.Op == Register && c.Other.IsMount() && d.multipath != "" {

@@ -92,6 +92,9 @@ type Command struct {
 // StatusConflict is the result of a command that the keys or the reservation do not allow.
 const StatusConflict = 0x18
 
+// isConflict also knows the status of NVMe, which older kernels pass on.
+func isConflict(status int) bool { return status&0xff == StatusConflict || status&0x7ff == 0x83 }
+
 // Disk is one host's access to the reservation of a device. Its methods may hang like the device,
 // and are safe for concurrent use.
 type Disk interface {
@@ -129,7 +132,7 @@ func run(d Disk, c Command) (err error) {
 		case err != nil:
 		case status == 0:
 			return nil
-		case status&0xff == StatusConflict, status&0x7ff == 0x83: // older kernels pass NVMe's own status on
+		case isConflict(status):
 			err = errConflict
 		default:
 			err = fmt.Errorf("status %#x: %w", status, syscall.EIO)

@@ -14,13 +14,11 @@ import (
 
 // The ioctls of linux/pr.h, linux/nvme_ioctl.h and scsi/sg.h.
 const (
-	iocRegister        = 0x401870c8
-	iocReserve         = 0x401070c9
-	iocPreempt         = 0x401870cb
-	iocPreemptAbort    = 0x401870cc
-	iocClear           = 0x401070cd
-	iocReadKeys        = 0xc01070ce
-	iocReadReservation = 0x801070cf
+	iocRegister     = 0x401870c8
+	iocReserve      = 0x401070c9
+	iocPreempt      = 0x401870cb
+	iocPreemptAbort = 0x401870cc
+	iocClear        = 0x401070cd
 
 	iocNVMeID      = 0x4e40
 	iocNVMeCommand = 0xc0484e43
@@ -97,30 +95,6 @@ func allKeys(read func(room int) (keys []Key, total int, err error)) ([]Key, err
 		}
 	}
 	return nil, errors.New("the disk does not return all its keys")
-}
-
-func readByKernel(fd uintptr) (s State, err error) {
-	var pins runtime.Pinner
-	defer pins.Unpin()
-	s.Keys, err = allKeys(func(room int) ([]Key, int, error) {
-		keys := make([]Key, room)
-		arg := struct {
-			_, n uint32
-			keys uint64
-		}{n: uint32(room), keys: uint64(address(&pins, keys))}
-		err := query(fd, iocReadKeys, unsafe.Pointer(&arg))
-		return keys[:min(room, int(arg.n))], int(arg.n), err
-	})
-	if err != nil {
-		return s, err
-	}
-	var held struct {
-		_      Key
-		_, typ uint32
-	}
-	err = query(fd, iocReadReservation, unsafe.Pointer(&held))
-	s.Type = int(held.typ)
-	return s, err
 }
 
 // nvmeCommand is struct nvme_passthru_cmd.

@@ -59,7 +59,10 @@ func enable(d Disk) error {
 		return err
 	}
 	// No host has this key. A disk that lacks the command could never fence.
-	return remove(d, PreemptAbort, commandKey, kindCommand)
+	if err := remove(d, PreemptAbort, commandKey, kindCommand); err != nil {
+		return fmt.Errorf("%w (a disk that lacks this command cannot fence: use a fence agent)", err)
+	}
+	return nil
 }
 
 // ownStates fails if other software uses the reservations of a disk.
