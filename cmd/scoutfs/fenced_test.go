@@ -43,6 +43,15 @@ func TestSSHAgent(t *testing.T) {
 			t.Errorf("ssh exits with %s, off is %q: exit code %d after\n%s", tt.ssh, tt.off, code, did)
 		}
 	}
+	t.Setenv("SCOUTFS_FENCED_REQ_DIR", dir)
+	for meanwhile, want := range map[string]string{
+		"printf 0 >": ended + "off 10.0.0.7\n", "printf 1 >": ended, "rm -f ": ended,
+	} {
+		code, did := agent("255 $("+meanwhile+dir+"/fenced)", dir+"/off")
+		if did != want || (code != 0) != (want == ended) {
+			t.Errorf("with %sfenced: exit code %d after\n%s", meanwhile, code, did)
+		}
+	}
 }
 
 // The fence command proves nothing about unknown mounts.

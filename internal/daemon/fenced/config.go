@@ -145,9 +145,9 @@ func parseConfig(fields []string) (*configuration, error) {
 	return c, nil
 }
 
-// runAgent runs the agent for a request. It returns nil if the mount is fenced. When ctx ends, or
-// the agent takes too long, it kills the agent and all processes that the agent started. out
-// receives their output.
+// runAgent runs the agent for a request. It returns nil if the mount is fenced. When ctx ends, the
+// request is not open any more, or the agent fails or takes too long, it kills the agent and all
+// processes that the agent started. out receives their output.
 func (c *configuration) runAgent(ctx context.Context, r request, runDir string, out io.Writer) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, agentLimit,
 		fmt.Errorf("it did not end within %v and was killed", agentLimit))
@@ -155,18 +155,27 @@ func (c *configuration) runAgent(ctx context.Context, r request, runDir string, 
 	if err := c.inspect(); err != nil {
 		return err
 	}
+	if err := checkRequest(r.dir); err != nil {
+		return err
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	go cancelOnError(ctx, stop, requestPoll, func() error { return checkRequest(r.dir) })
 	cmd := exec.CommandContext(ctx, c.run[0], c.run[1:]...)
 	cmd.Env = append(c.env[:len(c.env):len(c.env)], RidEnv+"="+r.rid, IPEnv+"="+r.ip,
 		requestEnv+"="+r.dir, runDirEnv+"="+runDir)
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.WaitDelay = agentOutputWait
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	err := process.Unprotected(cmd.Start)
-	if err == nil {
-		err = cmd.Wait()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.Cancel = func() error {
+		killSession(cmd.Process.Pid)
+		return nil
 	}
-	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+	if err := process.Unprotected(cmd.Start); err != nil {
+		return fmt.Errorf("%s: %w", c.run[0], cmp.Or(context.Cause(ctx), err))
+	}
+	if err := cmd.Wait(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+		killSession(cmd.Process.Pid) // nothing watches the request for them any more
 		return fmt.Errorf("%s: %w", c.run[0], cmp.Or(context.Cause(ctx), err))
 	}
 	return nil

@@ -41,20 +41,33 @@ func parseRid(id string) format.Rid {
 
 // survivor returns another mount of the lost mount's volume that works on its host while the lost
 // one is silent, or "". That is no proof of death, but the host has then probably booted, and
-// announces the death by itself.
-func (vs volumes) survivor(rid string, host hostEntry) string {
+// announces the death by itself. The mounts in ignored do not count.
+func (vs volumes) survivor(rid string, host hostEntry, ignored []string) string {
 	if vs.answering([]string{rid}) != "" {
 		return ""
 	}
 	for _, v := range vs {
 		if slices.ContainsFunc(v.Mounts, func(p mount.Peer) bool { return p.Rid == rid }) ||
 			slices.ContainsFunc(v.Cluster.Fencing, func(f mount.FenceState) bool { return f.Rid == rid }) {
-			if other := vs.answering(volumes{v}.mountsOf(host)); other != "" {
+			others := slices.DeleteFunc(volumes{v}.mountsOf(host), func(other string) bool {
+				return slices.Contains(ignored, other)
+			})
+			if other := vs.answering(others); other != "" {
 				return other
 			}
 		}
 	}
 	return ""
+}
+
+// isBack reports whether a server has heard from a lost mount again, and keeps its request only
+// because an agent may have begun.
+func (vs volumes) isBack(rid string) bool {
+	return slices.ContainsFunc(vs, func(v *mount.Vitals) bool {
+		return slices.ContainsFunc(v.Cluster.Fencing, func(f mount.FenceState) bool {
+			return f.Rid == rid && f.Answers
+		})
+	})
 }
 
 // mountsOf returns the rids of a host's mounts, without the mount that reports them.

@@ -29,8 +29,8 @@ import (
 
 const (
 	// agentLimit is how long a run of the agent may take. The server has repeated its request
-	// by then, and a success answers that one.
-	agentLimit = 2 * time.Minute
+	// by then, and a success answers that one. The agents for clouds wait for minutes.
+	agentLimit = 10 * time.Minute
 	// agentsMax limits how many agents run at once.
 	agentsMax = 16
 )
@@ -240,6 +240,10 @@ func (d *Daemon) fence(ctx context.Context, config *configuration, r request) ag
 		log.Info("the mount is fenced")
 		d.answer(r, nil)
 		return agentSuccess
+	}
+	if errors.Is(err, errNotOpen) {
+		log.Info("stopped the agent", "why", err)
+		return agentIdle
 	}
 	log.Error("the mount could not be fenced: switch its host off, then run scoutfs fence --confirm RID here",
 		"err", err)

@@ -131,10 +131,13 @@ echo run >> DIR/$SCOUTFS_FENCED_REQ_RID
 	h.await("0000000000000001", "run\n")
 	quick := h.request("f.1.r.1", "0000000000000002")
 	h.await(quick+"/fenced", "1")
+	h.write(slow+"/error", "1", 0o644) // as the server does after 30 s
+	time.Sleep(3 * requestPoll)
+	h.write("go", "", 0o644)
+	h.await(slow+"/fenced", "1")
 	if err := os.RemoveAll(h.path(slow)); err != nil { // as when its server stops
 		t.Fatal(err)
 	}
-	h.write("go", "", 0o644)
 	next := h.request("f.3.r.3", "0000000000000001")
 	h.await(next+"/fenced", "1")
 	h.await("0000000000000001", "run\n")

@@ -13,14 +13,12 @@ import (
 	"net"
 	"net/netip"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/fence/proof"
 )
 
@@ -111,19 +109,37 @@ func (a *HostsAgent) Fence(ctx context.Context, rid format.Rid) error {
 		return nil
 	}
 	a.say("ssh has not stopped mount %s on %v: %v", id, addr, login.err)
-	seen := a.volumes()
-	if answered, err := a.isAnswered(); answered || err != nil {
-		return err
+	err = a.cutPower(ctx, id, host, login.failedThere, badTable)
+	if errors.Is(err, errAnswered) {
+		return nil
 	}
-	if other := seen.survivor(id, host); other != "" && !login.failedThere {
-		return fmt.Errorf("%v is not switched off, since it has the working mount %s and may have booted since: "+
-			"if the request stays, run scoutfs fence %s there, and set up ssh for the fence agent", addr, other, id)
+	return err
+}
+
+// cutPower switches a host off, and gives up as soon as there is an objection. isStuck says that the
+// host still has the daemon of the lost mount.
+func (a *HostsAgent) cutPower(ctx context.Context, id string, host hostEntry, isStuck bool, badTable error) error {
+	addr, seen := host.Addrs[0], a.volumes()
+	var sameBoot []string // the mounts that run beside the lost one
+	if isStuck || seen.answering([]string{id}) != "" {
+		sameBoot = seen.mountsOf(host)
 	}
+	if err := a.objection(seen, id, host, sameBoot); err != nil {
+		return fmt.Errorf("%v is not switched off: %w", addr, err)
+	}
+	recheck := func() error { return a.objection(a.volumes(), id, host, sameBoot) }
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	go cancelOnError(ctx, stop, mountsPoll, recheck)
 	switch command := strings.Fields(a.get(powerOffEnv)); {
 	case isThisHost(host):
 		return fmt.Errorf("%v is this host, which cannot confirm that it is off: another leader has to fence it", addr)
 	case len(host.Levels) > 0:
-		return a.switchOff(ctx, id, host, seen)
+		a.say("switching off %v", addr)
+		if err := a.power().off(ctx, host, recheck); err != nil {
+			return fmt.Errorf("%v may still be on: %w", addr, err)
+		}
+		return a.recordOff(context.WithoutCancel(ctx), id, host, seen)
 	case len(command) > 0:
 		if badTable != nil {
 			a.say("the table is not used: %v", badTable)
@@ -132,7 +148,7 @@ func (a *HostsAgent) Fence(ctx context.Context, rid format.Rid) error {
 		cmd := exec.CommandContext(ctx, command[0], append(command[1:], addr.String())...)
 		cmd.Env, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = a.Env, a.Say, a.Say, agentOutputWait
 		if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-			return fmt.Errorf("%s: %w", powerOffEnv, err)
+			return fmt.Errorf("%s: %w", powerOffEnv, cmp.Or(context.Cause(ctx), err))
 		}
 		return nil
 	case badTable != nil:
@@ -148,20 +164,22 @@ func (a *HostsAgent) endHere(ctx context.Context, rid format.Rid) error {
 	return proof.EndMount(ctx, a.Registry, rid, slog.New(slog.NewTextHandler(a.Say, nil)))
 }
 
-// isAnswered looks whether the request has got its proof in another way, for example from a host
-// that has booted since. It fails if the request has gone. A status tree that hangs changes
-// nothing.
-func (a *HostsAgent) isAnswered() (bool, error) {
-	dir := a.get(requestEnv)
-	if dir == "" {
-		return false, nil
+// objection returns the reason to leave the host of a lost mount on, or nil. The caller asks the
+// mounts first, which can take seconds, so that the request is read last.
+func (a *HostsAgent) objection(seen volumes, rid string, host hostEntry, sameBoot []string) error {
+	if dir := a.get(requestEnv); dir != "" {
+		if err := checkRequest(dir); err != nil {
+			return err
+		}
 	}
-	fenced, err := rundir.ReadStatus[int](filepath.Join(dir, "fenced"))
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, errors.New("the host is not switched off, since the server has withdrawn the request: " +
-			"see scoutfs quorum-status")
+	if seen.isBack(rid) {
+		return fmt.Errorf("mount %s responds again: check the load and the network of its host", rid)
 	}
-	return err == nil && *fenced == 1, nil
+	if other := seen.survivor(rid, host, sameBoot); other != "" {
+		return fmt.Errorf("it has the working mount %s and may have booted since: "+
+			"if the request stays, run scoutfs fence %s there, and set up ssh for the fence agent", other, rid)
+	}
+	return nil
 }
 
 // loginResult is the outcome of `scoutfs fence` on another host.
@@ -194,15 +212,13 @@ func (a *HostsAgent) login(ctx context.Context, target, rid string) loginResult 
 	return r
 }
 
-// switchOff switches a host off, and records the death of all its mounts. Otherwise a later request
-// for one of them would hit the host after its next boot.
-func (a *HostsAgent) switchOff(ctx context.Context, rid string, host hostEntry, before volumes) error {
+// recordOff records the death of all mounts of a host that is off. Otherwise a later request for
+// one of them would hit the host after its next boot.
+func (a *HostsAgent) recordOff(ctx context.Context, rid string, host hostEntry, before volumes) error {
 	addr := host.Addrs[0]
-	a.say("switching off %v", addr)
-	if err := a.power().off(ctx, host); err != nil {
-		return fmt.Errorf("%v may still be on: %w", addr, err)
-	}
-	dead := append(before.mountsOf(host), rid)
+	// The record of rid comes last. It answers the request, and the daemon then stops this agent.
+	dead := slices.Compact(slices.Sorted(slices.Values(before.mountsOf(host))))
+	dead = append(slices.DeleteFunc(dead, func(id string) bool { return id == rid }), rid)
 	if before.answering(dead) != "" {
 		time.Sleep(answerAge)
 		if other := a.volumes().answering(dead); other != "" {
@@ -211,10 +227,9 @@ func (a *HostsAgent) switchOff(ctx context.Context, rid string, host hostEntry, 
 		}
 	}
 	a.say("%v is off", addr)
-	slices.Sort(dead)
 	ctx, cancel := context.WithTimeout(ctx, stopLimit)
 	defer cancel()
-	for _, id := range slices.Compact(dead) {
+	for _, id := range dead {
 		if err := Confirm(ctx, a.Registry, parseRid(id), io.Discard); err != nil {
 			a.say("cannot record that mount %s is dead, so %v may be switched off again: %v", id, addr, err)
 		}

@@ -112,6 +112,7 @@ func TestHostsAgent(t *testing.T) {
 		{"withdrawn meanwhile", sshDown, func(h host, a agent, _ view) {
 			a.Env = append(a.Env, requestEnv+"="+h.path("gone"))
 		}, "ON", "withdrawn"},
+		{"the request cannot be read", ": >DIR/request/fenced;" + sshDown, nil, "ON", "does not answer"},
 		{"not in the table", sshDown, func(h host, _ agent, _ view) { h.write("table", "", 0o600) },
 			"ON", "add a line for it"},
 		{"a bad table", sshDown, func(h host, _ agent, _ view) { h.write("table", mockTable+"x", 0o600) },

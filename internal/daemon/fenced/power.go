@@ -20,10 +20,9 @@ import (
 	"scoutfs/internal/base/text"
 )
 
-// Limits for one run of an agent. The agents give up sooner by themselves, after 20 s by default.
+// Limits for one run of an agent.
 const (
 	statusLimit = 30 * time.Second
-	offLimit    = 90 * time.Second
 	outputMax   = 64 << 10 // bytes that are kept of an agent's output
 	shownMax    = 500      // bytes of that in a message
 )
@@ -81,12 +80,18 @@ func (p powerControl) status(ctx context.Context, s powerSwitch) (powerStatus, e
 }
 
 // off returns nil if all switches of one level have confirmed that the host is off. Each switch is
-// asked after all have been switched, since only then was the host without power.
-func (p powerControl) off(ctx context.Context, h hostEntry) error {
+// asked after all have been switched, since only then was the host without power. An error of
+// recheck keeps it from going on to the next level.
+func (p powerControl) off(ctx context.Context, h hostEntry, recheck func() error) error {
 	var failures []string
-	for _, level := range h.Levels {
+	for i, level := range h.Levels {
+		if i > 0 {
+			if err := recheck(); err != nil {
+				return err
+			}
+		}
 		err := each(level, func(s powerSwitch) error {
-			code, out, err := p.run(ctx, s, "off", offLimit) // it does nothing to a host that is off
+			code, out, err := p.run(ctx, s, "off", h.levelLimit()) // it does nothing to a host that is off
 			if err == nil && code != 0 {
 				err = fmt.Errorf("%v has not switched it off (exit code %d): %s", s, code, s.shown(out))
 			}
@@ -98,10 +103,16 @@ func (p powerControl) off(ctx context.Context, h hostEntry) error {
 		if err == nil {
 			return nil
 		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
 		failures = append(failures, err.Error())
 	}
 	return errors.New(cmp.Or(strings.Join(failures, "; "), "the table has no line for it"))
 }
+
+// levelLimit shares the time of the agent, so that a level that hangs leaves time for the others.
+func (h hostEntry) levelLimit() time.Duration { return agentLimit / time.Duration(len(h.Levels)) }
 
 // A switch may be slow, or miss a question.
 const confirmTries = 3
@@ -153,7 +164,7 @@ func (p powerControl) run(
 		fmt.Fprintf(&input, "%s=%s\n", o.name, o.value)
 	}
 	var output head
-	// The agent stays in this process group, which the fence daemon kills after its time limit.
+	// The agent stays in this process group, so that the fence daemon can kill it.
 	cmd := exec.CommandContext(ctx, program)
 	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = env, strings.NewReader(input.String()), &output, &output
 	cmd.WaitDelay = time.Second

@@ -137,7 +137,7 @@ func TestOff(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = powerControl{Env: []string{}}.off(t.Context(), table.host(netip.IPv6Loopback()))
+		err = powerControl{Env: []string{}}.off(t.Context(), table.host(netip.IPv6Loopback()), func() error { return nil })
 		a, _ := os.ReadFile(dir + "/a")
 		b, _ := os.ReadFile(dir + "/b")
 		if states := strings.Join(strings.Fields(string(a)+string(b)), " "); states != c.states ||
@@ -145,7 +145,7 @@ func TestOff(t *testing.T) {
 			t.Errorf("%s: %s, %v", c.lines, states, err)
 		}
 	}
-	if err := (powerControl{}).off(t.Context(), hostEntry{}); err == nil {
+	if err := (powerControl{}).off(t.Context(), hostEntry{}, nil); err == nil {
 		t.Error("a host without a switch counts as off")
 	}
 }
@@ -170,5 +170,13 @@ func TestPasswordOfIPMI(t *testing.T) {
 	c.Env = env
 	if out, err := c.CombinedOutput(); string(out) != "a b|-H b -E chassis power off\n" || err != nil {
 		t.Errorf("%q, %v", out, err)
+	}
+}
+
+// fence_azure_arm asks 150 times, with a pause of a second and a request each time.
+func TestLevelsHaveTimeForClouds(t *testing.T) {
+	if limit := (hostEntry{Levels: make([][]powerSwitch, 2)}).levelLimit(); limit < 150*2*time.Second ||
+		2*limit > agentLimit {
+		t.Errorf("each of two levels gets %v of %v", limit, agentLimit)
 	}
 }
