@@ -47,8 +47,8 @@ func cannotFence(f *Facts, found report) {
 		slices.Sort(lacking)
 		found("scoutfs fence --test", "the fence agent on %s cannot switch off %s: with the leader there, the death "+
 			"of such a host stops the volume until an administrator confirms it; list the hosts in "+
-			"/etc/scoutfs/fence-hosts.conf there", strings.Join(slices.Compact(hosts), ", "),
-			strings.Join(slices.Compact(lacking), ", "))
+			"/etc/scoutfs/fence-hosts.conf there, and give no two of them the same switch",
+			strings.Join(slices.Compact(hosts), ", "), strings.Join(slices.Compact(lacking), ", "))
 	}
 }
 

@@ -117,6 +117,9 @@ func TestHostsAgent(t *testing.T) {
 			"ON", "add a line for it"},
 		{"a bad table", sshDown, func(h host, _ agent, _ view) { h.write("table", mockTable+"x", 0o600) },
 			"ON", "line 2"},
+		{"a switch of two hosts", sshDown, func(h host, _ agent, _ view) {
+			h.write("table", mockTable+"192.0.2.2 DIR/fence_mock password=hunter2", 0o600)
+		}, "ON", "same switch"},
 		{"a bad table, and ssh", "", func(h host, _ agent, _ view) { h.write("table", "x", 0o600) }, "ON", ""},
 		{"a command instead", sshDown, func(h host, a agent, _ view) {
 			h.write("off", "#!/bin/sh\necho $* >DIR/power", 0o755)

@@ -182,8 +182,7 @@ var ipmiAgents = []string{"fence_ipmilan", "fence_ipmilanplus", "fence_idrac", "
 // hidePassword returns the options and the environment for an agent. See [powerControl.IPMITool].
 func (p powerControl) hidePassword(s powerSwitch) (options []option, env []string) {
 	env = slices.Clip(p.Env)
-	if p.IPMITool == "" || !slices.Contains(ipmiAgents, filepath.Base(s.Agent)) ||
-		slices.ContainsFunc(s.options, func(o option) bool { return o.name == "use_sudo" || o.name == "sudo" }) {
+	if p.IPMITool == "" || !slices.Contains(ipmiAgents, filepath.Base(s.Agent)) || s.has("use_sudo") || s.has("sudo") {
 		return slices.Clone(s.options), env
 	}
 	for _, o := range s.options {

@@ -79,6 +79,9 @@ func readTable(path string) (*hostTable, error) {
 			return nil, fmt.Errorf("%s, line %d: %w", path, i+1, err)
 		}
 	}
+	if err := t.checkSwitches(); err != nil {
+		return nil, err
+	}
 	t.Exposed = info.Mode()&0o044 != 0 &&
 		slices.ContainsFunc(t.Switches, func(s powerSwitch) bool { return len(s.secrets()) > 0 })
 	return t, nil

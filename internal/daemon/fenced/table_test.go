@@ -76,6 +76,42 @@ func TestTableErrorsHideSecrets(t *testing.T) {
 	}
 }
 
+func TestTwoHostsWithOneSwitch(t *testing.T) {
+	for lines, same := range map[string]bool{
+		"fence_a;/usr/sbin/fence_a":                                         true,
+		"fence_a ip=b plug=1;fence_a port=01 ipaddr=B level=2 ssh=no":       true,
+		"fence_a ip=b password=hunter2;fence_a ip=b login=c delay=15":       true,
+		"fence_ipmilan ip=b ipport=623 lanplus=1;fence_redfish ip=b ssl=1":  true,
+		"fence_ipmilan ip=b plug=1;fence_ipmilan ip=b plug=2":               true,
+		"fence_a ip=2001:db8::9;fence_a ip=[2001:DB8:0::9] power-timeout=9": true,
+		"fence_a plug=1,2;fence_a plug=2,3":                                 true,
+		"fence_a ip=b;fence_a ip=c ip=b":                                    true,
+
+		"fence_a ip=b;fence_a ip=c":                                       false,
+		"fence_a ip=b plug=1;fence_a ip=b plug=2":                         false,
+		"fence_a ip=b;fence_a ip=b ipport=624":                            false,
+		"fence_a ip=fe80::1%a;fence_a ip=fe80::1%b":                       false,
+		"fence_a plug=vm zone=b;fence_a plug=vm zone=c":                   false,
+		"fence_ipmilan ip=b target=0x82;fence_ipmilan ip=b target=0x84":   false,
+		"fence_idrac port_as_ip=1 plug=b;fence_idrac port_as_ip=1 plug=c": false,
+		"fence_a plug=1;fence_b plug=1":                                   false,
+		"fence_a username=b;fence_a username=c":                           false,
+		"/off1 ip=b;/off2 ip=b":                                           false,
+	} {
+		first, second, _ := strings.Cut(lines, ";")
+		text := "10.0.0.1 " + first + "\n10.0.0.2 " + second
+		_, err := read(t, text)
+		const want = "line 2: 10.0.0.2 has the same switch as 10.0.0.1 in line 1"
+		if got := fmt.Sprint(err); (err != nil) != same || same && !strings.Contains(got, want) ||
+			strings.Contains(got, "hunter2") {
+			t.Errorf("%s: %v", lines, err)
+		}
+		if _, err := read(t, text+"\n10.0.0.1,10.0.0.2 fence_z"); err != nil {
+			t.Errorf("%s for one host: %v", lines, err)
+		}
+	}
+}
+
 func TestFilesThatOthersMayWrite(t *testing.T) {
 	dir := t.TempDir()
 	path, link := write(t, dir+"/table", "10.0.0.1 fence_a password=x", 0o644), t.TempDir()+"/link"
