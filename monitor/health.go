@@ -394,7 +394,8 @@ func fenceAgentRefused(f *Facts, found report) {
 		}
 	}
 	if hosts != nil {
-		found("journalctl -u scoutfs-fenced", "the fence daemon on %s refuses its agent, since %s: %s",
+		found("journalctl -u scoutfs-fenced",
+			"the fence daemon on %s refuses its agent, since it cannot search the agent's files or since %s: %s",
 			strings.Join(slices.Compact(hosts), ", "), proof.RefusalReason, proof.RefusalRemedy)
 	}
 }

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/host/process"
 )
@@ -45,7 +46,10 @@ type configuration struct {
 	run   []string // the agent and its arguments
 	env   []string // the daemon's environment and the variables that the configuration exports
 
-	found atomic.Value // the string that the last inspection has returned
+	// The files of the agent may be on a mount that hangs.
+	searching syncs.Sample[*scan]
+	comparing syncs.Sample[*scan]
+	searched  atomic.Pointer[scan] // the last search that has finished
 }
 
 // sourceConfig runs a configuration and prints the result: delay, agent and its arguments, an

@@ -90,7 +90,7 @@ func New(o Options) (*Daemon, error) {
 // Serve handles requests until ctx is done, and then waits for running agents. A signal on again
 // makes it read the configuration.
 func (d *Daemon) Serve(ctx context.Context, again <-chan os.Signal) {
-	defer func() { d.announceRefusal(d.config, false) }()
+	defer func() { d.announceRefusal(d.config, nil) }()
 	defer func() { _ = d.limited.Close() }() // it may be nil
 	defer d.wg.Wait()
 	d.log.Info("waiting for fence requests", "dir", rundir.Dir(d.runDir).StatusTrees(), "agent", d.config.run,
@@ -102,6 +102,7 @@ func (d *Daemon) Serve(ctx context.Context, again <-chan os.Signal) {
 		defer f.Close()
 	}
 	d.inspectAgent()
+	d.wg.Go(func() { d.inspectLoop(ctx) })
 	d.wg.Go(func() { d.deathLoop(ctx) })
 	d.wg.Go(func() { d.announceReboot(ctx) })
 	called := d.calls(ctx)
@@ -234,7 +235,7 @@ func (d *Daemon) fence(ctx context.Context, config *configuration, r request) ag
 	log.Warn("fencing a mount: check its host, and mount again there", "agent", config.run)
 	err := config.runAgent(ctx, r, d.runDir, d.out)
 	if _, refused := errors.AsType[*refusedError](err); refused || err == nil {
-		d.announceRefusal(config, refused)
+		d.announceRefusal(config, err)
 	}
 	if err == nil {
 		log.Info("the mount is fenced")

@@ -4,7 +4,7 @@ package fenced
 
 import (
 	"bytes"
-	"io"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,7 +24,7 @@ import (
 // See doc/guide/fencing.md#agents-of-the-kernel-module.
 
 const (
-	maxFile  = 256 << 20 // bytes that are read of a file
+	maxFile  = 256 << 20 // bytes of the largest file that is read
 	maxFiles = 256       // that one inspection reads
 )
 
@@ -45,7 +45,15 @@ var (
 // Inspect looks at an agent without running it: at its arguments, the variables of its
 // environment, its file, and the files that it names. It returns where it has found the directory
 // of the kernel module, or "".
-func Inspect(argv, env []string) (where string) {
+func Inspect(argv, env []string) (where string) { return search(argv, env).where }
+
+func search(argv, env []string) *scan {
+	s := &scan{files: make(map[string]fileVersion)}
+	s.where = s.agent(argv, env)
+	return s
+}
+
+func (s *scan) agent(argv, env []string) (where string) {
 	for _, v := range env {
 		if name, value, _ := strings.Cut(v, "="); strings.Contains(value, "/sys/fs/scoutfs") {
 			return "the variable " + name
@@ -55,7 +63,6 @@ func Inspect(argv, env []string) (where string) {
 	if looks(withoutComments(args)) {
 		return "its arguments"
 	}
-	s := &scan{seen: make(map[[2]uint64]bool)}
 	if where = s.file(argv[0]); where != "" {
 		return where
 	}
@@ -88,8 +95,38 @@ func isBinary(text []byte) bool { return bytes.IndexByte(text[:min(len(text), 51
 
 func withoutComments(text []byte) []byte { return comment.ReplaceAll(text, nil) }
 
-// scan reads each file once.
-type scan struct{ seen map[[2]uint64]bool }
+// scan is one search of an agent's files.
+type scan struct {
+	files  map[string]fileVersion // that it has read, by their paths
+	where  string                 // the result of [Inspect]
+	missed error                  // why it has not read all files
+}
+
+// fileVersion changes when a file is written or replaced.
+type fileVersion struct {
+	dev, ino uint64
+	size     int64
+	changed  syscall.Timespec
+}
+
+// versionOf returns the zero value unless the path leads to a regular file.
+func versionOf(path string) fileVersion {
+	var st syscall.Stat_t
+	if syscall.Stat(path, &st) != nil || st.Mode&syscall.S_IFMT != syscall.S_IFREG {
+		return fileVersion{}
+	}
+	return fileVersion{uint64(st.Dev), st.Ino, st.Size, st.Ctim}
+}
+
+// isCurrent reports whether the files that the search has read are unchanged.
+func (s *scan) isCurrent() bool {
+	for path, version := range s.files {
+		if versionOf(path) != version {
+			return false
+		}
+	}
+	return true
+}
 
 // file returns the name of a file with the directory: this one, or one that it names.
 func (s *scan) file(path string) (where string) {
@@ -132,21 +169,21 @@ func (s *scan) follow(text []byte, dir string) (where string) {
 
 // read returns the contents of a regular file that was not read before, otherwise nil.
 func (s *scan) read(path string) []byte {
-	var st syscall.Stat_t
-	if syscall.Stat(path, &st) != nil || st.Mode&syscall.S_IFMT != syscall.S_IFREG || st.Size == 0 {
+	version := versionOf(path)
+	if version == (fileVersion{}) || s.files[path] == version {
 		return nil
 	}
-	id := [2]uint64{uint64(st.Dev), st.Ino}
-	if s.seen[id] || len(s.seen) >= maxFiles {
+	if len(s.files) >= maxFiles || version.size > maxFile {
+		s.missed = fmt.Errorf("%s is beyond the limit of %d files of %d MiB", path, maxFiles, maxFile>>20)
 		return nil
 	}
-	s.seen[id] = true
-	f, err := os.Open(path)
+	s.files[path] = version
+	if version.size == 0 { // a read of such a file in /proc may never finish
+		return nil
+	}
+	text, err := os.ReadFile(path)
 	if err != nil {
-		return nil
+		s.missed = err
 	}
-	defer f.Close()
-	text := make([]byte, min(st.Size, maxFile))
-	n, _ := io.ReadFull(f, text) // a part may be enough
-	return text[:n]
+	return text
 }

@@ -3,6 +3,7 @@
 package fenced
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -16,42 +17,81 @@ const trustEnv = "SCOUTFS_FENCED_TRUST"
 // inspectLimit bounds the inspection of an agent, which may name files on a mount that hangs.
 var inspectLimit = 2 * time.Second
 
-// refusedError says that an agent was written for the kernel module.
-type refusedError struct{ where string }
+// agentPoll is how often the daemon looks whether the files of its agent have changed.
+var agentPoll = 2 * time.Second
+
+// refusedError says that an agent was written for the kernel module, or may have been.
+type refusedError struct{ why, remedy string }
 
 func (e *refusedError) Error() string {
-	return fmt.Sprintf("the fence agent is refused, since %s (found in %s): %s; "+
-		"or set %s=1 there if the agent cuts the host off whatever it finds",
-		proof.RefusalReason, e.where, proof.RefusalRemedy, trustEnv)
+	return fmt.Sprintf("the fence agent is refused, since %s: %s; "+
+		"or set %s=1 in the configuration if the agent cuts the host off whatever it finds", e.why, e.remedy, trustEnv)
 }
 
-func refusal(where string) error {
-	if where == "" {
-		return nil
+// refusal returns a *refusedError unless the search has read all files and found nothing. A nil
+// search has not finished.
+func (s *scan) refusal() error {
+	const unknown, remedy = "it may be an agent of the kernel module, and ", "check the paths that it names"
+	switch {
+	case s == nil:
+		return &refusedError{unknown + "the search of its files has not finished", remedy}
+	case s.where != "":
+		return &refusedError{fmt.Sprintf("%s (found in %s)", proof.RefusalReason, s.where), proof.RefusalRemedy}
+	case s.missed != nil:
+		return &refusedError{fmt.Sprintf("%sits files cannot be searched (%v)", unknown, s.missed), remedy}
 	}
-	return &refusedError{where}
+	return nil
 }
 
 func (c *configuration) trusted() bool { return slices.Contains(c.env, trustEnv+"=1") }
 
-// inspect returns a *refusedError if the files of the agent show that it cannot be trusted. If
-// they cannot be read in time, the last result holds: their mount may be waiting for this fence.
+// inspect returns a *refusedError unless the files of the agent show that it can be trusted. An
+// agent may name a mount that waits for this fence, so an earlier search can stand in.
 func (c *configuration) inspect() error {
 	if c.trusted() {
 		return nil
 	}
-	found := make(chan string, 1)
-	go func() {
-		where := Inspect(c.run, c.env)
-		c.found.Store(where)
-		found <- where
-	}()
-	select {
-	case where := <-found:
-		return refusal(where)
-	case <-time.After(inspectLimit):
-		where, _ := c.found.Load().(string)
-		return refusal(where)
+	s, finished := c.searching.Get(0, inspectLimit, func() *scan {
+		s := search(c.run, c.env)
+		c.searched.Store(s)
+		return s
+	})
+	if !finished {
+		s = c.lastSearch()
+	}
+	return s.refusal()
+}
+
+// lastSearch returns the last search if its files are known to be unchanged, otherwise nil.
+func (c *configuration) lastSearch() *scan {
+	s, finished := c.comparing.Get(0, inspectLimit, func() *scan {
+		if s := c.searched.Load(); s != nil && s.isCurrent() {
+			return s
+		}
+		return nil
+	})
+	if !finished {
+		return nil
+	}
+	return s
+}
+
+// inspectLoop searches an agent again when it has changed, since the search may hang at a fence.
+func (d *Daemon) inspectLoop(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(agentPoll):
+		}
+		d.mu.Lock()
+		config := d.inspected
+		d.mu.Unlock()
+		if s := config.lastSearch(); s != nil {
+			d.announceRefusal(config, s.refusal())
+		} else {
+			d.announceRefusal(config, config.inspect())
+		}
 	}
 }
 
@@ -59,25 +99,23 @@ func (c *configuration) inspect() error {
 // fails.
 func (d *Daemon) inspectAgent() {
 	err := d.config.inspect()
-	if err != nil {
-		d.log.Error("no mount of another host can be fenced from this host", "err", err)
-	}
 	d.mu.Lock()
 	d.inspected = d.config
 	d.mu.Unlock()
-	d.announceRefusal(d.config, err != nil)
+	d.announceRefusal(d.config, err)
 }
 
 // announceRefusal shows scoutfs health whether the agent of a configuration is refused.
-func (d *Daemon) announceRefusal(config *configuration, refused bool) {
+func (d *Daemon) announceRefusal(config *configuration, refusal error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	var err error
 	switch {
 	case config != d.inspected: // a reload has replaced it while its agent ran
-	case refused && d.refused == nil:
+	case refusal != nil && d.refused == nil:
+		d.log.Error("no mount of another host can be fenced from this host", "err", refusal)
 		d.refused, err = proof.AgentRefused.Set(d.runDir)
-	case !refused && d.refused != nil:
+	case refusal == nil && d.refused != nil:
 		err, d.refused = d.refused.Close(), nil
 	}
 	if err != nil {

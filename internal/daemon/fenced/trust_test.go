@@ -3,9 +3,12 @@
 package fenced
 
 import (
+	"fmt"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"scoutfs/internal/fence/proof"
@@ -67,8 +70,64 @@ func TestSlowInspectionKeepsRefusal(t *testing.T) {
 	}
 }
 
+// A search that hangs accepts only an agent that an earlier search has read in its present form.
+func TestUnfinishedSearch(t *testing.T) {
+	dir := install(t, files{"agent": "DIR/helper", "helper": "exit 0"})
+	synctest.Test(t, func(t *testing.T) {
+		hung := make(chan *scan)
+		defer close(hung)
+		known, unknown := &configuration{run: []string{dir + "/agent"}}, &configuration{run: []string{dir + "/agent"}}
+		if err := known.inspect(); err != nil {
+			t.Fatal(err)
+		}
+		for _, c := range []*configuration{known, unknown} {
+			c.searching.Get(0, 0, func() *scan { return <-hung })
+		}
+		if err := known.inspect(); err != nil {
+			t.Errorf("an unchanged agent: %v", err)
+		}
+		if err := unknown.inspect(); !strings.Contains(fmt.Sprint(err), "has not finished") {
+			t.Errorf("an agent that was never read: %v", err)
+		}
+		write(t, dir+"/helper", kernelAgent, 0o755)
+		if err := known.inspect(); !strings.Contains(fmt.Sprint(err), "has not finished") {
+			t.Errorf("a changed agent: %v", err)
+		}
+	})
+}
+
+func TestAgentBeyondLimitIsRefused(t *testing.T) {
+	dir := install(t, files{"agent": "DIR/helper", "helper": ""})
+	if err := os.Truncate(dir+"/helper", maxFile+1); err != nil {
+		t.Fatal(err)
+	}
+	c := &configuration{run: []string{dir + "/agent"}}
+	if err := c.inspect(); !strings.Contains(fmt.Sprint(err), "helper is beyond the limit") {
+		t.Error(err)
+	}
+}
+
+// The mounts learn of a changed agent without a reload or a request.
+func TestChangedAgentIsSearched(t *testing.T) {
+	old := agentPoll
+	t.Cleanup(func() { agentPoll = old })
+	agentPoll = time.Millisecond
+	h := newFenceHost(t, quick)
+	h.write("agent", kernelAgent, 0o755)
+	h.serve()
+	for _, agent := range []string{kernelAgent, "#!/bin/sh", kernelAgent} {
+		h.write("agent", agent, 0o755)
+		for n := 0; proof.AgentRefused.IsSet(h.dir) != (agent == kernelAgent); n++ {
+			if n == 3000 {
+				t.Fatalf("the daemon has not noticed %q", agent)
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+}
+
 func TestRefusalNamesRemedies(t *testing.T) {
-	text := refusal("/a/b").Error()
+	text := (&scan{where: "/a/b"}).refusal().Error()
 	for _, want := range []string{"/a/b", "scoutfs-fence-ssh", trustEnv} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the message lacks %s: %s", want, text)
