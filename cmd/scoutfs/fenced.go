@@ -44,7 +44,8 @@ The agent must exit with 0 only if that mount cannot write any more: the mount w
 unmounted or killed, or its host is off or cut off from the devices. It does not matter
 whether the agent caused that. Any other exit code means that the agent failed, and another
 leader tries. The agent should take much less than 30 seconds. It may run for several
-mounts at the same time, for several leaders, and again for the same mount.
+mounts at the same time, for several leaders, and again for the same mount. It is killed
+when its request is gone, or when the mount is fenced in another way.
 
 An agent of the kernel module looks for the mount in /sys/fs/scoutfs, finds none, and reports
 success. The daemon refuses such an agent, and says so in its log and in scoutfs health.`,
