@@ -43,9 +43,8 @@ func (h *hosts) write(name, text string, mode os.FileMode) {
 	noError(h.t, "rename", os.Rename(path+".new", path))
 }
 
-// fenceByTable runs the test with the agent and the options that connect returns. The other hosts
-// must reach powerScript through them.
-func fenceByTable(t *testing.T, connect func(r *rack, others []*volume) string) {
+// newRackWithTable returns three hosts with the installed agent, and the path of its table.
+func newRackWithTable(t *testing.T) (*rack, string) {
 	shortenTimeouts(t)
 	table := filepath.Join(t.TempDir(), "table")
 	t.Setenv("SCOUTFS_FENCE_HOSTS", table)
@@ -61,18 +60,31 @@ func fenceByTable(t *testing.T, connect func(r *rack, others []*volume) string) 
 	}
 	noError(t, "link", os.Symlink("scoutfs-fence-hosts", r.dir+"/link"))
 	noError(t, "rename", os.Rename(r.dir+"/link", r.dir+"/agent"))
+	return r, table
+}
+
+// fenceByTable runs the test with the agent and the options that connect returns. The other hosts
+// must reach powerScript through them.
+func fenceByTable(t *testing.T, connect func(r *rack, others []*volume) string) {
+	r, table := newRackWithTable(t)
 	x := leader(t, r.nodes)
 	rest, pid := others(r.nodes, x), x.pid()
 	awaitText(t, rest[0].outputOf("health"), `^warning cannot_fence .* cannot switch off .*`+addrOf(x), `exit 1`)
 
 	r.write("power", strings.ReplaceAll(powerScript, "PID", fmt.Sprint(pid)), 0o755)
-	line := addrOf(x) + " " + strings.ReplaceAll(connect(r, rest), "DIR", r.dir) + "\r\n"
-	noError(t, "table", os.WriteFile(table, []byte(line), 0o600))
-	awaitText(t, func() string {
+	power := " " + strings.ReplaceAll(connect(r, rest), "DIR", r.dir) + "\r\n"
+	trial := func() string {
 		args := slices.Concat(rest[0].enter, []string{bin, "fence", "--test", "--run-dir", rest[0].run})
 		out, _ := command(limit, args[0], args[1:]...)
 		return out
-	}, `^ok +`+addrOf(x)+`: .* the power is on`, `^FAILED +`+addrOf(rest[1])+`: .* add a line`)
+	}
+	noError(t, "table", os.WriteFile(table, []byte(addrOf(x)+power), 0o600))
+	awaitText(t, rest[0].outputOf("health"), `cannot switch off `+addrOf(rest[1])+`:`)
+	noError(t, "table", os.WriteFile(table, []byte(addrOf(x)+power+addrOf(rest[1])+power), 0o600))
+	awaitText(t, trial, `^FAILED .* line 2: `+addrOf(rest[1])+` has the same switch as `+addrOf(x))
+	awaitText(t, rest[0].outputOf("health"), `^warning cannot_fence .* switch off .*`+addrOf(x)+`.* same switch`)
+	noError(t, "table", os.WriteFile(table, []byte(addrOf(x)+power), 0o600))
+	awaitText(t, trial, `^ok +`+addrOf(x)+`: .* the power is on`, `^FAILED +`+addrOf(rest[1])+`: .* add a line`)
 
 	within(t, r.nodes, fenceLimit, func() {
 		x.sh("echo kept > f; sync f")

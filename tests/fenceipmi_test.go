@@ -25,6 +25,7 @@ set_working_mc 0x20
   chassis_control "DIR/power"
   user 2 true "fence" "hunter2$x" admin 10 md5
 `
+	bmcOptions  = "ip=127.0.0.1 ipport=9623 lanplus=1 cipher=3 username=fence password='hunter2$x'"
 	bmcCommands = `mc_setbmc 0x20
 mc_add 0x20 0 no-device-sdrs 0x23 9 8 0x9f 0x1291 0xf02 persist_sdr
 mc_enable 0x20
@@ -35,26 +36,31 @@ mc_enable 0x20
 // hosts has a simulated management controller on its loopback interface.
 func TestFenceByIPMI(t *testing.T) {
 	fenceByTable(t, func(r *rack, others []*volume) string {
-		r.write("bmc.conf", bmcConfig, 0o600)
-		r.write("bmc.emu", bmcCommands, 0o600)
+		r.startControllers(others)
 		r.write("ipmitool", "#!/bin/sh\necho \"$*\" >>DIR/arguments\nexec ipmitool \"$@\"", 0o755)
-		for _, v := range others {
-			args := slices.Concat(v.enter,
-				[]string{"ipmi_sim", "-n", "-c", r.dir + "/bmc.conf", "-f", r.dir + "/bmc.emu", "-s", t.TempDir()})
-			c := exec.Command(args[0], args[1:]...)
-			c.Stderr = os.Stderr
-			if err := c.Start(); err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { _, _ = c.Process.Kill(), c.Wait() })
-		}
 		t.Cleanup(func() {
 			b, _ := os.ReadFile(r.dir + "/arguments")
 			if text := string(b); !strings.Contains(text, "power off") || strings.Contains(text, "hunter2") {
 				t.Errorf("the arguments of ipmitool:\n%s", text)
 			}
 		})
-		return "fence_ipmilan ip=127.0.0.1 ipport=9623 lanplus=1 cipher=3 username=fence password='hunter2$x' " +
-			"ipmitool_path=DIR/ipmitool"
+		return "fence_ipmilan " + bmcOptions + " ipmitool_path=DIR/ipmitool"
 	})
+}
+
+// startControllers gives each of some hosts a management controller for the script DIR/power.
+func (r *rack) startControllers(hosts []*volume) {
+	t := r.t
+	r.write("bmc.conf", bmcConfig, 0o600)
+	r.write("bmc.emu", bmcCommands, 0o600)
+	for _, v := range hosts {
+		args := slices.Concat(v.enter,
+			[]string{"ipmi_sim", "-n", "-c", r.dir + "/bmc.conf", "-f", r.dir + "/bmc.emu", "-s", t.TempDir()})
+		c := exec.Command(args[0], args[1:]...)
+		c.Stderr = os.Stderr
+		if err := c.Start(); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _, _ = c.Process.Kill(), c.Wait() })
+	}
 }

@@ -19,8 +19,8 @@ import (
 // "preempt", or 05, "preempt and abort".
 var preemption = regexp.MustCompile(`lun=(\d+) .*raw=5f (0[45]) .*status=SAM_STAT_(GOOD|RESERVATION_CONFLICT)`)
 
-// expectPreemptions compares the preemptions that SCSI disks answer while fn runs. Each has the form
-// LUN:ACTION:STATUS.
+// expectPreemptions compares the preemptions that SCSI disks answer while fn runs. Each has the
+// form LUN:ACTION:STATUS.
 func expectPreemptions(t *testing.T, want string, fn func()) {
 	t.Helper()
 	dir := t.TempDir()

@@ -116,8 +116,8 @@ func (a *HostsAgent) Fence(ctx context.Context, rid format.Rid) error {
 	return err
 }
 
-// cutPower switches a host off, and gives up as soon as there is an objection. isStuck says that the
-// host still has the daemon of the lost mount.
+// cutPower switches a host off, and gives up as soon as there is an objection. isStuck says that
+// the host still has the daemon of the lost mount.
 func (a *HostsAgent) cutPower(ctx context.Context, id string, host hostEntry, isStuck bool, badTable error) error {
 	addr, seen := host.Addrs[0], a.volumes()
 	var sameBoot []string // the mounts that run beside the lost one

@@ -95,8 +95,8 @@ func TestRequestIsReadBeforeAgentStarts(t *testing.T) {
 	}
 }
 
-// Something happens while the first level of a host waits, or just before that level fails. No fence
-// daemon stops the agent here.
+// Something happens while the first level of a host waits, or just before that level fails. No
+// fence daemon stops the agent here.
 func TestHostsAgentChecksAgain(t *testing.T) {
 	newMount := func(v *mount.Vitals) {
 		v.Mounts = append(v.Mounts, mount.Peer{Rid: otherRid, Address: "192.0.2.1", Answers: true})

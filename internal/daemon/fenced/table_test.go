@@ -173,7 +173,8 @@ func TestOff(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = powerControl{Env: []string{}}.off(t.Context(), table.host(netip.IPv6Loopback()), func() error { return nil })
+		host := table.host(netip.IPv6Loopback())
+		err = powerControl{Env: []string{}}.off(t.Context(), host, func() error { return nil })
 		a, _ := os.ReadFile(dir + "/a")
 		b, _ := os.ReadFile(dir + "/b")
 		if states := strings.Join(strings.Fields(string(a)+string(b)), " "); states != c.states ||

@@ -20,8 +20,8 @@ var errNoPath = errors.New("no path to the disk works (see multipath -ll)")
 
 func isMapped(dir string) bool { return attribute(dir, "dm/name") != "" }
 
-// workingPaths returns the directories in sysfs of the disks below all layers of maps. It leaves out
-// the paths that have lost their connection, where a command would wait.
+// workingPaths returns the directories in sysfs of the disks below all layers of maps. It leaves
+// out the paths that have lost their connection, where a command would wait.
 func workingPaths(dir string) (paths []string) {
 	if !isMapped(dir) {
 		switch attribute(dir, "device/state") {

@@ -1,0 +1,53 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system && ipmi
+
+package tests
+
+import (
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// TestFenceByIPMISparesBootedHost lets a lost host mount again while fence_ipmilan waits, on the
+// leader's host and on a host to which the request was relayed.
+func TestFenceByIPMISparesBootedHost(t *testing.T) {
+	r, table := newRackWithTable(t)
+	x := victim(t, r.nodes, false)
+	rest := others(r.nodes, x)
+	r.startControllers(rest)
+	r.write("power", "#!/bin/sh\ncase $* in *get*) echo power:1;; *) echo $* >>DIR/off;; esac", 0o755)
+	r.write("fence_ipmilan", "#!/bin/sh\necho $$ $PPID >>DIR/pids\nexec /usr/sbin/fence_ipmilan", 0o755)
+	r.write("no-answer", "#!/bin/sh\nuntil [ -s DIR/back ]; do sleep 0.1; done; exit 1", 0o755)
+	read := func(name string) string {
+		b, _ := os.ReadFile(r.dir + "/" + name)
+		return string(b)
+	}
+	line := addrOf(x) + " " + r.dir + "/fence_ipmilan " + bmcOptions
+	for name, text := range map[string]string{
+		"a delay":       line + " delay=200",
+		"a first level": line + " power_timeout=200 ipmitool_path=" + r.dir + "/no-answer\n" + line + " level=2",
+	} {
+		noError(t, "table", os.WriteFile(table, []byte(text), 0o600))
+		r.write("pids", "", 0o644)
+		r.write("back", "", 0o644)
+		x.sh("echo kept > f; sync f")
+		x.kill()
+		awaitText(t, func() string { return read("pids") }, `\A(.+\n){2}`)
+		within(t, r.nodes, fenceLimit, func() {
+			x.mount()
+			rest[0].sh(`[ "$(cat f)" = kept ]`)
+		})
+		r.write("back", "1", 0o644)
+		for _, word := range strings.Fields(read("pids")) {
+			pid, err := strconv.Atoi(word)
+			noError(t, "pid", err)
+			waitGone(t, pid, name)
+		}
+		if read("off") != "" {
+			t.Fatalf("the host was switched off after %s", name)
+		}
+	}
+}
