@@ -144,6 +144,14 @@ func (m *members) fenceExpired(r *fencing) {
 		m.o.Log.Error("fence request was not answered in time: check scoutfs fenced on this host, "+
 			"and see scoutfs quorum-status", "rid", ridString(r.Rid))
 	}
+	// A failure would drop this request, and the fence daemon would stop a slow agent each time.
+	q := query(m, r.Rid, (*membership.Table).Fence)
+	if q.Stalled && q.Seen && r.ctx.Err() == nil && time.Since(r.created) < agentTimeout {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		r.timer.Reset(fenceTimeout)
+		return
+	}
 	m.answered(r, false)
 }
 

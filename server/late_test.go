@@ -194,3 +194,23 @@ func TestDeviceIsBack(t *testing.T) {
 		k.end()
 	})
 }
+
+// TestSlowAgentKeepsRequest: an agent needs minutes for a mount whose devices hang. It is stopped
+// if its request goes.
+func TestSlowAgentKeepsRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		k := keep(t, func() time.Duration { return time.Since(began) })
+		time.Sleep(80 * time.Second)
+		k.s.Fences().Seen(7)
+		time.Sleep(9 * time.Minute)
+		if l := k.s.Fences().List(); len(l) != 1 || !l[0].Seen {
+			t.Errorf("requests while the agent runs: %+v", l)
+		}
+		time.Sleep(2 * time.Minute)
+		if l := k.s.Fences().List(); len(l) == 1 && l[0].Seen {
+			t.Error("the request outlasts the limit of an agent")
+		}
+		k.end()
+	})
+}

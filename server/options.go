@@ -31,6 +31,7 @@ const (
 var (
 	fenceWait       = syncs.Scaled(15 * time.Second) // for all earlier leaders at start
 	fenceTimeout    = syncs.Scaled(30 * time.Second) // for the answer to a request
+	agentTimeout    = syncs.Scaled(10 * time.Minute) // after which the fence daemon kills an agent
 	recoveryTimeout = syncs.Scaled(30 * time.Second)
 	reconnectWindow = syncs.Scaled(19 * time.Second)
 	renewStep       = syncs.Scaled(2 * time.Second) // added to the pause of a request by each failure
