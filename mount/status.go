@@ -252,8 +252,10 @@ func (t *statusTree) fenceNodes() []*Node {
 			file("elapsed_secs", func() string {
 				return strconv.FormatInt(int64(time.Since(r.Created).Seconds()), 10)
 			}),
-			file("fenced", func() string { return strconv.FormatUint(boolNumber(r.Fenced), 10) }).
-				writable(func([]byte) error { return answers.MarkFenced(r.Rid) }),
+			// An agent reads this before it switches, and a relayed request outlasts the leader's.
+			file("fenced", func() string {
+				return strconv.FormatUint(boolNumber(r.Fenced || t.m.isAnnounced(r.Rid)), 10)
+			}).writable(func([]byte) error { return answers.MarkFenced(r.Rid) }),
 			file("error", func() string { return strconv.FormatUint(boolNumber(r.Error), 10) }).
 				writable(func([]byte) error { return answers.MarkError(r.Rid) }),
 			file("inet_addr", addr),

@@ -141,6 +141,12 @@ func TestPendingFence(t *testing.T) {
 					c.confirm(rest[0], rid)
 					<-done
 				}
+				time.Sleep(50 * time.Millisecond)
+				if r := requestOf(rest[1], rid); r != nil {
+					if b, _ := r.Child("fenced").Read(); string(b) != "1" {
+						t.Error("the agent of the follower may still switch the host off")
+					}
+				}
 				if now := c.statusOf(rest[0]).Term; now != term {
 					t.Errorf("there were %d elections", now-term)
 				}
