@@ -39,25 +39,48 @@ func parseRid(id string) format.Rid {
 	return format.Rid(rid)
 }
 
-// survivor returns another mount of the lost mount's volume that works on its host while the lost
-// one is silent, or "". That is no proof of death, but the host has then probably booted, and
-// announces the death by itself. The mounts in ignored do not count.
-func (vs volumes) survivor(rid string, host hostEntry, ignored []string) string {
-	if vs.answering([]string{rid}) != "" {
-		return ""
-	}
+// lostMount is what an agent knows of a mount before it switches.
+type lostMount struct {
+	rid       string
+	host      hostEntry
+	witnesses []string // the mounts of this host that have listed it, and so have its volume
+	sameBoot  []string // the mounts that are known to have run beside it
+}
+
+// lost describes a mount. isStuck says that its host still has its daemon.
+func (vs volumes) lost(rid string, host hostEntry, isStuck bool) lostMount {
+	l := lostMount{rid: rid, host: host}
 	for _, v := range vs {
-		if slices.ContainsFunc(v.Mounts, func(p mount.Peer) bool { return p.Rid == rid }) ||
-			slices.ContainsFunc(v.Cluster.Fencing, func(f mount.FenceState) bool { return f.Rid == rid }) {
-			others := slices.DeleteFunc(volumes{v}.mountsOf(host), func(other string) bool {
-				return slices.Contains(ignored, other)
-			})
-			if other := vs.answering(others); other != "" {
-				return other
-			}
+		if l.belongsTo(v) {
+			l.witnesses = append(l.witnesses, v.Cluster.Rid)
 		}
 	}
-	return ""
+	if isStuck || vs.answering([]string{rid}) != "" {
+		l.sameBoot = vs.mountsOf(host)
+	}
+	return l
+}
+
+func (l lostMount) belongsTo(v *mount.Vitals) bool {
+	return slices.Contains(l.witnesses, v.Cluster.Rid) ||
+		slices.ContainsFunc(v.Mounts, func(p mount.Peer) bool { return p.Rid == l.rid }) ||
+		slices.ContainsFunc(v.Cluster.Fencing, func(f mount.FenceState) bool { return f.Rid == l.rid })
+}
+
+// survivor returns another mount of the lost mount's volume that works on its host while the lost
+// one is silent, or "". That is no proof of death, but the host has then probably booted, and
+// announces the death by itself.
+func (vs volumes) survivor(l lostMount) string {
+	if vs.answering([]string{l.rid}) != "" {
+		return ""
+	}
+	var others []string
+	for _, v := range vs {
+		if l.belongsTo(v) {
+			others = append(others, volumes{v}.mountsOf(l.host)...)
+		}
+	}
+	return vs.answering(slices.DeleteFunc(others, func(rid string) bool { return slices.Contains(l.sameBoot, rid) }))
 }
 
 // isBack reports whether a server has heard from a lost mount again, and keeps its request only

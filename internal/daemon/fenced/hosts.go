@@ -120,14 +120,11 @@ func (a *HostsAgent) Fence(ctx context.Context, rid format.Rid) error {
 // the host still has the daemon of the lost mount.
 func (a *HostsAgent) cutPower(ctx context.Context, id string, host hostEntry, isStuck bool, badTable error) error {
 	addr, seen := host.Addrs[0], a.volumes()
-	var sameBoot []string // the mounts that run beside the lost one
-	if isStuck || seen.answering([]string{id}) != "" {
-		sameBoot = seen.mountsOf(host)
-	}
-	if err := a.objection(seen, id, host, sameBoot); err != nil {
+	lost := seen.lost(id, host, isStuck)
+	if err := a.objection(seen, lost); err != nil {
 		return fmt.Errorf("%v is not switched off: %w", addr, err)
 	}
-	recheck := func() error { return a.objection(a.volumes(), id, host, sameBoot) }
+	recheck := func() error { return a.objection(a.volumes(), lost) }
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	go cancelOnError(ctx, stop, mountsPoll, recheck)
@@ -166,18 +163,18 @@ func (a *HostsAgent) endHere(ctx context.Context, rid format.Rid) error {
 
 // objection returns the reason to leave the host of a lost mount on, or nil. The caller asks the
 // mounts first, which can take seconds, so that the request is read last.
-func (a *HostsAgent) objection(seen volumes, rid string, host hostEntry, sameBoot []string) error {
+func (a *HostsAgent) objection(seen volumes, lost lostMount) error {
 	if dir := a.get(requestEnv); dir != "" {
 		if err := checkRequest(dir); err != nil {
 			return err
 		}
 	}
-	if seen.isBack(rid) {
-		return fmt.Errorf("mount %s responds again: check the load and the network of its host", rid)
+	if seen.isBack(lost.rid) {
+		return fmt.Errorf("mount %s responds again: check the load and the network of its host", lost.rid)
 	}
-	if other := seen.survivor(rid, host, sameBoot); other != "" {
+	if other := seen.survivor(lost); other != "" {
 		return fmt.Errorf("it has the working mount %s and may have booted since: "+
-			"if the request stays, run scoutfs fence %s there, and set up ssh for the fence agent", other, rid)
+			"if the request stays, run scoutfs fence %s there, and set up ssh for the fence agent", other, lost.rid)
 	}
 	return nil
 }

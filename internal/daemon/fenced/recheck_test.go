@@ -114,6 +114,10 @@ func TestHostsAgentChecksAgain(t *testing.T) {
 		{"mounted without a proof", sshDown, fails, newMount, "ON", "booted since"},
 		{"mounted in a delay", sshDown, waits, newMount, "ON", "booted since"},
 		{"booted after a hang", sshStuck, fails, newMount, "ON", "booted since"},
+		{"reclaimed, but still relayed", sshDown, fails, func(v *mount.Vitals) {
+			v.Mounts = nil
+			newMount(v)
+		}, "ON", "booted since"},
 		{"the mount is back", sshDown, fails, func(v *mount.Vitals) {
 			v.Cluster.Fencing = []mount.FenceState{{Rid: lostRid, Answers: true}}
 		}, "ON", "responds again"},
