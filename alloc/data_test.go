@@ -5,6 +5,7 @@ package alloc_test
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -33,11 +34,11 @@ func TestDataChunks(t *testing.T) {
 		want uint64
 		get  span
 	}{
-		{1, span{64, 1}}, {10, span{65, 10}},
-		{2048, span{64 + 2048, 2048}}, // not from the cached extent
-		{5000, span{64 + 4096, 5000}},
-		{2047, span{75, 2037}}, // the rest of the cached extent
-		{3, span{64 + 9096, 3}},
+		{1, span{256, 1}}, {10, span{257, 10}}, // behind the first MiB
+		{2048, span{256 + 2048, 2048}}, // not from the cached extent
+		{5000, span{256 + 4096, 5000}},
+		{2047, span{267, 2037}}, // the rest of the cached extent
+		{3, span{256 + 9096, 3}},
 	} {
 		if g := got(c.want); g != c.get {
 			t.Errorf("%d: %v, want %v", i, g, c.get)
@@ -51,7 +52,7 @@ func TestDataChunks(t *testing.T) {
 	if got, want := avail.TotalLen, d.TotalAvail(); got != want {
 		t.Errorf("tree has %d, want %d", got, want)
 	}
-	if s := spans(t, w, &avail); len(s) != 1 || s[0] != (span{64 + 9099, 100064 - 9163}) {
+	if s := spans(t, w, &avail); !slices.Equal(s, []span{{64, 192}, {256 + 9099, 100064 - 9355}}) {
 		t.Errorf("tree is %v", s)
 	}
 }

@@ -254,6 +254,11 @@ func RemoveExtent(t *btree.Tx, root *format.AllocRoot, start format.Blkno, n uin
 // the transaction may lack room. On error nothing has changed.
 // See doc/reference/format.md#free-extents.
 func TakeExtent(t *btree.Tx, root *format.AllocRoot, want uint64) (start format.Blkno, n uint64, err error) {
+	return takeFrom(t, root, want, 0)
+}
+
+// takeFrom is [TakeExtent], but leaves out the blocks before from if the extent has enough others.
+func takeFrom(t *btree.Tx, root *format.AllocRoot, want uint64, from format.Blkno) (format.Blkno, uint64, error) {
 	x, ok, err := largest(t, root)
 	if err == nil && !ok {
 		err = ErrNoSpace
@@ -265,6 +270,9 @@ func TakeExtent(t *btree.Tx, root *format.AllocRoot, want uint64) (start format.
 		return 0, 0, fmt.Errorf("alloc: take extent: %w", err)
 	}
 	part := extent{x.start, min(x.n, want)}
+	if x.start < from && from+format.Blkno(part.n) <= x.end() {
+		part.start = from
+	}
 	if part.n == 0 {
 		return 0, 0, nil
 	}

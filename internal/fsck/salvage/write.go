@@ -17,6 +17,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/disk/blockset"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/disk/view"
 	"scoutfs/srch"
 )
@@ -48,16 +49,17 @@ type writer struct {
 	data  *blockset.Set  // the same
 }
 
-// spareBlocks returns the blocks that can be written without harm to the old state. Those without
-// an owner come late, because a person may still want to look at them. Those behind the end of the
-// volume come last.
+// spareBlocks returns the blocks that can be written without harm to the old state. The edges of
+// the device follow the other free blocks. Those without an owner come late, because a person may
+// still want to look at them. Those behind the end of the volume come last.
 func (w *writer) spareBlocks(yield func(format.Blkno) bool) {
 	first := uint64(format.FirstMetaBlkno)
-	for _, isFree := range []bool{true, false} {
+	for _, pass := range []struct{ isFree, isEdge bool }{{true, false}, {true, true}, {false, false}, {false, true}} {
 		for start, n := range blockset.InNeither(w.used, w.evidence, first) {
-			for start, n := range w.free.Runs(start, start+n, isFree) {
+			for start, n := range w.free.Runs(start, start+n, pass.isFree) {
 				for b := start; b < start+n; b++ {
-					if !yield(format.Blkno(b)) {
+					_, inner := formatext.InnerMeta(format.Blkno(b), 1, w.total)
+					if (inner == 0) == pass.isEdge && !yield(format.Blkno(b)) {
 						return
 					}
 				}

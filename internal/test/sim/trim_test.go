@@ -256,16 +256,18 @@ func TestTrimRanges(t *testing.T) {
 			c.must("create", err)
 			inos[i] = a.Ino
 		}
+		const head = 1<<20 - first*page // stays free, and the next block keeps it apart from the holes
+		c.must("fallocate", v.Fallocate(root, inos[1], 1, 0, page))
 		c.must("fallocate", v.Fallocate(root, inos[0], 1, 0, 5*page))
 		for i := range int64(2*holes + 1) {
 			c.must("fallocate", v.Fallocate(root, inos[1-i%2], 1, (i+5)*page, page))
 		}
 		c.remove(v, "0")
 		free := c.free(v)
-		tail := free - (holes+5)*page
+		tail := free - head - (holes+5)*page
 		c.expectTrim(v, everything, free)
-		c.expectTrim(v, messages.TrimRange{Len: math.MaxUint64, MinLen: 5 * page}, tail+5*page)
-		c.expectTrim(v, messages.TrimRange{Len: math.MaxUint64, MinLen: 5*page + 1}, tail)
+		c.expectTrim(v, messages.TrimRange{Len: math.MaxUint64, MinLen: 5 * page}, head+tail+5*page)
+		c.expectTrim(v, messages.TrimRange{Len: math.MaxUint64, MinLen: 5*page + 1}, head+tail)
 		c.expectTrim(v, messages.TrimRange{Len: math.MaxUint64, MinLen: tail}, tail)
 		c.expectTrim(v, messages.TrimRange{Len: math.MaxUint64, MinLen: math.MaxUint64}, 0)
 		c.expectTrim(v, messages.TrimRange{Len: first * page}, 0)

@@ -184,14 +184,7 @@ func (s *Store) pollFillFreedLocked() {
 func (s *Store) fillLocked(t *btree.Tx, list *format.AllocList, most uint64) (done bool, err error) {
 	target := uint32(min(most, FillTarget))
 	low := min(FillLow, target)
-	if len(s.pinsLocked()) > 0 {
-		err = alloc.FillListWith(t, list, s.metaCostLocked, low, target, s.takeUnheldLocked)
-		return list.FirstNr >= low, err
-	}
-	err = alloc.FillList(t, list, s.metaAvailLocked(), low, target)
-	if errors.Is(err, alloc.ErrNoSpace) {
-		err = alloc.FillList(t, list, s.metaFreedLocked(), low, target)
-	}
+	err = alloc.FillListWith(t, list, s.metaCostLocked, low, target, s.takeUnheldLocked)
 	return list.FirstNr >= low, err
 }
 

@@ -36,10 +36,7 @@ func (s *Store) takeUnheldLocked(t *btree.Tx, want uint64) (start format.Blkno, 
 			return start, n, nil
 		}
 	}
-	if root := s.metaAvailLocked(); root.TotalLen > 0 {
-		return alloc.TakeExtent(t, root, want)
-	}
-	return alloc.TakeExtent(t, s.metaFreedLocked(), want)
+	return s.takeLocked(t, want)
 }
 
 // findUnheldLocked finds a run of at most want free blocks that no pin holds; n is 0 if there is
@@ -80,7 +77,7 @@ func (s *Store) searchLocked(
 	last := format.KeyMax
 	last.Zone = format.ZoneFreeBlkno
 	err = btree.Walk(s.cache, &root.Root, &first, &last, func(it *btree.Item) error {
-		at, length := it.Key.FreeExtent()
+		at, length := s.innerLocked(&it.Key)
 		end := at + format.Blkno(length)
 		if start = s.nextLocked(max(at, from), end, false); start >= end {
 			return nil
