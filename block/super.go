@@ -42,11 +42,10 @@ func Refuse(err error, f string, args ...any) error {
 }
 
 // ReadSupers reads and checks the super blocks of both devices of a volume before it is used
-// or changed: they are whole, of one volume, in this order, and the devices as long as the
-// volume. Only their format versions may differ. If data is nil, it checks the metadata device
-// alone. Errors are a *[DeviceError]; then m has the contents of the block for display, or is
-// nil if the block is no super block.
-// See doc/reference/format.md#devices.
+// or changed: they are whole, not outdated, of one volume, in this order, and the devices as long
+// as the volume. Only their format versions may differ. If data is nil, it checks the metadata
+// device alone. Errors are a *[DeviceError]; then m has the contents of the block for display, or
+// is nil if the block is no super block. See doc/reference/format.md#devices.
 func ReadSupers(meta, data Device) (m, d *format.Super, err error) {
 	if m, err = readSuper("metadata", meta); err != nil {
 		return m, nil, err
@@ -67,9 +66,30 @@ func ReadSupers(meta, data Device) (m, d *format.Super, err error) {
 		return m, d, refuseCorrupt("metadata", meta, err)
 	}
 	if data != nil {
-		err = checkData(meta, data, m, d)
+		if err = checkData(meta, data, m, d); err != nil {
+			return m, d, err
+		}
 	}
-	return m, d, err
+	return m, d, checkCurrent(meta, m)
+}
+
+// checkCurrent fails if a spare beside the super block m proves it to be outdated.
+func checkCurrent(meta Device, m *format.Super) error {
+	buf := AlignedBuf(durable.SupersReadSize)
+	defer FreeBuf(buf)
+	state, err := durable.ReadSupers(meta, buf)
+	if err != nil {
+		return Refuse(err, "metadata device %s: read the spare super blocks: %v", meta.Name(), err)
+	}
+	spare, lead := state.Lead(m)
+	if lead <= 1 {
+		return nil
+	}
+	now, err := readSuper("metadata", meta)
+	if err != nil || now.Hdr != m.Hdr { // a leader has committed since m was read
+		return err
+	}
+	return refuseCorrupt("metadata", meta, durable.Outdated(meta.Name(), m, &spare.Super))
 }
 
 // ReadSuper reads the super block of a metadata device, which is as long as the volume.
@@ -149,7 +169,8 @@ func readSuper(what string, d Device) (*format.Super, error) {
 	case !errors.As(err, &corrupt):
 		return nil, Refuse(err, "%s device %s: %v", what, d.Name(), err)
 	case raw.Hdr.Magic != format.MagicSuper:
-		return nil, Refuse(syscall.EINVAL, "%s device %s is not a ScoutFS device", what, d.Name())
+		return nil, Refuse(syscall.EINVAL, "%s device %s is not a ScoutFS device: check its name, or run "+
+			"scoutfs check --repair if its start was overwritten", what, d.Name())
 	case raw.Hdr.CRC == format.Checksum(buf) && (raw.FmtVers < format.MinVersion || raw.FmtVers > format.MaxVersion):
 		return &raw, UnknownVersion(what, d, raw.FmtVers)
 	}

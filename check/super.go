@@ -5,12 +5,15 @@ package check
 import (
 	"fmt"
 	"net/netip"
+	"strings"
 	"syscall"
 
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/slotaddr"
 	"scoutfs/internal/disk/blockset"
+	"scoutfs/internal/disk/durable"
+	"scoutfs/internal/disk/farspare"
 )
 
 // checkSupers reads both supers: rules 1 to 4. ok is false if that of the metadata device cannot
@@ -32,6 +35,11 @@ func (c *checker) checkSupers() (ok bool, err error) {
 	}
 	if c.o.Pinned != nil {
 		meta = c.o.Pinned
+	} else if newer := farspare.Newer(c.meta, c.data, meta); newer != nil {
+		// No repair may be planned from it: that would overwrite blocks of the newer state.
+		c.err(1, place{structure: "metadata super", block: format.SuperBlkno}, "%s",
+			strings.TrimPrefix(durable.Outdated(c.meta.Name(), meta, newer).Reason, "super: "))
+		return false, nil
 	}
 	c.super = meta
 	c.total = min(meta.TotalMetaBlocks, uint64(c.meta.Size())>>format.LargeShift)

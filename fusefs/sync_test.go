@@ -38,8 +38,8 @@ func TestSyncfsRequest(t *testing.T) {
 			a, err := v.Create(root, format.RootIno, "f", 0o644)
 			must(t, err)
 			ops := func() int64 { return disks.Meta.Counters().Ops + disks.Data.Counters().Ops }
-			synctest.Wait()
 			for _, changed := range []bool{true, false} {
+				synctest.Wait()
 				if before, errno := ops(), syncfs(relay); errno != 0 || (ops() > before) != changed {
 					t.Errorf("with changes %v: error %v, %d operations", changed, errno, ops()-before)
 				}

@@ -83,9 +83,9 @@ func TestRefused(t *testing.T) {
 			v.patchSuper(v.meta, func(s *format.Super) { s.Flags = 0 })
 		}, "META is the data device of a volume, not a metadata device", syscall.EINVAL},
 		{"empty metadata device", func(v *vol, o *mount.Options) { v.patch(v.meta, func(b []byte) { clear(b) }) },
-			"metadata device META is not a ScoutFS device", syscall.EINVAL},
+			"metadata device META is not a ScoutFS device: *check --repair*", syscall.EINVAL},
 		{"empty data device", func(v *vol, o *mount.Options) { v.patch(v.data, func(b []byte) { clear(b) }) },
-			"data device DATA is not a ScoutFS device", syscall.EINVAL},
+			"data device DATA is not a ScoutFS device: *check --repair*", syscall.EINVAL},
 		{"tiny device", func(v *vol, o *mount.Options) { must(v.t, os.Truncate(v.data, 4096)) },
 			"data device DATA is too small to be a ScoutFS device", syscall.EINVAL},
 		{"flipped bit", func(v *vol, o *mount.Options) { v.patch(v.meta, func(b []byte) { b[2000] ^= 1 }) },

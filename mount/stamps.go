@@ -6,8 +6,11 @@ import (
 	"context"
 	"slices"
 
+	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/disk/durable"
+	"scoutfs/internal/disk/farspare"
 	"scoutfs/internal/fence/stamp"
 	"scoutfs/server"
 )
@@ -17,8 +20,17 @@ func (m *Mount) stampPair() *stamp.Pair {
 	return stamp.NewPair(m.dev.meta, asideDevice{m.dev.data}, m.super.Hdr.Fsid)
 }
 
-// checkPair fails if one device is a stale copy, before the mount has written anything.
+// checkPair fails if one device is a stale copy or the super block is outdated, before the mount
+// has written anything.
 func (m *Mount) checkPair() error {
+	if newer := farspare.Newer(m.dev.meta, m.dev.data, &m.super); newer != nil {
+		err := durable.Outdated(m.dev.meta.Name(), &m.super, newer)
+		if !m.o.AcceptStaleDevice {
+			return block.Refuse(err, "%v", err)
+		}
+		m.o.Log.Warn("the volume goes back in time, which "+stamp.AcceptOption+" accepts: run scoutfs archive scrub",
+			"seq", m.super.Seq, "spare_seq", newer.Seq)
+	}
 	m.stamps = m.stampPair().Read()
 	warning, err := m.stamps.Check(&m.super, m.o.AcceptStaleDevice)
 	if warning != "" {

@@ -33,13 +33,14 @@ type statusTree struct {
 	triggers triggers
 
 	// The last answers of devices, of the server and of other mounts, any of which may hang.
-	slots    syncs.Sample[slotBlocks]
-	statfs   syncs.Sample[*format.NetStatfs]
-	peerList peerList
-	key      syncs.Sample[keyAnswer]
-	keyRead  syncs.Sample[error]
-	exposed  syncs.Sample[bool]
-	exchange syncs.Sample[struct{}] // of the results of checks
+	slots         syncs.Sample[slotBlocks]
+	statfs        syncs.Sample[*format.NetStatfs]
+	peerList      peerList
+	key           syncs.Sample[keyAnswer]
+	keyRead       syncs.Sample[error]
+	damagedSupers syncs.Sample[uint64]
+	exposed       syncs.Sample[bool]
+	exchange      syncs.Sample[struct{}] // of the results of checks
 }
 
 func newStatusTree(m *Mount) *statusTree {

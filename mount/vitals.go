@@ -4,11 +4,14 @@ package mount
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
+	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/cluster/messages"
@@ -72,10 +75,12 @@ type DeviceSpace struct {
 func (t *statusTree) vitals() *Vitals {
 	v := &Vitals{Reservation: t.m.keeper.Status()}
 	var space *format.NetStatfs
+	var supers uint64
 	var wg sync.WaitGroup
 	wg.Go(func() { v.Cluster = t.clusterStatus() })
 	wg.Go(func() { v.ClusterKey = t.keyVitals() })
 	wg.Go(func() { v.Check = t.checkVitals() })
+	wg.Go(func() { supers, _ = t.damagedSupers.Get(sampleAge, sampleWait, t.countDamagedSupers) })
 	wg.Go(func() { v.Mounts = t.peers() })
 	wg.Go(func() {
 		if n, fresh := t.statfs.Get(sampleAge, sampleWait, t.askStatfs); fresh {
@@ -98,13 +103,25 @@ func (t *statusTree) vitals() *Vitals {
 	v.LongestWait = metricsOf(t.m.vol.Load(), longestWaits)
 	v.DamagedBlocks = t.damagedBlocks()
 	c := t.liveCounters()
-	v.DataErrors, v.Corrupt = c["txn_data_flush_fail"], c["block_cache_corrupt"]+c["txn_corrupt_reads"]
+	v.DataErrors, v.Corrupt = c["txn_data_flush_fail"], c["block_cache_corrupt"]+c["txn_corrupt_reads"]+supers
 	for name, n := range c {
 		if strings.HasPrefix(name, "corrupt_") {
 			v.Corrupt += n
 		}
 	}
 	return v
+}
+
+// countDamagedSupers returns 1 if a new mount would refuse the super blocks. A running mount has no
+// other reason to read that of the data device.
+func (t *statusTree) countDamagedSupers() uint64 {
+	_, _, err := block.ReadSupers(t.m.dev.meta, t.m.dev.data)
+	if corrupt := new(format.CorruptError); !errors.As(err, &corrupt) && !errors.Is(err, syscall.EINVAL) {
+		return 0
+	}
+	t.m.runner.rare.Error("supers", "a super block is damaged, so no mount can start: find out what has written to "+
+		"the device, unmount everywhere, and run scoutfs check --repair", "err", err)
+	return 1
 }
 
 func (t *statusTree) damagedBlocks() []view.DamagedBlock {

@@ -27,7 +27,8 @@ var advices = []struct {
 	{3, 20, "metadata is damaged: run scoutfs check --salvage; do not write to the volume before that, " +
 		"since space may be given out twice"},
 	{21, 21, "data blocks belong to several files, whose contents may be mixed: " +
-		"compare those files with other copies, copy them elsewhere and remove all of them"},
+		"compare those files with other copies, copy them elsewhere and remove all of them; " +
+		"then run scoutfs archive scrub"},
 	{23, 23, "nothing to do: the next mount takes over log trees that lost theirs"},
 	{22, 24, "changes that were not merged yet are damaged: run scoutfs check --salvage"},
 	{25, 34, "the inodes that are named are damaged: copy what can be read of them, " +

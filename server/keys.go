@@ -52,6 +52,8 @@ func (k *keyChanger) load(s *Server) error {
 	return nil
 }
 
+func (k *keyChanger) isOn() bool { return k.ring != nil && k.ring.State().Mode() != clusterkey.Off }
+
 // handle takes a request of a mount. It does not block. A request that is not carried out gets the
 // same answer, from which its sender sees that.
 func (k *keyChanger) handle(r clusterkey.Request, args format.NetOpenInoMapArgs, reply openMapFunc) {

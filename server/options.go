@@ -73,7 +73,7 @@ type Fencer interface {
 // required.
 type Options struct {
 	Meta  block.Device
-	Data  block.Device  // for its size, and to test whether it works
+	Data  block.Device  // for its size and a spare super block, and to test whether it works
 	Super *format.Super // as read at mount: identity and slots
 	Rid   format.Rid    // of the mount that was elected
 	Term  format.Term

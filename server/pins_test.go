@@ -14,6 +14,7 @@ import (
 	"scoutfs/check"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/disk/farspare"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testcluster"
 	"scoutfs/internal/test/testenv"
@@ -64,7 +65,10 @@ func (m *pinner) expect(id uint64, want error) {
 func (v *volume) as(super *format.Super) *volume {
 	old, meta := *super, v.meta.Clone()
 	must(v.t, block.WriteSuper(meta, &old))
-	return v.on(meta)
+	c := v.on(meta)
+	c.data = v.data.Clone()
+	must(v.t, farspare.Write(c.data, &farspare.Copy{Super: old}))
+	return c
 }
 
 // churn has mounts come, write and leave. Each gets thousands of blocks and writes to the first

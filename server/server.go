@@ -17,6 +17,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/stats"
 	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/disk/farspare"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 	"scoutfs/server/internal/store"
@@ -29,6 +30,7 @@ type Server struct {
 	rare  *stats.RateLog // what is repeated while something is wrong
 	cache *block.Cache
 	store *store.Store
+	far   *farspare.Writer // set by serve
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -117,6 +119,11 @@ func newServer(o Options) *Server {
 			o.Log.Warn("a power cut has torn the last write of the super block: the server has written it again " +
 				"from its spare, and no action is needed")
 		},
+		OnUnfinished: func() {
+			o.Log.Warn("the last commit has reached a spare but not the super block, and is dropped: after a crash " +
+				"no action is needed, and otherwise the metadata device has lost a write and must be checked")
+		},
+		OnSuper: func(sup *format.Super) { s.far.Offer(sup, false) },
 	})
 	s.members = &o.Fences.members
 	s.members.init(o.Rid, votesNeeded(o.Super))
@@ -217,6 +224,13 @@ func (s *Server) loadMountedLocked() error {
 
 // serve starts all that runs in the background.
 func (s *Server) serve() {
+	s.far = farspare.StartWriter(s.o.Data, s.keys.isOn, func(err error) {
+		if errors.Is(err, syscall.ENOLINK) && s.ctx.Err() != nil { // a forced unmount has shut the device off
+			return
+		}
+		s.rare.Warn("far", "the spare super block on the data device lacks commits: check that device "+
+			"(dmesg, multipath -ll)", "err", err)
+	})
 	s.wg.Go(s.store.Run)
 	s.wg.Go(s.reclaimLoop)
 	s.wg.Go(s.departureLoop)
@@ -345,6 +359,10 @@ func (s *Server) drain() {
 	s.net().Close()
 	s.wg.Wait()
 	s.store.Close()
+	if s.Err() == nil && s.count.commits.Load() > 0 {
+		s.far.Offer(s.store.Written(), true)
+	}
+	s.far.Close()
 	s.o.Fences.clear()
 	s.o.Log.Info("server is down", "term", s.o.Term)
 	close(s.done)

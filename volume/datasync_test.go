@@ -63,7 +63,8 @@ func testFdatasyncCosts(t *testing.T) {
 		f.sync()
 		before := w.data.Counters().Flushes
 		commits, _ := f.cost(func() { c.do(f); f.syncData() })
-		flushes, left := int(w.data.Counters().Flushes-before), w.data.Unflushed()
+		flushes := int(w.data.Counters().Flushes - before)
+		left := w.data.UnflushedFrom(fileDataOff)
 		if commits != c.commits || flushes != c.flushes || left != 0 {
 			t.Errorf("%s: %d commits and %d flushes leave %d blocks, want %d, %d and 0", c.name,
 				commits, flushes, left, c.commits, c.flushes)

@@ -49,7 +49,7 @@ func TestDirectWritesRunAtOnce(t *testing.T) {
 	var n atomic.Int32
 	all := make(chan struct{})
 	w.data.SetFault(func(op simdisk.FaultOp) error {
-		if op.Flush {
+		if op.Flush || op.Off < fileDataOff {
 			return nil
 		}
 		if n.Add(1) == writers+1 {

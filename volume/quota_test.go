@@ -48,7 +48,7 @@ func testQuotaRulesWaitForTheirReaders(t *testing.T) {
 	writes, goOn := make(chan struct{}), make(chan struct{})
 	var once sync.Once
 	w.data.SetFault(func(op simdisk.FaultOp) error {
-		if op.Write {
+		if op.Write && op.Off >= fileDataOff {
 			once.Do(func() { close(writes) })
 			<-goOn
 		}

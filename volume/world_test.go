@@ -71,6 +71,9 @@ func openWorld(t testing.TB, meta, data *simdisk.Disk, tune ...func(*server.Opti
 	return w
 }
 
+// fileDataOff is where file data begins. The server writes before it at any time.
+const fileDataOff = int64(format.FirstDataBlkno) * format.SmallSize
+
 // start starts a server, as after the old one has stopped or died.
 func (w *world) start() {
 	w.t.Helper()

@@ -84,8 +84,9 @@ do and which files it cannot bring back, and writes only with --yes. Keep that o
 finds the archive through the volume's policy, or through --archive. --dead and an
 interruption work as for --repair.
 
-Both first bring back a damaged super block of either device. If only a spare is left
-that may lack the last commits, the command says so, and uses it only with --older-super.
+Both first bring back a damaged or outdated super block. If only a spare is left that may
+lack the last commits, the command says so, and uses it only with --older-super. That is
+always so if the start of META was overwritten, and the spare on DATA has to be used.
 If nothing is left of the super block of DATA, --data-super writes it again, but nothing
 proves that DATA is the right device: on a wrong device, files have wrong contents.
 
@@ -215,17 +216,27 @@ func (v *checkedVolume) check(ctx context.Context) (*check.Report, error) {
 
 // run checks the volume, repairs it if that was requested, and returns the last report.
 func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, error) {
-	if a.yes {
-		release, err := devices.ForWriting(v.meta, v.data)
-		if err != nil {
-			return nil, err
-		}
-		defer release()
+	if !a.yes {
+		return v.checkAndRepair(ctx, a)
 	}
+	release, err := devices.ForWriting(v.meta, v.data)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	r, err := v.checkAndRepair(ctx, a)
+	if err == nil && a.unused().Check(v.meta) == nil {
+		devices.UpdateFarSpare(a.log, v.meta, v.data)
+	}
+	return r, err
+}
+
+func (v *checkedVolume) checkAndRepair(ctx context.Context, a *checkArgs) (*check.Report, error) {
 	if a.dataSuper {
 		if err := mkfs.RestoreDataSuper(v.meta, v.data, a.unused()); err != nil {
 			return nil, hintDead(err)
 		}
+		devices.WarnOfData(ctx, a.notes, v.meta)
 	}
 	pending, err := v.repairSupers(ctx, a)
 	if err != nil {
@@ -248,6 +259,9 @@ func (v *checkedVolume) run(ctx context.Context, a *checkArgs) (*check.Report, e
 	}
 	if err == nil && !a.repair && !pending && !a.json && !a.quiet && salvage.IsNeeded(r) {
 		fmt.Fprintln(a.w, "next: run 'scoutfs check --salvage' to see what can be brought back")
+	}
+	if err == nil && !a.repair && !pending && !a.json && !a.quiet && r.Fsid == 0 {
+		fmt.Fprintln(a.w, "next: run 'scoutfs check --repair' to see whether a spare can replace the super block")
 	}
 	if err == nil && a.repair && !pending {
 		r, err = v.repairFound(ctx, a, r)

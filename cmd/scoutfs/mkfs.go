@@ -16,6 +16,7 @@ import (
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/cluster/slotaddr"
 	"scoutfs/internal/cmdline"
+	"scoutfs/internal/fsck/devices"
 	"scoutfs/mkfs"
 )
 
@@ -69,6 +70,7 @@ func runMkfs(c *cobra.Command, metaPath, dataPath string) error {
 		if err != nil {
 			return err
 		}
+		devices.UpdateFarSpare(c.ErrOrStderr(), devs[0], devs[1])
 		if o.ClusterKey {
 			if err := clusterkey.Conceal(metaPath); err != nil {
 				o.Note(fmt.Sprintf("note: other users may be able to read the cluster key: %v", err))

@@ -219,6 +219,7 @@ func runPrepareData(c *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
+		devices.UpdateFarSpare(c.ErrOrStderr(), devs[0], devs[1])
 		if wantsJSON(c) {
 			if s, err = block.ReadSuper(devs[0]); err != nil { // that of the data device does not have all fields
 				return err

@@ -125,7 +125,8 @@ func TestLostDataSuper(t *testing.T) {
 		t.Errorf("without --yes: %+v", r)
 	}
 	for _, want := range []int{check.ExitClean, check.ExitFailure} { // then there is one, which stays
-		if r := scoutfs("check", "--repair", "--yes", "--data-super", meta, data); r.code != want {
+		if r := scoutfs("check", "--repair", "--yes", "--data-super", meta, data); r.code != want ||
+			strings.Contains(r.out, "archive scrub") != (want == check.ExitClean) {
 			t.Errorf("%+v, want exit code %d", r, want)
 		}
 	}
@@ -154,6 +155,30 @@ func TestLostMetaSuper(t *testing.T) {
 	}
 	if r := scoutfs("check", "--repair", "--yes", "--older-super", meta, data); r.code != check.ExitClean {
 		t.Errorf("%+v", r)
+	}
+}
+
+// TestLostStartOfMetaDevice follows the advice twice, since a salvage has to renew the far spare.
+func TestLostStartOfMetaDevice(t *testing.T) {
+	meta, data := newImages(t)
+	f, err := os.OpenFile(meta, os.O_WRONLY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	for _, repair := range []string{"--salvage", "--repair"} {
+		if _, err := f.WriteAt(make([]byte, 1<<20), 0); err != nil {
+			t.Fatal(err)
+		}
+		if r := scoutfs("check", meta, data); r.code != check.ExitErrors || !strings.Contains(r.out, "check --repair") {
+			t.Errorf("%+v", r)
+		}
+		if r := scoutfs("check", "--repair", meta, data); !strings.Contains(r.out, "add --yes --older-super") {
+			t.Errorf("%+v", r)
+		}
+		if r := scoutfs("check", repair, "--yes", "--older-super", meta, data); r.code != check.ExitClean {
+			t.Errorf("%s: %+v", repair, r)
+		}
 	}
 }
 

@@ -114,14 +114,27 @@ func SuperBytes(s *format.Super) []byte {
 func (s *Supers) Elections(fsid uint64) (sum uint64, known bool) {
 	known = true
 	for slot := range format.QuorumSlots {
-		b := s.quorum[slot*format.SmallSize:][:format.SmallSize]
-		if q, err := format.VerifyQuorumBlock(b, "", fsid, slot); err == nil {
+		if q, err := s.slot(fsid, slot); err == nil {
 			sum += q.Events[format.QuorumElect].WriteNr
 		} else {
 			known = false
 		}
 	}
 	return sum, known
+}
+
+// DamagedSlots returns the slots whose quorum blocks are damaged, also those without an address.
+func (s *Supers) DamagedSlots(fsid uint64) (slots []int) {
+	for slot := range format.QuorumSlots {
+		if _, err := s.slot(fsid, slot); err != nil {
+			slots = append(slots, slot)
+		}
+	}
+	return slots
+}
+
+func (s *Supers) slot(fsid uint64, slot int) (*format.QuorumBlock, error) {
+	return format.VerifyQuorumBlock(s.quorum[slot*format.SmallSize:][:format.SmallSize], "", fsid, slot)
 }
 
 // SpareKeeper is what the one writer of a volume's super block knows of the copies. The zero value

@@ -103,7 +103,7 @@ func (r *Reading) Check(super *format.Super, accept bool) (warning string, err e
 			"check the files that were written at that time"
 	case staleData, staleMeta:
 		warning = "one device is a stale copy, which " + AcceptOption + " accepts: check the contents of all files " +
-			"that were written since that copy, and do not use the option again"
+			"that were written since that copy, as scoutfs archive scrub does, and do not use the option again"
 	}
 	return warning, nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/disk/durable"
 )
 
 // Interval is the time between two stamps, and between two pulses of a mount.
@@ -124,6 +125,12 @@ func (p *Pair) Latest() Stamp {
 	return s
 }
 
+// Erase removes the stamp of the metadata device of a volume that is not mounted. The seq of its
+// super block then decides whether the device is stale.
+func Erase(meta block.Device, fsid uint64) error {
+	return durable.Write(meta, func() error { return write(meta, stampHeader(fsid, metaStamp), new(Stamp)) })
+}
+
 // dataSide is what a data device says about itself.
 type dataSide struct {
 	seq     uint64 // of its super block
@@ -142,8 +149,10 @@ func (p *Pair) readData() (dataSide, error) {
 
 // decodeData takes the bytes of a data device from its super block on.
 func decodeData(b []byte, fsid uint64) (d dataSide) {
-	super, _ := format.Load[format.Super](b)
-	d.seq = super.Seq
+	// Garbage must not count: the seq of a super block that replaces it has to be greater.
+	if super, err := format.VerifySuper(b[:format.SmallSize], ""); err == nil {
+		d.seq = super.Seq
+	}
 	for slot := range d.damaged {
 		var s Stamp
 		blkno := dataStamps + format.Blkno(slot)

@@ -10,14 +10,17 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/disk/durable"
+	"scoutfs/internal/disk/farspare"
 )
 
 // finder looks for the newest state of a volume whose metadata device has a damaged super block.
 type finder struct {
 	ctx        context.Context
 	dev        block.Device
+	dataDev    block.Device
 	state      *durable.Supers
-	data       *format.Super // what the data device has
+	far        *farspare.Copy // nil if the data device has none
+	data       *format.Super  // what the data device has
 	dataWhole  bool
 	dataBlocks uint64 // size of the data device
 
@@ -61,14 +64,24 @@ func (f *finder) find(p *SuperPlan) error {
 		use(s, "with its own roots, which are intact, new counters, and "+slotsText(s))
 		return nil
 	}
+	isNearUsable := newest != nil && f.rootsExist(newest)
+	var far farspare.Roots
+	if f.far != nil {
+		far = farspare.FindRoots(f.dev, &f.far.Super)
+	}
 	switch {
-	case newest != nil && f.rootsExist(newest):
+	case far.AreUsable() && (!isNearUsable || durable.Lead(&f.far.Super, newest) > 0):
+		f.useFar(p)
+	case isNearUsable:
 		use(newest, fmt.Sprintf("from a spare with the sequence number %d, and %s", newest.Seq, slotsText(newest)))
 		p.Risk = "that spare may be older than the last commit, because " + doubt + ": all later changes would be " +
 			"lost, and files may get the data of newer ones"
 	case newest != nil:
 		p.Left = "the super block of the metadata device is lost, and its spare is too old to be used, because " +
 			doubt + ": restore the volume from its archive or a backup"
+	case len(far.Found)+len(far.Reused) > 0:
+		p.Left = "the super block of the metadata device is lost, and the device no longer has the blocks of the " +
+			"far spare: if it is the volume's current device, restore the volume from its archive or a backup"
 	}
 	return nil
 }

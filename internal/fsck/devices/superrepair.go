@@ -12,13 +12,14 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/disk/durable"
+	"scoutfs/internal/disk/farspare"
 	"scoutfs/mkfs"
 )
 
 // This file brings back the super blocks of an unmounted volume. It comes before all
 // other repairs, which need both. See doc/guide/operations.md#a-damaged-super-block.
 
-// SuperPlan has the super blocks that are to be written.
+// SuperPlan has the super blocks, and the blocks around them, that are to be written.
 type SuperPlan struct {
 	Steps []string // a line for each of them
 	// Risk says what may be lost with the plan, and is empty if nothing can be. The user has to
@@ -27,7 +28,11 @@ type SuperPlan struct {
 	// Left says why the super block of the metadata device cannot be brought back, if that is so.
 	Left string
 
-	meta, data *format.Super // nil: it stays
+	meta, data  *format.Super // nil: it stays
+	slots       []int         // whose quorum blocks are to be emptied
+	newKey      bool
+	erasesStamp bool
+	doubtsData  bool // even without a risk, files may have wrong contents
 }
 
 // SuperOptions say what [RepairSupers] may do.
@@ -60,10 +65,18 @@ func RepairSupers(ctx context.Context, w io.Writer, meta, data block.Device, o S
 	if p.Risk != "" {
 		fmt.Fprintln(w, "repair: "+p.Risk)
 	}
+	m, d := p.Preview(meta, data)
+	if p.data != nil {
+		WarnOfData(ctx, w, m)
+	} else if p.Risk != "" || p.doubtsData {
+		fmt.Fprintln(w, "repair: "+scrubAdvice)
+	}
 	if would == "" {
 		return false, p.Apply(meta, data, o.Unused)
 	}
-	m, d := p.Preview(meta, data)
+	if p.meta == nil && p.data == nil {
+		return false, nil
+	}
 	r, err := check.Run(ctx, m, d, check.Options{})
 	if err != nil {
 		return true, err
@@ -79,7 +92,7 @@ func RepairSupers(ctx context.Context, w io.Writer, meta, data block.Device, o S
 }
 
 // PlanSupers reads both devices, and plans the repair of their super blocks. It leaves a block with
-// a right checksum alone, whatever is in it.
+// a right checksum alone, unless it is outdated.
 func PlanSupers(ctx context.Context, meta, data block.Device) (*SuperPlan, error) {
 	p := &SuperPlan{}
 	if meta.Size() < int64(format.FirstMetaBlkno)<<format.LargeShift || data.Size() < block.SuperOff+format.SmallSize {
@@ -100,17 +113,24 @@ func PlanSupers(ctx context.Context, meta, data block.Device) (*SuperPlan, error
 	if d.Flags == format.SuperFlagMeta { // swapped devices, or a copy of the metadata device
 		return p, nil
 	}
-	if !metaWhole {
-		f := finder{
-			ctx: ctx, dev: meta, state: state, data: &d, dataWhole: dataWhole,
-			dataBlocks: uint64(data.Size()) >> format.SmallShift, headers: map[format.Blkno]*format.BtreeBlock{},
-		}
-		if err := f.find(p); err != nil || p.meta == nil {
-			return p, err
-		}
+	f := finder{
+		ctx: ctx, dev: meta, dataDev: data, state: state, data: &d, dataWhole: dataWhole,
+		dataBlocks: uint64(data.Size()) >> format.SmallShift, headers: map[format.Blkno]*format.BtreeBlock{},
+	}
+	f.far, _ = farspare.Read(data, d.Hdr.Fsid) // the other sources do not need it
+	if metaWhole {
+		f.findNewer(p, &m)
+	} else if err := f.find(p); err != nil || p.meta == nil {
+		return p, err
+	}
+	if p.meta != nil {
 		m = *p.meta
 	}
-	if !dataWhole && m.IsMeta() && sameVolume(&m, &d) {
+	if !m.IsMeta() || !sameVolume(&m, &d) || m.FmtVers > format.MaxVersion {
+		return p, nil
+	}
+	f.planAround(p, &m)
+	if !dataWhole {
 		p.data = &format.Super{
 			Hdr: m.Hdr, FmtVers: m.FmtVers, UUID: m.UUID, TotalMetaBlocks: m.TotalMetaBlocks,
 			TotalDataBlocks: m.TotalDataBlocks,
@@ -135,6 +155,15 @@ func (p *SuperPlan) Apply(meta, data block.Device, unused mkfs.Proof) error {
 	fixed, _ := p.Preview(meta, data)
 	if err := unused.Check(fixed); err != nil {
 		return fmt.Errorf("repair: %w", err)
+	}
+	if p.newKey || p.erasesStamp || len(p.slots) > 0 {
+		s, err := block.ReadSuper(fixed)
+		if err == nil {
+			err = p.applyAround(meta, s)
+		}
+		if err != nil {
+			return fmt.Errorf("repair: %w", err)
+		}
 	}
 	if p.meta != nil {
 		if err := block.WriteSuper(meta, p.meta); err != nil {

@@ -103,6 +103,11 @@ func (v *volume) withoutSpares(fn func()) {
 
 // otherLeader is elected and commits, as the original would.
 func (v *volume) otherLeader() {
+	v.elect()
+	v.withoutSpares(v.commit)
+}
+
+func (v *volume) elect() {
 	b := v.read(v.meta, format.QuorumBlkno)
 	q, _ := format.Load[format.QuorumBlock](b)
 	q.WriteNr++
@@ -110,7 +115,6 @@ func (v *volume) otherLeader() {
 	copy(b, format.Bytes(&q))
 	format.SetChecksum(b)
 	v.write(v.meta, format.QuorumBlkno, b)
-	v.withoutSpares(v.commit)
 }
 
 func (v *volume) repair(o devices.SuperOptions) (out string, pending bool) {

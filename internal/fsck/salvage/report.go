@@ -132,6 +132,10 @@ func (r *rebuild) report(items int) (Report, error) {
 	if r.unsure > 0 {
 		out.Notes = append(out.Notes, fmt.Sprintf("changes of %d more files may be lost", r.unsure))
 	}
+	if r.unsure > 0 || slices.ContainsFunc(out.Files, func(f File) bool { return f.Outcome == Unsure }) {
+		out.Notes = append(out.Notes, "the salvage cannot know whether the data of unsure files is intact: "+
+			"mount the volume and run 'scoutfs archive scrub'")
+	}
 	if r.mayHideFiles() && slices.ContainsFunc(r.holes, func(h *hole) bool { return !h.isShown }) {
 		out.Notes = append(out.Notes, "a part of the index of inodes is lost too, so there may be lost files that "+
 			"nothing names")

@@ -81,6 +81,9 @@ func TestOrderOfFsync(t *testing.T) {
 			synctest.Wait()
 			unflushed := [2]bool{dataDisk: true}
 			for _, e := range tape.events[from:] {
+				if e.disk == dataDisk && !e.flush && e.off < int64(format.FirstDataBlkno)*format.SmallSize {
+					continue // the far spare of the super block
+				}
 				if e.disk == metaDisk && e.flush {
 					flushes[i]++
 				} else if e.disk == metaDisk && e.off == block.SuperOff && unflushed != [2]bool{} {

@@ -141,6 +141,18 @@ func (d *Disk) Unflushed() int {
 	return len(d.pending)
 }
 
+// UnflushedFrom is [Disk.Unflushed] for the sectors from a byte on.
+func (d *Disk) UnflushedFrom(off int64) (n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for sector := range d.pending {
+		if sector >= off/sectorSize {
+			n++
+		}
+	}
+	return n
+}
+
 // Clone returns an independent copy with the same contents, durable and not.
 // Hooks and counters are not copied.
 func (d *Disk) Clone() *Disk {

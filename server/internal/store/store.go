@@ -56,6 +56,11 @@ type Options struct {
 	OnBroken func(err error)
 	// OnTorn is called when the first commit has replaced a torn super block by its spare.
 	OnTorn func()
+	// OnUnfinished is called by Load if the last write of the super block has reached only a spare.
+	OnUnfinished func()
+	// OnSuper is called with the Store locked, right before a super block is written. The blocks
+	// that it refers to are durable. It must not block, nor keep the pointer.
+	OnSuper func(*format.Super)
 	// FillFreed is a trigger of tests: it reports whether to fill the heads of both lists
 	// of freed metadata blocks now.
 	FillFreed func() bool
@@ -76,6 +81,12 @@ func (o Options) withDefaults() Options {
 	}
 	if o.OnTorn == nil {
 		o.OnTorn = func() {}
+	}
+	if o.OnUnfinished == nil {
+		o.OnUnfinished = func() {}
+	}
+	if o.OnSuper == nil {
+		o.OnSuper = func(*format.Super) {}
 	}
 	if o.FillFreed == nil {
 		o.FillFreed = func() bool { return false }

@@ -352,3 +352,22 @@ func TestLoadRefusesAnotherVolume(t *testing.T) {
 		t.Error("loaded")
 	}
 }
+
+// A commit that has reached only its spare is dropped, but not silently.
+func TestUnfinishedCommitIsReported(t *testing.T) {
+	v := newVolume(t, 30000)
+	old := block.AlignedBuf(format.SmallSize)
+	defer block.FreeBuf(old)
+	s, stop := v.start(store.Options{OnUnfinished: func() { t.Error("a new volume is reported") }})
+	must(t, s.Update(t.Context(), put(s, 1)))
+	must(t, block.ReadAt(v.meta, old, block.SuperOff))
+	must(t, s.Update(t.Context(), put(s, 2)))
+	stop()
+	must(t, block.WriteAt(v.meta, old, block.SuperOff))
+	reports := 0
+	v.load(store.Options{OnUnfinished: func() { reports++ }}).Close()
+	if reports != 1 {
+		t.Errorf("%d reports", reports)
+	}
+	v.check(v.meta)
+}

@@ -11,7 +11,7 @@ import (
 )
 
 // loadSparesLocked finds out where the next copy of the super block goes, and whether sup came from
-// a copy.
+// a copy. It fails if sup is outdated.
 func (s *Store) loadSparesLocked(sup *format.Super) error {
 	buf := block.AlignedBuf(durable.SupersReadSize)
 	defer block.FreeBuf(buf)
@@ -21,6 +21,12 @@ func (s *Store) loadSparesLocked(sup *format.Super) error {
 	}
 	s.spares = state.Keeper(sup)
 	s.torn = state.Torn() != nil
+	switch spare, lead := state.Lead(sup); {
+	case lead > 1:
+		return fmt.Errorf("server: %w", durable.Outdated(s.o.Meta.Name(), sup, &spare.Super))
+	case lead == 1:
+		s.o.OnUnfinished()
+	}
 	return nil
 }
 
@@ -43,5 +49,6 @@ func (s *Store) replaceTornLocked() error {
 func (s *Store) putSuperLocked(sup *format.Super) error {
 	buf := block.AlignedBuf(durable.SpareWriteSize)
 	defer block.FreeBuf(buf)
+	s.o.OnSuper(sup)
 	return s.spares.Write(s.o.Meta, buf, sup)
 }
