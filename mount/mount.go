@@ -398,6 +398,7 @@ func (m *Mount) join(ctx context.Context) error {
 	}
 	m.loops.Go(m.leaseLoop)
 	m.loops.Go(m.pulseLoop)
+	m.loops.Go(m.overwriteLoop)
 	return nil
 }
 
