@@ -1,0 +1,98 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package arbiter
+
+import (
+	"slices"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
+)
+
+// oldMemberWait is the least age of a request for which a leader gives way to an earlier release.
+var oldMemberWait = syncs.Scaled(30 * time.Second)
+
+// Impasse has the facts about a request that gets no mount fenced.
+type Impasse struct {
+	Age       time.Duration
+	LockedOut int  // members that are alive and cannot connect
+	OldMember bool // a member of an earlier release follows on the host of the lost mount
+}
+
+// Stays reports whether this mount keeps leading. It gives way only if another leader would do
+// better. See doc/guide/fencing.md#when-a-fence-fails.
+func (m *Machine) Stays(i Impasse) bool {
+	// Members that are alive and cannot connect may reach each other, as behind a firewall.
+	if i.LockedOut >= max(m.votes, 2) {
+		return false
+	}
+	// An earlier release uses its proof only when it leads.
+	return i.Age < oldMemberWait || !i.OldMember
+}
+
+type stamp struct {
+	rid  format.Rid
+	beat uint64
+}
+
+// Stamped is the event that one of two members has read the stamp of a leader that it does not
+// hear. It reports whether that leader is certain to be alive.
+func (m *Machine) Stamped(leader format.Rid, beat uint64) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	before := m.stamp
+	m.stamp = stamp{leader, beat}
+	return leader == before.rid && beat > before.beat
+}
+
+// Rivalry has the facts about a member that could replace such a leader.
+type Rivalry struct {
+	Newcomer bool // the volume is known not to list this mount
+	HasMeans bool // the disks or the fence daemon of this host can fence the leader
+}
+
+// Yields reports whether this member leaves the lead to the living leader of [Machine.Stamped].
+func (m *Machine) Yields(now time.Duration, r Rivalry) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	// A newcomer has no locks, and may replace a mount that was just fenced.
+	if r.Newcomer || now < m.LeaseEnd() {
+		return true
+	}
+	// The first attempt can always succeed, since any program can answer a request.
+	return m.unfenced[m.stamp.rid] && !r.HasMeans
+}
+
+// Slot has the facts about a quorum slot and its last mount.
+type Slot struct {
+	Nr        int
+	Rid       format.Rid
+	InUse     bool // the mount has not recorded its end
+	Announced bool // as dead
+
+	// [HasParted] does not need these.
+	Dead     bool
+	Unlisted bool // the volume is known not to list the mount
+	Heard    bool
+}
+
+// HasParted reports whether a member has left at its shutdown.
+func HasParted(slots []Slot) bool {
+	return slices.ContainsFunc(slots, func(s Slot) bool { return !s.InUse && s.Announced })
+}
+
+// Excused returns the slots whose votes the member of slot own does not need, as bits. listed says
+// that the volume lists this mount: the first election after all hosts were off needs a majority.
+// See doc/reference/protocol.md#leaving-at-shutdown.
+func Excused(own int, listed bool, slots []Slot) (bits uint16) {
+	if !listed || !HasParted(slots) {
+		return 0
+	}
+	for _, s := range slots {
+		if s.Nr != own && (!s.InUse || s.Dead || s.Unlisted && !s.Heard) {
+			bits |= 1 << s.Nr
+		}
+	}
+	return bits
+}
