@@ -28,11 +28,11 @@ import (
 // without waiting for the heartbeat timeout. See doc/reference/protocol.md#finding-the-server.
 func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	leader, err := m.findServer()
-	m.excuse(errors.Is(err, quorum.ErrNoServer))
+	m.fencing.excuse(errors.Is(err, quorum.ErrNoServer))
 	if err != nil {
 		return nil, err
 	}
-	if err := m.checkNotAnnounced(); err != nil {
+	if err := m.fencing.checkNotAnnounced(); err != nil {
 		return nil, err
 	}
 	if err := m.checkLeader(leader); err != nil {
@@ -48,7 +48,7 @@ func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	if err == nil {
 		return conn, nil
 	}
-	if a := m.agent.Load(); a != nil && m.knownDead(leader.Rid) {
+	if a := m.agent.Load(); a != nil && m.fencing.knownDead(leader.Rid) {
 		a.Hurry()
 	}
 	return nil, fmt.Errorf("mount: connect to server of slot %d: %w", leader.Slot, err)
@@ -95,7 +95,7 @@ func (m *Mount) askServer(ctx context.Context, call func(context.Context) error)
 			return err
 		case <-time.After(serverTimeout):
 			m.leaveOldServer()
-			if m.lease.until.Load() != 0 && m.wasFenced() {
+			if m.fencing.arbiter.WasAccepted() && m.fencing.wasFenced() {
 				return errForgotten
 			}
 		}

@@ -303,7 +303,7 @@ func (t *statusTree) clusterStatus() ClusterStatus {
 		s.Server.Mounts, s.Server.Recovering = &mounts, &recovering
 		for _, x := range missing {
 			s.Server.Missing = append(s.Server.Missing, MissingState{
-				Rid: text.Hex16(x.Rid), Address: dotted(x.Addr), Confirm: t.m.confirmCommand(x.Rid),
+				Rid: text.Hex16(x.Rid), Address: dotted(x.Addr), Confirm: t.m.fencing.confirmCommand(x.Rid),
 			})
 		}
 	}
@@ -313,7 +313,7 @@ func (t *statusTree) clusterStatus() ClusterStatus {
 		s.Fencing = append(s.Fencing, FenceState{
 			Rid: text.Hex16(r.Rid), Address: dotted(r.Addr), Reason: r.Reason,
 			Elapsed: int(time.Since(r.Created).Seconds()), Fenced: r.Fenced, Error: r.Error, Answers: r.Answers,
-			File: t.m.requestFile(r.Rid), Confirm: t.m.confirmCommand(r.Rid),
+			File: t.m.fencing.requestFile(r.Rid), Confirm: t.m.fencing.confirmCommand(r.Rid),
 		})
 	}
 	return s

@@ -21,21 +21,18 @@ import (
 // where each present and later leader finds it. See doc/design/fencing.md#announced-deaths.
 
 const (
-	announcePoll = time.Second            // how often a mount looks for deaths on its host
-	deadAge      = 20 * time.Millisecond  // for so long one read of the list serves all questions
-	deadWait     = 200 * time.Millisecond // the device may hang
+	deadAge  = 20 * time.Millisecond  // for so long one read of the list serves all questions
+	deadWait = 200 * time.Millisecond // the device may hang
 )
 
-func (m *Mount) fenceBlocks() proof.Blocks { return proof.BlocksOf(m.dev.meta, &m.super) }
-
 // isAnnounced reports whether the device lists another mount as dead.
-func (m *Mount) isAnnounced(rid format.Rid) bool {
-	return rid != m.rid && slices.Contains(m.deadMounts(), rid)
+func (f *fencing) isAnnounced(rid format.Rid) bool {
+	return rid != f.m.rid && slices.Contains(f.deadMounts(), rid)
 }
 
-func (m *Mount) deadMounts() []format.Rid {
-	dead, _ := m.dead.Get(deadAge, deadWait, func() []format.Rid {
-		rids, _ := m.fenceBlocks().Dead() // a list that cannot be read proves nothing
+func (f *fencing) deadMounts() []format.Rid {
+	dead, _ := f.dead.Get(deadAge, deadWait, func() []format.Rid {
+		rids, _ := f.blocks().Dead() // a list that cannot be read proves nothing
 		return rids
 	})
 	return dead
@@ -43,42 +40,18 @@ func (m *Mount) deadMounts() []format.Rid {
 
 // checkNotAnnounced stops the writes of a disconnected mount whose death was confirmed by mistake:
 // a server reclaims it without waiting for its lease to end.
-func (m *Mount) checkNotAnnounced() error {
-	if m.isLeader() || !slices.Contains(m.deadMounts(), m.rid) {
+func (f *fencing) checkNotAnnounced() error {
+	if f.m.isLeader() || !slices.Contains(f.deadMounts(), f.m.rid) {
 		return nil
 	}
-	m.lease.expire()
+	f.m.lease.expire()
 	err := errors.New("mount: another host has confirmed that this mount is dead")
-	m.runner.rare.Error("announced", "this mount does not connect again: mount the volume anew", "err", err)
+	f.m.runner.rare.Error("announced", "this mount does not connect again: mount the volume anew", "err", err)
 	return err
 }
 
 // knownDead reports whether any host has found that a mount cannot write any more.
-func (m *Mount) knownDead(rid format.Rid) bool { return m.provenDead(rid) || m.isAnnounced(rid) }
-
-// announceLoop announces the deaths that the registry proves, for as long as a server needs them.
-// It also passes fence requests between the leader and the other members.
-func (m *Mount) announceLoop(ctx context.Context) {
-	tick := time.NewTicker(announcePoll)
-	defer tick.Stop()
-	settled := make(map[format.Rid]bool)
-	alone := m.o.QuorumSlot != NoSlot && m.slotCount() == 1
-	for !alone {
-		if !m.isLeader() { // a leader reads the registry itself
-			if err := m.announce(settled); err != nil && ctx.Err() == nil {
-				m.runner.rare.Warn("announce", "cannot tell the other hosts that a mount is dead: check the devices "+
-					"(dmesg, multipath -ll)", "err", err)
-			}
-		}
-		m.relay.step()
-		m.keepYielding()
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-	}
-}
+func (f *fencing) knownDead(rid format.Rid) bool { return f.m.provenDead(rid) || f.isAnnounced(rid) }
 
 func (m *Mount) slotCount() (n int) {
 	for slot := range format.QuorumSlots {
@@ -89,21 +62,19 @@ func (m *Mount) slotCount() (n int) {
 	return n
 }
 
-// announce skips the mounts in settled, and adds those that no server waits for any more.
-func (m *Mount) announce(settled map[format.Rid]bool) error {
-	rids, _ := m.registry.List() // without a registry there is no proof
-	rids = slices.DeleteFunc(rids, func(rid format.Rid) bool { return settled[rid] || !m.provenDead(rid) })
+// announce announces the deaths that the registry proves, for as long as a server needs them.
+func (f *fencing) announce() error {
+	rids, _ := f.m.registry.List() // without a registry there is no proof
+	rids = slices.DeleteFunc(f.arbiter.Unsettled(rids), func(rid format.Rid) bool { return !f.m.provenDead(rid) })
 	if len(rids) == 0 {
 		return nil
 	}
-	needed, err := awaited(m.dev.meta, m.cache, rids)
+	needed, err := awaited(f.m.dev.meta, f.m.cache, rids)
 	if err != nil {
 		return err
 	}
-	for _, rid := range rids {
-		settled[rid] = !slices.Contains(needed, rid)
-	}
-	return m.fenceBlocks().AddDead(needed...)
+	f.arbiter.Proven(rids, needed)
+	return f.blocks().AddDead(needed...)
 }
 
 // awaited returns those of the mounts that a server would have to fence: the volume lists them, or

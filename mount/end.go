@@ -160,7 +160,7 @@ func (m *Mount) tearDown(how ending) error {
 		m.reportLockUsers()
 	}
 	if how == unanswered {
-		errs = append(errs, m.announceOwnEnd())
+		errs = append(errs, m.fencing.announceOwnEnd())
 	}
 	errs = append(errs, m.dev.close())
 	if how == clean && !m.IsSnapshot() {

@@ -14,7 +14,7 @@ import (
 )
 
 // Sweep cleans the registry now.
-func (m *Mount) Sweep() { m.sweep() }
+func (m *Mount) Sweep() { m.fencing.sweep() }
 
 // IsLeaving reports whether Close has committed everything and turned to the farewell.
 func (m *Mount) IsLeaving() bool { return m.leaving.Load() }
@@ -30,10 +30,7 @@ func (m *Mount) HandleSync(reply func([]byte, error)) {
 // ExpireLease expires the lease, as after a long time without a server. An answer that is still
 // on its way is then too old to renew it.
 func (m *Mount) ExpireLease() {
-	m.lease.mu.Lock()
-	defer m.lease.mu.Unlock()
-	m.lease.void = m.lease.now()
-	m.lease.until.Store(0)
+	m.fencing.arbiter.Expire(m.lease.now())
 	m.lease.seen.Store(0)
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/internal/fence/arbiter"
 	"scoutfs/server"
 )
 
@@ -21,7 +22,7 @@ func (openSubmitter) EndOp(*block.Op)               {}
 func TestFencedSubmitter(t *testing.T) {
 	var now time.Duration
 	m := &Mount{runner: &serverRunner{}}
-	m.lease.init(func() time.Duration { return now })
+	m.lease.init(arbiter.New(1, 1), func() time.Duration { return now })
 	g := newFencedDevice(openSubmitter{})
 	g.hasLease = m.hasLease
 	expect := func(when string, read, write bool) {
@@ -41,7 +42,7 @@ func TestFencedSubmitter(t *testing.T) {
 	expect("before a server has answered", true, false)
 	m.lease.renew(now)
 	expect("with a lease", true, true)
-	now += leaseTime
+	now += arbiter.LeaseTime
 	expect("after the lease", true, false)
 
 	m.lease.renew(now)

@@ -88,32 +88,32 @@ func (f localFencer) logRequest(log *slog.Logger, r server.Request) {
 	for _, s := range f.m.runner.fences.List() {
 		if s.Rid == r.Rid && s.Seen {
 			log.Warn("waiting for the fence agent: if it fails, make sure that this mount cannot write any more, "+
-				"then run the command on this host", "command", f.m.confirmCommand(r.Rid))
+				"then run the command on this host", "command", f.m.fencing.confirmCommand(r.Rid))
 			return
 		}
 	}
 	log.Error("cannot fence this mount, since it is not one of this host: a fence agent can (see scoutfs fenced), "+
 		"or make sure that it cannot write any more, then run the command on this host",
-		"command", f.m.confirmCommand(r.Rid))
+		"command", f.m.fencing.confirmCommand(r.Rid))
 }
 
 // confirmCommand is the command that an administrator runs after making sure that a mount is
 // dead. It also counts for later requests, and for later servers.
-func (m *Mount) confirmCommand(rid format.Rid) string {
+func (f *fencing) confirmCommand(rid format.Rid) string {
 	c := "scoutfs fence --confirm " + text.Hex16(rid)
-	if dir := m.o.RegistryDir; dir != "" && dir != DefaultRegistryDir {
+	if dir := f.m.o.RegistryDir; dir != "" && dir != DefaultRegistryDir {
 		c += " --registry-dir " + dir
 	}
 	return c
 }
 
 // requestFile is the file of the status tree by which a request is confirmed.
-func (m *Mount) requestFile(rid format.Rid) string {
-	return filepath.Join(m.o.RunDir, "sysfs", m.ID(), "fence", text.Hex16(rid), "fenced")
+func (f *fencing) requestFile(rid format.Rid) string {
+	return filepath.Join(f.m.o.RunDir, "sysfs", f.m.ID(), "fence", text.Hex16(rid), "fenced")
 }
 
 // sweepLoop cleans the registry periodically while this mount runs the server.
-func (m *Mount) sweepLoop(ctx context.Context) {
+func (f *fencing) sweepLoop(ctx context.Context) {
 	tick := time.NewTicker(registrySweep)
 	defer tick.Stop()
 	for {
@@ -122,42 +122,42 @@ func (m *Mount) sweepLoop(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if m.runner.State() == quorum.Up {
-			m.sweep()
+		if f.m.runner.State() == quorum.Up {
+			f.sweep()
 		}
 	}
 }
 
 // sweep removes the registry entries of dead mounts that need no fencing any more: neither the
 // volume nor a quorum block lists them.
-func (m *Mount) sweep() {
-	rids, err := m.registry.List()
+func (f *fencing) sweep() {
+	rids, err := f.m.registry.List()
 	if err != nil {
-		m.log.Warn("cannot clean the registry: check its directory", "err", err)
+		f.m.log.Warn("cannot clean the registry: check its directory", "err", err)
 		return
 	}
 	for _, rid := range rids {
-		if !m.provenDead(rid) || m.proofNeeded(rid) {
+		if !f.m.provenDead(rid) || f.proofNeeded(rid) {
 			continue
 		}
-		if err := m.registry.Remove(rid); err != nil {
-			m.log.Warn("cannot clean the registry: check its directory", "err", err)
+		if err := f.m.registry.Remove(rid); err != nil {
+			f.m.log.Warn("cannot clean the registry: check its directory", "err", err)
 		}
 	}
 }
 
 // proofNeeded reports whether a dead mount's entry may still be needed as proof.
-func (m *Mount) proofNeeded(rid format.Rid) bool {
-	in, err := m.listed(rid)
+func (f *fencing) proofNeeded(rid format.Rid) bool {
+	in, err := f.m.listed(rid)
 	if err != nil || in {
 		return true
 	}
-	for _, r := range m.runner.fences.List() {
+	for _, r := range f.m.runner.fences.List() {
 		if r.Rid == rid {
 			return true
 		}
 	}
-	blocks, err := quorum.Slots(m.dev.meta, &m.super)
+	blocks, err := quorum.Slots(f.m.dev.meta, &f.m.super)
 	if err != nil {
 		return true
 	}

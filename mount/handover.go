@@ -231,7 +231,6 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	if d.readOnly = s.Snapshot; d.readOnly {
 		return m.readSnapshot()
 	}
-	m.lease.until.Store(1) // expired, but a server has accepted the mount
 	if m.super, err = checkSupers(d.meta, d.data); err != nil {
 		return err
 	}

@@ -12,20 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-)
-
-// A server fences a mount 19 s after its last message, at the earliest. So a mount is not fenced
-// if it sent a request less than leaseTime ago that was answered since, and what it writes now
-// arrives before it can be fenced. When the lease has expired, writes wait until a server
-// answers. That limits the damage if an administrator wrongly confirms that a mount is fenced;
-// correctness does not depend on it. doc/design/fencing.md has the whole argument.
-//
-// The server in the same process would always answer. While it runs, the mount and the server
-// instead rely on a leaderLease.
-var (
-	leaseTime    = syncs.Scaled(15 * time.Second)
-	leaseRenewal = syncs.Scaled(5 * time.Second)
+	"scoutfs/internal/fence/arbiter"
 )
 
 const (
@@ -34,23 +21,24 @@ const (
 	replacedPoll = 10 * time.Millisecond // while a replaced server ends
 )
 
-// lease says until when a mount may write. It has expired until it is renewed for the first time.
+// lease holds the writes of a mount back after [arbiter.Machine.LeaseEnd], until a server answers.
+// The server in the same process would always answer. While it runs, the mount and the server rely
+// on a leaderLease instead.
 type lease struct {
-	now    func() time.Duration // see [Host]
-	until  atomic.Int64         // of now
-	seen   atomic.Int64         // when a write last found it valid, by the process's clock, which costs no system call
-	wanted chan struct{}        // of capacity 1: a write waits for a renewal
+	arbiter *arbiter.Machine
+	now     func() time.Duration // see [Host]
+	seen    atomic.Int64         // when a write last found it valid, by the process's cheaper clock
+	wanted  chan struct{}        // of capacity 1: a write waits for a renewal
 
 	mu      sync.Mutex
 	renewed chan struct{} // +checklocks:mu; closed and replaced at each renewal
-	void    time.Duration // +checklocks:mu; requests sent before do not renew the lease
 }
 
-func (l *lease) init(now func() time.Duration) {
-	l.now, l.wanted, l.renewed = now, make(chan struct{}, 1), make(chan struct{})
+func (l *lease) init(a *arbiter.Machine, now func() time.Duration) {
+	*l = lease{arbiter: a, now: now, wanted: make(chan struct{}, 1), renewed: make(chan struct{})}
 }
 
-func (l *lease) valid() bool { return int64(l.now()) < l.until.Load() }
+func (l *lease) valid() bool { return l.now() < l.arbiter.LeaseEnd() }
 
 // fresh reports whether a write was allowed a moment ago.
 func (l *lease) fresh() bool {
@@ -76,10 +64,9 @@ func (l *lease) requestRenewal() {
 func (l *lease) renew(asked time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if asked < l.void {
+	if !l.arbiter.Renew(asked) {
 		return
 	}
-	l.until.Store(int64(asked + leaseTime))
 	close(l.renewed)
 	l.renewed = make(chan struct{})
 }
@@ -104,12 +91,7 @@ func (l *lease) wait(done <-chan struct{}) {
 
 // expire ends the lease when the server of this mount has ended: its answers renewed the lease.
 func (l *lease) expire() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.void = l.now()
-	if l.until.Load() != 0 {
-		l.until.Store(1) // 0: no server ever accepted the mount
-	}
+	l.arbiter.Expire(l.now())
 	l.seen.Store(0)
 	l.requestRenewal()
 }
@@ -182,11 +164,12 @@ func (m *Mount) hasLease() bool {
 	if m.lease.fresh() {
 		return true
 	}
-	at, until := time.Since(began), &m.lease.until
+	at := time.Since(began)
+	until := m.lease.arbiter.LeaseEnd()
 	if m.runner.leaderCheck() != nil {
-		until = &m.runner.lease.Load().until
+		until = time.Duration(m.runner.lease.Load().until.Load())
 	}
-	if int64(m.lease.now()) >= until.Load() {
+	if m.lease.now() >= until {
 		return false
 	}
 	m.lease.markAllowed(at)
@@ -194,62 +177,51 @@ func (m *Mount) hasLease() bool {
 }
 
 // leaseLoop keeps the lease valid, and detects that this mount was fenced.
-func (m *Mount) leaseLoop() {
-	limit := leaseTime
-	for silent := false; ; {
-		if !silent && !m.lease.valid() {
-			limit = time.Second // this process or its host slept: the volume may have dropped the mount
-		}
-		asked := m.lease.now()
-		ctx, cancel := context.WithTimeout(m.ctx, limit)
-		err := m.askServer(ctx, func(ctx context.Context) error {
-			_, err := m.client.Load().GetLastSeq(ctx)
+func (f *fencing) leaseLoop() {
+	for {
+		asked := f.m.lease.now()
+		ctx, cancel := context.WithTimeout(f.m.ctx, f.arbiter.Ask(asked))
+		err := f.m.askServer(ctx, func(ctx context.Context) error {
+			_, err := f.m.client.Load().GetLastSeq(ctx)
 			return err
 		})
 		cancel()
-		pause := time.Second
 		switch {
-		case m.ctx.Err() != nil || errors.Is(err, syscall.ECONNABORTED):
+		case f.m.ctx.Err() != nil || errors.Is(err, syscall.ECONNABORTED):
 			return
 		case errors.Is(err, errForgotten):
-			m.endFenced()
+			f.endFenced()
 			return
 		case err == nil:
-			m.lease.renew(asked)
-			pause = leaseRenewal
+			f.m.lease.renew(asked)
 		}
-		valid := m.lease.valid()
-		if err == nil && !valid {
-			continue // the answer is too old, the next one will not be
-		}
+		next := f.arbiter.Asked(f.now(), err == nil)
 		switch {
-		case valid && silent:
-			m.log.Info("a server answers again")
-		case !valid && !silent:
-			m.log.Warn("no server answers: writes wait until one does; see scoutfs quorum-status", "err", err)
+		case next.Changed && next.Silent:
+			f.m.log.Warn("no server answers: writes wait until one does; see scoutfs quorum-status", "err", err)
+		case next.Changed:
+			f.m.log.Info("a server answers again")
 		}
-		limit = min(2*limit, leaseTime)
-		silent = !valid
-		if silent && m.wasFenced() {
-			m.endFenced()
+		if next.Silent && f.wasFenced() {
+			f.endFenced()
 			return
 		}
 		select {
-		case <-m.ctx.Done():
+		case <-f.m.ctx.Done():
 			return
-		case <-m.lease.wanted:
-		case <-time.After(pause):
+		case <-f.m.lease.wanted:
+		case <-time.After(next.Pause):
 		}
 	}
 }
 
 // wasFenced reports whether the volume's list of mounts lacks this mount although it did not
 // unmount.
-func (m *Mount) wasFenced() bool { return !m.leaving.Load() && m.isForgotten() }
+func (f *fencing) wasFenced() bool { return !f.m.leaving.Load() && f.m.isForgotten() }
 
 // endFenced stops all I/O after the volume has dropped this mount: the mount's blocks may be in
 // use by other mounts.
-func (m *Mount) endFenced() { m.endAsFenced("the volume's list of mounts lacks it") }
+func (f *fencing) endFenced() { f.m.endAsFenced("the volume's list of mounts lacks it") }
 
 func (m *Mount) endAsFenced(why string) {
 	m.fencedOnce.Do(func() {

@@ -102,10 +102,8 @@ type Mount struct {
 	keys       *clusterkey.Ring
 	keeper     *reserve.Keeper // nil unless the volume is reserved
 	port       port
-	relay      relay
-	yielder    yielder
-	dead       syncs.Sample[[]format.Rid] // see isAnnounced
-	fileLocks  *filelock.Client           // nil if the kernel keeps them
+	fencing    *fencing
+	fileLocks  *filelock.Client // nil if the kernel keeps them
 	checks     *messages.Checks
 	release    chan struct{}                 // of capacity 1: wakes releaseLoop
 	server     atomic.Uint64                 // term of the server that the client contacted last
@@ -207,8 +205,12 @@ func prepare(o Options, next func(path string), opened func(*devices)) (m *Mount
 	})
 	m.revoker = revoker{engine: &m.engine, vol: &m.vol, await: m.awaitContinued}
 	m.fileLocks, m.checks = m.newFileLocks(), m.newChecks()
-	m.runner, m.relay.m = newServerRunner(m), m
-	m.lease.init(m.o.Host.SinceBoot)
+	m.fencing = newFencing(m)
+	m.runner = newServerRunner(m)
+	m.lease.init(m.fencing.arbiter, m.o.Host.SinceBoot)
+	if o.Inherit != nil {
+		m.fencing.arbiter.Inherit()
+	}
 	m.dev.meta.beforeWrite, m.dev.data.beforeWrite = m.mayWrite, m.mayWrite
 	m.dev.data.hasLease = m.hasLease
 	if m.IsSnapshot() {
@@ -323,7 +325,7 @@ func (m *Mount) bringUp(ctx context.Context) error {
 	m.startClient()
 	m.loops.Go(func() { m.releaseLoop(m.ctx) })
 	if !m.IsSnapshot() {
-		m.loops.Go(func() { m.announceLoop(m.ctx) })
+		m.loops.Go(func() { m.fencing.loop(m.ctx) })
 	}
 	err := m.openVolume(ctx)
 	if refusal := m.runner.refusal.Load(); err != nil && refusal != nil {
@@ -396,7 +398,7 @@ func (m *Mount) join(ctx context.Context) error {
 	if err := m.confirmPair(ctx); err != nil {
 		return err
 	}
-	m.loops.Go(m.leaseLoop)
+	m.loops.Go(m.fencing.leaseLoop)
 	m.loops.Go(m.pulseLoop)
 	m.loops.Go(m.overwriteLoop)
 	return nil
@@ -409,7 +411,7 @@ func (m *Mount) startQuorum(ctx context.Context) error {
 	}
 	agent, err := quorum.Start(ctx, quorum.Options{
 		Conn: conn, Dev: m.dev.meta, Super: &m.super, Slot: m.o.QuorumSlot, Rid: m.rid,
-		HeartbeatTimeout: m.live.heartbeatTimeout, Server: m.runner, Dead: m.knownDead,
+		HeartbeatTimeout: m.live.heartbeatTimeout, Server: m.runner, Dead: m.fencing.knownDead,
 		OnHeartbeat: m.leaderHeartbeat, Log: m.log, OnResignation: m.runner.noteResignation, Keys: m.keys,
 		SinceBoot: m.o.Host.SinceBoot,
 	})
@@ -422,7 +424,7 @@ func (m *Mount) startQuorum(ctx context.Context) error {
 		return fmt.Errorf("mount: %w", err)
 	}
 	m.agent.Store(agent)
-	m.loops.Go(func() { m.sweepLoop(m.ctx) })
+	m.loops.Go(func() { m.fencing.sweepLoop(m.ctx) })
 	return nil
 }
 

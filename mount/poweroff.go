@@ -8,9 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"scoutfs/format"
-	"scoutfs/quorum"
 )
 
 // The server holds back the farewell of a member that a majority needs. A host that shuts down
@@ -99,54 +96,10 @@ func (m *Mount) hasFollower() bool {
 }
 
 // announceOwnEnd follows the last write of a mount that leaves without an answer.
-func (m *Mount) announceOwnEnd() error {
-	if err := m.fenceBlocks().AddDead(m.rid); err != nil {
+func (f *fencing) announceOwnEnd() error {
+	if err := f.blocks().AddDead(f.m.rid); err != nil {
 		return fmt.Errorf("mount: all changes are committed, but the other hosts may have to fence this mount: %w", err)
 	}
-	m.log.Info("left without waiting for the other members")
+	f.m.log.Info("left without waiting for the other members")
 	return nil
-}
-
-// excusedSlots returns the slots whose votes this member does not need, as bits. There are none
-// unless a member has left at its shutdown, and this mount already belongs to the volume: the first
-// election after all hosts were off needs a majority.
-func (m *Mount) excusedSlots(st *quorum.Status) (slots uint16) {
-	blocks, err := quorum.Slots(m.dev.meta, &m.super)
-	if err != nil {
-		return 0
-	}
-	parted := false
-	for _, qb := range blocks {
-		rid := qb.Events[format.QuorumBegin].Rid
-		parted = parted || rid != 0 && !qb.InUse() && m.isAnnounced(rid)
-	}
-	if !parted {
-		return 0
-	}
-	if in, err := m.listed(m.rid); err != nil || !in {
-		return 0
-	}
-	for slot, qb := range blocks {
-		rid, p := qb.Events[format.QuorumBegin].Rid, st.Peers[slot]
-		in, err := m.listed(rid)
-		heard := p.SeenTerm != 0 && p.SeenAgo < silentAfter
-		if slot != st.Slot && (!qb.InUse() || m.knownDead(rid) || err == nil && !in && !heard) {
-			slots |= 1 << slot
-		}
-	}
-	return slots
-}
-
-// excuse updates the votes that the member needs. lacksServer says that no slot advertises one.
-func (m *Mount) excuse(lacksServer bool) {
-	a := m.agent.Load()
-	if a == nil {
-		return
-	}
-	var slots uint16
-	if lacksServer && m.lease.until.Load() != 0 {
-		st := a.Status()
-		slots = m.excusedSlots(&st)
-	}
-	a.Excuse(slots)
 }

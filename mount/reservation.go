@@ -137,8 +137,8 @@ func (m *Mount) initKeeper() {
 
 func (m *Mount) startKeeper() {
 	if m.keeper != nil {
-		go m.keeper.Watch(m.ctx) // an unmount does not wait for it: it writes nothing, and may hang
-		m.loops.Go(m.sweep)      // the keys of the earlier mounts are gone
+		go m.keeper.Watch(m.ctx)    // an unmount does not wait for it: it writes nothing, and may hang
+		m.loops.Go(m.fencing.sweep) // the keys of the earlier mounts are gone
 	}
 }
 

@@ -45,7 +45,8 @@ var _ quorum.Server = (*serverRunner)(nil)
 func newServerRunner(m *Mount) *serverRunner {
 	s := &serverRunner{m: m, rare: stats.NewRateLog(m.log)}
 	s.fences = server.NewFenceTable(server.FenceOptions{
-		Proof: m.knownDead, Fencer: localFencer{m}, Remedy: m.confirmCommand, Stay: m.staysLeader, Log: m.log,
+		Proof: m.fencing.knownDead, Fencer: localFencer{m}, Remedy: m.fencing.confirmCommand,
+		Stay: m.fencing.stays, Log: m.log,
 	})
 	return s
 }

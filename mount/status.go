@@ -246,7 +246,7 @@ func (t *statusTree) writeZoneBlocks(b []byte) error {
 // See doc/reference/interfaces.md#fence-requests.
 func (t *statusTree) fenceNodes() []*Node {
 	var nodes []*Node
-	list, answers := t.m.fenceRequests()
+	list, answers := t.m.fencing.requests()
 	for _, r := range list {
 		addr := func() string { answers.Seen(r.Rid); return dotted(r.Addr) }
 		nodes = append(nodes, dir(text.Hex16(r.Rid),
@@ -255,7 +255,7 @@ func (t *statusTree) fenceNodes() []*Node {
 			}),
 			// An agent reads this before it switches, and a relayed request outlasts the leader's.
 			file("fenced", func() string {
-				return strconv.FormatUint(boolNumber(r.Fenced || t.m.isAnnounced(r.Rid)), 10)
+				return strconv.FormatUint(boolNumber(r.Fenced || t.m.fencing.isAnnounced(r.Rid)), 10)
 			}).writable(func([]byte) error { return answers.MarkFenced(r.Rid) }),
 			file("error", func() string { return strconv.FormatUint(boolNumber(r.Error), 10) }).
 				writable(func([]byte) error { return answers.MarkError(r.Rid) }),

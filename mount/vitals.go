@@ -96,8 +96,8 @@ func (t *statusTree) vitals() *Vitals {
 		}
 	}
 	v.addSlots()
-	if until := t.m.lease.until.Load(); until != 0 {
-		v.Lease = new(max(time.Duration(until)-t.m.lease.now(), 0).Round(time.Millisecond).Seconds())
+	if a := t.m.fencing.arbiter; a.WasAccepted() {
+		v.Lease = new(max(a.LeaseEnd()-t.m.lease.now(), 0).Round(time.Millisecond).Seconds())
 	}
 	v.CommitsFailing = metricsOf(t.m.engine.Load(), (*txn.Engine).IsFailing)
 	v.LongestWait = metricsOf(t.m.vol.Load(), longestWaits)

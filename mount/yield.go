@@ -3,46 +3,93 @@
 package mount
 
 import (
-	"sync"
+	"slices"
+	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/fence/arbiter"
 	"scoutfs/internal/fence/proof"
-	"scoutfs/internal/fence/stamp"
 	"scoutfs/quorum"
+	"scoutfs/server"
 )
 
-// yielder keeps one of two members that do not hear each other from taking the lead, unless
-// that can help. See doc/guide/fencing.md#when-a-fence-fails.
-type yielder struct {
-	unfenced sync.Map    // has the rids for which a request of this mount's server has failed
-	seen     stamp.Stamp // of the goroutine that calls keepYielding
+// This file collects the facts by which the arbiter decides which member should lead.
+
+// yields reports whether one of two members that do not hear each other leaves the lead to the
+// other one. It may block on the device.
+func (f *fencing) yields() bool {
+	leader := f.m.stampPair().Latest()
+	if !f.arbiter.Stamped(leader.Rid, leader.Beat) {
+		return false
+	}
+	joined, err := f.m.listed(f.m.rid)
+	facts := arbiter.Rivalry{Newcomer: err == nil && !joined, HasMeans: f.hasMeans(int(leader.Slot))}
+	return f.arbiter.Yields(f.now(), facts)
 }
 
-// keepYielding is called once a second. It may block on the device.
-func (m *Mount) keepYielding() {
-	a := m.agent.Load()
+// hasMeans reports whether the disks or the fence daemon of this host can fence a member.
+func (f *fencing) hasMeans(slot int) bool {
+	addr, _ := quorum.SlotAddr(&f.m.super.Quorum, slot)
+	dir := f.m.o.RunDir
+	return f.m.keeper != nil ||
+		proof.DaemonRuns.IsSet(dir) && !proof.AgentRefused.IsSet(dir) && proof.ReadReach(dir).Has(addr.Addr().String())
+}
+
+// stays reports whether this mount keeps leading although a request has failed.
+func (f *fencing) stays(r server.FenceStatus) bool {
+	s := f.m.status.clusterStatus()
+	follows := func(rid string) bool {
+		return slices.ContainsFunc(s.Slots, func(x SlotState) bool { return x.Rid == rid && x.State == SlotFollower })
+	}
+	facts := arbiter.Impasse{Age: time.Since(r.Created)}
+	for _, q := range s.Fencing {
+		if !q.Answers && q.Reason != server.ReasonLeader && follows(q.Rid) {
+			facts.LockedOut++
+		}
+	}
+	facts.OldMember = slices.ContainsFunc(f.m.keys.Blocks().Members(&f.m.super.Quorum), func(o clusterkey.Member) bool {
+		return !o.KnowsKeys() && o.Addr.Addr() == r.Addr && o.Rid != r.Rid && follows(text.Hex16(o.Rid))
+	})
+	return f.arbiter.Stays(facts)
+}
+
+// excuse updates the votes that the member needs. lacksServer says that no slot advertises one.
+func (f *fencing) excuse(lacksServer bool) {
+	a := f.m.agent.Load()
 	if a == nil {
 		return
 	}
-	a.KeepYielding(func() bool {
-		before, now := m.yielder.seen, m.stampPair().Latest()
-		m.yielder.seen = now
-		if now.Rid != before.Rid || now.Beat <= before.Beat {
-			return false // the leader may be dead
-		}
-		// A mount that has not joined has no locks, and may replace one that was just fenced.
-		joined, err := m.listed(m.rid)
-		return err == nil && !joined || m.lease.valid() || !m.mayFence(now.Rid, int(now.Slot))
-	})
+	var slots uint16
+	if lacksServer && f.arbiter.WasAccepted() {
+		st := a.Status()
+		slots = f.excusedSlots(&st)
+	}
+	a.Excuse(slots)
 }
 
-// mayFence reports whether this mount might get a member fenced if it led. The first attempt always
-// might, since any program can answer a request.
-func (m *Mount) mayFence(rid format.Rid, slot int) bool {
-	if _, failed := m.yielder.unfenced.Load(rid); !failed || m.keeper != nil {
-		return true
+func (f *fencing) excusedSlots(st *quorum.Status) uint16 {
+	blocks, err := quorum.Slots(f.m.dev.meta, &f.m.super)
+	if err != nil {
+		return 0
 	}
-	addr, _ := quorum.SlotAddr(&m.super.Quorum, slot)
-	return proof.DaemonRuns.IsSet(m.o.RunDir) && !proof.AgentRefused.IsSet(m.o.RunDir) &&
-		proof.ReadReach(m.o.RunDir).Has(addr.Addr().String())
+	var slots []arbiter.Slot
+	for nr, qb := range blocks {
+		s := arbiter.Slot{Nr: nr, Rid: qb.Events[format.QuorumBegin].Rid, InUse: qb.InUse()}
+		s.Announced = s.Rid != 0 && !s.InUse && f.isAnnounced(s.Rid)
+		slots = append(slots, s)
+	}
+	if !arbiter.HasParted(slots) {
+		return 0 // the other facts would cost reads at each election
+	}
+	for i := range slots {
+		s := &slots[i]
+		in, err := f.m.listed(s.Rid)
+		s.Unlisted = err == nil && !in
+		s.Dead = s.InUse && f.knownDead(s.Rid)
+		s.Heard = st.Peers[s.Nr].SeenTerm != 0 && st.Peers[s.Nr].SeenAgo < silentAfter
+	}
+	in, err := f.m.listed(f.m.rid)
+	return arbiter.Excused(st.Slot, err == nil && in, slots)
 }

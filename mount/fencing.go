@@ -1,0 +1,57 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount
+
+import (
+	"context"
+	"time"
+
+	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/fence/arbiter"
+	"scoutfs/internal/fence/proof"
+	"scoutfs/quorum"
+)
+
+// fencingPoll is how often a mount looks for deaths on its host, and for requests to pass on.
+const fencingPoll = time.Second
+
+// fencing collects the facts for the mount's [arbiter.Machine], and carries out its decisions.
+type fencing struct {
+	m       *Mount
+	arbiter *arbiter.Machine
+	now     func() time.Duration       // see [Host]
+	dead    syncs.Sample[[]format.Rid] // see deadMounts
+}
+
+func newFencing(m *Mount) *fencing {
+	return &fencing{m: m, arbiter: arbiter.New(m.rid, quorum.VotesNeeded(m.slotCount())), now: m.o.Host.SinceBoot}
+}
+
+func (f *fencing) blocks() proof.Blocks { return proof.BlocksOf(f.m.dev.meta, &f.m.super) }
+
+// loop does the steps that may block on the device.
+func (f *fencing) loop(ctx context.Context) {
+	if f.m.o.QuorumSlot != NoSlot && f.m.slotCount() == 1 {
+		return
+	}
+	tick := time.NewTicker(fencingPoll)
+	defer tick.Stop()
+	for {
+		if !f.m.isLeader() { // a leader reads the registry itself
+			if err := f.announce(); err != nil && ctx.Err() == nil {
+				f.m.runner.rare.Warn("announce", "cannot tell the other hosts that a mount is dead: check the devices "+
+					"(dmesg, multipath -ll)", "err", err)
+			}
+		}
+		if a := f.m.agent.Load(); a != nil {
+			f.relay(a)
+			a.KeepYielding(f.yields)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
