@@ -103,6 +103,7 @@ var Checks = []Check{
 	{"data_write_failed", Warning, "file data could not be written since this mount began", dataWriteFailed},
 	{"server_not_ready", Warning, "the server starts, stops, waits for mounts to come back, or does not answer",
 		serverNotReady},
+	{"no_majority", Warning, "this mount leads, but hears too few members to fence a host", noMajority},
 	{"member_unresponsive", Warning, "a quorum member does not answer", memberUnresponsive},
 	{"member_unreachable", Warning, "a quorum member receives no UDP from a member that runs", memberUnreachable},
 	{"quorum_at_risk", Warning, "the loss of one more member, or of one host, stops the volume", quorumAtRisk},
@@ -233,7 +234,14 @@ func fenceWaiting(f *Facts, found report) {
 	const remedy = "first switch that host off, or run scoutfs fence %[1]s there with success; only then confirm here"
 	v, known := f.Vitals, make(map[string]bool)
 	for _, r := range v.Cluster.Fencing {
-		if known[r.Rid] = true; !r.Fenced && !r.Answers {
+		known[r.Rid] = true
+		switch {
+		case r.Fenced || r.Answers:
+		case r.File == "":
+			found(r.Confirm, "mount %s of host %s does not answer, and programs wait; the leader fences no host until "+
+				"a majority of %d members has answered for 45 s: check the network; if the mount is lost, "+remedy,
+				r.Rid, r.Address, v.Cluster.VotesNeeded)
+		default:
 			found(r.Confirm, "mount %s of host %s has to be fenced (%s, %d s ago), and programs wait: "+remedy, r.Rid,
 				r.Address, r.Reason, r.Elapsed)
 		}

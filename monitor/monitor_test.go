@@ -76,6 +76,13 @@ func TestCodes(t *testing.T) {
 			v.Cluster.LeaderSlot, v.Cluster.Server, v.Space, v.Mounts[2].Answers = nil, nil, nil, false
 		}},
 		{"fence_waiting", func(_ *Facts, v v) { v.Cluster.Fencing = []mount.FenceState{{Confirm: "confirm"}} }},
+		{"fence_waiting", func(_ *Facts, v v) { v.Cluster.Fencing = []mount.FenceState{{File: "f", Confirm: "c"}} }},
+		{"no_majority", func(_ *Facts, v v) {
+			v.Cluster.Slot = new(0)
+			v.Cluster.Slots[1].State = mount.SlotSilent
+			v.Cluster.Slots[2].State = mount.SlotUnmounted
+			v.Mounts[1].Answers = false
+		}},
 		{"", func(_ *Facts, v v) { v.Cluster.Fencing = []mount.FenceState{{Fenced: true}, {Answers: true}} }},
 		{"fence_waiting", func(_ *Facts, v v) { v.Mounts[1].Disconnected = true }},
 		{"", func(_ *Facts, v v) {
@@ -166,6 +173,9 @@ func TestCodes(t *testing.T) {
 			found = slices.DeleteFunc(found, func(f Finding) bool { return f.Code == "archive_no_agent" })
 		}
 		if c.code == "member_unresponsive" && len(found) == 2 && found[1].Code == "quorum_at_risk" { // its consequence
+			found = found[:1]
+		}
+		if c.code == "no_majority" && len(found) == 3 { // the silent member causes the two findings above
 			found = found[:1]
 		}
 		if len(found) != 1 || found[0].Code != c.code || found[0].Severity != worst || found[0].Command == "" ||

@@ -59,6 +59,29 @@ func memberUnreachable(f *Facts, found report) {
 	}
 }
 
+// noMajority leaves slots that are merely not mounted to [quorumAtRisk].
+func noMajority(f *Facts, found report) {
+	v := f.Vitals
+	c := &v.Cluster
+	if c.Slot == nil || c.LeaderSlot == nil || *c.Slot != *c.LeaderSlot || f.Older {
+		return
+	}
+	up := 0
+	var silent []string
+	for _, s := range c.Slots {
+		if isSlotUp(v, &s) {
+			up++
+		} else if s.State == mount.SlotSilent {
+			silent = append(silent, s.Address)
+		}
+	}
+	if up < c.VotesNeeded && silent != nil {
+		found(f.command("quorum-status -p"), "this leader hears %d of the %d members, and waits for a majority of %d "+
+			"before it fences a host: check the network and the hosts of %s", up, len(c.Slots), c.VotesNeeded,
+			strings.Join(silent, ", "))
+	}
+}
+
 // whyNoLeader names the cause as far as the mount can tell it, and the ports that it depends on.
 func whyNoLeader(v *mount.Vitals) string {
 	c := &v.Cluster

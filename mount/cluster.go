@@ -95,7 +95,9 @@ type FenceState struct {
 	Fenced  bool   `json:"fenced"`
 	Error   bool   `json:"error"`
 	Answers bool   `json:"answers"` // the mount reconnected, and continues unless the agent succeeds
-	File    string `json:"file"`    // writing 1 to it confirms that the mount can write no more
+	// Writing 1 to File confirms that the mount can write no more. File is empty while the leader
+	// holds the request back, for lack of a majority.
+	File string `json:"file"`
 	// Confirm is the command that confirms it, also for later servers.
 	Confirm string `json:"confirm"`
 }
@@ -310,10 +312,14 @@ func (t *statusTree) clusterStatus() ClusterStatus {
 	s.Late = t.lateLocks()
 	s.Fencing = []FenceState{}
 	for _, r := range t.m.runner.fences.List() {
+		file := t.m.fencing.requestFile(r.Rid)
+		if t.m.fencing.holds(r) {
+			file = ""
+		}
 		s.Fencing = append(s.Fencing, FenceState{
 			Rid: text.Hex16(r.Rid), Address: dotted(r.Addr), Reason: r.Reason,
 			Elapsed: int(time.Since(r.Created).Seconds()), Fenced: r.Fenced, Error: r.Error, Answers: r.Answers,
-			File: t.m.fencing.requestFile(r.Rid), Confirm: t.m.fencing.confirmCommand(r.Rid),
+			File: file, Confirm: t.m.fencing.confirmCommand(r.Rid),
 		})
 	}
 	return s

@@ -74,11 +74,23 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 	}
 }
 
+// MembersAnswer is for the server.
+func (f localFencer) MembersAnswer(n int) { f.m.fencing.arbiter.Probed(f.m.fencing.now(), n) }
+
+// Holds is for the server.
+func (f localFencer) Holds(s server.FenceStatus) bool { return f.m.fencing.holds(s) }
+
 // logRequest logs what a fence request waits for, and what the administrator can do.
 func (f localFencer) logRequest(log *slog.Logger, r server.Request) {
 	if v, e := f.m.registry.Judge(r.Rid, f.m.dev.metaFile, f.m.dev.dataFile); v != proof.Unknown {
 		log.Warn("a mount of this host still has to be ended: if its process stays, check the devices (dmesg, "+
 			"multipath -ll)", "pid", e.PID, "dir", e.Dir)
+		return
+	}
+	if !f.m.fencing.isBacked() {
+		log.Warn("this mount is not fenced until a majority of the members has answered for a while: check the "+
+			"network, or make sure that the mount cannot write any more, then run the command on this host",
+			"command", f.m.fencing.confirmCommand(r.Rid))
 		return
 	}
 	if f.m.keeper != nil && f.m.keeper.CanFence(reserve.Key(r.Rid)) {

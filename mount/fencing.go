@@ -11,6 +11,7 @@ import (
 	"scoutfs/internal/fence/arbiter"
 	"scoutfs/internal/fence/proof"
 	"scoutfs/quorum"
+	"scoutfs/server"
 )
 
 // fencingPoll is how often a mount looks for deaths on its host, and for requests to pass on.
@@ -29,6 +30,30 @@ func newFencing(m *Mount) *fencing {
 }
 
 func (f *fencing) blocks() proof.Blocks { return proof.BlocksOf(f.m.dev.meta, &f.m.super) }
+
+func requestOf(s server.FenceStatus) arbiter.Request {
+	return arbiter.Request{
+		Request: proof.NewRequest(s.Rid, s.Addr, s.Reason),
+		Failed:  s.Failures > 0, Fenced: s.Fenced, Answers: s.Answers, Stalled: s.Stalled, Seen: s.Seen,
+	}
+}
+
+// holds reports whether a request of this mount's server is kept from agents and disks.
+func (f *fencing) holds(s server.FenceStatus) bool { return f.arbiter.Holds(f.now(), requestOf(s)) }
+
+func (f *fencing) isBacked() bool { return f.arbiter.Standing(f.now()) == arbiter.Backed }
+
+// awaitBacking returns true when this member may fence, and false when ctx is done.
+func (f *fencing) awaitBacking(ctx context.Context) bool {
+	for !f.isBacked() {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(fencingPoll):
+		}
+	}
+	return ctx.Err() == nil
+}
 
 // loop does the steps that may block on the device.
 func (f *fencing) loop(ctx context.Context) {

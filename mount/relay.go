@@ -34,12 +34,9 @@ func (f *fencing) relay(a *quorum.Agent) {
 func (f *fencing) publish(term format.Term) {
 	var requests []arbiter.Request
 	for _, s := range f.m.runner.fences.List() {
-		requests = append(requests, arbiter.Request{
-			Request: proof.NewRequest(s.Rid, s.Addr, s.Reason),
-			Failed:  s.Failures > 0, Fenced: s.Fenced, Answers: s.Answers || s.Stalled,
-		})
+		requests = append(requests, requestOf(s))
 	}
-	list, write := f.arbiter.Lead(term, requests)
+	list, write := f.arbiter.Lead(f.now(), term, requests)
 	if !write {
 		return
 	}
@@ -54,7 +51,7 @@ func (f *fencing) publish(term format.Term) {
 // relayed returns the requests that a follower shows.
 func (f *fencing) relayed() (list []server.FenceStatus) {
 	now := f.now()
-	for _, q := range f.arbiter.Shown() {
+	for _, q := range f.arbiter.Shown(now) {
 		list = append(list, server.FenceStatus{
 			Request: server.Request{Rid: q.Rid, Addr: q.Addr(), Reason: q.Reason()},
 			Created: time.Now().Add(q.Created - now), Error: now < q.Retry,
@@ -75,7 +72,7 @@ func (f *fencing) requests() ([]server.FenceStatus, fenceAnswers) {
 	if list := f.relayed(); len(list) > 0 && !f.m.isLeader() {
 		return list, f
 	}
-	return f.m.runner.fences.List(), f.m.runner.fences
+	return slices.DeleteFunc(f.m.runner.fences.List(), f.holds), f.m.runner.fences
 }
 
 // Seen implements [fenceAnswers] on a follower.

@@ -167,13 +167,16 @@ func (f localFencer) IsSilentLeader(rid format.Rid) bool {
 // calls the fence daemon. It tries until ctx ends, unless the disks cannot fence this mount.
 func (f localFencer) fenceByDisks(ctx context.Context, r server.Request, log *slog.Logger) bool {
 	key := reserve.Key(r.Rid)
-	if f.m.keeper == nil || !key.IsMount() {
+	if f.m.keeper == nil || !key.IsMount() || !f.m.fencing.awaitBacking(ctx) {
 		return false
 	}
-	f.m.runner.fences.Seen(r.Rid) // a response of the mount comes too late once a disk has dropped its key
 	late := time.AfterFunc(fenceTimeout, f.m.o.OnFence)
 	defer late.Stop()
 	for first := true; ; first = false {
+		if !f.m.fencing.awaitBacking(ctx) {
+			return false
+		}
+		f.m.runner.fences.Seen(r.Rid) // a response of the mount comes too late once a disk has dropped its key
 		var err error
 		if check := f.m.runner.leaderCheck(); check != nil {
 			err = check() // a leader that was replaced must not fence its successor

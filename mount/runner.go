@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/stats"
+	"scoutfs/internal/fence/arbiter"
 	"scoutfs/internal/fence/stamp"
 	"scoutfs/quorum"
 	"scoutfs/server"
@@ -76,6 +77,12 @@ func (s *serverRunner) Stop() {
 		s.st = quorum.Stopping
 		s.cancel()
 	}
+}
+
+// MembersConfirm is for the quorum agent.
+func (s *serverRunner) MembersConfirm(n int, serves bool) {
+	f := s.m.fencing
+	f.arbiter.Heard(f.now(), arbiter.Datagrams{Members: n, Serves: serves, Timeout: s.m.live.heartbeatTimeout()})
 }
 
 // change sets the state and notifies the agent.

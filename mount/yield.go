@@ -37,22 +37,19 @@ func (f *fencing) hasMeans(slot int) bool {
 		proof.DaemonRuns.IsSet(dir) && !proof.AgentRefused.IsSet(dir) && proof.ReadReach(dir).Has(addr.Addr().String())
 }
 
-// stays reports whether this mount keeps leading although a request has failed.
+// stays reports whether this mount keeps leading although a request has failed or is held back.
 func (f *fencing) stays(r server.FenceStatus) bool {
+	if f.holds(r) {
+		return !f.arbiter.LocksOut()
+	}
 	s := f.m.status.clusterStatus()
 	follows := func(rid string) bool {
 		return slices.ContainsFunc(s.Slots, func(x SlotState) bool { return x.Rid == rid && x.State == SlotFollower })
 	}
-	facts := arbiter.Impasse{Age: time.Since(r.Created)}
-	for _, q := range s.Fencing {
-		if !q.Answers && q.Reason != server.ReasonLeader && follows(q.Rid) {
-			facts.LockedOut++
-		}
-	}
-	facts.OldMember = slices.ContainsFunc(f.m.keys.Blocks().Members(&f.m.super.Quorum), func(o clusterkey.Member) bool {
+	oldMember := slices.ContainsFunc(f.m.keys.Blocks().Members(&f.m.super.Quorum), func(o clusterkey.Member) bool {
 		return !o.KnowsKeys() && o.Addr.Addr() == r.Addr && o.Rid != r.Rid && follows(text.Hex16(o.Rid))
 	})
-	return f.arbiter.Stays(facts)
+	return arbiter.Stays(time.Since(r.Created), oldMember)
 }
 
 // excuse updates the votes that the member needs. lacksServer says that no slot advertises one.

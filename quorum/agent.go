@@ -332,6 +332,7 @@ func (a *Agent) run() error {
 func (a *Agent) round() error {
 	led := a.leader.Load()
 	a.input()
+	a.reportMembers()
 	if err := a.perform(); err != nil || a.isDone() || a.aborted.Load() {
 		return err
 	}

@@ -188,6 +188,7 @@ type Core struct {
 	yield        time.Duration // as backoffUntil, until a message of the other member arrives; 0: it has
 	lastEvent    int
 	excused      uint16 // see [Agent.Excuse]
+	extended     uint16 // slots that have sent a type that the original does not know
 
 	sent, recv [format.QuorumSlots]peerMsg
 	seen       [format.QuorumSlots]peerMsg // of any type
@@ -632,6 +633,8 @@ func (c *Core) note(now time.Duration, m Msg) {
 	}
 	if m.Type < msgPresent {
 		c.recv[m.From] = c.seen[m.From]
+	} else {
+		c.extended |= 1 << m.From
 	}
 	switch m.Type {
 	case format.QuorumMsgHeartbeat:

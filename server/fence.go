@@ -27,9 +27,9 @@ type FenceOptions struct {
 	// Remedy is the command by which an administrator confirms that a mount is dead when it
 	// could not be fenced. May be nil.
 	Remedy func(format.Rid) string
-	// Stay is asked while a request has failed. If it returns true, the server keeps running and
-	// renews the request. Otherwise, or if Stay is nil, the server stops, so that another one
-	// tries.
+	// Stay is asked while a request has failed, or a mount holds it back. If it returns true, the
+	// server keeps running and renews the request. Otherwise, or if Stay is nil, the server stops,
+	// so that another one tries.
 	Stay func(FenceStatus) bool
 	Log  *slog.Logger // nil: none
 }
@@ -78,18 +78,22 @@ func (f *FenceTable) List() []FenceStatus {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	list := make([]FenceStatus, 0, len(f.fences))
-	for rid, r := range f.fences {
-		q := f.table.Fence(rid)
-		s := FenceStatus{Request: r.Request, Created: r.created, Seen: q.Seen, Failures: r.failures,
-			Fenced: f.table.State(rid) == membership.Fenced,
-			Error:  q.Answer == membership.Failed, Answers: q.Answer == membership.Responds}
-		s.Stalled = q.Stalled
-		list = append(list, s)
+	for _, r := range f.fences {
+		list = append(list, f.statusLocked(r))
 	}
 	slices.SortFunc(list, func(a, b FenceStatus) int {
 		return cmp.Or(a.Created.Compare(b.Created), cmp.Compare(a.Rid, b.Rid))
 	})
 	return list
+}
+
+func (m *members) statusLocked(r *fencing) FenceStatus {
+	q := m.table.Fence(r.Rid)
+	s := FenceStatus{Request: r.Request, Created: r.created, Seen: q.Seen, Failures: r.failures,
+		Fenced: m.table.State(r.Rid) == membership.Fenced,
+		Error:  q.Answer == membership.Failed, Answers: q.Answer == membership.Responds}
+	s.Stalled = q.Stalled
+	return s
 }
 
 // Changed is closed at the next change of the table.
@@ -138,8 +142,22 @@ func (m *members) runFencer(r *fencing) {
 	m.answered(r, err == nil)
 }
 
-// fenceExpired turns a request without an answer into an error.
+// isHeld reports whether the fencer keeps a request from agents and disks.
+func (m *members) isHeld(r FenceStatus) bool {
+	fencer, ok := m.o.Fencer.(clusterFencer)
+	return ok && fencer.Holds(r)
+}
+
+// fenceExpired turns a request without an answer into an error, unless no agent could see it.
 func (m *members) fenceExpired(r *fencing) {
+	m.mu.RLock()
+	s := m.statusLocked(r)
+	isOpen := m.fences[r.Rid] == r
+	m.mu.RUnlock()
+	if isOpen && !s.Seen && m.isHeld(s) {
+		r.timer.Reset(fenceTimeout)
+		return
+	}
 	if query(m, r.Rid, (*membership.Table).Fence).Answer == membership.Requested {
 		m.o.Log.Error("fence request was not answered in time: check scoutfs fenced on this host, "+
 			"and see scoutfs quorum-status", "rid", ridString(r.Rid))
@@ -159,7 +177,8 @@ func (m *members) fenceExpired(r *fencing) {
 // mount after it has lost it.
 func (s *Server) givesUp(r FenceStatus) bool {
 	stay := s.members.o.Stay
-	return r.Error && !r.Fenced && (stay == nil || r.Rid == s.o.Rid || !stay(r))
+	isStuck := r.Error || s.members.isHeld(r)
+	return isStuck && !r.Fenced && (stay == nil || r.Rid == s.o.Rid || !stay(r))
 }
 
 // renew lets agents try a failed request again.

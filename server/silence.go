@@ -13,9 +13,15 @@ import (
 	"scoutfs/server/membership"
 )
 
-// diskFencer is a [Fencer] that can have the disks refuse a mount's writes. Such a fence is certain
-// and harms no host, so the server need not wait for connections to time out.
-type diskFencer interface {
+// clusterFencer is the [Fencer] of a mount. It needs a majority of the members, and may be able to
+// have the disks refuse a mount's writes. Such a fence is certain and harms no host, so the server
+// need not wait for connections to time out.
+type clusterFencer interface {
+	// MembersAnswer gets the number of members that answer probes, with the server's own one. It
+	// does not block.
+	MembersAnswer(n int)
+	// Holds reports whether a request is kept from agents and disks for now. It does not block.
+	Holds(FenceStatus) bool
 	// SilenceLimit is how long the mount may leave the server without a response, or 0 if the disks
 	// cannot fence it. It does not block.
 	SilenceLimit(rid format.Rid) time.Duration
@@ -32,11 +38,12 @@ var silencePeriod = syncs.Scaled(time.Second)
 // majority.
 const lateAnswer = 3
 
-// silenceWatch has mounts fenced that the disks can fence and that do not respond, whatever the
-// state of their connections. See doc/design/fencing.md#reservations.
+// silenceWatch counts the members that respond. It also has mounts fenced that the disks can fence
+// and that do not respond, whatever the state of their connections. See
+// doc/design/fencing.md#reservations.
 type silenceWatch struct {
-	s     *Server
-	disks diskFencer
+	s      *Server
+	fencer clusterFencer
 
 	mu     sync.Mutex
 	mounts map[format.Rid]*silence // +checklocks:mu
@@ -50,11 +57,11 @@ type silence struct {
 }
 
 func (s *Server) silenceLoop() {
-	disks, ok := s.members.o.Fencer.(diskFencer)
-	if !ok || !disks.HasReservation() {
+	fencer, ok := s.members.o.Fencer.(clusterFencer)
+	if !ok || !fencer.HasReservation() && votesNeeded(s.o.Super) == 1 {
 		return
 	}
-	w := &silenceWatch{s: s, disks: disks, mounts: make(map[format.Rid]*silence)}
+	w := &silenceWatch{s: s, fencer: fencer, mounts: make(map[format.Rid]*silence)}
 	tick := time.NewTicker(silencePeriod)
 	defer tick.Stop()
 	for {
@@ -81,11 +88,14 @@ func (w *silenceWatch) period() (ask, overdue []format.Rid) {
 	slices.Sort(rids)
 	rids = slices.Compact(rids)
 	members := queryAll(s.members, (*membership.Table).Members)
+	if !w.fencer.HasReservation() {
+		rids = slices.DeleteFunc(rids, func(rid format.Rid) bool { return !slices.Contains(members, rid) })
+	}
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	mounts := make(map[format.Rid]*silence, len(rids))
-	heard, unheard := 1, 0 // members
+	heard := 1 // members
 	for _, rid := range rids {
 		m := w.mounts[rid]
 		if m == nil {
@@ -95,26 +105,24 @@ func (w *silenceWatch) period() (ask, overdue []format.Rid) {
 		if m.missed++; !m.asking {
 			m.asking, ask = true, append(ask, rid)
 		}
-		switch {
-		case !slices.Contains(members, rid):
-		case m.missed < lateAnswer:
+		if slices.Contains(members, rid) && m.missed < lateAnswer {
 			heard++
-		default:
-			unheard++
 		}
 	}
 	w.mounts = mounts
-	// A leader that is cut off must not fence the majority, which is about to elect another one.
-	votes := votesNeeded(s.o.Super)
-	cutOff := heard < votes && unheard >= votes
+	w.fencer.MembersAnswer(heard)
+	if !w.fencer.HasReservation() {
+		return ask, nil
+	}
+	cutOff := heard < votesNeeded(s.o.Super)
 	for _, rid := range rids {
 		m := mounts[rid]
 		if m.blamed++; cutOff {
 			m.blamed = 0
 		}
-		limit := w.disks.SilenceLimit(rid)
+		limit := w.fencer.SilenceLimit(rid)
 		// A leader without a network can still record that it has stopped. Its time is over too.
-		if s.members.state(rid) == membership.Returning && w.disks.IsSilentLeader(rid) {
+		if s.members.state(rid) == membership.Returning && w.fencer.IsSilentLeader(rid) {
 			limit = min(limit, silencePeriod)
 		}
 		if limit > 0 && time.Duration(m.blamed-1)*silencePeriod >= limit {

@@ -28,6 +28,7 @@ type blow struct {
 	heal    func(r *rack, v *volume) // may be nil
 	lasts   time.Duration
 	chance  bool
+	returns bool // the second victim mounts again, since a member alone wins no election and runs no agent
 }
 
 func kill(_ *rack, v *volume) { _ = syscall.Kill(v.pid(), syscall.SIGKILL) }
@@ -54,18 +55,18 @@ var hostBlows = []blow{
 		lasts: scaled(8 * time.Second),
 	},
 	{name: "client killed", clients: 1, hit: kill},
-	{name: "both clients killed", clients: 2, hit: kill},
+	{name: "both clients killed", clients: 2, hit: kill, returns: true},
 	{name: "client cut off", clients: 1, hit: (*rack).cut, heal: (*rack).join},
 	{name: "client stopped, fenced and continued", clients: 1, hit: stop, heal: wake},
 	{name: "leader cut off", leader: true, hit: (*rack).cut, heal: (*rack).join},
-	{name: "leader and client killed", leader: true, clients: 1, hit: kill},
+	{name: "leader and client killed", leader: true, clients: 1, hit: kill, returns: true},
 }
 
 // localBlows are failures of mounts on one host, which has proof of every death.
 var localBlows = []blow{
 	{name: "leader killed", leader: true, hit: kill},
 	{name: "client killed", clients: 1, hit: kill},
-	{name: "leader and client killed", leader: true, clients: 1, hit: kill},
+	{name: "leader and client killed", leader: true, clients: 1, hit: kill, returns: true},
 	{name: "both clients killed", clients: 2, hit: kill},
 	{name: "leader stopped", leader: true, hit: stop},
 	{name: "leader stopped for a moment", leader: true, hit: stop, heal: wake, lasts: time.Second},
@@ -167,7 +168,7 @@ func (d *death) round(seed uint64, n int, b *blow) {
 		b.hit(d.rack, v)
 	}
 	var wg sync.WaitGroup
-	if len(rest) < 2 && b.leader && b.lasts == 0 { // one member alone cannot elect a leader
+	if b.returns {
 		wg.Go(func() { d.revive(victims[1], loads[victims[1]]) })
 	}
 	if b.lasts > 0 {

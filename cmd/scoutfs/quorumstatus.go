@@ -180,6 +180,11 @@ func printCluster(w io.Writer, s *mount.ClusterStatus) error {
 		switch {
 		case f.Fenced:
 			fmt.Fprintf(&b, "fenced: mount %s of host %s, its space is being taken back\n", f.Rid, f.Address)
+		case f.File == "" && !f.Answers:
+			fmt.Fprintf(&b, "to be fenced since %d s: mount %s of host %s (%s)\n"+
+				"  the leader waits until a majority of the members has answered for 45 s: check the network, or\n"+
+				"  make sure that it cannot write any more, then run here: %s\n",
+				f.Elapsed, f.Rid, f.Address, f.Reason, f.Confirm)
 		case f.Error:
 			fmt.Fprintf(&b, "not fenced: mount %s of host %s; the server asks again\n"+
 				"  make sure that it cannot write any more, then run here: %s\n", f.Rid, f.Address, f.Confirm)

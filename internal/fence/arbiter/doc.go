@@ -5,9 +5,18 @@
 // Times are those of one clock that also counts while the host sleeps.
 //
 //	lease.go     until when this mount may write, and when it asks a server again
+//	majority.go  whether this member may have other hosts fenced
 //	announce.go  which deaths this mount tells the other hosts
 //	relay.go     which requests a leader passes on, and which ones a follower shows
 //	lead.go      whether a leader stays, a member yields, or a vote is not needed
+//
+// A member has one [Standing], and shows requests to agents and disks only while it is BACKED:
+//
+//	         a majority, after an outage             45 s
+//	CUT OFF -----------------------------> SETTLING ------> BACKED
+//	 |  ^                                     |              |  ^
+//	 |  '------------- no majority -----------'--------------'  |
+//	 '---------------- a majority, after a short lapse ---------'
 //
 // The server decides in package membership which mounts have to be fenced, and package proof
 // decides whether a mount is dead. No decision of this package lets the server reclaim a mount, so

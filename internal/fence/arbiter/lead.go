@@ -13,23 +13,19 @@ import (
 // oldMemberWait is the least age of a request for which a leader gives way to an earlier release.
 var oldMemberWait = syncs.Scaled(30 * time.Second)
 
-// Impasse has the facts about a request that gets no mount fenced.
-type Impasse struct {
-	Age       time.Duration
-	LockedOut int  // members that are alive and cannot connect
-	OldMember bool // a member of an earlier release follows on the host of the lost mount
+// LocksOut reports whether a majority follows this leader by datagrams, but cannot connect to it.
+// These members may reach each other, as behind a firewall, so the leader gives way when it holds a
+// request back.
+func (m *Machine) LocksOut() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.majority.locked
 }
 
-// Stays reports whether this mount keeps leading. It gives way only if another leader would do
-// better. See doc/guide/fencing.md#when-a-fence-fails.
-func (m *Machine) Stays(i Impasse) bool {
-	// Members that are alive and cannot connect may reach each other, as behind a firewall.
-	if i.LockedOut >= max(m.votes, 2) {
-		return false
-	}
-	// An earlier release uses its proof only when it leads.
-	return i.Age < oldMemberWait || !i.OldMember
-}
+// Stays reports whether a leader keeps leading although a request of some age has failed. oldMember
+// says that a member of an earlier release follows on the host of the lost mount. Such a member
+// uses its proof only when it leads. See doc/guide/fencing.md#when-a-fence-fails.
+func Stays(age time.Duration, oldMember bool) bool { return age < oldMemberWait || !oldMember }
 
 type stamp struct {
 	rid  format.Rid

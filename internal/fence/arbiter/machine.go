@@ -19,6 +19,7 @@ type Machine struct {
 
 	mu       sync.Mutex
 	lease    lease               // +checklocks:mu
+	majority majority            // +checklocks:mu
 	relay    relay               // +checklocks:mu
 	stamp    stamp               // +checklocks:mu; the last one that this mount has read
 	settled  map[format.Rid]bool // +checklocks:mu; dead mounts that no server waits for

@@ -33,7 +33,9 @@ type Request struct {
 	proof.Request
 	Failed  bool // at least once
 	Fenced  bool
-	Answers bool // the mount responds, although its devices may not
+	Answers bool // the mount is back
+	Stalled bool // the mount responds, but its devices hang
+	Seen    bool // an agent may be at work
 }
 
 // Relayed is a request of the leader on a follower.
@@ -45,13 +47,16 @@ type Relayed struct {
 
 // Lead is the event that this mount leads, and that its server has these requests. If write is
 // true, the mount writes the list to the device and calls [Machine.Wrote].
-func (m *Machine) Lead(term format.Term, requests []Request) (list []proof.Request, write bool) {
+func (m *Machine) Lead(now time.Duration, term format.Term, requests []Request) (list []proof.Request, write bool) {
+	if m.Standing(now) != Backed {
+		requests = nil
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := &m.relay
 	r.shown = nil
 	for _, q := range requests {
-		if q.Failed && !q.Fenced && !q.Answers {
+		if q.Failed && !q.Fenced && !q.Answers && !q.Stalled {
 			list = append(list, q.Request)
 			m.unfenced[q.Rid] = true
 		}
@@ -103,7 +108,12 @@ func (m *Machine) Read(now time.Duration, list []proof.Request) {
 }
 
 // Shown returns the requests that a follower shows to its fence daemon, in the order of their ids.
-func (m *Machine) Shown() (list []Relayed) {
+// The follower needs a majority itself: the leader may be unable to withdraw its requests, or be of
+// a release that does not.
+func (m *Machine) Shown(now time.Duration) (list []Relayed) {
+	if m.Standing(now) != Backed {
+		return nil
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, rid := range slices.Sorted(maps.Keys(m.relay.shown)) {

@@ -63,7 +63,7 @@ func parseRid(w words) format.Rid        { return w.rid(0) }
 func parseRelayed(w words) proof.Request { return proof.Request{Rid: w.rid(0)} }
 
 func parseRequest(w words) Request {
-	return Request{parseRelayed(w), w.has("failed"), w.has("fenced"), w.has("answers")}
+	return Request{parseRelayed(w), w.has("failed"), w.has("fenced"), w.has("answers"), w.has("stalled"), w.has("seen")}
 }
 
 func parseSlot(w words) Slot {
@@ -93,7 +93,7 @@ func step(t *testing.T, m *Machine, now time.Duration, event string, w words) an
 		i := slices.Index(w, "awaited")
 		m.Proven(each(w[:i], parseRid), each(w[i+1:], parseRid))
 	case "lead":
-		return describeWrite(m.Lead(format.Term(w.number(0)), each(w[1:], parseRequest)))
+		return describeWrite(m.Lead(now, format.Term(w.number(0)), each(w[1:], parseRequest)))
 	case "wrote":
 		m.Wrote()
 	case "follow":
@@ -102,7 +102,7 @@ func step(t *testing.T, m *Machine, now time.Duration, event string, w words) an
 		m.Read(now, each(w, parseRelayed))
 	case "shown":
 		var list []string
-		for _, q := range m.Shown() {
+		for _, q := range m.Shown(now) {
 			list = append(list, fmt.Sprintf("%d since %v error %t", q.Rid, q.Created, now < q.Retry))
 		}
 		return list
@@ -111,7 +111,21 @@ func step(t *testing.T, m *Machine, now time.Duration, event string, w words) an
 	case "agent-failed":
 		m.AgentFailed(now, w.rid(0))
 	case "stays":
-		return m.Stays(Impasse{Age: now, LockedOut: w.number(0), OldMember: w.has("old-member")})
+		return Stays(now, w.has("old-member"))
+	case "heard":
+		m.Heard(now, Datagrams{Members: w.number(0), Serves: w.has("serves"), Timeout: 10 * time.Second})
+		return m.Standing(now)
+	case "probed": // each second, until the time after "until" if there is one
+		m.Probed(now, w.number(0))
+		for w.has("until") && now < w.secs(2) {
+			now += time.Second
+			m.Probed(now, w.number(0))
+		}
+		return m.Standing(now)
+	case "holds":
+		return each(w, func(w words) bool { return m.Holds(now, parseRequest(w)) })
+	case "locks-out":
+		return m.LocksOut()
 	case "stamped":
 		return fmt.Sprint("alive ", m.Stamped(w.rid(0), uint64(w.number(1))))
 	case "yields":

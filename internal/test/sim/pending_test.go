@@ -329,9 +329,12 @@ func TestUnreachableLeaderGivesWay(t *testing.T) {
 		c := newCluster(t, 1, 3, 0)
 		all := c.leaderFirst(c.mountAll())
 		c.firewall.close(c.processOf(all[0]).h.addr)
-		time.Sleep(20 * time.Second)
-		c.must(requestOf(all[0], all[1].Rid()).Child("error").Write([]byte("1")))
-		time.Sleep(3 * time.Second)
+		for range 230 {
+			time.Sleep(100 * time.Millisecond)
+			if requestOf(all[0], all[1].Rid()) != nil {
+				t.Error("the leader asks to fence the majority")
+			}
+		}
 		if leads(t, all[0]) {
 			t.Error("the leader stays")
 		}

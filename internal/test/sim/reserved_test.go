@@ -399,3 +399,19 @@ func TestReservedOneMountForEachHost(t *testing.T) {
 		s.expectRefusal(h)
 	})
 }
+
+// TestReservedOutage: the disks fence no healthy host while the network fails, or returns.
+func TestReservedOutage(t *testing.T) {
+	for _, v := range harmlessOutages {
+		t.Run(v.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				runOutage(newCluster(t, seeds(t, 1, 1)[0], v.members, 1).reserve(), func(o *outage) {
+					for _, h := range o.hosts {
+						h.onCommand(o.disks[metaDisk], func(reserve.Command) { o.errorf("a mount is fenced") })
+					}
+					o.survive(v.phases...)
+				})
+			})
+		})
+	}
+}
