@@ -4,13 +4,11 @@ package mkfs
 
 import (
 	"context"
-	"net/netip"
 	"syscall"
 
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/fence/stamp"
-	"scoutfs/quorum"
 )
 
 // ChangeVersion makes format version vers that of an unmounted volume. Only a later
@@ -40,7 +38,7 @@ func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, chang
 	if err := claim(data); err != nil {
 		return nil, false, err
 	}
-	if s, err = unused(meta, nil); err != nil {
+	if s, err = unused(meta); err != nil {
 		return nil, false, err
 	}
 	if err := stamp.CheckIdle(context.Background(), meta, data); err != nil {
@@ -56,69 +54,12 @@ func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, chang
 	return s, true, nil
 }
 
-// ChangeQuorum replaces all quorum slots of an unmounted volume. changed is false if it
-// had these already: then it may be in use. s is the super block.
-//
-// dead has the slots whose last mount died on a host that will not return. ChangeQuorum ends
-// their records before it changes the slots. A mount with the old slots may still run if it
-// was declared dead wrongly, or began during the change. [quorum.MayWrite] then does not let
-// its server write.
-//
-// After a crash the volume has all its old slots or all new ones.
-// See doc/guide/operations.md#change-a-volume and doc/reference/protocol.md#quorum-slots.
-func ChangeQuorum(
-	meta block.Device, slots map[int]netip.AddrPort, dead []int,
-) (s *format.Super, changed bool, err error) {
-	if s, _, err = block.ReadSupers(meta, nil); err != nil {
-		return nil, false, err
-	}
-	var next format.QuorumConfig
-	if err := setSlots(&next, slots); err != nil {
-		return nil, false, err
-	}
-	for _, slot := range dead {
-		if slot < 0 || slot >= format.QuorumSlots {
-			return nil, false, invalid(nil, "there is no quorum slot %d that could be dead, they are 0 to %d", slot,
-				format.QuorumSlots-1)
-		}
-	}
-	if len(dead) == 0 && sameSlots(&s.Quorum, &next) {
-		return s, false, nil
-	}
-	if s, err = unused(meta, dead); err != nil {
-		return nil, false, err
-	}
-	if err := stamp.CheckIdle(context.Background(), meta); err != nil { // a slot in dead may live
-		return nil, false, err
-	}
-	for _, slot := range dead {
-		if err := quorum.EndSlot(meta, s, slot); err != nil {
-			return nil, false, err
-		}
-	}
-	if sameSlots(&s.Quorum, &next) {
-		return s, false, nil
-	}
-	next.Version = s.Quorum.Version + 1
-	s.Quorum, s.Hdr.Seq = next, 1
-	return s, true, block.WriteSuper(meta, s)
-}
-
-func sameSlots(a, b *format.QuorumConfig) bool {
-	for i := range a.Slots {
-		if a.Slots[i].AddrPort() != b.Slots[i].AddrPort() {
-			return false
-		}
-	}
-	return true
-}
-
 // CheckEmptyData makes sure that an unmounted volume has no file data, and that data can
 // become its data device: it must have at least as many blocks as the volume's data, and no
 // other file system or partition table unless force is set. data may be nil. It returns the
 // super block for data. See doc/guide/operations.md#change-a-volume.
 func CheckEmptyData(meta, data block.Device, force bool) (*format.Super, error) {
-	s, err := unused(meta, nil)
+	s, err := unused(meta)
 	if err != nil {
 		return nil, err
 	}

@@ -47,7 +47,8 @@ func (e *InUseError) Error() string {
 	what := "unmount it there; if it died, mount with that slot once more and unmount, " +
 		"or see change-quorum-config --dead-slot"
 	if known {
-		what = "unmount it there; if it died, mount the volume once more, which clears it, and unmount"
+		what = "unmount it there; if it died, mount the volume once more, which clears it, and unmount " +
+			"(if too few hosts are left for that, see change-quorum-config --all-dead)"
 	}
 	return fmt.Sprintf("%s: the volume is in use by %s: %s", e.Device, strings.Join(mounts, ", "), what)
 }
@@ -73,12 +74,12 @@ func (p Proof) Check(meta block.Device) error {
 }
 
 // unused checks that a volume has no mount, prevents new ones on this host, and returns
-// the super block as it is after that. The slots in dead count as unused.
-func unused(meta block.Device, dead []int) (*format.Super, error) {
+// the super block as it is after that.
+func unused(meta block.Device) (*format.Super, error) {
 	if err := claim(meta); err != nil {
 		return nil, err
 	}
-	if err := CheckUnused(meta, dead); err != nil {
+	if err := CheckUnused(meta, nil); err != nil {
 		return nil, err
 	}
 	s, _, err := block.ReadSupers(meta, nil)

@@ -115,14 +115,20 @@ No host may have the volume mounted, and all its mounts must have been unmounted
 Otherwise the command fails and names the mount. To reclaim a dead mount, mount and
 unmount the volume once more.
 
-That does not help if a mount with a slot died and its host is permanently gone: the
-slot's record stays open. Then --dead-slot closes it. Be sure that this host cannot write
-to the devices any more: it may be alive and only unreachable.
+That does not help if hosts are gone for good. Then --dead-slot declares the mounts of one
+slot dead, and --all-dead all mounts that the volume records. Be sure that they cannot write
+to the devices any more: a host may be alive and only unreachable. The command refuses a
+volume to which it sees a mount write.
 
-If the volume has these slots already, nothing is changed.`,
+If too few hosts are left for an election, run scoutfs umount -f on those that remain, and
+then this command with --all-dead. The volume mounts with its new slots, and has all changes
+that the dead mounts had committed.
+
+If the volume has these slots already, they are not changed.`,
 		Example: `  scoutfs change-quorum-config -Q 0,10.0.0.1,12345 -Q 1,10.0.0.2,12345 \
     -Q 2,10.0.0.9,12345 -F /dev/vg/meta
-  scoutfs change-quorum-config --dead-slot 2 -Q 0,10.0.0.1,12345 -F /dev/vg/meta`,
+  scoutfs change-quorum-config --dead-slot 2 -Q 0,10.0.0.1,12345 -F /dev/vg/meta
+  scoutfs change-quorum-config --all-dead -Q 0,10.0.0.1,12345 -F /dev/vg/meta`,
 		Args: cobra.ExactArgs(1),
 		RunE: runChangeQuorum,
 	}
@@ -131,6 +137,7 @@ If the volume has these slots already, nothing is changed.`,
 		"address of quorum slot NR 0..14, as `NR,ADDR,PORT`; may be repeated")
 	c.Flags().IntSlice("dead-slot", nil,
 		"the last mount of slot `NR` died on a host that is switched off or fenced; may be repeated")
+	c.Flags().Bool("all-dead", false, "all mounts that did not unmount are dead, also those without a slot")
 	addJSONOption(c, "the new slots as a JSON object")
 	return c
 }
@@ -144,17 +151,23 @@ func runChangeQuorum(c *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	dead, _ := c.Flags().GetIntSlice("dead-slot")
+	change := devices.SlotChange{Slots: slots, Notes: c.ErrOrStderr()}
+	change.Dead, _ = c.Flags().GetIntSlice("dead-slot")
+	change.AllDead, _ = c.Flags().GetBool("all-dead")
 	return offline(func(devs []*block.File) error {
-		s, changed, err := mkfs.ChangeQuorum(devs[0], slots, dead)
+		s, changed, err := change.Apply(devs[0])
 		switch {
 		case err != nil:
 			return err
 		case wantsJSON(c):
 			return printJSON(c.OutOrStdout(), volumeJSON(args[0], "", s))
 		case !changed:
+			done := "nothing was changed"
+			if change.AllDead || len(change.Dead) > 0 {
+				done = "the dead mounts are recorded"
+			}
 			_, err := fmt.Fprintf(c.OutOrStdout(),
-				"quorum config version %d has these slots already, nothing was changed\n", s.Quorum.Version)
+				"quorum config version %d has these slots already, %s\n", s.Quorum.Version, done)
 			return err
 		}
 		return printLines(c, "Successfully changed quorum config", 24, append([]mkfs.Line{

@@ -165,6 +165,8 @@ func printCluster(w io.Writer, s *mount.ClusterStatus) error {
 	}
 	if s.ServerError != "" {
 		fmt.Fprintf(&b, "this mount cannot lead, and tries again: %s\n", s.ServerError)
+	} else if s.LeaderSlot == nil {
+		b.WriteString("if the missing hosts are gone for good, see scoutfs change-quorum-config --help\n")
 	}
 	if s.Server != nil {
 		for _, m := range s.Server.Missing {

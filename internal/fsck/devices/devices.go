@@ -44,7 +44,8 @@ func withAlone(runDir rundir.Dir, fn func(devs []*block.File) error, paths ...st
 		for _, path := range paths {
 			if r.Lives() && (sameDevice(path, r.Meta) || sameDevice(path, r.Data)) {
 				return fmt.Errorf("'%s' is in use: it is mounted on %s by process %d, "+
-					"run 'scoutfs umount %s' first: %w", path, r.Dir, r.PID, r.Dir, syscall.EBUSY)
+					"run 'scoutfs umount %s' first, with -f if the volume has no leader: %w",
+					path, r.Dir, r.PID, r.Dir, syscall.EBUSY)
 			}
 		}
 	}
