@@ -218,7 +218,8 @@ func longEnough(what string, d Device, blocks uint64, shift uint) error {
 		return nil
 	}
 	return Refuse(syscall.EINVAL,
-		"%s device %s has %d blocks of %d KiB, its super block says %d: it was truncated or is not the whole device",
+		"%s device %s has %d blocks of %d KiB, its super block says %d: it was truncated or is not the whole device"+
+			" (if the volume has grown, rescan the device on this host)",
 		what, d.Name(), uint64(d.Size())>>shift, 1<<shift>>10, blocks)
 }
 

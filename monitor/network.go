@@ -94,6 +94,8 @@ func whyNoLeader(v *mount.Vitals) string {
 	}
 	silent := otherSlots(c, mount.SlotSilent)
 	switch {
+	case c.Slot == nil && up == 0 && c.ServerError != "": // the mount cannot take its slot yet
+		return c.ServerError
 	case c.Slot == nil && c.Unreachable != nil:
 		return fmt.Sprintf("slot %d was elected, but this mount cannot connect to it", c.Unreachable.Slot)
 	case c.Slot != nil && v.Space != nil && silent != "":
@@ -104,8 +106,8 @@ func whyNoLeader(v *mount.Vitals) string {
 	case up >= c.VotesNeeded && (c.Slot == nil || len(c.Slots) == 1):
 		return "enough members answer for an election: if none wins within a minute, read their logs"
 	}
-	why := fmt.Sprintf("an election needs %d of the %d members: mount them, and check the network",
-		c.VotesNeeded, len(c.Slots))
+	why := fmt.Sprintf("an election needs %d of the %d members: mount them, and check the network "+
+		"(if their hosts are gone for good, see scoutfs change-quorum-config --help)", c.VotesNeeded, len(c.Slots))
 	if up == 1 && len(c.Slots) == 2 && silent != "" {
 		why = "this member does not hear the other one, and waits while that one may lead: check its host and " +
 			"the network"

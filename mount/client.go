@@ -15,6 +15,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/disk/formatext"
 	"scoutfs/lock"
 	"scoutfs/quorum"
@@ -226,11 +227,14 @@ func (m *Mount) handleSync(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) 
 }
 
 // handleOpenMap answers which inodes of a group this mount has in use, whether its devices
-// respond, or what it is. It also takes the new size of a file, and news of the cluster key.
+// respond, how large they are, or what it is. It also takes the new size of a file, and news of the
+// cluster key.
 func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
 	resp := format.NetOpenInoMap{Args: args}
 	if args.Group == format.HealthGroup {
 		resp.SetHealth(format.Health{Stalled: m.dev.stalled()})
+	} else if args == messages.SizesRequest(m.rid) {
+		resp.Bits = messages.SizesAnswer(m.dev.sizes())
 	} else if args.Group == format.InfoGroup(m.rid) {
 		resp.SetInfo(m.status.info())
 	} else if args.Group == clusterkey.ReloadGroup {
@@ -261,15 +265,6 @@ func call[Req, Resp any](m *Mount, cmd rpc.Command[Req, Resp], req Req) (resp Re
 		return resp, syscall.ENOTCONN
 	}
 	return cmd.Call(m.ctx, c, req)
-}
-
-// Resize makes the volume use more of its devices, for all mounts. It waits for a server. ctx
-// ends the wait, but not a resize that the server has begun. See [rpc.Client.ResizeDevices].
-func (m *Mount) Resize(ctx context.Context, r format.NetResize) error {
-	if m.IsSnapshot() {
-		return syscall.EROFS
-	}
-	return m.client.Load().ResizeDevices(ctx, r)
 }
 
 // service implements the server requests that the volume makes.

@@ -317,7 +317,7 @@ func (m *Mount) bringUp(ctx context.Context) error {
 	m.loops.Go(func() { m.stallLoop(m.ctx) })
 	m.startKeeper()
 	if m.o.QuorumSlot != NoSlot {
-		if err := m.startQuorum(ctx); err != nil {
+		if err := m.startMember(ctx); err != nil {
 			return err
 		}
 	}
@@ -396,6 +396,9 @@ func (m *Mount) join(ctx context.Context) error {
 	}
 	m.lease.renew(asked)
 	if err := m.confirmPair(ctx); err != nil {
+		return err
+	}
+	if err := m.confirmSizes(ctx); err != nil {
 		return err
 	}
 	m.loops.Go(m.fencing.leaseLoop)

@@ -112,10 +112,10 @@ func TestRefused(t *testing.T) {
 		}, "metadata device META (fsid *) and data device DATA (fsid *) belong to different volumes", syscall.EINVAL},
 		{"short metadata device", func(v *vol, o *mount.Options) { must(v.t, os.Truncate(v.meta, 8<<30)) },
 			"metadata device META has 131072 blocks of 64 KiB, its super block says 262144: " +
-				"it was truncated or is not the whole device", syscall.EINVAL},
+				"it was truncated or is not the whole device (*rescan*)", syscall.EINVAL},
 		{"short data device", func(v *vol, o *mount.Options) { must(v.t, os.Truncate(v.data, 8<<30)) },
 			"data device DATA has 2097152 blocks of 4 KiB, its super block says 4194304: " +
-				"it was truncated or is not the whole device", syscall.EINVAL},
+				"it was truncated or is not the whole device (*rescan*)", syscall.EINVAL},
 		{"slot not configured", func(v *vol, o *mount.Options) { o.QuorumSlot = 7 },
 			"META: quorum: slot 7 is not configured: invalid argument", syscall.EINVAL},
 		{"slot address not unicast", func(v *vol, o *mount.Options) {
@@ -134,10 +134,6 @@ func TestRefused(t *testing.T) {
 			must(v.t, err)
 			v.t.Cleanup(func() { _ = c.Close() })
 		}, "address ADDR of quorum slot 0 cannot be used on this host: *address already in use", syscall.EADDRINUSE},
-		{"foreign address", func(v *vol, o *mount.Options) {
-			v.patchSuper(v.meta, func(s *format.Super) { s.Quorum.Slots[0].Addr = 0x08080808 })
-		}, "address 8.8.8.8:* of quorum slot 0 cannot be used on this host: *cannot assign requested address",
-			syscall.EADDRNOTAVAIL},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

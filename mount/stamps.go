@@ -52,11 +52,16 @@ func (m *Mount) confirmPair(ctx context.Context) error {
 	}
 	err := m.stamps.Confirm(ctx)
 	if err != nil && ctx.Err() == nil {
-		ctx, cancel := context.WithTimeout(ctx, unwindWait) // the server may hold a member back
-		defer cancel()
-		_ = m.client.Load().Farewell(ctx, m.isForgotten) // otherwise the server has to fence this mount
+		m.withdraw(ctx)
 	}
 	return err
+}
+
+// withdraw takes back the greeting of a mount that cannot start, so that it need not be fenced.
+func (m *Mount) withdraw(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, unwindWait) // the server may hold a member back
+	defer cancel()
+	_ = m.client.Load().Farewell(ctx, m.isForgotten)
 }
 
 // pulseLoop shows on the devices that this mount lives, while it may write and does not lead.

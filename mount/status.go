@@ -7,12 +7,14 @@ import (
 	"io"
 	"net/netip"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 	"scoutfs/server"
@@ -31,6 +33,8 @@ type statusTree struct {
 	m        *Mount
 	root     *Node
 	triggers triggers
+
+	resizeError atomic.Pointer[error] // why the last resize was refused
 
 	// The last answers of devices, of the server and of other mounts, any of which may hang.
 	slots         syncs.Sample[slotBlocks]
@@ -58,6 +62,7 @@ func (t *statusTree) sysfsChildren() []*Node {
 		file("fsid", func() string { return text.Hex16(t.m.super.Hdr.Fsid) + "\n" }),
 		file("rid", func() string { return text.Hex16(t.m.rid) + "\n" }),
 		file("space_waiters", func() string { return fmt.Sprintf("%d\n", t.spaceWaiters()) }),
+		file(messages.ResizeErrorFile, t.resizeErrorText),
 		dynamicDir("counters", t.counterNodes),
 		dir("mount_options", t.optionNodes()...),
 		dir("srch", t.compactDelayNode()),

@@ -32,7 +32,7 @@ func (s *Server) table() map[format.NetCmd]rpc.ServerHandler {
 		rpc.CmdGetVolopt.Serve(noRequest(s.volume.getOptions)),
 		rpc.CmdSetVolopt.Serve(noResponse(s.volume.setOptions)),
 		rpc.CmdClearVolopt.Serve(noResponse(s.volume.clearOptions)),
-		rpc.CmdResizeDevices.Serve(noResponse(s.volume.resize)),
+		rpc.CmdResizeDevices.Serve(noResponse(s.resize)),
 		rpc.CmdStatfs.Serve(noRequest(s.volume.statfs)),
 		rpc.CmdFarewell.ServeAsync(s.handleFarewell),
 		{Cmd: format.CmdFileLock, Handler: s.handleFileLock},

@@ -12,6 +12,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/server/internal/store"
 )
 
@@ -163,11 +164,16 @@ func (v *volume) changeOptions(
 // mounts keep zones of their own everywhere; the original keeps the old size, and what it
 // adds beyond the last zone has none, see [alloc.Zones]. See
 // doc/reference/protocol.md#resize_devices.
-func (v *volume) resize(ctx context.Context, _ format.Rid, r *format.NetResize) error {
+//
+// allSee reports, under the lock of the store, whether all mounts see the new sizes.
+func (v *volume) resize(ctx context.Context, r *format.NetResize, allSee func() bool) error {
 	return v.store.Update(ctx, func(h *store.Hold) error {
 		sup := h.Super()
 		if err := v.checkResize(sup, r); err != nil {
 			return err
+		}
+		if messages.Grows(*r, sup.TotalMetaBlocks, sup.TotalDataBlocks) && !allSee() {
+			return errNotAsked
 		}
 		if old := sup.TotalMetaBlocks; r.MetaBlocks > old {
 			if err := alloc.InsertExtent(&h.Tx, h.MetaAvail(), format.Blkno(old), r.MetaBlocks-old); err != nil {

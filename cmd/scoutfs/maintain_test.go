@@ -35,8 +35,8 @@ func TestResize(t *testing.T) {
 	answer = syscall.EINVAL
 	const failed = ": invalid argument\nscoutfs: resize-devices failed: Invalid argument (22)\n"
 	scoutfs("resize-devices", "-p", dir, "-d", "4M").check(t,
-		1, "", "a device is smaller than the new size on the host of the volume's leader: "+
-			"grow it there first (scoutfs quorum-status names the leader)"+failed)
+		1, "", "the leader or another mount does not see the new size of a device: grow it there first "+
+			"(the log of this mount or of the leader names the host)"+failed)
 	scoutfs("resize-devices", "-p", dir, "-d", "4095").check(t, 1,
 		"", "--data-size '4095' is less than a block of 4096 bytes"+failed)
 	scoutfs("resize-devices", "-p", dir, "-m", "1M").check(t,

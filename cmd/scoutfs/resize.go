@@ -5,12 +5,18 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/cmdline"
+	"scoutfs/mount"
 )
 
 func newResizeCommand() *cobra.Command {
@@ -20,10 +26,14 @@ func newResizeCommand() *cobra.Command {
 		Long: `Make the volume use more of its metadata or data device, while it is mounted. All mounts
 can use the new space at once.
 
-Grow the devices first, and make sure that every host of the volume sees the new size: the
-leader refuses a size beyond its own device. A size is that of the whole device, in bytes
-or with a unit as in 1.5T. It is rounded down to 64 KiB for the metadata and to 4 KiB for
-the data device. A size that is missing or 0 leaves the device unchanged.
+Grow the devices first, and rescan them on every host. The command changes nothing if a mount
+sees a smaller device or does not answer, and names that mount. Mounts of the original and
+of releases up to 0.3 cannot report their sizes. If other hosts have such mounts, check the
+sizes there and add --trust-older-mounts.
+
+A size is that of the whole device, in bytes or with a unit as in 1.5T. It is rounded down
+to 64 KiB for the metadata and to 4 KiB for the data device. A size that is missing or 0
+leaves the device unchanged.
 
 A volume cannot shrink. A size that it already has changes nothing, so the command can be
 repeated if it was interrupted.`,
@@ -34,6 +44,8 @@ repeated if it was interrupted.`,
 	}
 	c.Flags().StringP("meta-size", "m", "", "use `SIZE` bytes of the metadata device")
 	c.Flags().StringP("data-size", "d", "", "use `SIZE` bytes of the data device")
+	c.Flags().Bool("trust-older-mounts", false, "the mounts that cannot report their sizes see the new ones")
+	c.Flags().String("run-dir", mount.DefaultRunDir, "directory of the status tree")
 	addPathOption(c)
 	return c
 }
@@ -52,10 +64,40 @@ func runResize(c *cobra.Command) error {
 		return err
 	}
 	defer t.close()
-	if err = t.ResizeDevices(r); errors.Is(err, syscall.EINVAL) {
-		return whyNotResized(t, &r)
+	asked := r
+	if _, isOlder := resizeRefusal(c); isOlder {
+		fmt.Fprintln(c.ErrOrStderr(), "warning: the daemon of this mount is too old to make sure that all mounts "+
+			"see the new size: check that on each host")
+	} else if trusts, _ := c.Flags().GetBool("trust-older-mounts"); trusts {
+		asked.MetaBlocks |= messages.TrustOlderMounts
 	}
-	return t.failed("resize_devices", err)
+	var errno syscall.Errno
+	if err := t.ResizeDevices(asked); !errors.As(err, &errno) {
+		return t.failed("resize_devices", err)
+	}
+	refusal, _ := resizeRefusal(c)
+	switch why, fits := strings.CutSuffix(refusal, ": "+errno.Error()+"\n"); {
+	case fits:
+		return fmt.Errorf("%s: %w", why, errno)
+	case errno == syscall.EINVAL:
+		return whyNotResized(t, &r)
+	case errno == syscall.EAGAIN, errno == syscall.EOPNOTSUPP:
+		return fmt.Errorf("a mount has not confirmed the new size: the log of this mount says what to do: %w", errno)
+	}
+	return t.failed("resize_devices", errno)
+}
+
+// resizeRefusal returns why the daemon has refused its last resize, if its status tree can be
+// found.
+func resizeRefusal(c *cobra.Command) (why string, isOlder bool) {
+	runDir, _ := c.Flags().GetString("run-dir")
+	r, err := rundir.Dir(runDir).RecordOf(targetPath(c))
+	if err != nil || r == nil {
+		return "", false
+	}
+	_, noTree := os.Stat(filepath.Join(r.StatusTree(), "rid"))
+	b, err := os.ReadFile(filepath.Join(r.StatusTree(), messages.ResizeErrorFile))
+	return string(b), noTree == nil && errors.Is(err, os.ErrNotExist)
 }
 
 // newBlocks returns the size of an option in blocks. 0, the value without the option, leaves the
@@ -99,6 +141,6 @@ func whyNotResized(t *target, r *format.NetResize) error {
 				d.want<<d.shift, syscall.EINVAL)
 		}
 	}
-	return fmt.Errorf("a device is smaller than the new size on the host of the volume's leader: grow it there first "+
-		"(scoutfs quorum-status names the leader): %w", syscall.EINVAL)
+	return fmt.Errorf("the leader or another mount does not see the new size of a device: grow it there first "+
+		"(the log of this mount or of the leader names the host): %w", syscall.EINVAL)
 }

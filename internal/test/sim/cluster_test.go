@@ -79,6 +79,8 @@ type host struct {
 	boots sync.Mutex // held while a process begins
 	ready sync.Once
 
+	hidden [2]atomic.Int64 // the bytes at the end of each disk that the host does not see
+
 	unaware bool // its program knows nothing of reservations, like that of an earlier release
 }
 

@@ -5,6 +5,7 @@ package sim_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -138,6 +139,11 @@ func (o *opener) watched(op []block.Op) error {
 		o.term = qb.Events[format.QuorumElect].Term
 	}
 	return nil
+}
+
+// Size implements block.Device.
+func (o *opener) Size() int64 {
+	return o.Opener.Size() - o.p.h.hidden[slices.Index(o.p.h.c.disks[:], o.s)].Load()
 }
 
 // Flush implements block.Device.
