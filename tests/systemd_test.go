@@ -180,8 +180,9 @@ done
 	}
 }
 
-// restartScript runs in the container. Each step waits for a state, not for a time.
-const restartScript = `#!/bin/bash
+// scriptHead begins the scripts that run in the container. Each step waits for a state, not for a
+// time.
+const scriptHead = `#!/bin/bash
 exec >/volume/log 2>&1
 trap 'rc=$?; systemctl status "scoutfs*"; echo $rc >/volume/rc; mv /volume/rc /volume/result' EXIT
 set -ex
@@ -197,7 +198,11 @@ unmount() {
   await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
   [ -z "$(findmnt $dir)" ]
 }
+agent=scoutfs-archive@mnt-archive
+serves() { await "scoutfs archive status $dir | grep '^agent .*process'"; }
+`
 
+const restartScript = `
 upgrade() { { scoutfs upgrade $dir; grep kept; } <$dir/file; works "$1"; }
 logged() { await "journalctl -b -t scoutfs -p $1..$1 | grep '$2'"; }
 
@@ -232,8 +237,6 @@ unmount
 [ -z "$(journalctl -b -t scoutfs | grep -E '^[^=]*(nothing is mounted|not a volume|is in use by|unmount /)')" ]
 
 # The agent follows its mount.
-agent=scoutfs-archive@mnt-archive
-serves() { await "scoutfs archive status $dir | grep '^agent .*process'"; }
 systemctl start scoutfs@mnt-archive
 mkdir /volume/copies; scoutfs archive init --to /volume/copies $dir; sync $dir
 systemctl enable --now $agent; serves
@@ -277,7 +280,54 @@ await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
 // attempt fails, and after an upgrade. After umount no unit remains, whether the mount was dead or
 // not. The archive agent stops and starts with a mount of each kind, and never mounts a volume
 // itself.
-func TestSystemdRestarts(t *testing.T) {
+func TestSystemdRestarts(t *testing.T) { runUnderSystemd(t, restartScript) }
+
+const busyScript = `
+recalls() {
+  await "systemctl is-active $agent"
+  scoutfs archive release $dir/file
+  [ $(scoutfs stat -s online_blocks $dir/file) = 0 ]
+  timeout 60 cmp $dir/file <(seq 10000)
+}
+refuses() { if "$@"; then false; fi; }
+systemctl start mnt-archive.mount
+mkdir /volume/copies; scoutfs archive init --to /volume/copies $dir
+seq 10000 >$dir/file; scoutfs archive run --now $dir
+systemctl start $agent; serves
+cd $dir
+refuses systemctl stop mnt-archive.mount
+recalls
+
+systemctl stop $agent
+refuses systemctl stop mnt-archive.mount
+[ -z "$(systemctl show -P Job $agent)" ]
+refuses systemctl is-active $agent
+
+systemctl enable --now $agent; serves
+cd /
+systemctl stop mnt-archive.mount
+[ -z "$(findmnt $dir)" ]
+refuses scoutfs umount $dir
+systemctl reset-failed mnt-archive.mount # systemd remembers the stops that have failed
+await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
+
+mv /etc/fstab /etc/fstab.away; systemctl daemon-reload
+systemctl start scoutfs@mnt-archive; serves
+cd $dir
+systemctl stop --no-block scoutfs@mnt-archive
+says 'stays until it is free'
+recalls
+cd /
+await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
+[ -z "$(findmnt $dir)" ]
+`
+
+// A mount that cannot be stopped keeps its archive agent, unless that was stopped before. A service
+// still unmounts as soon as the last program has left.
+func TestSystemdBusyMount(t *testing.T) { runUnderSystemd(t, busyScript) }
+
+// runUnderSystemd runs a script on a host with the installed units, and with a volume in fstab.
+func runUnderSystemd(t *testing.T, script string) {
 	v := newVolume(t)
 	c := newSystemdHost(v)
 	out, err := command(limit, "env", "-C", "..", "DESTDIR="+c.root, "PREFIX=/opt", "PROGRAM="+bin, "packaging/install")
@@ -293,7 +343,7 @@ func TestSystemdRestarts(t *testing.T) {
 	c.write("etc/fstab", "/volume/data /mnt/archive scoutfs "+options+",nosuid,_netdev 0 0\n")
 	c.write("etc/scoutfs/mnt-archive.conf", "DATA=/volume/data\nDIR=/mnt/archive\nOPTIONS="+options+"\n")
 	c.write("etc/systemd/system/test.service", "[Unit]\nRequires=basic.target\n[Service]\nExecStart=/root/test\n")
-	c.write("root/test", restartScript)
+	c.write("root/test", scriptHead+script)
 	defer c.boot("test.service")()
 	var result []byte
 	for end := time.Now().Add(5 * time.Minute); result == nil &&

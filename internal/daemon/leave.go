@@ -106,6 +106,7 @@ func (d *Daemon) leaveWhenFree(ctx context.Context) {
 	began := time.Now()
 	d.use.last.Store(began.UnixNano())
 	d.use.on.Store(true)
+	go d.stopAgentLast(ctx, dev)
 	tick := time.NewTicker(leavePoll)
 	defer tick.Stop()
 	for reported, gone := false, false; ; {

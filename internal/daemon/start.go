@@ -17,7 +17,6 @@ import (
 	"scoutfs/internal/daemon/lifecycle"
 	"scoutfs/internal/daemon/systemd"
 	"scoutfs/internal/fsck/online"
-	"scoutfs/internal/host/procfs"
 	"scoutfs/internal/kernel/coherence"
 	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/monitor"
@@ -199,11 +198,11 @@ func (d *Daemon) publish() {
 // agent if its unit is enabled. The links of the agent's unit do not suffice: systemd ignores them
 // for a mount that no file defines.
 func (d *Daemon) startUnits() {
-	// In another mount namespace the directory is not the one that systemd knows.
-	if !systemd.Running() || procfs.Process(1).Namespace("mnt") != procfs.Current.Namespace("mnt") {
+	if !systemdSeesMounts() {
 		return
 	}
 	dir := d.args.Dir
+	systemd.TakeAgentMark(dir) // of the last unmount
 	if !d.args.Foreground && d.rec != nil {
 		args := append(d.args.commandLine(), "--supervise="+d.rec.ID)
 		if err := systemd.StartSupervisor(dir, args, restartDelay); err != nil {

@@ -48,6 +48,7 @@ func Unmount(run rundir.Dir, dir string, lazy bool, say io.Writer) error {
 	u := unmounter{run: run, dir: dir, lazy: lazy, say: say, hostStops: systemd.HostStops}
 	dropNote := passNote(run, dir)
 	if err := u.unmount(); err != nil {
+		resumeAgent(dir, say)
 		return err
 	}
 	dropNote()

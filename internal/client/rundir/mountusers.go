@@ -25,10 +25,14 @@ const (
 )
 
 // Users is the result of a [UserSearch] whose caller asks only once.
-func Users(dev string) []string {
+func Users(dev string) []string { return UsersExcept(dev, nil) }
+
+// UsersExcept is Users without the processes that skip selects. skip may be nil, and may still be
+// called after the return.
+func UsersExcept(dev string, skip func(procfs.Process) bool) []string {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	return SearchUsers(ctx, dev).Users()
+	return startSearch(ctx, candidates(dev, skip)).Users()
 }
 
 // UserSearch finds what keeps a file system mounted: processes that have a file or directory of it
@@ -48,7 +52,7 @@ type look func() string
 
 // SearchUsers starts a search, which ends with ctx. dev is that of mountpoint.Dev.
 func SearchUsers(ctx context.Context, dev string) *UserSearch {
-	return startSearch(ctx, candidates(dev))
+	return startSearch(ctx, candidates(dev, nil))
 }
 
 func startSearch(ctx context.Context, looks iter.Seq[look]) *UserSearch {
@@ -116,7 +120,7 @@ func (s *UserSearch) run(ctx context.Context, looks iter.Seq[look]) {
 }
 
 // candidates yields a look at everything that may use the file system dev.
-func candidates(dev string) iter.Seq[look] {
+func candidates(dev string, skip func(procfs.Process) bool) iter.Seq[look] {
 	return func(yield func(look) bool) {
 		own := mountNamespace()
 		points := map[string][]string{own: PointsOf(dev, MountTable(procfs.Current))}
@@ -143,7 +147,7 @@ func candidates(dev string) iter.Seq[look] {
 			// Services have copies of all mounts, which end with the mount here.
 			elsewhere := !known && len(in) > 0 && len(points[own]) == 0
 			if !yield(func() string {
-				if !elsewhere && !usesMount(p, dev, in) {
+				if !elsewhere && !usesMount(p, dev, in) || skip != nil && skip(p) {
 					return ""
 				}
 				return userName(p, ns != own)

@@ -1,0 +1,70 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"sync/atomic"
+	"time"
+
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/host/mountpoint"
+	"scoutfs/internal/host/procfs"
+)
+
+// agentPoll is how often a daemon that has to exit looks at the users of its mount.
+const agentPoll = 2 * time.Second
+
+// systemdSeesMounts is false in another mount namespace, where a directory is not the one that
+// systemd knows.
+func systemdSeesMounts() bool {
+	return systemd.Running() && procfs.Process(1).Namespace("mnt") == procfs.Current.Namespace("mnt")
+}
+
+// resumeAgent starts the archive agent again if systemd has stopped it for an unmount that has
+// failed.
+func resumeAgent(dir string, say io.Writer) {
+	isMounted := rundir.IsVolumeType(mountpoint.Type(dir))
+	if !isMounted || !systemdSeesMounts() || !systemd.TakeAgentMark(dir) || systemd.HostStops() {
+		return
+	}
+	if err := systemd.RunAgent(dir, true); err != nil {
+		fmt.Fprintf(say, "%s: its archive agent is stopped: run systemctl start '%s' (%v)\n", dir,
+			systemd.AgentUnit(dir), err)
+	}
+}
+
+// stopAgentLast stops the unit of the archive agent when only the agent keeps the mount busy. It
+// starts the unit again if a program turns up before the unmount. At a shutdown, systemd decides.
+func (d *Daemon) stopAgentLast(ctx context.Context, dev string) {
+	dir := d.args.Dir
+	for stopped := false; systemdSeesMounts() && !systemd.HostStops(); {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(agentPoll):
+		}
+		var hasAgent atomic.Bool
+		others := rundir.UsersExcept(dev, func(p procfs.Process) bool {
+			isAgent := systemd.IsAgent(p, dir)
+			if isAgent {
+				hasAgent.Store(true)
+			}
+			return isAgent
+		})
+		data, space := d.m.Volume().LongestWaits() // the search does not find the kernel's NFS server
+		needed := (len(others) > 0 || data > 0 || space > 0) && mountpoint.Dev(dir) == dev
+		if needed && !stopped || !needed && !hasAgent.Load() {
+			continue
+		}
+		if err := systemd.RunAgent(dir, needed); err != nil {
+			d.log.Warn("cannot control the archive agent: stop its unit by hand when no program uses the mount",
+				"unit", systemd.AgentUnit(dir), "err", err)
+			return
+		}
+		stopped = !needed
+	}
+}
