@@ -104,6 +104,13 @@ func (c *checker) planCounters() {
 		p.list(c, fmt.Sprintf("server_meta_avail[%d]", i), &s.ServerMetaAvail[i])
 		p.list(c, fmt.Sprintf("server_meta_freed[%d]", i), &s.ServerMetaFreed[i])
 	}
+	zone := &s.VolOpt.Values[format.VolOptDataAllocZoneBlocks]
+	if s.VolOpt.SetBits == 1<<format.VolOptDataAllocZoneBlocks &&
+		format.VerifyZoneBlocks(*zone, s.TotalDataBlocks) != nil {
+		// No mount starts with this value, so none could correct it. Zones only guide allocations.
+		setCounter(p, "volume options", "data_alloc_zone_blocks", zone, 0)
+		setCounter(p, "volume options", "set_bits", &s.VolOpt.SetBits, 0)
+	}
 	p.extents(c, "data_alloc", &s.DataAlloc)
 	if !c.fsLost.Load() {
 		setCounter(p, inodeCount, "inode_count", &s.InodeCount, c.inodeCount)
@@ -167,7 +174,7 @@ func (c *checker) finishPlan(r *Report) {
 	}
 	for i := range r.Findings {
 		f := &r.Findings[i]
-		f.Repairable = f.Repairable ||
+		f.Repairable = f.Repairable || f.Rule == 4 && counted[f.Structure] ||
 			f.Severity != Error && (f.Rule == 17 && holds(p.Meta, f.Block) || f.Rule == 21 && len(p.Data) > 0) ||
 			f.Severity == Oddity && f.Rule == 29 && len(p.Inodes) > 0 ||
 			f.Rule == 37 && len(p.Srch) > 0 || f.Rule == 5 && f.Block != 0 && slices.Contains(p.Slots,

@@ -3,7 +3,6 @@
 package monitor
 
 import (
-	"cmp"
 	"time"
 
 	"scoutfs/internal/cluster/messages"
@@ -18,8 +17,7 @@ func checkFoundDamage(f *Facts, found report) {
 	if s == nil || !s.Last.Damaged() {
 		return
 	}
-	command := "scoutfs check " + s.Last.Remedy() + " " + shellQuoted(cmp.Or(f.Meta, "META")) + " " +
-		shellQuoted(cmp.Or(f.Data, "DATA"))
+	command := f.onDevices("check " + s.Last.Remedy())
 	const remedy = "unmount everywhere, then fix the volume; scoutfs check --online lists the findings, " +
 		"and clears this code if they are gone"
 	if s.Last.Unlocated {

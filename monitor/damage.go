@@ -3,7 +3,6 @@
 package monitor
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 )
@@ -23,7 +22,7 @@ func blockDamaged(f *Facts, found report) {
 	if more := len(blocks) - len(names); more > 0 {
 		names = append(names, fmt.Sprintf("%d more blocks", more))
 	}
-	found("scoutfs check --salvage "+shellQuoted(cmp.Or(f.Meta, "META"))+" "+shellQuoted(cmp.Or(f.Data, "DATA")),
+	found(f.onDevices("check --salvage"),
 		"%s cannot be read, and calls that need these items fail: unmount everywhere, then salvage the volume",
 		strings.Join(names, ", "))
 }

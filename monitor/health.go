@@ -162,6 +162,11 @@ func Judge(mounts ...Facts) (Severity, []Finding) {
 // command is a command of this program with the mount's directory at its end.
 func (f *Facts) command(words string) string { return "scoutfs " + words + " " + shellQuoted(f.Dir) }
 
+// onDevices is a command of this program with the mount's devices at its end.
+func (f *Facts) onDevices(words string) string {
+	return "scoutfs " + words + " " + shellQuoted(cmp.Or(f.Meta, "META")) + " " + shellQuoted(cmp.Or(f.Data, "DATA"))
+}
+
 func shellQuoted(path string) string {
 	if strings.Trim(strings.ToLower(path), "abcdefghijklmnopqrstuvwxyz0123456789/._-") == "" {
 		return path
@@ -213,8 +218,7 @@ func otherMountStalled(f *Facts, found report) {
 
 func damageSeen(f *Facts, found report) {
 	const remedy = "unmount everywhere, then repair the volume"
-	command := "scoutfs check --repair " + shellQuoted(cmp.Or(f.Meta, "META")) +
-		" " + shellQuoted(cmp.Or(f.Data, "DATA"))
+	command := f.onDevices("check --repair")
 	if v := f.Vitals; v.Cluster.Damage != "" {
 		found(command, "damage ended the server (%s): "+remedy, v.Cluster.Damage)
 	} else if v.Corrupt > 0 {

@@ -19,13 +19,13 @@ func reservationFaulty(f *Facts, found report) {
 			"mount again, which registers all paths")
 	}
 	if !r.Enforced {
-		found("scoutfs reserve META DATA", "%s has no reservation, so the disks cannot fence a lost host: "+
+		found(f.onDevices("reserve"), "%s has no reservation, so the disks cannot fence a lost host: "+
 			"unmount on all hosts, and reserve the volume again", strings.Join(r.Unreserved, " and "))
 		return
 	}
 	for _, p := range f.Vitals.Mounts {
 		if !r.Covers(p.Rid) {
-			found("scoutfs mounts", "mount %s on %s has not registered a key, so the disks cannot fence it: "+
+			found(f.command("mounts -p"), "mount %s on %s has not registered a key, so the disks cannot fence it: "+
 				"mount it again with this version", p.Rid, cmp.Or(p.Host, p.Address))
 		}
 	}

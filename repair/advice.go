@@ -20,24 +20,27 @@ var advices = []struct {
 		"if only their format versions differ, run change-format-version again; " +
 		"if DATA is the right device for sure, " +
 		"but its super block is lost, add --yes --data-super"},
-	{2, 2, "a device is smaller than the volume: give it its old size back before anything is written"},
-	{4, 4, "mounts ignore or refuse these options: set them anew through a mount's status tree"},
+	{2, 2, "a device is smaller than the volume: rescan it if the volume has grown, otherwise give it its old size " +
+		"back before anything is written"},
+	{3, 3, "the root of a tree is impossible: run scoutfs check --salvage; if that leaves the finding or refuses " +
+		"the super block, restore the volume from its archive or from images"},
+	{4, 4, "a later release has set volume options that this program does not know: use that release"},
 	{5, 5, "no mount can use a quorum slot whose block cannot be read, and two slots cannot have one address: " +
 		"give the volume other slots with change-quorum-config"},
-	{3, 20, "metadata is damaged: run scoutfs check --salvage; do not write to the volume before that, " +
+	{6, 20, "metadata is damaged: run scoutfs check --salvage; do not write to the volume before that, " +
 		"since space may be given out twice"},
-	{21, 21, "data blocks belong to several files, whose contents may be mixed: " +
-		"compare those files with other copies, copy them elsewhere and remove all of them; " +
-		"then run scoutfs archive scrub"},
+	{21, 21, "data blocks have two owners, so the files that are named may have wrong contents: copy them to another " +
+		"file system; where both owners are files, remove only one, and write nothing else; " +
+		"then unmount, and run scoutfs check --salvage; after the next mount, run scoutfs archive scrub"},
 	{23, 23, "nothing to do: the next mount takes over log trees that lost theirs"},
 	{22, 24, "changes that were not merged yet are damaged: run scoutfs check --salvage"},
 	{25, 34, "the inodes that are named are damaged: copy what can be read of them, " +
 		"then run scoutfs check --salvage"},
-	{35, 37, "an index or a total is wrong for the xattrs that are named: remove those xattrs and set them again"},
-	{38, 38, "a quota rule is damaged: delete it and add it again"},
+	{35, 37, "an index or a total does not fit the xattrs: run scoutfs check --salvage"},
+	{38, 38, "a quota rule is damaged: run scoutfs check --salvage, which drops it, then add it again"},
 	{39, 39,
 		"next_ino or the format version do not fit the inodes: do not create files here, copy them to a new volume"},
-	{40, 40, "searches for xattrs may miss files: the xattrs themselves are whole"},
+	{40, 40, "searches for xattrs may miss files: run scoutfs check --salvage"},
 }
 
 const keyAdvice = "a block of the cluster key is damaged: write a new key with scoutfs cluster-key rotate " +

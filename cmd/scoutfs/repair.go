@@ -90,7 +90,7 @@ func (v *checkedVolume) repairFound(ctx context.Context, a *checkArgs, r *check.
 // damage keeps a server from reclaiming them.
 func hintDead(err error) error {
 	if used := new(mkfs.InUseError); errors.As(err, &used) {
-		return fmt.Errorf("%w; if it died and damage keeps the volume from being mounted, add --dead", err)
+		return fmt.Errorf("%w; if it died and damage keeps the volume from being mounted, add --dead with --yes", err)
 	}
 	return err
 }

@@ -24,6 +24,7 @@ type audit struct {
 
 	totals    map[format.Key]format.Totl // as the xattrs give them
 	oldTotals map[format.Key]format.Totl // as the volume has them
+	badRules  []format.Key               // quota rules that no mount can delete
 	inodes    uint64
 	hasMarks  bool // some file records a copy in an archive
 	lastIno   format.Ino
@@ -96,6 +97,11 @@ func (a *audit) compare() error {
 		switch it.Key.Zone {
 		case format.ZoneTotl:
 			a.oldTotals[it.Key], _ = format.Load[format.Totl](it.Value)
+		case format.ZoneQuota:
+			r, ok := format.Load[format.QuotaRule](it.Value)
+			if !ok || !r.Valid() || format.Hash64(it.Value) != it.Key.Second {
+				a.badRules = append(a.badRules, it.Key)
+			}
 		case format.ZoneFS:
 			if ino := format.Ino(it.Key.First); ino != f.ino {
 				a.finish(f)

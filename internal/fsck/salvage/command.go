@@ -82,17 +82,20 @@ func (c *Command) Run(ctx context.Context, meta, data block.Device) (*check.Repo
 // checkUnused adds what to do about mounts that have died.
 func checkUnused(unused mkfs.Proof, meta block.Device) error {
 	if err := unused.Check(meta); err != nil {
-		return fmt.Errorf("%w; if all mounts have died and their hosts are off or have rebooted, add --dead", err)
+		return fmt.Errorf("%w; if all mounts have died and their hosts are off or have rebooted, add --dead with --yes",
+			err)
 	}
 	return nil
 }
 
 // IsNeeded reports whether a check has found errors that a repair leaves and a salvage deals with.
-func IsNeeded(r *check.Report) bool { return hasBadRecords(r) || hasError(r, 25, 36) }
+func IsNeeded(r *check.Report) bool {
+	return hasBadRecords(r) || hasError(r, 25, 36) || hasError(r, 38, 38)
+}
 
 // hasBadRecords reports whether some of those are in structures that a salvage writes anew.
 func hasBadRecords(r *check.Report) bool {
-	return hasError(r, 6, 20) || hasError(r, 22, 24) || hasError(r, 40, 40)
+	return hasError(r, 6, 24) || hasError(r, 40, 40)
 }
 
 func hasError(r *check.Report, firstRule, lastRule int) bool {

@@ -314,6 +314,9 @@ func (r *rebuild) edits() (list []view.Item) {
 			changes[k] = format.Bytes(&t)
 		}
 	}
+	for _, k := range r.badRules {
+		changes[k] = nil
+	}
 	for _, rule := range r.rules {
 		changes[rule.Key] = rule.Value
 	}
@@ -334,8 +337,8 @@ func (r *rebuild) recoverRules() error {
 			r.rules = append(r.rules, rule)
 		}
 	}
-	if r.super.FmtVers >= 2 && r.lost.meets(zoneSpan(format.ZoneQuota, format.ZoneQuota)) {
-		r.notes = append(r.notes, "changes of quota rules may be lost: compare 'scoutfs quota list' with your records")
+	if len(r.badRules) > 0 || r.super.FmtVers >= 2 && r.lost.meets(zoneSpan(format.ZoneQuota, format.ZoneQuota)) {
+		r.notes = append(r.notes, "changes of quota rules may be lost: compare 'scoutfs quota-list' with your records")
 	}
 	return nil
 }

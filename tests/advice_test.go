@@ -1,0 +1,361 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"scoutfs/block"
+	"scoutfs/btree"
+	"scoutfs/format"
+	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/server"
+)
+
+// The tests of this file bring a volume into a state, and do what the program then advises.
+
+// mountInBackground returns a function that waits for the result of the command.
+func (v *volume) mountInBackground() func() error {
+	done := make(chan error, 1)
+	go func() {
+		out, err := v.scoutfs(v.mountArgs()...)
+		if err != nil {
+			err = fmt.Errorf("%w: %s", err, out)
+		}
+		done <- err
+	}()
+	return func() error { return <-done }
+}
+
+// runAdvised waits until health has a code, and runs the command that it prints.
+func (v *volume) runAdvised(code string) string {
+	v.t.Helper()
+	pattern := `(?m)^\w+ ` + code + ` .*\n  run: (.*)`
+	var health string
+	awaitText(v.t, func() string {
+		health = v.outputOf("health")()
+		return health
+	}, pattern)
+	line := regexp.MustCompile(pattern).FindStringSubmatch(health)[1]
+	out, _ := command(limit, "bash", "-c", "PATH="+filepath.Dir(bin)+":$PATH; "+line) // callers check the effect
+	return health + out
+}
+
+func (v *volume) awaitHealthy() {
+	v.t.Helper()
+	awaitText(v.t, v.outputOf("health"), `\ASCOUTFS OK: .*\nexit <nil>`)
+}
+
+func TestAdviceWithoutMajority(t *testing.T) {
+	nodes := formatCluster(t, 3, "127.0.0")
+	v := nodes[0]
+	for _, x := range nodes {
+		x.flags = []string{"--registry-dir=" + x.mnt + ".registry"}
+	}
+	first := v.mountInBackground()
+	wantText(t, v.runAdvised("no_leader"), "mount them", "1 of the 2 votes")
+	nodes[1].mount()
+	noError(t, "the first mount", first())
+	wantText(t, v.runAdvised("quorum_at_risk"), "mount the volume with the slot of 127.0.0.3")
+	nodes[2].mount()
+	for _, x := range nodes {
+		x.sh("echo kept >> f; sync f")
+	}
+	for _, x := range nodes {
+		noError(t, "stop", syscall.Kill(x.pid(), syscall.SIGSTOP))
+	}
+	for _, x := range nodes {
+		x.kill()
+		x.umount()
+	}
+	change := []string{"change-quorum-config", "-F", "-Q", fmt.Sprint("0,127.0.0.1,", v.port), v.meta}
+	refused(t, []string{"mount the volume once more", "--all-dead"}, change...)
+	again := v.mountInBackground()
+	wantText(t, v.runAdvised("no_leader"), "gone for good, see scoutfs change-quorum-config --help")
+	wantText(t, v.must("change-quorum-config", "--help"), "umount -f", "with --all-dead")
+	change = append(change, "--all-dead")
+	refused(t, []string{"scoutfs umount " + v.mnt, "with -f"}, change...)
+	v.must("umount", "-f", v.mnt)
+	if again() == nil {
+		t.Error("one of three members has mounted")
+	}
+	v.must(change...)
+	v.mount().sh("[ $(wc -l < f) = 3 ]")
+	v.awaitHealthy()
+}
+
+// A member waits for its address. That of IPv6 is tentative for a second after it is added.
+func TestAdviceWithoutAddress(t *testing.T) {
+	here := namespace{t, os.Getpid()}
+	here.ip("link add near type veth peer name far", "link set near up", "link set far up")
+	for _, addr := range []string{"192.0.2.1", "fd00::1"} {
+		v := unformatted(t)
+		v.must("mkfs", "-A", "-Q", fmt.Sprintf("0,%s,%d", addr, v.port), v.meta, v.data)
+		lacks := "this host lacks the address " + addr + " of quorum slot 0: add the address"
+		givenUp := v.mountInBackground()
+		awaitText(t, v.outputOf("quorum-status"), lacks)
+		v.umount()
+		if givenUp() == nil {
+			t.Error("mounted without the address")
+		}
+		mounted := v.mountInBackground()
+		awaitText(t, v.outputOf("health"), "^critical no_leader .*"+lacks)
+		here.ip("addr add " + addr + " dev near")
+		noError(t, "mount", mounted())
+		v.awaitHealthy()
+	}
+}
+
+func TestAdviceOfHealth(t *testing.T) {
+	v := unformatted(t, 32<<30, 256<<20)
+	v.must("mkfs", "-A", "--no-cluster-key", "-Q", fmt.Sprint("0,127.0.0.1,", v.port), v.meta, v.data)
+	v.mount().runAdvised("no_cluster_key")
+	v.awaitHealthy()
+
+	noError(t, "chmod", os.Chmod(v.meta, 0o644))
+	v.runAdvised("cluster_key_exposed")
+	v.awaitHealthy()
+
+	poke(t, v.meta, int64(clusterkey.FirstBlkno)<<format.SmallShift, make([]byte, 2*format.SmallSize))
+	v.runAdvised("cluster_key_damaged")
+	v.awaitHealthy()
+
+	v.sh("fallocate -l 240M big; fallocate -l 13M small; sync .")
+	wantText(t, v.runAdvised("space_full"), "remove or release files")
+	v.sh("rm small; sync .")
+	wantText(t, v.runAdvised("space_low"), "grow it with scoutfs resize-devices")
+	grow(t, v.data, 1<<30)
+	v.must("resize-devices", "-p", v.mnt, "-d", "1G")
+	v.awaitHealthy()
+
+	noError(t, "stop", syscall.Kill(v.pid(), syscall.SIGSTOP))
+	v.runAdvised("daemon_unresponsive")
+	v.awaitHealthy()
+
+	v.kill()
+	wantText(t, v.runAdvised("dead_mount"), "mount again")
+	v.mount().awaitHealthy()
+}
+
+func TestAdviceAboutVersions(t *testing.T) {
+	ours, theirs := mountBeside(t, releaseProgram(t), newVolume(t), false)
+	wantText(t, ours.runAdvised("mixed_versions"), "run scoutfs upgrade on the older ones")
+	theirs.must("upgrade", theirs.mnt)
+	ours.awaitHealthy()
+}
+
+func TestAdviceAboutArchive(t *testing.T) {
+	newArchiver(newVolume(t).mount()).do(`
+advises() { has "$1" "$(scoutfs health -p .)"; }
+lacks() { ! advises "$1"; }
+echo kept > f; A run --now .; A release f
+soon advises "run: scoutfs archive run $PWD"
+scoutfs archive run $PWD &>/dev/null & trap "kill $!; wait" EXIT
+grep kept f
+soon lacks archive_
+cp $policy ../policy; echo nonsense >> $policy
+soon advises "run: scoutfs archive check $PWD"
+refuses policy.toml A check $PWD
+cp ../policy $policy
+soon lacks archive_`)
+}
+
+func TestAdviceAboutCopies(t *testing.T) {
+	v := newVolume(t).mount()
+	v.sh("echo kept > f")
+	v.umount()
+	copyImage(t, v.data, v.data+".old")
+	v.mount().sh("echo new > g")
+	v.umount()
+	v.data += ".old"
+	refused(t, []string{"one mount with -o accept_stale_device"}, v.mountArgs()...)
+	v.options = "accept_stale_device"
+	v.mount().umount()
+	v.options = ""
+	v.mount().sh("grep kept f")
+}
+
+// edit commits a change of an unmounted volume.
+func (v *volume) edit(fn func(tx *btree.Tx, s *format.Super) error) {
+	dev, err := block.Open(v.meta, block.OpenOptions{})
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	defer dev.Close()
+	o, err := server.OpenOffline(dev)
+	if err != nil {
+		v.t.Fatal(err)
+	}
+	defer o.Close()
+	noError(v.t, "commit", o.Commit(fn))
+}
+
+// editSuper changes the super block of a device, whatever the result is.
+func editSuper(t *testing.T, path string, fn func(s *format.Super)) {
+	dev, err := block.Open(path, block.OpenOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dev.Close()
+	s, _ := format.Load[format.Super](peek(t, path, superOff, format.SmallSize))
+	fn(&s)
+	noError(t, "write", block.WriteSuper(dev, &s))
+}
+
+func (v *volume) putItem(key format.Key, value []byte) {
+	v.edit(func(tx *btree.Tx, s *format.Super) error { return tx.Force(&s.FSRoot, &key, value) })
+}
+
+// editExtents lets fn change the extents in the one log tree that has items.
+func (v *volume) editExtents(fn func(s *format.Super, extents []format.Extent)) {
+	v.edit(func(tx *btree.Tx, s *format.Super) error {
+		var log format.LogTrees
+		var keys []format.Key
+		var extents []format.Extent
+		last := format.Key{Zone: 0xff}
+		err := btree.Walk(tx.Cache, &s.LogsRoot, new(format.Key), &last, func(it *btree.Item) error {
+			log, _ = format.Load[format.LogTrees](it.Val)
+			return nil
+		})
+		err = errors.Join(err, btree.Walk(tx.Cache, &log.ItemRoot, new(format.Key), &last, func(it *btree.Item) error {
+			if it.Key.Zone == format.ZoneFS && it.Key.Type == format.TypeExtent {
+				e, _ := format.Load[format.Extent](it.Val)
+				keys = append(keys, it.Key)
+				extents = append(extents, e)
+			}
+			return nil
+		}))
+		fn(s, extents)
+		for i := range keys {
+			err = errors.Join(err, tx.Update(&log.ItemRoot, &keys[i], format.Bytes(&extents[i])))
+		}
+		key := format.KeyLogTrees(log.Rid, log.Nr)
+		return errors.Join(err, tx.Update(&s.LogsRoot, &key, format.Bytes(&log)))
+	})
+}
+
+// followCheck runs check --repair, and then each form of check that the last one has named.
+func (v *volume) followCheck() {
+	args := []string{"check", "--repair", v.meta, v.data}
+	for {
+		out, err := v.scoutfs(args...)
+		advises := func(words, flag string) bool {
+			return strings.Contains(out, words+flag) && !slices.Contains(args, flag)
+		}
+		switch {
+		case advises("scoutfs check ", "--salvage"):
+			args = []string{"check", "--salvage", v.meta, v.data}
+		case advises("add ", "--yes"):
+			args = append(args, "--yes")
+		case strings.Contains(out, "add --dead with --yes") && !slices.Contains(args, "--dead"):
+			args = append(args, "--dead", "--yes")
+		default:
+			noError(v.t, fmt.Sprint(args, " has no further advice: ", out), err)
+			return
+		}
+	}
+}
+
+func (v *volume) damageRoot(tree string) {
+	poke(v.t, v.meta, rootBlock(v.t, v.must("print", v.meta), tree)<<format.LargeShift+100, []byte("damage"))
+}
+
+// checkAdvices are damages of a volume with the files "kept" and "other".
+var checkAdvices = []struct {
+	name, advice   string
+	damage, follow func(v *volume)
+}{
+	{"versions", "run change-format-version again",
+		func(v *volume) { editSuper(v.t, v.data, func(s *format.Super) { s.FmtVers = 1 }) },
+		func(v *volume) { v.must("change-format-version", "-F", v.meta, v.data) }},
+	{"short device", "give it its old size back",
+		func(v *volume) { grow(v.t, v.data, 15<<30) }, func(v *volume) { grow(v.t, v.data, 16<<30) }},
+	{"zones", "rule 4: ", func(v *volume) {
+		editSuper(v.t, v.meta, func(s *format.Super) { s.VolOpt.SetBits = 1 << format.VolOptDataAllocZoneBlocks })
+	}, (*volume).followCheck},
+	{"one address twice", "other slots with change-quorum-config", func(v *volume) {
+		editSuper(v.t, v.meta, func(s *format.Super) { s.Quorum.Slots[1] = s.Quorum.Slots[0] })
+	}, func(v *volume) {
+		v.must("change-quorum-config", "-F", "-Q", fmt.Sprint("0,127.0.0.1,", v.port), v.meta)
+	}},
+	{"two families", "other slots with change-quorum-config", func(v *volume) {
+		v.must("umount", "-f", v.mount().mnt)
+		editSuper(v.t, v.meta, func(s *format.Super) {
+			s.Quorum.Slots[1] = format.InetOf(netip.MustParseAddrPort("[::1]:1"))
+		})
+		refused(v.t, []string{"run scoutfs change-quorum-config"}, v.mountArgs()...)
+	}, func(v *volume) {
+		change := []string{"change-quorum-config", "-F", "-Q", fmt.Sprint("0,127.0.0.1,", v.port), v.meta}
+		refused(v.t, []string{"--all-dead"}, change...)
+		v.must(append(change, "--all-dead")...)
+	}},
+	{"quorum block after a crash", "rule 5: ", func(v *volume) {
+		v.must("umount", "-f", v.mount().mnt)
+		poke(v.t, v.meta, superOff+format.SmallSize+40, []byte("damage"))
+		refused(v.t, []string{"run scoutfs check --repair"}, v.mountArgs()...)
+	}, (*volume).followCheck},
+	{"list of mounts after a crash", "rule 7: ", func(v *volume) {
+		v.must("umount", "-f", v.mount().mnt)
+		v.damageRoot("mounted_clients")
+		refused(v.t, []string{"run scoutfs check --repair"}, v.mountArgs()...)
+	}, (*volume).followCheck},
+	{"free space", "rule 7: ", func(v *volume) {
+		v.damageRoot("data_alloc")
+		refused(v.t, []string{"run scoutfs check --repair"}, v.mountArgs()...)
+	}, (*volume).followCheck},
+	{"sequence number", "rule 6: ",
+		func(v *volume) { editSuper(v.t, v.meta, func(s *format.Super) { s.Seq = 1 }) }, (*volume).followCheck},
+	{"free block in a file", "left: rule 21: ", func(v *volume) {
+		v.editExtents(func(s *format.Super, e []format.Extent) { e[1].Blkno = format.Blkno(s.TotalDataBlocks - 9) })
+	}, (*volume).followCheck},
+	{"block of two files", "remove only one", func(v *volume) {
+		v.editExtents(func(_ *format.Super, e []format.Extent) { e[1] = e[0] })
+	}, func(v *volume) {
+		v.mount().sh("cp kept other ..; rm other")
+		v.umount()
+		v.followCheck()
+	}},
+	{"log tree without a mount", "the next mount takes over", func(v *volume) {
+		key := format.KeyLogTrees(9, 1)
+		v.edit(func(tx *btree.Tx, s *format.Super) error {
+			return tx.Insert(&s.LogsRoot, &key, format.Bytes(&format.LogTrees{Rid: 9, Nr: 1}))
+		})
+	}, func(*volume) {}},
+	{"index of inodes", "then run scoutfs check --salvage",
+		func(v *volume) { v.putItem(format.KeyMetaSeq(1, 77), nil) }, (*volume).followCheck},
+	{"total", "left: rule 35: an index or a total does not fit the xattrs: run scoutfs check --salvage",
+		func(v *volume) { v.putItem(format.KeyTotl(1, 2, 3), format.Bytes(&format.Totl{Total: 5, Count: 1})) },
+		(*volume).followCheck},
+	{"index of xattrs", "left: rule 36: ",
+		func(v *volume) { v.putItem(format.KeyXattrIndex(1, 2, 77, 3), nil) }, (*volume).followCheck},
+	{"quota rule", "left: rule 38: ",
+		func(v *volume) { v.putItem(format.KeyQuota(1, 0), format.Bytes(&format.QuotaRule{Op: 99})) },
+		(*volume).followCheck},
+}
+
+// After each advice the volume mounts, has its file, and passes the check at the end of the test.
+func TestAdviceOfCheck(t *testing.T) {
+	for _, a := range checkAdvices {
+		t.Run(a.name, func(t *testing.T) {
+			v := newVolume(t).mount()
+			v.sh("echo kept > kept; echo other > other")
+			v.umount()
+			a.damage(v)
+			out, _ := v.scoutfs("check", "--repair", v.meta, v.data)
+			wantText(t, out, a.advice)
+			a.follow(v)
+			v.mount().sh("echo new > new; sync new; grep kept kept")
+		})
+	}
+}
