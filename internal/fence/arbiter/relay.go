@@ -25,6 +25,7 @@ type relay struct {
 	unsure      bool // the last write has failed, and may have reached the device
 
 	nextRead time.Duration
+	lastRead time.Duration
 	shown    map[format.Rid]Relayed
 }
 
@@ -105,6 +106,7 @@ func (m *Machine) Read(now time.Duration, list []proof.Request) {
 		}
 	}
 	m.relay.shown = shown
+	m.relay.lastRead = now
 }
 
 // Shown returns the requests that a follower shows to its fence daemon, in the order of their ids.
@@ -116,6 +118,9 @@ func (m *Machine) Shown(now time.Duration) (list []Relayed) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if now-m.relay.lastRead > countAge { // its device hangs, so it would miss a withdrawal
+		return nil
+	}
 	for _, rid := range slices.Sorted(maps.Keys(m.relay.shown)) {
 		list = append(list, m.relay.shown[rid])
 	}
