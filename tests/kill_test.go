@@ -40,12 +40,26 @@ func (v *volume) killProcess() {
 	if pid == 0 {
 		v.t.Fatal("no daemon to kill")
 	}
+	// A daemon that waits for a cluster lock has not begun the lookup, and can be killed.
+	for try := 0; try < 200 && lacksAnchor(pid); try++ {
+		time.Sleep(5 * time.Millisecond)
+	}
 	if err := unix.Kill(pid, unix.SIGKILL); err != nil {
 		v.t.Fatal(err)
 	}
 	for unix.Kill(pid, 0) == nil {
 		time.Sleep(5 * time.Millisecond)
 	}
+}
+
+// lacksAnchor reports whether a new daemon still has to look up its anchor. If it is killed during
+// that call, it exits only after a forced unmount: see doc/design/transport.md.
+func lacksAnchor(pid int) bool {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fdinfo/*", pid))
+	return slices.ContainsFunc(files, func(file string) bool {
+		info, _ := os.ReadFile(file) // the daemon may have closed it
+		return strings.Contains(string(info), "fanotify flags:") && !strings.Contains(string(info), "fanotify ino:")
+	})
 }
 
 // ridLock matches the file and the range of a lock at an offset that only a random id leads to.
