@@ -25,7 +25,7 @@ var advices = []struct {
 	{3, 3, "the root of a tree is impossible: run scoutfs check --salvage; if that leaves the finding or refuses " +
 		"the super block, restore the volume from its archive or from images"},
 	{4, 4, "a later release has set volume options that this program does not know: use that release"},
-	{5, 5, "no mount can use a quorum slot whose block cannot be read, and two slots cannot have one address: " +
+	{5, 5, "the quorum slots need different addresses of one family: " +
 		"give the volume other slots with change-quorum-config"},
 	{6, 20, "metadata is damaged: run scoutfs check --salvage; do not write to the volume before that, " +
 		"since space may be given out twice"},
@@ -46,6 +46,12 @@ var advices = []struct {
 const keyAdvice = "a block of the cluster key is damaged: write a new key with scoutfs cluster-key rotate " +
 	"--offline META"
 
+// Other slots are no remedy: the block may record a mount, so the offline commands refuse the
+// volume.
+const unreadableSlotAdvice = "the metadata device cannot read a quorum block: check the path to the device; " +
+	"if a sector is bad, stop all mounts, copy the device to an empty one with ddrescue, " +
+	"run scoutfs check --repair on the copy, and use only the copy from then on"
+
 // Advice returns an advice for each kind of finding that the plan does not repair. Known oddities
 // need none.
 func Advice(r *check.Report) (lines []string) {
@@ -60,6 +66,8 @@ func Advice(r *check.Report) (lines []string) {
 			}
 			if f.Structure == clusterkey.Structure {
 				a.text = keyAdvice
+			} else if f.Rule == 5 && f.Block != 0 {
+				a.text = unreadableSlotAdvice
 			}
 			if !given[a.text] {
 				given[a.text] = true

@@ -7,6 +7,7 @@ package sim_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/netip"
 	"strings"
 	"syscall"
@@ -15,10 +16,15 @@ import (
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/check"
+	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/fence/reserve"
 	"scoutfs/internal/fsck/devices"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/mkfs"
 	"scoutfs/mount"
+	"scoutfs/repair"
 )
 
 // watchedDisk is a disk that other hosts may have open, so that a command watches it.
@@ -153,6 +159,55 @@ func TestNewSlotsBesideFrozenHosts(t *testing.T) {
 		}
 		s.killAll(all[1:])
 		s.expect(m.Volume(), 1, "new")
+		s.closeAll()
+	})
+}
+
+// TestUnreadableQuorumBlock has a bad sector in the block of a member. New slots are refused,
+// and the advice of the check brings the volume back.
+func TestUnreadableQuorumBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &scene{cluster: newCluster(t, seeds(t, 1, 1)[0], 3, 0)}
+		s.addKey()
+		s.commitOnEach()
+		s.closeAll()
+		meta, data := s.disks[metaDisk].Disk, s.disks[dataDisk].Disk
+		const bad = int64(format.QuorumBlkno) << format.SmallShift
+		failing := meta.Clone()
+		failing.SetFault(func(op simdisk.FaultOp) error {
+			if op.Off <= bad && bad < op.Off+int64(op.Len) {
+				return syscall.EIO
+			}
+			return nil
+		})
+		examine := func(meta block.Device) *check.Report {
+			_, err := devices.RepairSupers(t.Context(), io.Discard, meta, data, devices.SuperOptions{})
+			s.must("super blocks", err)
+			r, err := check.Run(t.Context(), meta, data, check.Options{})
+			s.must("check", err)
+			return r
+		}
+		change := devices.SlotChange{
+			Slots: map[int]netip.AddrPort{7: netip.AddrPortFrom(s.hosts[0].addr, 4001)}, AllDead: true,
+		}
+		if _, _, err := change.Apply(failing); !errors.Is(err, syscall.EIO) {
+			s.errorf("new slots: %v", err)
+		}
+		if got := repair.Advice(examine(failing)); len(got) != 1 || !strings.Contains(got[0], "--repair on the copy") {
+			s.errorf("the advice is %q", got)
+		}
+
+		zeros := block.AlignedBuf(format.SmallSize) // what a copy has in place of the sector
+		defer block.FreeBuf(zeros)
+		clear(zeros)
+		s.must("write", block.WriteAt(meta, zeros, bad))
+		s.must("repair", repair.Apply(t.Context(), meta, &examine(meta).Plan, mkfs.ByVolume))
+		for i, m := range s.mountAll() {
+			s.expect(m.Volume(), 1, fmt.Sprint("of", i))
+			if !m.HasClusterKey() {
+				s.errorf("the cluster key is lost")
+			}
+		}
 		s.closeAll()
 	})
 }
