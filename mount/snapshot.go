@@ -60,8 +60,9 @@ func (m *Mount) readSnapshot() (err error) {
 	}
 	if !m.super.MountedClients.Ref.IsNull() {
 		return block.Refuse(syscall.EROFS, "%s is read-only, and its volume is in use or was not unmounted cleanly: "+
-			"unmount the volume on all hosts before the snapshot, or mount and unmount a writable copy "+
-			"on a host that cannot reach the original", m.dev.meta.Name())
+			"unmount the volume on all hosts before the snapshot, or take a writable copy to a host that cannot "+
+			"reach the original, give the copy a slot there with scoutfs change-quorum-config --all-dead, and mount it",
+			m.dev.meta.Name())
 	}
 	if m.rid == 0 { // an upgrade keeps it
 		m.rid = format.Rid(1 + rand.Uint64N(math.MaxUint64-1))
