@@ -46,8 +46,8 @@ func cannotFence(f *Facts, found report) {
 	if hosts != nil {
 		slices.Sort(lacking)
 		found("scoutfs fence --test", "the fence agent on %s cannot switch off %s: with the leader there, the death "+
-			"of such a host stops the volume until an administrator confirms it; list the hosts in "+
-			"/etc/scoutfs/fence-hosts.conf there, and give no two of them the same switch",
+			"of such a host stops the volume until an administrator confirms it; use the agent scoutfs-fence-hosts "+
+			"there, list the hosts in /etc/scoutfs/fence-hosts.conf, and give no two of them the same switch",
 			strings.Join(slices.Compact(hosts), ", "), strings.Join(slices.Compact(lacking), ", "))
 	}
 }

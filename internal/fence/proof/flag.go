@@ -60,6 +60,6 @@ const (
 	RefusalReason = "the agent looks for mounts in /sys/fs/scoutfs, where only the kernel module has them, " +
 		"and would report success for a mount that still writes"
 	RefusalRemedy = "set SCOUTFS_FENCED_RUN in /etc/scoutfs/scoutfs-fenced.conf to scoutfs-fence-ssh, " +
-		"put the command that switches a host off into SCOUTFS_POWER_OFF, and reload scoutfs-fenced; " +
+		"export SCOUTFS_POWER_OFF there with the command that switches a host off, and reload scoutfs-fenced; " +
 		"scoutfs-fence-hosts takes a table of hosts instead of that command"
 )
