@@ -171,6 +171,7 @@ func TestInitAdopts(t *testing.T) {
 					t.Fatalf("init --to %v: %v", c.given, err)
 				}
 			}
+			w.expectFaults("archive_no_agent")
 			p := w.policyInForce()
 			if want := map[string]string{"copy1": store1, "copy2": c.second}; !maps.Equal(p.Destinations, want) ||
 				p.Release.High != 87 {
@@ -478,12 +479,47 @@ func TestFaultsOfFilesAndDumps(t *testing.T) {
 		w.store1.Set(simtest.Condition{})
 		w.expectFaults(noAgent, "archive_dump_overdue*has failed")
 		w.run(task("dump"))
+		w.expectFaults(noAgent)
 
 		w.EditPolicy("# A copy is made", "[[rule]]\npath = ''\nno_archive = true\n#")
 		if got := w.faults(); !slices.ContainsFunc(got,
 			func(s string) bool { return strings.Contains(s, "matches every file") }) {
 			t.Errorf("a policy that excludes all files has the faults %q", got)
 		}
+	})
+}
+
+func TestFaultClearsWithRepairedDestination(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := contents("f", 100)
+		w.Write("f", data)
+		w.run(runNow, release("f"))
+		backup := w.store1.Clone()
+		w.store1.Rot(data)
+		w.store2.Rot(data)
+		w.try(task("verify"))
+		w.expectFaults("archive_no_agent", "archive_damaged*repair its destination and verify it")
+		w.site.SetStore(store1, backup)
+		w.try(task("verify"))
+		w.run(runNow, stage("f"))
+		w.expectFaults("archive_no_agent")
+		w.expectData("f", data)
+	})
+}
+
+func TestFaultClearsWithScrub(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := contents("f", 100)
+		w.Write("f", data)
+		w.store2.Set(simtest.Condition{Down: true})
+		w.expectFailure(runNow, "copy2")
+		w.Rot("f", 10)
+		w.store2.Set(simtest.Condition{})
+		w.expectFailure(backUpOnly, "differs from its copies")
+		w.expectFaults("archive_no_agent", "archive_damaged*scrub it")
+		w.try(task("scrub"))
+		w.expectFaults("archive_no_agent", "archive_file_healed")
+		w.expectData("f", data)
 	})
 }
 

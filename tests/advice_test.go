@@ -21,6 +21,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/server"
+	"scoutfs/srch"
 )
 
 // The tests of this file bring a volume into a state, and do what the program then advises.
@@ -55,6 +56,16 @@ func (v *volume) runAdvised(code string) string {
 func (v *volume) awaitHealthy() {
 	v.t.Helper()
 	awaitText(v.t, v.outputOf("health"), `\ASCOUTFS OK: .*\nexit <nil>`)
+}
+
+// awaitCleared waits until health has a verdict in which no code matches.
+func (v *volume) awaitCleared(codes string) {
+	v.t.Helper()
+	finding := regexp.MustCompile(`(?m)^\w+ (daemon_unresponsive|` + codes + `) `)
+	awaitText(v.t, func() string {
+		health := v.outputOf("health")()
+		return finding.FindString(health) + health
+	}, `\ASCOUTFS (OK|WARNING)`)
 }
 
 func TestAdviceWithoutMajority(t *testing.T) {
@@ -153,6 +164,86 @@ func TestAdviceAboutVersions(t *testing.T) {
 	wantText(t, ours.runAdvised("mixed_versions"), "run scoutfs upgrade on the older ones")
 	theirs.must("upgrade", theirs.mnt)
 	ours.awaitHealthy()
+}
+
+// An upgrade gives the leader file locks, but only a new mount gives them to its programs.
+func TestAdviceAboutFileLocks(t *testing.T) {
+	ours, theirs := mountBeside02(t, true)
+	wantText(t, ours.runAdvised("file_locks_local"), "upgrade all quorum members")
+	theirs.mustUpgrade()
+	awaitText(t, ours.outputOf("health"), `^warning file_locks_local .*unmount there, and mount again`)
+	endAll([]*volume{ours, theirs}) // the only member cannot leave before the other mount
+	theirs.mount()
+	ours.mount().awaitCleared("file_locks_local")
+	ours.sh("flock f flock -n -E 0 " + theirs.on("f") + " false")
+}
+
+func TestAdviceAboutFenceAgents(t *testing.T) {
+	t.Setenv("SCOUTFS_SSH", "false")
+	r := &rack{hosts: &hosts{t: t, dir: hostsDir(t), nodes: formatCluster(t, 3, network)}, wires: newNamespace(t)}
+	r.wires.ip("link add switch type bridge", "link set switch up")
+	var table string
+	for _, v := range r.nodes {
+		r.plugIn(v)
+		r.move(v, addrOf(v))
+		table += fmt.Sprintf("%s DIR/power plug=%d\n", addrOf(v), v.slot)
+	}
+	defer func() { // before the hosts are removed
+		endAll(r.nodes)
+		r.nodes[0].enter = nil
+	}()
+	mountAll(r.nodes)
+	r.installAgents()
+	r.write("power", "#!/bin/sh\nexit 1", 0o755)
+	r.write("table", table, 0o600)
+	t.Setenv("SCOUTFS_FENCE_HOSTS", r.dir+"/table")
+	reload := func(conf string) {
+		r.write("conf", "SCOUTFS_FENCED_DELAY=0.2\nSCOUTFS_FENCED_RUN=DIR/"+conf, 0o644)
+		for _, p := range r.fenceDaemons {
+			noError(t, "reload", p.Signal(syscall.SIGHUP))
+		}
+	}
+	v := r.nodes[0]
+	awaitText(t, v.outputOf("health"), `^warning no_fence_agent .*name an agent in`)
+	r.fenced(`! grep -qs $SCOUTFS_FENCED_REQ_RID /sys/fs/scoutfs/f.*/rid`)
+	v.awaitCleared("no_fence_agent")
+
+	awaitText(t, v.outputOf("health"), `^warning fence_agent_refused .*scoutfs-fence-ssh, export SCOUTFS_POWER_OFF`)
+	reload("scoutfs-fence-ssh\nexport SCOUTFS_POWER_OFF=DIR/power")
+	v.awaitHealthy()
+
+	reload("scoutfs-fence-ssh\nSCOUTFS_POWER_OFF=DIR/power") // this agent sees neither the variable nor the table
+	awaitText(t, v.outputOf("health"), `^warning cannot_fence .*use the agent scoutfs-fence-hosts`)
+	reload("scoutfs-fence-hosts")
+	v.awaitHealthy()
+}
+
+// The snapshot records three members, of which the host of the copy knows nothing.
+func TestAdviceAboutSnapshot(t *testing.T) {
+	nodes := newCluster(t, 3)
+	v := nodes[0]
+	v.sh("echo kept > f; sync f")
+	for _, x := range nodes {
+		noError(t, "stop", syscall.Kill(x.pid(), syscall.SIGSTOP))
+	}
+	for _, x := range nodes {
+		x.kill()
+	}
+	s := v.snapshot()
+	wantText(t, s.refusal(s.mountArgs()...), "writable copy", "change-quorum-config --all-dead")
+
+	c := unformatted(t)
+	copyImage(t, v.meta, c.meta)
+	copyImage(t, v.data, c.data)
+	elsewhere := newNamespace(t)
+	elsewhere.ip("link set lo up")
+	c.enter = elsewhere.enter()
+	c.flags = []string{"--registry-dir=" + c.mnt + ".registry"}
+	c.must("change-quorum-config", "--offline", "--all-dead", "-Q", fmt.Sprint("0,127.0.0.1,", c.port), c.meta)
+	c.mount().enter = nil
+	c.sh("grep kept f")
+	c.umount()
+	c.snapshot().mount().sh("grep kept f")
 }
 
 func TestAdviceAboutArchive(t *testing.T) {
@@ -342,6 +433,44 @@ var checkAdvices = []struct {
 	{"quota rule", "left: rule 38: ",
 		func(v *volume) { v.putItem(format.KeyQuota(1, 0), format.Bytes(&format.QuotaRule{Op: 99})) },
 		(*volume).followCheck},
+	{"log tree", "left: rule 22: ", func(v *volume) {
+		key := format.KeyLogTrees(9, 1)
+		v.edit(func(tx *btree.Tx, s *format.Super) error {
+			return tx.Insert(&s.LogsRoot, &key, format.Bytes(&format.LogTrees{Rid: 8, Nr: 1}))
+		})
+	}, (*volume).followCheck},
+	{"merge", "left: rule 24: ", func(v *volume) {
+		key := format.KeyMergeRange(format.Key{})
+		v.edit(func(tx *btree.Tx, s *format.Super) error {
+			return tx.Insert(&s.LogMerge, &key, format.Bytes(&format.MergeRange{}))
+		})
+	}, (*volume).followCheck},
+	{"search entry", "left: rule 37: ", func(v *volume) { v.putSearchEntry(0) }, (*volume).followSearch},
+	{"search file", "left: rule 40: ", func(v *volume) { v.putSearchEntry(1) }, (*volume).followSearch},
+}
+
+// putSearchEntry gives the file "kept" a searchable xattr, and adds a search file that cancels its
+// entry. The search file claims so many more entries than it has.
+func (v *volume) putSearchEntry(excess uint64) {
+	const name = "scoutfs.srch.a"
+	entry := format.SrchEntry{Hash: format.Hash64(name)}
+	_, err := fmt.Sscan(v.mount().sh("setfattr -n "+name+" kept; stat -c %i kept"), &entry.Ino)
+	noError(v.t, "inode number", err)
+	v.umount()
+	v.edit(func(tx *btree.Tx, s *format.Super) error {
+		var f format.SrchFile
+		err := srch.AppendLog(tx, &f, []format.SrchEntry{entry})
+		f.Entries += excess
+		key := format.KeySrchLog(f.Ref.Blkno)
+		return errors.Join(err, tx.Insert(&s.SrchRoot, &key, format.Bytes(&f)))
+	})
+	v.putItem(format.KeyMetaSeq(1, 77), nil) // without other damage, check --repair needs no advice
+}
+
+func (v *volume) followSearch() {
+	v.followCheck()
+	v.mount().sh(`[ "$(` + bin + ` search-xattrs -p . scoutfs.srch.a)" = $(stat -c %i kept) ]`)
+	v.umount()
 }
 
 // After each advice the volume mounts, has its file, and passes the check at the end of the test.

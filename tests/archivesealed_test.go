@@ -66,6 +66,7 @@ func TestArchiverSealed(t *testing.T) {
 	a.step("init puts the keys back", `
 		A init --key ../key2 .
 		A release t`)
+	a.awaitCleared("archive_key_missing|archive_unchecked")
 	a.step("a repack moves only the file with the old key", `says 'moved 1 file' A repack --rekey .`)
 
 	a.replaceVolume()

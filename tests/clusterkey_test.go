@@ -141,6 +141,7 @@ func TestKeyBesideRelease(t *testing.T) {
 	awaitText(t, leader.log, `refused a mount without the cluster key.*scoutfs cluster-key off`)
 	leader.keyIs("off", "off")
 	noError(t, "mount", joining.Wait())
+	leader.awaitCleared("mount_without_key")
 	refused(t, []string{"no key support"}, "cluster-key", "on", "-p", leader.mnt)
 	client.mustUpgrade()
 	client.keyIs("on", "on")

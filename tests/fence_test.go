@@ -220,6 +220,8 @@ type hosts struct {
 	t     *testing.T
 	dir   string
 	nodes []*volume
+
+	fenceDaemons []*os.Process
 }
 
 func separate(t *testing.T, nodes []*volume) *hosts {
@@ -271,6 +273,7 @@ func (h *hosts) fenced(agent string) {
 		noError(h.t, "log", err)
 		c.Stderr = log
 		noError(h.t, "fenced", c.Start())
+		h.fenceDaemons = append(h.fenceDaemons, c.Process)
 		h.t.Cleanup(func() {
 			_ = c.Process.Signal(syscall.SIGTERM)
 			if err := c.Wait(); err != nil {

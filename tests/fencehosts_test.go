@@ -43,6 +43,16 @@ func (h *hosts) write(name, text string, mode os.FileMode) {
 	noError(h.t, "rename", os.Rename(path+".new", path))
 }
 
+func (r *rack) installAgents() {
+	for _, name := range []string{"scoutfs-fence-hosts", "scoutfs-fence-ssh", "scoutfs-ipmitool"} {
+		text, err := os.ReadFile("../packaging/" + name)
+		noError(r.t, "read", err)
+		script := strings.NewReplacer("/usr/local/sbin/scoutfs", bin, "/usr/local/libexec/scoutfs", r.dir).
+			Replace(string(text))
+		noError(r.t, "install", os.WriteFile(filepath.Join(r.dir, name), []byte(script), 0o755))
+	}
+}
+
 // newRackWithTable returns three hosts with the installed agent, and the path of its table.
 func newRackWithTable(t *testing.T) (*rack, string) {
 	shortenTimeouts(t)
@@ -51,13 +61,7 @@ func newRackWithTable(t *testing.T) (*rack, string) {
 	t.Setenv("SCOUTFS_SSH", "false")
 	r := newRack(t, 3, "exit 1")
 	t.Setenv("SCOUTFS_FENCED_CONFIG_FILE", filepath.Join(r.dir, "conf"))
-	for _, name := range []string{"scoutfs-fence-hosts", "scoutfs-ipmitool"} {
-		text, err := os.ReadFile("../packaging/" + name)
-		noError(t, "read", err)
-		script := strings.NewReplacer("/usr/local/sbin/scoutfs", bin, "/usr/local/libexec/scoutfs", r.dir).
-			Replace(string(text))
-		noError(t, "install", os.WriteFile(filepath.Join(r.dir, name), []byte(script), 0o755))
-	}
+	r.installAgents()
 	noError(t, "link", os.Symlink("scoutfs-fence-hosts", r.dir+"/link"))
 	noError(t, "rename", os.Rename(r.dir+"/link", r.dir+"/agent"))
 	return r, table

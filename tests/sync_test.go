@@ -314,6 +314,12 @@ func TestSyncWithoutLoopDevices(t *testing.T) {
 		if !direct && !strings.Contains(status, `"sync":false`) || warned != (!direct && v.options == "durable=sync") {
 			t.Errorf("with %q: %s%s", v.options, status, out)
 		}
+		if warned {
+			v.sh("echo kept > f")
+			v.runAdvised("sync_not_durable")
+			v.kill()
+			v.mount().sh("grep kept f")
+		}
 		v.umount()
 	}
 	v.options = "durable=syncfs"

@@ -170,3 +170,14 @@ func TestOverdue(t *testing.T) {
 		}
 	})
 }
+
+// The result of check --online on any mount counts, while the leader's own check is too slow.
+func TestCheckByHandClearsOverdue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, b := newCluster(t)
+		c.locked(func() { c.takes = 100 * interval })
+		c.after(3*interval, 1, false, true)
+		b.Checks.Report(t.Context(), messages.CheckResult{Time: time.Now().Unix()})
+		c.after(2*newsPause, 1, false, false)
+	})
+}

@@ -192,6 +192,12 @@ func TestOutageFencesNoHost(t *testing.T) {
 		o.expectHealth(0, "no_majority", "hears 1 of the 3 members")
 		o.expectHealth(0, "fence_waiting", "until a majority of 2 members")
 		o.survive()
+		_, found := monitor.Judge(monitor.Facts{Vitals: o.all[0].Vitals()})
+		for _, f := range found {
+			if f.Code == "no_majority" || f.Code == "fence_waiting" {
+				o.errorf("health after the outage: %+v", f)
+			}
+		}
 	})
 }
 
