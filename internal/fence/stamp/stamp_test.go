@@ -421,6 +421,20 @@ func TestInUse(t *testing.T) {
 		_, err := mkfs.Format(v.meta, v.data, options)
 		must(t, err)
 	})
+	run(t, "beside a bad sector", func(t *testing.T, v *volume) {
+		v.begin()
+		l := v.lead()
+		v.meta.SetFault(func(op simdisk.FaultOp) error {
+			if !op.Write && !op.Flush && op.Off == 0 {
+				return syscall.EIO
+			}
+			return nil
+		})
+		defer v.meta.SetFault(nil)
+		wantError(t, stamp.CheckIdle(t.Context(), v.meta), syscall.EBUSY, "mount 00000000000000a1")
+		l.kill()
+		must(t, stamp.CheckIdle(t.Context(), v.meta))
+	})
 	run(t, "by a leader without stamps", func(t *testing.T, v *volume) {
 		v.begin()
 		s, err := block.ReadSuper(v.meta)

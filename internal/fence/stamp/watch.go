@@ -33,6 +33,25 @@ func readHead(d block.Device) (head, error) {
 	return bytes.Clone(buf), nil
 }
 
+// readAround is readHead for a device with bad sectors. It returns zeros for the blocks that cannot
+// be read, and fails only if none can.
+func readAround(d block.Device) (head, error) {
+	h, err := readHead(d)
+	if err == nil {
+		return h, nil
+	}
+	buf := block.AlignedBuf(format.SmallSize)
+	defer block.FreeBuf(buf)
+	h = make(head, headSize)
+	for b := range format.Blkno(headSize / format.SmallSize) {
+		if block.ReadAt(d, buf, offset(b)) == nil {
+			copy(h.block(b), buf)
+			err = nil
+		}
+	}
+	return h, err
+}
+
 func (h head) block(b format.Blkno) []byte { return h[offset(b):][:format.SmallSize] }
 
 // writersSince returns the mounts whose stamps or pulses are new.
@@ -72,10 +91,7 @@ func examine(d block.Device) *suspect {
 	if _, ok := d.(shareable); !ok {
 		return nil
 	}
-	h, err := readHead(d)
-	if err != nil { // a passing error must not hide a mount
-		h, err = readHead(d)
-	}
+	h, err := readAround(d)
 	if err != nil {
 		return nil
 	}
@@ -148,7 +164,7 @@ func CheckIdle(ctx context.Context, devs ...block.Device) error {
 			return err
 		}
 		for _, s := range watched {
-			now, err := readHead(s.dev)
+			now, err := readAround(s.dev)
 			if err != nil {
 				return block.Refuse(err, "%s may be in use, and cannot be watched: %v", s.dev.Name(), err)
 			}
