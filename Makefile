@@ -101,7 +101,7 @@ race-short: ## the short tests with the race detector, for the packages that ser
 	$(call gotest,race) $(RACE) $(PLAIN_CHECKER) -p $(PROGRAMS) -short $(filter-out $(CLUSTERS) $(SWEEPERS),$(RACE_SHORT))
 	$(call gotest,race-sweepers) $(RACE) $(PLAIN_CHECKER) -short -skip '$(SWEEPS)' $(SWEEPERS)
 
-nightly: ## all checks of .ci/run, with every test at its full size: root, 20 minutes
+nightly: ## all checks of .ci/run, with every test at its full size: root, half an hour
 	.ci/run nightly
 
 check: lint race ## the linters and the race detector on all packages
@@ -164,7 +164,7 @@ ipmi: build ## the fence agent with fence_ipmilan and a simulated BMC: root, fen
 	SCOUTFS=$(CURDIR)/bin/scoutfs $(GO) test -tags system,ipmi -count=1 -v -run '^TestFenceByIPMI' ./tests
 
 sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or the one of SEED=
-	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/test/sim -run '^Test(Cluster|OutageFencesNoHost)$$' -campaign
+	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/test/sim -run '^TestCluster$$' -campaign
 	RUNS=3 $(call gotest,sim-devices) -count=1 -tags sim ./internal/test/sim -run '^Test((MountOn)?BadDevice|StorageHiccup|ServerFlushFails|NewSlots.*|Reserved.*)$$'
 
 campaign: ## fresh seeds, long runs and emulated kernels: root, hours

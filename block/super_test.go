@@ -62,9 +62,9 @@ func TestReadSupers(t *testing.T) {
 		{meta, other, "metadata device M (fsid 0000000000000007) and data device D (fsid 0000000000000008) belong to " +
 			"different volumes"},
 		{short(meta, 256<<20-1), nil, "metadata device M has 4095 blocks of 64 KiB, its super block says 4096: " +
-			"it was truncated or is not the whole device"},
+			"it was truncated or is not the whole device (if the volume has grown, rescan the device on this host)"},
 		{meta, short(data, 1<<30-1), "data device D has 262143 blocks of 4 KiB, its super block says 262144: " +
-			"it was truncated or is not the whole device"},
+			"it was truncated or is not the whole device (if the volume has grown, rescan the device on this host)"},
 		{meta, short(data, 4096), "data device D is too small to be a ScoutFS device"},
 	} {
 		m, d, err := block.ReadSupers(v.meta, v.data)
