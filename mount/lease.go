@@ -12,7 +12,9 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/disk/farspare"
 	"scoutfs/internal/fence/arbiter"
+	"scoutfs/quorum"
 )
 
 const (
@@ -129,12 +131,14 @@ func (l *leaderLease) check() error {
 
 // mayWrite holds writes back while the mount has no valid lease. The writes of the quorum member
 // and of super blocks have other safeguards and must not wait for a server. While a replaced
-// server ends, its metadata writes are refused, not held back, since its end waits for them.
+// server ends, its metadata writes are refused, not held back, since its end waits for them. So
+// is its far spare, which would later replace one of the next leader.
 func (m *Mount) mayWrite(dev *fencedDevice, ops []block.Op) error {
 	meta := dev == m.dev.meta
 	if meta && ops[0].Off < int64(format.FirstMetaBlkno)<<format.LargeShift || m.lease.fresh() {
 		return nil
 	}
+	isFarSpare := !meta && farspare.IsAt(ops[0].Off)
 	at := time.Since(began)
 	for check := m.runner.leaderCheck(); check != nil; check = m.runner.leaderCheck() {
 		err := check()
@@ -142,7 +146,7 @@ func (m *Mount) mayWrite(dev *fencedDevice, ops []block.Op) error {
 			m.lease.markAllowed(at)
 			return nil
 		}
-		if meta {
+		if meta || isFarSpare {
 			return err
 		}
 		select {
@@ -152,6 +156,9 @@ func (m *Mount) mayWrite(dev *fencedDevice, ops []block.Op) error {
 		}
 	}
 	if !m.lease.valid() {
+		if isFarSpare {
+			return quorum.ErrSuperseded
+		}
 		m.lease.wait(m.ctx.Done())
 		return nil
 	}

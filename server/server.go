@@ -225,7 +225,8 @@ func (s *Server) loadMountedLocked() error {
 // serve starts all that runs in the background.
 func (s *Server) serve() {
 	s.far = farspare.StartWriter(s.o.Data, s.keys.isOn, func(err error) {
-		if errors.Is(err, syscall.ENOLINK) && s.ctx.Err() != nil { // a forced unmount has shut the device off
+		isShutOff := errors.Is(err, syscall.ENOLINK) && s.ctx.Err() != nil // by a forced unmount
+		if isShutOff || errors.Is(err, quorum.ErrSuperseded) {
 			return
 		}
 		s.rare.Warn("far", "the spare super block on the data device lacks commits: check that device "+

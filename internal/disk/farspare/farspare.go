@@ -43,6 +43,9 @@ type Copy struct {
 
 func offset(b format.Blkno) int64 { return int64(b) << format.SmallShift }
 
+// IsAt reports whether a copy lies at an offset of the data device.
+func IsAt(off int64) bool { return off == offset(Blkno) || off == offset(Blkno+1) }
+
 // Read returns the newest valid copy of a volume, or nil. It fails if neither block can be read.
 func Read(data block.Device, fsid uint64) (*Copy, error) {
 	buf := block.AlignedBuf(2 * format.SmallSize)
