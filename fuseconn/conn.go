@@ -129,12 +129,12 @@ type Conn struct {
 	failure atomic.Pointer[error]
 	stopped chan struct{} // closed when ended is set
 
-	pause       pause
-	serving     atomic.Bool  // a pause may begin; cleared under pause.turn
-	readers     atomic.Int32 // loops over /dev/fuse, and requests of them that are handled again
-	rereading   atomic.Int32 // READs and GETATTRs that were held and are handled now
-	initRequest []byte       // see keepInit
-	adopted     *State       // until Serve
+	pause   pause
+	serving atomic.Bool  // a pause may begin; cleared under pause.turn
+	readers atomic.Int32 // loops over /dev/fuse, and requests of them that are handled again
+
+	initRequest []byte // see keepInit
+	adopted     *State // until Serve
 
 	mu      sync.Mutex
 	active  map[*activity]struct{} // +checklocks:mu; of all loops

@@ -59,19 +59,11 @@ func (c *Conn) wake(d *activity, resume func()) {
 	} else {
 		c.readers.Add(1)
 	}
-	held, _ := d.wait.(*heldRequest)
-	rereads := held != nil && asksSize(held.opcode)
-	if rereads {
-		c.rereading.Add(1)
-	}
 	go func() {
 		defer c.loops.Done()
 		resume()
 		if d.queue == nil {
 			c.readers.Add(-1)
-		}
-		if rereads {
-			c.rereading.Add(-1)
 		}
 	}()
 }

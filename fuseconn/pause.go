@@ -38,13 +38,12 @@ var (
 
 // pause is the state of these steps.
 type pause struct {
-	turn     sync.Mutex                // held from Hold to Continue
-	holding  atomic.Bool               // changes under mu
-	frozen   atomic.Bool               // changes under Conn.mu
-	silent   bool                      // Conn.fdOpen is locked; guarded by turn
-	urgent   atomic.Int32              // calls of Expedite that have not ended
-	released atomic.Pointer[time.Time] // when delayed requests were last let in
-	onDelay  func()                    // see OnDelay
+	turn    sync.Mutex   // held from Hold to Continue
+	holding atomic.Bool  // changes under mu
+	frozen  atomic.Bool  // changes under Conn.mu
+	silent  bool         // Conn.fdOpen is locked; guarded by turn
+	urgent  atomic.Int32 // calls of Expedite that have not ended
+	onDelay func()       // see OnDelay
 
 	mu     sync.Mutex
 	held   []*heldRequest  // +checklocks:mu
@@ -131,9 +130,6 @@ func (p *pause) release(all bool) {
 		}
 	}
 	p.held = stay
-	if all || len(free) > 0 {
-		p.released.Store(new(time.Now()))
-	}
 	p.mu.Unlock()
 	if p.onDelay != nil {
 		p.onDelay()
@@ -161,16 +157,8 @@ func (c *Conn) dispatch(h Handler, in, out [][]byte, unique uint64) (int, Wait) 
 // Serve.
 func (c *Conn) OnDelay(fn func()) { c.pause.onDelay = fn }
 
-// How long Expedite waits after delayed requests were let in. Some are still in the kernel's
-// queues, and some wait for the caller.
-const (
-	minCatchUp = 15 * time.Millisecond
-	maxCatchUp = 60 * time.Millisecond
-)
-
-// Expedite is called before invalidations, and end after them. The kernel ignores the size in a
-// reply if an invalidation came after the request, and the read ends at the old size. So READs and
-// GETATTRs that a pause has delayed are served first, and none is held until end.
+// Expedite is called before invalidations, and end after them. They may wait for READs and
+// GETATTRs, so a pause holds none of these until end.
 func (c *Conn) Expedite() (end func()) {
 	p := &c.pause
 	p.urgent.Add(1)
@@ -179,11 +167,6 @@ func (c *Conn) Expedite() (end func()) {
 	}
 	if p.holding.Load() {
 		p.release(false)
-	}
-	if at := p.released.Load(); at != nil {
-		for time.Since(*at) < minCatchUp || time.Since(*at) < maxCatchUp && c.rereading.Load() > 0 {
-			time.Sleep(time.Millisecond)
-		}
 	}
 	return func() { p.urgent.Add(-1) }
 }
@@ -338,7 +321,6 @@ func (c *Conn) Continue() {
 		c.pause.silent = false
 		c.fdOpen.mu.Unlock()
 	}
-	c.pause.released.Store(new(time.Now()))
 	c.mu.Lock()
 	frozen, woken := c.pause.frozen.Swap(false), c.woken
 	c.woken = nil

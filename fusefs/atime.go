@@ -73,14 +73,11 @@ func (a *asked) take(handle uint64) bool {
 // showAtime follows the close of a file. It updates the time of last access if the file was read
 // from the kernel's cache only, and has the kernel ask for a time that it may not know.
 func (f *FS) showAtime(handle uint64, flags uint32, ino format.Ino) {
-	// If other mounts take the lock all the time, the kernel has to read again anyway, and an
-	// invalidation could make it ignore a size that it was just sent.
-	contended := f.kernel != nil && f.kernel.DroppedRecently(ino)
 	moved := false
-	if !writable(uint32(handle)) && !f.asked.take(handle) && !bypass(uint32(handle)) && !contended {
+	if !writable(uint32(handle)) && !f.asked.take(handle) && !bypass(uint32(handle)) {
 		moved = f.vol.ReadCached(&volume.Caller{Atime: f.atimeRule(flags, false)}, ino)
 	}
-	if f.rules != nil && (f.rules.TakeHiddenAtime(ino) && !contended || moved) {
+	if f.rules != nil && (f.rules.TakeHiddenAtime(ino) || moved) {
 		f.kernel.InvalidateInode(ino, false)
 	}
 }

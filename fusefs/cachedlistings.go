@@ -3,10 +3,7 @@
 package fusefs
 
 import (
-	"encoding/binary"
-
 	"github.com/hanwen/go-fuse/v2/fuse"
-	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
 	"scoutfs/internal/kernel/coherence"
@@ -41,37 +38,18 @@ func (f *FS) listingFlags(in *fuse.OpenIn, handle uint64) (flags uint32) {
 func (f *FS) directory(c *volume.Caller, ino format.Ino) (dir coherence.Directory, end uint64) {
 	in, due, ok := f.vol.Peek(c, ino)
 	dir = coherence.Directory{Ino: ino, Known: ok, Version: in.Version, AtimeDue: due}
-	dir.NewAccess = ok && f.vol.KernelLacksAccess(ino, &in)
 	return dir, in.NextReaddirPos
 }
 
 // listed precedes the reply to a request that has found n entries. It drops an error that comes
 // after entries were given: the next call meets it again.
-func (f *FS) listed(in *fuse.ReadIn, out *fuse.DirEntryList, err error, n int) fuse.Status {
+func (f *FS) listed(in *fuse.ReadIn, err error, n int) fuse.Status {
 	if n > 0 {
 		return fuse.OK
 	}
 	if err == nil && f.rules != nil {
 		dir, _ := f.directory(&volume.Caller{}, Ino(in.NodeId))
-		if !f.rules.EndListing(dir, in.Fh, in.Offset) {
-			addCutEntry(out, in.Opcode == opReadDirPlus)
-		}
+		f.rules.EndListing(dir, in.Fh, in.Offset)
 	}
 	return f.errno(err)
-}
-
-const opReadDirPlus = 44
-
-// addCutEntry adds an entry whose name is longer than the reply. The kernel skips such an entry, so
-// the application sees the end of the directory, but the cached listing stays incomplete.
-func addCutEntry(out *fuse.DirEntryList, plus bool) {
-	if e := (fuse.DirEntry{Name: "."}); plus {
-		out.AddDirLookupEntry(e)
-	} else {
-		out.AddDirEntry(e)
-	}
-	const fromNameLen = 4 + 4 + 8 // the length, the type and the padded name
-	if b := out.Bytes(); len(b) > 0 {
-		binary.NativeEndian.PutUint32(b[len(b)-fromNameLen:], unix.NAME_MAX)
-	}
 }

@@ -51,7 +51,7 @@ func (f *FS) enteredAndOpened(c *volume.Caller, a *volume.Attr, flags uint32, fr
 // opened describes a new handle to the kernel. The kernel chooses where an append
 // goes by the size that it has cached, which another mount may have changed, so appends
 // must not pass through its pages. After an O_DIRECT write that failed it even truncates
-// the file to that size, unless the handle says that nothing is cached; keepSize helps
+// the file to that size, unless the handle says that nothing is cached; the rules help
 // if the write was asynchronous. Writes that wait for offline data must keep no page locked either.
 func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
 	flags &^= archived | uncached
@@ -83,7 +83,7 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 	f.opens.of(a.Ino).Add(1)
 	f.mappable.add(out.Fh, a.Ino)
 	if f.rules != nil {
-		f.rules.OpenWriter(a.Ino)
+		f.rules.OpenWriter(a.Ino, !bypass(flags))
 	}
 	return nil
 }

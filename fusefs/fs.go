@@ -34,6 +34,7 @@ import (
 	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/kernel/callers"
 	"scoutfs/internal/kernel/coherence"
+	"scoutfs/internal/kernel/ownfile"
 	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/kernelcache"
 	"scoutfs/volume"
@@ -267,12 +268,8 @@ func decodeDev(d uint32) uint32 {
 // lendAttr precedes each reply with attributes. It returns for how many seconds the kernel may
 // cache them.
 func (f *FS) lendAttr(a *volume.Attr) uint64 {
-	if f.rules == nil {
-		return forever
-	}
-	f.rules.NoteSize(a.Ino, a.Size)
-	if !f.rules.MayKeepAttributes(a.Ino) {
-		return 0
+	if f.rules != nil {
+		f.rules.NoteSize(a.Ino, a.Size)
 	}
 	return forever
 }
@@ -329,8 +326,11 @@ func (f *FS) Forget(node, n uint64) {
 
 // GetAttr is stat.
 func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrOut) fuse.Status {
+	if status, answered := ownfile.Getattr(in.Pid, out); answered {
+		return status
+	}
 	c := f.caller(&in.InHeader, cancel)
-	if fuseconn.IsProbe(in.Unique) { // it must not count as the reply that tells the kernel a new mode
+	if fuseconn.IsProbe(in.Unique) { // its reply does not reach the kernel
 		_, err := f.vol.Getattr(&c, Ino(in.NodeId))
 		return f.errno(err)
 	}
@@ -415,8 +415,29 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 		return f.errno(err)
 	}
 	out.AttrValid = f.lendAttr(&a)
+	if s.Valid&volume.SetSize != 0 && f.kernel.IsOlder(lateSetattrMinor) {
+		out.AttrValid = 0
+	}
 	fillAttr(&a, &out.Attr)
 	return fuse.OK
+}
+
+// lateSetattrMinor is the version of FUSE in Linux 6.16. Some kernels before it cache the reply to
+// a SETATTR although an invalidation has overtaken it.
+const lateSetattrMinor = 44
+
+// Requests for [FS.confirm].
+var (
+	asForStat = volume.KernelRequest{Stat: true}
+	asForRead = volume.KernelRequest{SizeReply: true}
+)
+
+// confirm makes the kernel's copy of an inode right, as the answer to a GETATTR does.
+func (f *FS) confirm(c volume.Caller, ino format.Ino, as *volume.KernelRequest) error {
+	c.Kernel = as
+	defer f.vol.Answered(&c)
+	_, err := f.vol.Getattr(&c, ino)
+	return err
 }
 
 // killsPriv reports whether a change of the mode is part of a write or truncation by another user

@@ -10,12 +10,16 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/kernel/coherence"
+	"scoutfs/internal/kernel/ownfile"
 	"scoutfs/volume"
 )
 
 // Lookup finds a name. If it does not exist, the kernel gets an
 // entry without inode, which it caches as well.
 func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fuse.EntryOut) fuse.Status {
+	if ownfile.IsOwn(h.Pid) {
+		return fuse.Status(syscall.ESTALE)
+	}
 	c, names, asker := f.caller(h, cancel), f.kernel.NamesIn(Ino(h.NodeId)), f.ask(h)
 	a, err := f.vol.Lookup(&c, Ino(h.NodeId), n)
 	if err == syscall.ENOENT {
@@ -128,7 +132,7 @@ func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntry
 	if n > 0 && fits {
 		out.AddDirEntry(dirEntry(&last, last.Pos+1))
 	}
-	return f.listed(in, out, err, n)
+	return f.listed(in, err, n)
 }
 
 // partialList lets a list end early: the kernel asks for the rest.
@@ -171,7 +175,7 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 		eo.EntryValid = timeout
 		f.tellEntry(asker, eo)
 	}
-	return f.listed(in, out, err, n)
+	return f.listed(in, err, n)
 }
 
 // dirEntry describes e for the reply, into which the name is copied at once. next is the position

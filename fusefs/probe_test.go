@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
@@ -21,8 +20,7 @@ type knowingKernel struct{ *Kernel }
 
 func (knowingKernel) InvalidateInode(format.Ino, bool) (known bool) { return true }
 
-// After another mount has changed the mode of the root, the reply that tells the kernel keeps the
-// lock. A probe does not keep it, and does not take the place of that reply.
+// A probe does not try to correct the kernel's copy of the root: the connection may not serve yet.
 func TestProbeTellsKernelNothing(t *testing.T) {
 	const request, probe = 2, 1<<62 | 2
 	if fuseconn.IsProbe(request) || !fuseconn.IsProbe(probe) {
@@ -33,31 +31,23 @@ func TestProbeTellsKernelNothing(t *testing.T) {
 		other := disks.Mount()
 		must(t, disks.MountWithKernel(knowingKernel{k}).Use(func(v *volume.Volume) error {
 			f := New(v, Options{Kernel: k})
-			keepsLock := func(unique uint64) bool {
+			corrects := func(unique uint64) bool {
 				in := &fuse.GetAttrIn{InHeader: fuse.InHeader{Unique: unique, NodeId: fuse.FUSE_ROOT_ID}}
 				if st := f.GetAttr(nil, in, new(fuse.AttrOut)); st != fuse.OK {
 					t.Errorf("GETATTR %#x: %v", unique, st)
 				}
-				reply := f.files.Follow(unique)
-				if reply != nil {
-					reply.Replied()
-				}
-				return reply != nil
+				return v.KernelMayHaveOldAccess(format.RootIno) // without a connection, a correction fails
 			}
-			if keepsLock(request) {
-				t.Error("a reply without news keeps the lock")
+			if corrects(request) {
+				t.Error("a reply without news corrects the kernel")
 			}
 			must(t, other.Use(func(v *volume.Volume) error {
 				chmod := &volume.SetAttr{Valid: volume.SetMode, Mode: 0o700}
 				_, err := v.Setattr(&volume.Caller{}, format.RootIno, chmod)
 				return err
 			}))
-			if keepsLock(probe) {
-				t.Error("a probe keeps the lock")
-			}
-			time.Sleep(time.Minute) // the kernel would have taken a real reply by now
-			if !keepsLock(request) {
-				t.Error("the first reply with the new mode does not keep the lock")
+			if corrects(probe) || !corrects(request) {
+				t.Error("the first real reply with the new mode is not the one that corrects the kernel")
 			}
 			return nil
 		}))

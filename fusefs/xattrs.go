@@ -19,7 +19,10 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 	}
 	f.noteLayer(int32(h.Pid), attr)
 	if f.rules != nil && attr == "security.capability" {
-		f.rules.BeforeWrite(Ino(h.NodeId), int32(h.Pid))
+		confirm := func() error { return f.confirm(f.caller(h, cancel), Ino(h.NodeId), &asForRead) }
+		if err := f.rules.BeforeWrite(Ino(h.NodeId), int32(h.Pid), confirm); err != nil {
+			return 0, f.errno(err)
+		}
 	}
 	c := f.caller(h, cancel)
 	if err := f.checkXattr(&c, Ino(h.NodeId), attr, unix.R_OK); err != nil {

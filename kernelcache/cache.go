@@ -6,15 +6,14 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
-	"scoutfs/internal/kernel/callers"
 	"scoutfs/internal/kernel/coherence"
+	"scoutfs/internal/kernel/ownfile"
 	"scoutfs/volume"
 )
 
@@ -33,11 +32,9 @@ type Cache struct {
 
 	mountFlags atomic.Uint64 // of mount(2)
 
-	threads threads
-	rules   coherence.Cache
-	copier  callers.Copier
-
-	refreshing sync.Map // the functions of the threads in openFile.RefreshLocked
+	rules  coherence.Cache
+	opener ownfile.Opener
+	provider
 }
 
 var (
@@ -50,8 +47,8 @@ var (
 // New returns an empty cache. nodeID returns the FUSE node id of an inode.
 func New(log *slog.Logger, nodeID func(format.Ino) uint64) *Cache {
 	k := &Cache{log: log, nodeID: nodeID, pinned: pinnedNames{done: make(chan struct{})}}
-	k.threads.isOlder = k.IsOlder
-	k.rules.Init((*connection)(k), &k.threads, coherence.Goroutines{})
+	k.provider = coherence.Provide(k, kernel{&k.rules, k})
+	k.rules.Init((*connection)(k), coherence.Goroutines{})
 	k.setMountFlags(unix.MS_RELATIME)
 	return k
 }
@@ -59,7 +56,6 @@ func New(log *slog.Logger, nodeID func(format.Ino) uint64) *Cache {
 // Attach sets the connection of the kernel that caches.
 func (k *Cache) Attach(c *fuseconn.Conn) {
 	c.OnFlags(k.setMountFlags)
-	c.OnDelay(k.rules.NoteDelay)
 	k.conn.Store(c)
 }
 
@@ -103,39 +99,11 @@ func (k *Cache) InvalidateRange(ino format.Ino, from, to int64) {
 // since they were invalidated at least once. It may be true for other inodes too.
 func (k *Cache) WasInvalidated(ino format.Ino) bool { return k.rules.WasInvalidated(ino) }
 
-// DroppedRecently reports whether pages of an inode were dropped a moment ago.
-func (k *Cache) DroppedRecently(ino format.Ino) bool { return k.rules.DroppedRecently(ino) }
-
-// Grow tells the kernel that an inode has at least size bytes, unless its last page is locked for a
-// request that waits for offline data.
+// Grow tells the kernel that an inode has at least size bytes.
 func (k *Cache) Grow(ino format.Ino, size uint64) { k.rules.Grow(ino, size) }
-
-// GrowPending is [Cache.Grow] for package volume, whose truncations can lower the size meanwhile.
-func (k *Cache) GrowPending(p *coherence.PendingSize) { k.rules.GrowPending(p) }
-
-// MayClear is called by package volume before a reply that may change the kernel's size of a file.
-func (k *Cache) MayClear(e coherence.NewEnd) { k.rules.MayClear(e) }
-
-// Changed is called by package volume after a change that an earlier reply could hide.
-func (k *Cache) Changed(c coherence.Change) { k.rules.Changed(c) }
 
 // GrowUnlocked implements [volume.SizingKernel].
 func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) { k.rules.GrowUnlocked(ino, size) }
-
-// Shrink implements [volume.SizingKernel].
-func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool {
-	return k.rules.Shrink(ino, thread, size, tooLong)
-}
-
-// Grown is [Cache.Grow]; the last byte is not needed.
-//
-// Deprecated: use Grow.
-func (k *Cache) Grown(ino format.Ino, size uint64, _ []byte) { k.Grow(ino, size) }
-
-// Sized does what [Files] does after a reply with the size of a file.
-//
-// Deprecated: use Files.
-func (k *Cache) Sized(ino format.Ino, thread uint32) { k.threads.noteSize(ino, thread) }
 
 // SyncPages waits until the kernel has written pages of open files that it dropped while they were
 // dirty.

@@ -8,9 +8,8 @@
 // caches or trusts. This package also has the parts that depend on the state of threads in /proc,
 // or on other mounts of the host:
 //
-//   - Readers (sizereply.go, threads.go). The cluster lock of a reply with a size stays in use
-//     until the kernel has the reply, and an invalidation waits until the thread that asked has
-//     continued.
+//   - Sizes (sizereply.go). The cluster lock of a reply with a size stays in use until the kernel
+//     has the reply.
 //   - Readahead (pagewait.go). A READ ahead of the application must not wait for offline data, but
 //     one that a thread waits for must. Only the state of the thread tells them apart.
 //   - Deferred reads (deferredread.go). A READ that waits for offline data keeps no goroutine. It

@@ -56,9 +56,8 @@ func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bo
 		f.vol.Answered(c)
 		return a, nil
 	}
-	f.cache.noteGetattr(c.PID)
-	f.cache.rules.GuardAttributes(a.Ino, a.Size, open, func() { f.vol.Answered(c) })
-	f.follow(unique, c, a.Ino, nil)
+	f.cache.rules.GuardAttributes(a.Ino, a.Size, open)
+	f.follow(unique, c, nil)
 	return a, nil
 }
 
@@ -74,7 +73,7 @@ func (f *Files) GuardSize(ino format.Ino) {
 
 // Setattr is [volume.Volume.Setattr] for the request unique. The kernel takes the size of a
 // truncation when the thread continues, even if it has been told a newer one since. So the cluster
-// lock stays in use until then.
+// lock stays in use until the kernel has the reply.
 func (f *Files) Setattr(c *volume.Caller, unique uint64, ino format.Ino, s *volume.SetAttr) (volume.Attr, error) {
 	if f.cache == nil || s.Valid&volume.SetSize == 0 {
 		return f.vol.Setattr(c, ino, s)
@@ -85,7 +84,7 @@ func (f *Files) Setattr(c *volume.Caller, unique uint64, ino format.Ino, s *volu
 		return a, err
 	}
 	f.cache.rules.Truncated(ino, a.Size)
-	f.follow(unique, c, ino, nil)
+	f.follow(unique, c, nil)
 	return a, nil
 }
 
@@ -182,7 +181,7 @@ func (f *Files) endRead(c *volume.Caller, r *Read, t *transfer) {
 	if t != nil {
 		t = t.end()
 	}
-	f.follow(r.Unique, c, r.Ino, t)
+	f.follow(r.Unique, c, t)
 }
 
 // request returns what the volume has to know of r. t is its transfer, nil if there is none.
@@ -217,29 +216,13 @@ type Write struct {
 }
 
 // Write writes data and returns how many bytes were written. Afterwards the kernel has no pages and
-// no size that the write has made wrong. It corrects bytes in data that the kernel has cleared, or
-// that another write has outdated.
+// no size that the write has made wrong. In writeback it corrects bytes of data that another write
+// has outdated.
 func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
-	n, a, err := f.write(c, w, data)
-	if n < len(data) && err != volume.ErrRestart && (w.Direct || w.Bypass) {
-		f.keepSize(c, w.Ino)
+	store := func() coherence.Stored {
+		n, a, err := f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
+		return coherence.Stored{N: n, Size: a.Size, Err: err, Repeats: err == volume.ErrRestart}
 	}
-	if f.cache != nil {
-		f.cache.rules.CorrectEnd(w.describe(c, data), n, a.Size)
-	}
-	return n, err
-}
-
-// describe returns what the rules have to know of w.
-func (w *Write) describe(c *volume.Caller, data []byte) coherence.Write {
-	return coherence.Write{
-		Ino: w.Ino, Thread: c.PID, Off: w.Off, N: int64(len(data)),
-		Bypass: w.Bypass, Append: w.Flags&volume.WriteAppend != 0,
-	}
-}
-
-// write writes, and drops pages that the kernel may have read before the data was in the file.
-func (f *Files) write(c *volume.Caller, w *Write, data []byte) (n int, a volume.Attr, err error) {
 	if w.Pages {
 		c.Kernel = &writeback
 		if f.cache != nil && c.Lent == nil {
@@ -247,56 +230,21 @@ func (f *Files) write(c *volume.Caller, w *Write, data []byte) (n int, a volume.
 		}
 	}
 	if f.cache == nil || w.Pages {
-		return f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
+		s := store()
+		return s.N, s.Err
 	}
-	k, t := &f.cache.rules, transferPool.Get().(*transfer)
-	k.BeginWrite(&t.Transfer, w.describe(c, data))
-	t.request.Sleeper, t.request.Buffered = t, !w.Bypass && !w.Direct
+	t := transferPool.Get().(*transfer)
+	defer t.free()
+	t.request = volume.KernelRequest{Sleeper: t, Buffered: !w.Bypass && !w.Direct}
 	c.Kernel = &t.request
-	defer func() {
-		c.Kernel = nil
-		t.end()
-	}()
-	if err := k.Repair(&t.Transfer, w.describe(c, data), data); err != nil {
-		return 0, a, err
-	}
-	due := k.AwaitTurn(&t.Transfer, func() (uint64, error) {
+	defer func() { c.Kernel = nil }()
+	size := func() (uint64, error) {
 		a, err := f.vol.Getattr(c, w.Ino)
 		return a.Size, err
-	})
-	if due {
-		n, a, err = f.store(c, w, &t.Transfer, data)
 	}
-	if n < len(data) && err != volume.ErrRestart {
-		k.Failed(&t.Transfer)
-	}
-	return n, a, err
-}
-
-// store writes when it is the turn of t. As on other file systems, a program that asks for O_DIRECT
-// has to keep its writes apart from the stores of mappings.
-func (f *Files) store(c *volume.Caller, w *Write, t *coherence.Transfer, data []byte) (int, volume.Attr, error) {
-	k := &f.cache.rules
-	protected, appends := w.Bypass && !w.Direct && c.Lent == nil, w.Flags&volume.WriteAppend != 0
-	if protected && !appends {
-		k.Protect(t, w.Off, data)
-	}
-	n, a, err := f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
-	if protected && appends && n > 0 { // its offset is known only now
-		k.Protect(t, int64(a.Size)-int64(n), data[:n])
-	}
-	k.Written(t, n, a.Size)
-	if protected && n > 0 && k.Settle(t, a.Size) {
-		f.cache.SyncPages([]format.Ino{w.Ino})
-	}
-	return n, a, err
-}
-
-// keepSize tells the kernel the size of a file before the reply to a failed write that bypassed its
-// pages. If that was an asynchronous write beyond the end, the kernel truncates the file to the
-// size that it knows, and what another mount has written since would be lost.
-func (f *Files) keepSize(c *volume.Caller, ino format.Ino) {
-	if a, err := f.vol.Getattr(c, ino); err == nil && f.cache != nil {
-		(*connection)(f.cache).Grow(ino, a.Size)
-	}
+	s := f.cache.rules.Write(&t.Transfer, coherence.Write{
+		Ino: w.Ino, Thread: c.PID, Off: w.Off, N: int64(len(data)),
+		Bypass: w.Bypass, Append: w.Flags&volume.WriteAppend != 0, Direct: w.Direct, Lent: c.Lent != nil,
+	}, data, size, store)
+	return s.N, s.Err
 }

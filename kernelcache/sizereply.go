@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"scoutfs/format"
 	"scoutfs/fuseconn"
 	"scoutfs/volume"
 )
@@ -24,8 +23,7 @@ type sizeReply struct {
 	f      *Files
 	c      *volume.Caller
 	unique uint64
-	open   format.Ino // the file if it is open: the thread takes the size over when it continues; otherwise 0
-	read   *transfer  // a READ that the rules follow until its reply, or nil
+	read   *transfer // a READ that the rules follow until its reply, or nil
 }
 
 // sizeReplies are the replies that the kernel does not have yet.
@@ -70,9 +68,6 @@ func (f *Files) Follow(unique uint64) fuseconn.Replied {
 
 // Replied implements [fuseconn.Replied].
 func (s *sizeReply) Replied() {
-	if s.open != 0 {
-		s.f.cache.threads.noteSize(s.open, uint32(s.c.PID))
-	}
 	if s.read != nil {
 		s.read.Replied()
 		s.read.free()
@@ -86,13 +81,10 @@ var sizeReplyPool = sync.Pool{New: func() any { return new(sizeReply) }}
 
 // follow keeps the cluster lock of c, if it has one, and read, if that is not nil, until the
 // kernel has the reply to a request.
-func (f *Files) follow(unique uint64, c *volume.Caller, open format.Ino, read *transfer) {
+func (f *Files) follow(unique uint64, c *volume.Caller, read *transfer) {
 	if c.Kept() || read != nil {
-		if f.cache.IsOlder(relookupMinor) { // the thread may take a page before Replied is called
-			f.cache.threads.noteSize(open, uint32(c.PID))
-		}
 		s := sizeReplyPool.Get().(*sizeReply)
-		*s = sizeReply{f: f, c: c, unique: unique, open: open, read: read}
+		*s = sizeReply{f: f, c: c, unique: unique, read: read}
 		f.sizes.add(s)
 	}
 }

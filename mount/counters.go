@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode"
 
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -100,7 +101,7 @@ func (t *statusTree) counterNodes() []*Node {
 
 // liveCounters collects the counters of all parts of the mount.
 func (t *statusTree) liveCounters() counterValues {
-	c := make(counterValues)
+	c := counterValues(coherence.Counters())
 	cache := t.m.cache.Metrics()
 	c.add("block_cache_", cache)
 	c["block_cache_remove_stale"] += cache.Stale

@@ -27,13 +27,12 @@ var writeCalls = []struct {
 	{"writev", func(fd int, b []byte, _ int64) (int, error) { return unix.Writev(fd, inParts(b)) }},
 	{"pwritev", func(fd int, b []byte, off int64) (int, error) { return unix.Pwritev(fd, inParts(b), off) }},
 	{"pwritev2", func(fd int, b []byte, _ int64) (int, error) { return unix.Pwritev2(fd, inParts(b), -1, 0) }},
-	{"splice", spliceAgain},
+	{"splice", spliceTo},
 }
 
 func inParts(b []byte) [][]byte { return [][]byte{b[:7], nil, b[7:500], b[500:]} }
 
-// spliceAgain repeats an interrupted call, since the daemon cannot look into the pipe.
-func spliceAgain(fd int, b []byte, off int64) (int, error) {
+func spliceTo(fd int, b []byte, off int64) (int, error) {
 	var pipe [2]int
 	if err := unix.Pipe2(pipe[:], unix.O_CLOEXEC); err != nil {
 		return 0, err
@@ -43,15 +42,12 @@ func spliceAgain(fd int, b []byte, off int64) (int, error) {
 	if _, err := unix.Write(pipe[1], b); err != nil {
 		return 0, err
 	}
-	for {
-		if n, err := unix.Splice(pipe[0], nil, fd, &off, len(b), 0); err != unix.EINTR {
-			return int(n), err
-		}
-	}
+	n, err := unix.Splice(pipe[0], nil, fd, &off, len(b), 0)
+	return int(n), err
 }
 
 // TestWriteAfterCutElsewhere: one mount cuts a file, and another one fills it again while it is
-// being read there. That kernel clears the page behind the new end, with the write's data in it.
+// being read there. That kernel clears the page behind the new end, which must precede the write.
 func TestWriteAfterCutElsewhere(t *testing.T) {
 	near := newVolume(t).mount()
 	far := near.furtherMount().mount()

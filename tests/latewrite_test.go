@@ -11,8 +11,6 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
-
-	"scoutfs/internal/host/procfs"
 )
 
 // absentPage is a page of memory that blocks each access until it is filled. See userfaultfd(2).
@@ -107,10 +105,9 @@ func TestLateWrite(t *testing.T) {
 				time.Sleep(200 * time.Millisecond) // longer than the daemon takes a READ for recent
 				page.fill()
 				l.want = append(l.want, next...)
-				for size := uint64(end); size == uint64(end) && err == nil && len(written) == 0; {
-					size, err = procfs.CachedSize(int(l.reader.Fd()))
+				for size := uint64(end); size == uint64(end) && len(written) == 0; {
+					size = kernelCopy(t, int(l.reader.Fd())).Size
 				}
-				noError(t, "the kernel's size", err)
 				l.check(t)
 				noError(t, "write", <-written)
 			})

@@ -5,9 +5,12 @@
 package tests
 
 import (
+	"errors"
 	"io"
+	"math/rand/v2"
 	"os"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -39,4 +42,67 @@ func TestCutElsewhere(t *testing.T) {
 			}
 		}
 	}
+}
+
+// kernelCopy returns what calls such as sendfile and fchmod go by. It sends no request.
+func kernelCopy(t *testing.T, fd int) (st unix.Statx_t) {
+	noError(t, "statx", unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_BASIC_STATS, &st))
+	return st
+}
+
+// TestCopyAfterChangeElsewhere: after a file lock, a stat or a lookup, the kernel has the size, the
+// mode and the owner that another mount has set, although neighbours keep moving the cluster lock.
+func TestCopyAfterChangeElsewhere(t *testing.T) {
+	nodes := newCluster(t, 2, "lock_turn_ms=0")
+	var fds [2]int
+	for i, v := range nodes {
+		fds[i] = int(openLog(t, v.on("mailbox"), os.O_RDWR|os.O_CREATE).Fd())
+		defer keepDoing(func() bool {
+			time.Sleep(time.Millisecond)
+			learn(fds[i])
+			return noError(t, "write", os.WriteFile(v.on("neighbour"), nil, 0o644))
+		})()
+	}
+	for name, ask := range map[string]func(m int) error{
+		"flock": func(m int) error { return unix.Flock(fds[m], unix.LOCK_SH) },
+		"fcntl": func(m int) error { return unix.FcntlFlock(uintptr(fds[m]), unix.F_SETLK, new(unix.Flock_t)) },
+		"fstat": func(m int) error { return unix.Fstat(fds[m], new(unix.Stat_t)) },
+		"stat":  func(m int) error { return unix.Stat(nodes[m].on("mailbox"), new(unix.Stat_t)) },
+		"lseek": func(m int) error {
+			_, err := unix.Seek(fds[m], 0, io.SeekEnd)
+			return err
+		},
+	} {
+		for round := range int(number(t, "SCOUTFS_ROUNDS", 12)) {
+			here := round / 3 % 2
+			there, size, mode := fds[1-here], 1+rand.Int64N(3*pageSize), 0o600+rand.Uint32N(8)
+			noError(t, "change", errors.Join(
+				unix.Ftruncate(there, size), unix.Fchmod(there, mode), unix.Fchown(there, round, round)))
+			noError(t, name, ask(here))
+			got := kernelCopy(t, fds[here])
+			if got.Size != uint64(size) || got.Mode&0o777 != uint16(mode) || got.Uid != uint32(round) {
+				t.Fatalf("after %s: size %d, mode %o and owner %d, want %d, %o and %d",
+					name, got.Size, got.Mode, got.Uid, size, mode, round)
+			}
+		}
+	}
+}
+
+// TestCopyOfHiddenFile: the daemon finds a file that has no name, and a mount that is covered.
+func TestCopyOfHiddenFile(t *testing.T) {
+	nodes := newCluster(t, 2)
+	here := int(openLog(t, nodes[0].on("f"), os.O_RDWR|os.O_CREATE).Fd())
+	there := int(openLog(t, nodes[1].on("f"), os.O_RDWR).Fd())
+	check := func(what string) {
+		noError(t, what, errors.Join(unix.Ftruncate(here, 9000), unix.Ftruncate(there, 7)))
+		noError(t, "flock", unix.Flock(here, unix.LOCK_EX))
+		if size := kernelCopy(t, here).Size; size != 7 {
+			t.Errorf("%s: the kernel has size %d", what, size)
+		}
+	}
+	noError(t, "remove", os.Remove(nodes[0].on("f")))
+	check("no name")
+	noError(t, "cover", unix.Mount("tmpfs", nodes[0].mnt, "tmpfs", 0, ""))
+	check("covered")
+	noError(t, "uncover", unix.Unmount(nodes[0].mnt, 0))
 }

@@ -20,9 +20,11 @@ const (
 func (v *Volume) KernelMayHaveOldAccess(ino format.Ino) bool { return v.refs.MayHaveOldAccess(ino) }
 
 // KernelLacksAccess reports whether the kernel may still have to take the mode or the owner of an
-// inode from a reply. An invalidation would make it ignore that reply.
+// inode from a reply.
+//
+// Deprecated: the daemon corrects the kernel before it answers about an inode.
 func (v *Volume) KernelLacksAccess(ino format.Ino, in *format.Inode) bool {
-	return v.rules.LacksAccess(ino, coherence.AccessOf(in))
+	return v.refs.LacksAccess(ino, coherence.AccessOf(in))
 }
 
 // Access fails with EACCES unless the mode or the ACL of an inode gives the caller all of want, a

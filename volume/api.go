@@ -89,8 +89,7 @@ type KernelRequest struct {
 	// [Volume.Answered]: the kernel ignores the size if a revocation comes before the reply.
 	SizeReply bool
 
-	// Stat says that a program gets the size that a Getattr returns, and may map as much. If the
-	// mode or the owner is new to the kernel, the lock stays in use as with SizeReply.
+	// Stat says that a program gets the size that a Getattr returns, and may map as much.
 	Stat bool
 
 	Sleeper Sleeper // is told of waits for offline data or space; may be nil

@@ -3,12 +3,12 @@
 package volume_test
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
 	"scoutfs/volume"
 )
 
@@ -58,13 +58,24 @@ func (k *growingKernel) told(ino format.Ino) uint64 {
 	return k.sizes[ino]
 }
 
+// announcedKernel also takes the sizes that other mounts announce.
+type announcedKernel struct{ *growingKernel }
+
+func (k announcedKernel) GrowUnlocked(ino format.Ino, size uint64)           { k.Grow(ino, size) }
+func (announcedKernel) Shrink(format.Ino, int32, func() uint64, func()) bool { return true }
+
 // TestKernelHearsOfGrowth: a mount tells its kernel how long files have become on another mount, if
 // they are in use.
 func TestKernelHearsOfGrowth(t *testing.T) {
 	w := newWorld(t, 2)
 	k := newGrowingKernel()
-	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
-	other := w.mount(mountOptions{})
+	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = announcedKernel{k} }})
+	other := w.mount(mountOptions{vol: func(o *volume.Options) {
+		o.Kernel = newGrowingKernel()
+		o.AnnounceSize = func(_ context.Context, ino format.Ino, size uint64, _ bool) ([16]uint64, error) {
+			return m.v().Grown(ino, size), nil
+		}
+	}})
 	const used, unused, dir = 0, 1, 2
 	var inos [3]format.Ino
 	for i, name := range []string{"used", "unused"} {
@@ -78,7 +89,9 @@ func TestKernelHearsOfGrowth(t *testing.T) {
 	for _, size := range []int{3000, 50000, 400000} {
 		other.write(t, inos[unused], 0, make([]byte, size))
 		other.write(t, inos[used], 0, make([]byte, size))
-		testenv.Await(t, "the kernel to hear of the size", func() bool { return k.told(inos[used]) == uint64(size) })
+		if told := k.told(inos[used]); told != uint64(size) {
+			t.Errorf("the kernel knows %d of %d bytes", told, size)
+		}
 	}
 	if n := k.told(inos[unused]) + k.told(inos[dir]); n != 0 {
 		t.Errorf("the kernel was told %d bytes of what is not in use", n)

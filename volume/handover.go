@@ -22,8 +22,8 @@ type State struct {
 	Lost    []format.Ino          // in use, and another mount has removed their last link
 	Writers map[format.Ino]int    // writable handles
 
-	Queued, Postponed []format.Ino // to be deleted or truncated
-	Growing           map[format.Ino]uint64
+	Queued, Postponed []format.Ino          // to be deleted or truncated
+	Growing           map[format.Ino]uint64 // only earlier releases use it
 	Atimes            []AtimeState
 	InoPools          [2]struct {
 		Next format.Ino
@@ -95,7 +95,7 @@ func (w *waiters) onRestart() <-chan struct{} {
 // State returns the state of a volume that serves no call, and whose work is paused.
 func (v *Volume) State() *State {
 	k := v.rules.State()
-	s := &State{Many: k.Many, Lost: k.Lost, Writers: k.Writers, Growing: k.Growing}
+	s := &State{Many: k.Many, Lost: k.Lost, Writers: k.Writers}
 	for _, g := range k.Groups {
 		s.Groups = append(s.Groups, GroupState(g))
 	}
@@ -121,7 +121,7 @@ func (v *Volume) State() *State {
 
 // restore continues from a state, before the background work begins.
 func (v *Volume) restore(s *State) {
-	k := coherence.State{Many: s.Many, Lost: s.Lost, Writers: s.Writers, Growing: s.Growing}
+	k := coherence.State{Many: s.Many, Lost: s.Lost, Writers: s.Writers}
 	for _, g := range s.Groups {
 		k.Groups = append(k.Groups, coherence.GroupState(g))
 	}

@@ -148,17 +148,6 @@ func (s *inodeEdit) attr() Attr { return Attr{Ino: s.ino, Inode: s.in} }
 // Getattr returns the attributes of ino, as they are in the whole cluster.
 // ESTALE if there is no such inode.
 func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
-	for {
-		if a, err = v.getattr(c, ino); err != errSizeUntold {
-			return a, err
-		}
-	}
-}
-
-var errSizeUntold = errors.New("the kernel cannot be told the size during this revocation")
-
-// getattr is one attempt.
-func (v *Volume) getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 	o := v.start(c)
 	defer o.end()
 	// Like a page request, so that the answer does not come after the invalidation of a
@@ -177,9 +166,7 @@ func (v *Volume) getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 			return a, err
 		}
 	}
-	if o.call.ConfirmSize(lk, ino, forRules(&a.Inode)) {
-		return a, errSizeUntold
-	}
+	o.call.ConfirmSize(lk, ino, forRules(&a.Inode))
 	a.Atime = v.atimes.get(ino, a.Atime)
 	if a.Nlink == 0 {
 		v.refs.FoundUnlinked(ino)

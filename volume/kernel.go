@@ -4,7 +4,6 @@ package volume
 
 import (
 	"context"
-	"time"
 
 	"scoutfs/format"
 	"scoutfs/internal/kernel/coherence"
@@ -17,8 +16,10 @@ import (
 // initRules gives the rules their surroundings. ctx is that of the background work.
 func (v *Volume) initRules(ctx context.Context, o *Options) {
 	opts := coherence.Options{Locks: v.locks, Volume: (*cachedVolume)(v), Tasks: coherence.Goroutines{}, Log: v.log}
-	if o.Kernel != nil {
-		opts.Kernel = adaptKernel(o.Kernel)
+	if own, isWhole := coherence.KernelOf(o.Kernel); isWhole {
+		opts.Kernel = own
+	} else if o.Kernel != nil {
+		opts.Kernel = adaptKernel(o.Kernel, own)
 	}
 	if send := o.AnnounceSize; send != nil {
 		opts.Announce = func(ino format.Ino, size uint64, again bool) (coherence.GroupBits, error) {
@@ -120,9 +121,9 @@ func (v *Volume) OpenToWrite(ino format.Ino, fresh bool) {
 func (v *Volume) CloseWritable(ino format.Ino) { v.rules.CloseWritable(ino) }
 
 // keep leaves the last lock of the operation to the caller if it asked for it: see
-// [KernelRequest.SizeReply] and [KernelRequest.Stat].
+// [KernelRequest.SizeReply].
 func (o *op) keep() {
-	if (o.kernel.SizeReply || o.call.BringsAccess()) && o.nlocks > 0 {
+	if o.kernel.SizeReply && o.nlocks > 0 {
 		o.nlocks--
 		o.c.kept, o.locks[o.nlocks] = o.locks[o.nlocks], held{}
 	}
@@ -176,28 +177,6 @@ func (o *op) noteGrowth() {
 // returns the inodes of that group whose sizes this mount wants to be told.
 func (v *Volume) Grown(ino format.Ino, size uint64) (bits [16]uint64) {
 	return v.rules.Grown(ino, size)
-}
-
-// growLoop tells the kernel how long files have become on other mounts.
-func (v *Volume) growLoop(ctx context.Context) {
-	for ctx.Err() == nil {
-		v.work.Enter(ctx.Done())
-		sizes, wait, wake := v.rules.NextGrowth()
-		if sizes != nil {
-			o := v.start(&Caller{Cancel: ctx.Done()})
-			o.call.TellGrown(sizes)
-			o.end()
-		}
-		v.work.Leave()
-		if sizes != nil {
-			continue
-		}
-		select {
-		case <-ctx.Done():
-		case <-wake:
-		case <-time.After(wait):
-		}
-	}
 }
 
 // OpenMap returns a bit for each of the 1024 inodes from group*1024 that is in

@@ -92,7 +92,7 @@ func (o *op) takeLocked(lk *lock.Lock, ino format.Ino, a *Attr) error {
 	}
 	st.RUnlock()
 	if err == nil {
-		o.call.GuardEntry(ino, forRules(&a.Inode))
+		o.call.GuardEntry(lk, ino, forRules(&a.Inode))
 	}
 	return err
 }

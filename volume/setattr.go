@@ -7,7 +7,6 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/kernel/coherence"
 	"scoutfs/txn"
 )
 
@@ -72,7 +71,6 @@ func (o *op) setattr(ino format.Ino, set *SetAttr) (Attr, error) {
 			return Attr{}, err
 		}
 	}
-	o.v.refs.NoteSetattr(ino, coherence.AccessOf(&s.in))
 	return o.attrOf(s), nil
 }
 

@@ -111,9 +111,6 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	}
 	v.bg.Go(func() { v.deleteLoop(bg) })
 	v.bg.Go(func() { v.atimeLoop(bg) })
-	if v.rules.HasKernel() {
-		v.bg.Go(func() { v.growLoop(bg) })
-	}
 	if !o.NoOrphanScan && !o.ReadOnly {
 		v.bg.Go(func() { v.scanLoop(bg) })
 	}

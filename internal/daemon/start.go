@@ -60,7 +60,7 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 	})
 	defer late.Stop()
 	o := mount.Options{
-		Device: a.Data, MountOptions: d.opts, RunDir: a.RunDir, RegistryDir: a.RegistryDir, Kernel: d.kernel,
+		Device: a.Data, MountOptions: d.opts, RunDir: a.RunDir, RegistryDir: a.RegistryDir, Kernel: d.kernel.Cache,
 		OnStatus: d.showStatus, OnFence: d.callFenced, OnHeld: d.recordDeparture, Stopping: d.stopping, Log: d.log,
 		Version: a.Version, ReadOnly: isReadOnly(d.options.flags),
 	}

@@ -56,16 +56,6 @@ func reopen(link, dev string, ino uint64) (fd int, ok bool) {
 	return fd, true
 }
 
-// IsDescriptorOf reports whether a descriptor of a thread refers to a file. dev is as for
-// [ReopenFile].
-func IsDescriptorOf(tid int32, fd uint64, dev string, ino uint64) bool {
-	own, ok := reopen(threadDir(tid)+"/fd/"+strconv.FormatUint(fd, 10), dev, ino)
-	if ok {
-		unix.Close(own)
-	}
-	return ok
-}
-
 // hasIno reports whether the descriptor of a link has the inode number. It is true before
 // Linux 5.14, which does not tell.
 func hasIno(link string, ino uint64) bool {
@@ -75,12 +65,6 @@ func hasIno(link string, ino uint64) bool {
 }
 
 func cachedStat(fd int) (st unix.Statx_t, err error) {
-	err = unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_INO|unix.STATX_SIZE, &st)
+	err = unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st)
 	return st, err
-}
-
-// CachedSize returns the size that the kernel has of an open file, without asking its file system.
-func CachedSize(fd int) (uint64, error) {
-	st, err := cachedStat(fd)
-	return st.Size, err
 }

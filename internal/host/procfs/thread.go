@@ -67,19 +67,6 @@ func WaitChannel(tid int32) (string, error) {
 	return string(b), err
 }
 
-// RunStats returns how long and how often a thread has had a CPU, as the kernel formats it, or ""
-// if the thread sleeps or has ended. ok is false if the kernel does not tell.
-func RunStats(tid int32) (stats string, ok bool) {
-	if tid == 0 {
-		return "", false
-	}
-	if runnable, err := readRunnable(tid); err != nil || !runnable {
-		return "", true
-	}
-	b, err := readFile(threadDir(tid) + "/schedstat")
-	return string(b), err == nil
-}
-
 // SystemCall is a system call in which a thread sleeps.
 type SystemCall struct {
 	Nr   int

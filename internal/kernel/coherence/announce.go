@@ -5,7 +5,6 @@ package coherence
 import (
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"scoutfs/format"
 	"scoutfs/internal/disk/formatext"
@@ -13,10 +12,7 @@ import (
 
 // The kernel sends no request for mmap, and none for a page fault behind the size that it knows:
 // the program gets SIGBUS. So a call that adds a page to a file returns only when the kernels of
-// all mounts that use the file know its new size. See doc/design/locking.md#sizes.
-
-// announceWait bounds the wait for a server that does not answer.
-const announceWait = formatext.SizeNewsWait + time.Second
+// all mounts that use the file know its new size. See doc/design/locking.md#sizes-modes-and-owners.
 
 // announcer knows which files other mounts may use. They cannot begin to use one while this mount
 // has the write lock of its group.
@@ -90,7 +86,8 @@ func (c *Call) Unlocking() {
 	if c.grown != 0 {
 		c.Rules.announce(c.grown, c.grownSize)
 	}
-	c.grown, c.shut, c.bringsAccess = 0, nil, false
+	c.grown = 0
+	c.shut = nil
 }
 
 // announce tells the mounts that use a file its new size. The caller holds the write lock, so no
@@ -114,8 +111,7 @@ func (r *Rules) announce(ino format.Ino, size uint64) {
 		defer close(answered)
 		bits, err = a.send(ino, size, known)
 	})
-	r.tasks.Wait(announceWait, answered, nil)
-	if !isClosed(answered) {
+	if !announceWait.await(r.tasks, answered) {
 		a.overdue.Add(1)
 		r.tasks.Go(func() {
 			r.tasks.Wait(noLimit, answered, nil)

@@ -24,14 +24,6 @@ type appendEnd struct {
 	stray   int64 // the offset of the part behind one that has failed, or 0
 }
 
-// These limit how long a WRITE waits for earlier ones that have not arrived.
-const (
-	maxFirstWait = 5 * time.Millisecond   // it is probably the first one
-	maxDoubtWait = 2 * deliveryTime       // it is the first one if a stat has just overtaken it
-	maxOrderWait = 500 * time.Millisecond // it is not the first one
-	orderPoll    = 20 * time.Microsecond
-)
-
 // NoteSize precedes each reply from which the kernel may take the size of a file.
 func (k *Cache) NoteSize(ino format.Ino, size uint64) {
 	if int64(size) < k.appendEnds.get(ino).off {
@@ -42,9 +34,9 @@ func (k *Cache) NoteSize(ino format.Ino, size uint64) {
 	}
 }
 
-// Failed precedes the end of a WRITE whose reply is an error or a short count. The kernel ends the
+// refuseLaterParts precedes the end of a WRITE whose reply is an error or a short count. The kernel ends the
 // call's count there, so the later parts of an append must stay out of the file.
-func (k *Cache) Failed(t *Transfer) {
+func (k *Cache) refuseLaterParts(t *Transfer) {
 	if t.append {
 		k.appendEnds.update(t.ino, func(x appendEnd) appendEnd {
 			x.stray = t.off + t.n
@@ -56,11 +48,12 @@ func (k *Cache) Failed(t *Transfer) {
 // awaitPrevious waits until the WRITEs are done that precede the append t. It returns false if one
 // of them has failed.
 func (k *Cache) awaitPrevious(t *Transfer, fileSize func() (uint64, error)) bool {
-	for start, limit := time.Now(), noLimit; ; {
+	var limit *Limit
+	for start := time.Now(); ; {
 		served, follows := t.previous()
 		end := k.appendEnds.get(t.ino)
 		if follows {
-			limit = maxOrderWait
+			limit = laterPartWait
 		}
 		switch {
 		case served != nil:
@@ -69,48 +62,51 @@ func (k *Cache) awaitPrevious(t *Transfer, fileSize func() (uint64, error)) bool
 			return false
 		case t.off == 0 || t.off == end.off && (follows || !end.doubted):
 			return true
-		case limit == noLimit:
+		case limit == nil:
 			size, err := fileSize()
 			if err != nil {
 				return true // the write meets the error too
 			}
 			limit = k.orderWait(t, int64(size), end)
-		case time.Since(start) >= limit:
-			return limit < maxOrderWait || t.off != end.stray
+			if limit == nil {
+				return true
+			}
+		case limit.IsOver(start):
+			return limit != laterPartWait || t.off != end.stray
 		default:
-			k.tasks.Wait(max(orderPoll, time.Since(start)/16), nil, nil)
+			k.tasks.Wait(max(firstPoll, time.Since(start)/16), nil, nil)
 		}
 	}
 }
 
-// orderWait returns how long to wait for WRITEs before t, of which none has been seen.
-func (k *Cache) orderWait(t *Transfer, size int64, last appendEnd) time.Duration {
+// orderWait returns how long to wait for WRITEs before t, of which none has been seen, or nil.
+func (k *Cache) orderWait(t *Transfer, size int64, last appendEnd) *Limit {
 	if t.off == size && !k.WasInvalidated(t.ino) {
-		return 0
+		return nil
 	}
 	known, ok := k.kernelSize(t)
 	switch {
 	case !ok && t.off <= size, ok && t.off < known:
-		return maxFirstWait
+		return firstPartWait
 	case ok && t.off == known:
-		return 0
+		return nil
 	case t.off != last.off:
-		return maxOrderWait
+		return laterPartWait
 	case t.off == size:
-		return maxFirstWait
+		return firstPartWait
 	}
-	return maxDoubtWait
+	return doubtfulPartWait
 }
 
 // kernelSize returns the size that the kernel has of the file of t.
 func (k *Cache) kernelSize(t *Transfer) (size int64, ok bool) {
-	file, ok := k.conn.Reopen(t.tid, t.ino)
+	file, ok := k.conn.Open(t.ino, t.tid)
 	if !ok {
 		return 0, false
 	}
 	defer file.Close()
-	n, err := file.CachedSize()
-	return int64(n), err == nil
+	have, err := file.Cached()
+	return int64(have.Size), err == nil
 }
 
 // precedes reports whether t and x, which are both being served, are parts of one append, and t is

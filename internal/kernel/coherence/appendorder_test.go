@@ -32,14 +32,14 @@ type appendedFile struct {
 	written []int64 // the offsets of the WRITEs
 }
 
-func (*appendedFile) KeepsDropped() bool                        { return false }
-func (*appendedFile) InvalInode(format.Ino, int64, int64) bool  { return true }
-func (*appendedFile) AwaitReaders(format.Ino)                   {}
-func (*appendedFile) Notify(time.Duration, func(), func() bool) {}
-func (*appendedFile) Close()                                    {}
-func (f *appendedFile) CachedSize() (uint64, error)             { return uint64(f.known.Load()), nil }
+func (*appendedFile) IsAttached() bool                         { return false }
+func (*appendedFile) InvalInode(format.Ino, int64, int64) bool { return true }
+func (*appendedFile) Grow(format.Ino, uint64)                  {}
+func (*appendedFile) Notify(*Limit, func(), func() bool)       {}
+func (*appendedFile) Close()                                   {}
+func (f *appendedFile) Cached() (Inode, error)                 { return Inode{Size: uint64(f.known.Load())}, nil }
 
-func (f *appendedFile) Reopen(int32, format.Ino) (File, bool) {
+func (f *appendedFile) Open(format.Ino, int32) (File, bool) {
 	f.looks.Add(1)
 	return f, !f.hidden
 }
@@ -52,8 +52,8 @@ func (f *appendedFile) Wait(limit time.Duration, a, b <-chan struct{}) {
 // newAppendedFile returns a file that has two parts from an append.
 func newAppendedFile() *appendedFile {
 	f := &appendedFile{failsAt: -1}
-	f.cache.Init(f, f, f)
-	f.cache.OpenWriter(theFile)
+	f.cache.Init(f, f)
+	f.cache.OpenWriter(theFile, true)
 	f.append(0, 0)
 	return f
 }
@@ -74,22 +74,18 @@ func (f *appendedFile) append(delays ...time.Duration) {
 }
 
 func (f *appendedFile) serve(off int64) {
-	var t Transfer
-	f.cache.BeginWrite(&t, Write{Ino: theFile, Off: off, N: appendPart, Bypass: true, Append: true})
-	defer t.End()
-	if !f.cache.AwaitTurn(&t, func() (uint64, error) { return uint64(f.size.Load()), nil }) {
-		f.cache.Failed(&t)
-		return
-	}
-	time.Sleep(f.takes)
-	if off == f.failsAt {
-		f.cache.Failed(&t)
-		return
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.written = append(f.written, off)
-	f.cache.Written(&t, appendPart, uint64(f.size.Add(appendPart)))
+	w := Write{Ino: theFile, Off: off, N: appendPart, Bypass: true, Append: true, Direct: true}
+	size := func() (uint64, error) { return uint64(f.size.Load()), nil }
+	f.cache.Write(new(Transfer), w, nil, size, func() Stored {
+		time.Sleep(f.takes)
+		if off == f.failsAt {
+			return Stored{}
+		}
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.written = append(f.written, off)
+		return Stored{N: appendPart, Size: uint64(f.size.Add(appendPart))}
+	})
 }
 
 func (f *appendedFile) resizeElsewhere(parts int64) *appendedFile {
@@ -128,9 +124,9 @@ var beforeAppend = []struct {
 		f.resizeElsewhere(1)
 		for i := range format.Ino(busyFiles) {
 			var t Transfer
-			f.cache.OpenWriter(theFile + 1 + i)
+			f.cache.OpenWriter(theFile+1+i, true)
 			f.cache.BeginWrite(&t, Write{Ino: theFile + 1 + i, N: 1, Bypass: true, Append: true})
-			f.cache.Written(&t, 1, 1)
+			f.cache.written(&t, 1, 1)
 			t.End()
 		}
 	}, 0},
@@ -142,8 +138,9 @@ var beforeAppend = []struct {
 // TestOrderOfAppend: three parts are written in order, in whichever order they arrive.
 func TestOrderOfAppend(t *testing.T) {
 	arrivals := [][3]time.Duration{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}
+	gaps := map[bool]time.Duration{false: doubtfulPartWait.Duration / 4, true: firstPartWait.Duration / 3}
 	for _, c := range beforeAppend {
-		for hidden, gap := range map[bool]time.Duration{false: deliveryTime / 2, true: maxFirstWait / 3} {
+		for hidden, gap := range gaps {
 			for _, at := range arrivals {
 				synctest.Test(t, func(t *testing.T) {
 					f := newAppendedFile()

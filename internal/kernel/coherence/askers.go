@@ -4,7 +4,7 @@ package coherence
 
 import (
 	"sync"
-	"time"
+	"sync/atomic"
 
 	"scoutfs/format"
 )
@@ -12,15 +12,12 @@ import (
 // After most changes the kernel only marks its attributes as invalid, and leaves their version. A
 // thread that takes an older reply afterwards makes them valid again, and so hides the change. A
 // notification raises the version, but costs the next call a GETATTR. So a change sends one only if
-// another thread has asked lately. See doc/design/locking.md#changes-beside-a-stat.
-
-// askTime is how long a thread may need to take the attributes from its reply.
-const askTime = 10 * time.Second
+// another thread has had a reply since the last one. See doc/design/locking.md#changes-beside-a-stat.
 
 // Asker is a thread whose request gets attributes in its reply.
 type Asker struct {
 	thread int32 // 0 for all threads outside of the daemon's PID namespace
-	began  time.Duration
+	began  uint64
 }
 
 // Change is a change of an inode for which the kernel does not raise the version of its attributes.
@@ -30,15 +27,11 @@ type Change struct {
 	Old, New Access
 	Regular  bool
 	Read     bool // only the time of last access has moved
-
-	quiet bool // no reply is cached that the daemon has begun, but those that it has sent stay valid
-	moved bool // the listing of a directory has changed too
 }
 
-// askers remembers the replies with attributes. Its times count from epoch, so that zero is long
-// ago.
+// askers remembers the replies with attributes. Its clock counts events, and zero stands for never.
 type askers struct {
-	epoch   time.Time
+	clock   atomic.Uint64
 	stripes [1 << stripeBits]askerStripe
 }
 
@@ -46,18 +39,18 @@ type askers struct {
 type askerStripe struct {
 	mu sync.Mutex // guards the rest
 
-	thread           int32         // that got the last reply
-	replied, another time.Duration // that reply, and the last one to any other thread
-	changed, earlier time.Duration // the last change, and the last one of any other inode
+	thread           int32  // that got the last reply
+	replied, another uint64 // that reply, and the last one to any other thread
+	changed, earlier uint64 // the last change, and the last one of any other inode
 
 	// The inode of the last change. The kernel caches no reply about it that is sent before void.
 	ino  format.Ino
-	void time.Duration
+	void uint64
 
 	read map[format.Ino]struct{} // open files whose new time of last access a reply may hide
 }
 
-func (a *askers) now() time.Duration { return time.Since(a.epoch) }
+func (a *askers) now() uint64 { return a.clock.Add(1) }
 
 func (a *askers) lock(ino format.Ino) *askerStripe {
 	s := &a.stripes[stripeOf(ino)]
@@ -95,15 +88,9 @@ func (k *Cache) Tell(to Asker, ino format.Ino) (mayKeep bool) {
 
 // Changed implements [Kernel].
 func (k *Cache) Changed(c Change) {
-	if c.moved {
-		k.dropListing(c.Ino)
-	}
 	at, notify := k.askers.change(c)
 	if !notify {
 		return
-	}
-	if c.Regular {
-		k.threads.AwaitReaders(c.Ino)
 	}
 	k.conn.InvalInode(c.Ino, -1, 0)
 	s := k.askers.lock(c.Ino)
@@ -114,7 +101,7 @@ func (k *Cache) Changed(c Change) {
 }
 
 // change records c, and reports whether it needs a notification now.
-func (a *askers) change(c Change) (now time.Duration, notify bool) {
+func (a *askers) change(c Change) (now uint64, notify bool) {
 	s := a.lock(c.Ino)
 	defer s.mu.Unlock()
 	now = a.now()
@@ -126,10 +113,7 @@ func (a *askers) change(c Change) (now time.Duration, notify bool) {
 	if s.thread == c.Thread && c.Thread != 0 { // it has taken its own replies
 		last = s.another
 	}
-	if c.Old != c.New { // no user may hide a new mode by delaying a reply for longer than askTime
-		return now, true
-	}
-	notify = !c.quiet && now-last < askTime && last > s.void
+	notify = last > s.void
 	if notify && c.Read && c.Regular { // the kernel must not ignore the size in the reply to the READ
 		if s.read == nil {
 			s.read = make(map[format.Ino]struct{})

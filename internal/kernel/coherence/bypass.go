@@ -20,15 +20,32 @@ type writtenFile struct {
 	read      byteRange // since the first of them was opened
 	idleDrops int       // since the last READ
 	clearing  int       // tasks that have taken over a range from read, and are dropping it
+
+	buffered bool         // one of the handles writes through the kernel's pages, or did
+	cleared  clearedPages // see clearedwrite.go
+	lastEnd  int64        // of a write whose thread may not have continued yet, or 0
+}
+
+// updateWritten calls fn under the mutex of the shard, if a file has writable handles.
+func (a *transfers) updateWritten(ino format.Ino, fn func(*writtenFile)) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if f, ok := s.written[ino]; ok {
+		s.scratch = f // a local variable would move to the heap
+		fn(&s.scratch)
+		s.written[ino] = s.scratch
+	}
 }
 
 // OpenWriter precedes the reply that gives the kernel a writable handle.
-func (k *Cache) OpenWriter(ino format.Ino) { k.transfers.addWriters(ino, 1) }
+// buffered says that its writes pass through the kernel's pages.
+func (k *Cache) OpenWriter(ino format.Ino, buffered bool) { k.transfers.addWriters(ino, 1, buffered) }
 
 // CloseWriter undoes [Cache.OpenWriter].
-func (k *Cache) CloseWriter(ino format.Ino) { k.transfers.addWriters(ino, -1) }
+func (k *Cache) CloseWriter(ino format.Ino) { k.transfers.addWriters(ino, -1, false) }
 
-func (a *transfers) addWriters(ino format.Ino, n int) {
+func (a *transfers) addWriters(ino format.Ino, n int, buffered bool) {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -36,10 +53,13 @@ func (a *transfers) addWriters(ino format.Ino, n int) {
 		s.written = make(map[format.Ino]writtenFile)
 	}
 	f := s.written[ino]
-	if f.handles += n; f.handles > 0 {
+	f.handles += n
+	f.buffered = f.buffered || buffered
+	if f.handles > 0 {
 		s.written[ino] = f
 	} else {
 		delete(s.written, ino)
+		s.setRereadLocked(ino, s.rereads[ino])
 	}
 }
 
@@ -63,14 +83,14 @@ func (a *transfers) mayHaveRead(ino format.Ino) bool {
 
 // dropBypassed drops the pages in x for a WRITE that bypasses them.
 func (k *Cache) dropBypassed(ino format.Ino, x byteRange) {
-	k.dropStale(ino, x)
+	k.invalidatePages(ino, x)
 	if read, due := k.transfers.countIdleDrop(ino); due {
-		k.dropStale(ino, read)
-		k.transfers.endClearing(ino)
+		k.invalidatePages(ino, read)
+		k.transfers.updateWritten(ino, func(f *writtenFile) { f.clearing-- })
 	}
 }
 
-// countIdleDrop returns all that was read if that is due to be dropped. endClearing follows then.
+// countIdleDrop returns all that was read if that is due to be dropped.
 func (a *transfers) countIdleDrop(ino format.Ino) (read byteRange, due bool) {
 	s := a.shard(ino)
 	s.mu.Lock()
@@ -81,18 +101,10 @@ func (a *transfers) countIdleDrop(ino format.Ino) (read byteRange, due bool) {
 	}
 	f.idleDrops++
 	if due = f.idleDrops == maxIdleDrops; due {
-		f = writtenFile{handles: f.handles, mapped: f.mapped, clearing: f.clearing + 1}
+		f.read = byteRange{}
+		f.idleDrops = 0
+		f.clearing++
 	}
 	s.written[ino] = f
 	return read, due
-}
-
-func (a *transfers) endClearing(ino format.Ino) {
-	s := a.shard(ino)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if f, ok := s.written[ino]; ok {
-		f.clearing--
-		s.written[ino] = f
-	}
 }

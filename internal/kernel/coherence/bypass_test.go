@@ -22,7 +22,8 @@ func readFirstPage(k *Cache, ino format.Ino) {
 func TestDropsOfBypassingWrites(t *testing.T) {
 	const writes = 2 * maxIdleDrops
 	type step = func(*Cache, format.Ino)
-	opens, closes, reads := (*Cache).OpenWriter, (*Cache).CloseWriter, readFirstPage
+	opens := func(k *Cache, ino format.Ino) { k.OpenWriter(ino, true) }
+	closes, reads := (*Cache).CloseWriter, readFirstPage
 	readsOther := func(k *Cache, ino format.Ino) { reads(k, ino+format.Ino(len(k.transfers))) }
 	inheritsTwo := func(k *Cache, ino format.Ino) { k.RestoreWriters(map[format.Ino]int{ino: 2}) }
 	for _, c := range []struct {
@@ -47,7 +48,7 @@ func TestDropsOfBypassingWrites(t *testing.T) {
 			for range writes {
 				var w Transfer
 				k.BeginWrite(&w, Write{Ino: theFile, N: 1, Bypass: true})
-				k.Written(&w, 1, 1)
+				k.written(&w, 1, 1)
 				w.End()
 			}
 			if drops.n != c.want {
@@ -64,7 +65,7 @@ func TestDropsOfBypassingWrites(t *testing.T) {
 // The pages that were read count until their drop has ended, and so does a READ during that drop.
 func TestReadWhileAllIsDropped(t *testing.T) {
 	k, _ := countingCache()
-	k.OpenWriter(theFile)
+	k.OpenWriter(theFile, true)
 	readFirstPage(k, theFile)
 	for range maxIdleDrops {
 		k.transfers.countIdleDrop(theFile)
@@ -73,7 +74,7 @@ func TestReadWhileAllIsDropped(t *testing.T) {
 		t.Error("the pages are forgotten before they are dropped")
 	}
 	readFirstPage(k, theFile)
-	k.transfers.endClearing(theFile)
+	k.transfers.updateWritten(theFile, func(f *writtenFile) { f.clearing-- })
 	if !k.MayHavePages(theFile) {
 		t.Error("a READ during the drop is forgotten")
 	}

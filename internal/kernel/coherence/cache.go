@@ -23,44 +23,39 @@ type Conn interface {
 	IncEpoch() bool
 	// DropsBypassed reports whether the kernel drops the pages of a write that bypasses them.
 	DropsBypassed() bool
-	// KeepsDropped reports whether a reader that waits for a page uses it even if it is dropped.
-	KeepsDropped() bool
-	// Reopen opens a file that a thread has open.
-	Reopen(thread int32, ino format.Ino) (File, bool)
-	// ReadWritten fills buf from the memory of a thread, with the bytes that it is writing at off.
-	ReadWritten(thread int32, ino format.Ino, off int64, buf []byte) bool
-}
-
-// File is a file of the mount that the daemon itself has open.
-type File interface {
-	// CachedSize returns the kernel's size without a request.
-	CachedSize() (uint64, error)
-	// Refresh makes the kernel send GETATTR. If the size changes, it waits for locked pages at the
-	// end.
-	Refresh()
-	// RefreshLocked is Refresh under the kernel's lock of the inode, which each write holds. It
-	// sends the request only if the attributes are invalid, and then calls locked before the reply.
-	RefreshLocked(locked func())
-	Dup() (File, error)
-	Close()
-}
-
-// Threads watches threads in the kernel.
-type Threads interface {
-	// AwaitReaders waits until the threads have continued that were just sent the size of a file.
-	AwaitReaders(ino format.Ino)
+	// SyncPages waits until the kernel has written the dirty pages that it has dropped.
+	SyncPages(inos []format.Ino)
+	// Open opens an inode that the kernel has in memory. thread may have it open, or is 0.
+	Open(ino format.Ino, thread int32) (File, bool)
 	// Notify calls send in a new task. It returns when send has returned, when send is blocked in
-	// the kernel and mayLeave returns true, or after limit. A negative limit stands for none.
-	Notify(limit time.Duration, send func(), mayLeave func() bool)
+	// the kernel and mayLeave returns true, or after limit, which may be nil.
+	Notify(limit *Limit, send func(), mayLeave func() bool)
+}
+
+// File is an inode of the mount that the daemon itself has open.
+type File interface {
+	// Cached returns the kernel's copy without a request. Its Access may be unknown.
+	Cached() (Inode, error)
+	// Stat makes the kernel send a GETATTR that does not reach the volume. Its reply is what answer
+	// makes of the kernel's copy, and is not cached. If that lowers the size, Stat waits for locked
+	// pages at the end.
+	Stat(answer func(Inode) (Inode, bool))
+	// StatLocked makes the kernel send an ordinary GETATTR under its lock of the inode, which each
+	// write holds. It does so only if the attributes are invalid, and calls locked when that arrives.
+	StatLocked(locked func())
+	// Hold keeps the file open for one more call of Close.
+	Hold()
+	Close()
 }
 
 // Cache carries out the decisions of [Rules] while requests are under way. It knows the READs and
 // WRITEs that are being served, and so the pages that the kernel has locked. Its methods that
 // invalidate wait for these requests, so their callers must not hold anything that a request needs.
 type Cache struct {
-	conn    Conn
-	threads Threads
-	tasks   Tasks
+	conn  Conn
+	tasks Tasks
+
+	maxStats int // small worlds of the search need a smaller number
 
 	listed    atomic.Int64 // when a list with attributes was last sent, in nanoseconds
 	dropAgain atomic.Bool  // names will be dropped once more
@@ -72,28 +67,23 @@ type Cache struct {
 
 	transfers   transfers
 	pending     pendingSizes // that do not come from [Rules]
-	ownStats    ownStats
-	newEnds     recentInodes[newEnds]
 	appendEnds  recentInodes[appendEnd]
 	overlong    recentInodes[bool] // see overlong.go
 	invalidated inodeFilter        // inodes whose attributes the kernel may have from an earlier time
-
-	// See keptpages.go.
-	appended recentInodes[bool]
-	dropping [1 << stripeBits]atomic.Int32 // drops of pages that are under way
 }
 
 // Init must precede all other methods.
-func (k *Cache) Init(c Conn, threads Threads, tasks Tasks) {
-	k.conn, k.threads, k.tasks = c, threads, tasks
+func (k *Cache) Init(c Conn, tasks Tasks) {
+	k.conn = c
+	k.tasks = tasks
+	k.maxStats = maxStats
 	k.listings.reset(nil)
-	k.askers.epoch = time.Now().Add(-askTime)
 }
 
 // InvalidateInode implements [Kernel]. The listing of a directory goes with its attributes.
 func (k *Cache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 	if pages {
-		k.awaitOwnStats(ino)
+		k.AwaitStats(ino)
 	}
 	return k.invalidateInode(ino, pages)
 }
@@ -107,7 +97,6 @@ func (k *Cache) invalidateInode(ino format.Ino, pages bool) (known bool) {
 		defer k.transfers.endDrop(ino)
 		return k.invalidatePages(ino, byteRange{0, maxOffset})
 	}
-	k.threads.AwaitReaders(ino)
 	return k.conn.InvalInode(ino, -1, 0)
 }
 
@@ -120,15 +109,10 @@ func (k *Cache) InvalidateRange(ino format.Ino, from, to int64) {
 // be true for other inodes too.
 func (k *Cache) WasInvalidated(ino format.Ino) bool { return k.invalidated.mayHave(ino) }
 
-// DroppedRecently reports whether pages of an inode were dropped a moment ago.
-func (k *Cache) DroppedRecently(ino format.Ino) bool { return k.transfers.droppedRecently(ino) }
-
 // tryInvalidate is invalidatePages, but does not wait for pages that may be locked until the caller
 // continues: they are dropped then.
 func (k *Cache) tryInvalidate(ino format.Ino, x byteRange) {
 	k.awaitReplies(ino, x)
-	k.threads.AwaitReaders(ino)
-	k.transfers.noteDrop(ino)
 	free, _, _ := k.transfers.unlocked(ino, []byteRange{x})
 	for _, x := range free {
 		k.dropOrBlock(ino, x)
@@ -137,12 +121,12 @@ func (k *Cache) tryInvalidate(ino format.Ino, x byteRange) {
 
 // awaitReplies waits until the kernel has the replies to the READs of pages in x that have ended.
 func (k *Cache) awaitReplies(ino format.Ino, x byteRange) {
-	for began := time.Now(); time.Since(began) < maxCPULack; {
+	for began := time.Now(); !pageWait.IsOver(began); {
 		replied := k.transfers.nextReply(ino, x)
 		if replied == nil {
 			return
 		}
-		k.tasks.Wait(maxCPULack, replied, nil)
+		k.tasks.Wait(pageWait.Duration, replied, nil)
 	}
 }
 
@@ -151,10 +135,6 @@ func (k *Cache) invalidatePages(ino format.Ino, x byteRange) (known bool) {
 	if !k.conn.IsAttached() {
 		return false
 	}
-	k.threads.AwaitReaders(ino)
-	k.transfers.noteDrop(ino)
-	k.dropping[stripeOf(ino)].Add(1)
-	defer k.dropping[stripeOf(ino)].Add(-1)
 	return k.dropPages(ino, x)
 }
 
@@ -165,8 +145,7 @@ func (k *Cache) Grow(ino format.Ino, size uint64) {
 	k.GrowPending(p)
 }
 
-// GrowPending implements [Kernel]. It does nothing if the last page is locked for a request that
-// waits for offline data.
+// GrowPending implements [Kernel].
 func (k *Cache) GrowPending(p *PendingSize) {
 	ino, size := p.Ino, p.current()
 	from, ok := k.transfers.bypassingWrite(ino)
@@ -178,19 +157,16 @@ func (k *Cache) GrowPending(p *PendingSize) {
 	}
 	if ok && from < int64(size) {
 		// The size may include data of that write, which the kernel's pages do not have.
-		k.dropForWrites(ino, func() { k.dropStale(ino, byteRange{from, maxOffset}) })
+		k.dropForWrites(ino, func() { k.invalidatePages(ino, byteRange{from, maxOffset}) })
 	}
-	if k.awaitUnlocked(ino, int64(p.current())-1) {
-		k.growOrBlock(noLimit, ino, p.Take())
-	}
+	k.growOrBlock(nil, ino, p.Take())
 }
 
 // GuardAttributes must be called between reading the attributes for a GETATTR and its reply. open
-// says that a read waits for them, and not a call of stat. Before it waits for writes, it calls
-// release, which ends any use of the cluster lock by the request.
-func (k *Cache) GuardAttributes(ino format.Ino, size uint64, open bool, release func()) {
+// says that a read waits for them, and not a call of stat.
+func (k *Cache) GuardAttributes(ino format.Ino, size uint64, open bool) {
 	if !open {
-		k.dropOldEnd(ino, size, release)
+		k.dropOldEnd(ino, size)
 	}
 	k.GuardSize(ino)
 }

@@ -4,170 +4,98 @@ package coherence
 
 import (
 	"bytes"
-	"syscall"
-	"time"
+	"slices"
 
 	"scoutfs/format"
 )
 
 // A buffered WRITE has its data in the kernel's pages until the daemon takes the request, and a
-// valid page is not locked meanwhile. So the thread of lateclear.go can clear that data too, and
-// the daemon would store zeros. Where that is possible, zeros are compared with the writer's own
-// memory. See doc/design/locking.md#writes-that-the-kernel-clears.
+// valid page is not locked meanwhile. So a stat that lowers the size could clear that data.
+//
+// But the first write after the kernel has taken any reply with attributes asks for the file's
+// capabilities, before it copies its data. A revocation gives the kernel such a reply, and the
+// daemon answers the question only when the size is right and its stats have returned. See
+// doc/design/locking.md#writes-after-a-truncation-elsewhere.
 
-const (
-	// suspectTime is how long after the last reply with a new size WRITEs are compared. The first
-	// one after that is compared too: it may have waited for the same page as the clearing thread.
-	suspectTime = 30 * time.Second
-	// MaxSourceWait bounds a read of the writer's memory, whose page fault may wait for the WRITE.
-	MaxSourceWait = 3 * time.Second
-)
+// maxAskers bounds the threads that a file remembers. getcap asks too, and never writes.
+const maxAskers = 64
 
-// NewEnd is a size in a reply that may differ from the kernel's size.
-type NewEnd struct {
-	Ino    format.Ino
-	size   int64
-	thread int32 // that gets the reply; 0 if that is unknown, or more than one
-	likely bool  // the sizes are known to differ, and the file is open for writing
+// clearedPages is what stats have cleared since the last buffered WRITE of a file.
+type clearedPages struct {
+	tails  byteRange
+	askers []int32 // threads whose next write begins after that
 }
 
-// newEnds are those of one file.
-type newEnds struct {
-	tails  byteRange // covers the rest of the page behind each
-	last   time.Time
-	likely likelyClear
-
-	inherited bool // the daemon before an upgrade may have sent any size, so the next WRITE is compared
-}
-
-// likelyClear is the last [NewEnd] that was likely. It ends with a WRITE that began after it, or
-// that repeats a refused one.
-type likelyClear struct {
-	NewEnd
-	asked   bool  // BeforeWrite was called since
-	asker   int32 // the thread of the last such call
-	refused int   // the suspect zeros of the last WRITE that was refused
-}
-
-func tailOf(size int64) byteRange { return byteRange{size, min(size|(pageSize-1), maxOffset-1) + 1} }
-
-// MayClear implements [Kernel].
-func (k *Cache) MayClear(e NewEnd) {
-	k.newEnds.update(e.Ino, func(x newEnds) newEnds {
-		x.tails.extend(tailOf(e.size))
-		x.last = time.Now()
-		if x.likely.size == e.size && x.likely.thread != e.thread {
-			e.thread = 0
-		}
-		if e.likely {
-			x.likely = likelyClear{NewEnd: e}
-		}
-		return x
-	})
-}
-
-// BeforeWrite is called when the kernel asks for the capabilities of a file. It does so before the
-// first buffered write after it has taken attributes, and has not copied the data yet. The earlier
-// clears finish now, so they are no reason to refuse that thread's write. They count for other
-// threads, since getcap sends the same request, even while a cleared WRITE is on its way.
-func (k *Cache) BeforeWrite(ino format.Ino, thread int32) {
-	var e NewEnd
-	k.newEnds.update(ino, func(x newEnds) newEnds {
-		if e = x.likely.NewEnd; e.likely {
-			x.likely.asked, x.likely.asker = true, thread
-		}
-		return x
-	})
-	if e.likely {
-		k.invalidatePages(ino, tailOf(e.size)) // the kernel also ignores a reply that it has not taken yet
-		k.awaitOwnStats(ino)
+func (a *transfers) noteClear(own *ownStat, tail byteRange) {
+	s := a.shard(own.ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	own.clears = tail
+	if f, ok := s.written[own.ino]; ok && tail.to > 0 {
+		f.cleared.tails.extend(tail)
+		f.cleared.askers = nil
+		s.written[own.ino] = f
 	}
 }
 
-// part returns the bytes of a write that lie in x, and their offset in the file.
-func (w Write) part(data []byte, x byteRange) ([]byte, int64) {
-	from, to := max(w.Off, x.from), min(w.Off+w.N, x.to)
-	if from >= to {
-		return nil, 0
-	}
-	return data[from-w.Off : to-w.Off], from
+func (a *transfers) isBuffered(ino format.Ino) bool {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.written[ino].buffered
 }
 
-// Repair follows [Cache.BeginWrite], and puts the bytes back into data that the kernel has
-// cleared. If the data may be cleared and the writer's memory cannot be read, it fails with EINTR.
-// The repeated write fails only if it has more zeros, since then the clear has hit that one.
-func (k *Cache) Repair(t *Transfer, w Write, data []byte) error {
-	if w.Bypass {
+// AskBeforeWrite implements [Kernel]. Its reply repeats the kernel's copy, and so clears nothing.
+func (k *Cache) AskBeforeWrite(ino format.Ino) {
+	if !k.transfers.isBuffered(ino) {
+		return
+	}
+	file, ok := k.conn.Open(ino, 0)
+	if !ok {
+		return
+	}
+	returned := make(chan struct{})
+	k.tasks.Go(func() {
+		defer close(returned)
+		defer file.Close()
+		file.Stat(func(have Inode) (Inode, bool) { return have, true })
+	})
+	OwnCallWait.await(k.tasks, returned)
+}
+
+// BeforeWrite precedes the reply to a thread that has asked for the capabilities of a file.
+// confirm reads the attributes as for the GETATTR of a read.
+func (k *Cache) BeforeWrite(ino format.Ino, thread int32, confirm func() error) error {
+	if !k.transfers.isBuffered(ino) {
 		return nil
 	}
-	x := k.newEnds.get(w.Ino)
-	if x.inherited {
-		x.tails = byteRange{0, maxOffset}
-	} else if x.tails.to == 0 {
-		return nil
+	if err := confirm(); err != nil {
+		return err
 	}
-	suspect, off := w.part(data, x.tails)
-	isTrue := bytes.IndexByte(suspect, 0) < 0 || !w.Append && k.compareWithSource(t, off, suspect)
-	zeros := x.likely.suspectZeros(w, data)
-	refused := !isTrue && zeros > x.likely.refused
-	k.newEnds.update(w.Ino, func(now newEnds) newEnds {
-		now.inherited = false
-		switch {
-		case refused:
-			now.likely.refused = zeros
-		case time.Since(now.last) > suspectTime:
-			return newEnds{}
-		case now.likely.refused > 0 || now.likely.precedes(w):
-			now.likely = likelyClear{}
+	k.awaitStats(ino, OwnCallWait, anyStat)
+	s := k.transfers.shard(ino)
+	k.transfers.updateWritten(ino, func(f *writtenFile) {
+		if x := &f.cleared; x.tails.to > 0 && !s.isClearingLocked(ino) && !slices.Contains(x.askers, thread) {
+			x.askers = append(x.askers[max(0, len(x.askers)-maxAskers):], thread)
 		}
-		return now
 	})
-	if refused {
-		return syscall.EINTR
-	}
 	return nil
 }
 
-// precedes reports whether a write began after the clear. So do all later ones, since the kernel
-// makes one buffered write to a file at a time.
-func (c likelyClear) precedes(w Write) bool { return c.asked && c.asker == w.Thread }
-
-// suspectZeros counts the zeros of a write where another thread was about to clear the page. Any
-// part may be cleared, since that thread can be at work while the data is copied out of the page.
-func (c likelyClear) suspectZeros(w Write, data []byte) int {
-	if !c.likely || c.precedes(w) || c.thread != 0 && c.thread == w.Thread {
-		return 0
-	}
-	tail, _ := w.part(data, tailOf(c.size))
-	return bytes.Count(tail, []byte{0})
+func (s *transferShard) isClearingLocked(ino format.Ino) bool {
+	return slices.ContainsFunc(s.stats, func(x *ownStat) bool { return x.ino == ino && x.clears.to > 0 })
 }
 
-// compareWithSource corrects the bytes of a write at off, and reports whether they are now those in
-// the writer's memory.
-func (k *Cache) compareWithSource(t *Transfer, off int64, got []byte) bool {
-	thread, ino := t.tid, t.ino
-	want, ok, done := make([]byte, len(got)), false, make(chan struct{})
-	k.tasks.Go(func() {
-		defer close(done)
-		ok = k.conn.ReadWritten(thread, ino, off, want)
-	})
-	k.tasks.Wait(MaxSourceWait, done, nil)
-	if !isClosed(done) || !ok {
-		return false
-	}
-	var cleared byteRange
-	for i, b := range got {
-		if b != want[i] && b != 0 { // the memory is not the source, or has changed since
-			return false
-		} else if b != want[i] {
-			cleared.extend(tailOf(off + int64(i)))
+// mayBeCleared reports whether a buffered write has a zero where a stat has cleared the page after
+// the call began. The kernel makes one such write at a time, so the next one begins after this one.
+func (a *transfers) mayBeCleared(w Write, data []byte) (may bool) {
+	s := a.shard(w.Ino)
+	a.updateWritten(w.Ino, func(f *writtenFile) {
+		suspect, _ := w.part(data, f.cleared.tails)
+		may = bytes.IndexByte(suspect, 0) >= 0 && !slices.Contains(f.cleared.askers, w.Thread)
+		if !s.isClearingLocked(w.Ino) {
+			f.cleared = clearedPages{}
 		}
-	}
-	if cleared.to > 0 {
-		copy(got, want)
-		t.shard.mu.Lock()
-		defer t.shard.mu.Unlock()
-		t.readBefore.extend(cleared) // the page has the zeros too
-	}
-	return true
+	})
+	return may
 }

@@ -19,6 +19,9 @@ import (
 
 const daemonThread = 99
 
+// modelStats is maxStats for worlds with few other calls.
+const modelStats = 3
+
 // mount is a kernel and its daemon.
 type mount struct {
 	kernel
@@ -41,7 +44,8 @@ var (
 
 func (m *mount) init(w *world, nr int) {
 	*m = mount{w: w, nr: nr, name: "AB"[nr : nr+1]}
-	m.cache.Init(connection{m}, connection{m}, w)
+	m.cache.Init(connection{m}, w)
+	m.cache.maxStats = modelStats
 	o := Options{Kernel: caches{&m.cache, m}, Locks: m, Volume: m, Tasks: w, Log: noLog, Announce: m.announce}
 	if w.plant.options != nil {
 		w.plant.options(&o)
@@ -96,12 +100,12 @@ func (m *mount) IsAlone() bool                       { return false }
 func (m *mount) WaitForPages(format.Ino, bool) error { return errWait }
 
 func (m *mount) Inode(*lock.Lock, format.Ino) (Inode, error) {
-	m.w.note(m.w.file.size)
-	return Inode{Size: uint64(m.w.file.size) * cellSize, Regular: true}, nil
+	m.w.note(m.w.file.size, m.w.file.mode)
+	return inodeOf(m.w.file.size, m.w.file.mode), nil
 }
 
 func (m *mount) CachedInode(*lock.Lock, format.Ino) (Inode, bool) {
-	return Inode{Size: uint64(m.w.file.size) * cellSize, Regular: true}, true
+	return inodeOf(m.w.file.size, m.w.file.mode), true
 }
 
 func (m *mount) call(r Request) *Call {
@@ -125,6 +129,27 @@ func (m *mount) serve(q *request) {
 		m.serveLookup(q)
 	case opUnlink:
 		m.serveUnlink(q)
+	case opOwnGetattr:
+		f, ok := q.answer(inodeOf(m.size, m.mode))
+		q.size = int(f.Size / cellSize)
+		q.mode = int(f.Access.Mode)
+		q.failed = !ok
+		m.reply(q)
+	case opGetxattr:
+		_ = m.cache.BeforeWrite(theFile, q.thread, func() error {
+			m.rules.Release(theLock, theFile, m.confirm(q, true), 0)
+			return nil
+		})
+		m.reply(q)
+	case opSetlk:
+		m.rules.Release(theLock, theFile, m.confirm(q, false), 0)
+		m.cache.AwaitStats(theFile)
+		m.reply(q)
+	case opChmod:
+		m.enterLock(format.LockWrite, false)
+		m.w.change(func(f *file) { f.mode = q.mode })
+		m.rules.Release(theLock, theFile, format.LockWrite, 0)
+		m.reply(q)
 	}
 }
 
@@ -136,7 +161,6 @@ func (m *mount) replyAndFollow(q *request, kept format.LockMode, read *Transfer)
 		return
 	}
 	m.w.preempt("has replied")
-	m.w.threads[q.thread-1].sized = true
 	if read != nil {
 		read.Replied()
 	}
@@ -145,24 +169,26 @@ func (m *mount) replyAndFollow(q *request, kept format.LockMode, read *Transfer)
 	}
 }
 
-func (m *mount) serveGetattr(q *request) {
-	open := q.op == opGetattrOpen
+// confirm is the volume's Getattr. It returns the mode of the lock, which stays in use.
+func (m *mount) confirm(q *request, open bool) format.LockMode {
 	c := m.call(Request{Thread: q.thread, SizeReply: open, Stat: !open})
 	_, mode, _ := c.AcquireToRead(theFile, UseInode)
 	q.size = m.w.file.size
+	q.mode = m.w.file.mode
 	m.w.logf("reads size %d", q.size)
-	size := uint64(q.size) * cellSize
 	m.w.preempt("has read the size")
-	again := c.ConfirmSize(theLock, theFile, Inode{Size: size, Regular: true})
-	if again || !open {
+	c.ConfirmSize(theLock, theFile, inodeOf(q.size, q.mode))
+	return mode
+}
+
+func (m *mount) serveGetattr(q *request) {
+	open := q.op == opGetattrOpen
+	mode := m.confirm(q, open)
+	if !open {
 		m.rules.Release(theLock, theFile, mode, 0)
 	}
-	if again {
-		m.serveGetattr(q)
-		return
-	}
 	if open || !m.w.plant.unguardedStat {
-		m.cache.GuardAttributes(theFile, size, open, func() {})
+		m.cache.GuardAttributes(theFile, uint64(q.size)*cellSize, open)
 	}
 	if open {
 		m.replyAndFollow(q, mode, nil)
@@ -250,21 +276,39 @@ func (m *mount) fileSize() (uint64, error) {
 	return uint64(m.w.file.size) * cellSize, nil
 }
 
-func (m *mount) serveWrite(q *request) {
-	var t Transfer
-	appends, bypass := q.op == opAppend, q.op != opWrite
-	w := Write{Ino: theFile, Off: int64(q.off) * cellSize, N: int64(q.n) * cellSize, Bypass: bypass, Append: appends}
-	m.cache.BeginWrite(&t, w)
-	if q.inPage = false; !bypass && q.cells[q.off+q.n-1] == 0 {
-		m.repair(q, &t, w)
+// data returns the bytes of a WRITE.
+func (q *request) data() []byte {
+	var data []byte
+	for i := range q.n {
+		if q.op == opAppend || q.op == opWriteNew {
+			i = 0
+		}
+		data = append(data, bytes.Repeat([]byte{q.cells[(q.off+i)%maxCells]}, cellSize)...)
 	}
-	m.cache.AwaitTurn(&t, m.fileSize)
-	c := m.call(Request{Thread: q.thread, Buffered: !bypass})
+	return data
+}
+
+func (m *mount) serveWrite(q *request) {
+	w := Write{
+		Ino: theFile, Thread: q.thread, Off: int64(q.off) * cellSize, N: int64(q.n) * cellSize,
+		Bypass: q.op != opWrite, Append: q.op == opAppend, Lent: m.w.plant.unseenData,
+	}
+	q.inPage = false
+	q.failed = m.cache.Write(new(Transfer), w, q.data(), m.fileSize, func() Stored { return m.store(q, w) }).N == 0
+	m.reply(q)
+}
+
+// store is the volume's Write.
+func (m *mount) store(q *request, w Write) Stored {
+	if !w.Bypass && q.cells[q.off+q.n-1] == 0 {
+		m.w.failf("the data of a write is lost")
+	}
+	c := m.call(Request{Thread: q.thread, Buffered: !w.Bypass})
 	_, _ = c.AcquireToWrite(theFile)
 	m.w.note(flags(c.shut != nil))
 	m.w.step("writes")
 	off, value := q.off, q.cells[q.off%maxCells]
-	if appends {
+	if w.Append {
 		off = m.w.file.size
 	}
 	m.change(c, func(f *file) { f.write(off, q.n, value) })
@@ -278,27 +322,17 @@ func (m *mount) serveWrite(q *request) {
 	m.w.step("has written")
 	if m.w.plant.neverRead {
 		m.cache.CloseWriter(theFile)
-		m.cache.OpenWriter(theFile)
+		m.cache.OpenWriter(theFile, true)
 	}
-	m.cache.Written(&t, int(w.N), uint64(q.size)*cellSize)
-	t.End()
-	m.cache.CorrectEnd(w, int(w.N), uint64(q.size)*cellSize)
-	m.reply(q)
-}
-
-// repair takes a WRITE whose cells the kernel has cleared.
-func (m *mount) repair(q *request, t *Transfer, w Write) {
-	var data []byte
-	for _, value := range q.cells[q.off : q.off+q.n] {
-		data = append(data, bytes.Repeat([]byte{value}, cellSize)...)
-	}
-	if err := m.cache.Repair(t, w, data); err != nil || bytes.IndexByte(data, 0) >= 0 {
-		m.w.failf("the data of a write is lost")
-	}
-	q.cells[q.off] = data[0]
+	return Stored{N: int(w.N), Size: uint64(q.size) * cellSize}
 }
 
 func (m *mount) serveWriteback(q *request) {
+	data := q.data()
+	end := m.cache.BeginWriteback(theFile, int64(q.off)*cellSize, data)
+	for i := range q.n {
+		q.cells[q.off+i] = data[i*cellSize]
+	}
 	_, _ = m.call(Request{Pages: true}).AcquireToWrite(theFile)
 	f := &m.w.file
 	for i := q.off; i < min(q.off+q.n, f.size); i++ {
@@ -306,6 +340,7 @@ func (m *mount) serveWriteback(q *request) {
 	}
 	q.size = f.size
 	m.rules.Release(theLock, theFile, format.LockWrite, 0)
+	end()
 	m.reply(q)
 }
 
@@ -314,6 +349,7 @@ func (m *mount) serveSetattr(q *request) {
 	_, _ = c.Acquire(theFile, format.LockWrite, UseInode)
 	m.w.preempt("truncates")
 	q.size = q.off
+	q.mode = m.w.file.mode
 	m.change(c, func(f *file) { f.truncate(q.size) })
 	m.w.logf("sets size %d", q.size)
 	c.Truncated(theFile)
@@ -334,10 +370,11 @@ func (m *mount) serveLookup(q *request) {
 	m.rules.Refs.MarkCached(format.RootIno)
 	if q.exists = !m.w.file.unlinked; q.exists {
 		q.size = m.w.file.size
+		q.mode = m.w.file.mode
 		m.rules.Refs.Add(theFile, 1, false)
 		m.w.logf("finds the name")
 		if !m.w.plant.unguardedEntry {
-			m.call(Request{Thread: q.thread}).GuardEntry(theFile, Inode{Size: uint64(q.size) * cellSize, Regular: true})
+			m.call(Request{Thread: q.thread}).GuardEntry(theLock, theFile, inodeOf(q.size, q.mode))
 		}
 	}
 	m.Release(theLock, format.LockRead, 0)
@@ -413,6 +450,7 @@ func (m *mount) grant(mode format.LockMode) {
 		l.old, l.mode, l.gated, l.open = l.mode, l.to, false, true
 		w.logf("reduces the lock from %v to %v", l.old, l.mode)
 		other.rules.Revoke(theLock, l.old, l.mode)
+		w.await("a writing thread", func() bool { return w.lateWriters || !other.hasLateWriter() })
 		w.logf("finishes")
 		l.old, l.to, l.rounds = format.LockNull, format.LockNull, 0
 	}
@@ -476,23 +514,19 @@ func (m *mount) hashRules() uint64 {
 		h = mix(h, flags(by.exists), int(by.thread))
 	}
 	h = r.growth.pending.hash(h)
-	later, due := r.lateDrops.next[theFile]
-	h = mix(h, uint64(later.from), uint64(later.to), uint64(flags(due)))
 	used, known := r.announcer.usedElsewhere(theFile)
 	h = mix(h, r.writers.shard(theFile).n[theFile], flags(used, known))
 	if g := r.Refs.shard(theFile).groups[0]; g != nil {
 		h = mix(h, int(g.get(uint32(theFile))))
 		if s := g.stale; s != nil {
-			h = mix(h, s.uncached[0], s.sizes[0], s.untold[0], s.cuts[0])
-			h = mix(h, s.kernelSizes[theFile].least, s.kernelSizes[theFile].most)
+			x := s.doubts.copyOf(theFile)
+			h = mix(h, s.uncached[0], s.sizes[0], s.untold[0], s.doubts.open[0])
+			h = mix(h, x.least, x.most, uint64(x.access.Mode), uint64(x.access.UID))
 		}
 	}
 	if x := r.revocations.groups[0]; x != nil {
 		h = mix(h, int(x.requests[theFile]), x.drops, min(x.reads, 1))
 		h = mix(h, x.shut[0], x.sealing[0], x.sealed[0])
-	}
-	if x := r.growth.groups[0]; x != nil {
-		h = mix(h, x.sizes[theFile], uint64(len(x.sizes)))
 	}
 	return h
 }
@@ -509,18 +543,13 @@ func (m *mount) hashCache() uint64 {
 	at := func(ns int64) int64 { return m.w.since(time.Unix(0, ns)) }
 	again, ok := s.rereads[theFile]
 	end := k.appendEnds.get(theFile)
-	h := mix(0, at(s.dropped.Load()), at(s.read.Load()), end.off, int64(flags(ok, end.doubted, k.isOverlong(theFile))),
+	h := mix(0, end.off, int64(flags(ok, end.doubted, k.isOverlong(theFile))),
 		int64(again.active), again.earlier.from, again.earlier.to, again.since.from, again.since.to)
-	tails := k.newEnds.get(theFile).tails
-	h = mix(k.pending.hash(h), tails.from, tails.to)
-	var recent uint64 // a set
-	for i := range s.recentReads {
-		t := &s.recentReads[i]
-		recent |= 1 << (mix(0, t.from, t.to, m.w.since(t.ended)) % 64)
-	}
-	h = mix(h, recent, uint64(flags(s.written[theFile].read.to > 0)), uint64(again.sending))
-	for _, w := range s.lastWrites {
-		h = mix(h, w.end.off, m.w.since(w.replied))
+	f := s.written[theFile]
+	h = mix(k.pending.hash(h), f.cleared.tails.from, f.cleared.tails.to, f.lastEnd, int64(len(f.cleared.askers)))
+	h = mix(h, flags(f.read.to > 0, f.mapped), again.sending)
+	for _, x := range s.stats {
+		h += mix(1, x.clears.from)
 	}
 	for _, t := range s.list {
 		h += mix(0, int64(t.tid), t.off, t.n, int64(flags(t.write, t.bypass, t.waiting, t.waited)),

@@ -8,7 +8,7 @@
 // one [Call] for each operation. [Cache] carries these decisions out while requests are under way,
 // and package kernelcache calls it for each of them. Neither makes a system call:
 //
-//	volume ---> Rules ---Kernel---> Cache ---Conn, Threads---> the kernel
+//	volume ---> Rules ---Kernel---> Cache -------Conn--------> the kernel
 //	                                  ^                            |
 //	                                  '------- kernelcache <-------' requests
 //
@@ -17,12 +17,13 @@
 //  1. A reader sees only bytes that the file had during its call.
 //  2. After a revocation, the kernel uses no page, attribute, name or listing of the lock.
 //  3. A mapping gives no SIGBUS inside a size that a finished call has made or reported.
-//  4. No store to a mapped page is lost.
+//  4. No store to a mapped page is lost, and no write stores other bytes than its own.
 //  5. No notification waits for a request that waits for the notification.
 //  6. Every revocation finishes, whatever applications do.
+//  7. After a stat or a file lock, the kernel has the size, the mode and the owner of the inode.
 //
 // doc/design/locking.md#what-the-page-cache-cannot-promise lists the exceptions that the kernel
-// imposes.
+// imposes, and durations.go has all time limits.
 //
 // # Rules
 //
@@ -39,24 +40,18 @@
 //   - Stale pages (staleread.go, bypass.go, redrop.go, write.go). The kernel does not lock the
 //     pages of a WRITE. So pages that were read while it was under way are dropped before its
 //     reply, and until then the kernel must not learn the size that it gives the file.
-//   - Kept pages (keptpages.go). On old kernels a reader can sleep on a page that is dropped. There
-//     each read at the end of a log asks for the size, and a WRITE also waits for other drops.
 //   - Greater sizes (announce.go, growth.go, sizes.go). The kernel may ignore the size in a reply,
 //     and asks for none before a page fault. So a notification raises its size before a call that
 //     adds a page returns on another mount, and before a reply on which a read or a mapping relies.
-//   - Smaller sizes (sizes.go, resize.go, ownstat.go). Before a READ ends early, the daemon lowers
-//     the kernel's size by a stat of its own, for which a revocation waits. A truncation waits for
-//     older sizes that are on their way, and keeps its lock until the kernel has taken its size.
-//   - Cleared pages (lateclear.go). A size in a reply makes the kernel clear the end of a page,
-//     perhaps late. So notifications raise the size first, or that page is dropped afterwards.
+//   - Smaller sizes, modes and owners (doubt.go, ownstat.go). Only a reply can bring them. So before
+//     it answers about an inode whose copy in the kernel may be wrong, the daemon calls stat itself.
+//   - Cleared pages (clearedwrite.go). That stat clears the end of a page, so writes wait for it.
 //   - Appends (appendorder.go). The WRITEs of one append go to the end that the file has in the
 //     cluster, in the order of their offsets.
 //   - Overlong files (overlong.go). If appends keep the kernel's size too great, a READ that ends
 //     early steps aside until the kernel has asked for the size between two of them.
 //   - Hidden changes (askers.go). A reply with attributes from before a change of the same mount is
 //     not cached, or the change makes the kernel ignore it.
-//   - New modes and owners (access.go, newaccess.go). The kernel must not ignore the reply that
-//     brings them. Until it has them, no reply about the inode is cached, and changes stay quiet.
 //   - Names (names.go, lists.go, contended.go). The kernel can only drop all names at once. It may
 //     keep the names of a reply only if no drop came after the request, and none in a contended
 //     group. A drop waits until the kernel has read the lists that were sent before it.

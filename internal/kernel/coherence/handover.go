@@ -5,7 +5,6 @@ package coherence
 import (
 	"maps"
 	"slices"
-	"time"
 
 	"scoutfs/format"
 )
@@ -16,7 +15,6 @@ type State struct {
 	Many    map[format.Ino]uint64 // counts that do not fit in a word
 	Lost    []format.Ino          // in use, and another mount has removed their last link
 	Writers map[format.Ino]int    // writable handles
-	Growing map[format.Ino]uint64 // the kernel's sizes of files that other mounts may extend
 }
 
 // GroupState has the kernel's references to the inodes of a group.
@@ -28,7 +26,7 @@ type GroupState struct {
 
 // State returns the state of a mount that serves no call.
 func (r *Rules) State() *State {
-	s := &State{Many: map[format.Ino]uint64{}, Writers: map[format.Ino]int{}, Growing: map[format.Ino]uint64{}}
+	s := &State{Many: map[format.Ino]uint64{}, Writers: map[format.Ino]int{}}
 	for i := range r.Refs.shards {
 		r.Refs.shards[i].save(s)
 	}
@@ -37,11 +35,6 @@ func (r *Rules) State() *State {
 		w.mu.Lock()
 		maps.Copy(s.Writers, w.n)
 		w.mu.Unlock()
-	}
-	r.growth.mu.Lock()
-	defer r.growth.mu.Unlock()
-	for _, g := range r.growth.groups {
-		maps.Copy(s.Growing, g.sizes)
 	}
 	return s
 }
@@ -82,7 +75,7 @@ func (s *refShard) restore(from *GroupState, many map[format.Ino]uint64) {
 
 // Restore continues from a state, before the first call.
 func (r *Rules) Restore(s *State) {
-	r.inherited, r.restored = true, time.Now()
+	r.Refs.doubt(format.RootIno)
 	for i := range s.Groups {
 		r.Refs.shard(format.Ino(s.Groups[i].Nr*format.LockGroup)).restore(&s.Groups[i], s.Many)
 		r.Refs.markStale(s.Groups[i].Nr, false, nil)
@@ -95,16 +88,6 @@ func (r *Rules) Restore(s *State) {
 	}
 	for ino, n := range s.Writers {
 		r.writers.shard(ino).add(ino, n)
-	}
-	g := &r.growth
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.groups = make(map[uint64]*growing)
-	for ino, size := range s.Growing {
-		if g.groups[group(ino)] == nil {
-			g.groups[group(ino)] = &growing{sizes: map[format.Ino]uint64{}, due: time.Now()}
-		}
-		g.groups[group(ino)].sizes[ino] = size
 	}
 }
 
@@ -142,24 +125,13 @@ func (k *Cache) Restore(s CacheState) {
 // and read any of their pages while a WRITE was on its way.
 func (k *Cache) RestoreWriters(handles map[format.Ino]int) {
 	for ino, n := range handles {
-		k.transfers.addWriters(ino, n)
-		k.newEnds.set(ino, newEnds{inherited: true})
+		k.transfers.addWriters(ino, n, true)
 		s, all := k.transfers.shard(ino), &Transfer{ino: ino, to: maxOffset}
 		s.mu.Lock()
-		r := s.renewLocked(ino)
+		r := s.rereads[ino]
 		r.since = byteRange{all.from, all.to}
-		s.rereads[ino] = r
+		s.setRereadLocked(ino, r)
 		s.noteReadLocked(all)
 		s.mu.Unlock()
-	}
-}
-
-// NoteDelay is called before requests are served that a pause has kept for longer than
-// deliveryTime. Pages of any inode may have been dropped or read since the kernel sent them.
-func (k *Cache) NoteDelay() {
-	now := time.Now().UnixNano()
-	for i := range k.transfers {
-		k.transfers[i].dropped.Store(now)
-		k.transfers[i].read.Store(now)
 	}
 }

@@ -4,7 +4,6 @@ package coherence
 
 import (
 	"slices"
-	"time"
 
 	"scoutfs/format"
 )
@@ -35,6 +34,8 @@ type kernel struct {
 	users    int  // open files and calls that keep it there
 	lookups  int
 	size     int
+	mode     int
+	noSec    bool // S_NOSEC: a buffered write does not ask for the capabilities
 	valid    bool // the attributes
 	unstable bool // FUSE_I_SIZE_UNSTABLE
 	locked   bool // i_rwsem
@@ -59,11 +60,15 @@ const (
 	opLookup
 	opReaddirplus
 	opUnlink
+	opOwnGetattr
+	opGetxattr
+	opChmod
+	opSetlk
 )
 
 var opNames = [...]string{
 	"GETATTR", "GETATTR(fh)", "READ", "WRITE", "WRITE(end)", "WRITE(new)", "WRITE(page)",
-	"SETATTR", "LOOKUP", "READDIRPLUS", "UNLINK",
+	"SETATTR", "LOOKUP", "READDIRPLUS", "UNLINK", "GETATTR(own)", "GETXATTR", "SETATTR(mode)", "SETLK",
 }
 
 type request struct {
@@ -73,25 +78,26 @@ type request struct {
 	cells  [maxCells]uint8 // by offset in the file
 	end    func()          // of a background request; runs with the reply
 
-	inPage bool  // the daemon has not yet copied the cells of this WRITE from the present page
-	source uint8 // their value in the writer's memory
+	inPage bool                      // the daemon has not yet copied the cells of this WRITE from the present page
+	answer func(Inode) (Inode, bool) // of the daemon's own GETATTR
 
 	overtaken bool // attr_version has changed since the kernel made the request
 	oldEpoch  bool // the same for the epoch of names
 
 	replied, failed bool
-	size            int  // of the file; for a READ, where the data ends
+	size            int // of the file; for a READ, where the data ends
+	mode            int
 	exists, keep    bool // the name; the kernel may keep it
 }
 
 func (q *request) hash() uint64 {
-	h := mix(uint64(q.op), int(q.thread), q.off, q.n, q.size,
+	h := mix(uint64(q.op), int(q.thread), q.off, q.n, q.size, q.mode,
 		flags(q.inPage, q.overtaken, q.oldEpoch, q.replied, q.failed, q.exists, q.keep))
 	return mix(h, q.cells[:]...)
 }
 
 func (k *kernel) hash() uint64 {
-	h := mix(0, k.users, k.lookups, k.size, k.writes,
+	h := mix(0, k.users, k.lookups, k.size, k.mode, k.writes, flags(k.noSec),
 		flags(k.known, k.valid, k.unstable, k.locked, k.noWrite, k.dentry.valid, k.dentry.exists))
 	for _, p := range k.pages {
 		h = mix(h, int(p.cells[0]), int(p.cells[1]), flags(p.present, p.uptodate, p.locked, p.dirty, p.writeback))
@@ -124,7 +130,7 @@ func (m *mount) ask(q *request) *request {
 	m.w.current.asleep = true
 	m.w.park("a reply", func() bool { return q.replied }, true)
 	m.forget(q)
-	m.w.note(q.size, flags(q.exists))
+	m.w.note(q.size, q.mode, flags(q.exists, q.failed))
 	return q
 }
 
@@ -233,14 +239,18 @@ func (m *mount) truncatePages(size int) {
 
 // changeAttributes is fuse_change_attributes.
 func (m *mount) changeAttributes(q *request) {
-	if q.overtaken || m.unstable {
+	if q.failed || q.overtaken || m.unstable {
 		m.w.logf("ignores size %d, and keeps %d", q.size, m.size)
 		return
 	}
 	m.w.logf("takes size %d", q.size)
 	m.newVersion()
 	old := m.size
-	if m.size, m.valid = q.size, true; old != q.size {
+	m.size = q.size
+	m.mode = q.mode
+	m.valid = q.op != opOwnGetattr
+	m.noSec = false
+	if old != q.size {
 		if m.w.preemptedStats {
 			m.w.step("goes on to the last page")
 		}
@@ -348,10 +358,14 @@ func (m *mount) written(end int) {
 }
 
 // write is fuse_perform_write inside of one page. The page stays locked unless it is valid.
-func (m *mount) write(thread int32, off, n int, value uint8) {
+func (m *mount) write(thread int32, off, n int, value uint8) (ok bool) {
 	defer m.lockInode()()
+	if !m.noSec { // file_remove_privs
+		m.ask(&request{op: opGetxattr, thread: thread})
+		m.noSec = true
+	}
 	m.unstable = off+n > m.size
-	q := &request{op: opWrite, thread: thread, off: off, n: n, inPage: true, source: value}
+	q := &request{op: opWrite, thread: thread, off: off, n: n, inPage: true}
 	m.w.stuckWrite = m.w.stuckWrite || m.unstable && m.size > m.w.file.size && m.pages[off/pageCells].locked
 	p := m.awaitPage(off / pageCells)
 	p.present, p.locked = true, true
@@ -367,7 +381,13 @@ func (m *mount) write(thread int32, off, n int, value uint8) {
 	if partial {
 		p.locked = false
 	}
+	if q.failed {
+		p.uptodate = false
+		m.written(0)
+		return false
+	}
 	m.written(off + n)
+	return true
 }
 
 // writePast is fuse_direct_write_iter, which handles with O_APPEND and those of new files use.
@@ -392,6 +412,8 @@ func (m *mount) truncate(thread int32, size int) {
 	q := m.ask(&request{op: opSetattr, thread: thread, off: size})
 	m.newVersion()
 	old := m.size
+	m.mode = q.mode
+	m.noSec = false
 	if m.size, m.valid, m.noWrite = size, !q.overtaken, false; old != size {
 		m.truncatePages(size)
 		m.invalidate(0, maxPages)
@@ -427,13 +449,13 @@ func (m *mount) enter(q *request, valid bool) {
 	m.changeAttributes(q)
 }
 
-// The rest is what the daemon can do to the kernel: [Conn], [File] and [Threads].
+// The rest is what the daemon can do to the kernel: [Conn] and [File].
 
 type connection struct{ *mount }
 
-func (connection) IsAttached() bool    { return true }
-func (connection) DropsBypassed() bool { return true }
-func (connection) KeepsDropped() bool  { return false }
+func (connection) IsAttached() bool       { return true }
+func (connection) DropsBypassed() bool    { return true }
+func (connection) SyncPages([]format.Ino) {}
 
 // InvalInode is fuse_reverse_inval_inode.
 func (m connection) InvalInode(ino format.Ino, off, n int64) (known bool) {
@@ -501,46 +523,49 @@ func (m *mount) prune() {
 	})
 }
 
-func (m connection) Reopen(int32, format.Ino) (File, bool) { return m, true }
-func (m connection) Dup() (File, error)                    { return m, nil }
-func (m connection) Close()                                {}
-func (m connection) Refresh()                              { m.getattr(daemonThread, opGetattr) }
-
-func (m connection) ReadWritten(_ int32, _ format.Ino, _ int64, buf []byte) bool {
-	q := m.requests[slices.IndexFunc(m.requests, func(q *request) bool { return q.op == opWrite })]
-	for i := range buf {
-		buf[i] = q.source
+func (m connection) Open(ino format.Ino, _ int32) (File, bool) {
+	if ino != theFile || !m.known {
+		return nil, false
 	}
-	return true
+	m.Hold()
+	return m, true
 }
 
-func (m connection) RefreshLocked(locked func()) {
+func (m connection) Hold()  { m.users++ }
+func (m connection) Close() { m.users-- }
+
+func (m connection) Cached() (Inode, error) {
+	m.w.note(m.size, m.mode)
+	return inodeOf(m.size, m.mode), nil
+}
+
+func inodeOf(size, mode int) Inode {
+	return Inode{Size: uint64(size) * cellSize, Regular: true, Access: Access{Mode: uint32(mode), UID: 1}}
+}
+
+func (m connection) Stat(answer func(Inode) (Inode, bool)) {
+	m.changeAttributes(m.ask(&request{op: opOwnGetattr, thread: daemonThread, answer: answer}))
+}
+
+func (m connection) StatLocked(locked func()) {
 	defer m.lockInode()()
 	if !m.valid {
 		locked()
-		m.Refresh()
+		m.getattr(daemonThread, opGetattr)
 	}
 }
 
-func (m connection) CachedSize() (uint64, error) {
-	m.w.note(m.size)
-	return uint64(m.size) * cellSize, nil
+func (m connection) Notify(limit *Limit, send func(), mayLeave func() bool) {
+	t, within := m.w.fork(send), noLimit
+	if limit != nil {
+		within = limit.Duration
+	}
+	m.w.awaitWithin(within, "a notification", func() bool { return t.done || t.asleep && !t.canRun() && mayLeave() })
 }
 
-// AwaitReaders waits for the threads that were sent a size and that could run.
-func (m connection) AwaitReaders(ino format.Ino) {
-	if ino != theFile {
-		return
-	}
-	for _, th := range m.w.threads {
-		if t := th.task; t.m == m.mount && th.sized && !t.done && t.asleep && t.canRun() {
-			past := t.past
-			m.w.await("a reader", func() bool { return t.done || t.past != past || !t.canRun() })
-		}
-	}
-}
-
-func (m connection) Notify(limit time.Duration, send func(), mayLeave func() bool) {
-	t := m.w.fork(send)
-	m.w.awaitWithin(limit, "a notification", func() bool { return t.done || t.asleep && !t.canRun() && mayLeave() })
+// hasLateWriter reports whether a thread has the reply to a change of the size, and has not
+// continued yet.
+func (k *kernel) hasLateWriter() bool {
+	changes := []opcode{opWrite, opAppend, opWriteNew, opSetattr}
+	return slices.ContainsFunc(k.requests, func(q *request) bool { return q.replied && slices.Contains(changes, q.op) })
 }

@@ -16,15 +16,8 @@ import (
 // wait for a revocation. Neither may a LOOKUP: the thread that reads a list waits for each LOOKUP
 // of one of its names.
 
-const (
-	// lateTime bounds the wait of a revocation for a kernel to take note of replies.
-	lateTime = time.Second
-	// stuckTime is when a thread probably lacks more than a CPU to do that.
-	stuckTime = 20 * time.Millisecond
-	// Attempts are at most latePause apart, or the time since the revocation divided by pauseShare.
-	latePause  = 10 * time.Millisecond
-	pauseShare = 100
-)
+// pauseShare divides the time since a revocation into the pause between its late attempts.
+const pauseShare = 100
 
 // lateReplies tells calls that a revocation waits for a reply.
 type lateReplies struct {
@@ -78,7 +71,7 @@ func (r *Rules) dropKnown(inos []format.Ino, drop func(format.Ino) (known bool))
 	}
 	r.stuck.add(1)
 	defer r.stuck.add(-1)
-	if inos = r.dropFor(lateTime-stuckTime, inos, drop); len(inos) > 0 {
+	if inos = r.dropFor(lateTime, inos, drop); len(inos) > 0 {
 		r.log.Warn("volume: a program has not taken the attributes of its listing, and delays another mount: "+
 			"if this repeats, look for a program that hangs in getdents", "ino", uint64(inos[0]))
 		r.dropInBackground(inos, time.Now())
@@ -86,11 +79,11 @@ func (r *Rules) dropKnown(inos []format.Ino, drop func(format.Ino) (known bool))
 }
 
 // dropFor repeats drop for at most limit, and returns the inodes that the kernel still lacks.
-func (r *Rules) dropFor(limit time.Duration, inos []format.Ino, drop func(format.Ino) bool) []format.Ino {
-	end := time.Now().Add(limit)
+func (r *Rules) dropFor(limit *Limit, inos []format.Ino, drop func(format.Ino) bool) []format.Ino {
+	began := time.Now()
 	for i, ino := range inos {
-		for pause := 20 * time.Microsecond; r.Refs.Used(ino) && !drop(ino); pause = min(2*pause, latePause) {
-			if time.Now().After(end) {
+		for pause := firstPoll; r.Refs.Used(ino) && !drop(ino); pause = min(2*pause, lastPoll) {
+			if limit.IsOver(began) {
 				return r.stillUnknown(inos[i:], drop)
 			}
 			r.tasks.Wait(pause, nil, nil)
@@ -105,8 +98,8 @@ func (r *Rules) stillUnknown(inos []format.Ino, drop func(format.Ino) bool) []fo
 
 // dropInBackground goes on after the lock is gone. The kernel has no old pages of these inodes.
 func (r *Rules) dropInBackground(inos []format.Ino, began time.Time) {
-	r.tasks.After(max(latePause, time.Since(began)/pauseShare), func() {
-		if r.lateDrops.closed.Load() {
+	r.tasks.After(max(lastPoll, time.Since(began)/pauseShare), func() {
+		if r.closed.Load() {
 			return
 		}
 		if left := r.stillUnknown(inos, r.dropAttributes); len(left) > 0 {

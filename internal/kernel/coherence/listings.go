@@ -67,8 +67,6 @@ type Directory struct {
 	Known    bool   // the mount has the lock, and the inode in memory
 	Version  uint64 // changes with each entry, and with the parent
 	AtimeDue bool   // a listing has to move the time of last access
-
-	NewAccess bool // the kernel may have to take a new mode or owner from a reply
 }
 
 // OpenListing reports whether a new handle may use the pages of a directory, and whether the
@@ -141,10 +139,7 @@ func sizeWithEntry(size, nameLen int) int {
 //
 // A listing that fills its last page exactly is not kept. If an application seeks to the offset of
 // a removed entry in such a listing, the kernel reports the end of the directory.
-//
-// It returns false if the pages are wrong, but a drop could make the kernel ignore a new mode. The
-// reply must then end the listing without being empty.
-func (k *Cache) EndListing(d Directory, handle, offset uint64) (mayComplete bool) {
+func (k *Cache) EndListing(d Directory, handle, offset uint64) {
 	t := &k.listings
 	t.mu.Lock()
 	l := t.ofLocked(d.Ino, handle)
@@ -154,13 +149,9 @@ func (k *Cache) EndListing(d Directory, handle, offset uint64) (mayComplete bool
 		l.stale = true
 	}
 	t.mu.Unlock()
-	if drop && (d.NewAccess || !d.Known) {
-		return false
-	}
 	if drop {
 		k.conn.InvalInode(d.Ino, 0, 0)
 	}
-	return true
 }
 
 // CloseListing follows the last use of a handle of a directory.
@@ -206,7 +197,7 @@ func (k *Cache) dropListing(ino format.Ino) (isOpen bool) {
 	}
 	l.dropped.Do(func() {
 		began := time.Now()
-		k.threads.Notify(noLimit, func() { k.conn.InvalInode(ino, 0, 0) },
+		k.conn.Notify(nil, func() { k.conn.InvalInode(ino, 0, 0) },
 			func() bool { return time.Since(began) >= ListTime })
 	})
 	return true

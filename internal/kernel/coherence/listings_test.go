@@ -5,7 +5,6 @@ package coherence
 import (
 	"os"
 	"testing"
-	"time"
 
 	"scoutfs/format"
 )
@@ -16,12 +15,11 @@ type pageDrops struct {
 	n int
 }
 
-func (*pageDrops) IsAttached() bool                                   { return true }
-func (*pageDrops) IncEpoch() bool                                     { return true }
-func (*pageDrops) DropsBypassed() bool                                { return true }
-func (*pageDrops) KeepsDropped() bool                                 { return false }
-func (*pageDrops) AwaitReaders(format.Ino)                            {}
-func (*pageDrops) Notify(_ time.Duration, send func(), _ func() bool) { send() }
+func (*pageDrops) IsAttached() bool                            { return true }
+func (*pageDrops) IncEpoch() bool                              { return true }
+func (*pageDrops) DropsBypassed() bool                         { return true }
+func (*pageDrops) KeepsDropped() bool                          { return false }
+func (*pageDrops) Notify(_ *Limit, send func(), _ func() bool) { send() }
 
 func (p *pageDrops) InvalInode(_ format.Ino, off, _ int64) bool {
 	if off >= 0 {
@@ -32,7 +30,7 @@ func (p *pageDrops) InvalInode(_ format.Ino, off, _ int64) bool {
 
 func countingCache() (*Cache, *pageDrops) {
 	k, p := new(Cache), new(pageDrops)
-	k.Init(p, p, Goroutines{})
+	k.Init(p, Goroutines{})
 	return k, p
 }
 
@@ -85,24 +83,6 @@ func TestListingEvents(t *testing.T) {
 				}
 				k.CloseListing(dir, 3+handle)
 			}
-		}
-	}
-}
-
-// TestListingBesideNewAccess: a wrong listing ends without a drop if that could hide a new mode.
-func TestListingBesideNewAccess(t *testing.T) {
-	const dir = format.RootIno
-	for _, end := range []Directory{{Ino: dir, Known: true, Version: 1, NewAccess: true}, {Ino: dir}} {
-		k, drops := countingCache()
-		d := Directory{Ino: dir, Known: true}
-		k.OpenListing(d, 1)
-		k.ExtendListing(dir, 1, 0, []Entry{{theFile, 1, 3}})
-		if completes := k.EndListing(end, 1, 3); completes || drops.n > 0 {
-			t.Errorf("%+v: completes %t, with %d drops", end, completes, drops.n)
-		}
-		k.CloseListing(dir, 1)
-		if _, keep := k.OpenListing(d, 2); keep {
-			t.Errorf("%+v: the next handle keeps the pages", end)
 		}
 	}
 }

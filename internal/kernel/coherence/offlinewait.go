@@ -97,18 +97,6 @@ func (a *transfers) unlocked(
 	return free, continued, s.changed
 }
 
-// awaitUnlocked reports whether the page at off is not locked for a request that waits. If the
-// request has continued, it waits until that ends or waits again.
-func (k *Cache) awaitUnlocked(ino format.Ino, off int64) bool {
-	for {
-		free, continued, changed := k.transfers.unlocked(ino, []byteRange{{off, off + 1}})
-		if len(continued) == 0 {
-			return len(free) > 0
-		}
-		k.tasks.Wait(noLimit, changed, nil)
-	}
-}
-
 // dropPages invalidates the attributes of an inode and its pages in x, except those that are locked
 // for requests that wait for offline data. It waits for other locked pages. A notification that
 // waits in the kernel cannot be cancelled, so none is sent for pages of requests that may wait
@@ -130,7 +118,7 @@ func (k *Cache) dropPages(ino format.Ino, x byteRange) (known bool) {
 			return done.known
 		} else {
 			k.tasks.Wait(noLimit, done.changed, nil)
-			k.tasks.Wait(changePause, nil, nil)
+			k.tasks.Wait(PagePoll, nil, nil)
 		}
 	}
 }
@@ -183,12 +171,6 @@ func (e *endedAttempts) await(tasks Tasks, limit time.Duration, changed <-chan s
 	return a
 }
 
-// changePause is how long dropPages lets requests continue or begin to wait before it looks again.
-const changePause = time.Millisecond
-
-// maxAttemptPause bounds the pause before another attempt. Each blocked one occupies a thread.
-const maxAttemptPause = 16 * time.Millisecond
-
 // awaitAttempt returns a or an earlier attempt when that has ended, or nil if a may be blocked by a
 // request that has begun to wait.
 func (k *Cache) awaitAttempt(ino format.Ino, a *dropAttempt, ended *endedAttempts) *dropAttempt {
@@ -196,7 +178,7 @@ func (k *Cache) awaitAttempt(ino format.Ino, a *dropAttempt, ended *endedAttempt
 		if done := ended.await(k.tasks, noLimit, changed); done != nil {
 			return done
 		}
-		pause := min(time.Duration(len(a.free))*changePause, maxAttemptPause)
+		pause := min(time.Duration(len(a.free))*PagePoll, lastPoll) // each blocked attempt occupies a thread
 		if done := ended.await(k.tasks, pause, nil); done != nil {
 			return done
 		}

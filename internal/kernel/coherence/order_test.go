@@ -134,7 +134,7 @@ var scenarios = []scenario{
 	},
 	{
 		name: "partial write waits for an upgrade", size: 2,
-		before:  []program{onA(openToWrite), onB(openToWrite), onA(stat)},
+		before:  []program{onB(openToWrite), onA(openToWrite, write(0, 2, 4)), onB(stat)},
 		threads: []program{onA(write(0, 1, 2)), onB(write(1, 1, 3))},
 	},
 	{
@@ -178,11 +178,6 @@ var scenarios = []scenario{
 		name: "late write after the drop of one page", size: 2,
 		before:  []program{onA(openToWrite, read(0), rest)},
 		threads: []program{onA(write(0, 2, 2)), onA(dropFirstPage, read(0), stall)},
-	},
-	{
-		name: "sizes are watched while an earlier release appends", size: 1, noAnnouncements: true, long: true,
-		before:  []program{onB(openToWrite), onA(read(0))},
-		threads: []program{onB(appendCells(2, 2), appendCells(2, 3)), onA(watchSizes), onA(statAndLoad)},
 	},
 	{
 		name: "two followers of another mount's appends", size: 1, long: true,
@@ -233,11 +228,11 @@ var scenarios = []scenario{
 	{
 		name: "slow stat after another mount's truncation", size: 4, preemptedStats: true,
 		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
-		threads: []program{onA(stat), onA(write(1, 1, 2), read(0))},
+		threads: []program{onA(stat), onA(write(1, 1, 2), read(0), read(1))},
 	},
 	{
 		name: "slow stat beside the write of a page", size: 4, preemptedStats: true,
-		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
+		before:  []program{onA(openToWrite, write(0, 2, 3)), onB(openToWrite, truncate(1))},
 		threads: []program{onA(stat), onA(write(0, 2, 2))},
 	},
 	{
@@ -246,9 +241,49 @@ var scenarios = []scenario{
 		threads: []program{onA(read(0), read(1), read(1)), onB(appendCells(1, 2))},
 	},
 	{
-		name: "late drop beside a read and a write", size: 4, earlyTimers: true, long: true,
-		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
-		threads: []program{onA(stat, write(0, 1, 2), read(0)), onA(read(1))},
+		name: "seek to the end after a truncation, while the lock moves", size: 4,
+		before:  []program{onB(openToWrite, truncate(1))},
+		threads: []program{onA(seekEnd), onA(stat), onB(touchNeighbour)},
+	},
+	{
+		name: "file lock after a truncation and a new mode", size: 4,
+		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1), chmod(1))},
+		threads: []program{onA(lockFile, trustSize, trustMode), onB(touchNeighbour)},
+	},
+	{
+		name: "file lock after an append inside of the page", size: 1,
+		before:  []program{onB(openToWrite, appendCells(1, 2))},
+		threads: []program{onA(lockFile, trustSize), onA(read(0)), onB(touchNeighbour)},
+	},
+	{
+		name: "new mode and size, while the lock moves", size: 1,
+		before:  []program{onB(openToWrite, appendCells(1, 2), chmod(1))},
+		threads: []program{onA(checkPermission, trustMode, trustSize), onA(stat), onB(touchNeighbour)},
+	},
+	{
+		name: "new mode beside a write", size: 2,
+		before:  []program{onA(openToWrite), onB(chmod(1))},
+		threads: []program{onA(checkPermission), onA(writeNew(0, 1, 2))},
+	},
+	{
+		name: "mode is changed back", size: 1,
+		before:  []program{onB(touchNeighbour), onA(chmod(1)), onB(chmod(0))},
+		threads: []program{onA(checkPermission), onA(stat), onB(touchNeighbour)},
+	},
+	{
+		name: "stat while both mounts truncate", size: 4,
+		before:  []program{onB(truncate(3))},
+		threads: []program{onA(stat), onA(truncate(1)), onB(truncate(2))},
+	},
+	{
+		name: "write during another mount's truncation", size: 4, preemptedStats: true, racingWrites: true,
+		before:  []program{onA(openToWrite, write(0, 2, 2))},
+		threads: []program{onA(askSize), onA(write(0, 2, 3)), onB(truncate(1))},
+	},
+	{
+		name: "store beside a write past the pages", size: 2,
+		before:  []program{onA(openToWrite)},
+		threads: []program{onA(store(2)), onA(writeNew(1, 1, 3))},
 	},
 }
 
@@ -298,27 +333,24 @@ func wantViolation(t *testing.T, sc scenario, want string) {
 
 // Kernels that leave out one thing that the rules ask for.
 type (
-	neverShrinks    struct{ Kernel }
+	neverCorrects   struct{ Kernel }
 	neverGrows      struct{ Kernel }
 	keepsNames      struct{ Kernel }
 	keepsPages      struct{ Kernel }
 	trustsWrites    struct{ Kernel }
-	keepsRanges     struct{ Kernel }
 	dropsAllPages   struct{ Kernel }
 	claimsAllInodes struct{ Kernel }
 	overtakesStats  struct{ Kernel }
 )
 
-func (neverShrinks) Shrink(format.Ino, int32, func() uint64, func()) bool { return false }
+func (neverCorrects) Correct(Correction) Corrected { return Corrected{} }
 
 func (neverGrows) GrowPending(*PendingSize)        {}
 func (neverGrows) GrowUnlocked(format.Ino, uint64) {}
 
 func (keepsNames) InvalidateGroupNames(format.Ino) {}
 
-func (trustsWrites) MayClear(NewEnd) {}
-
-func (keepsRanges) InvalidateRange(format.Ino, int64, int64) {}
+func (trustsWrites) AskBeforeWrite(format.Ino) {}
 
 func (k keepsPages) InvalidateInode(ino format.Ino, _ bool) bool {
 	return k.Kernel.InvalidateInode(ino, false)
@@ -360,16 +392,21 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		{"a read does", "slow read beside appends", wrapped[neverGrows](), "zeros"},
 		{"a lookup does", "slow lookup beside appends", plant{unguardedEntry: true}, "zeros"},
 		{"a lookup raises the size", "slow lookup after another mount's append", plant{unguardedEntry: true}, "zeros"},
-		{"a cleared page stays", "slow stat after another mount's truncation", wrapped[keepsRanges](), "zeros"},
+		{"a program lowers the size", "slow stat after another mount's truncation", wrapped[neverCorrects](), "zeros"},
+		{"so does lseek", "seek to the end after a truncation, while the lock moves", wrapped[neverCorrects](), "size"},
+		{"a file lock tells no size", "file lock after an append inside of the page", wrapped[neverGrows](), "size"},
+		{"a program brings the mode", "new mode and size, while the lock moves", wrapped[neverCorrects](), "mode"},
 		{
 			"a revocation overtakes the daemon's stat", "slow stat of the daemon while another mount appends",
 			wrapped[overtakesStats](), "zeros",
 		},
-		{"a cleared WRITE is stored", "slow stat beside the write of a page", wrapped[trustsWrites](), "lost"},
+		{"a write does not ask first", "slow stat beside the write of a page", wrapped[trustsWrites](), "refused"},
+		{"a cleared WRITE is stored", "write during another mount's truncation", plant{unseenData: true}, "lost"},
+		{"writeback undoes a write", "store beside a write past the pages", plant{unseenData: true}, "stale"},
 		{"a new file keeps its pages", "read while a new file is overwritten", plant{neverRead: true}, "stale"},
 		{"so does a late append", "late append on a busy host", plant{neverRead: true}, "zeros"},
-		{"a short READ does not lower the size", "read during truncate and write", wrapped[neverShrinks](), "zeros"},
-		{"nor after a revocation", "read while another mount truncates and writes", wrapped[neverShrinks](), "zeros"},
+		{"a short READ does not lower the size", "read during truncate and write", wrapped[neverCorrects](), "zeros"},
+		{"nor after a revocation", "read while another mount truncates and writes", wrapped[neverCorrects](), "zeros"},
 		{"nor beside an append", "append after another mount has truncated", plant{readsOnce: true}, "zeros"},
 		{"a WRITE overtakes the reply to a READ", "read during truncate and write", plant{forgetsReads: true}, "zeros"},
 		{
@@ -418,13 +455,9 @@ func TestLimitsOfThePageCache(t *testing.T) {
 		sc.preemptedReads = true
 		wantViolation(t, sc, "zeros")
 	})
-	t.Run("a stat loses its CPU", func(t *testing.T) {
-		wantViolation(t, scenario{
-			size:    4,
-			before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
-			threads: []program{onA(stat), onA(write(1, 1, 2), read(0), read(1))},
-
-			preemptedStats: true,
-		}, "zeros")
+	t.Run("a truncation returns late", func(t *testing.T) {
+		sc := named(t, "truncation beside another mount's append")
+		sc.lateWriters = true
+		wantViolation(t, sc, "SIGBUS")
 	})
 }

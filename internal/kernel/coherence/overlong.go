@@ -15,7 +15,7 @@ import (
 //
 // A READ that ends early would show zeros up to that size. So it steps aside for the writes, has
 // the kernel ask for the size between two of them, and reads again. See
-// doc/design/locking.md#sizes.
+// doc/design/locking.md#sizes-modes-and-owners.
 
 func (k *Cache) markOverlong(ino format.Ino)    { k.overlong.set(ino, true) }
 func (k *Cache) isOverlong(ino format.Ino) bool { return k.overlong.get(ino) }
@@ -26,12 +26,12 @@ func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
 	if !k.isOverlong(t.ino) {
 		return false
 	}
-	if t.sizeDue.IsZero() {
-		t.sizeDue = time.Now().Add(maxShrinkWait)
-	} else if time.Now().After(t.sizeDue) {
+	if t.sizeAsked.IsZero() {
+		t.sizeAsked = time.Now()
+	} else if correctWait.IsOver(t.sizeAsked) {
 		return false
 	}
-	file, ok := k.conn.Reopen(t.tid, t.ino)
+	file, ok := k.conn.Open(t.ino, t.tid)
 	if !ok {
 		return false
 	}
@@ -52,7 +52,7 @@ func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
 		})
 		defer locked()
 		k.InvalidateInode(ino, false)
-		file.RefreshLocked(locked)
+		file.StatLocked(locked)
 	})
 	k.awaitPause(t, between)
 	return true
@@ -62,15 +62,15 @@ func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
 // that has the inode's lock may then be waiting for the pages of t. It does not keep stat from
 // lowering the size, and if it is an append, its WRITE makes the file overlong again.
 func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) {
-	for time.Now().Before(t.sizeDue) {
-		k.tasks.Wait(returnTime, between, nil)
-		if isClosed(between) {
+	for time.Since(t.sizeAsked) < correctWait.Duration {
+		reach := k.transfers.reach(t.ino)
+		if appendPause.await(k.tasks, between) {
 			return
 		}
 		paused := false
 		k.overlong.update(t.ino, func(is bool) bool { // a later WRITE cannot set its mark in between
 			_, writing := k.transfers.droppingWrite(t.ino)
-			paused = !writing && !k.transfers.mayRaise(t.ino, 0)
+			paused = !writing && k.transfers.reach(t.ino) == reach
 			return is && !paused
 		})
 		if paused {
@@ -84,10 +84,10 @@ func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) {
 func (k *Cache) awaitProgress(t *Transfer) bool {
 	first, writing := k.transfers.droppingWrite(t.ino)
 	for from := first; writing && from == first; from, writing = k.transfers.droppingWrite(t.ino) {
-		if time.Now().After(t.sizeDue) {
+		if time.Since(t.sizeAsked) >= correctWait.Duration {
 			return false
 		}
-		k.tasks.Wait(resizePoll, nil, nil)
+		k.tasks.Wait(kernelPoll, nil, nil)
 	}
 	return true
 }

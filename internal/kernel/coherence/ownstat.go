@@ -10,70 +10,214 @@ import (
 	"scoutfs/format"
 )
 
-// The stat by which the daemon lowers the kernel's size clears the last page when its thread
-// continues. Another mount must not extend the file before that, or the thread would clear the new
-// bytes. So a revocation waits for it, but only for returnTime: the stat may need the next grant.
+// No notification lowers a size, or changes a mode or an owner. Only a reply does, so the daemon
+// calls stat itself, while the request that needs the result keeps the cluster lock. The GETATTR of
+// that stat needs no lock, and no revocation can make the kernel ignore its reply.
+//
+// A stat that lowers the size then clears the last page behind the end, and waits while that page
+// is locked. So the daemon watches the kernel's copy, and does not wait for the stat to return.
 
-// ownStats are the calls of stat that the daemon is making.
-type ownStats struct {
-	mu   sync.Mutex
-	list []ownStat // +checklocks:mu
+// Correction asks for the kernel's copy of an inode to be corrected.
+type Correction struct {
+	Ino     format.Ino
+	Thread  int32                 // whose request waits
+	ForRead bool                  // that request is a READ of pages that ends early
+	Inode   func() (Inode, error) // reads the inode anew
 }
 
+// Corrected describes the kernel's copy after a [Correction]. The zero value stands for a failure.
+type Corrected struct {
+	Size      uint64 // at most that of the file
+	HasAccess bool   // the mode and the owner are right
+	Lasts     bool   // no write can still make the size too great
+}
+
+// maxStats is how many replies the kernel may ignore in one correction. It ignores all of them
+// during a call that changes the size, and that call may be waiting for the cluster lock.
+const maxStats = 8
+
+// ownStat is a call of stat that the daemon is making.
 type ownStat struct {
 	ino      format.Ino
+	clears   byteRange // if its reply has a lower size; the mutex of the shard guards it
 	returned chan struct{}
 }
 
-func (s *ownStats) begin(ino format.Ino) (end func()) {
-	own := ownStat{ino, make(chan struct{})}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.list = append(s.list, own)
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.list = slices.DeleteFunc(s.list, func(x ownStat) bool { return x == own })
-		close(own.returned)
-	}
+// correction is a [Correction] that is under way.
+type correction struct {
+	Correction
+	mu    sync.Mutex // held during calls of Inode
+	ended bool       // the cluster lock may be gone; +checklocks:mu
 }
 
-// next returns a channel that is closed when a stat of ino returns, or nil if there is none.
-func (s *ownStats) next(ino format.Ino) <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, x := range s.list {
-		if x.ino == ino {
-			return x.returned
-		}
+// target returns what a copy has to become. A greater size is left to a notification, which clears
+// no page.
+func (c *correction) target(have Inode) (want Inode, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.ended {
+		return want, false
 	}
-	return nil
+	want, err := c.Inode()
+	if !want.Regular || want.Size > have.Size {
+		want.Size = have.Size
+	}
+	return want, err == nil
 }
 
-func (k *Cache) awaitOwnStats(ino format.Ino) {
-	for left := returnTime; left > 0; {
-		returned := k.ownStats.next(ino)
-		if returned == nil {
-			return
-		}
-		began := time.Now()
-		k.tasks.Wait(left, returned, nil)
-		left -= time.Since(began)
-	}
+func (c *correction) end() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ended = true
 }
 
-// stat makes the kernel ask for the size of a file, and closes file and done. If the size changes,
-// the call returns only after the reply to the READ: it waits for that page, to clear what lies
-// behind the end. The file may have grown again by then, so these pages are dropped. It may
-// even have its old size again, so they are always dropped if [Cache.Shrink] has left meanwhile.
-func (k *Cache) stat(ino format.Ino, file File, size uint64, left <-chan struct{}, done chan<- struct{}) {
-	defer close(done)
+// Correct implements [Kernel].
+func (k *Cache) Correct(asked Correction) Corrected {
+	c := &correction{Correction: asked}
+	defer c.end()
+	if c.ForRead {
+		k.NoteSize(c.Ino, 0) // its reply can lower the size too
+	}
+	file, ok := k.conn.Open(c.Ino, c.Thread)
+	if !ok {
+		return Corrected{}
+	}
 	defer file.Close()
-	before, _ := file.CachedSize()
-	end := k.ownStats.begin(ino)
-	file.Refresh()
-	end()
-	if after, _ := file.CachedSize(); after != before || isClosed(left) {
-		k.invalidatePages(ino, byteRange{int64(size), maxOffset})
+	if c.ForRead {
+		k.transfers.forgetWaits(c.Ino, c.Thread)
 	}
+	var running <-chan struct{}
+	for began, stats := time.Now(), 0; !correctWait.IsOver(began); k.tasks.Wait(kernelPoll, running, nil) {
+		wasIgnored := running != nil && isClosed(running) // if the copy is still wrong
+		reach := k.transfers.reach(c.Ino)
+		have, err := file.Cached()
+		want, ok := c.target(have)
+		switch {
+		case err != nil || !ok:
+			return Corrected{}
+		case have.Size == want.Size && (have.Access == want.Access || have.Access == Access{}):
+			return Corrected{have.Size, have.Access == want.Access, reach <= have.Size && !k.isOverlong(c.Ino)}
+		case k.givesUp(c, running == nil && stats >= k.maxStats):
+			abandonedCorrections.Add(1)
+			k.conn.InvalInode(c.Ino, -1, 0) // or the thread of the request could clear a page
+			return Corrected{}
+		case wasIgnored:
+			running = nil
+		case running == nil:
+			running = k.startStat(c, file)
+			stats++
+		}
+	}
+	return Corrected{}
+}
+
+// givesUp decides about a copy that is still wrong. A READ would show zeros, so it gives up only
+// for writes that may be waiting for its pages, and [Cache.AwaitTrueSize] follows.
+func (k *Cache) givesUp(c *correction, allIgnored bool) bool {
+	if !c.ForRead {
+		return allIgnored
+	}
+	if _, writing := k.transfers.droppingWrite(c.Ino); writing && allIgnored {
+		k.markOverlong(c.Ino)
+	}
+	return k.isOverlong(c.Ino)
+}
+
+// startStat returns a channel that is closed when the stat has returned.
+func (k *Cache) startStat(c *correction, file File) <-chan struct{} {
+	own := k.transfers.beginStat(c.Ino)
+	file.Hold()
+	k.tasks.Go(func() {
+		file.Stat(func(have Inode) (Inode, bool) {
+			want, ok := c.target(have)
+			if ok && want.Size < have.Size {
+				k.NoteSize(c.Ino, want.Size)
+				k.transfers.noteClear(own, tailOf(int64(want.Size)))
+			}
+			return want, ok
+		})
+		file.Close()
+		if x := k.transfers.endStat(own); x.to > 0 && !c.keptEnd(x.from) {
+			k.invalidatePages(c.Ino, x)
+		}
+	})
+	return own.returned
+}
+
+// keptEnd reports whether the file is known not to have grown since a stat was sent its size.
+// Otherwise that stat may have cleared new bytes in the last page.
+func (c *correction) keptEnd(size int64) bool {
+	now, ok := c.target(Inode{Size: maxOffset})
+	return ok && int64(now.Size) <= size
+}
+
+// tailOf returns the rest of the page in which a file ends.
+func tailOf(size int64) byteRange {
+	if size%pageSize == 0 {
+		return byteRange{}
+	}
+	return byteRange{size, min(size|(pageSize-1), maxOffset-1) + 1}
+}
+
+func (a *transfers) beginStat(ino format.Ino) *ownStat {
+	own := &ownStat{ino: ino, returned: make(chan struct{})}
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stats = append(s.stats, own)
+	return own
+}
+
+func (a *transfers) endStat(own *ownStat) (cleared byteRange) {
+	s := a.shard(own.ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stats = slices.DeleteFunc(s.stats, func(x *ownStat) bool { return x == own })
+	close(own.returned)
+	return own.clears
+}
+
+// AwaitStats precedes what may extend a file, and waits for the daemon's present calls of stat,
+// which could clear the new bytes.
+func (k *Cache) AwaitStats(ino format.Ino) { k.awaitStats(ino, clearWait, anyStat) }
+
+func anyStat(*ownStat) bool { return true }
+
+// awaitStats reports whether the present stats that count have returned in time.
+func (k *Cache) awaitStats(ino format.Ino, limit *Limit, counts func(*ownStat) bool) bool {
+	var running []chan struct{}
+	s := k.transfers.shard(ino)
+	s.mu.Lock()
+	for _, x := range s.stats {
+		if x.ino == ino && counts(x) {
+			running = append(running, x.returned)
+		}
+	}
+	s.mu.Unlock()
+	for _, returned := range running {
+		if !limit.await(k.tasks, returned) {
+			return false
+		}
+	}
+	return true
+}
+
+// reach returns the size to which writes may still raise the kernel's copy. The kernel does that
+// when the writing thread continues, whatever size it has been told since.
+func (a *transfers) reach(ino format.Ino) uint64 {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	end := s.written[ino].lastEnd
+	for _, t := range s.list {
+		if t.ino == ino && t.write {
+			end = max(end, t.off+t.n)
+		}
+	}
+	return uint64(end)
+}
+
+// noteReturn records that the last write of a file has returned, since another call has the inode.
+func (a *transfers) noteReturn(ino format.Ino) {
+	a.updateWritten(ino, func(f *writtenFile) { f.lastEnd = 0 })
 }

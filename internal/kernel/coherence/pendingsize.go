@@ -63,12 +63,6 @@ func (p *PendingSize) Take() uint64 {
 	return p.size
 }
 
-func (p *PendingSize) wasTaken() bool {
-	p.all.mu.Lock()
-	defer p.all.mu.Unlock()
-	return p.sent != nil
-}
-
 func (p *PendingSize) end() {
 	a := p.all
 	a.mu.Lock()
@@ -110,6 +104,6 @@ func (a *pendingSizes) awaitSent(tasks Tasks, ino format.Ino) {
 	}
 	a.mu.Unlock()
 	for _, sent := range underWay {
-		tasks.Wait(maxShrinkWait, sent, nil)
+		correctWait.await(tasks, sent)
 	}
 }

@@ -13,19 +13,15 @@ import (
 
 // slowGrowth is a kernel that needs time for a size, and a file of 100 bytes.
 type slowGrowth struct {
-	dropLog
-	Operation
+	callLog
 	before, during time.Duration // the notification
-	skips          bool          // a request that waits has the last page
 	told           uint64
 }
 
 func (k *slowGrowth) GrowPending(p *PendingSize) {
 	time.Sleep(k.before)
-	if !k.skips {
-		k.told = p.Take()
-		time.Sleep(k.during)
-	}
+	k.told = p.Take()
+	time.Sleep(k.during)
 }
 
 func (*slowGrowth) Inode(*lock.Lock, format.Ino) (Inode, error) {
@@ -33,7 +29,7 @@ func (*slowGrowth) Inode(*lock.Lock, format.Ino) (Inode, error) {
 }
 
 // appended returns the call that has extended the file, and the GETATTR of a reader.
-func (k *slowGrowth) appended(t *testing.T) (writer *Call, getattr func() (again bool)) {
+func (k *slowGrowth) appended(t *testing.T) (writer *Call, getattr func()) {
 	r := new(Rules)
 	r.Init(Options{Kernel: k, Tasks: Goroutines{}})
 	writer = &Call{Request: Request{Thread: 1}, Rules: r}
@@ -42,7 +38,7 @@ func (k *slowGrowth) appended(t *testing.T) (writer *Call, getattr func() (again
 	}
 	writer.Resizing(theFile, 0, 100)
 	reader := Call{Request: Request{Thread: 2, SizeReply: true}, Rules: r, Operation: k}
-	return writer, func() bool { return reader.ConfirmSize(nil, theFile, Inode{Size: 100, Regular: true}) }
+	return writer, func() { reader.ConfirmSize(nil, theFile, Inode{Size: 100, Regular: true}) }
 }
 
 // A truncation lowers a size that is held up for any time, and waits for one that is being sent.
@@ -63,24 +59,6 @@ func TestTruncationOvertakesSize(t *testing.T) {
 			writer.Rules.Close()
 			if left := len(writer.Rules.growth.pending.byFile); took != c.during || k.told != c.want || left > 0 {
 				t.Errorf("%+v: the truncation took %v, the kernel got size %d, and %d remain", c, took, k.told, left)
-			}
-		})
-	}
-}
-
-// A GETATTR starts again only if a revocation is why the size cannot be told. Offline data can take
-// hours.
-func TestUntoldSize(t *testing.T) {
-	for _, c := range []struct{ skips, shut bool }{{true, true}, {true, false}, {false, true}} {
-		synctest.Test(t, func(t *testing.T) {
-			writer, getattr := (&slowGrowth{skips: c.skips}).appended(t)
-			rev := &revocation{rules: writer.Rules, lk: theLock}
-			rev.begin()
-			if c.shut {
-				rev.shut.Set(theFile)
-			}
-			if again := getattr(); again != (c.skips && c.shut) {
-				t.Errorf("%+v: starts again: %t", c, again)
 			}
 		})
 	}

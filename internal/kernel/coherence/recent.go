@@ -15,8 +15,6 @@ import (
 type recentInodes[V comparable] [recentShards]recentShard[V]
 
 const (
-	// recentTime is longer than any wait for the kernel to take a size.
-	recentTime   = 2 * maxShrinkWait
 	recentShards = 64
 	recentRoom   = 16 // so many values of a shard stay at any age
 )
@@ -59,7 +57,7 @@ func (r *recentInodes[V]) update(ino format.Ino, change func(V) V) {
 		delete(s.young, ino)
 		return
 	}
-	if s.young == nil || !isYoung && len(s.young) >= recentRoom && time.Since(s.aged) >= recentTime {
+	if s.young == nil || !isYoung && len(s.young) >= recentRoom && recentTime.IsOver(s.aged) {
 		s.young, s.old, s.aged = make(map[format.Ino]V), s.young, time.Now()
 	}
 	s.young[ino] = v

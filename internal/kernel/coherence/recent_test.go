@@ -16,7 +16,7 @@ func TestRecentInodes(t *testing.T) {
 		const kept = 3000 // files in a recentTime
 		var r recentInodes[int]
 		for ino := range format.Ino(10 * kept) {
-			time.Sleep(recentTime / kept)
+			time.Sleep(recentTime.Duration / kept)
 			r.set(ino, 1)
 			if ino < 5*kept {
 				continue

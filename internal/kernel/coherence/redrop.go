@@ -3,23 +3,15 @@
 package coherence
 
 import (
-	"maps"
-	"time"
-
 	"scoutfs/format"
 )
 
-// On a busy host a WRITE may be on its way for longer than deliveryTime. If its pages are dropped
-// meanwhile, they are read again without its data. The kernel sends the buffered WRITEs of a file
-// one after the other, so only the first one after a drop can be that late. It drops all of its
-// pages that were read since.
-
-// rereadTime is how long a drop is remembered if the file has no writable handle.
-const rereadTime = 10 * time.Second
+// A WRITE may be on its way for any time. If its pages are dropped meanwhile, they are read again
+// without its data. The kernel sends the buffered WRITEs of a file one after the other, so only the
+// first one after a drop can be that late. It drops all of its pages that were read since.
 
 // reread is what was read of a file since pages of it were dropped.
 type reread struct {
-	at      time.Time // when the last drop began
 	sending int       // notifications for any pages that are under way
 	active  int       // drops of all pages that are under way
 	earlier byteRange // read before these drops
@@ -28,23 +20,16 @@ type reread struct {
 
 func (r reread) isDropping() bool { return r.active > 0 || r.sending > 0 }
 
-func (s *transferShard) hasExpiredLocked(ino format.Ino, r reread) bool {
-	return !r.isDropping() && s.written[ino].handles == 0 && time.Since(r.at) > rereadTime
-}
-
-// renewLocked returns the record of a file for a drop that begins now, and removes old records.
-func (s *transferShard) renewLocked(ino format.Ino) reread {
+// setRereadLocked keeps the record of a file for as long as a WRITE can follow the drop.
+func (s *transferShard) setRereadLocked(ino format.Ino, r reread) {
+	if !r.isDropping() && s.written[ino].handles == 0 {
+		delete(s.rereads, ino)
+		return
+	}
 	if s.rereads == nil {
 		s.rereads = make(map[format.Ino]reread)
 	}
-	now := time.Now()
-	if now.Sub(s.swept) > rereadTime {
-		s.swept = now
-		maps.DeleteFunc(s.rereads, s.hasExpiredLocked)
-	}
-	r := s.rereads[ino]
-	r.at = now
-	return r
+	s.rereads[ino] = r
 }
 
 // sendDrop is [Conn].InvalInode for the pages in x. It may outlast the drop that it belongs to.
@@ -61,9 +46,9 @@ func (a *transfers) addSending(ino format.Ino, n int) {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := s.renewLocked(ino)
+	r := s.rereads[ino]
 	r.sending += n
-	s.rereads[ino] = r
+	s.setRereadLocked(ino, r)
 }
 
 // beginDrop and endDrop enclose the invalidation of all pages of an inode.
@@ -71,9 +56,9 @@ func (a *transfers) beginDrop(ino format.Ino) {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := s.renewLocked(ino)
+	r := s.rereads[ino]
 	r.active, r.earlier, r.since = r.active+1, r.all(), byteRange{}
-	s.rereads[ino] = r
+	s.setRereadLocked(ino, r)
 }
 
 func (a *transfers) endDrop(ino format.Ino) {
@@ -84,7 +69,7 @@ func (a *transfers) endDrop(ino format.Ino) {
 	if r.active--; r.active == 0 {
 		r.earlier = byteRange{}
 	}
-	s.rereads[ino] = r
+	s.setRereadLocked(ino, r)
 }
 
 func (r reread) all() byteRange {
@@ -115,12 +100,9 @@ func (s *transferShard) noteEndLocked(t *Transfer) {
 	}
 }
 
-// maxCPULack is how long to wait for a notification that is never found blocked.
-const maxCPULack = time.Second
-
 // dropOrBlock drops the pages in x. It returns early if the kernel has one of them locked, and has
 // dropped those before it.
 func (k *Cache) dropOrBlock(ino format.Ino, x byteRange) {
 	send := func() { k.sendDrop(ino, x) }
-	k.threads.Notify(maxCPULack, send, func() bool { return true })
+	k.conn.Notify(pageWait, send, func() bool { return true })
 }

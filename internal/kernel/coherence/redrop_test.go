@@ -14,10 +14,11 @@ func TestLateWriteDropsRereadPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var a transfers
 		const ino = 7
+		a.addWriters(ino, 1, true)
 		read := func(page int64) { a.begin(&Transfer{ino: ino}, page*pageSize, pageSize).End() }
 		write := func(what string, want byteRange) {
 			t.Helper()
-			time.Sleep(10 * deliveryTime)
+			time.Sleep(time.Hour)
 			w := a.begin(&Transfer{ino: ino, write: true}, 0, 4*pageSize)
 			defer w.End()
 			if _, before := w.stale(); before != want {

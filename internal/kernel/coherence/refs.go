@@ -22,7 +22,7 @@ const refShards = 256 // of the reference table; all inodes of a group are in on
 // are many, one word for each inode. Words hold no pointers.
 type Refs struct {
 	shards [refShards]refShard
-	root   rootAccess
+	root   rootDoubts
 }
 
 type refShard struct {

@@ -27,8 +27,6 @@ const (
 	// maxLateRequests is how many requests for one inode a revocation serves before it shuts the
 	// inode. One system call makes up to four.
 	maxLateRequests = 16
-	// maxOpenTime is the age of a revocation from which the first request shuts an inode.
-	maxOpenTime = time.Second
 	// maxWaitingReads is how many reads of pages may wait without a look at their threads. The
 	// kernel sends only some hundred background requests at once, and writeback is among them.
 	maxWaitingReads = 64
@@ -53,13 +51,6 @@ type revocations struct {
 	mu     sync.Mutex
 	groups map[uint64]*revocation // +checklocks:mu
 	reads  int                    // the sum of their reads; +checklocks:mu
-}
-
-func (all *revocations) isShut(ino format.Ino) bool {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	r := all.groups[group(ino)]
-	return r != nil && r.shut.Has(ino)
 }
 
 // revocation takes the kernel's caches of one group from mode old to mode new.
@@ -89,9 +80,7 @@ func (r *Rules) Revoke(lk *lock.Lock, old, new format.LockMode) {
 		r.announcer.forget(grp)
 	}
 	if new == format.LockNull {
-		files := r.cachedInodes(lk)
-		r.Refs.markStale(grp, true, files)
-		r.watchSizes(grp, files)
+		r.Refs.markStale(grp, true, r.cachedInodes(lk))
 	}
 }
 
@@ -121,6 +110,9 @@ func (r *Rules) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 	}
 	rev.end()
 	if new == format.LockNull && len(all) > 0 {
+		for _, ino := range r.Refs.cached(all) {
+			r.kernel.AskBeforeWrite(ino)
+		}
 		r.kernel.Prune(all)
 	}
 }
@@ -223,7 +215,7 @@ func (c *Call) tryAdmit(ino format.Ino, mode format.LockMode, use Use) (*revocat
 	}
 	if !r.shut.Has(ino) {
 		n := &r.requests[ino%format.LockGroup]
-		if *n++; *n < c.Rules.lateRequests && time.Since(r.began) < maxOpenTime {
+		if *n++; *n < c.Rules.lateRequests && !openTime.IsOver(r.began) {
 			return nil, nil, nil
 		}
 		r.shut.Set(ino)

@@ -6,7 +6,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
-	"time"
+	"sync/atomic"
 
 	"scoutfs/format"
 	"scoutfs/lock"
@@ -32,6 +32,11 @@ type Kernel interface {
 	Prune(inos []format.Ino)
 	// Prunes reports whether Prune works. Then the inodes that the kernel refers to are in use.
 	Prunes() bool
+	// Correct gives the kernel the mode and the owner of an inode, and lowers its size if that is too
+	// great. The caller holds the cluster lock.
+	Correct(c Correction) Corrected
+	// AskBeforeWrite makes the next buffered write to a file call [Cache.BeforeWrite].
+	AskBeforeWrite(ino format.Ino)
 
 	// Sizing says which of the following methods have an effect. The result never changes.
 	Sizing() Sizing
@@ -39,13 +44,32 @@ type Kernel interface {
 	GrowPending(p *PendingSize)
 	// GrowUnlocked does so for a mount without the write lock. It does not wait for requests.
 	GrowUnlocked(ino format.Ino, size uint64)
-	// Shrink makes sure that the kernel's size of a file is at most what size returns, and reports
-	// whether it could. A READ of the thread waits meanwhile. If the kernel's size is greater,
-	// Shrink calls tooLong and makes the kernel send GETATTR.
-	Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool
-	// MayClear precedes a reply after which the kernel may clear the page behind the end of a file.
-	MayClear(e NewEnd)
 }
+
+// Provider is for embedding in a cache of a released package, so that it can offer its [Kernel]
+// without a new exported method.
+type Provider struct {
+	cache  any
+	kernel Kernel
+}
+
+// Provide returns the Provider for a cache to embed.
+func Provide(cache any, k Kernel) Provider { return Provider{cache, k} }
+
+func (p Provider) provided() Provider { return p }
+
+// KernelOf returns the Kernel of a value that embeds a [Provider], or nil. isWhole is false if the
+// value wraps the cache, and so may replace some of its methods.
+func KernelOf(cache any) (k Kernel, isWhole bool) {
+	p, ok := cache.(interface{ provided() Provider })
+	if !ok {
+		return nil, false
+	}
+	return p.provided().kernel, p.provided().cache == cache
+}
+
+// NewEnd is the argument of a deprecated method of package kernelcache.
+type NewEnd struct{ Ino format.Ino }
 
 // Sizing is how far the sizes in a [Kernel] can be corrected.
 type Sizing uint8
@@ -54,7 +78,7 @@ type Sizing uint8
 const (
 	NoSizes      Sizing = iota
 	GreaterSizes        // by GrowPending
-	AllSizes            // also by the others
+	AllSizes            // also by GrowUnlocked and Correct
 )
 
 // Locks is the methods of [lock.Client] that the rules use.
@@ -116,9 +140,7 @@ type Rules struct {
 	tasks  Tasks
 	log    *slog.Logger
 
-	lateRequests uint8     // see maxLateRequests; small worlds of the search need a smaller number
-	inherited    bool      // the kernel has inodes whose items this daemon never read
-	restored     time.Time // when it has inherited them
+	lateRequests uint8 // see maxLateRequests; small worlds of the search need a smaller number
 
 	writers     writers
 	pages       pageGate
@@ -127,15 +149,14 @@ type Rules struct {
 	growth      growth
 	announcer   announcer
 	resizes     recentInodes[resize]
-	lateDrops   lateDrops
-	telling     sync.WaitGroup // tasks of tellSizes
+	closed      atomic.Bool
+	telling     sync.WaitGroup // tasks of tellSize
 }
 
 // Init must precede all other methods.
 func (r *Rules) Init(o Options) {
 	r.kernel, r.locks, r.volume, r.tasks, r.log = o.Kernel, o.Locks, o.Volume, o.Tasks, o.Log
 	r.lateRequests = maxLateRequests
-	r.growth.wake = make(chan struct{}, 1)
 	if o.Kernel != nil {
 		r.sizing = o.Kernel.Sizing()
 		r.announcer.send = o.Announce
@@ -144,7 +165,7 @@ func (r *Rules) Init(o Options) {
 
 // Close cancels later drops, and waits until the kernel has the sizes that are being sent to it.
 func (r *Rules) Close() {
-	r.lateDrops.closed.Store(true)
+	r.closed.Store(true)
 	r.telling.Wait()
 }
 
@@ -157,6 +178,17 @@ func (r *Rules) DropAttributes(ino format.Ino) {
 	if r.kernel != nil {
 		r.kernel.InvalidateInode(ino, false)
 	}
+}
+
+// Changed follows a [Change], and precedes its reply.
+func (r *Rules) Changed(c Change) {
+	if r.kernel == nil {
+		return
+	}
+	if c.Old != c.New { // an ACL has set the mode, and the reply does not have it
+		r.Refs.doubt(c.Ino)
+	}
+	r.kernel.Changed(c)
 }
 
 // DropNames makes the kernel drop the names in dir, after a change that it does not know of.
@@ -216,6 +248,4 @@ type Call struct {
 	grownSize uint64
 	cut       format.Ino // a file that the call has made shorter, or 0
 	cutSize   uint64
-
-	bringsAccess bool
 }

@@ -30,7 +30,8 @@ type task struct {
 	done bool
 
 	past     uint64 // a hash of what the task has done and seen, which stands for its variables
-	pollBase uint64 // past at its first pause in Shrink, or 0
+	pollBase uint64 // past at its first pause in a correction, or 0
+	forks    int    // tasks that it has started since, up to modelStats
 
 	doing    string      // what it does next, or waits for
 	ready    func() bool // nil: it does not wait
@@ -134,6 +135,9 @@ func (s *scheduler) Go(fn func()) { s.fork(fn) }
 func (s *scheduler) fork(fn func()) *task {
 	t := s.current
 	t.past = mix(t.past, 1)
+	if t.pollBase != 0 {
+		t.forks = min(t.forks+1, modelStats)
+	}
 	return s.start(t.m, t.name, mix(t.past, 2), fn)
 }
 
@@ -201,25 +205,25 @@ func (s *scheduler) awaitWithin(limit time.Duration, label string, ready func() 
 // Wait implements [Tasks]. A short pause also finishes when anything has changed that the task may
 // be polling for.
 func (s *scheduler) Wait(limit time.Duration, a, b <-chan struct{}) {
-	if a != nil || b != nil || limit >= ListTime {
+	if a != nil && limit != kernelPoll || b != nil || limit >= ListTime {
 		s.awaitWithin(limit, "another task", func() bool { return isClosed(a) || isClosed(b) })
 		if limit >= time.Second && !isClosed(a) && !isClosed(b) {
 			s.failf("deadlock: only a time limit ends the wait of %s", s.current.name)
 		}
 		return
 	}
-	if limit == orderPoll { // each of these polls takes the lock, so two mounts would never let time pass
+	if limit == firstPoll { // each of these polls takes the lock, so two mounts would never let time pass
 		s.step("waits for an earlier append")
-		time.Sleep(maxFirstWait + limit)
+		time.Sleep(firstPartWait.Duration + limit)
 		return
 	}
 	t, was := s.current, s.observable()
-	if limit == resizePoll { // each round of Shrink is the same, or there would be no end of states
+	if limit == kernelPoll { // each round of a correction is the same, or there would be no end of states
 		t.pollBase = cmp.Or(t.pollBase, t.past)
-		t.past = t.pollBase
+		t.past = mix(t.pollBase, t.forks, flags(a != nil))
 	}
 	t.polls = true
-	s.awaitWithin(limit, "a change", func() bool { return s.observable() != was })
+	s.awaitWithin(limit, "a change", func() bool { return isClosed(a) || s.observable() != was })
 }
 
 func (t *task) canRun() bool {

@@ -3,8 +3,6 @@
 package coherence
 
 import (
-	"math"
-
 	"scoutfs/format"
 	"scoutfs/lock"
 )
@@ -12,7 +10,7 @@ import (
 // The kernel takes over the size that a write or a truncation gives a file only when the thread
 // that made the call continues. Until then it ignores the sizes in replies to other threads. It
 // may also ignore them after another mount had the lock. So before such a reply this mount makes
-// sure that the kernel has the size. See doc/design/locking.md#sizes.
+// sure that the kernel has the size. See doc/design/locking.md#sizes-modes-and-owners.
 
 // resize has the last changes of a file's size on this mount. A thread's own change needs no care,
 // since its call has returned when it sends the next request.
@@ -73,14 +71,11 @@ func (r *Rules) noteTold(ino format.Ino, size uint64) {
 
 // AppendedEarly follows an append that went to an offset before the one that the kernel had sent.
 // The kernel is about to count the data behind its own end.
-func (r *Rules) AppendedEarly(ino format.Ino) {
-	r.noteCutter(ino, 0)
-	r.Refs.markCut(ino) // which outlasts the next write
-}
+func (r *Rules) AppendedEarly(ino format.Ino) { r.Refs.doubt(ino) }
 
 // mayKnowLess reports whether the kernel may take a file for shorter than size. If it ignored the
-// reply to GETATTR, a read would end early, and a mapping of that size would give SIGBUS. For what
-// happens if it takes the reply, see lateclear.go.
+// reply to GETATTR, a read would end early, and a mapping of that size would give SIGBUS. If it
+// took the reply, the thread would clear the rest of the last page, perhaps after a further write.
 func (c *Call) mayKnowLess(ino format.Ino, size uint64) bool {
 	switch {
 	case c.SizeReply:
@@ -107,22 +102,7 @@ func (c *Call) untoldGrowth(ino format.Ino, size uint64) (bypassed, extended boo
 // fills the rest of the pages with zeros. If it takes the file for longer and ignores the size in
 // the reply, programs read these zeros.
 func (c *Call) ConfirmEnd(lk *lock.Lock, ino format.Ino) {
-	r := c.Rules
-	if r.sizing != AllSizes || !r.resizes.get(ino).cutter.isOther(c.Thread) && !r.Refs.mayBeCut(ino) {
-		return
-	}
-	r.growth.pending.awaitSent(r.tasks, ino) // they may be from before the truncation
-	size := func() uint64 {
-		f, err := c.Operation.Inode(lk, ino)
-		if err != nil {
-			return math.MaxInt64
-		}
-		return f.Size
-	}
-	tooLong := func() { r.Refs.clearStaleSize(ino) } // a Grow would wait for the page of this READ
-	if r.kernel.Shrink(ino, c.Thread, size, tooLong) {
-		r.Refs.clearCut(ino)
-	}
+	c.correct(lk, ino, c.Rules.resizes.get(ino).cutter.isOther(c.Thread))
 }
 
 // HasOutgrown follows [Call.ConfirmEnd], and reports whether a write has put data at the end of the

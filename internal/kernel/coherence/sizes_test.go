@@ -9,17 +9,6 @@ import (
 	"scoutfs/format"
 )
 
-// shrinkLog also counts the attempts to lower a size.
-type shrinkLog struct {
-	dropLog
-	shrinks int
-}
-
-func (k *shrinkLog) Shrink(format.Ino, int32, func() uint64, func()) bool {
-	k.shrinks++
-	return true
-}
-
 // busyFiles is how many files change at the same time.
 const busyFiles = 5000
 
@@ -40,9 +29,9 @@ func TestResizesOfManyFiles(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r, k := new(Rules), new(shrinkLog)
+				r, k := new(Rules), new(callLog)
 				r.Init(Options{Kernel: k, Tasks: Goroutines{}})
-				writer, reader := Call{Request: c.writer, Rules: r}, Call{Request: c.reader, Rules: r}
+				writer, reader := Call{Request: c.writer, Rules: r}, Call{Request: c.reader, Rules: r, Operation: k}
 				for i := range format.Ino(busyFiles) {
 					r.Refs.Add(theFile+i, 1, false)
 					if err := writer.OpenForWriting(theFile+i, true); err != nil {
@@ -51,36 +40,13 @@ func TestResizesOfManyFiles(t *testing.T) {
 					writer.Resizing(theFile+i, c.from, 100)
 				}
 				for i := range format.Ino(busyFiles) {
-					reader.GuardEntry(theFile+i, Inode{Size: 100, Regular: true})
+					reader.GuardEntry(nil, theFile+i, Inode{Size: 100, Regular: true})
 					reader.ConfirmEnd(nil, theFile+i)
 				}
-				if len(k.drops) != c.drops || k.shrinks != c.shrinks {
-					t.Errorf("%d drops and %d shrinks, want %d and %d", len(k.drops), k.shrinks, c.drops, c.shrinks)
+				if k.drops != c.drops || k.corrections != c.shrinks {
+					t.Errorf("%d drops and %d shrinks, want %d and %d", k.drops, k.corrections, c.drops, c.shrinks)
 				}
 			})
 		})
 	}
-}
-
-// oldConn is a kernel whose readers keep dropped pages.
-type oldConn struct{ Conn }
-
-func (oldConn) KeepsDropped() bool { return true }
-
-// TestManyLogs: what the cache knows of one log does not displace what it knows of another.
-func TestManyLogs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var k Cache
-		k.Init(oldConn{}, nil, Goroutines{})
-		for i := range format.Ino(busyFiles) {
-			k.BeginWrite(new(Transfer), Write{Ino: theFile + i, N: 1, Bypass: true, Append: true})
-			k.markOverlong(theFile + i)
-		}
-		for i := range format.Ino(2 * busyFiles) {
-			long, cached := k.isOverlong(theFile+i), k.MayKeepAttributes(theFile+i)
-			if isLog := i < busyFiles; long != isLog || cached == isLog {
-				t.Fatalf("file %d: overlong is %v, and caching of attributes is %v", i, long, cached)
-			}
-		}
-	})
 }

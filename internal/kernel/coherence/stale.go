@@ -20,11 +20,8 @@ type staleGroup struct {
 	sizes GroupBits
 	// untold are those of them whose size no notification has told yet.
 	untold GroupBits
-	// cuts are inodes that may be shorter than the kernel knows.
-	cuts GroupBits
 
-	kernelSizes map[format.Ino]sizeRange // of regular files, as far as they are known
-	access      staleAccess
+	doubts doubts
 }
 
 // withStale calls fn if the group of ino has a staleGroup. On a mount that never lost a lock it
@@ -45,10 +42,10 @@ func (r *Refs) withStale(ino format.Ino, fn func(*staleGroup)) {
 // says that the kernel caches nothing of them. files has those that are in memory.
 func (r *Refs) markStale(grp uint64, invalidated bool, files map[format.Ino]Inode) {
 	if grp == group(format.RootIno) {
-		r.withAccess(format.RootIno, func(a *staleAccess) { a.note([]format.Ino{format.RootIno}, files) })
+		r.withDoubts(format.RootIno, func(d *doubts) { d.lose([]format.Ino{format.RootIno}, files, &staleGroup{}) })
 	}
 	stale := &staleGroup{sizes: r.Bits(grp)}
-	stale.untold, stale.cuts = stale.sizes, stale.sizes
+	stale.untold = stale.sizes
 	if invalidated {
 		stale.uncached = stale.sizes
 	}
@@ -56,9 +53,9 @@ func (r *Refs) markStale(grp uint64, invalidated bool, files map[format.Ino]Inod
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g := s.groups[grp]; g != nil {
-		previous, used := cmp.Or(g.stale, &staleGroup{}), stale.sizes.list(grp)
-		stale.access, stale.kernelSizes = previous.access, previous.sizesAtLoss(used, files)
-		stale.access.note(used, files)
+		previous := cmp.Or(g.stale, &staleGroup{})
+		stale.doubts = previous.doubts
+		stale.doubts.lose(stale.sizes.list(grp), files, previous)
 		g.stale = stale
 		s.hasStale.Store(true)
 	}
@@ -99,19 +96,6 @@ func (r *Refs) clearUntoldSize(ino format.Ino) {
 	r.withStale(ino, func(s *staleGroup) { s.untold.Clear(ino) })
 }
 
-func (r *Refs) mayBeCut(ino format.Ino) (may bool) {
-	r.withStale(ino, func(s *staleGroup) { may = s.cuts.Has(ino) })
-	return may
-}
-
-func (r *Refs) markCut(ino format.Ino) {
-	r.withStale(ino, func(s *staleGroup) { s.cuts.Set(ino) })
-}
-
-func (r *Refs) clearCut(ino format.Ino) {
-	r.withStale(ino, func(s *staleGroup) { s.cuts.Clear(ino) })
-}
-
 // markNew is MarkCached for an inode that the kernel has forgotten: it takes the size from the
 // reply.
 func (r *Refs) markNew(ino format.Ino) {
@@ -119,7 +103,7 @@ func (r *Refs) markNew(ino format.Ino) {
 		s.uncached.Clear(ino)
 		s.sizes.Clear(ino)
 		s.untold.Clear(ino)
-		s.cuts.Clear(ino)
-		s.access.forget(ino)
+		s.doubts.settle(ino)
+		s.doubts.missed.Clear(ino)
 	})
 }

@@ -5,7 +5,6 @@ package coherence
 import (
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"scoutfs/format"
@@ -21,28 +20,23 @@ import (
 // that has ended also keeps its pages locked until its own reply, so the WRITE first waits for
 // that.
 
-// deliveryTime is how long a request may take from the kernel's page cache to its handler, unless
-// the host is busy. bypass.go and redrop.go have the rules for a WRITE that takes longer.
-const deliveryTime = 50 * time.Millisecond
-
 // Transfer is a READ of pages or a WRITE that is being served. The caller provides its memory.
 type Transfer struct {
-	shard    *transferShard
-	ino      format.Ino
-	tid      int32  // the thread that sent it
-	unique   uint64 // of a read: the kernel's number of the request
-	off, n   int64  // as the kernel sent them
-	from, to int64  // rounded to whole pages
-	write    bool
-	bypass   bool      // a write that bypasses the kernel's pages
-	append   bool      // a write with bypass that goes to the end of the file
-	ended    time.Time // set for a read in recentReads
-	sizeDue  time.Time // when a read stops waiting for the size of an overlong file
+	shard     *transferShard
+	ino       format.Ino
+	tid       int32  // the thread that sent it
+	unique    uint64 // of a read: the kernel's number of the request
+	off, n    int64  // as the kernel sent them
+	from, to  int64  // rounded to whole pages
+	write     bool
+	bypass    bool      // a write that bypasses the kernel's pages
+	append    bool      // a write with bypass that goes to the end of the file
+	sizeAsked time.Time // when a read began to wait for the size of an overlong file
 
 	follows bool          // an append that has met an earlier part of the same call
 	served  chan struct{} // closed by End; nil if no task waits
 
-	data    []byte // see [Cache.Protect]
+	data    []byte // see [Cache.protect]
 	dataOff int64
 
 	waiting bool // it waits for offline data now
@@ -68,28 +62,16 @@ type transfers [64]transferShard
 func (a *transfers) shard(ino format.Ino) *transferShard { return &a[ino%format.Ino(len(a))] }
 
 type transferShard struct {
-	dropped, read atomic.Int64 // when pages were last dropped and read, in nanoseconds
-
-	mu          sync.Mutex
-	list        []*Transfer                // +checklocks:mu
-	changed     chan struct{}              // closed by notifyLocked; nil if no task waits; +checklocks:mu
-	recentReads []Transfer                 // reads that ended soon after pages were dropped; +checklocks:mu
-	replying    []*Transfer                // such reads, whose replies the kernel does not have yet; +checklocks:mu
-	replied     chan struct{}              // closed when one of them has it; nil if no task waits; +checklocks:mu
-	rereads     map[format.Ino]reread      // +checklocks:mu
-	written     map[format.Ino]writtenFile // +checklocks:mu
-	writebacks  []writeback                // +checklocks:mu
-	lastWrites  []lastWrite                // at most one for each file; +checklocks:mu
-	swept       time.Time                  // when old rereads were last removed; +checklocks:mu
-}
-
-// isRecent reports whether a request that the kernel sent before the time at, in nanoseconds, may
-// still be on its way.
-func isRecent(at *atomic.Int64) bool { return time.Now().UnixNano()-at.Load() < int64(deliveryTime) }
-
-// noteDrop records that pages of an inode are being dropped.
-func (a *transfers) noteDrop(ino format.Ino) {
-	a.shard(ino).dropped.Store(time.Now().UnixNano())
+	mu         sync.Mutex
+	list       []*Transfer                // +checklocks:mu
+	changed    chan struct{}              // closed by notifyLocked; nil if no task waits; +checklocks:mu
+	replying   []*Transfer                // rereads whose replies the kernel does not have yet; +checklocks:mu
+	replied    chan struct{}              // closed when one of them has it; nil if no task waits; +checklocks:mu
+	rereads    map[format.Ino]reread      // +checklocks:mu
+	written    map[format.Ino]writtenFile // +checklocks:mu
+	writebacks []writeback                // +checklocks:mu
+	stats      []*ownStat                 // +checklocks:mu
+	scratch    writtenFile                // +checklocks:mu
 }
 
 // Read is a READ request for pages.
@@ -123,18 +105,7 @@ func (a *transfers) begin(t *Transfer, off, n int64) *Transfer {
 			x.addStale(t, &x.readDuring)
 		}
 	}
-	if len(s.recentReads) > 0 {
-		s.recentReads = slices.DeleteFunc(s.recentReads, func(x Transfer) bool {
-			return time.Since(x.ended) > deliveryTime
-		})
-		for i := range s.recentReads {
-			t.addStale(&s.recentReads[i], &t.readBefore)
-		}
-	}
 	s.addRereadLocked(t)
-	if t.write {
-		s.noteReturnLocked(t.ino)
-	}
 	s.list = append(s.list, t)
 	return t
 }
@@ -166,15 +137,14 @@ func (t *Transfer) End() (follow bool) {
 	}
 	if t.write {
 		t.data = nil
-		s.noteReplyLocked(t)
+		if f, ok := s.written[t.ino]; ok {
+			f.lastEnd = t.off + t.n
+			s.written[t.ino] = f
+		}
 		return false
 	}
 	s.noteReadLocked(t)
-	s.read.Store(time.Now().UnixNano())
-	if isRecent(&s.dropped) {
-		t.ended = time.Now()
-		s.recentReads = append(s.recentReads, *t)
-	} else if r, ok := s.rereads[t.ino]; !ok || s.hasExpiredLocked(t.ino, r) {
+	if _, ok := s.rereads[t.ino]; !ok {
 		return false
 	}
 	s.replying = append(s.replying, t)
@@ -216,12 +186,6 @@ func (a *transfers) nextReply(ino format.Ino, x byteRange) <-chan struct{} {
 	}
 	return s.replied
 }
-
-// readRecently reports whether pages of an inode were read a moment ago.
-func (a *transfers) readRecently(ino format.Ino) bool { return isRecent(&a.shard(ino).read) }
-
-// droppedRecently reports whether pages of an inode were dropped a moment ago.
-func (a *transfers) droppedRecently(ino format.Ino) bool { return isRecent(&a.shard(ino).dropped) }
 
 // stale returns the pages of a write that were read since it began, and just before.
 func (t *Transfer) stale() (during, before byteRange) {

@@ -20,6 +20,7 @@ const (
 type file struct {
 	cells    [maxCells]uint8
 	size     int
+	mode     int
 	unlinked bool // the name has gone; the file has another one
 }
 
@@ -35,12 +36,13 @@ func (f *file) truncate(size int) {
 	f.size = size
 }
 
-func (f *file) hash() uint64 { return mix(mix(0, f.size, flags(f.unlinked)), f.cells[:]...) }
+func (f *file) hash() uint64 { return mix(mix(0, f.size, f.mode, flags(f.unlinked)), f.cells[:]...) }
 
 // answers are the results that a call may have, as sets of bits.
 type answers struct {
 	cells       [maxCells]int
 	sizes, name int
+	modes       int
 }
 
 func (a *answers) add(f *file) {
@@ -50,11 +52,12 @@ func (a *answers) add(f *file) {
 		}
 		a.cells[i] |= 1 << v
 	}
+	a.modes |= 1 << f.mode
 	a.sizes |= 1 << f.size
 	a.name |= 1 << flags(!f.unlinked)
 }
 
-func (a *answers) hash() uint64 { return mix(mix(0, a.sizes, a.name), a.cells[:]...) }
+func (a *answers) hash() uint64 { return mix(mix(0, a.sizes, a.modes, a.name), a.cells[:]...) }
 
 // scenario is a small world: two mounts, one file, and a few threads.
 type scenario struct {
@@ -69,7 +72,8 @@ type scenario struct {
 	noAnnouncements bool // the mounts are of a release that announces no sizes
 	preemptedReads  bool // a thread can lose its CPU inside of a cached read
 	preemptedStats  bool // or between taking a size and clearing the last page
-	earlyTimers     bool // what the rules put off happens while calls are under way
+	lateWriters     bool // a thread can take longer to return from a change than the lock takes to move
+	racingWrites    bool // a write that runs during a truncation elsewhere may fail
 	preemptedDaemon bool // the daemon can lose its CPU in more places
 	plant           plant
 }
@@ -83,6 +87,7 @@ type plant struct {
 	forgetsReads   bool // a READ counts as replied when it ends
 	readsOnce      bool // a READ does not wait for the size of an overlong file
 	neverRead      bool // a write past the pages ignores the READs before it
+	unseenData     bool // the rules do not look at the data of a write
 	earlyUnlock    bool // a truncation releases its lock before its reply
 	keepsNames     bool // a reply lets the kernel keep names although MayKeep does not
 	forgetsLists   bool // a revocation does not wait until the kernel has read a list
@@ -109,7 +114,6 @@ type thread struct {
 	*mount
 	id      int32
 	task    *task
-	sized   bool    // it was sent a size
 	allowed answers // for its present call; empty between calls
 }
 
@@ -135,7 +139,7 @@ func (w *world) begin(sc *scenario, trace *strings.Builder) {
 	w.scheduler = scheduler{spare: w.spare, began: time.Now(), fine: sc.preemptedDaemon, trace: trace}
 	w.observable = func() uint64 {
 		a, b := &w.mounts[0], &w.mounts[1]
-		return mix(0, a.size, b.size, w.file.size, len(w.tasks), flags(a.known, b.known))
+		return mix(0, a.size, b.size, a.mode, b.mode, w.file.size, len(w.tasks), flags(a.known, b.known))
 	}
 	w.scenario, w.threads, w.running, w.granting, w.changing = sc, w.threads[:0], 0, false, 0
 	w.file, w.possible, w.clearedLate, w.stuckWrite = file{}, answers{}, false, false
@@ -166,13 +170,12 @@ func (w *world) begin(sc *scenario, trace *strings.Builder) {
 	w.mounts[1].quiet = onB <= 1
 }
 
-// After implements [Tasks]. The delay lasts until all other work is done, or with earlyTimers for
-// any time.
+// After implements [Tasks]. The delay lasts until all other work is done.
 func (w *world) After(_ time.Duration, fn func()) {
 	const name = "timer"
 	works := func(t *task) bool { return t.name != name }
 	w.fork(func() {
-		w.await("its time", func() bool { return w.earlyTimers || !slices.ContainsFunc(w.tasks, works) })
+		w.await("its time", func() bool { return !slices.ContainsFunc(w.tasks, works) })
 		fn()
 	}).name = name
 }
@@ -234,7 +237,7 @@ func (w *world) hash() uint64 {
 		w.file.hash(), w.truth.hash(), w.possible.hash())
 	for _, th := range w.threads {
 		if !th.task.done {
-			h = mix(h, th.allowed.hash(), uint64(flags(th.sized)))
+			h = mix(h, th.allowed.hash())
 		}
 	}
 	return mix(h, flags(w.granting))
@@ -353,7 +356,11 @@ func write(off, n int, value uint8) call {
 		after := th.w.truth // the data is in the page before it is in the file
 		after.write(off, n, value)
 		th.w.allow(&after)
-		th.write(th.id, off, n, value)
+		for !th.write(th.id, off, n, value) && th.w.wrong == "" {
+			if !th.w.racingWrites {
+				th.w.failf("a write is refused")
+			}
+		}
 	}
 }
 
@@ -384,7 +391,7 @@ func truncate(size int) call {
 
 func openToWrite(th *thread) {
 	_ = th.call(Request{}).OpenForWriting(theFile, false)
-	th.cache.OpenWriter(theFile)
+	th.cache.OpenWriter(theFile, true)
 }
 
 // dropFirstPage stands for the rules that drop a part of a file.
@@ -429,17 +436,53 @@ func rest(th *thread) {
 	th.w.Wait(2*ListTime, nil, nil)
 }
 
-// stall stops the whole host for longer than the rules expect a request to be on its way.
+// stall stops the whole host for a while.
 func stall(th *thread) {
 	th.w.logf("stalls the host")
-	time.Sleep(deliveryTime + time.Millisecond)
+	time.Sleep(clearWait.Duration / 2)
 }
 
-// watchSizes is the background work that looks for files which other mounts have extended.
-func watchSizes(th *thread) {
-	th.allowed = answers{}
-	time.Sleep(growDelay)
-	if sizes, _, _ := th.rules.NextGrowth(); sizes != nil {
-		th.call(Request{}).TellGrown(sizes)
+// trustSize goes by the kernel's size without asking, as sendfile does.
+func trustSize(th *thread) {
+	if th.allowed.sizes>>th.size&1 == 0 {
+		th.w.failf("%s uses the stale size %d", th.task.name, th.size)
 	}
+}
+
+// seekEnd is fuse_file_llseek.
+func seekEnd(th *thread) {
+	defer th.lockInode()()
+	th.stat(th.id, opGetattrOpen)
+	trustSize(th)
+}
+
+// trustMode goes by the kernel's mode and owner without asking, as fchmod does.
+func trustMode(th *thread) {
+	if th.allowed.modes>>th.mode&1 == 0 {
+		th.w.failf("%s uses the stale mode %d", th.task.name, th.mode)
+	}
+}
+
+// checkPermission is fuse_permission.
+func checkPermission(th *thread) {
+	th.stat(th.id, opGetattr)
+	trustMode(th)
+}
+
+func chmod(mode int) call {
+	return func(th *thread) {
+		defer th.changes()()
+		th.ask(&request{op: opChmod, thread: th.id, mode: mode})
+		th.newVersion()
+		th.mode = mode
+	}
+}
+
+func lockFile(th *thread) { th.ask(&request{op: opSetlk, thread: th.id}) }
+
+// touchNeighbour takes the cluster lock for another file.
+func touchNeighbour(th *thread) {
+	th.allowed = answers{}
+	th.enterLock(format.LockWrite, false)
+	th.Release(theLock, format.LockWrite, 0)
 }

@@ -2,7 +2,11 @@
 
 package coherence
 
-import "scoutfs/format"
+import (
+	"syscall"
+
+	"scoutfs/format"
+)
 
 // Write is a WRITE request that is not writeback.
 type Write struct {
@@ -11,27 +15,87 @@ type Write struct {
 	Off, N int64 // bytes; for an append, Off is the end of the file as the kernel knows it
 	Bypass bool  // the data bypasses the kernel's pages
 	Append bool  // the data goes to the end that the file has in the cluster
+	Direct bool  // the program has asked for O_DIRECT
+	Lent   bool  // the data is in pages that the kernel has lent, and the daemon cannot read it
 }
 
-// BeginWrite notes a WRITE, before it asks for the cluster lock.
+// part returns the bytes of a write that lie in x, and their offset in the file.
+func (w Write) part(data []byte, x byteRange) ([]byte, int64) {
+	from, to := max(w.Off, x.from), min(w.Off+w.N, x.to)
+	if from >= to {
+		return nil, 0
+	}
+	return data[from-w.Off : to-w.Off], from
+}
+
+// Stored is the result of a write to the volume.
+type Stored struct {
+	N       int    // bytes that were written
+	Size    uint64 // of the file afterwards
+	Err     error
+	Repeats bool // the kernel gets no reply, since the request will be served again
+}
+
+// Write serves a WRITE, with the memory of t. size reads the size of the file, and store writes
+// data to it. Afterwards the kernel has no page and no size that the write has made wrong.
+func (k *Cache) Write(t *Transfer, w Write, data []byte, size func() (uint64, error), store func() Stored) Stored {
+	var s Stored
+	k.BeginWrite(t, w)
+	switch {
+	case !w.Bypass && !w.Lent && k.transfers.mayBeCleared(w, data):
+		refusedWrites.Add(1)
+		s.Err = syscall.EINTR
+	case !t.append || k.awaitPrevious(t, size):
+		s = k.store(t, w, data, store)
+	}
+	failed := int64(s.N) < w.N && !s.Repeats
+	if failed {
+		k.refuseLaterParts(t)
+	}
+	t.End()
+	if failed && (w.Direct || w.Bypass) {
+		// After an asynchronous write beyond the end has failed, the kernel truncates the file to the
+		// size that it knows. That would remove what another mount has written since.
+		if n, err := size(); err == nil {
+			k.conn.Grow(w.Ino, n)
+		}
+	}
+	k.correctEnd(w, s.N, s.Size)
+	return s
+}
+
+// store is the part of [Cache.Write] that runs when it is the turn of t.
+func (k *Cache) store(t *Transfer, w Write, data []byte, store func() Stored) Stored {
+	if w.Bypass { // a stat must not clear these bytes after they have been read into a page
+		k.awaitStats(w.Ino, clearWait, func(x *ownStat) bool { return x.clears.to > w.Off })
+	}
+	// As on other file systems, a program with O_DIRECT has to keep its writes apart from mappings.
+	protected := w.Bypass && !w.Direct && !w.Lent
+	if protected && !w.Append {
+		k.protect(t, w.Off, data)
+	}
+	s := store()
+	if protected && w.Append && s.N > 0 { // its offset is known only now
+		k.protect(t, int64(s.Size)-int64(s.N), data[:s.N])
+	}
+	k.written(t, s.N, s.Size)
+	if protected && s.N > 0 && k.settle(t, s.Size) { // the protection must outlast the writeback
+		k.conn.SyncPages([]format.Ino{w.Ino})
+	}
+	return s
+}
+
+// BeginWrite notes a WRITE, before it asks for the cluster lock. Only a direct write that the
+// transport submits itself needs to call it.
 func (k *Cache) BeginWrite(t *Transfer, w Write) {
 	*t = Transfer{ino: w.Ino, tid: w.Thread, write: true, bypass: w.Bypass, append: w.Bypass && w.Append}
 	k.NoteLoss(w.Ino)
-	if t.append && k.conn.KeepsDropped() {
-		k.appended.set(w.Ino, true)
-	}
 	k.transfers.begin(t, w.Off, w.N)
 }
 
-// AwaitTurn precedes the write to the file. An append waits here for its earlier parts. size reads
-// the size of the file. If the result is false, nothing may be written, and [Cache.Failed] follows.
-func (k *Cache) AwaitTurn(t *Transfer, size func() (uint64, error)) bool {
-	return !t.append || k.awaitPrevious(t, size)
-}
-
-// Written follows the write of n bytes, after which the file has size bytes. It drops the pages
-// that the kernel may have read before the data was in the file. [Transfer.End] follows.
-func (k *Cache) Written(t *Transfer, n int, size uint64) {
+// written follows the write of n bytes, after which the file has size bytes. It drops the pages
+// that the kernel may have read before the data was in the file.
+func (k *Cache) written(t *Transfer, n int, size uint64) {
 	off := t.off
 	if t.append && n > 0 {
 		k.appendEnds.set(t.ino, appendEnd{off: off + int64(n)})
@@ -46,15 +110,7 @@ func (k *Cache) Written(t *Transfer, n int, size uint64) {
 		k.tryInvalidate(t.ino, before)
 	}
 	if during.to > 0 {
-		k.dropStale(t.ino, during)
-	}
-}
-
-func (k *Cache) dropStale(ino format.Ino, x byteRange) {
-	k.invalidatePages(ino, x)
-	k.threads.AwaitReaders(ino) // a thread that already has such a page uses the size that is known then
-	if k.conn.KeepsDropped() {
-		k.awaitSleepers(ino)
+		k.invalidatePages(t.ino, during)
 	}
 }
 
@@ -71,18 +127,18 @@ func (k *Cache) HasStalePages(t *Transfer) bool {
 	return during.to > 0 || before.to > 0 || k.MayHavePages(t.ino)
 }
 
-// DropStalePages is [Cache.Written] for a direct write that the transport has submitted itself.
+// DropStalePages is the last step of a direct write that the transport has submitted itself.
 func (k *Cache) DropStalePages(t *Transfer) {
 	if k.HasStalePages(t) {
 		k.dropBypassed(t.ino, byteRange{t.from, t.to})
 	}
 }
 
-// CorrectEnd precedes the reply to a write of n bytes, after which the file has size bytes. If an
+// correctEnd precedes the reply to a write of n bytes, after which the file has size bytes. If an
 // append did not go where the kernel expected, its pages there are wrong, and its size is too
 // small. It would learn the size from the next GETATTR, but ignores the reply if another mount
 // appends meanwhile, and the application would not find its own data.
-func (k *Cache) CorrectEnd(w Write, n int, size uint64) {
+func (k *Cache) correctEnd(w Write, n int, size uint64) {
 	if n == 0 || !w.Append || int64(size)-int64(n) == w.Off {
 		return
 	}

@@ -7,7 +7,7 @@ import "testing"
 // A direct write has to drop pages that were read while the device had it.
 func TestDirectWriteNoticesReads(t *testing.T) {
 	k := &Cache{conn: newKernel{}}
-	k.OpenWriter(5)
+	k.OpenWriter(5, true)
 	var write, other, same Transfer
 	k.BeginWrite(&write, Write{Ino: 5, N: pageSize, Bypass: true})
 	k.BeginRead(&other, Read{Ino: 5, Off: pageSize, N: pageSize})

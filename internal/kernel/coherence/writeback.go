@@ -49,9 +49,9 @@ func (k *Cache) BeginWriteback(ino format.Ino, off int64, data []byte) (end func
 	}
 }
 
-// Protect keeps writeback from undoing a write of data at off, until [Transfer.End]. It waits for
+// protect keeps writeback from undoing a write of data at off, until [Transfer.End]. It waits for
 // writeback of these bytes that has begun.
-func (k *Cache) Protect(t *Transfer, off int64, data []byte) {
+func (k *Cache) protect(t *Transfer, off int64, data []byte) {
 	var earlier []chan struct{}
 	s := t.shard
 	s.mu.Lock()
@@ -67,13 +67,13 @@ func (k *Cache) Protect(t *Transfer, off int64, data []byte) {
 	}
 }
 
-// Settle follows [Cache.Written] for a protected write, after which the file has size bytes. It
+// settle follows [Cache.written] for a protected write, after which the file has size bytes. It
 // reports whether mappings store to the file. The caller then waits for the writeback of the
 // dropped pages.
 //
 // Writeback also clears a page behind the kernel's size, which grows only when the writing thread
 // continues. So the kernel gets the new size now, and the page is dropped once more.
-func (k *Cache) Settle(t *Transfer, size uint64) (mapped bool) {
+func (k *Cache) settle(t *Transfer, size uint64) (mapped bool) {
 	t.shard.mu.Lock()
 	mapped = t.shard.written[t.ino].mapped
 	t.shard.mu.Unlock()

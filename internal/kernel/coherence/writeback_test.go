@@ -14,7 +14,7 @@ import (
 func TestProtect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var k Cache
-		k.Init(nil, nil, Goroutines{})
+		k.Init(nil, Goroutines{})
 		writeBack := func(ino format.Ino, off int64, want string) (end func()) {
 			data := []byte("....")
 			if end = k.BeginWriteback(ino, off, data); string(data) != want {
@@ -29,7 +29,7 @@ func TestProtect(t *testing.T) {
 
 		w, began := new(Transfer), time.Now()
 		k.BeginWrite(w, Write{Ino: theFile, Off: 2, N: 3, Bypass: true})
-		k.Protect(w, 2, []byte("abc"))
+		k.protect(w, 2, []byte("abc"))
 		if time.Since(began) != time.Minute {
 			t.Errorf("the write has waited for %v", time.Since(began))
 		}

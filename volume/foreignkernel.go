@@ -58,35 +58,27 @@ type namingKernel interface {
 	InvalidateGroupNames(ino format.Ino)
 }
 
-// guardedKernel is a [GrowingKernel] that guards requests against changes of their inodes.
-type guardedKernel interface {
-	GrowPending(p *coherence.PendingSize)
-	MayClear(e coherence.NewEnd)
-	Changed(c coherence.Change)
-}
-
-// kernelAdapter is the one place that asks a [KernelCache] for its optional methods. It implements
-// [coherence.Kernel]. A field is nil if the cache lacks that interface.
+// kernelAdapter makes a [coherence.Kernel] of a [KernelCache] that another program has written. A
+// field is nil if the cache lacks that interface.
 type kernelAdapter struct {
 	KernelCache
+	wrapped coherence.Kernel // of our own cache, if this one embeds it
 	growing GrowingKernel
 	sizing  SizingKernel
 	syncing SyncingKernel
 	ranges  RangeKernel
 	pausing PausingKernel
 	naming  namingKernel
-	guarded guardedKernel
 }
 
-func adaptKernel(k KernelCache) *kernelAdapter {
-	a := &kernelAdapter{KernelCache: k}
+func adaptKernel(k KernelCache, wrapped coherence.Kernel) *kernelAdapter {
+	a := &kernelAdapter{KernelCache: k, wrapped: wrapped}
 	a.growing, _ = k.(GrowingKernel)
 	a.sizing, _ = k.(SizingKernel)
 	a.syncing, _ = k.(SyncingKernel)
 	a.ranges, _ = k.(RangeKernel)
 	a.pausing, _ = k.(PausingKernel)
 	a.naming, _ = k.(namingKernel)
-	a.guarded, _ = k.(guardedKernel)
 	return a
 }
 
@@ -105,9 +97,32 @@ func (a *kernelAdapter) InvalidateGroupNames(ino format.Ino) {
 }
 
 func (a *kernelAdapter) Changed(c coherence.Change) {
-	if a.guarded != nil {
-		a.guarded.Changed(c)
+	if a.wrapped != nil {
+		a.wrapped.Changed(c)
 	}
+}
+
+func (a *kernelAdapter) AskBeforeWrite(ino format.Ino) {
+	if a.wrapped != nil {
+		a.wrapped.AskBeforeWrite(ino)
+	}
+}
+
+func (a *kernelAdapter) Correct(c coherence.Correction) coherence.Corrected {
+	if a.wrapped != nil {
+		return a.wrapped.Correct(c)
+	}
+	if a.sizing == nil || !c.ForRead {
+		return coherence.Corrected{}
+	}
+	size := func() uint64 {
+		f, err := c.Inode()
+		if err != nil {
+			return maxFileSize
+		}
+		return f.Size
+	}
+	return coherence.Corrected{Lasts: a.sizing.Shrink(c.Ino, c.Thread, size, func() {})}
 }
 
 func (a *kernelAdapter) SyncPages(inos []format.Ino) {
@@ -138,21 +153,11 @@ func (a *kernelAdapter) Sizing() coherence.Sizing {
 // The rules call the following methods only if Sizing allows it.
 
 func (a *kernelAdapter) GrowPending(p *coherence.PendingSize) {
-	if a.guarded != nil {
-		a.guarded.GrowPending(p)
+	if a.wrapped != nil {
+		a.wrapped.GrowPending(p)
 	} else {
 		a.growing.Grow(p.Ino, p.Take())
 	}
 }
 
 func (a *kernelAdapter) GrowUnlocked(ino format.Ino, size uint64) { a.sizing.GrowUnlocked(ino, size) }
-
-func (a *kernelAdapter) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool {
-	return a.sizing.Shrink(ino, thread, size, tooLong)
-}
-
-func (a *kernelAdapter) MayClear(e coherence.NewEnd) {
-	if a.guarded != nil {
-		a.guarded.MayClear(e)
-	}
-}

@@ -1,0 +1,107 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"sync/atomic"
+	"time"
+
+	"scoutfs/internal/disk/formatext"
+)
+
+// Limit is a duration after which a rule stops waiting. It counts how often that happens.
+type Limit struct {
+	time.Duration
+	name    string
+	expired atomic.Uint64
+}
+
+// These are all time limits of the rules. Each comment says what happens when the limit expires.
+var (
+	// The request is answered although the kernel's size is too great, so a read can see zeros.
+	correctWait = newLimit("correction", 3*time.Second)
+	// OwnCallWait is for a call of the daemon on its own mount. The request goes on without it.
+	OwnCallWait = newLimit("own_call", time.Second)
+	// The file may grow while a stat of the daemon is still to clear its last page. A read can then
+	// see zeros until the daemon has dropped that page.
+	clearWait = newLimit("clear", 100*time.Millisecond)
+	// The notification that waits for a page goes on in the background, and the reply overtakes it.
+	pageWait = newLimit("page", time.Second)
+	// The appends to an overlong file count as paused, and the daemon tries a plain stat again.
+	appendPause = newLimit("append_pause", 100*time.Millisecond)
+	// Other mounts get no sizes until the leader answers, so their mappings can give SIGBUS.
+	announceWait = newLimit("announcement", formatext.SizeNewsWait+time.Second)
+
+	// A WRITE that is probably the first part of its append is stored without an earlier one.
+	firstPartWait = newLimit("first_part", 5*time.Millisecond)
+	// The same for a WRITE that is the first part only if a stat has just overtaken it.
+	doubtfulPartWait = newLimit("doubtful_part", 100*time.Millisecond)
+	// A later part of an asynchronous append is stored before an earlier one.
+	laterPartWait = newLimit("later_part", 500*time.Millisecond)
+
+	// A revocation of this age shuts an inode at its next request.
+	openTime = newLimit("open_revocation", time.Second)
+	// A revocation that waits for a thread to take its list begins to serve lookups.
+	stuckTime = newLimit("stuck_reply", 20*time.Millisecond)
+	// It lets the lock go, and the attributes in that list can show until the next attempt.
+	lateTime = newLimit("late_reply", time.Second)
+
+	// The records of recent changes of sizes may go, if their room is needed. A thread that has not
+	// returned from such a change by then can leave a reader zeros.
+	recentTime = newLimit("recent_sizes", 2*correctWait.Duration)
+)
+
+// These are the pauses between two looks at what the kernel does not report. They decide nothing.
+const (
+	kernelPoll = 50 * time.Microsecond // at the copy of an inode, and at writes
+	firstPoll  = 20 * time.Microsecond // the first of pauses that grow
+	lastPoll   = 16 * time.Millisecond // the last of them
+	// PagePoll is for a notification that waits for a page.
+	PagePoll = time.Millisecond
+)
+
+var limits []*Limit
+
+func newLimit(name string, d time.Duration) *Limit {
+	l := &Limit{Duration: d, name: name}
+	limits = append(limits, l)
+	return l
+}
+
+// Expire counts an expiry.
+func (l *Limit) Expire() { l.expired.Add(1) }
+
+// IsOver reports whether a wait has reached the limit, and counts that.
+func (l *Limit) IsOver(began time.Time) bool {
+	over := time.Since(began) >= l.Duration
+	if over {
+		l.Expire()
+	}
+	return over
+}
+
+// await reports whether done is closed within the limit.
+func (l *Limit) await(tasks Tasks, done <-chan struct{}) bool {
+	tasks.Wait(l.Duration, done, nil)
+	closed := isClosed(done)
+	if !closed {
+		l.Expire()
+	}
+	return closed
+}
+
+// These count the results that no time limit stands for.
+var refusedWrites, abandonedCorrections atomic.Uint64
+
+// Counters returns the counters of the rules by name. They are those of the process, which serves
+// one mount.
+func Counters() map[string]uint64 {
+	all := map[string]uint64{
+		"kernel_write_refused":        refusedWrites.Load(),
+		"kernel_correction_abandoned": abandonedCorrections.Load(),
+	}
+	for _, l := range limits {
+		all["kernel_"+l.name+"_expired"] = l.expired.Load()
+	}
+	return all
+}

@@ -1,0 +1,56 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package kernelcache
+
+import (
+	"scoutfs/format"
+	"scoutfs/internal/kernel/coherence"
+)
+
+// DroppedRecently is true at least if pages of an inode were dropped a moment ago.
+//
+// Deprecated: use WasInvalidated.
+func (k *Cache) DroppedRecently(ino format.Ino) bool { return k.WasInvalidated(ino) }
+
+// GrowPending is [Cache.Grow] for a size that a truncation can lower meanwhile.
+//
+// Deprecated: package volume calls the rules itself.
+func (k *Cache) GrowPending(p *coherence.PendingSize) { k.rules.GrowPending(p) }
+
+// Changed follows a change that an earlier reply could hide.
+//
+// Deprecated: package volume calls the rules itself.
+func (k *Cache) Changed(c coherence.Change) { k.rules.Changed(c) }
+
+// MayClear does nothing.
+//
+// Deprecated: only the daemon's own stat changes the kernel's size.
+func (k *Cache) MayClear(coherence.NewEnd) {}
+
+// Shrink implements [volume.SizingKernel]. Its GETATTR does not reach the volume, so it has no need
+// to call tooLong.
+//
+// Deprecated: package volume calls the rules itself.
+func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool {
+	file, ok := (*connection)(k).Open(ino, 0)
+	if !ok {
+		return false
+	}
+	defer file.Close()
+	shrunk := func() (coherence.Inode, error) {
+		in, err := file.Cached()
+		in.Size = size()
+		return in, err
+	}
+	return k.rules.Correct(coherence.Correction{Ino: ino, Thread: thread, ForRead: true, Inode: shrunk}).Lasts
+}
+
+// Grown is [Cache.Grow]; the last byte is not needed.
+//
+// Deprecated: use Grow.
+func (k *Cache) Grown(ino format.Ino, size uint64, _ []byte) { k.Grow(ino, size) }
+
+// Sized does nothing.
+//
+// Deprecated: use Files.
+func (k *Cache) Sized(ino format.Ino, thread uint32) {}
