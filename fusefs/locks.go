@@ -153,8 +153,8 @@ func (f *FS) setLock(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Stat
 		_, status = f.lockCalls.await(cancel, in.Unique, start(false))
 	}
 	if status.Ok() && in.Lk.Typ != syscall.F_UNLCK && f.rules != nil {
-		// Some calls go by the kernel's copy without asking, and must see what the last holder did. The
-		// lock is granted in any case: the next call on the file meets the same error.
+		// Some calls go by the kernel's copy without asking, and must see what the last holder did.
+		// The lock is granted in any case: the next call on the file meets the same error.
 		_ = f.confirm(f.caller(&in.InHeader, cancel), Ino(in.NodeId), &asForStat)
 		f.rules.AwaitStats(Ino(in.NodeId))
 	}

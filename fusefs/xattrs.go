@@ -18,12 +18,6 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 		return 0, fuse.ENOTSUP
 	}
 	f.noteLayer(int32(h.Pid), attr)
-	if f.rules != nil && attr == "security.capability" {
-		confirm := func() error { return f.confirm(f.caller(h, cancel), Ino(h.NodeId), &asForRead) }
-		if err := f.rules.BeforeWrite(Ino(h.NodeId), int32(h.Pid), confirm); err != nil {
-			return 0, f.errno(err)
-		}
-	}
 	c := f.caller(h, cancel)
 	if err := f.checkXattr(&c, Ino(h.NodeId), attr, unix.R_OK); err != nil {
 		return 0, f.errno(err)
@@ -33,7 +27,15 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 		n, err := f.opts.Getxattr(&c, Ino(h.NodeId), attr, dest)
 		return uint32(n), f.errno(err)
 	}
-	n, err := f.vol.Getxattr(&c, Ino(h.NodeId), attr, dest)
+	var n int
+	var err error
+	read := func() { n, err = f.vol.Getxattr(&c, Ino(h.NodeId), attr, dest) }
+	confirm := func() error { return f.confirm(c, Ino(h.NodeId), &asForRead) }
+	if f.rules == nil || attr != "security.capability" {
+		read()
+	} else if err := f.rules.BeforeWrite(Ino(h.NodeId), c.PID, read, confirm); err != nil {
+		return 0, f.errno(err)
+	}
 	return uint32(n), f.errno(err)
 }
 

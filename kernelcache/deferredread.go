@@ -11,15 +11,13 @@ import (
 
 	"scoutfs/fuseconn"
 	"scoutfs/internal/kernel/callers"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/volume"
 )
 
 const (
-	runCheck   = time.Millisecond       // after which a running thread is checked again, since it may be about to wait
-	maxRuns    = 1000                   // how many such checks there are before the thread counts as waiting
-	firstCheck = 200 * time.Millisecond // after which a waiting thread is checked again
-	lastCheck  = time.Minute            // the longest pause between two checks, which take some 50 us each
-	checkScale = 4                      // how many times longer than the previous pause the next one is
+	maxRuns    = 1000 // how many checks find a thread running before it counts as waiting
+	checkScale = 4    // how many times longer than the previous pause the next one is
 )
 
 // deferredRead is a READ that waits for offline data. Thousands may wait for hours, so none has a
@@ -89,7 +87,7 @@ func (r *deferredReads) add(unique uint64, d *deferredRead) {
 	r.n.Store(int32(len(r.m)))
 	r.mu.Unlock()
 	if d.thread != nil {
-		d.timer = time.AfterFunc(lastCheck, d.queueCheck)
+		d.timer = time.AfterFunc(coherence.LastReaderPoll, d.queueCheck)
 		d.queueCheck()
 	} else {
 		d.wait.List()
@@ -153,10 +151,10 @@ func (d *deferredRead) check() {
 	switch {
 	case state == threadRuns && d.runs < maxRuns:
 		d.runs++
-		d.timer.Reset(runCheck)
+		d.timer.Reset(coherence.PagePoll)
 	case state != threadElsewhere:
 		d.wait.List()
-		d.runs, d.pause = 0, min(max(checkScale*d.pause, firstCheck), lastCheck)
+		d.runs, d.pause = 0, min(max(checkScale*d.pause, coherence.FirstReaderPoll), coherence.LastReaderPoll)
 		d.timer.Reset(d.pause)
 	case d.wait.Cancel():
 		d.end(syscall.EAGAIN)
@@ -171,7 +169,7 @@ const maxRevokedReads = 256
 // its thread.
 func (d *deferredRead) crowdsOutWriteback(state threadState) bool {
 	return d.wait.IsBrief() && d.all.brief.Load() >= maxRevokedReads && d.thread.isReadAhead(state,
-		d.pause > firstCheck)
+		d.pause > coherence.FirstReaderPoll)
 }
 
 func (d *deferredRead) hasEnded() bool {

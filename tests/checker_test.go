@@ -45,6 +45,8 @@ type checker struct {
 	atEnd   []func()
 
 	reads, writes atomic.Int64
+	sized         atomic.Int64 // reads of a file whose size keeps changing
+	overlapping   atomic.Int64 // those of them that ran during a change
 
 	mu    sync.Mutex
 	found map[string]int
@@ -159,6 +161,10 @@ func (c *checker) read(m, fd int, buf []byte, off int64, changed func() bool) (n
 	n, err := unix.Pread(fd, buf, off)
 	if !c.ok("read", err) {
 		return 0, false
+	}
+	c.sized.Add(1)
+	if changed() {
+		c.overlapping.Add(1)
 	}
 	at := bytes.IndexByte(buf[:n], 0)
 	if at < 0 {

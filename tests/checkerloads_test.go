@@ -30,6 +30,7 @@ var workloads = []struct {
 	{"extend-new", oldSize, func(c *checker) { c.appends(1, unix.O_EXCL) }},
 	{"truncate", falseZeros, func(c *checker) { c.truncations(0, 0) }},
 	{"truncate-new", falseZeros, func(c *checker) { c.truncations(unix.O_EXCL, 0) }},
+	{"truncate-far", falseZeros, func(c *checker) { c.truncations(0, 1) }},
 	{"truncate-log", falseZeros, func(c *checker) { c.truncations(unix.O_APPEND, 1) }},
 	{"overwrite", oldData, func(c *checker) { c.overwrites(false) }},
 	{"store", oldData, func(c *checker) { c.overwrites(true) }},

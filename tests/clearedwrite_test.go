@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -96,6 +97,38 @@ func TestWriteAfterCutElsewhere(t *testing.T) {
 		})
 	}
 	t.Logf("campaign: %d writes after a truncation on another mount", rounds*len(writeCalls))
+}
+
+// TestWriteDuringCutElsewhere: a write that races with such a truncation stores its bytes, or
+// fails. Its handle is from the time when the mount was alone.
+func TestWriteDuringCutElsewhere(t *testing.T) {
+	near := newVolume(t).mount()
+	fd, page := int(openLog(t, near.on("f"), os.O_RDWR|os.O_CREATE).Fd()), bytes.Repeat([]byte{'x'}, pageSize)
+	noError(t, "fill", pwrite(fd, page, 0))
+	far := openLog(t, near.furtherMount().mount().on("f"), os.O_RDWR|os.O_APPEND) // so it reads no pages
+	defer keepDoing(func() bool {
+		time.Sleep(50 * time.Microsecond)
+		learn(fd)
+		_, err := unix.Pread(fd, make([]byte, 10), 0)
+		return noError(t, "read", err)
+	})()
+	rounds, refused := 5*number(t, "SCOUTFS_ROUNDS", 8), 0
+	for round := range rounds {
+		var wg sync.WaitGroup
+		wg.Go(func() { noError(t, "truncate", far.Truncate(100)) })
+		time.Sleep(time.Duration(round%40) * 100 * time.Microsecond)
+		if _, err := unix.Pwrite(fd, page, 0); err == unix.EINTR {
+			refused++
+		} else {
+			noError(t, "write", err)
+		}
+		wg.Wait()
+		got := make([]byte, pageSize)
+		if n, _ := far.ReadAt(got, 0); n < 100 || !bytes.Equal(got[:n], page[:n]) {
+			t.Fatalf("round %d: %d bytes with %d zeros", round, n, bytes.Count(got[:n], []byte{0}))
+		}
+	}
+	t.Logf("campaign: %d writes during a truncation on another mount, %d with EINTR", rounds, refused)
 }
 
 // A copy of true zeros is not taken for a cleared write if no other call runs beside it.

@@ -27,7 +27,7 @@ func TestExactBytes(t *testing.T) {
 }
 
 // checked is what the runs of a workload have counted.
-type checked struct{ reads, writes, racing, violations int64 }
+type checked struct{ reads, sized, overlapping, writes, racing, violations int64 }
 
 func checkBytes(t *testing.T, option string) {
 	reads, chosen := int64(number(t, "SCOUTFS_READS", 0)), regexp.MustCompile(os.Getenv("WORKLOADS"))
@@ -70,8 +70,12 @@ func checkBytes(t *testing.T, option string) {
 	for _, name := range slices.Sorted(maps.Keys(each)) {
 		t.Logf("%s: %+v", name, *each[name])
 	}
-	t.Logf("campaign: %s: %d reads, %d writes, %d reads with %s, %d other violations",
-		option, all.reads, all.writes, all.racing, racingZeros, all.violations)
+	t.Logf("campaign: %s: %d reads, %d of files whose size changes, %d during a change, %d with %s; "+
+		"%d writes, %d other violations",
+		option, all.reads, all.sized, all.overlapping, all.racing, racingZeros, all.writes, all.violations)
+	if allowed := max(1, all.sized/1e6); all.racing > allowed && !emulated {
+		t.Errorf("%d reads with %s, want at most %d", all.racing, racingZeros, allowed)
+	}
 }
 
 // keepStalling stops the daemon for a third of the time, as an overloaded host would.
@@ -99,7 +103,12 @@ func judge(t *testing.T, c *checker, option string, sums ...*checked) {
 		report("%s: %s: %d times; first: %s", c.name, kind, n, c.first[kind])
 	}
 	for _, s := range sums {
-		*s = checked{s.reads + c.reads.Load(), s.writes + c.writes.Load(), s.racing + racing, s.violations + others}
+		s.reads += c.reads.Load()
+		s.sized += c.sized.Load()
+		s.overlapping += c.overlapping.Load()
+		s.writes += c.writes.Load()
+		s.racing += racing
+		s.violations += others
 	}
 }
 

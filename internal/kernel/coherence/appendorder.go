@@ -34,8 +34,8 @@ func (k *Cache) NoteSize(ino format.Ino, size uint64) {
 	}
 }
 
-// refuseLaterParts precedes the end of a WRITE whose reply is an error or a short count. The kernel ends the
-// call's count there, so the later parts of an append must stay out of the file.
+// refuseLaterParts precedes the end of a WRITE whose reply is an error or a short count. The kernel
+// ends the call's count there, so the later parts of an append must stay out of the file.
 func (k *Cache) refuseLaterParts(t *Transfer) {
 	if t.append {
 		k.appendEnds.update(t.ino, func(x appendEnd) appendEnd {

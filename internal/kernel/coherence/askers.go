@@ -12,7 +12,8 @@ import (
 // After most changes the kernel only marks its attributes as invalid, and leaves their version. A
 // thread that takes an older reply afterwards makes them valid again, and so hides the change. A
 // notification raises the version, but costs the next call a GETATTR. So a change sends one only if
-// another thread has had a reply since the last one. See doc/design/locking.md#changes-beside-a-stat.
+// another thread has had a reply since the last one. See
+// doc/design/locking.md#changes-beside-a-stat.
 
 // Asker is a thread whose request gets attributes in its reply.
 type Asker struct {

@@ -41,7 +41,8 @@ type File interface {
 	// pages at the end.
 	Stat(answer func(Inode) (Inode, bool))
 	// StatLocked makes the kernel send an ordinary GETATTR under its lock of the inode, which each
-	// write holds. It does so only if the attributes are invalid, and calls locked when that arrives.
+	// write holds. It does so only if the attributes are invalid, and calls locked when that
+	// arrives.
 	StatLocked(locked func())
 	// Hold keeps the file open for one more call of Close.
 	Hold()

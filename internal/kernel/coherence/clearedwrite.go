@@ -63,12 +63,17 @@ func (k *Cache) AskBeforeWrite(ino format.Ino) {
 	OwnCallWait.await(k.tasks, returned)
 }
 
-// BeforeWrite precedes the reply to a thread that has asked for the capabilities of a file.
+// BeforeWrite serves a thread that has asked for the capabilities of a file. read reads them, and
 // confirm reads the attributes as for the GETATTR of a read.
-func (k *Cache) BeforeWrite(ino format.Ino, thread int32, confirm func() error) error {
+func (k *Cache) BeforeWrite(ino format.Ino, thread int32, read func(), confirm func() error) error {
 	if !k.transfers.isBuffered(ino) {
+		read()
 		return nil
 	}
+	if err := confirm(); err != nil { // it takes the write lock, which saves an upgrade
+		return err
+	}
+	read() // it waits for the end of a revocation, so the size may be another one now
 	if err := confirm(); err != nil {
 		return err
 	}

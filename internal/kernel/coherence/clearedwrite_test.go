@@ -29,7 +29,7 @@ func TestClearedWrite(t *testing.T) {
 				case "r":
 					k.transfers.endStat(own)
 				case "a", "b":
-					_ = k.BeforeWrite(theFile, thread, func() error { return nil })
+					_ = k.BeforeWrite(theFile, thread, func() {}, func() error { return nil })
 				default:
 					data := []byte(strings.ReplaceAll(step[1:5], "0", "\x00"))
 					store := func() Stored { return Stored{N: 4, Size: 4} }

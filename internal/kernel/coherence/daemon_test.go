@@ -136,7 +136,11 @@ func (m *mount) serve(q *request) {
 		q.failed = !ok
 		m.reply(q)
 	case opGetxattr:
-		_ = m.cache.BeforeWrite(theFile, q.thread, func() error {
+		read := func() {
+			m.enterLock(format.LockRead, false)
+			m.rules.Release(theLock, theFile, format.LockRead, 0)
+		}
+		_ = m.cache.BeforeWrite(theFile, q.thread, read, func() error {
 			m.rules.Release(theLock, theFile, m.confirm(q, true), 0)
 			return nil
 		})

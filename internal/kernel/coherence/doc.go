@@ -43,8 +43,9 @@
 //   - Greater sizes (announce.go, growth.go, sizes.go). The kernel may ignore the size in a reply,
 //     and asks for none before a page fault. So a notification raises its size before a call that
 //     adds a page returns on another mount, and before a reply on which a read or a mapping relies.
-//   - Smaller sizes, modes and owners (doubt.go, ownstat.go). Only a reply can bring them. So before
-//     it answers about an inode whose copy in the kernel may be wrong, the daemon calls stat itself.
+//   - Smaller sizes, modes and owners (doubt.go, ownstat.go). Only a reply can bring them. So
+//     before it answers about an inode whose copy in the kernel may be wrong, the daemon calls stat
+//     itself.
 //   - Cleared pages (clearedwrite.go). That stat clears the end of a page, so writes wait for it.
 //   - Appends (appendorder.go). The WRITEs of one append go to the end that the file has in the
 //     cluster, in the order of their offsets.

@@ -56,8 +56,10 @@ const (
 	kernelPoll = 50 * time.Microsecond // at the copy of an inode, and at writes
 	firstPoll  = 20 * time.Microsecond // the first of pauses that grow
 	lastPoll   = 16 * time.Millisecond // the last of them
-	// PagePoll is for a notification that waits for a page.
+	// PagePoll is for a notification or a reader that may be about to wait for a page.
 	PagePoll = time.Millisecond
+	// FirstReaderPoll and LastReaderPoll bound the growing pauses for a reader of offline data.
+	FirstReaderPoll, LastReaderPoll = 200 * time.Millisecond, time.Minute
 )
 
 var limits []*Limit

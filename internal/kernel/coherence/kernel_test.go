@@ -366,7 +366,6 @@ func (m *mount) write(thread int32, off, n int, value uint8) (ok bool) {
 	}
 	m.unstable = off+n > m.size
 	q := &request{op: opWrite, thread: thread, off: off, n: n, inPage: true}
-	m.w.stuckWrite = m.w.stuckWrite || m.unstable && m.size > m.w.file.size && m.pages[off/pageCells].locked
 	p := m.awaitPage(off / pageCells)
 	p.present, p.locked = true, true
 	m.w.sleep("writeback", func() bool { return !p.writeback })

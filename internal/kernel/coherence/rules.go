@@ -32,8 +32,8 @@ type Kernel interface {
 	Prune(inos []format.Ino)
 	// Prunes reports whether Prune works. Then the inodes that the kernel refers to are in use.
 	Prunes() bool
-	// Correct gives the kernel the mode and the owner of an inode, and lowers its size if that is too
-	// great. The caller holds the cluster lock.
+	// Correct gives the kernel the mode and the owner of an inode, and lowers its size if that is
+	// too great. The caller holds the cluster lock.
 	Correct(c Correction) Corrected
 	// AskBeforeWrite makes the next buffered write to a file call [Cache.BeforeWrite].
 	AskBeforeWrite(ino format.Ino)

@@ -4,7 +4,6 @@ package coherence
 
 import (
 	"math/rand/v2"
-	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -130,9 +129,7 @@ func (w *world) sample(generate generator, seed uint64, trace *strings.Builder) 
 	w.failf("the threads do not finish")
 }
 
-var stallOrZeros = regexp.MustCompile("do not finish|deadlock|zeros")
-
-// TestRandomOrders counts the two results of another mount's truncation that
+// TestRandomOrders counts the pages that are cleared late after another mount's truncation, which
 // doc/design/locking.md#what-the-page-cache-cannot-promise describes, and fails on all other
 // violations.
 func TestRandomOrders(t *testing.T) {
@@ -141,7 +138,7 @@ func TestRandomOrders(t *testing.T) {
 	if *campaign {
 		orders = 50_000
 	}
-	var sampled, lateClears, stuckWrites int
+	var sampled, lateClears int
 	for _, g := range generators {
 		t.Run(g.name, func(t *testing.T) {
 			first := testenv.Seed(t)
@@ -154,8 +151,6 @@ func TestRandomOrders(t *testing.T) {
 					case w.wrong == "":
 					case w.clearedLate && strings.Contains(w.wrong, "zeros"):
 						lateClears++
-					case w.stuckWrite && stallOrZeros.MatchString(w.wrong):
-						stuckWrites++
 					default:
 						var trace strings.Builder
 						w.sample(g.make, first+i, &trace)
@@ -165,6 +160,6 @@ func TestRandomOrders(t *testing.T) {
 			})
 		})
 	}
-	t.Logf("campaign: %d random orders, %d with a page cleared late, %d with a write that keeps an old size",
-		sampled, lateClears, stuckWrites)
+	t.Logf("campaign: %d random orders, %d with a page cleared late",
+		sampled, lateClears)
 }

@@ -126,7 +126,6 @@ type world struct {
 	running  int  // threads that do not loop
 	granting bool // the server works on a request
 
-	stuckWrite  bool // an extending write has waited for a page while the kernel's size was too great
 	clearedLate bool // the file has grown while a stat was about to clear the page behind its old end
 
 	file     file    // on the devices
@@ -142,7 +141,7 @@ func (w *world) begin(sc *scenario, trace *strings.Builder) {
 		return mix(0, a.size, b.size, a.mode, b.mode, w.file.size, len(w.tasks), flags(a.known, b.known))
 	}
 	w.scenario, w.threads, w.running, w.granting, w.changing = sc, w.threads[:0], 0, false, 0
-	w.file, w.possible, w.clearedLate, w.stuckWrite = file{}, answers{}, false, false
+	w.file, w.possible, w.clearedLate = file{}, answers{}, false
 	w.file.write(0, sc.size, oldData)
 	w.truth = w.file
 	w.possible.add(&w.truth)

@@ -54,8 +54,8 @@ func (k *Cache) Write(t *Transfer, w Write, data []byte, size func() (uint64, er
 	}
 	t.End()
 	if failed && (w.Direct || w.Bypass) {
-		// After an asynchronous write beyond the end has failed, the kernel truncates the file to the
-		// size that it knows. That would remove what another mount has written since.
+		// After an asynchronous write beyond the end has failed, the kernel truncates the file to
+		// the size that it knows. That would remove what another mount has written since.
 		if n, err := size(); err == nil {
 			k.conn.Grow(w.Ino, n)
 		}
