@@ -15,6 +15,8 @@ import (
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/cluster/slotaddr"
 	"scoutfs/internal/disk/durable"
+	"scoutfs/internal/fence/proof"
+	"scoutfs/internal/fence/stamp"
 )
 
 // ErrNoServer is the error if no slot advertises a running server. It matches
@@ -142,14 +144,24 @@ func EndSlot(dev block.Device, super *format.Super, slot int) error {
 	return nil
 }
 
-// ResetSlot replaces the damaged block of a slot by an empty one. The caller must be sure that
-// the volume is not mounted. Terms continue from those of the other slots.
+// ResetSlot replaces the damaged block of a slot by one without a mount. The caller must be sure
+// that the volume is not mounted. See doc/design/fencing.md#lost-quorum-blocks.
 func ResetSlot(dev block.Device, super *format.Super, slot int) error {
+	if err := proof.BlocksOf(dev, super).DropRequests(); err != nil {
+		return fmt.Errorf("quorum: reset slot %d: %w", slot, err)
+	}
 	buf := block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
 	qb := format.QuorumBlock{Hdr: format.BlockHeader{
 		Magic: format.MagicQuorum, Fsid: super.Hdr.Fsid, Seq: 1, Blkno: format.QuorumBlkno + format.Blkno(slot),
 	}}
+	// A leader writes stamps only after it has recorded FENCE, so a stamp is a copy of that event.
+	if last := (&stamp.Pair{Meta: dev, Fsid: super.Hdr.Fsid}).Latest(); last.Term != 0 {
+		for _, event := range []int{format.QuorumTerm, format.QuorumFence, format.QuorumStop} {
+			qb.WriteNr++
+			qb.Events[event] = format.QuorumEvent{WriteNr: qb.WriteNr, Rid: last.Rid, Term: last.Term}
+		}
+	}
 	if err := writeSlot(dev, buf, &qb, slot, nil); err != nil {
 		return fmt.Errorf("quorum: reset slot %d: %w", slot, err)
 	}

@@ -170,3 +170,12 @@ func (b Blocks) Requests(term format.Term) ([]Request, error) {
 func (b Blocks) SetRequests(term format.Term, list []Request) error {
 	return write(b, RequestsBlkno, uint64(term), list)
 }
+
+// DropRequests removes the requests of a volume that is not mounted.
+func (b Blocks) DropRequests() error {
+	_, list, _ := read[Request](b, RequestsBlkno) // a bad sector shows no request to a follower either
+	if len(list) == 0 {
+		return nil
+	}
+	return b.SetRequests(0, nil)
+}

@@ -51,7 +51,7 @@ func TestOverwrittenWhileMounted(t *testing.T) {
 		c.must(err)
 		c.must(repair.Apply(t.Context(), meta, &r.Plan, mkfs.ByCaller))
 
-		c.term = 0 // the terms were lost with the quorum blocks
+		c.term = 0 // see doc/design/fencing.md#lost-quorum-blocks
 		for i, m := range c.mountAll() {
 			_, err := m.Volume().Lookup(root, 1, fmt.Sprint(i))
 			c.must(err)
