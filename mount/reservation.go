@@ -86,7 +86,23 @@ func (m *Mount) joinReservation() error {
 		return block.Refuse(err, "the volume is reserved, and this host cannot register: %v "+
 			"(check that all paths to the devices work)", err)
 	}
+	// A confirmation has to work when the disks cannot fence, so the mount continues.
+	if err := m.evictAnnounced(); err != nil {
+		m.o.Log.Warn("cannot remove the reservation keys of dead mounts: make sure that their hosts are off or "+
+			"have booted since", "err", err)
+	}
 	return nil
+}
+
+// evictAnnounced removes the keys of the mounts whose deaths are announced. No server asks the
+// disks to fence those, and a host that was declared dead may only be frozen.
+func (m *Mount) evictAnnounced() error {
+	dead, err := proof.BlocksOf(m.dev.meta, &m.super).Dead()
+	if err != nil {
+		return err
+	}
+	isDead := func(k reserve.Key) bool { return slices.Contains(dead, format.Rid(k)) }
+	return m.dev.disks.Evict(reserve.Key(m.rid), isDead)
 }
 
 // checkAlone returns an error that matches [block.ErrBusy] if another mount of this host may be

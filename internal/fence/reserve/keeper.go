@@ -117,6 +117,26 @@ func (p Pair) Join(key Key, dead func(Key) bool) error {
 	return nil
 }
 
+// Evict removes the keys of mounts that count as dead without a fence by the disks. The caller has
+// joined with the key own.
+func (p Pair) Evict(own Key, dead func(Key) bool) error {
+	for _, d := range p {
+		s, err := d.State()
+		if err != nil && !errors.Is(err, ErrUnsupported) {
+			return err
+		}
+		for _, k := range s.distinct() {
+			if !s.IsReserved() || !k.IsMount() || !dead(k) {
+				continue
+			}
+			if err := remove(d, PreemptAbort, own, k); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // CanFence reports whether the disks should be able to fence a mount. It does no I/O.
 func (k *Keeper) CanFence(rid Key) bool {
 	s := k.status.Load()

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/netip"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -137,28 +138,62 @@ func TestNewSlotsBesideClient(t *testing.T) {
 	})
 }
 
-// TestNewSlotsBesideFrozenHosts thaws all other hosts after the change. None of them commits again.
+// TestNewSlotsBesideFrozenHosts thaws all other hosts after the change. None of them commits again,
+// and reserved disks refuse even their late writes.
 func TestNewSlotsBesideFrozenHosts(t *testing.T) {
+	for _, reserved := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &scene{cluster: newCluster(t, seeds(t, 1, 1)[0], 3, 1)}
+			if reserved {
+				s.reserve()
+			}
+			all := s.commitOnEach()
+			time.Sleep(time.Second)
+			s.killAll(all[:1])
+			for _, h := range s.hosts[1:] {
+				h.pause(time.Minute)
+			}
+			time.Sleep(time.Second)
+			_, err := s.moveToSlot(7, devices.SlotChange{AllDead: true})
+			s.must("change", err)
+			m := s.expectWayBack()
+			if reserved {
+				for _, h := range s.hosts[1:] {
+					s.expectRefusal(h)
+				}
+			}
+			time.Sleep(2 * time.Minute)
+			for _, old := range all[1:] {
+				if !isFenced(old) {
+					s.errorf("mount %016x continues", uint64(old.Rid()))
+				}
+			}
+			s.killAll(all[1:])
+			s.expect(m.Volume(), 1, "new")
+			s.closeAll()
+		})
+	}
+}
+
+// Disks that cannot remove the keys of dead hosts do not block the way back.
+func TestNewSlotsWithoutPreemption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &scene{cluster: newCluster(t, seeds(t, 1, 1)[0], 3, 1)}
-		all := s.commitOnEach()
-		time.Sleep(time.Second)
-		s.killAll(all[:1])
-		for _, h := range s.hosts[1:] {
-			h.pause(time.Minute)
-		}
-		time.Sleep(time.Second)
+		s := &scene{cluster: newCluster(t, seeds(t, 1, 1)[0], 3, 0).reserve()}
+		s.killAll(s.commitOnEach())
 		_, err := s.moveToSlot(7, devices.SlotChange{AllDead: true})
 		s.must("change", err)
-		m := s.expectWayBack()
-		time.Sleep(2 * time.Minute)
-		for _, old := range all[1:] {
-			if !isFenced(old) {
-				s.errorf("mount %016x continues", uint64(old.Rid()))
+		var refused atomic.Bool
+		s.disks[dataDisk].ports[s.hosts[0]].SetFault(func(c *reserve.Command) error {
+			if c == nil || c.Op != reserve.PreemptAbort {
+				return nil
 			}
+			refused.Store(true)
+			return syscall.EIO
+		})
+		s.expectWayBack()
+		if !refused.Load() {
+			s.errorf("the mount has not tried to abort the writes of the dead hosts")
 		}
-		s.killAll(all[1:])
-		s.expect(m.Volume(), 1, "new")
 		s.closeAll()
 	})
 }
