@@ -4,8 +4,11 @@ package fenced
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"path/filepath"
 	"regexp"
@@ -17,11 +20,26 @@ import (
 // This file finds a switch that the table gives to two hosts, as after a line was copied. A fence
 // would switch the wrong host off, and confirm the death of a mount that may still write.
 
+// resolver looks up the names of switches.
+type resolver interface {
+	LookupHost(ctx context.Context, name string) ([]string, error)
+}
+
+var (
+	// hostsFile knows only /etc/hosts, because a fence must not wait for a name server.
+	hostsFile resolver = &net.Resolver{
+		PreferGo: true,
+		Dial:     func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported },
+	}
+	// nameServers is for trials. Tests replace it.
+	nameServers resolver = net.DefaultResolver
+)
+
 // checkSwitches fails if two hosts have the same switch.
-func (t *hostTable) checkSwitches() error {
+func (t *hostTable) checkSwitches(ctx context.Context, names resolver) error {
 	owners := make(map[string]powerSwitch)
 	for _, s := range t.Switches {
-		for _, id := range s.identities() {
+		for _, id := range s.identities(ctx, names) {
 			if other, ok := owners[id]; ok && !slices.Contains(t.host(other.Addrs[0]).Addrs, s.Addrs[0]) {
 				return fmt.Errorf("%s, line %d: %v has the same switch as %v in line %d: give each host its own ip= "+
 					"or plug=, or put all addresses of one host on one line", t.Path, s.Line, s.Addrs[0],
@@ -48,7 +66,7 @@ var (
 )
 
 // identities returns a text for each outlet of a line. Other ways to write it give the same text.
-func (s powerSwitch) identities() (list []string) {
+func (s powerSwitch) identities(ctx context.Context, names resolver) (list []string) {
 	target := make(map[string]string)
 	for _, o := range s.options {
 		if !mannerOption.MatchString(o.name) {
@@ -68,18 +86,27 @@ func (s powerSwitch) identities() (list []string) {
 	if target["ip"] == "" || !strings.HasPrefix(filepath.Base(s.Agent), "fence_") {
 		target[""] = strings.TrimPrefix(s.Agent, "/usr/sbin/")
 	}
-	target["ip"] = strings.ToLower(target["ip"])
-	if addr, err := netip.ParseAddr(strings.Trim(target["ip"], "[]")); err == nil {
-		target["ip"] = addr.Unmap().String()
-	}
+	addresses := addressesOf(ctx, names, target["ip"])
 	for plug := range strings.SplitSeq(target["plug"], ",") {
 		if n, err := strconv.Atoi(plug); err == nil {
 			plug = strconv.Itoa(n)
 		}
 		target["plug"] = plug
-		list = append(list, fmt.Sprintf("%q", target)) // in the order of the names
+		for _, address := range addresses {
+			target["ip"] = address
+			list = append(list, fmt.Sprintf("%q", target)) // in the order of the names
+		}
 	}
 	return list
+}
+
+// addressesOf returns the address in an option ip, or its name and all addresses of that name.
+func addressesOf(ctx context.Context, names resolver, ip string) []string {
+	if addr, err := netip.ParseAddr(strings.Trim(ip, "[]")); err == nil {
+		return []string{addr.Unmap().String()}
+	}
+	found, _ := names.LookupHost(ctx, ip) // an unknown name equals only itself
+	return append(found, strings.ToLower(ip))
 }
 
 func (s powerSwitch) has(name string) bool {

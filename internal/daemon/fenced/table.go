@@ -3,6 +3,7 @@
 package fenced
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -79,7 +80,7 @@ func readTable(path string) (*hostTable, error) {
 			return nil, fmt.Errorf("%s, line %d: %w", path, i+1, err)
 		}
 	}
-	if err := t.checkSwitches(); err != nil {
+	if err := t.checkSwitches(context.Background(), hostsFile); err != nil {
 		return nil, err
 	}
 	t.Exposed = info.Mode()&0o044 != 0 &&

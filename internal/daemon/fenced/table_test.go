@@ -3,6 +3,7 @@
 package fenced
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -84,6 +85,7 @@ func TestTwoHostsWithOneSwitch(t *testing.T) {
 		"fence_ipmilan ip=b ipport=623 lanplus=1;fence_redfish ip=b ssl=1":  true,
 		"fence_ipmilan ip=b plug=1;fence_ipmilan ip=b plug=2":               true,
 		"fence_a ip=2001:db8::9;fence_a ip=[2001:DB8:0::9] power-timeout=9": true,
+		"fence_a ip=localhost;fence_a ip=127.0.0.1":                         true,
 		"fence_a plug=1,2;fence_a plug=2,3":                                 true,
 		"fence_a ip=b;fence_a ip=c ip=b":                                    true,
 
@@ -108,6 +110,31 @@ func TestTwoHostsWithOneSwitch(t *testing.T) {
 		}
 		if _, err := read(t, text+"\n10.0.0.1,10.0.0.2 fence_z"); err != nil {
 			t.Errorf("%s for one host: %v", lines, err)
+		}
+	}
+}
+
+type fixedNames map[string][]string
+
+func (n fixedNames) LookupHost(_ context.Context, name string) ([]string, error) { return n[name], nil }
+
+func TestTrialLooksUpSwitches(t *testing.T) {
+	defer func(old resolver) { nameServers = old }(nameServers)
+	nameServers = fixedNames{"pdu": {"2001:db8::9", "192.0.2.9"}, "alias": {"192.0.2.9"}, "other": {"192.0.2.8"}}
+	h, a, _ := newHostsAgent(t, sshUnknown)
+	c, err := readConfig()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for second, same := range map[string]bool{
+		"alias": true, "192.0.2.9": true, "[2001:DB8::9]": true,
+		"alias plug=2": false, "other": false, "unknown": false,
+	} {
+		h.write("table", "192.0.2.1 DIR/fence_mock ip=pdu\n2001:db8::1 DIR/fence_mock ip="+second, 0o600)
+		var out strings.Builder
+		err := c.try(t.Context(), a, &out)
+		if (err != nil) != same || strings.Contains(out.String(), "has the same switch") != same {
+			t.Errorf("ip=%s: %v\n%s", second, err, &out)
 		}
 	}
 }

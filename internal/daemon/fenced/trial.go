@@ -53,7 +53,7 @@ func (c *configuration) try(ctx context.Context, a *HostsAgent, out io.Writer) e
 		return fmt.Errorf("the agent %s cannot be tried without fencing a mount: only %s can", c.run[0], hostsAgent)
 	}
 	c.addScriptDefaults(a)
-	own, table := c.tryHere(a)
+	own, table := c.tryHere(ctx, a)
 	seen := a.volumes()
 	if len(seen) == 0 {
 		own.add("warning", "no volume is mounted, so the table may lack some of its hosts")
@@ -100,7 +100,7 @@ func (c *configuration) addScriptDefaults(a *HostsAgent) {
 }
 
 // tryHere checks the daemon and the table of this host. The table is nil if it is of no use.
-func (c *configuration) tryHere(a *HostsAgent) (*trial, *hostTable) {
+func (c *configuration) tryHere(ctx context.Context, a *HostsAgent) (*trial, *hostTable) {
 	t, env := &trial{subject: "this host"}, variables(c.env)
 	if proof.DaemonRuns.IsSet(a.RunDir) {
 		t.add("ok", "the fence daemon runs")
@@ -118,6 +118,9 @@ func (c *configuration) tryHere(a *HostsAgent) (*trial, *hostTable) {
 		return t, nil
 	}
 	table, err := env.table()
+	if table != nil {
+		err = table.checkSwitches(ctx, nameServers)
+	}
 	switch {
 	case err != nil:
 		t.fail("%v", err)
