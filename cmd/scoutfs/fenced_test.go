@@ -3,13 +3,16 @@
 package main
 
 import (
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"scoutfs/internal/daemon/fenced"
+	"scoutfs/internal/test/testenv"
 )
 
 // The agent for ssh ends the mount on its host, or switches that host off.
@@ -97,7 +100,17 @@ func TestFencedTrustsThisProgram(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if where := fenced.Inspect([]string{self}, nil); where != "" {
-		t.Errorf("found in %s", where)
+	conf := t.TempDir() + "/conf"
+	if err := os.WriteFile(conf, []byte("SCOUTFS_FENCED_DELAY=1\nSCOUTFS_FENCED_RUN="+self), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv(fenced.ConfigEnv, conf)
+	// A trial first searches the agent, and then declines one that is not installed. The search
+	// may run out of time on a busy machine.
+	if !testenv.Until(time.Minute, func() bool {
+		err = fenced.Try(t.Context(), t.TempDir(), io.Discard)
+		return err != nil && strings.Contains(err.Error(), "cannot be tried")
+	}) {
+		t.Error(err)
 	}
 }

@@ -18,7 +18,7 @@ import (
 // Such an agent looks for the rid in /sys/fs/scoutfs/*/rid, here and through ssh, and reports
 // success if no file has it. No mount of this implementation is there, so the agent reports success
 // for a mount that can still write. Its exit code looks like that of an agent that has cut a living
-// host off from the devices, so only the agent itself can show the difference: [Inspect] reads its
+// host off from the devices, so only the agent itself can show the difference: [search] reads its
 // files.
 //
 // See doc/guide/fencing.md#agents-of-the-kernel-module.
@@ -42,11 +42,8 @@ var (
 	sourced  = regexp.MustCompile(`(?m)(?:^|[;&|{]|\bthen|\bdo)[ \t]*(?:\.|source)[ \t]+([^\n;&|]+)`)
 )
 
-// Inspect looks at an agent without running it: at its arguments, the variables of its
-// environment, its file, and the files that it names. It returns where it has found the directory
-// of the kernel module, or "".
-func Inspect(argv, env []string) (where string) { return search(argv, env).where }
-
+// search looks at an agent without running it: at its arguments, the variables of its
+// environment, its file, and the files that it names.
 func search(argv, env []string) *scan {
 	s := &scan{files: make(map[string]fileVersion)}
 	s.where = s.agent(argv, env)
@@ -98,7 +95,7 @@ func withoutComments(text []byte) []byte { return comment.ReplaceAll(text, nil) 
 // scan is one search of an agent's files.
 type scan struct {
 	files  map[string]fileVersion // that it has read, by their paths
-	where  string                 // the result of [Inspect]
+	where  string                 // the place that names the directory of the kernel module, or ""
 	missed error                  // why it has not read all files
 }
 

@@ -70,7 +70,7 @@ func TestAgents(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			agent := filepath.Join(install(t, c.files), "agent")
-			if where := Inspect([]string{agent}, nil); (where != "") != c.found {
+			if where := search([]string{agent}, nil).where; (where != "") != c.found {
 				t.Errorf("Inspect has found %q", where)
 			}
 		})
@@ -89,7 +89,7 @@ func TestConfiguration(t *testing.T) {
 		{[]string{"../../../packaging/scoutfs-fence-ssh"}, []string{"A=b"}, ""},
 		{[]string{"../../../packaging/scoutfs-fence-hosts"}, nil, ""},
 	} {
-		if got := Inspect(c.argv, c.env); !strings.HasSuffix(got, c.want) || c.want == "" && got != "" {
+		if got := search(c.argv, c.env).where; !strings.HasSuffix(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%q, %q: found %q, want %q", c.argv, c.env, got, c.want)
 		}
 	}
@@ -105,7 +105,7 @@ func TestCompiledProgram(t *testing.T) {
 		"/sys/fs/scoutfs\x00" + string(ownProgram): false,
 	} {
 		program := filepath.Join(install(t, files{"a.out": "\x7fELF\x00" + text}), "a.out")
-		if where := Inspect([]string{program}, nil); (where != "") != want {
+		if where := search([]string{program}, nil).where; (where != "") != want {
 			t.Errorf("%q: found %q", text, where)
 		}
 	}
