@@ -165,8 +165,8 @@ func (f *Follower) advance(ctx context.Context, fn func(*Line) error) error {
 		return nil
 	}
 	defer old.Close()
-	err = compare(ctx, old.View, next.View, f.feed.next.Major, fn)
-	if err == nil && f.toldLinks {
+	hasNewNames, err := compare(ctx, old.View, next.View, f.feed.next.Major, fn)
+	if err == nil && f.toldLinks && hasNewNames {
 		err = deliverNewLinks(ctx, old.View, next.View, f.feed.next.Major, fn)
 	}
 	if errors.Is(err, view.ErrStale) {
@@ -178,13 +178,16 @@ func (f *Follower) advance(ctx context.Context, fn func(*Line) error) error {
 }
 
 // compare delivers the names that an inode has lost, as one batch. It pairs them with those that
-// the inode has got.
-func compare(ctx context.Context, older, newer *view.View, seq uint64, fn func(*Line) error) error {
+// the inode has got. hasNewNames is true if an inode has got more names than it has lost.
+func compare(
+	ctx context.Context, older, newer *view.View, seq uint64, fn func(*Line) error,
+) (hasNewNames bool, err error) {
 	before, after := newReader(older), newReader(newer)
 	defer before.close()
 	defer after.close()
 	var held *Line // until it is known whether it is the last
-	err := view.Compare(ctx, older, newer, func(r *view.Relink) error {
+	err = view.Compare(ctx, older, newer, func(r *view.Relink) error {
+		hasNewNames = hasNewNames || len(r.Added) > len(r.Removed)
 		for i := range r.Removed {
 			line, err := describeLoss(before, after, r, i)
 			if err == nil && held != nil {
@@ -198,10 +201,10 @@ func compare(ctx context.Context, older, newer *view.View, seq uint64, fn func(*
 		return nil
 	})
 	if err != nil || held == nil {
-		return err
+		return hasNewNames, err
 	}
 	held.BatchEnd = true
-	return fn(held)
+	return hasNewNames, fn(held)
 }
 
 // describeLoss returns the line for the removed name number i.
