@@ -228,11 +228,13 @@ func (f *fencing) wasFenced() bool { return !f.m.leaving.Load() && f.m.isForgott
 
 // endFenced stops all I/O after the volume has dropped this mount: the mount's blocks may be in
 // use by other mounts.
-func (f *fencing) endFenced() { f.m.endAsFenced("the volume's list of mounts lacks it") }
+func (f *fencing) endFenced() {
+	f.m.endAsFenced("this mount was fenced: the volume's list of mounts lacks it; mount again")
+}
 
-func (m *Mount) endAsFenced(why string) {
+func (m *Mount) endAsFenced(message string, args ...any) {
 	m.fencedOnce.Do(func() {
-		m.log.Error("this mount was fenced: " + why + "; mount again")
+		m.log.Error(message, args...)
 		m.shutOff()
 		close(m.fenced)
 	})

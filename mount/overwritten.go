@@ -28,13 +28,9 @@ func (m *Mount) overwriteLoop() {
 			seen = 0
 		}
 	}
-	m.fencedOnce.Do(func() {
-		m.log.Error("the start of the metadata device was overwritten, so this mount ends as if it were fenced: "+
-			"stop the program that has written there, unmount everywhere, and run scoutfs check --salvage",
-			"device", m.dev.meta.Name())
-		m.shutOff()
-		close(m.fenced)
-	})
+	m.endAsFenced("the start of the metadata device was overwritten, so this mount ends as if it were fenced: "+
+		"stop the program that has written there, unmount everywhere, and run scoutfs check --salvage",
+		"device", m.dev.meta.Name())
 }
 
 // lacksQuorumBlocks reports whether the blocks of all slots can be read, and are damaged.

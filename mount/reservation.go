@@ -144,7 +144,7 @@ func (m *Mount) initKeeper() {
 		Disks: *m.dev.disks, Key: reserve.Key(m.rid), Now: m.o.Host.SinceBoot, Log: m.log,
 		OnFenced: func() {
 			if m.ctx.Err() == nil {
-				go m.endAsFenced("a disk does not list its key any more")
+				go m.endAsFenced("this mount was fenced: a disk does not list its key any more; mount again")
 			}
 		},
 	})

@@ -55,11 +55,19 @@ func (v *volume) killProcess() {
 // lacksAnchor reports whether a new daemon still has to look up its anchor. If it is killed during
 // that call, it exits only after a forced unmount: see doc/design/transport.md.
 func lacksAnchor(pid int) bool {
-	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fdinfo/*", pid))
-	return slices.ContainsFunc(files, func(file string) bool {
-		info, _ := os.ReadFile(file) // the daemon may have closed it
-		return strings.Contains(string(info), "fanotify flags:") && !strings.Contains(string(info), "fanotify ino:")
+	return slices.ContainsFunc(fdInfos(pid), func(info string) bool {
+		return strings.Contains(info, "fanotify flags:") && !strings.Contains(info, "fanotify ino:")
 	})
+}
+
+// fdInfos returns what /proc says about each descriptor of a process.
+func fdInfos(pid int) (infos []string) {
+	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fdinfo/*", pid))
+	for _, file := range files {
+		info, _ := os.ReadFile(file) // the process may have closed it
+		infos = append(infos, string(info))
+	}
+	return infos
 }
 
 // ridLock matches the file and the range of a lock at an offset that only a random id leads to.
@@ -67,11 +75,9 @@ var ridLock = regexp.MustCompile(`(?m)^lock:.* OFDLCK .*( \S+ [6-9]\d{18} \d+)$`
 
 // ridLocks returns the locks by which a daemon shows that it lives, as /proc/locks prints them.
 func ridLocks(pid int) (locks []string) {
-	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fdinfo/*", pid))
-	for _, file := range files {
-		info, _ := os.ReadFile(file) // the daemon may have closed it
-		for _, m := range ridLock.FindAllSubmatch(info, -1) {
-			locks = append(locks, string(m[1]))
+	for _, info := range fdInfos(pid) {
+		for _, m := range ridLock.FindAllStringSubmatch(info, -1) {
+			locks = append(locks, m[1])
 		}
 	}
 	return locks
