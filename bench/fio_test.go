@@ -11,20 +11,22 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // TestFioHasHugePages asks the kernel about the buffers of a running fio. TestHugePages of package
 // block does the same for our side. Neither depends on how many huge pages are free.
 func TestFioHasHugePages(t *testing.T) {
 	if _, err := exec.LookPath("fio"); err != nil || !hasHugePages() {
-		t.Skip("the test needs fio and transparent huge pages")
+		testenv.Missing(t, "the test needs fio and transparent huge pages")
 	}
 	f := &figures{dir: t.TempDir()}
 	t.Chdir(f.dir) // fio puts the output of its hooks there
 	_, err := f.fio("--name=job", "--filename=data", "--size=1m", "--bs=64k", "--iodepth=16",
 		"--exec_prerun=du -k fio-*/buffers", "--exec_postrun=cat /proc/$PPID/smaps")(t.Context())
 	if errors.Is(err, os.ErrPermission) {
-		t.Skip("the test needs root: ", err)
+		testenv.Missing(t, "the test needs root: %v", err)
 	}
 	if err != nil {
 		t.Fatal(err)
