@@ -7,12 +7,13 @@ import (
 	"slices"
 
 	"scoutfs/archive"
+	"scoutfs/internal/base/syncs"
 )
 
 // How long a program may wait for the archive.
-const (
-	unservedSecs = 10 // an agent's unit needs 5 s to restart
-	longWaitSecs = 60
+var (
+	unservedSecs = 10 * syncs.TimeScale() // an agent's unit needs 5 s to restart
+	longWaitSecs = 60 * syncs.TimeScale()
 )
 
 // waitedFor describes the keys of [mount.Vitals.LongestWait].

@@ -19,6 +19,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/server"
 	"scoutfs/srch"
@@ -262,6 +263,42 @@ cp ../policy $policy
 soon lacks archive_`)
 }
 
+// A program waits first for an agent, and then for one that is stopped.
+func TestAdviceAboutWaiters(t *testing.T) {
+	newArchiver(newVolume(t).mount()).do(`
+health() { ` + syncs.TimeScaleEnv + `=0.1 scoutfs health -p . || :; }
+advises() { has "$2" "$(health | grep -A1 " $1 ")"; }
+lacks() { ! has "$1" "$(health)"; }
+echo kept | tee f > g; A run --now .; A release f g
+trap 'kill $(jobs -p); kill -CONT $agent; wait' EXIT
+grep kept f & reader=$!
+soon advises archive_not_serving "run: scoutfs archive run $PWD"
+scoutfs archive run $PWD &>/dev/null & agent=$!
+wait $reader
+soon lacks archive_
+kill -STOP $agent
+grep kept g & reader=$!
+sleep 5
+soon advises archive_wait_long "run: scoutfs archive status $PWD"
+has "\b$agent\b" "$(A status $PWD)"
+kill -CONT $agent
+wait $reader
+soon lacks archive_`)
+}
+
+// Release 0.2 does not tell users about the archive.
+func TestAdviceAboutUncheckedArchive(t *testing.T) {
+	ours, theirs := mountBeside02(t, false)
+	newArchiver(ours)
+	archiver{theirs}.do(`
+health() { setpriv --reuid $1 scoutfs health || :; }
+has "archive_unchecked .*$PWD:.*ask as root, or run scoutfs upgrade" "$(health 1234)"
+checked() { local out=$(health $1); has "archive_no_agent .*$PWD:" "$out" && ! has archive_unchecked "$out"; }
+soon checked 0
+scoutfs upgrade $PWD
+soon checked 1234`)
+}
+
 func TestAdviceAboutCopies(t *testing.T) {
 	v := newVolume(t).mount()
 	v.sh("echo kept > f")
@@ -445,8 +482,33 @@ var checkAdvices = []struct {
 			return tx.Insert(&s.LogMerge, &key, format.Bytes(&format.MergeRange{}))
 		})
 	}, (*volume).followCheck},
+	{"root of a log tree", "left: rule 3: ", func(v *volume) {
+		key := format.KeyLogTrees(9, 1)
+		log := format.LogTrees{Rid: 9, Nr: 1, ItemRoot: format.BtreeRoot{Height: 1}}
+		v.edit(func(tx *btree.Tx, s *format.Super) error { return tx.Insert(&s.LogsRoot, &key, format.Bytes(&log)) })
+	}, (*volume).followCheck},
+	{"root in the super block", "restore the volume from its archive or from images", func(v *volume) {
+		copyImage(v.t, v.meta, v.meta+".image")
+		copyImage(v.t, v.data, v.data+".image")
+		editSuper(v.t, v.meta, func(s *format.Super) { s.FSRoot.Height = format.MaxHeight + 1 })
+	}, func(v *volume) {
+		refused(v.t, []string{"is corrupt: fs_root"}, "check", "--salvage", "--yes", v.meta, v.data)
+		copyImage(v.t, v.meta+".image", v.meta)
+		copyImage(v.t, v.data+".image", v.data)
+	}},
+	{"next inode number", "copy them to a new volume", func(v *volume) {
+		editSuper(v.t, v.meta, func(s *format.Super) { s.NextIno = 1024 })
+	}, (*volume).copyToNewVolume},
 	{"search entry", "left: rule 37: ", func(v *volume) { v.putSearchEntry(0) }, (*volume).followSearch},
 	{"search file", "left: rule 40: ", func(v *volume) { v.putSearchEntry(1) }, (*volume).followSearch},
+}
+
+func (v *volume) copyToNewVolume() {
+	v.mount().sh("cp -a . ../saved")
+	v.umount()
+	v.must("mkfs", "-f", "-A", "-Q", fmt.Sprint("0,127.0.0.1,", v.port), v.meta, v.data)
+	v.mount().sh("cp -a ../saved/. .")
+	v.umount()
 }
 
 // putSearchEntry gives the file "kept" a searchable xattr, and adds a search file that cancels its
