@@ -62,8 +62,8 @@ type Writer struct {
 	cut             *cut // nil unless the object is a head
 
 	tree         Tree
-	open         []openDir         // from the top down
-	anchors      map[string]string // that are still to write, by the name of the data member
+	open         []openDir              // from the top down
+	anchors      map[string]*tar.Header // that are still to write, by the name of the data member
 	hasAnchorDir bool
 	dirBytes     int64 // of the directories that were written for the present inode
 }

@@ -159,3 +159,29 @@ func TestEntriesOfDifferentMoments(t *testing.T) {
 		}
 	}
 }
+
+func TestLinksHaveTheAttributesOfTheirFile(t *testing.T) {
+	e := &Entry{Ino: 5, Mode: syscall.S_IFREG | 0o2751, UID: 1 << 31, GID: 7, Size: 1, Mtime: Time{1e9, 7},
+		Links: []Link{{1, "first"}, {1, "second"}}}
+	var out bytes.Buffer
+	w := NewWriter(&out, 9, "tape", "id")
+	w.SetTree(flatTree{})
+	_, err := w.Add(e, func(w io.Writer) error { _, err := io.WriteString(w, "a"); return err })
+	if err = errors.Join(err, w.Close()); err != nil {
+		t.Fatal(err)
+	}
+	links := 0
+	r := tar.NewReader(&out)
+	for h, err := r.Next(); err == nil; h, err = r.Next() {
+		if h.Typeflag != tar.TypeLink {
+			continue
+		}
+		links++
+		if h.Mode != 0o2751 || h.Uid != 1<<31 || h.Gid != 7 || h.ModTime.Unix() != 1e9 {
+			t.Errorf("%+v", h)
+		}
+	}
+	if links != 2 {
+		t.Errorf("%d links, want the second name and the anchor", links)
+	}
+}

@@ -29,7 +29,10 @@ type Tree interface {
 
 // SetTree makes the object fit for recovery with tar, as doc/design/archive.md#members-for-tar
 // describes it. It must precede the first member.
-func (w *Writer) SetTree(t Tree) { w.tree, w.anchors = t, make(map[string]string) }
+func (w *Writer) SetTree(t Tree) {
+	w.tree = t
+	w.anchors = make(map[string]*tar.Header)
+}
 
 const (
 	anchorDir = Dir + "/inodes/"
@@ -106,10 +109,7 @@ func (w *Writer) start(e *Entry) (h *tar.Header, err error) {
 // addLinks writes names of an inode as hard links.
 func (w *Writer) addLinks(e *Entry, links []Link, target string) (err error) {
 	for _, l := range links {
-		h := &tar.Header{
-			Format: tar.FormatPAX, Typeflag: tar.TypeLink, Name: string(l.Path), Linkname: target,
-			Mode: int64(e.Mode & 0o7777), Uid: int(e.UID), Gid: int(e.GID), ModTime: time.Unix(e.Mtime[0], 0),
-		}
+		h := linkHeader(e, string(l.Path), target)
 		if h.Name == e.Path() && h.Name == target {
 			continue // the name was read twice during a rename, and bsdtar refuses such a link
 		}
@@ -196,20 +196,24 @@ func (w *Writer) finish(m member, name string) error {
 	w.members = append(w.members, m)
 	if w.tree != nil {
 		m.copy.Anchor = fmt.Sprintf("%016x/%d/%d", w.fsid, m.entry.Ino/1e6, m.entry.Ino)
-		w.anchors[name] = m.copy.Anchor
+		w.anchors[name] = linkHeader(m.entry, anchorDir+m.copy.Anchor, name)
 	}
 	if err := w.addLinks(m.entry, m.entry.Links[min(len(m.entry.Links), 1):], name); err != nil || w.tree == nil {
 		return err
 	}
 	link := counter{w: io.Discard}
-	err := writeHeader(&link, anchorHeader(name, m.copy.Anchor))
+	err := writeHeader(&link, linkHeader(m.entry, anchorDir+m.copy.Anchor, name))
 	m.copy.Overhead = w.dirBytes + link.n
 	return err
 }
 
-func anchorHeader(name, anchor string) *tar.Header {
-	return &tar.Header{Format: tar.FormatPAX, Typeflag: tar.TypeLink, Name: anchorDir + anchor, Linkname: name,
-		Mode: 0o600}
+// linkHeader repeats the attributes of the file, because Python's tarfile applies those of a hard
+// link. The time has whole seconds, since a fraction would cost each link a pax header.
+func linkHeader(e *Entry, name, target string) *tar.Header {
+	return &tar.Header{
+		Format: tar.FormatPAX, Typeflag: tar.TypeLink, Name: name, Linkname: target,
+		Mode: int64(e.Mode & 0o7777), Uid: int(e.UID), Gid: int(e.GID), ModTime: time.Unix(e.Mtime[0], 0),
+	}
 }
 
 // writeAnchor writes the anchor of the data member with a name, if that is still to do. Anchors
@@ -227,7 +231,7 @@ func (w *Writer) writeAnchor(name string) error {
 		}
 		w.hasAnchorDir = true
 	}
-	return writeHeader(&w.out, anchorHeader(name, anchor))
+	return writeHeader(&w.out, anchor)
 }
 
 func (w *Writer) writeAnchors() error {
