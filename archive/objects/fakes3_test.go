@@ -4,11 +4,11 @@ package objects
 
 import (
 	"bytes"
-	"cmp"
+	"crypto/rand"
 	"crypto/sha256"
-	"encoding/hex"
 	"encoding/xml"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"maps"
 	"net/http"
@@ -30,6 +30,8 @@ type fakeS3 struct {
 	before func(http.ResponseWriter, *http.Request) bool
 	// after sees each request that was carried out; if it returns true, the connection is cut.
 	after func(*http.Request) bool
+	// ignoresSums makes the server take any body. With tagsAreSums the ETag of a part is its MD5.
+	ignoresSums, tagsAreSums bool
 
 	mu            sync.Mutex
 	authorization string                   // of the last request; +checklocks:mu
@@ -52,7 +54,6 @@ type fakeUpload struct {
 	key       string
 	object    fakeObject // all but the data
 	parts     map[int][]byte
-	sums      map[int]string // the CRC32C that each part came with
 	initiated time.Time
 }
 
@@ -102,16 +103,11 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	key, ok := strings.CutPrefix(r.URL.Path, "/bucket")
-	sum := sha256.Sum256(body)
-	if sent := r.Header.Get("X-Amz-Checksum-Crc32c"); !ok {
+	if !ok {
 		refuse(w, 404, "NoSuchBucket")
 		return
-	} else if want := r.Header.Get("X-Amz-Content-Sha256"); want != hex.EncodeToString(sum[:]) &&
-		(r.TLS == nil || want != "UNSIGNED-PAYLOAD") || sent != "" && sent != *checksum(body) {
-		refuse(w, 400, "BadDigest")
-		return
 	}
-	if _, want := noChecksums.sums(body); cmp.Or(r.Header.Get("Content-Md5"), *want) != *want {
+	if !f.ignoresSums && !matchesSums(r, body) {
 		refuse(w, 400, "BadDigest")
 		return
 	}
@@ -129,6 +125,21 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	maps.Copy(w.Header(), answer.Header())
 	w.WriteHeader(answer.Code)
 	w.Write(answer.Body.Bytes())
+}
+
+func matchesSums(r *http.Request, body []byte) bool {
+	signed := r.Header.Get("X-Amz-Content-Sha256")
+	if signed != fmt.Sprintf("%x", sha256.Sum256(body)) && (r.TLS == nil || signed != "UNSIGNED-PAYLOAD") {
+		return false
+	}
+	return r.Method != "PUT" || r.Header.Get("Content-Md5") == *digestOf(body).header()
+}
+
+func (f *fakeS3) tagOf(part []byte) string {
+	if f.tagsAreSums {
+		return fmt.Sprintf(`"%x"`, digestOf(part))
+	}
+	return fmt.Sprintf(`"%032x"`, crc32.ChecksumIEEE(part))
 }
 
 // signer returns the credentials and region of the last request, and forgets them.
@@ -187,7 +198,7 @@ func newFakeObject(r *http.Request, data []byte) *fakeObject {
 
 func (o *fakeObject) header(h http.Header) {
 	for name, value := range map[string]string{
-		"Storage-Class": o.class, "Restore": o.restore, "Meta-" + idMeta: o.id, "Checksum-Crc32c": *checksum(o.data),
+		"Storage-Class": o.class, "Restore": o.restore, "Meta-" + idMeta: o.id,
 	} {
 		if value != "" {
 			h.Set("X-Amz-"+name, value)
@@ -196,7 +207,7 @@ func (o *fakeObject) header(h http.Header) {
 	if !o.locked.IsZero() {
 		h.Set("X-Amz-Object-Lock-Retain-Until-Date", o.locked.Format(time.RFC3339))
 	}
-	h.Set("ETag", fmt.Sprintf("%q", *checksum(o.data)))
+	h.Set("ETag", fmt.Sprintf(`"%x"`, crc32.ChecksumIEEE(o.data)))
 }
 
 // list answers with pages of two objects.
@@ -242,7 +253,7 @@ func (f *fakeS3) serveUpload(w http.ResponseWriter, r *http.Request, key string,
 		}
 		fmt.Fprint(w, "</ListMultipartUploadsResult>")
 	case op == "POST uploads":
-		id = strconv.Itoa(len(f.uploads) + 1)
+		id = rand.Text()
 		f.uploads[id] = &fakeUpload{
 			key: key, object: *newFakeObject(r, nil), parts: map[int][]byte{}, initiated: time.Now(),
 		}
@@ -253,11 +264,8 @@ func (f *fakeS3) serveUpload(w http.ResponseWriter, r *http.Request, key string,
 		fmt.Fprint(w, "<ListPartsResult></ListPartsResult>")
 	case op == "PUT uploadId":
 		nr, _ := strconv.Atoi(r.URL.Query().Get("partNumber"))
-		if u.parts[nr] = body; u.sums == nil {
-			u.sums = map[int]string{}
-		}
-		u.sums[nr] = r.Header.Get("X-Amz-Checksum-Crc32c")
-		w.Header().Set("ETag", strconv.Itoa(nr))
+		u.parts[nr] = body
+		w.Header().Set("ETag", f.tagOf(body))
 	case op == "DELETE uploadId":
 		delete(f.uploads, id)
 		w.WriteHeader(204)
@@ -272,8 +280,8 @@ func (f *fakeS3) serveUpload(w http.ResponseWriter, r *http.Request, key string,
 func (f *fakeS3) complete(w http.ResponseWriter, id string, u *fakeUpload, body []byte) {
 	var in struct {
 		Part []struct {
-			PartNumber     int
-			ChecksumCRC32C string
+			PartNumber int
+			ETag       string
 		}
 	}
 	if err := xml.Unmarshal(body, &in); err != nil || len(in.Part) != len(u.parts) {
@@ -281,7 +289,7 @@ func (f *fakeS3) complete(w http.ResponseWriter, id string, u *fakeUpload, body 
 		return
 	}
 	for i, p := range in.Part {
-		if p.PartNumber != i+1 || p.ChecksumCRC32C != u.sums[p.PartNumber] {
+		if p.PartNumber != i+1 || p.ETag != f.tagOf(u.parts[p.PartNumber]) {
 			refuse(w, 400, "InvalidPart")
 			return
 		}

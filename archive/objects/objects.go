@@ -81,7 +81,7 @@ var (
 //	profile     section of ~/.aws/config and ~/.aws/credentials
 //	class       storage class of new objects, such as DEEP_ARCHIVE
 //	path-style  the bucket is in the path, not in the host name; the default with an endpoint
-//	checksum    of uploads: crc32c, or md5 for a server that lacks the newer checksums
+//	checksum    crc32c or md5, without effect: each upload has an MD5
 //	tier        of the fetches that Warm orders: bulk, standard or expedited
 //	verify      read, or upload if the archiver need not read a new object back
 //	indexes     warm if the archiver should keep a readable copy of each index, or inside

@@ -26,11 +26,12 @@ type bucket struct {
 	marked atomic.Bool  // the marker was there; looked for again when an object is missing
 	swept  atomic.Int64 // when leftovers were last looked for, Unix seconds
 
-	refused     atomic.Uint32 // the dialect of the server
-	coldClasses sync.Map      // the names of the server's own classes that have turned out to be cold
-	versioned   atomic.Bool   // a response has had a version
-	canLock     atomic.Bool   // the bucket has Object Lock
-	retained    sync.Map      // by key, a time until which the object is known to be locked
+	refusesConditions atomic.Bool // the server does not implement If-None-Match
+	comparesSums      atomic.Bool // the server has refused a part with a wrong checksum
+	coldClasses       sync.Map    // the names of the server's own classes that have turned out to be cold
+	versioned         atomic.Bool // a response has had a version
+	canLock           atomic.Bool // the bucket has Object Lock
+	retained          sync.Map    // by key, a time until which the object is known to be locked
 }
 
 func openBucket(ctx context.Context, address string) (Store, error) {

@@ -43,7 +43,7 @@ func (a *s3Address) options() map[string]option {
 	return map[string]option{
 		"endpoint": {value: &a.endpoint}, "region": {value: &a.region}, "profile": {value: &a.profile},
 		"class": {value: (*string)(&a.class)}, "path-style": {value: &a.pathStyle},
-		"checksum":  {&a.checksum, []string{"crc32c", "md5"}},
+		"checksum":  {&a.checksum, []string{"crc32c", "md5"}}, // has no effect, but addresses of release 0.3 have it
 		"tier":      {&a.tier, []string{"bulk", "standard", "expedited"}},
 		"verify":    {&a.verify, []string{"read", "upload"}},
 		"indexes":   {&a.indexes, []string{"warm", "inside"}},

@@ -136,10 +136,6 @@ func (b *bucket) connect(ctx context.Context) error {
 		return fmt.Errorf("the address has a storage class that AWS lacks: give an endpoint, or choose one of %v",
 			a.class.Values())
 	}
-	wanted := cmp.Or(os.Getenv("AWS_REQUEST_CHECKSUM_CALCULATION"), p["request_checksum_calculation"])
-	if a.checksum == "md5" || a.checksum == "" && strings.EqualFold(wanted, "when_required") {
-		b.refused.Store(uint32(noChecksums))
-	}
 	web, err := newHTTP(cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p["ca_bundle"]))
 	if err != nil {
 		return err
@@ -160,7 +156,6 @@ func (b *bucket) connect(ctx context.Context) error {
 		RequestChecksumCalculation: aws.RequestChecksumCalculationWhenRequired, // Put has its own
 		ResponseChecksumValidation: aws.ResponseChecksumValidationWhenRequired,
 		Retryer:                    standardRetryer, // each request has an option that replaces it
-		DisableLogOutputChecksumValidationSkipped: true,
 	}
 	if a.endpoint != "" {
 		o.BaseEndpoint = &a.endpoint

@@ -27,7 +27,7 @@ func (f *fakeS3) refuseHeaders(t *testing.T, status int, code string, prefixes .
 				}
 			}
 		}
-		if r.Method == "PUT" && r.Header.Get("Content-Md5")+r.Header.Get("X-Amz-Checksum-Crc32c") == "" {
+		if r.Method == "PUT" && r.Header.Get("Content-Md5") == "" {
 			t.Errorf("%s has no checksum", r.URL)
 		}
 		return false
@@ -43,15 +43,12 @@ func TestS3Dialects(t *testing.T) {
 		status        int
 		code, headers string
 		size          int
-		want          dialect
+		want          bool // that the store gives conditions up
 	}{
-		{400, "InvalidArgument", "X-Amz-Checksum-", 1, noChecksums},
-		{400, "InvalidRequest", "X-Amz-Checksum-", largeSize, noChecksums},
-		{400, "InvalidArgument", "X-Amz-Checksum-Crc32c", largeSize, noChecksums},
-		{400, "InvalidArgument", "X-Amz-Checksum-Mode", 1, noChecksums},
-		{501, "NotImplemented", "X-Amz-Checksum-", 1, noChecksums},
-		{501, "NotImplemented", "If-None-Match", 1, noConditions},
-		{501, "NotImplemented", "X-Amz-Checksum- If-None-Match", 1, noChecksums | noConditions},
+		{403, "SignatureDoesNotMatch", "X-Amz-Checksum-", 1, false},
+		{400, "InvalidRequest", "X-Amz-Checksum-", largeSize, false},
+		{501, "NotImplemented", "If-None-Match", 1, true},
+		{400, "InvalidArgument", "If-None-Match", largeSize, true},
 	} {
 		f, s := newMarked(t)
 		refused := f.refuseHeaders(t, c.status, c.code, strings.Fields(c.headers)...)
@@ -62,8 +59,8 @@ func TestS3Dialects(t *testing.T) {
 				t.Errorf("%+v: other bytes came back", c)
 			}
 		}
-		if got := s.(*bucket).dialect(); got != c.want || refused.Load() > 0 {
-			t.Errorf("%+v: the dialect is %d, and the second object had %d refusals", c, got, refused.Load())
+		if got := s.(*bucket).refusesConditions.Load(); got != c.want || refused.Load() > 0 {
+			t.Errorf("%+v: got %v, and the second object had %d refusals", c, got, refused.Load())
 		}
 	}
 }
@@ -71,19 +68,17 @@ func TestS3Dialects(t *testing.T) {
 func TestS3RefusalForAnotherReason(t *testing.T) {
 	f, s := newMarked(t)
 	f.refuseHeaders(t, 400, "InvalidArgument", "X-Amz-Meta-")
-	if err := s.Put(t.Context(), "a", strings.NewReader("a"), 1); err == nil || s.(*bucket).dialect() != 0 {
-		t.Errorf("%v, with the dialect %d", err, s.(*bucket).dialect())
+	if err := s.Put(t.Context(), "a", strings.NewReader("a"), 1); err == nil || s.(*bucket).refusesConditions.Load() {
+		t.Errorf("the upload has succeeded, or conditions were given up: %v", err)
 	}
 }
 
-func TestS3ChosenChecksum(t *testing.T) {
-	for options, setting := range map[string]string{"&checksum=md5": "", "": "when_required"} {
-		t.Setenv("AWS_REQUEST_CHECKSUM_CALCULATION", setting)
-		f := newFakeS3(t)
-		refused := f.refuseHeaders(t, 403, "SignatureDoesNotMatch", "X-Amz-Checksum-")
-		put(t, f.open(t, options), Marker, []byte("m"))
-		if refused.Load() > 0 {
-			t.Errorf("%q: a request had a checksum header", options)
+func TestS3ChecksumOptionIsAccepted(t *testing.T) {
+	for _, options := range []string{"&checksum=md5", "&checksum=crc32c"} {
+		s := newFakeS3(t).open(t, options)
+		put(t, s, Marker, []byte("m"))
+		if !strings.Contains(s.String(), options[1:]) {
+			t.Errorf("%s: the address is %v", options, s)
 		}
 	}
 }

@@ -7,11 +7,8 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/base64"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"slices"
 	"strings"
@@ -91,35 +88,31 @@ func (b *bucket) put(ctx context.Context, key string, body io.Reader, size int64
 		first = first[:min(u.part, size+1)]
 	}
 	n, err := readChunk(body, first)
-	switch err {
-	case io.EOF:
-		return u.whole(ctx, first[:n])
-	case nil:
+	switch {
+	case err != nil && err != io.EOF:
+		return err
+	case err == nil:
 		return u.inParts(ctx, first, body)
+	case n > 0 && u.needsProof():
+		return u.inParts(ctx, first[:n], nil)
 	}
-	return err
+	return u.whole(ctx, first[:n])
 }
 
+func (u *s3Upload) staysReadable() bool { return u.key == Marker || strings.HasPrefix(u.key, Readable) }
+
 func (u *s3Upload) storageClass() types.StorageClass {
-	if u.key == Marker || strings.HasPrefix(u.key, Readable) {
-		return "" // it must be readable at any time
+	if u.staysReadable() {
+		return ""
 	}
 	return u.class
 }
 
-// checksum is the CRC32C that the server compares and keeps.
-func checksum(b []byte) *string {
-	sum := crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))
-	return aws.String(base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, sum)))
-}
-
 func (u *s3Upload) whole(ctx context.Context, b []byte) error {
-	return u.finish(ctx, noConditions|noChecksums, func(d dialect) error {
-		crc, md5 := d.sums(b)
+	return u.finish(ctx, func(ifNoneMatch *string) error {
 		_, err := u.client.PutObject(ctx, &s3.PutObjectInput{
-			Bucket: &u.bucket.bucket, Key: u.name(u.key), Body: bytes.NewReader(b),
-			ChecksumCRC32C: crc, ContentMD5: md5,
-			IfNoneMatch: d.condition(), StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
+			Bucket: &u.bucket.bucket, Key: u.name(u.key), Body: bytes.NewReader(b), ContentMD5: digestOf(b).header(),
+			IfNoneMatch: ifNoneMatch, StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
 			ObjectLockMode: u.retention.mode, ObjectLockRetainUntilDate: u.retention.until,
 		}, wholeObject)
 		return err
@@ -128,8 +121,8 @@ func (u *s3Upload) whole(ctx context.Context, b []byte) error {
 
 // finish sends the request that makes the object appear. If it fails, the object may be there
 // nevertheless: the response was lost, and the request repeated.
-func (u *s3Upload) finish(ctx context.Context, uses dialect, send func(dialect) error) error {
-	err := u.negotiate(uses, send)
+func (u *s3Upload) finish(ctx context.Context, send func(ifNoneMatch *string) error) error {
+	err := u.withCondition(send)
 	if err == nil || ctx.Err() != nil {
 		return cause(ctx, err)
 	}
@@ -141,29 +134,31 @@ func (u *s3Upload) finish(ctx context.Context, uses dialect, send func(dialect) 
 	return cause(ctx, err)
 }
 
-func (u *s3Upload) inParts(ctx context.Context, first []byte, body io.Reader) error {
-	var out *s3.CreateMultipartUploadOutput
-	err := u.negotiate(noChecksums, func(d dialect) (err error) {
-		in := &s3.CreateMultipartUploadInput{
-			Bucket: &u.bucket.bucket, Key: u.name(u.key), StorageClass: u.storageClass(),
-			Metadata:       map[string]string{idMeta: u.id},
-			ObjectLockMode: u.retention.mode, ObjectLockRetainUntilDate: u.retention.until,
-		}
-		if d&noChecksums == 0 {
-			in.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
-		}
-		out, err = u.client.CreateMultipartUpload(ctx, in, withoutData)
+// create starts an upload in parts, and returns its ID.
+func (u *s3Upload) create(ctx context.Context) (*string, error) {
+	out, err := u.client.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
+		Bucket: &u.bucket.bucket, Key: u.name(u.key), StorageClass: u.storageClass(),
+		Metadata:       map[string]string{idMeta: u.id},
+		ObjectLockMode: u.retention.mode, ObjectLockRetainUntilDate: u.retention.until,
+	}, withoutData)
+	if err != nil {
+		return nil, cause(ctx, err)
+	}
+	return out.UploadId, nil
+}
+
+// inParts sends the first part and the rest, which is nil if there is none.
+func (u *s3Upload) inParts(ctx context.Context, first []byte, rest io.Reader) error {
+	id, err := u.create(ctx)
+	if err != nil {
 		return err
-	})
-	if err != nil {
-		return cause(ctx, err)
 	}
-	parts, err := u.sendParts(ctx, out.UploadId, first, body)
+	parts, err := u.sendParts(ctx, id, first, rest)
 	if err == nil {
-		err = u.complete(ctx, out.UploadId, parts)
+		err = u.complete(ctx, id, parts)
 	}
 	if err != nil {
-		u.abort(ctx, u.name(u.key), out.UploadId)
+		u.abort(ctx, u.name(u.key), id)
 	}
 	return err
 }
@@ -193,7 +188,7 @@ func (u *s3Upload) sendParts(ctx context.Context, id *string, b []byte, body io.
 			}
 			done <- p
 		})
-		if err == io.EOF {
+		if err == io.EOF || body == nil {
 			break
 		}
 		var n int
@@ -216,25 +211,29 @@ func (u *s3Upload) sendParts(ctx context.Context, id *string, b []byte, body io.
 }
 
 func (u *s3Upload) sendPart(ctx context.Context, id *string, nr int32, b []byte) (types.CompletedPart, error) {
-	var part types.CompletedPart
-	err := u.negotiate(noChecksums, func(d dialect) error {
-		crc, md5 := d.sums(b)
-		out, err := u.client.UploadPart(ctx, &s3.UploadPartInput{
-			Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, PartNumber: &nr, Body: bytes.NewReader(b),
-			ChecksumCRC32C: crc, ContentMD5: md5,
-		}, onePart)
-		if err == nil {
-			part = types.CompletedPart{PartNumber: &nr, ETag: out.ETag, ChecksumCRC32C: crc}
-		}
-		return err
-	})
-	return part, err
+	sum := digestOf(b)
+	etag, err := u.uploadPart(ctx, id, nr, b, sum)
+	if err == nil && u.needsProof() {
+		err = u.prove(ctx, sum, aws.ToString(etag))
+	}
+	return types.CompletedPart{PartNumber: &nr, ETag: etag}, err
+}
+
+func (u *s3Upload) uploadPart(ctx context.Context, id *string, nr int32, b []byte, sum digest) (etag *string, _ error) {
+	out, err := u.client.UploadPart(ctx, &s3.UploadPartInput{
+		Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, PartNumber: &nr, Body: bytes.NewReader(b),
+		ContentMD5: sum.header(),
+	}, onePart)
+	if err != nil {
+		return nil, err
+	}
+	return out.ETag, nil
 }
 
 func (u *s3Upload) complete(ctx context.Context, id *string, parts []types.CompletedPart) error {
-	return u.finish(ctx, noConditions, func(d dialect) error {
+	return u.finish(ctx, func(ifNoneMatch *string) error {
 		_, err := u.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
-			Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, IfNoneMatch: d.condition(),
+			Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, IfNoneMatch: ifNoneMatch,
 			MultipartUpload: &types.CompletedMultipartUpload{Parts: parts},
 		}, assembly)
 		return err

@@ -15,7 +15,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 )
 
 // objectReader reads a part of an object, and goes on with a new request when a connection is cut.
@@ -79,23 +78,13 @@ func (b *bucket) open(ctx context.Context, key string, off, n int64) (io.ReadClo
 // request asks for what is left.
 func (r *objectReader) request() (*s3.GetObjectOutput, error) {
 	in := &s3.GetObjectInput{Bucket: &r.b.bucket, Key: r.b.name(r.key), IfMatch: r.etag, VersionId: r.version}
-	var uses dialect
 	switch {
 	case r.left > 0:
 		in.Range = aws.String(fmt.Sprintf("bytes=%d-%d", r.next, r.next+r.left-1))
 	case r.next > 0:
 		in.Range = aws.String(fmt.Sprintf("bytes=%d-", r.next))
-	default:
-		uses = noChecksums
 	}
-	var out *s3.GetObjectOutput
-	err := r.b.negotiate(uses, func(d dialect) (err error) {
-		if in.ChecksumMode = ""; uses&^d != 0 {
-			in.ChecksumMode = types.ChecksumModeEnabled // the library compares it at the end
-		}
-		out, err = r.b.client.GetObject(r.ctx, in, withoutData)
-		return err
-	})
+	out, err := r.b.client.GetObject(r.ctx, in, withoutData)
 	if err != nil {
 		return nil, err
 	}

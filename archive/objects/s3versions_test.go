@@ -20,9 +20,8 @@ import (
 func overwrite(t *testing.T, s Store, key string) {
 	t.Helper()
 	b, data := s.(*bucket), []byte("overwritten")
-	_, md5 := noChecksums.sums(data)
 	if _, err := b.client.PutObject(t.Context(), &s3.PutObjectInput{
-		Bucket: &b.bucket, Key: b.name(key), Body: bytes.NewReader(data), ContentMD5: md5,
+		Bucket: &b.bucket, Key: b.name(key), Body: bytes.NewReader(data), ContentMD5: digestOf(data).header(),
 	}); err != nil {
 		t.Fatal(err)
 	}

@@ -84,13 +84,15 @@ func (r *realServer) test(t *testing.T) {
 	t.Run("parts", func(t *testing.T) {
 		open, data := r.newBucket(t, false), content(1, 2*int(partSize)+1)
 		put(t, open(""), Marker, nil)
-		for _, sum := range []string{"crc32c", "md5"} {
-			s := open("&checksum=" + sum)
-			put(t, s, sum, data)
-			if !bytes.Equal(get(t, s, sum, 0, -1), data) {
-				t.Errorf("%s: other bytes came back", sum)
+		for _, verify := range []string{"read", "upload"} {
+			s := open("&verify=" + verify)
+			put(t, s, verify, data)
+			if !bytes.Equal(get(t, s, verify, 0, -1), data) {
+				t.Errorf("%s: other bytes came back", verify)
 			}
 		}
+		u := &s3Upload{bucket: open("").(*bucket), key: "a", id: "a"}
+		mustDo(t, u.prove(t.Context(), digest{}, "not an MD5"))
 		if err := open("&lock=1d").Put(t.Context(), "a", bytes.NewReader(nil), 0); err == nil {
 			t.Error("a bucket without Object Lock has taken an object that should be locked")
 		}
