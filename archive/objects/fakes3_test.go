@@ -102,6 +102,11 @@ func (f *fakeS3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
+	if strings.Contains(r.Header.Get("Authorization"), "accept-encoding") || r.URL.Query().Has("x-id") ||
+		r.Header.Get("Accept-Encoding") != "identity" {
+		refuse(w, 403, "SignatureDoesNotMatch") // see plainRequests
+		return
+	}
 	key, ok := strings.CutPrefix(r.URL.Path, "/bucket")
 	if !ok {
 		refuse(w, 404, "NoSuchBucket")

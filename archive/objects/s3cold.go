@@ -4,12 +4,14 @@ package objects
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
+	"github.com/aws/smithy-go"
 
 	"scoutfs/archive/internal/traits"
 )
@@ -66,19 +68,28 @@ func (b *bucket) warm(ctx context.Context, key string) error {
 	if !b.cold(out) || strings.Contains(aws.ToString(out.Restore), `ongoing-request="true"`) {
 		return nil
 	}
+	err = b.orderFetch(ctx, key, out, b.tier)
+	// The deepest classes have no expedited fetch, and AWS may lack the capacity for one.
+	if _, isRefused := errors.AsType[smithy.APIError](err); isRefused && b.tier == "expedited" {
+		err = b.orderFetch(ctx, key, out, "standard")
+	}
+	return cause(ctx, err)
+}
+
+func (b *bucket) orderFetch(ctx context.Context, key string, out *s3.HeadObjectOutput, tier string) error {
 	request := &types.RestoreRequest{}
 	if out.ArchiveStatus == "" { // otherwise it moves to a readable class for good
 		request.Days = aws.Int32(warmDays)
 	}
-	if b.tier != "" {
-		tier := strings.ToUpper(b.tier[:1]) + b.tier[1:]
+	if tier != "" {
+		tier = strings.ToUpper(tier[:1]) + tier[1:]
 		request.GlacierJobParameters = &types.GlacierJobParameters{Tier: types.Tier(tier)}
 	}
-	_, err = b.client.RestoreObject(ctx, &s3.RestoreObjectInput{
+	_, err := b.client.RestoreObject(ctx, &s3.RestoreObjectInput{
 		Bucket: &b.bucket, Key: b.name(key), VersionId: out.VersionId, RestoreRequest: request,
 	}, withoutData)
 	if hasCode(err, "RestoreAlreadyInProgress") {
 		return nil
 	}
-	return cause(ctx, err)
+	return err
 }

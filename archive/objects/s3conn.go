@@ -101,6 +101,7 @@ type exchange struct {
 }
 
 func (w watchedClient) Do(r *http.Request) (*http.Response, error) {
+	r.Header.Set("Accept-Encoding", "identity") // see plainRequests
 	e := &exchange{limit: w.limit}
 	e.ctx, e.end = context.WithCancelCause(r.Context())
 	trace := &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { underlying(info.Conn).begin(e) }}

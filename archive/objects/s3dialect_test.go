@@ -138,3 +138,40 @@ func TestS3Traits(t *testing.T) {
 		}
 	}
 }
+
+func TestS3NumberOfParts(t *testing.T) {
+	for size, limit := range map[int64]int64{16 << 30: 1000, 32<<30 + 32<<30/128: 1000, 300 << 30: maxParts} {
+		if part := partSizeFor(size); part*limit < size || part > 34<<20 {
+			t.Errorf("an object of %d bytes has parts of %d", size, part)
+		}
+	}
+}
+
+// TestS3RefusedTier: a refusal never leads to a dearer fetch than the address has chosen.
+func TestS3RefusedTier(t *testing.T) {
+	for _, c := range []struct {
+		tier, code string
+		status     int
+		want       int32
+	}{
+		{"expedited", "InvalidArgument", 400, 1},
+		{"expedited", "GlacierExpeditedRetrievalNotAvailable", 503, 1},
+		{"bulk", "InvalidArgument", 400, 0},
+	} {
+		f := newFakeS3(t)
+		var ordered atomic.Int32
+		f.before = times(1<<30, "POST restore", func(w http.ResponseWriter, r *http.Request) {
+			if b, _ := io.ReadAll(r.Body); bytes.Contains(b, []byte("<Tier>Standard<")) {
+				ordered.Add(1)
+			} else {
+				refuse(w, c.status, c.code)
+			}
+		})
+		s := f.open(t, "&class=DEEP_ARCHIVE&tier="+c.tier)
+		put(t, s, Marker, nil)
+		put(t, s, "a", nil)
+		if err := s.Warm(t.Context(), "a"); ordered.Load() != c.want || (err == nil) != (c.want == 1) {
+			t.Errorf("%+v: %d standard fetches, %v", c, ordered.Load(), err)
+		}
+	}
+}

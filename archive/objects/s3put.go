@@ -32,6 +32,13 @@ const (
 	idleTime = 24 * time.Hour
 )
 
+// Scaleway takes only 1000 parts. Parts are in memory, so they grow for that only up to an object
+// of 32 GiB with its headers and encryption.
+const (
+	fewParts     = 1000
+	fewPartsUpTo = 33 << 30
+)
+
 // partSize is the least size of a part. Tests shorten it.
 var partSize int64 = 16 << 20
 
@@ -40,7 +47,7 @@ func partSizeFor(size int64) int64 {
 	if size < 0 {
 		return 2 * partSize
 	}
-	return max(partSize, size/(maxParts-1)+1)
+	return max(partSize, min(size, fewPartsUpTo)/fewParts+1, size/(maxParts-1)+1)
 }
 
 // s3Upload is an object on its way into a bucket.
