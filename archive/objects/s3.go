@@ -173,8 +173,12 @@ func (b *bucket) list(ctx context.Context, prefix string) (list []Info, _ error)
 		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix),
 		OptionalObjectAttributes: []types.OptionalObjectAttributes{types.OptionalObjectAttributesRestoreStatus},
 	})
+	seen := pageCheck{}
 	for pages.HasMorePages() {
-		page, err := pages.NextPage(ctx, withoutData)
+		page, err := pages.NextPage(ctx, onePage)
+		if err == nil {
+			err = seen.next(page.IsTruncated, page.NextContinuationToken, nil)
+		}
 		if err != nil {
 			return nil, cause(ctx, err)
 		}

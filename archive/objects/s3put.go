@@ -264,6 +264,7 @@ func (b *bucket) sweep(ctx context.Context) {
 	prefix := b.base()
 	pages := s3.NewListMultipartUploadsPaginator(b.client,
 		&s3.ListMultipartUploadsInput{Bucket: &b.bucket, Prefix: &prefix})
+	seen := pageCheck{}
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx, withoutData)
 		if err != nil {
@@ -274,6 +275,9 @@ func (b *bucket) sweep(ctx context.Context) {
 			if checkKey(key) == nil && b.idle(ctx, u) {
 				b.abort(ctx, u.Key, u.UploadId)
 			}
+		}
+		if seen.next(page.IsTruncated, page.NextKeyMarker, page.NextUploadIdMarker) != nil {
+			return
 		}
 	}
 }

@@ -41,8 +41,12 @@ func (b *bucket) listVersions(ctx context.Context, prefix string, isKey bool) (l
 			list = append(list, v)
 		}
 	}
+	seen := pageCheck{}
 	for pages.HasMorePages() {
-		page, err := pages.NextPage(ctx, withoutData)
+		page, err := pages.NextPage(ctx, onePage)
+		if err == nil {
+			err = seen.next(page.IsTruncated, page.NextKeyMarker, page.NextVersionIdMarker)
+		}
 		if err != nil {
 			return nil, cause(ctx, err)
 		}
