@@ -89,6 +89,8 @@ var (
 //	lock        time for which Object Lock protects a new object, such as 90d
 //	lock-mode   compliance or governance
 //	identity    source of temporary credentials: profile, web, container or instance
+//	sse         encryption by the server: aes256, aws:kms or aws:kms:dsse
+//	kms         ID, alias or ARN of the key for that; the default of sse is then aws:kms
 //
 // What is not given comes from the environment variables and files of AWS, credentials always.
 //

@@ -27,7 +27,9 @@ type s3Address struct {
 	pathStyle                 string // "", "true" or "false"
 
 	// These are empty, or one of their choices.
-	checksum, tier, verify, indexes, versions, lockMode, identity string
+	checksum, tier, verify, indexes, versions, lockMode, identity, sse string
+
+	kmsKey string
 
 	lock     string
 	lockTime time.Duration // what lock says
@@ -51,6 +53,8 @@ func (a *s3Address) options() map[string]option {
 		"lock":      {value: &a.lock},
 		"lock-mode": {&a.lockMode, []string{"compliance", "governance"}},
 		"identity":  {&a.identity, []string{"profile", "web", "container", "instance"}},
+		"sse":       {&a.sse, []string{"aes256", "aws:kms", "aws:kms:dsse"}},
+		"kms":       {value: &a.kmsKey},
 	}
 }
 
@@ -76,6 +80,9 @@ func parseAddress(address string) (a s3Address, err error) {
 	}
 	if _, err := strconv.ParseBool(cmp.Or(a.pathStyle, "true")); err != nil {
 		return a, errors.New("path-style in the address must be true or false")
+	}
+	if u.Query().Has("kms") && (a.kmsKey == "" || a.sse == "aes256") {
+		return a, errors.New("kms in the address needs the ID, alias or ARN of a key, and excludes sse=aes256")
 	}
 	if err := a.parseLock(); err != nil {
 		return a, err
@@ -117,6 +124,18 @@ func (a *s3Address) checkEndpoint() error {
 		return errors.New("the endpoint must be http://HOST:PORT or https://HOST:PORT without user or password")
 	}
 	return nil
+}
+
+// encryption returns how the server should encrypt a new object. The zero values leave that to the
+// bucket.
+func (a *s3Address) encryption() (_ types.ServerSideEncryption, kmsKey *string) {
+	switch {
+	case a.kmsKey != "":
+		return types.ServerSideEncryption(cmp.Or(a.sse, "aws:kms")), &a.kmsKey
+	case a.sse == "aes256":
+		return types.ServerSideEncryptionAes256, nil
+	}
+	return types.ServerSideEncryption(a.sse), nil
 }
 
 // Traits is for [traits.Of].

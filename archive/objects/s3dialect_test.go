@@ -175,3 +175,32 @@ func TestS3RefusedTier(t *testing.T) {
 		}
 	}
 }
+
+// TestS3ServerSideEncryption: AWS wants the headers where an object starts, and refuses them in all
+// other requests.
+func TestS3ServerSideEncryption(t *testing.T) {
+	const header = "X-Amz-Server-Side-Encryption"
+	for options, want := range map[string]string{
+		"": ",", "&sse=AES256": "AES256,", "&sse=aws:kms": "aws:kms,", "&kms=alias/A": "aws:kms,alias/A",
+		"&sse=aws:kms:dsse&kms=arn:aws:kms:r:1:key/2": "aws:kms:dsse,arn:aws:kms:r:1:key/2",
+	} {
+		f := newFakeS3(t)
+		f.before = func(_ http.ResponseWriter, r *http.Request) bool {
+			got := r.Header.Get(header) + "," + r.Header.Get(header+"-Aws-Kms-Key-Id")
+			starts := operation(r) == "PUT" || operation(r) == "POST uploads"
+			if starts && got != want || !starts && got != "," {
+				t.Errorf("%s: %s has %q", options, operation(r), got)
+			}
+			return false
+		}
+		s := f.open(t, options+"&verify=upload")
+		put(t, s, Marker, nil)
+		put(t, s, "a", []byte("a"))
+		get(t, s, "a", 0, -1)
+	}
+	for _, options := range []string{"sse=", "sse=yes", "kms=", "sse=aes256&kms=a"} {
+		if _, err := parseAddress("s3://bucket?" + options); err == nil {
+			t.Errorf("%s is accepted", options)
+		}
+	}
+}

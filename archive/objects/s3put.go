@@ -116,11 +116,13 @@ func (u *s3Upload) storageClass() types.StorageClass {
 }
 
 func (u *s3Upload) whole(ctx context.Context, b []byte) error {
+	sse, kmsKey := u.encryption()
 	return u.finish(ctx, func(ifNoneMatch *string) error {
 		_, err := u.client.PutObject(ctx, &s3.PutObjectInput{
 			Bucket: &u.bucket.bucket, Key: u.name(u.key), Body: bytes.NewReader(b), ContentMD5: digestOf(b).header(),
 			IfNoneMatch: ifNoneMatch, StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
 			ObjectLockMode: u.retention.mode, ObjectLockRetainUntilDate: u.retention.until,
+			ServerSideEncryption: sse, SSEKMSKeyId: kmsKey,
 		}, wholeObject)
 		return err
 	})
@@ -143,10 +145,12 @@ func (u *s3Upload) finish(ctx context.Context, send func(ifNoneMatch *string) er
 
 // create starts an upload in parts, and returns its ID.
 func (u *s3Upload) create(ctx context.Context) (*string, error) {
+	sse, kmsKey := u.encryption()
 	out, err := u.client.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{
 		Bucket: &u.bucket.bucket, Key: u.name(u.key), StorageClass: u.storageClass(),
 		Metadata:       map[string]string{idMeta: u.id},
 		ObjectLockMode: u.retention.mode, ObjectLockRetainUntilDate: u.retention.until,
+		ServerSideEncryption: sse, SSEKMSKeyId: kmsKey,
 	}, withoutData)
 	if err != nil {
 		return nil, cause(ctx, err)

@@ -17,7 +17,7 @@ var (
 	scheme      = regexp.MustCompile(`(?i)^[a-z0-9]+://`)
 	knownOption = regexp.MustCompile(
 		`(?i)[?&](endpoint|region|profile|class|path-style|checksum|tier|verify|indexes|` +
-			`versions|lock|lock-mode|identity)=`)
+			`versions|lock|lock-mode|identity|sse|kms)=`)
 	secretOption = regexp.MustCompile(
 		`(?i)[?&;#][\w.-]*(key|secret|token|pass|pwd|cred|auth|sig|user|login)[\w.-]*[=:]`)
 	hostAndPort = regexp.MustCompile(`^(\[[^@]*\]|[^:@]*)(:\d*)?$`)

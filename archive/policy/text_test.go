@@ -168,3 +168,10 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestNameOfKMSKeyIsNoSecret(t *testing.T) {
+	const text = `a = "s3://bucket?endpoint=https://host&sse=aws:kms&kms=arn:aws:kms:eu-west-1:1:key/2"`
+	if got := Redacted(text); got != text {
+		t.Error(got)
+	}
+}
