@@ -22,8 +22,12 @@ import (
 	"scoutfs/internal/base/text"
 )
 
-// profile is the settings of one profile in the files of AWS.
+// profile is the settings of one profile in the files of AWS. Those of its section of services have
+// names such as s3.endpoint_url.
 type profile map[string]string
+
+// hasServices is set in a profile whose section of services was found.
+const hasServices = "[services]"
 
 // readProfile reads ~/.aws/config and ~/.aws/credentials, or the files that the environment names.
 // Files that are not there are empty.
@@ -32,22 +36,31 @@ func readProfile(name string) (profile, error) {
 	if u, err := user.Current(); home == "" && err == nil {
 		home = u.HomeDir // services have no HOME
 	}
+	config := cmp.Or(os.Getenv("AWS_CONFIG_FILE"), filepath.Join(home, ".aws/config"))
+	credentials := cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), filepath.Join(home, ".aws/credentials"))
 	p := profile{}
-	for _, f := range []struct{ path, section string }{
-		{cmp.Or(os.Getenv("AWS_CONFIG_FILE"), filepath.Join(home, ".aws/config")), "profile " + name},
-		{cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), filepath.Join(home, ".aws/credentials")), name},
-	} {
-		if err := p.read(f.path, f.section, name); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return nil, err
-		}
+	set := func(key, value string) { p[key] = value }
+	if err := readSections(config, set, "profile "+name, name); err != nil {
+		return nil, err
 	}
-	return p, nil
+	if err := readSections(credentials, set, name); err != nil || p["services"] == "" {
+		return p, err
+	}
+	service := ""
+	return p, readSections(config, func(key, value string) {
+		p[hasServices] = "true"
+		if value == "" {
+			service = key
+		} else {
+			p[service+"."+key] = value
+		}
+	}, "services "+p["services"])
 }
 
-// read adds the settings of the sections with these names.
-func (p profile) read(path string, sections ...string) error {
+// readSections passes on the settings of the sections with these names, whatever their indentation.
+func readSections(path string, set func(key, value string), sections ...string) error {
 	b, err := text.ReadFile(path, text.MaxConfig)
-	if err != nil {
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	in := false
@@ -58,10 +71,27 @@ func (p profile) read(path string, sections ...string) error {
 			in = slices.Contains(sections, strings.Join(strings.Fields(name), " "))
 		} else if key, value, ok := strings.Cut(line, "="); ok && in && !strings.HasPrefix(line, "#") &&
 			!strings.HasPrefix(line, ";") {
-			p[strings.ToLower(strings.TrimSpace(key))] = strings.TrimSpace(value)
+			set(strings.ToLower(strings.TrimSpace(key)), strings.TrimSpace(value))
 		}
 	}
 	return nil
+}
+
+// setting returns a setting of the profile, unless the environment overrides it.
+func (p profile) setting(name string) string {
+	return cmp.Or(os.Getenv("AWS_"+strings.ToUpper(name)), p[name])
+}
+
+func (p profile) isOn(name string) bool { return strings.EqualFold(p.setting(name), "true") }
+
+// endpoint returns the server that this host names for a service, or "" for AWS.
+func (p profile) endpoint(service string) (string, error) {
+	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_"+strings.ToUpper(service)), os.Getenv("AWS_ENDPOINT_URL"),
+		p[service+".endpoint_url"], p["endpoint_url"])
+	if endpoint == "" && p["services"] != "" && p[hasServices] == "" {
+		return "", fmt.Errorf("the profile names the section [services %s]: add it to ~/.aws/config", p["services"])
+	}
+	return endpoint, nil
 }
 
 // keys are the credentials of one profile, or those of the environment. They are read again every
@@ -128,7 +158,11 @@ func (b *bucket) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	a.endpoint = cmp.Or(a.endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), p["endpoint_url"])
+	if a.endpoint == "" {
+		if a.endpoint, err = p.endpoint("s3"); err != nil {
+			return err
+		}
+	}
 	if err := a.checkEndpoint(); err != nil {
 		return err
 	}
@@ -136,7 +170,7 @@ func (b *bucket) connect(ctx context.Context) error {
 		return fmt.Errorf("the address has a storage class that AWS lacks: give an endpoint, or choose one of %v",
 			a.class.Values())
 	}
-	web, err := newHTTP(cmp.Or(os.Getenv("AWS_CA_BUNDLE"), p["ca_bundle"]))
+	web, err := newHTTP(p.setting("ca_bundle"))
 	if err != nil {
 		return err
 	}
@@ -160,6 +194,13 @@ func (b *bucket) connect(ctx context.Context) error {
 	o.APIOptions = append(o.APIOptions, plainRequests)
 	if a.endpoint != "" {
 		o.BaseEndpoint = &a.endpoint
+	}
+	// These two choose among the servers of AWS, and the SDK refuses them beside an endpoint.
+	if a.endpoint == "" && p.isOn("use_fips_endpoint") {
+		o.EndpointOptions.UseFIPSEndpoint = aws.FIPSEndpointStateEnabled
+	}
+	if a.endpoint == "" && p.isOn("use_dualstack_endpoint") {
+		o.EndpointOptions.UseDualStackEndpoint = aws.DualStackEndpointStateEnabled
 	}
 	o.UsePathStyle, _ = strconv.ParseBool(cmp.Or(a.pathStyle, strconv.FormatBool(a.endpoint != "")))
 	b.client = s3.New(o)

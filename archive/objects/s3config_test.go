@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
 )
 
 // TestS3Settings: each setting comes from the address, the environment or the files of AWS, in this
@@ -144,4 +147,55 @@ func TestAddresses(t *testing.T) {
 	if err != nil || a.String() != "s3://bucket/a/b?class=GLACIER_IR&endpoint=https://host:1&region=r" {
 		t.Errorf("%v, %v", &a, err)
 	}
+}
+
+// TestProfileEndpoints sends no request: it only looks at the servers that a profile chooses.
+func TestProfileEndpoints(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "config")
+	t.Setenv("AWS_CONFIG_FILE", file)
+	mustDo(t, os.WriteFile(file, []byte(`
+[services site]
+s3 =
+  endpoint_url = http://127.0.0.1:1
+sts =
+  endpoint_url = http://127.0.0.1:2
+sqs =
+  endpoint_url = http://127.0.0.1:3
+[profile site]
+services = site
+endpoint_url = http://127.0.0.1:4
+use_fips_endpoint = true
+[profile typo]
+services = sight
+[profile variants]
+use_fips_endpoint = true
+use_dualstack_endpoint = True
+ec2_metadata_service_endpoint_mode = IPv6
+`), 0o600))
+	for name, want := range map[string][2]string{
+		"site":     {"http://127.0.0.1:1", "http://127.0.0.1:2"},
+		"variants": {"", "https://sts-fips.us-east-1.api.aws"},
+	} {
+		t.Setenv("AWS_PROFILE", name)
+		var b bucket
+		mustDo(t, b.connect(t.Context()))
+		p, err := readProfile(name)
+		mustDo(t, err)
+		sts, err := (&identity{region: "us-east-1"}).stsEndpoint(t.Context(), p)
+		o := b.client.Options()
+		if got := [2]string{aws.ToString(o.BaseEndpoint), sts}; got != want || err != nil {
+			t.Errorf("%s: %q, %v", name, got, err)
+		}
+		for variant, isOn := range map[string]bool{
+			"FIPS":       o.EndpointOptions.UseFIPSEndpoint == aws.FIPSEndpointStateEnabled,
+			"dual stack": o.EndpointOptions.UseDualStackEndpoint == aws.DualStackEndpointStateEnabled,
+			"IPv6":       p.metadataMode() == imds.EndpointModeStateIPv6,
+		} {
+			if isOn != (name == "variants") {
+				t.Errorf("%s: %s is %v", name, variant, isOn)
+			}
+		}
+	}
+	t.Setenv("AWS_PROFILE", "typo")
+	wantFailure(t, new(bucket).connect(t.Context()), "[services sight]")
 }

@@ -52,6 +52,16 @@ func (id *identity) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	defer cancel()
 	c, err := id.fetch(ctx)
 	now := time.Now()
+	if id.kind == "instance" {
+		// While its metadata service cannot renew the keys of an instance, AWS takes expired ones.
+		if err != nil && id.last.HasKeys() {
+			c = id.last
+			err = nil
+		}
+		if !c.Expires.After(now) {
+			c.Expires = time.Time{}
+		}
+	}
 	switch {
 	case err == nil && !c.HasKeys():
 		err = errors.New("the answer has no keys")
@@ -82,14 +92,14 @@ func (id *identity) fetch(ctx context.Context) (c aws.Credentials, _ error) {
 	case "container":
 		return id.ofContainer(ctx)
 	case "web":
-		role := profile{
-			"role_arn": os.Getenv("AWS_ROLE_ARN"), "role_session_name": os.Getenv("AWS_ROLE_SESSION_NAME"),
-			"web_identity_token_file": os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), "endpoint_url": p["endpoint_url"],
+		for _, setting := range []string{"role_arn", "role_session_name", "web_identity_token_file"} {
+			p[setting] = os.Getenv("AWS_" + strings.ToUpper(setting))
 		}
-		if role["role_arn"] == "" || role["web_identity_token_file"] == "" {
+		delete(p, "duration_seconds") // it belongs to the profile's own role
+		if p["role_arn"] == "" || p["web_identity_token_file"] == "" {
 			return c, errors.New("set AWS_ROLE_ARN and AWS_WEB_IDENTITY_TOKEN_FILE")
 		}
-		return id.assumeRole(ctx, role, c)
+		return id.assumeRole(ctx, p, c)
 	}
 	return id.ofProfile(ctx, name, maxChain)
 }

@@ -145,7 +145,8 @@ func TestS3RoleSettings(t *testing.T) {
 	})
 }
 
-// TestS3IdentityBadAnswers: each source is asked once, and its error is one line without secrets.
+// TestS3IdentityBadAnswers: only a busy source is asked again, and its error is one line without
+// secrets.
 func TestS3IdentityBadAnswers(t *testing.T) {
 	for _, c := range []struct {
 		status     int
@@ -172,7 +173,11 @@ func TestS3IdentityBadAnswers(t *testing.T) {
 			for _, kind := range []string{"instance", "container", "web", "profile&profile=role"} {
 				_, err := Open(t.Context(), "s3://bucket?endpoint="+f.url+"&identity="+kind)
 				said := fmt.Sprint(err)
-				if n := asked.Swap(0); n != 1 || !strings.Contains(said, c.want) ||
+				attempts := int32(1)
+				if c.status == 500 {
+					attempts = 3
+				}
+				if n := asked.Swap(0); n != attempts || !strings.Contains(said, c.want) ||
 					strings.Contains(said, "hidden") || strings.Contains(said, "\n") {
 					t.Errorf("%s answers %q: %d requests, %v", kind, c.body, n, err)
 				}
@@ -215,7 +220,7 @@ func TestS3IdentityRenewal(t *testing.T) {
 			minutes       time.Duration
 			isDown, fails bool
 			asked         int32
-		}{{54, false, false, 1}, {2, false, false, 2}, {56, true, false, 3}, {5, true, true, 4}, {1, false, false, 5}} {
+		}{{54, false, false, 1}, {2, false, false, 2}, {56, true, false, 5}, {5, true, true, 8}, {1, false, false, 9}} {
 			time.Sleep(c.minutes * time.Minute)
 			m.isDown.Store(c.isDown)
 			_, err := s.Stat(t.Context(), Marker)
@@ -230,9 +235,35 @@ func TestS3IdentityRenewal(t *testing.T) {
 func TestSTSEndpoint(t *testing.T) {
 	for region, want := range map[string]string{
 		"eu-west-1": "https://sts.eu-west-1.amazonaws.com", "example.invalid/": "", "s3": "",
+		"cn-north-1": "https://sts.cn-north-1.amazonaws.com.cn",
 	} {
-		if got, err := (&identity{region: region}).stsEndpoint(nil); got != want || (err != nil) != (want == "") {
+		got, err := (&identity{region: region}).stsEndpoint(t.Context(), nil)
+		if got != want || (err != nil) != (want == "") {
 			t.Errorf("%s: %q, %v", region, got, err)
 		}
 	}
+}
+
+func TestS3InstanceKeysOutlastAnOutage(t *testing.T) {
+	withIssuer(t, func(t *testing.T, f *fakeS3, m *issuer) {
+		s := f.open(t, "&identity=instance")
+		m.isDown.Store(true)
+		time.Sleep(3 * time.Hour)
+		_, err := s.Stat(t.Context(), Marker)
+		mustDo(t, err)
+		m.isDown.Store(false)
+		f.before = func(w http.ResponseWriter, r *http.Request) bool {
+			if !strings.HasSuffix(r.URL.Path, "/archiver") {
+				return m.serve(w, r)
+			}
+			fmt.Fprint(w, `{"Code": "Success", "AccessKeyId": "EXPIRED", "SecretAccessKey": "s",
+				"Expiration": "1999-01-01T00:00:00Z"}`)
+			return true
+		}
+		time.Sleep(2 * renewalTime)
+		_, err = s.Stat(t.Context(), Marker)
+		if signer := f.signer(); err != nil || !strings.Contains(signer, "=EXPIRED/") {
+			t.Errorf("%s: %v", signer, err)
+		}
+	})
 }

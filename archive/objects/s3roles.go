@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/endpointcreds"
@@ -52,13 +53,31 @@ func (c issuerClient) Do(r *http.Request) (*http.Response, error) {
 	case err != nil:
 		return nil, err
 	case string(bytes.TrimSpace(b)) == "null": // the provider for containers would panic
-		return nil, errNoKeys
+		return nil, issuerError{errNoKeys, false}
 	case response.StatusCode == http.StatusOK:
 		return response, nil
-	case xml.Unmarshal(b, &refusal) == nil && refusal.Error.Code != "":
-		return nil, fmt.Errorf("%s answers %.300q", r.URL.Host, refusal.Error.Code+": "+refusal.Error.Message)
 	}
-	return nil, fmt.Errorf("%s answers HTTP %d", r.URL.Host, response.StatusCode)
+	err = fmt.Errorf("%s answers HTTP %d", r.URL.Host, response.StatusCode)
+	if xml.Unmarshal(b, &refusal) == nil && refusal.Error.Code != "" {
+		err = fmt.Errorf("%s answers %.300q", r.URL.Host, refusal.Error.Code+": "+refusal.Error.Message)
+	}
+	_, isThrottled := retry.DefaultThrottleErrorCodes[refusal.Error.Code]
+	isBusy := response.StatusCode >= http.StatusInternalServerError || response.StatusCode == http.StatusTooManyRequests
+	return nil, issuerError{err, isBusy || isThrottled || refusal.Error.Code == "IDPCommunicationError"}
+}
+
+// issuerError is an answer without credentials.
+type issuerError struct {
+	error
+	isTemporary bool
+}
+
+// RetryableError is for the SDK, which would take each error of a client for a broken connection.
+func (e issuerError) RetryableError() bool { return e.isTemporary }
+
+// issuerRetryer makes the SDK's three attempts, with short pauses because recalls wait for them.
+func issuerRetryer() aws.Retryer {
+	return retry.AddWithMaxBackoffDelay(retry.NewStandard(), time.Second)
 }
 
 // localClient reaches the services of this machine past any proxy.
@@ -85,22 +104,23 @@ func ask(ctx context.Context, provider aws.CredentialsProvider) (aws.Credentials
 var regionName = regexp.MustCompile(`^[a-z]+(-[a-z]+)+-\d+$`)
 
 // stsEndpoint never returns the endpoint of the address, which must not get the token of the host.
-func (id *identity) stsEndpoint(p profile) (string, error) {
-	endpoint := cmp.Or(os.Getenv("AWS_ENDPOINT_URL_STS"), os.Getenv("AWS_ENDPOINT_URL"), p["endpoint_url"])
-	switch {
-	case endpoint != "":
-		return endpoint, nil
-	case !regionName.MatchString(id.region):
-		return "", errors.New("the region is not one of AWS: correct it, or set AWS_ENDPOINT_URL_STS")
-	case strings.HasPrefix(id.region, "cn-"):
-		return "https://sts." + id.region + ".amazonaws.com.cn", nil
+func (id *identity) stsEndpoint(ctx context.Context, p profile) (string, error) {
+	if endpoint, err := p.endpoint("sts"); endpoint != "" || err != nil {
+		return endpoint, err
 	}
-	return "https://sts." + id.region + ".amazonaws.com", nil
+	if !regionName.MatchString(id.region) {
+		return "", errors.New("the region is not one of AWS: correct it, or set AWS_ENDPOINT_URL_STS")
+	}
+	endpoint, err := sts.NewDefaultEndpointResolverV2().ResolveEndpoint(ctx, sts.EndpointParameters{
+		Region:  &id.region,
+		UseFIPS: new(p.isOn("use_fips_endpoint")), UseDualStack: new(p.isOn("use_dualstack_endpoint")),
+	})
+	return endpoint.URI.String(), err
 }
 
 // assumeRole asks STS for the role of a profile, with its web identity or otherwise as source.
 func (id *identity) assumeRole(ctx context.Context, p profile, source aws.Credentials) (c aws.Credentials, _ error) {
-	endpoint, err := id.stsEndpoint(p)
+	endpoint, err := id.stsEndpoint(ctx, p)
 	if err != nil {
 		return c, err
 	}
@@ -111,7 +131,7 @@ func (id *identity) assumeRole(ctx context.Context, p profile, source aws.Creden
 	duration := time.Duration(seconds) * time.Second
 	session := cmp.Or(p["role_session_name"], "scoutfs-archive")
 	client := sts.New(sts.Options{
-		Region: id.region, BaseEndpoint: &endpoint, HTTPClient: issuerClient{id.web}, Retryer: aws.NopRetryer{},
+		Region: id.region, BaseEndpoint: &endpoint, HTTPClient: issuerClient{id.web}, Retryer: issuerRetryer(),
 		Credentials: credentials.StaticCredentialsProvider{Value: source},
 	})
 	var provider aws.CredentialsProvider
@@ -150,11 +170,18 @@ func (id *identity) ofInstance(ctx context.Context, p profile) (c aws.Credential
 		return c, errors.New("AWS_EC2_METADATA_DISABLED forbids this host to ask the metadata service")
 	}
 	client := imds.New(imds.Options{
-		Endpoint:   cmp.Or(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), p["ec2_metadata_service_endpoint"]),
-		HTTPClient: id.localClient(), Retryer: aws.NopRetryer{},
+		Endpoint: p.setting("ec2_metadata_service_endpoint"), EndpointMode: p.metadataMode(),
+		HTTPClient: id.localClient(), Retryer: issuerRetryer(),
 		EnableFallback: aws.FalseTernary, DisableDefaultTimeout: true,
 	})
 	return ask(ctx, ec2rolecreds.New(func(o *ec2rolecreds.Options) { o.Client = client }))
+}
+
+func (p profile) metadataMode() imds.EndpointModeState {
+	if strings.EqualFold(p.setting("ec2_metadata_service_endpoint_mode"), "IPv6") {
+		return imds.EndpointModeStateIPv6
+	}
+	return imds.EndpointModeStateIPv4
 }
 
 // containerHosts are the addresses at which ECS and EKS serve credentials.
@@ -183,7 +210,7 @@ func (id *identity) ofContainer(ctx context.Context) (c aws.Credentials, _ error
 	}
 	return ask(ctx, endpointcreds.New(address, func(o *endpointcreds.Options) {
 		o.HTTPClient = id.localClient()
-		o.Retryer = aws.NopRetryer{}
+		o.Retryer = issuerRetryer()
 		o.AuthorizationToken = string(token)
 	}))
 }
