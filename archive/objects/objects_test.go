@@ -52,7 +52,9 @@ func wantError(t *testing.T, err, want error) {
 func testStore(t *testing.T, open func(*testing.T) Store) {
 	for _, c := range suite {
 		t.Run(c.name, func(t *testing.T) {
-			if trial := c.run(t.Context(), open(t), 0); len(trial.errs) > 0 || trial.isUnread {
+			trial := c.run(t.Context(), open(t), 0)
+			wantError(t, trial.warning, nil)
+			if len(trial.errs) > 0 || trial.isUnread {
 				t.Errorf("an object was cold: %v; errors: %v", trial.isUnread, errors.Join(trial.errs...))
 			}
 		})

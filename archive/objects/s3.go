@@ -22,9 +22,10 @@ import (
 // bucket is a Store in an S3 bucket, below a prefix.
 type bucket struct {
 	s3Address
-	client *s3.Client
-	marked atomic.Bool  // the marker was there; looked for again when an object is missing
-	swept  atomic.Int64 // when leftovers were last looked for, Unix seconds
+	client   *s3.Client
+	pageSize *int32       // of listings; nil leaves it to the server
+	marked   atomic.Bool  // the marker was there; looked for again when an object is missing
+	swept    atomic.Int64 // when leftovers were last looked for, Unix seconds
 
 	refusesConditions atomic.Bool // the server does not implement If-None-Match
 	comparesSums      atomic.Bool // the server has refused a part with a wrong checksum
@@ -170,7 +171,7 @@ func (b *bucket) list(ctx context.Context, prefix string) (list []Info, _ error)
 		return list, err
 	}
 	pages := s3.NewListObjectsV2Paginator(b.client, &s3.ListObjectsV2Input{
-		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix),
+		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix), MaxKeys: b.pageSize,
 		OptionalObjectAttributes: []types.OptionalObjectAttributes{types.OptionalObjectAttributesRestoreStatus},
 	})
 	seen := pageCheck{}

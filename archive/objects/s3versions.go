@@ -33,7 +33,7 @@ func (a *s3Address) seesThrough() bool { return a.lock != "" || a.versions == "f
 // key, and then from the oldest on.
 func (b *bucket) listVersions(ctx context.Context, prefix string, isKey bool) (list []version, _ error) {
 	pages := s3.NewListObjectVersionsPaginator(b.client, &s3.ListObjectVersionsInput{
-		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix),
+		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix), MaxKeys: b.pageSize,
 	})
 	add := func(name *string, v version) {
 		if v.Key = strings.TrimPrefix(aws.ToString(name), b.base()); v.Key == prefix || !isKey {

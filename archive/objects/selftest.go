@@ -22,7 +22,7 @@ import (
 // Test runs the tests that each kind of store must pass against an address. It writes only below a
 // new prefix scoutfs-test-*, which it removes, so the address may have an archive. It waits for a
 // cold object for at most wait; with 0 it only asks for the object. It calls report for each check,
-// with the result "ok", "failed" or "cold" and the first error of a failure.
+// with the result "ok", "warning", "failed" or "cold", and the reason for a warning or a failure.
 func Test(ctx context.Context, address string, wait time.Duration, report func(check, result string, err error)) error {
 	return runSuite(ctx, address, suite, wait, report)
 }
@@ -34,6 +34,11 @@ func runSuite(ctx context.Context, address string, checks []check, wait time.Dur
 		return err
 	}
 	top, failed := "scoutfs-test-"+strings.ToLower(rand.Text()[:12]), 0
+	if b := bucketOf(base); b != nil && b.lock != "" {
+		if err := b.tryLock(ctx, top); err != nil {
+			return errorOf(b, "lock", top, err)
+		}
+	}
 	for _, c := range checks {
 		s, err := openScratch(ctx, base, address, top+"-"+c.name)
 		if err != nil {
@@ -44,6 +49,8 @@ func runSuite(ctx context.Context, address string, checks []check, wait time.Dur
 		case len(t.errs) > 0:
 			failed++
 			report(c.name, "failed", t.errs[0])
+		case t.warning != nil:
+			report(c.name, "warning", t.warning)
 		case t.isUnread:
 			report(c.name, "cold", nil)
 		default:
@@ -57,6 +64,30 @@ func runSuite(ctx context.Context, address string, checks []check, wait time.Dur
 		return err
 	}
 	return fmt.Errorf("%v failed %d of %d checks: do not use it as a destination", base, failed, len(checks))
+}
+
+// tryLock starts the upload of a locked object. It does not complete the upload, since the object
+// could not be removed.
+func (b *bucket) tryLock(ctx context.Context, key string) error {
+	retention, err := b.newRetention(ctx)
+	if err != nil {
+		return err
+	}
+	u := &s3Upload{bucket: b, key: key, id: rand.Text(), retention: retention}
+	id, err := u.create(ctx)
+	if err == nil {
+		b.abort(ctx, b.name(key), id)
+	}
+	return err
+}
+
+// bucketOf returns nil for the other kinds of store.
+func bucketOf(s Store) *bucket {
+	if inner, ok := s.(*scratch); ok {
+		s = inner.Store
+	}
+	b, _ := s.(*bucket)
+	return b
 }
 
 // scratch is a store below a prefix of another one. It remembers its keys, since the listing is one
@@ -85,7 +116,10 @@ func openScratch(ctx context.Context, base Store, address, prefix string) (_ *sc
 	default:
 		place, options, _ := strings.Cut(address, "?")
 		query, _ := url.ParseQuery(options) // Open has accepted them
-		query.Del("lock")                   // a locked object could not be removed
+		if query.Has("lock") {
+			query.Set("versions", "first")
+		}
+		query.Del("lock") // a locked object could not be removed
 		query.Del("lock-mode")
 		if s.Store, err = Open(ctx, strings.TrimRight(place, "/")+"/"+prefix+"?"+query.Encode()); err != nil {
 			return nil, err
@@ -109,6 +143,17 @@ func (s *scratch) Put(ctx context.Context, key string, body io.Reader, size int6
 	return s.Store.Put(ctx, key, body, size)
 }
 
+// lacks reports whether a bucket is known not to have a key. A server that refuses to store a key
+// may also refuse to delete it.
+func (s *scratch) lacks(ctx context.Context, key string) bool {
+	for info, err := range s.List(ctx, "") {
+		if err != nil || info.Key == key {
+			return false
+		}
+	}
+	return bucketOf(s) != nil
+}
+
 // remove deletes all that a check has written.
 func (s *scratch) remove(ctx context.Context) error {
 	if d, ok := s.Store.(*directory); ok {
@@ -118,7 +163,7 @@ func (s *scratch) remove(ctx context.Context) error {
 	keys := slices.Sorted(maps.Keys(s.keys))
 	s.mu.Unlock()
 	for _, key := range append(keys, Marker) {
-		if err := s.Delete(ctx, key); err != nil && !errors.Is(err, ErrNoMarker) {
+		if err := s.Delete(ctx, key); err != nil && !errors.Is(err, ErrNoMarker) && !s.lacks(ctx, key) {
 			return err
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"math/rand/v2"
@@ -41,7 +42,8 @@ func content(seed uint64, size int) []byte {
 }
 
 func trySizes(t *trial, s Store) {
-	for i, size := range []int{0, 1, chunkSize - 1, chunkSize, chunkSize + 1, 3*chunkSize + 5} {
+	inParts := int(partSizeFor(-1)) + 5
+	for i, size := range []int{0, 1, chunkSize - 1, chunkSize, chunkSize + 1, 3*chunkSize + 5, inParts} {
 		for _, known := range []bool{true, false} {
 			key, b, n := "meta/a.tar", content(uint64(i), size), int64(-1)
 			if known {
@@ -92,12 +94,29 @@ func tryExists(t *trial, s Store) {
 		t.want(s.Put(t.ctx, "meta/a/c", strings.NewReader("first"), 5), nil)
 		return 0, io.EOF
 	}))
-	t.want(s.Put(t.ctx, "meta/a/c", body, -1), syscall.EEXIST)
-	for _, key := range []string{"meta/a/b", "meta/a/c"} {
+	kept := []string{"meta/a/b"}
+	if t.wantSecond(s, s.Put(t.ctx, "meta/a/c", body, -1)) {
+		kept = append(kept, "meta/a/c")
+	}
+	for _, key := range kept {
 		if got := t.get(s, key, 0, -1); string(got) != "first" {
 			t.failf("%s was replaced by %.20q", key, got)
 		}
 	}
+}
+
+var errNoConditions = errors.New("the server lacks conditional uploads: " +
+	"do not run 'init' or 'restore' for this address on two volumes at once")
+
+// wantSecond checks the error of a Put during which another one has stored the key. It reports
+// whether the store must have kept the first object. The archiver does not need that of a bucket.
+func (t *trial) wantSecond(s Store, err error) bool {
+	if err == nil && bucketOf(s) != nil {
+		t.warning = errNoConditions
+		return false
+	}
+	t.want(err, syscall.EEXIST)
+	return true
 }
 
 type readerFunc func([]byte) (int, error)
@@ -116,19 +135,22 @@ func tryRace(t *trial, s Store) {
 	if winner < 0 {
 		t.must(errs[0])
 	}
+	got := t.get(s, "meta/a/b", 0, -1)
+	isWhole := false
 	for i, err := range errs {
 		if i != winner {
-			t.want(err, syscall.EEXIST)
+			t.wantSecond(s, err)
 		}
+		isWhole = isWhole || err == nil && bytes.Equal(got, content(uint64(i), 100_000))
 	}
-	if !bytes.Equal(t.get(s, "meta/a/b", 0, -1), content(uint64(winner), 100_000)) {
-		t.failf("the object is not that of the writer that succeeded")
+	if !isWhole {
+		t.failf("the object is not that of a writer that succeeded")
 	}
 }
 
 func tryMissing(t *trial, s Store) {
 	t.put(s, "meta/a/b", nil)
-	for _, key := range []string{"meta/b", "meta/a", "meta/a/b/c", "meta/a/c"} {
+	tryKey := func(t *trial, key string) {
 		_, err := s.Stat(t.ctx, key)
 		t.want(err, syscall.ENOENT)
 		_, err = s.Open(t.ctx, key, 0, -1)
@@ -138,7 +160,14 @@ func tryMissing(t *trial, s Store) {
 		t.want(s.Warm(t.ctx, key), syscall.ENOENT)
 		t.want(s.Delete(t.ctx, key), nil)
 	}
+	tryKey(t, "meta/b")
+	tryKey(t, "meta/a/c")
 	t.want(s.Warm(t.ctx, "meta/a/b"), nil)
+	t.withOddKeys(s, func(t *trial, _ Store) {
+		tryKey(t, "meta/a")
+		tryKey(t, "meta/a/b/c")
+		t.want(s.Warm(t.ctx, "meta/a/b"), nil)
+	})
 }
 
 func tryList(t *trial, s Store) {
@@ -165,6 +194,27 @@ func tryList(t *trial, s Store) {
 			t.failf("a listing begins with %+v, %v", info, err)
 		}
 		break
+	}
+	if bucketOf(s) != nil {
+		tryPages(t, s)
+	}
+}
+
+// tryPages lists keys like those of objects and segments in several pages, which an archive needs
+// only when it has grown.
+func tryPages(t *trial, s Store) {
+	for prefix, form := range map[string]string{"meta/days/": "%d/%d.tar", "meta/sets/a.": "%d%d"} {
+		var want []string
+		for i := range 9 {
+			want = append(want, prefix+fmt.Sprintf(form, i/3, i))
+			t.put(s, want[i], []byte("x"))
+		}
+		for _, size := range []int32{2, 3, 4} { // pages end in a directory, with it, and in the next one
+			bucketOf(s).pageSize = &size
+			if got := t.listed(s, prefix); !slices.Equal(got, want) {
+				t.failf("the listing of %q in pages of %d is %q, want %q", prefix, size, got, want)
+			}
+		}
 	}
 }
 
@@ -206,6 +256,10 @@ func tryKeys(t *trial, s Store) {
 		_, err = s.Open(t.ctx, key, 0, -1)
 		t.want(err, syscall.EINVAL)
 	}
+	t.withOddKeys(s, tryOddKeys)
+}
+
+func tryOddKeys(t *trial, s Store) {
 	for _, key := range []string{
 		strings.Repeat("a", 255), strings.Repeat(strings.Repeat("a", 200)+"/", 4) + "a", "ä b+c%20&=?#*\"'<>",
 	} {
@@ -267,6 +321,13 @@ func tryMarker(t *trial, s Store) {
 	}
 	t.put(s, Marker, nil)
 	t.put(s, "meta/a", nil)
+	if b := bucketOf(s); b != nil && b.sse+b.kmsKey != "" {
+		out, err := b.head(t.ctx, Marker)
+		t.must(err)
+		if want, _ := b.encryption(); out.ServerSideEncryption != want {
+			t.warning = fmt.Errorf("the server does not confirm the encryption %s: check that it supports it", want)
+		}
+	}
 }
 
 // tryObjects uses a key that may be cold. All other checks stay below [Readable].

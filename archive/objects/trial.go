@@ -25,6 +25,7 @@ type trial struct {
 	ctx      context.Context
 	wait     time.Duration // for a cold object
 	isUnread bool          // a cold object was not read back
+	warning  error         // a flaw with which the archiver still works
 
 	mu   sync.Mutex // the body of a Put may fail on another goroutine
 	errs []error
@@ -42,6 +43,16 @@ func (c check) run(ctx context.Context, s Store, wait time.Duration) *trial {
 	}()
 	<-done
 	return t
+}
+
+// withOddKeys runs steps with keys that the archiver never uses. A site cannot correct its S3
+// server as it can its program, so a bucket gets only a warning.
+func (t *trial) withOddKeys(s Store, try func(*trial, Store)) {
+	if bucketOf(s) == nil {
+		try(t, s)
+	} else if errs := (check{try: try}).run(t.ctx, s, t.wait).errs; len(errs) > 0 {
+		t.warning = fmt.Errorf("the server fails with a key that the archiver never uses: %w", errs[0])
+	}
 }
 
 func (t *trial) failf(format string, args ...any) {

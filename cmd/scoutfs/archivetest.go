@@ -14,9 +14,10 @@ func newArchiveTestDestination() *cobra.Command {
 		Use:   "test-destination [--wait TIME] ADDRESS",
 		Short: "check that a directory, bucket or program works as a destination",
 		Long: `Store, read, list and delete some objects at ADDRESS, and print the result of each check.
-The command needs no volume. It writes about 25 MiB below new names scoutfs-test-*, removes
+The command needs no volume. It writes about 90 MiB below new names scoutfs-test-*, removes
 them, and leaves an archive at that address alone. The result "cold" means that an object
-was stored and asked for, but not read back.
+was stored and asked for, but not read back. A "warning" names a flaw with which the
+archiver still works.
 
 ` + addressHelp,
 		Example: "  scoutfs archive test-destination --wait 1h exec:tape",
