@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -413,5 +414,19 @@ func TestSelfTestOfBucket(t *testing.T) {
 	mustDo(t, runSuite(t.Context(), s.String(), suite[len(suite)-1:], 0, func(string, string, error) {}))
 	if got := listed(t, s, ""); !slices.Equal(got, []string{"objects/0/0.tar", Marker}) {
 		t.Errorf("the bucket has %q", got)
+	}
+}
+
+// TestAdapterUnmovedUpload: rclone moves nothing, and succeeds, if it takes the upload for a
+// directory. The archiver would take "exists" for the work of another agent.
+func TestAdapterUnmovedUpload(t *testing.T) {
+	script := installProgram(t, `[ "$1" != lsf ] || echo "1 2020-01-01 00:00:00 upload"`)
+	dir := filepath.Dir(script)
+	mustDo(t, os.Rename(script, dir+"/rclone"))
+	cmd := exec.Command("../../packaging/scoutfs-rclone", "remote:", "commit", "upload", "key")
+	cmd.Env = []string{"PATH=" + dir + ":" + os.Getenv("PATH"), "HOME=" + dir}
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != 1 || !strings.Contains(string(out), "has not moved") {
+		t.Errorf("%v: %s", err, out)
 	}
 }

@@ -7,6 +7,8 @@ package objects
 import (
 	"fmt"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -75,5 +77,40 @@ func TestRclone(t *testing.T) {
 				wantFailure(t, err, "the program failed")
 			}
 		})
+	}
+}
+
+// TestRcloneFailedLookUp: an object is missing only if the server has said so.
+func TestRcloneFailedLookUp(t *testing.T) {
+	const page = `<ListBucketResult><IsTruncated>false</IsTruncated>%s</ListBucketResult>`
+	const row = `<Contents><Key>d/a</Key><Size>1</Size><LastModified>2020-01-01T00:00:00Z</LastModified></Contents>`
+	for _, c := range []struct {
+		key                 string
+		head, listing, want int
+	}{
+		{"d/a", 503, 200, 0}, {"d/a", 403, 200, 0}, {"d/a", 503, 503, 1}, {"d/a", 403, 403, 1},
+		{"d/b", 503, 200, 110},
+		{"d/b", 404, 503, 110}, // a new key must not cost a listing of its directory
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			switch {
+			case r.Method == "HEAD":
+				w.WriteHeader(c.head)
+			case r.URL.Query().Get("prefix") == "d/":
+				w.WriteHeader(c.listing)
+				fmt.Fprintf(w, page, row)
+			default:
+				fmt.Fprintf(w, page, "")
+			}
+		}))
+		remote := fmt.Sprintf(":s3,provider=Other,access_key_id=a,secret_access_key=a,endpoint=%q:bucket", server.URL)
+		cmd := exec.Command("../../packaging/scoutfs-rclone", remote, "stat", c.key)
+		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), "AWS_EC2_METADATA_DISABLED=true",
+			"RCLONE_RETRIES=1", "RCLONE_LOW_LEVEL_RETRIES=1", "RCLONE_EXCLUDE=a"}
+		out, err := cmd.CombinedOutput()
+		server.Close()
+		if cmd.ProcessState.ExitCode() != c.want {
+			t.Errorf("%+v: %v: %s", c, err, out)
+		}
 	}
 }
