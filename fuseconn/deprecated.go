@@ -32,3 +32,9 @@ func (c *Conn) Loops() int {
 	defer c.mu.Unlock()
 	return len(c.active)
 }
+
+// IncEpoch makes the kernel drop every cached name when it is next used. It returns at once.
+// Kernels before 6.16 answer EINVAL.
+//
+// Deprecated: It unmounts what is mounted on those names. Use [Conn.ExpireEntry].
+func (c *Conn) IncEpoch() error { return c.notifyError(notifyIncEpoch, c.notify(notifyIncEpoch, nil)) }

@@ -37,6 +37,9 @@ func (c *Conn) DropUnusedNames() error {
 	defer c.fdOpen.notifying.Add(-1)
 	c.fdOpen.mu.RLock() // as a notification: it must not run while the connection is frozen
 	defer c.fdOpen.mu.RUnlock()
+	if MountDev(c.real) != c.dev {
+		return fmt.Errorf("fuse: reconfigure %s: the mount was moved, detached or covered", c.dir)
+	}
 	fd, err := unix.Fspick(unix.AT_FDCWD, c.real, unix.FSPICK_CLOEXEC|unix.FSPICK_NO_AUTOMOUNT)
 	if err == nil {
 		defer unix.Close(fd)

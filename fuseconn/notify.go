@@ -50,10 +50,6 @@ func (c *Conn) Store(node uint64, off int64, data []byte) error {
 	return c.notifyError(notifyStore, c.notify(notifyStore, append(b, data...)))
 }
 
-// IncEpoch makes the kernel look every cached name up again before it uses
-// it. It returns at once. Kernels before 6.16 answer EINVAL.
-func (c *Conn) IncEpoch() error { return c.notifyError(notifyIncEpoch, c.notify(notifyIncEpoch, nil)) }
-
 // Prune makes the kernel drop unused names of inodes, so that it forgets
 // those inodes soon. It returns at once. Kernels without it answer EINVAL.
 func (c *Conn) Prune(nodes []uint64) error {

@@ -10,14 +10,16 @@ import (
 	"scoutfs/volume"
 )
 
-// listingFlags says how a new handle of a directory uses the kernel's cache of listings. That cache
-// has no attributes, so it only pays while the kernel also keeps names.
+// listingsMinor is Linux 6.16, the oldest kernel on which the rules for listings are tested.
+const listingsMinor = 44
+
+// listingFlags says how a new handle of a directory uses the kernel's cache of listings.
 func (f *FS) listingFlags(in *fuse.OpenIn, handle uint64) (flags uint32) {
 	if !f.handleRules {
 		return 0
 	}
 	c := volume.Caller{Atime: f.atimeRule(in.Flags, true)}
-	if f.kernel.NameTimeout() == 0 || c.Atime == volume.AtimeAlways {
+	if f.kernel.IsOlder(listingsMinor) || c.Atime == volume.AtimeAlways {
 		return fuse.FOPEN_KEEP_CACHE // a drop could wait for the application that uses the pages
 	}
 	dir, end := f.directory(&c, Ino(in.NodeId))

@@ -8,7 +8,7 @@
 // that the file was opened with. Each request is served on the loop that read it; package fuseconn
 // reads further requests meanwhile.
 //
-// The kernel checks permissions (default_permissions) and caches names,
+// The kernel checks permissions (default_permissions) and caches
 // attributes and pages without a time limit: cluster locks cover them, and
 // before a lock is released, [Kernel] invalidates what it covered. See package kernelcache.
 // FUSE_WRITEBACK_CACHE is never negotiated, so every write arrives here at once.
@@ -86,7 +86,7 @@ type FS struct {
 	files              *kernelcache.Files
 	rules              *coherence.Cache // nil if kernel is
 	handleRules        bool             // see [State]
-	holders            holders
+	names              *coherence.Names
 	listings           listings
 	asked              asked
 	lockCalls          lockCalls
@@ -112,9 +112,10 @@ func New(v *volume.Volume, o Options) *FS {
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
-	f := &FS{RawFileSystem: fuse.NewDefaultRawFileSystem(), vol: v, opts: o, log: o.Log}
+	f := &FS{RawFileSystem: fuse.NewDefaultRawFileSystem(), vol: v, opts: o, log: o.Log, names: new(coherence.Names)}
 	if o.Kernel != nil {
 		f.kernel = o.Kernel.Cache
+		f.names = coherence.NamesOf(f.kernel)
 	}
 	f.files = kernelcache.NewFiles(v, f.kernel)
 	f.rules = f.files.Rules()
@@ -303,12 +304,12 @@ func (f *FS) fillEntry(a *volume.Attr, out *fuse.EntryOut) {
 }
 
 // entry answers a request that made or found an inode.
-func (f *FS) entry(names kernelcache.Names, a *volume.Attr, err error, out *fuse.EntryOut) fuse.Status {
+func (f *FS) entry(names coherence.Naming, a *volume.Attr, err error, out *fuse.EntryOut) fuse.Status {
 	if err != nil {
 		return f.errno(err)
 	}
 	f.fillEntry(a, out)
-	out.EntryValid = names.Timeout()
+	out.SetEntryTimeout(f.names.Found(names))
 	return fuse.OK
 }
 

@@ -15,19 +15,16 @@ import (
 )
 
 // Lookup finds a name. If it does not exist, the kernel gets an
-// entry without inode, which it caches as well.
+// entry without inode, which it may cache as well.
 func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fuse.EntryOut) fuse.Status {
 	if ownfile.IsOwn(h.Pid) {
 		return fuse.Status(syscall.ESTALE)
 	}
-	c, names, asker := f.caller(h, cancel), f.kernel.NamesIn(Ino(h.NodeId)), f.ask(h)
+	c, names, asker := f.caller(h, cancel), f.names.Begin(), f.ask(h)
 	a, err := f.vol.Lookup(&c, Ino(h.NodeId), n)
 	if err == syscall.ENOENT {
-		out.EntryValid = names.Timeout()
+		out.SetEntryTimeout(f.names.Missing(names))
 		return fuse.OK
-	}
-	if err == nil && a.Mode&syscall.S_IFMT == syscall.S_IFDIR {
-		names.Walked()
 	}
 	status := f.entry(names, &a, err, out)
 	if status.Ok() {
@@ -38,7 +35,7 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fus
 
 // Mknod makes files of any type but directories.
 func (f *FS) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(&in.InHeader, cancel), f.kernel.NamesIn(Ino(in.NodeId))
+	c, names := f.caller(&in.InHeader, cancel), f.names.Begin()
 	c.Umask = in.Umask
 	a, err := f.vol.Mknod(&c, Ino(in.NodeId), name(n), in.Mode, decodeDev(in.Rdev))
 	return f.entry(names, &a, err, out)
@@ -46,7 +43,7 @@ func (f *FS) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, n string, out *fuse
 
 // Mkdir makes a directory.
 func (f *FS) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(&in.InHeader, cancel), f.kernel.NamesIn(Ino(in.NodeId))
+	c, names := f.caller(&in.InHeader, cancel), f.names.Begin()
 	c.Umask = in.Umask
 	a, err := f.vol.Mkdir(&c, Ino(in.NodeId), name(n), in.Mode)
 	return f.entry(names, &a, err, out)
@@ -54,7 +51,7 @@ func (f *FS) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, n string, out *fuse
 
 // Symlink makes a symbolic link.
 func (f *FS) Symlink(cancel <-chan struct{}, h *fuse.InHeader, target, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(h, cancel), f.kernel.NamesIn(Ino(h.NodeId))
+	c, names := f.caller(h, cancel), f.names.Begin()
 	a, err := f.vol.Symlink(&c, Ino(h.NodeId), name(n), name(target))
 	return f.entry(names, &a, err, out)
 }
@@ -69,7 +66,7 @@ func (f *FS) Readlink(cancel <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.St
 
 // Link gives an inode another name.
 func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(&in.InHeader, cancel), f.kernel.NamesIn(Ino(in.NodeId))
+	c, names := f.caller(&in.InHeader, cancel), f.names.Begin()
 	a, err := f.vol.Link(&c, Ino(in.Oldnodeid), Ino(in.NodeId), name(n))
 	return f.entry(names, &a, err, out)
 }
@@ -89,11 +86,13 @@ func (f *FS) Rmdir(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Stat
 // Rename moves a name.
 func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
-	f.kernel.Moving(Ino(in.NodeId), Ino(in.Newdir))
-	if in.Flags&unix.RENAME_EXCHANGE != 0 {
-		f.kernel.Moving(Ino(in.Newdir), Ino(in.NodeId))
+	source := coherence.Name{Dir: Ino(in.NodeId), Name: name(from)}
+	target := coherence.Name{Dir: Ino(in.Newdir), Name: name(to)}
+	err := f.vol.Rename(&c, source.Dir, source.Name, target.Dir, target.Name, in.Flags)
+	if err == nil {
+		f.names.Renamed(source, target, in.Flags&unix.RENAME_EXCHANGE != 0)
 	}
-	return f.errno(f.vol.Rename(&c, Ino(in.NodeId), from, Ino(in.Newdir), name(to), in.Flags))
+	return f.errno(err)
 }
 
 // OpenDir opens a directory.
@@ -105,7 +104,6 @@ func (f *FS) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse
 
 // ReleaseDir closes a directory.
 func (f *FS) ReleaseDir(in *fuse.ReleaseIn) {
-	f.kernel.ListRead(in.Fh)
 	f.listings.end(in.Fh)
 	if f.rules != nil {
 		f.rules.CloseListing(Ino(in.NodeId), in.Fh)
@@ -118,7 +116,6 @@ func (f *FS) ReleaseDir(in *fuse.ReleaseIn) {
 // ReadDir lists names.
 func (f *FS) ReadDir(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
-	f.kernel.ListRead(in.Fh)
 	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
 	n, fits := 0, true
 	var last volume.DirEntry // waits until the position of the next entry is known
@@ -142,10 +139,9 @@ var partialList = volume.KernelRequest{Partial: true}
 // as a lookup.
 func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirEntryList) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
-	f.kernel.ListRead(in.Fh)
 	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
 	c.Kernel = &partialList
-	names, asker, n := f.kernel.NamesIn(Ino(in.NodeId)), f.ask(&in.InHeader), 0
+	names, asker, n := f.names.Begin(), f.ask(&in.InHeader), 0
 	given, sent := make([]*fuse.EntryOut, 0, 256), make([]coherence.Entry, 0, 256)
 	var eo *fuse.EntryOut
 	err := f.vol.ReadDirPlus(&c, Ino(in.NodeId), in.Offset, func(e *volume.DirEntry, a *volume.Attr) bool {
@@ -167,12 +163,9 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 	if f.rules != nil {
 		f.rules.ExtendListing(Ino(in.NodeId), in.Fh, in.Offset, sent)
 	}
-	if len(given) > 0 {
-		names.Listed(in.Fh)
-	}
-	timeout := names.Timeout()
+	timeout := f.names.Found(names)
 	for _, eo := range given {
-		eo.EntryValid = timeout
+		eo.SetEntryTimeout(timeout)
 		f.tellEntry(asker, eo)
 	}
 	return f.listed(in, err, n)

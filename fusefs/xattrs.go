@@ -17,7 +17,6 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 	if f.aclOff(attr) {
 		return 0, fuse.ENOTSUP
 	}
-	f.noteLayer(int32(h.Pid), attr)
 	c := f.caller(h, cancel)
 	if err := f.checkXattr(&c, Ino(h.NodeId), attr, unix.R_OK); err != nil {
 		return 0, f.errno(err)
@@ -51,7 +50,6 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, attr string, 
 	if f.aclOff(attr) {
 		return fuse.ENOTSUP
 	}
-	f.noteLayer(int32(in.Pid), attr)
 	c := f.caller(&in.InHeader, cancel)
 	if err := f.checkXattrChange(&c, Ino(in.NodeId), attr); err != nil {
 		return f.errno(err)

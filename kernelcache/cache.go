@@ -26,9 +26,7 @@ type Cache struct {
 	log    *slog.Logger
 	nodeID func(format.Ino) uint64
 
-	noEpoch atomic.Bool // the kernel refused INC_EPOCH
 	noPrune atomic.Bool // the kernel does not know PRUNE
-	pinned  pinnedNames
 
 	mountFlags atomic.Uint64 // of mount(2)
 
@@ -46,8 +44,9 @@ var (
 
 // New returns an empty cache. nodeID returns the FUSE node id of an inode.
 func New(log *slog.Logger, nodeID func(format.Ino) uint64) *Cache {
-	k := &Cache{log: log, nodeID: nodeID, pinned: pinnedNames{done: make(chan struct{})}}
+	k := &Cache{log: log, nodeID: nodeID}
 	k.provider = coherence.Provide(k, kernel{&k.rules, k})
+	coherence.NamesOf(k).Init((*connection)(k), coherence.Goroutines{}, log)
 	k.rules.Init((*connection)(k), coherence.Goroutines{})
 	k.setMountFlags(unix.MS_RELATIME)
 	return k
@@ -121,7 +120,7 @@ func (k *Cache) SyncPages(inos []format.Ino) {
 const (
 	KillPrivMinor = 33 // Linux 5.11: it leaves set-user-id to the file system when a file is written
 	bypassMinor   = 39 // Linux 6.6: it drops pages that a write past them changes, and maps files of such handles
-	epochMinor    = 44 // Linux 6.16: it can drop all names
+	namesMinor    = 44 // Linux 6.16: release 0.3 can drop the names that it inherits in a downgrade
 )
 
 // IsOlder reports whether the kernel's protocol is older than a minor version. k may be nil.

@@ -11,7 +11,6 @@ import (
 type connection Cache
 
 func (k *connection) IsAttached() bool    { return k.conn.Load() != nil }
-func (k *connection) IncEpoch() bool      { return (*Cache)(k).incEpoch() }
 func (k *connection) DropsBypassed() bool { return !(*Cache)(k).IsOlder(bypassMinor) }
 
 func (k *connection) SyncPages(inos []format.Ino) { (*Cache)(k).SyncPages(inos) }

@@ -5,8 +5,7 @@
 // rules.
 //
 // [Cache] sends their notifications, and [Files] serves the requests whose replies the kernel
-// caches or trusts. This package also has the parts that depend on the state of threads in /proc,
-// or on other mounts of the host:
+// caches or trusts. This package also has the parts that depend on the state of threads in /proc:
 //
 //   - Sizes (sizereply.go). The cluster lock of a reply with a size stays in use until the kernel
 //     has the reply.
@@ -14,8 +13,6 @@
 //     one that a thread waits for must. Only the state of the thread tells them apart.
 //   - Deferred reads (deferredread.go). A READ that waits for offline data keeps no goroutine. It
 //     is served again from its start when the data is there.
-//   - Pinned names (names.go). Where a mount point or an overlay depends on a name, the kernel is
-//     given no names to keep, and looks each one up again.
 //
 // Lock order: the methods of Cache that invalidate wait for requests that are being served. Their
 // callers must not hold anything that a request for pages of the inode needs. All mutexes here are

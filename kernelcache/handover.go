@@ -10,22 +10,15 @@ import (
 // State is what a new program has to know of the kernel's caches.
 type State struct {
 	NoEpoch, NoPrune bool
-	Pinned           bool // the kernel looks up each name
-	DropNames        bool // names had to be dropped once more
+	Pinned           bool // the kernel has no names without a time limit
+	DropNames        bool // it has some that no lock covers
 	Listed           int64
 	Invalidated      []uint64
 	Listings         map[format.Ino]uint64 // the handles that use the pages of directories
 }
 
-// IsPinning reports whether [Cache.PinNames] runs.
-func (k *Cache) IsPinning() bool {
-	select {
-	case <-k.pinned.done:
-		return false
-	default:
-		return k.pinned.started.Load()
-	}
-}
+// IsPinning reports whether the names of a mount that was alone are being expired.
+func (k *Cache) IsPinning() bool { return coherence.NamesOf(k).IsExpiring() }
 
 // BeginRevocation implements [volume.PausingKernel].
 func (k *Cache) BeginRevocation() (end func()) {
@@ -38,23 +31,20 @@ func (k *Cache) BeginRevocation() (end func()) {
 // State returns the state of a cache whose connection is frozen.
 func (k *Cache) State() State {
 	s := k.rules.State()
+	names := coherence.NamesOf(k).State()
 	return State{
-		NoEpoch: k.noEpoch.Load(), NoPrune: k.noPrune.Load(), Pinned: k.pinned.started.Load(),
-		DropNames: s.DropNames, Listed: s.Listed, Invalidated: s.Invalidated, Listings: s.Listings,
+		NoPrune: k.noPrune.Load(), Pinned: !names.Kept, DropNames: names.Unlocked,
+		Invalidated: s.Invalidated, Listings: s.Listings,
 	}
 }
 
 // Restore continues from a state. It follows [Cache.Attach].
 func (k *Cache) Restore(s *State) {
-	k.noEpoch.Store(s.NoEpoch)
 	k.noPrune.Store(s.NoPrune)
-	if s.Pinned {
-		k.pinned.started.Store(true)
-		close(k.pinned.done)
+	if !s.Pinned && !k.IsOlder(namesMinor) {
+		coherence.NamesOf(k).Restore(coherence.NameState{Kept: true, Unlocked: s.DropNames})
 	}
-	k.rules.Restore(coherence.CacheState{
-		DropNames: s.DropNames, Listed: s.Listed, Invalidated: s.Invalidated, Listings: s.Listings,
-	})
+	k.rules.Restore(coherence.CacheState{Invalidated: s.Invalidated, Listings: s.Listings})
 }
 
 // RestoreWriters follows [Cache.Restore] with the number of writable handles of each file.

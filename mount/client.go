@@ -44,6 +44,7 @@ func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 	if leader.Rid != m.rid {
 		m.former.Store(&leader)
 	}
+	m.shareNamesBeforeDial()
 	conn, err := m.connect(ctx, leader.Addr)
 	m.noteDial(leader, err)
 	if err == nil {

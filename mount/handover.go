@@ -262,7 +262,10 @@ func (m *Mount) inheritVolume(e *txn.Engine) *volume.State {
 
 // Continue lets an inherited mount give up locks and tell which inodes are in use. It is called
 // once, when the kernel's requests are served.
-func (m *Mount) Continue() { close(m.continued) }
+func (m *Mount) Continue() {
+	m.serveNames()
+	close(m.continued)
+}
 
 // awaitContinued reports whether the mount may answer for the kernel's caches and references. It
 // waits for Continue.

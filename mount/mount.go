@@ -385,6 +385,9 @@ func (m *Mount) openVolume(ctx context.Context) error {
 		return fmt.Errorf("mount: read the root directory: %w", err)
 	}
 	m.vol.Store(vol)
+	if m.continued == nil {
+		m.serveNames()
+	}
 	return nil
 }
 

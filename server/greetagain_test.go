@@ -5,11 +5,13 @@ package server_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"scoutfs/format"
 	"scoutfs/internal/test/testcluster"
 	"scoutfs/rpc"
+	"scoutfs/server"
 )
 
 // TestGreetingDuringReclaim: a mount got no response to its first greeting, and greets again while
@@ -58,4 +60,35 @@ func TestGreetingDuringReclaim(t *testing.T) {
 	must(t, other.l.Farewell(t.Context()))
 	s.Stop()
 	v.audit()
+}
+
+// TestNoLockBeforeOnJoin: a new mount is counted and served at once, but gets its first lock only
+// when OnJoin has returned. Other mounts get that lock meanwhile.
+func TestNoLockBeforeOnJoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newVolume(t, 1)
+		prepared := make(chan struct{})
+		s := v.start(func(o *server.Options) { o.OnJoin = func() { <-prepared } })
+		first := v.mount(s, 7, 0, nil)
+		prepared <- struct{}{}
+		second := v.mount(s, 8, 0, nil)
+		want := format.NetLock{Key: format.Key{Zone: format.ZoneFS}, NewMode: format.LockRead}
+		granted := make(chan error, 1)
+		go func() {
+			_, err := second.l.Call(t.Context(), format.CmdLock, format.Bytes(&want))
+			granted <- err
+		}()
+		synctest.Wait()
+		_, err := first.l.Call(t.Context(), format.CmdLock, format.Bytes(&want))
+		must(t, err)
+		if n := s.Metrics().Mounts; len(granted) > 0 || n != 2 {
+			t.Errorf("the new mount has %d locks, and the server counts %d mounts", len(granted), n)
+		}
+		close(prepared)
+		must(t, <-granted)
+		must(t, first.l.Farewell(t.Context()))
+		must(t, second.l.Farewell(t.Context()))
+		s.Stop()
+		v.audit()
+	})
 }

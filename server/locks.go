@@ -20,8 +20,14 @@ type lockService struct {
 	s *Server
 
 	mu      sync.Mutex
-	state   *lock.Server          // +checklocks:mu
-	replies map[lockReq]grantFunc // +checklocks:mu; of requests that are not granted yet
+	state   *lock.Server                 // +checklocks:mu
+	replies map[lockReq]grantFunc        // +checklocks:mu; of requests that are not granted yet
+	held    map[format.Rid][]heldRequest // +checklocks:mu; requests of new mounts, see holdBack
+}
+
+type heldRequest struct {
+	id   uint64
+	lock format.NetLock
 }
 
 type lockReq struct {
@@ -33,6 +39,7 @@ func (k *lockService) init(s *Server) {
 	k.s = s
 	k.state = lock.NewServer(s.store.NextSeq)
 	k.replies = make(map[lockReq]grantFunc)
+	k.held = make(map[format.Rid][]heldRequest)
 }
 
 // request takes a LOCK request. It does not block.
@@ -43,7 +50,31 @@ func (k *lockService) request(rid format.Rid, id uint64, l format.NetLock, reply
 		return // it was removed while this was on its way, and the lock would never be released
 	}
 	k.replies[lockReq{rid, id}] = reply
+	if held, ok := k.held[rid]; ok {
+		k.held[rid] = append(held, heldRequest{id, l})
+		return
+	}
 	k.dispatchLocked(k.state.Request(rid, id, l))
+}
+
+// holdBack lets the requests of a new mount wait until prepare has returned. It does not block.
+func (k *lockService) holdBack(rid format.Rid, prepare func()) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if _, ok := k.held[rid]; !ok { // a greeting can be repeated
+		k.held[rid] = nil
+	}
+	go func() {
+		prepare()
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		for _, r := range k.held[rid] {
+			if k.s.ctx.Err() == nil && k.s.knows(rid) {
+				k.dispatchLocked(k.state.Request(rid, r.id, r.lock))
+			}
+		}
+		delete(k.held, rid)
+	}()
 }
 
 // dispatchLocked queues messages in their order.
@@ -88,6 +119,7 @@ func (k *lockService) remove(rid format.Rid) {
 			delete(k.replies, id)
 		}
 	}
+	delete(k.held, rid)
 	k.dispatchLocked(k.state.Remove(rid))
 }
 

@@ -19,9 +19,6 @@ import (
 // greet makes a mount known, or refuses it, before its greeting is answered.
 // See doc/reference/protocol.md#greeting.
 func (s *Server) greet(rid format.Rid, flags uint64, addr netip.AddrPort, first bool) error {
-	if first && s.o.OnJoin != nil {
-		s.o.OnJoin()
-	}
 	if rid == 0 || rid == ^format.Rid(0) {
 		return fmt.Errorf("server: greeting of rid %s: %w", ridString(rid), syscall.EINVAL)
 	}
@@ -33,6 +30,9 @@ func (s *Server) greet(rid format.Rid, flags uint64, addr netip.AddrPort, first 
 				s.o.OnError(err)
 			}
 			return err
+		}
+		if s.o.OnJoin != nil {
+			s.locks.holdBack(rid, s.o.OnJoin)
 		}
 	} else if flags&format.NetGreetingFarewell == 0 && !s.knows(rid) {
 		return notMounted(rid) // it was reclaimed, so it must not write any more

@@ -107,7 +107,8 @@ type Options struct {
 	Check func() error
 
 	// OnChange is called when a mount commits changed items, and OnJoin when a mount greets its
-	// first server. They must not block, and may be nil.
+	// first server. They may be nil. OnChange must not block. OnJoin runs on a goroutine of its
+	// own, when [Metrics] counts the mount, which gets no lock until it returns.
 	OnChange, OnJoin func()
 
 	// Keys has the cluster key, which the server requires of mounts and changes for them; nil:

@@ -13,9 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestNamesInContendedDirectory: a kernel keeps no names in a directory that mounts use in turn,
-// and so they are not dropped with its lock. A name that comes there in any way must still follow
-// the changes of the other mount.
+// TestNamesInContendedDirectory: a name that comes in any way to a directory that mounts use in
+// turn follows the changes of the other mount.
 func TestNamesInContendedDirectory(t *testing.T) {
 	nodes := newCluster(t, 2)
 	here, there := nodes[0], nodes[1]

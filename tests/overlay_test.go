@@ -16,14 +16,6 @@ import (
 	"scoutfs/internal/test/testenv"
 )
 
-// awaitAsking waits until the kernel of a mount asks for each name.
-func (v *volume) awaitAsking() {
-	v.t.Helper()
-	testenv.Await(v.t, "the kernel asks for each name", func() bool {
-		return strings.Contains(v.log(), "asks for each name")
-	})
-}
-
 // TestNestedMounts: file systems that are mounted below a mount stay when another node changes
 // names there. Open files do not hide such a change.
 func TestNestedMounts(t *testing.T) {
@@ -45,7 +37,6 @@ func TestNestedMounts(t *testing.T) {
 		}
 	}()
 	write(t, filepath.Join(nested, "f"), "x")
-	v.awaitAsking()
 	other.sh("ls -R . >/dev/null; echo new >a/tmp; mv a/tmp a/file; echo x >a/none; mv a/dir a/moved; mkdir b")
 	if got := v.sh("cat a/file a/none; ls a; cat a/nested/f"); got != "new\nx\nfile\nmoved\nnested\nnone\nx" {
 		t.Errorf("after changes of another node: %q", got)
@@ -99,7 +90,6 @@ func overlay(t *testing.T, version int) {
 	}
 	mount()
 	defer func() { _ = unix.Unmount(merged, unix.MNT_DETACH) }()
-	v.awaitAsking()
 	run("echo new >new; cat a; echo more >>a; rm gone; mv dir/sub dir/moved; mkdir -p x/y; mv x z; ln a hard; " +
 		"ln -s a link")
 	run("mv dir moved; echo g >moved/moved/g; setfattr -n user.x -v 1 new; chown 5:6 new; truncate -s 1M big; " +

@@ -25,7 +25,7 @@ func TestRecreateTogether(t *testing.T) {
 	v.sh("mkdir d")
 	dir, err := m.Lookup(format.RootIno, "d")
 	noError(t, "look up", err)
-	for round := range 3 { // the kernel gets no names to keep in a directory that changes often
+	for round := range 3 {
 		in := fmt.Sprintf("set -e; cd %s/d; dir=%d-0 file=%[2]d-1; ", v.mnt, round)
 		v.prints(fmt.Sprint(2+round), in+"[ ! -e $dir ]; [ ! -e $file ]; stat -c %h .")
 		inos, before := make([]format.Ino, 100), requestsServed(t, "ioctl")

@@ -25,10 +25,7 @@ import (
 // the daemon, so a change that adds one has to change a row here. TestCounts in internal/test/sim
 // has messages, device I/O and allocations. Requests in brackets are for the directory that the
 // last call changed: Linux 6.18 sends them, 7.3 does not.
-var requestsOf = []struct {
-	what, want string
-	call       func(c *requester, name string)
-}{
+var requestsOf = []requestRow{
 	{"create", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 LOOKUP", (*requester).create},
 	{"unlink", "[1 GETATTR, ]1 UNLINK", (*requester).unlink},
 	{"create and write", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 LOOKUP, 1 WRITE", (*requester).write},
@@ -36,14 +33,26 @@ var requestsOf = []struct {
 		(*requester).extract},
 	{"1 MiB in lines", "1 CREATE, 1 FLUSH, [1 GETATTR, ]1 LOOKUP, 9 WRITE", (*requester).lines},
 	{"stat", "", (*requester).stat},
+	{"stat of five components", "", (*requester).walk},
+	{"stat of a missing name", "", (*requester).miss},
 	{"open and read of a cached file", "1 FLUSH, 1 OPEN", (*requester).read},
 	{"ls -l of 100 cached files", "1 OPENDIR", (*requester).list},
 	{"release of a written file", "1 FLUSH, 1 IOCTL, 1 OPEN", (*requester).release},
 	{"append and fsync", "1 FSYNC, 1 WRITE", (*requester).sync},
 	{"100 appends and fsyncs at once", "100 FSYNC, 100 WRITE", (*requester).crowd},
+}
+
+// clusterRequestsOf has the same after a second mount has joined.
+var clusterRequestsOf = []requestRow{
 	{"fstat after another mount took the lock", "1 GETATTR", (*requester).handOver},
-	{"stat beside a create in a directory that mounts use in turn", "1 CREATE, 1 FLUSH, 1 GETATTR, 1 LOOKUP",
+	{"stat of five components", "5 LOOKUP", (*requester).walk},
+	{"stat beside a create in a directory that mounts use in turn", "1 CREATE, 1 FLUSH, 1 GETATTR, 3 LOOKUP",
 		(*requester).contend},
+}
+
+type requestRow struct {
+	what, want string
+	call       func(c *requester, name string)
 }
 
 var brackets = regexp.MustCompile(`\[(.*)\]`)
@@ -64,7 +73,9 @@ func countRequests(t *testing.T, options, flush string) {
 	runtime.LockOSThread() // threads that share a directory need more requests
 	defer runtime.UnlockOSThread()
 	trace := newRequestTrace(t)
-	nodes := newCluster(t, 2, options)
+	v := newVolume(t)
+	v.options = options
+	nodes := []*volume{v.mount(), v.newPeer(options)}
 	c := &requester{t: t, dir: nodes[0].on("dir") + "/", elsewhere: nodes[1].on("dir") + "/", page: make([]byte, 4096)}
 	c.ok(os.MkdirAll(c.dir+"many", 0o755))
 	for i := range 100 {
@@ -72,6 +83,10 @@ func countRequests(t *testing.T, options, flush string) {
 		defer unix.Close(fd)
 		c.files = append(c.files, fd)
 	}
+	v.sh("mkdir -p dir/a/b/c; touch dir/a/b/c/file")
+	trace.follow(c.dir)
+	c.expect(trace, requestsOf, flush)
+	nodes[1].mount()
 	c.ok(os.Mkdir(nodes[0].on("shared"), 0o755))
 	for i, v := range nodes {
 		fd, err := unix.Open(v.on("shared"), unix.O_PATH|unix.O_CLOEXEC, 0)
@@ -79,8 +94,12 @@ func countRequests(t *testing.T, options, flush string) {
 		defer unix.Close(fd)
 		c.shared[i] = fd
 	}
-	trace.follow(c.dir)
-	for _, row := range requestsOf {
+	c.expect(trace, clusterRequestsOf, flush)
+}
+
+func (c *requester) expect(trace *requestTrace, rows []requestRow, flush string) {
+	t := c.t
+	for _, row := range rows {
 		row.want = strings.Replace(row.want, "1 FLUSH, ", flush, 1)
 		var least map[string]int
 		for i := range 7 {
@@ -139,6 +158,14 @@ func (c *requester) create(name string) { c.ok(unix.Close(c.open(name, openNew))
 func (c *requester) unlink(name string) { c.ok(unix.Unlink(c.dir + name)) }
 func (c *requester) stat(string)        { c.ok(unix.Stat(c.dir+"written0", new(unix.Stat_t))) }
 func (c *requester) sync(string)        { c.appendSync(c.files[0]) }
+
+func (c *requester) walk(string) { c.ok(unix.Stat(c.dir+"a/b/c/file", new(unix.Stat_t))) }
+
+func (c *requester) miss(string) {
+	if err := unix.Stat(c.dir+"missing", new(unix.Stat_t)); err != unix.ENOENT {
+		c.t.Errorf("stat of a missing name: %v", err)
+	}
+}
 
 func (c *requester) write(name string) {
 	fd := c.open("written"+name, openNew)

@@ -180,28 +180,6 @@ func TestIoctlBufferInReleasedFile(t *testing.T) {
 	v.check()
 }
 
-// TestOnlyOverlaysEndTheNameCache: the log has the first reason for which the kernel keeps no
-// names.
-func TestOnlyOverlaysEndTheNameCache(t *testing.T) {
-	v := newVolume(t).mount()
-	v.sh(`mkdir -m 777 dir; for user in 0 1000; do for name in user trusted; do
-		setpriv --reuid=$user getfattr -n $name.overlay.x dir || true
-		setpriv --reuid=$user setfattr -n $name.overlay.y dir || true
-	done; done; mount -t tmpfs none dir`)
-	v.awaitAsking()
-	v.sh("umount dir")
-	const overlay = "an overlay uses"
-	if strings.Contains(v.log(), overlay) {
-		t.Error("getfattr or setfattr counts as an overlay")
-	}
-	v.umount()
-	v.mount().sh(`mkdir lower upper work
-		unshare -Urm mount -t overlay none -o userxattr,lowerdir=lower,upperdir=upper,workdir=work dir`)
-	awaitText(t, v.log, overlay)
-	v.umount()
-	v.check()
-}
-
 func TestPathsBeyondTheIoctl(t *testing.T) {
 	v := newVolume(t).mount()
 	v.sh("echo >first")

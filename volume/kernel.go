@@ -28,6 +28,8 @@ func (v *Volume) initRules(ctx context.Context, o *Options) {
 	}
 	v.rules.Init(opts)
 	v.refs = &v.rules.Refs
+	v.names = coherence.NamesOf(o.Kernel)
+	v.names.SetVolume((*cachedVolume)(v))
 }
 
 // cachedVolume implements [coherence.Volume].

@@ -262,6 +262,10 @@ func (v *Volume) ReferringEntries(c *Caller, ino, dir format.Ino, pos uint64, li
 	if err != nil {
 		return nil, err
 	}
+	return o.referring(lk, ino, dir, pos, limit)
+}
+
+func (o *op) referring(lk *lock.Lock, ino, dir format.Ino, pos uint64, limit int) ([]Referring, error) {
 	var out []Referring
 	for {
 		d, parent, name, err := o.firstBackref(lk, ino, dir, pos)

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/txn"
 )
 
@@ -42,6 +43,7 @@ func (v *Volume) Recreate(c *Caller, dir format.Ino, name string, in *format.Ino
 		return 0, err
 	}
 	v.rules.DropNames(dir) // the kernel may remember that the name is free
+	v.names.Made(coherence.Name{Dir: dir, Name: name})
 	v.rules.DropAttributes(dir)
 	return ino, nil
 }

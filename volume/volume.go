@@ -39,6 +39,8 @@ type Volume struct {
 	tun     *Tunables
 	acls    bool
 	clients func() (int, bool)
+	names   *coherence.Names
+	naming  sync.Mutex // held while the kernel's names are read in the background
 	now     func() time.Time
 	log     *slog.Logger
 	rare    *stats.RateLog
@@ -147,6 +149,8 @@ func (v *Volume) Close(ctx context.Context) error {
 	}
 	v.stop()
 	v.bg.Wait()
+	v.naming.Lock()
+	defer v.naming.Unlock()
 	v.rules.Close()
 	return err
 }

@@ -206,7 +206,7 @@ func (d *Daemon) whileAtRest(live context.Context, limit time.Duration, u *upgra
 			return err
 		}
 		if d.kernel.IsPinning() {
-			return errors.New("the kernel is dropping names for a file system that was just mounted below")
+			return errors.New("the kernel is dropping names for a mount that has just joined")
 		}
 		return d.m.IsQuiet()
 	}

@@ -156,10 +156,8 @@ func (d *Daemon) serve() {
 	}
 	d.atExit = append(d.atExit, d.startMetrics())
 	d.use.Handler = d.fs.Handler()
-	unwatch := d.fs.WatchHolders()
 	go func() {
 		d.serveErr = d.conn.Serve(&d.use)
-		unwatch()
 		close(d.unserved)
 		d.loop.post(event{kind: lifecycle.Unmounted})
 	}()

@@ -3,7 +3,6 @@
 package coherence
 
 import (
-	"sync/atomic"
 	"time"
 
 	"scoutfs/format"
@@ -19,8 +18,6 @@ type Conn interface {
 	InvalInode(ino format.Ino, off, n int64) (known bool)
 	// Grow raises the kernel's size of a file, and then blocks while the last page is locked.
 	Grow(ino format.Ino, size uint64)
-	// IncEpoch drops all names. It returns false if the kernel keeps none, or cannot drop them.
-	IncEpoch() bool
 	// DropsBypassed reports whether the kernel drops the pages of a write that bypasses them.
 	DropsBypassed() bool
 	// SyncPages waits until the kernel has written the dirty pages that it has dropped.
@@ -58,13 +55,8 @@ type Cache struct {
 
 	maxStats int // small worlds of the search need a smaller number
 
-	listed    atomic.Int64 // when a list with attributes was last sent, in nanoseconds
-	dropAgain atomic.Bool  // names will be dropped once more
-	lists     unreadLists
-	drops     atomic.Uint64 // how often all names were dropped
-	contended contendedGroups
-	listings  listings
-	askers    askers
+	listings listings
+	askers   askers
 
 	transfers   transfers
 	pending     pendingSizes // that do not come from [Rules]

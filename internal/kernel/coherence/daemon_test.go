@@ -8,7 +8,6 @@ import (
 	"errors"
 	"log/slog"
 	"syscall"
-	"time"
 
 	"scoutfs/format"
 	"scoutfs/lock"
@@ -64,6 +63,8 @@ type caches struct {
 	*Cache
 	m *mount
 }
+
+func (caches) InvalidateGroupNames(format.Ino) {}
 
 func (caches) BeginRevocation() func() { return func() {} }
 func (caches) Prunes() bool            { return true }
@@ -368,8 +369,6 @@ func (m *mount) serveSetattr(q *request) {
 }
 
 func (m *mount) serveLookup(q *request) {
-	names := m.cache.NamesIn(format.RootIno)
-	m.w.note(int(names.drops), flags(names.keep))
 	m.enterLock(format.LockRead, false)
 	m.rules.Refs.MarkCached(format.RootIno)
 	if q.exists = !m.w.file.unlinked; q.exists {
@@ -386,13 +385,6 @@ func (m *mount) serveLookup(q *request) {
 	if q.exists {
 		m.cache.GuardSize(theFile)
 	}
-	if q.op == opReaddirplus {
-		m.cache.Listed()
-		if !m.w.plant.forgetsLists {
-			m.cache.Listing(names, uint64(q.thread))
-		}
-	}
-	q.keep = m.cache.MayKeep(names) || m.w.plant.keepsNames
 	m.reply(q)
 }
 
@@ -544,7 +536,6 @@ func (a *pendingSizes) hash(h uint64) uint64 {
 
 func (m *mount) hashCache() uint64 {
 	k, s := &m.cache, m.cache.transfers.shard(theFile)
-	at := func(ns int64) int64 { return m.w.since(time.Unix(0, ns)) }
 	again, ok := s.rereads[theFile]
 	end := k.appendEnds.get(theFile)
 	h := mix(0, end.off, int64(flags(ok, end.doubted, k.isOverlong(theFile))),
@@ -559,13 +550,5 @@ func (m *mount) hashCache() uint64 {
 		h += mix(0, int64(t.tid), t.off, t.n, int64(flags(t.write, t.bypass, t.waiting, t.waited)),
 			t.readDuring.from, t.readDuring.to, t.readBefore.from, t.readBefore.to)
 	}
-	if !m.w.hasNames {
-		return h
-	}
-	for handle, l := range k.lists.byHandle {
-		h += mix(0, int64(handle), m.w.since(l.sent))
-	}
-	g, _ := k.contended.of(theFile)
-	return mix(h, at(k.listed.Load()), int64(k.drops.Load()), int64(flags(k.dropAgain.Load())),
-		int64(g.nameless.Load()), m.w.since(g.lost))
+	return h
 }

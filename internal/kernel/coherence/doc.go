@@ -3,7 +3,7 @@
 // Package coherence has the rules that keep the kernel's caches of one mount coherent with the rest
 // of the cluster.
 //
-// The kernel caches pages, attributes and names without a time limit, and a cluster lock covers
+// The kernel caches pages and attributes without a time limit, and a cluster lock covers
 // them. [Rules] decides what the kernel has to drop or to be told. Package volume calls it, through
 // one [Call] for each operation. [Cache] carries these decisions out while requests are under way,
 // and package kernelcache calls it for each of them. Neither makes a system call:
@@ -30,7 +30,7 @@
 //   - Known inodes (refs.go, stale.go, latereply.go). Each reply that gives the kernel an inode
 //     adds a reference under the lock. A revocation invalidates the inodes with references that a
 //     call has used since the last one, and repeats that until the kernel has taken the reply.
-//   - Order (revocation.go). A revocation drops names, then attributes and pages, and then waits
+//   - Order (revocation.go). A revocation drops attributes and pages, and then waits
 //     for writeback. It serves requests for pages under the old mode, and drops what they brought.
 //     After too many of them it shuts and seals the inode, and further requests wait.
 //   - Writable pages (writers.go). While an inode has a writable handle, the kernel has pages of it
@@ -53,9 +53,8 @@
 //     early steps aside until the kernel has asked for the size between two of them.
 //   - Hidden changes (askers.go). A reply with attributes from before a change of the same mount is
 //     not cached, or the change makes the kernel ignore it.
-//   - Names (names.go, lists.go, contended.go). The kernel can only drop all names at once. It may
-//     keep the names of a reply only if no drop came after the request, and none in a contended
-//     group. A drop waits until the kernel has read the lists that were sent before it.
+//   - Names (names.go, nameexpiry.go). The kernel keeps names only while the volume has one mount.
+//     They expire before a second mount gets a lock.
 //   - Listings (listings.go). One handle of a directory at a time uses the kernel's cached listing.
 //     It is dropped with the attributes, and before its last reply if the directory has changed.
 //

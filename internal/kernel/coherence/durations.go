@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/disk/formatext"
 )
 
@@ -46,6 +47,18 @@ var (
 	// It lets the lock go, and the attributes in that list can show until the next attempt.
 	lateTime = newLimit("late_reply", time.Second)
 
+	// The drop of a listing, whose page a thread has locked, goes on in the background.
+	listingWait = newLimit("listing", 100*time.Millisecond)
+
+	// JoinLimits end the wait of a new mount for the names of a lone one, which can then show old
+	// names. The new mount has no lock yet, so no thread can be waiting for it.
+	JoinLimits = ShareLimits{newLimit("join_names", 30*time.Second), newLimit("join_directories", 10*time.Second)}
+	// RunningLimits are the same after an upgrade or an election. Threads may be waiting for the
+	// other mounts then, and a new leader fences a mount that takes too long.
+	RunningLimits = ShareLimits{
+		newLimit("running_names", syncs.Scaled(3*time.Second)), newLimit("running_directories", 100*time.Millisecond),
+	}
+
 	// The records of recent changes of sizes may go, if their room is needed. A thread that has not
 	// returned from such a change by then can leave a reader zeros.
 	recentTime = newLimit("recent_sizes", 2*correctWait.Duration)
@@ -60,6 +73,14 @@ const (
 	PagePoll = time.Millisecond
 	// FirstReaderPoll and LastReaderPoll bound the growing pauses for a reader of offline data.
 	FirstReaderPoll, LastReaderPoll = 200 * time.Millisecond, time.Minute
+)
+
+// These are the timeouts of names. The kernel sends a LOOKUP when one expires.
+const (
+	forever = 10 * 365 * 24 * time.Hour
+	// missingTime is for names that do not exist on a lone mount. The daemon does not know these
+	// names, so it cannot expire them singly.
+	missingTime = 20 * time.Second
 )
 
 var limits []*Limit

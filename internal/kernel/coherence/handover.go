@@ -93,15 +93,13 @@ func (r *Rules) Restore(s *State) {
 
 // CacheState is what a new daemon needs of a [Cache].
 type CacheState struct {
-	DropNames   bool // names have to be dropped once more
-	Listed      int64
 	Invalidated []uint64
 	Listings    map[format.Ino]uint64 // the handles that use the pages of directories
 }
 
 // State returns the state of a cache whose connection is frozen.
 func (k *Cache) State() CacheState {
-	s := CacheState{DropNames: k.dropAgain.Load(), Listed: k.listed.Load(), Listings: k.listings.handles()}
+	s := CacheState{Listings: k.listings.handles()}
 	for i := range k.invalidated {
 		s.Invalidated = append(s.Invalidated, k.invalidated[i].Load())
 	}
@@ -110,14 +108,10 @@ func (k *Cache) State() CacheState {
 
 // Restore continues from a state.
 func (k *Cache) Restore(s CacheState) {
-	k.listed.Store(s.Listed)
 	k.listings.reset(s.Listings)
 	k.askers.inherit()
 	for i := range k.invalidated {
 		k.invalidated[i].Store(s.Invalidated[i])
-	}
-	if s.DropNames {
-		k.dropNamesLater()
 	}
 }
 

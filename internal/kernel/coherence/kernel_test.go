@@ -25,10 +25,6 @@ type page struct {
 	present, uptodate, locked, dirty, writeback bool
 }
 
-type dentry struct {
-	valid, exists bool // valid: it has a time limit above 0, and the present epoch
-}
-
 type kernel struct {
 	known    bool // the inode is in memory
 	users    int  // open files and calls that keep it there
@@ -42,7 +38,6 @@ type kernel struct {
 	noWrite  bool // FUSE_NOWRITE
 	writes   int  // writeback requests that were sent
 	pages    [maxPages]page
-	dentry   dentry
 	requests []*request // whose replies have not taken effect yet
 }
 
@@ -82,23 +77,22 @@ type request struct {
 	answer func(Inode) (Inode, bool) // of the daemon's own GETATTR
 
 	overtaken bool // attr_version has changed since the kernel made the request
-	oldEpoch  bool // the same for the epoch of names
 
 	replied, failed bool
 	size            int // of the file; for a READ, where the data ends
 	mode            int
-	exists, keep    bool // the name; the kernel may keep it
+	exists          bool // the name
 }
 
 func (q *request) hash() uint64 {
 	h := mix(uint64(q.op), int(q.thread), q.off, q.n, q.size, q.mode,
-		flags(q.inPage, q.overtaken, q.oldEpoch, q.replied, q.failed, q.exists, q.keep))
+		flags(q.inPage, q.overtaken, q.replied, q.failed, q.exists))
 	return mix(h, q.cells[:]...)
 }
 
 func (k *kernel) hash() uint64 {
 	h := mix(0, k.users, k.lookups, k.size, k.mode, k.writes, flags(k.noSec),
-		flags(k.known, k.valid, k.unstable, k.locked, k.noWrite, k.dentry.valid, k.dentry.exists))
+		flags(k.known, k.valid, k.unstable, k.locked, k.noWrite))
 	for _, p := range k.pages {
 		h = mix(h, int(p.cells[0]), int(p.cells[1]), flags(p.present, p.uptodate, p.locked, p.dirty, p.writeback))
 	}
@@ -419,26 +413,22 @@ func (m *mount) truncate(thread int32, size int) {
 	}
 }
 
-// lookup walks a path. A name gets the epoch in which the kernel has sent the LOOKUP.
+// lookup walks a path.
 func (m *mount) lookup(thread int32) (exists bool) {
-	if m.dentry.valid {
-		return m.dentry.exists
-	}
 	q := m.ask(&request{op: opLookup, thread: thread})
-	m.enter(q, q.keep && !q.oldEpoch)
+	m.enter(q)
 	return q.exists
 }
 
-// list is fuse_direntplus_link. A name gets the epoch in which the thread reads the reply.
+// list is fuse_direntplus_link.
 func (m *mount) list(thread int32) {
 	if q := m.ask(&request{op: opReaddirplus, thread: thread}); q.exists {
-		m.enter(q, q.keep)
+		m.enter(q)
 	}
 }
 
 // enter is fuse_iget. A new inode takes its attributes from the reply in any case.
-func (m *mount) enter(q *request, valid bool) {
-	m.dentry = dentry{valid: valid, exists: q.exists}
+func (m *mount) enter(q *request) {
 	if !q.exists {
 		return
 	}
@@ -494,18 +484,6 @@ func (m connection) Grow(_ format.Ino, bytes uint64) {
 		m.written(size)
 	}
 	m.awaitPage((size - 1) / pageCells).present = true
-}
-
-func (m connection) IncEpoch() bool {
-	if m.w.hasNames {
-		m.w.step("drops names")
-		m.w.logf("drops all names")
-	}
-	m.dentry.valid = false
-	for _, q := range m.requests {
-		q.oldEpoch = q.op == opLookup
-	}
-	return true
 }
 
 // prune evicts an inode that is not in use. FORGET follows later.

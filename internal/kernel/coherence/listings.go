@@ -36,8 +36,7 @@ type listings struct {
 // listing describes what the pages of a directory hold. The mutex of the listings guards it.
 type listing struct {
 	handle  uint64
-	version uint64 // of the directory
-	names   Names
+	version uint64    // of the directory
 	stale   bool      // the kernel must not complete it any more
 	dropped sync.Once // by an invalidation
 
@@ -72,17 +71,17 @@ type Directory struct {
 // OpenListing reports whether a new handle may use the pages of a directory, and whether the
 // kernel may keep those that it has.
 func (k *Cache) OpenListing(d Directory, handle uint64) (use, keep bool) {
-	t, names := &k.listings, k.NamesIn(d.Ino)
+	t := &k.listings
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !d.Known || !names.keep || t.open[d.Ino] != nil {
+	if !d.Known || t.open[d.Ino] != nil {
 		return false, true
 	}
 	l := t.closed[d.Ino]
 	delete(t.closed, d.Ino)
-	keep = l != nil && l.version == d.Version && !d.AtimeDue && k.MayKeep(l.names) && !t.hasLosses(l)
+	keep = l != nil && l.version == d.Version && !d.AtimeDue && !t.hasLosses(l)
 	if !keep {
-		l = &listing{version: d.Version, names: names}
+		l = &listing{version: d.Version}
 	}
 	l.handle = handle
 	t.open[d.Ino] = l
@@ -198,7 +197,7 @@ func (k *Cache) dropListing(ino format.Ino) (isOpen bool) {
 	l.dropped.Do(func() {
 		began := time.Now()
 		k.conn.Notify(nil, func() { k.conn.InvalInode(ino, 0, 0) },
-			func() bool { return time.Since(began) >= ListTime })
+			func() bool { return listingWait.IsOver(began) })
 	})
 	return true
 }

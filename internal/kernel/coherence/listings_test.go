@@ -16,7 +16,6 @@ type pageDrops struct {
 }
 
 func (*pageDrops) IsAttached() bool                            { return true }
-func (*pageDrops) IncEpoch() bool                              { return true }
 func (*pageDrops) DropsBypassed() bool                         { return true }
 func (*pageDrops) KeepsDropped() bool                          { return false }
 func (*pageDrops) Notify(_ *Limit, send func(), _ func() bool) { send() }
@@ -51,7 +50,6 @@ func TestListingEvents(t *testing.T) {
 		{"a change", func(_ *Cache, d *Directory) { d.Version++ }, true, false},
 		{"an upgrade", func(k *Cache, _ *Directory) { k.Restore(k.State()) }, true, false},
 		{"a day", func(_ *Cache, d *Directory) { d.AtimeDue = true }, false, false},
-		{"a drop of names", func(k *Cache, _ *Directory) { k.InvalidateNames() }, false, false},
 		{"a file's revocation", func(k *Cache, _ *Directory) { k.InvalidateInode(file, true) }, false, false},
 		{"a read", func(k *Cache, _ *Directory) { k.BeginRead(new(Transfer), Read{Ino: file}) }, false, false},
 		{"a write", func(k *Cache, _ *Directory) { k.BeginWrite(new(Transfer), Write{Ino: file}) }, false, false},

@@ -3,79 +3,171 @@
 package coherence
 
 import (
+	"log/slog"
+	"sync"
 	"time"
 
 	"scoutfs/format"
 )
 
-// ListTime is how long an application may take to turn a list of entries that it was sent into
-// names.
-const ListTime = 100 * time.Millisecond
+// A revocation cannot take a name from the kernel. To expire one name needs the kernel's lock of
+// the directory, which a thread may hold while it waits for the cluster lock. To drop all names
+// unmounts what is mounted on them. So the kernel keeps names only while the volume has one mount.
+// See doc/design/locking.md#names.
 
-// Listed records that a list of names with attributes is being sent.
-func (k *Cache) Listed() { k.listed.Store(time.Now().UnixNano()) }
-
-// InvalidateNames drops all names. The kernel stamps a name with the epoch in which it sent the
-// LOOKUP, but names of a list with the epoch in which the application reads the list. So if a list
-// was sent just before, names are dropped once more a little later.
-func (k *Cache) InvalidateNames() {
-	k.drops.Add(1)
-	if k.conn.IncEpoch() && time.Since(time.Unix(0, k.listed.Load())) < ListTime {
-		k.dropNamesLater()
-	}
+// Name is an entry of a directory.
+type Name struct {
+	Dir  format.Ino
+	Name string
 }
 
-func (k *Cache) dropNamesLater() {
-	if k.dropAgain.CompareAndSwap(false, true) {
-		k.tasks.Go(func() {
-			k.tasks.Wait(ListTime, nil, nil)
-			k.dropAgain.Store(false)
-			k.drops.Add(1)
-			k.conn.IncEpoch()
-		})
-	}
+// NameConn is the kernel's cache of names.
+type NameConn interface {
+	// KeepsNames reports whether the kernel may get names without a time limit.
+	KeepsNames() bool
+	// DropUnusedNames drops the names that no thread, file or mount holds, and those that are
+	// missing.
+	DropUnusedNames() error
+	// ExpireName makes the kernel ask before it uses a name again. It blocks while a thread has the
+	// lock of the directory.
+	ExpireName(Name) error
 }
 
-// InvalidateGroupNames implements [Kernel]. It drops all names, but does nothing if the kernel was
-// given no name to keep in the group of ino.
-func (k *Cache) InvalidateGroupNames(ino format.Ino) {
-	if !k.contended.lose(ino) {
-		return
-	}
-	k.drops.Add(1) // the kernel may not keep the names of lists that are not in the table yet
-	k.lists.await(k.tasks, group(ino))
-	k.InvalidateNames()
+// NameVolume is the file system whose names the kernel caches.
+type NameVolume interface {
+	// EachName calls fn for each name of the inodes that the kernel refers to. It fails with
+	// EINTR when the mount ends.
+	EachName(fn func(Name)) error
 }
 
-// Names says whether the kernel may keep the names in the reply to one request.
+// Names decides how long the kernel may keep each name.
 type Names struct {
-	dir   format.Ino
-	keep  bool
-	drops uint64
+	conn   NameConn
+	tasks  Tasks
+	log    *slog.Logger
+	volume NameVolume
+
+	mu      sync.Mutex  // guards the rest
+	isAlone func() bool // nil until [Names.Serve]
+	state   NameState
+	keeping bool      // replies have no time limit
+	last    time.Time // of the last such reply
+	shares  uint64    // how often that has stopped
+	expiry  *expiry   // nil unless one is under way
 }
 
-// NamesIn must be called before a request that finds or makes names in dir takes its lock. Then
-// each later loss of the lock drops what the reply lets the kernel keep.
-func (k *Cache) NamesIn(dir format.Ino) Names {
-	drops := k.drops.Load()
-	return Names{dir: dir, keep: k.contended.mayKeep(dir), drops: drops}
+// NameState is what a new daemon needs of [Names].
+type NameState struct {
+	Kept     bool // the kernel may have names without a time limit
+	Unlocked bool // the mount has given back a lock that covered some of them
 }
 
-// MayKeep reports whether the kernel may keep the names. For a list it must be asked after
-// [Cache.Listed], because a drop does not reach a list that the kernel has yet to get.
-func (k *Cache) MayKeep(n Names) bool { return n.keep && k.drops.Load() == n.drops }
+// NamesOf returns the names of a cache that embeds a [Provider], or unused ones.
+func NamesOf(cache any) *Names {
+	if p, ok := cache.(interface{ provided() Provider }); ok {
+		return p.provided().names
+	}
+	return new(Names)
+}
 
-// Walked notes that a lookup has found a directory, through which a path probably leads.
-func (k *Cache) Walked(n Names) {
-	if !n.keep {
-		k.contended.walked(n.dir)
+// Init connects the names to a kernel. Without one, all their timeouts are 0.
+func (n *Names) Init(conn NameConn, tasks Tasks, log *slog.Logger) {
+	n.conn = conn
+	n.tasks = tasks
+	n.log = log
+}
+
+// SetVolume must precede [Names.Serve].
+func (n *Names) SetVolume(v NameVolume) { n.volume = v }
+
+// Serve lets the kernel keep names while isAlone returns true. When that stops, the caller has to
+// call [Names.Share] before another mount gets a lock.
+func (n *Names) Serve(isAlone func() bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.conn != nil {
+		n.isAlone = isAlone
 	}
 }
 
-// Moving must be called before a name moves between directories: the kernel keeps it in the new
-// one for as long as it would have in the old one.
-func (k *Cache) Moving(from, to format.Ino) {
-	if group(from) != group(to) {
-		k.contended.named(to)
+// Naming is a request that finds or makes names in a directory.
+type Naming struct {
+	keeping bool
+	shares  uint64
+}
+
+// Begin must be called before such a request takes its lock.
+func (n *Names) Begin() Naming {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.startKeepingLocked()
+	return Naming{keeping: n.keeping, shares: n.shares}
+}
+
+func (n *Names) startKeepingLocked() {
+	if !n.keeping && n.expiry == nil && n.isAlone != nil && n.isAlone() && n.conn.KeepsNames() {
+		n.keeping = true
+		n.state.Kept = true
+	}
+}
+
+// Found returns the timeout of a name that exists.
+func (n *Names) Found(q Naming) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !q.keeping || q.shares != n.shares {
+		return 0
+	}
+	n.last = time.Now()
+	return forever
+}
+
+// Missing returns the timeout of a name that does not exist.
+func (n *Names) Missing(q Naming) time.Duration { return min(n.Found(q), missingTime) }
+
+// Made follows the creation of a name of which the kernel does not know. The caller holds no lock.
+func (n *Names) Made(name Name) {
+	n.mu.Lock()
+	kept := n.state.Kept
+	n.mu.Unlock()
+	if kept {
+		n.warn(n.conn.ExpireName(name))
+	}
+}
+
+// Renamed precedes the reply to a rename. The kernel moves a name together with its timeout.
+func (n *Names) Renamed(from, to Name, exchange bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if x := n.expiry; x != nil {
+		x.followLocked(from, to, exchange)
+	}
+}
+
+// LoseLock is called before the mount gives back a lock that covers directories.
+func (n *Names) LoseLock() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.state.Unlocked = n.state.Kept
+}
+
+// State returns the state of a mount that serves no request.
+func (n *Names) State() NameState {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.state
+}
+
+// Restore continues from a state, before [Names.Serve].
+func (n *Names) Restore(s NameState) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.state = s
+}
+
+func (n *Names) warn(err error) {
+	if err != nil {
+		n.log.Warn("the kernel may keep names that have changed: if programs see old names, unmount and mount again",
+			"err", err)
 	}
 }

@@ -335,7 +335,6 @@ func wantViolation(t *testing.T, sc scenario, want string) {
 type (
 	neverCorrects   struct{ Kernel }
 	neverGrows      struct{ Kernel }
-	keepsNames      struct{ Kernel }
 	keepsPages      struct{ Kernel }
 	trustsWrites    struct{ Kernel }
 	dropsAllPages   struct{ Kernel }
@@ -347,8 +346,6 @@ func (neverCorrects) Correct(Correction) Corrected { return Corrected{} }
 
 func (neverGrows) GrowPending(*PendingSize)        {}
 func (neverGrows) GrowUnlocked(format.Ino, uint64) {}
-
-func (keepsNames) InvalidateGroupNames(format.Ino) {}
 
 func (trustsWrites) AskBeforeWrite(format.Ino) {}
 
@@ -425,9 +422,6 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 			"no inode is shut", "stores and truncations in a loop",
 			plant{lateRequests: 255}, "revocation does not finish",
 		},
-		{"a revocation drops no names", "lookup while another mount unlinks", wrapped[keepsNames](), "stale name"},
-		{"a list keeps names across a drop", "list while another mount unlinks", plant{keepsNames: true}, "stale name"},
-		{"a thread reads a list late", "list while another mount unlinks", plant{forgetsLists: true}, "stale name"},
 		{"a revocation drops no pages", "store while another mount reads", wrapped[keepsPages](), "stale data"},
 		{
 			"a revocation of R drops writable pages", "partial write waits for an upgrade",

@@ -20,7 +20,7 @@ type Kernel interface {
 	InvalidateInode(ino format.Ino, pages bool) (known bool)
 	// InvalidateRange is InvalidateInode for the pages of the bytes [from, to).
 	InvalidateRange(ino format.Ino, from, to int64)
-	// InvalidateGroupNames drops at least the names in the directories of the lock group of ino.
+	// InvalidateGroupNames says that no lock covers the names in the group of ino any more.
 	InvalidateGroupNames(ino format.Ino)
 	// Changed keeps replies that are under way from hiding a change. It waits for no request.
 	Changed(c Change)
@@ -51,10 +51,11 @@ type Kernel interface {
 type Provider struct {
 	cache  any
 	kernel Kernel
+	names  *Names
 }
 
 // Provide returns the Provider for a cache to embed.
-func Provide(cache any, k Kernel) Provider { return Provider{cache, k} }
+func Provide(cache any, k Kernel) Provider { return Provider{cache, k, new(Names)} }
 
 func (p Provider) provided() Provider { return p }
 
@@ -191,7 +192,7 @@ func (r *Rules) Changed(c Change) {
 	r.kernel.Changed(c)
 }
 
-// DropNames makes the kernel drop the names in dir, after a change that it does not know of.
+// DropNames says that the names in dir may change without a request of the kernel.
 func (r *Rules) DropNames(dir format.Ino) {
 	if r.kernel != nil {
 		r.kernel.InvalidateGroupNames(dir)

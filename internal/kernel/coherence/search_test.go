@@ -205,7 +205,7 @@ func (s *scheduler) awaitWithin(limit time.Duration, label string, ready func() 
 // Wait implements [Tasks]. A short pause also finishes when anything has changed that the task may
 // be polling for.
 func (s *scheduler) Wait(limit time.Duration, a, b <-chan struct{}) {
-	if a != nil && limit != kernelPoll || b != nil || limit >= ListTime {
+	if a != nil && limit != kernelPoll || b != nil || limit >= listingWait.Duration {
 		s.awaitWithin(limit, "another task", func() bool { return isClosed(a) || isClosed(b) })
 		if limit >= time.Second && !isClosed(a) && !isClosed(b) {
 			s.failf("deadlock: only a time limit ends the wait of %s", s.current.name)

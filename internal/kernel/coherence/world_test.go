@@ -89,8 +89,6 @@ type plant struct {
 	neverRead      bool // a write past the pages ignores the READs before it
 	unseenData     bool // the rules do not look at the data of a write
 	earlyUnlock    bool // a truncation releases its lock before its reply
-	keepsNames     bool // a reply lets the kernel keep names although MayKeep does not
-	forgetsLists   bool // a revocation does not wait until the kernel has read a list
 }
 
 // program is the calls of a thread.
@@ -426,13 +424,12 @@ func unlink(th *thread) {
 	defer th.changes()()
 	th.w.logf("removes the name")
 	th.ask(&request{op: opUnlink, thread: th.id})
-	th.dentry = dentry{}
 }
 
 // rest waits until the mounts have nothing to do, and longer than the rules remember anything.
 func rest(th *thread) {
 	th.allowed = answers{}
-	th.w.Wait(2*ListTime, nil, nil)
+	th.w.Wait(2*listingWait.Duration, nil, nil)
 }
 
 // stall stops the whole host for a while.

@@ -1,0 +1,61 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package mount_test
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"scoutfs/format"
+	"scoutfs/internal/kernel/coherence"
+	"scoutfs/internal/test/testenv"
+	"scoutfs/mount"
+	"scoutfs/volume"
+)
+
+// keptNames is a kernel with one name, and without other caches.
+type keptNames struct {
+	coherence.Provider
+	coherence.NameConn
+	expired atomic.Int32
+}
+
+func (*keptNames) InvalidateInode(format.Ino, bool) bool { return true }
+func (*keptNames) InvalidateNames()                      {}
+func (*keptNames) Prune([]format.Ino)                    {}
+func (*keptNames) DropUnusedNames() error                { return nil }
+
+func (k *keptNames) ExpireName(coherence.Name) error {
+	k.expired.Add(1)
+	return nil
+}
+
+// TestNamesExpireForAnotherLeader: a mount whose kernel has kept names expires them when it finds
+// the server of another mount, although no mount has joined its own.
+func TestNamesExpireForAnotherLeader(t *testing.T) {
+	v := newVol(t, 3)
+	members := v.openMembers(3)
+	k := &keptNames{Provider: coherence.Provide(nil, nil)}
+	o := v.options(mount.NoSlot)
+	o.Kernel = k
+	coherence.NamesOf(k).Init(k, coherence.Goroutines{}, o.Log)
+	m := v.open(o)
+	if _, err := m.Volume().Create(new(volume.Caller), format.RootIno, "kept", 0o644); err != nil {
+		t.Fatal(err)
+	}
+	coherence.NamesOf(k).Restore(coherence.NameState{Kept: true})
+	leader := *clusterStatus(t, m).LeaderSlot
+	v.close(members[leader])
+	members = slices.Delete(members, leader, leader+1)
+	mkfile(t, members[0], "new")
+	testenv.Await(t, "the name has expired", func() bool { return k.expired.Load() == 1 })
+	v.close(m)
+	var wg sync.WaitGroup
+	for _, member := range members {
+		wg.Go(func() { v.close(member) })
+	}
+	wg.Wait()
+	v.check()
+}

@@ -1,0 +1,177 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// newPeer returns another mount of the volume, without a quorum slot. It is not mounted yet.
+func (v *volume) newPeer(options string) *volume {
+	p := &volume{
+		t: v.t, meta: v.meta, data: v.data, mnt: fmt.Sprint(v.mnt, len(v.peers)+1), port: v.port, slot: -1,
+		run: v.run, options: options,
+	}
+	noError(v.t, "mkdir", os.Mkdir(p.mnt, 0o755))
+	v.peers = append(v.peers, p)
+	return p
+}
+
+// cacheNames shows the kernel of v names of each kind in a new directory. check lets another mount
+// change them, and looks again.
+func cacheNames(v *volume, dir string) (check func(other *volume)) {
+	t := v.t
+	v.sh("mkdir " + dir + "; cd " + dir + "; mkdir dir point; touch unused open dir/f; ln open link; test ! -e missing")
+	var held []int
+	for _, name := range []string{"open", "link", "dir/f"} {
+		fd, err := unix.Open(v.on(dir+"/"+name), unix.O_PATH|unix.O_CLOEXEC, 0)
+		noError(t, "open", err)
+		held = append(held, fd)
+	}
+	// No daemon sees this mount, which its own namespace keeps until the input ends.
+	inside := exec.Command("unshare", "-m", "sh", "-ec",
+		`mount -t tmpfs none "$0"; touch "$0/f"; echo; cat; test -e "$0/f"`, v.on(dir+"/point"))
+	finish := startUntilLine(t, inside)
+	return func(other *volume) {
+		t.Helper()
+		defer func() {
+			for _, fd := range held {
+				unix.Close(fd)
+			}
+		}()
+		other.sh("cd " + dir + "; rm unused link; mv open missing; mv dir moved")
+		got := v.sh("cd " + dir + "; for n in unused link open missing dir moved; do test ! -e $n || echo $n; done")
+		if got != "missing\nmoved\n" {
+			t.Errorf("%s has the names %q", dir, got)
+		}
+		finish()
+	}
+}
+
+// startUntilLine starts a command and waits for its first line. finish closes its input, and
+// expects it to succeed.
+func startUntilLine(t *testing.T, cmd *exec.Cmd) (finish func()) {
+	var said lockedBuffer
+	cmd.Stderr = &said
+	in, inErr := cmd.StdinPipe()
+	out, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
+		t.Fatal(err)
+	}
+	finish = sync.OnceFunc(func() {
+		in.Close()
+		if err := cmd.Wait(); err != nil {
+			t.Errorf("%s: %v\n%s", cmd, err, said.String())
+		}
+	})
+	t.Cleanup(finish)
+	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
+		t.Fatalf("%s has not started: %v", cmd, err)
+	}
+	return finish
+}
+
+// TestNamesOfLoneMount: a mount keeps its names whenever it is alone, also across an upgrade and
+// without their locks, and gives them up for each mount that joins.
+func TestNamesOfLoneMount(t *testing.T) {
+	if olderThan(t, 6, 16) {
+		t.Skip("this kernel keeps no names")
+	}
+	v := newVolume(t).mount()
+	other := v.newPeer("")
+	trace := newRequestTrace(t)
+	trace.follow(v.mnt)
+	for _, dir := range []string{"first", "again"} {
+		check := cacheNames(v, dir)
+		v.sh("echo 1 >" + v.run + "/debugfs/*/trigger/statfs_lock_purge; stat -f .")
+		if dir == "again" {
+			out, err := v.upgrade()
+			noError(t, out, err)
+		}
+		n := trace.count(func() { noError(t, "stat", unix.Stat(v.on(dir+"/dir/f"), new(unix.Stat_t))) })
+		if n["LOOKUP"] != 0 {
+			t.Errorf("%s: a path needs the requests %v", dir, n)
+		}
+		check(other.mount())
+		other.umount()
+	}
+}
+
+// TestNamesBesideRelease: the names of a lone mount expire for a mount of the last release, and
+// those that this release has kept in a cluster expire in an upgrade.
+func TestNamesBesideRelease(t *testing.T) {
+	old := releaseProgram(t)
+	v := newVolume(t).mount()
+	other := v.newPeer("")
+	check := cacheNames(v, "joined")
+	other.mountWith(old)
+	check(other)
+	check = cacheNames(other, "upgraded")
+	out, err := other.upgrade("--program", bin)
+	noError(t, out, err)
+	check(v)
+}
+
+// TestContainerKeepsItsMounts runs a container with a second volume, a read-only directory and a
+// hidden one inside the volume. Then a second mount joins, and changes their neighbours.
+func TestContainerKeepsItsMounts(t *testing.T) {
+	if _, err := exec.LookPath("runc"); err != nil {
+		testenv.Missing(t, "needs the package runc")
+	}
+	v := newVolume(t).mount()
+	v.sh("mkdir -p app/{out,fixed,hidden,work,old}; touch app/hidden/key; cp /bin/bash app/work")
+	bundle := openDir(t)
+	v.sh("cd " + bundle + "; mkdir root second; for d in bin lib lib64; do ln -s usr/$d root; done")
+	const script = `echo
+		while read -t 0.01; [ $? -gt 128 ]; do test -d /app/old || true; test ! -e /app/hidden/key; done; set -x
+		test -e /app/new; test ! -e /app/hidden/key; test ! -w /app/fixed; echo >/app/out/result
+		test -e /app/work/bash; test "$(readlink /proc/$$/exe /proc/$$/cwd | xargs)" = "/app/work/bash /app/work"`
+	write(t, bundle+"/config.json", fmt.Sprintf(`{
+		"ociVersion": "1.0.0", "root": {"path": "root"},
+		"process": {"args": ["/app/work/bash", "-ec", %q], "cwd": "/app/work", "env": ["PATH=/usr/bin"]},
+		"mounts": [
+			{"destination": "/proc", "type": "proc", "source": "proc"},
+			{"destination": "/dev", "type": "tmpfs", "source": "tmpfs"},
+			{"destination": "/usr", "source": "/usr", "options": ["rbind", "ro"]},
+			{"destination": "/app", "source": %q, "options": ["bind"]},
+			{"destination": "/app/out", "source": %q, "options": ["bind"]}],
+		"linux": {
+			"namespaces": [{"type": "mount"}, {"type": "pid"}, {"type": "network"}],
+			"readonlyPaths": ["/app/fixed"], "maskedPaths": ["/app/hidden"]}}`,
+		script, v.on("app"), bundle+"/second"))
+	finish := startUntilLine(t, exec.Command("runc", "--root", bundle+"/state",
+		"run", "--bundle", bundle, filepath.Base(bundle)))
+	v.newPeer("").mount().sh("cd app; for i in 1 2 3; do rmdir old; mkdir old; touch new {work,out,fixed}/$i; done")
+	finish()
+	v.sh("test -e " + bundle + "/second/result")
+}
+
+// TestServiceKeepsReadOnlyPaths is the same for a service of systemd.
+func TestServiceKeepsReadOnlyPaths(t *testing.T) {
+	runUnderSystemd(t, `
+mount /mnt/archive
+mkdir -p /mnt/archive/app/fixed /mnt/other
+mkfifo /run/ready /run/go
+systemd-run --wait -p ReadOnlyPaths=/mnt/archive/app/fixed bash -ec '
+  echo >/run/ready; read </run/go; cd /mnt/archive/app; test -e fixed/new; test -w .; test ! -w fixed' &
+read </run/ready
+scoutfs mount -o metadev_path=/volume/meta /volume/data /mnt/other
+touch /mnt/other/{.,app,app/fixed}/new
+echo >/run/go
+wait $!
+umount /mnt/other /mnt/archive
+`)
+}
