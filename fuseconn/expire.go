@@ -16,10 +16,18 @@ const expireOnly = 1
 // the name until then, with what is mounted on it. It blocks while a LOOKUP in the directory waits
 // for a reply. Kernels before 6.2 answer EINVAL.
 func (c *Conn) ExpireEntry(parent uint64, name string) error {
+	return c.invalEntry(parent, name, expireOnly)
+}
+
+// InvalEntry makes the kernel forget one name, and unmount all that is below it. It blocks while a
+// LOOKUP in the directory waits for a reply, so it must not be used by revocations.
+func (c *Conn) InvalEntry(parent uint64, name string) error { return c.invalEntry(parent, name, 0) }
+
+func (c *Conn) invalEntry(parent uint64, name string, flags uint32) error {
 	b := make([]byte, 16, 16+len(name)+1)
 	binary.LittleEndian.PutUint64(b[0:], parent)
 	binary.LittleEndian.PutUint32(b[8:], uint32(len(name)))
-	binary.LittleEndian.PutUint32(b[12:], expireOnly)
+	binary.LittleEndian.PutUint32(b[12:], flags)
 	b = append(b, name...)
 	err := c.notify(notifyInvalEntry, append(b, 0))
 	if err == unix.ENOENT {

@@ -20,7 +20,7 @@ func (f *FS) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.Create
 	if err == nil {
 		err = f.enteredAndOpened(&c, &a, in.Flags, true, &out.OpenOut)
 	}
-	return f.entry(f.names.Begin(), &a, err, &out.EntryOut)
+	return f.entry(f.names.Begin(Ino(in.NodeId)), &a, err, &out.EntryOut)
 }
 
 // Open opens a file. Its pages stay cached: the cluster lock covers them.

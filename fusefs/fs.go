@@ -117,6 +117,9 @@ func New(v *volume.Volume, o Options) *FS {
 		f.kernel = o.Kernel.Cache
 		f.names = coherence.NamesOf(f.kernel)
 	}
+	if o.NoPageCache {
+		f.names.StopLeases()
+	}
 	f.files = kernelcache.NewFiles(v, f.kernel)
 	f.rules = f.files.Rules()
 	f.handleRules = f.rules != nil
@@ -272,6 +275,9 @@ func (f *FS) lendAttr(a *volume.Attr) uint64 {
 	if f.rules != nil {
 		f.rules.NoteSize(a.Ino, a.Size)
 	}
+	if isDirectory(a) && !f.names.MayKeepAttributes(a.Ino) {
+		return 0
+	}
 	return forever
 }
 
@@ -323,6 +329,7 @@ func (f *FS) Forget(node, n uint64) {
 		f.rules.NoteLoss(Ino(node))
 	}
 	f.vol.Forget(Ino(node), n)
+	f.names.Forgotten(Ino(node))
 }
 
 // GetAttr is stat.
@@ -335,6 +342,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 		_, err := f.vol.Getattr(&c, Ino(in.NodeId))
 		return f.errno(err)
 	}
+	f.names.Confirm(Ino(in.NodeId))
 	asker := f.ask(&in.InHeader)
 	a, err := f.files.Getattr(&c, in.Unique, Ino(in.NodeId), in.Flags()&fuse.FUSE_GETATTR_FH != 0)
 	if err != nil {
@@ -348,6 +356,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 
 // Statx is statx with the time of birth, which GetAttr can't carry.
 func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut) fuse.Status {
+	f.names.Confirm(Ino(in.NodeId))
 	c, asker := f.caller(&in.InHeader, cancel), f.ask(&in.InHeader)
 	a, err := f.files.Getattr(&c, in.Unique, Ino(in.NodeId), false)
 	if err != nil {
@@ -416,7 +425,7 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 		return f.errno(err)
 	}
 	out.AttrValid = f.lendAttr(&a)
-	if s.Valid&volume.SetSize != 0 && f.kernel.IsOlder(lateSetattrMinor) {
+	if (s.Valid&volume.SetSize != 0 || isDirectory(&a)) && f.kernel.IsOlder(lateSetattrMinor) {
 		out.AttrValid = 0
 	}
 	fillAttr(&a, &out.Attr)

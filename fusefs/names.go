@@ -4,6 +4,7 @@ package fusefs
 
 import (
 	"syscall"
+	"time"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -20,22 +21,44 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fus
 	if ownfile.IsOwn(h.Pid) {
 		return fuse.Status(syscall.ESTALE)
 	}
-	c, names, asker := f.caller(h, cancel), f.names.Begin(), f.ask(h)
+	c, names, asker := f.caller(h, cancel), f.names.Begin(Ino(h.NodeId)), f.ask(h)
 	a, err := f.vol.Lookup(&c, Ino(h.NodeId), n)
 	if err == syscall.ENOENT {
 		out.SetEntryTimeout(f.names.Missing(names))
 		return fuse.OK
 	}
-	status := f.entry(names, &a, err, out)
-	if status.Ok() {
-		f.tellEntry(asker, out)
+	if err != nil {
+		return f.errno(err)
 	}
-	return status
+	timeout, ok := f.nameTimeout(names, n, &a, true)
+	if !ok {
+		f.names.ConfirmNameOf(a.Ino)
+		return f.Lookup(cancel, h, n, out)
+	}
+	f.fillEntry(&a, out)
+	out.SetEntryTimeout(timeout)
+	f.tellEntry(asker, out)
+	return fuse.OK
 }
+
+// nameTimeout returns how long the kernel may keep a name. If the reply must not have the inode, it
+// drops the reference and returns false.
+func (f *FS) nameTimeout(q coherence.Naming, n string, a *volume.Attr, lend bool) (time.Duration, bool) {
+	if !isDirectory(a) || n == "." || n == ".." {
+		return f.names.Found(q), true
+	}
+	timeout, ok := f.names.FoundDirectory(q, name(n), a.Ino, lend)
+	if !ok {
+		f.Forget(NodeID(a.Ino), 1)
+	}
+	return timeout, ok
+}
+
+func isDirectory(a *volume.Attr) bool { return a.Mode&syscall.S_IFMT == syscall.S_IFDIR }
 
 // Mknod makes files of any type but directories.
 func (f *FS) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(&in.InHeader, cancel), f.names.Begin()
+	c, names := f.caller(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
 	c.Umask = in.Umask
 	a, err := f.vol.Mknod(&c, Ino(in.NodeId), name(n), in.Mode, decodeDev(in.Rdev))
 	return f.entry(names, &a, err, out)
@@ -43,15 +66,21 @@ func (f *FS) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, n string, out *fuse
 
 // Mkdir makes a directory.
 func (f *FS) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(&in.InHeader, cancel), f.names.Begin()
+	c, names := f.caller(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
 	c.Umask = in.Umask
 	a, err := f.vol.Mkdir(&c, Ino(in.NodeId), name(n), in.Mode)
+	for err == nil { // another mount can rename even a new directory
+		if _, ok := f.names.FoundDirectory(names, name(n), a.Ino, false); ok {
+			break
+		}
+		f.names.ConfirmNameOf(a.Ino)
+	}
 	return f.entry(names, &a, err, out)
 }
 
 // Symlink makes a symbolic link.
 func (f *FS) Symlink(cancel <-chan struct{}, h *fuse.InHeader, target, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(h, cancel), f.names.Begin()
+	c, names := f.caller(h, cancel), f.names.Begin(Ino(h.NodeId))
 	a, err := f.vol.Symlink(&c, Ino(h.NodeId), name(n), name(target))
 	return f.entry(names, &a, err, out)
 }
@@ -66,7 +95,7 @@ func (f *FS) Readlink(cancel <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.St
 
 // Link gives an inode another name.
 func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(&in.InHeader, cancel), f.names.Begin()
+	c, names := f.caller(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
 	a, err := f.vol.Link(&c, Ino(in.Oldnodeid), Ino(in.NodeId), name(n))
 	return f.entry(names, &a, err, out)
 }
@@ -80,7 +109,11 @@ func (f *FS) Unlink(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Sta
 // Rmdir removes an empty directory.
 func (f *FS) Rmdir(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Status {
 	c := f.caller(h, cancel)
-	return f.errno(f.vol.Rmdir(&c, Ino(h.NodeId), n))
+	err := f.vol.Rmdir(&c, Ino(h.NodeId), n)
+	if err == nil {
+		f.names.Removed(coherence.Name{Dir: Ino(h.NodeId), Name: n})
+	}
+	return f.errno(err)
 }
 
 // Rename moves a name.
@@ -141,7 +174,7 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 	c := f.caller(&in.InHeader, cancel)
 	c.Listing, c.Atime = f.listings.of(in.Fh), f.atimeRule(in.Flags, true)
 	c.Kernel = &partialList
-	names, asker, n := f.names.Begin(), f.ask(&in.InHeader), 0
+	names, asker, n := f.names.Begin(Ino(in.NodeId)), f.ask(&in.InHeader), 0
 	given, sent := make([]*fuse.EntryOut, 0, 256), make([]coherence.Entry, 0, 256)
 	var eo *fuse.EntryOut
 	err := f.vol.ReadDirPlus(&c, Ino(in.NodeId), in.Offset, func(e *volume.DirEntry, a *volume.Attr) bool {
@@ -153,7 +186,10 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 			return false
 		}
 		sent = append(sent, coherence.Entry{NameLen: len(e.Name), Next: e.Pos + 1})
-		if e.Pos >= format.FirstReaddirPos && a != nil {
+		if e.Pos < format.FirstReaddirPos || a == nil {
+			return true
+		}
+		if _, ok := f.nameTimeout(names, shared(e.Name), a, false); ok {
 			f.fillEntry(a, eo)
 			given = append(given, eo)
 			sent[len(sent)-1].Ino = e.Ino

@@ -11,10 +11,13 @@ import (
 	"scoutfs/internal/kernel/coherence"
 )
 
+// expireMinor is Linux 6.2. An older kernel could drop a name that is only to expire.
+const expireMinor = 38
+
 func (k kernel) InvalidateGroupNames(ino format.Ino) { k.k.InvalidateGroupNames(ino) }
 
 // InvalidateGroupNames is called before the mount gives back the lock of the group of ino.
-func (k *Cache) InvalidateGroupNames(ino format.Ino) { coherence.NamesOf(k).LoseLock() }
+func (k *Cache) InvalidateGroupNames(ino format.Ino) { coherence.NamesOf(k).LoseLock(ino) }
 
 // InvalidateNames implements [scoutfs/volume.KernelCache]. It has nothing to do, because the volume
 // calls InvalidateGroupNames instead.
@@ -32,9 +35,16 @@ func (k *connection) DropUnusedNames() error {
 }
 
 func (k *connection) ExpireName(n coherence.Name) error {
+	if (*Cache)(k).IsOlder(expireMinor) {
+		return errors.ErrUnsupported
+	}
 	err := k.conn.Load().ExpireEntry(k.nodeID(n.Dir), n.Name)
 	if errors.Is(err, unix.ENODEV) { // unmounted
 		return nil
 	}
 	return err
+}
+
+func (k *connection) DropName(n coherence.Name) error {
+	return k.conn.Load().InvalEntry(k.nodeID(n.Dir), n.Name)
 }

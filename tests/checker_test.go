@@ -29,6 +29,7 @@ const (
 	wrongBytes  = "wrong bytes"
 	oldSize     = "an old size"
 	oldData     = "old data"
+	oldName     = "an old name"
 	oldListing  = "an old listing"
 	busError    = "SIGBUS inside of the file"
 )

@@ -38,6 +38,8 @@ var workloads = []struct {
 	{"overwrite-new", oldData, func(c *checker) { c.bypassingWrites(unix.O_EXCL) }},
 	{"map-the-end", busError, (*checker).mappedEnds},
 	{"rename", oldData, (*checker).renames},
+	{"replace-dir", oldName, func(c *checker) { c.directories(0) }},
+	{"exchange-dir", oldName, func(c *checker) { c.directories(unix.RENAME_EXCHANGE) }},
 	{"list", oldListing, (*checker).listings},
 	{"list-on", oldListing, (*checker).continuedListings},
 }
@@ -293,6 +295,46 @@ func (c *checker) renames() {
 				c.violation(wrongBytes, "mount %d: %d bytes of version %d", m, n, v)
 			} else if v < want {
 				c.violation(oldData, "mount %d: version %d after %d", m, v, want)
+			}
+		})
+	}
+}
+
+// directories replaces a directory by one from another parent, whose owner is its version. Each
+// reader keeps the last one open, so that the kernel cannot forget it, and lists the parent at
+// times.
+func (c *checker) directories(flags uint) {
+	var done atomic.Uint32
+	c.ok("mkdir", os.MkdirAll(c.path(0)+"/d", 0o755))
+	c.ok("mkdir", os.MkdirAll(c.path(0)+"/from", 0o755))
+	c.writers = append(c.writers, func(wrong bool) {
+		v := done.Load() + 1
+		top := c.path(int(v / 64)) // a mount lends no names for a second after its own rename
+		next := fmt.Sprint(top, "/from/", v)
+		if !wrong && c.ok("mkdir", unix.Mkdir(next, 0o755)) && c.ok("chown", unix.Chown(next, int(v), 0)) {
+			c.ok("rename", unix.Renameat2(unix.AT_FDCWD, next, unix.AT_FDCWD, top+"/d", flags))
+		}
+		done.Store(v)
+	})
+	for m := range 2 * len(c.dirs) {
+		last, calls := -1, 0
+		c.atEnd = append(c.atEnd, func() { unix.Close(last) })
+		c.readers = append(c.readers, func() {
+			want := done.Load()
+			fd, err := unix.Open(c.path(m)+"/d", unix.O_PATH|unix.O_CLOEXEC, 0)
+			if !c.ok("open", err) {
+				return
+			}
+			unix.Close(last)
+			last = fd
+			var st unix.Stat_t
+			if c.ok("fstat", unix.Fstat(fd, &st)) && st.Uid < want {
+				c.violation(oldName, "mount %d: version %d after %d", m%len(c.dirs), st.Uid, want)
+			}
+			calls++
+			if calls%64 == 0 {
+				_, err := os.ReadDir(c.path(m))
+				c.ok("list", err)
 			}
 		})
 	}

@@ -8,11 +8,13 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -174,4 +176,63 @@ echo >/run/go
 wait $!
 umount /mnt/other /mnt/archive
 `)
+}
+
+// TestRequestsOfPathInCluster: a repeated path needs a request only for its file, also after
+// another mount has changed other names in its directories. With nopagecache it needs one for each
+// component.
+func TestRequestsOfPathInCluster(t *testing.T) {
+	if olderThan(t, 6, 18) {
+		t.Skip("the counts are for Linux 6.18 and later")
+	}
+	v := newVolume(t).mount()
+	exact := v.newPeer("nopagecache").mount()
+	v.sh("mkdir -p a/b/c/d; touch a/b/c/d/file")
+	trace := newRequestTrace(t)
+	for _, c := range []struct {
+		here, there *volume
+		lookups     int
+	}{{v, exact, 1}, {exact, v, 5}} {
+		trace.follow(c.here.mnt)
+		stat := func() { noError(t, "stat", unix.Stat(c.here.on("a/b/c/d/file"), new(unix.Stat_t))) }
+		stat()
+		c.there.sh("touch new a/new a/b/new; rm new a/new a/b/new")
+		// The first call renews the leases. A round can outlast them on a busy machine.
+		const calls = 10
+		want := map[string]int{"LOOKUP": 5 + (calls-1)*c.lookups}
+		testenv.Await(t, fmt.Sprint("the requests are ", want), func() bool {
+			time.Sleep(100 * time.Millisecond)
+			return maps.Equal(want, trace.count(func() {
+				for range calls {
+					stat()
+				}
+			}))
+		})
+	}
+}
+
+// TestLentNames: the very next path sees what another mount has done to a directory whose name the
+// kernel has just got, also if this mount has moved that name since.
+func TestLentNames(t *testing.T) {
+	v := newVolume(t).mount()
+	other := v.newPeer("").mount()
+	for _, c := range []struct{ name, last string }{{"rmdir", "p/d"}, {"rename", "p/d"}, {"moved", "q/d"}} {
+		other.sh("mkdir -p " + c.name + "/{p/d,q}")
+		first, last := c.name+"/p/d", c.name+"/"+c.last
+		fd, err := unix.Open(v.on(first), unix.O_PATH|unix.O_CLOEXEC, 0)
+		noError(t, "open", err)
+		defer unix.Close(fd)
+		if last != first {
+			noError(t, "rename", unix.Rename(v.on(first), v.on(last)))
+		}
+		if c.name == "rename" {
+			err = unix.Rename(other.on(last), other.on(last+".old"))
+		} else {
+			err = unix.Rmdir(other.on(last))
+		}
+		noError(t, c.name, err)
+		if _, err := os.Lstat(v.on(last)); !os.IsNotExist(err) {
+			t.Errorf("%s: the old name gives %v", c.name, err)
+		}
+	}
 }

@@ -45,8 +45,7 @@ var requestsOf = []requestRow{
 // clusterRequestsOf has the same after a second mount has joined.
 var clusterRequestsOf = []requestRow{
 	{"fstat after another mount took the lock", "1 GETATTR", (*requester).handOver},
-	{"stat of five components", "5 LOOKUP", (*requester).walk},
-	{"stat beside a create in a directory that mounts use in turn", "1 CREATE, 1 FLUSH, 1 GETATTR, 3 LOOKUP",
+	{"create in a directory that mounts use in turn", "1 CREATE, 1 FLUSH, 1 GETATTR, 1 LOOKUP",
 		(*requester).contend},
 }
 
@@ -238,14 +237,12 @@ func (c *requester) handOver(string) {
 	c.ok(unix.Fstat(c.files[0], new(unix.Stat_t)))
 }
 
-// contend shows that the loss of one directory's lock leaves the kernel the names in others.
 func (c *requester) contend(name string) {
 	for i, dir := range c.shared {
 		fd, err := unix.Openat(dir, fmt.Sprint(name, ".", i), openNew, 0o644)
 		c.ok(err)
 		c.ok(unix.Close(fd))
 	}
-	c.stat(name)
 }
 
 // requestTrace is a trace buffer of the test's own.

@@ -23,6 +23,7 @@ import (
 	"scoutfs/internal/daemon/daemonlog"
 	"scoutfs/internal/fence/reserve"
 	"scoutfs/internal/host/procfs"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/kernelcache"
 	"scoutfs/mount"
 	"scoutfs/ublk"
@@ -130,6 +131,8 @@ func (d *Daemon) bringToRest(ctx context.Context, u *upgrade, atRest func()) (er
 	}
 	u.file = os.NewFile(uintptr(fd), "state")
 	defer u.file.Close()
+	defer coherence.NamesOf(d.kernel).StopLeases()() // the next program would not know them
+
 	d.checks.Stop() // the next program would not know its worker
 	defer d.checks.Start()
 	defer d.m.ResumeWork()

@@ -55,6 +55,8 @@
 //     not cached, or the change makes the kernel ignore it.
 //   - Names (names.go, nameexpiry.go). The kernel keeps names only while the volume has one mount.
 //     They expire before a second mount gets a lock.
+//   - Leases (namelease.go, namechange.go). In a cluster it gets the names of directories for a
+//     moment. The first GETATTR of the parent after a revocation waits until wrong ones are gone.
 //   - Listings (listings.go). One handle of a directory at a time uses the kernel's cached listing.
 //     It is dropped with the attributes, and before its last reply if the directory has changed.
 //

@@ -50,6 +50,9 @@ var (
 	// The drop of a listing, whose page a thread has locked, goes on in the background.
 	listingWait = newLimit("listing", 100*time.Millisecond)
 
+	// A request that waits for a changed name takes its lease for over. The timeout starts when the
+	// thread takes its reply, and is rounded up by two ticks. A later thread can leave an old name.
+	leaseLife = newLimit("name_lease", lateTime.Duration+leaseTime+20*time.Millisecond)
 	// JoinLimits end the wait of a new mount for the names of a lone one, which can then show old
 	// names. The new mount has no lock yet, so no thread can be waiting for it.
 	JoinLimits = ShareLimits{newLimit("join_names", 30*time.Second), newLimit("join_directories", 10*time.Second)}
@@ -66,6 +69,9 @@ var (
 
 // These are the pauses between two looks at what the kernel does not report. They decide nothing.
 const (
+	// lookupPause is for a LOOKUP whose name a rename is about to move.
+	lookupPause = time.Millisecond
+
 	kernelPoll = 50 * time.Microsecond // at the copy of an inode, and at writes
 	firstPoll  = 20 * time.Microsecond // the first of pauses that grow
 	lastPoll   = 16 * time.Millisecond // the last of them
@@ -81,6 +87,10 @@ const (
 	// missingTime is for names that do not exist on a lone mount. The daemon does not know these
 	// names, so it cannot expire them singly.
 	missingTime = 20 * time.Second
+	// leaseTime is for the names of directories in a cluster.
+	leaseTime = 50 * time.Millisecond
+	// leasePause is how long a directory lends no names after a wait has reached leaseLife.
+	leasePause = time.Minute
 )
 
 var limits []*Limit

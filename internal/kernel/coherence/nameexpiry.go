@@ -121,9 +121,7 @@ func (x *expiry) expireIn(dir format.Ino) {
 	for left := x.left[dir]; len(left) > 0; {
 		for _, name := range slices.Sorted(maps.Keys(left)) {
 			added := left[name]
-			n.mu.Unlock()
-			n.warn(n.conn.ExpireName(Name{dir, name}))
-			n.mu.Lock()
+			n.unlocked(func() { n.warn(n.conn.ExpireName(Name{dir, name})) })
 			if left[name] == added {
 				delete(left, name)
 			}

@@ -31,6 +31,8 @@ type NameConn interface {
 	// ExpireName makes the kernel ask before it uses a name again. It blocks while a thread has the
 	// lock of the directory.
 	ExpireName(Name) error
+	// DropName removes a name, and unmounts all that is below it. It blocks as ExpireName does.
+	DropName(Name) error
 }
 
 // NameVolume is the file system whose names the kernel caches.
@@ -38,6 +40,12 @@ type NameVolume interface {
 	// EachName calls fn for each name of the inodes that the kernel refers to. It fails with
 	// EINTR when the mount ends.
 	EachName(fn func(Name)) error
+	// IsUsed reports whether the kernel refers to an inode. It does not block.
+	IsUsed(ino format.Ino) bool
+	// LeadsTo reports whether a name is that of ino, and IsRemoved whether ino has none. Both take
+	// a cluster lock, and return false after an error or at the deadline.
+	LeadsTo(name Name, ino format.Ino, deadline time.Time) bool
+	IsRemoved(ino format.Ino, deadline time.Time) bool
 }
 
 // Names decides how long the kernel may keep each name.
@@ -54,6 +62,7 @@ type Names struct {
 	last    time.Time // of the last such reply
 	shares  uint64    // how often that has stopped
 	expiry  *expiry   // nil unless one is under way
+	leases  leases
 }
 
 // NameState is what a new daemon needs of [Names].
@@ -75,6 +84,7 @@ func (n *Names) Init(conn NameConn, tasks Tasks, log *slog.Logger) {
 	n.conn = conn
 	n.tasks = tasks
 	n.log = log
+	n.leases.init()
 }
 
 // SetVolume must precede [Names.Serve].
@@ -94,14 +104,17 @@ func (n *Names) Serve(isAlone func() bool) {
 type Naming struct {
 	keeping bool
 	shares  uint64
+	dir     format.Ino
+	losses  uint64
+	began   time.Time
 }
 
 // Begin must be called before such a request takes its lock.
-func (n *Names) Begin() Naming {
+func (n *Names) Begin(dir format.Ino) Naming {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.startKeepingLocked()
-	return Naming{keeping: n.keeping, shares: n.shares}
+	return Naming{keeping: n.keeping, shares: n.shares, dir: dir, losses: *n.leases.lossesOf(dir), began: time.Now()}
 }
 
 func (n *Names) startKeepingLocked() {
@@ -111,7 +124,7 @@ func (n *Names) startKeepingLocked() {
 	}
 }
 
-// Found returns the timeout of a name that exists.
+// Found returns the timeout of the name of a file.
 func (n *Names) Found(q Naming) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -135,20 +148,13 @@ func (n *Names) Made(name Name) {
 	}
 }
 
-// Renamed precedes the reply to a rename. The kernel moves a name together with its timeout.
-func (n *Names) Renamed(from, to Name, exchange bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if x := n.expiry; x != nil {
-		x.followLocked(from, to, exchange)
-	}
-}
-
-// LoseLock is called before the mount gives back a lock that covers directories.
-func (n *Names) LoseLock() {
+// LoseLock is called before the mount gives back the lock of the group of ino, and before it
+// invalidates the attributes there.
+func (n *Names) LoseLock(ino format.Ino) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.state.Unlocked = n.state.Kept
+	*n.leases.lossesOf(ino)++
 }
 
 // State returns the state of a mount that serves no request.
@@ -163,6 +169,12 @@ func (n *Names) Restore(s NameState) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.state = s
+}
+
+func (n *Names) unlocked(fn func()) {
+	n.mu.Unlock()
+	defer n.mu.Lock()
+	fn()
 }
 
 func (n *Names) warn(err error) {

@@ -341,42 +341,52 @@ const maxDepth = 400
 // hash of 64 bits.
 func search(sc *scenario) result {
 	w := new(world)
-	defer w.stopCoroutines()
+	return w.explore(w, func(trace *strings.Builder) { w.begin(sc, trace) })
+}
+
+// model is what runs on a scheduler.
+type model interface {
+	hash() uint64
+	finish()
+}
+
+func (s *scheduler) explore(m model, begin func(trace *strings.Builder)) result {
+	defer s.stopCoroutines()
 	type choice struct{ taken, of int }
 	var path []choice
 	var events []*task
 	seen := make(map[uint64]bool)
 	run := func(trace *strings.Builder) {
-		w.begin(sc, trace)
-		defer w.abort()
+		begin(trace)
+		defer s.abort()
 		for depth := 0; ; depth++ {
-			if events = w.events(events[:0]); len(events) == 0 {
-				w.finish()
+			if events = s.events(events[:0]); len(events) == 0 {
+				m.finish()
 				return
 			}
 			if depth == len(path) {
-				h := w.hash()
+				h := m.hash()
 				if seen[h] {
 					return
 				}
 				seen[h], path = true, append(path, choice{0, len(events)})
 			}
 			if depth == maxDepth {
-				w.failf("the threads do not finish")
+				s.failf("the threads do not finish")
 				return
 			}
 			if path[depth].of != len(events) {
 				panic("the same choices have led to another state")
 			}
-			w.resume(events[path[depth].taken])
+			s.resume(events[path[depth].taken])
 		}
 	}
 	for {
 		run(nil)
-		if w.wrong != "" {
+		if s.wrong != "" {
 			var trace strings.Builder
 			run(&trace)
-			return result{len(seen), w.wrong, trace.String()}
+			return result{len(seen), s.wrong, trace.String()}
 		}
 		for len(path) > 0 && path[len(path)-1].taken == path[len(path)-1].of-1 {
 			path = path[:len(path)-1]
