@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -109,6 +110,28 @@ func TestNamesOfLoneMount(t *testing.T) {
 		}
 		check(other.mount())
 		other.umount()
+	}
+}
+
+// TestJoinBesideRenames: no name escapes the expiry while a program keeps moving it, also if the
+// mount that joins is read-only at first.
+func TestJoinBesideRenames(t *testing.T) {
+	v := newVolume(t).mount()
+	v.sh("mkdir p q; touch p/f")
+	fd, err := unix.Open(v.on("p/f"), unix.O_PATH|unix.O_CLOEXEC, 0)
+	noError(t, "open", err)
+	defer unix.Close(fd)
+	stop := keepDoing(func() bool {
+		_, _ = os.Lstat(v.on("p/missing"))
+		return noError(t, "rename", errors.Join(
+			unix.Rename(v.on("p/f"), v.on("q/f")), unix.Rename(v.on("q/f"), v.on("p/f"))))
+	})
+	other := v.newPeer("ro").mount()
+	stop()
+	other.sh("mount -i -o remount,rw " + other.mnt + "; mv p/f p/missing")
+	v.sh("test ! -e p/f; test -e p/missing")
+	if strings.Contains(v.log(), "locked directories") {
+		t.Error("the renames have kept the expiry from finishing")
 	}
 }
 
