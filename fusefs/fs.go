@@ -86,7 +86,7 @@ type FS struct {
 	files              *kernelcache.Files
 	rules              *coherence.Cache // nil if kernel is
 	handleRules        bool             // see [State]
-	names              *coherence.Names
+	names              *coherence.NameRules
 	listings           listings
 	asked              asked
 	lockCalls          lockCalls
@@ -112,7 +112,7 @@ func New(v *volume.Volume, o Options) *FS {
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
-	f := &FS{RawFileSystem: fuse.NewDefaultRawFileSystem(), vol: v, opts: o, log: o.Log, names: new(coherence.Names)}
+	f := &FS{RawFileSystem: fuse.NewDefaultRawFileSystem(), vol: v, opts: o, log: o.Log, names: new(coherence.NameRules)}
 	if o.Kernel != nil {
 		f.kernel = o.Kernel.Cache
 		f.names = coherence.NamesOf(f.kernel)

@@ -11,7 +11,7 @@ import (
 // which that can end: a mount joins, a new server has other mounts, or an earlier program has kept
 // names in a cluster. See doc/design/locking.md#names.
 
-func (m *Mount) names() *coherence.Names { return coherence.NamesOf(m.o.Kernel) }
+func (m *Mount) names() *coherence.NameRules { return coherence.NamesOf(m.o.Kernel) }
 
 // isAlone reports whether no other mount can get a lock before this one hears of it.
 func (m *Mount) isAlone() bool {

@@ -39,7 +39,7 @@ type Volume struct {
 	tun     *Tunables
 	acls    bool
 	clients func() (int, bool)
-	names   *coherence.Names
+	names   *coherence.NameRules
 	naming  sync.Mutex // held while the kernel's names are read in the background
 	now     func() time.Time
 	log     *slog.Logger

@@ -93,6 +93,8 @@ func (r *Rules) Restore(s *State) {
 
 // CacheState is what a new daemon needs of a [Cache].
 type CacheState struct {
+	DropNames   bool  // unused, and kept for programs of release 0.3
+	Listed      int64 // the same
 	Invalidated []uint64
 	Listings    map[format.Ino]uint64 // the handles that use the pages of directories
 }

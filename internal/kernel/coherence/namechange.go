@@ -13,7 +13,7 @@ import (
 
 // Confirm precedes a GETATTR, whose caller holds no lock yet. It returns when the kernel can use no
 // name in dir that another mount had changed before the call, and after leaseLife at the latest.
-func (n *Names) Confirm(dir format.Ino) {
+func (n *NameRules) Confirm(dir format.Ino) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var ending []*lease
@@ -27,8 +27,8 @@ func (n *Names) Confirm(dir format.Ino) {
 	}
 }
 
-// ConfirmNameOf precedes the next attempt of a LOOKUP that [Names.FoundDirectory] has refused.
-func (n *Names) ConfirmNameOf(ino format.Ino) {
+// ConfirmNameOf precedes the next attempt of a LOOKUP that [NameRules.FoundDirectory] has refused.
+func (n *NameRules) ConfirmNameOf(ino format.Ino) {
 	n.mu.Lock()
 	l := n.leases.byIno[ino]
 	n.mu.Unlock()
@@ -40,7 +40,7 @@ func (n *Names) ConfirmNameOf(ino format.Ino) {
 
 // compareLocked reports whether a name is still right. If its directory is removed, the name is
 // dropped. That of a renamed directory has to run out, because a drop would unmount all below it.
-func (n *Names) compareLocked(l *lease) (right bool) {
+func (n *NameRules) compareLocked(l *lease) (right bool) {
 	losses, end, removed := *n.leases.lossesOf(l.name.Dir), l.end, false
 	n.unlocked(func() {
 		right = n.volume.LeadsTo(l.name, l.ino, end)
@@ -59,7 +59,7 @@ func (n *Names) compareLocked(l *lease) (right bool) {
 
 // endAfter ends a lease early by a notification. That needs a task, because the thread of the
 // present request may have locked the directory.
-func (n *Names) endAfter(l *lease, notify func(Name) error) {
+func (n *NameRules) endAfter(l *lease, notify func(Name) error) {
 	n.tasks.Go(func() {
 		if notify(l.name) == nil {
 			n.mu.Lock()
@@ -70,7 +70,7 @@ func (n *Names) endAfter(l *lease, notify func(Name) error) {
 }
 
 // awaitLocked waits for the end of a lease that is wrong or has left, and so cannot be renewed.
-func (n *Names) awaitLocked(l *lease) {
+func (n *NameRules) awaitLocked(l *lease) {
 	if !l.isLive() {
 		return
 	}
@@ -83,7 +83,7 @@ func (n *Names) awaitLocked(l *lease) {
 }
 
 // Removed precedes the reply to an RMDIR.
-func (n *Names) Removed(name Name) {
+func (n *NameRules) Removed(name Name) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.leases.removed[stripeOf(name.Dir)] = time.Now()
@@ -91,7 +91,7 @@ func (n *Names) Removed(name Name) {
 }
 
 // leaveLocked ends a lease when the thread that removes its name has unlocked the directory.
-func (n *Names) leaveLocked(l *lease) {
+func (n *NameRules) leaveLocked(l *lease) {
 	if !l.isLive() {
 		return
 	}
@@ -104,7 +104,7 @@ func (n *Names) leaveLocked(l *lease) {
 
 // Renamed precedes the reply to a rename, after which the kernel moves a name together with its
 // timeout. The caller holds no lock.
-func (n *Names) Renamed(from, to Name, exchange bool) {
+func (n *NameRules) Renamed(from, to Name, exchange bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	t := &n.leases
@@ -125,7 +125,7 @@ func (n *Names) Renamed(from, to Name, exchange bool) {
 }
 
 // moveLocked copies a lease to a new name. If it would be wrong there, it has to run out first.
-func (n *Names) moveLocked(l *lease, to Name) {
+func (n *NameRules) moveLocked(l *lease, to Name) {
 	for t := &n.leases; l.isLive(); {
 		losses, end, right := *t.lossesOf(to.Dir), l.end, false
 		n.unlocked(func() { right = n.volume.LeadsTo(to, l.ino, end) })

@@ -22,7 +22,7 @@ type ShareLimits struct {
 
 // expiry takes the names without a time limit from the kernel. The mutex of the names guards it.
 type expiry struct {
-	names *Names
+	names *NameRules
 	// left has the names that are still to expire, and how often each was added. Each directory has
 	// a task, so that a locked one does not delay the others.
 	left        map[format.Ino]map[string]int
@@ -32,7 +32,7 @@ type expiry struct {
 var errSlowExpiry = errors.New("other mounts went on before the names had expired")
 
 // Share expires the names that the kernel has kept, and waits for that. ctx ends with the mount.
-func (n *Names) Share(ctx context.Context, limits ShareLimits) {
+func (n *NameRules) Share(ctx context.Context, limits ShareLimits) {
 	x := n.startExpiry(ctx)
 	if x == nil {
 		return
@@ -46,7 +46,7 @@ func (n *Names) Share(ctx context.Context, limits ShareLimits) {
 	}
 }
 
-func (n *Names) startExpiry(ctx context.Context) *expiry {
+func (n *NameRules) startExpiry(ctx context.Context) *expiry {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.expiry != nil || !n.state.Kept || n.isAlone == nil {
@@ -61,8 +61,8 @@ func (n *Names) startExpiry(ctx context.Context) *expiry {
 	return x
 }
 
-// IsExpiring reports whether the work of [Names.Share] is under way.
-func (n *Names) IsExpiring() bool {
+// IsExpiring reports whether the work of [NameRules.Share] is under way.
+func (n *NameRules) IsExpiring() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.expiry != nil

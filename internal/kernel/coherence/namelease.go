@@ -141,12 +141,12 @@ func (t *leases) mayLend(q Naming, name Name, ino format.Ino) bool {
 	return len(t.byDir[q.dir]) < maxLeases
 }
 
-// FoundDirectory is [Names.Found] for the name of a directory. Only a LOOKUP may lend it, since a
-// thread can take any time to read a list.
+// FoundDirectory is [NameRules.Found] for the name of a directory. Only a LOOKUP may lend it, since
+// a thread can take any time to read a list.
 //
 // A directory has one name in the kernel, which a reply moves together with its timeout. So ok is
 // false while another name of it is lent. The reply must not have the inode then.
-func (n *Names) FoundDirectory(q Naming, entry string, ino format.Ino, lend bool) (timeout time.Duration, ok bool) {
+func (n *NameRules) FoundDirectory(q Naming, entry string, ino format.Ino, lend bool) (timeout time.Duration, ok bool) {
 	timeout = n.Found(q)
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -164,14 +164,14 @@ func (n *Names) FoundDirectory(q Naming, entry string, ino format.Ino, lend bool
 }
 
 // MayKeepAttributes reports whether a reply may make the attributes of a directory valid.
-func (n *Names) MayKeepAttributes(dir format.Ino) bool {
+func (n *NameRules) MayKeepAttributes(dir format.Ino) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return !slices.ContainsFunc(n.leases.byDir[dir], n.leases.isDoubted)
 }
 
 // Forgotten follows a FORGET. An inode that the kernel does not have has no name there.
-func (n *Names) Forgotten(ino format.Ino) {
+func (n *NameRules) Forgotten(ino format.Ino) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if l := n.leases.byIno[ino]; l != nil && !n.volume.IsUsed(ino) {
@@ -180,7 +180,7 @@ func (n *Names) Forgotten(ino format.Ino) {
 }
 
 // StopLeases waits until all leases have run out. No name is lent until resume is called.
-func (n *Names) StopLeases() (resume func()) {
+func (n *NameRules) StopLeases() (resume func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.leases.stops++

@@ -32,7 +32,7 @@ type nameDir struct {
 
 type nameWorld struct {
 	scheduler
-	names   Names
+	names   NameRules
 	fault   string
 	alone   bool
 	dirs    [2]nameDir

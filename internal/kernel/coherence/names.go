@@ -48,15 +48,15 @@ type NameVolume interface {
 	IsRemoved(ino format.Ino, deadline time.Time) bool
 }
 
-// Names decides how long the kernel may keep each name.
-type Names struct {
+// NameRules decides how long the kernel may keep each name.
+type NameRules struct {
 	conn   NameConn
 	tasks  Tasks
 	log    *slog.Logger
 	volume NameVolume
 
 	mu      sync.Mutex  // guards the rest
-	isAlone func() bool // nil until [Names.Serve]
+	isAlone func() bool // nil until [NameRules.Serve]
 	state   NameState
 	keeping bool      // replies have no time limit
 	last    time.Time // of the last such reply
@@ -65,34 +65,34 @@ type Names struct {
 	leases  leases
 }
 
-// NameState is what a new daemon needs of [Names].
+// NameState is what a new daemon needs of [NameRules].
 type NameState struct {
 	Kept     bool // the kernel may have names without a time limit
 	Unlocked bool // the mount has given back a lock that covered some of them
 }
 
 // NamesOf returns the names of a cache that embeds a [Provider], or unused ones.
-func NamesOf(cache any) *Names {
+func NamesOf(cache any) *NameRules {
 	if p, ok := cache.(interface{ provided() Provider }); ok {
 		return p.provided().names
 	}
-	return new(Names)
+	return new(NameRules)
 }
 
 // Init connects the names to a kernel. Without one, all their timeouts are 0.
-func (n *Names) Init(conn NameConn, tasks Tasks, log *slog.Logger) {
+func (n *NameRules) Init(conn NameConn, tasks Tasks, log *slog.Logger) {
 	n.conn = conn
 	n.tasks = tasks
 	n.log = log
 	n.leases.init()
 }
 
-// SetVolume must precede [Names.Serve].
-func (n *Names) SetVolume(v NameVolume) { n.volume = v }
+// SetVolume must precede [NameRules.Serve].
+func (n *NameRules) SetVolume(v NameVolume) { n.volume = v }
 
 // Serve lets the kernel keep names while isAlone returns true. When that stops, the caller has to
-// call [Names.Share] before another mount gets a lock.
-func (n *Names) Serve(isAlone func() bool) {
+// call [NameRules.Share] before another mount gets a lock.
+func (n *NameRules) Serve(isAlone func() bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.conn != nil {
@@ -110,14 +110,14 @@ type Naming struct {
 }
 
 // Begin must be called before such a request takes its lock.
-func (n *Names) Begin(dir format.Ino) Naming {
+func (n *NameRules) Begin(dir format.Ino) Naming {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.startKeepingLocked()
 	return Naming{keeping: n.keeping, shares: n.shares, dir: dir, losses: *n.leases.lossesOf(dir), began: time.Now()}
 }
 
-func (n *Names) startKeepingLocked() {
+func (n *NameRules) startKeepingLocked() {
 	if !n.keeping && n.expiry == nil && n.isAlone != nil && n.isAlone() && n.conn.KeepsNames() {
 		n.keeping = true
 		n.state.Kept = true
@@ -125,7 +125,7 @@ func (n *Names) startKeepingLocked() {
 }
 
 // Found returns the timeout of the name of a file.
-func (n *Names) Found(q Naming) time.Duration {
+func (n *NameRules) Found(q Naming) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !q.keeping || q.shares != n.shares {
@@ -136,10 +136,10 @@ func (n *Names) Found(q Naming) time.Duration {
 }
 
 // Missing returns the timeout of a name that does not exist.
-func (n *Names) Missing(q Naming) time.Duration { return min(n.Found(q), missingTime) }
+func (n *NameRules) Missing(q Naming) time.Duration { return min(n.Found(q), missingTime) }
 
 // Made follows the creation of a name of which the kernel does not know. The caller holds no lock.
-func (n *Names) Made(name Name) {
+func (n *NameRules) Made(name Name) {
 	n.mu.Lock()
 	kept := n.state.Kept
 	n.mu.Unlock()
@@ -150,7 +150,7 @@ func (n *Names) Made(name Name) {
 
 // LoseLock is called before the mount gives back the lock of the group of ino, and before it
 // invalidates the attributes there.
-func (n *Names) LoseLock(ino format.Ino) {
+func (n *NameRules) LoseLock(ino format.Ino) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.state.Unlocked = n.state.Kept
@@ -158,26 +158,26 @@ func (n *Names) LoseLock(ino format.Ino) {
 }
 
 // State returns the state of a mount that serves no request.
-func (n *Names) State() NameState {
+func (n *NameRules) State() NameState {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.state
 }
 
-// Restore continues from a state, before [Names.Serve].
-func (n *Names) Restore(s NameState) {
+// Restore continues from a state, before [NameRules.Serve].
+func (n *NameRules) Restore(s NameState) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.state = s
 }
 
-func (n *Names) unlocked(fn func()) {
+func (n *NameRules) unlocked(fn func()) {
 	n.mu.Unlock()
 	defer n.mu.Lock()
 	fn()
 }
 
-func (n *Names) warn(err error) {
+func (n *NameRules) warn(err error) {
 	if err != nil {
 		n.log.Warn("the kernel may keep names that have changed: if programs see old names, unmount and mount again",
 			"err", err)

@@ -51,11 +51,11 @@ type Kernel interface {
 type Provider struct {
 	cache  any
 	kernel Kernel
-	names  *Names
+	names  *NameRules
 }
 
 // Provide returns the Provider for a cache to embed.
-func Provide(cache any, k Kernel) Provider { return Provider{cache, k, new(Names)} }
+func Provide(cache any, k Kernel) Provider { return Provider{cache, k, new(NameRules)} }
 
 func (p Provider) provided() Provider { return p }
 
