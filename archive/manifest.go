@@ -42,7 +42,7 @@ var (
 // Manifest calls fn for each name of the regular files at and below the paths, and reads no data.
 // The names begin with the paths as they are given. A file without a digest counts as failed.
 func (a *Archive) Manifest(ctx context.Context, paths []string, fn func(ManifestEntry) error) (r Report, _ error) {
-	if err := a.env.Volume.FlushPages(); err != nil { // stores to a mapping make a new version
+	if err := a.env.FlushPages(); err != nil { // stores to a mapping make a new version
 		return r, err
 	}
 	for _, top := range paths {

@@ -193,7 +193,8 @@ func (d *dispatch) markPlaces() error {
 	for _, ino := range d.moved {
 		mark := fmt.Sprint(d.places[ino], " ", seq)
 		if err := env.IgnoreGone(d.env.Volume.SetHidden(ino, inode.PlaceMark, mark, 0)); err != nil {
-			return fmt.Errorf("mark directory %d: %w", ino, err)
+			// Its next change queues its entries again.
+			d.env.Fail(d.report, "cannot record the place of a directory", fmt.Sprint("inode ", ino), err)
 		}
 	}
 	return nil

@@ -85,3 +85,16 @@ func List(v Volume, dir format.Ino) (list []client.DirEntry, _ error) {
 	err := v.ReadDir(dir, func(e client.DirEntry) error { list = append(list, e); return nil })
 	return list, err
 }
+
+// FlushPages passes on to the volume what programs have stored to mappings. The kernel writes all
+// files, and reports the error of any one, such as its owner's quota. So only the commit says
+// whether the volume works.
+func (e *Env) FlushPages() error {
+	err := e.Volume.FlushPages()
+	if err == nil {
+		return nil
+	}
+	e.Log.Warn("the volume has refused data that a program stored to a mapped file, so no copy has that data: "+
+		"check the quotas, and see 'scoutfs health'", "err", err)
+	return e.Volume.Commit()
+}

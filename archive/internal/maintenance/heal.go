@@ -36,7 +36,7 @@ var errNoGoodCopy = fmt.Errorf(
 //  2. The online bytes go to lost+found, and are committed.
 //  3. The blocks are staged. The volume refuses that if the file has another version by then.
 func (m *Tasks) heal(ctx context.Context, f *inode.File, pace func(int) error, r *env.Report) error {
-	if err := m.env.Volume.FlushPages(); err != nil { // stores to a mapping make a new version
+	if err := m.env.FlushPages(); err != nil { // stores to a mapping make a new version
 		return err
 	}
 	patch, err := m.findPatch(ctx, f, pace)
