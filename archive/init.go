@@ -200,7 +200,7 @@ func (a *Archive) checkAddress(ctx context.Context, want *setup, name string) (d
 	err = s.CheckMarker(has, destination.Marker{Archive: want.id, Destination: name})
 	switch {
 	case errors.Is(err, objects.ErrNoMarker):
-		return a.destinations.Sealed(s, sealed.Form(want.policy.Storage[name])), nil
+		return a.destinations.Sealed(s, sealed.Form(want.policy.Storage[name])), a.checkClearText(want.policy, name)
 	case err != nil:
 		return s, err
 	}

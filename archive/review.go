@@ -51,7 +51,7 @@ func (a *Archive) Review(ctx context.Context) ([]policy.Finding, error) {
 // reviewRules is the part of a review that asks no destination, and takes the same time in any
 // volume.
 func (a *Archive) reviewRules(p *policy.Policy) ([]policy.Finding, error) {
-	list := p.Review(a.env.Volume.Dir())
+	list := append(p.Review(a.env.Volume.Dir()), reviewClearText(p)...)
 	for i := range p.Rules {
 		r := &p.Rules[i]
 		found, err := a.mayMatch(r)

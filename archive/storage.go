@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pelletier/go-toml/v2"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/destination"
@@ -62,6 +63,44 @@ func anyEncrypted(stores map[string]destination.Store) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Values(stores)), func(s destination.Store) bool {
 		return s.Form().Encrypt
 	})
+}
+
+// namesEncryption reports whether a policy says if a destination is encrypted. The parsed policy
+// cannot tell false from a missing setting.
+func namesEncryption(p *policy.Policy, name string) bool {
+	var file struct {
+		Storage map[string]struct{ Encrypt *bool }
+	}
+	return toml.Unmarshal([]byte(p.Text), &file) == nil && file.Storage[name].Encrypt != nil
+}
+
+func wantsEncryption(p *policy.Policy) bool {
+	return slices.ContainsFunc(p.Names(), func(name string) bool { return p.Storage[name].Encrypt })
+}
+
+// checkClearText refuses an empty destination that would get the files of an encrypted archive in
+// clear text only because the policy is silent.
+func (a *Archive) checkClearText(p *policy.Policy, name string) error {
+	if a.dir.ID == "" || namesEncryption(p, name) {
+		return nil
+	}
+	keys, err := a.dir.Keys()
+	if err != nil || keys == nil && !wantsEncryption(p) {
+		return err
+	}
+	return invalidf("the archive is encrypted, but destination %s would get clear text: add '%[1]s = { encrypt = true }' "+
+		"or '%[1]s = { encrypt = false }' to the section [storage] of %s", name, a.PolicyFile())
+}
+
+// reviewClearText finds such destinations, also those that release 0.3 has added.
+func reviewClearText(p *policy.Policy) (list []policy.Finding) {
+	for _, name := range p.Names() {
+		if wantsEncryption(p) && !namesEncryption(p, name) {
+			list = append(list, policy.Finding{Warning: true, Text: fmt.Sprintf("other destinations are encrypted, but "+
+				"%s may get clear text: give it encrypt = true or encrypt = false in [storage]", name)})
+		}
+	}
+	return list
 }
 
 // prepareKeys returns the keys that the volume is to have after an init, or nil if none is needed.
@@ -166,11 +205,7 @@ func (a *Archive) checkNamedKeys() error {
 	if err != nil {
 		return err
 	}
-	isEncrypted := own != nil
-	for _, form := range a.dir.Policy().Storage {
-		isEncrypted = isEncrypted || form.Encrypt
-	}
-	if !isEncrypted {
+	if own == nil && !wantsEncryption(a.dir.Policy()) {
 		return invalidf("no destination is encrypted: leave out --key")
 	}
 	return a.checkSaved(own)
