@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/sealed"
@@ -85,7 +86,7 @@ func initializeWith(
 	a.dir.UsePolicy(s.policy) // a policy file that was there may have other addresses
 	for _, name := range s.names {
 		err := a.destinations.Claim(ctx, name, stores[name], false)
-		if err != nil && !(takeOver && errors.Is(err, unix.EPERM)) {
+		if err != nil && !(takeOver && env.Is(err, unix.EPERM, container.ErrDamaged)) {
 			return "", err
 		}
 	}

@@ -55,8 +55,8 @@ func lastKnown(
 	var r env.Report
 	s := catalog.NewSource(e, fsid, &r)
 	defer s.Close()
-	for _, name := range slices.Sorted(maps.Keys(from.stores)) {
-		if err := s.AddStore(ctx, name, from.stores[name]); err != nil {
+	for _, name := range slices.Sorted(maps.Keys(from.Stores)) {
+		if err := s.AddStore(ctx, name, from.Stores[name]); err != nil {
 			return nil, err
 		}
 	}
@@ -64,9 +64,9 @@ func lastKnown(
 	switch {
 	case err != nil:
 		return nil, err
-	case dump == nil && len(list) == 0 && uint64(from.owner.Fsid) != fsid:
+	case dump == nil && len(list) == 0 && uint64(from.Owner.Fsid) != fsid:
 		return nil, fmt.Errorf("the destinations belong to the volume %016x, and know nothing of this one: %w",
-			uint64(from.owner.Fsid), text.Explained(unix.EINVAL))
+			uint64(from.Owner.Fsid), text.Explained(unix.EINVAL))
 	}
 	for _, entry := range list {
 		isOlder, err := s.ChooseVersion(ctx, entry)
@@ -85,11 +85,11 @@ func lastKnown(
 			return nil, err
 		}
 	}
-	text, err := from.policy(e, dump)
+	text, err := from.Policy(e, dump)
 	if err != nil {
 		return nil, err
 	}
-	id, err := json.Marshal(from.id)
+	id, err := json.Marshal(from.ID)
 	return append(list, &container.Entry{Xattrs: []container.Xattr{
 		{Name: state.NotePrefix + "id", Value: id}, {Name: state.NotePrefix + "policy", Value: []byte(text)},
 	}}), err

@@ -3,7 +3,6 @@
 package archive
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -13,11 +12,8 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
-	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/restore"
-	"scoutfs/archive/objects"
-	"scoutfs/archive/policy"
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
@@ -53,17 +49,20 @@ func restoreVolume(
 	if err := a.checkEmpty(at); err != nil {
 		return r, err
 	}
+	if err := restore.RepairMarkers(ctx, e, a.destinations, a.dir.ID, addresses); err != nil {
+		return r, err
+	}
 	from, err := a.openSources(ctx, addresses)
 	if err != nil {
 		return r, err
 	}
-	fsid := uint64(from.owner.Fsid)
+	fsid := uint64(from.Owner.Fsid)
 	if !at.IsZero() {
-		if fsid, err = catalog.VolumeAt(ctx, from.stores, fsid, at); err != nil {
+		if fsid, err = catalog.VolumeAt(ctx, from.Stores, fsid, at); err != nil {
 			return r, err
 		}
 	}
-	c, err := catalog.Load(ctx, e, from.stores, fsid, catalog.Scope{At: at}, r.counts())
+	c, err := catalog.Load(ctx, e, from.Stores, fsid, catalog.Scope{At: at}, r.counts())
 	if err != nil {
 		return r, err
 	}
@@ -72,11 +71,11 @@ func restoreVolume(
 		return r, env.First(c.Err(), fmt.Errorf("the archive knew no file at %s: choose a later time: %w",
 			catalog.FormatTime(at), text.Explained(unix.ENOENT)))
 	}
-	text, err := from.policy(e, c.Dump)
+	text, err := from.Policy(e, c.Dump)
 	if err != nil {
 		return r, err
 	}
-	if err := a.dir.SetUp(from.id, text); err != nil {
+	if err := a.dir.SetUp(from.ID, text); err != nil {
 		return r, err
 	}
 	if err := a.dir.AddKeys(e.Keys); err != nil {
@@ -97,7 +96,7 @@ func restoreVolume(
 				"or accept it with 'scoutfs archive init --take-over'")
 			return nil
 		}
-		return m.tasks.TakeOver(ctx, from.stores)
+		return m.tasks.TakeOver(ctx, from.Stores)
 	})
 	r.Time, r.Objects = e.Now(), int64(len(c.Objects))
 	return r, err
@@ -132,49 +131,12 @@ func (a *Archive) checkEmpty(at time.Time) error {
 	return err
 }
 
-// sources are the destinations that a restore reads.
-type sources struct {
-	id        string                       // of their archive
-	stores    map[string]destination.Store // by name
-	addresses map[string]string
-	owner     destination.Owner // the last one
-}
-
-// policy returns the last policy with the present addresses, and without the passwords that release
-// 0.2 may have stored.
-func (from *sources) policy(e *env.Env, dump *catalog.Summary) (string, error) {
-	if dump != nil {
-		text, err := policy.WithAddresses(dump.Policy, from.addresses)
-		if err == nil {
-			return text, nil
-		}
-		e.Log.Warn("the policy of the dump is faulty: using the first policy of the volume; check it",
-			"dump", dump.ID, "err", err)
-	}
-	return policy.WithAddresses(from.owner.Policy, from.addresses)
-}
-
-func (a *Archive) openSources(ctx context.Context, addresses []string) (_ *sources, err error) {
-	from := &sources{id: a.dir.ID, stores: map[string]destination.Store{}, addresses: map[string]string{}}
-	for _, address := range addresses {
-		s, m, err := a.destinations.Open(ctx, address)
-		if err != nil {
-			return nil, err
-		}
-		if m.Archive == "" {
-			return nil, fmt.Errorf("%v: %w", s, objects.ErrNoMarker)
-		}
-		from.id = cmp.Or(from.id, m.Archive)
-		if err := s.CheckMarker(m, destination.Marker{Archive: from.id, Destination: m.Destination}); err != nil {
-			return nil, err
-		}
-		from.stores[m.Destination], from.addresses[m.Destination] = s, address
-	}
-	if err := a.checkSources(ctx, from.stores, from.addresses); err != nil {
+func (a *Archive) openSources(ctx context.Context, addresses []string) (*restore.Sources, error) {
+	from, err := restore.OpenSources(ctx, a.env, a.destinations, a.dir.ID, addresses...)
+	if err != nil {
 		return nil, err
 	}
-	from.owner, err = catalog.LastOwner(ctx, from.stores)
-	return from, err
+	return from, a.checkSources(ctx, from.Stores, from.Addresses)
 }
 
 // Undelete brings back what was deleted at and below a path, with offline data, and tells found of

@@ -13,7 +13,9 @@ import (
 	"github.com/pelletier/go-toml/v2"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
@@ -225,7 +227,7 @@ func (a *Archive) checkSources(
 			continue
 		}
 		o, _, err := s.Owner(ctx)
-		if err != nil {
+		if env.Ignore(err, container.ErrDamaged) != nil {
 			return err
 		}
 		p, err := policy.Parse([]byte(o.Policy))

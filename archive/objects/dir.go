@@ -18,6 +18,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"scoutfs/archive/internal/traits"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -63,7 +65,7 @@ func (d *directory) with(ctx context.Context, name, key string, op func(*os.Root
 	s := newSession()
 	defer s.end(func() {})
 	return errorOf(d, name, key, s.do(ctx, func() error {
-		root, err := d.root(key)
+		root, err := d.root(key, traits.IsUnmarked(ctx))
 		if err != nil {
 			return err
 		}
@@ -74,14 +76,14 @@ func (d *directory) with(ctx context.Context, name, key string, op func(*os.Root
 
 // root opens the directory for an operation on a key. Only the marker can be looked for, made or
 // removed in a directory without marker; "" does not need one.
-func (d *directory) root(key string) (*os.Root, error) {
+func (d *directory) root(key string, isUnmarked bool) (*os.Root, error) {
 	root, err := os.OpenRoot(d.path)
 	if key != "" && errors.Is(err, fs.ErrNotExist) {
 		return nil, ErrNoMarker // ENOENT would say that the object is lost
 	} else if err != nil {
 		return nil, err
 	}
-	if key == Marker || key == "" {
+	if key == Marker || key == "" || isUnmarked {
 		return root, nil
 	}
 	if _, err = root.Lstat(Marker); err == nil {
@@ -208,7 +210,8 @@ func readDir(root *os.Root, name, prefix string, s steps) (list []Info, err erro
 	for _, e := range entries {
 		s.report()
 		key := path.Join(name, e.Name())
-		if strings.HasPrefix(e.Name(), ".") || key == "lost+found" {
+		// A NAS may keep its own directories, such as @eaDir and #recycle, closed to its clients.
+		if strings.HasPrefix(e.Name(), ".") || key == "lost+found" || isClosedToClients(root, key) {
 			continue
 		}
 		if e.IsDir() {
@@ -226,6 +229,17 @@ func readDir(root *os.Root, name, prefix string, s steps) (list []Info, err erro
 	}
 	slices.SortFunc(list, func(a, b Info) int { return cmp.Compare(a.Key, b.Key) })
 	return list, err
+}
+
+func isClosedToClients(root *os.Root, key string) bool {
+	if !strings.ContainsAny(path.Base(key)[:1], "@#") {
+		return false
+	}
+	f, err := root.OpenFile(key, os.O_RDONLY|unix.O_DIRECTORY, 0)
+	if err == nil {
+		f.Close()
+	}
+	return errors.Is(err, fs.ErrPermission)
 }
 
 // fileReader reads a part of an object.
@@ -250,7 +264,7 @@ func (d *directory) Open(ctx context.Context, key string, off, n int64) (io.Read
 		},
 	}
 	err := r.s.do(ctx, func() error {
-		root, err := d.root(key)
+		root, err := d.root(key, traits.IsUnmarked(ctx))
 		if err != nil {
 			return err
 		}

@@ -96,7 +96,7 @@ func readChunk(body io.Reader, b []byte) (n int, err error) {
 }
 
 func (u *upload) create(size int64) (err error) {
-	if u.root, err = u.dir.root(u.key); err != nil {
+	if u.root, err = u.dir.root(u.key, false); err != nil {
 		return err
 	}
 	if _, err := statObject(u.root, u.key); err == nil {

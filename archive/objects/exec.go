@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+
+	"scoutfs/archive/internal/traits"
 )
 
 // program is a Store whose calls run a program of the host. doc/guide/archive-exec.md has the
@@ -64,7 +66,7 @@ func (p *program) stat(ctx context.Context, key string) (placed, error) {
 
 // checkMarker fails unless the store is in use, or the key is that of the marker.
 func (p *program) checkMarker(ctx context.Context, key string) error {
-	if key == Marker {
+	if key == Marker || traits.IsUnmarked(ctx) {
 		return nil
 	}
 	_, err := p.stat(ctx, Marker)

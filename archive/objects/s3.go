@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"scoutfs/archive/internal/traits"
+
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
@@ -80,7 +82,7 @@ func (b *bucket) check(ctx context.Context, key string) error {
 }
 
 func (b *bucket) checkMarker(ctx context.Context, key string) error {
-	if key == Marker || b.marked.Load() {
+	if key == Marker || b.marked.Load() || traits.IsUnmarked(ctx) {
 		return nil
 	}
 	_, err := b.head(ctx, Marker)

@@ -59,6 +59,9 @@ func (c *Catalog) load(ctx context.Context, stores map[string]destination.Store,
 			return err
 		}
 	}
+	for _, name := range slices.Sorted(maps.Keys(stores)) {
+		c.addLostSummaries(ctx, name)
+	}
 	if !scope.At.IsZero() {
 		if err := c.endAt(scope.At); err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
 	"strings"
 
 	"github.com/klauspost/compress/zstd"
@@ -43,7 +44,7 @@ var errHugeEntry = errors.New("the entry is too large")
 func Dumps(ctx context.Context, s destination.Store) (ids []string, _ error) {
 	list, err := s.List(ctx, destination.DumpsPrefix)
 	for _, o := range list {
-		if id, ok := strings.CutSuffix(o.Key[len(destination.DumpsPrefix):], SummarySuffix); ok {
+		if id, ok := strings.CutSuffix(o.Key[len(destination.DumpsPrefix):], SummarySuffix); ok && path.Base(id) == id {
 			ids = append(ids, id)
 		}
 	}

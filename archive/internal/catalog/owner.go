@@ -14,12 +14,15 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/objects"
 	"scoutfs/internal/base/text"
 )
 
 // lineage is the volumes that have owned a destination.
 type lineage struct {
 	name    string
+	hasGap  bool // some record is missing or damaged
+	isLost  bool // the record of the last owner
 	store   destination.Store
 	last    destination.Owner
 	nr      int
@@ -28,28 +31,35 @@ type lineage struct {
 
 // LastOwner returns the volume that has owned the destinations last. They differ if a restore has
 // taken over only some of them.
-func LastOwner(ctx context.Context, stores map[string]destination.Store) (none destination.Owner, _ error) {
-	var all []*lineage
+func LastOwner(
+	ctx context.Context, e *env.Env, stores map[string]destination.Store,
+) (none destination.Owner, _ error) {
+	var all, guessed []*lineage
 	for _, name := range slices.Sorted(maps.Keys(stores)) {
-		o, nr, err := stores[name].Owner(ctx)
-		if err != nil {
+		l := &lineage{name: name, store: stores[name]}
+		if err := l.read(ctx); err != nil {
 			return none, err
 		}
-		if o.Fsid != 0 {
-			all = append(all, &lineage{name: name, store: stores[name], last: o, nr: nr})
+		if err := l.findLostOwner(ctx); err != nil {
+			return none, err
+		}
+		switch {
+		case l.last.Fsid == 0:
+		case l.isLost:
+			e.Log.Warn("the last record in "+destination.OwnersPrefix+" is missing or damaged: using the volume that "+
+				"has written last; check the destination", "destination", name)
+			guessed = append(guessed, l)
+		default:
+			all = append(all, l)
 		}
 	}
+	all = append(all, guessed...) // they may lack a policy
 	if all == nil {
-		return none, fmt.Errorf("no destination has a record in %s: name another one, "+
+		return none, fmt.Errorf("no destination has a record in %s, a dump or an index: name another one, "+
 			"or unpack the objects with tar: %w", destination.OwnersPrefix, unix.ENOENT)
 	}
 	if !slices.ContainsFunc(all, func(l *lineage) bool { return l.last.Fsid != all[0].last.Fsid }) {
 		return all[0].last, nil
-	}
-	for _, l := range all {
-		if err := l.readEarlier(ctx); err != nil {
-			return none, err
-		}
 	}
 	replaced := make(map[container.Sum]bool)
 	for _, x := range all {
@@ -98,22 +108,32 @@ func VolumeAt(ctx context.Context, stores map[string]destination.Store, owner ui
 	return uint64(last.Fsid), nil
 }
 
-func (l *lineage) readEarlier(ctx context.Context) error {
-	list, err := l.store.List(ctx, destination.OwnersPrefix)
-	if err != nil {
-		return err
-	}
-	for _, info := range list {
-		var o destination.Owner
-		if err := l.store.GetJSON(ctx, info.Key, &o); env.Ignore(err, container.ErrDamaged) != nil {
+// read makes the last record that is whole the last owner.
+func (l *lineage) read(ctx context.Context) error {
+	numbers, err := l.store.Owners(ctx)
+	l.isLost = true
+	repeats := 0 // records of a new key, not of a new owner
+	for _, nr := range numbers {
+		o, err := l.store.ReadOwner(ctx, nr)
+		l.isLost = err != nil
+		switch {
+		case err == nil:
+			if o.Fsid == l.last.Fsid {
+				repeats++
+			}
+			l.last = o
+			l.earlier = append(l.earlier, o.Fsid)
+		case nr == numbers[len(numbers)-1]:
+			if !env.Is(err, container.ErrDamaged) {
+				return err
+			}
+		case !env.Is(err, unix.EIO, objects.ErrCold): // only the last record is needed
 			return err
 		}
-		if n := len(l.earlier); n > 0 && o.Fsid != 0 && l.earlier[n-1] == o.Fsid {
-			l.nr-- // the record of a new key, not of a new owner
-		}
-		l.earlier = append(l.earlier, o.Fsid)
+		l.nr = nr - repeats
+		l.hasGap = len(l.earlier) < nr
 	}
-	return nil
+	return err
 }
 
 // follows reports whether the last owner of l has come after that of other.

@@ -31,6 +31,8 @@ type Owner struct {
 	// Keys are the IDs of all keys that the objects may need. A new key adds a record of the same
 	// volume.
 	Keys []string `json:"keys,omitempty"`
+	// Marker lets a restore replace a lost marker. Releases up to 0.3 do not write it.
+	Marker Marker `json:"marker,omitzero"`
 }
 
 // CheckMarker fails unless a store that has a marker is the wanted one.
@@ -45,13 +47,37 @@ func (s Store) CheckMarker(has, want Marker) error {
 		s, has.Destination, has.Archive, want.Destination, want.Archive, unix.EEXIST)
 }
 
+func ownerKey(nr int) string { return fmt.Sprintf("%s%06d", OwnersPrefix, nr) }
+
+// Owners returns the numbers of the records of owners, in order. Other programs may have left files
+// beside them.
+func (s Store) Owners(ctx context.Context) (numbers []int, _ error) {
+	list, err := s.List(ctx, OwnersPrefix)
+	for _, o := range list {
+		if nr, _ := strconv.Atoi(o.Key[len(OwnersPrefix):]); nr > 0 && o.Key == ownerKey(nr) {
+			numbers = append(numbers, nr)
+		}
+	}
+	slices.Sort(numbers)
+	return numbers, err
+}
+
+// ReadOwner reads a record. The error matches [container.ErrDamaged] if that names no volume.
+func (s Store) ReadOwner(ctx context.Context, nr int) (o Owner, _ error) {
+	err := s.GetJSON(ctx, ownerKey(nr), &o)
+	if env.Is(err, container.ErrDamaged) || err == nil && o.Fsid == 0 {
+		return Owner{}, fmt.Errorf("%v: %s is damaged: run 'scoutfs archive init --take-over MOUNT' for the volume "+
+			"that owns the destination: %w", s, ownerKey(nr), container.ErrDamaged)
+	}
+	return o, err
+}
+
 // Owner returns the last record of an owner, and its number.
 func (s Store) Owner(ctx context.Context) (o Owner, nr int, _ error) {
-	list, err := s.List(ctx, OwnersPrefix)
-	if err == nil && len(list) > 0 {
-		key := list[len(list)-1].Key
-		nr, _ = strconv.Atoi(key[len(OwnersPrefix):])
-		err = s.GetJSON(ctx, key, &o)
+	numbers, err := s.Owners(ctx)
+	if len(numbers) > 0 {
+		nr = numbers[len(numbers)-1]
+		o, err = s.ReadOwner(ctx, nr)
 	}
 	return o, nr, err
 }
@@ -207,7 +233,7 @@ func (set *Set) Own(ctx context.Context, name string) (Store, error) {
 		return s, err
 	}
 	// A key is recorded before its first object, so that a process without it uses no object.
-	if err := set.putOwner(ctx, s, nr+1, ring); !env.Is(err, unix.EEXIST) {
+	if err := set.putOwner(ctx, name, s, nr+1, ring); !env.Is(err, unix.EEXIST) {
 		return s, err
 	}
 	if _, next, err := s.Owner(ctx); err != nil || next <= nr {
@@ -216,9 +242,10 @@ func (set *Set) Own(ctx context.Context, name string) (Store, error) {
 	return set.Own(ctx, name)
 }
 
-func (set *Set) putOwner(ctx context.Context, s Store, nr int, ring *sealed.Ring) error {
-	return s.PutJSON(ctx, fmt.Sprintf("%s%06d", OwnersPrefix, nr),
-		Owner{container.Sum(set.env.Volume.Fsid()), set.env.Now(), set.dir.Policy().Text, ring.IDs()})
+func (set *Set) putOwner(ctx context.Context, name string, s Store, nr int, ring *sealed.Ring) error {
+	return s.PutJSON(ctx, ownerKey(nr), Owner{
+		container.Sum(set.env.Volume.Fsid()), set.env.Now(), set.dir.Policy().Text, ring.IDs(), Marker{set.dir.ID, name},
+	})
 }
 
 // Claim marks a store as a destination that this volume owns. It takes one from another volume only
@@ -228,8 +255,11 @@ func (set *Set) Claim(ctx context.Context, name string, s Store, takeOver bool) 
 		return err
 	}
 	o, nr, ring, err := set.ownerAndKeys(ctx, s)
+	if takeOver {
+		err = env.Ignore(err, container.ErrDamaged)
+	}
 	if fsid := container.Sum(set.env.Volume.Fsid()); err == nil && o.Fsid != fsid && (nr == 0 || takeOver) {
-		err = set.putOwner(ctx, s, nr+1, ring)
+		err = set.putOwner(ctx, name, s, nr+1, ring)
 	}
 	if err == nil {
 		_, err = set.Own(ctx, name)

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/objects"
@@ -56,6 +57,8 @@ func (set *Set) Open(ctx context.Context, address string) (s Store, _ Marker, er
 func (s Store) readMarker(ctx context.Context) (Marker, sealed.Form, error) {
 	var m storedMarker
 	switch err := s.GetJSON(ctx, objects.Marker, &m); {
+	case env.Is(err, container.ErrDamaged):
+		return Marker{}, sealed.Form{}, fmt.Errorf("%w; remove it, and run 'scoutfs archive init MOUNT'", err)
 	case err != nil || m.Sealed == nil:
 		return m.Marker, sealed.Form{}, env.Ignore(err, unix.ENOENT, objects.ErrNoMarker)
 	case m.Sealed.Format != sealedFormat:
@@ -72,4 +75,38 @@ func (s Store) putMarker(ctx context.Context, m Marker) error {
 		stored.Sealed = &sealedMarker{sealedFormat, m, s.Form()}
 	}
 	return s.PutJSON(ctx, objects.Marker, stored)
+}
+
+// ReplaceMarker is for a store whose marker is missing or damaged.
+func (s Store) ReplaceMarker(ctx context.Context, m Marker) error {
+	if err := s.putMarker(ctx, m); !env.Is(err, unix.EEXIST) {
+		return err
+	}
+	if err := s.Delete(ctx, objects.Marker); err != nil {
+		return err
+	}
+	return s.putMarker(ctx, m)
+}
+
+// SealedByNames returns a plain store in the form that most names of its objects show, or those of
+// its owners if it has no objects.
+func (set *Set) SealedByNames(ctx context.Context, s Store) (Store, error) {
+	var form sealed.Form
+	counts := make(map[sealed.Form]int)
+	for _, prefix := range []string{ObjectsPrefix, OwnersPrefix} {
+		list, err := s.List(ctx, prefix)
+		if err != nil {
+			return s, err
+		}
+		for _, o := range list {
+			key, has := sealed.SplitName(o.Key)
+			if key == ObjectKey(ObjectID(key)) || key == ownerKey(1) {
+				counts[has]++
+			}
+			if counts[has] > counts[form] {
+				form = has
+			}
+		}
+	}
+	return set.Sealed(s, form), nil
 }

@@ -110,6 +110,13 @@ func (s *Store) suffix(key string) (suffix string) {
 // Name returns the key that an object has in the store below.
 func (s *Store) Name(key string) string { return key + s.suffix(key) }
 
+// SplitName undoes [Store.Name].
+func SplitName(name string) (key string, f Form) {
+	key, f.Encrypt = strings.CutSuffix(name, ageSuffix)
+	key, f.Compress = strings.CutSuffix(key, zstdSuffix)
+	return key, f
+}
+
 // String implements [objects.Store].
 func (s *Store) String() string { return s.raw.String() }
 

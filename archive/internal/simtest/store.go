@@ -175,7 +175,7 @@ func (s *Store) locked(ctx context.Context, key string, fn func() error) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, ok := s.objects[objects.Marker]; !ok && key != objects.Marker {
+	if _, ok := s.objects[objects.Marker]; !ok && key != objects.Marker && !traits.IsUnmarked(ctx) {
 		return objects.ErrNoMarker
 	}
 	return fn()

@@ -64,3 +64,14 @@ func Of(store any) Traits {
 	}
 	return Traits{}
 }
+
+type unmarkedKey struct{}
+
+// Unmarked returns a context in which a store can be listed and read although it lacks its marker.
+// An object that seems to be missing then proves nothing.
+func Unmarked(ctx context.Context) context.Context {
+	return context.WithValue(ctx, unmarkedKey{}, true)
+}
+
+// IsUnmarked reports whether a context is from [Unmarked].
+func IsUnmarked(ctx context.Context) bool { return ctx.Value(unmarkedKey{}) != nil }

@@ -1,0 +1,139 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"context"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/copier"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/format"
+)
+
+// This file finds in the dumps and objects what a lost marker, owner or summary has said.
+
+// findLostOwner corrects the last owner if its record is missing or damaged.
+func (l *lineage) findLostOwner(ctx context.Context) error {
+	if l.hasGap && !l.isLost { // a volume without a record may be an earlier owner
+		return nil
+	}
+	dump, err := lastDump(ctx, l.store)
+	if err != nil {
+		return err
+	}
+	if !l.isLost && (dump.Fsid == 0 || slices.Contains(l.earlier, dump.Fsid)) {
+		return nil
+	}
+	if dump.Fsid == 0 || !l.isLost {
+		// A take-over that was interrupted leaves a dump too, but only an owner writes objects.
+		var writer container.Sum
+		err := searchObjects(ctx, l.store, func(_ string, fsid uint64, _ *container.Entry) bool {
+			writer = container.Sum(fsid)
+			return true
+		})
+		if err != nil || writer == 0 || dump.Fsid != 0 && writer != dump.Fsid {
+			return err
+		}
+		dump.Fsid = writer
+	}
+	l.isLost = true
+	l.last.Fsid = dump.Fsid
+	l.earlier = append(l.earlier, dump.Fsid)
+	return nil
+}
+
+// lastDump returns the last summary of any volume by the time of day, or an empty one.
+func lastDump(ctx context.Context, s destination.Store) (*Summary, error) {
+	ids, err := Dumps(ctx, s)
+	for _, id := range slices.Backward(ids) {
+		if env.TimeOf(id).IsZero() {
+			continue
+		}
+		if sum, err := ReadSummary(ctx, s, id); !env.Is(err, container.ErrDamaged, unix.ENOENT) {
+			return sum, err
+		}
+	}
+	return new(Summary), err
+}
+
+// searchObjects calls found for entries until it returns true, from the last object on.
+func searchObjects(
+	ctx context.Context, s destination.Store, found func(object string, fsid uint64, e *container.Entry) bool,
+) error {
+	list, err := s.List(ctx, destination.ObjectsPrefix)
+	for _, o := range slices.Backward(list) {
+		id := destination.ObjectID(o.Key)
+		if destination.ObjectKey(id) != o.Key || copier.HasEmptyIndex(id) {
+			continue
+		}
+		err := s.ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
+			if found(id, fsid, unalias(e)) {
+				return fs.SkipAll
+			}
+			return nil
+		})
+		if env.Ignore(err, container.ErrDamaged, unix.ENOENT) != nil {
+			return env.Ignore(err, fs.SkipAll)
+		}
+	}
+	return err
+}
+
+// LostMarker returns the names that the marker of a store had. Only the record of an owner has that
+// of the archive. Both are empty if the store shows no sign of an archive.
+func LostMarker(ctx context.Context, s destination.Store) (destination.Marker, error) {
+	l := lineage{store: s}
+	err := l.read(ctx)
+	m := l.last.Marker
+	if err != nil || m.Archive != "" {
+		return m, err
+	}
+	err = searchObjects(ctx, s, func(object string, _ uint64, e *container.Entry) bool {
+		for _, c := range e.Copies {
+			if c.Object == object {
+				m.Destination = c.Destination
+			}
+		}
+		return m.Destination != ""
+	})
+	return m, err
+}
+
+// addLostSummaries adds the dumps of a store that are newer than all known ones, and have lost
+// their summaries. A guide repeats the summary, without the policy and the lists of objects.
+func (s *Source) addLostSummaries(ctx context.Context, name string) {
+	store := s.stores[name]
+	list, _ := store.List(ctx, destination.GuidesPrefix) // no restore depends on guides
+	for _, o := range list {
+		id := strings.TrimPrefix(o.Key, destination.GuidesPrefix)
+		if slices.ContainsFunc(s.dumps, func(d *dump) bool { return d.ID == id }) {
+			continue
+		}
+		g, err := s.openGuide(ctx, name, store, o)
+		if err != nil || uint64(g.Summary.Fsid) != s.fsid {
+			continue
+		}
+		i, _ := s.findDump(g.Summary)
+		if i < len(s.dumps) {
+			continue
+		}
+		// The dump may have been written since the summaries were listed.
+		if _, err := ReadSummary(ctx, store, id); !env.Is(err, container.ErrDamaged, unix.ENOENT) {
+			continue
+		}
+		s.env.Log.Warn("the summary of a dump is missing or damaged, so the policy may be an older one: check it",
+			"destination", name, "dump", id)
+		if i > 0 {
+			g.Summary.Policy = s.dumps[i-1].Policy
+		}
+		s.dumps = append(s.dumps,
+			&dump{Summary: g.Summary, from: []destination.Store{store}, skipped: make(map[format.Ino]bool)})
+	}
+}
