@@ -46,7 +46,9 @@ func restoreVolume(
 	if err != nil {
 		return r, err
 	}
-	if err := a.checkEmpty(at); err != nil {
+	began := e.Now()
+	isRepeat, err := a.checkEmpty(at)
+	if err != nil {
 		return r, err
 	}
 	if err := restore.RepairMarkers(ctx, e, a.destinations, a.dir.ID, addresses); err != nil {
@@ -75,17 +77,23 @@ func restoreVolume(
 	if err != nil {
 		return r, err
 	}
+	origin, err := from.OriginOf(c, fsid, began, r.counts())
+	if err == nil && isRepeat {
+		err = origin.CheckRepeat(e, a.dir)
+	}
+	if err != nil {
+		return r, err
+	}
 	if err := a.dir.SetUp(from.ID, text); err != nil {
 		return r, err
 	}
 	if err := a.dir.AddKeys(e.Keys); err != nil {
 		return r, err
 	}
-	if err := a.dir.SetNote(restoringAt, at); err != nil {
-		return r, err
-	}
-	if err := a.dir.SetNote("restoring", true); err != nil {
-		return r, err
+	if !isRepeat {
+		if err := a.noteRestore(at, origin); err != nil {
+			return r, err
+		}
 	}
 	err = a.as(ctx, "restore", func(m *member) error {
 		if err := m.restorer.Rebuild(ctx, c, r.counts()); err != nil || !takeOver {
@@ -105,22 +113,29 @@ func restoreVolume(
 // restoringAt is the note with the time whose state a restore makes.
 const restoringAt = "restoring_at"
 
+func (a *Archive) noteRestore(at time.Time, origin restore.Origin) error {
+	if err := env.First(a.dir.SetNote(restoringAt, at), origin.Save(a.dir)); err != nil {
+		return err
+	}
+	return a.dir.SetNote("restoring", true)
+}
+
 // checkEmpty refuses a volume that has files, unless a restore of the same state has made them.
-func (a *Archive) checkEmpty(at time.Time) error {
+func (a *Archive) checkEmpty(at time.Time) (isRepeat bool, _ error) {
 	var restoring bool
 	var begun time.Time
 	if err := env.First(a.dir.Note("restoring", &restoring), a.dir.Note(restoringAt, &begun)); err != nil {
-		return err
+		return false, err
 	}
 	if restoring && begun.Equal(at) {
-		return nil
+		return true, nil
 	}
 	if restoring {
 		how := "without --at"
 		if !begun.IsZero() {
 			how = "with --at " + begun.Local().Format(time.RFC3339Nano)
 		}
-		return fmt.Errorf("%s has the files of a restore %s: repeat that, or restore into a new volume: %w",
+		return false, fmt.Errorf("%s has the files of a restore %s: repeat that, or restore into a new volume: %w",
 			a.env.Volume.Dir(), how, text.Explained(unix.ENOTEMPTY))
 	}
 	list, err := env.List(a.env.Volume, format.RootIno)
@@ -128,7 +143,7 @@ func (a *Archive) checkEmpty(at time.Time) error {
 		err = fmt.Errorf("%s has files: restore into a new volume, or use 'scoutfs archive undelete': %w",
 			a.env.Volume.Dir(), unix.ENOTEMPTY)
 	}
-	return err
+	return false, err
 }
 
 func (a *Archive) openSources(ctx context.Context, addresses []string) (*restore.Sources, error) {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -215,7 +216,7 @@ func (r *simRun) settleStep() {
 // takeOverStep restores the volume while it still runs. The old volume must then do no harm.
 func (r *simRun) takeOverStep() {
 	expected, heir := r.snapshot(), r.world.emptyVolume("heir")
-	defer heir.vol.Close()
+	defer func() { heir.vol.Close() }()
 	var report Report
 	var err error
 	for before := -1; before < r.countFired() && (before < 0 || failureOf(report, err) != nil); {
@@ -224,6 +225,11 @@ func (r *simRun) takeOverStep() {
 		report, err = restoreVolume(p.Ctx, p.Env, []string{store1, r.second}, time.Time{}, true)
 		p.Kill()
 		r.locked(func() { r.notef("restore: %v", failureOf(report, err)) })
+		if err != nil && strings.Contains(err.Error(), "the archive has changed since") { // the old agents run
+			heir.vol.Close()
+			heir = r.world.emptyVolume("heir")
+			before = -1
+		}
 	}
 	if errors.Is(err, syscall.ENOTEMPTY) && r.hasFired() { // right only if the blow came after the take-over
 		p := heir.Process()

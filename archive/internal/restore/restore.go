@@ -248,7 +248,11 @@ func (b *rebuild) restoreFile(e *container.Entry, isPredecessor bool) {
 		}
 		b.warn("a file cannot have its own path: move it, or remove it", at.path())
 	}
-	if err := b.makeFile(e, ino, free, isPredecessor); err != nil {
+	err := b.makeFile(e, ino, free, isPredecessor)
+	if err == nil && ino != 0 {
+		err = b.checkCurrent(ino, *e)
+	}
+	if err != nil {
 		b.fail("cannot restore a file", e.Path(), err)
 		return
 	}
