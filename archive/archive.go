@@ -23,6 +23,7 @@ import (
 	"scoutfs/archive/internal/users"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
+	"scoutfs/internal/client/quota"
 	"scoutfs/internal/client/scan"
 	"scoutfs/internal/disk/view"
 )
@@ -72,6 +73,7 @@ func onHost(path string, o Options) (_ *env.Env, close func(), _ error) {
 	}
 	e := env.New(m, o.Log, o.Progress)
 	e.Keys = keys
+	e.Projects = quota.OfMount(m)
 	e.OpenView = func(kind env.ViewKind) (*view.View, func(), error) { return openView(m, kind) }
 	return e, m.Close, nil
 }

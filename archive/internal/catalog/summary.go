@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/format"
+	"scoutfs/internal/client/quota"
 )
 
 // Summary describes a dump. Release 0.2 neither writes nor reads the fields after Live.
@@ -58,6 +59,9 @@ type Summary struct {
 	// End is when the last inode was read. An entry from a view has Start as its time, although it
 	// may show any change before End.
 	End time.Time `json:"end,omitzero"`
+
+	// Projects has the limits of projects. Releases up to 0.3 do not write it.
+	Projects []quota.Saved `json:"projects,omitempty"`
 
 	isBrief bool // it lacks Live and Covered
 }

@@ -23,6 +23,7 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/internal/base/spill"
 	"scoutfs/internal/base/stats"
+	"scoutfs/internal/client/quota"
 	"scoutfs/internal/disk/view"
 	"scoutfs/internal/host/procfs"
 )
@@ -30,6 +31,7 @@ import (
 // Env is shared by the parts of one archiver.
 type Env struct {
 	Volume    Volume
+	Projects  quota.Volume                                         // the same mount
 	OpenView  func(ViewKind) (v *view.View, close func(), _ error) // for [Env.View]
 	OpenStore func(ctx context.Context, address string) (objects.Store, error)
 	// Now is the time of day, which may jump and differ between hosts. Pauses and time limits use
@@ -69,7 +71,7 @@ type Uptime struct {
 }
 
 // New returns the surroundings of this process. log and progress may be nil. The caller sets
-// OpenView.
+// OpenView and Projects.
 func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)

@@ -24,6 +24,7 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
+	"scoutfs/internal/client/quota"
 )
 
 // Bounds of the lists of a dump.
@@ -158,6 +159,9 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 		ID: m.env.NewID(), Fsid: container.Sum(m.env.Volume.Fsid()), Seq: seq, Start: m.env.Now(),
 		Policy: m.dir.Policy().Text, Live: make(map[string]map[string]int64), Covered: make(map[string][]string),
 	}}
+	if s.Projects, err = quota.Save(m.env.Projects); err != nil {
+		return nil, env.Wrap(err, "read the limits of projects")
+	}
 	s.HasEarlier = !slices.ContainsFunc(targets, func(t *target) bool { return !t.hasDump })
 	for _, t := range targets {
 		ids := make([]string, len(t.covered))

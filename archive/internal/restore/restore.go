@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
+	"scoutfs/internal/client/quota"
 )
 
 // rebuild is one restore. Inode numbers in entries are those of the lost volume.
@@ -74,7 +75,23 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Repor
 			b.setTimes(d, e)
 		}
 	}
-	return env.First(b.stopped(), m.env.Volume.Commit())
+	return env.First(b.restoreLimits(), b.stopped(), m.env.Volume.Commit())
+}
+
+// restoreLimits comes last, since a project may have more files than its limit allows.
+func (b *rebuild) restoreLimits() error {
+	dump := b.catalog.Dump
+	if dump == nil || len(dump.Projects) == 0 {
+		return nil
+	}
+	return quota.Restore(b.ctx, b.env.Projects, dump.Projects, func(project uint64, err error) {
+		name := fmt.Sprint("project ", project)
+		if env.Is(err, unix.EOPNOTSUPP, unix.ENOTTY) {
+			b.warn("a project has no limits: they need format version 2, and a daemon of release 0.3 or later", name)
+		} else {
+			b.fail("cannot restore the limits of a project", name, err)
+		}
+	})
 }
 
 func (b *rebuild) dirEntry(old format.Ino) *container.Entry {

@@ -72,7 +72,7 @@ func (h *Host) Process() *Process {
 	p.Ctx, p.kill = context.WithCancel(h.ctx)
 	log := slog.New(slog.NewTextHandler(env.WriterFunc(p.writeLog), nil))
 	p.Env = &env.Env{
-		Volume: mount{p: p}, OpenView: p.openView, OpenStore: p.openStore,
+		Volume: mount{p: p}, Projects: mount{p: p}, OpenView: p.openView, OpenStore: p.openStore,
 		Log: log, Rare: stats.NewRateLog(log), Progress: func(int64) {},
 		Now: func() time.Time { return h.Mount.Now().Add(time.Duration(p.offset.Load()) + s.tick()) },
 		Uptime: func() env.Uptime {

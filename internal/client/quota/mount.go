@@ -15,6 +15,9 @@ import (
 // mount is the [Volume] of a real mount.
 type mount struct{ *client.Mount }
 
+// OfMount returns the volume of a mount.
+func OfMount(m *client.Mount) Volume { return mount{m} }
+
 func (m mount) AddQuotaRule(r format.QuotaRule) error { return m.Root().AddQuotaRule(r) }
 func (m mount) DelQuotaRule(r format.QuotaRule) error { return m.Root().DelQuotaRule(r) }
 
