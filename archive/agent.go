@@ -152,7 +152,8 @@ func sparingly(ctx context.Context, search func(context.Context) (enough bool, _
 
 // RunOnce does the work of an agent that is due, for all that has changed before the call, and
 // reports the copies. With anyAge it also copies files that are younger than the policy says. If
-// the report then has no failure, each file that was written before the call has its copies.
+// the report then has no failure, each file that was written before the call has its copies, and
+// each destination has a dump with the policy in force.
 func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) {
 	err := a.as(ctx, "run --once", func(m *member) error {
 		ctx, stop := context.WithCancel(ctx)
@@ -173,6 +174,9 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 		_, err := a.releaser.ToWatermark(ctx)
 		for _, name := range append(a.dir.Policy().Names(), "") {
 			err = env.First(err, m.recaller.RecallDue(ctx, name))
+		}
+		if anyAge {
+			err = env.First(err, m.tasks.Complete(ctx, r.counts()))
 		}
 		for _, name := range maintenance.Names {
 			err = env.First(err, m.tasks.RunIfDue(ctx, name))

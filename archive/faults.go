@@ -225,16 +225,34 @@ func (s *survey) healed(context.Context) error {
 func (s *survey) dumps(context.Context) error {
 	const code = "archive_dump_overdue"
 	last, due, err := maintenance.LastRun(s.dir, "dump")
-	if err != nil || due.IsZero() {
+	if err != nil {
 		return err
 	}
-	allowed := min(max(s.dir.Policy().Maintenance.DumpEvery.Duration, minDumpDelay), maxDumpDelay)
+	p := s.dir.Policy()
+	allowed := min(max(p.Maintenance.DumpEvery.Duration, minDumpDelay), maxDumpDelay)
 	if last.Error != "" {
 		s.add(code, "the last dump has failed, so a restore would miss changes: fix the cause, and dump again", "%q",
 			last.Error)
-	} else if late := s.env.Since(due); late > allowed {
+		return nil
+	}
+	if late := s.env.Since(due); !due.IsZero() && late > allowed {
 		s.add(code, "a dump is overdue, so a restore would miss changes: check the agents", "it was due %v ago",
 			late.Round(time.Second))
+		return nil
+	}
+	var names []string
+	for _, name := range p.Names() {
+		lacks, err := maintenance.LacksDump(s.dir, name)
+		if err != nil {
+			return err
+		}
+		if lacks {
+			names = append(names, name)
+		}
+	}
+	if names != nil {
+		s.add(code, "no dump with the present policy is in "+strings.Join(names, ", ")+
+			" yet, so a restore would miss changes: wait for the agents, or dump now", "")
 	}
 	return nil
 }

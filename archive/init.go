@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/maintenance"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
@@ -77,6 +78,9 @@ func initializeWith(
 	if err != nil {
 		return "", err
 	}
+	if err := a.forgetLostDumps(ctx, stores); err != nil {
+		return "", err
+	}
 	if err := a.dir.SetUp(s.id, s.policy.Text); err != nil {
 		return "", err
 	}
@@ -94,6 +98,23 @@ func initializeWith(
 		err = a.as(ctx, "init", func(m *member) error { return m.tasks.TakeOver(ctx, stores) })
 	}
 	return a.PolicyFile(), err
+}
+
+// forgetLostDumps notes the empty destinations that an existing archive gets.
+func (a *Archive) forgetLostDumps(ctx context.Context, stores map[string]destination.Store) error {
+	if a.dir.ID == "" {
+		return nil
+	}
+	for name, s := range stores {
+		owners, err := s.Owners(ctx)
+		if env.Ignore(err, objects.ErrNoMarker) == nil && owners == nil {
+			err = maintenance.ForgetDump(a.dir, name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // firstSetup is for a volume that does not know an archive.

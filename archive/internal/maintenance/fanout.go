@@ -214,6 +214,7 @@ func (m *Tasks) receive(ctx context.Context, f *feed) outcome {
 		_ = deleteDump(ctx, f.store, s.ID) // otherwise a later repack does
 	}
 	if err == nil {
+		err = m.writeReceipt(ctx, f.target, s)
 		m.writeGuide(ctx, f.target, s.Summary)
 	}
 	return outcome{s, err}

@@ -8,6 +8,8 @@ import (
 	"context"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
@@ -42,6 +44,9 @@ type Tasks struct {
 	copier       *copier.Copier
 
 	retries map[format.Ino]time.Time // when HealMarked tries a file again
+
+	isAfterBackup bool               // this process has copied all files
+	owedDumps     destination.Health // spaces out the dumps for a destination that takes none
 }
 
 // New returns the maintenance of a member.
@@ -87,7 +92,14 @@ func (m *Tasks) RunIfDue(ctx context.Context, task string) error {
 		return err
 	}
 	if ahead := due.Sub(m.env.Now()); ahead > 0 && ahead-maxSkew <= interval(m.dir.Policy(), task) {
-		return nil
+		if task != "dump" || m.owedDumps.Pause() > 0 {
+			return nil
+		}
+		if isOwed, err := m.owesDump(); !isOwed || err != nil {
+			m.owedDumps.Note(err)
+			return err
+		}
+		defer m.owedDumps.Note(unix.EAGAIN) // until a later call finds that none is owed
 	}
 	o := Options{OlderThan: interval(m.dir.Policy(), "verify") / 2} // so that a verification resumes
 	r, err := m.run(ctx, task, o, true)

@@ -1,0 +1,145 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package maintenance
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/state"
+	"scoutfs/archive/policy"
+	"scoutfs/internal/client/quota"
+)
+
+// Only a dump gives a destination the policy, the limits of projects, and the inodes without data
+// that are older than the destination. So the volume keeps a receipt of each destination's last
+// dump, and health need not ask the destination.
+
+// receipt describes the newest dump of a destination. The zero value says that there is none.
+type receipt struct {
+	ID       string `json:"id"`
+	Seq      uint64 `json:"seq"`
+	Bytes    int64  `json:"bytes"`    // of its entries and its summary
+	Policy   uint64 `json:"policy"`   // a checksum
+	Projects uint64 `json:"projects"` // the same
+	// IsEarly says that it names files that had no copy yet. A restore misses those that are deleted
+	// before they get one.
+	IsEarly bool `json:"is_early"`
+}
+
+const receiptNote = "dumped."
+
+// readReceipt returns nil for a destination of a new archive, or of one of a release up to 0.3.
+func readReceipt(dir *state.Dir, name string) (d *receipt, _ error) {
+	err := dir.Note(receiptNote+name, &d)
+	return d, err
+}
+
+func checksum(v any) uint64 { return xxhash.Sum64String(fmt.Sprint(v)) }
+
+func (d *receipt) has(p *policy.Policy) bool { return d != nil && d.Policy == checksum(p.Text) }
+
+// ForgetDump notes that a destination has no dump to rely on.
+func ForgetDump(dir *state.Dir, name string) error { return dir.SetNote(receiptNote+name, receipt{}) }
+
+// LacksDump reports whether a destination is known to lack a dump with the policy in force.
+func LacksDump(dir *state.Dir, name string) (bool, error) {
+	d, err := readReceipt(dir, name)
+	p := dir.Policy()
+	return d != nil && (d.ID == "" || !d.has(p) && interval(p, "dump") > 0), err
+}
+
+// dumpBytes returns the size of the parts of a dump that a store has.
+func dumpBytes(ctx context.Context, s destination.Store, id string) (n int64, _ error) {
+	for _, suffix := range []string{catalog.EntriesSuffix, catalog.SummarySuffix} {
+		o, err := s.Stat(ctx, destination.DumpsPrefix+id+suffix)
+		if env.Ignore(err, unix.ENOENT) != nil {
+			return 0, err
+		}
+		n += o.Size
+	}
+	return n, nil
+}
+
+// writeReceipt notes a dump that a destination has stored, unless a restore would prefer another.
+func (m *Tasks) writeReceipt(ctx context.Context, t *target, s *survey) error {
+	n, err := dumpBytes(ctx, t.store, s.ID)
+	if err != nil {
+		return err
+	}
+	if last, err := readReceipt(m.dir, t.name); err != nil || last != nil && last.Seq > s.Seq {
+		return err
+	}
+	return m.dir.SetNote(receiptNote+t.name, receipt{
+		ID: s.ID, Seq: s.Seq, Bytes: n, Policy: checksum(s.Policy), Projects: checksum(s.Projects),
+		IsEarly: len(s.uncopied[t.name]) > 0 && !m.isAfterBackup,
+	})
+}
+
+// owesDump reports whether a destination that works needs a dump before the next regular one.
+func (m *Tasks) owesDump() (bool, error) {
+	p := m.dir.Policy()
+	for _, name := range p.Names() {
+		d, err := readReceipt(m.dir, name)
+		if err != nil {
+			return false, err
+		}
+		if !d.has(p) && m.destinations.Failing()[name] == "" {
+			var isRestoring bool // the destinations then belong to another volume
+			err := m.dir.Note("restoring", &isRestoring)
+			return !isRestoring, err
+		}
+	}
+	return false, nil
+}
+
+// Complete follows a backup. Afterwards each destination has a dump with the present policy and
+// limits, or r has a failure.
+func (m *Tasks) Complete(ctx context.Context, r *env.Report) error {
+	m.isAfterBackup = true
+	projects, err := quota.Save(m.env.Projects)
+	if err != nil {
+		return env.Wrap(err, "read the limits of projects")
+	}
+	var needsDump atomic.Bool
+	hasFailed := r.Failed > 0
+	m.eachDestination(func(_ int, name string) {
+		health := &m.destinations.Get(name).Writes
+		if hasFailed && health.Err() != nil { // it may take minutes to fail again
+			return
+		}
+		switch ok, err := m.isComplete(ctx, name, projects); {
+		case err != nil:
+			health.Note(err)
+			m.env.Fail(r, "a destination may lack its dump", name, err)
+		case !ok:
+			needsDump.Store(true)
+		}
+	})
+	if !needsDump.Load() {
+		return nil
+	}
+	dumped, err := m.Run(ctx, "dump", Options{})
+	m.env.Add(r, env.Report{Failed: dumped.Failed, Error: dumped.Error})
+	return err
+}
+
+func (m *Tasks) isComplete(ctx context.Context, name string, projects []quota.Saved) (bool, error) {
+	s, err := m.destinations.Own(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	d, err := readReceipt(m.dir, name)
+	if !d.has(m.dir.Policy()) || d.Projects != checksum(projects) || d.IsEarly {
+		return false, err
+	}
+	n, err := dumpBytes(ctx, s, d.ID)
+	return n == d.Bytes, err
+}
