@@ -74,7 +74,7 @@ func faultsOf(ctx context.Context, e *env.Env) ([]Fault, error) {
 			err.Error()}}, nil
 	}
 	s := survey{Archive: a}
-	for _, look := range []func(context.Context) error{s.agents, s.policy, s.damage, s.healed, s.dumps} {
+	for _, look := range []func(context.Context) error{s.agents, s.policy, s.damage, s.healed, s.dumps, s.tasks} {
 		if err := look(ctx); err != nil {
 			s.add("archive_unchecked", "a part of the archive's state cannot be read: read the log of the mount", "%v",
 				err)
@@ -253,6 +253,20 @@ func (s *survey) dumps(context.Context) error {
 	if names != nil {
 		s.add(code, "no dump with the present policy is in "+strings.Join(names, ", ")+
 			" yet, so a restore would miss changes: wait for the agents, or dump now", "")
+	}
+	return nil
+}
+
+func (s *survey) tasks(context.Context) error {
+	for _, task := range maintenance.Names {
+		why, err := maintenance.Trouble(s.env, s.dir, task)
+		if err != nil {
+			return err
+		}
+		if why != "" && task != "dump" { // which has its own code
+			s.add("archive_task_failed", "the task "+task+" has failed: fix the cause, and run 'scoutfs archive "+task+
+				" MOUNT'", "%q", why)
+		}
 	}
 	return nil
 }

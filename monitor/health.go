@@ -129,6 +129,8 @@ var Checks = []Check{
 		archiveFault("archive_policy_faulty", "archive check")},
 	{"archive_dump_overdue", Warning, "the last dump has failed, or the next one is late",
 		archiveFault("archive_dump_overdue", "archive dump")},
+	{"archive_task_failed", Warning, "a drill, verification, scrub or repack has failed, or does not finish",
+		archiveFault("archive_task_failed", "archive status")},
 	{"archive_file_healed", Warning, "a scrub has healed a file, and keeps the bytes that it has replaced",
 		archiveFault("archive_file_healed", "archive status")},
 	{"archive_unchecked", Warning, "the state of the archive cannot be read",

@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/coldfetch"
 )
 
 func newArchiveCommand() *cobra.Command {
@@ -326,7 +327,7 @@ that are damaged or missing.`,
 
 func newArchiveDrill() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "drill [--sample N] [--dir DIR] [--key FILE] MOUNT",
+		Use:   "drill [--sample N] [--dir DIR] [--key FILE] [--fetch] MOUNT",
 		Short: "rehearse a restore", Args: cobra.ExactArgs(1),
 		Example: "  scoutfs archive drill --sample 20 /mnt/archive",
 		Long: `Test each destination by restoring random files from that destination alone, one file at a
@@ -336,7 +337,9 @@ that is online. 'scoutfs archive status' shows the result.`,
 	n := c.Flags().Uint32("sample", 100, "restore `N` files from each destination")
 	dir := c.Flags().String("dir", "", "restore into `DIR`, instead of the temporary directory")
 	c.Flags().String("key", "", "use only the saved key in `FILE`, to prove that it suffices")
+	fetch := c.Flags().Bool("fetch", false, "order cold objects for the next drill, which may cost money")
 	c.RunE = onArchive(func(a *archiveCall) error {
+		a.ctx = coldfetch.With(a.ctx, *fetch)
 		o := archive.TaskOptions{Sample: int(*n), Dir: *dir}
 		return a.report("restored and compared FILES, BYTES, from OBJECTS")(a.Task(a.ctx, "drill", o))
 	})

@@ -26,6 +26,8 @@ type Catalog struct {
 	Entries *Entries
 	Dump    *Summary // nil if there is none
 	base    int      // the number of the dump, or -1
+
+	HasLostSummary bool // of the newest dump
 }
 
 // Scope says what [Load] finds. The zero value is all of the last state.

@@ -108,32 +108,33 @@ func LostMarker(ctx context.Context, s destination.Store) (destination.Marker, e
 
 // addLostSummaries adds the dumps of a store that are newer than all known ones, and have lost
 // their summaries. A guide repeats the summary, without the policy and the lists of objects.
-func (s *Source) addLostSummaries(ctx context.Context, name string) {
-	store := s.stores[name]
+func (c *Catalog) addLostSummaries(ctx context.Context, name string) {
+	store := c.stores[name]
 	list, _ := store.List(ctx, destination.GuidesPrefix) // no restore depends on guides
 	for _, o := range list {
 		id := strings.TrimPrefix(o.Key, destination.GuidesPrefix)
-		if slices.ContainsFunc(s.dumps, func(d *dump) bool { return d.ID == id }) {
+		if slices.ContainsFunc(c.dumps, func(d *dump) bool { return d.ID == id }) {
 			continue
 		}
-		g, err := s.openGuide(ctx, name, store, o)
-		if err != nil || uint64(g.Summary.Fsid) != s.fsid {
+		g, err := c.openGuide(ctx, name, store, o)
+		if err != nil || uint64(g.Summary.Fsid) != c.fsid {
 			continue
 		}
-		i, _ := s.findDump(g.Summary)
-		if i < len(s.dumps) {
+		i, _ := c.findDump(g.Summary)
+		if i < len(c.dumps) {
 			continue
 		}
 		// The dump may have been written since the summaries were listed.
 		if _, err := ReadSummary(ctx, store, id); !env.Is(err, container.ErrDamaged, unix.ENOENT) {
 			continue
 		}
-		s.env.Log.Warn("the summary of a dump is missing or damaged, so the policy may be an older one: check it",
+		c.env.Log.Warn("the summary of a dump is missing or damaged, so the policy may be an older one: check it",
 			"destination", name, "dump", id)
+		c.HasLostSummary = true
 		if i > 0 {
-			g.Summary.Policy = s.dumps[i-1].Policy
+			g.Summary.Policy = c.dumps[i-1].Policy
 		}
-		s.dumps = append(s.dumps,
+		c.dumps = append(c.dumps,
 			&dump{Summary: g.Summary, from: []destination.Store{store}, skipped: make(map[format.Ino]bool)})
 	}
 }

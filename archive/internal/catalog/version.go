@@ -110,3 +110,6 @@ func (s *Source) mtimeOf(ctx context.Context, e *container.Entry, c *container.C
 	// With the mtime of the last change, rsync would take the older contents for the newer ones.
 	return container.Time{min(e.Crtime[0], e.Mtime[0]-1), 0}
 }
+
+// Has reports whether the stores list the object of a copy, and all its segments.
+func (s *Source) Has(c *container.Copy) bool { return s.has(c) }

@@ -21,6 +21,7 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/coldfetch"
 )
 
 // Sealed returns a store that stores its objects in a form. s must be plain.
@@ -153,6 +154,9 @@ func (s Store) HasOldKey(ctx context.Context, o objects.Info) (bool, error) {
 }
 
 func (s Store) warm(ctx context.Context, key string) error {
+	if coldfetch.IsForbidden(ctx) {
+		return nil
+	}
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	return dog.explain(s, s.raw.Warm(dog.ctx, key))

@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/client/coldfetch"
 )
 
 // dataOf returns what a [Fetcher] reads the data of a copy from. The segments of a set count as one
@@ -73,6 +74,9 @@ func (s Store) openAt(ctx context.Context, at Place, off, n int64) (_ io.Reader,
 
 // warmAll asks for all segments at once, since a store may take a day for each request.
 func (s Store) warmAll(ctx context.Context, set layout.Set) error {
+	if coldfetch.IsForbidden(ctx) {
+		return nil
+	}
 	list, err := s.List(ctx, set.Prefix())
 	if err != nil {
 		return err

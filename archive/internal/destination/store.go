@@ -170,7 +170,7 @@ func (s Store) Open(ctx context.Context, key string, off, n int64) (_ io.Reader,
 	dog := s.newWatchdog(ctx)
 	body, err := s.raw.Open(dog.ctx, key, off, n)
 	if errors.Is(err, objects.ErrCold) {
-		err = env.First(s.raw.Warm(dog.ctx, key), explainCold(key, err))
+		err = env.First(s.warm(ctx, key), explainCold(key, err))
 	}
 	if err != nil {
 		defer dog.stop()

@@ -7,9 +7,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"slices"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 
@@ -19,9 +21,12 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/restore"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/objects"
+	"scoutfs/format"
 	"scoutfs/internal/base/spill"
+	"scoutfs/internal/client/coldfetch"
 )
 
 // drill restores a sample of files from each destination alone, as after the loss of the volume.
@@ -35,78 +40,210 @@ func (m *Tasks) drill(ctx context.Context, o Options, r *env.Report) error {
 		return fmt.Errorf("make a temporary file: name another directory with --dir: %w", err)
 	}
 	probe.Close()
-	ctx = sealed.Fresh(ctx)
-	m.eachDestination(func(_ int, name string) { m.drillFrom(ctx, name, dir, cmp.Or(o.Sample, 100), r) })
+	ctx = coldfetch.With(sealed.Fresh(ctx), coldfetch.IsAllowed(ctx))
+	var hasCold atomic.Bool
+	m.eachDestination(func(_ int, name string) {
+		d := &driller{Tasks: m, name: name, tempDir: dir, size: cmp.Or(o.Sample, 100), report: r}
+		if err := d.run(ctx); err == errAllCold {
+			hasCold.Store(true)
+			m.env.Log.Warn("the drill has compared no file of a destination", "destination", name, "err", err)
+		} else if err != nil && ctx.Err() == nil {
+			m.env.Fail(r, "a restore from a destination may fail", name, err)
+		}
+	})
+	switch {
+	case r.Files+r.Failed > 0 || ctx.Err() != nil:
+	case hasCold.Load():
+		m.env.Fail(r, "the drill proves nothing", "no file was compared", errAllCold)
+	default:
+		m.env.Fail(r, "the drill proves nothing", "no file was compared", errNoCopies)
+		m.settleFailure(r) // an empty volume is healthy
+	}
 	return nil
 }
 
-// drillFrom restores n files from one destination, one after the other, into dir.
-func (m *Tasks) drillFrom(ctx context.Context, name, dir string, n int, r *env.Report) {
-	sample, err := m.sample(ctx, name, dir, n, r)
-	if err != nil {
-		m.env.Fail(r, "a restore from a destination would fail", name, err)
+var (
+	errAllCold = errors.New("all copies are cold: order some with 'scoutfs archive drill --fetch', " +
+		"and drill again when the store has fetched them")
+	errNoCopies = errors.New("no file has a copy yet: run 'scoutfs archive run --now'")
+	errNoFiles  = errors.New("files have copies there, but a restore finds none: run 'scoutfs archive verify'")
+	errLostDump = errors.New("its last dump is missing or damaged: run 'scoutfs archive dump'")
+	errLostCopy = errors.New("its object, or a segment of it, is gone")
+)
+
+// driller is the drill of one destination.
+type driller struct {
+	*Tasks
+	name, tempDir string
+	size          int // of each sample
+	report        *env.Report
+
+	readable, cold, lost sample
+}
+
+// sample is a random choice of entries, each with one copy.
+type sample struct {
+	list []*container.Entry
+	seen int
+}
+
+func (s *sample) offer(e *container.Entry, size int) {
+	s.seen++
+	if len(s.list) < size {
+		s.list = append(s.list, e)
+	} else if i := rand.IntN(s.seen); i < size {
+		s.list[i] = e
 	}
-	from := m.destinations.NewFetcher()
+}
+
+func (d *driller) run(ctx context.Context) error {
+	isUsed, err := d.isUsed()
+	if err != nil {
+		return err
+	}
+	c, err := d.load(ctx)
+	if err != nil {
+		return err
+	}
+	err = c.EachFile(ctx, func(e *container.Entry) error { d.offer(c, e); return nil })
+	c.Close()
+	if err != nil {
+		return err
+	}
+	list := slices.Concat(d.readable.list, d.lost.list)
+	if coldfetch.IsAllowed(ctx) {
+		list = append(list, d.cold.list...)
+	}
+	switch {
+	case len(list) > 0:
+		return d.compare(ctx, list)
+	case d.cold.seen > 0:
+		return errAllCold
+	case isUsed:
+		return errNoFiles
+	}
+	return nil
+}
+
+// isUsed reports whether one of the first archived files of the volume has a copy in the
+// destination. A destination that has lost everything cannot tell that itself.
+func (d *driller) isUsed() (isUsed bool, _ error) {
+	for _, state := range []inode.State{inode.Released, inode.Releasable, inode.Pinned} {
+		err := d.env.Volume.Search(inode.StateMark(state), func(inos []format.Ino) error {
+			for f, err := range d.inodes.Each(inos[:min(len(inos), 100)], inode.Brief) {
+				isUsed = isUsed || err == nil && f.CopyAt(d.name) != nil
+			}
+			return fs.SkipAll
+		})
+		if err := env.Ignore(err, fs.SkipAll); err != nil || isUsed {
+			return isUsed, err
+		}
+	}
+	return false, nil
+}
+
+// load starts as a restore does, from the address alone. It also reports the damage that a restore
+// would pass over.
+func (d *driller) load(ctx context.Context) (*catalog.Catalog, error) {
+	last, err := readReceipt(d.dir, d.name)
+	if err != nil {
+		return nil, err
+	}
+	from, err := restore.OpenSources(ctx, d.env, d.destinations, d.dir.ID, d.destinations.Get(d.name).Address)
+	if err != nil {
+		return nil, err
+	}
+	s, err := d.destinations.Own(ctx, d.name) // the same store, with its rate limit
+	if err != nil {
+		return nil, err
+	}
+	scope := catalog.Scope{OnlyFiles: true, TempDir: d.tempDir}
+	c, err := catalog.Load(ctx, d.env, map[string]destination.Store{d.name: s}, uint64(from.Owner.Fsid), scope, d.report)
+	if err != nil {
+		return nil, err
+	}
+	if c.HasLostSummary || last != nil && last.ID != "" && (c.Dump == nil || c.Dump.Seq < last.Seq) {
+		d.env.Fail(d.report, "a restore would miss changes", d.name, env.First(ForgetDump(d.dir, d.name), errLostDump))
+	}
+	if _, err := from.Policy(d.env, c.Dump); err != nil {
+		d.env.Fail(d.report, "a restore would find no policy", d.name, err)
+	}
+	return c, nil
+}
+
+// offer gives a file to the sample of its kind. The listing shows each lost object, so finding one
+// is not left to chance.
+func (d *driller) offer(c *catalog.Catalog, e *container.Entry) {
+	best := inode.CopyAt(e, d.name)
+	if best == nil {
+		return
+	}
+	e.Copies = slices.DeleteFunc(slices.Clone(e.Copies), func(x container.Copy) bool { return !c.Has(&x) })
+	to := &d.lost
+	if present := inode.CopyAt(e, d.name); present != nil {
+		best = present
+		to = &d.readable
+		if c.Objects[destination.PlaceOf(best)].Cold {
+			to = &d.cold
+		}
+	}
+	e.Copies = []container.Copy{*best}
+	e.Xattrs = nil // they may take 16 MiB
+	e.Links = slices.Clone(e.Links[:min(len(e.Links), 1)])
+	to.offer(e, d.size)
+}
+
+// compare restores files one after the other. It returns the reason if it has left all of them out.
+func (d *driller) compare(ctx context.Context, list []*container.Entry) (why error) {
+	slices.SortFunc(list, func(x, y *container.Entry) int { return destination.Compare(&x.Copies[0], &y.Copies[0]) })
+	from := d.destinations.NewFetcher()
 	defer from.Close()
 	read := make(map[string]bool)
-	for _, e := range sample {
-		read[e.Copies[0].Object] = true
-		err := m.drillFile(ctx, from, dir, e)
+	for _, e := range list {
+		err := d.drillFile(ctx, from, d.tempDir, e)
+		if env.Is(err, objects.ErrCold, errNoRoom) && slices.Contains(d.lost.list, e) {
+			err = errLostCopy
+		}
 		switch {
 		case err == nil:
-			m.env.Count(r, e.Size)
-		case errors.Is(err, objects.ErrCold), err == errNoRoom:
-			m.env.Rare.Warn("drill", "the drill leaves out a file: check it with 'scoutfs archive verify'",
+			d.env.Count(d.report, e.Size)
+		case errors.Is(err, objects.ErrCold):
+			why = env.First(why, errAllCold)
+			continue
+		case err == errNoRoom:
+			d.env.Rare.Warn("drill", "the drill leaves out a file: check it with 'scoutfs archive verify'",
 				"path", e.Path(), "err", err)
+			why = fmt.Errorf("no file was compared: name a larger directory with --dir or TMPDIR: %w", unix.ENOSPC)
+			continue
 		case err == inode.ErrDiffers:
-			m.env.Fail(r, "a file is damaged", e.Path(), err)
+			d.env.Fail(d.report, "a file is damaged", e.Path(), err)
 		case ctx.Err() == nil:
-			m.env.Fail(r, "a restore from "+name+" would not bring a file back: run 'scoutfs archive verify'",
+			d.env.Fail(d.report, "a restore from "+d.name+" would not bring a file back: run 'scoutfs archive verify'",
 				e.Path(), err)
+			d.markLost(e, err)
 		}
+		read[e.Copies[0].Object] = true
 		if ctx.Err() != nil || errors.Is(err, destination.ErrStalled) {
 			break
 		}
 	}
-	m.env.Add(r, env.Report{Objects: int64(len(read))})
+	d.env.Add(d.report, env.Report{Objects: int64(len(read))})
+	if len(read) > 0 {
+		return nil
+	}
+	return why
 }
 
-// sample chooses n of the files that a destination should have. Each entry has one copy.
-func (m *Tasks) sample(
-	ctx context.Context, name, dir string, n int, r *env.Report,
-) (sample []*container.Entry, _ error) {
-	s, err := m.destinations.Store(ctx, name)
-	if err != nil {
-		return nil, err
+// markLost has agents replace a bad copy. The next drill takes other files, and would forget it.
+func (d *driller) markLost(e *container.Entry, why error) {
+	f, _ := d.inodes.Examine(e.Ino, inode.Brief) // the drill has failed anyway
+	if f == nil || !destination.IsLost(why) {
+		return
 	}
-	if s.Form().Encrypt { // a restore starts with this record
-		if _, _, err := s.Owner(ctx); err != nil {
-			return nil, err
-		}
+	if c := f.CopyAt(d.name); c != nil && destination.Compare(c, &e.Copies[0]) == 0 {
+		d.inodes.MarkDamaged(f, c, why)
+		_ = d.inodes.Settle(f) // otherwise an agent does it
 	}
-	scope := catalog.Scope{OnlyFiles: true, TempDir: dir}
-	c, err := catalog.Load(ctx, m.env, map[string]destination.Store{name: s}, m.env.Volume.Fsid(), scope, r)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	seen := 0
-	err = c.EachFile(ctx, func(e *container.Entry) error {
-		best := inode.CopyAt(e, name)
-		if best == nil {
-			return nil
-		}
-		e.Copies, e.Xattrs = []container.Copy{*best}, nil // xattrs may take 16 MiB
-		e.Links = slices.Clone(e.Links[:min(len(e.Links), 1)])
-		if seen++; len(sample) < n {
-			sample = append(sample, e)
-		} else if i := rand.IntN(seen); i < n {
-			sample[i] = e
-		}
-		return nil
-	})
-	slices.SortFunc(sample, func(x, y *container.Entry) int { return destination.Compare(&x.Copies[0], &y.Copies[0]) })
-	return sample, err
 }
 
 var errNoRoom = fmt.Errorf("it would take too much of the free space: %w", unix.ENOSPC)

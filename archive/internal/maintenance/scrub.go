@@ -103,6 +103,9 @@ func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) err
 	if err == nil {
 		err = m.markDiffers(f, false)
 	}
+	if err != nil && err != unix.ESTALE && f.Differs() {
+		m.settleFailure(r)
+	}
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()

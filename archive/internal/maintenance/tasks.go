@@ -6,6 +6,7 @@ package maintenance
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -22,7 +23,10 @@ import (
 // Names are the tasks that agents do from time to time.
 var Names = []string{"dump", "verify", "drill", "repack", "scrub"}
 
-const retryTask = time.Hour
+const (
+	retryTask  = time.Hour
+	retryDrill = 24 * time.Hour // agents have replaced the copies that it found damaged
+)
 
 // Options are the settings of a task. The zero value is the default.
 type Options struct {
@@ -47,6 +51,8 @@ type Tasks struct {
 
 	isAfterBackup bool               // this process has copied all files
 	owedDumps     destination.Health // spaces out the dumps for a destination that takes none
+
+	running sync.Map // the *result of each task that runs, by the address of its report
 }
 
 // New returns the maintenance of a member.
@@ -80,6 +86,8 @@ func LastRun(dir *state.Dir, task string) (last env.Report, due time.Time, _ err
 	case last.Error != "" && last.Failed == 0, // it did not come to its end
 		last.Error != "" && task == "dump" && last.Objects < int64(len(dir.Policy().Destinations)):
 		every = min(every, retryTask)
+	case last.Error != "" && task == "drill":
+		every = min(every, retryDrill)
 	}
 	return last, last.Time.Add(every), nil
 }
@@ -113,6 +121,9 @@ func (m *Tasks) Run(ctx context.Context, task string, o Options) (env.Report, er
 }
 
 func (m *Tasks) run(ctx context.Context, task string, o Options, resume bool) (r env.Report, err error) {
+	note := new(result)
+	m.running.Store(&r, note)
+	defer m.running.Delete(&r)
 	switch task {
 	case "scrub":
 		err = m.scrub(ctx, o, resume, &r)
@@ -131,5 +142,7 @@ func (m *Tasks) run(ctx context.Context, task string, o Options, resume bool) (r
 	if err != nil {
 		r.Error = err.Error()
 	}
-	return r, env.First(err, m.dir.SetNote(task, &r))
+	note.Report = r
+	note.IsSettled = err == nil && note.settled.Load() == r.Failed
+	return r, env.First(err, m.dir.SetNote(task, note))
 }

@@ -146,5 +146,8 @@ func (v *verifier) flush(ctx context.Context) error {
 
 func (v *verifier) fail(f *inode.File, err error) {
 	v.env.Fail(v.report, "a copy in "+v.name+" cannot be verified", f.Path(), err)
-	_ = v.inodes.Settle(f) // so that health names the file; otherwise an agent does it
+	// Health then names the file. After an error an agent sets the state.
+	if v.inodes.Settle(f) == nil && (destination.IsLost(err) || err == errColdIsShort) {
+		v.settleFailure(v.report)
+	}
 }
