@@ -102,6 +102,9 @@ func (g *agent) start(ctx context.Context) {
 	g.lead(ctx, "finding changed files", state.QueuePoll,
 		func() error { return env.First(g.queue.ReclaimDead(), g.copier.Scan(ctx)) })
 	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.copier.FindRestless(ctx) })
+	g.lead(ctx, "finding files that are long without a copy", healPoll, func() error {
+		return sparingly(ctx, func(context.Context) (bool, error) { return false, g.copier.FindLate() })
+	})
 	g.loop(ctx, "examining files", state.QueuePoll, func() error { return g.copier.DispatchDue(ctx) })
 	g.loop(ctx, "staging", state.QueuePoll, func() error { return g.recaller.RecallDue(ctx, "") })
 	g.lead(ctx, "releasing", releasePoll, func() error { return sparingly(ctx, g.releaser.ToWatermark) })
@@ -181,7 +184,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 		for _, name := range maintenance.Names {
 			err = env.First(err, m.tasks.RunIfDue(ctx, name))
 		}
-		return env.First(err, healErr)
+		return env.First(err, healErr, m.copier.FindLate())
 	})
 	r.Time = a.env.Now()
 	return r, err

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
@@ -74,7 +75,8 @@ func faultsOf(ctx context.Context, e *env.Env) ([]Fault, error) {
 			err.Error()}}, nil
 	}
 	s := survey{Archive: a}
-	for _, look := range []func(context.Context) error{s.agents, s.policy, s.damage, s.healed, s.dumps, s.tasks} {
+	looks := []func(context.Context) error{s.agents, s.policy, s.damage, s.healed, s.dumps, s.tasks, s.late}
+	for _, look := range looks {
 		if err := look(ctx); err != nil {
 			s.add("archive_unchecked", "a part of the archive's state cannot be read: read the log of the mount", "%v",
 				err)
@@ -269,4 +271,13 @@ func (s *survey) tasks(context.Context) error {
 		}
 	}
 	return nil
+}
+
+func (s *survey) late(context.Context) error {
+	paths, err := copier.Late(s.env, s.dir, s.inodes)
+	if len(paths) > 0 {
+		s.add("archive_copies_late", "files have long been without a copy: read the log of the agents, and give the "+
+			"rules of files that never rest copy_within", "at least %d, such as %q", len(paths), s.hostPath(paths[0]))
+	}
+	return err
 }

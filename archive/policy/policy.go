@@ -115,18 +115,19 @@ func New(addresses []string) string {
 	fmt.Fprintf(&text, `
 # The first rule whose conditions all hold applies: path, name, min_size, max_size, user, group, min_age, max_age.
 # It has copies, or no_archive = true. With no_release = true its files stay online.
-# With copy_within = "1d" a file that never rests gets a copy anyway when it has lacked one for a day.
 # With fixity = "sha256" the copies record that digest, which 'scoutfs archive manifest' prints.
 # With verify_before_release = "30d" a release first reads the copies again, unless they were
-# verified in the last 30 days; "0" means always. Upgrade all agents before you use these three.
+# verified in the last 30 days; "0" means always. Upgrade all agents before you use these two.
 #
 # [[rule]]
 # path = "scratch"
 # no_archive = true
 
-# A copy is made when the file has not changed for its age.
+# A copy is made when the file has not changed for its age, but at most copy_within after its last copy or
+# its creation, even if it never rests. Agents of release 0.2 refuse that setting.
 [[rule]]
 copies = [%s]
+copy_within = "1d"
 `, strings.Join(copies, ", "))
 	return text.String()
 }

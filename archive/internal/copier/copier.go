@@ -288,6 +288,7 @@ func (c *Copier) copyNow(ctx context.Context, inos []format.Ino, newRound func()
 		for len(inos) > 0 {
 			r := newRound()
 			r.flush = true
+			r.isRetry = try > 1
 			inos = r.gather(ctx, inos)
 			if err := r.run(ctx); err != nil {
 				return err

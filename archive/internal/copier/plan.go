@@ -78,13 +78,18 @@ func latestCopy(f *inode.File, to string) (_ time.Time, ok bool) {
 	if f.Rule == nil || f.Rule.CopyWithin == nil {
 		return time.Time{}, false
 	}
+	return lastCopy(f, to).Add(f.Rule.CopyWithin.Duration), true
+}
+
+// lastCopy returns when a file was last copied to a destination, or else when it was created.
+func lastCopy(f *inode.File, to string) time.Time {
 	last := time.Unix(f.Crtime[0], 0)
 	for _, c := range f.Copies {
 		if made := env.TimeOf(c.Object); c.Destination == to && made.After(last) {
 			last = made
 		}
 	}
-	return last.Add(f.Rule.CopyWithin.Duration), true
+	return last
 }
 
 // ageLimits returns the ages at which a file may come under another rule, in ascending order.

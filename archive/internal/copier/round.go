@@ -67,6 +67,7 @@ type round struct {
 	report  *env.Report
 	flush   bool                   // write objects that are not full, too
 	anyAge  bool                   // and report each file that gets no copy
+	isRetry bool                   // of files that have changed while they were read
 	rewrite func(*inode.File) bool // if set, these files get a new copy and no others do
 	isOnce  bool                   // no agent repeats this rewrite, so a cold source is a failure
 
@@ -152,7 +153,7 @@ func (r *round) chooseSource(ctx context.Context, from *destination.Fetcher, it 
 	}
 	if it.Offline == 0 && !it.Differs() {
 		latest, ok := latestCopy(it.File, r.to)
-		it.anyVersion = ok && (r.anyAge || r.env.Since(latest) >= 0)
+		it.anyVersion = ok && (r.anyAge && r.isRetry || r.env.Since(latest) >= 0)
 		it.layout, err = r.inodes.Layout(it.File)
 	} else if list := r.inodes.Sources(it.File); len(list) == 0 || list[0].Damaged {
 		return inode.ErrNoCopy

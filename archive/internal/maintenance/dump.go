@@ -188,6 +188,10 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 	if err := m.settle(ctx); err != nil {
 		return err
 	}
+	late, err := m.copier.NewLateSearch()
+	if err != nil {
+		return err
+	}
 	var text line
 	var stale []format.Ino
 	queueStale := func() {
@@ -212,6 +216,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 		if len(f.Copies) == 0 && len(wanted) == 0 && !f.IsPathless {
 			return nil
 		}
+		late.Add(f)
 		s.add(f, wanted)
 		text.encode(&f.Entry)
 		if err := checkLine(ctx, text); err != nil {
@@ -228,6 +233,9 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 	at := inode.Moment{Seq: s.Seq, Seen: s.Start.UnixNano()}
 	err = walk{Tasks: m, detail: inode.Whole, report: r, visit: visit, missed: missed}.scan(ctx, at)
 	queueStale()
+	if err == nil {
+		err = late.Save()
+	}
 	s.Uptime, s.End = m.env.Uptime(), m.env.Now()
 	err = env.First(err, z.Close())
 	s.sum = sum.Sum64()
