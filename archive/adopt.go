@@ -5,8 +5,8 @@ package archive
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -138,6 +138,6 @@ func lacksDestinations(text, other string) bool {
 // With the usual names those copies would seem to be in the new destinations.
 func policyWithNewNames(addresses []string) (*policy.Policy, error) {
 	name := env.RandomName() + "-"
-	text := strings.NewReplacer("\ncopy", "\n"+name, `{ to = "copy`, `{ to = "`+name).Replace(policy.New(addresses))
+	text := regexp.MustCompile(`(\n|\{ to = ")copy(\d)`).ReplaceAllString(policy.New(addresses), "${1}"+name+"${2}")
 	return policy.Parse([]byte(text))
 }

@@ -25,8 +25,8 @@ const (
 	lateAfter = 24 * time.Hour
 )
 
-// waiting has the times from which files are known to have lacked a copy, in Unix seconds. The times
-// of a file that never rests do not tell that.
+// waiting has the times from which files are known to have lacked a copy, in Unix seconds. The
+// times of a file that never rests do not tell that.
 type waiting map[format.Ino]int64
 
 // lack returns since when a file lacks a copy, and when that becomes too long. Both are zero if it
@@ -106,14 +106,10 @@ func (c *Copier) FindLate() error {
 		return err
 	}
 	inos := slices.Collect(maps.Keys(s.known))
-	name := [3]uint64{inode.StateTotal, uint64(inode.Pending)}
-	totals, err := c.env.Volume.Totals(name, 1)
-	if len(totals) > 0 && totals[0].Name == name && totals[0].Count > 0 {
-		err = c.env.Volume.Search(inode.StateMark(inode.Pending), func(found []format.Ino) error {
-			inos = append(inos, found[:min(len(found), minBatch)]...)
-			return fs.SkipAll
-		})
-	}
+	err = c.env.Volume.Search(inode.StateMark(inode.Pending), func(found []format.Ino) error {
+		inos = append(inos, found[:min(len(found), minBatch)]...)
+		return fs.SkipAll
+	})
 	if env.Ignore(err, fs.SkipAll) != nil {
 		return err
 	}

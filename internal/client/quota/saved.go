@@ -27,9 +27,16 @@ func Save(v Volume) (list []Saved, _ error) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(projects)) {
 		l := projects[id]
-		list = append(list, Saved{id, l.Bytes % formatext.NoLimit, l.Inodes % formatext.NoLimit})
+		list = append(list, Saved{id, zeroForNone(l.Bytes), zeroForNone(l.Inodes)})
 	}
 	return list, err
+}
+
+func zeroForNone(limit uint64) uint64 {
+	if limit == formatext.NoLimit {
+		return 0
+	}
+	return limit
 }
 
 // Restore gives the projects of a restored volume their limits, and counts their files. It tells
