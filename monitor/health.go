@@ -127,7 +127,7 @@ var Checks = []Check{
 	{"archive_wait_long", Warning, "a program has waited for a minute for offline data or for space", archiveWaitLong},
 	{"archive_policy_faulty", Warning, "the archive's policy has an error, or switches protection off",
 		archiveFault("archive_policy_faulty", "archive check")},
-	{"archive_dump_overdue", Warning, "the last dump has failed, or the next one is late",
+	{"archive_dump_overdue", Warning, "the last dump has failed or lacks the policy, or the next one is late",
 		archiveFault("archive_dump_overdue", "archive dump")},
 	{"archive_task_failed", Warning, "a drill, verification, scrub or repack has failed, or does not finish",
 		archiveFault("archive_task_failed", "archive status")},

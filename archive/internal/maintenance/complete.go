@@ -29,12 +29,16 @@ type receipt struct {
 	Bytes    int64  `json:"bytes"`    // of its entries and its summary
 	Policy   uint64 `json:"policy"`   // a checksum
 	Projects uint64 `json:"projects"` // the same
-	// IsEarly says that it names files that had no copy yet. A restore misses those that are deleted
-	// before they get one.
+	// IsEarly says that it names files that had no copy yet. A restore misses those that are
+	// deleted before they get one.
 	IsEarly bool `json:"is_early"`
 }
 
-const receiptNote = "dumped."
+// The name of a destination follows those of these notes.
+const (
+	receiptNote = "dumped."
+	censusNote  = "objects."
+)
 
 // readReceipt returns nil for a destination of a new archive, or of one of a release up to 0.3.
 func readReceipt(dir *state.Dir, name string) (d *receipt, _ error) {
@@ -83,21 +87,46 @@ func (m *Tasks) writeReceipt(ctx context.Context, t *target, s *survey) error {
 	})
 }
 
-// owesDump reports whether a destination that works needs a dump before the next regular one.
-func (m *Tasks) owesDump() (bool, error) {
+// dumpIfOwed dumps before the regular time if a destination that works lacks the policy in force.
+func (m *Tasks) dumpIfOwed(ctx context.Context) error {
+	if m.isAfterBackup || m.owedDumps.Pause() > 0 {
+		return nil
+	}
+	names, err := m.owed()
+	if err != nil || names == nil {
+		return err
+	}
+	var r env.Report
+	if m.owedDumps.Err() != nil { // the attempts for a full destination must not fill the others
+		err = m.dumpTo(ctx, names, m.destinations.Own, &r)
+	}
+	if err == nil && (m.owedDumps.Err() == nil || r.Objects > 0) {
+		_, err = m.Run(ctx, "dump", Options{})
+	}
+	if left, _ := m.owed(); left != nil {
+		m.owedDumps.Note(unix.EAGAIN)
+	} else {
+		m.owedDumps.Note(nil)
+	}
+	return err
+}
+
+func (m *Tasks) owed() (names []string, _ error) {
 	p := m.dir.Policy()
 	for _, name := range p.Names() {
 		d, err := readReceipt(m.dir, name)
 		if err != nil {
-			return false, err
+			return nil, err
 		}
 		if !d.has(p) && m.destinations.Failing()[name] == "" {
-			var isRestoring bool // the destinations then belong to another volume
-			err := m.dir.Note("restoring", &isRestoring)
-			return !isRestoring, err
+			names = append(names, name)
 		}
 	}
-	return false, nil
+	var isRestoring bool // the destinations then belong to another volume
+	if err := m.dir.Note("restoring", &isRestoring); err != nil || isRestoring {
+		return nil, err
+	}
+	return names, nil
 }
 
 // Complete follows a backup. Afterwards each destination has a dump with the present policy and
@@ -136,10 +165,30 @@ func (m *Tasks) isComplete(ctx context.Context, name string, projects []quota.Sa
 	if err != nil {
 		return false, err
 	}
+	if err := m.checkObjects(ctx, name, s); err != nil {
+		return false, err
+	}
 	d, err := readReceipt(m.dir, name)
 	if !d.has(m.dir.Policy()) || d.Projects != checksum(projects) || d.IsEarly {
 		return false, err
 	}
 	n, err := dumpBytes(ctx, s, d.ID)
 	return n == d.Bytes, err
+}
+
+// checkObjects asks for a dump if objects have gone since the last backup. Only a dump can tell
+// whether files need them, and they may have had the only record of a link or a directory.
+func (m *Tasks) checkObjects(ctx context.Context, name string, s destination.Store) error {
+	var earlier destination.Census
+	if err := m.dir.Note(censusNote+name, &earlier); err != nil {
+		return err
+	}
+	now, hasShrunk, err := s.TakeCensus(ctx, earlier)
+	if hasShrunk {
+		err = ForgetDump(m.dir, name)
+	}
+	if err != nil || now == earlier {
+		return err
+	}
+	return m.dir.SetNote(censusNote+name, now)
 }

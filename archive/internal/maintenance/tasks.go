@@ -9,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
@@ -100,14 +98,10 @@ func (m *Tasks) RunIfDue(ctx context.Context, task string) error {
 		return err
 	}
 	if ahead := due.Sub(m.env.Now()); ahead > 0 && ahead-maxSkew <= interval(m.dir.Policy(), task) {
-		if task != "dump" || m.owedDumps.Pause() > 0 {
-			return nil
+		if task == "dump" {
+			return m.dumpIfOwed(ctx)
 		}
-		if isOwed, err := m.owesDump(); !isOwed || err != nil {
-			m.owedDumps.Note(err)
-			return err
-		}
-		defer m.owedDumps.Note(unix.EAGAIN) // until a later call finds that none is owed
+		return nil
 	}
 	o := Options{OlderThan: interval(m.dir.Policy(), "verify") / 2} // so that a verification resumes
 	r, err := m.run(ctx, task, o, true)

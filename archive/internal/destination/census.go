@@ -1,0 +1,33 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package destination
+
+import "context"
+
+// Census describes the objects of a store in a few bytes.
+type Census struct {
+	Last  string `json:"last"`  // key
+	Count int64  `json:"count"` // of the objects up to that one
+	Bytes int64  `json:"bytes"`
+}
+
+// TakeCensus lists the objects, and reports whether some of an earlier census are gone or shorter.
+func (s Store) TakeCensus(ctx context.Context, earlier Census) (now Census, hasShrunk bool, _ error) {
+	dog := s.newWatchdog(ctx)
+	defer dog.stop()
+	for o, err := range s.raw.List(dog.ctx, ObjectsPrefix) {
+		if err != nil {
+			return now, false, dog.explain(s, err)
+		}
+		dog.restart(0)
+		if o.Key != ObjectKey(ObjectID(o.Key)) {
+			continue
+		}
+		now = Census{max(now.Last, o.Key), now.Count + 1, now.Bytes + o.Size}
+		if o.Key <= earlier.Last {
+			earlier.Count--
+			earlier.Bytes -= o.Size
+		}
+	}
+	return now, earlier.Count > 0 || earlier.Bytes > 0, nil
+}
