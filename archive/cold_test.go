@@ -172,7 +172,7 @@ func TestRateLimits(t *testing.T) {
 		var written [2]atomic.Int64 // seconds from the start to the last object
 		p, start := w.Process(), time.Now()
 		p.SetHook(func(c simtest.Call, do func() error) error {
-			if c.Op == "store.Put" {
+			if c.Op == "store.Put" && strings.HasPrefix(c.Name, destination.ObjectsPrefix) {
 				written[slices.Index([]string{store1, store2}, c.Store)].Store(int64(time.Since(start).Seconds()))
 			}
 			return do()

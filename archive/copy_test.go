@@ -57,7 +57,7 @@ func (h *host) expectFailure(c command, text string) {
 	}
 }
 
-// backUpOnly is runNow without the maintenance, which would heal files.
+// backUpOnly is runNow without the maintenance, which would heal files and write a dump.
 func backUpOnly(ctx context.Context, a *Archive) (r Report, _ error) {
 	err := a.as(ctx, "test", func(m *member) error { return m.copier.Backup(ctx, true, r.counts()) })
 	return r, err
@@ -295,6 +295,7 @@ func TestBackupReportsLostData(t *testing.T) {
 // TestFileThatNeverRests has a writer that appends before each read of the archiver.
 func TestFileThatNeverRests(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
+		w.EditPolicy(`copy_within = "1d"`, "")
 		first := contents("log", 300_000)
 		w.Write("log", first)
 		beside := func(c command) error {
@@ -495,7 +496,7 @@ func TestCallsForEachFile(t *testing.T) {
 			command command
 			want    string
 		}{
-			{runNow,
+			{backUpOnly,
 				"map[Attrs:1 Names:2 Peek:1 ReadOnline:1 SetHidden:2 Xattrs:3 store.Open:3 store.Put:1 store.Stat:1]"},
 			{release("."), "map[Attrs:1 Names:1 Release:1 RemoveHidden:1 SetHidden:1 Xattrs:1 store.Stat:1]"},
 			{stage("."),

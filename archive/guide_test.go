@@ -116,10 +116,10 @@ func TestUndeleteFetchesFewPieces(t *testing.T) {
 		for i := range dumps {
 			w.writeText("home/kim/kept", fmt.Sprint(i))
 			w.writeText(fmt.Sprint("home/kim/brief", i), "no dump has it")
-			w.run(runNow)
+			w.run(backUpOnly)
 			w.Remove(fmt.Sprint("home/kim/brief", i))
 			w.writeText(fmt.Sprint("other/", i), "in an object of its own")
-			w.run(runNow, dumpLater)
+			w.run(backUpOnly, dumpLater)
 			w.inflateDump(6000, 3000) // five frames
 			times = append(times, w.moment())
 		}
@@ -206,7 +206,7 @@ func TestGuidesChangeNoAnswer(t *testing.T) {
 						}
 					})
 				}
-				w.run(runNow)
+				w.run(backUpOnly)
 				if round%2 == 0 {
 					w.run(dumpLater)
 				}
@@ -231,7 +231,7 @@ func TestUndeleteDoesWithoutDamagedParts(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
 		w.writeText("dir/f", "data")
-		w.run(runNow, dumpLater, task("repack")) // so that only the dump leads to the file
+		w.run(backUpOnly, dumpLater, task("repack")) // so that only the dump leads to the file
 		w.Remove("dir")
 		guide, frames := w.store1.Keys(destination.GuidesPrefix)[0], w.store1.Keys(destination.DumpsPrefix)[1]
 		size := len(w.store1.Bytes(guide))
@@ -261,7 +261,7 @@ func TestUndeleteDoesWithoutDamagedParts(t *testing.T) {
 func TestGuidesFollowTheirDumps(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("brief", "data")
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.Remove("brief")
 		r := watched(w.host, func(_ *simtest.Process, c simtest.Call) error {
 			if c.Op == "store.Put" && strings.HasPrefix(c.Name, destination.GuidesPrefix) {
@@ -288,7 +288,7 @@ func TestGuidesFollowTheirDumps(t *testing.T) {
 func TestUndeleteFindsFilesOfUnknownDirectories(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("top/bare/f", "data")
-		w.run(runNow, dumpLater)
+		w.run(backUpOnly, dumpLater)
 		rewriteDump(t, w.store1, func(d *storedDump) {
 			e := d.entry("top/bare/f")
 			e.Links[0].Dir, e.Seq = 1<<50, e.Seq+1
@@ -356,7 +356,7 @@ func TestRestoreStopsWithoutTemporaryFiles(t *testing.T) {
 		for i := range 6 {
 			w.writeText(fmt.Sprint("dir", i, "/sub/f"), "data")
 		}
-		w.run(runNow)
+		w.run(backUpOnly)
 		h := w.emptyVolume("restored")
 		for limit := 0; ; limit += 2 {
 			left := limit

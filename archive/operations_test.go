@@ -122,7 +122,7 @@ func TestPolicyFileComesBack(t *testing.T) {
 			return do()
 		})
 		w.Remove(policyPath)
-		w.awaitFaults(8 * time.Second)
+		w.awaitFaults(8*time.Second + taskPoll) // the new policy needs a dump
 		if err := g.stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -385,7 +385,7 @@ func TestAgentReviewsPolicy(t *testing.T) {
 		w.awaitLog(g, "destination copy1 was renamed or removed")
 		w.awaitLog(g, "volume itself")
 		w.awaitFaults(15*time.Second, "archive_destination_failing*volume itself",
-			"archive_policy_faulty*copy1*only copy")
+			"archive_policy_faulty*copy1*only copy", "archive_dump_overdue")
 		if failureOf(w.try(runNow)) == nil || failureOf(w.try(task("dump"))) == nil ||
 			!slices.Equal(w.store2.Keys(""), keys) {
 			t.Errorf("the destination in the volume is used: %q", w.store2.Keys(""))
@@ -512,7 +512,7 @@ func TestFaultClearsWithScrub(t *testing.T) {
 		data := contents("f", 100)
 		w.Write("f", data)
 		w.store2.Set(simtest.Condition{Down: true})
-		w.expectFailure(runNow, "copy2")
+		w.expectFailure(backUpOnly, "copy2")
 		w.Rot("f", 10)
 		w.store2.Set(simtest.Condition{})
 		w.expectFailure(backUpOnly, "differs from its copies")

@@ -37,7 +37,7 @@ func (h *host) archiveAlone(name string, size int) []byte {
 	h.t.Helper()
 	data := contents(name, size)
 	h.Write(name, data)
-	h.run(runNow)
+	h.run(backUpOnly)
 	return data
 }
 

@@ -47,7 +47,7 @@ func TestBackupFindsFileThatChangesDuringTheScan(t *testing.T) {
 
 func TestAgentFindsFileThatIsNeverStable(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		w.EditPolicy("\n[[rule]]\n", "\n[[rule]]\ncopy_within = \"10s\"\n", `wait = "5m"`, `wait = "1s"`)
+		w.EditPolicy(`copy_within = "1d"`, `copy_within = "10s"`, `wait = "5m"`, `wait = "1s"`)
 		w.Write("log", contents("log", 1000))
 		w.startAgentIn(appendBeforeWalks(w.Process(), w.host, "log"))
 		w.await("a copy", 2*time.Minute, func() bool { return len(w.ls("log").Copies) > 0 })

@@ -212,16 +212,16 @@ func TestRestoreIgnoresClocks(t *testing.T) {
 			w.EditPolicy(`_every = "`, `_every = "0" # `)
 			w.writeText("first", "1")
 			w.writeText("deleted", "x")
-			w.run(runNow)
+			w.run(backUpOnly)
 			skewed(dumpLater)
 			w.Remove("deleted")
 			w.writeText("second", "2")
-			w.run(runNow)
+			w.run(backUpOnly)
 			w.trialRestore(store1).expectFailures(0).expectNames(".", "deleted first second")
 
 			w.run(dumpLater)
 			w.writeText("third", "3")
-			skewed(runNow)
+			skewed(backUpOnly)
 			w.trialRestore(store1).expectFailures(0).expectNames(".", "first second third")
 			w.Remove("third")
 			w.run(undelete("."))
@@ -234,10 +234,10 @@ func TestOnlyUncoveredIndexesAreRead(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
 		w.writeText("old", "old")
-		w.run(runNow, dumpLater, task("repack"))
+		w.run(backUpOnly, dumpLater, task("repack"))
 		covered := w.store1.Keys(destination.ObjectsPrefix)
 		w.writeText("new", "new")
-		w.run(runNow)
+		w.run(backUpOnly)
 		want := slices.DeleteFunc(w.store1.Keys(destination.ObjectsPrefix), func(key string) bool {
 			return slices.Contains(covered, key)
 		})
@@ -251,7 +251,7 @@ func TestOnlyUncoveredIndexesAreRead(t *testing.T) {
 		}
 
 		// The search for what a new file may have replaced fetches no cold object with live files.
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.lagging()
 		w.writeText("pending", "x")
 		w.run(runOnce, task("repack"))
@@ -266,7 +266,7 @@ func TestRestoreReadsObjectsThatOldDumpsMayLack(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("a", "a")
 		w.writeText("b", "b")
-		w.run(runNow, dumpLater)
+		w.run(backUpOnly, dumpLater)
 		rewriteDump(t, w.store1, func(d *storedDump) { // it ran while the copies were recorded
 			d.asRelease02()
 			d.entry("b").Copies = nil
@@ -291,7 +291,7 @@ func TestRestorePassesOverDamagedDumps(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		for _, name := range []string{"a", "b", "c"} {
 			w.writeText(name, name)
-			w.run(runNow, dumpLater)
+			w.run(backUpOnly, dumpLater)
 		}
 		keys := w.store1.Keys(destination.DumpsPrefix)
 		w.store1.SetBytes(keys[2], []byte("{}"))
@@ -321,7 +321,7 @@ func TestRestorePassesOverDamagedDumps(t *testing.T) {
 func TestRestoreFindsLastOwner(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("old", "old")
-		w.run(runNow, dumpLater)
+		w.run(backUpOnly, dumpLater)
 		second := w.emptyVolume("second")
 		second.Mount.JumpClock(-1000 * time.Hour)
 		if err := failureOf(second.tryRestore(true, store2)); err != nil {
@@ -365,7 +365,7 @@ func TestRestoreGivesOlderContentsTheirTime(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("f", "old")
 		old := w.Stat("f")
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.lagging()
 		w.writeText("f", "newer")
 		w.run(runOnce, dumpLater)
@@ -388,7 +388,7 @@ func TestRestoreGivesOlderContentsTheirTime(t *testing.T) {
 func TestRestoreLeavesOutCopiesThatDissent(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("f", "data")
-		w.run(runNow, dumpLater)
+		w.run(backUpOnly, dumpLater)
 		dissent := func(d *storedDump) {
 			e := d.entry("f")
 			e.Seq += 100
@@ -413,12 +413,12 @@ func TestRestoreBringsBackPredecessors(t *testing.T) {
 			w.Link("d/pair", "d/pair2")
 			w.Chmod("d/program", 0o4755)
 			old := w.Stat("d/linked")
-			w.run(runNow)
+			w.run(backUpOnly)
 			for range dumpsBefore {
 				w.run(dumpLater)
 			}
 			w.replaceText("d/twice", "last copied")
-			w.run(runNow)
+			w.run(backUpOnly)
 			w.lagging()
 			w.Remove("d/deleted")
 			for round := range 2 {
@@ -452,7 +452,7 @@ func TestRestoreBringsBackFilesOfReplacedDirectories(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.As(1, 1).Write("d/own", []byte("old"))
 		w.As(2, 2).Write("d/other", []byte("old"))
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.lagging()
 		w.As(1, 1).Write("new/own", []byte("new"))
 		w.As(1, 1).Write("new/other", []byte("new"))
@@ -472,14 +472,14 @@ func TestRestoreTakesUnreadableInodesFromEarlier(t *testing.T) {
 			for _, name := range []string{"long gone", "dir/dumped", "deleted"} {
 				w.writeText(name, name)
 			}
-			w.run(runNow)
+			w.run(backUpOnly)
 			w.Remove("long gone")
 			w.run(dumpLater)
 			w.writeText("dir/copied", "copied")
-			w.run(runNow)
+			w.run(backUpOnly)
 			w.Remove("deleted")
 			w.Chmod("dir", 0o750)
-			w.run(runNow)
+			w.run(backUpOnly)
 			for range 2 {
 				w.Rename("dir/copied", "dir/tmp")
 				w.Rename("dir/tmp", "dir/copied")
@@ -509,7 +509,7 @@ func TestNoEntrySpoilsRestore(t *testing.T) {
 		}
 		w.Truncate("huge", 1<<63-1)
 		w.As(7, 7).Mkdir("lost+found")
-		w.run(runNow, dumpLater)
+		w.run(backUpOnly, dumpLater)
 		w.Chmod("good", 0o640)
 		w.run(dumpLater)
 		rewriteDump(t, w.store1, func(d *storedDump) {
@@ -554,7 +554,7 @@ func TestResumedRestoreAvoidsStrangers(t *testing.T) {
 		w.Chmod(".", 0o1777)
 		w.As(1, 1).Write("private/f", []byte("secret"))
 		w.As(1, 1).Write("linked/f", []byte("secret"))
-		w.run(runNow)
+		w.run(backUpOnly)
 		h := w.emptyVolume("restored")
 		restoreInto(h, func(p *simtest.Process, c simtest.Call) error {
 			if c.Op == "Recreate" && (c.Name == "private" || c.Name == "linked") {
@@ -581,7 +581,7 @@ func TestHolesSurviveRestoreAndUndelete(t *testing.T) {
 		w.Do("retained", func(v *volume.Volume, c *volume.Caller, ino format.Ino) error {
 			return v.SetAttrX(c, ino, &format.IocAttrX{Mask: format.IocAttrBits, Bits: format.IocAttrRetention})
 		})
-		w.run(runNow)
+		w.run(backUpOnly)
 		restored := w.restore(false, store1)
 		w.Remove("image")
 		w.run(undelete("image"))

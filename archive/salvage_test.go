@@ -35,12 +35,12 @@ func TestSalvage(t *testing.T) {
 			write(fmt.Sprintf("d%d/f%d", i%2, i))
 		}
 		w.Write("d0/deleted", []byte("deleted before the dump"))
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.Remove("d0/deleted")
 		w.run(release("d0"))
 		w.run(task("dump"))
 		write("d1/later")
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.vol.Close()
 
 		process := w.Process()
@@ -84,7 +84,7 @@ func TestSalvage(t *testing.T) {
 			if err := agent.stop(); err != nil {
 				t.Error(err)
 			}
-			h.run(runNow)
+			h.run(backUpOnly)
 			h.run(task("dump"))
 			h.vol.Close()
 		}

@@ -27,6 +27,7 @@ import (
 //	simfaults_test.go  what happens at a call, and the rules that each call must keep
 //	simcheck_test.go   recall and restore from the snapshot after a step
 //	simrewind_test.go  the old contents of a file, which must outlast the repacks
+//	simrefill_test.go  a lost destination, which must restore alone once it is called complete
 //	simplant_test.go   faults that the simulation must find
 
 var simCampaign = flag.Bool("campaign", false, "run the long form of the simulation")
@@ -153,6 +154,12 @@ var simSample = []struct {
 		"crash,repack,1,backup Commit",
 		"kill-after,take-over,1,restore Rename new",
 		"kill-after,take-over,5,restore Recreate",
+	},
+}, {
+	"copy refill", []string{
+		"kill-after,refill,1,init store.Put meta/owners/",
+		"kill-before,refill,1,agent SetXattr trusted.archive.dumped.",
+		"crash,refill,2,backup store.Put meta/dumps/",
 	},
 }}
 

@@ -72,6 +72,7 @@ func (s *simSnapshot) check() {
 	from := []string{s.run.second, store1}[:1+s.step%2] // the second destination has no rot, so it suffices
 	h = s.mount("restored", testvolume.New(s.run.t, testvolume.Options{}))
 	defer h.vol.Close()
+	controlFaults[(s.step+int(s.run.seed%64))%len(controlFaults)].spoil(h.site.Store(s.run.second))
 	// Files that have no copy yet count as failed.
 	if _, err := h.restoreWithKeys(s.run.keys, false, from...); err != nil {
 		s.problem("the restore from %v fails: %v", from, err)

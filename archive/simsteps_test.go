@@ -36,6 +36,7 @@ func init() { // the steps refer to the list
 		{"rot", (*simRun).rotStep},
 		{"repack", (*simRun).repackStep},
 		{"settle", (*simRun).settleStep},
+		{"refill", (*simRun).refillStep},
 		{"take-over", (*simRun).takeOverStep},
 	}
 }

@@ -57,7 +57,7 @@ func TestUndeleteRestoresDirectoriesOfAllNames(t *testing.T) {
 		w.Chmod("t/b", 0o2750)
 		w.SetXattr("t/b/sub", accessACLName, aclFor(9))
 		w.Touch("t/b/sub", time.Unix(1e9, 5))
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.Remove("t")
 		planned := w.undeleteList("t", true)
 		w.expectNames(".", "")
@@ -74,7 +74,7 @@ func TestUndeleteRestoresDirectoriesOfAllNames(t *testing.T) {
 			t.Errorf("the second undelete: %v", err)
 		}
 
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.Remove("t")
 		w.run(undelete("t/b/sub/f"))
 		w.expectNames("t", "b")
@@ -107,7 +107,7 @@ func TestUndeleteJudgesNewDirectories(t *testing.T) {
 			w.As(1, 1).Write(dir+"/sub/f", []byte(dir))
 			w.Chmod(dir, c.mode)
 		}
-		w.run(runNow)
+		w.run(backUpOnly)
 		for dir, c := range cases {
 			w.Remove(dir)
 			c.change(dir)
@@ -129,7 +129,7 @@ func TestUndeleteFollowsDirectories(t *testing.T) {
 			w.As(1, 1).Write(name, []byte(name))
 		}
 		w.Touch("home/sub", time.Unix(1e9, 0))
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.Remove("home/f")
 		w.Remove("home/sub")
 		w.Rename("home", "moved")
@@ -171,7 +171,7 @@ func TestUndeleteDropsPrivileges(t *testing.T) {
 			w.Chmod(name, mode)
 		}
 		w.SetXattr("caps", "security.capability", "\x01\x00\x00\x02\x00\x20"+strings.Repeat("\x00", 14))
-		w.run(runNow)
+		w.run(backUpOnly)
 		restored := w.restore(false, store1)
 		restored.expectAccess("uid", 0o4755, 0, 0)
 		says := map[string]string{"uid": "set-user-id", "gid": "set-group-id", "caps": "capabilities"}
@@ -192,7 +192,7 @@ func TestUndeleteDropsPrivileges(t *testing.T) {
 func TestUndeleteStopsWhenTakenForDead(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("f", "data")
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.Remove("f")
 		var isRecorded atomic.Bool
 		r := w.watchUndelete("f", func(_ *simtest.Process, c simtest.Call) error {
@@ -215,7 +215,7 @@ func TestUndeleteReportsWhatItLeavesOut(t *testing.T) {
 		for _, name := range []string{"good", "taken", "bare/f", "a/b/f"} {
 			w.writeText(name, name)
 		}
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.writeText("never copied", "x")
 		w.run(dumpLater, dumpLater)
 		w.store2.Set(simtest.Condition{Down: true})
@@ -244,7 +244,7 @@ func TestUndeleteReportsWhatItLeavesOut(t *testing.T) {
 func TestDeepDirectoriesTakeLinearTime(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		const levels, name = 100, "a directory with a name that makes the paths longer than the limit"
-		w.run(runNow, dumpLater)
+		w.run(backUpOnly, dumpLater)
 		rewriteDump(t, w.store1, func(d *storedDump) {
 			parent := format.RootIno
 			for i := range format.Ino(levels) {

@@ -48,16 +48,16 @@ func (h *host) restoreAt(at time.Time, takeOver bool) (Report, error) {
 func TestEachListedVersionComesBack(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("d/f", "first")
-		w.run(runNow, dumpLater)
+		w.run(backUpOnly, dumpLater)
 		w.writeText("d/f", "no dump has this")
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.Truncate("d/f", 0)
 		w.run(dumpLater) // only a dump has this
 		w.writeText("d/draft", "draft")
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.writeText("d/draft", "last")
 		w.Rename("d/draft", "d/f")
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.writeText("d/f", "not copied")
 		var list []*Version
 		w.run(versions("d/f", &list))
@@ -76,7 +76,7 @@ func TestEachListedVersionComesBack(t *testing.T) {
 			w.expectTexts(to+name[1:], want[i])
 		}
 
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.Rename("d", "moved")
 		list = nil
 		w.run(versions("moved/f", &list))
@@ -96,7 +96,7 @@ func TestEachListedVersionComesBack(t *testing.T) {
 // ruinTree makes the tree t, and lets a bad script change it after the time that it returns.
 func (w *world) ruinTree(withDumps bool) time.Time {
 	dump := func() {
-		w.run(runNow)
+		w.run(backUpOnly)
 		if withDumps {
 			w.run(dumpLater)
 		}
@@ -107,14 +107,14 @@ func (w *world) ruinTree(withDumps bool) time.Time {
 	w.Link("t/sub/deleted", "t/link")
 	w.Symlink("same", "t/symlink")
 	w.Chmod("t/sub", 0o750)
-	w.run(runNow)
+	w.run(backUpOnly)
 	w.Remove("t/long-gone")
 	dump()
 	w.Rename("t/left", "left")
 	w.replaceText("t/replaced", "successor")
 	w.As(5, 6).Mkdir("t/empty")
 	w.Touch("t/sub", time.Unix(1e9, 0))
-	w.run(runNow)
+	w.run(backUpOnly)
 	at := w.moment()
 	w.writeText("t/sub/overwritten", "SUB/OVERWRITTEN")
 	w.writeText("t/renamed", "encrypted")
@@ -149,7 +149,7 @@ func TestTreeComesBackAsItWas(t *testing.T) {
 				!slices.Equal(objects, w.store1.Keys(destination.ObjectsPrefix)) {
 				t.Errorf("data was moved, or the second run has made %d files", r.Files)
 			}
-			w.run(runNow, task("verify")) // three files share some copies
+			w.run(backUpOnly, task("verify")) // three files share some copies
 			w.expectOldTree("old/copy/t", withDumps)
 			w.expectOldTree("all/t", withDumps)
 
@@ -201,13 +201,13 @@ func TestRestoreGoesBackBeforeATakeOver(t *testing.T) {
 func TestTimeTakesLaterCopiesOfItsData(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("changed", "copied")
-		w.run(runNow)
+		w.run(backUpOnly)
 		w.writeText("changed", "never copied")
 		w.writeText("pending", "copied later")
 		w.run(dumpLater)
 		at := w.moment()
 		w.writeText("changed", "too new")
-		w.run(runNow)
+		w.run(backUpOnly)
 		h := w.emptyVolume("restored")
 		if err := failureOf(h.restoreAt(at, false)); err != nil {
 			t.Fatal(err)
@@ -222,10 +222,10 @@ func TestTimeTakesLaterCopiesOfItsData(t *testing.T) {
 func TestTimeDuringADump(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("f", "good")
-		w.run(runNow, dumpLater)
+		w.run(backUpOnly, dumpLater)
 		at := w.moment()
 		w.writeText("f", "bad")
-		w.run(runNow, dumpLater)
+		w.run(backUpOnly, dumpLater)
 		for i, edit := range []func(*storedDump){
 			func(d *storedDump) { d.asRelease02() },
 			func(d *storedDump) { d.End, d.entry("f").Seen = w.Mount.Now(), at.UnixNano() }, // as from a view
@@ -248,7 +248,7 @@ func TestPathOfATimeComesBeforeThatOfToday(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("name", "file")
 		w.writeText("dir/f", "below")
-		w.run(runNow)
+		w.run(backUpOnly)
 		at := w.moment()
 		w.Remove("name")
 		w.Rename("dir", "name")
@@ -263,7 +263,7 @@ func TestOldVersionAvoidsStrangers(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.As(1, 1).Write("home/sub/f", []byte("secret"))
 		w.Chmod("home/sub/f", 0o4755)
-		w.run(runNow)
+		w.run(backUpOnly)
 		at := w.moment()
 		w.Rename("home", "moved")
 		w.As(2, 2).Mkdir("home")
@@ -281,10 +281,10 @@ func TestOldVersionAvoidsStrangers(t *testing.T) {
 func TestRepackKeepsVersionsThatCameBack(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("f", "good")
-		w.run(runNow)
+		w.run(backUpOnly)
 		at := w.moment()
 		w.writeText("f", "bad")
-		w.run(runNow, dumpLater)
+		w.run(backUpOnly, dumpLater)
 		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
 		var refusal error
 		watched(w.host, func(_ *simtest.Process, c simtest.Call) error {

@@ -171,6 +171,7 @@ func archiveBeside(t *testing.T, old string) {
 	`
 	t.Run("agent", func(t *testing.T) {
 		a := newArchiver(newVolume(t).mount())
+		a.do(old + ` archive check . || sed -i /^copy_within/d $policy # release 0.2 refuses it`)
 		a.do(prelude + "agent " + old + sampleTree + `
 			A run --now .; A release t; diff -r ../want t
 			echo later > t/later; soon all releasable t/later; A release t/later; A stage t/later; cp -a t/later ../want

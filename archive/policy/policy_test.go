@@ -84,12 +84,12 @@ func TestLaterSettings(t *testing.T) {
 	}
 	r := p.Rules[0]
 	if p.ScrubEvery.Duration != 180*day || p.ScrubRate.Bytes != 20<<20 ||
-		r.CopyWithin != nil || r.VerifyBeforeRelease != nil {
+		r.CopyWithin.Duration != day || r.VerifyBeforeRelease != nil {
 		t.Errorf("the defaults are %+v", p)
 	}
 	text = strings.NewReplacer(`# scrub_every = "180d"`, `scrub_every = "0"`,
 		`# scrub_rate = "20M"`, "scrub_rate = 5").Replace(text)
-	if p, err = load(text + "copy_within = '1d'\nverify_before_release = '0'"); err != nil {
+	if p, err = load(text + "verify_before_release = '0'"); err != nil {
 		t.Fatal(err)
 	}
 	r = p.Rules[0]
