@@ -70,9 +70,10 @@ func TestAgentDumpsNewPolicy(t *testing.T) {
 		fillUp(w.store2, 0)
 		w.EditPolicy("high = 85", "high = 86")
 		w.expectFailure(runNow, "copy2")
+		w.expectFailure(runNow, "copy2")
 		w.startAgent()
 		time.Sleep(time.Minute)
-		if n := dumpCount(w.store1); n > 3 {
+		if n := dumpCount(w.store1); n != 2 {
 			t.Errorf("a full destination has caused %d dumps in another one", n)
 		}
 		w.store2.Set(simtest.Condition{})
@@ -154,6 +155,13 @@ func TestAddedDestinationGetsNoClearText(t *testing.T) {
 		w.EditPolicy("compress = false", "encrypt = false")
 		if err := w.tryInit(false); err != nil {
 			t.Fatal(err)
+		}
+		w.addRule(`copies = [{ to = "nas" }]`)
+		w.archiveAlone("f", 100)
+		w.EditPolicy("nas = { encrypt = false }", "") // as release 0.3 has allowed
+		removeKeys("")(w.store1)
+		if err := w.tryInit(false); err != nil {
+			t.Fatalf("a lost plain destination: %v", err)
 		}
 	})
 }

@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"bytes"
 	"errors"
 	"path"
 	"slices"
@@ -36,15 +37,16 @@ func removeKeys(prefix string) func(*simtest.Store) {
 func addStrays(s *simtest.Store) {
 	for _, key := range s.Keys("") {
 		dir, name := path.Split(key)
-		for _, stray := range []string{dir + "@eaDir/" + name, key + "@SynoEAStream", dir + "Thumbs.db", dir + "x.json"} {
-			s.SetBytes(stray, []byte("{}"))
+		for _, stray := range []string{"@eaDir/" + name, name + "@SynoEAStream", "Thumbs.db", "x.json"} {
+			s.SetBytes(dir+stray, []byte("{}"))
 		}
 	}
 }
 
 // lastKey returns the last key with a prefix that has a suffix in its plain form.
 func lastKey(s *simtest.Store, prefix, suffix string) string {
-	keys := slices.DeleteFunc(s.Keys(prefix), func(key string) bool { return !strings.HasSuffix(plainKey(key), suffix) })
+	keys := slices.DeleteFunc(s.Keys(prefix),
+		func(key string) bool { return !strings.HasSuffix(plainKey(key), suffix) })
 	return slices.Max(append(keys, "-"))
 }
 
@@ -92,7 +94,11 @@ func TestControlFiles(t *testing.T) {
 				if err := failureOf(heir.try(task("drill"))); (err == nil) != (name == "strays" || name == "none") {
 					t.Errorf("the drill gives %v", err)
 				}
-				w.expectRestored(keys, map[string][]byte{"old": []byte("old"), "new": []byte("new")}, address).vol.Close()
+				files := map[string][]byte{"old": []byte("old"), "new": []byte("new")}
+				w.expectRestored(keys, files, address).vol.Close()
+				if got := w.site.Store(address).Bytes(objects.Marker); !bytes.Equal(got, whole.Bytes(objects.Marker)) {
+					t.Errorf("the marker is now %s", got)
+				}
 			}
 			w.site.SetStore(address, whole)
 		}

@@ -68,6 +68,7 @@ func initializeWith(
 	if err != nil {
 		return "", err
 	}
+	a.dir.UsePolicy(s.policy)
 	stores := make(map[string]destination.Store)
 	for _, name := range s.names { // all are checked before anything is written
 		if stores[name], err = a.checkAddress(ctx, s, name); err != nil {

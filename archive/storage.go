@@ -90,16 +90,26 @@ func (a *Archive) checkClearText(p *policy.Policy, name string) error {
 	if err != nil || keys == nil && !wantsEncryption(p) {
 		return err
 	}
-	return invalidf("the archive is encrypted, but destination %s would get clear text: add '%[1]s = { encrypt = true }' "+
-		"or '%[1]s = { encrypt = false }' to the section [storage] of %s", name, a.PolicyFile())
+	counts, err := a.destinations.Verifications()
+	if err != nil {
+		return err
+	}
+	for _, c := range counts {
+		if c.Destination == name && c.Copies > 0 && wantsEncryption(p) {
+			return nil // a plain destination beside encrypted ones is filled again
+		}
+	}
+	return invalidf("the archive is encrypted, but destination %s would get clear text: add "+
+		"'%[1]s = { encrypt = true }' or '%[1]s = { encrypt = false }' to the section [storage] of %s",
+		name, a.PolicyFile())
 }
 
 // reviewClearText finds such destinations, also those that release 0.3 has added.
 func reviewClearText(p *policy.Policy) (list []policy.Finding) {
 	for _, name := range p.Names() {
 		if wantsEncryption(p) && !namesEncryption(p, name) {
-			list = append(list, policy.Finding{Warning: true, Text: fmt.Sprintf("other destinations are encrypted, but "+
-				"%s may get clear text: give it encrypt = true or encrypt = false in [storage]", name)})
+			list = append(list, policy.Finding{Warning: true, Text: fmt.Sprintf("other destinations are encrypted, "+
+				"but %s may get clear text: give it encrypt = true or encrypt = false in [storage]", name)})
 		}
 	}
 	return list

@@ -50,6 +50,7 @@ func wantError(t *testing.T, err, want error) {
 
 // testStore runs the suite on stores without marker that open makes.
 func testStore(t *testing.T, open func(*testing.T) Store) {
+	t.Run("unmarked", func(t *testing.T) { testUnmarked(t, open(t)) })
 	for _, c := range suite {
 		t.Run(c.name, func(t *testing.T) {
 			trial := c.run(t.Context(), open(t), 0)

@@ -86,8 +86,8 @@ func searchObjects(
 	return err
 }
 
-// LostMarker returns the names that the marker of a store had. Only the record of an owner has that
-// of the archive. Both are empty if the store shows no sign of an archive.
+// LostMarker returns the names that the marker of a store had. Releases up to 0.3 keep that of the
+// archive nowhere else. Both are empty if the store shows no sign of an archive.
 func LostMarker(ctx context.Context, s destination.Store) (destination.Marker, error) {
 	l := lineage{store: s}
 	err := l.read(ctx)
@@ -95,6 +95,11 @@ func LostMarker(ctx context.Context, s destination.Store) (destination.Marker, e
 	if err != nil || m.Archive != "" {
 		return m, err
 	}
+	dump, err := lastDump(ctx, s)
+	if err != nil {
+		return m, err
+	}
+	m.Archive = dump.Archive
 	err = searchObjects(ctx, s, func(object string, _ uint64, e *container.Entry) bool {
 		for _, c := range e.Copies {
 			if c.Object == object {

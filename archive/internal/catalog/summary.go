@@ -62,6 +62,8 @@ type Summary struct {
 
 	// Projects has the limits of projects. Releases up to 0.3 do not write it.
 	Projects []quota.Saved `json:"projects,omitempty"`
+	// Archive is the name in the markers. Those releases do not write it either.
+	Archive string `json:"archive,omitempty"`
 
 	isBrief bool // it lacks Live and Covered
 }

@@ -244,7 +244,8 @@ func (set *Set) Own(ctx context.Context, name string) (Store, error) {
 
 func (set *Set) putOwner(ctx context.Context, name string, s Store, nr int, ring *sealed.Ring) error {
 	return s.PutJSON(ctx, ownerKey(nr), Owner{
-		container.Sum(set.env.Volume.Fsid()), set.env.Now(), set.dir.Policy().Text, ring.IDs(), Marker{set.dir.ID, name},
+		container.Sum(set.env.Volume.Fsid()), set.env.Now(), set.dir.Policy().Text, ring.IDs(),
+		Marker{set.dir.ID, name},
 	})
 }
 

@@ -5,7 +5,7 @@ package maintenance
 import (
 	"context"
 	"fmt"
-	"sync/atomic"
+	"sync"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
@@ -92,18 +92,12 @@ func (m *Tasks) dumpIfOwed(ctx context.Context) error {
 	if m.isAfterBackup || m.owedDumps.Pause() > 0 {
 		return nil
 	}
-	names, err := m.owed()
+	names, err := m.owed(ctx)
 	if err != nil || names == nil {
 		return err
 	}
-	var r env.Report
-	if m.owedDumps.Err() != nil { // the attempts for a full destination must not fill the others
-		err = m.dumpTo(ctx, names, m.destinations.Own, &r)
-	}
-	if err == nil && (m.owedDumps.Err() == nil || r.Objects > 0) {
-		_, err = m.Run(ctx, "dump", Options{})
-	}
-	if left, _ := m.owed(); left != nil {
+	_, err = m.dumpFor(ctx, names)
+	if left, _ := m.owed(ctx); left != nil {
 		m.owedDumps.Note(unix.EAGAIN)
 	} else {
 		m.owedDumps.Note(nil)
@@ -111,20 +105,38 @@ func (m *Tasks) dumpIfOwed(ctx context.Context) error {
 	return err
 }
 
-func (m *Tasks) owed() (names []string, _ error) {
+// dumpFor runs the task dump for the sake of some destinations. After a failure it first tries
+// these alone, so that the attempts for a full one do not fill the others.
+func (m *Tasks) dumpFor(ctx context.Context, names []string) (r env.Report, _ error) {
+	last, _, err := LastRun(m.dir, "dump")
+	if err != nil {
+		return r, err
+	}
+	if all := len(m.dir.Policy().Destinations); last.Error != "" && len(names) < all {
+		if err := m.dumpTo(ctx, names, m.destinations.Own, &r); r.Objects == 0 {
+			return r, err
+		}
+	}
+	return m.Run(ctx, "dump", Options{})
+}
+
+func (m *Tasks) owed(ctx context.Context) (names []string, _ error) {
+	var isRestoring bool // the destinations then belong to another volume
+	if err := m.dir.Note("restoring", &isRestoring); err != nil || isRestoring {
+		return nil, err
+	}
 	p := m.dir.Policy()
 	for _, name := range p.Names() {
 		d, err := readReceipt(m.dir, name)
 		if err != nil {
 			return nil, err
 		}
-		if !d.has(p) && m.destinations.Failing()[name] == "" {
+		if d.has(p) || m.destinations.Failing()[name] != "" {
+			continue
+		}
+		if m.destinations.Probe(ctx, name, destination.ProbeTime) == nil { // a command has not tried it yet
 			names = append(names, name)
 		}
-	}
-	var isRestoring bool // the destinations then belong to another volume
-	if err := m.dir.Note("restoring", &isRestoring); err != nil || isRestoring {
-		return nil, err
 	}
 	return names, nil
 }
@@ -137,25 +149,26 @@ func (m *Tasks) Complete(ctx context.Context, r *env.Report) error {
 	if err != nil {
 		return env.Wrap(err, "read the limits of projects")
 	}
-	var needsDump atomic.Bool
+	var mu sync.Mutex
+	var names []string
 	hasFailed := r.Failed > 0
 	m.eachDestination(func(_ int, name string) {
-		health := &m.destinations.Get(name).Writes
-		if hasFailed && health.Err() != nil { // it may take minutes to fail again
+		if hasFailed && m.destinations.Get(name).Writes.Err() != nil { // it may take minutes to fail again
 			return
 		}
 		switch ok, err := m.isComplete(ctx, name, projects); {
 		case err != nil:
-			health.Note(err)
 			m.env.Fail(r, "a destination may lack its dump", name, err)
 		case !ok:
-			needsDump.Store(true)
+			mu.Lock()
+			defer mu.Unlock()
+			names = append(names, name)
 		}
 	})
-	if !needsDump.Load() {
+	if names == nil {
 		return nil
 	}
-	dumped, err := m.Run(ctx, "dump", Options{})
+	dumped, err := m.dumpFor(ctx, names)
 	m.env.Add(r, env.Report{Failed: dumped.Failed, Error: dumped.Error})
 	return err
 }

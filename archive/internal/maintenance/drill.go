@@ -68,6 +68,8 @@ var (
 	errNoCopies = errors.New("no file has a copy yet: run 'scoutfs archive run --now'")
 	errNoFiles  = errors.New("files have copies there, but a restore finds none: run 'scoutfs archive verify'")
 	errLostDump = errors.New("its last dump is missing or damaged: run 'scoutfs archive dump'")
+	errNotOwner = errors.New("it does not name this volume as its owner: drill on the volume that owns it, " +
+		"or run 'scoutfs archive init --take-over'")
 	errLostCopy = errors.New("its object, or a segment of it, is gone")
 )
 
@@ -153,12 +155,17 @@ func (d *driller) load(ctx context.Context) (*catalog.Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := d.destinations.Own(ctx, d.name) // the same store, with its rate limit
+	s, err := d.destinations.Checked(ctx, d.name) // the same store, with its rate limit
 	if err != nil {
 		return nil, err
 	}
+	recorded, _, err := s.Owner(ctx)
+	fsid := d.env.Volume.Fsid()
+	if uint64(recorded.Fsid) != fsid || uint64(from.Owner.Fsid) != fsid {
+		return nil, env.First(err, errNotOwner)
+	}
 	scope := catalog.Scope{OnlyFiles: true, TempDir: d.tempDir}
-	c, err := catalog.Load(ctx, d.env, map[string]destination.Store{d.name: s}, uint64(from.Owner.Fsid), scope, d.report)
+	c, err := catalog.Load(ctx, d.env, map[string]destination.Store{d.name: s}, fsid, scope, d.report)
 	if err != nil {
 		return nil, err
 	}

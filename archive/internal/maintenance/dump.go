@@ -159,6 +159,7 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 		ID: m.env.NewID(), Fsid: container.Sum(m.env.Volume.Fsid()), Seq: seq, Start: m.env.Now(),
 		Policy: m.dir.Policy().Text, Live: make(map[string]map[string]int64), Covered: make(map[string][]string),
 	}}
+	s.Archive = m.dir.ID
 	if s.Projects, err = quota.Save(m.env.Projects); err != nil {
 		return nil, env.Wrap(err, "read the limits of projects")
 	}

@@ -76,7 +76,8 @@ func (from *Sources) Policy(e *env.Env, dump *catalog.Summary) (string, error) {
 			name, form.Compress, form.Encrypt)
 		copies = append(copies, fmt.Sprintf(`{ to = %q, age = "4m" }`, name))
 	}
-	fmt.Fprintf(&text, "maintenance.keep_deleted = \"forever\"\n\n[[rule]]\ncopies = [%s]\n", strings.Join(copies, ", "))
+	fmt.Fprintf(&text, "maintenance.keep_deleted = \"forever\"\n\n[[rule]]\ncopies = [%s]\n",
+		strings.Join(copies, ", "))
 	return policy.WithAddresses(text.String(), from.Addresses)
 }
 
@@ -107,7 +108,7 @@ func RepairMarkers(ctx context.Context, e *env.Env, set *destination.Set, id str
 	for i, m := range markers {
 		m.Archive = cmp.Or(m.Archive, id)
 		if err := stores[i].ReplaceMarker(ctx, m); err != nil {
-			return fmt.Errorf("the marker of a destination is lost, and cannot be replaced: allow writes there: %w", err)
+			return fmt.Errorf("the marker of a destination is lost: allow writes there, for a new one: %w", err)
 		}
 		e.Log.Warn("the marker of a destination was missing or damaged, and is replaced: run 'scoutfs archive verify'",
 			"destination", m.Destination)
