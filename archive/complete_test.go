@@ -64,6 +64,23 @@ func TestBackupCompletesDestinations(t *testing.T) {
 	}
 }
 
+func TestBackupReplacesCopiesLostMeanwhile(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.store1.Rot(w.archiveAlone("f", 100))
+		p := w.Process()
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "store.Put" && c.Store == store1 && strings.HasPrefix(c.Name, destination.GuidesPrefix) {
+				w.try(task("verify"))
+			}
+			return do()
+		})
+		if r, err := runIn(p, runNow); failureOf(r, err) != nil || r.Bytes != 100 {
+			t.Errorf("the backup gives %+v, %v", r, err)
+		}
+		w.expectState(Releasable, "f")
+	})
+}
+
 func TestAgentDumpsNewPolicy(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.run(runNow)

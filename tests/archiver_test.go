@@ -126,7 +126,7 @@ func TestArchiverRoundTrip(t *testing.T) {
 
 func TestArchiverRestore(t *testing.T) {
 	for name, dump := range map[string]string{
-		"objects": "", "dump": "echo gone > t/gone; A run --once .; rm t/gone; A dump .",
+		"objects": "rm ../two/meta/{dumps,guides}/*", "dump": "echo gone > t/gone; A run --once .; rm t/gone; A dump .",
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -5,6 +5,7 @@ package maintenance
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
@@ -13,8 +14,10 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
+	"scoutfs/format"
 	"scoutfs/internal/client/quota"
 )
 
@@ -165,12 +168,27 @@ func (m *Tasks) Complete(ctx context.Context, r *env.Report) error {
 			names = append(names, name)
 		}
 	})
-	if names == nil {
-		return nil
+	if names != nil {
+		var dumped env.Report
+		dumped, err = m.dumpFor(ctx, names)
+		m.env.Add(r, env.Report{Failed: dumped.Failed, Error: dumped.Error})
 	}
-	dumped, err := m.dumpFor(ctx, names)
-	m.env.Add(r, env.Report{Failed: dumped.Failed, Error: dumped.Error})
-	return err
+	if err != nil || r.Failed > 0 {
+		return err
+	}
+	return m.replaceDamaged(ctx, r)
+}
+
+// replaceDamaged repeats the backup if a task of any member has found bad copies since that began.
+func (m *Tasks) replaceDamaged(ctx context.Context, r *env.Report) error {
+	if err := m.env.Volume.Commit(); err != nil { // a search finds only what is committed
+		return err
+	}
+	err := m.env.Volume.Search(inode.StateMark(inode.Damaged), func([]format.Ino) error { return fs.SkipAll })
+	if err != fs.SkipAll {
+		return err
+	}
+	return m.copier.Backup(ctx, true, r)
 }
 
 func (m *Tasks) isComplete(ctx context.Context, name string, projects []quota.Saved) (bool, error) {
