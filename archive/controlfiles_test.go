@@ -21,6 +21,7 @@ import (
 func emptyKeys(prefix string) func(*simtest.Store) {
 	return func(s *simtest.Store) {
 		for _, key := range s.Keys(prefix) {
+			s.Remove(key) // an object cannot change while it has a lock
 			s.SetBytes(key, nil)
 		}
 	}

@@ -88,6 +88,7 @@ func TestArchiverProgram(t *testing.T) {
 func TestReleaseRefusesProgram(t *testing.T) {
 	old := release02(t)
 	a := newTapeArchiver(newVolume(t).mount())
+	a.do(policyFor02)
 	a.do(`random 5000 a; A run --now .; random 5000 b; cp -a ../tape ../before
 		mnt=$PWD; mkdir ../exec:tape; cd ..
 		for command in 'run --once' repack init; do

@@ -107,6 +107,7 @@ func TestReleaseRefusesSealed(t *testing.T) {
 		sed -i "s|^\[storage\]|&\ncopy2 = { encrypt = true }|" $policy
 		sed -i "s|^copies = \[|&{ to = 'copy2' }, |" $policy
 		A init --save-key ../key .`)
+	a.do(policyFor02)
 	a.step("one file is released, one is releasable, and one is new", `
 		random 5000 a
 		random 5000 b

@@ -43,6 +43,7 @@ func TestArchiverSegments(t *testing.T) {
 func TestReleaseLeavesSegmentsAlone(t *testing.T) {
 	old := release02(t)
 	a := newArchiver(newVolume(t).mount())
+	a.do(policyFor02)
 	a.do(cutInto + `O() { ` + old + ` archive "$@"; }
 		cut_into 8K; random 30000 kept; random 30000 gone; cp kept gone ..; A run --now .; A release .
 		sed -i /^segment_size/d $policy; setting keep_deleted '"0"'; A run --now .

@@ -155,6 +155,9 @@ func TestFileLocksBesideRelease(t *testing.T) {
 	}
 }
 
+// policyFor02 removes the setting of a new policy that release 0.2 refuses.
+const policyFor02 = "sed -i /^copy_within/d $policy"
+
 // TestArchiverBesideRelease mixes our commands with the agents, commands and daemons of releases.
 func TestArchiverBesideRelease(t *testing.T) {
 	t.Run("last", func(t *testing.T) { archiveBeside(t, releaseProgram(t)) })
@@ -171,7 +174,7 @@ func archiveBeside(t *testing.T, old string) {
 	`
 	t.Run("agent", func(t *testing.T) {
 		a := newArchiver(newVolume(t).mount())
-		a.do(old + ` archive check . || sed -i /^copy_within/d $policy # release 0.2 refuses it`)
+		a.do(old + ` archive check . || ` + policyFor02)
 		a.do(prelude + "agent " + old + sampleTree + `
 			A run --now .; A release t; diff -r ../want t
 			echo later > t/later; soon all releasable t/later; A release t/later; A stage t/later; cp -a t/later ../want
