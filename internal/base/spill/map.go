@@ -21,6 +21,10 @@ type Map struct {
 	bytes  int
 	runs   []*run // the oldest first
 	scans  int    // that are reading the runs
+
+	// Keys are often asked for in order, so the next search starts where the last one has stopped.
+	lastRun *run
+	leaf    []record
 }
 
 // NewMap returns an empty map.
@@ -28,6 +32,8 @@ func (s *Space) NewMap() *Map { return &Map{space: s, recent: make(map[string]st
 
 // Clear removes all records. It must not be called during a scan.
 func (m *Map) Clear() {
+	m.space.lock()
+	defer m.space.unlock()
 	for _, r := range m.runs {
 		m.space.drop(r.file)
 	}
@@ -36,6 +42,8 @@ func (m *Map) Clear() {
 
 // Put sets the value of a key.
 func (m *Map) Put(key, value string) {
+	m.space.lock()
+	defer m.space.unlock()
 	if m.space.err != nil {
 		return
 	}
@@ -48,6 +56,7 @@ func (m *Map) Put(key, value string) {
 func (m *Map) flush() {
 	r := m.space.newRun(m.merge(nil, m.inOrder(), ""), 0)
 	clear(m.recent)
+	m.leaf = nil
 	m.sorted, m.bytes = nil, 0
 	for r != nil {
 		m.runs = append(m.runs, r)
@@ -76,6 +85,8 @@ func (m *Map) inOrder() []record {
 
 // Get returns the value of a key.
 func (m *Map) Get(key string) (value string, ok bool) {
+	m.space.lock()
+	defer m.space.unlock()
 	if m.space.err != nil {
 		return "", false
 	}
@@ -86,16 +97,34 @@ func (m *Map) Get(key string) (value string, ok bool) {
 		if key < r.first || key > r.last {
 			continue
 		}
-		c, err := r.seek(key)
-		m.space.Fail(err)
+		leaf, err := m.find(r, key)
+		m.space.fail(err)
 		if err != nil {
 			break
 		}
-		if len(c.leaf) > 0 && c.leaf[0].key == key {
-			return strings.Clone(c.leaf[0].value), true // it must not keep its page in memory
+		if len(leaf) > 0 && leaf[0].key == key {
+			return strings.Clone(leaf[0].value), true // it must not keep its page in memory
 		}
 	}
 	return "", false
+}
+
+// find returns the rest of a leaf of a run, from a key on.
+func (m *Map) find(r *run, key string) ([]record, error) {
+	switch n := len(m.leaf); {
+	case m.lastRun != r || n == 0 || key < m.leaf[0].key || key > m.leaf[n-1].key:
+		c, err := r.seek(key)
+		if err != nil {
+			return nil, err
+		}
+		m.lastRun = r
+		m.leaf = c.leaf
+	case n > 1 && m.leaf[1].key == key:
+		m.leaf = m.leaf[1:]
+	default:
+		m.leaf = seek(m.leaf, key)
+	}
+	return m.leaf, nil
 }
 
 // Has reports whether a key has a value.
@@ -108,9 +137,15 @@ func (m *Map) Has(key string) bool {
 // begins. The strings share the memory of their pages, so a caller must copy those that it keeps.
 func (m *Map) Scan(prefix string) iter.Seq2[string, string] {
 	return func(yield func(key, value string) bool) {
+		m.space.lock()
+		defer m.space.unlock()
 		m.scans++
 		defer func() { m.scans-- }()
-		m.merge(m.runs, m.inOrder(), prefix)(yield)
+		m.merge(m.runs, m.inOrder(), prefix)(func(key, value string) bool {
+			m.space.unlock()
+			defer m.space.lock()
+			return yield(key, value)
+		})
 	}
 }
 
@@ -122,7 +157,7 @@ func (m *Map) merge(runs []*run, recent []record, prefix string) iter.Seq2[strin
 				continue
 			}
 			c, err := r.seek(prefix)
-			m.space.Fail(err)
+			m.space.fail(err)
 			cursors = append(cursors, c)
 		}
 		for m.space.err == nil {
@@ -137,7 +172,7 @@ func (m *Map) merge(runs []*run, recent []record, prefix string) iter.Seq2[strin
 			}
 			for _, c := range cursors {
 				if len(c.leaf) > 0 && c.leaf[0].key == least.key {
-					m.space.Fail(c.next())
+					m.space.fail(c.next())
 				}
 			}
 		}

@@ -37,7 +37,8 @@ type Options struct {
 	Create func(dir string) (File, error)
 }
 
-// Space is the files and the cache of some maps. Only one goroutine at a time may use them.
+// Space is the files and the cache of some maps. Only one goroutine at a time may use them, unless
+// the space is from [NewShared].
 //
 // After a failure of a file, its maps find nothing and store nothing. So a caller must check
 // [Space.Err] before it acts on a result.
@@ -46,6 +47,8 @@ type Space struct {
 	cache   cache
 	files   map[File]bool
 	err     error
+	// turn is nil unless the space is shared. A mutex would stop fake time while Create waits.
+	turn chan struct{}
 }
 
 // New returns a space. It makes no file until a map needs one.
@@ -58,6 +61,25 @@ func New(o Options) *Space {
 	return s
 }
 
+// NewShared returns a space whose maps many goroutines may use at once.
+func NewShared(o Options) *Space {
+	s := New(o)
+	s.turn = make(chan struct{}, 1)
+	return s
+}
+
+func (s *Space) lock() {
+	if s.turn != nil {
+		s.turn <- struct{}{}
+	}
+}
+
+func (s *Space) unlock() {
+	if s.turn != nil {
+		<-s.turn
+	}
+}
+
 // create keeps the directory that it has chosen, so that an error can name it.
 func (s *Space) create(dir string) (_ File, err error) {
 	if s.options.Dir, err = TempDir(dir, s.options.Avoid); err != nil {
@@ -67,10 +89,20 @@ func (s *Space) create(dir string) (_ File, err error) {
 }
 
 // Err returns the first failure.
-func (s *Space) Err() error { return s.err }
+func (s *Space) Err() error {
+	s.lock()
+	defer s.unlock()
+	return s.err
+}
 
 // Fail makes all maps fail, unless err is nil.
 func (s *Space) Fail(err error) {
+	s.lock()
+	defer s.unlock()
+	s.fail(err)
+}
+
+func (s *Space) fail(err error) {
 	if s.err == nil && err != nil {
 		s.err = fmt.Errorf("cannot keep temporary files in %s: make room there, or set TMPDIR to another directory: %w",
 			cmp.Or(s.options.Dir, "$TMPDIR, /var/tmp or /tmp"), err)
@@ -137,7 +169,7 @@ type run struct {
 // newRun writes records. It returns nil after a failure.
 func (s *Space) newRun(records iter.Seq2[string, string], level int) *run {
 	f, err := s.options.Create(s.options.Dir)
-	s.Fail(err)
+	s.fail(err)
 	if err != nil {
 		return nil
 	}
@@ -153,8 +185,8 @@ func (s *Space) newRun(records iter.Seq2[string, string], level int) *run {
 		}
 	}
 	root, err := w.Close()
-	s.Fail(err)
-	s.Fail(out.Flush())
+	s.fail(err)
+	s.fail(out.Flush())
 	if s.err != nil {
 		return nil
 	}
