@@ -32,9 +32,9 @@ import (
 // inflateDump gives the last dump of the first store n more inodes, and writes its guide again.
 // Each directory has perDir-1 FIFOs.
 func (w *world) inflateDump(n, perDir int) {
-	var sum catalog.Summary
+	var sum wholeSummary
 	var entries []*container.Entry
-	rewriteDump(w.t.(*testing.T), w.store1, func(d *storedDump) { sum, entries = d.Summary, d.entries })
+	rewriteDump(w.t.(*testing.T), w.store1, func(d *storedDump) { sum, entries = d.wholeSummary, d.entries })
 	var packed bytes.Buffer
 	frames, _ := catalog.NewFrameWriter(&packed)
 	lines := json.NewEncoder(frames)
@@ -60,7 +60,7 @@ func (w *world) inflateDump(n, perDir int) {
 	w.run(func(ctx context.Context, a *Archive) (Report, error) {
 		s, err := a.destinations.Store(ctx, "copy1")
 		if err == nil {
-			err = catalog.WriteGuide(ctx, a.env, "copy1", s, &sum)
+			err = catalog.WriteGuide(ctx, a.env, "copy1", s, &sum.Summary)
 		}
 		return Report{}, err
 	})

@@ -106,7 +106,7 @@ func restoreVolume(
 		}
 		return m.tasks.TakeOver(ctx, from.Stores)
 	})
-	r.Time, r.Objects = e.Now(), int64(len(c.Objects))
+	r.Time, r.Objects = e.Now(), c.CountObjects()
 	return r, err
 }
 

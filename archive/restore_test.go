@@ -24,9 +24,16 @@ import (
 	"scoutfs/volume"
 )
 
+// wholeSummary is a summary as earlier releases read and write it.
+type wholeSummary struct {
+	catalog.Summary
+	Live    map[string]map[string]int64 `json:"live"`
+	Covered map[string][]string         `json:"covered,omitempty"`
+}
+
 // storedDump is a dump that a test takes apart.
 type storedDump struct {
-	catalog.Summary
+	wholeSummary
 	entries []*container.Entry
 	extra   []string // further lines
 }
@@ -63,7 +70,7 @@ func rewriteDump(t *testing.T, s *simtest.Store, edit func(*storedDump)) {
 	keys := s.Keys(destination.DumpsPrefix)
 	key := strings.TrimSuffix(keys[len(keys)-1], catalog.EntriesSuffix)
 	d := new(storedDump)
-	if err := json.Unmarshal(s.Bytes(key+catalog.SummarySuffix), &d.Summary); err != nil {
+	if err := json.Unmarshal(s.Bytes(key+catalog.SummarySuffix), &d.wholeSummary); err != nil {
 		t.Fatal(err)
 	}
 	packed := bytes.NewReader(s.Bytes(key + catalog.EntriesSuffix))
@@ -83,7 +90,7 @@ func rewriteDump(t *testing.T, s *simtest.Store, edit func(*storedDump)) {
 		text = append(text, line+"\n"...)
 	}
 	d.Entries = int64(len(d.entries) + len(d.extra))
-	summary, _ := json.Marshal(&d.Summary)
+	summary, _ := json.Marshal(&d.wholeSummary)
 	s.SetBytes(key+catalog.SummarySuffix, summary)
 	s.SetBytes(key+catalog.EntriesSuffix, packDump(text))
 	s.Remove(destination.GuidesPrefix + d.ID)

@@ -22,7 +22,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/inode"
@@ -293,7 +292,7 @@ func TestTarAfterRepack(t *testing.T) {
 		}
 		expectUnpacked(t, w, nil)
 
-		var sum catalog.Summary
+		var sum wholeSummary
 		dumps := w.store1.Keys(destination.DumpsPrefix)
 		if err := json.Unmarshal(w.store1.Bytes(dumps[len(dumps)-2]), &sum); err != nil ||
 			sum.Live["copy1"][trees[0]] == 0 {

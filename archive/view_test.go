@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/format"
 	"scoutfs/internal/disk/view"
@@ -54,7 +55,7 @@ func (a *asked) among(h *host, names ...string) string {
 }
 
 // dumpIn writes a dump, and returns it with its entries, which lack the moments of their reading.
-func dumpIn(t *testing.T, p *simtest.Process, h *host) (sum *catalog.Summary, entries []container.Entry) {
+func dumpIn(t *testing.T, p *simtest.Process, h *host) (sum *wholeSummary, entries []container.Entry) {
 	t.Helper()
 	if _, err := runIn(p, task("dump")); err != nil {
 		t.Fatal(err)
@@ -68,8 +69,11 @@ func dumpIn(t *testing.T, p *simtest.Process, h *host) (sum *catalog.Summary, en
 		if err != nil {
 			return Report{}, err
 		}
-		sum = slices.MaxFunc(history.Volumes[a.env.Volume.Fsid()], catalog.OldestFirst)
-		return Report{}, catalog.ReadDump(ctx, store, sum, func(e *container.Entry) error {
+		last := slices.MaxFunc(history.Volumes[a.env.Volume.Fsid()], catalog.OldestFirst)
+		if err := store.GetJSON(ctx, destination.DumpsPrefix+last.ID+catalog.SummarySuffix, &sum); err != nil {
+			return Report{}, err
+		}
+		return Report{}, catalog.ReadDump(ctx, store, last, func(e *container.Entry) error {
 			if e.Seq < sum.Seq || e.Seen < sum.Start.UnixNano() {
 				return fmt.Errorf("inode %d is older than its dump", e.Ino)
 			}

@@ -5,6 +5,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -42,11 +43,9 @@ type Scope struct {
 func Load(
 	ctx context.Context, e *env.Env, stores map[string]destination.Store, fsid uint64, scope Scope, r *env.Report,
 ) (*Catalog, error) {
-	c := &Catalog{Source: NewSource(e, fsid, r)}
-	if o := e.Spill; scope.TempDir != "" {
-		o.Dir = scope.TempDir
-		c.Space = spill.New(o)
-	}
+	o := e.Spill
+	o.Dir = cmp.Or(scope.TempDir, o.Dir)
+	c := &Catalog{Source: newSource(e, spill.New(o), fsid, r)}
 	if err := env.First(c.load(ctx, stores, scope), ctx.Err(), c.Err()); err != nil {
 		c.Close()
 		return nil, err
@@ -122,9 +121,8 @@ func (c *Catalog) findBase(ctx context.Context) (present Inodes, _ error) {
 
 // neededOf is [Source.objectsOf] without the objects that say nothing about the time of the
 // catalog.
-func (c *Catalog) neededOf(first, last int) []destination.Place {
-	return slices.DeleteFunc(c.objectsOf(first, last),
-		func(at destination.Place) bool { return c.isNeedless(at, true) })
+func (c *Catalog) neededOf(first, last int) places {
+	return env.Filter(c.objectsOf(first, last), func(at destination.Place) bool { return !c.isNeedless(at, true) })
 }
 
 // addUnreadable takes the inodes that the dump could not read from older dumps and objects. It

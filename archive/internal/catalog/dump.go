@@ -18,6 +18,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/format"
 	"scoutfs/internal/host/procfs"
 )
@@ -177,4 +178,12 @@ func countValues(line []byte) (n int) {
 		}
 	}
 	return n
+}
+
+// unalias corrects the destinations of segmented copies in an entry of release 0.2.
+func unalias(e *container.Entry) *container.Entry {
+	for i := range e.Copies {
+		e.Copies[i].Destination = layout.Unalias(e.Copies[i].Destination)
+	}
+	return e
 }

@@ -139,7 +139,7 @@ func (s *Source) openGuide(ctx context.Context, name string, store destination.S
 	if g.Summary == nil || !g.Summary.IsValid() || destination.GuidesPrefix+g.Summary.ID != o.Key {
 		return nil, fmt.Errorf("it does not fit its dump: %w", container.ErrDamaged)
 	}
-	g.Summary.shorten()
+	g.Summary.isBrief = true
 	g.table = s.Space.OpenTable(g.Root, maxGuidePage, func(off, n int64) ([]byte, error) {
 		return store.Get(ctx, o.Key, off, n)
 	})
@@ -170,6 +170,10 @@ func (s *Source) openGuides(ctx context.Context, name string, store destination.
 		case err == nil && g.DumpSize != sizes[id+EntriesSuffix]: // the search reports that dump
 		case err == nil:
 			guides[id] = g
+			for _, object := range g.Objects {
+				s.guided.Put(placeKey(destination.Place{Destination: name, Object: object}), id)
+			}
+			g.Objects = nil
 		case ctx.Err() != nil, isStalled(err):
 			return nil, err
 		default:

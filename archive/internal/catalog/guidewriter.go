@@ -30,6 +30,9 @@ import (
 // up the next dump, whose guide goes on with the older objects.
 const maxObjectTime = time.Hour
 
+// maxGuided is how many objects a guide takes, since its header lists them.
+const maxGuided = 1 << 16
+
 // guideWriter collects the records of a guide.
 type guideWriter struct {
 	guideHeader
@@ -62,7 +65,7 @@ func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.
 		return err
 	}
 	brief := *sum
-	brief.Policy, brief.Live, brief.Covered = "", nil, nil
+	brief.Policy = ""
 	w := &guideWriter{
 		guideHeader: guideHeader{Format: guideFormat, Summary: &brief},
 		records:     s.Space.NewMap(), inodes: make(map[format.Ino]uint64),
@@ -70,17 +73,13 @@ func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.
 	if err := w.addDump(ctx, s, store); err != nil {
 		return err
 	}
-	isWanted := make(map[string]bool)
-	for _, at := range s.unguided(s.searched(true)) {
-		isWanted[at.Object] = !s.hasColdIndex(at)
-	}
 	start := time.Now()
-	for _, id := range slices.Backward(sum.Covered[name]) {
-		if !isWanted[id] || time.Since(start) > maxObjectTime {
-			continue
+	for _, id := range slices.Backward(s.newestUnguided(sum)) {
+		if time.Since(start) > maxObjectTime {
+			break
 		}
 		// A search reports an object that cannot be read.
-		err := w.addObject(ctx, store, s.Objects[destination.Place{Destination: name, Object: id}])
+		err := w.addObject(ctx, store, s.info(destination.Place{Destination: name, Object: id}))
 		if err := env.First(s.Err(), ctx.Err()); err != nil {
 			return err
 		}
@@ -93,6 +92,17 @@ func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.
 	}
 	out, end := store.Create(ctx, destination.GuidesPrefix+sum.ID, -1)
 	return end(env.First(w.writeTo(out), s.Err()))
+}
+
+// newestUnguided returns the IDs of the objects for the guide of a dump, in ascending order.
+func (s *Source) newestUnguided(sum *Summary) (ids []string) {
+	nr, _ := s.findDump(sum)
+	for at := range s.unguided(true) {
+		if s.generation(at) <= nr && !s.hasColdIndex(at) {
+			ids = append(ids[max(len(ids)+1-maxGuided, 0):], at.Object)
+		}
+	}
+	return ids
 }
 
 func isStalled(err error) bool { return errors.Is(err, destination.ErrStalled) }

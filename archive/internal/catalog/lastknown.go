@@ -51,7 +51,7 @@ func (s *Source) LastKnown(
 	for i, last := len(s.dumps)-1, uncovered; ctx.Err() == nil; i, last = i-1, i {
 		objects := s.objectsOf(i+1, last)
 		if i < 0 {
-			objects = s.withoutOldCold(objects)
+			objects = s.withoutOldCold(ctx, objects)
 		}
 		s.readIndexes(ctx, objects, func(e *container.Entry) {
 			if isWanted(e) {
@@ -79,7 +79,7 @@ func (s *Source) LastKnown(
 	for _, ino := range slices.Sorted(maps.Keys(found)) {
 		list = append(list, found[ino])
 	}
-	return list, newest, ctx.Err()
+	return list, newest, env.First(ctx.Err(), s.Err())
 }
 
 // entriesIn returns the entries of a dump that keep accepts, from the first store that has it

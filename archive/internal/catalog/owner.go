@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/base/spill"
 	"scoutfs/internal/base/text"
 )
 
@@ -155,13 +156,18 @@ func (l *lineage) follows(ctx context.Context, other *lineage) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	list, err := other.store.List(ctx, destination.ObjectsPrefix)
+	space := spill.New(spill.Options{}).OrMemory()
+	defer space.Close()
+	list, err := other.store.Objects(ctx, space)
+	if err != nil {
+		return false, err
+	}
 	for _, sum := range h.Volumes[uint64(l.last.Fsid)] {
-		for _, o := range list {
-			if sum.Live[other.name][destination.ObjectID(o.Key)] > 0 {
-				return true, nil
-			}
+		knows := false
+		err := sum.EachLive(ctx, l.store, other.name, func(id string) { knows = knows || list.Has(id) })
+		if knows || err != nil {
+			return knows, err
 		}
 	}
-	return false, err
+	return false, space.Err()
 }

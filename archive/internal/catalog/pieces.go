@@ -187,7 +187,7 @@ func (s *Source) get(ctx context.Context, g *guide, p piece) ([]byte, error) {
 	if p.object == "" {
 		return g.store.Get(ctx, destination.DumpsPrefix+g.Summary.ID+EntriesSuffix, p.offset, p.size)
 	}
-	o := s.Objects[destination.Place{Destination: g.destination, Object: p.object}]
+	o := s.info(destination.Place{Destination: g.destination, Object: p.object})
 	if b, err := g.store.GetWarm(ctx, o, p.offset, p.size); isStalled(err) || err == nil && xxhash.Sum64(b) == p.sum {
 		return b, err
 	}

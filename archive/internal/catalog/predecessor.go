@@ -123,7 +123,7 @@ func (s *Predecessors) read(ctx context.Context, i, last int) bool {
 	c := s.catalog
 	list := c.neededOf(i+1, last)
 	if i < 0 {
-		list = c.withoutOldCold(list)
+		list = c.withoutOldCold(ctx, list)
 	}
 	c.readIndexes(ctx, list, func(e *container.Entry) {
 		if s.isCandidate(e) {

@@ -40,10 +40,9 @@ func (s *Source) Begin(ctx context.Context) error {
 			s.dumps = s.dumps[1:]
 			continue
 		}
-		s.oldest = nil
 		switch sum, err := s.readSummary(ctx, d.from[0], d.ID); {
 		case err == nil:
-			d.Summary, sum.isBrief = sum, false
+			d.Summary = sum
 		case env.Is(err, container.ErrDamaged, unix.ENOENT), len(d.from) > 1 && ctx.Err() == nil:
 			d.from = d.from[1:]
 			s.noteDamage(d.ID, err)
@@ -51,7 +50,6 @@ func (s *Source) Begin(ctx context.Context) error {
 			return err
 		}
 	}
-	s.findGenerations()
 	return nil
 }
 
@@ -87,7 +85,6 @@ func (s *Source) endAt(t time.Time) error {
 		s.dumps = s.dumps[:len(s.dumps)-1]
 	}
 	s.until = t
-	s.findGenerations()
 	return nil
 }
 
@@ -128,12 +125,12 @@ func (s *Source) isNeedless(at destination.Place, wantsCopies bool) bool {
 
 // isSearched reports whether the entries of an object count in a search.
 func (s *Source) isSearched(at destination.Place, wantsCopies bool) bool {
-	if _, exists := s.Objects[at]; !exists || s.failed[at] || copier.HasEmptyIndex(at.Object) {
+	if !s.exists(at) || s.failed.Has(placeKey(at)) || copier.HasEmptyIndex(at.Object) {
 		return false
 	}
 	// A complete dump has all files that existed at its time. So a search that starts there can
 	// skip the objects that this dump covers. A damaged or partial dump proves nothing.
-	if s.startsAtOldestDump() && s.oldestDumpIsComplete() && s.isCoveredByOldestDump(at) {
+	if s.startsAtOldestDump() && s.oldestDumpIsComplete() && s.generation(at) == 0 {
 		return false
 	}
 	return !s.isNeedless(at, wantsCopies)
@@ -148,29 +145,13 @@ func (s *Source) startsAtOldestDump() bool {
 // oldestDumpIsComplete is false after damage to any dump, since that may have been the oldest.
 func (s *Source) oldestDumpIsComplete() bool { return !s.dumps[0].isPartial() && !s.hasDamage }
 
-func (s *Source) isCoveredByOldestDump(at destination.Place) bool {
-	generation, isCovered := s.generations[at]
-	return isCovered && generation == 0
-}
-
-func (s *Source) searched(wantsCopies bool) (list []destination.Place) {
-	for at := range s.Objects {
-		if s.isSearched(at, wantsCopies) {
-			list = append(list, at)
-		}
-	}
-	return list
-}
-
-// unguided leaves out the objects that a guide knows.
-func (s *Source) unguided(list []destination.Place) []destination.Place {
-	isKnown := make(map[destination.Place]bool)
-	for _, g := range s.guides {
-		for _, id := range g.Objects {
-			isKnown[destination.Place{Destination: g.destination, Object: id}] = true
-		}
-	}
-	return slices.DeleteFunc(list, func(at destination.Place) bool { return isKnown[at] })
+// unguided returns the objects that count in a search, and that no guide knows.
+func (s *Source) unguided(wantsCopies bool) places {
+	return env.Filter(s.allObjects, func(at destination.Place) bool {
+		id, _ := s.guided.Get(placeKey(at))
+		knows := func(g *guide) bool { return g.destination == at.Destination && g.Summary.ID == id }
+		return !slices.ContainsFunc(s.guides, knows) && s.isSearched(at, wantsCopies)
+	})
 }
 
 // guideOf returns the guide that is used for the frames of a dump, or nil.
@@ -228,7 +209,7 @@ func (s *Source) readUnguided(
 			s.env.Fail(s.report, "cannot read a dump: files that only it has are left out", d.ID, container.ErrDamaged)
 		}
 	}
-	s.readIndexes(ctx, s.withoutOldCold(s.unguided(s.searched(wantsCopies))), func(e *container.Entry) {
+	s.readIndexes(ctx, s.withoutOldCold(ctx, s.unguided(wantsCopies)), func(e *container.Entry) {
 		if keep(e) {
 			fn(e)
 		}

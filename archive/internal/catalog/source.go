@@ -7,18 +7,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/objects"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 )
@@ -29,36 +25,30 @@ import (
 // the number of the first dump that covers it, so its entries lie between that dump and the one
 // before. No time of day has a part in this.
 type Source struct {
-	Objects map[destination.Place]objects.Info
-	Space   *spill.Space // for all that grows with the number of inodes
+	Space *spill.Space // for all that grows with the number of inodes or objects
 
 	env    *env.Env
 	report *env.Report
 	fsid   uint64
 	stores map[string]destination.Store
 
-	dumps       []*dump
-	hasDamage   bool                           // some dump cannot be read
-	hasForeign  bool                           // some object is of another volume
-	coveredBy   map[destination.Place]*Summary // the first dump that says so
-	oldest      *Summary                       // of those that were read whole
-	generations map[destination.Place]int
-	failed      map[destination.Place]bool  // objects whose index was reported as unreadable
-	hasWarm     map[destination.Place]bool  // cold objects whose index can be read
-	segments    map[destination.Place]int64 // how many each head has
-	mtimes      mtimeCache
+	dumps      []*dump
+	hasDamage  bool                  // some dump cannot be read
+	hasForeign bool                  // some object is of another volume
+	listed     map[string]*inventory // by destination
+	failed     *spill.Map            // by place: objects whose index was reported as unreadable
+	coverage
+	mtimes mtimeCache
 
 	until time.Time // the end of the source, or zero
 	isCut bool      // a search does not need the dumps before the first one
 
 	guides       []*guide
+	guided       *spill.Map // by place: the ID of the dump whose guide knows the object
 	hasLostGuide bool
 	pieces       pieceCache
 	decoder      frameDecoder
 }
-
-// uncovered is the generation of the objects that no dump covers.
-const uncovered = math.MaxInt
 
 // dump is a dump and the stores in which it has not turned out to be unreadable.
 type dump struct {
@@ -73,10 +63,14 @@ func (d *dump) mayLack(ino format.Ino) bool { return d.MayLack(ino) || d.skipped
 // NewSource returns a source without destinations. It counts in r what it cannot read. The
 // caller must close it.
 func NewSource(e *env.Env, fsid uint64, r *env.Report) *Source {
+	return newSource(e, spill.New(e.Spill), fsid, r)
+}
+
+func newSource(e *env.Env, space *spill.Space, fsid uint64, r *env.Report) *Source {
 	return &Source{
-		Space: spill.New(e.Spill), env: e, report: r, fsid: fsid, stores: make(map[string]destination.Store),
-		Objects: make(map[destination.Place]objects.Info), failed: make(map[destination.Place]bool),
-		coveredBy: make(map[destination.Place]*Summary), hasWarm: make(map[destination.Place]bool),
+		Space: space, env: e, report: r, fsid: fsid, stores: make(map[string]destination.Store),
+		listed: make(map[string]*inventory), failed: space.NewMap(), guided: space.NewMap(),
+		coverage: newCoverage(space),
 	}
 }
 
@@ -113,29 +107,12 @@ func (s *Source) add(ctx context.Context, name string, store destination.Store, 
 	if err != nil {
 		return err
 	}
-	list, err := store.List(ctx, destination.ObjectsPrefix)
+	listed, err := s.list(ctx, store)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(list, func(o objects.Info) bool { return o.Cold }) {
-		indexes, err := store.List(ctx, destination.IndexesPrefix)
-		if err != nil {
-			return err
-		}
-		for _, o := range indexes {
-			id := strings.TrimPrefix(o.Key, destination.IndexesPrefix)
-			s.hasWarm[destination.Place{Destination: name, Object: id}] = !o.Cold
-		}
-	}
-	if err := s.countSegments(ctx, name, store, list); err != nil {
-		return err
-	}
 	s.stores[name] = store
-	for _, o := range list {
-		if id := destination.ObjectID(o.Key); destination.ObjectKey(id) == o.Key {
-			s.Objects[destination.Place{Destination: name, Object: id}] = o
-		}
-	}
+	s.listed[name] = listed
 	for id, err := range h.Damaged {
 		s.noteDamage(id, err)
 	}
@@ -151,40 +128,7 @@ func (s *Source) add(ctx context.Context, name string, store destination.Store, 
 		}
 		s.dumps[i].from = append(s.dumps[i].from, store)
 	}
-	s.findGenerations()
 	return nil
-}
-
-// readSummary keeps one list of objects instead of those of each dump. Only the oldest dump and
-// those of release 0.2 keep Live.
-func (s *Source) readSummary(ctx context.Context, store destination.Store, id string) (*Summary, error) {
-	sum, err := ReadSummary(ctx, store, id)
-	if err != nil {
-		return nil, err
-	}
-	if uint64(sum.Fsid) != s.fsid {
-		sum.shorten()
-	}
-	if sum.isBrief || sum.Covered == nil {
-		return sum, nil
-	}
-	for name, ids := range sum.Covered {
-		for _, id := range ids {
-			at := destination.Place{Destination: name, Object: id}
-			if old := s.coveredBy[at]; old == nil || OldestFirst(sum, old) < 0 {
-				s.coveredBy[at] = sum
-			}
-		}
-	}
-	newer := sum
-	clear(sum.Covered)
-	if s.oldest == nil || OldestFirst(sum, s.oldest) < 0 {
-		s.oldest, newer = sum, s.oldest
-	}
-	if newer != nil {
-		newer.shorten()
-	}
-	return sum, nil
 }
 
 func (s *Source) noteDamage(id string, err error) {
@@ -193,84 +137,35 @@ func (s *Source) noteDamage(id string, err error) {
 		"and run 'scoutfs archive dump'", "dump", id, "err", err)
 }
 
-func (s *Source) findGenerations() {
-	s.generations = make(map[destination.Place]int)
-	for i, d := range slices.Backward(s.dumps) {
-		if d.Covered != nil || d.isBrief || i == 0 || s.dumps[i-1].Seq == d.Seq {
-			continue
-		}
-		// A dump of release 0.2 may refer to an object whose copies were being recorded
-		// while it ran. That is over if the dump before has found the same copies.
-		for name, live := range d.Live {
-			for id, bytes := range live {
-				if s.dumps[i-1].Live[name][id] == bytes {
-					s.generations[destination.Place{Destination: name, Object: id}] = i
-				}
-			}
-		}
-	}
-	for at, sum := range s.coveredBy {
-		i, _ := s.findDump(sum)
-		if g, ok := s.generations[at]; i < len(s.dumps) && (!ok || i < g) {
-			s.generations[at] = i
-		}
-	}
-}
-
 // findDump returns the number of a dump, or that of the next one.
 func (s *Source) findDump(sum *Summary) (int, bool) {
 	return slices.BinarySearchFunc(s.dumps, sum, func(d *dump, sum *Summary) int { return OldestFirst(d.Summary, sum) })
 }
 
-// objectsOf returns the objects of the generations from first to last. It leaves out tree objects,
-// whose indexes are empty.
-func (s *Source) objectsOf(first, last int) (list []destination.Place) {
-	for at := range s.Objects {
-		if s.isOf(at, first, last) {
-			list = append(list, at)
-		}
-	}
-	return list
-}
-
-func (s *Source) isOf(at destination.Place, first, last int) bool {
-	g, ok := s.generations[at]
-	if !ok {
-		g = uncovered
-	}
-	return first <= g && g <= last && !copier.HasEmptyIndex(at.Object)
-}
-
-// hasColdIndex reports whether the store must fetch an object before its index can be read.
-func (s *Source) hasColdIndex(at destination.Place) bool { return s.Objects[at].Cold && !s.hasWarm[at] }
-
-// withoutOldCold leaves out the objects with cold indexes that the oldest dump refers to. They may
-// be all of a large archive, and each would be fetched whole on the chance that it also has a
-// deleted file.
-func (s *Source) withoutOldCold(list []destination.Place) []destination.Place {
-	n := len(list)
-	list = slices.DeleteFunc(list, func(at destination.Place) bool {
-		return len(s.dumps) > 0 && s.hasColdIndex(at) && s.dumps[0].Live[at.Destination][at.Object] > 0
-	})
-	if n > len(list) {
-		s.env.Rare.Warn("cold", "cold objects are not searched for files that were deleted before the oldest dump: "+
-			"if a file is missing, move them to another storage class and repeat the command", "objects", n-len(list))
-	}
-	return list
-}
+// indexBatch is how many objects are taken from a listing at a time.
+const indexBatch = 1024
 
 // readIndexes calls fn for the entries of objects, one call at a time.
-func (s *Source) readIndexes(ctx context.Context, list []destination.Place, fn func(*container.Entry)) {
-	lock := env.NewLock(1)
-	list = slices.DeleteFunc(list, func(at destination.Place) bool { return s.failed[at] })
-	env.Parallel(list, func(_ int, at destination.Place) {
-		release := lock.Acquire()
-		isStopped := ctx.Err() != nil || s.Err() != nil
-		release()
-		if isStopped {
+func (s *Source) readIndexes(ctx context.Context, list places, fn func(*container.Entry)) {
+	for batch := range env.Batches(list, indexBatch) {
+		if ctx.Err() != nil {
 			return
 		}
-		err := s.stores[at.Destination].ReadIndex(ctx, s.Objects[at], func(fsid uint64, e *container.Entry) error {
+		s.readIndexBatch(ctx, batch, fn)
+	}
+}
+
+func (s *Source) readIndexBatch(ctx context.Context, list []destination.Place, fn func(*container.Entry)) {
+	lock := env.NewLock(1)
+	env.Parallel(list, func(_ int, at destination.Place) {
+		release := lock.Acquire()
+		o := s.info(at)
+		isSkipped := s.failed.Has(placeKey(at)) || ctx.Err() != nil || s.Err() != nil
+		release()
+		if isSkipped {
+			return
+		}
+		err := s.stores[at.Destination].ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
 			defer lock.Acquire()()
 			if fsid == s.fsid {
 				fn(withMtimes(unalias(e)))
@@ -289,9 +184,9 @@ func (s *Source) readIndexes(ctx context.Context, list []destination.Place, fn f
 // failObject reports an object whose index cannot be read, unless a repack has deleted it.
 func (s *Source) failObject(at destination.Place, err error) {
 	if !errors.Is(err, unix.ENOENT) {
-		s.failed[at] = true
+		s.failed.Put(placeKey(at), "")
 		s.env.Fail(s.report, "cannot read the index of an object: files that only it has are left out",
-			at.Destination+": "+s.Objects[at].Key, err)
+			at.Destination+": "+destination.ObjectKey(at.Object), err)
 	}
 }
 

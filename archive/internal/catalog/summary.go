@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -19,7 +18,8 @@ import (
 	"scoutfs/internal/client/quota"
 )
 
-// Summary describes a dump. Release 0.2 neither writes nor reads the fields after Live.
+// Summary describes a dump. Its object also has [Lists], which are too long for memory. Release 0.2
+// neither writes nor reads the fields after Policy.
 type Summary struct {
 	ID      string        `json:"id"`
 	Fsid    container.Sum `json:"fsid"`
@@ -32,19 +32,6 @@ type Summary struct {
 	// Uptime is of the writer's host at the end of the dump. It tells a repack the age of the dump
 	// even if the time of day has jumped. Release 0.2 does not write it.
 	Uptime env.Uptime `json:"uptime,omitzero"`
-
-	// Live has the bytes that entries refer to, by destination and object.
-	Live map[string]map[string]int64 `json:"live"`
-
-	// Covered has, by destination, the IDs of the objects whose indexes say nothing newer than the
-	// dump. The writer lists the objects, then leaves out those that have an intent, and only then
-	// reads Seq. A restore reads the indexes of all other objects. A destination that could not be
-	// listed has no key.
-	//
-	// If a file of the dump has no copy in a destination, a restore searches that destination for
-	// the file that had the name before. It goes back through the dumps, and through the objects
-	// that each covers first, until it finds such a file or a dump that does not have the name.
-	Covered map[string][]string `json:"covered,omitempty"`
 
 	// Unreadable has the numbers of all inodes that the dump may lack because they could not be
 	// read. A restore takes these from older dumps, back to one that could read them, and from the
@@ -65,10 +52,12 @@ type Summary struct {
 	// Archive is the name in the markers. Those releases do not write it either.
 	Archive string `json:"archive,omitempty"`
 
-	isBrief bool // it lacks Live and Covered
+	covers  []string // the destinations in [Lists.Covered]; nil for release 0.2
+	isBrief bool     // it is from a guide, so covers is unknown
 }
 
-func (s *Summary) shorten() { s.Live, s.Covered, s.isBrief = nil, nil, true }
+// Covers reports whether the dump says which objects of a destination it covers.
+func (s *Summary) Covers(name string) bool { return slices.Contains(s.covers, name) }
 
 // finished returns the end of a dump, or its start if the end is not known.
 func (s *Summary) finished() time.Time {
@@ -120,21 +109,6 @@ func (s *Summary) IsValid() bool {
 // so their IDs only make the order the same for all readers.
 func OldestFirst(x, y *Summary) int {
 	return cmp.Or(cmp.Compare(x.Seq, y.Seq), cmp.Compare(x.ID, y.ID))
-}
-
-// ReadSummary returns the summary of a dump. The error matches [container.ErrDamaged] if the
-// destination has answered with something else.
-func ReadSummary(ctx context.Context, s destination.Store, id string) (*Summary, error) {
-	sum, key := new(Summary), destination.DumpsPrefix+id+SummarySuffix
-	if err := s.GetJSON(ctx, key, sum); err != nil {
-		return nil, err
-	}
-	if !sum.IsValid() {
-		return nil, fmt.Errorf("%v: %s is not the summary of a dump: %w", s, key, container.ErrDamaged)
-	}
-	sum.unalias()
-	sum.ID = id // the entries are beside the summary, whatever that says
-	return sum, nil
 }
 
 // History is the dumps of one store.

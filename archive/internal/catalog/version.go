@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 )
 
@@ -26,11 +27,6 @@ func withMtimes(e *container.Entry) *container.Entry {
 		}
 	}
 	return e
-}
-
-func (s *Source) has(c *container.Copy) bool {
-	_, ok := s.Objects[destination.PlaceOf(c)]
-	return ok && !s.lacksSegments(c)
 }
 
 // bestCopy returns a copy of the newest version that the stores have, or nil.
@@ -55,7 +51,7 @@ func (s *Source) ChooseVersion(ctx context.Context, e *container.Entry) (isOlder
 	}
 	best := s.bestCopy(e)
 	if best == nil {
-		return false, ErrNotArchived
+		return false, env.First(s.Space.Err(), ErrNotArchived)
 	}
 	if isOlder = best.Version < e.Version; best.Version != e.Version {
 		e.Version, e.Size, e.Mtime = best.Version, best.Size, s.mtimeOf(ctx, e, best)
@@ -66,7 +62,7 @@ func (s *Source) ChooseVersion(ctx context.Context, e *container.Entry) (isOlder
 		return c.Version != e.Version || isListed && !s.has(&c) || inode.Dissents(e, &c)
 	})
 	withMtimes(e)
-	return isOlder, nil
+	return isOlder, s.Space.Err() // after that failure all objects seem to be gone
 }
 
 // mtimeCache has the mtimes of the files of some objects, by the offsets of their data.
@@ -92,7 +88,7 @@ func (s *Source) mtimeOf(ctx context.Context, e *container.Entry, c *container.C
 		// The object may be of an earlier volume, with other inode numbers, so offsets are the
 		// keys.
 		times := make(map[int64]container.Time)
-		err := s.stores[at.Destination].ReadIndex(ctx, s.Objects[at], func(_ uint64, e *container.Entry) error {
+		err := s.stores[at.Destination].ReadIndex(ctx, s.info(at), func(_ uint64, e *container.Entry) error {
 			if n := len(e.Copies) - 1; n >= 0 && destination.PlaceOf(&e.Copies[n]) == at {
 				times[e.Copies[n].Offset] = e.Mtime
 			}

@@ -20,6 +20,7 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // Three things keep a set of segments, one after the other and with overlaps: its draft, the intent
@@ -152,10 +153,10 @@ func (c *Copier) writtenSets(to, own string) (map[layout.Set]bool, error) {
 }
 
 // SweepSegments deletes the segments of a destination that belong neither to a head nor to a copy
-// that will be continued. needed has the objects that files and dumps refer to: a recall can do
+// that will be continued. needed names the objects that files and dumps refer to: a recall can do
 // without a head that was lost. mayDelete precedes the deletion of each set.
-func (c *Copier) SweepSegments(ctx context.Context, s destination.Store, to string, needed func() ([]string, error),
-	mayDelete func(context.Context) error, r *env.Report) error {
+func (c *Copier) SweepSegments(ctx context.Context, s destination.Store, to string,
+	needed func(keep func(id string)) error, mayDelete func(context.Context) error, r *env.Report) error {
 	drafts, err := c.listDrafts(to)
 	if err != nil {
 		return err
@@ -192,73 +193,75 @@ type sweep struct {
 	*Copier
 	store           destination.Store
 	to, prefix, own string
-	needed          func() ([]string, error) // may be nil
+	needed          func(keep func(id string)) error // may be nil
 	mayDelete       func(context.Context) error
 	report          *env.Report
 }
 
 func (w *sweep) run(ctx context.Context) error {
-	list, err := w.store.List(ctx, w.prefix)
-	if err != nil || len(list) == 0 {
-		return err
-	}
-	isUsed, err := w.usedSets(ctx)
-	if err != nil {
-		return err
-	}
-	list = slices.DeleteFunc(list, func(o objects.Info) bool {
-		set, _ := layout.ParseSegmentKey(o.Key)
-		return set == "" || isUsed[set]
+	space := spill.New(w.env.Spill).OrMemory()
+	defer space.Close()
+	sizes, used := space.NewMap(), space.NewMap()
+	isEmpty := true
+	err := w.store.Each(ctx, w.prefix, func(o objects.Info) {
+		sizes.Put(o.Key, spill.Key(uint64(o.Size)))
+		isEmpty = false
 	})
-	if len(list) == 0 {
-		return nil
+	if err != nil || isEmpty {
+		return err
 	}
-	// A power cut must not bring back a draft whose segments are going.
-	if _, err := w.worker.Barrier(); err != nil {
+	if err := w.findUsedSets(ctx, used); err != nil {
 		return err
 	}
 	var last layout.Set
-	for _, o := range list {
-		if set, _ := layout.ParseSegmentKey(o.Key); set != last {
+	for key, size := range sizes.Scan("") {
+		set, _ := layout.ParseSegmentKey(key)
+		if set == "" || used.Has(string(set)) || space.Err() != nil {
+			continue
+		}
+		if last == "" { // a power cut must not bring back a draft whose segments are going
+			if _, err := w.worker.Barrier(); err != nil {
+				return err
+			}
+		}
+		if set != last {
 			if err := w.mayDelete(ctx); err != nil {
 				return err
 			}
 			last = set
 		}
-		if err := w.store.Delete(ctx, o.Key); err == nil {
-			w.env.Add(w.report, env.Report{Objects: 1, Bytes: o.Size})
+		if err := w.store.Delete(ctx, key); err == nil {
+			w.env.Add(w.report, env.Report{Objects: 1, Bytes: int64(spill.Number(size, 0))})
 		} else if !env.Is(err, traits.ErrLocked) {
 			return err
 		}
 	}
-	return nil
+	return space.Err()
 }
 
-func (w *sweep) usedSets(ctx context.Context) (map[layout.Set]bool, error) {
+func (w *sweep) findUsedSets(ctx context.Context, used *spill.Map) error {
 	drafts, err := w.listDrafts(w.to)
 	if err != nil {
-		return nil, err
-	}
-	isUsed, err := w.writtenSets(w.to, w.own)
-	if err != nil {
-		return nil, err
+		return err
 	}
 	for _, d := range drafts {
-		isUsed[d.set] = true
+		used.Put(string(d.set), "")
 	}
-	list, err := w.store.List(ctx, destination.ObjectsPrefix)
+	written, err := w.writtenSets(w.to, w.own)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	for _, o := range list {
-		isUsed[layout.SetOf(destination.ObjectID(o.Key))] = true
+	for set := range written {
+		used.Put(string(set), "")
 	}
-	if w.needed == nil {
-		return isUsed, nil
+	keep := func(id string) {
+		if set := layout.SetOf(id); set != "" {
+			used.Put(string(set), "")
+		}
 	}
-	ids, err := w.needed()
-	for _, id := range ids {
-		isUsed[layout.SetOf(id)] = true
+	err = w.store.Each(ctx, destination.ObjectsPrefix, func(o objects.Info) { keep(destination.ObjectID(o.Key)) })
+	if err != nil || w.needed == nil {
+		return err
 	}
-	return isUsed, err
+	return w.needed(keep)
 }

@@ -55,8 +55,6 @@ const (
 	hastyStallTime = 10 * time.Second
 	// maxRecord bounds what is read of a marker or an owner, in bytes.
 	maxRecord = 4 << 20
-	// maxSummary does so for the summary of a dump, which lists objects.
-	maxSummary = 1 << 30
 )
 
 // ErrStalled says that a call to a store was given up.
@@ -134,16 +132,24 @@ func (s Store) String() string { return s.raw.String() }
 // List returns the objects whose keys start with prefix, sorted by key. Their sizes are right only
 // after [Store.Measure].
 func (s Store) List(ctx context.Context, prefix string) (list []objects.Info, _ error) {
+	if err := s.Each(ctx, prefix, func(o objects.Info) { list = append(list, o) }); err != nil {
+		return nil, err
+	}
+	return list, nil
+}
+
+// Each is [Store.List] for keys whose number grows with the archive.
+func (s Store) Each(ctx context.Context, prefix string, fn func(objects.Info)) error {
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	for info, err := range s.raw.List(dog.ctx, prefix) {
 		if err != nil {
-			return nil, dog.explain(s, err)
+			return dog.explain(s, err)
 		}
-		list = append(list, info)
+		fn(info)
 		dog.restart(0)
 	}
-	return list, nil
+	return nil
 }
 
 // Stat describes an object. The size may be [UnknownSize].
@@ -210,11 +216,7 @@ func (s Store) Get(ctx context.Context, key string, off, n int64) ([]byte, error
 
 // GetJSON decodes an object. The error matches [container.ErrDamaged] if that is not possible.
 func (s Store) GetJSON(ctx context.Context, key string, v any) error {
-	limit := int64(maxRecord)
-	if strings.HasPrefix(key, DumpsPrefix) {
-		limit = maxSummary
-	}
-	b, err := s.get(ctx, key, 0, limit, 0)
+	b, err := s.get(ctx, key, 0, maxRecord, 0)
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func (v *verifier) skipCold(ctx context.Context) error {
 		default:
 			v.unread++
 		}
-		v.seen[c.Copy.Object] = true
+		v.seen.Put(c.Copy.Object, "")
 		return true
 	})
 	return nil
@@ -75,31 +75,30 @@ func (v *verifier) skipCold(ctx context.Context) error {
 // deleteStrayIndexes deletes the warm indexes whose objects are gone. An index is stored before its
 // object, so the intents are listed between the two.
 func (p *repacker) deleteStrayIndexes(ctx context.Context) error {
-	indexes, err := p.store.List(ctx, destination.IndexesPrefix)
-	if err != nil || len(indexes) == 0 {
-		return err
-	}
-	isUsed, err := copier.Unrecorded(p.dir)
-	if err != nil {
-		return err
-	}
-	list, err := p.store.List(ctx, destination.ObjectsPrefix)
-	if err != nil {
-		return err
-	}
-	for _, o := range list {
-		isUsed[destination.Place{Destination: p.name, Object: destination.ObjectID(o.Key)}] = true
-	}
-	indexes = slices.DeleteFunc(indexes, func(o objects.Info) bool {
-		id := strings.TrimPrefix(o.Key, destination.IndexesPrefix)
-		return isUsed[destination.Place{Destination: p.name, Object: id}]
+	indexes := destination.NewListing(p.space) // under the keys of their objects
+	err := p.store.Each(ctx, destination.IndexesPrefix, func(o objects.Info) {
+		indexes.Add(objects.Info{Key: destination.ObjectKey(strings.TrimPrefix(o.Key, destination.IndexesPrefix))})
 	})
-	for batch := range slices.Chunk(indexes, deleteBatch) {
+	if err != nil || indexes.IsEmpty() {
+		return err
+	}
+	intents, err := copier.Unrecorded(p.dir)
+	if err != nil {
+		return err
+	}
+	list, err := p.store.Objects(ctx, p.space)
+	if err != nil {
+		return err
+	}
+	stray := env.Filter(indexes.IDs(), func(id string) bool {
+		return !list.Has(id) && !intents[destination.Place{Destination: p.name, Object: id}]
+	})
+	for batch := range env.Batches(stray, deleteBatch) {
 		if err := p.mayDelete(ctx); err != nil {
 			return err
 		}
-		for _, o := range batch {
-			if err := p.store.Delete(ctx, o.Key); env.Ignore(err, traits.ErrLocked) != nil {
+		for _, id := range batch {
+			if err := p.store.Delete(ctx, destination.IndexesPrefix+id); env.Ignore(err, traits.ErrLocked) != nil {
 				return err
 			}
 		}

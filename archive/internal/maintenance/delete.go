@@ -13,6 +13,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/objects"
 )
 
 // deleteBatch is how many objects share a commit of their tombstones.
@@ -37,23 +38,27 @@ func (p *repacker) delete(ctx context.Context, d *doomed) error {
 	if err := p.prepareTree(ctx, d); err != nil {
 		return err
 	}
-	for batch := range slices.Chunk(slices.Sorted(maps.Keys(d.objects)), deleteBatch) {
-		if err := p.deleteObjects(ctx, batch, d); err != nil {
+	for batch := range env.Batches(d.objects.All(), deleteBatch) {
+		if err := p.deleteObjects(ctx, batch); err != nil {
 			return err
 		}
 	}
-	return nil
+	return p.listsErr()
 }
 
-// mayDelete fails if another volume has taken the destination, or another process the repack.
+// listsErr fails after a failure of a temporary file, which makes all objects look unused.
+func (p *repacker) listsErr() error { return env.First(p.shared.Err(), p.space.Err()) }
+
+// mayDelete fails if another volume has taken the destination, or another process the repack, or
+// if a list may be incomplete.
 func (p *repacker) mayDelete(ctx context.Context) error {
 	if _, err := p.destinations.Own(ctx, p.name); err != nil {
 		return err
 	}
-	return p.isStill()
+	return env.First(p.listsErr(), p.isStill())
 }
 
-func (p *repacker) deleteObjects(ctx context.Context, ids []string, d *doomed) error {
+func (p *repacker) deleteObjects(ctx context.Context, list []objects.Info) error {
 	v := p.env.Volume
 	dir, err := p.dir.Sub(destination.TombstonesDir)
 	if err != nil {
@@ -65,7 +70,8 @@ func (p *repacker) deleteObjects(ctx context.Context, ids []string, d *doomed) e
 			_ = v.Remove(dir, p.name+"."+id) // otherwise when the object is gone
 		}
 	}()
-	for _, id := range ids {
+	for _, o := range list {
+		id := destination.ObjectID(o.Key)
 		if _, err := v.Mknod(dir, p.name+"."+id, unix.S_IFREG|0o600, 0); err == nil {
 			isOwn[id] = true
 		} else if err != unix.EEXIST {
@@ -78,11 +84,12 @@ func (p *repacker) deleteObjects(ctx context.Context, ids []string, d *doomed) e
 	if err := p.mayDelete(ctx); err != nil {
 		return err
 	}
-	for _, id := range ids {
+	for _, o := range list {
+		id := destination.ObjectID(o.Key)
 		if err := p.isStill(); err != nil {
 			return err
 		}
-		err := p.store.Delete(ctx, d.objects[id].Key)
+		err := p.store.Delete(ctx, o.Key)
 		if env.Is(err, traits.ErrLocked) { // a later repack deletes it
 			continue
 		}
@@ -92,7 +99,7 @@ func (p *repacker) deleteObjects(ctx context.Context, ids []string, d *doomed) e
 		}
 		isOwn[id] = true
 		p.noteDeleted(id)
-		p.env.Add(p.report, env.Report{Objects: 1, Bytes: d.objects[id].Size})
+		p.env.Add(p.report, env.Report{Objects: 1, Bytes: o.Size})
 	}
 	return nil
 }

@@ -190,7 +190,7 @@ func (d *driller) offer(c *catalog.Catalog, e *container.Entry) {
 	if present := inode.CopyAt(e, d.name); present != nil {
 		best = present
 		to = &d.readable
-		if c.Objects[destination.PlaceOf(best)].Cold {
+		if c.IsCold(destination.PlaceOf(best)) {
 			to = &d.cold
 		}
 	}

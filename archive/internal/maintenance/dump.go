@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"iter"
 	"maps"
 	"path"
 	"slices"
@@ -21,9 +22,9 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 	"scoutfs/internal/client/quota"
 )
 
@@ -39,14 +40,15 @@ type target struct {
 	name  string
 	store destination.Store
 	// covered are its objects whose copies the files had recorded before the dump began.
-	covered []objects.Info
+	covered destination.Listing
 	hasDump bool
+	shared  *spill.Space // has covered and the surveys, for all targets of a task
 }
 
 // list must precede a dump. The order is the proof: an object that is listed, and has no intent
 // afterwards, has all its records.
 func (m *Tasks) list(ctx context.Context, t *target) error {
-	list, err := t.store.List(ctx, destination.ObjectsPrefix)
+	list, err := t.store.Objects(ctx, t.shared)
 	if err != nil {
 		return err
 	}
@@ -59,16 +61,20 @@ func (m *Tasks) list(ctx context.Context, t *target) error {
 		return err
 	}
 	t.hasDump = len(dumps) > 0
-	t.covered = slices.DeleteFunc(list, func(o objects.Info) bool {
-		id := destination.ObjectID(o.Key)
-		return intents[destination.Place{Destination: t.name, Object: id}] || destination.ObjectKey(id) != o.Key
-	})
+	for at := range intents {
+		if at.Destination == t.name {
+			list.Remove(at.Object)
+		}
+	}
+	t.covered = list
 	return nil
 }
 
 // survey is what one walk has found, whether or not a destination has stored it as a dump.
 type survey struct {
 	*catalog.Summary
+	live    *usage
+	covered map[string]iter.Seq[string] // see [catalog.Lists]
 	// uncopied has, by destination, checksums of the last names of the files that lack a copy
 	// there.
 	uncopied map[string]map[uint64]bool
@@ -92,11 +98,7 @@ func isUncopied(f *inode.File, to string) bool {
 
 func (s *survey) add(f *inode.File, wanted []policy.Copy) {
 	for _, c := range f.Copies {
-		if s.Live[c.Destination] == nil {
-			s.Live[c.Destination] = make(map[string]int64)
-		}
-		live := s.Live[c.Destination]
-		live[c.Object] = env.SumOf(live[c.Object], liveBytes(&f.Entry, &c))
+		s.live.add(destination.PlaceOf(&c), use{liveBytes(&f.Entry, &c), neededSize(f, &c)})
 	}
 	for _, want := range wanted {
 		names := s.uncopied[want.To]
@@ -109,6 +111,15 @@ func (s *survey) add(f *inode.File, wanted []policy.Copy) {
 			}
 		}
 	}
+}
+
+// neededSize returns the size that the data of an object must have for a copy. It is 0 if the copy
+// has to be replaced anyway.
+func neededSize(f *inode.File, c *container.Copy) int64 {
+	if c.Damaged || c.Version != f.Version {
+		return 0
+	}
+	return env.SumOf(c.Offset, max(destination.StoredBytes(c), 1))
 }
 
 // liveBytes is about what a copy takes in its object.
@@ -157,21 +168,20 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 	}
 	s := &survey{uncopied: make(map[string]map[uint64]bool), Summary: &catalog.Summary{
 		ID: m.env.NewID(), Fsid: container.Sum(m.env.Volume.Fsid()), Seq: seq, Start: m.env.Now(),
-		Policy: m.dir.Policy().Text, Live: make(map[string]map[string]int64), Covered: make(map[string][]string),
+		Policy: m.dir.Policy().Text,
 	}}
 	s.Archive = m.dir.ID
 	if s.Projects, err = quota.Save(m.env.Projects); err != nil {
 		return nil, env.Wrap(err, "read the limits of projects")
 	}
+	s.live = newUsage(targets[0].shared)
+	s.covered = make(map[string]iter.Seq[string])
 	s.HasEarlier = !slices.ContainsFunc(targets, func(t *target) bool { return !t.hasDump })
 	for _, t := range targets {
-		ids := make([]string, len(t.covered))
-		for i, o := range t.covered {
-			ids[i] = destination.ObjectID(o.Key)
-		}
-		s.Covered[t.name], s.uncopied[t.name] = ids, make(map[uint64]bool)
+		s.covered[t.name] = t.covered.IDs()
+		s.uncopied[t.name] = make(map[uint64]bool)
 	}
-	if err := m.listTrees(s.Summary); err != nil {
+	if err := m.listTrees(s.live); err != nil {
 		return nil, err
 	}
 	return s, nil
@@ -237,6 +247,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 	if err == nil {
 		err = late.Save()
 	}
+	s.live.flush()
 	s.Uptime, s.End = m.env.Uptime(), m.env.Now()
 	err = env.First(err, z.Close())
 	s.sum = sum.Sum64()

@@ -5,7 +5,6 @@ package maintenance
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -107,22 +106,31 @@ func (p *repacker) findBase(ctx context.Context, h *history) (int, error) {
 // doomed is what a repack is about to delete from a destination.
 type doomed struct {
 	dumps   map[string]*catalog.Summary // by ID
-	objects map[string]objects.Info     // by ID
+	objects destination.Listing
 }
 
-// unused returns the objects that the survey covers, and that neither it nor one of the dumps
-// refers to.
-func (p *repacker) unused(dumps []*catalog.Summary) map[string]objects.Info {
-	list := make(map[string]objects.Info)
-	for _, o := range p.covered {
-		list[destination.ObjectID(o.Key)] = o
-	}
-	for _, d := range append(slices.Clip(dumps), p.now.Summary) {
-		for id := range d.Live[p.name] {
-			delete(list, id)
+// unused returns the objects that the survey covers and does not refer to.
+func (p *repacker) unused() destination.Listing {
+	list := destination.NewListing(p.space)
+	for o := range p.covered.All() {
+		if _, isUsed := p.now.live.bytesIn(p.name, destination.ObjectID(o.Key)); !isUsed {
+			list.Add(o)
 		}
 	}
 	return list
+}
+
+// spare takes the objects that some dumps refer to out of a listing.
+func (p *repacker) spare(ctx context.Context, list destination.Listing, dumps ...*catalog.Summary) error {
+	for _, d := range dumps {
+		if list.IsEmpty() {
+			break
+		}
+		if err := d.EachLive(ctx, p.store, p.name, list.Remove); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // expire deletes the dumps before the base, and the objects that the base covers and no later dump
@@ -140,29 +148,36 @@ func (p *repacker) expire(ctx context.Context) error {
 		return err
 	}
 	base, older := h.own[i], slices.Concat(h.foreign, h.own[:i])
-	d := &doomed{dumps: make(map[string]*catalog.Summary), objects: p.unused(h.own[i:])}
+	d := &doomed{dumps: make(map[string]*catalog.Summary), objects: p.unused()}
 	for _, dump := range older {
 		d.dumps[dump.ID] = dump
 	}
-	covers := p.coverage(ctx, h, base)
-	maps.DeleteFunc(d.objects, func(_ string, o objects.Info) bool { return !covers(o) })
+	if err := p.spare(ctx, d.objects, h.own[i:]...); err != nil {
+		return err
+	}
+	if d.objects, err = p.olderThan(ctx, h, base, d.objects); err != nil {
+		return err
+	}
 	if err := p.rescue(ctx, d, base, h.own[:i]); err != nil {
 		return err
 	}
 	return p.delete(ctx, d)
 }
 
-// coverage returns a function that reports whether an object is older than a dump.
-func (p *repacker) coverage(ctx context.Context, h *history, d *catalog.Summary) func(objects.Info) bool {
-	if ids, ok := d.Covered[p.name]; ok {
-		ids = slices.Sorted(slices.Values(ids))
-		return func(o objects.Info) bool {
-			_, found := slices.BinarySearch(ids, destination.ObjectID(o.Key))
-			return found
-		}
+// olderThan returns the objects of a listing that a dump covers.
+func (p *repacker) olderThan(
+	ctx context.Context, h *history, d *catalog.Summary, list destination.Listing,
+) (destination.Listing, error) {
+	if d.Covers(p.name) && !list.IsEmpty() {
+		older := destination.NewListing(p.space)
+		return older, d.EachCovered(ctx, p.store, p.name, func(id string) {
+			if o, ok := list.Get(id); ok {
+				older.Add(o)
+			}
+		})
 	}
 	// A dump of release 0.2 does not say, so both clocks and the index must agree.
-	return func(o objects.Info) bool {
+	return list.Where(func(o objects.Info) bool {
 		isOlder := destination.ObjectID(o.Key) < d.ID && !o.Modified.After(h.stored(d))
 		if !isOlder || o.Cold {
 			return isOlder
@@ -172,7 +187,7 @@ func (p *repacker) coverage(ctx context.Context, h *history, d *catalog.Summary)
 			return nil
 		})
 		return isOlder && env.Ignore(err, container.ErrDamaged) == nil
-	}
+	}), nil
 }
 
 // deleteLeftovers deletes the parts of dumps that were interrupted or are damaged.
@@ -181,7 +196,7 @@ func (p *repacker) deleteLeftovers(ctx context.Context, h *history) error {
 	for _, d := range slices.Concat(h.own, h.foreign) {
 		isKnown[d.ID] = true
 	}
-	d := &doomed{dumps: make(map[string]*catalog.Summary)}
+	d := &doomed{dumps: make(map[string]*catalog.Summary), objects: destination.NewListing(p.space)}
 	for key, o := range h.parts {
 		id, ok := strings.CutSuffix(strings.TrimPrefix(key, destination.DumpsPrefix), catalog.EntriesSuffix)
 		if !ok {

@@ -19,6 +19,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/traits"
+	"scoutfs/internal/base/spill"
 )
 
 // Destinations share one walk of the volume, since that is most of the cost of a dump. One that
@@ -66,12 +67,14 @@ func (f *feed) end(err error) {
 func (m *Tasks) dumpEach(
 	ctx context.Context, names []string, open opener, r *env.Report, done func(*target, outcome),
 ) (env.Report, error) {
+	shared := spill.NewShared(m.env.Spill).OrMemory()
+	defer shared.Close()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	ready, started := make(chan *feed), make(chan struct{})
 	for _, name := range names {
 		wg.Go(func() {
-			t, err := &target{name: name}, error(nil)
+			t, err := &target{name: name, shared: shared}, error(nil)
 			if t.store, err = open(ctx, name); err == nil {
 				err = m.list(ctx, t)
 			}
@@ -205,7 +208,7 @@ func (m *Tasks) receive(ctx context.Context, f *feed) outcome {
 	}
 	// A repack deletes older dumps, and objects with names, on the strength of this one.
 	if err = readBack(ctx, f.store, s); err == nil {
-		err = f.store.PutJSON(ctx, key+catalog.SummarySuffix, s.Summary)
+		err = f.putSummary(ctx, s)
 	}
 	if err == nil {
 		_, err = catalog.ReadSummary(ctx, f.store, s.ID)
@@ -218,6 +221,13 @@ func (m *Tasks) receive(ctx context.Context, f *feed) outcome {
 		m.writeGuide(ctx, f.target, s.Summary)
 	}
 	return outcome{s, err}
+}
+
+// putSummary stores no summary whose lists may be short, since a repack deletes what they lack.
+func (t *target) putSummary(ctx context.Context, s *survey) error {
+	w, end := t.store.Create(ctx, destination.DumpsPrefix+s.ID+catalog.SummarySuffix, -1)
+	err := catalog.EncodeSummary(w, s.Summary, catalog.Lists{Live: s.live.lists(), Covered: s.covered})
+	return end(env.First(t.shared.Err(), err))
 }
 
 // writeGuide only logs a failure, since a dump is whole without its guide.

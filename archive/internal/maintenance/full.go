@@ -5,13 +5,13 @@ package maintenance
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/objects"
@@ -46,32 +46,34 @@ func (p *repacker) makeRoom(ctx context.Context, full error) error {
 		return err
 	}
 	d := &doomed{}
-	if d.objects, err = p.idleObjects(h); err != nil {
+	if d.objects, err = p.idleObjects(ctx, h); err != nil {
 		return err
 	}
 	if err := p.rescue(ctx, d, p.now.Summary, h.own); err != nil {
 		return err
 	}
-	isCovered := func(objects.Info) bool { return false }
+	covered := destination.NewListing(p.space)
 	for _, dump := range slices.Backward(h.own) {
 		if dump.Missing == 0 && checkDump(ctx, p.store, dump) == nil {
-			isCovered = p.coverage(ctx, h, dump)
+			if covered, err = p.olderThan(ctx, h, dump, d.objects); err != nil {
+				return err
+			}
 			break
 		}
 	}
-	byLoss := make(map[loss]map[string]objects.Info)
-	for id, o := range d.objects {
+	var byLoss [losesFiles + 1]destination.Listing
+	for l := range byLoss {
+		byLoss[l] = destination.NewListing(p.space)
+	}
+	for o := range d.objects.All() {
 		l := losesNothing
-		if !isCovered(o) {
+		if !covered.Has(destination.ObjectID(o.Key)) {
 			l = p.lossOf(ctx, o)
 		}
-		if byLoss[l] == nil {
-			byLoss[l] = make(map[string]objects.Info)
-		}
-		byLoss[l][id] = o
+		byLoss[l].Add(o)
 	}
 	for _, l := range []loss{losesNothing, losesDirectories} {
-		if len(byLoss[l]) == 0 {
+		if byLoss[l].IsEmpty() {
 			continue
 		}
 		if err := p.delete(ctx, &doomed{objects: byLoss[l]}); err != nil {
@@ -95,38 +97,50 @@ func (p *repacker) makeRoom(ctx context.Context, full error) error {
 }
 
 // idleObjects returns the objects that no file has used for keep_deleted, and notes the others.
-func (p *repacker) idleObjects(h *history) (map[string]objects.Info, error) {
-	unused := p.unused(nil)
+func (p *repacker) idleObjects(ctx context.Context, h *history) (destination.Listing, error) {
+	unused := p.unused()
 	if p.keepDeleted() == 0 {
 		return unused, nil
 	}
+	idle := destination.NewListing(p.space)
 	var old idleNote
 	name := "idle." + p.name
 	if err := p.dir.Note(name, &old); err != nil {
-		return nil, err
+		return idle, err
 	}
 	for _, d := range h.own {
 		if d.Seq > old.Seq { // an undelete may have used an object meanwhile
-			maps.DeleteFunc(old.Objects, func(id string, _ time.Duration) bool { return d.Live[p.name][id] > 0 })
+			if err := d.EachLive(ctx, p.store, p.name, func(id string) { delete(old.Objects, id) }); err != nil {
+				return idle, err
+			}
 		}
 	}
 	note := idleNote{At: p.present(h), Seq: p.now.Seq, Objects: make(map[string]time.Duration)}
 	usual := max(p.usualGap(), 2*min(p.dir.Policy().Maintenance.RepackEvery.Duration, 30*24*time.Hour))
 	passed := max(ages([]moment{old.At, note.At}, usual)[0], 0)
-	largest := slices.SortedFunc(maps.Keys(unused), func(x, y string) int {
-		return cmp.Or(cmp.Compare(leastSize(unused[y]), leastSize(unused[x])), cmp.Compare(x, y))
-	})
-	idle := make(map[string]objects.Info)
-	for _, id := range largest[:min(len(largest), maxIdle)] {
+	for _, o := range largest(unused, maxIdle) {
+		id := destination.ObjectID(o.Key)
 		age, ok := old.Objects[id]
 		if ok {
 			age += passed
 		}
 		if note.Objects[id] = age; age >= p.keepDeleted() {
-			idle[id] = unused[id]
+			idle.Add(o)
 		}
 	}
 	return idle, p.dir.SetNote(name, &note)
+}
+
+// largest returns the n objects whose deletion frees the most.
+func largest(all destination.Listing, n int) (list []objects.Info) {
+	for batch := range env.Batches(all.All(), n) {
+		list = append(list, batch...)
+		slices.SortFunc(list, func(x, y objects.Info) int {
+			return cmp.Or(cmp.Compare(leastSize(y), leastSize(x)), cmp.Compare(x.Key, y.Key))
+		})
+		list = list[:min(len(list), n)]
+	}
+	return list
 }
 
 // lossOf looks at the entries of an unused object that no dump covers.

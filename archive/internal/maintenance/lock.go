@@ -5,7 +5,6 @@ package maintenance
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -16,27 +15,51 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/base/spill"
 )
 
 // maxRetainFailures is after how many failures a destination is taken to refuse all extensions.
 const maxRetainFailures = 16
 
 // needs says until when keys must stay locked.
-type needs map[string]time.Time
+type needs struct {
+	space *spill.Space
+	times *spill.Map
+}
+
+// need is one of [needs].
+type need struct {
+	key   string
+	until time.Time
+}
+
+func newNeeds(space *spill.Space) needs { return needs{space, space.NewMap()} }
+
+func decodeTime(value string) time.Time {
+	return time.Unix(int64(spill.Number(value, 0)), int64(spill.Number(value, 1)))
+}
+
+func (n needs) until(key string) time.Time {
+	if value, ok := n.times.Get(key); ok {
+		return decodeTime(value)
+	}
+	return time.Time{}
+}
+
+func (n needs) all(yield func(need) bool) {
+	n.times.Scan("")(func(key, value string) bool { return yield(need{key, decodeTime(value)}) })
+}
 
 func (n needs) add(key string, until time.Time) {
-	if until.After(n[key]) {
-		n[key] = until
+	if until.After(n.until(key)) {
+		n.times.Put(key, spill.Key(uint64(until.Unix()), uint64(until.Nanosecond())))
 	}
 }
 
-// addDump adds what a restore from a dump needs in a destination.
-func (n needs) addDump(d *catalog.Summary, name string, until time.Time) {
+// addDump adds the two parts of a dump.
+func (n needs) addDump(d *catalog.Summary, until time.Time) {
 	n.add(destination.DumpsPrefix+d.ID+catalog.SummarySuffix, until)
 	n.add(destination.DumpsPrefix+d.ID+catalog.EntriesSuffix, until)
-	for id := range d.Live[name] {
-		n.add(destination.ObjectKey(id), until)
-	}
 }
 
 // retainLive extends the locks of all that a survey refers to, whether or not the destination has
@@ -47,8 +70,13 @@ func (m *Tasks) retainLive(ctx context.Context, t *target, s *survey, r *env.Rep
 		return
 	}
 	until := m.env.Now().Add(lock)
-	n := needs{objects.Marker: until}
-	n.addDump(s.Summary, t.name, until)
+	n := newNeeds(t.shared)
+	defer n.times.Clear()
+	n.add(objects.Marker, until)
+	n.addDump(s.Summary, until)
+	for id := range s.live.in(t.name) {
+		n.add(destination.ObjectKey(id), until)
+	}
 	owners, err := t.store.List(ctx, destination.OwnersPrefix)
 	for _, o := range owners {
 		n.add(o.Key, until)
@@ -64,13 +92,17 @@ func (p *repacker) retainHistory(ctx context.Context) {
 	}
 	h, err := p.readHistory(ctx)
 	if err == nil {
-		n, now := make(needs), p.env.Now()
-		for _, d := range slices.Concat(h.foreign, h.own) {
+		n, now := newNeeds(p.space), p.env.Now()
+		defer n.times.Clear()
+		for _, d := range slices.Backward(slices.Concat(h.foreign, h.own)) { // the longest locks first
 			if left := d.Start.Add(keep).Sub(now); left > 0 {
-				n.addDump(d, p.name, now.Add(min(left, lock)))
+				until := now.Add(min(left, lock))
+				n.addDump(d, until)
+				add := func(id string) { n.add(destination.ObjectKey(id), until) }
+				err = env.First(err, d.EachLive(ctx, p.store, p.name, add))
 			}
 		}
-		err = n.retain(ctx, p.store)
+		err = env.First(err, n.retain(ctx, p.store))
 	}
 	p.reportUnlocked(ctx, p.target, err, p.report)
 }
@@ -90,22 +122,25 @@ func (n needs) retain(ctx context.Context, s destination.Store) error {
 	if err := n.addSegments(ctx, s); err != nil {
 		errs = append(errs, err)
 	}
-	env.Parallel(slices.Sorted(maps.Keys(n)), func(_ int, key string) {
+	extend := func(_ int, one need) {
 		if ctx.Err() != nil {
 			return
 		}
-		if err := env.Ignore(s.Retain(ctx, key, n[key]), unix.ENOENT); err != nil {
+		if err := env.Ignore(s.Retain(ctx, one.key, one.until), unix.ENOENT); err != nil {
 			mu.Lock()
 			defer mu.Unlock()
 			if errs = append(errs, err); len(errs) == maxRetainFailures || env.Is(err, destination.ErrStalled) {
 				stop()
 			}
 		}
-	})
+	}
+	for batch := range env.Batches(n.all, askBatch) {
+		env.Parallel(batch, extend)
+	}
 	if len(errs) > 0 {
 		return fmt.Errorf("at least %d objects, the first: %w", len(errs), errs[0])
 	}
-	return nil
+	return n.space.Err()
 }
 
 // keepDeleted is how old a dump must be before those before it go. With locks it is so old that

@@ -17,10 +17,14 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 )
 
 // moveBatch is how many inodes a repack collects before it moves their copies.
 const moveBatch = 1 << 18
+
+// askBatch is how many objects are taken from a list for parallel requests.
+const askBatch = 1024
 
 // repacker is the repack of one destination.
 type repacker struct {
@@ -31,7 +35,8 @@ type repacker struct {
 	rekeys   bool
 	isStill  func() error
 	report   *env.Report
-	deleted  map[string]bool // the heads that this repack has deleted
+	space    *spill.Space // for the lists of this destination alone
+	deleted  *spill.Map   // the heads that this repack has deleted
 }
 
 // repack deletes the dumps and objects that are not needed any more, and copies the files of
@@ -40,10 +45,13 @@ type repacker struct {
 // with their bytes.
 func (m *Tasks) repack(ctx context.Context, rekey bool, isStill func() error, r *env.Report) error {
 	walked, err := m.dumpEach(ctx, m.dir.Policy().Names(), m.destinations.Own, r, func(t *target, d outcome) {
+		space := spill.New(m.env.Spill).OrMemory()
+		defer space.Close()
 		p := &repacker{
 			Tasks: m, target: t, now: d.survey, isStored: d.err == nil, rekeys: rekey, isStill: isStill, report: r,
+			space: space, deleted: space.NewMap(),
 		}
-		if err := p.run(ctx, d.err); err != nil && ctx.Err() == nil {
+		if err := env.First(p.run(ctx, d.err), p.listsErr()); err != nil && ctx.Err() == nil {
 			m.env.Fail(r, "cannot repack a destination", t.name, err)
 		}
 	})
@@ -96,7 +104,7 @@ func isHalfEmpty(live, size int64) bool { return live > 0 && live < size/2-2*cop
 // shouldMove reports whether the files of an object need new copies.
 func (p *repacker) shouldMove(ctx context.Context, o objects.Info) (bool, error) {
 	id := destination.ObjectID(o.Key)
-	live := p.now.Live[p.name][id]
+	live, _ := p.now.live.bytesIn(p.name, id)
 	if live == 0 || copier.IsTree(id) {
 		return false, nil
 	}
@@ -109,12 +117,12 @@ func (p *repacker) shouldMove(ctx context.Context, o objects.Info) (bool, error)
 	return err == nil && o.Size != destination.UnknownSize && isHalfEmpty(live, o.Size), err
 }
 
-// objectsToMove returns the IDs of the objects whose files need new copies.
-func (p *repacker) objectsToMove(ctx context.Context) (map[string]bool, error) {
+// findMoves adds those of some objects to a listing whose files need new copies.
+func (p *repacker) findMoves(ctx context.Context, batch []objects.Info, moved destination.Listing) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	moves := make([]bool, len(p.covered))
-	env.Parallel(p.covered, func(i int, o objects.Info) {
+	moves := make([]bool, len(batch))
+	env.Parallel(batch, func(i int, o objects.Info) {
 		if ctx.Err() != nil {
 			return
 		}
@@ -126,26 +134,30 @@ func (p *repacker) objectsToMove(ctx context.Context) (map[string]bool, error) {
 			cancel(err)
 		}
 	})
-	ids := make(map[string]bool)
-	for i, o := range p.covered {
+	for i, o := range batch {
 		if moves[i] {
-			ids[destination.ObjectID(o.Key)] = true
+			moved.Add(o)
 		}
 	}
-	return ids, context.Cause(ctx)
+	return context.Cause(ctx)
 }
 
 // evacuate makes new copies for those in objects that are more than half empty, or have an old key.
 func (p *repacker) evacuate(ctx context.Context) error {
-	isMoved, err := p.objectsToMove(ctx)
-	if err != nil || len(isMoved) == 0 {
-		return err
+	moved := destination.NewListing(p.space)
+	for batch := range env.Batches(p.covered.All(), askBatch) {
+		if err := p.findMoves(ctx, batch, moved); err != nil {
+			return err
+		}
+	}
+	if moved.IsEmpty() {
+		return nil
 	}
 	byObject, n := make(map[string][]format.Ino), 0
 	// The dump has reported the same failures, and a move examines each file again.
-	err = EachInode(ctx, p.env, p.dir, p.inodes, func(f *inode.File) error {
+	err := EachInode(ctx, p.env, p.dir, p.inodes, func(f *inode.File) error {
 		c := f.CopyAt(p.name)
-		if c == nil || !isMoved[c.Object] {
+		if c == nil || !moved.Has(c.Object) {
 			return nil
 		}
 		if byObject[c.Object], n = append(byObject[c.Object], f.Ino), n+1; n < moveBatch {
@@ -163,7 +175,10 @@ func (p *repacker) evacuate(ctx context.Context) error {
 // move moves the files of several objects together. If the destination has no room for that, it
 // moves those objects that fit, the emptiest first.
 func (p *repacker) move(ctx context.Context, byObject map[string][]format.Ino) error {
-	live := p.now.Live[p.name]
+	live := make(map[string]int64)
+	for _, id := range slices.Sorted(maps.Keys(byObject)) {
+		live[id], _ = p.now.live.bytesIn(p.name, id)
+	}
 	ids := slices.SortedFunc(maps.Keys(byObject), func(x, y string) int {
 		return cmp.Or(cmp.Compare(live[x], live[y]), cmp.Compare(x, y))
 	})

@@ -5,7 +5,6 @@ package maintenance
 import (
 	"context"
 	"errors"
-	"maps"
 	"path"
 	"slices"
 
@@ -48,15 +47,15 @@ type rescuer struct {
 // older are the dumps of this volume before base, the oldest first.
 func (p *repacker) rescue(ctx context.Context, d *doomed, base *catalog.Summary, older []*catalog.Summary) error {
 	hasUnreadable := base.Missing > 0 || p.now.Missing > 0
-	if !hasUnreadable && len(p.now.uncopied[p.name]) == 0 || len(d.dumps)+len(d.objects) == 0 {
+	if !hasUnreadable && len(p.now.uncopied[p.name]) == 0 || len(d.dumps) == 0 && d.objects.IsEmpty() {
 		return nil
 	}
 	r := &rescuer{p, d, base, make(map[format.Ino]witness)}
-	indexes := maps.Clone(d.objects)
+	indexes := d.objects.Where(func(objects.Info) bool { return true })
 	if hasUnreadable { // the entry of an undeleted inode may be newer than base, and refer to a doomed object
-		indexes = p.unused(nil)
+		indexes = p.unused()
 	}
-	isDescribed := make(map[string]bool) // objects whose indexes add nothing about unreadable inodes
+	described := p.space.NewMap() // objects whose indexes add nothing about unreadable inodes
 	for _, dump := range slices.Backward(older) {
 		err := catalog.ReadDump(ctx, p.store, dump, func(e *container.Entry) error {
 			r.see(e, dump.ID, "")
@@ -69,22 +68,26 @@ func (p *repacker) rescue(ctx context.Context, d *doomed, base *catalog.Summary,
 			p.env.Log.Warn("cannot read a dump that a restore may need, so its objects stay: check the destination",
 				"destination", p.name, "dump", dump.ID, "err", err)
 			r.keep(witness{dump: dump.ID})
-			for id := range dump.Live[p.name] {
-				delete(d.objects, id)
-			}
-		} else if dump.Missing == 0 {
-			for _, id := range dump.Covered[p.name] {
-				isDescribed[id] = true
-			}
+			err = p.spare(ctx, d.objects, dump)
+		} else if dump.Missing == 0 && hasUnreadable {
+			err = dump.EachCovered(ctx, p.store, p.name, func(id string) {
+				if indexes.Has(id) {
+					described.Put(id, "")
+				}
+			})
+		}
+		if err != nil {
+			return err
 		}
 	}
-	for id, o := range indexes {
+	for o := range indexes.All() {
+		id := destination.ObjectID(o.Key)
 		err := r.seeIndex(ctx, o)
 		if err != nil && !env.Is(err, objects.ErrCold, container.ErrDamaged, unix.ENOENT) {
 			return err
 		}
-		if err != nil && hasUnreadable && !isDescribed[id] {
-			delete(d.objects, id)
+		if err != nil && hasUnreadable && !described.Has(id) {
+			d.objects.Remove(id)
 		}
 	}
 	for _, w := range r.newest {
@@ -108,7 +111,7 @@ func (r *rescuer) seeIndex(ctx context.Context, o objects.Info) error {
 func (r *rescuer) keep(w witness) {
 	delete(r.doomed.dumps, w.dump)
 	for _, id := range w.objects {
-		delete(r.doomed.objects, id)
+		r.doomed.objects.Remove(id)
 	}
 }
 

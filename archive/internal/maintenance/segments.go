@@ -6,7 +6,6 @@ import (
 	"context"
 	"slices"
 
-	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
@@ -14,19 +13,25 @@ import (
 
 // sweepSegments deletes the segments of deleted heads and of abandoned copies.
 func (p *repacker) sweepSegments(ctx context.Context) error {
-	needed := func() (ids []string, _ error) {
+	needed := func(keep func(id string)) error {
 		h, err := p.readHistory(ctx)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		for _, d := range slices.Concat(h.own, h.foreign, []*catalog.Summary{p.now.Summary}) {
-			for id := range d.Live[p.name] {
-				if layout.SetOf(id) != "" && !p.deleted[id] {
-					ids = append(ids, id)
-				}
+		offer := func(id string) {
+			if layout.SetOf(id) != "" && !p.deleted.Has(id) {
+				keep(id)
 			}
 		}
-		return ids, nil
+		for id := range p.now.live.in(p.name) {
+			offer(id)
+		}
+		for _, d := range slices.Concat(h.own, h.foreign) {
+			if err := d.EachLive(ctx, p.store, p.name, offer); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
 	return p.copier.SweepSegments(ctx, p.store, p.name, needed, p.mayDelete, p.report)
 }
@@ -34,13 +39,9 @@ func (p *repacker) sweepSegments(ctx context.Context) error {
 // noteDeleted lets the segments of a head go although a dump refers to it, which a full destination
 // needs.
 func (p *repacker) noteDeleted(id string) {
-	if layout.SetOf(id) == "" {
-		return
+	if layout.SetOf(id) != "" {
+		p.deleted.Put(id, "")
 	}
-	if p.deleted == nil {
-		p.deleted = make(map[string]bool)
-	}
-	p.deleted[id] = true
 }
 
 // leastSize returns how many bytes the deletion of an object frees at least.
@@ -50,19 +51,19 @@ func leastSize(o objects.Info) int64 {
 
 // addSegments gives segments the time of their heads.
 func (n needs) addSegments(ctx context.Context, s destination.Store) error {
-	sets := make(needs)
-	for key, until := range n {
-		if set := layout.SetOf(destination.ObjectID(key)); set != "" {
-			sets.add(string(set), until)
+	sets := newNeeds(n.space)
+	hasHeads := false
+	for head := range n.all {
+		if set := layout.SetOf(destination.ObjectID(head.key)); set != "" {
+			sets.add(string(set), head.until)
+			hasHeads = true
 		}
 	}
-	if len(sets) == 0 {
+	if !hasHeads {
 		return nil
 	}
-	list, err := s.List(ctx, layout.SegmentPrefix)
-	for _, o := range list {
+	return s.Each(ctx, layout.SegmentPrefix, func(o objects.Info) {
 		set, _ := layout.ParseSegmentKey(o.Key)
-		n.add(o.Key, sets[string(set)])
-	}
-	return err
+		n.add(o.Key, sets.until(string(set)))
+	})
 }

@@ -5,9 +5,7 @@ package maintenance
 import (
 	"context"
 	"fmt"
-	"maps"
 
-	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
@@ -25,29 +23,30 @@ type treeNote struct {
 func treeNoteName(destination string) string { return "tree." + destination }
 
 // listTrees puts the tree objects into a summary, so that an agent of release 0.2 keeps them.
-func (m *Tasks) listTrees(sum *catalog.Summary) error {
+func (m *Tasks) listTrees(live *usage) error {
 	for _, name := range m.dir.Policy().Names() {
 		var note treeNote
 		if err := m.dir.Note(treeNoteName(name), &note); err != nil {
 			return err
 		}
-		if note.ID == "" {
-			continue
+		if note.ID != "" {
+			live.add(destination.Place{Destination: name, Object: note.ID}, use{bytes: note.Size, end: 1})
 		}
-		if sum.Live[name] == nil {
-			sum.Live[name] = make(map[string]int64)
-		}
-		sum.Live[name][note.ID] = note.Size
 	}
 	return nil
+}
+
+func isTree(o objects.Info) bool {
+	id := destination.ObjectID(o.Key)
+	return copier.IsTree(id) && destination.ObjectKey(id) == o.Key
 }
 
 // prepareTree must precede the deletion of objects. They may have the only members of symbolic
 // links, empty files, directories and new names, so it writes a new tree object. If the destination
 // is full, it leaves that to [repacker.catchUpTree].
 func (p *repacker) prepareTree(ctx context.Context, d *doomed) error {
-	maps.DeleteFunc(d.objects, func(id string, _ objects.Info) bool { return copier.IsTree(id) })
-	if len(d.objects) == 0 {
+	d.objects = d.objects.Where(func(o objects.Info) bool { return !isTree(o) })
+	if d.objects.IsEmpty() {
 		return nil
 	}
 	if p.isStored {
@@ -55,12 +54,17 @@ func (p *repacker) prepareTree(ctx context.Context, d *doomed) error {
 			return err
 		}
 	}
+	return p.requestTree(p.name)
+}
+
+// requestTree makes the next [repacker.catchUpTree] of a destination write a tree object.
+func (m *Tasks) requestTree(name string) error {
 	var note treeNote
-	if err := p.dir.Note(treeNoteName(p.name), &note); err != nil {
+	if err := m.dir.Note(treeNoteName(name), &note); err != nil {
 		return err
 	}
 	note.IsDue = true
-	return p.dir.SetNote(treeNoteName(p.name), &note)
+	return m.dir.SetNote(treeNoteName(name), &note)
 }
 
 // catchUpTree writes the tree object for which this repack or an earlier one had no room.
@@ -77,7 +81,12 @@ func (p *repacker) replaceTree(ctx context.Context) error {
 	if err := p.mayDelete(ctx); err != nil {
 		return err
 	}
-	list, err := p.store.List(ctx, destination.ObjectsPrefix)
+	var trees []objects.Info
+	err := p.store.Each(ctx, destination.ObjectsPrefix, func(o objects.Info) {
+		if isTree(o) {
+			trees = append(trees, o)
+		}
+	})
 	if err != nil {
 		return err
 	}
@@ -92,10 +101,7 @@ func (p *repacker) replaceTree(ctx context.Context) error {
 	if info.Size == destination.UnknownSize {
 		info.Size = 1 // it only has to count as used
 	}
-	for _, o := range list {
-		if old := destination.ObjectID(o.Key); !copier.IsTree(old) || destination.ObjectKey(old) != o.Key {
-			continue
-		}
+	for _, o := range trees {
 		if err := p.mayDelete(ctx); err != nil {
 			return err
 		}

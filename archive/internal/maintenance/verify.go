@@ -17,6 +17,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/base/spill"
 )
 
 // A verification sorts so many copies by object at a time, with so many bytes of names and xattrs.
@@ -43,7 +44,9 @@ func (m *Tasks) verify(ctx context.Context, o Options, r *env.Report) (err error
 	var cold atomic.Int64
 	var once sync.Once
 	m.eachDestination(func(_ int, name string) {
-		v := &verifier{Tasks: m, name: name, olderThan: o.OlderThan, report: r, seen: make(map[string]bool)}
+		space := spill.New(m.env.Spill).OrMemory()
+		defer space.Close()
+		v := &verifier{Tasks: m, name: name, olderThan: o.OlderThan, report: r, seen: space.NewMap()}
 		v.pace = func(n int) error {
 			m.env.Progress(int64(n))
 			return pace(n)
@@ -55,7 +58,9 @@ func (m *Tasks) verify(ctx context.Context, o Options, r *env.Report) (err error
 			m.env.Log.Warn("cold copies are present, and were not read: to read them, put verify=read into the "+
 				"address of a bucket, or let a program declare 'verify read'", "destination", name, "copies", v.unread)
 		}
-		m.env.Add(r, env.Report{Objects: int64(len(v.seen))})
+		for range v.seen.Scan("") {
+			m.env.Add(r, env.Report{Objects: 1})
+		}
 		if errors.Is(walkErr, destination.ErrStalled) {
 			m.env.Fail(r, "the other copies in a destination are not verified", name, walkErr)
 			return
@@ -78,9 +83,9 @@ type verifier struct {
 
 	checks []inode.Check
 	memory int
-	seen   map[string]bool // objects
-	cold   int64           // copies
-	unread int64           // copies that skipCold has left out
+	seen   *spill.Map // objects
+	cold   int64      // copies
+	unread int64      // copies that skipCold has left out
 }
 
 func (v *verifier) run(ctx context.Context, paths []string, walked *env.Report) error {
@@ -129,7 +134,8 @@ func (v *verifier) flush(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	v.inodes.Verify(ctx, v.destinations, v.checks, v.pace, func(c inode.Check, err error) {
-		switch v.seen[c.Copy.Object] = true; {
+		v.seen.Put(c.Copy.Object, "")
+		switch {
 		case err == nil:
 			v.env.Count(v.report, c.File.Size)
 		case errors.Is(err, objects.ErrCold):

@@ -85,7 +85,7 @@ func (m *Restorer) openSource(ctx context.Context, at time.Time, r *env.Report) 
 		}
 	}
 	for at := range condemned {
-		delete(source.Objects, at)
+		source.Forget(at)
 	}
 	if !at.IsZero() {
 		err = source.EndAt(at)

@@ -1,0 +1,135 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package destination
+
+import (
+	"context"
+	"iter"
+	"strings"
+	"time"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/objects"
+	"scoutfs/internal/base/spill"
+)
+
+// Listing is some objects of one destination, by their IDs. Its memory does not grow with them. It
+// is empty after a failure of its space, so a caller must check [spill.Space.Err] before it acts.
+type Listing struct {
+	space   *spill.Space
+	records *spill.Map // an empty value stands for a removed object
+}
+
+// NewListing returns a listing without objects.
+func NewListing(space *spill.Space) Listing { return Listing{space, space.NewMap()} }
+
+// Objects lists the objects of a store, without the keys that no ID leads to.
+func (s Store) Objects(ctx context.Context, space *spill.Space) (Listing, error) {
+	l := NewListing(space)
+	return l, s.Each(ctx, ObjectsPrefix, func(o objects.Info) {
+		if ObjectKey(ObjectID(o.Key)) == o.Key {
+			l.Add(o)
+		}
+	})
+}
+
+// Add adds an object.
+func (l Listing) Add(o objects.Info) {
+	cold := uint64(0)
+	if o.Cold {
+		cold = 1
+	}
+	l.records.Put(ObjectID(o.Key),
+		spill.Key(uint64(o.Size), uint64(o.Modified.Unix()), uint64(o.Modified.Nanosecond()), cold))
+}
+
+func decodeInfo(id, value string) objects.Info {
+	number := func(i int) int64 { return int64(spill.Number(value, i)) }
+	return objects.Info{
+		Key: ObjectKey(id), Size: number(0), Modified: time.Unix(number(1), number(2)), Cold: number(3) != 0,
+	}
+}
+
+// Get describes an object.
+func (l Listing) Get(id string) (_ objects.Info, ok bool) {
+	if value, _ := l.records.Get(id); value != "" {
+		return decodeInfo(id, value), true
+	}
+	return objects.Info{}, false
+}
+
+// Has reports whether the listing has an object.
+func (l Listing) Has(id string) bool {
+	value, _ := l.records.Get(id)
+	return value != ""
+}
+
+// Remove takes an object out, if it is there.
+func (l Listing) Remove(id string) {
+	if l.Has(id) {
+		l.records.Put(id, "")
+	}
+}
+
+// IDs returns the IDs in ascending order.
+func (l Listing) IDs() iter.Seq[string] {
+	return func(yield func(string) bool) {
+		l.records.Scan("")(func(id, value string) bool { return value == "" || yield(strings.Clone(id)) })
+	}
+}
+
+// All returns the objects in the order of their IDs.
+func (l Listing) All() iter.Seq[objects.Info] {
+	return func(yield func(objects.Info) bool) {
+		l.records.Scan("")(func(id, value string) bool { return value == "" || yield(decodeInfo(id, value)) })
+	}
+}
+
+// IsEmpty reports whether the listing has no object.
+func (l Listing) IsEmpty() bool {
+	for range l.IDs() {
+		return false
+	}
+	return true
+}
+
+// Where returns a new listing with the objects that keep accepts.
+func (l Listing) Where(keep func(objects.Info) bool) Listing {
+	kept := NewListing(l.space)
+	for o := range env.Filter(l.All(), keep) {
+		kept.Add(o)
+	}
+	return kept
+}
+
+// SegmentCounts says how many segments each set has before its first gap.
+type SegmentCounts struct{ records *spill.Map }
+
+// CountSegments lists the segments of a store, unless a listing of its objects has no head.
+func (s Store) CountSegments(ctx context.Context, l Listing) (SegmentCounts, error) {
+	counts := SegmentCounts{l.space.NewMap()}
+	for range env.Filter(l.IDs(), func(id string) bool { return layout.SetOf(id) != "" }) {
+		return counts, env.Wrap(s.Each(ctx, layout.SegmentPrefix, counts.add), "list the segments")
+	}
+	return counts, nil
+}
+
+func (c SegmentCounts) add(o objects.Info) {
+	if set, i := layout.ParseSegmentKey(o.Key); i == c.of(set) {
+		c.records.Put(string(set), spill.Key(uint64(i+1)))
+	}
+}
+
+func (c SegmentCounts) of(set layout.Set) int64 {
+	if value, ok := c.records.Get(string(set)); ok {
+		return int64(spill.Number(value, 0))
+	}
+	return 0
+}
+
+// Lack reports whether an object is a head that has too few segments for some bytes of data.
+func (c SegmentCounts) Lack(id string, bytes int64) bool {
+	set := layout.SetOf(id)
+	return set != "" && c.of(set) < set.Count(bytes)
+}
