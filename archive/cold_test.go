@@ -3,6 +3,8 @@
 package archive
 
 import (
+	"context"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,6 +17,7 @@ import (
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/client/coldfetch"
 )
 
 // coldBucket is what class=DEEP_ARCHIVE&verify=upload makes of a destination.
@@ -78,6 +81,39 @@ func TestUndeleteFromOldColdObject(t *testing.T) {
 			w.expectTexts("gone", "gone")
 		})
 	}
+}
+
+// The rule names the cold destination first, so it is also the first source for the other one.
+func TestRepackFetchesOnlyOnRequest(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.store2.Set(coldBucket)
+		w.setCopies(`{ to = "copy2" }, { to = "copy1" }`)
+		w.keepDeletedFor("0")
+		w.writeText("kept", "kept")
+		gone := w.archiveAlone("gone", 100_000)
+		w.run(release("."))
+		w.Remove("gone")
+		w.runWithoutFetch(task("repack"), task("repack"))
+		if storeHolds(w.store1, gone) || !storeHolds(w.store2, gone) {
+			t.Fatal("only the warm destination should be repacked")
+		}
+		fetch := func(ctx context.Context, a *Archive) (Report, error) {
+			return task("repack")(coldfetch.With(ctx, true), a)
+		}
+		w.expectFailure(fetch, "must be fetched")
+		time.Sleep(coldBucket.Cold)
+		w.run(fetch, task("repack"))
+		if storeHolds(w.store2, gone) {
+			t.Error("the cold object stays")
+		}
+	})
+}
+
+// setCopies replaces the copies of the last rule.
+func (h *host) setCopies(list string) {
+	h.t.Helper()
+	old := regexp.MustCompile(`\ncopies = .*`).FindAllString(string(h.Read(simtest.PolicyFile)), -1)
+	h.EditPolicy(old[len(old)-1], "\ncopies = ["+list+"]")
 }
 
 func TestVerifyMissesColdObject(t *testing.T) {

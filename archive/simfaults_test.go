@@ -205,6 +205,9 @@ func (w *simWatch) checkRules(c simtest.Call, do func() error) error {
 	if c.Op == "SetHidden" && c.Name == "scoutfs.hide.archive.damaged.online" && w.isHealthy(c.Ino) {
 		w.problem("healthy data of inode %d is taken for damaged", c.Ino)
 	}
+	if c.Op == "store.Warm" && (w.role == "repack" || w.role == "dump") {
+		w.problem("a %s orders the fetch of %s", w.role, c.Name)
+	}
 	var made []string
 	w.mu.Lock()
 	switch {

@@ -358,14 +358,18 @@ func newArchiveDump() *cobra.Command {
 
 func newArchiveRepack() *cobra.Command {
 	c := &cobra.Command{
-		Use: "repack [--rekey] MOUNT", Short: "free unused space in the destinations", Args: cobra.ExactArgs(1),
+		Use:   "repack [--rekey] [--fetch] MOUNT",
+		Short: "free unused space in the destinations", Args: cobra.ExactArgs(1),
 		Example: "  scoutfs archive repack /mnt/archive",
 		Long: `Delete dumps and objects that no file has needed for the policy's keep_deleted, and move
-the files of objects that are more than half empty into new objects.`,
+the files of objects that are more than half empty into new objects. The files of cold
+objects move only with --fetch or --rekey.`,
 	}
 	var o archive.TaskOptions
 	c.Flags().BoolVar(&o.Rekey, "rekey", false, "also move the files of objects that have an older key")
+	fetch := c.Flags().Bool("fetch", false, "also move the files of cold objects, which may cost money")
 	c.RunE = onArchive(func(a *archiveCall) error {
+		a.ctx = coldfetch.With(a.ctx, *fetch)
 		return a.report("moved FILES; deleted OBJECTS, BYTES")(a.Task(a.ctx, "repack", o))
 	})
 	return c

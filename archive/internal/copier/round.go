@@ -19,6 +19,7 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
+	"scoutfs/internal/client/coldfetch"
 )
 
 const (
@@ -155,7 +156,7 @@ func (r *round) chooseSource(ctx context.Context, from *destination.Fetcher, it 
 		latest, ok := latestCopy(it.File, r.to)
 		it.anyVersion = ok && (r.anyAge && r.isRetry || r.env.Since(latest) >= 0)
 		it.layout, err = r.inodes.Layout(it.File)
-	} else if list := r.inodes.Sources(it.File); len(list) == 0 || list[0].Damaged {
+	} else if list := r.sources(ctx, it.File); len(list) == 0 || list[0].Damaged {
 		return inode.ErrNoCopy
 	} else if it.source, it.layout = list[0], layout.Whole(it.Size); it.source.IsSparse() {
 		it.layout, err = from.Layout(ctx, it.source)
@@ -168,6 +169,16 @@ func (r *round) chooseSource(ctx context.Context, from *destination.Fetcher, it 
 	isOld, err := r.isBesideOldAgent()
 	it.isSparse = !isOld || holes > maxStoredHoles
 	return err
+}
+
+// sources returns the copies that can give the data of a file. A repack that may not fetch starts
+// with the copy that it replaces, since the first one of the rule may be cold.
+func (r *round) sources(ctx context.Context, f *inode.File) []*container.Copy {
+	list := r.inodes.Sources(f)
+	if i := slices.Index(list, f.CopyAt(r.to)); i > 0 && coldfetch.IsForbidden(ctx) && !list[i].Damaged {
+		list[0], list[i] = list[i], list[0]
+	}
+	return list
 }
 
 func (r *round) isBesideOldAgent() (bool, error) {
