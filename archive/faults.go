@@ -232,7 +232,11 @@ func (s *survey) dumps(context.Context) error {
 	}
 	p := s.dir.Policy()
 	allowed := min(max(p.Maintenance.DumpEvery.Duration, minDumpDelay), maxDumpDelay)
-	if last.Error != "" {
+	why, err := maintenance.Trouble(s.env, s.dir, "dump")
+	if err != nil {
+		return err
+	}
+	if why != "" && why == last.Error {
 		s.add(code, "the last dump has failed, so a restore would miss changes: fix the cause, and dump again", "%q",
 			last.Error)
 		return nil

@@ -114,6 +114,16 @@ func (v lockingStage) Stage(ino format.Ino, version uint64, off int64, b []byte)
 	return v.Volume.Stage(ino, version, off, b)
 }
 
+// unmarkedDamage drops the marks of damaged copies.
+type unmarkedDamage struct{ env.Volume }
+
+func (v unmarkedDamage) SetHidden(ino format.Ino, name, value string, flags int) error {
+	if strings.HasPrefix(name, "scoutfs.hide.archive.damaged.") {
+		return nil
+	}
+	return v.Volume.SetHidden(ino, name, value, flags)
+}
+
 // firstOwner shows only the first owner of a destination.
 type firstOwner struct{ objects.Store }
 
@@ -161,6 +171,10 @@ func TestSimFindsPlantedFaults(t *testing.T) {
 			finding: "a user gets an error: .*interrupted",
 			faults:  "overtake,undelete,1,verify Keep",
 			plant:   func(e *env.Env) { e.Volume = lockingStage{e.Volume} },
+		}, {
+			name: "a dump forgets a loss", steps: "copy backup lose",
+			finding: "relies on the lost object",
+			plant:   func(e *env.Env) { e.Volume = unmarkedDamage{e.Volume} },
 		}, {
 			name: "a volume ignores a new owner", steps: "copy backup take-over",
 			finding: "not the owner",

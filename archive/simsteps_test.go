@@ -10,7 +10,9 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/simtest"
 )
 
@@ -35,6 +37,7 @@ func init() { // the steps refer to the list
 		{"expire", (*simRun).expireStep},
 		{"rot", (*simRun).rotStep},
 		{"repack", (*simRun).repackStep},
+		{"lose", (*simRun).loseStep},
 		{"settle", (*simRun).settleStep},
 		{"refill", (*simRun).refillStep},
 		{"take-over", (*simRun).takeOverStep},
@@ -182,6 +185,35 @@ func (r *simRun) repackStep() {
 		})
 	}
 	r.together(2, r.backup(r.b), inTurn(r.must("repack", r.a, task("repack")), r.try("drill", r.b, task("drill"), nil)))
+}
+
+// loseStep takes all objects from the first destination. A dump must notice that, without a
+// verification.
+func (r *simRun) loseStep() {
+	lost := make(map[string]bool)
+	for _, key := range r.world.store1.Keys(destination.ObjectsPrefix) {
+		r.world.store1.Remove(key)
+		lost[destination.ObjectID(plainKey(key))] = true
+	}
+	r.together(2, inTurn(r.try("dump", r.a, task("dump"), nil), r.backup(r.b)))
+	r.eachCopy(func(f *inode.File, c *container.Copy) {
+		if lost[c.Object] && !c.Damaged && c.Version == f.Version && !r.hasFired() {
+			r.problem("%s relies on the lost object %s", f.Path(), c.Object)
+		}
+	})
+}
+
+// eachCopy calls fn for the copies that files record, unless the host crashes.
+func (r *simRun) eachCopy(fn func(*inode.File, *container.Copy)) {
+	_, _ = r.a.host().try(func(ctx context.Context, a *Archive) (report Report, _ error) {
+		return report, a.inodes.Walk(ctx, []string{mounted(".")}, inode.Brief, report.counts(),
+			func(_ string, f *inode.File) error {
+				for i := range f.Copies {
+					fn(f, &f.Copies[i])
+				}
+				return nil
+			})
+	})
 }
 
 // settleStep puts the clocks right. The agents must then give each file its copies without help.

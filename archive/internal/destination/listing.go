@@ -103,7 +103,8 @@ func (l Listing) Where(keep func(objects.Info) bool) Listing {
 	return kept
 }
 
-// SegmentCounts says how many segments each set has before its first gap.
+// SegmentCounts says how many segments each set has before its first gap, and how many bytes these
+// take.
 type SegmentCounts struct{ records *spill.Map }
 
 // CountSegments lists the segments of a store, unless a listing of its objects has no head.
@@ -116,20 +117,23 @@ func (s Store) CountSegments(ctx context.Context, l Listing) (SegmentCounts, err
 }
 
 func (c SegmentCounts) add(o objects.Info) {
-	if set, i := layout.ParseSegmentKey(o.Key); i == c.of(set) {
-		c.records.Put(string(set), spill.Key(uint64(i+1)))
+	if set, i := layout.ParseSegmentKey(o.Key); i == c.number(set, 0) {
+		c.records.Put(string(set), spill.Key(uint64(i+1), uint64(env.SumOf(c.Bytes(set), o.Size))))
 	}
 }
 
-func (c SegmentCounts) of(set layout.Set) int64 {
+func (c SegmentCounts) number(set layout.Set, i int) int64 {
 	if value, ok := c.records.Get(string(set)); ok {
-		return int64(spill.Number(value, 0))
+		return int64(spill.Number(value, i))
 	}
 	return 0
 }
 
+// Bytes returns the sum of the listed sizes.
+func (c SegmentCounts) Bytes(set layout.Set) int64 { return c.number(set, 1) }
+
 // Lack reports whether an object is a head that has too few segments for some bytes of data.
 func (c SegmentCounts) Lack(id string, bytes int64) bool {
 	set := layout.SetOf(id)
-	return set != "" && c.of(set) < set.Count(bytes)
+	return set != "" && c.number(set, 0) < set.Count(bytes)
 }

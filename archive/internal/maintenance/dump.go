@@ -142,7 +142,7 @@ func overhead(e *container.Entry) int64 {
 
 // dump writes all names and attributes to each destination that works.
 func (m *Tasks) dump(ctx context.Context, r *env.Report) error {
-	return m.dumpTo(ctx, m.dir.Policy().Names(), m.destinations.Own, r)
+	return m.dumpTo(ctx, m.dir.Policy().Names(), nil, r)
 }
 
 func (m *Tasks) dumpTo(ctx context.Context, names []string, open opener, r *env.Report) error {

@@ -63,10 +63,14 @@ func (f *feed) end(err error) {
 
 // dumpEach writes a dump to each destination, and then calls done on the goroutine of that
 // destination. It returns the report of the shared walk. It reports to r the destinations that
-// cannot be listed.
+// cannot be listed. open is nil for destinations that the volume owns.
 func (m *Tasks) dumpEach(
 	ctx context.Context, names []string, open opener, r *env.Report, done func(*target, outcome),
 ) (env.Report, error) {
+	isOwned := open == nil
+	if isOwned {
+		open = m.destinations.Own
+	}
 	shared := spill.NewShared(m.env.Spill).OrMemory()
 	defer shared.Close()
 	var wg sync.WaitGroup
@@ -98,6 +102,9 @@ func (m *Tasks) dumpEach(
 				d = m.dumpAlone(ctx, t)
 			}
 			m.retainLive(ctx, t, d.survey, r)
+			if isOwned && (d.err == nil || isFull(d.err)) {
+				m.markLosses(ctx, t, d.survey, r)
+			}
 			done(t, d)
 		})
 	}

@@ -46,7 +46,7 @@ type repacker struct {
 // with their bytes.
 func (m *Tasks) repack(ctx context.Context, rekey bool, isStill func() error, r *env.Report) error {
 	ctx = coldfetch.With(ctx, rekey || coldfetch.IsAllowed(ctx))
-	walked, err := m.dumpEach(ctx, m.dir.Policy().Names(), m.destinations.Own, r, func(t *target, d outcome) {
+	walked, err := m.dumpEach(ctx, m.dir.Policy().Names(), nil, r, func(t *target, d outcome) {
 		space := spill.New(m.env.Spill).OrMemory()
 		defer space.Close()
 		p := &repacker{

@@ -177,6 +177,38 @@ func EachInode(ctx context.Context, e *env.Env, dir *state.Dir, inodes *inode.Ta
 	return w.scan(ctx, inode.Moment{})
 }
 
+// eachBatch calls fn for the files that wants accepts. A view proposes them, and fn gets them as
+// the mount has them. It leaves it to the dump to report inodes that cannot be read.
+func (m *Tasks) eachBatch(ctx context.Context, wants func(*inode.File) bool, fn func([]*inode.File) error) error {
+	var inos []format.Ino
+	memory := 0
+	flush := func() error {
+		var files []*inode.File
+		for f, err := range m.inodes.Each(inos, inode.Brief) {
+			if err == nil && wants(f) {
+				files = append(files, f)
+			}
+		}
+		inos = nil
+		memory = 0
+		return fn(files)
+	}
+	err := EachInode(ctx, m.env, m.dir, m.inodes, func(f *inode.File) error {
+		if wants(f) {
+			inos = append(inos, f.Ino)
+			memory += f.Weight()
+		}
+		if len(inos) < verifyBatch && memory < verifyMemory {
+			return nil
+		}
+		return flush()
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
+}
+
 // eachFile calls fn for the regular files at and below paths of the host, or for all inodes if
 // there are no paths.
 func (m *Tasks) eachFile(ctx context.Context, paths []string, r *env.Report, fn func(*inode.File) error) error {
