@@ -75,7 +75,7 @@ func faultsOf(ctx context.Context, e *env.Env) ([]Fault, error) {
 			err.Error()}}, nil
 	}
 	s := survey{Archive: a}
-	looks := []func(context.Context) error{s.agents, s.policy, s.damage, s.healed, s.dumps, s.tasks, s.late}
+	looks := []func(context.Context) error{s.agents, s.policy, s.damage, s.healed, s.dumps, s.tasks, s.late, s.rates}
 	for _, look := range looks {
 		if err := look(ctx); err != nil {
 			s.add("archive_unchecked", "a part of the archive's state cannot be read: read the log of the mount", "%v",
@@ -282,6 +282,15 @@ func (s *survey) late(context.Context) error {
 	if len(paths) > 0 {
 		s.add("archive_copies_late", "files have long been without a copy: read the log of the agents, and give the "+
 			"rules of files that never rest copy_within", "at least %d, such as %q", len(paths), s.hostPath(paths[0]))
+	}
+	return err
+}
+
+func (s *survey) rates(context.Context) error {
+	list, err := maintenance.SlowRates(s.dir)
+	if len(list) > 0 {
+		s.add("archive_verify_slow", "verify cannot read all copies within verify_every: choose a longer time, or set "+
+			strings.Join(list, " and "), "")
 	}
 	return err
 }

@@ -82,3 +82,23 @@ func TestDumpTakesNoNewObjectForLost(t *testing.T) {
 		})
 	}
 }
+
+func TestHealthKnowsThatVerifyCannotFinish(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		expect := func(faults ...string) {
+			t.Helper()
+			w.run(task("dump"))
+			w.expectFaults(append([]string{"archive_no_agent"}, faults...)...)
+		}
+		w.archiveAlone("f", 100<<10)
+		expect()
+		w.EditPolicy(`verify_every = "180d"`, `verify_every = "75s"`, `verify_rate = "20M"`, `verify_rate = "2K"`)
+		expect(`archive_verify_slow *verify_rate to at least "1M"`)
+		w.store2.Set(coldBucket) // its copies are not read
+		expect()
+		w.EditPolicy("[objects]", "[limits]\ncopy1 = { read = \"1K\" }\n[objects]")
+		expect("archive_verify_slow *limits.copy1.read")
+		w.EditPolicy(`verify_every = "75s"`, `verify_every = "0"`)
+		expect()
+	})
+}

@@ -133,6 +133,8 @@ var Checks = []Check{
 		archiveFault("archive_task_failed", "archive status")},
 	{"archive_copies_late", Warning, "files have long been without a copy that their rules ask for",
 		archiveFault("archive_copies_late", "archive run --now")},
+	{"archive_verify_slow", Warning, "verify cannot read all copies within its interval",
+		archiveFault("archive_verify_slow", "archive status")},
 	{"archive_file_healed", Warning, "a scrub has healed a file, and keeps the bytes that it has replaced",
 		archiveFault("archive_file_healed", "archive status")},
 	{"archive_unchecked", Warning, "the state of the archive cannot be read",

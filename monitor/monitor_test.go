@@ -148,6 +148,7 @@ func TestCodes(t *testing.T) {
 		{"archive_dump_overdue", faulty("archive_dump_overdue")},
 		{"archive_task_failed", faulty("archive_task_failed")},
 		{"archive_copies_late", faulty("archive_copies_late")},
+		{"archive_verify_slow", faulty("archive_verify_slow")},
 		{"archive_file_healed", faulty("archive_file_healed")},
 		{"archive_unchecked", faulty("archive_unchecked")},
 		{"archive_not_serving", func(f *Facts, v v) {

@@ -102,8 +102,9 @@ func (m *Tasks) dumpEach(
 				d = m.dumpAlone(ctx, t)
 			}
 			m.retainLive(ctx, t, d.survey, r)
-			if isOwned && (d.err == nil || isFull(d.err)) {
+			if isOwned && d.survey != nil && (d.err == nil || isFull(d.err)) {
 				m.markLosses(ctx, t, d.survey, r)
+				m.noteVerifyLoad(t, d.survey, r)
 			}
 			done(t, d)
 		})

@@ -27,12 +27,8 @@ type lossSearch struct {
 	marked  int64 // copies
 }
 
-// markLosses marks the copies whose objects are gone or too short, so that agents replace them. s
-// may be nil.
+// markLosses marks the copies whose objects are gone or too short, so that agents replace them.
 func (m *Tasks) markLosses(ctx context.Context, t *target, s *survey, r *env.Report) {
-	if s == nil {
-		return
-	}
 	l := &lossSearch{Tasks: m, target: t, sizes: t.shared.NewMap()}
 	defer l.sizes.Clear()
 	err := l.find(ctx, s)
