@@ -26,6 +26,8 @@
 //     walk has found no use for it. It must also be covered by a dump that is older than
 //     keep_deleted, and be unused in that dump and all later ones, unless the destination is too
 //     full for a dump.
+//   - A file drops an expired copy only after its remaining copies were checked. The copy is marked
+//     as leaving first, and a leaving copy never counts as a remaining one.
 //   - A head is written after all its segments. A segment is deleted only if no draft, intent or
 //     head names its set, and these are listed in the order in which they appear.
 //   - A view only proposes a release or a copy, and the mount decides. A dump opens its view after

@@ -11,9 +11,11 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
+	"scoutfs/internal/client"
 )
 
 // simBlow is what happens at a call.
@@ -208,6 +210,9 @@ func (w *simWatch) checkRules(c simtest.Call, do func() error) error {
 	if c.Op == "store.Warm" && (w.role == "repack" || w.role == "dump") {
 		w.problem("a %s orders the fetch of %s", w.role, c.Name)
 	}
+	if name, ok := strings.CutPrefix(c.Name, simCopyMark); ok && c.Op == "RemoveHidden" && w.role == "repack" {
+		w.checkDrop(c.Ino, name)
+	}
 	var made []string
 	w.mu.Lock()
 	switch {
@@ -236,6 +241,41 @@ func (w *simWatch) checkRules(c simtest.Call, do func() error) error {
 		w.intents[object] = true
 	}
 	return nil
+}
+
+const (
+	simCopyMark    = "scoutfs.hide.archive.copy."
+	simLeavingMark = "scoutfs.hide.archive.damaged.leaving."
+)
+
+// checkDrop looks at a file whose record of a copy is about to go. If that is the last one of its
+// destination, it must be leaving, and another one must stay.
+func (w *simWatch) checkDrop(ino format.Ino, name string) {
+	p := w.p.Host.Process()
+	defer p.Kill()
+	has := make(map[string]bool)
+	note := func(x client.Xattr) bool {
+		has[x.Name] = true
+		return false
+	}
+	a, err := p.Env.Volume.Attrs(ino)
+	if err != nil || a.Size == 0 || p.Env.Volume.Xattrs(ino, false, note) != nil || !has[simCopyMark+name] {
+		return
+	}
+	destinationOf := func(name string) string { return layout.Unalias(strings.Split(name+".", ".")[1]) }
+	to := destinationOf(name)
+	for mark := range has {
+		other, ok := strings.CutPrefix(mark, simCopyMark)
+		if !ok || other == name || destinationOf(other) == "" {
+			continue
+		}
+		if destinationOf(other) == to || has[simLeavingMark+name] && !has[simLeavingMark+other] {
+			return
+		}
+	}
+	if to != "" {
+		w.problem("inode %d drops its last copy in %s unsafely: %v", ino, to, has)
+	}
 }
 
 // isHealthy reports whether nothing can have made the online data of a file look damaged.

@@ -114,7 +114,7 @@ func (v lockingStage) Stage(ino format.Ino, version uint64, off int64, b []byte)
 	return v.Volume.Stage(ino, version, off, b)
 }
 
-// unmarkedDamage drops the marks of damaged copies.
+// unmarkedDamage drops the marks of damaged and of leaving copies.
 type unmarkedDamage struct{ env.Volume }
 
 func (v unmarkedDamage) SetHidden(ino format.Ino, name, value string, flags int) error {
@@ -174,6 +174,10 @@ func TestSimFindsPlantedFaults(t *testing.T) {
 		}, {
 			name: "a dump forgets a loss", steps: "copy backup lose",
 			finding: "relies on the lost object",
+			plant:   func(e *env.Env) { e.Volume = unmarkedDamage{e.Volume} },
+		}, {
+			name: "a copy goes without its mark", steps: "copy tier",
+			finding: "drops its last copy",
 			plant:   func(e *env.Env) { e.Volume = unmarkedDamage{e.Volume} },
 		}, {
 			name: "a volume ignores a new owner", steps: "copy backup take-over",

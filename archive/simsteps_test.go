@@ -38,6 +38,7 @@ func init() { // the steps refer to the list
 		{"rot", (*simRun).rotStep},
 		{"repack", (*simRun).repackStep},
 		{"lose", (*simRun).loseStep},
+		{"tier", (*simRun).tierStep},
 		{"settle", (*simRun).settleStep},
 		{"refill", (*simRun).refillStep},
 		{"take-over", (*simRun).takeOverStep},
@@ -201,6 +202,22 @@ func (r *simRun) loseStep() {
 			r.problem("%s relies on the lost object %s", f.Path(), c.Object)
 		}
 	})
+}
+
+// tierStep gives up the copies in the first destination, and then asks for them again.
+func (r *simRun) tierStep() {
+	const kept, expired = `{ to = "copy1", age`, `{ to = "copy1", keep = "0", age`
+	r.together(0, inTurn(r.backup(r.a), r.try("release", r.b, release("w1"), nil)))
+	r.editPolicy(kept, expired)
+	r.together(2, r.must("repack", r.a, task("repack")), r.try("stage", r.b, stage("w2"), nil))
+	r.together(0, inTurn(r.backup(r.a), r.must("repack", r.a, task("repack"))))
+	r.eachCopy(func(f *inode.File, c *container.Copy) {
+		if c.Destination == "copy1" && !r.hasFired() {
+			r.problem("%s keeps an expired copy", f.Path())
+		}
+	})
+	r.editPolicy(expired, kept)
+	r.together(0, r.backup(r.a))
 }
 
 // eachCopy calls fn for the copies that files record, unless the host crashes.

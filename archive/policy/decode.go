@@ -22,6 +22,7 @@ import (
 // document is the layout of the file.
 type document struct {
 	Policy
+	Rules   []ruleText `toml:"rule"`
 	Objects struct {
 		Size        Size
 		Files       int
@@ -49,6 +50,9 @@ func (d *document) policy() *Policy {
 	p.ScrubEvery, p.ScrubRate = m.ScrubEvery, m.ScrubRate
 	o := &d.Objects
 	p.Objects.Size, p.Objects.Files, p.Objects.Wait, p.SegmentSize = o.Size, o.Files, o.Wait, o.SegmentSize
+	for i := range d.Rules {
+		p.Rules = append(p.Rules, d.Rules[i].rule())
+	}
 	return p
 }
 
@@ -143,7 +147,7 @@ func fieldsOf(t reflect.Type) map[string]reflect.Type {
 	}
 	fields := make(map[string]reflect.Type)
 	for _, f := range reflect.VisibleFields(t) {
-		if name := cmp.Or(f.Tag.Get("toml"), f.Name); f.IsExported() && name != "-" {
+		if name := cmp.Or(f.Tag.Get("toml"), f.Name); f.IsExported() && !f.Anonymous && name != "-" {
 			fields[strings.ToLower(name)] = f.Type
 		}
 	}
@@ -155,15 +159,15 @@ var wrongType = regexp.MustCompile(`^cannot decode TOML .* (\S+)$`)
 
 // valueForms describes the values of the types of settings.
 var valueForms = map[string]string{
-	"float64":         "a number without quotes, such as 85",
-	"int":             "a whole number without quotes",
-	"bool":            "true or false, without quotes",
-	"string":          "text in quotes",
-	"[]string":        `a list such as ["user"]`,
-	"[]policy.Copy":   `a list such as [{ to = "copy1", age = "4m" }]`,
-	"policy.Size":     `a size such as "256M"`,
-	"policy.Duration": `a time such as "10m"`,
-	"policy.keepTime": `a time such as "30d", or "forever"`,
+	"float64":           "a number without quotes, such as 85",
+	"int":               "a whole number without quotes",
+	"bool":              "true or false, without quotes",
+	"string":            "text in quotes",
+	"[]string":          `a list such as ["user"]`,
+	"[]policy.copyText": `a list such as [{ to = "copy1", age = "4m" }]`,
+	"policy.Size":       `a size such as "256M"`,
+	"policy.Duration":   `a time such as "10m"`,
+	"policy.keepTime":   `a time such as "30d", or "forever"`,
 }
 
 // explainType replaces the decoder's message about a value of the wrong type.

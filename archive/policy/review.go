@@ -41,9 +41,9 @@ func (p *Policy) Review(mountPoint string) []Finding {
 		f.reviewExclusion(s)
 		if f.reviewReach(s, scopes[:i]) && len(s.Copies) > 0 {
 			copied = true
-			if len(s.Copies) == 1 && !s.NoRelease {
+			if len(s.lasting()) == 1 && !s.NoRelease {
 				f.warn("rule %d has a single copy, so its released files are lost if %s fails: "+
-					"add a copy in another destination, or no_release = true", s.Nr, s.Copies[0].To)
+					"add a copy in another destination, or no_release = true", s.Nr, s.lasting()[0].To)
 			}
 		}
 	}

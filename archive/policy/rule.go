@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"scoutfs/archive/internal/tier"
+
 	"github.com/bmatcuk/doublestar/v4"
 )
 
@@ -39,6 +41,7 @@ type Rule struct {
 	Fixity string
 
 	conditions []condition
+	stages     []tier.Stage
 }
 
 // Copy is a copy that a rule requires.
@@ -119,7 +122,7 @@ func (r *Rule) prepare(p *Policy) error {
 	if r.MaxAge != nil {
 		r.when("max_age", r.MaxAge, func(f *File) bool { return f.Age <= r.MaxAge.Duration })
 	}
-	return nil
+	return r.prepareStages()
 }
 
 // cleanPath is the pattern that paths below the root of the volume are compared with.
@@ -158,6 +161,7 @@ func (p *Policy) LookupOwners() (err error) {
 			}
 			err = errors.Join(err, r.whenOwner("group", gid, func(f *File) uint32 { return f.GID }))
 		}
+		r.deriveStages()
 	}
 	return err
 }

@@ -152,6 +152,9 @@ func Explain(e *env.Env, p *policy.Policy, f *inode.File) (next []string) {
 			next = append(next, "keep names and attributes in "+want.To)
 		}
 	}
+	for _, c := range f.Expired() {
+		next = append(next, "drop the copy in "+c.Destination+" at a repack, if the others are good")
+	}
 	switch {
 	case len(wanted) == 0:
 		next = append(next, "never copy or release")

@@ -70,7 +70,7 @@ func (f *File) RuleAt(p *policy.Policy, t time.Time) (first *policy.Rule) {
 			Path: path, Size: f.Size, UID: f.UID, GID: f.GID, Age: t.Sub(time.Unix(f.Mtime[0], 0)),
 		})
 		if r != nil && !r.NoArchive {
-			return r
+			return f.stageAt(r, t)
 		}
 		if i == 0 {
 			first = r
@@ -206,7 +206,7 @@ func (f *File) isObsolete(c *container.Copy) bool {
 	case c.Version == f.Version:
 		isReplaced := f.Trust(best) == Verified && c.Object != best.Object && (c.Damaged || c.Object < best.Object)
 		return isReplaced && !Dissents(&f.Entry, c)
-	case f.Offline == 0 && (!f.HasData() || f.Rule.Rank(c.Destination) < 0):
+	case f.Offline == 0 && (!f.HasData() || f.Rule.Rank(c.Destination) < 0 && !f.isExpired(c)):
 		return true
 	}
 	return slices.ContainsFunc(f.Copies, func(o container.Copy) bool {

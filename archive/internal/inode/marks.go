@@ -32,6 +32,9 @@ const (
 	stateMark   = "scoutfs.hide.srch.totl.archive."
 	usageMark   = "scoutfs.hide.totl.archive."
 
+	// leavingMark + the name of a copy: see [Table.DropExpired]. Earlier releases ignore it.
+	leavingMark = damagedMark + "leaving."
+
 	// rejectedMark + VERSION.CHECKSUM names contents that a version never had. It counts as an
 	// ordinary xattr, so that dumps and restores keep it.
 	rejectedMark = "scoutfs.hide.archive.rejected."
@@ -65,6 +68,7 @@ type Marks struct {
 
 	differs uint64
 	staging uint64
+	leaving []string // the names of copies
 	totals  []total
 }
 
@@ -109,6 +113,8 @@ func (f *File) takeMark(name, value string) bool {
 		if c, ok := decodeCopy(name[len(copyMark):], value); ok {
 			f.Copies = append(f.Copies, c)
 		}
+	case strings.HasPrefix(name, leavingMark):
+		f.leaving = append(f.leaving, name[len(leavingMark):])
 	case name == differsMark:
 		f.differs, _ = strconv.ParseUint(value, 10, 64)
 	case strings.HasPrefix(name, damagedMark):
@@ -280,6 +286,11 @@ func (f *File) obsoleteMarks() (names []string) {
 			if isRejected(&f.Entry, c) && c.Version < f.Version {
 				names = append(names, rejectedName(c))
 			}
+		}
+	}
+	for _, name := range f.leaving {
+		if !slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return copyName(&c) == name }) {
+			names = append(names, damagedMark+name, leavingMark+name)
 		}
 	}
 	if f.RecallError != "" && f.Offline == 0 {

@@ -128,6 +128,7 @@ func (m *Tasks) run(ctx context.Context, task string, o Options, resume bool) (r
 	case "drill":
 		err = m.drill(ctx, o, &r)
 	case "repack":
+		m.dropExpired(ctx, &r)
 		err = m.worker.Exclusively(func(isStill func() error) error { return m.repack(ctx, o.Rekey, isStill, &r) })
 	}
 	if r.Time = m.env.Now(); ctx.Err() != nil || len(o.Paths) > 0 {
