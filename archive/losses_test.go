@@ -44,7 +44,7 @@ func TestDumpNoticesLosses(t *testing.T) {
 				}
 				w.expectFailure(task(c.task), "copy2: 1 copies are gone")
 				w.expectFaults("archive_no_agent", "archive_damaged */mnt/f")
-				w.runWithoutFetch(runNow, task("dump"))
+				w.run(runNow, task("dump"))
 				w.expectFaults("archive_no_agent")
 				restored := w.restore(false, store2)
 				restored.run(stage("f"))

@@ -344,7 +344,7 @@ func TestRestoreFindsLastOwner(t *testing.T) {
 		if _, err := initialize(p.Ctx, p.Env, nil, false); err != nil {
 			t.Fatal(err)
 		}
-		second.run(dumpLater)
+		second.expectFailure(dumpLater, "copies are gone")
 		w.trialRestore(store1, "/store4").expectFailures(0).expectNames(".", "new old")
 
 		w.restore(true, store1)

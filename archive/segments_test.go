@@ -276,7 +276,7 @@ func TestSegmentsOutlastTheirHead(t *testing.T) {
 		for i, s := range []*simtest.Store{w.store1, w.store2} {
 			s.Remove(destination.ObjectKey(w.ls("f").Copies[i].Object))
 		}
-		w.run(task("repack"))
+		w.expectFailure(task("repack"), "copies are gone")
 		if failureOf(w.try(task("verify"))) == nil {
 			t.Error("verify accepts copies without heads")
 		}

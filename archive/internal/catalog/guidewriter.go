@@ -73,8 +73,12 @@ func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.
 	if err := w.addDump(ctx, s, store); err != nil {
 		return err
 	}
+	ids, err := s.newestUnguided(ctx, name, sum)
+	if err != nil {
+		return err
+	}
 	start := time.Now()
-	for _, id := range slices.Backward(s.newestUnguided(sum)) {
+	for _, id := range slices.Backward(ids) {
 		if time.Since(start) > maxObjectTime {
 			break
 		}
@@ -95,14 +99,13 @@ func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.
 }
 
 // newestUnguided returns the IDs of the objects for the guide of a dump, in ascending order.
-func (s *Source) newestUnguided(sum *Summary) (ids []string) {
-	nr, _ := s.findDump(sum)
-	for at := range s.unguided(true) {
-		if s.generation(at) <= nr && !s.hasColdIndex(at) {
-			ids = append(ids[max(len(ids)+1-maxGuided, 0):], at.Object)
+func (s *Source) newestUnguided(ctx context.Context, name string, sum *Summary) (ids []string, _ error) {
+	err := sum.EachCovered(ctx, s.stores[name], name, func(id string) {
+		if at := (destination.Place{Destination: name, Object: id}); s.isUnguided(at, true) && !s.hasColdIndex(at) {
+			ids = append(ids[max(len(ids)+1-maxGuided, 0):], id)
 		}
-	}
-	return ids
+	})
+	return ids, err
 }
 
 func isStalled(err error) bool { return errors.Is(err, destination.ErrStalled) }

@@ -145,13 +145,11 @@ func (s *Source) startsAtOldestDump() bool {
 // oldestDumpIsComplete is false after damage to any dump, since that may have been the oldest.
 func (s *Source) oldestDumpIsComplete() bool { return !s.dumps[0].isPartial() && !s.hasDamage }
 
-// unguided returns the objects that count in a search, and that no guide knows.
-func (s *Source) unguided(wantsCopies bool) places {
-	return env.Filter(s.allObjects, func(at destination.Place) bool {
-		id, _ := s.guided.Get(placeKey(at))
-		knows := func(g *guide) bool { return g.destination == at.Destination && g.Summary.ID == id }
-		return !slices.ContainsFunc(s.guides, knows) && s.isSearched(at, wantsCopies)
-	})
+// isUnguided reports whether an object counts in a search, and no guide knows it.
+func (s *Source) isUnguided(at destination.Place, wantsCopies bool) bool {
+	id, _ := s.guided.Get(placeKey(at))
+	knows := func(g *guide) bool { return g.destination == at.Destination && g.Summary.ID == id }
+	return !slices.ContainsFunc(s.guides, knows) && s.isSearched(at, wantsCopies)
 }
 
 // guideOf returns the guide that is used for the frames of a dump, or nil.
@@ -209,7 +207,8 @@ func (s *Source) readUnguided(
 			s.env.Fail(s.report, "cannot read a dump: files that only it has are left out", d.ID, container.ErrDamaged)
 		}
 	}
-	s.readIndexes(ctx, s.withoutOldCold(ctx, s.unguided(wantsCopies)), func(e *container.Entry) {
+	unguided := env.Filter(s.allObjects, func(at destination.Place) bool { return s.isUnguided(at, wantsCopies) })
+	s.readIndexes(ctx, s.withoutOldCold(ctx, unguided), func(e *container.Entry) {
 		if keep(e) {
 			fn(e)
 		}

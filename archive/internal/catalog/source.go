@@ -102,7 +102,14 @@ func (s *Source) add(ctx context.Context, name string, store destination.Store, 
 		if g := guides[id]; g != nil {
 			return g.Summary, nil
 		}
-		return s.readSummary(ctx, store, id)
+		if guides == nil {
+			return s.readSummary(ctx, store, id)
+		}
+		sum, err := ReadSummary(ctx, store, id) // a search needs only the lists of the oldest dump
+		if err == nil {
+			sum.isBrief = true
+		}
+		return sum, err
 	})
 	if err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 )
@@ -135,4 +136,51 @@ func TestTableReadsOnePageOfEachLevel(t *testing.T) {
 	if _, err := find(); err != ErrDamaged {
 		t.Errorf("a wrong bit: %v", err)
 	}
+}
+
+// smallFile has room for some bytes.
+type smallFile struct {
+	File
+	room int
+}
+
+func (f *smallFile) Write(b []byte) (int, error) {
+	n, err := f.File.Write(b[:min(len(b), f.room)])
+	f.room -= n
+	if n < len(b) {
+		err = syscall.ENOSPC
+	}
+	return n, err
+}
+
+func TestSharedSpaceOnAFullDisk(t *testing.T) {
+	room := 0
+	s := NewShared(Options{Dir: t.TempDir(), Memory: 10_000, Create: func(dir string) (File, error) {
+		room += 50
+		if room%3 == 0 {
+			return nil, syscall.ENOSPC
+		}
+		f, err := CreateTemp(dir)
+		return &smallFile{f, room}, err
+	}}).OrMemory()
+	defer s.Close()
+	m := s.NewMap()
+	var wg sync.WaitGroup
+	for user := range uint64(3) {
+		wg.Go(func() {
+			for i := range uint64(1000) {
+				m.Put(Key(user, i), Key(i))
+			}
+			n := uint64(0)
+			for key, value := range m.Scan(Key(user)) {
+				if got, _ := m.Get(key); got == value && value == Key(n) {
+					n++
+				}
+			}
+			if n != 1000 || s.Err() != nil {
+				t.Errorf("%d records are right: %v", n, s.Err())
+			}
+		})
+	}
+	wg.Wait()
 }
