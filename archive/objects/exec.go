@@ -8,8 +8,6 @@ import (
 	"errors"
 	"io"
 	"iter"
-	"maps"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -129,61 +127,64 @@ func (p *program) remove(ctx context.Context, key string) error {
 	return nil
 }
 
-// list returns all that the program has with a prefix, by key. The last line shows that the
+// each calls fn for all that the program has with a prefix. The last line shows that the
 // listing is whole: a restore or a repack must not act on a part.
-func (p *program) list(ctx context.Context, prefix string) (map[string]placed, error) {
+func (p *program) each(ctx context.Context, prefix string, fn func(placed)) error {
 	prefix = p.root + prefix
 	r, err := p.start(ctx, 0, "list", prefix[:strings.LastIndexByte(prefix, '/')+1])
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer r.close()
 	r.stdin.Close()
-	found, lines := make(map[string]placed), bufio.NewReaderSize(r, maxLine)
+	lines := bufio.NewReaderSize(r, maxLine)
 	for isWhole := false; ; {
 		line, err := lines.ReadSlice('\n')
 		switch {
 		case err == io.EOF && isWhole && len(line) == 0:
-			return found, nil
+			return nil
 		case err == io.EOF || err == bufio.ErrBufferFull || err == nil && isWhole:
-			return nil, badAnswer(string(line), "a listing whose last line is end")
+			return badAnswer(string(line), "a listing whose last line is end")
 		case err != nil:
-			return nil, err
+			return err
 		}
 		if isWhole = string(line) == "end\n"; isWhole {
 			continue
 		}
 		o, err := parsePlaced(string(line[:len(line)-1]))
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if strings.HasPrefix(o.Key, prefix) {
 			o.Key = o.Key[len(p.root):]
-			found[o.Key] = o
+			fn(o)
 		}
 	}
 }
 
+// list returns what [program.each] finds, by key.
+func (p *program) list(ctx context.Context, prefix string) (map[string]placed, error) {
+	found := make(map[string]placed)
+	if err := p.each(ctx, prefix, func(o placed) { found[o.Key] = o }); err != nil {
+		return nil, err
+	}
+	return found, nil
+}
+
 func (p *program) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
-	return func(yield func(Info, error) bool) {
-		var found map[string]placed
-		var err error
+	return sorted(p, prefix, func(add func(Info)) error {
 		if dir := prefix[:max(strings.LastIndexByte(prefix, '/'), 0)]; dir == "" || checkKey(dir) == nil {
-			found, err = p.list(ctx, prefix)
-		}
-		if err == nil {
-			err = p.checkMarker(ctx, "")
-		}
-		if err != nil {
-			yield(Info{}, errorOf(p, "list", prefix, err))
-			return
-		}
-		for _, key := range slices.Sorted(maps.Keys(found)) {
-			if checkKey(key) == nil && !yield(found[key].Info, nil) {
-				return
+			err := p.each(ctx, prefix, func(o placed) {
+				if checkKey(o.Key) == nil {
+					add(o.Info)
+				}
+			})
+			if err != nil {
+				return err
 			}
 		}
-	}
+		return p.checkMarker(ctx, "")
+	})
 }
 
 // maxStats is the number of objects beyond which one listing replaces a call for each.

@@ -145,32 +145,20 @@ func hasCode(err error, codes ...string) bool {
 }
 
 func (b *bucket) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
-	return func(yield func(Info, error) bool) {
-		list, err := b.list(ctx, prefix)
-		if err != nil {
-			yield(Info{}, errorOf(b, "list", prefix, err))
-			return
-		}
-		// Servers that keep objects in directories, such as SeaweedFS, list a/b before a-b.
-		slices.SortFunc(list, func(x, y Info) int { return strings.Compare(x.Key, y.Key) })
-		for _, info := range list {
-			if !yield(info, nil) {
-				return
-			}
-		}
-	}
+	// Servers that keep objects in directories, such as SeaweedFS, list a/b before a-b.
+	return sorted(b, prefix, func(add func(Info)) error { return b.list(ctx, prefix, add) })
 }
 
-func (b *bucket) list(ctx context.Context, prefix string) (list []Info, _ error) {
+func (b *bucket) list(ctx context.Context, prefix string, add func(Info)) error {
 	if err := b.checkMarker(ctx, ""); err != nil {
-		return nil, err
+		return err
 	}
 	if b.seesThrough() {
 		versions, err := b.firstVersions(ctx, prefix, false)
 		for _, v := range versions {
-			list = append(list, v.Info)
+			add(v.Info)
 		}
-		return list, err
+		return err
 	}
 	pages := s3.NewListObjectsV2Paginator(b.client, &s3.ListObjectsV2Input{
 		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix), MaxKeys: b.pageSize,
@@ -183,7 +171,7 @@ func (b *bucket) list(ctx context.Context, prefix string) (list []Info, _ error)
 			err = seen.next(page.IsTruncated, page.NextContinuationToken, nil)
 		}
 		if err != nil {
-			return nil, cause(ctx, err)
+			return cause(ctx, err)
 		}
 		for _, o := range page.Contents {
 			key := strings.TrimPrefix(aws.ToString(o.Key), b.base())
@@ -191,11 +179,11 @@ func (b *bucket) list(ctx context.Context, prefix string) (list []Info, _ error)
 				continue // made by another program, as are the names of folders
 			}
 			warm := o.RestoreStatus != nil && !aws.ToBool(o.RestoreStatus.IsRestoreInProgress)
-			list = append(list, Info{
+			add(Info{
 				Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified),
 				Cold: b.isColdClass(string(o.StorageClass)) && !warm,
 			})
 		}
 	}
-	return list, nil
+	return nil
 }
