@@ -109,7 +109,8 @@ func TestExpiredCopyStaysUntilTheOtherIsGood(t *testing.T) {
 	}
 }
 
-// A repack stops at each step of a drop. The policy then asks for the opposite, and other repacks run.
+// A repack stops at each step of a drop. The policy then asks for the opposite, and other repacks
+// run.
 func TestOppositeDrops(t *testing.T) {
 	for _, at := range []string{
 		"SetHidden scoutfs.hide.archive.damaged.leaving.", "RemoveHidden scoutfs.hide.archive.copy.",

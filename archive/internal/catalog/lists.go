@@ -20,8 +20,8 @@ import (
 
 // Lists are the parts of a summary that grow with the archive, by the names of the destinations.
 type Lists struct {
-	// Live has the objects that entries refer to, each with the bytes that they refer to. The repack
-	// of each release deletes what is not there.
+	// Live has the objects that entries refer to, each with the bytes that they refer to. The
+	// repack of each release deletes what is not there.
 	Live map[string]iter.Seq2[string, int64]
 
 	// Covered has the IDs of the objects whose indexes say nothing newer than the
@@ -65,8 +65,8 @@ func EncodeSummary(out io.Writer, sum *Summary, lists Lists) error {
 	return w.Flush()
 }
 
-// visitor gets the elements of [Lists]. Each function may be nil. What they get is right only if the
-// whole summary can be read.
+// visitor gets the elements of [Lists]. Each function may be nil. What they get is right only if
+// the whole summary can be read.
 type visitor struct {
 	Live func(at destination.Place, bytes int64)
 	// Covered also gets the fields that were read so far.

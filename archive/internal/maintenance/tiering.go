@@ -19,8 +19,8 @@ import (
 	"scoutfs/internal/client/coldfetch"
 )
 
-// dropExpired makes files forget the copies whose keep has passed. Repacks then treat these like the
-// copies of deleted files. It may read for long, so it does not exclude an undelete.
+// dropExpired makes files forget the copies whose keep has passed. Repacks then treat these like
+// the copies of deleted files. It may read for long, so it does not exclude an undelete.
 func (m *Tasks) dropExpired(ctx context.Context, r *env.Report) {
 	if !slices.ContainsFunc(m.dir.Policy().Rules, func(r policy.Rule) bool { return len(tier.Stages(&r)) > 0 }) {
 		return
@@ -107,7 +107,8 @@ func (d *dropper) confirm(ctx context.Context, name string, list []inode.Check) 
 	if err := d.read(ctx, name, reads); err != nil {
 		return err
 	}
-	// An interrupted drop has marked copies that are wanted again. The next repack can rely on new ones.
+	// An interrupted drop has marked copies that are wanted again. The next repack can rely on new
+	// ones.
 	isLeaving := func(f *inode.File) bool { return f.IsLeaving(f.CopyAt(name)) }
 	var moved env.Report
 	err = d.copier.Rewrite(ctx, name, leaving, isLeaving, true, &moved)
