@@ -156,6 +156,12 @@ var simSample = []struct {
 		"kill-after,take-over,5,restore Recreate",
 	},
 }, {
+	"copy lose tier", []string{
+		"kill-after,lose,2,dump SetHidden scoutfs.hide.archive.damaged.",
+		"overtake,tier,1,repack SetHidden scoutfs.hide.archive.damaged.leaving.",
+		"crash,tier,2,repack RemoveHidden scoutfs.hide.archive.copy.",
+	},
+}, {
 	"copy refill", []string{
 		"kill-after,refill,1,init store.Put meta/owners/",
 		"kill-before,refill,1,agent SetXattr trusted.archive.dumped.",
