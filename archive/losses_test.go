@@ -27,11 +27,11 @@ func TestDumpNoticesLosses(t *testing.T) {
 		store        simtest.Condition
 		lose         func(*simtest.Store, string)
 	}{
-		"object":         {task: "dump", prefix: destination.ObjectsPrefix, size: 9000, lose: remove},
-		"cold":           {task: "repack", prefix: destination.ObjectsPrefix, size: 9000, lose: remove, store: coldBucket},
-		"short":          {task: "dump", prefix: destination.ObjectsPrefix, size: 9000, lose: cut},
-		"segments":       {task: "dump", prefix: layout.SegmentPrefix, size: 40_000, lose: remove},
-		"short segments": {task: "dump", prefix: layout.SegmentPrefix, size: 40_000, lose: cut},
+		"object":   {task: "dump", prefix: destination.ObjectsPrefix, size: 9000, lose: remove},
+		"cold":     {task: "repack", prefix: destination.ObjectsPrefix, size: 9000, lose: remove, store: coldBucket},
+		"short":    {task: "dump", prefix: destination.ObjectsPrefix, size: 9000, lose: cut},
+		"segments": {task: "dump", prefix: layout.SegmentPrefix, size: 40_000, lose: remove},
+		"cut set":  {task: "dump", prefix: layout.SegmentPrefix, size: 40_000, lose: cut},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *world) {

@@ -144,7 +144,8 @@ func measure(t *testing.T, fn func()) (peak int, cpu time.Duration) {
 	if err := errors.Join(err, readErr, scanErr, syscall.Getrusage(syscall.RUSAGE_SELF, &after)); err != nil {
 		t.Fatal(err)
 	}
-	return peak >> 10, time.Duration(after.Utime.Nano() + after.Stime.Nano() - before.Utime.Nano() - before.Stime.Nano())
+	cpu = time.Duration(after.Utime.Nano() + after.Stime.Nano() - before.Utime.Nano() - before.Stime.Nano())
+	return peak >> 10, cpu
 }
 
 // unreadableFile fails all reads if it is the chosen one.

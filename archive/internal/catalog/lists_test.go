@@ -60,7 +60,8 @@ func TestSummaryAgreesWithPackageJSON(t *testing.T) {
 		},
 		Covered: map[string]iter.Seq[string]{"a": slices.Values([]string{"x", "\\"}), "bb": slices.Values([]string{})},
 	})
-	if _, list, readErr := streamedLines(bytes.NewReader(ours.Bytes())); err != nil || readErr != nil || len(list) != 4 {
+	_, list, readErr := streamedLines(bytes.NewReader(ours.Bytes()))
+	if err != nil || readErr != nil || len(list) != 4 {
 		t.Fatalf("%s gives %q, %v, %v", &ours, list, err, readErr)
 	}
 	const other = ` { "covered" : {"a":null}, "live":{"a":{"x" : 9223372036854775807 }}, "later":[{}], "fsid":"01" } `
