@@ -59,6 +59,15 @@ func (g *agent) loop(ctx context.Context, what string, pause time.Duration, fn f
 	})
 }
 
+// poll starts work that looks for jobs in the queue.
+func (g *agent) poll(ctx context.Context, what string, fn func() error) {
+	g.loop(ctx, what, state.QueuePoll, func() error {
+		err := fn()
+		_ = env.Sleep(ctx, g.queue.Backoff())
+		return err
+	})
+}
+
 // lead starts work that only the coordinator does.
 func (g *agent) lead(ctx context.Context, what string, pause time.Duration, fn func() error) {
 	g.loop(ctx, what, pause, func() error {
@@ -105,8 +114,8 @@ func (g *agent) start(ctx context.Context) {
 	g.lead(ctx, "finding files that are long without a copy", healPoll, func() error {
 		return sparingly(ctx, func(context.Context) (bool, error) { return false, g.copier.FindLate() })
 	})
-	g.loop(ctx, "examining files", state.QueuePoll, func() error { return g.copier.DispatchDue(ctx) })
-	g.loop(ctx, "staging", state.QueuePoll, func() error { return g.recaller.RecallDue(ctx, "") })
+	g.poll(ctx, "examining files", func() error { return g.copier.DispatchDue(ctx) })
+	g.poll(ctx, "staging", func() error { return g.recaller.RecallDue(ctx, "") })
 	g.lead(ctx, "releasing", releasePoll, func() error { return sparingly(ctx, g.releaser.ToWatermark) })
 	g.loop(ctx, "releasing for writers", state.QueuePoll, func() error { return sparingly(ctx, g.releaser.ForWriters) })
 	g.lead(ctx, "healing files", healPoll, func() error {
@@ -139,8 +148,8 @@ func (g *agent) serve(ctx context.Context, name string) {
 		})
 	})
 	g.lead(ctx, "finishing objects in "+name, state.QueuePoll, whileListed(g.copier.AdoptOrphans))
-	g.loop(ctx, "copying to "+name, state.QueuePoll, whileListed(g.copier.CopyDue))
-	g.loop(ctx, "staging from "+name, state.QueuePoll, whileListed(g.recaller.RecallDue))
+	g.poll(ctx, "copying to "+name, whileListed(g.copier.CopyDue))
+	g.poll(ctx, "staging from "+name, whileListed(g.recaller.RecallDue))
 }
 
 // sparingly spends at most a tenth of the time on searches that find too little.

@@ -3,10 +3,10 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"os"
-	"slices"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/copier"
@@ -77,11 +77,13 @@ func (a *Archive) queuePositions() (map[format.Ino]int, error) {
 		return nil, err
 	}
 	positions := make(map[format.Ino]int)
-	for i, j := range slices.Backward(jobs) {
+	first := 1
+	for _, j := range jobs {
 		inos, _ := a.queue.Inodes(j) // it is done meanwhile
-		for _, ino := range inos {
-			positions[ino] = i + 1
+		for i, ino := range inos {   // a job does not say where each of its objects begins
+			positions[ino] = cmp.Or(positions[ino], first+i*int(j.Length())/len(inos))
 		}
+		first += int(j.Length())
 	}
 	return positions, nil
 }

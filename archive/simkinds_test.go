@@ -25,6 +25,7 @@ func (r *simRun) setSecondKind() {
 	case 1:
 		tape := coldBucket.Traits
 		tape.IsSerial = r.seed%8 == 1
+		tape.Drives = 1 + int(r.seed%8/4)
 		w.store2.Set(simtest.Condition{Bandwidth: 4 << 20, Cold: time.Second, Ordered: true, Traits: tape})
 		r.second = simTape
 		w.site.SetStore(simTape, w.store2)

@@ -44,7 +44,7 @@ func (a *Archive) estimate(ctx context.Context, p *Plan) error {
 	return err
 }
 
-// Submit queues a plan, a job for each object, and sets its Request.
+// Submit queues a plan, and sets its Request.
 func (a *Archive) Submit(ctx context.Context, p *Plan) error {
 	p.Request = env.RandomName()
 	return a.as(ctx, "stage", func(m *member) error { return m.recaller.Submit(ctx, p.Request, p.inodes) })

@@ -208,7 +208,7 @@ func (u *User) Await(ctx context.Context, p *Plan, progress func(left int64)) (R
 			break
 		}
 		progress(r.Report.Files)
-		_ = env.Sleep(ctx, pause)
+		_ = env.Sleep(ctx, pause+r.Backoff)
 	}
 	for batch := range slices.Chunk(p.files, userBatch) {
 		err := u.send(ctx, opList, batch, &report, func(_ users.File, s *FileStatus) error {

@@ -19,6 +19,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/internal/users"
 	"scoutfs/format"
 	"scoutfs/internal/client"
@@ -275,6 +276,7 @@ func TestUsersTakeTurns(t *testing.T) {
 	inOffice(t, func(t *testing.T, o office) {
 		names := []string{"a1", "a2", "a3", "b1", "b2"}
 		o.released(names...)
+		o.store1.Set(simtest.Condition{Traits: traits.Traits{IsSerial: true}})
 		o.serve(maxUserFiles)
 		owners := make(map[format.Ino]string)
 		for _, name := range names {

@@ -27,8 +27,8 @@ import (
 // Limits for ordinary users. See doc/guide/security.md#resources.
 const (
 	userBatch = 256 // files of one message
-	// A user's requests have at most so many files and jobs in the queue.
-	maxUserFiles, maxUserJobs = 1_000_000, 5000
+	// A user's requests have at most so many files and objects in the queue.
+	maxUserFiles, maxUserObjects = 1_000_000, 5000
 	// The agent works on so many messages at once.
 	userSlots, spareUserSlots = 2, 16
 )
@@ -64,15 +64,16 @@ type userReply struct {
 	Failures  map[format.Ino]string      `json:",omitempty"`
 	Plan      Plan                       `json:",omitzero"`
 	Report    Report                     `json:",omitzero"`
+	Backoff   time.Duration              `json:",omitempty"` // see [state.Queue.Backoff]
 }
 
 // userServer is the part of an agent that serves the commands of ordinary users.
 type userServer struct {
 	*agent
-	maxFiles, maxJobs int64
-	slots             *syncs.FairSlots
-	planned           syncs.FairPool // files of the plans of all connections
-	submitting        sync.Map       // an env.Lock for each user
+	maxFiles, maxObjects int64
+	slots                *syncs.FairSlots
+	planned              syncs.FairPool // files of the plans of all connections
+	submitting           sync.Map       // an env.Lock for each user
 
 	positionsLock env.Lock // guards the rest
 	positions     map[format.Ino]int
@@ -81,7 +82,7 @@ type userServer struct {
 
 func (g *agent) newUserServer() *userServer {
 	return &userServer{
-		agent: g, maxFiles: maxUserFiles, maxJobs: maxUserJobs, slots: syncs.NewFairSlots(userSlots, spareUserSlots),
+		agent: g, maxFiles: maxUserFiles, maxObjects: maxUserObjects, slots: syncs.NewFairSlots(userSlots, spareUserSlots),
 		planned: syncs.FairPool{Size: 8 * maxUserFiles}, positionsLock: env.NewLock(1),
 	}
 }
@@ -171,6 +172,7 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 	case opLeft:
 		if recall.IsRequestOf(u.uid, q.Request) {
 			r.Report.Files, err = u.recaller.FilesLeft(ctx, q.Request)
+			r.Backoff = u.queue.Backoff()
 		}
 	case opCancel:
 		defer u.forgetPositions()
@@ -245,7 +247,7 @@ func (u *userSession) add(q *userRequest, r *userReply) {
 		if f.Offline == 0 {
 			return
 		}
-		at := recall.PlaceOf(u.inodes, f)
+		at := recall.BestPlace(u.inodes, f)
 		list := p.inodes[at]
 		if p.Files < u.maxFiles && u.planned.Take(u.uid, 1) {
 			list = append(list, f.Ino)
@@ -274,12 +276,12 @@ func (u *userSession) submit(ctx context.Context) (request string, _ error) {
 	files, objects := u.plan.Files, u.plan.Objects
 	for _, j := range jobs {
 		if recall.IsRequestOf(u.uid, j.Group) {
-			files, objects = files+j.Files, objects+1
+			files, objects = files+j.Files, objects+j.Length()
 		}
 	}
-	if files > u.maxFiles || objects > u.maxJobs {
+	if files > u.maxFiles || objects > u.maxObjects {
 		return "", fmt.Errorf("you would have %d files in %d objects in the queue, and the limits are %d and %d: "+
-			"stage fewer files, or wait for your earlier requests", files, objects, u.maxFiles, u.maxJobs)
+			"stage fewer files, or wait for your earlier requests", files, objects, u.maxFiles, u.maxObjects)
 	}
 	if int64(u.taken) < u.plan.Files {
 		return "", errors.New("the archive agent has too many large requests at once: try again later")

@@ -29,6 +29,9 @@ func (d declaration) Traits() traits.Traits {
 	t := d.traits
 	t.IsSlow = d.ordered || d.delay > 0
 	t.IsSerial = d.ordered && d.streams == 1
+	if d.ordered {
+		t.Drives = d.streams
+	}
 	return t
 }
 

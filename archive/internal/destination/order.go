@@ -6,20 +6,25 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
 
 	"scoutfs/archive/internal/traits"
 )
 
 // SortForRecall sorts objects by their age, and those of a store with an order of its own by that
-// order. A store that fails to tell it only makes the recall slower.
-func (set *Set) SortForRecall(ctx context.Context, places []Place) {
+// order. A store that fails to tell it only makes the recall slower. The result has a hash of the
+// medium of each object whose position names one.
+func (set *Set) SortForRecall(ctx context.Context, places []Place) map[Place]uint64 {
+	media := make(map[Place]uint64)
 	slices.SortFunc(places, func(x, y Place) int { return cmp.Compare(x.Object, y.Object) })
 	slots := make(map[string][]int) // by destination
 	for i, at := range places {
 		slots[at.Destination] = append(slots[at.Destination], i)
 	}
 	for name, own := range slots {
-		if len(own) < 2 || IsDirectory(set.Get(name).Address) {
+		if IsDirectory(set.Get(name).Address) {
 			continue
 		}
 		keys := make([]string, len(own))
@@ -33,8 +38,12 @@ func (set *Set) SortForRecall(ctx context.Context, places []Place) {
 		slices.SortStableFunc(keys, func(x, y string) int { return cmp.Compare(positions[x], positions[y]) })
 		for i, slot := range own {
 			places[slot].Object = ObjectID(keys[i])
+			if medium, _, ok := strings.Cut(positions[keys[i]], ":"); ok {
+				media[places[slot]] = xxhash.Sum64String(medium)
+			}
 		}
 	}
+	return media
 }
 
 func (set *Set) positions(ctx context.Context, name string, keys []string) map[string]string {

@@ -56,7 +56,7 @@ func removeJobs(e *env.Env, q *state.Queue, inodes *inode.Table, wanted func(req
 				return r, err
 			}
 			if idle = 0; isRemoved {
-				r.Files, r.Objects = r.Files+j.Files, r.Objects+1
+				r.Files, r.Objects = r.Files+j.Files, r.Objects+j.Length()
 			}
 		}
 	}

@@ -49,7 +49,6 @@ type Recaller struct {
 	mu    sync.Mutex
 	slots map[string]*syncs.FairSlots // +checklocks:mu; by destination
 
-	turns   turns
 	active  sync.Map // inodes that are recalled for waiters
 	marking sync.Map // inodes whose marks wait for the kernel's lock
 	queued  sync.Map // inodes that have got a job in restGroup lately
@@ -101,8 +100,8 @@ type recall struct {
 	isUnasked bool // it is only a neighbour, so its recall is no use of it
 }
 
-// bestPlace returns the object that a recall tries first, which is zero if there is none.
-func bestPlace(inodes *inode.Table, f *inode.File) (at destination.Place) {
+// BestPlace returns the object that a recall tries first, which is zero if there is none.
+func BestPlace(inodes *inode.Table, f *inode.File) (at destination.Place) {
 	if list := inodes.Sources(f); len(list) > 0 {
 		at = destination.PlaceOf(list[0])
 	}
@@ -113,7 +112,7 @@ func bestPlace(inodes *inode.Table, f *inode.File) (at destination.Place) {
 func (r *Recaller) byObject(files []*inode.File) map[destination.Place][]*inode.File {
 	groups := make(map[destination.Place][]*inode.File)
 	for _, f := range files {
-		if at := bestPlace(r.inodes, f); f.Offline > 0 {
+		if at := BestPlace(r.inodes, f); f.Offline > 0 {
 			groups[at] = append(groups[at], f)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -16,8 +18,8 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/objects"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
 )
 
 // Batch is the released files of a bulk recall, by object.
@@ -27,7 +29,7 @@ type Batch map[destination.Place][]format.Ino
 func Find(ctx context.Context, e *env.Env, inodes *inode.Table, paths []string, r *env.Report) (Batch, error) {
 	b := Batch{}
 	err := inodes.Walk(ctx, paths, inode.Brief, r, func(_ string, f *inode.File) error {
-		if at := bestPlace(inodes, f); f.Offline > 0 {
+		if at := BestPlace(inodes, f); f.Offline > 0 {
 			b[at] = append(b[at], f.Ino)
 			e.Count(r, f.Size)
 		}
@@ -38,22 +40,33 @@ func Find(ctx context.Context, e *env.Env, inodes *inode.Table, paths []string, 
 }
 
 // Cold returns how many of the objects a store must fetch first.
-func (b Batch) Cold(ctx context.Context, destinations *destination.Set) (n int) {
-	unreachable := make(map[string]bool)
+func (b Batch) Cold(ctx context.Context, destinations *destination.Set) int {
+	var unreachable sync.Map // destinations
+	var n atomic.Int64
+	var wg sync.WaitGroup
+	slots := env.NewLock(recallSlots)
 	for at := range b {
-		if unreachable[at.Destination] {
-			continue
-		}
-		s, err := destinations.Hasty().Store(ctx, at.Destination)
-		if err == nil {
-			info, statErr := s.StatData(ctx, at.Object)
-			if err = env.Ignore(statErr, unix.ENOENT); info.Cold {
-				n++
+		release := slots.Acquire()
+		wg.Go(func() {
+			defer release()
+			if _, is := unreachable.Load(at.Destination); is {
+				return
 			}
-		}
-		unreachable[at.Destination] = err != nil
+			s, err := destinations.Hasty().Store(ctx, at.Destination)
+			var info objects.Info
+			if err == nil {
+				info, err = s.StatData(ctx, at.Object)
+			}
+			if info.Cold {
+				n.Add(1)
+			}
+			if env.Ignore(err, unix.ENOENT) != nil {
+				unreachable.Store(at.Destination, nil)
+			}
+		})
 	}
-	return n
+	wg.Wait()
+	return int(n.Load())
 }
 
 // RateNote has the speed of the last bulk recall, as its [Cost] in a second.
@@ -65,15 +78,36 @@ func Cost(r *env.Report) float64 {
 	return float64(r.Bytes) + float64(r.Files*fileBytes+r.Objects*objectBytes)
 }
 
-// Submit queues a request, as a job for each object.
+// A job has at most so many objects, and more files only if they are in one object.
+const jobObjects, jobFiles = 64, 8192
+
+// Submit queues a request. Each job has objects that follow each other on one medium, so the queue
+// is short, and the turn of a user covers a stretch of tape.
 func (r *Recaller) Submit(ctx context.Context, request string, b Batch) error {
+	type draft struct {
+		state.JobSpec
+		inos []format.Ino
+	}
 	places := slices.Collect(maps.Keys(b))
-	r.destinations.SortForRecall(ctx, places)
+	media := r.destinations.SortForRecall(ctx, places)
+	var drafts []*draft
+	last := make(map[string]*draft) // by destination
+	for _, at := range places {
+		d := last[at.Destination]
+		if d == nil || d.Medium != media[at] || d.Objects == jobObjects || len(d.inos)+len(b[at]) > jobFiles {
+			d = &draft{JobSpec: state.JobSpec{
+				Kind: state.RecallJob, Group: request, Destination: at.Destination, Medium: media[at],
+			}}
+			drafts = append(drafts, d)
+			last[at.Destination] = d
+		}
+		d.Objects++
+		d.inos = append(d.inos, b[at]...)
+	}
 	now := r.env.Now()
-	for i, at := range places {
-		due := now.Add(time.Duration(i-len(places)) * time.Microsecond) // it orders the jobs
-		spec := state.JobSpec{Kind: state.RecallJob, Group: request, Due: due, Destination: at.Destination}
-		if err := r.worker.Add(spec, b[at]); err != nil {
+	for i, d := range drafts {
+		d.Due = now.Add(time.Duration(i-len(drafts)) * time.Microsecond) // it orders the jobs
+		if err := r.worker.Add(d.JobSpec, d.inos); err != nil {
 			return err
 		}
 	}
@@ -85,17 +119,12 @@ func (r *Recaller) Submit(ctx context.Context, request string, b Batch) error {
 func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *env.Report,
 	progress func(left int64)) error {
 	for {
-		worked := false
 		if r.worker.Coordinator() == "" {
-			err := r.worker.ReclaimDead()
-			if err == nil {
-				worked, err = r.recallSome(ctx, func(j *state.Job) bool { return j.Group == request && r.isDue(j) })
-			}
-			if err != nil {
+			if err := r.recallAlone(ctx, request, progress); err != nil {
 				return err
 			}
 		}
-		left, err := r.filesLeft(ctx, request)
+		left, err := r.FilesLeft(ctx, request)
 		if err != nil {
 			return err
 		}
@@ -103,9 +132,7 @@ func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *e
 			break
 		}
 		progress(left)
-		if !worked {
-			_ = env.Sleep(ctx, state.QueuePoll/4)
-		}
+		_ = env.Sleep(ctx, state.QueuePoll/4+r.worker.Backoff())
 	}
 	for _, inos := range b {
 		for f, err := range r.inodes.Each(r.countOnline(inos, report), inode.Brief) {
@@ -118,6 +145,26 @@ func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *e
 				why := cmp.Or(f.RecallError, "the request was cancelled, or the file released again")
 				r.env.Fail(report, "a file is still released", f.Path(), errors.New(why))
 			}
+		}
+	}
+	return nil
+}
+
+// recallAlone does the jobs of a request that are due.
+func (r *Recaller) recallAlone(ctx context.Context, request string, progress func(left int64)) error {
+	if err := r.worker.ReclaimDead(); err != nil {
+		return err
+	}
+	for _, name := range append(r.dir.Policy().Names(), "") {
+		s := r.newScheduler(name)
+		s.request = request
+		s.onPoll = func() {
+			if left, err := r.FilesLeft(ctx, request); err == nil && left > 0 {
+				progress(left)
+			}
+		}
+		if err := s.run(ctx); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -136,7 +183,8 @@ func (r *Recaller) countOnline(inos []format.Ino, report *env.Report) (others []
 	return others
 }
 
-func (r *Recaller) filesLeft(ctx context.Context, request string) (left int64, _ error) {
+// FilesLeft returns how many files of a request are in the queue.
+func (r *Recaller) FilesLeft(ctx context.Context, request string) (left int64, _ error) {
 	count := func(jobs []*state.Job, err error) error {
 		for _, j := range jobs {
 			if j.Group == request {
@@ -152,90 +200,6 @@ func (r *Recaller) filesLeft(ctx context.Context, request string) (left int64, _
 	return left, err
 }
 
-// isDue also accepts jobs that a wrong clock has put off.
-func (r *Recaller) isDue(j *state.Job) bool {
-	ahead := -r.env.Since(j.Due)
-	return ahead <= 0 || ahead > 2*cold.pause()
-}
-
-// RecallDue does the jobs that are due and read from a destination. With an empty name it does
-// those that name no destination of the policy.
-func (r *Recaller) RecallDue(ctx context.Context, from string) error {
-	wanted := func(j *state.Job) bool {
-		return r.isDue(j) && (j.Destination == from || from == "" && r.dir.Policy().Destinations[j.Destination] == "")
-	}
-	for ctx.Err() == nil {
-		if more, err := r.recallSome(ctx, wanted); !more || err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
-}
-
-const (
-	// maxYield is how long a bulk recall pauses for waiting programs before its next piece, so that
-	// it never stands still.
-	maxYield   = time.Second
-	yieldBytes = 1 << 20
-)
-
-// recallSome does one recall job, and reports whether there was one.
-func (r *Recaller) recallSome(ctx context.Context, wanted func(*state.Job) bool) (bool, error) {
-	return r.workInTurn(wanted, func(jobs []*state.Job, inos []format.Ino) error {
-		start, j := time.Now(), jobs[len(jobs)-1]
-		var done env.Report
-		var files []*inode.File
-		for f, err := range r.inodes.Each(inos, inode.Brief) {
-			if err != nil {
-				r.inodes.Report(&done, f.Ino, err)
-			} else if f.Online > 0 || j.Group != restGroup { // otherwise it was released again
-				files = append(files, f)
-			}
-		}
-		var again []format.Ino
-		var pause time.Duration
-		for at, group := range r.byObject(files) {
-			done.Objects++
-			o := options{pace: r.yielding(ctx, j, r.slotsOf(at.Destination)), batchesSmall: true}
-			r.recallAll(ctx, group, o, func(rc *recall) {
-				if rc.outcome == staged {
-					r.env.Count(&done, rc.Size)
-				} else if rc.outcome != failed {
-					again, pause = append(again, rc.Ino), max(pause, rc.outcome.pause())
-				}
-			})
-		}
-		if err := env.First(ctx.Err(), r.worker.Exists(j)); err != nil {
-			return env.Ignore(err, unix.ENOENT)
-		}
-		if seconds := time.Since(start).Seconds(); done.Files > 0 && again == nil && seconds > 0 {
-			return r.dir.SetNote(RateNote, Cost(&done)/seconds)
-		}
-		spec := j.JobSpec
-		spec.Due = r.env.Now().Add(pause)
-		return r.worker.Renew(j, spec, again)
-	})
-}
-
-// yielding returns the pace of a job. It gives way to the programs that wait for the same
-// destination, and fails once the job is cancelled.
-func (r *Recaller) yielding(ctx context.Context, j *state.Job, urgent *syncs.FairSlots) func(int) error {
-	bytes := 0
-	return func(n int) error {
-		if bytes += n; n > 0 && bytes < yieldBytes {
-			return nil
-		}
-		bytes = 0
-		for since := time.Now(); urgent.InUse() && time.Since(since) < maxYield && ctx.Err() == nil; {
-			time.Sleep(5 * time.Millisecond)
-		}
-		if err := r.worker.Exists(j); err == unix.ENOENT {
-			return err
-		}
-		return ctx.Err()
-	}
-}
-
 // Request is what is left of a bulk recall.
 type Request struct {
 	ID       string
@@ -248,12 +212,15 @@ type Request struct {
 func Requests(q *state.Queue) ([]Request, error) {
 	list := []Request{}
 	jobs, err := q.All(state.RecallJob)
-	for n, j := range jobs {
-		i := slices.IndexFunc(list, func(r Request) bool { return r.ID == j.Group })
-		if i < 0 {
-			i, list = len(list), append(list, Request{ID: j.Group, Position: n + 1, Due: j.Due})
+	indexes := make(map[string]int)
+	position := 1
+	for _, j := range jobs {
+		if _, ok := indexes[j.Group]; !ok {
+			indexes[j.Group] = len(list)
+			list = append(list, Request{ID: j.Group, Position: position, Due: j.Due})
 		}
-		list[i].Files += j.Files
+		list[indexes[j.Group]].Files += j.Files
+		position += int(j.Length())
 	}
 	return list, err
 }

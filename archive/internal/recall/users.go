@@ -5,13 +5,10 @@ package recall
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
-	"sync"
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
@@ -32,59 +29,6 @@ func askerOf(j *state.Job) string {
 		return user
 	}
 	return ""
-}
-
-// turns remembers in which order a member has served users.
-type turns struct {
-	mu    sync.Mutex
-	count uint64
-	last  map[[2]string]uint64 // +checklocks:mu; by destination and user
-}
-
-// take returns the index of the first job of the user whose last turn is longest ago.
-func (t *turns) take(jobs []*state.Job) (best int) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	key := func(i int) [2]string { return [2]string{jobs[i].Destination, askerOf(jobs[i])} }
-	for i := range jobs {
-		if t.last[key(i)] < t.last[key(best)] {
-			best = i
-		}
-	}
-	if t.last == nil {
-		t.last = make(map[[2]string]uint64)
-	}
-	t.count++
-	t.last[key(best)] = t.count
-	return best
-}
-
-// workInTurn is [state.Worker.Work] for one recall job. Users take turns.
-func (r *Recaller) workInTurn(wanted func(*state.Job) bool, fn func([]*state.Job, []format.Ino) error) (bool, error) {
-	jobs, err := r.worker.Queued(state.RecallJob)
-	if err != nil {
-		return false, err
-	}
-	for jobs = slices.DeleteFunc(jobs, func(j *state.Job) bool { return !wanted(j) }); len(jobs) > 0; {
-		i := r.turns.take(jobs)
-		isMine, err := r.worker.Claim(jobs[i])
-		if err != nil {
-			return false, err
-		}
-		if isMine {
-			return true, r.worker.Do(jobs[i:i+1], fn)
-		}
-		jobs = slices.Delete(jobs, i, i+1)
-	}
-	return false, nil
-}
-
-// PlaceOf returns where a [Batch] has a file.
-func PlaceOf(inodes *inode.Table, f *inode.File) destination.Place { return bestPlace(inodes, f) }
-
-// FilesLeft returns how many files of a request are in the queue.
-func (r *Recaller) FilesLeft(ctx context.Context, request string) (int64, error) {
-	return r.filesLeft(ctx, request)
 }
 
 // ReleaseOf is [Releaser.Release] for the files that a user owns. It returns the failures by

@@ -32,11 +32,12 @@ type Store struct {
 
 // Condition says how a store behaves. The zero value is a healthy one without limits.
 type Condition struct {
-	Capacity  int64         // bytes; a Put beyond it fails with ENOSPC
-	Bandwidth int64         // bytes a second, for each transfer
-	Cold      time.Duration // how long Warm takes; with 0 no object is cold
-	Down      bool          // calls fail with ECONNREFUSED
-	Ordered   bool          // its objects are read best in the reverse order of their keys
+	Capacity  int64             // bytes; a Put beyond it fails with ENOSPC
+	Bandwidth int64             // bytes a second, for each transfer
+	Cold      time.Duration     // how long Warm takes; with 0 no object is cold
+	Down      bool              // calls fail with ECONNREFUSED
+	Ordered   bool              // its objects are read best in the reverse order of their keys
+	Positions map[string]string // by key, in place of that order
 	Traits    traits.Traits
 	Hung      bool // calls wait until that changes, or their context is done
 }
@@ -321,7 +322,9 @@ func (c storeClient) Positions(ctx context.Context, prefix string, keys []string
 	positions := make(map[string]string)
 	err := c.locked(ctx, "Positions", prefix, func(s *Store) error {
 		for i, key := range slices.Sorted(slices.Values(keys)) {
-			if s.condition.Ordered {
+			if at, ok := s.condition.Positions[key]; ok {
+				positions[key] = at
+			} else if s.condition.Ordered {
 				positions[key] = fmt.Sprintf("%09d", len(keys)-i)
 			}
 		}

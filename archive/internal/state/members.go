@@ -100,6 +100,18 @@ func (q *Queue) Coordinator() string {
 	return ""
 }
 
+// Defers reports whether this member is an agent that leaves to an older one those reads from a
+// destination which agents cannot share. It does not rely on an agent that the destination fails.
+func (w *Worker) Defers(destination string) bool {
+	if w.role != AgentRole {
+		return false
+	}
+	alive, _, _ := w.Members()
+	return slices.ContainsFunc(alive, func(m MemberNote) bool {
+		return m.Role == AgentRole && m.Name < w.Name && m.Failing[destination] == ""
+	})
+}
+
 // HasOldAgent reports whether an agent of release 0.2 runs, which cannot read sparse copies.
 func (q *Queue) HasOldAgent() (bool, error) {
 	alive, _, err := q.Members()

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -47,6 +48,10 @@ type JobSpec struct {
 	// Destination is the only one that the job is about, or empty. It stands last in the name,
 	// where agents of release 0.2 ignore it and do the job for all destinations.
 	Destination string
+
+	// These follow the random part of the name, where releases 0.2 and 0.3 ignore them.
+	Objects int64  // that a recall reads; 0 if that is not known
+	Medium  uint64 // the hash of the cartridge with these objects, or 0
 }
 
 // Job is a job in the queue or in the directory of a worker.
@@ -63,8 +68,14 @@ type Job struct {
 // IsQueued reports whether no worker had the job when it was listed.
 func (j *Job) IsQueued() bool { return j.isQueued }
 
+// Length returns how many places a recall takes in the queue, one for each object.
+func (j *Job) Length() int64 { return max(j.Objects, 1) }
+
 func jobName(s JobSpec, files int) string {
 	name := fmt.Sprintf("%s.%d.%s.%d.%s", s.Kind, s.Due.UnixMicro(), s.Group, files, env.RandomName())
+	if s.Objects > 0 {
+		name += fmt.Sprintf("-%d-%x", s.Objects, s.Medium)
+	}
 	if s.Destination != "" {
 		name += "." + s.Destination
 	}
@@ -83,6 +94,10 @@ func parseJob(dir format.Ino, e client.DirEntry) *Job {
 		return nil
 	}
 	spec := JobSpec{Kind: parts[0], Due: time.UnixMicro(due), Group: parts[2], Destination: parts[5]}
+	if run := strings.Split(parts[4], "-"); len(run) == 3 { // the job can be done without them
+		spec.Objects, _ = strconv.ParseInt(run[1], 10, 32)
+		spec.Medium, _ = strconv.ParseUint(run[2], 16, 64)
+	}
 	return &Job{JobSpec: spec, Files: files, dir: dir, ino: e.Ino, name: e.Name}
 }
 
@@ -101,10 +116,18 @@ func parseJobs(dir format.Ino, list []client.DirEntry, kind string) (jobs []*Job
 type Queue struct {
 	env *env.Env
 	dir *Dir
+
+	length atomic.Int64 // of the last listing
 }
 
 // NewQueue returns the queue of an archive.
-func NewQueue(e *env.Env, dir *Dir) *Queue { return &Queue{e, dir} }
+func NewQueue(e *env.Env, dir *Dir) *Queue { return &Queue{env: e, dir: dir} }
+
+// Backoff returns how much longer than usual a caller that polls the queue should pause. So the
+// listings take a small share of the time, however long the queue is.
+func (q *Queue) Backoff() time.Duration {
+	return time.Duration(q.length.Load()/100) * 50 * time.Millisecond
+}
 
 // Inodes returns the list of a job. The error is ESTALE if the job is done meanwhile.
 func (q *Queue) Inodes(j *Job) (inos []format.Ino, _ error) {
@@ -173,6 +196,7 @@ func (q *Queue) Publish(jobs ...*Job) error {
 // Queued returns the jobs of a kind that no worker has, in the order in which they are due.
 func (q *Queue) Queued(kind string) ([]*Job, error) {
 	dir, list, err := q.dir.List(QueueDir)
+	q.length.Store(int64(len(list)))
 	jobs := parseJobs(dir, list, kind)
 	for _, j := range jobs {
 		j.isQueued = true

@@ -21,6 +21,8 @@ type Traits struct {
 	// IsSerial is set for a single drive with an ordered medium, which parallel transfers would
 	// only wind back and forth.
 	IsSerial bool
+	// Drives is how many media of an ordered store can be read at once. It is 0 for other stores.
+	Drives int
 	// Lock is for how long a new object cannot be deleted at least, or 0. A store with locks is a
 	// [Retainer].
 	Lock time.Duration
@@ -37,7 +39,8 @@ type Retainer interface {
 
 // Ordered is a store whose medium, such as a tape, is read best in a certain order.
 type Ordered interface {
-	// Positions returns texts by which the objects with some keys sort in that order.
+	// Positions returns texts by which the objects with some keys sort in that order. What
+	// precedes the first colon of a text names the medium.
 	Positions(ctx context.Context, prefix string, keys []string) (map[string]string, error)
 }
 
