@@ -4,10 +4,13 @@ package archive
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/maintenance"
@@ -33,8 +36,14 @@ type agent struct {
 	served map[string]bool // destinations that have their loops
 }
 
+const readOnlyMount = "no agent can serve a read-only mount, so reads of released files fail there: " +
+	"stage them on another mount, or use a read-only bind mount of a writable one"
+
 // Run is an agent: it copies, releases, recalls and maintains until ctx ends, or the mount does.
 func (a *Archive) Run(ctx context.Context) error {
+	if a.env.Volume.IsReadOnly() {
+		return fmt.Errorf("%s: %w", readOnlyMount, unix.EROFS)
+	}
 	return a.as(ctx, state.AgentRole, func(m *member) error {
 		ctx, stop := context.WithCancel(ctx)
 		g := &agent{Archive: a, member: m, served: make(map[string]bool)}

@@ -42,5 +42,5 @@
 //   - A byte is staged only after a checksum has confirmed it: that of its copy, or that of its
 //     piece in a table whose checksum is in the record of the copy.
 //   - On its way to stage a file or to fail its waiters, an agent makes no call that can wait for a
-//     waiter or for a lease.
+//     waiter or for a lease, unless it gives that call up after a time.
 package archive

@@ -125,7 +125,9 @@ func (s *survey) agents(ctx context.Context) error {
 			}
 		}
 	}
-	if !hasAgent {
+	if s.env.Volume.IsReadOnly() {
+		s.add("archive_no_agent", readOnlyMount, "")
+	} else if !hasAgent {
 		s.add("archive_no_agent", "no agent serves this mount, so programs wait for released files: start one", "%s",
 			silent)
 	}

@@ -131,7 +131,7 @@ func TestLimitsOfNeighbours(t *testing.T) {
 				})
 			})
 		}, 4},
-		"watermark": {func(w *world, _ []string) { w.EditPolicy("high = 85", "high = 0", "low = 80", "low = 0") }, 2},
+		"watermark": {func(w *world, _ []string) { w.EditPolicy("low = 80", "low = 0") }, 2},
 		"rot":       {func(w *world, names []string) { w.store1.Rot(contents(names[4], format.SmallSize)) }, 7},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -85,7 +85,10 @@ func TestRecallStartsWhereTheApplicationWaits(t *testing.T) {
 			fetched.expect(t, 2, table+piece)
 			h.expectRange(data, 20*piece+5, 10)
 			fetched.expect(t, 3, table+2*piece)
-			h.await("the rest", time.Minute, func() bool { return h.Stat("f").Offline == 0 })
+			time.Sleep(10 * time.Second)
+			if online := h.Stat("f").Online; online != 2*piece {
+				t.Errorf("%d pieces are online", online/piece)
+			}
 			h.expectData("f", data)
 		}
 	})
@@ -282,8 +285,8 @@ func TestRestIsNotStagedAfterARelease(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		data := w.releaseInPieces(4)
 		w.startAgent()
-		w.expectRange(data, 0, 10)
-		time.Sleep(time.Second)
+		w.expectRange(data, 0, piece+10)
+		w.await("the job", 3*time.Second, func() bool { return len(w.status().Requests) == 1 })
 		w.run(release("f"))
 		w.await("the job", time.Minute, func() bool { return len(w.status().Requests) == 0 })
 		w.expectState(Released, "f")

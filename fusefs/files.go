@@ -162,7 +162,8 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 		Writable: uint32(in.Fh)&syscall.O_ACCMODE == syscall.O_RDWR,
 		Mapped:   pages && uint32(in.Fh)&(archived|syscall.O_RDWR) == archived|syscall.O_RDWR,
 	}, buf)
-	if _, ok := err.(*volume.Deferred); ok {
+	if wait, ok := err.(*volume.Deferred); ok {
+		f.failUnserved(cancel, Ino(in.NodeId), wait)
 		return nil, fuse.EAGAIN
 	}
 	if err != nil {

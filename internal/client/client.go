@@ -118,6 +118,11 @@ func (m *Mount) AttrMask() uint64 { return m.attrMask }
 // MayWait reports whether calls on a file can wait for a program that waits for its offline data.
 func (m *Mount) MayWait() bool { return m.oldDaemon.Load() }
 
+// IsReadOnly reports whether the mount and all its bind mounts are read-only.
+func (m *Mount) IsReadOnly() bool {
+	return procfs.IsReadOnly(fmt.Sprint(unix.Major(m.dev), ":", unix.Minor(m.dev)))
+}
+
 // Keep holds a directory open until Close. The kernel then finds the inodes below it without the
 // locks of the directories above. It must not be called beside other methods.
 func (m *Mount) Keep(dir format.Ino) error {

@@ -23,6 +23,19 @@ func (m *Mount) WaitingAt(ino format.Ino) (offsets []int64, _ error) {
 	return offsets, nil
 }
 
+// HasWaitingWriter reports whether an application of this mount waits to change an inode.
+func (m *Mount) HasWaitingWriter(ino format.Ino) (bool, error) {
+	for e, err := range m.root.DataWaiting(ino-1, math.MaxUint64) {
+		if err != nil || e.Ino != ino {
+			return false, err
+		}
+		if e.Op != format.IocDataWaitRead {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // FailWaitersIn gives an error to the applications of this mount that wait for a range of an inode.
 func (m *Mount) FailWaitersIn(ino format.Ino, off, n int64, errno syscall.Errno) error {
 	const all = format.IocDataWaitRead | format.IocDataWaitWrite | format.IocDataWaitChangeSize

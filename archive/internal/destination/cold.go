@@ -36,6 +36,21 @@ func explainCold(key string, err error) error {
 		err, ObjectsPrefix, layout.SegmentPrefix, objects.Marker, objects.Readable)
 }
 
+// Warm asks a store to fetch an object with all its segments. The next read tells if it is gone.
+func (set *Set) Warm(ctx context.Context, at Place) error {
+	s, err := set.Store(ctx, at.Destination)
+	if err == nil {
+		err = env.Ignore(s.warm(ctx, ObjectKey(at.Object)), unix.ENOENT)
+	}
+	if segments := layout.SetOf(at.Object); err == nil && segments != "" {
+		err = s.warmAll(ctx, segments)
+	}
+	if err != nil && ctx.Err() == nil {
+		set.Get(at.Destination).Reads.Note(err)
+	}
+	return err
+}
+
 // PutIndex stores the warm index of an object. tail is the last bytes of the object, from any place
 // before its index on. The caller must have an intent for the object.
 func (s Store) PutIndex(ctx context.Context, id string, size int64, tail []byte) error {

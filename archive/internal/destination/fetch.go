@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/client/coldfetch"
 )
 
 const (
@@ -73,6 +74,8 @@ type Fetcher struct {
 	Pace func(n int) error
 	// IsHasty gives the requests that start from now on the time limit of [Set.Hasty].
 	IsHasty bool
+	// LeavesCold keeps a read from asking for a cold object. The caller uses [Set.Warm].
+	LeavesCold bool
 
 	set  *Set
 	ends map[Place]int64 // of the last announced copy
@@ -195,6 +198,9 @@ func (f *Fetcher) seekTo(ctx context.Context, at Place, r layout.Range, until, g
 	}
 	s, err := f.Destinations().Store(ctx, at.Destination)
 	if err == nil {
+		if f.LeavesCold {
+			ctx = coldfetch.With(ctx, false)
+		}
 		f.body, f.done, err = s.openAt(ctx, at, f.pos, n)
 	}
 	if err != nil {

@@ -18,6 +18,7 @@ type Volume interface {
 	MountID() string
 	AttrMask() uint64
 	MayWait() bool
+	IsReadOnly() bool
 	Keep(dir format.Ino) error
 	Contains(hostDir string) bool
 	Relative(hostPath string) (string, error)
@@ -39,6 +40,7 @@ type Volume interface {
 	WaitingUser(ino format.Ino) (uint32, error)
 	FailWaiters(ino format.Ino, errno syscall.Errno) error
 	WaitingAt(ino format.Ino) ([]int64, error)
+	HasWaitingWriter(ino format.Ino) (bool, error)
 	FailWaitersIn(ino format.Ino, off, n int64, errno syscall.Errno) error
 
 	// One inode. These calls wait for no program, unless MayWait says so.

@@ -54,6 +54,8 @@ type choice struct {
 	*pass
 	want  int64 // bytes
 	start int64 // in seconds; all scores are of this time
+	// early chooses the files in place of the policy's min_age. It may be nil.
+	early func(*inode.File) bool
 
 	best   []candidate
 	cutoff *candidate // files that are no better were dropped
@@ -65,13 +67,14 @@ type choice struct {
 
 // Free releases about n bytes for a caller that waits for them.
 func (r *Releaser) Free(ctx context.Context, n int64) (env.Report, error) {
-	return r.free(ctx, n, func() bool { return true })
+	return r.free(ctx, n, nil, func() bool { return true })
 }
 
 // free releases about n bytes. It passes over the files of a destination that hangs. It ranks all
 // releasable files first, but while isUrgent holds it takes turns with releasing the best so far.
-func (r *Releaser) free(ctx context.Context, n int64, isUrgent func() bool) (env.Report, error) {
-	c := &choice{pass: r.newPass(r.destinations.Hasty()), want: n, start: r.env.Now().Unix()}
+func (r *Releaser) free(ctx context.Context, n int64, early func(*inode.File) bool,
+	isUrgent func() bool) (env.Report, error) {
+	c := &choice{pass: r.newPass(r.destinations.Hasty()), want: n, start: r.env.Now().Unix(), early: early}
 	since := time.Now()
 	err := r.env.Volume.Search(inode.StateMark(inode.Releasable), func(inos []format.Ino) error {
 		for step := range slices.Chunk(inos, searchStep) {
@@ -165,7 +168,14 @@ func (c *choice) rank(st *client.Stat) (_ candidate, ok bool) {
 	if st.Size <= c.dir.Policy().Release.Small.Bytes {
 		next.small = 1
 	}
-	return next, st.Allocated > 0 && !c.isRecent(time.Unix(st.Ctime[0], 0))
+	return next, st.Allocated > 0 && (c.early != nil || !c.isRecent(time.Unix(st.Ctime[0], 0)))
+}
+
+func (c *choice) mayTake(f *inode.File) bool {
+	if c.early != nil {
+		return c.early(f)
+	}
+	return !c.isRecent(f.Recalled)
 }
 
 // releaseBest releases files until a deadline, unless that is zero, and commits. It returns
@@ -202,7 +212,7 @@ func (c *choice) releaseFirst(ctx context.Context) {
 		// too.
 		if err != nil {
 			c.failed(f.Ino, err)
-		} else if f.Online > 0 && f.State() == inode.Releasable && !c.isRecent(f.Recalled) && !c.isWaitedFor(f) {
+		} else if f.Online > 0 && f.State() == inode.Releasable && c.mayTake(f) && !c.isWaitedFor(f) {
 			files = append(files, f)
 		}
 	}

@@ -60,7 +60,14 @@ func (j *job) do(ctx context.Context) error {
 	if err != nil {
 		return env.IgnoreGone(err)
 	}
-	parts := j.split(j.examine(inos))
+	files := j.examine(inos)
+	if j.Group == restGroup {
+		for _, f := range files {
+			j.recallRest(ctx, f)
+		}
+		return ctx.Err()
+	}
+	parts := j.split(files)
 	var wg sync.WaitGroup
 	for _, p := range parts {
 		release := j.acquire()
@@ -88,7 +95,6 @@ func (j *job) examine(inos []format.Ino) (files []*inode.File) {
 		switch {
 		case err != nil:
 			j.inodes.Report(&j.done, f.Ino, err)
-		case f.Online == 0 && j.Group == restGroup: // it was released again
 		case f.Offline > 0 && !isListed[f.Ino]:
 			files = append(files, f)
 			isListed[f.Ino] = true
@@ -119,7 +125,7 @@ func (j *job) read(ctx context.Context, p *part) {
 		}
 		p.files = j.examine(inos)
 	}
-	o := options{pace: j.yielding(ctx, j.Job, j.slotsOf(p.Destination)), batchesSmall: true}
+	o := options{pace: j.yielding(ctx, j.Job, j.slotsOf(p.Destination)), batchesSmall: true, asked: j.Due}
 	var done env.Report
 	j.recallAll(ctx, p.files, o, func(rc *recall) {
 		if rc.outcome == staged {

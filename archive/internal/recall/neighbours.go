@@ -248,7 +248,7 @@ func (a *readAhead) stageNext(ctx context.Context, offset int64) (int64, error) 
 		first = 0
 	}
 	var inos []format.Ino
-	room, bytes := a.room.left(a.dir.Policy().Release.High), int64(0)
+	room, bytes := a.room.left(a.dir.Policy().Release.Low), int64(0)
 	for _, n := range a.left[first:] {
 		blocks := int64(client.WholeBlocks(n.size))
 		if len(inos) >= env.MaxTogether || bytes >= smallFile || bytes+blocks > room {
@@ -265,9 +265,6 @@ func (a *readAhead) stageNext(ctx context.Context, offset int64) (int64, error) 
 	b.files = slices.DeleteFunc(b.files, func(f fetched) bool { _, is := a.active.Load(f.Ino); return is })
 	bytes = b.bytes
 	done, failed := a.stageSmall(&b, unasked)
-	for _, rc := range done {
-		a.room.take(rc.Offline)
-	}
 	if len(done) == 0 && len(failed) > 1 {
 		err = errNoMore
 	}
@@ -279,6 +276,7 @@ func (a *readAhead) stageNext(ctx context.Context, offset int64) (int64, error) 
 func (a *readAhead) fetch(ctx context.Context, b *smallBatch, inos []format.Ino) (int, error) {
 	from := a.destinations.Hasty().NewFetcher()
 	defer from.Close()
+	from.LeavesCold = true
 	from.Pace = func(n int) error { a.env.Progress(int64(n)); return nil }
 	wanted := make(map[format.Ino]*recall)
 	for f, err := range a.inodes.Each(inos, inode.Brief) {

@@ -15,8 +15,6 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
-	"scoutfs/archive/internal/state"
-	"scoutfs/format"
 )
 
 const (
@@ -24,14 +22,8 @@ const (
 	maxWindow = 64
 	// linger is how long a recall waits for an application to need another piece.
 	linger     = 100 * time.Millisecond
+	openLinger = time.Second // the same while its request has more pieces
 	lingerPoll = 2 * time.Millisecond
-
-	// restGroup has the jobs that finish the files of which applications have needed only a part.
-	restGroup = "rest"
-	// restDelay keeps such a job out of the way of an application that reads a few more places.
-	restDelay = 5 * time.Second
-	// restRepeat is how long a member queues no second such job for a file.
-	restRepeat = time.Minute
 )
 
 // attempt is what the reading of one copy has achieved, beside its error.
@@ -52,6 +44,7 @@ func (r *Recaller) canStagePieces(rc *recall, c *container.Copy) bool {
 // extents before each piece, since other members may stage or release the same file.
 type pieceRecall struct {
 	*Recaller
+	options
 	file  *recall
 	from  *destination.Fetcher
 	copy  *container.Copy
@@ -63,21 +56,21 @@ type pieceRecall struct {
 // stageCopy stages a file in pieces, or whole if the copy has no table that can be trusted.
 func (r *round) stageCopy(ctx context.Context, rc *recall, c *container.Copy) error {
 	if !r.canStagePieces(rc, c) {
-		return r.stageOnce(ctx, r.from, rc.File, c)
+		return r.stageWhole(ctx, rc.File, c)
 	}
 	table, err := r.from.Pieces(ctx, c)
 	if errors.Is(err, layout.ErrBadPieces) {
-		return r.stageOnce(ctx, r.from, rc.File, c)
+		return r.stageWhole(ctx, rc.File, c)
 	}
 	if err != nil {
 		return err
 	}
 	if err := r.inodes.MarkStaging(rc.File); err != nil { // a full metadata device must not stop a recall
-		return r.stageOnce(ctx, r.from, rc.File, c)
+		return r.stageWhole(ctx, rc.File, c)
 	}
 	r.releaser.staging.Store(rc.Ino, nil)
 	defer r.releaser.staging.Delete(rc.Ino)
-	p := &pieceRecall{Recaller: r.Recaller, file: rc, from: r.from, copy: c, table: table}
+	p := &pieceRecall{Recaller: r.Recaller, options: r.options, file: rc, from: r.from, copy: c, table: table}
 	defer func() { rc.last.isPartial = p.inOrder < table.Len() }()
 	if r.followsWaiters {
 		return p.followWaiters(ctx)
@@ -103,7 +96,7 @@ func (p *pieceRecall) stageRange(ctx context.Context, first, end, until int) (lo
 		if i, err = p.nextOffline(i, end); err != nil || i == end {
 			return env.First(err, lost)
 		}
-		switch err := p.stagePiece(ctx, i, until); {
+		switch err := p.stagePiece(ctx, i, until, math.MaxInt64); {
 		case destination.IsLost(err) && !errors.Is(err, unix.ENOENT):
 			lost = err
 		case err != nil:
@@ -113,45 +106,78 @@ func (p *pieceRecall) stageRange(ctx context.Context, first, end, until int) (lo
 	}
 }
 
-// followWaiters stages the pieces that applications wait for, in turns. It fetches ahead for one
-// that reads on, twice as far each time.
+// stretch is the pieces of one request, from next up to end.
+type stretch struct{ next, end, window int }
+
+// follow moves a stretch to piece i, for which an application waits. A request for an application
+// that reads on goes twice as far as the last one.
+func (p *pieceRecall) follow(s *stretch, i int) {
+	switch {
+	case s.window == 0:
+		s.window = max(p.behind(i), 1)
+	case i != s.next:
+		s.window = 1
+	case i < s.end:
+		return
+	default:
+		s.window = min(2*s.window, maxWindow)
+	}
+	s.next = i
+	s.end = min(i+s.window, p.table.Len())
+}
+
+// followWaiters stages the pieces that applications wait for, in turns, and those that follow in
+// the same request. Above the low watermark it leaves these in the request until an application
+// waits for them, unless that would stop a tape.
 func (p *pieceRecall) followWaiters(ctx context.Context) error {
-	next, end, window := 0, 0, 0 // the pieces from next to end are to be fetched ahead
+	var s stretch
+	isSlow := p.isSlow(ctx)
+	wantsRest := isSlow
 	for idle := time.Now(); ctx.Err() == nil; {
-		i, isWaitedFor, err := p.nextWaiter(next, window == 0)
-		switch {
-		case err != nil:
+		i, isWaitedFor, err := p.nextWaiter(s.next, s.window == 0)
+		if err != nil {
 			return err
-		case isWaitedFor && i != next:
-			next, end, window = i, i+1, 1
-		case isWaitedFor && i >= end:
-			window = min(max(2*window, 1), maxWindow)
-			end = min(i+window, p.table.Len())
-		case isWaitedFor:
-		case next >= end:
+		}
+		room := int64(0)
+		if isWaitedFor {
+			p.follow(&s, i)
+			wantsRest = wantsRest || p.behind(i) > 0
+			room = p.storedIn(s.next, s.end)
+		} else if s.next >= s.end || !isSlow && p.room.left(p.dir.Policy().Release.Low) < p.storedIn(s.next, s.next+1) {
 			attrs, err := p.env.Volume.Peek(p.file.Ino)
 			if err != nil || attrs.Offline == 0 {
 				return err
 			}
-			if window == 0 { // its applications have left, or have got their data from another copy
-				return p.stageAll(ctx)
-			}
-			if time.Since(idle) >= linger {
-				p.queueRest()
-				return nil
+			if waited := time.Since(idle); waited >= openLinger || waited >= linger && s.next >= s.end {
+				break
 			}
 			_ = env.Sleep(ctx, lingerPoll)
 			continue
 		}
 		staged := p.file.last.staged
-		if err := p.stagePiece(ctx, next, end); err != nil {
+		err = p.stagePiece(ctx, s.next, s.end, room)
+		if errors.Is(err, unix.ENOSPC) && !isWaitedFor {
+			s.end = s.next
+			continue
+		}
+		if err != nil {
 			return err
 		}
-		if next, idle = next+1, time.Now(); p.file.last.staged == staged {
+		s.next++
+		idle = time.Now()
+		if p.file.last.staged == staged {
 			_ = env.Sleep(ctx, lingerPoll) // there was only a hole, or another member was faster
 		}
 	}
+	if wantsRest && ctx.Err() == nil {
+		p.queueRest()
+	}
 	return ctx.Err()
+}
+
+// storedIn returns the bytes of the pieces from first up to, and without, end.
+func (p *pieceRecall) storedIn(first, end int) int64 {
+	return p.table.Stored(end-1).End - p.table.Stored(first).Off
 }
 
 // nextWaiter returns the first piece after next for which an application waits, going round. So
@@ -170,18 +196,6 @@ func (p *pieceRecall) nextWaiter(next int, isFirst bool) (i int, ok bool, _ erro
 		n, _ = slices.BinarySearch(offsets, p.table.Span(next).End)
 	}
 	return p.table.At(offsets[n%len(offsets)]), true, nil
-}
-
-// queueRest needs no result: without the job, the next access stages what it needs.
-func (p *pieceRecall) queueRest() {
-	ino := p.file.Ino
-	if _, was := p.queued.LoadOrStore(ino, nil); was {
-		return
-	}
-	time.AfterFunc(restRepeat, func() { p.queued.Delete(ino) })
-	spec := state.JobSpec{Kind: state.RecallJob, Group: restGroup, Due: p.env.Now().Add(restDelay),
-		Destination: p.copy.Destination}
-	_ = p.worker.Add(spec, []format.Ino{ino})
 }
 
 // offlineIn returns the offline ranges within a part of the file, and stops after at least limit.
@@ -214,8 +228,8 @@ func (p *pieceRecall) nextOffline(i, end int) (int, error) {
 }
 
 // stagePiece stages what is offline in the span of piece i. end is for
-// [destination.Fetcher.ReadPiece].
-func (p *pieceRecall) stagePiece(ctx context.Context, i, end int) error {
+// [destination.Fetcher.ReadPiece]. If the volume is full, it releases up to about room bytes.
+func (p *pieceRecall) stagePiece(ctx context.Context, i, end int, room int64) error {
 	v, f := p.env.Volume, p.file
 	offline, err := p.offlineIn(p.table.Span(i), math.MaxInt)
 	if err != nil {
@@ -243,7 +257,8 @@ func (p *pieceRecall) stagePiece(ctx context.Context, i, end int) error {
 	}
 	for _, r := range ranges {
 		for ; len(wanted) > 0 && wanted[0].End <= r.End; wanted = wanted[1:] {
-			if err := p.stageBytes(ctx, wanted[0].Off, b[wanted[0].Off-r.Off:wanted[0].End-r.Off]); err != nil {
+			part := b[wanted[0].Off-r.Off : wanted[0].End-r.Off]
+			if err := p.stageBytes(ctx, wanted[0].Off, part, room); err != nil {
 				return err
 			}
 		}
@@ -252,22 +267,16 @@ func (p *pieceRecall) stagePiece(ctx context.Context, i, end int) error {
 	return nil
 }
 
-// stageBytes releases other files if the volume is full.
-func (p *pieceRecall) stageBytes(ctx context.Context, off int64, b []byte) error {
+func (p *pieceRecall) stageBytes(ctx context.Context, off int64, b []byte, room int64) error {
 	f := p.file
-	for {
-		err := p.env.Volume.Stage(f.Ino, f.DataVersion, off, b)
-		if err == nil {
-			f.last.staged += int64(len(b))
-		}
-		if !errors.Is(err, unix.ENOSPC) {
-			return staleIfStaged(err)
-		}
-		need := min(f.Offline, destination.StoredBytes(p.copy)) - f.last.staged
-		if released, _ := p.releaser.Free(ctx, max(need, int64(len(b)))); released.Files == 0 {
-			return err
-		}
+	n := int64(len(b))
+	need := min(room, max(spaceFor(f.File, p.copy)-f.last.staged, n))
+	err := p.withRoom(ctx, p.options, need, func() error { return p.env.Volume.Stage(f.Ino, f.DataVersion, off, b) })
+	if err == nil {
+		f.last.staged += n
+		p.room.take(n)
 	}
+	return staleIfStaged(err)
 }
 
 // narrow leaves in rc.unreadable what the copy that was just tried cannot give either.

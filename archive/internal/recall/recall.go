@@ -5,7 +5,8 @@
 //
 // A program that waits for offline data may hold the kernel's lock of its inode, or a lease. So on
 // the way to stage a file or to fail its waiters, this package uses only those calls of
-// [env.Volume] on that file which wait for no program.
+// [env.Volume] on that file which wait for no program. The exception is in room.go, and has a
+// time limit.
 package recall
 
 import (
@@ -13,6 +14,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -45,6 +47,10 @@ type Recaller struct {
 	quota        *quotaLedger
 	room         *spaceLedger
 	neighbours   *neighbours
+	fetches      *fetches
+
+	freeing env.Lock     // is held while a recall releases files
+	freed   atomic.Int64 // how often that has succeeded
 
 	mu    sync.Mutex
 	slots map[string]*syncs.FairSlots // +checklocks:mu; by destination
@@ -60,6 +66,7 @@ func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
 		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e),
 		room: newSpaceLedger(e), neighbours: newNeighbours(), slots: make(map[string]*syncs.FairSlots),
+		fetches: &fetches{objects: make(map[destination.Place]fetch)}, freeing: env.NewLock(1),
 	}
 }
 
@@ -92,12 +99,13 @@ type recall struct {
 	outcome outcome
 	err     error
 	lost    map[*container.Copy]error
-	used    *container.Copy // nil unless all of it was compared
+	cold    []*container.Copy // in the order in which they were tried
+	used    *container.Copy   // nil unless all of it was compared
 	last    attempt
 	// unreadable is what none of the tried copies can give. If it is nil, that is the whole file.
 	unreadable layout.Map
 
-	isUnasked bool // it is only a neighbour, so its recall is no use of it
+	isUnasked bool // no application has asked for it, so its recall is no use of it
 }
 
 // BestPlace returns the object that a recall tries first, which is zero if there is none.
@@ -133,6 +141,8 @@ type options struct {
 	pace           func(int) error // see [destination.Fetcher.Pace]; its error stops the recall
 	batchesSmall   bool            // small files wait for each other, and are staged together
 	followsWaiters bool            // the recall goes where applications wait, and leaves the rest to a job
+	purpose        purpose
+	asked          time.Time // when the request of a job was made
 }
 
 // recallAll stages files in the order of their objects, then those whose copy failed from their
@@ -141,6 +151,7 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, o options
 	var list []*recall
 	for _, f := range files {
 		rc := &recall{File: f, outcome: failed, err: inode.ErrNoCopy, lost: make(map[*container.Copy]error)}
+		rc.isUnasked = o.purpose == unasked
 		for _, c := range r.inodes.Sources(f) {
 			rc.sources = append(rc.sources, source{Copy: c})
 		}
@@ -171,6 +182,11 @@ func (rc *recall) tried(err error) {
 	first, wasHasty := rc.sources[0], rc.isHasty()
 	rc.sources = rc.sources[1:]
 	_, isFetch := errors.AsType[*destination.FetchError](err)
+	if !isFetch {
+		rc.cold = nil
+	} else if errors.Is(err, objects.ErrCold) {
+		rc.cold = append(rc.cold, first.Copy)
+	}
 	switch {
 	case err == nil && rc.last.isPartial:
 		rc.outcome, rc.err, rc.sources = staged, nil, nil
@@ -197,6 +213,9 @@ func (rc *recall) tried(err error) {
 
 // finish tells the file, its waiters and the log how a recall has ended.
 func (r *Recaller) finish(rc *recall) {
+	if rc.isUnasked && rc.outcome != staged { // the failure counts when an application needs the data
+		rc.outcome = changed
+	}
 	if rc.err == inode.ErrNoCopy && r.hasNewCopy(rc.File) {
 		rc.outcome = changed
 	}

@@ -24,7 +24,7 @@ type Releaser struct {
 	destinations *destination.Set
 	inodes       *inode.Table
 
-	staging sync.Map // inodes that must not make room for themselves
+	staging sync.Map // inodes that are being recalled in pieces
 }
 
 // NewReleaser returns the releaser of an archive.
@@ -186,7 +186,7 @@ func (r *Releaser) ForWriters(ctx context.Context) (enough bool, _ error) {
 
 func (r *Releaser) freeAll(ctx context.Context, excess int64, isUrgent func() bool) (enough bool, _ error) {
 	for excess > 0 {
-		report, err := r.free(ctx, excess, isUrgent)
+		report, err := r.free(ctx, excess, nil, isUrgent)
 		if err != nil {
 			return false, err
 		}

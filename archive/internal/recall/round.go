@@ -16,6 +16,8 @@ type round struct {
 	from *destination.Fetcher
 	done func(*recall)
 	next []*recall // the files that need another try
+
+	warmed map[destination.Place]error
 }
 
 // tryFirst tries the first source of each file, and returns the files that need another try. It
@@ -23,6 +25,7 @@ type round struct {
 func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done func(*recall)) []*recall {
 	from := r.destinations.NewFetcher()
 	defer from.Close()
+	from.LeavesCold = true
 	from.Pace = func(n int) error {
 		r.env.Progress(int64(n))
 		return o.pace(n)
@@ -31,7 +34,7 @@ func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done
 	for _, rc := range list {
 		from.Announce(rc.sources[0].Copy)
 	}
-	try := &round{Recaller: r, options: o, from: from, done: done}
+	try := &round{Recaller: r, options: o, from: from, done: done, warmed: make(map[destination.Place]error)}
 	for _, run := range splitBySize(list) {
 		stage := try.stageEach
 		if run.isSmall && o.batchesSmall {
@@ -88,7 +91,7 @@ func (r *round) stageBatches(ctx context.Context, files []*recall) error {
 		if err := r.yield(ctx); err != nil {
 			return err
 		}
-		staged, failed := r.stageSmall(&batch, requested)
+		staged, failed := r.stageSmall(&batch, r.purpose)
 		for _, rc := range staged {
 			r.done(rc)
 		}
@@ -112,10 +115,16 @@ func (r *round) record(ctx context.Context, rc *recall, result error) error {
 	if err := r.yield(ctx); err != nil {
 		return err
 	}
+	if result == nil {
+		r.fetches.arrive(destination.PlaceOf(rc.sources[0].Copy))
+	}
 	rc.tried(result)
 	if len(rc.sources) > 0 {
 		r.next = append(r.next, rc)
 		return nil
+	}
+	if r.purpose == requested {
+		r.warm(ctx, rc)
 	}
 	r.finish(rc)
 	r.done(rc)

@@ -43,7 +43,7 @@ type scheduler struct {
 	failure error
 }
 
-// asker is a user, root or the gateways.
+// asker is a user, root, the gateways or restGroup.
 type asker struct {
 	id       uint32
 	jobs     []*state.Job // as of the last listing; the claim of one that has gone fails
@@ -117,7 +117,8 @@ func (s *scheduler) list(ctx context.Context) error {
 	s.drives = s.countDrives(ctx)
 	defers := s.worker.Defers(s.from)
 	for _, j := range jobs {
-		if defers && s.drives > 0 { // several agents would take the drives from each other
+		// Several agents would take the drives from each other, and count on the same free space.
+		if defers && (s.drives > 0 || j.Group == restGroup) {
 			continue
 		}
 		name := askerOf(j)

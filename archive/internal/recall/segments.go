@@ -61,9 +61,10 @@ func (p *pieceRecall) stageSegments(ctx context.Context, size int64) (lost error
 }
 
 func (p *pieceRecall) stageShare(ctx context.Context, s *segmentShare, pace func(int) error) {
-	own := pieceRecall{Recaller: p.Recaller, file: &recall{File: p.file.File},
+	own := pieceRecall{Recaller: p.Recaller, options: p.options, file: &recall{File: p.file.File},
 		from: p.from.Destinations().NewFetcher(), copy: p.copy, table: p.table, inOrder: s.first}
 	defer own.from.Close()
+	own.from.LeavesCold = true
 	own.from.Pace = pace
 	s.err = own.stageRange(ctx, s.first, s.end, s.end)
 	s.last, s.isCompared = own.file.last, own.inOrder == s.end

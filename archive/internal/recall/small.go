@@ -69,7 +69,9 @@ func (r *Recaller) stageSmall(b *smallBatch, purpose purpose) (done, failed []*r
 			failed = append(failed, f.recall)
 			continue
 		}
+		r.fetches.arrive(destination.PlaceOf(f.sources[0].Copy))
 		f.tried(nil)
+		r.room.take(f.Offline)
 		f.isUnasked = purpose == unasked
 		done, files = append(done, f.recall), append(files, f.File)
 	}

@@ -5,7 +5,6 @@ package recall
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"slices"
 
@@ -28,25 +27,31 @@ const memoryFile = 4 << 20
 func (r *round) stage(ctx context.Context, rc *recall) error {
 	f, c := rc.File, rc.sources[0].Copy
 	rc.last = attempt{}
-	// After a restore the holes of a sparse file count as offline.
-	need := min(f.Offline, cmp.Or(destination.StoredBytes(c), f.Offline)+layout.BlockSize)
-	undo, err := r.quota.charge(f, need)
+	undo, err := r.quota.chargeMany(r.purpose)(f, spaceFor(f, c))
 	if err != nil {
 		return err
 	}
-	for {
-		if err = r.stageCopy(ctx, rc, c); !errors.Is(err, unix.ENOSPC) {
-			break
-		}
-		if released, _ := r.releaser.Free(ctx, need); released.Files == 0 {
-			break
-		}
-	}
+	err = r.stageCopy(ctx, rc, c)
 	if err != nil || rc.last.isPartial {
 		undo()
 		if rc.last.staged > 0 {
 			_, _ = r.quota.charge(f, rc.last.staged) // these bytes are online already
 		}
+	}
+	return err
+}
+
+// spaceFor returns how many bytes a recall needs. After a restore the holes of a sparse file count
+// as offline.
+func spaceFor(f *inode.File, c *container.Copy) int64 {
+	return min(f.Offline, cmp.Or(destination.StoredBytes(c), f.Offline)+layout.BlockSize)
+}
+
+func (r *round) stageWhole(ctx context.Context, f *inode.File, c *container.Copy) error {
+	need := spaceFor(f, c)
+	err := r.withRoom(ctx, r.options, need, func() error { return r.stageOnce(ctx, r.from, f, c) })
+	if err == nil {
+		r.room.take(need)
 	}
 	return err
 }

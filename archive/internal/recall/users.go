@@ -25,7 +25,7 @@ func IsRequestOf(uid uint32, request string) bool { return strings.HasPrefix(req
 
 // askerOf returns the same name for all requests of one user, and an empty one for root.
 func askerOf(j *state.Job) string {
-	if user, _, ok := strings.Cut(j.Group, "-"); ok || j.Group == state.GatewayGroup {
+	if user, _, ok := strings.Cut(j.Group, "-"); ok || j.Group == state.GatewayGroup || j.Group == restGroup {
 		return user
 	}
 	return ""

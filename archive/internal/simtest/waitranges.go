@@ -28,3 +28,12 @@ func (v mount) FailWaitersIn(ino format.Ino, off, n int64, errno syscall.Errno) 
 		return err
 	})
 }
+
+func (v mount) HasWaitingWriter(ino format.Ino) (bool, error) {
+	return get(v, "HasWaitingWriter", ino, "", func(r *request) (has bool, _ error) {
+		for _, w := range r.DataWaiting(ino-1, math.MaxUint64, 4096) {
+			has = has || w.Ino == ino && w.Op != format.IocDataWaitRead
+		}
+		return has, nil
+	})
+}

@@ -2,7 +2,11 @@
 
 package traits
 
-import "net/url"
+import (
+	"net/url"
+	"strings"
+	"time"
+)
 
 // IsColdClass reports whether a storage class is one of the cold classes of AWS.
 func IsColdClass(class string) bool { return class == "GLACIER" || class == "DEEP_ARCHIVE" }
@@ -16,4 +20,17 @@ func ForNewArchive(address string) string {
 		return address
 	}
 	return address + "&verify=upload"
+}
+
+// FetchTime returns how long the store at an address may need for one cold object. The times for a
+// bucket are those of DEEP_ARCHIVE.
+func FetchTime(address string) time.Duration {
+	u, err := url.Parse(address)
+	switch {
+	case err != nil || u.Scheme != "s3":
+		return time.Hour
+	case strings.EqualFold(u.Query().Get("tier"), "bulk"):
+		return 48 * time.Hour
+	}
+	return 12 * time.Hour
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -88,4 +89,13 @@ func (p Process) FindMount(id string) (Mount, bool) {
 // then takes about half of the reports.
 func OpenMountTable() (fd int, err error) {
 	return unix.Open(Current.Path("mountinfo"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+}
+
+// IsReadOnly reports whether the file system with a device number is read-only as a whole, so that
+// no bind mount can write to it either.
+func IsReadOnly(dev string) bool {
+	table, _ := Current.Mounts()
+	return slices.ContainsFunc(table, func(m Mount) bool {
+		return m.Dev == dev && slices.Contains(strings.Split(m.SuperOptions, ","), "ro")
+	})
 }

@@ -1,0 +1,89 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/inode"
+	"scoutfs/format"
+)
+
+const (
+	// minBehind is how much of a file must be online for a release while applications read it. That
+	// is several times what one read needs, so they get on between two releases.
+	minBehind = 16 << 20
+	// behindLimit is how long a recall waits for such a release.
+	behindLimit = time.Minute
+)
+
+// withRoom repeats a step that finds the volume full, as long as it can release about n bytes for
+// it.
+func (r *Recaller) withRoom(ctx context.Context, o options, n int64, step func() error) error {
+	for {
+		seen := r.freed.Load()
+		err := step()
+		if !errors.Is(err, unix.ENOSPC) || n == 0 || o.purpose == unasked || !r.makeRoom(ctx, o, n, seen) {
+			return err
+		}
+	}
+}
+
+// makeRoom reports whether any recall has released files since r.freed was seen. Recalls take
+// turns, since each would otherwise find the same files, or find them gone and give up.
+func (r *Recaller) makeRoom(ctx context.Context, o options, n, seen int64) bool {
+	defer r.freeing.Acquire()()
+	if r.freed.Load() != seen {
+		return true
+	}
+	// A request that is too large for the volume must not push out its own files.
+	wasRecalled := func(f *inode.File) bool {
+		return (f.Offline > 0 || !f.Recalled.Before(f.Changed())) && (o.followsWaiters || f.Recalled.Before(o.asked))
+	}
+	_ = r.env.Volume.Commit() // a search finds only what is committed
+	released, _ := r.releaser.Free(ctx, n)
+	if released.Files == 0 {
+		released, _ = r.releaser.free(ctx, n, wasRecalled, func() bool { return true })
+	}
+	if released.Files == 0 && (!o.followsWaiters || !r.releaseBehind(ctx)) {
+		return false
+	}
+	r.freed.Add(1)
+	return true
+}
+
+// releaseBehind releases a file that applications are still reading, and reports whether there was
+// one. So a single file can be larger than the free space.
+//
+// A write that arrives meanwhile can make the release wait. After the time limit the recall fails,
+// and so frees the writer.
+func (r *Recaller) releaseBehind(ctx context.Context) bool {
+	v := r.env.Volume
+	inos, _ := v.Waiting()
+	for ino := range r.releaser.staging.Range {
+		inos = append(inos, ino.(format.Ino))
+	}
+	for f, err := range r.inodes.Each(inos, inode.Brief) {
+		if err != nil || f.Online < minBehind || v.MayWait() {
+			continue
+		}
+		if needsAll, err := v.HasWaitingWriter(f.Ino); err != nil || needsAll {
+			continue
+		}
+		result := make(chan error, 1)
+		go func() { result <- r.releaser.newPass(r.destinations.Hasty()).releaseOne(ctx, r.inodes, f) }()
+		select {
+		case err := <-result:
+			if err == nil {
+				return v.Commit() == nil
+			}
+		case <-time.After(behindLimit):
+			return false
+		}
+	}
+	return false
+}

@@ -1,0 +1,32 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import "testing"
+
+// TestArchiverFileLargerThanRoom: the agent releases a file while a read of it waits in the kernel.
+func TestArchiverFileLargerThanRoom(t *testing.T) {
+	v := newVolume(t, 32<<30, 64<<20)
+	v.options = "data_prealloc_blocks=1"
+	a := newArchiver(v.mount())
+	a.do(`setting min_age '"10m"'; rule 'name = "filler"\nno_archive = true'
+		random 40M ../want; cp ../want f; A run --now .`)
+	a.agent()
+	a.do(`exec 3<f; A release f; fallocate -l 40M filler
+		timeout 50 cmp - ../want <&3; exec 3<&-
+		timeout 50 dd if=f iflag=direct bs=3M status=none | cmp - ../want`)
+}
+
+func TestArchiverReadOnlyMount(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	a.do(`random 100000 ../want; cp ../want f; A run --now .; A release f; mount -i -o remount,ro $PWD
+		refuses 'No data available' timeout 60 cat f
+		refuses 'No data available' timeout 60 dd if=f iflag=direct bs=4k
+		refuses 'no agent can serve a read-only mount' A run .
+		refuses 'no agent can serve a read-only mount' scoutfs health -p .
+		mount -i -o remount,rw $PWD`)
+	a.agent()
+	a.do(`mkdir ../view; unshare -m sh -c 'mount --bind -o ro . ../view; cmp ../view/f ../want'`)
+}
