@@ -20,11 +20,11 @@ import (
 	"scoutfs/archive/internal/recall"
 	"scoutfs/archive/internal/restore"
 	"scoutfs/archive/internal/state"
-	"scoutfs/archive/internal/users"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
 	"scoutfs/internal/client/quota"
 	"scoutfs/internal/client/scan"
+	"scoutfs/internal/client/users"
 	"scoutfs/internal/disk/view"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/recall"
-	"scoutfs/archive/internal/users"
+	"scoutfs/internal/client/users"
 )
 
 // Plan is what a bulk recall needs.

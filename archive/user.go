@@ -14,7 +14,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/state"
-	"scoutfs/archive/internal/users"
+	"scoutfs/internal/client/users"
 )
 
 const (

@@ -20,9 +20,9 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/traits"
-	"scoutfs/archive/internal/users"
 	"scoutfs/format"
 	"scoutfs/internal/client"
+	"scoutfs/internal/client/users"
 	"scoutfs/volume"
 )
 

@@ -18,10 +18,10 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/recall"
 	"scoutfs/archive/internal/state"
-	"scoutfs/archive/internal/users"
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/client"
+	"scoutfs/internal/client/users"
 )
 
 // Limits for ordinary users. See doc/guide/security.md#resources.

@@ -10,6 +10,7 @@
 package users
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -19,7 +20,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/env"
 	"scoutfs/internal/host/hostdir"
 )
 
@@ -52,7 +52,7 @@ func Listen(dir string, dev uint64) (Listener, error) {
 			_ = os.Remove(path)
 		}
 	}
-	name := env.RandomName()
+	name := strings.ToLower(rand.Text()[:10])
 	l, err := hostdir.Listen(filepath.Join(dir, unready+name), 0o666)
 	if err != nil {
 		return nil, fmt.Errorf("listen in %s: %w", dir, err)
@@ -82,7 +82,7 @@ func Dial(dir string, dev uint64) (net.Conn, error) {
 		if err == nil {
 			return c, nil
 		}
-		if !env.Is(err, unix.ECONNREFUSED, unix.ENOENT, unix.EPERM) {
+		if !errors.Is(err, unix.ECONNREFUSED) && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EPERM) {
 			failure = fmt.Errorf("cannot reach the archive agent, try again: %w", err)
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/env"
 	"scoutfs/format"
 	"scoutfs/internal/client"
 )
@@ -110,6 +109,8 @@ func (h *host) Walk(ctx context.Context, paths []string, failed func(string, err
 	return nil
 }
 
+func isGone(err error) bool { return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ESTALE) }
+
 // bare takes the path out of an error.
 func bare(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
@@ -140,7 +141,7 @@ func (w *walker) visit(ctx context.Context, path string, st *unix.Stat_t) error 
 		return nil
 	}
 	list, err := os.ReadDir(path)
-	if env.IgnoreGone(err) != nil {
+	if err != nil && !isGone(err) {
 		w.failed(path, bare(err))
 	}
 	for _, e := range list {
@@ -153,7 +154,7 @@ func (w *walker) visit(ctx context.Context, path string, st *unix.Stat_t) error 
 			if err := w.visit(ctx, below, &entry); err != nil {
 				return err
 			}
-		} else if !env.IsGone(err) {
+		} else if !isGone(err) {
 			w.failed(below, err)
 		}
 	}
