@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/client/users"
 )
 
 // simPast is a file that was overwritten, outside of the model of the writers.
@@ -62,7 +63,12 @@ func (r *simRun) rewind(to string, m *simMachine) simJob {
 	if at.IsZero() {
 		return func(func()) {}
 	}
-	return r.try("rewind", m, undeleteAt("past/f", at, to), func(err error) {
+	c := undeleteAt("past/f", at, to)
+	if r.seed/2%2 == 1 { // the owner does it, and gives way to a repack
+		to = "past/" + to
+		c = searchBy(simPastOwner, users.OpUndelete, "past/f", at, to, new(userFound))
+	}
+	return r.try("rewind", m, c, func(err error) {
 		if err == nil {
 			r.locked(func() { r.past.made = append(r.past.made, to+"/f") })
 		}

@@ -98,7 +98,15 @@ func (r *simRun) recallStep() {
 			}
 		})
 	}
-	readers := r.eachWriter(func(w *simWriter) { w.each(w.read) })
+	readers := r.eachWriter(func(w *simWriter) {
+		w.each(func(f *simFile) { // an application that stops in the second piece leaves a job for the rest
+			_ = w.machine.host().Try(func(u simtest.User) { u.ReadAt(f.names[0], 0, r.world.site.PieceSize+1) })
+		})
+		if w == r.writers[2] {
+			time.Sleep(6 * time.Second)
+		}
+		w.each(w.read)
+	})
 	r.together(2, append(readers[1:], r.try("stage", r.b, stage("w0"), nil))...)
 	w := r.writers[0]
 	w.each(func(f *simFile) {

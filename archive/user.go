@@ -17,11 +17,7 @@ import (
 	"scoutfs/internal/client/users"
 )
 
-const (
-	// agentPatience is how long a command waits for an agent that does not greet, or that restarts.
-	agentPatience = time.Minute
-	maxAwaitPause = 2 * time.Second
-)
+const maxAwaitPause = 2 * time.Second
 
 var errAgentGone = errors.New("the archive agent has stopped: queued requests stay; try again when it is back")
 
@@ -60,7 +56,7 @@ func (u *User) connect(ctx context.Context) error {
 		return err
 	}
 	u.conn, u.replies = conn, json.NewDecoder(conn)
-	limited, cancel := context.WithTimeout(ctx, agentPatience)
+	limited, cancel := context.WithTimeout(ctx, users.Patience)
 	defer cancel()
 	r, err := u.call(limited, nil)
 	if err == context.DeadlineExceeded {
@@ -231,7 +227,7 @@ func (u *User) Await(ctx context.Context, p *Plan, progress func(left int64)) (R
 func (u *User) reconnect(ctx context.Context) (err error) {
 	u.Close()
 	for start := time.Now(); env.Sleep(ctx, state.QueuePoll) == nil; {
-		if err = u.connect(ctx); err == nil || time.Since(start) > agentPatience {
+		if err = u.connect(ctx); err == nil || time.Since(start) > users.Patience {
 			return err
 		}
 	}

@@ -44,11 +44,14 @@ const (
 	opRelease = "release"
 )
 
+var errAgentLost = errors.New("the archive agent cannot use its state directory: tell the administrator")
+
 // userRequest is a message of a command.
 type userRequest struct {
 	Op      string
-	Files   []userFile `json:",omitempty"`
-	Request string     `json:",omitempty"`
+	Files   []userFile    `json:",omitempty"`
+	Request string        `json:",omitempty"`
+	Search  *users.Search `json:",omitempty"`
 }
 
 type userFile struct {
@@ -72,8 +75,9 @@ type userServer struct {
 	*agent
 	maxFiles, maxObjects int64
 	slots                *syncs.FairSlots
-	planned              syncs.FairPool // files of the plans of all connections
-	submitting           sync.Map       // an env.Lock for each user
+	planned              syncs.FairPool              // files of the plans of all connections
+	submitting           sync.Map                    // an env.Lock for each user
+	searches             map[string]*syncs.FairSlots // by operation
 
 	positionsLock env.Lock // guards the rest
 	positions     map[format.Ino]int
@@ -84,6 +88,9 @@ func (g *agent) newUserServer() *userServer {
 	return &userServer{
 		agent: g, maxFiles: maxUserFiles, maxObjects: maxUserObjects, slots: syncs.NewFairSlots(userSlots, spareUserSlots),
 		planned: syncs.FairPool{Size: 8 * maxUserFiles}, positionsLock: env.NewLock(1),
+		searches: map[string]*syncs.FairSlots{
+			users.OpVersions: syncs.NewFairSlots(1, 0), users.OpUndelete: syncs.NewFairSlots(1, 0),
+		},
 	}
 }
 
@@ -113,9 +120,14 @@ func (s *userServer) serve(ctx context.Context, l users.Listener) error {
 		defer u.dropPlan()
 		for err := c.Send(u.answer(ctx, nil)); err == nil && u.hasProofs; {
 			var q userRequest
-			if err = c.Receive(&q); err == nil {
-				err = c.Send(u.answer(ctx, &q))
+			if c.Receive(&q) != nil {
+				return
 			}
+			if q.Search != nil && s.searches[q.Op] != nil {
+				s.serveSearch(ctx, c, &q)
+				return
+			}
+			err = c.Send(u.answer(ctx, &q))
 		}
 	})
 }
@@ -146,7 +158,7 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 	case ctx.Err() != nil:
 		return errors.New("the archive agent is stopping: try again when it is back")
 	case u.isLost.Load():
-		return errors.New("the archive agent cannot use its state directory: tell the administrator")
+		return errAgentLost
 	case q == nil:
 		// An older daemon would return a stored xattr, which a user can set without reading the
 		// file.

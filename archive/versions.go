@@ -45,7 +45,13 @@ func (a *Archive) Versions(ctx context.Context, path string, found func(*Version
 	if err != nil {
 		return r, err
 	}
-	list, err := restore.New(a.env, a.dir, nil, a.destinations, a.inodes).Versions(ctx, top, r.counts())
+	return a.versions(ctx, path, restore.Request{Path: top}, found)
+}
+
+func (a *Archive) versions(
+	ctx context.Context, path string, q restore.Request, found func(*Version),
+) (r Report, _ error) {
+	list, err := restore.New(a.env, a.dir, nil, a.destinations, a.inodes).Versions(ctx, q, r.counts())
 	if err != nil {
 		return r, err
 	}

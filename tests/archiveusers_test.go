@@ -40,3 +40,26 @@ func TestArchiveUsers(t *testing.T) {
 		says 'cancelled 0 files' U cancel . all; refuses 'as root' U status .
 		cp -a t/acl ../plain; test -z "$(getfattr -d ../plain)"`)
 }
+
+func TestArchiveUsersUndelete(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	a.do(`
+		mkdir home group acl denied masked limited; chown 1000 home limited; chgrp 50 group denied; chmod 770 group denied
+		setfacl -m g:50:rwx acl; setfacl -m u:1000:rx denied; setfacl -m u:1000:rwx,m:rx masked
+		mkdir home/d; ln -s f home/d/link; mkfifo home/d/pipe; mknod home/null c 1 3; echo odd > home/d/$'\xff'
+		for d in home/d group acl denied masked limited; do echo old > $d/f; chown 1000:50 $d/f; done
+		chown -hR 1000:50 home; chmod 2750 home/d; setfacl -m u:7:rx home/d; describe home/d > ../want
+		echo other > group/theirs; A run --now .; rm -r home/* */f group/theirs
+		scoutfs project set --inodes 1 limited`)
+	a.agent()
+	a.do(`
+		U() { setpriv --reuid 1000 --regid 1000 --groups 50 scoutfs archive "$@"; }
+		soon U versions group/f; diff <(U versions home/d/$'\xff') <(A versions home/d/$'\xff')
+		refuses 'no contents' U versions group/theirs
+		diff <(U undelete -n home/d) <(A undelete -n home/d)
+		says '^1 file' U undelete --at now --to home/then group; says old cat home/then/group/f
+		refuses 'only root can make a device' U undelete home; describe home/d | diff -a - ../want
+		for d in group acl; do says '^1 file' U undelete $d; says old cat $d/f; done
+		for d in denied masked; do refuses 'permission denied' U undelete $d; done
+		refuses 'quota exceeded' U undelete limited`)
+}

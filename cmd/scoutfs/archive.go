@@ -27,8 +27,8 @@ func newArchiveCommand() *cobra.Command {
 		Short: "copy files to directories or S3, free their space, and bring them back",
 		Long: `Keep copies of the volume's files in other directories or in S3 buckets, release their
 data when the volume fills, recall it when applications read it, and rebuild a lost volume
-from the copies. While an agent runs, all users can use ls, stage, cancel and release. The
-other commands need root.
+from the copies. While an agent runs, all users can use ls, stage, cancel, release, versions
+and undelete. The other commands need root.
 
 If a file or an object fails, a command does the rest of its work and then exits with 1.`,
 		Example: `  scoutfs archive init --to /mnt/nas/archive --to s3://bucket/archive /mnt/archive
@@ -52,6 +52,7 @@ If a file or an object fails, a command does the rest of its work and then exits
 type archiveCall struct {
 	*archive.Archive // nil for commands that make one
 	files            fileCommands
+	past             pastCommands
 	c                *cobra.Command
 	ctx              context.Context
 	args             []string
@@ -100,6 +101,7 @@ func onArchive(fn func(*archiveCall) error) func(*cobra.Command, []string) error
 		}
 		defer a.Close()
 		a.files = a.Archive
+		a.past = a.Archive
 		return fn(a)
 	})
 }
@@ -417,7 +419,9 @@ each file that is left out.
 With --at, make PATH as the archive knew it at TIME, including files that were overwritten
 or renamed since. The new files share the copies of the old ones, so no data is moved. With
 --to they go to DIR/NAME, where NAME is the last part of PATH. If DIR is missing, it is
-made so that only root can enter it.
+made so that only the caller can enter it.
+
+Users other than root get only their own files, in directories to which they may write.
 
 ` + timeHelp,
 		Example: `  scoutfs archive undelete -n /mnt/archive/home/kim/thesis
@@ -426,7 +430,7 @@ made so that only root can enter it.
 	dryRun := c.Flags().BoolP("dry-run", "n", false, "only list the files")
 	at := addAtOption(c, "bring back the state that the archive knew at `TIME`")
 	to := c.Flags().String("to", "", "with --at: put the files into `DIR` of the same volume")
-	c.RunE = onArchive(func(a *archiveCall) error {
+	c.RunE = onPast(func(a *archiveCall) error {
 		found := func(path string) {
 			a.print(struct {
 				Path string `json:"path"`
@@ -437,9 +441,9 @@ made so that only root can enter it.
 		case c.Flags().Changed("to") && (at.IsZero() || *to == ""):
 			return usagef("--to needs a directory, and the option --at")
 		case at.IsZero():
-			return a.report("FILES, BYTES")(a.Undelete(a.ctx, a.args[0], *dryRun, found))
+			return a.report("FILES, BYTES")(a.past.Undelete(a.ctx, a.args[0], *dryRun, found))
 		}
-		return a.report("FILES, BYTES")(a.UndeleteAt(a.ctx, a.args[0], *at, *to, *dryRun, found))
+		return a.report("FILES, BYTES")(a.past.UndeleteAt(a.ctx, a.args[0], *at, *to, *dryRun, found))
 	})
 	return c
 }
@@ -462,10 +466,10 @@ func newArchiveVersions() *cobra.Command {
 		Use: "versions PATH", Short: "list the earlier contents of a file", Args: cobra.ExactArgs(1),
 		Long: `List the contents that the archive has of the file at PATH, and of earlier files at that
 path, from the oldest on. To get one of them back, give the time and the path of its line
-to 'scoutfs archive undelete --at'.`,
+to 'scoutfs archive undelete --at'. Users other than root see only their own files.`,
 		Example: "  scoutfs archive versions /mnt/archive/home/kim/thesis/main.tex",
-		RunE: onArchive(func(a *archiveCall) error {
-			return failures(a.Versions(a.ctx, a.args[0], func(v *archive.Version) { a.print(v, "%v", v) }))
+		RunE: onPast(func(a *archiveCall) error {
+			return failures(a.past.Versions(a.ctx, a.args[0], func(v *archive.Version) { a.print(v, "%v", v) }))
 		}),
 	}
 }

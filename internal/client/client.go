@@ -48,7 +48,7 @@ type Mount struct {
 
 // Open opens the mount that has the path, or its nearest ancestor that exists.
 func Open(path string) (*Mount, error) {
-	dir, err := resolve(path)
+	dir, err := Resolve(path)
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +135,7 @@ func (m *Mount) Keep(dir format.Ino) error {
 
 // Contains reports whether a directory of the host is in this volume, through any mount of it.
 func (m *Mount) Contains(dir string) bool {
-	for dir, _ = resolve(dir); dir != ""; dir = filepath.Dir(dir) {
+	for dir, _ = Resolve(dir); dir != ""; dir = filepath.Dir(dir) {
 		fd, err := unix.Open(dir, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 		if err == nil {
 			defer unix.Close(fd)
@@ -151,7 +151,7 @@ func (m *Mount) Contains(dir string) bool {
 
 // Relative returns a path of the host as a path from the root of the volume. It need not exist.
 func (m *Mount) Relative(path string) (string, error) {
-	real, err := resolve(path)
+	real, err := Resolve(path)
 	if err != nil {
 		return "", err
 	}
@@ -161,15 +161,15 @@ func (m *Mount) Relative(path string) (string, error) {
 	return "", fmt.Errorf("'%s' is not below %s: %w", path, m.dir, unix.EXDEV)
 }
 
-// resolve returns an absolute path without symbolic links. Its end need not exist.
-func resolve(path string) (string, error) {
+// Resolve returns an absolute path without symbolic links. Its end need not exist.
+func Resolve(path string) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return "", err
 	}
 	real, err := filepath.EvalSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		real, err = resolve(filepath.Dir(path))
+		real, err = Resolve(filepath.Dir(path))
 		real = filepath.Join(real, filepath.Base(path))
 	}
 	return real, err

@@ -11,6 +11,9 @@ import (
 	"scoutfs/internal/disk/formatext"
 )
 
+// ProjectTotal is the first part of the names of the totals and rules of projects.
+const ProjectTotal = formatext.ProjectTotal
+
 // ProjectUsage returns what counts for a project. ENOTTY if the daemon does not count projects.
 func (m *Mount) ProjectUsage(id uint64) (bytes, inodes uint64, err error) {
 	buf := make([]byte, formatext.ProjectHeadSize)

@@ -46,7 +46,11 @@ type builder struct {
 	source *catalog.Source
 	report *env.Report
 	root   *dir
-	prefix string // of the paths in messages
+	prefix string   // of the paths in messages
+	voice  *env.Env // logs these
+
+	user      *User      // nil for root
+	allowance *allowance // nil until a user makes an inode
 
 	isStill func() error          // fails if a repack may have begun; nil if none can
 	planned map[spotKey]*occupant // nil except in a dry run
@@ -62,7 +66,9 @@ type builder struct {
 }
 
 func (m *Restorer) newBuilder(ctx context.Context, s *catalog.Source, r *env.Report) *builder {
-	return &builder{Restorer: m, ctx: ctx, source: s, report: r, root: &dir{ino: format.RootIno, path: "."}}
+	return &builder{
+		Restorer: m, ctx: ctx, source: s, report: r, root: &dir{ino: format.RootIno, path: "."}, voice: m.env,
+	}
 }
 
 // stopped returns why no more inodes can be made.
@@ -85,14 +91,14 @@ func (b *builder) shown(path string) string {
 }
 
 func (b *builder) warn(msg, path string, args ...any) {
-	b.env.Log.Warn(msg, append([]any{"path", b.shown(path)}, args...)...)
+	b.voice.Log.Warn(msg, append([]any{"path", b.shown(path)}, args...)...)
 }
 
 func (b *builder) fail(msg, path string, err error) {
 	if b.stopped() != nil {
 		return
 	}
-	b.env.Fail(b.report, msg, b.shown(path), err)
+	b.voice.Fail(b.report, msg, b.shown(path), err)
 	if env.Is(err, unix.ENOSPC, unix.ENOTCONN, unix.EROFS) {
 		b.fatal = err
 	}
@@ -168,13 +174,15 @@ func (b *builder) makeFile(e *container.Entry, ino format.Ino, free []spot, isHa
 		free = free[1:]
 	}
 	for _, at := range free {
-		if b.planned != nil {
+		if err := b.user.mayUse(b.env.Volume, at.dir.ino, unix.W_OK|unix.X_OK); err != nil {
+			b.fail("cannot make a hard link", at.path(), err)
+		} else if b.planned != nil {
 			b.planned[at.key()] = &occupant{access: accessOf(e)}
 		} else if err := b.env.Volume.Link(ino, at.dir.ino, at.name); err != nil {
 			b.fail("cannot make a hard link", at.path(), err)
 		}
 	}
-	if b.planned != nil {
+	if b.planned != nil || b.user != nil {
 		return nil
 	}
 	return b.retain(ino, e)
@@ -184,6 +192,11 @@ func octal(mode uint32) string { return strconv.FormatUint(uint64(mode), 8) }
 
 // setTimes gives a directory its times again, after its entries were made.
 func (b *builder) setTimes(d *dir, e *container.Entry) {
+	if b.user != nil {
+		if st, err := b.env.Volume.Stat(d.ino); err != nil || st.UID != b.user.UID {
+			return
+		}
+	}
 	if err := env.IgnoreGone(b.env.Volume.SetTimes(d.ino, e.Atime, e.Mtime)); err != nil {
 		b.fail("cannot set the times of a directory", d.path, err)
 	}

@@ -116,6 +116,9 @@ func (b *builder) look(at spot) (*occupant, error) {
 	if o := b.planned[at.key()]; o != nil || at.dir.ino == 0 {
 		return o, nil
 	}
+	if err := b.user.mayUse(b.env.Volume, at.dir.ino, unix.X_OK); err != nil {
+		return nil, err
+	}
 	st, err := b.env.Volume.Lookup(at.dir.ino, at.name)
 	if err != nil {
 		return nil, env.Ignore(err, unix.ENOENT)
@@ -129,6 +132,10 @@ func (b *builder) look(at spot) (*occupant, error) {
 
 // put is [builder.create], which a dry run only notes.
 func (b *builder) put(e *container.Entry, at spot, mark func(format.Ino) error) (format.Ino, error) {
+	e, err := b.admit(e, at)
+	if err != nil {
+		return 0, err
+	}
 	if b.planned != nil {
 		b.planned[at.key()] = &occupant{access: accessOf(e)}
 		return 0, nil
@@ -158,16 +165,25 @@ func (b *builder) makeDir(
 	return at.holding(o.ino), false, nil
 }
 
-// rootDir makes or finds a directory of root's. accept judges one that is there.
+// rootDir makes or finds a directory of the caller's. accept judges one that is there.
 func (b *builder) rootDir(parent *dir, name string, accept func(*occupant) error) (*dir, error) {
 	at, err := spotIn(parent, name)
 	if err != nil {
 		return nil, err
 	}
+	d, _, err := b.makeDir(b.privateDir(), at, nil, accept)
+	return d, err
+}
+
+// privateDir describes a new directory that only the caller can enter.
+func (b *builder) privateDir() *container.Entry {
 	now := container.Time{b.env.Now().Unix(), 0}
 	e := &container.Entry{Mode: unix.S_IFDIR | 0o700, Atime: now, Mtime: now, Crtime: now}
-	d, _, err := b.makeDir(e, at, nil, accept)
-	return d, err
+	if b.user != nil {
+		e.UID = b.user.UID
+		e.GID = b.user.Groups[0]
+	}
+	return e
 }
 
 func isPrivate(o *occupant) error { return o.mayStandIn(access{mode: unix.S_IFDIR | 0o700}) }

@@ -4,6 +4,7 @@ package restore
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -68,7 +69,7 @@ func (b *builder) reportXattrs(path string, lost error) {
 // prepare makes an empty inode that only root can reach.
 func (b *builder) prepare(e *container.Entry, parent *dir) (home format.Ino, tmp string, ino format.Ino, err error) {
 	v := b.env.Volume
-	if isDir(e) && parent.depth >= deepLevels {
+	if isDir(e) && parent.depth >= deepLevels && b.user == nil {
 		tmp = fmt.Sprint(".scoutfs-restore-", e.Ino)
 		ino, err = b.prepareInPlace(parent.ino, tmp)
 		return parent.ino, tmp, ino, err
@@ -79,6 +80,9 @@ func (b *builder) prepare(e *container.Entry, parent *dir) (home format.Ino, tmp
 	b.prepared++ // a name that could not be removed must not stop the next inode
 	if tmp = fmt.Sprint("new-", b.prepared); e.Type() == unix.S_IFLNK {
 		ino, err = v.Symlink(home, tmp, string(e.Target))
+	} else if b.isMadeWithMode(e) {
+		item := format.Inode{Mode: e.Type() | modeBeforeACL(e)}
+		ino, err = v.Recreate(&client.WholeInode{Dir: home, Name: tmp, Item: item, MaxIno: math.MaxUint64})
 	} else {
 		ino, err = v.Mknod(home, tmp, firstMode(e), e.Rdev)
 	}
@@ -86,6 +90,21 @@ func (b *builder) prepare(e *container.Entry, parent *dir) (home format.Ino, tmp
 		b.homeSeen = time.Time{}
 	}
 	return home, tmp, ino, err
+}
+
+// isMadeWithMode reports whether a directory cannot get its mode later. The unit of an agent, which
+// works for users, forbids the system calls that set these bits.
+func (b *builder) isMadeWithMode(e *container.Entry) bool {
+	return b.user != nil && isDir(e) && e.Mode&(unix.S_ISUID|unix.S_ISGID) != 0
+}
+
+// modeBeforeACL leaves out the bits that an ACL brings back. Without the ACL they would admit other
+// users than it does.
+func modeBeforeACL(e *container.Entry) uint32 {
+	if xattrOf(e, accessACL) != nil {
+		return e.Mode & 0o7700
+	}
+	return e.Mode & 0o7777
 }
 
 // findHome returns the directory of this member, which only root can enter. Another member takes
@@ -157,11 +176,8 @@ func (b *builder) fill(ino format.Ino, e *container.Entry) (lost, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	mode := e.Mode & 0o7777
-	if xattrOf(e, accessACL) != nil {
-		mode &^= 0o77 // the ACL brings them back; without it they would admit other users than it does
-	}
-	if e.Type() != unix.S_IFLNK && now.Mode != e.Type()|mode {
+	mode := modeBeforeACL(e)
+	if e.Type() != unix.S_IFLNK && now.Mode != e.Type()|mode && !b.isMadeWithMode(e) {
 		if err := v.Chmod(ino, mode); err != nil {
 			return nil, err
 		}

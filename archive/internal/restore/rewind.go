@@ -23,6 +23,7 @@ type rewind struct {
 	holders catalog.Holders
 	places  map[format.Ino]outcome // by the numbers in entries
 	copies  map[format.Ino]*dir    // the same; those that this run or an earlier one has made
+	ownDirs map[format.Ino]bool    // the same; those that a user gets even if they are empty
 }
 
 var (
@@ -37,6 +38,9 @@ func (b *builder) rewind(top, to string) error {
 	w := &rewind{builder: b, to: to, places: make(map[format.Ino]outcome), copies: make(map[format.Ino]*dir)}
 	err := b.source.Search(b.ctx, func() (err error) {
 		w.past, err = findPast(b.ctx, b.env.Volume, b.source, top)
+		if err == nil && b.user != nil {
+			err = w.keepOwn()
+		}
 		return err
 	})
 	if err != nil {
@@ -46,8 +50,11 @@ func (b *builder) rewind(top, to string) error {
 	var dirs []format.Ino // that existed for certain
 	for _, ino := range sortedKeys(w.dirs) {
 		if e := w.all.Get(ino); e != nil && ino != format.RootIno && !b.source.IsLate(e) {
-			e.Links, dirs = w.linksOf(e), append(dirs, ino)
+			e.Links = w.linksOf(e)
 			w.holders.Add(e)
+			if b.user == nil || w.ownDirs[ino] {
+				dirs = append(dirs, ino)
+			}
 		}
 	}
 	for e := range w.files.All() {
@@ -80,6 +87,26 @@ func (b *builder) rewind(top, to string) error {
 	return env.First(b.stopped(), b.env.Volume.Commit())
 }
 
+// keepOwn leaves out all that the user must not get. If that is everything, the error is the same
+// as for a path that had nothing.
+func (w *rewind) keepOwn() error {
+	t := &locator{volume: w.env.Volume, deleted: w.all, alive: make(map[format.Ino]bool)}
+	s := w.user.sightOf(t, func(dir format.Ino) bool { return w.dirs[dir] })
+	isInside := func(e *container.Entry) bool { return len(w.linksOf(e)) > 0 }
+	var files int
+	w.files, files = s.own(w.builder.source, w.files, isInside)
+	w.ownDirs = make(map[format.Ino]bool)
+	for ino := range w.dirs {
+		if e := w.all.Get(ino); e != nil && s.owns(e) && s.narrow(e) {
+			w.ownDirs[ino] = true
+		}
+	}
+	if files+len(w.ownDirs) == 0 {
+		return errNotThen
+	}
+	return nil
+}
+
 // makeParent makes the directory that gets the top, and those above it.
 func (w *rewind) makeParent() (err error) {
 	d, old := w.base, w.name.Dir
@@ -87,7 +114,7 @@ func (w *rewind) makeParent() (err error) {
 		d, old = w.root, format.RootIno
 	}
 	if w.to != "" {
-		// The directories above the top may have kept users out, so new ones admit only root.
+		// The directories above the top may have kept users out, so new ones admit only the caller.
 		d, w.above = w.root, nil
 		for name := range strings.SplitSeq(w.to, "/") {
 			if name == "." {
@@ -112,6 +139,12 @@ func (w *rewind) makeParent() (err error) {
 }
 
 func (w *rewind) rewindDir(e *container.Entry, at spot) (*dir, error) {
+	if w.to != "" && !w.user.owns(e) { // it is on the way to a file of the user
+		d, _, err := w.makeDir(w.privateDir(), at, nil, func(o *occupant) error {
+			return o.mayStandIn(accessOf(w.privateDir()))
+		})
+		return d, err
+	}
 	isCopy := false
 	d, isNew, err := w.makeDir(e, at, nil, func(o *occupant) error {
 		if isCopy = o.ino != e.Ino && w.isMadeFrom(o, e); o.ino == e.Ino {

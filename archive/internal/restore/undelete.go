@@ -36,13 +36,16 @@ type Request struct {
 	At     time.Time // zero for all that was deleted, and otherwise the time whose state it makes
 	To     string    // with At: the directory that gets Path; empty for its own
 	DryRun bool      // it changes nothing
+	User   *User     // nil for root
 }
 
 // Undelete brings back what was at and below a path, with offline data, and then tells found of
 // each. The log says what it leaves out.
 func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found func(string)) error {
 	return m.worker.Exclusively(func(isStill func() error) error {
-		source, err := m.openSource(ctx, q.At, r)
+		failures, finish := q.User.sourceReport(m.env, r)
+		defer finish()
+		source, err := m.openSource(ctx, q.At, failures)
 		if err != nil {
 			return err
 		}
@@ -51,7 +54,13 @@ func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found
 			source.DropGuides()
 		}
 		b := m.newBuilder(ctx, source, r)
-		if b.prefix, b.isStill = m.env.Volume.Dir(), isStill; q.DryRun {
+		b.prefix = q.User.mountOf(m.env.Volume)
+		b.isStill = isStill
+		if q.User != nil {
+			b.user = q.User
+			b.voice = &env.Env{Log: q.User.Log}
+		}
+		if q.DryRun {
 			b.planned = make(map[spotKey]*occupant)
 		}
 		if q.At.IsZero() {
@@ -128,6 +137,13 @@ func (u *revival) search() *catalog.Entries {
 			wanted.Add(e)
 		}
 	}
+	if u.user != nil {
+		isListed := func(dir format.Ino) bool {
+			p := u.ofDir(dir)
+			return p == nil || p.matched == len(u.top)
+		}
+		wanted, _ = u.user.sightOf(u.locator, isListed).own(u.source, wanted, isInside)
+	}
 	return wanted
 }
 
@@ -181,7 +197,7 @@ func (u *revival) dirOf(l container.Link) outcome {
 		if p := u.ofDir(l.Dir); p != nil {
 			o.dir.path, o.dir.depth = p.path, p.depth
 		}
-		if e != nil && !u.remade[l.Dir].isFinished {
+		if e != nil && !u.remade[l.Dir].isFinished && u.user.owns(e) {
 			u.unfinished[l.Dir] = o.dir
 		}
 	case isKnown || e == nil || len(e.Links) == 0:

@@ -55,23 +55,26 @@ func (s sighting) isBetter(other sighting) bool {
 // Versions returns the contents of the regular files that have had a path from the root, and those
 // that the file at the path had under other names. The oldest come first. The restorer need not be
 // a member.
-func (m *Restorer) Versions(ctx context.Context, top string, r *env.Report) (list []Version, _ error) {
-	v := m.env.Volume
+func (m *Restorer) Versions(ctx context.Context, q Request, r *env.Report) (list []Version, _ error) {
+	v, top := m.env.Volume, q.Path
+	mount := q.User.mountOf(v)
 	now, err := inode.Resolve(v, top)
 	switch {
 	case env.Is(err, unix.ENOENT, unix.ENOTDIR, unix.ESTALE):
 		now.Ino = 0
 	case err != nil:
-		return nil, env.Wrap(err, "%s", filepath.Join(v.Dir(), top))
+		return nil, env.Wrap(err, "%s", filepath.Join(mount, top))
 	case now.Type() == unix.S_IFDIR:
 		return nil, fmt.Errorf("%s is a directory: name a file, or list a tree with 'scoutfs archive undelete -n "+
-			"--at TIME --to DIR': %w", filepath.Join(v.Dir(), top), text.Explained(unix.EISDIR))
+			"--at TIME --to DIR': %w", filepath.Join(mount, top), text.Explained(unix.EISDIR))
 	}
 	t, err := newLocator(v, top)
 	if err != nil {
 		return nil, err
 	}
-	source, err := m.openSource(ctx, time.Time{}, r)
+	failures, finish := q.User.sourceReport(m.env, r)
+	defer finish()
+	source, err := m.openSource(ctx, time.Time{}, failures)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +82,7 @@ func (m *Restorer) Versions(ctx context.Context, top string, r *env.Report) (lis
 	var first map[versionID]sighting
 	var known *catalog.Entries
 	err = source.Search(ctx, func() (err error) {
-		first, known, err = findVersions(ctx, source, t, now.Ino)
+		first, known, err = findVersions(ctx, source, t, now.Ino, q.User)
 		return err
 	})
 	if err != nil {
@@ -95,7 +98,7 @@ func (m *Restorer) Versions(ctx context.Context, top string, r *env.Report) (lis
 		if _, err := source.ChooseVersion(ctx, s.Entry); err != nil {
 			continue
 		}
-		x := s.describe(v.Dir(), source.KnownFrom(s.Entry))
+		x := s.describe(mount, source.KnownFrom(s.Entry))
 		x.IsCurrent = s.Ino == now.Ino && s.Size == attrs.Size && (s.Size == 0 || s.Version == attrs.Version)
 		list = append(list, x)
 	}
@@ -103,7 +106,7 @@ func (m *Restorer) Versions(ctx context.Context, top string, r *env.Report) (lis
 }
 
 func findVersions(
-	ctx context.Context, source *catalog.Source, t *locator, now format.Ino,
+	ctx context.Context, source *catalog.Source, t *locator, now format.Ino, user *User,
 ) (map[versionID]sighting, *catalog.Entries, error) {
 	t.begin(source.Directories(ctx, t.isGone))
 	q, _, err := t.descend(true)
@@ -131,11 +134,13 @@ func findVersions(
 		i := slices.IndexFunc(e.Links, isAtPath)
 		s, id := sighting{new(*e), e.Links[max(i, 0)], i >= 0}, versionID{e.Ino, e.Version}
 		s.Links, s.Xattrs, s.Copies = nil, nil, nil
-		if old, ok := first[id]; (s.isAtPath || e.Ino == now) && (!ok || s.isBetter(old)) {
+		if old, ok := first[id]; user.owns(e) && (s.isAtPath || e.Ino == now) && (!ok || s.isBetter(old)) {
 			first[id] = s
 		}
 		known.Add(e)
 	})
+	view := user.sightOf(t, func(format.Ino) bool { return false })
+	maps.DeleteFunc(first, func(_ versionID, s sighting) bool { return view.hides(s.link) })
 	return first, known, nil
 }
 

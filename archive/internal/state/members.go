@@ -20,6 +20,8 @@ const (
 
 	// AgentRole is the role of the members that run until they are stopped.
 	AgentRole = "agent"
+	// UserRole is the role of an undelete that an agent does for an ordinary user.
+	UserRole = "user undelete"
 
 	// level says what this program can read. Members of release 0.2 have 0.
 	level = 1

@@ -234,7 +234,8 @@ func (w *Worker) CatchUp(ctx context.Context) (err error) {
 
 // Exclusively keeps a repack from deleting objects while an undelete gives them new owners. Each
 // sets its flag and then looks for the other's, so they cannot both go on. A member that is paused
-// for long loses its flag; isStill then fails.
+// for long loses its flag; isStill then fails. So does the undelete of a user when root needs
+// the flag, since a user could otherwise keep all repacks from running.
 func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
 	const flag = "exclusive"
 	v := w.env.Volume
@@ -255,13 +256,22 @@ func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
 		return err
 	}
 	for _, m := range append(alive, dead...) {
-		if _, err := v.Lookup(m.home, flag); m.Name != w.Name && !env.IsGone(err) {
+		if m.Role == UserRole && w.role != UserRole {
+			// The flag goes first. An inode that the undelete may still publish is then in its
+			// directory, and goes with that.
+			if err := env.First(env.IgnoreGone(v.Remove(m.home, flag)), w.reclaim(m.Name, m.home)); err != nil {
+				return err
+			}
+		} else if _, err := v.Lookup(m.home, flag); m.Name != w.Name && !env.IsGone(err) {
 			return fmt.Errorf("process %d on %s repacks or undeletes, try again afterwards: %w",
 				m.PID, m.Host, unix.EBUSY)
 		}
 	}
 	return fn(func() error {
 		_, err := v.Lookup(home, flag)
+		if env.IsGone(err) && w.role == UserRole {
+			return fmt.Errorf("the administrator repacks or undeletes, try again afterwards: %w", unix.EBUSY)
+		}
 		if env.IsGone(err) {
 			return fmt.Errorf("this process was taken for dead meanwhile, try again: %w", unix.EBUSY)
 		}

@@ -7,6 +7,8 @@
 // The kernel gives that value only to a caller that may read the file. So the agent checks no
 // modes, and it neither gets nor tells a path. It takes no descriptors either: closing one of a
 // user's own FUSE file system can wait forever.
+//
+// A deleted file has no such proof, so a [Search] has paths, and the agent checks the permissions.
 package users
 
 import (
