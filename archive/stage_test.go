@@ -45,7 +45,8 @@ func queueAs(request string, names ...string) command {
 	}
 }
 
-// slowObjects is a hook that delays one kind of call for objects by a second, and records these calls.
+// slowObjects is a hook that delays one kind of call for objects by a second, and records these
+// calls.
 type slowObjects struct {
 	op string
 

@@ -47,7 +47,10 @@ func (r *Recaller) makeRoom(ctx context.Context, o options, n, seen int64) bool 
 	_ = r.env.Volume.Commit() // a search finds only what is committed
 	released, _ := r.releaser.Free(ctx, n)
 	if released.Files == 0 {
-		released, _ = r.releaser.free(ctx, n, wasRecalled, func() bool { return true })
+		// The first search has examined all files in vain, which must not happen for each small
+		// one.
+		space, _ := r.env.Volume.Space()
+		released, _ = r.releaser.free(ctx, max(n, space.Total/100), wasRecalled, func() bool { return true })
 	}
 	if released.Files == 0 && (!o.followsWaiters || !r.releaseBehind(ctx)) {
 		return false
