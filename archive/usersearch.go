@@ -70,7 +70,8 @@ func (a *Archive) searchAs(
 	}
 	// As a member of its own it excludes the repacks of this agent too.
 	err = a.as(ctx, state.UserRole, func(m *member) error {
-		return m.restorer.Undelete(ctx, q, f.Report.counts(), func(path string) { f.Made = append(f.Made, []byte(path)) })
+		return m.restorer.Undelete(ctx, q, f.Report.counts(),
+			func(path string) { f.Made = append(f.Made, []byte(path)) })
 	})
 	f.Log = log.String()
 	f.Report.Time = a.env.Now()

@@ -84,7 +84,8 @@ func TestUserLearnsNothingOfOthers(t *testing.T) {
 			"all/secret5": "all/none", "all/secret6": "all/none",
 		} {
 			all := func(path string) string {
-				return strings.ReplaceAll(w.ask(users.OpVersions, path, noTime, "")+w.ask(users.OpUndelete, path, noTime, "")+
+				return strings.ReplaceAll(w.ask(users.OpVersions, path, noTime, "")+
+					w.ask(users.OpUndelete, path, noTime, "")+
 					w.ask(users.OpUndelete, path, at, "")+w.ask(users.OpUndelete, path, at, "all/out"), path, "PATH")
 			}
 			if got, want := all(path), all(other); got != want || w.Exists("all/out") {
@@ -150,7 +151,8 @@ func TestUserUndeletesOnlyWhatItCouldMake(t *testing.T) {
 		}
 		w.Do(".", func(v *volume.Volume, c *volume.Caller, _ format.Ino) error {
 			return v.AddQuotaRule(c, format.QuotaRule{
-				NameVal: [3]uint64{7702, 2}, NameSource: [3]uint8{2: format.QuotaUID}, Limit: 3000, Op: format.QuotaOpData,
+				NameVal: [3]uint64{7702, 2}, NameSource: [3]uint8{2: format.QuotaUID},
+				Limit: 3000, Op: format.QuotaOpData,
 			})
 		})
 		w.expectAnswer(w.ask(users.OpUndelete, "home", at, "home/old"), "failed=1", "quota exceeded")

@@ -86,7 +86,8 @@ type userServer struct {
 
 func (g *agent) newUserServer() *userServer {
 	return &userServer{
-		agent: g, maxFiles: maxUserFiles, maxObjects: maxUserObjects, slots: syncs.NewFairSlots(userSlots, spareUserSlots),
+		agent: g, maxFiles: maxUserFiles, maxObjects: maxUserObjects,
+		slots:   syncs.NewFairSlots(userSlots, spareUserSlots),
 		planned: syncs.FairPool{Size: 8 * maxUserFiles}, positionsLock: env.NewLock(1),
 		searches: map[string]*syncs.FairSlots{
 			users.OpVersions: syncs.NewFairSlots(1, 0), users.OpUndelete: syncs.NewFairSlots(1, 0),

@@ -21,6 +21,8 @@ import (
 
 func TestWhoGetsTheRest(t *testing.T) {
 	const all = 16
+	cold := simtest.Condition{Cold: time.Second}
+	warm := simtest.Condition{Traits: coldBucket.Traits}
 	serial := simtest.Condition{Traits: traits.Traits{IsSerial: true}}
 	for name, c := range map[string]struct {
 		store  simtest.Condition
@@ -32,8 +34,8 @@ func TestWhoGetsTheRest(t *testing.T) {
 		"head and tail":         {low: "80", pieces: []int64{0, 14, 15}, online: 3},
 		"reads on":              {low: "80", pieces: []int64{0, 1}, online: all},
 		"reads on slowly":       {low: "80", pause: 2 * time.Second, pieces: []int64{5, 6, 7}, online: all},
-		"cold":                  {store: simtest.Condition{Cold: time.Second}, low: "80", pieces: []int64{0}, online: all},
-		"may become cold":       {store: simtest.Condition{Traits: coldBucket.Traits}, low: "80", pieces: []int64{0}, online: 1},
+		"cold":                  {store: cold, low: "80", pieces: []int64{0}, online: all},
+		"may become cold":       {store: warm, low: "80", pieces: []int64{0}, online: 1},
 		"serial":                {store: serial, low: "80", pieces: []int64{0}, online: all},
 		"serial, no room":       {store: serial, low: "0", pieces: []int64{0}, online: 1},
 		"reads on, but no room": {low: "0", pause: 10 * time.Millisecond, pieces: []int64{0, 1, 2, 3}, online: 4},
@@ -135,7 +137,15 @@ func TestFileIsLargerThanTheRoom(t *testing.T) {
 		w.Write("room", data[:18<<20])
 		w.run(runNow, release("f"))
 		w.leaveRoom("room")
-		w.startAgent()
+		first := w.Process() // it dies between the release and its marks
+		first.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "Release" {
+				defer w.startAgent()
+				defer first.Kill()
+			}
+			return do()
+		})
+		w.startAgentIn(first)
 		for off := int64(5); off < 24<<20; off += 1 << 20 {
 			w.expectRange(data, off, 1<<20)
 		}

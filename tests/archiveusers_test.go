@@ -56,7 +56,7 @@ func TestArchiveUsersUndelete(t *testing.T) {
 		U() { setpriv --reuid 1000 --regid 1000 --groups 50 scoutfs archive "$@"; }
 		soon U versions group/f; diff <(U versions home/d/$'\xff') <(A versions home/d/$'\xff')
 		refuses 'no contents' U versions group/theirs
-		diff <(U undelete -n home/d) <(A undelete -n home/d)
+		A undelete -n home/d > ../list; U undelete -n home/d | diff - ../list
 		says '^1 file' U undelete --at now --to home/then group; says old cat home/then/group/f
 		refuses 'only root can make a device' U undelete home; describe home/d | diff -a - ../want
 		for d in group acl; do says '^1 file' U undelete $d; says old cat $d/f; done

@@ -105,7 +105,8 @@ func (u *User) isAllowed(a access, want uint32) bool {
 			switch tag, id := le.Uint16(b), le.Uint32(b[4:]); {
 			case tag == namedUser && id == u.UID:
 				return grants
-			case tag == owningGroup && slices.Contains(u.Groups, a.gid), tag == namedGroup && slices.Contains(u.Groups, id):
+			case tag == owningGroup && slices.Contains(u.Groups, a.gid),
+				tag == namedGroup && slices.Contains(u.Groups, id):
 				isMember = true
 				hasGroupRight = hasGroupRight || grants
 			}
