@@ -124,9 +124,9 @@ type Queue struct {
 func NewQueue(e *env.Env, dir *Dir) *Queue { return &Queue{env: e, dir: dir} }
 
 // Backoff returns how much longer than usual a caller that polls the queue should pause. So the
-// listings take a small share of the time, however long the queue is.
+// listings take a small share of the time even if the queue is long.
 func (q *Queue) Backoff() time.Duration {
-	return time.Duration(q.length.Load()/100) * 50 * time.Millisecond
+	return min(time.Duration(q.length.Load()/100)*100*time.Millisecond, time.Minute)
 }
 
 // Inodes returns the list of a job. The error is ESTALE if the job is done meanwhile.
