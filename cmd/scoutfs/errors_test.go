@@ -75,8 +75,8 @@ var ownErrors = []struct {
 	{"archive repack PATH", 1, needsRoot},
 	{"archive restore --from RUN PATH", 1, needsRoot},
 	{"archive test-destination exec:PATH", 1, same("no path or arguments")},
-	{"archive undelete PATH", 1, needsRoot},
-	{"archive versions PATH", 1, needsRoot},
+	{"archive undelete PATH", 1, [3]string{asksAgent[0], asksAgent[0], opens[2]}},
+	{"archive versions PATH", 1, [3]string{asksAgent[0], asksAgent[0], opens[2]}},
 	{"archive manifest PATH", 1, needsRoot},
 }
 
