@@ -66,7 +66,7 @@ func NewSearch(path, to string) (*Search, error) {
 func split(path string) (mount, rest string, _ error) {
 	real, err := client.Resolve(path)
 	if err != nil {
-		return "", "", err
+		return "", "", fmt.Errorf("'%s': %w", path, bare(err))
 	}
 	dev := uint64(0)
 	for mount = real; ; mount = filepath.Dir(mount) {
