@@ -149,11 +149,6 @@ func (n *namer) members(prefix string, t types.Type) {
 			n.reach(prefix+"."+o.Name(), o.Type())
 		}
 	}
-	if named, ok := t.(*types.Named); ok {
-		for m := range named.Methods() {
-			member(m)
-		}
-	}
 	switch u := t.Underlying().(type) {
 	case *types.Interface:
 		for m := range u.Methods() {
@@ -167,6 +162,11 @@ func (n *namer) members(prefix string, t types.Type) {
 		}
 	default:
 		n.reach(prefix, u)
+	}
+	if named, ok := t.(*types.Named); ok { // last, since they hide the members of embedded types
+		for m := range named.Methods() {
+			member(m)
+		}
 	}
 }
 
