@@ -121,7 +121,9 @@ func New(v *volume.Volume, o Options) *FS {
 		f.names.StopLeases()
 	}
 	f.files = kernelcache.NewFiles(v, f.kernel)
-	f.rules = f.files.Rules()
+	if rules := f.files.Rules(); rules != nil {
+		f.rules = rules.Cache
+	}
 	f.handleRules = f.rules != nil
 	f.waits = f.newWaits()
 	f.copier.Waits = f.waits

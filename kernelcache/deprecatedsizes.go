@@ -32,17 +32,7 @@ func (k *Cache) MayClear(coherence.NewEnd) {}
 //
 // Deprecated: package volume calls the rules itself.
 func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool {
-	file, ok := (*connection)(k).Open(ino, 0)
-	if !ok {
-		return false
-	}
-	defer file.Close()
-	shrunk := func() (coherence.Inode, error) {
-		in, err := file.Cached()
-		in.Size = size()
-		return in, err
-	}
-	return k.rules.Correct(coherence.Correction{Ino: ino, Thread: thread, ForRead: true, Inode: shrunk}).Lasts
+	return coherence.ReleasedCache{Cache: &k.rules}.Shrink(ino, thread, size, tooLong)
 }
 
 // Grown is [Cache.Grow]; the last byte is not needed.

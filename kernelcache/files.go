@@ -25,11 +25,11 @@ func NewFiles(v *volume.Volume, k *Cache) *Files { return &Files{vol: v, cache: 
 
 // Rules returns the rules for cached listings and writable handles, which package fusefs calls
 // itself. It returns nil if the kernel caches nothing.
-func (f *Files) Rules() *coherence.Cache {
+func (f *Files) Rules() *coherence.ReleasedCache {
 	if f.cache == nil {
 		return nil
 	}
-	return &f.cache.rules
+	return &coherence.ReleasedCache{Cache: &f.cache.rules}
 }
 
 // Requests that need no memory of their own.

@@ -69,9 +69,6 @@ func KernelOf(cache any) (k Kernel, isWhole bool) {
 	return p.provided().kernel, p.provided().cache == cache
 }
 
-// NewEnd is the argument of a deprecated method of package kernelcache.
-type NewEnd struct{ Ino format.Ino }
-
 // Sizing is how far the sizes in a [Kernel] can be corrected.
 type Sizing uint8
 
