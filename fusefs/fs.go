@@ -112,7 +112,8 @@ func New(v *volume.Volume, o Options) *FS {
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
-	f := &FS{RawFileSystem: fuse.NewDefaultRawFileSystem(), vol: v, opts: o, log: o.Log, names: new(coherence.NameRules)}
+	f := &FS{RawFileSystem: fuse.NewDefaultRawFileSystem(), vol: v, opts: o, log: o.Log}
+	f.names = new(coherence.NameRules)
 	if o.Kernel != nil {
 		f.kernel = o.Kernel.Cache
 		f.names = coherence.NamesOf(f.kernel)
