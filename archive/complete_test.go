@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -78,6 +79,32 @@ func TestBackupReplacesCopiesLostMeanwhile(t *testing.T) {
 			t.Errorf("the backup gives %+v, %v", r, err)
 		}
 		w.expectState(Releasable, "f")
+	})
+}
+
+func TestOlderPolicyIsNotDumpedAgain(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.run(func(ctx context.Context, a *Archive) (Report, error) {
+			w.EditPolicy("high = 85", "high = 86")
+			w.run(runNow)
+			return runOnce(ctx, a)
+		})
+		w.restore(false, store1).expectData(policyPath, w.Read(policyPath))
+	})
+}
+
+func TestFullVolumeIsNoFullDestination(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		p := w.Process()
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "SetXattr" && strings.Contains(c.Name, ".dumped.") {
+				return syscall.ENOSPC
+			}
+			return do()
+		})
+		if r, _ := runIn(p, task("repack")); r.Failed == 0 || strings.Contains(r.Error, "too full") {
+			t.Errorf("the repack gives %+v", r)
+		}
 	})
 }
 

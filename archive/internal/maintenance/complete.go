@@ -84,10 +84,14 @@ func (m *Tasks) writeReceipt(ctx context.Context, t *target, s *survey) error {
 	if last, err := readReceipt(m.dir, t.name); err != nil || last != nil && last.Seq > s.Seq {
 		return err
 	}
-	return m.dir.SetNote(receiptNote+t.name, receipt{
+	err = m.dir.SetNote(receiptNote+t.name, receipt{
 		ID: s.ID, Seq: s.Seq, Bytes: n, Policy: checksum(s.Policy), Projects: checksum(s.Projects),
 		IsEarly: len(s.uncopied[t.name]) > 0 && !m.isAfterBackup,
 	})
+	if err != nil {
+		return fmt.Errorf("%v", err) // for ENOSPC a repack would make room in the destination
+	}
+	return nil
 }
 
 // dumpIfOwed dumps before the regular time if a destination that works lacks the policy in force.
@@ -98,6 +102,9 @@ func (m *Tasks) dumpIfOwed(ctx context.Context) error {
 	names, err := m.owed(ctx)
 	if err != nil || names == nil {
 		return err
+	}
+	if p, err := m.dir.GoodPolicy(); err == nil && p.Text != m.dir.Policy().Text {
+		return nil // another process has loaded a newer policy, which this dump would replace
 	}
 	_, err = m.dumpFor(ctx, names)
 	if left, _ := m.owed(ctx); left != nil {
