@@ -108,6 +108,25 @@ func TestFullVolumeIsNoFullDestination(t *testing.T) {
 	})
 }
 
+func TestKilledDumpLeavesRefillIncomplete(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.archiveAlone("f", 100)
+		removeKeys("")(w.store1)
+		if err := w.tryInit(false); err != nil {
+			t.Fatal(err)
+		}
+		p := w.Process()
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "SetHidden" && strings.Contains(c.Name, ".damaged.") {
+				p.Kill()
+			}
+			return do()
+		})
+		_, _ = runIn(p, task("dump"))
+		w.expectFaults("archive_no_agent", "archive_dump_overdue*copy1")
+	})
+}
+
 func TestAgentDumpsNewPolicy(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.run(runNow)

@@ -106,6 +106,9 @@ func (m *Tasks) dumpEach(
 				m.markLosses(ctx, t, d.survey, r)
 				m.noteVerifyLoad(t, d.survey, r)
 			}
+			if d.err == nil { // after the marks, so that health is never silent between them
+				d.err = m.writeReceipt(ctx, t, d.survey)
+			}
 			done(t, d)
 		})
 	}
@@ -225,7 +228,6 @@ func (m *Tasks) receive(ctx context.Context, f *feed) outcome {
 		_ = deleteDump(ctx, f.store, s.ID) // otherwise a later repack does
 	}
 	if err == nil {
-		err = m.writeReceipt(ctx, f.target, s)
 		m.writeGuide(ctx, f.target, s.Summary)
 	}
 	return outcome{s, err}

@@ -86,6 +86,9 @@ func (p *repacker) makeRoom(ctx context.Context, full error) error {
 			return err
 		}
 		again := p.dumpAlone(ctx, p.target)
+		if again.err == nil {
+			again.err = p.writeReceipt(ctx, p.target, again.survey)
+		}
 		if again.survey == nil {
 			return again.err
 		}
