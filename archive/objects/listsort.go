@@ -12,6 +12,7 @@ import (
 
 // sorted is the List of a store whose server names objects in any order. It yields nothing of a
 // listing that fails. Millions of objects do not fit in memory, so it sorts in temporary files.
+// The last description of a key counts.
 func sorted(s Store, prefix string, list func(add func(Info)) error) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
 		space := spill.New(spill.Options{}).OrMemory()

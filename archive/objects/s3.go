@@ -154,11 +154,7 @@ func (b *bucket) list(ctx context.Context, prefix string, add func(Info)) error 
 		return err
 	}
 	if b.seesThrough() {
-		versions, err := b.firstVersions(ctx, prefix, false)
-		for _, v := range versions {
-			add(v.Info)
-		}
-		return err
+		return b.listFirstVersions(ctx, prefix, add)
 	}
 	pages := s3.NewListObjectsV2Paginator(b.client, &s3.ListObjectsV2Input{
 		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix), MaxKeys: b.pageSize,

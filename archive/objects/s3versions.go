@@ -29,16 +29,16 @@ type version struct {
 // once and deletes by version, so later versions and delete markers are not its own.
 func (a *s3Address) seesThrough() bool { return a.lock != "" || a.versions == "first" }
 
-// listVersions returns the versions of the keys with a prefix, or of one key. They are sorted by
-// key, and then from the oldest on.
-func (b *bucket) listVersions(ctx context.Context, prefix string, isKey bool) (list []version, _ error) {
+// eachVersion calls fn for the versions of the keys with a prefix, or of one key, in the order of
+// the server.
+func (b *bucket) eachVersion(ctx context.Context, prefix string, isKey bool, fn func(version)) error {
 	pages := s3.NewListObjectVersionsPaginator(b.client, &s3.ListObjectVersionsInput{
 		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix), MaxKeys: b.pageSize,
 	})
 	add := func(name *string, v version) {
 		if v.Key = strings.TrimPrefix(aws.ToString(name), b.base()); v.Key == prefix || !isKey {
 			v.id = cmp.Or(v.id, aws.String("null")) // without an ID a request would mean the latest version
-			list = append(list, v)
+			fn(v)
 		}
 	}
 	seen := pageCheck{}
@@ -48,7 +48,7 @@ func (b *bucket) listVersions(ctx context.Context, prefix string, isKey bool) (l
 			err = seen.next(page.IsTruncated, page.NextKeyMarker, page.NextVersionIdMarker)
 		}
 		if err != nil {
-			return nil, cause(ctx, err)
+			return cause(ctx, err)
 		}
 		for _, v := range page.Versions {
 			add(v.Key, version{id: v.VersionId, isLatest: aws.ToBool(v.IsLatest), Info: Info{
@@ -63,11 +63,19 @@ func (b *bucket) listVersions(ctx context.Context, prefix string, isKey bool) (l
 			})
 		}
 	}
+	return nil
+}
+
+// listVersions returns the versions of a key, from the oldest on.
+func (b *bucket) listVersions(ctx context.Context, key string) (list []version, _ error) {
+	if err := b.eachVersion(ctx, key, true, func(v version) { list = append(list, v) }); err != nil {
+		return nil, err
+	}
 	// S3 lists the newest first. The times are no guide: a multipart upload has that of its start.
 	slices.Reverse(list)
 	slices.SortStableFunc(list, func(x, y version) int {
-		if x.Key != y.Key || x.isLatest == y.isLatest {
-			return strings.Compare(x.Key, y.Key)
+		if x.isLatest == y.isLatest {
+			return 0
 		}
 		if x.isLatest {
 			return 1
@@ -77,11 +85,16 @@ func (b *bucket) listVersions(ctx context.Context, prefix string, isKey bool) (l
 	return list, nil
 }
 
-// firstVersions returns the first version of each key that has data.
-func (b *bucket) firstVersions(ctx context.Context, prefix string, isKey bool) ([]version, error) {
-	list, err := b.listVersions(ctx, prefix, isKey)
-	list = slices.DeleteFunc(list, func(v version) bool { return v.isMarker || checkKey(v.Key) != nil })
-	return slices.CompactFunc(list, func(x, y version) bool { return x.Key == y.Key }), err
+// listFirstVersions calls replace for versions with data. The last call for a key has its first
+// version, by the order of [bucket.listVersions].
+func (b *bucket) listFirstVersions(ctx context.Context, prefix string, replace func(Info)) error {
+	previous := ""
+	return b.eachVersion(ctx, prefix, false, func(v version) {
+		if !v.isMarker && checkKey(v.Key) == nil && (!v.isLatest || v.Key != previous) {
+			replace(v.Info)
+			previous = v.Key
+		}
+	})
 }
 
 // versionOf returns the version that requests for a key must name, or nil for the latest one.
@@ -89,10 +102,11 @@ func (b *bucket) versionOf(ctx context.Context, key string) (*string, error) {
 	if !b.seesThrough() {
 		return nil, nil
 	}
-	list, err := b.firstVersions(ctx, key, true)
+	list, err := b.listVersions(ctx, key)
 	if err != nil {
 		return nil, err
 	}
+	list = slices.DeleteFunc(list, func(v version) bool { return v.isMarker })
 	if len(list) == 0 {
 		return nil, syscall.ENOENT
 	}
@@ -153,7 +167,7 @@ func ignoreMissing(err error) error {
 // deleteVersions deletes all versions of a key. The one that readers see goes last, so that an
 // interruption cannot put another one in its place.
 func (b *bucket) deleteVersions(ctx context.Context, key string) error {
-	list, err := b.listVersions(ctx, key, true)
+	list, err := b.listVersions(ctx, key)
 	if err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ func hide(t *testing.T, s Store, key string) {
 
 func wantVersions(t *testing.T, s Store, key string, want int) {
 	t.Helper()
-	if list, err := s.(*bucket).listVersions(t.Context(), key, true); err != nil || len(list) != want {
+	if list, err := s.(*bucket).listVersions(t.Context(), key); err != nil || len(list) != want {
 		t.Errorf("%s has %d versions, want %d: %v", key, len(list), want, err)
 	}
 }
