@@ -107,6 +107,8 @@ func TestBreaks(t *testing.T) {
 		{"Close()", "close()", "Close: removed"},
 		{"Read()", "Read(); Write()", "Device.Write: added"},
 		{"[T any]", "[T comparable]", "List"},
+		{"type Sum int\nfunc (Sum) Half() int", "type Sum struct{ old }; type old int\n" +
+			"func (old) Half() int { return 0 }; func (Sum) Half() uint", "Total.Half: changed from"},
 		{"Half()", "half()", "Total.Half: removed"},
 		{"Half() int", "Half() uint", "Total.Half: changed from"},
 		{"Total() count.Sum", "Total() int", "Total: changed from"},
