@@ -27,7 +27,7 @@ func TestOversizedInput(t *testing.T) {
 		{"mkdir far; truncate -s 20G far/scoutfs-archive; $S archive init --to $PWD/far $M", "is damaged"},
 		{"mkdir good; $S archive init --to $PWD/good $M >/dev/null; $S archive check --policy /dev/zero $M", "60000"},
 		{"$S archive dump $M >/dev/null; cp good/meta/dumps/*.json summary; truncate -s 20G good/meta/dumps/*.json; " +
-			"$S archive undelete $M/gone", "too large for the memory limit"},
+			"$S archive undelete $M/gone", "other bytes follow its JSON"},
 		{"cp summary good/meta/dumps/*.json; head -c 200M /dev/zero | zstd -1 >$(echo good/meta/dumps/*.zst); " +
 			"$S archive undelete $M/gone", "too large for the memory limit"},
 		{"truncate -s 20G $M/.scoutfs-archive/policy.toml; $S archive check $M", "60000"},

@@ -241,7 +241,7 @@ systemctl start scoutfs@mnt-archive
 mkdir /volume/copies; scoutfs archive init --to /volume/copies $dir; sync $dir
 systemctl enable --now $agent; serves
 # It copies and recalls under the restrictions of its unit, and the file keeps its privileges.
-grep -x 'CapEff:.000000000020001e' /proc/$(systemctl show -P MainPID $agent)/status
+grep -x 'CapEff:.000000000020001f' /proc/$(systemctl show -P MainPID $agent)/status
 seq 100000 >$dir/tool; chown 1:1 $dir/tool; chmod 6750 $dir/tool
 mode=$(stat -c '%a %u %y' $dir/tool)
 systemctl cat $agent | sed 's/archive run/& --now/; /^Restart/d' >/etc/systemd/system/once@.service
@@ -254,6 +254,10 @@ scoutfs archive release $dir/tool
 [ $(scoutfs stat -s online_blocks $dir/tool) = 0 ]
 cmp $dir/tool <(seq 100000)
 [ "$(stat -c '%a %u %y' $dir/tool)" = "$mode" ]
+# It gives a user a deleted file back, without its privileges.
+rm $dir/tool; chown 1 $dir
+setpriv --reuid=1 --regid=1 --clear-groups scoutfs archive undelete $dir/tool
+[ "$(stat -c '%a %u %y' $dir/tool)" = "${mode#6}" ]
 systemctl stop scoutfs@mnt-archive
 [ -z "$(findmnt $dir)" ]
 systemctl start scoutfs@mnt-archive; serves
