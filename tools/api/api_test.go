@@ -107,8 +107,6 @@ func TestBreaks(t *testing.T) {
 		{"Close()", "close()", "Close: removed"},
 		{"Read()", "Read(); Write()", "Device.Write: added"},
 		{"[T any]", "[T comparable]", "List"},
-		{"type Sum int\nfunc (Sum) Half() int", "type Sum struct{ old }; type old int\n" +
-			"func (old) Half() int { return 0 }; func (Sum) Half() uint", "Total.Half: changed from"},
 		{"Half()", "half()", "Total.Half: removed"},
 		{"Half() int", "Half() uint", "Total.Half: changed from"},
 		{"Total() count.Sum", "Total() int", "Total: changed from"},
@@ -117,6 +115,16 @@ func TestBreaks(t *testing.T) {
 		if !strings.Contains(strings.Join(f.broken, "\n"), c.want) {
 			t.Errorf("%q in place of %q: breaks are %q, want %q", c.to, c.from, f.broken, c.want)
 		}
+	}
+}
+
+// A method counts, and not the one of an embedded type that it hides.
+func TestHiddenMethod(t *testing.T) {
+	const before = "\n== m/p\npackage p; import \"m/internal/i\"; var V i.T\n== m/internal/i\n" +
+		"package i; type T struct{ inner }; type inner struct{}; func (inner) M() {}"
+	f := compare(build(t, before), build(t, before+"; func (T) M(int) {}"))
+	if !strings.Contains(strings.Join(f.broken, "\n"), "V.M: changed from") {
+		t.Errorf("breaks are %q", f.broken)
 	}
 }
 
