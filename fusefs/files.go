@@ -66,6 +66,9 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 	if bypass(flags) && (writable(flags) || f.kernel.MapsBypassing()) { // older kernels refuse to map such a file
 		out.OpenFlags |= fuse.FOPEN_DIRECT_IO
 	}
+	if !writable(flags) && f.kernel.IsOlder(relookupMinor) && f.rules.IsLog(a.Ino) {
+		out.OpenFlags |= fuse.FOPEN_DIRECT_IO
+	}
 	if writable(flags) && flags&syscall.O_DIRECT != 0 {
 		// The kernel still sends one after the other what appends or lies behind the end.
 		out.OpenFlags |= fuse.FOPEN_PARALLEL_DIRECT_WRITES
@@ -84,9 +87,16 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 	f.mappable.add(out.Fh, a.Ino)
 	if f.rules != nil {
 		f.rules.OpenWriter(a.Ino, !bypass(flags))
+		if flags&syscall.O_APPEND != 0 {
+			f.rules.NoteLog(a.Ino)
+		}
 	}
 	return nil
 }
+
+// relookupMinor is Linux 5.14. In older kernels a reader that has waited for a page uses it even if
+// an append has dropped it, and finds zeros in place of the new bytes.
+const relookupMinor = 34
 
 // isOutput reports whether the handle that creates a file should bypass the kernel's pages although
 // its flags do not require that. The kernel then does not ask for the file's capabilities before

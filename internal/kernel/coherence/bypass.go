@@ -22,6 +22,7 @@ type writtenFile struct {
 	clearing  int       // tasks that have taken over a range from read, and are dropping it
 
 	buffered bool         // one of the handles writes through the kernel's pages, or did
+	isLog    bool         // one of them has O_APPEND, or had
 	cleared  clearedPages // see clearedwrite.go
 	lastEnd  int64        // of a write whose thread may not have continued yet, or 0
 }
@@ -41,6 +42,17 @@ func (a *transfers) updateWritten(ino format.Ino, fn func(*writtenFile)) {
 // OpenWriter precedes the reply that gives the kernel a writable handle.
 // buffered says that its writes pass through the kernel's pages.
 func (k *Cache) OpenWriter(ino format.Ino, buffered bool) { k.transfers.addWriters(ino, 1, buffered) }
+
+// NoteLog follows [Cache.OpenWriter] for a handle with O_APPEND.
+func (k *Cache) NoteLog(ino format.Ino) {
+	k.transfers.updateWritten(ino, func(f *writtenFile) { f.isLog = true })
+}
+
+// IsLog reports whether [Cache.NoteLog] was called since a file last had no writable handle.
+func (k *Cache) IsLog(ino format.Ino) (is bool) {
+	k.transfers.updateWritten(ino, func(f *writtenFile) { is = f.isLog })
+	return is
+}
 
 // CloseWriter undoes [Cache.OpenWriter].
 func (k *Cache) CloseWriter(ino format.Ino) { k.transfers.addWriters(ino, -1, false) }
