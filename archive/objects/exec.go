@@ -109,6 +109,15 @@ func (p *program) Warm(ctx context.Context, key string) error {
 	return errorOf(p, "warm", key, err)
 }
 
+// IsReadBack implements [traits.LateVerifier].
+func (p *program) IsReadBack(ctx context.Context, key string) (bool, error) {
+	_, err := p.call(ctx, 0, "verified", p.root+key)
+	if err == ErrCold {
+		return false, nil
+	}
+	return err == nil, errorOf(p, "verified", key, p.confirmed(ctx, key, err))
+}
+
 func (p *program) Delete(ctx context.Context, key string) error {
 	err := checkKey(key)
 	if err == nil {

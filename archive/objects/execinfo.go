@@ -60,8 +60,11 @@ func parseDeclaration(text string) (declaration, error) {
 			d.ordered = value == "yes"
 		case name == "indexes" && (value == "warm" || value == "inside"):
 			d.traits.WarmIndexes = value == "warm"
-		case name == "verify" && (value == "upload" || value == "read"):
-			d.traits.TrustsUploads = value == "upload"
+		case name == "verify" && (value == "upload" || value == "read" || value == "later"):
+			d.traits.TrustsUploads = value != "read"
+			d.traits.VerifiesLater = value == "later"
+		case name == "object-mib" && isNumber && n <= 100<<10:
+			d.traits.ObjectSize = int64(n) << 20
 		default:
 			return d, badAnswer(line, "a known setting with its value")
 		}

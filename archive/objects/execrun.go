@@ -29,6 +29,8 @@ var exitErrors = map[string]map[int]error{
 	"delete": {110: syscall.ENOENT},
 	"put":    {113: syscall.ENOSPC},
 	"commit": {112: syscall.EEXIST, 113: syscall.ENOSPC},
+
+	"verified": {110: syscall.ENOENT, 111: ErrCold},
 }
 
 const (

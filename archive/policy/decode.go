@@ -16,6 +16,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
+	"scoutfs/archive/internal/traits"
 	"scoutfs/internal/base/text"
 )
 
@@ -29,6 +30,12 @@ type document struct {
 		Wait        Duration
 		SegmentSize Size `toml:"segment_size"`
 	}
+	Release struct {
+		High, Low      float64
+		MinAge         Duration `toml:"min_age"`
+		Small          Size
+		BeforeReadBack bool `toml:"before_read_back"`
+	}
 	Maintenance struct {
 		KeepDeleted keepTime `toml:"keep_deleted"`
 		DumpEvery   Duration `toml:"dump_every"`
@@ -41,8 +48,17 @@ type document struct {
 	}
 }
 
+func init() {
+	traits.ReleasesBeforeReadBack = func(p any) bool { return p.(*Policy).releasesBeforeReadBack }
+}
+
 func (d *document) policy() *Policy {
 	p, m := &d.Policy, &d.Maintenance
+	p.Release.High = d.Release.High
+	p.Release.Low = d.Release.Low
+	p.Release.MinAge = d.Release.MinAge
+	p.Release.Small = d.Release.Small
+	p.releasesBeforeReadBack = d.Release.BeforeReadBack
 	to := &p.Maintenance
 	to.KeepDeleted = Duration(m.KeepDeleted)
 	to.DumpEvery, to.RepackEvery, to.DrillEvery = m.DumpEvery, m.RepackEvery, m.DrillEvery

@@ -77,6 +77,8 @@ type Policy struct {
 	ScrubRate  Size     `toml:"-"`
 	// SegmentSize is segment_size of [objects], for the same reason. A file with more data is cut.
 	SegmentSize Size `toml:"-"`
+
+	releasesBeforeReadBack bool
 }
 
 // Owners are the values of Quota.By, in the order of the sources of a quota rule.

@@ -5,6 +5,7 @@ package copier
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 
 	"scoutfs/archive/internal/env"
@@ -70,13 +71,16 @@ func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*state.Job, any
 	if err := c.AdoptOrphans(ctx, to); err != nil {
 		return err
 	}
+	if len(jobs) > 0 && strings.HasPrefix(c.destinations.Get(to).Address, "exec:") {
+		_, _ = c.destinations.Hasty().Store(ctx, to) // for its size of objects; the write reports a failure
+	}
 	newRound := func() *round {
 		r := c.newRound(to, report)
 		r.anyAge = anyAge
 		return r
 	}
 	for len(jobs) > 0 {
-		n := c.firstBatch(jobs)
+		n := firstBatch(jobs, c.limitsFor(to).batch())
 		err := c.worker.Do(jobs[:n], func(_ []*state.Job, inos []format.Ino) error {
 			return c.copyNow(ctx, inos, newRound)
 		})
@@ -134,7 +138,7 @@ func (c *Copier) dispatchAll(ctx context.Context, jobs []*state.Job, b *backup,
 	byDestination := make(map[string][]*state.Job)
 	for len(jobs) > 0 {
 		// A job of one destination is dispatched too: the file may have another rule by now.
-		n := c.firstBatch(jobs)
+		n := firstBatch(jobs, c.batch())
 		batch := jobs[:n]
 		jobs = slices.Clip(jobs[n:])
 		err := c.worker.Do(batch, func(_ []*state.Job, inos []format.Ino) error {
@@ -157,8 +161,8 @@ func (c *Copier) dispatchAll(ctx context.Context, jobs []*state.Job, b *backup,
 }
 
 // firstBatch returns how many of the jobs are done together.
-func (c *Copier) firstBatch(jobs []*state.Job) (n int) {
-	for files := int64(0); n < len(jobs) && files < int64(c.batch()); n++ {
+func firstBatch(jobs []*state.Job, batch int) (n int) {
+	for files := int64(0); n < len(jobs) && files < int64(batch); n++ {
 		files += jobs[n].Files
 	}
 	return n

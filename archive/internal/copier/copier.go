@@ -238,14 +238,14 @@ func groupOf(jobs []*state.Job) string {
 func (c *Copier) CopyDue(ctx context.Context, to string) error {
 	for ctx.Err() == nil && c.destinations.Get(to).Writes.Pause() == 0 {
 		var report env.Report
-		limits := c.dir.Policy().Objects
+		files, wait := c.limitsFor(to).files, c.dir.Policy().Objects.Wait
 		wanted := func(j *state.Job) bool { return j.Destination == to && c.isDue(j) }
-		more, err := c.worker.Work(state.CopyJob, limits.Files, wanted,
+		more, err := c.worker.Work(state.CopyJob, files, wanted,
 			func(jobs []*state.Job, inos []format.Ino) error {
 				r := c.newRound(to, &report)
 				// With so many inodes some need no work, so waiting would not fill an object
 				// either.
-				r.flush = limits.Wait.Duration == 0 || groupOf(jobs) == dueGroup || len(inos) >= limits.Files
+				r.flush = wait.Duration == 0 || groupOf(jobs) == dueGroup || len(inos) >= files
 				rest := r.gather(ctx, inos)
 				spec := state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: jobs[0].Due, Destination: to}
 				if err := c.worker.Add(spec, rest); err != nil {

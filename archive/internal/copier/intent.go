@@ -74,7 +74,7 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 			err = r.writeObject(ctx, s, l, in.Place, items)
 		}
 	}
-	isHuge := d != nil || items[0].weight() >= r.dir.Policy().Objects.Size.Bytes
+	isHuge := d != nil || items[0].weight() >= r.limits.size
 	if isHuge && env.Is(err, unix.ENOSPC, unix.EDQUOT, unix.EFBIG) {
 		items[0].err = err // the destination may have room for all others, so it must not count as failing
 		if errors.Is(err, unix.EFBIG) {

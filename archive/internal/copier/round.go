@@ -65,6 +65,7 @@ func (it *item) weight() int64 {
 type round struct {
 	*Copier
 	to      string
+	limits  limits
 	report  *env.Report
 	flush   bool                   // write objects that are not full, too
 	anyAge  bool                   // and report each file that gets no copy
@@ -85,7 +86,8 @@ type round struct {
 }
 
 func (c *Copier) newRound(to string, report *env.Report) *round {
-	return &round{Copier: c, to: to, report: report, later: agenda{}, streams: env.NewLock(segmentStreams)}
+	return &round{Copier: c, to: to, report: report, limits: c.limitsFor(to), later: agenda{},
+		streams: env.NewLock(segmentStreams)}
 }
 
 func (r *round) postpone(pause time.Duration, ino format.Ino) {
@@ -105,8 +107,8 @@ func (r *round) gather(ctx context.Context, inos []format.Ino) (rest []format.In
 		} else {
 			r.plan(ctx, from, f)
 		}
-		if r.bytes >= roundObjects*r.dir.Policy().Objects.Size.Bytes || r.memory > roundMemory ||
-			len(r.files) >= r.batch() || ctx.Err() != nil {
+		if r.bytes >= roundObjects*r.limits.size || r.memory > r.limits.memory ||
+			len(r.files) >= r.limits.batch() || ctx.Err() != nil {
 			n, _ := slices.BinarySearch(inos, f.Ino+1)
 			return inos[n:]
 		}
@@ -226,7 +228,6 @@ func (r *round) run(ctx context.Context) error {
 // split sorts the items by path and divides them into objects. It postpones those that fill none,
 // unless the round flushes.
 func (r *round) split() (batches [][]*item) {
-	limits := r.dir.Policy().Objects
 	slices.SortFunc(r.items, func(x, y *item) int { return cmp.Compare(x.Path(), y.Path()) })
 	for _, kind := range []struct{ isSparse, isLinked bool }{{}, {isSparse: true}, {isLinked: true}} {
 		var last []*item
@@ -234,11 +235,11 @@ func (r *round) split() (batches [][]*item) {
 		for _, it := range r.items {
 			switch {
 			case it.isSparse != kind.isSparse || it.isLinked != kind.isLinked:
-			case it.weight() >= limits.Size.Bytes || it.segmentSize > 0:
+			case it.weight() >= r.limits.size || it.segmentSize > 0:
 				batches = append(batches, []*item{it})
 			default:
-				if last, size = append(last, it), size+it.weight(); size >= limits.Size.Bytes ||
-					len(last) >= limits.Files {
+				if last, size = append(last, it), size+it.weight(); size >= r.limits.size ||
+					len(last) >= r.limits.files {
 					batches, last, size = append(batches, last), nil, 0
 				}
 			}

@@ -87,6 +87,7 @@ func (d *dropper) confirm(ctx context.Context, name string, list []inode.Check) 
 	var reads []inode.Check
 	var leaving []format.Ino
 	infos := make(map[string]objects.Info)
+	isUnread := make(map[string]bool)
 	for _, c := range list {
 		o, ok := infos[c.Copy.Object]
 		if !ok {
@@ -94,10 +95,16 @@ func (d *dropper) confirm(ctx context.Context, name string, list []inode.Check) 
 				return err
 			}
 			infos[c.Copy.Object] = o
+			isRead, err := s.IsReadBack(ctx, c.Copy.Object)
+			if env.Ignore(err, unix.ENOENT) != nil {
+				return err
+			}
+			isUnread[c.Copy.Object] = !isRead && o.Cold
 		}
 		switch {
 		case c.File.IsLeaving(c.Copy):
 			leaving = append(leaving, c.File.Ino)
+		case isUnread[c.Copy.Object]: // a later repack drops the expired copy
 		case o.Cold && coldfetch.IsForbidden(ctx) && o.Size >= neededSize(c.File, c.Copy):
 			d.confirmed[c.File]++
 		default:

@@ -40,11 +40,13 @@ type pass struct {
 	stores map[string]destination.Store
 	errs   map[string]error // of destinations
 	sizes  map[destination.Place]int64
+
+	isReadBack map[destination.Place]bool
 }
 
 func (r *Releaser) newPass(from *destination.Set) *pass {
 	return &pass{Releaser: r, from: from, stores: map[string]destination.Store{}, errs: map[string]error{},
-		sizes: map[destination.Place]int64{}}
+		sizes: map[destination.Place]int64{}, isReadBack: map[destination.Place]bool{}}
 }
 
 // objectSize returns 0 for an object that is gone.
@@ -84,6 +86,9 @@ func (p *pass) checkCopies(ctx context.Context, f *inode.File) error {
 			p.env.Since(time.Unix(c.Verified, 0)).Abs() >= limit.Duration {
 			stale = append(stale, inode.Check{File: f, Copy: c})
 		}
+	}
+	if err := p.checkReadBack(ctx, f); err != nil {
+		return err
 	}
 	var failure error
 	p.inodes.Verify(ctx, p.from, stale, nil, func(c inode.Check, err error) {

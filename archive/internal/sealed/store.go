@@ -310,6 +310,11 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 // Warm implements [objects.Store].
 func (s *Store) Warm(ctx context.Context, key string) error { return s.raw.Warm(ctx, s.Name(key)) }
 
+// IsReadBack implements [traits.LateVerifier].
+func (s *Store) IsReadBack(ctx context.Context, key string) (bool, error) {
+	return traits.IsReadBack(ctx, s.raw, s.Name(key))
+}
+
 // Retain implements [traits.Retainer].
 func (s *Store) Retain(ctx context.Context, key string, until time.Time) error {
 	if r, ok := s.raw.(traits.Retainer); ok {

@@ -14,6 +14,10 @@ type Traits struct {
 	// TrustsUploads is set if a Put that has succeeded counts as the verification of an object,
 	// because the server has compared a checksum.
 	TrustsUploads bool
+	// VerifiesLater is set for a [LateVerifier], which also trusts uploads.
+	VerifiesLater bool
+	// ObjectSize is the size below which objects waste the time of a drive, or 0.
+	ObjectSize int64
 	// WarmIndexes is set if objects are or become cold, so that their indexes need a readable copy.
 	WarmIndexes bool
 	// IsSlow is set if a read of an object may have to load or wind a medium.

@@ -1,0 +1,46 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/policy"
+)
+
+var errNotReadBack = fmt.Errorf("none of its copies was read back from tape yet, try again later: %w", unix.EBUSY)
+
+// checkReadBack fails unless one of the required copies was read from its medium. It follows
+// objectSize, which opens the stores.
+func (p *pass) checkReadBack(ctx context.Context, f *inode.File) error {
+	isVerified := func(c policy.Copy) bool { return !p.stores[c.To].Traits().VerifiesLater }
+	if slices.ContainsFunc(f.Rule.Copies, isVerified) || traits.ReleasesBeforeReadBack(p.dir.Policy()) {
+		return nil
+	}
+	for _, want := range f.Rule.Copies {
+		c := f.CopyAt(want.To)
+		at := destination.PlaceOf(c)
+		if _, ok := p.isReadBack[at]; !ok {
+			isRead, err := p.stores[want.To].IsReadBack(ctx, at.Object)
+			if env.Is(err, unix.ENOENT) { // the read-back has failed
+				p.inodes.MarkDamaged(f, c, err)
+			}
+			if err != nil {
+				return err
+			}
+			p.isReadBack[at] = isRead
+		}
+		if p.isReadBack[at] {
+			return nil
+		}
+	}
+	return errNotReadBack
+}
