@@ -1,0 +1,155 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package cartridge reads and writes the files of one cartridge. doc/design/tape.md has the layout:
+//
+//	label | object | object | listing | object | listing | end of data
+//
+// A write erases all that follows it, so only write.go writes, and it has the rules for that.
+package cartridge
+
+import (
+	"archive/tar"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"scoutfs/internal/tape/scsi"
+)
+
+const (
+	// RecordSize is the length of each record but the first. Zeros fill the last record of a file.
+	RecordSize = 256 << 10
+
+	version    = 1
+	maxListing = 64 << 20
+)
+
+// Label says whose a cartridge is.
+type Label struct {
+	Name string `json:"name"` // the barcode
+	Pool string `json:"pool"`
+	// ID is random, and new after each erasure. Each listing repeats it, so the data of a user's
+	// file cannot pass for a listing.
+	ID string `json:"id"`
+}
+
+// labelRecord follows the standard label.
+type labelRecord struct {
+	Format int `json:"scoutfs_tape"`
+	Label
+}
+
+// standard returns the volume label of ISO 1001, by which other software sees that a tape is taken.
+func (l Label) standard() []byte {
+	return fmt.Appendf(nil, "VOL1%-6.6s%14s%-13s%-14.14s%28s4", l.Name, "", "SCOUTFS", strings.ToUpper(l.Pool), "")
+}
+
+// Object is an object on a cartridge, or the note of its deletion.
+type Object struct {
+	Key       string `json:"key"`
+	File      int    `json:"file"` // 0 for a deletion
+	Size      int64  `json:"size"`
+	Sum       uint64 `json:"xxh64,string"`   // of the whole records
+	Version   int64  `json:"version,string"` // the time of its commit in ns; the highest one of a key counts
+	IsDeleted bool   `json:"deleted,omitempty"`
+}
+
+// Listing is the part of the catalogue that follows each batch of objects.
+type Listing struct {
+	File     int      `json:"file"`
+	Previous int      `json:"previous"`   // the file of the last listing that the server had recorded
+	Peers    []string `json:"cartridges"` // of the pool, so that a rebuild knows what it lacks
+	IsFull   bool     `json:"full,omitempty"`
+	Objects  []Object `json:"objects"`
+}
+
+func (l Label) listingName(file int) string {
+	return fmt.Sprintf(".scoutfs-tape/%s.%d.json", l.ID, file)
+}
+
+// encode returns a listing as a tar file.
+func (l Label) encode(list *Listing) (*bytes.Buffer, error) {
+	text, err := json.MarshalIndent(list, "", " ")
+	if err != nil {
+		return nil, err
+	}
+	var b bytes.Buffer
+	w := tar.NewWriter(&b)
+	err = w.WriteHeader(&tar.Header{Name: l.listingName(list.File), Mode: 0o600, Size: int64(len(text)),
+		ModTime: time.Now(), Uname: checksum(text)})
+	if err == nil {
+		_, err = w.Write(text)
+	}
+	return &b, errors.Join(err, w.Close())
+}
+
+func checksum(b []byte) string { return fmt.Sprintf("%016x", xxhash.Sum64(b)) }
+
+func decode(b []byte) (*Listing, error) {
+	r := tar.NewReader(bytes.NewReader(b))
+	h, err := r.Next()
+	if err == nil {
+		b, err = io.ReadAll(r)
+	}
+	list := new(Listing)
+	if err != nil || h.Uname != checksum(b) || json.Unmarshal(b, list) != nil {
+		return nil, ErrDamaged
+	}
+	return list, nil
+}
+
+// Copy copies an object, and returns its size and the checksum that it will have on a cartridge.
+func Copy(w io.Writer, r io.Reader) (size int64, sum uint64, err error) {
+	h, buf := xxhash.New(), make([]byte, RecordSize)
+	size, err = io.CopyBuffer(io.MultiWriter(w, h), struct{ io.Reader }{r}, buf)
+	clear(buf)
+	h.Write(buf[:records(size)*RecordSize-size])
+	return size, h.Sum64(), err
+}
+
+// records gives an empty object a record too, since other tools stop at two filemarks in a row.
+func records(size int64) int64 { return max((size+RecordSize-1)/RecordSize, 1) }
+
+// Fault is an error that lies with the cartridge, and not with the drive.
+type Fault string
+
+// Error returns the text.
+func (f Fault) Error() string { return string(f) }
+
+// The faults that have no sense code.
+const (
+	ErrForeign  Fault = "it has no label of this server, and is left alone"
+	ErrDamaged  Fault = "a tape file is unreadable or has a wrong checksum"
+	ErrMismatch Fault = "it does not end as the catalogue says"
+	ErrAhead    Fault = "it has objects that the catalogue lacks"
+)
+
+// IsFault reports whether an error lies with the cartridge.
+func IsFault(err error) bool {
+	_, ok := errors.AsType[Fault](err)
+	return ok || errors.Is(err, scsi.ErrEndOfData) || errors.Is(err, scsi.ErrLength) ||
+		scsi.HasKey(err, scsi.MediumError, scsi.DataProtect, scsi.VolumeOverflow)
+}
+
+// LocalError is a failure of the spool or the catalogue, which says nothing against a drive.
+type LocalError struct{ Err error }
+
+// Error returns the text of the cause.
+func (e LocalError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e LocalError) Unwrap() error { return e.Err }
+
+// Local makes an error a [LocalError], unless it is nil.
+func Local(err error) error {
+	if err == nil {
+		return nil
+	}
+	return LocalError{err}
+}

@@ -1,0 +1,196 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package cartridge
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"iter"
+
+	"scoutfs/internal/tape/scsi"
+)
+
+// This file has all that writes to a cartridge. Its rules are:
+//
+//  1. Append writes only at the end of the data, so it erases nothing, not even what a crash has
+//     left. FindEnd gets there by reading the last listing that the catalogue knows, and all after
+//     it.
+//  2. The position is confirmed before each file, and after the flush.
+//  3. No command is repeated. After any error the end must be found again.
+//  4. Only Relabel erases. It first reads the label again, and refuses any but the expected one.
+
+// Known is what the catalogue says of a cartridge.
+type Known struct {
+	Label
+	Last      int  `json:"last"`    // the file of the last listing, or 0
+	IsWriting bool `json:"writing"` // a batch after it was begun, and not acknowledged
+}
+
+// end is the place at which the next record is written.
+type end struct {
+	last      int // as in Known
+	file      int
+	block     int64 // -1 if the drive does not count blocks
+	isTorn    bool  // the file has records already
+	isNearEnd bool
+}
+
+var errMoved = errors.New("the tape is not where it should be: check that no other program uses the drive")
+
+// FindEnd goes to the end of the data, if the cartridge is what the catalogue says.
+func (t *Tape) FindEnd(ctx context.Context, k Known) error {
+	if t.Label != k.Label || k.ID == "" {
+		return ErrForeign
+	}
+	if t.end != nil && t.end.last == k.Last {
+		return nil
+	}
+	for file := max(k.Last, 1); ; file++ {
+		if err := t.seek(file); err != nil {
+			return err
+		}
+		switch c, err := t.examine(ctx, file); {
+		case err == scsi.ErrEndOfData && file > k.Last:
+			block, err := t.drive.Position()
+			if err != nil || block >= 0 && block <= int64(file) {
+				return cmp.Or(err, errMoved)
+			}
+			t.end = &end{last: k.Last, file: file, block: block, isTorn: c.records > 0}
+			return nil
+		case err != nil:
+			return err
+		case file == k.Last && c.listing == nil:
+			return ErrMismatch
+		case file > k.Last && c.listing != nil && (!k.IsWriting || c.listing.Previous != k.Last):
+			return ErrAhead
+		}
+	}
+}
+
+// confirm fails unless the tape is at e. A drive without positions must find no data there.
+func (t *Tape) confirm(e *end) error {
+	block, err := t.drive.Position()
+	if err != nil || block != e.block {
+		return cmp.Or(err, errMoved)
+	}
+	if block < 0 && !errors.Is(t.drive.Read(t.buf), scsi.ErrEndOfData) {
+		return errMoved
+	}
+	return nil
+}
+
+// advance notes the result of a write.
+func (e *end) advance(isNearEnd bool, err error) error {
+	e.isNearEnd = e.isNearEnd || isNearEnd
+	if e.block >= 0 {
+		e.block++
+	}
+	return err
+}
+
+// writeFile writes records and a filemark. next fills t.buf, or reports that the file is complete.
+func (t *Tape) writeFile(e *end, next func() bool) error {
+	if err := t.confirm(e); err != nil {
+		return err
+	}
+	for next() {
+		if err := e.advance(t.drive.Write(t.buf)); err != nil {
+			return err
+		}
+	}
+	e.file++
+	return e.advance(t.drive.WriteFilemark())
+}
+
+// finish writes a last file, and returns when all is on the tape.
+func (t *Tape) finish(e *end, b *bytes.Buffer) error {
+	err := t.writeFile(e, func() bool {
+		clear(t.buf)
+		return copy(t.buf, b.Next(RecordSize)) > 0
+	})
+	if err == nil {
+		err = t.drive.Flush()
+	}
+	if err != nil {
+		return err
+	}
+	return t.confirm(e)
+}
+
+// Append writes objects and their listing after [Tape.FindEnd], and flushes. The listing lacks
+// those that got an error or did not fit.
+func (t *Tape) Append(ctx context.Context, all iter.Seq[*Source], peers []string) (*Listing, error) {
+	e := t.end
+	t.end = nil
+	if e == nil {
+		return nil, errMoved
+	}
+	if e.isTorn {
+		if err := t.writeFile(e, func() bool { return false }); err != nil {
+			return nil, err
+		}
+	}
+	list := &Listing{Previous: e.last, Peers: peers}
+	for s := range all {
+		if !s.IsDeleted {
+			s.File = e.file
+			err := t.writeFile(e, func() bool { return !e.isNearEnd && ctx.Err() == nil && s.fill(t.buf) })
+			s.close()
+			if err != nil {
+				return nil, err
+			}
+		}
+		if s.IsWhole() {
+			list.Objects = append(list.Objects, s.Object)
+		}
+		if e.isNearEnd || ctx.Err() != nil {
+			break
+		}
+	}
+	list.File = e.file
+	list.IsFull = e.isNearEnd || e.file > scsi.MaxSkip/2
+	b, err := t.Label.encode(list)
+	if err == nil {
+		err = t.finish(e, b)
+	}
+	if err != nil {
+		return nil, err
+	}
+	t.end = &end{last: list.File, file: e.file, block: e.block}
+	list.IsFull = list.IsFull || e.isNearEnd
+	return list, nil
+}
+
+// Relabel erases a cartridge with the label old, or labels a blank one if old is zero.
+func (t *Tape) Relabel(old Label, name, pool string) error {
+	if err := t.readLabel(); err != nil {
+		return err
+	}
+	if t.Label != old || old.ID == "" && !t.IsBlank {
+		return ErrForeign
+	}
+	label := Label{Name: name, Pool: pool, ID: rand.Text()}
+	text, _ := json.Marshal(labelRecord{version, label}) // it has only strings and a number
+	err := t.seek(0)
+	e := new(end)
+	if err == nil {
+		e.block, err = t.drive.Position()
+	}
+	if err == nil {
+		err = e.advance(t.drive.Write(label.standard()))
+	}
+	if err == nil {
+		err = t.finish(e, bytes.NewBuffer(append(text, '\n')))
+	}
+	if err == nil {
+		err = t.readLabel()
+	}
+	if err == nil && t.Label != label {
+		return ErrDamaged
+	}
+	return err
+}
