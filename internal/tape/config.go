@@ -1,0 +1,64 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package tape
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2"
+
+	"scoutfs/archive/policy"
+	"scoutfs/internal/base/text"
+)
+
+// Config is the file /etc/scoutfs/tape.toml.
+type Config struct {
+	Changer   string
+	Drives    []string
+	Spool     string
+	SpoolSize policy.Size `toml:"spool_size"`
+	MinBlank  int         `toml:"min_blank"`
+	Metrics   string
+}
+
+// ReadConfig reads and checks a configuration.
+func ReadConfig(path string) (Config, error) {
+	c := Config{Spool: "/var/lib/scoutfs-tape", SpoolSize: policy.Size{Bytes: 512 << 30}, MinBlank: 2}
+	b, err := text.ReadFile(path, 1<<20)
+	if err != nil {
+		return c, err
+	}
+	err = toml.NewDecoder(bytes.NewReader(b)).DisallowUnknownFields().Decode(&c)
+	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
+		err = fmt.Errorf("%s is no setting", strings.Join(unknown.Errors[0].Key(), "."))
+	}
+	if err == nil {
+		err = c.check()
+	}
+	if err != nil {
+		return c, fmt.Errorf("%s: %w: see 'scoutfs tape serve --help'", path, err)
+	}
+	return c, nil
+}
+
+func (c Config) check() error {
+	serials := slices.Sorted(slices.Values(slices.Concat(c.Drives, []string{c.Changer})))
+	switch info, err := os.Stat(c.Spool); {
+	case len(c.Drives) == 0 || slices.Contains(c.Drives, ""):
+		return errors.New("drives lacks a serial number")
+	case len(slices.Compact(serials)) != len(c.Drives)+1:
+		return errors.New("a serial number is given twice")
+	case c.Changer == "" && len(c.Drives) > 1:
+		return errors.New("several drives need a changer")
+	case c.SpoolSize.Bytes < 64<<20:
+		return errors.New("spool_size is less than 64M")
+	case err != nil || !info.IsDir():
+		return fmt.Errorf("the spool %s is no directory", c.Spool)
+	}
+	return nil
+}

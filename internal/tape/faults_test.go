@@ -1,0 +1,195 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package tape
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"scoutfs/internal/tape/scsi"
+	"scoutfs/internal/test/simtape"
+	"scoutfs/internal/test/testenv"
+)
+
+// faultsInRun is the number of kills, resets and power cuts for each seed.
+const faultsInRun = 10
+
+// suffer stores, deletes and reclaims while faults strike between any two commands. It fails if a
+// record was destroyed, or an acknowledged object is missing before or after a rebuild.
+func (r *rig) suffer(seed uint64) error {
+	dice := rand.New(rand.NewPCG(seed, 0))
+	for range faultsInRun {
+		left, kind, share, kill := dice.IntN(150), dice.IntN(3), dice.Float64(), r.stop
+		var hasStruck atomic.Bool
+		r.before(func(*simtape.Drive, []byte) error {
+			const reset, killed, powerCut = 0, 1, 2
+			left--
+			if left < 0 && !hasStruck.Swap(true) && kind != killed {
+				for _, d := range r.sim.Drives {
+					d.Reset(share, kind == powerCut)
+				}
+			}
+			if left < 0 && kind != reset {
+				kill()
+				return errors.New("the process is dead")
+			}
+			return nil
+		})
+		for !hasStruck.Load() {
+			r.work(dice)
+		}
+		if r.ctx.Err() != nil {
+			r.must(r.Close())
+			r.before(nil)
+			r.start()
+		}
+	}
+	r.before(nil)
+	r.restart()
+	err := r.compareAll()
+	r.loseDisk()
+	if r.rebuild() != nil { // an erasure was interrupted, and has left no label
+		for _, c := range r.catalog.Cartridges() {
+			if c.IsUnscanned {
+				r.must(r.GiveUp(c.Name))
+			}
+		}
+	}
+	r.sim.With(func() {
+		if len(r.sim.Erased) > 0 {
+			err = fmt.Errorf("writes have erased %q", r.sim.Erased)
+		}
+		r.sim.Erased = nil
+	})
+	return errors.Join(err, r.compareAll())
+}
+
+func (r *rig) work(dice *rand.Rand) {
+	var all sync.WaitGroup
+	for range 1 + dice.IntN(3) {
+		key := fmt.Sprint([]string{"objects/", "meta/"}[dice.IntN(2)], dice.Uint64())
+		size, action := dice.IntN(100)+dice.IntN(5)/4*record, dice.IntN(8)
+		all.Go(func() {
+			if err := r.store(key, size); err == nil && action < 2 {
+				r.remove(key)
+			} else if action == 2 {
+				_ = r.try("verified", key)
+			}
+		})
+	}
+	if i := dice.IntN(24); i < 3 {
+		all.Go(func() { _, _ = r.reclaim(i) })
+	}
+	all.Wait()
+	time.Sleep(time.Second)
+}
+
+var faultShape = shape{drives: 2, cartridges: 16, labelled: 16, capacity: 60}
+
+// TestFaults has 1,000 faults with RUNS=100.
+func TestFaults(t *testing.T) {
+	objects := 0
+	seeds := testenv.Seeds(t, testenv.Bulk(5))
+	for _, seed := range seeds {
+		simulate(t, faultShape, func(r *rig) {
+			if err := r.suffer(seed); err != nil {
+				r.t.Errorf("seed %d: %v", seed, err)
+			}
+			for range r.stored.Range {
+				objects++
+			}
+		})
+	}
+	t.Logf("%d faults, %d acknowledged objects", len(seeds)*faultsInRun, objects)
+	if objects < len(seeds)*faultsInRun {
+		t.Error("too few objects were acknowledged")
+	}
+}
+
+// planted makes the server break a rule.
+type planted struct {
+	scsi.Device
+	do func(scsi.Device, scsi.Command) error
+}
+
+func (p planted) Do(c scsi.Command) error { return p.do(p.Device, c) }
+
+func TestPlantedFaults(t *testing.T) {
+	testenv.Slow(t)
+	for name, do := range map[string]func(scsi.Device, scsi.Command) error{
+		"no flush": func(d scsi.Device, c scsi.Command) error {
+			if c.CDB[0] == 0x10 && c.CDB[1] == 0 {
+				return nil
+			}
+			return d.Do(c)
+		},
+		"a repeated write": func(d scsi.Device, c scsi.Command) error {
+			if err := d.Do(c); c.CDB[0] != 0x0a && c.CDB[0] != 0x10 || !scsi.HasKey(err, scsi.UnitAttention) {
+				return err
+			}
+			return d.Do(c)
+		},
+	} {
+		var found error
+		for seed := uint64(1); seed <= 50 && found == nil; seed++ {
+			simulate(t, faultShape, func(r *rig) {
+				r.open = func(serial string) (scsi.Device, error) {
+					d, err := r.sim.Open(serial)
+					return planted{d, do}, err
+				}
+				r.restart()
+				found = r.suffer(seed)
+			})
+		}
+		if found == nil {
+			t.Errorf("%s was not found", name)
+		}
+	}
+}
+
+// TestUnreportedRewind moves the tape before each check of the position in turn.
+func TestUnreportedRewind(t *testing.T) {
+	for left := range 7 {
+		simulate(t, twoCartridges, func(r *rig) {
+			r.before(func(d *simtape.Drive, cdb []byte) error {
+				if cdb[0] == 0x34 {
+					if left == 0 {
+						d.Rewind()
+					}
+					left--
+				}
+				return nil
+			})
+			r.must(errors.Join(r.store("objects/a", 5), r.store("objects/b", 5)))
+			r.equal("errors of the drive", r.Status().Devices[0].Errors, 1)
+			r.must(r.compareAll())
+		})
+	}
+}
+
+// TestFaultAtEachCommand cuts the power of the drive at each step of an append.
+func TestFaultAtEachCommand(t *testing.T) {
+	for step := range 2 * 11 {
+		simulate(t, twoCartridges, func(r *rig) {
+			r.must(r.store("objects/a", 5))
+			left := step / 2
+			r.before(func(d *simtape.Drive, _ []byte) error {
+				if left == 0 {
+					r.sim.Drives[0].Reset(0.5, step%2 == 0)
+				}
+				left--
+				return nil
+			})
+			r.must(r.store("objects/b", record+1))
+			r.loseDisk()
+			r.before(nil)
+			r.must(r.rebuild())
+			r.must(r.compareAll())
+		})
+	}
+}

@@ -1,0 +1,69 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package tape
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/cespare/xxhash/v2"
+
+	"scoutfs/internal/tape/catalog"
+)
+
+// The archiver expects its marker, dumps and indexes to be readable at once. Such a key is
+// resident: it has a file on the disk beside its copy on a cartridge.
+
+// isResident looks at all directories of a key, since test-destination adds a prefix.
+func isResident(key string) bool {
+	return !strings.Contains("/"+key, "/objects/") && !strings.Contains("/"+key, "/segments/")
+}
+
+func (s *Server) residentPath(e catalog.Entry) string {
+	hash := fmt.Sprintf("%016x", xxhash.Sum64String(nameOf(e)))
+	return filepath.Join(s.config.Spool, "meta", hash[:3], fmt.Sprintf("%s.%d", hash[3:], e.Version))
+}
+
+// nameOf names one version of a key.
+func nameOf(e catalog.Entry) string { return fmt.Sprintf("%s/%s %d", e.Pool, e.Key, e.Version) }
+
+// settle makes a file of the spool the durable file of a resident key.
+func (s *Server) settle(f *spooled, e catalog.Entry) error {
+	path := s.residentPath(e)
+	dir := filepath.Dir(path)
+	if err := errors.Join(os.MkdirAll(dir, 0o700), syncPaths(f.path)); err != nil {
+		return err
+	}
+	if err := os.Rename(f.path, path); err != nil {
+		return err
+	}
+	return syncPaths(dir, filepath.Dir(dir), s.config.Spool)
+}
+
+func syncPaths(paths ...string) error {
+	for _, path := range paths {
+		f, err := os.Open(path)
+		if err == nil {
+			err = errors.Join(f.Sync(), f.Close())
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// onDisk returns the file that has an object, or "" if the object is cold.
+func (s *Server) onDisk(e catalog.Entry) string {
+	if isResident(e.Key) {
+		if info, err := os.Stat(s.residentPath(e)); err == nil && info.Size() == e.Size {
+			return s.residentPath(e)
+		}
+	} else if f := s.recalls.find(nameOf(e), 0); f != nil {
+		return f.path
+	}
+	return ""
+}

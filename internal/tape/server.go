@@ -1,0 +1,152 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package tape is the server behind `scoutfs tape`: a destination of the archiver whose objects are
+// on cartridges. A pool is the cartridges of one destination.
+//
+//	put -> spool -> commit -> writer of the pool -> append, flush -> catalogue -> "durable"
+//	warm -> reader of the cartridge -> spool -> get
+//
+// # Why nothing is lost
+//
+//   - Package cartridge only appends, and only to the cartridge that the catalogue describes.
+//   - An object is acknowledged after the flush of its listing, so the spool and the catalogue have
+//     nothing of it that a cartridge lacks.
+//   - The pool is in the label, so the copies of two destinations never share a cartridge.
+//   - A moved object keeps its old place until it was read back from the new one.
+//   - A cartridge is erased only if it has no entry and no fault, and ends as the catalogue says.
+//   - No key counts as missing while a cartridge of its pool has not been scanned.
+package tape
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"scoutfs/internal/tape/catalog"
+	"scoutfs/internal/tape/library"
+	"scoutfs/internal/tape/scsi"
+)
+
+// Server is a running tape server.
+type Server struct {
+	config  Config
+	log     *slog.Logger
+	catalog *catalog.Catalog
+	library *library.Library
+	// Each has half of the spool, so that copies and recalls never wait for each other's space.
+	uploads, recalls *spool
+
+	ctx   context.Context
+	stop  context.CancelFunc
+	tasks sync.WaitGroup
+
+	bytesWritten, bytesRead atomic.Int64
+
+	mu       sync.Mutex
+	writers  map[string]*writer       // +checklocks:mu; by pool
+	readers  map[string]*reader       // +checklocks:mu; by cartridge
+	locks    map[string]chan struct{} // +checklocks:mu
+	checking map[string]bool          // +checklocks:mu; cartridges that are being read back
+	wanted   map[string]time.Time     // +checklocks:mu; absent cartridges, and when they were last needed
+	failures map[string]failures      // +checklocks:mu; by cartridge
+}
+
+// Start starts a server. open is [scsi.Open], except in tests.
+func Start(c Config, open func(serial string) (scsi.Device, error), log *slog.Logger) (_ *Server, err error) {
+	s := &Server{config: c, log: log, writers: map[string]*writer{}, readers: map[string]*reader{},
+		locks: map[string]chan struct{}{}, checking: map[string]bool{}, wanted: map[string]time.Time{},
+		failures: map[string]failures{}}
+	if s.catalog, err = catalog.Open(filepath.Join(c.Spool, "catalog")); err != nil {
+		return nil, err
+	}
+	if s.uploads, err = newSpool(filepath.Join(c.Spool, "tape-uploads"), c.SpoolSize.Bytes/2); err == nil {
+		s.recalls, err = newSpool(filepath.Join(c.Spool, "tape-recalls"), c.SpoolSize.Bytes/2)
+	}
+	if err == nil {
+		err = syncPaths(c.Spool)
+	}
+	if err != nil {
+		s.catalog.Close()
+		return nil, err
+	}
+	s.ctx, s.stop = context.WithCancel(context.Background())
+	s.library = library.New(library.Options{Changer: c.Changer, Drives: c.Drives, Open: open, Log: log})
+	if !s.library.IsManual() { // a drive may take hours to load what it has
+		s.library.Refresh(s.ctx)
+	}
+	s.tasks.Go(s.watch)
+	return s, nil
+}
+
+// Close completes the batches that are being written, and stops. All calls must have returned.
+func (s *Server) Close() error {
+	s.stop()
+	s.tasks.Wait()
+	s.library.Close()
+	return s.catalog.Close()
+}
+
+const (
+	watchTime = 30 * time.Second
+	// restTime is how long work that no caller waits for is put off, so that more can join it.
+	restTime = 10 * time.Minute
+)
+
+// watch starts the work that no call asks for.
+func (s *Server) watch() {
+	for ok := true; ok; ok = sleep(s.ctx, watchTime) {
+		s.library.Refresh(s.ctx)
+		pools := make(map[string]bool)
+		for _, c := range s.catalog.Cartridges() {
+			pools[c.Pool] = true
+			if !c.IsWritable() || time.Since(c.WrittenAt).Abs() >= restTime {
+				s.startReadBack(c)
+			}
+		}
+		for pool := range pools {
+			s.writerOf(pool).askForBacklog(restTime)
+		}
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// lock waits until no other call works on a name.
+func (s *Server) lock(ctx context.Context, name string) (unlock func(), _ error) {
+	for own := make(chan struct{}); ; {
+		s.mu.Lock()
+		holder := cmp.Or(s.locks[name], own)
+		s.locks[name] = holder
+		s.mu.Unlock()
+		if holder == own {
+			return func() {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				delete(s.locks, name)
+				close(own)
+			}, nil
+		}
+		select {
+		case <-holder:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}

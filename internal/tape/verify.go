@@ -1,0 +1,148 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package tape
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"scoutfs/internal/tape/cartridge"
+	"scoutfs/internal/tape/catalog"
+	"scoutfs/internal/tape/library"
+)
+
+// startReadBack has the part of a cartridge read that was never read.
+func (s *Server) startReadBack(c catalog.Cartridge) {
+	if c.Checked >= c.Last || c.Fault == givenUp || s.available(c.Name) != nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.checking[c.Name] {
+		return
+	}
+	s.checking[c.Name] = true
+	s.tasks.Go(func() {
+		_ = s.readBack(s.ctx, c, c.Checked) // it is logged, and the watch tries again
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.checking, c.Name)
+	})
+}
+
+// readBack compares the batches after a listing with their checksums, in as many turns as it takes.
+func (s *Server) readBack(ctx context.Context, c catalog.Cartridge, after int) error {
+	var damage error
+	for isDone := false; !isDone; isDone = after >= c.Last {
+		err := s.use(ctx, c.Name, "read back", func(t *library.Turn) error {
+			if t.Label != c.Label {
+				return cartridge.Local(errors.New("it was erased meanwhile"))
+			}
+			for after < c.Last && !t.IsOver() {
+				b, err := t.NextBatch(ctx, after)
+				if err == io.EOF || cartridge.IsFault(err) { // the objects of the rest stay unchecked
+					b.Listing = &cartridge.Listing{File: c.Last, Previous: c.Last}
+				} else if err != nil {
+					return err
+				}
+				if err := s.recordBatch(c.Label, b, after); err == cartridge.ErrDamaged {
+					damage = fmt.Errorf("cartridge %s: %w: run 'scoutfs tape reclaim %[1]s'", c.Name, err)
+				} else if err != nil {
+					return err
+				}
+				after = b.File
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return damage
+}
+
+// recordBatch records what a read-back has found, and has failed objects read a second time.
+func (s *Server) recordBatch(l cartridge.Label, b cartridge.Batch, after int) (damage error) {
+	var failed []catalog.Entry
+	err := s.catalog.Update(func(tx *catalog.Tx) {
+		for _, o := range b.Objects {
+			e := catalog.Entry{Object: o, Pool: l.Pool, Cartridge: l.Name, IsChecked: true}
+			if s.markRead(tx, e, b.IsIntact(o)) && !b.IsIntact(o) {
+				failed = append(failed, e)
+			}
+			s.bytesRead.Add(o.Size)
+		}
+		c := tx.Cartridge(l.Name)
+		c.Checked = max(c.Checked, min(b.File, c.Last))
+		isBad := func(o cartridge.Object) bool { return !b.IsIntact(o) }
+		if b.Previous > after || slices.ContainsFunc(b.Objects, isBad) { // the former: a listing was skipped
+			damage = cartridge.ErrDamaged
+			blame(c, damage)
+			s.log.Error("a cartridge is damaged: run 'scoutfs tape reclaim'", "cartridge", l.Name, "after_file", after)
+		}
+	})
+	for _, e := range failed {
+		_ = s.recall(e) // a release or a recall asks again
+	}
+	return cmp.Or(err, damage)
+}
+
+// checkBatch reads a batch back that is not in the catalogue.
+func checkBatch(ctx context.Context, t *library.Turn, list *cartridge.Listing) (err error) {
+	b := cartridge.Batch{Listing: &cartridge.Listing{File: list.Previous}}
+	for b.File < list.File {
+		if b, err = t.NextBatch(ctx, b.File); err == io.EOF {
+			return cartridge.ErrDamaged
+		} else if err != nil {
+			return err
+		}
+	}
+	if b.File != list.File ||
+		slices.ContainsFunc(list.Objects, func(o cartridge.Object) bool { return !b.IsIntact(o) }) {
+		return cartridge.ErrDamaged
+	}
+	return nil
+}
+
+// Verify reads a whole cartridge. If all is well, the cartridge no longer counts as faulty.
+func (s *Server) Verify(ctx context.Context, name string) error {
+	c, err := s.known(name)
+	if err == nil {
+		err = s.readBack(ctx, c, 0)
+	}
+	if err != nil {
+		return err
+	}
+	return s.catalog.Change(name, func(now *catalog.Cartridge) {
+		if now.Errors == c.Errors && now.Fault != givenUp {
+			now.Fault = ""
+		}
+	})
+}
+
+func (s *Server) known(name string) (catalog.Cartridge, error) {
+	c := s.catalog.Cartridge(name)
+	if c.ID == "" || c.IsUnscanned {
+		return c, fmt.Errorf("the catalogue lacks cartridge %s: see 'scoutfs tape ls', or run 'scoutfs tape rebuild'",
+			name)
+	}
+	return c, nil
+}
+
+// Eject gives a cartridge to the operator, after it was read back.
+func (s *Server) Eject(ctx context.Context, name string) error {
+	if name == "" && !s.library.IsManual() {
+		return errors.New("name the cartridge: see 'scoutfs tape ls'")
+	}
+	c := s.catalog.Cartridge(cmp.Or(name, s.library.Devices()[0].Cartridge))
+	if c.Checked < c.Last && c.Fault == "" {
+		if err := s.readBack(ctx, c, c.Checked); err != nil {
+			return err
+		}
+	}
+	return s.library.Eject(ctx, name)
+}

@@ -1,0 +1,278 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package tape
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"scoutfs/internal/tape/cartridge"
+	"scoutfs/internal/tape/catalog"
+	"scoutfs/internal/tape/library"
+)
+
+// A batch takes what arrives while it is written, up to these limits.
+const (
+	batchBytes   = 64 << 30
+	batchObjects = 4000
+)
+
+// write is an entry that waits for its place. If the entry has a cartridge, it is being moved.
+type write struct {
+	entry  catalog.Entry
+	path   string
+	done   chan error        // nil for the backlog
+	source *cartridge.Source // of the current attempt
+}
+
+// writer appends to one cartridge of a pool at a time.
+type writer struct {
+	*Server
+	pool         string
+	wake         chan struct{}
+	isBacklogDue atomic.Bool
+	isStuck      atomic.Bool // it has no cartridge
+	queue        []*write    // +checklocks:mu
+}
+
+func (s *Server) writerOf(pool string) *writer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.writers[pool] == nil {
+		s.writers[pool] = &writer{Server: s, pool: pool, wake: make(chan struct{}, 1)}
+		s.tasks.Go(s.writers[pool].run)
+	}
+	return s.writers[pool]
+}
+
+// backlog returns the indexes and deletions that go with the next batch.
+func (w *writer) backlog() iter.Seq[catalog.Entry] {
+	return func(yield func(catalog.Entry) bool) {
+		for e, err := range w.catalog.On(w.pool, "") {
+			if err != nil {
+				w.log.Error("cannot read the catalogue", "err", err)
+			} else if !e.IsLost() && !yield(e) {
+				return
+			}
+		}
+	}
+}
+
+// askForBacklog has the backlog written if a part of it has an age.
+func (w *writer) askForBacklog(age time.Duration) {
+	for e := range w.backlog() {
+		if time.Since(time.Unix(0, e.Version)).Abs() >= age {
+			w.isBacklogDue.Store(true)
+			signal(w.wake)
+			return
+		}
+	}
+}
+
+// submit returns when the entries are on a cartridge and in the catalogue, or never will be.
+func (w *writer) submit(ctx context.Context, list ...*write) (failure error) {
+	done := make(chan error, len(list))
+	for _, one := range list {
+		one.done = done
+	}
+	w.mu.Lock()
+	w.queue = append(w.queue, list...)
+	w.mu.Unlock()
+	signal(w.wake)
+	for left := len(list); left > 0; {
+		select {
+		case err := <-done:
+			failure = cmp.Or(failure, err)
+			left--
+		case <-time.After(time.Second):
+			if ctx.Err() != nil {
+				w.withdraw(done, ctx.Err())
+			}
+		}
+	}
+	return failure
+}
+
+// withdraw fails the writes of a caller that are in no batch.
+func (w *writer) withdraw(done chan error, why error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.queue = slices.DeleteFunc(w.queue, func(one *write) bool {
+		if one.done == done {
+			done <- why
+		}
+		return one.done == done
+	})
+}
+
+func (w *writer) take() (first *write) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.queue) > 0 {
+		first = w.queue[0]
+		w.queue = w.queue[1:]
+	}
+	return first
+}
+
+func (w *writer) hasWork() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.queue) > 0 || w.isBacklogDue.Load()
+}
+
+func (w *writer) run() {
+	for w.ctx.Err() == nil {
+		name := w.choose()
+		isStuck := name == "" && w.hasWork()
+		if !w.isStuck.Swap(isStuck) && isStuck {
+			w.log.Warn("a cartridge with room is wanted: insert one, or run 'scoutfs tape label'", "pool", w.pool)
+		}
+		if name == "" || !w.hasWork() {
+			select {
+			case <-w.wake:
+			case <-time.After(watchTime):
+			case <-w.ctx.Done():
+			}
+		} else if err := w.use(w.ctx, name, "write", w.fill); err != nil {
+			sleep(w.ctx, 5*time.Second)
+		}
+	}
+}
+
+// choose returns the fullest cartridge of the pool that has room and is at hand, or "".
+func (w *writer) choose() string {
+	var best catalog.Cartridge
+	places := w.library.Places()
+	for _, c := range w.catalog.Cartridges() {
+		if c.Pool == w.pool && c.IsWritable() && places[c.Name] != "" &&
+			(best.Name == "" || c.Written > best.Written) && w.available(c.Name) == nil {
+			best = c
+		}
+	}
+	return best.Name
+}
+
+// fill writes batches for one turn.
+func (w *writer) fill(t *library.Turn) error {
+	for !t.IsOver() && w.ctx.Err() == nil {
+		c := w.catalog.Cartridge(t.Label.Name)
+		if c.Pool != w.pool || !c.IsWritable() {
+			break
+		}
+		if w.hasWork() {
+			if err := w.writeBatch(t, c); err != nil {
+				return err
+			}
+			if w.catalog.Cartridge(c.Name).IsFull { // the backlog may not have fitted
+				w.askForBacklog(0)
+			}
+		} else if !t.Linger(w.ctx, w.wake) {
+			break
+		}
+	}
+	return nil
+}
+
+// writeBatch has the steps from the spool to the acknowledgement.
+func (w *writer) writeBatch(t *library.Turn, c catalog.Cartridge) (err error) {
+	if err := t.FindEnd(w.ctx, c.Known); err != nil {
+		return err
+	}
+	if err := w.catalog.Change(c.Name, func(c *catalog.Cartridge) { c.IsWriting = true }); err != nil {
+		return err
+	}
+	var batch []*write
+	defer func() { w.answer(batch, err) }()
+	list, err := t.Append(w.ctx, w.gather(&batch), w.peers())
+	if err != nil {
+		return err
+	}
+	isMove := slices.ContainsFunc(batch, func(one *write) bool { return one.entry.Cartridge != "" })
+	if isMove {
+		if err := checkBatch(w.ctx, t, list); err != nil {
+			return err
+		}
+	}
+	return w.catalog.Update(func(tx *catalog.Tx) {
+		c := tx.Cartridge(c.Name)
+		for _, o := range list.Objects {
+			tx.Put(catalog.Entry{Object: o, Pool: w.pool, Cartridge: c.Name, IsChecked: isMove})
+			c.Written += o.Size
+			w.bytesWritten.Add(o.Size)
+		}
+		if isMove && c.Checked == c.Last {
+			c.Checked = list.File
+		}
+		c.Last = list.File
+		c.IsWriting = false
+		c.IsFull = c.IsFull || list.IsFull
+		c.WrittenAt = time.Now()
+	})
+}
+
+func (w *writer) peers() (names []string) {
+	for _, c := range w.catalog.Cartridges() {
+		if c.Pool == w.pool && c.Fault != givenUp {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// gather returns the sources of a batch, and adds their writes to it. The backlog comes last, so
+// that it has the indexes of all these objects.
+func (w *writer) gather(batch *[]*write) iter.Seq[*cartridge.Source] {
+	add := func(one *write) *cartridge.Source {
+		*batch = append(*batch, one)
+		open := func() (io.ReadCloser, error) { return os.Open(one.path) }
+		one.source = &cartridge.Source{Object: one.entry.Object, Open: open}
+		return one.source
+	}
+	return func(yield func(*cartridge.Source) bool) {
+		w.isBacklogDue.Store(false) // the watch asks again for what is left
+		for size := int64(0); size < batchBytes && len(*batch) < batchObjects; {
+			one := w.take()
+			if one == nil {
+				break
+			}
+			size += one.entry.Size
+			if !yield(add(one)) {
+				return
+			}
+		}
+		for e := range w.backlog() {
+			if len(*batch) >= 2*batchObjects || !yield(add(&write{entry: e, path: w.residentPath(e)})) {
+				w.isBacklogDue.Store(true)
+				return
+			}
+		}
+	}
+}
+
+// answer tells the callers the result of a batch. What the tape has not taken is queued again.
+func (w *writer) answer(batch []*write, err error) {
+	_, isLocal := errors.AsType[cartridge.LocalError](err)
+	var again []*write
+	for _, one := range batch {
+		switch {
+		case one.done == nil && one.source.Err != nil:
+			w.noteRead(one.entry, false)
+		case one.done == nil:
+		case one.source.Err != nil || isLocal || err == nil && one.source.IsWhole():
+			one.done <- cmp.Or(one.source.Err, err)
+		default:
+			again = append(again, one)
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.queue = append(again, w.queue...)
+}
