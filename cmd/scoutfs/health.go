@@ -3,12 +3,14 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +18,7 @@ import (
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/daemon/health"
 	"scoutfs/internal/host/process"
+	"scoutfs/internal/tape/service"
 	"scoutfs/monitor"
 	"scoutfs/mount"
 )
@@ -26,7 +29,7 @@ const healthLimit = 9 * time.Second
 func newHealthCommand() *cobra.Command {
 	var runDir string
 	var codes strings.Builder
-	for _, c := range monitor.Checks {
+	for _, c := range slices.Concat(monitor.Checks, service.Checks) {
 		fmt.Fprintf(&codes, "  %-27s  %-8s  %s\n", c.Code, c.Severity, c.Summary)
 	}
 	c := &cobra.Command{
@@ -36,6 +39,7 @@ func newHealthCommand() *cobra.Command {
 result; each finding follows with its code, its severity and a command that helps.
 The command exits within ` + healthLimit.String() + `, even if a mount hangs or its daemon is dead.
 It needs no root, but only root sees the files and addresses of an archive's faults.
+It also checks the tape server of this host, if there is one.
 
 Codes:
 
@@ -82,6 +86,7 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 		path = ""
 	}
 	var facts []monitor.Facts
+	var ofTape []monitor.Finding
 	if err = process.ErrNoChild; !inChild() {
 		err = bounded(c, healthLimit)
 	}
@@ -89,7 +94,14 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 	case err == nil || errors.As(err, &exit):
 		return err
 	case errors.Is(err, process.ErrNoChild):
+		var asking sync.WaitGroup
+		hasTape := false
+		asking.Go(func() { ofTape, hasTape = service.Dir(runDir).Health() })
 		facts, err = health.Gather(runDir, path, healthLimit-2*time.Second)
+		asking.Wait()
+		if hasTape && err == health.ErrNoMount {
+			err = nil
+		}
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		err = fmt.Errorf("no answer within %v: a file system on the way to the mount hangs, or this host is overloaded",
 			healthLimit)
@@ -99,6 +111,10 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 	r := healthReport{Mounts: []string{}, Notices: monitor.Notices(facts...)}
 	if r.Status, r.Findings = monitor.Judge(facts...); err != nil {
 		r.Status, r.Error = monitor.Unknown, err.Error()
+	}
+	for _, f := range ofTape {
+		r.Findings = append(r.Findings, f)
+		r.Status = max(r.Status, f.Severity)
 	}
 	for _, f := range facts {
 		if !slices.Contains(r.Mounts, f.Dir) {
@@ -133,7 +149,7 @@ func (r *healthReport) print(w io.Writer) error {
 	}
 	summary := strings.Join(slices.Compact(codes), ", ") + text.SafeLine(r.Error)
 	if r.Status == monitor.OK {
-		summary = text.SafeName(strings.Join(r.Mounts, ", "))
+		summary = text.SafeName(cmp.Or(strings.Join(r.Mounts, ", "), "tape"))
 	}
 	_, err := fmt.Fprintf(w, "SCOUTFS %s: %s\n%s", strings.ToUpper(r.Status.String()), summary, details.String())
 	return err

@@ -77,6 +77,7 @@ var commands = []struct {
 	{groupSearch, newWatchCommand},
 	{groupSearch, newDuCommand},
 	{groupAgent, newArchiveCommand},
+	{groupAgent, newTapeCommand},
 	{groupAgent, newGetAttrXCommand},
 	{groupAgent, newSetAttrXCommand},
 	{groupAgent, newSetattrCommand},

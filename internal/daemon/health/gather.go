@@ -76,10 +76,13 @@ func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, er
 	case len(facts) > 0:
 		return facts, nil
 	case path == "":
-		return nil, errors.New("no volume is mounted on this host")
+		return nil, ErrNoMount
 	}
 	return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s", path, rundir.MountsHere(all))
 }
+
+// ErrNoMount is the error of [Gather] for a host without mounts.
+var ErrNoMount = errors.New("no volume is mounted on this host")
 
 // resolveOutside makes a path absolute. It follows symbolic links only if the text of the path
 // does not lead into a mount, which may hang.

@@ -1,0 +1,115 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"scoutfs/internal/tape"
+	"scoutfs/internal/tape/library"
+	"scoutfs/internal/tape/scsi"
+	"scoutfs/internal/tape/service"
+)
+
+// printRows prints a table, or each row as JSON. cells separates the cells of a row with tabs.
+func printRows[T any](c *cobra.Command, heading string, rows []T, cells func(T) string) error {
+	if wantsJSON(c) {
+		for _, row := range rows {
+			if err := json.NewEncoder(c.OutOrStdout()).Encode(row); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	w := tabwriter.NewWriter(c.OutOrStdout(), 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, strings.ReplaceAll(heading, " ", "\t"))
+	for _, row := range rows {
+		fmt.Fprintln(w, cells(row))
+	}
+	return w.Flush()
+}
+
+func newTapeDevices() *cobra.Command {
+	return &cobra.Command{
+		Use:     "devices",
+		Short:   "list the drives and changers of this host",
+		Long:    "Print the serial numbers that the configuration needs. The command needs no server.",
+		Example: "  scoutfs tape devices",
+		Args:    cobra.ExactArgs(0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			list := scsi.Find()
+			if len(list) == 0 {
+				return errors.New("this host has no tape drive or changer: check the cables, and run 'modprobe sg'")
+			}
+			return printRows(c, "KIND SERIAL MODEL DEVICE", list, func(f scsi.Found) string {
+				return fmt.Sprintf("%s\t%s\t%s\t/dev/%s", f.Kind, f.Serial, f.Model, f.Name)
+			})
+		},
+	}
+}
+
+func newTapeLs() *cobra.Command {
+	return &cobra.Command{
+		Use:   "ls [CARTRIDGE...]",
+		Short: "list the cartridges, or their objects",
+		Long: `List all cartridges. USED is the size of the objects, and WRITTEN includes deleted ones. With
+names, list the objects of those cartridges: the number of the tape file, the size in bytes,
+whether it was read back, and the key.`,
+		Example: "  scoutfs tape ls\n  scoutfs tape ls A00001L9",
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return onCartridges(c, args)
+			}
+			st, err := tapeDir(c).Status()
+			if err != nil {
+				return err
+			}
+			const heading = "CARTRIDGE POOL STATE PLACE OBJECTS USED WRITTEN READ-BACK ERRORS"
+			return printRows(c, heading, st.Cartridges, func(t tape.Cartridge) string {
+				return strings.TrimSpace(fmt.Sprintf("%s\t%s\t%s\t%s\t%d\t%s\t%s\t%t\t%d %s", t.Name,
+					cmp.Or(t.Pool, "-"), t.State, t.Place, t.Objects, base(uint64(t.Bytes)), base(uint64(t.Written)),
+					t.IsChecked, t.Errors, t.Fault))
+			})
+		},
+	}
+}
+
+func newTapeStatus() *cobra.Command {
+	return &cobra.Command{
+		Use:     "status",
+		Short:   "show the drives, the pools and the spool",
+		Long:    "Print what the tape server does, what waits, and what it needs from an operator.",
+		Example: "  scoutfs tape status",
+		Args:    cobra.ExactArgs(0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			st, err := tapeDir(c).Status()
+			if err != nil {
+				return err
+			}
+			out := c.OutOrStdout()
+			if wantsJSON(c) {
+				return json.NewEncoder(out).Encode(st)
+			}
+			_ = printRows(c, "DEVICE CARTRIDGE TASK LOADS ERRORS", st.Devices, func(d library.Device) string {
+				return fmt.Sprintf("%s\t%s\t%s\t%d\t%d", d.Serial, cmp.Or(d.Cartridge, "-"), cmp.Or(d.Task, "-"),
+					d.Loads, d.Errors)
+			})
+			_ = printRows(c, "\nPOOL OBJECTS USED BLANK WAITING", st.Pools, func(p tape.Pool) string {
+				return fmt.Sprintf("%s\t%d\t%s\t%d\t%d", p.Name, p.Objects, base(uint64(p.Bytes)), p.Blank, p.Commits)
+			})
+			fmt.Fprintf(out, "\nspool: %s of %s; waiting recalls: %d\n", base(uint64(st.SpoolUsed)),
+				base(uint64(st.SpoolSize)), st.Recalls)
+			for _, f := range service.Judge(st) {
+				fmt.Fprintf(out, "%s %s: %s\n", f.Severity, f.Code, f.Message)
+			}
+			return nil
+		},
+	}
+}
