@@ -9,7 +9,7 @@ TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket rclone ipmi sim campaign bench figures peers perf-ci perf-times perf-counts cover cover-archive clean install uninstall packages packages-test image-test
+.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-counts cover cover-archive clean install uninstall packages packages-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -159,6 +159,9 @@ bucket: ## archives in real S3 servers on loopback: root, SeaweedFS as WEED=, mi
 
 rclone: ## the adapter for rclone against `rclone serve` on loopback: root, rclone in PATH, minutes
 	unshare -n sh -c 'ip link set lo up && $(GO) test -tags rclone -count=1 -timeout 30m -v -run ^TestRclone ./archive/objects'
+
+tape: build ## the tape server against tgt, also in an emulated machine: root, mt-st, mtx, qemu-block-extra
+	@GO="$(GO)" scripts/tape
 
 ipmi: build ## the fence agent with fence_ipmilan and a simulated BMC: root, fence-agents, ipmitool, openipmi
 	SCOUTFS=$(CURDIR)/bin/scoutfs $(GO) test -tags system,ipmi -count=1 -v -run '^TestFenceByIPMI' ./tests
