@@ -24,6 +24,7 @@ var (
 	}
 	asksAgent = [3]string{"'PATH' is not in a mount of a whole ScoutFS volume", opens[1], opens[2]}
 	needsRoot = same(": run the command as root")
+	needsTape = same("start scoutfs-tape.service")
 )
 
 func same(cause string) [3]string { return [3]string{cause, cause, cause} }
@@ -37,6 +38,16 @@ var ownErrors = []struct {
 	{"mount -o metadev_path=PATH,quorum_slot_nr=0 --run-dir RUN PATH RUN", 1, needsRoot},
 	{"umount --run-dir RUN PATH", 1, same("nothing is mounted on PATH")},
 	{"upgrade --run-dir RUN PATH", 1, needsRoot},
+	{"tape call --run-dir /proc/none pool info", 1, needsTape},
+	{"tape eject --run-dir /proc/none", 1, needsTape},
+	{"tape label --run-dir /proc/none pool A", 1, needsTape},
+	{"tape ls --run-dir /proc/none", 1, needsTape},
+	{"tape rebuild --run-dir /proc/none", 1, needsTape},
+	{"tape reclaim --run-dir /proc/none A", 1, needsTape},
+	{"tape status --run-dir /proc/none", 1, needsTape},
+	{"tape test --run-dir /proc/none A", 1, needsTape},
+	{"tape verify --run-dir /proc/none A", 1, needsTape},
+	{"tape serve --config /proc/none", 1, same("no such file or directory")},
 	{"block attach PATH", 1, needsRoot},
 	{"block detach PATH", 1, needsRoot},
 	{"check PATH PATH", 8,
@@ -122,7 +133,7 @@ func TestErrorsOfAllCommandsAreTested(t *testing.T) {
 	originals := 0
 	for _, c := range cmdline.Documented(newRootCommand()) {
 		name := strings.TrimPrefix(c.CommandPath(), "scoutfs ")
-		tested := c.HasSubCommands() || name == "block list"
+		tested := c.HasSubCommands() || name == "block list" || name == "tape devices"
 		for _, v := range ownErrors {
 			tested = tested || strings.HasPrefix(v.line, name+" ")
 		}

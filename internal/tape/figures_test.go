@@ -76,7 +76,7 @@ func TestWriteRate(t *testing.T) {
 	const scale = 256
 	for name, c := range map[string]struct{ objects, size, index int64 }{
 		"large files": {4, objectSize / scale, 1},
-		// An object has a million files at most. Each takes 6,640 bytes there, and 467 in the index.
+		// An object has up to a million files. Each takes 6,640 bytes there, and 467 in the index.
 		"files of 4 KiB": {1, 6640_000_000 / scale, 467_000_000 / scale},
 	} {
 		simulate(t, twoCartridges, func(r *rig) {
