@@ -86,7 +86,7 @@ func tapeInGuest(t *testing.T) {
 		grep 'verified.*plain' ../list >../plain
 		grep 'verified.*sealed' ../list >../sealed
 		T eject A00002L9
-		stop`)
+		stop -TERM`)
 	a.step("mtx, mt and tar read the cartridges", common+`
 		says 'IMPORT/EXPORT:Full.*A00002L9' mtx status
 		load() {
