@@ -127,7 +127,7 @@ func TestTimeLimitOfHost(t *testing.T) {
 
 // Data written through a handle that bypasses the kernel's page cache is visible to programs that
 // use the cache, also through mappings. Such a handle can be mapped itself, but not for stores
-// before Linux 6.6.
+// before Linux 6.6. Before Linux 5.14, the readers of a log bypass the cache too.
 func TestPastThePages(t *testing.T) {
 	v := newVolume(t).mount()
 	path := v.on("f")
@@ -154,7 +154,10 @@ func TestPastThePages(t *testing.T) {
 		for _, m := range []struct {
 			open, protection int
 			refused          bool
-		}{{os.O_RDWR, unix.PROT_READ | unix.PROT_WRITE, olderThan(t, 6, 6)}, {os.O_RDONLY, unix.PROT_READ, false}} {
+		}{
+			{os.O_RDWR, unix.PROT_READ | unix.PROT_WRITE, olderThan(t, 6, 6)},
+			{os.O_RDONLY, unix.PROT_READ, flags == unix.O_APPEND && olderThan(t, 5, 14)},
+		} {
 			fd, err := unix.Open(path, m.open|flags, 0)
 			if err != nil {
 				t.Fatal(err)
