@@ -21,6 +21,7 @@ type program struct {
 	name string
 	root string // before each key; empty except in [Test]
 	declaration
+	isSource bool
 
 	// medium is for get and commit, and uploads for put. A repack reads objects while it writes
 	// one, so it would wait for itself if put took a stream of the medium.
@@ -54,7 +55,7 @@ func (p *program) stat(ctx context.Context, key string) (placed, error) {
 	if err != nil {
 		return placed{}, err
 	}
-	o, err := parsePlaced(line)
+	o, err := p.parse(line)
 	if err == nil && o.Key != p.root+key {
 		err = badAnswer(line, "the line of this key")
 	}
@@ -160,7 +161,7 @@ func (p *program) each(ctx context.Context, prefix string, fn func(placed)) erro
 		if isWhole = string(line) == "end\n"; isWhole {
 			continue
 		}
-		o, err := parsePlaced(string(line[:len(line)-1]))
+		o, err := p.parse(string(line[:len(line)-1]))
 		if err != nil {
 			return err
 		}

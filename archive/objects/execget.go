@@ -25,11 +25,15 @@ func (p *program) Open(ctx context.Context, key string, off, n int64) (io.ReadCl
 	if err == nil {
 		o, err = p.find(ctx, key)
 	}
-	if err == nil && o.Cold {
-		err = ErrCold
-	}
 	if err != nil {
 		return nil, errorOf(p, "get", key, err)
+	}
+	return p.get(ctx, o, off, n)
+}
+
+func (p *program) get(ctx context.Context, o placed, off, n int64) (io.ReadCloser, error) {
+	if o.Cold {
+		return nil, errorOf(p, "get", o.Key, ErrCold)
 	}
 	r := &programReader{p: p, object: o, off: off, left: max(o.Size-off, 0)}
 	if n >= 0 {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -61,7 +60,7 @@ func openBucket(ctx context.Context, address string) (Store, error) {
 
 // name is the full key of an object.
 func (b *bucket) name(key string) *string {
-	key = path.Join(b.prefix, key)
+	key = b.base() + key
 	return &key
 }
 
@@ -156,6 +155,20 @@ func (b *bucket) list(ctx context.Context, prefix string, add func(Info)) error 
 	if b.seesThrough() {
 		return b.listFirstVersions(ctx, prefix, add)
 	}
+	return b.eachKey(ctx, prefix, func(key string, o *types.Object) error {
+		if checkKey(key) != nil {
+			return nil // made by another program, as are the names of folders
+		}
+		warm := o.RestoreStatus != nil && !aws.ToBool(o.RestoreStatus.IsRestoreInProgress)
+		add(Info{
+			Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified),
+			Cold: b.isColdClass(string(o.StorageClass)) && !warm,
+		})
+		return nil
+	})
+}
+
+func (b *bucket) eachKey(ctx context.Context, prefix string, fn func(string, *types.Object) error) error {
 	pages := s3.NewListObjectsV2Paginator(b.client, &s3.ListObjectsV2Input{
 		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix), MaxKeys: b.pageSize,
 		OptionalObjectAttributes: []types.OptionalObjectAttributes{types.OptionalObjectAttributesRestoreStatus},
@@ -170,15 +183,9 @@ func (b *bucket) list(ctx context.Context, prefix string, add func(Info)) error 
 			return cause(ctx, err)
 		}
 		for _, o := range page.Contents {
-			key := strings.TrimPrefix(aws.ToString(o.Key), b.base())
-			if checkKey(key) != nil {
-				continue // made by another program, as are the names of folders
+			if err := fn(strings.TrimPrefix(aws.ToString(o.Key), b.base()), &o); err != nil {
+				return err
 			}
-			warm := o.RestoreStatus != nil && !aws.ToBool(o.RestoreStatus.IsRestoreInProgress)
-			add(Info{
-				Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified),
-				Cold: b.isColdClass(string(o.StorageClass)) && !warm,
-			})
 		}
 	}
 	return nil

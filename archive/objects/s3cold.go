@@ -60,6 +60,10 @@ func (b *bucket) warm(ctx context.Context, key string) error {
 	if err := b.check(ctx, key); err != nil {
 		return err
 	}
+	return b.fetch(ctx, key)
+}
+
+func (b *bucket) fetch(ctx context.Context, key string) error {
 	out, err := b.head(ctx, key)
 	if err != nil {
 		return b.missing(ctx, key, err)

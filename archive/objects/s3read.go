@@ -27,6 +27,7 @@ type objectReader struct {
 	body     io.ReadCloser
 	next     int64
 	left     int64
+	requests int
 	attempts int      // without a byte
 	retryer  *retryer // of these attempts
 }
@@ -93,6 +94,7 @@ func (r *objectReader) request() (*s3.GetObjectOutput, error) {
 		return nil, fmt.Errorf("the server ignores the range of a request: %w", syscall.EOPNOTSUPP)
 	}
 	r.body = out.Body
+	r.requests++
 	return out, nil
 }
 

@@ -23,6 +23,7 @@ import (
 // document is the layout of the file.
 type document struct {
 	Policy
+	Sources map[string]string
 	Rules   []ruleText `toml:"rule"`
 	Objects struct {
 		Size        Size
@@ -64,6 +65,7 @@ func (d *document) policy() *Policy {
 	to.DumpEvery, to.RepackEvery, to.DrillEvery = m.DumpEvery, m.RepackEvery, m.DrillEvery
 	to.VerifyEvery, to.VerifyRate = m.VerifyEvery, m.VerifyRate
 	p.ScrubEvery, p.ScrubRate = m.ScrubEvery, m.ScrubRate
+	p.sources = d.Sources
 	o := &d.Objects
 	p.Objects.Size, p.Objects.Files, p.Objects.Wait, p.SegmentSize = o.Size, o.Files, o.Wait, o.SegmentSize
 	for i := range d.Rules {

@@ -21,7 +21,7 @@ func WithAddresses(content string, addresses map[string]string) (string, error) 
 		if !destinationName.MatchString(name) {
 			return "", invalid{fmt.Errorf("%q is not the name of a destination", hideAddress(name))}
 		}
-		content = withAddress(content, name, quote(addresses[name]))
+		content = withAddress(content, "destinations", name, quote(addresses[name]))
 		p, err := Parse([]byte(content))
 		if err != nil {
 			return "", fmt.Errorf("the policy is not valid with the new address of %s: %w", name, err)
@@ -33,12 +33,12 @@ func WithAddresses(content string, addresses map[string]string) (string, error) 
 	return content, nil
 }
 
-// withAddress replaces or adds one address, in whichever way the text writes its destinations.
-func withAddress(text, name, quoted string) string {
+// withAddress replaces or adds one address, in whichever way the text writes the section.
+func withAddress(text, section, name, quoted string) string {
 	var table, old *element
 	walk([]byte(text), func(e element) error {
 		switch {
-		case strings.ToLower(e.key[0]) != "destinations":
+		case strings.ToLower(e.key[0]) != section:
 		case len(e.key) == 2 && e.key[1] == name && e.kind == unstable.String:
 			old = &e
 		case table == nil:

@@ -79,6 +79,7 @@ type Policy struct {
 	SegmentSize Size `toml:"-"`
 
 	releasesBeforeReadBack bool
+	sources                map[string]string // addresses by name
 }
 
 // Owners are the values of Quota.By, in the order of the sources of a quota rule.
@@ -191,23 +192,8 @@ func (p *Policy) validate() error {
 		return errors.New("release.low and release.high must be from 0 to 100, and low not above high")
 	}
 	for _, name := range p.Names() {
-		address := p.Destinations[name]
-		if !destinationName.MatchString(name) {
-			return fmt.Errorf("destination %q: a name has up to 32 letters, digits, - and _", hideAddress(name))
-		}
-		if strings.HasPrefix(address, "exec:") {
-			if !programAddress.MatchString(address) {
-				return fmt.Errorf("destination %s: exec: takes only the name of a program in "+
-					"/etc/scoutfs/destinations, no path or arguments", name)
-			}
-			continue
-		}
-		if !strings.HasPrefix(address, "/") && !strings.HasPrefix(address, "s3://") {
-			return fmt.Errorf("destination %s: the address must start with / or s3://, or be exec:NAME", name)
-		}
-		if redactAddress(address) != address {
-			return fmt.Errorf("destination %s: write the address without user or password, and without keys, "+
-				"since dumps keep the policy: credentials come from the environment or ~/.aws/credentials", name)
+		if err := checkAddress("destination", name, p.Destinations[name]); err != nil {
+			return err
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Limits)) {
@@ -237,6 +223,27 @@ func (p *Policy) validate() error {
 		if err := p.Rules[i].prepare(p); err != nil {
 			return fmt.Errorf("rule %d: %w", i+1, err)
 		}
+	}
+	return p.validateSources()
+}
+
+func checkAddress(kind, name, address string) error {
+	if !destinationName.MatchString(name) {
+		return fmt.Errorf("%s %q: a name has up to 32 letters, digits, - and _", kind, hideAddress(name))
+	}
+	if strings.HasPrefix(address, "exec:") {
+		if !programAddress.MatchString(address) {
+			return fmt.Errorf("%s %s: exec: takes only the name of a program in "+
+				"/etc/scoutfs/destinations, no path or arguments", kind, name)
+		}
+		return nil
+	}
+	if !strings.HasPrefix(address, "/") && !strings.HasPrefix(address, "s3://") {
+		return fmt.Errorf("%s %s: the address must start with / or s3://, or be exec:NAME", kind, name)
+	}
+	if redactAddress(address) != address {
+		return fmt.Errorf("%s %s: write the address without user or password, and without keys, "+
+			"since dumps keep the policy: credentials come from the environment or ~/.aws/credentials", kind, name)
 	}
 	return nil
 }
