@@ -106,6 +106,13 @@ func (g *agent) followPolicy(ctx context.Context) error {
 			g.serve(ctx, name)
 		}
 	}
+	for _, name := range g.destinations.Sources() {
+		if !g.served[name] {
+			g.served[name] = true
+			drain := g.copier.NewDrain(name)
+			g.loop(ctx, "copying from "+name, taskPoll, func() error { return drain.RunIfDue(ctx) })
+		}
+	}
 	return err
 }
 

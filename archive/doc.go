@@ -41,6 +41,8 @@
 //     neither copied nor released.
 //   - A byte is staged only after a checksum has confirmed it: that of its copy, or that of its
 //     piece in a table whose checksum is in the record of the copy.
+//   - The first read of an imported file has no checksum to compare. Its bytes count only if the
+//     source shows the stamp of the import before and after the read.
 //   - On its way to stage a file or to fail its waiters, an agent makes no call that can wait for a
 //     waiter or for a lease, unless it gives that call up after a time.
 package archive

@@ -75,7 +75,9 @@ func faultsOf(ctx context.Context, e *env.Env) ([]Fault, error) {
 			err.Error()}}, nil
 	}
 	s := survey{Archive: a}
-	looks := []func(context.Context) error{s.agents, s.policy, s.damage, s.healed, s.dumps, s.tasks, s.late, s.rates}
+	looks := []func(context.Context) error{
+		s.agents, s.policy, s.damage, s.healed, s.dumps, s.tasks, s.late, s.rates, s.sourceFaults,
+	}
 	for _, look := range looks {
 		if err := look(ctx); err != nil {
 			s.add("archive_unchecked", "a part of the archive's state cannot be read: read the log of the mount", "%v",
@@ -197,6 +199,9 @@ func (s *survey) damage(context.Context) error {
 		case f.State() != inode.Damaged: // it was repaired since the last commit
 		case f.Differs():
 			s.add(code, "the online data of a file differs from its copies: scrub it", "%q", s.hostPath(f.Path()))
+		case f.Origin() != nil && f.Origin().Damaged:
+			s.add(code, "an imported file has changed, has vanished or cannot be read at its source: import it again, "+
+				"or remove it", "%q", s.hostPath(f.Path()))
 		case f.Offline > 0 && !slices.ContainsFunc(f.Copies, isGood):
 			s.add(code, "a released file has no good copy: repair its destination and verify it", "%q",
 				s.hostPath(f.Path()))

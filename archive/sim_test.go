@@ -28,6 +28,7 @@ import (
 //	simcheck_test.go   recall and restore from the snapshot after a step
 //	simrewind_test.go  the old contents of a file, which must outlast the repacks
 //	simrefill_test.go  a lost destination, which must restore alone once it is called complete
+//	simimport_test.go  a source, which is switched off as soon as the status allows that
 //	simplant_test.go   faults that the simulation must find
 
 var simCampaign = flag.Bool("campaign", false, "run the long form of the simulation")
@@ -166,6 +167,14 @@ var simSample = []struct {
 		"kill-after,refill,1,init store.Put meta/owners/",
 		"kill-before,refill,1,agent SetXattr trusted.archive.dumped.",
 		"crash,refill,2,backup store.Put meta/dumps/",
+	},
+}, {
+	"import", []string{
+		"kill-after,import,1,import Remove policy",
+		"crash,import,3,import Recreate",
+		"fail-after,import,6,import Recreate",
+		"kill-before,import,2,import IsOpenForWriting",
+		"fail-before,import,1,agent store.Read",
 	},
 }}
 

@@ -27,6 +27,7 @@ type simSnapshot struct {
 	files        []simFile
 	keepsDeleted bool
 	rewound      []string
+	imported     map[string][]byte
 }
 
 func (r *simRun) snapshot() *simSnapshot {
@@ -41,7 +42,7 @@ func (r *simRun) snapshot() *simSnapshot {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := &simSnapshot{
-		run: r, step: r.step, boot: r.world.vol.Snapshot(), keepsDeleted: r.keepsDeleted,
+		run: r, step: r.step, boot: r.world.vol.Snapshot(), keepsDeleted: r.keepsDeleted, imported: r.imported,
 		rewound: slices.Clone(r.past.made),
 		stores:  [2]*simtest.Store{r.world.store1.Clone(), r.world.store2.Clone()},
 	}
@@ -113,6 +114,7 @@ func (s *simSnapshot) stageAll(h *host) map[uint32][]*simFound {
 		}
 	}
 	walk(".")
+	s.checkImported(h)
 	return owners
 }
 

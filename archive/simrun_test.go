@@ -63,6 +63,7 @@ type simRun struct {
 	keepsDeleted bool // no repack can have deleted the copies of a deleted file
 	isDisowned   bool // another volume has the destinations
 	past         simPast
+	imported     map[string][]byte // nil until their source is switched off
 	story        []string
 	problems     []string
 }

@@ -32,6 +32,7 @@ func init() { // the steps refer to the list
 			r.together(2, r.try("release", r.b, release("."), nil), r.must("dump", r.a, task("dump")))
 		}},
 		{"recall", (*simRun).recallStep},
+		{"import", (*simRun).importStep},
 		{"undelete", (*simRun).undeleteStep},
 		{"rewind", (*simRun).rewindStep},
 		{"expire", (*simRun).expireStep},

@@ -43,7 +43,7 @@ func headerOf(e *Entry) *tar.Header {
 		}
 		if kind, ok := strings.CutPrefix(string(x.Name), "system.posix_acl_"); ok {
 			h.PAXRecords["SCHILY.acl."+kind] = aclText(x.Value)
-		} else {
+		} else if x.Name != "scoutfs.hide.archive.imported" { // tar would warn of it on another file system
 			h.PAXRecords["SCHILY.xattr."+keyEscapes.Replace(string(x.Name))] = string(x.Value)
 		}
 	}

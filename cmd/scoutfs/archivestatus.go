@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/imports"
 	"scoutfs/internal/daemon/health"
 )
 
@@ -29,8 +30,15 @@ func newArchiveStatus() *cobra.Command {
 		}
 		return onArchive(func(a *archiveCall) error {
 			s, err := a.Status()
+			if err != nil {
+				return err
+			}
+			sources, err := imports.Sources(a.Archive)
 			if err == nil {
-				a.print(s, "%s", strings.TrimSuffix(describeArchive(s), "\n"))
+				a.print(struct {
+					*archive.Status
+					Sources []imports.Source `json:"sources,omitempty"`
+				}{s, sources}, "%s", strings.TrimSuffix(describeArchive(s)+describeSources(sources), "\n"))
 			}
 			return err
 		})(c, args)
@@ -133,7 +141,7 @@ func describeFile(s *archive.FileStatus) string {
 			c.Destination += "(stale)"
 		case c.Damaged:
 			c.Destination += "(damaged)"
-		case c.Verified == 0:
+		case c.Verified == 0 && !strings.HasPrefix(c.Destination, "source:"):
 			c.Destination += "(unverified)"
 		}
 		copies = append(copies, c.Destination)

@@ -14,11 +14,11 @@ import (
 
 // newByteBar shows how many of size bytes are done, at which rate, and the time left; size is -1
 // if it is unknown.
-func newByteBar(w io.Writer, size int64, what string) *progressbar.ProgressBar {
-	return progressbar.NewOptions64(size, progressbar.OptionSetWriter(text.Unwrap(w)),
+func newByteBar(w io.Writer, size int64, what string, more ...progressbar.Option) *progressbar.ProgressBar {
+	return progressbar.NewOptions64(size, append([]progressbar.Option{progressbar.OptionSetWriter(text.Unwrap(w)),
 		progressbar.OptionSetDescription(what), progressbar.OptionShowBytes(true),
 		progressbar.OptionSetSpinnerChangeInterval(0), // otherwise a goroutine draws it for ever
-		progressbar.OptionThrottle(100*time.Millisecond), progressbar.OptionClearOnFinish())
+		progressbar.OptionThrottle(100 * time.Millisecond), progressbar.OptionClearOnFinish()}, more...)...)
 }
 
 func isTerminal(w io.Writer) bool {

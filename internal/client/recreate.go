@@ -4,6 +4,9 @@ package client
 
 import (
 	"encoding/binary"
+	"errors"
+
+	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
 	"scoutfs/internal/disk/formatext"
@@ -23,4 +26,17 @@ func (m *Mount) Recreate(w *WholeInode) (format.Ino, error) {
 		return 0, err
 	}
 	return format.Ino(binary.LittleEndian.Uint64(buf)), nil
+}
+
+// IsOpenForWriting reports whether a program of this mount can write to a regular file through a
+// descriptor or a mapping. The kernel then refuses a lease.
+func (m *Mount) IsOpenForWriting(ino format.Ino) (bool, error) {
+	err := m.withFile(ino, unix.O_RDONLY|unix.O_NONBLOCK, func(f File) error {
+		_, err := unix.FcntlInt(uintptr(f.Fd), unix.F_SETLEASE, unix.F_RDLCK)
+		return err
+	})
+	if errors.Is(err, unix.EAGAIN) {
+		return true, nil
+	}
+	return false, err
 }

@@ -13,6 +13,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/source"
 )
 
 // ErrNotArchived says that a file cannot be restored.
@@ -29,10 +30,11 @@ func withMtimes(e *container.Entry) *container.Entry {
 	return e
 }
 
-// bestCopy returns a copy of the newest version that the stores have, or nil.
+// bestCopy returns a copy of the newest version that the stores or a source have, or nil.
 func (s *Source) bestCopy(e *container.Entry) (best *container.Copy) {
 	for i := range e.Copies {
-		if c := &e.Copies[i]; (best == nil || c.Version > best.Version) && s.has(c) && !inode.Dissents(e, c) {
+		if c := &e.Copies[i]; (best == nil || c.Version > best.Version) && !inode.Dissents(e, c) &&
+			(source.Is(c.Destination) || s.has(c)) {
 			best = c
 		}
 	}
@@ -56,10 +58,16 @@ func (s *Source) ChooseVersion(ctx context.Context, e *container.Entry) (isOlder
 	if isOlder = best.Version < e.Version; best.Version != e.Version {
 		e.Version, e.Size, e.Mtime = best.Version, best.Size, s.mtimeOf(ctx, e, best)
 	}
+	// Old entries have the origin of a file whose source may be gone for long.
+	isOrigin := func(c container.Copy) bool { return source.Is(c.Destination) }
+	isArchived := slices.ContainsFunc(e.Copies, isOrigin) && slices.ContainsFunc(e.Copies, func(c container.Copy) bool {
+		return c.Version == e.Version && inode.TrustIn(e, &c) == inode.Verified && s.has(&c)
+	})
 	// A copy may dissent from one that is gone, so all are judged before any is dropped.
 	e.Copies = slices.DeleteFunc(slices.Clone(e.Copies), func(c container.Copy) bool {
 		_, isListed := s.stores[c.Destination]
-		return c.Version != e.Version || isListed && !s.has(&c) || inode.Dissents(e, &c)
+		return c.Version != e.Version || isListed && !s.has(&c) || inode.Dissents(e, &c) ||
+			isArchived && isOrigin(c)
 	})
 	withMtimes(e)
 	return isOlder, s.Space.Err() // after that failure all objects seem to be gone
@@ -76,7 +84,7 @@ const maxCachedMtimes = 1 << 20
 // mtimeOf returns the mtime that a file had with the version of a copy.
 func (s *Source) mtimeOf(ctx context.Context, e *container.Entry, c *container.Copy) container.Time {
 	for _, o := range e.Copies {
-		if o.Version == c.Version && o.Mtime != (container.Time{}) {
+		if o.Version == c.Version && (o.Mtime != (container.Time{}) || source.Is(o.Destination)) {
 			return o.Mtime
 		}
 	}

@@ -19,6 +19,8 @@ type backup struct {
 	anyAge bool
 	start  uint64              // the stable sequence number before the jobs were listed
 	listed map[format.Ino]bool // directories whose entries it has queued
+	// isDrained says that no file should need its source any more, so none may be passed over.
+	isDrained bool
 }
 
 // mayMiss reports whether the entries of a directory with a mark of that sequence number may be in
@@ -34,13 +36,16 @@ func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 	if err := c.env.FlushPages(); err != nil {
 		return err
 	}
+	if err := c.drainAll(ctx, anyAge, r); err != nil {
+		return err
+	}
 	if err := c.worker.CatchUp(ctx); err != nil {
 		return err
 	}
 	if err := c.ScanAll(ctx); err != nil {
 		return err
 	}
-	b := &backup{anyAge: anyAge, listed: make(map[format.Ino]bool)}
+	b := &backup{anyAge: anyAge, isDrained: anyAge && r.Failed == 0, listed: make(map[format.Ino]bool)}
 	var err error
 	if b.start, err = c.env.Volume.StableSeq(); err != nil {
 		return err

@@ -93,6 +93,9 @@ func (c *Copier) marked(f *inode.File, err error, r *env.Report) {
 // plan reports whether a destination has work to do now.
 func (d *dispatch) plan(f *inode.File) (hasWork bool) {
 	p, anyAge := d.dir.Policy(), d.backup != nil && d.backup.anyAge
+	if d.awaitsDrain(f) && (d.backup == nil || !d.backup.isDrained) {
+		return false
+	}
 	for _, want := range WantedCopies(p, f) {
 		switch action, until := actionFor(d.env, f, want, anyAge); action {
 		case noAction:

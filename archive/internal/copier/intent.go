@@ -17,6 +17,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/source"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
@@ -110,6 +111,11 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 		}
 		if it.err != nil || known == nil {
 			return
+		}
+		if it.source != nil && source.Is(it.source.Destination) { // this read may have fixed its checksum
+			if it.err = t.MarkVerified(it.File, it.source); it.err != nil {
+				return
+			}
 		}
 		known.Metadata, known.DataSeq, known.Mtime = inode.MetadataSum(v.Fsid(), &it.Entry), it.DataSeq, it.Mtime
 		if it.err = store(it.Ino, known); it.err == nil && it.copy != nil {

@@ -32,7 +32,7 @@ type waiting map[format.Ino]int64
 // lack returns since when a file lacks a copy, and when that becomes too long. Both are zero if it
 // lacks none, or if it was made or copied too recently to be late.
 func (w waiting) lack(e *env.Env, p *policy.Policy, f *inode.File) (since, late time.Time) {
-	if f.State() != inode.Pending {
+	if f.State() != inode.Pending || f.Origin() != nil { // a source may take months
 		return since, late
 	}
 	for _, want := range f.Rule.Copies {

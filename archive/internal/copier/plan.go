@@ -46,7 +46,7 @@ func actionFor(e *env.Env, f *inode.File, want policy.Copy, anyAge bool) (action
 	if !f.HasData() {
 		return writeEntry, time.Time{}
 	}
-	if c == nil && !anyAge && want.Age.Duration > 0 {
+	if c == nil && !anyAge && want.Age.Duration > 0 && f.Origin() == nil {
 		until := f.Changed().Add(want.Age.Duration)
 		if latest, ok := latestCopy(f, want.To); ok && latest.Before(until) {
 			until = latest

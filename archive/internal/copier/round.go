@@ -72,6 +72,7 @@ type round struct {
 	isRetry bool                   // of files that have changed while they were read
 	rewrite func(*inode.File) bool // if set, these files get a new copy and no others do
 	isOnce  bool                   // no agent repeats this rewrite, so a cold source is a failure
+	drain   *drainPass             // nil unless it makes first copies of imported files
 
 	files  []*inode.File
 	items  []*item
@@ -91,7 +92,9 @@ func (c *Copier) newRound(to string, report *env.Report) *round {
 }
 
 func (r *round) postpone(pause time.Duration, ino format.Ino) {
-	r.later.postpone(r.dir.Policy(), r.to, r.env.Now().Add(pause), ino)
+	if r.drain == nil {
+		r.later.postpone(r.dir.Policy(), r.to, r.env.Now().Add(pause), ino)
+	}
 }
 
 // gather plans the work for as many inodes as a round has room for, and returns the others. The
@@ -158,6 +161,13 @@ func (r *round) chooseSource(ctx context.Context, from *destination.Fetcher, it 
 		latest, ok := latestCopy(it.File, r.to)
 		it.anyVersion = ok && (r.anyAge && r.isRetry || r.env.Since(latest) >= 0)
 		it.layout, err = r.inodes.Layout(it.File)
+	} else if origin := it.Origin(); origin != nil && r.drain != nil {
+		it.source = origin
+		it.layout = layout.Whole(it.Size)
+		if origin.IsSparse() || it.Size > smallFile { // its failure would have the object written again
+			it.layout, err = from.Layout(ctx, origin)
+			it.layout = inode.PaddedMap(it.layout, it.Size)
+		}
 	} else if list := r.sources(ctx, it.File); len(list) == 0 || list[0].Damaged {
 		return inode.ErrNoCopy
 	} else if it.source, it.layout = list[0], layout.Whole(it.Size); it.source.IsSparse() {
@@ -205,7 +215,13 @@ func (r *round) run(ctx context.Context) error {
 	r.addDigests(ctx)
 	batches := r.split()
 	errs := make([]error, len(batches))
-	env.Parallel(batches, func(i int, items []*item) { errs[i] = r.write(ctx, items) })
+	if r.drain.isOrdered() {
+		for i, items := range batches {
+			errs[i] = r.write(ctx, items)
+		}
+	} else {
+		env.Parallel(batches, func(i int, items []*item) { errs[i] = r.write(ctx, items) })
+	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -225,10 +241,10 @@ func (r *round) run(ctx context.Context) error {
 	return r.later.publish(r.worker)
 }
 
-// split sorts the items by path and divides them into objects. It postpones those that fill none,
+// split sorts the items and divides them into objects. It postpones those that fill none,
 // unless the round flushes.
 func (r *round) split() (batches [][]*item) {
-	slices.SortFunc(r.items, func(x, y *item) int { return cmp.Compare(x.Path(), y.Path()) })
+	slices.SortFunc(r.items, inReadingOrder)
 	for _, kind := range []struct{ isSparse, isLinked bool }{{}, {isSparse: true}, {isLinked: true}} {
 		var last []*item
 		size := int64(0)
@@ -236,6 +252,11 @@ func (r *round) split() (batches [][]*item) {
 			switch {
 			case it.isSparse != kind.isSparse || it.isLinked != kind.isLinked:
 			case it.weight() >= r.limits.size || it.segmentSize > 0:
+				if r.drain.isOrdered() && last != nil {
+					batches = append(batches, last)
+					last = nil
+					size = 0
+				}
 				batches = append(batches, []*item{it})
 			default:
 				if last, size = append(last, it), size+it.weight(); size >= r.limits.size ||
@@ -254,6 +275,20 @@ func (r *round) split() (batches [][]*item) {
 	return batches
 }
 
+// inReadingOrder sorts by path, but imported files as their data lies in the source or in a copy.
+// The order of their paths could have each byte read many times.
+func inReadingOrder(x, y *item) int {
+	from := func(it *item) *container.Copy {
+		if it.source != nil && it.IsImported() {
+			return it.source
+		}
+		return &noCopy
+	}
+	return cmp.Or(destination.Compare(from(x), from(y)), cmp.Compare(x.Path(), y.Path()))
+}
+
+var noCopy container.Copy
+
 // write makes one object, unless the destination has just failed.
 func (r *round) write(ctx context.Context, items []*item) error {
 	health := &r.destinations.Get(r.to).Writes
@@ -271,6 +306,8 @@ func (r *round) write(ctx context.Context, items []*item) error {
 // failed decides what becomes of an item that has got no copy.
 func (r *round) failed(it *item) {
 	switch {
+	case r.drain != nil && it.source != nil:
+		r.drain.failed(it)
 	case it.err == inode.ErrDiffers: // the next try takes the data from a copy
 		r.env.Fail(r.report, "a file is damaged", it.Path(), env.First(r.inodes.MarkDiffers(it.File, true), it.err))
 		r.again = append(r.again, it)

@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/source"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
@@ -38,6 +39,9 @@ func explainCold(key string, err error) error {
 
 // Warm asks a store to fetch an object with all its segments. The next read tells if it is gone.
 func (set *Set) Warm(ctx context.Context, at Place) error {
+	if source.Is(at.Destination) {
+		return set.warmOrigin(ctx, at)
+	}
 	s, err := set.Store(ctx, at.Destination)
 	if err == nil {
 		err = env.Ignore(s.warm(ctx, ObjectKey(at.Object)), unix.ENOENT)

@@ -90,9 +90,10 @@ type Set struct {
 
 // shared is what a set has in common with the result of [Set.Hasty].
 type shared struct {
-	env  *env.Env
-	dir  *state.Dir
-	ring atomic.Pointer[sealed.Ring] // all keys that this process has seen
+	env     *env.Env
+	dir     *state.Dir
+	ring    atomic.Pointer[sealed.Ring] // all keys that this process has seen
+	sources sync.Map                    // those that are open, by address
 
 	mu      sync.Mutex
 	known   map[[2]string]*Destination // +checklocks:mu; by name and address
@@ -130,10 +131,10 @@ func (set *Set) Get(name string) *Destination {
 	return set.known[key]
 }
 
-// Failing returns the last error of each destination that fails.
+// Failing returns the last error of each destination or source that fails.
 func (set *Set) Failing() map[string]string {
 	errs := make(map[string]string)
-	for name := range set.dir.Policy().Destinations {
+	for _, name := range append(set.dir.Policy().Names(), set.Sources()...) {
 		d := set.Get(name)
 		if err := env.First(d.Writes.Err(), d.Reads.Err()); err != nil {
 			errs[name] = fmt.Sprintf("%.1000s", err)

@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/client/coldfetch"
 )
@@ -81,6 +82,8 @@ type Fetcher struct {
 	ends map[Place]int64 // of the last announced copy
 	errs map[Place]error // an object that has failed is not tried for each of its files
 
+	origins map[string]*originReader // by destination
+
 	at       Place
 	pos, end int64
 	body     io.Reader
@@ -92,7 +95,10 @@ type Fetcher struct {
 
 // NewFetcher returns a fetcher. The caller must close it.
 func (set *Set) NewFetcher() *Fetcher {
-	return &Fetcher{IsHasty: set.isHasty, set: set, ends: make(map[Place]int64), errs: make(map[Place]error)}
+	return &Fetcher{
+		IsHasty: set.isHasty, set: set, ends: make(map[Place]int64), errs: make(map[Place]error),
+		origins: make(map[string]*originReader),
+	}
 }
 
 // Destinations returns the destinations with the time limit that the fetcher has now.
@@ -100,6 +106,10 @@ func (f *Fetcher) Destinations() *Set { return &Set{shared: f.set.shared, isHast
 
 // Announce says that a copy will be read.
 func (f *Fetcher) Announce(c *container.Copy) {
+	if source.Is(c.Destination) {
+		f.readerOf(c).Announce(c)
+		return
+	}
 	f.ends[dataOf(c)] = max(f.ends[dataOf(c)], endOf(c))
 	f.tables.announce(c)
 }
@@ -108,6 +118,9 @@ func endOf(c *container.Copy) int64 { return env.SumOf(c.Offset, cmp.Or(StoredBy
 
 // Close ends the request that is open. The fetcher can still be used.
 func (f *Fetcher) Close() {
+	for _, r := range f.origins {
+		r.close()
+	}
 	if f.body != nil {
 		f.done()
 		f.body = nil
@@ -117,6 +130,9 @@ func (f *Fetcher) Close() {
 // Read writes the contents of a copy to w, and returns the ranges that it has written. What w got
 // is right only if the error is nil.
 func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (layout.Map, error) {
+	if source.Is(c.Destination) {
+		return f.readOrigin(ctx, w, c)
+	}
 	m, err := f.Layout(ctx, c)
 	if err != nil {
 		return nil, err
@@ -151,6 +167,9 @@ func NewSum(c *container.Copy) *layout.Sum {
 
 // Layout returns the ranges of the file that a copy has, which no checksum has confirmed yet.
 func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (layout.Map, error) {
+	if source.Is(c.Destination) {
+		return f.originLayout(ctx, c)
+	}
 	if err := f.seek(ctx, c); err != nil {
 		return nil, err
 	}

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/sealed"
+	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/base/spill"
 	"scoutfs/internal/base/stats"
@@ -30,10 +31,11 @@ import (
 
 // Env is shared by the parts of one archiver.
 type Env struct {
-	Volume    Volume
-	Projects  quota.Volume                                         // the same mount
-	OpenView  func(ViewKind) (v *view.View, close func(), _ error) // for [Env.View]
-	OpenStore func(ctx context.Context, address string) (objects.Store, error)
+	Volume     Volume
+	Projects   quota.Volume                                         // the same mount
+	OpenView   func(ViewKind) (v *view.View, close func(), _ error) // for [Env.View]
+	OpenStore  func(ctx context.Context, address string) (objects.Store, error)
+	OpenSource func(ctx context.Context, address string) (source.Source, error)
 	// Now is the time of day, which may jump and differ between hosts. Pauses and time limits use
 	// the timers of package time, which do not.
 	Now     func() time.Time
@@ -97,10 +99,21 @@ func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 		temp.Avoid = v.Contains
 	}
 	return &Env{
-		Uptime: uptime, Spill: temp,
+		Uptime: uptime, Spill: temp, OpenSource: openSource,
 		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: stats.NewRateLog(log),
 		Progress: progress,
 	}
+}
+
+func openSource(ctx context.Context, address string) (source.Source, error) {
+	if strings.HasPrefix(address, "/") {
+		return source.OpenDir(ctx, address)
+	}
+	s, err := objects.Open(ctx, address)
+	if p, ok := s.(source.Provider); ok {
+		return p.AsSource(), nil
+	}
+	return nil, First(err, unix.EINVAL)
 }
 
 // Since returns how long ago a time of day is. It is negative if a clock was or is wrong.

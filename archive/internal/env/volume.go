@@ -62,6 +62,7 @@ type Volume interface {
 	// These take the kernel's lock of an inode, or open it. A recall must not use them on a file of
 	// a user that a program waits for.
 	Release(ino format.Ino, version uint64, size int64) error
+	IsOpenForWriting(ino format.Ino) (bool, error)
 	Recreate(w *client.WholeInode) (format.Ino, error)
 	Lookup(dir format.Ino, name string) (client.Stat, error)
 	ReadDir(dir format.Ino, fn func(client.DirEntry) error) error

@@ -17,7 +17,7 @@ func MarksOf(copies []container.Copy) (list []container.Xattr) {
 		if c.Damaged {
 			list = append(list, container.Xattr{Name: container.Name(damagedMark + copyName(c))})
 		}
-		list = append(list, container.Xattr{Name: container.Name(copyMark + copyName(c)), Value: []byte(encodeCopy(c))})
+		list = append(list, container.Xattr{Name: container.Name(markOf(c)), Value: []byte(encodeCopy(c))})
 	}
 	return list
 }

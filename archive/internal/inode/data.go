@@ -17,6 +17,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/sealed"
+	"scoutfs/archive/internal/source"
 	"scoutfs/internal/client"
 )
 
@@ -92,7 +93,7 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout
 	want, sums, writers := map[bool]container.Sum{}, map[bool]*layout.Sum{}, []io.WriterAt{w} // by IsSparse
 	for i := range f.Copies {
 		if c := &f.Copies[i]; c.Version == f.DataVersion && c.Size == f.Size && sums[c.IsSparse()] == nil &&
-			!Dissents(&f.Entry, c) {
+			!Dissents(&f.Entry, c) && !source.LacksSum(c) {
 			want[c.IsSparse()], sums[c.IsSparse()] = c.Sum, destination.NewSum(c)
 			writers = append(writers, sums[c.IsSparse()])
 		}

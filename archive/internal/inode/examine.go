@@ -80,12 +80,17 @@ func (t *Table) examine(ino format.Ino, d Detail, p *paths) (*File, error) {
 }
 
 // Nameless reads an inode that is open but has no name, or none that can be read.
-func (t *Table) Nameless(ino format.Ino) (*File, error) {
+func (t *Table) Nameless(ino format.Ino) (*File, error) { return t.nameless(ino, 0) }
+
+// WithXattrs is [Table.Nameless] with the xattrs of users.
+func (t *Table) WithXattrs(ino format.Ino) (*File, error) { return t.nameless(ino, MaxMetadata) }
+
+func (t *Table) nameless(ino format.Ino, limit int) (*File, error) {
 	f := &File{Entry: container.Entry{Ino: ino}}
 	if err := t.setAttrs(f, t.volume.Attrs); err != nil {
 		return nil, err
 	}
-	err := t.readXattrs(f, 0)
+	err := t.readXattrs(f, limit)
 	f.adoptGrowth()
 	return f, err
 }

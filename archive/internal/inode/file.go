@@ -14,6 +14,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/source"
 	"scoutfs/archive/policy"
 )
 
@@ -130,10 +131,14 @@ func TrustIn(e *container.Entry, c *container.Copy) Trust {
 // Dissents reports whether a copy has other contents than the oldest copy of its version. Release
 // 0.2 made such copies from online data that had rotted. They are kept, and never used.
 func Dissents(e *container.Entry, c *container.Copy) bool {
+	if source.LacksSum(c) {
+		return false
+	}
 	oldest := c
 	for i := range e.Copies {
 		o := &e.Copies[i]
-		isComparable := o.Version == c.Version && o.Size == c.Size && o.IsSparse() == c.IsSparse()
+		isComparable := o.Version == c.Version && o.Size == c.Size && o.IsSparse() == c.IsSparse() &&
+			!source.LacksSum(o)
 		if isComparable && o.Object < oldest.Object && !isRejected(e, o) {
 			oldest = o
 		}
@@ -203,6 +208,8 @@ func (f *File) isObsolete(c *container.Copy) bool {
 	switch {
 	case c.Version > f.Version: // f is out of date
 		return false
+	case source.Is(c.Destination):
+		return f.isIndependent()
 	case c.Version == f.Version:
 		isReplaced := f.Trust(best) == Verified && c.Object != best.Object && (c.Damaged || c.Object < best.Object)
 		return isReplaced && !Dissents(&f.Entry, c)

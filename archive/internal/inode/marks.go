@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/source"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
 )
@@ -54,6 +55,7 @@ const (
 	StateTotal  = 7700 // .STATE.0
 	OnlineTotal = 7701 // .KIND.OWNER
 	SizeTotal   = 7702 // the same
+	SourceTotal = 7704 // .HASH.0
 )
 
 // maxCountedHoles is how many bytes of a file's holes the totals count. Any user can make files of
@@ -70,6 +72,8 @@ type Marks struct {
 	staging uint64
 	leaving []string // the names of copies
 	totals  []total
+
+	damagedOrigins []string // marks, which sort before those of their origins
 }
 
 // total is an xattr with the tag totl.
@@ -113,6 +117,10 @@ func (f *File) takeMark(name, value string) bool {
 		if c, ok := decodeCopy(name[len(copyMark):], value); ok {
 			f.Copies = append(f.Copies, c)
 		}
+	case strings.HasPrefix(name, originMark):
+		f.takeOrigin(name[len(originMark):], value)
+	case strings.HasPrefix(name, damagedMark+source.Prefix):
+		f.damagedOrigins = append(f.damagedOrigins, name)
 	case strings.HasPrefix(name, leavingMark):
 		f.leaving = append(f.leaving, name[len(leavingMark):])
 	case name == differsMark:
@@ -157,12 +165,12 @@ func (t *Table) AddCopy(ino format.Ino, c *container.Copy) error {
 			return err
 		}
 	}
-	return t.set(ino, copyMark+copyName(c), encodeCopy(c), 0)
+	return t.set(ino, markOf(c), encodeCopy(c), 0)
 }
 
 // ChangeCopy rewrites the record of a copy. It does not bring back a record that was removed.
 func (t *Table) ChangeCopy(ino format.Ino, c *container.Copy) error {
-	return t.set(ino, copyMark+copyName(c), encodeCopy(c), unix.XATTR_REPLACE)
+	return t.set(ino, markOf(c), encodeCopy(c), unix.XATTR_REPLACE)
 }
 
 // MarkVerified records that one of f.Copies was read and is right.
@@ -183,6 +191,11 @@ func (t *Table) MarkDamaged(f *File, c *container.Copy, why error) {
 	}
 	c.Damaged = true
 	err := t.set(f.Ino, damagedMark+copyName(c), fmt.Sprintf("%.1000s", why), 0)
+	if source.Is(c.Destination) {
+		t.env.Log.Error("a file has changed, has vanished or cannot be read at its source: import it again",
+			"path", f.Path(), "err", errors.Join(why, err))
+		return
+	}
 	t.env.Log.Error("a copy is damaged: it is made again from the file or another copy; check the destination",
 		"path", f.Path(), "destination", c.Destination, "object", c.Object, "err", errors.Join(why, err))
 }
@@ -248,6 +261,12 @@ func (t *Table) wantedTotals(f *File, want []total) []total {
 	}
 	size := strconv.FormatInt(min(f.Size, env.SumOf(min(f.Online+f.Offline, 1<<50), maxCountedHoles)), 10)
 	want = append(want, total{StateMark(f.State()), size})
+	for i := range f.Copies {
+		if c := &f.Copies[i]; source.Is(c.Destination) && !f.isObsolete(c) {
+			name := fmt.Sprintf("%s%d.%d.0", usageMark, SourceTotal, SourceTotalOf(c.Destination)[1])
+			want = append(want, total{name, size})
+		}
+	}
 	for i, id := range f.Owners() {
 		if slices.Contains(t.dir.Policy().Quota.By, policy.Owners[i]) {
 			owner := "." + strconv.Itoa(i+1) + "." + strconv.FormatUint(id, 10)
@@ -279,7 +298,7 @@ func (t *Table) HasStaleTotals(f *File) bool {
 func (f *File) obsoleteMarks() (names []string) {
 	for i := range f.Copies {
 		if c := &f.Copies[i]; f.isObsolete(c) {
-			names = append(names, copyMark+copyName(c))
+			names = append(names, markOf(c))
 			if c.Damaged {
 				names = append(names, damagedMark+copyName(c))
 			}

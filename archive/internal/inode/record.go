@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/source"
 )
 
 // The value of the mark of a copy. Each later part is optional.
@@ -22,12 +23,18 @@ const (
 )
 
 func copyName(c *container.Copy) string {
+	if source.Is(c.Destination) {
+		return c.Destination
+	}
 	return strconv.FormatUint(c.Version, 10) + "." + layout.Alias(c.Destination, c.Object) + "." + c.Object
 }
 
 func encodeCopy(c *container.Copy) string {
 	text := fmt.Sprintf(copyValue+copyMore, c.Offset, c.Size, uint64(c.Sum), c.Verified, uint64(c.Metadata), c.DataSeq,
 		c.Mtime[0], c.Mtime[1], c.Stored)
+	if source.Is(c.Destination) {
+		text = "version=" + strconv.FormatUint(c.Version, 10) + " at=" + c.Object + " " + text
+	}
 	if c.Anchor != "" {
 		text += fmt.Sprintf(copyTar, c.Overhead, c.Anchor)
 	}

@@ -56,6 +56,18 @@ func (d *receipt) has(p *policy.Policy) bool { return d != nil && d.Policy == ch
 // ForgetDump notes that a destination has no dump to rely on.
 func ForgetDump(dir *state.Dir, name string) error { return dir.SetNote(receiptNote+name, receipt{}) }
 
+// RequestDump commits, and asks for a dump with all that this mount has changed. One that has begun
+// earlier does not count.
+func (m *Tasks) RequestDump() error {
+	seq, err := m.worker.Barrier()
+	for _, name := range m.dir.Policy().Names() {
+		if err == nil {
+			err = m.dir.SetNote(receiptNote+name, receipt{Seq: seq})
+		}
+	}
+	return err
+}
+
 // LacksDump reports whether a destination is known to lack a dump with the policy in force.
 func LacksDump(dir *state.Dir, name string) (bool, error) {
 	d, err := readReceipt(dir, name)

@@ -80,7 +80,7 @@ type driller struct {
 	size          int // of each sample
 	report        *env.Report
 
-	readable, cold, lost sample
+	readable, cold, lost, imported sample
 }
 
 // sample is a random choice of entries, each with one copy.
@@ -112,6 +112,7 @@ func (d *driller) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	d.compareImported(ctx)
 	list := slices.Concat(d.readable.list, d.lost.list)
 	if coldfetch.IsAllowed(ctx) {
 		list = append(list, d.cold.list...)
@@ -125,6 +126,23 @@ func (d *driller) run(ctx context.Context) error {
 		return errNoFiles
 	}
 	return nil
+}
+
+// compareImported reads files that a restore would find only in a source. The source may be
+// switched off once the files of the dump are deleted or have copies.
+func (d *driller) compareImported(ctx context.Context) {
+	list := slices.DeleteFunc(d.imported.list, func(e *container.Entry) bool {
+		f, _ := d.inodes.Examine(e.Ino, inode.Brief) // the dump reports inodes that cannot be read
+		if f == nil || f.Origin() == nil {
+			return true
+		}
+		e.Size = f.Size
+		e.Links = []container.Link{{Path: container.Name(f.Path())}}
+		return false
+	})
+	if err := d.compare(ctx, list); err != nil {
+		d.env.Log.Warn("the drill has compared no file of a source", "err", err)
+	}
 }
 
 // isUsed reports whether one of the first archived files of the volume has a copy in the
@@ -182,6 +200,9 @@ func (d *driller) load(ctx context.Context) (*catalog.Catalog, error) {
 // is not left to chance.
 func (d *driller) offer(c *catalog.Catalog, e *container.Entry) {
 	best := inode.CopyAt(e, d.name)
+	if origin := inode.SoleOrigin(e); origin != nil {
+		d.imported.offer(&container.Entry{Ino: e.Ino, Copies: []container.Copy{*origin}}, d.size)
+	}
 	if best == nil {
 		return
 	}
@@ -247,7 +268,7 @@ func (d *driller) markLost(e *container.Entry, why error) {
 	if f == nil || !destination.IsLost(why) {
 		return
 	}
-	if c := f.CopyAt(d.name); c != nil && destination.Compare(c, &e.Copies[0]) == 0 {
+	if c := f.CopyAt(e.Copies[0].Destination); c != nil && destination.Compare(c, &e.Copies[0]) == 0 {
 		d.inodes.MarkDamaged(f, c, why)
 		_ = d.inodes.Settle(f) // otherwise an agent does it
 	}

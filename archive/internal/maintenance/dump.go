@@ -22,6 +22,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/source"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
@@ -98,7 +99,9 @@ func isUncopied(f *inode.File, to string) bool {
 
 func (s *survey) add(f *inode.File, wanted []policy.Copy) {
 	for _, c := range f.Copies {
-		s.live.add(destination.PlaceOf(&c), use{liveBytes(&f.Entry, &c), neededSize(f, &c)})
+		if !source.Is(c.Destination) {
+			s.live.add(destination.PlaceOf(&c), use{liveBytes(&f.Entry, &c), neededSize(f, &c)})
+		}
 	}
 	for _, want := range wanted {
 		names := s.uncopied[want.To]

@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 )
@@ -85,7 +86,9 @@ func (m *Tasks) canScrub(f *inode.File) bool {
 }
 
 func (m *Tasks) sources(f *inode.File) []*container.Copy {
-	return slices.DeleteFunc(m.inodes.Sources(f), func(c *container.Copy) bool { return c.Size != f.Size })
+	return slices.DeleteFunc(m.inodes.Sources(f), func(c *container.Copy) bool {
+		return c.Size != f.Size || source.LacksSum(c)
+	})
 }
 
 // scrubFile reports what is wrong with a file. It returns only the error of ctx.

@@ -43,7 +43,8 @@ func (b *builder) admit(old *container.Entry, at spot) (*container.Entry, error)
 	e := new(*old)
 	isPrivileged := func(x container.Xattr) bool {
 		name := string(x.Name)
-		return !strings.HasPrefix(name, "user.") && name != accessACL && name != defaultACL && !inode.IsMark(name)
+		return !strings.HasPrefix(name, "user.") && name != accessACL && name != defaultACL && !inode.IsMark(name) &&
+			name != inode.ImportXattr
 	}
 	e.Xattrs = slices.DeleteFunc(slices.Clone(e.Xattrs), isPrivileged)
 	if len(e.Xattrs) < len(old.Xattrs) || e.Retention {

@@ -82,14 +82,23 @@ func (b *rebuild) shortcut(e *container.Entry) *queued {
 	if isOlder, err := b.source.ChooseVersion(b.ctx, &chosen); isOlder || err != nil {
 		return nil
 	}
-	q := &queued{entry: *e, at: at, size: chosen.Size}
-	q.whole = client.WholeInode{Dir: parent.ino, Name: at.name, Item: itemOf(&chosen), MaxIno: math.MaxUint64}
-	for _, x := range inode.StampedMarksOf(chosen.Copies) {
+	q := newQueued(&chosen, at)
+	if q != nil {
+		q.entry = *e
+	}
+	return q
+}
+
+// newQueued returns nil for an inode that does not fit into one step.
+func newQueued(e *container.Entry, at spot) *queued {
+	q := &queued{entry: *e, at: at, size: e.Size}
+	q.whole = client.WholeInode{Dir: at.dir.ino, Name: at.name, Item: itemOf(e), MaxIno: math.MaxUint64}
+	for _, x := range inode.StampedMarksOf(e.Copies) {
 		if !q.whole.AddXattr(string(x.Name), x.Value, true) {
 			return nil
 		}
 	}
-	for _, x := range chosen.Xattrs {
+	for _, x := range e.Xattrs {
 		if !inode.IsMark(string(x.Name)) && !q.whole.AddXattr(string(x.Name), x.Value, false) {
 			return nil
 		}
@@ -136,15 +145,7 @@ func (b *rebuild) flush() {
 	if len(list) == 0 || b.mayPublish() != nil {
 		return
 	}
-	// Without the note, the long way reports why.
-	if b.newest == 0 || b.noteRestored(b.newest+env.MaxTogether) == nil {
-		env.Together(b.env.Volume, list, func(v env.Volume, _ int, q *queued) {
-			if q.entry.HasData() {
-				q.whole.MaxIno = b.last
-			}
-			q.ino, _ = v.Recreate(&q.whole)
-		})
-	}
+	b.recreate(list)
 	for _, q := range list {
 		switch {
 		case q.ino == 0:
@@ -152,10 +153,24 @@ func (b *rebuild) flush() {
 			continue
 		case isDir(&q.entry):
 			b.dirs.set(q.entry.Ino, q.at.holding(q.ino))
-		case q.entry.HasData():
-			b.newest = max(b.newest, q.ino)
 		}
 		q.entry.Size = q.size
 		b.count(&q.entry)
+	}
+}
+
+// recreate makes inodes with one request.
+func (b *builder) recreate(list []*queued) {
+	// Without the note, the long way reports why.
+	if b.newest == 0 || b.noteRestored(b.newest+env.MaxTogether) == nil {
+		env.Together(b.env.Volume, list, func(v env.Volume, _ int, q *queued) {
+			if q.entry.HasData() {
+				q.whole.MaxIno = b.last
+			}
+			q.ino, _ = v.Recreate(&q.whole)
+			if q.entry.HasData() {
+				b.newest = max(b.newest, q.ino)
+			}
+		})
 	}
 }

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package restore makes inodes again from what destinations know: all of a lost volume, or deleted
-// ones.
+// ones. It also makes those of an import.
 //
 // It runs as root among directories that users own and may change at any time. So it names each
 // directory by its inode, and puts a file only where no other user can reach it than before.
@@ -39,7 +39,7 @@ func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.
 	return &Restorer{e, dir, w, destinations, inodes}
 }
 
-// builder is what a restore and an undelete share.
+// builder is what a restore, an undelete and an import share.
 type builder struct {
 	*Restorer
 	ctx    context.Context

@@ -23,8 +23,8 @@ const (
 	// UserRole is the role of an undelete that an agent does for an ordinary user.
 	UserRole = "user undelete"
 
-	// level says what this program can read. Members of release 0.2 have 0.
-	level = 1
+	// level says what this program can read. Members of release 0.2 have 0, and of 0.3 have 1.
+	level = 2
 )
 
 // Member is a process that works on the archive.
@@ -119,6 +119,9 @@ func (q *Queue) HasOldAgent() (bool, error) {
 	alive, _, err := q.Members()
 	return slices.ContainsFunc(alive, func(n MemberNote) bool { return n.Role == AgentRole && n.Level == 0 }), err
 }
+
+// KnowsSources reports whether a member can work with imported files.
+func (n *MemberNote) KnowsSources() bool { return n.Level >= 2 }
 
 // ReclaimDead takes back the jobs of dead members.
 func (q *Queue) ReclaimDead() error {

@@ -187,6 +187,26 @@ func (d *Dir) RestorePolicyFile(ctx context.Context) error {
 	return nil
 }
 
+// ReplacePolicy writes the policy file and puts it in force. The last good policy changes too, so
+// that an earlier release which refuses the file has none to fall back on.
+func (d *Dir) ReplacePolicy(p *policy.Policy) error {
+	const next = PolicyFile + ".import"
+	v := d.env.Volume
+	for _, step := range []func() error{
+		func() error { return env.IgnoreGone(v.Remove(d.ino, next)) },
+		func() error { return d.writeFile(d.ino, next, p.Text) },
+		func() error { return env.IgnoreGone(v.Remove(d.ino, PolicyFile)) },
+		func() error { return v.Rename(d.ino, next, d.ino, PolicyFile) },
+		func() error { return d.setGoodPolicy(p.Text) },
+	} {
+		if err := step(); err != nil {
+			return env.Wrap(err, "write %s", d.Path(PolicyFile))
+		}
+	}
+	d.UsePolicy(p)
+	return v.Commit()
+}
+
 // writePolicyFile makes the file appear whole, also after a crash. EEXIST if there is one.
 func (d *Dir) writePolicyFile(text string) error {
 	return env.Wrap(d.writeFile(d.ino, PolicyFile, text), "write %s", d.Path(PolicyFile))

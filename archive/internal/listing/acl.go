@@ -1,0 +1,103 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package listing
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"os/user"
+	"slices"
+	"strings"
+
+	"scoutfs/archive/container"
+)
+
+const aclXattr = "system.posix_acl_"
+
+// owner is the result of a look-up.
+type owner struct {
+	id  uint32
+	err error
+}
+
+// idOf returns the number of a user or a group, which may be given as a name of this host.
+func (l *Listing) idOf(kind, name string) (uint32, error) {
+	if n, err := parseCount(name); err == nil && n < math.MaxUint32 {
+		return uint32(n), nil
+	}
+	o, ok := l.owners[kind+name]
+	if ok {
+		return o.id, o.err
+	}
+	var number string
+	if kind == "user" {
+		if u, err := user.Lookup(name); err == nil {
+			number = u.Uid
+		}
+	} else if g, err := user.LookupGroup(name); err == nil {
+		number = g.Gid
+	}
+	if _, err := fmt.Sscan(number, &o.id); err != nil {
+		o.err = fmt.Errorf("this host has no %s %.100q: add it, or use its number", kind, name)
+	}
+	if len(l.owners) < 1<<16 && len(name) < 256 {
+		l.owners[kind+name] = o
+	}
+	return o.id, o.err
+}
+
+// aclEntry has the layout of an entry in the xattr.
+type aclEntry struct {
+	Tag, Perm uint16
+	ID        uint32
+}
+
+// aclTags are those of the entries without a name. The tag with a name is twice as much.
+var aclTags = map[string]uint16{"user": 1, "u": 1, "group": 4, "g": 4, "mask": 16, "m": 16, "other": 32, "o": 32}
+
+// appendACL appends the xattr of an ACL in the form of getfacl, unless it only repeats a mode.
+func (l *Listing) appendACL(list []container.Xattr, kind, text string) ([]container.Xattr, error) {
+	var entries []aclEntry
+	for field := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' }) {
+		field, _, _ = strings.Cut(field, "#")
+		if strings.TrimSpace(field) == "" {
+			continue
+		}
+		e, err := l.parseACLEntry(strings.Split(strings.TrimSpace(field), ":"))
+		if err != nil {
+			return nil, fmt.Errorf("ACL entry %.100q: %w", field, err)
+		}
+		entries = append(entries, e)
+	}
+	if len(entries) == 0 || kind == "access" && len(entries) == 3 {
+		return list, nil
+	}
+	slices.SortFunc(entries, func(x, y aclEntry) int {
+		return cmp.Or(cmp.Compare(x.Tag, y.Tag), cmp.Compare(x.ID, y.ID))
+	})
+	value, err := binary.Append([]byte{2, 0, 0, 0}, binary.LittleEndian, entries)
+	return append(list, container.Xattr{Name: container.Name(aclXattr + kind), Value: value}), err
+}
+
+func (l *Listing) parseACLEntry(parts []string) (e aclEntry, err error) {
+	e = aclEntry{Tag: aclTags[parts[0]], ID: math.MaxUint32}
+	if len(parts) < 3 || e.Tag == 0 || strings.Trim(parts[2], "rwx-") != "" || parts[1] != "" && e.Tag > 4 {
+		return e, errors.New("write it like user:1000:rw-")
+	}
+	for i, letter := range "xwr" {
+		if strings.ContainsRune(parts[2], letter) {
+			e.Perm |= 1 << i
+		}
+	}
+	if name := parts[1]; name != "" {
+		if len(parts) > 3 { // star and bsdtar add the number
+			name = parts[3]
+		}
+		e.ID, err = l.idOf(map[uint16]string{1: "user", 4: "group"}[e.Tag], name)
+		e.Tag *= 2
+	}
+	return e, err
+}

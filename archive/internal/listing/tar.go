@@ -1,0 +1,250 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package listing
+
+import (
+	"archive/tar"
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"net/url"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/source"
+	"scoutfs/archive/objects"
+	"scoutfs/internal/base/spill"
+)
+
+var (
+	errNoTar      = errors.New("it is no tar file")
+	errCompressed = errors.New("it is compressed, so its members cannot be read one by one: decompress it")
+	errCutOff     = errors.New("the tar file is cut off")
+)
+
+// readTars reads the tar files by their positions and then by their names.
+func (l *Listing) readTars(ctx context.Context) error {
+	files := l.Space.NewMap()
+	defer files.Clear()
+	err := l.Source.List(ctx, func(o *source.Object) error {
+		if o.Err != nil {
+			l.Fail(o.Key, o.Err)
+		} else if o.Type() == unix.S_IFREG {
+			files.Put(o.Position+"\x00"+o.Key, spill.Key(uint64(o.Size))+o.Stamp)
+		} else if o.Type() != unix.S_IFDIR {
+			l.Skip(o.Key, errNoTar)
+		}
+		return ctx.Err()
+	})
+	if err != nil {
+		return err
+	}
+	for key, value := range files.Scan("") {
+		o := &source.Object{Stamp: value[8:], Entry: container.Entry{Size: int64(spill.Number(value, 0))}}
+		o.Position, o.Key, _ = strings.Cut(key, "\x00")
+		t := tarFile{Listing: l, object: o}
+		err := t.read(ctx)
+		t.close()
+		switch {
+		case env.First(ctx.Err(), l.Space.Err()) != nil:
+			return ctx.Err()
+		case err == errNoTar && !strings.HasSuffix(o.Key, ".tar"):
+			l.Skip(o.Key, err)
+		case errors.Is(err, objects.ErrCold) && !l.DryRun:
+			l.Fail(o.Key, env.First(l.Source.Warm(ctx, o.Key), fmt.Errorf("it was asked for: %w", err)))
+		case err != nil:
+			l.Fail(o.Key, err)
+		}
+	}
+	return nil
+}
+
+// tarFile reads the headers of one object.
+type tarFile struct {
+	*Listing
+	object *source.Object
+	body   io.Closer
+	in     *bufio.Reader
+	pos    int64 // of in
+}
+
+func (t *tarFile) close() {
+	if t.body != nil {
+		t.body.Close()
+		t.body = nil
+	}
+}
+
+func (t *tarFile) seek(ctx context.Context, off int64) error {
+	gap := off - t.pos
+	t.pos = off
+	if t.body != nil && (gap <= 64<<10 || gap <= 4<<20 && !t.isTree()) { // a request costs more
+		_, err := t.in.Discard(int(gap))
+		return err
+	}
+	t.close()
+	body, stamp, err := t.Source.Open(ctx, t.object.Key, off, t.object.Size-off)
+	if err != nil {
+		return err
+	}
+	t.body = body
+	t.in = bufio.NewReaderSize(body, 64<<10)
+	if stamp != t.object.Stamp {
+		return errors.New("it changes while it is read")
+	}
+	return nil
+}
+
+// read goes on after the end of an archive, since another one may follow.
+func (t *tarFile) read(ctx context.Context) error {
+	end := errNoTar
+	for off := int64(0); off < t.object.Size && ctx.Err() == nil; {
+		if err := t.seek(ctx, off); err != nil {
+			return err
+		}
+		block, err := t.in.Peek(source.TarBlock)
+		if len(block) == 0 || err != nil && err != io.EOF {
+			return err
+		}
+		if len(bytes.TrimLeft(block, "\x00")) == 0 {
+			off += source.TarBlock
+			end = nil
+			continue
+		}
+		magic := string(block[:min(len(block), 8)])
+		m, err := source.ReadMember(t.in)
+		if off == 0 && env.Is(err, tar.ErrHeader, io.ErrUnexpectedEOF) {
+			return kindOf(magic)
+		} else if err != nil {
+			return fmt.Errorf("the members from byte %d on cannot be read: %w", off, err)
+		}
+		t.pos += m.Length
+		if m.Stored > t.object.Size-t.pos {
+			return fmt.Errorf("%s: %w", m.Name, errCutOff)
+		}
+		if err := t.addMember(m, off); err != nil {
+			t.Fail(t.object.Key+": "+m.Name, err)
+		}
+		off = (t.pos + m.Stored + source.TarBlock - 1) &^ (source.TarBlock - 1)
+		end = errCutOff
+	}
+	return end
+}
+
+func kindOf(start string) error {
+	for _, magic := range []string{"\x1f\x8b", "\x1f\x9d", "BZh", "\xfd7zXZ", "\x28\xb5\x2f\xfd", "\x04\x22\x4d\x18"} {
+		if strings.HasPrefix(start, magic) {
+			return errCompressed
+		}
+	}
+	return errNoTar
+}
+
+var tarTypes = map[byte]uint32{
+	tar.TypeReg: unix.S_IFREG, tar.TypeCont: unix.S_IFREG, tar.TypeGNUSparse: unix.S_IFREG,
+	tar.TypeDir: unix.S_IFDIR, 'D': unix.S_IFDIR, tar.TypeSymlink: unix.S_IFLNK,
+	tar.TypeChar: unix.S_IFCHR, tar.TypeBlock: unix.S_IFBLK, tar.TypeFifo: unix.S_IFIFO,
+}
+
+// addMember adds the member whose headers start at an offset.
+func (t *tarFile) addMember(m *source.Member, off int64) (err error) {
+	switch {
+	case m.Typeflag == tar.TypeXGlobalHeader, m.Typeflag == 'V': // these describe the archive
+		return nil
+	case m.Typeflag == tar.TypeLink:
+		return t.addLink(m.Name, m.Linkname)
+	case tarTypes[m.Typeflag] == 0:
+		return fmt.Errorf("a member of the type %q cannot be imported: extract it with tar", m.Typeflag)
+	case uint64(m.Uid) >= math.MaxUint32, uint64(m.Gid) >= math.MaxUint32:
+		return errors.New("the number of its owner or group is too large")
+	}
+	it := &Item{Entry: container.Entry{
+		Mode: tarTypes[m.Typeflag] | uint32(m.Mode&0o7777), UID: uint32(m.Uid), GID: uint32(m.Gid), Size: m.Size,
+		Atime: source.TimeOf(cmp.Or(m.AccessTime, m.ModTime)), Mtime: source.TimeOf(m.ModTime),
+	}}
+	switch m.Typeflag {
+	case tar.TypeSymlink:
+		it.Target = container.Name(m.Linkname)
+	case tar.TypeChar, tar.TypeBlock:
+		it.Rdev = unix.Mkdev(uint32(m.Devmajor), uint32(m.Devminor))
+	}
+	if it.Xattrs, err = t.xattrsOf(m.PAXRecords); err != nil {
+		return err
+	}
+	t.setOrigin(it, t.object, off+m.Length, false)
+	identity := m.Name
+	if it.HasData() {
+		identity = fmt.Sprintln(t.object.Key, t.object.Stamp, off)
+	}
+	if it.HasData() && m.Ranges != nil {
+		c := &it.Copies[0]
+		c.Object += source.SparseMember
+		c.Offset = off
+		c.Stored = m.Length + m.Stored
+	}
+	if err = t.complete(it, m.Name, identity); err == nil {
+		t.add(it)
+	}
+	return err
+}
+
+// addLink gives another name to a member, and never to a file that only the volume has.
+func (t *tarFile) addLink(name, target string) error {
+	name, err := cleanPath(name)
+	if err != nil {
+		return err
+	}
+	target, err = cleanPath(target)
+	it := t.member(container.Name(target))
+	if err != nil || it == nil || it.Type() == unix.S_IFDIR || name == "." {
+		return errors.New("the target of the hard link is no earlier member")
+	}
+	it.Group = container.Name(fmt.Sprint(it.Print))
+	t.add(it)
+	it.Name = container.Name(name)
+	t.add(it)
+	return nil
+}
+
+// xattrsOf decodes the records of GNU tar, star and bsdtar.
+func (l *Listing) xattrsOf(records map[string]string) (list []container.Xattr, err error) {
+	values := make(map[string][]byte)
+	unescaped := func(name string) string {
+		plain, _ := url.PathUnescape(name)
+		return cmp.Or(plain, name)
+	}
+	for key, value := range records {
+		if name, ok := strings.CutPrefix(key, "SCHILY.xattr."); ok {
+			values[unescaped(name)] = []byte(value)
+		} else if name, ok := strings.CutPrefix(key, "LIBARCHIVE.xattr."); ok {
+			values[unescaped(name)], err = base64.RawStdEncoding.DecodeString(strings.TrimRight(value, "="))
+		} else if key == "RHT.security.selinux" {
+			values["security.selinux"] = []byte(strings.TrimSuffix(value, "\x00") + "\x00")
+		} else if key == "SCHILY.acl.ace" {
+			values["system.nfs4_acl"] = nil // for the warning
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", key, err)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		list = append(list, container.Xattr{Name: container.Name(name), Value: values[name]})
+	}
+	for _, kind := range []string{"access", "default"} {
+		if values[aclXattr+kind] == nil && err == nil {
+			list, err = l.appendACL(list, kind, records["SCHILY.acl."+kind])
+		}
+	}
+	return list, err
+}

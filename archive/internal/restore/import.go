@@ -1,0 +1,269 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/listing"
+	"scoutfs/archive/internal/source"
+	"scoutfs/format"
+	"scoutfs/internal/base/spill"
+	"scoutfs/internal/client/imports"
+)
+
+// importer is one import.
+type importer struct {
+	*builder
+	imports.Request
+	result  imports.Report
+	ledger  ledger
+	project uint64 // of the top, which all inodes get
+
+	listedDirs *spill.Map // items, by name
+	foundDirs  *spill.Map // see [importer.dirOf]
+	lastDir    foundDir
+	firstNames *spill.Map // of the groups of hard links
+	waiting    []*listing.Item
+	batch      []*queued // of waiting
+}
+
+// progressPause is the time between two lines of progress in the log.
+const progressPause = 30 * time.Second
+
+// Import makes the files of the source with a name. q.Dir is a path from the root. For a dry run
+// the restorer need not be a member.
+func (m *Restorer) Import(
+	ctx context.Context, name string, from source.Source, q imports.Request,
+) (imports.Report, error) {
+	var r env.Report
+	none := catalog.NewSource(m.env, 0, &r)
+	defer none.Close()
+	newMap := none.Space.NewMap
+	b := &importer{
+		builder: m.newBuilder(ctx, none, &r), Request: q, ledger: ledger{Restorer: m, prints: newMap()},
+		listedDirs: newMap(), foundDirs: newMap(), firstNames: newMap(), result: imports.Report{Source: name},
+	}
+	if b.Progress == nil {
+		b.Progress = b.logProgress()
+	}
+	l := listing.Listing{
+		Request: b.Request, Env: m.env, Source: from, SourceName: name, Space: none.Space,
+		Fail: b.refuse, Skip: b.skip, Emit: b.take,
+	}
+	err := b.findTop()
+	if err == nil {
+		err = l.Run(ctx)
+	}
+	if err == nil {
+		b.flush()
+		b.finishDirs()
+	}
+	b.result.Time = m.env.Now()
+	b.result.Failed = r.Failed
+	b.result.Error = r.Error
+	return b.result, env.First(err, b.stopped(), b.ledger.flush())
+}
+
+func (b *importer) logProgress() func() {
+	last, entries := time.Now(), 0
+	return func() {
+		entries++
+		if time.Since(last) >= progressPause {
+			last = time.Now()
+			b.env.Log.Info("importing", "steps", entries, "files", b.result.Files, "bytes", b.result.Bytes)
+		}
+	}
+}
+
+func (b *importer) refuse(what string, why error) {
+	if b.stopped() != nil {
+		return
+	}
+	b.env.Log.Error("cannot import a file: fix the cause and repeat the import", "name", what, "err", why)
+	b.env.Add(b.report, env.Report{Failed: 1, Error: fmt.Sprintf("%.1000s: %.1000s", what, why)})
+	if env.Is(why, unix.ENOSPC, unix.ENOTCONN, unix.EROFS) {
+		b.fatal = why
+	}
+}
+
+func (b *importer) skip(what string, why error) {
+	b.env.Log.Warn("the import skips a file", "name", what, "why", why)
+	b.result.Skipped++
+}
+
+// conclude notes an item that the volume has now, or says why it has not.
+func (b *importer) conclude(it *listing.Item, err error) {
+	switch {
+	case err == errUsers:
+		b.skip(it.Label(), err)
+	case err != nil:
+		b.refuse(it.Label(), err)
+	case !b.DryRun && b.fatal == nil && b.ledger.get(it.Name) != it.Print:
+		b.fatal = b.ledger.add(it.Name, it.Print)
+	}
+}
+
+func (b *importer) countFile(it *listing.Item) {
+	b.result.Files++
+	b.result.Bytes = env.SumOf(b.result.Bytes, it.Size)
+}
+
+// take makes an item, at the latest in the next flush.
+func (b *importer) take(it *listing.Item) error {
+	b.Progress()
+	it.Crtime = source.TimeOf(b.env.Now())
+	it.Project = b.project
+	known := b.ledger.get(it.Name)
+	if err := b.stopped(); err != nil {
+		return err
+	}
+	switch isDone := known == it.Print && !b.Again; {
+	case isDir(&it.Entry):
+		b.takeDir(it, isDone)
+	case isDone:
+		b.result.Unchanged++
+	case known != 0 || !b.enqueue(it):
+		if it.HasData() || it.Group != "" { // the numbers of the inodes keep the order of the source
+			b.flush()
+		}
+		b.conclude(it, b.importAlone(it))
+	}
+	if it.Group != "" && !b.firstNames.Has(string(it.Group)) {
+		b.firstNames.Put(string(it.Group), string(it.Name))
+	}
+	return b.stopped()
+}
+
+// isPlain reports whether one step of the volume can make an inode.
+func isPlain(e *container.Entry) bool {
+	return (e.Type() == unix.S_IFREG || isDir(e)) && isLight(e) &&
+		!slices.ContainsFunc(e.Xattrs, func(x container.Xattr) bool {
+			return strings.HasPrefix(string(x.Name), "system.") || strings.HasPrefix(string(x.Name), "security.")
+		})
+}
+
+// shortcut returns nil for an item that must take the long way.
+func (b *importer) shortcut(it *listing.Item, at spot) *queued {
+	if b.DryRun || !isPlain(&it.Entry) || it.HasData() && b.newest == 0 {
+		return nil
+	}
+	q := newQueued(&it.Entry, at)
+	if q == nil || !q.whole.AddXattr(inode.ImportXattr, []byte(b.receiptOf(it, stateOf(it.Entry)).String()), false) {
+		return nil
+	}
+	return q
+}
+
+func (b *importer) enqueue(it *listing.Item) bool {
+	at, err := b.spotOf(it.Name)
+	if err != nil || it.Group != "" && b.firstNames.Has(string(it.Group)) {
+		return false
+	}
+	q := b.shortcut(it, at)
+	if q == nil {
+		return false
+	}
+	b.waiting = append(b.waiting, it)
+	b.batch = append(b.batch, q)
+	if len(b.batch) == env.MaxTogether {
+		b.flush()
+	}
+	return true
+}
+
+func (b *importer) flush() {
+	if len(b.batch) == 0 || b.stopped() != nil {
+		return
+	}
+	b.recreate(b.batch)
+	for i, it := range b.waiting {
+		if b.batch[i].ino != 0 {
+			b.countFile(it)
+			b.conclude(it, nil)
+		} else if b.stopped() == nil {
+			b.conclude(it, b.importAlone(it))
+		}
+	}
+	b.waiting = b.waiting[:0]
+	b.batch = b.batch[:0]
+}
+
+// importAlone is the long way for an item that is no directory.
+func (b *importer) importAlone(it *listing.Item) error {
+	at, err := b.spotOf(it.Name)
+	if err != nil {
+		return err
+	}
+	old, err := b.holderOf(it, at)
+	switch {
+	case err != nil:
+		return err
+	case old == nil:
+	case isDir(&old.Entry) && old.receipt != (receipt{}):
+		return errors.New("an imported directory has its name")
+	case old.print == it.Print && !(b.Again && old.hasOtherOrigin(it)):
+		b.result.Unchanged++
+		return nil
+	case b.List != nil && old.receipt == (receipt{}) && old.Offline > 0 && it.HasData():
+		return b.adopt(it, old.File)
+	case b.Tar && b.isReplaceable(it, old) && it.Mtime[0] < old.Mtime[0]: // a later tar file is missing or cold
+		b.skip(it.Label(), errors.New("an earlier import has found a newer member of this name"))
+		return nil
+	default:
+		if err := b.removeOld(it, at, old); err != nil {
+			return err
+		}
+		b.result.Replaced++
+	}
+	if first := b.firstOf(it); first != 0 {
+		err = b.env.Volume.Link(first, at.dir.ino, at.name)
+	} else {
+		_, err = b.makeItem(it, at)
+	}
+	if err == nil {
+		b.countFile(it)
+	}
+	return err
+}
+
+// firstOf returns the inode that an earlier name of an item has got, unless a user has changed it.
+func (b *importer) firstOf(it *listing.Item) format.Ino {
+	name, ok := b.firstNames.Get(string(it.Group))
+	if !ok || b.DryRun {
+		return 0
+	}
+	if st, err := inode.Resolve(b.env.Volume, path.Join(b.Dir, name)); err == nil {
+		if h, _ := b.examine(st.Ino); h != nil && h.print == it.Print && h.isUntouched() {
+			return h.Ino
+		}
+	}
+	b.firstNames.Put(string(it.Group), string(it.Name))
+	return 0
+}
+
+// makeItem makes an inode with its receipt. It never replaces another.
+func (b *importer) makeItem(it *listing.Item, at spot) (format.Ino, error) {
+	if b.DryRun {
+		return 0, nil
+	}
+	if q := b.shortcut(it, at); q != nil {
+		b.recreate([]*queued{q})
+		if q.ino != 0 {
+			return q.ino, nil
+		}
+	}
+	return b.create(&it.Entry, at, func(ino format.Ino) error { return b.sign(it, ino) })
+}

@@ -1,0 +1,109 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"runtime/debug"
+	"strings"
+
+	"github.com/schollz/progressbar/v3"
+	"github.com/spf13/cobra"
+
+	"scoutfs/archive"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/imports"
+)
+
+func newArchiveImport() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "import [--dry-run] [--again] [--tar | --list FILE] SOURCE DIR",
+		Short: "show the files of other storage in the volume, without copying them", Args: cobra.ExactArgs(2),
+		Long: `Make the files of SOURCE appear below DIR as offline files, and add SOURCE to the policy.
+SOURCE is a directory, s3://BUCKET/PREFIX or exec:NAME, and is never written. Reads recall
+from it until the agents have copied the files to their destinations. 'scoutfs archive
+status' says when it can be switched off.
+
+A later run adds and replaces what has changed at the source, but never a file that a user
+has changed. If the command is interrupted, run it again.
+
+A list has a JSON object on each line, or is CSV with a header. Its main fields are path,
+size, key, offset, mtime, mode, uid, gid and sha256: see import.md in the manual.`,
+		Example: `  scoutfs archive import /mnt/old-nas /mnt/archive/old
+  scoutfs archive import --list catalog.csv exec:hpss /mnt/archive/hpss`,
+	}
+	var q imports.Request
+	c.Flags().BoolVarP(&q.DryRun, "dry-run", "n", false, "only count the files, and report what is wrong")
+	c.Flags().BoolVar(&q.Again, "again", false, "also add imported files that were removed or renamed since")
+	c.Flags().BoolVar(&q.Tar, "tar", false, "import the members of the tar files in SOURCE")
+	list := c.Flags().String("list", "", "import the files that `FILE` describes; - is standard input")
+	c.RunE = archiveRun(func(a *archiveCall) error {
+		switch {
+		case !c.Flags().Changed("list"):
+		case q.Tar:
+			return usagef("--tar and --list exclude each other")
+		case *list == "-":
+			q.List = c.InOrStdin()
+		default:
+			f, err := os.Open(*list)
+			if err != nil {
+				return err
+			}
+			defer f.Close()
+			q.List = f
+		}
+		return a.importFiles(q)
+	})
+	return c
+}
+
+func (a *archiveCall) importFiles(q imports.Request) (err error) {
+	q.Address = a.args[0]
+	q.Dir = a.args[1]
+	if q.Address == "" || q.Dir == "" {
+		return usagef("SOURCE and DIR must not be empty")
+	}
+	if a.Archive, err = archive.Open(q.Dir, a.options); err != nil {
+		return err
+	}
+	defer a.Close()
+	if w := a.c.ErrOrStderr(); isTerminal(w) {
+		bar := newByteBar(w, -1, "import", progressbar.OptionShowBytes(false), progressbar.OptionShowCount())
+		q.Progress = func() { _ = bar.Add(1) }
+		a.endProgress = func() { _ = bar.Clear() }
+	}
+	debug.SetGCPercent(400) // the heap is small, and does not grow with the files
+	r, err := imports.Run(a.ctx, a.Archive, q)
+	if err != nil {
+		return err
+	}
+	verb := "imported"
+	if q.DryRun {
+		verb = "would import"
+	}
+	a.print(r, "%s %s, %s, from source %s; %d replaced, %d unchanged, %d skipped", verb, plural(r.Files, "file"),
+		base(uint64(r.Bytes)), r.Source, r.Replaced, r.Unchanged, r.Skipped)
+	return failures(archive.Report{Failed: r.Failed, Error: r.Error}, nil)
+}
+
+func describeSources(list []imports.Source) string {
+	var page strings.Builder
+	for _, s := range list {
+		line := fmt.Sprintf("%s, %s", plural(s.Files, "file"), base(uint64(s.Bytes)))
+		if s.IsEstimate {
+			line = "at least " + line
+		}
+		line = "needed for " + line
+		if s.CanSwitchOff {
+			line = "no file depends on it, so it can be switched off"
+		}
+		if !s.IsImported {
+			line += "; its last import is not complete"
+		} else if s.Skipped > 0 {
+			line += "; its last import has skipped " + plural(s.Skipped, "file")
+		}
+		fmt.Fprintf(&page, "%-11s %s (%s): %s\n", "source", s.Name, text.SafeName(s.Address), line)
+	}
+	return page.String()
+}
