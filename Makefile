@@ -155,7 +155,7 @@ bucket: ## archives in real S3 servers on loopback: root, SeaweedFS as WEED=, mi
 	$(GO) test -c -tags bucket -o scratch/objects.test ./archive/objects
 	VERSITYGW=$(CURDIR)/scratch/versitygw WEED=$(abspath $(WEED)) unshare -n sh -c 'ip link set lo up && \
 	  scratch/objects.test -test.v -test.run ^TestReal -test.skip TestRealSeaweedFS/plain/backslash'
-	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -tags system -count=1 -v -run '^TestArchiverBucket$$' ./tests
+	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -tags system -count=1 -v -run '^Test(Archiver|Import)Bucket$$' ./tests
 
 rclone: ## the adapter for rclone against `rclone serve` on loopback: root, rclone in PATH, minutes
 	unshare -n sh -c 'ip link set lo up && $(GO) test -tags rclone -count=1 -timeout 30m -v -run ^TestRclone ./archive/objects'

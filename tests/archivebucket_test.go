@@ -26,22 +26,8 @@ import (
 // An archive in a real S3 server, behind a proxy that makes it slow, busy, full or cold, cuts
 // connections, and returns wrong data.
 func TestArchiverBucket(t *testing.T) {
-	program := os.Getenv("VERSITYGW")
-	if program == "" {
-		t.Skip("VERSITYGW does not name the program: see make bucket")
-	}
-	t.Setenv("AWS_ACCESS_KEY_ID", "test")
-	t.Setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
-	a := archiver{newVolume(t).mount()}
-	dir, addr := filepath.Dir(a.mnt), fmt.Sprint("127.0.0.1:", freePort(t))
-	a.do("mkdir -p ../s3/bucket")
-	server := exec.Command(program, "--port", addr, "--access", "test", "--secret", "test-secret", "posix", dir+"/s3")
-	noError(t, "start the server", server.Start())
-	t.Cleanup(func() { _, _ = server.Process.Kill(), server.Wait() })
-	testenv.Await(t, "the server listens", func() bool {
-		c, err := net.Dial("tcp", addr)
-		return err == nil && c.Close() == nil
-	})
+	a, addr := archiverWithServer(t)
+	dir := filepath.Dir(a.mnt)
 	var requests, reads atomic.Int32
 	is := func(state string) bool { _, err := os.Stat(filepath.Join(dir, state)); return err == nil }
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr})
@@ -99,4 +85,25 @@ func TestArchiverBucket(t *testing.T) {
 		A run --now .; A release t; A repack .; A drill --sample 5 --key ../key .`)
 	a.replaceVolume()
 	a.do(`A restore --key ../key --from ` + address + ` .; A stage t; diff -r ../want t`)
+}
+
+// archiverWithServer returns a mount without an archive, and a server for ../s3/bucket.
+func archiverWithServer(t *testing.T) (archiver, string) {
+	program := os.Getenv("VERSITYGW")
+	if program == "" {
+		t.Skip("VERSITYGW does not name the program: see make bucket")
+	}
+	t.Setenv("AWS_ACCESS_KEY_ID", "test")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
+	a := archiver{newVolume(t).mount()}
+	dir, addr := filepath.Dir(a.mnt), fmt.Sprint("127.0.0.1:", freePort(t))
+	a.do("mkdir -p ../s3/bucket")
+	server := exec.Command(program, "--port", addr, "--access", "test", "--secret", "test-secret", "posix", dir+"/s3")
+	noError(t, "start the server", server.Start())
+	t.Cleanup(func() { _, _ = server.Process.Kill(), server.Wait() })
+	testenv.Await(t, "the server listens", func() bool {
+		c, err := net.Dial("tcp", addr)
+		return err == nil && c.Close() == nil
+	})
+	return a, addr
 }

@@ -54,13 +54,18 @@ func withoutVarying(output string) string {
 // TestTutorial types the commands of doc/start/tutorial.md into one shell. Each must succeed, and
 // print what the page shows. The page itself checks the volume at its end.
 func TestTutorial(t *testing.T) {
-	page, err := os.ReadFile("../doc/start/tutorial.md")
+	dir := filepath.Join(openDir(t), "tutorial")
+	t.Cleanup((&volume{t: t, mnt: dir + "/mnt", run: runDir}).end)
+	runPage(t, "../doc/start/tutorial.md", "/var/tmp/tutorial", dir)
+}
+
+// runPage runs a page with some of its paths replaced.
+func runPage(t *testing.T, name string, oldNew ...string) {
+	page, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := filepath.Join(openDir(t), "tutorial")
-	t.Cleanup((&volume{t: t, mnt: dir + "/mnt", run: runDir}).end)
-	steps := consoleSteps(strings.ReplaceAll(string(page), "/var/tmp/tutorial", dir))
+	steps := consoleSteps(strings.NewReplacer(oldNew...).Replace(string(page)))
 	if len(steps) == 0 {
 		t.Fatal("the page has no commands")
 	}

@@ -1,0 +1,62 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+func TestImportPage(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	a.do(`mkdir -p ../nas/papers; echo Welcome > ../nas/README; seq 100000 > ../nas/papers/results`)
+	runPage(t, "../doc/guide/import.md", "/mnt/archive", a.mnt, "/mnt/nas", filepath.Dir(a.mnt)+"/nas")
+}
+
+// TestImportKinds imports a tree, its tar file, and its files through a program.
+func TestImportKinds(t *testing.T) {
+	example, _ := filepath.Abs("../packaging/example-destination")
+	a := newArchiver(newVolume(t).mount())
+	programs, err := os.MkdirTemp("/run", "programs") // other users may write above the test's directory
+	noError(t, "mkdir", err)
+	t.Setenv("SCOUTFS_DESTINATIONS_DIR", programs)
+	a.do(`mkdir ../nas; (cd ../nas` + sampleTree + `ln -P t/soft t/soft2; tar --acls --xattrs -Scf ../t.tar t)
+		printf '#!/bin/sh\nSTORE=%s exec sh ` + example + ` "$@"' $PWD/../nas/t/d > ` + programs + `/old
+		chmod +x ` + programs + `/old
+		times() { stat -c '%n %x %y %z' ../nas/t ../nas/t/big; }
+		same() { diff <(cd ../nas; describe t) <(cd $1; describe t); }
+		touch -a -d 2001-01-01 ../nas/t ../nas/t/big; times > ../times
+		A import ../nas tree; A import --tar ../t.tar tar; A import exec:old program
+		says tree/t/big scoutfs find tree -state pending
+		A stage tar; A run --now .; all released tree/t/d program; A stage .
+		times | diff - ../times; diff -r ../nas/t/d program -x deep
+		for d in tree tar; do same $d; diff -r ../nas/t $d/t; test $(stat -c %b $d/t/sparse) -lt 100; done
+		cd ../nas/t; echo 1 >> hard; echo 2 >> d/f6; echo 3 >> d/f7; rm empty; mkdir empty; setfacl -k d/deep
+		chmod 700 d; ln -sf d/f9 soft; cd $OLDPWD
+		exec 3>> tree/t/d/f7; says ', 1 skipped' A import ../nas tree; exec 3>&-
+		says ' 1 replaced' A import ../nas tree; A stage tree; same tree; diff -r ../nas/t tree/t`)
+}
+
+// TestImportBucket imports from a real S3 server.
+func TestImportBucket(t *testing.T) {
+	a, addr := archiverWithServer(t)
+	a = newArchiver(a.volume)
+	a.do(`endpoint=http://` + addr + `
+		s3() { curl -fsS --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 -u test:test-secret \
+			-H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' "$@"; }
+		put() { s3 -T $1 $endpoint/bucket/$2; }
+		mkdir ../want; random 6M ../want/big; random 999 ../want/.small; tar -C ../want -cf ../t.tar .
+		put ../want/big files/d/a%20b%2Bc; put ../t.tar tars/t.tar
+		for key in .small changed gone; do put ../want/.small files/$key; done
+		A import "s3://bucket/files?endpoint=$endpoint" files; A import --tar "s3://bucket/tars?endpoint=$endpoint" tar
+		printf 'path,key,offset,size\npart,d/a b+c,5,7\n' | A import --list - "s3://bucket/files?endpoint=$endpoint" .
+		random 999 ../other; put ../other files/changed; s3 -X DELETE $endpoint/bucket/files/gone
+		refuses '2 failures' A stage files; all damaged files/changed files/gone; rm files/gone
+		says ' 1 replaced' A import "s3://bucket/files?endpoint=$endpoint" files
+		A run --now .; s3 -X DELETE $endpoint/bucket/tars/t.tar; A stage .
+		diff -r ../want tar; cmp ../want/big 'files/d/a b+c'; cmp ../other files/changed
+		cmp -n7 -i5:0 ../want/big part`)
+}
