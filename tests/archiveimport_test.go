@@ -5,9 +5,13 @@
 package tests
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"scoutfs/internal/test/simtape"
+	"scoutfs/internal/test/testenv"
 )
 
 func TestImportPage(t *testing.T) {
@@ -59,4 +63,47 @@ func TestImportBucket(t *testing.T) {
 		A run --now .; s3 -X DELETE $endpoint/bucket/tars/t.tar; A stage .
 		diff -r ../want tar; cmp ../want/big 'files/d/a b+c'; cmp ../other files/changed
 		cmp -n7 -i5:0 ../want/big part`)
+}
+
+// TestImportToTape moves the files of a user from a NAS into a project, and from there onto tape.
+func TestImportToTape(t *testing.T) {
+	testenv.Slow(t)
+	sim := simtape.New(simtape.Times{}, 2, 3, 4000)
+	sim.Before = func(*simtape.Drive, []byte) error { // the first cartridge loses one of the files
+		for i, r := range sim.Cartridges[0].Records {
+			sim.Cartridges[0].Records[i].IsBad = bytes.Contains(r.Data, []byte("precious"))
+		}
+		return nil
+	}
+	tapeServer(t, sim.Open)
+	tapePrograms(t)
+	a := archiver{newVolume(t).mount()}
+	a.step("only root imports", tapeShorthands+`
+		T label tape1 A00000L9 A00001L9
+		A init --to exec:tape1 .
+		mkdir ../nas lab
+		for name in a b c; do random 300000 ../nas/$name; done
+		echo precious >>../nas/b
+		chown -R 1234 ../nas lab
+		scoutfs project set lab --inodes 5
+		cp $(type -P scoutfs) /run/scoutfs-program
+		refuses root setpriv --reuid 1234 --regid 1234 --clear-groups /run/scoutfs-program archive import ../nas lab`)
+	a.step("the files count in the project", `
+		A import ../nas lab
+		refuses quota setpriv --reuid 1234 --regid 1234 --clear-groups touch lab/d lab/e lab/f
+		rm -f lab/[def]`)
+	a.step("the source is needed until the tape was read back", `
+		says 'copied 3 files' A run --now .
+		says 'needed for 3 files' A status .
+		is_free() { A run --now . && A status . | grep 'can be switched off'; }
+		soon is_free`)
+	a.step("the tape alone has the files", tapeShorthands+`
+		mv ../nas ../want
+		says tape_cartridge_faulty T status
+		for key in $(T ls A00001L9 | grep -o 'objects/.*tar$'); do
+			T call tape1 warm $key
+			soon says ready T call tape1 stat $key
+		done
+		A stage lab
+		diff -r lab ../want`)
 }

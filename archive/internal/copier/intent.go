@@ -152,7 +152,7 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 		}
 	}
 	if traits.TrustsUploads {
-		return c.trust(info, items)
+		return c.trust(s, info, items)
 	}
 	from := c.destinations.NewFetcher()
 	defer from.Close()
@@ -179,14 +179,16 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 }
 
 // trust counts the copies in a new object as verified without reading them.
-func (c *Copier) trust(o objects.Info, items []*item) error {
+func (c *Copier) trust(s destination.Store, o objects.Info, items []*item) error {
 	for _, it := range items {
 		if env.SumOf(it.copy.Offset, destination.StoredBytes(it.copy)) > o.Size {
 			return fmt.Errorf("the object is too short: %w", container.ErrDamaged)
 		}
 	}
 	for _, it := range items {
-		it.copy.Verified = c.env.Now().Unix()
+		if !c.awaitsReadBack(s, it.File) {
+			it.copy.Verified = c.env.Now().Unix()
+		}
 	}
 	return nil
 }

@@ -205,6 +205,7 @@ func (r *round) isBesideOldAgent() (bool, error) {
 }
 
 func (r *round) run(ctx context.Context) error {
+	r.askForReadBack(ctx)
 	r.inodes.Verify(ctx, r.destinations, r.checks, nil, func(c inode.Check, err error) {
 		if errors.Is(err, objects.ErrCold) {
 			r.postpone(retryFile, c.File.Ino)

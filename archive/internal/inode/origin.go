@@ -86,7 +86,12 @@ const ImportXattr = "scoutfs.hide.archive.imported"
 // IsImported reports whether the data of a file has come from a source.
 func (f *File) IsImported() bool {
 	return slices.ContainsFunc(f.Xattrs, func(x container.Xattr) bool { return x.Name == ImportXattr }) ||
-		slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return source.Is(c.Destination) })
+		f.HasOrigin()
+}
+
+// HasOrigin reports whether a file still records where a source has its data.
+func (f *File) HasOrigin() bool {
+	return slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return source.Is(c.Destination) })
 }
 
 // DependsOn reports whether a file has an origin with a destination, and still needs it.

@@ -1,0 +1,61 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package copier
+
+import (
+	"context"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/traits"
+)
+
+// awaitsReadBack reports whether a copy stays unverified until its store has read it from tape.
+// Other files wait for that when they are released. An imported file is offline from the start, and
+// gives up its source as soon as its copies are verified.
+func (c *Copier) awaitsReadBack(s destination.Store, f *inode.File) bool {
+	return s.Traits().VerifiesLater && f.HasOrigin() && !traits.ReleasesBeforeReadBack(c.dir.Policy())
+}
+
+// askForReadBack does those checks of the round that only wait for the store, and removes them.
+func (r *round) askForReadBack(ctx context.Context) {
+	type answer struct {
+		isRead bool
+		err    error
+	}
+	if !slices.ContainsFunc(r.checks, func(c inode.Check) bool { return c.File.HasOrigin() }) {
+		return
+	}
+	s, err := r.destinations.Store(ctx, r.to)
+	if err != nil { // the checks report it
+		return
+	}
+	answers := make(map[string]answer)
+	r.checks = slices.DeleteFunc(r.checks, func(c inode.Check) bool {
+		if !r.awaitsReadBack(s, c.File) {
+			return false
+		}
+		a, ok := answers[c.Copy.Object]
+		if !ok {
+			a.isRead, a.err = s.IsReadBack(ctx, c.Copy.Object)
+			answers[c.Copy.Object] = a
+		}
+		switch {
+		case env.Is(a.err, unix.ENOENT): // the read-back has failed, so the drain makes another copy
+			r.inodes.MarkDamaged(c.File, c.Copy, a.err)
+			return true
+		case a.isRead:
+			a.err = r.inodes.MarkVerified(c.File, c.Copy)
+		case a.err == nil:
+			r.postpone(retryFile, c.File.Ino)
+		}
+		if a.err != nil {
+			r.failed(&item{File: c.File, err: a.err})
+		}
+		return true
+	})
+}
