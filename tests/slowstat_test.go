@@ -35,9 +35,10 @@ func newSlowLog(t *testing.T, path string) *slowLog {
 	return l
 }
 
+// newLog opens the reader first, so that it uses the page cache on Linux 5.10 too.
 func newLog(t *testing.T, path string) *slowLog {
-	writer := openLog(t, path, os.O_CREATE|os.O_WRONLY|os.O_APPEND)
-	return &slowLog{writer: writer, reader: openLog(t, path, os.O_RDONLY)}
+	reader := openLog(t, path, os.O_CREATE|os.O_RDONLY)
+	return &slowLog{writer: openLog(t, path, os.O_WRONLY|os.O_APPEND), reader: reader}
 }
 
 func (l *slowLog) mapOften(t *testing.T, off int64, flags int) {
