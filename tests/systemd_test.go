@@ -336,7 +336,7 @@ func runUnderSystemd(t *testing.T, script string) {
 	c := newSystemdHost(v)
 	out, err := command(limit, "env", "-C", "..", "DESTDIR="+c.root, "PREFIX=/opt", "PROGRAM="+bin, "packaging/install")
 	noError(t, out, err)
-	for _, unit := range []string{"scoutfs@.service", "scoutfs-archive@.service"} {
+	for _, unit := range []string{"scoutfs@.service", "scoutfs-archive@.service", "scoutfs-tape.service"} {
 		c.symlink("/opt/lib/systemd/system/"+unit, "etc/systemd/system/"+unit)
 	}
 	if err := os.Mkdir(filepath.Join(c.root, "etc/systemd/system/service.d"), 0o755); err != nil {

@@ -208,3 +208,16 @@ func TestTapeKeepsOtherCopy(t *testing.T) {
 		T verify A00000L9
 		says 'dropped expired' A repack .`)
 }
+
+// The server runs within the limits of its unit, also while its drive is switched off.
+func TestTapeUnderSystemd(t *testing.T) {
+	testenv.Slow(t)
+	runUnderSystemd(t, `
+printf 'drives = ["ABSENT"]\nspool_size = "1G"\n' >/etc/scoutfs/tape.toml
+systemctl start scoutfs-tape
+await 'scoutfs tape status | grep ABSENT'
+systemctl stop scoutfs-tape
+[ $(systemctl show -P Result scoutfs-tape) = success ]
+grep tape_server_down <(scoutfs health)
+`)
+}
