@@ -162,7 +162,7 @@ func (r *simRun) jumpClock(h *simtest.Host, d time.Duration) {
 func (r *simRun) pause(w *simWatch, steps int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.step >= simStepOf("settle") {
+	if r.step >= simStepOf("settle") || r.step == simStepOf("import") { // these steps wait for their commands
 		w.p.Pause(simLease)
 		return
 	}
