@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package library shares the drives among those who need a cartridge, in the order in which they
-// ask, and moves the cartridges. A library without a changer is one drive that an operator loads.
+// Package library shares the drives among the tasks of the tape server, in the order of their
+// requests, and moves cartridges. A library without a changer is one drive that an operator loads.
 package library
 
 import (
