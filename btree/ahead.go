@@ -3,6 +3,8 @@
 package btree
 
 import (
+	"sort"
+
 	"scoutfs/block"
 	"scoutfs/format"
 )
@@ -50,8 +52,8 @@ func readChildren(c *block.Cache, n *node, items []*Item) (done int) {
 		refs[nr] = *n.child(slot)
 		nr++
 		hi := &n.item(slot).Key
-		for done++; done < len(items) && !hi.Less(&items[done].Key); done++ {
-		}
+		rest := items[done+1:]
+		done += 1 + sort.Search(len(rest), func(i int) bool { return hi.Less(&rest[i].Key) })
 	}
 	if c.ReadBatch(refs[:nr], Kind, blocks[:nr]) == nil {
 		for _, b := range blocks[:nr] {

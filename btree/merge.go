@@ -229,10 +229,10 @@ func (m *merger) merge(it *Item) error {
 	switch {
 	case slot == 0 && it.Deletion():
 	case slot == 0:
-		n.createAt(bucket, &it.Key, it.Seq, it.Flags, it.Val)
+		m.create(n, bucket, it)
 		m.o.Counts.Inserts++
 	case it.Deletion():
-		n.remove(slot)
+		m.remove(n, slot)
 		m.o.Counts.Deletes++
 	case isDelta:
 		return m.total(n, slot, it)
@@ -286,7 +286,7 @@ func (m *merger) total(n *node, slot uint16, it *Item) error {
 	}
 	m.o.Counts.Combined++
 	if *format.Overlay[format.Totl](n.val(old)) == (format.Totl{}) {
-		n.remove(slot)
+		m.remove(n, slot)
 		m.o.Counts.Null++
 		return nil
 	}

@@ -348,3 +348,21 @@ func (r *modelRun) compare() {
 	got := r.check()
 	sameItems(r.t, r.m, got)
 }
+
+// Ascending keys make PutItems fast, but it takes any order, and a key twice.
+func TestPutItemsInAnyOrder(t *testing.T) {
+	e := newEnv(t)
+	var want model
+	rng := rand.New(rand.NewPCG(1, 2))
+	n := 0
+	_, err := e.tx.PutItems(&e.root, func() (*btree.Item, bool) {
+		if n++; n > 3000 {
+			return nil, false
+		}
+		it := btree.Item{Key: *key(n + rng.IntN(40)), Seq: uint64(n), Val: value(n, 24)}
+		want.put(it)
+		return &it, true
+	})
+	e.must(err)
+	e.checkItems("after the puts", want)
+}

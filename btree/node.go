@@ -93,6 +93,12 @@ func (n *node) create(key *format.Key, seq uint64, flags uint8, val []byte) {
 
 // createAt is create with the key's home bucket, which parents do not need.
 func (n *node) createAt(bucket int, key *format.Key, seq uint64, flags uint8, val []byte) {
+	n.append(bucket, key, seq, flags, val)
+	n.avlInsert(slotOf(n.nr() - 1))
+}
+
+// append is createAt without the AVL tree, which is incomplete until [node.link] follows.
+func (n *node) append(bucket int, key *format.Key, seq uint64, flags uint8, val []byte) {
 	h := n.hdr()
 	slot := slotOf(int(h.NrItems))
 	h.NrItems++
@@ -100,7 +106,6 @@ func (n *node) createAt(bucket int, key *format.Key, seq uint64, flags uint8, va
 	it := n.item(slot)
 	*it = format.BtreeItem{Seq: seq, Flags: flags}
 	n.setKey(it, slot, key)
-	n.avlInsert(slot)
 	if h.Level == 0 {
 		n.hashInsert(slot, bucket)
 	}
@@ -147,12 +152,7 @@ func (n *node) remove(slot uint16) {
 			n.hashMove(last, slot)
 		}
 	}
-	n.unlink(slot)
-}
-
-// unlink is remove for all but the hash table.
-func (n *node) unlink(slot uint16) {
-	h, it := n.hdr(), n.item(slot)
+	it := n.item(slot)
 	n.avlDelete(slot)
 	h.NrItems--
 	h.MidFreeLen += format.BtreeItemSize
@@ -183,25 +183,6 @@ func (n *node) compact() {
 		it.ValOff = uint16(to)
 	}
 	h.MidFreeLen = uint16(to - format.BtreeHdrSize - int(h.NrItems)*format.BtreeItemSize)
-}
-
-// moveItems moves items from src to n, the smallest first or the greatest
-// first, until their bytes reach amount. n must have room. It rebuilds the hash table of
-// src at the end, which costs less than to maintain it.
-func (n *node) moveItems(src *node, amount int, greatest bool) {
-	for moved := 0; moved < amount; {
-		slot := src.first()
-		if greatest {
-			slot = src.last()
-		}
-		it := src.item(slot)
-		n.create(&it.Key, it.Seq, it.Flags, src.val(it))
-		moved += itemBytes(int(it.ValLen))
-		src.unlink(slot)
-	}
-	if src.isLeaf() {
-		src.hashRebuild()
-	}
 }
 
 // fixQuirk gives a block with the heights that mkfs stores its true ones.

@@ -38,6 +38,8 @@ type putter struct {
 	leaf *block.Block // pinned and dirty, or nil
 	span              // keys for which leaf is the right one
 	last format.Key   // of the last item
+
+	unlinked int // items at the end of the leaf's array that only its hash table finds
 }
 
 // checkItem checks an item of a caller and reports whether it is a difference
@@ -72,13 +74,34 @@ func (p *putter) put(it *Item) error {
 	slot := n.findFrom(&it.Key, bucket)
 	switch {
 	case slot == 0:
-		n.createAt(bucket, &it.Key, it.Seq, it.Flags, it.Val)
+		p.create(n, bucket, it)
 	case isDelta && n.item(slot).Flags&format.ItemFlagDeletion == 0:
 		return p.add(n, n.item(slot), it)
 	default:
 		n.replace(slot, it)
 	}
 	return nil
+}
+
+// create adds an item to the leaf.
+func (p *putter) create(n *node, bucket int, it *Item) {
+	if p.unlinked > 0 && it.Key.Less(&n.item(slotOf(n.nr()-1)).Key) {
+		p.link()
+	}
+	n.append(bucket, &it.Key, it.Seq, it.Flags, it.Val)
+	p.unlinked++
+}
+
+// remove deletes an item of the leaf.
+func (p *putter) remove(n *node, slot uint16) {
+	p.link()
+	n.remove(slot)
+}
+
+// link completes the AVL tree of the leaf.
+func (p *putter) link() {
+	nodeOf(p.leaf).link(p.unlinked)
+	p.unlinked = 0
 }
 
 // seek sets leaf to the leaf that covers the item, with room for it.
@@ -92,6 +115,7 @@ func (p *putter) seek(it *Item) (err error) {
 // leave releases the current leaf.
 func (p *putter) leave() {
 	if p.leaf != nil {
+		p.link()
 		p.leaf.Release()
 		p.leaf = nil
 		p.t.changed(p.root, &p.lo)
