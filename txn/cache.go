@@ -213,7 +213,7 @@ func (c *itemCache) changeIn(p *page, o op, it *item, undo *undoLog) outcome {
 	pos, found := p.search(&it.key)
 	var old item
 	if found {
-		old = p.at(pos)
+		p.load(pos, &old)
 	}
 	now, sum := *it, [16]byte{}
 	if res := resolve(o, &now, &old, found, &sum); res != done {
@@ -229,7 +229,7 @@ func (c *itemCache) changeIn(p *page, o op, it *item, undo *undoLog) outcome {
 	case o == opDelta:
 		undo.addDelta(it)
 	case found:
-		old = p.at(pos) // the frame may be another
+		p.load(pos, &old) // the frame may be another
 		undo.addOld(&old)
 	default:
 		undo.addAbsent(&it.key)
@@ -282,10 +282,10 @@ func resolveDelta(it, old *item, found bool, sum *[16]byte) outcome {
 // ready makes room at pos of p for an item of the given size. It returns false if p
 // must be split. The caller holds p.mu.
 func (c *itemCache) ready(p *page, pos int, replace bool, size int) bool {
-	if replace && size <= p.sizeAt(pos) {
+	if p.room(size) || replace && size <= p.sizeAt(pos) {
 		return true
 	}
-	isTight := len(p.buf) > 0 && !p.room(size)
+	isTight := len(p.buf) > 0
 	ok, grown := p.makeRoom(size)
 	if ok && isTight {
 		c.count.ItemPageCompact.Add(1)
@@ -308,7 +308,9 @@ func (c *itemCache) store(p *page, pos int, replace bool, it *item) {
 // account updates the sums after a change of p, which had nr dirty items of so many
 // bytes before. The caller holds p.mu.
 func (c *itemCache) account(p *page, nr, bytes int) {
-	c.dirtyBytes.Add(int64(p.bytes - bytes))
+	if p.bytes != bytes {
+		c.dirtyBytes.Add(int64(p.bytes - bytes))
+	}
 	if (nr > 0) == (p.dirty > 0) {
 		return
 	}

@@ -380,11 +380,14 @@ func (e *Engine) stepItems(a *attempt) error {
 			a.put, a.any = cur, true
 		}
 		for it, ok := dirty(); ok; it, ok = dirty() {
-			if a.any && !a.put.less(&it.key) || nothing(&it) {
+			if a.any && !a.put.less(&it.key) || nothing(it) {
 				continue
 			}
 			cur, have = it.key, true
-			out = btree.Item{Key: it.key.unpack(), Seq: it.seq, Val: it.val}
+			it.key.unpackTo(&out.Key)
+			out.Seq = it.seq
+			out.Val = it.val
+			out.Flags = 0
 			if it.flags&itemDeletion != 0 {
 				out.Flags = format.ItemFlagDeletion
 			}

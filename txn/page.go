@@ -112,9 +112,23 @@ func (p *page) valAt(i int) []byte {
 }
 
 // at is item i.
-func (p *page) at(i int) item {
-	b := p.buf[p.off(i):][:itemHdr]
-	return item{key: p.keyAt(i), seq: binary.LittleEndian.Uint64(b[32:]), flags: b[28], val: p.valAt(i)}
+func (p *page) at(i int) (it item) {
+	p.load(i, &it)
+	return it
+}
+
+// load is at without a copy. The CPU stalls when it copies a structure that it has just filled.
+func (p *page) load(i int, it *item) {
+	rest := p.buf[p.off(i):]
+	b := (*[itemHdr]byte)(rest)
+	it.key.a = binary.LittleEndian.Uint64(b[:])
+	it.key.b = binary.LittleEndian.Uint64(b[8:])
+	it.key.c = binary.LittleEndian.Uint64(b[16:])
+	it.key.d = binary.LittleEndian.Uint64(b[24:]) &^ itemLowBits
+	it.seq = binary.LittleEndian.Uint64(b[32:])
+	it.flags = b[28]
+	end := itemHdr + int(binary.LittleEndian.Uint16(b[26:]))
+	it.val = rest[itemHdr:end:end]
 }
 
 // search returns the position of the first item whose key is not below k,
@@ -124,7 +138,10 @@ func (p *page) search(k *pkey) (pos int, found bool) {
 		return 0, false
 	}
 	part, buf := k.part(p.skip), p.buf
-	for n := p.n; n > 1; {
+	if _, last := ptr(buf, p.n-1); last <= part { // most new keys are the greatest of their page
+		pos = p.n - 1
+	}
+	for n := p.n - pos; n > 1; {
 		half := n >> 1
 		if _, other := ptr(buf, pos+half); other <= part {
 			pos += half
@@ -364,8 +381,9 @@ func (p *page) splitAt(pos int, at pkey) (right *page, grown int) {
 		grown = frameFor(need + need/8)
 		right.frame(grown)
 	}
+	var it item
 	for i := pos; i < p.n; i++ {
-		it := p.at(i)
+		p.load(i, &it)
 		right.insert(right.n, &it)
 	}
 	for p.n > pos {

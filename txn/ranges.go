@@ -254,22 +254,24 @@ func (c *itemCache) cleanPage(p *page) {
 }
 
 // dirtyItems returns a function that yields the dirty items in key
-// order. No change may happen meanwhile; the items share memory with the cache.
-func (c *itemCache) dirtyItems() func() (item, bool) {
+// order. No change may happen meanwhile; an item shares memory with the cache and with the next one.
+func (c *itemCache) dirtyItems() func() (*item, bool) {
 	pages := c.dirtyList()
 	slices.SortFunc(pages, func(a, b *page) int { return a.start.compare(&b.start) })
 	pos := 0
-	return func() (item, bool) {
+	var it item
+	return func() (*item, bool) {
 		for len(pages) > 0 {
 			p := pages[0]
 			for ; pos < p.n; pos++ {
 				if p.flagsAt(pos)&itemDirty != 0 {
+					p.load(pos, &it)
 					pos++
-					return p.at(pos - 1), true
+					return &it, true
 				}
 			}
 			pages, pos = pages[1:], 0
 		}
-		return item{}, false
+		return nil, false
 	}
 }

@@ -67,6 +67,8 @@ func (o *op) setattr(ino format.Ino, set *SetAttr) (Attr, error) {
 		rest &^= SetSize
 	}
 	if rest != 0 {
+		s.old = s.in
+		o.justRead = true
 		if err := o.change(txn.Freeing, func() error { return o.setattrIn(s, set) }); err != nil {
 			return Attr{}, err
 		}
