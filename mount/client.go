@@ -255,6 +255,11 @@ func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply fun
 // announceSize is [volume.Options].AnnounceSize.
 func (m *Mount) announceSize(ctx context.Context, ino format.Ino, size uint64, again bool) ([16]uint64, error) {
 	news := formatext.SizeNews{Ino: ino, Size: size, Again: again}
+	if srv := m.runner.running(); srv != nil && m.client.Load().Connected() {
+		if bits, ok := messages.SizeRelayOf(srv)(ctx, news); ok {
+			return bits, nil
+		}
+	}
 	resp, err := rpc.CmdOpenInoMap.Call(ctx, m.client.Load(), news.Args())
 	return resp.Bits, err
 }

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/cluster/clusterkey"
 )
 
@@ -171,6 +172,7 @@ func (r *runner) add(f func()) {
 }
 
 func (r *runner) runLoop() {
+	syncs.GrowStack()
 	for {
 		r.mu.Lock()
 		if len(r.queue) == 0 {

@@ -49,8 +49,9 @@ type Server struct {
 	pins      pinTable
 	checks    messages.CheckBoard
 
-	locks   lockService
-	sizes   sizeRelay
+	locks lockService
+	sizes sizeRelay
+	ownSizes
 	opens   openMap
 	volume  volume
 	compact compactor
@@ -130,6 +131,7 @@ func newServer(o Options) *Server {
 	s.initParts()
 	s.locks.init(s)
 	s.fileLocks.init()
+	s.ownSizes = s.passOwnSize
 	s.opens.init(s)
 	s.late.init(s)
 	return s

@@ -3,10 +3,12 @@
 package server
 
 import (
+	"context"
 	"sync"
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/disk/formatext"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
@@ -50,6 +52,21 @@ func (r *relayed) add(rid format.Rid, bits [16]uint64) {
 	}
 	for i, b := range bits {
 		r.resp.Bits[i] |= b
+	}
+}
+
+// ownSizes keeps the embedded field of [Server] unexported.
+type ownSizes = messages.SizeRelay
+
+// passOwnSize is a [messages.SizeRelay].
+func (s *Server) passOwnSize(ctx context.Context, news formatext.SizeNews) (bits [16]uint64, ok bool) {
+	answer := make(chan [16]uint64, 1)
+	s.passSize(s.o.Rid, news, func(m format.NetOpenInoMap, _ error) { answer <- m.Bits })
+	select {
+	case bits = <-answer:
+		return bits, !s.ending.Load() && s.ctx.Err() == nil // or mounts may not have been told
+	case <-ctx.Done():
+		return bits, false
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/disk/formatext"
 	"scoutfs/rpc"
 )
@@ -71,6 +72,29 @@ func TestSizeNews(t *testing.T) {
 		close(hung.hangs)
 		synctest.Wait()
 		announce("it has answered", true, 2, 0, [4]int32{0, 1, 0, 1})
+	})
+}
+
+// The server's own mount needs no connection for a size. If the server stops first, that mount
+// learns that it has to tell the next one.
+func TestOwnSizeNews(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newVolume(t, 1)
+		s := v.start()
+		relay, news := messages.SizeRelayOf(s), formatext.SizeNews{Ino: 5000, Size: 4096}
+		user, hung := &listener{bits: 2}, &listener{hangs: make(chan struct{})}
+		defer close(hung.hangs)
+		v.mount(s, 2, 0, user.handlers())
+		if bits, ok := relay(t.Context(), news); !ok || bits[0] != 2 || user.size.Load() != news.Size {
+			t.Errorf("the relay returned %x and %v, and has told the size %d", bits[0], ok, user.size.Load())
+		}
+		v.mount(s, 3, 0, hung.handlers())
+		time.AfterFunc(formatext.SizeNewsWait/2, s.Stop)
+		for range 2 {
+			if _, ok := relay(t.Context(), news); ok {
+				t.Error("a server that has stopped confirms a size")
+			}
+		}
 	})
 }
 

@@ -7,6 +7,7 @@ package tests
 import (
 	"fmt"
 	"maps"
+	"math"
 	"os"
 	"regexp"
 	"runtime"
@@ -121,6 +122,37 @@ func (c *requester) expect(trace *requestTrace, rows []requestRow, flush string)
 		if got != brackets.ReplaceAllString(row.want, "") &&
 			(!olderThan(t, 7, 3) || got != brackets.ReplaceAllString(row.want, "$1")) {
 			t.Errorf("%s: requests %q, want %q", row.what, got, row.want)
+		}
+	}
+}
+
+// TestMessagesOfAppends counts what the two mounts send for a new page of a file that one of them
+// has open. Other messages come between, so it takes the least of some repetitions.
+func TestMessagesOfAppends(t *testing.T) {
+	if olderThan(t, 6, 18) {
+		t.Skip("this kernel is told no sizes")
+	}
+	leader := newVolume(t).mount()
+	member := leader.newPeer("").mount()
+	sent := func() int {
+		return int(leader.counters("net_send_messages")[0] + member.counters("net_send_messages")[0])
+	}
+	for name, row := range map[string]struct {
+		writer, reader *volume
+		want           int
+	}{"leader": {leader, member, 1}, "member": {member, leader, 2}} {
+		c := &requester{t: t}
+		log := c.open(row.writer.on(name), openNew|unix.O_APPEND)
+		defer unix.Close(log)
+		defer unix.Close(c.open(row.reader.on(name), unix.O_RDONLY))
+		least := math.MaxInt
+		for range 10 {
+			before := sent()
+			c.done(unix.Write(log, make([]byte, os.Getpagesize())))
+			least = min(least, sent()-before)
+		}
+		if least != row.want {
+			t.Errorf("an append on the %s needs %d messages of mounts, want %d", name, least, row.want)
 		}
 	}
 }

@@ -77,7 +77,8 @@ func TestAnnouncedSizes(t *testing.T) {
 		began := time.Now()
 		add(f, 7*blockSize)()
 		add(f, 8*blockSize)()
-		if took := time.Since(began); took > 4*time.Second || sent.Load() != 1 {
+		synctest.Wait() // for the repetition of the first request in the background
+		if took := time.Since(began); took > 4*time.Second || sent.Load() != 2 {
 			t.Errorf("without a server, two writes took %v and sent %d requests", took, sent.Load())
 		}
 		m.close()

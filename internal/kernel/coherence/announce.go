@@ -3,8 +3,11 @@
 package coherence
 
 import (
+	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"scoutfs/format"
 	"scoutfs/internal/disk/formatext"
@@ -17,7 +20,7 @@ import (
 // announcer knows which files other mounts may use. They cannot begin to use one while this mount
 // has the write lock of its group.
 type announcer struct {
-	send func(ino format.Ino, size uint64, again bool) (GroupBits, error)
+	send func(ino format.Ino, size uint64, again bool, limit time.Duration) (GroupBits, error)
 
 	// fresh has the last inodes that were created under the present write lock of their group: the
 	// number of the first one, freshShift bits up, and how many follow it.
@@ -104,21 +107,16 @@ func (r *Rules) announce(ino format.Ino, size uint64) {
 	if !known && r.volume.IsAlone() {
 		return
 	}
-	var bits GroupBits
-	var err error
-	answered := make(chan struct{})
-	r.tasks.Go(func() {
-		defer close(answered)
-		bits, err = a.send(ino, size, known)
-	})
-	if !announceWait.await(r.tasks, answered) {
+	switch bits, err := a.send(ino, size, known, announceWait.Duration); {
+	case err == nil:
+		a.setUsed(group(ino), bits)
+	case errors.Is(err, context.DeadlineExceeded): // after other errors the mount is about to exit
+		announceWait.Expire()
 		a.overdue.Add(1)
 		r.tasks.Go(func() {
-			r.tasks.Wait(noLimit, answered, nil)
-			a.overdue.Add(-1)
+			defer a.overdue.Add(-1)
+			_, _ = a.send(ino, size, known, forever)
 		})
-	} else if err == nil { // otherwise the mount is about to exit
-		a.setUsed(group(ino), bits)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"log/slog"
 	"syscall"
+	"time"
 
 	"scoutfs/format"
 	"scoutfs/lock"
@@ -79,10 +80,19 @@ func (c caches) SyncPages([]format.Ino) {
 	}
 }
 
-func (m *mount) announce(ino format.Ino, size uint64, _ bool) (GroupBits, error) {
-	m.w.current.m = m.peer()
-	m.w.logf("hears of size %d", int(size/cellSize))
-	return m.peer().rules.Grown(ino, size), nil
+func (m *mount) announce(ino format.Ino, size uint64, _ bool, limit time.Duration) (bits GroupBits, _ error) {
+	answered := make(chan struct{})
+	m.w.Go(func() {
+		defer close(answered)
+		m.w.current.m = m.peer()
+		m.w.logf("hears of size %d", int(size/cellSize))
+		bits = m.peer().rules.Grown(ino, size)
+	})
+	m.w.Wait(limit, answered, nil)
+	if !isClosed(answered) {
+		return GroupBits{}, context.DeadlineExceeded
+	}
+	return bits, nil
 }
 
 // The next methods implement [Volume] and [Operation].

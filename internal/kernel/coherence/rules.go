@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"scoutfs/format"
 	"scoutfs/lock"
@@ -123,7 +124,8 @@ type Options struct {
 	// Announce has [Rules.Grown] called on the other mounts, and combines their results. With
 	// again, it may leave out those that returned nothing for this group last time. nil: they are
 	// not told.
-	Announce func(ino format.Ino, size uint64, again bool) (GroupBits, error)
+	// After the limit it fails with [context.DeadlineExceeded].
+	Announce func(ino format.Ino, size uint64, again bool, limit time.Duration) (GroupBits, error)
 }
 
 // Rules decides what the kernel of one mount may cache under the cluster locks, and what it has to
