@@ -254,7 +254,8 @@ func (c *itemCache) cleanPage(p *page) {
 }
 
 // dirtyItems returns a function that yields the dirty items in key
-// order. No change may happen meanwhile; an item shares memory with the cache and with the next one.
+// order. No change may happen meanwhile; an item shares memory with the cache and with the next
+// one.
 func (c *itemCache) dirtyItems() func() (*item, bool) {
 	pages := c.dirtyList()
 	slices.SortFunc(pages, func(a, b *page) int { return a.start.compare(&b.start) })

@@ -23,7 +23,9 @@ func (v *Volume) initRules(ctx context.Context, o *Options) {
 		opts.Kernel = adaptKernel(o.Kernel, own)
 	}
 	if send := o.AnnounceSize; send != nil {
-		opts.Announce = func(ino format.Ino, size uint64, again bool, limit time.Duration) (coherence.GroupBits, error) {
+		opts.Announce = func(
+			ino format.Ino, size uint64, again bool, limit time.Duration,
+		) (coherence.GroupBits, error) {
 			ctx, cancel := context.WithTimeout(ctx, limit)
 			defer cancel()
 			return send(ctx, ino, size, again)
