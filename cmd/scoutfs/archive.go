@@ -24,7 +24,7 @@ import (
 func newArchiveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "archive COMMAND",
-		Short: "copy files to directories or S3, free their space, and bring them back",
+		Short: "copy files to other storage, free their space, and bring them back",
 		Long: `Keep copies of the volume's files in other directories or in S3 buckets, release their
 data when the volume fills, recall it when applications read it, and rebuild a lost volume
 from the copies. While an agent runs, all users can use ls, stage, cancel, release, versions

@@ -28,7 +28,7 @@ func withOnline(c *cobra.Command, a *checkArgs) *cobra.Command {
 		switch {
 		case *worker:
 			return online.Work(c.InOrStdin(), c.OutOrStdout())
-		case *isOnline:
+		case *isOnline, c.Flags().Changed("path"):
 			return runOnlineCheck(c, args, a)
 		}
 		return offline(c, args)
@@ -39,7 +39,7 @@ func withOnline(c *cobra.Command, a *checkArgs) *cobra.Command {
 func runOnlineCheck(c *cobra.Command, args []string, a *checkArgs) error {
 	offline := ""
 	c.Flags().Visit(func(f *pflag.Flag) {
-		if !slices.Contains([]string{"online", "json", "quiet", "verbose", "no-progress"}, f.Name) {
+		if !slices.Contains([]string{"online", "path", "json", "quiet", "verbose", "no-progress"}, f.Name) {
 			offline = f.Name
 		}
 	})

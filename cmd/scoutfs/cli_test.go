@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -45,20 +46,26 @@ func TestUsage(t *testing.T) {
 	if none.code != 1 || none.out != "" {
 		t.Errorf("without a command: %+v", none)
 	}
+	screen := regexp.MustCompile(`^usage: .*\n\nArchive files:\n(.{0,80}\n)+Supported format version: 1-2\n$`)
+	if s := none.errOut; !screen.MatchString(s) || strings.Count(s, "\n") > 32 || strings.Contains(s, "\n  scoutfs") {
+		t.Errorf("the first level of help does not fit on a screen, or names no command:\n%s", none.errOut)
+	}
+	all := scoutfs("help", "all").out
 	for _, want := range []string{"\nCore admin:\n", "\nAdditional Information:\n", "\nSearch Acceleration:\n",
 		"\nDebugging commands:\n",
 		"                       mkfs  -Q NR,ADDR,PORT [-Q ..] [-f] [-A] [-m SIZE] [-d SIZE] [-z BLOCKS] [-V VERS] " +
 			"META DATA\n" +
 			"                             make a new file system\n",
 		"  get-referring-entries  [-p PATH] INO\n", "\nSupported format version: 1-2\n"} {
-		if !strings.Contains(none.errOut, want) {
-			t.Errorf("no %q in\n%s", want, none.errOut)
+		if !strings.Contains(all, want) {
+			t.Errorf("no %q in\n%s", want, all)
 		}
 	}
 	scoutfs("frob", "--x", "-y").check(t,
-		1, "", "scoutfs: unrecognized command: 'frob'\n`scoutfs --help' lists all commands.\n")
+		1, "", "scoutfs: unrecognized command: 'frob'\n`scoutfs help all' lists all commands.\n")
 	scoutfs("unmount").check(t, 1, "",
-		"scoutfs: unrecognized command: 'unmount'\nDid you mean mount, umount? `scoutfs --help' lists all commands.\n")
+		"scoutfs: unrecognized command: 'unmount'\nDid you mean mount, umount? "+
+			"`scoutfs help all' lists all commands.\n")
 	scoutfs("archive", "verfy").check(t, 1, "",
 		"scoutfs: unrecognized command: 'verfy'\nDid you mean verify? `scoutfs archive --help' lists all commands.\n")
 	scoutfs("--help").check(t, 0, none.errOut, "")

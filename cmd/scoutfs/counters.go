@@ -17,18 +17,20 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/mount"
 )
 
 func newCountersCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "counters [-t] STATUS-DIR",
+		Use:   "counters [-t] {MOUNT | STATUS-DIR}",
 		Short: "show the counters of a mount",
 		Long: `Show the counters of a mount since its start, sorted by name. STATUS-DIR is its directory
 in the status tree, /run/scoutfs/sysfs/f.FSID.r.RID.`,
-		Example: "  scoutfs counters -t /run/scoutfs/sysfs/f.59d1a2.r.1dc334",
+		Example: "  scoutfs counters -t /mnt/archive",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			list, err := readCounters(args[0])
+			list, err := readCounters(statusDirOf(args[0]))
 			if err != nil {
 				return err
 			}
@@ -51,6 +53,18 @@ in the status tree, /run/scoutfs/sysfs/f.FSID.r.RID.`,
 	return c
 }
 
+// statusDirOf returns the status directory of a mount point, and any other path as it is.
+func statusDirOf(path string) string {
+	dir, _ := rundir.RealDir(path) // readCounters reports a path that is wrong
+	runDir := rundir.Dir(mount.DefaultRunDir)
+	for _, r := range runDir.Records() {
+		if r.Dir == dir && r.Lives() {
+			return runDir.StatusTree(r.ID)
+		}
+	}
+	return path
+}
+
 // counter is a line of the command's output.
 type counter struct{ name, value string }
 
@@ -59,7 +73,7 @@ func readCounters(dir string) (list []counter, err error) {
 	dir = filepath.Join(dir, "counters")
 	files, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: give the directory of a mount in /run/scoutfs/sysfs", err)
+		return nil, fmt.Errorf("%w: give a mount point, or its directory in /run/scoutfs/sysfs", err)
 	}
 	if err != nil {
 		return nil, err

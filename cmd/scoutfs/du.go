@@ -13,7 +13,7 @@ func newDuCommand() *cobra.Command {
 	o := du.Options{By: du.Dir}
 	c := &cobra.Command{
 		Use:   "du [--by KEY] [-d DEPTH] [--time TIME] [-h] [--json | --html FILE] [PATH... | META-DEVICE]",
-		Short: "add up online and offline space by directory, owner, age, size or state",
+		Short: "add up online and offline space by directory, owner, age or size",
 		Long: `Add up the files at and below the paths, which default to $` + mountPathEnv + ` or the
 current directory. The command reads one consistent view from the metadata device, so it
 needs root and does not disturb other mounts. A file with several names counts once.

@@ -63,8 +63,11 @@ func report(w io.Writer, c *cobra.Command, err error) int {
 		if unknown.name == "" {
 			printUsage(w, c.Root())
 		} else {
-			fmt.Fprintf(w, "scoutfs: %v\n%s`%s --help' lists all commands.\n", unknown, nearCommands(c, unknown.name),
-				c.CommandPath())
+			list := "scoutfs help all"
+			if c.HasParent() {
+				list = c.CommandPath() + " --help"
+			}
+			fmt.Fprintf(w, "scoutfs: %v\n%s`%s' lists all commands.\n", unknown, nearCommands(c, unknown.name), list)
 		}
 		return exitFailure
 	case errors.As(err, &usage):

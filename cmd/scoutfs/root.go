@@ -5,13 +5,12 @@ package main
 import (
 	_ "embed"
 	"fmt"
-	"io"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/format"
 	"scoutfs/internal/cmdline"
 )
 
@@ -122,14 +121,8 @@ func newRootCommand() *cobra.Command {
 	man := newManCommand() // not in the list, since it depends on the list
 	prepare(man)
 	root.AddCommand(man)
-	help := root.HelpFunc()
-	root.SetHelpFunc(func(c *cobra.Command, args []string) {
-		if c == root {
-			printUsage(c.OutOrStdout(), root)
-			return
-		}
-		help(c, args)
-	})
+	acceptMounts(root)
+	addHelp(root)
 	return root
 }
 
@@ -166,46 +159,24 @@ func prepare(c *cobra.Command) {
 	}
 }
 
-// printUsage prints the list of commands.
-func printUsage(w io.Writer, root *cobra.Command) {
-	width := 0
-	for _, c := range root.Commands() {
-		width = max(width, len(c.Name()))
-	}
-	fmt.Fprintf(w, "usage: scoutfs <command> [<args>]\n")
-	for _, g := range groups {
-		var list strings.Builder
-		for _, e := range ordered(root) {
-			if e.GroupID == g.ID {
-				_, args, _ := strings.Cut(e.Use, " ")
-				fmt.Fprintf(&list, "  %*s  %s\n  %*s  %s\n", width, e.Name(), args, width, "", e.Short)
-			}
-		}
-		if list.Len() > 0 {
-			fmt.Fprintf(w, "\n%s\n%s", g.Title, list.String())
-		}
-	}
-	fmt.Fprintf(w, "\nSupported format version: %d-%d\n", format.MinVersion, format.MaxVersion)
+// mountFirst has the commands that read their mount from the first argument.
+var mountFirst = []string{
+	"umount", "upgrade", "check", "counters", "du", "export", "archive init", "archive run", "archive status",
+	"archive cancel", "archive verify", "archive scrub", "archive drill", "archive dump", "archive repack",
+	"archive restore",
 }
 
-// ordered is the commands in the order of the table above, then cobra's own.
-func ordered(root *cobra.Command) (list []*cobra.Command) {
-	own := map[string]bool{}
-	for _, e := range commands {
-		name := e.make().Name()
-		own[name] = true
-		for _, c := range root.Commands() {
-			if c.Name() == name {
-				list = append(list, c)
-			}
+// acceptMounts lets each command that takes a mount accept it both with -p and as an argument.
+func acceptMounts(root *cobra.Command) {
+	for _, c := range cmdline.Documented(root) {
+		switch name := strings.TrimPrefix(c.CommandPath(), "scoutfs "); {
+		case name == "walk-inodes": // it reads both
+		case c.Flags().Lookup("path") != nil:
+			cmdline.AcceptPathArgument(c)
+		case slices.Contains(mountFirst, name):
+			cmdline.AcceptPathOption(c)
 		}
 	}
-	for _, c := range root.Commands() {
-		if !own[c.Name()] && !c.Hidden {
-			list = append(list, c)
-		}
-	}
-	return list
 }
 
 // packageVersion is set by packaging/build, through the linker.
