@@ -61,7 +61,7 @@ type Verifications struct {
 // State is what the archive has done with a file that has data.
 type State int
 
-// States of files. See doc/guide/archive.md#states.
+// States of files. See doc/guide/archive.md#see-what-is-archived.
 const (
 	Pending    = State(inode.Pending)
 	Releasable = State(inode.Releasable)

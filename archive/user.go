@@ -23,7 +23,7 @@ var errAgentGone = errors.New("the archive agent has stopped: queued requests st
 
 // User is the archive for a process without the rights of root. The agent of the mount does the
 // work. The methods are those of [Archive], and run one at a time. See
-// doc/guide/archive.md#ordinary-users.
+// doc/guide/archive.md#let-users-manage-their-files.
 type User struct {
 	life      context.Context // of the calls that have no context
 	host      users.Host

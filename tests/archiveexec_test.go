@@ -49,7 +49,7 @@ func newTapeArchiver(v *volume, initOptions ...string) archiver {
 }
 
 func TestArchiverProgram(t *testing.T) {
-	page, err := os.ReadFile("../doc/guide/archive-exec.md")
+	page, err := os.ReadFile("../doc/reference/exec.md")
 	noError(t, "read the manual", err)
 	_, recipe, _ := strings.Cut(string(page), "program=/etc/scoutfs/destinations/tape\n")
 	recipe, _, _ = strings.Cut(recipe, "```")

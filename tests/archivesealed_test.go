@@ -12,7 +12,7 @@ import (
 
 // sealedRecipe returns the commands of the manual, which need the variables key and archive.
 func sealedRecipe(t *testing.T) string {
-	page, err := os.ReadFile("../doc/guide/archive-encryption.md")
+	page, err := os.ReadFile("../doc/guide/restore.md")
 	noError(t, "read the manual", err)
 	_, recipe, _ := strings.Cut(string(page), "archive=/mnt/nas/archive\n")
 	recipe, _, _ = strings.Cut(recipe, "```")

@@ -15,7 +15,7 @@ const cutInto = `cut_into() { sed -i "s|^# segment_size = .*|segment_size = \"$1
 
 // TestArchiverSegments also runs the recipe of the manual.
 func TestArchiverSegments(t *testing.T) {
-	page, err := os.ReadFile("../doc/guide/archive.md")
+	page, err := os.ReadFile("../doc/guide/restore.md")
 	noError(t, "read the manual", err)
 	_, recipe, _ := strings.Cut(string(page), "cd /srv/recovery/files\n")
 	recipe, _, _ = strings.Cut(recipe, "\n\n")

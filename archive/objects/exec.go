@@ -15,7 +15,7 @@ import (
 	"scoutfs/archive/internal/traits"
 )
 
-// program is a Store whose calls run a program of the host. doc/guide/archive-exec.md has the
+// program is a Store whose calls run a program of the host. doc/reference/exec.md has the
 // protocol. The store checks keys, markers and sizes itself, so that a program can be simple.
 type program struct {
 	name string

@@ -95,7 +95,7 @@ var (
 // What is not given comes from the environment variables and files of AWS, credentials always.
 //
 // The address exec:NAME is the program NAME in /etc/scoutfs/destinations: see
-// doc/guide/archive-exec.md.
+// doc/guide/destinations.md#use-a-program.
 func Open(ctx context.Context, address string) (Store, error) {
 	switch scheme, _, ok := strings.Cut(address, "://"); {
 	case strings.HasPrefix(address, execScheme):

@@ -200,5 +200,5 @@ func explainType(message string) string {
 	if strings.Contains(message, "Encrypt bool") && !strings.HasSuffix(message, " bool") {
 		return "the value must be a table such as { compress = true }"
 	}
-	return "the value must be " + cmp.Or(valueForms[m[1]], "of another type: see doc/guide/archive.md")
+	return "the value must be " + cmp.Or(valueForms[m[1]], "of another type: see doc/reference/policy.md")
 }

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package policy reads the policy file of an archive and finds the rule for a file. See
-// doc/guide/archive.md#policy.
+// doc/reference/policy.md.
 package policy
 
 import (

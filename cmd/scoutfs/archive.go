@@ -168,7 +168,7 @@ func failures(r archive.Report, err error) error {
 const addressHelp = `An ADDRESS is a directory that exists, or s3://BUCKET/PREFIX. The options endpoint=URL,
 region=, profile=, class= and path-style= follow a question mark and are joined by &. The
 keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws. For cold classes,
-Object Lock and roles, see archive-s3.md in the manual. The address exec:NAME is the program
+Object Lock and roles, see destinations.md in the manual. The address exec:NAME is the program
 NAME in /etc/scoutfs/destinations.`
 
 func newArchiveInit() *cobra.Command {

@@ -29,7 +29,7 @@ A later run adds and replaces what has changed at the source, but never a file t
 has changed. If the command is interrupted, run it again.
 
 A list has a JSON object on each line, or is CSV with a header. Its main fields are path,
-size, key, offset, mtime, mode, uid, gid and sha256: see import.md in the manual.`,
+size, key, offset, mtime, mode, uid, gid and sha256: see lists.md in the manual.`,
 		Example: `  scoutfs archive import /mnt/old-nas /mnt/archive/old
   scoutfs archive import --list catalog.csv exec:hpss /mnt/archive/hpss`,
 	}

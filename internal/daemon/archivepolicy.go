@@ -12,7 +12,7 @@ import (
 	"scoutfs/volume"
 )
 
-// Parts of the state directory. See doc/guide/archive.md#the-state-directory.
+// Parts of the state directory. See doc/guide/archive.md#set-up-an-archive.
 const (
 	policyFile = "policy.toml"
 	idXattr    = "trusted.archive.id"

@@ -20,7 +20,7 @@ import (
 	"scoutfs/internal/tape/catalog"
 )
 
-// This file has the verbs of doc/guide/archive-exec.md#the-protocol.
+// This file has the verbs of doc/reference/exec.md#calls.
 
 // Exit is an error that the protocol expresses by an exit code.
 type Exit int

@@ -21,7 +21,7 @@ func (e *Env) View(kind ViewKind) (v *view.View, close func()) {
 	if hadNone := e.hasNoView.Swap(err != nil); err == nil {
 		return v, close
 	} else if !hadNone {
-		e.Log.Warn("reading inodes through the mount, which is slower: see doc/guide/archive.md#large-volumes",
+		e.Log.Warn("reading inodes through the mount, which is slower: see doc/guide/archive.md#set-up-an-archive",
 			"err", err)
 	}
 	return nil, func() {}

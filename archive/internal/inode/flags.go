@@ -15,7 +15,7 @@ import (
 )
 
 // FlagsXattr has the [Flags] of a file as a decimal number. It is no mark, so copies and dumps keep
-// it. See doc/guide/archive.md#s3-gateways.
+// it. See doc/reference/interfaces.md#s3-gateways.
 const FlagsXattr = "scoutfs.hide.sam_flags"
 
 // Flags are what an S3 gateway and the archiver tell each other about a file. The gateway only adds

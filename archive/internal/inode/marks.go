@@ -247,7 +247,7 @@ func (t *Table) RejectDissent(f *File) error {
 			}
 			f.Xattrs = append(slices.Clip(f.Xattrs), container.Xattr{Name: container.Name(rejectedName(c))})
 			t.env.Log.Error("a copy has other contents than an older one of the same version: it is kept, "+
-				"and not used; see doc/guide/archive.md",
+				"and not used; see doc/reference/compatibility.md",
 				"path", f.Path(), "destination", c.Destination, "object", c.Object)
 		}
 	}

@@ -46,7 +46,7 @@ func (l *Listing) readList(ctx context.Context) error {
 	rows := newRowReader(l.List, func(column string) {
 		if !warned[column] && len(warned) < 100 {
 			warned[column] = true
-			l.Env.Log.Warn("the import ignores a field of the list: see doc/guide/import.md", "field", column)
+			l.Env.Log.Warn("the import ignores a field of the list: see doc/reference/lists.md", "field", column)
 		}
 	})
 	return env.Wrap(rows.each(func(line int, values row, err error) error {

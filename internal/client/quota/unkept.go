@@ -15,7 +15,7 @@ import (
 )
 
 // The first parts of the totals that the agents of the archive keep. See
-// doc/guide/archive.md#quotas.
+// doc/guide/archive.md#limit-online-and-total-bytes.
 const archiveOnline, archiveSize = 7701, 7702
 
 // WarnUnkept prints a warning for each rule that can refuse nothing, because the volume has none of
