@@ -57,5 +57,7 @@ func (k kernel) Prune(inos []format.Ino)       { k.k.Prune(inos) }
 func (k kernel) Prunes() bool                  { return k.k.Prunes() }
 func (k kernel) Sizing() coherence.Sizing      { return coherence.AllSizes }
 
+func (k kernel) InvalidateGroupNames(ino format.Ino) { k.k.InvalidateGroupNames(ino) }
+
 // provider keeps the embedded field of [Cache] unexported.
 type provider = coherence.Provider

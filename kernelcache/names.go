@@ -14,8 +14,6 @@ import (
 // expireMinor is Linux 6.2. An older kernel could drop a name that is only to expire.
 const expireMinor = 38
 
-func (k kernel) InvalidateGroupNames(ino format.Ino) { k.k.InvalidateGroupNames(ino) }
-
 // InvalidateGroupNames is called before the mount gives back the lock of the group of ino.
 func (k *Cache) InvalidateGroupNames(ino format.Ino) { coherence.NamesOf(k).LoseLock(ino) }
 

@@ -90,3 +90,12 @@ func (s *Server) useWhenHere(ctx context.Context, name, task string, fn func(*li
 	}
 	return s.use(ctx, name, task, fn)
 }
+
+func (s *Server) known(name string) (catalog.Cartridge, error) {
+	c := s.catalog.Cartridge(name)
+	if c.ID == "" || c.IsUnscanned {
+		return c, fmt.Errorf("the catalogue lacks cartridge %s: see 'scoutfs tape ls', or run 'scoutfs tape rebuild'",
+			name)
+	}
+	return c, nil
+}

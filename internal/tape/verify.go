@@ -124,15 +124,6 @@ func (s *Server) Verify(ctx context.Context, name string) error {
 	})
 }
 
-func (s *Server) known(name string) (catalog.Cartridge, error) {
-	c := s.catalog.Cartridge(name)
-	if c.ID == "" || c.IsUnscanned {
-		return c, fmt.Errorf("the catalogue lacks cartridge %s: see 'scoutfs tape ls', or run 'scoutfs tape rebuild'",
-			name)
-	}
-	return c, nil
-}
-
 // Eject gives a cartridge to the operator, after it was read back.
 func (s *Server) Eject(ctx context.Context, name string) error {
 	if name == "" && !s.library.IsManual() {

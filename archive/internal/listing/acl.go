@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os/user"
 	"slices"
 	"strings"
 
@@ -16,38 +15,6 @@ import (
 )
 
 const aclXattr = "system.posix_acl_"
-
-// owner is the result of a look-up.
-type owner struct {
-	id  uint32
-	err error
-}
-
-// idOf returns the number of a user or a group, which may be given as a name of this host.
-func (l *Listing) idOf(kind, name string) (uint32, error) {
-	if n, err := parseCount(name); err == nil && n < math.MaxUint32 {
-		return uint32(n), nil
-	}
-	o, ok := l.owners[kind+name]
-	if ok {
-		return o.id, o.err
-	}
-	var number string
-	if kind == "user" {
-		if u, err := user.Lookup(name); err == nil {
-			number = u.Uid
-		}
-	} else if g, err := user.LookupGroup(name); err == nil {
-		number = g.Gid
-	}
-	if _, err := fmt.Sscan(number, &o.id); err != nil {
-		o.err = fmt.Errorf("this host has no %s %.100q: add it, or use its number", kind, name)
-	}
-	if len(l.owners) < 1<<16 && len(name) < 256 {
-		l.owners[kind+name] = o
-	}
-	return o.id, o.err
-}
 
 // aclEntry has the layout of an entry in the xattr.
 type aclEntry struct {

@@ -6,15 +6,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"encoding/base64"
-	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -181,39 +175,6 @@ func (r *listReader) takeAttributes(f *fields, it *Item, isDir bool) {
 	take(f, "xattrsbase64", &it.Xattrs, func(s string) (list, error) { return appendXattrs[[]byte](it.Xattrs, s) })
 	take(f, "acl", &it.Xattrs, func(s string) (list, error) { return r.appendACL(it.Xattrs, "access", s) })
 	take(f, "defaultacl", &it.Xattrs, func(s string) (list, error) { return r.appendACL(it.Xattrs, "default", s) })
-}
-
-func appendXattrs[T string | []byte](list []container.Xattr, text string) ([]container.Xattr, error) {
-	var values map[string]T
-	if json.Unmarshal([]byte(text), &values) != nil {
-		return nil, errors.New(`write it like {"user.name": "value"}`)
-	}
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		list = append(list, container.Xattr{Name: container.Name(name), Value: []byte(values[name])})
-	}
-	return list, nil
-}
-
-func parseType(s string) (uint32, error) {
-	if kind := fileTypes[strings.ToLower(s)]; kind != 0 {
-		return kind, nil
-	}
-	return 0, errors.New("write file, directory, symlink or fifo")
-}
-
-func parseDigest(s string) (string, error) {
-	b, err := hex.DecodeString(strings.TrimPrefix(strings.ToLower(s), "sha256:"))
-	if err != nil || len(b) != sha256.Size {
-		return "", errors.New("write 64 hexadecimal digits")
-	}
-	return hex.EncodeToString(b), nil
-}
-
-var digits = regexp.MustCompile(`[0-9]+`)
-
-// parsePosition makes numbers sort by their values, as in the positions of a program.
-func parsePosition(s string) (string, error) {
-	return digits.ReplaceAllStringFunc(s, func(n string) string { return fmt.Sprintf("%020s", n) }), nil
 }
 
 // object describes the object of a key as it is now.

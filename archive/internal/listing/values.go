@@ -3,17 +3,23 @@
 package listing
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"math"
+	"os/user"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"time"
 	"unicode"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
 )
 
 // grouped matches a number with separators between its thousands. 1.234 is not among them.
@@ -77,75 +83,67 @@ func parseMode(s string) (uint32, error) {
 	return readings[0], nil
 }
 
-var (
-	epoch      = regexp.MustCompile(`^@?(-?\d+)(?:[.,](\d+))?$`)
-	dayOrMonth = regexp.MustCompile(`^(\d\d?)[/-](\d\d?)[/-](\d{4})\b`)
-	inDates    = strings.NewReplacer(", ", " ", " +0000 UTC", " Z", "UTC", "Z", "GMT", "Z", "am", "AM", "pm", "PM")
-)
-
-// timeLayouts have no names of zones, which package time would take for UTC.
-var timeLayouts = sync.OnceValue(func() (list []string) {
-	for _, zone := range []string{"", "Z07:00", "Z0700", "Z07", " Z07:00", " Z0700"} {
-		for _, date := range []string{
-			"2006-1-2", "2006/1/2", "2006.1.2", "2.1.2006", "2 Jan 2006", "2-Jan-2006", "2 January 2006", "Jan 2 2006",
-			"January 2 2006", "Mon 2 Jan 2006", "Monday January 2 2006",
-		} {
-			for _, clock := range []string{
-				"", "T15:04:05", "T15:04", " 15:04:05", " 15:04", " 3:04:05 PM", " 3:04 PM",
-			} {
-				list = append(list, date+clock+zone)
-			}
-		}
-		list = append(list, "Mon Jan 2 15:04:05"+zone+" 2006", "Jan 2 15:04:05"+zone+" 2006", "20060102T150405"+zone,
-			"20060102150405"+zone)
+func appendXattrs[T string | []byte](list []container.Xattr, text string) ([]container.Xattr, error) {
+	var values map[string]T
+	if json.Unmarshal([]byte(text), &values) != nil {
+		return nil, errors.New(`write it like {"user.name": "value"}`)
 	}
-	return append(list, "20060102", "2006-01-02+15:04:05", "2006-01-02-15.04.05")
-})
-
-// timeParser remembers the layout of the last time.
-type timeParser struct{ layout string }
-
-// parse takes a time without a zone as local.
-func (p *timeParser) parse(s string) (time.Time, error) {
-	if m := epoch.FindStringSubmatch(s); m != nil && (s[0] == '@' || len(s) != 8 && len(s) != 14 || m[2] != "") {
-		return parseEpoch(s[0] == '@', m[1], m[2])
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		list = append(list, container.Xattr{Name: container.Name(name), Value: []byte(values[name])})
 	}
-	s = inDates.Replace(strings.Join(strings.Fields(s), " "))
-	if m := dayOrMonth.FindStringSubmatch(s); m != nil {
-		x, _ := strconv.Atoi(m[1])
-		y, _ := strconv.Atoi(m[2])
-		if x != y && max(x, y) <= 12 {
-			return time.Time{}, errors.New("the day and the month could be either way round: write it like 2024-03-01")
-		}
-		s = fmt.Sprintf("%s-%d-%d%s", m[3], min(x, y), max(x, y), s[len(m[0]):])
-	}
-	for _, layouts := range [][]string{{p.layout}, timeLayouts()} {
-		for _, layout := range layouts {
-			if t, err := time.ParseInLocation(layout, s, time.Local); err == nil {
-				p.layout = layout
-				return t, nil
-			}
-		}
-	}
-	return time.Time{}, errTime
+	return list, nil
 }
 
-var errTime = errors.New("write it like 2024-03-01T14:30:00Z, or as @ and the seconds since 1970")
+func parseType(s string) (uint32, error) {
+	if kind := fileTypes[strings.ToLower(s)]; kind != 0 {
+		return kind, nil
+	}
+	return 0, errors.New("write file, directory, symlink or fifo")
+}
 
-// parseEpoch tells seconds from smaller units by their digits. Five digits may be the days of a
-// spreadsheet.
-func parseEpoch(isSeconds bool, whole, fraction string) (time.Time, error) {
-	for len(whole) > 11 && !isSeconds {
-		fraction = whole[len(whole)-3:] + fraction
-		whole = whole[:len(whole)-3]
+func parseDigest(s string) (string, error) {
+	b, err := hex.DecodeString(strings.TrimPrefix(strings.ToLower(s), "sha256:"))
+	if err != nil || len(b) != sha256.Size {
+		return "", errors.New("write 64 hexadecimal digits")
 	}
-	seconds, err := strconv.ParseInt(whole, 10, 40)
-	if err != nil || len(whole) == 5 && !isSeconds {
-		return time.Time{}, errTime
+	return hex.EncodeToString(b), nil
+}
+
+var digits = regexp.MustCompile(`[0-9]+`)
+
+// parsePosition makes numbers sort by their values, as in the positions of a program.
+func parsePosition(s string) (string, error) {
+	return digits.ReplaceAllStringFunc(s, func(n string) string { return fmt.Sprintf("%020s", n) }), nil
+}
+
+// owner is the result of a look-up.
+type owner struct {
+	id  uint32
+	err error
+}
+
+// idOf returns the number of a user or a group, which may be given as a name of this host.
+func (l *Listing) idOf(kind, name string) (uint32, error) {
+	if n, err := parseCount(name); err == nil && n < math.MaxUint32 {
+		return uint32(n), nil
 	}
-	nanoseconds, _ := strconv.ParseInt((fraction + "000000000")[:9], 10, 64)
-	if whole[0] == '-' {
-		nanoseconds = -nanoseconds
+	o, ok := l.owners[kind+name]
+	if ok {
+		return o.id, o.err
 	}
-	return time.Unix(seconds, nanoseconds), nil
+	var number string
+	if kind == "user" {
+		if u, err := user.Lookup(name); err == nil {
+			number = u.Uid
+		}
+	} else if g, err := user.LookupGroup(name); err == nil {
+		number = g.Gid
+	}
+	if _, err := fmt.Sscan(number, &o.id); err != nil {
+		o.err = fmt.Errorf("this host has no %s %.100q: add it, or use its number", kind, name)
+	}
+	if len(l.owners) < 1<<16 && len(name) < 256 {
+		l.owners[kind+name] = o
+	}
+	return o.id, o.err
 }

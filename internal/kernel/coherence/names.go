@@ -71,14 +71,6 @@ type NameState struct {
 	Unlocked bool // the mount has given back a lock that covered some of them
 }
 
-// NamesOf returns the names of a cache that embeds a [Provider], or unused ones.
-func NamesOf(cache any) *NameRules {
-	if p, ok := cache.(interface{ provided() Provider }); ok {
-		return p.provided().names
-	}
-	return new(NameRules)
-}
-
 // Init connects the names to a kernel. Without one, all their timeouts are 0.
 func (n *NameRules) Init(conn NameConn, tasks Tasks, log *slog.Logger) {
 	n.conn = conn

@@ -70,6 +70,14 @@ func KernelOf(cache any) (k Kernel, isWhole bool) {
 	return p.provided().kernel, p.provided().cache == cache
 }
 
+// NamesOf returns the names of a cache that embeds a [Provider], or unused ones.
+func NamesOf(cache any) *NameRules {
+	if p, ok := cache.(interface{ provided() Provider }); ok {
+		return p.provided().names
+	}
+	return new(NameRules)
+}
+
 // Sizing is how far the sizes in a [Kernel] can be corrected.
 type Sizing uint8
 

@@ -1,0 +1,69 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"syscall"
+
+	"scoutfs/format"
+	"scoutfs/internal/disk/formatext"
+)
+
+// StatfsOf is [Volume.Statfs] for the caller of statfs on ino. In a project with limits, they are
+// the size, and its usage is what is used. See doc/reference/semantics.md#statfs.
+func (v *Volume) StatfsOf(c *Caller, ino format.Ino) (Statfs, error) {
+	s, err := v.Statfs(c)
+	if err != nil || v.vers < 2 || ino == format.RootIno {
+		return s, err
+	}
+	id, limits, err := v.limitsAt(c, ino)
+	if id == 0 || err != nil {
+		return s, err
+	}
+	bytes, inodes, err := v.ProjectUsage(c, id)
+	if err != nil {
+		return Statfs{}, err
+	}
+	if limits.Bytes != formatext.NoLimit {
+		s.Blocks = limits.Bytes >> format.SmallShift
+		s.Bfree = s.Blocks - min(s.Blocks, bytes>>format.SmallShift)
+		s.Bavail = min(s.Bavail, s.Bfree)
+	}
+	if limits.Inodes != formatext.NoLimit {
+		s.Files, s.Ffree, s.Inodes = limits.Inodes, limits.Inodes-min(limits.Inodes, inodes), inodes
+	}
+	return s, nil
+}
+
+// limitsAt returns the project whose limits apply to ino, or 0.
+func (v *Volume) limitsAt(c *Caller, ino format.Ino) (id uint64, l formatext.ProjectLimits, err error) {
+	if set := v.quota.Load(); set != nil && set.known && len(set.projects) == 0 {
+		return 0, l, nil
+	}
+	o := v.start(c)
+	defer o.end()
+	lk, err := o.lockRead(ino)
+	if err != nil {
+		return 0, l, err
+	}
+	var in format.Inode
+	if err := o.readInode(lk, ino, &in); err != nil || !mayBeCounted(&in) {
+		if err == syscall.ESTALE { // a removed directory is still in the volume
+			err = nil
+		}
+		return 0, l, err
+	}
+	return o.projects.limits(in.Proj)
+}
+
+// limits returns id and the limits of that project, or 0 if it has no rules.
+func (p *projectOp) limits(id uint64) (_ uint64, l formatext.ProjectLimits, _ error) {
+	if err := p.loadRules(); err != nil {
+		return 0, l, err
+	}
+	l, ok := p.rules.projects[id]
+	if !ok {
+		return 0, l, nil
+	}
+	return id, l, nil
+}
