@@ -29,7 +29,7 @@ type Config struct {
 // ReadConfig reads and checks a configuration.
 func ReadConfig(path string) (Config, error) {
 	c := Config{Spool: "/var/lib/scoutfs-tape", SpoolSize: policy.Size{Bytes: 512 << 30}, MinBlank: 2}
-	b, err := text.ReadFile(path, 1<<20)
+	b, err := text.ReadFile(path, text.MaxConfig)
 	if err != nil {
 		return c, err
 	}

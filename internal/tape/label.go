@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strings"
 
 	"scoutfs/internal/tape/cartridge"
 	"scoutfs/internal/tape/catalog"
@@ -40,7 +39,7 @@ func (s *Server) request(name, task string) library.Request {
 // labelUnused labels a cartridge that is blank, or has only what Test has written.
 func (s *Server) labelUnused(t *library.Turn, name, pool string) error {
 	switch c := s.catalog.Cartridge(name); {
-	case !barcode.MatchString(name) || strings.HasPrefix(name, "CLN"):
+	case !barcode.MatchString(name) || library.IsCleaning(name):
 		return cartridge.Local(errors.New("a name has up to 32 capital letters and digits, and no CLN in front"))
 	case c.Name != "":
 		return cartridge.Local(errors.New("the catalogue has that name already: see 'scoutfs tape ls'"))

@@ -67,9 +67,10 @@ func (r *reader) run() {
 		if err := r.use(r.ctx, r.name, "recall", r.sweep); err != nil {
 			sleep(r.ctx, 5*time.Second)
 		}
-		isDone = r.ctx.Err() != nil || r.library.Places()[r.name] == "" || r.available(r.name) != nil
+		isDone = r.ctx.Err() != nil || !r.library.Has(r.name) || r.available(r.name) != nil
 		r.mu.Lock()
-		if isDone = isDone || len(r.wants) == 0; isDone {
+		isDone = isDone || len(r.wants) == 0
+		if isDone {
 			delete(r.readers, r.name)
 		}
 		r.mu.Unlock()
@@ -142,7 +143,8 @@ func (s *Server) read(ctx context.Context, t *library.Turn, e catalog.Entry, to 
 		s.bytesRead.Add(e.Size)
 	}
 	// A drive that lacks the library's key for a cartridge says nothing about its data.
-	if err == nil && e.Failures > 0 || cartridge.IsFault(err) && !scsi.HasKey(err, scsi.DataProtect) {
+	isUnreadable := cartridge.IsFault(err) && !scsi.HasKey(err, scsi.DataProtect)
+	if isUnreadable || err == nil && e.Failures > 0 {
 		s.noteRead(e, err == nil)
 	}
 	return err
@@ -163,7 +165,7 @@ func (s *Server) markRead(tx *catalog.Tx, read catalog.Entry, isIntact bool) boo
 	case isIntact:
 		e.Failures = 0
 		e.IsChecked = e.IsChecked || read.IsChecked
-	case e.Cartridge != "" && isResident(e.Key) && s.onDisk(e) != "": // the backlog writes it again
+	case e.Cartridge != "" && s.canRewrite(e):
 		e = catalog.Entry{Object: e.Object, Pool: e.Pool}
 	case !e.IsLost():
 		e.Failures++

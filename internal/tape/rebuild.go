@@ -163,13 +163,13 @@ func (s *Server) GiveUp(name string) error {
 		if err != nil {
 			return err
 		}
-		if s.library.Places()[name] == "" {
+		if !s.library.Has(name) {
 			lost = append(lost, e)
 		}
 	}
 	return s.catalog.Update(func(tx *catalog.Tx) {
 		for _, e := range lost {
-			if e.IsDeleted || isResident(e.Key) && s.onDisk(e) != "" { // the backlog writes it again
+			if e.IsDeleted || s.canRewrite(e) { // the backlog writes it again
 				e.Cartridge = ""
 			} else {
 				e.Failures = catalog.MaxFailures

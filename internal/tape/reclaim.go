@@ -44,7 +44,7 @@ func (s *Server) Reclaim(ctx context.Context, name string) (isErased bool, _ err
 	}
 	// A deleted object may have been replaced by one that was not read back yet.
 	for _, other := range s.catalog.Cartridges() {
-		if other.Pool == c.Pool && other.Name != name && other.Checked < other.Last && other.Fault != givenUp {
+		if other.Pool == c.Pool && other.Name != name && !other.IsReadBack() && other.Fault != givenUp {
 			if err := s.readBack(ctx, other, other.Checked); err != nil {
 				return false, err
 			}

@@ -56,6 +56,9 @@ func syncPaths(paths ...string) error {
 	return nil
 }
 
+// canRewrite reports whether the backlog can write a key again, without its cartridge.
+func (s *Server) canRewrite(e catalog.Entry) bool { return isResident(e.Key) && s.onDisk(e) != "" }
+
 // onDisk returns the file that has an object, or "" if the object is cold.
 func (s *Server) onDisk(e catalog.Entry) string {
 	if isResident(e.Key) {

@@ -81,7 +81,7 @@ func (s *Server) Status() *Status {
 		isHere := places[c.Name] != ""
 		st.Cartridges = append(st.Cartridges, Cartridge{Name: c.Name, Pool: c.Pool, State: stateOf(c),
 			Place: cmp.Or(places[c.Name], "shelf"), Objects: c.Objects, Bytes: c.Bytes, Written: c.Written,
-			Errors: c.Errors, Fault: c.Fault, IsChecked: c.Checked >= c.Last,
+			Errors: c.Errors, Fault: c.Fault, IsChecked: c.IsReadBack(),
 			IsWanted: !isHere && time.Since(s.wanted[c.Name]) <= restTime})
 		delete(places, c.Name)
 		p := pools[c.Pool]

@@ -17,7 +17,7 @@ import (
 
 // need fails if a cartridge is absent, and then asks the operator for it.
 func (s *Server) need(name string) error {
-	isHere := s.library.Places()[name] != ""
+	isHere := s.library.Has(name)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if isHere {
@@ -60,14 +60,13 @@ func (s *Server) use(ctx context.Context, name, task string, fn func(*library.Tu
 		return err
 	}
 	s.mu.Lock()
-	s.failures[name] = failures{s.failures[name].count + 1, time.Now()}
 	if err == nil {
 		delete(s.failures, name)
-	}
-	s.mu.Unlock()
-	if err == nil {
+		s.mu.Unlock()
 		return nil
 	}
+	s.failures[name] = failures{s.failures[name].count + 1, time.Now()}
+	s.mu.Unlock()
 	s.log.Error("cannot "+task+": see 'scoutfs tape status'", "err", err)
 	if !cartridge.IsFault(err) {
 		return err

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"scoutfs/internal/tape/cartridge"
 	"scoutfs/internal/tape/catalog"
@@ -17,7 +16,7 @@ import (
 
 // startReadBack has the part of a cartridge read that was never read.
 func (s *Server) startReadBack(c catalog.Cartridge) {
-	if c.Checked >= c.Last || c.Fault == givenUp || s.available(c.Name) != nil {
+	if c.IsReadBack() || c.Fault == givenUp || s.available(c.Name) != nil {
 		return
 	}
 	s.mu.Lock()
@@ -78,8 +77,8 @@ func (s *Server) recordBatch(l cartridge.Label, b cartridge.Batch, after int) (d
 		}
 		c := tx.Cartridge(l.Name)
 		c.Checked = max(c.Checked, min(b.File, c.Last))
-		isBad := func(o cartridge.Object) bool { return !b.IsIntact(o) }
-		if b.Previous > after || slices.ContainsFunc(b.Objects, isBad) { // the former: a listing was skipped
+		lacksListing := b.Previous > after
+		if lacksListing || !b.AreIntact(b.Objects) {
 			damage = cartridge.ErrDamaged
 			blame(c, damage)
 			s.log.Error("a cartridge is damaged: run 'scoutfs tape reclaim'", "cartridge", l.Name, "after_file", after)
@@ -101,8 +100,7 @@ func checkBatch(ctx context.Context, t *library.Turn, list *cartridge.Listing) (
 			return err
 		}
 	}
-	if b.File != list.File ||
-		slices.ContainsFunc(list.Objects, func(o cartridge.Object) bool { return !b.IsIntact(o) }) {
+	if b.File != list.File || !b.AreIntact(list.Objects) {
 		return cartridge.ErrDamaged
 	}
 	return nil
@@ -130,7 +128,7 @@ func (s *Server) Eject(ctx context.Context, name string) error {
 		return errors.New("name the cartridge: see 'scoutfs tape ls'")
 	}
 	c := s.catalog.Cartridge(cmp.Or(name, s.library.Devices()[0].Cartridge))
-	if c.Checked < c.Last && c.Fault == "" {
+	if !c.IsReadBack() && c.Fault == "" {
 		if err := s.readBack(ctx, c, c.Checked); err != nil {
 			return err
 		}

@@ -5,7 +5,6 @@ package tape
 import (
 	"cmp"
 	"context"
-	"errors"
 	"io"
 	"iter"
 	"os"
@@ -150,10 +149,9 @@ func (w *writer) run() {
 // choose returns the fullest cartridge of the pool that has room and is at hand, or "".
 func (w *writer) choose() string {
 	var best catalog.Cartridge
-	places := w.library.Places()
 	for _, c := range w.catalog.Cartridges() {
-		if c.Pool == w.pool && c.IsWritable() && places[c.Name] != "" &&
-			(best.Name == "" || c.Written > best.Written) && w.available(c.Name) == nil {
+		isFuller := best.Name == "" || c.Written > best.Written
+		if c.Pool == w.pool && c.IsWritable() && isFuller && w.library.Has(c.Name) && w.available(c.Name) == nil {
 			best = c
 		}
 	}
@@ -259,14 +257,13 @@ func (w *writer) gather(batch *[]*write) iter.Seq[*cartridge.Source] {
 
 // answer tells the callers the result of a batch. What the tape has not taken is queued again.
 func (w *writer) answer(batch []*write, err error) {
-	_, isLocal := errors.AsType[cartridge.LocalError](err)
 	var again []*write
 	for _, one := range batch {
-		switch {
-		case one.done == nil && one.source.Err != nil:
+		switch isBacklog := one.done == nil; {
+		case isBacklog && one.source.Err != nil:
 			w.noteRead(one.entry, false)
-		case one.done == nil:
-		case one.source.Err != nil || isLocal || err == nil && one.source.IsWhole():
+		case isBacklog: // the catalogue has what is left of it
+		case one.source.Err != nil || cartridge.IsLocal(err) || err == nil && one.source.IsWhole():
 			one.done <- cmp.Or(one.source.Err, err)
 		default:
 			again = append(again, one)

@@ -38,6 +38,9 @@ func (e LocalError) Error() string { return e.Err.Error() }
 // Unwrap returns the cause.
 func (e LocalError) Unwrap() error { return e.Err }
 
+// IsLocal reports whether an error is a [LocalError].
+func IsLocal(err error) bool { return errors.As(err, new(LocalError)) }
+
 // Local makes an error a [LocalError], unless it is nil.
 func Local(err error) error {
 	if err == nil {

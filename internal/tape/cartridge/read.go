@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -126,7 +127,8 @@ func (t *Tape) examine(ctx context.Context, file int) (c content, err error) {
 	var kept []byte
 	name := []byte(t.Label.listingName(file) + "\x00")
 	c.sum, err = t.readFile(ctx, file, func(b []byte) error {
-		if c.records == 0 && bytes.HasPrefix(b, name) || kept != nil && len(kept) < maxListing {
+		isListing := kept != nil || c.records == 0 && bytes.HasPrefix(b, name)
+		if isListing && len(kept) < maxListing {
 			kept = append(kept, b...)
 		}
 		c.records++
@@ -148,6 +150,11 @@ type Batch struct {
 func (b Batch) IsIntact(o Object) bool {
 	sum, ok := b.sums[o.File]
 	return o.IsDeleted || ok && sum == o.Sum
+}
+
+// AreIntact is [Batch.IsIntact] for all objects of a list.
+func (b Batch) AreIntact(list []Object) bool {
+	return !slices.ContainsFunc(list, func(o Object) bool { return !b.IsIntact(o) })
 }
 
 // NextBatch reads all files after a listing, or after the label if that is 0, up to the next

@@ -54,9 +54,9 @@ func (t *Tape) FindEnd(ctx context.Context, k Known) error {
 			return err
 		}
 		switch c, err := t.examine(ctx, file); {
-		case err == scsi.ErrEndOfData && file > k.Last:
+		case err == scsi.ErrEndOfData && file > k.Last: // not ErrNoEndMark, after which nothing may follow
 			block, err := t.drive.Position()
-			if err != nil || block >= 0 && block <= int64(file) {
+			if err != nil || block >= 0 && block <= int64(file) { // each earlier file has a filemark
 				return cmp.Or(err, errMoved)
 			}
 			t.end = &end{last: k.Last, file: file, block: block, isTorn: c.records > 0}

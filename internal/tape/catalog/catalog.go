@@ -38,6 +38,9 @@ type Cartridge struct {
 // IsWritable reports whether objects may be appended.
 func (c Cartridge) IsWritable() bool { return !c.IsFull && !c.IsUnscanned && c.Fault == "" }
 
+// IsReadBack reports whether all batches were read since they were written.
+func (c Cartridge) IsReadBack() bool { return c.Checked >= c.Last }
+
 // The buckets. The sequence number of the first is the highest version.
 var (
 	entries    = []byte("entries")    // pool and key: an Entry

@@ -119,6 +119,9 @@ func (l *Library) Places() map[string]string {
 	return l.places
 }
 
+// Has reports whether a cartridge can be loaded.
+func (l *Library) Has(name string) bool { return l.Places()[name] != "" }
+
 // Refresh looks for cartridges that an operator has brought or taken. Failures go to the state of
 // the device.
 func (l *Library) Refresh(ctx context.Context) {

@@ -44,10 +44,12 @@ func (l *Library) noteChanger(err error) {
 	}
 }
 
+// IsCleaning reports whether a barcode is that of a cleaning cartridge.
+func IsCleaning(barcode string) bool { return strings.HasPrefix(barcode, "CLN") }
+
 // isStored reports whether a slot has a cartridge for data that was not ejected.
 func isStored(e scsi.Element) bool {
-	return e.Barcode != "" && !strings.HasPrefix(e.Barcode, "CLN") &&
-		(e.Kind == scsi.Slot || e.Kind == scsi.MailSlot && e.IsImported)
+	return e.Barcode != "" && !IsCleaning(e.Barcode) && (e.Kind == scsi.Slot || e.Kind == scsi.MailSlot && e.IsImported)
 }
 
 func (l *Library) notePlaces(all []scsi.Element) {
@@ -63,7 +65,7 @@ func (l *Library) notePlaces(all []scsi.Element) {
 		if bay := l.bayOf(d, all); bay != nil {
 			d.Cartridge = bay.Barcode
 		}
-		if d.Cartridge != "" && !strings.HasPrefix(d.Cartridge, "CLN") {
+		if d.Cartridge != "" && !IsCleaning(d.Cartridge) {
 			l.places[d.Cartridge] = "drive " + d.Serial
 		}
 	}
@@ -88,7 +90,7 @@ func find(all []scsi.Element, fits func(scsi.Element) bool) *scsi.Element {
 
 func (l *Library) bayOf(d *drive, all []scsi.Element) *scsi.Element {
 	first := slices.IndexFunc(all, func(e scsi.Element) bool { return e.Kind == scsi.DriveBay })
-	if first >= 0 && first == len(all)-1 && len(l.drives) == 1 {
+	if first >= 0 && first == len(all)-1 && len(l.drives) == 1 { // an only bay needs no serial number
 		return &all[first]
 	}
 	return find(all, func(e scsi.Element) bool {

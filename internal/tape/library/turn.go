@@ -18,6 +18,9 @@ import (
 // minutes.
 const turnTime = 20 * time.Minute
 
+// restAfter is with how many cartridges in a row a drive may fail before it rests.
+const restAfter = 3
+
 // Request asks for a cartridge in a drive.
 type Request struct {
 	Cartridge string // without a changer, "" is whatever the drive has
@@ -160,14 +163,14 @@ func (t *Turn) askAboutCleaning() {
 // ever longer, even if it blames them.
 func (t *Turn) judge(ctx context.Context, err error) {
 	l, d := t.library, t.drive
-	_, isLocal := errors.AsType[cartridge.LocalError](err)
-	hasFailed := err != nil && !isLocal && ctx.Err() == nil
+	isOfTape := err != nil && !cartridge.IsLocal(err)
+	hasFailed := isOfTape && ctx.Err() == nil
 	if hasFailed && !l.IsManual() {
 		_ = t.Unload() // if it fails, the next turn finds the cartridge in this drive
 	}
 	if hasFailed {
 		d.close()
-	} else if err != nil && !isLocal {
+	} else if isOfTape { // the task was stopped
 		d.tape = nil
 	}
 	l.mu.Lock()
@@ -184,10 +187,10 @@ func (t *Turn) judge(ctx context.Context, err error) {
 	if !slices.Contains(d.failedOn, t.request.Cartridge) {
 		d.failedOn = append(d.failedOn, t.request.Cartridge)
 	}
-	if len(d.failedOn) >= 3 {
-		d.freeAt = d.freeAt.Add(time.Minute << min(len(d.failedOn)-3, 6))
+	if len(d.failedOn) >= restAfter {
+		d.freeAt = d.freeAt.Add(time.Minute << min(len(d.failedOn)-restAfter, 6))
 	}
-	if len(d.failedOn) >= 3 || !isMedium {
+	if len(d.failedOn) >= restAfter || !isMedium {
 		d.Errors++
 		d.Fault = err.Error()
 	}

@@ -33,7 +33,7 @@ type Element struct {
 func (c Changer) Elements() ([]Element, error) {
 	const noBlockDescriptors, addressPage = 0x08, 0x1d
 	b := make([]byte, 136)
-	cdb := []byte{0x1a, noBlockDescriptors, addressPage, 0, byte(len(b)), 0}
+	cdb := []byte{opModeSense, noBlockDescriptors, addressPage, 0, byte(len(b)), 0}
 	if err := insist(c, Command{CDB: cdb, In: b, Timeout: queryTime}); err != nil {
 		return nil, err
 	}
@@ -77,7 +77,10 @@ func (c Changer) describe(kind byte, first uint16, n int) ([]Element, error) {
 // readStatus sends READ ELEMENT STATUS for one kind of elements.
 func (c Changer) readStatus(kind, flags byte, first uint16, n int) (list []Element, _ error) {
 	b := make([]byte, 0xfffc)
-	cdb := []byte{0xb8, kind, byte(first >> 8), byte(first), byte(n >> 8), byte(n), flags, 0, 0xff, 0xfc, 0, 0}
+	cdb := []byte{opReadElementStatus, kind, 6: flags, 11: 0}
+	be.PutUint16(cdb[2:], first)
+	be.PutUint16(cdb[4:], uint16(n))
+	be.PutUint16(cdb[8:], uint16(len(b)))
 	if err := insist(c, Command{CDB: cdb, In: b, Timeout: motionTime}); err != nil {
 		return nil, err
 	}
@@ -102,7 +105,7 @@ func (c Changer) readStatus(kind, flags byte, first uint16, n int) (list []Eleme
 
 // Move sends MOVE MEDIUM. It fails after a unit attention, since the slots may have changed.
 func (c Changer) Move(robot, from, to uint16) error {
-	cdb := []byte{0xa5, 11: 0}
+	cdb := []byte{opMoveMedium, 11: 0}
 	be.PutUint16(cdb[2:], robot)
 	be.PutUint16(cdb[4:], from)
 	be.PutUint16(cdb[6:], to)

@@ -25,22 +25,24 @@ var (
 )
 
 // Ready sends TEST UNIT READY. It fails once after each reset and change of the cartridge.
-func (d Drive) Ready() error { return run(d, Command{CDB: short(0x00, 0, 0), Timeout: queryTime}) }
+func (d Drive) Ready() error {
+	return run(d, Command{CDB: short(opTestUnitReady, 0, 0), Timeout: queryTime})
+}
 
 // Load waits until the cartridge in the drive is ready, and reserves the drive for this host.
 func (d Drive) Load(ctx context.Context) error {
 	const needsLoad = 0x0402
 	for start := time.Now(); ctx.Err() == nil; time.Sleep(time.Second) {
-		err := insist(d, Command{CDB: short(0x00, 0, 0), Timeout: queryTime})
+		err := insist(d, Command{CDB: short(opTestUnitReady, 0, 0), Timeout: queryTime})
 		switch s, _ := err.(Sense); {
 		case err == nil:
-			return optional(run(d, Command{CDB: short(0x16, 0, 0), Timeout: queryTime}))
+			return optional(run(d, Command{CDB: short(opReserve, 0, 0), Timeout: queryTime}))
 		case s.Key != NotReady || time.Since(start) > loadTime:
 			return err
 		case isEmpty(s):
 			return ErrEmpty
 		case s.Code == needsLoad:
-			if err := insist(d, Command{CDB: short(0x1b, 0, 1), Timeout: loadTime}); err != nil {
+			if err := insist(d, Command{CDB: short(opLoadUnload, 0, 1), Timeout: loadTime}); err != nil {
 				return err
 			}
 		case !isBusy(s):
@@ -68,7 +70,7 @@ func optional(err error) error {
 // Unload rewinds and ejects the cartridge, if there is one.
 func (d Drive) Unload() error {
 	for start := time.Now(); ; time.Sleep(time.Second) {
-		err := insist(d, Command{CDB: short(0x1b, 0, 0), Timeout: motionTime})
+		err := insist(d, Command{CDB: short(opLoadUnload, 0, 0), Timeout: motionTime})
 		if s, _ := err.(Sense); isEmpty(s) {
 			return nil
 		} else if !isBusy(s) || time.Since(start) > loadTime {
@@ -79,23 +81,25 @@ func (d Drive) Unload() error {
 
 // Close releases the reservation, and closes the device.
 func (d Drive) Close() error {
-	return errors.Join(optional(run(d, Command{CDB: short(0x17, 0, 0), Timeout: queryTime})), d.Device.Close())
+	return errors.Join(optional(run(d, Command{CDB: short(opRelease, 0, 0), Timeout: queryTime})), d.Device.Close())
 }
 
 // Rewind goes to the beginning of the tape.
-func (d Drive) Rewind() error { return run(d, Command{CDB: short(0x01, 0, 0), Timeout: motionTime}) }
+func (d Drive) Rewind() error {
+	return run(d, Command{CDB: short(opRewind, 0, 0), Timeout: motionTime})
+}
 
 // MaxSkip is the largest count of SPACE. A larger one would be negative.
 const MaxSkip = 1<<23 - 1
 
 // Skip moves forward past n filemarks.
 func (d Drive) Skip(n int) error {
-	return readResult(d.Do(Command{CDB: short(0x11, 1, n), Timeout: searchTime}))
+	return readResult(d.Do(Command{CDB: short(opSpace, 1, n), Timeout: searchTime}))
 }
 
 // Read reads a record, which must have the length of b.
 func (d Drive) Read(b []byte) error {
-	return readResult(d.Do(Command{CDB: short(0x08, 0, len(b)), In: b, Timeout: motionTime}))
+	return readResult(d.Do(Command{CDB: short(opRead, 0, len(b)), In: b, Timeout: motionTime}))
 }
 
 func readResult(err error) error {
@@ -120,17 +124,17 @@ func readResult(err error) error {
 // Write puts a record into the drive's buffer. It erases all that follows on the tape. With
 // isNearEnd the record was written, but little room is left.
 func (d Drive) Write(b []byte) (isNearEnd bool, _ error) {
-	return writeResult(d.Do(Command{CDB: short(0x0a, 0, len(b)), Out: b, Timeout: motionTime}))
+	return writeResult(d.Do(Command{CDB: short(opWrite, 0, len(b)), Out: b, Timeout: motionTime}))
 }
 
 // WriteFilemark is like Write. It sets the bit IMMED, so the tape keeps streaming.
 func (d Drive) WriteFilemark() (isNearEnd bool, _ error) {
-	return writeResult(d.Do(Command{CDB: short(0x10, 1, 1), Timeout: motionTime}))
+	return writeResult(d.Do(Command{CDB: short(opWriteFilemarks, 1, 1), Timeout: motionTime}))
 }
 
 // Flush returns when the buffer is on the tape. It is WRITE FILEMARKS with a count of 0.
 func (d Drive) Flush() error {
-	_, err := writeResult(d.Do(Command{CDB: short(0x10, 0, 0), Timeout: motionTime}))
+	_, err := writeResult(d.Do(Command{CDB: short(opWriteFilemarks, 0, 0), Timeout: motionTime}))
 	return err
 }
 
@@ -146,7 +150,7 @@ func writeResult(err error) (isNearEnd bool, _ error) {
 func (d Drive) Position() (int64, error) {
 	const unknown, overflow = 0x04, 0x02
 	b := make([]byte, 20)
-	err := run(d, Command{CDB: []byte{0x34, 9: 0}, In: b, Timeout: queryTime})
+	err := run(d, Command{CDB: []byte{opReadPosition, 9: 0}, In: b, Timeout: queryTime})
 	if err != nil || b[0]&(unknown|overflow) != 0 {
 		return -1, err
 	}
@@ -158,7 +162,7 @@ func (d Drive) Position() (int64, error) {
 func (d Drive) NeedsCleaning() (bool, error) {
 	const currentValues, devicePage, cleaningRequired = 0x40, 0x0c, 0x100
 	b := make([]byte, 512)
-	cdb := []byte{0x4d, 0, currentValues | devicePage, 7: byte(len(b) >> 8), 9: 0}
+	cdb := []byte{opLogSense, 0, currentValues | devicePage, 7: byte(len(b) >> 8), 9: 0}
 	if err := run(d, Command{CDB: cdb, In: b, Timeout: queryTime}); err != nil {
 		return false, optional(err)
 	}

@@ -39,6 +39,25 @@ const (
 	searchTime = 20 * time.Hour
 )
 
+// Operation codes.
+const (
+	opTestUnitReady     = 0x00
+	opRewind            = 0x01
+	opRead              = 0x08
+	opWrite             = 0x0a
+	opWriteFilemarks    = 0x10
+	opSpace             = 0x11
+	opInquiry           = 0x12
+	opReserve           = 0x16
+	opRelease           = 0x17
+	opModeSense         = 0x1a
+	opLoadUnload        = 0x1b
+	opReadPosition      = 0x34
+	opLogSense          = 0x4d
+	opMoveMedium        = 0xa5
+	opReadElementStatus = 0xb8
+)
+
 // Sense keys.
 const (
 	NoSense        = 0x0
@@ -145,7 +164,7 @@ func insist(d Device, c Command) (err error) {
 // Serial asks a device for its serial number with INQUIRY.
 func Serial(d Device) (string, error) {
 	b := make([]byte, 252)
-	err := run(d, Command{CDB: []byte{0x12, 1, 0x80, 0, byte(len(b)), 0}, In: b, Timeout: queryTime})
+	err := run(d, Command{CDB: []byte{opInquiry, 1, 0x80, 0, byte(len(b)), 0}, In: b, Timeout: queryTime})
 	return trim(b[4:min(4+int(b[3]), len(b))]), err
 }
 
