@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/kernel/coherence"
 	"scoutfs/lock"
 )
@@ -115,7 +116,7 @@ func (a *atimes) setPendingLocked(s *atimeShard, ino format.Ino, pending bool) {
 	case pending && !was:
 		s.pending[ino] = struct{}{}
 		if a.pending.Add(1)%atimeBatch == 0 {
-			poke(a.many)
+			syncs.Wake(a.many)
 		}
 	case was && !pending:
 		delete(s.pending, ino)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -79,16 +80,8 @@ func (w *orphanWork) push(ino format.Ino) (ok bool) {
 		w.queue = append(w.queue, ino)
 	}
 	w.mu.Unlock()
-	poke(w.wake)
+	syncs.Wake(w.wake)
 	return ok
-}
-
-// poke sends to a channel of capacity 1 unless it is full.
-func poke(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }
 
 // take moves the oldest inodes of the queue to batch, as many as it has room for.
@@ -100,7 +93,7 @@ func (w *orphanWork) take(batch []format.Ino) []format.Ino {
 	w.queue = w.queue[n:]
 	if w.busy = n > 0; !w.busy {
 		w.queue = nil
-		poke(w.idle)
+		syncs.Wake(w.idle)
 	}
 	return batch
 }

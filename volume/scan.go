@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/disk/formatext"
 )
 
@@ -41,7 +42,7 @@ func (v *Volume) scanLoop(ctx context.Context) {
 }
 
 // RescheduleScan makes a changed Tunables.OrphanScanDelay count from now.
-func (v *Volume) RescheduleScan() { poke(v.orphans.resched) }
+func (v *Volume) RescheduleScan() { syncs.Wake(v.orphans.resched) }
 
 // ScanOrphans deletes inodes without a link that no mount uses: those that a
 // crash left, and those that were in use elsewhere when their last name went.

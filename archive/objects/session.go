@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/traits"
+	"scoutfs/internal/base/syncs"
 )
 
 // stallTime is how long one operation of a disk or a request to a server may make no progress: more
@@ -33,10 +34,7 @@ type session struct {
 type steps chan struct{}
 
 func (s steps) report() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
+	syncs.Wake(s)
 }
 
 func newSession() *session {

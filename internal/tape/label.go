@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"regexp"
 
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/tape/cartridge"
 	"scoutfs/internal/tape/catalog"
 	"scoutfs/internal/tape/library"
@@ -57,7 +58,7 @@ func (s *Server) Label(ctx context.Context, pool, name string) error {
 	if err := checkPool(pool); err != nil {
 		return err
 	}
-	defer signal(s.writerOf(pool).wake)
+	defer syncs.Wake(s.writerOf(pool).wake)
 	return s.library.Use(ctx, s.request(name, "label"), func(t *library.Turn) error {
 		if err := s.labelUnused(t, name, pool); err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/tape/cartridge"
 	"scoutfs/internal/tape/catalog"
 	"scoutfs/internal/tape/library"
@@ -53,7 +54,7 @@ func (s *Server) recall(e catalog.Entry) error {
 	}
 	if i, ok := r.search(e.File); !ok && len(r.wants) < maxWants {
 		r.wants = slices.Insert(r.wants, i, e)
-		signal(r.wake)
+		syncs.Wake(r.wake)
 	}
 	return nil
 }

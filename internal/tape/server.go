@@ -121,13 +121,6 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // lock waits until no other call works on a name.
 func (s *Server) lock(ctx context.Context, name string) (unlock func(), _ error) {
 	for own := make(chan struct{}); ; {

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/tape/cartridge"
 	"scoutfs/internal/tape/catalog"
 	"scoutfs/internal/tape/library"
@@ -69,7 +70,7 @@ func (w *writer) askForBacklog(age time.Duration) {
 	for e := range w.backlog() {
 		if time.Since(time.Unix(0, e.Version)).Abs() >= age {
 			w.isBacklogDue.Store(true)
-			signal(w.wake)
+			syncs.Wake(w.wake)
 			return
 		}
 	}
@@ -84,7 +85,7 @@ func (w *writer) submit(ctx context.Context, list ...*write) (failure error) {
 	w.mu.Lock()
 	w.queue = append(w.queue, list...)
 	w.mu.Unlock()
-	signal(w.wake)
+	syncs.Wake(w.wake)
 	for left := len(list); left > 0; {
 		select {
 		case err := <-done:
