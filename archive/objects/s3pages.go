@@ -24,7 +24,8 @@ type pageCheck map[[2]string]bool
 func (seen pageCheck) next(isTruncated *bool, marker, second *string) error {
 	place := [2]string{aws.ToString(marker), aws.ToString(second)}
 	hasPlace := place != [2]string{}
-	if isTruncated == nil && hasPlace || aws.ToBool(isTruncated) && (!hasPlace || seen[place]) {
+	isStuck := aws.ToBool(isTruncated) && (!hasPlace || seen[place])
+	if isStuck || isTruncated == nil && hasPlace {
 		return errCutOff
 	}
 	seen[place] = true

@@ -114,7 +114,8 @@ func (t *trial) awaitWarm(s Store, key string) bool {
 		t.must(s.Warm(t.ctx, key))
 		waited := time.Since(start)
 		if waited >= t.wait {
-			if t.isUnread = true; t.wait > 0 {
+			t.isUnread = true
+			if t.wait > 0 {
 				t.failf("an object is still cold after %v: wait longer, or check that the store fetches it", t.wait)
 			}
 			return false

@@ -2,7 +2,11 @@
 
 package destination
 
-import "context"
+import (
+	"context"
+
+	"scoutfs/archive/objects"
+)
 
 // Census describes the objects of a store in a few bytes.
 type Census struct {
@@ -13,21 +17,12 @@ type Census struct {
 
 // TakeCensus lists the objects, and reports whether some of an earlier census are gone or shorter.
 func (s Store) TakeCensus(ctx context.Context, earlier Census) (now Census, hasShrunk bool, _ error) {
-	dog := s.newWatchdog(ctx)
-	defer dog.stop()
-	for o, err := range s.raw.List(dog.ctx, ObjectsPrefix) {
-		if err != nil {
-			return now, false, dog.explain(s, err)
-		}
-		dog.restart(0)
-		if o.Key != ObjectKey(ObjectID(o.Key)) {
-			continue
-		}
+	err := s.eachObject(ctx, func(o objects.Info) {
 		now = Census{max(now.Last, o.Key), now.Count + 1, now.Bytes + o.Size}
 		if o.Key <= earlier.Last {
 			earlier.Count--
 			earlier.Bytes -= o.Size
 		}
-	}
-	return now, earlier.Count > 0 || earlier.Bytes > 0, nil
+	})
+	return now, err == nil && (earlier.Count > 0 || earlier.Bytes > 0), err
 }

@@ -24,12 +24,17 @@ type Listing struct {
 // NewListing returns a listing without objects.
 func NewListing(space *spill.Space) Listing { return Listing{space, space.NewMap()} }
 
-// Objects lists the objects of a store, without the keys that no ID leads to.
+// Objects lists the objects of a store.
 func (s Store) Objects(ctx context.Context, space *spill.Space) (Listing, error) {
 	l := NewListing(space)
-	return l, s.Each(ctx, ObjectsPrefix, func(o objects.Info) {
+	return l, s.eachObject(ctx, l.Add)
+}
+
+// eachObject leaves out the keys that no ID leads to.
+func (s Store) eachObject(ctx context.Context, fn func(objects.Info)) error {
+	return s.Each(ctx, ObjectsPrefix, func(o objects.Info) {
 		if ObjectKey(ObjectID(o.Key)) == o.Key {
-			l.Add(o)
+			fn(o)
 		}
 	})
 }

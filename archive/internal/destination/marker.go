@@ -94,11 +94,7 @@ func (set *Set) SealedByNames(ctx context.Context, s Store) (Store, error) {
 	var form sealed.Form
 	counts := make(map[sealed.Form]int)
 	for _, prefix := range []string{ObjectsPrefix, OwnersPrefix} {
-		list, err := s.List(ctx, prefix)
-		if err != nil {
-			return s, err
-		}
-		for _, o := range list {
+		err := s.Each(ctx, prefix, func(o objects.Info) {
 			key, has := sealed.SplitName(o.Key)
 			if key == ObjectKey(ObjectID(key)) || key == ownerKey(1) {
 				counts[has]++
@@ -106,6 +102,9 @@ func (set *Set) SealedByNames(ctx context.Context, s Store) (Store, error) {
 			if counts[has] > counts[form] {
 				form = has
 			}
+		})
+		if err != nil {
+			return s, err
 		}
 	}
 	return set.Sealed(s, form), nil

@@ -51,7 +51,8 @@ func (l *Listing) appendACL(list []container.Xattr, kind, text string) ([]contai
 
 func (l *Listing) parseACLEntry(parts []string) (e aclEntry, err error) {
 	e = aclEntry{Tag: aclTags[parts[0]], ID: math.MaxUint32}
-	if len(parts) < 3 || e.Tag == 0 || strings.Trim(parts[2], "rwx-") != "" || parts[1] != "" && e.Tag > 4 {
+	takesName := e.Tag <= aclTags["group"]
+	if len(parts) < 3 || e.Tag == 0 || strings.Trim(parts[2], "rwx-") != "" || parts[1] != "" && !takesName {
 		return e, errors.New("write it like user:1000:rw-")
 	}
 	for i, letter := range "xwr" {

@@ -125,7 +125,7 @@ func (r *listReader) describe(ctx context.Context, it *Item, values row) error {
 	return err
 }
 
-// defaultTimes follows the print, which has only what the list says.
+// defaultTimes must follow complete, so that [Item.Print] has only what the list says.
 func (it *Item) defaultTimes(t container.Time) {
 	if !it.HasMtime {
 		it.Mtime = t

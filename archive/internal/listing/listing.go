@@ -29,7 +29,7 @@ type Item struct {
 	container.Entry
 	Name  container.Name // a path below the top of the import, without ".."; "." is the top
 	Group container.Name // see [source.Object.Group]
-	Print uint64         // changes with the file at the source
+	Print uint64         // a fingerprint, which changes with the file at the source
 	Line  int            // in a list
 
 	// These come from a list, and must fit an offline file that exists.

@@ -35,7 +35,7 @@ func (l *Listing) add(it *Item) {
 	if it.HasData() {
 		place = fmt.Sprintf("%s %016x", it.Copies[0].Object, it.Copies[0].Offset)
 	} else if it.Type() != unix.S_IFDIR {
-		place = "-"
+		place = "-" // before all data; only a directory has no place
 	}
 	l.byName.Put(key, place+"\n"+it.Encode())
 	l.Progress()

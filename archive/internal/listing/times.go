@@ -42,7 +42,8 @@ type timeParser struct{ layout string }
 
 // parse takes a time without a zone as local.
 func (p *timeParser) parse(s string) (time.Time, error) {
-	if m := epoch.FindStringSubmatch(s); m != nil && (s[0] == '@' || len(s) != 8 && len(s) != 14 || m[2] != "") {
+	mayBeDate := len(s) == len("20060102") || len(s) == len("20060102150405")
+	if m := epoch.FindStringSubmatch(s); m != nil && (s[0] == '@' || !mayBeDate || m[2] != "") {
 		return parseEpoch(s[0] == '@', m[1], m[2])
 	}
 	s = inDates.Replace(strings.Join(strings.Fields(s), " "))

@@ -46,20 +46,21 @@ func ReadMember(r io.Reader) (*Member, error) {
 
 // findRanges takes the map from the raw headers, since package tar does not show it.
 func (m *Member) findRanges(raw []byte) error {
-	for len(raw) >= TarBlock && strings.IndexByte("xLK", raw[156]) >= 0 { // these precede the main header
-		raw = raw[min(TarBlock+(tarNumber(raw[124:136])+TarBlock-1)&^(TarBlock-1), int64(len(raw))):]
+	const sizeAt, sizeEnd, typeAt, oldMapAt, oldMapEnd = 124, 136, 156, 386, 482 // in a header
+	for len(raw) >= TarBlock && strings.IndexByte("xLK", raw[typeAt]) >= 0 {     // these precede the main header
+		raw = raw[min(TarBlock+(tarNumber(raw[sizeAt:sizeEnd])+TarBlock-1)&^(TarBlock-1), int64(len(raw))):]
 	}
 	if len(raw) < TarBlock {
 		return tar.ErrHeader
 	}
-	stored, rest := tarNumber(raw[124:136]), raw[TarBlock:]
+	stored, rest := tarNumber(raw[sizeAt:sizeEnd]), raw[TarBlock:]
 	if size := m.PAXRecords["size"]; size != "" {
 		stored = decimals(size, " ")[0]
 	}
 	var numbers []int64
 	switch {
 	case m.Typeflag == tar.TypeGNUSparse:
-		numbers = oldMap(raw[386:482])
+		numbers = oldMap(raw[oldMapAt:oldMapEnd])
 		for block := range slices.Chunk(rest, TarBlock) {
 			numbers = append(numbers, oldMap(block)...)
 		}
