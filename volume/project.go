@@ -179,10 +179,7 @@ func (p *projectOp) sumExtents(s *inodeEdit, limit int) (bytes int64, err error)
 
 // limiting returns the project that s counts for, or 0 if there is none that has rules.
 func (p *projectOp) limiting(s *inodeEdit) (uint64, error) {
-	if !mayBeCounted(&s.in) {
-		return 0, nil
-	}
-	if !p.rules.hasProject(s.in.Proj) {
+	if !mayBeCounted(&s.in) || !p.rules.hasProject(s.in.Proj) {
 		return 0, nil
 	}
 	if _, isCounted, err := p.usageOf(s); !isCounted || err != nil {

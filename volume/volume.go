@@ -33,7 +33,6 @@ type Volume struct {
 	cache   *block.Cache
 	weak    *txn.Weak
 	data    block.Device
-	super   format.Super
 	vers    uint64
 	rid     format.Rid
 	tun     *Tunables
@@ -68,7 +67,7 @@ type Volume struct {
 	attached attachments
 	versions versions
 
-	work syncs.Gate // of deleteLoop, growLoop and atimeLoop
+	work syncs.Gate // of deleteLoop and atimeLoop
 
 	stop    context.CancelFunc // ends background work
 	stopped <-chan struct{}    // closed by stop
@@ -83,8 +82,8 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	}
 	v := &Volume{
 		engine: o.Engine, locks: o.Locks, service: o.Service, cache: o.Cache, weak: txn.NewWeak(o.Cache), data: o.Data,
-		trim:  o.Trim,
-		super: o.Super, vers: o.Super.FmtVers, rid: o.Rid, tun: o.Tunables, acls: !o.NoACL,
+		trim: o.Trim,
+		vers: o.Super.FmtVers, rid: o.Rid, tun: o.Tunables, acls: !o.NoACL,
 		clients: o.ServerClients, now: o.Now, log: o.Log, deleteWait: cmp.Or(o.DeleteWait, 3*time.Second),
 	}
 	v.space.writebacks.Size = maxWaitingWritebacks

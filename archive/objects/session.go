@@ -33,9 +33,7 @@ type session struct {
 // steps lets a long operation say that it advances. The zero value ignores that.
 type steps chan struct{}
 
-func (s steps) report() {
-	syncs.Wake(s)
-}
+func (s steps) report() { syncs.Wake(s) }
 
 func newSession() *session {
 	s := &session{jobs: make(chan func(), 2), steps: make(steps, 1)}

@@ -66,7 +66,7 @@ type SafeWriter struct {
 	part string // +checklocks:mu; the start of a character that the next write completes
 }
 
-// NewSafeWriter returns a Writer to w.
+// NewSafeWriter returns a writer to w.
 func NewSafeWriter(w io.Writer) *SafeWriter { return &SafeWriter{w: w} }
 
 // Write implements [io.Writer].

@@ -38,7 +38,7 @@ type SuperPlan struct {
 // SuperOptions say what [RepairSupers] may do.
 type SuperOptions struct {
 	Write  bool       // otherwise it only prints
-	Risk   bool       // the user accepts Plan.Risk
+	Risk   bool       // the user accepts SuperPlan.Risk
 	Unused mkfs.Proof // that no mount writes
 }
 
@@ -55,8 +55,9 @@ func RepairSupers(ctx context.Context, w io.Writer, meta, data block.Device, o S
 	if len(p.Steps) == 0 {
 		return false, nil
 	}
+	applies := o.Write && (o.Risk || p.Risk == "")
 	would := "would "
-	if o.Write && (o.Risk || p.Risk == "") {
+	if applies {
 		would = ""
 	}
 	for _, step := range p.Steps {
@@ -71,7 +72,7 @@ func RepairSupers(ctx context.Context, w io.Writer, meta, data block.Device, o S
 	} else if p.Risk != "" || p.doubtsData {
 		fmt.Fprintln(w, "repair: "+scrubAdvice)
 	}
-	if would == "" {
+	if applies {
 		return false, p.Apply(meta, data, o.Unused)
 	}
 	if p.meta == nil && p.data == nil {

@@ -98,6 +98,7 @@ func hasBadRecords(r *check.Report) bool {
 	return hasError(r, 6, 24) || hasError(r, 40, 40)
 }
 
+// hasError takes the numbers of doc/reference/format.md#check-rules.
 func hasError(r *check.Report, firstRule, lastRule int) bool {
 	return slices.ContainsFunc(r.Findings, func(f check.Finding) bool {
 		return f.Rule >= firstRule && f.Rule <= lastRule && f.Severity == check.Error && !f.Repairable

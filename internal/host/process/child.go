@@ -18,7 +18,7 @@ import (
 // daemon that hangs. So a command that must always finish does its work in a child: this program
 // again, with the same arguments. A child that does not answer is left behind.
 
-// boundedEnv marks the child. It writes a Result to descriptor 3 before it exits.
+// boundedEnv marks the child. It writes a ChildResult to descriptor 3 before it exits.
 const boundedEnv = "SCOUTFS_BOUNDED_CHILD"
 
 // ChildResult is the complete result of a command.

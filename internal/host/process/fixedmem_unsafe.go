@@ -36,8 +36,7 @@ func MapFixed(n, flags int) ([]byte, error) {
 	return mapLocked(all.next, n, flags)
 }
 
-// MapFixedAt is Map at an address that Map has returned before an exec. It has to be called before
-// Map.
+// MapFixedAt is [MapFixed] at an address from before an exec. It has to precede MapFixed.
 func MapFixedAt(addr uint64, n, flags int) ([]byte, error) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -61,7 +60,7 @@ func mapLocked(addr uintptr, n, flags int) ([]byte, error) {
 	return unsafe.Slice((*byte)(p), n), nil
 }
 
-// UnmapFixed frees the memory that Map or MapAt returned. It ignores other memory.
+// UnmapFixed frees the memory of MapFixed or MapFixedAt. It ignores other memory.
 func UnmapFixed(b []byte) {
 	all.mu.Lock()
 	defer all.mu.Unlock()

@@ -29,19 +29,19 @@ not a mount
 	}
 	want := []Mount{
 		{
-			ID: "22", Parent: "1", Dev: "259:1", Point: "/", Options: "rw,relatime", Type: "ext4", Source: "/dev/vda",
+			ID: "22", Dev: "259:1", Point: "/", Options: "rw,relatime", Type: "ext4", Source: "/dev/vda",
 			SuperOptions: "ro,discard", Root: "/",
 		},
 		{
-			ID: "30", Parent: "22", Dev: "0:50", Point: "/a - b\tc\nd\\040", Options: "rw,idmapped", Type: "fuse.a b",
+			ID: "30", Dev: "0:50", Point: "/a - b\tc\nd\\040", Options: "rw,idmapped", Type: "fuse.a b",
 			Source: "/dev/x #", SuperOptions: "rw", Root: "/",
 		},
 		{
-			ID: "31", Parent: "22", Dev: "0:51", Point: "/bound", Options: "ro", Type: "tmpfs", Source: "-",
+			ID: "31", Dev: "0:51", Point: "/bound", Options: "ro", Type: "tmpfs", Source: "-",
 			SuperOptions: "rw", Root: "/gone//deleted",
 		},
 		{
-			ID: "32", Parent: "31", Dev: "0:52", Point: "/no\u00a0break", Options: "rw", Type: "tmpfs",
+			ID: "32", Dev: "0:52", Point: "/no\u00a0break", Options: "rw", Type: "tmpfs",
 			SuperOptions: "rw,name=a", Root: "/",
 		},
 	}

@@ -41,7 +41,7 @@ type toldName struct {
 
 // leases is guarded by the mutex of the names. Directories may share an element of an array.
 type leases struct {
-	stops  int
+	stops  int // callers for which no name may be lent now
 	byDir  map[format.Ino][]*lease
 	byIno  map[format.Ino]*lease // those that have not left
 	told   map[format.Ino]toldName
@@ -132,7 +132,9 @@ func (t *leases) mayLend(q Naming, name Name, ino format.Ino) bool {
 	if _, paused := t.paused[q.dir]; paused || t.stops > 0 || len(t.paused) >= maxPaused {
 		return false
 	}
-	if q.losses != *t.lossesOf(q.dir) || q.began.Sub(t.removed[stripeOf(q.dir)]) < lateTime.Duration {
+	hasLostLock := q.losses != *t.lossesOf(q.dir)
+	followsRemoval := q.began.Sub(t.removed[stripeOf(q.dir)]) < lateTime.Duration
+	if hasLostLock || followsRemoval {
 		return false
 	}
 	if l := t.find(name); l != nil {
@@ -156,8 +158,11 @@ func (n *NameRules) FoundDirectory(q Naming, entry string, ino format.Ino, lend 
 		t.tell(name, ino, now) // or the lease could be renewed for ever
 		return 0, false
 	}
-	if timeout > 0 || n.isAlone == nil || t.tell(name, ino, now) || !lend || !t.mayLend(q, name, ino) {
+	if timeout > 0 || n.isAlone == nil {
 		return timeout, true
+	}
+	if mayMove := t.tell(name, ino, now); mayMove || !lend || !t.mayLend(q, name, ino) {
+		return 0, true
 	}
 	t.add(name, ino, now.Add(leaseLife.Duration))
 	return leaseTime, true

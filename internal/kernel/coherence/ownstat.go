@@ -96,7 +96,8 @@ func (k *Cache) Correct(asked Correction) Corrected {
 		case err != nil || !ok:
 			return Corrected{}
 		case have.Size == want.Size && (have.Access == want.Access || have.Access == Access{}):
-			return Corrected{have.Size, have.Access == want.Access, reach <= have.Size && !k.isOverlong(c.Ino)}
+			lasts := reach <= have.Size && !k.isOverlong(c.Ino)
+			return Corrected{Size: have.Size, HasAccess: have.Access == want.Access, Lasts: lasts}
 		case k.givesUp(c, running == nil && stats >= k.maxStats):
 			abandonedCorrections.Add(1)
 			k.conn.InvalInode(c.Ino, -1, 0) // or the thread of the request could clear a page

@@ -63,19 +63,18 @@ func (p Provider) provided() Provider { return p }
 // KernelOf returns the Kernel of a value that embeds a [Provider], or nil. isWhole is false if the
 // value wraps the cache, and so may replace some of its methods.
 func KernelOf(cache any) (k Kernel, isWhole bool) {
-	p, ok := cache.(interface{ provided() Provider })
-	if !ok {
-		return nil, false
-	}
-	return p.provided().kernel, p.provided().cache == cache
+	p := providerOf(cache)
+	return p.kernel, p.kernel != nil && p.cache == cache
 }
 
 // NamesOf returns the names of a cache that embeds a [Provider], or unused ones.
-func NamesOf(cache any) *NameRules {
+func NamesOf(cache any) *NameRules { return providerOf(cache).names }
+
+func providerOf(cache any) Provider {
 	if p, ok := cache.(interface{ provided() Provider }); ok {
-		return p.provided().names
+		return p.provided()
 	}
-	return new(NameRules)
+	return Provide(nil, nil)
 }
 
 // Sizing is how far the sizes in a [Kernel] can be corrected.
