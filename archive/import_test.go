@@ -295,6 +295,18 @@ func TestImportInPlace(t *testing.T) {
 	})
 }
 
+func TestImportListWithShortACL(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.fillNAS(100, "k")
+		const list = "path;key;acl\nprivate;k;u::rw-,g::---,o::---\n"
+		w.expectImport(listOf(list), imports.Report{Files: 1})
+		if mode := w.Stat("old/private").Mode & 0o777; mode != 0o600 {
+			t.Errorf("the mode is %o, want 600", mode)
+		}
+		w.expectImport(listOf(list), imports.Report{Unchanged: 1})
+	})
+}
+
 func TestImportOldListOfNewObject(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		const list = "path,key,offset,size\na,k,10,20\n"

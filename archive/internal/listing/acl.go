@@ -39,7 +39,8 @@ func (l *Listing) appendACL(list []container.Xattr, kind, text string) ([]contai
 		}
 		entries = append(entries, e)
 	}
-	if len(entries) == 0 || kind == "access" && len(entries) == 3 {
+	repeatsMode := l.List == nil && kind == "access" && len(entries) == 3 // a list need not have a mode
+	if len(entries) == 0 || repeatsMode {
 		return list, nil
 	}
 	slices.SortFunc(entries, func(x, y aclEntry) int {
