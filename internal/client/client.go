@@ -39,6 +39,7 @@ type Mount struct {
 	dir      string
 	dev      uint64
 	fsid     uint64
+	rid      uint64
 	attrMask uint64
 	kept     []int
 	batch    *batch // nil unless the mount is that of the tasks of Together
@@ -78,6 +79,7 @@ func Open(path string) (*Mount, error) {
 		m.attrMask &^= format.IocAttrBits | format.IocAttrProjectID
 	}
 	m.fsid = s.Fsid
+	m.rid = uint64(s.Rid)
 	return m, nil
 }
 
@@ -103,8 +105,12 @@ func (m *Mount) Dir() string { return m.dir }
 // Fsid identifies the volume.
 func (m *Mount) Fsid() uint64 { return m.fsid }
 
-// MountID tells this mount from all others that exist, on any host. Bind mounts and other mount
+// Rid tells this mount from all others that exist, on any host. Bind mounts and other mount
 // namespaces share it, as they share the programs that wait.
+func (m *Mount) Rid() uint64 { return m.rid }
+
+// MountID is what release 0.3 has instead of Rid. The processes of a container can see different
+// boot ids, since a hardened service gets a new /proc.
 func (m *Mount) MountID() string { return fmt.Sprintf("%s %d", bootID(), m.dev) }
 
 var bootID = sync.OnceValue(func() string {

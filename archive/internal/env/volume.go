@@ -15,6 +15,7 @@ import (
 type Volume interface {
 	Dir() string
 	Fsid() uint64
+	Rid() uint64
 	MountID() string
 	AttrMask() uint64
 	MayWait() bool

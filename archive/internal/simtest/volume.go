@@ -53,6 +53,8 @@ func (v mount) IsReadOnly() bool { return false }
 
 func (v mount) MountID() string { return fmt.Sprint(v.p.Host.Mount.Rid) }
 
+func (v mount) Rid() uint64 { return uint64(v.p.Host.Mount.Rid) }
+
 func (v mount) AttrMask() uint64 {
 	if v.super().FmtVers < 2 {
 		return format.IocAttrAll &^ (format.IocAttrBits | format.IocAttrProjectID)

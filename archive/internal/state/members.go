@@ -44,6 +44,7 @@ type MemberNote struct {
 	Member
 	Level   int    `json:"level,omitempty"`
 	MountID string `json:"mount_id,omitempty"` // release 0.2 has none
+	Rid     uint64 `json:"rid,omitempty"`      // release 0.3 has none
 
 	home format.Ino
 }
@@ -57,6 +58,9 @@ func (q *Queue) isAlive(m *Member) bool {
 
 // IsHere reports whether a member works on the mount of this process.
 func (q *Queue) IsHere(n *MemberNote) bool {
+	if n.Rid != 0 {
+		return n.Rid == q.env.Volume.Rid()
+	}
 	if n.MountID == "" {
 		return n.Host == q.env.Process.Host && n.Mount == q.env.Volume.Dir()
 	}

@@ -55,7 +55,7 @@ func (w *Worker) beat() (home format.Ino, _ error) {
 	}
 	v, self := w.env.Volume, &w.env.Process
 	if home, err = MakeDir(v, members, w.Name); err == nil {
-		err = WriteNote(v, home, "member", &MemberNote{Level: level, MountID: v.MountID(), Member: Member{
+		err = WriteNote(v, home, "member", &MemberNote{Level: level, MountID: v.MountID(), Rid: v.Rid(), Member: Member{
 			Name: w.Name, Role: w.role, Host: self.Host, Mount: v.Dir(), PID: self.PID, PIDs: self.Space,
 			Seen: w.env.Now(), Failing: w.failing(),
 		}})
