@@ -92,7 +92,8 @@ var Checks = []Check{
 	{"fence_waiting", Critical, "the server waits until a mount returns or is fenced", fenceWaiting},
 	{"commits_failing", Critical, "this mount repeats a commit that failed", commitsFailing},
 	{"lease_ending", Critical, "no server has answered for 10 s; writes wait after 15 s", leaseEnding},
-	{"space_full", Critical, "a device is 98% full", spaceBetween(fullPercent, math.Inf(1))},
+	{"space_full", Critical, "a device is 98% full, or no file can be created",
+		spaceBetween(fullPercent, math.Inf(1))},
 	{"archive_state_lost", Critical, "the archive's state directory is missing, or users can change it",
 		archiveFault("archive_state_lost", "archive status")},
 	{"archive_not_serving", Critical, "a program has waited for 10 s, and this mount has no agent", archiveNotServing},
@@ -100,6 +101,7 @@ var Checks = []Check{
 	{"archive_key_missing", Critical, "the key of an encrypted destination is missing or wrong",
 		archiveFault("archive_key_missing", "archive status")},
 	{"space_low", Warning, "a device is 90% full", spaceBetween(lowPercent, fullPercent)},
+	{"no_room_for_mount", Warning, "another mount would fill the metadata device", noRoomForMount},
 	{"data_write_failed", Warning, "file data could not be written since this mount began", dataWriteFailed},
 	{"server_not_ready", Warning, "the server starts, stops, waits for mounts to come back, or does not answer",
 		serverNotReady},
@@ -113,6 +115,7 @@ var Checks = []Check{
 	{"cannot_fence", Warning, "the fence agent of a member cannot switch another host off", cannotFence},
 	{"reservation_faulty", Warning, "a reserved volume cannot fence a mount, or refuses a path", reservationFaulty},
 	{"fence_agent_refused", Warning, "a fence daemon does not trust its agent", fenceAgentRefused},
+	{"host_stays_off", Warning, "a fenced host with power_on=yes is not switched on again", hostStaysOff},
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
 	{"file_locks_local", Warning, "file locks do not hold between all mounts", fileLocksLocal},
@@ -310,8 +313,12 @@ func spaceBetween(from, to float64) func(*Facts, report) {
 			}
 		}
 		if s := f.Vitals.Space; s != nil {
-			check("metadata", s.Meta,
-				", with reserved blocks, which scoutfs df counts only on the leader's mount: remove files")
+			meta := s.Meta
+			if !hasRoomFor(f.Vitals, 0) {
+				meta.Free = 0
+			}
+			check("metadata", meta, ", with reserved blocks, which scoutfs df counts only on the leader's mount: "+
+				"unmount a host, which frees 1.37 GiB, remove files")
 			check("data", s.Data, ": remove or release files")
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"regexp"
 	"slices"
@@ -37,7 +38,7 @@ func healthy() Facts {
 				{Slot: 2, Rid: "4", State: mount.SlotFollower}}},
 		Mounts: []mount.Peer{peer("1", mount.RoleLeader), peer("2", mount.RoleMember), peer("3", mount.RoleClient)},
 		Space: &mount.Space{
-			Meta: mount.DeviceSpace{Size: 100, Free: 11}, Data: mount.DeviceSpace{Size: 100, Free: 50},
+			Meta: mount.DeviceSpace{Size: 100 << 30, Free: 11 << 30}, Data: mount.DeviceSpace{Size: 100, Free: 50},
 		},
 		Lease: new(10.0), Check: &messages.CheckStatus{IntervalSecs: 60, Last: messages.CheckResult{Nr: 1, Time: 1}},
 	}}
@@ -47,6 +48,15 @@ func faulty(code string) func(*Facts, *mount.Vitals) {
 	return func(f *Facts, _ *mount.Vitals) {
 		f.ArchiveHealth = &ArchiveHealth{true, []archive.Fault{{Code: code, Message: "100% wrong", Detail: "/a"}}}
 	}
+}
+
+func metaBlocks(free uint64) func(*Facts, *mount.Vitals) {
+	return func(_ *Facts, v *mount.Vitals) { v.Space.Meta = mount.DeviceSpace{Size: 8 << 30, Free: free << 16} }
+}
+
+func hostOff(host, power string, age time.Duration) func(*Facts, *mount.Vitals) {
+	e := proof.Event{Host: netip.MustParseAddr(host), Power: power, Time: time.Now().Add(-age)}
+	return func(_ *Facts, v *mount.Vitals) { v.Check.HostsOff = []proof.Event{e, e} }
 }
 
 func TestCodes(t *testing.T) {
@@ -95,7 +105,15 @@ func TestCodes(t *testing.T) {
 		{"commits_failing", func(_ *Facts, v v) { v.CommitsFailing = true }},
 		{"lease_ending", func(_ *Facts, v v) { *v.Lease = 4 }},
 		{"space_full", func(_ *Facts, v v) { v.Space.Data.Free = 0 }},
-		{"space_low", func(_ *Facts, v v) { v.Space.Meta.Free = 10 }},
+		{"space_low", func(_ *Facts, v v) { v.Space.Meta.Free = 10 << 30 }},
+		{"", metaBlocks(18311 + 6*4092 + 1)},
+		{"no_room_for_mount", metaBlocks(18311 + 6*4092)},
+		{"no_room_for_mount", metaBlocks(5*4092 + 1)},
+		{"space_full", metaBlocks(5 * 4092)},
+		{"host_stays_off", hostOff("192.0.2.9", proof.PowerKeptOff, 0)},
+		{"host_stays_off", hostOff("192.0.2.9", proof.PowerDue, time.Hour)},
+		{"", hostOff("192.0.2.9", proof.PowerDue, 0)},
+		{"", hostOff("192.0.2.3", proof.PowerKeptOff, 0)}, // it has mounted again
 		{"data_write_failed", func(_ *Facts, v v) { v.DataErrors = 1 }},
 		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.State = "starting" }},
 		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.Missing = []mount.MissingState{{}} }},

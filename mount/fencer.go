@@ -50,7 +50,15 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 	late := time.AfterFunc(fenceTimeout, func() { f.logRequest(log, r) })
 	defer late.Stop()
 	if f.fenceByDisks(ctx, r, log) {
+		f.m.fencing.record(r, proof.HowReservation)
 		return nil
+	}
+	if v, _ := f.m.registry.Judge(r.Rid, f.m.dev.metaFile, f.m.dev.dataFile); v == proof.Alive || v == proof.Suspended {
+		defer func() {
+			if f.m.provenDead(r.Rid) { // the server may see that first, and cancel ctx
+				f.m.fencing.record(r, proof.HowKilled)
+			}
+		}()
 	}
 	var endTimeout time.Duration
 	if r.Reason == server.ReasonLeader {

@@ -23,10 +23,15 @@ type fencing struct {
 	arbiter *arbiter.Machine
 	now     func() time.Duration       // see [Host]
 	dead    syncs.Sample[[]format.Rid] // see deadMounts
+	history syncs.Sample[[]proof.Event]
+	changes chan historyChange
 }
 
 func newFencing(m *Mount) *fencing {
-	return &fencing{m: m, arbiter: arbiter.New(m.rid, quorum.VotesNeeded(m.slotCount())), now: m.o.Host.SinceBoot}
+	return &fencing{
+		m: m, arbiter: arbiter.New(m.rid, quorum.VotesNeeded(m.slotCount())), now: m.o.Host.SinceBoot,
+		changes: make(chan historyChange, historyBacklog),
+	}
 }
 
 func (f *fencing) blocks() proof.Blocks { return proof.BlocksOf(f.m.dev.meta, &f.m.super) }

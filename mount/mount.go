@@ -326,6 +326,7 @@ func (m *Mount) bringUp(ctx context.Context) error {
 	m.loops.Go(func() { m.releaseLoop(m.ctx) })
 	if !m.IsSnapshot() {
 		m.loops.Go(func() { m.fencing.loop(m.ctx) })
+		m.loops.Go(func() { m.fencing.historyLoop(m.ctx) })
 	}
 	err := m.openVolume(ctx)
 	if refusal := m.runner.refusal.Load(); err != nil && refusal != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"runtime/pprof"
 	"strconv"
 	"sync/atomic"
 	"syscall"
@@ -15,6 +16,7 @@ import (
 	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/fence/proof"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
 	"scoutfs/server"
@@ -70,6 +72,7 @@ func (t *statusTree) sysfsChildren() []*Node {
 		t.clusterNode(),
 		t.vitalsNode(),
 		t.keyNode(),
+		t.m.fencing.historyNode(),
 	}
 	if t.m.o.QuorumSlot != NoSlot {
 		nodes = append(nodes, dir("quorum",
@@ -90,6 +93,8 @@ func (t *statusTree) debugfsChildren() []*Node {
 		dump("server_lock_stats", t.m.runner.dump((*server.Server).DumpLockStats)),
 		dump("connections", t.dumpConnections),
 		dump("messages", t.dumpMessages),
+		// This form has no arguments, which can be the bytes of a key.
+		dump("stacks", func(w io.Writer) error { return pprof.Lookup("goroutine").WriteTo(w, 1) }),
 		t.triggers.node(),
 	}
 }
@@ -261,7 +266,12 @@ func (t *statusTree) fenceNodes() []*Node {
 			// An agent reads this before it switches, and a relayed request outlasts the leader's.
 			file("fenced", func() string {
 				return strconv.FormatUint(boolNumber(r.Fenced || t.m.fencing.isAnnounced(r.Rid)), 10)
-			}).writable(func([]byte) error { return answers.MarkFenced(r.Rid) }),
+			}).writable(func([]byte) error {
+				if !r.Fenced {
+					t.m.fencing.record(r.Request, proof.HowAgent)
+				}
+				return answers.MarkFenced(r.Rid)
+			}),
 			file("error", func() string { return strconv.FormatUint(boolNumber(r.Error), 10) }).
 				writable(func([]byte) error { return answers.MarkError(r.Rid) }),
 			file("inet_addr", addr),

@@ -16,6 +16,7 @@ import (
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/disk/view"
+	"scoutfs/internal/fence/proof"
 	"scoutfs/internal/fence/reserve"
 	"scoutfs/rpc"
 	"scoutfs/txn"
@@ -76,11 +77,13 @@ func (t *statusTree) vitals() *Vitals {
 	v := &Vitals{Reservation: t.m.keeper.Status()}
 	var space *format.NetStatfs
 	var supers uint64
+	var off []proof.Event
 	var wg sync.WaitGroup
 	wg.Go(func() { v.Cluster = t.clusterStatus() })
 	wg.Go(func() { v.ClusterKey = t.keyVitals() })
 	wg.Go(func() { v.Check = t.checkVitals() })
 	wg.Go(func() { supers, _ = t.damagedSupers.Get(sampleAge, sampleWait, t.countDamagedSupers) })
+	wg.Go(func() { off = t.m.fencing.hostsOff() })
 	wg.Go(func() { v.Mounts = t.peers() })
 	wg.Go(func() {
 		if n, fresh := t.statfs.Get(sampleAge, sampleWait, t.askStatfs); fresh {
@@ -88,6 +91,7 @@ func (t *statusTree) vitals() *Vitals {
 		}
 	})
 	wg.Wait()
+	v.Check.HostsOff = off
 	if n := space; n != nil {
 		free := n.FreeMeta - min(n.FreeMeta, volume.ReservedMetaBlocks(len(v.Mounts)))
 		v.Space = &Space{

@@ -279,6 +279,9 @@ func (m *members) logFence(k membership.Kind, r *fencing) {
 	switch k {
 	case membership.FenceDone:
 		log.Info("mount is fenced")
+		if history, ok := m.o.Fencer.(interface{ Fenced(Request) }); ok {
+			history.Fenced(r.Request)
+		}
 	case membership.FenceWithdrawn:
 		log.Warn("mount answers again and need not be fenced: check the load and network of its host")
 	case membership.FenceKept:

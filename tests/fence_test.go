@@ -55,6 +55,8 @@ func TestFenceByProof(t *testing.T) {
 	for _, v := range victims {
 		strike(t, nodes, v.name, v.leader, v.signal)
 	}
+	awaitText(t, nodes[0].outputOf("fence", "--history"),
+		`client_reconnect +exited .*\n.* client_reconnect +killed .*\n.*_leader +exited .*\n.*_leader +killed `)
 }
 
 // TestFenceByAgent does the same with a separate registry for each mount, as on different hosts.

@@ -22,13 +22,15 @@ case "$*" in
 *"set power 0")
 	[ -e DIR/lost ] || exit 1
 	kill -9 PID; while grep -qs '^State:.[^Z]' /proc/PID/status; do sleep 0.05; done; : >DIR/off ;;
+*"set power 1") mv DIR/off DIR/was-off; rm DIR/lost ;;
 esac`
 
-// TestFenceByTable loses the leader's host, which the installed agent switches off.
+// TestFenceByTable loses the leader's host, which the installed agent switches off, and the
+// fence daemon switches on again.
 func TestFenceByTable(t *testing.T) {
 	fenceByTable(t, func(r *rack, _ []*volume) string {
 		r.write("fence_mock", `#!/bin/sh
-grep -q action=off && exec DIR/power set power 0
+case $(grep action=) in *=off) exec DIR/power set power 0 ;; *=on) exec DIR/power set power 1; esac
 [ $(DIR/power get power) = power:0 ] || exec echo Status: ON
 echo Status: OFF; exit 2`, 0o755)
 		return "DIR/fence_mock password=hunter2"
@@ -76,7 +78,7 @@ func fenceByTable(t *testing.T, connect func(r *rack, others []*volume) string) 
 	awaitText(t, rest[0].outputOf("health"), `^warning cannot_fence .* cannot switch off .*`+addrOf(x), `exit 1`)
 
 	r.write("power", strings.ReplaceAll(powerScript, "PID", fmt.Sprint(pid)), 0o755)
-	power := " " + strings.ReplaceAll(connect(r, rest), "DIR", r.dir) + "\r\n"
+	power := " " + strings.ReplaceAll(connect(r, rest), "DIR", r.dir) + " power_on=yes\r\n"
 	trial := func() string {
 		args := slices.Concat(rest[0].enter, []string{bin, "fence", "--test", "--run-dir", rest[0].run})
 		out, _ := command(limit, args[0], args[1:]...)
@@ -99,8 +101,15 @@ func fenceByTable(t *testing.T, connect func(r *rack, others []*volume) string) 
 			v.sh(`[ "$(head -1 f)" = kept ]; echo more >> f`)
 		}
 	})
-	if _, err := os.Stat(r.dir + "/off"); err != nil {
-		t.Errorf("the others continue, although the host is on: %v", err)
+	if off, _ := filepath.Glob(r.dir + "/*off"); off == nil {
+		t.Error("the others continue, although the host is on")
+	}
+	for _, v := range rest {
+		awaitText(t, v.outputOf("fence", "--history"),
+			` `+addrOf(x)+` +\w{16} +[\d.]+ +quorum_block_leader +power_off +on$`)
+	}
+	if _, err := os.Stat(r.dir + "/was-off"); err != nil {
+		t.Errorf("the host was not switched on: %v", err)
 	}
 	awaitText(t, rest[0].outputOf("health"), `^warning quorum_at_risk .*`+addrOf(x))
 	for _, v := range rest {

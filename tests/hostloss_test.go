@@ -68,11 +68,12 @@ func TestConfirmOnAnyHost(t *testing.T) {
 		b, _ := os.ReadFile(filepath.Join(dir, "is_leader"))
 		return string(b) == "0"
 	})]
-	if out := follower.must("fence", "--confirm", "--registry-dir", follower.run, rid); !strings.Contains(out,
-		"the other hosts read it") {
+	out := follower.must("fence", "--confirm", "--registry-dir", follower.run, "--run-dir", follower.run, rid)
+	if !strings.Contains(out, "the other hosts read it") {
 		t.Errorf("the confirmation says: %s", out)
 	}
 	within(t, h.nodes, fenceLimit, func() { follower.sh("touch next") })
+	awaitText(t, func() string { return follower.must("fence", "--history", "-p", follower.meta) }, rid+` .* confirmed`)
 	for _, v := range rest {
 		if strings.Contains(v.log(), "server: earlier leader") {
 			t.Error("a leader has given up")

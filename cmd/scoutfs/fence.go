@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -56,6 +57,9 @@ Exit codes:
 		Example: "  ssh root@10.0.0.7 scoutfs fence 5f0c1e88a4d97b32",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
+			if o.history || c.Flags().Changed("path") || wantsJSON(c) {
+				return o.printHistory(c, confirm || announce || len(args) > 0)
+			}
 			if (o.test || o.agent) && (confirm || announce) || o.test && len(args) > 0 {
 				return usagef("--test and --agent take neither --confirm nor --announce, and --test takes no RID")
 			}
@@ -80,7 +84,8 @@ Exit codes:
 				return o.fence(c, registry, format.Rid(rid))
 			}
 			if confirm {
-				if err := fenced.Confirm(c.Context(), registry, format.Rid(rid), c.ErrOrStderr()); err != nil {
+				err := fenced.Confirm(c.Context(), registry, o.runDir, format.Rid(rid), c.ErrOrStderr())
+				if err != nil {
 					return fmt.Errorf("mount %s cannot be confirmed to be dead: %w", text, err)
 				}
 				return nil
@@ -104,17 +109,37 @@ Exit codes:
 
 // agentOptions are the options of the command fence that reach other hosts.
 type agentOptions struct {
-	agent, test bool
-	runDir      string
+	agent, test, history bool
+	runDir               string
 }
 
 func (o *agentOptions) add(c *cobra.Command) {
 	c.Long += "\n\n" + fenced.HostsHelp
-	c.Example += "\n  scoutfs fence --test"
+	c.Example += "\n  scoutfs fence --test\n  scoutfs fence --history"
 	c.Flags().BoolVar(&o.test, "test", false, "try the fence agent on every host, without switching anything off")
 	c.Flags().BoolVar(&o.agent, "agent", false, "act as the fence agent, which may switch another host off")
 	c.Flags().StringVar(&o.runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
-	_ = c.Flags().SetAnnotation("run-dir", cmdline.Exact, nil) // it fails only for an unknown option
+	c.Flags().BoolVar(&o.history, "history", false, "list who has fenced which host, when, why and how")
+	c.Flags().StringP("path", "p", "", "with --history: a `PATH` in a mount, or a metadata device; default all mounts")
+	addJSONOption(c, "the history as a JSON array")
+	for _, name := range []string{"run-dir", "history"} {
+		_ = c.Flags().SetAnnotation(name, cmdline.Exact, nil) // it fails only for an unknown option
+	}
+}
+
+func (o *agentOptions) printHistory(c *cobra.Command, fences bool) error {
+	if !o.history || o.agent || o.test || fences {
+		return usagef("--path and --json need --history, which takes no RID and no other action")
+	}
+	path, _ := c.Flags().GetString("path")
+	events, err := fenced.History(o.runDir, cmp.Or(path, os.Getenv(mountPathEnv)))
+	if err != nil && len(events) == 0 {
+		return err
+	}
+	if wantsJSON(c) {
+		return cmp.Or(printJSON(c.OutOrStdout(), events), err)
+	}
+	return cmp.Or(fenced.PrintHistory(c.OutOrStdout(), events), err)
 }
 
 // tries reports whether the command only tests. So does an agent that is run without a mount.

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"scoutfs/internal/fence/proof"
 	"scoutfs/internal/host/hostdir"
 )
 
@@ -74,6 +75,9 @@ type CheckStatus struct {
 	IntervalSecs uint32      `json:"interval_secs"`
 	Overdue      bool        `json:"overdue"`
 	Last         CheckResult `json:"last,omitzero"`
+
+	// HostsOff are the entries of the history of fences that need attention.
+	HostsOff []proof.Event `json:"hosts_off,omitempty"`
 }
 
 // CheckFile has the last result of a volume that this host has heard of.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/fence/proof"
 	"scoutfs/mount"
 )
@@ -36,10 +37,21 @@ func Announce(ctx context.Context, registry string) error {
 
 // Confirm records an administrator's statement that a mount of another host is dead, and says which
 // hosts know it now.
-func Confirm(ctx context.Context, registry string, rid format.Rid, say io.Writer) error {
+func Confirm(ctx context.Context, registry, runDir string, rid format.Rid, say io.Writer) error {
+	return confirm(ctx, registry, rid, say, func() {
+		// After an error the leader records the fence as announced.
+		_ = statusFiles(runDir).add(proof.Event{Rid: text.Hex16(rid), How: proof.HowConfirmed})
+	})
+}
+
+// confirm calls accepted before it tells the other hosts, whose server then forgets the mount.
+func confirm(ctx context.Context, registry string, rid format.Rid, say io.Writer, accepted func()) error {
 	refusal := proof.Confirm(registry, rid)
 	if refusal != nil && !errors.Is(refusal, syscall.EEXIST) {
 		return refusal
+	}
+	if refusal == nil {
+		accepted()
 	}
 	const here = "recorded for the servers of this host; "
 	const elsewhere = "if `scoutfs quorum-status` shows a leader on another host, confirm there too"

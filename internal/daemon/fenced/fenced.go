@@ -105,6 +105,7 @@ func (d *Daemon) Serve(ctx context.Context, again <-chan os.Signal) {
 	d.wg.Go(func() { d.inspectLoop(ctx) })
 	d.wg.Go(func() { d.deathLoop(ctx) })
 	d.wg.Go(func() { d.announceReboot(ctx) })
+	d.wg.Go(func() { d.powerOnLoop(ctx) })
 	called := d.calls(ctx)
 	for {
 		for _, r := range d.requests() {
@@ -260,18 +261,18 @@ func (d *Daemon) answer(r request, failure error) {
 	if failure != nil {
 		name = "error"
 	}
-	err := r.tree.do(func() error { return writeFlag(filepath.Join(r.dir, name)) })
+	err := r.tree.do(func() error { return writeStatus(filepath.Join(r.dir, name), "1") })
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		d.log.Warn("cannot answer the request: see scoutfs quorum-status", "rid", r.rid, "err", err)
 	}
 }
 
-func writeFlag(path string) error {
+func writeStatus(path, text string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteString("1")
+	_, err = f.WriteString(text)
 	return errors.Join(err, f.Close())
 }
 

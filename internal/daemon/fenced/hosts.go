@@ -73,7 +73,8 @@ type HostsAgent struct {
 	RunDir, Registry string
 	Say              io.Writer
 
-	look func() volumes // what the mounts of this host see; nil: it asks them
+	look      func() volumes // what the mounts of this host see; nil: it asks them
+	histories ledger         // nil: the status files of those mounts
 }
 
 func (a *HostsAgent) get(name string) string { return variables(a.Env).get(name) }
@@ -85,6 +86,19 @@ func (a *HostsAgent) volumes() volumes {
 		return a.look()
 	}
 	return askMounts(a.RunDir)
+}
+
+func (a *HostsAgent) ledger() ledger { return cmp.Or(a.histories, ledger(statusFiles(a.RunDir))) }
+
+// note adds the fence of mounts to the history. The fence counts without that.
+func (a *HostsAgent) note(e proof.Event, rids ...string) {
+	var events []proof.Event
+	for _, e.Rid = range rids {
+		events = append(events, e)
+	}
+	if err := a.ledger().add(events...); err != nil {
+		a.say("the history may lack this change: %v", err)
+	}
 }
 
 func (a *HostsAgent) power() powerControl {
@@ -106,6 +120,7 @@ func (a *HostsAgent) Fence(ctx context.Context, rid format.Rid) error {
 	host := table.host(addr)
 	login := a.login(ctx, cmp.Or(host.SSH, addr.String()), id)
 	if login.err == nil {
+		a.note(proof.Event{How: proof.HowSSH}, id)
 		return nil
 	}
 	a.say("ssh has not stopped mount %s on %v: %v", id, addr, login.err)
@@ -133,10 +148,11 @@ func (a *HostsAgent) cutPower(ctx context.Context, id string, host hostEntry, is
 		return fmt.Errorf("%v is this host, which cannot confirm that it is off: another leader has to fence it", addr)
 	case len(host.Levels) > 0:
 		a.say("switching off %v", addr)
-		if err := a.power().off(ctx, host, recheck); err != nil {
+		event, err := a.power().off(ctx, host, recheck)
+		if err != nil {
 			return fmt.Errorf("%v may still be on: %w", addr, err)
 		}
-		return a.recordOff(context.WithoutCancel(ctx), id, host, seen)
+		return a.recordOff(context.WithoutCancel(ctx), id, host, seen, event)
 	case len(command) > 0:
 		if badTable != nil {
 			a.say("the table is not used: %v", badTable)
@@ -147,6 +163,7 @@ func (a *HostsAgent) cutPower(ctx context.Context, id string, host hostEntry, is
 		if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 			return fmt.Errorf("%s: %w", powerOffEnv, cmp.Or(context.Cause(ctx), err))
 		}
+		a.note(proof.Event{How: proof.HowPower}, id)
 		return nil
 	case badTable != nil:
 		return badTable
@@ -211,7 +228,7 @@ func (a *HostsAgent) login(ctx context.Context, target, rid string) loginResult 
 
 // recordOff records the death of all mounts of a host that is off. Otherwise a later request for
 // one of them would hit the host after its next boot.
-func (a *HostsAgent) recordOff(ctx context.Context, rid string, host hostEntry, before volumes) error {
+func (a *HostsAgent) recordOff(ctx context.Context, rid string, host hostEntry, before volumes, e proof.Event) error {
 	addr := host.Addrs[0]
 	// The record of rid comes last. It answers the request, and the daemon then stops this agent.
 	dead := slices.Compact(slices.Sorted(slices.Values(before.mountsOf(host))))
@@ -224,10 +241,11 @@ func (a *HostsAgent) recordOff(ctx context.Context, rid string, host hostEntry, 
 		}
 	}
 	a.say("%v is off", addr)
+	a.note(e, dead...)
 	ctx, cancel := context.WithTimeout(ctx, stopLimit)
 	defer cancel()
 	for _, id := range dead {
-		if err := Confirm(ctx, a.Registry, parseRid(id), io.Discard); err != nil {
+		if err := confirm(ctx, a.Registry, parseRid(id), io.Discard, func() {}); err != nil {
 			a.say("cannot record that mount %s is dead, so %v may be switched off again: %v", id, addr, err)
 		}
 	}
@@ -252,6 +270,9 @@ runs. It stops the mount through ssh, or switches its host off with a program of
 fence-agents. ` + defaultTable + ` has a line for each host:
 
   10.0.0.7  fence_ipmilan  ip=10.0.9.7 lanplus=1 username=fence password='two words'
+
+With power_on=yes on its line, the fence daemon switches a host on again, at most twice a day.
+With --history the command lists the last fences, which are the same on all hosts.
 
 With --test the command asks each host of that table for its power state, tries ssh, and names
 the hosts of the mounted volumes that the table lacks. It stops nothing and switches nothing

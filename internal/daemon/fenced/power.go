@@ -14,10 +14,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/fence/proof"
 )
 
 // Limits for one run of an agent.
@@ -79,19 +81,24 @@ func (p powerControl) status(ctx context.Context, s powerSwitch) (powerStatus, e
 	return powerStatus{}, fmt.Errorf("%v reports no power state (exit code %d): %s", s, code, s.shown(out))
 }
 
-// off returns nil if all switches of one level have confirmed that the host is off. Each switch is
+// off succeeds if all switches of one level have confirmed that the host is off. Each switch is
 // asked after all have been switched, since only then was the host without power. An error of
-// recheck keeps it from going on to the next level.
-func (p powerControl) off(ctx context.Context, h hostEntry, recheck func() error) error {
+// recheck keeps it from going on to the next level. The event is for the history.
+func (p powerControl) off(ctx context.Context, h hostEntry, recheck func() error) (proof.Event, error) {
 	var failures []string
+	var maySleep atomic.Bool
+	e := proof.Event{How: proof.HowPower}
 	for i, level := range h.Levels {
 		if i > 0 {
 			if err := recheck(); err != nil {
-				return err
+				return e, err
 			}
 		}
 		err := each(level, func(s powerSwitch) error {
 			code, out, err := p.run(ctx, s, "off", h.levelLimit()) // it does nothing to a host that is off
+			if virtualAgent.MatchString(s.Agent) && !strings.Contains(out, "Success: Powered OFF") {
+				maySleep.Store(true)
+			}
 			if err == nil && code != 0 {
 				err = fmt.Errorf("%v has not switched it off (exit code %d): %s", s, code, s.shown(out))
 			}
@@ -101,14 +108,20 @@ func (p powerControl) off(ctx context.Context, h hostEntry, recheck func() error
 			err = each(level, func(s powerSwitch) error { return p.confirm(ctx, s) })
 		}
 		if err == nil {
-			return nil
+			e.Level = uint8(level[0].Level)
+			if h.PowerOn && maySleep.Load() {
+				e.Power = proof.PowerFoundOff
+			} else if h.PowerOn {
+				e.Power = proof.PowerDue
+			}
+			return e, nil
 		}
 		if ctx.Err() != nil {
-			return context.Cause(ctx)
+			return e, context.Cause(ctx)
 		}
 		failures = append(failures, err.Error())
 	}
-	return errors.New(cmp.Or(strings.Join(failures, "; "), "the table has no line for it"))
+	return e, errors.New(cmp.Or(strings.Join(failures, "; "), "the table has no line for it"))
 }
 
 // levelLimit shares the time of the agent, so that a level that hangs leaves time for the others.

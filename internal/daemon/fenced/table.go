@@ -30,11 +30,12 @@ const noSSH = "no"
 
 // powerSwitch is one line of the table: a way to ask for the power of a host, and to cut it.
 type powerSwitch struct {
-	Line  int
-	Addrs []netip.Addr // of the host
-	Agent string       // a name or an absolute path
-	Level int          // all switches of one level must be off
-	SSH   string       // where the host takes logins; "": at the address of the request
+	Line    int
+	Addrs   []netip.Addr // of the host
+	Agent   string       // a name or an absolute path
+	Level   int          // all switches of one level must be off
+	SSH     string       // where the host takes logins; "": at the address of the request
+	PowerOn bool         // the host is switched on after a fence
 
 	options []option // of the agent; they may have secrets
 }
@@ -78,6 +79,12 @@ func readTable(path string) (*hostTable, error) {
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s, line %d: %w", path, i+1, err)
+		}
+	}
+	for _, s := range t.Switches {
+		if (fabricAgent.MatchString(s.Agent) || s.has("network_fencing")) && t.host(s.Addrs[0]).PowerOn {
+			return nil, fmt.Errorf("%s, line %d: this agent leaves its host running, so the fenced mount could write "+
+				"again: remove power_on from the lines of that host", path, s.Line)
 		}
 	}
 	if err := t.checkSwitches(context.Background(), hostsFile); err != nil {
@@ -181,6 +188,11 @@ func (s *powerSwitch) set(word string) (err error) {
 		if s.Level, err = strconv.Atoi(value); err != nil || s.Level < 1 || s.Level > 9 {
 			return errors.New("must be level= and a number from 1 to 9")
 		}
+	case "power_on":
+		s.PowerOn = value == "yes" || value == "1"
+		if !s.PowerOn && value != "no" && value != "0" {
+			return errors.New("must be power_on=yes or power_on=no")
+		}
 	case "ssh":
 		if s.SSH = strings.Trim(value, "[]"); s.SSH == "" || s.SSH[0] == '-' || strings.ContainsAny(value, " \t") {
 			return errors.New("must be ssh= and a host, or ssh=no")
@@ -217,9 +229,10 @@ func (t *hostTable) addrs() (list []netip.Addr) {
 
 // hostEntry is what the table has for one host.
 type hostEntry struct {
-	Addrs  []netip.Addr
-	SSH    string          // as in [powerSwitch]
-	Levels [][]powerSwitch // in the order in which they are tried; empty if the table lacks the host
+	Addrs   []netip.Addr
+	SSH     string          // as in [powerSwitch]
+	Levels  [][]powerSwitch // in the order in which they are tried; empty if the table lacks the host
+	PowerOn bool            // one of its lines asks for that
 }
 
 // host returns the lines of the host with an address. Lines that share an address belong to the
@@ -242,6 +255,7 @@ func (t *hostTable) host(addr netip.Addr) hostEntry {
 	for _, s := range t.Switches {
 		if slices.Contains(h.Addrs, s.Addrs[0]) {
 			levels[s.Level] = append(levels[s.Level], s)
+			h.PowerOn = h.PowerOn || s.PowerOn
 			if h.SSH == "" {
 				h.SSH = s.SSH
 			}

@@ -201,7 +201,7 @@ func TestOff(t *testing.T) {
 			t.Fatal(err)
 		}
 		host := table.host(netip.IPv6Loopback())
-		err = powerControl{Env: []string{}}.off(t.Context(), host, func() error { return nil })
+		_, err = powerControl{Env: []string{}}.off(t.Context(), host, func() error { return nil })
 		a, _ := os.ReadFile(dir + "/a")
 		b, _ := os.ReadFile(dir + "/b")
 		if states := strings.Join(strings.Fields(string(a)+string(b)), " "); states != c.states ||
@@ -209,7 +209,7 @@ func TestOff(t *testing.T) {
 			t.Errorf("%s: %s, %v", c.lines, states, err)
 		}
 	}
-	if err := (powerControl{}).off(t.Context(), hostEntry{}, nil); err == nil {
+	if _, err := (powerControl{}).off(t.Context(), hostEntry{}, nil); err == nil {
 		t.Error("a host without a switch counts as off")
 	}
 }

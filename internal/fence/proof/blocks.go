@@ -28,7 +28,7 @@ const (
 
 const magic format.Magic = 0x636e6546
 
-// head is the beginning of both blocks. The entries follow it.
+// head is the beginning of each block. The entries follow it.
 type head struct {
 	Hdr   format.BlockHeader
 	UUID  [16]byte
@@ -125,7 +125,7 @@ func (b Blocks) AddDead(rids ...format.Rid) error {
 	}
 }
 
-var errOverwritten = fmt.Errorf("other hosts keep overwriting the list of dead mounts: %w", syscall.EAGAIN)
+var errOverwritten = fmt.Errorf("other hosts keep overwriting a fence block: %w", syscall.EAGAIN)
 
 // Request asks the fence agents of all members to fence a mount.
 type Request struct {
@@ -142,11 +142,13 @@ func NewRequest(rid format.Rid, addr netip.Addr, reason string) Request {
 }
 
 // Addr is the address of the mount's host. It is invalid if that is not known.
-func (r Request) Addr() netip.Addr {
-	if r.IP == [16]byte{} {
+func (r Request) Addr() netip.Addr { return addrOf(r.IP) }
+
+func addrOf(ip [16]byte) netip.Addr {
+	if ip == [16]byte{} {
 		return netip.Addr{}
 	}
-	return netip.AddrFrom16(r.IP).Unmap()
+	return netip.AddrFrom16(ip).Unmap()
 }
 
 // Reason says why the mount has to be fenced.

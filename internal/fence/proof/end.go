@@ -158,6 +158,9 @@ func Confirm(dir string, rid format.Rid) error {
 // confirmed is the boot id in the entries that Confirm makes; it never equals a real one.
 const confirmed = "confirmed"
 
+// IsConfirmation reports whether [Confirm] has made the entry.
+func (e *Entry) IsConfirmation() bool { return e.BootID == confirmed }
+
 // Releaser finds killed daemons of this host that cannot exit, since one of their threads waits
 // in the kernel for an answer of the daemon itself. The kernel keeps their devices, connections
 // and mounts open until the mount's connection is cut; then programs on it get errors, and the

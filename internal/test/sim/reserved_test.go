@@ -20,7 +20,6 @@ import (
 	"scoutfs/internal/fence/reserve"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/simnet"
-	"scoutfs/monitor"
 	"scoutfs/mount"
 )
 
@@ -112,14 +111,6 @@ func (s *scene) expectRefusal(h *host) {
 	}
 }
 
-func healthCodes(m *mount.Mount) (codes []string) {
-	_, found := monitor.Judge(monitor.Facts{Vitals: m.Vitals()})
-	for _, f := range found {
-		codes = append(codes, f.Code)
-	}
-	return codes
-}
-
 // TestReservedFrozenHost freezes a host while it commits and reads. The others continue in time
 // without an agent. After the thaw nothing of the host succeeds, and it can mount again.
 func TestReservedFrozenHost(t *testing.T) {
@@ -173,6 +164,9 @@ func TestReservedCutOffHost(t *testing.T) {
 			s.errorf("the other mounts waited %v", last)
 		}
 		time.Sleep(6 * time.Second)
+		if e := s.onlyFence(s.others[0]); e.How != "reservation" {
+			s.errorf("the history has %+v", e)
+		}
 		s.buryHolder()
 		s.expectNoAgent()
 		s.finish()

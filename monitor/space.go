@@ -1,0 +1,25 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package monitor
+
+import (
+	"scoutfs/format"
+	"scoutfs/mount"
+	"scoutfs/volume"
+)
+
+// hasRoomFor reports whether files can be created with more mounts than the volume has. It is true
+// if that is not known. See doc/reference/protocol.md#low-space.
+func hasRoomFor(v *mount.Vitals, more int) bool {
+	n := len(v.Mounts)
+	lists := uint64(n+more+2) * (format.AllocListNr / 2)
+	need := volume.ReservedMetaBlocks(n+more) - volume.ReservedMetaBlocks(n) + lists
+	return v.Space == nil || n == 0 || v.Space.Meta.Free > need*format.LargeSize
+}
+
+func noRoomForMount(f *Facts, found report) {
+	if hasRoomFor(f.Vitals, 0) && !hasRoomFor(f.Vitals, 1) {
+		found(f.command("df -h -p"), "another mount would take 1.37 GiB of the metadata device, and creating files "+
+			"would then fail with ENOSPC on all mounts: remove files, or grow it with scoutfs resize-devices")
+	}
+}
