@@ -70,6 +70,8 @@ var ownErrors = []struct {
 	{"fenced --run-dir RUN", 1,
 		[3]string{"PATH: is a directory", "PATH: no such file or directory", "PATH: permission denied"}},
 	{"fence --registry-dir PATH 0123456789abcdef", 1, same("switch that host off and use --confirm")},
+	{"fence --history --run-dir RUN -p PATH", 1, opens},
+	{"report --run-dir RUN PATH/.", 1, [3]string{"file exists", "no such file or directory", "permission denied"}},
 	{"sysfs-bind --run-dir RUN PATH", 1, [3]string{"is a directory", "no such file or directory", "permission denied"}},
 	{"archive init PATH", 1, needsRoot},
 	{"archive run PATH", 1, needsRoot},

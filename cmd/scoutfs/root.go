@@ -87,6 +87,7 @@ var commands = []struct {
 	{groupAgent, newMoveBlocksCommand},
 	{groupAgent, newPunchOfflineCommand},
 	{groupAgent, newSysfsBindCommand},
+	{groupDebug, newReportCommand},
 	{groupDebug, newPrintCommand},
 	{groupDebug, newFiemapCommand},
 	{groupDebug, newAllocatedInosCommand},

@@ -128,8 +128,11 @@ type systemLog struct {
 	started bool
 }
 
+// File is the log of a host without a journal or syslog. It also gets the traces of crashes.
+func File() string { return cmp.Or(os.Getenv(logFileEnv), logFile) }
+
 func newSystemLog(source string) *systemLog {
-	l := &systemLog{source: source, path: cmp.Or(os.Getenv(logFileEnv), logFile), max: logFileMax, crashes: true}
+	l := &systemLog{source: source, path: File(), max: logFileMax, crashes: true}
 	if os.Getenv(logFileEnv) == "" {
 		l.sockets = []string{"/run/systemd/journal/dev-log", "/dev/log"}
 	}
