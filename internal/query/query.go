@@ -303,6 +303,7 @@ func Run[T any, P view.Part[T]](ctx context.Context, q *Query, w Want, each func
 	if err := walker.walk(false); err != nil {
 		return err
 	}
+	walker.cache.Clear()
 	lost := func(first, last format.Ino, d *view.Damage) error {
 		q.Report(fmt.Errorf("cannot read the inodes from %d to %d: %w", first, last, d))
 		return nil

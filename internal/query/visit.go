@@ -30,6 +30,10 @@ type visitor struct {
 	problems  []error // of the part
 	err       error   // of a method of File
 
+	// inside has the directories whose entries a walk visits, or is nil. It spares the search for
+	// the paths of links elsewhere.
+	inside map[format.Ino]bool
+
 	file   File
 	facts  facts // of the file's inode
 	others map[format.Ino]facts
@@ -233,6 +237,9 @@ func (v *visitor) isFirst() bool {
 			try(place{root: root.Index})
 		}
 		for n := range v.allNames() {
+			if v.inside != nil && !v.inside[n.Dir] {
+				continue
+			}
 			dir := v.dir(n.Dir)
 			for root := range v.rootsAbove(dir) {
 				try(place{root.Index, dir, n.Pos})

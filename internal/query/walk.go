@@ -19,11 +19,6 @@ import (
 const (
 	entryBatch = 4096
 	maxTries   = 100 // of one step, each with a newer view
-	leafInodes = 64  // about as many share a leaf
-	// A walk reads one leaf at a time, and some of them often. It is cheap if it reads one for
-	// this many inodes of the volume, which is a twelfth of those that a scan reads.
-	inodesPerWalkedLeaf = 1024
-	minWalkedLeaves     = 32
 )
 
 // walker visits the files of a run through the entries of their directories.
@@ -32,6 +27,7 @@ type walker struct {
 	view *view.View
 	// Each keeps its own leaves: directories and other inodes have separate ranges of numbers.
 	lists, dirs, files *view.Cursor
+	cache              view.Cache
 	entries            batch
 	visited            uint64
 }
@@ -52,7 +48,11 @@ func (r *run) newWalker(v *visitor) *walker {
 }
 
 func (w *walker) use(v *view.View) {
-	w.view, w.lists, w.dirs, w.files = v, v.Cursor(), v.Cursor(), v.Cursor()
+	w.view = v
+	w.lists = w.cache.Cursor(v)
+	w.dirs = w.cache.Cursor(v)
+	w.files = w.cache.Cursor(v)
+	w.inside = nil
 	clear(w.others)
 }
 
@@ -60,6 +60,7 @@ func (w *walker) close() {
 	w.lists.Close()
 	w.dirs.Close()
 	w.files.Close()
+	w.cache.Clear()
 }
 
 // list reads some entries of a directory from a position on, and returns the next position. It
@@ -85,50 +86,6 @@ func (w *walker) list(dir format.Ino, pos uint64) (next uint64, _ error) {
 		}
 	}
 	return next, err
-}
-
-// isCheap reports whether a walk costs less than a scan. It reads only directories to find out, and
-// gives up early.
-func (w *walker) isCheap() bool {
-	if w.isWhole() {
-		return false
-	}
-	type place struct {
-		dir   format.Ino
-		pos   uint64
-		depth int // of the entries
-	}
-	var stack []place
-	for _, root := range w.Roots {
-		stack = append(stack, place{root.Ino, 0, 1})
-	}
-	budget := max(w.view.Inodes()/inodesPerWalkedLeaf, minWalkedLeaves) + uint64(len(w.Roots))
-	var leaves, entries uint64
-	var last [2]format.Ino // of files and of directories
-	for len(stack) > 0 && w.ctx.Err() == nil {
-		p := stack[len(stack)-1]
-		if stack = stack[:len(stack)-1]; !w.reaches(p.depth) {
-			continue
-		}
-		next, _ := w.list(p.dir, p.pos) // the walk itself reports a failure
-		if next != atEnd {
-			stack = append(stack, place{p.dir, next, p.depth})
-		}
-		for _, n := range slices.Backward(w.entries.names) {
-			kind := 0
-			if n.Type == format.DirentDir {
-				kind, stack = 1, append(stack, place{n.Ino, 0, p.depth + 1})
-			}
-			if n.Ino/leafInodes != last[kind]/leafInodes {
-				leaves++
-			}
-			last[kind] = n.Ino
-		}
-		if entries += uint64(len(w.entries.names)); leaves+w.lists.Leaves() > budget || entries > budget*leafInodes {
-			return false
-		}
-	}
-	return true
 }
 
 // walk visits the roots, and with descend all that is below them.
@@ -193,7 +150,11 @@ func (w *walker) visitEntries(f File, l *level) error {
 		} else if err != nil {
 			return err
 		}
-		for _, n := range w.entries.names {
+		fetched := 0
+		for i, n := range w.entries.names {
+			if i == fetched {
+				fetched += w.cache.Prefetch(w.files, w.entries.names[i:])
+			}
 			c := w.files
 			if n.Type == format.DirentDir {
 				c = w.dirs

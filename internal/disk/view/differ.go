@@ -175,7 +175,7 @@ func (w *walk) descend() error {
 		bad = w.readLeaf(s.child)
 	} else {
 		var list []child
-		list, bad = w.v.children(s.child, s.level, nil)
+		list, bad = w.v.children(nil, s.child, s.level, nil)
 		for _, c := range slices.Backward(list) {
 			w.push(c, s.level-1)
 		}

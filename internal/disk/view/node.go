@@ -111,9 +111,9 @@ func (n *node) value(it *format.BtreeItem) []byte {
 }
 
 // children reads a parent, and appends its children to out.
-func (v *View) children(parent child, level int, out []child) ([]child, *badBlock) {
+func (v *View) children(cache *Cache, parent child, level int, out []child) ([]child, *badBlock) {
 	nodes := []node{{child: parent}}
-	v.read(nodes, make([]block.Op, 1))
+	cache.read(v, nodes, make([]block.Op, 1))
 	n := &nodes[0]
 	defer block.FreeBuf(n.buf)
 	items, bad := v.parse(n, level, make([]*format.BtreeItem, 0, format.MaxParentItems))

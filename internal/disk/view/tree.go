@@ -13,9 +13,10 @@ import (
 
 // tree reads one btree in key order. It keeps the parents above its position, and a few leaves.
 type tree struct {
-	v    *View
-	root format.BtreeRoot
-	path []parent // by level, from 1
+	v     *View
+	root  format.BtreeRoot
+	cache *Cache   // may be nil
+	path  []parent // by level, from 1
 
 	// ahead says whether a leaf is worth reading together with those before it. nil: always.
 	ahead func(*Span) bool
@@ -62,7 +63,7 @@ func (t *tree) siblings(key *format.Key, level int) ([]child, *badBlock) {
 		if p.ref != list[0].ref || len(p.children) == 0 {
 			var bad *badBlock
 			p.ref = list[0].ref
-			if p.children, bad = t.v.children(list[0], l, p.children[:0]); bad != nil {
+			if p.children, bad = t.v.children(t.cache, list[0], l, p.children[:0]); bad != nil {
 				return nil, bad
 			}
 		}
@@ -114,7 +115,7 @@ func (t *tree) readLeaves(key *format.Key) *badBlock {
 		}
 		t.leaves = append(t.leaves, node{child: c})
 	}
-	t.v.read(t.leaves, t.ops)
+	t.cache.read(t.v, t.leaves, t.ops)
 	t.reads += uint64(len(t.leaves))
 	return nil
 }
