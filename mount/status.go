@@ -66,6 +66,7 @@ func (t *statusTree) sysfsChildren() []*Node {
 		file("space_waiters", func() string { return fmt.Sprintf("%d\n", t.spaceWaiters()) }),
 		file(messages.ResizeErrorFile, t.resizeErrorText),
 		dynamicDir("counters", t.counterNodes),
+		JSONNode("counters.json", func() any { return t.allCounters() }),
 		dir("mount_options", t.optionNodes()...),
 		dir("srch", t.compactDelayNode()),
 		dir("volume_options", t.volumeOptionNode()),

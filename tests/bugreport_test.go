@@ -30,7 +30,7 @@ func TestReport(t *testing.T) {
 		awaitText(t, func() string { return text }, append(patterns, `^scoutfs \d`, `MetadevPath:`+a.meta)...)
 	}
 	expect(`f=$($0 report); stat -c %a $f; cat $f`, false, `\A600$`, `^critical archive_damaged`,
-		`^quorum_slot_nr: 0`, `^trans_commit_\w+: [1-9]`, `mount\.\(\*serverRunner\)`, `msg="server is up"`)
+		`^quorum_slot_nr: 0`, `"trans_commit_\w+":[1-9]`, `mount\.\(\*serverRunner\)`, `msg="server is up"`)
 	expect(`$0 report --file-names -`, true)
 	expect(`setpriv --reuid 1000 --regid 1000 --clear-groups /proc/self/fd/5 report - 5<$0`, false,
 		`^critical archive_damaged`, `^not available: .*permission denied`)

@@ -156,7 +156,12 @@ func mountSections(dir rundir.Dir, r *rundir.Record) []section {
 		}},
 		of("options", tree, "format_version", "mount_options/*", health.SyncFile),
 		of("state", tree, mount.VitalsFile, "quorum/*", proof.HistoryFile),
-		of("counters", tree, "requests.json", "counters/*"),
+		{title: "counters of " + r.Dir, read: func() (string, error) {
+			if text, err := files(tree, "requests.json", "counters.json"); err == nil {
+				return text, nil
+			}
+			return files(tree, "requests.json", "counters/*") // of an earlier release, which can take seconds
+		}},
 		of("stacks", dir.DebugTree(r.ID), "stacks"),
 	}
 }
