@@ -23,9 +23,9 @@ needs root and does not disturb other mounts. A file with several names counts o
   SIZE     the sum of the sizes with their holes, as from du --apparent-size
   INODES   files, directories and links
 
---html writes a web page instead, with all sums and a treemap of the largest directories.
-The page needs no network. It shows the names of all users, so only its owner can read
-FILE.`,
+--html writes a web page instead: a treemap of the largest directories, with all sums, the
+largest files and the types of files of each. The page needs no network. It shows the
+names of all users, so only its owner can read FILE.`,
 		Example: `  scoutfs du -h -d 2 /mnt/archive/projects
   scoutfs du --by user --json /mnt/archive
   scoutfs du --html space.html /mnt/archive`,

@@ -35,7 +35,7 @@ func count(ctx context.Context, q *query.Query, o Options, ways ...By) (*counter
 		tally: tally{ctx: ctx, limit: cmp.Or(o.memory, tallyMemory), tempFile: q.Spill.TempFile},
 		q:     q, o: o, ways: ways, now: q.Now.Unix(), tops: make(map[uint64]string),
 	}
-	if slices.Contains(ways, State) {
+	if o.By == State {
 		err := q.UseArchive()
 		if c.hasArchive = err == nil; err != nil && !errors.Is(err, archive.ErrNoArchive) {
 			q.Report(err)
@@ -120,13 +120,8 @@ func (c *counter) visit(p *part, f *query.File) error {
 	if slices.Contains(c.ways, State) {
 		state = c.stateOf(f) // before the extents, which follow the names
 	}
-	u := Usage{
-		Inodes: 1, Online: ofBlocks(f.Blocks() - f.OfflineBlocks), Offline: ofBlocks(f.OfflineBlocks),
-		Size: Bytes{lo: f.Length()},
-	}
-	if f.Type() == syscall.S_IFDIR {
-		u.DirSize = u.Size
-	}
+	var u Usage
+	u.set(f, f.Blocks())
 	for _, by := range c.ways {
 		switch by {
 		case State:
@@ -138,6 +133,17 @@ func (c *counter) visit(p *part, f *query.File) error {
 		}
 	}
 	return nil
+}
+
+// set makes an empty u that of a file.
+func (u *Usage) set(f *query.File, blocks uint64) {
+	u.Inodes = 1
+	u.Online = ofBlocks(blocks - f.OfflineBlocks)
+	u.Offline = ofBlocks(f.OfflineBlocks)
+	u.Size.lo = f.Length()
+	if f.Type() == syscall.S_IFDIR {
+		u.DirSize = u.Size
+	}
 }
 
 func (c *counter) numberOf(by By, f *query.File) uint64 {

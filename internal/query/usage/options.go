@@ -74,6 +74,7 @@ type Options struct {
 	Path  string // for the title of a page: the only path or device that the command was given
 
 	memory int // of the tally; 0 is the default
+	dirs   int // of a page; 0 is the default
 }
 
 // class is a range of ages or sizes. It begins at the limit of the class before.

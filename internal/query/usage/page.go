@@ -15,9 +15,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 
+	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/query"
 	"scoutfs/internal/query/export"
@@ -27,9 +29,11 @@ const (
 	// PageDepth is the default depth of a page.
 	PageDepth = 12
 
-	pageDirs   = 5000     // in the treemap, at most
-	pageOwners = 12       // in a table, before the row for all others
-	maxPage    = 16 << 20 // bytes: more than pageDirs names take with all their escapes
+	pageDirs = 5000     // in the treemap, at most
+	pageRows = 12       // in a table, before the row for all others
+	pagePath = 1024     // bytes of a path in a table; a longer one loses its start
+	pageData = 4 << 20  // bytes of JSON; further directories are left out
+	maxPage  = 16 << 20 // bytes: more than a page of any release has
 )
 
 var (
@@ -41,56 +45,62 @@ var (
 	pageScript string
 )
 
-// largest keeps the n elements that sort first, of any number of them.
+// largest keeps the elements that sort first, of any number of them.
 type largest[T any] struct {
-	n       int
-	compare func(a, b T) int
-	list    []T
-	isFull  bool // the first n of list are sorted, and nothing after the last of them is needed
+	list []T
+	seen uint64
 }
 
-func (l *largest[T]) add(e T) {
-	if l.isFull && l.compare(e, l.list[l.n-1]) >= 0 {
-		return
+// add keeps n elements. Equal ones stay in the order in which they came.
+func (l *largest[T]) add(e T, n int, before func(a, b T) bool) {
+	l.seen++
+	if len(l.list) < n || before(e, l.list[n-1]) {
+		at := sort.Search(len(l.list), func(i int) bool { return before(e, l.list[i]) })
+		l.list = slices.Insert(l.list[:min(len(l.list), n-1)], at, e)
 	}
-	if l.list = append(l.list, e); len(l.list) == 2*l.n {
-		l.sorted()
-	}
-}
-
-func (l *largest[T]) sorted() []T {
-	slices.SortStableFunc(l.list, l.compare)
-	if len(l.list) >= l.n {
-		l.list, l.isFull = slices.Delete(l.list, l.n, len(l.list)), true
-	}
-	return l.list
 }
 
 // page has what a page shows.
 type page struct {
-	total  Usage
-	tables [Dir]largest[*row]
-	rows   [Dir]uint64 // of each table, with those that were left out
-	dirs   largest[*directory]
+	*counter
+	dirs  largest[*directory]
+	nodes []*node // of all roots together, and then those of dirs
+	roots map[int]*node
 }
 
-// WritePage writes a web page that needs nothing else. It has the sums of the files of a query in
-// all ways, and a treemap of the largest directories.
+// WritePage writes a web page that needs nothing else. It has a treemap of the largest directories
+// of a query, and for each of them its largest files and its sums in all ways.
+//
+// It reads the files twice, since tables for all directories could take more room than the inodes.
+// The first run only chooses the directories. All figures are of the second, so they agree with
+// each other even if that run has a newer view.
 func WritePage(ctx context.Context, w io.Writer, q *query.Query, o Options) error {
-	c, err := count(ctx, q, o, User, Group, Project, Age, Size, State, Dir)
+	o.By = State                             // reads the policy while the view is new
+	c, err := count(ctx, q, o, Project, Dir) // learns the paths of projects
 	if err != nil {
 		return err
 	}
 	defer c.close()
-	p := newPage()
-	if err := c.results(p.addRow, p.addDir); err != nil {
+	p := &page{counter: c}
+	if err := c.results(func(*row) error { return nil }, p.addDir); err != nil {
 		return err
 	}
-	tree := p.tree()
-	if len(q.Roots) == 1 && len(tree) > 1 {
-		tree[1][1] = title(q.Roots, o.Path)
+	p.makeNodes()
+	c.close()
+	if err := query.Run(ctx, q, query.Want{Once: true}, p.visit, p.collect); err != nil {
+		return err
 	}
-	data, err := json.Marshal(tree) // it escapes <, so no name can close the element
+	if err := p.fillTables(); err != nil {
+		return err
+	}
+	p.learnOwners(User, query.Users)
+	p.learnOwners(Group, query.Groups)
+	top := p.nodes[0]
+	if len(q.Roots) == 1 && len(p.nodes) > 1 {
+		top = p.nodes[1]
+	}
+	top.name = title(q.Roots, o.Path)
+	data, err := p.data()
 	if err != nil {
 		return err
 	}
@@ -101,11 +111,11 @@ func WritePage(ctx context.Context, w io.Writer, q *query.Query, o Options) erro
 	hash := sha256.Sum256([]byte(pageScript))
 	_, err = strings.NewReplacer(
 		"{{style}}", pageStyle, "{{script}}", pageScript, "{{hash}}", base64.StdEncoding.EncodeToString(hash[:]),
-		"{{title}}", html.EscapeString(title(q.Roots, o.Path)),
+		"{{title}}", html.EscapeString(top.name),
 		"{{time}}", q.Now.Format("2 January 2006, 15:04 MST"),
-		"{{online}}", p.total.Online.human(), "{{offline}}", p.total.Offline.human(),
-		"{{size}}", p.total.Size.human(), "{{inodes}}", grouped(p.total.Inodes),
-		"{{notice}}", notice, "{{tables}}", p.allTables(o.Time), "{{data}}", string(data),
+		"{{online}}", top.Online.human(), "{{offline}}", top.Offline.human(),
+		"{{size}}", top.Size.human(), "{{inodes}}", grouped(top.Inodes),
+		"{{notice}}", notice, "{{tables}}", p.sections(top), "{{data}}", string(data),
 	).WriteString(w, pageFrame)
 	return err
 }
@@ -119,46 +129,76 @@ func SavePage(ctx context.Context, path string, q *query.Query, o Options) error
 	return export.ToFile(path, func(w io.Writer) error { return WritePage(ctx, w, q, o) })
 }
 
-func newPage() *page {
+func (p *page) addDir(d *directory) error {
 	// A directory sorts before those in it, so the ones that are kept form a tree.
-	p := &page{dirs: largest[*directory]{n: pageDirs, compare: func(a, b *directory) int {
-		return cmp.Or(cmp.Compare(b.rank(), a.rank()), a.depth-b.depth)
-	}}}
-	for by := range Dir {
-		t := &p.tables[by]
-		t.n, t.compare = pageOwners, func(a, b *row) int { return cmp.Compare(b.rank(), a.rank()) }
-		if by == Age || by == Size {
-			t.compare = func(a, b *row) int { return cmp.Compare(a.id, b.id) }
+	p.dirs.add(d, cmp.Or(p.o.dirs, pageDirs), func(a, b *directory) bool {
+		return cmp.Or(cmp.Compare(b.rank(), a.rank()), a.depth-b.depth) < 0
+	})
+	return nil
+}
+
+func (p *page) makeNodes() {
+	p.nodes = []*node{{depth: -1}}
+	p.roots = map[int]*node{}
+	of := map[*directory]*node{nil: p.nodes[0]}
+	for _, d := range p.dirs.list {
+		of[d] = &node{parent: of[d.parent], name: text.SafeName(d.name), index: len(p.nodes), depth: d.depth}
+		of[d].children = map[string]*node{}
+		if d.parent == nil {
+			p.roots[d.root] = of[d]
+		} else {
+			of[d.parent].children[d.name] = of[d]
+		}
+		p.nodes = append(p.nodes, of[d])
+	}
+}
+
+func (p *page) learnOwners(by By, owners *query.Owners) {
+	var ids []uint32
+	for _, n := range p.nodes {
+		for _, e := range n.tables[by].list {
+			ids = append(ids, uint32(e.number()))
 		}
 	}
-	return p
-}
-
-func (p *page) addRow(r *row) error {
-	p.tables[r.by].add(r)
-	p.rows[r.by]++
-	return nil
-}
-
-func (p *page) addDir(d *directory) error {
-	p.total.add(&d.own)
-	p.dirs.add(d)
-	return nil
-}
-
-// tree returns the list for page.js. It starts with the sum of all roots, and a parent comes before
-// its children. An element has the index of the parent, the name, the three sums, and the three
-// sums without subdirectories.
-func (p *page) tree() [][]any {
-	element := func(parent int, name string, all, own *Usage) []any {
-		return []any{parent, name, all.Online, all.Offline, all.Inodes, own.Online, own.Offline, own.Inodes}
+	slices.Sort(ids)
+	for some := range slices.Chunk(slices.Compact(ids), namesAtOnce) {
+		owners.Learn(some)
 	}
-	list, index := [][]any{element(-1, "All paths", &p.total, &Usage{})}, map[*directory]int{}
-	for _, d := range p.dirs.sorted() {
-		index[d] = len(list)
-		list = append(list, element(index[d.parent], text.SafeName(d.name), &d.Usage, &d.own))
+}
+
+// data returns the nodes for page.js, as many as fit. Each has the index of its parent, its name,
+// the three sums, those without subdirectories, the apparent size, the texts that no node before it
+// has used, and its tables. A table has four numbers for each row: the index of its text, the
+// online and the offline blocks, and the inodes.
+func (p *page) data() ([]byte, error) {
+	var list []json.RawMessage
+	known, size := map[string]int{}, 0
+	for _, n := range p.nodes {
+		texts, tables := []string{}, make([][]float64, len(pageTables))
+		for i, table := range pageTables {
+			for _, r := range p.rowsOf(n, table.by) {
+				if _, ok := known[r.text]; !ok {
+					known[r.text] = len(known)
+					texts = append(texts, r.text)
+				}
+				tables[i] = append(tables[i], float64(known[r.text]), r.Online.float()/format.SmallSize,
+					r.Offline.float()/format.SmallSize, float64(r.Inodes))
+			}
+		}
+		b, err := json.Marshal([]any{ // it escapes <, so no name can close the element
+			cmp.Or(n.parent, &node{index: -1}).index, n.name, n.Online, n.Offline, n.Inodes,
+			n.own.Online, n.own.Offline, n.own.Inodes, n.Size, texts, tables,
+		})
+		if err != nil {
+			return nil, err
+		}
+		size += len(b) + 1
+		if size > pageData {
+			break
+		}
+		list = append(list, b)
 	}
-	return list
+	return json.Marshal(list)
 }
 
 // title has an absolute path, since the page is read elsewhere.
@@ -180,46 +220,98 @@ func grouped(n uint64) string {
 	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
 }
 
-func (p *page) allTables(t Time) string {
+// pageTables are in the order of the page. Dir stands for the largest files. page.js assumes
+// that they are the first table, and that only the last one can be missing.
+var pageTables = []struct {
+	by              By
+	column, heading string
+}{
+	{Dir, "file", "Largest files"}, {bySuffix, "suffix", "By type of the file"},
+	{Age, "age", "By time since the last "}, {Size, "size", "By size of the file"},
+	{User, "user", "By user"}, {Group, "group", "By group"},
+	{State, "state", "By state"}, {Project, "project", "By project"},
+}
+
+// sections returns the tables of a node, for a reader without scripts. page.js replaces their rows.
+func (p *page) sections(n *node) string {
 	var b strings.Builder
-	p.table(&b, Age, "By time since the last "+[...]string{"modification", "access", "change"}[t])
-	p.table(&b, Size, "By size of the file")
-	p.table(&b, User, "By user")
-	p.table(&b, Group, "By group")
-	p.table(&b, State, "By state")
-	if projects := p.tables[Project].list; len(projects) > 1 || len(projects) == 1 && projects[0].id != 0 {
-		p.table(&b, Project, "By project")
+	hasProjects := slices.ContainsFunc(n.tables[Project].list, func(e entry) bool { return e.number() != 0 })
+	for _, t := range pageTables {
+		if t.by == Age {
+			t.heading += [...]string{"modification", "access", "change"}[p.o.Time]
+		}
+		if t.by == Project && !hasProjects {
+			break
+		}
+		fmt.Fprintf(&b, `<section id="by-%s"><h2>%s</h2><table><thead><tr><th scope="col">%[1]s<th scope="col">Online`+
+			`<th scope="col">Offline<th scope="col">Inodes<tbody>`+"\n", t.column, t.heading)
+		for _, r := range p.rowsOf(n, t.by) {
+			fmt.Fprintf(&b, `<tr><th scope="row"><bdi>%s</bdi><td>%s<td>%s<td>%s`+"\n",
+				html.EscapeString(r.text), r.Online.human(), r.Offline.human(), grouped(r.Inodes))
+		}
+		b.WriteString("</table></section>\n")
 	}
 	return b.String()
 }
 
-func (p *page) table(b *strings.Builder, by By, heading string) {
-	var names []string
-	var list []Usage
-	rest := p.total
-	for _, r := range p.tables[by].sorted() {
-		name := cmp.Or(r.path, r.name())
-		if classes := map[By][]class{Age: ages, Size: sizes}[by]; classes != nil {
-			name = classes[r.id].text
+type pageRow struct {
+	text string
+	Usage
+}
+
+// rowsOf returns a table. If it is cut, its last row has the sum of the others.
+func (p *page) rowsOf(n *node, by By) (rows []pageRow) {
+	rest, all := n.Usage, n.tables[by].seen
+	add := func(name string, u Usage) {
+		if len(name) > pagePath {
+			name = "…" + strings.TrimLeft(name[len(name)-pagePath:], "\uFFFD") // without a part of a character
 		}
-		names, list = append(names, name), append(list, r.Usage)
-		rest.Inodes -= r.Inodes
-		rest.Online, rest.Offline = rest.Online.minus(r.Online), rest.Offline.minus(r.Offline)
+		rows = append(rows, pageRow{text.SafeName(name), u})
+		rest.Inodes -= u.Inodes
+		rest.Online = rest.Online.minus(u.Online)
+		rest.Offline = rest.Offline.minus(u.Offline)
 	}
-	if more := p.rows[by] - uint64(len(list)); more > 0 {
-		names, list = append(names, grouped(more)+" more"), append(list, rest)
+	for _, e := range n.tables[by].list {
+		add(p.nameOf(by, e.label), e.Usage)
 	}
-	longest := 1.0
-	for _, u := range list {
-		longest = max(longest, u.space().float())
+	if by == Dir {
+		all = n.regular
+		rest.Inodes = all
+		for _, f := range n.files.list {
+			add(p.pathOf(f, n), Usage{Inodes: 1, Online: ofBlocks(f.blocks - f.offline), Offline: ofBlocks(f.offline)})
+		}
 	}
-	fmt.Fprintf(b, `<section><h2>%s</h2><table><thead><tr><th scope="col">%s<th scope="col">Online`+
-		`<th scope="col">Offline<th scope="col">Inodes</thead>`+"\n", heading, by)
-	for i, u := range list {
-		fmt.Fprintf(b, `<tr><th scope="row"><bdi>%s</bdi><span class="bar"><i class="online" style="width:%.1f%%">`+
-			`</i><i class="offline" style="width:%.1f%%"></i></span><td>%s<td>%s<td>%s`+"\n",
-			html.EscapeString(text.SafeName(names[i])), 100*u.Online.float()/longest, 100*u.Offline.float()/longest,
-			u.Online.human(), u.Offline.human(), grouped(u.Inodes))
+	if more := all - uint64(len(rows)); more > 0 {
+		add(grouped(more)+" more", rest)
 	}
-	b.WriteString("</table></section>\n")
+	return rows
+}
+
+func (p *page) nameOf(by By, l label) string {
+	switch by {
+	case Age:
+		return ages[l.number()].text
+	case Size:
+		return sizes[l.number()].text
+	case State, bySuffix:
+		return cmp.Or(strings.Replace(l.text(), "/", "not a regular file", 1), "no suffix")
+	case Project:
+		return cmp.Or(p.tops[l.number()], fmt.Sprint(l.number()))
+	}
+	return (&row{by: by, id: l.number()}).name()
+}
+
+// pathOf returns the path of a file from a node, or enough of its end.
+func (p *page) pathOf(f *bigFile, n *node) string {
+	path, root := f.name, p.q.Roots[f.root].Path
+	if f.dir == nil {
+		return root
+	}
+	for d := f.dir; d.Depth > f.top.Depth+max(n.depth, 0) && len(path) <= pagePath; d = d.Parent {
+		path = d.Name + "/" + path
+	}
+	if n.parent == nil {
+		return strings.TrimSuffix(root, "/") + "/" + path
+	}
+	return path
 }

@@ -3,16 +3,21 @@
 const byId = id => document.getElementById(id);
 const measures = ["online", "offline", "inodes"];
 const leastArea = 50; // pixels of a tile
+const pageRows = 12; // as in page.go
 const map = byId("map");
 
-// page.tree in page.go describes the list.
-const dirs = JSON.parse(byId("data").textContent).map(([parent, name, online, offline, inodes, ...own], id) =>
-  ({id, parent, name, online, offline, inodes, own, children: []}));
+// page.data in page.go describes the list.
+const texts = [];
+const dirs = JSON.parse(byId("data").textContent).map(([parent, name, online, offline, inodes, ...own], id) => {
+  const [size, newTexts, tables] = own.splice(3);
+  texts.push(...newTexts);
+  return {id, parent, name, online, offline, inodes, own, size, tables, children: []};
+});
 for (const dir of dirs) {
   dir.parent = dirs[dir.parent];
   dir.parent?.children.push(dir);
 }
-const first = dirs[0].children.length === 1 ? dirs[1] : dirs[0];
+const first = dirs[0].inodes === dirs[1]?.inodes ? dirs[1] : dirs[0];
 first.parent = undefined;
 const addressed = () => dirs[Number(location.hash.slice(1)) || first.id] ?? first;
 let current = addressed();
@@ -46,8 +51,8 @@ function link(dir, className, ...children) {
 // directories have an id.
 function entries(dir) {
   const list = [...dir.children];
-  const own = {name: "(files)"};
-  const rest = {name: "(smaller directories)"};
+  const own = {name: "(files)", isRest: true};
+  const rest = {name: "(smaller directories)", isRest: true};
   measures.forEach((m, i) => {
     own[m] = dir.own[i];
     rest[m] = Math.max(list.reduce((sum, child) => sum - child[m], dir[m] - own[m]), 0);
@@ -137,19 +142,34 @@ function drawMap(entry = document.activeElement?.entry, hasFocus = map.contains(
   if (hasFocus) stop.focus({preventScroll: true});
 }
 
-function drawList() {
-  const list = entries(current), longest = weight(list[0] ?? current) || 1;
-  byId("list").replaceChildren(...list.map(e => {
+// drawRows fills a table. The sum of the rows that were cut has no bar, which would dwarf the others.
+function drawRows(body, list, shown = measure) {
+  const parts = shown === "space" ? ["online", "offline"] : [shown];
+  const longest = Math.max(1, ...list.map(e => e.isCut ? 0 : parts.reduce((sum, m) => sum + e[m], 0)));
+  body.replaceChildren(...list.map(e => {
     const bar = make("span", "bar");
-    for (const m of measure === "space" ? ["online", "offline"] : [measure]) {
-      bar.appendChild(make("i", m)).style.width = 100 * e[m] / longest + "%";
-    }
-    const name = make("bdi", "", e.name);
-    const head = make("th", "", e.id === undefined ? make("i", "rest", name) : link(e, "", name), bar);
+    for (const m of parts) bar.appendChild(make("i", m)).style.width = 100 * e[m] / longest + "%";
+    // Each name of a path is isolated, so that those from right to left keep their places.
+    const name = e.name.split("/").flatMap(part => ["/", make("bdi", "", part)]).slice(1);
+    const label = e.id ? link(e, "", ...name) : make("span", e.isRest || e.isCut ? "rest" : "path", ...name);
+    const head = make("th", "", label, e.isCut ? "" : bar);
     head.scope = "row";
     return make("tr", "", head, ...[bytes(e.online), bytes(e.offline), count(e.inodes)].map(s => make("td", "", s)));
   }));
+}
+
+function drawTables() {
+  drawRows(byId("list"), entries(current));
   byId("listing").scrollTop = 0;
+  for (const m of [...measures, "size"]) byId(m).textContent = (m === "inodes" ? count : bytes)(current[m]);
+  byId("tables").querySelectorAll("tbody").forEach((body, i) => {
+    const list = [];
+    for (const numbers = [...current.tables[i] ?? []]; numbers.length > 0;) {
+      const [text, on, off, inodes] = numbers.splice(0, 4);
+      list.push({name: texts[text], online: on * 4096, offline: off * 4096, inodes, isCut: list.length === pageRows});
+    }
+    drawRows(body, list, i === 0 && measure === "inodes" ? "space" : measure);
+  });
 }
 
 function drawPath() {
@@ -164,7 +184,7 @@ function show() {
   const before = current;
   current = addressed();
   drawPath();
-  drawList();
+  drawTables();
   drawMap(before, before !== current);
   describe(current);
 }
@@ -187,7 +207,7 @@ const directions = {
   ArrowDown: ["top", "bottom", "left", "right", 1], ArrowUp: ["bottom", "top", "left", "right", -1],
 };
 
-byId("directories").onkeydown = event => {
+document.onkeydown = event => {
   if (event.altKey || event.ctrlKey || event.metaKey) return;
   if ((event.key === "Escape" || event.key === "Backspace") && current.parent) {
     location.hash = current.parent.id;
@@ -204,7 +224,7 @@ byId("directories").onkeydown = event => {
 };
 byId("measures").onchange = event => {
   measure = event.target.value;
-  drawList();
+  drawTables();
   drawMap();
 };
 map.onmouseleave = () => describe(current);

@@ -43,6 +43,7 @@ func (r *row) name() string {
 type directory struct {
 	parent *directory // nil for a root
 	name   string     // the path of a root
+	root   int        // the index of a root
 	depth  int
 	own    Usage // without the subdirectories that have a sum
 	Usage
@@ -95,7 +96,8 @@ func (c *counter) results(visitRow func(*row) error, visitDir func(*directory) e
 			return err
 		}
 		if open == nil {
-			open = &directory{name: c.q.Roots[binary.BigEndian.Uint32(key[1:])].Path, keyLength: rootKeyLength}
+			root := c.q.Roots[binary.BigEndian.Uint32(key[1:])]
+			open = &directory{name: root.Path, root: root.Index, keyLength: rootKeyLength}
 		}
 		for open.keyLength < len(key) { // several, if the scan has missed a directory that was moved
 			name, _, _ := bytes.Cut(key[open.keyLength:], []byte{0})

@@ -42,9 +42,10 @@ type run struct {
 	level int // how often its records were merged
 }
 
+// close leaves the tally empty.
 func (t *tally) close() {
 	closeRuns(t.runs)
-	t.runs = nil
+	*t = tally{ctx: t.ctx, limit: t.limit, tempFile: t.tempFile}
 }
 
 func closeRuns(runs []run) {

@@ -129,6 +129,13 @@ type walker struct {
 	depth        int
 	seen         map[format.Ino]bool
 	dirs, owners map[string]sum
+	files        []walked
+}
+
+type walked struct {
+	sum
+	path string
+	attr volume.Attr
 }
 
 func (k *walker) walk(ino format.Ino, path string, depth int) sum {
@@ -141,6 +148,7 @@ func (k *walker) walk(ino format.Ino, path string, depth int) sum {
 	s := sum{Inodes: 1, Offline: a.OfflineBlocks * 4096, Size: a.Length()}
 	s.Online = a.Blocks512()*512 - s.Offline
 	k.owners[fmt.Sprint(a.Proj)] = k.owners[fmt.Sprint(a.Proj)].plus(s)
+	k.files = append(k.files, walked{s, path, a})
 	isDir := a.Mode&syscall.S_IFMT == syscall.S_IFDIR
 	if isDir {
 		var entries []volume.DirEntry
@@ -214,7 +222,7 @@ func TestSumsEqualThoseOfAWalk(t *testing.T) {
 			{"."}, {"."}, {"."}, {"./a"}, {"./b", "./a"}, {"./a/c", ".", "./a"}, {"./a/f", "./a", "./a"},
 		} {
 			o := Options{By: Dir, Depth: []int{100, 0, 1, 2}[i%4], memory: 1000 * ((i + 1) % 2)}
-			k := walker{w, o.Depth, map[format.Ino]bool{}, map[string]sum{}, map[string]sum{}}
+			k := walker{w, o.Depth, map[format.Ino]bool{}, map[string]sum{}, map[string]sum{}, nil}
 			for _, p := range paths {
 				k.walk(roots[p], p, 0)
 			}
@@ -300,9 +308,10 @@ func TestNamesStayTextOnThePage(t *testing.T) {
 		dir := w.made(w.Mkdir(root, format.RootIno, `<b a='">{{data}}`, 0o755))
 		top := dir
 		for _, name := range []string{"<!--<script>", "<", "script><img src=x>", "\xff\u202egpj\u2028"} {
+			w.file(dir, "f."+name, 5000)
 			dir = w.made(w.Mkdir(root, dir, name, 0o755))
 		}
-		for i := range uint32(pageOwners + 2) {
+		for i := range uint32(pageRows + 2) {
 			w.set(w.file(top, fmt.Sprint(i), 1), volume.SetAttr{Valid: volume.SetUID, UID: 4e9 + i})
 		}
 		var b bytes.Buffer
@@ -310,7 +319,9 @@ func TestNamesStayTextOnThePage(t *testing.T) {
 		page := b.String()
 		for part, want := range map[string]int{
 			"<script": 2, "</script>": 2, "<!--": 0, "<img": 0, "<b ": 0, "\xff": 0, "\u202e": 0, "\u2028": 0,
-			"://": 0, "{{": 3, "&lt;b a=&#39;&#34;&gt;{{data}}": 2, "<bdi>3 more</bdi>": 1, "incomplete": 0,
+			"://": 0, "&lt;b a=&#39;&#34;&gt;{{data}}": 2, "<bdi>3 more</bdi>": 1, "incomplete": 0,
+			"{{":                                3 + pageRows, // also in the paths of the largest files
+			"<bdi>.&lt;!--&lt;script&gt;</bdi>": 1, "/&lt;/f.script&gt;&lt;img src=x&gt;</bdi>": 1,
 		} {
 			if got := strings.Count(page, part); got != want {
 				t.Errorf("the page has %q %d times, want %d", part, got, want)
@@ -319,15 +330,15 @@ func TestNamesStayTextOnThePage(t *testing.T) {
 		_, data, _ := strings.Cut(page, `type="application/json">`)
 		var tree [][]any
 		w.must(json.NewDecoder(strings.NewReader(data)).Decode(&tree))
-		if got, want := fmt.Sprint(tree[1], tree[5]),
-			`[0 <b a='">{{data}} 57344 0 19 57344 0 15] [4 "\xff\u202egpj\u2028" 0 0 1 0 0 1]`; got != want {
+		if got, want := fmt.Sprint(tree[1][:8], tree[5][:8]),
+			`[0 <b a='">{{data}} 90112 0 23 65536 0 16] [4 "\xff\u202egpj\u2028" 0 0 1 0 0 1]`; got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	})
 }
 
 func TestPageKeepsATreeOfTheLargest(t *testing.T) {
-	p, top := newPage(), &directory{name: "top"}
+	p, top := &page{counter: &counter{}}, &directory{name: "top"}
 	for i := range uint64(3 * pageDirs) {
 		// The sums are so large that a float64 cannot tell a parent from its child.
 		u := Usage{Inodes: 1, Offline: Bytes{hi: 1 + i*7919%(3*pageDirs)}}
@@ -336,12 +347,13 @@ func TestPageKeepsATreeOfTheLargest(t *testing.T) {
 		top.add(&parent.Usage)
 		_ = p.addDir(&directory{parent: parent, depth: 2, name: "child", Usage: u})
 		_ = p.addDir(parent)
-		if len(p.dirs.list) > 2*pageDirs {
+		if len(p.dirs.list) > pageDirs {
 			t.Fatalf("%d directories are in memory", len(p.dirs.list))
 		}
 	}
 	_ = p.addDir(top)
-	tree := p.tree()
+	p.makeNodes()
+	tree := p.nodes
 	if len(tree) != 1+pageDirs {
 		t.Fatalf("%d directories", len(tree))
 	}
@@ -350,7 +362,7 @@ func TestPageKeepsATreeOfTheLargest(t *testing.T) {
 		if i%2 == 1 {
 			want = fmt.Sprint([]any{i - 1, "child"})
 		}
-		if got := fmt.Sprint(tree[i][:2]); got != want {
+		if got := fmt.Sprint([]any{tree[i].parent.index, tree[i].name}); got != want {
 			t.Fatalf("directory %d is %s, want %s", i, got, want)
 		}
 	}
