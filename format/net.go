@@ -98,6 +98,9 @@ func (c NetCmd) String() string {
 	if c == CmdTrim {
 		return "TRIM"
 	}
+	if c == CmdTrim+1 {
+		return "CHANGE_SLOTS"
+	}
 	return "UNKNOWN"
 }
 

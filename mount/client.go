@@ -16,6 +16,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/cluster/slotchange"
 	"scoutfs/internal/disk/formatext"
 	"scoutfs/lock"
 	"scoutfs/quorum"
@@ -57,8 +58,8 @@ func (m *Mount) dial(ctx context.Context) (net.Conn, error) {
 }
 
 func (m *Mount) findServer() (quorum.Leader, error) {
-	super, err := m.cache.ReadSuper()
-	if err != nil {
+	super, err := m.followSlots()
+	if super == nil {
 		return quorum.Leader{}, fmt.Errorf("mount: %w", err)
 	}
 	return quorum.FindServer(m.dev.meta, super)
@@ -229,13 +230,15 @@ func (m *Mount) handleSync(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) 
 
 // handleOpenMap answers which inodes of a group this mount has in use, whether its devices
 // respond, how large they are, or what it is. It also takes the new size of a file, and news of the
-// cluster key.
+// cluster key and of the slots.
 func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
 	resp := format.NetOpenInoMap{Args: args}
 	if args.Group == format.HealthGroup {
 		resp.SetHealth(format.Health{Stalled: m.dev.stalled()})
 	} else if args == messages.SizesRequest(m.rid) {
 		resp.Bits = messages.SizesAnswer(m.dev.sizes())
+	} else if args == slotchange.Question(m.rid) {
+		resp.Bits = m.slotsAnswer()
 	} else if args.Group == format.InfoGroup(m.rid) {
 		resp.SetInfo(m.status.info())
 	} else if args.Group == clusterkey.ReloadGroup {

@@ -277,8 +277,8 @@ func (t *statusTree) clusterStatus() ClusterStatus {
 	if t.m.IsSnapshot() {
 		return t.snapshotStatus()
 	}
-	v := &clusterView{super: &t.m.super, found: t.m.found.Load()}
-	blocks, fresh := t.slots.Get(0, slotWait, func() slotBlocks { return readSlots(t.m.dev.meta, &t.m.super) })
+	v := &clusterView{super: t.m.current(), found: t.m.found.Load()}
+	blocks, fresh := t.slots.Get(0, slotWait, func() slotBlocks { return readSlots(t.m.dev.meta, v.super) })
 	v.blocks, v.old = blocks, !fresh
 	if a := t.m.agent.Load(); a != nil {
 		st := a.Status()

@@ -60,7 +60,7 @@ func (m *Mount) openKeys() error {
 // checkKeySupport fails if programs without key support run the volume, and one of them may live in
 // one of the slots.
 func (m *Mount) checkKeySupport(slots func(int) bool) error {
-	others := clusterkey.IgnoringKey(m.keys.Blocks().Members(&m.super.Quorum))
+	others := clusterkey.IgnoringKey(m.keys.Blocks().Members(&m.current().Quorum))
 	i := slices.IndexFunc(others, func(o clusterkey.Member) bool { return slots(o.Slot) && !m.provenDead(o.Rid) })
 	if i < 0 {
 		return nil

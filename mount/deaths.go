@@ -55,7 +55,7 @@ func (f *fencing) knownDead(rid format.Rid) bool { return f.m.provenDead(rid) ||
 
 func (m *Mount) slotCount() (n int) {
 	for slot := range format.QuorumSlots {
-		if _, ok := quorum.SlotAddr(&m.super.Quorum, slot); ok {
+		if _, ok := quorum.SlotAddr(&m.current().Quorum, slot); ok {
 			n++
 		}
 	}

@@ -177,7 +177,7 @@ func (f *fencing) proofNeeded(rid format.Rid) bool {
 			return true
 		}
 	}
-	blocks, err := quorum.Slots(f.m.dev.meta, &f.m.super)
+	blocks, err := quorum.Slots(f.m.dev.meta, f.m.current())
 	if err != nil {
 		return true
 	}

@@ -62,26 +62,29 @@ func (f *fencing) awaitBacking(ctx context.Context) bool {
 
 // loop does the steps that may block on the device.
 func (f *fencing) loop(ctx context.Context) {
-	if f.m.o.QuorumSlot != NoSlot && f.m.slotCount() == 1 {
-		return
-	}
 	tick := time.NewTicker(fencingPoll)
 	defer tick.Stop()
 	for {
-		if !f.m.isLeader() { // a leader reads the registry itself
-			if err := f.announce(); err != nil && ctx.Err() == nil {
-				f.m.runner.rare.Warn("announce", "cannot tell the other hosts that a mount is dead: check the devices "+
-					"(dmesg, multipath -ll)", "err", err)
-			}
-		}
-		if a := f.m.agent.Load(); a != nil {
-			f.relay(a)
-			a.KeepYielding(f.yields)
+		if f.m.o.QuorumSlot == NoSlot || f.m.slotCount() > 1 {
+			f.poll(ctx)
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
+	}
+}
+
+func (f *fencing) poll(ctx context.Context) {
+	if !f.m.isLeader() { // a leader reads the registry itself
+		if err := f.announce(); err != nil && ctx.Err() == nil {
+			f.m.runner.rare.Warn("announce", "cannot tell the other hosts that a mount is dead: check the devices "+
+				"(dmesg, multipath -ll)", "err", err)
+		}
+	}
+	if a := f.m.agent.Load(); a != nil {
+		f.relay(a)
+		a.KeepYielding(f.yields)
 	}
 }

@@ -114,7 +114,8 @@ type Mount struct {
 	fencedOnce sync.Once
 	continued  chan struct{} // see Continue; nil unless the mount is inherited
 
-	dialFailure atomic.Pointer[dialFailure] // nil if the last attempt to connect has succeeded
+	changed     atomic.Pointer[format.Super] // see current; nil until the slots change
+	dialFailure atomic.Pointer[dialFailure]  // nil if the last attempt to connect has succeeded
 
 	ctx    context.Context // ends with the mount
 	cancel context.CancelFunc
@@ -405,6 +406,10 @@ func (m *Mount) join(ctx context.Context) error {
 	if err := m.confirmSizes(ctx); err != nil {
 		return err
 	}
+	if err := m.confirmSlot(); err != nil {
+		m.withdraw(ctx)
+		return err
+	}
 	m.loops.Go(m.fencing.leaseLoop)
 	m.loops.Go(m.pulseLoop)
 	m.loops.Go(m.overwriteLoop)
@@ -412,12 +417,15 @@ func (m *Mount) join(ctx context.Context) error {
 }
 
 func (m *Mount) startQuorum(ctx context.Context) error {
+	if err := m.confirmSlot(); err != nil { // another host may have the slot by now
+		return err
+	}
 	conn, err := m.listenPacket()
 	if err != nil {
 		return fmt.Errorf("mount: %w", err)
 	}
 	agent, err := quorum.Start(ctx, quorum.Options{
-		Conn: conn, Dev: m.dev.meta, Super: &m.super, Slot: m.o.QuorumSlot, Rid: m.rid,
+		Conn: conn, Dev: m.dev.meta, Super: m.current(), Slot: m.o.QuorumSlot, Rid: m.rid,
 		HeartbeatTimeout: m.live.heartbeatTimeout, Server: m.runner, Dead: m.fencing.knownDead,
 		OnHeartbeat: m.leaderHeartbeat, Log: m.log, OnResignation: m.runner.noteResignation, Keys: m.keys,
 		SinceBoot: m.o.Host.SinceBoot,
@@ -451,8 +459,8 @@ func (m *Mount) ID() string { return StatusID(m.super.Hdr.Fsid, m.rid) }
 // Rid is the identity of this mount instance.
 func (m *Mount) Rid() format.Rid { return m.rid }
 
-// Super is the super block as read by Open.
-func (m *Mount) Super() format.Super { return m.super }
+// Super is the super block as read by Open, with the present quorum slots.
+func (m *Mount) Super() format.Super { return *m.current() }
 
 // Volume is the mounted volume.
 func (m *Mount) Volume() *volume.Volume { return m.vol.Load() }

@@ -86,7 +86,7 @@ func (m *Mount) unheardSlots() (bits uint16) {
 	}
 	s := a.Status()
 	for slot, p := range s.Peers {
-		_, present := quorum.SlotAddr(&m.super.Quorum, slot)
+		_, present := quorum.SlotAddr(&m.current().Quorum, slot)
 		if present && slot != s.Slot && s.Listens >= silentAfter && p.SeenAgo >= silentAfter {
 			bits |= 1 << slot
 		}

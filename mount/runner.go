@@ -34,6 +34,9 @@ type serverRunner struct {
 
 	resigned [format.QuorumSlots]atomic.Uint64 // the last term whose leadership each slot has given up
 
+	elects *format.Super               // has the slots that the agent uses; only for its goroutine
+	slots  atomic.Pointer[serverSlots] // of the last started server
+
 	mu     sync.Mutex
 	st     quorum.State       // +checklocks:mu
 	cancel context.CancelFunc // +checklocks:mu; ends the current run
@@ -44,7 +47,7 @@ type serverRunner struct {
 var _ quorum.Server = (*serverRunner)(nil)
 
 func newServerRunner(m *Mount) *serverRunner {
-	s := &serverRunner{m: m, rare: stats.NewRateLog(m.log)}
+	s := &serverRunner{m: m, elects: m.current(), rare: stats.NewRateLog(m.log)}
 	s.fences = server.NewFenceTable(server.FenceOptions{
 		Proof: m.fencing.knownDead, Fencer: localFencer{m}, Remedy: m.fencing.confirmCommand,
 		Stay: m.fencing.stays, Log: m.log,
@@ -66,6 +69,7 @@ func (s *serverRunner) Start(term format.Term) {
 	s.mu.Lock()
 	s.st, s.cancel = quorum.Starting, cancel
 	s.mu.Unlock()
+	s.slots.Store(&serverSlots{s.elects, s.elects})
 	s.m.loops.Go(func() { s.serveLoop(ctx, term) })
 }
 
@@ -216,14 +220,14 @@ func (s *serverRunner) recordOpeningDamage(err error) {
 func (s *serverRunner) start(ctx context.Context, term format.Term, stamps *stamp.Writer) (*server.Server, error) {
 	m := s.m
 	lease := &leaderLease{now: m.lease.now, turn: make(chan struct{}, 1), read: func() error {
-		return quorum.MayWrite(ctx, m.dev.meta, &m.super, quorum.Leader{Slot: m.o.QuorumSlot, Term: term, Rid: m.rid})
+		return s.mayWrite(ctx, term)
 	}}
 	s.lease.Store(lease)
 	s.mu.Lock()
 	s.check = lease.check
 	s.mu.Unlock()
 	return server.Start(ctx, server.Options{
-		Meta: m.dev.meta, Data: asideDevice{m.dev.data}, Super: &m.super, Rid: m.rid, Term: term,
+		Meta: m.dev.meta, Data: asideDevice{m.dev.data}, Super: s.slots.Load().have, Rid: m.rid, Term: term,
 		Listen: m.port.lend, Keys: m.keys, Cache: m.cache, Fences: s.fences, Counters: &s.counts,
 		Resigned: s.hasResigned, Check: lease.check, MergeWait: m.live.mergeWait, LateTimeout: m.live.revokeTimeout,
 		ForceMerge: m.status.triggers.forceFinalizeOurs.fire, SkipFinalize: m.status.triggers.reclaimSkipFinalize.fire,

@@ -47,7 +47,7 @@ func (m *Mount) confirmPair(ctx context.Context) error {
 	}
 	// The programs that write stamps are those with key support, which the quorum blocks show.
 	isOlder := func(o clusterkey.Member) bool { return o.Slot == leader.Slot && !o.KnowsKeys() }
-	if slices.ContainsFunc(m.keys.Blocks().Members(&m.super.Quorum), isOlder) {
+	if slices.ContainsFunc(m.keys.Blocks().Members(&m.current().Quorum), isOlder) {
 		return nil
 	}
 	err := m.stamps.Confirm(ctx)

@@ -16,6 +16,7 @@ import (
 	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/cluster/messages"
+	"scoutfs/internal/cluster/slotchange"
 	"scoutfs/internal/fence/proof"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -36,7 +37,8 @@ type statusTree struct {
 	root     *Node
 	triggers triggers
 
-	resizeError atomic.Pointer[error] // why the last resize was refused
+	resizeError atomic.Pointer[error]           // why the last resize was refused
+	slotCall    atomic.Pointer[slotchange.Call] // the last request to change the slots
 
 	// The last answers of devices, of the server and of other mounts, any of which may hang.
 	slots         syncs.Sample[slotBlocks]
@@ -74,6 +76,7 @@ func (t *statusTree) sysfsChildren() []*Node {
 		t.vitalsNode(),
 		t.keyNode(),
 		t.m.fencing.historyNode(),
+		t.slotsNode(),
 	}
 	if t.m.o.QuorumSlot != NoSlot {
 		nodes = append(nodes, dir("quorum",

@@ -31,7 +31,7 @@ func (f *fencing) yields() bool {
 
 // hasMeans reports whether the disks or the fence daemon of this host can fence a member.
 func (f *fencing) hasMeans(slot int) bool {
-	addr, _ := quorum.SlotAddr(&f.m.super.Quorum, slot)
+	addr, _ := quorum.SlotAddr(&f.m.current().Quorum, slot)
 	dir := f.m.o.RunDir
 	return f.m.keeper != nil ||
 		proof.DaemonRuns.IsSet(dir) && !proof.AgentRefused.IsSet(dir) && proof.ReadReach(dir).Has(addr.Addr().String())
@@ -46,7 +46,7 @@ func (f *fencing) stays(r server.FenceStatus) bool {
 	follows := func(rid string) bool {
 		return slices.ContainsFunc(s.Slots, func(x SlotState) bool { return x.Rid == rid && x.State == SlotFollower })
 	}
-	oldMember := slices.ContainsFunc(f.m.keys.Blocks().Members(&f.m.super.Quorum), func(o clusterkey.Member) bool {
+	oldMember := slices.ContainsFunc(f.m.keys.Blocks().Members(&f.m.current().Quorum), func(o clusterkey.Member) bool {
 		return !o.KnowsKeys() && o.Addr.Addr() == r.Addr && o.Rid != r.Rid && follows(text.Hex16(o.Rid))
 	})
 	return arbiter.Stays(time.Since(r.Created), oldMember)
@@ -67,7 +67,7 @@ func (f *fencing) excuse(lacksServer bool) {
 }
 
 func (f *fencing) excusedSlots(st *quorum.Status) uint16 {
-	blocks, err := quorum.Slots(f.m.dev.meta, &f.m.super)
+	blocks, err := quorum.Slots(f.m.dev.meta, f.m.current())
 	if err != nil {
 		return 0
 	}

@@ -79,8 +79,7 @@ const stopWait = 10 * time.Second
 
 // Agent is a running quorum member.
 type Agent struct {
-	o     Options
-	cfg   format.QuorumConfig
+	o     Options // Super is a copy with the present slots, for the agent's goroutine
 	fsid  uint64
 	addrs [format.QuorumSlots]*net.UDPAddr // nil: not present, or the own slot
 	start time.Time
@@ -124,8 +123,9 @@ func Start(ctx context.Context, o Options) (*Agent, error) {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
+	o.Super = new(*o.Super)
 	a := &Agent{
-		o: o, cfg: o.Super.Quorum, fsid: o.Super.Hdr.Fsid, start: time.Now(), rare: stats.NewRateLog(o.Log),
+		o: o, fsid: o.Super.Hdr.Fsid, start: time.Now(), rare: stats.NewRateLog(o.Log),
 		done: make(chan struct{}),
 	}
 	if err := a.open(); err != nil {
@@ -137,14 +137,10 @@ func Start(ctx context.Context, o Options) (*Agent, error) {
 
 // open takes the socket and writes the first record.
 func (a *Agent) open() error {
-	for slot := range a.addrs {
-		if ap, ok := SlotAddr(&a.cfg, slot); ok && slot != a.o.Slot {
-			a.addrs[slot] = net.UDPAddrFromAddrPort(ap)
-		}
-	}
+	a.setAddrs()
 	a.conn = a.o.Conn
 	if a.conn == nil {
-		ap, _ := SlotAddr(&a.cfg, a.o.Slot)
+		ap, _ := SlotAddr(&a.o.Super.Quorum, a.o.Slot)
 		conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(ap))
 		if err != nil {
 			return fmt.Errorf("quorum: bind the address of slot %d: %w", a.o.Slot, err)
@@ -181,9 +177,7 @@ func (a *Agent) newCore() {
 	term, seen, invalid := startState(a.o.Dev, a.o.Super, a.o.Slot, a.o.Dead)
 	a.readInvalid.Add(uint64(invalid))
 	cfg := Config{Slot: a.o.Slot, Term: term, ServerSeen: seen, HeartbeatTimeout: a.o.HeartbeatTimeout, Rand: a.o.Rand}
-	for slot := range cfg.Present {
-		_, cfg.Present[slot] = SlotAddr(&a.cfg, slot)
-	}
+	cfg.Present = a.present()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	old := a.core
@@ -331,6 +325,7 @@ func (a *Agent) run() error {
 // starting for the core must have been started before the agent reads its state.
 func (a *Agent) round() error {
 	led := a.leader.Load()
+	a.followSlots()
 	a.input()
 	a.reportMembers()
 	if err := a.perform(); err != nil || a.isDone() || a.aborted.Load() {
@@ -455,7 +450,7 @@ func (a *Agent) isDone() bool {
 }
 
 // record writes an event to the own block. A member does not stand for election if the
-// volume's slots were changed since it was mounted.
+// volume has other slots than it knows.
 func (a *Agent) record(act Action) error {
 	if act.Event == format.QuorumElect || act.Event == format.QuorumTerm {
 		if err := checkConfig(a.o.Dev, a.o.Super); err != nil {

@@ -236,13 +236,16 @@ func FindServer(dev block.Device, super *format.Super) (Leader, error) {
 // Suspects lists the earlier leaders that a new leader must have fenced before
 // it touches the super, at most two for each slot. greaterTerm is true if some
 // slot already recorded a greater term: the start must then be given up, since
-// another member is or will be leader. Any unreadable block is an error. It
-// blocks for I/O. See doc/reference/protocol.md#earlier-leaders.
+// another member is or will be leader. Any unreadable block is an error, and so are other slots
+// than those of super. It blocks for I/O. See doc/reference/protocol.md#earlier-leaders.
 func Suspects(
 	dev block.Device, super *format.Super, ownTerm format.Term, ownRid format.Rid,
 ) (list []Suspect, greaterTerm bool, err error) {
 	blocks, err := Slots(dev, super)
 	if err != nil {
+		return nil, false, err
+	}
+	if err := checkConfig(dev, super); err != nil { // a member that has lost its slot must fence no leader
 		return nil, false, err
 	}
 	list, greaterTerm = judge(blocks, ownTerm, ownRid)

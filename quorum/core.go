@@ -238,16 +238,11 @@ func NewCore(now time.Duration, cfg Config) *Core {
 	if cfg.HeartbeatTimeout == nil {
 		cfg.HeartbeatTimeout = func() time.Duration { return DefaultHeartbeatTimeout }
 	}
-	present := 0
-	for _, p := range cfg.Present {
-		if p {
-			present++
-		}
-	}
 	c := &Core{
-		cfg: cfg, needed: VotesNeeded(present), pair: present == 2,
+		cfg:    cfg,
 		ballot: ballot{term: cfg.Term, votedIn: cfg.Term, voteFor: -1}, began: now, heard: now - leaderFresh,
 	}
+	present := c.setSlots(cfg.Present)
 	switch {
 	case cfg.ServerSeen:
 		c.due = now + cfg.HeartbeatTimeout()

@@ -55,7 +55,7 @@ const unknownType = "its type is unknown"
 // See doc/reference/protocol.md#election-messages.
 func (a *Agent) decode(b []byte) (m Msg, reason string) {
 	q, ok := format.Load[format.QuorumMsg](b)
-	_, present := SlotAddr(&a.cfg, int(q.From))
+	_, present := SlotAddr(&a.o.Super.Quorum, int(q.From))
 	switch {
 	case !ok || len(b) != format.Size[format.QuorumMsg]() || q.CRC != format.CRC32C(b[:28]):
 		return m, "it is no election message"

@@ -17,18 +17,23 @@ const rejoinPause = time.Second
 // rejoin makes the agent a member again, as a new mount would be, after [Agent.giveUp]
 // because of err. left are the records that could not be written. It tries until the
 // device works, and returns err if the agent is to end: after Close or Abort, if the slot
-// belongs to another mount, or if err is not of the device.
+// belongs to another mount, or if err is neither of the device nor of slots that it can follow.
 //
 // In the original only a new mount becomes a member again. Here a member rejoins, because a
 // short failure of the device would otherwise leave the volume without members.
 func (a *Agent) rejoin(left []Action, err error) error {
 	for {
-		if a.closing.Load() || a.aborted.Load() || !errors.Is(err, syscall.EIO) || errors.Is(err, ErrSlotStolen) {
+		if a.closing.Load() || a.aborted.Load() {
 			return err
 		}
-		a.rare.Warn("rejoin", "quorum member cannot read or write its block, retrying: check the devices (dmesg, "+
-			"multipath -ll)", "slot", a.o.Slot, "err", err)
-		time.Sleep(rejoinPause)
+		if err = a.catchUp(err); err != nil {
+			if !errors.Is(err, syscall.EIO) || errors.Is(err, ErrSlotStolen) {
+				return err
+			}
+			a.rare.Warn("rejoin", "quorum member cannot read or write its block, retrying: check the devices (dmesg, "+
+				"multipath -ll)", "slot", a.o.Slot, "err", err)
+			time.Sleep(rejoinPause)
+		}
 		if left, err = a.sendAndRecord(left); err != nil {
 			continue
 		}

@@ -84,7 +84,8 @@ type ClientOptions struct {
 	// OnPins, if set, makes the client ask for PIN. It is called for each connection, before any
 	// other message is exchanged, and learns whether the server has that command.
 	OnPins func(offered bool)
-	// Trim makes the client ask for TRIM. Those calls fail with EOPNOTSUPP if the server lacks it.
+	// Trim makes the client ask for TRIM and CHANGE_SLOTS. Those calls fail with EOPNOTSUPP if the
+	// server lacks the command.
 	Trim bool
 	// Session, if set, is continued. The client connects after [Client.Resume].
 	Session *Session

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/disk/formatext"
 )
 
 // connectLoop keeps the client connected. See doc/reference/protocol.md#reconnection.
@@ -118,7 +119,7 @@ func (c *Client) greet(l *link) error {
 		g.Flags |= format.NetGreetingPins
 	}
 	if c.o.Trim {
-		g.Flags |= format.NetGreetingTrim
+		g.Flags |= format.NetGreetingTrim | formatext.NetGreetingSlots
 	}
 	c.greeted = true
 	c.mu.Unlock()
@@ -161,7 +162,7 @@ func (c *Client) setTerm(l *link, term, flags uint64) {
 	if c.o.OnPins != nil {
 		c.o.OnPins(flags&format.NetGreetingPins != 0)
 	}
-	c.s.offerTrim(flags&format.NetGreetingTrim != 0)
+	c.s.offer(flags)
 	if !newServer {
 		return
 	}

@@ -39,7 +39,7 @@ func parseHeader(b []byte) (format.NetHeader, error) {
 		return h, badMessage("header of %d bytes", len(b))
 	case h.Seq == 0 || h.ID == 0:
 		return h, badMessage("seq %d id %d", h.Seq, h.ID)
-	case h.Cmd >= format.CmdNr && h.Cmd != format.CmdFileLock && h.Cmd != format.CmdPin && h.Cmd != format.CmdTrim:
+	case h.Cmd >= format.CmdNr && h.Cmd != format.CmdFileLock && h.Cmd != format.CmdPin && flagOf(h.Cmd) == 0:
 		return h, badMessage("command %d", h.Cmd)
 	case h.Flags&^format.NetFlagResponse != 0:
 		return h, badMessage("flags %#x", h.Flags)

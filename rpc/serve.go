@@ -186,8 +186,8 @@ func (s *Server) answerGreeting(l *link, r *format.NetHeader, g *format.NetGreet
 		if s.o.Handle[format.CmdPin] != nil {
 			answer.Flags |= g.Flags & format.NetGreetingPins
 		}
-		if s.o.Handle[format.CmdTrim] != nil {
-			answer.Flags |= g.Flags & format.NetGreetingTrim
+		for cmd := range s.o.Handle {
+			answer.Flags |= g.Flags & flagOf(cmd)
 		}
 		data = format.Bytes(&answer)
 	}

@@ -100,7 +100,7 @@ type session struct {
 	id      uint64     // +checklocks:mu; last one used
 	recvSeq uint64     // +checklocks:mu; greatest one received
 	acked   uint64     // +checklocks:mu; greatest own one that the peer received
-	noTrim  bool       // +checklocks:mu; the last server that greeted lacks TRIM
+	lacks   uint64     // +checklocks:mu; the flags that the last greeting of a server lacked
 
 	queue     msgList           // +checklocks:mu; to be sent, seqs ascending
 	requests  msgList           // +checklocks:mu; sent, without response, seqs ascending
@@ -185,7 +185,7 @@ func (s *session) request(cmd format.NetCmd, data []byte, done func([]byte, erro
 	defer s.send()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if cmd == format.CmdTrim && s.noTrim {
+	if flagOf(cmd)&s.lacks != 0 {
 		return nil, syscall.EOPNOTSUPP
 	}
 	m.hdr.ID = s.id + 1

@@ -38,6 +38,7 @@ func (s *Server) table() map[format.NetCmd]rpc.ServerHandler {
 		{Cmd: format.CmdFileLock, Handler: s.handleFileLock},
 		{Cmd: format.CmdPin, Handler: s.handlePin},
 		{Cmd: format.CmdTrim, Handler: s.handleTrim},
+		{Cmd: formatext.CmdChangeSlots, Handler: s.handleChangeSlots},
 	}
 	t := make(map[format.NetCmd]rpc.ServerHandler)
 	for _, r := range routes {
@@ -118,5 +119,5 @@ func (s *Server) handleFarewell(
 ) {
 	s.fileLocks.remove(rid) // it has committed all changes, and may have to wait for other members
 	s.pins.remove(rid)
-	s.farewell(rid, func() { reply(rpc.Empty{}, nil) })
+	s.members.farewell(rid, func() { reply(rpc.Empty{}, nil) })
 }

@@ -3,7 +3,9 @@
 package server
 
 import (
+	"math"
 	"net/netip"
+	"slices"
 	"sync"
 
 	"scoutfs/format"
@@ -20,6 +22,8 @@ type members struct {
 	fences map[format.Rid]*fencing // +checklocks:mu
 	// +checklocks:mu; closed and replaced when a fence request changes or a mount is reclaimed
 	changed chan struct{}
+	votes   int          // +checklocks:mu; that win an election
+	parting []format.Rid // +checklocks:mu; in the order of their farewells
 
 	recovered  chan struct{} // closed when the recovery is complete; never if there was none
 	departures chan struct{} // of capacity 1: more mounts may be able to leave
@@ -30,10 +34,49 @@ type members struct {
 func (m *members) init(own format.Rid, votes int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.table = membership.New(own, votes)
+	m.table = membership.New(own, math.MaxInt) // see depart
+	m.votes = votes
+	m.parting = nil
 	m.recovered = make(chan struct{})
 	m.departures = make(chan struct{}, 1)
 	m.broken = make(chan struct{}, 1)
+}
+
+// setVotes sets how many members have to stay.
+func (m *members) setVotes(votes int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.votes = votes
+	m.checkDeparturesLocked()
+}
+
+// farewell queues a request to leave.
+func (m *members) farewell(rid format.Rid, reply membership.Reply) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.table.Farewell(rid, reply)
+	m.parting = append(m.parting, rid)
+	m.checkDeparturesLocked()
+}
+
+// depart is [membership.Table.Depart] for the present slots. A table cannot change its number of
+// votes, so it holds all members back, and those that an election does not need leave as mounts
+// without a slot.
+func (m *members) depart() (leave []membership.Departure, quiet []format.Rid) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	t := m.table
+	m.parting = slices.DeleteFunc(m.parting, func(rid format.Rid) bool { return !t.Known(rid) || !t.Leaving(rid) })
+	for _, rid := range m.parting {
+		voters := slices.DeleteFunc(t.Members(), func(r format.Rid) bool {
+			return r == rid || !t.Known(r) || !t.IsConnected(r) || t.State(r) == membership.Returning ||
+				t.Fence(r).Answer != membership.NoRequest
+		})
+		if len(voters) >= m.votes && !slices.Contains(t.Unrecovered(), rid) {
+			t.Join(rid, false, t.Addr(rid))
+		}
+	}
+	return t.Depart()
 }
 
 // event feeds an event to the table and carries out what it says about fence requests. The caller

@@ -101,11 +101,6 @@ func (s *Server) attach(rid format.Rid, _ netip.AddrPort) {
 	s.carryOut(s.members.eventOf(rid, (*membership.Table).Greeted))
 }
 
-// farewell queues a request to leave.
-func (s *Server) farewell(rid format.Rid, reply membership.Reply) {
-	s.members.tell(rid, func(t *membership.Table, rid format.Rid) { t.Farewell(rid, reply) })
-}
-
 // departureLoop lets mounts leave.
 func (s *Server) departureLoop() {
 	for {
@@ -114,9 +109,7 @@ func (s *Server) departureLoop() {
 			return
 		case <-s.members.departures:
 		}
-		s.members.mu.Lock()
-		leave, quiet := s.members.table.Depart()
-		s.members.mu.Unlock()
+		leave, quiet := s.members.depart()
 		err := s.release(leave)
 		if err == nil {
 			err = s.takeBack(s.ctx, quiet)

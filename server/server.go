@@ -48,6 +48,7 @@ type Server struct {
 	fileLocks fileLocks
 	pins      pinTable
 	checks    messages.CheckBoard
+	slotTurn  chan struct{} // of capacity 1; full while a request changes the slots
 
 	locks lockService
 	sizes sizeRelay
@@ -110,7 +111,7 @@ func newServer(o Options) *Server {
 	o = o.withDefaults()
 	s := &Server{
 		o: o, rare: stats.NewRateLog(o.Log), cache: o.Cache, done: make(chan struct{}), up: make(chan struct{}),
-		mounted: make(map[format.Rid]format.MountedClient),
+		mounted: make(map[format.Rid]format.MountedClient), slotTurn: make(chan struct{}, 1),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.store = store.New(store.Options{
@@ -199,6 +200,10 @@ func (s *Server) checkWriterLocked(h *store.Hold, rid format.Rid) error {
 // load reads the volume. See doc/reference/protocol.md#server-start.
 func (s *Server) load() error {
 	if err := s.store.Load(); err != nil {
+		return err
+	}
+	if err := s.checkSlots(); err != nil {
+		s.store.Close()
 		return err
 	}
 	s.store.Lock()

@@ -58,7 +58,7 @@ type silence struct {
 
 func (s *Server) silenceLoop() {
 	fencer, ok := s.members.o.Fencer.(clusterFencer)
-	if !ok || !fencer.HasReservation() && votesNeeded(s.o.Super) == 1 {
+	if !ok {
 		return
 	}
 	w := &silenceWatch{s: s, fencer: fencer, mounts: make(map[format.Rid]*silence)}
@@ -69,6 +69,9 @@ func (s *Server) silenceLoop() {
 		case <-s.ctx.Done():
 			return
 		case <-tick.C:
+		}
+		if !fencer.HasReservation() && votesNeeded(s.Super()) == 1 {
+			continue
 		}
 		ask, overdue := w.period()
 		for _, rid := range ask {
@@ -114,7 +117,7 @@ func (w *silenceWatch) period() (ask, overdue []format.Rid) {
 	if !w.fencer.HasReservation() {
 		return ask, nil
 	}
-	cutOff := heard < votesNeeded(s.o.Super)
+	cutOff := heard < votesNeeded(s.Super())
 	for _, rid := range rids {
 		m := mounts[rid]
 		if m.blamed++; cutOff {

@@ -127,6 +127,8 @@ func TestOfflineCommands(t *testing.T) {
 		{[]string{"change-format-version", "-F", "-V", "1", meta, data},
 			1, []string{"lowered", "Operation not permitted (1)"}},
 		{[]string{"change-quorum-config", "-Q", "0,10.0.0.1,5000", meta}, 64, []string{"with -F"}},
+		{[]string{"change-quorum-config", "-p", "/", "--all-dead"}, 64, []string{"leave out"}},
+		{[]string{"change-quorum-config", "--wait", "-F", meta}, 64, []string{"-p DIR"}},
 		{[]string{"change-quorum-config", "-F", meta}, 64, []string{"at least one quorum slot"}},
 		// mkfs makes slots on this host of it
 		{[]string{"change-quorum-config", "-F", "-Q", "3", meta}, 1, []string{"NR,ADDR,PORT"}},

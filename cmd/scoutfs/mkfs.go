@@ -157,29 +157,34 @@ func parseSlots(given []string, note func(string)) (map[int]netip.AddrPort, erro
 	return slots, err
 }
 
-// volumeJSON is the summary of a volume for scripts.
-func volumeJSON(metaPath, dataPath string, s *format.Super) any {
-	type slot struct {
-		Nr   int    `json:"nr"`
-		Addr string `json:"addr"`
-	}
-	slots := []slot{}
-	for i := range s.Quorum.Slots {
-		if a := s.Quorum.Slots[i].AddrPort(); a.IsValid() {
-			slots = append(slots, slot{i, a.String()})
+type slotJSON struct {
+	Nr   int    `json:"nr"`
+	Addr string `json:"addr"`
+}
+
+func slotsJSON(cfg *format.QuorumConfig) []slotJSON {
+	slots := []slotJSON{}
+	for i := range cfg.Slots {
+		if a := cfg.Slots[i].AddrPort(); a.IsValid() {
+			slots = append(slots, slotJSON{i, a.String()})
 		}
 	}
+	return slots
+}
+
+// volumeJSON is the summary of a volume for scripts.
+func volumeJSON(metaPath, dataPath string, s *format.Super) any {
 	return struct {
-		Meta       string `json:"meta_device_path"`
-		Data       string `json:"data_device_path"`
-		Fsid       string `json:"fsid"`
-		UUID       string `json:"uuid"`
-		Version    uint64 `json:"format_version"`
-		MetaBlocks uint64 `json:"total_meta_blocks"`
-		DataBlocks uint64 `json:"total_data_blocks"`
-		Config     uint64 `json:"quorum_config_version"`
-		Slots      []slot `json:"quorum_slots"`
-		MaxMounts  uint64 `json:"max_mounts"`
+		Meta       string     `json:"meta_device_path"`
+		Data       string     `json:"data_device_path"`
+		Fsid       string     `json:"fsid"`
+		UUID       string     `json:"uuid"`
+		Version    uint64     `json:"format_version"`
+		MetaBlocks uint64     `json:"total_meta_blocks"`
+		DataBlocks uint64     `json:"total_data_blocks"`
+		Config     uint64     `json:"quorum_config_version"`
+		Slots      []slotJSON `json:"quorum_slots"`
+		MaxMounts  uint64     `json:"max_mounts"`
 	}{metaPath, dataPath, fmt.Sprintf("%x", s.Hdr.Fsid), format.UUIDString(s.UUID), s.FmtVers, s.TotalMetaBlocks,
-		s.TotalDataBlocks, s.Quorum.Version, slots, mkfs.MaxMounts(s)}
+		s.TotalDataBlocks, s.Quorum.Version, slotsJSON(&s.Quorum), mkfs.MaxMounts(s)}
 }

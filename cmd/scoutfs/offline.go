@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -104,16 +105,29 @@ func runChangeVersion(c *cobra.Command, args []string) error {
 
 func newChangeQuorumCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "change-quorum-config -Q NR,ADDR,PORT [-Q ..] -F META",
-		Short: "change the quorum slots of an unmounted file system",
-		Long: `Replace all quorum slots of the volume on META with the given slots. Slots that stay must
-be given again. Voting mounts then select one of the new slots with their option
-quorum_slot_nr. ADDR is an address or a host name, as for mkfs. The new slots may be IPv6
-where the old ones were IPv4, and the other way round.
+		Use:   "change-quorum-config -Q NR,ADDR,PORT [-Q ..] {-p DIR [--wait] | -F META}",
+		Short: "change the quorum slots of a file system",
+		Long: `Replace all quorum slots of a volume with the given slots. Slots that stay must be given
+again. Voting mounts then select one of the new slots with their option quorum_slot_nr.
+ADDR is an address or a host name, as for mkfs.
 
-No host may have the volume mounted, and all its mounts must have been unmounted cleanly.
-Otherwise the command fails and names the mount. To reclaim a dead mount, mount and
-unmount the volume once more.
+With -p the volume stays mounted, and only a host that gains or loses a slot mounts again:
+
+  to add a member      run the command, then mount the volume on the new host
+  to retire a member   unmount the volume on its host, then run the command
+  to replace a member  unmount, run the command with the new address, and mount there
+
+The command refuses to change a slot that is mounted, and refuses slots among which the
+running members would be no majority. With --wait it reaches such slots step by step
+instead: it prints which host has to mount or unmount next, and waits for that. Run it on a
+mount that stays. You can interrupt the command and repeat it, also on another host.
+
+All mounts must answer or be fenced, and none may run the original or a release up to 0.3.
+
+With -F the command works on the metadata device META, and can also move the slots between
+IPv4 and IPv6. No host may have the volume mounted, and all its mounts must have been
+unmounted cleanly. Otherwise the command fails and names the mount. To reclaim a dead mount,
+mount and unmount the volume once more.
 
 That does not help if hosts are gone for good. Then --dead-slot declares the mounts of one
 slot dead, and --all-dead all mounts that the volume records. Be sure that they cannot write
@@ -126,13 +140,21 @@ that the dead mounts had committed.
 
 If the volume has these slots already, they are not changed.`,
 		Example: `  scoutfs change-quorum-config -Q 0,10.0.0.1,12345 -Q 1,10.0.0.2,12345 \
-    -Q 2,10.0.0.9,12345 -F /dev/vg/meta
+    -Q 2,10.0.0.9,12345 -p /mnt/archive
   scoutfs change-quorum-config --dead-slot 2 -Q 0,10.0.0.1,12345 -F /dev/vg/meta
   scoutfs change-quorum-config --all-dead -Q 0,10.0.0.1,12345 -F /dev/vg/meta`,
-		Args: cobra.ExactArgs(1),
+		Args: func(c *cobra.Command, args []string) error {
+			if c.Flags().Changed("path") || !c.Flags().Changed("offline") {
+				return cobra.MaximumNArgs(1)(c, args)
+			}
+			return cobra.ExactArgs(1)(c, args)
+		},
 		RunE: runChangeQuorum,
 	}
-	addOfflineOption(c)
+	c.Flags().StringP("path", "p", "", "change the mounted volume that has the directory `DIR`")
+	c.Flags().Bool("wait", false, "with -p: go step by step, and wait for hosts to mount and unmount")
+	c.Flags().String("run-dir", mount.DefaultRunDir, "directory of the status tree")
+	c.Flags().BoolP("offline", "F", false, "the volume is not mounted on any host")
 	c.Flags().StringArrayP("quorum-slot", "Q", nil,
 		"address of quorum slot NR 0..14, as `NR,ADDR,PORT`; may be repeated")
 	c.Flags().IntSlice("dead-slot", nil,
@@ -143,6 +165,19 @@ If the volume has these slots already, they are not changed.`,
 }
 
 func runChangeQuorum(c *cobra.Command, args []string) error {
+	has := c.Flags().Changed
+	path, _ := c.Flags().GetString("path")
+	_, err := os.Readlink(path + "/") // unlike stat, it does not wait for a mount
+	switch {
+	case errors.Is(err, syscall.ENOTDIR):
+		return usagef("must specify that the volume is offline with -F, or name a directory of its mount")
+	case has("path") && (len(args) > 0 || has("offline") || has("dead-slot") || has("all-dead")):
+		return usagef("-p is for a mounted volume: leave out META, -F, --dead-slot and --all-dead")
+	case has("path"):
+		return changeQuorumOnline(c)
+	case has("wait"):
+		return usagef("--wait is for a mounted volume: name it with -p DIR")
+	}
 	if err := checkOffline(c); err != nil {
 		return err
 	}

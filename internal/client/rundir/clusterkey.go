@@ -31,12 +31,14 @@ func (f KeyFile) Status() (clusterkey.Status, error) {
 }
 
 // Begin writes a request to the file, within a time limit.
-func (f KeyFile) Begin(r clusterkey.Request) error {
+func (f KeyFile) Begin(r clusterkey.Request) error { return writeStatus(string(f), r.String()) }
+
+func writeStatus(path, text string) error {
 	done := make(chan error, 1)
 	go func() {
-		file, err := os.OpenFile(string(f), os.O_WRONLY, 0)
+		file, err := os.OpenFile(path, os.O_WRONLY, 0)
 		if err == nil {
-			_, err = file.WriteString(r.String())
+			_, err = file.WriteString(text)
 			err = errors.Join(err, file.Close())
 		}
 		done <- err

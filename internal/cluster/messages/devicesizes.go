@@ -83,11 +83,11 @@ func (s SizeSurvey) Run(ctx context.Context) (Mounts, error) {
 		}
 		if round == int(sizesWait/sizesPoll) {
 			return nil, fmt.Errorf("%s does not answer, so it may not see the new size: try again when it has "+
-				"returned or is fenced (see scoutfs health): %w", nameMount(mounts, pending[0]), syscall.EAGAIN)
+				"returned or is fenced (see scoutfs health): %w", NameMount(mounts, pending[0]), syscall.EAGAIN)
 		}
 		for rid, resp := range s.collect(ctx, pending, asked) {
 			if err := s.judge(rid, resp); err != nil {
-				return nil, fmt.Errorf("%s %w", nameMount(mounts, rid), err)
+				return nil, fmt.Errorf("%s %w", NameMount(mounts, rid), err)
 			}
 			good[rid] = true
 		}
@@ -154,7 +154,8 @@ func (s SizeSurvey) judge(rid format.Rid, resp *format.NetOpenInoMap) error {
 	return nil
 }
 
-func nameMount(mounts Mounts, rid format.Rid) string {
+// NameMount names a mount and its host for the administrator.
+func NameMount(mounts Mounts, rid format.Rid) string {
 	mc := mounts[rid]
 	return fmt.Sprintf("mount %016x of host %s", uint64(rid), mc.Addr.AddrPort().Addr())
 }

@@ -18,6 +18,8 @@ func Lead(c, s *format.Super) uint64 {
 		return 0
 	case c.Seq < s.Seq, c.FmtVers < s.FmtVers, c.Quorum.Version < s.Quorum.Version:
 		return 0
+	case c.FmtVers == s.FmtVers && c.Quorum.Version == s.Quorum.Version+1 && c.Hdr.Seq == s.Hdr.Seq+1:
+		return 1 // a server has changed a slot, in a commit like any other
 	case reconfigured && c.Seq > s.Seq:
 		return 2
 	case reconfigured:

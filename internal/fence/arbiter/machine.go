@@ -12,12 +12,12 @@ import (
 // Machine is what one mount remembers about fencing. It is safe for concurrent use, and no method
 // waits.
 type Machine struct {
-	own   format.Rid
-	votes int // that win an election
+	own format.Rid
 
 	until atomic.Int64 // the end of the lease; each write to a device reads it, without the mutex
 
 	mu       sync.Mutex
+	votes    int                 // +checklocks:mu; that win an election
 	lease    lease               // +checklocks:mu
 	majority majority            // +checklocks:mu
 	relay    relay               // +checklocks:mu

@@ -75,6 +75,16 @@ func (m *Machine) Probed(now time.Duration, members int) {
 	m.majority.count(now, members >= m.votes, serverLapse)
 }
 
+// SetVotes is the event that the slots have changed.
+func (m *Machine) SetVotes(now time.Duration, votes int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.votes == 1 { // the time in which no server counted the members was no outage
+		m.majority = majority{counted: true, has: true, last: now, unlocked: now}
+	}
+	m.votes = votes
+}
+
 // count finds an outage by the gap between two majorities, so it also finds one that this process
 // has slept through.
 func (j *majority) count(now time.Duration, has bool, lapse time.Duration) {

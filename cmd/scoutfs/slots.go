@@ -1,0 +1,71 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"scoutfs/format"
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/cluster/slotchange"
+	"scoutfs/mkfs"
+)
+
+// changeQuorumOnline is change-quorum-config with -p.
+func changeQuorumOnline(c *cobra.Command) error {
+	given, _ := c.Flags().GetStringArray("quorum-slot")
+	slots, err := parseSlots(given, func(s string) { fmt.Fprintln(c.ErrOrStderr(), s) })
+	if err != nil {
+		return err
+	}
+	var r slotchange.Request
+	r.Gradual, _ = c.Flags().GetBool("wait")
+	for nr, addr := range slots {
+		r.Slots[nr] = addr
+	}
+	if err := r.Slots.Validate(); err != nil {
+		return err
+	}
+	file, err := slotsFileOf(c)
+	if err != nil {
+		return err
+	}
+	result, err := slotchange.Drive(file, r, func(s string) { fmt.Fprintln(c.ErrOrStderr(), "waiting:", s) })
+	if err != nil {
+		return err
+	}
+	cfg := result.Slots.Config(result.Version)
+	if wantsJSON(c) {
+		return printJSON(c.OutOrStdout(), struct {
+			Config uint64     `json:"quorum_config_version"`
+			Slots  []slotJSON `json:"quorum_slots"`
+		}{cfg.Version, slotsJSON(cfg)})
+	}
+	return printLines(c, "Quorum config in effect", 24, mkfs.QuorumLines(&format.Super{Quorum: *cfg}))
+}
+
+func slotsFileOf(c *cobra.Command) (rundir.SlotsFile, error) {
+	runDir, _ := c.Flags().GetString("run-dir")
+	r, err := liveRecordOf(c, runDir)
+	if err != nil {
+		return "", err
+	}
+	file := rundir.Dir(runDir).SlotsFile(r.ID)
+	_, err = file.Last()
+	switch {
+	case os.Geteuid() != 0:
+		return "", fmt.Errorf("only root can change the quorum slots: %w", syscall.EPERM)
+	case errors.Is(err, fs.ErrNotExist):
+		return "", fmt.Errorf("the daemon of %s runs an earlier release, which cannot change the slots: "+
+			"run scoutfs upgrade first: %w", r.Dir, syscall.EOPNOTSUPP)
+	case r.Snapshot:
+		return "", fmt.Errorf("%s has read-only devices: change the slots on the live volume: %w", r.Dir, syscall.EROFS)
+	}
+	return file, nil
+}

@@ -1,0 +1,38 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package rpc
+
+import (
+	"syscall"
+
+	"scoutfs/format"
+	"scoutfs/internal/disk/formatext"
+)
+
+// flagOf returns the flag by which a server offers a command of administrators, or 0.
+func flagOf(cmd format.NetCmd) uint64 {
+	switch cmd {
+	case format.CmdTrim:
+		return format.NetGreetingTrim
+	case formatext.CmdChangeSlots:
+		return formatext.NetGreetingSlots
+	}
+	return 0
+}
+
+// offer records the flags of the server's greeting. Requests that it does not offer fail with
+// EOPNOTSUPP without being sent, since the server would close the connection.
+func (s *session) offer(flags uint64) {
+	var refused []*message
+	s.mu.Lock()
+	s.lacks = ^flags
+	for k, m := range s.pending {
+		if flagOf(k.cmd)&s.lacks != 0 {
+			delete(s.pending, k)
+			m.unlink()
+			refused = append(refused, m)
+		}
+	}
+	s.mu.Unlock()
+	fail(refused, syscall.EOPNOTSUPP)
+}
