@@ -67,3 +67,40 @@ func TestReconfigured(t *testing.T) {
 		})
 	}
 }
+
+// lateServer belongs to a mount that has missed the news of a change.
+type lateServer struct {
+	*fakeServer
+	known, stored format.QuorumConfig
+}
+
+func (s *lateServer) TakeSlots() format.QuorumConfig { return s.known }
+
+func (s *lateServer) ReadSlots() error {
+	s.known = s.stored
+	return nil
+}
+
+// TestMissedChange: a member that could win alone by its table finds at its election that it needs
+// a second vote, and gets that from a slot that it has not known.
+func TestMissedChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dev, old, next, h := newDev(t), testSuper(2), testSuper(3), newHub()
+		old.FmtVers = 1
+		next.FmtVers = 1
+		next.Quorum.Version++
+		dev.putSuper(next)
+		late := startMember(t, dev, old, h, 0, 7, func(o *quorum.Options) {
+			o.Server = &lateServer{o.Server.(*fakeServer), old.Quorum, next.Quorum}
+		})
+		time.Sleep(time.Minute)
+		if late.IsLeader() {
+			t.Error("the member leads with its old slots")
+		}
+		added := startMember(t, dev, next, h, 2, 8)
+		leaderOf(t, late, added)
+		if err := errors.Join(late.Close(), added.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+}

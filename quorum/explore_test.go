@@ -96,7 +96,7 @@ func (w *world) encode(b []byte) []byte {
 	for i := range w.disk {
 		b = w.disk[i].encode(b)
 	}
-	b = append(b, w.born, w.faults)
+	b = append(b, w.born, w.faults, w.table)
 	for i := range w.mounts[:w.born] {
 		b = w.mounts[i].encode(b)
 	}
@@ -117,6 +117,11 @@ func (d *slotBlock) encode(b []byte) []byte {
 
 func (m *mount) encode(b []byte) []byte {
 	b = append(b, byte(m.life), flags(m.writing, m.fresh))
+	if m.writing || m.srv != down {
+		b = append(b, m.srvTable)
+	} else {
+		b = append(b, 0)
+	}
 	if m.life != alive {
 		return b
 	}
@@ -125,7 +130,7 @@ func (m *mount) encode(b []byte) []byte {
 		votes = 0
 	}
 	b = append(b, byte(m.slot), byte(m.role), byte(m.server), byte(m.srv), m.next, m.asked,
-		byte(m.term), byte(m.startTerm),
+		byte(m.term), byte(m.startTerm), m.table,
 		byte(votes), flags(m.votedIn < m.term, m.ballot.fenced && m.role == RoleLeader, m.closing, m.done, m.gone))
 	if m.srv != down {
 		b = append(b, byte(m.srvTerm))
@@ -247,6 +252,12 @@ func wander(seed uint64, steps int, broken rules) (x *model, trace []step, wrong
 	rng := rand.New(rand.NewPCG(seed, 11))
 	x = &model{slots: 1 + rng.IntN(maxSlots), terms: 250, faults: uint8(rng.IntN(4)), broken: broken}
 	x.mounts = x.slots + 1 + rng.IntN(maxMounts-x.slots)
+	if seed%2 == 1 && x.slots > 1 {
+		x.tables = []uint8{1<<x.slots - 1}
+		for n := range 8 {
+			x.tables = append(x.tables, x.tables[n]^1<<rng.IntN(x.slots))
+		}
+	}
 	w := x.start()
 	for slot := range x.slots { // elections need a majority
 		trace = append(trace, step{kind: stepBegin, actor: uint8(slot)}, step{kind: stepRecord, actor: uint8(slot)})
@@ -307,10 +318,14 @@ func TestEveryState(t *testing.T) {
 		{slots: 2, mounts: 2, terms: 3, faults: 1, calm: true},
 		{slots: 2, mounts: 3, terms: 3, calm: true, deadLeader: true},
 		{slots: 3, mounts: 3, terms: 1, calm: true},
+		{slots: 2, mounts: 2, terms: 3, tables: []uint8{0b01, 0b11, 0b10}},
+		{slots: 2, mounts: 2, terms: 2, calm: true, tables: []uint8{0b11, 0b01, 0b11}},
+		{slots: 3, mounts: 2, terms: 2, calm: true, tables: []uint8{0b011, 0b111, 0b110}},
 	}
 	if *campaign {
 		worlds = append(worlds, &model{slots: 3, mounts: 3, terms: 2, calm: true},
-			&model{slots: 2, mounts: 3, terms: 3, calm: true})
+			&model{slots: 2, mounts: 3, terms: 3, calm: true},
+			&model{slots: 3, mounts: 3, terms: 2, calm: true, tables: []uint8{0b001, 0b011, 0b111, 0b110}})
 	}
 	for _, x := range worlds {
 		began := time.Now()
@@ -350,6 +365,7 @@ func TestBrokenRules(t *testing.T) {
 	small := model{slots: 2, mounts: 2, terms: 2, calm: true}
 	failing := model{slots: 2, mounts: 2, terms: 2}
 	older := model{slots: 2, mounts: 3, terms: 3, calm: true, deadLeader: true}
+	moving := model{slots: 2, mounts: 2, terms: 3, calm: true, tables: []uint8{0b01, 0b11, 0b10}}
 	tests := []struct {
 		name   string
 		x      model
@@ -365,6 +381,8 @@ func TestBrokenRules(t *testing.T) {
 		{"the starting term is older than BEGIN", small, rules{lateBegin: true}, 20},
 		{"one suspect for each slot", older, rules{oneSuspect: true}, 18},
 		{"STOP hides an older leader of the slot", older, rules{hideOlder: true}, 19},
+		{"a server starts with slots that have changed", moving, rules{oldSlots: true}, 33},
+		{"a server removes its own slot", moving, rules{ownSlot: true}, 24},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

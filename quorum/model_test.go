@@ -22,6 +22,9 @@ import (
 //
 // A member stands for election whenever it likes. So no property depends on
 // timeouts, heartbeats or the question that comes before a candidacy.
+//
+// A server also changes a slot whenever it likes, even one that is mounted, and the members learn
+// of that late or never. So no property depends on the survey of the mounts either.
 
 const (
 	maxSlots  = 5
@@ -76,6 +79,9 @@ type mount struct {
 	asked   uint8 // waiting: mounts that are to be fenced, one bit each
 	fresh   bool  // the super was not written by another server since this one read or wrote it
 	writing bool  // the check was passed, the write has not ended
+
+	table    uint8 // that the agent uses, as an index of [model.tables]
+	srvTable uint8 // that the server uses, and writes
 }
 
 type datagram struct {
@@ -91,6 +97,7 @@ type world struct {
 	net    [maxNet]datagram // sorted, zero terms first
 	born   uint8
 	faults uint8 // that still may happen
+	table  uint8 // in the super
 }
 
 // step is one thing that happens.
@@ -120,6 +127,8 @@ const (
 	stepBadRead                   // the starting server cannot read a block
 	stepBadRecord                 // the agent cannot write its block
 	stepBadBegin                  // as stepBegin, and its first look at the blocks fails
+	stepChange                    // as stepWrite, with the next table of slots
+	stepFollow                    // the agent takes the table of the super
 	stepKinds
 )
 
@@ -128,7 +137,7 @@ var stepNames = [stepKinds]string{"begins", "records", "stands for election",
 	"notices that its server is", "server reads a block", "is fenced", "server wants to write the super",
 	"super write ends",
 	"server is down", "server fails", "is killed", "is asked to end", "server cannot read a block",
-	"cannot write its block", "begins with unreadable blocks"}
+	"cannot write its block", "begins with unreadable blocks", "server changes a slot", "reads the slots"}
 
 // rules that a test may break.
 type rules struct {
@@ -141,15 +150,18 @@ type rules struct {
 	startFirst bool // the server starts before ELECT is recorded
 	hideOlder  bool // STOP of a server that never was up hides an older leader of the slot
 	lateBegin  bool // it keeps its starting term though its slot's older mount got beyond before BEGIN
+	oldSlots   bool // a server starts although the super has other slots than it has searched
+	ownSlot    bool // a server removes its own slot
 }
 
 // model says how large the world is. It is used by one goroutine.
 type model struct {
 	slots, mounts int
-	terms         uint16 // limit: no mount stands for a greater one
-	faults        uint8  // I/O that fails
-	calm          bool   // servers do not fail, mounts are not asked to end
-	deadLeader    bool   // the first mount led in slot 0 and died while it wrote the super
+	terms         uint16  // limit: no mount stands for a greater one
+	faults        uint8   // I/O that fails
+	calm          bool    // servers do not fail, mounts are not asked to end
+	deadLeader    bool    // the first mount led in slot 0 and died while it wrote the super
+	tables        []uint8 // the slots, as bits, at the start and after each change; nil: always all
 	broken        rules
 
 	core   Core
@@ -158,6 +170,9 @@ type model struct {
 
 func (x *model) String() string {
 	s := fmt.Sprintf("%d slots, %d mounts, terms up to %d, %d faults", x.slots, x.mounts, x.terms, x.faults)
+	if x.tables != nil {
+		s += fmt.Sprintf(", tables %b", x.tables)
+	}
 	if x.deadLeader {
 		s += ", the first died as leader"
 	}
@@ -168,10 +183,7 @@ func (x *model) start() *world {
 	x.core.cfg = Config{
 		Rand: rand.New(rand.NewPCG(1, 1)), HeartbeatTimeout: func() time.Duration { return DefaultHeartbeatTimeout },
 	}
-	for i := range x.slots {
-		x.core.cfg.Present[i] = true
-	}
-	x.core.needed, x.core.pair = VotesNeeded(x.slots), x.slots == 2
+	x.core.setSlots(x.present(0))
 	x.blocks = make(map[int]format.QuorumBlock)
 	w := &world{faults: x.faults}
 	if x.deadLeader {
@@ -182,4 +194,22 @@ func (x *model) start() *world {
 		}
 	}
 	return w
+}
+
+func (x *model) has(table uint8, slot int) bool {
+	return slot < x.slots && (x.tables == nil || x.tables[table]&(1<<slot) != 0)
+}
+
+func (x *model) present(table uint8) (slots [format.QuorumSlots]bool) {
+	for slot := range x.slots {
+		slots[slot] = x.has(table, slot)
+	}
+	return slots
+}
+
+// use gives the core the rules of a mount's table.
+func (x *model) use(m *mount) {
+	if x.tables != nil {
+		x.core.setSlots(x.present(m.table))
+	}
 }

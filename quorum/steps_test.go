@@ -14,6 +14,9 @@ import (
 func (x *model) steps(w *world, list []step) []step {
 	if int(w.born) < x.mounts {
 		for slot := range x.slots {
+			if !x.has(w.table, slot) {
+				continue
+			}
 			list = append(list, step{kind: stepBegin, actor: uint8(slot)})
 			if w.faults > 0 {
 				list = append(list, step{kind: stepBadBegin, actor: uint8(slot)})
@@ -36,6 +39,8 @@ func (x *model) steps(w *world, list []step) []step {
 		add(stepRead, m.srv == reading || m.srv == waiting)
 		add(stepBadRead, m.srv == reading && w.faults > 0)
 		add(stepWrite, m.srv == up && !m.writing)
+		add(stepChange, m.srv == up && !m.writing && int(m.srvTable)+1 < len(x.tables) &&
+			(x.has(m.srvTable+1, int(m.slot)) || x.broken.ownSlot))
 		add(stepFail, m.srv == up && !x.calm)
 		add(stepDown, m.srv == stopping && (!m.writing || x.broken.earlyStop))
 		if m.acts[0] != (act{}) {
@@ -58,6 +63,10 @@ func (x *model) inputs(w *world, i int, list []step) []step {
 	if m.closing {
 		return list
 	}
+	x.use(m)
+	if m.table != w.table && x.has(w.table, int(m.slot)) {
+		list = append(list, step{kind: stepFollow, actor: actor})
+	}
 	if !x.calm {
 		list = append(list, step{kind: stepClose, actor: actor})
 	}
@@ -68,7 +77,9 @@ func (x *model) inputs(w *world, i int, list []step) []step {
 		list = append(list, step{kind: stepLearn, actor: actor})
 	}
 	if x.core.pair && m.role == RoleLeader && m.term < format.Term(x.terms) {
-		rival, term := uint8(1-m.slot), uint16(m.term)
+		others := x.present(m.table)
+		others[m.slot] = false
+		rival, term := uint8(slices.Index(others[:], true)), uint16(m.term)
 		if w.disk[rival][format.QuorumTerm].term >= term { // it may have won this term too
 			list = append(list, step{
 				kind: stepMessage, actor: actor, msg: datagram{typ: format.QuorumMsgHeartbeat, from: rival, term: term},
@@ -82,7 +93,7 @@ func (x *model) inputs(w *world, i int, list []step) []step {
 		news := d.term > uint16(m.term) ||
 			d.typ == format.QuorumMsgVote && m.role == RoleCandidate && m.bits&(1<<d.from) == 0 ||
 			d.typ == format.QuorumMsgRequestVote && m.role == RoleFollower && m.votedIn < m.term
-		if news {
+		if news && x.has(m.table, int(d.from)) {
 			list = append(list, step{kind: stepMessage, actor: actor, msg: d})
 		}
 	}
@@ -107,13 +118,14 @@ func (x *model) do(w *world, s step) (wrong string) {
 	}
 	i := int(s.actor)
 	m := &w.mounts[i]
+	x.use(m)
 	switch s.kind {
 	case stepRecord:
 		wrong = x.record(w, i)
 	case stepBadRecord:
 		w.faults--
 		x.giveUp(w, i)
-	case stepStand, stepMessage, stepLearn, stepNotice, stepClose:
+	case stepStand, stepMessage, stepLearn, stepNotice, stepClose, stepFollow:
 		x.input(w, i, s)
 	case stepRead:
 		x.read(w, i)
@@ -125,6 +137,9 @@ func (x *model) do(w *world, s step) (wrong string) {
 		m.writing = m.writing && x.broken.softFence
 	case stepWrite:
 		wrong = x.write(w, i)
+	case stepChange:
+		wrong = x.write(w, i)
+		x.change(w, m)
 	case stepLand:
 		wrong = x.land(w, i)
 	case stepFail:
@@ -151,7 +166,7 @@ func (m *mount) forget() {
 	if !m.writing {
 		m.life = fenced
 	}
-	*m = mount{slot: m.slot, life: m.life, fresh: m.fresh && m.writing, writing: m.writing}
+	*m = mount{slot: m.slot, life: m.life, fresh: m.fresh && m.writing, writing: m.writing, srvTable: m.srvTable}
 }
 
 // halt is the way of a server out of any phase.
@@ -162,8 +177,14 @@ func (m *mount) halt(to phase) {
 func (x *model) begin(w *world, s step) {
 	i := int(w.born)
 	w.born++
-	w.mounts[i] = mount{slot: int8(s.actor), life: alive}
-	term := greatest(w.disk[:x.slots])
+	w.mounts[i] = mount{slot: int8(s.actor), life: alive, table: w.table}
+	x.use(&w.mounts[i])
+	var term uint16
+	for slot := range x.slots {
+		if x.has(w.table, slot) {
+			term = max(term, greatest(w.disk[slot:slot+1]))
+		}
+	}
 	if s.kind == stepBadBegin {
 		w.faults--
 		term = 0
@@ -199,6 +220,9 @@ func (x *model) input(w *world, i int, s step) {
 		c.ServerState(0, serverState(m.srv))
 	case stepClose:
 		c.Shutdown(0)
+	case stepFollow:
+		m.table = w.table
+		x.use(m)
 	}
 	m.ballot = c.ballot
 	x.take(w, i, c.out)
@@ -231,6 +255,7 @@ func (x *model) proceed(w *world, i int) {
 		case ActStart:
 			m.halt(reading)
 			m.srvTerm = a.term
+			m.srvTable = m.table
 		case ActStop:
 			if m.srv != down {
 				m.halt(stopping)
@@ -249,7 +274,7 @@ func (m *mount) shift() {
 // of newer ones. All that a heartbeat or a resignation does here is to spread a term,
 // and that comes also from the device. [model.inputs] makes the heartbeat that breaks a tie.
 func (x *model) send(w *world, d datagram) {
-	if d.typ > format.QuorumMsgVote || x.core.needed == 1 {
+	if d.typ > format.QuorumMsgVote || d.typ == format.QuorumMsgRequestVote && x.core.needed == 1 {
 		return
 	}
 	if slices.Contains(w.net[:], d) {
@@ -294,7 +319,7 @@ func (x *model) record(w *world, i int) (wrong string) {
 	}
 	for slot := range x.slots {
 		if elect := w.disk[slot][format.QuorumElect]; a.event == format.QuorumElect && x.core.needed > 1 &&
-			elect.term == a.term {
+			elect.term == a.term && w.table == 0 { // the majorities of two tables need not overlap
 			wrong = "two leaders were elected in one term"
 		}
 	}
@@ -333,7 +358,9 @@ func (x *model) giveUp(w *world, i int) {
 func (x *model) read(w *world, i int) {
 	m := &w.mounts[i]
 	m.srv, m.asked = reading, 0
-	m.saw[m.next] = w.disk[m.next]
+	if x.has(m.srvTable, int(m.next)) {
+		m.saw[m.next] = w.disk[m.next]
+	}
 	if m.next++; int(m.next) < x.slots {
 		return
 	}
@@ -352,6 +379,9 @@ func (x *model) read(w *world, i int) {
 		}
 		last = q.Slot
 	}
+	if m.srv == up && m.srvTable != w.table && !x.broken.oldSlots {
+		m.halt(down)
+	}
 	m.fresh = m.srv == up
 }
 
@@ -359,6 +389,9 @@ func (x *model) read(w *world, i int) {
 func (x *model) write(w *world, i int) (wrong string) {
 	m := &w.mounts[i]
 	blocks := x.expand(w.disk[:])
+	maps.DeleteFunc(blocks, func(slot int, _ format.QuorumBlock) bool {
+		return !x.has(m.srvTable, slot) && slot != int(m.slot)
+	})
 	if x.broken.deaf {
 		maps.DeleteFunc(blocks, func(slot int, _ format.QuorumBlock) bool { return slot != int(m.slot) })
 	}
@@ -379,6 +412,19 @@ func (x *model) write(w *world, i int) (wrong string) {
 	return wrong
 }
 
+// change puts the next table into the write that a server has begun.
+func (x *model) change(w *world, m *mount) {
+	if !m.writing {
+		return
+	}
+	for slot := range x.slots {
+		if !x.has(m.srvTable, slot) && x.has(m.srvTable+1, slot) {
+			w.disk[slot] = slotBlock{}
+		}
+	}
+	m.srvTable++
+}
+
 func (x *model) land(w *world, i int) (wrong string) {
 	if !w.mounts[i].fresh {
 		wrong = "a server wrote over the super of another"
@@ -387,6 +433,7 @@ func (x *model) land(w *world, i int) (wrong string) {
 		w.mounts[j].fresh = w.mounts[j].fresh && i == j
 	}
 	w.mounts[i].writing = false
+	w.table = w.mounts[i].srvTable
 	return wrong
 }
 

@@ -135,7 +135,8 @@ func (o *opener) watched(op []block.Op) error {
 	}
 	if op[0].Off == block.SuperOff {
 		o.s.super(o, o.term)
-	} else if qb, ok := format.Load[format.QuorumBlock](op[0].Buf); ok && op[0].Off > block.SuperOff {
+	} else if qb, ok := format.Load[format.QuorumBlock](op[0].Buf); ok && op[0].Off > block.SuperOff &&
+		qb.Events[format.QuorumBegin].Rid != 0 { // a leader also empties the block of a new slot
 		o.term = qb.Events[format.QuorumElect].Term
 	}
 	return nil
