@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/cluster/slotchange"
 	"scoutfs/internal/disk/formatext"
 	"scoutfs/quorum"
@@ -97,10 +98,11 @@ func (m *Mount) slotsAnswer() [16]uint64 {
 	_, _ = m.followSlots() // the version shows a failure
 	answer := slotchange.Answer{Version: m.current().Quorum.Version}
 	if a := m.agent.Load(); a != nil {
-		view := clusterView{member: new(a.Status())}
+		// After a mount or an election, the first heartbeat may still be to come.
+		ctx, cancel := context.WithTimeout(m.ctx, 5*quorum.HeartbeatInterval)
+		defer cancel()
 		answer.Slot = 1 << m.o.QuorumSlot
-		// A new member may not have had its first heartbeat yet.
-		answer.Votes = view.leader() >= 0 || view.member.Listens < 3*quorum.HeartbeatInterval
+		answer.Votes = syncs.Await(ctx, func() bool { return (&clusterView{member: new(a.Status())}).leader() >= 0 })
 	}
 	return answer.Bits()
 }
