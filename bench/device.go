@@ -18,10 +18,10 @@ import (
 	"scoutfs/block"
 )
 
-// A device job of depth N has one or two callers, each of which submits one batch of N / callers
-// operations after the other: that is how this project uses the ring. The second caller keeps the
-// device busy while the first reaps its results; it pays if batches are long or operations large.
-// Otherwise the second thread costs more in wake-ups than it gains.
+// Unless it can stream, a device job of depth N has one or two callers, each of which submits one
+// batch of N / callers operations after the other: that is how commits and scans use the ring. The
+// second caller keeps the device busy while the first reaps its results; it pays if batches are
+// long or operations large. Otherwise the second thread costs more in wake-ups than it gains.
 const (
 	manyDeep     = 64
 	manyBytes    = 64 << 10
@@ -65,6 +65,11 @@ func openDevice(_ context.Context, j *Job) (*engine, error) {
 		return nil, errors.Join(fmt.Errorf("%s is smaller than one block", j.Filename), f.Close())
 	}
 	batch, callers := deviceBatch(j)
+	streams := canStream(j, f)
+	if streams {
+		batch = j.Depth
+		callers = 1
+	}
 	for n := range j.NumJobs {
 		d := &deviceJob{j: j, f: f, size: size, limit: size}
 		if j.TimeBased {
@@ -78,7 +83,11 @@ func openDevice(_ context.Context, j *Job) (*engine, error) {
 				w.ops = append(w.ops, block.Op{Buf: deviceBuf(j)})
 			}
 			fill(w)
-			e.workers = append(e.workers, w)
+			if streams {
+				e.workers = append(e.workers, &streamWorker{deviceWorker: w})
+			} else {
+				e.workers = append(e.workers, w)
+			}
 		}
 	}
 	return e, nil
@@ -117,15 +126,24 @@ func fill(w *deviceWorker) {
 }
 
 func (w *deviceWorker) step() (step, error) {
-	ops, bs := w.ops, int64(w.j.BlockSize)
+	ops := w.prepare(w.ops)
+	if len(ops) == 0 {
+		return step{}, io.EOF
+	}
+	return w.perform(ops)
+}
+
+// prepare chooses the next offsets, and returns as many of the operations as the job has left.
+func (w *deviceWorker) prepare(ops []block.Op) []block.Op {
+	bs := int64(w.j.BlockSize)
 	n := int64(len(ops)) * bs
 	if w.limit > 0 {
 		if n -= max(w.taken.Add(n)-w.limit, 0); n <= 0 {
-			return step{}, io.EOF
+			return nil
 		}
 		ops = ops[:n/bs]
 	}
-	s := step{dir: w.j.nextDirection(w.rng), ops: len(ops), bytes: int(n)}
+	dir := w.j.nextDirection(w.rng)
 	random := w.j.random()
 	at := int64(0)
 	if !random {
@@ -133,7 +151,7 @@ func (w *deviceWorker) step() (step, error) {
 	}
 	for i := range ops {
 		op := &ops[i]
-		op.Write = s.dir == Write
+		op.Write = dir == Write
 		if random {
 			op.Off = w.rng.Int64N(w.size/int64(w.j.BlockSize)) * int64(w.j.BlockSize)
 		} else {
@@ -144,13 +162,29 @@ func (w *deviceWorker) step() (step, error) {
 			w.unsynced++
 		}
 	}
+	return ops
+}
+
+// perform does one batch.
+func (w *deviceWorker) perform(ops []block.Op) (step, error) {
 	start := time.Now()
 	err := w.f.Do(ops)
 	if err == nil && w.j.Fsync > 0 && w.unsynced >= w.j.Fsync {
 		w.unsynced %= w.j.Fsync
 		err = w.f.Flush()
 	}
-	s.took = time.Since(start)
+	if err != nil {
+		return step{}, err
+	}
+	return w.finish(ops, start)
+}
+
+// finish describes and verifies operations that have just succeeded.
+func (w *deviceWorker) finish(ops []block.Op, start time.Time) (s step, err error) {
+	s = step{dir: Read, ops: len(ops), bytes: len(ops) * w.j.BlockSize, took: time.Since(start)}
+	if ops[0].Write {
+		s.dir = Write
+	}
 	for i := 0; i < len(ops) && err == nil && s.dir == Read; i++ {
 		err = w.j.verify(ops[i].Buf, ops[i].Off)
 	}

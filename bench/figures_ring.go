@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // ring compares the ring with fio's.
@@ -75,12 +76,13 @@ func (f *figures) ringOn(ctx context.Context, where, path string, size int64, jo
 			fmt.Sprint("--iodepth=", c.depth), runtime, "--time_based",
 		}
 		what := fmt.Sprintf("ring, %s, %s %s depth %d", where, c.rw, c.bs, c.depth)
-		s, err := f.interleave(ctx, what, 1, f.self(nil, args...), f.fio(args...))
+		batches := f.self(nil, append(slices.Clip(args), fmt.Sprint("--iodepth_batch=", c.depth))...)
+		s, err := f.interleave(ctx, what, 1, f.self(nil, args...), f.fio(args...), batches)
 		if err != nil {
 			return err
 		}
 		rates := [2]float64{median(s[0], rateOf), median(s[1], rateOf)}
-		limit := 0.95
+		limit := 0.97
 		if c.depth == 1 {
 			limit = 0.75
 		}
@@ -88,6 +90,9 @@ func (f *figures) ringOn(ctx context.Context, where, path string, size int64, jo
 		f.least(what+": rate", number(rates[0])+"/s", number(rates[1])+"/s", rates[0]/rates[1], limit, "").
 			ratio(title, "the rate of fio", "/s", each(s[0], rateOf), each(s[1], rateOf))
 		if c.depth > 1 {
+			whole := median(s[2], rateOf)
+			f.least(what+": rate in batches", number(whole)+"/s", number(rates[1])+"/s", whole/rates[1], limit, "").
+				ratio(title+", in batches", "the rate of fio", "/s", each(s[2], rateOf), each(s[1], rateOf))
 			cpu := [2]float64{median(s[0], cpuOf), median(s[1], cpuOf)}
 			f.most(what+": CPU", number(cpu[0])+" us", number(cpu[1])+" us", cpu[0]/cpu[1], 1.25, "").
 				ratio(title, "the CPU time of fio", " µs", each(s[0], cpuOf), each(s[1], cpuOf))

@@ -192,7 +192,10 @@ func watch(parts []*Result, workers *sync.WaitGroup, show Progress) (rates []flo
 }
 
 // loop drives one worker.
-func loop(ctx context.Context, w worker, r *Result) error {
+func loop(ctx context.Context, w worker, r *Result) (err error) {
+	if stream, ok := w.(*streamWorker); ok {
+		defer func() { err = errors.Join(err, stream.end()) }()
+	}
 	done, start, total := ctx.Done(), time.Now(), step{}
 	for first := true; ; first = false {
 		select {

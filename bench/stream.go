@@ -1,0 +1,115 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"cmp"
+	"io"
+	"runtime"
+	"time"
+
+	"scoutfs/block"
+	"scoutfs/iouring"
+)
+
+// streamWorker replaces each operation as soon as it is complete, so the device never runs empty.
+// It uses the ring as the pipelines of a mount do for direct I/O.
+type streamWorker struct {
+	*deviceWorker
+	ring   *iouring.Commands
+	idle   []int       // the operations that are not under way
+	began  []time.Time // of each operation
+	unsent int         // operations that the kernel may not have yet
+}
+
+// canStream reports whether a job needs no batches. A flush needs a moment without operations.
+func canStream(j *Job, f *block.File) bool {
+	if j.Batch > 0 || j.Depth < 2 || j.Depth > maxStream || j.Fsync > 0 || j.NoRing {
+		return false
+	}
+	ring, err := iouring.NewCommands(1)
+	if err != nil {
+		return false
+	}
+	ring.Close()
+	op := block.Op{Buf: block.AlignedBuf(j.BlockSize)}
+	defer block.FreeBuf(op.Buf)
+	_, ok := f.BeginOp(&op)
+	if ok {
+		f.EndOp(&op)
+	}
+	return ok
+}
+
+const (
+	maxStream   = 32768 // the greatest size of a ring
+	unsentShare = 16    // this part of the depth shares a system call
+)
+
+func (w *streamWorker) begin() (err error) {
+	if w.ring, err = iouring.NewCommands(len(w.ops)); err != nil {
+		return err
+	}
+	runtime.LockOSThread() // the kernel completes an operation on the thread that has submitted it
+	w.began = make([]time.Time, len(w.ops))
+	for i := range w.ops {
+		w.idle = append(w.idle, i)
+	}
+	return nil
+}
+
+// end waits for the operations that are still under way.
+func (w *streamWorker) end() (err error) {
+	if w.ring == nil {
+		return nil
+	}
+	defer runtime.UnlockOSThread()
+	defer w.ring.Close()
+	for len(w.idle) < len(w.ops) {
+		_, failed := w.reap()
+		err = cmp.Or(err, failed)
+	}
+	return err
+}
+
+func (w *streamWorker) step() (step, error) {
+	if w.ring == nil {
+		if err := w.begin(); err != nil {
+			return step{}, err
+		}
+	}
+	for len(w.idle) > 0 {
+		i := w.idle[len(w.idle)-1]
+		if len(w.prepare(w.ops[i:i+1])) == 0 {
+			break
+		}
+		fd, ok := w.f.BeginOp(&w.ops[i])
+		if !ok {
+			return w.perform(w.ops[i : i+1])
+		}
+		w.idle = w.idle[:len(w.idle)-1]
+		w.began[i] = time.Now()
+		w.ring.PushOp(fd, &w.ops[i], uint64(i))
+		w.unsent++
+	}
+	if len(w.idle) == len(w.ops) {
+		return step{}, io.EOF
+	}
+	if w.unsent >= len(w.ops)/unsentShare {
+		w.unsent = 0
+		_ = w.ring.Enter(0) // reap submits what the kernel does not take now
+	}
+	return w.reap()
+}
+
+// reap waits for one operation.
+func (w *streamWorker) reap() (step, error) {
+	i, n := w.ring.Wait()
+	ops := w.ops[i : i+1]
+	w.f.EndOp(&ops[0])
+	w.idle = append(w.idle, int(i))
+	if n != len(ops[0].Buf) { // a batch knows what to repeat, and what to report
+		return w.perform(ops)
+	}
+	return w.finish(ops, w.began[i])
+}
