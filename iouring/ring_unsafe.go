@@ -31,10 +31,10 @@ type queues struct {
 	ringMem []byte
 	sqeMem  []byte
 
-	sqHead, sqTail, sqFlags *atomic.Uint32
-	cqHead, cqTail          *atomic.Uint32
-	sqes                    []sqe
-	cqes                    []cqe
+	sqHead, sqTail *atomic.Uint32
+	cqHead, cqTail *atomic.Uint32
+	sqes           []sqe
+	cqes           []cqe
 }
 
 // dataFlags are tried in this order for rings that do reads and writes.
@@ -85,7 +85,6 @@ func (q *queues) mapMemory(p *params) (err error) {
 		return err
 	}
 	q.sqHead, q.sqTail = q.word(p.sqOff.head), q.word(p.sqOff.tail)
-	q.sqFlags = q.word(p.sqOff.flags)
 	q.cqHead, q.cqTail = q.word(p.cqOff.head), q.word(p.cqOff.tail)
 	q.sqes = unsafe.Slice((*sqe)(unsafe.Pointer(&q.sqeMem[0])), sqes)
 	q.cqes = unsafe.Slice((*cqe)(unsafe.Pointer(&q.ringMem[p.cqOff.cqes])), p.cqEntries)

@@ -263,7 +263,8 @@ func (m *model) check() {
 		bytes += int64(len(p.buf) + pageOverhead)
 		n, size, live := 0, 0, 0
 		for i := range p.n {
-			it := p.at(i)
+			var it item
+			p.load(i, &it)
 			if it.key.less(&p.start) || p.end.less(&it.key) || i > 0 && p.search2(i-1, &it.key) {
 				m.t.Fatal("item out of place")
 			}

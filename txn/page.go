@@ -111,13 +111,8 @@ func (p *page) valAt(i int) []byte {
 	return p.buf[off+itemHdr : off+itemHdr+n : off+itemHdr+n]
 }
 
-// at is item i.
-func (p *page) at(i int) (it item) {
-	p.load(i, &it)
-	return it
-}
-
-// load is at without a copy. The CPU stalls when it copies a structure that it has just filled.
+// load reads item i in place, since the CPU stalls when it copies a structure that it has just
+// filled.
 func (p *page) load(i int, it *item) {
 	rest := p.buf[p.off(i):]
 	b := (*[itemHdr]byte)(rest)

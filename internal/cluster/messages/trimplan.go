@@ -78,7 +78,7 @@ func (w *TrimWindow) add(run Extent) {
 }
 
 // TrimPieces turns extents into discards: it joins neighbours, and cuts at multiples of
-// PieceBlocks. Both lists have the highest extent first.
+// TrimPieceBlocks. Both lists have the highest extent first.
 func TrimPieces(extents []Extent) (pieces []Extent) {
 	for _, x := range extents {
 		for x.Len() > 0 {
