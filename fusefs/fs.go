@@ -22,6 +22,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -90,7 +91,8 @@ type FS struct {
 	listings           listings
 	asked              asked
 	lockCalls          lockCalls
-	lockWaits          sync.Map // *callers.Wait by request, see setLockWithinShare
+	lockers            [256]atomic.Pointer[locker] // by the number of the handle
+	lockWaits          sync.Map                    // *callers.Wait by request, see setLockWithinShare
 	retries            retries
 	mappable           mappable
 	opens              openFiles

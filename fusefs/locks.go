@@ -48,16 +48,28 @@ func (l *lockCalls) take(unique uint64) *filelock.Call {
 	return call
 }
 
+// endsSoon reports whether a call has its result within deferAfter. Most have it at once, and
+// starting a timer would wake another thread.
+func endsSoon(call *filelock.Call) bool {
+	select {
+	case <-call.Done():
+		return true
+	default:
+	}
+	select {
+	case <-call.Done():
+		return true
+	case <-time.After(deferAfter):
+		return false
+	}
+}
+
 // await returns the result of a call. If that takes long it defers the request, and the status
 // does not count.
 func (l *lockCalls) await(cancel <-chan struct{}, unique uint64, call *filelock.Call) (filelock.Lock, fuse.Status) {
-	limit := time.NewTimer(deferAfter)
-	defer limit.Stop()
-	select {
-	case <-call.Done():
+	if endsSoon(call) {
 		obstacle, err := call.Result()
 		return obstacle, fuse.ToStatus(err)
-	case <-limit.C:
 	}
 	select {
 	case <-cancel:
@@ -99,10 +111,28 @@ func (f *FS) lockRequest(in *fuse.LkIn) filelock.Request {
 	default:
 		return r
 	}
+	r.UID = f.lockUser(in)
+	return r
+}
+
+// locker says for which user the locks count that a thread takes through an open file.
+type locker struct {
+	handle       uint64
+	thread, user uint32
+}
+
+// lockUser returns the user for whom a lock counts. It remembers the answer, because asking the
+// kernel takes longer than the rest of the request.
+func (f *FS) lockUser(in *fuse.LkIn) uint32 {
+	slot := &f.lockers[(in.Fh>>32)%uint64(len(f.lockers))]
+	if l := slot.Load(); l != nil && l.handle == in.Fh && l.thread == in.Pid {
+		return l.user
+	}
 	c := f.caller(&in.InHeader, nil)
 	identify(&c)
-	r.UID = procfs.AccountUser(c.PID, c.UID)
-	return r
+	user := procfs.AccountUser(c.PID, c.UID)
+	slot.Store(&locker{in.Fh, in.Pid, user})
+	return user
 }
 
 // GetLk is F_GETLK and F_OFD_GETLK.
