@@ -91,6 +91,9 @@ func (l fileLockLink) Send(request []byte, reply func([]byte)) {
 	})
 }
 
+// HasLease implements [filelock.Link].
+func (l fileLockLink) HasLease() bool { return l.m.lease.valid() }
+
 // Withdraw implements [filelock.Link]. The first server may answer before the mount has stored its
 // connection, and then nothing was sent.
 func (l fileLockLink) Withdraw() {

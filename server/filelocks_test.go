@@ -20,6 +20,8 @@ type lockingMount struct {
 
 func (m *lockingMount) Withdraw() { m.conn.Withdraw(format.CmdFileLock) }
 
+func (m *lockingMount) HasLease() bool { return true }
+
 func (m *lockingMount) Send(request []byte, reply func([]byte)) {
 	m.conn.Send(format.CmdFileLock, request, func(answer []byte, err error) {
 		if err == nil {
@@ -46,51 +48,80 @@ func (m *lockingMount) lock(ino format.Ino) *filelock.Call {
 	return m.locks.Set(filelock.Request{Lock: l, Wait: true})
 }
 
+// wantGranted checks a call after some time.
+func wantGranted(t *testing.T, d time.Duration, what string, call *filelock.Call, want bool) {
+	t.Helper()
+	time.Sleep(d)
+	granted := false
+	select {
+	case <-call.Done():
+		_, err := call.Result()
+		must(t, err)
+		granted = true
+	default:
+	}
+	if granted != want {
+		t.Fatalf("%s: granted is %v", what, granted)
+	}
+}
+
 // A file lock stays over a change of the server, and until its mount is fenced or has left.
 func TestFileLocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		after := func(d time.Duration, what string, call *filelock.Call, want bool) {
-			t.Helper()
-			time.Sleep(d)
-			granted := false
-			select {
-			case <-call.Done():
-				_, err := call.Result()
-				must(t, err)
-				granted = true
-			default:
-			}
-			if granted != want {
-				t.Fatalf("%s: granted is %v", what, granted)
-			}
-		}
 		v := newVolume(t, 1)
 		s := v.start()
 		a, b, c := v.lockingMount(7), v.lockingMount(8), v.lockingMount(9)
 		old := v.stayer(10).l
 		_, err := old.GetLastSeq(t.Context())
 		must(t, err)
-		after(time.Second, "a free lock", a.lock(1), true)
+		wantGranted(t, time.Second, "a free lock", a.lock(1), true)
 		waiter := b.lock(1)
 
 		a.conn.Cut()
 		s.Stop()
 		s = v.start()
 		free := b.lock(2)
-		after(5*time.Second, "before all mounts have reported", free, false)
+		wantGranted(t, 5*time.Second, "before all mounts have reported", free, false)
 		a.conn.Heal()
-		after(time.Second, "after the recovery", free, true)
-		after(0, "a lock that was reported", waiter, false)
+		wantGranted(t, time.Second, "after the recovery", free, true)
+		wantGranted(t, 0, "a lock that was reported", waiter, false)
 
 		a.conn.Close()
-		after(25*time.Second, "before the fence", waiter, false)
+		wantGranted(t, 25*time.Second, "before the fence", waiter, false)
 		must(t, s.Fences().MarkFenced(7))
-		after(time.Second, "after the fence", waiter, true)
+		wantGranted(t, time.Second, "after the fence", waiter, true)
 
 		waiter = c.lock(1)
-		after(time.Second, "before the farewell", waiter, false)
+		wantGranted(t, time.Second, "before the farewell", waiter, false)
 		must(t, b.conn.Farewell(t.Context()))
-		after(time.Second, "after the farewell", waiter, true)
+		wantGranted(t, time.Second, "after the farewell", waiter, true)
+		s.Stop()
+		v.audit()
+	})
+}
+
+// A recall reaches a mount whose connection was broken, although the mount repeats its watch.
+func TestRecallOverBrokenConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := newVolume(t, 1)
+		s := v.start()
+		a := v.lockingMount(7)
+		b := v.lockingMount(8)
+		for range 2 {
+			wantGranted(t, time.Second, "a free lock", a.lock(1), true)
+			a.locks.Released(1, 0)
+		}
+		a.conn.Cut()
+		a.conn.Heal()
+		time.Sleep(time.Second)
+		a.conn.Cut()
+		waiter := b.lock(1)
+		wantGranted(t, time.Second, "before the recall arrives", waiter, false)
+		wantGranted(t, 0, "under the delegation", a.lock(1), true)
+		a.conn.Heal()
+		wantGranted(t, time.Second, "while the lock is held", waiter, false)
+		a.locks.Released(1, 0)
+		wantGranted(t, time.Second, "after the release", waiter, true)
 		s.Stop()
 		v.audit()
 	})

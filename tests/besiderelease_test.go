@@ -79,6 +79,12 @@ func TestClusterBesideRelease(t *testing.T) {
 			b := newLocker(t, theirs)
 			a.do(flockCall(a.open("f"), tryExclusive), 0)
 			b.do(flockCall(b.open("f"), tryExclusive), unix.EAGAIN)
+			for _, pair := range [][2]*locker{{a, b}, {b, a}} {
+				fd := pair[0].openDelegated("often")
+				pair[0].do(flockCall(fd, tryExclusive), 0)
+				pair[1].do(flockCall(pair[1].open("often"), tryExclusive), unix.EAGAIN)
+				pair[0].do(flockCall(fd, unix.LOCK_UN), 0)
+			}
 
 			theirs.sh(comeAndGo)
 			ours.sh("fstrim .; " + keptIsIntact)
@@ -97,12 +103,14 @@ func TestUpgradeBesideRelease(t *testing.T) {
 	v.mountWith(old)
 	holder := newLocker(t, v)
 	holder.do(flockCall(holder.open("f"), tryExclusive), 0)
-	for _, program := range []string{bin, old, bin} {
+	for i, program := range []string{bin, old, bin} {
 		v.sh("echo line >> f")
+		holder.do(flockCall(holder.openDelegated(fmt.Sprint(i)), tryExclusive), 0)
 		if out, err := v.upgrade("--program", program); err != nil {
 			t.Fatalf("upgrade to %s: %v\n%s", program, err, out)
 		}
 		holder.do(flockCall(holder.open("f"), tryExclusive), unix.EAGAIN)
+		holder.do(flockCall(holder.open(fmt.Sprint(i)), tryExclusive), unix.EAGAIN)
 	}
 	v.sh("test $(wc -l < f) = 3")
 }

@@ -33,6 +33,7 @@ func TestFileLocks(t *testing.T) {
 		}
 	}
 	t.Run("sqlite", func(t *testing.T) { testSQLite(t, nodes) })
+	t.Run("readers", func(t *testing.T) { testReadersSendNothing(t, a, b) })
 }
 
 func testLockRanges(a, b *locker, name string) {
@@ -169,6 +170,27 @@ fcntl.flock(open(sys.argv[1]), fcntl.LOCK_EX)`
 	b.do(flockCall(b.open(name), unix.LOCK_EX), 0)
 }
 
+// testReadersSendNothing lets two mounts take shared locks at once. It needs one round without any
+// message, since mounts also send some in the background.
+func testReadersSendNothing(t *testing.T, a, b *locker) {
+	a.t = t
+	b.t = t
+	fds := map[*locker]int{a: a.open("read"), b: b.open("read")}
+	sent := func() int { return a.v.counter("net_send_messages") + b.v.counter("net_send_messages") }
+	for range 50 {
+		before := sent()
+		for _, kind := range []int16{unix.F_RDLCK, unix.F_UNLCK, unix.F_RDLCK, unix.F_UNLCK} {
+			for l, fd := range fds {
+				l.do(rangeCall(fd, unix.F_SETLK, kind, 0, 0), 0)
+			}
+		}
+		if sent() == before {
+			return
+		}
+	}
+	t.Error("each round sends messages")
+}
+
 // testSQLite increments a counter from two mounts. Each transaction reads what the last one wrote.
 func testSQLite(t *testing.T, nodes []*volume) {
 	const (
@@ -205,17 +227,22 @@ func TestFileLocksOutlive(t *testing.T) {
 		holder.do(rangeCall(x, unix.F_SETLK, unix.F_WRLCK, 5, 5), 0)
 		waiter.start(flockCall(y, unix.LOCK_EX))
 		waiter.v.awaitLockWaiters(1)
-		for _, v := range []*volume{holder.v, waiter.v, first} {
+		for i, v := range []*volume{holder.v, waiter.v, first} {
+			holder.do(flockCall(holder.openDelegated(fmt.Sprint(i)), tryExclusive), 0)
 			if out, err := v.upgrade(); err != nil {
 				t.Errorf("upgrade: %v: %s", err, out)
 			}
 			third.do(flockCall(z, unix.LOCK_SH|unix.LOCK_NB), unix.EAGAIN)
 			third.do(rangeCall(z, unix.F_SETLK, unix.F_RDLCK, 9, 1), unix.EAGAIN)
+			third.do(flockCall(third.open(fmt.Sprint(i)), tryExclusive), unix.EAGAIN)
 			waiter.v.awaitLockWaiters(1)
 		}
 		holder.close(holder.dup(x))
 		third.do(rangeCall(z, unix.F_SETLK, unix.F_RDLCK, 9, 1), 0)
+		delegated := third.open("delegated")
+		holder.do(flockCall(holder.openDelegated("delegated"), tryExclusive), 0)
 		holder.v.kill()
+		third.do(flockCall(delegated, tryExclusive), 0)
 		waiter.ends(0)
 		third.do(flockCall(z, unix.LOCK_SH|unix.LOCK_NB), unix.EAGAIN)
 	})

@@ -98,6 +98,16 @@ func (l *locker) open(name string) int { return l.do(lockCall{Name: "open", Path
 func (l *locker) dup(fd int) int       { return l.do(lockCall{Name: "dup", FD: fd}, 0).FD }
 func (l *locker) close(fd int)         { l.do(lockCall{Name: "close", FD: fd}, 0) }
 
+// openDelegated opens a file, and locks it so often with flock that the leader delegates it.
+func (l *locker) openDelegated(name string) int {
+	fd := l.open(name)
+	for range 2 {
+		l.do(flockCall(fd, tryExclusive), 0)
+		l.do(flockCall(fd, unix.LOCK_UN), 0)
+	}
+	return fd
+}
+
 func flockCall(fd, how int) lockCall { return lockCall{Name: "flock", FD: fd, Arg: how} }
 
 func rangeCall(fd, cmd int, kind int16, start, length int64) lockCall {

@@ -40,6 +40,7 @@ var requestsOf = []requestRow{
 	{"ls -l of 100 cached files", "1 OPENDIR", (*requester).list},
 	{"release of a written file", "1 FLUSH, 1 IOCTL, 1 OPEN", (*requester).release},
 	{"append and fsync", "1 FSYNC, 1 WRITE", (*requester).sync},
+	{"a select of SQLite", "4 SETLK", (*requester).query},
 	{"100 appends and fsyncs at once", "100 FSYNC, 100 WRITE", (*requester).crowd},
 }
 
@@ -48,6 +49,7 @@ var clusterRequestsOf = []requestRow{
 	{"fstat after another mount took the lock", "1 GETATTR", (*requester).handOver},
 	{"create in a directory that mounts use in turn", "1 CREATE, 1 FLUSH, 1 GETATTR, 1 LOOKUP",
 		(*requester).contend},
+	{"a select of SQLite in a cluster", "2 LOOKUP, 4 SETLK", (*requester).query},
 }
 
 type requestRow struct {
@@ -55,7 +57,10 @@ type requestRow struct {
 	call       func(c *requester, name string)
 }
 
-var brackets = regexp.MustCompile(`\[(.*)\]`)
+var (
+	brackets     = regexp.MustCompile(`\[(.*)\]`)
+	lockRequests = regexp.MustCompile(`(, )?\d+ SETLK`)
+)
 
 // TestRequests counts with the kernel's tracepoint. It takes the least of some repetitions: the
 // kernel may drop caches at any time. The first one does not count, as it starts from the state
@@ -84,6 +89,9 @@ func countRequests(t *testing.T, options, flush string) {
 		c.files = append(c.files, fd)
 	}
 	v.sh("mkdir -p dir/a/b/c; touch dir/a/b/c/file")
+	c.write(".db")
+	c.database = c.open("written.db", unix.O_RDWR)
+	defer unix.Close(c.database)
 	trace.follow(c.dir)
 	c.expect(trace, requestsOf, flush)
 	nodes[1].mount()
@@ -101,6 +109,9 @@ func (c *requester) expect(trace *requestTrace, rows []requestRow, flush string)
 	t := c.t
 	for _, row := range rows {
 		row.want = strings.Replace(row.want, "1 FLUSH, ", flush, 1)
+		if flush == "" {
+			row.want = lockRequests.ReplaceAllString(row.want, "")
+		}
 		var least map[string]int
 		for i := range 7 {
 			got := trace.count(func() { row.call(c, fmt.Sprint(i)) })
@@ -163,6 +174,7 @@ type requester struct {
 	t              *testing.T
 	dir, elsewhere string // one directory through two mounts
 	files          []int
+	database       int
 	shared         [2]int // another directory, open on both mounts
 	page           []byte
 }
@@ -262,6 +274,23 @@ func (c *requester) crowd(string) {
 		wg.Go(func() { c.appendSync(fd) })
 	}
 	wg.Wait()
+}
+
+// query makes the calls of SQLite for a select outside of a transaction.
+func (c *requester) query(string) {
+	const pending = 1 << 30
+	lock := func(kind int16, start, length int64) {
+		c.ok(unix.FcntlFlock(uintptr(c.database), unix.F_SETLK, &unix.Flock_t{Type: kind, Start: start, Len: length}))
+	}
+	lock(unix.F_RDLCK, pending, 1)
+	lock(unix.F_RDLCK, pending+2, 510)
+	lock(unix.F_UNLCK, pending, 1)
+	c.miss("") // the journal
+	c.done(unix.Pread(c.database, c.page[:16], 24))
+	c.miss("") // the write-ahead log
+	c.ok(unix.Fstat(c.database, new(unix.Stat_t)))
+	c.done(unix.Pread(c.database, c.page, 0))
+	lock(unix.F_UNLCK, 0, 0)
 }
 
 func (c *requester) handOver(string) {

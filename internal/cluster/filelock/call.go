@@ -91,17 +91,24 @@ func (c *Client) refuses() bool { return c.closed || c.strict && c.own != nil }
 // converts reports whether the call wants to make a shared lock of flock exclusive.
 func (k *Call) converts() bool { return k.req.Flock && len(k.c.held(k.req.Ino, k.req.Owner)) > 0 }
 
-// submit asks the server, unless it has the request or the call is over.
+// submit asks the server, unless it has the request, the call is over or a delegation suffices.
 func (k *Call) submit() {
+	l := &k.req.Lock
 	switch {
 	case k.sent || k.ended || k.settling:
 	case k.c.refuses():
 		k.finish(syscall.ENOLCK)
 	case k.interrupted && k.req.Wait:
 		k.finish(syscall.EINTR)
-	case !k.c.paused:
+	case k.c.paused:
+	case !k.c.isFree(l):
+		k.c.giveBack(l.file())
 		k.sent = true
-		k.c.send(message{verb: k.verb(), ticket: k.ticket, locks: []Lock{k.req.Lock}}, k.answered)
+		k.c.send(message{verb: k.verb(), ticket: k.ticket, locks: []Lock{*l}, delegation: k.c.wish(l)}, k.answered)
+	case k.isTest:
+		k.finish(nil)
+	default:
+		k.apply()
 	}
 }
 
@@ -144,6 +151,9 @@ func (k *Call) answered(m message) {
 	default:
 		k.finish(syscall.ENOLCK)
 	}
+	if m.delegation != Unlocked {
+		c.accept(r.file(), m.delegation)
+	}
 }
 
 // conflicts continues a call that did not wait for the lock that is in its way.
@@ -178,7 +188,8 @@ func (k *Call) conflicts(obstacle Lock) {
 	}
 }
 
-// apply records a lock that the server's record covers, and reports what the owner gives up by it.
+// apply records a lock that the server's record or a delegation covers, and reports what the owner
+// gives up by it.
 func (k *Call) apply() {
 	c, r := k.c, &k.req
 	weakens := false

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"scoutfs/format"
 )
@@ -26,6 +27,9 @@ type Link interface {
 	Send(request []byte, reply func(answer []byte))
 	// Withdraw drops all requests that have no answer, so that no other leader gets them.
 	Withdraw()
+	// HasLease reports whether the mount has heard from a leader lately. Otherwise it may have been
+	// fenced, and its delegations may belong to other mounts.
+	HasLease() bool
 }
 
 // Client has the file locks of one mount. Its methods may be called from any goroutine.
@@ -36,6 +40,7 @@ type Client struct {
 
 	mu     sync.Mutex
 	files  map[format.Ino]holders // +checklocks:mu
+	recent map[fileKey]Mode       // +checklocks:mu; files with earlier requests, and their delegations
 	calls  map[uint64]*Call       // +checklocks:mu; by ticket, until the server has answered
 	ticket uint64                 // +checklocks:mu; the last one
 	used   map[uint32]int         // +checklocks:mu; what the limits count, by user
@@ -56,13 +61,15 @@ type holder struct {
 	Spans    spans
 	PID, UID uint32 // of the process that took the first lock
 	Closed   bool   // that process has closed a descriptor through which a lock was taken
+
+	lastClose time.Time // when the owner was last closing
 }
 
 // NewClient returns the client of a mount that knows no leader yet. While the leader has no file
 // locks, a strict client refuses new locks with ENOLCK, and another one grants them by itself.
 func NewClient(link Link, strict bool) *Client {
 	return &Client{
-		link: link, strict: strict, own: NewServer(),
+		link: link, strict: strict, own: NewServer(), recent: map[fileKey]Mode{},
 		files: map[format.Ino]holders{}, calls: map[uint64]*Call{}, used: map[uint32]int{},
 	}
 }
@@ -106,12 +113,15 @@ func (c *Client) send(m message, then func(message)) {
 }
 
 // report has the server record locks. then runs when it has recorded all; it may be nil.
-func (c *Client) report(locks []Lock, then func(message)) {
+func (c *Client) report(locks []Lock, then func(message)) { c.sendLocks(set, locks, then) }
+
+// sendLocks sends as many requests as the locks need. then takes the last answer.
+func (c *Client) sendLocks(v verb, locks []Lock, then func(message)) {
 	for ; len(locks) > maxBatch; locks = locks[maxBatch:] {
-		c.send(message{verb: set, locks: locks[:maxBatch]}, nil)
+		c.send(message{verb: v, locks: locks[:maxBatch]}, nil)
 	}
 	if len(locks) > 0 {
-		c.send(message{verb: set, locks: locks}, then)
+		c.send(message{verb: v, locks: locks}, then)
 	}
 }
 
@@ -122,6 +132,7 @@ func (c *Client) NewLeader(offers bool) {
 	defer c.unlock()
 	c.link.Withdraw()
 	c.era++
+	clear(c.recent)
 	c.own, c.grants = nil, 0
 	if !offers {
 		c.own = NewServer()
@@ -140,10 +151,15 @@ func (c *Client) NewLeader(offers bool) {
 func (c *Client) locks() (locks []Lock) {
 	for ino, f := range c.files {
 		for owner, h := range f {
-			for _, x := range h.Spans {
-				locks = append(locks, Lock{Ino: ino, Owner: owner, Range: x.Range, Mode: x.Mode, PID: h.PID})
-			}
+			locks = h.appendLocks(locks, ino, owner)
 		}
+	}
+	return locks
+}
+
+func (h *holder) appendLocks(locks []Lock, ino format.Ino, owner Owner) []Lock {
+	for _, x := range h.Spans {
+		locks = append(locks, Lock{Ino: ino, Owner: owner, Range: x.Range, Mode: x.Mode, PID: h.PID})
 	}
 	return locks
 }
@@ -174,6 +190,7 @@ func (c *Client) Close() {
 		k.finish(syscall.ENOLCK)
 	}
 	clear(c.files)
+	clear(c.recent)
 }
 
 // held returns the locks of an owner in a file.
@@ -227,6 +244,9 @@ func (c *Client) isFull(r *Request) bool {
 
 // excess returns the reports that reduce the server's record of an owner in r to that of the mount.
 func (c *Client) excess(ino format.Ino, owner Owner, r Range) (locks []Lock) {
+	if c.isDelegated(fileKey{ino, owner.Flock}) {
+		return nil
+	}
 	for _, x := range c.held(ino, owner).weaker(r, Exclusive) {
 		locks = append(locks, Lock{Ino: ino, Owner: owner, Range: x.Range, Mode: x.Mode})
 	}

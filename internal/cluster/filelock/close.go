@@ -4,6 +4,7 @@ package filelock
 
 import (
 	"slices"
+	"time"
 
 	"scoutfs/format"
 )
@@ -25,6 +26,10 @@ func (c *Client) Closed(ino format.Ino, handle uint64, process Owner, isCaller f
 			return nil
 		}
 		if h.Closed = h.Closed || isCaller(h.PID); !h.Closed {
+			return nil
+		}
+		h.lastClose = time.Now()
+		if c.isDelegated(fileKey{ino, owner.Flock}) {
 			return nil
 		}
 		return []Lock{{Ino: ino, Owner: owner, closing: true}}

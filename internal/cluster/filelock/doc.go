@@ -9,6 +9,10 @@
 // afterwards. A report never undoes a grant that the mount had not yet received. A new server gets
 // its table from the mounts.
 //
+// The server can delegate a file to a mount, which then grants the free locks of that file without
+// a message. The delegation replaces the server's record of these locks. The mount returns it
+// before any conflict is decided, so only the server has waiting requests and looks for deadlocks.
+//
 // Under a leader without file locks, a client runs a Server of its own.
 //
 // Lock order: Client.mu, then the mutexes of the [Link] and of the functions given to [Call.Then].

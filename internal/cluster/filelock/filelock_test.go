@@ -318,6 +318,7 @@ func TestInvalidRequests(t *testing.T) {
 		"empty": nil, "cut": one(try, good)[:50], "no lock": message{verb: wait}.encode(),
 		"answer": one(conflict, good), "verb": one(0, good), "no mode": one(try, whole(1, Unlocked).Lock),
 		"mode": one(set, whole(1, 3).Lock), "backwards": one(set, record(1, Shared, 2, 1).Lock),
+		"no file": message{verb: watch}.encode(), "delegation": message{verb: cancel, delegation: 3}.encode(),
 		"grants":  message{verb: cancel, grants: 1}.encode(),
 		"too far": one(set, record(1, Shared, 0, 1<<63).Lock),
 	} {

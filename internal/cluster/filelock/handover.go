@@ -23,11 +23,15 @@ type HolderState struct {
 	Holder holder
 }
 
-// Pause takes the waiting calls back from the server, and keeps new ones from it until Resume.
+// Pause takes the waiting calls back from the server, and keeps new ones from it until Resume. It
+// returns all delegations, so the next program need not know of them.
 func (c *Client) Pause() {
 	c.mu.Lock()
 	defer c.unlock()
 	c.paused = true
+	for key := range c.recent {
+		c.giveBack(key)
+	}
 	for _, k := range c.callsInOrder() {
 		if k.sent && k.req.Wait {
 			c.send(message{verb: cancel, ticket: k.ticket}, nil)

@@ -54,7 +54,8 @@ func (m *model) add(owner uint64, s spans) {
 	}
 }
 
-// tables returns what the mounts have, and what the server has.
+// tables returns what the mounts have, and what the server has. A delegation stands for the locks
+// of its mount up to its mode.
 func (w *world) tables() (mounts, server model) {
 	for owner := range uint64(modelOwners) {
 		mounts.add(owner, w.mounts[owner%2].held(1, Owner{ID: owner}))
@@ -62,6 +63,13 @@ func (w *world) tables() (mounts, server model) {
 	if f := w.server.files[fileKey{ino: 1}]; f != nil {
 		for _, h := range f.holders {
 			server.add(h.owner.id, h.spans)
+		}
+		for owner := range modelOwners {
+			if d := f.delegations[w.mounts[owner%2].rid]; d != nil {
+				for at, mode := range mounts[owner] {
+					server[owner][at] = min(mode, d.mode)
+				}
+			}
 		}
 	}
 	return mounts, server
@@ -119,12 +127,19 @@ func TestStorm(t *testing.T) {
 }
 
 func storm(w *world, rng *rand.Rand) {
+	w.mounts[1].isOld = rng.IntN(4) == 0
+	unlocks := rng.IntN(3) // in thirds of the calls; only a file with few locks is delegated
 	calls := []*Call{w.mounts[0].Set(record(0, Shared, 0, 0))}
 	for range 300 {
 		r := randomRequest(rng)
 		m := w.mounts[r.ID%2]
 		switch n := rng.IntN(100); {
+		case n < 2:
+			calls = append(calls, m.Test(r))
 		case n < 25:
+			if rng.IntN(3) < unlocks {
+				r = whole(r.ID, Unlocked)
+			}
 			r.Wait, r.Deadlock = rng.IntN(2) == 0, true
 			calls = append(calls, m.Set(r))
 		case n < 30:
@@ -184,6 +199,14 @@ func (w *world) runTimers() {
 
 func (w *world) checkExclusion() {
 	mounts, server := w.tables()
+	for i, m := range w.mounts {
+		mode := m.recent[fileKey{ino: 1}]
+		other := 1 - i
+		if clash(mode, max(w.mounts[other].recent[fileKey{ino: 1}], slices.Max(mounts[other][:]),
+			slices.Max(mounts[other+2][:]))) {
+			w.t.Fatalf("the delegation %d of mount %d conflicts with the other mount: %v", mode, i, mounts)
+		}
+	}
 	for at := range modelBytes {
 		for a := range modelOwners {
 			if len(w.server.recovering) == 0 && server[a][at] < mounts[a][at] {

@@ -47,14 +47,17 @@ type ticketKey struct {
 }
 
 type serverMount struct {
-	used   int        // ranges, and requests that wait
+	used   int        // ranges, delegations, and requests that wait
 	seen   uint64     // grants that the mount had received when it sent its last request
 	unseen []*request // the later grants, in order
 }
 
 type serverFile struct {
 	holders []*serverHolder
-	waiters []*request // the oldest first
+	waiters []*request // the oldest first; none while the file is delegated
+
+	delegations map[format.Rid]*delegation // one exclusive, or any number of shared ones
+	postponed   []*request                 // wait for recalled delegations, the oldest first
 }
 
 type serverHolder struct {
@@ -69,6 +72,7 @@ type request struct {
 	ticketKey
 	Lock
 	verb  verb
+	wish  Mode // the delegation that it asks for
 	reply func([]byte)
 }
 
@@ -103,17 +107,21 @@ func (s *Server) Handle(rid format.Rid, payload []byte, reply func([]byte)) erro
 		return fmt.Errorf("filelock: the mount counts %d grants after %d: %w", m.grants, from.seen, syscall.EINVAL)
 	}
 	from.seen, from.unseen = m.grants, shrink(slices.Delete(from.unseen, 0, int(m.grants-from.seen)))
-	r := &request{ticketKey: ticketKey{rid, m.ticket}, verb: m.verb, reply: reply}
+	r := &request{ticketKey: ticketKey{rid, m.ticket}, verb: m.verb, wish: m.delegation, reply: reply}
 	switch {
 	case m.verb == set:
 		r.answer(s.set(rid, m.locks))
+	case m.verb == giveBack:
+		r.answer(s.takeBack(rid, m.locks))
+	case m.verb == watch:
+		s.watch(r, m.locks[0].file())
 	case m.verb == cancel:
 		if w := s.tickets[r.ticketKey]; w != nil {
 			s.withdraw(w)
 			w.answer(cancelled)
 		}
 		r.answer(done)
-	case m.verb > set || s.tickets[r.ticketKey] != nil:
+	case m.verb >= done || s.tickets[r.ticketKey] != nil:
 		return fmt.Errorf("filelock: request %d with ticket %d: %w", m.verb, m.ticket, syscall.EINVAL)
 	case from.used+len(from.unseen) >= serverLimit:
 		r.answer(refused)
@@ -133,10 +141,16 @@ func (s *Server) Handle(rid format.Rid, payload []byte, reply func([]byte)) erro
 func (s *Server) decide(r *request) {
 	f := s.files[r.file()]
 	switch {
-	case !f.blocks(r) && r.verb == test:
-		r.answer(done)
+	case f.delegationOf(r.rid) != nil:
+		r.answer(cancelled) // it has crossed the delegation, so the mount can decide
+	case f.recall(r):
+		f.postponed = append(f.postponed, r)
+		s.remember(r)
 	case !f.blocks(r):
-		s.grant(r)
+		if r.verb != test {
+			s.grant(r)
+		}
+		r.reply(message{verb: done, ticket: r.ticket, delegation: s.delegate(r)}.encode())
 	case r.verb == try || r.verb == test:
 		r.answer(conflict, f.obstacle(r))
 	case r.verb == waitCheck && s.deadlocks(r):
@@ -198,10 +212,10 @@ func (s *Server) deadlocks(r *request) bool {
 	return false
 }
 
+// grant records a lock. The answer has to follow before any other grant.
 func (s *Server) grant(r *request) {
 	s.add(r)
 	s.mounts[r.rid].unseen = append(s.mounts[r.rid].unseen, r)
-	r.answer(done)
 }
 
 // add adds the lock of r to those of its owner, and weakens none of them.
@@ -212,13 +226,19 @@ func (s *Server) add(r *request) {
 	}
 }
 
-// holder finds or makes the holder for a lock of a mount.
-func (s *Server) holder(rid format.Rid, l *Lock) *serverHolder {
-	f := s.files[l.file()]
+// file finds or makes the record of a file.
+func (s *Server) file(key fileKey) *serverFile {
+	f := s.files[key]
 	if f == nil {
 		f = new(serverFile)
-		s.files[l.file()] = f
+		s.files[key] = f
 	}
+	return f
+}
+
+// holder finds or makes the holder for a lock of a mount.
+func (s *Server) holder(rid format.Rid, l *Lock) *serverHolder {
+	f := s.file(l.file())
 	owner := ownerKey{rid, l.ID}
 	i := slices.IndexFunc(f.holders, func(h *serverHolder) bool { return h.owner == owner })
 	if i < 0 {
@@ -239,14 +259,11 @@ func (s *Server) set(rid format.Rid, locks []Lock) verb {
 	result := done
 	for i := range locks {
 		l := &locks[i]
-		h := s.holder(rid, l)
-		switch {
-		case l.closing:
-			h.closed = time.Now()
-		case s.mounts[rid].used >= serverLimit && (l.Mode != Unlocked || h.spans.isSplitBy(l.Range)):
+		if s.files[l.file()].delegationOf(rid) != nil {
+			continue // it has crossed the delegation, whose return will have all locks
+		}
+		if !s.record(rid, l) {
 			result = refused
-		default:
-			s.change(h, span{Range: l.Range, Mode: l.Mode})
 		}
 		if i+1 == len(locks) || locks[i+1].file() != l.file() {
 			s.keepUnseen(rid, l.file())
@@ -254,6 +271,20 @@ func (s *Server) set(rid format.Rid, locks []Lock) verb {
 		}
 	}
 	return result
+}
+
+// record records one reported lock. It fails if the mount has too many.
+func (s *Server) record(rid format.Rid, l *Lock) bool {
+	h := s.holder(rid, l)
+	switch {
+	case l.closing:
+		h.closed = time.Now()
+	case s.mounts[rid].used >= serverLimit && (l.Mode != Unlocked || h.spans.isSplitBy(l.Range)):
+		return false
+	default:
+		s.change(h, span{Range: l.Range, Mode: l.Mode})
+	}
+	return true
 }
 
 // keepUnseen adds the grants again that were on their way when the mount sent a report. The mount
@@ -276,9 +307,11 @@ func (s *Server) wake(key fileKey) {
 		}
 		s.forget(r)
 		s.grant(r)
+		r.answer(done)
 		return true
 	}))
-	if len(f.holders) == 0 {
+	s.decidePostponed(f)
+	if len(f.holders)+len(f.delegations) == 0 {
 		delete(s.files, key)
 	}
 }
@@ -303,6 +336,7 @@ func (s *Server) withdraw(r *request) {
 	s.early = without(s.early, r)
 	if f := s.files[r.file()]; f != nil {
 		f.waiters = without(f.waiters, r)
+		f.postponed = without(f.postponed, r)
 	}
 }
 
@@ -321,9 +355,8 @@ func (s *Server) Remove(rid format.Rid) {
 		}
 	}
 	for key, f := range s.files {
-		before := len(f.holders)
-		f.holders = slices.DeleteFunc(f.holders, func(h *serverHolder) bool { return h.owner.rid == rid })
-		if len(f.holders) < before {
+		if s.dropHolders(f, rid) || f.delegations[rid] != nil {
+			delete(f.delegations, rid)
 			s.wake(key)
 		}
 	}

@@ -29,6 +29,9 @@ type Lock struct {
 	closing bool
 }
 
+// mark returns the entry that names a file in a message about its delegation.
+func (k fileKey) mark() Lock { return Lock{Ino: k.ino, Owner: Owner{Flock: k.flock}} }
+
 // verb is the kind of a request or of an answer.
 type verb uint8
 
@@ -40,6 +43,8 @@ const (
 	test                      // answer done or conflict, and change nothing
 	cancel                    // answer cancelled to the request with the ticket, if that waits
 	set                       // record the locks, whatever other owners have
+	watch                     // answer when the delegation of a file has to be returned
+	giveBack                  // record the locks of a delegated file, and end the delegation at the mark
 )
 
 // Answers. The numbers are on the wire.
@@ -57,6 +62,9 @@ type message struct {
 	ticket uint64 // names a request among those of its mount
 	grants uint64 // in a request: how many the mount has received from this server
 	locks  []Lock
+
+	// delegation is what a request asks for, or what an answer gives. Release 0.3 ignores it.
+	delegation Mode
 }
 
 const (
@@ -72,7 +80,7 @@ var le = binary.LittleEndian
 
 func (m message) encode() []byte {
 	b := make([]byte, 0, headerSize+lockSize*len(m.locks))
-	for _, v := range [...]uint64{uint64(m.verb), m.ticket, m.grants} {
+	for _, v := range [...]uint64{uint64(m.verb) | uint64(m.delegation)<<8, m.ticket, m.grants} {
 		b = le.AppendUint64(b, v)
 	}
 	for _, l := range m.locks {
@@ -96,7 +104,7 @@ func decode(b []byte) (message, error) {
 	if len(b) < headerSize || (len(b)-headerSize)%lockSize != 0 {
 		return message{}, fmt.Errorf("filelock: message of %d bytes: %w", len(b), syscall.EINVAL)
 	}
-	m := message{verb: verb(b[0]), ticket: le.Uint64(b[8:]), grants: le.Uint64(b[16:])}
+	m := message{verb: verb(b[0]), delegation: Mode(b[1]), ticket: le.Uint64(b[8:]), grants: le.Uint64(b[16:])}
 	for b = b[headerSize:]; len(b) > 0; b = b[lockSize:] {
 		l := Lock{
 			Ino: format.Ino(le.Uint64(b)), Owner: Owner{le.Uint64(b[8:]), b[37]&flagFlock != 0},
@@ -119,11 +127,16 @@ func (l *Lock) isValid() bool {
 }
 
 func (m *message) isValid() bool {
+	if m.delegation > Exclusive {
+		return false
+	}
 	switch m.verb {
+	case watch:
+		return len(m.locks) == 1
 	case try, wait, waitCheck, test, conflict:
 		return len(m.locks) == 1 && m.locks[0].Mode != Unlocked
 	case cancel, done, deadlock, cancelled, refused:
 		return len(m.locks) == 0
 	}
-	return m.verb == set
+	return m.verb == set || m.verb == giveBack
 }

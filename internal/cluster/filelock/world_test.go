@@ -27,6 +27,10 @@ type testMount struct {
 	mu       sync.Mutex // timers send too
 	up, down []func()   // messages to and from the server
 	sent     int
+
+	isCutOff  bool // its messages wait
+	isOld     bool // it or the leader runs release 0.3, which neither sets nor reads the second byte
+	lostLease bool
 }
 
 func newWorld(t *testing.T, mounts int, strict bool) *world {
@@ -44,6 +48,12 @@ func (m *testMount) Send(request []byte, reply func([]byte)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.sent++
+	if m.isOld {
+		request[1] = 0
+		if verb(request[0]) > set {
+			m.w.t.Errorf("release 0.3 does not know request %d", request[0])
+		}
+	}
 	server := m.w.server
 	m.up = append(m.up, func() {
 		if server == nil {
@@ -58,6 +68,8 @@ func (m *testMount) Send(request []byte, reply func([]byte)) {
 	})
 }
 
+func (m *testMount) HasLease() bool { return !m.lostLease }
+
 func (m *testMount) Withdraw() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -67,7 +79,7 @@ func (m *testMount) Withdraw() {
 // step delivers the first message of a queue, and reports whether there was one.
 func (m *testMount) step(queue *[]func()) bool {
 	m.mu.Lock()
-	if len(*queue) == 0 {
+	if len(*queue) == 0 || m.isCutOff {
 		m.mu.Unlock()
 		return false
 	}
@@ -152,9 +164,13 @@ func (w *world) want(k *Call, want error) *Call {
 	return k
 }
 
-// wantEmpty checks that neither side keeps anything.
+// wantEmpty checks that neither side keeps anything when the delegations are returned.
 func (w *world) wantEmpty() {
 	w.t.Helper()
+	for _, m := range w.mounts {
+		m.Pause()
+		defer m.Resume()
+	}
 	w.run()
 	s := w.server
 	for _, m := range w.mounts {
