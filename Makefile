@@ -9,7 +9,7 @@ TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-counts cover cover-archive clean install uninstall packages packages-test image-test
+.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -189,10 +189,13 @@ peers: export CGO_ENABLED = 1
 peers: ## other rings and stores beside ours: the module proxy, a C compiler, ten minutes
 	$(GO) test -C bench/peers -ldflags=-checklinkname=0 -timeout 60m $(PEERS)
 
-perf-ci: perf-times perf-counts ## is a hot operation slower than before? CPU times, and exact counts
+perf-ci: perf-times perf-programs perf-counts ## is anything slower than before? CPU times, real programs, and exact counts
 
 perf-times:
 	GO="$(GO)" scripts/perf-ci
+
+perf-programs: build
+	GO="$(GO)" scripts/perf-programs
 
 # .ci/run has these among all other tests.
 perf-counts:

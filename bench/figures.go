@@ -113,7 +113,7 @@ var figureParts = []struct {
 	{"growth", (*figures).growth}, {"cold", (*figures).cold},
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
 	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall}, {"restic", (*figures).restic},
-	{"contention", (*figures).contention}, {"views", (*figures).views},
+	{"contention", (*figures).contention}, {"views", (*figures).views}, {"programs", (*figures).programs},
 }
 
 // FigureNames returns the parts and single rows that [FigureOptions.Only] can select.
@@ -126,6 +126,9 @@ func FigureNames() (names []string) {
 	}
 	for _, row := range contentionRows {
 		names = append(names, "contention/"+row.name)
+	}
+	for _, row := range programRivals {
+		names = append(names, "programs/"+row)
 	}
 	return names
 }
@@ -192,12 +195,16 @@ func (r *figureRow) plain(what, unit string, rounds ...float64) {
 
 // ratio names a ratio for the JSON file. ours and theirs have its two sides in each round.
 func (r *figureRow) ratio(what, of, unit string, ours, theirs []float64) {
+	r.plain(what, "times "+of, ratios(ours, theirs)...)
+	r.json.Detail = measure.Rounded(middle(ours)) + unit + " against " + measure.Rounded(middle(theirs)) + unit
+}
+
+func ratios(ours, theirs []float64) []float64 {
 	rounds := make([]float64, len(ours))
 	for i := range ours {
 		rounds[i] = ours[i] / theirs[i]
 	}
-	r.plain(what, "times "+of, rounds...)
-	r.json.Detail = measure.Rounded(middle(ours)) + unit + " against " + measure.Rounded(middle(theirs)) + unit
+	return rounds
 }
 
 func (f *figures) print(w io.Writer) error {
