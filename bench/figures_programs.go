@@ -9,8 +9,9 @@ import (
 )
 
 const (
-	// slowdownLimit is the greatest multiple of the release's time that passes. It lies halfway to a
-	// slowdown of two times, so that noise neither fails an equal program nor hides that slowdown.
+	// slowdownLimit is the greatest multiple of the release's time that passes. It lies halfway to
+	// a slowdown of two times, so that noise neither fails an equal program nor hides that
+	// slowdown.
 	slowdownLimit = 1.5
 	// A row that exceeds this share of its limit gets more series, up to maxSeries.
 	doubtfulShare = 0.85

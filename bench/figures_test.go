@@ -54,3 +54,34 @@ func TestSomeRows(t *testing.T) {
 		}
 	}
 }
+
+// A burst of other load fails no row, and hides no slowdown of two times.
+func TestCompareTimes(t *testing.T) {
+	// takes is a side that needs some seconds, and three times that in its first rounds.
+	takes := func(seconds float64, slowRounds int) side {
+		return func(context.Context) (sample, error) {
+			slowRounds--
+			if slowRounds >= 0 {
+				return sample{rate: 1 / (3 * seconds)}, nil
+			}
+			return sample{rate: 1 / seconds}, nil
+		}
+	}
+	for name, c := range map[string]struct {
+		sides  []side
+		rounds int
+		passes bool
+	}{
+		"equal":  {[]side{takes(1, 0), takes(1, 0)}, 5, true},
+		"burst":  {[]side{takes(1, 7), takes(1, 0)}, 15, true},
+		"slower": {[]side{takes(2, 0), takes(1, 2)}, 25, false},
+	} {
+		f := &figures{FigureOptions: FigureOptions{Rounds: 5, Progress: func(string) {}}}
+		if err := f.compareTimes(t.Context(), name, slowdownLimit, []rival{{name: theRelease}}, c.sides); err != nil {
+			t.Fatal(err)
+		}
+		if r := f.rows[0].json; r.Met() != c.passes || len(r.Rounds) != c.rounds {
+			t.Errorf("%+v", r)
+		}
+	}
+}

@@ -30,7 +30,7 @@ type programLoad struct {
 	// fills the caches.
 	prepare programStep
 	// onMember is the multiple of the release's time that was decided on for a cluster, if that is
-	// more than 1. Remove it at the next release.
+	// more than 1: release 0.3 needs no request for a path there. Remove it at the next release.
 	onMember float64
 }
 
@@ -66,9 +66,10 @@ func (f *figures) programLoads(ctx context.Context) ([]programLoad, error) {
 		template(ctx, &workplace{dir: f.dir}))
 	const extract = `mkdir new; tar -xf "$0/new.tar" -C new`
 	return []programLoad{
-		{what: "`git status` again", run: f.script("git -C tree status")},
-		{what: "`ls -lR` again", run: f.script("ls -lR tree >/dev/null")},
-		{what: "`tar -c` again", run: f.script("tar -cf /dev/zero tree/package1*")}, // for /dev/null it reads no data
+		{what: "`git status` again", run: f.script("git -C tree status"), onMember: 3},
+		{what: "`ls -lR` again", run: f.script("ls -lR tree >/dev/null"), onMember: 3.5},
+		// For /dev/null, tar would read no data.
+		{what: "`tar -c` again", run: f.script("tar -cf /dev/zero tree/package1*"), onMember: 2},
 		{what: "SQLite, selects", run: f.script(`sqlite3 -bail db <"$0/selects" >/dev/null`)},
 		{what: "SQLite, 5 scans of 4 MB",
 			run: f.script("sqlite3 db '" + strings.Repeat("select length(max(b)) from t;", 5) + "'")},
