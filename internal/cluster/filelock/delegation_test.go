@@ -241,6 +241,18 @@ func TestRepeatedReturn(t *testing.T) {
 	})
 }
 
+// A return that never ends cannot fill the server with owners that have no locks.
+func TestReturnWithoutMark(t *testing.T) {
+	w := newWorld(t, 1, false)
+	a := w.mounts[0]
+	a.hold(whole(1, Exclusive))
+	a.sendLocks(giveBack, []Lock{whole(2, Unlocked).Lock}, nil)
+	w.run()
+	if f := w.server.files[fileKey{ino: 1}]; len(f.holders) != 0 || len(f.delegations) != 1 {
+		t.Errorf("the server has %+v", f)
+	}
+}
+
 var manyFiles = flag.Int("files", 3*maxRecent, "that TestManyFiles locks")
 
 // Neither side remembers more than maxRecent files, and a file that is forgotten keeps its locks.

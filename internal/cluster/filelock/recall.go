@@ -92,17 +92,20 @@ func (s *Server) watch(r *request, key fileKey) {
 // ends the delegation.
 func (s *Server) takeBack(rid format.Rid, locks []Lock) verb {
 	result := done
-	for _, l := range locks {
+	for i, l := range locks {
 		f := s.files[l.file()]
 		switch d := f.delegationOf(rid); {
 		case d == nil:
+			continue
 		case l == l.file().mark():
 			d.recall()
 			delete(f.delegations, rid)
 			s.mounts[rid].used--
-			s.wake(l.file())
 		case !s.record(rid, &l):
 			result = refused
+		}
+		if f.delegations[rid] == nil || isLastOfFile(locks, i) {
+			s.wake(l.file())
 		}
 	}
 	return result

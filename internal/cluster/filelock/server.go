@@ -265,12 +265,16 @@ func (s *Server) set(rid format.Rid, locks []Lock) verb {
 		if !s.record(rid, l) {
 			result = refused
 		}
-		if i+1 == len(locks) || locks[i+1].file() != l.file() {
+		if isLastOfFile(locks, i) {
 			s.keepUnseen(rid, l.file())
 			s.wake(l.file())
 		}
 	}
 	return result
+}
+
+func isLastOfFile(locks []Lock, i int) bool {
+	return i+1 == len(locks) || locks[i+1].file() != locks[i].file()
 }
 
 // record records one reported lock. It fails if the mount has too many.
