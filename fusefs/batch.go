@@ -5,6 +5,7 @@ package fusefs
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -17,21 +18,30 @@ import (
 // batchWorkers is how many calls of a batch run at once. Each may wait for a device.
 const batchWorkers = 4
 
+var windows = sync.Pool{New: func() any { return new([]byte) }}
+
 // batch serves independent calls with one request, and replaces their arguments by their results.
 func (r *request) batch(a *formatext.InodeArgs) error {
 	if a.Length == 0 || a.Length%formatext.InodeArgsSize != 0 || a.Length > formatext.MaxBatch*formatext.InodeArgsSize {
 		return syscall.EINVAL
 	}
-	calls := make([]byte, a.Length)
-	if err := r.mem.read(a.Ptr, calls); err != nil {
+	packed := uint64(0)
+	if a.Flags == formatext.BatchPacked && a.Offset <= maxInodeRead {
+		packed = a.Offset
+	}
+	window, base := windows.Get().(*[]byte), a.Ptr-packed
+	defer windows.Put(window)
+	*window = slices.Grow((*window)[:0], int(packed+a.Length))[:packed+a.Length]
+	if err := r.mem.read(base, *window); err != nil {
 		return err
 	}
+	buffers, calls := (*window)[:packed], (*window)[packed:]
 	n := len(calls) / formatext.InodeArgsSize
 	results := make([]byte, 8*n)
 	var next atomic.Int64
 	work := func() {
 		own := *r
-		own.mem.caller = &own.caller
+		own.mem = memory{caller: &own.caller, window: buffers, base: base}
 		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
 			call := formatext.ParseInodeArgs(calls[i*formatext.InodeArgsSize:])
 			binary.LittleEndian.PutUint64(results[8*i:], uint64(own.batched(&call)))
@@ -43,7 +53,7 @@ func (r *request) batch(a *formatext.InodeArgs) error {
 	}
 	work()
 	wg.Wait()
-	return r.mem.write(a.Ptr, results)
+	return r.mem.write(base, append(buffers, results...))
 }
 
 // batched returns the result of one call of a batch, or its negative errno.

@@ -29,6 +29,7 @@ func (r *request) inodeCall() (int, error) {
 	}
 	r.caller.Capable = func(_ *volume.Caller, capability int) bool { return caps>>capability&1 != 0 }
 	r.mem.copier = nil
+	r.mayWrite = sync.OnceValue(func() error { return r.f.writers.check(writer{r.caller.PID, r.handle}, r.mayChange) })
 	if len(r.in) < formatext.InodeArgsSize {
 		return 0, syscall.EFAULT
 	}
@@ -112,7 +113,7 @@ func (r *request) readXattrs(a *formatext.InodeArgs) (int, error) {
 		return 0, syscall.EINVAL
 	}
 	room := int(min(a.Length, maxInodeRead))
-	b := make([]byte, formatext.XattrsHeadSize, 1024)
+	b := make([]byte, formatext.XattrsHeadSize)
 	want := func(name string) bool {
 		return a.Flags&formatext.XattrsNoUser == 0 || !strings.HasPrefix(name, "user.")
 	}
@@ -128,12 +129,10 @@ func (r *request) readXattrs(a *formatext.InodeArgs) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	head := formatext.XattrsHead{ID: id, Hash: hash}
+	binary.LittleEndian.PutUint64(b, id)
+	binary.LittleEndian.PutUint32(b[8:], hash)
 	if more {
-		head.More = 1
-	}
-	if _, err := binary.Encode(b, binary.LittleEndian, &head); err != nil {
-		return 0, err
+		b[12] = 1
 	}
 	return len(b), r.mem.write(a.Ptr, b)
 }
@@ -177,7 +176,7 @@ func (r *request) readOnline(a *formatext.InodeArgs) (int, error) {
 }
 
 func (r *request) changeInode(a *formatext.InodeArgs) (int, error) {
-	if err := r.f.writers.check(writer{r.caller.PID, r.handle}, r.mayChange); err != nil {
+	if err := r.mayWrite(); err != nil {
 		return 0, err
 	}
 	vol := r.f.vol

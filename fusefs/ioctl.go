@@ -32,6 +32,8 @@ type request struct {
 	arg    uint64 // address of the argument
 	in     []byte
 	out    []byte
+
+	mayWrite func() error // of an INODE_CALL; all calls of a batch share its answer
 }
 
 // ioctls are the numbers that are served, and how. The result is what
@@ -85,7 +87,7 @@ func (f *FS) Ioctl(
 		opened: Ino(in.NodeId), handle: in.Fh, flags: uint32(in.Fh), arg: in.Arg, in: inbuf, out: outbuf,
 		isDir: in.Flags&fuse.IOCTL_DIR != 0,
 	}
-	r.mem = memory{&r.caller, &f.copier}
+	r.mem = memory{caller: &r.caller, copier: &f.copier}
 	n, err := fn(&r)
 	if err != nil {
 		return f.errno(err)

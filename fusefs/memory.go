@@ -14,6 +14,9 @@ import (
 type memory struct {
 	caller *volume.Caller
 	copier *callers.Copier // nil: the caller is trusted not to make a copy wait
+
+	window []byte // stands in for the caller's memory from the address base on
+	base   uint64
 }
 
 // write stores b at the caller's address addr.
@@ -27,6 +30,14 @@ func (m memory) read(addr uint64, b []byte) error {
 }
 
 func (m memory) move(x callers.Copy) error {
+	if at := x.Addr - m.base; at < uint64(len(m.window)) && len(x.Data) <= len(m.window[at:]) {
+		if x.Write {
+			copy(m.window[at:], x.Data)
+		} else {
+			copy(x.Data, m.window[at:])
+		}
+		return nil
+	}
 	if m.copier == nil {
 		return x.Direct()
 	}

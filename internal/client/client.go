@@ -43,6 +43,7 @@ type Mount struct {
 	attrMask uint64
 	kept     []int
 	batch    *batch // nil unless the mount is that of the tasks of Together
+	idle     chan *batch
 
 	oldDaemon atomic.Bool // the last INODE_CALL was refused; an upgrade can change that
 }
@@ -63,7 +64,7 @@ func Open(path string) (*Mount, error) {
 			break
 		}
 	}
-	m := &Mount{dir: dir, dev: st.Dev, attrMask: format.IocAttrAll}
+	m := &Mount{dir: dir, dev: st.Dev, attrMask: format.IocAttrAll, idle: make(chan *batch, idleBatches)}
 	if m.root.Fd, err = unix.Open(dir, unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil {
 		return nil, fmt.Errorf("%s: %w", dir, err)
 	}
@@ -94,6 +95,9 @@ func (notVolumeError) Unwrap() error { return unix.ENOTTY }
 
 // Close closes the mount.
 func (m *Mount) Close() {
+	for range idleBatches {
+		m.takeBatch().Close()
+	}
 	for _, fd := range append(m.kept, m.root.Fd) {
 		unix.Close(fd)
 	}

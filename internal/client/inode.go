@@ -25,13 +25,16 @@ func (m *Mount) inodeCall(a *formatext.InodeArgs, buf []byte) (int, error) {
 	if m.OpenInodes {
 		return 0, unix.ENOTTY
 	}
+	if m.batch != nil && len(buf) <= maxPacked {
+		return m.batch.call(*a, buf)
+	}
 	var pin runtime.Pinner
 	defer pin.Unpin()
 	if buf != nil {
 		a.Ptr, a.Length = address(&pin, buf), uint64(len(buf))
 	}
 	if m.batch != nil {
-		return m.batch.call(a)
+		return m.batch.call(*a, nil)
 	}
 	n, err := m.root.ioctl(formatext.InodeCall, a.Append(make([]byte, 0, formatext.InodeArgsSize)))
 	m.oldDaemon.Store(err == unix.ENOTTY)
@@ -133,9 +136,8 @@ func (m *Mount) Xattrs(ino format.Ino, withUser bool, fn func(Xattr) (withUser b
 		if err != nil {
 			return err
 		}
-		if _, err := binary.Decode(buf[:n], binary.LittleEndian, &head); err != nil {
-			return err
-		}
+		le := binary.LittleEndian
+		head = formatext.XattrsHead{ID: le.Uint64(buf), Hash: le.Uint32(buf[8:]), More: le.Uint32(buf[12:])}
 		for rest := buf[formatext.XattrsHeadSize:n]; len(rest) > 0; {
 			name, value, next, ok := formatext.NextXattr(rest)
 			if !ok {

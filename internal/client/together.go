@@ -4,6 +4,8 @@ package client
 
 import (
 	"encoding/binary"
+	"runtime"
+	"slices"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -21,16 +23,28 @@ const (
 
 var fewXattrsPool = sync.Pool{New: func() any { return new([fewXattrs]byte) }}
 
-// batch has the calls that the tasks of [Mount.Together] wait for.
+const (
+	idleBatches = 2       // that a mount keeps, each with a few MiB of stacks and buffers
+	maxPacked   = 2 << 10 // bytes; a larger buffer is worth a copy of its own
+)
+
+// batch has the calls of the tasks of [Mount.Together].
 type batch struct {
 	syncs.Lockstep
-	calls []*batchCall
+	next, served request // some tasks make their next calls before others have read their results
+}
+
+// request has some calls. The daemon copies all their small buffers at once.
+type request struct {
+	calls   []batchCall
+	buffers []byte
 }
 
 type batchCall struct {
-	args *formatext.InodeArgs
-	n    int
-	err  error
+	args     formatext.InodeArgs
+	isPacked bool // args.Ptr is an offset in the buffers
+	n        int
+	err      error
 }
 
 // Together calls task for the numbers below n, as [syncs.Lockstep.Run] does. One request serves the
@@ -44,37 +58,72 @@ func (m *Mount) Together(n int, task func(m *Mount, i int)) {
 		}
 		return
 	}
-	b := new(batch)
+	b := m.takeBatch()
 	shared := &Mount{root: m.root, dir: m.dir, dev: m.dev, fsid: m.fsid, attrMask: m.attrMask, batch: b}
-	b.Run(n, func(i int) { task(shared, i) }, func() {
-		m.serve(b.calls)
-		b.calls = b.calls[:0]
+	var wg sync.WaitGroup
+	wg.Go(func() { // the caller may be locked to its thread
+		b.Run(n, func(i int) { task(shared, i) }, func() {
+			b.next, b.served = b.served, b.next
+			b.next = request{b.next.calls[:0], b.next.buffers[:0]}
+			m.serve(&b.served)
+		})
 	})
+	wg.Wait()
+	select {
+	case m.idle <- b:
+	default:
+		b.Close()
+	}
 }
 
-// call waits for the next request of the batch. The buffer of a is pinned.
-func (b *batch) call(a *formatext.InodeArgs) (int, error) {
-	c := &batchCall{args: a}
-	b.calls = append(b.calls, c)
+func (m *Mount) takeBatch() *batch {
+	select {
+	case b := <-m.idle:
+		return b
+	default:
+		return new(batch)
+	}
+}
+
+// call waits for the next request of the batch. If buf is nil, any buffer of a must be pinned.
+func (b *batch) call(a formatext.InodeArgs, buf []byte) (int, error) {
+	i, start := len(b.next.calls), len(b.next.buffers)
+	if buf != nil {
+		a.Ptr = uint64(start)
+		a.Length = uint64(len(buf))
+	}
+	b.next = request{append(b.next.calls, batchCall{args: a, isPacked: buf != nil}), append(b.next.buffers, buf...)}
 	b.Wait()
-	return c.n, c.err
+	if a.Op != formatext.OpStage { // other goroutines may be reading that data
+		copy(buf, b.served.buffers[start:])
+	}
+	return b.served.calls[i].n, b.served.calls[i].err
 }
 
 // serve gives each call its result.
-func (m *Mount) serve(calls []*batchCall) {
-	buf := make([]byte, 0, len(calls)*formatext.InodeArgsSize)
-	for _, c := range calls {
+func (m *Mount) serve(r *request) {
+	var pin runtime.Pinner
+	defer pin.Unpin()
+	r.buffers = slices.Grow(r.buffers, len(r.calls)*formatext.InodeArgsSize)
+	base, buf := address(&pin, r.buffers), r.buffers[len(r.buffers):]
+	for i := range r.calls {
+		c := &r.calls[i]
+		if c.isPacked {
+			c.args.Ptr += base
+		}
 		buf = c.args.Append(buf)
 	}
-	_, err := m.inodeCall(&formatext.InodeArgs{Op: formatext.OpBatch}, buf)
-	for i, c := range calls {
+	a := formatext.InodeArgs{Op: formatext.OpBatch, Flags: formatext.BatchPacked, Offset: uint64(len(r.buffers))}
+	_, err := m.inodeCall(&a, buf)
+	for i := range r.calls {
+		c := &r.calls[i]
 		if c.err = err; err == nil {
 			if c.n = int(int64(binary.LittleEndian.Uint64(buf[8*i:]))); c.n < 0 {
 				c.n, c.err = 0, unix.Errno(-c.n)
 			}
 		}
 		if isUnknown(err) || c.err == unix.EINTR {
-			c.n, c.err = m.inodeCall(c.args, nil)
+			c.n, c.err = m.inodeCall(&c.args, nil)
 		}
 	}
 }
@@ -82,7 +131,7 @@ func (m *Mount) serve(calls []*batchCall) {
 // allNames returns the entries that lead to an inode, if they fit in a small buffer.
 func (m *Mount) allNames(ino format.Ino) (names []Name, ok bool) {
 	rest := make([]byte, fewNames)
-	n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpNames}, rest)
+	n, err := m.batch.call(formatext.InodeArgs{Ino: ino, Op: formatext.OpNames}, rest)
 	isLast := err == nil
 	for range n {
 		var e format.ReferringEntry
@@ -98,6 +147,6 @@ func (m *Mount) allNames(ino format.Ino) (names []Name, ok bool) {
 func (m *Mount) shortXattr(ino format.Ino, name string) ([]byte, error) {
 	buf := make([]byte, format.MaxNameLen)
 	copy(buf, name)
-	n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpGetXattr, NameLen: uint64(len(name))}, buf)
-	return buf[:n], err
+	n, err := m.batch.call(formatext.InodeArgs{Ino: ino, Op: formatext.OpGetXattr, NameLen: uint64(len(name))}, buf)
+	return append([]byte{}, buf[:n]...), err
 }

@@ -29,6 +29,7 @@ func (v mount) Together(n int, task func(env.Volume, int)) {
 		b.request = v.p.batches.Add(1)
 		b.err = v.p.call(Call{Op: "Batch"}, func() error { return nil })
 	})
+	b.Close()
 }
 
 type batch struct {

@@ -64,6 +64,10 @@ const (
 	XattrsSmall  = 2 // the buffer may be too small for the next xattr
 )
 
+// BatchPacked says that the Offset bytes before the buffer of an [OpBatch] have only buffers of its
+// calls. The daemon of release 0.3 ignores it, and copies each buffer alone.
+const BatchPacked = 1
+
 // SetHiddenSwap makes [OpSetHidden] compare first. The buffer has the name, then Offset bytes of
 // the value that is expected, then the new value.
 const SetHiddenSwap = 1 << 16
