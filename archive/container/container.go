@@ -22,11 +22,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"syscall"
 
 	"github.com/cespare/xxhash/v2"
+	fastjson "github.com/goccy/go-json"
 
 	"scoutfs/archive/internal/layout"
 )
@@ -228,11 +228,14 @@ func (w *Writer) writeSums(out io.Writer) error {
 }
 
 func (w *Writer) writeIndex(out io.Writer) error {
-	lines := json.NewEncoder(out)
+	lines := fastjson.NewEncoder(out)
+	var e Entry
+	var copies []Copy
 	for _, m := range w.members {
-		e := *m.entry
+		e = *m.entry
 		if m.copy != nil {
-			e.Copies = append(slices.Clip(e.Copies), *m.copy)
+			copies = append(append(copies[:0], e.Copies...), *m.copy)
+			e.Copies = copies
 		}
 		if err := lines.Encode(&e); err != nil {
 			return err
@@ -266,7 +269,7 @@ func ReadIndex(size int64, read func(off, n int64) ([]byte, error), fn func(fsid
 	}
 	for line := range bytes.Lines(b) {
 		e := new(Entry)
-		if err := json.Unmarshal(line, e); err != nil {
+		if err := layout.DecodeLine(line, e); err != nil {
 			return fmt.Errorf("index: %w", err)
 		}
 		if err := fn(uint64(t.Fsid), e); err != nil {

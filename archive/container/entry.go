@@ -3,6 +3,8 @@
 package container
 
 import (
+	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"net/url"
 	"strconv"
@@ -99,7 +101,9 @@ func (e *Entry) Path() string {
 type Sum uint64
 
 // MarshalText implements encoding.TextMarshaler.
-func (s Sum) MarshalText() ([]byte, error) { return fmt.Appendf(nil, "%016x", uint64(s)), nil }
+func (s Sum) MarshalText() ([]byte, error) {
+	return hex.AppendEncode(nil, binary.BigEndian.AppendUint64(make([]byte, 0, 8), uint64(s))), nil
+}
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (s *Sum) UnmarshalText(b []byte) error {

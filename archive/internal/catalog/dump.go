@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -148,7 +147,7 @@ func readLine(ctx context.Context, r *bufio.Reader, room int) (line []byte, isWh
 func decodeEntry(line []byte, isWhole bool) (*container.Entry, error) {
 	e, err := new(container.Entry), errHugeEntry
 	if isWhole && (len(line) <= maxValues || countValues(line) <= maxValues) {
-		err = json.Unmarshal(line, e)
+		err = layout.DecodeLine(line, e)
 	}
 	switch {
 	case err != nil:

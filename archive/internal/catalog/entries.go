@@ -4,13 +4,15 @@ package catalog
 
 import (
 	"cmp"
-	"encoding/json"
 	"iter"
 	"slices"
 	"time"
 
+	"github.com/goccy/go-json"
+
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 )
@@ -71,7 +73,7 @@ func (s *Source) encode(v any) string {
 }
 
 func (s *Source) decode(text string, v any) bool {
-	err := json.Unmarshal([]byte(text), v)
+	err := layout.DecodeLine([]byte(text), v)
 	s.Space.Fail(err)
 	return err == nil
 }

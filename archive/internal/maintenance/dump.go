@@ -14,6 +14,7 @@ import (
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
+	"github.com/goccy/go-json"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
@@ -206,7 +207,8 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 	if err != nil {
 		return err
 	}
-	var text line
+	var text bytes.Buffer
+	lines := json.NewEncoder(&text)
 	var stale []format.Ino
 	queueStale := func() {
 		if err := m.copier.Queue(stale); err != nil {
@@ -232,8 +234,11 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 		}
 		late.Add(f)
 		s.add(f, wanted)
-		text.encode(&f.Entry)
-		if err := checkLine(ctx, text); err != nil {
+		text.Reset()
+		if err := lines.Encode(&f.Entry); err != nil {
+			return err
+		}
+		if err := checkLine(ctx, text.Bytes()); err != nil {
 			m.env.Fail(r, "a dump leaves out an inode: remove some of its xattrs", f.Path(), err)
 			missed(f.Ino, f.Ino)
 			return nil
@@ -241,7 +246,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 		s.Entries++
 		m.env.Count(r, f.Size)
 		m.env.Progress(f.Size)
-		_, err := z.Write(text)
+		_, err := z.Write(text.Bytes())
 		return err
 	}
 	at := inode.Moment{Seq: s.Seq, Seen: s.Start.UnixNano()}
@@ -271,7 +276,7 @@ func (m *Tasks) settle(ctx context.Context) error {
 const longLine = 256 << 10
 
 // checkLine fails if a restore would refuse a line.
-func checkLine(ctx context.Context, text line) error {
+func checkLine(ctx context.Context, text []byte) error {
 	if len(text) < longLine {
 		return nil
 	}
