@@ -9,6 +9,7 @@ import (
 	"io"
 	"io/fs"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 	"unicode/utf8"
@@ -50,7 +51,15 @@ func headerOf(e *Entry) *tar.Header {
 	return h
 }
 
+var plainHeaders = sync.Pool{New: func() any { return new([3 * blockSize]byte) }}
+
 func writeHeader(w io.Writer, h *tar.Header) error {
+	if isPlain(h) {
+		room := plainHeaders.Get().(*[3 * blockSize]byte)
+		defer plainHeaders.Put(room)
+		_, err := w.Write(appendPlain(room[:0], h))
+		return err
+	}
 	declareCharset(h)
 	return tar.NewWriter(w).WriteHeader(h)
 }
