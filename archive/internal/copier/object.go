@@ -20,7 +20,7 @@ import (
 
 const (
 	smallFile = 256 << 10 // such files are read ahead, several at a time
-	readAhead = 64        // files
+	readAhead = 8 << 20   // bytes
 	maxData   = 1 << 59   // sizes of objects, and the times to write them, must not overflow
 )
 
@@ -51,8 +51,12 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 			from.Announce(it.source)
 		}
 	}
-	for group := range slices.Chunk(items, readAhead) {
-		r.readSmall(ctx, from, group)
+	var room []byte
+	for rest := items; len(rest) > 0; {
+		group, size := nextGroup(rest)
+		rest = rest[len(group):]
+		room = append(room[:0], make([]byte, size)...)
+		r.readSmall(ctx, from, group, room)
 		l.readAhead(group)
 		for _, it := range group {
 			if it.err != nil {
@@ -145,19 +149,33 @@ func addMember(w *container.Writer, it *item, read func(io.WriterAt) error) (*co
 	})
 }
 
+func isSmall(it *item) bool { return it.withData && it.Size <= smallFile }
+
+// nextGroup returns the items that are read ahead together, and the bytes of the small ones.
+func nextGroup(items []*item) (_ []*item, size int64) {
+	n := 0
+	for ; n < min(len(items), env.MaxTogether) && size <= readAhead-smallFile; n++ {
+		if isSmall(items[n]) {
+			size += items[n].Size
+		}
+	}
+	return items[:n], size
+}
+
 // readSmall reads the small files of a group, so that one that fails or changes costs nothing.
-func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group []*item) {
+// They share room, which has zeros.
+func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group []*item, room []byte) {
 	read := func(t *inode.Table, it *item) {
-		b := make([]byte, it.Size)
-		it.err = r.read(ctx, t, from, it, layout.WriterFunc(func(piece []byte, off int64) error {
-			copy(b[off:], piece)
-			return nil
-		}))
+		if int64(len(room)) < it.Size { // a file is read again
+			room = make([]byte, it.Size)
+		}
+		b := room[:it.Size]
+		room = room[it.Size:]
+		it.err = r.read(ctx, t, from, it, layout.Buffer(b))
 		if it.err == nil {
 			it.data = b
 		}
 	}
-	isSmall := func(it *item) bool { return it.withData && it.Size <= smallFile }
 	inode.Together(r.inodes, group, func(t *inode.Table, _ int, it *item) {
 		if !isSmall(it) || it.source != nil {
 			return

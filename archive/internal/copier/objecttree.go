@@ -208,7 +208,7 @@ func (l *objectTree) readAhead(items []*item) {
 	if l.notes == 0 {
 		return
 	}
-	if len(l.used)+len(items) > maxRemembered {
+	if len(l.used) > maxRemembered/2 { // leaves room for the items and their directories
 		clear(l.used)
 	}
 	env.Together(l.env.Volume, items, func(v env.Volume, _ int, it *item) {

@@ -3,34 +3,29 @@
 package inode
 
 import (
-	"bytes"
-	"slices"
+	"cmp"
+	"strconv"
 
 	"scoutfs/archive/container"
 	"scoutfs/internal/client"
 )
 
 // MarksOf returns the xattrs that record some copies, as [Table.AddCopy] sets them.
-func MarksOf(copies []container.Copy) (list []container.Xattr) {
+func MarksOf(copies []container.Copy) []container.Xattr { return marksOf(copies, "") }
+
+// StampedMarksOf is [MarksOf] for a file that [client.Mount.Recreate] is going to make.
+func StampedMarksOf(copies []container.Copy) []container.Xattr {
+	return marksOf(copies, client.DataSeqHere)
+}
+
+func marksOf(copies []container.Copy, stamp string) (list []container.Xattr) {
 	for i := range copies {
 		c := &copies[i]
 		if c.Damaged {
 			list = append(list, container.Xattr{Name: container.Name(damagedMark + copyName(c))})
 		}
-		list = append(list, container.Xattr{Name: container.Name(markOf(c)), Value: []byte(encodeCopy(c))})
-	}
-	return list
-}
-
-// StampedMarksOf is [MarksOf] for a file that [client.Mount.Recreate] is going to make.
-func StampedMarksOf(copies []container.Copy) []container.Xattr {
-	copies = slices.Clone(copies)
-	for i := range copies {
-		copies[i].DataSeq = 0
-	}
-	list := MarksOf(copies)
-	for i := range list {
-		list[i].Value = bytes.Replace(list[i].Value, []byte(" data_seq=0"), []byte(" data_seq="+client.DataSeqHere), 1)
+		value := copyValue(c, cmp.Or(stamp, strconv.FormatUint(c.DataSeq, 10)))
+		list = append(list, container.Xattr{Name: container.Name(markOf(c)), Value: value})
 	}
 	return list
 }

@@ -98,10 +98,17 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout
 			writers = append(writers, sums[c.IsSparse()])
 		}
 	}
-	buf, all := make([]byte, min(m.Bytes(), readSize)), layout.Tee(writers...)
+	all := layout.Tee(writers...)
+	buf, isInPlace := w.(layout.Buffer)
+	if !isInPlace {
+		buf = make([]byte, min(m.Bytes(), readSize))
+	}
 	for _, r := range m {
 		for off := r.Off; off < r.End; {
 			piece := buf[:min(r.End-off, readSize)]
+			if isInPlace {
+				piece = buf[off:][:len(piece)]
+			}
 			n, err := t.volume.ReadOnline(f.Ino, version, off, piece)
 			if err == nil && n < len(piece) {
 				err = unix.ESTALE

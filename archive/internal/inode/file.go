@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -228,11 +229,14 @@ func (f *File) Owners() [3]uint64 { return [3]uint64{f.Project, uint64(f.UID), u
 // MetadataSum changes with the names and attributes that a restore needs. The rename of a directory
 // above leaves it alone.
 func MetadataSum(fsid uint64, e *container.Entry) container.Sum {
-	sum := xxhash.New()
-	fmt.Fprintln(sum, fsid, e.Ino, e.Mode, e.UID, e.GID, e.Size, e.Mtime, e.Project, e.Retention)
+	b := make(record, 0, 256).uint("", fsid).uint(" ", uint64(e.Ino)).uint(" ", uint64(e.Mode))
+	b = b.uint(" ", uint64(e.UID)).uint(" ", uint64(e.GID)).int(" ", e.Size).int(" [", e.Mtime[0]).int(" ", e.Mtime[1])
+	b = b.uint("] ", e.Project).text(" ", strconv.FormatBool(e.Retention)+"\n")
 	for _, l := range e.Links {
-		fmt.Fprintf(sum, "%d %q", l.Dir, filepath.Base(string(l.Path)))
+		b = strconv.AppendQuote(append(b.uint("", uint64(l.Dir)), ' '), filepath.Base(string(l.Path)))
 	}
+	sum := xxhash.New()
+	_, _ = sum.Write(b) // it cannot fail
 	for _, x := range e.Xattrs {
 		fmt.Fprintf(sum, "%q %x", x.Name, x.Value)
 	}

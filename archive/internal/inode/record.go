@@ -4,22 +4,14 @@ package inode
 
 import (
 	"crypto/sha256"
-	"fmt"
+	"encoding/binary"
+	"encoding/hex"
 	"strconv"
 	"strings"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/source"
-)
-
-// The value of the mark of a copy. Each later part is optional.
-const (
-	copyValue  = "offset=%d size=%d xxh64=%016x verified=%d metadata=%016x data_seq=%d"
-	copyMore   = " mtime=%d.%d stored=%d" // release 0.2 ignores these
-	copyTar    = " overhead=%d anchor=%s"
-	copyTable  = " pieces=%d,%d,%016x"
-	copyDigest = " sha256=%s"
 )
 
 func copyName(c *container.Copy) string {
@@ -30,21 +22,41 @@ func copyName(c *container.Copy) string {
 }
 
 func encodeCopy(c *container.Copy) string {
-	text := fmt.Sprintf(copyValue+copyMore, c.Offset, c.Size, uint64(c.Sum), c.Verified, uint64(c.Metadata), c.DataSeq,
-		c.Mtime[0], c.Mtime[1], c.Stored)
+	return string(copyValue(c, strconv.FormatUint(c.DataSeq, 10)))
+}
+
+// copyValue returns the value of the mark of a copy. Release 0.2 ignores all that follows data_seq.
+func copyValue(c *container.Copy, dataSeq string) []byte {
+	b := make(record, 0, 224)
 	if source.Is(c.Destination) {
-		text = "version=" + strconv.FormatUint(c.Version, 10) + " at=" + c.Object + " " + text
+		b = b.uint("version=", c.Version).text(" at=", c.Object+" ")
 	}
+	b = b.int("offset=", c.Offset).int(" size=", c.Size).sum(" xxh64=", c.Sum).int(" verified=", c.Verified)
+	b = b.sum(" metadata=", c.Metadata).text(" data_seq=", dataSeq)
+	b = b.int(" mtime=", c.Mtime[0]).int(".", c.Mtime[1]).int(" stored=", c.Stored)
 	if c.Anchor != "" {
-		text += fmt.Sprintf(copyTar, c.Overhead, c.Anchor)
+		b = b.int(" overhead=", c.Overhead).text(" anchor=", c.Anchor)
 	}
 	if p := c.Pieces; p != (container.Span{}) {
-		text += fmt.Sprintf(copyTable, p.Offset, p.Size, uint64(p.Sum))
+		b = b.int(" pieces=", p.Offset).int(",", p.Size).sum(",", p.Sum)
 	}
 	if isDigest(c.SHA256) {
-		text += fmt.Sprintf(copyDigest, c.SHA256)
+		b = b.text(" sha256=", c.SHA256)
 	}
-	return text
+	return b
+}
+
+// record builds a text faster than package fmt.
+type record []byte
+
+func (b record) text(key, s string) record      { return append(append(b, key...), s...) }
+func (b record) int(key string, n int64) record { return strconv.AppendInt(append(b, key...), n, 10) }
+func (b record) uint(key string, n uint64) record {
+	return strconv.AppendUint(append(b, key...), n, 10)
+}
+
+func (b record) sum(key string, s container.Sum) record {
+	return hex.AppendEncode(append(b, key...), binary.BigEndian.AppendUint64(make([]byte, 0, 8), uint64(s)))
 }
 
 func isDigest(s string) bool {

@@ -12,9 +12,9 @@ import (
 
 // Together is [env.Together] with a table whose calls share requests.
 func Together[T any](t *Table, list []T, fn func(t *Table, i int, x T)) {
+	own := *t
 	env.Together(t.volume, list, func(v env.Volume, i int, x T) {
-		own := *t
-		own.volume = v
+		own.volume = v // the same for all tasks that run at a time
 		fn(&own, i, x)
 	})
 }

@@ -23,6 +23,15 @@ func (f WriterFunc) WriteAt(b []byte, off int64) (int, error) {
 	return len(b), nil
 }
 
+// Buffer has room for the contents of a file. It drops what lies beyond its end.
+type Buffer []byte
+
+// WriteAt implements [io.WriterAt].
+func (to Buffer) WriteAt(b []byte, off int64) (int, error) {
+	copy(to[off:], b)
+	return len(b), nil
+}
+
 // Discard drops the contents of a file.
 var Discard io.WriterAt = WriterFunc(func([]byte, int64) error { return nil })
 

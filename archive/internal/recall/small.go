@@ -37,10 +37,7 @@ type fetched struct {
 // fetch adds a file, unless its first source fails.
 func (b *smallBatch) fetch(ctx context.Context, from *destination.Fetcher, rc *recall) error {
 	data := make([]byte, rc.Size)
-	_, err := from.Read(ctx, layout.WriterFunc(func(piece []byte, off int64) error {
-		copy(data[off:], piece)
-		return nil
-	}), rc.sources[0].Copy)
+	_, err := from.Read(ctx, layout.Buffer(data), rc.sources[0].Copy)
 	if err == nil {
 		b.files, b.bytes = append(b.files, fetched{rc, data}), b.bytes+rc.Size
 	}
