@@ -23,10 +23,6 @@ func (c *Copier) awaitsReadBack(s destination.Store, f *inode.File) bool {
 
 // askForReadBack does those checks of the round that only wait for the store, and removes them.
 func (r *round) askForReadBack(ctx context.Context) {
-	type answer struct {
-		isRead bool
-		err    error
-	}
 	if !slices.ContainsFunc(r.checks, func(c inode.Check) bool { return c.File.HasOrigin() }) {
 		return
 	}
@@ -34,27 +30,23 @@ func (r *round) askForReadBack(ctx context.Context) {
 	if err != nil { // the checks report it
 		return
 	}
-	answers := make(map[string]answer)
+	answers := destination.ReadBacks{}
 	r.checks = slices.DeleteFunc(r.checks, func(c inode.Check) bool {
 		if !r.awaitsReadBack(s, c.File) {
 			return false
 		}
-		a, ok := answers[c.Copy.Object]
-		if !ok {
-			a.isRead, a.err = s.IsReadBack(ctx, c.Copy.Object)
-			answers[c.Copy.Object] = a
-		}
+		isRead, err := answers.Of(ctx, s, c.Copy)
 		switch {
-		case env.Is(a.err, unix.ENOENT): // the read-back has failed, so the drain makes another copy
-			r.inodes.MarkDamaged(c.File, c.Copy, a.err)
+		case env.Is(err, unix.ENOENT): // the read-back has failed, so the drain makes another copy
+			r.inodes.MarkDamaged(c.File, c.Copy, err)
 			return true
-		case a.isRead:
-			a.err = r.inodes.MarkVerified(c.File, c.Copy)
-		case a.err == nil:
+		case isRead:
+			err = r.inodes.MarkVerified(c.File, c.Copy)
+		case err == nil:
 			r.postpone(retryFile, c.File.Ino)
 		}
-		if a.err != nil {
-			r.failed(&item{File: c.File, err: a.err})
+		if err != nil {
+			r.failed(&item{File: c.File, err: err})
 		}
 		return true
 	})

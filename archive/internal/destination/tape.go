@@ -4,7 +4,9 @@ package destination
 
 import (
 	"context"
+	"sync"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/traits"
 )
@@ -16,6 +18,18 @@ func (set *Set) ObjectSize(name string) int64 {
 	set.mu.Lock()
 	defer set.mu.Unlock()
 	return d.store.Traits().ObjectSize
+}
+
+// ReadBacks remembers the answers of [Store.IsReadBack] during one pass over many files.
+type ReadBacks map[Place]func() (bool, error)
+
+// Of asks the store of a copy, once for each object.
+func (m ReadBacks) Of(ctx context.Context, s Store, c *container.Copy) (bool, error) {
+	at := PlaceOf(c)
+	if m[at] == nil {
+		m[at] = sync.OnceValues(func() (bool, error) { return s.IsReadBack(ctx, at.Object) })
+	}
+	return m[at]()
 }
 
 // IsReadBack reports whether an object and its segments were read from the medium that keeps them.

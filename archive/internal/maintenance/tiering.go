@@ -87,7 +87,7 @@ func (d *dropper) confirm(ctx context.Context, name string, list []inode.Check) 
 	var reads []inode.Check
 	var leaving []format.Ino
 	infos := make(map[string]objects.Info)
-	isUnread := make(map[string]bool)
+	readBacks := destination.ReadBacks{}
 	for _, c := range list {
 		o, ok := infos[c.Copy.Object]
 		if !ok {
@@ -95,16 +95,15 @@ func (d *dropper) confirm(ctx context.Context, name string, list []inode.Check) 
 				return err
 			}
 			infos[c.Copy.Object] = o
-			isRead, err := s.IsReadBack(ctx, c.Copy.Object)
-			if env.Ignore(err, unix.ENOENT) != nil {
-				return err
-			}
-			isUnread[c.Copy.Object] = !isRead && o.Cold
+		}
+		isRead, err := readBacks.Of(ctx, s, c.Copy)
+		if env.Ignore(err, unix.ENOENT) != nil {
+			return err
 		}
 		switch {
 		case c.File.IsLeaving(c.Copy):
 			leaving = append(leaving, c.File.Ino)
-		case isUnread[c.Copy.Object]: // a later repack drops the expired copy
+		case !isRead && o.Cold: // a later repack drops the expired copy
 		case o.Cold && coldfetch.IsForbidden(ctx) && o.Size >= neededSize(c.File, c.Copy):
 			d.confirmed[c.File]++
 		default:

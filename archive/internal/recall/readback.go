@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/traits"
@@ -27,19 +26,12 @@ func (p *pass) checkReadBack(ctx context.Context, f *inode.File) error {
 	}
 	for _, want := range f.Rule.Copies {
 		c := f.CopyAt(want.To)
-		at := destination.PlaceOf(c)
-		if _, ok := p.isReadBack[at]; !ok {
-			isRead, err := p.stores[want.To].IsReadBack(ctx, at.Object)
-			if env.Is(err, unix.ENOENT) { // the read-back has failed
-				p.inodes.MarkDamaged(f, c, err)
-			}
-			if err != nil {
-				return err
-			}
-			p.isReadBack[at] = isRead
+		isRead, err := p.readBacks.Of(ctx, p.stores[want.To], c)
+		if env.Is(err, unix.ENOENT) { // the read-back has failed
+			p.inodes.MarkDamaged(f, c, err)
 		}
-		if p.isReadBack[at] {
-			return nil
+		if isRead || err != nil {
+			return err
 		}
 	}
 	return errNotReadBack

@@ -41,12 +41,12 @@ type pass struct {
 	errs   map[string]error // of destinations
 	sizes  map[destination.Place]int64
 
-	isReadBack map[destination.Place]bool
+	readBacks destination.ReadBacks
 }
 
 func (r *Releaser) newPass(from *destination.Set) *pass {
 	return &pass{Releaser: r, from: from, stores: map[string]destination.Store{}, errs: map[string]error{},
-		sizes: map[destination.Place]int64{}, isReadBack: map[destination.Place]bool{}}
+		sizes: map[destination.Place]int64{}, readBacks: destination.ReadBacks{}}
 }
 
 // objectSize returns 0 for an object that is gone.
