@@ -7,6 +7,7 @@ package tests
 import (
 	"fmt"
 	"math"
+	"os"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -49,5 +50,25 @@ func TestRecreateTogether(t *testing.T) {
 		noError(t, "read the attributes", err)
 		v.prints(fmt.Sprint(inos[1], " 640 5 10 is ", a.DataSeq),
 			in+"[ -d $dir ]; echo $(stat -c '%i %a %u %s' $file) $(getfattr --only-values -n user.seq $file)")
+	}
+}
+
+// TestRecreateNeedsItsGuard removes the guard while it is open, so that its inode stays.
+func TestRecreateNeedsItsGuard(t *testing.T) {
+	v := newVolume(t).mount()
+	m := v.client()
+	f, err := os.Create(v.on("guard"))
+	noError(t, "create", err)
+	defer f.Close()
+	guard, err := m.Lookup(format.RootIno, "guard")
+	noError(t, "look up", err)
+	for i, want := range []error{nil, unix.ESTALE} {
+		w := client.WholeInode{Dir: format.RootIno, Name: fmt.Sprint(i), MaxIno: math.MaxUint64}
+		w.Item.Mode = unix.S_IFREG | 0o640
+		w.SetGuard(guard.Ino)
+		if _, err := m.Recreate(&w); err != want {
+			t.Errorf("got %v, want %v", err, want)
+		}
+		v.prints("0 81a0", "cd "+v.mnt+" && rm -f guard; stat -c '%n %f' *")
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/kernel/coherence"
 	"scoutfs/txn"
 )
@@ -23,7 +24,7 @@ const maxRecreatedItems = 64
 //
 // Of in, these count: mode, owner, group, project, atime, mtime and crtime, and for a file size and
 // data version. All data is offline unless in.OfflineBlocks is 0. xattrs gets the inode's data_seq,
-// may be called again, and must not block.
+// may be called again, and must not block. The mode may have [formatext.ModeGuarded].
 //
 // EPERM without CAP_SYS_ADMIN, EEXIST if the name is taken, ERANGE if the number of the inode would
 // be above maxIno. EOPNOTSUPP for too many xattrs, and for those that need more than to be stored.
@@ -50,7 +51,7 @@ func (v *Volume) Recreate(c *Caller, dir format.Ino, name string, in *format.Ino
 
 func mayRecreate(in *format.Inode) bool {
 	switch {
-	case in.Mode&^(modeType|modePerm) != 0, in.UID == math.MaxUint32, in.GID == math.MaxUint32,
+	case in.Mode&^(modeType|modePerm|formatext.ModeGuarded) != 0, in.UID == math.MaxUint32, in.GID == math.MaxUint32,
 		max(in.Atime.Nsec, in.Mtime.Nsec, in.Crtime.Nsec) >= 1e9:
 		return false
 	case in.Size == 0:
@@ -76,6 +77,10 @@ func (v *Volume) recreate(c *Caller, parent format.Ino, name string, in *format.
 	}
 	dir, s := &o.inodes[d], &o.inodes[i]
 	s.fresh, s.data, s.named = true, isReg(in), in.DataVersion != 0
+	var guard *inodeEdit
+	if in.Mode&formatext.ModeGuarded != 0 {
+		guard = &o.inodes[o.addInode(format.Ino(in.MetaSeq))]
+	}
 	if err := o.lockInodes(); err != nil {
 		return 0, err
 	}
@@ -83,7 +88,12 @@ func (v *Volume) recreate(c *Caller, parent format.Ino, name string, in *format.
 		return 0, err
 	}
 	o.projects.prepareRecreate(in)
-	return ino, o.change(txn.Allocating, func() error { return o.recreateIn(dir, s, name, in, xattrs(o.tx.Seq())) })
+	return ino, o.change(txn.Allocating, func() error {
+		if guard != nil && guard.old.Nlink == 0 {
+			return syscall.ESTALE
+		}
+		return o.recreateIn(dir, s, name, in, xattrs(o.tx.Seq()))
+	})
 }
 
 // recreateIn makes all changes in the open transaction.
@@ -94,7 +104,7 @@ func (o *op) recreateIn(dir, s *inodeEdit, name string, in *format.Inode, xattrs
 	now := o.v.timestamp()
 	s.in = format.Inode{
 		Size: in.Size, DataSeq: o.tx.Seq(), DataVersion: in.DataVersion, NextReaddirPos: format.FirstReaddirPos,
-		Nlink: 1, UID: in.UID, GID: in.GID, Mode: in.Mode,
+		Nlink: 1, UID: in.UID, GID: in.GID, Mode: in.Mode &^ formatext.ModeGuarded,
 		Atime: in.Atime, Ctime: now, Mtime: in.Mtime, Crtime: in.Crtime,
 	}
 	if o.v.vers >= 2 {

@@ -18,6 +18,16 @@ const MaxRecreate = 16 << 10
 // xattr. The caller cannot know that number.
 const DataSeqHere = "\x00"
 
+// ModeGuarded in the mode of an item makes [OpRecreate] fail with ESTALE unless the inode whose
+// number is in meta_seq has a name. Release 0.3 refuses such a mode.
+const ModeGuarded = 1 << 31
+
+// SetGuard makes the call depend on another inode, see [ModeGuarded].
+func (w *WholeInode) SetGuard(ino format.Ino) {
+	w.Item.Mode |= ModeGuarded
+	w.Item.MetaSeq = uint64(ino)
+}
+
 // WholeInode is what [OpRecreate] makes.
 type WholeInode struct {
 	Dir    format.Ino
