@@ -141,7 +141,7 @@ func TestUndeleteFollowsDirectories(t *testing.T) {
 		// The directory that the undelete has made moves away during that run, which then dies.
 		var files atomic.Int64
 		w.watchUndelete("moved/sub", func(p *simtest.Process, c simtest.Call) error {
-			if c.Op == "Lookup" && (c.Name == "g" || c.Name == "h") {
+			if (c.Op == "Lookup" || c.Op == "Recreate") && (c.Name == "g" || c.Name == "h") {
 				if files.Add(1) == 1 {
 					w.Rename("moved/sub", "moved/renamed")
 					w.As(2, 2).Mkdir("moved/sub")

@@ -308,10 +308,16 @@ func TestRepackKeepsVersionsThatCameBack(t *testing.T) {
 func TestKilledUndeleteOfATimeCanBeRepeated(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		at := w.ruinTree(true)
+		tried := map[string]bool{}        // each run tries these again
 		for isKilled := true; isKilled; { // each run gets one name further
 			var names atomic.Int64
 			watched(w.host, func(p *simtest.Process, c simtest.Call) error {
-				if (c.Op == "Link" || c.Op == "Rename" && strings.HasPrefix(c.Name, "new-")) && names.Add(1) == 2 {
+				isNew := c.Op == "Link" || c.Op == "Rename" && strings.HasPrefix(c.Name, "new-")
+				if c.Op == "Recreate" {
+					isNew = !tried[c.Name]
+					tried[c.Name] = true
+				}
+				if isNew && names.Add(1) == 2 {
 					p.Kill()
 				}
 				return nil

@@ -36,11 +36,57 @@ func (b *builder) admit(old *container.Entry, at spot) (*container.Entry, error)
 	case at.dir.ino == 0:
 		return old, nil
 	}
-	parent, err := v.Attrs(at.dir.ino)
-	if err := env.First(err, u.mayUse(v, at.dir.ino, unix.W_OK|unix.X_OK)); err != nil {
+	parent, err := u.writable(v, at.dir.ino)
+	if err != nil {
 		return nil, err
 	}
-	e := new(*old)
+	e, losses := u.limit(old, parent)
+	for _, loss := range losses {
+		b.warn(loss, at.path())
+	}
+	_, err = b.charge(e)
+	return e, err
+}
+
+// admitAll returns the inodes of a batch that an undelete makes without a warning or a refusal,
+// and ties them to its flag.
+func (b *builder) admitAll(list []*queued) []*queued {
+	parents := make(map[format.Ino]*client.Attrs)
+	for _, q := range list {
+		parents[q.at.dir.ino] = nil
+		q.whole.SetGuard(b.flag)
+	}
+	env.Together(b.env.Volume, sortedKeys(parents), func(v env.Volume, _ int, dir format.Ino) {
+		if attrs, err := b.user.writable(v, dir); err == nil {
+			parents[dir] = attrs
+		}
+	})
+	return slices.DeleteFunc(slices.Clone(list), func(q *queued) bool {
+		e, parent := &q.entry, parents[q.at.dir.ino]
+		if parent == nil || !b.user.owns(e) || !isDir(e) && e.Mode&(unix.S_ISUID|unix.S_ISGID) != 0 {
+			return true
+		}
+		if b.user == nil { // only a rename takes an inode out of a project with limits
+			return e.Project != 0 && e.Project != parent.Project
+		}
+		e, losses := b.user.limit(e, parent)
+		q.whole.Item.Proj = e.Project
+		if losses == nil {
+			q.refund, _ = b.charge(e)
+		}
+		return q.refund == nil
+	})
+}
+
+// writable returns the attributes of a directory, and fails unless the user may add names to it.
+func (u *User) writable(v env.Volume, dir format.Ino) (*client.Attrs, error) {
+	attrs, err := v.Attrs(dir)
+	return &attrs, env.First(err, u.mayUse(v, dir, unix.W_OK|unix.X_OK))
+}
+
+// limit returns what the user can give a new inode in a directory, and a warning for each loss.
+func (u *User) limit(old *container.Entry, parent *client.Attrs) (e *container.Entry, losses []string) {
+	e = new(*old)
 	isPrivileged := func(x container.Xattr) bool {
 		name := string(x.Name)
 		return !strings.HasPrefix(name, "user.") && name != accessACL && name != defaultACL && !inode.IsMark(name) &&
@@ -48,7 +94,7 @@ func (b *builder) admit(old *container.Entry, at spot) (*container.Entry, error)
 	}
 	e.Xattrs = slices.DeleteFunc(slices.Clone(e.Xattrs), isPrivileged)
 	if len(e.Xattrs) < len(old.Xattrs) || e.Retention {
-		b.warn("a file comes back without retention and without the xattrs of the system", at.path())
+		losses = append(losses, "a file comes back without retention and without the xattrs of the system")
 	}
 	gid := u.Groups[0]
 	if parent.Mode&unix.S_ISGID != 0 {
@@ -57,15 +103,19 @@ func (b *builder) admit(old *container.Entry, at spot) (*container.Entry, error)
 	if e.GID != gid && !slices.Contains(u.Groups, e.GID) {
 		e.GID = gid
 		makePrivate(e)
-		b.warn("you are not in the old group of a file, so only you can use it: change its mode", at.path())
+		losses = append(losses, "you are not in the old group of a file, so only you can use it: change its mode")
 	}
 	e.Project = parent.Project
+	return e, losses
+}
+
+func (b *builder) charge(e *container.Entry) (refund func(), err error) {
 	if b.allowance == nil {
-		if b.allowance, err = newAllowance(v); err != nil {
+		if b.allowance, err = newAllowance(b.env.Volume); err != nil {
 			return nil, err
 		}
 	}
-	return e, b.allowance.charge(e)
+	return b.allowance.charge(e)
 }
 
 // allowance applies the quota rules to the inodes of an undelete, since the volume sees only root
@@ -87,7 +137,7 @@ func newAllowance(v env.Volume) (*allowance, error) {
 
 // charge fails with EDQUOT if the user could not create e, or not write to it. It takes a project
 // with limits from e: the rename into that project then checks its exact number of inodes.
-func (a *allowance) charge(e *container.Entry) error {
+func (a *allowance) charge(e *container.Entry) (refund func(), _ error) {
 	owners := [4]uint64{format.QuotaProj: e.Project, format.QuotaUID: uint64(e.UID), format.QuotaGID: uint64(e.GID)}
 	isDecided := make(map[uint8]bool) // by operation
 	charged := make(map[*format.IocXattrTotal]bool)
@@ -107,24 +157,27 @@ func (a *allowance) charge(e *container.Entry) error {
 		}
 		total, err := a.total(name)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		used := total.Total
 		if r.RuleFlags&format.QuotaCount != 0 {
 			used = total.Count
 		}
 		if used >= r.Limit {
-			return unix.EDQUOT
+			return nil, unix.EDQUOT
 		}
 		charged[total] = true
 	}
-	for total := range charged {
-		total.Count++
-		if total.Name[0] == inode.SizeTotal && e.HasData() { // the others count online bytes
-			total.Total += uint64(e.Size)
+	add := func(files int64) {
+		for total := range charged {
+			total.Count += uint64(files)
+			if total.Name[0] == inode.SizeTotal && e.HasData() { // the others count online bytes
+				total.Total += uint64(files * e.Size)
+			}
 		}
 	}
-	return nil
+	add(1)
+	return func() { add(-1) }, nil
 }
 
 // totalOf returns the total that a rule limits for some owners.

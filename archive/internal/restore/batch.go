@@ -5,8 +5,6 @@ package restore
 import (
 	"math"
 
-	"golang.org/x/sys/unix"
-
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
@@ -14,7 +12,7 @@ import (
 	"scoutfs/internal/client"
 )
 
-// A restore makes ordinary files and directories in batches, each inode in one step of the volume.
+// Ordinary files and directories are made in batches, each inode in one step of the volume.
 // That is only a shortcut. An inode that it fails for, whatever the reason, takes the long way,
 // which knows about names that are taken, earlier runs and older daemons, and reports errors.
 
@@ -30,22 +28,29 @@ type batchName struct {
 }
 
 type queued struct {
-	entry container.Entry // as the catalog has it
+	entry container.Entry
 	at    spot
 	whole client.WholeInode
-	size  int64
 	ino   format.Ino // 0 unless it was made
+
+	made   func(*queued)
+	alone  func() // the long way
+	refund func() // gives back its share of a user's quotas; may be nil
 }
 
-// restoreSoon makes an inode, at the latest in the next flush. Of two inodes that want one name,
-// the first gets it.
-func (b *rebuild) restoreSoon(e *container.Entry) {
-	q := b.shortcut(e)
+// enqueue makes the inode of a shortcut and calls made. Otherwise it calls alone, also if q is nil.
+// That happens at the latest in the next flush. Of two inodes that want one name, the first gets
+// it.
+func (b *builder) enqueue(q *queued, made func(*queued), alone func()) {
 	if q == nil {
 		b.flush()
-		b.restoreAlone(e)
+		if b.stopped() == nil {
+			alone()
+		}
 		return
 	}
+	q.made = made
+	q.alone = alone
 	name := batchName{q.at.dir.ino, q.at.name}
 	if b.batch.names[name] || len(b.batch.inodes) == env.MaxTogether {
 		b.flush()
@@ -53,45 +58,26 @@ func (b *rebuild) restoreSoon(e *container.Entry) {
 	b.batch.inodes, b.batch.names[name] = append(b.batch.inodes, q), true
 }
 
-func (b *rebuild) restoreAlone(e *container.Entry) {
-	switch {
-	case b.stopped() != nil:
-	case isDir(e):
-		b.restoreDir(e)
-	default:
-		b.restoreFile(e, false)
-	}
-}
-
 // shortcut returns nil for an inode that must take the long way. So does the first file with data,
-// since the note "restored" must cover the numbers of a batch in advance.
-func (b *rebuild) shortcut(e *container.Entry) *queued {
-	if e.Type() != unix.S_IFREG && !isDir(e) || len(e.Links) != 1 || e.Retention || !isLight(e) ||
-		e.HasData() && b.newest == 0 || !b.holders.Allows(e, e.Links[0]) {
-		return nil
-	}
-	parent, _ := b.dirs.get(e.Links[0].Dir)
-	if parent == nil {
+// since the note "restored" must cover the numbers of a batch in advance. parent may be nil.
+func (b *builder) shortcut(e container.Entry, parent *dir) *queued {
+	if parent == nil || b.planned != nil || len(e.Links) != 1 || e.Retention || !isPlain(&e) ||
+		e.HasData() && b.newest == 0 {
 		return nil
 	}
 	at, err := spotIn(parent, baseOf(e.Links[0]))
 	if err != nil {
 		return nil
 	}
-	chosen := *e
-	if isOlder, err := b.source.ChooseVersion(b.ctx, &chosen); isOlder || err != nil {
+	if isOlder, err := b.source.ChooseVersion(b.ctx, &e); isOlder || err != nil {
 		return nil
 	}
-	q := newQueued(&chosen, at)
-	if q != nil {
-		q.entry = *e
-	}
-	return q
+	return newQueued(&e, at)
 }
 
 // newQueued returns nil for an inode that does not fit into one step.
 func newQueued(e *container.Entry, at spot) *queued {
-	q := &queued{entry: *e, at: at, size: e.Size}
+	q := &queued{entry: *e, at: at}
 	q.whole = client.WholeInode{Dir: at.dir.ino, Name: at.name, Item: itemOf(e), MaxIno: math.MaxUint64}
 	for _, x := range inode.StampedMarksOf(e.Copies) {
 		if !q.whole.AddXattr(string(x.Name), x.Value, true) {
@@ -138,24 +124,29 @@ func itemOf(e *container.Entry) format.Inode {
 }
 
 // flush makes the inodes of the batch.
-func (b *rebuild) flush() {
+func (b *builder) flush() {
 	list := b.batch.inodes
 	b.batch.inodes = nil
 	clear(b.batch.names)
-	if len(list) == 0 || b.mayPublish() != nil {
+	if len(list) == 0 || b.stopped() != nil {
 		return
 	}
-	b.recreate(list)
+	if b.flag == 0 {
+		b.recreate(list)
+	} else {
+		b.recreate(b.admitAll(list))
+	}
 	for _, q := range list {
-		switch {
-		case q.ino == 0:
-			b.restoreAlone(&q.entry)
-			continue
-		case isDir(&q.entry):
-			b.dirs.set(q.entry.Ino, q.at.holding(q.ino))
+		if q.ino != 0 {
+			q.made(q)
+		} else if q.refund != nil {
+			q.refund()
 		}
-		q.entry.Size = q.size
-		b.count(&q.entry)
+	}
+	for _, q := range list {
+		if q.ino == 0 && b.stopped() == nil {
+			q.alone()
+		}
 	}
 }
 

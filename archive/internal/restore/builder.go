@@ -53,11 +53,13 @@ type builder struct {
 	allowance *allowance // nil until a user makes an inode
 
 	isStill func() error          // fails if a repack may have begun; nil if none can
+	flag    format.Ino            // of an undelete; a repack removes it, and so stops a batch on its way
 	planned map[spotKey]*occupant // nil except in a dry run
 	fatal   error                 // would make all other inodes fail too
 	isExact bool                  // another version of a file is another file
 	made    []string              // the paths of what an undelete has made
 
+	batch    batch
 	last     format.Ino // that the note "restored" is known to cover
 	newest   format.Ino // the highest number that a file with data has got
 	prepared int
@@ -68,6 +70,7 @@ type builder struct {
 func (m *Restorer) newBuilder(ctx context.Context, s *catalog.Source, r *env.Report) *builder {
 	return &builder{
 		Restorer: m, ctx: ctx, source: s, report: r, root: &dir{ino: format.RootIno, path: "."}, voice: m.env,
+		batch: batch{names: make(map[batchName]bool)},
 	}
 }
 
@@ -113,6 +116,8 @@ func (b *builder) done(e *container.Entry, at spot) {
 	b.count(e)
 	b.made = append(b.made, at.path())
 }
+
+func (b *builder) doneInBatch(q *queued) { b.done(&q.entry, q.at) }
 
 // isMadeFrom reports whether an earlier run has made an inode from e. Only root can set crtime.
 func (b *builder) isMadeFrom(o *occupant, e *container.Entry) bool {

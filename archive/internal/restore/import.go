@@ -36,8 +36,6 @@ type importer struct {
 	foundDirs  *spill.Map // see [importer.dirOf]
 	lastDir    foundDir
 	firstNames *spill.Map // of the groups of hard links
-	waiting    []*listing.Item
-	batch      []*queued // of waiting
 }
 
 // progressPause is the time between two lines of progress in the log.
@@ -135,7 +133,7 @@ func (b *importer) take(it *listing.Item) error {
 		b.takeDir(it, isDone)
 	case isDone:
 		b.result.Unchanged++
-	case known != 0 || !b.enqueue(it):
+	case known != 0 || !b.importSoon(it):
 		if it.HasData() || it.Group != "" { // the numbers of the inodes keep the order of the source
 			b.flush()
 		}
@@ -167,7 +165,7 @@ func (b *importer) shortcut(it *listing.Item, at spot) *queued {
 	return q
 }
 
-func (b *importer) enqueue(it *listing.Item) bool {
+func (b *importer) importSoon(it *listing.Item) bool {
 	at, err := b.spotOf(it.Name)
 	if err != nil || it.Group != "" && b.firstNames.Has(string(it.Group)) {
 		return false
@@ -176,29 +174,11 @@ func (b *importer) enqueue(it *listing.Item) bool {
 	if q == nil {
 		return false
 	}
-	b.waiting = append(b.waiting, it)
-	b.batch = append(b.batch, q)
-	if len(b.batch) == env.MaxTogether {
-		b.flush()
-	}
+	b.enqueue(q, func(*queued) {
+		b.countFile(it)
+		b.conclude(it, nil)
+	}, func() { b.conclude(it, b.importAlone(it)) })
 	return true
-}
-
-func (b *importer) flush() {
-	if len(b.batch) == 0 || b.stopped() != nil {
-		return
-	}
-	b.recreate(b.batch)
-	for i, it := range b.waiting {
-		if b.batch[i].ino != 0 {
-			b.countFile(it)
-			b.conclude(it, nil)
-		} else if b.stopped() == nil {
-			b.conclude(it, b.importAlone(it))
-		}
-	}
-	b.waiting = b.waiting[:0]
-	b.batch = b.batch[:0]
 }
 
 // importAlone is the long way for an item that is no directory.

@@ -25,7 +25,6 @@ type rebuild struct {
 	dirs    dirMap
 	lacking *catalog.Entries // files whose data the destinations do not have
 	lostDir *dir             // nil until it is needed
-	batch   batch
 }
 
 // Rebuild makes all inodes of a catalog. It finishes what an interrupted call has begun.
@@ -33,7 +32,6 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Repor
 	b := &rebuild{
 		builder: m.newBuilder(ctx, c.Source, r), catalog: c,
 		holders: c.NewHolders(), dirs: dirMap{c.Space.NewMap()}, lacking: c.NewSet(),
-		batch: batch{names: make(map[batchName]bool)},
 	}
 	b.dirs.set(format.RootIno, b.root)
 	for e := range c.Entries.All() {
@@ -152,6 +150,21 @@ func (b *rebuild) makeDirs() {
 			return
 		}
 	}
+}
+
+func (b *rebuild) restoreSoon(e *container.Entry) {
+	var parent *dir
+	if len(e.Links) == 1 && b.holders.Allows(e, e.Links[0]) {
+		parent, _ = b.dirs.get(e.Links[0].Dir)
+	}
+	if !isDir(e) {
+		b.enqueue(b.shortcut(*e, parent), func(q *queued) { b.count(&q.entry) }, func() { b.restoreFile(e, false) })
+		return
+	}
+	b.enqueue(b.shortcut(*e, parent), func(q *queued) {
+		b.dirs.set(e.Ino, q.at.holding(q.ino))
+		b.count(e)
+	}, func() { b.restoreDir(e) })
 }
 
 func (b *rebuild) restoreDir(e *container.Entry) {

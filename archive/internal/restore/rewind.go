@@ -4,6 +4,8 @@ package restore
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -47,13 +49,14 @@ func (b *builder) rewind(top, to string) error {
 		return env.Wrap(err, "%s", b.shown(top))
 	}
 	b.isExact, w.holders = true, b.source.NewHolders()
-	var dirs []format.Ino // that existed for certain
+	levels := make(map[int][]format.Ino) // the directories that existed for certain, by their depth
 	for _, ino := range sortedKeys(w.dirs) {
 		if e := w.all.Get(ino); e != nil && ino != format.RootIno && !b.source.IsLate(e) {
+			depth := strings.Count(e.Path(), "/")
 			e.Links = w.linksOf(e)
 			w.holders.Add(e)
 			if b.user == nil || w.ownDirs[ino] {
-				dirs = append(dirs, ino)
+				levels[depth] = append(levels[depth], ino)
 			}
 		}
 	}
@@ -65,17 +68,21 @@ func (b *builder) rewind(top, to string) error {
 	if err := w.makeParent(); err != nil {
 		return env.First(b.stopped(), err)
 	}
-	for _, ino := range dirs {
-		if b.stopped() == nil {
-			w.placeOf(ino)
+	for _, depth := range slices.Sorted(maps.Keys(levels)) {
+		for _, ino := range levels[depth] {
+			if e := w.all.Get(ino); e != nil && b.stopped() == nil {
+				w.rewindSoon(e)
+			}
 		}
+		b.flush()
 	}
 	for e := range w.files.All() {
 		if b.stopped() != nil {
 			break
 		}
-		w.rewindFile(e)
+		w.rewindSoon(e)
 	}
+	b.flush()
 	if b.planned != nil || b.stopped() != nil {
 		return b.stopped()
 	}
@@ -136,6 +143,26 @@ func (w *rewind) makeParent() (err error) {
 	}
 	w.places[old] = outcome{dir: d}
 	return nil
+}
+
+func (w *rewind) rewindSoon(e *container.Entry) {
+	e.Links = w.linksOf(e)
+	for i := range e.Copies { // tar gives an anchor to the last version of its inode
+		e.Copies[i].Anchor = ""
+	}
+	var parent *dir
+	if len(e.Links) == 1 && w.holders.Allows(e, e.Links[0]) {
+		parent = w.places[e.Links[0].Dir].dir
+	}
+	if !isDir(e) {
+		w.enqueue(w.shortcut(*e, parent), w.doneInBatch, func() { w.rewindFile(e) })
+	} else if _, isDone := w.places[e.Ino]; !isDone {
+		w.enqueue(w.shortcut(*e, parent), func(q *queued) {
+			w.copies[e.Ino] = q.at.holding(q.ino)
+			w.places[e.Ino] = outcome{dir: w.copies[e.Ino]}
+			w.doneInBatch(q)
+		}, func() { w.placeOf(e.Ino) })
+	}
 }
 
 func (w *rewind) rewindDir(e *container.Entry, at spot) (*dir, error) {
@@ -202,7 +229,7 @@ func (w *rewind) isSuperseded(e *container.Entry, l container.Link) bool {
 func (w *rewind) rewindFile(e *container.Entry) {
 	isOlder, lacks := w.builder.source.ChooseVersion(w.ctx, e)
 	var names []spot
-	for _, l := range w.linksOf(e) {
+	for _, l := range e.Links {
 		if w.isSuperseded(e, l) {
 			continue
 		}
@@ -222,9 +249,6 @@ func (w *rewind) rewindFile(e *container.Entry) {
 	}
 	if free == nil {
 		return
-	}
-	for i := range e.Copies { // tar gives an anchor to the last version of its inode
-		e.Copies[i].Anchor = ""
 	}
 	if err := w.makeFile(e, ino, free, true); err != nil {
 		w.fail("cannot bring back a file", free[0].path(), err)

@@ -56,6 +56,9 @@ func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found
 		b := m.newBuilder(ctx, source, r)
 		b.prefix = q.User.mountOf(m.env.Volume)
 		b.isStill = isStill
+		if b.flag, err = m.worker.Flag(); err != nil {
+			return env.First(isStill(), err)
+		}
 		if q.User != nil {
 			b.user = q.User
 			b.voice = &env.Env{Log: q.User.Log}
@@ -163,11 +166,13 @@ func (b *builder) revive(top string) error {
 			return err
 		}
 		if isDir(e) {
+			u.flush()
 			u.dirOf(container.Link{Dir: e.Ino})
 		} else {
-			u.undeleteFile(e)
+			u.enqueue(u.shortcut(*e, u.dirs[e.Links[0].Dir].dir), u.doneInBatch, func() { u.undeleteFile(e) })
 		}
 	}
+	u.flush()
 	if u.planned != nil || u.stopped() != nil {
 		return u.stopped()
 	}

@@ -232,12 +232,23 @@ func (w *Worker) CatchUp(ctx context.Context) (err error) {
 	return ctx.Err()
 }
 
+const flag = "exclusive"
+
+// Flag returns the inode that has a name for as long as isStill of [Worker.Exclusively] succeeds.
+func (w *Worker) Flag() (format.Ino, error) {
+	home, err := w.Home()
+	if err != nil {
+		return 0, err
+	}
+	st, err := w.env.Volume.Lookup(home, flag)
+	return st.Ino, err
+}
+
 // Exclusively keeps a repack from deleting objects while an undelete gives them new owners. Each
 // sets its flag and then looks for the other's, so they cannot both go on. A member that is paused
 // for long loses its flag; isStill then fails. So does the undelete of a user when root needs
 // the flag, since a user could otherwise keep all repacks from running.
 func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
-	const flag = "exclusive"
 	v := w.env.Volume
 	home, err := w.Home()
 	if err != nil {
