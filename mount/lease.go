@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/disk/farspare"
 	"scoutfs/internal/fence/arbiter"
 	"scoutfs/quorum"
@@ -56,10 +57,7 @@ var began = time.Now()
 
 // requestRenewal makes the mount send a request to the server at once.
 func (l *lease) requestRenewal() {
-	select {
-	case l.wanted <- struct{}{}:
-	default:
-	}
+	syncs.Wake(l.wanted)
 }
 
 // renew extends the lease after a server answered a request that was sent at the time.

@@ -38,10 +38,7 @@ func (m *Mount) stallLoop(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		select {
-		case m.release <- struct{}{}:
-		default:
-		}
+		syncs.Wake(m.release)
 		for _, d := range []*fencedDevice{m.dev.meta, m.dev.data} {
 			m.watchFailures(d)
 			since := d.Stalled()

@@ -270,10 +270,7 @@ func (c *Client) Connected() bool {
 
 // Kick ends the wait of a client before its next attempt to connect.
 func (c *Client) Kick() {
-	select {
-	case c.kick <- struct{}{}:
-	default:
-	}
+	syncs.Wake(c.kick)
 }
 
 // Metrics returns a snapshot.

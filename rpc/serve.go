@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/cluster/clusterkey"
 )
 
@@ -88,8 +89,8 @@ func (s *Server) serveLoop(l *link) {
 	p, err := s.admit(l, &h, &g)
 	if err != nil {
 		s.count.Ungreeted.Add(1)
-		s.rare.Warn("refused "+ridString(g.Rid), "rpc: client refused: see the log of that mount",
-			"rid", ridString(g.Rid), "addr", l.addr.String(), "err", err)
+		s.rare.Warn("refused "+text.Hex16(g.Rid), "rpc: client refused: see the log of that mount",
+			"rid", text.Hex16(g.Rid), "addr", l.addr.String(), "err", err)
 		if !errors.Is(err, errSilent) {
 			_ = s.answerGreeting(l, &format.NetHeader{Seq: 1, ID: h.ID}, &g, ToWire(err))
 		}
@@ -136,7 +137,7 @@ type misfitError struct {
 }
 
 func (e *misfitError) Error() string {
-	return fmt.Sprintf("greeting of %s for volume %016x version %d", ridString(e.g.Rid), e.g.Fsid, e.g.FmtVers)
+	return fmt.Sprintf("greeting of %s for volume %016x version %d", text.Hex16(e.g.Rid), e.g.Fsid, e.g.FmtVers)
 }
 
 // misfit returns an error if the greeting is not for this server.
@@ -290,8 +291,8 @@ func (s *Server) converse(p *peer, l *link, h *format.NetHeader, g *format.NetGr
 		if cause := p.s.failure(); cause != nil {
 			err = cause
 		}
-		s.rare.Warn("lost "+ridString(p.rid), "rpc: connection to a client lost: check its host and the network, "+
-			"unless that mount is being upgraded", "rid", ridString(p.rid), "addr", l.addr.String(), "err", err)
+		s.rare.Warn("lost "+text.Hex16(p.rid), "rpc: connection to a client lost: check its host and the network, "+
+			"unless that mount is being upgraded", "rid", text.Hex16(p.rid), "addr", l.addr.String(), "err", err)
 	}
 	wg.Wait()
 }

@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/stats"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/cluster/clusterkey"
 )
 
@@ -178,8 +179,8 @@ func (s *Server) Send(rid format.Rid, cmd format.NetCmd, req []byte, cb func(res
 // reply sends the response to a client's request.
 func (s *Server) reply(p *peer, l *link, k call, resp []byte, err error) {
 	if errors.Is(err, ErrClose) {
-		s.rare.Error("invalid "+ridString(p.rid), "rpc: invalid request, closing the connection: "+
-			"check the version of that mount", "rid", ridString(p.rid), "err", err)
+		s.rare.Error("invalid "+text.Hex16(p.rid), "rpc: invalid request, closing the connection: "+
+			"check the version of that mount", "rid", text.Hex16(p.rid), "err", err)
 		l.kill()
 		return
 	}
@@ -253,7 +254,7 @@ func (s *Server) freeLocked(p *peer, err error, after func(p *peer)) {
 }
 
 func (s *Server) onLost(p *peer) {
-	s.o.Log.Warn("rpc: client is lost: check its host, and see scoutfs quorum-status", "rid", ridString(p.rid),
+	s.o.Log.Warn("rpc: client is lost: check its host, and see scoutfs quorum-status", "rid", text.Hex16(p.rid),
 		"addr", p.addr.String())
 	if s.o.OnLost != nil {
 		s.o.OnLost(p.rid, p.addr)
@@ -271,8 +272,6 @@ func (s *Server) onGone(p *peer) {
 		s.o.OnGone(p.rid)
 	}
 }
-
-func ridString(rid format.Rid) string { return fmt.Sprintf("%016x", uint64(rid)) }
 
 // Metrics returns a snapshot.
 func (s *Server) Metrics() Metrics { return s.count.snapshot() }

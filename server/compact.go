@@ -14,6 +14,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/server/internal/store"
 	"scoutfs/srch"
 )
@@ -213,7 +214,7 @@ func (k *compactor) commitPiece(h *store.Hold, rid format.Rid, c *format.SrchCom
 		return false, syscall.ENOENT
 	}
 	if err != nil {
-		return false, fmt.Errorf("server: compaction %d of %s: %w", c.ID, ridString(rid), err)
+		return false, fmt.Errorf("server: compaction %d of %s: %w", c.ID, text.Hex16(rid), err)
 	}
 	old, err := store.Value[format.SrchCompact](k.store.Cache(), &it)
 	if err != nil {
@@ -228,8 +229,8 @@ func (k *compactor) commitPiece(h *store.Hold, rid format.Rid, c *format.SrchCom
 	if !srch.Deleted(&old) {
 		if err := k.checkResult(h, &old, c); err != nil {
 			k.log.Error("bad result of a compaction: see the log of that mount, and report this as a bug",
-				"rid", ridString(rid), "id", c.ID, "err", err)
-			return false, fmt.Errorf("server: compaction %d of %s: %w: %w", c.ID, ridString(rid), syscall.EINVAL, err)
+				"rid", text.Hex16(rid), "id", c.ID, "err", err)
+			return false, fmt.Errorf("server: compaction %d of %s: %w: %w", c.ID, text.Hex16(rid), syscall.EINVAL, err)
 		}
 		next = *c
 		next.Flags &^= format.SrchCompactDone
@@ -382,7 +383,7 @@ func (k *compactor) release(h *store.Hold, rid format.Rid) error {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("server: srch items of %s: %w", ridString(rid), err)
+			return fmt.Errorf("server: srch items of %s: %w", text.Hex16(rid), err)
 		}
 		if it.Key.Type != format.TypeSrchBusy || it.Key.Second != uint64(rid) {
 			return nil

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 )
@@ -34,7 +35,7 @@ type Local struct {
 // Deprecated: Connect an [rpc.Client] to the listener in [Options].
 func (s *Server) Local(rid format.Rid, flags uint64, first bool, handle map[format.NetCmd]rpc.Handler) (*Local, error) {
 	if slices.ContainsFunc(s.net().Clients(), func(c rpc.ClientInfo) bool { return c.Rid == rid }) {
-		return nil, fmt.Errorf("server: local mount %s: %w", ridString(rid), syscall.EEXIST)
+		return nil, fmt.Errorf("server: local mount %s: %w", text.Hex16(rid), syscall.EEXIST)
 	}
 	refuse := func(_ uint64, _ []byte, reply func([]byte, error)) { reply(nil, syscall.EINVAL) }
 	o := rpc.PipeOptions{Rid: rid, Flags: flags, Addr: localAddr, Handle: map[format.NetCmd]rpc.Handler{
@@ -49,7 +50,7 @@ func (s *Server) Local(rid format.Rid, flags uint64, first bool, handle map[form
 	// After the first response the server can send requests to the mount.
 	if _, err := c.GetRoots(context.Background()); err != nil {
 		c.Close()
-		return nil, fmt.Errorf("server: local mount %s: %w", ridString(rid), <-ended)
+		return nil, fmt.Errorf("server: local mount %s: %w", text.Hex16(rid), <-ended)
 	}
 	return &Local{Client: c, s: s, rid: rid}, nil
 }

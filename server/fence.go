@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/server/membership"
 )
 
@@ -116,7 +117,7 @@ func (f *FenceTable) mark(rid format.Rid, done bool) error {
 	r := f.fences[rid]
 	f.mu.RUnlock()
 	if r == nil {
-		return fmt.Errorf("server: fence request of %s: %w", ridString(rid), syscall.ENOENT)
+		return fmt.Errorf("server: fence request of %s: %w", text.Hex16(rid), syscall.ENOENT)
 	}
 	f.answered(r, done)
 	return nil
@@ -137,7 +138,7 @@ func (m *members) runFencer(r *fencing) {
 	err := m.o.Fencer.Fence(r.ctx, r.Request)
 	r.busy.Store(false)
 	if err != nil && r.ctx.Err() == nil {
-		m.o.Log.Error("fencing failed: see scoutfs quorum-status", "rid", ridString(r.Rid), "err", err)
+		m.o.Log.Error("fencing failed: see scoutfs quorum-status", "rid", text.Hex16(r.Rid), "err", err)
 	}
 	m.answered(r, err == nil)
 }
@@ -160,7 +161,7 @@ func (m *members) fenceExpired(r *fencing) {
 	}
 	if query(m, r.Rid, (*membership.Table).Fence).Answer == membership.Requested {
 		m.o.Log.Error("fence request was not answered in time: check scoutfs fenced on this host, "+
-			"and see scoutfs quorum-status", "rid", ridString(r.Rid))
+			"and see scoutfs quorum-status", "rid", text.Hex16(r.Rid))
 	}
 	// A failure would drop this request, and the fence daemon would stop a slow agent each time.
 	q := query(m, r.Rid, (*membership.Table).Fence)
@@ -256,7 +257,7 @@ func (m *members) fenceLocked(a membership.Action) (later func()) {
 
 // beginFence has a mount fenced, unless it is known to write nothing any more.
 func (m *members) beginFence(r *fencing) {
-	log := m.o.Log.With("rid", ridString(r.Rid), "address", r.Addr, "reason", r.Reason)
+	log := m.o.Log.With("rid", text.Hex16(r.Rid), "address", r.Addr, "reason", r.Reason)
 	if m.state(r.Rid) == membership.Fenced || m.proven(r.Rid) {
 		log.Warn("mount is gone and can write nothing any more: mount it again on its host, unless its supervisor does")
 		m.answered(r, true)
@@ -271,7 +272,7 @@ func (m *members) beginFence(r *fencing) {
 }
 
 func (m *members) logFence(k membership.Kind, r *fencing) {
-	log := m.o.Log.With("rid", ridString(r.Rid), "address", r.Addr, "reason", r.Reason)
+	log := m.o.Log.With("rid", text.Hex16(r.Rid), "address", r.Addr, "reason", r.Reason)
 	remedy := log
 	if m.o.Remedy != nil {
 		remedy = log.With("command", m.o.Remedy(r.Rid))
@@ -308,5 +309,3 @@ func (m *members) clear() {
 	clear(m.fences)
 	m.touchLocked()
 }
-
-func ridString(rid format.Rid) string { return fmt.Sprintf("%016x", uint64(rid)) }

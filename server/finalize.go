@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/server/internal/store"
 )
 
@@ -91,7 +92,7 @@ func (op *openTransReq) prepareMerge(h *store.Hold, lt *format.LogTrees) (done b
 	}
 	for _, rid := range f.orphans {
 		l.log.Warn("orphan log tree belongs to no mount: the server merges it, no action is needed",
-			"rid", ridString(rid))
+			"rid", text.Hex16(rid))
 		if done, err := l.finalize(h, rid); err != nil || !done {
 			return false, err
 		}
@@ -315,7 +316,7 @@ func (op *openTransReq) begin(ctx context.Context) error {
 func (l *logTrees) waitForQuiesce(ctx context.Context, m *quiesceWait) error {
 	for _, rid := range m.ask {
 		if err := l.askCommit(rid); err != nil {
-			l.log.Debug("mount is not asked to commit", "rid", ridString(rid), "err", err)
+			l.log.Debug("mount is not asked to commit", "rid", text.Hex16(rid), "err", err)
 		}
 	}
 	m.ask = m.ask[:0]

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
@@ -163,7 +164,7 @@ func (k *keyChanger) finish(state clusterkey.State) error {
 		return k.begin(reversal, state)
 	case len(unsupported) > 0 && state.Mode() == clusterkey.TurningOn:
 		k.s.o.Log.Warn("the cluster key stays off, because a mount without key support has joined: upgrade it, "+
-			"then run scoutfs cluster-key on again", "rid", ridString(unsupported[0]))
+			"then run scoutfs cluster-key on again", "rid", text.Hex16(unsupported[0]))
 		k.locked(func() { k.unsupported = unsupported })
 		next, _ := state.Begin(clusterkey.OpOff)
 		return k.write(next)

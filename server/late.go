@@ -13,6 +13,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/base/text"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
@@ -106,7 +107,7 @@ func (l *lateMounts) judge(list []lock.Late) {
 		if !slices.ContainsFunc(list, func(x lock.Late) bool { return x.Rid == rid }) {
 			delete(l.mounts, rid)
 			if m.logged && l.s.knows(rid) { // else it was fenced, or has left
-				l.s.o.Log.Info("mount has given back its late locks", "rid", ridString(rid), "address", m.Addr)
+				l.s.o.Log.Info("mount has given back its late locks", "rid", text.Hex16(rid), "address", m.Addr)
 			}
 			l.s.members.eventOf(rid, (*membership.Table).DevicesRespond)
 		}
@@ -128,7 +129,7 @@ func (l *lateMounts) judgeLocked(x *lock.Late) {
 	if m.Waited >= lateReport && !m.logged {
 		m.logged = true
 		l.s.o.Log.Warn("mount does not give back a lock that other mounts wait for: "+
-			"see scoutfs quorum-status for the reason", "rid", ridString(x.Rid), "address", m.Addr,
+			"see scoutfs quorum-status for the reason", "rid", text.Hex16(x.Rid), "address", m.Addr,
 			"lock", m.Lock, "mode", m.Mode, "locks", m.Locks, "waited", m.Waited)
 	}
 	if x.Rid == l.s.o.Rid {
@@ -172,7 +173,7 @@ func (l *lateMounts) askHealth(m *lateMount) bool {
 		}
 	})
 	if err != nil {
-		l.s.o.Log.Debug("mount cannot be asked for its devices", "rid", ridString(m.Rid), "err", err)
+		l.s.o.Log.Debug("mount cannot be asked for its devices", "rid", text.Hex16(m.Rid), "err", err)
 	}
 	return err == nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/quorum"
 	"scoutfs/server/membership"
 )
@@ -77,7 +78,7 @@ func (s *Server) suspects(overdue func(quorum.Suspect) bool) (wait bool, err err
 		case !ok && (!r.Seen || r.Error): // else an agent may still cut the mount off
 			s.members.eventOf(r.Rid, (*membership.Table).LeaderStopped)
 		case s.givesUp(r):
-			return false, fmt.Errorf("server: earlier leader %s could not be fenced", ridString(r.Rid))
+			return false, fmt.Errorf("server: earlier leader %s could not be fenced", text.Hex16(r.Rid))
 		default:
 			wait = true
 		}

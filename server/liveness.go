@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/rpc"
 	"scoutfs/server/internal/store"
 	"scoutfs/server/membership"
@@ -25,7 +26,7 @@ func (s *Server) linkChanged(rid format.Rid, addr netip.AddrPort, up bool) {
 		}
 	})
 	if !up {
-		poke(s.members.broken)
+		syncs.Wake(s.members.broken)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
@@ -98,7 +99,7 @@ func (k *lockService) dispatchLocked(outs []lock.Out) {
 		})
 		if err != nil {
 			// The mount is gone; it will be removed, which lets the lock go on.
-			k.s.o.Log.Debug("invalidation not sent", "rid", ridString(rid), "key", o.Lock.Key, "err", err)
+			k.s.o.Log.Debug("invalidation not sent", "rid", text.Hex16(rid), "key", o.Lock.Key, "err", err)
 		}
 	}
 }
@@ -145,7 +146,7 @@ func (k *lockService) ask(rid format.Rid, from format.Key) {
 		k.recovered(rid, locks, err)
 	})
 	if err != nil {
-		k.s.o.Log.Debug("lock recovery not sent", "rid", ridString(rid), "err", err)
+		k.s.o.Log.Debug("lock recovery not sent", "rid", text.Hex16(rid), "err", err)
 		k.s.members.tell(rid, (*membership.Table).LocksMissing)
 	}
 }
@@ -170,7 +171,7 @@ func (k *lockService) recovered(rid format.Rid, locks []format.NetLock, err erro
 	switch {
 	case err != nil:
 		k.s.o.Log.Error("lock recovery of a mount failed, so it is fenced: see the log of that mount",
-			"rid", ridString(rid), "err", err)
+			"rid", text.Hex16(rid), "err", err)
 		k.s.carryOut(k.s.members.eventOf(rid, (*membership.Table).LocksInvalid))
 	case done:
 		k.s.carryOut(k.s.members.eventOf(rid, (*membership.Table).LocksReported))

@@ -16,6 +16,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/base/stats"
+	"scoutfs/internal/base/text"
 	"scoutfs/server/internal/store"
 )
 
@@ -94,7 +95,7 @@ func (l *logTrees) open(ctx context.Context, rid format.Rid) (format.LogTrees, e
 	}
 	if reclaims && errors.Is(err, alloc.ErrNoSpace) {
 		l.rare.Warn("no blocks", "mount has no metadata blocks before those of dead mounts are reclaimed: it waits; "+
-			"see scoutfs quorum-status if that lasts", "rid", ridString(rid))
+			"see scoutfs quorum-status if that lasts", "rid", text.Hex16(rid))
 		err = fmt.Errorf("server: %v: %w", err, syscall.ENOMEM) // of ENOSPC a new mount would give up
 	}
 	return op.lt, err
@@ -183,7 +184,7 @@ func nextLogTrees(h *store.Hold, rid format.Rid) (lt format.LogTrees, exists boo
 		lt, exists = format.LogTrees{Rid: rid, Nr: lt.Nr + 1}, false
 	case lt.GetTransSeq < lt.CommitTransSeq:
 		err = fmt.Errorf("server: log trees of %s: opened at %d, committed at %d: %w",
-			ridString(rid), lt.GetTransSeq, lt.CommitTransSeq, syscall.EINVAL)
+			text.Hex16(rid), lt.GetTransSeq, lt.CommitTransSeq, syscall.EINVAL)
 	}
 	return lt, exists, err
 }
@@ -195,7 +196,7 @@ func (op *openTransReq) proceed(h *store.Hold) error {
 		return err
 	}
 	if !exists || lt.Nr != op.lt.Nr || lt.GetTransSeq != op.lt.GetTransSeq || lt.CommitTransSeq == lt.GetTransSeq {
-		return fmt.Errorf("server: log trees of %s changed while they were opened: %w", ridString(op.rid), syscall.EIO)
+		return fmt.Errorf("server: log trees of %s changed while they were opened: %w", text.Hex16(op.rid), syscall.EIO)
 	}
 	if err := h.DirtyLogTrees(&lt, true); err != nil {
 		return err
@@ -245,8 +246,8 @@ func (l *logTrees) record(h *store.Hold, rid format.Rid, lt *format.LogTrees, ro
 		return err
 	}
 	if lt.Rid != rid {
-		return fmt.Errorf("server: mount %s commits log trees of %s: %w", ridString(rid),
-			ridString(lt.Rid), syscall.EIO)
+		return fmt.Errorf("server: mount %s commits log trees of %s: %w", text.Hex16(rid),
+			text.Hex16(lt.Rid), syscall.EIO)
 	}
 	key := format.KeyLogTrees(rid, lt.Nr)
 	it, err := btree.Lookup(h.Cache, &h.Super().LogsRoot, &key, nil)
@@ -258,7 +259,7 @@ func (l *logTrees) record(h *store.Hold, rid format.Rid, lt *format.LogTrees, ro
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("server: log trees of %s: %w", ridString(rid), err)
+		return fmt.Errorf("server: log trees of %s: %w", text.Hex16(rid), err)
 	}
 	stored, err := store.Value[format.LogTrees](h.Cache, &it)
 	switch {
@@ -268,7 +269,7 @@ func (l *logTrees) record(h *store.Hold, rid format.Rid, lt *format.LogTrees, ro
 		return nil
 	case stored.GetTransSeq != lt.GetTransSeq:
 		return fmt.Errorf("server: mount %s commits transaction %d, open is %d: %w",
-			ridString(rid), lt.GetTransSeq, stored.GetTransSeq, syscall.EIO)
+			text.Hex16(rid), lt.GetTransSeq, stored.GetTransSeq, syscall.EIO)
 	}
 	if err := h.DirtyLogTrees(&stored, true); err != nil {
 		return err

@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/base/text"
 	"scoutfs/server/membership"
 )
 
@@ -102,7 +104,7 @@ func (m *members) event(fn func(*membership.Table) []membership.Action) (do []me
 // checkDeparturesLocked wakes departureLoop after an event, if farewells wait.
 func (m *members) checkDeparturesLocked() {
 	if m.table.FarewellsWait() {
-		poke(m.departures)
+		syncs.Wake(m.departures)
 	}
 }
 
@@ -174,7 +176,7 @@ func (s *Server) carryOut(do []membership.Action) {
 			s.sendProbe(a.Rid)
 		case membership.ReportUnresponsive:
 			s.o.Log.Warn("mount is connected but does not answer: check its daemon and its host",
-				"rid", ridString(a.Rid), "addr", s.members.addr(a.Rid))
+				"rid", text.Hex16(a.Rid), "addr", s.members.addr(a.Rid))
 		}
 	}
 }

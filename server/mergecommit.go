@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/server/internal/store"
 )
 
@@ -28,7 +29,7 @@ func (m *merger) complete(h *store.Hold, rid format.Rid, comp *format.MergeCompl
 		return false, syscall.ENOENT
 	}
 	if err != nil {
-		return false, fmt.Errorf("server: merge request %d of %s: %w", comp.Seq, ridString(rid), err)
+		return false, fmt.Errorf("server: merge request %d of %s: %w", comp.Seq, text.Hex16(rid), err)
 	}
 	req, err := store.Value[format.MergeRequest](h.Cache, &it)
 	if err != nil {
@@ -36,8 +37,8 @@ func (m *merger) complete(h *store.Hold, rid format.Rid, comp *format.MergeCompl
 	}
 	if err := checkCompletion(h, &req, comp); err != nil {
 		m.log.Error("bad completion of a log merge: see the log of that mount, and report this as a bug",
-			"rid", ridString(rid), "seq", comp.Seq, "err", err)
-		return false, fmt.Errorf("server: completion %d of %s: %w: %w", comp.Seq, ridString(rid), syscall.EINVAL, err)
+			"rid", text.Hex16(rid), "seq", comp.Seq, "err", err)
+		return false, fmt.Errorf("server: completion %d of %s: %w: %w", comp.Seq, text.Hex16(rid), syscall.EINVAL, err)
 	}
 	if comp.Flags&format.MergeCompleteError != 0 {
 		m.damage.add(req.InputSeq, suspect{keyRange: keyRange{req.Start, req.End}})
@@ -61,7 +62,7 @@ func (m *merger) complete(h *store.Hold, rid format.Rid, comp *format.MergeCompl
 func checkCompletion(h *store.Hold, req *format.MergeRequest, comp *format.MergeComplete) error {
 	switch {
 	case comp.Rid != req.Rid:
-		return fmt.Errorf("rid is %s", ridString(comp.Rid))
+		return fmt.Errorf("rid is %s", text.Hex16(comp.Rid))
 	case comp.Start != req.Start || comp.End != req.End:
 		return fmt.Errorf("range is %v to %v, was %v to %v", comp.Start, comp.End, req.Start, req.End)
 	case comp.Flags&^(format.MergeCompleteError|format.MergeCompleteRemain) != 0:
@@ -91,7 +92,7 @@ func mergeRequestOf(h *store.Hold, rid format.Rid) (req format.MergeRequest, key
 		return req, key, false, nil
 	}
 	if err != nil {
-		return req, key, false, fmt.Errorf("server: merge requests of %s: %w", ridString(rid), err)
+		return req, key, false, fmt.Errorf("server: merge requests of %s: %w", text.Hex16(rid), err)
 	}
 	if it.Key.Zone != from.Zone || it.Key.First != from.First {
 		return req, key, false, nil

@@ -10,6 +10,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/server/internal/store"
 )
 
@@ -36,7 +37,7 @@ func (f *freeing) init() { f.due = make(chan struct{}, 1) }
 
 // kick makes the loop look for trees.
 func (f *freeing) kick() {
-	poke(f.due)
+	syncs.Wake(f.due)
 }
 
 // freeLoop frees the blocks of merged log trees, also of those that an earlier

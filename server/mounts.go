@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/quorum"
 	"scoutfs/server/internal/store"
 	"scoutfs/server/membership"
@@ -20,7 +21,7 @@ import (
 // See doc/reference/protocol.md#greeting.
 func (s *Server) greet(rid format.Rid, flags uint64, addr netip.AddrPort, first bool) error {
 	if rid == 0 || rid == ^format.Rid(0) {
-		return fmt.Errorf("server: greeting of rid %s: %w", ridString(rid), syscall.EINVAL)
+		return fmt.Errorf("server: greeting of rid %s: %w", text.Hex16(rid), syscall.EINVAL)
 	}
 	if first {
 		s.members.tell(rid, (*membership.Table).Greeting)
@@ -59,7 +60,7 @@ func (s *Server) addMounted(rid format.Rid, flags uint64, addr netip.AddrPort) e
 		}
 		key := format.KeyMountedClient(rid)
 		if err := h.Force(&h.Super().MountedClients, &key, format.Bytes(&mc)); err != nil {
-			return fmt.Errorf("server: mounted client %s: %w", ridString(rid), err)
+			return fmt.Errorf("server: mounted client %s: %w", text.Hex16(rid), err)
 		}
 		s.putMountedLocked(rid, mc)
 		return nil
@@ -139,7 +140,7 @@ func (s *Server) release(leave []membership.Departure) error {
 	})
 	for _, d := range leave {
 		s.carryOut(s.members.eventOf(d.Rid, (*membership.Table).Reclaimed))
-		s.o.Log.Info("mount has left", "rid", ridString(d.Rid))
+		s.o.Log.Info("mount has left", "rid", text.Hex16(d.Rid))
 		for _, reply := range d.Replies {
 			reply()
 		}

@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
 )
@@ -85,7 +86,7 @@ func (m *openMap) askLocked(a *openAsk) {
 		})
 		if err != nil {
 			// The mount is gone; it will be removed, which counts as an answer.
-			m.s.o.Log.Debug("open map request not sent", "rid", ridString(rid), "err", err)
+			m.s.o.Log.Debug("open map request not sent", "rid", text.Hex16(rid), "err", err)
 		}
 	}
 	m.finishLocked(id)
@@ -95,7 +96,7 @@ func (m *openMap) askLocked(a *openAsk) {
 // counts as if everything was open.
 func (m *openMap) answered(rid format.Rid, args format.NetOpenInoMapArgs, r format.NetOpenInoMap, err error) {
 	if err != nil || r.Args != args {
-		m.s.rare.Error("open map", "wrong open map answer: report this as a bug of that mount", "rid", ridString(rid))
+		m.s.rare.Error("open map", "wrong open map answer: report this as a bug of that mount", "rid", text.Hex16(rid))
 		for i := range r.Bits {
 			r.Bits[i] = ^uint64(0)
 		}

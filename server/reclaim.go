@@ -13,6 +13,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 	"scoutfs/server/internal/store"
 	"scoutfs/server/membership"
 )
@@ -46,7 +47,7 @@ func (s *Server) reclaimNext() bool {
 			return false
 		}
 		if s.givesUp(r) {
-			s.fail(fmt.Errorf("server: mount %s could not be fenced (%s)", ridString(r.Rid), r.Reason))
+			s.fail(fmt.Errorf("server: mount %s could not be fenced (%s)", text.Hex16(r.Rid), r.Reason))
 			return false
 		}
 		if !r.Fenced {
@@ -54,10 +55,10 @@ func (s *Server) reclaimNext() bool {
 		}
 		s.disconnect(r.Rid)
 		if err := s.reclaim(s.ctx, r.Rid); err != nil {
-			s.fail(fmt.Errorf("server: reclaim of fenced mount %s: %w", ridString(r.Rid), err))
+			s.fail(fmt.Errorf("server: reclaim of fenced mount %s: %w", text.Hex16(r.Rid), err))
 			return false
 		}
-		s.o.Log.Info("mount is reclaimed", "rid", ridString(r.Rid))
+		s.o.Log.Info("mount is reclaimed", "rid", text.Hex16(r.Rid))
 		s.carryOut(s.members.eventOf(r.Rid, (*membership.Table).Reclaimed))
 		return true
 	}
@@ -84,7 +85,7 @@ func (s *Server) reclaimOrphans() error {
 			continue
 		}
 		s.o.Log.Warn("orphan log tree belongs to no mount: the server reclaims it, no action is needed",
-			"rid", ridString(rid))
+			"rid", text.Hex16(rid))
 		if err := s.reclaim(s.ctx, rid); err != nil {
 			return err
 		}
@@ -139,7 +140,7 @@ func (s *Server) reclaimLocked(h *store.Hold, open, rids []format.Rid) (done boo
 	for _, rid := range rids {
 		key := format.KeyMountedClient(rid)
 		if err := h.Delete(&h.Super().MountedClients, &key); err != nil && !errors.Is(err, btree.ErrNotFound) {
-			return false, fmt.Errorf("server: mounted client %s: %w", ridString(rid), err)
+			return false, fmt.Errorf("server: mounted client %s: %w", text.Hex16(rid), err)
 		}
 		s.deleteMountedLocked(rid)
 	}

@@ -16,6 +16,7 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/base/stats"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/disk/farspare"
 	"scoutfs/quorum"
@@ -173,7 +174,7 @@ func (s *Server) initParts() {
 
 // notMounted is the error for a mount that was reclaimed: it must not write any more.
 func notMounted(rid format.Rid) error {
-	return fmt.Errorf("server: mount %s is not known: %w", ridString(rid), syscall.ENOLINK)
+	return fmt.Errorf("server: mount %s is not known: %w", text.Hex16(rid), syscall.ENOLINK)
 }
 
 func (s *Server) checkMountedLocked(rid format.Rid) error {
@@ -267,14 +268,6 @@ func (s *Server) net() *rpc.Server {
 
 // errStopped says that the server is stopping. It matches ESHUTDOWN.
 var errStopped = store.ErrStopped
-
-// poke sends to a channel of capacity 1 unless it is full.
-func poke(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
 
 // committed is called after each commit.
 func (s *Server) committed(err error) {

@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 )
 
 // Free space is assigned ahead, so that a mount can have much of it while another one finds
@@ -67,7 +68,7 @@ func (sp *space) transactionOpened(rid format.Rid, seq uint64) {
 		if seq == 0 || seq > r.seq {
 			delete(r.pending, rid)
 		}
-		poke(r.changed)
+		syncs.Wake(r.changed)
 	}
 }
 

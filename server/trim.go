@@ -15,6 +15,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/base/stats"
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/cluster/messages"
 	"scoutfs/server/internal/store"
 )
@@ -197,7 +198,7 @@ func (t *trimmer) collect(ctx context.Context, w *trimWindow) {
 			for rid, seq := range pending() {
 				t.silent[rid] = seq
 				t.rare.Warn("trim", "mount does not commit, so fstrim skips the free space that it holds: "+
-					"see scoutfs health, and run fstrim again later", "rid", ridString(rid))
+					"see scoutfs health, and run fstrim again later", "rid", text.Hex16(rid))
 			}
 			return
 		case <-ctx.Done():

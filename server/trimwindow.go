@@ -9,6 +9,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/cluster/messages"
 	"scoutfs/server/internal/store"
 )
@@ -69,7 +70,7 @@ func (w *trimWindow) waitsFor(rid format.Rid) bool {
 func (w *trimWindow) release(rid format.Rid) {
 	if w.waitsFor(rid) {
 		delete(w.pending, rid)
-		poke(w.returned)
+		syncs.Wake(w.returned)
 	}
 }
 
@@ -122,6 +123,6 @@ func (sp *space) pauseTrim(ctx context.Context) (resume func()) {
 		sp.store.Lock()
 		defer sp.store.Unlock()
 		sp.needy--
-		poke(sp.served)
+		syncs.Wake(sp.served)
 	}
 }

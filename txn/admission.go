@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"scoutfs/internal/base/invariants"
+	"scoutfs/internal/base/syncs"
 )
 
 // admission lets operations into the open transaction and blocks them while it is
@@ -210,10 +211,7 @@ func isClosed(ch <-chan struct{}) bool {
 }
 
 func (a *admission) kickLocked() {
-	select {
-	case a.kick <- struct{}{}:
-	default:
-	}
+	syncs.Wake(a.kick)
 }
 
 // committed wakes the callers that wait for the running commit: it is durable.

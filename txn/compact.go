@@ -12,6 +12,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/srch"
 )
 
@@ -36,10 +37,7 @@ func (e *Engine) compactLoop() {
 
 // RescheduleCompaction makes a changed Options.CompactDelay count from now.
 func (e *Engine) RescheduleCompaction() {
-	select {
-	case e.compactDue <- struct{}{}:
-	default:
-	}
+	syncs.Wake(e.compactDue)
 }
 
 // compactPiece gets work on srch files from the server, does a piece of it and sends the

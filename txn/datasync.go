@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 )
 
 // While the open transaction only records overwrites in place, the committed metadata leads to all
@@ -61,10 +62,7 @@ func (a *admission) requestFlush() *flushRun {
 	}
 	if a.flush == nil {
 		a.flush = &flushRun{done: make(chan struct{})}
-		select {
-		case a.kickFlush <- struct{}{}:
-		default:
-		}
+		syncs.Wake(a.kickFlush)
 	}
 	return a.flush
 }

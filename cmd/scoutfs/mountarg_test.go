@@ -21,7 +21,8 @@ func TestBothFormsOfMount(t *testing.T) {
 		"read-xattr-index": "0.0.0 MOUNT", "walk-inodes": "meta_seq 0 -1 MOUNT", "ino-path": "1 MOUNT",
 		"get-referring-entries": "1 MOUNT", "get-allocated-inos": "-i 1 MOUNT", "data-waiting": "-I 0 -B 0 MOUNT",
 		"data-wait-err": "-I 1 -V 1 -F 0 -C 4096 -O read -E -5 MOUNT", "archive cancel": "MOUNT all",
-		"archive restore": "--from /proc/none MOUNT", "fence": "--history MOUNT", "change-quorum-config": "-Q 0,10.0.0.1,5000 MOUNT",
+		"archive restore": "--from /proc/none MOUNT",
+		"fence":           "--history MOUNT", "change-quorum-config": "-Q 0,10.0.0.1,5000 MOUNT",
 	}
 	for _, c := range cmdline.Documented(newRootCommand()) {
 		name := strings.TrimPrefix(c.CommandPath(), "scoutfs ")

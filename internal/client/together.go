@@ -59,7 +59,7 @@ func (m *Mount) Together(n int, task func(m *Mount, i int)) {
 		return
 	}
 	b := m.takeBatch()
-	shared := &Mount{root: m.root, dir: m.dir, dev: m.dev, fsid: m.fsid, attrMask: m.attrMask, batch: b}
+	shared := &Mount{root: m.root, dir: m.dir, dev: m.dev, fsid: m.fsid, rid: m.rid, attrMask: m.attrMask, batch: b}
 	var wg sync.WaitGroup
 	wg.Go(func() { // the caller may be locked to its thread
 		b.Run(n, func(i int) { task(shared, i) }, func() {

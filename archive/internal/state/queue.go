@@ -65,9 +65,6 @@ type Job struct {
 	encoded  []byte // the inodes, once they were read
 }
 
-// IsQueued reports whether no worker had the job when it was listed.
-func (j *Job) IsQueued() bool { return j.isQueued }
-
 // Length returns how many places a recall takes in the queue, one for each object.
 func (j *Job) Length() int64 { return max(j.Objects, 1) }
 

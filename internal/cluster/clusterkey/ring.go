@@ -171,10 +171,7 @@ func (r *Ring) install(s State) {
 func (r *Ring) Doubts() <-chan struct{} { return r.doubts }
 
 func (r *Ring) doubt() {
-	select {
-	case r.doubts <- struct{}{}:
-	default:
-	}
+	syncs.Wake(r.doubts)
 }
 
 // refuse counts a refusal. The log gets at most one line a minute for each message.

@@ -21,6 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/fence/proof"
@@ -146,10 +147,7 @@ func (d *Daemon) calls(ctx context.Context) <-chan struct{} {
 			if _, err := f.Read(events); err != nil {
 				return
 			}
-			select {
-			case called <- struct{}{}:
-			default:
-			}
+			syncs.Wake(called)
 		}
 	})
 	return called

@@ -201,10 +201,7 @@ func (k *Keeper) NoteError(err error) {
 		return
 	}
 	k.refused.Store(int64(k.o.Now()))
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
+	syncs.Wake(k.wake)
 }
 
 // Watch reads the keys periodically and after refused writes, until ctx ends or the mount's key is

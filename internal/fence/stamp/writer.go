@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/disk/durable"
 )
 
@@ -68,10 +69,7 @@ func (w *Writer) NoteJoin() {
 }
 
 func (w *Writer) kick() {
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	syncs.Wake(w.wake)
 }
 
 // Run writes stamps until ctx ends or Stop is called. No earlier leader may be able to write to the

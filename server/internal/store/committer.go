@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"scoutfs/alloc"
+	"scoutfs/internal/base/syncs"
 )
 
 // room is how many blocks a transaction can still allocate, and free.
@@ -52,10 +53,7 @@ func newCommitter(count *Counters) *committer {
 
 // wakeLocked makes next look again.
 func (c *committer) wakeLocked() {
-	select {
-	case c.due <- struct{}{}:
-	default:
-	}
+	syncs.Wake(c.due)
 }
 
 // enter waits until the caller may change trees. It must call leave then.
