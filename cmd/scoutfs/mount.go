@@ -23,7 +23,8 @@ the volume can be used; a daemon then serves it until it is unmounted. Devices a
 devices or plain files.
 
 Without quorum_slot_nr the mount is a plain client, and waits until a mount with a slot
-runs the server. With -o ro, a volume that was unmounted cleanly also mounts from
+runs the server. With quorum_slot_nr=auto it takes the slot whose address this host has,
+if there is one. With -o ro, a volume that was unmounted cleanly also mounts from
 read-only devices, such as a snapshot, without a quorum and a network. Options:
 
 ` + mount.OptionsHelp() + `  ro, nosuid, nodev, noexec, ...  the generic options of mount(8), also with remount

@@ -55,6 +55,17 @@ func parseMountOptions(given []string) (o mountOptions, err error) {
 	return o, nil
 }
 
+// ParseOptions checks the options of a line in fstab, and returns those of the volume. isAuto says
+// that the mount finds its slot by itself.
+func ParseOptions(given string) (o mount.MountOptions, isAuto bool, _ error) {
+	sorted, err := parseMountOptions([]string{given})
+	if err != nil {
+		return o, false, err
+	}
+	o, err = parseOptions(sorted.ours)
+	return o, hasAutoSlot(sorted.ours), err
+}
+
 // isOurFlag reports whether a word is a complete option of package mount, such as noacl. Like the
 // generic flags, such a word may be given in capitals.
 func isOurFlag(word string) bool {
@@ -88,7 +99,8 @@ func remount(a *Args, o mountOptions) error {
 		return fmt.Errorf("remount: no volume is mounted on %s", a.Dir)
 	}
 	proc.Close()
-	if err := checkRemount(filepath.Join(r.StatusTree(), "mount_options"), r, o.ours); err != nil {
+	ours := withSlot(o.ours, mount.NoSlot) // the mount keeps the slot that it has found
+	if err := checkRemount(filepath.Join(r.StatusTree(), "mount_options"), r, ours); err != nil {
 		return fmt.Errorf("remount of %s: %w", a.Dir, err)
 	}
 	flags := o.flags

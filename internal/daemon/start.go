@@ -45,7 +45,7 @@ func (d *Daemon) start(ctx context.Context) (lifecycle.Event, error) {
 }
 
 // open waits for a server and opens the volume.
-func (d *Daemon) open(ctx context.Context) (err error) {
+func (d *Daemon) open(ctx context.Context) error {
 	a := d.args
 	if err := a.runDir().Check(); err != nil && d.successor == nil {
 		return err
@@ -59,10 +59,18 @@ func (d *Daemon) open(ctx context.Context) (err error) {
 		d.log.Warn("still waiting for the volume; the command shows the reason", "command", command)
 	})
 	defer late.Stop()
+	if hasAutoSlot(d.options.ours) {
+		return d.openWithOwnSlot(ctx)
+	}
+	return d.openVolume(ctx, mount.Host{})
+}
+
+func (d *Daemon) openVolume(ctx context.Context, host mount.Host) (err error) {
+	a := d.args
 	o := mount.Options{
 		Device: a.Data, MountOptions: d.opts, RunDir: a.RunDir, RegistryDir: a.RegistryDir, Kernel: d.kernel.Cache,
 		OnStatus: d.showStatus, OnFence: d.callFenced, OnHeld: d.recordDeparture, Stopping: d.stopping, Log: d.log,
-		Version: a.Version, ReadOnly: isReadOnly(d.options.flags),
+		Version: a.Version, ReadOnly: isReadOnly(d.options.flags), Host: host,
 	}
 	o.CacheSizeMB = d.cacheMiB()
 	if d.successor != nil {
