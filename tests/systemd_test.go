@@ -244,7 +244,7 @@ systemctl enable --now $agent; serves
 grep -x 'CapEff:.000000000020001f' /proc/$(systemctl show -P MainPID $agent)/status
 seq 100000 >$dir/tool; chown 1:1 $dir/tool; chmod 6750 $dir/tool
 mode=$(stat -c '%a %u %y' $dir/tool)
-systemctl cat $agent | sed 's/archive run/& --now/; /^Restart/d' >/etc/systemd/system/once@.service
+systemctl cat $agent | sed 's/run --wait/run --now/; /^Restart/d' >/etc/systemd/system/once@.service
 systemctl start --wait once@mnt-archive
 sed 's/run --now/dump/' /etc/systemd/system/once@.service >/etc/systemd/system/dump@.service
 systemctl start --wait dump@mnt-archive

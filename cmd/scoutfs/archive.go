@@ -5,10 +5,12 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
 	"os"
+	"path/filepath"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -17,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/archive/container"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/coldfetch"
 )
@@ -96,7 +99,7 @@ func onArchive(fn func(*archiveCall) error) func(*cobra.Command, []string) error
 		if len(a.args) == 0 {
 			a.args = []string{targetPath(a.c)}
 		}
-		if a.Archive, err = archive.Open(a.args[0], a.options); err != nil {
+		if a.Archive, err = a.open(); a.Archive == nil {
 			return err
 		}
 		defer a.Close()
@@ -104,6 +107,31 @@ func onArchive(fn func(*archiveCall) error) func(*cobra.Command, []string) error
 		a.past = a.Archive
 		return fn(a)
 	})
+}
+
+// archivePoll is longer than the time without calls that a daemon needs to unmount after a signal.
+const archivePoll = 4 * time.Second
+
+// open opens the archive. It returns nil without an error if a signal has stopped --wait.
+func (a *archiveCall) open() (*archive.Archive, error) {
+	opened, err := archive.Open(a.args[0], a.options)
+	wait, _ := a.c.Flags().GetBool("wait") // only run has the option
+	if !wait || !errors.Is(err, archive.ErrNoArchive) {
+		return opened, err
+	}
+	a.options.Log.Info("the volume has no archive yet, so the agent waits for scoutfs archive init")
+	for errors.Is(err, archive.ErrNoArchive) {
+		select {
+		case <-a.ctx.Done():
+			return nil, nil
+		case <-time.After(archivePoll):
+		}
+		// Without the directory, Open would search the whole volume for archived files.
+		if _, absent := os.Lstat(filepath.Join(a.args[0], container.Dir)); absent == nil {
+			opened, err = archive.Open(a.args[0], a.options)
+		}
+	}
+	return opened, err
 }
 
 // fileCommands are the commands that ordinary users have too.
@@ -210,7 +238,7 @@ that file apart from the volume and the destinations: a lost key is a lost archi
 
 func newArchiveRun() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "run [--once] [--now] MOUNT",
+		Use:   "run [--once] [--now] [--wait] MOUNT",
 		Short: "run an agent: copy, release, recall and maintain",
 		Long: `Start an agent, which does what the policy says until it receives SIGINT or SIGTERM.
 Agents on several mounts share the work. If an agent dies, the other agents take over its
@@ -221,6 +249,7 @@ needs one. The unit scoutfs-archive@.service runs this command.`,
 	}
 	once := c.Flags().Bool("once", false, "do the work that is due, then exit")
 	now := c.Flags().Bool("now", false, "like --once, but ignore the minimum ages of the policy")
+	c.Flags().Bool("wait", false, "if the volume has no archive yet, wait until it has one")
 	c.RunE = onArchive(func(a *archiveCall) error {
 		debug.SetGCPercent(50) // the files of a whole object are in memory
 		if *once || *now {
