@@ -36,6 +36,8 @@ var ownErrors = []struct {
 	causes [3]string
 }{
 	{"mount -o metadev_path=PATH,quorum_slot_nr=0 --run-dir RUN PATH RUN", 1, needsRoot},
+	{"setup PATH PATH RUN", 1, needsRoot},
+	{"setup --remove PATH", 1, needsRoot},
 	{"umount --run-dir RUN PATH", 1, same("nothing is mounted on PATH")},
 	{"upgrade --run-dir RUN PATH", 1, needsRoot},
 	{"tape call --run-dir /proc/none pool info", 1, needsTape},

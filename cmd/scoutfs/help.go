@@ -16,7 +16,7 @@ import (
 var tasks = []struct{ title, commands string }{
 	{"Archive files", "archive tape"},
 	{"Find files, and manage space", "df du find project"},
-	{"Set up a cluster", "mkfs mount umount upgrade"},
+	{"Set up a cluster", "mkfs setup mount umount upgrade"},
 	{"Keep it healthy", "health mounts top check fence"},
 }
 

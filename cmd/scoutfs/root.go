@@ -42,6 +42,7 @@ var commands = []struct {
 	{groupCore, newPrepareDataCommand},
 	{groupCore, newClusterKeyCommand},
 	{groupCore, newResizeCommand},
+	{groupCore, newSetupCommand},
 	{groupCore, newMountCommand},
 	{groupCore, newUmountCommand},
 	{groupCore, newUpgradeCommand},

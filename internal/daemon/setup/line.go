@@ -1,0 +1,128 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package setup
+
+import (
+	"errors"
+	"io/fs"
+	"net"
+	"os"
+	"strings"
+	"unicode"
+
+	"scoutfs/format"
+	"scoutfs/internal/cluster/slotaddr"
+	"scoutfs/internal/daemon"
+	"scoutfs/mount"
+)
+
+// wanted returns the line that fstab should have. old is the one that it has, or nil.
+func (h *Host) wanted(v Volume, tab *fstab, old *entry) (*entry, error) {
+	given, err := mount.SplitOptions(v.Options)
+	switch {
+	case err != nil:
+		return nil, err
+	case old == nil:
+		if err := h.checkUnused(v, tab); err != nil {
+			return nil, err
+		}
+	case given == nil || !old.isOurs:
+		for _, o := range given {
+			if !strings.Contains(","+old.options+",", ","+o+",") {
+				return nil, refuse("line %d of %s was written or edited by hand, and lacks %s: add the option there, "+
+					"or leave it out here", old.nr, tab.path, o)
+			}
+		}
+		return old, nil
+	}
+	return h.newEntry(v, given)
+}
+
+// checkUnused refuses devices that fstab has elsewhere, and files that the mount would hide.
+func (h *Host) checkUnused(v Volume, tab *fstab) error {
+	for _, e := range tab.entries {
+		for _, device := range []string{v.Meta, v.Data} {
+			if h.sameDevice(e.source, device) || h.sameDevice(e.meta(), device) {
+				return refuse("line %d of %s uses %s for %s: name that directory, or remove that mount first",
+					e.nr, tab.path, device, e.dir)
+			}
+		}
+	}
+	if h.mountOn(v.Dir) != nil {
+		return nil
+	}
+	files, err := os.ReadDir(v.Dir)
+	if len(files) > 0 {
+		return refuse("the mount would hide the files in %s: choose an empty or new directory", v.Dir)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+func (h *Host) newEntry(v Volume, given []string) (*entry, error) {
+	for _, name := range []string{"metadev_path", "remount", "accept_stale_device", "x-systemd.automount"} {
+		if _, found := option(v.Options, name); found {
+			return nil, refuse("setup does not take the option %s: leave it out", name)
+		}
+	}
+	meta, err := h.stableName(v.Meta)
+	if err != nil {
+		return nil, err
+	}
+	data, err := h.stableName(v.Data)
+	if err != nil {
+		return nil, err
+	}
+	if strings.ContainsFunc(meta+data+v.Dir+v.Options, unicode.IsControl) || strings.Contains(meta, `"`) {
+		return nil, refuse("fstab cannot take control characters, or a quote in the name of META: use other names")
+	}
+	options := []string{"metadev_path=" + meta}
+	if strings.Contains(meta, ",") {
+		options[0] = `metadev_path="` + meta + `"`
+	}
+	for _, usual := range []string{daemon.AutoSlot, "_netdev", "nofail", "x-systemd.mount-timeout=10min"} {
+		name, _, _ := strings.Cut(usual, "=")
+		if _, found := option(v.Options, name); !found {
+			options = append(options, usual)
+		}
+	}
+	options = append(append(options, h.waitOption(meta)), given...)
+	return &entry{source: data, dir: v.Dir, kind: "scoutfs", options: strings.Join(options, ",")}, nil
+}
+
+// describe checks the options of a line, and prints the slot and the ports that follow from them.
+func (h *Host) describe(e *entry, slots *format.QuorumConfig) error {
+	o, isAuto, err := daemon.ParseOptions(e.options)
+	if err != nil {
+		return err
+	}
+	own, ownErr := slotaddr.Own(slots)
+	if isAuto && ownErr != nil {
+		return ownErr
+	}
+	if isAuto {
+		o.QuorumSlot = own
+	}
+	if o.QuorumSlot == mount.NoSlot {
+		h.say("this host has no quorum slot, so its mount does not vote")
+	} else if addr := slots.Slots[o.QuorumSlot].AddrPort(); addr.IsValid() {
+		h.say("this host has quorum slot %d, at %s", o.QuorumSlot, addr)
+		h.say("open port %d, TCP and UDP, to all hosts that mount the volume", addr.Port())
+	} else {
+		return refuse("the volume has no quorum slot %d: use %s", o.QuorumSlot, daemon.AutoSlot)
+	}
+	if ownErr == nil && own != o.QuorumSlot {
+		h.say("warning: that does not fit the addresses of this host: check them, or use %s", daemon.AutoSlot)
+	}
+	if _, port, err := net.SplitHostPort(o.MetricsAddr); err == nil {
+		h.say("open port %s, TCP, to Prometheus", port)
+	}
+	for nr := range slots.Slots {
+		if addr := slots.Slots[nr].AddrPort(); addr.IsValid() && nr != o.QuorumSlot {
+			h.say("let this host reach %s, TCP and UDP", addr)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,108 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func (v *volume) awaitSlot(nr string) {
+	v.t.Helper()
+	awaitText(v.t, func() string {
+		out, _ := command(limit, "sh", "-c", "cat "+v.run+"/sysfs/*/mount_options/quorum_slot_nr")
+		return out
+	}, `\A`+nr+`\n\z`)
+}
+
+// mountBefore starts a mount with quorum_slot_nr=auto before its host gets an address.
+func (v *volume) mountBefore(addAddress func(), wantSlot string) {
+	v.t.Helper()
+	v.slot = -1
+	v.options = "quorum_slot_nr=auto"
+	args := slices.Concat(v.enter, []string{bin}, v.mountArgs())
+	c := exec.Command(args[0], args[1:]...)
+	noError(v.t, "mount", c.Start())
+	v.awaitSlot("-1")
+	addAddress()
+	v.awaitSlot(wantSlot)
+	noError(v.t, "mount", c.Wait())
+}
+
+// The late address also lets the host reach a running leader. It then mounts with its slot, or
+// without one if no slot has the address.
+func TestAutoSlotBesideLeader(t *testing.T) {
+	r := newRack(t, 3, "")
+	v := r.nodes[2]
+	ip := func(args ...string) {
+		out, err := command(limit, v.enter[0], slices.Concat(v.enter[1:], []string{"ip"}, args)...)
+		noError(t, out, err)
+	}
+	for _, c := range []struct{ addr, slot string }{{".9/24", "-1"}, {".3/24", "2"}} {
+		v.umount()
+		ip("addr", "flush", "dev", "eth0")
+		v.mountBefore(func() { ip("addr", "add", network+c.addr, "dev", "eth0") }, c.slot)
+		v.must("upgrade", "--run-dir", v.run, v.mnt)
+		v.awaitSlot(c.slot)
+		awaitText(t, v.outputOf("mounts"), `\A(.*\n){4}exit <nil>`)
+	}
+}
+
+// A mount with quorum_slot_nr=auto takes its slot although the address comes late, and keeps it
+// through a remount and an upgrade, also when the host gets the address of another slot.
+func TestAutoSlot(t *testing.T) {
+	for family, addrs := range map[string][2]string{"IPv4": {"10.0.0.1", "10.0.0.2"}, "IPv6": {"fd00::1", "fd00::2"}} {
+		t.Run(family, func(t *testing.T) {
+			host := newNamespace(t)
+			host.ip("link set lo up")
+			v := unformatted(t)
+			v.must("mkfs", "-A", "-Q", "1,"+addrs[0]+",12345", "-Q", "4,"+addrs[1]+",12345", v.meta, v.data)
+			v.enter = host.enter()
+			v.mountBefore(func() { host.ip("addr add " + addrs[1] + " dev lo") }, "4")
+
+			host.ip("addr add " + addrs[0] + " dev lo")
+			v.sh("echo kept >file")
+			v.must("upgrade", v.mnt)
+			v.must("mount", "-o", "remount,ro,quorum_slot_nr=auto", v.data, v.mnt)
+			v.awaitSlot("4")
+			v.sh("grep kept file")
+			v.umount()
+			if out, err := v.scoutfs(v.mountArgs()...); err == nil || !strings.Contains(out, "several quorum slots") {
+				t.Errorf("a mount with two addresses: %v %s", err, out)
+			}
+		})
+	}
+}
+
+const setupScript = `
+refuses() { if "$@"; then false; fi; }
+mkdir -p /run/systemd/system
+rm /etc/systemd/system/scoutfs*; cp /opt/lib/systemd/system/* /run/systemd/system/
+dir='/mnt/new one-%n' agent='scoutfs-archive@mnt-new\x20one\x2d\x25n'
+ln /volume/meta '/volume/me ta,1'
+setup() { scoutfs setup "$@" '/volume/me ta,1' /volume/data "$dir"; }
+refuses setup
+echo '# mine' >/etc/fstab
+setup
+echo kept >"$dir/file"; sync "$dir/file"
+await 'journalctl -b -t scoutfs | grep "no archive yet"'
+setup | grep 'nothing to change'
+mkdir /volume/copies; scoutfs archive init --to /volume/copies "$dir"
+await 'scoutfs archive status "$dir" | grep "^agent .*process"'
+[ $(systemctl show -P NRestarts "$agent") = 0 ]
+crash; await 'stat -f "$dir" && grep kept "$dir/file"'
+says 'Status: .daemon .* runs'
+refuses setup --remove <"$dir/file"
+grep scoutfs /etc/fstab; systemctl is-active scoutfs-fenced
+setup --remove
+[ "$(cat /etc/fstab)" = '# mine' ]
+await '[ -z "$(left "scoutfs*"; findmnt "$dir"; ls -R /etc/systemd | grep "scoutfs.*service$")" ]'
+`
+
+// systemd and mount(8) understand the line of setup, also with awkward names. The agent waits for
+// the archive, the mount returns after a crash, and a busy mount is not removed.
+func TestSetup(t *testing.T) { runUnderSystemd(t, setupScript) }
