@@ -9,7 +9,7 @@ TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test image-test
+.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -221,6 +221,10 @@ packages: build ## a deb and an rpm in dist/, of VERSION= and for ARCH=: the mod
 
 packages-test: build ## install, upgrade and remove both in a Debian root: root, debootstrap, minutes
 	GO="$(GO)" packaging/test
+
+deploy-test: build ## follow doc/start/deploy.md in containers: root, debootstrap, openipmi, minutes
+	GO="$(GO)" packaging/test-deploy $(call gotest,deploy,testname) -tags system -count=1 -timeout $(TEST_TIME) -v \
+	  -run '^TestDeployGuide$$' ./tests
 
 image-test: ## build the Containerfile without a registry and run it: root, debootstrap, podman, minutes
 	GO="$(GO)" packaging/test-image
