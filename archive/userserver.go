@@ -24,7 +24,7 @@ import (
 	"scoutfs/internal/client/users"
 )
 
-// Limits for ordinary users. See doc/guide/security.md#resources.
+// Limits for ordinary users. See doc/design/security.md#resources.
 const (
 	userBatch = 256 // files of one message
 	// A user's requests have at most so many files and objects in the queue.

@@ -25,7 +25,7 @@ type death struct {
 	lost        bool    // the host answers nothing any more
 	supervised  bool    // the daemon has a supervisor, as a mount from fstab does
 	options     string  // mount options that are not the default
-	limit       float64 // seconds; doc/guide/fencing.md#how-long-a-failure-delays-other-mounts has the sums
+	limit       float64 // seconds; doc/guide/fencing.md#plan-for-failures has the sums
 }
 
 var deaths = []death{

@@ -16,7 +16,7 @@ import (
 )
 
 // SyncMode says which system calls a mount wants to get as the request SYNCFS. A kernel that offers
-// FUSE_HAS_SYNCFS sends both in each mode but NoSync. See doc/reference/sync.md.
+// FUSE_HAS_SYNCFS sends both in each mode but NoSync. See doc/reference/limits.md#sync-and-syncfs.
 type SyncMode int
 
 const (

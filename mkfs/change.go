@@ -17,7 +17,7 @@ import (
 //
 // After a crash each device has its old or its new super block. If only the first one is
 // written the versions differ and the volume cannot be mounted. Calling ChangeVersion again
-// writes the second one. See doc/guide/operations.md#change-a-volume and
+// writes the second one. See doc/reference/compatibility.md#change-the-format-version and
 // doc/reference/format.md#format-versions.
 func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, changed bool, err error) {
 	if vers < format.MinVersion || vers > format.MaxVersion {
@@ -57,7 +57,7 @@ func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, chang
 // CheckEmptyData makes sure that an unmounted volume has no file data, and that data can
 // become its data device: it must have at least as many blocks as the volume's data, and no
 // other file system or partition table unless force is set. data may be nil. It returns the
-// super block for data. See doc/guide/operations.md#change-a-volume.
+// super block for data. See doc/guide/space.md#replace-a-disk.
 func CheckEmptyData(meta, data block.Device, force bool) (*format.Super, error) {
 	s, err := unused(meta)
 	if err != nil {

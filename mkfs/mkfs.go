@@ -42,7 +42,7 @@ type Options struct {
 	Version     uint64                 // format version 1 or 2; 0: 2
 	AllowSmall  bool                   // devices below 64 GiB become a note instead of an error
 	Force       bool                   // do not check the contents of the devices
-	ClusterKey  bool                   // only mounts with key support can join; see doc/guide/cluster-key.md
+	ClusterKey  bool                   // only mounts with key support can join; see doc/guide/security.md
 
 	Fsid uint64    // 0: random
 	UUID [16]byte  // zero: random, RFC 4122 version 4

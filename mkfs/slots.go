@@ -27,7 +27,7 @@ import (
 // began during the change. [quorum.MayWrite] then does not let its server write.
 //
 // After a crash the volume has all its old slots or all new ones.
-// See doc/guide/operations.md#change-a-volume and doc/reference/protocol.md#quorum-slots.
+// See doc/guide/mounts.md#change-the-quorum-slots and doc/reference/protocol.md#quorum-slots.
 func ChangeQuorum(
 	meta block.Device, slots map[int]netip.AddrPort, dead []int,
 ) (s *format.Super, changed bool, err error) {

@@ -25,7 +25,7 @@ type MountOptions struct {
 	CheckRateMB            uint64
 	DataPreallocBlocks     uint64 // 4 KiB blocks
 	DataPreallocContigOnly bool
-	Durable                string // see doc/reference/sync.md; empty: sync where the host allows it
+	Durable                string // see doc/reference/limits.md#sync-and-syncfs; empty: sync where the host allows it
 	ENOSPCWaitMS           uint64
 	InoAllocPerLock        uint64
 	LockIdleCount          uint64

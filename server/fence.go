@@ -49,7 +49,7 @@ type FenceStatus struct {
 }
 
 // FenceTable holds the fence requests of a mount's servers. It is safe for
-// concurrent use. See doc/guide/fencing.md#fence-requests.
+// concurrent use. See doc/design/fencing.md#fence-requests.
 type FenceTable struct{ members }
 
 // fencing is a fence request that waits for an answer, or for the reclaim of the mount.

@@ -43,7 +43,7 @@ var (
 	blameTime = syncs.Scaled(10 * time.Second)
 )
 
-// Why a mount is to be fenced. See doc/guide/fencing.md#fence-requests.
+// Why a mount is to be fenced. See doc/design/fencing.md#fence-requests.
 const (
 	ReasonLeader    = "quorum_block_leader"
 	ReasonRecovery  = "client_recovery"

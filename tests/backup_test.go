@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// script runs commands of doc/guide/operations.md in the directory of the volume's files. up mounts
-// the volume, and down unmounts it.
+// script runs commands of doc/guide/repair.md and space.md in the directory of the volume's files.
+// up mounts the volume, and down unmounts it.
 func (v *volume) script(text string) {
 	v.t.Helper()
 	out, err := command(limit*slowness, "bash", "-euxc", fmt.Sprintf(`cd %s; PATH=%s:$PATH; port=%d

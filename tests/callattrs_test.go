@@ -40,7 +40,7 @@ func (h *hand) named(c *call, fn func(path string) error) error {
 }
 
 // asOwner repeats a call that was not permitted: the kernel may have used the cached owner of an
-// open file, see doc/reference/posix.md.
+// open file, see doc/reference/semantics.md.
 func asOwner(at int, path string, fn func() error) error {
 	err := fn()
 	if err == unix.EPERM || err == unix.EACCES {

@@ -166,7 +166,7 @@ func (c *call) pattern() []byte {
 }
 
 // touch sets the times of an open file. It follows calls that change them on ext4 only: see
-// doc/reference/posix.md.
+// doc/reference/semantics.md.
 func (h *hand) touch(slot int) error {
 	_ = unix.Setfsuid(0)
 	return unix.UtimesNanoAt(h.fds[slot], "", []unix.Timespec{{Nsec: unix.UTIME_NOW}, {Nsec: unix.UTIME_NOW}},
@@ -213,7 +213,7 @@ func (h *hand) unmap(i int) {
 }
 
 // learn makes the kernel request the attributes of an open file in cases where it uses cached
-// ones: see doc/reference/posix.md. It returns the size.
+// ones: see doc/reference/semantics.md. It returns the size.
 func learn(fd int) int {
 	var st unix.Stat_t
 	_ = unix.Fstat(fd, &st)

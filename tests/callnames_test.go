@@ -90,7 +90,7 @@ var nameKinds = []kind{
 }
 
 // rename retries if the kernel still caches a directory in the way, under a name that it had
-// before another mount moved it, or the old owner of an open file: see doc/reference/posix.md.
+// before another mount moved it, or the old owner of an open file: see doc/reference/semantics.md.
 func (h *hand) rename(c *call) (answer, error) {
 	at := h.at(c)
 	err := unix.Renameat2(at, c.Path, at, c.Other, uint(c.Flags))

@@ -206,7 +206,7 @@ func errText(e unix.Errno) string {
 	return unix.ErrnoName(e)
 }
 
-// compareNodes compares attributes. Sizes of directories are in doc/reference/posix.md.
+// compareNodes compares attributes. Sizes of directories are in doc/reference/semantics.md.
 func (d *duel) compareNodes(a, b *node) string {
 	size := b.Size
 	if b.Mode&unix.S_IFMT == unix.S_IFDIR {

@@ -25,7 +25,7 @@ func mappedByte(m []byte, at int) (b byte, ok bool) {
 
 // TestMappingOfGrownFile: a program has a file open and mapped that another mount extends. It can
 // soon read the new part without reading the size first: the kernel does not ask the daemon
-// before it uses its cached size, see doc/reference/posix.md.
+// before it uses its cached size, see doc/reference/semantics.md.
 func TestMappingOfGrownFile(t *testing.T) {
 	nodes := newCluster(t, 2)
 	for _, flags := range []int{os.O_RDONLY, os.O_RDWR} {

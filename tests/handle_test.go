@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestHandlesOfTheOriginal checks the statements of doc/reference/posix.md about file handles of
-// the original. The kernel's FUSE decodes them before it asks the daemon: it expects three words,
-// of which the third is a generation.
+// TestHandlesOfTheOriginal checks the statements of doc/reference/semantics.md about file handles
+// of the original. The kernel's FUSE decodes them before it asks the daemon: it expects three
+// words, of which the third is a generation.
 func TestHandlesOfTheOriginal(t *testing.T) {
 	v := newVolume(t).mount()
 	v.sh("mkdir dir; echo hi >dir/f")
@@ -54,7 +54,7 @@ func TestHandlesOfTheOriginal(t *testing.T) {
 				unix.Close(fd)
 			}
 			if (err == nil) != tc.works || err != nil && !errors.Is(err, unix.ESTALE) {
-				t.Errorf("%s: %v; if the kernel takes more handles now, doc/reference/posix.md has to say so",
+				t.Errorf("%s: %v; if the kernel takes more handles now, doc/reference/semantics.md has to say so",
 					tc.what, err)
 			}
 		}

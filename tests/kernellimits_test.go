@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestKernelLimits shows the differences of doc/reference/posix.md that come from the kernel's
+// TestKernelLimits shows the differences of doc/reference/semantics.md that come from the kernel's
 // FUSE. If one fails on a new kernel, its row there is out of date.
 func TestKernelLimits(t *testing.T) {
 	nodes := newCluster(t, 2)

@@ -10,7 +10,7 @@ import (
 )
 
 // Each command refuses an endless or huge input with an error that names the limit, in a process
-// that may not allocate more than 400 MB. See doc/guide/security.md#limits-on-input.
+// that may not allocate more than 400 MB. See doc/design/security.md#limits-on-input.
 func TestOversizedInput(t *testing.T) {
 	v := newVolume(t).mount()
 	dir := openDir(t)

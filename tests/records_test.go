@@ -123,7 +123,7 @@ func (r *scribe) step(in, out *os.File) error {
 		want := t[file][at]
 		got, err := r.read(file, at)
 		for tries := 0; err == nil && r.short && got != want && tries < 100; tries++ {
-			got, err = r.read(file, at) // see doc/reference/posix.md about the size that the kernel caches
+			got, err = r.read(file, at) // see doc/reference/semantics.md about the size that the kernel caches
 		}
 		if err != nil {
 			return err

@@ -13,7 +13,7 @@ import (
 )
 
 // A file that serves as a block device has a mark, a hidden xattr. It counts while the mount that
-// it names is one of the volume's. See doc/guide/block.md#the-mark.
+// it names is one of the volume's. See doc/reference/semantics.md#the-mark.
 const (
 	markName = "scoutfs.hide.block"
 

@@ -9,7 +9,7 @@ import (
 )
 
 // The kernel checks nothing for the calls that archive software moves data with. This file has
-// the rules that it applies to a write. See doc/guide/security.md#permissions.
+// the rules that it applies to a write. See doc/design/security.md#permissions.
 
 // checkRetention refuses to change the data of a file under retention, unless the caller is
 // trusted to bring back the same contents.

@@ -14,7 +14,7 @@ import (
 	"scoutfs/internal/base/text"
 )
 
-// Both outputs of each command are a [text.SafeWriter]. See doc/guide/security.md#names-in-output.
+// Both outputs of each command are a [text.SafeWriter]. See doc/design/security.md#names-in-output.
 
 // fileOf returns the file to which an output of a command leads.
 func fileOf(w io.Writer) (*os.File, bool) {

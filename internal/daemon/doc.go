@@ -22,7 +22,7 @@
 //	   '-- exec - HANDING OVER
 //
 // An upgrade replaces the program of the process, and with it the Daemon. handover.go is the part
-// of the old program, and successor.go is that of the new one; see doc/guide/upgrade.md. The two
+// of the old program, and successor.go is that of the new one; see doc/design/upgrade.md. The two
 // programs may be of different releases, and so may a command and a daemon. So the messages on the
 // sockets, the arguments of the daemon and the state of a handover must stay compatible.
 //

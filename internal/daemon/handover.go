@@ -30,7 +30,7 @@ import (
 )
 
 // This file is the old program's part of an upgrade, successor.go the new one's. See
-// doc/guide/upgrade.md.
+// doc/design/upgrade.md.
 
 // stateVersion has to change when a program could misread the handoverState of an earlier one, or
 // needs other flags in the reply to INIT. A new field whose zero value is right needs no change,

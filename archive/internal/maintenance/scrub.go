@@ -22,7 +22,8 @@ import (
 )
 
 const (
-	// attachedMark is the xattr of a file that is a block device. See doc/guide/block.md#the-mark.
+	// attachedMark is the xattr of a file that is a block device. See
+	// doc/reference/semantics.md#the-mark.
 	attachedMark = "scoutfs.hide.block"
 
 	positionNote = "scrub-position"

@@ -22,7 +22,7 @@ import (
 
 // User is an ordinary user for whom an agent searches. The search knows only the inodes that the
 // user owned, in directories that the user can reach. A nil User is root. See
-// doc/guide/security.md#deleted-files-of-ordinary-users.
+// doc/guide/security.md#know-what-users-can-undelete.
 type User struct {
 	UID    uint32
 	Groups []uint32     // the primary one first

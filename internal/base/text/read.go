@@ -10,7 +10,7 @@ import (
 	"syscall"
 )
 
-// Limits for files that people write, in bytes. doc/guide/security.md#limits-on-input lists their
+// Limits for files that people write, in bytes. doc/design/security.md#limits-on-input lists their
 // uses.
 const (
 	MaxConfig = 1 << 20

@@ -13,7 +13,7 @@ import (
 )
 
 // This file keeps names that users chose from controlling a terminal or forging lines of a
-// log. See doc/guide/security.md#names-in-output.
+// log. See doc/design/security.md#names-in-output.
 
 // escape replaces bytes that are not UTF-8, control characters other than those in keep, line and
 // paragraph separators, and the characters that change the direction of text. Characters from DEL

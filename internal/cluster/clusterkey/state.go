@@ -9,7 +9,7 @@
 //
 // "No key" takes the place of old when the key is turned on, and of new when it is turned off.
 //
-// See doc/guide/cluster-key.md, doc/reference/format.md#key-blocks and
+// See doc/guide/security.md#manage-the-cluster-key, doc/reference/format.md#key-blocks and
 // doc/reference/protocol.md#cluster-key.
 package clusterkey
 

@@ -17,7 +17,7 @@ import (
 
 // This file has the summary of a check of a whole volume. Mounts pass the newest one to
 // each other through the server, and each host keeps it in a file. The volume itself is the wrong
-// place for the news that it is damaged. See doc/guide/operations.md#check-a-mounted-volume.
+// place for the news that it is damaged. See doc/guide/repair.md#check-a-mounted-volume.
 
 // CheckResultSize is the length of an encoded [CheckResult].
 const CheckResultSize = 40

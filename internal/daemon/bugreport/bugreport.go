@@ -2,7 +2,7 @@
 
 // Package bugreport collects the text of `scoutfs report`. It reads only the sources that it lists,
 // and never a configuration, a policy, an environment or a command line. See
-// doc/guide/operations.md#report-a-bug.
+// doc/guide/monitoring.md#report-a-bug.
 package bugreport
 
 import (

@@ -21,7 +21,7 @@ import (
 // host off from the devices, so only the agent itself can show the difference: [search] reads its
 // files.
 //
-// See doc/guide/fencing.md#agents-of-the-kernel-module.
+// See doc/reference/compatibility.md#fence-agents-of-the-kernel-module.
 
 const (
 	maxFile  = 256 << 20 // bytes of the largest file that is read

@@ -20,7 +20,7 @@ import (
 
 // This file switches hosts off with the programs of the distribution's package
 // fence-agents. One table says which program and which options belong to the address of a host.
-// See doc/guide/fencing.md#the-table-of-hosts.
+// See doc/guide/fencing.md#list-the-hosts.
 
 // defaultTable is the file of the table.
 const defaultTable = "/etc/scoutfs/fence-hosts.conf"

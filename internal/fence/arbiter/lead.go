@@ -24,7 +24,7 @@ func (m *Machine) LocksOut() bool {
 
 // Stays reports whether a leader keeps leading although a request of some age has failed. oldMember
 // says that a member of an earlier release follows on the host of the lost mount. Such a member
-// uses its proof only when it leads. See doc/guide/fencing.md#when-a-fence-fails.
+// uses its proof only when it leads. See doc/design/fencing.md#when-a-fence-fails.
 func Stays(age time.Duration, oldMember bool) bool { return age < oldMemberWait || !oldMember }
 
 type stamp struct {

@@ -13,7 +13,7 @@ import (
 )
 
 // A leader stays while a fence request fails, so the other members have to help it: they show the
-// request to their own fence daemons. See doc/guide/fencing.md#when-a-fence-fails.
+// request to their own fence daemons. See doc/design/fencing.md#when-a-fence-fails.
 var (
 	relayPoll  = syncs.Scaled(5 * time.Second)  // how often a follower looks for requests
 	relayPause = syncs.Scaled(10 * time.Second) // after its agent has failed

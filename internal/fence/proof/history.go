@@ -42,7 +42,7 @@ type Event struct {
 }
 
 // The values of Why that no request has, of How, and of Power. See
-// doc/guide/fencing.md#the-history.
+// doc/guide/fencing.md#see-past-fences.
 const (
 	WhyStalled = "device_stalled"
 

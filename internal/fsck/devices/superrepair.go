@@ -17,7 +17,7 @@ import (
 )
 
 // This file brings back the super blocks of an unmounted volume. It comes before all
-// other repairs, which need both. See doc/guide/operations.md#a-damaged-super-block.
+// other repairs, which need both. See doc/guide/repair.md#repair-a-super-block.
 
 // SuperPlan has the super blocks, and the blocks around them, that are to be written.
 type SuperPlan struct {

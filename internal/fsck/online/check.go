@@ -2,7 +2,7 @@
 
 // Package online checks a mounted volume: it runs package check on a pinned super block.
 // [Mounted] is the command, and [Periodic] the task of the leader's daemon. See
-// doc/guide/operations.md#check-a-mounted-volume.
+// doc/guide/repair.md#check-a-mounted-volume.
 package online
 
 import (

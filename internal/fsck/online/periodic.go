@@ -17,7 +17,7 @@ import (
 
 // This file is the task of a daemon that checks its volume while its mount leads. So a
 // volume has one such check, however many mounts it has. On all mounts the task passes the last
-// result on. See doc/guide/operations.md#the-periodic-check.
+// result on. See doc/guide/repair.md#tune-the-periodic-check.
 
 const (
 	tick        = time.Second      // between looks at the options and the role, which cost no message

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package salvage makes an unmounted volume whole again after some of its metadata blocks were
-// damaged. See doc/guide/salvage.md.
+// damaged. See doc/guide/repair.md#salvage-damaged-metadata.
 //
 //	survey    reads all blocks, and finds the damaged ones and those without an owner
 //	adopt     takes blocks without an owner for the children of lost parents, and for lost log trees

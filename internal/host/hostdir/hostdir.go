@@ -2,7 +2,8 @@
 
 // Package hostdir makes and checks the directories in which daemons keep their state on a host:
 // the run directory and the registry. Root acts on what it finds there, so other users must not be
-// able to change it. No mode depends on the umask. See doc/guide/security.md#files-of-the-host.
+// able to change it. No mode depends on the umask. See
+// doc/guide/security.md#prepare-a-host-for-untrusted-users.
 //
 // The package also has the sockets in these directories, which check the users of their peers.
 package hostdir

@@ -25,7 +25,7 @@ func ForbidHostChanges() { hostChangesForbidden.Store(true) }
 
 // HostSetting is a sysctl or a module parameter that the kernel reads while a mount starts. It is
 // locked until Close, or mounts would take each other's temporary value for that of the host. See
-// doc/guide/security.md#settings-of-the-host.
+// doc/guide/security.md#forbid-changes-to-the-host.
 type HostSetting struct {
 	Value string // that the host had, without the newline; empty if the kernel lacks the setting
 

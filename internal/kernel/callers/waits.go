@@ -19,7 +19,7 @@ import (
 // free space, or for memory of their caller. It gives each user a share of them, keeps them from
 // using up the kernel's background requests, and finds those whose process has exited.
 //
-// See doc/guide/security.md#resources.
+// See doc/design/security.md#resources.
 
 // A wait costs one unit, and one more for each unitBytes of memory that it holds now or needs when
 // it continues.

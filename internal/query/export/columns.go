@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package export writes the files of a query as a table with one row for each name: as JSON lines
-// or as Parquet. See doc/guide/query.md#export.
+// or as Parquet. See doc/guide/query.md#export-a-table-of-all-files.
 package export
 
 import (

@@ -1,6 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package find is the language of find(1) for the files of a query. See doc/guide/query.md#find.
+// Package find is the language of find(1) for the files of a query. See
+// doc/guide/query.md#find-files.
 package find
 
 import (

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package usage adds up the space of the files in a view, for 'scoutfs du'. It prints the sums as a
-// table, as JSON or as a web page. See doc/guide/query.md#du.
+// table, as JSON or as a web page. See doc/guide/query.md#add-up-space.
 package usage
 
 import (
