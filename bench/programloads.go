@@ -76,7 +76,8 @@ func (f *figures) programLoads(ctx context.Context) ([]programLoad, error) {
 		{what: "10 reads of 4 MiB beside a file that changes", run: rereadBesideLog()},
 		{what: "appends of 4 KiB, open elsewhere", run: appendToLog(calls), prepare: f.script(": >log")},
 		{what: "`tar -x`", run: f.script(extract), prepare: f.script(`[ ! -d new ] || mv new "$(mktemp -u oldXXXXXX)"`)},
-		{what: "`rm -rf`", run: f.script("rm -rf new"), prepare: f.script(`[ -d new ] || { ` + extract + `; }`)},
+		{what: "`rm -rf`", run: f.script("rm -rf new"), onMember: 1.5,
+			prepare: f.script(`[ -d new ] || { ` + extract + `; }`)},
 	}, err
 }
 

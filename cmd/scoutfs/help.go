@@ -17,7 +17,7 @@ var tasks = []struct{ title, commands string }{
 	{"Archive files", "archive tape"},
 	{"Find files, and manage space", "df du find project"},
 	{"Set up a cluster", "mkfs setup mount umount upgrade"},
-	{"Keep it healthy", "health mounts top check fence"},
+	{"Keep it healthy", "health mounts top check fence report"},
 }
 
 // printUsage prints the first level of help.
