@@ -67,7 +67,6 @@ func openDevice(_ context.Context, j *Job) (*engine, error) {
 	batch, callers := deviceBatch(j)
 	streams := canStream(j, f)
 	if streams {
-		batch = j.Depth
 		callers = 1
 	}
 	for n := range j.NumJobs {
@@ -79,15 +78,15 @@ func openDevice(_ context.Context, j *Job) (*engine, error) {
 			w := &deviceWorker{
 				deviceJob: d, written: written{}, rng: rand.New(rand.NewPCG(j.Seed, uint64(n*callers+c))),
 			}
+			if streams {
+				e.workers = append(e.workers, newStreamWorker(w))
+				continue
+			}
 			for range batch {
 				w.ops = append(w.ops, block.Op{Buf: deviceBuf(j)})
 			}
 			fill(w)
-			if streams {
-				e.workers = append(e.workers, &streamWorker{deviceWorker: w})
-			} else {
-				e.workers = append(e.workers, w)
-			}
+			e.workers = append(e.workers, w)
 		}
 	}
 	return e, nil

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"unsafe"
 
+	"scoutfs/iouring"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -24,4 +26,16 @@ func page(n int) []byte {
 	b := make([]byte, n+4096)
 	skip := -uintptr(unsafe.Pointer(unsafe.SliceData(b))) & 4095
 	return b[skip:][:n]
+}
+
+func addressOf(b []byte) int { return int(uintptr(unsafe.Pointer(&b[0]))) }
+
+// register makes memory the buffer 0 of a ring.
+func register(ring *iouring.Commands, b []byte) bool {
+	const registerBuffers = 0
+	v := unix.Iovec{Base: &b[0]}
+	v.SetLen(len(b))
+	_, _, errno := unix.Syscall6(unix.SYS_IO_URING_REGISTER, uintptr(ring.FD()), registerBuffers,
+		uintptr(unsafe.Pointer(&v)), 1, 0, 0)
+	return errno == 0
 }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"io"
 	"runtime"
+	"slices"
 	"time"
 
 	"scoutfs/block"
@@ -16,10 +17,12 @@ import (
 // It uses the ring as the pipelines of a mount do for direct I/O.
 type streamWorker struct {
 	*deviceWorker
-	ring   *iouring.Commands
-	idle   []int       // the operations that are not under way
-	began  []time.Time // of each operation
-	unsent int         // operations that the kernel may not have yet
+	memory  []byte // of all operations
+	isFixed bool   // the ring has registered it
+	ring    *iouring.Commands
+	idle    []int       // the operations that are not under way
+	began   []time.Time // of each operation
+	unsent  int         // operations that the kernel may not have yet
 }
 
 // canStream reports whether a job needs no batches. A flush needs a moment without operations.
@@ -46,6 +49,15 @@ const (
 	unsentShare = 16    // this part of the depth shares a system call
 )
 
+func newStreamWorker(w *deviceWorker) *streamWorker {
+	memory := block.AlignedBuf(w.j.Depth * w.j.BlockSize)
+	for buf := range slices.Chunk(memory, w.j.BlockSize) {
+		w.ops = append(w.ops, block.Op{Buf: buf})
+	}
+	fill(w)
+	return &streamWorker{deviceWorker: w, memory: memory}
+}
+
 func (w *streamWorker) begin() (err error) {
 	if w.ring, err = iouring.NewCommands(len(w.ops)); err != nil {
 		return err
@@ -55,6 +67,7 @@ func (w *streamWorker) begin() (err error) {
 	for i := range w.ops {
 		w.idle = append(w.idle, i)
 	}
+	w.isFixed = w.j.FixedBufs && register(w.ring, w.memory)
 	return nil
 }
 
@@ -89,7 +102,11 @@ func (w *streamWorker) step() (step, error) {
 		}
 		w.idle = w.idle[:len(w.idle)-1]
 		w.began[i] = time.Now()
-		w.ring.PushOp(fd, &w.ops[i], uint64(i))
+		if w.isFixed {
+			w.ring.PushPart(fd, &w.ops[i], addressOf(w.ops[i].Buf), uint64(i))
+		} else {
+			w.ring.PushOp(fd, &w.ops[i], uint64(i))
+		}
 		w.unsent++
 	}
 	if len(w.idle) == len(w.ops) {

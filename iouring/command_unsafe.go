@@ -32,8 +32,9 @@ type Command struct {
 	More  [2]uint64 // arguments behind Data
 }
 
-// commandFlags lack the flags that bind a ring to one thread, which gain nothing here.
-var commandFlags = []uint32{setupSQE128 | setupClamp}
+// commandFlags lack the flags that bind a ring to one thread, which gain nothing here. A
+// completion need not interrupt that thread, since the thread asks for results soon.
+var commandFlags = []uint32{setupSQE128 | setupClamp | setupCoopTaskrun}
 
 // NewCommands makes a ring for so many operations under way at once. The error
 // matches ErrUnsupported if there cannot be any.
