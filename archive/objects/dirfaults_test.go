@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"scoutfs/archive/internal/layout"
 )
 
 // withWriteback replaces the wait for the disk.
@@ -41,7 +43,7 @@ func TestDirSlowBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, chunks := newSession(), 0
 		defer s.end(func() {})
-		body := readerFunc(func(b []byte) (int, error) {
+		body := layout.ReaderFunc(func(b []byte) (int, error) {
 			time.Sleep(2 * stallTime)
 			if chunks++; chunks == 30 {
 				return 0, io.EOF

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/traits"
 )
 
@@ -219,7 +220,7 @@ func TestS3Down(t *testing.T) {
 // interrupted returns a body of three parts that calls event after the first one.
 func interrupted(event func()) io.Reader {
 	b := content(1, largeSize)
-	return io.MultiReader(bytes.NewReader(b[:partSize]), readerFunc(func([]byte) (int, error) {
+	return io.MultiReader(bytes.NewReader(b[:partSize]), layout.ReaderFunc(func([]byte) (int, error) {
 		event()
 		return 0, io.EOF
 	}), bytes.NewReader(b[partSize:]))

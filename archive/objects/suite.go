@@ -15,6 +15,8 @@ import (
 	"sync"
 	"syscall"
 	"testing/iotest"
+
+	"scoutfs/archive/internal/layout"
 )
 
 // suite has the checks that each kind of store passes, in the unit tests and in [Test]. Each check
@@ -90,7 +92,7 @@ func tryExists(t *trial, s Store) {
 	t.want(err, syscall.EEXIST)
 	t.want(err, fs.ErrExist)
 	// The other one comes while the body is read.
-	body := io.MultiReader(strings.NewReader("se"), readerFunc(func([]byte) (int, error) {
+	body := io.MultiReader(strings.NewReader("se"), layout.ReaderFunc(func([]byte) (int, error) {
 		t.want(s.Put(t.ctx, "meta/a/c", strings.NewReader("first"), 5), nil)
 		return 0, io.EOF
 	}))
@@ -118,10 +120,6 @@ func (t *trial) wantSecond(s Store, err error) bool {
 	t.want(err, syscall.EEXIST)
 	return true
 }
-
-type readerFunc func([]byte) (int, error)
-
-func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
 
 // tryRace shows that only one of several writers of a key succeeds.
 func tryRace(t *trial, s Store) {
@@ -278,7 +276,7 @@ func tryCanceled(t *trial, s Store) {
 	t.must(err)
 	defer r.Close()
 	body := io.MultiReader(bytes.NewReader(content(1, chunkSize+1)),
-		readerFunc(func([]byte) (int, error) { cancel(); return 0, io.EOF }))
+		layout.ReaderFunc(func([]byte) (int, error) { cancel(); return 0, io.EOF }))
 	t.want(s.Put(ctx, "meta/b", body, -1), context.Canceled)
 	_, err = io.Copy(io.Discard, r)
 	t.want(err, context.Canceled)

@@ -176,7 +176,7 @@ func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (layout.Map, er
 	if !c.IsSparse() {
 		return layout.Whole(c.Size), nil
 	}
-	m, err := layout.DecodeMap(env.ReaderFunc(func(b []byte) (int, error) {
+	m, err := layout.DecodeMap(layout.ReaderFunc(func(b []byte) (int, error) {
 		if err := f.fill(ctx, b); err != nil {
 			return 0, err
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
@@ -32,7 +33,7 @@ func (l *limiter) reader(ctx context.Context, key string, r io.Reader) io.Reader
 	if l == nil || key == objects.Marker || strings.HasPrefix(key, OwnersPrefix) {
 		return r
 	}
-	return env.ReaderFunc(func(b []byte) (int, error) {
+	return layout.ReaderFunc(func(b []byte) (int, error) {
 		rate := l.rate()
 		if rate == 0 {
 			return r.Read(b)

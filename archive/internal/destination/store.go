@@ -183,7 +183,7 @@ func (s Store) Open(ctx context.Context, key string, off, n int64) (_ io.Reader,
 		return nil, nil, dog.explain(s, err)
 	}
 	dog.pause()
-	return s.reads.reader(ctx, key, env.ReaderFunc(func(b []byte) (int, error) {
+	return s.reads.reader(ctx, key, layout.ReaderFunc(func(b []byte) (int, error) {
 		dog.restart(0)
 		defer dog.pause()
 		n, err := body.Read(b)
@@ -250,7 +250,7 @@ func (s Store) createUnbuffered(ctx context.Context, key string, size int64) (_ 
 	go func() {
 		defer dog.stop()
 		read, body := int64(0), s.writes.reader(ctx, key, r)
-		err := s.raw.Put(dog.ctx, key, env.ReaderFunc(func(b []byte) (int, error) {
+		err := s.raw.Put(dog.ctx, key, layout.ReaderFunc(func(b []byte) (int, error) {
 			dog.pause()
 			n, err := body.Read(b)
 			read += int64(n)

@@ -95,9 +95,3 @@ type WriterFunc func([]byte) (int, error)
 
 // Write implements [io.Writer].
 func (f WriterFunc) Write(b []byte) (int, error) { return f(b) }
-
-// ReaderFunc makes a function an [io.Reader].
-type ReaderFunc func([]byte) (int, error)
-
-// Read implements [io.Reader].
-func (f ReaderFunc) Read(b []byte) (int, error) { return f(b) }

@@ -12,6 +12,12 @@ import (
 
 var zeros [64 << 10]byte
 
+// ReaderFunc makes a function an [io.Reader].
+type ReaderFunc func([]byte) (int, error)
+
+// Read implements [io.Reader].
+func (f ReaderFunc) Read(b []byte) (int, error) { return f(b) }
+
 // WriterFunc makes a function an [io.WriterAt].
 type WriterFunc func(b []byte, off int64) error
 

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
@@ -155,7 +156,7 @@ func (s *Store) Put(ctx context.Context, key string, body io.Reader, size int64)
 		}
 	}
 	// No layer may take the failure of the body for its end, and so complete a part of an object.
-	return s.raw.Put(ctx, s.Name(key), s.Writes(ctx, key, readerFunc(func(b []byte) (int, error) {
+	return s.raw.Put(ctx, s.Name(key), s.Writes(ctx, key, layout.ReaderFunc(func(b []byte) (int, error) {
 		n, err := body.Read(b)
 		if plain.err != nil {
 			return 0, plain.err
@@ -163,10 +164,6 @@ func (s *Store) Put(ctx context.Context, key string, body io.Reader, size int64)
 		return n, err
 	})), size)
 }
-
-type readerFunc func([]byte) (int, error)
-
-func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
 
 type readCloser struct {
 	io.Reader
@@ -220,7 +217,7 @@ func (s *Store) openRaw(ctx context.Context, key string, off, n int64) (io.ReadC
 		return nil, err
 	}
 	r := s.Reads(ctx, key, body)
-	return readCloser{readerFunc(func(b []byte) (int, error) {
+	return readCloser{layout.ReaderFunc(func(b []byte) (int, error) {
 		n, err := r.Read(b)
 		traits.ReportProgress(ctx)
 		if errors.Is(err, syscall.EIO) {

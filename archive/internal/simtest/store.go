@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
@@ -245,7 +246,7 @@ func (c storeClient) locked(ctx context.Context, op, key string, fn func(s *Stor
 // Put is one call for the hook, after the body was read: the call that makes the object appear.
 func (c storeClient) Put(ctx context.Context, key string, body io.Reader, size int64) error {
 	s := c.store()
-	data, err := io.ReadAll(env.ReaderFunc(func(b []byte) (int, error) { return s.transfer(ctx, body, b) }))
+	data, err := io.ReadAll(layout.ReaderFunc(func(b []byte) (int, error) { return s.transfer(ctx, body, b) }))
 	if err == nil && size >= 0 && int64(len(data)) != size {
 		err = errors.New("the body does not have the size that was announced")
 	}
@@ -274,7 +275,7 @@ func (c storeClient) Open(ctx context.Context, key string, off, n int64) (io.Rea
 		return nil, err
 	}
 	s, r := c.store(), bytes.NewReader(data)
-	return io.NopCloser(env.ReaderFunc(func(b []byte) (n int, _ error) {
+	return io.NopCloser(layout.ReaderFunc(func(b []byte) (n int, _ error) {
 		err := c.call("Read", key, func() (err error) { n, err = s.transfer(ctx, r, b); return err })
 		return n, err
 	})), nil

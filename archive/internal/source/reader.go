@@ -126,10 +126,6 @@ func wholeBlocks(ranges layout.Map, size int64) layout.Map {
 	return m
 }
 
-type readerFunc func([]byte) (int, error)
-
-func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
-
 // ranges returns the parts of the file that have data. Except for a [SparseFile], their bytes are
 // then the next ones of the request.
 func (r *Reader) ranges(ctx context.Context, c *container.Copy, readahead int64) (layout.Map, error) {
@@ -148,7 +144,7 @@ func (r *Reader) ranges(ctx context.Context, c *container.Copy, readahead int64)
 	if err := r.seek(ctx, c, c.Offset, c.Offset+c.Stored); err != nil {
 		return nil, err
 	}
-	m, err := ReadMember(readerFunc(func(b []byte) (int, error) { return r.next(b, readahead) }))
+	m, err := ReadMember(layout.ReaderFunc(func(b []byte) (int, error) { return r.next(b, readahead) }))
 	if err == tar.ErrHeader || err == io.EOF || err == nil && (m.Ranges == nil || m.Size != c.Size) {
 		err = ErrChanged
 	}
@@ -210,7 +206,7 @@ func (r *Reader) seek(ctx context.Context, c *container.Copy, off, end int64) (e
 }
 
 func (r *Reader) fill(b []byte) error {
-	_, err := io.ReadFull(readerFunc(func(b []byte) (int, error) { return r.next(b, pieceSize) }), b)
+	_, err := io.ReadFull(layout.ReaderFunc(func(b []byte) (int, error) { return r.next(b, pieceSize) }), b)
 	return err
 }
 
