@@ -28,6 +28,9 @@ const maxColdFiles, maxColdBytes = 100_000, 1 << 40
 // retryDamaged is how often an agent looks whether changed or vanished files are back.
 const retryDamaged = 24 * time.Hour
 
+// searchPauses is how many times as long as its search a drain rests if it has found nothing to do.
+const searchPauses = 50
+
 // Drain gives their first copies to the files of one source.
 type Drain struct {
 	*Copier
@@ -92,7 +95,7 @@ func (d *Drain) RunIfDue(ctx context.Context) error {
 	} else if p.triesDamaged {
 		d.retried = start
 	}
-	pause := 50 * (time.Since(start) - p.copying)
+	pause := searchPauses * (time.Since(start) - p.copying)
 	if p.report.Files > 0 {
 		pause = 0
 		d.env.Log.Info("copied", "source", source.Name(d.from), "files", p.report.Files, "bytes", p.report.Bytes)

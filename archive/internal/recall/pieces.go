@@ -237,10 +237,8 @@ func (p *pieceRecall) stagePiece(ctx context.Context, i, end int, room int64) er
 	}
 	ranges := p.table.Data(i)
 	wanted, holes := offline.Split(ranges)
-	for _, part := range holes {
-		if err := v.StageHole(f.Ino, f.DataVersion, part.Off, part.End-part.Off); err != nil {
-			return staleIfStaged(err)
-		}
+	if err := stageHoles(v, f.File, holes); err != nil {
+		return err
 	}
 	if len(wanted) == 0 {
 		return nil

@@ -79,10 +79,8 @@ func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *
 		return err
 	}
 	data, holes := offline.Split(inode.PaddedMap(has, f.Size))
-	for _, part := range holes {
-		if err := v.StageHole(f.Ino, f.DataVersion, part.Off, part.End-part.Off); err != nil {
-			return staleIfStaged(err)
-		}
+	if err := stageHoles(v, f, holes); err != nil {
+		return err
 	}
 	for _, part := range data {
 		if err := buffer.stage(part); err != nil {
@@ -174,3 +172,12 @@ func (b *fileBuffer) stage(r layout.Range) error {
 }
 
 func (b *fileBuffer) drop() { _ = b.volume.Remove(b.dir, b.name) } // otherwise when the member exits
+
+func stageHoles(v env.Volume, f *inode.File, holes layout.Map) error {
+	for _, part := range holes {
+		if err := v.StageHole(f.Ino, f.DataVersion, part.Off, part.End-part.Off); err != nil {
+			return staleIfStaged(err)
+		}
+	}
+	return nil
+}

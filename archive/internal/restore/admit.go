@@ -63,7 +63,8 @@ func (b *builder) admitAll(list []*queued) []*queued {
 	})
 	return slices.DeleteFunc(slices.Clone(list), func(q *queued) bool {
 		e, parent := &q.entry, parents[q.at.dir.ino]
-		if parent == nil || !b.user.owns(e) || !isDir(e) && e.Mode&(unix.S_ISUID|unix.S_ISGID) != 0 {
+		isSetID := !isDir(e) && e.Mode&(unix.S_ISUID|unix.S_ISGID) != 0
+		if parent == nil || !b.user.owns(e) || isSetID {
 			return true
 		}
 		if b.user == nil { // only a rename takes an inode out of a project with limits

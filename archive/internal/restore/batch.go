@@ -4,6 +4,10 @@ package restore
 
 import (
 	"math"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
@@ -58,11 +62,14 @@ func (b *builder) enqueue(q *queued, made func(*queued), alone func()) {
 	b.batch.inodes, b.batch.names[name] = append(b.batch.inodes, q), true
 }
 
-// shortcut returns nil for an inode that must take the long way. So does the first file with data,
-// since the note "restored" must cover the numbers of a batch in advance. parent may be nil.
+// isFirstWithData reports whether e is the first file with data. That one takes the long way, since
+// the note "restored" must cover the numbers of a batch in advance.
+func (b *builder) isFirstWithData(e *container.Entry) bool { return e.HasData() && b.newest == 0 }
+
+// shortcut returns nil for an inode that must take the long way. parent may be nil.
 func (b *builder) shortcut(e container.Entry, parent *dir) *queued {
-	if parent == nil || b.planned != nil || len(e.Links) != 1 || e.Retention || !isPlain(&e) ||
-		e.HasData() && b.newest == 0 {
+	isDryRun := b.planned != nil
+	if parent == nil || isDryRun || len(e.Links) != 1 || e.Retention || !isPlain(&e) || b.isFirstWithData(&e) {
 		return nil
 	}
 	at, err := spotIn(parent, baseOf(e.Links[0]))
@@ -131,10 +138,10 @@ func (b *builder) flush() {
 	if len(list) == 0 || b.stopped() != nil {
 		return
 	}
-	if b.flag == 0 {
-		b.recreate(list)
-	} else {
+	if isUndelete := b.flag != 0; isUndelete {
 		b.recreate(b.admitAll(list))
+	} else {
+		b.recreate(list)
 	}
 	for _, q := range list {
 		if q.ino != 0 {
@@ -164,4 +171,12 @@ func (b *builder) recreate(list []*queued) {
 			}
 		})
 	}
+}
+
+// isPlain reports whether one step of the volume can make an inode.
+func isPlain(e *container.Entry) bool {
+	return (e.Type() == unix.S_IFREG || isDir(e)) && isLight(e) &&
+		!slices.ContainsFunc(e.Xattrs, func(x container.Xattr) bool {
+			return strings.HasPrefix(string(x.Name), "system.") || strings.HasPrefix(string(x.Name), "security.")
+		})
 }

@@ -7,13 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
@@ -145,17 +142,9 @@ func (b *importer) take(it *listing.Item) error {
 	return b.stopped()
 }
 
-// isPlain reports whether one step of the volume can make an inode.
-func isPlain(e *container.Entry) bool {
-	return (e.Type() == unix.S_IFREG || isDir(e)) && isLight(e) &&
-		!slices.ContainsFunc(e.Xattrs, func(x container.Xattr) bool {
-			return strings.HasPrefix(string(x.Name), "system.") || strings.HasPrefix(string(x.Name), "security.")
-		})
-}
-
-// shortcut returns nil for an item that must take the long way.
-func (b *importer) shortcut(it *listing.Item, at spot) *queued {
-	if b.DryRun || !isPlain(&it.Entry) || it.HasData() && b.newest == 0 {
+// itemShortcut returns nil for an item that must take the long way.
+func (b *importer) itemShortcut(it *listing.Item, at spot) *queued {
+	if b.DryRun || !isPlain(&it.Entry) || b.isFirstWithData(&it.Entry) {
 		return nil
 	}
 	q := newQueued(&it.Entry, at)
@@ -170,7 +159,7 @@ func (b *importer) importSoon(it *listing.Item) bool {
 	if err != nil || it.Group != "" && b.firstNames.Has(string(it.Group)) {
 		return false
 	}
-	q := b.shortcut(it, at)
+	q := b.itemShortcut(it, at)
 	if q == nil {
 		return false
 	}
@@ -239,7 +228,7 @@ func (b *importer) makeItem(it *listing.Item, at spot) (format.Ino, error) {
 	if b.DryRun {
 		return 0, nil
 	}
-	if q := b.shortcut(it, at); q != nil {
+	if q := b.itemShortcut(it, at); q != nil {
 		b.recreate([]*queued{q})
 		if q.ino != 0 {
 			return q.ino, nil

@@ -149,7 +149,7 @@ func (b *importer) enter(it *listing.Item, at spot) (f foundDir, err error) {
 	}
 	f.name = string(it.Name)
 	var ino format.Ino
-	if q := b.shortcut(it, at); q != nil && b.ledger.get(it.Name) == 0 {
+	if q := b.itemShortcut(it, at); q != nil && b.ledger.get(it.Name) == 0 {
 		ino, _ = b.env.Volume.Recreate(&q.whole)
 	}
 	if ino == 0 {
@@ -177,7 +177,8 @@ func (b *importer) enter(it *listing.Item, at spot) (f foundDir, err error) {
 
 // mayEnter keeps a user from getting the files of a closed directory by making it first.
 func (b *importer) mayEnter(it *listing.Item, old *holder) error {
-	if b.isOwn(it, old) || it.Mode&0o55 == 0o55 && xattrOf(&it.Entry, accessACL) == nil {
+	isPublic := it.Mode&0o55 == 0o55 && xattrOf(&it.Entry, accessACL) == nil
+	if b.isOwn(it, old) || isPublic {
 		return nil
 	}
 	return accessOf(&old.Entry).mayStandIn(accessOf(&it.Entry))

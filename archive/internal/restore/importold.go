@@ -168,9 +168,11 @@ func (b *importer) adopt(it *listing.Item, f *inode.File) error {
 	c.DataSeq = f.DataSeq
 	c.Mtime = f.Mtime
 	isKnown := func(old container.Copy) bool { return !source.LacksSum(&old) }
-	switch old := f.CopyAt(c.Destination); {
-	case old != nil && (isKnown(*old) || !b.Again && old.Offset == c.Offset && old.SHA256 == c.SHA256 &&
-		source.Locate(old.Object).Key == source.Locate(c.Object).Key): // a new stamp would admit other bytes
+	old := f.CopyAt(c.Destination)
+	isSameOrigin := old != nil && old.Offset == c.Offset && old.SHA256 == c.SHA256 &&
+		source.Locate(old.Object).Key == source.Locate(c.Object).Key
+	switch {
+	case old != nil && isKnown(*old), isSameOrigin && !b.Again: // a new stamp would admit other bytes
 		b.result.Unchanged++
 		return nil
 	case slices.ContainsFunc(f.Copies, isKnown):
