@@ -155,7 +155,7 @@ func (q *Query) use(m *client.Mount, path string, args int) error {
 }
 
 // OfView returns a query of a view that the caller has. The paths start at the root of the volume,
-// which is "." and the default.
+// which is "." and the default. The tests of find, export and usage use it in place of a mount.
 func OfView(v *view.View, o Options, args ...string) (*Query, error) {
 	q := &Query{View: v, Now: time.Now(), o: o, close: func() {}}
 	if len(args) == 0 {

@@ -220,3 +220,5 @@ func (w *world) checkExclusion() {
 		}
 	}
 }
+
+func (r Range) overlaps(o Range) bool { return r.Start <= o.End && o.Start <= r.End }

@@ -24,8 +24,6 @@ type Range struct{ Start, End uint64 }
 // WholeFile also covers all bytes that a file may get.
 var WholeFile = Range{0, math.MaxInt64}
 
-func (r Range) overlaps(o Range) bool { return r.Start <= o.End && o.Start <= r.End }
-
 // span is a range that one owner has locked.
 type span struct {
 	Range

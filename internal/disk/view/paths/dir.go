@@ -37,14 +37,3 @@ func (d *Dir) AppendPath(b []byte, top *Dir) []byte {
 	}
 	return b
 }
-
-// Below returns the directory top if d is that directory or below it, and otherwise nil. top must
-// be one of the tops of [New].
-func (d *Dir) Below(top format.Ino) *Dir {
-	for d = d.Top; d != nil && d.Ino != top; d = d.Parent.Top {
-		if d.Parent == nil {
-			return nil
-		}
-	}
-	return d
-}

@@ -51,21 +51,13 @@ func TestTableSpills(t *testing.T) {
 	equal := func(x, y Entry) bool {
 		return x.Ino == y.Ino && x.Parent == y.Parent && x.Pos == y.Pos && bytes.Equal(x.Name, y.Name)
 	}
-	r, count := table.Reader(), 0
+	r := table.Reader()
 	for ino := range 3*n + 3 {
 		e, ok, err := r.Lookup(format.Ino(ino))
 		must(t, err)
 		if ok != (ino > 0 && ino%3 == 0) || ok && !equal(e, entry(ino/3)) {
 			t.Fatalf("inode %d: %+v, %v", ino, e, ok)
 		}
-	}
-	for e, err := range r.All() {
-		if count++; err != nil || !equal(e, entry(count)) {
-			t.Fatalf("element %d: %+v, %v", count, e, err)
-		}
-	}
-	if count != n {
-		t.Errorf("%d directories of %d", count, n)
 	}
 }
 
@@ -112,11 +104,11 @@ func TestResolver(t *testing.T) {
 			r.source.leaves.Store(o.leaves)
 			d, err := r.Dir(v, chain[5])
 			must(t, err)
-			paths := []string{string(d.AppendPath(nil, nil)), string(d.AppendPath([]byte("x/"), d.Below(chain[2])))}
+			paths := []string{string(d.AppendPath(nil, nil)), string(d.AppendPath([]byte("x/"), d.Top.Parent.Top))}
 			if !slices.Equal(paths, []string{"0/1/2/3/4/", "x/2/3/4/"}) || d.Depth != 5 || d.Top.Ino != chain[4] {
 				t.Errorf("%q of %+v", paths, d)
 			}
-			if d.Parent.Parent.Below(chain[4]) != nil {
+			if d.Parent.Parent.Top.Ino != chain[2] {
 				t.Error("a directory is below its subdirectory")
 			}
 			if (r.reader != nil) != o.hasTable || o.hasTable && r.cursor.Leaves() > 0 {

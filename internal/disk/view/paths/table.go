@@ -208,21 +208,3 @@ func (r *Reader) Lookup(ino format.Ino) (_ Entry, ok bool, _ error) {
 	}
 	return Entry{}, false, err
 }
-
-// All returns the directories in ascending order. The loop must not call the reader.
-func (r *Reader) All() iter.Seq2[Entry, error] {
-	return func(yield func(Entry, error) bool) {
-		for nr := range r.t.full + 1 {
-			b, err := r.page(nr)
-			if err != nil {
-				yield(Entry{}, err)
-				return
-			}
-			for e := range records(b) {
-				if !yield(e, nil) {
-					return
-				}
-			}
-		}
-	}
-}
