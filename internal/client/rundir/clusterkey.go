@@ -3,11 +3,7 @@
 package rundir
 
 import (
-	"errors"
-	"os"
 	"path/filepath"
-	"syscall"
-	"time"
 
 	"scoutfs/internal/cluster/clusterkey"
 )
@@ -31,22 +27,4 @@ func (f KeyFile) Status() (clusterkey.Status, error) {
 }
 
 // Begin writes a request to the file, within a time limit.
-func (f KeyFile) Begin(r clusterkey.Request) error { return writeStatus(string(f), r.String()) }
-
-func writeStatus(path, text string) error {
-	done := make(chan error, 1)
-	go func() {
-		file, err := os.OpenFile(path, os.O_WRONLY, 0)
-		if err == nil {
-			_, err = file.WriteString(text)
-			err = errors.Join(err, file.Close())
-		}
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(StatusWait):
-		return syscall.ETIMEDOUT
-	}
-}
+func (f KeyFile) Begin(r clusterkey.Request) error { return WriteStatus(string(f), r.String()) }

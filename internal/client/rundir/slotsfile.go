@@ -27,5 +27,5 @@ func (f SlotsFile) Begin(c slotchange.Call) error {
 	if err != nil {
 		return err
 	}
-	return writeStatus(string(f), string(b))
+	return WriteStatus(string(f), string(b))
 }

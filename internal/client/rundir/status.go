@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"syscall"
 	"time"
@@ -59,6 +60,28 @@ func ReadStatus[T any](path string) (*T, error) {
 	case <-time.After(StatusWait):
 		return nil, syscall.ETIMEDOUT
 	}
+}
+
+// WriteStatus writes to a status file, within a time limit.
+func WriteStatus(path, value string) error {
+	done := make(chan error, 1)
+	go func() { done <- WriteStatusUnbounded(path, value) }()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(StatusWait):
+		return syscall.ETIMEDOUT
+	}
+}
+
+// WriteStatusUnbounded is [WriteStatus] for a caller that has its own time limit.
+func WriteStatusUnbounded(path, value string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(value)
+	return errors.Join(err, f.Close())
 }
 
 // Cluster reads the status from a daemon, within a time limit.

@@ -259,19 +259,10 @@ func (d *Daemon) answer(r request, failure error) {
 	if failure != nil {
 		name = "error"
 	}
-	err := r.tree.do(func() error { return writeStatus(filepath.Join(r.dir, name), "1") })
+	err := r.tree.do(func() error { return rundir.WriteStatusUnbounded(filepath.Join(r.dir, name), "1") })
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		d.log.Warn("cannot answer the request: see scoutfs quorum-status", "rid", r.rid, "err", err)
 	}
-}
-
-func writeStatus(path, text string) error {
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(text)
-	return errors.Join(err, f.Close())
 }
 
 // tree is the fence directory in the status tree of one mount. If the mount's daemon is stopped,

@@ -89,10 +89,7 @@ func (dir statusFiles) add(events ...proof.Event) error {
 	if err != nil {
 		return err
 	}
-	return dir.each(func(path string) error {
-		t := tree{dir: path, limit: rundir.StatusWait}
-		return t.do(func() error { return writeStatus(path, string(b)) })
-	})
+	return dir.each(func(path string) error { return rundir.WriteStatus(path, string(b)) })
 }
 
 // History returns the fences of the volume that has a path or a metadata device, the oldest first.

@@ -108,7 +108,6 @@ func (r *reviver) tend(ctx context.Context, host hostEntry) {
 	}
 	now := time.Now()
 	log := r.log.With("ip", host.Addrs[0])
-	has := func(is func(proof.Event) bool) bool { return slices.ContainsFunc(open, is) }
 	last := slices.MaxFunc(open, func(a, b proof.Event) int { return a.Time.Compare(b.Time) })
 	isExpired := now.Sub(last.Time) > powerOnExpiry
 	var rids []string
@@ -116,12 +115,17 @@ func (r *reviver) tend(ctx context.Context, host hostEntry) {
 		rids = append(rids, e.Rid)
 	}
 	newer := slices.DeleteFunc(seen.mountsOf(host), func(rid string) bool { return slices.Contains(rids, rid) })
+	isBack := seen.answering(newer) != ""
+	// The table of another host may still ask for a start that is due.
+	isUnwanted := !host.PowerOn && seen.leads() && (last.Power != proof.PowerDue || isExpired)
+	awaitsFence := seen.awaitsFence(host) || slices.ContainsFunc(open, func(e proof.Event) bool { return e.Awaited })
+	needsAdministrator := isExpired || slices.ContainsFunc(open, func(e proof.Event) bool {
+		return e.Power == proof.PowerFoundOff || e.Power == proof.PowerKeptOff
+	})
 	switch {
-	case seen.answering(newer) != "", !host.PowerOn && seen.leads() && (last.Power != proof.PowerDue || isExpired):
+	case isBack, isUnwanted:
 		r.note(proof.Event{Closed: true}, rids...)
-	case !host.PowerOn, isExpired, seen.awaitsFence(host), has(func(e proof.Event) bool {
-		return e.Awaited || e.Power == proof.PowerFoundOff || e.Power == proof.PowerKeptOff
-	}):
+	case !host.PowerOn, awaitsFence, needsAdministrator:
 	case r.next[last.Rid].IsZero() && seen.leads():
 		r.next[last.Rid] = now.Add(offTime)
 	case r.next[last.Rid].IsZero():
@@ -132,19 +136,25 @@ func (r *reviver) tend(ctx context.Context, host hostEntry) {
 		r.note(proof.Event{Power: proof.PowerKeptOff}, rids...)
 	default:
 		r.next[last.Rid] = now.Add(powerOnRetry)
-		// The start counts first, so that no crash can lead to more starts than the limit.
-		r.note(proof.Event{PowerOn: now}, rids...)
-		open, _ = r.fences(host)
-		if open == nil || has(func(e proof.Event) bool { return e.PowerOn.IsZero() }) {
-			return
-		}
-		if err := r.power().on(ctx, host, int(last.Level)); err == nil {
-			log.Info("switched a fenced host on")
-			r.note(proof.Event{Power: proof.PowerOn}, rids...)
-		} else if ctx.Err() == nil {
-			log.Error("cannot switch a fenced host on, trying again: run scoutfs fence --test", "err", err)
-			r.note(proof.Event{Power: proof.PowerFailed}, rids...)
-		}
+		r.switchOn(ctx, host, int(last.Level), rids, log)
+	}
+}
+
+// switchOn makes one attempt, and notes the result for the fenced mounts of the host.
+func (r *reviver) switchOn(ctx context.Context, host hostEntry, level int, rids []string, log *slog.Logger) {
+	// The start counts first, so that no crash can lead to more starts than the limit.
+	r.note(proof.Event{PowerOn: time.Now()}, rids...)
+	open, _ := r.fences(host)
+	isUncounted := func(e proof.Event) bool { return e.PowerOn.IsZero() }
+	if open == nil || slices.ContainsFunc(open, isUncounted) {
+		return
+	}
+	if err := r.power().on(ctx, host, level); err == nil {
+		log.Info("switched a fenced host on")
+		r.note(proof.Event{Power: proof.PowerOn}, rids...)
+	} else if ctx.Err() == nil {
+		log.Error("cannot switch a fenced host on, trying again: run scoutfs fence --test", "err", err)
+		r.note(proof.Event{Power: proof.PowerFailed}, rids...)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/internal/client/rundir"
 	"scoutfs/mount"
 )
 
@@ -44,7 +45,7 @@ const sleeper = "#!/bin/sh\ntrap : TERM HUP\nexec 3>DIR/alive\nprintf 1 >DIR/beg
 
 func TestAgentEndsWithItsRequest(t *testing.T) {
 	for name, finish := range map[string]func(dir string) error{
-		"answered":   func(dir string) error { return writeStatus(dir+"/fenced", "1") },
+		"answered":   func(dir string) error { return rundir.WriteStatusUnbounded(dir+"/fenced", "1") },
 		"withdrawn":  func(dir string) error { return os.Remove(dir + "/fenced") },
 		"unreadable": func(dir string) error { return os.Truncate(dir+"/fenced", 0) },
 	} {

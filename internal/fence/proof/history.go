@@ -94,7 +94,8 @@ type stored struct {
 func (s *stored) merge(e Event) {
 	index := func(words []string, word string) uint8 { return uint8(max(slices.Index(words, word), 0)) }
 	// A slot keeps the rid of a mount that was fenced long ago, and an agent names that one too.
-	if e.How != "" && !e.Host.IsValid() && e.Time.Sub(time.UnixMilli(s.Time)) > time.Minute {
+	isOfUnknownMount := e.How != "" && !e.Host.IsValid()
+	if isOfUnknownMount && e.Time.Sub(time.UnixMilli(s.Time)) > time.Minute {
 		return
 	}
 	if how := index(hows, e.How); how > s.How {

@@ -80,7 +80,7 @@ func (r *Registry) isCloned(e *Entry) bool {
 
 // judgeOtherBoot is Judge for an entry with this host's id and another boot id.
 func (r *Registry) judgeOtherBoot(rid format.Rid, e *Entry, devices []Device) Verdict {
-	if e.BootID == confirmed {
+	if e.IsConfirmation() {
 		return Dead
 	}
 	if r.isCloned(e) || e.pulse == pulseExpected || isLocked(rid, devices) {
@@ -146,7 +146,7 @@ func (r *Registry) Listen(ctx context.Context, data DataDevice, fsid uint64) err
 
 // proveReboot is EndMount for an entry with this host's id and another boot id.
 func (r *Registry) proveReboot(ctx context.Context, rid format.Rid, e *Entry) error {
-	if e.BootID == confirmed {
+	if e.IsConfirmation() {
 		return nil
 	}
 	var devices []Device
