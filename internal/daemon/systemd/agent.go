@@ -3,7 +3,6 @@
 package systemd
 
 import (
-	"context"
 	"os"
 	"strings"
 
@@ -21,18 +20,16 @@ func TakeAgentMark(dir string) bool { return os.Remove("/run/"+AgentUnit(dir)+".
 // RunAgent queues the start or the stop of the agent of the mount on dir. The job does not wait for
 // that of the mount's unit, which may be stopping for minutes.
 func RunAgent(dir string, run bool) error {
-	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
-	defer cancel()
-	conn, err := connectSystemd(ctx)
+	m, err := openManager(systemdWait)
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
-	method := ".StopUnit"
+	defer m.close()
+	method := "StopUnit"
 	if run {
-		method = ".StartUnit"
+		method = "StartUnit"
 	}
-	return managerOf(conn).CallWithContext(ctx, systemdManager+method, 0, AgentUnit(dir), "ignore-dependencies").Err
+	return m.call(method, AgentUnit(dir), "ignore-dependencies").Err
 }
 
 // IsAgent reports whether a process belongs to the unit of the agent of the mount on dir.

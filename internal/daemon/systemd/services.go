@@ -3,7 +3,6 @@
 package systemd
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -30,15 +29,13 @@ func StartSupervisor(dir string, args []string, restartDelay time.Duration) erro
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
-	defer cancel()
-	conn, err := connectSystemd(ctx)
+	m, err := openManager(systemdWait)
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
+	defer m.close()
 	unit := MountUnit(dir)
-	if file, _ := unitDefinition(ctx, conn, unit); file == "" {
+	if file, _ := m.unitDefinition(unit); file == "" {
 		return nil
 	}
 	type command struct {
@@ -50,7 +47,7 @@ func StartSupervisor(dir string, args []string, restartDelay time.Duration) erro
 	for i := range args {
 		args[i] = strings.ReplaceAll(args[i], "$", "$$") // systemd expands variables
 	}
-	err = startUnit(ctx, conn, daemonUnit(dir, "service"), []unitProperty{
+	err = m.startUnit(daemonUnit(dir, "service"), []unitProperty{
 		{"Description", dbus.MakeVariant("ScoutFS supervisor of " + dir)},
 		{"ExecStart", dbus.MakeVariant([]command{{exe, args, false}})},
 		{"After", dbus.MakeVariant([]string{unit})},
@@ -74,16 +71,14 @@ func Restarts(dir string) bool {
 	if !Running() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	conn, err := connectSystemd(ctx)
+	m, err := openManager(time.Second)
 	if err != nil {
 		return false
 	}
-	defer conn.Close()
+	defer m.close()
 	var units [][]any // the first field is the name
-	err = managerOf(conn).CallWithContext(ctx, systemdManager+".ListUnitsByPatterns", 0,
-		[]string{"active", "activating", "deactivating"}, []string{"scoutfs*.service"}).Store(&units)
+	err = m.call("ListUnitsByPatterns", []string{"active", "activating", "deactivating"},
+		[]string{"scoutfs*.service"}).Store(&units)
 	name := regexp.QuoteMeta(strings.TrimSuffix(MountUnit(dir), ".mount"))
 	ours := regexp.MustCompile(`^scoutfs(@` + name + `|-` + name + `-\d+)\.service$`)
 	return err == nil && slices.ContainsFunc(units, func(u []any) bool { return ours.MatchString(fmt.Sprint(u[0])) })
@@ -96,17 +91,15 @@ func AgentUnit(dir string) string {
 
 // StartIfEnabled queues the start of a unit if the unit is enabled.
 func StartIfEnabled(unit string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
-	defer cancel()
-	conn, err := connectSystemd(ctx)
+	m, err := openManager(systemdWait)
 	if err != nil {
 		return nil // most volumes have no such unit, and JoinScope says that systemd does not answer
 	}
-	defer conn.Close()
-	manager, state := managerOf(conn), ""
-	err = manager.CallWithContext(ctx, systemdManager+".GetUnitFileState", 0, unit).Store(&state)
+	defer m.close()
+	var state string
+	err = m.call("GetUnitFileState", unit).Store(&state)
 	if err != nil || !strings.HasPrefix(state, "enabled") { // it fails if the unit is not installed
 		return nil
 	}
-	return manager.CallWithContext(ctx, systemdManager+".StartUnit", 0, unit, "replace").Err
+	return m.call("StartUnit", unit, "replace").Err
 }

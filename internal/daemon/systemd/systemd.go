@@ -5,7 +5,6 @@ package systemd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -79,19 +78,17 @@ func JoinScope(dir string, log *slog.Logger) {
 // startScope makes systemd create a scope with this process. It does not wait until the scope has
 // started: the scope may need a unit that waits for this mount.
 func startScope(dir string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
-	defer cancel()
-	conn, err := connectSystemd(ctx)
+	m, err := openManager(systemdWait)
 	if err != nil {
 		return err
 	}
-	defer conn.Close()
+	defer m.close()
 	name := MountUnit(dir)
 	after := storageUnits
-	if isLocalUnit(ctx, conn, name) {
+	if m.isLocalUnit(name) {
 		after = nil // the network starts after such a mount: that would be a cycle
 	}
-	return startUnit(ctx, conn, daemonUnit(dir, "scope"), []unitProperty{
+	return m.startUnit(daemonUnit(dir, "scope"), []unitProperty{
 		{"Description", dbus.MakeVariant("ScoutFS daemon of " + dir)},
 		{"Slice", dbus.MakeVariant("system.slice")},
 		{"PIDs", dbus.MakeVariant([]uint32{0})}, // the caller, in any PID namespace
@@ -116,68 +113,34 @@ type unitProperty struct {
 }
 
 // startUnit queues the start of a transient unit.
-func startUnit(ctx context.Context, conn *dbus.Conn, name string, properties []unitProperty) error {
+func (m *manager) startUnit(name string, properties []unitProperty) error {
 	type auxiliary struct {
 		Name       string
 		Properties []unitProperty
 	}
 	var job dbus.ObjectPath
-	err := managerOf(conn).CallWithContext(ctx, systemdManager+".StartTransientUnit", 0,
-		name, "fail", properties, []auxiliary{}).Store(&job)
+	err := m.call("StartTransientUnit", name, "fail", properties, []auxiliary{}).Store(&job)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
 	return nil
 }
 
-// connectSystemd connects to systemd directly, which works early at boot and without a bus, or
-// else over the bus.
-func connectSystemd(ctx context.Context) (*dbus.Conn, error) {
-	conn, err := dbus.Dial(systemdPrivate, dbus.WithContext(ctx))
-	if err == nil {
-		if err = conn.Auth([]dbus.Auth{dbus.AuthExternal(fmt.Sprint(os.Getuid()))}); err == nil {
-			err = ping(ctx, conn)
-		}
-		if err == nil {
-			return conn, nil
-		}
-		conn.Close()
-	}
-	bus, busErr := dbus.ConnectSystemBus(dbus.WithContext(ctx))
-	if busErr != nil {
-		return nil, fmt.Errorf("connect to systemd: %w; %w", err, busErr)
-	}
-	return bus, nil
-}
-
-// ping waits for the first answer. If systemd reads a message together with the end of the
-// authentication, the message stays in its buffer until the next one arrives.
-func ping(ctx context.Context, conn *dbus.Conn) error {
-	for wait := 10 * time.Millisecond; ; wait *= 2 {
-		call, cancel := context.WithTimeout(ctx, wait)
-		err := managerOf(conn).CallWithContext(call, "org.freedesktop.DBus.Peer.Ping", 0).Err
-		cancel()
-		if err == nil || ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
-			return err
-		}
-	}
-}
-
 // isLocalUnit reports whether the mount unit is defined by a file, usually generated from fstab,
 // as one that does not need the network.
-func isLocalUnit(ctx context.Context, conn *dbus.Conn, name string) bool {
-	file, after := unitDefinition(ctx, conn, name)
+func (m *manager) isLocalUnit(name string) bool {
+	file, after := m.unitDefinition(name)
 	return file != "" && !slices.Contains(after, "remote-fs-pre.target")
 }
 
 // unitDefinition returns the file that defines a unit, if any, and the units that it starts after.
-func unitDefinition(ctx context.Context, conn *dbus.Conn, name string) (file string, after []string) {
+func (m *manager) unitDefinition(name string) (file string, after []string) {
 	var path dbus.ObjectPath
-	if managerOf(conn).CallWithContext(ctx, systemdManager+".LoadUnit", 0, name).Store(&path) != nil {
+	if m.call("LoadUnit", name).Store(&path) != nil {
 		return "", nil
 	}
 	for property, to := range map[string]any{"FragmentPath": &file, "After": &after} {
-		if conn.Object(systemdName, path).CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0,
+		if m.conn.Object(systemdName, path).CallWithContext(m.ctx, "org.freedesktop.DBus.Properties.Get", 0,
 			systemdName+".Unit", property).Store(to) != nil {
 			return "", nil
 		}
@@ -191,15 +154,13 @@ func HostStops() bool {
 	if !Running() {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), systemdWait)
-	defer cancel()
-	conn, err := connectSystemd(ctx)
+	m, err := openManager(systemdWait)
 	if err != nil {
 		return false
 	}
-	defer conn.Close()
+	defer m.close()
 	var state string
-	err = managerOf(conn).CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, systemdManager,
+	err = managerOf(m.conn).CallWithContext(m.ctx, "org.freedesktop.DBus.Properties.Get", 0, systemdManager,
 		"SystemState").Store(&state)
 	return err == nil && state == "stopping"
 }
@@ -231,8 +192,4 @@ func libmount(name string, args ...string) error {
 		return fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(string(out)))
 	}
 	return nil
-}
-
-func managerOf(conn *dbus.Conn) dbus.BusObject {
-	return conn.Object(systemdName, "/org/freedesktop/systemd1")
 }
