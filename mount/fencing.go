@@ -65,7 +65,8 @@ func (f *fencing) loop(ctx context.Context) {
 	tick := time.NewTicker(fencingPoll)
 	defer tick.Stop()
 	for {
-		if f.m.o.QuorumSlot == NoSlot || f.m.slotCount() > 1 {
+		isOnlyMember := f.m.o.QuorumSlot != NoSlot && f.m.slotCount() <= 1 // until the slots change
+		if !isOnlyMember {
 			f.poll(ctx)
 		}
 		select {

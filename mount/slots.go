@@ -61,8 +61,8 @@ func (m *Mount) mayFollow(super *format.Super) error {
 	if err != nil {
 		return err
 	}
-	if super.Quorum.Slots[slot].AddrPort() != m.super.Quorum.Slots[slot].AddrPort() ||
-		super.FmtVers != m.super.FmtVers || slices.Contains(dead, m.rid) {
+	hasLostSlot := super.Quorum.Slots[slot].AddrPort() != m.super.Quorum.Slots[slot].AddrPort()
+	if hasLostSlot || super.FmtVers != m.super.FmtVers || slices.Contains(dead, m.rid) {
 		return block.Refuse(quorum.ErrReconfigured, "the volume was reconfigured, and this mount has lost quorum "+
 			"slot %d: see scoutfs quorum-status, and mount again", slot)
 	}

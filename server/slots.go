@@ -163,7 +163,8 @@ func (s *Server) stepSlots(
 	next := *have
 	next.Quorum.Version++
 	next.Quorum.Slots[slot] = format.Inet{}
-	if !c.Slots[slot].IsValid() {
+	adds := !c.Slots[slot].IsValid()
+	if adds {
 		next.Quorum.Slots[slot] = format.InetOf(r.Slots[slot])
 		if err := s.clearSlot(slot); err != nil {
 			return err
@@ -188,8 +189,7 @@ func (s *Server) stepSlots(
 	s.members.setVotes(votesNeeded(s.Super()))
 	if err == nil {
 		keeper.AcceptSlots(next.Quorum, next.Quorum)
-		s.o.Log.Info("changed the quorum slots", "version", next.Quorum.Version, "slot", slot,
-			"added", !c.Slots[slot].IsValid())
+		s.o.Log.Info("changed the quorum slots", "version", next.Quorum.Version, "slot", slot, "added", adds)
 	}
 	return err
 }

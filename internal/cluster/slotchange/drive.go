@@ -38,7 +38,8 @@ const (
 func Drive(m Mount, r Request, waits func(text string)) (*Result, error) {
 	for told := ""; ; time.Sleep(stepPoll) {
 		result, err := call(m, r)
-		if !r.Gradual || !errors.Is(err, syscall.EAGAIN) && !errors.Is(err, syscall.EBUSY) {
+		mayPass := errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EBUSY)
+		if !r.Gradual || !mayPass {
 			return result, err
 		}
 		if err.Error() != told {

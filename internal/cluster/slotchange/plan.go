@@ -41,7 +41,10 @@ func (t Table) Config(version uint64) *format.QuorumConfig {
 }
 
 // Validate refuses a table that members would refuse.
-func (t Table) Validate() error { return quorum.Validate(t.Config(0), t.except(Table{}).first()) }
+func (t Table) Validate() error { return quorum.Validate(t.Config(0), t.all().first()) }
+
+// all returns the slots that have an address.
+func (t Table) all() Set { return t.except(Table{}) }
 
 // except returns the slots that the other table lacks, or has with another address.
 func (t Table) except(other Table) (s Set) {
@@ -115,7 +118,7 @@ func (c *Cluster) Next(r Request) (slot int, _ *Obstacle) {
 func (c *Cluster) refusal(want Table) *Obstacle {
 	old := c.Slots.except(want)
 	voters := (c.Voting &^ c.Leaving &^ old).count()
-	slots := want.except(Table{}).count()
+	slots := want.all().count()
 	if needed := quorum.VotesNeeded(slots); voters < needed {
 		return Obstaclef(syscall.EINVAL, "the change would leave no majority, since an election needs %d of the "+
 			"given slots and members run in %d: change fewer slots, or add --wait to go step by step", needed, voters)
@@ -130,7 +133,7 @@ func (c *Cluster) refusal(want Table) *Obstacle {
 // nextGradual has new members join before old ones leave, and keeps at most one slot without a
 // member. All slots that have to go are mounted.
 func (c *Cluster) nextGradual(want Table) (slot int, _ *Obstacle) {
-	all := c.Slots.except(Table{})
+	all := c.Slots.all()
 	if vacant := all &^ c.Mounted; vacant != 0 {
 		return 0, Obstaclef(syscall.EBUSY, "%s has no member: mount the volume there with quorum_slot_nr=%d",
 			c.Slots.name(vacant), vacant.first())
