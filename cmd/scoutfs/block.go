@@ -16,7 +16,6 @@ import (
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
-	"scoutfs/mount"
 	"scoutfs/ublk"
 )
 
@@ -37,7 +36,7 @@ the kernel's ublk driver. All commands need root.`,
 	}
 	for _, sub := range []*cobra.Command{newBlockAttach(), newBlockDetach(), newBlockList()} {
 		addJSONOption(sub, "JSON, an object for each device")
-		sub.Flags().String("run-dir", mount.DefaultRunDir, "directory of the status tree")
+		addRunDirOption(sub, new(string))
 		sub.PreRunE = func(*cobra.Command, []string) error {
 			if os.Geteuid() != 0 {
 				return fmt.Errorf("only root can use block devices: run the command as root: %w",

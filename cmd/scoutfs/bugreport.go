@@ -14,7 +14,6 @@ import (
 
 	"scoutfs/internal/daemon/bugreport"
 	"scoutfs/internal/host/process"
-	"scoutfs/mount"
 )
 
 const reportLimit = 2 * time.Minute
@@ -59,7 +58,7 @@ volume. It does name hosts, addresses, devices and mount points.`,
 		},
 	}
 	c.Flags().BoolVar(&o.FileNames, "file-names", false, "keep the names of files in logs and messages")
-	c.Flags().StringVar(&o.RunDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &o.RunDir)
 	return c
 }
 

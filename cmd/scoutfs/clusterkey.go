@@ -20,7 +20,6 @@ import (
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/fsck/devices"
 	"scoutfs/mkfs"
-	"scoutfs/mount"
 )
 
 var keyActions = map[string]clusterkey.Op{
@@ -67,7 +66,7 @@ Exit codes:
 	c.Flags().BoolP("offline", "F", false, "work on the metadata device META, not through a mount")
 	c.Flags().DurationVar(&limit, "timeout", 2*time.Minute, "how long to wait for a change")
 	addJSONOption(c, "the state as a JSON object")
-	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &runDir)
 	return c
 }
 

@@ -118,7 +118,7 @@ func (o *agentOptions) add(c *cobra.Command) {
 	c.Example += "\n  scoutfs fence --test\n  scoutfs fence --history"
 	c.Flags().BoolVar(&o.test, "test", false, "try the fence agent on every host, without switching anything off")
 	c.Flags().BoolVar(&o.agent, "agent", false, "act as the fence agent, which may switch another host off")
-	c.Flags().StringVar(&o.runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &o.runDir)
 	c.Flags().BoolVar(&o.history, "history", false, "list who has fenced which host, when, why and how")
 	c.Flags().StringP("path", "p", "", "with --history: a `PATH` in a mount, or a metadata device; default all mounts")
 	addJSONOption(c, "the history as a JSON array")

@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/internal/daemon/daemonlog"
 	"scoutfs/internal/daemon/fenced"
-	"scoutfs/mount"
 )
 
 func newFencedCommand() *cobra.Command {
@@ -70,6 +69,6 @@ success. The daemon refuses such an agent, and says so in its log and in scoutfs
 			return nil
 		},
 	}
-	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &runDir)
 	return c
 }

@@ -20,7 +20,6 @@ import (
 	"scoutfs/internal/host/process"
 	"scoutfs/internal/tape/service"
 	"scoutfs/monitor"
-	"scoutfs/mount"
 )
 
 // healthLimit is how long the command may take: Nagios gives a plugin 10 seconds.
@@ -67,7 +66,7 @@ Exit codes: 0 ok, 1 warning, 2 critical, 3 unknown, as for a plugin of Nagios;
 	}
 	c.Flags().StringP("path", "p", "", "any `PATH` in a mount, default $"+mountPathEnv+" or all mounts of this host")
 	addJSONOption(c, "a JSON object")
-	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &runDir)
 	return c
 }
 

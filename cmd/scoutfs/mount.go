@@ -52,7 +52,7 @@ program is installed as /sbin/mount.scoutfs, mount(8) and /etc/fstab can use it:
 	}
 	c.Flags().BoolVarP(&a.Foreground, "foreground", "f", false, "serve in the foreground; log to standard error")
 	c.Flags().StringArrayVarP(&a.Options, "options", "o", nil, "comma separated mount options; may be repeated")
-	c.Flags().StringVar(&a.RunDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &a.RunDir)
 	addRegistryOption(c, &a.RegistryDir)
 	c.Flags().BoolVarP(&a.Verbose, "verbose", "v", false, "log more")
 	c.Flags().Uint32Var(&a.CacheMiB, "cache-size", 0, "memory for caches: `SIZE` in MiB or with a unit, "+

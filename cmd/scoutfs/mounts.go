@@ -57,7 +57,7 @@ Exit codes:
 	}
 	addMountOption(c)
 	addJSONOption(c, "an array of JSON objects")
-	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &runDir)
 	return c
 }
 

@@ -153,7 +153,7 @@ If the volume has these slots already, they are not changed.`,
 	}
 	c.Flags().StringP("path", "p", "", "change the mounted volume that has the directory `DIR`")
 	c.Flags().Bool("wait", false, "with -p: go step by step, and wait for hosts to mount and unmount")
-	c.Flags().String("run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, new(string))
 	c.Flags().BoolP("offline", "F", false, "the volume is not mounted on any host")
 	c.Flags().StringArrayP("quorum-slot", "Q", nil,
 		"address of quorum slot NR 0..14, as `NR,ADDR,PORT`; may be repeated")

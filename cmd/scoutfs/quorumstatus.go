@@ -98,7 +98,7 @@ Exit codes:
 	}
 	addPathOption(c)
 	addJSONOption(c, "a JSON object")
-	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &runDir)
 	return c
 }
 

@@ -16,7 +16,6 @@ import (
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/cmdline"
-	"scoutfs/mount"
 )
 
 func newResizeCommand() *cobra.Command {
@@ -45,7 +44,7 @@ repeated if it was interrupted.`,
 	c.Flags().StringP("meta-size", "m", "", "use `SIZE` bytes of the metadata device")
 	c.Flags().StringP("data-size", "d", "", "use `SIZE` bytes of the data device")
 	c.Flags().Bool("trust-older-mounts", false, "the mounts that cannot report their sizes see the new ones")
-	c.Flags().String("run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, new(string))
 	addPathOption(c)
 	return c
 }

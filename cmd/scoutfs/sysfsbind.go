@@ -6,7 +6,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/internal/client/rundir"
-	"scoutfs/mount"
 )
 
 func newSysfsBindCommand() *cobra.Command {
@@ -23,6 +22,6 @@ quorum status there. COMMAND gets a mount namespace of its own, so that other pr
 		RunE:    func(_ *cobra.Command, args []string) error { return rundir.Dir(runDir).ExecWithSysfs(args) },
 	}
 	c.Flags().SetInterspersed(false) // COMMAND has options of its own
-	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &runDir)
 	return c
 }

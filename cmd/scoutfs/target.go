@@ -20,6 +20,7 @@ import (
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
 	"scoutfs/internal/query"
+	"scoutfs/mount"
 )
 
 // mountPathEnv names a path in the mount that commands use without -p.
@@ -29,6 +30,10 @@ const mountPathEnv = "SCOUTFS_MOUNT_PATH"
 func addPathOption(c *cobra.Command) {
 	c.Flags().StringP("path", "p", "",
 		"any `PATH` in the mounted file system, default $"+mountPathEnv+" or the current directory")
+}
+
+func addRunDirOption(c *cobra.Command, dir *string) {
+	c.Flags().StringVar(dir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
 }
 
 // addJSONOption adds --json.

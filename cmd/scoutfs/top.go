@@ -21,7 +21,6 @@ import (
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/health"
 	"scoutfs/internal/host/mountpoint"
-	"scoutfs/mount"
 )
 
 // topCall is a run of the command.
@@ -69,7 +68,7 @@ Exit codes:
 	c.Flags().StringVar(&t.by, "by", "op", "rows: op, user or program")
 	c.Flags().Float64VarP(&t.seconds, "delay", "d", 2, "`SECONDS` of an interval")
 	c.Flags().UintVarP(&t.count, "iterations", "n", 0, "exit after `COUNT` intervals (default: never)")
-	c.Flags().StringVar(&t.runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &t.runDir)
 	return c
 }
 

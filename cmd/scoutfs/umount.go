@@ -8,7 +8,6 @@ import (
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon"
-	"scoutfs/mount"
 )
 
 func newUmountCommand() *cobra.Command {
@@ -44,6 +43,6 @@ soon, whatever state the mount is in.`,
 	}
 	c.Flags().BoolVarP(&force, "force", "f", false, "forced unmount: lose uncommitted changes")
 	c.Flags().BoolVarP(&lazy, "lazy", "l", false, "detach from the tree now, end when no file is open any more")
-	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &runDir)
 	return c
 }

@@ -10,7 +10,6 @@ import (
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon"
-	"scoutfs/mount"
 )
 
 func newUpgradeCommand() *cobra.Command {
@@ -47,7 +46,7 @@ cluster one after the other, the leader last.`,
 		},
 	}
 	c.Flags().StringVar(&program, "program", "/proc/self/exe", "the new program")
-	c.Flags().StringVar(&runDir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	addRunDirOption(c, &runDir)
 	c.Flags().IntVar(&check, "check-state", 0,
 		"only say whether this program continues a mount command from this version of the state")
 	c.Flags().Lookup("check-state").Hidden = true
