@@ -71,7 +71,7 @@ type source struct {
 }
 
 // New returns the paths for a task, which the caller must close. tops are the directories for
-// [Dir.Top] and [Dir.Below].
+// [Dir.Top].
 func New(ctx context.Context, o Options, tops ...format.Ino) *Paths {
 	p := &Paths{ctx: ctx, o: o, tops: make(map[format.Ino]bool)}
 	for _, ino := range tops {
