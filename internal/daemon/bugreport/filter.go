@@ -74,7 +74,7 @@ func (f *filter) pathIn(phrase string) string {
 // The fields of log lines that have only numbers, ids, addresses or words of this program, and
 // those that name files.
 var (
-	plainFields = strings.Fields(`level addr address attempt block bytes cache_size_mb cartridge copies daemon_pid
+	plainFields = strings.Fields(`level added addr address attempt block bytes cache_size_mb cartridge copies daemon_pid
 		delay destination direct drive dump errors event excess_bytes failed fence_rid files host id ino inodes ip
 		leaks len length limit_mb lines locks mode mount mounts new next nr objects offset old pause paused pid
 		reason recovering rid role secs seq server since size slot state term took version waited warnings`)
