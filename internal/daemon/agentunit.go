@@ -57,7 +57,9 @@ func (d *Daemon) stopAgentLast(ctx context.Context, dev string) {
 		})
 		data, space := d.m.Volume().LongestWaits() // the search does not find the kernel's NFS server
 		needed := (len(others) > 0 || data > 0 || space > 0) && mountpoint.Dev(dir) == dev
-		if needed && !stopped || !needed && !hasAgent.Load() {
+		mustStart := needed && stopped
+		mustStop := !needed && hasAgent.Load()
+		if !mustStart && !mustStop {
 			continue
 		}
 		if err := systemd.RunAgent(dir, needed); err != nil {
