@@ -184,7 +184,7 @@ func TestTapeBadSpot(t *testing.T) {
 		says tape_cartridge_faulty T status
 		A run --now .
 		soon A release only
-		key=$(T ls A00001L9 | grep -o 'objects/.*[0-9a-f].tar')
+		key=$(T ls A00001L9 | grep -o 'objects/[0-9]*/[0-9a-z-]*[.]tar')
 		T call tape1 warm $key
 		soon says ready T call tape1 stat $key
 		A stage only
