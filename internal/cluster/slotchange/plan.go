@@ -135,7 +135,7 @@ func (c *Cluster) refusal(want Table) *Obstacle {
 func (c *Cluster) nextGradual(want Table) (slot int, _ *Obstacle) {
 	all := c.Slots.all()
 	if vacant := all &^ c.Mounted; vacant != 0 {
-		return 0, Obstaclef(syscall.EBUSY, "%s has no member: mount the volume there with quorum_slot_nr=%d",
+		return 0, Obstaclef(syscall.EBUSY, "%s has no member: mount the volume there with quorum_slot_nr=%d or auto",
 			c.Slots.name(vacant), vacant.first())
 	}
 	if deaf := all &^ c.Voting; deaf != 0 {
