@@ -4,8 +4,8 @@ package formatext
 
 import "scoutfs/format"
 
-// A mount sends CmdChangeSlots only to a server whose greeting has NetGreetingSlots.
-const (
-	CmdChangeSlots   format.NetCmd = 131
-	NetGreetingSlots               = 64
-)
+// CmdChangeSlots asks the server for other quorum slots.
+const CmdChangeSlots format.NetCmd = 131
+
+// NetGreetingSlots is in the greeting of a server that has [CmdChangeSlots].
+const NetGreetingSlots = 64
