@@ -149,6 +149,9 @@ func (in *Inode) appendParts(key format.Key, size int) bool {
 	return true
 }
 
+// Entries returns the entries of a directory, in the order of readdir.
+func (in *Inode) Entries() iter.Seq[Name] { return in.c.Entries(in.Ino, 0) }
+
 // Entries returns the entries of a directory from a position on.
 func (c *Cursor) Entries(dir format.Ino, pos uint64) iter.Seq[Name] {
 	return func(yield func(Name) bool) {

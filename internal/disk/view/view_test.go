@@ -116,7 +116,7 @@ func TestCursorInAnyOrder(t *testing.T) {
 				continue
 			}
 			var names []string
-			for e := range c.Entries(ino, 0) {
+			for e := range in.Entries() {
 				names, entries[fmt.Sprintf("%d/%s", e.Dir, e.Name)] = append(names, string(e.Name)), e.Ino
 			}
 			for _, name := range append(names, "absent") {
