@@ -15,7 +15,8 @@ const dyingPoll = 100 * time.Millisecond
 // other file systems, system calls on names and files must not return EINTR because of a signal
 // that the program handles, but a program that is being killed must not wait. So the context is
 // done when the caller was interrupted and is dying, or just interrupted if Caller.Dying is nil.
-// Waits for offline data use the caller itself. Its memory belongs to the call.
+// Waits for offline data use the caller itself. An operation reuses its memory, so no context may
+// be derived from that of an operation.
 type killableContext struct {
 	c     *Caller
 	watch atomic.Pointer[watch] // nil: the call has not waited yet
@@ -28,8 +29,9 @@ func (p *killableContext) IsScan() bool { return p.scan }
 // Killable calls fn with a context that ends when the caller is being killed, but not for a signal
 // that it handles. fn must not keep the context.
 func (c *Caller) Killable(fn func(context.Context) error) error {
-	ctx := killableContext{c: c}
-	defer ctx.end()
+	// The goroutine of a derived context can look at this one after the call, so it stays intact.
+	ctx := killableContext{c: new(*c)}
+	defer ctx.stopWatch()
 	return fn(&ctx)
 }
 
@@ -41,10 +43,18 @@ type watch struct {
 
 var _ context.Context = (*killableContext)(nil)
 
-// end ends the watch, if there is one. The memory can be used again.
-func (p *killableContext) end() {
-	if w := p.watch.Load(); w != nil {
+// stopWatch ends the watch, and reports whether there is one.
+func (p *killableContext) stopWatch() bool {
+	w := p.watch.Load()
+	if w != nil {
 		close(w.quit)
+	}
+	return w != nil
+}
+
+// end lets the memory be used again.
+func (p *killableContext) end() {
+	if p.stopWatch() {
 		p.watch.Store(nil)
 	}
 	p.c, p.scan = nil, false
@@ -91,6 +101,13 @@ func (w *watch) loop(c Caller) {
 func (p *killableContext) Err() error {
 	if p.c.Err() == nil {
 		return nil
+	}
+	if w := p.watch.Load(); w != nil {
+		select {
+		case <-w.done: // the thread may be gone by now
+			return context.Canceled
+		default:
+		}
 	}
 	if p.c.Dying == nil || p.c.Dying(p.c) {
 		return context.Canceled
