@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"scoutfs/internal/tape/scsi"
@@ -167,6 +168,7 @@ func TestDamagedSpool(t *testing.T) {
 		r.refuses("changed in the spool", r.try("commit", "u", "objects/a"))
 		r.refuses("upload is gone", r.try("commit", "u", "objects/a"))
 		r.must(r.store("meta/b", 5))
+		synctest.Wait() // the writer answers the commit before it notes the loss
 		r.equal("the lost index", r.try("stat", "meta/indexes/a"), ErrNone)
 		r.must(os.Remove(r.residentPath(r.entry("meta/b"))))
 		r.must(r.compare("meta/b"))
