@@ -172,15 +172,6 @@ func (p *program) each(ctx context.Context, prefix string, fn func(placed)) erro
 	}
 }
 
-// list returns what [program.each] finds, by key.
-func (p *program) list(ctx context.Context, prefix string) (map[string]placed, error) {
-	found := make(map[string]placed)
-	if err := p.each(ctx, prefix, func(o placed) { found[o.Key] = o }); err != nil {
-		return nil, err
-	}
-	return found, nil
-}
-
 func (p *program) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
 	return sorted(p, prefix, func(add func(Info)) error {
 		if dir := prefix[:max(strings.LastIndexByte(prefix, '/'), 0)]; dir == "" || checkKey(dir) == nil {
@@ -206,20 +197,25 @@ func (p *program) Positions(ctx context.Context, prefix string, keys []string) (
 	if !p.ordered {
 		return nil, nil
 	}
-	var found map[string]placed
-	var err error
-	if len(keys) > maxStats {
-		if found, err = p.list(ctx, prefix); err != nil {
-			return nil, errorOf(p, "list", prefix, err)
-		}
-	}
 	positions := make(map[string]string, len(keys))
 	for _, key := range keys {
-		o := found[key]
-		if found == nil {
-			if o, err = p.stat(ctx, key); err != nil && err != syscall.ENOENT {
-				return nil, errorOf(p, "stat", key, err)
+		positions[key] = ""
+	}
+	if len(keys) > maxStats {
+		err := p.each(ctx, prefix, func(o placed) {
+			if _, isWanted := positions[o.Key]; isWanted {
+				positions[o.Key] = o.position
 			}
+		})
+		if err != nil {
+			return nil, errorOf(p, "list", prefix, err)
+		}
+		return positions, nil
+	}
+	for _, key := range keys {
+		o, err := p.stat(ctx, key)
+		if err != nil && err != syscall.ENOENT {
+			return nil, errorOf(p, "stat", key, err)
 		}
 		positions[key] = o.position
 	}

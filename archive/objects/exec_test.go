@@ -279,7 +279,7 @@ func TestProgramHangs(t *testing.T) {
 	e.timeout = time.Millisecond // only calls that hang follow
 	_, err = e.upload(t.Context(), "u", "objects/b", bytes.NewReader(content(1, 4<<20)))
 	wantError(t, err, syscall.ETIMEDOUT)
-	_, err = e.list(t.Context(), "")
+	err = e.each(t.Context(), "", func(placed) {})
 	wantError(t, err, syscall.ETIMEDOUT)
 	_, err = e.call(t.Context(), 0, "warm", "a")
 	wantError(t, err, syscall.ETIMEDOUT)

@@ -126,11 +126,17 @@ func (p *program) sweep(ctx context.Context) {
 
 // removeUploads removes the uploads from before a time, or all if that is zero.
 func (p *program) removeUploads(ctx context.Context, before time.Time) error {
-	found, err := p.list(ctx, uploadsPrefix)
-	for key, o := range found {
-		if checkKey(key[len(uploadsPrefix):]) == nil && (before.IsZero() || o.Modified.Before(before)) {
-			err = errors.Join(err, p.remove(ctx, key))
+	var old []string
+	err := p.each(ctx, uploadsPrefix, func(o placed) {
+		if checkKey(o.Key[len(uploadsPrefix):]) == nil && (before.IsZero() || o.Modified.Before(before)) {
+			old = append(old, o.Key)
 		}
+	})
+	if err != nil {
+		return err
+	}
+	for _, key := range old {
+		err = errors.Join(err, p.remove(ctx, key))
 	}
 	return err
 }
