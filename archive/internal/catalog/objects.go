@@ -84,8 +84,8 @@ func (s *Source) info(at destination.Place) objects.Info {
 	return o
 }
 
-// has reports whether the object of a copy exists, with all its segments.
-func (s *Source) has(c *container.Copy) bool {
+// Has reports whether the object of a copy exists, with all its segments.
+func (s *Source) Has(c *container.Copy) bool {
 	return s.exists(destination.PlaceOf(c)) &&
 		!s.listed[c.Destination].segments.Lack(c.Object, destination.StoredBytes(c))
 }

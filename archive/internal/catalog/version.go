@@ -34,7 +34,7 @@ func withMtimes(e *container.Entry) *container.Entry {
 func (s *Source) bestCopy(e *container.Entry) (best *container.Copy) {
 	for i := range e.Copies {
 		if c := &e.Copies[i]; (best == nil || c.Version > best.Version) && !inode.Dissents(e, c) &&
-			(source.Is(c.Destination) || s.has(c)) {
+			(source.Is(c.Destination) || s.Has(c)) {
 			best = c
 		}
 	}
@@ -61,12 +61,12 @@ func (s *Source) ChooseVersion(ctx context.Context, e *container.Entry) (isOlder
 	// Old entries have the origin of a file whose source may be gone for long.
 	isOrigin := func(c container.Copy) bool { return source.Is(c.Destination) }
 	isArchived := slices.ContainsFunc(e.Copies, isOrigin) && slices.ContainsFunc(e.Copies, func(c container.Copy) bool {
-		return c.Version == e.Version && inode.TrustIn(e, &c) == inode.Verified && s.has(&c)
+		return c.Version == e.Version && inode.TrustIn(e, &c) == inode.Verified && s.Has(&c)
 	})
 	// A copy may dissent from one that is gone, so all are judged before any is dropped.
 	e.Copies = slices.DeleteFunc(slices.Clone(e.Copies), func(c container.Copy) bool {
 		_, isListed := s.stores[c.Destination]
-		return c.Version != e.Version || isListed && !s.has(&c) || inode.Dissents(e, &c) ||
+		return c.Version != e.Version || isListed && !s.Has(&c) || inode.Dissents(e, &c) ||
 			isArchived && isOrigin(c)
 	})
 	withMtimes(e)
@@ -114,6 +114,3 @@ func (s *Source) mtimeOf(ctx context.Context, e *container.Entry, c *container.C
 	// With the mtime of the last change, rsync would take the older contents for the newer ones.
 	return container.Time{min(e.Crtime[0], e.Mtime[0]-1), 0}
 }
-
-// Has reports whether the stores list the object of a copy, and all its segments.
-func (s *Source) Has(c *container.Copy) bool { return s.has(c) }
