@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"scoutfs/format"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/cluster/slotaddr"
 	"scoutfs/internal/daemon"
 	"scoutfs/mount"
@@ -112,6 +113,12 @@ func (h *Host) describe(e *entry, slots *format.QuorumConfig) error {
 		h.say("open port %d, TCP and UDP, to all hosts that mount the volume", addr.Port())
 	} else {
 		return refuse("the volume has no quorum slot %d: use %s", o.QuorumSlot, daemon.AutoSlot)
+	}
+	if r, process, err := rundir.Dir(h.root + mount.DefaultRunDir).Find(realDir(e.dir)); err == nil {
+		process.Close()
+		if r.Options.QuorumSlot != o.QuorumSlot {
+			h.say("warning: the running mount does not match that: unmount %s, and run the command again", e.dir)
+		}
 	}
 	if ownErr == nil && own != o.QuorumSlot {
 		h.say("warning: that does not fit the addresses of this host: check them, or use %s", daemon.AutoSlot)

@@ -18,10 +18,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/systemd"
 	"scoutfs/internal/host/procfs"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/mkfs"
+	"scoutfs/mount"
 )
 
 // rig is a host in a directory, with a model of systemctl. In texts, ROOT is that directory.
@@ -300,5 +302,17 @@ func TestStableNames(t *testing.T) {
 			h.say("%s", h.waitOption(name))
 			return err
 		}, pattern)
+	}
+}
+
+// A mount keeps its slot, or its lack of one, when the slots of the volume change.
+func TestMountWithAnotherSlot(t *testing.T) {
+	for slot, want := range map[int]string{2: `volume\nmade`, mount.NoSlot: "running mount does not match"} {
+		r := newRig(t, "")
+		o := mount.DefaultOptions()
+		o.QuorumSlot = slot
+		_, err := rundir.Dir(r.path(mount.DefaultRunDir)).Add("f.1.r.1", r.v.Data, r.v.Dir, o)
+		r.must(err)
+		r.run(add, want)
 	}
 }
