@@ -106,3 +106,15 @@ await '[ -z "$(left "scoutfs*"; findmnt "$dir"; ls -R /etc/systemd | grep "scout
 // systemd and mount(8) understand the line of setup, also with awkward names. The agent waits for
 // the archive, the mount returns after a crash, and a busy mount is not removed.
 func TestSetup(t *testing.T) { runUnderSystemd(t, setupScript) }
+
+// An agent that waits for the archive can be given any directory of the mount.
+func TestAgentWaitsBelowRoot(t *testing.T) {
+	archiver{newVolume(t).mount()}.do(`
+		mkdir -p sub ../copies
+		echo data >sub/file
+		scoutfs archive run --now --wait sub >../agent.log 2>&1 &
+		soon grep 'no archive yet' ../agent.log
+		A init --to $(realpath ../copies) .
+		wait $!
+		says releasable A ls sub/file`)
+}

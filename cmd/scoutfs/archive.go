@@ -21,6 +21,7 @@ import (
 	"scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/client"
 	"scoutfs/internal/client/coldfetch"
 )
 
@@ -119,6 +120,12 @@ func (a *archiveCall) open() (*archive.Archive, error) {
 	if !wait || !errors.Is(err, archive.ErrNoArchive) {
 		return opened, err
 	}
+	m, mountErr := client.Open(a.args[0])
+	if mountErr != nil {
+		return nil, mountErr
+	}
+	stateDir := filepath.Join(m.Dir(), container.Dir)
+	m.Close() // a waiting agent must not keep the mount busy
 	a.options.Log.Info("the volume has no archive yet, so the agent waits for scoutfs archive init")
 	for errors.Is(err, archive.ErrNoArchive) {
 		select {
@@ -127,7 +134,7 @@ func (a *archiveCall) open() (*archive.Archive, error) {
 		case <-time.After(archivePoll):
 		}
 		// Without the directory, Open would search the whole volume for archived files.
-		if _, absent := os.Lstat(filepath.Join(a.args[0], container.Dir)); absent == nil {
+		if _, absent := os.Lstat(stateDir); absent == nil {
 			opened, err = archive.Open(a.args[0], a.options)
 		}
 	}
