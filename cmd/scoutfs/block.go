@@ -13,7 +13,6 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
 	"scoutfs/ublk"
@@ -49,8 +48,6 @@ the kernel's ublk driver. All commands need root.`,
 	}
 	return c
 }
-
-func runDirOf(c *cobra.Command) rundir.Dir { return rundir.Dir(c.Flag("run-dir").Value.String()) }
 
 // blockJSON is a device as --json prints it.
 type blockJSON struct {

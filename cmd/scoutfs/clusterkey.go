@@ -103,7 +103,7 @@ func keyOfDevice(runDir, meta string, op clusterkey.Op) (clusterkey.Status, erro
 }
 
 func keyOfMount(c *cobra.Command, runDir string, op clusterkey.Op, limit time.Duration) (clusterkey.Status, error) {
-	r, err := liveRecordOf(c, runDir)
+	r, err := liveRecordOf(c)
 	if err != nil {
 		return clusterkey.Status{}, err
 	}

@@ -71,7 +71,7 @@ func runMounts(c *cobra.Command, runDir string) error {
 			return err
 		}
 	}
-	r, err := liveRecordOf(c, runDir)
+	r, err := liveRecordOf(c)
 	if err != nil {
 		return err
 	}
@@ -104,20 +104,20 @@ func addMountOption(c *cobra.Command) {
 }
 
 // liveRecordOf returns the mount that a command names, if its daemon lives.
-func liveRecordOf(c *cobra.Command, runDir string) (*rundir.Record, error) {
+func liveRecordOf(c *cobra.Command) (*rundir.Record, error) {
 	path := targetPath(c)
-	if all := rundir.Dir(runDir).Records(); !namesPath(c) && len(all) == 1 {
+	if all := runDirOf(c).Records(); !namesPath(c) && len(all) == 1 {
 		path = all[0].Dir
 	} else if !namesPath(c) && len(all) == 0 {
 		return nil, errors.New("no volume is mounted on this host")
 	}
-	r, err := rundir.Dir(runDir).RecordOf(path)
+	r, err := runDirOf(c).RecordOf(path)
 	switch {
 	case err != nil:
 		return nil, err
 	case r == nil:
 		return nil, fmt.Errorf("'%s' is not in a mounted ScoutFS file system%s",
-			path, rundir.MountsHere(rundir.Dir(runDir).Records()))
+			path, rundir.MountsHere(runDirOf(c).Records()))
 	case !r.Lives():
 		return nil, deadDaemon(r)
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/format"
-	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/cmdline"
 )
@@ -89,8 +88,7 @@ func runResize(c *cobra.Command) error {
 // resizeRefusal returns why the daemon has refused its last resize, if its status tree can be
 // found.
 func resizeRefusal(c *cobra.Command) (why string, isOlder bool) {
-	runDir, _ := c.Flags().GetString("run-dir")
-	r, err := rundir.Dir(runDir).RecordOf(targetPath(c))
+	r, err := runDirOf(c).RecordOf(targetPath(c))
 	if err != nil || r == nil {
 		return "", false
 	}

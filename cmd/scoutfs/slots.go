@@ -51,12 +51,11 @@ func changeQuorumOnline(c *cobra.Command) error {
 }
 
 func slotsFileOf(c *cobra.Command) (rundir.SlotsFile, error) {
-	runDir, _ := c.Flags().GetString("run-dir")
-	r, err := liveRecordOf(c, runDir)
+	r, err := liveRecordOf(c)
 	if err != nil {
 		return "", err
 	}
-	file := rundir.Dir(runDir).SlotsFile(r.ID)
+	file := runDirOf(c).SlotsFile(r.ID)
 	_, err = file.Last()
 	switch {
 	case os.Geteuid() != 0:

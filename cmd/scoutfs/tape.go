@@ -48,8 +48,7 @@ No real drive has been tried. Prove yours with 'scoutfs tape test'.`,
 }
 
 func tapeDir(c *cobra.Command) service.Dir {
-	dir, _ := c.Flags().GetString("run-dir")
-	return service.Dir(dir)
+	return service.Dir(runDirOf(c))
 }
 
 func askTape(c *cobra.Command, r service.Request) error {

@@ -19,6 +19,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/query"
 	"scoutfs/mount"
 )
@@ -35,6 +36,8 @@ func addPathOption(c *cobra.Command) {
 func addRunDirOption(c *cobra.Command, dir *string) {
 	c.Flags().StringVar(dir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
 }
+
+func runDirOf(c *cobra.Command) rundir.Dir { return rundir.Dir(c.Flag("run-dir").Value.String()) }
 
 // addJSONOption adds --json.
 func addJSONOption(c *cobra.Command, what string) {

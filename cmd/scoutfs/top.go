@@ -79,7 +79,7 @@ func (t *topCall) run(c *cobra.Command) (err error) {
 	if !(t.seconds >= 0.1 && t.seconds <= 86400) {
 		return usagef("option '--delay' takes seconds from 0.1 to 86400")
 	}
-	if t.r, err = liveRecordOf(c, t.runDir); err != nil {
+	if t.r, err = liveRecordOf(c); err != nil {
 		return err
 	}
 	read := health.TopReader(rundir.Dir(t.runDir), t.r.ID, health.Grouping(t.by))
