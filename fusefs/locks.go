@@ -121,7 +121,7 @@ type locker struct {
 	thread, user uint32
 }
 
-// lockUser returns the user for whom a lock counts. It remembers the answer, because asking the
+// lockUser returns the user whose share a lock takes. It remembers the answer, because asking the
 // kernel takes longer than the rest of the request.
 func (f *FS) lockUser(in *fuse.LkIn) uint32 {
 	slot := &f.lockers[(in.Fh>>32)%uint64(len(f.lockers))]

@@ -101,10 +101,10 @@ func (m *Mount) forSnapshot(o rpc.ClientOptions) rpc.ClientOptions {
 // noResults keeps the checks of a snapshot apart from those of the live volume.
 type noResults struct{}
 
-// Load implements [scoutfs/internal/messages.ResultStore].
+// Load implements [messages.ResultStore].
 func (noResults) Load() messages.CheckResult { return messages.CheckResult{} }
 
-// Save implements [scoutfs/internal/messages.ResultStore].
+// Save implements [messages.ResultStore].
 func (noResults) Save(messages.CheckResult) error { return nil }
 
 // watchSnapshot stops the mount if the volume changes after all. The devices may only be a

@@ -34,7 +34,6 @@ type archiveXattrs struct {
 	parsed atomic.Pointer[parsedPolicy]
 }
 
-// newArchiveXattrs returns the source of a mount.
 func newArchiveXattrs(v *volume.Volume) *archiveXattrs {
 	return &archiveXattrs{vol: v, secret: rand.Text()}
 }

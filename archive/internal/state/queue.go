@@ -20,7 +20,7 @@ import (
 	"scoutfs/internal/client"
 )
 
-// This file keeps the archive's work in the volume, and knows the processes that do it.
+// This file keeps the archive's work in the volume. members.go knows the processes that do it.
 //
 // A job is a list of inodes: an empty file with the list in an xattr. A worker claims a job by a
 // rename into its own directory, and removes it when each inode is done or in another job. The jobs

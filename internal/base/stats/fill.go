@@ -7,9 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// This file fills the snapshots of counters, and has those counters that several packages
-// add to. A field's name is that of its counter: FooBar is foo_bar. See
-// doc/reference/interfaces.md#counters.
+// This file fills the snapshots of counters. A field's name is that of its counter: FooBar is
+// foo_bar. See doc/reference/interfaces.md#counters.
 //
 // A package lists its counters once, in a struct with a type parameter. With an atomic integer for
 // that parameter the struct holds the live values, and with a plain one it is the snapshot.

@@ -44,7 +44,7 @@ func RuleText(r *format.QuotaRule) string {
 	return b.String()
 }
 
-// ParseRule decodes the text that Text returns.
+// ParseRule decodes the text that [RuleText] returns.
 func ParseRule(s string) (r format.QuotaRule, err error) {
 	s = strings.TrimSpace(s)
 	bad := func(what, text string) error {

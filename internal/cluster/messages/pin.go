@@ -8,7 +8,7 @@ import (
 	"syscall"
 )
 
-// This file has the messages of the command PIN, and a mount's side of it. A pin keeps the
+// This file has the messages of the command PIN, and pinclient.go sends them. A pin keeps the
 // metadata blocks of one super block from being used again. It belongs to one connection of a mount
 // to the server, and ends with that. See doc/reference/protocol.md#pins.
 

@@ -11,8 +11,8 @@ import (
 	"scoutfs/format"
 )
 
-// This file has the parts of fstrim that need no server: the messages of TRIM, the loop of the
-// mount that sends them, and the choice of the free blocks for one request.
+// This file has the messages of TRIM, and the loop of the mount that sends them. trimplan.go
+// chooses the free blocks for one request.
 //
 // A trim goes from the end of the data device to its start. Mounts get their blocks from the front
 // of the largest free extent, so in the other direction they would keep getting blocks just ahead

@@ -18,8 +18,8 @@ import (
 	"scoutfs/internal/host/hostdir"
 )
 
-// This file switches hosts off with the programs of the distribution's package
-// fence-agents. One table says which program and which options belong to the address of a host.
+// This file reads the table that says which program of the package fence-agents, with which
+// options, switches each host off. power.go runs these programs.
 // See doc/guide/fencing.md#list-the-hosts.
 
 // defaultTable is the file of the table.

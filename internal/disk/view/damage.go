@@ -37,7 +37,7 @@ type DamagedBlock struct {
 // maxIno stands for all inodes from Block.First on.
 const maxIno = ^format.Ino(0)
 
-// DescribeDamage makes a Block of what a walk has found.
+// DescribeDamage describes what a walk has found.
 func DescribeDamage(l *btree.Lost, inLog bool) DamagedBlock {
 	b := DamagedBlock{Blkno: l.Ref.Blkno, Log: inLog, Level: l.Level}
 	if l.Start.Zone > format.ZoneFS || l.End.Zone < format.ZoneFS {

@@ -18,8 +18,8 @@ import (
 	"scoutfs/internal/host/procfs"
 )
 
-// This file lists the mounts of this host in a durable directory, proves that one of them
-// is dead, and ends a mount that has to be fenced. See doc/guide/fencing.md.
+// This file lists the mounts of this host in a durable directory, and proves that one of them
+// is dead. See doc/guide/fencing.md.
 
 // DefaultDir is where mounts of this host are registered.
 const DefaultDir = "/var/lib/scoutfs"
