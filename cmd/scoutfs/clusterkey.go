@@ -59,7 +59,7 @@ Exit codes:
 		Example: `  scoutfs cluster-key status -p /mnt/archive
   scoutfs cluster-key rotate -p /mnt/archive
   scoutfs cluster-key off --offline /dev/vg/meta`,
-		Args: cobra.RangeArgs(1, 2),
+		Args: checkKeyArgs,
 		RunE: func(c *cobra.Command, args []string) error { return runClusterKey(c, args, runDir, limit) },
 	}
 	addMountOption(c)
@@ -70,6 +70,17 @@ Exit codes:
 	return c
 }
 
+func checkKeyArgs(c *cobra.Command, args []string) error {
+	if err := cobra.RangeArgs(1, 2)(c, args); err != nil {
+		return err
+	}
+	isOffline, _ := c.Flags().GetBool("offline")
+	if isOffline != (len(args) == 2) || isOffline && c.Flags().Changed("path") {
+		return usagef("name either a mount with -p PATH, or a metadata device with --offline META")
+	}
+	return nil
+}
+
 func runClusterKey(c *cobra.Command, args []string, runDir string, limit time.Duration) (err error) {
 	op, known := keyActions[args[0]]
 	isOffline, _ := c.Flags().GetBool("offline")
@@ -77,8 +88,6 @@ func runClusterKey(c *cobra.Command, args []string, runDir string, limit time.Du
 	switch {
 	case !known:
 		return usagef("unknown action %q: use status, on, off or rotate", args[0])
-	case isOffline != (len(args) == 2), isOffline && c.Flags().Changed("path"):
-		return usagef("name either a mount with -p PATH, or a metadata device with --offline META")
 	case isOffline:
 		s, err = keyOfDevice(runDir, args[1], op)
 	default:

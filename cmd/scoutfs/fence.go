@@ -55,10 +55,15 @@ Exit codes:
   1  there is no proof, so the host has to be switched off: the mount was never on this
      host, this host is a clone, the registry was lost, or the daemon cannot be killed`,
 		Example: "  ssh root@10.0.0.7 scoutfs fence 5f0c1e88a4d97b32",
-		Args:    cobra.MaximumNArgs(1),
+		Args: func(c *cobra.Command, args []string) error {
+			if o.history && len(args) > 0 {
+				return usagef("--history takes a mount or a metadata device, but no RID")
+			}
+			return cobra.MaximumNArgs(1)(c, args)
+		},
 		RunE: func(c *cobra.Command, args []string) error {
 			if o.history || c.Flags().Changed("path") || wantsJSON(c) {
-				return o.printHistory(c, confirm || announce || len(args) > 0)
+				return o.printHistory(c, confirm || announce)
 			}
 			if (o.test || o.agent) && (confirm || announce) || o.test && len(args) > 0 {
 				return usagef("--test and --agent take neither --confirm nor --announce, and --test takes no RID")

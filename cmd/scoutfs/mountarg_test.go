@@ -15,10 +15,14 @@ import (
 // an argument as for -p.
 func TestBothFormsOfMount(t *testing.T) {
 	const missing = "/proc/no/mount"
+	t.Chdir(t.TempDir())
+	if err := os.Mkdir("mnt", 0o700); err != nil {
+		t.Fatal(err)
+	}
 	operands := map[string]string{
 		"cluster-key": "status MOUNT", "resize-devices": "-d 1T MOUNT", "check": "--online MOUNT",
 		"quota-add": "-r RULE MOUNT", "quota-del": "-r RULE MOUNT", "search-xattrs": "a/b MOUNT",
-		"read-xattr-index": "0.0.0 MOUNT", "walk-inodes": "meta_seq 0 -1 MOUNT", "ino-path": "1 MOUNT",
+		"read-xattr-index": "0.0.0 1.0.0 MOUNT", "walk-inodes": "meta_seq 0 -1 MOUNT", "ino-path": "1 MOUNT",
 		"get-referring-entries": "1 MOUNT", "get-allocated-inos": "-i 1 MOUNT", "data-waiting": "-I 0 -B 0 MOUNT",
 		"data-wait-err": "-I 1 -V 1 -F 0 -C 4096 -O read -E -5 MOUNT", "archive cancel": "MOUNT all",
 		"archive restore": "--from /proc/none MOUNT",
@@ -40,6 +44,9 @@ func TestBothFormsOfMount(t *testing.T) {
 		isAboutMount := strings.Contains(plain.out+plain.errOut, missing) || strings.Contains(plain.errOut, "root")
 		if plain != option || plain.code == exitUsage || !isAboutMount {
 			t.Errorf("%s: %+v for an argument, and %+v for -p", name, plain, option)
+		}
+		if plain, option := run("mnt"), run("-p mnt"); plain != option {
+			t.Errorf("%s: %+v for a name without a slash, and %+v for -p", name, plain, option)
 		}
 	}
 }

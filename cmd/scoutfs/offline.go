@@ -144,10 +144,15 @@ If the volume has these slots already, they are not changed.`,
   scoutfs change-quorum-config --dead-slot 2 -Q 0,10.0.0.1,12345 -F /dev/vg/meta
   scoutfs change-quorum-config --all-dead -Q 0,10.0.0.1,12345 -F /dev/vg/meta`,
 		Args: func(c *cobra.Command, args []string) error {
-			if c.Flags().Changed("path") || !c.Flags().Changed("offline") {
+			switch {
+			case c.Flags().Changed("path"):
 				return cobra.MaximumNArgs(1)(c, args)
+			case c.Flags().Changed("offline"):
+				return cobra.ExactArgs(1)(c, args)
+			case len(args) > 0:
+				return checkOffline(c)
 			}
-			return cobra.ExactArgs(1)(c, args)
+			return nil
 		},
 		RunE: runChangeQuorum,
 	}
