@@ -78,6 +78,8 @@ func TestTableErrorsHideSecrets(t *testing.T) {
 }
 
 func TestTwoHostsWithOneSwitch(t *testing.T) {
+	defer func(old resolver) { hostsFile = old }(hostsFile)
+	hostsFile = fixedNames{"localhost": {"127.0.0.1"}} // a new root has no /etc/hosts
 	for lines, same := range map[string]bool{
 		"fence_a;/usr/sbin/fence_a":                                         true,
 		"fence_a ip=b plug=1;fence_a port=01 ipaddr=B level=2 ssh=no":       true,
