@@ -179,7 +179,11 @@ func (p powerControl) run(
 	var output head
 	// The agent stays in this process group, so that the fence daemon can kill it.
 	cmd := exec.CommandContext(ctx, program)
-	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = env, strings.NewReader(input.String()), &output, &output
+	// A trial would show Python's advice to the agent's authors as a warning.
+	cmd.Env = append([]string{"PYTHONWARNINGS=ignore::DeprecationWarning"}, env...)
+	cmd.Stdin = strings.NewReader(input.String())
+	cmd.Stdout = &output
+	cmd.Stderr = &output
 	cmd.WaitDelay = time.Second
 	err = cmd.Run()
 	if state := cmd.ProcessState; state != nil && state.Sys().(syscall.WaitStatus).Exited() {
