@@ -557,7 +557,7 @@ func (m *mount) hashCache() uint64 {
 		h += mix(1, x.clears.from)
 	}
 	for _, t := range s.list {
-		h += mix(0, int64(t.tid), t.off, t.n, int64(flags(t.write, t.bypass, t.waiting, t.waited)),
+		h += mix(0, int64(t.tid), t.off, t.n, int64(flags(t.write, t.bypass, t.waiting, t.waited, t.sawOverlong)),
 			t.readDuring.from, t.readDuring.to, t.readBefore.from, t.readBefore.to)
 	}
 	return h

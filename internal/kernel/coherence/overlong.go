@@ -23,7 +23,7 @@ func (k *Cache) isOverlong(ino format.Ino) bool { return k.overlong.get(ino) }
 // AwaitTrueSize follows a READ of pages that has ended early. If it returns true, it has called
 // unlock to release the READ's cluster lock, and the caller has to read again.
 func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
-	if !k.isOverlong(t.ino) {
+	if !t.takeSawOverlong() && !k.isOverlong(t.ino) {
 		return false
 	}
 	if t.sizeAsked.IsZero() {
@@ -56,6 +56,27 @@ func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
 	})
 	k.awaitPause(t, between)
 	return true
+}
+
+// noteOverlong makes the READs of a thread start again even if another READ removes the mark of the
+// file first, which happens before the kernel has the true size.
+func (a *transfers) noteOverlong(ino format.Ino, thread int32) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.list {
+		if t.ino == ino && t.tid == thread && !t.write {
+			t.sawOverlong = true
+		}
+	}
+}
+
+func (t *Transfer) takeSawOverlong() bool {
+	t.shard.mu.Lock()
+	defer t.shard.mu.Unlock()
+	saw := t.sawOverlong
+	t.sawOverlong = false
+	return saw
 }
 
 // awaitPause waits until between is closed, or until no write has been served for a while. The call

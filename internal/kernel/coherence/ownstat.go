@@ -121,7 +121,11 @@ func (k *Cache) givesUp(c *correction, allIgnored bool) bool {
 	if _, writing := k.transfers.droppingWrite(c.Ino); writing && allIgnored {
 		k.markOverlong(c.Ino)
 	}
-	return k.isOverlong(c.Ino)
+	if !k.isOverlong(c.Ino) {
+		return false
+	}
+	k.transfers.noteOverlong(c.Ino, c.Thread)
+	return true
 }
 
 // startStat returns a channel that is closed when the stat has returned.

@@ -34,6 +34,11 @@ var generators = []struct {
 		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
 		threads: []program{onA(appendCells(1, 2)), onA(stat), onA(read(0), askSize, read(1))},
 	})},
+	{"two reads of a log that another mount has cut", always(scenario{
+		size:    4,
+		before:  []program{onA(openToWrite), onB(openToWrite, truncate(0)), onA(appendCells(1, 2))},
+		threads: []program{onA(read(4)), onA(read(2)), onA(read(1))},
+	})},
 	{"truncation beside a size on its way", always(scenario{
 		size:    1,
 		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(1, 2))},

@@ -42,6 +42,8 @@ type Transfer struct {
 	waiting bool // it waits for offline data now
 	waited  bool // it waits or has waited for offline data
 
+	sawOverlong bool // a read has left the size too great
+
 	readDuring, readBefore byteRange // of a write: what was read since it began, and just before
 }
 
