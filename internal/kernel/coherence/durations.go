@@ -28,7 +28,7 @@ var (
 	clearWait = newLimit("clear", 100*time.Millisecond)
 	// The notification that waits for a page goes on in the background, and the reply overtakes it.
 	pageWait = newLimit("page", time.Second)
-	// The appends to an overlong file count as paused, and the daemon tries a plain stat again.
+	// The writes to an overlong file count as returned, and the daemon tries a plain stat again.
 	appendPause = newLimit("append_pause", 100*time.Millisecond)
 	// Other mounts get no sizes until the leader answers, so their mappings can give SIGBUS.
 	announceWait = newLimit("announcement", formatext.SizeNewsWait+time.Second)

@@ -43,14 +43,15 @@ var scenarios = []scenario{
 		threads: []program{onA(write(1, 1, 2), read(0)), onA(read(0))},
 	},
 	{
-		name: "write to a new file returns after another mount's truncation", size: 2, long: true,
+		name: "write to a new file returns after another mount's truncation", size: 2, long: true, lateWriters: true,
 		before:  []program{onA(openToWrite), onB(openToWrite)},
-		threads: []program{onA(writeNew(1, 1, 2)), onB(truncate(1)), onA(read(0))},
+		threads: []program{onA(writeNew(1, 1, 2)), onB(truncate(1), moveTo(0), read(0))},
 	},
 	{
-		name: "write returns after another mount's truncation", size: 2, long: true,
-		before:  []program{onA(openToWrite), onB(openToWrite)},
-		threads: []program{onA(write(1, 1, 2)), onB(truncate(1)), onA(read(0))},
+		name: "write returns after another mount's truncation", size: 2, long: true, lateWriters: true,
+		racingWrites: true,
+		before:       []program{onB(openToWrite), onA(openToWrite, read(0))},
+		threads:      []program{onA(write(1, 1, 2)), onB(truncate(1), moveTo(0), read(0))},
 	},
 	{
 		name: "read during truncate and write", size: 4,

@@ -11,7 +11,8 @@ import (
 
 // A file is overlong if the kernel's size of it is too great, and writes that bypass the pages keep
 // stat from correcting that. This happens when another mount truncates a log: each append makes the
-// kernel count on from the old end, whatever size it was told during the append.
+// kernel count on from the old end, whatever size it was told during the append. Any
+// write that returns after such a truncation also brings its own end back.
 //
 // A READ that ends early would show zeros up to that size. So it steps aside for the writes, has
 // the kernel ask for the size between two of them, and reads again. See
@@ -48,6 +49,7 @@ func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
 		defer file.Close()
 		locked := sync.OnceFunc(func() {
 			k.overlong.set(ino, false)
+			k.transfers.noteReturn(ino)
 			close(between)
 		})
 		defer locked()
@@ -58,8 +60,8 @@ func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
 	return true
 }
 
-// noteOverlong makes the READs of a thread start again even if another READ removes the mark of the
-// file first, which happens before the kernel has the true size.
+// noteOverlong makes the READs of a thread start again. The mark of the file would not suffice,
+// since another READ removes it before the kernel has the true size.
 func (a *transfers) noteOverlong(ino format.Ino, thread int32) {
 	s := a.shard(ino)
 	s.mu.Lock()
@@ -95,6 +97,7 @@ func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) {
 			return is && !paused
 		})
 		if paused {
+			k.transfers.noteReturn(t.ino)
 			return
 		}
 	}

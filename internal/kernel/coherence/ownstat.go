@@ -90,12 +90,16 @@ func (k *Cache) Correct(asked Correction) Corrected {
 	for began, stats := time.Now(), 0; !correctWait.IsOver(began); k.tasks.Wait(kernelPoll, running, nil) {
 		wasIgnored := running != nil && isClosed(running) // if the copy is still wrong
 		reach := k.transfers.reach(c.Ino)
+		lastEnd := k.transfers.lastEnd(c.Ino)
 		have, err := file.Cached()
 		want, ok := c.target(have)
 		switch {
 		case err != nil || !ok:
 			return Corrected{}
 		case have.Size == want.Size && (have.Access == want.Access || have.Access == Access{}):
+			if c.ForRead && lastEnd > 0 && c.endsBy(lastEnd-1) { // the file was cut since that write
+				k.transfers.noteOverlong(c.Ino, c.Thread)
+			}
 			lasts := reach <= have.Size && !k.isOverlong(c.Ino)
 			return Corrected{Size: have.Size, HasAccess: have.Access == want.Access, Lasts: lasts}
 		case k.givesUp(c, running == nil && stats >= k.maxStats):
@@ -142,16 +146,15 @@ func (k *Cache) startStat(c *correction, file File) <-chan struct{} {
 			return want, ok
 		})
 		file.Close()
-		if x := k.transfers.endStat(own); x.to > 0 && !c.keptEnd(x.from) {
-			k.invalidatePages(c.Ino, x)
+		if x := k.transfers.endStat(own); x.to > 0 && !c.endsBy(x.from) {
+			k.invalidatePages(c.Ino, x) // the stat may have cleared new bytes
 		}
 	})
 	return own.returned
 }
 
-// keptEnd reports whether the file is known not to have grown since a stat was sent its size.
-// Otherwise that stat may have cleared new bytes in the last page.
-func (c *correction) keptEnd(size int64) bool {
+// endsBy reports whether the file is known to have at most size bytes.
+func (c *correction) endsBy(size int64) bool {
 	now, ok := c.target(Inode{Size: maxOffset})
 	return ok && int64(now.Size) <= size
 }
@@ -220,6 +223,12 @@ func (a *transfers) reach(ino format.Ino) uint64 {
 		}
 	}
 	return uint64(end)
+}
+
+// lastEnd returns the end of the last write that is in the file, or 0 if that has surely returned.
+func (a *transfers) lastEnd(ino format.Ino) (end int64) {
+	a.updateWritten(ino, func(f *writtenFile) { end = f.lastEnd })
+	return end
 }
 
 // noteReturn records that the last write of a file has returned, since another call has the inode.

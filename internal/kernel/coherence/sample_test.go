@@ -39,6 +39,8 @@ var generators = []struct {
 		before:  []program{onA(openToWrite), onB(openToWrite, truncate(0)), onA(appendCells(1, 2))},
 		threads: []program{onA(read(4)), onA(read(2)), onA(read(1))},
 	})},
+	{"late write to a new file beside a reader", lateWrite(writeNew(1, 1, 2))},
+	{"late write beside a reader", lateWrite(write(1, 1, 2))},
 	{"truncation beside a size on its way", always(scenario{
 		size:    1,
 		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(1, 2))},
@@ -47,6 +49,15 @@ var generators = []struct {
 }
 
 func always(sc scenario) generator { return func(*rand.Rand) *scenario { return &sc } }
+
+// lateWrite lets a write return after another mount's truncation.
+func lateWrite(write call) generator {
+	return always(scenario{
+		size: 2, lateWriters: true, racingWrites: true,
+		before:  []program{onA(openToWrite), onB(openToWrite)},
+		threads: []program{onA(write), onB(truncate(1)), onA(read(0))},
+	})
+}
 
 // changingFile has one thread that cuts and extends a file, and three that read it. The arguments
 // say how many mounts they use.

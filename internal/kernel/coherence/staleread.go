@@ -42,7 +42,7 @@ type Transfer struct {
 	waiting bool // it waits for offline data now
 	waited  bool // it waits or has waited for offline data
 
-	sawOverlong bool // a read has left the size too great
+	sawOverlong bool // a read has found that the size is too great, or may become so
 
 	readDuring, readBefore byteRange // of a write: what was read since it began, and just before
 }

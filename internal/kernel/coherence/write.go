@@ -96,6 +96,7 @@ func (k *Cache) BeginWrite(t *Transfer, w Write) {
 // written follows the write of n bytes, after which the file has size bytes. It drops the pages
 // that the kernel may have read before the data was in the file.
 func (k *Cache) written(t *Transfer, n int, size uint64) {
+	k.transfers.updateWritten(t.ino, func(f *writtenFile) { f.lastEnd = t.off + t.n })
 	off := t.off
 	if t.append && n > 0 {
 		k.appendEnds.set(t.ino, appendEnd{off: off + int64(n)})
