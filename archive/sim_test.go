@@ -186,6 +186,16 @@ func TestSimSealed(t *testing.T) {
 	}.expectSound(t, "sample")
 }
 
+// TestSimUnfinishedStep plays steps whose snapshots come before the copies that they ask for.
+func TestSimUnfinishedStep(t *testing.T) {
+	simCase{seed: 4, steps: "copy", faults: parseSimFaults(t,
+		strings.Repeat("kill-before,copy,1,agent store.Put;", 20)),
+	}.expectSound(t, "empty destination")
+	simCase{seed: 3, steps: "copy tier", faults: parseSimFaults(t,
+		"kill-before,tier,3,backup GetXattr trusted.archive.policy "), // the last backup
+	}.expectSound(t, "wider policy")
+}
+
 // TestSimStorm plays runs with several faults: the sample, those of FAULTS, or with -campaign
 // random ones.
 func TestSimStorm(t *testing.T) {

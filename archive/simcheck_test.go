@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/format"
 	"scoutfs/internal/test/testvolume"
@@ -26,6 +27,7 @@ type simSnapshot struct {
 	stores       [2]*simtest.Store
 	files        []simFile
 	keepsDeleted bool
+	owesCopies   bool
 	rewound      []string
 	imported     map[string][]byte
 }
@@ -43,8 +45,8 @@ func (r *simRun) snapshot() *simSnapshot {
 	defer r.mu.Unlock()
 	s := &simSnapshot{
 		run: r, step: r.step, boot: r.world.vol.Snapshot(), keepsDeleted: r.keepsDeleted, imported: r.imported,
-		rewound: slices.Clone(r.past.made),
-		stores:  [2]*simtest.Store{r.world.store1.Clone(), r.world.store2.Clone()},
+		rewound: slices.Clone(r.past.made), owesCopies: r.owesCopies,
+		stores: [2]*simtest.Store{r.world.store1.Clone(), r.world.store2.Clone()},
 	}
 	for _, f := range r.files {
 		s.files = append(s.files, *f)
@@ -67,13 +69,20 @@ func (s *simSnapshot) mount(name string, vol *testvolume.Volume) *host {
 func (s *simSnapshot) check() {
 	h := s.mount("snapshot", s.boot())
 	h.Mount.JumpClock(simLease) // the members have died with the power
+	if s.owesCopies {
+		h.EditPolicy(simKept, simExpired) // the policy under which the files were acknowledged
+	}
 	s.checkRecall(h)
 	h.vol.Close()
 
 	from := []string{s.run.second, store1}[:1+s.step%2] // the second destination has no rot, so it suffices
 	h = s.mount("restored", testvolume.New(s.run.t, testvolume.Options{}))
 	defer h.vol.Close()
-	controlFaults[(s.step+int(s.run.seed%64))%len(controlFaults)].spoil(h.site.Store(s.run.second))
+	// Before the first object or dump, only the control files show that a store is an archive.
+	second := h.site.Store(s.run.second)
+	if len(second.Keys(destination.ObjectsPrefix))+len(second.Keys(destination.DumpsPrefix)) > 0 {
+		controlFaults[(s.step+int(s.run.seed%64))%len(controlFaults)].spoil(second)
+	}
 	// Files that have no copy yet count as failed.
 	if _, err := h.restoreWithKeys(s.run.keys, false, from...); err != nil {
 		s.problem("the restore from %v fails: %v", from, err)

@@ -61,6 +61,7 @@ type simRun struct {
 	paused       map[*simtest.Process]int // until the start of a step
 	pausedAt     time.Time
 	keepsDeleted bool // no repack can have deleted the copies of a deleted file
+	owesCopies   bool // this step has asked for more copies, and no backup has succeeded since
 	isDisowned   bool // another volume has the destinations
 	past         simPast
 	imported     map[string][]byte // nil until their source is switched off
@@ -180,6 +181,7 @@ func (r *simRun) begin(step int) {
 	time.Sleep(time.Until(pausedAt.Add(simLease)))
 	r.locked(func() {
 		r.step = step
+		r.owesCopies = false
 		r.notef("step %s", simSteps[step].name)
 		for _, f := range r.faults {
 			if f.step == simSteps[step].name {
@@ -286,7 +288,9 @@ func (r *simRun) must(role string, m *simMachine, c command) simJob {
 func (r *simRun) backup(m *simMachine) simJob {
 	return func(leave func()) {
 		before := make(map[*simFile]simFile)
+		var wasOwing bool
 		r.locked(func() {
+			wasOwing = r.owesCopies
 			for _, f := range r.files {
 				if !f.isDying {
 					before[f] = *f
@@ -296,6 +300,9 @@ func (r *simRun) backup(m *simMachine) simJob {
 		r.try("backup", m, runNow, func(err error) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
+			if err == nil && wasOwing {
+				r.owesCopies = false
+			}
 			for f, then := range before {
 				if err == nil && !f.isDying {
 					f.acked, f.ackedMoves = max(f.acked, len(then.versions)-1), max(f.ackedMoves, then.moves)

@@ -213,11 +213,12 @@ func (r *simRun) loseStep() {
 	})
 }
 
+const simKept, simExpired = `{ to = "copy1", age`, `{ to = "copy1", keep = "0", age`
+
 // tierStep gives up the copies in the first destination, and then asks for them again.
 func (r *simRun) tierStep() {
-	const kept, expired = `{ to = "copy1", age`, `{ to = "copy1", keep = "0", age`
 	r.together(0, inTurn(r.backup(r.a), r.try("release", r.b, release("w1"), nil)))
-	r.editPolicy(kept, expired)
+	r.editPolicy(simKept, simExpired)
 	r.together(2, r.must("repack", r.a, task("repack")), r.try("stage", r.b, stage("w2"), nil))
 	r.together(0, inTurn(r.backup(r.a), r.must("repack", r.a, task("repack"))))
 	r.eachCopy(func(f *inode.File, c *container.Copy) {
@@ -225,7 +226,8 @@ func (r *simRun) tierStep() {
 			r.problem("%s keeps an expired copy", f.Path())
 		}
 	})
-	r.editPolicy(expired, kept)
+	r.editPolicy(simExpired, simKept)
+	r.locked(func() { r.owesCopies = true })
 	r.together(0, r.backup(r.a))
 }
 
