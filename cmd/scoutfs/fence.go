@@ -55,12 +55,7 @@ Exit codes:
   1  there is no proof, so the host has to be switched off: the mount was never on this
      host, this host is a clone, the registry was lost, or the daemon cannot be killed`,
 		Example: "  ssh root@10.0.0.7 scoutfs fence 5f0c1e88a4d97b32",
-		Args: func(c *cobra.Command, args []string) error {
-			if o.history && len(args) > 0 {
-				return usagef("--history takes a mount or a metadata device, but no RID")
-			}
-			return cobra.MaximumNArgs(1)(c, args)
-		},
+		Args:    o.checkArgs,
 		RunE: func(c *cobra.Command, args []string) error {
 			if o.history || c.Flags().Changed("path") || wantsJSON(c) {
 				return o.printHistory(c, confirm || announce)
@@ -130,6 +125,13 @@ func (o *agentOptions) add(c *cobra.Command) {
 	for _, name := range []string{"run-dir", "history"} {
 		_ = c.Flags().SetAnnotation(name, cmdline.Exact, nil) // it fails only for an unknown option
 	}
+}
+
+func (o *agentOptions) checkArgs(c *cobra.Command, args []string) error {
+	if o.history && len(args) > 0 {
+		return usagef("--history takes a mount or a metadata device, but no RID")
+	}
+	return cobra.MaximumNArgs(1)(c, args)
 }
 
 func (o *agentOptions) printHistory(c *cobra.Command, fences bool) error {
