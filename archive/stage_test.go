@@ -45,8 +45,8 @@ func queueAs(request string, names ...string) command {
 	}
 }
 
-// slowObjects is a hook that delays one kind of call for objects by a second, and records these
-// calls.
+// slowObjects is a hook that delays one kind of a recall's calls for objects by a second, and
+// records them. An agent also reads objects for its copies and dumps.
 type slowObjects struct {
 	op string
 
@@ -57,7 +57,7 @@ type slowObjects struct {
 
 func (r *slowObjects) hook(c simtest.Call, do func() error) error {
 	if c.Op != r.op || !strings.HasPrefix(c.Name, destination.ObjectsPrefix) ||
-		strings.Contains(simtest.Callers(20), "copier/") {
+		!strings.Contains(simtest.Callers(20), "recall/") {
 		return do()
 	}
 	r.mu.Lock()
