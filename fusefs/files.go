@@ -53,9 +53,11 @@ func (f *FS) enteredAndOpened(c *volume.Caller, a *volume.Attr, flags uint32, fr
 // must not pass through its pages. After an O_DIRECT write that failed it even truncates
 // the file to that size, unless the handle says that nothing is cached; the rules help
 // if the write was asynchronous. Writes that wait for offline data must keep no page locked either.
+// The reader of a log bypasses the pages, since an append can overtake a cached read.
 func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
 	flags &^= archived | uncached
-	if fresh && f.isOutput(flags) || f.opts.NoPageCache && f.kernel.MapsBypassing() {
+	readsLog := !writable(flags) && f.rules != nil && f.rules.IsLog(a.Ino)
+	if fresh && f.isOutput(flags) || (f.opts.NoPageCache || readsLog) && f.kernel.MapsBypassing() {
 		flags |= uncached
 	}
 	if writable(flags) && a.OfflineBlocks > 0 {
@@ -66,7 +68,7 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 	if bypass(flags) && (writable(flags) || f.kernel.MapsBypassing()) { // older kernels refuse to map such a file
 		out.OpenFlags |= fuse.FOPEN_DIRECT_IO
 	}
-	if !writable(flags) && f.kernel.IsOlder(relookupMinor) && f.rules.IsLog(a.Ino) {
+	if readsLog && f.kernel.IsOlder(relookupMinor) {
 		out.OpenFlags |= fuse.FOPEN_DIRECT_IO
 	}
 	if writable(flags) && flags&syscall.O_DIRECT != 0 {
@@ -120,7 +122,8 @@ func writeBypasses(in *fuse.WriteIn) bool {
 // archived is a flag of our own: the file can be written, and had offline data when it was opened.
 const archived = 1 << 31
 
-// uncached is a flag of our own: the mount has [Options].NoPageCache, or [FS.isOutput] holds.
+// uncached is a flag of our own: the mount has [Options].NoPageCache, the handle reads a log, or
+// [FS.isOutput] holds.
 const uncached = 1 << 30
 
 // writable reports whether a file that was opened with the flags can be written.

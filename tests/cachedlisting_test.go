@@ -212,7 +212,7 @@ func serveLister(in *gob.Decoder, out *gob.Encoder) error {
 
 // TestCachedListings changes a directory in each way after the kernel has cached its listing.
 func TestCachedListings(t *testing.T) {
-	if olderThan(t, 6, 16) {
+	if kernelBefore(6, 16) {
 		t.Skip("older kernels keep no listings")
 	}
 	trace, nodes := newRequestTrace(t), newCluster(t, 2)

@@ -44,6 +44,7 @@ type checker struct {
 	writers []func(wrong bool)
 	readers []func()
 	atEnd   []func()
+	early   [3]int // for the first reader of each place: opened before an appender, to use the page cache
 
 	reads, writes atomic.Int64
 	sized         atomic.Int64 // reads of a file whose size keeps changing
@@ -124,6 +125,13 @@ func (c *checker) closeAtEnd(fd int, err error) int {
 func (c *checker) open(m, flags int) int {
 	if flags&unix.O_EXCL == 0 {
 		c.ok("create", withFile(c.path(m), unix.O_CREAT|unix.O_RDONLY, func(int) error { return nil }))
+	}
+	switch fd := c.early[m]; {
+	case fd > 0 && flags == unix.O_RDONLY:
+		c.early[m] = 0
+		return fd
+	case flags&unix.O_APPEND != 0 && !kernelBefore(5, 14):
+		c.early[m] = c.open(m, unix.O_RDONLY)
 	}
 	var st unix.Stat_t
 	if c.lends && flags == unix.O_RDONLY && c.ok("stat", unix.Stat(c.path(m), &st)) {

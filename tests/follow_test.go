@@ -45,36 +45,55 @@ func TestFollowAppends(t *testing.T) {
 	v := newVolume(t).mount()
 	for _, r := range sizeRequests {
 		t.Run(r.name, func(t *testing.T) {
-			within(t, []*volume{v}, limit, func() { followAppends(t, v.on(r.name), r.ask) })
+			path := v.on(r.name)
+			if kernelBefore(5, 14) { // cached readers get zeros there
+				openLog(t, path, os.O_CREATE|os.O_WRONLY|os.O_APPEND)
+			}
+			readers := openReaders(t, path) // before the writer, so that they use the page cache
+			w := openLog(t, path, os.O_WRONLY|os.O_APPEND)
+			within(t, []*volume{v}, limit, func() { followAppends(t, w, readers, r.ask) })
 		})
 	}
 }
 
-func followAppends(t *testing.T, path string, ask func(path string, fd int) error) {
-	const readers, records = 3, 600
+// Programs that open a log after its writer use no pages, so no delay can give them zeros.
+func TestFollowAppendsWithoutPages(t *testing.T) {
+	v := newVolume(t).mount()
+	w := openLog(t, v.on("log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND)
+	readers := openReaders(t, w.Name())
+	within(t, []*volume{v}, limit, func() { followAppends(t, w, readers, sizeRequests[0].ask) })
+	if kernelBefore(6, 6) {
+		return
+	}
+	var pages unix.Cachestat_t
+	noError(t, "cachestat", unix.Cachestat(uint(w.Fd()), &unix.CachestatRange{}, &pages, 0))
+	if pages.Cache > 0 {
+		t.Errorf("the kernel has %d pages of the log", pages.Cache)
+	}
+}
+
+func openReaders(t *testing.T, path string) (readers []*os.File) {
+	for range 3 {
+		readers = append(readers, openLog(t, path, os.O_CREATE|os.O_RDONLY))
+	}
+	return readers
+}
+
+func followAppends(t *testing.T, w *os.File, readers []*os.File, ask func(path string, fd int) error) {
+	const records = 600
 	var want []byte
 	for i := range records {
 		want = append(want, record(0, 0, i)...)
 	}
-	w, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	if !noError(t, "create", err) {
-		return
-	}
-	defer w.Close()
 	var written atomic.Bool
 	var wg sync.WaitGroup
-	for range readers {
+	for _, r := range readers {
 		wg.Go(func() {
-			r, err := os.Open(path)
-			if !noError(t, "open", err) {
-				return
-			}
-			defer r.Close()
 			var got []byte
 			buf := make([]byte, 64<<10)
 			for n, last := 0, false; n > 0 || !last; {
 				last = written.Load()
-				if !noError(t, "ask for the size", ask(path, int(r.Fd()))) {
+				if !noError(t, "ask for the size", ask(r.Name(), int(r.Fd()))) {
 					return
 				}
 				n, _ = r.Read(buf)

@@ -7,7 +7,6 @@ package tests
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"os"
 	"runtime"
 	"testing"
@@ -15,20 +14,6 @@ import (
 
 	"golang.org/x/sys/unix"
 )
-
-// olderThan reports whether this kernel is older than a version of Linux.
-func olderThan(t *testing.T, major, minor int) bool {
-	t.Helper()
-	var u unix.Utsname
-	var x, y int
-	if err := unix.Uname(&u); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := fmt.Sscanf(unix.ByteSliceToString(u.Release[:]), "%d.%d", &x, &y); err != nil {
-		t.Fatal(err)
-	}
-	return x < major || x == major && y < minor
-}
 
 // A mount replaces a file after another mount has used its name: later reads and appends of the
 // other mount use the new file.
@@ -155,8 +140,8 @@ func TestPastThePages(t *testing.T) {
 			open, protection int
 			refused          bool
 		}{
-			{os.O_RDWR, unix.PROT_READ | unix.PROT_WRITE, olderThan(t, 6, 6)},
-			{os.O_RDONLY, unix.PROT_READ, flags == unix.O_APPEND && olderThan(t, 5, 14)},
+			{os.O_RDWR, unix.PROT_READ | unix.PROT_WRITE, kernelBefore(6, 6)},
+			{os.O_RDONLY, unix.PROT_READ, flags == unix.O_APPEND && kernelBefore(5, 14)},
 		} {
 			fd, err := unix.Open(path, m.open|flags, 0)
 			if err != nil {

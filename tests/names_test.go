@@ -90,7 +90,7 @@ func startUntilLine(t *testing.T, cmd *exec.Cmd) (finish func()) {
 // TestNamesOfLoneMount: a mount keeps its names whenever it is alone, also across an upgrade and
 // without their locks, and gives them up for each mount that joins.
 func TestNamesOfLoneMount(t *testing.T) {
-	if olderThan(t, 6, 16) {
+	if kernelBefore(6, 16) {
 		t.Skip("this kernel keeps no names")
 	}
 	v := newVolume(t).mount()
@@ -205,7 +205,7 @@ umount /mnt/other /mnt/archive
 // another mount has changed other names in its directories. With nopagecache it needs one for each
 // component.
 func TestRequestsOfPathInCluster(t *testing.T) {
-	if olderThan(t, 6, 18) {
+	if kernelBefore(6, 18) {
 		t.Skip("the counts are for Linux 6.18 and later")
 	}
 	v := newVolume(t).mount()

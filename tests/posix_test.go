@@ -139,7 +139,7 @@ func testUnlinkedOpen(t *testing.T, dir string) {
 
 func testTmpfile(t *testing.T, dir string) {
 	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR, 0o600)
-	if err == unix.EOPNOTSUPP && olderThan(t, 6, 1) {
+	if err == unix.EOPNOTSUPP && kernelBefore(6, 1) {
 		t.Skip("FUSE has no O_TMPFILE before Linux 6.1")
 	}
 	if err != nil {

@@ -66,7 +66,7 @@ var (
 // kernel may drop caches at any time. The first one does not count, as it starts from the state
 // that the row before has left.
 func TestRequests(t *testing.T) {
-	if olderThan(t, 6, 18) {
+	if kernelBefore(6, 18) {
 		t.Skip("the table is for Linux 6.18 and later")
 	}
 	t.Run("default", func(t *testing.T) { countRequests(t, "locks=auto", "1 FLUSH, ") })
@@ -131,7 +131,7 @@ func (c *requester) expect(trace *requestTrace, rows []requestRow, flush string)
 		got := strings.Join(list, ", ")
 		t.Logf("%s: %s", row.what, got)
 		if got != brackets.ReplaceAllString(row.want, "") &&
-			(!olderThan(t, 7, 3) || got != brackets.ReplaceAllString(row.want, "$1")) {
+			(!kernelBefore(7, 3) || got != brackets.ReplaceAllString(row.want, "$1")) {
 			t.Errorf("%s: requests %q, want %q", row.what, got, row.want)
 		}
 	}
@@ -140,7 +140,7 @@ func (c *requester) expect(trace *requestTrace, rows []requestRow, flush string)
 // TestMessagesOfAppends counts what the two mounts send for a new page of a file that one of them
 // has open. Other messages come between, so it takes the least of some repetitions.
 func TestMessagesOfAppends(t *testing.T) {
-	if olderThan(t, 6, 18) {
+	if kernelBefore(6, 18) {
 		t.Skip("this kernel is told no sizes")
 	}
 	leader := newVolume(t).mount()

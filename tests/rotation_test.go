@@ -28,12 +28,8 @@ func TestLogEmptiedElsewhere(t *testing.T) {
 	const oldSize = 1 << 30
 	nodes := newCluster(t, 2, "noatime")
 	here, there := filepath.Join(nodes[0].mnt, "log"), filepath.Join(nodes[1].mnt, "log")
-	w, err := os.OpenFile(here, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	noError(t, "open", err)
-	defer w.Close()
-	r, err := unix.Open(here, unix.O_RDONLY|unix.O_CLOEXEC, 0)
-	noError(t, "open", err)
-	defer unix.Close(r)
+	log := newLog(t, here)
+	w, r := log.writer, int(log.reader.Fd())
 	defer keepAppending(t, w)()
 	buf := make([]byte, 1<<20)
 	within(t, nodes, limit, func() {
@@ -73,8 +69,9 @@ func TestLogEmptiedBesideUpgradeAndKill(t *testing.T) {
 	nodes := newCluster(t, 3, "noatime")
 	v := victim(t, nodes, false)
 	for range rounds(t) {
+		// The reader opens the log for writing too, so that it uses the page cache.
 		load := exec.Command("bash", "-ec", `exec 3>>$0; while echo a line >&3; do :; done &
-			while truncate -s 1G $0 && truncate -s 0 $1 && head -c 1M $0 >/dev/null; do echo; done; wait`,
+			while truncate -s 1G $0 && truncate -s 0 $1 && head -c 1M <>$0 >/dev/null; do echo; done; wait`,
 			v.on("log"), leader(t, nodes).on("log"))
 		progress, err := load.StdoutPipe()
 		noError(t, "start", errors.Join(err, load.Start()))

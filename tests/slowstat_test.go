@@ -35,7 +35,7 @@ func newSlowLog(t *testing.T, path string) *slowLog {
 	return l
 }
 
-// newLog opens the reader first, so that it uses the page cache on Linux 5.10 too.
+// newLog opens the reader first, so that it uses the page cache.
 func newLog(t *testing.T, path string) *slowLog {
 	reader := openLog(t, path, os.O_CREATE|os.O_RDONLY)
 	return &slowLog{writer: openLog(t, path, os.O_WRONLY|os.O_APPEND), reader: reader}

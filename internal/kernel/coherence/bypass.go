@@ -54,6 +54,12 @@ func (k *Cache) IsLog(ino format.Ino) (is bool) {
 	return is
 }
 
+// allBypass reports whether a file has writable handles, and none that uses the kernel's pages.
+func (a *transfers) allBypass(ino format.Ino) (all bool) {
+	a.updateWritten(ino, func(f *writtenFile) { all = !f.buffered })
+	return all
+}
+
 // CloseWriter undoes [Cache.OpenWriter].
 func (k *Cache) CloseWriter(ino format.Ino) { k.transfers.addWriters(ino, -1, false) }
 

@@ -79,3 +79,20 @@ func TestReadWhileAllIsDropped(t *testing.T) {
 		t.Error("a READ during the drop is forgotten")
 	}
 }
+
+// A page that buffered writes use stays, since its writeback could clear what they add.
+func TestGrowDropsEmptyPage(t *testing.T) {
+	for _, c := range []struct {
+		buffered []bool // of each writable handle
+		want     int
+	}{{nil, 0}, {[]bool{false}, 1}, {[]bool{true}, 0}, {[]bool{true, false}, 0}} {
+		k, drops := countingCache()
+		for _, buffered := range c.buffered {
+			k.OpenWriter(theFile, buffered)
+		}
+		k.Grow(theFile, 1)
+		if drops.n != c.want {
+			t.Errorf("%d drops beside the handles %v, want %d", drops.n, c.buffered, c.want)
+		}
+	}
+}

@@ -152,7 +152,13 @@ func (k *Cache) GrowPending(p *PendingSize) {
 		// The size may include data of that write, which the kernel's pages do not have.
 		k.dropForWrites(ino, func() { k.invalidatePages(ino, byteRange{from, maxOffset}) })
 	}
-	k.growOrBlock(nil, ino, p.Take())
+	size = p.Take()
+	k.growOrBlock(nil, ino, size)
+	if size > 0 && k.transfers.allBypass(ino) {
+		// That has left an empty page. A reader would fill and unlock it in its own thread, and so
+		// wake the next append just when it is about to copy from the page.
+		k.tryInvalidate(ino, byteRange{int64(size) - 1, int64(size)})
+	}
 }
 
 // GuardAttributes must be called between reading the attributes for a GETATTR and its reply. open

@@ -17,7 +17,7 @@ type pageDrops struct {
 
 func (*pageDrops) IsAttached() bool                            { return true }
 func (*pageDrops) DropsBypassed() bool                         { return true }
-func (*pageDrops) KeepsDropped() bool                          { return false }
+func (*pageDrops) Grow(format.Ino, uint64)                     {}
 func (*pageDrops) Notify(_ *Limit, send func(), _ func() bool) { send() }
 
 func (p *pageDrops) InvalInode(_ format.Ino, off, _ int64) bool {

@@ -67,7 +67,7 @@ func (a *transfers) noteOverlong(ino format.Ino, thread int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range s.list {
-		if t.ino == ino && t.tid == thread && !t.write {
+		if t.isReadOf(ino, thread) {
 			t.sawOverlong = true
 		}
 	}
@@ -132,7 +132,7 @@ func (a *transfers) forgetWaits(ino format.Ino, thread int32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, t := range s.list {
-		if t.ino == ino && t.tid == thread && !t.write && t.waited && !t.waiting {
+		if t.isReadOf(ino, thread) && t.waited && !t.waiting {
 			t.waited = false
 			s.notifyLocked()
 		}

@@ -47,6 +47,10 @@ type Transfer struct {
 	readDuring, readBefore byteRange // of a write: what was read since it began, and just before
 }
 
+func (t *Transfer) isReadOf(ino format.Ino, thread int32) bool {
+	return t.ino == ino && t.tid == thread && !t.write
+}
+
 // byteRange is the bytes [from, to) of a file. It is empty if to is 0.
 type byteRange struct{ from, to int64 }
 
@@ -229,7 +233,7 @@ func (k *Cache) IsReading(ino format.Ino, thread int32, from, to int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.list, func(t *Transfer) bool {
-		return t.ino == ino && t.tid == thread && !t.write && t.to > from && t.from < to
+		return t.isReadOf(ino, thread) && t.to > from && t.from < to
 	})
 }
 
