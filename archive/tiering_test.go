@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/simtest"
@@ -65,6 +66,36 @@ func TestCopyExpires(t *testing.T) {
 		w.run(runNow)
 		w.expectCopiesIn("old", "copy1 copy2")
 	})
+}
+
+// An agent takes the jobs for a new policy before it has noticed that policy by itself.
+func TestJobsOfNewerPolicy(t *testing.T) {
+	steps := []func(*copier.Copier, context.Context) error{
+		(*copier.Copier).Scan,
+		(*copier.Copier).DispatchDue,
+		func(c *copier.Copier, ctx context.Context) error { return c.CopyDue(ctx, "copy2") },
+	}
+	take := func(step int) command {
+		return func(ctx context.Context, a *Archive) (Report, error) {
+			return Report{}, a.as(ctx, "test", func(m *member) error { return steps[step](m.copier, ctx) })
+		}
+	}
+	for late := 1; late < len(steps); late++ {
+		simulate(t, func(t *testing.T, w *world) {
+			w.setCopies(`{ to = "copy1" }`)
+			w.archiveAlone("f", 5000)
+			w.run(runNow) // so that the index does not bring the file again
+			w.run(func(ctx context.Context, a *Archive) (Report, error) {
+				w.setCopies(`{ to = "copy1" }, { to = "copy2" }`)
+				for step := range late {
+					w.run(take(step))
+				}
+				return take(late)(ctx, a)
+			})
+			w.run(backUpOnly)
+			w.expectCopiesIn("f", "copy1 copy2")
+		})
+	}
 }
 
 func TestCopyStaysWithoutKeep(t *testing.T) {

@@ -242,6 +242,9 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 		wanted := func(j *state.Job) bool { return j.Destination == to && c.isDue(j) }
 		more, err := c.worker.Work(state.CopyJob, files, wanted,
 			func(jobs []*state.Job, inos []format.Ino) error {
+				if err := c.dir.LoadPolicy(); err != nil { // see fullpass.go
+					return err
+				}
 				r := c.newRound(to, &report)
 				// With so many inodes some need no work, so waiting would not fill an object
 				// either.

@@ -36,6 +36,9 @@ type dispatch struct {
 
 // run returns the jobs that are due now, which the worker holds. It queues the others.
 func (d *dispatch) run(ctx context.Context, inos []format.Ino) ([]*state.Job, error) {
+	if err := d.dir.LoadPolicy(); err != nil { // see fullpass.go
+		return nil, err
+	}
 	d.now, d.later, d.places = make(map[string][]format.Ino), agenda{}, map[format.Ino]string{format.RootIno: ""}
 	var seen []*inode.File
 	weight := 0

@@ -84,6 +84,7 @@ type parsedPolicy struct {
 // LoadPolicy puts the policy file in force, or the last good one if it is faulty. It takes neither
 // from a directory that fails [Dir.Check].
 func (d *Dir) LoadPolicy() error {
+	defer d.loading.Acquire()()
 	if err := d.Check(); err != nil {
 		return err
 	}

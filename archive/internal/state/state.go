@@ -51,13 +51,15 @@ type Dir struct {
 	policy atomic.Pointer[policy.Policy]
 	parsed atomic.Pointer[parsedPolicy]
 
+	loading env.Lock // so that an older policy does not replace a newer one
+
 	mu        sync.Mutex
 	policyErr error // +checklocks:mu; of the file
 }
 
 // Open finds the state directory. It is no error if there is none.
 func Open(e *env.Env) (*Dir, error) {
-	d := &Dir{env: e}
+	d := &Dir{env: e, loading: env.NewLock(1)}
 	return d, env.Ignore(d.find(), unix.ENOENT)
 }
 
