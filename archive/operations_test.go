@@ -438,7 +438,7 @@ func TestBucketIsProbedEachMinute(t *testing.T) {
 			return do()
 		})
 		w.startAgentIn(p)
-		time.Sleep(1500 * time.Millisecond)
+		time.Sleep(taskPoll + 1500*time.Millisecond) // the first dump may wait for the second poll
 		first := len(requests)
 		time.Sleep(time.Minute)
 		if len(requests) != first+1 {
