@@ -23,6 +23,9 @@ import (
 // simLease is a little more than the time after which a silent member counts as dead.
 const simLease = 125 * time.Second
 
+// simPatience is the time in which a command must finish, and in which the agents must settle.
+const simPatience = 20 * time.Minute
+
 // simCase says what one run of the simulation does.
 type simCase struct {
 	seed   uint64 // of the writers, and of the kind of the second destination
@@ -31,6 +34,16 @@ type simCase struct {
 	plant  func(*env.Env)   // breaks a rule in each process of the first volume; may be nil
 	steps  string           // the names of those that it plays; default: all
 	census map[simPlace]int // gets the number of calls of each site in each step; may be nil
+}
+
+// command returns the command that plays a case again.
+func (c simCase) command() string {
+	var faults []string
+	for _, f := range c.faults {
+		faults = append(faults, f.String())
+	}
+	return fmt.Sprintf("SEED=%d PLAY='%s' FAULTS='%s;' go test ./archive -run TestSimStorm",
+		c.seed, c.steps, strings.Join(faults, ";"))
 }
 
 // simMachine is a host that mounts the volume again after a crash.
@@ -101,6 +114,7 @@ func (r *simRun) hasProblem() (has bool) {
 
 // play runs a case, and calls judge with the result before the test finishes.
 func (c simCase) play(t *testing.T, judge func(t *testing.T, r *simRun)) {
+	t.Log("repeat with", c.command()) // first, since the test program may not survive the run
 	synctest.Test(t, func(t *testing.T) {
 		r := newSimRun(t, c)
 		var stop context.CancelFunc
@@ -261,9 +275,13 @@ func (r *simRun) try(role string, m *simMachine, c command, done func(error)) si
 	return func(leave func()) {
 		p := r.process(role, m, m.host())
 		go func() {
-			for env.Sleep(p.Ctx, time.Second) == nil {
+			for since := time.Now(); env.Sleep(p.Ctx, time.Second) == nil; {
 				if r.isPaused(p) {
+					since = time.Now()
 					leave()
+				} else if time.Since(since) > simPatience {
+					r.problem("%s on %s does not finish", role, p.Host.Name)
+					p.Kill()
 				}
 			}
 		}()
@@ -332,10 +350,5 @@ func (r *simRun) report(t *testing.T) {
 	if len(r.problems) == 0 {
 		return
 	}
-	var faults []string
-	for _, f := range r.faults {
-		faults = append(faults, f.String())
-	}
-	t.Errorf("%s\nrepeat with SEED=%d PLAY='%s' FAULTS='%s;' go test ./archive -run TestSimStorm\n%s",
-		r.problems[0], r.seed, r.steps, strings.Join(faults, ";"), strings.Join(slices.Compact(r.story), "\n"))
+	t.Errorf("%s\n%s", r.problems[0], strings.Join(slices.Compact(r.story), "\n"))
 }

@@ -266,7 +266,7 @@ func (r *simRun) settleStep() {
 		if err == nil && behind == nil {
 			break
 		}
-		if time.Since(start) > 20*time.Minute {
+		if time.Since(start) > simPatience {
 			r.problem("the agents leave a file behind: %+v, %v", behind, err)
 			return
 		}

@@ -148,7 +148,7 @@ func (q *Queue) reclaim(name string, home format.Ino) error {
 	}
 	for _, e := range list {
 		if j := parseJob(home, e); j != nil {
-			err = q.Publish(j)
+			err = q.publish(j)
 		} else {
 			err = env.IgnoreGone(v.Remove(home, e.Name))
 		}

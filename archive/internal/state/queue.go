@@ -168,26 +168,16 @@ func (q *Queue) TryRemove(j *Job) (bool, error) {
 	return err == nil, env.IgnoreGone(err)
 }
 
-func (q *Queue) move(j *Job, dir format.Ino) error {
-	err := q.env.Volume.Rename(j.dir, j.name, dir, j.name)
-	if err == nil {
+// publish moves a job of a worker into the queue, unless another process has done that.
+func (q *Queue) publish(j *Job) error {
+	dir, err := q.dir.Sub(QueueDir)
+	if err != nil {
+		return err
+	}
+	if err = q.env.Volume.Rename(j.dir, j.name, dir, j.name); err == nil {
 		j.dir = dir
 	}
-	return err
-}
-
-// Publish moves jobs of a worker into the queue, unless another process has done that.
-func (q *Queue) Publish(jobs ...*Job) error {
-	for _, j := range jobs {
-		dir, err := q.dir.Sub(QueueDir)
-		if err != nil {
-			return err
-		}
-		if err := env.IgnoreGone(q.move(j, dir)); err != nil {
-			return fmt.Errorf("add a job to %s: %w", q.dir.Path(QueueDir), err)
-		}
-	}
-	return nil
+	return env.Wrap(env.IgnoreGone(err), "add a job to %s", q.dir.Path(QueueDir))
 }
 
 // Queued returns the jobs of a kind that no worker has, in the order in which they are due.

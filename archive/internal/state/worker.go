@@ -24,6 +24,8 @@ type Worker struct {
 	role    string
 	failing func() map[string]string
 	beating env.Lock // so that an older note does not replace a newer one
+
+	leftovers leftovers
 }
 
 // Join runs fn with this process as a member. Jobs that it still has afterwards go back to the
@@ -35,7 +37,8 @@ func (q *Queue) Join(ctx context.Context, role string, failing func() map[string
 	}
 	ctx, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	wg.Go(func() { q.env.Repeat(ctx, "heartbeat", Heartbeat, w.Announce) })
+	heartbeat := func() error { return env.First(w.Announce(), w.Publish(w.leftovers.take()...)) }
+	wg.Go(func() { q.env.Repeat(ctx, "heartbeat", Heartbeat, heartbeat) })
 	err := fn(w)
 	stop()
 	wg.Wait()
@@ -100,7 +103,7 @@ func (w *Worker) Hold(s JobSpec, inos []format.Ino) (jobs []*Job, _ error) {
 			err = v.SetXattr(j.ino, inodesXattr, b)
 		}
 		if err == nil {
-			err = v.Rename(home, tmp, home, j.name)
+			err = w.take(home, tmp, home, j.name)
 		}
 		if err != nil {
 			_ = v.Remove(home, tmp)
@@ -124,10 +127,7 @@ func (w *Worker) Renew(old *Job, s JobSpec, inos []format.Ino) error {
 	if len(jobs) == 0 || w.Exists(old) != unix.ENOENT {
 		return env.First(err, w.Publish(jobs...))
 	}
-	for _, j := range jobs {
-		err = env.First(err, w.Remove(j))
-	}
-	return err
+	return env.First(err, w.finish(jobs, nil))
 }
 
 // Claim takes a job of the queue. It reports false if another worker was first.
@@ -139,8 +139,19 @@ func (w *Worker) Claim(j *Job) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	err = w.move(j, home)
+	if err = w.take(j.dir, j.name, home, j.name); err == nil {
+		j.dir = home
+	}
 	return err == nil, env.IgnoreGone(err)
+}
+
+// take renames a job into the directory of this worker. A call that fails may have done that.
+func (w *Worker) take(dir format.Ino, old string, home format.Ino, name string) error {
+	err := w.env.Volume.Rename(dir, old, home, name)
+	if env.IgnoreGone(err) != nil {
+		_ = w.Publish(&Job{dir: home, name: name})
+	}
+	return err
 }
 
 // Work claims jobs that are wanted, with about limit inodes together, and calls [Worker.Do]. It
@@ -183,15 +194,7 @@ func (w *Worker) Do(jobs []*Job, fn func([]*Job, []format.Ino) error) (err error
 		slices.Sort(inos)
 		err = fn(jobs, slices.Compact(inos))
 	}
-	for _, j := range jobs {
-		if err == nil {
-			err = w.Remove(j)
-		}
-		if err != nil {
-			_ = w.Publish(j) // otherwise when this member exits
-		}
-	}
-	return err
+	return w.finish(jobs, err)
 }
 
 // Barrier commits a change, and returns its sequence number. The metadata device then has each
