@@ -89,11 +89,16 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 	f.mappable.add(out.Fh, a.Ino)
 	if f.rules != nil {
 		f.rules.OpenWriter(a.Ino, !bypass(flags))
-		if flags&syscall.O_APPEND != 0 {
-			f.rules.NoteLog(a.Ino)
-		}
 	}
+	f.noteLog(a.Ino, flags)
 	return nil
+}
+
+// noteLog takes a file for a log if the flags of a writable handle say so.
+func (f *FS) noteLog(ino format.Ino, flags uint32) {
+	if flags&syscall.O_APPEND != 0 && f.rules != nil {
+		f.rules.NoteLog(ino)
+	}
 }
 
 // relookupMinor is Linux 5.14. In older kernels a reader that has waited for a page uses it even if
@@ -196,6 +201,7 @@ func (f *FS) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (uint3
 	if in.Flags&syscall.O_APPEND != 0 && !pages {
 		flags |= volume.WriteAppend
 	}
+	f.noteLog(Ino(in.NodeId), uint32(in.Fh)) // the handle may be from before an upgrade
 	if in.Flags&syscall.O_DSYNC != 0 {
 		flags |= volume.WriteDataSync
 		c.Open = uint32(in.Fh >> 32)

@@ -62,6 +62,25 @@ func TestFollowAppendsWithoutPages(t *testing.T) {
 	w := openLog(t, v.on("log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND)
 	readers := openReaders(t, w.Name())
 	within(t, []*volume{v}, limit, func() { followAppends(t, w, readers, sizeRequests[0].ask) })
+	expectNoPages(t, w)
+}
+
+// The next daemon learns from an append that an open file is a log.
+func TestLogAfterUpgrade(t *testing.T) {
+	v := newVolume(t).mount()
+	w := openLog(t, v.on("log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND)
+	_, err := v.upgrade()
+	noError(t, "upgrade", err)
+	_, err = w.WriteString("a line")
+	noError(t, "append", err)
+	if got, err := os.ReadFile(w.Name()); string(got) != "a line" {
+		t.Errorf("read %q: %v", got, err)
+	}
+	expectNoPages(t, w)
+}
+
+func expectNoPages(t *testing.T, w *os.File) {
+	t.Helper()
 	if kernelBefore(6, 6) {
 		return
 	}

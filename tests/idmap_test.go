@@ -75,7 +75,9 @@ func kernelBefore(major, minor int) bool {
 	var u unix.Utsname
 	var a, b int
 	_ = unix.Uname(&u)
-	_, _ = fmt.Sscanf(unix.ByteSliceToString(u.Release[:]), "%d.%d", &a, &b)
+	if _, err := fmt.Sscanf(unix.ByteSliceToString(u.Release[:]), "%d.%d", &a, &b); err != nil {
+		panic("cannot read the version of the kernel: " + err.Error())
+	}
 	return a < major || a == major && b < minor
 }
 
