@@ -50,6 +50,7 @@ func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, n string, out *fu
 			} else if err == syscall.ENOENT || errors.Is(err, syscall.ESTALE) {
 				continue // the name was removed again, or the file is deleted already
 			}
+			return f.oldEntry(names, &a, err, &out.EntryOut)
 		}
 		return f.entry(names, &a, err, &out.EntryOut)
 	}

@@ -92,6 +92,26 @@ func TestCreateOfExistingName(t *testing.T) {
 	})
 }
 
+// The kernel would cache these replies even after an invalidation, which only a new inode escapes.
+func TestEntriesOfKnownInodes(t *testing.T) {
+	onVolume(t, func(t *testing.T, f *FS) {
+		var made, found fuse.CreateOut
+		var linked fuse.EntryOut
+		in := &fuse.CreateIn{InHeader: fuse.InHeader{NodeId: 1}, Flags: syscall.O_CREAT, Mode: 0o666}
+		in.Pid = noThread
+		f.Create(nil, in, "f", &made)
+		for range 2 { // the first one gets ESTALE
+			f.Create(nil, in, "f", &found)
+		}
+		f.Link(nil, &fuse.LinkIn{InHeader: in.InHeader, Oldnodeid: made.NodeId}, "g", &linked)
+		for _, e := range []fuse.EntryOut{found.EntryOut, linked} {
+			if made.AttrValid == 0 || e.NodeId != made.NodeId || e.AttrValid != 0 {
+				t.Errorf("%v after %v", &e, &made.EntryOut)
+			}
+		}
+	})
+}
+
 // One group of an ACL must grant all that an open asks for.
 func TestAccessOfSeveralGroups(t *testing.T) {
 	onVolume(t, func(t *testing.T, f *FS) {

@@ -324,6 +324,14 @@ func (f *FS) entry(names coherence.Naming, a *volume.Attr, err error, out *fuse.
 	return fuse.OK
 }
 
+// oldEntry is entry for a LINK or a CREATE of an inode that the kernel may know. The kernel takes
+// these attributes even if an invalidation has overtaken them, so it must not cache them.
+func (f *FS) oldEntry(names coherence.Naming, a *volume.Attr, err error, out *fuse.EntryOut) fuse.Status {
+	status := f.entry(names, a, err, out)
+	out.AttrValid = 0
+	return status
+}
+
 // name makes a string that may be kept from one that shares memory with the
 // request.
 func name(s string) string { return strings.Clone(s) }
@@ -430,7 +438,7 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 		return f.errno(err)
 	}
 	out.AttrValid = f.lendAttr(&a)
-	if (s.Valid&volume.SetSize != 0 || isDirectory(&a)) && f.kernel.IsOlder(lateSetattrMinor) {
+	if f.kernel.IsOlder(lateSetattrMinor) {
 		out.AttrValid = 0
 	}
 	fillAttr(&a, &out.Attr)

@@ -97,7 +97,7 @@ func (f *FS) Readlink(cancel <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.St
 func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, n string, out *fuse.EntryOut) fuse.Status {
 	c, names := f.caller(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
 	a, err := f.vol.Link(&c, Ino(in.Oldnodeid), Ino(in.NodeId), name(n))
-	return f.entry(names, &a, err, out)
+	return f.oldEntry(names, &a, err, out)
 }
 
 // Unlink removes a name that is not a directory's.
