@@ -8,8 +8,8 @@ import (
 	"scoutfs/archive/internal/env"
 )
 
-// leftovers are jobs that a worker has failed to put into the queue, as on a full volume. Nobody
-// takes jobs from a living member, so the worker tries again with each heartbeat.
+// leftovers are jobs that a worker has failed to put into the queue, as on a full volume. No
+// other process takes jobs from a living member, so the worker tries again with each heartbeat.
 type leftovers struct {
 	mu     sync.Mutex
 	byName map[string]Job // +checklocks:mu
