@@ -9,7 +9,6 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/disk/formatext"
 )
 
 // dataChunk is the least request that is served directly from the tree, and
@@ -72,7 +71,7 @@ func (d *Data) take(t *btree.Tx, want uint64) (format.Blkno, uint64, error) {
 	if d.avail.TotalLen == 0 && len(d.back) > 0 {
 		return d.takeBack(want)
 	}
-	start, n, err := takeFrom(t, &d.avail, want, formatext.DataEdge)
+	start, n, err := takeFrom(t, &d.avail, want, format.DataEdge)
 	if errors.Is(err, ErrNoSpace) && !d.Low() {
 		err = ErrAgain
 	}

@@ -12,7 +12,6 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // documented are the structures that doc/reference/interfaces.md describes, in the order of the
@@ -41,7 +40,7 @@ var documented = map[string][]any{
 	"PUNCH_OFFLINE":         {format.IocPunchOfflineArgs{}},
 	"INJECT_TOTL_DELTA":     {format.IocInjectTotlDeltaArgs{}},
 	"GET_EXTENTS":           {format.IocGetExtentsArgs{}, format.IocExtent{}},
-	"INODE_CALL":            {formatext.InodeArgs{}, formatext.XattrsHead{}},
+	"INODE_CALL":            {format.InodeArgs{}, format.XattrsHead{}},
 	"Quota rules":           {format.QuotaRule{}},
 }
 
@@ -53,7 +52,7 @@ func TestDocumentedIoctls(t *testing.T) {
 		t.Fatal(err)
 	}
 	ours := []format.IoctlInfo{
-		{Nr: format.IocGetExtents, Name: "GET_EXTENTS"}, {Nr: formatext.InodeCall, Name: "INODE_CALL"},
+		{Nr: format.IocGetExtents, Name: "GET_EXTENTS"}, {Nr: format.IocInodeCall, Name: "INODE_CALL"},
 	}
 	for _, x := range append(format.Ioctls[:], ours...) {
 		if row := fmt.Sprintf("\n| [%s](#%s) | %#x | %d |", x.Name, strings.ToLower(x.Name), uint32(x.Nr),

@@ -36,9 +36,14 @@ const (
 	IocReadXattrIndex      IoctlNr = 0x8048e817 // reads its argument
 	IocPunchOffline        IoctlNr = 0x4020e818
 	IocInjectTotlDelta     IoctlNr = 0x4028e819
+)
 
-	// IocGetExtents is ours: the kernel does not pass FIEMAP on to FUSE.
-	IocGetExtents IoctlNr = 0x4018e880
+// The original does not have these ioctls.
+const (
+	IocGetExtents IoctlNr = 0x4018e880 // stands in for FIEMAP, which Linux does not pass on to FUSE
+	IocInodeCall  IoctlNr = 0x4040e881 // takes [InodeArgs]
+	IocPinView    IoctlNr = 0x4018e882 // takes [PinArgs]
+	IocMetaPath   IoctlNr = 0x9000e883 // writes the path of the metadata device, and returns its length
 )
 
 // Size is the length of the argument, in bytes.

@@ -68,15 +68,14 @@ const (
 	CmdNr
 )
 
-// CmdFileLock is a command of our own, far from those that the original may add. A mount sends it
-// only to a server whose greeting has [NetGreetingFileLocks].
-const CmdFileLock NetCmd = 128
-
-// CmdPin is our own too. A mount sends it only to a server whose greeting has [NetGreetingPins].
-const CmdPin NetCmd = 129
-
-// CmdTrim is our own too. A mount sends it only to a server whose greeting has [NetGreetingTrim].
-const CmdTrim NetCmd = 130
+// These commands are our own, and their numbers are far from those that the original may add. A
+// mount sends one only to a server that has offered it with a flag of its [NetGreeting].
+const (
+	CmdFileLock NetCmd = 128 + iota
+	CmdPin
+	CmdTrim
+	CmdChangeSlots
+)
 
 var cmdNames = [CmdNr]string{
 	"GREETING", "ALLOC_INODES", "GET_LOG_TREES", "COMMIT_LOG_TREES", "SYNC_LOG_TREES", "GET_ROOTS", "GET_LAST_SEQ",
@@ -89,16 +88,14 @@ func (c NetCmd) String() string {
 	if c < CmdNr {
 		return cmdNames[c]
 	}
-	if c == CmdFileLock {
+	switch c {
+	case CmdFileLock:
 		return "FILE_LOCK"
-	}
-	if c == CmdPin {
+	case CmdPin:
 		return "PIN"
-	}
-	if c == CmdTrim {
+	case CmdTrim:
 		return "TRIM"
-	}
-	if c == CmdTrim+1 {
+	case CmdChangeSlots:
 		return "CHANGE_SLOTS"
 	}
 	return "UNKNOWN"
@@ -137,6 +134,7 @@ const (
 	NetGreetingFileLocks = 8  // the mount wants [CmdFileLock]; in the response: the server has it
 	NetGreetingPins      = 16 // the same for [CmdPin]
 	NetGreetingTrim      = 32 // the same for [CmdTrim]
+	NetGreetingSlots     = 64 // the same for [CmdChangeSlots]
 )
 
 // NetInoRange is the response to ALLOC_INODES. Nr 0 means that there are no more.

@@ -7,21 +7,21 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/internal/disk/formatext"
+	"scoutfs/format"
 	"scoutfs/volume"
 )
 
 // The operations of INODE_CALL with which an agent learns of applications that wait.
 
-func (r *request) awaitWaiters(a *formatext.InodeArgs) (int, error) {
-	if a.Length > uint64(formatext.MaxAwait.Milliseconds()) {
+func (r *request) awaitWaiters(a *format.InodeArgs) (int, error) {
+	if a.Length > uint64(format.MaxAwait.Milliseconds()) {
 		return 0, syscall.EINVAL
 	}
 	count, err := r.f.vol.AwaitWaiters(&r.caller, uint32(a.Version), time.Duration(a.Length)*time.Millisecond)
 	return int(count), err
 }
 
-func (r *request) waitingUser(a *formatext.InodeArgs) error {
+func (r *request) waitingUser(a *format.InodeArgs) error {
 	if a.Length < 4 {
 		return syscall.EINVAL
 	}

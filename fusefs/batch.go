@@ -11,7 +11,6 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/volume"
 )
 
@@ -21,12 +20,12 @@ const batchWorkers = 4
 var windows = sync.Pool{New: func() any { return new([]byte) }}
 
 // batch serves independent calls with one request, and replaces their arguments by their results.
-func (r *request) batch(a *formatext.InodeArgs) error {
-	if a.Length == 0 || a.Length%formatext.InodeArgsSize != 0 || a.Length > formatext.MaxBatch*formatext.InodeArgsSize {
+func (r *request) batch(a *format.InodeArgs) error {
+	if a.Length == 0 || a.Length%format.InodeArgsSize != 0 || a.Length > format.MaxInodeBatch*format.InodeArgsSize {
 		return syscall.EINVAL
 	}
 	packed := uint64(0)
-	if a.Flags == formatext.BatchPacked && a.Offset <= maxInodeRead {
+	if a.Flags == format.BatchPacked && a.Offset <= maxInodeRead {
 		packed = a.Offset
 	}
 	window, base := windows.Get().(*[]byte), a.Ptr-packed
@@ -36,14 +35,14 @@ func (r *request) batch(a *formatext.InodeArgs) error {
 		return err
 	}
 	buffers, calls := (*window)[:packed], (*window)[packed:]
-	n := len(calls) / formatext.InodeArgsSize
+	n := len(calls) / format.InodeArgsSize
 	results := make([]byte, 8*n)
 	var next atomic.Int64
 	work := func() {
 		own := *r
 		own.mem = memory{caller: &own.caller, window: buffers, base: base}
 		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
-			call := formatext.ParseInodeArgs(calls[i*formatext.InodeArgsSize:])
+			call := format.ParseInodeArgs(calls[i*format.InodeArgsSize:])
 			binary.LittleEndian.PutUint64(results[8*i:], uint64(own.batched(&call)))
 		}
 	}
@@ -57,9 +56,9 @@ func (r *request) batch(a *formatext.InodeArgs) error {
 }
 
 // batched returns the result of one call of a batch, or its negative errno.
-func (r *request) batched(a *formatext.InodeArgs) int64 {
+func (r *request) batched(a *format.InodeArgs) int64 {
 	switch {
-	case a.Op == formatext.OpBatch || a.Op == formatext.OpAwaitWaiters:
+	case a.Op == format.OpBatch || a.Op == format.OpAwaitWaiters:
 		return -int64(syscall.EINVAL)
 	case r.caller.Err() != nil && r.f.dying(&r.caller):
 		return -int64(syscall.EINTR)
@@ -76,7 +75,7 @@ func (r *request) batched(a *formatext.InodeArgs) int64 {
 
 // releaseClosed releases a file that no application of this mount has open. Only the kernel knows
 // whether an open file has a lease or is a running program.
-func (r *request) releaseClosed(a *formatext.InodeArgs) error {
+func (r *request) releaseClosed(a *format.InodeArgs) error {
 	if r.f.opens.mayHave(a.Ino) {
 		return syscall.EBUSY
 	}

@@ -17,7 +17,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/volume"
 )
 
@@ -36,7 +35,7 @@ var argsWithPointers = map[format.IoctlNr]any{
 	format.IocReadXattrIndex:      format.IocReadXattrIndexArgs{},
 	format.IocGetQuotaRules:       format.IocGetQuotaRulesArgs{},
 	format.IocGetExtents:          format.IocGetExtentsArgs{},
-	formatext.InodeCall:           formatext.InodeArgs{},
+	format.IocInodeCall:           format.InodeArgs{},
 }
 
 const (
@@ -98,7 +97,7 @@ func FuzzIoctl(f *testing.F) {
 	f.Add(all)
 	f.Add(slices.Concat(call(format.IocRelease, writable, 0, 4096, 1), call(format.IocStage, 1|writable, 1, 0, 0, 4096),
 		call(format.IocPunchOffline, 1|writable, 4096, 4096, 1), call(format.IocRelease, stranger, 0, 8192, 1),
-		call(formatext.InodeCall, 2, 1, uint64(formatext.OpXattrs), 0, 0, fuzzBufferSize)))
+		call(format.IocInodeCall, 2, 1, uint64(format.OpXattrs), 0, 0, fuzzBufferSize)))
 	f.Add(call(format.IocAddQuotaRule, 0, 0, 0, 0, 1, 22<<24)) // an unknown source is accepted, and is no damage
 	mem := newCallerMemory(f)
 	f.Fuzz(func(t *testing.T, calls []byte) {

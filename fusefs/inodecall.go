@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/volume"
 )
 
@@ -30,55 +29,55 @@ func (r *request) inodeCall() (int, error) {
 	r.caller.Capable = func(_ *volume.Caller, capability int) bool { return caps>>capability&1 != 0 }
 	r.mem.copier = nil
 	r.mayWrite = sync.OnceValue(func() error { return r.f.writers.check(writer{r.caller.PID, r.handle}, r.mayChange) })
-	if len(r.in) < formatext.InodeArgsSize {
+	if len(r.in) < format.InodeArgsSize {
 		return 0, syscall.EFAULT
 	}
-	a := formatext.ParseInodeArgs(r.in)
+	a := format.ParseInodeArgs(r.in)
 	return r.inodeOp(&a)
 }
 
-func (r *request) inodeOp(a *formatext.InodeArgs) (int, error) {
+func (r *request) inodeOp(a *format.InodeArgs) (int, error) {
 	switch r.ino = a.Ino; a.Op {
-	case formatext.OpStat:
+	case format.OpStat:
 		return 0, r.statInode(a)
-	case formatext.OpXattrs:
+	case format.OpXattrs:
 		return r.readXattrs(a)
-	case formatext.OpExtents:
+	case format.OpExtents:
 		room := a.Length / uint64(format.Size[format.IocExtent]())
 		return r.storeExtents(format.IocGetExtentsArgs{Iblock: a.Offset >> format.SmallShift, ExtentsPtr: a.Ptr,
 			NrExtents: room})
-	case formatext.OpRead:
+	case format.OpRead:
 		return r.readOnline(a)
-	case formatext.OpSpaceWaiters:
+	case format.OpSpaceWaiters:
 		return r.f.vol.SpaceWaiters(), nil
-	case formatext.OpUnstable:
+	case format.OpUnstable:
 		return r.walkUnstable(a)
-	case formatext.OpAwaitWaiters:
+	case format.OpAwaitWaiters:
 		return r.awaitWaiters(a)
-	case formatext.OpWakeAgents:
+	case format.OpWakeAgents:
 		r.f.vol.WakeAgents()
 		return 0, nil
-	case formatext.OpWaitingUser:
+	case format.OpWaitingUser:
 		return 0, r.waitingUser(a)
-	case formatext.OpNames:
+	case format.OpNames:
 		return r.storeReferring(format.IocGetReferringArgs{Ino: a.Ino, EntriesPtr: a.Ptr,
 			EntriesBytes: min(a.Length, maxInodeRead)})
-	case formatext.OpGetXattr:
+	case format.OpGetXattr:
 		return r.readXattr(a)
-	case formatext.OpPath:
+	case format.OpPath:
 		return r.readPath(a)
-	case formatext.OpBatch:
+	case format.OpBatch:
 		return 0, r.batch(a)
-	case formatext.OpProjectUsage:
+	case format.OpProjectUsage:
 		return 0, r.projectUsage(a)
-	case formatext.OpSetHidden, formatext.OpRemoveHidden, formatext.OpStage, formatext.OpStageFrom,
-		formatext.OpStageHole, formatext.OpRelease, formatext.OpRecreate, formatext.OpCountProject:
+	case format.OpSetHidden, format.OpRemoveHidden, format.OpStage, format.OpStageFrom,
+		format.OpStageHole, format.OpRelease, format.OpRecreate, format.OpCountProject:
 		return r.changeInode(a)
 	}
 	return 0, syscall.EINVAL
 }
 
-func (r *request) walkUnstable(a *formatext.InodeArgs) (int, error) {
+func (r *request) walkUnstable(a *format.InodeArgs) (int, error) {
 	room := min(a.Length, maxInodeRead) / uint64(format.Size[format.IocWalkEntry]())
 	list, err := r.f.vol.WalkUnstable(&r.caller, volume.WalkEntry{Major: a.Offset, Ino: a.Ino}, int(room))
 	if err != nil {
@@ -91,12 +90,12 @@ func (r *request) walkUnstable(a *formatext.InodeArgs) (int, error) {
 	return len(list), r.mem.write(a.Ptr, b)
 }
 
-func (r *request) statInode(a *formatext.InodeArgs) (err error) {
+func (r *request) statInode(a *format.InodeArgs) (err error) {
 	if a.Length < uint64(format.Size[format.Inode]()) {
 		return syscall.EINVAL
 	}
 	var attr volume.Attr
-	if a.Flags&formatext.StatVersion != 0 {
+	if a.Flags&format.StatVersion != 0 {
 		attr, err = r.f.vol.GetVersion(&r.caller, a.Ino)
 	} else {
 		attr, err = r.f.vol.Getattr(&r.caller, a.Ino)
@@ -108,18 +107,18 @@ func (r *request) statInode(a *formatext.InodeArgs) (err error) {
 	return r.mem.write(a.Ptr, format.Bytes(&attr.Inode))
 }
 
-func (r *request) readXattrs(a *formatext.InodeArgs) (int, error) {
-	if a.Length < formatext.XattrsHeadSize || a.Length < formatext.XattrsMinRoom && a.Flags&formatext.XattrsSmall == 0 {
+func (r *request) readXattrs(a *format.InodeArgs) (int, error) {
+	if a.Length < format.XattrsHeadSize || a.Length < format.XattrsMinRoom && a.Flags&format.XattrsSmall == 0 {
 		return 0, syscall.EINVAL
 	}
 	room := int(min(a.Length, maxInodeRead))
-	b := make([]byte, formatext.XattrsHeadSize)
+	b := make([]byte, format.XattrsHeadSize)
 	want := func(name string) bool {
-		return a.Flags&formatext.XattrsNoUser == 0 || !strings.HasPrefix(name, "user.")
+		return a.Flags&format.XattrsNoUser == 0 || !strings.HasPrefix(name, "user.")
 	}
 	hash, id, more, err := r.f.vol.ReadXattrs(&r.caller, a.Ino, uint32(a.Version), a.Offset, want,
 		func(name string, val []byte) bool {
-			longer := formatext.AppendXattr(b, name, val)
+			longer := format.AppendXattr(b, name, val)
 			if len(longer) > room {
 				return false
 			}
@@ -138,7 +137,7 @@ func (r *request) readXattrs(a *formatext.InodeArgs) (int, error) {
 }
 
 // readXattr replaces the name at the start of the buffer by the value.
-func (r *request) readXattr(a *formatext.InodeArgs) (int, error) {
+func (r *request) readXattr(a *format.InodeArgs) (int, error) {
 	if a.NameLen == 0 || a.NameLen > min(a.Length, format.MaxNameLen) {
 		return 0, syscall.EINVAL
 	}
@@ -154,7 +153,7 @@ func (r *request) readXattr(a *formatext.InodeArgs) (int, error) {
 }
 
 // readPath stores the first path of an inode.
-func (r *request) readPath(a *formatext.InodeArgs) (int, error) {
+func (r *request) readPath(a *format.InodeArgs) (int, error) {
 	p, err := r.f.vol.InoPath(&r.caller, a.Ino, 0, 0, int(min(a.Length, math.MaxUint16)))
 	if err != nil {
 		return 0, err
@@ -162,7 +161,7 @@ func (r *request) readPath(a *formatext.InodeArgs) (int, error) {
 	return len(p.Path), r.mem.write(a.Ptr, p.Path)
 }
 
-func (r *request) readOnline(a *formatext.InodeArgs) (int, error) {
+func (r *request) readOnline(a *format.InodeArgs) (int, error) {
 	if a.Length == 0 || a.Length > maxInodeRead {
 		return 0, syscall.EINVAL
 	}
@@ -175,29 +174,29 @@ func (r *request) readOnline(a *formatext.InodeArgs) (int, error) {
 	return n, r.mem.write(a.Ptr, buf[:n])
 }
 
-func (r *request) changeInode(a *formatext.InodeArgs) (int, error) {
+func (r *request) changeInode(a *format.InodeArgs) (int, error) {
 	if err := r.mayWrite(); err != nil {
 		return 0, err
 	}
 	vol := r.f.vol
 	switch a.Op {
-	case formatext.OpStage:
+	case format.OpStage:
 		if a.Length > math.MaxInt32 {
 			return 0, syscall.EINVAL
 		}
 		return r.stageBuffer(format.IocStageArgs{DataVersion: a.Version, BufPtr: a.Ptr, Offset: a.Offset,
 			Length: int32(a.Length)})
-	case formatext.OpStageFrom:
+	case format.OpStageFrom:
 		return 0, vol.MoveBlocks(&r.caller, &volume.Move{
 			From: a.From, To: a.Ino, FromOff: a.Offset, ToOff: a.Offset, Len: a.Length, Stage: true, Version: a.Version,
 		})
-	case formatext.OpRecreate:
+	case format.OpRecreate:
 		return 0, r.recreate(a)
-	case formatext.OpCountProject:
+	case format.OpCountProject:
 		return r.countProject(a)
-	case formatext.OpRelease:
+	case format.OpRelease:
 		return 0, r.releaseClosed(a)
-	case formatext.OpStageHole:
+	case format.OpStageHole:
 		return 0, vol.StageHole(&r.caller, a.Ino, a.Offset, a.Length, a.Version)
 	}
 	if a.NameLen > min(a.Length, format.MaxNameLen) || a.Length-a.NameLen > format.MaxXattrValue {
@@ -208,13 +207,13 @@ func (r *request) changeInode(a *formatext.InodeArgs) (int, error) {
 		return 0, err
 	}
 	val := b[a.NameLen:]
-	if a.Op == formatext.OpSetHidden && a.Flags == formatext.SetHiddenSwap {
+	if a.Op == format.OpSetHidden && a.Flags == format.SetHiddenSwap {
 		if a.Offset > uint64(len(val)) {
 			return 0, syscall.EINVAL
 		}
 		return 0, vol.SwapHiddenXattr(&r.caller, a.Ino, string(b[:a.NameLen]), val[:a.Offset], val[a.Offset:])
 	}
-	if a.Op == formatext.OpRemoveHidden {
+	if a.Op == format.OpRemoveHidden {
 		val = nil
 	}
 	return 0, vol.SetHiddenXattr(&r.caller, a.Ino, string(b[:a.NameLen]), val, a.Flags)

@@ -12,7 +12,6 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/srch"
 	"scoutfs/volume"
 )
@@ -65,9 +64,9 @@ var ioctls = map[format.IoctlNr]func(*request) (int, error){
 	format.IocAddQuotaRule:        (*request).addQuotaRule,
 	format.IocDelQuotaRule:        (*request).delQuotaRule,
 	format.IocGetExtents:          (*request).getExtents,
-	formatext.MetaPath:            (*request).metaPath,
-	formatext.InodeCall:           (*request).inodeCall,
-	formatext.PinView:             (*request).pinView,
+	format.IocMetaPath:            (*request).metaPath,
+	format.IocInodeCall:           (*request).inodeCall,
+	format.IocPinView:             (*request).pinView,
 	fitrim:                        (*request).trim,
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/cluster/messages"
-	"scoutfs/internal/disk/formatext"
 )
 
 // pinView serves PIN_VIEW. See doc/reference/interfaces.md#pin_view.
@@ -17,7 +16,7 @@ func (r *request) pinView() (int, error) {
 	if err := r.admin(); err != nil {
 		return 0, err
 	}
-	var a formatext.PinArgs
+	var a format.PinArgs
 	if _, err := binary.Decode(r.in, binary.LittleEndian, &a); err != nil {
 		return 0, syscall.EFAULT
 	}
@@ -29,14 +28,14 @@ func (r *request) pinView() (int, error) {
 		return 0, syscall.ENOTDIR
 	case a.Flags != 0:
 		return 0, syscall.EINVAL
-	case a.Op == formatext.PinTake:
+	case a.Op == format.PinTake:
 		return 0, r.takePin(name, a.Ptr)
-	case a.Op == formatext.PinCheck:
+	case a.Op == format.PinCheck:
 		return 0, r.caller.Killable(func(ctx context.Context) error { return checks.Pins.Check(ctx, name) })
-	case a.Op == formatext.PinDrop:
+	case a.Op == format.PinDrop:
 		checks.Pins.Drop(name)
 		return 0, nil
-	case a.Op == formatext.PinReport:
+	case a.Op == format.PinReport:
 		return 0, r.reportCheck(a.Ptr)
 	}
 	return 0, syscall.EINVAL

@@ -6,12 +6,12 @@ import (
 	"encoding/binary"
 	"syscall"
 
-	"scoutfs/internal/disk/formatext"
+	"scoutfs/format"
 )
 
 // projectUsage stores the bytes and the inodes of the project a.Version.
-func (r *request) projectUsage(a *formatext.InodeArgs) error {
-	if a.Length < formatext.ProjectHeadSize {
+func (r *request) projectUsage(a *format.InodeArgs) error {
+	if a.Length < format.ProjectHeadSize {
 		return syscall.EINVAL
 	}
 	bytes, inodes, err := r.f.vol.ProjectUsage(&r.caller, a.Version)
@@ -23,11 +23,11 @@ func (r *request) projectUsage(a *formatext.InodeArgs) error {
 }
 
 // countProject counts as many entries of a directory as the buffer has room for inode numbers.
-func (r *request) countProject(a *formatext.InodeArgs) (int, error) {
-	if a.Length < formatext.ProjectHeadSize+8 {
+func (r *request) countProject(a *format.InodeArgs) (int, error) {
+	if a.Length < format.ProjectHeadSize+8 {
 		return 0, syscall.EINVAL
 	}
-	room := int(min((a.Length-formatext.ProjectHeadSize)/8, formatext.MaxProjectEntries))
+	room := int(min((a.Length-format.ProjectHeadSize)/8, format.MaxProjectEntries))
 	dirs, next, changed, err := r.f.vol.CountProject(&r.caller, a.Ino, a.Version, a.Offset, room)
 	if err != nil {
 		return 0, err

@@ -6,19 +6,19 @@ import (
 	"encoding/binary"
 	"syscall"
 
-	"scoutfs/internal/disk/formatext"
+	"scoutfs/format"
 )
 
 // recreate makes a whole inode, and stores its number at the start of the buffer.
-func (r *request) recreate(a *formatext.InodeArgs) error {
-	if a.Length > formatext.MaxRecreate {
+func (r *request) recreate(a *format.InodeArgs) error {
+	if a.Length > format.MaxRecreate {
 		return syscall.EINVAL
 	}
 	b := make([]byte, a.Length)
 	if err := r.mem.read(a.Ptr, b); err != nil {
 		return err
 	}
-	w, ok := formatext.ParseWholeInode(a, b)
+	w, ok := format.ParseWholeInode(a, b)
 	if !ok {
 		return syscall.EINVAL
 	}

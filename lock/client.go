@@ -38,7 +38,6 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/disk/formatext"
 )
 
 // Revoker writes back and drops what a mount caches under a lock.
@@ -86,7 +85,7 @@ type ClientOptions struct {
 
 func (o ClientOptions) withDefaults() ClientOptions {
 	if o.IdleCount == nil {
-		o.IdleCount = func() int { return formatext.DefaultLockIdleCount }
+		o.IdleCount = func() int { return format.DefaultLockIdleCount }
 	}
 	if o.Turn == nil {
 		o.Turn = func() time.Duration { return 0 }

@@ -17,7 +17,6 @@ import (
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/cluster/slotchange"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -246,7 +245,7 @@ func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply fun
 	} else if !m.awaitContinued() {
 		return // the mount ends
 	} else if v := m.vol.Load(); v != nil && !format.IsInfoGroup(args.Group) {
-		if news, ok := formatext.ParseSizeNews(args); ok {
+		if news, ok := format.ParseSizeNews(args); ok {
 			resp.Bits = v.Grown(news.Ino, news.Size)
 		} else {
 			resp.Bits = v.OpenMap(args.Group)
@@ -257,7 +256,7 @@ func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply fun
 
 // announceSize is [volume.Options].AnnounceSize.
 func (m *Mount) announceSize(ctx context.Context, ino format.Ino, size uint64, again bool) ([16]uint64, error) {
-	news := formatext.SizeNews{Ino: ino, Size: size, Again: again}
+	news := format.SizeNews{Ino: ino, Size: size, Again: again}
 	if srv := m.runner.running(); srv != nil && m.client.Load().Connected() {
 		if bits, ok := messages.SizeRelayOf(srv)(ctx, news); ok {
 			return bits, nil

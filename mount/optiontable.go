@@ -8,7 +8,6 @@ import (
 	"strconv"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/volume"
 )
 
@@ -90,7 +89,7 @@ var optionTable = []option{
 	},
 	{
 		name: "data_prealloc_blocks", help: "blocks of 4 KiB to allocate ahead of a writer",
-		kind: number{1, format.MaxIblock}, def: formatext.DefaultDataPreallocBlocks, file: liveFile,
+		kind: number{1, format.MaxIblock}, def: format.DefaultDataPreallocBlocks, file: liveFile,
 		field: func(o *MountOptions) any { return &o.DataPreallocBlocks },
 		apply: func(t *volume.Tunables, o *MountOptions) { t.DataPreallocBlocks.Store(o.DataPreallocBlocks) },
 	},
@@ -114,7 +113,7 @@ var optionTable = []option{
 	},
 	{
 		name: "lock_idle_count", help: "unused locks to keep",
-		kind: number{32, 100000}, def: formatext.DefaultLockIdleCount, file: liveFile,
+		kind: number{32, 100000}, def: format.DefaultLockIdleCount, file: liveFile,
 		field: func(o *MountOptions) any { return &o.LockIdleCount },
 	},
 	{
@@ -134,7 +133,7 @@ var optionTable = []option{
 	},
 	{
 		name: "orphan_scan_delay_ms", help: "pause between searches for removed files without users",
-		kind: number{100, 60000}, def: formatext.DefaultOrphanScanDelayMS, once: true, file: liveFile,
+		kind: number{100, 60000}, def: format.DefaultOrphanScanDelayMS, once: true, file: liveFile,
 		field: func(o *MountOptions) any { return &o.OrphanScanDelayMS },
 		apply: func(t *volume.Tunables, o *MountOptions) {
 			t.OrphanScanDelay.Store(int64(milliseconds(o.OrphanScanDelayMS)))

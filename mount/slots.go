@@ -14,7 +14,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/cluster/slotchange"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/quorum"
 )
 
@@ -156,7 +155,7 @@ func (t *statusTree) slotsNode() *Node {
 		t.slotCall.Store(call)
 		go func() {
 			answered := *call
-			answered.Result = slotsResult(client.Call(t.m.ctx, formatext.CmdChangeSlots, call.Request.Encode()))
+			answered.Result = slotsResult(client.Call(t.m.ctx, format.CmdChangeSlots, call.Request.Encode()))
 			t.slotCall.CompareAndSwap(call, &answered)
 		}()
 		return nil

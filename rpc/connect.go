@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // connectLoop keeps the client connected. See doc/reference/protocol.md#reconnection.
@@ -119,7 +118,7 @@ func (c *Client) greet(l *link) error {
 		g.Flags |= format.NetGreetingPins
 	}
 	if c.o.Trim {
-		g.Flags |= format.NetGreetingTrim | formatext.NetGreetingSlots
+		g.Flags |= format.NetGreetingTrim | format.NetGreetingSlots
 	}
 	c.greeted = true
 	c.mu.Unlock()

@@ -6,7 +6,6 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // flagOf returns the flag by which a server offers a command of administrators, or 0.
@@ -14,8 +13,8 @@ func flagOf(cmd format.NetCmd) uint64 {
 	switch cmd {
 	case format.CmdTrim:
 		return format.NetGreetingTrim
-	case formatext.CmdChangeSlots:
-		return formatext.NetGreetingSlots
+	case format.CmdChangeSlots:
+		return format.NetGreetingSlots
 	}
 	return 0
 }

@@ -10,7 +10,6 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/clusterkey"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 )
@@ -38,7 +37,7 @@ func (s *Server) table() map[format.NetCmd]rpc.ServerHandler {
 		{Cmd: format.CmdFileLock, Handler: s.handleFileLock},
 		{Cmd: format.CmdPin, Handler: s.handlePin},
 		{Cmd: format.CmdTrim, Handler: s.handleTrim},
-		{Cmd: formatext.CmdChangeSlots, Handler: s.handleChangeSlots},
+		{Cmd: format.CmdChangeSlots, Handler: s.handleChangeSlots},
 	}
 	t := make(map[format.NetCmd]rpc.ServerHandler)
 	for _, r := range routes {
@@ -107,7 +106,7 @@ func (s *Server) handleOpenInoMap(
 		s.keys.handle(r, args, reply)
 		return
 	}
-	if news, ok := formatext.ParseSizeNews(args); ok {
+	if news, ok := format.ParseSizeNews(args); ok {
 		s.passSize(rid, news, reply)
 		return
 	}

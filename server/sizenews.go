@@ -9,7 +9,6 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/cluster/messages"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
 )
@@ -59,7 +58,7 @@ func (r *relayed) add(rid format.Rid, bits [16]uint64) {
 type ownSizes = messages.SizeRelay
 
 // passOwnSize is a [messages.SizeRelay].
-func (s *Server) passOwnSize(ctx context.Context, news formatext.SizeNews) (bits [16]uint64, ok bool) {
+func (s *Server) passOwnSize(ctx context.Context, news format.SizeNews) (bits [16]uint64, ok bool) {
 	answer := make(chan [16]uint64, 1)
 	s.passSize(s.o.Rid, news, func(m format.NetOpenInoMap, _ error) { answer <- m.Bits })
 	select {
@@ -71,7 +70,7 @@ func (s *Server) passOwnSize(ctx context.Context, news formatext.SizeNews) (bits
 }
 
 // passSize takes a request. It does not block.
-func (s *Server) passSize(sender format.Rid, news formatext.SizeNews, reply openMapFunc) {
+func (s *Server) passSize(sender format.Rid, news format.SizeNews, reply openMapFunc) {
 	r := &relayed{
 		watchers: watchers{sender: sender, group: uint64(news.Ino) / format.LockGroup},
 		resp:     format.NetOpenInoMap{Args: news.Args()}, waiting: make(map[format.Rid]struct{}), reply: reply,
@@ -99,7 +98,7 @@ func (s *Server) passSize(sender format.Rid, news formatext.SizeNews, reply open
 	if len(r.waiting) == 0 {
 		l.finishLocked(r)
 	} else {
-		r.timer = time.AfterFunc(formatext.SizeNewsWait, func() { l.expire(r) })
+		r.timer = time.AfterFunc(format.SizeNewsWait, func() { l.expire(r) })
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/cluster/messages"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/rpc"
 )
 
@@ -26,7 +25,7 @@ type listener struct {
 func (l *listener) handlers() map[format.NetCmd]rpc.Handler {
 	return rpc.Handlers(
 		rpc.MountOpenInoMap.Serve(func(_ uint64, a format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
-			if news, ok := formatext.ParseSizeNews(a); ok {
+			if news, ok := format.ParseSizeNews(a); ok {
 				l.told.Add(1)
 				l.size.Store(news.Size)
 				if l.hangs != nil {
@@ -54,7 +53,7 @@ func TestSizeNews(t *testing.T) {
 			size++
 			began := time.Now()
 			m, err := rpc.CmdOpenInoMap.Call(context.Background(), writer.l.Client,
-				formatext.SizeNews{Ino: 5000, Size: size, Again: again}.Args())
+				format.SizeNews{Ino: 5000, Size: size, Again: again}.Args())
 			got := [4]int32{own.told.Swap(0), user.told.Swap(0), idle.told.Swap(0), hung.told.Swap(0)}
 			if took := time.Since(began); err != nil || m.Bits[0] != bits || took != wait || got != told ||
 				user.size.Load() != size {
@@ -67,7 +66,7 @@ func TestSizeNews(t *testing.T) {
 		announce("again", true, 2, 0, [4]int32{0, 1, 0, 0})
 		announce("a new grant", false, 2, 0, [4]int32{0, 1, 1, 0})
 		v.mount(s, 4, 0, hung.handlers())
-		announce("a mount hangs", false, all, formatext.SizeNewsWait, [4]int32{0, 1, 1, 1})
+		announce("a mount hangs", false, all, format.SizeNewsWait, [4]int32{0, 1, 1, 1})
 		announce("it still hangs", true, all, 0, [4]int32{0, 1, 0, 0})
 		close(hung.hangs)
 		synctest.Wait()
@@ -81,7 +80,7 @@ func TestOwnSizeNews(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolume(t, 1)
 		s := v.start()
-		relay, news := messages.SizeRelayOf(s), formatext.SizeNews{Ino: 5000, Size: 4096}
+		relay, news := messages.SizeRelayOf(s), format.SizeNews{Ino: 5000, Size: 4096}
 		user, hung := &listener{bits: 2}, &listener{hangs: make(chan struct{})}
 		defer close(hung.hangs)
 		v.mount(s, 2, 0, user.handlers())
@@ -89,7 +88,7 @@ func TestOwnSizeNews(t *testing.T) {
 			t.Errorf("the relay returned %x and %v, and has told the size %d", bits[0], ok, user.size.Load())
 		}
 		v.mount(s, 3, 0, hung.handlers())
-		time.AfterFunc(formatext.SizeNewsWait/2, s.Stop)
+		time.AfterFunc(format.SizeNewsWait/2, s.Stop)
 		for range 2 {
 			if _, ok := relay(t.Context(), news); ok {
 				t.Error("a server that has stopped confirms a size")
@@ -100,9 +99,9 @@ func TestOwnSizeNews(t *testing.T) {
 
 // A server without the request replaces its number, which a mount must not take for a size.
 func TestSizeNewsOfEarlierServer(t *testing.T) {
-	args := formatext.SizeNews{Ino: 5000, Size: 4096}.Args()
+	args := format.SizeNews{Ino: 5000, Size: 4096}.Args()
 	args.ReqID = 7
-	if news, ok := formatext.ParseSizeNews(args); ok {
+	if news, ok := format.ParseSizeNews(args); ok {
 		t.Errorf("parsed %+v", news)
 	}
 }

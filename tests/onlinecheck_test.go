@@ -19,7 +19,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/client"
 	"scoutfs/internal/cluster/messages"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/test/testenv"
 )
 
@@ -86,7 +85,7 @@ func TestPins(t *testing.T) {
 
 	dir, err := os.Open(other.mnt)
 	noError(t, "open", err)
-	noError(t, "take", pinView(dir, formatext.PinTake))
+	noError(t, "take", pinView(dir, format.PinTake))
 	noError(t, "close", dir.Close()) // as the death of its holder does
 	there.Close()
 	closeAll(takeAll(here))
@@ -95,7 +94,7 @@ func TestPins(t *testing.T) {
 	file, err := os.Open(v.mnt + "/f")
 	noError(t, "open", err)
 	defer file.Close()
-	if err := pinView(file, formatext.PinTake); err != unix.ENOTDIR {
+	if err := pinView(file, format.PinTake); err != unix.ENOTDIR {
 		t.Errorf("a pin of a file: %v", err)
 	}
 	out, err := command(limit, "setpriv", "--bounding-set=-sys_admin", bin, "check", "--online", v.mnt)
@@ -105,14 +104,14 @@ func TestPins(t *testing.T) {
 }
 
 // pinView makes the call PIN_VIEW without package client, which would drop the pin.
-func pinView(f *os.File, op formatext.PinOp) error {
+func pinView(f *os.File, op format.PinOp) error {
 	room, err := unix.Mmap(-1, 0, format.SmallSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_ANON|unix.MAP_PRIVATE)
 	if err != nil {
 		return err
 	}
 	defer unix.Munmap(room)
-	arg := formatext.PinArgs{Op: op, Ptr: uint64(uintptr(unsafe.Pointer(&room[0])))}
-	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), uintptr(formatext.PinView),
+	arg := format.PinArgs{Op: op, Ptr: uint64(uintptr(unsafe.Pointer(&room[0])))}
+	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), uintptr(format.IocPinView),
 		uintptr(unsafe.Pointer(&arg))); errno != 0 {
 		return errno
 	}

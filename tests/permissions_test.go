@@ -23,7 +23,6 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/client"
-	"scoutfs/internal/disk/formatext"
 )
 
 const (
@@ -75,12 +74,12 @@ func moveBlock(to, from int, toOff, version, flags uint64) error {
 	return ioctlError(to, format.IocMoveBlocks, a)
 }
 
-func inodeOp(op formatext.InodeOp) func(*subject) error {
+func inodeOp(op format.InodeOp) func(*subject) error {
 	return func(s *subject) error {
-		a := formatext.InodeArgs{Ino: s.ino, Op: op, Version: s.version, Length: 4096, Ptr: s.buffer(),
+		a := format.InodeArgs{Ino: s.ino, Op: op, Version: s.version, Length: 4096, Ptr: s.buffer(),
 			From: s.otherIno}
 		a.NameLen = uint64(copy(s.data, "scoutfs.hide.mark"))
-		_, _, e := unix.Syscall(unix.SYS_IOCTL, uintptr(s.fd), uintptr(formatext.InodeCall),
+		_, _, e := unix.Syscall(unix.SYS_IOCTL, uintptr(s.fd), uintptr(format.IocInodeCall),
 			uintptr(unsafe.Pointer(&a)))
 		if e != 0 {
 			return e
@@ -142,19 +141,19 @@ var fileChanges = []fileChange{
 			})
 		}},
 	{
-		name: "stage by number", nr: formatext.InodeCall, offline: true, rootOnly: true, keeps: true,
-		call: inodeOp(formatext.OpStage),
+		name: "stage by number", nr: format.IocInodeCall, offline: true, rootOnly: true, keeps: true,
+		call: inodeOp(format.OpStage),
 	},
 	{
-		name: "move by number", nr: formatext.InodeCall, offline: true, rootOnly: true, keeps: true,
-		call: inodeOp(formatext.OpStageFrom),
+		name: "move by number", nr: format.IocInodeCall, offline: true, rootOnly: true, keeps: true,
+		call: inodeOp(format.OpStageFrom),
 	},
 	{
-		name: "hole by number", nr: formatext.InodeCall, offline: true, rootOnly: true, keeps: true,
-		call: inodeOp(formatext.OpStageHole),
+		name: "hole by number", nr: format.IocInodeCall, offline: true, rootOnly: true, keeps: true,
+		call: inodeOp(format.OpStageHole),
 	},
-	{name: "xattr by number", nr: formatext.InodeCall, rootOnly: true, keeps: true,
-		call: inodeOp(formatext.OpSetHidden)},
+	{name: "xattr by number", nr: format.IocInodeCall, rootOnly: true, keeps: true,
+		call: inodeOp(format.OpSetHidden)},
 }
 
 func stageBlock(s *subject) error {

@@ -9,7 +9,6 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/disk/formatext"
 )
 
 // inoPool is a batch of inode numbers that the server gave to this mount.
@@ -119,7 +118,7 @@ func (t *Tunables) inoAllocPerLock() uint64 {
 }
 
 func (t *Tunables) policy() policy {
-	p := policy{blocks: formatext.DefaultDataPreallocBlocks, regions: t.RegionPrealloc.Load()}
+	p := policy{blocks: format.DefaultDataPreallocBlocks, regions: t.RegionPrealloc.Load()}
 	if n := t.DataPreallocBlocks.Load(); n > 0 {
 		p.blocks = n
 	}

@@ -8,7 +8,6 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/lock"
 )
 
@@ -105,7 +104,7 @@ func (p *projectOp) usageOf(s *inodeEdit) (bytes int64, isCounted bool, err erro
 	if !mayBeCounted(&s.in) {
 		return 0, false, nil
 	}
-	x, val, err := p.op.findXattr(s.lk, s.ino, formatext.UsageXattr(s.in.Proj))
+	x, val, err := p.op.findXattr(s.lk, s.ino, format.ProjectUsageXattr(s.in.Proj))
 	if err == errNoAttr {
 		return 0, false, nil
 	}
@@ -132,7 +131,7 @@ func (p *projectOp) storeUsage(s *inodeEdit, name string, val []byte) error {
 // setUsage makes s count for its project. If it did not before, the caller stores the inode.
 func (p *projectOp) setUsage(s *inodeEdit, bytes int64) error {
 	s.in.NextXattrID = max(s.in.NextXattrID, countedIDs)
-	return p.storeUsage(s, formatext.UsageXattr(s.in.Proj), strconv.AppendInt(nil, bytes, 10))
+	return p.storeUsage(s, format.ProjectUsageXattr(s.in.Proj), strconv.AppendInt(nil, bytes, 10))
 }
 
 // chargeBlocks adds to the usage of s what w changes.
@@ -282,7 +281,7 @@ func (p *projectOp) countRecreated(dir, s *inodeEdit) error {
 func (p *projectOp) leave(s *inodeEdit, id uint64) error {
 	_, isCounted, err := p.usageOf(s)
 	if isCounted && err == nil {
-		err = p.storeUsage(s, formatext.UsageXattr(s.in.Proj), nil)
+		err = p.storeUsage(s, format.ProjectUsageXattr(s.in.Proj), nil)
 	}
 	s.in.Proj = id
 	return err
@@ -388,7 +387,7 @@ func (p *projectOp) isTop(s *inodeEdit) (bool, error) {
 	if !isDir(&s.in) || s.in.NextXattrID == 0 {
 		return false, nil
 	}
-	_, _, err := p.op.findXattr(s.lk, s.ino, formatext.TopXattr)
+	_, _, err := p.op.findXattr(s.lk, s.ino, format.ProjectTopXattr)
 	if err == errNoAttr {
 		return false, nil
 	}

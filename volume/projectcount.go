@@ -8,7 +8,6 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // CountProject gives a project to up to limit entries of dir from position pos on, and makes each
@@ -163,7 +162,7 @@ func (p *projectOp) trimPreallocation(s *inodeEdit) error {
 
 // otherUsages returns the names of the usage xattrs of s for other projects than id.
 func (p *projectOp) otherUsages(s *inodeEdit, id uint64) (names []string, err error) {
-	own := formatext.UsageXattr(id)
+	own := format.ProjectUsageXattr(id)
 	for key, more := format.KeyXattr(s.ino, 0, 0, 0), s.in.NextXattrID != 0; more; key, more = afterXattr(key) {
 		b, err := p.op.nextXattr(s.lk, &key)
 		if notFound(err) {
@@ -172,7 +171,7 @@ func (p *projectOp) otherUsages(s *inodeEdit, id uint64) (names []string, err er
 		if err != nil {
 			return nil, err
 		}
-		if name := string(b); strings.HasPrefix(name, formatext.UsagePrefix) && name != own {
+		if name := string(b); strings.HasPrefix(name, format.ProjectUsagePrefix) && name != own {
 			names = append(names, name)
 		}
 	}

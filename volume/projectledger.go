@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/txn"
 )
 
@@ -97,7 +96,7 @@ func (l *ledger) account(key accountKey, seq uint64) *account {
 
 // committedUse reads what all mounts have committed for a project.
 func (v *Volume) committedUse(id uint64) (use [2]int64, err error) {
-	name := formatext.UsageTotal(id)
+	name := format.ProjectUsageTotal(id)
 	key := format.KeyTotl(name[0], name[1], name[2])
 	var total [1]txn.WeakItem
 	v.weak.Drop()
@@ -205,7 +204,7 @@ func (p *projectOp) unreserve(key accountKey, n int64) {
 
 // noteTotal tells the ledger of a change of a total, if that is the usage of a project.
 func (p *projectOp) noteTotal(name [3]uint64, total, count uint64) {
-	if id := name[2]; name == formatext.UsageTotal(id) {
+	if id := name[2]; name == format.ProjectUsageTotal(id) {
 		p.chargeOf(accountKey{id, projectBytes}).added += int64(total)
 		p.chargeOf(accountKey{id, projectInodes}).added += int64(count)
 	}

@@ -6,7 +6,6 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // StatfsOf is [Volume.Statfs] for the caller of statfs on ino. In a project with limits, they are
@@ -24,19 +23,19 @@ func (v *Volume) StatfsOf(c *Caller, ino format.Ino) (Statfs, error) {
 	if err != nil {
 		return Statfs{}, err
 	}
-	if limits.Bytes != formatext.NoLimit {
+	if limits.Bytes != format.NoProjectLimit {
 		s.Blocks = limits.Bytes >> format.SmallShift
 		s.Bfree = s.Blocks - min(s.Blocks, bytes>>format.SmallShift)
 		s.Bavail = min(s.Bavail, s.Bfree)
 	}
-	if limits.Inodes != formatext.NoLimit {
+	if limits.Inodes != format.NoProjectLimit {
 		s.Files, s.Ffree, s.Inodes = limits.Inodes, limits.Inodes-min(limits.Inodes, inodes), inodes
 	}
 	return s, nil
 }
 
 // limitsAt returns the project whose limits apply to ino, or 0.
-func (v *Volume) limitsAt(c *Caller, ino format.Ino) (id uint64, l formatext.ProjectLimits, err error) {
+func (v *Volume) limitsAt(c *Caller, ino format.Ino) (id uint64, l format.ProjectLimits, err error) {
 	if set := v.quota.Load(); set != nil && set.known && len(set.projects) == 0 {
 		return 0, l, nil
 	}
@@ -57,7 +56,7 @@ func (v *Volume) limitsAt(c *Caller, ino format.Ino) (id uint64, l formatext.Pro
 }
 
 // limits returns id and the limits of that project, or 0 if it has no rules.
-func (p *projectOp) limits(id uint64) (_ uint64, l formatext.ProjectLimits, _ error) {
+func (p *projectOp) limits(id uint64) (_ uint64, l format.ProjectLimits, _ error) {
 	if err := p.loadRules(); err != nil {
 		return 0, l, err
 	}

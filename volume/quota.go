@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -27,7 +26,7 @@ type quotaSet struct {
 	rules []format.QuotaRule // the greatest first
 	known bool               // they were read
 
-	projects map[uint64]formatext.ProjectLimits // their rules apply beside the others
+	projects map[uint64]format.ProjectLimits // their rules apply beside the others
 
 	mu      sync.Mutex
 	answers map[quotaUse]quotaAnswer // +checklocks:mu
@@ -91,7 +90,7 @@ func (o *op) loadQuota(lk *lock.Lock) (*quotaSet, error) {
 	if err != nil {
 		return nil, err
 	}
-	set.projects, set.rules = formatext.SplitRules(set.rules)
+	set.projects, set.rules = format.SplitQuotaRules(set.rules)
 	slices.SortFunc(set.rules, func(a, b format.QuotaRule) int { return b.Compare(&a) })
 	o.v.quota.CompareAndSwap(reading, set)
 	return set, nil

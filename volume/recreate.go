@@ -9,7 +9,6 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/kernel/coherence"
 	"scoutfs/txn"
 )
@@ -24,7 +23,7 @@ const maxRecreatedItems = 64
 //
 // Of in, these count: mode, owner, group, project, atime, mtime and crtime, and for a file size and
 // data version. All data is offline unless in.OfflineBlocks is 0. xattrs gets the inode's data_seq,
-// may be called again, and must not block. The mode may have [formatext.ModeGuarded].
+// may be called again, and must not block. The mode may have [format.ModeGuarded].
 //
 // EPERM without CAP_SYS_ADMIN, EEXIST if the name is taken, ERANGE if the number of the inode would
 // be above maxIno. EOPNOTSUPP for too many xattrs, and for those that need more than to be stored.
@@ -51,7 +50,7 @@ func (v *Volume) Recreate(c *Caller, dir format.Ino, name string, in *format.Ino
 
 func mayRecreate(in *format.Inode) bool {
 	switch {
-	case in.Mode&^(modeType|modePerm|formatext.ModeGuarded) != 0, in.UID == math.MaxUint32, in.GID == math.MaxUint32,
+	case in.Mode&^(modeType|modePerm|format.ModeGuarded) != 0, in.UID == math.MaxUint32, in.GID == math.MaxUint32,
 		max(in.Atime.Nsec, in.Mtime.Nsec, in.Crtime.Nsec) >= 1e9:
 		return false
 	case in.Size == 0:
@@ -78,7 +77,7 @@ func (v *Volume) recreate(c *Caller, parent format.Ino, name string, in *format.
 	dir, s := &o.inodes[d], &o.inodes[i]
 	s.fresh, s.data, s.named = true, isReg(in), in.DataVersion != 0
 	var guard *inodeEdit
-	if in.Mode&formatext.ModeGuarded != 0 {
+	if in.Mode&format.ModeGuarded != 0 {
 		guard = &o.inodes[o.addInode(format.Ino(in.MetaSeq))]
 	}
 	if err := o.lockInodes(); err != nil {
@@ -104,7 +103,7 @@ func (o *op) recreateIn(dir, s *inodeEdit, name string, in *format.Inode, xattrs
 	now := o.v.timestamp()
 	s.in = format.Inode{
 		Size: in.Size, DataSeq: o.tx.Seq(), DataVersion: in.DataVersion, NextReaddirPos: format.FirstReaddirPos,
-		Nlink: 1, UID: in.UID, GID: in.GID, Mode: in.Mode &^ formatext.ModeGuarded,
+		Nlink: 1, UID: in.UID, GID: in.GID, Mode: in.Mode &^ format.ModeGuarded,
 		Atime: in.Atime, Ctime: now, Mtime: in.Mtime, Crtime: in.Crtime,
 	}
 	if o.v.vers >= 2 {

@@ -13,7 +13,6 @@ import (
 	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/disk/formatext"
 )
 
 // scanLoop scans for orphans every orphan_scan_delay_ms, 20 percent more or less.
@@ -22,7 +21,7 @@ func (v *Volume) scanLoop(ctx context.Context) {
 		v.timestamp() // for reads, which do not look at the clock
 		d := v.tun.OrphanScanDelay.Load()
 		if d <= 0 {
-			d = int64(formatext.DefaultOrphanScanDelayMS * time.Millisecond)
+			d = int64(format.DefaultOrphanScanDelayMS * time.Millisecond)
 		}
 		t := time.NewTimer(time.Duration(d - d/5 + rand.Int64N(2*d/5+1)))
 		select {

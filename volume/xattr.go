@@ -8,7 +8,6 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -185,7 +184,7 @@ func (v *Volume) setXattr(c *Caller, ino format.Ino, x *xattrChange) error {
 	if x.tags.set&format.TagIndx != 0 && v.vers < 2 {
 		return syscall.EOPNOTSUPP
 	}
-	if x.tags.set != 0 && !c.Has(CapSysAdmin) || strings.HasPrefix(x.name, formatext.UsagePrefix) {
+	if x.tags.set != 0 && !c.Has(CapSysAdmin) || strings.HasPrefix(x.name, format.ProjectUsagePrefix) {
 		return syscall.EPERM
 	}
 	o := v.start(c)

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/volume"
 )
 
@@ -65,7 +64,7 @@ func testXattrBound(t *testing.T) {
 
 	// The usage of a project is an xattr, which the calls of any user may add.
 	dir := must[volume.Attr](t)(b.v().Mkdir(root, rootIno, "p", 0o777)).Ino
-	ok(t, b.v().AddQuotaRule(root, formatext.CountingRule(5)))
+	ok(t, b.v().AddQuotaRule(root, format.CountingRule(5)))
 	_, _, _, err := b.v().CountProject(root, dir, 5, 0, 1)
 	ok(t, err)
 	ok(t, b.v().Rename(user, rootIno, "large", dir, "large", 0))

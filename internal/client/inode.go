@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // Calls on one inode that pass the kernel's inode by.
@@ -21,7 +20,7 @@ const scratchSize = 128 << 10
 var scratchPool = sync.Pool{New: func() any { return new([scratchSize]byte) }}
 
 // inodeCall sets the buffer of a, unless buf is nil. ENOTTY if the daemon lacks the ioctl.
-func (m *Mount) inodeCall(a *formatext.InodeArgs, buf []byte) (int, error) {
+func (m *Mount) inodeCall(a *format.InodeArgs, buf []byte) (int, error) {
 	if m.OpenInodes {
 		return 0, unix.ENOTTY
 	}
@@ -36,14 +35,14 @@ func (m *Mount) inodeCall(a *formatext.InodeArgs, buf []byte) (int, error) {
 	if m.batch != nil {
 		return m.batch.call(*a, nil)
 	}
-	n, err := m.root.ioctl(formatext.InodeCall, a.Append(make([]byte, 0, formatext.InodeArgsSize)))
+	n, err := m.root.ioctl(format.IocInodeCall, a.Append(make([]byte, 0, format.InodeArgsSize)))
 	m.oldDaemon.Store(err == unix.ENOTTY)
 	return n, err
 }
 
 func (m *Mount) item(ino format.Ino, flags uint32) (Attrs, error) {
 	in := new(format.Inode)
-	_, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpStat, Flags: flags}, format.Bytes(in))
+	_, err := m.inodeCall(&format.InodeArgs{Ino: ino, Op: format.OpStat, Flags: flags}, format.Bytes(in))
 	return AttrsOf(ino, in), err
 }
 
@@ -69,7 +68,7 @@ func (m *Mount) Peek(ino format.Ino) (Attrs, error) {
 // Attrs returns the attributes of an inode. One without links may be on its way to deletion.
 // Showing the data version can cost a commit, now or at the next overwrite.
 func (m *Mount) Attrs(ino format.Ino) (Attrs, error) {
-	a, err := m.item(ino, formatext.StatVersion)
+	a, err := m.item(ino, format.StatVersion)
 	if err == unix.ENOTTY {
 		return m.openedAttrs(ino)
 	}
@@ -97,7 +96,7 @@ func (m *Mount) Names(ino format.Ino, fn func(Name) bool) error {
 func (m *Mount) Path(ino format.Ino) (string, error) {
 	if m.batch != nil {
 		buf := make([]byte, fewNames)
-		if n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpPath}, buf); err == nil {
+		if n, err := m.inodeCall(&format.InodeArgs{Ino: ino, Op: format.OpPath}, buf); err == nil {
 			return string(buf[:n]), nil
 		}
 	}
@@ -112,15 +111,15 @@ func (m *Mount) Path(ino format.Ino) (string, error) {
 func (m *Mount) Xattrs(ino format.Ino, withUser bool, fn func(Xattr) (withUser bool)) error {
 	var buf []byte
 	isSmall := m.batch != nil
-	for head := (formatext.XattrsHead{More: 1}); head.More != 0; isSmall = false {
-		a := formatext.InodeArgs{Ino: ino, Op: formatext.OpXattrs, Version: uint64(head.Hash), Offset: head.ID}
+	for head := (format.XattrsHead{More: 1}); head.More != 0; isSmall = false {
+		a := format.InodeArgs{Ino: ino, Op: format.OpXattrs, Version: uint64(head.Hash), Offset: head.ID}
 		if !withUser {
-			a.Flags = formatext.XattrsNoUser
+			a.Flags = format.XattrsNoUser
 		}
 		if isSmall {
 			small := fewXattrsPool.Get().(*[fewXattrs]byte)
 			defer fewXattrsPool.Put(small)
-			buf, a.Flags = small[:], a.Flags|formatext.XattrsSmall
+			buf, a.Flags = small[:], a.Flags|format.XattrsSmall
 		} else if len(buf) < scratchSize {
 			large := scratchPool.Get().(*[scratchSize]byte)
 			defer scratchPool.Put(large)
@@ -137,9 +136,9 @@ func (m *Mount) Xattrs(ino format.Ino, withUser bool, fn func(Xattr) (withUser b
 			return err
 		}
 		le := binary.LittleEndian
-		head = formatext.XattrsHead{ID: le.Uint64(buf), Hash: le.Uint32(buf[8:]), More: le.Uint32(buf[12:])}
-		for rest := buf[formatext.XattrsHeadSize:n]; len(rest) > 0; {
-			name, value, next, ok := formatext.NextXattr(rest)
+		head = format.XattrsHead{ID: le.Uint64(buf), Hash: le.Uint32(buf[8:]), More: le.Uint32(buf[12:])}
+		for rest := buf[format.XattrsHeadSize:n]; len(rest) > 0; {
+			name, value, next, ok := format.NextXattr(rest)
 			if !ok {
 				return unix.EBADMSG
 			}
@@ -153,7 +152,7 @@ func (m *Mount) Xattrs(ino format.Ino, withUser bool, fn func(Xattr) (withUser b
 
 // SetHidden sets an xattr with the tag hide, with the flags of setxattr(2). ctime stays.
 func (m *Mount) SetHidden(ino format.Ino, name, value string, flags int) error {
-	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpSetHidden, Flags: uint32(flags), NameLen: uint64(len(name))}
+	a := format.InodeArgs{Ino: ino, Op: format.OpSetHidden, Flags: uint32(flags), NameLen: uint64(len(name))}
 	_, err := m.inodeCall(&a, []byte(name+value))
 	if err == unix.ENOTTY {
 		return m.withPath(ino, func(path string) error { return unix.Setxattr(path, name, []byte(value), flags) })
@@ -163,7 +162,7 @@ func (m *Mount) SetHidden(ino format.Ino, name, value string, flags int) error {
 
 // RemoveHidden removes an xattr with the tag hide. ctime stays.
 func (m *Mount) RemoveHidden(ino format.Ino, name string) error {
-	_, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpRemoveHidden, NameLen: uint64(len(name))},
+	_, err := m.inodeCall(&format.InodeArgs{Ino: ino, Op: format.OpRemoveHidden, NameLen: uint64(len(name))},
 		[]byte(name))
 	if err == unix.ENOTTY {
 		return m.RemoveXattr(ino, name)
@@ -175,7 +174,7 @@ func (m *Mount) RemoveHidden(ino format.Ino, name string) error {
 // with EAGAIN. An empty value stands for a missing xattr. With the daemon of a release that cannot
 // compare, the call is not atomic.
 func (m *Mount) SwapHidden(ino format.Ino, name, old, value string) error {
-	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpSetHidden, Flags: formatext.SetHiddenSwap,
+	a := format.InodeArgs{Ino: ino, Op: format.OpSetHidden, Flags: format.SetHiddenSwap,
 		NameLen: uint64(len(name)), Offset: uint64(len(old))}
 	if _, err := m.inodeCall(&a, []byte(name+old+value)); err != unix.ENOTTY && err != unix.EINVAL {
 		return err
@@ -198,7 +197,7 @@ const someExtents = 128
 func (m *Mount) Extents(ino format.Ino, off int64) ([]Extent, error) {
 	size := format.Size[format.IocExtent]()
 	buf := make([]byte, someExtents*size)
-	n, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpExtents, Offset: uint64(off)}, buf)
+	n, err := m.inodeCall(&format.InodeArgs{Ino: ino, Op: format.OpExtents, Offset: uint64(off)}, buf)
 	if err == unix.ENOTTY {
 		return m.openedExtents(ino, off)
 	}
@@ -213,7 +212,7 @@ func (m *Mount) Extents(ino format.Ino, off int64) ([]Extent, error) {
 // ReadOnline reads up to 4 MiB from the data device. ESTALE if the range has offline data, or if
 // the file does not have the version afterwards. Version 0 stands for any.
 func (m *Mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
-	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpRead, Version: version, Offset: uint64(off)}
+	a := format.InodeArgs{Ino: ino, Op: format.OpRead, Version: version, Offset: uint64(off)}
 	n, err := m.inodeCall(&a, buf)
 	if err == unix.ENOTTY {
 		return m.openedRead(ino, version, off, buf)
@@ -224,7 +223,7 @@ func (m *Mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte
 // Stage writes bytes that an archive has of a version of a file. Version, size and times stay.
 func (m *Mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error {
 	for len(b) > 0 {
-		a := formatext.InodeArgs{Ino: ino, Op: formatext.OpStage, Version: version, Offset: uint64(off)}
+		a := format.InodeArgs{Ino: ino, Op: format.OpStage, Version: version, Offset: uint64(off)}
 		n, err := m.inodeCall(&a, b)
 		if err == unix.ENOTTY {
 			n, err = m.openedStage(ino, version, off, b)
@@ -240,7 +239,7 @@ func (m *Mount) Stage(ino format.Ino, version uint64, off int64, b []byte) error
 // StageFrom moves the blocks of a range of another file into the same range of ino, which is
 // offline.
 func (m *Mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) error {
-	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpStageFrom, Version: version, Offset: uint64(off),
+	a := format.InodeArgs{Ino: ino, Op: format.OpStageFrom, Version: version, Offset: uint64(off),
 		Length: uint64(n), From: from}
 	_, err := m.inodeCall(&a, nil)
 	if err == unix.ENOTTY {
@@ -251,7 +250,7 @@ func (m *Mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) er
 
 // StageHole makes an offline range a hole, up to the end of its last block.
 func (m *Mount) StageHole(ino format.Ino, version uint64, off, n int64) error {
-	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpStageHole, Version: version, Offset: uint64(off),
+	a := format.InodeArgs{Ino: ino, Op: format.OpStageHole, Version: version, Offset: uint64(off),
 		Length: WholeBlocks(n)}
 	_, err := m.inodeCall(&a, nil)
 	if err == unix.ENOTTY {
@@ -266,7 +265,7 @@ func WholeBlocks(n int64) uint64 { return (uint64(n) + format.SmallSize - 1) &^ 
 // Release takes all data of a file offline. It opens a file that may be in use, so that the kernel
 // refuses a running program with ETXTBSY, and a file with a lease with EWOULDBLOCK.
 func (m *Mount) Release(ino format.Ino, version uint64, size int64) error {
-	a := formatext.InodeArgs{Ino: ino, Op: formatext.OpRelease, Version: version, Length: WholeBlocks(size)}
+	a := format.InodeArgs{Ino: ino, Op: format.OpRelease, Version: version, Length: WholeBlocks(size)}
 	_, err := m.inodeCall(&a, nil)
 	if err != unix.EBUSY && !isUnknown(err) {
 		return err

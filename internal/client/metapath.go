@@ -5,14 +5,14 @@ package client
 import (
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/disk/formatext"
+	"scoutfs/format"
 )
 
 // MetaPath returns the path by which the daemon has opened the metadata device. A daemon of an
 // earlier release answers ENOTTY.
 func (f File) MetaPath() (string, error) {
 	buf := make([]byte, unix.PathMax)
-	n, err := f.ioctl(formatext.MetaPath, buf)
+	n, err := f.ioctl(format.IocMetaPath, buf)
 	return string(buf[:n]), err
 }
 

@@ -8,7 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // The calls of inode.go for a daemon without INODE_CALL.
@@ -137,7 +136,7 @@ func (m *Mount) openedStage(ino format.Ino, version uint64, off int64, b []byte)
 	return n, err
 }
 
-func (m *Mount) openedStageFrom(a *formatext.InodeArgs) error {
+func (m *Mount) openedStageFrom(a *format.InodeArgs) error {
 	return m.withFile(a.From, writeFlags, func(from File) error {
 		return m.withFile(a.Ino, writeFlags|unix.O_DIRECT, func(f File) error {
 			return f.MoveBlocks(from, format.IocMoveBlocksArgs{
@@ -148,7 +147,7 @@ func (m *Mount) openedStageFrom(a *formatext.InodeArgs) error {
 	})
 }
 
-func (m *Mount) openedStageHole(a *formatext.InodeArgs) error {
+func (m *Mount) openedStageHole(a *format.InodeArgs) error {
 	return m.withFile(a.Ino, writeFlags|unix.O_DIRECT, func(f File) error {
 		// PUNCH_OFFLINE refuses the blocks that an earlier stage has preallocated.
 		if err := f.Release(a.Version, a.Offset, a.Length); err != nil {

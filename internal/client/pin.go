@@ -13,7 +13,6 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/cluster/messages"
-	"scoutfs/internal/disk/formatext"
 )
 
 var (
@@ -52,26 +51,26 @@ func (m *Mount) Pin() (*Pin, error) {
 
 // ReportCheck gives the mounts the result of a check that has just finished, for their health.
 func (m *Mount) ReportCheck(r messages.CheckResult) error {
-	return m.root.pinView(formatext.PinReport, 0, r.Append(nil))
+	return m.root.pinView(format.PinReport, 0, r.Append(nil))
 }
 
 // pinView performs PIN_VIEW.
-func (f File) pinView(op formatext.PinOp, id uint64, buf []byte) error {
+func (f File) pinView(op format.PinOp, id uint64, buf []byte) error {
 	var memory runtime.Pinner
 	defer memory.Unpin()
-	a := formatext.PinArgs{Op: op, ID: id}
+	a := format.PinArgs{Op: op, ID: id}
 	if buf != nil {
 		a.Ptr = address(&memory, buf)
 	}
 	arg, err := binary.Append(nil, binary.LittleEndian, a)
 	if err == nil {
-		_, err = f.ioctl(formatext.PinView, arg)
+		_, err = f.ioctl(format.IocPinView, arg)
 	}
 	return err
 }
 
 func (p *Pin) take() error {
-	err := p.file.pinView(formatext.PinTake, p.id, format.Bytes(&p.super))
+	err := p.file.pinView(format.PinTake, p.id, format.Bytes(&p.super))
 	switch err {
 	case nil:
 	case unix.ENOTTY:
@@ -100,7 +99,7 @@ func (p *Pin) Super() *format.Super { return &p.super }
 // has been used again so far, so a bad block that was read before the call is damaged. Otherwise
 // the error matches [ErrPinEnded].
 func (p *Pin) Err() error {
-	switch err := p.file.pinView(formatext.PinCheck, p.id, nil); err {
+	switch err := p.file.pinView(format.PinCheck, p.id, nil); err {
 	case nil:
 		return nil
 	case unix.ENOSPC:
@@ -117,7 +116,7 @@ func (p *Pin) Close() {
 	if p.file.Fd < 0 {
 		return
 	}
-	_ = p.file.pinView(formatext.PinDrop, p.id, nil) // it fails only if the pin is gone
+	_ = p.file.pinView(format.PinDrop, p.id, nil) // it fails only if the pin is gone
 	unix.Close(p.file.Fd)
 	p.file.Fd = -1
 }

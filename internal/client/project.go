@@ -8,16 +8,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // ProjectTotal is the first part of the names of the totals and rules of projects.
-const ProjectTotal = formatext.ProjectTotal
+const ProjectTotal = format.ProjectTotal
 
 // ProjectUsage returns what counts for a project. ENOTTY if the daemon does not count projects.
 func (m *Mount) ProjectUsage(id uint64) (bytes, inodes uint64, err error) {
-	buf := make([]byte, formatext.ProjectHeadSize)
-	if _, err = m.inodeCall(&formatext.InodeArgs{Op: formatext.OpProjectUsage, Version: id}, buf); err == unix.EINVAL {
+	buf := make([]byte, format.ProjectHeadSize)
+	if _, err = m.inodeCall(&format.InodeArgs{Op: format.OpProjectUsage, Version: id}, buf); err == unix.EINVAL {
 		err = unix.ENOTTY
 	}
 	return binary.LittleEndian.Uint64(buf), binary.LittleEndian.Uint64(buf[8:]), err
@@ -26,21 +25,21 @@ func (m *Mount) ProjectUsage(id uint64) (bytes, inodes uint64, err error) {
 // CountProject makes some entries of dir count for a project, from position pos on. It returns the
 // directories among them, the next position or 0 at the end, and how many inodes it has changed.
 func (m *Mount) CountProject(dir format.Ino, id, pos uint64) (dirs []format.Ino, next uint64, changed int, _ error) {
-	buf := make([]byte, formatext.ProjectHeadSize+8*formatext.MaxProjectEntries)
-	n, err := m.inodeCall(&formatext.InodeArgs{Op: formatext.OpCountProject, Ino: dir, Version: id, Offset: pos}, buf)
+	buf := make([]byte, format.ProjectHeadSize+8*format.MaxProjectEntries)
+	n, err := m.inodeCall(&format.InodeArgs{Op: format.OpCountProject, Ino: dir, Version: id, Offset: pos}, buf)
 	if err != nil {
 		return nil, 0, 0, err
 	}
 	le := binary.LittleEndian
 	for i := range n {
-		dirs = append(dirs, format.Ino(le.Uint64(buf[formatext.ProjectHeadSize+8*i:])))
+		dirs = append(dirs, format.Ino(le.Uint64(buf[format.ProjectHeadSize+8*i:])))
 	}
 	return dirs, le.Uint64(buf), int(le.Uint64(buf[8:])), nil
 }
 
 // CountInode makes one inode count for a project, or for none if id is 0.
 func (m *Mount) CountInode(ino format.Ino, id uint64) error {
-	_, err := m.inodeCall(&formatext.InodeArgs{Op: formatext.OpCountProject, Ino: ino, Version: id},
-		make([]byte, formatext.ProjectHeadSize+8))
+	_, err := m.inodeCall(&format.InodeArgs{Op: format.OpCountProject, Ino: ino, Version: id},
+		make([]byte, format.ProjectHeadSize+8))
 	return err
 }

@@ -9,14 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // WholeInode is what [Mount.Recreate] makes.
-type WholeInode = formatext.WholeInode
+type WholeInode = format.WholeInode
 
 // DataSeqHere stands for the data_seq of the new inode in the value of a stamped xattr.
-const DataSeqHere = formatext.DataSeqHere
+const DataSeqHere = format.DataSeqHere
 
 // Recreate makes a file or a directory with its attributes and xattrs in one step. EEXIST if the
 // name is taken. An older daemon fails with ENOTTY or EINVAL.

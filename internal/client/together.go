@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/disk/formatext"
 )
 
 // The first buffers of a task of [Mount.Together], in bytes. They suffice for most inodes.
@@ -41,7 +40,7 @@ type request struct {
 }
 
 type batchCall struct {
-	args     formatext.InodeArgs
+	args     format.InodeArgs
 	isPacked bool // args.Ptr is an offset in the buffers
 	n        int
 	err      error
@@ -49,7 +48,7 @@ type batchCall struct {
 
 // Together calls task for the numbers below n, as [syncs.Lockstep.Run] does. One request serves the
 // next INODE_CALL of all tasks, which they make through the mount that they get. Each call has the
-// result that it would have alone. n is at most [formatext.MaxBatch].
+// result that it would have alone. n is at most [format.MaxInodeBatch].
 func (m *Mount) Together(n int, task func(m *Mount, i int)) {
 	// Without INODE_CALL a call can wait for an application, and it would hold up all tasks.
 	if n == 1 || m.OpenInodes || m.MayWait() || m.batch != nil {
@@ -86,7 +85,7 @@ func (m *Mount) takeBatch() *batch {
 }
 
 // call waits for the next request of the batch. If buf is nil, any buffer of a must be pinned.
-func (b *batch) call(a formatext.InodeArgs, buf []byte) (int, error) {
+func (b *batch) call(a format.InodeArgs, buf []byte) (int, error) {
 	i, start := len(b.next.calls), len(b.next.buffers)
 	if buf != nil {
 		a.Ptr = uint64(start)
@@ -94,7 +93,7 @@ func (b *batch) call(a formatext.InodeArgs, buf []byte) (int, error) {
 	}
 	b.next = request{append(b.next.calls, batchCall{args: a, isPacked: buf != nil}), append(b.next.buffers, buf...)}
 	b.Wait()
-	if a.Op != formatext.OpStage { // other goroutines may be reading that data
+	if a.Op != format.OpStage { // other goroutines may be reading that data
 		copy(buf, b.served.buffers[start:])
 	}
 	return b.served.calls[i].n, b.served.calls[i].err
@@ -104,7 +103,7 @@ func (b *batch) call(a formatext.InodeArgs, buf []byte) (int, error) {
 func (m *Mount) serve(r *request) {
 	var pin runtime.Pinner
 	defer pin.Unpin()
-	r.buffers = slices.Grow(r.buffers, len(r.calls)*formatext.InodeArgsSize)
+	r.buffers = slices.Grow(r.buffers, len(r.calls)*format.InodeArgsSize)
 	base, buf := address(&pin, r.buffers), r.buffers[len(r.buffers):]
 	for i := range r.calls {
 		c := &r.calls[i]
@@ -113,7 +112,7 @@ func (m *Mount) serve(r *request) {
 		}
 		buf = c.args.Append(buf)
 	}
-	a := formatext.InodeArgs{Op: formatext.OpBatch, Flags: formatext.BatchPacked, Offset: uint64(len(r.buffers))}
+	a := format.InodeArgs{Op: format.OpBatch, Flags: format.BatchPacked, Offset: uint64(len(r.buffers))}
 	_, err := m.inodeCall(&a, buf)
 	for i := range r.calls {
 		c := &r.calls[i]
@@ -131,7 +130,7 @@ func (m *Mount) serve(r *request) {
 // allNames returns the entries that lead to an inode, if they fit in a small buffer.
 func (m *Mount) allNames(ino format.Ino) (names []Name, ok bool) {
 	rest := make([]byte, fewNames)
-	n, err := m.batch.call(formatext.InodeArgs{Ino: ino, Op: formatext.OpNames}, rest)
+	n, err := m.batch.call(format.InodeArgs{Ino: ino, Op: format.OpNames}, rest)
 	isLast := err == nil
 	for range n {
 		var e format.ReferringEntry
@@ -147,6 +146,6 @@ func (m *Mount) allNames(ino format.Ino) (names []Name, ok bool) {
 func (m *Mount) shortXattr(ino format.Ino, name string) ([]byte, error) {
 	buf := make([]byte, format.MaxNameLen)
 	copy(buf, name)
-	n, err := m.batch.call(formatext.InodeArgs{Ino: ino, Op: formatext.OpGetXattr, NameLen: uint64(len(name))}, buf)
+	n, err := m.batch.call(format.InodeArgs{Ino: ino, Op: format.OpGetXattr, NameLen: uint64(len(name))}, buf)
 	return append([]byte{}, buf[:n]...), err
 }

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // Calls about the whole volume.
@@ -35,7 +34,7 @@ func (m *Mount) Space() (Space, error) {
 
 // SpaceWaiters returns how many programs of this mount wait for free data blocks.
 func (m *Mount) SpaceWaiters() (int, error) {
-	n, err := m.inodeCall(&formatext.InodeArgs{Op: formatext.OpSpaceWaiters}, nil)
+	n, err := m.inodeCall(&format.InodeArgs{Op: format.OpSpaceWaiters}, nil)
 	if err == unix.ENOTTY {
 		return 0, nil
 	}
@@ -54,7 +53,7 @@ func (m *Mount) Changed(first format.IocWalkEntry, last uint64, n int) ([]format
 func (m *Mount) Unstable(first format.IocWalkEntry, n int) ([]format.IocWalkEntry, error) {
 	size := format.Size[format.IocWalkEntry]()
 	buf := make([]byte, n*size)
-	found, err := m.inodeCall(&formatext.InodeArgs{Op: formatext.OpUnstable, Offset: first.Major, Ino: first.Ino}, buf)
+	found, err := m.inodeCall(&format.InodeArgs{Op: format.OpUnstable, Offset: first.Major, Ino: first.Ino}, buf)
 	if err == unix.ENOTTY {
 		return m.Changed(first, math.MaxUint64, n)
 	}

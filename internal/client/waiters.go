@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // WaiterPoll is how long [Mount.AwaitWaiters] pauses at most if the daemon cannot wake it.
@@ -22,16 +21,16 @@ func (m *Mount) AwaitWaiters(ctx context.Context, seen uint32, limit time.Durati
 	woken := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(woken)
-		_, _ = m.inodeCall(&formatext.InodeArgs{Op: formatext.OpWakeAgents}, nil) // otherwise the limit ends the wait
+		_, _ = m.inodeCall(&format.InodeArgs{Op: format.OpWakeAgents}, nil) // otherwise the limit ends the wait
 	})
 	defer func() {
 		if !stop() {
 			<-woken // the caller may close the mount next
 		}
 	}()
-	count, err := m.inodeCall(&formatext.InodeArgs{
-		Op: formatext.OpAwaitWaiters, Version: uint64(seen), Length: uint64(min(limit,
-			formatext.MaxAwait).Milliseconds()),
+	count, err := m.inodeCall(&format.InodeArgs{
+		Op: format.OpAwaitWaiters, Version: uint64(seen), Length: uint64(min(limit,
+			format.MaxAwait).Milliseconds()),
 	}, nil)
 	if !isUnknown(err) {
 		return uint32(count), err
@@ -50,7 +49,7 @@ func isUnknown(err error) bool { return err == unix.ENOTTY || err == unix.EINVAL
 // ENOENT if none waits, or if the daemon cannot tell.
 func (m *Mount) WaitingUser(ino format.Ino) (uint32, error) {
 	uid := make([]byte, 4)
-	_, err := m.inodeCall(&formatext.InodeArgs{Ino: ino, Op: formatext.OpWaitingUser}, uid)
+	_, err := m.inodeCall(&format.InodeArgs{Ino: ino, Op: format.OpWaitingUser}, uid)
 	if isUnknown(err) {
 		err = unix.ENOENT
 	}

@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"scoutfs/archive"
+	"scoutfs/format"
 	"scoutfs/internal/base/stats"
 	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/daemon/health"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/monitor"
 )
 
@@ -34,7 +34,7 @@ const (
 // startMetrics has requests timed, and serves metrics_addr. It is called before the connection is
 // served.
 func (d *Daemon) startMetrics() (stop func()) {
-	d.conn.LeaveOut(formatext.IsAwait)
+	d.conn.LeaveOut(format.IsAwait)
 	d.conn.Measure(&d.stats)
 	if d.opts.MetricsAddr == "" {
 		return func() {}

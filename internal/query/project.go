@@ -8,7 +8,6 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/disk/view"
 	"scoutfs/internal/disk/view/paths"
 )
@@ -54,7 +53,7 @@ func isTopOf(in *view.Inode, project uint64) bool {
 	if in.Type() != syscall.S_IFDIR || in.NextXattrID == 0 {
 		return false
 	}
-	for _, value := range in.Xattrs(func(name []byte) bool { return string(name) == formatext.TopXattr }) {
+	for _, value := range in.Xattrs(func(name []byte) bool { return string(name) == format.ProjectTopXattr }) {
 		if id, _ := format.ParseNumber(value); id == project {
 			return true
 		}

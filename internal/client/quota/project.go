@@ -13,7 +13,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
-	"scoutfs/internal/disk/formatext"
 )
 
 // This file sets, shows and removes the limits of directory trees, for `scoutfs project`. The
@@ -81,7 +80,7 @@ func isGone(err error) bool { return errors.Is(err, syscall.ESTALE) || errors.Is
 
 // topOf returns the project whose top directory is ino, or 0.
 func topOf(v Volume, ino format.Ino) (uint64, error) {
-	b, err := v.GetXattr(ino, formatext.TopXattr)
+	b, err := v.GetXattr(ino, format.ProjectTopXattr)
 	if errors.Is(err, syscall.ENODATA) || isGone(err) {
 		return 0, nil
 	}
@@ -95,7 +94,7 @@ func topOf(v Volume, ino format.Ino) (uint64, error) {
 // tops returns the top directories of each project. An undelete can make a second one.
 func tops(v Volume) (map[uint64][]format.Ino, error) {
 	found := make(map[uint64][]format.Ino)
-	return found, v.Search(formatext.TopXattr, func(inos []format.Ino) error {
+	return found, v.Search(format.ProjectTopXattr, func(inos []format.Ino) error {
 		for _, ino := range inos {
 			id, err := topOf(v, ino)
 			if err != nil {
@@ -109,9 +108,9 @@ func tops(v Volume) (map[uint64][]format.Ino, error) {
 	})
 }
 
-func readLimits(v Volume) (map[uint64]formatext.ProjectLimits, error) {
+func readLimits(v Volume) (map[uint64]format.ProjectLimits, error) {
 	rules, err := v.QuotaRules()
-	projects, _ := formatext.SplitRules(rules)
+	projects, _ := format.SplitQuotaRules(rules)
 	return projects, err
 }
 
@@ -127,7 +126,7 @@ func storeRules(v Volume, id uint64, want []format.QuotaRule) error {
 		}
 	}
 	for _, r := range old {
-		if formatext.ProjectOf(&r) != id || slices.Contains(want, r) {
+		if format.ProjectOf(&r) != id || slices.Contains(want, r) {
 			continue
 		}
 		if err := v.DelQuotaRule(r); err != nil && !errors.Is(err, syscall.ENOENT) {
@@ -203,7 +202,7 @@ func (t *Tree) markTop() (uint64, error) {
 			break
 		}
 	}
-	return id, t.Volume.SetHidden(t.Dir, formatext.TopXattr, strconv.FormatUint(id, 10), 0)
+	return id, t.Volume.SetHidden(t.Dir, format.ProjectTopXattr, strconv.FormatUint(id, 10), 0)
 }
 
 // update stores the limits, and counts the tree if that is asked for or was not finished.
@@ -214,13 +213,13 @@ func (t *Tree) update(id uint64, c Change, mustCount bool) error {
 	}
 	l, hasRules := projects[id]
 	if !hasRules {
-		l = formatext.ProjectLimits{Bytes: formatext.NoLimit, Inodes: formatext.NoLimit}
+		l = format.ProjectLimits{Bytes: format.NoProjectLimit, Inodes: format.NoProjectLimit}
 	}
 	if c.Bytes != nil {
-		l.Bytes = cmp.Or(*c.Bytes, formatext.NoLimit)
+		l.Bytes = cmp.Or(*c.Bytes, format.NoProjectLimit)
 	}
 	if c.Inodes != nil {
-		l.Inodes = cmp.Or(*c.Inodes, formatext.NoLimit)
+		l.Inodes = cmp.Or(*c.Inodes, format.NoProjectLimit)
 	}
 	_, inodes, err := t.Volume.ProjectUsage(id)
 	if err != nil {
@@ -336,7 +335,7 @@ func (t *Tree) Remove() error {
 	if err := dropStrays(v, id); err != nil {
 		return err
 	}
-	if err := v.RemoveHidden(t.Dir, formatext.TopXattr); err != nil {
+	if err := v.RemoveHidden(t.Dir, format.ProjectTopXattr); err != nil {
 		return err
 	}
 	return v.Commit()
@@ -423,13 +422,13 @@ func list(v Volume, only uint64) (all []Status, _ error) {
 	return all, nil
 }
 
-func statusOf(v Volume, id uint64, projects map[uint64]formatext.ProjectLimits) (s Status, err error) {
+func statusOf(v Volume, id uint64, projects map[uint64]format.ProjectLimits) (s Status, err error) {
 	l, hasRules := projects[id]
 	s = Status{Project: id, State: Counted}
-	if l.Bytes != formatext.NoLimit {
+	if l.Bytes != format.NoProjectLimit {
 		s.Limit = l.Bytes
 	}
-	if l.Inodes != formatext.NoLimit {
+	if l.Inodes != format.NoProjectLimit {
 		s.InodeLimit = l.Inodes
 	}
 	switch {

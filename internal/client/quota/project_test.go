@@ -17,7 +17,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/client"
 	"scoutfs/internal/client/quota"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
@@ -237,9 +236,9 @@ func TestLimitHolds(t *testing.T) {
 		n.want("link", err, syscall.EXDEV)
 		n.want("change the project", v.SetAttrX(user, f, &format.IocAttrX{Mask: format.IocAttrProjectID}),
 			syscall.EPERM)
-		n.want("remove the xattr", v.Removexattr(root, f, formatext.UsageXattr(n.status(dir).Project)),
+		n.want("remove the xattr", v.Removexattr(root, f, format.ProjectUsageXattr(n.status(dir).Project)),
 			syscall.EPERM)
-		n.want("remove the mark", v.Removexattr(user, dir, formatext.TopXattr), syscall.EPERM)
+		n.want("remove the mark", v.Removexattr(user, dir, format.ProjectTopXattr), syscall.EPERM)
 		g := n.file(dir, "g", 0)
 		n.ok(v.MoveBlocks(user, &volume.Move{From: f, To: g, FromOff: 56 * kib, Len: 8 * kib}))
 		n.uses("full", dir, 64*kib, 4)

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"syscall"
 
-	"scoutfs/internal/disk/formatext"
+	"scoutfs/format"
 )
 
 // Saved is the limits of a project, as an archive keeps them. A limit of 0 stands for none.
@@ -33,7 +33,7 @@ func Save(v Volume) (list []Saved, _ error) {
 }
 
 func zeroForNone(limit uint64) uint64 {
-	if limit == formatext.NoLimit {
+	if limit == format.NoProjectLimit {
 		return 0
 	}
 	return limit

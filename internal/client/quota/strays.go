@@ -8,7 +8,6 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // maxKnownDirs bounds the memory of a search for strays.
@@ -25,7 +24,7 @@ type strays struct {
 // dropStrays makes the strays of a project count for the project that they are in, if any.
 func dropStrays(v Volume, id uint64) error {
 	s := &strays{v: v, id: id, owners: make(map[format.Ino]uint64)}
-	err := v.Search(formatext.UsageXattr(id), func(inos []format.Ino) error {
+	err := v.Search(format.ProjectUsageXattr(id), func(inos []format.Ino) error {
 		for _, ino := range inos {
 			if err := s.check(ino); err != nil && !isGone(err) && !errors.Is(err, syscall.ENODATA) {
 				return fmt.Errorf("inode %d: %w", ino, err)
@@ -53,7 +52,7 @@ func (s *strays) check(ino format.Ino) error {
 	if id, err := topOf(s.v, ino); id != 0 || err != nil {
 		return err
 	}
-	if _, err := s.v.GetXattr(ino, formatext.UsageXattr(s.id)); err != nil { // a search finds others too
+	if _, err := s.v.GetXattr(ino, format.ProjectUsageXattr(s.id)); err != nil { // a search finds others too
 		return err
 	}
 	return s.v.CountInode(ino, owner)

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // The first parts of the totals that the agents of the archive keep. See
@@ -22,7 +21,7 @@ const archiveOnline, archiveSize = 7701, 7702
 // the totals that it names. A total of any user shows that a program keeps those of all users.
 func WarnUnkept(w io.Writer, rules []format.QuotaRule, totals iter.Seq2[format.IocXattrTotal, error]) {
 	rules = slices.DeleteFunc(slices.Clone(rules), func(r format.QuotaRule) bool {
-		return formatext.ProjectOf(&r) != 0 && r.Limit == formatext.NoLimit
+		return format.ProjectOf(&r) != 0 && r.Limit == format.NoProjectLimit
 	})
 	for t, err := range totals {
 		if err != nil {
@@ -40,7 +39,7 @@ func WarnUnkept(w io.Writer, rules []format.QuotaRule, totals iter.Seq2[format.I
 		switch r.NameVal[0] {
 		case archiveOnline, archiveSize:
 			advice = "set `by` in the section [quota] of the archive's policy, and run an agent"
-		case formatext.ProjectTotal:
+		case format.ProjectTotal:
 			advice = "run `scoutfs project set` or `scoutfs project recount` for the directory"
 		}
 		fmt.Fprintf(w, "warning: nothing keeps the total %s so far, so the rule '%s' has no effect: %s\n",
@@ -51,7 +50,7 @@ func WarnUnkept(w io.Writer, rules []format.QuotaRule, totals iter.Seq2[format.I
 // isVariable reports whether part i of the rule's total may be that of any project, user or group.
 func isVariable(r *format.QuotaRule, i int) bool {
 	return r.NameSource[i] != format.QuotaLiteral && r.NameSource[i] <= format.QuotaGID &&
-		r.NameVal[0] != formatext.ProjectTotal // each project is counted by itself
+		r.NameVal[0] != format.ProjectTotal // each project is counted by itself
 }
 
 func names(r *format.QuotaRule, total [3]uint64) bool {

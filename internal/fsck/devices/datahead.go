@@ -10,7 +10,6 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/disk/view"
 )
 
@@ -56,9 +55,9 @@ func edgeOf(in *view.Inode) (edge string) {
 	for x := range in.Extents() {
 		switch {
 		case x.Blkno == 0, x.Flags&format.ExtentUnwritten != 0:
-		case format.Blkno(x.Blkno) < formatext.DataEdge:
+		case format.Blkno(x.Blkno) < format.DataEdge:
 			return "first"
-		case uint64(x.Blkno)+x.Blocks+uint64(formatext.DataEdge) > in.View().Super().TotalDataBlocks:
+		case uint64(x.Blkno)+x.Blocks+uint64(format.DataEdge) > in.View().Super().TotalDataBlocks:
 			edge = "last"
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/disk/view"
 )
 
@@ -27,7 +26,7 @@ func (p *Plan) uncountProjects() error {
 	for i := range p.r.rules {
 		note(&p.r.rules[i])
 	}
-	projects, _ := formatext.SplitRules(rules)
+	projects, _ := format.SplitQuotaRules(rules)
 	if len(projects) == 0 {
 		return nil
 	}
@@ -35,7 +34,7 @@ func (p *Plan) uncountProjects() error {
 		if limits.Counting {
 			continue
 		}
-		rule := formatext.CountingRule(id)
+		rule := format.CountingRule(id)
 		value := format.Bytes(&rule)
 		key := format.KeyQuota(format.Hash64(value), 0)
 		for isTaken[key] {

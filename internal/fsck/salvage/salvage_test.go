@@ -23,7 +23,6 @@ import (
 	"scoutfs/check"
 	"scoutfs/check/checktest"
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/disk/view"
 	"scoutfs/internal/fsck/salvage"
 	"scoutfs/internal/test/simdisk"
@@ -428,7 +427,7 @@ func TestFullDevice(t *testing.T) {
 // TestProjectsNeedCount: a salvage keeps the limits of projects, and marks their counts as
 // unfinished. That also holds for rules that it takes from the damaged leaf.
 func TestProjectsNeedCount(t *testing.T) {
-	want := map[uint64]formatext.ProjectLimits{5: {Bytes: 1 << 20, Inodes: 9}, 6: {Bytes: 1 << 30, Counting: true}}
+	want := map[uint64]format.ProjectLimits{5: {Bytes: 1 << 20, Inodes: 9}, 6: {Bytes: 1 << 30, Counting: true}}
 	intact, leaf := small(t, testvolume.Options{}, func(v *volume.Volume, dir format.Ino) {
 		for id, limits := range want {
 			for _, rule := range limits.Rules(id) {
@@ -443,7 +442,7 @@ func TestProjectsNeedCount(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			must(t, testvolume.Open(t, d.meta.Clone(), d.data).Mount().Use(func(v *volume.Volume) error {
 				rules, _, err := v.QuotaRules(root, [2]uint64{}, 100)
-				if got, _ := formatext.SplitRules(rules); !reflect.DeepEqual(got, want) || len(rules) != count {
+				if got, _ := format.SplitQuotaRules(rules); !reflect.DeepEqual(got, want) || len(rules) != count {
 					t.Errorf("%s: %d rules say %+v, want %+v", what, len(rules), got, want)
 				}
 				return err
@@ -451,7 +450,7 @@ func TestProjectsNeedCount(t *testing.T) {
 		})
 	}
 	expect("without damage", intact, 5)
-	want[5] = formatext.ProjectLimits{Bytes: 1 << 20, Inodes: 9, Counting: true}
+	want[5] = format.ProjectLimits{Bytes: 1 << 20, Inodes: 9, Counting: true}
 	sup, err := block.ReadSuper(intact.meta)
 	must(t, err)
 	for what, off := range map[string]int64{"leaf": leaf, "srch": int64(sup.SrchRoot.Ref.Blkno) << format.LargeShift} {

@@ -17,7 +17,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/disk/blockset"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/disk/view"
 	"scoutfs/srch"
 )
@@ -58,7 +57,7 @@ func (w *writer) spareBlocks(yield func(format.Blkno) bool) {
 		for start, n := range blockset.InNeither(w.used, w.evidence, first) {
 			for start, n := range w.free.Runs(start, start+n, pass.isFree) {
 				for b := start; b < start+n; b++ {
-					_, inner := formatext.InnerMeta(format.Blkno(b), 1, w.total)
+					_, inner := format.InnerMeta(format.Blkno(b), 1, w.total)
 					if (inner == 0) == pass.isEdge && !yield(format.Blkno(b)) {
 						return
 					}

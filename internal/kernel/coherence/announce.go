@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // The kernel sends no request for mmap, and none for a page fault behind the size that it knows:
@@ -97,7 +96,7 @@ func (c *Call) Unlocking() {
 // later size can overtake this one.
 func (r *Rules) announce(ino format.Ino, size uint64) {
 	a := &r.announcer
-	if a.send == nil || a.isFresh(ino) || ino > formatext.MaxSizeNewsIno || a.overdue.Load() > 0 {
+	if a.send == nil || a.isFresh(ino) || ino > format.MaxSizeNewsIno || a.overdue.Load() > 0 {
 		return
 	}
 	used, known := a.usedElsewhere(ino)

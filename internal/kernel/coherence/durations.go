@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/disk/formatext"
 )
 
 // Limit is a duration after which a rule stops waiting. It counts how often that happens.
@@ -31,7 +31,7 @@ var (
 	// The writes to an overlong file count as returned, and the daemon tries a plain stat again.
 	appendPause = newLimit("append_pause", 100*time.Millisecond)
 	// Other mounts get no sizes until the leader answers, so their mappings can give SIGBUS.
-	announceWait = newLimit("announcement", formatext.SizeNewsWait+time.Second)
+	announceWait = newLimit("announcement", format.SizeNewsWait+time.Second)
 
 	// A WRITE that is probably the first part of its append is stored without an earlier one.
 	firstPartWait = newLimit("first_part", 5*time.Millisecond)

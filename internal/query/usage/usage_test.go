@@ -20,7 +20,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 	"scoutfs/internal/disk/view"
 	"scoutfs/internal/query"
 	"scoutfs/internal/test/testvolume"
@@ -374,7 +373,7 @@ func TestProjectPaths(t *testing.T) {
 			ino := w.made(w.Mkdir(root, dir, name, 0o755))
 			w.must(w.SetAttrX(root, ino, &format.IocAttrX{Mask: format.IocAttrProjectID, ProjectID: id}))
 			if isTop {
-				w.must(w.Setxattr(root, ino, formatext.TopXattr, fmt.Append(nil, id), 0))
+				w.must(w.Setxattr(root, ino, format.ProjectTopXattr, fmt.Append(nil, id), 0))
 			}
 			return ino
 		}

@@ -52,7 +52,7 @@ func TestIoctlsAreWrappedOnce(t *testing.T) {
 	for _, f := range files(t) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			if v, ok := n.(*ast.ValueSpec); ok && v.Type != nil && isIoctlNr.MatchString(types.ExprString(v.Type)) &&
-				(f.dir == "format" || f.dir == "internal/disk/formatext") && !f.test() {
+				f.dir == "format" && !f.test() {
 				uses[f.ast.Name.Name+"."+v.Names[0].Name] = 0
 			}
 			return true
@@ -77,7 +77,7 @@ func TestIoctlsAreWrappedOnce(t *testing.T) {
 			return true
 		})
 	}
-	if uses["format.IocStage"] != 1 || uses["formatext.InodeCall"] != 1 {
+	if uses["format.IocStage"] != 1 || uses["format.IocInodeCall"] != 1 {
 		t.Errorf("the numbers of the ioctls were not found: %v", uses)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/disk/formatext"
 )
 
 // takeLocked is [alloc.TakeExtent] for both trees of free metadata extents. It takes the edges of
@@ -42,5 +41,5 @@ func (s *Store) takeLocked(t *btree.Tx, want uint64) (start format.Blkno, n uint
 // innerLocked returns the free extent of a key without the edges of the device.
 func (s *Store) innerLocked(key *format.Key) (format.Blkno, uint64) {
 	start, n := key.FreeExtent()
-	return formatext.InnerMeta(start, n, s.super.TotalMetaBlocks)
+	return format.InnerMeta(start, n, s.super.TotalMetaBlocks)
 }

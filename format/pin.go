@@ -1,11 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package formatext
-
-import "scoutfs/format"
-
-// PinView is the number of PIN_VIEW. See doc/reference/interfaces.md#pin_view.
-const PinView format.IoctlNr = 0x4018e882
+package format
 
 // PinOp is what a PIN_VIEW does.
 type PinOp uint32
@@ -23,5 +18,5 @@ type PinArgs struct {
 	Op    PinOp
 	Flags uint32 // 0
 	ID    uint64 // chosen by the caller; names one of the pins of the open directory
-	Ptr   uint64 // for PinTake: room for a format.Super; for PinReport: a messages.CheckResult
+	Ptr   uint64 // for PinTake: room for a Super; for PinReport: a messages.CheckResult
 }

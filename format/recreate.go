@@ -1,14 +1,12 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package formatext
+package format
 
 import (
 	"bytes"
 	"iter"
 	"slices"
 	"strconv"
-
-	"scoutfs/format"
 )
 
 // MaxRecreate is the size of the largest buffer of [OpRecreate], in bytes.
@@ -23,17 +21,17 @@ const DataSeqHere = "\x00"
 const ModeGuarded = 1 << 31
 
 // SetGuard makes the call depend on another inode, see [ModeGuarded].
-func (w *WholeInode) SetGuard(ino format.Ino) {
+func (w *WholeInode) SetGuard(ino Ino) {
 	w.Item.Mode |= ModeGuarded
 	w.Item.MetaSeq = uint64(ino)
 }
 
 // WholeInode is what [OpRecreate] makes.
 type WholeInode struct {
-	Dir    format.Ino
+	Dir    Ino
 	Name   string
-	Item   format.Inode
-	MaxIno format.Ino // the call fails with ERANGE rather than give the inode a higher number
+	Item   Inode
+	MaxIno Ino // the call fails with ERANGE rather than give the inode a higher number
 
 	xattrs  []byte
 	stamped uint64 // how many xattrs at the start are stamped
@@ -42,8 +40,8 @@ type WholeInode struct {
 // AddXattr adds an xattr. Stamped ones must come first. It reports false if the xattr does not fit
 // in the call.
 func (w *WholeInode) AddXattr(name string, value []byte, isStamped bool) bool {
-	size := len(w.Name) + format.Size[format.Inode]() + len(w.xattrs) + xattrHeadSize + len(name) + len(value)
-	if len(name) > format.MaxNameLen || size > MaxRecreate {
+	size := len(w.Name) + Size[Inode]() + len(w.xattrs) + xattrHeadSize + len(name) + len(value)
+	if len(name) > MaxNameLen || size > MaxRecreate {
 		return false
 	}
 	if w.xattrs = AppendXattr(w.xattrs, name, value); isStamped {
@@ -70,18 +68,18 @@ func (w *WholeInode) Xattrs(dataSeq uint64) iter.Seq2[string, []byte] {
 // Encode returns the argument, without its buffer, and the buffer.
 func (w *WholeInode) Encode() (InodeArgs, []byte) {
 	a := InodeArgs{Ino: w.Dir, Op: OpRecreate, Offset: w.stamped, From: w.MaxIno, NameLen: uint64(len(w.Name))}
-	return a, slices.Concat([]byte(w.Name), format.Bytes(&w.Item), w.xattrs)
+	return a, slices.Concat([]byte(w.Name), Bytes(&w.Item), w.xattrs)
 }
 
 // ParseWholeInode undoes [WholeInode.Encode]. The result shares memory with buf.
 func ParseWholeInode(a *InodeArgs, buf []byte) (_ *WholeInode, ok bool) {
-	itemSize := format.Size[format.Inode]()
+	itemSize := Size[Inode]()
 	if a.Flags != 0 || len(buf) < itemSize || a.NameLen > uint64(len(buf)-itemSize) {
 		return nil, false
 	}
 	w := &WholeInode{Dir: a.Ino, Name: string(buf[:a.NameLen]), MaxIno: a.From, stamped: a.Offset}
 	buf = buf[a.NameLen:]
-	w.xattrs = buf[copy(format.Bytes(&w.Item), buf):]
+	w.xattrs = buf[copy(Bytes(&w.Item), buf):]
 	for rest := w.xattrs; len(rest) > 0; {
 		if _, _, rest, ok = NextXattr(rest); !ok {
 			return nil, false

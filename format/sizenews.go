@@ -1,12 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package formatext
+package format
 
-import (
-	"time"
-
-	"scoutfs/format"
-)
+import "time"
 
 // This file encodes the request by which a mount tells the others that it has made a file
 // longer. It is a form of OPEN_INO_MAP, so that servers and mounts without it answer with zeros.
@@ -17,8 +13,8 @@ const SizeNewsWait = 2 * time.Second
 
 // The highest byte of the group; the other bytes are the inode number.
 const (
-	toAll      = 0xfd
-	toWatchers = 0xfc
+	sizeToAll      = 0xfd
+	sizeToWatchers = 0xfc
 )
 
 // sizeMark is set in the request number, which carries the size. A server that does not know the
@@ -30,7 +26,7 @@ const MaxSizeNewsIno = 1<<56 - 1
 
 // SizeNews says that a file has become longer.
 type SizeNews struct {
-	Ino  format.Ino
+	Ino  Ino
 	Size uint64
 	// Again says that the sender has had the write lock since an earlier request for the same group
 	// was answered. Only the mounts that used inodes of the group then need to be told.
@@ -38,20 +34,20 @@ type SizeNews struct {
 }
 
 // Args encodes n.
-func (n SizeNews) Args() format.NetOpenInoMapArgs {
-	to := uint64(toAll)
+func (n SizeNews) Args() NetOpenInoMapArgs {
+	to := uint64(sizeToAll)
 	if n.Again {
-		to = toWatchers
+		to = sizeToWatchers
 	}
-	return format.NetOpenInoMapArgs{Group: to<<56 | uint64(n.Ino), ReqID: sizeMark | n.Size}
+	return NetOpenInoMapArgs{Group: to<<56 | uint64(n.Ino), ReqID: sizeMark | n.Size}
 }
 
 // ParseSizeNews decodes a request. ok is false for other requests, and if a server has dropped the
 // size.
-func ParseSizeNews(a format.NetOpenInoMapArgs) (n SizeNews, ok bool) {
+func ParseSizeNews(a NetOpenInoMapArgs) (n SizeNews, ok bool) {
 	to := a.Group >> 56
-	if to != toAll && to != toWatchers || a.ReqID&sizeMark == 0 {
+	if to != sizeToAll && to != sizeToWatchers || a.ReqID&sizeMark == 0 {
 		return n, false
 	}
-	return SizeNews{Ino: format.Ino(a.Group & MaxSizeNewsIno), Size: a.ReqID &^ sizeMark, Again: to == toWatchers}, true
+	return SizeNews{Ino: Ino(a.Group & MaxSizeNewsIno), Size: a.ReqID &^ sizeMark, Again: to == sizeToWatchers}, true
 }

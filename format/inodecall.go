@@ -1,19 +1,14 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package formatext
+package format
 
 import (
 	"encoding/binary"
 	"time"
-
-	"scoutfs/format"
 )
 
-// This file has the number, the argument and the results of INODE_CALL, which package fusefs
-// answers and package client calls. The other ioctls are defined in package format.
-
-// InodeCall is the number of INODE_CALL. See doc/reference/interfaces.md#inode_call.
-const InodeCall format.IoctlNr = 0x4040e881
+// This file has the argument and the results of INODE_CALL, which package fusefs answers and
+// package client calls. See doc/reference/interfaces.md#inode_call.
 
 // InodeOp is what an INODE_CALL does.
 type InodeOp uint32
@@ -53,8 +48,8 @@ const (
 
 // Limits of [OpAwaitWaiters], and of the calls of an [OpBatch].
 const (
-	MaxAwait = time.Second
-	MaxBatch = 1024
+	MaxAwait      = time.Second
+	MaxInodeBatch = 1024
 )
 
 // Flags of [OpStat] and [OpXattrs]. [OpSetHidden] has those of setxattr(2).
@@ -74,14 +69,14 @@ const SetHiddenSwap = 1 << 16
 
 // InodeArgs is the argument of INODE_CALL.
 type InodeArgs struct {
-	Ino     format.Ino
+	Ino     Ino
 	Op      InodeOp
 	Flags   uint32
 	Version uint64
 	Offset  uint64
 	Length  uint64
 	Ptr     uint64
-	From    format.Ino
+	From    Ino
 	NameLen uint64
 }
 
@@ -103,8 +98,8 @@ func (a *InodeArgs) Append(b []byte) []byte {
 func ParseInodeArgs(b []byte) InodeArgs {
 	word := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8*i:]) }
 	return InodeArgs{
-		Ino: format.Ino(word(0)), Op: InodeOp(word(1)), Flags: uint32(word(1) >> 32), Version: word(2),
-		Offset: word(3), Length: word(4), Ptr: word(5), From: format.Ino(word(6)), NameLen: word(7),
+		Ino: Ino(word(0)), Op: InodeOp(word(1)), Flags: uint32(word(1) >> 32), Version: word(2),
+		Offset: word(3), Length: word(4), Ptr: word(5), From: Ino(word(6)), NameLen: word(7),
 	}
 }
 
@@ -121,7 +116,7 @@ func IsAwait(in [][]byte) bool {
 	for _, piece := range in {
 		n += copy(b[n:], piece)
 	}
-	return format.IoctlNr(le.Uint32(b[numberAt:])) == InodeCall && ParseInodeArgs(b[argAt:]).Op == OpAwaitWaiters
+	return IoctlNr(le.Uint32(b[numberAt:])) == IocInodeCall && ParseInodeArgs(b[argAt:]).Op == OpAwaitWaiters
 }
 
 // XattrsHead starts the result of [OpXattrs].
@@ -135,7 +130,7 @@ type XattrsHead struct {
 const (
 	XattrsHeadSize = 16
 	xattrHeadSize  = 3
-	XattrsMinRoom  = XattrsHeadSize + xattrHeadSize + format.MaxNameLen + format.MaxXattrValue
+	XattrsMinRoom  = XattrsHeadSize + xattrHeadSize + MaxNameLen + MaxXattrValue
 )
 
 // AppendXattr appends an xattr to the result of [OpXattrs].
