@@ -25,7 +25,7 @@ type NullFS struct {
 	fuse.RawFileSystem // answers ENOSYS to what is not here
 
 	mu    sync.RWMutex
-	nodes []nullNode // +checklocks:mu; by node id
+	nodes []nullNode // by node id; guarded by mu
 }
 
 // nullNode is a file or a directory.

@@ -41,10 +41,10 @@ type arena struct {
 	aheadFrom int // bytes from which on it grows before it has to; 0: never
 
 	mu     sync.Mutex
-	chunks [][]byte           // +checklocks:mu; not cut
-	total  int                // +checklocks:mu; bytes of all slabs
-	ahead  bool               // +checklocks:mu; growAhead is running
-	onSlab []func(mem []byte) // +checklocks:mu; called for every slab with mu held
+	chunks [][]byte           // not cut; guarded by mu
+	total  int                // bytes of all slabs; guarded by mu
+	ahead  bool               // growAhead is running; guarded by mu
+	onSlab []func(mem []byte) // called for every slab with mu held; guarded by mu
 
 	slabs atomic.Pointer[[][]byte] // sorted by address
 }
@@ -52,10 +52,10 @@ type arena struct {
 // freeList is the chunks that are cut into buffers of one size.
 type freeList struct {
 	mu     sync.Mutex
-	chunks map[uintptr]*chunk // +checklocks:mu; by address
-	usable []*chunk           // +checklocks:mu; chunks with free buffers
-	whole  int                // +checklocks:mu; chunks without a buffer in use
-	out    map[uintptr]bool   // +checklocks:mu; buffers in use, kept in invariant builds
+	chunks map[uintptr]*chunk // by address; guarded by mu
+	usable []*chunk           // chunks with free buffers; guarded by mu
+	whole  int                // chunks without a buffer in use; guarded by mu
+	out    map[uintptr]bool   // buffers in use, kept in invariant builds; guarded by mu
 }
 
 // chunk is 1 MiB, at a multiple of 1 MiB, that was cut into buffers.

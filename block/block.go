@@ -29,7 +29,7 @@ type Block struct {
 	loaded chan struct{} // nil for blocks that were made here
 	err    error         // valid after loaded is closed
 
-	pos int // +checklocks:clock.mu; in the clock's ring, -1 outside
+	pos int // in the clock's ring, -1 outside; guarded by clock.mu
 }
 
 // Bytes is the block's 64 KiB. They are valid while the block is pinned. Only

@@ -88,23 +88,23 @@ type Cache struct {
 // shard is a part of the index.
 type shard struct {
 	mu     sync.Mutex
-	blocks map[format.BlockRef]*Block // +checklocks:mu; each holds one reference
+	blocks map[format.BlockRef]*Block // each holds one reference; guarded by mu
 	_      [40]byte                   // shards of their own cache line
 }
 
 // clock is the eviction order of the blocks in the index.
 type clock struct {
 	mu   sync.Mutex
-	ring []*Block // +checklocks:mu
-	hand int      // +checklocks:mu
+	ring []*Block // guarded by mu
+	hand int      // guarded by mu
 }
 
 // frames is the memory of a cache. It is a separate object so that it can be freed after
 // the garbage collector has taken the cache.
 type frames struct {
 	mu   sync.Mutex
-	bufs map[uintptr][]byte // +checklocks:mu
-	peak int                // +checklocks:mu; most that bufs ever held
+	bufs map[uintptr][]byte // guarded by mu
+	peak int                // most that bufs ever held; guarded by mu
 
 	// reserved is the bytes of bufs and of frames that are about to be added, after
 	// eviction made room for them.

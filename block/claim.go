@@ -31,9 +31,9 @@ type Claim struct {
 	path string
 
 	mu     sync.Mutex
-	dev    uint64 // +checklocks:mu; number of the device, 0 for a plain file
-	fd     int    // +checklocks:mu; -1 while another mount has the claim
-	closed bool   // +checklocks:mu
+	dev    uint64 // number of the device, 0 for a plain file; guarded by mu
+	fd     int    // -1 while another mount has the claim; guarded by mu
+	closed bool   // guarded by mu
 }
 
 // claimBase is where the locks of claims begin, below those of [File], which offline

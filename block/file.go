@@ -46,7 +46,7 @@ type File struct {
 
 	// mu is held for reading by everything that uses fd, also over I/O.
 	mu     sync.RWMutex
-	closed bool // +checklocks:mu
+	closed bool // guarded by mu
 }
 
 var (

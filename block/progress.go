@@ -32,9 +32,9 @@ type flow struct {
 	lastFail             atomic.Int64 // when one failed last, in nanoseconds since clockStart
 
 	mu        sync.Mutex
-	good      uint64    // +checklocks:mu; requests that had succeeded
-	completed uint64    // +checklocks:mu; by the kernel
-	since     time.Time // +checklocks:mu; when there was progress, or nothing to do
+	good      uint64    // requests that had succeeded; guarded by mu
+	completed uint64    // by the kernel; guarded by mu
+	since     time.Time // when there was progress, or nothing to do; guarded by mu
 }
 
 var clockStart = time.Now()

@@ -34,12 +34,12 @@ type Writeback struct {
 
 	mu      sync.Mutex
 	changed sync.Cond   // a write of older began or ended
-	newer   *dirtyBatch // +checklocks:mu; takes new blocks
-	older   *dirtyBatch // +checklocks:mu; being written, or failed; its blocks do not change
-	writing bool        // +checklocks:mu; a goroutine writes older
-	failed  bool        // +checklocks:mu; the last write of older failed
-	started bool        // +checklocks:mu; writeLoop runs
-	written uint64      // +checklocks:mu; batches so far
+	newer   *dirtyBatch // takes new blocks; guarded by mu
+	older   *dirtyBatch // being written, or failed; its blocks do not change; guarded by mu
+	writing bool        // a goroutine writes older; guarded by mu
+	failed  bool        // the last write of older failed; guarded by mu
+	started bool        // writeLoop runs; guarded by mu
+	written uint64      // batches so far; guarded by mu
 }
 
 // NewWriteback returns d with an empty cache.

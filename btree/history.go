@@ -53,10 +53,10 @@ type history struct {
 
 	mu sync.Mutex
 	// When young has as many leaves as the cache, it replaces old.
-	young, old map[format.BlockRef]leafUse // +checklocks:mu
-	credit     [guesses]int                // +checklocks:mu
-	listedDir  uint64                      // +checklocks:mu; the last directory with a listing of several leaves
-	listed     int                         // +checklocks:mu; its leaves, less those of its names that were read ahead
+	young, old map[format.BlockRef]leafUse // guarded by mu
+	credit     [guesses]int                // guarded by mu
+	listedDir  uint64                      // the last directory with a listing of several leaves; guarded by mu
+	listed     int                         // its leaves, less those of its names that were read ahead; guarded by mu
 }
 
 func (h *history) init(size int, cached func(format.BlockRef) bool) {

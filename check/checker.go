@@ -35,10 +35,10 @@ type checker struct {
 	srchLost atomic.Bool // the same for a srch file: missing entries are no finding
 
 	mu       sync.Mutex
-	findings map[int]map[Finding]struct{} // +checklocks:mu
-	report   Report                       // +checklocks:mu; counts
-	errors   [Rules + 1]int               // +checklocks:mu; findings of severity Error
-	owners   ownerMap                     // +checklocks:mu
+	findings map[int]map[Finding]struct{} // guarded by mu
+	report   Report                       // counts; guarded by mu
+	errors   [Rules + 1]int               // findings of severity Error; guarded by mu
+	owners   ownerMap                     // guarded by mu
 
 	dataUsed    *blockset.Set // data blocks that have an owner
 	dataExtents []dataExtent  // the same with their owners; only if exact
@@ -112,8 +112,7 @@ func (c *checker) countMore(kind findingKind, n int) {
 }
 
 // makeRoom drops a finding that is no error, to make room for an error.
-//
-// +checklocks:c.mu
+// The caller holds c.mu.
 func (c *checker) makeRoom(set map[Finding]struct{}) bool {
 	for f := range set {
 		if f.Severity != Error {
@@ -124,7 +123,7 @@ func (c *checker) makeRoom(set map[Finding]struct{}) bool {
 	return false
 }
 
-// +checklocks:c.mu
+// The caller holds c.mu.
 func (c *checker) count(sev Severity, rule int) {
 	switch sev {
 	case Error:

@@ -129,8 +129,7 @@ func (c *checker) planCounters() {
 
 // finishPlan marks the findings that the plan repairs. Space without owner may be allocated again
 // only if all other references to space are undamaged.
-//
-// +checklocks:c.mu
+// The caller holds c.mu.
 func (c *checker) finishPlan(r *Report) {
 	p := &r.Plan
 	counted := map[string]bool{}

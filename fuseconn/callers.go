@@ -43,8 +43,8 @@ type callerTable struct {
 	expiry *time.Timer
 
 	mu      sync.Mutex
-	rows    map[Caller]*usage      // +checklocks:mu
-	threads map[uint32]knownThread // +checklocks:mu
+	rows    map[Caller]*usage      // guarded by mu
+	threads map[uint32]knownThread // guarded by mu
 }
 
 type knownThread struct {

@@ -137,9 +137,9 @@ type Conn struct {
 	adopted     *State // until Serve
 
 	mu      sync.Mutex
-	active  map[*activity]struct{} // +checklocks:mu; of all loops
-	waiting map[uint64]*activity   // +checklocks:mu; deferred requests
-	woken   []func()               // +checklocks:mu; resume those whose wait has ended while the connection is frozen
+	active  map[*activity]struct{} // of all loops; guarded by mu
+	waiting map[uint64]*activity   // deferred requests; guarded by mu
+	woken   []func()               // resume those whose wait has ended while the connection is frozen; guarded by mu
 }
 
 // Mount mounts a new FUSE file system on dir, which must be a directory. No

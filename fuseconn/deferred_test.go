@@ -22,13 +22,13 @@ import (
 type lateFile struct {
 	oneFile
 	mu    sync.Mutex
-	waits map[uint64]*lateRequest // +checklocks:mu; by request
+	waits map[uint64]*lateRequest // by request; guarded by mu
 }
 
 type lateRequest struct {
 	f         *lateFile
-	resume    func() // +checklocks:lateFile.mu
-	over      bool   // +checklocks:lateFile.mu; the wait has ended
+	resume    func() // guarded by lateFile.mu
+	over      bool   // the wait has ended; guarded by lateFile.mu
 	cancelled bool
 }
 

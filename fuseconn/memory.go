@@ -70,8 +70,8 @@ const slabSize = 64 << 10
 // slab hands out pieces of shortSize bytes.
 type slab struct {
 	mu   sync.Mutex
-	all  [][]byte // +checklocks:mu
-	left []byte   // +checklocks:mu; of the last one
+	all  [][]byte // guarded by mu
+	left []byte   // of the last one; guarded by mu
 }
 
 func (s *slab) take() (piece []byte) {

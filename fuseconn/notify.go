@@ -67,7 +67,7 @@ type fdGate struct {
 	// held while the descriptor is used; a notification may wait in the kernel until the connection
 	// ends
 	mu     sync.RWMutex
-	closed bool // +checklocks:mu
+	closed bool // guarded by mu
 
 	// notifying counts the users of mu that may wait in the kernel. A token never waits, and the
 	// transport sends tokens at any time, so they are not counted.

@@ -46,8 +46,8 @@ type pause struct {
 	onDelay func()       // see OnDelay
 
 	mu     sync.Mutex
-	held   []*heldRequest  // +checklocks:mu
-	passed map[uint64]bool // +checklocks:mu; requests that were held and may be handled
+	held   []*heldRequest  // guarded by mu
+	passed map[uint64]bool // requests that were held and may be handled; guarded by mu
 }
 
 // heldRequest is the [Wait] of a request that came during a pause.

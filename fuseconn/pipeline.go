@@ -32,7 +32,7 @@ type pipeline struct {
 
 	mu      sync.Mutex
 	ring    *iouring.Commands // set once, under mu
-	free    []uint64          // +checklocks:mu; unused indexes of entries
+	free    []uint64          // unused indexes of entries; guarded by mu
 	entries []atomic.Pointer[entry]
 }
 

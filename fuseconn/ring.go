@@ -58,11 +58,11 @@ type queue struct {
 	_     [64]byte     // CPUs share no cache line
 
 	mu      sync.Mutex
-	parked  []*entry // +checklocks:mu; each holds a token
-	claimed int      // +checklocks:mu; entries that are not parked, or are being made
-	given   int      // +checklocks:mu; entries with given memory
+	parked  []*entry // each holds a token; guarded by mu
+	claimed int      // entries that are not parked, or are being made; guarded by mu
+	given   int      // entries with given memory; guarded by mu
 
-	answered []*entry // +checklocks:mu; of deferred requests, not given back yet
+	answered []*entry // of deferred requests, not given back yet; guarded by mu
 
 	pipeline pipeline
 

@@ -41,7 +41,7 @@ func (f *FS) atimeRule(handle uint32, dir bool) volume.AtimeRule {
 type asked struct {
 	n  atomic.Int32 // of m
 	mu sync.Mutex
-	m  map[uint64]struct{} // +checklocks:mu
+	m  map[uint64]struct{} // guarded by mu
 }
 
 func (a *asked) add(handle uint64) {

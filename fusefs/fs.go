@@ -101,8 +101,8 @@ type FS struct {
 	sticky             func(*volume.Caller, format.Ino, uint32, uint32) bool // passesSticky, allocated once
 
 	mu           sync.Mutex
-	complained   []string  // +checklocks:mu; errors that were logged since complainedAt
-	complainedAt time.Time // +checklocks:mu
+	complained   []string  // errors that were logged since complainedAt; guarded by mu
+	complainedAt time.Time // guarded by mu
 
 	writers recentWriters // of INODE_CALL
 }

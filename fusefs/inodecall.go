@@ -232,8 +232,8 @@ type writer struct {
 // table for each call would cost more than the change itself.
 type recentWriters struct {
 	mu      sync.Mutex
-	until   time.Time       // +checklocks:mu
-	threads map[writer]bool // +checklocks:mu
+	until   time.Time       // guarded by mu
+	threads map[writer]bool // guarded by mu
 }
 
 // check calls mayChange, unless that has just succeeded for the thread.

@@ -11,7 +11,7 @@ import (
 // listings are the open directories that programs have read from, by handle.
 type listings struct {
 	mu   sync.Mutex
-	open map[uint64]*volume.Listing // +checklocks:mu
+	open map[uint64]*volume.Listing // guarded by mu
 }
 
 // of returns the listing of a handle, a new one at its first read.

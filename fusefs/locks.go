@@ -24,7 +24,7 @@ const deferAfter = 5 * time.Millisecond
 type lockCalls struct {
 	n  atomic.Int32 // length of m
 	mu sync.Mutex
-	m  map[uint64]*filelock.Call // +checklocks:mu; by request
+	m  map[uint64]*filelock.Call // by request; guarded by mu
 }
 
 func (l *lockCalls) get(unique uint64) *filelock.Call {

@@ -58,8 +58,8 @@ func callsSync(thread uint32) bool {
 // changes the file, and the kernel does not say whether there is one.
 type mappable struct {
 	mu      sync.Mutex
-	files   map[uint64]format.Ino // by handle; +checklocks:mu
-	partial bool                  // an earlier program has opened files that it did not list; +checklocks:mu
+	files   map[uint64]format.Ino // by handle; guarded by mu
+	partial bool                  // an earlier program has opened files that it did not list; guarded by mu
 }
 
 func isMappable(handle uint64) bool { return handle&syscall.O_ACCMODE == syscall.O_RDWR }

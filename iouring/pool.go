@@ -62,14 +62,14 @@ type Pool struct {
 
 	mu      sync.Mutex
 	freed   sync.Cond     // a ring came back, or the number of rings fell
-	rings   []*ring       // +checklocks:mu; all, lent or not
-	idle    []*ring       // +checklocks:mu; last in, first out, so that few rings stay warm
-	files   [maxFiles]int // +checklocks:mu; descriptor, or -1
-	slabs   [][]byte      // +checklocks:mu; the index is that in the tables
-	unfixed int           // +checklocks:mu
-	clone   bool          // +checklocks:mu; the kernel can clone tables of buffers
-	master  *ring         // +checklocks:mu; does no I/O, and the other rings clone its registration; may be nil
-	closed  bool          // +checklocks:mu
+	rings   []*ring       // all, lent or not; guarded by mu
+	idle    []*ring       // last in, first out, so that few rings stay warm; guarded by mu
+	files   [maxFiles]int // descriptor, or -1; guarded by mu
+	slabs   [][]byte      // the index is that in the tables; guarded by mu
+	unfixed int           // guarded by mu
+	clone   bool          // the kernel can clone tables of buffers; guarded by mu
+	master  *ring         // does no I/O, and the other rings clone its registration; may be nil; guarded by mu
+	closed  bool          // guarded by mu
 }
 
 // File is a descriptor that a pool works on.

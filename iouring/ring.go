@@ -29,7 +29,7 @@ type ring struct {
 	nbufs  atomic.Int32  // buffers below this index are in the ring's table
 	tables bool
 	broken bool // not to be used again
-	behind bool // +checklocks:Pool.mu; buffers were added while the ring was lent
+	behind bool // buffers were added while the ring was lent; guarded by Pool.mu
 
 	requests []request
 	free     []uint16 // indexes of unused requests

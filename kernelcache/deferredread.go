@@ -37,8 +37,8 @@ type deferredRead struct {
 	timer  *time.Timer   // of the next check; nil without thread
 
 	mu     sync.Mutex
-	resume func() // +checklocks:mu
-	ended  bool   // +checklocks:mu
+	resume func() // guarded by mu
+	ended  bool   // guarded by mu
 	err    error  // what the request ends with; nil: it is served again. Set before ended
 }
 
@@ -47,8 +47,8 @@ type deferredReads struct {
 	n     atomic.Int32 // length of m
 	brief atomic.Int32 // those of m that wait for a revocation
 	mu    sync.Mutex
-	m     map[uint64]*deferredRead   // by request; +checklocks:mu
-	due   map[uint32][]*deferredRead // to be checked, for each user whose checkLoop runs; +checklocks:mu
+	m     map[uint64]*deferredRead   // by request; guarded by mu
+	due   map[uint32][]*deferredRead // to be checked, for each user whose checkLoop runs; guarded by mu
 }
 
 // get returns a read that waits, or nil.

@@ -30,7 +30,7 @@ type sizeReply struct {
 type sizeReplies struct {
 	n    atomic.Int32 // length of list
 	mu   sync.Mutex
-	list []*sizeReply // +checklocks:mu
+	list []*sizeReply // guarded by mu
 }
 
 func (r *sizeReplies) add(s *sizeReply) {

@@ -58,7 +58,7 @@ type node struct {
 	cl   *lock.Client
 	idle int
 
-	nextID uint64 // +checklocks:cluster.mu
+	nextID uint64 // guarded by cluster.mu
 	sent   map[uint64]format.NetLock
 
 	mu    sync.Mutex

@@ -15,8 +15,8 @@ const sweepMax = 128
 // takes each that was not acquired since it last passed.
 type sweeper struct {
 	mu   sync.Mutex
-	ring []*Lock // +checklocks:mu
-	hand int     // +checklocks:mu
+	ring []*Lock // guarded by mu
+	hand int     // guarded by mu
 }
 
 func (s *sweeper) add(lk *Lock) {

@@ -29,26 +29,26 @@ type Lock struct {
 	lastDirty  atomic.Uint64 // greatest transaction seq that dirtied under it
 
 	mu       sync.Mutex      // also for changes of state, except the counters of users
-	waiters  []*waiter       // +checklocks:mu; in order of arrival
-	request  bool            // +checklocks:mu; a request of this mount is pending
-	shrink   bool            // +checklocks:mu; that request gives the lock back
-	invs     []invalidation  // +checklocks:mu
-	gated    time.Time       // +checklocks:mu; when the revoke gate was closed
-	revoking bool            // +checklocks:mu; current is being worked on
-	current  invalidation    // +checklocks:mu; valid while revoking
-	old      format.LockMode // +checklocks:mu; mode before current
-	grant    *format.NetLock // +checklocks:mu; arrived while revoking: takes effect afterwards
-	open     bool            // +checklocks:mu; page users may still enter under old
-	late     []format.Ino    // +checklocks:mu; inodes of page users that entered since the revocation began
-	cleanSeq uint64          // +checklocks:mu; lastDirty when the mount got a mode that can read, or of IgnoreChanges
-	drained  chan struct{}   // +checklocks:mu; non-nil: closed when all users fit the mode
+	waiters  []*waiter       // in order of arrival; guarded by mu
+	request  bool            // a request of this mount is pending; guarded by mu
+	shrink   bool            // that request gives the lock back; guarded by mu
+	invs     []invalidation  // guarded by mu
+	gated    time.Time       // when the revoke gate was closed; guarded by mu
+	revoking bool            // current is being worked on; guarded by mu
+	current  invalidation    // valid while revoking; guarded by mu
+	old      format.LockMode // mode before current; guarded by mu
+	grant    *format.NetLock // arrived while revoking: takes effect afterwards; guarded by mu
+	open     bool            // page users may still enter under old; guarded by mu
+	late     []format.Ino    // inodes of page users that entered since the revocation began; guarded by mu
+	cleanSeq uint64          // lastDirty when the mount got a mode that can read, or of IgnoreChanges; guarded by mu
+	drained  chan struct{}   // non-nil: closed when all users fit the mode; guarded by mu
 
-	asked    time.Time // +checklocks:mu; when the pending or last request was made
-	turn     turn      // +checklocks:mu
-	fullTurn bool      // +checklocks:mu; the mount has changed items until the end of its last turn
+	asked    time.Time // when the pending or last request was made; guarded by mu
+	turn     turn      // guarded by mu
+	fullTurn bool      // the mount has changed items until the end of its last turn; guarded by mu
 
-	swept uint64 // +checklocks:sweeper.mu; acquired when the idle sweep last passed
-	index int    // +checklocks:sweeper.mu; place in sweeper.ring
+	swept uint64 // acquired when the idle sweep last passed; guarded by sweeper.mu
+	index int    // place in sweeper.ring; guarded by sweeper.mu
 }
 
 // invalidation is a request of the server to reduce the lock.

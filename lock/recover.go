@@ -14,7 +14,7 @@ import (
 // locks.
 type recovery struct {
 	mu    sync.Mutex
-	locks []*Lock // +checklocks:mu
+	locks []*Lock // guarded by mu
 }
 
 // Recover returns the locks that the mount holds, at most format.NetLockRecoverMax, in key

@@ -183,9 +183,9 @@ func (c *Client) CloseAdmission(lk *Lock) (late []format.Ino) {
 // is nothing to do.
 type pool struct {
 	mu      sync.Mutex
-	queue   []*Lock // +checklocks:mu
-	workers int     // +checklocks:mu
-	closed  bool    // +checklocks:mu
+	queue   []*Lock // guarded by mu
+	workers int     // guarded by mu
+	closed  bool    // guarded by mu
 	wg      sync.WaitGroup
 }
 

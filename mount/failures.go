@@ -32,7 +32,7 @@ type streak struct {
 	active atomic.Bool // spares a success the mutex
 
 	mu          sync.Mutex
-	first, last time.Time // +checklocks:mu
+	first, last time.Time // guarded by mu
 }
 
 func (f *failures) of(write bool) *streak {

@@ -34,7 +34,7 @@ type lease struct {
 	wanted  chan struct{}        // of capacity 1: a write waits for a renewal
 
 	mu      sync.Mutex
-	renewed chan struct{} // +checklocks:mu; closed and replaced at each renewal
+	renewed chan struct{} // closed and replaced at each renewal; guarded by mu
 }
 
 func (l *lease) init(a *arbiter.Machine, now func() time.Duration) {

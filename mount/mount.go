@@ -130,7 +130,7 @@ type Mount struct {
 	vol    atomic.Pointer[volume.Volume]
 
 	mu    sync.Mutex
-	ended bool          // +checklocks:mu; Close or Abort has begun the teardown
+	ended bool          // Close or Abort has begun the teardown; guarded by mu
 	done  chan struct{} // closed when everything is down
 }
 

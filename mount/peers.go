@@ -68,7 +68,7 @@ type peerList struct {
 	listed syncs.Sample[[]listedMount]
 
 	mu      sync.Mutex
-	answers map[format.Rid]*syncs.Sample[peerAnswer] // +checklocks:mu; of the mounts that were listed last
+	answers map[format.Rid]*syncs.Sample[peerAnswer] // of the mounts that were listed last; guarded by mu
 }
 
 type listedMount struct {

@@ -17,9 +17,9 @@ type port struct {
 	wanted func() bool // whether to hold the port without a server
 
 	mu     sync.Mutex
-	socket net.Listener // +checklocks:mu; nil while the port is not held
-	loan   *loan        // +checklocks:mu; nil while no server runs
-	closed bool         // +checklocks:mu
+	socket net.Listener // nil while the port is not held; guarded by mu
+	loan   *loan        // nil while no server runs; guarded by mu
+	closed bool         // guarded by mu
 	loops  sync.WaitGroup
 }
 

@@ -38,10 +38,10 @@ type serverRunner struct {
 	slots  atomic.Pointer[serverSlots] // of the last started server
 
 	mu     sync.Mutex
-	st     quorum.State       // +checklocks:mu
-	cancel context.CancelFunc // +checklocks:mu; ends the current run
-	srv    *server.Server     // +checklocks:mu; nil unless Up or Stopping
-	check  func() error       // +checklocks:mu; returns an error if the last started server may no longer write
+	st     quorum.State       // guarded by mu
+	cancel context.CancelFunc // ends the current run; guarded by mu
+	srv    *server.Server     // nil unless Up or Stopping; guarded by mu
+	check  func() error       // returns an error if the last started server may no longer write; guarded by mu
 }
 
 var _ quorum.Server = (*serverRunner)(nil)

@@ -20,7 +20,7 @@ import (
 // logText is what was logged.
 type logText struct {
 	mu sync.Mutex
-	b  bytes.Buffer // +checklocks:mu
+	b  bytes.Buffer // guarded by mu
 
 	onLine func(line string) // may be nil; it runs before the code that logs continues
 }

@@ -101,10 +101,10 @@ type Agent struct {
 	readInvalid, recvError, recvInvalid, hbDropped atomic.Uint64
 
 	mu     sync.Mutex
-	core   *Core // +checklocks:mu
-	kicked bool  // +checklocks:mu
-	hurry  bool  // +checklocks:mu
-	err    error // +checklocks:mu
+	core   *Core // guarded by mu
+	kicked bool  // guarded by mu
+	hurry  bool  // guarded by mu
+	err    error // guarded by mu
 }
 
 // Start validates the slots, binds the socket, records BEGIN and starts the

@@ -120,11 +120,11 @@ type Client struct {
 	work   syncs.Gate // of connections
 
 	mu      sync.Mutex
-	term    uint64        // +checklocks:mu; of the server that last accepted a greeting
-	greeted bool          // +checklocks:mu; a greeting was sent
-	link    *link         // +checklocks:mu; the socket, from before its greeting
-	gone    func() bool   // +checklocks:mu; non-nil while a farewell waits
-	leaving bool          // +checklocks:mu; Farewell was called
+	term    uint64        // of the server that last accepted a greeting; guarded by mu
+	greeted bool          // a greeting was sent; guarded by mu
+	link    *link         // the socket, from before its greeting; guarded by mu
+	gone    func() bool   // non-nil while a farewell waits; guarded by mu
+	leaving bool          // Farewell was called; guarded by mu
 	left    chan struct{} // closed when the farewell is over
 	leave   sync.Once
 	abort   sync.Once

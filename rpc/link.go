@@ -34,8 +34,8 @@ type link struct {
 
 	buf    []byte // owned by the goroutine that has set busy
 	sealed bool   // owned likewise; the batch is the rest of an earlier write
-	busy   bool   // +checklocks:session.mu; a goroutine writes
-	rest   []byte // +checklocks:session.mu; unwritten part of buf, after Seal
+	busy   bool   // a goroutine writes; guarded by session.mu
+	rest   []byte // unwritten part of buf, after Seal; guarded by session.mu
 }
 
 func newLink(conn net.Conn, keepalive time.Duration) (*link, error) {
@@ -157,8 +157,8 @@ type runner struct {
 	wg *sync.WaitGroup
 
 	mu      sync.Mutex
-	queue   []func() // +checklocks:mu
-	running int      // +checklocks:mu
+	queue   []func() // guarded by mu
+	running int      // guarded by mu
 }
 
 func (r *runner) add(f func()) {

@@ -115,10 +115,10 @@ type Server struct {
 	rare   *stats.RateLog // about peers
 
 	mu        sync.Mutex
-	closed    bool                 // +checklocks:mu
-	peers     map[format.Rid]*peer // +checklocks:mu
-	links     map[*link]struct{}   // +checklocks:mu; all sockets
-	ungreeted []*link              // +checklocks:mu; links without a greeting, oldest first
+	closed    bool                 // guarded by mu
+	peers     map[format.Rid]*peer // guarded by mu
+	links     map[*link]struct{}   // all sockets; guarded by mu
+	ungreeted []*link              // links without a greeting, oldest first; guarded by mu
 }
 
 // peer is a client. It outlives its connections.
@@ -127,11 +127,11 @@ type peer struct {
 	s   session
 	run runner
 
-	addr    netip.AddrPort // +checklocks:Server.mu; of the last connection
-	flags   uint64         // +checklocks:Server.mu
-	greetID uint64         // +checklocks:Server.mu; id of the greeting of the last attach
-	state   peerState      // +checklocks:Server.mu
-	timer   *time.Timer    // +checklocks:Server.mu; ends its ReconnectWindow
+	addr    netip.AddrPort // of the last connection; guarded by Server.mu
+	flags   uint64         // guarded by Server.mu
+	greetID uint64         // id of the greeting of the last attach; guarded by Server.mu
+	state   peerState      // guarded by Server.mu
+	timer   *time.Timer    // ends its ReconnectWindow; guarded by Server.mu
 }
 
 // peerState is what the callbacks have been told of a client.

@@ -93,21 +93,21 @@ type session struct {
 
 	mu      sync.Mutex
 	wake    *sync.Cond // something to send, or a change of link
-	link    *link      // +checklocks:mu; nil while not connected
-	failed  error      // +checklocks:mu; non-nil: no message is queued any more
-	era     uint16     // +checklocks:mu; number of servers that a client was connected to
-	seq     uint64     // +checklocks:mu; last one used
-	id      uint64     // +checklocks:mu; last one used
-	recvSeq uint64     // +checklocks:mu; greatest one received
-	acked   uint64     // +checklocks:mu; greatest own one that the peer received
-	lacks   uint64     // +checklocks:mu; the flags that the last greeting of a server lacked
+	link    *link      // nil while not connected; guarded by mu
+	failed  error      // non-nil: no message is queued any more; guarded by mu
+	era     uint16     // number of servers that a client was connected to; guarded by mu
+	seq     uint64     // last one used; guarded by mu
+	id      uint64     // last one used; guarded by mu
+	recvSeq uint64     // greatest one received; guarded by mu
+	acked   uint64     // greatest own one that the peer received; guarded by mu
+	lacks   uint64     // the flags that the last greeting of a server lacked; guarded by mu
 
-	queue     msgList           // +checklocks:mu; to be sent, seqs ascending
-	requests  msgList           // +checklocks:mu; sent, without response, seqs ascending
-	responses msgList           // +checklocks:mu; sent, not acknowledged, seqs ascending
-	pending   map[call]*message // +checklocks:mu; own requests by id (era 0)
-	open      map[call]int      // +checklocks:mu; bytes of the peer's requests without response
-	openBytes int               // +checklocks:mu; sum of open
+	queue     msgList           // to be sent, seqs ascending; guarded by mu
+	requests  msgList           // sent, without response, seqs ascending; guarded by mu
+	responses msgList           // sent, not acknowledged, seqs ascending; guarded by mu
+	pending   map[call]*message // own requests by id (era 0); guarded by mu
+	open      map[call]int      // bytes of the peer's requests without response; guarded by mu
+	openBytes int               // sum of open; guarded by mu
 }
 
 func (s *session) init(c *liveCounters, backlog int) {

@@ -18,8 +18,8 @@ const probeOff = int64(format.FirstDataBlkno-1) << format.SmallShift
 // a device, no mount is to blame.
 type deviceProbe struct {
 	mu        sync.Mutex
-	running   bool      // +checklocks:mu
-	succeeded time.Time // +checklocks:mu; when the last test ended; zero if it failed
+	running   bool      // guarded by mu
+	succeeded time.Time // when the last test ended; zero if it failed; guarded by mu
 }
 
 // start begins a test, unless one runs. Stop does not wait for the test, which may hang: it changes

@@ -13,7 +13,7 @@ import (
 // fileLocks has the locks of flock and fcntl. See doc/reference/protocol.md#file-locks.
 type fileLocks struct {
 	mu    sync.Mutex
-	table *filelock.Server // +checklocks:mu
+	table *filelock.Server // guarded by mu
 }
 
 func (l *fileLocks) init() { l.table = filelock.NewServer() }

@@ -30,9 +30,9 @@ type keyChanger struct {
 	requests chan keyRequest
 
 	mu          sync.Mutex
-	busy        clusterkey.Mode // +checklocks:mu; of the change that runs, or ""
-	waiting     []format.Rid    // +checklocks:mu
-	unsupported []format.Rid    // +checklocks:mu
+	busy        clusterkey.Mode // of the change that runs, or ""; guarded by mu
+	waiting     []format.Rid    // guarded by mu
+	unsupported []format.Rid    // guarded by mu
 }
 
 type keyRequest struct {

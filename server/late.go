@@ -61,7 +61,7 @@ type lateMounts struct {
 	probe deviceProbe
 
 	mu     sync.Mutex
-	mounts map[format.Rid]*lateMount // +checklocks:mu
+	mounts map[format.Rid]*lateMount // guarded by mu
 }
 
 type lateMount struct {

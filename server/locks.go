@@ -21,9 +21,9 @@ type lockService struct {
 	s *Server
 
 	mu      sync.Mutex
-	state   *lock.Server                 // +checklocks:mu
-	replies map[lockReq]grantFunc        // +checklocks:mu; of requests that are not granted yet
-	held    map[format.Rid][]heldRequest // +checklocks:mu; requests of new mounts, see holdBack
+	state   *lock.Server                 // guarded by mu
+	replies map[lockReq]grantFunc        // of requests that are not granted yet; guarded by mu
+	held    map[format.Rid][]heldRequest // requests of new mounts, see holdBack; guarded by mu
 }
 
 type heldRequest struct {

@@ -20,12 +20,12 @@ type members struct {
 	o FenceOptions
 
 	mu     sync.RWMutex
-	table  *membership.Table       // +checklocks:mu; of the last server
-	fences map[format.Rid]*fencing // +checklocks:mu
-	// +checklocks:mu; closed and replaced when a fence request changes or a mount is reclaimed
+	table  *membership.Table       // of the last server; guarded by mu
+	fences map[format.Rid]*fencing // guarded by mu
+	// closed and replaced when a fence request changes or a mount is reclaimed; guarded by mu
 	changed chan struct{}
-	votes   int          // +checklocks:mu; that win an election
-	parting []format.Rid // +checklocks:mu; in the order of their farewells
+	votes   int          // that win an election; guarded by mu
+	parting []format.Rid // in the order of their farewells; guarded by mu
 
 	recovered  chan struct{} // closed when the recovery is complete; never if there was none
 	departures chan struct{} // of capacity 1: more mounts may be able to leave

@@ -63,16 +63,15 @@ type mergeDamage struct {
 	busy atomic.Bool // a request runs merger.bypass
 
 	mu       sync.Mutex
-	seq      uint64       // +checklocks:mu; of the merge that the suspects belong to
-	suspects []suspect    // +checklocks:mu; no request is handed out while there are any
-	known    []knownBlock // +checklocks:mu
-	retry    time.Time    // +checklocks:mu; when the trees that were set aside are due for a merge
+	seq      uint64       // of the merge that the suspects belong to; guarded by mu
+	suspects []suspect    // no request is handed out while there are any; guarded by mu
+	known    []knownBlock // guarded by mu
+	retry    time.Time    // when the trees that were set aside are due for a merge; guarded by mu
 }
 
 // enterLocked begins a merge with the blocks that earlier merges have met, which saves a failed
 // request for each of them.
-//
-// +checklocks:d.mu
+// The caller holds d.mu.
 func (d *mergeDamage) enterLocked(seq uint64) {
 	if seq <= d.seq {
 		return

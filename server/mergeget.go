@@ -36,8 +36,8 @@ var errLook = errors.New("server: inputs of the log merge have to be read")
 // change while it runs, so what was found in them stays true.
 type mergeInputs struct {
 	mu    syncs.Mutex // held over reads of metadata blocks, never with the store locked
-	seq   uint64      // +checklocks:mu; of the merge
-	trees []inputTree // +checklocks:mu
+	seq   uint64      // of the merge; guarded by mu
+	trees []inputTree // guarded by mu
 }
 
 // inputTree has no item from from on and before next.

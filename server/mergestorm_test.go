@@ -27,7 +27,7 @@ type mergeStorm struct {
 	written atomic.Int64 // transactions
 
 	mu sync.Mutex
-	w  *writer // +checklocks:mu
+	w  *writer // guarded by mu
 }
 
 func (st *mergeStorm) client() *client {

@@ -338,7 +338,7 @@ type locker struct {
 
 type revoker struct {
 	mu      sync.Mutex
-	revoked []format.LockMode // +checklocks:mu; what was left each time
+	revoked []format.LockMode // what was left each time; guarded by mu
 }
 
 func (r *revoker) Revoke(_ *lock.Lock, _, to format.LockMode, _ uint64) error {

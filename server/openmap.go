@@ -20,9 +20,9 @@ type openMap struct {
 	s *Server
 
 	mu     sync.Mutex
-	asks   map[uint64]*openAsk // +checklocks:mu; by id
-	lastID uint64              // +checklocks:mu
-	held   []*openAsk          // +checklocks:mu; not sent until all mounts are back
+	asks   map[uint64]*openAsk // by id; guarded by mu
+	lastID uint64              // guarded by mu
+	held   []*openAsk          // not sent until all mounts are back; guarded by mu
 }
 
 // openMapFunc answers an OPEN_INO_MAP request.

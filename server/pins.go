@@ -21,7 +21,7 @@ type pinName struct {
 // pinTable says which mount has which pin of the store. See doc/reference/protocol.md#pins.
 type pinTable struct {
 	mu   sync.Mutex             // a leaf: it is taken under the lock of the connections
-	pins map[pinName]*store.Pin // +checklocks:mu
+	pins map[pinName]*store.Pin // guarded by mu
 }
 
 // add returns a new pin, or nil if there are too many.

@@ -46,7 +46,7 @@ type silenceWatch struct {
 	fencer clusterFencer
 
 	mu     sync.Mutex
-	mounts map[format.Rid]*silence // +checklocks:mu
+	mounts map[format.Rid]*silence // guarded by mu
 }
 
 // silence counts periods, not time, so that a server that was stopped reads the responses first.

@@ -17,8 +17,8 @@ import (
 // See doc/reference/protocol.md#new-sizes.
 type sizeRelay struct {
 	mu       sync.Mutex
-	watchers [256]watchers           // by group; a lost entry costs a request to all; +checklocks:mu
-	silent   map[format.Rid]struct{} // mounts whose answer is overdue; +checklocks:mu
+	watchers [256]watchers           // by group; a lost entry costs a request to all; guarded by mu
+	silent   map[format.Rid]struct{} // mounts whose answer is overdue; guarded by mu
 }
 
 // watchers are the mounts that used inodes of a group when they were last told a size.

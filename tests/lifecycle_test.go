@@ -31,15 +31,15 @@ import (
 // expected contents. One task at a time works with it.
 type archivedFile struct {
 	mu   sync.Mutex
-	name string // +checklocks:mu
-	want []byte // +checklocks:mu
+	name string // guarded by mu
+	want []byte // guarded by mu
 
-	ino  uint64                   // +checklocks:mu
-	stat format.IocStatMoreResult // +checklocks:mu; after the last step
-	torn bool                     // +checklocks:mu; after a kill, data can be overwritten under the old version
+	ino  uint64                   // guarded by mu
+	stat format.IocStatMoreResult // after the last step; guarded by mu
+	torn bool                     // after a kill, data can be overwritten under the old version; guarded by mu
 
-	changer *volume            // +checklocks:mu; the mount of the last change
-	seqFrom map[*volume]uint64 // +checklocks:mu; the last data_seq that each mount gave the file
+	changer *volume            // the mount of the last change; guarded by mu
+	seqFrom map[*volume]uint64 // the last data_seq that each mount gave the file; guarded by mu
 }
 
 // lifecycle is a cluster with files and a directory that serves as the archive.

@@ -51,8 +51,8 @@ type change struct {
 // seen has the last sequence numbers that scoutfs watch has printed for each inode.
 type seen struct {
 	mu         sync.Mutex
-	meta, data map[uint64]uint64 // +checklocks:mu
-	last       uint64            // +checklocks:mu
+	meta, data map[uint64]uint64 // guarded by mu
+	last       uint64            // guarded by mu
 }
 
 // follow runs scoutfs watch until the test ends.

@@ -14,20 +14,20 @@ import (
 // being committed. It also has the commits that callers wait for.
 type admission struct {
 	mu      sync.Mutex
-	holders int           // +checklocks:mu; operations that hold the transaction open
-	shut    bool          // +checklocks:mu; a commit waits for the holders, or runs
-	queue   *opQueue      // +checklocks:mu; operations that wait for the next transaction; nil: none
-	last    *opQueue      // +checklocks:mu; those that waited for this one; nil: none
-	drained chan struct{} // +checklocks:mu; closed when the last holder leaves; nil without waiters
-	opening bool          // +checklocks:mu; the commit is durable and the next transaction is being opened
-	used    bool          // +checklocks:mu; operations were admitted since the last commit
-	starved bool          // +checklocks:mu; an operation had to wait although the transaction was unused
-	ending  bool          // +checklocks:mu; Close was called
-	failed  error         // +checklocks:mu; why no operation is admitted any more
-	next    *run          // +checklocks:mu; the commit that is running, or the next one
+	holders int           // operations that hold the transaction open; guarded by mu
+	shut    bool          // a commit waits for the holders, or runs; guarded by mu
+	queue   *opQueue      // operations that wait for the next transaction; nil: none; guarded by mu
+	last    *opQueue      // those that waited for this one; nil: none; guarded by mu
+	drained chan struct{} // closed when the last holder leaves; nil without waiters; guarded by mu
+	opening bool          // the commit is durable and the next transaction is being opened; guarded by mu
+	used    bool          // operations were admitted since the last commit; guarded by mu
+	starved bool          // an operation had to wait although the transaction was unused; guarded by mu
+	ending  bool          // Close was called; guarded by mu
+	failed  error         // why no operation is admitted any more; guarded by mu
+	next    *run          // the commit that is running, or the next one; guarded by mu
 
-	needsCommit bool      // +checklocks:mu; the transaction has more than records of overwrites
-	flush       *flushRun // +checklocks:mu; the next flush without a commit; nil: none is wanted
+	needsCommit bool      // the transaction has more than records of overwrites; guarded by mu
+	flush       *flushRun // the next flush without a commit; nil: none is wanted; guarded by mu
 
 	kick      chan struct{} // a commit is wanted; capacity 1
 	kickFlush chan struct{} // a flush is wanted; capacity 1

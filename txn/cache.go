@@ -19,8 +19,8 @@ type itemCache struct {
 	// while pages come, go, split, or change their range. It is never held over I/O.
 	mu    sync.RWMutex
 	count stats.Items // directly behind mu, see there
-	idx   index       // +checklocks:mu
-	hand  pkey        // +checklocks:mu; of the eviction clock
+	idx   index       // guarded by mu
+	hand  pkey        // of the eviction clock; guarded by mu
 
 	budget int64 // bytes
 
@@ -29,7 +29,7 @@ type itemCache struct {
 	barrier atomic.Uint64
 
 	dirtyMu    sync.Mutex
-	dirtyPages []*page // +checklocks:dirtyMu
+	dirtyPages []*page // guarded by dirtyMu
 
 	evicting   atomic.Bool
 	bytes      atomic.Int64 // frames and page overheads

@@ -18,7 +18,7 @@ const maxDamaged = 64
 // damagedBlocks are the blocks that have made reads of items fail.
 type damagedBlocks struct {
 	mu   sync.Mutex
-	list []damagedBlock // +checklocks:mu
+	list []damagedBlock // guarded by mu
 }
 
 type damagedBlock struct {

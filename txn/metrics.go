@@ -20,8 +20,8 @@ type liveCounters struct {
 	times   stats.Histogram // of commits
 
 	mu       sync.Mutex
-	merges   MergeCounts        // +checklocks:mu
-	compacts srch.CompactCounts // +checklocks:mu
+	merges   MergeCounts        // guarded by mu
+	compacts srch.CompactCounts // guarded by mu
 	srchs    atomic.Int64       // entries of log files
 }
 

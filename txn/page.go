@@ -46,16 +46,16 @@ type page struct {
 	end   pkey // changes with the index locked
 
 	mu    sync.RWMutex
-	buf   []byte // +checklocks:mu; the frame, or nil
-	n     int    // +checklocks:mu; items
-	skip  uint   // +checklocks:mu; bits of keys before the part that is in the item pointers
-	low   int    // +checklocks:mu; offset of the lowest byte used by items
-	live  int    // +checklocks:mu; bytes of items that are not garbage
-	dirty int    // +checklocks:mu; dirty items
-	bytes int    // +checklocks:mu; of dirty items
+	buf   []byte // the frame, or nil; guarded by mu
+	n     int    // items; guarded by mu
+	skip  uint   // bits of keys before the part that is in the item pointers; guarded by mu
+	low   int    // offset of the lowest byte used by items; guarded by mu
+	live  int    // bytes of items that are not garbage; guarded by mu
+	dirty int    // dirty items; guarded by mu
+	bytes int    // of dirty items; guarded by mu
 
 	used     atomic.Bool // since the clock's hand last passed
-	dirtyIdx int         // +checklocks:itemCache.dirtyMu; index in dirtyPages, or -1
+	dirtyIdx int         // index in dirtyPages, or -1; guarded by itemCache.dirtyMu
 }
 
 // itemSize is what an item occupies besides its pointer.

@@ -114,7 +114,7 @@ type Engine struct {
 	skipJoint bool // a device failed in the last commit, or was too slow for a joint one; only commitLoop uses it
 
 	bloomMu sync.Mutex
-	blooms  []format.Key // +checklocks:bloomMu; lock start keys whose bits have yet to be set
+	blooms  []format.Key // lock start keys whose bits have yet to be set; guarded by bloomMu
 
 	space space
 	stats liveCounters
@@ -123,17 +123,17 @@ type Engine struct {
 // space has the log tree and the allocators of the open transaction.
 type space struct {
 	mu       syncs.Mutex
-	tree     btree.Tx           // +checklocks:mu
-	pair     *alloc.Pair        // +checklocks:mu; tree's allocator
-	data     *alloc.Data        // +checklocks:mu; data blocks
-	lt       format.LogTrees    // +checklocks:mu; as the server opened it
-	frees    []extent           // +checklocks:mu; data blocks whose Free failed so far
-	reserved int                // +checklocks:mu; data extents that holders will free
-	undone   int                // +checklocks:mu; allocations taken back in this transaction
-	retry    dataRetry          // +checklocks:mu
-	srch     []format.SrchEntry // +checklocks:mu; to be appended to the log file
-	inodes   int64              // +checklocks:mu; made minus deleted
-	broken   error              // +checklocks:mu; the trees in memory contradict each other
+	tree     btree.Tx           // guarded by mu
+	pair     *alloc.Pair        // tree's allocator; guarded by mu
+	data     *alloc.Data        // data blocks; guarded by mu
+	lt       format.LogTrees    // as the server opened it; guarded by mu
+	frees    []extent           // data blocks whose Free failed so far; guarded by mu
+	reserved int                // data extents that holders will free; guarded by mu
+	undone   int                // allocations taken back in this transaction; guarded by mu
+	retry    dataRetry          // guarded by mu
+	srch     []format.SrchEntry // to be appended to the log file; guarded by mu
+	inodes   int64              // made minus deleted; guarded by mu
+	broken   error              // the trees in memory contradict each other; guarded by mu
 
 	roomAvail atomic.Int64 // metadata blocks that can still be allocated
 	roomFreed atomic.Int64 // and freed

@@ -39,7 +39,7 @@ const (
 type Weak struct {
 	cache *block.Cache
 	mu    syncs.Mutex // held over reads of the super and the lists of trees, which concurrent callers share
-	last  *weakView   // +checklocks:mu
+	last  *weakView   // guarded by mu
 
 	views, stale, totals, corrupt atomic.Int64
 }

@@ -21,7 +21,7 @@ type writeErrors struct {
 	any   atomic.Bool   // there are entries
 
 	mu    sync.Mutex
-	files map[format.Ino]writeError // +checklocks:mu; 0 is the volume as a whole
+	files map[format.Ino]writeError // 0 is the volume as a whole; guarded by mu
 }
 
 // writeError is the error of one file.

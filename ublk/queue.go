@@ -54,7 +54,7 @@ type queue struct {
 	slots []slot
 
 	mu       sync.Mutex
-	answered []int // tags whose goroutines have ended; +checklocks:mu
+	answered []int // tags whose goroutines have ended; guarded by mu
 }
 
 // run serves requests until the driver has taken all tags away. buffers has maxRequest bytes for

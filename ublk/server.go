@@ -38,9 +38,9 @@ type Server struct {
 	requests syncs.Gate // of all devices
 
 	mu      sync.Mutex
-	devices map[uint64]*attached // by token, also while they start and end; +checklocks:mu
-	idle    chan struct{}        // closed when the last device has gone; +checklocks:mu
-	refuses bool                 // +checklocks:mu
+	devices map[uint64]*attached // by token, also while they start and end; guarded by mu
+	idle    chan struct{}        // closed when the last device has gone; guarded by mu
+	refuses bool                 // guarded by mu
 }
 
 // attached is a device with its file. Only the goroutine of run uses it, except for the channels.

@@ -45,8 +45,8 @@ type atimes struct {
 
 type atimeShard struct {
 	mu      sync.Mutex
-	m       map[format.Ino]atime    // +checklocks:mu
-	pending map[format.Ino]struct{} // those of m that a batch has to store; +checklocks:mu
+	m       map[format.Ino]atime    // guarded by mu
+	pending map[format.Ino]struct{} // those of m that a batch has to store; guarded by mu
 }
 
 // atime is the time of last access of an inode whose item has another one. It is void when that has

@@ -37,7 +37,7 @@ func (m *mount) put(t *testing.T, ino format.Ino, key format.Key, val []byte) {
 // logBuffer collects log lines.
 type logBuffer struct {
 	mu sync.Mutex
-	b  bytes.Buffer // +checklocks:mu
+	b  bytes.Buffer // guarded by mu
 }
 
 func (l *logBuffer) Write(p []byte) (int, error) {

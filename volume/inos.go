@@ -14,8 +14,8 @@ import (
 // inoPool is a batch of inode numbers that the server gave to this mount.
 type inoPool struct {
 	mu   syncs.Mutex
-	next format.Ino // +checklocks:mu
-	n    uint64     // numbers left; +checklocks:mu
+	next format.Ino // guarded by mu
+	n    uint64     // numbers left; guarded by mu
 }
 
 // dirLanes is the number of lock groups that new directories are spread over.

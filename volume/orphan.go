@@ -49,10 +49,10 @@ var errGone = fmt.Errorf("volume: inode is deleted: %w", syscall.ESTALE)
 // scans find their orphan items once this mount's log tree is final.
 type orphanWork struct {
 	mu    sync.Mutex
-	queue []format.Ino       // +checklocks:mu
-	later []format.Ino       // for the next scan: see postpone; +checklocks:mu
-	busy  bool               // inodes that were in the queue are being deleted; +checklocks:mu
-	maps  map[uint64]openMap // by group; +checklocks:mu
+	queue []format.Ino       // guarded by mu
+	later []format.Ino       // for the next scan: see postpone; guarded by mu
+	busy  bool               // inodes that were in the queue are being deleted; guarded by mu
+	maps  map[uint64]openMap // by group; guarded by mu
 	wake  chan struct{}      // capacity 1: the queue may have grown
 	idle  chan struct{}      // capacity 1: the queue may have become empty
 

@@ -64,7 +64,7 @@ func (a *account) used() int64 { return a.committed + a.open + a.reserved }
 
 type ledger struct {
 	mu       syncs.Mutex             // held while a total is read
-	accounts map[accountKey]*account // +checklocks:mu
+	accounts map[accountKey]*account // guarded by mu
 }
 
 // charge is what one change has reserved of an account, and what it has really added.
@@ -74,8 +74,7 @@ type charge struct {
 }
 
 // account returns an account for a caller that holds transaction seq.
-//
-// +checklocks:l.mu
+// The caller holds l.mu.
 func (l *ledger) account(key accountKey, seq uint64) *account {
 	a := l.accounts[key]
 	if a == nil {

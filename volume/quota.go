@@ -29,7 +29,7 @@ type quotaSet struct {
 	projects map[uint64]format.ProjectLimits // their rules apply beside the others
 
 	mu      sync.Mutex
-	answers map[quotaUse]quotaAnswer // +checklocks:mu
+	answers map[quotaUse]quotaAnswer // guarded by mu
 }
 
 // quotaUse is an operation that quotas limit, and the ids that it counts for.

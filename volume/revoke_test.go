@@ -25,7 +25,7 @@ type pageCache struct {
 	page sync.Mutex // the lock of the page
 
 	mu    sync.Mutex
-	dirty []byte // +checklocks:mu; stored through a mapping
+	dirty []byte // stored through a mapping; guarded by mu
 
 	names, pages, writes atomic.Int64
 }

@@ -32,11 +32,11 @@ type spaceWaits struct {
 	writebacks syncs.FairPool // those of them that write pages back, by the owner of the file
 
 	mu      sync.Mutex
-	starts  map[time.Time]int // how many of the calls have waited since each time; +checklocks:mu
-	nextTry time.Time         // +checklocks:mu
-	found   chan struct{}     // closed when a call has found blocks; may be nil; +checklocks:mu
-	needed  map[inoRange]int  // see needPages; +checklocks:mu
-	urged   chan struct{}     // closed when needed grows; may be nil; +checklocks:mu
+	starts  map[time.Time]int // how many of the calls have waited since each time; guarded by mu
+	nextTry time.Time         // guarded by mu
+	found   chan struct{}     // closed when a call has found blocks; may be nil; guarded by mu
+	needed  map[inoRange]int  // see needPages; guarded by mu
+	urged   chan struct{}     // closed when needed grows; may be nil; guarded by mu
 }
 
 // inoRange is the inodes from first to last.

@@ -28,9 +28,9 @@ type versions struct {
 
 type versionShard struct {
 	mu      sync.Mutex
-	seq     uint64                    // of changes; +checklocks:mu
-	changes map[format.Ino]fileChange // +checklocks:mu
-	groups  map[uint64]*versionGroup  // +checklocks:mu
+	seq     uint64                    // of changes; guarded by mu
+	changes map[format.Ino]fileChange // guarded by mu
+	groups  map[uint64]*versionGroup  // guarded by mu
 }
 
 type versionGroup struct {

@@ -51,12 +51,12 @@ func (t *waiter) end() {
 // waiters are the tasks of this mount that wait for offline data.
 type waiters struct {
 	mu      sync.Mutex
-	m       map[format.Ino][]*waiter // +checklocks:mu
-	closed  error                    // what all waits end with; +checklocks:mu
-	restart chan struct{}            // see restarted; +checklocks:mu
-	woken   waitStarts               // +checklocks:mu
+	m       map[format.Ino][]*waiter // guarded by mu
+	closed  error                    // what all waits end with; guarded by mu
+	restart chan struct{}            // see restarted; guarded by mu
+	woken   waitStarts               // guarded by mu
 
-	arrivals arrivals // +checklocks:mu
+	arrivals arrivals // guarded by mu
 }
 
 // add registers a waiter. The caller still holds the locks under which it saw

@@ -14,9 +14,9 @@ import (
 // no transfer starves.
 type streams struct {
 	mu      sync.Mutex
-	free    int     // +checklocks:mu
-	last    string  // +checklocks:mu; the position of the last transfer that has started
-	waiting []*turn // +checklocks:mu; in the order of arrival
+	free    int     // guarded by mu
+	last    string  // the position of the last transfer that has started; guarded by mu
+	waiting []*turn // in the order of arrival; guarded by mu
 }
 
 type turn struct {
@@ -61,7 +61,7 @@ func (s *streams) isWanted() bool {
 	return len(s.waiting) > 0
 }
 
-// +checklocks:s.mu
+// The caller holds s.mu.
 func (s *streams) grantLocked() {
 	if s.free == 0 || len(s.waiting) == 0 {
 		return

@@ -34,12 +34,12 @@ type fakeS3 struct {
 	ignoresSums, tagsAreSums bool
 
 	mu            sync.Mutex
-	authorization string                   // of the last request; +checklocks:mu
-	requests      map[string]int           // by operation; +checklocks:mu
-	objects       map[string]*fakeObject   // +checklocks:mu
-	uploads       map[string]*fakeUpload   // by id; +checklocks:mu
-	versions      map[string][]fakeVersion // +checklocks:mu; the oldest first; nil without versioning
-	lastVersion   int                      // +checklocks:mu
+	authorization string                   // of the last request; guarded by mu
+	requests      map[string]int           // by operation; guarded by mu
+	objects       map[string]*fakeObject   // guarded by mu
+	uploads       map[string]*fakeUpload   // by id; guarded by mu
+	versions      map[string][]fakeVersion // the oldest first; nil without versioning; guarded by mu
+	lastVersion   int                      // guarded by mu
 }
 
 type fakeObject struct {
@@ -162,8 +162,7 @@ func refuse(w http.ResponseWriter, status int, code string) {
 }
 
 // serve carries out a request.
-//
-// +checklocks:f.mu
+// The caller holds f.mu.
 func (f *fakeS3) serve(w http.ResponseWriter, r *http.Request, key string, body []byte) {
 	o := f.objects[key]
 	switch op := operation(r); {
@@ -216,8 +215,7 @@ func (o *fakeObject) header(h http.Header) {
 }
 
 // list answers with pages of two objects.
-//
-// +checklocks:f.mu
+// The caller holds f.mu.
 func (f *fakeS3) list(w http.ResponseWriter, prefix, after string) {
 	type content struct {
 		Key, LastModified, StorageClass string
@@ -244,8 +242,7 @@ func (f *fakeS3) list(w http.ResponseWriter, prefix, after string) {
 }
 
 // serveUpload handles the requests of uploads in parts.
-//
-// +checklocks:f.mu
+// The caller holds f.mu.
 func (f *fakeS3) serveUpload(w http.ResponseWriter, r *http.Request, key string, body []byte) {
 	id := r.URL.Query().Get("uploadId")
 	u := f.uploads[id]
@@ -281,7 +278,7 @@ func (f *fakeS3) serveUpload(w http.ResponseWriter, r *http.Request, key string,
 	}
 }
 
-// +checklocks:f.mu
+// The caller holds f.mu.
 func (f *fakeS3) complete(w http.ResponseWriter, id string, u *fakeUpload, body []byte) {
 	var in struct {
 		Part []struct {

@@ -28,8 +28,7 @@ func (f *fakeS3) enableVersions() {
 }
 
 // serveVersioned stands before serve, which sees only the latest versions.
-//
-// +checklocks:f.mu
+// The caller holds f.mu.
 func (f *fakeS3) serveVersioned(w http.ResponseWriter, r *http.Request, key string, body []byte) {
 	q := r.URL.Query()
 	i := slices.IndexFunc(f.versions[key], func(v fakeVersion) bool { return v.id == q.Get("versionId") })
@@ -57,14 +56,14 @@ func (f *fakeS3) serveVersioned(w http.ResponseWriter, r *http.Request, key stri
 	}
 }
 
-// +checklocks:f.mu
+// The caller holds f.mu.
 func (f *fakeS3) addVersion(w http.ResponseWriter, key string, o *fakeObject) {
 	f.lastVersion++
 	f.versions[key] = append(f.versions[key], fakeVersion{o, strconv.Itoa(f.lastVersion)})
 	w.Header().Set("X-Amz-Version-Id", strconv.Itoa(f.lastVersion))
 }
 
-// +checklocks:f.mu
+// The caller holds f.mu.
 func (f *fakeS3) serveVersion(w http.ResponseWriter, r *http.Request, key string, i int, body []byte) {
 	switch o := f.versions[key][i].fakeObject; {
 	case r.Method == "DELETE" && o != nil && o.locked.After(time.Now()):
@@ -94,8 +93,7 @@ func (f *fakeS3) serveVersion(w http.ResponseWriter, r *http.Request, key string
 }
 
 // listVersions answers with pages of two versions.
-//
-// +checklocks:f.mu
+// The caller holds f.mu.
 func (f *fakeS3) listVersions(w http.ResponseWriter, prefix, after string) {
 	fmt.Fprint(w, "<ListVersionsResult>")
 	defer fmt.Fprint(w, "</ListVersionsResult>")

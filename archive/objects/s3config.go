@@ -100,7 +100,7 @@ func (p profile) endpoint(service string) (string, error) {
 type keys struct {
 	profile string // "": the environment first
 	mu      sync.Mutex
-	last    aws.Credentials // +checklocks:mu
+	last    aws.Credentials // guarded by mu
 }
 
 func (k *keys) Retrieve(context.Context) (aws.Credentials, error) {

@@ -141,10 +141,10 @@ type conn struct {
 	acknowledged func(net.Conn) uint64
 
 	mu       sync.Mutex
-	exchange *exchange // +checklocks:mu; the last one; nil during the handshake
-	moved    time.Time // +checklocks:mu
-	acked    uint64    // +checklocks:mu
-	sent     int64     // +checklocks:mu; since the last byte that came back
+	exchange *exchange // the last one; nil during the handshake; guarded by mu
+	moved    time.Time // guarded by mu
+	acked    uint64    // guarded by mu
+	sent     int64     // since the last byte that came back; guarded by mu
 }
 
 func (c *conn) begin(e *exchange) {

@@ -36,7 +36,7 @@ type identity struct {
 	web           *http.Client
 
 	mu   sync.Mutex
-	last aws.Credentials // +checklocks:mu
+	last aws.Credentials // guarded by mu
 }
 
 // identityError has only the text of its cause, whose errno would seem to be about an object.

@@ -97,7 +97,7 @@ type scratch struct {
 	prefix string
 
 	mu   sync.Mutex
-	keys map[string]bool // +checklocks:mu
+	keys map[string]bool // guarded by mu
 }
 
 func openScratch(ctx context.Context, base Store, address, prefix string) (_ *scratch, err error) {

@@ -355,8 +355,8 @@ func summary(r *check.Report) string {
 type checkBar struct {
 	w     io.Writer
 	mu    sync.Mutex
-	bar   *progressbar.ProgressBar // +checklocks:mu
-	known bool                     // +checklocks:mu; the total is known
+	bar   *progressbar.ProgressBar // guarded by mu
+	known bool                     // the total is known; guarded by mu
 }
 
 // show is check.Options.Progress.
@@ -381,7 +381,7 @@ func (b *checkBar) end() {
 	b.clearLocked()
 }
 
-// +checklocks:b.mu
+// The caller holds b.mu.
 func (b *checkBar) clearLocked() {
 	if b.bar != nil {
 		_ = b.bar.Clear()

@@ -16,7 +16,7 @@ const maxScrapers = 64
 // been in its state for longest makes room: it is idle, or sends or reads slowly.
 type scrapers struct {
 	mu   sync.Mutex
-	open []net.Conn // +checklocks:mu; in the order of their last change
+	open []net.Conn // in the order of their last change; guarded by mu
 }
 
 // changed is [http.Server.ConnState].

@@ -26,7 +26,7 @@ type reader struct {
 	name  string
 	wake  chan struct{}
 	next  int             // the file at which the sweep goes on
-	wants []catalog.Entry // +checklocks:mu; sorted by file
+	wants []catalog.Entry // sorted by file; guarded by mu
 }
 
 func (s *Server) warm(e catalog.Entry) error {

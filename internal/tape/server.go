@@ -47,12 +47,12 @@ type Server struct {
 	bytesWritten, bytesRead atomic.Int64
 
 	mu       sync.Mutex
-	writers  map[string]*writer       // +checklocks:mu; by pool
-	readers  map[string]*reader       // +checklocks:mu; by cartridge
-	locks    map[string]chan struct{} // +checklocks:mu
-	checking map[string]bool          // +checklocks:mu; cartridges that are being read back
-	wanted   map[string]time.Time     // +checklocks:mu; absent cartridges, and when they were last needed
-	failures map[string]failures      // +checklocks:mu; by cartridge
+	writers  map[string]*writer       // by pool; guarded by mu
+	readers  map[string]*reader       // by cartridge; guarded by mu
+	locks    map[string]chan struct{} // guarded by mu
+	checking map[string]bool          // cartridges that are being read back; guarded by mu
+	wanted   map[string]time.Time     // absent cartridges, and when they were last needed; guarded by mu
+	failures map[string]failures      // by cartridge; guarded by mu
 }
 
 // Start starts a server. open is [scsi.Open], except in tests.

@@ -22,10 +22,10 @@ type spool struct {
 	limit int64
 
 	mu     sync.Mutex
-	files  map[string]*spooled // +checklocks:mu
-	used   int64               // +checklocks:mu
-	count  int                 // +checklocks:mu; of all files so far
-	fullAt time.Time           // +checklocks:mu; when it last lacked room
+	files  map[string]*spooled // guarded by mu
+	used   int64               // guarded by mu
+	count  int                 // of all files so far; guarded by mu
+	fullAt time.Time           // when it last lacked room; guarded by mu
 }
 
 type spooled struct {

@@ -39,7 +39,7 @@ type writer struct {
 	wake         chan struct{}
 	isBacklogDue atomic.Bool
 	isStuck      atomic.Bool // it has no cartridge
-	queue        []*write    // +checklocks:mu
+	queue        []*write    // guarded by mu
 }
 
 func (s *Server) writerOf(pool string) *writer {

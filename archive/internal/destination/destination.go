@@ -96,8 +96,8 @@ type shared struct {
 	sources sync.Map                    // those that are open, by address
 
 	mu      sync.Mutex
-	known   map[[2]string]*Destination // +checklocks:mu; by name and address
-	unsaved map[countKey]uint64        // +checklocks:mu; verifications that the volume lacks
+	known   map[[2]string]*Destination // by name and address; guarded by mu
+	unsaved map[countKey]uint64        // verifications that the volume lacks; guarded by mu
 }
 
 // NewSet returns the destinations of an archive.
@@ -117,7 +117,7 @@ type Destination struct {
 	// Reads and Writes are apart, since a full destination still serves recalls.
 	Reads, Writes Health
 
-	store Store // +checklocks:shared.mu; zero until it was reached
+	store Store // zero until it was reached; guarded by shared.mu
 }
 
 // Get returns a destination by its name.

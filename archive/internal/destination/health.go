@@ -15,9 +15,9 @@ const (
 // Health is how the last uses of a destination went.
 type Health struct {
 	mu      sync.Mutex
-	failure error         // +checklocks:mu
-	backoff time.Duration // +checklocks:mu
-	retry   time.Time     // +checklocks:mu
+	failure error         // guarded by mu
+	backoff time.Duration // guarded by mu
+	retry   time.Time     // guarded by mu
 }
 
 // Note records the outcome of a use.

@@ -24,7 +24,7 @@ type limiter struct {
 	rate func() int64 // bytes a second by the policy that is in force; 0 for no limit
 
 	mu   sync.Mutex
-	paid time.Time // +checklocks:mu; when the rate will have allowed all bytes so far
+	paid time.Time // when the rate will have allowed all bytes so far; guarded by mu
 }
 
 // reader slows down the transfer of an object. Markers and owners pass at once, since a probe must

@@ -42,7 +42,7 @@ func (t *Table) Settling(files []*File, fn func(t *Table, i int, f *File)) {
 // inodeLocks has a lock for each inode.
 type inodeLocks struct {
 	mu   sync.Mutex
-	held map[format.Ino]chan struct{} // +checklocks:mu; each is closed when its lock is free
+	held map[format.Ino]chan struct{} // each is closed when its lock is free; guarded by mu
 }
 
 // lock takes the locks of all files at once, so a caller that waits holds none.

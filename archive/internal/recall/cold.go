@@ -26,8 +26,8 @@ const (
 // fetches has the cold objects that a member has asked for.
 type fetches struct {
 	mu      sync.Mutex
-	objects map[destination.Place]fetch // +checklocks:mu
-	swept   time.Time                   // +checklocks:mu
+	objects map[destination.Place]fetch // guarded by mu
+	swept   time.Time                   // guarded by mu
 }
 
 // fetch has the times of the requests for an object. first is zero once the object has arrived.

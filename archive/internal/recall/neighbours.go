@@ -38,10 +38,10 @@ const (
 // neighbours knows the objects in which applications have missed files.
 type neighbours struct {
 	mu      sync.Mutex
-	objects map[destination.Place]*missed // +checklocks:mu
-	running map[uint32]int                // +checklocks:mu; objects by user
-	urgent  map[destination.Place]int     // +checklocks:mu; recalls for waiters; without an object for large files
-	turns   map[string]*syncs.FairSlots   // +checklocks:mu; by destination
+	objects map[destination.Place]*missed // guarded by mu
+	running map[uint32]int                // objects by user; guarded by mu
+	urgent  map[destination.Place]int     // recalls for waiters; without an object for large files; guarded by mu
+	turns   map[string]*syncs.FairSlots   // by destination; guarded by mu
 }
 
 func newNeighbours() *neighbours {

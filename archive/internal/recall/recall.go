@@ -53,7 +53,7 @@ type Recaller struct {
 	freed   atomic.Int64 // how often that has succeeded
 
 	mu    sync.Mutex
-	slots map[string]*syncs.FairSlots // +checklocks:mu; by destination
+	slots map[string]*syncs.FairSlots // by destination; guarded by mu
 
 	active  sync.Map // inodes that are recalled for waiters
 	marking sync.Map // inodes whose marks wait for the kernel's lock

@@ -19,9 +19,9 @@ type spaceLedger struct {
 	read    time.Time
 
 	mu       sync.Mutex
-	space    client.Space    // +checklocks:mu
-	recent   map[int64]int64 // +checklocks:mu; bytes by second
-	reserved int64           // +checklocks:mu
+	space    client.Space    // guarded by mu
+	recent   map[int64]int64 // bytes by second; guarded by mu
+	reserved int64           // guarded by mu
 }
 
 func newSpaceLedger(e *env.Env) *spaceLedger {
@@ -59,7 +59,7 @@ func (l *spaceLedger) refresh(isExact bool) error {
 // isCounted reports whether the volume's figure has all that was staged in a second.
 func isCounted(second int64) bool { return time.Since(time.Unix(second, 0)) > totalsLag }
 
-// +checklocks:l.mu
+// The caller holds l.mu.
 func (l *spaceLedger) leftLocked(percent float64) int64 {
 	return int64(percent/100*float64(l.space.Total)) - l.space.Used
 }

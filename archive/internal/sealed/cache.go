@@ -29,9 +29,9 @@ type cache[K comparable, V any] struct {
 	limit int
 
 	mu      sync.Mutex
-	entries map[K]*list.Element // +checklocks:mu
-	order   list.List           // +checklocks:mu; the last used entry first
-	cost    int                 // +checklocks:mu
+	entries map[K]*list.Element // guarded by mu
+	order   list.List           // the last used entry first; guarded by mu
+	cost    int                 // guarded by mu
 }
 
 type entry[K comparable, V any] struct {

@@ -57,8 +57,8 @@ type Process struct {
 	offset  atomic.Int64 // of the clock from that of the host
 
 	mu     sync.Mutex
-	paused time.Time       // +checklocks:mu; until then
-	log    strings.Builder // +checklocks:mu
+	paused time.Time       // until then; guarded by mu
+	log    strings.Builder // guarded by mu
 }
 
 // Process starts a process. A test that fails prints the end of its log.

@@ -30,11 +30,11 @@ type Site struct {
 	t testing.TB
 
 	mu     sync.Mutex
-	stores map[string]*Store // +checklocks:mu
-	pids   int               // +checklocks:mu
+	stores map[string]*Store // guarded by mu
+	pids   int               // guarded by mu
 
-	instant time.Time     // +checklocks:mu; of the last tick
-	ticks   time.Duration // +checklocks:mu; in that instant
+	instant time.Time     // of the last tick; guarded by mu
+	ticks   time.Duration // in that instant; guarded by mu
 }
 
 // tick makes clocks move on within one instant of fake time, as real ones do. Otherwise objects of
@@ -89,9 +89,9 @@ type Host struct {
 	shutDown context.CancelFunc
 
 	mu        sync.Mutex
-	processes map[int]*Process             // +checklocks:mu
-	locked    map[format.Ino]chan struct{} // +checklocks:mu; closed when the kernel's lock is free again
-	dirs      map[format.Ino]bool          // +checklocks:mu; directories that the kernel caches
+	processes map[int]*Process             // guarded by mu
+	locked    map[format.Ino]chan struct{} // closed when the kernel's lock is free again; guarded by mu
+	dirs      map[format.Ino]bool          // directories that the kernel caches; guarded by mu
 }
 
 // Host mounts a volume on a new host. Its programs are killed when the test finishes.

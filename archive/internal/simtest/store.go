@@ -26,9 +26,9 @@ import (
 // no time, and work while the store is down.
 type Store struct {
 	mu        sync.Mutex
-	objects   map[string]object // +checklocks:mu
-	condition Condition         // +checklocks:mu
-	changed   chan struct{}     // +checklocks:mu; closed when the condition changes
+	objects   map[string]object // guarded by mu
+	condition Condition         // guarded by mu
+	changed   chan struct{}     // closed when the condition changes; guarded by mu
 }
 
 // Condition says how a store behaves. The zero value is a healthy one without limits.

@@ -12,7 +12,7 @@ import (
 // other process takes jobs from a living member, so the worker tries again with each heartbeat.
 type leftovers struct {
 	mu     sync.Mutex
-	byName map[string]Job // +checklocks:mu
+	byName map[string]Job // guarded by mu
 }
 
 func (l *leftovers) add(jobs []*Job) {

@@ -54,7 +54,7 @@ type Dir struct {
 	loading env.Lock // so that an older policy does not replace a newer one
 
 	mu        sync.Mutex
-	policyErr error // +checklocks:mu; of the file
+	policyErr error // of the file; guarded by mu
 }
 
 // Open finds the state directory. It is no error if there is none.

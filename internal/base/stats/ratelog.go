@@ -23,7 +23,7 @@ type RateLog struct {
 	to *slog.Logger
 
 	mu    sync.Mutex
-	kinds map[string]*kind // +checklocks:mu
+	kinds map[string]*kind // guarded by mu
 }
 
 // kind is the state of one kind of events.

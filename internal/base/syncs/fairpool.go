@@ -13,8 +13,8 @@ type FairPool struct {
 	Size int
 
 	mu    sync.Mutex
-	held  map[uint32]int // +checklocks:mu; by user
-	total int            // +checklocks:mu
+	held  map[uint32]int // by user; guarded by mu
+	total int            // guarded by mu
 }
 
 // Take gives n units to a user. It reports false if that would exceed the user's share.

@@ -15,9 +15,9 @@ type FairSlots struct {
 	ordinary, spare int
 
 	mu      sync.Mutex
-	users   map[uint32]*slotUser // +checklocks:mu; those that have a slot or wait
-	waiting []*slotUser          // +checklocks:mu; in the order of their turns
-	running int                  // +checklocks:mu
+	users   map[uint32]*slotUser // those that have a slot or wait; guarded by mu
+	waiting []*slotUser          // in the order of their turns; guarded by mu
+	running int                  // guarded by mu
 }
 
 type slotUser struct {
@@ -56,7 +56,7 @@ func (s *FairSlots) Acquire(user uint32) (release func()) {
 	}
 }
 
-// +checklocks:s.mu
+// The caller holds s.mu.
 func (s *FairSlots) grantLocked() {
 	for len(s.waiting) > 0 {
 		u := slices.MinFunc(s.waiting, func(a, b *slotUser) int { return a.running - b.running })

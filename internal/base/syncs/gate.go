@@ -13,8 +13,8 @@ import (
 // Gate counts the pieces of work that run. The zero value admits all.
 type Gate struct {
 	mu      sync.Mutex
-	running int           // +checklocks:mu
-	resumed chan struct{} // +checklocks:mu; nil unless paused
+	running int           // guarded by mu
+	resumed chan struct{} // nil unless paused; guarded by mu
 }
 
 // Enter begins a piece of work, which Leave ends. It waits while the gate is paused, unless done is

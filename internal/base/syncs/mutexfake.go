@@ -24,11 +24,11 @@ func (m *Mutex) Unlock() { m.rw.Unlock() }
 type RWMutex struct {
 	mu             sync.Mutex // never held over I/O
 	changed        sync.Cond  // uses mu
-	writing        bool       // +checklocks:mu
-	readers        int        // +checklocks:mu
-	waitingWriters int        // +checklocks:mu
-	waitingReaders int        // +checklocks:mu
-	rounds         int        // +checklocks:mu; times that the waiting readers were admitted
+	writing        bool       // guarded by mu
+	readers        int        // guarded by mu
+	waitingWriters int        // guarded by mu
+	waitingReaders int        // guarded by mu
+	rounds         int        // times that the waiting readers were admitted; guarded by mu
 }
 
 func (m *RWMutex) waitLocked() {

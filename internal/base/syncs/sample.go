@@ -13,9 +13,9 @@ import (
 // The zero value is ready, and safe for concurrent use.
 type Sample[T any] struct {
 	mu      sync.Mutex
-	last    T             // +checklocks:mu
-	ended   time.Time     // +checklocks:mu; of the read that gave last
-	reading chan struct{} // +checklocks:mu; closed when last is new; nil while nothing reads
+	last    T             // guarded by mu
+	ended   time.Time     // of the read that gave last; guarded by mu
+	reading chan struct{} // closed when last is new; nil while nothing reads; guarded by mu
 }
 
 // Get returns a result that is younger than maxAge, or calls read and waits for it up to limit.

@@ -63,7 +63,7 @@ type SafeWriter struct {
 	w io.Writer
 
 	mu   sync.Mutex
-	part string // +checklocks:mu; the start of a character that the next write completes
+	part string // the start of a character that the next write completes; guarded by mu
 }
 
 // NewSafeWriter returns a writer to w.

@@ -44,7 +44,7 @@ type UserSearch struct {
 	complete chan struct{}
 
 	mu    sync.Mutex
-	users []string // +checklocks:mu
+	users []string // guarded by mu
 }
 
 // A look inspects one candidate, and may block. It returns the name of the user, or "".

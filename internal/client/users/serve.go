@@ -50,9 +50,9 @@ func (c *Conn) Send(reply any) error { return json.NewEncoder(c.conn).Encode(rep
 // own output.
 type table struct {
 	mu     sync.Mutex
-	open   map[*Conn]bool // +checklocks:mu
-	served map[uint32]int // +checklocks:mu; by user, with those that are closed and still have work
-	total  int            // +checklocks:mu; of served
+	open   map[*Conn]bool // guarded by mu
+	served map[uint32]int // by user, with those that are closed and still have work; guarded by mu
+	total  int            // of served; guarded by mu
 }
 
 // add reports false if the user or the agent has too many connections.

@@ -33,7 +33,7 @@ type Ring struct {
 	io syncs.Mutex // held during I/O, so that an older read never replaces a newer one
 
 	mu      sync.Mutex           // taken after io
-	streams map[*Stream]struct{} // +checklocks:mu
+	streams map[*Stream]struct{} // guarded by mu
 }
 
 // snapshot is a state with what is derived from its keys.

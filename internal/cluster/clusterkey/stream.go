@@ -68,8 +68,8 @@ type records struct {
 	in *bufio.Reader
 
 	mu         sync.Mutex // a read can make TLS write too
-	collects   bool       // +checklocks:mu
-	out, spare []byte     // +checklocks:mu
+	collects   bool       // guarded by mu
+	out, spare []byte     // guarded by mu
 }
 
 // maxCollected bounds what a peer can make TLS answer while the owner writes nothing.

@@ -34,14 +34,14 @@ type Call struct {
 	isTest bool
 	done   chan struct{}
 
-	sent        bool   // +checklocks:Client.mu; the server has a request without an answer
-	settling    bool   // +checklocks:Client.mu; the result is known, and the server is being told
-	interrupted bool   // +checklocks:Client.mu
-	ended       bool   // +checklocks:Client.mu; the caller has the result
-	retries     int    // +checklocks:Client.mu
-	resume      func() // +checklocks:Client.mu
+	sent        bool   // the server has a request without an answer; guarded by Client.mu
+	settling    bool   // the result is known, and the server is being told; guarded by Client.mu
+	interrupted bool   // guarded by Client.mu
+	ended       bool   // the caller has the result; guarded by Client.mu
+	retries     int    // guarded by Client.mu
+	resume      func() // guarded by Client.mu
 
-	limit    *time.Timer // +checklocks:Client.mu; see patience
+	limit    *time.Timer // see patience; guarded by Client.mu
 	err      error
 	obstacle Lock
 }

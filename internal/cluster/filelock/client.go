@@ -39,18 +39,18 @@ type Client struct {
 	inUse  atomic.Int32 // len(files), so that a close needs no mutex while there are no locks
 
 	mu     sync.Mutex
-	files  map[format.Ino]holders // +checklocks:mu
-	recent map[fileKey]Mode       // +checklocks:mu; files with earlier requests, and their delegations
-	calls  map[uint64]*Call       // +checklocks:mu; by ticket, until the server has answered
-	ticket uint64                 // +checklocks:mu; the last one
-	used   map[uint32]int         // +checklocks:mu; what the limits count, by user
-	total  int                    // +checklocks:mu; the sum of used
-	own    *Server                // +checklocks:mu; nil while the leader has file locks
-	inbox  []func()               // +checklocks:mu; passes the answers of own on
-	era    int                    // +checklocks:mu; counts servers
-	grants uint64                 // +checklocks:mu; that have come from the present server
-	paused bool                   // +checklocks:mu
-	closed bool                   // +checklocks:mu
+	files  map[format.Ino]holders // guarded by mu
+	recent map[fileKey]Mode       // files with earlier requests, and their delegations; guarded by mu
+	calls  map[uint64]*Call       // by ticket, until the server has answered; guarded by mu
+	ticket uint64                 // the last one; guarded by mu
+	used   map[uint32]int         // what the limits count, by user; guarded by mu
+	total  int                    // the sum of used; guarded by mu
+	own    *Server                // nil while the leader has file locks; guarded by mu
+	inbox  []func()               // passes the answers of own on; guarded by mu
+	era    int                    // counts servers; guarded by mu
+	grants uint64                 // that have come from the present server; guarded by mu
+	paused bool                   // guarded by mu
+	closed bool                   // guarded by mu
 }
 
 // holders has the locks of a mount in one file.

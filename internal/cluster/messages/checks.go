@@ -36,9 +36,9 @@ type Checks struct {
 	OnError  func(error) // of Store.Save
 
 	mu       sync.Mutex
-	last     CheckResult   // +checklocks:mu
-	interval time.Duration // +checklocks:mu; of the leader
-	since    time.Time     // +checklocks:mu; when the mount first heard of that interval
+	last     CheckResult   // guarded by mu
+	interval time.Duration // of the leader; guarded by mu
+	since    time.Time     // when the mount first heard of that interval; guarded by mu
 }
 
 // Status returns what the mount has learned so far. It does not block.
@@ -110,8 +110,8 @@ func (c *Checks) learn(r CheckResult) {
 // concurrent use.
 type CheckBoard struct {
 	mu       sync.Mutex
-	newest   CheckResult // +checklocks:mu
-	interval uint32      // +checklocks:mu
+	newest   CheckResult // guarded by mu
+	interval uint32      // guarded by mu
 }
 
 // Exchange returns what follows the status in the answer to a request.

@@ -49,9 +49,9 @@ type PinClient struct {
 
 	// mu is held while a request is sent, so that none can follow a greeting that forbids it.
 	mu   sync.Mutex
-	conn *connection      // +checklocks:mu
-	last uint64           // +checklocks:mu; the number of the last pin
-	pins map[PinName]held // +checklocks:mu; of conn
+	conn *connection      // guarded by mu
+	last uint64           // the number of the last pin; guarded by mu
+	pins map[PinName]held // of conn; guarded by mu
 }
 
 // NewPinClient returns a client that has not met a server yet.
@@ -183,7 +183,7 @@ func (c *PinClient) Released(handle uint64) {
 	}
 }
 
-// +checklocks:c.mu
+// The caller holds c.mu.
 func (c *PinClient) dropLocked(name PinName) {
 	if h, ok := c.pins[name]; ok {
 		delete(c.pins, name)

@@ -44,8 +44,8 @@ type Output struct {
 	system  *logQueue // gets a copy of each line; may be nil
 
 	mu   sync.Mutex
-	lost int  // +checklocks:mu; lines since the reader stopped
-	cut  bool // +checklocks:mu; the last line ends in the middle
+	lost int  // lines since the reader stopped; guarded by mu
+	cut  bool // the last line ends in the middle; guarded by mu
 }
 
 // New returns the log output on w. From then on a write to standard output or error

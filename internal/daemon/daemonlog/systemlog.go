@@ -53,9 +53,9 @@ type logQueue struct {
 	write func(syslog.Priority, []byte) error
 
 	mu    sync.Mutex
-	lines []logLine     // +checklocks:mu
-	lost  int           // +checklocks:mu; lines that were dropped and not reported yet
-	done  chan struct{} // +checklocks:mu; closed when writeLoop ends, nil while none runs
+	lines []logLine     // guarded by mu
+	lost  int           // lines that were dropped and not reported yet; guarded by mu
+	done  chan struct{} // closed when writeLoop ends, nil while none runs; guarded by mu
 }
 
 type logLine struct {

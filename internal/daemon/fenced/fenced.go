@@ -59,9 +59,9 @@ type Daemon struct {
 	slots chan struct{}  // one for each running agent
 
 	mu        sync.Mutex
-	state     map[string]agentState // +checklocks:mu; by rid
-	refused   *os.File              // +checklocks:mu; open while the agent is refused
-	inspected *configuration        // the one that refused is about; +checklocks:mu
+	state     map[string]agentState // by rid; guarded by mu
+	refused   *os.File              // open while the agent is refused; guarded by mu
+	inspected *configuration        // the one that refused is about; guarded by mu
 }
 
 // agentState is the state of the agent for one mount.
@@ -272,7 +272,7 @@ type tree struct {
 	limit time.Duration
 
 	mu   sync.Mutex
-	busy chan struct{} // +checklocks:mu; closed when the last call has returned, nil before the first one
+	busy chan struct{} // closed when the last call has returned, nil before the first one; guarded by mu
 }
 
 // do runs fn, which makes system calls in the tree, one at a time. It returns ETIMEDOUT if fn or

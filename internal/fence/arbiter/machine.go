@@ -17,13 +17,13 @@ type Machine struct {
 	until atomic.Int64 // the end of the lease; each write to a device reads it, without the mutex
 
 	mu       sync.Mutex
-	votes    int                 // +checklocks:mu; that win an election
-	lease    lease               // +checklocks:mu
-	majority majority            // +checklocks:mu
-	relay    relay               // +checklocks:mu
-	stamp    stamp               // +checklocks:mu; the last one that this mount has read
-	settled  map[format.Rid]bool // +checklocks:mu; dead mounts that no server waits for
-	unfenced map[format.Rid]bool // +checklocks:mu; a request of this mount's server has failed for them
+	votes    int                 // that win an election; guarded by mu
+	lease    lease               // guarded by mu
+	majority majority            // guarded by mu
+	relay    relay               // guarded by mu
+	stamp    stamp               // the last one that this mount has read; guarded by mu
+	settled  map[format.Rid]bool // dead mounts that no server waits for; guarded by mu
+	unfenced map[format.Rid]bool // a request of this mount's server has failed for them; guarded by mu
 }
 
 // New returns the machine of a mount that no server has accepted yet. votes is how many members win

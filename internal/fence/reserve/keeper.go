@@ -68,7 +68,7 @@ type Keeper struct {
 	fenced    atomic.Bool
 
 	mu   sync.Mutex
-	look *look // +checklocks:mu; the one that reads wait for
+	look *look // the one that reads wait for; guarded by mu
 }
 
 // look is a request for the keys of the data disk.

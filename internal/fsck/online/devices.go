@@ -48,7 +48,7 @@ type paced struct {
 	rate uint64 // bytes a second
 
 	mu   sync.Mutex
-	next time.Time // +checklocks:mu; when the next batch may start
+	next time.Time // when the next batch may start; guarded by mu
 }
 
 // Do implements [block.Device].

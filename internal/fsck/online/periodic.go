@@ -40,8 +40,8 @@ type Periodic struct {
 	Work       func(context.Context, Job) (Answer, error)
 
 	mu     sync.Mutex
-	stop   func() // +checklocks:mu; nil while the task does not run
-	closed bool   // +checklocks:mu
+	stop   func() // nil while the task does not run; guarded by mu
+	closed bool   // guarded by mu
 
 	// Only the loop uses these.
 	began     time.Time

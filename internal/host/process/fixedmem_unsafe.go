@@ -24,8 +24,8 @@ const (
 
 var all = struct {
 	mu     sync.Mutex
-	next   uintptr         // +checklocks:mu
-	mapped map[uintptr]int // +checklocks:mu; lengths by address
+	next   uintptr         // guarded by mu
+	mapped map[uintptr]int // lengths by address; guarded by mu
 }{next: base, mapped: map[uintptr]int{}}
 
 // MapFixed returns n bytes of zeroed memory; flags are added to those of mmap(2). Where the address

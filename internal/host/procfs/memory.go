@@ -27,7 +27,7 @@ const (
 
 var pageMaps struct {
 	mu   sync.Mutex
-	open map[int32]*os.File // +checklocks:mu; by thread
+	open map[int32]*os.File // by thread; guarded by mu
 }
 
 // openPageMap returns the file of a thread. It may be closed at any time unless isOwn is true.

@@ -49,7 +49,7 @@ type Copier struct {
 
 	common atomic.Int32 // slots in use
 	mu     sync.Mutex
-	users  map[uint32]*user // +checklocks:mu
+	users  map[uint32]*user // guarded by mu
 }
 
 type user struct {

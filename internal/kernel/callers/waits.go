@@ -55,9 +55,9 @@ type Waits struct {
 	pool syncs.FairPool
 
 	mu        sync.Mutex
-	count     int                                // +checklocks:mu
-	processes map[procfs.Process]*waitingProcess // +checklocks:mu
-	watching  bool                               // +checklocks:mu; watchLoop runs
+	count     int                                // guarded by mu
+	processes map[procfs.Process]*waitingProcess // guarded by mu
+	watching  bool                               // watchLoop runs; guarded by mu
 }
 
 // waitingProcess has requests that wait.

@@ -27,7 +27,7 @@ type announcer struct {
 	overdue atomic.Int32 // requests that have taken too long, and still have no answer
 
 	mu   sync.Mutex
-	used map[uint64]GroupBits // by group, under its present write lock; +checklocks:mu
+	used map[uint64]GroupBits // by group, under its present write lock; guarded by mu
 }
 
 const (

@@ -41,7 +41,7 @@ type doubts struct {
 // rootDoubts is for the root directory, which the kernel has without a reference.
 type rootDoubts struct {
 	mu     sync.Mutex
-	doubts doubts // +checklocks:mu
+	doubts doubts // guarded by mu
 }
 
 // withDoubts calls fn unless there has never been a doubt about the group of ino.

@@ -22,9 +22,9 @@ const pauseShare = 100
 // lateReplies tells calls that a revocation waits for a reply.
 type lateReplies struct {
 	mu      sync.Mutex
-	waiting int                // revocations; +checklocks:mu
-	ctx     context.Context    // done while one waits; nil until it is needed; +checklocks:mu
-	cancel  context.CancelFunc // +checklocks:mu
+	waiting int                // revocations; guarded by mu
+	ctx     context.Context    // done while one waits; nil until it is needed; guarded by mu
+	cancel  context.CancelFunc // guarded by mu
 }
 
 // add counts revocations that wait.

@@ -29,8 +29,8 @@ type listings struct {
 	losses [format.LockGroup]atomic.Uint32
 
 	mu     sync.Mutex
-	open   map[format.Ino]*listing // +checklocks:mu
-	closed map[format.Ino]*listing // +checklocks:mu
+	open   map[format.Ino]*listing // guarded by mu
+	closed map[format.Ino]*listing // guarded by mu
 }
 
 // listing describes what the pages of a directory hold. The mutex of the listings guards it.

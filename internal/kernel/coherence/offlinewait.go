@@ -134,8 +134,8 @@ type dropAttempt struct {
 // endedAttempts are the attempts that have finished, and whose results are still to be taken.
 type endedAttempts struct {
 	mu    sync.Mutex
-	list  []*dropAttempt // +checklocks:mu
-	added chan struct{}  // closed by add; nil if no task waits; +checklocks:mu
+	list  []*dropAttempt // guarded by mu
+	added chan struct{}  // closed by add; nil if no task waits; guarded by mu
 }
 
 func (e *endedAttempts) add(a *dropAttempt) {

@@ -47,7 +47,7 @@ type ownStat struct {
 type correction struct {
 	Correction
 	mu    sync.Mutex // held during calls of Inode
-	ended bool       // the cluster lock may be gone; +checklocks:mu
+	ended bool       // the cluster lock may be gone; guarded by mu
 }
 
 // target returns what a copy has to become. A greater size is left to a notification, which clears

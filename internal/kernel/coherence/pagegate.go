@@ -15,7 +15,7 @@ type pageGate struct {
 	count atomic.Int32 // inodes in closed, so that a read needs no mutex while there are none
 
 	mu     sync.Mutex
-	closed map[format.Ino]int // operations that keep the inode's pages out; +checklocks:mu
+	closed map[format.Ino]int // operations that keep the inode's pages out; guarded by mu
 }
 
 // add counts operations that keep the pages of ino out.

@@ -26,7 +26,7 @@ type PendingSize struct {
 
 type pendingSizes struct {
 	mu     sync.Mutex
-	byFile map[format.Ino][]*PendingSize // +checklocks:mu
+	byFile map[format.Ino][]*PendingSize // guarded by mu
 }
 
 // begin precedes the read of a size. The caller passes that size to lower, and calls end at last.

@@ -22,8 +22,8 @@ const (
 // recentShard has two generations of values. No inode is in both.
 type recentShard[V comparable] struct {
 	mu         sync.Mutex
-	young, old map[format.Ino]V // +checklocks:mu
-	aged       time.Time        // when old was last young; +checklocks:mu
+	young, old map[format.Ino]V // guarded by mu
+	aged       time.Time        // when old was last young; guarded by mu
 }
 
 const stripeBits = 10

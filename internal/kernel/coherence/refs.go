@@ -29,10 +29,10 @@ type refShard struct {
 	hasStale atomic.Bool // a group has or had a staleGroup
 
 	mu     sync.Mutex
-	groups map[uint64]*refGroup  // by number, those that are not empty; +checklocks:mu
-	many   map[format.Ino]uint64 // counts that do not fit in a word; +checklocks:mu
-	lost   map[format.Ino]bool   // in use here, and another mount has removed their last link; +checklocks:mu
-	// an empty one that is not in groups, so that a use and its end do not allocate; +checklocks:mu
+	groups map[uint64]*refGroup  // by number, those that are not empty; guarded by mu
+	many   map[format.Ino]uint64 // counts that do not fit in a word; guarded by mu
+	lost   map[format.Ino]bool   // in use here, and another mount has removed their last link; guarded by mu
+	// an empty one that is not in groups, so that a use and its end do not allocate; guarded by mu
 	spare *refGroup
 }
 

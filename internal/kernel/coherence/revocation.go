@@ -49,8 +49,8 @@ type revocations struct {
 	count atomic.Int32 // length of groups, so that a request needs no mutex while there are none
 
 	mu     sync.Mutex
-	groups map[uint64]*revocation // +checklocks:mu
-	reads  int                    // the sum of their reads; +checklocks:mu
+	groups map[uint64]*revocation // guarded by mu
+	reads  int                    // the sum of their reads; guarded by mu
 }
 
 // revocation takes the kernel's caches of one group from mode old to mode new.

@@ -69,15 +69,15 @@ func (a *transfers) shard(ino format.Ino) *transferShard { return &a[ino%format.
 
 type transferShard struct {
 	mu         sync.Mutex
-	list       []*Transfer                // +checklocks:mu
-	changed    chan struct{}              // closed by notifyLocked; nil if no task waits; +checklocks:mu
-	replying   []*Transfer                // rereads whose replies the kernel does not have yet; +checklocks:mu
-	replied    chan struct{}              // closed when one of them has it; nil if no task waits; +checklocks:mu
-	rereads    map[format.Ino]reread      // +checklocks:mu
-	written    map[format.Ino]writtenFile // +checklocks:mu
-	writebacks []writeback                // +checklocks:mu
-	stats      []*ownStat                 // +checklocks:mu
-	scratch    writtenFile                // +checklocks:mu
+	list       []*Transfer                // guarded by mu
+	changed    chan struct{}              // closed by notifyLocked; nil if no task waits; guarded by mu
+	replying   []*Transfer                // rereads whose replies the kernel does not have yet; guarded by mu
+	replied    chan struct{}              // closed when one of them has it; nil if no task waits; guarded by mu
+	rereads    map[format.Ino]reread      // guarded by mu
+	written    map[format.Ino]writtenFile // guarded by mu
+	writebacks []writeback                // guarded by mu
+	stats      []*ownStat                 // guarded by mu
+	scratch    writtenFile                // guarded by mu
 }
 
 // Read is a READ request for pages.

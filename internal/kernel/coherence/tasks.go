@@ -58,7 +58,7 @@ func isClosed(c <-chan struct{}) bool {
 // they ask for it.
 type turns struct {
 	mu   sync.Mutex
-	last chan struct{} // closed when the last turn has finished; +checklocks:mu
+	last chan struct{} // closed when the last turn has finished; guarded by mu
 }
 
 // take waits for the earlier turns. Closing the result finishes this one.

@@ -34,7 +34,7 @@ const writerShards = 64
 
 type writerShard struct {
 	mu sync.Mutex
-	n  map[format.Ino]int // handles; +checklocks:mu
+	n  map[format.Ino]int // handles; guarded by mu
 }
 
 func (w *writers) shard(ino format.Ino) *writerShard {

@@ -16,7 +16,7 @@ type Requests struct {
 	users       atomic.Int32 // requests with operations on their pages
 
 	mu    sync.Mutex
-	pages map[uint64]*Pages // +checklocks:mu
+	pages map[uint64]*Pages // guarded by mu
 }
 
 // SwitchOn records that the kernel has agreed to zero copy. The transport calls it before the first

@@ -55,9 +55,9 @@ type Catalog struct {
 	writing sync.Mutex
 
 	mu         sync.Mutex
-	cartridges map[string]Cartridge // +checklocks:mu
-	sorted     []Cartridge          // +checklocks:mu; nil after a change
-	version    int64                // +checklocks:mu
+	cartridges map[string]Cartridge // guarded by mu
+	sorted     []Cartridge          // nil after a change; guarded by mu
+	version    int64                // guarded by mu
 }
 
 // Open opens or creates a catalogue, and locks it.

@@ -59,9 +59,9 @@ type Library struct {
 	changer scsi.Changer
 
 	mu      sync.Mutex
-	state   Device            // +checklocks:mu; of the changer
-	places  map[string]string // +checklocks:mu; by barcode
-	waiting []*Turn           // +checklocks:mu
+	state   Device            // of the changer; guarded by mu
+	places  map[string]string // by barcode; guarded by mu
+	waiting []*Turn           // guarded by mu
 }
 
 // New opens the drives. One that fails is tried again when it is needed.

@@ -24,8 +24,8 @@ const (
 // Linux do with the type "write exclusive, all registrants".
 type reservation struct {
 	mu       sync.Mutex
-	reserved bool                  // +checklocks:mu
-	keys     map[*Path]reserve.Key // +checklocks:mu
+	reserved bool                  // guarded by mu
+	keys     map[*Path]reserve.Key // guarded by mu
 }
 
 // Path is a connection from a host to a disk. Its fields are guarded by the disk's reservation.

@@ -89,13 +89,13 @@ type Disk struct {
 	held reservation
 
 	mu       sync.Mutex
-	durable  map[int64]*sector   // +checklocks:mu; by number; absent is zeros
-	pending  map[int64][]*sector // +checklocks:mu; versions written since the flush, oldest first
-	fault    func(FaultOp) error // +checklocks:mu
-	onWrite  func(FaultOp)       // +checklocks:mu
-	counters Counters            // +checklocks:mu
+	durable  map[int64]*sector   // by number; absent is zeros; guarded by mu
+	pending  map[int64][]*sector // versions written since the flush, oldest first; guarded by mu
+	fault    func(FaultOp) error // guarded by mu
+	onWrite  func(FaultOp)       // guarded by mu
+	counters Counters            // guarded by mu
 
-	recent [recentSectors]*sector // +checklocks:mu; written lately, by the hash of their bytes
+	recent [recentSectors]*sector // written lately, by the hash of their bytes; guarded by mu
 }
 
 // New returns a disk of zeros. size is in bytes and a multiple of 4096.

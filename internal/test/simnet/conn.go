@@ -21,10 +21,10 @@ type Conn struct {
 	local, remote netip.AddrPort
 	in            *box
 
-	flight []packet      // +checklocks:Net.mu; on the way to peer
-	last   time.Time     // +checklocks:Net.mu; when the newest of them arrives
-	closed bool          // +checklocks:Net.mu
-	silent time.Duration // +checklocks:Net.mu; how long the peer could not be reached; of the end that has dialled
+	flight []packet      // on the way to peer; guarded by Net.mu
+	last   time.Time     // when the newest of them arrives; guarded by Net.mu
+	closed bool          // guarded by Net.mu
+	silent time.Duration // how long the peer could not be reached; of the end that has dialled; guarded by Net.mu
 }
 
 // Read implements net.Conn.

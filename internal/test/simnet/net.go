@@ -114,11 +114,11 @@ type Host struct {
 	n    *Net
 	addr netip.Addr
 
-	dead      bool                 // +checklocks:Net.mu
-	port      uint16               // +checklocks:Net.mu; last one that a connection got
-	sockets   map[uint16]*Socket   // +checklocks:Net.mu
-	listeners map[uint16]*Listener // +checklocks:Net.mu
-	conns     map[*Conn]bool       // +checklocks:Net.mu
+	dead      bool                 // guarded by Net.mu
+	port      uint16               // last one that a connection got; guarded by Net.mu
+	sockets   map[uint16]*Socket   // guarded by Net.mu
+	listeners map[uint16]*Listener // guarded by Net.mu
+	conns     map[*Conn]bool       // guarded by Net.mu
 }
 
 // Host makes the host of an address, in place of one that was killed.

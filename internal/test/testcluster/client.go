@@ -35,7 +35,7 @@ type Client struct {
 	c       *Cluster
 	host    *simnet.Host
 	server  netip.AddrPort // the only one that it connects to; zero: the latest one
-	away    bool           // +checklocks:Cluster.mu
+	away    bool           // guarded by Cluster.mu
 	refused chan error     // of capacity 1; why a greeting was refused
 }
 

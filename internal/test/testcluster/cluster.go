@@ -32,11 +32,11 @@ type Cluster struct {
 	net   *simnet.Net
 
 	mu      sync.Mutex
-	hosts   uint16                            // +checklocks:mu; how many there are
-	servers map[*server.Server]netip.AddrPort // +checklocks:mu; those that run
-	latest  netip.AddrPort                    // +checklocks:mu; where the last server listens, or listened
-	changed chan struct{}                     // +checklocks:mu; closed when clients should try to connect again
-	clients []*Client                         // +checklocks:mu; those that are not closed
+	hosts   uint16                            // how many there are; guarded by mu
+	servers map[*server.Server]netip.AddrPort // those that run; guarded by mu
+	latest  netip.AddrPort                    // where the last server listens, or listened; guarded by mu
+	changed chan struct{}                     // closed when clients should try to connect again; guarded by mu
+	clients []*Client                         // those that are not closed; guarded by mu
 }
 
 // New returns the network of a volume, without a server.

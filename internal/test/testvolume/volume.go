@@ -57,7 +57,7 @@ type Volume struct {
 	merge   atomic.Bool // the next commit starts a log merge
 
 	mu     sync.Mutex
-	mounts []*Mount // +checklocks:mu; those that run
+	mounts []*Mount // those that run; guarded by mu
 }
 
 // New formats a volume and starts its server.

@@ -23,18 +23,18 @@ func (r room) least() int { return min(r.avail, r.freed) }
 // See doc/reference/protocol.md#server-commits.
 type committer struct {
 	mu        sync.Mutex
-	holders   int            // +checklocks:mu; changes between enter and leave
-	waiting   int            // +checklocks:mu; changes that left and wait for the commit
-	running   bool           // +checklocks:mu
-	rotate    bool           // +checklocks:mu; a commit is needed to get room
-	rotations int            // +checklocks:mu; such commits in a row
-	budget    int            // +checklocks:mu; blocks that the holders of this batch may need
-	claimed   int            // +checklocks:mu; blocks that they claimed beyond HoldBudget
-	first     room           // +checklocks:mu; at the batch's first hold
-	now       room           // +checklocks:mu; as last reported
-	queue     []chan<- error // +checklocks:mu; of capacity 1; changes that wait to enter
-	batch     *batch         // +checklocks:mu; the open one
-	stop      error          // +checklocks:mu; why no change is admitted any more
+	holders   int            // changes between enter and leave; guarded by mu
+	waiting   int            // changes that left and wait for the commit; guarded by mu
+	running   bool           // guarded by mu
+	rotate    bool           // a commit is needed to get room; guarded by mu
+	rotations int            // such commits in a row; guarded by mu
+	budget    int            // blocks that the holders of this batch may need; guarded by mu
+	claimed   int            // blocks that they claimed beyond HoldBudget; guarded by mu
+	first     room           // at the batch's first hold; guarded by mu
+	now       room           // as last reported; guarded by mu
+	queue     []chan<- error // of capacity 1; changes that wait to enter; guarded by mu
+	batch     *batch         // the open one; guarded by mu
+	stop      error          // why no change is admitted any more; guarded by mu
 	due       chan struct{}  // of capacity 1; wakes next
 	count     *Counters
 }

@@ -111,20 +111,20 @@ type Store struct {
 	written atomic.Pointer[format.Super] // the last super block that was written; never changed
 
 	mu     syncs.Mutex
-	super  format.Super        // +checklocks:mu; what the next commit writes
-	writer *block.Writer       // +checklocks:mu
-	pair   *alloc.Pair         // +checklocks:mu
-	active int                 // +checklocks:mu; index of the pair's lists in super
-	source int                 // +checklocks:mu; index in super.MetaAlloc of the tree to allocate from
-	toFill int                 // +checklocks:mu; lists of freed blocks that Options.FillFreed still fills
-	spares durable.SpareKeeper // +checklocks:mu
-	torn   bool                // +checklocks:mu; the device has a torn super block
-	broken error               // +checklocks:mu; why there are no more commits
+	super  format.Super        // what the next commit writes; guarded by mu
+	writer *block.Writer       // guarded by mu
+	pair   *alloc.Pair         // guarded by mu
+	active int                 // index of the pair's lists in super; guarded by mu
+	source int                 // index in super.MetaAlloc of the tree to allocate from; guarded by mu
+	toFill int                 // lists of freed blocks that Options.FillFreed still fills; guarded by mu
+	spares durable.SpareKeeper // guarded by mu
+	torn   bool                // the device has a torn super block; guarded by mu
+	broken error               // why there are no more commits; guarded by mu
 
-	pins    []*Pin          // +checklocks:mu
-	drained bool            // +checklocks:mu; the trees may have blocks that written still uses
-	spent   bool            // +checklocks:mu; pins hold all blocks of the tree to allocate from
-	cursors [2]format.Blkno // +checklocks:mu; where the search for unheld blocks continues in each tree
+	pins    []*Pin          // guarded by mu
+	drained bool            // the trees may have blocks that written still uses; guarded by mu
+	spent   bool            // pins hold all blocks of the tree to allocate from; guarded by mu
+	cursors [2]format.Blkno // where the search for unheld blocks continues in each tree; guarded by mu
 }
 
 // New returns a Store that has read nothing yet. Call Load before anything else.
