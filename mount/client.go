@@ -14,9 +14,6 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/clusterkey"
-	"scoutfs/internal/cluster/messages"
-	"scoutfs/internal/cluster/slotchange"
 	"scoutfs/lock"
 	"scoutfs/quorum"
 	"scoutfs/rpc"
@@ -227,38 +224,11 @@ func (m *Mount) handleSync(_ uint64, _ rpc.Empty, reply func(rpc.Empty, error)) 
 	reply(rpc.Empty{}, nil)
 }
 
-// handleOpenMap answers which inodes of a group this mount has in use, whether its devices
-// respond, how large they are, or what it is. It also takes the new size of a file, and news of the
-// cluster key and of the slots.
-func (m *Mount) handleOpenMap(_ uint64, args format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
-	resp := format.NetOpenInoMap{Args: args}
-	if args.Group == format.HealthGroup {
-		resp.SetHealth(format.Health{Stalled: m.dev.stalled()})
-	} else if args == messages.SizesRequest(m.rid) {
-		resp.Bits = messages.SizesAnswer(m.dev.sizes())
-	} else if args == slotchange.Question(m.rid) {
-		resp.Bits = m.slotsAnswer()
-	} else if args.Group == format.InfoGroup(m.rid) {
-		resp.SetInfo(m.status.info())
-	} else if args.Group == clusterkey.ReloadGroup {
-		resp.Bits = m.reloadKeys()
-	} else if !m.awaitContinued() {
-		return // the mount ends
-	} else if v := m.vol.Load(); v != nil && !format.IsInfoGroup(args.Group) {
-		if news, ok := format.ParseSizeNews(args); ok {
-			resp.Bits = v.Grown(news.Ino, news.Size)
-		} else {
-			resp.Bits = v.OpenMap(args.Group)
-		}
-	}
-	reply(resp, nil)
-}
-
 // announceSize is [volume.Options].AnnounceSize.
 func (m *Mount) announceSize(ctx context.Context, ino format.Ino, size uint64, again bool) ([16]uint64, error) {
 	news := format.SizeNews{Ino: ino, Size: size, Again: again}
 	if srv := m.runner.running(); srv != nil && m.client.Load().Connected() {
-		if bits, ok := messages.SizeRelayOf(srv)(ctx, news); ok {
+		if bits, ok := srv.AnnounceSize(ctx, news); ok {
 			return bits, nil
 		}
 	}

@@ -82,10 +82,10 @@ func (f localFencer) Fence(ctx context.Context, r server.Request) error {
 	}
 }
 
-// MembersAnswer is for the server.
+// MembersAnswer implements [server.ClusterFencer].
 func (f localFencer) MembersAnswer(n int) { f.m.fencing.arbiter.Probed(f.m.fencing.now(), n) }
 
-// Holds is for the server.
+// Holds implements [server.ClusterFencer].
 func (f localFencer) Holds(s server.FenceStatus) bool { return f.m.fencing.holds(s) }
 
 // logRequest logs what a fence request waits for, and what the administrator can do.

@@ -52,8 +52,9 @@ func (f *fencing) record(r server.Request, how string) {
 	f.addHistory(e)
 }
 
-// Fenced is for the server. The process that has fenced the mount may add a more exact report.
-func (f localFencer) Fenced(r server.Request) {
+// recordFenced adds a fence to the history. The process that has fenced the mount may add a more
+// exact report.
+func (f localFencer) recordFenced(r server.Request) {
 	how := proof.HowAnnounced
 	if e, _ := f.m.registry.Get(r.Rid); e.IsConfirmation() {
 		how = proof.HowConfirmed

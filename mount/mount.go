@@ -428,7 +428,7 @@ func (m *Mount) startQuorum(ctx context.Context) error {
 		Conn: conn, Dev: m.dev.meta, Super: m.current(), Slot: m.o.QuorumSlot, Rid: m.rid,
 		HeartbeatTimeout: m.live.heartbeatTimeout, Server: m.runner, Dead: m.fencing.knownDead,
 		OnHeartbeat: m.leaderHeartbeat, Log: m.log, OnResignation: m.runner.noteResignation, Keys: m.keys,
-		SinceBoot: m.o.Host.SinceBoot,
+		SinceBoot: m.o.Host.SinceBoot, Slots: m.runner, OnConfirming: m.runner.membersConfirm,
 	})
 	if errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, syscall.EADDRNOTAVAIL) {
 		addr, _ := quorum.SlotAddr(&m.super.Quorum, m.o.QuorumSlot)

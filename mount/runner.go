@@ -50,7 +50,7 @@ func newServerRunner(m *Mount) *serverRunner {
 	s := &serverRunner{m: m, elects: m.current(), rare: stats.NewRateLog(m.log)}
 	s.fences = server.NewFenceTable(server.FenceOptions{
 		Proof: m.fencing.knownDead, Fencer: localFencer{m}, Remedy: m.fencing.confirmCommand,
-		Stay: m.fencing.stays, Log: m.log,
+		Cluster: localFencer{m}, OnFenced: localFencer{m}.recordFenced, Stay: m.fencing.stays, Log: m.log,
 	})
 	return s
 }
@@ -83,8 +83,8 @@ func (s *serverRunner) Stop() {
 	}
 }
 
-// MembersConfirm is for the quorum agent.
-func (s *serverRunner) MembersConfirm(n int, serves bool) {
+// membersConfirm is [quorum.Options].OnConfirming.
+func (s *serverRunner) membersConfirm(n int, serves bool) {
 	f := s.m.fencing
 	f.arbiter.Heard(f.now(), arbiter.Datagrams{Members: n, Serves: serves, Timeout: s.m.live.heartbeatTimeout()})
 }
@@ -238,6 +238,7 @@ func (s *serverRunner) start(ctx context.Context, term format.Term, stamps *stam
 			stamps.NoteJoin()
 			m.shareNamesWithNewMount()
 		},
+		AcceptSlots: s.acceptSlots,
 	})
 }
 

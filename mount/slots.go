@@ -106,13 +106,13 @@ func (m *Mount) slotsAnswer() [16]uint64 {
 	return answer.Bits()
 }
 
-// TakeSlots is for the quorum agent.
+// TakeSlots implements [quorum.SlotReader].
 func (s *serverRunner) TakeSlots() format.QuorumConfig {
 	s.elects = s.m.current()
 	return s.elects.Quorum
 }
 
-// ReadSlots is for the quorum agent.
+// ReadSlots implements [quorum.SlotReader].
 func (s *serverRunner) ReadSlots() error {
 	_, err := s.m.followSlots()
 	return err
@@ -121,9 +121,9 @@ func (s *serverRunner) ReadSlots() error {
 // serverSlots has the tables with which a server may write. They differ while it commits a change.
 type serverSlots struct{ have, next *format.Super }
 
-// AcceptSlots is for the server.
-func (f localFencer) AcceptSlots(have, next format.QuorumConfig) {
-	f.m.runner.slots.Store(&serverSlots{f.m.superWith(have), f.m.superWith(next)})
+// acceptSlots is [server.Options].AcceptSlots.
+func (s *serverRunner) acceptSlots(have, next format.QuorumConfig) {
+	s.slots.Store(&serverSlots{s.m.superWith(have), s.m.superWith(next)})
 }
 
 // mayWrite is [quorum.MayWrite] for a server that accepts its own change of the slots, and no

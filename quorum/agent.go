@@ -58,6 +58,13 @@ type Options struct {
 	// continues when another agent takes over with the same rid.
 	Keys      *clusterkey.Ring
 	SinceBoot func() time.Duration
+
+	// Slots supplies the quorum slots after a change. If it is nil, the member stops at a change.
+	Slots SlotReader
+	// OnConfirming tells the mount whether it is cut off. After each input it gets the number of
+	// members that confirm the term, with this one, and whether the server is up. It must not
+	// block. May be nil.
+	OnConfirming func(members int, serves bool)
 }
 
 // Metrics are monotonic counts named as the counters of the status tree.

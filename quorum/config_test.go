@@ -68,15 +68,14 @@ func TestReconfigured(t *testing.T) {
 	}
 }
 
-// lateServer belongs to a mount that has missed the news of a change.
-type lateServer struct {
-	*fakeServer
+// lateMount is a mount that has missed the news of a change.
+type lateMount struct {
 	known, stored format.QuorumConfig
 }
 
-func (s *lateServer) TakeSlots() format.QuorumConfig { return s.known }
+func (s *lateMount) TakeSlots() format.QuorumConfig { return s.known }
 
-func (s *lateServer) ReadSlots() error {
+func (s *lateMount) ReadSlots() error {
 	s.known = s.stored
 	return nil
 }
@@ -91,7 +90,7 @@ func TestMissedChange(t *testing.T) {
 		next.Quorum.Version++
 		dev.putSuper(next)
 		late := startMember(t, dev, old, h, 0, 7, func(o *quorum.Options) {
-			o.Server = &lateServer{o.Server.(*fakeServer), old.Quorum, next.Quorum}
+			o.Slots = &lateMount{old.Quorum, next.Quorum}
 		})
 		time.Sleep(time.Minute)
 		if late.IsLeader() {

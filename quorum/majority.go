@@ -8,13 +8,6 @@ import (
 	"scoutfs/format"
 )
 
-// majorityWatcher is a [Server] that wants to know whether its member is cut off.
-type majorityWatcher interface {
-	// MembersConfirm gets the result of [Core.confirming] after each input, and whether the server
-	// is up. It does not block.
-	MembersConfirm(n int, serves bool)
-}
-
 // confirming counts this member and those that have just confirmed its term. A member that only
 // asks for a leader does not count, since it may not receive anything.
 func (c *Core) confirming(now time.Duration) int {
@@ -32,13 +25,12 @@ func (c *Core) confirming(now time.Duration) int {
 }
 
 func (a *Agent) reportMembers() {
-	w, ok := a.o.Server.(majorityWatcher)
-	if !ok {
+	if a.o.OnConfirming == nil {
 		return
 	}
 	a.mu.Lock()
 	n := a.core.confirming(a.now())
 	serves := a.core.server == Up
 	a.mu.Unlock()
-	w.MembersConfirm(n, serves)
+	a.o.OnConfirming(n, serves)
 }

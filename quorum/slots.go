@@ -9,9 +9,9 @@ import (
 	"scoutfs/format"
 )
 
-// slotSource is a [Server] whose mount follows changes of the slots. With another one the member
-// stops at a change. See doc/reference/protocol.md#changing-the-slots.
-type slotSource interface {
+// SlotReader is a mount that follows changes of the quorum slots. See
+// doc/reference/protocol.md#changing-the-slots.
+type SlotReader interface {
 	// TakeSlots returns the newest table that the mount has read. It has the own slot with its
 	// address, and the next server is started with it. TakeSlots does not block.
 	TakeSlots() format.QuorumConfig
@@ -22,11 +22,10 @@ type slotSource interface {
 
 // followSlots makes the member use the table of its mount. A leader stays leader.
 func (a *Agent) followSlots() {
-	source, ok := a.o.Server.(slotSource)
-	if !ok {
+	if a.o.Slots == nil {
 		return
 	}
-	cfg := source.TakeSlots()
+	cfg := a.o.Slots.TakeSlots()
 	if cfg == a.o.Super.Quorum {
 		return
 	}
@@ -40,11 +39,10 @@ func (a *Agent) followSlots() {
 // catchUp reads the table after a record has found it changed. It returns nil if the member can
 // begin again, and all other errors as they are.
 func (a *Agent) catchUp(err error) error {
-	source, ok := a.o.Server.(slotSource)
-	if !ok || !errors.Is(err, ErrReconfigured) {
+	if a.o.Slots == nil || !errors.Is(err, ErrReconfigured) {
 		return err
 	}
-	if err := source.ReadSlots(); err != nil {
+	if err := a.o.Slots.ReadSlots(); err != nil {
 		return err
 	}
 	a.followSlots()

@@ -25,6 +25,11 @@ type FenceOptions struct {
 	// Fencer is asked for each request; nil: requests wait for an agent to
 	// call MarkFenced or MarkError.
 	Fencer Fencer
+	// Cluster can hold requests back, and says when a silent mount is fenced. If it is nil, no
+	// request is held back, and the server waits for connections to time out.
+	Cluster ClusterFencer
+	// OnFenced is called when the mount of a request is fenced. May be nil.
+	OnFenced func(Request)
 	// Remedy is the command by which an administrator confirms that a mount is dead when it
 	// could not be fenced. May be nil.
 	Remedy func(format.Rid) string
@@ -145,8 +150,7 @@ func (m *members) runFencer(r *fencing) {
 
 // isHeld reports whether the fencer keeps a request from agents and disks.
 func (m *members) isHeld(r FenceStatus) bool {
-	fencer, ok := m.o.Fencer.(clusterFencer)
-	return ok && fencer.Holds(r)
+	return m.o.Cluster != nil && m.o.Cluster.Holds(r)
 }
 
 // fenceExpired turns a request without an answer into an error, unless no agent could see it.
@@ -280,8 +284,8 @@ func (m *members) logFence(k membership.Kind, r *fencing) {
 	switch k {
 	case membership.FenceDone:
 		log.Info("mount is fenced")
-		if history, ok := m.o.Fencer.(interface{ Fenced(Request) }); ok {
-			history.Fenced(r.Request)
+		if m.o.OnFenced != nil {
+			m.o.OnFenced(r.Request)
 		}
 	case membership.FenceWithdrawn:
 		log.Warn("mount answers again and need not be fenced: check the load and network of its host")

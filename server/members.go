@@ -3,9 +3,7 @@
 package server
 
 import (
-	"math"
 	"net/netip"
-	"slices"
 	"sync"
 
 	"scoutfs/format"
@@ -24,8 +22,6 @@ type members struct {
 	fences map[format.Rid]*fencing // guarded by mu
 	// closed and replaced when a fence request changes or a mount is reclaimed; guarded by mu
 	changed chan struct{}
-	votes   int          // that win an election; guarded by mu
-	parting []format.Rid // in the order of their farewells; guarded by mu
 
 	recovered  chan struct{} // closed when the recovery is complete; never if there was none
 	departures chan struct{} // of capacity 1: more mounts may be able to leave
@@ -36,9 +32,7 @@ type members struct {
 func (m *members) init(own format.Rid, votes int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.table = membership.New(own, math.MaxInt) // see depart
-	m.votes = votes
-	m.parting = nil
+	m.table = membership.New(own, votes)
 	m.recovered = make(chan struct{})
 	m.departures = make(chan struct{}, 1)
 	m.broken = make(chan struct{}, 1)
@@ -48,7 +42,7 @@ func (m *members) init(own format.Rid, votes int) {
 func (m *members) setVotes(votes int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.votes = votes
+	m.table.SetVotes(votes)
 	m.checkDeparturesLocked()
 }
 
@@ -57,28 +51,14 @@ func (m *members) farewell(rid format.Rid, reply membership.Reply) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.table.Farewell(rid, reply)
-	m.parting = append(m.parting, rid)
 	m.checkDeparturesLocked()
 }
 
-// depart is [membership.Table.Depart] for the present slots. A table cannot change its number of
-// votes, so it holds all members back, and those that an election does not need leave as mounts
-// without a slot.
+// depart calls [membership.Table.Depart].
 func (m *members) depart() (leave []membership.Departure, quiet []format.Rid) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	t := m.table
-	m.parting = slices.DeleteFunc(m.parting, func(rid format.Rid) bool { return !t.Known(rid) || !t.Leaving(rid) })
-	for _, rid := range m.parting {
-		voters := slices.DeleteFunc(t.Members(), func(r format.Rid) bool {
-			return r == rid || !t.Known(r) || !t.IsConnected(r) || t.State(r) == membership.Returning ||
-				t.Fence(r).Answer != membership.NoRequest
-		})
-		if len(voters) >= m.votes && !slices.Contains(t.Unrecovered(), rid) {
-			t.Join(rid, false, t.Addr(rid))
-		}
-	}
-	return t.Depart()
+	return m.table.Depart()
 }
 
 // event feeds an event to the table and carries out what it says about fence requests. The caller

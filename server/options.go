@@ -106,6 +106,11 @@ type Options struct {
 	// written; an error stops the server. It may wait the first time. nil: not asked.
 	Check func() error
 
+	// AcceptSlots tells Check which quorum slots the device has, and which the server writes next,
+	// so that Check does not take that change for another leader's. It must not block. If it is
+	// nil, the server refuses to change the slots.
+	AcceptSlots func(have, next format.QuorumConfig)
+
 	// OnChange is called when a mount commits changed items, and OnJoin when a mount greets its
 	// first server. They may be nil. OnChange must not block. OnJoin runs on a goroutine of its
 	// own, when [Metrics] counts the mount, which gets no lock until it returns.

@@ -51,9 +51,8 @@ type Server struct {
 	checks    messages.CheckBoard
 	slotTurn  chan struct{} // of capacity 1; full while a request changes the slots
 
-	locks lockService
-	sizes sizeRelay
-	ownSizes
+	locks   lockService
+	sizes   sizeRelay
 	opens   openMap
 	volume  volume
 	compact compactor
@@ -133,7 +132,6 @@ func newServer(o Options) *Server {
 	s.initParts()
 	s.locks.init(s)
 	s.fileLocks.init()
-	s.ownSizes = s.passOwnSize
 	s.opens.init(s)
 	s.late.init(s)
 	return s

@@ -13,10 +13,10 @@ import (
 	"scoutfs/server/membership"
 )
 
-// clusterFencer is the [Fencer] of a mount. It needs a majority of the members, and may be able to
-// have the disks refuse a mount's writes. Such a fence is certain and harms no host, so the server
-// need not wait for connections to time out.
-type clusterFencer interface {
+// ClusterFencer is the part of a mount that decides when its server may fence. A fence needs a
+// majority of the members. If the disks can refuse a mount's writes, the fence is certain and harms
+// no host, so the server need not wait for connections to time out.
+type ClusterFencer interface {
 	// MembersAnswer gets the number of members that answer probes, with the server's own one. It
 	// does not block.
 	MembersAnswer(n int)
@@ -43,7 +43,7 @@ const lateAnswer = 3
 // doc/design/fencing.md#reservations.
 type silenceWatch struct {
 	s      *Server
-	fencer clusterFencer
+	fencer ClusterFencer
 
 	mu     sync.Mutex
 	mounts map[format.Rid]*silence // guarded by mu
@@ -57,8 +57,8 @@ type silence struct {
 }
 
 func (s *Server) silenceLoop() {
-	fencer, ok := s.members.o.Fencer.(clusterFencer)
-	if !ok {
+	fencer := s.members.o.Cluster
+	if fencer == nil {
 		return
 	}
 	w := &silenceWatch{s: s, fencer: fencer, mounts: make(map[format.Rid]*silence)}

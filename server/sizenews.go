@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/cluster/messages"
 	"scoutfs/rpc"
 	"scoutfs/server/membership"
 )
@@ -54,11 +53,10 @@ func (r *relayed) add(rid format.Rid, bits [16]uint64) {
 	}
 }
 
-// ownSizes keeps the embedded field of [Server] unexported.
-type ownSizes = messages.SizeRelay
-
-// passOwnSize is a [messages.SizeRelay].
-func (s *Server) passOwnSize(ctx context.Context, news format.SizeNews) (bits [16]uint64, ok bool) {
+// AnnounceSize tells the other mounts a new size on behalf of the server's own mount, which saves
+// that mount a message. It returns the inodes of the group that the other mounts use. ok is false
+// if the server has stopped or ctx is done, and the caller then has to tell the next server.
+func (s *Server) AnnounceSize(ctx context.Context, news format.SizeNews) (bits [16]uint64, ok bool) {
 	answer := make(chan [16]uint64, 1)
 	s.passSize(s.o.Rid, news, func(m format.NetOpenInoMap, _ error) { answer <- m.Bits })
 	select {

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/cluster/messages"
 	"scoutfs/rpc"
 )
 
@@ -80,17 +79,17 @@ func TestOwnSizeNews(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newVolume(t, 1)
 		s := v.start()
-		relay, news := messages.SizeRelayOf(s), format.SizeNews{Ino: 5000, Size: 4096}
+		news := format.SizeNews{Ino: 5000, Size: 4096}
 		user, hung := &listener{bits: 2}, &listener{hangs: make(chan struct{})}
 		defer close(hung.hangs)
 		v.mount(s, 2, 0, user.handlers())
-		if bits, ok := relay(t.Context(), news); !ok || bits[0] != 2 || user.size.Load() != news.Size {
+		if bits, ok := s.AnnounceSize(t.Context(), news); !ok || bits[0] != 2 || user.size.Load() != news.Size {
 			t.Errorf("the relay returned %x and %v, and has told the size %d", bits[0], ok, user.size.Load())
 		}
 		v.mount(s, 3, 0, hung.handlers())
 		time.AfterFunc(format.SizeNewsWait/2, s.Stop)
 		for range 2 {
-			if _, ok := relay(t.Context(), news); ok {
+			if _, ok := s.AnnounceSize(t.Context(), news); ok {
 				t.Error("a server that has stopped confirms a size")
 			}
 		}

@@ -29,18 +29,10 @@ const (
 	slotPoll     = 100 * time.Millisecond
 )
 
-// slotKeeper is the [Fencer] of a mount whose [Options.Check] can accept other slots.
-type slotKeeper interface {
-	// AcceptSlots names the table that the device has, and the one that the server writes next. It
-	// does not block.
-	AcceptSlots(have, next format.QuorumConfig)
-}
-
 // checkSlots fails if an earlier leader has changed the slots since this one was elected. The
 // search for earlier leaders may then have missed a slot.
 func (s *Server) checkSlots() error {
-	_, keeps := s.members.o.Fencer.(slotKeeper)
-	if keeps && s.Super().Quorum != s.o.Super.Quorum {
+	if s.o.AcceptSlots != nil && s.Super().Quorum != s.o.Super.Quorum {
 		return fmt.Errorf("server: %w", quorum.ErrReconfigured)
 	}
 	return nil
@@ -48,8 +40,7 @@ func (s *Server) checkSlots() error {
 
 func (s *Server) handleChangeSlots(ctx context.Context, _ format.Rid, _ uint64, req []byte, reply func([]byte, error)) {
 	r, err := slotchange.DecodeRequest(req)
-	keeper, keeps := s.members.o.Fencer.(slotKeeper)
-	if err != nil || !keeps {
+	if err != nil || s.o.AcceptSlots == nil {
 		reply(nil, syscall.EINVAL)
 		return
 	}
@@ -59,7 +50,7 @@ func (s *Server) handleChangeSlots(ctx context.Context, _ format.Rid, _ uint64, 
 	case <-ctx.Done():
 		return
 	}
-	err = s.changeSlots(keeper, r)
+	err = s.changeSlots(r)
 	var obstacle *slotchange.Obstacle
 	if s.ctx.Err() == nil && (err == nil || errors.As(err, &obstacle)) {
 		reply(slotchange.EncodeResult(&s.Super().Quorum, obstacle), nil)
@@ -70,14 +61,14 @@ func (s *Server) handleChangeSlots(ctx context.Context, _ format.Rid, _ uint64, 
 
 // changeSlots makes steps until the volume has the wanted table. The survey after the last step
 // only spreads the news.
-func (s *Server) changeSlots(keeper slotKeeper, r slotchange.Request) error {
+func (s *Server) changeSlots(r slotchange.Request) error {
 	for stepped := time.Now(); ; {
 		mounts, cluster, err := s.surveySlots()
 		if cluster.Slots == r.Slots {
 			return nil
 		}
 		if err == nil {
-			err = s.stepSlots(keeper, r, mounts, &cluster)
+			err = s.stepSlots(r, mounts, &cluster)
 		}
 		if err == nil {
 			stepped = time.Now()
@@ -152,9 +143,7 @@ func (s *Server) askAboutSlots(mounts messages.Mounts) map[format.Rid][16]uint64
 }
 
 // stepSlots adds or removes one slot, if the volume still has exactly the mounts of the survey.
-func (s *Server) stepSlots(
-	keeper slotKeeper, r slotchange.Request, mounts messages.Mounts, c *slotchange.Cluster,
-) error {
+func (s *Server) stepSlots(r slotchange.Request, mounts messages.Mounts, c *slotchange.Cluster) error {
 	slot, obstacle := c.Next(r)
 	if obstacle != nil {
 		return obstacle
@@ -177,7 +166,7 @@ func (s *Server) stepSlots(
 		if !s.hasExactlyLocked(mounts) {
 			return slotchange.Obstaclef(syscall.EAGAIN, "mounts come and go: try again when they have finished")
 		}
-		keeper.AcceptSlots(have.Quorum, next.Quorum)
+		s.o.AcceptSlots(have.Quorum, next.Quorum)
 		h.Super().Quorum = next.Quorum
 		begun = true
 		return nil
@@ -188,7 +177,7 @@ func (s *Server) stepSlots(
 	}
 	s.members.setVotes(votesNeeded(s.Super()))
 	if err == nil {
-		keeper.AcceptSlots(next.Quorum, next.Quorum)
+		s.o.AcceptSlots(next.Quorum, next.Quorum)
 		s.o.Log.Info("changed the quorum slots", "version", next.Quorum.Version, "slot", slot, "added", adds)
 	}
 	return err

@@ -12,11 +12,6 @@ import (
 	"scoutfs/server"
 )
 
-// slotFencer is the fencer of a mount that follows changes of the slots.
-type slotFencer struct{ server.Fencer }
-
-func (slotFencer) AcceptSlots(_, _ format.QuorumConfig) {}
-
 // An earlier leader commits another table just after the search for earlier leaders has read the
 // super block, or before that.
 func TestStartWithChangedSlots(t *testing.T) {
@@ -28,7 +23,7 @@ func TestStartWithChangedSlots(t *testing.T) {
 		must(t, block.WriteSuper(v.meta, next))
 		_, err := v.tryStart(func(o *server.Options) {
 			if late {
-				o.Fences = server.NewFenceTable(server.FenceOptions{Fencer: slotFencer{}})
+				o.AcceptSlots = func(_, _ format.QuorumConfig) {}
 				o.Suspects = func() ([]quorum.Suspect, bool, error) { return nil, false, nil }
 			}
 		})

@@ -32,6 +32,10 @@ func (t *Table) Farewell(rid format.Rid, reply Reply) {
 	}
 }
 
+// SetVotes is the event that the quorum slots change, so that votes members win an election from
+// now on. Call Depart then, since fewer members may have to stay.
+func (t *Table) SetVotes(votes int) { t.votes = votes }
+
 // Leaving reports whether the mount writes nothing any more: it has said farewell, or is fenced.
 func (t *Table) Leaving(rid format.Rid) bool {
 	m := t.mounts[rid]

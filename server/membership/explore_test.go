@@ -18,6 +18,7 @@ import (
 type world struct {
 	t         *Table
 	mounts    []real
+	votes     int  // how many members win an election
 	recovery  bool // the server has mounts to wait for
 	held      bool // requests for open inodes may wait for AllGreeted
 	completed int  // RecoveryComplete was returned so often
@@ -76,7 +77,7 @@ func (w *world) clone() *world { return new(scratch).set(w) }
 
 // appendKey appends all that has an effect on what may follow.
 func (w *world) appendKey(b []byte) []byte {
-	b = append(b, byte(w.completed), bits(w.held, w.t.recovery))
+	b = append(b, byte(w.completed), byte(w.votes), byte(w.t.votes), bits(w.held, w.t.recovery))
 	for i, r := range w.mounts {
 		b = append(b, bits(r.item, r.mustGreet, r.mustReport, r.asked, r.fenced, r.released, r.probed, r.watched),
 			bits(r.tried, r.silent, r.hung, r.seen, r.greeting, r.failed), byte(r.waits), byte(r.missed),
@@ -123,7 +124,7 @@ func (x model) member(i int) bool { return i < x.members }
 // start returns a world in which the mounts of the set known have an item that an earlier server
 // wrote.
 func (x model) start(known int) *world {
-	w := &world{t: New(0, x.votes), mounts: make([]real, x.mounts), recovery: known != 0}
+	w := &world{t: New(0, x.votes), mounts: make([]real, x.mounts), votes: x.votes, recovery: known != 0}
 	for i := range w.mounts {
 		if known&(1<<i) != 0 {
 			w.t.Join(format.Rid(i+1), x.member(i), netip.Addr{})
@@ -136,7 +137,7 @@ func (x model) start(known int) *world {
 
 type event struct {
 	name string
-	arg  int                 // a mount, or a set of members
+	arg  int                 // a mount, a set of members, or a number of votes
 	do   func(*world) string // returns what is wrong
 }
 
@@ -213,6 +214,13 @@ func (x model) appendEvents(list []event, w *world) []event {
 	}
 	if !slices.ContainsFunc(w.mounts, func(r real) bool { return r.released }) { // one after the other
 		add("depart", 0, x.depart)
+	}
+	for votes := 1; votes <= x.members; votes++ {
+		add("votes", votes, func(w *world) string {
+			w.votes = votes
+			w.t.SetVotes(votes)
+			return ""
+		})
 	}
 	return list
 }
@@ -411,8 +419,11 @@ func (x model) depart(w *world) (wrong string) {
 		if m.waits > 0 && !m.mustReport && !m.fenced && (!m.item || !x.member(i)) {
 			return fmt.Sprintf("mount %d has to wait", i+1)
 		}
+		if m.waits > 0 && !m.mustReport && m.votes() && here > w.votes {
+			return fmt.Sprintf("member %d has to wait, although no election needs it", i+1)
+		}
 	}
-	if memberLeft && left > 0 && here < x.votes {
+	if memberLeft && left > 0 && here < w.votes {
 		return fmt.Sprintf("%d mounts are left with %d members that can vote", left, here)
 	}
 	if all && left > 0 {
@@ -507,8 +518,7 @@ func TestEveryOrder(t *testing.T) {
 		found[s] = make(map[State]bool)
 	}
 	for _, x := range []model{
-		{1, 1, 1, 2, true, 1}, {2, 1, 1, 1, false, 1}, {2, 2, 1, 2, false, 0}, {2, 2, 2, 2, false, 0},
-		{3, 2, 2, 1, false, 0},
+		{1, 1, 1, 2, true, 1}, {2, 1, 1, 1, false, 1}, {2, 2, 1, 2, false, 0}, {3, 2, 2, 1, false, 0},
 	} {
 		type origin struct {
 			from int
