@@ -3,7 +3,9 @@
 package bench
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -28,14 +30,13 @@ type FigureOptions struct {
 	Only      string // comma separated, of [FigureNames]; default all
 	Short     bool   // smaller jobs, to test the measurement itself
 	Progress  func(string)
+	Scale     float64   // multiplies the numbers of files and the sizes of data; default 1
+	JSON      io.Writer // gets the results of the finished parts, also after a failure; may be nil
 }
 
 // Figures measures the ratios that the project promises. It measures the two sides of a ratio
 // alternately, and writes a table of medians. It needs root, fio and a loop device. It is no
 // test: a figure below its limit is a line of the table, not an error.
-//
-// If w is a [measure.Sheet], as in scoutfs-bench, Figures takes the scale of the jobs from it and
-// adds the results to it.
 func Figures(ctx context.Context, w io.Writer, o FigureOptions) (err error) {
 	if o.Rounds <= 0 {
 		o.Rounds = 5
@@ -48,12 +49,14 @@ func Figures(ctx context.Context, w io.Writer, o FigureOptions) (err error) {
 			o.Progress(fmt.Sprintf("skipping unknown figure %q: there are %s", name, strings.Join(FigureNames(), ", ")))
 		}
 	}
+	f := &figures{FigureOptions: o, sheet: &measure.Sheet{Scale: cmp.Or(o.Scale, 1)}}
+	if o.JSON != nil {
+		encoder := json.NewEncoder(o.JSON)
+		encoder.SetIndent("", "  ")
+		defer func() { err = errors.Join(err, encoder.Encode(f.sheet)) }()
+	}
 	if _, err := exec.LookPath("fio"); err != nil {
 		return fmt.Errorf("bench: figures compare with fio: %w", err)
-	}
-	f := &figures{FigureOptions: o}
-	if f.sheet, _ = w.(*measure.Sheet); f.sheet == nil {
-		f.sheet = &measure.Sheet{Scale: 1}
 	}
 	m := ThisMachine()
 	f.sheet.Machine, f.sheet.Load = measure.Machine{CPU: m.CPU, Cores: m.Cores, Kernel: m.Kernel}, m.Load

@@ -54,16 +54,14 @@ func (f *figures) programsOn(ctx context.Context, loads []programLoad, isMember 
 	}
 	for _, l := range loads {
 		what := l.what + ", alone"
-		limit := slowdownLimit
 		if isMember {
 			what = l.what + ", in a cluster"
-			limit *= max(1, l.onMember)
 		}
 		sides := []side{f.programSide(l, ours)}
 		for _, r := range rivals {
 			sides = append(sides, f.programSide(l, r.place))
 		}
-		if err := f.compareTimes(ctx, what, limit, rivals, sides); err != nil {
+		if err := f.compareTimes(ctx, what, slowdownLimit, rivals, sides); err != nil {
 			return err
 		}
 	}

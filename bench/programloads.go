@@ -29,9 +29,6 @@ type programLoad struct {
 	// prepare precedes each run of a load that changes files. Without it, a run that does not count
 	// fills the caches.
 	prepare programStep
-	// onMember is the multiple of the release's time that was decided on for a cluster, if that is
-	// more than 1: release 0.3 needs no request for a path there. Remove it at the next release.
-	onMember float64
 }
 
 const (
@@ -66,17 +63,17 @@ func (f *figures) programLoads(ctx context.Context) ([]programLoad, error) {
 		template(ctx, &workplace{dir: f.dir}))
 	const extract = `mkdir new; tar -xf "$0/new.tar" -C new`
 	return []programLoad{
-		{what: "`git status` again", run: f.script("git -C tree status"), onMember: 3},
-		{what: "`ls -lR` again", run: f.script("ls -lR tree >/dev/null"), onMember: 3.5},
+		{what: "`git status` again", run: f.script("git -C tree status")},
+		{what: "`ls -lR` again", run: f.script("ls -lR tree >/dev/null")},
 		// For /dev/null, tar would read no data.
-		{what: "`tar -c` again", run: f.script("tar -cf /dev/zero tree/package1*"), onMember: 2},
+		{what: "`tar -c` again", run: f.script("tar -cf /dev/zero tree/package1*")},
 		{what: "SQLite, selects", run: f.script(`sqlite3 -bail db <"$0/selects" >/dev/null`)},
 		{what: "SQLite, 5 scans of 4 MB",
 			run: f.script("sqlite3 db '" + strings.Repeat("select length(max(b)) from t;", 5) + "'")},
 		{what: "10 reads of 4 MiB beside a file that changes", run: rereadBesideLog()},
 		{what: "appends of 4 KiB, open elsewhere", run: appendToLog(calls), prepare: f.script(": >log")},
 		{what: "`tar -x`", run: f.script(extract), prepare: f.script(`[ ! -d new ] || mv new "$(mktemp -u oldXXXXXX)"`)},
-		{what: "`rm -rf`", run: f.script("rm -rf new"), onMember: 1.5,
+		{what: "`rm -rf`", run: f.script("rm -rf new"),
 			prepare: f.script(`[ -d new ] || { ` + extract + `; }`)},
 	}, err
 }

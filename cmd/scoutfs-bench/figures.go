@@ -3,7 +3,7 @@
 package main
 
 import (
-	"encoding/json"
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -12,12 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/bench"
-	"scoutfs/internal/measure"
 )
 
 func newFiguresCommand() *cobra.Command {
 	var o bench.FigureOptions
-	var sheet measure.Sheet
 	var jsonFile string
 	c := &cobra.Command{
 		Use:   "figures --directory=DIR --scoutfs=PROGRAM",
@@ -30,24 +28,20 @@ It takes half an hour, and needs root, fio, losetup, mkfs.ext4, tar, taskset,
 ip and nsenter.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
-			if !(sheet.Scale > 0 && sheet.Scale <= 100) {
-				return usageError{fmt.Errorf("--scale=%v: it must be above 0 and at most 100", sheet.Scale)}
+			if !(o.Scale > 0 && o.Scale <= 100) {
+				return usageError{fmt.Errorf("--scale=%v: it must be above 0 and at most 100", o.Scale)}
 			}
 			if o.Self, err = os.Executable(); err != nil {
 				return err
 			}
 			o.Progress = func(s string) { fmt.Fprintln(c.ErrOrStderr(), s) }
-			sheet.Writer = c.OutOrStdout()
-			err = bench.Figures(c.Context(), &sheet, o)
 			if jsonFile == "" {
-				return err
+				return bench.Figures(c.Context(), c.OutOrStdout(), o)
 			}
-			// The parts that have ended are valid also if a later one has failed.
-			text, jsonErr := json.MarshalIndent(&sheet, "", "  ")
-			if jsonErr == nil {
-				jsonErr = os.WriteFile(jsonFile, append(text, '\n'), 0o644)
-			}
-			return errors.Join(err, jsonErr)
+			var results bytes.Buffer
+			o.JSON = &results
+			err = bench.Figures(c.Context(), c.OutOrStdout(), o)
+			return errors.Join(err, os.WriteFile(jsonFile, results.Bytes(), 0o644))
 		},
 	}
 	c.Flags().StringVar(&o.Directory, "directory", ".", "for scratch files, on ext4 with 20 GiB free")
@@ -55,7 +49,7 @@ ip and nsenter.`,
 	c.Flags().IntVar(&o.Rounds, "rounds", 5, "of each figure")
 	c.Flags().StringVar(&o.Only, "only", "", "comma separated parts or rows: "+strings.Join(bench.FigureNames(), ", "))
 	c.Flags().BoolVar(&o.Short, "short", false, "small jobs, to see whether everything works")
-	c.Flags().Float64Var(&sheet.Scale, "scale", 1, "multiplies the numbers of files and the sizes of data")
+	c.Flags().Float64Var(&o.Scale, "scale", 1, "multiplies the numbers of files and the sizes of data")
 	c.Flags().StringVar(&jsonFile, "json-file", "", "also write the results to this file, as JSON")
 	return c
 }

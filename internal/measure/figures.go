@@ -4,18 +4,15 @@ package measure
 
 import (
 	"fmt"
-	"io"
 	"math"
 )
 
-// Sheet takes the results of a run of figures. A caller passes it to bench.Figures as the writer,
-// and the text table goes to its Writer.
+// Sheet has the results of a run of figures.
 type Sheet struct {
-	io.Writer `json:"-"`
-	Scale     float64 `json:"scale"` // multiplies the numbers of files and the sizes of data
-	Machine   Machine `json:"machine"`
-	Load      float64 `json:"loadavg"` // of the minute before the run
-	Parts     []Part  `json:"parts"`   // those that ran to their end
+	Scale   float64 `json:"scale"` // multiplies the numbers of files and the sizes of data
+	Machine Machine `json:"machine"`
+	Load    float64 `json:"loadavg"` // of the minute before the run
+	Parts   []Part  `json:"parts"`   // those that ran to their end
 }
 
 // Machine is the machine of a run.
