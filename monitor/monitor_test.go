@@ -56,7 +56,7 @@ func metaBlocks(free uint64) func(*Facts, *mount.Vitals) {
 
 func hostOff(host, power string, age time.Duration) func(*Facts, *mount.Vitals) {
 	e := proof.Event{Host: netip.MustParseAddr(host), Power: power, Time: time.Now().Add(-age)}
-	return func(_ *Facts, v *mount.Vitals) { v.Check.HostsOff = []proof.Event{e, e} }
+	return func(_ *Facts, v *mount.Vitals) { v.HostsOff = []proof.Event{e, e} }
 }
 
 func TestCodes(t *testing.T) {
@@ -112,6 +112,9 @@ func TestCodes(t *testing.T) {
 		{"space_full", metaBlocks(5 * 4092)},
 		{"host_stays_off", hostOff("192.0.2.9", proof.PowerKeptOff, 0)},
 		{"host_stays_off", hostOff("192.0.2.9", proof.PowerDue, time.Hour)},
+		{"host_stays_off", func(_ *Facts, v *mount.Vitals) { // as a daemon of release 0.4 reports it
+			v.Check.HostsOff = []proof.Event{{Host: netip.MustParseAddr("192.0.2.9"), Power: proof.PowerKeptOff}}
+		}},
 		{"", hostOff("192.0.2.9", proof.PowerDue, 0)},
 		{"", hostOff("192.0.2.3", proof.PowerKeptOff, 0)}, // it has mounted again
 		{"data_write_failed", func(_ *Facts, v v) { v.DataErrors = 1 }},

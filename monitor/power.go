@@ -22,11 +22,12 @@ var whyOff = map[string]string{
 }
 
 func hostStaysOff(f *Facts, found report) {
-	if f.Vitals.Check == nil {
-		return
+	off := f.Vitals.HostsOff
+	if off == nil && f.Vitals.Check != nil { // the daemon may be of release 0.4
+		off = f.Vitals.Check.HostsOff
 	}
 	named := make(map[string]bool)
-	for _, e := range slices.Backward(f.Vitals.Check.HostsOff) {
+	for _, e := range slices.Backward(off) {
 		host := e.Host.String()
 		isBack := slices.ContainsFunc(f.Vitals.Mounts,
 			func(p mount.Peer) bool { return p.Answers && p.Address == host })

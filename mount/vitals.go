@@ -57,6 +57,9 @@ type Vitals struct {
 	Check *messages.CheckStatus `json:"check,omitempty"` // nil for a daemon without online checks
 
 	Reservation *reserve.Status `json:"reservation,omitempty"` // nil unless this mount has registered a key
+
+	// HostsOff has the fences after which a host has not been switched on again.
+	HostsOff []proof.Event `json:"hosts_off,omitempty"`
 }
 
 // Space is the space of a volume.
@@ -77,13 +80,12 @@ func (t *statusTree) vitals() *Vitals {
 	v := &Vitals{Reservation: t.m.keeper.Status()}
 	var space *format.NetStatfs
 	var supers uint64
-	var off []proof.Event
 	var wg sync.WaitGroup
 	wg.Go(func() { v.Cluster = t.clusterStatus() })
 	wg.Go(func() { v.ClusterKey = t.keyVitals() })
 	wg.Go(func() { v.Check = t.checkVitals() })
 	wg.Go(func() { supers, _ = t.damagedSupers.Get(sampleAge, sampleWait, t.countDamagedSupers) })
-	wg.Go(func() { off = t.m.fencing.hostsOff() })
+	wg.Go(func() { v.HostsOff = t.m.fencing.hostsOff() })
 	wg.Go(func() { v.Mounts = t.peers() })
 	wg.Go(func() {
 		if n, fresh := t.statfs.Get(sampleAge, sampleWait, t.askStatfs); fresh {
@@ -91,7 +93,7 @@ func (t *statusTree) vitals() *Vitals {
 		}
 	})
 	wg.Wait()
-	v.Check.HostsOff = off
+	v.Check.HostsOff = v.HostsOff
 	if n := space; n != nil {
 		free := n.FreeMeta - min(n.FreeMeta, volume.ReservedMetaBlocks(len(v.Mounts)))
 		v.Space = &Space{

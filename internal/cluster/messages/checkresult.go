@@ -76,7 +76,7 @@ type CheckStatus struct {
 	Overdue      bool        `json:"overdue"`
 	Last         CheckResult `json:"last,omitzero"`
 
-	// HostsOff are the entries of the history of fences that need attention.
+	// HostsOff repeats the field of mount.Vitals, because release 0.4 has it only here.
 	HostsOff []proof.Event `json:"hosts_off,omitempty"`
 }
 
