@@ -4,7 +4,9 @@ package format
 
 import (
 	"bytes"
+	"cmp"
 	"iter"
+	"math"
 	"slices"
 	"strconv"
 )
@@ -16,15 +18,9 @@ const MaxRecreate = 16 << 10
 // xattr. The caller cannot know that number.
 const DataSeqHere = "\x00"
 
-// ModeGuarded in the mode of an item makes [OpRecreate] fail with ESTALE unless the inode whose
-// number is in meta_seq has a name. Release 0.3 refuses such a mode.
-const ModeGuarded = 1 << 31
-
-// SetGuard makes the call depend on another inode, see [ModeGuarded].
-func (w *WholeInode) SetGuard(ino Ino) {
-	w.Item.Mode |= ModeGuarded
-	w.Item.MetaSeq = uint64(ino)
-}
+// modeGuarded in the mode of an encoded item says that its meta_seq is [WholeInode].Guard. Release
+// 0.3 refuses such a mode, and so cannot ignore the guard.
+const modeGuarded = 1 << 31
 
 // WholeInode is what [OpRecreate] makes.
 type WholeInode struct {
@@ -32,6 +28,7 @@ type WholeInode struct {
 	Name   string
 	Item   Inode
 	MaxIno Ino // the call fails with ERANGE rather than give the inode a higher number
+	Guard  Ino // unless it is 0, the call fails with ESTALE if that inode has no name
 
 	xattrs  []byte
 	stamped uint64 // how many xattrs at the start are stamped
@@ -68,7 +65,12 @@ func (w *WholeInode) Xattrs(dataSeq uint64) iter.Seq2[string, []byte] {
 // Encode returns the argument, without its buffer, and the buffer.
 func (w *WholeInode) Encode() (InodeArgs, []byte) {
 	a := InodeArgs{Ino: w.Dir, Op: OpRecreate, Offset: w.stamped, From: w.MaxIno, NameLen: uint64(len(w.Name))}
-	return a, slices.Concat([]byte(w.Name), Bytes(&w.Item), w.xattrs)
+	item := w.Item
+	if w.Guard != 0 {
+		item.Mode |= modeGuarded
+		item.MetaSeq = uint64(w.Guard)
+	}
+	return a, slices.Concat([]byte(w.Name), Bytes(&item), w.xattrs)
 }
 
 // ParseWholeInode undoes [WholeInode.Encode]. The result shares memory with buf.
@@ -80,10 +82,19 @@ func ParseWholeInode(a *InodeArgs, buf []byte) (_ *WholeInode, ok bool) {
 	w := &WholeInode{Dir: a.Ino, Name: string(buf[:a.NameLen]), MaxIno: a.From, stamped: a.Offset}
 	buf = buf[a.NameLen:]
 	w.xattrs = buf[copy(Bytes(&w.Item), buf):]
+	w.TakeGuard()
 	for rest := w.xattrs; len(rest) > 0; {
 		if _, _, rest, ok = NextXattr(rest); !ok {
 			return nil, false
 		}
 	}
 	return w, true
+}
+
+// TakeGuard moves a guard that is encoded in w.Item to w.Guard.
+func (w *WholeInode) TakeGuard() {
+	if w.Item.Mode&modeGuarded != 0 {
+		w.Item.Mode &^= modeGuarded
+		w.Guard = cmp.Or(Ino(w.Item.MetaSeq), math.MaxUint64) // no inode has either number
+	}
 }

@@ -22,7 +22,7 @@ func (r *request) recreate(a *format.InodeArgs) error {
 	if !ok {
 		return syscall.EINVAL
 	}
-	ino, err := r.f.vol.Recreate(&r.caller, w.Dir, w.Name, &w.Item, w.MaxIno, w.Xattrs)
+	ino, err := r.f.vol.RecreateWhole(&r.caller, w)
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func TestRecreateNeedsItsGuard(t *testing.T) {
 	for i, want := range []error{nil, unix.ESTALE} {
 		w := client.WholeInode{Dir: format.RootIno, Name: fmt.Sprint(i), MaxIno: math.MaxUint64}
 		w.Item.Mode = unix.S_IFREG | 0o640
-		w.SetGuard(guard.Ino)
+		w.Guard = guard.Ino
 		if _, err := m.Recreate(&w); err != want {
 			t.Errorf("got %v, want %v", err, want)
 		}

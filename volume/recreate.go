@@ -17,40 +17,54 @@ import (
 // of a transaction than the largest xattr does.
 const maxRecreatedItems = 64
 
-// Recreate makes a regular file or a directory as it was, in one step: after a crash it is whole or
-// missing. It inherits only a project with limits from dir, and gets no reference. The kernel need
-// not know of the call.
+// RecreateWhole makes a regular file or a directory as it was, in one step: after a crash it is
+// whole or missing. It inherits only a project with limits from its directory, and gets no
+// reference. The kernel need not know of the call.
 //
-// Of in, these count: mode, owner, group, project, atime, mtime and crtime, and for a file size and
-// data version. All data is offline unless in.OfflineBlocks is 0. xattrs gets the inode's data_seq,
-// may be called again, and must not block. The mode may have [format.ModeGuarded].
+// Of w.Item, these count: mode, owner, group, project, atime, mtime and crtime, and for a file size
+// and data version. All data is offline unless OfflineBlocks is 0.
 //
-// EPERM without CAP_SYS_ADMIN, EEXIST if the name is taken, ERANGE if the number of the inode would
-// be above maxIno. EOPNOTSUPP for too many xattrs, and for those that need more than to be stored.
+// It fails with EPERM without CAP_SYS_ADMIN, and with EEXIST if the name is taken. It fails with
+// EOPNOTSUPP for too many xattrs, and for those that need more than to be stored.
+func (v *Volume) RecreateWhole(c *Caller, w *format.WholeInode) (format.Ino, error) {
+	return v.recreateAndShow(c, w, w.Xattrs)
+}
+
+// Recreate is [Volume.RecreateWhole] for a caller that computes the xattrs. xattrs gets the inode's
+// data_seq, may be called again, and must not block.
 func (v *Volume) Recreate(c *Caller, dir format.Ino, name string, in *format.Inode, maxIno format.Ino,
 	xattrs func(dataSeq uint64) iter.Seq2[string, []byte]) (format.Ino, error) {
+	w := format.WholeInode{Dir: dir, Name: name, Item: *in, MaxIno: maxIno}
+	w.TakeGuard() // programs for release 0.4 pass it in the item
+	return v.recreateAndShow(c, &w, xattrs)
+}
+
+// xattrsFunc returns the xattrs of a new inode with the given data_seq.
+type xattrsFunc func(dataSeq uint64) iter.Seq2[string, []byte]
+
+func (v *Volume) recreateAndShow(c *Caller, w *format.WholeInode, xattrs xattrsFunc) (format.Ino, error) {
 	if !c.Has(CapSysAdmin) {
 		return 0, syscall.EPERM
 	}
-	if err := checkName(name); err != nil {
+	if err := checkName(w.Name); err != nil {
 		return 0, err
 	}
-	if !mayRecreate(in) {
+	if !mayRecreate(&w.Item) {
 		return 0, syscall.EINVAL
 	}
-	ino, err := v.recreate(c, dir, name, in, maxIno, xattrs)
+	ino, err := v.recreate(c, w, xattrs)
 	if err != nil {
 		return 0, err
 	}
-	v.rules.DropNames(dir) // the kernel may remember that the name is free
-	v.names.Made(coherence.Name{Dir: dir, Name: name})
-	v.rules.DropAttributes(dir)
+	v.rules.DropNames(w.Dir) // the kernel may remember that the name is free
+	v.names.Made(coherence.Name{Dir: w.Dir, Name: w.Name})
+	v.rules.DropAttributes(w.Dir)
 	return ino, nil
 }
 
 func mayRecreate(in *format.Inode) bool {
 	switch {
-	case in.Mode&^(modeType|modePerm|format.ModeGuarded) != 0, in.UID == math.MaxUint32, in.GID == math.MaxUint32,
+	case in.Mode&^(modeType|modePerm) != 0, in.UID == math.MaxUint32, in.GID == math.MaxUint32,
 		max(in.Atime.Nsec, in.Mtime.Nsec, in.Crtime.Nsec) >= 1e9:
 		return false
 	case in.Size == 0:
@@ -59,26 +73,26 @@ func mayRecreate(in *format.Inode) bool {
 	return isReg(in) && in.Size <= maxFileSize && in.DataVersion > 0
 }
 
-func (v *Volume) recreate(c *Caller, parent format.Ino, name string, in *format.Inode, maxIno format.Ino,
-	xattrs func(uint64) iter.Seq2[string, []byte]) (format.Ino, error) {
+func (v *Volume) recreate(c *Caller, w *format.WholeInode, xattrs xattrsFunc) (format.Ino, error) {
+	in := &w.Item
 	o := v.start(c)
 	defer o.end()
 	ino, err := v.newIno(&o.wait, isDir(in))
 	if err != nil {
 		return 0, err
 	}
-	if ino > maxIno {
+	if ino > w.MaxIno {
 		return 0, syscall.ERANGE
 	}
-	d, i := o.addInode(parent), o.addInode(ino)
+	d, i := o.addInode(w.Dir), o.addInode(ino)
 	if d == i { // the directory cannot exist
 		return 0, syscall.ESTALE
 	}
 	dir, s := &o.inodes[d], &o.inodes[i]
 	s.fresh, s.data, s.named = true, isReg(in), in.DataVersion != 0
 	var guard *inodeEdit
-	if in.Mode&format.ModeGuarded != 0 {
-		guard = &o.inodes[o.addInode(format.Ino(in.MetaSeq))]
+	if w.Guard != 0 {
+		guard = &o.inodes[o.addInode(w.Guard)]
 	}
 	if err := o.lockInodes(); err != nil {
 		return 0, err
@@ -91,7 +105,7 @@ func (v *Volume) recreate(c *Caller, parent format.Ino, name string, in *format.
 		if guard != nil && guard.old.Nlink == 0 {
 			return syscall.ESTALE
 		}
-		return o.recreateIn(dir, s, name, in, xattrs(o.tx.Seq()))
+		return o.recreateIn(dir, s, w.Name, in, xattrs(o.tx.Seq()))
 	})
 }
 
@@ -103,7 +117,7 @@ func (o *op) recreateIn(dir, s *inodeEdit, name string, in *format.Inode, xattrs
 	now := o.v.timestamp()
 	s.in = format.Inode{
 		Size: in.Size, DataSeq: o.tx.Seq(), DataVersion: in.DataVersion, NextReaddirPos: format.FirstReaddirPos,
-		Nlink: 1, UID: in.UID, GID: in.GID, Mode: in.Mode &^ format.ModeGuarded,
+		Nlink: 1, UID: in.UID, GID: in.GID, Mode: in.Mode,
 		Atime: in.Atime, Ctime: now, Mtime: in.Mtime, Crtime: in.Crtime,
 	}
 	if o.v.vers >= 2 {

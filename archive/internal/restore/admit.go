@@ -54,7 +54,7 @@ func (b *builder) admitAll(list []*queued) []*queued {
 	parents := make(map[format.Ino]*client.Attrs)
 	for _, q := range list {
 		parents[q.at.dir.ino] = nil
-		q.whole.SetGuard(b.flag)
+		q.whole.Guard = b.flag
 	}
 	env.Together(b.env.Volume, sortedKeys(parents), func(v env.Volume, _ int, dir format.Ino) {
 		if attrs, err := b.user.writable(v, dir); err == nil {

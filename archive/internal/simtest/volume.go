@@ -328,7 +328,7 @@ func (v mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) err
 
 func (v mount) Recreate(w *client.WholeInode) (format.Ino, error) {
 	return get(v, "Recreate", w.Dir, w.Name, func(r *request) (format.Ino, error) {
-		return r.Recreate(r.c, w.Dir, w.Name, &w.Item, w.MaxIno, w.Xattrs)
+		return r.RecreateWhole(r.c, w)
 	})
 }
 
