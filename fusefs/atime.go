@@ -77,7 +77,7 @@ func (f *FS) showAtime(handle uint64, flags uint32, ino format.Ino) {
 	if !writable(uint32(handle)) && !f.asked.take(handle) && !bypass(uint32(handle)) {
 		moved = f.vol.ReadCached(&volume.Caller{Atime: f.atimeRule(flags, false)}, ino)
 	}
-	if f.rules != nil && (f.rules.TakeHiddenAtime(ino) || moved) {
+	if f.inodes != nil && (f.inodes.TakeHiddenAtime(ino) || moved) {
 		f.kernel.InvalidateInode(ino, false)
 	}
 }

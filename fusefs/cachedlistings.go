@@ -23,7 +23,7 @@ func (f *FS) listingFlags(in *fuse.OpenIn, handle uint64) (flags uint32) {
 		return fuse.FOPEN_KEEP_CACHE // a drop could wait for the application that uses the pages
 	}
 	dir, end := f.directory(&c, Ino(in.NodeId))
-	use, keep := f.rules.OpenListing(dir, handle)
+	use, keep := f.inodes.OpenListing(dir, handle)
 	if use {
 		flags |= fuse.FOPEN_CACHE_DIR
 	}
@@ -49,9 +49,9 @@ func (f *FS) listed(in *fuse.ReadIn, err error, n int) fuse.Status {
 	if n > 0 {
 		return fuse.OK
 	}
-	if err == nil && f.rules != nil {
+	if err == nil && f.inodes != nil {
 		dir, _ := f.directory(&volume.Caller{}, Ino(in.NodeId))
-		f.rules.EndListing(dir, in.Fh, in.Offset)
+		f.inodes.EndListing(dir, in.Fh, in.Offset)
 	}
 	return f.errno(err)
 }

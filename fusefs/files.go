@@ -48,27 +48,16 @@ func (f *FS) enteredAndOpened(c *volume.Caller, a *volume.Attr, flags uint32, fr
 	return err
 }
 
-// opened describes a new handle to the kernel. The kernel chooses where an append
-// goes by the size that it has cached, which another mount may have changed, so appends
-// must not pass through its pages. After an O_DIRECT write that failed it even truncates
-// the file to that size, unless the handle says that nothing is cached; the rules help
-// if the write was asynchronous. Writes that wait for offline data must keep no page locked either.
-// The reader of a log bypasses the pages, since an append can overtake a cached read.
+// opened describes a new handle to the kernel. fresh says that the request has created the file.
 func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
-	flags &^= archived | uncached
-	readsLog := !writable(flags) && f.rules != nil && f.rules.IsLog(a.Ino)
-	if fresh && f.isOutput(flags) || (f.opts.NoPageCache || readsLog) && f.kernel.MapsBypassing() {
-		flags |= uncached
-	}
-	if writable(flags) && a.OfflineBlocks > 0 {
-		flags |= archived
-	}
+	mode, _ := chooseCaching(opening{
+		flags: flags, minor: f.kernel.Minor(), noPageCache: f.opts.NoPageCache, creates: fresh && f.handleRules,
+		isOffline: a.OfflineBlocks > 0, isLog: f.inodes != nil && f.inodes.IsLog(a.Ino),
+	})
+	flags = mode.storeIn(flags)
 	out.Fh = f.handle(flags)
 	out.OpenFlags = fuse.FOPEN_KEEP_CACHE
-	if bypass(flags) && (writable(flags) || f.kernel.MapsBypassing()) { // older kernels refuse to map such a file
-		out.OpenFlags |= fuse.FOPEN_DIRECT_IO
-	}
-	if readsLog && f.kernel.IsOlder(relookupMinor) {
+	if mode != cached {
 		out.OpenFlags |= fuse.FOPEN_DIRECT_IO
 	}
 	if writable(flags) && flags&syscall.O_DIRECT != 0 {
@@ -87,8 +76,8 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 	}
 	f.opens.of(a.Ino).Add(1)
 	f.mappable.add(out.Fh, a.Ino)
-	if f.rules != nil {
-		f.rules.OpenWriter(a.Ino, !bypass(flags))
+	if f.inodes != nil {
+		f.inodes.OpenWriter(a.Ino, !bypass(flags))
 	}
 	f.noteLog(a.Ino, flags)
 	return nil
@@ -96,40 +85,10 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 
 // noteLog takes a file for a log if the flags of a writable handle say so.
 func (f *FS) noteLog(ino format.Ino, flags uint32) {
-	if flags&syscall.O_APPEND != 0 && f.rules != nil {
-		f.rules.NoteLog(ino)
+	if flags&syscall.O_APPEND != 0 && f.inodes != nil {
+		f.inodes.NoteLog(ino)
 	}
 }
-
-// relookupMinor is Linux 5.14. In older kernels a reader that has waited for a page uses it even if
-// an append has dropped it, and finds zeros in place of the new bytes.
-const relookupMinor = 34
-
-// isOutput reports whether the handle that creates a file should bypass the kernel's pages although
-// its flags do not require that. The kernel then does not ask for the file's capabilities before
-// the first write, and does not cut a write in two that begins inside a page.
-func (f *FS) isOutput(flags uint32) bool {
-	return flags&syscall.O_ACCMODE == syscall.O_WRONLY && !bypass(flags) && f.handleRules && f.kernel.MapsBypassing()
-}
-
-// bypass reports whether what goes through a handle that was opened with the flags bypasses the
-// kernel's pages.
-func bypass(flags uint32) bool {
-	return flags&(syscall.O_APPEND|syscall.O_DIRECT|archived|uncached) != 0
-}
-
-// writeBypasses also knows of O_DIRECT that was set on an open file. The kernel may still use its
-// pages for such a write, and then names no owner.
-func writeBypasses(in *fuse.WriteIn) bool {
-	return bypass(uint32(in.Fh)) || in.Flags&syscall.O_DIRECT != 0 && in.WriteFlags&fuse.WRITE_LOCKOWNER != 0
-}
-
-// archived is a flag of our own: the file can be written, and had offline data when it was opened.
-const archived = 1 << 31
-
-// uncached is a flag of our own: the mount has [Options].NoPageCache, the handle reads a log, or
-// [FS.isOutput] holds.
-const uncached = 1 << 30
 
 // writable reports whether a file that was opened with the flags can be written.
 func writable(flags uint32) bool { return flags&syscall.O_ACCMODE != syscall.O_RDONLY }
@@ -146,8 +105,8 @@ func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 	}
 	if writable(uint32(in.Fh)) {
 		f.mappable.remove(in.Fh)
-		if f.rules != nil {
-			f.rules.CloseWriter(Ino(in.NodeId))
+		if f.inodes != nil {
+			f.inodes.CloseWriter(Ino(in.NodeId))
 		}
 		f.vol.CloseWritable(Ino(in.NodeId))
 	}
@@ -178,7 +137,7 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	n, err := f.files.Read(&c, &kernelcache.Read{
 		Unique: in.Unique, Ino: Ino(in.NodeId), Off: int64(in.Offset), Pages: pages,
 		Writable: uint32(in.Fh)&syscall.O_ACCMODE == syscall.O_RDWR,
-		Mapped:   pages && uint32(in.Fh)&(archived|syscall.O_RDWR) == archived|syscall.O_RDWR,
+		Mapped:   pages && in.Fh&syscall.O_RDWR != 0 && caching(in.Fh)&directOffline != 0,
 	}, buf)
 	if wait, ok := err.(*volume.Deferred); ok {
 		f.failUnserved(cancel, Ino(in.NodeId), wait)

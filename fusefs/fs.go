@@ -85,7 +85,7 @@ type FS struct {
 	log                *slog.Logger
 	kernel             *kernelcache.Cache // nil: the kernel caches nothing
 	files              *kernelcache.Files
-	rules              *coherence.Cache // nil if kernel is
+	inodes             *coherence.Cache // the rules for pages, attributes and listings; nil without a kernel
 	handleRules        bool             // see [State]
 	names              *coherence.NameRules
 	listings           listings
@@ -118,16 +118,15 @@ func New(v *volume.Volume, o Options) *FS {
 	f.names = new(coherence.NameRules)
 	if o.Kernel != nil {
 		f.kernel = o.Kernel.Cache
-		f.names = coherence.NamesOf(f.kernel)
+		parts := f.kernel.Coherence()
+		f.inodes = parts.Inodes
+		f.names = parts.Names
 	}
 	if o.NoPageCache {
 		f.names.StopLeases()
 	}
 	f.files = kernelcache.NewFiles(v, f.kernel)
-	if rules := f.files.Rules(); rules != nil {
-		f.rules = rules.Cache
-	}
-	f.handleRules = f.rules != nil
+	f.handleRules = f.inodes != nil
 	f.waits = f.newWaits()
 	f.copier.Waits = f.waits
 	f.sticky = f.passesSticky
@@ -277,8 +276,8 @@ func decodeDev(d uint32) uint32 {
 // lendAttr precedes each reply with attributes. It returns for how many seconds the kernel may
 // cache them.
 func (f *FS) lendAttr(a *volume.Attr) uint64 {
-	if f.rules != nil {
-		f.rules.NoteSize(a.Ino, a.Size)
+	if f.inodes != nil {
+		f.inodes.NoteSize(a.Ino, a.Size)
 	}
 	if isDirectory(a) && !f.names.MayKeepAttributes(a.Ino) {
 		return 0
@@ -288,15 +287,15 @@ func (f *FS) lendAttr(a *volume.Attr) uint64 {
 
 // ask begins a request that gets the attributes of inodes which the kernel has not locked.
 func (f *FS) ask(h *fuse.InHeader) coherence.Asker {
-	if f.rules == nil {
+	if f.inodes == nil {
 		return coherence.Asker{}
 	}
-	return f.rules.Ask(int32(h.Pid))
+	return f.inodes.Ask(int32(h.Pid))
 }
 
 // tell precedes the reply to such a request, and clears valid if the attributes must not be cached.
 func (f *FS) tell(to coherence.Asker, ino format.Ino, valid *uint64) {
-	if f.rules != nil && !f.rules.Tell(to, ino) {
+	if f.inodes != nil && !f.inodes.Tell(to, ino) {
 		*valid = 0
 	}
 }
@@ -338,8 +337,8 @@ func name(s string) string { return strings.Clone(s) }
 
 // Forget drops references of the kernel.
 func (f *FS) Forget(node, n uint64) {
-	if f.rules != nil {
-		f.rules.NoteLoss(Ino(node))
+	if f.inodes != nil {
+		f.inodes.NoteLoss(Ino(node))
 	}
 	f.vol.Forget(Ino(node), n)
 	f.names.Forgotten(Ino(node))

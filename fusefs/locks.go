@@ -182,11 +182,11 @@ func (f *FS) setLock(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Stat
 	if status == fuse.Status(syscall.EDEADLK) && waitsForOpenFile(int32(in.Pid)) {
 		_, status = f.lockCalls.await(cancel, in.Unique, start(false))
 	}
-	if status.Ok() && in.Lk.Typ != syscall.F_UNLCK && f.rules != nil {
+	if status.Ok() && in.Lk.Typ != syscall.F_UNLCK && f.inodes != nil {
 		// Some calls go by the kernel's copy without asking, and must see what the last holder did.
 		// The lock is granted in any case: the next call on the file meets the same error.
 		_ = f.confirm(f.caller(&in.InHeader, cancel), Ino(in.NodeId), &asForStat)
-		f.rules.AwaitStats(Ino(in.NodeId))
+		f.inodes.AwaitStats(Ino(in.NodeId))
 	}
 	return status
 }

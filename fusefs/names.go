@@ -138,8 +138,8 @@ func (f *FS) OpenDir(_ <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse
 // ReleaseDir closes a directory.
 func (f *FS) ReleaseDir(in *fuse.ReleaseIn) {
 	f.listings.end(in.Fh)
-	if f.rules != nil {
-		f.rules.CloseListing(Ino(in.NodeId), in.Fh)
+	if f.inodes != nil {
+		f.inodes.CloseListing(Ino(in.NodeId), in.Fh)
 	}
 	if checks := f.opts.Checks; checks != nil {
 		checks.Pins.Released(in.Fh)
@@ -196,8 +196,8 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 		}
 		return true
 	})
-	if f.rules != nil {
-		f.rules.ExtendListing(Ino(in.NodeId), in.Fh, in.Offset, sent)
+	if f.inodes != nil {
+		f.inodes.ExtendListing(Ino(in.NodeId), in.Fh, in.Offset, sent)
 	}
 	timeout := f.names.Found(names)
 	for _, eo := range given {

@@ -30,9 +30,9 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 	var err error
 	read := func() { n, err = f.vol.Getxattr(&c, Ino(h.NodeId), attr, dest) }
 	confirm := func() error { return f.confirm(c, Ino(h.NodeId), &asForRead) }
-	if f.rules == nil || attr != "security.capability" {
+	if f.inodes == nil || attr != "security.capability" {
 		read()
-	} else if err := f.rules.BeforeWrite(Ino(h.NodeId), c.PID, read, confirm); err != nil {
+	} else if err := f.inodes.BeforeWrite(Ino(h.NodeId), c.PID, read, confirm); err != nil {
 		return 0, f.errno(err)
 	}
 	return uint32(n), f.errno(err)

@@ -5,6 +5,7 @@ package kernelcache
 import (
 	"errors"
 	"log/slog"
+	"math"
 	"slices"
 	"sync/atomic"
 
@@ -30,12 +31,13 @@ type Cache struct {
 
 	mountFlags atomic.Uint64 // of mount(2)
 
-	rules  coherence.Cache
+	inodes coherence.Cache // the rules for pages, attributes and listings
+	names  coherence.NameRules
 	opener ownfile.Opener
-	provider
 }
 
 var (
+	_ coherence.Provider   = (*Cache)(nil)
 	_ volume.SizingKernel  = (*Cache)(nil)
 	_ volume.SyncingKernel = (*Cache)(nil)
 	_ volume.RangeKernel   = (*Cache)(nil)
@@ -45,11 +47,16 @@ var (
 // New returns an empty cache. nodeID returns the FUSE node id of an inode.
 func New(log *slog.Logger, nodeID func(format.Ino) uint64) *Cache {
 	k := &Cache{log: log, nodeID: nodeID}
-	k.provider = coherence.Provide(k, kernel{&k.rules, k})
-	coherence.NamesOf(k).Init((*connection)(k), coherence.Goroutines{}, log)
-	k.rules.Init((*connection)(k), coherence.Goroutines{})
+	k.names.Init((*connection)(k), coherence.Goroutines{}, log)
+	k.inodes.Init((*connection)(k), coherence.Goroutines{})
 	k.setMountFlags(unix.MS_RELATIME)
 	return k
+}
+
+// Coherence gives the other packages of this module the rules that keep the cache coherent. Other
+// programs must not use the result, since its types are internal and change between releases.
+func (k *Cache) Coherence() coherence.Parts {
+	return coherence.Parts{Kernel: kernel{&k.inodes, k}, Inodes: &k.inodes, Names: &k.names, Owner: k}
 }
 
 // Attach sets the connection of the kernel that caches.
@@ -86,23 +93,23 @@ func (k *Cache) HasEnded() bool {
 
 // InvalidateInode drops attributes of an inode, with pages also its pages.
 func (k *Cache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
-	return k.rules.InvalidateInode(ino, pages)
+	return k.inodes.InvalidateInode(ino, pages)
 }
 
 // InvalidateRange implements [volume.RangeKernel].
 func (k *Cache) InvalidateRange(ino format.Ino, from, to int64) {
-	k.rules.InvalidateRange(ino, from, to)
+	k.inodes.InvalidateRange(ino, from, to)
 }
 
 // WasInvalidated reports whether the kernel may have attributes of an inode from an earlier time,
 // since they were invalidated at least once. It may be true for other inodes too.
-func (k *Cache) WasInvalidated(ino format.Ino) bool { return k.rules.WasInvalidated(ino) }
+func (k *Cache) WasInvalidated(ino format.Ino) bool { return k.inodes.WasInvalidated(ino) }
 
 // Grow tells the kernel that an inode has at least size bytes.
-func (k *Cache) Grow(ino format.Ino, size uint64) { k.rules.Grow(ino, size) }
+func (k *Cache) Grow(ino format.Ino, size uint64) { k.inodes.Grow(ino, size) }
 
 // GrowUnlocked implements [volume.SizingKernel].
-func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) { k.rules.GrowUnlocked(ino, size) }
+func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) { k.inodes.GrowUnlocked(ino, size) }
 
 // SyncPages waits until the kernel has written pages of open files that it dropped while they were
 // dirty.
@@ -119,22 +126,26 @@ func (k *Cache) SyncPages(inos []format.Ino) {
 // Minor versions of the FUSE protocol from which the kernel does something.
 const (
 	KillPrivMinor = 33 // Linux 5.11: it leaves set-user-id to the file system when a file is written
-	bypassMinor   = 39 // Linux 6.6: it drops pages that a write past them changes, and maps files of such handles
+	RelookupMinor = 34 // Linux 5.14: a reader that has waited for a page does not use it if it was dropped
+	BypassMinor   = 39 // Linux 6.6: it drops pages that a write past them changes, and maps files of such handles
 	namesMinor    = 44 // Linux 6.16: release 0.3 can drop the names that it inherits in a downgrade
 )
 
-// IsOlder reports whether the kernel's protocol is older than a minor version. k may be nil.
-func (k *Cache) IsOlder(minor uint32) bool {
-	if k == nil {
-		return false
+// Minor returns the minor version of the kernel's protocol. If k is nil or has no connection, it
+// returns the greatest number, since no old kernel has to be considered.
+func (k *Cache) Minor() uint32 {
+	if k == nil || k.conn.Load() == nil {
+		return math.MaxUint32
 	}
-	c := k.conn.Load()
-	return c != nil && c.Minor() < minor
+	return k.conn.Load().Minor()
 }
+
+// IsOlder reports whether the kernel's protocol is older than a minor version. k may be nil.
+func (k *Cache) IsOlder(minor uint32) bool { return k.Minor() < minor }
 
 // MapsBypassing reports whether the kernel can map files whose handles bypass its pages. k may be
 // nil.
-func (k *Cache) MapsBypassing() bool { return !k.IsOlder(bypassMinor) }
+func (k *Cache) MapsBypassing() bool { return !k.IsOlder(BypassMinor) }
 
 // Prunes reports whether Prune works.
 func (k *Cache) Prunes() bool { return k.conn.Load() != nil && !k.noPrune.Load() }

@@ -11,7 +11,7 @@ import (
 type connection Cache
 
 func (k *connection) IsAttached() bool    { return k.conn.Load() != nil }
-func (k *connection) DropsBypassed() bool { return !(*Cache)(k).IsOlder(bypassMinor) }
+func (k *connection) DropsBypassed() bool { return !(*Cache)(k).IsOlder(BypassMinor) }
 
 func (k *connection) SyncPages(inos []format.Ino) { (*Cache)(k).SyncPages(inos) }
 
@@ -58,6 +58,3 @@ func (k kernel) Prunes() bool                  { return k.k.Prunes() }
 func (k kernel) Sizing() coherence.Sizing      { return coherence.AllSizes }
 
 func (k kernel) InvalidateGroupNames(ino format.Ino) { k.k.InvalidateGroupNames(ino) }
-
-// provider keeps the embedded field of [Cache] unexported.
-type provider = coherence.Provider

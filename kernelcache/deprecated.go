@@ -62,12 +62,12 @@ func (k *Cache) DroppedRecently(ino format.Ino) bool { return k.WasInvalidated(i
 // GrowPending is [Cache.Grow] for a size that a truncation can lower meanwhile.
 //
 // Deprecated: package volume calls the rules itself.
-func (k *Cache) GrowPending(p *coherence.PendingSize) { k.rules.GrowPending(p) }
+func (k *Cache) GrowPending(p *coherence.PendingSize) { k.inodes.GrowPending(p) }
 
 // Changed follows a change that an earlier reply could hide.
 //
 // Deprecated: package volume calls the rules itself.
-func (k *Cache) Changed(c coherence.Change) { k.rules.Changed(c) }
+func (k *Cache) Changed(c coherence.Change) { k.inodes.Changed(c) }
 
 // MayClear does nothing.
 //
@@ -79,7 +79,7 @@ func (k *Cache) MayClear(coherence.NewEnd) {}
 //
 // Deprecated: package volume calls the rules itself.
 func (k *Cache) Shrink(ino format.Ino, thread int32, size func() uint64, tooLong func()) bool {
-	return coherence.ReleasedCache{Cache: &k.rules}.Shrink(ino, thread, size, tooLong)
+	return coherence.ReleasedCache{Cache: &k.inodes}.Shrink(ino, thread, size, tooLong)
 }
 
 // Grown is [Cache.Grow]; the last byte is not needed.

@@ -29,7 +29,7 @@ var directPool = sync.Pool{New: func() any { return new(direct) }}
 // if that would wait, or is more than one operation of the device.
 func (f *Files) StartDirect(c volume.Caller, ino format.Ino, off int64, buf []byte, write bool) fuseconn.Transfer {
 	k := f.cache
-	if k == nil || write && k.rules.MayHavePages(ino) {
+	if k == nil || write && k.inodes.MayHavePages(ino) {
 		return nil
 	}
 	d := directPool.Get().(*direct)
@@ -39,7 +39,7 @@ func (f *Files) StartDirect(c volume.Caller, ino format.Ino, off int64, buf []by
 		return nil
 	}
 	if write {
-		k.rules.BeginWrite(&d.pages, coherence.Write{Ino: ino, Off: off, N: int64(len(buf)), Bypass: true})
+		k.inodes.BeginWrite(&d.pages, coherence.Write{Ino: ino, Off: off, N: int64(len(buf)), Bypass: true})
 	}
 	return d
 }
@@ -50,7 +50,7 @@ func (d *direct) Target() (fd int, off int64) { return d.vol.FD, d.vol.Op.Off }
 // TryFinish implements [fuseconn.Transfer].
 func (d *direct) TryFinish(err error) bool {
 	d.vol.Op.Err = err
-	if d.done, d.ended = d.vol.TryFinish(); !d.done || d.write && d.cache.rules.HasStalePages(&d.pages) {
+	if d.done, d.ended = d.vol.TryFinish(); !d.done || d.write && d.cache.inodes.HasStalePages(&d.pages) {
 		return false
 	}
 	d.free()
@@ -64,7 +64,7 @@ func (d *direct) Finish() bool {
 		d.done = d.vol.Finish()
 	}
 	if d.write {
-		d.cache.rules.DropStalePages(&d.pages)
+		d.cache.inodes.DropStalePages(&d.pages)
 	}
 	return d.done
 }

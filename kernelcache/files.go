@@ -23,13 +23,15 @@ type Files struct {
 // NewFiles returns the files of v as the kernel behind k sees them. k may be nil.
 func NewFiles(v *volume.Volume, k *Cache) *Files { return &Files{vol: v, cache: k} }
 
-// Rules returns the rules for cached listings and writable handles, which package fusefs calls
-// itself. It returns nil if the kernel caches nothing.
+// Rules returns the rules for cached listings and writable handles. It returns nil if the kernel
+// caches nothing.
+//
+// Deprecated: package fusefs applies these rules itself.
 func (f *Files) Rules() *coherence.ReleasedCache {
 	if f.cache == nil {
 		return nil
 	}
-	return &coherence.ReleasedCache{Cache: &f.cache.rules}
+	return &coherence.ReleasedCache{Cache: &f.cache.inodes}
 }
 
 // Requests that need no memory of their own.
@@ -56,7 +58,7 @@ func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bo
 		f.vol.Answered(c)
 		return a, nil
 	}
-	f.cache.rules.GuardAttributes(a.Ino, a.Size, open)
+	f.cache.inodes.GuardAttributes(a.Ino, a.Size, open)
 	f.follow(unique, c, nil)
 	return a, nil
 }
@@ -67,7 +69,7 @@ func (f *Files) Getattr(c *volume.Caller, unique uint64, ino format.Ino, open bo
 // data, and a reader would find zeros there. GuardSize then makes the kernel ignore the attributes.
 func (f *Files) GuardSize(ino format.Ino) {
 	if f.cache != nil {
-		f.cache.rules.GuardSize(ino)
+		f.cache.inodes.GuardSize(ino)
 	}
 }
 
@@ -83,7 +85,7 @@ func (f *Files) Setattr(c *volume.Caller, unique uint64, ino format.Ino, s *volu
 	if err != nil {
 		return a, err
 	}
-	f.cache.rules.Truncated(ino, a.Size)
+	f.cache.inodes.Truncated(ino, a.Size)
 	f.follow(unique, c, nil)
 	return a, nil
 }
@@ -132,7 +134,7 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	}
 	if t == nil && r.Pages && f.cache != nil {
 		t = transferPool.Get().(*transfer)
-		f.cache.rules.BeginRead(&t.Transfer, coherence.Read{
+		f.cache.inodes.BeginRead(&t.Transfer, coherence.Read{
 			Unique: r.Unique, Ino: r.Ino, Thread: c.PID, Off: r.Off, N: int64(len(buf)),
 		})
 	}
@@ -142,7 +144,7 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	var thread *pageWait
 	if err == syscall.EAGAIN && t != nil && len(buf) <= pageSize {
 		thread = &pageWait{
-			rules: &f.cache.rules, unique: r.Unique, tid: c.PID, ino: r.Ino, off: r.Off &^ (pageSize - 1),
+			inodes: &f.cache.inodes, unique: r.Unique, tid: c.PID, ino: r.Ino, off: r.Off &^ (pageSize - 1),
 		}
 		t.request.Readahead = false
 		n, err = f.read(c, r, t, buf)
@@ -170,7 +172,7 @@ func (f *Files) read(c *volume.Caller, r *Read, t *transfer, buf []byte) (int, e
 	for {
 		n, err := f.vol.Read(c, r.Ino, r.Off, buf)
 		if err != nil || t == nil || n == len(buf) ||
-			!f.cache.rules.AwaitTrueSize(&t.Transfer, func() { f.vol.Answered(c) }) {
+			!f.cache.inodes.AwaitTrueSize(&t.Transfer, func() { f.vol.Answered(c) }) {
 			return n, err
 		}
 	}
@@ -226,7 +228,7 @@ func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
 	if w.Pages {
 		c.Kernel = &writeback
 		if f.cache != nil && c.Lent == nil {
-			defer f.cache.rules.BeginWriteback(w.Ino, w.Off, data)()
+			defer f.cache.inodes.BeginWriteback(w.Ino, w.Off, data)()
 		}
 	}
 	if f.cache == nil || w.Pages {
@@ -242,7 +244,7 @@ func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
 		a, err := f.vol.Getattr(c, w.Ino)
 		return a.Size, err
 	}
-	s := f.cache.rules.Write(&t.Transfer, coherence.Write{
+	s := f.cache.inodes.Write(&t.Transfer, coherence.Write{
 		Ino: w.Ino, Thread: c.PID, Off: w.Off, N: int64(len(data)),
 		Bypass: w.Bypass, Append: w.Flags&volume.WriteAppend != 0, Direct: w.Direct, Lent: c.Lent != nil,
 	}, data, size, store)

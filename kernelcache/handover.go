@@ -18,7 +18,7 @@ type State struct {
 }
 
 // IsPinning reports whether the names of a mount that was alone are being expired.
-func (k *Cache) IsPinning() bool { return coherence.NamesOf(k).IsExpiring() }
+func (k *Cache) IsPinning() bool { return k.names.IsExpiring() }
 
 // BeginRevocation implements [volume.PausingKernel].
 func (k *Cache) BeginRevocation() (end func()) {
@@ -30,8 +30,8 @@ func (k *Cache) BeginRevocation() (end func()) {
 
 // State returns the state of a cache whose connection is frozen.
 func (k *Cache) State() State {
-	s := k.rules.State()
-	names := coherence.NamesOf(k).State()
+	s := k.inodes.State()
+	names := k.names.State()
 	return State{
 		NoPrune: k.noPrune.Load(), Pinned: !names.Kept, DropNames: names.Unlocked,
 		Invalidated: s.Invalidated, Listings: s.Listings,
@@ -42,10 +42,10 @@ func (k *Cache) State() State {
 func (k *Cache) Restore(s *State) {
 	k.noPrune.Store(s.NoPrune)
 	if !s.Pinned && !k.IsOlder(namesMinor) {
-		coherence.NamesOf(k).Restore(coherence.NameState{Kept: true, Unlocked: s.DropNames})
+		k.names.Restore(coherence.NameState{Kept: true, Unlocked: s.DropNames})
 	}
-	k.rules.Restore(coherence.CacheState{Invalidated: s.Invalidated, Listings: s.Listings})
+	k.inodes.Restore(coherence.CacheState{Invalidated: s.Invalidated, Listings: s.Listings})
 }
 
 // RestoreWriters follows [Cache.Restore] with the number of writable handles of each file.
-func (k *Cache) RestoreWriters(handles map[format.Ino]int) { k.rules.RestoreWriters(handles) }
+func (k *Cache) RestoreWriters(handles map[format.Ino]int) { k.inodes.RestoreWriters(handles) }

@@ -15,7 +15,7 @@ import (
 const expireMinor = 38
 
 // InvalidateGroupNames is called before the mount gives back the lock of the group of ino.
-func (k *Cache) InvalidateGroupNames(ino format.Ino) { coherence.NamesOf(k).LoseLock(ino) }
+func (k *Cache) InvalidateGroupNames(ino format.Ino) { k.names.LoseLock(ino) }
 
 // InvalidateNames implements [scoutfs/volume.KernelCache]. It has nothing to do, because the volume
 // calls InvalidateGroupNames instead.

@@ -27,7 +27,7 @@ type byteRange struct{ from, to int64 }
 
 // pageWait is a read of a page and the thread that may wait for it.
 type pageWait struct {
-	rules  *coherence.Cache
+	inodes *coherence.Cache
 	unique uint64
 	tid    int32
 	ino    format.Ino
@@ -62,7 +62,7 @@ func (w *pageWait) state() threadState {
 	}
 	// The descriptor alone proves nothing: another thread may have closed it and opened another
 	// file with its number.
-	if w.rules.IsReading(ino, w.tid, x.from, x.to) {
+	if w.inodes.IsReading(ino, w.tid, x.from, x.to) {
 		return threadElsewhere
 	}
 	return threadWaits
@@ -76,7 +76,7 @@ func (w *pageWait) isReadAhead(state threadState, waitedLong bool) bool {
 	if where, _ := procfs.WaitChannel(w.tid); strings.Contains(where, "get_req") {
 		return true // the thread waits for room for its next request
 	}
-	return (state == threadRuns || waitedLong) && w.rules.HasLaterRead(w.ino, w.tid, w.unique)
+	return (state == threadRuns || waitedLong) && w.inodes.HasLaterRead(w.ino, w.tid, w.unique)
 }
 
 // requestState returns whether a thread waits for the reply to a FUSE request.

@@ -57,11 +57,11 @@ func TestRequestState(t *testing.T) {
 // In a flood of reads, the last one of a thread must not fail: the thread may wait for its reply.
 func TestLastReadOfThreadIsNoReadahead(t *testing.T) {
 	const thread, other = -1, -2 // their states cannot be read
-	rules := &New(nil, nil).rules
+	rules := &New(nil, nil).inodes
 	begin := func(unique uint64, tid int32, page int64) *pageWait {
 		r := coherence.Read{Unique: unique, Ino: 5, Thread: tid, Off: page * pageSize, N: pageSize}
 		rules.BeginRead(new(coherence.Transfer), r)
-		return &pageWait{rules: rules, unique: unique, tid: tid, ino: r.Ino, off: r.Off}
+		return &pageWait{inodes: rules, unique: unique, tid: tid, ino: r.Ino, off: r.Off}
 	}
 	ahead, last := begin(10, thread, 7), begin(12, thread, 3)
 	begin(14, other, 9)

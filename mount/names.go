@@ -11,7 +11,12 @@ import (
 // which that can end: a mount joins, a new server has other mounts, or an earlier program has kept
 // names in a cluster. See doc/design/locking.md#names.
 
-func (m *Mount) names() *coherence.NameRules { return coherence.NamesOf(m.o.Kernel) }
+func (m *Mount) names() *coherence.NameRules {
+	if p, ok := m.o.Kernel.(coherence.Provider); ok {
+		return p.Coherence().Names
+	}
+	return new(coherence.NameRules) // which keeps no names
+}
 
 // isAlone reports whether no other mount can get a lock before this one hears of it.
 func (m *Mount) isAlone() bool {

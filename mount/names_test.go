@@ -17,8 +17,8 @@ import (
 
 // keptNames is a kernel with one name, and without other caches.
 type keptNames struct {
-	coherence.Provider
 	coherence.NameConn
+	names   coherence.NameRules
 	expired atomic.Int32
 }
 
@@ -26,6 +26,8 @@ func (*keptNames) InvalidateInode(format.Ino, bool) bool { return true }
 func (*keptNames) InvalidateNames()                      {}
 func (*keptNames) Prune([]format.Ino)                    {}
 func (*keptNames) DropUnusedNames() error                { return nil }
+
+func (k *keptNames) Coherence() coherence.Parts { return coherence.Parts{Names: &k.names} }
 
 func (k *keptNames) ExpireName(coherence.Name) error {
 	k.expired.Add(1)
@@ -37,15 +39,15 @@ func (k *keptNames) ExpireName(coherence.Name) error {
 func TestNamesExpireForAnotherLeader(t *testing.T) {
 	v := newVol(t, 3)
 	members := v.openMembers(3)
-	k := &keptNames{Provider: coherence.Provide(nil, nil)}
+	k := new(keptNames)
 	o := v.options(mount.NoSlot)
 	o.Kernel = k
-	coherence.NamesOf(k).Init(k, coherence.Goroutines{}, o.Log)
+	k.names.Init(k, coherence.Goroutines{}, o.Log)
 	m := v.open(o)
 	if _, err := m.Volume().Create(new(volume.Caller), format.RootIno, "kept", 0o644); err != nil {
 		t.Fatal(err)
 	}
-	coherence.NamesOf(k).Restore(coherence.NameState{Kept: true})
+	k.names.Restore(coherence.NameState{Kept: true})
 	leader := *clusterStatus(t, m).LeaderSlot
 	v.close(members[leader])
 	members = slices.Delete(members, leader, leader+1)

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"os"
 	"runtime"
+	"strings"
 	"testing"
 	"time"
 
@@ -180,5 +181,29 @@ func TestWithoutIOUring(t *testing.T) {
 	v.mount()
 	if got, err := os.ReadFile(v.on("f")); err != nil || !bytes.Equal(got, data) {
 		t.Errorf("%d bytes after a crash, want %d: %v", len(got), len(data), err)
+	}
+}
+
+// The mount warns of nopagecache exactly if reads still fill the page cache.
+func TestNoPageCacheWarning(t *testing.T) {
+	v := newVolume(t)
+	v.options = "nopagecache"
+	said := v.must(v.mountArgs()...)
+	v.sh("head -c 4096 /dev/zero > f; cat f > /dev/null")
+	f, err := os.Open(v.on("f"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	var pages unix.Cachestat_t
+	err = unix.Cachestat(uint(f.Fd()), new(unix.CachestatRange), &pages, 0)
+	isIgnored := kernelBefore(6, 6)
+	if err != unix.ENOSYS && (err != nil || isIgnored != (pages.Cache > 0)) { // cachestat needs Linux 6.5
+		t.Errorf("the file has %d cached pages: %v", pages.Cache, err)
+	}
+	for _, text := range []string{said, v.log()} {
+		if strings.Contains(text, "reads ignore nopagecache") != isIgnored {
+			t.Errorf("the option is ignored: %t; but the mount says %q", isIgnored, text)
+		}
 	}
 }

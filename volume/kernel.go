@@ -17,10 +17,13 @@ import (
 // initRules gives the rules their surroundings. ctx is that of the background work.
 func (v *Volume) initRules(ctx context.Context, o *Options) {
 	opts := coherence.Options{Locks: v.locks, Volume: (*cachedVolume)(v), Tasks: coherence.Goroutines{}, Log: v.log}
-	if own, isWhole := coherence.KernelOf(o.Kernel); isWhole {
-		opts.Kernel = own
-	} else if o.Kernel != nil {
-		opts.Kernel = adaptKernel(o.Kernel, own)
+	parts := coherence.Parts{Names: new(coherence.NameRules)}
+	if p, ok := o.Kernel.(coherence.Provider); ok {
+		parts = p.Coherence()
+	}
+	opts.Kernel = parts.Kernel
+	if o.Kernel != nil && o.Kernel != parts.Owner { // another program has written or wrapped the cache
+		opts.Kernel = adaptKernel(o.Kernel, parts.Kernel)
 	}
 	if send := o.AnnounceSize; send != nil {
 		opts.Announce = func(
@@ -33,7 +36,7 @@ func (v *Volume) initRules(ctx context.Context, o *Options) {
 	}
 	v.rules.Init(opts)
 	v.refs = &v.rules.Refs
-	v.names = coherence.NamesOf(o.Kernel)
+	v.names = parts.Names
 	v.names.SetVolume((*cachedVolume)(v))
 }
 

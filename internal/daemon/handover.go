@@ -23,7 +23,6 @@ import (
 	"scoutfs/internal/daemon/daemonlog"
 	"scoutfs/internal/fence/reserve"
 	"scoutfs/internal/host/procfs"
-	"scoutfs/internal/kernel/coherence"
 	"scoutfs/kernelcache"
 	"scoutfs/mount"
 	"scoutfs/ublk"
@@ -131,7 +130,7 @@ func (d *Daemon) bringToRest(ctx context.Context, u *upgrade, atRest func()) (er
 	}
 	u.file = os.NewFile(uintptr(fd), "state")
 	defer u.file.Close()
-	defer coherence.NamesOf(d.kernel).StopLeases()() // the next program would not know them
+	defer d.kernel.Coherence().Names.StopLeases()() // the next program would not know them
 
 	d.checks.Stop() // the next program would not know its worker
 	defer d.checks.Start()

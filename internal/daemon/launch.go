@@ -69,9 +69,13 @@ func (p *Program) launch(a *Args) error {
 	})
 	defer late.Stop()
 	line, err := bufio.NewReader(ours).ReadString('\n')
+	warning, hasWarning := strings.CutPrefix(line, "ok ")
 	switch {
-	case line == "ok\n":
-		if _, err = ours.WriteString(line); err == nil {
+	case line == "ok\n" || hasWarning:
+		if hasWarning {
+			fmt.Fprintf(a.Say, "%s: warning: %s", a.Dir, warning)
+		}
+		if _, err = ours.WriteString("ok\n"); err == nil {
 			return nil
 		}
 	case line != "":
@@ -143,9 +147,10 @@ func (r *readiness) watch(cancel context.CancelFunc) {
 	}
 }
 
-// done reports that the mount is usable. It returns false if the command no longer waits.
-func (r *readiness) done() bool {
-	r.report("ok")
+// done reports that the mount is usable, with a warning for the command to print, or "". It returns
+// false if the command no longer waits.
+func (r *readiness) done(warning string) bool {
+	r.report(strings.TrimSpace("ok " + warning))
 	if r.socket != nil {
 		n, err := r.socket.Read(make([]byte, 1))
 		r.socket.Close()

@@ -19,7 +19,7 @@ func TestReadiness(t *testing.T) {
 			t.Fatal(err)
 		}
 		kept := make(chan bool)
-		go func() { kept <- (&readiness{socket: socket}).done() }()
+		go func() { kept <- (&readiness{socket: socket}).done("") }()
 		line, err := bufio.NewReader(command).ReadString('\n')
 		if line != "ok\n" {
 			t.Errorf("the daemon reports %q: %v", line, err)

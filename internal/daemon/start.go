@@ -36,7 +36,11 @@ func (d *Daemon) start(ctx context.Context) (lifecycle.Event, error) {
 	}
 	d.serve()
 	d.publish()
-	if !d.ready.done() {
+	warning := d.fs.Warning()
+	if warning != "" {
+		d.log.Warn(warning)
+	}
+	if !d.ready.done(warning) {
 		return lifecycle.Unwanted, nil
 	}
 	systemd.Notify("STATUS=mounted")

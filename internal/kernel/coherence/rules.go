@@ -47,35 +47,19 @@ type Kernel interface {
 	GrowUnlocked(ino format.Ino, size uint64)
 }
 
-// Provider is for embedding in a cache of a released package, so that it can offer its [Kernel]
-// without a new exported method.
-type Provider struct {
-	cache  any
-	kernel Kernel
-	names  *NameRules
+// Parts are the rules for the caches of one FUSE connection. kernelcache.Cache makes them, and the
+// volume, the mount and package fusefs share them. They are no part of the released API.
+type Parts struct {
+	Kernel Kernel
+	Inodes *Cache
+	Names  *NameRules
+	// Owner is the cache that has made the parts. A program that wraps it, in order to replace some
+	// of its methods, passes a different value to the volume.
+	Owner any
 }
 
-// Provide returns the Provider for a cache to embed.
-func Provide(cache any, k Kernel) Provider { return Provider{cache, k, new(NameRules)} }
-
-func (p Provider) provided() Provider { return p }
-
-// KernelOf returns the Kernel of a value that embeds a [Provider], or nil. isWhole is false if the
-// value wraps the cache, and so may replace some of its methods.
-func KernelOf(cache any) (k Kernel, isWhole bool) {
-	p := providerOf(cache)
-	return p.kernel, p.kernel != nil && p.cache == cache
-}
-
-// NamesOf returns the names of a cache that embeds a [Provider], or unused ones.
-func NamesOf(cache any) *NameRules { return providerOf(cache).names }
-
-func providerOf(cache any) Provider {
-	if p, ok := cache.(interface{ provided() Provider }); ok {
-		return p.provided()
-	}
-	return Provide(nil, nil)
-}
+// Provider is a volume.KernelCache that has such rules. The cache of another program need not.
+type Provider interface{ Coherence() Parts }
 
 // Sizing is how far the sizes in a [Kernel] can be corrected.
 type Sizing uint8
