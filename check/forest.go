@@ -10,9 +10,9 @@ import (
 // leafBudget limits the leaves in memory while all trees are read at once.
 const leafBudget = 128 << 20
 
-// source reads one item tree of the forest in key order, in its own goroutine, one batch of
+// treeReader reads one item tree of the forest in key order, in its own goroutine, one batch of
 // leaves ahead.
-type source struct {
+type treeReader struct {
 	c     *checker
 	log   *logTree // nil for fs_root
 	name  string
@@ -29,46 +29,46 @@ type source struct {
 }
 
 // Advance stores the next item in out. It returns false at the end.
-func (s *source) Advance(out *view.Item) bool {
+func (r *treeReader) Advance(out *view.Item) bool {
 	for {
-		if s.node >= len(s.batch) {
+		if r.node >= len(r.batch) {
 			var ok bool
-			if s.batch, ok = <-s.ch; !ok {
+			if r.batch, ok = <-r.ch; !ok {
 				return false
 			}
-			s.node, s.pos = 0, 0
+			r.node, r.pos = 0, 0
 			continue
 		}
-		n := s.batch[s.node]
-		if s.pos >= len(n.order) {
+		n := r.batch[r.node]
+		if r.pos >= len(n.order) {
 			n.free()
-			s.node++
-			s.pos = 0
+			r.node++
+			r.pos = 0
 			continue
 		}
-		it := &n.items[n.order[s.pos]]
+		it := &n.items[n.order[r.pos]]
 		val := n.value(it)
-		s.pos++
-		if val == nil || s.any && !s.key.Less(&it.Key) {
-			s.c.fsLost.Store(true) // a finding has reported the damage
+		r.pos++
+		if val == nil || r.any && !r.key.Less(&it.Key) {
+			r.c.fsLost.Store(true) // a finding has reported the damage
 			continue
 		}
-		s.key, s.seq, s.any = it.Key, it.Seq, true
+		r.key, r.seq, r.any = it.Key, it.Seq, true
 		*out = view.Item{Key: it.Key, Seq: it.Seq, Deleted: it.Flags&format.ItemFlagDeletion != 0, Value: val}
-		if s.log != nil {
-			s.checkLogItem(n.hdr.Hdr.Blkno)
+		if r.log != nil {
+			r.checkLogItem(n.hdr.Hdr.Blkno)
 		}
 		return true
 	}
 }
 
-// drop waits until the source's goroutine has ended and frees the unused leaves.
-func (s *source) drop() {
-	if s.node < len(s.batch) {
-		freeLeaves(s.batch[s.node:])
-		s.batch = nil
+// drop waits until the reader's goroutine has ended and frees the unused leaves.
+func (r *treeReader) drop() {
+	if r.node < len(r.batch) {
+		freeLeaves(r.batch[r.node:])
+		r.batch = nil
 	}
-	for leaves := range s.ch {
+	for leaves := range r.ch {
 		freeLeaves(leaves)
 	}
 }
@@ -83,24 +83,24 @@ func freeLeaves(leaves []*node) {
 }
 
 // checkLogItem checks an item against its log tree. Rule 22.
-func (s *source) checkLogItem(b format.Blkno) {
-	if s.seq > s.log.MaxItemSeq {
-		s.c.err(22, place{structure: s.name, block: b, key: &s.key}, "item seq %d is above max_item_seq %d",
-			s.seq, s.log.MaxItemSeq)
+func (r *treeReader) checkLogItem(b format.Blkno) {
+	if r.seq > r.log.MaxItemSeq {
+		r.c.err(22, place{structure: r.name, block: b, key: &r.key}, "item seq %d is above max_item_seq %d",
+			r.seq, r.log.MaxItemSeq)
 	}
-	if s.log.bloom == nil {
+	if r.log.bloom == nil {
 		return // has a finding already
 	}
-	if lock := lockStart(&s.key); lock != s.lock {
-		s.lock, s.bits = lock, s.log.hasBits(&lock)
+	if lock := lockStart(&r.key); lock != r.lock {
+		r.lock, r.bits = lock, r.log.hasBits(&lock)
 	}
-	if !s.bits {
-		s.c.err(22, place{structure: s.name, block: b, key: &s.key}, "the bloom block lacks a bit of lock %v", s.lock)
+	if !r.bits {
+		r.c.err(22, place{structure: r.name, block: b, key: &r.key}, "the bloom block lacks a bit of lock %v", r.lock)
 	}
 }
 
-// sources starts reading all item trees.
-func (c *checker) sources() []*source {
+// startReaders starts reading all item trees.
+func (c *checker) startReaders() []*treeReader {
 	batch := min(max(leafBudget/format.LargeSize/6/(len(c.logs)+1), 1), batchBlocks)
 	top, seen := c.topLevel(), map[format.Blkno]bool{}
 	fs := &tree{name: "fs_root", kind: treeFS, root: c.super.FSRoot, items: true, batch: batch,
@@ -112,7 +112,7 @@ func (c *checker) sources() []*source {
 			seen[ref.Blkno] = ok
 			return ok
 		}}
-	list := []*source{c.start(fs, nil)}
+	list := []*treeReader{c.start(fs, nil)}
 	for _, l := range c.logs {
 		t := &tree{name: l.name + " item_root", kind: treeLog, root: l.ItemRoot, items: true, batch: batch}
 		t.holes = l.Rid == view.LostRid || l.MergeInput(c.merge.seq)
@@ -121,11 +121,11 @@ func (c *checker) sources() []*source {
 	return list
 }
 
-func (c *checker) start(t *tree, log *logTree) *source {
-	s := &source{c: c, log: log, name: t.name, ch: make(chan []*node, 1)}
+func (c *checker) start(t *tree, log *logTree) *treeReader {
+	r := &treeReader{c: c, log: log, name: t.name, ch: make(chan []*node, 1)}
 	t.leaves = func(leaves []*node) bool {
 		select {
-		case s.ch <- append([]*node(nil), leaves...):
+		case r.ch <- append([]*node(nil), leaves...):
 			return true
 		case <-c.ctx.Done():
 			freeLeaves(leaves)
@@ -133,10 +133,10 @@ func (c *checker) start(t *tree, log *logTree) *source {
 		}
 	}
 	go func() {
-		defer close(s.ch)
+		defer close(r.ch)
 		c.walk(t)
 	}()
-	return s
+	return r
 }
 
 // checkForest merges the items of fs_root and of all log trees in key order and checks the
@@ -147,9 +147,9 @@ func (c *checker) checkForest() {
 	for _, p := range c.merge.left {
 		m.Unmerged = append(m.Unmerged, view.Span{Lo: p.lo, Hi: p.hi})
 	}
-	for _, s := range c.sources() {
-		defer s.drop()
-		m.Add(s, s.log != nil && s.log.MergeInput(c.merge.seq))
+	for _, r := range c.startReaders() {
+		defer r.drop()
+		m.Add(r, r.log != nil && r.log.MergeInput(c.merge.seq))
 	}
 	for it := m.Next(); it != nil && c.ctx.Err() == nil; it = m.Next() {
 		if it.Key.Zone == format.ZoneTotl {

@@ -85,7 +85,7 @@ func TestReadBackFindsDamage(t *testing.T) {
 		time.Sleep(2 * time.Hour)
 		r.equal("unreadable", r.try("verified", "objects/bad"), ErrNone)
 		r.equal("changed", r.try("verified", "objects/wrong"), ErrNone)
-		r.equal("without its listing", r.try("verified", "objects/unlisted"), ErrCold)
+		r.equal("without its TOC", r.try("verified", "objects/unlisted"), ErrCold)
 		r.must(r.try("verified", "objects/good"))
 		r.equal("the place of the resident key", r.entry("meta/bad").Cartridge, barcodeOf(1))
 		r.refuses("keeps 2 unreadable objects", second(r.reclaim(0)))
@@ -119,7 +119,7 @@ func TestMoveIsReadBack(t *testing.T) {
 	})
 }
 
-func TestRebuildWithBadListing(t *testing.T) {
+func TestRebuildWithBadTOC(t *testing.T) {
 	for file, survivor := range map[int]string{2: "objects/b", 4: "objects/a"} {
 		simulate(t, twoCartridges, func(r *rig) {
 			r.must(errors.Join(r.store("objects/a", 5), r.store("objects/b", 5)))

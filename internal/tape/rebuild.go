@@ -93,7 +93,7 @@ func (s *Server) scan(ctx context.Context, t *library.Turn) error {
 		c.Written = 0
 		c.Fault = ""
 	})
-	var gap error // a listing is missing
+	var gap error // a TOC is missing
 	last := 0
 	for err == nil {
 		var b cartridge.Batch

@@ -29,7 +29,7 @@ func (s *Server) Test(ctx context.Context, name, drive string, size int64, repor
 			return cartridge.Local(errors.Join(errors.New("it was in another drive: try again"), t.Unload()))
 		}
 		report("load", "ok in drive "+t.Drive())
-		var first, second *cartridge.Listing
+		var first, second *cartridge.TOC
 		for _, step := range []struct {
 			name  string
 			bytes int64
@@ -70,24 +70,24 @@ func (p *pattern) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-func appendPatterns(ctx context.Context, t *library.Turn, last int, sizes ...int64) (*cartridge.Listing, error) {
+func appendPatterns(ctx context.Context, t *library.Turn, last int, sizes ...int64) (*cartridge.TOC, error) {
 	if t.Label.Pool != scratchPool { // an operator may have changed the cartridge
 		return nil, cartridge.ErrForeign
 	}
-	var sources []*cartridge.Source
+	var inputs []*cartridge.Input
 	for i, size := range sizes {
 		b := make([]byte, 1_000_003)
 		rand.NewChaCha8([32]byte{byte(last), byte(i)}).Read(b)
 		_, sum, _ := cartridge.Copy(io.Discard, io.LimitReader(&pattern{all: b}, size))
-		sources = append(sources, &cartridge.Source{Object: cartridge.Object{Key: "test", Size: size, Sum: sum},
+		inputs = append(inputs, &cartridge.Input{Object: cartridge.Object{Key: "test", Size: size, Sum: sum},
 			Open: func() (io.ReadCloser, error) { return io.NopCloser(&pattern{all: b}), nil }})
 	}
 	if err := t.FindEnd(ctx, cartridge.Known{Label: t.Label, Last: last}); err != nil {
 		return nil, err
 	}
-	list, err := t.Append(ctx, slices.Values(sources), nil)
-	if err == nil && len(list.Objects) < len(sizes) {
+	toc, err := t.Append(ctx, slices.Values(inputs), nil)
+	if err == nil && len(toc.Objects) < len(sizes) {
 		return nil, cartridge.Local(errors.New("the cartridge is full: choose a smaller size"))
 	}
-	return list, err
+	return toc, err
 }

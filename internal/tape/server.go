@@ -9,7 +9,7 @@
 // # Why nothing is lost
 //
 //   - Package cartridge only appends, and only to the cartridge that the catalogue describes.
-//   - An object is acknowledged after the flush of its listing, so the spool and the catalogue have
+//   - An object is acknowledged after the flush of its TOC, so the spool and the catalogue have
 //     nothing of it that a cartridge lacks.
 //   - The pool is in the label, so the copies of two destinations never share a cartridge.
 //   - A moved object keeps its old place until it was read back from the new one.

@@ -33,7 +33,7 @@ func (s *Server) startReadBack(c catalog.Cartridge) {
 	})
 }
 
-// readBack compares the batches after a listing with their checksums, in as many turns as it takes.
+// readBack compares the batches after a TOC with their checksums, in as many turns as it takes.
 func (s *Server) readBack(ctx context.Context, c catalog.Cartridge, after int) error {
 	var damage error
 	for isDone := false; !isDone; isDone = after >= c.Last {
@@ -44,7 +44,7 @@ func (s *Server) readBack(ctx context.Context, c catalog.Cartridge, after int) e
 			for after < c.Last && !t.IsOver() {
 				b, err := t.NextBatch(ctx, after)
 				if err == io.EOF || cartridge.IsFault(err) { // the objects of the rest stay unchecked
-					b.Listing = &cartridge.Listing{File: c.Last, Previous: c.Last}
+					b.TOC = &cartridge.TOC{File: c.Last, Previous: c.Last}
 				} else if err != nil {
 					return err
 				}
@@ -77,8 +77,8 @@ func (s *Server) recordBatch(l cartridge.Label, b cartridge.Batch, after int) (d
 		}
 		c := tx.Cartridge(l.Name)
 		c.Checked = max(c.Checked, min(b.File, c.Last))
-		lacksListing := b.Previous > after
-		if lacksListing || !b.AreIntact(b.Objects) {
+		lacksTOC := b.Previous > after
+		if lacksTOC || !b.AreIntact(b.Objects) {
 			damage = cartridge.ErrDamaged
 			blame(c, damage)
 			s.log.Error("a cartridge is damaged: run 'scoutfs tape reclaim'", "cartridge", l.Name, "after_file", after)
@@ -91,16 +91,16 @@ func (s *Server) recordBatch(l cartridge.Label, b cartridge.Batch, after int) (d
 }
 
 // checkBatch reads a batch back that is not in the catalogue.
-func checkBatch(ctx context.Context, t *library.Turn, list *cartridge.Listing) (err error) {
-	b := cartridge.Batch{Listing: &cartridge.Listing{File: list.Previous}}
-	for b.File < list.File {
+func checkBatch(ctx context.Context, t *library.Turn, toc *cartridge.TOC) (err error) {
+	b := cartridge.Batch{TOC: &cartridge.TOC{File: toc.Previous}}
+	for b.File < toc.File {
 		if b, err = t.NextBatch(ctx, b.File); err == io.EOF {
 			return cartridge.ErrDamaged
 		} else if err != nil {
 			return err
 		}
 	}
-	if b.File != list.File || !b.AreIntact(list.Objects) {
+	if b.File != toc.File || !b.AreIntact(toc.Objects) {
 		return cartridge.ErrDamaged
 	}
 	return nil

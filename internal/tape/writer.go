@@ -26,10 +26,10 @@ const (
 
 // write is an entry that waits for its place. If the entry has a cartridge, it is being moved.
 type write struct {
-	entry  catalog.Entry
-	path   string
-	done   chan error        // nil for the backlog
-	source *cartridge.Source // of the current attempt
+	entry catalog.Entry
+	path  string
+	done  chan error       // nil for the backlog
+	input *cartridge.Input // of the current attempt
 }
 
 // writer appends to one cartridge of a pool at a time.
@@ -190,29 +190,29 @@ func (w *writer) writeBatch(t *library.Turn, c catalog.Cartridge) (err error) {
 	}
 	var batch []*write
 	defer func() { w.answer(batch, err) }()
-	list, err := t.Append(w.ctx, w.gather(&batch), w.peers())
+	toc, err := t.Append(w.ctx, w.gather(&batch), w.peers())
 	if err != nil {
 		return err
 	}
 	isMove := slices.ContainsFunc(batch, func(one *write) bool { return one.entry.Cartridge != "" })
 	if isMove {
-		if err := checkBatch(w.ctx, t, list); err != nil {
+		if err := checkBatch(w.ctx, t, toc); err != nil {
 			return err
 		}
 	}
 	return w.catalog.Update(func(tx *catalog.Tx) {
 		c := tx.Cartridge(c.Name)
-		for _, o := range list.Objects {
+		for _, o := range toc.Objects {
 			tx.Put(catalog.Entry{Object: o, Pool: w.pool, Cartridge: c.Name, IsChecked: isMove})
 			c.Written += o.Size
 			w.bytesWritten.Add(o.Size)
 		}
 		if isMove && c.Checked == c.Last {
-			c.Checked = list.File
+			c.Checked = toc.File
 		}
-		c.Last = list.File
+		c.Last = toc.File
 		c.IsWriting = false
-		c.IsFull = c.IsFull || list.IsFull
+		c.IsFull = c.IsFull || toc.IsFull
 		c.WrittenAt = time.Now()
 	})
 }
@@ -226,16 +226,16 @@ func (w *writer) peers() (names []string) {
 	return names
 }
 
-// gather returns the sources of a batch, and adds their writes to it. The backlog comes last, so
+// gather returns the inputs of a batch, and adds their writes to it. The backlog comes last, so
 // that it has the indexes of all these objects.
-func (w *writer) gather(batch *[]*write) iter.Seq[*cartridge.Source] {
-	add := func(one *write) *cartridge.Source {
+func (w *writer) gather(batch *[]*write) iter.Seq[*cartridge.Input] {
+	add := func(one *write) *cartridge.Input {
 		*batch = append(*batch, one)
 		open := func() (io.ReadCloser, error) { return os.Open(one.path) }
-		one.source = &cartridge.Source{Object: one.entry.Object, Open: open}
-		return one.source
+		one.input = &cartridge.Input{Object: one.entry.Object, Open: open}
+		return one.input
 	}
-	return func(yield func(*cartridge.Source) bool) {
+	return func(yield func(*cartridge.Input) bool) {
 		w.isBacklogDue.Store(false) // the watch asks again for what is left
 		for size := int64(0); size < batchBytes && len(*batch) < batchObjects; {
 			one := w.take()
@@ -261,11 +261,11 @@ func (w *writer) answer(batch []*write, err error) {
 	var again []*write
 	for _, one := range batch {
 		switch isBacklog := one.done == nil; {
-		case isBacklog && one.source.Err != nil:
+		case isBacklog && one.input.Err != nil:
 			w.noteRead(one.entry, false)
 		case isBacklog: // the catalogue has what is left of it
-		case one.source.Err != nil || cartridge.IsLocal(err) || err == nil && one.source.IsWhole():
-			one.done <- cmp.Or(one.source.Err, err)
+		case one.input.Err != nil || cartridge.IsLocal(err) || err == nil && one.input.IsWhole():
+			one.done <- cmp.Or(one.input.Err, err)
 		default:
 			again = append(again, one)
 		}

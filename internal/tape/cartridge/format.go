@@ -2,7 +2,7 @@
 
 // Package cartridge reads and writes the files of one cartridge. doc/design/tape.md has the layout:
 //
-//	label | object | object | listing | object | listing | end of data
+//	label | object | object | TOC | object | TOC | end of data
 //
 // A write erases all that follows it, so only write.go writes, and it has the rules for that.
 package cartridge
@@ -24,16 +24,16 @@ const (
 	// RecordSize is the length of each record but the first. Zeros fill the last record of a file.
 	RecordSize = 256 << 10
 
-	version    = 1
-	maxListing = 64 << 20
+	version = 1
+	maxTOC  = 64 << 20
 )
 
 // Label says whose a cartridge is.
 type Label struct {
 	Name string `json:"name"` // the barcode
 	Pool string `json:"pool"`
-	// ID is random, and new after each erasure. Each listing repeats it, so the data of a user's
-	// file cannot pass for a listing.
+	// ID is random, and new after each erasure. Each TOC repeats it, so the data of a user's
+	// file cannot pass for a TOC.
 	ID string `json:"id"`
 }
 
@@ -58,28 +58,28 @@ type Object struct {
 	IsDeleted bool   `json:"deleted,omitempty"`
 }
 
-// Listing is the part of the catalogue that follows each batch of objects.
-type Listing struct {
+// TOC is the part of the catalogue that follows each batch of objects.
+type TOC struct {
 	File     int      `json:"file"`
-	Previous int      `json:"previous"`   // the file of the last listing that the server had recorded
+	Previous int      `json:"previous"`   // the file of the last TOC that the server had recorded
 	Peers    []string `json:"cartridges"` // of the pool, so that a rebuild knows what it lacks
 	IsFull   bool     `json:"full,omitempty"`
 	Objects  []Object `json:"objects"`
 }
 
-func (l Label) listingName(file int) string {
+func (l Label) tocName(file int) string {
 	return fmt.Sprintf(".scoutfs-tape/%s.%d.json", l.ID, file)
 }
 
-// encode returns a listing as a tar file.
-func (l Label) encode(list *Listing) (*bytes.Buffer, error) {
-	text, err := json.MarshalIndent(list, "", " ")
+// encode returns a TOC as a tar file.
+func (l Label) encode(toc *TOC) (*bytes.Buffer, error) {
+	text, err := json.MarshalIndent(toc, "", " ")
 	if err != nil {
 		return nil, err
 	}
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
-	err = w.WriteHeader(&tar.Header{Name: l.listingName(list.File), Mode: 0o600, Size: int64(len(text)),
+	err = w.WriteHeader(&tar.Header{Name: l.tocName(toc.File), Mode: 0o600, Size: int64(len(text)),
 		ModTime: time.Now(), Uname: checksum(text)})
 	if err == nil {
 		_, err = w.Write(text)
@@ -89,17 +89,17 @@ func (l Label) encode(list *Listing) (*bytes.Buffer, error) {
 
 func checksum(b []byte) string { return fmt.Sprintf("%016x", xxhash.Sum64(b)) }
 
-func decode(b []byte) (*Listing, error) {
+func decode(b []byte) (*TOC, error) {
 	r := tar.NewReader(bytes.NewReader(b))
 	h, err := r.Next()
 	if err == nil {
 		b, err = io.ReadAll(r)
 	}
-	list := new(Listing)
-	if err != nil || h.Uname != checksum(b) || json.Unmarshal(b, list) != nil {
+	toc := new(TOC)
+	if err != nil || h.Uname != checksum(b) || json.Unmarshal(b, toc) != nil {
 		return nil, ErrDamaged
 	}
-	return list, nil
+	return toc, nil
 }
 
 // Copy copies an object, and returns its size and the checksum that it will have on a cartridge.

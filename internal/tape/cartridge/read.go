@@ -119,34 +119,34 @@ func (t *Tape) Read(ctx context.Context, o Object, w io.Writer) error {
 type content struct {
 	records int
 	sum     uint64
-	listing *Listing // nil for an object
+	toc     *TOC // nil for an object
 }
 
 // examine reads the file at whose start the tape is.
 func (t *Tape) examine(ctx context.Context, file int) (c content, err error) {
 	var kept []byte
-	name := []byte(t.Label.listingName(file) + "\x00")
+	name := []byte(t.Label.tocName(file) + "\x00")
 	c.sum, err = t.readFile(ctx, file, func(b []byte) error {
-		isListing := kept != nil || c.records == 0 && bytes.HasPrefix(b, name)
-		if isListing && len(kept) < maxListing {
+		isTOC := kept != nil || c.records == 0 && bytes.HasPrefix(b, name)
+		if isTOC && len(kept) < maxTOC {
 			kept = append(kept, b...)
 		}
 		c.records++
 		return nil
 	})
 	if err == nil && kept != nil {
-		c.listing, err = decode(kept)
+		c.toc, err = decode(kept)
 	}
 	return c, err
 }
 
-// Batch is a listing with what a scan has found in the files before it.
+// Batch is a TOC with what a scan has found in the files before it.
 type Batch struct {
-	*Listing
+	*TOC
 	sums map[int]uint64
 }
 
-// IsIntact reports whether an object of the listing was read, and had its checksum.
+// IsIntact reports whether an object of the TOC was read, and had its checksum.
 func (b Batch) IsIntact(o Object) bool {
 	sum, ok := b.sums[o.File]
 	return o.IsDeleted || ok && sum == o.Sum
@@ -157,8 +157,8 @@ func (b Batch) AreIntact(list []Object) bool {
 	return !slices.ContainsFunc(list, func(o Object) bool { return !b.IsIntact(o) })
 }
 
-// NextBatch reads all files after a listing, or after the label if that is 0, up to the next
-// readable listing. It returns io.EOF if all other files are readable, and none is a listing.
+// NextBatch reads all files after a TOC, or after the label if that is 0, up to the next
+// readable TOC. It returns io.EOF if all other files are readable, and none is a TOC.
 func (t *Tape) NextBatch(ctx context.Context, after int) (Batch, error) {
 	sums, atEnd := make(map[int]uint64), io.EOF
 	for file := after + 1; ; file++ {
@@ -172,8 +172,8 @@ func (t *Tape) NextBatch(ctx context.Context, after int) (Batch, error) {
 			atEnd = err
 		case err != nil:
 			return Batch{}, err
-		case c.listing != nil:
-			return Batch{c.listing, sums}, nil
+		case c.toc != nil:
+			return Batch{c.toc, sums}, nil
 		default:
 			sums[file] = c.sum
 		}

@@ -17,7 +17,7 @@ import (
 // This file has all that writes to a cartridge. Its rules are:
 //
 //  1. Append writes only at the end of the data, so it erases nothing, not even what a crash has
-//     left. FindEnd gets there by reading the last listing that the catalogue knows, and all after
+//     left. FindEnd gets there by reading the last TOC that the catalogue knows, and all after
 //     it.
 //  2. The position is confirmed before each file, and after the flush.
 //  3. No command is repeated. After any error the end must be found again.
@@ -26,7 +26,7 @@ import (
 // Known is what the catalogue says of a cartridge.
 type Known struct {
 	Label
-	Last      int  `json:"last"`    // the file of the last listing, or 0
+	Last      int  `json:"last"`    // the file of the last TOC, or 0
 	IsWriting bool `json:"writing"` // a batch after it was begun, and not acknowledged
 }
 
@@ -63,9 +63,9 @@ func (t *Tape) FindEnd(ctx context.Context, k Known) error {
 			return nil
 		case err != nil:
 			return err
-		case file == k.Last && c.listing == nil:
+		case file == k.Last && c.toc == nil:
 			return ErrMismatch
-		case file > k.Last && c.listing != nil && (!k.IsWriting || c.listing.Previous != k.Last):
+		case file > k.Last && c.toc != nil && (!k.IsWriting || c.toc.Previous != k.Last):
 			return ErrAhead
 		}
 	}
@@ -121,9 +121,9 @@ func (t *Tape) finish(e *end, b *bytes.Buffer) error {
 	return t.confirm(e)
 }
 
-// Append writes objects and their listing after [Tape.FindEnd], and flushes. The listing lacks
+// Append writes objects and their TOC after [Tape.FindEnd], and flushes. The TOC lacks
 // those that got an error or did not fit.
-func (t *Tape) Append(ctx context.Context, all iter.Seq[*Source], peers []string) (*Listing, error) {
+func (t *Tape) Append(ctx context.Context, all iter.Seq[*Input], peers []string) (*TOC, error) {
 	e := t.end
 	t.end = nil
 	if e == nil {
@@ -134,35 +134,35 @@ func (t *Tape) Append(ctx context.Context, all iter.Seq[*Source], peers []string
 			return nil, err
 		}
 	}
-	list := &Listing{Previous: e.last, Peers: peers}
-	for s := range all {
-		if !s.IsDeleted {
-			s.File = e.file
-			err := t.writeFile(e, func() bool { return !e.isNearEnd && ctx.Err() == nil && s.fill(t.buf) })
-			s.close()
+	toc := &TOC{Previous: e.last, Peers: peers}
+	for in := range all {
+		if !in.IsDeleted {
+			in.File = e.file
+			err := t.writeFile(e, func() bool { return !e.isNearEnd && ctx.Err() == nil && in.fill(t.buf) })
+			in.close()
 			if err != nil {
 				return nil, err
 			}
 		}
-		if s.IsWhole() {
-			list.Objects = append(list.Objects, s.Object)
+		if in.IsWhole() {
+			toc.Objects = append(toc.Objects, in.Object)
 		}
 		if e.isNearEnd || ctx.Err() != nil {
 			break
 		}
 	}
-	list.File = e.file
-	list.IsFull = e.isNearEnd || e.file > scsi.MaxSkip/2
-	b, err := t.Label.encode(list)
+	toc.File = e.file
+	toc.IsFull = e.isNearEnd || e.file > scsi.MaxSkip/2
+	b, err := t.Label.encode(toc)
 	if err == nil {
 		err = t.finish(e, b)
 	}
 	if err != nil {
 		return nil, err
 	}
-	t.end = &end{last: list.File, file: e.file, block: e.block}
-	list.IsFull = list.IsFull || e.isNearEnd
-	return list, nil
+	t.end = &end{last: toc.File, file: e.file, block: e.block}
+	toc.IsFull = toc.IsFull || e.isNearEnd
+	return toc, nil
 }
 
 // Relabel erases a cartridge with the label old, or labels a blank one if old is zero.

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package catalog keeps the places of all objects in one file of the spool. The file only saves
-// time: the listings on the cartridges have the same facts.
+// time: the TOCs on the cartridges have the same facts.
 package catalog
 
 import (
@@ -24,7 +24,7 @@ import (
 // Cartridge is the state of a labelled cartridge.
 type Cartridge struct {
 	cartridge.Known
-	Checked     int       `json:"checked"` // the last listing up to which it was read back
+	Checked     int       `json:"checked"` // the last TOC up to which it was read back
 	IsFull      bool      `json:"full"`
 	IsUnscanned bool      `json:"unscanned"`       // it may have objects that the catalogue lacks
 	Fault       string    `json:"fault,omitempty"` // why it is no longer written or erased

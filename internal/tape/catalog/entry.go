@@ -18,7 +18,7 @@ type Entry struct {
 	cartridge.Object
 	Pool      string `json:"pool"`
 	Cartridge string `json:"cartridge"` // "" until it is written
-	IsChecked bool   `json:"checked"`   // a read-back has found its listing, and has set Failures
+	IsChecked bool   `json:"checked"`   // a read-back has found its TOC, and has set Failures
 	Failures  uint8  `json:"failures"`  // of reads, since the last one that succeeded
 }
 

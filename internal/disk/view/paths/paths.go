@@ -57,12 +57,12 @@ type Paths struct {
 	tops map[format.Ino]bool
 
 	mu        sync.Mutex
-	current   *source // of the view that was asked for last
+	current   *viewState // of the view that was asked for last
 	resolvers []*Resolver
 }
 
-// source is the state of one view.
-type source struct {
+// viewState is the state of one view.
+type viewState struct {
 	view   *view.View
 	leaves atomic.Uint64 // that resolvers have read
 	once   sync.Once
@@ -102,7 +102,7 @@ func (p *Paths) Child(parent *Dir, ino format.Ino, pos uint64, name string) *Dir
 // Resolver finds paths for one goroutine.
 type Resolver struct {
 	p      *Paths
-	source *source
+	state  *viewState
 	cursor *view.Cursor
 	reader *Reader // nil until the table is built
 	root   *Dir
@@ -136,30 +136,30 @@ func (r *Resolver) use(v *view.View) {
 	p := r.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s := r.source; s != nil {
+	if s := r.state; s != nil {
 		r.cursor.Close()
 		if s.users--; s.users == 0 && s.table != nil {
 			s.table.Close()
 		}
 	}
-	r.source, r.reader, r.last = nil, nil, r.root
+	r.state, r.reader, r.last = nil, nil, r.root
 	clear(r.known)
 	clear(r.lost)
 	if v == nil {
 		return
 	}
 	if p.current == nil || p.current.view != v || p.current.users == 0 {
-		p.current = &source{view: v}
+		p.current = &viewState{view: v}
 	}
-	r.source, r.cursor = p.current, v.Cursor()
-	r.source.users++
+	r.state, r.cursor = p.current, v.Cursor()
+	r.state.users++
 }
 
 // Dir returns a directory of a view, which is usually [view.Inode.View] of an inode with a name in
 // it. The error is a [*NoPath] if the caller can go on with other directories. One that matches
 // [view.ErrStale] should be returned to [view.Scan], which then follows to a newer view.
 func (r *Resolver) Dir(v *view.View, ino format.Ino) (*Dir, error) {
-	if r.source == nil || r.source.view != v {
+	if r.state == nil || r.state.view != v {
 		r.use(v)
 	}
 	if r.last.Ino == ino {
@@ -217,7 +217,7 @@ func (r *Resolver) climb(ino format.Ino) (*Dir, error) {
 
 // entry returns the name of a directory.
 func (r *Resolver) entry(ino format.Ino) (Entry, error) {
-	s := r.source
+	s := r.state
 	if r.reader == nil && s.leaves.Load() > max(s.view.Inodes()/inodesPerLeaf, minLeaves) {
 		s.once.Do(func() { s.table = r.p.tryBuild(s.view) })
 		if s.table != nil {

@@ -101,7 +101,7 @@ func TestResolver(t *testing.T) {
 			p := New(context.Background(), Options{}, chain[2], chain[4])
 			r := p.Resolver()
 			r.use(v)
-			r.source.leaves.Store(o.leaves)
+			r.state.leaves.Store(o.leaves)
 			d, err := r.Dir(v, chain[5])
 			must(t, err)
 			paths := []string{string(d.AppendPath(nil, nil)), string(d.AppendPath([]byte("x/"), d.Top.Parent.Top))}
@@ -131,7 +131,7 @@ func withTable(t *testing.T, v *view.View, first, end format.Ino, parent func(fo
 	}
 	r := p.Resolver()
 	r.use(v)
-	r.source.table, r.reader = table, table.Reader()
+	r.state.table, r.reader = table, table.Reader()
 	return r
 }
 
