@@ -44,7 +44,7 @@ func (s *Server) Rebuild(ctx context.Context, names []string, report func(name, 
 		return err
 	}
 	results := make([]chan string, len(names))
-	for i, name := range names { // on all drives at once
+	for i, name := range names { // the scans use all drives at once
 		results[i] = make(chan string, 1)
 		go func() { results[i] <- s.rebuildOne(ctx, name) }()
 	}

@@ -25,7 +25,9 @@ func (s *Server) Reclaim(ctx context.Context, name string) (isErased bool, _ err
 	if err == nil {
 		err = s.checkComplete(c.Pool)
 	}
-	if err == nil { // in a turn, so that no batch is on its way
+	// Marking the cartridge as full stops the writer. That is done in a turn, so that no batch is
+	// being written to it.
+	if err == nil {
 		err = s.use(ctx, name, "reclaim", func(*library.Turn) error {
 			return s.catalog.Change(name, func(c *catalog.Cartridge) { c.IsFull = true })
 		})
@@ -92,7 +94,9 @@ func (s *Server) moveSome(ctx context.Context, l cartridge.Label) (hasMore bool,
 		}
 		return nil
 	})
-	if err != nil { // go on if the failure was counted for the object, which is left out in the end
+	// If the failure was counted against the object, the move continues. Once the object counts as
+	// lost, the loop above leaves it out.
+	if err != nil {
 		if now, getErr := s.catalog.Get(l.Pool, list[done].entry.Key); getErr != nil || now == list[done].entry {
 			return false, err
 		}

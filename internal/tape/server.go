@@ -9,8 +9,8 @@
 // # Why nothing is lost
 //
 //   - Package cartridge only appends, and only to the cartridge that the catalogue describes.
-//   - An object is acknowledged after the flush of its TOC, so the spool and the catalogue have
-//     nothing of it that a cartridge lacks.
+//   - An object is acknowledged after the flush of its table of contents (TOC), so the spool and
+//     the catalogue have nothing of it that a cartridge lacks.
 //   - The pool is in the label, so the copies of two destinations never share a cartridge.
 //   - A moved object keeps its old place until it was read back from the new one.
 //   - A cartridge is erased only if it has no entry and no fault, and ends as the catalogue says.
@@ -47,12 +47,12 @@ type Server struct {
 	bytesWritten, bytesRead atomic.Int64
 
 	mu       sync.Mutex
-	writers  map[string]*writer       // by pool; guarded by mu
-	readers  map[string]*reader       // by cartridge; guarded by mu
+	writers  map[string]*writer       // keyed by pool; guarded by mu
+	readers  map[string]*reader       // keyed by cartridge; guarded by mu
 	locks    map[string]chan struct{} // guarded by mu
 	checking map[string]bool          // cartridges that are being read back; guarded by mu
 	wanted   map[string]time.Time     // absent cartridges, and when they were last needed; guarded by mu
-	failures map[string]failures      // by cartridge; guarded by mu
+	failures map[string]failures      // keyed by cartridge; guarded by mu
 }
 
 // Start starts a server. open is [scsi.Open], except in tests.
@@ -103,6 +103,8 @@ func (s *Server) watch() {
 		pools := make(map[string]bool)
 		for _, c := range s.catalog.Cartridges() {
 			pools[c.Pool] = true
+			// A read-back winds the tape away from its end, so it waits until the writing has
+			// paused.
 			if !c.IsWritable() || time.Since(c.WrittenAt).Abs() >= restTime {
 				s.startReadBack(c)
 			}

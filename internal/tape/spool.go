@@ -24,16 +24,16 @@ type spool struct {
 	mu     sync.Mutex
 	files  map[string]*spooled // guarded by mu
 	used   int64               // guarded by mu
-	count  int                 // of all files so far; guarded by mu
-	fullAt time.Time           // when it last lacked room; guarded by mu
+	count  int                 // the number of files ever added, which names the next one; guarded by mu
+	fullAt time.Time           // the last time that the spool lacked room; guarded by mu
 }
 
 type spooled struct {
 	name, path string
 	size       int64
 	sum        uint64
-	since      time.Time // when it became complete; zero before
-	until      time.Time // after which it gives way to other files
+	since      time.Time // the time when the file became complete; zero before
+	until      time.Time // the time after which the file may be dropped to make room
 }
 
 // never is the time for which a file in use is kept.

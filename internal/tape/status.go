@@ -31,9 +31,9 @@ type Pool struct {
 	Name    string `json:"name"`
 	Objects int64  `json:"objects"`
 	Bytes   int64  `json:"bytes"`
-	Blank   int    `json:"blank"`   // cartridges
+	Blank   int    `json:"blank"`   // the number of blank cartridges
 	Commits int    `json:"commits"` // objects that wait
-	IsStuck bool   `json:"stuck"`   // they have no cartridge
+	IsStuck bool   `json:"stuck"`   // the waiting objects have no cartridge
 }
 
 // Cartridge is a line of `scoutfs tape ls`.
@@ -72,7 +72,7 @@ func (s *Server) Status() *Status {
 	st := &Status{Devices: s.library.Devices(), SpoolSize: s.config.SpoolSize.Bytes, MinBlank: s.config.MinBlank,
 		BytesWritten: s.bytesWritten.Load(), BytesRead: s.bytesRead.Load(), Pools: []Pool{}}
 	st.SpoolUsed, st.IsSpoolFull = s.uploads.state()
-	recalled, _ := s.recalls.state() // which each large stage fills
+	recalled, _ := s.recalls.state() // each large stage fills this half, so that is not reported
 	st.SpoolUsed += recalled
 	places, pools := maps.Clone(s.library.Places()), make(map[string]Pool)
 	s.mu.Lock()

@@ -16,10 +16,13 @@ import (
 	"scoutfs/internal/tape/catalog"
 )
 
+// put stores an upload in the spool under a temporary name, where it waits for its commit for at
+// least an hour. The upload is not durable yet.
 func (s *Server) put(ctx context.Context, name string, in io.Reader, out io.Writer) error {
 	f := s.uploads.add()
 	err := s.uploads.fill(f, func(w io.Writer) (err error) {
 		_, f.sum, err = cartridge.Copy(writerFunc(func(b []byte) (int, error) {
+			// The size is not known in advance, so each piece reserves its own room.
 			if err := s.awaitRoom(ctx, f, int64(len(b))); err != nil {
 				return 0, err
 			}
@@ -37,7 +40,8 @@ func (s *Server) put(ctx context.Context, name string, in io.Reader, out io.Writ
 	return err
 }
 
-// awaitRoom fails if only unfinished uploads fill the spool, which would wait for each other.
+// awaitRoom reserves n more bytes for f. It fails instead of waiting if only unfinished uploads
+// fill the spool, since they would wait for each other.
 func (s *Server) awaitRoom(ctx context.Context, f *spooled, n int64) error {
 	if f.size+n > maxObject {
 		return errors.New("the object is larger than 1T: lower segment_size in the policy")
@@ -54,12 +58,15 @@ func (s *Server) awaitRoom(ctx context.Context, f *spooled, n int64) error {
 	}
 }
 
+// commit gives an upload its key, and returns when the object is durable. It never replaces an
+// existing object.
 func (s *Server) commit(ctx context.Context, pool, upload, key string, out io.Writer) error {
 	unlock, err := s.lock(ctx, pool+"/"+key)
 	if err != nil {
 		return err
 	}
 	defer unlock()
+	// The wait for a cartridge has no limit, so the upload must not expire meanwhile.
 	f := s.uploads.find(pool+"/"+upload, never)
 	defer s.uploads.remove(f)
 	if _, err := s.lookUp(pool, key); err != ErrNone {
@@ -77,7 +84,8 @@ func (s *Server) commit(ctx context.Context, pool, upload, key string, out io.Wr
 			return err
 		}
 	}
-	// An index only repeats the end of the object that follows it, and so can share its flush.
+	// An index only repeats the end of the object that follows it, and so can share its flush. An
+	// entry without a cartridge joins the backlog, and this commit does not wait for the tape.
 	if strings.HasPrefix(key, "meta/indexes/") && isResident(key) {
 		err = s.catalog.Update(func(tx *catalog.Tx) { tx.Put(e) })
 	} else {

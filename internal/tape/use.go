@@ -51,11 +51,14 @@ func (s *Server) available(name string) error {
 // use calls fn with a cartridge of the catalogue in a drive, and records a fault of the cartridge.
 func (s *Server) use(ctx context.Context, name, task string, fn func(*library.Turn) error) error {
 	err := s.library.Use(ctx, library.Request{Cartridge: name, Task: task}, func(t *library.Turn) error {
+		// The barcode does not prove that this is the right tape, but the random ID in the label
+		// does.
 		if t.Label.ID == "" || t.Label != s.catalog.Cartridge(name).Label {
 			return cartridge.ErrForeign
 		}
 		return fn(t)
 	})
+	// A cancelled task or an absent cartridge says nothing about the cartridge's health.
 	if ctx.Err() != nil || errors.Is(err, library.ErrAbsent) {
 		return err
 	}
@@ -74,6 +77,8 @@ func (s *Server) use(ctx context.Context, name, task string, fn func(*library.Tu
 	return errors.Join(err, s.catalog.Change(name, func(c *catalog.Cartridge) { blame(c, err) }))
 }
 
+// blame records a fault, after which the cartridge is not written. If the tape has more than the
+// catalogue knows, the cartridge also needs a scan.
 func blame(c *catalog.Cartridge, err error) {
 	c.Errors++
 	c.Fault = cmp.Or(c.Fault, strings.TrimPrefix(err.Error(), "cartridge "+c.Name+": "))

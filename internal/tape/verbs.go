@@ -44,10 +44,11 @@ const (
 	// maxObject fits on a cartridge of LTO-5. A larger object would use up all blank cartridges.
 	maxObject = 1 << 40
 
-	unreadTime = 15 * time.Minute // for which a recalled object waits for its first get
-	readTime   = 2 * time.Minute  // for which it stays after a get
+	unreadTime = 15 * time.Minute // how long a recalled object waits for its first get
+	readTime   = 2 * time.Minute  // how long a recalled object stays after a get
 )
 
+// arguments has the number of arguments of each verb.
 var arguments = map[string]int{
 	"info": 0, "put": 1, "commit": 2, "get": 3, "stat": 1, "list": 1, "delete": 1, "warm": 1, "verified": 1, "prune": 1,
 }

@@ -14,7 +14,7 @@ import (
 	"scoutfs/internal/tape/library"
 )
 
-// startReadBack has the part of a cartridge read that was never read.
+// startReadBack starts a task that reads the batches of a cartridge that were not read back yet.
 func (s *Server) startReadBack(c catalog.Cartridge) {
 	if c.IsReadBack() || c.Fault == givenUp || s.available(c.Name) != nil {
 		return
@@ -26,7 +26,7 @@ func (s *Server) startReadBack(c catalog.Cartridge) {
 	}
 	s.checking[c.Name] = true
 	s.tasks.Go(func() {
-		_ = s.readBack(s.ctx, c, c.Checked) // it is logged, and the watch tries again
+		_ = s.readBack(s.ctx, c, c.Checked) // the error is logged, and Server.watch tries again
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.checking, c.Name)
@@ -44,6 +44,8 @@ func (s *Server) readBack(ctx context.Context, c catalog.Cartridge, after int) e
 			for after < c.Last && !t.IsOver() {
 				b, err := t.NextBatch(ctx, after)
 				if err == io.EOF || cartridge.IsFault(err) { // the objects of the rest stay unchecked
+					// No further TOC is readable. This empty one finishes the loop, and makes
+					// recordBatch report the damage. The remaining objects stay unchecked.
 					b.TOC = &cartridge.TOC{File: c.Last, Previous: c.Last}
 				} else if err != nil {
 					return err
@@ -77,6 +79,7 @@ func (s *Server) recordBatch(l cartridge.Label, b cartridge.Batch, after int) (d
 		}
 		c := tx.Cartridge(l.Name)
 		c.Checked = max(c.Checked, min(b.File, c.Last))
+		// If this TOC follows a later one than the last that was read, the scan has missed a TOC.
 		lacksTOC := b.Previous > after
 		if lacksTOC || !b.AreIntact(b.Objects) {
 			damage = cartridge.ErrDamaged
@@ -93,6 +96,7 @@ func (s *Server) recordBatch(l cartridge.Label, b cartridge.Batch, after int) (d
 // checkBatch reads a batch back that is not in the catalogue.
 func checkBatch(ctx context.Context, t *library.Turn, toc *cartridge.TOC) (err error) {
 	b := cartridge.Batch{TOC: &cartridge.TOC{File: toc.Previous}}
+	// Batches that were never acknowledged may lie between the previous TOC and this batch.
 	for b.File < toc.File {
 		if b, err = t.NextBatch(ctx, b.File); err == io.EOF {
 			return cartridge.ErrDamaged

@@ -24,12 +24,15 @@ const (
 	batchObjects = 4000
 )
 
-// write is an entry that waits for its place. If the entry has a cartridge, it is being moved.
+// write is an entry that waits to be written to a cartridge. If the entry names a cartridge
+// already, a reclaim is moving it from there.
 type write struct {
 	entry catalog.Entry
 	path  string
-	done  chan error       // nil for the backlog
-	input *cartridge.Input // of the current attempt
+	// done gets the result for the caller of submit. It is nil for an entry of the backlog, for
+	// which no caller waits.
+	done  chan error
+	input *cartridge.Input // the state of the current attempt
 }
 
 // writer appends to one cartridge of a pool at a time.
@@ -38,7 +41,7 @@ type writer struct {
 	pool         string
 	wake         chan struct{}
 	isBacklogDue atomic.Bool
-	isStuck      atomic.Bool // it has no cartridge
+	isStuck      atomic.Bool // the writer has work, but no cartridge with room
 	queue        []*write    // guarded by mu
 }
 
@@ -52,7 +55,9 @@ func (s *Server) writerOf(pool string) *writer {
 	return s.writers[pool]
 }
 
-// backlog returns the indexes and deletions that go with the next batch.
+// backlog returns the entries that the catalogue has, but no cartridge yet: deletions, indexes, and
+// resident objects whose copy on tape was unreadable. No caller waits for them, so they go with the
+// next batch.
 func (w *writer) backlog() iter.Seq[catalog.Entry] {
 	return func(yield func(catalog.Entry) bool) {
 		for e, err := range w.catalog.On(w.pool, "") {
@@ -65,7 +70,7 @@ func (w *writer) backlog() iter.Seq[catalog.Entry] {
 	}
 }
 
-// askForBacklog has the backlog written if a part of it has an age.
+// askForBacklog makes the writer start a batch if any entry of the backlog is at least that old.
 func (w *writer) askForBacklog(age time.Duration) {
 	for e := range w.backlog() {
 		if time.Since(time.Unix(0, e.Version)).Abs() >= age {
@@ -92,6 +97,8 @@ func (w *writer) submit(ctx context.Context, list ...*write) (failure error) {
 			failure = cmp.Or(failure, err)
 			left--
 		case <-time.After(time.Second):
+			// A write that is in a batch cannot be cancelled, since the drive reads its file. It
+			// may return to the queue, so the withdrawal is repeated until each write has a result.
 			if ctx.Err() != nil {
 				w.withdraw(done, ctx.Err())
 			}
@@ -100,7 +107,7 @@ func (w *writer) submit(ctx context.Context, list ...*write) (failure error) {
 	return failure
 }
 
-// withdraw fails the writes of a caller that are in no batch.
+// withdraw fails the queued writes of one call of submit, which its channel identifies.
 func (w *writer) withdraw(done chan error, why error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -128,6 +135,7 @@ func (w *writer) hasWork() bool {
 	return len(w.queue) > 0 || w.isBacklogDue.Load()
 }
 
+// run is the goroutine of the pool. It asks for a drive whenever it has work and a cartridge.
 func (w *writer) run() {
 	for w.ctx.Err() == nil {
 		name := w.choose()
@@ -142,6 +150,7 @@ func (w *writer) run() {
 			case <-w.ctx.Done():
 			}
 		} else if err := w.use(w.ctx, name, "write", w.fill); err != nil {
+			// Server.use has recorded the failure, so the next choice may be another cartridge.
 			sleep(w.ctx, 5*time.Second)
 		}
 	}
@@ -159,7 +168,8 @@ func (w *writer) choose() string {
 	return best.Name
 }
 
-// fill writes batches for one turn.
+// fill writes batches until the turn in the drive is over, the cartridge takes no more, or no
+// further work arrives.
 func (w *writer) fill(t *library.Turn) error {
 	for !t.IsOver() && w.ctx.Err() == nil {
 		c := w.catalog.Cartridge(t.Label.Name)
@@ -180,11 +190,15 @@ func (w *writer) fill(t *library.Turn) error {
 	return nil
 }
 
-// writeBatch has the steps from the spool to the acknowledgement.
+// writeBatch appends one batch to the cartridge, records it in the catalogue, and answers the
+// callers.
 func (w *writer) writeBatch(t *library.Turn, c catalog.Cartridge) (err error) {
 	if err := t.FindEnd(w.ctx, c.Known); err != nil {
 		return err
 	}
+	// A crash may leave a TOC on the tape that the catalogue lacks. This mark tells the next
+	// FindEnd that such a TOC was never acknowledged, and does not mean that the catalogue is
+	// outdated.
 	if err := w.catalog.Change(c.Name, func(c *catalog.Cartridge) { c.IsWriting = true }); err != nil {
 		return err
 	}
@@ -194,6 +208,8 @@ func (w *writer) writeBatch(t *library.Turn, c catalog.Cartridge) (err error) {
 	if err != nil {
 		return err
 	}
+	// A reclaim erases the old cartridge, so a moved object is read back before it gets its new
+	// place.
 	isMove := slices.ContainsFunc(batch, func(one *write) bool { return one.entry.Cartridge != "" })
 	if isMove {
 		if err := checkBatch(w.ctx, t, toc); err != nil {
@@ -207,6 +223,8 @@ func (w *writer) writeBatch(t *library.Turn, c catalog.Cartridge) (err error) {
 			c.Written += o.Size
 			w.bytesWritten.Add(o.Size)
 		}
+		// Checked covers the tape from its start, so it advances only if no earlier batch is
+		// unread.
 		if isMove && c.Checked == c.Last {
 			c.Checked = toc.File
 		}
@@ -217,6 +235,7 @@ func (w *writer) writeBatch(t *library.Turn, c catalog.Cartridge) (err error) {
 	})
 }
 
+// peers returns the barcodes of the pool for a TOC, from which a rebuild learns what it must scan.
 func (w *writer) peers() (names []string) {
 	for _, c := range w.catalog.Cartridges() {
 		if c.Pool == w.pool && c.Fault != givenUp {
@@ -226,8 +245,9 @@ func (w *writer) peers() (names []string) {
 	return names
 }
 
-// gather returns the inputs of a batch, and adds their writes to it. The backlog comes last, so
-// that it has the indexes of all these objects.
+// gather returns the inputs of a batch. It takes each write from the queue only when the drive is
+// ready for it, and adds it to batch. The backlog comes last, so that it has the indexes of all
+// these objects.
 func (w *writer) gather(batch *[]*write) iter.Seq[*cartridge.Input] {
 	add := func(one *write) *cartridge.Input {
 		*batch = append(*batch, one)
@@ -236,7 +256,8 @@ func (w *writer) gather(batch *[]*write) iter.Seq[*cartridge.Input] {
 		return one.input
 	}
 	return func(yield func(*cartridge.Input) bool) {
-		w.isBacklogDue.Store(false) // the watch asks again for what is left
+		// If this batch leaves a backlog behind, Server.watch asks for it again.
+		w.isBacklogDue.Store(false)
 		for size := int64(0); size < batchBytes && len(*batch) < batchObjects; {
 			one := w.take()
 			if one == nil {
@@ -248,6 +269,8 @@ func (w *writer) gather(batch *[]*write) iter.Seq[*cartridge.Input] {
 			}
 		}
 		for e := range w.backlog() {
+			// The limit is doubled, so that a full batch still has room for an index of each
+			// object.
 			if len(*batch) >= 2*batchObjects || !yield(add(&write{entry: e, path: w.residentPath(e)})) {
 				w.isBacklogDue.Store(true)
 				return
@@ -262,11 +285,16 @@ func (w *writer) answer(batch []*write, err error) {
 	for _, one := range batch {
 		switch isBacklog := one.done == nil; {
 		case isBacklog && one.input.Err != nil:
+			// The file on the disk is unreadable. After repeated failures the entry counts as lost,
+			// and leaves the backlog.
 			w.noteRead(one.entry, false)
-		case isBacklog: // the catalogue has what is left of it
+		case isBacklog: // an entry that was not written stays in the backlog
 		case one.input.Err != nil || cartridge.IsLocal(err) || err == nil && one.input.IsWhole():
+			// The object is durable, or this host has failed, and then another cartridge would not
+			// help.
 			one.done <- cmp.Or(one.input.Err, err)
 		default:
+			// The drive or the cartridge has failed, or the object did not fit.
 			again = append(again, one)
 		}
 	}

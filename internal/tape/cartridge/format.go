@@ -4,7 +4,8 @@
 //
 //	label | object | object | TOC | object | TOC | end of data
 //
-// A write erases all that follows it, so only write.go writes, and it has the rules for that.
+// A TOC is the table of contents of the objects since the previous one. A write erases all that
+// follows it, so only write.go writes, and it has the rules for that.
 package cartridge
 
 import (
@@ -53,16 +54,17 @@ type Object struct {
 	Key       string `json:"key"`
 	File      int    `json:"file"` // 0 for a deletion
 	Size      int64  `json:"size"`
-	Sum       uint64 `json:"xxh64,string"`   // of the whole records
+	Sum       uint64 `json:"xxh64,string"`   // the checksum of the records, including their padding
 	Version   int64  `json:"version,string"` // the time of its commit in ns; the highest one of a key counts
 	IsDeleted bool   `json:"deleted,omitempty"`
 }
 
-// TOC is the part of the catalogue that follows each batch of objects.
+// TOC is the table of contents that follows each batch of objects. The catalogue can be rebuilt
+// from the TOCs.
 type TOC struct {
 	File     int      `json:"file"`
 	Previous int      `json:"previous"`   // the file of the last TOC that the server had recorded
-	Peers    []string `json:"cartridges"` // of the pool, so that a rebuild knows what it lacks
+	Peers    []string `json:"cartridges"` // the pool's barcodes, so that a rebuild knows what it lacks
 	IsFull   bool     `json:"full,omitempty"`
 	Objects  []Object `json:"objects"`
 }

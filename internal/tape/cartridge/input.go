@@ -9,15 +9,15 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Input is an object on its way to a cartridge. It serves for one attempt.
+// Input is an object on its way to a cartridge. Each attempt to write the object needs a new Input.
 type Input struct {
 	Object
 	Open func() (io.ReadCloser, error)
-	Err  error // why its bytes could not be had
+	Err  error // why the object could not be read from the disk
 
 	body io.ReadCloser
 	sum  *xxhash.Digest
-	done int64 // records
+	done int64 // the number of records that were read so far
 }
 
 // IsWhole reports whether all its records were given to the drive.

@@ -24,7 +24,7 @@ type Tape struct {
 
 	drive scsi.Drive
 	buf   []byte
-	file  int  // at whose start the tape is; -1 if that is not known
+	file  int  // the file at whose start the tape is; -1 if that is not known
 	end   *end // nil unless the tape is at the end of its data
 }
 

@@ -17,8 +17,7 @@ import (
 // This file has all that writes to a cartridge. Its rules are:
 //
 //  1. Append writes only at the end of the data, so it erases nothing, not even what a crash has
-//     left. FindEnd gets there by reading the last TOC that the catalogue knows, and all after
-//     it.
+//     left. FindEnd gets there by reading the last TOC that the catalogue knows, and all after it.
 //  2. The position is confirmed before each file, and after the flush.
 //  3. No command is repeated. After any error the end must be found again.
 //  4. Only Relabel erases. It first reads the label again, and refuses any but the expected one.
@@ -32,7 +31,7 @@ type Known struct {
 
 // end is the place at which the next record is written.
 type end struct {
-	last      int // as in Known
+	last      int // the file of the last TOC, or 0
 	file      int
 	block     int64 // -1 if the drive does not count blocks
 	isTorn    bool  // the file has records already
@@ -46,6 +45,7 @@ func (t *Tape) FindEnd(ctx context.Context, k Known) error {
 	if t.Label != k.Label || k.ID == "" {
 		return ErrForeign
 	}
+	// The tape has not moved since the end was last found or written.
 	if t.end != nil && t.end.last == k.Last {
 		return nil
 	}
@@ -54,7 +54,7 @@ func (t *Tape) FindEnd(ctx context.Context, k Known) error {
 			return err
 		}
 		switch c, err := t.examine(ctx, file); {
-		case err == scsi.ErrEndOfData && file > k.Last: // not ErrNoEndMark, after which nothing may follow
+		case err == scsi.ErrEndOfData && file > k.Last: // ErrNoEndMark must not match: nothing may follow it
 			block, err := t.drive.Position()
 			if err != nil || block >= 0 && block <= int64(file) { // each earlier file has a filemark
 				return cmp.Or(err, errMoved)
@@ -66,6 +66,7 @@ func (t *Tape) FindEnd(ctx context.Context, k Known) error {
 		case file == k.Last && c.toc == nil:
 			return ErrMismatch
 		case file > k.Last && c.toc != nil && (!k.IsWriting || c.toc.Previous != k.Last):
+			// The only TOC that the catalogue may lack is that of a batch which it knows was begun.
 			return ErrAhead
 		}
 	}
@@ -121,14 +122,17 @@ func (t *Tape) finish(e *end, b *bytes.Buffer) error {
 	return t.confirm(e)
 }
 
-// Append writes objects and their TOC after [Tape.FindEnd], and flushes. The TOC lacks
-// those that got an error or did not fit.
+// Append writes objects and their TOC after [Tape.FindEnd], and flushes. The TOC lacks the objects
+// that could not be read or did not fit.
 func (t *Tape) Append(ctx context.Context, all iter.Seq[*Input], peers []string) (*TOC, error) {
+	// Only a success sets t.end again, which enforces rule 3.
 	e := t.end
 	t.end = nil
 	if e == nil {
 		return nil, errMoved
 	}
+	// An interrupted write has left records without a filemark. Closing that file keeps them out of
+	// the next object.
 	if e.isTorn {
 		if err := t.writeFile(e, func() bool { return false }); err != nil {
 			return nil, err
@@ -136,8 +140,10 @@ func (t *Tape) Append(ctx context.Context, all iter.Seq[*Input], peers []string)
 	}
 	toc := &TOC{Previous: e.last, Peers: peers}
 	for in := range all {
+		// A deletion has no tape file, and appears only in the TOC.
 		if !in.IsDeleted {
 			in.File = e.file
+			// When the drive warns of the end, the object is cut off to leave room for the TOC.
 			err := t.writeFile(e, func() bool { return !e.isNearEnd && ctx.Err() == nil && in.fill(t.buf) })
 			in.close()
 			if err != nil {
@@ -152,6 +158,7 @@ func (t *Tape) Append(ctx context.Context, all iter.Seq[*Input], peers []string)
 		}
 	}
 	toc.File = e.file
+	// The number of files is limited too, since one SPACE command must be able to reach each file.
 	toc.IsFull = e.isNearEnd || e.file > scsi.MaxSkip/2
 	b, err := t.Label.encode(toc)
 	if err == nil {
@@ -161,6 +168,7 @@ func (t *Tape) Append(ctx context.Context, all iter.Seq[*Input], peers []string)
 		return nil, err
 	}
 	t.end = &end{last: toc.File, file: e.file, block: e.block}
+	// The warning may have come while the TOC itself was written.
 	toc.IsFull = toc.IsFull || e.isNearEnd
 	return toc, nil
 }

@@ -31,7 +31,7 @@ type Cartridge struct {
 	Errors      int       `json:"errors"`
 	Objects     int64     `json:"objects"`
 	Bytes       int64     `json:"bytes"`
-	Written     int64     `json:"written_bytes"` // with those of deleted objects
+	Written     int64     `json:"written_bytes"` // the bytes of all objects, including deleted ones
 	WrittenAt   time.Time `json:"written_at,omitzero"`
 }
 
@@ -43,9 +43,9 @@ func (c Cartridge) IsReadBack() bool { return c.Checked >= c.Last }
 
 // The buckets. The sequence number of the first is the highest version.
 var (
-	entries    = []byte("entries")    // pool and key: an Entry
-	places     = []byte("places")     // pool, cartridge, file and key: nothing
-	cartridges = []byte("cartridges") // name: a Cartridge in JSON
+	entries    = []byte("entries")    // maps pool and key to an Entry
+	places     = []byte("places")     // the keys have pool, cartridge, file and key, and the values are empty
+	cartridges = []byte("cartridges") // maps a name to a Cartridge in JSON
 )
 
 // Catalog is safe for concurrent use.

@@ -17,9 +17,9 @@ import (
 type Entry struct {
 	cartridge.Object
 	Pool      string `json:"pool"`
-	Cartridge string `json:"cartridge"` // "" until it is written
+	Cartridge string `json:"cartridge"` // "" while the entry is in the backlog
 	IsChecked bool   `json:"checked"`   // a read-back has found its TOC, and has set Failures
-	Failures  uint8  `json:"failures"`  // of reads, since the last one that succeeded
+	Failures  uint8  `json:"failures"`  // the number of failed reads since the last successful one
 }
 
 // Exists reports whether the entry is that of an object.

@@ -31,7 +31,7 @@ type Device struct {
 	Serial        string `json:"serial"`
 	Cartridge     string `json:"cartridge,omitempty"`
 	Task          string `json:"task,omitempty"`
-	Fault         string `json:"fault,omitempty"` // of its last use
+	Fault         string `json:"fault,omitempty"` // the error of the device's last use
 	NeedsCleaning bool   `json:"needs_cleaning"`
 	Errors        int    `json:"errors"`
 	Loads         int    `json:"loads"`
@@ -41,7 +41,7 @@ type drive struct {
 	// These are under Library.mu.
 	Device
 	turn     *Turn
-	freeAt   time.Time // in the future while it rests after failures
+	freeAt   time.Time // the end of the last turn, or of the drive's rest after failures
 	failedOn []string  // the cartridges since its last success
 
 	// These belong to the turn.
@@ -59,8 +59,8 @@ type Library struct {
 	changer scsi.Changer
 
 	mu      sync.Mutex
-	state   Device            // of the changer; guarded by mu
-	places  map[string]string // by barcode; guarded by mu
+	state   Device            // the state of the changer; guarded by mu
+	places  map[string]string // keyed by barcode; guarded by mu
 	waiting []*Turn           // guarded by mu
 }
 

@@ -65,6 +65,8 @@ func (t *Turn) fetch(all []scsi.Element) error {
 	return l.move(all, from, bay)
 }
 
+// mount sets t.Tape. If the drive is still ready with the right cartridge, the tape keeps its
+// position from the last turn.
 func (t *Turn) mount(ctx context.Context) error {
 	d, name := t.drive, t.request.Cartridge
 	if err := t.open(); err != nil {

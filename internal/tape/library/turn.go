@@ -23,8 +23,8 @@ const restAfter = 3
 
 // Request asks for a cartridge in a drive.
 type Request struct {
-	Cartridge string // without a changer, "" is whatever the drive has
-	Task      string // for the status
+	Cartridge string // the barcode; without a changer, "" is whatever the drive has
+	Task      string // the purpose, which the status shows
 	Drive     string // "" is any
 }
 
@@ -90,6 +90,7 @@ func (t *Turn) leave() {
 	l.grant()
 }
 
+// grant gives free drives to the waiting turns, in the order of their requests.
 func (l *Library) grant() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -180,6 +181,8 @@ func (t *Turn) judge(ctx context.Context, err error) {
 		d.failedOn = nil
 		d.Fault = ""
 	}
+	// A bad drive can cause errors of the medium, so those count against the drive too. Other
+	// faults of a cartridge do not.
 	isMedium := scsi.HasKey(err, scsi.MediumError) || errors.Is(err, cartridge.ErrDamaged)
 	if !hasFailed || cartridge.IsFault(err) && !isMedium {
 		return

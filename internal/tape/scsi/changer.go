@@ -26,7 +26,7 @@ type Element struct {
 	IsFull     bool
 	IsImported bool // an operator has put the cartridge into this mail slot
 	Barcode    string
-	Identifier string // of a drive; it contains the serial number
+	Identifier string // a drive's identifier, which contains its serial number
 }
 
 // Elements returns the first robot, and then all slots and drives.
@@ -86,7 +86,7 @@ func (c Changer) readStatus(kind, flags byte, first uint16, n int) (list []Eleme
 	}
 	n = min(n, int(be.Uint16(b[2:])))
 	hasTags, size := b[9]&0x80 != 0, int(be.Uint16(b[10:]))
-	idAt := 12 + 36*bits.OnesCount8(b[9]&0xc0) // after the primary and the alternate tag
+	idAt := 12 + 36*bits.OnesCount8(b[9]&0xc0) // the identifier follows the primary and the alternate tag
 	if n > 0 && size < idAt {
 		return nil, fmt.Errorf("the changer describes a slot in only %d bytes", size)
 	}

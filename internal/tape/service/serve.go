@@ -82,7 +82,7 @@ func (d Dir) Serve(ctx context.Context, c tape.Config, open func(string) (scsi.D
 }
 
 func (d Dir) listen(socket string, mode fs.FileMode) (*hostdir.Listener, error) {
-	_ = os.Remove(d.path(socket)) // of a server that was killed
+	_ = os.Remove(d.path(socket)) // a killed server leaves its socket behind
 	return hostdir.Listen(d.path(socket), mode)
 }
 
@@ -96,6 +96,7 @@ func accept(ctx context.Context, l *hostdir.Listener, serve func(c net.Conn, uid
 	}
 }
 
+// frames sends each write with its length before it.
 type frames struct{ net.Conn }
 
 func (f frames) Write(b []byte) (int, error) {
@@ -106,6 +107,7 @@ func (f frames) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// answer serves the one request of a connection.
 func answer(ctx context.Context, s *tape.Server, c net.Conn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
