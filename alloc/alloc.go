@@ -92,8 +92,8 @@ type Roomer interface {
 // Blocks that changes of free-extent trees may use.
 // See doc/reference/protocol.md#block-flow.
 const (
-	extentBlocks = 15 // worst case for each level and one more
-	moveReserve  = 50 // left over by moves for the rest of the commit
+	extentBlocks = 15 // the worst case for each level of a tree, and for one more level
+	moveReserve  = 50 // the blocks that moves leave for the rest of the commit
 )
 
 // ExtentCost is the most blocks that one change of root's tree allocates or

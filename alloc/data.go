@@ -22,8 +22,8 @@ const dataChunk = 2048
 // concurrent use. See doc/reference/semantics.md#data-allocation.
 type Data struct {
 	avail, freed format.AllocRoot
-	cached       extent   // out of avail's tree, no part of it is in use
-	back         []extent // taken back in this transaction, not yet in avail's tree
+	cached       extent   // an unused extent that was taken out of avail's tree
+	back         []extent // extents that this transaction took back, and that avail's tree still lacks
 	backLen      uint64
 }
 

@@ -15,7 +15,7 @@ import (
 type meter struct {
 	a      btree.Allocator
 	start  int // room at the beginning
-	budget int // blocks
+	budget int // a number of blocks
 	moved  bool
 }
 
@@ -43,7 +43,7 @@ func (m *meter) progress() { m.moved = true }
 // See doc/reference/format.md#data-zones.
 type Zones struct {
 	Blocks uint64    // length of a zone in blocks; 0: no zones
-	Prefer []ZoneSet // in this order
+	Prefer []ZoneSet // the sets of zones to try first, in this order
 }
 
 // ZoneSet is a set of zones; bit n of the map is bit n%64 of word n/64.
@@ -95,9 +95,9 @@ const zoneScanMax = 4096
 
 // MoveOptions limit [MoveExtents]. The zero value moves all.
 type MoveOptions struct {
-	Total   uint64 // blocks at most; 0: all
+	Total   uint64 // the most blocks to move; 0: all
 	Budget  int    // blocks of the transaction's room to use; 0: no limit but the room
-	Extents int    // pieces at most, for the time that they take; 0: no limit
+	Extents int    // the most pieces to move, which limits the time; 0: no limit
 	Zones   Zones
 
 	// The blocks from ExceptStart up to, but not including, ExceptEnd stay in the source.
@@ -246,7 +246,7 @@ func (p *picker) pickZone(t *btree.Tx, root *format.AllocRoot, set *ZoneSet) (x,
 		p.cursor = format.Key{Zone: format.ZoneFreeOrder}
 	}
 	if p.except.n > 0 {
-		p.cursor.Third = 0 // as in pickOutside
+		p.cursor.Third = 0 // pickOutside does the same
 	}
 	looked := 0
 	err = btree.Walk(t.Cache, &root.Root, &p.cursor, &format.KeyMax, func(it *btree.Item) error {

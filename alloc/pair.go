@@ -25,7 +25,7 @@ type Pair struct {
 	w            *block.Writer
 	avail, freed format.AllocList
 	ab, fb       *block.Block // the dirty heads, pinned; nil before Prepare
-	entries      []uint64     // of the last Prepare that sorted, kept for its memory
+	entries      []uint64     // a buffer in which Prepare sorts, kept for reuse
 }
 
 var (
@@ -130,8 +130,8 @@ func (p *Pair) pushFreed(blkno format.Blkno) {
 type headPlan struct {
 	avail   *block.Block     // first avail block that stays in the list; nil if it has no block
 	list    format.AllocList // avail from that block on
-	loose   []uint64         // entries of blocks before it, at most one each
-	emptied []format.Blkno   // those blocks
+	loose   []uint64         // the entries of the blocks before avail, at most one from each
+	emptied []format.Blkno   // the blocks that held the loose entries
 }
 
 // Prepare makes the first blocks of both lists dirty, which the first

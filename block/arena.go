@@ -38,10 +38,10 @@ const (
 // keeps a few such chunks until another class needs them.
 type arena struct {
 	classes   [classes]freeList
-	aheadFrom int // bytes from which on it grows before it has to; 0: never
+	aheadFrom int // the size in bytes from which the arena grows in advance; 0: never
 
 	mu     sync.Mutex
-	chunks [][]byte           // not cut; guarded by mu
+	chunks [][]byte           // the chunks that are not cut into buffers; guarded by mu
 	total  int                // bytes of all slabs; guarded by mu
 	ahead  bool               // growAhead is running; guarded by mu
 	onSlab []func(mem []byte) // called for every slab with mu held; guarded by mu
@@ -52,7 +52,7 @@ type arena struct {
 // freeList is the chunks that are cut into buffers of one size.
 type freeList struct {
 	mu     sync.Mutex
-	chunks map[uintptr]*chunk // by address; guarded by mu
+	chunks map[uintptr]*chunk // keyed by address; guarded by mu
 	usable []*chunk           // chunks with free buffers; guarded by mu
 	whole  int                // chunks without a buffer in use; guarded by mu
 	out    map[uintptr]bool   // buffers in use, kept in invariant builds; guarded by mu
@@ -61,8 +61,8 @@ type freeList struct {
 // chunk is 1 MiB, at a multiple of 1 MiB, that was cut into buffers.
 type chunk struct {
 	mem  []byte
-	free [][]byte // of capacity for all
-	pos  int      // in usable, if any are free
+	free [][]byte // the free buffers, with capacity for all buffers of the chunk
+	pos  int      // the index in freeList.usable, if any buffer is free
 }
 
 var theArena = arena{aheadFrom: 128 << 20}

@@ -17,7 +17,7 @@ type Block struct {
 	kind *Kind
 	buf  []byte
 
-	refs  atomic.Int32 // one of the index, one for each pin; at 0 the frame is free
+	refs  atomic.Int32 // one reference for the index and one for each pin; at 0 the frame is free
 	used  atomic.Bool  // found in the index since the clock's hand passed
 	owner atomic.Pointer[Writer]
 
@@ -29,7 +29,7 @@ type Block struct {
 	loaded chan struct{} // nil for blocks that were made here
 	err    error         // valid after loaded is closed
 
-	pos int // in the clock's ring, -1 outside; guarded by clock.mu
+	pos int // the index in the clock's ring, or -1; guarded by clock.mu
 }
 
 // Bytes is the block's 64 KiB. They are valid while the block is pinned. Only

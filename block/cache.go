@@ -35,7 +35,7 @@ const cacheShards = 32
 
 // CacheOptions say how a cache works.
 type CacheOptions struct {
-	Fsid   uint64 // of the volume; blocks with another one are stale
+	Fsid   uint64 // the volume's ID; blocks with another one are stale
 	Budget int64  // bytes of frames, clean and dirty; default DefaultBudget, at least one block
 	// asked when a clean block is found in memory: read it again as if it were stale. Only tests
 	// set it.
@@ -67,7 +67,7 @@ type Metrics struct {
 	Evicted  uint64 // clean blocks dropped for the budget
 	Written  uint64 // blocks that reached the device
 	Blocks   int64  // blocks in the index, clean and dirty
-	Dirty    int64  // of these, dirty
+	Dirty    int64  // dirty blocks in the index
 	Bytes    int64  // memory of all frames, including pinned blocks outside of the index
 	MaxBytes int64  // most that Bytes ever was
 	Budget   int64  // limit of Bytes, unless more is dirty or pinned
@@ -89,7 +89,7 @@ type Cache struct {
 type shard struct {
 	mu     sync.Mutex
 	blocks map[format.BlockRef]*Block // each holds one reference; guarded by mu
-	_      [40]byte                   // shards of their own cache line
+	_      [40]byte                   // padding that gives each shard its own cache line
 }
 
 // clock is the eviction order of the blocks in the index.
@@ -221,7 +221,7 @@ func (c *Cache) appendAhead(misses []*Block, refs []format.BlockRef, k *Kind) []
 		fresh := newLoading(c, ref, k)
 		fresh.optional = true
 		fresh.untouched.Store(true)
-		fresh.used.Store(true) // so that it outlasts the blocks that the scan has passed
+		fresh.used.Store(true) // the block must outlast those that the scan has passed
 		if b := c.enter(fresh); b != fresh {
 			b.Release()
 			continue
@@ -308,10 +308,10 @@ func (c *Cache) forgets(b *Block) bool {
 
 // hit notes that b was found in the index.
 func (c *Cache) hit(b *Block) {
-	if b.untouched.Load() { // from now on it is like a block that was read once
+	if b.untouched.Load() { // the block now counts as read once
 		b.untouched.Store(false)
 		b.used.Store(false)
-	} else if !b.used.Load() { // no write to a shared cache line if it is known
+	} else if !b.used.Load() { // this test avoids a needless write to a shared cache line
 		b.used.Store(true)
 		c.events.BlockCacheAccessUpdate.Add(1)
 	}
@@ -342,7 +342,7 @@ func (c *Cache) waitLoaded(b *Block, k *Kind) (*Block, error) {
 		<-b.loaded
 	}
 	err := b.err
-	if err != nil && b.optional { // that read was neither repeated nor counted
+	if err != nil && b.optional { // a failed readahead was neither repeated nor counted
 		b.Release()
 		return c.Read(b.ref, k)
 	}
@@ -451,7 +451,7 @@ func (k *clock) findLocked(c *Cache) *Block {
 			c.events.BlockCacheIsolateRotate.Add(1)
 		case c.unindex(b):
 			k.dropLocked(b)
-			k.hand++ // past the newest block, which took the place
+			k.hand++ // skip the newest block, which has taken this place
 			return b
 		default:
 			c.events.BlockCacheIsolateSkip.Add(1)

@@ -55,7 +55,7 @@ func ShareClaim(path string) (*Claim, error) {
 	for began := time.Now(); ; time.Sleep(claimPause) {
 		err := c.take()
 		if !errors.Is(err, syscall.EBUSY) {
-			return c, nil // as above
+			return c, nil // the open of the device for I/O reports any other error
 		}
 		// A mount that has just begun or ended is between its two system calls.
 		err = deviceBusy(path, c.dev, time.Since(began) > lockWait)

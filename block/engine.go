@@ -29,9 +29,9 @@ type engine struct {
 
 const (
 	trialReads  = 16                    // operations of one trial batch
-	trialRounds = 4                     // of each way
-	trialLimit  = 20 * time.Millisecond // after which no further round starts
-	trialFactor = 2                     // so many times slower must a ring be to be left
+	trialRounds = 4                     // the rounds with a ring, and also without one
+	trialLimit  = 20 * time.Millisecond // no further round starts after this time
+	trialFactor = 2                     // a ring is given up if it is this many times slower
 )
 
 // Engine describes how the file's I/O is done and why, for a status page.
@@ -97,7 +97,7 @@ func (f *File) measure() {
 	}
 }
 
-func (f *File) ringDo(ops []Op) { _ = f.file.Do(ops) } // errors come again in use
+func (f *File) ringDo(ops []Op) { _ = f.file.Do(ops) } // real I/O will report the errors
 
 // slower reports whether ring takes much longer than plain. It stays with the ring if
 // there was no time to find out.

@@ -17,7 +17,7 @@ import (
 
 const (
 	plainWorkers  = 8 // goroutines of one batch that is done without a ring
-	opsPerWorker  = 4 // least operations that are worth one
+	opsPerWorker  = 4 // the fewest operations that are worth a goroutine
 	directIO      = unix.O_DIRECT
 	openFileFlags = unix.O_CLOEXEC | unix.O_NOCTTY
 )
@@ -34,7 +34,7 @@ type File struct {
 	path   string
 	fd     int
 	size   atomic.Int64
-	direct bool // with O_DIRECT
+	direct bool // the file is open with O_DIRECT
 	how    engine
 	file   *iouring.File // nil without a ring
 	kernel *kernelStats  // immutable; a pointer, so that a File can be compared as in release 0.1
@@ -202,7 +202,7 @@ func (f *File) perform(ops []Op) {
 	switch {
 	case len(ops) == 0:
 	case len(ops) == 1 && f.how.single == viaRing, len(ops) > 1 && f.how.batch == viaRing:
-		_ = f.file.Do(ops) // in the operations
+		_ = f.file.Do(ops) // each operation has its own error
 	default:
 		f.performPlain(ops)
 	}
@@ -217,7 +217,7 @@ func (f *File) performPlain(ops []Op) {
 	}
 	if workers <= 1 {
 		for i := range ops {
-			_ = iouring.Plain(f.fd, &ops[i]) // in the operation
+			_ = iouring.Plain(f.fd, &ops[i]) // the operation keeps its error
 		}
 		return
 	}
@@ -226,7 +226,7 @@ func (f *File) performPlain(ops []Op) {
 	for range workers {
 		wg.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(ops)); i = next.Add(1) - 1 {
-				_ = iouring.Plain(f.fd, &ops[i]) // in the operation
+				_ = iouring.Plain(f.fd, &ops[i]) // the operation keeps its error
 			}
 		})
 	}

@@ -25,7 +25,7 @@ func kernelStatsOf(fd int) (k kernelStats) {
 	}
 	if st.Mode&unix.S_IFMT != unix.S_IFBLK {
 		var fs unix.Statfs_t
-		_ = unix.Fstatfs(fd, &fs) // else of no type that is known
+		_ = unix.Fstatfs(fd, &fs) // after an error the type counts as unknown
 		return k.add(uint64(st.Dev), &fs)
 	}
 	k = k.add(uint64(st.Rdev), nil)
@@ -64,7 +64,7 @@ func (k kernelStats) completed() (reads, writes uint64) {
 		for line := range strings.Lines(string(text)) {
 			cols := strings.Fields(line)
 			if path == allDisks {
-				cols = cols[min(3, len(cols)):] // number and name
+				cols = cols[min(3, len(cols)):] // skip the device's number and name
 			}
 			for i, col := range cols {
 				n, err := strconv.ParseUint(col, 10, 64)
@@ -72,7 +72,7 @@ func (k kernelStats) completed() (reads, writes uint64) {
 				case err != nil:
 				case i == 0, i == 2:
 					reads += n
-				case i == 4, i == 6, i == 11, i == 13, i == 15: // also discards and flushes
+				case i == 4, i == 6, i == 11, i == 13, i == 15: // discards and flushes count as writes
 					writes += n
 				}
 			}

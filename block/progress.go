@@ -29,12 +29,12 @@ type KernelCounter interface {
 // flow is the requests of one kind.
 type flow struct {
 	begun, ended, failed atomic.Uint64
-	lastFail             atomic.Int64 // when one failed last, in nanoseconds since clockStart
+	lastFail             atomic.Int64 // the time of the last failure, in nanoseconds since clockStart
 
 	mu        sync.Mutex
 	good      uint64    // requests that had succeeded; guarded by mu
-	completed uint64    // by the kernel; guarded by mu
-	since     time.Time // when there was progress, or nothing to do; guarded by mu
+	completed uint64    // the kernel's count of completed I/O at the last look; guarded by mu
+	since     time.Time // the last time with progress, or with nothing to do; guarded by mu
 }
 
 var clockStart = time.Now()
@@ -101,7 +101,7 @@ func (p *Progress) Stalled() time.Duration {
 
 // waits reports whether requests are pending.
 func (f *flow) waits() bool {
-	ended := f.ended.Load() // first: it never overtakes
+	ended := f.ended.Load() // loading ended first keeps it from overtaking begun
 	return f.begun.Load() != ended
 }
 

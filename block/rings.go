@@ -16,7 +16,7 @@ var sharedPool = sync.OnceValues(func() (*iouring.Pool, error) {
 		return nil, err
 	}
 	theArena.watch(func(mem []byte) {
-		_ = p.AddBuffer(mem) // counted in the pool's metrics; works unregistered
+		_ = p.AddBuffer(mem) // the pool counts a failure, and unregistered memory works too
 	})
 	return p, nil
 })

@@ -13,8 +13,8 @@ import (
 
 const (
 	chunkBlocks = 1 << (chunkShift - format.SmallShift)
-	startBlocks = chunkBlocks     // dirty blocks from which on writeback runs in the background
-	limitBlocks = 8 * chunkBlocks // and from which on writers wait for it
+	startBlocks = chunkBlocks     // the number of dirty blocks at which background writeback starts
+	limitBlocks = 8 * chunkBlocks // the number of dirty blocks at which writers wait for writeback
 )
 
 // Writeback is a [Device] with a write-back cache of 4 KiB blocks. [Writeback.Buffer] copies writes
@@ -154,8 +154,8 @@ func (w *Writeback) Do(ops []Op) error {
 		case !op.Write && CheckOp(op, w.Size()) == nil:
 			op.Err = w.read(op)
 		default:
-			if op.Err = w.drain(); op.Err == nil { // else the older data would arrive later
-				_ = w.Device.Do(ops[i : i+1]) // in the operation
+			if op.Err = w.drain(); op.Err == nil { // without the drain, older data would arrive later
+				_ = w.Device.Do(ops[i : i+1]) // the operation keeps its error
 			}
 		}
 	}
@@ -232,7 +232,7 @@ func (w *Writeback) Resize() (int64, error) {
 // written from its start, and files that get blocks one behind the other, are neighbours in memory
 // as on the device.
 type dirtyBatch struct {
-	blocks map[int64][]byte // by offset
+	blocks map[int64][]byte // keyed by offset
 	chunks [][]byte
 	ops    []Op // the same blocks as runs
 }

@@ -18,7 +18,7 @@ import (
 // block of another one to change it.
 type Writer struct {
 	c     *Cache
-	dirty map[*Block]*Block // and the clean one that each replaces, or nil
+	dirty map[*Block]*Block // maps each dirty block to the clean one that it replaces, or to nil
 }
 
 // NewWriter returns a writer with no dirty blocks.
@@ -47,7 +47,7 @@ func (w *Writer) Copy(src *Block, blkno format.Blkno) *Block {
 	copy(b.buf, src.Bytes())
 	w.setHeader(b)
 	if src.owner.Load() != nil {
-		src = nil // another writer's
+		src = nil // the block belongs to another writer
 	}
 	w.publish(b, src)
 	return b

@@ -10,9 +10,9 @@ import (
 
 const (
 	maxAhead = 32 // the most leaves that one read adds to its batch: 2 MiB
-	nearby   = 32 // so many leaves on each side of a leaf are its neighbours
+	nearby   = 32 // the number of leaves on each side of a leaf that are its neighbours
 	growth   = 4  // leaves to read ahead for each neighbour that a scan has used
-	fewUses  = 2  // so many lookups take only a few items from a leaf
+	fewUses  = 2  // the number of first lookups in a leaf that take only a few items from it
 	scanRun  = 4  // lookups count as a scan when they have entered so many leaves in a row
 )
 
@@ -20,8 +20,8 @@ const (
 // always fail add only a sixteenth to the reads.
 const (
 	leafCost   = 16
-	hitReward  = 20 // for a leaf that was read ahead and is then used
-	missReward = 1  // for a leaf that a scan has to wait for
+	hitReward  = 20 // the credit for a leaf that was read ahead and is then used
+	missReward = 1  // the credit for a leaf that a scan has to wait for
 )
 
 // guess is a reason for reading ahead. Each has its own credit, so that one that fails does not
@@ -40,9 +40,9 @@ const (
 // leafUse is what has happened to a leaf lately.
 type leafUse struct {
 	ahead   guess // why it was read ahead, if it was not used yet
-	uses    uint8 // by any read, up to fewUses
+	uses    uint8 // the number of reads of any kind, up to fewUses
 	scanned bool  // a scan has used it
-	run     uint8 // so many leaves in a row, up to this one, were entered at their start
+	run     uint8 // how many leaves in a row, up to this one, were entered at their start
 }
 
 // history decides which leaves are read ahead, and how much is taken from a leaf. It affects only
@@ -56,7 +56,9 @@ type history struct {
 	young, old map[format.BlockRef]leafUse // guarded by mu
 	credit     [guesses]int                // guarded by mu
 	listedDir  uint64                      // the last directory with a listing of several leaves; guarded by mu
-	listed     int                         // its leaves, less those of its names that were read ahead; guarded by mu
+	// listed counts the leaves of that listing, minus the leaves of the directory's names that were
+	// read ahead. It is guarded by mu.
+	listed int
 }
 
 func (h *history) init(size int, cached func(format.BlockRef) bool) {

@@ -163,12 +163,12 @@ type MergeOptions struct {
 
 // MergeCounts is what [Tx.MergeItems] has done.
 type MergeCounts struct {
-	Walks    int64 // from the root to a leaf
+	Walks    int64 // descents from the root to a leaf
 	Inserts  int64 // items that are new to the tree
 	Updates  int64 // items that replaced one
 	Deletes  int64 // items removed by a deletion
 	Combined int64 // totals that were changed
-	Null     int64 // of these, removed because they became zero
+	Null     int64 // changed totals that were removed because they became zero
 }
 
 // MergeItems applies items of log trees to the filesystem tree, in the order in

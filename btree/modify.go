@@ -55,7 +55,7 @@ type descent struct {
 	root *format.BtreeRoot
 	key  format.Key // a copy, so that callers' keys stay on their stacks
 	intent
-	span // of cur
+	span // the range of keys of cur
 
 	par  *block.Block // nil when cur is the root
 	slot uint16       // cur's item in par

@@ -37,7 +37,7 @@ type putter struct {
 	root *format.BtreeRoot
 	leaf *block.Block // pinned and dirty, or nil
 	span              // keys for which leaf is the right one
-	last format.Key   // of the last item
+	last format.Key   // the key of the last item
 
 	unlinked int // items at the end of the leaf's array that only its hash table finds
 }

@@ -135,7 +135,7 @@ func markUsed(used *[format.LargeSize / 8 / 64]uint64, first, count uint) bool {
 // avlWalk is how far verifyAvl has come.
 type avlWalk struct {
 	n    *node
-	last *format.Key // of the previous item in order
+	last *format.Key // the key of the previous item in order
 	seen int
 }
 

@@ -37,7 +37,8 @@ func (c *checker) checkExtents(name string, root *format.AllocRoot, data bool) {
 	if data {
 		limit, first = c.super.TotalDataBlocks, uint64(format.FirstDataBlkno)
 	}
-	var byPos, bySize []run // if not exact, only the metadata extents by position
+	// Unless the run is exact, only byPos is filled, and only with metadata extents.
+	var byPos, bySize []run
 	var sum, end uint64
 	id := c.ownerID(name)
 	lost, before := c.lost.Load(), c.errorsOf(14)

@@ -71,7 +71,7 @@ type Finding struct {
 	Severity  Severity     `json:"severity"`
 	Structure string       `json:"structure"`       // the structure that it is in, such as "fs_root" or "inode 12"
 	Block     format.Blkno `json:"block,omitempty"` // metadata block, or super's or quorum's small block; 0 if none
-	Key       string       `json:"key,omitempty"`   // of the item, in the text form; "" if none
+	Key       string       `json:"key,omitempty"`   // the item's key as text; "" if none
 	Message   string       `json:"message"`
 	// Repairable says that the report's plan repairs it.
 	Repairable bool `json:"repairable,omitempty"`

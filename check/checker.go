@@ -42,8 +42,8 @@ type checker struct {
 
 	dataUsed    *blockset.Set // data blocks that have an owner
 	dataExtents []dataExtent  // the same with their owners; only if exact
-	sum         digest        // only if not exact
-	unequal     bool          // only if not exact: a contradiction needs an exact run
+	sum         digest        // compares the sides, unless the run is exact
+	unequal     bool          // this run is not exact, and has found a contradiction that needs an exact run
 	logs        []*logTree
 	merge       mergeState
 	srch        entrySet // entries that the files contain an odd number of times

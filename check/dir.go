@@ -12,13 +12,13 @@ import (
 
 // dirCheck is the state of checking a directory's entries.
 type dirCheck struct {
-	nr      int        // of entries
-	entries []dirEntry // if exact: by name hash, then sorted by position
+	nr      int        // the number of entries
+	entries []dirEntry // only in an exact run; sorted by name hash at first, and later by position
 	sorted  bool
 	next    int    // index of the entry for the next readdir item
-	bytes   uint64 // of names
+	bytes   uint64 // the total length of the names
 	subdirs uint64
-	hash    uint64 // of the last name
+	hash    uint64 // the hash of the last name
 	same    []byte // the names with that hash, each with a NUL behind it
 }
 
@@ -37,7 +37,7 @@ func (f *fsCheck) dirent(key *format.Key, val []byte) {
 	n, c := &f.cur, f.c
 	d, name, ok := format.ParseDirent(val)
 	if !ok {
-		return // rule 13
+		return // rule 13 reports this
 	}
 	if d.Hash != key.Second || d.Pos != key.Third || d.Hash != format.NameHash(string(name)) {
 		c.err(28, n.here, "the value says hash %016x and position %d, the name %q has hash %016x", d.Hash, d.Pos, name,
@@ -126,7 +126,7 @@ func (f *fsCheck) backref(key *format.Key, val []byte) {
 	n, c := &f.cur, f.c
 	d, name, ok := format.ParseDirent(val)
 	if !ok {
-		return // rule 13
+		return // rule 13 reports this
 	}
 	n.backrefs++
 	if n.backrefs == 1 {

@@ -18,10 +18,10 @@ type treeReader struct {
 	name  string
 	ch    chan []*node
 	batch []*node
-	node  int // in batch
-	pos   int // in batch[node].order
+	node  int // the index in batch
+	pos   int // the index in batch[node].order
 
-	key  format.Key // of the last item
+	key  format.Key // the key of the last item
 	seq  uint64
 	any  bool // there was a last item
 	lock format.Key
@@ -89,7 +89,7 @@ func (r *treeReader) checkLogItem(b format.Blkno) {
 			r.seq, r.log.MaxItemSeq)
 	}
 	if r.log.bloom == nil {
-		return // has a finding already
+		return // the bloom block has a finding already
 	}
 	if lock := lockStart(&r.key); lock != r.lock {
 		r.lock, r.bits = lock, r.log.hasBits(&lock)

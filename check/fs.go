@@ -33,8 +33,8 @@ type fsCheck struct {
 	toggles []format.SrchEntry // one more entry of each would repair the srch files
 	leaks   []format.Ino       // leaked inodes, ascending
 
-	held      []Finding           // caused by missing items; at most MaxFindings of each kind
-	heldCount map[findingKind]int // also those that held has no room for
+	held      []Finding           // findings that missing items have caused; at most MaxFindings of each kind
+	heldCount map[findingKind]int // the counts include the findings for which held has no room
 }
 
 // findingKind is what the report counts findings by.
@@ -174,7 +174,7 @@ func (f *fsCheck) start() {
 func (f *fsCheck) quota(key *format.Key, val []byte) {
 	r, ok := format.Load[format.QuotaRule](val)
 	if !ok {
-		return // rule 13
+		return // rule 13 reports this
 	}
 	p := place{structure: "quota rules", key: key}
 	if h := format.Hash64(val); h != key.Second {

@@ -16,15 +16,15 @@ type inodeCheck struct {
 	ino  format.Ino
 	in   format.Inode
 	at   place
-	here place // with the key of the current item
+	here place // the place for findings, with the key of the current item
 
 	orphan   bool // it has an orphan item
 	backrefs uint64
-	parent   format.Ino // of the first backref
+	parent   format.Ino // the directory of the first backref
 	dir      dirCheck
 	x        xattrCheck
 
-	symNext  uint64 // part
+	symNext  uint64 // the number of the next part of a symlink's target
 	symBytes uint64
 	symLast  int  // bytes of the last part
 	symNUL   bool // a previous part ended in NUL
@@ -71,7 +71,7 @@ func (f *fsCheck) inodeItem(key *format.Key, val []byte) {
 	switch key.Type {
 	case format.TypeInode:
 		in, ok := format.LoadInode(val, format.MaxVersion)
-		if ok { // else rule 13
+		if ok { // otherwise rule 13 reports the item
 			n.have, n.in = true, in
 			f.inode()
 		}
@@ -163,7 +163,7 @@ func (f *fsCheck) extent(key *format.Key, val []byte) {
 	n, c := &f.cur, f.c
 	e, ok := format.Load[format.Extent](val)
 	if !ok {
-		return // rule 13
+		return // rule 13 reports this
 	}
 	last, count := key.Second, key.Third
 	if count == 0 || last > format.MaxIblock || count > last+1 {

@@ -15,7 +15,7 @@ import (
 type logTree struct {
 	format.LogTrees
 	name  string // "log tree RID.NR"
-	at    place  // of the item
+	at    place  // the place of the log tree's item, for findings
 	bloom []byte // the block, nil if it is missing or damaged
 }
 
@@ -27,7 +27,7 @@ func (c *checker) readLogTrees() (logs []*logTree) {
 		func(p place, key *format.Key, _ uint64, val []byte) {
 			v, ok := format.Load[format.LogTrees](val)
 			if !ok {
-				return // rule 13
+				return // rule 13 reports this
 			}
 			k := *key
 			p.key = &k

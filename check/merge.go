@@ -33,7 +33,7 @@ type treeItem[T any] struct {
 
 // mergeState is the part of the running merge that the check of file system items needs.
 type mergeState struct {
-	seq uint64 // of the status item, 0 without a merge
+	seq uint64 // the seq of the status item, 0 without a merge
 	// tops are the blocks of fs_root that a completion replaces, with the blocks below them.
 	tops map[format.Blkno]string
 	left []mergePart // ranges that fs_root lacks of the merge's inputs, ascending

@@ -17,7 +17,7 @@ type owner uint16
 
 const (
 	noOwner      owner = 0
-	unnamedOwner owner = 1 // for all further owners when the names are used up
+	unnamedOwner owner = 1 // stands for all further owners when the names are used up
 	chunkShift         = 12
 	chunkSize          = 1 << chunkShift
 )
@@ -218,7 +218,7 @@ func (c *checker) singles(start, end uint64, gaps *gapFinder, by owner) {
 type gapFinder struct {
 	c        *checker
 	start, n uint64
-	kind     gapKind // of the run
+	kind     gapKind // the kind of the current run of blocks
 	looked   int     // blocks that were read to classify them
 }
 

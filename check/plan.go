@@ -21,7 +21,7 @@ type Extent struct {
 // Counter is a wrong number in the super or in a log trees item, while the structure that it
 // counts is undamaged.
 type Counter struct {
-	Structure string `json:"structure"` // as in findings
+	Structure string `json:"structure"` // the same name as in findings
 	Field     string `json:"field"`
 	Was       uint64 `json:"was"`
 	Is        uint64 `json:"is"` // the correct value
@@ -29,9 +29,9 @@ type Counter struct {
 
 // Bloom is the bloom block of a log tree. With all bits set it is valid for any items.
 type Bloom struct {
-	Structure string       `json:"structure"` // as in findings
+	Structure string       `json:"structure"` // the same name as in findings
 	Block     format.Blkno `json:"block"`
-	Seq       uint64       `json:"-"` // of the reference to it
+	Seq       uint64       `json:"-"` // the seq in the reference to the block
 }
 
 // Plan lists the repairs for which the rest of the volume leaves a single possibility. Package
@@ -40,8 +40,8 @@ type Plan struct {
 	Counters []Counter `json:"counters"`
 	Meta     []Extent  `json:"meta"`         // 64 KiB blocks that nothing owns, ascending
 	Data     []Extent  `json:"data"`         // 4 KiB blocks that nothing owns, ascending
-	Slots    []int     `json:"quorum_slots"` // with a damaged block
-	Blooms   []Bloom   `json:"bloom_blocks"` // damaged; the repair sets all their bits
+	Slots    []int     `json:"quorum_slots"` // the slots with a damaged block
+	Blooms   []Bloom   `json:"bloom_blocks"` // the damaged blocks; the repair sets all their bits
 	// Rebuild names damaged structures that can be made from undamaged ones: the volume's lists
 	// and trees of free blocks, and srch_root with its files. The repair empties them. Afterwards
 	// the free space has no owner and the srch entries are missing, and the next plan restores
@@ -57,8 +57,8 @@ type Plan struct {
 	// Inodes are leaked inodes, ascending: inode items without references.
 	Inodes []format.Ino `json:"leaked_inodes"`
 
-	Super    format.Super      `json:"-"` // with corrected counters
-	LogTrees []format.LogTrees `json:"-"` // complete values of those with changed counters
+	Super    format.Super      `json:"-"` // the super block with corrected counters
+	LogTrees []format.LogTrees `json:"-"` // the complete values of the log trees with changed counters
 }
 
 // Empty reports whether the plan has no repairs.

@@ -29,7 +29,7 @@ func (c *checker) readBlocks(structure string, refs []format.BlockRef, magic for
 // recorded, and for a null reference.
 func (c *checker) readEach(structure string, refs []format.BlockRef, magic format.Magic, fn func(i int, buf []byte)) {
 	ops := make([]block.Op, 0, len(refs))
-	nrs := make([]int, len(refs)) // of ops, or -1 for a null reference
+	nrs := make([]int, len(refs)) // the index in ops, or -1 for a null reference
 	for i, r := range refs {
 		nrs[i] = -1
 		if r == (format.BlockRef{}) {

@@ -55,7 +55,7 @@ func (c *checker) checkSrch(s *srchItems) {
 		c.checkCompact(&s.compacts[i], refs)
 	}
 	c.srch.cancelPairs()
-	c.report.SrchEntries = uint64(len(c.srch.all)) // only if exact; otherwise their xattrs are counted
+	c.report.SrchEntries = uint64(len(c.srch.all)) // a run that is not exact counts the xattrs instead
 }
 
 // checkCompact checks a compaction and walks the blocks that it owns.

@@ -16,7 +16,7 @@ type srchWalk struct {
 	name    string
 	file    format.SrchFile
 	sorted  bool
-	counted bool // its entries count for the existing xattrs
+	counted bool // the file's entries count for the existing xattrs
 	partial bool // blocks may be freed already, so sums are not checked
 	freed   func(level int, first uint64) bool
 
@@ -26,7 +26,7 @@ type srchWalk struct {
 	empty       uint64 // data blocks without entries
 	whole       bool
 	prev        format.SrchEntry // last entry of the previous data block
-	first, last format.SrchEntry // of all
+	first, last format.SrchEntry // the least and the greatest entry of all blocks
 }
 
 // maxSrchHeight is enough for all block numbers.

@@ -15,7 +15,7 @@ type tree struct {
 	// doc/reference/protocol.md#merges-beside-damage.
 	holes bool
 
-	name    string // for messages, and as owner of its blocks
+	name    string // names the tree in messages, and as the owner of its blocks
 	kind    treeKind
 	root    format.BtreeRoot
 	subtree bool       // part of a taller tree: bounds and number of children are its own

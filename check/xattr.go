@@ -16,9 +16,9 @@ type xattrCheck struct {
 	id    uint64
 	total int // bytes of all parts
 	have  int
-	next  uint8 // part
+	next  uint8 // the number of the next part
 	bad   bool
-	names []string // with the same hash
+	names []string // the names so far that have the current hash
 
 	wantIndexes []xattrIndex
 	wantEntries []format.SrchEntry

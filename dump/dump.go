@@ -59,13 +59,14 @@ type printer struct {
 	super  format.Super
 	blocks uint64 // 64 KiB blocks of the device
 	skip   bool
-	buf    []byte // for a block that is printed before the next is read
-	err    error  // first one
+	buf    []byte // holds a block that is printed before the next is read
+	err    error  // the first error
 	broken bool   // w has failed
 
-	json     *jsonWriter // nil: text
-	of, name string      // for JSON: the structure that is printed, and the one that it belongs to
-	roots    bitmap      // first blocks of trees, lists and files that were printed
+	json *jsonWriter // nil: text
+	// In JSON, name is the structure that is being printed, and of is the one that it belongs to.
+	of, name string
+	roots    bitmap // first blocks of trees, lists and files that were printed
 
 	trees    []format.LogTrees // items that refer to further structures
 	compacts []format.SrchCompact

@@ -48,7 +48,7 @@ func (p *printer) srchFile(name string, f *format.SrchFile) {
 type srchPrinter struct {
 	p    *printer
 	seen bitmap
-	bufs [][]byte // one of each level
+	bufs [][]byte // one buffer for each level
 }
 
 func (s *srchPrinter) visit(ref format.BlockRef, level int) {

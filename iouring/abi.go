@@ -49,13 +49,13 @@ type sqe struct {
 	opcode   uint8
 	flags    uint8
 	ioprio   uint16
-	fd       int32 // or index of a registered file
+	fd       int32 // a descriptor, or the index of a registered file
 	off      uint64
 	addr     uint64
 	len      uint32
 	opFlags  uint32
 	userData uint64 // here: index of a request of the ring
-	bufIndex uint16 // of a registered buffer
+	bufIndex uint16 // the index of a registered buffer
 	_        uint16
 	_        int32
 	_        [2]uint64

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	maxFiles   = 64   // registered with a pool; further ones are used by descriptor
-	maxBuffers = 1024 // registered with a pool; further ones are used by address
+	maxFiles   = 64   // the most files that a pool registers; further ones are used by descriptor
+	maxBuffers = 1024 // the most buffers that a pool registers; further ones are used by address
 )
 
 // ErrUnsupported is the error if io_uring cannot be used because of an old kernel, a
@@ -43,7 +43,7 @@ func (o Options) withDefaults() Options {
 // Metrics is what a pool has done and holds.
 type Metrics struct {
 	Batches uint64 // calls of Do and Sync that went through a ring
-	Ops     uint64 // operations of these
+	Ops     uint64 // operations in those batches
 	Direct  uint64 // single operations done by plain calls because all rings were lent
 	Waits   uint64 // batches that waited for a ring
 	Rings   int    // open now
@@ -76,7 +76,7 @@ type Pool struct {
 type File struct {
 	p     *Pool
 	fd    int
-	index uint // in the tables; maxFiles if it is not registered
+	index uint // the index in the rings' tables; maxFiles if the file is not registered
 }
 
 // bufRange is a registered slab.
@@ -246,7 +246,7 @@ func (p *Pool) tryCloneLocked() {
 		return
 	}
 	m.tables = m.makeTables(1, maxBuffers) == nil
-	p.clone = m.tables && p.rings[0].cloneFrom(m.queues, 0, 1) == nil // of an empty entry
+	p.clone = m.tables && p.rings[0].cloneFrom(m.queues, 0, 1) == nil // the trial clones an empty entry
 	if !p.clone {
 		m.close()
 		return
@@ -291,7 +291,7 @@ func (f *File) Do(ops []Op) error {
 		f.p.giveBack(r)
 	} else {
 		for i := range ops {
-			_ = Plain(f.fd, &ops[i]) // in the operation
+			_ = Plain(f.fd, &ops[i]) // the operation keeps its error
 		}
 	}
 	for i := range ops {

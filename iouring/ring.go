@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	maxTries  = 8   // of one operation through the ring before it is done without
-	maxStalls = 100 // of a ring that takes nothing before it is given up
+	maxTries  = 8   // the attempts without progress after which an operation uses a plain call
+	maxStalls = 100 // how often a ring may accept nothing before it is given up
 
 	firstPiece = 2 // operations; see submit
 	maxPiece   = 8
@@ -28,7 +28,7 @@ type ring struct {
 	files  atomic.Uint64 // bit n: file n of the pool is in the ring's table
 	nbufs  atomic.Int32  // buffers below this index are in the ring's table
 	tables bool
-	broken bool // not to be used again
+	broken bool // the ring must not be used again
 	behind bool // buffers were added while the ring was lent; guarded by Pool.mu
 
 	requests []request
@@ -48,7 +48,7 @@ type ring struct {
 
 // request is one operation that is under way.
 type request struct {
-	op    int // index
+	op    int // the index of the operation in its batch
 	done  int // bytes transferred
 	tries int
 }

@@ -139,7 +139,7 @@ func RestoreDataSuper(meta, data block.Device, unused Proof) error {
 	if err != nil {
 		return err
 	}
-	p := probe{head: block.AlignedBuf(probeSize)} // where no file has data
+	p := probe{head: block.AlignedBuf(probeSize)} // no file has data in this part of the device
 	defer block.FreeBuf(p.head)
 	if err := block.ReadAt(data, p.head, 0); err != nil {
 		return fail(data, err, "cannot be read where its super block was")

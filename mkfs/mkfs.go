@@ -46,7 +46,7 @@ type Options struct {
 
 	Fsid uint64    // 0: random
 	UUID [16]byte  // zero: random, RFC 4122 version 4
-	Time time.Time // of the root inode; zero: now, truncated to microseconds
+	Time time.Time // the times of the root inode; zero: now, truncated to microseconds
 
 	// Note is called with warnings, Inform with other remarks, such as a reduced size: one
 	// line each without newline. Either may be nil.

@@ -29,7 +29,7 @@ type InUseError struct {
 type User struct {
 	Rid   format.Rid
 	Slot  int            // quorum slot; -1: none
-	Addr  netip.AddrPort // of the slot, or where the mount is connected from
+	Addr  netip.AddrPort // the slot's address, or the one from which the mount is connected
 	Known bool           // the volume has space and locks of it; otherwise only its slot's record is there
 }
 

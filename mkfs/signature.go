@@ -114,7 +114,7 @@ func checkEmpty(d block.Device, swapped func() bool) error {
 	defer block.FreeBuf(tail)
 	p := probe{head: head[:min(size, probeSize)], tail: tail[:min(size, tailSize)]}
 	if size == 0 {
-		return nil // too small, which is said later
+		return nil // the device is too small, which a later check reports
 	}
 	ops := []block.Op{{Off: 0, Buf: p.head}, {Off: size - int64(len(p.tail)), Buf: p.tail}}
 	if err := d.Do(ops); err != nil {

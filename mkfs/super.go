@@ -20,7 +20,7 @@ const (
 	availFirst     = availBlkno + 1 // the server's first metadata blocks
 	availNr        = 1024
 	dataAllocBlkno = availFirst + availNr
-	metaAllocBlkno = dataAllocBlkno + 1 // two of them
+	metaAllocBlkno = dataAllocBlkno + 1 // the first of two blocks
 	metaFree       = metaAllocBlkno + 2
 )
 

@@ -62,7 +62,7 @@ func archiveWaitLong(f *Facts, found report) {
 // ArchiveHealth is what is known of the archive of a mount.
 type ArchiveHealth struct {
 	HasArchive bool            // the volume is known to have one, or to have had one
-	Faults     []archive.Fault // with the code archive_unchecked if the archive's state is not known
+	Faults     []archive.Fault // includes the code archive_unchecked if the archive's state is not known
 }
 
 func (f *Facts) archiveHealth() *ArchiveHealth { return cmp.Or(f.ArchiveHealth, &ArchiveHealth{}) }

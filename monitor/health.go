@@ -38,16 +38,16 @@ func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil
 type Finding struct {
 	Code     string   `json:"code"`
 	Severity Severity `json:"severity"`
-	Dir      string   `json:"dir"` // of the mount
+	Dir      string   `json:"dir"` // the mount point
 	Message  string   `json:"message"`
-	Command  string   `json:"command"` // that helps
+	Command  string   `json:"command"` // a command that helps
 }
 
 // Facts are what is known of one mount.
 type Facts struct {
 	Dir        string
-	Meta, Data string        // its devices; "" if not known
-	StoppedPID int           // of a Silent daemon that a signal has stopped; otherwise 0
+	Meta, Data string        // the mount's devices; "" if not known
+	StoppedPID int           // the PID of a Silent daemon that a signal has stopped; otherwise 0
 	Dead       bool          // the directory has a mount without a daemon
 	Restarting bool          // a Dead mount is being mounted again, which an unmount would cancel
 	Silent     error         // why a daemon that lives has not reported; otherwise nil

@@ -22,8 +22,8 @@ import (
 
 // Figures are all that one scrape exports.
 type Figures struct {
-	Facts              // with Vitals
-	DeadMounts []Facts // of the same volume on this host
+	Facts              // Vitals must be set
+	DeadMounts []Facts // the dead mounts of the same volume on this host
 	Version    string
 	Format     uint64
 

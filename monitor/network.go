@@ -101,7 +101,7 @@ func whyNoLeader(v *mount.Vitals) string {
 	case c.Slot != nil && v.Space != nil && silent != "":
 		return fmt.Sprintf("a server answers, but this member at %s receives nothing by UDP from %s: "+
 			"check the firewalls", slotAddress(c, *c.Slot), silent)
-	case up >= c.VotesNeeded && c.ServerError != "": // with fewer members it may be of a failure long ago
+	case up >= c.VotesNeeded && c.ServerError != "": // with fewer members the error may be an old one
 		return c.ServerError
 	case up >= c.VotesNeeded && (c.Slot == nil || len(c.Slots) == 1):
 		return "enough members answer for an election: if none wins within a minute, read their logs"

@@ -9,8 +9,8 @@ import (
 
 // Files of the status tree with the requests of the kernel.
 const (
-	RequestsFile = "requests.json" // in sysfs: [fuseconn.Stats.Operations]
-	CallersFile  = "callers.json"  // in debugfs: [fuseconn.Stats.Callers]
+	RequestsFile = "requests.json" // the file in sysfs with [fuseconn.Stats.Operations]
+	CallersFile  = "callers.json"  // the file in debugfs with [fuseconn.Stats.Callers]
 )
 
 // WithRequests returns a mount's status tree with these files added.

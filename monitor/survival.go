@@ -59,7 +59,7 @@ func quorumAtRisk(f *Facts, found report) {
 	if c.LeaderSlot == nil || v.Space == nil || v.Mounts == nil {
 		return
 	}
-	var up, down []string // rids; addresses
+	var up, down []string // up has rids, and down has addresses
 	for _, s := range c.Slots {
 		if isSlotUp(v, &s) {
 			up = append(up, s.Rid)

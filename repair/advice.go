@@ -12,7 +12,7 @@ import (
 // advices say how to handle findings that no tool can repair without a guess, by rule of
 // doc/reference/format.md#check-rules.
 var advices = []struct {
-	first, last int // rules
+	first, last int // a range of rule numbers
 	text        string
 }{
 	{1, 1, "the supers of the two devices do not fit together: see that META and DATA are of one volume and in " +

@@ -26,7 +26,7 @@ const (
 type CompactCounts struct {
 	CompactLogPage      int64 // blocks of log files that were read
 	CompactEntry        int64 // entries that were read
-	CompactRemovedEntry int64 // of these, members of pairs
+	CompactRemovedEntry int64 // entries that were dropped because they formed pairs
 	CompactDirtyBlock   int64 // data blocks that were made
 	CompactFlush        int64 // pieces that were written
 	CompactError        int64 // pieces that failed
@@ -38,7 +38,7 @@ type CompactOptions struct {
 	// called before each new data block and each parent that is emptied, to yield; an error ends
 	// the work
 	Pause  func() error
-	Counts *CompactCounts // increased
+	Counts *CompactCounts // the compaction adds to these counts
 
 	// For tests; each says whether to do it now, once. Default: never. make entries of a data block
 	// longer, so that one starts at the last offset at which it may; of log files

@@ -21,9 +21,9 @@ const minFound = 4096
 // doc/reference/interfaces.md#counters.
 type SearchCounts struct {
 	SearchLog         int64 // log files
-	SearchLogBlock    int64 // data blocks of them
+	SearchLogBlock    int64 // data blocks of log files
 	SearchSorted      int64 // sorted files
-	SearchSortedBlock int64 // data blocks of them
+	SearchSortedBlock int64 // data blocks of sorted files
 }
 
 // Search finds the entries of one hash that are in a set of files an odd number of

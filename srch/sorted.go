@@ -16,13 +16,13 @@ type sortedWriter struct {
 	o *CompactOptions
 
 	b   *block.Block // the last one, pinned; nil: the next entry needs a new one
-	buf []byte       // its bytes
+	buf []byte       // the bytes of b
 
-	last format.SrchEntry // not written yet, because an equal one may follow
+	last format.SrchEntry // an entry that is held back, because an equal one may follow
 	held bool             // last is valid
 
 	padding bool // a block is to get an entry at the last offset
-	few     bool // without padding the entries may not get that far
+	few     bool // the entries may be too few to reach that offset without padding
 }
 
 // add takes the next entry.
@@ -87,7 +87,7 @@ type sortedReader struct {
 	in   *format.SrchInput
 	b    *block.Block // has the head; nil at the end of the file
 	enc  []byte       // the entries of b
-	size uint64       // of the head's encoding
+	size uint64       // the length of the head's encoding
 	head format.SrchEntry
 }
 

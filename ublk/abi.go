@@ -20,7 +20,7 @@ const (
 	cmdUpdateSize    = controlReadWrite | 0x15
 
 	cmdFetch  = 3<<30 | 16<<16 | 'u'<<8 | 0x20
-	cmdCommit = 3<<30 | 16<<16 | 'u'<<8 | 0x21 // and fetch the next request
+	cmdCommit = 3<<30 | 16<<16 | 'u'<<8 | 0x21 // commits a result, and fetches the next request
 )
 
 // Features, states and attributes of a device.

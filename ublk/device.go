@@ -59,11 +59,11 @@ type device struct {
 	info     deviceInfo
 	readOnly bool
 	size     atomic.Int64
-	requests *syncs.Gate // has those that are being served
+	requests *syncs.Gate // counts the requests that are being served
 
 	stopping   chan struct{} // closed by stop
 	queues     sync.WaitGroup
-	complained atomic.Int64 // when, in seconds
+	complained atomic.Int64 // the Unix time of the last complaint in the log
 	repeated   atomic.Bool  // a transfer has failed
 }
 
@@ -182,7 +182,7 @@ func (d *device) stop() error {
 // remove deletes a device that no queue serves.
 func remove(drv driver, id uint32) error {
 	err := drv.control(cmdDeleteAsync, id, 0, nil)
-	if err == syscall.EOPNOTSUPP { // before Linux 6.11; this waits until no program has it open
+	if err == syscall.EOPNOTSUPP { // Linux before 6.11 can only wait until no program has the device open
 		err = drv.control(cmdDelete, id, 0, nil)
 	}
 	if err != nil && err != syscall.ENODEV {

@@ -96,7 +96,7 @@ type kernelRing struct {
 	fd, event   int
 	zeroCopy    bool
 	descriptors []byte
-	count       []byte // that is read from event
+	count       []byte // the buffer for reads from event
 }
 
 func (r *kernelRing) open(fd, depth int) (err error) {
@@ -124,7 +124,7 @@ func (r *kernelRing) fetch(cmd uint32, tag int, result int32, buf []byte) {
 		FD: r.fd, Op: cmd, ID: uint64(tag), Data: [3]uint64{r.nr | uint64(tag)<<16 | uint64(uint32(result))<<32},
 	}
 	if r.zeroCopy {
-		c.Value = uint64(tag) // its index in the table of buffers
+		c.Value = uint64(tag) // the tag is the index in the table of buffers
 	} else {
 		c.Data[1] = address(buf)
 	}

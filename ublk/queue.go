@@ -22,8 +22,10 @@ type ring interface {
 	// the tag with the next one.
 	fetch(cmd uint32, tag int, result int32, buf []byte)
 	request(tag int) request
-	transfer(tag, fd int, op *iouring.Op)          // starts op with the data of a request; Wait returns idTransfer+tag
-	copy(tag int, buf []byte, toDriver bool) error // unless the driver copies to and from the tag's buffer itself
+	transfer(tag, fd int, op *iouring.Op) // starts op with the data of a request; Wait returns idTransfer+tag
+	// copy moves the data of a request, unless the driver copies to and from the tag's buffer
+	// itself.
+	copy(tag int, buf []byte, toDriver bool) error
 	Wait() (id uint64, res int)
 	listen() // makes Wait return idWake once, after a call of wake
 	wake()
@@ -61,7 +63,7 @@ type queue struct {
 // each.
 func (q *queue) run(buffers []byte) {
 	runtime.LockOSThread()                             // the thread ends with the queue
-	_ = unix.Prctl(unix.PR_SET_IO_FLUSHER, 1, 0, 0, 0) // its allocations must not wait for writes to the device
+	_ = unix.Prctl(unix.PR_SET_IO_FLUSHER, 1, 0, 0, 0) // the thread's allocations must not wait for the device
 	q.slots = make([]slot, len(buffers)/maxRequest)
 	for tag := range q.slots {
 		q.slots[tag].buf = buffers[tag*maxRequest:][:maxRequest:maxRequest]

@@ -21,12 +21,12 @@ import (
 // Record describes a device. It is a file in the run directory, which like the device outlives a
 // daemon but not a boot. The daemon that serves the device holds a lock on it.
 type Record struct {
-	Number     int        `json:"number"` // in a request: -1 for any
+	Number     int        `json:"number"` // the device's number; a request may give -1 for any
 	File       string     `json:"file"`   // the name that it had when it was attached
 	Ino        format.Ino `json:"ino"`
 	Fsid       uint64     `json:"fsid"`
 	Mount      string     `json:"mount"` // id of the daemon
-	Token      uint64     `json:"token"` // also in the driver's device and in the file's mark
+	Token      uint64     `json:"token"` // the driver's device and the file's mark have the same token
 	Size       int64      `json:"size"`
 	SectorSize int        `json:"sector_size"`
 	Queues     int        `json:"queues"`
@@ -87,7 +87,7 @@ func List(runDir string) (list []Record, err error) {
 		}
 		var r Record
 		b, err := text.ReadAll(f, text.MaxConfig)
-		if err == nil && json.Unmarshal(b, &r) == nil { // else it is being made
+		if err == nil && json.Unmarshal(b, &r) == nil { // otherwise the record is being made
 			l := unix.Flock_t{Type: unix.F_WRLCK}
 			r.Served = unix.FcntlFlock(f.Fd(), unix.F_OFD_GETLK, &l) == nil && l.Type != unix.F_UNLCK
 			list = append(list, r)

@@ -75,7 +75,7 @@ func (s *Server) recover(a *attached) (keep bool, err error) {
 	if a.info, err = a.record.find(a.driver); err != nil {
 		return err != syscall.ENODEV, err
 	}
-	if a.info.State == stateDead { // its daemon died while it made or removed it
+	if a.info.State == stateDead { // a daemon died while it made or removed the device
 		return a.stop() != nil, syscall.ENODEV
 	}
 	if a.attachment == nil {

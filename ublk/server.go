@@ -35,10 +35,10 @@ type Server struct {
 	Log    *slog.Logger
 
 	changes  syncs.Gate // has the devices that start, grow or end
-	requests syncs.Gate // of all devices
+	requests syncs.Gate // counts the running requests of all devices
 
 	mu      sync.Mutex
-	devices map[uint64]*attached // by token, also while they start and end; guarded by mu
+	devices map[uint64]*attached // keyed by token, including devices that start or stop; guarded by mu
 	idle    chan struct{}        // closed when the last device has gone; guarded by mu
 	refuses bool                 // guarded by mu
 }
@@ -57,8 +57,8 @@ type attached struct {
 // Request is what [Server.Attach] is to do.
 type Request struct {
 	Record        // File, Ino, Number, ReadOnly; SectorSize and Queues, or 0
-	Sparse   bool // even if the volume has no room for its holes
-	Archived bool // even if requests have to wait for the archive
+	Sparse   bool // attach the file even if the volume has no room for its holes
+	Archived bool // attach the file even if requests have to wait for the archive
 }
 
 var errRefused = fmt.Errorf("its mount is ending or being upgraded: %w", syscall.EAGAIN)
@@ -84,7 +84,7 @@ func (s *Server) add(r Record) (*attached, error) {
 func (s *Server) drop(a *attached, keep bool) {
 	if a.lock != nil {
 		if !keep {
-			_ = os.Remove(a.lock.Name()) // else the next daemon removes it
+			_ = os.Remove(a.lock.Name()) // if this fails, the next daemon removes the record
 		}
 		a.lock.Close()
 	}
@@ -230,7 +230,7 @@ func (s *Server) run(a *attached) {
 			defer s.changes.Leave()
 		}
 		err := a.stop()
-		if err == nil { // else requests may still come
+		if err == nil { // after an error, requests may still come
 			err = a.attachment.Detach(&volume.Caller{})
 		}
 		a.log.Info("detached", "device", a.record.Device(), "err", err)

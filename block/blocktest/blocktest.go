@@ -180,7 +180,7 @@ func testHeapBuffers(t *testing.T, d block.Device) {
 	for at := range sector {
 		b := whole[at : at+2*sector]
 		if block.CheckOp(&block.Op{Buf: b}, d.Size()) != nil {
-			continue // not aligned
+			continue // this buffer is not aligned
 		}
 		fill(b, 5)
 		if err := block.WriteAt(d, b, 8*sector); err != nil {

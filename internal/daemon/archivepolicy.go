@@ -62,7 +62,7 @@ func (s *archiveXattrs) policy(c *volume.Caller) (*policy.Policy, error) {
 		if p, err = policy.Parse([]byte(policy.Redacted(string(text[:n])))); err != nil {
 			return nil, syscall.ENODATA
 		}
-		_ = p.LookupOwners() // they were known when it was good
+		_ = p.LookupOwners() // the owners were known when this policy was accepted
 	}
 	s.parsed.Store(&parsedPolicy{p, now, time.Now()})
 	return p, nil

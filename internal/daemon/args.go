@@ -14,7 +14,7 @@ import (
 // Args are the arguments of a mount command.
 type Args struct {
 	Data, Dir   string
-	Options     []string // as given with -o
+	Options     []string // the options as given with -o
 	Foreground  bool
 	Verbose     bool
 	CacheMiB    uint32 // 0: the default
@@ -23,7 +23,7 @@ type Args struct {
 	Transport   fuseconn.Transport
 	Supervise   string // the ID of a mount to supervise, see supervise.go
 
-	Version string    // of this program
+	Version string    // the version of this program
 	Say     io.Writer // messages for the user while the command waits; the log of a daemon
 }
 

@@ -22,7 +22,7 @@ import (
 
 type blockRequest struct {
 	Attach *ublk.Request
-	Detach uint64 // a token
+	Detach uint64 // the token of the device to detach
 }
 
 type blockReply struct {
@@ -125,7 +125,7 @@ func (d *Daemon) awaitDevices() {
 
 // checkNoDevices refuses to unmount while the daemon of r serves block devices.
 func checkNoDevices(run rundir.Dir, r *rundir.Record) error {
-	list, _ := ublk.List(string(run)) // without it the daemon waits for them
+	list, _ := ublk.List(string(run)) // if this fails, the daemon still waits for its devices
 	for _, d := range list {
 		if d.Served && d.Mount == r.ID {
 			return fmt.Errorf("%s is in use by %s: run scoutfs block detach first: %w",

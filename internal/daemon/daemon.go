@@ -50,7 +50,7 @@ type Daemon struct {
 
 	upgrades *hostdir.Listener // nil if there is none
 	unserved chan struct{}     // closed when the kernel has closed conn, and its last request has returned
-	serveErr error             // valid from then on
+	serveErr error             // valid once unserved is closed
 
 	use       useMonitor
 	stats     fuseconn.Stats

@@ -38,7 +38,7 @@ const (
 	stateVersion       = 4
 	keylessVersion     = 3 // suffices without a cluster key, IPv6, reservations and read-only devices
 	kernelLocksVersion = 2 // suffices if the kernel keeps the file locks
-	oldestStateVersion = 1 // that this program reads: it has no block devices
+	oldestStateVersion = 1 // the oldest version that this program reads; it has no block devices
 )
 
 // stateVersion is the oldest version that describes this mount without its cluster key. The kernel
@@ -67,7 +67,7 @@ var errDowngrade = fmt.Errorf("the volume has a cluster key, which the new progr
 
 // handoverState is what the new program gets, encoded by package gob.
 type handoverState struct {
-	Began   time.Time // of the pause
+	Began   time.Time // the start of the pause
 	Reply   int       // socket of the command
 	Program int       // descriptor of the new program
 	Meta    string    // absolute path of the metadata device
@@ -93,8 +93,12 @@ func (h *handoverState) descriptors() []int {
 }
 
 const (
-	checkWait   = 20 * time.Second // for the new program's answer, which may first be read from a slow disk
-	prepareWait = 5 * time.Second  // for a healthy cluster and the end of background work, while programs go on
+	// checkWait limits the wait for the answer of the new program, which may first have to be read
+	// from a slow disk.
+	checkWait = 20 * time.Second
+	// prepareWait limits the wait for a healthy cluster and for background work to finish.
+	// Applications keep running meanwhile.
+	prepareWait = 5 * time.Second
 	retryPause  = 100 * time.Millisecond
 )
 
@@ -108,7 +112,7 @@ type upgrade struct {
 	// bringToRest fills in the others.
 	knowsKeys bool     // the new program supports cluster keys
 	previous  *os.File // this program
-	file      *os.File // in memory, for the state
+	file      *os.File // a file in memory that takes the state
 	state     *handoverState
 }
 

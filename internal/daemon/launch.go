@@ -117,7 +117,7 @@ func socketPair() (ours, theirs *os.File, err error) {
 // readiness reports the result of the mount to the command that started the daemon. A mount in
 // the foreground has no such command.
 type readiness struct {
-	socket    *os.File // to the command
+	socket    *os.File // the connection to the command
 	reported  atomic.Bool
 	abandoned context.Context // done when the command has died before the mount was usable
 }
@@ -130,7 +130,7 @@ func (p *Program) readiness() *readiness {
 		r.socket = os.NewFile(3, "ready")
 		syscall.CloseOnExec(3)
 		os.Unsetenv(readyEnv)
-		os.Unsetenv("NOTIFY_SOCKET") // of the service that runs the mount command, if any
+		os.Unsetenv("NOTIFY_SOCKET") // it belongs to the service that runs the mount command, if any
 		go r.watch(cancel)
 	}
 	return r

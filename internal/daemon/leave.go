@@ -36,8 +36,8 @@ const (
 type useMonitor struct {
 	fuseconn.Handler
 	on     atomic.Bool
-	last   atomic.Int64  // when, in nanoseconds since 1970
-	thread atomic.Uint32 // its thread id, 0 if that is in a PID namespace that is not visible here
+	last   atomic.Int64  // the time of the last use, in nanoseconds since 1970
+	thread atomic.Uint32 // the ID of the thread of that use; 0 if its PID namespace is not visible here
 }
 
 // HandleRequest implements [fuseconn.Handler].

@@ -35,10 +35,10 @@ type steps interface {
 // event is a [lifecycle.Event] with its details.
 type event struct {
 	kind    lifecycle.Event
-	cause   error    // of a signal
-	result  error    // of a step; it becomes part of the daemon's result
-	upgrade *upgrade // of Upgrade
-	refusal error    // of UpgradeFailed
+	cause   error    // the reason that comes with a signal
+	result  error    // a step's result, which becomes part of the daemon's result
+	upgrade *upgrade // the request that comes with the event Upgrade
+	refusal error    // the reason that comes with the event UpgradeFailed
 }
 
 // The reasons for which the state of a daemon rules an upgrade out.
@@ -56,7 +56,7 @@ type loop struct {
 	exited chan struct{} // closed when run has returned
 
 	machine lifecycle.Machine
-	cancel  context.CancelCauseFunc // of the step that was begun last
+	cancel  context.CancelCauseFunc // cancels the step that was begun last
 	upgrade *upgrade                // the one that runs
 }
 

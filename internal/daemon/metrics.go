@@ -24,11 +24,11 @@ import (
 )
 
 const (
-	listenPause  = 2 * time.Second  // between attempts to listen
-	scrapeLimit  = 30 * time.Second // for a request, and for its response
+	listenPause  = 2 * time.Second  // the pause between attempts to listen
+	scrapeLimit  = 30 * time.Second // the time limit for a request, and for its response
 	archiveAge   = 30 * time.Second // the state of the archive serves all scrapes for that long
-	archiveWait  = 2 * time.Second  // of a scrape for a new state
-	archiveLimit = 20 * time.Second // for the command that reads it
+	archiveWait  = 2 * time.Second  // how long a scrape waits for a new state of the archive
+	archiveLimit = 20 * time.Second // the time limit for the command that reads that state
 )
 
 // startMetrics has requests timed, and serves metrics_addr. It is called before the connection is
@@ -95,7 +95,7 @@ func (e *exporter) figures() *monitor.Figures {
 	}
 	f.Commits, f.LockWaits = d.m.Latencies()
 	f.DeadMounts = health.DeadOfVolume(d.args.runDir().Records(), d.m.ID())
-	if f.Vitals.Space != nil { // else the command would wait for a server
+	if f.Vitals.Space != nil { // otherwise the command would wait for a server
 		state, _ := e.archive.Get(archiveAge, archiveWait, e.readArchive)
 		f.Archive, f.ArchiveFailed = state.status, state.failed
 		if f.Archive != nil || f.ArchiveFailed {

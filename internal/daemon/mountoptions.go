@@ -23,8 +23,8 @@ import (
 // mountOptions are the options of a mount command, sorted by the layer that handles them.
 type mountOptions struct {
 	remount  bool
-	flags    []string // of mount(2), see [mountpoint.IsFlag]
-	security []string // for SELinux or Smack, quotes included
+	flags    []string // the flags of mount(2), see [mountpoint.IsFlag]
+	security []string // the options for SELinux or Smack, quotes included
 	ours     string   // see [mount.ParseOptions]
 }
 
@@ -88,7 +88,7 @@ func isForUserspace(opt string) bool {
 
 // isReadOnly reports whether generic options make a mount read-only.
 func isReadOnly(flags []string) bool {
-	bits, _ := mountpoint.FlagBits(flags) // mount(2) is not reached with a wrong one
+	bits, _ := mountpoint.FlagBits(flags) // a wrong flag is refused before mount(2)
 	return bits&unix.MS_RDONLY != 0
 }
 

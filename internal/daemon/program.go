@@ -17,7 +17,7 @@ import (
 // a program that has got nothing, and that cannot be upgraded.
 type Program struct {
 	successor *succession     // nil unless this program takes a mount over
-	launched  bool            // by a mount command, which waits for the result on descriptor 3
+	launched  bool            // a mount command has started this process, and waits for the result on descriptor 3
 	caller    *rundir.Process // the mount(8) that runs this program as its helper, or nil
 
 	// firstThread takes functions that Main runs. An exec by another thread would kill the first
@@ -104,7 +104,7 @@ func (p *Program) mountInBackground(a *Args) error {
 	if os.Geteuid() != 0 {
 		return ErrNotRoot
 	}
-	if err := a.runDir().Check(); err != nil { // before the log is opened there
+	if err := a.runDir().Check(); err != nil { // this must precede the opening of the log there
 		return err
 	}
 	if err := mountpoint.CheckTimeLimits(); err != nil {

@@ -36,7 +36,7 @@ func readState(r io.Reader) (*handoverState, error) {
 
 const (
 	fuseHeaderSize = 40
-	minInitSize    = fuseHeaderSize + 8 // with the version of the protocol
+	minInitSize    = fuseHeaderSize + 8 // the header and the version of the protocol
 	maxQueues      = 1024               // one for each CPU
 )
 

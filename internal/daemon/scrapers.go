@@ -16,7 +16,7 @@ const maxScrapers = 64
 // been in its state for longest makes room: it is idle, or sends or reads slowly.
 type scrapers struct {
 	mu   sync.Mutex
-	open []net.Conn // in the order of their last change; guarded by mu
+	open []net.Conn // the connections, in the order of their last change; guarded by mu
 }
 
 // changed is [http.Server.ConnState].
@@ -26,7 +26,7 @@ func (s *scrapers) changed(c net.Conn, state http.ConnState) {
 	if i := slices.Index(s.open, c); i >= 0 {
 		s.open = slices.Delete(s.open, i, i+1)
 	} else if state != http.StateNew {
-		return // it has made room
+		return // the connection was closed to make room for another one
 	}
 	if state == http.StateClosed {
 		return

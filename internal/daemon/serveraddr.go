@@ -26,7 +26,7 @@ func parseOptions(ours string) (mount.MountOptions, error) {
 		return o, err
 	}
 	meta := ""
-	list, _ := mount.SplitOptions(ours) // they could be split before
+	list, _ := mount.SplitOptions(ours) // the same options were split without an error above
 	for _, opt := range list {
 		if one, err := mount.ParseOptions(opt); err == nil {
 			meta = one.MetadevPath

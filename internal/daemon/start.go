@@ -212,7 +212,7 @@ func (d *Daemon) startUnits() {
 		return
 	}
 	dir := d.args.Dir
-	systemd.TakeAgentMark(dir) // of the last unmount
+	systemd.TakeAgentMark(dir) // remove any mark that the last unmount has left
 	if !d.args.Foreground && d.rec != nil {
 		args := append(d.args.commandLine(), "--supervise="+d.rec.ID)
 		if err := systemd.StartSupervisor(dir, args, restartDelay); err != nil {

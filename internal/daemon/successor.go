@@ -32,12 +32,12 @@ const successionEnv = "SCOUTFS_SUCCESSION"
 // understanding it.
 type succession struct {
 	State, Previous int      // descriptors: of a handoverState, and of the program that wrote it
-	Args            []string // of the mount command
+	Args            []string // the arguments of the mount command
 	Foreground      bool
 	Leave           bool // a signal has asked the daemon to end
 	Failed          bool // the new program has given the mount back
 
-	signals   signals // since the start of this program
+	signals   signals // the signals since the start of this program
 	state     *handoverState
 	committed bool // this program has changed what the state describes
 

@@ -11,8 +11,8 @@ import (
 type Sheet struct {
 	Scale   float64 `json:"scale"` // multiplies the numbers of files and the sizes of data
 	Machine Machine `json:"machine"`
-	Load    float64 `json:"loadavg"` // of the minute before the run
-	Parts   []Part  `json:"parts"`   // those that ran to their end
+	Load    float64 `json:"loadavg"` // the load average of the minute before the run
+	Parts   []Part  `json:"parts"`   // the parts that ran to their end
 }
 
 // Machine is the machine of a run.

@@ -30,7 +30,7 @@ func (w *walker) isCheap() bool {
 	type place struct {
 		dir   format.Ino
 		pos   uint64
-		depth int // of the entries
+		depth int // the depth of the directory's entries
 	}
 	var stack []place
 	for _, root := range w.Roots {
@@ -38,7 +38,7 @@ func (w *walker) isCheap() bool {
 	}
 	budget := max(w.view.Inodes()/inodesPerWalkedLeaf, minWalkedLeaves) + listWeight*uint64(len(w.Roots))
 	var leaves, entries uint64
-	cached := make(map[format.BlockRef]bool) // as the walk would have them
+	cached := make(map[format.BlockRef]bool) // the blocks that the walk would have in its cache
 	inside := make(map[format.Ino]bool)
 	for len(stack) > 0 && w.ctx.Err() == nil {
 		p := stack[len(stack)-1]

@@ -19,11 +19,11 @@ import (
 type File struct {
 	*view.Inode
 	Root *Root
-	Dir  *paths.Dir // that has the name; nil for a root
+	Dir  *paths.Dir // the directory that has the name; nil for a root
 	Top  *paths.Dir // the directory of Root; nil for a root
-	Name []byte     // for a root, the last part of its path
+	Name []byte     // the name in Dir; for a root, the last part of its path
 
-	pos    uint64 // of the name in Dir
+	pos    uint64 // the position of the name in Dir
 	pruned bool
 	v      *visitor
 }

@@ -12,7 +12,7 @@ import (
 type place struct {
 	root int
 	dir  *paths.Dir
-	pos  uint64 // of the name in dir
+	pos  uint64 // the position of the name in dir
 }
 
 // compare orders places as du(1) comes to them: root by root, depth first, and in the order of

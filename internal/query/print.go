@@ -44,7 +44,7 @@ type printed struct {
 	bytes  []byte
 	file   *os.File // has what comes before bytes
 	chunks []int    // the lengths of the writes to file
-	size   int64    // their sum
+	size   int64    // the sum of chunks
 }
 
 // Reset empties the part.

@@ -36,18 +36,18 @@ type Options struct {
 
 // Root is a file or a directory at which a query starts.
 type Root struct {
-	Path  string // as it was given; the paths of its files start with it
+	Path  string // the path as it was given; the paths of its files start with it
 	Ino   format.Ino
-	Index int // in Query.Roots
+	Index int // the index in Query.Roots
 }
 
 // Query is a view of a volume, and the paths in it that are asked about.
 type Query struct {
 	View  *view.View
 	Roots []*Root
-	Now   time.Time     // when the view was taken
+	Now   time.Time     // the time when the view was taken
 	Dev   uint64        // st_dev of the mount, or 0
-	Spill paths.Options // for temporary files
+	Spill paths.Options // the options for temporary files
 
 	o        Options
 	mount    *client.Mount // nil without one
@@ -55,7 +55,7 @@ type Query struct {
 	judge    *judge
 	progress progress
 
-	mu       sync.Mutex // for Log and Terminal, and the fields below
+	mu       sync.Mutex // guards Log, Terminal and the fields below
 	problems int
 	reported map[string]bool
 }

@@ -27,18 +27,18 @@ type visitor struct {
 	each      func(*File) error
 	emitPart  func() error
 	resolver  *paths.Resolver
-	problems  []error // of the part
-	err       error   // of a method of File
+	problems  []error // the problems found in the current part
+	err       error   // an error that a method of File has met
 
 	// inside has the directories whose entries a walk visits, or is nil. It spares the search for
 	// the paths of links elsewhere.
 	inside map[format.Ino]bool
 
 	file   File
-	facts  facts // of the file's inode
+	facts  facts // what is known of the current file's inode
 	others map[format.Ino]facts
 	names  batch
-	marks  batch // name and value in turns
+	marks  batch // names and values of xattrs, alternating
 	path   []byte
 	prefix struct {
 		dir  *paths.Dir

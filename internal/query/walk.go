@@ -18,7 +18,7 @@ import (
 
 const (
 	entryBatch = 4096
-	maxTries   = 100 // of one step, each with a newer view
+	maxTries   = 100 // the most attempts at one step, each with a newer view
 )
 
 // walker visits the files of a run through the entries of their directories.
@@ -35,7 +35,7 @@ type walker struct {
 // level is a directory that the walk is in.
 type level struct {
 	dir     *paths.Dir
-	pos     uint64 // of the next entry, or atEnd
+	pos     uint64 // the position of the next entry, or atEnd
 	subdirs []*paths.Dir
 }
 

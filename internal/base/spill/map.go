@@ -10,7 +10,7 @@ import (
 
 const (
 	fanIn       = 8  // runs of one level that are merged
-	recordBytes = 96 // that a record takes in memory beside its key and value
+	recordBytes = 96 // the bytes that a record takes in memory beside its key and value
 )
 
 // Map is a sorted map of strings.
@@ -20,7 +20,7 @@ type Map struct {
 	sorted []record // the same, or nil
 	bytes  int
 	runs   []*run // the oldest first
-	scans  int    // that are reading the runs
+	scans  int    // the number of scans that are reading the runs
 
 	// Keys are often asked for in order, so the next search starts where the last one has stopped.
 	lastRun *run

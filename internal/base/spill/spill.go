@@ -30,7 +30,7 @@ type File interface {
 // Options are the resources of a [Space]. The zero value is the default.
 type Options struct {
 	Dir   string                // default [TempDir]
-	Avoid func(dir string) bool // for [TempDir]
+	Avoid func(dir string) bool // passed to [TempDir]
 	// Memory is the bytes for each map, and half of those for the cache; default 2 MiB.
 	Memory int
 	// Create makes a file that goes away when it is closed; default [CreateTemp].
@@ -117,7 +117,7 @@ func (s *Space) Close() {
 }
 
 func (s *Space) drop(f File) {
-	_ = f.Close() // its contents are not needed any more
+	_ = f.Close() // the contents are not needed any more
 	delete(s.files, f)
 }
 
@@ -147,7 +147,8 @@ func CreateTemp(dir string) (*os.File, error) {
 	if !errors.Is(err, unix.EOPNOTSUPP) {
 		return f, err
 	}
-	name := filepath.Join(dir, ".scoutfs-"+rand.Text()) // NFS, for example
+	// Some file systems, such as NFS, lack O_TMPFILE.
+	name := filepath.Join(dir, ".scoutfs-"+rand.Text())
 	if f, err = os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 		return nil, err
 	}
@@ -162,7 +163,7 @@ func CreateTemp(dir string) (*os.File, error) {
 type run struct {
 	*Table
 	file        File
-	first, last string // keys
+	first, last string // the least and the greatest key
 	level       int    // how often its records were merged
 }
 

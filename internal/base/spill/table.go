@@ -19,7 +19,7 @@ import (
 // value come next. The records of an inner page have the last key and the place of each child.
 
 const (
-	pageBytes = 16 << 10 // of keys and values
+	pageBytes = 16 << 10 // the bytes of keys and values that fill a page
 	maxHeight = 64
 )
 
@@ -118,7 +118,7 @@ func seek(list []record, key string) []record {
 type Table struct {
 	root  Root
 	read  func(off, n int64) ([]byte, error)
-	limit int // of the bytes of a page
+	limit int // the most bytes that a page may have
 	cache *cache
 }
 
@@ -188,7 +188,7 @@ func decodePage(packed []byte, limit int) (list []record) {
 type cursor struct {
 	table *Table     // nil if leaf has all records
 	from  string     // the least key
-	leaf  []record   // from the present record on; empty at the end
+	leaf  []record   // the records from the current one on; empty at the end
 	above [][]record // what is left of the inner pages, from the root down
 }
 
@@ -257,7 +257,7 @@ type pageID struct {
 // cache has the pages that were used last. It drops the older half when the newer one is full.
 type cache struct {
 	newer, older map[pageID][]record
-	bytes, limit int // of the newer half
+	bytes, limit int // the size of the newer half, and its limit
 }
 
 func (c *cache) get(at pageID) []record {

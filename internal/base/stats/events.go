@@ -39,7 +39,7 @@ type Events struct {
 	CorruptBtreeBlockLevel atomic.Uint64
 	CorruptBtreeNoChildRef atomic.Uint64
 
-	ExtOpInsert, ExtOpNext, ExtOpRemove atomic.Uint64 // in trees of free extents
+	ExtOpInsert, ExtOpNext, ExtOpRemove atomic.Uint64 // operations in trees of free extents
 
 	ForestBloomFail     atomic.Uint64 // log trees that a read has left out
 	ForestBloomPass     atomic.Uint64 // log trees that a read had to include

@@ -28,7 +28,7 @@ type RateLog struct {
 
 // kind is the state of one kind of events.
 type kind struct {
-	last    time.Time // of the last line
+	last    time.Time // the time of the last line
 	dropped int       // events since then
 }
 

@@ -13,7 +13,7 @@ type FairPool struct {
 	Size int
 
 	mu    sync.Mutex
-	held  map[uint32]int // by user; guarded by mu
+	held  map[uint32]int // keyed by user; guarded by mu
 	total int            // guarded by mu
 }
 

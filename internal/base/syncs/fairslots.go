@@ -15,14 +15,14 @@ type FairSlots struct {
 	ordinary, spare int
 
 	mu      sync.Mutex
-	users   map[uint32]*slotUser // those that have a slot or wait; guarded by mu
-	waiting []*slotUser          // in the order of their turns; guarded by mu
+	users   map[uint32]*slotUser // the users that have a slot or wait; guarded by mu
+	waiting []*slotUser          // the waiting users, in the order of their turns; guarded by mu
 	running int                  // guarded by mu
 }
 
 type slotUser struct {
 	running int
-	tasks   []chan struct{} // that wait; each is closed when it has a slot
+	tasks   []chan struct{} // one channel for each waiting task, closed when the task has a slot
 }
 
 // NewFairSlots returns free slots.

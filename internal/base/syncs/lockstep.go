@@ -16,7 +16,7 @@ import (
 // A new coroutine costs more than most tasks, so all runs share them. Coroutines inherit the lock
 // of a thread, so none of several goroutines that use a Lockstep in turn may have one.
 type Lockstep struct {
-	yield      func(waits bool) bool // of the task that runs
+	yield      func(waits bool) bool // suspends the task that runs
 	task       func(i int)
 	coroutines []coroutine
 }

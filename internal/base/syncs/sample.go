@@ -14,7 +14,7 @@ import (
 type Sample[T any] struct {
 	mu      sync.Mutex
 	last    T             // guarded by mu
-	ended   time.Time     // of the read that gave last; guarded by mu
+	ended   time.Time     // the end of the read that produced last; guarded by mu
 	reading chan struct{} // closed when last is new; nil while nothing reads; guarded by mu
 }
 

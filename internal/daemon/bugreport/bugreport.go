@@ -29,7 +29,7 @@ import (
 )
 
 const (
-	sourceWait = 10 * time.Second // for all sources together
+	sourceWait = 10 * time.Second // the time limit for all sources together
 	logMax     = 1 << 20          // bytes of each log
 )
 
@@ -160,7 +160,9 @@ func mountSections(dir rundir.Dir, r *rundir.Record) []section {
 			if text, err := files(tree, "requests.json", "counters.json"); err == nil {
 				return text, nil
 			}
-			return files(tree, "requests.json", "counters/*") // of an earlier release, which can take seconds
+			// A daemon of an earlier release has one file for each counter. Reading them can take
+			// seconds.
+			return files(tree, "requests.json", "counters/*")
 		}},
 		of("stacks", dir.DebugTree(r.ID), "stacks"),
 	}
@@ -195,7 +197,7 @@ func kernelStacks() (text string, _ error) {
 		counts := make(map[string]int)
 		threads, _ := p.Threads() // it may have exited
 		for _, t := range threads {
-			stack, _ := files(t.Path(""), "wchan", "stack") // only root can read the second one
+			stack, _ := files(t.Path(""), "wchan", "stack") // only root can read the stack
 			counts[stack]++
 		}
 		for _, stack := range slices.Sorted(maps.Keys(counts)) {

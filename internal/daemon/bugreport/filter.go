@@ -29,7 +29,7 @@ func newFilter() *filter {
 	if program, err := elf.Open("/proc/self/exe"); err == nil {
 		defer program.Close()
 		if s := program.Section(".rodata"); s != nil {
-			f.constants, _ = s.Data() // without them all phrases are hidden
+			f.constants, _ = s.Data() // without the constants all phrases are hidden
 		}
 	}
 	for errno := range syscall.Errno(134) {

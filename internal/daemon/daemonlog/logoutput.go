@@ -36,8 +36,8 @@ const (
 // wait for it: lines that a pipe, socket or terminal does not accept are counted and dropped.
 type Output struct {
 	w    io.Writer
-	fd   int           // of w, -1 if it is no file
-	wait time.Duration // logWait
+	fd   int           // the descriptor of w, or -1 if w is no file
+	wait time.Duration // logWait, except in tests
 
 	journal bool      // w is a stream to the journal
 	file    *logQueue // writes to w if that is a plain file, which poll cannot watch; otherwise nil

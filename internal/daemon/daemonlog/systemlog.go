@@ -21,7 +21,7 @@ import (
 const (
 	logFileEnv = "SCOUTFS_LOG_FILE" // a file to use instead of the journal, syslog and logFile
 	logFile    = "/var/log/scoutfs.log"
-	logFileMax = 16 << 20 // bytes, from which the file becomes FILE.1
+	logFileMax = 16 << 20 // the size in bytes at which the file becomes FILE.1
 	logBacklog = 4096     // lines that wait for a slow log
 	logTime    = "2006-01-02T15:04:05.000Z07:00"
 )
@@ -121,7 +121,7 @@ type systemLog struct {
 	source  string
 	sockets []string
 	path    string
-	max     int64 // logFileMax
+	max     int64 // logFileMax, except in tests
 	crashes bool  // the file also gets the trace of a crash
 
 	syslog  *syslog.Writer // nil while there is no connection
@@ -145,7 +145,7 @@ func (l *systemLog) write(p syslog.Priority, line []byte) error {
 	if l.send(p, fmt.Sprintf("%s daemon=%q", text, l.source)) {
 		if !l.started {
 			l.started = true
-			_ = l.appendFile(nil) // for the trace of a crash
+			_ = l.appendFile(nil) // open the file, so that it gets the trace of a crash
 		}
 		return nil
 	}

@@ -143,7 +143,7 @@ func parseConfig(fields []string) (*configuration, error) {
 		}
 		c.run = append(c.run, arg)
 	}
-	if n := len(c.env); n > 0 { // after the last zero byte
+	if n := len(c.env); n > 0 { // drop the empty field after the last zero byte
 		c.env = c.env[:n-1]
 	}
 	return c, nil

@@ -40,7 +40,7 @@ const (
 type Options struct {
 	RunDir string
 	Log    *slog.Logger
-	Output io.Writer // of the agents
+	Output io.Writer // gets the output of the agents
 }
 
 // Daemon is the fence daemon.
@@ -50,16 +50,16 @@ type Daemon struct {
 	out    io.Writer // output of the agents
 	config *configuration
 	trees  map[string]*tree // status trees by name
-	limit  time.Duration    // for a system call in one of them
+	limit  time.Duration    // the time limit for a system call in a status tree
 
-	reach   *proof.Reach // as last announced
+	reach   *proof.Reach // the reach that was announced last
 	limited *os.File     // open once a reach was announced
 
 	wg    sync.WaitGroup // running agents and system calls
 	slots chan struct{}  // one for each running agent
 
 	mu        sync.Mutex
-	state     map[string]agentState // by rid; guarded by mu
+	state     map[string]agentState // keyed by rid; guarded by mu
 	refused   *os.File              // open while the agent is refused; guarded by mu
 	inspected *configuration        // the one that refused is about; guarded by mu
 }
@@ -68,9 +68,9 @@ type Daemon struct {
 type agentState uint8
 
 const (
-	agentIdle    agentState = iota // not running: not started yet, or failed
-	agentRuns                      // running
-	agentSuccess                   // succeeded: the mount can never write again
+	agentIdle agentState = iota // the agent has not started yet, or has failed
+	agentRuns
+	agentSuccess // succeeded: the mount can never write again
 )
 
 // New reads the configuration and returns a daemon that does not serve yet.

@@ -257,7 +257,7 @@ var answerAge = heardSecs * time.Second
 
 // isThisHost leaves loopback addresses out, which stand for other hosts only in trials.
 func isThisHost(h hostEntry) bool {
-	own, _ := net.InterfaceAddrs() // without them the host counts as another one
+	own, _ := net.InterfaceAddrs() // after an error the host counts as another one
 	return slices.ContainsFunc(own, func(a net.Addr) bool {
 		prefix, err := netip.ParsePrefix(a.String())
 		return err == nil && !prefix.Addr().IsLoopback() && slices.Contains(h.Addrs, prefix.Addr())

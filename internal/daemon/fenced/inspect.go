@@ -25,7 +25,7 @@ import (
 
 const (
 	maxFile  = 256 << 20 // bytes of the largest file that is read
-	maxFiles = 256       // that one inspection reads
+	maxFiles = 256       // the most files that one inspection reads
 )
 
 // ownProgram is in each release of the program scoutfs, whose help names the directory. A constant
@@ -94,7 +94,7 @@ func withoutComments(text []byte) []byte { return comment.ReplaceAll(text, nil) 
 
 // scan is one search of an agent's files.
 type scan struct {
-	files  map[string]fileVersion // that it has read, by their paths
+	files  map[string]fileVersion // the files that were read, keyed by path
 	where  string                 // the place that names the directory of the kernel module, or ""
 	missed error                  // why it has not read all files
 }

@@ -31,7 +31,7 @@ const (
 
 // powerControl runs the agents of the table.
 type powerControl struct {
-	Env []string // of the agents; not nil
+	Env []string // the environment of the agents; never nil
 	// IPMITool is the program scoutfs-ipmitool, which takes the password from the environment.
 	// Without it, the agents for IPMI put the password into the arguments of ipmitool.
 	IPMITool string

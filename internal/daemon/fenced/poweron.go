@@ -19,8 +19,8 @@ import (
 // answered. All state is in the history. See doc/design/fencing.md#switching-on.
 
 const (
-	powerOnMax   = 2               // for one host within proof.PowerWindow
-	powerOnLimit = 2 * time.Minute // for one switch
+	powerOnMax   = 2               // the most starts of one host within proof.PowerWindow
+	powerOnLimit = 2 * time.Minute // the time limit for one switch
 	// powerOnExpiry ends the attempts, since an administrator may be working on the host by then.
 	powerOnExpiry = time.Hour
 )
@@ -45,7 +45,7 @@ var (
 type reviver struct {
 	*HostsAgent
 	log  *slog.Logger
-	next map[string]time.Time // of the next attempt, by the rid of a fenced mount
+	next map[string]time.Time // the time of the next attempt, keyed by the rid of a fenced mount
 }
 
 func (d *Daemon) powerOnLoop(ctx context.Context) {
@@ -88,7 +88,7 @@ func (r *reviver) fences(host hostEntry) (open []proof.Event, starts int) {
 }
 
 func (r *reviver) step(ctx context.Context) {
-	lists, _ := r.ledger().read() // as in fences
+	lists, _ := r.ledger().read() // health reports a mount that does not answer
 	for _, e := range slices.Concat(lists...) {
 		if !e.IsOff() {
 			continue

@@ -94,7 +94,7 @@ func (s powerSwitch) identities(ctx context.Context, names resolver) (list []str
 		target["plug"] = plug
 		for _, address := range addresses {
 			target["ip"] = address
-			list = append(list, fmt.Sprintf("%q", target)) // in the order of the names
+			list = append(list, fmt.Sprintf("%q", target)) // fmt sorts a map by its keys
 		}
 	}
 	return list

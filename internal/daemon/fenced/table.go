@@ -31,13 +31,13 @@ const noSSH = "no"
 // powerSwitch is one line of the table: a way to ask for the power of a host, and to cut it.
 type powerSwitch struct {
 	Line    int
-	Addrs   []netip.Addr // of the host
+	Addrs   []netip.Addr // the addresses of the host
 	Agent   string       // a name or an absolute path
 	Level   int          // all switches of one level must be off
 	SSH     string       // where the host takes logins; "": at the address of the request
 	PowerOn bool         // the host is switched on after a fence
 
-	options []option // of the agent; they may have secrets
+	options []option // the agent's options, which may contain secrets
 }
 
 type option struct{ name, value string }
@@ -229,10 +229,11 @@ func (t *hostTable) addrs() (list []netip.Addr) {
 
 // hostEntry is what the table has for one host.
 type hostEntry struct {
-	Addrs   []netip.Addr
-	SSH     string          // as in [powerSwitch]
-	Levels  [][]powerSwitch // in the order in which they are tried; empty if the table lacks the host
-	PowerOn bool            // one of its lines asks for that
+	Addrs []netip.Addr
+	SSH   string // the same as in [powerSwitch]
+	// The levels are tried in this order. There are none if the table lacks the host.
+	Levels  [][]powerSwitch
+	PowerOn bool // one of the host's lines asks to power it on again
 }
 
 // host returns the lines of the host with an address. Lines that share an address belong to the

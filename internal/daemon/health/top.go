@@ -25,7 +25,7 @@ type Grouping string
 const (
 	ByOperation Grouping = "op"
 	ByUser      Grouping = "user"
-	ByProgram   Grouping = "program" // of a user
+	ByProgram   Grouping = "program" // one group for each program of each user
 )
 
 // Totals are the requests that a daemon has counted, by the name of their row.
@@ -115,7 +115,7 @@ func readAt(read func() (Totals, error), end time.Time) (Totals, error) {
 // Frame is one interval. The rows with the most time in the daemon come first. Scripts read its
 // JSON.
 type Frame struct {
-	Time     time.Time `json:"time"` // of its end
+	Time     time.Time `json:"time"` // the end of the frame's interval
 	Interval float64   `json:"interval_secs"`
 	Rows     []Row     `json:"rows"`
 }

@@ -231,7 +231,7 @@ func (m *Machine) stopping(e Event) []Action {
 		return m.enter(Exited, Exit)
 	case e == Upgrade:
 		return []Action{RefuseUnserved}
-	case m.state == Closing && (e == Force || e == Fence): // after FoundFenced it fails by itself
+	case m.state == Closing && (e == Force || e == Fence): // after FoundFenced the close fails by itself
 		return []Action{CancelClose}
 	}
 	return nil

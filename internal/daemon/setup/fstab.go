@@ -27,8 +27,8 @@ const markOption = ",x-scoutfs.setup="
 type entry struct {
 	source, dir, kind, options string
 
-	nr         int // from 1
-	start, end int // in the file, with the newline
+	nr         int // the line number, from 1
+	start, end int // the offsets of the line in the file, including its newline
 	isOurs     bool
 }
 

@@ -29,7 +29,7 @@ type Volume struct{ Meta, Data, Dir, Options string }
 type Host struct {
 	out        io.Writer
 	dryRun     bool
-	root       string // of /etc, /dev, /run and /sys; empty except in tests
+	root       string // the parent of /etc, /dev, /run and /sys; empty except in tests
 	hasSystemd bool
 	systemctl  func(context.Context, ...string) (string, error)
 	mounts     []procfs.Mount

@@ -33,7 +33,7 @@ const (
 	systemdPrivate = "unix:path=/run/systemd/private"
 	systemdName    = "org.freedesktop.systemd1"
 	systemdManager = systemdName + ".Manager"
-	systemdWait    = 5 * time.Second // for each answer
+	systemdWait    = 5 * time.Second // the time limit for each answer
 	scopeStopTime  = 2 * time.Minute // longer than other units take by default
 )
 

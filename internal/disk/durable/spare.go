@@ -28,7 +28,7 @@ const (
 
 	magic format.Magic = 0x72617053
 
-	electionsOff = 32 // in a block
+	electionsOff = 32 // the offset of Spare.Elections in a block
 	superOff     = 40
 )
 
@@ -49,7 +49,7 @@ type Spare struct {
 // Supers is what a device has in the blocks around its super block.
 type Supers struct {
 	Primary []byte  // the super block as it was read, valid or not; zeros if it cannot be read
-	Copies  []Spare // of any volume, the newest first
+	Copies  []Spare // the spares that were found, of any volume, the newest first
 
 	quorum []byte
 }
@@ -140,8 +140,8 @@ func (s *Supers) slot(fsid uint64, slot int) (*format.QuorumBlock, error) {
 // SpareKeeper is what the one writer of a volume's super block knows of the copies. The zero value
 // writes no copy.
 type SpareKeeper struct {
-	next      uint64 // generation
-	copies    uint64 // of the next write: both if there is none yet
+	next      uint64 // the generation of the next write
+	copies    uint64 // how many copies the next write makes: two if there is none yet
 	elections uint64
 }
 

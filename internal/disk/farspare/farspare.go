@@ -23,7 +23,7 @@ const Blkno format.Blkno = 48
 const (
 	magic format.Magic = 0x53726146
 
-	timeOff  = 32 // in a block
+	timeOff  = 32 // the offset of Copy.Time in a block
 	flagsOff = 40
 	superOff = 48
 
@@ -34,7 +34,7 @@ const (
 // Copy is a far spare.
 type Copy struct {
 	Super    format.Super
-	Time     time.Time // when Super was the state of the volume
+	Time     time.Time // the time when Super was the state of the volume
 	Finished bool      // Super was durable on the metadata device before the copy was written
 	Keyed    bool      // the volume had a cluster key
 
@@ -94,7 +94,7 @@ func decode(b []byte, fsid uint64, blkno format.Blkno) *Copy {
 // keeper writes the copies of one writer.
 type keeper struct {
 	data block.Device
-	next uint64 // generation; 0 until the device was read
+	next uint64 // the generation of the next write; 0 until the device was read
 }
 
 // put writes a copy, and flushes it if it is finished. After an error the next call replaces the

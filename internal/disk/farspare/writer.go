@@ -17,7 +17,7 @@ const closeWait = time.Second
 // not overlap.
 type Writer struct {
 	isKeyed func() bool
-	newest  chan Copy // of capacity 1
+	newest  chan Copy // holds at most one copy, which waits to be written
 	done    chan struct{}
 }
 

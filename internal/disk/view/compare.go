@@ -16,8 +16,8 @@ const maxRelinked = 1024
 // Relink says how the names of an inode differ between two views.
 type Relink struct {
 	Ino     format.Ino
-	Removed []Name // only the older view has them
-	Added   []Name // only the newer view has them
+	Removed []Name // the names that only the older view has
+	Added   []Name // the names that only the newer view has
 }
 
 // Compare calls fn for each inode whose names differ between two views of a volume, in ascending

@@ -20,13 +20,13 @@ type Cursor struct {
 	v       *View
 	inputs  []input
 	merge   Merge
-	floor   format.Key  // of the last seek: the trees have left all smaller keys behind
+	floor   format.Key  // the key of the last seek: the trees have left all smaller keys behind
 	placed  bool        // a seek has happened
 	hi      format.Key  // the last key of the running loop
-	horizon *format.Key // of a loop over inodes: the last key that it will come to
+	horizon *format.Key // the last key that the current loop over inodes will reach, or nil
 	busy    bool        // a loop over items runs
 	err     error
-	buf     []byte // for values of several items
+	buf     []byte // holds a value that spans several items
 }
 
 // Cursor returns a new cursor, which the caller must close.

@@ -25,7 +25,7 @@ var errTooFast = fmt.Errorf("the volume reused blocks %d times before they could
 type Damage struct {
 	Device string
 	Blkno  format.Blkno // 0 if the block is whole, and an item is wrong
-	Keys   Span         // whose current values are unknown
+	Keys   Span         // the keys whose current values are unknown
 	Err    error
 }
 

@@ -27,14 +27,14 @@ type Inode struct {
 // Name is an entry of a directory.
 type Name struct {
 	Dir, Ino format.Ino
-	Pos      uint64 // in the directory
+	Pos      uint64 // the position in the directory
 	Type     uint8  // format.DirentFifo ...
 	Name     []byte
 }
 
 // Extent is a run of blocks of a file.
 type Extent struct {
-	First, Blocks uint64 // in the file, in units of 4 KiB
+	First, Blocks uint64 // the range in the file, in units of 4 KiB
 	format.Extent
 }
 

@@ -20,7 +20,7 @@ type child struct {
 type node struct {
 	child
 	buf []byte
-	err error // of the device
+	err error // the error of the device
 }
 
 // read fills the nodes in one batch. The caller frees their buffers.
@@ -103,7 +103,7 @@ func BlockItems(b []byte) ([]*format.BtreeItem, error) {
 	return n.items(int(h.Level), make([]*format.BtreeItem, 0, h.NrItems))
 }
 
-const refSize = 16 // of a format.BlockRef
+const refSize = 16 // the size of a format.BlockRef
 
 func (n *node) value(it *format.BtreeItem) []byte {
 	end := int(it.ValOff) + int(it.ValLen)

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	pieceLeaves = 32       // of each tree, at most, in one piece of a scan
-	scanMemory  = 64 << 20 // for the leaves of all workers
+	pieceLeaves = 32       // the most leaves of each tree in one piece of a scan
+	scanMemory  = 64 << 20 // the bytes for the leaves of all workers
 	maxWorkers  = 16
 )
 
@@ -90,7 +90,7 @@ type scan struct {
 
 	mu    sync.Mutex // held while parents or a newer super block are read
 	view  *View
-	trees []*tree       // of view; they read only parents
+	trees []*tree       // the trees of view, which read only parent blocks
 	next  format.Ino    // the first inode of the next piece
 	turn  chan struct{} // closed when the last piece so far was emitted
 }
@@ -180,8 +180,8 @@ type worker struct {
 	emit  func() error
 
 	cursor *Cursor
-	inodes uint64 // of the piece
-	lost   []loss // of the piece, ascending
+	inodes uint64 // the number of inodes of the current piece
+	lost   []loss // the losses of the current piece, in ascending order
 }
 
 // loss is a range of inodes that cannot be read.

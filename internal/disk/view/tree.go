@@ -16,18 +16,18 @@ type tree struct {
 	v     *View
 	root  format.BtreeRoot
 	cache *Cache   // may be nil
-	path  []parent // by level, from 1
+	path  []parent // the parent block of each level, starting with level 1
 
 	// ahead says whether a leaf is worth reading together with those before it. nil: always.
 	ahead func(*Span) bool
-	ops   []block.Op // its length limits a batch
+	ops   []block.Op // the length of this buffer limits a batch
 	batch []node
-	reads uint64 // leaves
+	reads uint64 // the number of leaves that were read
 
 	leaves []node // the rest of batch: the current leaf, and those that were read ahead
 	items  []*format.BtreeItem
 	parsed bool // items are those of leaves[0]
-	pos    int  // of the next item
+	pos    int  // the index of the next item
 }
 
 // parent is a block above the leaves.

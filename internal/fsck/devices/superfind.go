@@ -24,7 +24,7 @@ type finder struct {
 	dataWhole  bool
 	dataBlocks uint64 // size of the data device
 
-	headers map[format.Blkno]*format.BtreeBlock // of blocks that were read; nil if that failed
+	headers map[format.Blkno]*format.BtreeBlock // the header of each block that was read; nil after a failure
 }
 
 const writeMeta = "write the damaged super block of the metadata device again, "

@@ -18,7 +18,7 @@ func (f *finder) findNewer(p *SuperPlan, old *format.Super) {
 	p.doubtsData = true
 	if len(farspare.FindRoots(f.dev, newer).Reused) > 0 {
 		p.meta = new(*old)
-		p.meta.Seq = newer.Seq + margin // so that no spare is ahead of it any more
+		p.meta.Seq = newer.Seq + margin // no spare may stay ahead of the new super block
 		p.meta.NextIno = max(old.NextIno, newer.NextIno)
 		p.Steps = append(p.Steps, "keep the outdated super block of the metadata device")
 		p.Risk = "the blocks of its newer spare were reused: the changes between the two are lost, " +

@@ -28,8 +28,8 @@ type SuperPlan struct {
 	// Left says why the super block of the metadata device cannot be brought back, if that is so.
 	Left string
 
-	meta, data  *format.Super // nil: it stays
-	slots       []int         // whose quorum blocks are to be emptied
+	meta, data  *format.Super // nil if that super block stays as it is
+	slots       []int         // the slots whose quorum blocks are to be emptied
 	newKey      bool
 	erasesStamp bool
 	doubtsData  bool // even without a risk, files may have wrong contents
@@ -39,7 +39,7 @@ type SuperPlan struct {
 type SuperOptions struct {
 	Write  bool       // otherwise it only prints
 	Risk   bool       // the user accepts SuperPlan.Risk
-	Unused mkfs.Proof // that no mount writes
+	Unused mkfs.Proof // the proof that no mount writes
 }
 
 // RepairSupers prints and executes the plan for a volume. pending is true if a super block stays

@@ -32,7 +32,7 @@ type Pin interface {
 
 // Options are those of a check. All fields are optional.
 type Options struct {
-	Progress func(done, total uint64) // as in check.Options
+	Progress func(done, total uint64) // the same as in check.Options
 	Again    func(why error)          // is called before the check starts again
 }
 

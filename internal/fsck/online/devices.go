@@ -48,7 +48,7 @@ type paced struct {
 	rate uint64 // bytes a second
 
 	mu   sync.Mutex
-	next time.Time // when the next batch may start; guarded by mu
+	next time.Time // the time when the next batch may start; guarded by mu
 }
 
 // Do implements [block.Device].

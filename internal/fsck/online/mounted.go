@@ -84,7 +84,8 @@ func commit(m *client.Mount) {
 
 // openData opens the data device, which is the source of the mount.
 func openData(m *client.Mount) (*block.File, error) {
-	var st unix.Statx_t // without the attributes, which need a cluster lock
+	// The call asks for no attributes, because they need a cluster lock.
+	var st unix.Statx_t
 	if err := unix.Statx(m.Root().Fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, 0, &st); err != nil {
 		return nil, fmt.Errorf("%s: %w", m.Dir(), err)
 	}

@@ -20,10 +20,14 @@ import (
 // result on. See doc/guide/repair.md#tune-the-periodic-check.
 
 const (
-	tick        = time.Second      // between looks at the options and the role, which cost no message
-	newsPause   = time.Minute      // between exchanges of results, and between questions about the pin
-	serverWait  = 10 * time.Second // for an answer
-	settle      = time.Hour        // from an election or a failure to a check: the volume has other work then
+	// tick is the pause between looks at the options and the role, which cost no message.
+	tick = time.Second
+	// newsPause separates exchanges of results, and also questions about the pin.
+	newsPause = time.Minute
+	// serverWait is the time limit for an answer.
+	serverWait = 10 * time.Second
+	// settle delays a check after an election or a failure, when the volume has other work.
+	settle      = time.Hour
 	afterRepair = 10 * time.Second // the same if the volume may have been repaired since it was found damaged
 )
 
@@ -47,9 +51,9 @@ type Periodic struct {
 	began     time.Time
 	settings  messages.CheckSettings
 	exchanged time.Time
-	led       time.Time // since when the mount leads
-	failed    time.Time // when the last attempt failed
-	failures  int       // in a row
+	led       time.Time // the time since which the mount leads
+	failed    time.Time // the time of the last failed attempt
+	failures  int       // the number of failures in a row
 }
 
 // Start starts the task, also after Stop. It does nothing after Close.

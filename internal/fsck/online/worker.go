@@ -34,14 +34,14 @@ const WorkerFlag = "periodic-worker"
 const (
 	memoryPoll     = 100 * time.Millisecond
 	loggedFindings = 10          // how many findings the daemon logs
-	exitWait       = time.Second // for a killed worker, whose device may hang
+	exitWait       = time.Second // the time to wait for a killed worker, whose device may hang
 )
 
 // Job is the input of the worker.
 type Job struct {
 	Meta, Data   string
 	Super        []byte // a pinned format.Super
-	Rate, Memory uint64 // as in messages.CheckSettings
+	Rate, Memory uint64 // the same as in messages.CheckSettings
 }
 
 // Answer is the output of the worker.
@@ -102,7 +102,7 @@ func Work(in io.Reader, out io.Writer) error {
 		return err
 	}
 	runtime.GOMAXPROCS(1)
-	debug.SetMemoryLimit(int64(job.Memory / 4 * 3)) // so that garbage does not count
+	debug.SetMemoryLimit(int64(job.Memory / 4 * 3)) // garbage must not count against job.Memory
 	a, err := job.do(ctx, meta, data, memoryInUse)
 	if err != nil {
 		return err

@@ -19,7 +19,7 @@ import (
 type subtree struct {
 	branch
 	items       int
-	maxSeq      uint64 // of its items
+	maxSeq      uint64 // the highest seq of the subtree's items
 	transaction uint64 // the greatest meta_seq of its inodes
 	isBroken    bool   // some of its blocks are damaged
 	isTaken     bool

@@ -22,8 +22,8 @@ type audit struct {
 	marked map[format.Ino]bool
 	sums   digests
 
-	totals    map[format.Key]format.Totl // as the xattrs give them
-	oldTotals map[format.Key]format.Totl // as the volume has them
+	totals    map[format.Key]format.Totl // the totals that the xattrs add up to
+	oldTotals map[format.Key]format.Totl // the totals that the volume has stored
 	badRules  []format.Key               // quota rules that no mount can delete
 	inodes    uint64
 	hasMarks  bool // some file records a copy in an archive

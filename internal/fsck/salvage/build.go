@@ -131,7 +131,7 @@ type sharer struct {
 	*builder
 	old   *leaves
 	leaf  *node // the next one that may be shared
-	equal int   // how many of its items have come
+	equal int   // how many items of leaf have arrived unchanged
 }
 
 func (s *sharer) put(it view.Item) error {

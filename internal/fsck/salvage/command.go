@@ -21,8 +21,8 @@ type Command struct {
 	Options
 	Out    io.Writer
 	JSON   bool
-	Yes    bool       // write
-	Unused mkfs.Proof // that no mount uses the volume
+	Yes    bool       // the command may write
+	Unused mkfs.Proof // the proof that no mount uses the volume
 	// Check checks the volume. It is not called while blocks are damaged, because a check then
 	// needs memory for each inode.
 	Check func(context.Context) (*check.Report, error)

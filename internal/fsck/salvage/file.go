@@ -59,8 +59,8 @@ type xattr struct {
 	name  string
 	id    uint64
 	value []byte
-	size  int // that the value should have
-	parts int // that were read
+	size  int // the length that the value should have
+	parts int // the number of parts that were read
 }
 
 func (x *xattr) key(ino format.Ino, part int) format.Key {
@@ -80,9 +80,9 @@ func (x *xattr) total() (k format.Key, amount uint64, ok bool) {
 }
 
 type extent struct {
-	start, n uint64 // in the file, in blocks of 4 KiB
+	start, n uint64 // the range in the file, in blocks of 4 KiB
 	format.Extent
-	seq uint64 // of its item
+	seq uint64 // the seq of the extent's item
 }
 
 func (e *extent) end() uint64                   { return e.start + e.n }
@@ -110,11 +110,11 @@ func (s *entrySums) add(l *link, sign int) {
 type file struct {
 	ino      format.Ino
 	in       format.Inode
-	inodeLen int    // of the inode item; 0 if there is none
-	inodeSeq uint64 // of the inode item
+	inodeLen int    // the length of the inode item; 0 if there is none
+	inodeSeq uint64 // the seq of the inode item
 	xattrs   []xattr
 	links    []link
-	target   []byte // with its NUL
+	target   []byte // a symlink's target, with its NUL
 	extents  []extent
 	entries  entrySums
 	isFaulty bool // it has an item that makes no sense
@@ -140,7 +140,7 @@ func (f *file) add(it *view.Item) {
 		} else if isLink && k.Type == format.TypeDirent {
 			f.entries.add(&l, 1)
 		}
-		ok = ok || k.Type != format.TypeBackref // those belong to other files
+		ok = ok || k.Type != format.TypeBackref // directory entries belong to the files that they name
 	case format.TypeSymlink:
 		if ok = uint64(len(f.target)) == k.Second*format.MaxValue; ok {
 			f.target = append(f.target, it.Value...)

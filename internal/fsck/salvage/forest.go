@@ -11,12 +11,12 @@ import (
 
 // tree is a btree of the volume.
 type tree struct {
-	name    string // as in the findings of a check
-	keys    span   // that a tree of its kind can have
+	name    string // the same name as in the findings of a check
+	keys    span   // the keys that a tree of this kind can have
 	roots   []branch
 	log     *format.LogTrees // nil unless it is a log tree that logs_root has
-	isInput bool             // of the running merge
-	maxSeq  uint64           // of its items that can be read
+	isInput bool             // the tree is an input of the running merge
+	maxSeq  uint64           // the highest seq of the readable items
 }
 
 // forest has the items of the volume, as far as they can be read.

@@ -22,7 +22,7 @@ type hole struct {
 	// changed has the inodes that the log tree may have had items of, and whether their data may
 	// have changed in it. It is nil if that is not known.
 	changed map[format.Ino]bool
-	bloom   *format.BloomBlock // of the log tree; may be nil
+	bloom   *format.BloomBlock // the bloom block of the log tree; may be nil
 }
 
 // losses are what is known of the lost items.

@@ -87,10 +87,10 @@ type reader struct {
 	ctx      context.Context
 	dev      block.Device
 	fsid     uint64
-	total    uint64 // blocks
+	total    uint64 // the size of the device in blocks
 	nodes    map[format.BlockRef]*node
 	older    map[format.BlockRef]*node // the generation of the cache before nodes
-	count    uint64                    // of the blocks that were read
+	count    uint64                    // the number of blocks that were read
 	progress func(blocks uint64)
 }
 

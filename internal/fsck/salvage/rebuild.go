@@ -24,17 +24,17 @@ type patient struct {
 	isIndexed        bool // an index item that cannot be stale names it
 	isOrphan         bool
 	isDeleted        bool // a log tree has the deletion of its inode item
-	isStale          bool // its inode item is known to be out of date
-	hasStaleData     bool // so are its size and its extents
+	isStale          bool // the inode item is known to be out of date
+	hasStaleData     bool // the size and the extents are known to be out of date
 
-	oldXattrs     int             // how many it has on the volume
-	oldXattrID    uint64          // its next_xattr_id there
+	oldXattrs     int             // the number of the file's xattrs on the volume
+	oldXattrID    uint64          // the file's next_xattr_id on the volume
 	deletedXattrs map[uint64]bool // the hashes of the names of which log trees have deletions
 	nameBytes     uint64          // the size of a directory that may have lost entries
 
 	hasLostData   bool
 	record        *container.Entry // what the archive knows; may be nil
-	source        string           // of the record
+	source        string           // where the record was found, for the report
 	mayLackXattrs bool             // the record is from freed blocks, which need not have all
 	isCurrent     bool             // the record has the attributes and names that the file had last
 	isGone        bool             // the salvage removes it
@@ -53,11 +53,11 @@ type rebuild struct {
 	// may change.
 	takenOut map[format.Ino][]link
 	holds    map[format.Ino]bool // directories in which a file in memory has a name
-	seq      uint64              // of the changes
+	seq      uint64              // the seq that changed items get
 	nextIno  format.Ino
 	now      format.Timespec
 
-	names     map[name]*patient // of the files in memory, once they are settled
+	names     map[name]*patient // the names of the files in memory, once they are settled
 	fragments []fragment
 	lostDir   *patient         // nil until it is needed
 	state     *container.Entry // what the archive knows of its state directory
@@ -129,7 +129,7 @@ func (r *rebuild) load(ino format.Ino) (*patient, error) {
 			}
 			return nil
 		}
-		it.Value = bytes.Clone(it.Value) // so that the leaf need not stay in memory
+		it.Value = bytes.Clone(it.Value) // with a copy, the leaf need not stay in memory
 		p.add(it)
 		if it.Key.Type != format.TypeDirent && it.Key.Type != format.TypeReaddir {
 			p.old[it.Key] = it.Value

@@ -22,7 +22,7 @@ const (
 	Lost     Outcome = iota // it is removed
 	Older                   // it gets contents of the archive that may not be its last ones
 	Moved                   // it gets a name in lost+found
-	Changed                 // its contents are right, and attributes or names may not be the last ones
+	Changed                 // the contents are right, but attributes or names may not be the last ones
 	Unsure                  // it stays as it is, but changes of it may be lost
 	Restored                // it is as it was, though its data may be offline now
 	Created                 // the salvage makes it in lost+found
@@ -47,7 +47,7 @@ type File struct {
 
 // Block is a damaged block.
 type Block struct {
-	Structure string       `json:"structure"` // as in the findings of a check
+	Structure string       `json:"structure"` // the same name as in the findings of a check
 	Block     format.Blkno `json:"block"`
 	Problem   string       `json:"problem"`
 	Action    string       `json:"action"`
@@ -56,8 +56,8 @@ type Block struct {
 // Report says what a salvage does.
 type Report struct {
 	Blocks   []Block  `json:"blocks"`
-	Files    []File   `json:"files"`    // by outcome, then by inode number
-	Items    int      `json:"items"`    // that are added, changed or removed
+	Files    []File   `json:"files"`    // sorted by outcome, then by inode number
+	Items    int      `json:"items"`    // the number of items that are added, changed or removed
 	Archives []string `json:"archives"` // the addresses that were read
 	Notes    []string `json:"notes"`
 }

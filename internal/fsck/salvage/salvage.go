@@ -36,7 +36,7 @@ import (
 type Options struct {
 	// Archive reads the destinations. It must be set unless NoArchive is.
 	Archive   Archive
-	Addresses []string // of the destinations; default: those of the volume's policy
+	Addresses []string // the archive's destinations; default: those of the volume's policy
 	NoArchive bool     // give up the files that only the archive could bring back
 
 	Progress func(blocks uint64) // is told how many blocks have been read; may be nil

@@ -22,7 +22,7 @@ type damage struct {
 	structure string
 	ref       format.BlockRef
 	magic     format.Magic
-	action    string // for the report
+	action    string // what the salvage does about the damage, for the report
 
 	// These are set for the blocks of btrees.
 	tree   *tree
@@ -50,7 +50,7 @@ type survey struct {
 	hidesData   bool // the same for free data blocks
 	lostLogs    bool // some items of logs_root are lost
 
-	mergeSeq   uint64 // of the running merge, or 0
+	mergeSeq   uint64 // the seq of the running merge, or 0
 	unmergedOf []span
 	// unsureSeqs are transactions that may not have been committed.
 	unsureSeqs map[uint64]bool

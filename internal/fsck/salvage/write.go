@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	dirtyBlocks = 256     // that are written at once
-	srchEntries = 1 << 20 // in a search file
+	dirtyBlocks = 256     // the number of blocks that are written at once
+	srchEntries = 1 << 20 // the most entries in a search file
 	serverList  = 1024    // free blocks for the server's first commit, as after mkfs
 )
 
@@ -42,10 +42,10 @@ type writer struct {
 	tx    *btree.Tx
 	fill  [2]int // bytes of a leaf and of a parent
 	next  func() (format.Blkno, bool)
-	pool  []format.Blkno // if not nil, blocks come from here
+	pool  []format.Blkno // the blocks to allocate from, unless it is nil
 	size  uint64         // blocks of the metadata device
-	inUse *blockset.Set  // by the new state
-	data  *blockset.Set  // the same
+	inUse *blockset.Set  // the metadata blocks that the new state uses
+	data  *blockset.Set  // the data blocks that the new state uses
 }
 
 // spareBlocks returns the blocks that can be written without harm to the old state. The edges of

@@ -30,7 +30,7 @@ func Listen(path string, mode fs.FileMode) (*Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	socket.SetUnlinkOnClose(false) // its address no longer leads to the directory
+	socket.SetUnlinkOnClose(false) // the socket's address no longer leads to the directory
 	l := &Listener{socket, path}
 	if err := os.Chmod(path, mode); err != nil {
 		l.Close()

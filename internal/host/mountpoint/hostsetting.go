@@ -27,13 +27,13 @@ func ForbidHostChanges() { hostChangesForbidden.Store(true) }
 // locked until Close, or mounts would take each other's temporary value for that of the host. See
 // doc/guide/security.md#forbid-changes-to-the-host.
 type HostSetting struct {
-	Value string // that the host had, without the newline; empty if the kernel lacks the setting
+	Value string // the host's own value, without the newline; empty if the kernel lacks the setting
 
 	path    string
 	file    *os.File
 	openErr error // why the setting cannot be changed
 
-	guard    *exec.Cmd // not nil while the setting is changed
+	guard    *exec.Cmd // nil unless the setting is changed
 	lifeline *os.File  // the guard restores Value when this pipe closes
 }
 

@@ -31,7 +31,7 @@ func withLoopDevice(first uint32, path string, use func() error) error {
 		return err
 	}
 	defer root.close()
-	if _, err := root.number(); err != nil { // which mounts it
+	if _, err := root.number(); err != nil { // asking for the number mounts root
 		return err
 	}
 	if err := unix.Unshare(unix.CLONE_FS); err != nil {
@@ -105,7 +105,7 @@ func openLoop(control int, nr uint32, node string) (int, error) {
 	if _, err := fmt.Sscanf(string(text), "%d:%d", &major, &minor); err != nil {
 		return -1, fmt.Errorf("read %s/dev: %w", sys, err)
 	}
-	_ = unix.Unlink(node) // of the last attempt, if any
+	_ = unix.Unlink(node) // an earlier attempt may have left the node
 	if err := unix.Mknod(node, unix.S_IFBLK|0o600, int(unix.Mkdev(major, minor))); err != nil {
 		return -1, fmt.Errorf("mknod: %w", err)
 	}

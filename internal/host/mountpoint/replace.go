@@ -22,9 +22,10 @@ const moveMountBeneath = 0x200
 // Spec has the arguments of a FUSE mount, except for its descriptor.
 type Spec struct {
 	Source, Subtype string
-	Flags           uintptr // of mount(2)
+	Flags           uintptr // the flags of mount(2)
 	Options         []string
-	Loop            uint32 // not 0: the type is fuseblk, on the first free loop device from that number on
+	// Unless Loop is 0, the type is fuseblk, on the first free loop device from that number on.
+	Loop uint32
 }
 
 // OwnerOptions are the options that the kernel demands of each mount.

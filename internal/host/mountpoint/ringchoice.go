@@ -15,7 +15,7 @@ type RingChoice int
 // The administrator's choices override the package's.
 const (
 	RingUnset    RingChoice = iota
-	RingPackaged            // only the files of our package switch it on
+	RingPackaged            // only the files of our package switch enable_uring on
 	RingOn
 	RingOff
 )

@@ -17,7 +17,7 @@ import (
 type File struct {
 	Ino     uint64
 	Pos     int64  // where the next read begins
-	MountID string // as in mountinfo
+	MountID string // the same ID as in mountinfo
 }
 
 // OpenFile returns the file that a thread has open as descriptor fd. It fails with EBADF if there
@@ -36,7 +36,7 @@ func OpenFile(tid int32, fd uint64) (f File, err error) {
 	if f, err = parseFileInfo(string(b)); err != nil {
 		return f, err
 	}
-	if f.Ino == 0 { // before Linux 5.14
+	if f.Ino == 0 { // Linux reports the number only since 5.14
 		var st unix.Statx_t
 		link := threadDir(tid) + "/fd/" + strconv.FormatUint(fd, 10)
 		if err := unix.Statx(unix.AT_FDCWD, link, unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &st); err != nil {

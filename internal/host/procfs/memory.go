@@ -15,8 +15,8 @@ import (
 // Bits of an entry of the file "pagemap".
 const (
 	pagePresent   = 1 << 63
-	pageOfFile    = 1 << 61 // or of shared memory
-	pageProtected = 1 << 57 // by userfaultfd
+	pageOfFile    = 1 << 61 // the page belongs to a file or to shared memory
+	pageProtected = 1 << 57 // the page is write-protected by userfaultfd
 )
 
 // Opening the file "pagemap" costs more than the ioctl that needs it, so it stays open for a while.
@@ -27,7 +27,7 @@ const (
 
 var pageMaps struct {
 	mu   sync.Mutex
-	open map[int32]*os.File // by thread; guarded by mu
+	open map[int32]*os.File // keyed by thread; guarded by mu
 }
 
 // openPageMap returns the file of a thread. It may be closed at any time unless isOwn is true.

@@ -20,9 +20,9 @@ type Mount struct {
 	Dev          string // MAJOR:MINOR of the file system
 	Root         string // the directory of the file system that is mounted
 	Point        string
-	Options      string // of the mount, separated by commas
+	Options      string // the options of the mount, separated by commas
 	Type, Source string
-	SuperOptions string // of the file system, up to the first space
+	SuperOptions string // the options of the file system, up to the first space
 }
 
 // Mounts returns the mount table that the process sees. It does not access the mounts, which may

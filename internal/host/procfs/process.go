@@ -79,7 +79,7 @@ func (p Process) Namespace(kind string) string {
 // State says whether a process still runs.
 type State struct {
 	Start   uint64 // clock ticks since boot; with the number it identifies the process
-	Stopped bool   // by a signal
+	Stopped bool   // a signal has stopped the process
 	Killed  bool   // it exits as soon as the kernel lets it
 	Exited  bool   // all its threads have exited, and its parent has not waited for it
 }
@@ -115,7 +115,7 @@ func HasExited(dir int) bool {
 // Status has the figures and numbers of a process or thread.
 type Status struct {
 	Leader       Process // the process to which the thread belongs
-	InnermostPID int     // its number in its own PID namespace; 0 if the kernel does not tell
+	InnermostPID int     // the PID in the process's own namespace; 0 if the kernel does not tell
 	FileUID      uint32  // the user as which it accesses files
 	Resident     uint64  // bytes
 	PeakResident uint64  // bytes

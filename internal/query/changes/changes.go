@@ -39,7 +39,7 @@ type Change struct {
 	Data bool   // the contents or the size changed
 	Type uint32 // the type bits of the mode
 	Size int64
-	Path string // one of them, from the root of the volume; empty for the root, and see Deep
+	Path string // one of the file's paths, from the root of the volume; empty for the root, and see Deep
 	Deep bool   // the first path is too long for the volume to tell
 }
 
@@ -173,7 +173,7 @@ func (f *Feed) describe(e entry) (c Change, named bool, err error) {
 			c.Deep = true
 			return c, true, nil
 		}
-		if errors.Is(err, syscall.ELOOP) { // its directories are being removed or renamed
+		if errors.Is(err, syscall.ELOOP) { // the file's directories are being removed or renamed
 			return c, true, nil
 		}
 		c.Path = string(p.Path)

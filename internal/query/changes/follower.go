@@ -23,7 +23,7 @@ const (
 	// A long list of changes moves on to a newer view after so many batches, since a view without a
 	// pin does not last.
 	batchesPerView = 16
-	maxLostViews   = 100 // in a row
+	maxLostViews   = 100 // the most views that may become stale in a row
 )
 
 // Views is the part of a [scan.Volume] that a [Follower] uses.
@@ -185,7 +185,7 @@ func compare(
 	before, after := newReader(older), newReader(newer)
 	defer before.close()
 	defer after.close()
-	var held *Line // until it is known whether it is the last
+	var held *Line // a line waits here until it is known whether it is the last
 	err = view.Compare(ctx, older, newer, func(r *view.Relink) error {
 		hasNewNames = hasNewNames || len(r.Added) > len(r.Removed)
 		for i := range r.Removed {

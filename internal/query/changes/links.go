@@ -85,7 +85,7 @@ func deliverNewLinks(ctx context.Context, older, newer *view.View, seq uint64, f
 	defer before.close()
 	after := newReader(newer)
 	defer after.close()
-	var complete format.Ino // all of whose names were delivered
+	var complete format.Ino // an inode all of whose names were delivered
 	return view.Compare(ctx, older, newer, func(r *view.Relink) error {
 		if len(r.Added) <= len(r.Removed) || r.Ino == complete {
 			return nil

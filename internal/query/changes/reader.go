@@ -15,13 +15,13 @@ import (
 
 const (
 	maxPath = 1<<16 - 32 // bytes, about the limit of the ioctl INO_PATH
-	maxDirs = 1 << 16    // whose names a reader remembers
+	maxDirs = 1 << 16    // the most directories whose names a reader remembers
 )
 
 // reader answers the questions of a [Feed] from a view.
 type reader struct {
 	files   *view.Cursor
-	parents *view.Cursor // of its own, so that files stays in its leaves
+	parents *view.Cursor // a separate cursor, so that the cursor files stays in its leaves
 	dirs    map[format.Ino]dirName
 }
 

@@ -31,7 +31,7 @@ const (
 type column struct {
 	name   string
 	kind   kind
-	number func(*row) uint64 // also for a flag
+	number func(*row) uint64 // returns the value of a number or a flag
 	moment func(*row) format.Timespec
 	text   func(*row) []byte
 	words  func(*row) []string

@@ -97,8 +97,8 @@ func newPacker() query.Printer {
 // table passes packed rows to the writer of the file.
 type table struct {
 	w       *parquet.GenericWriter[any]
-	values  [][]parquet.Value // of a batch, by column
-	rows    int               // of the open group
+	values  [][]parquet.Value // the values of the current batch, indexed by column
+	rows    int               // the number of rows in the open row group
 	written int64             // the size of the file before that group
 }
 

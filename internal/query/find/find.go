@@ -15,7 +15,7 @@ import (
 
 // Options say what a command line does not.
 type Options struct {
-	Now time.Time // from which ages count; its location is that of printed times
+	Now time.Time // the time from which ages count; its location is that of printed times
 	// UTF8 says that patterns match characters. Otherwise they match bytes, as in the locale C.
 	UTF8 bool
 	// Quote says that the output is a terminal, which names must not control.

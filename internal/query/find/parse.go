@@ -25,7 +25,7 @@ type parser struct {
 	hasAction bool
 	hasText   bool      // an action prints something that is not JSON
 	today     time.Time // the end of the day from which ages count
-	syntax    syntax    // of regular expressions
+	syntax    syntax    // the dialect of regular expressions
 }
 
 // Parse reads a command line: paths, and then an expression. It looks up the users and the files

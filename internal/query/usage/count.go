@@ -79,7 +79,7 @@ func (s *sums[K]) add(key K, u *Usage) {
 
 // part has the sums of some thousand inodes.
 type part struct {
-	numbers [State]sums[uint64] // by the ways before State
+	numbers [State]sums[uint64] // indexed by the values of By that precede State
 	states  sums[string]
 	dirs    sums[dirKey]
 	tops    []projectTop
@@ -118,7 +118,7 @@ func (c *counter) visit(p *part, f *query.File) error {
 	}
 	state := ""
 	if slices.Contains(c.ways, State) {
-		state = c.stateOf(f) // before the extents, which follow the names
+		state = c.stateOf(f) // the state needs the names, whose items precede the extents
 	}
 	var u Usage
 	u.set(f, f.Blocks())

@@ -67,20 +67,20 @@ func choose[T ~uint8](value *T, word string, words []string) error {
 // Options of [Print] and [WritePage].
 type Options struct {
 	By    By
-	Depth int // of the deepest directories with a sum of their own; a root has depth 0
+	Depth int // the depth of the deepest directories with a sum of their own; a root has depth 0
 	Time  Time
 	JSON  bool
 	Human bool   // amounts with a unit
-	Path  string // for the title of a page: the only path or device that the command was given
+	Path  string // the only path or device that the command was given, for the title of a page
 
-	memory int // of the tally; 0 is the default
-	dirs   int // of a page; 0 is the default
+	memory int // the bytes that the tally may use; 0 is the default
+	dirs   int // the most directories on a page; 0 is the default
 }
 
 // class is a range of ages or sizes. It begins at the limit of the class before.
 type class struct {
 	limit      uint64 // seconds or bytes; 0: none
-	name, text string // for a program, and for the page
+	name, text string // programs get the name, and the page shows the text
 }
 
 const day = 24 * 60 * 60

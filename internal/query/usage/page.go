@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	_ "embed" // for the parts of the page
+	_ "embed" // the parts of the page are embedded
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -29,8 +29,8 @@ const (
 	// PageDepth is the default depth of a page.
 	PageDepth = 12
 
-	pageDirs = 5000     // in the treemap, at most
-	pageRows = 12       // in a table, before the row for all others
+	pageDirs = 5000     // the most directories in the treemap
+	pageRows = 12       // the most rows in a table, before the row for all others
 	pagePath = 1024     // bytes of a path in a table; a longer one loses its start
 	pageData = 4 << 20  // bytes of JSON; further directories are left out
 	maxPage  = 16 << 20 // bytes: more than a page of any release has
@@ -64,7 +64,7 @@ func (l *largest[T]) add(e T, n int, before func(a, b T) bool) {
 type page struct {
 	*counter
 	dirs  largest[*directory]
-	nodes []*node // of all roots together, and then those of dirs
+	nodes []*node // the node of all roots together, and then the nodes of dirs
 	roots map[int]*node
 }
 
@@ -264,7 +264,7 @@ func (p *page) rowsOf(n *node, by By) (rows []pageRow) {
 	rest, all := n.Usage, n.tables[by].seen
 	add := func(name string, u Usage) {
 		if len(name) > pagePath {
-			name = "…" + strings.TrimLeft(name[len(name)-pagePath:], "\uFFFD") // without a part of a character
+			name = "…" + strings.TrimLeft(name[len(name)-pagePath:], "\uFFFD") // drop the rest of a cut character
 		}
 		rows = append(rows, pageRow{text.SafeName(name), u})
 		rest.Inodes -= u.Inodes

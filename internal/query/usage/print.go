@@ -43,7 +43,7 @@ type printer struct {
 	o     Options
 	total Usage
 	path  []byte
-	rows  []*row // not printed yet
+	rows  []*row // the rows that are not printed yet
 }
 
 // line is a line of --json.

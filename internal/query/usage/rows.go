@@ -15,9 +15,9 @@ import (
 // row is the sum of an owner, a class or a state.
 type row struct {
 	by    By
-	id    uint64 // of the owner or the class
+	id    uint64 // the number of the owner or the class
 	state string
-	path  string // of the top directory of a project, if it is known
+	path  string // the top directory of a project, if it is known
 	Usage
 }
 
@@ -45,7 +45,7 @@ type directory struct {
 	name   string     // the path of a root
 	root   int        // the index of a root
 	depth  int
-	own    Usage // without the subdirectories that have a sum
+	own    Usage // the usage without the subdirectories that have a sum
 	Usage
 
 	keyLength int

@@ -21,12 +21,12 @@ type node struct {
 	name         string
 	index, depth int
 	Usage
-	own     Usage // as that of a directory
+	own     Usage // the same as directory.own
 	tables  [bySuffix + 1]largest[entry]
 	files   largest[*bigFile]
 	regular uint64        // how many regular files it has
 	floor   atomic.Uint64 // the blocks that a further file needs; the workers of a scan read it
-	pending Usage         // of the label that fillTables is at
+	pending Usage         // the sum for the label that fillTables is working on
 }
 
 // label says which row of a table a file counts in. It is a number, or text that NULs follow.
@@ -56,10 +56,10 @@ type cell struct {
 
 // pagePart has the sums of some thousand inodes for the tables.
 type pagePart struct {
-	part                           // for dirOf
-	cells [bySuffix + 1]sums[cell] // those of Dir add up to node.own
+	part                           // supplies the method dirOf
+	cells [bySuffix + 1]sums[cell] // indexed by By; the cells of Dir add up to node.own
 	files []bigFile
-	at    dirKey // of the last file
+	at    dirKey // the directory of the last file
 	node  *node  // the nearest one at or above that directory
 	isOwn bool   // node is that directory
 }
@@ -106,7 +106,7 @@ func suffixOf(f *query.File) (l label) {
 
 func (p *page) visit(t *pagePart, f *query.File) error {
 	labels := [...]label{bySuffix: suffixOf(f)}
-	copy(labels[State][:], p.stateOf(f)) // before the extents, which follow the names
+	copy(labels[State][:], p.stateOf(f)) // the state needs the names, whose items precede the extents
 	for by := range State {
 		binary.BigEndian.PutUint64(labels[by][:], p.numberOf(by, f))
 	}

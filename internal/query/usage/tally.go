@@ -32,7 +32,7 @@ type tally struct {
 
 	sums   map[string]*Usage
 	memory int
-	runs   []run // their levels descend
+	runs   []run // sorted by descending level
 }
 
 // run has records in the order of their keys. A record has the length that its key shares with the
@@ -50,7 +50,7 @@ func (t *tally) close() {
 
 func closeRuns(runs []run) {
 	for _, r := range runs {
-		_ = r.file.Close() // its contents are not needed any more
+		_ = r.file.Close() // the contents are not needed any more
 	}
 }
 

@@ -34,7 +34,7 @@ func (s *State) IsFile() bool { return s.Kind() == syscall.S_IFREG }
 type Inode struct {
 	*State
 	Refs   uint64
-	Parent *Inode // of a directory; the root is its own
+	Parent *Inode // set for a directory; the root is its own parent
 }
 
 // Change replaces the state of n by a changed copy. The copy shares the slices and maps.

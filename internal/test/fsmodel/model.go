@@ -26,7 +26,7 @@ func (s Snapshot) Named() Snapshot {
 
 // Model is a file system as it is now.
 type Model struct {
-	inodes map[format.Ino]*Inode // with a link or a reference
+	inodes map[format.Ino]*Inode // the inodes with a link or a reference
 }
 
 // Empty returns a model that has only a root directory.

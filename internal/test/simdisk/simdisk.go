@@ -37,7 +37,7 @@ const (
 	sectorSize = format.SmallSize
 	tornSize   = 512
 
-	maxVersions = 8 // of an unflushed sector that are remembered
+	maxVersions = 8 // how many versions of an unflushed sector are remembered
 
 	recentSectors = 256
 )
@@ -57,7 +57,7 @@ var ErrInjected = fmt.Errorf("simdisk: injected fault: %w", syscall.EIO)
 
 // Options say how a disk behaves. The zero value is the default.
 type Options struct {
-	Name string // for messages; default "sim"
+	Name string // the disk's name in messages; default "sim"
 	Torn bool   // Crash may keep a part of a sector, in pieces of 512 bytes
 }
 
@@ -89,7 +89,7 @@ type Disk struct {
 	held reservation
 
 	mu       sync.Mutex
-	durable  map[int64]*sector   // by number; absent is zeros; guarded by mu
+	durable  map[int64]*sector   // keyed by number; an absent sector has zeros; guarded by mu
 	pending  map[int64][]*sector // versions written since the flush, oldest first; guarded by mu
 	fault    func(FaultOp) error // guarded by mu
 	onWrite  func(FaultOp)       // guarded by mu

@@ -22,7 +22,7 @@ type box struct {
 	mu       sync.Mutex
 	changed  sync.Cond
 	queue    []packet
-	err      error // after the queue
+	err      error // the error that readers get once the queue is empty
 	deadline time.Time
 	timer    *time.Timer
 }

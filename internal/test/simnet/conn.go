@@ -21,10 +21,10 @@ type Conn struct {
 	local, remote netip.AddrPort
 	in            *box
 
-	flight []packet      // on the way to peer; guarded by Net.mu
-	last   time.Time     // when the newest of them arrives; guarded by Net.mu
+	flight []packet      // the packets on the way to peer; guarded by Net.mu
+	last   time.Time     // the arrival time of the newest packet; guarded by Net.mu
 	closed bool          // guarded by Net.mu
-	silent time.Duration // how long the peer could not be reached; of the end that has dialled; guarded by Net.mu
+	silent time.Duration // how long the end that has dialled could not reach its peer; guarded by Net.mu
 }
 
 // Read implements net.Conn.

@@ -17,8 +17,8 @@ import (
 // Link says what happens to what one host sends to another. The zero value
 // delivers at once.
 type Link struct {
-	Delay  time.Duration // at least
-	Jitter time.Duration // and up to so much more; datagrams overtake each other by it
+	Delay  time.Duration // the least delay
+	Jitter time.Duration // the most that is added to Delay; it lets datagrams overtake each other
 	Loss   int           // percent; connections repeat what is lost after 200 ms
 	Twice  int           // percent of datagrams
 	Cut    bool          // nothing arrives
@@ -33,15 +33,15 @@ const dialTimeout = time.Second
 
 // Options of a network.
 type Options struct {
-	Seed    uint64        // of what is random on the links
-	Timeout time.Duration // of connections over a cut; 0: 24 s
+	Seed    uint64        // seeds the random behaviour of the links
+	Timeout time.Duration // how long a connection survives a cut; 0: 24 s
 	Link    Link          // what links are at the start
 }
 
 // Counters say what a network has done.
 type Counters struct {
 	Datagrams, Lost, Twice int64 // Lost ones and those sent Twice are Datagrams too
-	Writes                 int64 // on connections
+	Writes                 int64 // the writes on connections
 	Dials, Resets          int64 // Resets: connections that a cut or a kill has ended
 }
 

@@ -18,7 +18,7 @@ type Drive struct {
 	IsDirty bool
 
 	library   *Library
-	ejected   *Cartridge // which the robot has yet to take
+	ejected   *Cartridge // the cartridge that the robot has yet to take
 	at        int
 	buffered  int // how many of the last records are only in the buffer
 	attention uint16

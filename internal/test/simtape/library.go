@@ -36,7 +36,7 @@ func Barcode(i int) string { return fmt.Sprintf("A%05dL9", i) }
 // Record is a record, or a filemark if its length is 0.
 type Record struct {
 	Length int
-	Data   []byte // without most zeros at its end
+	Data   []byte // the record's bytes, without most zeros at their end
 	IsBad  bool
 }
 
@@ -45,7 +45,7 @@ type Cartridge struct {
 	Name        string
 	Records     []Record
 	Capacity    int // records before the early warning
-	BadFrom     int // if not 0, the first record that cannot be written
+	BadFrom     int // the first record that cannot be written, or 0
 	IsProtected bool
 	MayErase    bool // the next write at the beginning is intended
 	lacksEnd    bool
@@ -78,7 +78,7 @@ type Library struct {
 	Erased    []string // the writes that have destroyed records
 
 	mu       sync.Mutex
-	elements [5][]*Cartridge // by kind; the address is 1000 times the kind, plus the index
+	elements [5][]*Cartridge // indexed by kind; the address is 1000 times the kind, plus the index
 }
 
 // New returns a library with blank cartridges and two mail slots.

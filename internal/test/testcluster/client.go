@@ -19,9 +19,9 @@ import (
 type ClientOptions struct {
 	Rid         format.Rid
 	Quorum      bool               // it is a quorum member
-	Reopen      bool               // as in rpc.ClientOptions
-	OnFileLocks func(offered bool) // the same
-	OnPins      func(offered bool) // the same
+	Reopen      bool               // passed on in rpc.ClientOptions
+	OnFileLocks func(offered bool) // passed on in rpc.ClientOptions
+	OnPins      func(offered bool) // passed on in rpc.ClientOptions
 	// Handle has handlers of the server's requests. Where it has none, the mount answers as one
 	// that has no locks and no open inodes.
 	Handle map[format.NetCmd]rpc.Handler
@@ -36,7 +36,7 @@ type Client struct {
 	host    *simnet.Host
 	server  netip.AddrPort // the only one that it connects to; zero: the latest one
 	away    bool           // guarded by Cluster.mu
-	refused chan error     // of capacity 1; why a greeting was refused
+	refused chan error     // holds at most one reason why a greeting was refused
 }
 
 func (c *Cluster) clientLocked(o ClientOptions, server netip.AddrPort) *Client {
@@ -129,7 +129,7 @@ func (m *Client) Heal() {
 	defer m.c.mu.Unlock()
 	m.away = false
 	select {
-	case <-m.refused: // of an earlier greeting
+	case <-m.refused: // discard the refusal of an earlier greeting
 	default:
 	}
 	m.c.wakeLocked()

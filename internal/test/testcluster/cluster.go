@@ -33,10 +33,10 @@ type Cluster struct {
 
 	mu      sync.Mutex
 	hosts   uint16                            // how many there are; guarded by mu
-	servers map[*server.Server]netip.AddrPort // those that run; guarded by mu
+	servers map[*server.Server]netip.AddrPort // the running servers; guarded by mu
 	latest  netip.AddrPort                    // where the last server listens, or listened; guarded by mu
 	changed chan struct{}                     // closed when clients should try to connect again; guarded by mu
-	clients []*Client                         // those that are not closed; guarded by mu
+	clients []*Client                         // the clients that are not closed; guarded by mu
 }
 
 // New returns the network of a volume, without a server.

@@ -30,7 +30,7 @@ type Mount struct {
 
 	meta, data *simdisk.Opener
 	stack      Stack
-	offset     atomic.Int64 // of the clock
+	offset     atomic.Int64 // the nanoseconds by which the mount's clock has jumped
 	calls      sync.WaitGroup
 }
 

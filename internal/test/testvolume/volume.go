@@ -35,7 +35,7 @@ const (
 
 // Options of [New]. The zero value is the default.
 type Options struct {
-	Version  uint64 // of the format; default 2
+	Version  uint64 // the format version; default 2
 	MetaSize int64  // bytes; default 24 GiB
 	DataSize int64  // bytes; default 24 GiB
 }
@@ -57,7 +57,7 @@ type Volume struct {
 	merge   atomic.Bool // the next commit starts a log merge
 
 	mu     sync.Mutex
-	mounts []*Mount // those that run; guarded by mu
+	mounts []*Mount // the running mounts; guarded by mu
 }
 
 // New formats a volume and starts its server.

@@ -13,12 +13,12 @@ type Dir struct {
 	Ino    format.Ino
 	Parent *Dir   // nil for the root
 	Name   string // empty for the root
-	Pos    uint64 // of the name in Parent
+	Pos    uint64 // the position of the name in Parent
 	Depth  int    // 0 for the root
 	// Top is the nearest of the tops of [New] that is this directory or above it, or nil.
 	Top *Dir
 
-	length int // of the path from the root, with a slash after each name
+	length int // the length of the path from the root, with a slash after each name
 }
 
 // AppendPath appends the names from below top down to d, with a slash after each. top must be d or

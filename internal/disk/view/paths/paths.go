@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	cachedDirs = 8 << 10 // of each resolver
+	cachedDirs = 8 << 10 // about how many directories each resolver remembers
 	// A scan costs about as much as reading one leaf alone for this many inodes.
 	inodesPerLeaf = 256
 	minLeaves     = 64
@@ -57,17 +57,17 @@ type Paths struct {
 	tops map[format.Ino]bool
 
 	mu        sync.Mutex
-	current   *viewState // of the view that was asked for last
+	current   *viewState // the state of the view that was asked for last
 	resolvers []*Resolver
 }
 
 // viewState is the state of one view.
 type viewState struct {
 	view   *view.View
-	leaves atomic.Uint64 // that resolvers have read
+	leaves atomic.Uint64 // the number of leaves that resolvers have read
 	once   sync.Once
 	table  *Table // nil if it could not be built
-	users  int    // resolvers; under Paths.mu
+	users  int    // the number of resolvers; guarded by Paths.mu
 }
 
 // New returns the paths for a task, which the caller must close. tops are the directories for

@@ -53,7 +53,7 @@ func TempError(err error) error {
 type Entry struct {
 	Ino, Parent format.Ino
 	Name        []byte
-	Pos         uint64 // of the name in the parent
+	Pos         uint64 // the position of the name in the parent
 }
 
 // Table has the parent and the name of directories. Its memory is bounded: the rest is in a
@@ -64,7 +64,7 @@ type Table struct {
 	memory [][]byte // the first pages
 	file   *os.File // the other pages that are full
 	open   []byte   // the last page
-	full   int      // pages
+	full   int      // the number of complete pages
 	last   format.Ino
 
 	index  []format.Ino // the first inode of every stride'th page
@@ -80,7 +80,7 @@ func NewTable(o Options) *Table {
 // Close removes the temporary file.
 func (t *Table) Close() {
 	if t.file != nil {
-		_ = t.file.Close() // its contents are not needed any more
+		_ = t.file.Close() // the contents are not needed any more
 	}
 }
 
