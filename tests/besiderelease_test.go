@@ -20,6 +20,10 @@ import (
 // releaseProgram is the path of scoutfs of the last release.
 func releaseProgram(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE") }
 
+// release03 is the path of scoutfs of release 0.3. It keeps names in a cluster, and can neither
+// follow a change of the slots nor report the sizes of its devices.
+func release03(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE_0_3") }
+
 // release02 is the path of scoutfs of release 0.2. Like the original, it lacks the cluster key,
 // file locks across mounts, pins and trims. Its archiver knows neither segments nor encryption.
 func release02(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE_0_2") }

@@ -135,10 +135,10 @@ func TestJoinBesideRenames(t *testing.T) {
 	}
 }
 
-// TestNamesBesideRelease: the names of a lone mount expire for a mount of the last release, and
+// TestNamesBesideRelease: the names of a lone mount expire for a mount of release 0.3, and
 // those that this release has kept in a cluster expire in an upgrade.
 func TestNamesBesideRelease(t *testing.T) {
-	old := releaseProgram(t)
+	old := release03(t)
 	v := newVolume(t).mount()
 	other := v.newPeer("")
 	check := cacheNames(v, "joined")

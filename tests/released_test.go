@@ -23,6 +23,7 @@ const (
 	released01    = golden + "released-44ad158/"
 	released02    = golden + "released-ce639c2/"
 	released03    = golden + "released-cdfcae24/"
+	released04    = golden + "released-963d4836/"
 )
 
 func needReleased(t *testing.T, dir string) {
@@ -128,13 +129,28 @@ func TestStoredSealedRestore(t *testing.T) {
 	expectSaid(a, "kept")
 }
 
-// TestReleasedSealed runs the script that comes with a larger archive of release 0.3. The script
-// recalls from each destination alone, undeletes, restores, and checks each volume.
-func TestReleasedSealed(t *testing.T) {
-	needReleased(t, released03)
-	out, err := command(10*time.Minute, released03+"check", bin, t.TempDir())
+// TestReleasedSealed opens a larger archive of release 0.3.
+func TestReleasedSealed(t *testing.T) { checkReleased(t, released03) }
+
+// TestReleasedImports opens an archive of release 0.4, which also has imported files.
+func TestReleasedImports(t *testing.T) { checkReleased(t, released04) }
+
+// checkReleased runs the script that comes with an archive. The script recalls from each
+// destination alone, undeletes, restores, and checks each volume.
+func checkReleased(t *testing.T, dir string) {
+	needReleased(t, dir)
+	out, err := command(10*time.Minute, dir+"check", bin, t.TempDir())
 	if err != nil || strings.Count(out, "entries as they were") != 3 {
 		t.Fatalf("check must find three volumes as they were: %v\n%s", err, out)
+	}
+}
+
+// TestReleasedTapes restores from cartridges of release 0.4, with their catalogue and without it.
+func TestReleasedTapes(t *testing.T) {
+	needReleased(t, released04)
+	out, err := command(10*time.Minute, "env", "SCOUTFS="+bin, released04+"check-tapes")
+	if err != nil || !strings.Contains(out, "the tree is as it was") {
+		t.Fatalf("check-tapes: %v\n%s", err, out)
 	}
 }
 

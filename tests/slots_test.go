@@ -167,7 +167,7 @@ func TestSlotsBesideRelease(t *testing.T) {
 	for _, releaseLeads := range []bool{false, true} {
 		t.Run(fmt.Sprint("release leads=", releaseLeads), func(t *testing.T) {
 			v := newVolume(t)
-			ours, theirs := mountBeside(t, releaseProgram(t), v, releaseLeads)
+			ours, theirs := mountBeside(t, release03(t), v, releaseLeads)
 			for _, x := range []*volume{ours, theirs} {
 				wantText(t, x.refusal(x.changeSlots("127.0.0.", 0, 1)...), "an earlier release")
 			}

@@ -128,6 +128,7 @@ func TestHiddenMethod(t *testing.T) {
 	}
 }
 
+// A released package may gain names, but a new package must be internal.
 func TestAdditions(t *testing.T) {
 	const run = "func Run() {}"
 	for _, c := range []struct{ from, to, want string }{
@@ -139,21 +140,21 @@ func TestAdditions(t *testing.T) {
 		{"handle", "file", ""},
 		{"count", "stats", ""},
 		{"Sum", "Amount", ""},
-		{run, run + "; func Stop() {}", "m/q.Stop"},
-		{run, run + "; const A = 1; var B int", "m/q.A m/q.B"},
-		{run, run + "; type T struct{ F int }; func (*T) M() {}", "m/q.T m/q.T.F m/q.T.M"},
-		{run, run + "\n== m/r\npackage r; func New() {}", "m/r m/r.New"},
-		{"Size int;", "Size, Count int;", "m/p.Options.Count"},
-		{"type Device", "func (*Options) Reset() {}; type Device", "m/p.Options.Reset"},
-		{"type Device", "func (base) Climb() {}; type Device", "m/p.Options.Climb"},
-		{"type Device", "func (*handle) Sync() {}; type Device", "m/p.Open.Sync"},
-		{"type Device", "type C = count.Counts; type Device", "m/p.C m/p.C.Hits"},
-		{"Hits int", "Hits, Misses int", "m/p.Options.Misses"},
-		{"Next *List[T]", "Next, Prev *List[T]", "m/p.List.Prev"},
+		{run, run + "; func Stop() {}", ""},
+		{run, run + "; const A = 1; var B int", ""},
+		{run, run + "; type T struct{ F int }; func (*T) M() {}", ""},
+		{run, run + "\n== m/r\npackage r; func New() {}", "m/r"},
+		{"Size int;", "Size, Count int;", ""},
+		{"type Device", "func (*Options) Reset() {}; type Device", ""},
+		{"type Device", "func (base) Climb() {}; type Device", ""},
+		{"type Device", "func (*handle) Sync() {}; type Device", ""},
+		{"type Device", "type C = count.Counts; type Device", ""},
+		{"Hits int", "Hits, Misses int", ""},
+		{"Next *List[T]", "Next, Prev *List[T]", ""},
 	} {
 		f := compareChanged(t, c.from, c.to)
 		if strings.Join(f.added, " ") != c.want || len(f.broken) > 0 {
-			t.Errorf("%q in place of %q: %+v, want the new names %q", c.to, c.from, f, c.want)
+			t.Errorf("%q in place of %q: %+v, want the new packages %q", c.to, c.from, f, c.want)
 		}
 	}
 }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"go/types"
-	"maps"
 	"regexp"
 	"slices"
 
@@ -14,30 +13,30 @@ import (
 // findings are the reasons for which a check fails.
 type findings struct {
 	broken []string // changes that break programs
-	added  []string // new exported names
+	added  []string // new public packages
 }
 
 // compare compares a module with its release.
 func compare(release, now module) (f findings) {
 	f.broken = breaks(release, now)
 	f.broken = append(f.broken, changedMembers(release, now)...)
-	added := names(now, isUnexported)
-	for name := range names(release, isUnexported) {
-		delete(added, name)
+	for _, p := range now.public {
+		if release.find(p.Path()) == nil {
+			f.added = append(f.added, p.Path())
+		}
 	}
-	f.added = slices.Sorted(maps.Keys(added))
 	return f
 }
 
 // breaks returns the changes that keep a program for the release from building.
 func breaks(release, now module) (list []string) {
 	for _, old := range release.public {
-		i := slices.IndexFunc(now.public, func(p *types.Package) bool { return p.Path() == old.Path() })
-		if i < 0 {
+		current := now.find(old.Path())
+		if current == nil {
 			list = append(list, old.Path()+": removed")
 			continue
 		}
-		for _, c := range apidiff.Changes(old, now.public[i]).Changes {
+		for _, c := range apidiff.Changes(old, current).Changes {
 			if !c.Compatible && !isInternalMove(c.Message) {
 				list = append(list, old.Path()+": "+c.Message)
 			}
@@ -64,9 +63,8 @@ func isInternalMove(message string) bool {
 // changedMembers returns the methods and fields of internal types that a program could select in
 // the release, and that are gone or have another type.
 func changedMembers(release, now module) (list []string) {
-	isHidden := func(o types.Object) bool { return isUnexported(o) || isInternal(o.Pkg().Path()) }
-	current := names(now, isHidden)
-	for name, old := range names(release, isHidden) {
+	current := names(now)
+	for name, old := range names(release) {
 		if old.Pkg() == nil || !isInternal(old.Pkg().Path()) {
 			continue
 		}
@@ -95,13 +93,20 @@ func shape(t types.Type) (s string) {
 	return s
 }
 
-func isUnexported(o types.Object) bool { return !o.Exported() }
+// unpromised is an internal type that public packages pass to each other. The method that returns
+// it tells other programs not to use it.
+const unpromised = "scoutfs/internal/kernel/coherence.Parts"
+
+// isHidden reports whether programs can use the members of a type although they cannot name it.
+func isHidden(o types.Object) bool {
+	return !o.Exported() || isInternal(o.Pkg().Path()) && o.Type().String() != unpromised
+}
 
 // names returns all exported names of a module: "scoutfs/rpc" for a package that exports something,
 // "scoutfs/rpc.Client" for a declaration, and "scoutfs/rpc.Client.Call" for a method or a field.
-// It includes the members of those types of the module that follow chooses.
-func names(m module, follow func(types.Object) bool) map[string]types.Object {
-	n := namer{module: m.path, follow: follow, found: map[string]types.Object{}, open: map[types.Type]bool{}}
+// It includes the members of hidden types.
+func names(m module) map[string]types.Object {
+	n := namer{module: m.path, found: map[string]types.Object{}, open: map[types.Type]bool{}}
 	for _, p := range m.public {
 		for _, name := range p.Scope().Names() {
 			o := p.Scope().Lookup(name)
@@ -124,7 +129,6 @@ func names(m module, follow func(types.Object) bool) map[string]types.Object {
 // namer collects the methods and fields that programs can select.
 type namer struct {
 	module string
-	follow func(types.Object) bool
 	found  map[string]types.Object
 	open   map[types.Type]bool // types whose members are being collected: a type may refer to itself
 }
@@ -175,7 +179,7 @@ func (n *namer) members(prefix string, t types.Type) {
 func (n *namer) reach(prefix string, t types.Type) {
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:
-		if inModule(n.module, t.Obj()) && n.follow(t.Obj()) {
+		if inModule(n.module, t.Obj()) && isHidden(t.Obj()) {
 			n.members(prefix, t)
 		}
 	case *types.Struct, *types.Interface:

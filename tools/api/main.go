@@ -5,7 +5,7 @@
 //	api RELEASE SOURCE
 //
 // It compares the module in the directory SOURCE with that in RELEASE. It fails if a program that
-// was written for the release would no longer build, or if there is a new exported name. Methods
+// was written for the release would no longer build, or if there is a new public package. Methods
 // and fields also count if a program reaches them through an embedded, aliased or unexported type.
 package main
 
@@ -43,8 +43,8 @@ func check(releaseDir, sourceDir string) error {
 	return errors.Join(
 		explain("These changes break programs that were written for the release:", f.broken,
 			`Keep the old name as a thin wrapper, and end its comment with "Deprecated: use NEW."`),
-		explain("These exported names are new:", f.added,
-			"Every later release would have to keep them: unexport them, or move them to an internal package."))
+		explain("These public packages are new:", f.added,
+			"Every later release would have to keep them: move them to the folder of their layer in internal."))
 }
 
 // explain returns nil if there are no findings.
@@ -65,6 +65,16 @@ func (m *module) add(p *types.Package) {
 	if p.Name() != "main" && !isInternal(p.Path()) {
 		m.public = append(m.public, p)
 	}
+}
+
+// find returns a public package, or nil.
+func (m *module) find(path string) *types.Package {
+	for _, p := range m.public {
+		if p.Path() == path {
+			return p
+		}
+	}
+	return nil
 }
 
 // load reads the types from the compiler's output, so it costs little after a build.
