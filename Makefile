@@ -41,11 +41,11 @@ PACKAGES = ./archive ./mount ./server ./volume ./txn ./check ./btree ./internal/
 # Some test programs mostly wait, so more of them run at once than there are processors.
 PROGRAMS = $(shell expr $$(nproc) + 2)
 
-# gotest is the command for one run of tests. With REPORTS=DIR the run takes no result from Go's
-# cache, and leaves its events in DIR/NAME.json for scripts/test-report. lint runs vet.
+# gotest is the command for one run of tests. With REPORTS=DIR the run leaves its events in
+# DIR/NAME.json for scripts/test-report. lint runs vet.
 ifdef REPORTS
 gotest = $(TOOL) gotestsum --jsonfile $(REPORTS)/$(1).json --format $(or $(2),pkgname) \
-	--format-hide-empty-pkg --format-icons text --hide-summary skipped -- -vet=off -count=1
+	--format-hide-empty-pkg --format-icons text --hide-summary skipped -- -vet=off
 else
 gotest = $(GO) test -vet=off
 endif
@@ -94,12 +94,16 @@ race-others:
 LINK_S3 = $(shell $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | sed -n 's,^scoutfs\([^ ]*\)\.test .*/service/s3.*,.\1,p')
 TESTED = $(patsubst scoutfs%,.%,$(shell $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
 OFFLINE = ./check ./dump ./repair ./mkfs ./internal/fsck/salvage ./internal/fsck/devices
-RACE_SHORT = $(filter-out $(LINK_S3) $(SEQUENTIAL) $(OFFLINE) ./internal/test/%,$(TESTED))
+RACE_SHORT = $(filter-out $(LINK_S3) $(SEQUENTIAL) $(OFFLINE) ./internal/test/%,$(filter $(ONLY:scoutfs%=.%),$(TESTED)))
+ONLY = %
 
-race-short: ## the short tests with the race detector, for the packages that serve a mount
-	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -short -cpu 1 $(filter $(RACE_SHORT),$(CLUSTERS))
-	$(call gotest,race) $(RACE) $(PLAIN_CHECKER) -p $(PROGRAMS) -short $(filter-out $(CLUSTERS) $(SWEEPERS),$(RACE_SHORT))
-	$(call gotest,race-sweepers) $(RACE) $(PLAIN_CHECKER) -short -skip '$(SWEEPS)' $(SWEEPERS)
+# race-short-of is the command for one run with a name, flags and packages, or nothing without packages.
+race-short-of = $(if $(strip $(3)),$(call gotest,$(1)) $(RACE) $(PLAIN_CHECKER) -short $(2) $(3))
+
+race-short: ## the short tests with the race detector, for the packages that serve a mount, or ONLY= some
+	$(call race-short-of,race-clusters,-cpu 1,$(filter $(RACE_SHORT),$(CLUSTERS)))
+	$(call race-short-of,race,-p $(PROGRAMS),$(filter-out $(CLUSTERS) $(SWEEPERS),$(RACE_SHORT)))
+	$(call race-short-of,race-sweepers,-skip '$(SWEEPS)',$(filter $(RACE_SHORT),$(SWEEPERS)))
 
 nightly: ## all checks of .ci/run, with every test at its full size: root, half an hour
 	.ci/run nightly

@@ -1,0 +1,64 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archtest
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// planFor returns what .ci/run tests after a change of the files. ok is false if it runs all.
+func planFor(files string) (packages []string, system *regexp.Regexp, ok bool) {
+	cmd := exec.Command("bash", "-ec", `plan=$(.ci/plan); eval "$plan"; echo -n "$packages;$system"`)
+	cmd.Dir = root
+	cmd.Stdin = strings.NewReader(strings.ReplaceAll(files, " ", "\n"))
+	out, err := cmd.Output()
+	list, pattern, _ := strings.Cut(string(out), ";")
+	return strings.Fields(list), regexp.MustCompile(pattern), err == nil
+}
+
+func TestPlanOfCI(t *testing.T) {
+	testenv.Slow(t)
+	for _, files := range []string{"", "go.mod", "README.md Makefile", "scripts/api", "tools/api/main.go", "new"} {
+		if _, _, ok := planFor(files); ok {
+			t.Errorf("a change of %q does not run everything", files)
+		}
+	}
+	for _, c := range []struct{ files, runs, leaves string }{
+		{"doc/start/tutorial.md", "TestTutorial", "TestHosts TestReleasedTapes volume archive"},
+		{"internal/tape/server.go", "TestReleasedTapes internal/tape", "TestHosts volume internal/test/sim"},
+		{"archive/archive.go", "TestReleasedSealed TestRecall cmd/scoutfs", "TestHosts volume server"},
+		{"btree/new_test.go", "btree", "TestHosts volume"},
+		{"archive/archive.go btree/new.go", "TestHosts volume internal/test/sim", "iouring"},
+		{"tests/harness_test.go", "TestHosts", "volume"},
+	} {
+		packages, system, ok := planFor(c.files)
+		if !ok {
+			t.Fatalf("there is no plan for %q", c.files)
+		}
+		for want, names := range map[bool]string{true: c.runs, false: c.leaves} {
+			for name := range strings.FieldsSeq(names) {
+				isTest := strings.HasPrefix(name, "Test")
+				runs := slices.Contains(packages, "scoutfs/"+name) || isTest && system.MatchString(name)
+				if runs != want {
+					t.Errorf("after a change of %s, %s runs: %t", c.files, name, runs)
+				}
+			}
+		}
+	}
+}
+
+func TestAPIFailsWithoutRelease(t *testing.T) {
+	cmd := exec.Command(filepath.Join(root, "scripts/api"))
+	cmd.Env = append(os.Environ(), "CI=true", "GIT_DIR="+t.TempDir())
+	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "NOT COMPARED") {
+		t.Errorf("without the history, the script says %q: %v", out, err)
+	}
+}
