@@ -14,7 +14,7 @@ const (
 	// CallersTime is how long requests are counted by caller after a call of [Stats.Callers].
 	CallersTime = 10 * time.Second
 
-	threadTime = 100 * time.Millisecond // after that a thread is looked up again: it may run another program
+	threadTime = 100 * time.Millisecond // how long a lookup is valid, since a thread may exec another program
 	maxCallers = 1024                   // further ones count as one
 	maxKnown   = 4096                   // remembered threads
 )
@@ -27,7 +27,7 @@ type Caller struct {
 
 // Callers that are no program.
 var (
-	kernelCaller = Caller{-1, "(kernel)"} // also threads of other PID namespaces that this process cannot see
+	kernelCaller = Caller{-1, "(kernel)"} // includes threads of PID namespaces that this process cannot see
 	goneCaller   = Caller{-1, "(ended)"}
 	otherCallers = Caller{-1, "(others)"}
 )
@@ -49,7 +49,7 @@ type callerTable struct {
 
 type knownThread struct {
 	row *usage
-	at  time.Duration // of the lookup
+	at  time.Duration // the time of the lookup
 }
 
 // Callers returns the requests by caller. The first call starts the counting, which ends

@@ -96,10 +96,10 @@ type Conn struct {
 	id      uint64 // see MountID, 0 if the kernel has none
 	dev     string // see MountDev
 	fd      int    // the mount's own descriptor; closed last
-	fdOpen  fdGate // for users of fd that Serve does not wait for
+	fdOpen  fdGate // keeps fd open for users that Serve does not wait for
 	minIdle int32
 	log     *slog.Logger
-	memory  *arena // of the loops over /dev/fuse
+	memory  *arena // the buffers of the loops over /dev/fuse
 
 	stats  *Stats                 // see Measure; may be nil
 	isIdle func(in [][]byte) bool // see LeaveOut; may be nil
@@ -108,15 +108,15 @@ type Conn struct {
 
 	transport Transport
 	uring     *uring  // nil over /dev/fuse; set before the first loop starts
-	handler   Handler // the same
-	offer     offer   // until INIT is answered
+	handler   Handler // set before the first loop starts
+	offer     offer   // the offer of io_uring, which lasts until INIT is answered
 	minor     atomic.Uint32
 
 	dropsUnwritten atomic.Bool // see pagewrites.go
 
 	reading sync.Mutex    // see readNoted; held while a loop waits for a request
-	tokens  sync.Map      // of SyncPages: chan struct{} by identity
-	count   atomic.Uint64 // of these
+	tokens  sync.Map      // a chan struct{} for each pending token of SyncPages, keyed by its id
+	count   atomic.Uint64 // how many tokens SyncPages has sent
 
 	syncs syncState
 
@@ -124,7 +124,7 @@ type Conn struct {
 
 	idle    atomic.Int32   // loops that wait for a request on /dev/fuse
 	started atomic.Uint64  // workers of io_uring, for tests
-	loops   sync.WaitGroup // of all transports
+	loops   sync.WaitGroup // counts the loops of all transports
 	ended   atomic.Bool    // no further loops may start
 	failure atomic.Pointer[error]
 	stopped chan struct{} // closed when ended is set
@@ -134,10 +134,10 @@ type Conn struct {
 	readers atomic.Int32 // loops over /dev/fuse, and requests of them that are handled again
 
 	initRequest []byte // see keepInit
-	adopted     *State // until Serve
+	adopted     *State // the state from the previous program, kept until Serve
 
 	mu      sync.Mutex
-	active  map[*activity]struct{} // of all loops; guarded by mu
+	active  map[*activity]struct{} // what each loop is doing; guarded by mu
 	waiting map[uint64]*activity   // deferred requests; guarded by mu
 	woken   []func()               // resume those whose wait has ended while the connection is frozen; guarded by mu
 }

@@ -35,6 +35,7 @@ func (c *Conn) suspend(a *activity, unique uint64, w Wait, kept func() KeptReque
 	d := &activity{queue: a.queue, wait: w, kept: kept}
 	d.thread.Store(a.thread.Load())
 	d.unique.Store(unique)
+	// The waiting request counts as a loop, so that Serve does not return before it is answered.
 	c.loops.Add(1)
 	c.mu.Lock()
 	c.waiting[unique] = d
@@ -89,7 +90,7 @@ func (c *Conn) interrupts(in []byte) bool {
 // suspend keeps the request of an entry, and the entry with it.
 func (e *entry) suspend(a *activity, unique uint64, wait Wait) {
 	q := e.queue
-	if e.ins[1] == nil { // else it holds the data of a WRITE
+	if e.ins[1] == nil { // otherwise the payload holds the data of a WRITE
 		e.discardPayload()
 	}
 	q.u.c.suspend(a, unique, wait, e.kept, func() {
@@ -165,6 +166,7 @@ func (q *queue) returnAnswered() {
 // suspend keeps a copy of a request that came over /dev/fuse. Its reply has to go through the
 // descriptor that it came through.
 func (d *descriptor) suspend(in [][]byte, h Handler, a *activity, unique uint64, wait Wait) {
+	// The loop reuses its buffers for the next request.
 	var request []byte
 	for _, piece := range in {
 		request = append(request, piece...)

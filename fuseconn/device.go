@@ -27,7 +27,7 @@ func (c *Conn) start(h Handler) {
 func (c *Conn) startReaders() {
 	loops := c.minIdle
 	if c.uring != nil {
-		loops = 1 // for what stays on /dev/fuse
+		loops = 1 // the kernel still sends some requests, such as FORGET, over /dev/fuse
 	}
 	for range loops {
 		c.start(c.handler)

@@ -23,7 +23,7 @@ type ringHeader struct {
 	flags   uint64
 	commit  uint64 // says which request a reply belongs to
 	payload uint32 // bytes of all the rest
-	offset  uint32 // of the payload in the pool, if the queue has one
+	offset  uint32 // where the payload lies in the pool, if the queue has one
 	_       uint64
 }
 
@@ -57,24 +57,24 @@ type entry struct {
 	side    []byte // sideSize, for requests that are longer; nil: none has come yet
 	header  *ringHeader
 	payload memory
-	iov     [2]unix.Iovec // for ringRegister
+	iov     [2]unix.Iovec // the header and the payload, as ringRegister takes them
 
 	next    iouring.Command // has the kernel fill the entry
 	then    Replied         // is told of next, if not nil
-	follow  token           // to be sent after next, if any
+	follow  token           // the token to send after next, if any
 	full    bool            // there is a request to handle
-	passing bool            // to be parked soon
+	passing bool            // the entry is to be parked soon
 
-	transfer Transfer // of the request, if it has begun as one
-	data     []byte   // of the transfer, in payload
+	transfer Transfer // set if the request has begun as a transfer
+	data     []byte   // the part of payload that the transfer reads or writes
 
 	// These are for a queue with a pool.
-	ring       *iouring.Commands // that has the pages of the request, if it has any
+	ring       *iouring.Commands // the ring that has the pages of the request, if any
 	pages      zerocopy.Pages
 	movesReply bool // the body of the reply has to be copied to the pool
 	returning  bool // see returnAlone
 
-	span span // of the request
+	span span // times the request
 
 	ins  [2][]byte
 	outs [2][]byte

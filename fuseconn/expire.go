@@ -43,7 +43,7 @@ func (c *Conn) invalEntry(parent uint64, name string, flags uint32) error {
 func (c *Conn) DropUnusedNames() error {
 	c.fdOpen.notifying.Add(1)
 	defer c.fdOpen.notifying.Add(-1)
-	c.fdOpen.mu.RLock() // as a notification: it must not run while the connection is frozen
+	c.fdOpen.mu.RLock() // like a notification, this must not run while the connection is frozen
 	defer c.fdOpen.mu.RUnlock()
 	if MountDev(c.real) != c.dev {
 		return fmt.Errorf("fuse: reconfigure %s: the mount was moved, detached or covered", c.dir)

@@ -35,7 +35,7 @@ func (c *Conn) Grow(node uint64, size int64) error {
 	binary.LittleEndian.PutUint64(body[8:], uint64(size-1))
 	binary.LittleEndian.PutUint32(body[16:], 1)
 	err = c.fdOpen.send(c.fd, [][]byte{b, bad[:1]})
-	if err == unix.EFAULT || err == unix.ENOENT { // as meant, or the kernel has forgotten the inode
+	if err == unix.EFAULT || err == unix.ENOENT { // EFAULT is intended; ENOENT: the kernel has forgotten the inode
 		return nil
 	}
 	return c.notifyError(notifyStore, err)

@@ -24,7 +24,7 @@ type State struct {
 	MountID        uint64
 	FD             int
 	Init           []byte // the INIT request, with only the flags that its reply had
-	Tokens         uint64 // of SyncPages, so far
+	Tokens         uint64 // how many tokens SyncPages has sent
 	// Syncfs says that the kernel sends SYNCFS to the mount. A program that does not know the field
 	// drops it, and its answer ENOSYS makes the kernel stop sending.
 	Syncfs bool
@@ -32,16 +32,16 @@ type State struct {
 	Queues       int // 0 over /dev/fuse
 	Marks        int // the descriptor that holds the anchor
 	AnchorTokens uint64
-	Pools        uint64 // their address, 0 without zero copy
+	Pools        uint64 // the address of the pools, 0 without zero copy
 
 	Requests []KeptRequest
 }
 
 // KeptRequest is a request without a reply, or the token of a parked entry.
 type KeptRequest struct {
-	Head, Data []byte // its pieces; none for a token
+	Head, Data []byte // the pieces of the request; empty for a token
 
-	FD int // that it came through, -1 for an entry
+	FD int // the descriptor that the request came through, -1 for an entry
 
 	// The kernel takes the reply from the addresses that the entry was registered with.
 	CPU                     int

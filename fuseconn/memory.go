@@ -16,7 +16,7 @@ import (
 // page boundary.
 type memory struct {
 	b     []byte
-	given bool // by Options.Buffer
+	given bool // b came from Options.Buffer
 }
 
 // arena hands out memory: some that was given, which is probably pinned, and any
@@ -25,7 +25,7 @@ type arena struct {
 	buffer func(n int) []byte
 	free   func([]byte)
 	left   atomic.Int32 // pieces that may still be asked for
-	share  int          // of them for each CPU, where that matters
+	share  int          // how many given pieces the queue of one CPU may have
 }
 
 func newArena(buffer func(n int) []byte, free func([]byte)) *arena {
@@ -71,7 +71,7 @@ const slabSize = 64 << 10
 type slab struct {
 	mu   sync.Mutex
 	all  [][]byte // guarded by mu
-	left []byte   // of the last one; guarded by mu
+	left []byte   // the unused rest of the last element of all; guarded by mu
 }
 
 func (s *slab) take() (piece []byte) {

@@ -40,7 +40,7 @@ type pipeline struct {
 const (
 	requested = iota * pipelineEntries // the entry has a request
 	joined                             // a worker has left it, with a transfer to submit
-	completed                          // its device operation
+	completed                          // the entry's device operation has completed
 )
 
 // joinPipeline moves the worker's entry to the pipeline, if its request is a transfer and the queue

@@ -23,7 +23,7 @@ const (
 	hugePage    = 2 << 20
 	poolBuffers = (poolSpace - hugePage) / MaxWrite
 
-	hotBuffers = 8 // at the start of a pool, where the kernel looks first; they keep their memory
+	hotBuffers = 8 // so many buffers keep their memory at the start of a pool, where the kernel looks first
 )
 
 // maxEntries is the number of entries at which a queue with a pool stops growing. Each entry may

@@ -39,7 +39,7 @@ func startRelay() (*relay, error) {
 	if err != nil {
 		return nil, fmt.Errorf("socketpair: %w", err)
 	}
-	_ = unix.SetNonblock(fds[0], true) // so NewFile starts the runtime's poller, see ownDescriptors
+	_ = unix.SetNonblock(fds[0], true) // makes NewFile start the runtime's poller, see ownDescriptors
 	r := &relay{
 		socket: os.NewFile(uintptr(fds[0]), "relay"),
 		ready:  make(chan error, 1), answered: make(chan struct{}), ended: make(chan struct{}),

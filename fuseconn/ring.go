@@ -41,11 +41,11 @@ type uring struct {
 	single  ringPool     // rings of workers, for one entry
 	batches ringPool     // rings for up to returnBatch entries
 
-	hasPoolOffer bool   // from the kernel
+	hasPoolOffer bool   // the kernel has offered pools of buffers
 	pools        *pools // nil without zero copy
 
 	transfers Transferrer // h, if it is one
-	adopted   []*entry    // with requests of the previous program, until Serve
+	adopted   []*entry    // the entries with requests of the previous program, kept until Serve
 }
 
 // queue is what belongs to one CPU.
@@ -62,7 +62,7 @@ type queue struct {
 	claimed int      // entries that are not parked, or are being made; guarded by mu
 	given   int      // entries with given memory; guarded by mu
 
-	answered []*entry // of deferred requests, not given back yet; guarded by mu
+	answered []*entry // entries of answered deferred requests, not given back yet; guarded by mu
 
 	pipeline pipeline
 

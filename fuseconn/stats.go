@@ -93,7 +93,7 @@ func (s *Stats) Operations() map[string]Usage {
 
 // span is a request that is being timed.
 type span struct {
-	start      time.Duration // since statsEpoch; 0: no request is being timed
+	start      time.Duration // counted from statsEpoch; 0: no request is being timed
 	op, thread uint32
 	deferred   bool
 }

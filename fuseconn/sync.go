@@ -74,7 +74,7 @@ func (s *syncState) prepare(mode SyncMode) {
 	case mode == NoSync:
 		s.lack(errSyncUnwanted)
 	case mode == BlockSync:
-		s.lack(errSyncOld) // unless negotiate finds otherwise
+		s.lack(errSyncOld) // the kernel counts as too old until negotiate has seen its version
 	case !s.direct.Load():
 		s.lack(errSyncStarting)
 		var err error

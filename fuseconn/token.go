@@ -31,7 +31,7 @@ const (
 // an unmount.
 const (
 	anchorNode = ^uint64(1)
-	anchorName = ".fuseconn-anchor-" // and a number
+	anchorName = ".fuseconn-anchor-" // a number is appended to this prefix
 )
 
 // anchor sends tokens.

@@ -11,23 +11,23 @@ import (
 )
 
 const (
-	// after which a request is looked at more closely; each tick wakes an idle daemon
+	// watchTime is the age at which a request is examined. Each tick wakes an idle daemon.
 	watchTime  = 500 * time.Millisecond
-	endingTime = 50 * time.Millisecond // between the interrupts at the end of the connection
+	endingTime = 50 * time.Millisecond // the pause between interrupts while the connection ends
 )
 
 // activity is what one loop is doing.
 type activity struct {
-	unique atomic.Uint64              // of the request that is being handled, 0 if none
-	thread atomic.Uint32              // that made it, 0 if this process can't see it
+	unique atomic.Uint64              // the id of the request that is being handled, 0 if none
+	thread atomic.Uint32              // the requesting thread, 0 if this process cannot see it
 	page   atomic.Uint64              // the node of which it writes a page back, 0 if it does not
 	queue  *queue                     // nil: /dev/fuse
-	wait   Wait                       // of a deferred request, otherwise nil
+	wait   Wait                       // nil unless the request is deferred
 	kept   func() KeptRequest         // describes that request
-	device atomic.Pointer[descriptor] // of a loop over /dev/fuse
+	device atomic.Pointer[descriptor] // nil unless the loop reads /dev/fuse
 	seen   uint64                     // unique when watchLoop last looked
 	looks  int                        // how often it has seen that
-	span   span                       // of a request over /dev/fuse
+	span   span                       // times a request over /dev/fuse
 }
 
 // isDue counts a look at the request unique and reports whether its thread is to be inspected. An

@@ -21,7 +21,7 @@ type worker struct {
 	e    *entry
 	ring *iouring.Commands
 	a    *activity
-	free bool // without a thread of its own, on any CPU
+	free bool // the worker has no thread of its own, and runs on any CPU
 }
 
 // startWorker starts the worker of an entry that has a request.

@@ -113,10 +113,10 @@ type Client struct {
 	// index has the locks by start key: lists that are read without a mutex. A
 	// removed lock still points to the next one of its list.
 	index [1 << indexBits]atomic.Pointer[Lock]
-	mu    sync.Mutex // for changes of index
+	mu    sync.Mutex // serialises changes of index
 
 	nr         atomic.Int64  // locks in the index
-	shrinking  atomic.Int64  // of them, locks that are being given back
+	shrinking  atomic.Int64  // locks in the index that are being given back
 	refreshGen atomic.Uint64 // last value that a lock got
 	down       atomic.Bool   // Shutdown was called
 	count      liveCounters
@@ -202,6 +202,7 @@ func raise(v *atomic.Uint64, n uint64) {
 
 // fast enters a lock that is granted, or returns nil.
 func (c *Client) fast(r Range, mode format.LockMode) *Lock {
+	// The mode is unsigned, so the comparison refuses NULL as well as unknown modes.
 	if c.down.Load() || mode-1 >= format.LockModes-1 {
 		return nil
 	}

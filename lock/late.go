@@ -13,10 +13,10 @@ import (
 // Late is a mount that has not responded to invalidations.
 type Late struct {
 	Rid     format.Rid
-	Locks   int             // how many
-	Periods int             // since the first of these invalidations
+	Locks   int             // the number of locks with an unanswered invalidation
+	Periods int             // the age of the oldest such invalidation
 	Key     format.Key      // name of that lock
-	Mode    format.LockMode // that the mount has
+	Mode    format.LockMode // the mode in which the mount holds that lock
 }
 
 // Tick begins a period of time, in which [Server.Late] counts: the server has no clock.

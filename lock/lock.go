@@ -20,18 +20,18 @@ type Lock struct {
 	TxnState atomic.Uint64
 
 	r          Range                // immutable
-	next       atomic.Pointer[Lock] // in the client's index
-	state      atomic.Uint64        // a word
+	next       atomic.Pointer[Lock] // the next lock in the same list of Client.index
+	state      atomic.Uint64        // holds a value of type word
 	acquired   atomic.Uint64        // how often it was acquired
 	watched    atomic.Bool          // an invalidation waits for the turn
 	writeSeq   atomic.Uint64
 	refreshGen atomic.Uint64
 	lastDirty  atomic.Uint64 // greatest transaction seq that dirtied under it
 
-	mu       sync.Mutex      // also for changes of state, except the counters of users
-	waiters  []*waiter       // in order of arrival; guarded by mu
+	mu       sync.Mutex      // also serialises changes of state, except the counters of users
+	waiters  []*waiter       // the oldest comes first; guarded by mu
 	request  bool            // a request of this mount is pending; guarded by mu
-	shrink   bool            // that request gives the lock back; guarded by mu
+	shrink   bool            // the pending request gives the lock back; guarded by mu
 	invs     []invalidation  // guarded by mu
 	gated    time.Time       // when the revoke gate was closed; guarded by mu
 	revoking bool            // current is being worked on; guarded by mu
@@ -53,14 +53,14 @@ type Lock struct {
 
 // invalidation is a request of the server to reduce the lock.
 type invalidation struct {
-	id  uint64 // as given to HandleInvalidate
+	id  uint64 // the id that HandleInvalidate got
 	net format.NetLock
 }
 
 // waiter is a task that waits in Acquire.
 type waiter struct {
 	mode     format.LockMode
-	page     format.Ino    // of a page user; otherwise 0
+	page     format.Ino    // the inode if the task called AcquirePage, otherwise 0
 	patience time.Duration // how long it waits at the revoke gate
 	done     chan struct{} // closed once err is set, or the task is a user
 	err      error

@@ -30,7 +30,7 @@ type ClientMetrics counterTable[uint64]
 // counterTable lists the counters. N is a number, or an atomic one for the live values.
 type counterTable[N any] struct {
 	Locks     int64 // known now
-	Shrinking int64 // of them, being given back
+	Shrinking int64 // known locks that are being given back
 
 	Alloc, Free        N
 	Lock, Unlock       N // users that came and went

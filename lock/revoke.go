@@ -17,6 +17,7 @@ func (c *Client) HandleInvalidate(id uint64, l format.NetLock) {
 	inv := invalidation{id: id, net: l}
 	lk := c.named(&l.Key)
 	if lk == nil {
+		// The mount no longer has the lock, so nothing is cached under it.
 		c.do(nil, &actions{respond: []invalidation{inv}})
 		return
 	}
@@ -32,6 +33,7 @@ func (c *Client) HandleInvalidate(id uint64, l format.NetLock) {
 
 // advanceLocked starts the next revocation if the users allow it, and admits waiters.
 func (c *Client) advanceLocked(lk *Lock, a *actions) {
+	// An invalidation that needs no work is answered at once, and the next one follows.
 	for !lk.revoking && len(lk.invs) > 0 && !c.keepsLocked(lk) && c.startLocked(lk, a) {
 	}
 	if lk.drained != nil && word(lk.state.Load()).fits(lk.mode()) {
@@ -59,6 +61,8 @@ func (c *Client) startLocked(lk *Lock, a *actions) bool {
 	if word(lk.state.Load())&revokeGateBit == 0 {
 		lk.gated = time.Now()
 	}
+	// Users enter without the mutex. So one atomic step either reduces the mode or, if users are
+	// still in the way, closes the gate against new ones.
 	n := lk.change(func(w word) word {
 		if !w.fits(to) {
 			return w.withGate(to)
@@ -106,6 +110,7 @@ func (c *Client) revoke(lk *Lock, r Revoker) {
 				return // Recover still reports the old mode
 			}
 		}
+		// Page users that entered meanwhile may have cached or changed something again.
 		if len(c.CloseAdmission(lk)) == 0 {
 			break
 		}
@@ -116,6 +121,7 @@ func (c *Client) revoke(lk *Lock, r Revoker) {
 		}
 		lk.revoking, lk.fullTurn = false, false
 		a.respond = append(a.respond, lk.current)
+		// HandleGrant has put this grant aside until the revocation is over.
 		if lk.grant != nil {
 			c.grantLocked(lk, lk.grant)
 			lk.grant = nil

@@ -56,21 +56,21 @@ type Server struct {
 // entry is a mount's request, grant or invalidation of a lock.
 type entry struct {
 	rid  format.Rid
-	id   uint64 // of its request, 0 if recovered
+	id   uint64 // the id of the request, or 0 for a recovered lock
 	mode format.LockMode
-	to   format.LockMode // of an invalidated one: what will be left
+	to   format.LockMode // the mode that the mount keeps after an invalidation
 
-	asked uint32 // of an invalidated one: the period in which that was sent
+	asked uint32 // the period in which the invalidation was sent
 }
 
 // serverLock is freed when its lists are empty.
 type serverLock struct {
 	key         format.Key
-	requested   []entry // in order of arrival
+	requested   []entry // the oldest comes first
 	granted     []entry // none of them NULL, at most one of a mount
 	invalidated []entry // invalidation sent, response pending
 
-	req, inv, rsp, gr uint64 // for server_lock_stats
+	req, inv, rsp, gr uint64 // the counters that server_lock_stats shows
 }
 
 // ServerStats is a snapshot.
@@ -78,7 +78,7 @@ type ServerStats struct {
 	Locks      int // known now
 	Recovering int // mounts whose locks are not known yet
 
-	Requests, Invalidations, Responses, Grants uint64 // so far
+	Requests, Invalidations, Responses, Grants uint64 // totals since the server started
 	Ignored                                    uint64 // invalid events
 }
 
@@ -291,6 +291,8 @@ func sorted(locks iter.Seq[*serverLock]) []*serverLock {
 // first one. It frees the lock if it has no entries.
 // See doc/reference/protocol.md#lock-grants.
 func (s *Server) process(k *serverLock, outs []Out) []Out {
+	// Nothing is granted during recovery, since a mount that has not reported its locks yet may
+	// hold this one.
 	for len(k.requested) > 0 && len(k.invalidated) == 0 && len(s.pending) == 0 {
 		r := k.requested[0]
 		if outs = s.invalidate(k, &r, outs); len(k.invalidated) > 0 {
@@ -337,6 +339,7 @@ func (s *Server) grant(k *serverLock, r entry) Out {
 		old = k.granted[i].mode
 		k.granted = slices.Delete(k.granted, i, i+1)
 	}
+	// A new sequence number makes the items of this writer win over those of earlier writers.
 	var seq uint64
 	if canWrite(r.mode) {
 		seq = s.nextSeq()

@@ -44,7 +44,7 @@ type turn struct {
 	repeats  uint64              // users that have read something again
 	acquired uint64              // Lock.acquired at the last look
 	work     uint64              // the greatest value of Lock.acquired minus repeats
-	done     uint64              // by how much work has grown
+	done     uint64              // the growth of work since the invalidation began to wait
 	busy     time.Time           // when work was last seen
 }
 
@@ -63,8 +63,8 @@ type turns struct {
 // history is how the last turns of a lock went. Mounts that wait for each other gain nothing by a
 // turn, and would lose the pause at its end each time.
 type history struct {
-	turn     bet         // that minWork is done
-	patience bet         // that new work comes after a longer pause
+	turn     bet         // bets that a turn serves at least minWork uses
+	patience bet         // bets that new work comes after a longer pause
 	wanted   atomic.Bool // a user came during the last revocation
 }
 
@@ -144,7 +144,7 @@ func (l *Lock) noteRead(hash uint64) {
 
 // beginTurnLocked starts a turn for a grant that the mount has asked for.
 func (c *Client) beginTurnLocked(lk *Lock) {
-	if len(lk.invs) > 0 { // of an earlier server
+	if len(lk.invs) > 0 { // an invalidation of an earlier server is still waiting
 		return
 	}
 	lk.stopTurnLocked()
@@ -185,6 +185,7 @@ func (c *Client) keepsLocked(lk *Lock) bool {
 		lk.stopTurnLocked()
 		return false
 	}
+	// The invalidation begins to wait. From now on a timer checks that the lock stays busy.
 	if t.timer == nil {
 		c.count.Turn.Add(1)
 		t.acquired, t.busy, t.reads = lk.acquired.Load(), now, map[uint64]struct{}{}

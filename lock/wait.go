@@ -51,6 +51,7 @@ func (c *Client) slow(ctx context.Context, r Range, mode format.LockMode, page f
 		lk.mu.Unlock()
 		return lk, nil
 	}
+	// Shutdown may have passed this lock since the first check, and would not wake a new waiter.
 	if err := c.refuse(mode); err != nil {
 		c.forgetLocked(lk)
 		lk.mu.Unlock()
@@ -61,12 +62,14 @@ func (c *Client) slow(ctx context.Context, r Range, mode format.LockMode, page f
 		w.patience = min(w.patience, lk.pagePauseLocked())
 	}
 	lk.waiters = append(lk.waiters, w)
+	// If the mode suffices, only the revoke gate has kept the caller out.
 	gated := serves(lk.mode(), mode)
 	var a actions
 	c.requestLocked(lk, &a)
 	if lk.turn.timer != nil {
 		c.advanceLocked(lk, &a) // ends the turn
 	}
+	// The mount loses a lock that it still needs, so its next turn tolerates longer pauses.
 	if lk.revoking && serves(lk.old, mode) {
 		c.turns.historyOf(lk).wanted.Store(true)
 	}
@@ -183,6 +186,7 @@ func (c *Client) HandleGrant(l format.NetLock) {
 		return
 	}
 	c.with(lk, func(a *actions) {
+		// The grant has to wait for the end of the revocation. grantLocked says why.
 		if lk.revoking {
 			lk.grant = &l
 			return
@@ -203,6 +207,7 @@ func (c *Client) grantLocked(lk *Lock, l *format.NetLock) {
 		lk.shrink = false
 		c.shrinking.Add(-1)
 	}
+	// Other mounts may have changed the items while this one could not read them.
 	if canRead(l.NewMode) && (!canRead(lk.mode()) || !canRead(l.OldMode)) {
 		lk.refreshGen.Store(c.refreshGen.Add(1))
 		lk.cleanSeq = lk.lastDirty.Load()

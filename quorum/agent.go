@@ -32,7 +32,7 @@ type Server interface {
 // Options of an agent. Dev, Super, Rid and Server are required.
 type Options struct {
 	Dev   block.Device  // the metadata device; not closed
-	Super *format.Super // as read at mount; not kept after Start except its slots and fsid
+	Super *format.Super // the super block at mount time; Start copies it
 	Slot  int
 	Rid   format.Rid
 	// HeartbeatTimeout is how long a follower waits for its leader; asked each
@@ -95,10 +95,10 @@ type Agent struct {
 	buf   [clusterkey.DatagramSize + 1]byte
 	done  chan struct{}
 
-	// Of the agent's goroutine.
+	// Only the agent's goroutine uses these fields.
 	searched   time.Duration // when findSuccessor was last called
 	unrecorded []Action      // a STOP that could not be recorded: without it a later leader has this mount fenced
-	stamp      uint64        // of the last keyed datagram
+	stamp      uint64        // the stamp of the last keyed datagram that was sent
 	senders    [format.QuorumSlots]sender
 
 	aborted atomic.Bool
@@ -189,7 +189,7 @@ func (a *Agent) newCore() {
 	defer a.mu.Unlock()
 	old := a.core
 	if old != nil {
-		cfg.Term = max(cfg.Term, old.term) // its record may not have reached the device
+		cfg.Term = max(cfg.Term, old.term) // the record of the old term may not have reached the device
 	}
 	a.core = NewCore(a.now(), cfg)
 	if old != nil {

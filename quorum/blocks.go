@@ -49,8 +49,8 @@ const (
 type Leader struct {
 	Slot int
 	Term format.Term
-	Addr netip.AddrPort // of the slot
-	Rid  format.Rid     // of the mount that was elected
+	Addr netip.AddrPort // the slot's address
+	Rid  format.Rid     // the mount that was elected
 }
 
 // Suspect is a mount that was leader in an earlier term and did not record
@@ -352,7 +352,7 @@ func slotsAtOnce(dev block.Device, super *format.Super, own int) (map[int]format
 		}
 	}
 	ops = append(ops, block.Op{Off: block.SuperOff, Buf: block.AlignedBuf(format.SmallSize)})
-	_ = dev.Do(ops) // in the operations
+	_ = dev.Do(ops) // each operation carries its own error
 	blocks := make(map[int]format.QuorumBlock, len(slots))
 	now := &ops[len(slots)]
 	bad := reconfigured(now, super)
@@ -395,7 +395,7 @@ func reconfigured(op *block.Op, super *format.Super) error {
 func checkConfig(dev block.Device, super *format.Super) error {
 	ops := []block.Op{{Off: block.SuperOff, Buf: block.AlignedBuf(format.SmallSize)}}
 	defer block.FreeBuf(ops[0].Buf)
-	_ = dev.Do(ops) // in the operation
+	_ = dev.Do(ops) // the operation carries its own error
 	return reconfigured(&ops[0], super)
 }
 

@@ -185,13 +185,13 @@ type Core struct {
 	elected      time.Duration
 	backoff      time.Duration // wait after the last server that failed
 	backoffUntil time.Duration // this member does not stand before
-	yield        time.Duration // as backoffUntil, until a message of the other member arrives; 0: it has
+	yield        time.Duration // like backoffUntil, but a message of the other member resets it to 0
 	lastEvent    int
 	excused      uint16 // see [Agent.Excuse]
 	extended     uint16 // slots that have sent a type that the original does not know
 
 	sent, recv [format.QuorumSlots]peerMsg
-	seen       [format.QuorumSlots]peerMsg // of any type
+	seen       [format.QuorumSlots]peerMsg // the last message of any type from each slot
 	present    time.Duration               // when to send the next msgPresent
 	delays     delays
 	counts     Counts
@@ -208,7 +208,7 @@ type ballot struct {
 	bits    uint16      // slots that voted for us, while CANDIDATE
 
 	server    State
-	startTerm format.Term // of the server that was started, 0 none
+	startTerm format.Term // the term for which the server was started, or 0
 	fenced    bool        // FENCE was recorded in this leadership
 	closing   bool
 	done      bool

@@ -17,7 +17,7 @@ type received uint8
 
 const (
 	silence received = iota // the time passed
-	junk                    // not a message of this volume
+	junk                    // the datagram is not a message of this volume
 	message
 )
 

@@ -28,8 +28,10 @@ type sender struct {
 	rid    format.Rid
 	stamps [msgTypes]uint64 // the last of each type, since datagrams can overtake each other
 	heard  time.Time
-	last   Msg // its next datagram may be this message in a form that is not accepted, which is no refusal
-	begin  syncs.Sample[format.Rid]
+	// last is the slot's latest message. The next datagram may repeat it in a form that this member
+	// does not accept, and that does not count as a refusal.
+	last  Msg
+	begin syncs.Sample[format.Rid]
 }
 
 func encode(q format.QuorumMsg) []byte {
@@ -85,7 +87,7 @@ func (a *Agent) admit(b []byte, from net.Addr) []byte {
 		return nil
 	}
 	if s.last = m; m.Type >= msgTypes || m.Type >= msgPresent && q.Type < keyedTypes {
-		return nil // of a later version
+		return nil // the type belongs to a later version of the protocol
 	}
 	isOwner, isKnown := a.isOwner(m.From, t.Rid)
 	if isOwner && t.To == uint64(a.o.Slot) && t.Stamp > s.stamps[m.Type] {

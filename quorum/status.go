@@ -63,7 +63,7 @@ type Peer struct {
 	SendTerm, RecvTerm format.Term
 	SendType, RecvType uint8
 	SentAgo, RecvAgo   time.Duration
-	SeenTerm           format.Term // of the last datagram of any kind
+	SeenTerm           format.Term // the term of the last datagram of any kind
 	SeenAgo            time.Duration
 }
 
@@ -71,7 +71,7 @@ type Peer struct {
 type HeartbeatDelay struct {
 	Seconds int
 	Count   uint64
-	Ago     time.Duration // since the latest
+	Ago     time.Duration // the time since the latest such delay
 }
 
 // Status is a snapshot of one member.
@@ -83,8 +83,8 @@ type Status struct {
 	Role            Role
 	VoteFor         int // -1 none
 	VoteBits        uint16
-	Timeout         time.Duration // until the deadline, not negative
-	Listens         time.Duration // since the member began
+	Timeout         time.Duration // the time left until the deadline, never negative
+	Listens         time.Duration // how long the member has been running
 	Peers           [format.QuorumSlots]Peer
 	Delays          []HeartbeatDelay
 	Server          State

@@ -117,10 +117,10 @@ type Client struct {
 	wg     sync.WaitGroup
 	kick   chan struct{}
 	rare   *stats.RateLog
-	work   syncs.Gate // of connections
+	work   syncs.Gate // pauses the making of connections
 
 	mu      sync.Mutex
-	term    uint64        // of the server that last accepted a greeting; guarded by mu
+	term    uint64        // the term of the server that last accepted a greeting; guarded by mu
 	greeted bool          // a greeting was sent; guarded by mu
 	link    *link         // the socket, from before its greeting; guarded by mu
 	gone    func() bool   // non-nil while a farewell waits; guarded by mu

@@ -15,10 +15,10 @@ import (
 // Deprecated: Connect a [Client] to the listener in [ServerOptions].
 type PipeOptions struct {
 	Rid    format.Rid
-	Flags  uint64                    // of the greeting
-	Term   uint64                    // of the client's previous server; 0 if it had none
+	Flags  uint64                    // the flags of the greeting
+	Term   uint64                    // the term of the client's previous server; 0 if it had none
 	Addr   netip.AddrPort            // where the server sees the client
-	Handle map[format.NetCmd]Handler // as in ClientOptions
+	Handle map[format.NetCmd]Handler // see [ClientOptions]
 }
 
 // Pipe returns a client on a connection in memory, and a channel that receives why that ended, or

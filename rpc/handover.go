@@ -8,7 +8,7 @@ import "scoutfs/format"
 // same one after a broken connection.
 type Session struct {
 	Term, Seq, ID, RecvSeq, Acked uint64
-	Responses                     []Response // that the server has not acknowledged, in order
+	Responses                     []Response // the responses that the server has not acknowledged, in order
 }
 
 // Response is a response to a request of the server.

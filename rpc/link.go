@@ -26,7 +26,7 @@ const DefaultKeepalive = 24 * time.Second
 type link struct {
 	conn   net.Conn
 	frames *frameReader
-	addr   netip.AddrPort  // of the peer; zero without TCP
+	addr   netip.AddrPort  // the peer's address; zero without TCP
 	raw    syscall.RawConn // the same socket; nil without TCP
 
 	stream   *clusterkey.Stream // set before the greeting; nil without a ring

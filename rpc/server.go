@@ -99,7 +99,7 @@ func (o ServerOptions) withDefaults() ServerOptions {
 // ClientInfo is a snapshot of a client that the server knows.
 type ClientInfo struct {
 	Rid       format.Rid
-	Flags     uint64 // of its last greeting
+	Flags     uint64 // the flags of the client's last greeting
 	Addr      netip.AddrPort
 	Connected bool // false while it may reconnect
 }
@@ -112,7 +112,7 @@ type Server struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	rare   *stats.RateLog // about peers
+	rare   *stats.RateLog // logs errors that peers cause
 
 	mu        sync.Mutex
 	closed    bool                 // guarded by mu
@@ -127,7 +127,7 @@ type peer struct {
 	s   session
 	run runner
 
-	addr    netip.AddrPort // of the last connection; guarded by Server.mu
+	addr    netip.AddrPort // the client's address on its last connection; guarded by Server.mu
 	flags   uint64         // guarded by Server.mu
 	greetID uint64         // id of the greeting of the last attach; guarded by Server.mu
 	state   peerState      // guarded by Server.mu
@@ -141,7 +141,7 @@ const (
 	greeting peerState = iota // OnGreeting has accepted it
 	attached                  // OnAttach was called, or OnBack
 	late                      // OnLost was called, and it may still reconnect
-	departed                  // its farewell got a response: it ends with its connection
+	departed                  // the farewell was answered, so the peer ends with its connection
 )
 
 // NewServer returns a server that accepts connections. Close ends it.

@@ -27,7 +27,7 @@ var errBacklog = errors.New("rpc: peer neither answers nor acknowledges")
 type message struct {
 	hdr  format.NetHeader
 	data []byte
-	done func(resp []byte, err error) // of a request
+	done func(resp []byte, err error) // gets the response, if the message is a request
 
 	list       *msgList // the one it is on
 	prev, next *message
@@ -102,7 +102,7 @@ type session struct {
 	acked   uint64     // greatest own one that the peer received; guarded by mu
 	lacks   uint64     // the flags that the last greeting of a server lacked; guarded by mu
 
-	queue     msgList           // to be sent, seqs ascending; guarded by mu
+	queue     msgList           // not sent yet, seqs ascending; guarded by mu
 	requests  msgList           // sent, without response, seqs ascending; guarded by mu
 	responses msgList           // sent, not acknowledged, seqs ascending; guarded by mu
 	pending   map[call]*message // own requests by id (era 0); guarded by mu

@@ -17,7 +17,7 @@ type admission struct {
 	holders int           // operations that hold the transaction open; guarded by mu
 	shut    bool          // a commit waits for the holders, or runs; guarded by mu
 	queue   *opQueue      // operations that wait for the next transaction; nil: none; guarded by mu
-	last    *opQueue      // those that waited for this one; nil: none; guarded by mu
+	last    *opQueue      // the operations that waited for the open transaction, or nil; guarded by mu
 	drained chan struct{} // closed when the last holder leaves; nil without waiters; guarded by mu
 	opening bool          // the commit is durable and the next transaction is being opened; guarded by mu
 	used    bool          // operations were admitted since the last commit; guarded by mu
@@ -129,7 +129,7 @@ func (a *admission) close() <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.shut = true
-	if a.flush != nil { // its callers wait for this commit instead
+	if a.flush != nil { // the callers of the flush wait for this commit instead
 		close(a.flush.done)
 		a.flush = nil
 	}

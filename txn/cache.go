@@ -18,9 +18,9 @@ type itemCache struct {
 	// mu is held for reading while a page or its frame is used, and for writing
 	// while pages come, go, split, or change their range. It is never held over I/O.
 	mu    sync.RWMutex
-	count stats.Items // directly behind mu, see there
+	count stats.Items // stays directly behind mu, see [stats.Items]
 	idx   index       // guarded by mu
-	hand  pkey        // of the eviction clock; guarded by mu
+	hand  pkey        // the position of the eviction clock; guarded by mu
 
 	budget int64 // bytes
 

@@ -121,6 +121,8 @@ func (e *Engine) commitLoop() {
 // the engine ends. flushErr is the error of a flush of the data device during this transaction, or
 // nil. See doc/reference/protocol.md#mount-commits.
 func (e *Engine) commit(flushErr error) error {
+	// The operations that have waited for this transaction enter it before it closes. Otherwise a
+	// stream of commits could starve them.
 	if err := e.wait(e.ctx, e.admission.entered()); err != nil {
 		return err
 	}
@@ -225,9 +227,9 @@ type attempt struct {
 	put    pkey // the last item that is in the log tree
 	any    bool // put is valid
 	maxSeq uint64
-	lt     format.LogTrees // to be sent
+	lt     format.LogTrees // the request of COMMIT_LOG_TREES
 
-	committed bool // by a joint commit, so that nothing is to be sent
+	committed bool // a joint commit has made the transaction durable, so lt is not sent
 }
 
 // steps are the parts of a commit in their order.

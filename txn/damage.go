@@ -63,7 +63,7 @@ func (e *Engine) findDamage(ctx context.Context, s *snapshot, lockStart, key *fo
 	if _, err := e.o.Cache.ReadSuper(); err != nil {
 		return
 	}
-	logs, _ := e.matching(s, lockStart) // without bloom blocks, fs_root is left
+	logs, _ := e.matching(s, lockStart) // if the bloom blocks are unreadable, fs_root is still searched
 	var found []damagedBlock
 	for i, t := range append([]logTree{{root: s.roots.FSRoot}}, logs...) {
 		_ = btree.WalkAround(e.o.Cache, &t.root, key, key, func(*btree.Item) error { return nil },

@@ -31,7 +31,7 @@ type forest struct {
 type snapshot struct {
 	roots   format.NetRoots
 	logs    []logTree
-	barrier uint64 // of the item cache before the request for the roots
+	barrier uint64 // itemCache.barrier before the roots were requested
 	gen     uint64 // locks up to this refresh generation were granted before the request
 	stale   int64  // reads with stale blocks before the request
 }

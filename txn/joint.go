@@ -27,7 +27,7 @@ const (
 type dataFlush struct {
 	done chan struct{}
 	err  error         // valid once done is closed
-	took time.Duration // the same
+	took time.Duration // valid once done is closed
 }
 
 func startFlush(d block.Device) *dataFlush {

@@ -42,7 +42,7 @@ type logInputs struct {
 // logInput is one log tree.
 type logInput struct {
 	root  format.BtreeRoot
-	from  format.Key // of the next piece
+	from  format.Key // the key at which the next piece begins
 	share int        // bytes of values in a piece
 	items []btree.Item
 	vals  []byte

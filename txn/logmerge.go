@@ -39,7 +39,7 @@ type MergeCounts struct {
 	MergeDeltaCombined int64
 	MergeDeltaNull     int64 // totals that became zero
 	MergeAllocLow      int64 // requests that ended early because few blocks were left
-	MergeDirtyLimit    int64 // or because so many had been written
+	MergeDirtyLimit    int64 // requests that ended early because they had written too many blocks
 }
 
 // mergeLoop does pieces of the log merges that the server has begun: it requests the next
@@ -134,7 +134,7 @@ type logMerge struct {
 	ahead int           // the leaves for items before it are in memory
 	any   bool          // items were merged
 	cut   bool          // there may be more
-	err   error         // of reading the log trees
+	err   error         // the error from reading the log trees
 
 	count   MergeCounts
 	changes btree.MergeCounts

@@ -16,7 +16,7 @@ import (
 type merge struct {
 	start, end pkey
 	items      []item // merged so far, in key order, deletions included
-	run        []item // of the leaf being read
+	run        []item // the items of the leaf that is being read
 	out        []item // scratch
 	vals       []byte // memory of the values
 }

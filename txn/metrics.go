@@ -17,7 +17,7 @@ type liveCounters struct {
 	counterTable[atomic.Int64, atomic.Int64]
 	causes  causeTable[atomic.Int64]
 	failing atomic.Bool
-	times   stats.Histogram // of commits
+	times   stats.Histogram // the durations of commits
 
 	mu       sync.Mutex
 	merges   MergeCounts        // guarded by mu
@@ -56,7 +56,7 @@ func (c *liveCounters) compacted(n *srch.CompactCounts) {
 
 // SrchCounts is what a mount did for srch files, as counters that begin with srch_.
 type SrchCounts struct {
-	AddEntry int64 // to the mount's log
+	AddEntry int64 // entries added to the mount's search log
 	srch.CompactCounts
 }
 
@@ -98,20 +98,20 @@ type counterTable[N, D any] struct {
 	ItemPages    int64 // ranges of items
 	ItemsEvicted int64 // ranges dropped to keep the budget
 	DirtyPages   int64 // ranges with items to be committed
-	DirtyBytes   int64 // of these items
+	DirtyBytes   int64 // bytes of the items to be committed
 
 	Commits       N
 	CommitFailed  N // attempts, and attempts to open a transaction
 	DataFlushFail N // flushes of the data device that failed
 	CommitBlocks  N // metadata blocks written, 64 KiB each
-	CommitLast    D // from the last operation's end to durability
+	CommitLast    D // the time from the last operation's end until the commit was durable
 	CommitTotal   D
 	HoldWaits     N // operations that waited for the next transaction
 	Undone        N // operations taken back
 	// freed extents and search entries that had to wait for another transaction; a crash loses them
 	CarriedOver   N
 	MetaRoomAvail int64  // metadata blocks that the transaction can allocate
-	MetaRoomFreed int64  // and free
+	MetaRoomFreed int64  // metadata blocks that the transaction can free
 	DataAvail     uint64 // data blocks, 4 KiB each
 
 	Misses       N // reads of the forest

@@ -16,7 +16,7 @@ const (
 	itemDirty      = 1 << iota // must be written with the open transaction
 	itemPersistent             // a version exists or may exist in some tree
 	itemDeletion               // there is no such item; a deletion is waiting to be written
-	itemDelta                  // to be added to whatever exists
+	itemDelta                  // the value is a difference, which is added to the existing item
 )
 
 const (
@@ -52,9 +52,9 @@ type page struct {
 	low   int    // offset of the lowest byte used by items; guarded by mu
 	live  int    // bytes of items that are not garbage; guarded by mu
 	dirty int    // dirty items; guarded by mu
-	bytes int    // of dirty items; guarded by mu
+	bytes int    // the size of the dirty items; guarded by mu
 
-	used     atomic.Bool // since the clock's hand last passed
+	used     atomic.Bool // the page was used since the eviction clock last passed it
 	dirtyIdx int         // index in dirtyPages, or -1; guarded by itemCache.dirtyMu
 }
 

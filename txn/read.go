@@ -115,6 +115,8 @@ func (e *Engine) miss(ctx context.Context, lk *lock.Lock, k pkey) error {
 func (e *Engine) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint64) error {
 	start, end := packKey(&lk.Start), packKey(&lk.End)
 	if old == format.LockWrite || old == format.LockWriteOnly {
+		// The next holder reads only what is committed. Changes of earlier transactions are
+		// committed already.
 		if lastDirty != 0 && lastDirty >= e.Seq() {
 			e.stats.causes.LockInvalidateSync.Add(1)
 			if err := e.Commit(e.ctx); err != nil {
@@ -127,6 +129,7 @@ func (e *Engine) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 			}
 		}
 	}
+	// No other mount can change the items while this one keeps a read lock.
 	if old == format.LockWrite && new == format.LockRead {
 		return nil
 	}

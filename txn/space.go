@@ -135,7 +135,7 @@ const (
 	commitUntried      dataRetry = iota
 	commitRequested              // an operation waits for the commit to bring data blocks
 	commitFreedNothing           // the requested commit brought none
-	enospcReported               // and an operation got ENOSPC for it
+	enospcReported               // the commit brought none, and an operation has got ENOSPC
 )
 
 // request records that an operation found no data blocks. It reports whether the
@@ -221,7 +221,7 @@ func (s *space) install(lt *format.LogTrees) error {
 	s.undone = 0
 	s.retry.opened(s.data.TotalAvail() > 0)
 	now := time.Now()
-	s.opened.Store(&now) // before metaLow, see commitAfterENOSPC
+	s.opened.Store(&now) // commitAfterENOSPC reads this as soon as metaLow is set
 	s.metaLow.Store(lt.MetaAvail.Flags&format.AllocFlagLow != 0)
 	s.dataLow.Store(lt.DataAvail.Flags&format.AllocFlagLow != 0)
 	s.spent.Store(false)

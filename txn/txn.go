@@ -38,14 +38,14 @@ type Service interface {
 
 // Options configure an [Engine]. Cache, Data and Service are needed.
 type Options struct {
-	Cache          *block.Cache  // of the metadata device
+	Cache          *block.Cache  // the blocks of the metadata device
 	Data           block.Device  // flushed before each commit
 	Service        Service       // the server
-	Rid            format.Rid    // of this mount; what the server opens must carry it; 0 accepts any
+	Rid            format.Rid    // this mount's rid, which its log trees must have; 0 accepts any
 	ItemBudget     int64         // bytes of cached items, at least 256 KiB; default 256 MiB
 	CommitInterval time.Duration // longest life of a transaction; default 10 s
-	RetryPause     time.Duration // between attempts of a failing commit; default 2 s
-	MergePoll      time.Duration // between requests for log merges while there are none; default 5 s
+	RetryPause     time.Duration // the pause between attempts of a failing commit; default 2 s
+	MergePoll      time.Duration // how often an idle mount asks for a log merge; default 5 s
 	// called for each piece of a merge; true ends it after one item; for tests; default: never
 	MergeOne func() bool
 	Log      *slog.Logger // default: discards
@@ -56,7 +56,7 @@ type Options struct {
 
 	ReadOnly bool // no transaction is opened, and each operation fails with EROFS
 
-	PadLogs, StopMerge func() bool // as in srch.CompactOptions; for tests
+	PadLogs, StopMerge func() bool // hooks for tests, see [srch.CompactOptions]
 }
 
 func (o Options) withDefaults() Options {
@@ -88,7 +88,7 @@ func (o Options) withDefaults() Options {
 // may be called by many goroutines.
 type Engine struct {
 	o         Options
-	rare      *stats.RateLog // for errors that repeat until their cause is gone
+	rare      *stats.RateLog // logs errors that repeat until their cause is gone
 	cache     *itemCache
 	forest    forest
 	admission admission
@@ -100,13 +100,13 @@ type Engine struct {
 
 	working    context.Context // ends with Close and Abort; for work in the background
 	stopWork   context.CancelFunc
-	work       syncs.Gate      // of merges and compactions
-	mergeDue   chan struct{}   // of capacity 1: a merge has probably begun
-	compactDue chan struct{}   // of capacity 1: the delay has changed
+	work       syncs.Gate      // pauses merges and compactions
+	mergeDue   chan struct{}   // signals that a merge has probably begun; capacity 1
+	compactDue chan struct{}   // signals that CompactDelay has changed; capacity 1
 	complained map[string]bool // why compactions failed, as logged; only compactLoop uses it
 
-	seq    atomic.Uint64 // of the open transaction
-	treeNr atomic.Uint64 // number of the log tree it goes to
+	seq    atomic.Uint64 // the sequence number of the open transaction
+	treeNr atomic.Uint64 // the number of that transaction's log tree
 
 	mergeFailed bool // the last piece of a merge has failed; only mergeLoop uses it
 	damaged     damagedBlocks
@@ -126,21 +126,21 @@ type space struct {
 	tree     btree.Tx           // guarded by mu
 	pair     *alloc.Pair        // tree's allocator; guarded by mu
 	data     *alloc.Data        // data blocks; guarded by mu
-	lt       format.LogTrees    // as the server opened it; guarded by mu
+	lt       format.LogTrees    // the log trees that the server has opened; guarded by mu
 	frees    []extent           // data blocks whose Free failed so far; guarded by mu
 	reserved int                // data extents that holders will free; guarded by mu
 	undone   int                // allocations taken back in this transaction; guarded by mu
 	retry    dataRetry          // guarded by mu
-	srch     []format.SrchEntry // to be appended to the log file; guarded by mu
+	srch     []format.SrchEntry // entries that the commit appends to the search log; guarded by mu
 	inodes   int64              // made minus deleted; guarded by mu
 	broken   error              // the trees in memory contradict each other; guarded by mu
 
 	roomAvail atomic.Int64 // metadata blocks that can still be allocated
-	roomFreed atomic.Int64 // and freed
+	roomFreed atomic.Int64 // metadata blocks that can still be freed
 	dataAvail atomic.Uint64
 	reserve   atomic.Int64 // metadata blocks that the commit itself may need besides items
 	metaLow   atomic.Bool
-	opened    atomic.Pointer[time.Time] // when the transaction was
+	opened    atomic.Pointer[time.Time] // the time at which the transaction was opened
 	dataLow   atomic.Bool
 	spent     atomic.Bool // an operation could not get space and waits for the next transaction
 }

@@ -63,7 +63,7 @@ type keyRange struct{ start, end pkey }
 // WeakItem is an item that [Weak.Read] found.
 type WeakItem struct {
 	Key  format.Key
-	Totl format.Totl // if it is a total
+	Totl format.Totl // the value, if the item is a total
 }
 
 // NewWeak returns a reader of the volume on the cache's device.

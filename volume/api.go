@@ -28,17 +28,17 @@ type Caller struct {
 	PID      int32
 	Umask    uint32          // applied by calls that create, unless a default ACL is there
 	Open     uint32          // open file that an fsync or write comes through, see [Volume.Opened]; 0: none
-	Atime    AtimeRule       // of reads of files, directories and symbolic links
+	Atime    AtimeRule       // applies to reads of files, directories and symbolic links
 	Cancel   <-chan struct{} // nil: cannot be interrupted
 
-	Listing *Listing       // that a ReadDir or ReadDirPlus continues; nil: it ends with the last entry
+	Listing *Listing       // what a ReadDir or ReadDirPlus continues; nil: it ends with the last entry
 	Kernel  *KernelRequest // nil: the result does not get into the kernel's caches
 	kept    held           // see [KernelRequest.SizeReply]
 
 	// Lent has the pages for which the buffer of a Read or Write stands. It may be nil.
 	Lent *zerocopy.Pages
 
-	attachment *Attachment // that makes the call, or nil
+	attachment *Attachment // the attachment that makes the call, or nil
 
 	// Waits admits a wait for offline data or free space. If it refuses, the call fails with EAGAIN
 	// or ENOSPC. It is not asked for a read that is deferred. nil: each call may wait.
@@ -70,7 +70,9 @@ type Caller struct {
 // KernelRequest says how a Read, Write, Getattr or Setattr takes part in the kernel's caches. Calls
 // only read it, so that several can share one.
 type KernelRequest struct {
-	Pages bool // a Read fills pages that the kernel will cache, a Write writes them back
+	// Pages says that the request comes from the kernel's page cache. A Read fills pages. A Write
+	// is the writeback of pages that a program has changed through a mapping, never a write(2).
+	Pages bool
 	// a Read may be of more than a program needs: it fails with EAGAIN where it would wait for
 	// offline data
 	Readahead bool
@@ -208,7 +210,7 @@ const (
 	SetSize
 	SetAtime
 	SetMtime
-	SetCtime // without it ctime becomes now
+	SetCtime // if this bit is clear, ctime becomes the current time
 	SetAtimeNow
 	SetMtimeNow
 	SetKillPriv // clear set-user-id, and set-group-id if it runs a file; so do SetUID and SetGID
@@ -247,7 +249,7 @@ const (
 // Modes of [Volume.Fallocate].
 const (
 	FallocKeepSize  = 0x01
-	FallocPunchHole = 0x02 // only together with FallocKeepSize
+	FallocPunchHole = 0x02 // requires FallocKeepSize
 	FallocZeroRange = 0x10
 )
 
@@ -275,7 +277,7 @@ type Statfs struct {
 	Bfree, Bavail uint64 // Bavail: data blocks that can be written
 	Files, Ffree  uint64
 	Fsid          [2]uint32
-	Inodes        uint64 // in use
+	Inodes        uint64 // the number of inodes in use
 }
 
 // StatfsMore is the answer of [Volume.StatfsMore]. See doc/reference/interfaces.md#statfs_more.
@@ -385,7 +387,7 @@ type Options struct {
 	Cache   *block.Cache // metadata, for reads of committed trees
 	Data    block.Device // file data, the engine's; a [block.Writeback] buffers all writes but direct ones
 
-	Super format.Super // as read at mount: fsid, version, uuid, totals
+	Super format.Super // the super block at mount time, for its fsid, version, uuid and totals
 	Rid   format.Rid
 
 	// IsMounted reports whether a rid is that of one of the volume's mounts. nil: all are.

@@ -27,7 +27,7 @@ const (
 
 const (
 	atimeShards = 64
-	maxAtimes   = 1 << 18 / atimeShards // of a shard
+	maxAtimes   = 1 << 18 / atimeShards // the limit for one shard
 	day         = 24 * 60 * 60          // seconds
 )
 
@@ -37,16 +37,16 @@ const (
 // replace others.
 type atimes struct {
 	now     atomic.Int64  // seconds, as of the last timestamp: the clock would be the greater part of a check
-	n       atomic.Int64  // of all shards
-	pending atomic.Int64  // of all shards
-	many    chan struct{} // of capacity 1: pending has reached a multiple of atimeBatch
+	n       atomic.Int64  // the number of times in all shards
+	pending atomic.Int64  // the number of pending times in all shards
+	many    chan struct{} // signals that pending has reached a multiple of atimeBatch; capacity 1
 	shards  [atimeShards]atimeShard
 }
 
 type atimeShard struct {
 	mu      sync.Mutex
 	m       map[format.Ino]atime    // guarded by mu
-	pending map[format.Ino]struct{} // those of m that a batch has to store; guarded by mu
+	pending map[format.Ino]struct{} // the inodes in m whose times a batch has to store; guarded by mu
 }
 
 // atime is the time of last access of an inode whose item has another one. It is void when that has

@@ -94,7 +94,7 @@ func (v *Volume) newAttachment(c *Caller, ino format.Ino, token uint64) *Attachm
 // committed. It waits for nothing, and has to precede all calls that change files.
 func (v *Volume) AdoptAttachment(c *Caller, ino format.Ino, token uint64) *Attachment {
 	a := v.newAttachment(c, ino, token)
-	a.archived.Store(true) // not known
+	a.archived.Store(true) // the previous program may have staged blocks
 	v.attached.byIno.Store(ino, a)
 	return a
 }
@@ -107,7 +107,7 @@ func (a *Attachment) edit(c *Caller, kind txn.Kind, fn func(*op, *inodeEdit) err
 	if err != nil {
 		return err
 	}
-	s.data = true // for the locks
+	s.data = true // makes the change lock the index of data_seq too
 	return o.changeTruncated(kind, func() error {
 		defer func() { s.data = true }()
 		s.data = false

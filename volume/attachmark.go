@@ -26,7 +26,7 @@ const (
 type mark struct {
 	rid     format.Rid
 	token   uint64 // names the device
-	dataSeq uint64 // of the inode after the owner's last change: it differs after any other
+	dataSeq uint64 // the inode's data_seq after the owner's last change; any other change alters it
 }
 
 // markOp is the part of an operation that keeps the marks of attached files, and refuses the

@@ -16,7 +16,7 @@ type newInode struct {
 	name   string // empty for Tmpfile
 	mode   uint32 // type and permission bits
 	rdev   uint32
-	target string // of symbolic links
+	target string // empty unless the inode is a symbolic link
 }
 
 // Create makes a regular file and adds a reference. mode holds permission

@@ -144,7 +144,7 @@ func (o *op) fallocateIn(
 		s.in.Version++
 	}
 	err = o.writeInode(s)
-	s.data = true // for the locks of the next attempt
+	s.data = true // makes the next attempt lock the index of data_seq too
 	return err
 }
 

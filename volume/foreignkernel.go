@@ -62,7 +62,7 @@ type namingKernel interface {
 // field is nil if the cache lacks that interface.
 type kernelAdapter struct {
 	KernelCache
-	wrapped coherence.Kernel // of our own cache, if this one embeds it
+	wrapped coherence.Kernel // the Kernel of package kernelcache, if the foreign cache embeds that one
 	growing GrowingKernel
 	sizing  SizingKernel
 	syncing SyncingKernel

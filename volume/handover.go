@@ -19,10 +19,10 @@ var ErrRestart = errors.New("volume: the call has to be repeated")
 type State struct {
 	Groups  []GroupState
 	Many    map[format.Ino]uint64 // counts that do not fit in a word
-	Lost    []format.Ino          // in use, and another mount has removed their last link
+	Lost    []format.Ino          // inodes in use whose last link another mount has removed
 	Writers map[format.Ino]int    // writable handles
 
-	Queued, Postponed []format.Ino          // to be deleted or truncated
+	Queued, Postponed []format.Ino          // inodes that wait to be deleted or truncated
 	Growing           map[format.Ino]uint64 // only earlier releases use it
 	Atimes            []AtimeState
 	InoPools          [2]struct {

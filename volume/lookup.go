@@ -121,7 +121,7 @@ type entry struct {
 	ino       format.Ino
 	pos       uint64
 	typ       uint8
-	unread    bool // its attributes cannot be read, for damage
+	unread    bool // damage keeps the inode's attributes from being read
 	off, size int
 }
 
@@ -129,7 +129,7 @@ type entry struct {
 type batch struct {
 	entries []entry
 	names   []byte
-	attrs   [plusChunk]Attr // of some entries, for ReadDirPlus
+	attrs   [plusChunk]Attr // the attributes of one chunk of entries, for ReadDirPlus
 }
 
 const (

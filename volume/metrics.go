@@ -23,8 +23,8 @@ type Metrics counterTable[int64]
 type counterTable[N any] struct {
 	DataFallocateENOBUFSRetry  N
 	DataWriteBeginENOBUFSRetry N
-	DataZeroCopyRead           N // not in the original: reads into lent pages
-	DataZeroCopyWrite          N // and writes from them
+	DataZeroCopyRead           N // reads into lent pages; not in the original
+	DataZeroCopyWrite          N // writes from lent pages; not in the original
 	DirBackrefExcessiveRetries N
 	InodeDeleted               N
 	LockInvalidateInode        N // inodes that the kernel had to drop for a revocation
@@ -47,8 +47,8 @@ type counterTable[N any] struct {
 	TotlReadItem               N
 	TransCommitFsync           N // calls, also those that find nothing to commit
 	TransCommitSyncFs          N // the same
-	WkicStale                  N // not in the original: reads that were repeated
-	WkicViews                  N // and times that the trees were looked up
+	WkicStale                  N // weak reads that were repeated; not in the original
+	WkicViews                  N // lookups of the trees for weak reads; not in the original
 
 	CorruptDirentBackrefNameLen N
 	CorruptDirentNameLen        N
@@ -57,7 +57,7 @@ type counterTable[N any] struct {
 	CorruptSymlinkInodeSize     N
 	CorruptSymlinkMissingItem   N
 	CorruptSymlinkNotNullTerm   N
-	CorruptWeakReads            N // of totals and of the xattr index
+	CorruptWeakReads            N // failed reads of totals and of the xattr index
 }
 
 // Metrics returns the current values of the counters.

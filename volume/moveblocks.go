@@ -19,8 +19,8 @@ type Move struct {
 	From, To       format.Ino
 	FromOff, ToOff uint64 // bytes
 	Len            uint64 // bytes
-	Stage          bool   // into an offline range of To, as [Volume.Stage] does
-	Version        uint64 // with Stage: the data version that To must have
+	Stage          bool   // the blocks fill an offline range of To, as with [Volume.Stage]
+	Version        uint64 // the data version that To must have if Stage is set
 }
 
 // Check refuses ranges that cannot be, which is the first thing that callers see.
@@ -74,7 +74,7 @@ type moving struct {
 	next     uint64 // block of From
 	end      uint64
 	done     bool
-	win      window // of From; the operation's is that of To
+	win      window // the extents of From; op.win has those of To
 }
 
 // checkMove refuses moves in the order that callers rely on. See

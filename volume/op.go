@@ -29,7 +29,7 @@ const maxInodes = 5
 type held struct {
 	lk   *lock.Lock
 	mode format.LockMode
-	page format.Ino // of acquirePage; otherwise 0
+	page format.Ino // the inode if the lock is held as a page user (see acquirePage), otherwise 0
 }
 
 // release ends the use of a lock.
@@ -45,7 +45,7 @@ func (v *Volume) release(h *held, dirty uint64) {
 // inodeEdit is an inode that an operation changes. See the package comment.
 type inodeEdit struct {
 	ino   format.Ino
-	lk    *lock.Lock // its group's, W
+	lk    *lock.Lock // the write lock of the inode's group
 	old   format.Inode
 	in    format.Inode // what it becomes
 	fresh bool         // created by this operation
@@ -54,7 +54,7 @@ type inodeEdit struct {
 
 	stripped bool // a step has taken privileges away, which the kernel does not know of
 
-	staged [2]uint64 // the blocks [0, 1) that this step staged; empty: waiters look at the whole file
+	staged [2]uint64 // this step staged the blocks [staged[0], staged[1]); if empty, all waiters wake
 }
 
 // op is the state of one call: locks, inodes and scratch memory, which are
@@ -64,16 +64,16 @@ type op struct {
 	v *Volume
 	c *Caller
 
-	kernel KernelRequest // of c
+	kernel KernelRequest // how the call takes part in the kernel's caches, copied from c
 	call   coherence.Call
 
 	// justRead says that the old values of the inodes are recent enough to predict the index locks
 	// of the next change. The change reads them again under their mutexes in any case.
 	justRead bool
 
-	wait killableContext // of all waits but those for offline data
+	wait killableContext // the context of all waits except those for offline data
 
-	reply   replyContext // of lockUntil
+	reply   replyContext // the context of the waits in lockUntil
 	hasRefs bool         // a listing has taken references for its reply
 
 	noData bool // the last allocation of this attempt has found no data blocks
@@ -454,6 +454,9 @@ func (o *op) tryChange(kind txn.Kind, fn func() error) (again bool, err error) {
 	if err := o.projects.lock(); err != nil {
 		return false, err
 	}
+	// Cluster locks must be taken before the transaction is held, because a revocation may need a
+	// commit. So the index locks are chosen for the transaction that is open now, and the attempt
+	// is repeated if a commit comes in between.
 	if err := o.lockIndexes(o.v.engine.Seq()); err != nil {
 		return false, err
 	}
@@ -483,6 +486,8 @@ func (o *op) inHold(indexed bool, fn func() error) (again bool, err error) {
 	o.tx = &o.hold
 	o.lockStripes()
 	defer o.unlockStripes()
+	// Other calls of this mount share the cluster locks, and may have changed the inodes until
+	// their mutexes were taken.
 	if err = o.readInodes(); err == nil {
 		if again = indexed && (!o.covered() || !o.projects.covered()); !again {
 			err = fn()
@@ -498,6 +503,7 @@ func (o *op) inHold(indexed bool, fn func() error) (again bool, err error) {
 	o.noteVersions()
 	o.noteGrowth()
 	o.hold.Done()
+	// A stage, a move of blocks and a truncation can all end a wait for offline data.
 	for i := range o.inodes[:o.ninodes] {
 		if s := &o.inodes[i]; s.in.OfflineBlocks < s.old.OfflineBlocks {
 			s.wakeWaiters(&o.v.waits)

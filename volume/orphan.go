@@ -50,9 +50,9 @@ var errGone = fmt.Errorf("volume: inode is deleted: %w", syscall.ESTALE)
 type orphanWork struct {
 	mu    sync.Mutex
 	queue []format.Ino       // guarded by mu
-	later []format.Ino       // for the next scan: see postpone; guarded by mu
+	later []format.Ino       // the inodes that postpone has left to the next scan; guarded by mu
 	busy  bool               // inodes that were in the queue are being deleted; guarded by mu
-	maps  map[uint64]openMap // by group; guarded by mu
+	maps  map[uint64]openMap // keyed by lock group; guarded by mu
 	wake  chan struct{}      // capacity 1: the queue may have grown
 	idle  chan struct{}      // capacity 1: the queue may have become empty
 
@@ -398,7 +398,7 @@ func (o *op) checkUnused(s *inodeEdit) error {
 	case known:
 		return errElsewhere
 	}
-	old := w.mark(grp, o.v.engine.Seq()) // now, for they may ask us meanwhile
+	old := w.mark(grp, o.v.engine.Seq()) // marked now, because other mounts may ask this one meanwhile
 	var err error
 	if m.bits, err = o.v.service.OpenInoMap(&o.wait, grp); err != nil {
 		return o.lockError(err)

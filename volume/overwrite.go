@@ -29,13 +29,13 @@ func (o *op) overwrite(s *inodeEdit, w *writing) (done bool, err error) {
 		o.nindex = 0
 	}()
 	s.data = true
-	defer o.hold.Undo() // nothing after Done
+	defer o.hold.Undo() // does nothing after Done
 	for {
 		if err := o.lockIndexes(o.v.engine.Seq()); err != nil {
 			return false, err
 		}
 		if o.v.engine.BeginIn(&o.wait, kindOf(true), &o.hold) != nil {
-			return false, nil // the usual way knows what to do
+			return false, nil // the caller falls back to writeStep, which handles the error
 		}
 		if o.hold.Seq() == o.seq {
 			break
@@ -75,9 +75,11 @@ func (o *op) mapInPlace(s *inodeEdit, w *writing) (ok bool, err error) {
 		in.Flags&(format.InodeRetention|format.InodeTruncate) != 0 {
 		return false, nil
 	}
+	// If a program may have seen the data version, the blocks may need new places (version.go).
 	if !o.v.versions.isUnseen(s.ino, o.seq) {
 		return false, nil
 	}
+	// The file may have xattrs: the mark of an attachment, or capabilities that a write removes.
 	if in.NextXattrID != 0 {
 		if err := o.marks.check(s); err != nil {
 			return false, err
@@ -121,7 +123,7 @@ func (o *op) finishOverwrite(s *inodeEdit, w *writing) (done bool, err error) {
 		w.killed = w.killed || s.in.Mode != mode
 	}
 	if err := o.recordWrite(s); err != nil {
-		o.hold.Undo() // before another overwrite changes the inode
+		o.hold.Undo() // undone here, before another overwrite can change the inode
 		return false, err
 	}
 	o.dirty = o.hold.Seq()

@@ -37,7 +37,7 @@ type projectOp struct {
 	rules    *quotaSet  // nil until the operation has needed them
 	totals   *lock.Lock // held during a change that may alter the usage of a project
 	recounts bool       // the operation may begin to count an inode for a project
-	charges  []charge   // of the running change
+	charges  []charge   // what the running change adds to each account
 }
 
 // reset forgets what was decided under the locks that the operation has released.

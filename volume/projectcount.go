@@ -54,7 +54,9 @@ func (v *Volume) CountProject(
 	if err != nil {
 		return nil, 0, 0, err
 	}
-	if len(entries) == 0 { // only now: an entry that is renamed during this call gets a later position
+	// Only an empty batch ends the directory, because an entry that is renamed during this call
+	// gets a later position.
+	if len(entries) == 0 {
 		next = 0
 	}
 	for _, e := range entries {

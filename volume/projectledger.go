@@ -52,12 +52,12 @@ type accountKey struct {
 
 // account is what a mount knows about the use of one resource by one project.
 type account struct {
-	committed int64     // by all mounts when it was read, and by this mount since
-	read      time.Time // of committed
+	committed int64     // the total of all mounts when it was read, plus this mount's commits since
+	read      time.Time // the time at which that total was read
 	seq       uint64
 	open      int64 // the changes of transaction seq
-	reserved  int64 // by changes that are running
-	taken     int64 // of this mount's share
+	reserved  int64 // the amount that running changes have reserved
+	taken     int64 // how much of its share this mount has used
 }
 
 func (a *account) used() int64 { return a.committed + a.open + a.reserved }

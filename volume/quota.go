@@ -26,7 +26,7 @@ type quotaSet struct {
 	rules []format.QuotaRule // the greatest first
 	known bool               // they were read
 
-	projects map[uint64]format.ProjectLimits // their rules apply beside the others
+	projects map[uint64]format.ProjectLimits // the limits of projects, which apply in addition to rules
 
 	mu      sync.Mutex
 	answers map[quotaUse]quotaAnswer // guarded by mu
@@ -35,7 +35,7 @@ type quotaSet struct {
 // quotaUse is an operation that quotas limit, and the ids that it counts for.
 type quotaUse struct {
 	op   uint8
-	attr [4]uint64 // by source: project, user and group
+	attr [4]uint64 // the ids of project, user and group, indexed by a rule's source
 }
 
 type quotaAnswer struct {
@@ -101,7 +101,7 @@ func (o *op) loadQuota(lk *lock.Lock) (*quotaSet, error) {
 func (o *op) eachRule(
 	lk *lock.Lock, key format.Key, last uint64, fn func(k *format.Key, r *format.QuotaRule) (bool, error),
 ) error {
-	end := format.KeyQuota(last, format.MaxKeyU64-1) // so that a position behind it has a number
+	end := format.KeyQuota(last, format.MaxKeyU64-1) // leaves a number for the position behind the last rule
 	for {
 		n, err := o.v.engine.Next(&o.wait, lk, &key, &end, o.buf[:])
 		if notFound(err) {
@@ -246,7 +246,7 @@ func (v *Volume) changeQuota(
 	if err != nil {
 		return err
 	}
-	defer v.DropQuota() // before the lock can go
+	defer v.DropQuota() // runs before the lock is released
 	return o.changeItems(kind, func() error {
 		hash, found, free := r.Hash(), false, uint64(0)
 		err := o.eachRule(lk, format.KeyQuota(hash, 0), hash, func(k *format.Key, old *format.QuotaRule) (bool, error) {

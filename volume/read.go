@@ -47,6 +47,8 @@ func (v *Volume) Read(c *Caller, ino format.Ino, off int64, buf []byte) (n int, 
 		if err != nil || !c.Kept() {
 			return n, err
 		}
+		// The read has met the end of the file and has kept its lock. The kernel fills the rest of
+		// its pages with zeros, so it must agree on where the file ends.
 		o.call.ConfirmEnd(c.kept.lk, ino)
 		if n == len(buf) || !o.call.HasOutgrown(c.kept.lk, ino, uint64(off)+uint64(n)) {
 			return n, nil
@@ -77,6 +79,8 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		return 0, syscall.EINVAL
 	}
 	o.marks.notePages(ino, &in)
+	// A call such as a release keeps pages of the file out of the kernel (closePages). The read
+	// waits for that call as it would for offline data.
 	if o.kernel.Pages && o.v.rules.PagesClosed(ino) {
 		if o.kernel.Readahead {
 			return 0, syscall.EAGAIN
@@ -87,7 +91,8 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		s := inodeEdit{ino: ino, lk: lk, in: in}
 		end := min(off+uint64(len(buf)), maxFileSize)
 		err := o.checkOnline(&s, off>>format.SmallShift, blocksOf(end), waitRead)
-		// no request precedes a store
+		// A program can store to a mapped page without a request, and writeback cannot wait. So a
+		// fault of a writable mapping waits for the whole file, as a write does.
 		if err == nil && (o.kernel.Mapped || o.kernel.IsFault != nil && o.kernel.IsFault(o.c)) {
 			err = o.checkOnline(&s, 0, blocksOf(in.Size), waitWrite)
 		}
@@ -114,12 +119,14 @@ func (o *op) readData(lk *lock.Lock, ino format.Ino, off uint64, buf []byte, n i
 	size := int(end-first) << format.SmallShift
 	skip := int(off & (format.SmallSize - 1))
 	if skip == 0 && size <= cap(buf) && alignedBuf(buf[:size]) {
+		// Lent pages are the application's own memory, which the device fills without a copy.
 		if size == n && o.c.Lent != nil { // the rest of a last block must not reach the application
 			return o.readLent(lk, ino, first, end, buf[:size])
 		}
 		return o.readBlocks(lk, ino, first, end, buf[:size])
 	}
-	for n > 0 { // by way of a bounce buffer of at most 1 MiB
+	// The range or the buffer is not aligned, so the data passes a bounce buffer of at most 1 MiB.
+	for n > 0 {
 		end := min(end, first+maxStep)
 		tmp := block.AlignedBuf(int(end-first) << format.SmallShift)
 		err := o.readBlocks(lk, ino, first, end, tmp)

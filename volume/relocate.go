@@ -10,7 +10,7 @@ import (
 // becomes part of the file in the same commit as the new version, and the write needs no commit of
 // its own. It splits extents and needs space, so beyond these limits a commit is the better choice.
 const (
-	maxRelocatedRuns   = 16   // of one file in one transaction
+	maxRelocatedRuns   = 16   // the limit for one file in one transaction
 	maxRelocatedBlocks = 2048 // likewise: 8 MiB
 
 	// A region of 16 MiB that has as many extents is not split any further.
@@ -26,12 +26,15 @@ func (o *op) protect(s *inodeEdit, p *piece) (note bool, err error) {
 		return false, nil
 	}
 	from, to := p.first, min(p.last+1, blocksOf(c.size))
+	// Earlier writes of this transaction have moved these blocks already.
 	if c.from <= from && from < c.to {
 		from = c.to
 	}
 	parts := 0
 	for _, e := range o.win.old {
 		first, end := max(e.Iblock, from), min(e.end(), to)
+		// Holes and preallocated blocks have no committed data to protect, unless this transaction
+		// has turned written blocks into preallocated ones.
 		if first >= end || !e.mapped() || !e.written() && !c.isZeroed {
 			continue
 		}

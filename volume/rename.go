@@ -118,7 +118,7 @@ func (o *op) showRename(r *renaming) {
 		s := &o.inodes[i]
 		moved := s == r.src || s == r.dst && r.flags&RenameExchange != 0
 		if moved && r.odir != r.ndir && isDir(&s.in) {
-			o.v.rules.DropAttributes(s.ino) // its listing has the old ".."
+			o.v.rules.DropAttributes(s.ino) // the directory's cached listing has the old ".."
 		} else if !s.fresh {
 			o.showChange(s.ino, &s.old, &s.in)
 		}

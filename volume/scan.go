@@ -18,7 +18,7 @@ import (
 // scanLoop scans for orphans every orphan_scan_delay_ms, 20 percent more or less.
 func (v *Volume) scanLoop(ctx context.Context) {
 	for {
-		v.timestamp() // for reads, which do not look at the clock
+		v.timestamp() // advances atimes.now for reads, which do not look at the clock
 		d := v.tun.OrphanScanDelay.Load()
 		if d <= 0 {
 			d = int64(format.DefaultOrphanScanDelayMS * time.Millisecond)

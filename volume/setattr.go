@@ -34,7 +34,9 @@ func (v *Volume) Setattr(c *Caller, ino format.Ino, s *SetAttr) (a Attr, err err
 	if s.Valid&SetSize != 0 {
 		o.call.Truncated(ino)
 		if err == nil && o.kernel.SizeReply {
-			c.kept = o.locks[0] // of ino; the operation releases its own use, with what it has changed
+			// The caller gets a second use of the lock of ino. The operation releases its own use,
+			// which records what it has changed.
+			c.kept = o.locks[0]
 			v.locks.Again(c.kept.lk, c.kept.mode)
 		}
 	}
@@ -45,7 +47,9 @@ func (v *Volume) Setattr(c *Caller, ino format.Ino, s *SetAttr) (a Attr, err err
 func (o *op) setattr(ino format.Ino, set *SetAttr) (Attr, error) {
 	var s *inodeEdit
 	var err error
-	if set.Valid&SetSize != 0 { // until the reply the kernel writes no pages back, also none that a revocation drops
+	// Until a truncation is answered, the kernel writes no pages back, not even those that a
+	// revocation drops. So the truncation must not wait for a revocation.
+	if set.Valid&SetSize != 0 {
 		s, err = o.lockToTruncate(ino)
 	} else {
 		s, err = o.lockInode(ino)

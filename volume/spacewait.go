@@ -28,8 +28,8 @@ const (
 
 // spaceWaits is what the calls share that wait for data blocks.
 type spaceWaits struct {
-	calls      atomic.Int64   // from their first wait until they return
-	writebacks syncs.FairPool // those of them that write pages back, by the owner of the file
+	calls      atomic.Int64   // counts each call from its first wait until it returns
+	writebacks syncs.FairPool // the waiting calls that write pages back, counted for each file owner
 
 	mu      sync.Mutex
 	starts  map[time.Time]int // how many of the calls have waited since each time; guarded by mu
@@ -127,7 +127,7 @@ func (o *op) allocData(want uint64) (format.Blkno, uint64, error) {
 // spaceWaiter is one call's wait for data blocks. The zero value has not begun.
 type spaceWaiter struct {
 	since time.Time
-	owner uint32 // of the file
+	owner uint32 // the uid of the file's owner
 	last  bool   // the wait is over, and the result of the next attempt counts
 }
 

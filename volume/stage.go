@@ -24,7 +24,7 @@ func (v *Volume) Stage(c *Caller, ino format.Ino, version, off uint64, n int, re
 	}
 	st := staging{version: version, off: off, end: off + uint64(n)}
 	if n > 0 {
-		if err := v.checkStage(c, ino, &st); err != nil { // before the caller's memory is read
+		if err := v.checkStage(c, ino, &st); err != nil { // refuses a bad call before the caller's memory is read
 			return 0, err
 		}
 	}
@@ -140,11 +140,13 @@ func (o *op) stageStep(s *inodeEdit, st *staging) error {
 	if err := o.addBlocks(s, &o.win); err != nil {
 		return err
 	}
+	// The data version and the times stay, so that the archive's copies remain valid.
 	in.Version++
 	if err := o.writeInode(s); err != nil {
 		return err
 	}
 	s.staged = [2]uint64{p.first, p.last + 1}
+	// If some of the blocks were online already, the kernel may have cached their old contents.
 	st.replaced = st.replaced || offline-in.OfflineBlocks != p.last+1-p.first
 	st.off, st.data = p.end, st.data[n:]
 	return nil

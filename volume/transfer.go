@@ -15,7 +15,7 @@ import (
 // the device works: the cluster lock, the inode's stripe for reading, and for a write the
 // transaction. It may end on another goroutine. See doc/design/transport.md#pipelines.
 type Transfer struct {
-	FD int      // of the data device
+	FD int      // the descriptor of the data device
 	Op block.Op // the caller sets Err
 
 	o *op
@@ -67,6 +67,7 @@ func (t *Transfer) tryLock() bool {
 	}
 	o.v.refs.MarkCached(s.ino)
 	if t.Op.Write {
+		// Quotas exist from format version 2 on. The lock keeps their cached rules valid.
 		if o.v.vers >= 2 && o.tryAcquire(lock.Quota(), format.LockRead) == nil ||
 			!o.v.engine.TryBeginIn(&o.wait, kindOf(true), &o.hold) {
 			return false
@@ -78,7 +79,7 @@ func (t *Transfer) tryLock() bool {
 
 func (t *Transfer) unlock() {
 	t.o.v.stripes[stripeOf(t.s.ino)].RUnlock()
-	t.o.hold.Undo() // nothing after Done
+	t.o.hold.Undo() // does nothing after Done
 	t.o.end()
 	t.o, t.s = nil, nil
 }
@@ -189,7 +190,7 @@ func (t *Transfer) finishLocked() (done bool) {
 	}
 	defer o.v.editsOf(s.ino).Unlock()
 	if t.Op.Err == nil && t.cachedInode() {
-		done, _ = o.finishOverwrite(s, &writing{}) // the error comes again
+		done, _ = o.finishOverwrite(s, &writing{}) // the repeated call reports the error
 	}
 	return done
 }

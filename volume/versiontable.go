@@ -28,14 +28,14 @@ type versions struct {
 
 type versionShard struct {
 	mu      sync.Mutex
-	seq     uint64                    // of changes; guarded by mu
+	seq     uint64                    // the transaction that changes describes; guarded by mu
 	changes map[format.Ino]fileChange // guarded by mu
 	groups  map[uint64]*versionGroup  // guarded by mu
 }
 
 type versionGroup struct {
 	unseen     coherence.GroupBits
-	created    coherence.GroupBits // in transaction createdSeq: a crash before its commit leaves no such file
+	created    coherence.GroupBits // files created in transaction createdSeq, which a crash before its commit undoes
 	createdSeq uint64
 }
 
@@ -50,7 +50,7 @@ type fileChange struct {
 	size uint64 // bytes from here on are not in exposed blocks, or lie behind the committed end
 
 	from, to     uint64 // blocks that the latest writes have left in places that are not exposed
-	runs, blocks uint64 // that were relocated
+	runs, blocks uint64 // how many runs and blocks were relocated
 }
 
 // lock locks the shard of a group, and settles the changes of transactions before seq.

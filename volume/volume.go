@@ -45,11 +45,12 @@ type Volume struct {
 	rare    *stats.RateLog
 
 	readOnly   bool
-	deleteWait time.Duration // of Close
+	deleteWait time.Duration // how long Close waits for deletions
 
-	// the only truth on order between changes of an inode and reads of several of its items
+	// stripes are the mutexes of the inodes. Within a mount, only they order the changes of an
+	// inode and the reads of several of its items.
 	stripes [1 << stripeBits]syncs.RWMutex
-	// taken last, by tasks that change an inode with its stripe locked for reading
+	// edits are taken last, by tasks that change an inode with its stripe locked for reading
 	edits   [64]syncs.Mutex
 	quota   atomic.Pointer[quotaSet]
 	ledger  ledger
@@ -67,7 +68,7 @@ type Volume struct {
 	attached attachments
 	versions versions
 
-	work syncs.Gate // of deleteLoop and atimeLoop
+	work syncs.Gate // pauses deleteLoop and atimeLoop
 
 	stop    context.CancelFunc // ends background work
 	stopped <-chan struct{}    // closed by stop
@@ -173,10 +174,14 @@ func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 		v.rules.Revoke(lk, old, new)
 	}
 	if isInodes && old == format.LockWrite {
-		defer v.versions.dropGroup(group(format.Ino(lk.Start.First))) // after the commit
+		// Other mounts can now show the data versions to programs, so this mount forgets which ones
+		// were unseen. It does so after the commit below.
+		defer v.versions.dropGroup(group(format.Ino(lk.Start.First)))
 	}
 	if isInodes && new == format.LockNull {
 		grp := group(format.Ino(lk.Start.First))
+		// The other mount may stage a file without telling this one. So the waiters for offline
+		// data look again, which makes them ask for the lock.
 		defer v.waits.wakeGroup(grp)
 		v.orphans.forgetMap(grp)
 		v.lanes.abandon(grp)
@@ -184,6 +189,7 @@ func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 	if lk.Start.Zone == format.ZoneQuota && new != format.LockRead {
 		v.DropQuota()
 	}
+	// The pages that were written back above may have dirtied a later transaction than lastDirty.
 	return v.engine.Revoke(lk, old, new, max(lastDirty, lk.LastDirty()))
 }
 

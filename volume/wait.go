@@ -29,7 +29,7 @@ type waiter struct {
 	ino    format.Ino
 	iblock uint64 // the first block it waits for
 	op     uint8  // waitRead ...
-	uid    uint32 // of its caller
+	uid    uint32 // the user who waits
 	thread int32
 
 	// The mutex of the waiters guards the rest.
@@ -229,7 +229,10 @@ func (o *op) await(attempt func() error) (err error) {
 		o.noData = false
 		err = attempt()
 		if off, ok := err.(*offlineError); ok {
+			// The stage that ends this wait needs the inode's lock, perhaps on another mount.
 			o.unlock()
+			// A call that sleeps keeps its goroutine and its buffers, so it counts against its
+			// caller's share. A deferred read keeps neither, and a wait for pages is brief.
 			if off.w.op != waitPages && !o.kernel.Defer && !o.admitWait(&admitted) {
 				o.v.waits.remove(off.w)
 				return syscall.EAGAIN
@@ -278,6 +281,7 @@ func (o *op) sleep(w *waiter, abandoned <-chan struct{}) error {
 	select {
 	case err := <-end:
 		return err
+	// An upgrade cannot hand a sleeping call over, so the call has to begin again.
 	case <-o.v.waits.restarted(w):
 		if !o.v.waits.remove(w) {
 			return <-end
@@ -292,13 +296,14 @@ func (o *op) sleep(w *waiter, abandoned <-chan struct{}) error {
 
 // offline registers the call as a waiter and returns the error that says so.
 func (o *op) offline(ino format.Ino, iblock uint64, op uint8) error {
+	// A deferred read may be mere readahead, so it is hidden from the archiver until Deferred.List.
 	return &offlineError{o.v.waits.add(&waiter{
 		ino: ino, iblock: iblock, op: op, uid: o.c.UID, thread: o.c.PID, hidden: o.kernel.Defer && op != waitPages,
 	})}
 }
 
 // checkOnline returns an offlineError if an extent of ino that intersects the
-// blocks [from, to) is archived.
+// blocks [from, to) is offline.
 func (o *op) checkOnline(s *inodeEdit, from, to uint64, op uint8) error {
 	if s.in.OfflineBlocks == 0 {
 		return nil
@@ -315,6 +320,7 @@ func (o *op) checkOnline(s *inodeEdit, from, to uint64, op uint8) error {
 			return nil
 		}
 		if e.offline() > 0 {
+			// Perhaps no program needs this data, so readahead must not cause a recall.
 			if o.kernel.Readahead {
 				return syscall.EAGAIN
 			}

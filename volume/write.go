@@ -19,7 +19,7 @@ const maxWindow = 1024
 
 // Write writes data to a file and returns how much was written, and the new attributes: with
 // WriteAppend the data begins at their size minus that. It waits while any data of the file is
-// archived. A short count has no error; the next call will say what is wrong. Pages that the kernel
+// offline. A short count has no error; the next call will say what is wrong. Pages that the kernel
 // brings back are written in full or fail, since it takes any count for all of them; what they hold
 // behind the end of the file is left out. The data is durable after Fsync. data is only read, and
 // not kept. With WriteDirect it is on the device when Write returns, and if it and off are aligned
@@ -35,19 +35,25 @@ func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags 
 		direct: flags&WriteDirect != 0,
 	}
 	err := o.await(func() error { return o.write(ino, &w) })
+	// The kernel has sent the end of the file as it knows it, but the file was shorter.
 	if w.add && w.done > 0 && w.off < uint64(off) {
 		v.rules.AppendedEarly(ino)
 	}
 	o.call.Wrote(ino, off, len(data))
+	// The reply to a write has no attributes. So the kernel does not learn from it that the mode
+	// has lost a bit, or that writeback has changed the times.
 	if w.killed {
 		v.rules.DropAttributes(ino)
 	} else if o.kernel.Pages && w.attr.Ino != 0 {
 		o.showChange(ino, &w.attr.Inode, &w.attr.Inode)
 	}
+	// After some progress, an error becomes a short count. But writeback cannot be short, and a
+	// restarted write is repeated in full, unless that would append its data twice.
 	if err != nil && (w.done == 0 || o.kernel.Pages || err == ErrRestart && !w.add) {
 		return 0, Attr{}, err
 	}
 	if flags&(WriteSync|WriteDataSync) != 0 {
+		// Other mounts need not wait for the lock while the devices flush.
 		o.unlock()
 		sync := v.engine.SyncData
 		if flags&WriteSync != 0 {
@@ -67,13 +73,13 @@ func (v *Volume) Write(c *Caller, ino format.Ino, off int64, data []byte, flags 
 type writing struct {
 	off    uint64
 	data   []byte
-	add    bool // at the end of the file
-	kill   bool // as [WriteKillPriv] says
-	direct bool // as [WriteDirect] says
-	done   int  // bytes
-	attr   Attr // as of the last piece
+	add    bool // the write appends to the file
+	kill   bool // [WriteKillPriv] is set
+	direct bool // [WriteDirect] is set
+	done   int  // the bytes written so far
+	attr   Attr // the attributes after the last step
 
-	killed bool // and there was something to take away
+	killed bool // the write has cleared set-user-id or set-group-id
 	mapped bool // it was more than an overwrite in place
 }
 
@@ -92,10 +98,13 @@ func (o *op) write(ino format.Ino, w *writing) error {
 	if s.in.Flags&format.InodeRetention != 0 {
 		return syscall.EPERM
 	}
+	// An unfinished truncation has left extents behind the end, which a longer file would show.
 	if err := o.finishTruncate(s); err != nil {
 		return err
 	}
-	if !o.kernel.Pages { // those were promised
+	// Quotas do not apply to writeback. The program's stores to its mapping have succeeded already,
+	// so a refusal would lose their data.
+	if !o.kernel.Pages {
 		if err := o.mayWrite(&s.in); err != nil {
 			return err
 		}
@@ -139,7 +148,9 @@ func (o *op) checkWrite(s *inodeEdit, w *writing) error {
 	if err := o.marks.check(s); err != nil {
 		return err
 	}
-	if o.kernel.Pages { // a revocation waits for them, and the archive software may need the lock to stage the data
+	// Writeback never waits for offline data. A revocation waits for the pages, and the archive
+	// software may need that very lock to stage the data.
+	if o.kernel.Pages {
 		return nil
 	}
 	return o.checkOnline(s, 0, blocksOf(in.Size), waitWrite)
@@ -151,6 +162,7 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 	if err := o.checkWrite(s, w); err != nil || len(w.data) == 0 {
 		return err
 	}
+	// A write(2) takes privileges off the file. A store to a mapping does not.
 	if !o.kernel.Pages {
 		if w.kill {
 			mode := s.in.Mode
@@ -162,7 +174,7 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 		}
 	}
 	pos := w.off + uint64(w.done)
-	if o.kernel.Pages { // what another mount has cut off must not come back
+	if o.kernel.Pages { // writeback must not bring back what another mount has truncated
 		w.data = w.data[:min(uint64(len(w.data)), max(s.in.Size, pos)-w.off)]
 		if w.done == len(w.data) {
 			return nil
@@ -173,6 +185,7 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 	if pos >= end {
 		return syscall.EFBIG
 	}
+	// The write begins behind the file's last block, whose unused rest becomes part of the file.
 	if first > s.in.Size>>format.SmallShift {
 		if err := o.zeroTail(s, s.in.Size); err != nil {
 			return err
@@ -183,8 +196,11 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 		return err
 	}
 	if p.end <= pos {
+		// No block was mapped. This error makes changeFull repeat the step.
 		return syscall.ENOBUFS
 	}
+	// A crash must not leave new data under a data version that a program has seen (version.go).
+	// isLastUnseen is a shortcut for repeated writes to a file whose version is unseen.
 	protected := false
 	if !o.v.versions.isLastUnseen(s.ino) {
 		var err error
@@ -218,6 +234,7 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 // written data.
 func (o *op) recordWrite(s *inodeEdit) error {
 	in, now := &s.in, o.v.timestamp()
+	// If the step has changed nothing else in the inode, fdatasync may get by without a commit.
 	if bytes.Equal(format.Bytes(in), format.Bytes(&s.old)) { // faster than field by field
 		o.tx.RecordsOverwrite()
 	}
@@ -261,6 +278,7 @@ func (o *op) mapBlocks(s *inodeEdit, p *piece) error {
 	for b := p.first; b <= p.last; {
 		n, fresh, err := o.mapRun(w, pol, b, p.last, online)
 		if err != nil {
+			// If space runs out after the first block, the step writes the blocks that it has.
 			if b == p.first || !isSpace(err) {
 				return err
 			}
@@ -312,6 +330,7 @@ func (o *op) mapRun(w *window, pol policy, b, last, online uint64) (n uint64, fr
 	if e.written() {
 		return n, false, nil
 	}
+	// The blocks are preallocated, so they only have to lose their flags.
 	if e.mapped() {
 		x := e.part(b, b+n)
 		x.Flags = 0
@@ -331,6 +350,7 @@ func (o *op) mapRun(w *window, pol policy, b, last, online uint64) (n uint64, fr
 	if err != nil {
 		return 0, false, err
 	}
+	// Only block b counts as written. The next call finds the following blocks preallocated.
 	return 1, true, r.apply(w, b, blkno, got)
 }
 

@@ -65,7 +65,7 @@ type Slot struct {
 	Nr        int
 	Rid       format.Rid
 	InUse     bool // the mount has not recorded its end
-	Announced bool // as dead
+	Announced bool // the mount was announced as dead
 
 	// [HasParted] does not need these.
 	Dead     bool

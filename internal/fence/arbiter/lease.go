@@ -25,7 +25,7 @@ const (
 
 type lease struct {
 	void     time.Duration // requests that were sent before do not renew the lease
-	patience time.Duration // with the next request
+	patience time.Duration // how long the next request waits for its answer
 	silent   bool          // the last request has left the mount without a lease
 }
 
@@ -75,7 +75,7 @@ func (m *Machine) Ask(now time.Duration) time.Duration {
 type Renewal struct {
 	Silent  bool          // no server answers: look whether the volume has dropped the mount
 	Changed bool          // Silent has changed: log that
-	Pause   time.Duration // before the next request
+	Pause   time.Duration // how long to wait before the next request
 }
 
 // Asked is the event that a request for a renewal is over. [Machine.Renew] precedes it if there was

@@ -17,7 +17,7 @@ type Machine struct {
 	until atomic.Int64 // the end of the lease; each write to a device reads it, without the mutex
 
 	mu       sync.Mutex
-	votes    int                 // that win an election; guarded by mu
+	votes    int                 // how many votes win an election; guarded by mu
 	lease    lease               // guarded by mu
 	majority majority            // guarded by mu
 	relay    relay               // guarded by mu

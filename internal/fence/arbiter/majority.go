@@ -38,8 +38,8 @@ func (s Standing) String() string { return [...]string{"cut off", "settling", "b
 
 type majority struct {
 	counted  bool          // there was a count
-	has      bool          // by the last count
-	last     time.Duration // of the last count with a majority, or of the first count
+	has      bool          // the last count found a majority
+	last     time.Duration // the time of the last count with a majority, or of the first count
 	settled  time.Duration // the end of Settling
 	unlocked time.Duration // when the followers were last not locked out
 	locked   bool          // they follow, but have not answered the server for too long
@@ -47,9 +47,9 @@ type majority struct {
 
 // Datagrams is what the election knows of the members.
 type Datagrams struct {
-	Members int           // that have just confirmed this member's term, with this member
+	Members int           // how many members have just confirmed this member's term, itself included
 	Serves  bool          // the server of this mount is up
-	Timeout time.Duration // for which a follower waits for its leader
+	Timeout time.Duration // how long a follower waits for its leader
 }
 
 // Heard is the event that the election has counted the members. While the server is up, only

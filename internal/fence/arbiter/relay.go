@@ -16,7 +16,7 @@ import (
 // request to their own fence daemons. See doc/design/fencing.md#when-a-fence-fails.
 var (
 	relayPoll  = syncs.Scaled(5 * time.Second)  // how often a follower looks for requests
-	relayPause = syncs.Scaled(10 * time.Second) // after its agent has failed
+	relayPause = syncs.Scaled(10 * time.Second) // how long a follower waits after its agent has failed
 )
 
 type relay struct {
@@ -32,7 +32,7 @@ type relay struct {
 // Request is a fence request of this mount's server.
 type Request struct {
 	proof.Request
-	Failed  bool // at least once
+	Failed  bool // the request has failed at least once
 	Fenced  bool
 	Answers bool // the mount is back
 	Stalled bool // the mount responds, but its devices hang
@@ -118,7 +118,7 @@ func (m *Machine) Shown(now time.Duration) (list []Relayed) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if now-m.relay.lastRead > countAge { // its device hangs, so it would miss a withdrawal
+	if now-m.relay.lastRead > countAge { // this mount's device hangs, so it would miss a withdrawal
 		return nil
 	}
 	for _, rid := range slices.Sorted(maps.Keys(m.relay.shown)) {

@@ -130,7 +130,7 @@ var errOverwritten = fmt.Errorf("other hosts keep overwriting a fence block: %w"
 // Request asks the fence agents of all members to fence a mount.
 type Request struct {
 	Rid  format.Rid
-	IP   [16]byte // of its host; an IPv4 address is mapped
+	IP   [16]byte // the address of the mount's host; an IPv4 address is mapped
 	Text [24]byte // the reason, padded with zeros
 }
 

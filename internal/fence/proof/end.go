@@ -27,8 +27,8 @@ const FenceSignal = unix.SIGUSR2
 const endPoll = 50 * time.Millisecond
 
 var (
-	endGrace  = syncs.Scaled(3 * time.Second) // after FenceSignal, before the daemon is killed
-	killGrace = 200 * time.Millisecond        // after SIGKILL, before the mount's connection to the kernel is cut
+	endGrace  = syncs.Scaled(3 * time.Second) // the time from FenceSignal until the daemon is killed
+	killGrace = 200 * time.Millisecond        // the time from SIGKILL until the connection to the kernel is cut
 )
 
 // ErrUnknown says that a registry has no entry of a mount, so that this host can prove nothing
@@ -55,7 +55,7 @@ func (r *Registry) End(ctx context.Context, rid format.Rid, o EndOptions, device
 	defer tick.Stop()
 	began := time.Now()
 	told, killed, cut := false, false, false
-	var dying time.Time // since when
+	var dying time.Time // the time at which the process was first seen dying
 	once := func(done *bool, what string, e *Entry, do func() error) {
 		if !*done {
 			*done = true

@@ -22,18 +22,18 @@ type Entry struct {
 	BootID    string
 	PID       int
 	PIDNS     string // namespace of that number; empty: the reader's
-	StartTime uint64 // of the process, in clock ticks since boot
+	StartTime uint64 // the start of the process, in clock ticks since boot
 
 	Meta, Data string // absolute paths of its devices
 	// Inodes are those of Meta and Data, see [InodeOf]. A mount's locks are visible only to a
 	// process that opened the same inodes: another node of the same device has locks of its own.
 	Inodes  []string
 	Dir     string // where it is mounted; empty until then
-	MountID uint64 // of the mount on Dir, see [mountpoint.ID]; 0 if not known
+	MountID uint64 // the [mountpoint.ID] of the mount on Dir; 0 if not known
 
 	machine []string // see machineMarks
 	pulse   string   // what is known of the mount's pulses on the data device
-	slot    string   // its quorum slot, negative if it has none; earlier releases leave it empty
+	slot    string   // the mount's quorum slot, negative if it has none; earlier releases leave it empty
 }
 
 // SetSlot records the mount's quorum slot, which is negative if it has none.
@@ -172,7 +172,7 @@ func (e *Entry) signal(sig unix.Signal) error {
 	switch err {
 	case nil:
 		defer unix.Close(fd)
-	case unix.ENOSYS, unix.EPERM: // before Linux 5.3, and in sandboxes
+	case unix.ENOSYS, unix.EPERM: // there is no pidfd before Linux 5.3, and sandboxes may forbid it
 		send = func() error { return unix.Kill(e.PID, sig) }
 	default:
 		return fmt.Errorf("mount: signal process %d: %w", e.PID, err)

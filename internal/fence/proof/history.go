@@ -33,8 +33,8 @@ type Event struct {
 	How  string     `json:"how"`
 
 	Power   string    `json:"power,omitempty"`
-	Level   uint8     `json:"level,omitempty"`   // of the table, which has switched the host off
-	PowerOn time.Time `json:"power_on,omitzero"` // of the first attempt
+	Level   uint8     `json:"level,omitempty"`   // the level of the table that has switched the host off
+	PowerOn time.Time `json:"power_on,omitzero"` // the time of the first attempt to switch the host on
 	Closed  bool      `json:"closed,omitempty"`  // the host is back, or is not expected any more
 
 	// Awaited says that a server could still ask for this fence. It is not stored.

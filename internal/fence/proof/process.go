@@ -10,8 +10,8 @@ import (
 
 // Process identifies a process for programs of all PID namespaces of its host.
 type Process struct {
-	PID       int    // in its own namespace
-	Namespace string // as /proc/PID/ns/pid reads; empty: unknown, taken as the reader's
+	PID       int    // the number in the process's own namespace
+	Namespace string // the target of /proc/PID/ns/pid; if empty, the reader's namespace is assumed
 	Start     uint64 // clock ticks since boot
 }
 

@@ -28,10 +28,10 @@ const DefaultDir = "/var/lib/scoutfs"
 // that is live or did not end cleanly. It is durable. An entry, together with the byte range lock
 // that every mount holds on its devices, proves that a mount is dead; see [Registry.ProvenDead].
 type Registry struct {
-	dir     string // of the volume
+	dir     string // the volume's directory, DIR/FSID
 	host    string
 	boot    string
-	machine string // its marks, with spaces between them
+	machine string // the result of machineMarks, joined with spaces
 }
 
 // Device tests whether a live opener of a device holds a rid's lock.
@@ -153,8 +153,8 @@ type Verdict uint8
 // Verdicts. Only Dead is a proof.
 const (
 	Unknown   Verdict = iota // no entry of this host
-	Alive                    // its lock is held by a running process
-	Suspended                // its lock is held, and its process is stopped
+	Alive                    // a running process holds the mount's lock
+	Suspended                // a stopped process holds the mount's lock
 	// its lock is held, but its process was killed or is gone: its last I/O is under way, or it is
 	// stuck
 	Dying

@@ -23,7 +23,7 @@ type device struct {
 	name      string
 	file      *os.File // nil if unfit is set
 	unfit     error    // why the device cannot be reserved
-	mapDir    string   // its directory in sysfs, if it belongs to the device mapper
+	mapDir    string   // the directory in sysfs, if the device belongs to the device mapper
 	multipath string   // the name of its map, if it has one
 }
 

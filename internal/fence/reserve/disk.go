@@ -48,7 +48,7 @@ const AllRegistrants = 5
 
 // State is what a disk reports.
 type State struct {
-	Type int   // of the reservation; 0 if there is none
+	Type int   // the type of the reservation; 0 if there is none
 	Keys []Key // a key appears once for each path that has registered it
 }
 
@@ -72,9 +72,9 @@ const (
 	// Register gives all paths of the host the key Other, whatever key they have. NVMe adds a
 	// registration if Own is 0, and otherwise replaces one.
 	Register     Op = iota
-	Reserve         // with the key Own
+	Reserve         // reserves the disk with the key Own
 	Preempt         // removes the key Other
-	PreemptAbort    // also ends the commands of that key that the disk has queued
+	PreemptAbort    // removes the key Other, and aborts its commands that the disk has queued
 	Clear           // removes the reservation and all keys
 )
 

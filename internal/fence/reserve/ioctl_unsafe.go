@@ -129,7 +129,7 @@ func readNVMe(fd uintptr) (s State, err error) {
 	}
 	s.Keys, err = allKeys(func(room int) (keys []Key, total int, err error) {
 		buf := make([]byte, 64*(room+1))
-		size, keyAt := 64, 8 // of the header and of each entry
+		size, keyAt := 64, 8 // size is that of the header and also of each entry
 		status, err := ask(buf, 1)
 		if status == otherHostIDFormat || status == invalidField {
 			size, keyAt = 24, 16

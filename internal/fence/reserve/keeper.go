@@ -23,9 +23,9 @@ var (
 )
 
 const (
-	watchPause  = 100 * time.Millisecond // between two looks that refused writes cause
+	watchPause  = 100 * time.Millisecond // the least time between two checks that refused writes cause
 	readWait    = 2 * time.Second        // a read does not wait longer for the list of keys
-	refusalTime = time.Minute            // for which a refused write is reported
+	refusalTime = time.Minute            // how long the status reports a refused write
 )
 
 // Status is the state of a volume's reservations as a mount has last seen it. Commands of other
@@ -59,12 +59,12 @@ type KeeperOptions struct {
 // Keeper is a mount's use of the reservations. It is safe for concurrent use.
 type Keeper struct {
 	o       KeeperOptions
-	fencing chan struct{} // of capacity 1: held while a key is removed
-	wake    chan struct{} // of capacity 1: a write was refused
+	fencing chan struct{} // a semaphore that is held while a key is removed
+	wake    chan struct{} // signals that a write was refused; capacity 1
 
 	status    atomic.Pointer[Status]
-	refused   atomic.Int64 // when a write was last refused, by Now; 0: never
-	readUntil atomic.Int64 // by Now
+	refused   atomic.Int64 // the value of Now at the last refused write; 0: never
+	readUntil atomic.Int64 // the value of Now at which the read lease ends
 	fenced    atomic.Bool
 
 	mu   sync.Mutex
@@ -229,7 +229,8 @@ func (k *Keeper) Watch(ctx context.Context) {
 }
 
 func (k *Keeper) refresh() error {
-	refused := time.Duration(k.refused.Load()) // before the keys are read: a later refusal may be a fence
+	// This is loaded before the keys are read, because a later refusal may be a fence.
+	refused := time.Duration(k.refused.Load())
 	now := &Status{PathRefused: refused != 0 && k.o.Now()-refused < refusalTime}
 	for _, d := range k.o.Disks {
 		s, err := d.State()

@@ -13,7 +13,7 @@ import (
 
 const (
 	testPoll   = 200 * time.Millisecond
-	testWrites = 16 // so that a multipath device uses several paths
+	testWrites = 16 // enough writes to make a multipath device use several paths
 )
 
 // tester is one of the two hosts of [Pair.Test].

@@ -21,7 +21,7 @@ const moments = 15
 type verdict uint8
 
 const (
-	together  verdict = iota // or nothing can be told
+	together  verdict = iota // the devices belong together, or the stamps cannot tell
 	near                     // copies of a volume that was being changed, taken moments apart
 	staleData                // the data device lacks changes
 	staleMeta
@@ -137,9 +137,9 @@ func (s *Stamp) follows(earlier *Stamp) bool {
 }
 
 const (
-	stampWait = 3 * Interval // for stamps of a leader that may live
+	stampWait = 3 * Interval // how long to wait for stamps of a leader that may be alive
 	watchPoll = Interval / 10
-	joinPoll  = time.Millisecond // at first
+	joinPoll  = time.Millisecond // the first pause, which doubles up to watchPoll
 )
 
 // checkLag fails if a leader stamps one device and not the other. A mount with such a pair must not

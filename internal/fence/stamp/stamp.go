@@ -33,7 +33,7 @@ const (
 	stampMagic format.Magic = 0x706d7453
 	pulseMagic format.Magic = 0x736c7550
 
-	bodyOff = 32 // in a block, after its header
+	bodyOff = 32 // where the body of a block begins, after its header
 )
 
 // State names the contents of a volume between two stamps that record changes. The zero value is
@@ -49,7 +49,7 @@ type Stamp struct {
 	Rid  format.Rid
 	Term format.Term
 	Slot uint64
-	Time int64 // of the leader's clock, in seconds since 1970
+	Time int64 // the leader's clock, in seconds since 1970
 
 	State        State
 	Parent       State  // what the metadata device had before State
@@ -133,7 +133,7 @@ func Erase(meta block.Device, fsid uint64) error {
 
 // dataSide is what a data device says about itself.
 type dataSide struct {
-	seq     uint64 // of its super block
+	seq     uint64 // the seq of the device's super block
 	newest  Stamp
 	damaged [format.QuorumSlots]bool
 }

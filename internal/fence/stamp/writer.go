@@ -32,11 +32,11 @@ type Writer struct {
 	leader Leader
 
 	changed, joined atomic.Bool
-	wake            chan struct{} // of capacity 1
-	finish          chan bool     // of capacity 1; has whether no mount is left
+	wake            chan struct{} // capacity 1
+	finish          chan bool     // carries true if no mount is left; capacity 1
 	done            chan struct{}
 
-	busy    chan struct{} // of capacity 1; full while the metadata device is written
+	busy    chan struct{} // a semaphore that is held while the metadata device is written
 	stopped bool          // guarded by busy
 
 	// Only Run uses these.
@@ -95,7 +95,7 @@ func (w *Writer) Run(ctx context.Context) {
 				}
 			}
 			if closed {
-				_ = w.beat(true) // without it the volume merely looks as after a crash
+				_ = w.beat(true) // if this fails, the volume merely looks as it does after a crash
 			}
 			return
 		case <-tick.C:
