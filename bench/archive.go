@@ -26,7 +26,7 @@ type archiveWorker struct {
 	worker int
 	once   sync.Once
 	n      int
-	fd     int // of the file, or of the directory for walk; -1 if none is open
+	fd     int // the open file, or the directory for walk; -1 if none is open
 	at     int64
 	buf    []byte
 	next   format.IocWalkEntry

@@ -20,8 +20,8 @@ import (
 type CompareOptions struct {
 	A, B     string
 	Self     string   // the program that runs jobs on directories
-	Job      []string // with fio's command line
-	Rounds   int      // of both sides in turn; at least 6
+	Job      []string // the job's arguments, in fio's syntax
+	Rounds   int      // how often both sides run in turn; at least 6
 	Profiles string   // directory for CPU profiles of both sides, "" for none
 	Progress func(string)
 

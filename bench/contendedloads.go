@@ -111,7 +111,7 @@ func createAfterPolling(c *contention, undo *cleanups, mounts int) (programs []p
 		return nil, err
 	}
 	for i, dir := range dirs {
-		var end time.Time // after which the mount before makes no more files
+		var end time.Time // the previous mount makes no files after this time
 		programs = append(programs, program{call: func(n int) error {
 			if n == 0 {
 				end = time.Now().Add(c.runtime)

@@ -32,7 +32,7 @@ const (
 type deviceJob struct {
 	j     *Job
 	f     *block.File
-	size  int64 // of the range of offsets, whole blocks
+	size  int64 // the length of the range of offsets, a multiple of the block size
 	limit int64 // bytes to transfer; 0: no limit
 	next  atomic.Int64
 	taken atomic.Int64
@@ -206,7 +206,7 @@ func layout(j *Job) (err error) {
 	case err == nil && (!st.Mode().IsRegular() || st.Size() >= j.Size && st.Size() > 0):
 		return nil
 	}
-	mode := uint32(0o600) // of the image of a device
+	mode := uint32(0o600) // the image of a device is private
 	if j.Engine == "path" {
 		mode = 0o644
 	}

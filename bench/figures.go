@@ -23,10 +23,10 @@ import (
 
 // FigureOptions control the measurements. Directory, Self and Scoutfs are required.
 type FigureOptions struct {
-	Directory string // for scratch files: a directory on ext4 with some ten GiB free
+	Directory string // holds scratch files; must be on ext4, with some ten GiB free
 	Self      string // the program that runs jobs, with fio's command line
 	Scoutfs   string // the scoutfs program
-	Rounds    int    // of each figure; default 5
+	Rounds    int    // how often each figure is measured; default 5
 	Only      string // comma separated, of [FigureNames]; default all
 	Short     bool   // smaller jobs, to test the measurement itself
 	Progress  func(string)
@@ -280,11 +280,11 @@ type sample struct {
 	cpu    float64 // microseconds of an operation
 	lat    float64 // microseconds of an operation, mean
 	p50    float64 // the same, median
-	allocs float64 // of an operation
+	allocs float64 // heap allocations of an operation
 	reads  float64 // metadata blocks that an operation reads
-	growth float64 // of the rate of creates, from the second tenth of the files to the last
+	growth float64 // how the rate of creates changes from the second tenth of the files to the last
 
-	commits float64 // for 1000 operations
+	commits float64 // commits per 1000 operations
 	longest float64 // microseconds of the longest operation
 }
 

@@ -61,7 +61,7 @@ func (f *figures) recalls(ctx context.Context, d *daemon) error {
 		}
 		var rates [8]float64
 		for i := range rates {
-			rates[i] = 1e6 / median(s[i], latOf) // without the time between calls
+			rates[i] = 1e6 / median(s[i], latOf) // leaves out the time between calls
 		}
 		rounds := func(step int) []float64 { return each(s[step], func(s sample) float64 { return 1e6 / s.lat }) }
 		f.least("stage against write, files "+c.what, number(rates[4])+"/s", number(rates[0])+"/s",
@@ -101,7 +101,7 @@ func (f *figures) changed(ctx context.Context, d *daemon, files int) error {
 		if err := errors.Join(os.WriteFile(name, []byte("new"), 0o600), syncFile(name)); err != nil {
 			return err
 		}
-		if err := errors.Join(d.umount(), d.mount(ctx, 0)); err != nil { // so that nothing is cached
+		if err := errors.Join(d.umount(), d.mount(ctx, 0)); err != nil { // empties the caches
 			return err
 		}
 		start := time.Now()

@@ -83,7 +83,7 @@ func (a *archiver) archiveFiles(ctx context.Context, first, end int) error {
 
 // cost is what a command has used.
 type cost struct {
-	cpu  time.Duration // with that of the daemon
+	cpu  time.Duration // includes the CPU time of the daemon
 	peak float64       // MiB
 	wall time.Duration
 }

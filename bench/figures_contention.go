@@ -17,7 +17,7 @@ import (
 type contention struct {
 	*figures
 	mounts   []*daemon
-	runtime  time.Duration // of one side
+	runtime  time.Duration // how long one side runs
 	hasAgent bool          // the daemons never become quiet
 	dirs     int           // made so far
 	longest  []float64     // call of three mounts that contend, in each round; milliseconds

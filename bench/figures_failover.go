@@ -19,7 +19,7 @@ import (
 
 // death is a way in which one of three mounts fails.
 type death struct {
-	what, title string  // in the text table and on the page
+	what, title string  // the labels in the text table and on the page
 	leader      bool    // the leader dies, otherwise a follower
 	apart       bool    // each mount has a host of its own, so the others have no proof of the death
 	lost        bool    // the host answers nothing any more

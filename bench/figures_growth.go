@@ -59,7 +59,7 @@ func (f *figures) growth(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	large.run = filepath.Join(filepath.Dir(large.dir), "run") // for its counters
+	large.run = filepath.Join(filepath.Dir(large.dir), "run") // the daemon's counters are read there
 	large.flags = []string{"--run-dir=" + large.run}
 	if err := f.inodeMemory(ctx, large); err != nil {
 		return err

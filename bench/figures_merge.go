@@ -51,11 +51,11 @@ func us(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1e3 }
 type aging struct {
 	m        *mount.Mount
 	part     int // files between two lines of progress
-	perMerge int // at least so many files between the starts of merges
+	perMerge int // the least number of files between the starts of merges
 
 	dir     format.Ino
 	made    atomic.Int64
-	lat     [2]Histogram // without and with a merge under way
+	lat     [2]Histogram // the latencies without and with a merge under way
 	merging atomic.Int32 // 1 during a merge
 	ended   uint64       // merges
 }

@@ -66,7 +66,7 @@ func (a *archiver) firstBytes(ctx context.Context) (err error) {
 	if err := runCommand(ctx, "head", "-c", "10", path); err != nil {
 		return err
 	}
-	time.Sleep(time.Second) // so that readahead counts
+	time.Sleep(time.Second) // gives readahead time to show in the count
 	// This is all that the agent has read since it started, from any file.
 	counts, err := os.ReadFile(procfs.Process(agent.Process.Pid).Path("io"))
 	if err != nil {

@@ -50,8 +50,8 @@ type backups struct {
 
 // backup is what one side has needed.
 type backup struct {
-	store, restore time.Duration // of CPU
-	bytes          int64         // of the files in the destination
+	store, restore time.Duration // CPU times
+	bytes          int64         // the total size of the files in the destination
 }
 
 func (c *backups) compare(what string, limit float64, of func(backup) time.Duration) {

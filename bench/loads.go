@@ -28,9 +28,9 @@ type load func(ctx context.Context, root string) (rate float64, err error)
 type loads struct {
 	scratch string
 	daemons []*daemon
-	files   int           // of a load on names
-	mib     int           // of a data file
-	runtime time.Duration // of a load that repeats a call
+	files   int           // the number of files in a load on names
+	mib     int           // the size of a data file
+	runtime time.Duration // the duration of a load that repeats a call
 }
 
 func (f *figures) newLoads(daemons ...*daemon) *loads {

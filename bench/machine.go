@@ -24,7 +24,7 @@ type Machine struct {
 	Memory   int64   `json:"memory"`  // bytes
 	Kernel   string  `json:"kernel"`  // release
 	Go       string  `json:"go"`      // version
-	Load     float64 `json:"loadavg"` // of the last minute
+	Load     float64 `json:"loadavg"` // the average over the last minute
 	Governor string  `json:"governor,omitempty"`
 }
 

@@ -25,16 +25,16 @@ type NullFS struct {
 	fuse.RawFileSystem // answers ENOSYS to what is not here
 
 	mu    sync.RWMutex
-	nodes []nullNode // by node id; guarded by mu
+	nodes []nullNode // indexed by node id; guarded by mu
 }
 
 // nullNode is a file or a directory.
 type nullNode struct {
 	mode    uint32
 	size    uint64
-	pos     int               // in the entries of its directory
-	names   map[string]uint64 // of a directory: node ids
-	entries []nullEntry       // of a directory: in order of creation, for lists
+	pos     int               // the index in the entries of its directory
+	names   map[string]uint64 // the node id for each name in a directory
+	entries []nullEntry       // a directory's entries in order of creation, for listings
 }
 
 type nullEntry struct {

@@ -28,7 +28,7 @@ type pathWorker struct {
 	*pathJob
 	once  sync.Once
 	dirs  []int
-	files int // of this worker
+	files int // this worker's share of the job's files
 	n     int
 	fd    int // data file, -1 if there is none
 	rng   *rand.Rand

@@ -27,9 +27,9 @@ type plotLine struct {
 // axis is linear from zero, or logarithmic.
 type axis struct {
 	Title     string
-	base      float64 // of a logarithmic axis, otherwise 0
+	base      float64 // the base of a logarithmic axis, otherwise 0
 	label     func(float64) string
-	low, high float64 // of the values
+	low, high float64 // the least and the greatest value
 }
 
 // add adds a point to the line of a name, unless a logarithmic axis has no place for it.
@@ -53,7 +53,7 @@ func (p *plot) add(name string, x, y float64) {
 func (a *axis) steps() (steps []float64) {
 	high := cmp.Or(a.high, 1)
 	unit := math.Pow(10, math.Floor(math.Log10(high/5)))
-	for _, factor := range []float64{2, 2.5, 2} { // to 2, 5 or 10 times
+	for _, factor := range []float64{2, 2.5, 2} { // makes the unit 2, 5 or 10 times as large
 		if high > 5*unit {
 			unit *= factor
 		}

@@ -208,7 +208,7 @@ func (d *daemon) pin(cpus string) error {
 // cpuTime is the CPU time that the daemon has used.
 func (d *daemon) cpuTime() (time.Duration, error) {
 	var t unix.Timespec
-	clock := int32(^d.pid<<3 | 2) // as clock_getcpuclockid(3) makes it
+	clock := int32(^d.pid<<3 | 2) // clock_getcpuclockid(3) computes the same id
 	if err := unix.ClockGettime(clock, &t); err != nil {
 		return 0, fmt.Errorf("CPU time of process %d: %w", d.pid, err)
 	}

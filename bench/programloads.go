@@ -32,7 +32,7 @@ type programLoad struct {
 }
 
 const (
-	databaseRows = 4000 // of 1,000 bytes
+	databaseRows = 4000 // each row has 1,000 bytes
 	rereadBytes  = 4 << 20
 )
 

@@ -59,7 +59,7 @@ type step struct {
 	dir   Direction
 	ops   int
 	bytes int
-	took  time.Duration // of each operation
+	took  time.Duration // the latency of each operation
 }
 
 // worker does the operations of a job, on one goroutine. It returns io.EOF when the job's work is

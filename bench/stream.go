@@ -17,11 +17,11 @@ import (
 // It uses the ring as the pipelines of a mount do for direct I/O.
 type streamWorker struct {
 	*deviceWorker
-	memory  []byte // of all operations
+	memory  []byte // holds the buffers of all operations
 	isFixed bool   // the ring has registered it
 	ring    *iouring.Commands
 	idle    []int       // the operations that are not under way
-	began   []time.Time // of each operation
+	began   []time.Time // the start of each operation
 	unsent  int         // operations that the kernel may not have yet
 }
 

@@ -125,7 +125,7 @@ type volumeWorker struct {
 	v     *volume.Volume
 	c     *volume.Caller
 	dirs  []format.Ino
-	inos  []format.Ino // of the files; data operations: of one file
+	inos  []format.Ino // the worker's files; data operations have only one
 	names []string
 	n     int
 	files int

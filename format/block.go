@@ -40,7 +40,7 @@ func (m Magic) String() string {
 // BlockHeader starts every super, quorum and large block.
 // See doc/reference/format.md#block-header.
 type BlockHeader struct {
-	CRC   uint32 // of bytes 4..end of the block, see [Checksum]
+	CRC   uint32 // covers the block from byte 4 on, see [Checksum]
 	Magic Magic
 	Fsid  uint64 // the volume's
 	Seq   uint64 // random for each written version of a large block; +1 for each super write
@@ -91,7 +91,7 @@ type BtreeItem struct {
 	Node   AvlNode
 	Key    Key
 	Seq    uint64 // version; only fs and log trees
-	ValOff uint16 // from the block's start, multiple of 8; 0 without a value
+	ValOff uint16 // the value's offset in the block, a multiple of 8; 0 without a value
 	ValLen uint16 // 0..MaxValue
 	Flags  uint8  // ItemFlagDeletion
 	_      [3]byte

@@ -11,7 +11,7 @@ import (
 // does not allow. It matches syscall.EIO.
 type CorruptError struct {
 	Device string // path or name, may be empty
-	Blkno  Blkno  // in the unit of the structure
+	Blkno  Blkno  // counts small or large blocks, whichever the structure uses
 	Reason string // one line: structure, key, what was found and expected
 }
 

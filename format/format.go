@@ -40,9 +40,9 @@ const (
 	StatfsMagic           = 0x554f4353
 	MaxNameLen            = 255
 	MaxXattrValue         = 65535
-	MaxSymlink            = 4096 // with its NUL
+	MaxSymlink            = 4096 // bytes of a target, including its NUL
 	MaxLinks              = 0x7fffffff
-	MaxValue              = 896 // of a btree item, bytes
+	MaxValue              = 896 // bytes of a btree item's value
 	MaxHeight             = 20
 	LockGroup             = 1024 // inode numbers, or index seqs, of one lock
 	MaxIblock             = 1<<52 - 1

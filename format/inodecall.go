@@ -121,7 +121,7 @@ func IsAwait(in [][]byte) bool {
 
 // XattrsHead starts the result of [OpXattrs].
 type XattrsHead struct {
-	ID   uint64 // with Hash, where the next call continues
+	ID   uint64 // ID and Hash say where the next call continues
 	Hash uint32
 	More uint32
 }

@@ -80,7 +80,7 @@ type IocInoPathArgs struct {
 type IocInoPathResult struct {
 	DirIno    Ino
 	DirPos    uint64
-	PathBytes uint16 // with the NUL
+	PathBytes uint16 // includes the NUL
 	_         [6]byte
 }
 

@@ -31,7 +31,7 @@ type IocDataWaitingArgs struct {
 	Flags       uint64 // 0
 	AfterIno    Ino
 	AfterIblock uint64
-	EntsPtr     uint64 // of [IocDataWaitingEntry], written
+	EntsPtr     uint64 // the call fills this array of [IocDataWaitingEntry]
 	EntsNr      uint16
 	_           [6]byte
 }
@@ -70,7 +70,7 @@ type IocSearchXattrsArgs struct {
 	NextIno     Ino
 	LastIno     Ino
 	NamePtr     uint64
-	InodesPtr   uint64 // of inode numbers, written
+	InodesPtr   uint64 // the call fills this array of inode numbers
 	OutputFlags uint64 // IocSearchXattrsEnd
 	NrInodes    uint64
 	NameBytes   uint16
@@ -106,7 +106,7 @@ const IocMoveBlocksStage = 1
 // IocReadXattrTotalsArgs asks for totals from a name on.
 type IocReadXattrTotalsArgs struct {
 	PosName     [3]uint64
-	TotalsPtr   uint64 // of [IocXattrTotal], written
+	TotalsPtr   uint64 // the call fills this array of [IocXattrTotal]
 	TotalsBytes uint64
 }
 
@@ -131,14 +131,14 @@ func (t *IocXattrTotal) Next() (name [3]uint64, ok bool) {
 // IocGetAllocatedInosArgs asks for inode numbers of one group that own items.
 type IocGetAllocatedInosArgs struct {
 	StartIno  Ino
-	InosPtr   uint64 // of inode numbers, written
+	InosPtr   uint64 // the call fills this array of inode numbers
 	InosBytes uint64
 }
 
 // IocGetQuotaRulesArgs asks for quota rules.
 type IocGetQuotaRulesArgs struct {
 	Iterator [2]uint64 // 0 at the start, opaque
-	RulesPtr uint64    // of [QuotaRule], written
+	RulesPtr uint64    // the call fills this array of [QuotaRule]
 	RulesNr  uint64
 }
 
@@ -147,7 +147,7 @@ type IocReadXattrIndexArgs struct {
 	Flags      uint64 // ignored
 	First      IocXattrIndexEntry
 	Last       IocXattrIndexEntry // inclusive
-	EntriesPtr uint64             // of [IocXattrIndexEntry], written
+	EntriesPtr uint64             // the call fills this array of [IocXattrIndexEntry]
 	EntriesNr  uint64
 }
 
@@ -198,7 +198,7 @@ type IocGetExtentsArgs struct {
 
 // IocExtent is a run of blocks of a file. Physical is 0 for those without data.
 type IocExtent struct {
-	Logical, Physical, Blocks uint64 // in blocks of SmallSize bytes
+	Logical, Physical, Blocks uint64 // the unit is a block of SmallSize bytes
 	Flags                     uint8  // ExtentOffline, ExtentUnwritten
 	_                         [7]byte
 }
@@ -206,7 +206,7 @@ type IocExtent struct {
 // IoctlInfo is one line of [Ioctls].
 type IoctlInfo struct {
 	Nr   IoctlNr
-	Name string // as in doc/reference/interfaces.md#ioctls
+	Name string // the name in doc/reference/interfaces.md#ioctls
 	In   bool   // the argument is read
 	Out  bool   // the argument is written
 }

@@ -39,7 +39,7 @@ type SrchBlock struct {
 	Hdr               BlockHeader
 	First, Last, Tail SrchEntry // smallest, greatest, last appended
 	EntryNr           uint32
-	EntryBytes        uint32 // of the encoded entries after this header
+	EntryBytes        uint32 // the length of the encoded entries after this header
 }
 
 // SrchInput is one file of a compaction and how far it was read.
@@ -153,7 +153,7 @@ const (
 // MergeFreeing is a dead log tree whose blocks are being freed left to right.
 type MergeFreeing struct {
 	Root BtreeRoot
-	Key  Key // of the first part that is not freed yet
+	Key  Key // the first key of the part that is not freed yet
 	Seq  uint64
 }
 

@@ -28,16 +28,16 @@ const (
 
 // MountInfo is what a mount reports about itself.
 type MountInfo struct {
-	Clock      time.Time     // of its host, when it answered
-	Age        time.Duration // since its daemon started, in whole seconds
+	Clock      time.Time     // the time on the mount's host when it answered
+	Age        time.Duration // how long the daemon has run, in whole seconds
 	Slot       int           // -1: not a member
 	FenceAgent bool          // a fence daemon runs on its host
-	Version    string        // of its program; the first 45 bytes are sent
+	Version    string        // the program's version; the first 45 bytes are sent
 	Host       string        // the first 56 bytes are sent
 	FileLocks  uint8         // 0 to 3, where its file locks hold: see doc/reference/protocol.md#open_ino_map
 
 	AgentRefused bool          // the fence daemon of its host does not trust its agent
-	Stalled      time.Duration // as in [Health], in whole seconds; at most 16383 s are sent
+	Stalled      time.Duration // see [Health]; whole seconds are sent, at most 16383
 	DataStalled  bool          // Stalled is of the data device, not of the metadata device
 
 	AgentPowerless bool   // the fence agent of its host cannot fence any host that is dead

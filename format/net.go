@@ -30,7 +30,7 @@ type NetHeader struct {
 	DataLen uint16 // <= NetMaxData
 	Cmd     NetCmd
 	Flags   uint8  // NetFlagResponse
-	Error   NetErr // of responses; then DataLen is 0
+	Error   NetErr // set in a response that reports a failure; DataLen is then 0
 	_       [3]byte
 }
 

@@ -18,5 +18,5 @@ type PinArgs struct {
 	Op    PinOp
 	Flags uint32 // 0
 	ID    uint64 // chosen by the caller; names one of the pins of the open directory
-	Ptr   uint64 // for PinTake: room for a Super; for PinReport: a messages.CheckResult
+	Ptr   uint64 // points to room for a Super (PinTake), or to a messages.CheckResult (PinReport)
 }

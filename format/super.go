@@ -47,7 +47,7 @@ type Super struct {
 	UUID            [16]byte
 	Seq             uint64 // greatest of the volume's sequence numbers handed out
 	NextIno         Ino
-	InodeCount      uint64 // without the deltas of log trees
+	InodeCount      uint64 // excludes the deltas of log trees
 	TotalMetaBlocks uint64 // 64 KiB, reserved ones included
 	TotalDataBlocks uint64 // 4 KiB, reserved ones included
 	Quorum          QuorumConfig
@@ -79,7 +79,7 @@ type QuorumEvent struct {
 	WriteNr uint64
 	Rid     Rid
 	Term    Term
-	Ts      Timespec // of a monotonic clock, for people only
+	Ts      Timespec // the time of a monotonic clock, which is only displayed
 }
 
 // QuorumBlock is the used part of the 4 KiB block of a quorum slot.

@@ -9,7 +9,7 @@ type Tags uint8
 
 // The tags. See doc/reference/interfaces.md#xattr-tags.
 const (
-	TagHide Tags = 1 << iota // not listed by listxattr
+	TagHide Tags = 1 << iota // hides the xattr from listxattr
 	TagIndx                  // places the inode in the volume's xattr index (version 2)
 	TagSrch                  // recorded in srch files
 	TagTotl                  // contributes its value to a total

@@ -150,7 +150,7 @@ func (r BlockRef) verify(total uint64) error {
 // Limits of the volume option data_alloc_zone_blocks.
 const (
 	MinZoneBlocks = 1 << 20 // 4 KiB blocks
-	MaxZones      = 1024    // that can have bits in log trees
+	MaxZones      = 1024    // the number of zones for which log trees have bits
 )
 
 // VerifyZoneBlocks checks the value of the volume option data_alloc_zone_blocks that a

@@ -39,7 +39,7 @@ func (f *FS) atimeRule(handle uint32, dir bool) volume.AtimeRule {
 
 // asked are handles that are open only for reading, through which other requests than reads came.
 type asked struct {
-	n  atomic.Int32 // of m
+	n  atomic.Int32 // the length of m
 	mu sync.Mutex
 	m  map[uint64]struct{} // guarded by mu
 }

@@ -148,7 +148,7 @@ func isProtected(uid uint32, dir, file *volume.Attr, level int) bool {
 type retries struct {
 	any   atomic.Bool // calls is not empty
 	mu    sync.Mutex
-	calls map[retry]retry // by [retry.key]; guarded by mu
+	calls map[retry]retry // keyed by [retry.key]; guarded by mu
 }
 
 type retry struct {

@@ -14,7 +14,7 @@ import (
 // descriptor is an open file of a caller.
 type descriptor struct {
 	dev      string // MAJOR:MINOR; empty if its mount is in no mount table
-	readOnly bool   // its mount is
+	readOnly bool   // the file's mount is read-only
 	ino      format.Ino
 }
 

@@ -141,6 +141,7 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	}, buf)
 	if wait, ok := err.(*volume.Deferred); ok {
 		f.failUnserved(cancel, Ino(in.NodeId), wait)
+		// Linux never gets this status. fuseconn finds the wait, and keeps the request unanswered.
 		return nil, fuse.EAGAIN
 	}
 	if err != nil {
@@ -155,6 +156,8 @@ func (f *FS) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (uint3
 	if c.Lent = f.opts.ZeroCopy.Find(in.Unique); c.Lent != nil && !c.Lent.StandsFor(data) {
 		return 0, fuse.EIO // a copy of the shadow would never get the data
 	}
+	// Linux sets WRITE_CACHE for the writeback of a mapping. Such data belongs at its offset,
+	// whatever the flags of the open file say.
 	pages := in.WriteFlags&fuse.WRITE_CACHE != 0
 	var flags uint32
 	if in.Flags&syscall.O_APPEND != 0 && !pages {
@@ -163,9 +166,10 @@ func (f *FS) Write(cancel <-chan struct{}, in *fuse.WriteIn, data []byte) (uint3
 	f.noteLog(Ino(in.NodeId), uint32(in.Fh)) // the handle may be from before an upgrade
 	if in.Flags&syscall.O_DSYNC != 0 {
 		flags |= volume.WriteDataSync
+		// The upper half of a handle numbers the open file, so that each one learns of lost writes.
 		c.Open = uint32(in.Fh >> 32)
 	}
-	if in.Flags&syscall.O_SYNC == syscall.O_SYNC { // which includes the bit of O_DSYNC
+	if in.Flags&syscall.O_SYNC == syscall.O_SYNC { // O_SYNC includes the bit of O_DSYNC
 		flags |= volume.WriteSync
 	}
 	if in.WriteFlags&fuse.WRITE_KILL_SUIDGID != 0 {
@@ -221,7 +225,7 @@ func (f *FS) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status
 		return f.errno(err)
 	}
 	err := f.vol.Fallocate(&c, Ino(in.NodeId), in.Mode, int64(in.Offset), int64(in.Length))
-	if err != nil && err != volume.ErrRestart && f.kernel != nil { // which does not know that a part was done
+	if err != nil && err != volume.ErrRestart && f.kernel != nil { // the kernel does not know that a part was done
 		f.kernel.InvalidateInode(Ino(in.NodeId), in.Mode&^volume.FallocKeepSize != 0)
 	}
 	return f.errno(err)

@@ -57,7 +57,7 @@ type Options struct {
 	NoACL         bool         // POSIX ACLs are neither checked nor changed
 	NoPageCache   bool         // reads and writes bypass the kernel's pages; only mappings use them
 	FormatVersion uint64       // the volume's, 1 or 2
-	MetaPath      string       // of the metadata device, for programs that read it themselves
+	MetaPath      string       // the path of the metadata device, for programs that read it themselves
 	Kernel        *Kernel      // is told what changes behind the kernel's back; may be nil
 
 	// Resize makes the volume use more of its devices. nil: that cannot be asked for.
@@ -91,7 +91,7 @@ type FS struct {
 	listings           listings
 	asked              asked
 	lockCalls          lockCalls
-	lockers            [256]atomic.Pointer[locker] // by the number of the handle
+	lockers            [256]atomic.Pointer[locker] // indexed by the number of the handle
 	lockWaits          sync.Map                    // *callers.Wait by request, see setLockWithinShare
 	retries            retries
 	mappable           mappable
@@ -104,7 +104,7 @@ type FS struct {
 	complained   []string  // errors that were logged since complainedAt; guarded by mu
 	complainedAt time.Time // guarded by mu
 
-	writers recentWriters // of INODE_CALL
+	writers recentWriters // recent callers of INODE_CALL that were allowed to write
 }
 
 var _ fuse.RawFileSystem = (*FS)(nil)
@@ -305,7 +305,7 @@ func (f *FS) tellEntry(to coherence.Asker, out *fuse.EntryOut) {
 }
 
 func (f *FS) fillEntry(a *volume.Attr, out *fuse.EntryOut) {
-	if a.Size > 0 && a.Mode&syscall.S_IFMT == syscall.S_IFREG { // so never for a new inode
+	if a.Size > 0 && a.Mode&syscall.S_IFMT == syscall.S_IFREG { // this never holds for a new inode
 		f.files.GuardSize(a.Ino)
 	}
 	out.NodeId = NodeID(a.Ino)
@@ -350,7 +350,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 		return status
 	}
 	c := f.caller(&in.InHeader, cancel)
-	if fuseconn.IsProbe(in.Unique) { // its reply does not reach the kernel
+	if fuseconn.IsProbe(in.Unique) { // the reply to a probe does not reach the kernel
 		_, err := f.vol.Getattr(&c, Ino(in.NodeId))
 		return f.errno(err)
 	}

@@ -15,7 +15,7 @@ import (
 
 // State is what an [FS] knows of open files and directories.
 type State struct {
-	Listings map[uint64]uint64 // their ends, by handle
+	Listings map[uint64]uint64 // the end of each listing, keyed by handle
 	Asked    []uint64
 
 	Mappable    map[uint64]format.Ino // files that are open for reading and writing, by handle
@@ -58,7 +58,7 @@ func (f *FS) Restore(s *State) {
 
 // StatusState is one frozen mount of a status tree.
 type StatusState struct {
-	Name   string // of the root's child
+	Name   string // the name of the root's child that is mounted
 	Conn   *fuseconn.State
 	Lock   int // descriptor of the directory below the mount
 	Paths  map[uint64]string

@@ -23,16 +23,16 @@ type request struct {
 	f      *FS
 	caller volume.Caller
 	mem    memory
-	ino    format.Ino // that the call is about
-	opened format.Ino // of the descriptor
+	ino    format.Ino // the inode that the call is about
+	opened format.Ino // the inode of the descriptor
 	handle uint64
 	isDir  bool
-	flags  uint32 // of open
+	flags  uint32 // the flags with which the descriptor was opened
 	arg    uint64 // address of the argument
 	in     []byte
 	out    []byte
 
-	mayWrite func() error // of an INODE_CALL; all calls of a batch share its answer
+	mayWrite func() error // set for an INODE_CALL; all calls of a batch share its answer
 }
 
 // ioctls are the numbers that are served, and how. The result is what

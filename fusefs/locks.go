@@ -24,7 +24,7 @@ const deferAfter = 5 * time.Millisecond
 type lockCalls struct {
 	n  atomic.Int32 // length of m
 	mu sync.Mutex
-	m  map[uint64]*filelock.Call // by request; guarded by mu
+	m  map[uint64]*filelock.Call // keyed by the id of the request; guarded by mu
 }
 
 func (l *lockCalls) get(unique uint64) *filelock.Call {

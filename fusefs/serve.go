@@ -43,7 +43,7 @@ func (f *FS) Handler() fuseconn.Handler {
 		ExtraCapabilities:        capabilities,
 		EnableLocks:              f.opts.FileLocks != nil,
 		EnableAcl:                !f.opts.NoACL,
-		IDMappedMount:            true, // from Linux 6.12 on, see identify
+		IDMappedMount:            true, // needs Linux 6.12, see identify
 		EnableSymlinkCaching:     true,
 		ExplicitDataCacheControl: true,
 		PanicHandler: func(r any) fuse.Status {

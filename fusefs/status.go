@@ -87,14 +87,14 @@ type statusFS struct {
 	root *mount.Node
 
 	mu     sync.Mutex
-	paths  map[uint64]string // of the node ids that were given out
+	paths  map[uint64]string // the path of each node id that was given out
 	ids    map[string]uint64
 	next   uint64
 	open   map[uint64][]byte // contents by file handle
 	nextFh uint64
 
 	memory  syncs.FairPool    // bytes of open
-	charges map[uint64]charge // by file handle
+	charges map[uint64]charge // keyed by file handle
 }
 
 // statusMemory limits the contents of the files that users other than root have open.
@@ -162,7 +162,7 @@ func nodeAttr(id uint64, n *mount.Node, a *fuse.Attr) {
 		a.Nlink = 2
 		a.Mode = uint32(n.Mode.Perm()) | syscall.S_IFDIR
 	} else {
-		a.Size = 4096 // as sysfs: the real length is known when it is read
+		a.Size = 4096 // sysfs does the same, since only a read shows the real length
 	}
 }
 

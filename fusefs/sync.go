@@ -58,7 +58,7 @@ func callsSync(thread uint32) bool {
 // changes the file, and the kernel does not say whether there is one.
 type mappable struct {
 	mu      sync.Mutex
-	files   map[uint64]format.Ino // by handle; guarded by mu
+	files   map[uint64]format.Ino // keyed by handle; guarded by mu
 	partial bool                  // an earlier program has opened files that it did not list; guarded by mu
 }
 

@@ -54,7 +54,7 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, attr string, 
 	if err := f.checkXattrChange(&c, Ino(in.NodeId), attr); err != nil {
 		return f.errno(err)
 	}
-	if strings.HasPrefix(attr, "user.") { // for the bound on the xattrs of an inode
+	if strings.HasPrefix(attr, "user.") { // the bound on the xattrs of an inode depends on a capability
 		c.Capable = capableProcess
 	}
 	flags := in.Flags

@@ -29,7 +29,7 @@ type Cache struct {
 
 	noPrune atomic.Bool // the kernel does not know PRUNE
 
-	mountFlags atomic.Uint64 // of mount(2)
+	mountFlags atomic.Uint64 // the MS_ flags of mount(2)
 
 	inodes coherence.Cache // the rules for pages, attributes and listings
 	names  coherence.NameRules

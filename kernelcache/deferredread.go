@@ -28,13 +28,13 @@ type deferredRead struct {
 	wait *volume.Deferred
 	t    *transfer // nil if the kernel keeps no page locked for it
 
-	admitted *callers.Wait // its part of its user's share; nil if it has only waited for revocations
+	admitted *callers.Wait // the read's part of its user's share; nil if it has only waited for revocations
 	unwatch  func() bool   // ends the watch for the exit of its process
 
 	thread *pageWait     // the thread to check, nil if the program gets the data itself
 	runs   int           // how many checks in a row found it running
-	pause  time.Duration // before the last check that found it waiting, 0 if none did
-	timer  *time.Timer   // of the next check; nil without thread
+	pause  time.Duration // the pause after the last check that found it waiting, 0 if none did
+	timer  *time.Timer   // starts the next check; nil if thread is nil
 
 	mu     sync.Mutex
 	resume func() // guarded by mu
@@ -45,10 +45,10 @@ type deferredRead struct {
 // deferredReads are the deferred reads of a mount.
 type deferredReads struct {
 	n     atomic.Int32 // length of m
-	brief atomic.Int32 // those of m that wait for a revocation
+	brief atomic.Int32 // counts the reads in m that wait for a revocation
 	mu    sync.Mutex
-	m     map[uint64]*deferredRead   // by request; guarded by mu
-	due   map[uint32][]*deferredRead // to be checked, for each user whose checkLoop runs; guarded by mu
+	m     map[uint64]*deferredRead   // keyed by the id of the request; guarded by mu
+	due   map[uint32][]*deferredRead // the reads to check, for each user whose checkLoop runs; guarded by mu
 }
 
 // get returns a read that waits, or nil.
@@ -86,6 +86,8 @@ func (r *deferredReads) add(unique uint64, d *deferredRead) {
 	r.m[unique] = d
 	r.n.Store(int32(len(r.m)))
 	r.mu.Unlock()
+	// A read of a page may be readahead, so check decides whether the archiver gets to see it. A
+	// direct read always has a program that waits.
 	if d.thread != nil {
 		d.timer = time.AfterFunc(coherence.LastReaderPoll, d.queueCheck)
 		d.queueCheck()
@@ -150,9 +152,11 @@ func (d *deferredRead) check() {
 	}
 	switch {
 	case state == threadRuns && d.runs < maxRuns:
+		// The thread may have sent the request and not gone to sleep yet.
 		d.runs++
 		d.timer.Reset(coherence.PagePoll)
 	case state != threadElsewhere:
+		// The thread waits. The checks go on at longer intervals, since it may be interrupted.
 		d.wait.List()
 		d.runs, d.pause = 0, min(max(checkScale*d.pause, coherence.FirstReaderPoll), coherence.LastReaderPoll)
 		d.timer.Reset(d.pause)

@@ -18,7 +18,7 @@ type direct struct {
 	caller volume.Caller
 	vol    volume.Transfer
 	write  bool
-	pages  coherence.Transfer // of a write
+	pages  coherence.Transfer // used only by a write
 
 	ended, done bool // what vol has returned
 }

@@ -126,6 +126,7 @@ type Read struct {
 // the request waits for offline data: [Files.Deferred] returns its wait, after which Read is called
 // again.
 func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
+	// A request that was deferred arrives here again, and continues with what it had.
 	t, admitted, err := f.deferred.take(r.Unique)
 	defer func() { admitted.End() }()
 	if err != nil {
@@ -142,6 +143,9 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	defer func() { c.Kernel = nil }() // it may be memory of t
 	n, err := f.read(c, r, t, buf)
 	var thread *pageWait
+	// The first attempt counts as readahead, and fails where it would have to wait. If a program
+	// needs a page of a failed read, Linux asks for that page alone. So only such a request may
+	// wait.
 	if err == syscall.EAGAIN && t != nil && len(buf) <= pageSize {
 		thread = &pageWait{
 			inodes: &f.cache.inodes, unique: r.Unique, tid: c.PID, ino: r.Ino, off: r.Off &^ (pageSize - 1),
@@ -153,6 +157,7 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 		if admitted == nil && !wait.IsBrief() {
 			admitted, err = c.Waits.Begin(c.PID, len(buf))
 		}
+		// EAGAIN means that the user's share has no room for another waiting read.
 		if err != syscall.EAGAIN {
 			f.deferred.add(r.Unique, &deferredRead{wait: wait, admitted: admitted, t: t, thread: thread})
 			admitted = nil
@@ -210,9 +215,9 @@ func (r *Read) request(t *transfer) *volume.KernelRequest {
 // Write is a WRITE request.
 type Write struct {
 	Ino    format.Ino
-	Off    int64  // with [volume.WriteAppend] the end of the file as the kernel knows it
-	Flags  uint32 // of [volume.Volume.Write]
-	Pages  bool   // it writes pages back
+	Off    int64  // an append has the end of the file here, as the kernel knows it
+	Flags  uint32 // the flags for [volume.Volume.Write]
+	Pages  bool   // the request is the writeback of pages that a mapping has changed
 	Bypass bool   // the data bypasses the kernel's pages
 	Direct bool   // the file is open with O_DIRECT
 }
@@ -231,6 +236,7 @@ func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
 			defer f.cache.inodes.BeginWriteback(w.Ino, w.Off, data)()
 		}
 	}
+	// Writeback comes from the kernel's pages, so it cannot make them stale.
 	if f.cache == nil || w.Pages {
 		s := store()
 		return s.N, s.Err

@@ -39,7 +39,7 @@ type threadState int
 
 const (
 	threadRuns      threadState = iota // perhaps it has only just sent the request
-	threadWaits                        // for the reply to a request
+	threadWaits                        // it waits for the reply to a request
 	threadElsewhere                    // it does not wait for the read
 )
 

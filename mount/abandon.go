@@ -116,7 +116,7 @@ func prepareInTime(o Options) (*Mount, error) {
 		err error
 	}
 	done := make(chan result, 1)
-	var path atomic.Pointer[string] // of the device that is being opened
+	var path atomic.Pointer[string] // names the device that is being opened
 	var opened atomic.Pointer[devices]
 	go func() {
 		m, err := prepare(o, func(next string) { path.Store(&next) }, opened.Store)

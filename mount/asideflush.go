@@ -17,8 +17,8 @@ type asideFlushes struct {
 	written atomic.Uint64 // how many of them have completed
 	flushed atomic.Uint64 // how many of those an ordinary flush has reported on
 
-	busy chan struct{} // of capacity 1; full during a flush that is not ordinary
-	owed error         // guarded by busy; for the next ordinary flush
+	busy chan struct{} // a semaphore that is held during a flush that is not ordinary
+	owed error         // the error that the next ordinary flush reports; guarded by busy
 }
 
 func writesFileData(op *block.Op) bool {

@@ -291,6 +291,7 @@ type revoker struct {
 
 // Revoke implements lock.Revoker.
 func (r *revoker) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint64) error {
+	// After an upgrade, revocations wait until the new program continues the mount.
 	if !r.await() {
 		return syscall.ENOLINK
 	}

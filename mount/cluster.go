@@ -19,7 +19,7 @@ import (
 // and the output of the command quorum-status, so its field names must not change.
 type ClusterStatus struct {
 	Fsid string `json:"fsid"` // 16 hex digits
-	Rid  string `json:"rid"`  // of the mount that reports this; "" without one
+	Rid  string `json:"rid"`  // the mount that reports this; "" without one
 	Slot *int   `json:"quorum_slot_nr"`
 	// LeaderSlot is nil if there is no leader, as far as can be seen from here.
 	LeaderSlot  *int         `json:"leader_slot"`
@@ -62,8 +62,8 @@ type ServerState struct {
 // MissingState is a mount that has not reconnected to a new server.
 type MissingState struct {
 	Rid     string `json:"rid"`
-	Address string `json:"address"` // of its host
-	Confirm string `json:"confirm"` // as in [FenceState]
+	Address string `json:"address"` // the address of the mount's host
+	Confirm string `json:"confirm"` // see [FenceState]
 }
 
 // States of a slot.
@@ -71,8 +71,8 @@ const (
 	SlotLeader     = "leader"
 	SlotFollower   = "follower"   // heartbeat received a moment ago
 	SlotCandidate  = "candidate"  // the mount that reports this stands for election
-	SlotSilent     = "silent"     // in use, but without a heartbeat for several seconds
-	SlotMounted    = "mounted"    // in use; no heartbeats can be received here, or none are expected yet
+	SlotSilent     = "silent"     // the slot is in use, but has sent no heartbeat for several seconds
+	SlotMounted    = "mounted"    // the slot is in use; heartbeats cannot be received here, or are not due yet
 	SlotUnmounted  = "unmounted"  // its last mount ended cleanly, or there was none
 	SlotUnreadable = "unreadable" // its quorum block cannot be read
 )
@@ -81,9 +81,9 @@ const (
 type SlotState struct {
 	Slot    int      `json:"slot"`
 	Address string   `json:"address"`
-	Rid     string   `json:"rid"` // of the last mount that used it; "" if none did
+	Rid     string   `json:"rid"` // the last mount that used the slot; "" if none did
 	State   string   `json:"state"`
-	Seen    *float64 `json:"seen_secs_ago"` // since its last datagram; nil if there was none
+	Seen    *float64 `json:"seen_secs_ago"` // the age of its last datagram; nil if there was none
 }
 
 // FenceState is a request to fence a mount.
@@ -108,8 +108,8 @@ type LateState struct {
 	Address string `json:"address"`
 	Lock    string `json:"lock"` // what the first of them covers
 	Mode    string `json:"mode"`
-	Locks   int    `json:"locks"`       // that are late
-	Waited  int    `json:"waited_secs"` // for the first
+	Locks   int    `json:"locks"`       // the number of late locks
+	Waited  int    `json:"waited_secs"` // how long the server has waited for the first one
 	// Stalled is how long a device of that mount has not answered, 0 if its devices work. It is
 	// nil if the mount does not report it, as mounts of the original do not.
 	Stalled *int `json:"stalled_secs"`
@@ -125,7 +125,7 @@ type clusterView struct {
 	blocks slotBlocks
 	old    bool           // the device does not answer, so blocks may be old or missing
 	member *quorum.Status // nil: no member
-	server format.Term    // of the server that answers; 0: no server answers
+	server format.Term    // the term of the server that answers, or 0 if none does
 	found  *quorum.Leader // the server that the mount contacted last; may be nil
 }
 
@@ -263,7 +263,7 @@ func (v *clusterView) addHeartbeat(s *SlotState) {
 	case s.Seen != nil && p.SeenAgo < silentAfter && (s.State == SlotMounted || v.old):
 		s.State = SlotFollower
 	case s.State != SlotMounted:
-	case v.member.Listens >= silentAfter: // before that it may not have sent one yet
+	case v.member.Listens >= silentAfter: // the other member has had time to send a heartbeat
 		s.State = SlotSilent
 	}
 }

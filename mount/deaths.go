@@ -21,7 +21,7 @@ import (
 // where each present and later leader finds it. See doc/design/fencing.md#announced-deaths.
 
 const (
-	deadAge  = 20 * time.Millisecond  // for so long one read of the list serves all questions
+	deadAge  = 20 * time.Millisecond  // how long one read of the list serves all questions
 	deadWait = 200 * time.Millisecond // the device may hang
 )
 

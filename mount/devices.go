@@ -22,7 +22,7 @@ type devices struct {
 	metaFile, dataFile Device
 	meta, data         *fencedDevice
 	writeback          *block.Writeback // over data
-	claims             []*block.Claim   // those of both devices, or none
+	claims             []*block.Claim   // the claims of both devices, or none
 	disks              *reserve.Pair    // nil unless the volume is reserved
 	readOnly           bool             // both were opened only for reading
 }

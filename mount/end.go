@@ -129,9 +129,9 @@ func (m *Mount) shutOff() {
 type ending uint8
 
 const (
-	clean      ending = iota // after a farewell, or before any node knew the mount
+	clean      ending = iota // the mount has said farewell, or no node ever knew it
 	forced                   // all I/O is shut off
-	unanswered               // as clean, but the volume still lists the mount
+	unanswered               // the mount ends cleanly, but the volume still lists it
 )
 
 // tearDown joins all goroutines and closes the devices. The registry keeps a mount that was
@@ -221,7 +221,7 @@ func (m *Mount) endQuorum(how ending) error {
 // to fence it. See doc/reference/protocol.md#mount-and-unmount.
 func (m *Mount) unwind() {
 	m.begin()
-	greeted := m.o.Inherit != nil // by the previous program
+	greeted := m.o.Inherit != nil // the previous program has greeted the server
 	if c := m.client.Load(); c != nil {
 		greeted = greeted || c.Term() != 0
 		c.Abort()

@@ -19,8 +19,8 @@ type fencedDevice struct {
 	block.Device
 	shut      atomic.Bool
 	progress  *block.Progress
-	flushes   *block.Progress // of flushes alone: writes may complete while they hang
-	discards  *block.Progress // of discards alone, for the same reason
+	flushes   *block.Progress // tracks flushes alone, since writes may complete while they hang
+	discards  *block.Progress // tracks discards alone, for the same reason
 	failures  failures
 	aside     asideFlushes
 	pipelined atomic.Uint64 // operations that BeginOp has let through

@@ -21,7 +21,7 @@ import (
 const (
 	historyBacklog = 256
 	historyTries   = 5
-	historyWait    = 4 * time.Second // for the device, in a call on the status file
+	historyWait    = 4 * time.Second // how long a call on the status file waits for the device
 )
 
 // historyChange waits for historyLoop, so that no fence waits for the history.

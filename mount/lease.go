@@ -21,7 +21,7 @@ import (
 const (
 	freshTime    = time.Millisecond // a write relies on a check of this age
 	leaderTime   = 200 * time.Millisecond
-	replacedPoll = 10 * time.Millisecond // while a replaced server ends
+	replacedPoll = 10 * time.Millisecond // the interval of checks while a replaced server ends
 )
 
 // lease holds the writes of a mount back after [arbiter.Machine.LeaseEnd], until a server answers.
@@ -31,7 +31,7 @@ type lease struct {
 	arbiter *arbiter.Machine
 	now     func() time.Duration // see [Host]
 	seen    atomic.Int64         // when a write last found it valid, by the process's cheaper clock
-	wanted  chan struct{}        // of capacity 1: a write waits for a renewal
+	wanted  chan struct{}        // signals that a write waits for a renewal; capacity 1
 
 	mu      sync.Mutex
 	renewed chan struct{} // closed and replaced at each renewal; guarded by mu
@@ -105,8 +105,8 @@ type leaderLease struct {
 	now  func() time.Duration
 	read func() error // reads the quorum blocks; returns an error if the server may not write
 
-	turn  chan struct{} // of capacity 1; full while read runs, which may sleep, so fake time needs a channel
-	until atomic.Int64  // of now
+	turn  chan struct{} // held while read runs; read may sleep, so fake time rules out a mutex
+	until atomic.Int64  // the value of now at which the lease ends
 }
 
 // check returns nil if the leader may write.

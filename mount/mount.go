@@ -91,8 +91,8 @@ type Mount struct {
 	rid        format.Rid
 	dataMajMin string
 	registry   *proof.Registry
-	entry      proof.Entry    // as it was first registered
-	stamps     *stamp.Reading // as they were before this mount; nil if it is inherited
+	entry      proof.Entry    // the entry as it was first registered
+	stamps     *stamp.Reading // the stamps from before this mount; nil if the mount is inherited
 	status     *statusTree
 	runner     *serverRunner
 	snapshot   *snapshotServer // nil unless the devices are read-only
@@ -105,7 +105,7 @@ type Mount struct {
 	fencing    *fencing
 	fileLocks  *filelock.Client // nil if the kernel keeps them
 	checks     *messages.Checks
-	release    chan struct{}                 // of capacity 1: wakes releaseLoop
+	release    chan struct{}                 // wakes releaseLoop; capacity 1
 	server     atomic.Uint64                 // term of the server that the client contacted last
 	found      atomic.Pointer[quorum.Leader] // the same server
 	former     atomic.Pointer[quorum.Leader] // the last such server of another mount

@@ -18,7 +18,7 @@ import (
 // See doc/reference/interfaces.md#mount-options.
 type MountOptions struct {
 	ACL                    bool   // POSIX ACLs are on
-	CacheSizeMB            uint64 // of the caches of blocks and items together; 0: their defaults
+	CacheSizeMB            uint64 // the caches of blocks and items share this; 0: their defaults
 	AcceptStaleDevice      bool   // one device may be an older copy than the other
 	CheckIntervalSecs      uint64 // 0: no periodic check
 	CheckMemoryMB          uint64
@@ -88,7 +88,7 @@ func boolNumber(b bool) uint64 {
 
 // OptionError is an error in the mount options, in one line. It matches syscall.EINVAL.
 type OptionError struct {
-	Option string // as it was given; may be empty
+	Option string // the option as the user gave it; may be empty
 	Reason string
 }
 
@@ -196,7 +196,7 @@ func CheckRemount(s string, sets ...MountOptions) error {
 func (o *MountOptions) parseOne(tok string, seen map[*option]bool) error {
 	name, value, hasValue := strings.Cut(tok, "=")
 	opt := findOption(name)
-	if name == "server_addr" { // of the original's first releases
+	if name == "server_addr" { // the first releases of the original had this option
 		return errors.New("the volume stores the addresses of its servers: give quorum_slot_nr instead, " +
 			"with the number that scoutfs quorum-status shows for this address")
 	}

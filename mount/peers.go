@@ -31,15 +31,15 @@ const UnknownVersion = "unknown"
 // not change. Pointers are nil for what is not known.
 type Peer struct {
 	Rid        string   `json:"rid"`
-	Address    string   `json:"address"` // of its host
+	Address    string   `json:"address"` // the address of the mount's host
 	Role       string   `json:"role"`
 	Self       bool     `json:"self"` // the mount that reports this
 	Answers    bool     `json:"answers"`
 	Version    string   `json:"version"`
 	Host       string   `json:"host"` // "" if not known
 	Slot       *int     `json:"quorum_slot_nr"`
-	Age        *int     `json:"age_secs"`          // of its daemon
-	Lag        *float64 `json:"lag_secs"`          // until its answer was here
+	Age        *int     `json:"age_secs"`          // how long its daemon has run
+	Lag        *float64 `json:"lag_secs"`          // how long its answer took to arrive
 	Clock      *float64 `json:"clock_offset_secs"` // how far its clock is ahead, within half of Lag
 	FenceAgent *bool    `json:"fence_agent"`       // a fence daemon runs on its host
 
@@ -68,7 +68,7 @@ type peerList struct {
 	listed syncs.Sample[[]listedMount]
 
 	mu      sync.Mutex
-	answers map[format.Rid]*syncs.Sample[peerAnswer] // of the mounts that were listed last; guarded by mu
+	answers map[format.Rid]*syncs.Sample[peerAnswer] // has the mounts that were listed last; guarded by mu
 }
 
 type listedMount struct {
@@ -106,7 +106,7 @@ func (t *statusTree) peers() []Peer {
 			own.resp.Args.Group = format.InfoGroup(t.m.rid)
 			info := t.info()
 			own.sent = info.Clock
-			own.resp.SetInfo(info) // so that its texts are cut like those of the others
+			own.resp.SetInfo(info) // cuts this mount's texts like those of the others
 			p.set(own)
 			p.AgentReach = proof.ReadReach(t.m.o.RunDir)
 			continue

@@ -19,7 +19,7 @@ const (
 	// farewellTime lets a new server receive the farewell. One of an earlier release needs it,
 	// since it does not read the list of dead mounts.
 	farewellTime = 500 * time.Millisecond
-	electionWait = 10 * time.Second // for a server, since the election may need this member
+	electionWait = 10 * time.Second // the longest wait for a server, whose election may need this member
 	// reelectedTurn is how long a member leads if it is elected again after it has resigned. Other
 	// members that shut down can leave meanwhile, so they do not pass the role back and forth.
 	reelectedTurn = 3 * farewellTime
@@ -62,7 +62,7 @@ func (m *Mount) awaitParting(ctx context.Context) bool {
 		return false
 	case <-m.o.Stopping:
 	}
-	var follows, lacks time.Duration // for how long it has had another mount's server, or none
+	var follows, lacks time.Duration // how long the mount has had another mount's server, or none
 	var turn time.Duration           // how much longer it leads before it may resign
 	for began := time.Now(); follows < farewellTime && lacks < electionWait; {
 		switch {

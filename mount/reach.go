@@ -17,16 +17,16 @@ import (
 // Unreachable is a server to which a mount cannot connect by TCP.
 type Unreachable struct {
 	Slot    int    `json:"slot"`
-	Address string `json:"address"` // with the port
+	Address string `json:"address"` // includes the port
 	Error   string `json:"error"`
-	Secs    int    `json:"secs"` // since the first of the attempts that have failed
+	Secs    int    `json:"secs"` // the time since the first failed attempt
 }
 
 // dialFailure is a series of failed attempts to connect to one server.
 type dialFailure struct {
 	leader quorum.Leader
 	since  time.Time
-	err    error // of the last attempt
+	err    error // the error of the last attempt
 }
 
 // unreachableAfter is how long attempts must fail before they are reported. A server that was just

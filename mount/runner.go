@@ -24,9 +24,9 @@ type serverRunner struct {
 	m      *Mount
 	fences *server.FenceTable
 	rare   *stats.RateLog  // limits the log lines about servers that fail: the next election may follow at once
-	counts server.Counters // of all servers
+	counts server.Counters // shared by all servers that this mount runs
 
-	lease      atomic.Pointer[leaderLease]        // of the last started server
+	lease      atomic.Pointer[leaderLease]        // belongs to the last started server
 	damage     atomic.Pointer[error]              // the last error of a server that found damage
 	failure    atomic.Pointer[error]              // the error that ended the last server, until the next one is up
 	refusal    atomic.Pointer[error]              // see failOpen
@@ -35,7 +35,7 @@ type serverRunner struct {
 	resigned [format.QuorumSlots]atomic.Uint64 // the last term whose leadership each slot has given up
 
 	elects *format.Super               // has the slots that the agent uses; only for its goroutine
-	slots  atomic.Pointer[serverSlots] // of the last started server
+	slots  atomic.Pointer[serverSlots] // belongs to the last started server
 
 	mu     sync.Mutex
 	st     quorum.State       // guarded by mu

@@ -67,7 +67,7 @@ func (m *Mount) readSnapshot() (err error) {
 	if m.rid == 0 { // an upgrade keeps it
 		m.rid = format.Rid(1 + rand.Uint64N(math.MaxUint64-1))
 	}
-	m.o.QuorumSlot, m.o.Locks = NoSlot, locksLocal // so that the options of the live volume work
+	m.o.QuorumSlot, m.o.Locks = NoSlot, locksLocal // lets a snapshot mount with the options of the live volume
 	m.dataMajMin, err = majMin(m.o.Device)
 	return err
 }

@@ -16,7 +16,7 @@ import (
 // whether its devices complete any requests, see [block.Progress]. A device that keeps failing
 // counts as stalled too, see [failures].
 var (
-	stallPoll   = syncs.Scaled(2 * time.Second)  // also for killed daemons of this host, see releaseLoop
+	stallPoll   = syncs.Scaled(2 * time.Second)  // releaseLoop looks for killed daemons at this interval too
 	stallReport = syncs.Scaled(15 * time.Second) // a stall of this length is logged and shown in the status
 	// leaderStall is how long the metadata device of a leader may be stalled before another member
 	// should lead. That one waits 10 s more before it has this mount fenced.
@@ -107,7 +107,7 @@ func (s *serverRunner) replaceable() bool {
 // DeviceState is a device of a mount that does not answer.
 type DeviceState struct {
 	Device string `json:"device"`
-	Secs   int    `json:"secs"` // since it completed a request
+	Secs   int    `json:"secs"` // the time since the device last completed a request
 }
 
 // stalledDevices lists the devices that have not answered for stallReport.

@@ -48,7 +48,7 @@ type statusTree struct {
 	keyRead       syncs.Sample[error]
 	damagedSupers syncs.Sample[uint64]
 	exposed       syncs.Sample[bool]
-	exchange      syncs.Sample[struct{}] // of the results of checks
+	exchange      syncs.Sample[struct{}] // limits how often the results of checks are exchanged
 }
 
 func newStatusTree(m *Mount) *statusTree {

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	sampleWait = 1500 * time.Millisecond // for an answer of a device, the server or a mount
+	sampleWait = 1500 * time.Millisecond // the longest wait for a device, the server or a mount
 	sampleAge  = 500 * time.Millisecond  // an answer serves all readers for that long: any user can read the status
 )
 

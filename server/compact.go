@@ -39,7 +39,7 @@ type compactor struct {
 	log   *slog.Logger
 	// mayWrite returns an error unless a mount may get blocks for work in the background.
 	mayWrite func(h *store.Hold, rid format.Rid) error
-	backoffs sync.Map // of backoff, by the id of the compaction
+	backoffs sync.Map // maps the id of a compaction to its backoff
 }
 
 // errNoCompact says that there is no work on srch files.
@@ -156,7 +156,7 @@ func (k *compactor) handOut(h *store.Hold, rid format.Rid) (c format.SrchCompact
 		spare = h.SpareMeta()
 	}
 	if uint64(c.MetaAvail.FirstNr)+spare < uint64(need) {
-		return c, errNoCompact // until there is space again
+		return c, errNoCompact // the compaction has to wait until there is space again
 	}
 	busy := format.KeySrchBusy(rid, c.ID)
 	if at != busy {

@@ -62,7 +62,7 @@ type fencing struct {
 	Request
 	created time.Time
 	timer   *time.Timer
-	ctx     context.Context // of the fencer
+	ctx     context.Context // the context of the call of the fencer
 	cancel  context.CancelFunc
 
 	failures int         // guarded by the mutex of the table

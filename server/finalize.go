@@ -32,9 +32,9 @@ const (
 	mergeHeight    = 2
 	mergeHeightLow = 1
 
-	mergeWait      = 500 * time.Millisecond // for other mounts, unless Options say so
-	maxMergeWait   = 8 * time.Second        // if their commits take longer than that
-	quiescePoll    = 5 * time.Millisecond   // between two looks at the log trees, at first
+	mergeWait      = 500 * time.Millisecond // the default wait for the commits of other mounts
+	maxMergeWait   = 8 * time.Second        // the limit to which that wait grows after failed attempts
+	quiescePoll    = 5 * time.Millisecond   // the first pause between two looks at the log trees
 	maxQuiescePoll = 100 * time.Millisecond
 
 	// After an attempt that failed, the next one begins quiesceBackoff times as long as it took

@@ -22,7 +22,7 @@ func (s *Server) CommitJointly(lt format.LogTrees, w *block.Writer, ready func()
 	ok = s.store.CommitJointly(w, ready, func(h *store.Hold) error {
 		return l.record(h, lt.Rid, &lt, func() { rotated = true })
 	})
-	if ok && rotated { // not before: a rollback must leave the counter and the trigger as they were
+	if ok && rotated { // done only now, since a rollback must not change the counter and the trigger
 		l.srchRotated()
 	}
 	if ok {

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	keyPoll  = 10 * time.Millisecond // while mounts have not answered
-	keyRetry = time.Second           // after an error of a device
+	keyPoll  = 10 * time.Millisecond // the interval of checks while mounts have not answered
+	keyRetry = time.Second           // the pause after an error of a device
 )
 
 // keyChanger changes the cluster key. All that the next server needs to finish a change is in the
@@ -30,7 +30,7 @@ type keyChanger struct {
 	requests chan keyRequest
 
 	mu          sync.Mutex
-	busy        clusterkey.Mode // of the change that runs, or ""; guarded by mu
+	busy        clusterkey.Mode // the mode of the running change, or ""; guarded by mu
 	waiting     []format.Rid    // guarded by mu
 	unsupported []format.Rid    // guarded by mu
 }
@@ -173,7 +173,7 @@ func (k *keyChanger) finish(state clusterkey.State) error {
 	if err := k.write(last); err != nil {
 		return err
 	}
-	k.spread(last, func(keyRequest) bool { return false }) // until then a member accepts the previous key
+	k.spread(last, func(keyRequest) bool { return false }) // a member accepts the previous key until it is told
 	return nil
 }
 
@@ -201,7 +201,7 @@ func (k *keyChanger) write(next clusterkey.State) error {
 // keyAnswer is what a mount has answered to a request to read the key blocks.
 type keyAnswer struct {
 	pending, hasRead, unsupported bool
-	retry                         time.Time // of a mount that has not read them
+	retry                         time.Time // the time at which a mount that has not read the blocks is asked again
 }
 
 // spread asks all mounts to read the key blocks, and waits until each has done so or has left. It

@@ -33,7 +33,7 @@ var (
 	lateFresh   = 5 * latePeriod  // the answer of a mount or of a device counts for that long
 	lateReport  = 15 * latePeriod // a lock is late
 	lateTimeout = time.Minute     // a mount whose devices hang is fenced for its locks
-	fenceRetry  = 60 * latePeriod // after such a request has failed
+	fenceRetry  = 60 * latePeriod // the pause after a failed request to fence such a mount
 	// ownStall is how long the data device of the leader may hang while other mounts wait for
 	// its locks. It is short because the next leader then needs blameTime, and an election ends
 	// no mount.
@@ -46,13 +46,13 @@ const lateWatch = 2
 // LateMount is a mount that has not given back locks in time.
 type LateMount struct {
 	Rid     format.Rid
-	Addr    netip.Addr      // of its host
-	Locks   int             // that are late
+	Addr    netip.Addr      // the address of the mount's host
+	Locks   int             // the number of late locks
 	Lock    string          // what the first of them covers
-	Mode    format.LockMode // in which the mount has that one
-	Waited  time.Duration   // since the server asked for it
+	Mode    format.LockMode // the mode in which the mount holds that lock
+	Waited  time.Duration   // the time since the server asked for that lock
 	Reports bool            // Stalled is known
-	Stalled time.Duration   // since a device of the mount answered; 0 if they work
+	Stalled time.Duration   // how long a device of the mount has not answered; 0 if both work
 }
 
 // lateMounts has the mounts whose locks have been awaited for lateWatch periods or longer.

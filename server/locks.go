@@ -22,7 +22,7 @@ type lockService struct {
 
 	mu      sync.Mutex
 	state   *lock.Server                 // guarded by mu
-	replies map[lockReq]grantFunc        // of requests that are not granted yet; guarded by mu
+	replies map[lockReq]grantFunc        // the replies to requests that are not granted yet; guarded by mu
 	held    map[format.Rid][]heldRequest // requests of new mounts, see holdBack; guarded by mu
 }
 
@@ -93,6 +93,7 @@ func (k *lockService) dispatchLocked(outs []lock.Out) {
 		}
 		rid := o.Rid
 		err := rpc.MountInvalidate.Send(k.s.net(), rid, o.Lock, func(l format.NetLock, err error) {
+			// An error is no proof that the mount has given the lock up, so it keeps the lock.
 			if err == nil {
 				k.invalidated(rid, l)
 			}

@@ -26,7 +26,7 @@ type logTrees struct {
 	store *store.Store
 	space *space
 	merge *merger
-	ctx   context.Context // of the server
+	ctx   context.Context // ends with the server
 	log   *slog.Logger
 	rare  *stats.RateLog
 
@@ -41,8 +41,8 @@ type logTrees struct {
 	askCommit    func(rid format.Rid) error // sends SYNC_LOG_TREES
 	reclaims     func() bool                // reports whether blocks of dead mounts will be free soon
 
-	reopens sync.Map // of rids: mounts with format.NetGreetingReopen
-	early   sync.Map // of *earlyTrans by rid
+	reopens sync.Map // the set of rids that greeted with format.NetGreetingReopen
+	early   sync.Map // maps a rid to its *earlyTrans
 
 	mounted     map[format.Rid]format.MountedClient
 	quiesce     quiesce
@@ -96,7 +96,7 @@ func (l *logTrees) open(ctx context.Context, rid format.Rid) (format.LogTrees, e
 	if reclaims && errors.Is(err, alloc.ErrNoSpace) {
 		l.rare.Warn("no blocks", "mount has no metadata blocks before those of dead mounts are reclaimed: it waits; "+
 			"see scoutfs quorum-status if that lasts", "rid", text.Hex16(rid))
-		err = fmt.Errorf("server: %v: %w", err, syscall.ENOMEM) // of ENOSPC a new mount would give up
+		err = fmt.Errorf("server: %v: %w", err, syscall.ENOMEM) // ENOSPC would make a new mount give up
 	}
 	return op.lt, err
 }

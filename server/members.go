@@ -18,14 +18,14 @@ type members struct {
 	o FenceOptions
 
 	mu     sync.RWMutex
-	table  *membership.Table       // of the last server; guarded by mu
+	table  *membership.Table       // belongs to the latest server; guarded by mu
 	fences map[format.Rid]*fencing // guarded by mu
 	// closed and replaced when a fence request changes or a mount is reclaimed; guarded by mu
 	changed chan struct{}
 
 	recovered  chan struct{} // closed when the recovery is complete; never if there was none
-	departures chan struct{} // of capacity 1: more mounts may be able to leave
-	broken     chan struct{} // of capacity 1: a connection broke
+	departures chan struct{} // signals that more mounts may be able to leave; capacity 1
+	broken     chan struct{} // signals that a connection broke; capacity 1
 }
 
 // init prepares for a server.

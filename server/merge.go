@@ -21,7 +21,7 @@ import (
 // together. Its items are in log_merge.
 type merger struct {
 	store *store.Store
-	ctx   context.Context // of the server
+	ctx   context.Context // ends with the server
 	log   *slog.Logger
 	ended *atomic.Uint64 // counts log merges
 	// mayWrite returns an error unless a mount may get blocks for work in the background.

@@ -54,7 +54,7 @@ type suspect struct {
 type knownBlock struct {
 	btree.Lost
 	inLog bool
-	seq   uint64 // of the last merge that has met it
+	seq   uint64 // identifies the last merge that has met the block
 }
 
 // mergeDamage is what the server knows of damage. None of it is stored: the next server finds it
@@ -63,7 +63,7 @@ type mergeDamage struct {
 	busy atomic.Bool // a request runs merger.bypass
 
 	mu       sync.Mutex
-	seq      uint64       // of the merge that the suspects belong to; guarded by mu
+	seq      uint64       // identifies the merge that the suspects belong to; guarded by mu
 	suspects []suspect    // no request is handed out while there are any; guarded by mu
 	known    []knownBlock // guarded by mu
 	retry    time.Time    // when the trees that were set aside are due for a merge; guarded by mu
@@ -162,8 +162,8 @@ func unreadable(err error) bool { return errors.Is(err, syscall.EIO) || errors.I
 type bypass struct {
 	m      *merger
 	ctx    context.Context
-	seq    uint64            // of the merge
-	inputs []format.LogTrees // those with items
+	seq    uint64            // identifies the merge
+	inputs []format.LogTrees // the inputs that have items
 	moved  bool              // it has set something aside
 }
 
@@ -174,7 +174,7 @@ func (m *merger) bypass(ctx context.Context) (moved bool, err error) {
 		return false, syscall.ENOENT
 	}
 	defer m.damage.busy.Store(false)
-	defer m.inputs.forget() // their roots may change
+	defer m.inputs.forget() // the roots of the inputs may change
 	b := bypass{m: m, ctx: ctx}
 	for {
 		if err := b.load(); err != nil {

@@ -28,7 +28,7 @@ var errIdle = errors.New("server: no tree to be freed")
 
 // freeing is what the loop that frees merged log trees knows.
 type freeing struct {
-	due    chan struct{} // of capacity 1; there are more trees
+	due    chan struct{} // signals that there are more trees; capacity 1
 	from   uint64        // the first item to look at, while the others are freed
 	failed bool          // one before it was left
 }

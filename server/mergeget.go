@@ -36,7 +36,7 @@ var errLook = errors.New("server: inputs of the log merge have to be read")
 // change while it runs, so what was found in them stays true.
 type mergeInputs struct {
 	mu    syncs.Mutex // held over reads of metadata blocks, never with the store locked
-	seq   uint64      // of the merge; guarded by mu
+	seq   uint64      // identifies the merge; guarded by mu
 	trees []inputTree // guarded by mu
 }
 
@@ -60,7 +60,7 @@ func (in *mergeInputs) loadLocked(m *merger, sup *format.Super, seq uint64) erro
 	}
 	st, err := mergeStatus(m.store.Cache(), &sup.LogMerge)
 	if err == nil && st.Seq != seq {
-		err = syscall.ENOENT // its start is not durable yet
+		err = syscall.ENOENT // the start of the merge is not durable yet
 	}
 	if err != nil {
 		return err
@@ -119,10 +119,10 @@ type mergeReq struct {
 	waits int                 // commits that were made to have room for its end
 
 	// What was found in the inputs: the least key from from on is next.
-	seq        uint64 // of the merge
+	seq        uint64 // identifies the merge
 	from, next format.Key
 	known      bool
-	sup        *format.Super // for which reading the inputs failed
+	sup        *format.Super // the super block with which reading the inputs failed
 
 	unread error // why this request has made a suspect; nil if it has not, or has set damage aside since
 }

@@ -19,7 +19,7 @@ import (
 type lostInput struct {
 	btree.Lost
 	of    *format.LogTrees
-	bloom bloom // of that log tree
+	bloom bloom // the bloom filter of that log tree
 }
 
 // addLost adds the blocks of a log tree that the list lacks.

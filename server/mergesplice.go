@@ -28,7 +28,7 @@ func (m *merger) spliceCompletions(h *store.Hold, st *format.MergeStatus) (done,
 	if err != nil {
 		return false, false, err
 	}
-	if st.NrComplete < mergeBatch { // so that no request is handed out meanwhile
+	if st.NrComplete < mergeBatch { // a full count keeps requests from being handed out meanwhile
 		st.NrComplete = mergeBatch
 		if err := storeMergeStatus(h, st); err != nil {
 			return false, false, err
@@ -175,7 +175,7 @@ func (m *merger) retireInputs(h *store.Hold, inputs []format.LogTrees, last bool
 	}
 	for i := range inputs {
 		h.Super().InodeCount += inputs[i].InodeCountDelta
-		bloom := inputs[i].BloomRef.Blkno // as a mount named it; 0 if there is none
+		bloom := inputs[i].BloomRef.Blkno // comes from a mount, so it is checked; 0 if there is none
 		if bloom < format.FirstMetaBlkno || uint64(bloom) >= h.Super().TotalMetaBlocks {
 			continue
 		}

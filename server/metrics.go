@@ -55,7 +55,7 @@ type counterTable[N any] struct {
 	LogMergeStart       N
 	LogMergeComplete    N // log merges that ended
 	LogMergeNoFinalized N // transactions opened without a reason for a merge
-	LogMergeWaitTimeout N // those opened after the wait for a merge start timed out
+	LogMergeWaitTimeout N // transactions opened after the wait for a merge start timed out
 
 	QuorumFenceLeader N // requests to fence an earlier leader
 	QuorumFenceError  N // starts that ended because of earlier leaders

@@ -20,9 +20,9 @@ type openMap struct {
 	s *Server
 
 	mu     sync.Mutex
-	asks   map[uint64]*openAsk // by id; guarded by mu
+	asks   map[uint64]*openAsk // keyed by id; guarded by mu
 	lastID uint64              // guarded by mu
-	held   []*openAsk          // not sent until all mounts are back; guarded by mu
+	held   []*openAsk          // the questions that wait until all mounts are back; guarded by mu
 }
 
 // openMapFunc answers an OPEN_INO_MAP request.

@@ -21,22 +21,22 @@ import (
 const (
 	reclaimPoll = time.Second
 	suspectPoll = 100 * time.Millisecond
-	stopGrace   = 300 * time.Millisecond // for an earlier leader to stop by itself
+	stopGrace   = 300 * time.Millisecond // the time that an earlier leader gets to stop by itself
 	proofPoll   = 100 * time.Millisecond
 	stopPoll    = 500 * time.Millisecond
-	stopStall   = 2 * time.Second // of a device, until Stop returns without it
+	stopStall   = 2 * time.Second // Stop does not wait for a device that has stalled for this long
 )
 
 // Timeouts of the server, which depend on those of the mounts.
 var (
-	fenceWait       = syncs.Scaled(15 * time.Second) // for all earlier leaders at start
-	fenceTimeout    = syncs.Scaled(30 * time.Second) // for the answer to a request
-	agentTimeout    = syncs.Scaled(10 * time.Minute) // after which the fence daemon kills an agent
+	fenceWait       = syncs.Scaled(15 * time.Second) // how long a start waits for all earlier leaders
+	fenceTimeout    = syncs.Scaled(30 * time.Second) // how long a fence request waits for its answer
+	agentTimeout    = syncs.Scaled(10 * time.Minute) // how long the fence daemon lets an agent run
 	recoveryTimeout = syncs.Scaled(30 * time.Second)
 	reconnectWindow = syncs.Scaled(19 * time.Second)
 	renewStep       = syncs.Scaled(2 * time.Second) // added to the pause of a request by each failure
 	renewMax        = syncs.Scaled(10 * time.Second)
-	deviceTimeout   = syncs.Scaled(20 * time.Second) // of a failing device, until the server stops
+	deviceTimeout   = syncs.Scaled(20 * time.Second) // how long a device may fail before the server stops
 	// blameTime is how long the devices of this host must work while those of another mount do
 	// not, before that mount is fenced. After a failure of all paths, hosts get theirs back at
 	// different times.
@@ -54,7 +54,7 @@ const (
 // neither device any more.
 type Request struct {
 	Rid    format.Rid
-	Addr   netip.Addr // its host, may be invalid
+	Addr   netip.Addr // the address of the mount's host; may be invalid
 	Reason string
 	// Stalled says that the mount answers, but its devices hang while other mounts wait for its
 	// locks. The request goes when it has given them back, and the server goes on without
@@ -73,9 +73,9 @@ type Fencer interface {
 // required.
 type Options struct {
 	Meta  block.Device
-	Data  block.Device  // for its size and a spare super block, and to test whether it works
-	Super *format.Super // as read at mount: identity and slots
-	Rid   format.Rid    // of the mount that was elected
+	Data  block.Device  // the server reads its size, keeps a spare super block on it, and probes it
+	Super *format.Super // the super block at mount time, for its identity and slots
+	Rid   format.Rid    // the mount that was elected
 	Term  format.Term
 
 	// Listener is where mounts connect; the server closes it. Listen is used

@@ -39,7 +39,7 @@ func (s *Server) limitRecovery() {
 // Missing is a mount that the last server knew and that has not come back yet.
 type Missing struct {
 	Rid  format.Rid
-	Addr netip.Addr // of its host
+	Addr netip.Addr // the address of the mount's host
 }
 
 // Missing returns the mounts that this server still waits for, in the order of their ids.

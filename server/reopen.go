@@ -36,7 +36,7 @@ func (l *logTrees) mayReopen(rid format.Rid) bool {
 
 // reopen opens the next transaction in lt, whose last one is being committed, if it can.
 func (l *logTrees) reopen(h *store.Hold, lt *format.LogTrees) {
-	l.early.Delete(lt.Rid) // of a joint commit that was rolled back
+	l.early.Delete(lt.Rid) // a joint commit that was rolled back may have left an entry
 	if !l.mayReopen(lt.Rid) || len(l.space.requests) > 0 || l.space.window.waitsFor(lt.Rid) || !l.hasSpace(h, lt) {
 		return
 	}

@@ -44,12 +44,12 @@ type Server struct {
 
 	members *members // the same mounts, and what each is doing
 	count   counts
-	failing time.Time // since when all commits failed; zero: the last one did not. Used by committed alone
+	failing time.Time // the start of a series of failed commits, or zero; only committed uses it
 
 	fileLocks fileLocks
 	pins      pinTable
 	checks    messages.CheckBoard
-	slotTurn  chan struct{} // of capacity 1; full while a request changes the slots
+	slotTurn  chan struct{} // a semaphore that is held while a request changes the slots
 
 	locks   lockService
 	sizes   sizeRelay
@@ -231,7 +231,7 @@ func (s *Server) loadMountedLocked() error {
 // serve starts all that runs in the background.
 func (s *Server) serve() {
 	s.far = farspare.StartWriter(s.o.Data, s.keys.isOn, func(err error) {
-		isShutOff := errors.Is(err, syscall.ENOLINK) && s.ctx.Err() != nil // by a forced unmount
+		isShutOff := errors.Is(err, syscall.ENOLINK) && s.ctx.Err() != nil // a forced unmount does that
 		if isShutOff || errors.Is(err, quorum.ErrSuperseded) {
 			return
 		}

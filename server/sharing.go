@@ -20,7 +20,7 @@ import (
 // request takes the blocks as they arrive, and ends when all mounts have opened a transaction.
 // See doc/reference/protocol.md#space-sharing.
 const (
-	shareWait = 5 * time.Second // for other mounts, which may have much to commit, unless Options say so
+	shareWait = 5 * time.Second // the default wait for other mounts, which may have much to commit
 	// After a request that found no space, the next one waits shareBackoff times as long as
 	// that took, but not longer than maxShareBackoff: a full volume must cost the other mounts
 	// little.
@@ -39,8 +39,8 @@ type spaceRequest struct {
 	rid     format.Rid
 	meta    bool                // it lacks metadata blocks, otherwise data blocks
 	pending map[format.Rid]bool // mounts that were asked and have opened no transaction since
-	seq     uint64              // of the last transaction that was open before
-	changed chan struct{}       // of capacity 1; a mount has opened a transaction
+	seq     uint64              // the last transaction that was opened before the request
+	changed chan struct{}       // signals that a mount has opened a transaction; capacity 1
 	began   time.Time
 }
 

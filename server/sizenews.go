@@ -16,7 +16,7 @@ import (
 // See doc/reference/protocol.md#new-sizes.
 type sizeRelay struct {
 	mu       sync.Mutex
-	watchers [256]watchers           // by group; a lost entry costs a request to all; guarded by mu
+	watchers [256]watchers           // indexed by group; a lost entry costs a request to all; guarded by mu
 	silent   map[format.Rid]struct{} // mounts whose answer is overdue; guarded by mu
 }
 
@@ -61,7 +61,7 @@ func (s *Server) AnnounceSize(ctx context.Context, news format.SizeNews) (bits [
 	s.passSize(s.o.Rid, news, func(m format.NetOpenInoMap, _ error) { answer <- m.Bits })
 	select {
 	case bits = <-answer:
-		return bits, !s.ending.Load() && s.ctx.Err() == nil // or mounts may not have been told
+		return bits, !s.ending.Load() && s.ctx.Err() == nil // a server that ends may not have told all mounts
 	case <-ctx.Done():
 		return bits, false
 	}

@@ -25,7 +25,7 @@ import (
 // This file changes the quorum slots. See doc/reference/protocol.md#changing-the-slots.
 
 const (
-	slotPatience = 5 * time.Second // for mounts that reconnect or leave
+	slotPatience = 5 * time.Second // how long a change waits for mounts that reconnect or leave
 	slotPoll     = 100 * time.Millisecond
 )
 

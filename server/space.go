@@ -17,7 +17,7 @@ import (
 const (
 	dataLow    = 262144 // data blocks: 1 GiB
 	dataTarget = 1048576
-	dataEnough = 131072 // of short extents, so that a transaction need not wait for more
+	dataEnough = 131072 // a transaction with so many blocks in short extents does not wait for more
 
 	// openLeast is how many metadata blocks a transaction needs at least.
 	openLeast = 64
@@ -27,8 +27,8 @@ const (
 // guarded by the store.
 type space struct {
 	store     *store.Store
-	ctx       context.Context            // of the server
-	timeout   time.Duration              // of a spaceRequest
+	ctx       context.Context            // ends with the server
+	timeout   time.Duration              // how long a spaceRequest waits
 	leaving   func(rid format.Rid) bool  // reports whether the mount has said farewell
 	askCommit func(rid format.Rid) error // sends SYNC_LOG_TREES
 	mounted   map[format.Rid]format.MountedClient
@@ -38,7 +38,7 @@ type space struct {
 
 	window *trimWindow   // nil unless a TRIM request has one
 	needy  int           // mounts that lack data blocks, so that no window may be opened
-	served chan struct{} // of capacity 1: needy has shrunk
+	served chan struct{} // signals that needy has shrunk; capacity 1
 }
 
 // reserved is how many metadata blocks must be free for all mounts to continue. The store

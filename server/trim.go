@@ -24,9 +24,9 @@ import (
 // window meanwhile. That needs no record on the device: the next server starts only when all I/O of
 // this one has finished, or when its host is fenced. See doc/reference/protocol.md#trimming.
 const (
-	trimTime   = time.Second            // after which a request starts no further discard
-	trimRemind = 500 * time.Millisecond // between two SYNC_LOG_TREES for the same window
-	trimGrace  = 200 * time.Millisecond // for mounts to return blocks while another one waits for space
+	trimTime   = time.Second            // a request of this age starts no further discard
+	trimRemind = 500 * time.Millisecond // the pause between two SYNC_LOG_TREES for the same window
+	trimGrace  = 200 * time.Millisecond // how long mounts get to return blocks while another one waits for space
 )
 
 // trimmer serves TRIM.
@@ -36,7 +36,7 @@ type trimmer struct {
 	data  block.Device
 	rare  *stats.RateLog
 
-	turn      chan struct{}         // of capacity 1; full while a request runs, and guards the fields below
+	turn      chan struct{}         // a semaphore that a running request holds; it guards the fields below
 	committed bool                  // this server has written a super block
 	silent    map[format.Rid]uint64 // the open transaction of mounts that did not commit when asked
 }

@@ -21,12 +21,12 @@ const returnReserve = 50
 // The fields below the channels are guarded by the store.
 type trimWindow struct {
 	messages.TrimWindow
-	returned chan struct{} // of capacity 1: pending has shrunk
+	returned chan struct{} // signals that pending has shrunk; capacity 1
 	wanted   chan struct{} // closed when a mount waits for data blocks
 	closed   chan struct{} // closed when the blocks are handed out again
 
 	pending map[format.Rid]uint64 // mounts that have to return blocks, with their last transaction
-	piece   messages.Extent       // of the last discard that has begun
+	piece   messages.Extent       // the blocks of the last discard that has begun
 	cut     bool                  // all blocks but those of piece are given up
 }
 

@@ -16,9 +16,9 @@ import (
 
 // initRules gives the rules their surroundings. ctx is that of the background work.
 func (v *Volume) initRules(ctx context.Context, o *Options) {
+	opts := coherence.Options{Locks: v.locks, Volume: (*cachedVolume)(v), Tasks: coherence.Goroutines{}, Log: v.log}
 	// On a FUSE mount, o.Kernel comes from package kernelcache, and supplies the coherence.Kernel
 	// that notifies Linux. Any other cache needs an adapter. Without a cache, nothing is notified.
-	opts := coherence.Options{Locks: v.locks, Volume: (*cachedVolume)(v), Tasks: coherence.Goroutines{}, Log: v.log}
 	parts := coherence.Parts{Names: new(coherence.NameRules)}
 	if p, ok := o.Kernel.(coherence.Provider); ok {
 		parts = p.Coherence()

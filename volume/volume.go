@@ -62,8 +62,8 @@ type Volume struct {
 	orphans orphanWork
 	m       liveCounters
 
-	rules coherence.Rules // for the kernel's caches
-	refs  *coherence.Refs // of rules
+	rules coherence.Rules // decides what the kernel may cache, and when it has to drop that
+	refs  *coherence.Refs // points to rules.Refs, the kernel's references to inodes
 
 	attached attachments
 	versions versions

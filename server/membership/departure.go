@@ -15,7 +15,7 @@ type Reply func()
 // Departure is a mount that may leave.
 type Departure struct {
 	Rid     format.Rid
-	Replies []Reply // to its farewells
+	Replies []Reply // the pending replies to the mount's farewells
 }
 
 // Farewell is the event that a mount wants to leave. Call Depart then.

@@ -23,7 +23,7 @@ const (
 	NoRequest Answer = iota
 	Requested
 	Responds // the mount is back, and continues unless the agent succeeds
-	Failed   // until FenceRenewed; a late success or a response still counts
+	Failed   // lasts until FenceRenewed; a late success or a response still counts
 )
 
 // Fence returns the fence request for a mount.

@@ -15,7 +15,7 @@ const MaxMissed = 4
 type link uint8
 
 const (
-	noLink link = iota // not connected yet, or given up
+	noLink link = iota // the mount has not connected yet, or was given up
 	up
 	broken // the mount may come back
 )

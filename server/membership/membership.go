@@ -80,7 +80,7 @@ type Action struct {
 
 // Table has the mounts of a volume.
 type Table struct {
-	own      format.Rid // of the server's own mount
+	own      format.Rid // the server's own mount
 	votes    int        // how many members win an election
 	mounts   map[format.Rid]*mount
 	recovery bool   // mounts of an earlier server are still expected
@@ -91,11 +91,11 @@ type mount struct {
 	state   State
 	member  bool       // has a quorum slot
 	greeted bool       // requests can be sent to it
-	asked   bool       // for its locks
-	addr    netip.Addr // of its host
+	asked   bool       // the server has asked for its locks
+	addr    netip.Addr // the address of its host
 	fence   Fence
 	said    uint64  // order of the oldest farewell that waits
-	replies []Reply // to farewells that wait
+	replies []Reply // the pending replies to its farewells
 	looked  bool    // Depart has returned it in quiet since its last farewell
 	liveness
 }

@@ -54,7 +54,7 @@ type Copy struct {
 	Blkno   format.Blkno
 	State   State // zero unless the block is valid
 	Damaged bool  // it has had a key of this volume
-	Err     error // of the device
+	Err     error // the error from reading the block
 }
 
 // IsValid reports whether the block has a state.
@@ -144,7 +144,7 @@ func (b Blocks) decode(buf []byte, blkno format.Blkno) (s State, damaged bool) {
 	whole := st.Hdr.CRC == format.Checksum(buf)
 	magic, fsid, uuid := st.Hdr.Magic == magicKey, st.Hdr.Fsid == b.Fsid, st.UUID == b.UUID
 	if whole && !(fsid && uuid) {
-		return State{}, false // of an earlier volume
+		return State{}, false // an earlier volume has left this block
 	}
 	if whole && st.Mode < uint64(len(modes)) {
 		s = State{generation: st.Hdr.Seq, current: st.Current, previous: st.Previous}
@@ -180,7 +180,7 @@ func (b Blocks) write(s State) error {
 	last := c.newest()
 	if s.generation == 1 && old.generation == 0 && s.Mode() != Off {
 		// Without a valid block beside it, a torn first key would look like damage.
-		last = 1 // of two copies of one generation, a reader takes the first
+		last = 1 // a reader takes the first copy if both have the same generation
 		if err := b.writeOne(State{generation: 1}, last); err != nil {
 			return err
 		}

@@ -23,7 +23,7 @@ const (
 
 // Trailer ties an election message to one sender, one receiver and one moment.
 type Trailer struct {
-	Key   uint64 // its number; Seal sets it
+	Key   uint64 // the number of the key; Seal sets it
 	To    uint64 // slot of the receiver: a vote must not count for a second candidate
 	Rid   format.Rid
 	Stamp uint64 // grows with each message of the rid

@@ -27,7 +27,7 @@ type Ring struct {
 	now      atomic.Pointer[snapshot]
 	refusals atomic.Uint64
 	damaged  atomic.Bool
-	doubts   chan struct{} // of capacity 1
+	doubts   chan struct{} // see [Ring.Doubts]; capacity 1
 	keyless  atomic.Pointer[attempt]
 
 	io syncs.Mutex // held during I/O, so that an older read never replaces a newer one
@@ -39,7 +39,7 @@ type Ring struct {
 // snapshot is a state with what is derived from its keys.
 type snapshot struct {
 	State
-	forms    []*form       // of State.accepted
+	forms    []*form       // one for each key of State.accepted
 	replaced chan struct{} // closed when there is a newer snapshot
 }
 

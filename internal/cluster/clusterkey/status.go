@@ -22,7 +22,7 @@ const StatusFile = "cluster_key.json"
 const (
 	FromLeader    = "leader"
 	FromDevice    = "device"     // the leader was not asked, or has not answered
-	FromOldLeader = "old_leader" // as FromDevice, because the leader has no key support
+	FromOldLeader = "old_leader" // the device was read, because the leader has no key support
 )
 
 // Status is what a mount knows of the key. It has no secret. Its JSON is output of the command
@@ -30,8 +30,8 @@ const (
 type Status struct {
 	Report
 	Source   string `json:"source"`
-	Refusals uint64 `json:"refusals"`          // by this mount
-	Damaged  bool   `json:"damaged,omitempty"` // both blocks
+	Refusals uint64 `json:"refusals"`          // how often this mount has refused a peer
+	Damaged  bool   `json:"damaged,omitempty"` // both key blocks are damaged
 	Exposed  bool   `json:"exposed,omitempty"` // see [IsExposed]
 }
 

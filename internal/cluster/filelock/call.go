@@ -20,9 +20,9 @@ const (
 type Request struct {
 	Lock
 	Handle uint64 // the open file
-	UID    uint32 // of the caller, for [UserLimit]
+	UID    uint32 // the user whose [UserLimit] applies
 
-	Wait     bool // until the lock is free
+	Wait     bool // the call waits until the lock is free
 	Deadlock bool // a wait that can never end fails with EDEADLK
 }
 

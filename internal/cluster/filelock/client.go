@@ -16,8 +16,8 @@ import (
 // The limits count locked ranges, and calls that have not returned. A user also gets no more than
 // remains free, so that a few users cannot fill the mount.
 const (
-	UserLimit  = 1 << 16 // for one user on one mount
-	MountLimit = 1 << 18 // for all users of one mount
+	UserLimit  = 1 << 16 // applies to one user on one mount
+	MountLimit = 1 << 18 // applies to all users of one mount together
 )
 
 // Link is the connection to the leader. Its methods must not block.
@@ -41,14 +41,14 @@ type Client struct {
 	mu     sync.Mutex
 	files  map[format.Ino]holders // guarded by mu
 	recent map[fileKey]Mode       // files with earlier requests, and their delegations; guarded by mu
-	calls  map[uint64]*Call       // by ticket, until the server has answered; guarded by mu
+	calls  map[uint64]*Call       // the unanswered calls, keyed by ticket; guarded by mu
 	ticket uint64                 // the last one; guarded by mu
 	used   map[uint32]int         // what the limits count, by user; guarded by mu
 	total  int                    // the sum of used; guarded by mu
 	own    *Server                // nil while the leader has file locks; guarded by mu
 	inbox  []func()               // passes the answers of own on; guarded by mu
 	era    int                    // counts servers; guarded by mu
-	grants uint64                 // that have come from the present server; guarded by mu
+	grants uint64                 // counts the grants of the present server; guarded by mu
 	paused bool                   // guarded by mu
 	closed bool                   // guarded by mu
 }
@@ -59,7 +59,7 @@ type holders map[Owner]*holder
 // holder has the locks of one owner in one file.
 type holder struct {
 	Spans    spans
-	PID, UID uint32 // of the process that took the first lock
+	PID, UID uint32 // identify the process that took the first lock
 	Closed   bool   // that process has closed a descriptor through which a lock was taken
 
 	lastClose time.Time // when the owner was last closing
@@ -224,7 +224,7 @@ func (c *Client) replace(ino format.Ino, owner Owner, h *holder, edit func(spans
 	if len(c.files[ino]) == 0 {
 		delete(c.files, ino)
 	}
-	c.inUse.Store(int32(len(c.files))) // before the call ends: its program may close the file at once
+	c.inUse.Store(int32(len(c.files))) // stored before the call ends, as its program may close the file at once
 }
 
 func (c *Client) charge(uid uint32, n int) {

@@ -12,7 +12,7 @@ import (
 // their requests again.
 type State struct {
 	ClusterWide bool
-	Grants      uint64 // that have come from the leader
+	Grants      uint64 // counts the grants that have come from the leader
 	Holders     []HolderState
 }
 

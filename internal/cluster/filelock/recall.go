@@ -13,7 +13,7 @@ import (
 type delegation struct {
 	mode     Mode
 	recalled bool
-	watch    *request // its answer is the recall; nil before it has arrived, and after that answer
+	watch    *request // the server recalls by answering this; nil before it arrives and after the answer
 }
 
 // recall asks the mount for the delegation, now or when its watch arrives.

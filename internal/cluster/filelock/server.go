@@ -25,7 +25,7 @@ const (
 type Server struct {
 	files      map[fileKey]*serverFile
 	tickets    map[ticketKey]*request  // all requests that wait
-	blocked    map[ownerKey][]*request // those that wait for a lock of fcntl
+	blocked    map[ownerKey][]*request // the requests that wait for a lock of fcntl
 	mounts     map[format.Rid]*serverMount
 	recovering map[format.Rid]bool // mounts that have not reported their locks yet
 	early      []*request          // wait for the end of the recovery

@@ -23,7 +23,7 @@ type Lock struct {
 	Owner
 	Range
 	Mode Mode
-	PID  uint32 // of the process that took it; 0 in an answer if that is on another mount
+	PID  uint32 // the process that took the lock; 0 in an answer if it runs on another mount
 
 	// closing says that a descriptor of the owner was just closed, perhaps the last one.
 	closing bool
@@ -60,7 +60,7 @@ const (
 type message struct {
 	verb   verb
 	ticket uint64 // names a request among those of its mount
-	grants uint64 // in a request: how many the mount has received from this server
+	grants uint64 // a request says here how many grants the mount has got from this server
 	locks  []Lock
 
 	// delegation is what a request asks for, or what an answer gives. Release 0.3 ignores it.

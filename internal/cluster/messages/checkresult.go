@@ -27,7 +27,7 @@ const CheckResultSize = 40
 type CheckResult struct {
 	Nr       uint64 `json:"nr"`   // greater for a later check, whatever the clocks say
 	Time     int64  `json:"time"` // when it finished, in seconds since 1970
-	Secs     uint32 `json:"secs"` // that it took
+	Secs     uint32 `json:"secs"` // the duration of the check
 	Errors   uint32 `json:"errors"`
 	Warnings uint32 `json:"warnings"`
 	Leaks    uint32 `json:"leaks"`

@@ -33,11 +33,11 @@ type Checks struct {
 	Pins     *PinClient
 	Settings func() CheckSettings
 	Store    ResultStore
-	OnError  func(error) // of Store.Save
+	OnError  func(error) // gets the errors of Store.Save
 
 	mu       sync.Mutex
 	last     CheckResult   // guarded by mu
-	interval time.Duration // of the leader; guarded by mu
+	interval time.Duration // the leader's interval between checks; guarded by mu
 	since    time.Time     // when the mount first heard of that interval; guarded by mu
 }
 

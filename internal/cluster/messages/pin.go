@@ -36,9 +36,9 @@ const (
 // PinRequest is the payload of a request.
 type PinRequest struct {
 	Kind   PinKind
-	Number uint32      // for Read an offset in the super block; for Exchange the option check_interval_secs
-	Nr     uint64      // of the pin, among those of the mount
-	Result CheckResult // for Exchange
+	Number uint32      // an offset in the super block (Read), or the option check_interval_secs (Exchange)
+	Nr     uint64      // identifies the pin among those of the mount
+	Result CheckResult // used only by Exchange
 }
 
 // Bytes encodes the request.

@@ -24,8 +24,8 @@ type PinLink interface {
 
 // PinName is what an application calls a pin.
 type PinName struct {
-	Handle uint64 // of the open directory
-	ID     uint64 // of the application's choice
+	Handle uint64 // the open directory
+	ID     uint64 // chosen by the application
 }
 
 // connection is the time from one greeting to the next.
@@ -51,7 +51,7 @@ type PinClient struct {
 	mu   sync.Mutex
 	conn *connection      // guarded by mu
 	last uint64           // the number of the last pin; guarded by mu
-	pins map[PinName]held // of conn; guarded by mu
+	pins map[PinName]held // the pins that were taken over conn; guarded by mu
 }
 
 // NewPinClient returns a client that has not met a server yet.

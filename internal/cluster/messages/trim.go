@@ -42,7 +42,7 @@ type TrimRequest struct {
 // TrimAnswer says how far the server has come.
 type TrimAnswer struct {
 	Next        format.Blkno // End of the next request
-	Blocks      uint64       // that were discarded
+	Blocks      uint64       // the number of discarded blocks
 	Unsupported bool         // the device cannot discard
 	_           [7]byte
 }

@@ -21,7 +21,7 @@ const (
 // TrimWindow is the part of a request that the server does at once.
 type TrimWindow struct {
 	Extent
-	Runs []Extent // of free blocks that are to be discarded, highest first
+	Runs []Extent // the free blocks to discard, highest first
 }
 
 // PlanTrim chooses the window at the end of a request. roots are all trees of free data blocks. The

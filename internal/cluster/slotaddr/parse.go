@@ -43,7 +43,7 @@ type slot struct {
 	text  string
 	nr    int
 	name  string       // empty if the value has an address
-	addrs []netip.Addr // that the slot may get
+	addrs []netip.Addr // the addresses that the slot may get
 	port  uint16
 }
 

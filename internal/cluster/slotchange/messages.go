@@ -81,7 +81,7 @@ func Question(rid format.Rid) format.NetOpenInoMapArgs {
 
 // Answer is the answer to a [Question].
 type Answer struct {
-	Version uint64 // of the table that the mount uses
+	Version uint64 // the version of the table of slots that the mount uses
 	Slot    Set    // empty without a slot
 	Votes   bool
 }

@@ -77,7 +77,7 @@ func (x Copy) inChild(ctx context.Context, exited func()) error {
 	}()
 	select {
 	case <-ctx.Done():
-		_ = cmd.Process.Kill() // before the reply, after which another thread may get the caller's id
+		_ = cmd.Process.Kill() // must precede the reply, after which another thread may get the caller's id
 		return syscall.EINTR
 	case err := <-done:
 		if err == nil {

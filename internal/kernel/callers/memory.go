@@ -40,7 +40,7 @@ type Copy struct {
 	Thread int32
 	Addr   uint64
 	Data   []byte
-	Write  bool // to the thread's memory
+	Write  bool // Data is copied to the thread's memory
 }
 
 // Copier runs the copies of one mount. Its methods may be called from any goroutine.
@@ -54,7 +54,7 @@ type Copier struct {
 
 type user struct {
 	slots chan struct{}
-	calls int // that have a slot or wait for one
+	calls int // counts the calls that have a slot or wait for one
 }
 
 // Run copies for a caller that is not trusted. It fails with EFAULT for a bad address, with EINTR

@@ -28,7 +28,7 @@ type Room struct {
 	Log  *slog.Logger
 
 	limit  BackgroundLimit // nil while it is not raised
-	extra  int             // by which it is raised
+	extra  int             // the amount by which the limit is raised
 	last   int             // waits at the last call
 	failed bool            // the limit cannot be set
 }

@@ -27,7 +27,7 @@ type announcer struct {
 	overdue atomic.Int32 // requests that have taken too long, and still have no answer
 
 	mu   sync.Mutex
-	used map[uint64]GroupBits // by group, under its present write lock; guarded by mu
+	used map[uint64]GroupBits // keyed by group, and valid under its present write lock; guarded by mu
 }
 
 const (
@@ -122,7 +122,7 @@ func (r *Rules) announce(ino format.Ino, size uint64) {
 // Grown tells the kernel that another mount, which has the write lock, has made a file longer. It
 // returns the inodes of that group whose sizes this mount wants to be told.
 func (r *Rules) Grown(ino format.Ino, size uint64) (bits GroupBits) {
-	if r.sizing != AllSizes || !r.kernel.Prunes() { // its references do not say which files are in use
+	if r.sizing != AllSizes || !r.kernel.Prunes() { // the kernel's references do not say which files are in use
 		return bits
 	}
 	if r.Refs.Used(ino) && r.Refs.hasStaleSize(ino) { // otherwise the news is late: this mount has had the lock since

@@ -40,7 +40,7 @@ type askers struct {
 type askerStripe struct {
 	mu sync.Mutex // guards the rest
 
-	thread           int32  // that got the last reply
+	thread           int32  // the thread that got the last reply
 	replied, another uint64 // that reply, and the last one to any other thread
 	changed, earlier uint64 // the last change, and the last one of any other inode
 

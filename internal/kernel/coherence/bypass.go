@@ -17,14 +17,14 @@ const maxIdleDrops = 1024
 type writtenFile struct {
 	handles   int
 	mapped    bool      // the kernel has written pages back
-	read      byteRange // since the first of them was opened
-	idleDrops int       // since the last READ
+	read      byteRange // what was read since the first handle was opened
+	idleDrops int       // counts the drops since the last READ
 	clearing  int       // tasks that have taken over a range from read, and are dropping it
 
 	buffered bool         // one of the handles writes through the kernel's pages, or did
 	isLog    bool         // one of them has O_APPEND, or had
 	cleared  clearedPages // see clearedwrite.go
-	lastEnd  int64        // of a write whose thread may not have continued yet, or 0
+	lastEnd  int64        // the end of a write whose thread may not have continued yet, or 0
 }
 
 // updateWritten calls fn under the mutex of the shard, if a file has writable handles.

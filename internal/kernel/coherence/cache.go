@@ -59,7 +59,7 @@ type Cache struct {
 	askers   askers
 
 	transfers   transfers
-	pending     pendingSizes // that do not come from [Rules]
+	pending     pendingSizes // the sizes that the Cache sends on its own, without [Rules]
 	appendEnds  recentInodes[appendEnd]
 	overlong    recentInodes[bool] // see overlong.go
 	invalidated inodeFilter        // inodes whose attributes the kernel may have from an earlier time
@@ -145,7 +145,7 @@ func (k *Cache) GrowPending(p *PendingSize) {
 	if stale, is := k.transfers.writeAtEnd(ino, int64(size)); is {
 		from, ok = min(from, stale), true
 	}
-	if n := k.transfers.appending(ino); n > 0 { // after another mount's truncation it lands before its offset
+	if n := k.transfers.appending(ino); n > 0 { // an append lands before its offset if another mount has truncated
 		from, ok = min(from, max(0, int64(size)-n)), true
 	}
 	if ok && from < int64(size) {

@@ -25,7 +25,7 @@ func AccessOf(in *format.Inode) Access { return Access{in.Mode, in.UID, in.GID} 
 // kernelCopy is what the daemon knows of a copy without looking at it.
 type kernelCopy struct {
 	access      Access
-	least, most uint64 // of the size
+	least, most uint64 // the bounds of the size
 }
 
 var unknownCopy = kernelCopy{most: math.MaxUint64}

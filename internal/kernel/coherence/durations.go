@@ -72,7 +72,7 @@ const (
 	// lookupPause is for a LOOKUP whose name a rename is about to move.
 	lookupPause = time.Millisecond
 
-	kernelPoll = 50 * time.Microsecond // at the copy of an inode, and at writes
+	kernelPoll = 50 * time.Microsecond // applies to the kernel's copy of an inode, and to writes
 	firstPoll  = 20 * time.Microsecond // the first of pauses that grow
 	lastPoll   = 16 * time.Millisecond // the last of them
 	// PagePoll is for a notification or a reader that may be about to wait for a page.

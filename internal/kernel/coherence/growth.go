@@ -13,7 +13,7 @@ import (
 
 // growth is the greater sizes that are being told.
 type growth struct {
-	updates [64]turns // by group; a turn lasts from reading a size until the kernel has it
+	updates [64]turns // indexed by group; a turn lasts from reading a size until the kernel has it
 	pending pendingSizes
 }
 

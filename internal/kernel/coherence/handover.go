@@ -13,14 +13,14 @@ import (
 type State struct {
 	Groups  []GroupState
 	Many    map[format.Ino]uint64 // counts that do not fit in a word
-	Lost    []format.Ino          // in use, and another mount has removed their last link
+	Lost    []format.Ino          // inodes in use whose last link another mount has removed
 	Writers map[format.Ino]int    // writable handles
 }
 
 // GroupState has the kernel's references to the inodes of a group.
 type GroupState struct {
 	Nr    uint64
-	Words []uint32 // as the list of a refGroup
+	Words []uint32 // encoded like refGroup.list
 	Dirs  bool
 }
 

@@ -36,13 +36,13 @@ type listings struct {
 // listing describes what the pages of a directory hold. The mutex of the listings guards it.
 type listing struct {
 	handle  uint64
-	version uint64    // of the directory
+	version uint64    // the version of the directory
 	stale   bool      // the kernel must not complete it any more
-	dropped sync.Once // by an invalidation
+	dropped sync.Once // lets only one invalidation drop the pages
 
 	next   uint64    // the offset that follows the entries which were sent
 	size   int       // bytes that they take in the pages
-	slots  GroupBits // of their inodes
+	slots  GroupBits // the lossSlot of each entry's inode
 	losses uint32    // the sum that these slots had
 }
 

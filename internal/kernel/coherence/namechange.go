@@ -108,7 +108,7 @@ func (n *NameRules) Renamed(from, to Name, exchange bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	t := &n.leases
-	t.stops++ // while the mutex is released
+	t.stops++ // no name may be lent while the steps below release the mutex
 	source, target := t.find(from), t.find(to)
 	n.moveLocked(source, to)
 	if exchange {

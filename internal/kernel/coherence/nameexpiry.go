@@ -16,8 +16,8 @@ import (
 // ShareLimits say how long other mounts wait while the names of a lone mount expire. After that
 // they go on, and programs of this mount can see old names until the expiry has finished.
 type ShareLimits struct {
-	Find   *Limit // until the daemon knows the names
-	Expire *Limit // from then on, for threads that have locked their directories
+	Find   *Limit // limits the wait until the daemon knows the names
+	Expire *Limit // limits the further wait for threads that have locked their directories
 }
 
 // expiry takes the names without a time limit from the kernel. The mutex of the names guards it.

@@ -27,7 +27,7 @@ type lease struct {
 	name   Name
 	ino    format.Ino
 	end    time.Time
-	losses uint64        // that the parent's lock had when the name was last seen to be right
+	losses uint64        // how often the parent's lock had been lost when the name was last verified
 	wrong  bool          // another mount has changed the name
 	left   bool          // the kernel is about to remove the name itself
 	over   chan struct{} // closed when the lease leaves the table
@@ -36,19 +36,19 @@ type lease struct {
 // toldName is the name under which a reply has last shown a directory.
 type toldName struct {
 	name      Name
-	at, other time.Time // of that reply, and of the last one with another name
+	at, other time.Time // the times of that reply, and of the last one with another name
 }
 
 // leases is guarded by the mutex of the names. Directories may share an element of an array.
 type leases struct {
 	stops  int // callers for which no name may be lent now
 	byDir  map[format.Ino][]*lease
-	byIno  map[format.Ino]*lease // those that have not left
+	byIno  map[format.Ino]*lease // the leases whose field left is false
 	told   map[format.Ino]toldName
 	paused map[format.Ino]time.Time
 	swept  time.Time
 
-	losses  [1 << stripeBits]uint64    // of the lock, by group
+	losses  [1 << stripeBits]uint64    // how often the lock of each group was lost
 	removed [1 << stripeBits]time.Time // the last rename or rmdir of this mount, by directory
 }
 
@@ -155,7 +155,7 @@ func (n *NameRules) FoundDirectory(q Naming, entry string, ino format.Ino, lend 
 	t, name, now := &n.leases, Name{q.dir, entry}, time.Now()
 	t.sweep(now)
 	if l := t.byIno[ino]; l.isLive() && l.name != name {
-		t.tell(name, ino, now) // or the lease could be renewed for ever
+		t.tell(name, ino, now) // otherwise the lease could be renewed for ever
 		return 0, false
 	}
 	if timeout > 0 || n.isAlone == nil {

@@ -59,7 +59,7 @@ type NameRules struct {
 	isAlone func() bool // nil until [NameRules.Serve]
 	state   NameState
 	keeping bool      // replies have no time limit
-	last    time.Time // of the last such reply
+	last    time.Time // the time of the last reply without a limit
 	shares  uint64    // how often that has stopped
 	expiry  *expiry   // nil unless one is under way
 	leases  leases

@@ -27,7 +27,7 @@ type Correction struct {
 
 // Corrected describes the kernel's copy after a [Correction]. The zero value stands for a failure.
 type Corrected struct {
-	Size      uint64 // at most that of the file
+	Size      uint64 // never exceeds the size of the file
 	HasAccess bool   // the mode and the owner are right
 	Lasts     bool   // no write can still make the size too great
 }
@@ -39,7 +39,7 @@ const maxStats = 8
 // ownStat is a call of stat that the daemon is making.
 type ownStat struct {
 	ino      format.Ino
-	clears   byteRange // if its reply has a lower size; the mutex of the shard guards it
+	clears   byteRange // the bytes that a reply with a lower size clears; the mutex of the shard guards it
 	returned chan struct{}
 }
 
@@ -76,7 +76,7 @@ func (k *Cache) Correct(asked Correction) Corrected {
 	c := &correction{Correction: asked}
 	defer c.end()
 	if c.ForRead {
-		k.NoteSize(c.Ino, 0) // its reply can lower the size too
+		k.NoteSize(c.Ino, 0) // the reply to the READ can lower the size too
 	}
 	file, ok := k.conn.Open(c.Ino, c.Thread)
 	if !ok {
@@ -88,7 +88,7 @@ func (k *Cache) Correct(asked Correction) Corrected {
 	}
 	var running <-chan struct{}
 	for began, stats := time.Now(), 0; !correctWait.IsOver(began); k.tasks.Wait(kernelPoll, running, nil) {
-		wasIgnored := running != nil && isClosed(running) // if the copy is still wrong
+		wasIgnored := running != nil && isClosed(running) // matters only if the copy is still wrong
 		reach := k.transfers.reach(c.Ino)
 		lastEnd := k.transfers.lastEnd(c.Ino)
 		have, err := file.Cached()
@@ -104,7 +104,7 @@ func (k *Cache) Correct(asked Correction) Corrected {
 			return Corrected{Size: have.Size, HasAccess: have.Access == want.Access, Lasts: lasts}
 		case k.givesUp(c, running == nil && stats >= k.maxStats):
 			abandonedCorrections.Add(1)
-			k.conn.InvalInode(c.Ino, -1, 0) // or the thread of the request could clear a page
+			k.conn.InvalInode(c.Ino, -1, 0) // otherwise the thread of the request could clear a page
 			return Corrected{}
 		case wasIgnored:
 			running = nil

@@ -16,7 +16,7 @@ type recentInodes[V comparable] [recentShards]recentShard[V]
 
 const (
 	recentShards = 64
-	recentRoom   = 16 // so many values of a shard stay at any age
+	recentRoom   = 16 // the number of values that a shard keeps at any age
 )
 
 // recentShard has two generations of values. No inode is in both.

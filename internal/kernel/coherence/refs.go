@@ -11,7 +11,7 @@ import (
 	"scoutfs/format"
 )
 
-const refShards = 256 // of the reference table; all inodes of a group are in one
+const refShards = 256 // the shards of the reference table; all inodes of a group are in one
 
 // Refs counts how often the kernel refers to each inode. Inodes without an
 // entry are not in use here. Other mounts must not delete those that are; they
@@ -29,9 +29,9 @@ type refShard struct {
 	hasStale atomic.Bool // a group has or had a staleGroup
 
 	mu     sync.Mutex
-	groups map[uint64]*refGroup  // by number, those that are not empty; guarded by mu
+	groups map[uint64]*refGroup  // the groups that are not empty, keyed by number; guarded by mu
 	many   map[format.Ino]uint64 // counts that do not fit in a word; guarded by mu
-	lost   map[format.Ino]bool   // in use here, and another mount has removed their last link; guarded by mu
+	lost   map[format.Ino]bool   // inodes in use whose last link another mount has removed; guarded by mu
 	// an empty one that is not in groups, so that a use and its end do not allocate; guarded by mu
 	spare *refGroup
 }
@@ -55,10 +55,10 @@ const (
 	refOne
 	refMany = ^refWord(0) >> refShift // a count of this is in refShard.many
 
-	refShift   = 3  // of the count
-	refNrShift = 16 // of the inode's number in a list
+	refShift   = 3  // the position of the count in a word
+	refNrShift = 16 // the position of the inode's number in an element of a list
 	refListMax = 256
-	refListMin = 64 // as few entries are a list again
+	refListMin = 64 // a group that shrinks to so few entries becomes a list again
 )
 
 type ref struct {

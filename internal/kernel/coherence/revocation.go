@@ -60,7 +60,7 @@ type revocation struct {
 	old, new format.LockMode
 	began    time.Time
 
-	dropping turns // of drop
+	dropping turns // lets one call of drop run at a time
 
 	// The mutex of the revocations guards the rest.
 	requests              [format.LockGroup]uint8
@@ -76,6 +76,7 @@ type revocation struct {
 func (r *Rules) Revoke(lk *lock.Lock, old, new format.LockMode) {
 	grp := group(format.Ino(lk.Start.First))
 	r.revokeKernel(lk, old, new)
+	// Other mounts can now begin to use the group's files, so the record of their use expires.
 	if old == format.LockWrite {
 		r.announcer.forget(grp)
 	}
@@ -89,6 +90,7 @@ func (r *Rules) Revoke(lk *lock.Lock, old, new format.LockMode) {
 // admits no more requests for pages.
 func (r *Rules) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 	if r.kernel == nil {
+		// There is nothing to drop, but the page users still have to leave.
 		for len(r.locks.CloseAdmission(lk)) > 0 {
 		}
 		return
@@ -96,6 +98,7 @@ func (r *Rules) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 	defer r.kernel.BeginRevocation()()
 	grp := group(format.Ino(lk.Start.First))
 	first := format.Ino(grp * format.LockGroup)
+	// Dropping a dirty page waits for its writeback, which therefore must not wait for free space.
 	defer r.volume.NeedPages(first, first+format.LockGroup-1)()
 	if new == format.LockNull && r.Refs.hasDirs(grp) {
 		r.kernel.InvalidateGroupNames(first)
@@ -224,6 +227,7 @@ func (c *Call) tryAdmit(ino format.Ino, mode format.LockMode, use Use) (*revocat
 	if use == useFill {
 		return nil, nil, c.waitForPagesLocked(r, ino)
 	}
+	// A sealed inode admits background requests only during a drop. beginDrop says why.
 	if use == useSize || r.sealed.Has(ino) && (use != UseBackground || r.drops == 0) {
 		if r.changed == nil {
 			r.changed = make(chan struct{})
@@ -283,6 +287,7 @@ func (r *revocation) drop(inos []format.Ino) {
 	} else {
 		r.rules.dropWritten(inos)
 	}
+	// The commit that follows has to include the data of the pages that were dropped.
 	if r.old == format.LockWrite {
 		r.rules.syncPages(inos)
 	}

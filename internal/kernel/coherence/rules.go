@@ -14,7 +14,8 @@ import (
 )
 
 // Kernel is the kernel's caches as [Rules] sees them. Its methods must not call the volume. A
-// [Cache] has those that need rules of their own.
+// [Cache] has those that need rules of their own. On a real mount, the type kernel of package
+// kernelcache embeds a Cache and adds the rest, and package volume passes it to [Rules.Init].
 type Kernel interface {
 	// InvalidateInode drops the attributes of ino. With pages it also drops its pages, and waits
 	// for the requests that have locked them. It reports whether the kernel knows the inode.
@@ -67,8 +68,8 @@ type Sizing uint8
 // The degrees of [Sizing].
 const (
 	NoSizes      Sizing = iota
-	GreaterSizes        // by GrowPending
-	AllSizes            // also by GrowUnlocked and Correct
+	GreaterSizes        // GrowPending works
+	AllSizes            // GrowUnlocked and Correct work too
 )
 
 // Locks is the methods of [lock.Client] that the rules use.
@@ -209,8 +210,8 @@ func (r *Rules) InUse(grp uint64) GroupBits {
 
 // Request says how a call takes part in the kernel's caches.
 type Request struct {
-	Thread    int32 // that has caused it
-	Pages     bool  // a read fills pages, or a write writes them back
+	Thread    int32 // the thread that has caused the request
+	Pages     bool  // a read fills the page cache, or a write is the writeback of a mapping
 	Readahead bool  // a read of pages fails with EAGAIN where it would have to wait
 	Buffered  bool  // the data of a write is also in the kernel's pages
 	Stat      bool  // an application gets the size in the reply, and may map as much
@@ -231,7 +232,7 @@ type Operation interface {
 type Call struct {
 	Request
 	Rules     *Rules
-	Context   context.Context // of its waits
+	Context   context.Context // ends the waits of the call
 	Operation Operation
 
 	shut      *revocation // the call uses the lock of an inode that this revocation has shut

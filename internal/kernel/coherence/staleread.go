@@ -25,8 +25,8 @@ type Transfer struct {
 	shard     *transferShard
 	ino       format.Ino
 	tid       int32  // the thread that sent it
-	unique    uint64 // of a read: the kernel's number of the request
-	off, n    int64  // as the kernel sent them
+	unique    uint64 // the kernel's number of the request, if it is a read
+	off, n    int64  // the offset and the length that the kernel sent
 	from, to  int64  // rounded to whole pages
 	write     bool
 	bypass    bool      // a write that bypasses the kernel's pages
@@ -44,7 +44,7 @@ type Transfer struct {
 
 	sawOverlong bool // a read has found that the size is too great, or may become so
 
-	readDuring, readBefore byteRange // of a write: what was read since it began, and just before
+	readDuring, readBefore byteRange // what was read since a write began, and just before
 }
 
 func (t *Transfer) isReadOf(ino format.Ino, thread int32) bool {

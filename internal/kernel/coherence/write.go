@@ -31,7 +31,7 @@ func (w Write) part(data []byte, x byteRange) ([]byte, int64) {
 // Stored is the result of a write to the volume.
 type Stored struct {
 	N       int    // bytes that were written
-	Size    uint64 // of the file afterwards
+	Size    uint64 // the size of the file after the write
 	Err     error
 	Repeats bool // the kernel gets no reply, since the request will be served again
 }
@@ -43,9 +43,12 @@ func (k *Cache) Write(t *Transfer, w Write, data []byte, size func() (uint64, er
 	k.BeginWrite(t, w)
 	switch {
 	case !w.Bypass && !w.Lent && k.transfers.mayBeCleared(w, data):
+		// Linux may have cleared some of these bytes in its page. clearedwrite.go says how.
 		refusedWrites.Add(1)
 		s.Err = syscall.EINTR
 	case !t.append || k.awaitPrevious(t, size):
+		// The parts of a long append can arrive in any order, so each has waited for the one
+		// before.
 		s = k.store(t, w, data, store)
 	}
 	failed := int64(s.N) < w.N && !s.Repeats
@@ -75,7 +78,7 @@ func (k *Cache) store(t *Transfer, w Write, data []byte, store func() Stored) St
 		k.protect(t, w.Off, data)
 	}
 	s := store()
-	if protected && w.Append && s.N > 0 { // its offset is known only now
+	if protected && w.Append && s.N > 0 { // the offset of an append is known only now
 		k.protect(t, int64(s.Size)-int64(s.N), data[:s.N])
 	}
 	k.written(t, s.N, s.Size)

@@ -136,7 +136,7 @@ func openByHandle(root int, node uint64) (int, error) {
 // openBelow runs on the opening thread.
 func openBelow(root int, node uint64) (int, error) {
 	unchanged := func(in coherence.Inode) (coherence.Inode, bool) { return in, true }
-	defer begin(&call{fd: root, answer: unchanged})() // for the check of the permission
+	defer begin(&call{fd: root, answer: unchanged})() // answers the GETATTR of the permission check
 	if err := unix.Fchdir(root); err != nil {
 		return -1, err
 	}

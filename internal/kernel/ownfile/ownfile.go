@@ -85,7 +85,7 @@ type call struct {
 
 // calls are those that are under way. A request names its thread, and no mount shares one.
 var calls struct {
-	n        atomic.Int32 // so that other requests need no lookup while there are none
+	n        atomic.Int32 // the number of calls; while it is 0, requests need no lookup
 	byThread sync.Map
 }
 

@@ -30,12 +30,12 @@ type committer struct {
 	rotations int            // such commits in a row; guarded by mu
 	budget    int            // blocks that the holders of this batch may need; guarded by mu
 	claimed   int            // blocks that they claimed beyond HoldBudget; guarded by mu
-	first     room           // at the batch's first hold; guarded by mu
-	now       room           // as last reported; guarded by mu
-	queue     []chan<- error // of capacity 1; changes that wait to enter; guarded by mu
+	first     room           // the room at the batch's first hold; guarded by mu
+	now       room           // the room that was last reported; guarded by mu
+	queue     []chan<- error // a channel of capacity 1 for each change that waits to enter; guarded by mu
 	batch     *batch         // the open one; guarded by mu
 	stop      error          // why no change is admitted any more; guarded by mu
-	due       chan struct{}  // of capacity 1; wakes next
+	due       chan struct{}  // wakes the method next; capacity 1
 	count     *Counters
 }
 

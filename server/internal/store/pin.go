@@ -25,8 +25,8 @@ type PinState uint32
 // The states of a pin.
 const (
 	PinHolds    PinState = iota
-	PinDropped           // by its holder, or because the records of free blocks cannot be read
-	PinLowSpace          // its blocks were needed
+	PinDropped           // the holder has dropped it, or the records of free blocks cannot be read
+	PinLowSpace          // the volume needed the pin's blocks
 )
 
 // Pin keeps the blocks of one super block from being used again. The zero value is ready for

@@ -39,8 +39,8 @@ var ErrStopped = fmt.Errorf("server: stopping: %w", syscall.ESHUTDOWN)
 // are required.
 type Options struct {
 	Meta     block.Device
-	Cache    *block.Cache // of Meta
-	Fsid     uint64       // of the volume that is expected on Meta
+	Cache    *block.Cache // caches the blocks of Meta
+	Fsid     uint64       // identifies the volume that is expected on Meta
 	Counters *Counters
 
 	// Check is called before the blocks and before the super block of each commit are
