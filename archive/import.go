@@ -5,31 +5,51 @@ package archive
 import (
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/listing"
 	"scoutfs/archive/internal/restore"
-	"scoutfs/archive/internal/source"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
-	"scoutfs/internal/client/imports"
 )
 
-func init() {
-	imports.Run = func(ctx context.Context, a any, q imports.Request) (imports.Report, error) {
-		return a.(*Archive).importFiles(ctx, q)
-	}
-	imports.Sources = func(a any) ([]imports.Source, error) { return a.(*Archive).sources() }
+// ImportOptions are the settings of [Archive.Import].
+type ImportOptions struct {
+	Address  string    // the address of the source
+	Dir      string    // the directory that gets the files, as a path of the host
+	Tar      bool      // the members of the source's tar files become the files
+	List     io.Reader // a list that describes the files; may be nil
+	Again    bool      // also add the files that an earlier run has added, and that are missing
+	DryRun   bool
+	Progress func() // is called for each entry that is read or made; may be nil
+}
+
+// ImportReport is the outcome of an import. Its counts of files count each hard link.
+type ImportReport struct {
+	Time        time.Time `json:"time"` // when the import finished
+	Source      string    `json:"source"`
+	Files       int64     `json:"files"` // files that were added, replaced or marked
+	Bytes       int64     `json:"bytes"`
+	Directories int64     `json:"directories"` // directories that were added
+	Replaced    int64     `json:"replaced"`
+	Marked      int64     `json:"marked"`    // offline files that existed, and have got an origin
+	Unchanged   int64     `json:"unchanged"` // files that have not changed at the source
+	Skipped     int64     `json:"skipped"`   // the log names each, and the reason
+	Failed      int64     `json:"failed"`
+	Error       string    `json:"error,omitempty"` // the first failure
 }
 
 const importRole = "import"
@@ -43,7 +63,14 @@ type lastImport struct {
 
 func importNote(name string) string { return "import." + name }
 
-func (a *Archive) importFiles(ctx context.Context, q imports.Request) (r imports.Report, err error) {
+// Import adds the files of a source to the volume as offline files, and the source to the policy.
+// Agents copy their data later. See doc/guide/import.md.
+func (a *Archive) Import(ctx context.Context, o ImportOptions) (ImportReport, error) {
+	r, err := a.importFiles(ctx, listing.Request(o))
+	return ImportReport(r), err
+}
+
+func (a *Archive) importFiles(ctx context.Context, q listing.Request) (r restore.ImportReport, err error) {
 	q.Address = absolute([]string{q.Address})[0]
 	if q.Dir, err = a.literalPath(q.Dir); err != nil {
 		return r, err
@@ -109,7 +136,7 @@ func (a *Archive) withSource(address string) (string, *policy.Policy, error) {
 			return "", nil, invalidf("%s overlaps the volume itself: name a source outside of it", address)
 		}
 	}
-	known := source.Addresses(p)
+	known := p.Sources()
 	for _, name := range slices.Sorted(maps.Keys(known)) {
 		if absolute([]string{known[name]})[0] == address {
 			return name, p, nil
@@ -124,7 +151,7 @@ func (a *Archive) withSource(address string) (string, *policy.Policy, error) {
 			return "", nil, err
 		}
 		if known[name] == "" && last.Address == address {
-			p, err := state.ParsePolicy(a.PolicyFile(), []byte(source.AddTo(p.Text, name, address)))
+			p, err := state.ParsePolicy(a.PolicyFile(), []byte(policy.WithSource(p.Text, name, address)))
 			return name, p, err
 		}
 	}

@@ -25,17 +25,16 @@ import (
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/source"
 	"scoutfs/archive/internal/state"
-	"scoutfs/internal/client/imports"
 )
 
 const oldNAS = "/nas"
 
 // importing imports oldNAS, by default into old. result may be nil.
-func importing(q imports.Request, result *imports.Report) command {
+func importing(q ImportOptions, result *ImportReport) command {
 	q.Address = cmp.Or(q.Address, oldNAS)
 	q.Dir = mounted(cmp.Or(q.Dir, "old"))
 	return func(ctx context.Context, a *Archive) (Report, error) {
-		r, err := a.importFiles(ctx, q)
+		r, err := a.Import(ctx, q)
 		if result != nil {
 			*result = r
 		}
@@ -44,12 +43,12 @@ func importing(q imports.Request, result *imports.Report) command {
 }
 
 // expectImport compares the counts of an import, and returns its log.
-func (h *host) expectImport(q imports.Request, want imports.Report) string {
+func (h *host) expectImport(q ImportOptions, want ImportReport) string {
 	h.t.Helper()
-	var r imports.Report
+	var r ImportReport
 	p := h.Process()
 	_, err := runIn(p, importing(q, &r))
-	got := imports.Report{
+	got := ImportReport{
 		Files: r.Files, Replaced: r.Replaced, Marked: r.Marked, Unchanged: r.Unchanged, Skipped: r.Skipped,
 		Failed: r.Failed,
 	}
@@ -70,7 +69,7 @@ func (h *host) fillNAS(size int, names ...string) *simtest.Store {
 func (h *host) expectDependants(files int64, canSwitchOff bool) {
 	h.t.Helper()
 	h.run(func(_ context.Context, a *Archive) (Report, error) {
-		list, err := a.sources()
+		list, err := a.Sources()
 		if len(list) != 1 || list[0].Files != files || list[0].CanSwitchOff != canSwitchOff {
 			err = fmt.Errorf("the sources are %+v, %v; want %d files", list, err, files)
 		}
@@ -93,17 +92,17 @@ func (h *host) expectFault(part string) {
 	}
 }
 
-func listOf(text string) imports.Request { return imports.Request{List: strings.NewReader(text)} }
+func listOf(text string) ImportOptions { return ImportOptions{List: strings.NewReader(text)} }
 
 func TestImportUntilRetirement(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		names := []string{"a", "d/b c,%-segments-x-4k", "d/gone-sparse"}
 		nas := w.fillNAS(5000, names...)
-		w.expectImport(imports.Request{DryRun: true}, imports.Report{Files: 3})
+		w.expectImport(ImportOptions{DryRun: true}, ImportReport{Files: 3})
 		if w.Exists("old") || strings.Contains(w.policyInForce().Text, oldNAS) {
 			t.Fatal("a dry run has changed the volume")
 		}
-		w.expectImport(imports.Request{}, imports.Report{Files: 3})
+		w.expectImport(ImportOptions{}, ImportReport{Files: 3})
 		w.expectDependants(3, false)
 		w.expectState(Pending, "old/a")
 		w.expectFault("archive_dump_overdue")
@@ -137,7 +136,7 @@ func TestImportNeverGivesOtherBytes(t *testing.T) {
 		nas := w.fillNAS(5000, "changed", "gone", "during", "rotten", "digest", "good")
 		sum := sha256.Sum256(contents("good", 5000))
 		list := fmt.Sprintf("path,sha256\nchanged,\ngone,\nduring,\nrotten,\ndigest,%x\ngood,%[1]x\n", sum)
-		w.expectImport(listOf(list), imports.Report{Files: 6})
+		w.expectImport(listOf(list), ImportReport{Files: 6})
 		w.run(stage("old/rotten"), task("dump"))
 		w.Remove("old/rotten")
 		w.run(undelete("old"))
@@ -169,7 +168,7 @@ func TestImportSourceFails(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *world) {
 				nas := w.fillNAS(100, "a", "b")
-				w.run(importing(imports.Request{}, nil))
+				w.run(importing(ImportOptions{}, nil))
 				w.site.SetStore(oldNAS, w.site.Store("/empty"))
 				w.site.Store(oldNAS).Set(c)
 				if failureOf(w.try(runNow)) == nil {
@@ -193,7 +192,7 @@ func TestImportAgainSparesUsers(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		changed := []string{"changed", "written", "chmod", "xattr", "covered", "racing"}
 		w.fillNAS(100, append(changed, "same", "d/removed", "moved")...)
-		w.run(importing(imports.Request{}, nil), runNow, stage("."))
+		w.run(importing(ImportOptions{}, nil), runNow, stage("."))
 		mtime := w.Stat("old/written").Mtime
 		w.WriteAt("old/written", []byte("x"), 0)
 		w.Touch("old/written", time.Unix(mtime[0], mtime[1]))
@@ -212,10 +211,10 @@ func TestImportAgainSparesUsers(t *testing.T) {
 			}
 			return do()
 		})
-		if _, err := runIn(p, importing(imports.Request{}, nil)); err == nil || w.Exists("old/racing") {
+		if _, err := runIn(p, importing(ImportOptions{}, nil)); err == nil || w.Exists("old/racing") {
 			t.Fatalf("the import was not killed with a file aside: %v", err)
 		}
-		w.expectImport(imports.Request{}, imports.Report{Unchanged: 5, Skipped: 6})
+		w.expectImport(ImportOptions{}, ImportReport{Unchanged: 5, Skipped: 6})
 		w.run(stage("."))
 		w.expectData("old/changed", contents("changed", 200))
 		w.expectData("old/covered", contents("moved", 100))
@@ -223,7 +222,7 @@ func TestImportAgainSparesUsers(t *testing.T) {
 		if names := w.List("old"); len(names) != 9 {
 			t.Errorf("the directory has %q", names)
 		}
-		w.expectImport(imports.Request{Again: true}, imports.Report{Files: 2, Unchanged: 3, Skipped: 6})
+		w.expectImport(ImportOptions{Again: true}, ImportReport{Files: 2, Unchanged: 3, Skipped: 6})
 
 		w.fillNAS(300, "changed")
 		p = w.Process()
@@ -233,7 +232,7 @@ func TestImportAgainSparesUsers(t *testing.T) {
 			}
 			return do()
 		})
-		_, _ = runIn(p, importing(imports.Request{}, nil))
+		_, _ = runIn(p, importing(ImportOptions{}, nil))
 		w.expectData("old/changed", []byte("late"))
 	})
 }
@@ -253,11 +252,11 @@ closed/,,,700
 closed/d,k,,
 /outside/e,k,,
 f,../k,,
-`), imports.Report{Files: 2, Failed: 6})
+`), ImportReport{Files: 2, Failed: 6})
 		if !strings.Contains(log, "line 2") || !strings.Contains(log, "line 3: users/b") || !w.Exists("old/outside/e") {
 			t.Errorf("the log is %s", log)
 		}
-		for _, q := range []imports.Request{
+		for _, q := range []ImportOptions{
 			{Dir: "old/users"}, {Dir: "old/users/x"}, {Dir: container.Dir + "/x"}, {Address: store1}, {Address: "/"},
 			{Dir: ".", List: strings.NewReader("path,key\n" + container.Dir + "/x,k")},
 		} {
@@ -284,8 +283,8 @@ func TestImportInPlace(t *testing.T) {
 			})
 		}
 		before := w.Stat("old/a")
-		w.expectImport(listOf("path,mtime\na,1999-01-01\nlonger,\n"), imports.Report{Failed: 2})
-		w.expectImport(listOf("path\na\n"), imports.Report{Files: 1, Marked: 1})
+		w.expectImport(listOf("path,mtime\na,1999-01-01\nlonger,\n"), ImportReport{Failed: 2})
+		w.expectImport(listOf("path\na\n"), ImportReport{Files: 1, Marked: 1})
 		w.Remove("old/longer")
 		w.run(runNow, stage("."))
 		w.expectData("old/a", contents("a", 5000))
@@ -299,11 +298,11 @@ func TestImportListWithShortACL(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.fillNAS(100, "k")
 		const list = "path;key;acl\nprivate;k;u::rw-,g::---,o::---\n"
-		w.expectImport(listOf(list), imports.Report{Files: 1})
+		w.expectImport(listOf(list), ImportReport{Files: 1})
 		if mode := w.Stat("old/private").Mode & 0o777; mode != 0o600 {
 			t.Errorf("the mode is %o, want 600", mode)
 		}
-		w.expectImport(listOf(list), imports.Report{Unchanged: 1})
+		w.expectImport(listOf(list), ImportReport{Unchanged: 1})
 	})
 }
 
@@ -311,12 +310,12 @@ func TestImportOldListOfNewObject(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		const list = "path,key,offset,size\na,k,10,20\n"
 		w.fillNAS(100, "k")
-		w.expectImport(listOf(list), imports.Report{Files: 1})
+		w.expectImport(listOf(list), ImportReport{Files: 1})
 		w.fillNAS(200, "k")
-		w.expectImport(listOf(list), imports.Report{Unchanged: 1})
+		w.expectImport(listOf(list), ImportReport{Unchanged: 1})
 		w.startAgent()
 		w.expectEIO("old/a")
-		w.expectImport(imports.Request{List: listOf(list).List, Again: true}, imports.Report{Files: 1, Replaced: 1})
+		w.expectImport(ImportOptions{List: listOf(list).List, Again: true}, ImportReport{Files: 1, Replaced: 1})
 		w.expectData("old/a", contents("k", 30)[10:])
 	})
 }
@@ -328,7 +327,7 @@ func TestImportRefusesOldAgents(t *testing.T) {
 		w.Mkdir(home)
 		w.SetXattr(home, state.NotePrefix+"member",
 			`{"role":"agent","level":1,"seen":"`+w.Mount.Now().Format(time.RFC3339)+`"}`)
-		if _, err := w.try(importing(imports.Request{}, nil)); !errors.Is(err, syscall.EBUSY) || w.Exists("old") {
+		if _, err := w.try(importing(ImportOptions{}, nil)); !errors.Is(err, syscall.EBUSY) || w.Exists("old") {
 			t.Errorf("beside an agent of release 0.3: %v", err)
 		}
 	})
@@ -371,7 +370,7 @@ func TestImportReadsSourceOnce(t *testing.T) {
 			total += b.Len()
 		}
 		nas.Set(simtest.Condition{Positions: positions})
-		w.expectImport(imports.Request{Tar: true}, imports.Report{Files: 180})
+		w.expectImport(ImportOptions{Tar: true}, ImportReport{Files: 180})
 		nas.Set(simtest.Condition{Cold: 10 * time.Second, Bandwidth: 1 << 20})
 		_, _ = w.try(runOnce) // it asks for the objects
 		time.Sleep(10 * time.Second)

@@ -16,7 +16,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 	"scoutfs/internal/client"
-	"scoutfs/internal/client/imports"
 )
 
 var importedFiles = flag.Int("imported", 0, "the number of files of TestImportMemory")
@@ -53,9 +52,9 @@ func TestImportMemory(t *testing.T) {
 		p.Env.Volume = discardingVolume{p.Env.Volume, w.Stat("old").Ino}
 		p.Env.Spill = spill.Options{Dir: t.TempDir()}
 		p.Env.OpenSource = func(context.Context, string) (source.Source, error) { return inventedSource{}, nil }
-		var r imports.Report
+		var r ImportReport
 		var use syscall.Rusage
-		err := env.First(failureOf(runIn(p, importing(imports.Request{}, &r))), syscall.Getrusage(0, &use))
+		err := env.First(failureOf(runIn(p, importing(ImportOptions{}, &r))), syscall.Getrusage(0, &use))
 		t.Logf("%d files in %d MiB", r.Files, use.Maxrss>>10)
 		if err != nil || r.Files != int64(*importedFiles) || use.Maxrss > 256<<10 {
 			t.Errorf("want all files in 256 MiB: %v", err)

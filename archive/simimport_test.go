@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/simtest"
-	"scoutfs/internal/client/imports"
 )
 
 // importStep imports a source twice, with changes on both sides in between, and switches it off
@@ -25,10 +24,10 @@ func (r *simRun) importStep() {
 	}
 	run := func(m *simMachine) bool {
 		return r.untilDone(m, "import", func(ctx context.Context, a *Archive) (Report, error) {
-			report, err := importing(imports.Request{}, nil)(ctx, a)
+			report, err := importing(ImportOptions{}, nil)(ctx, a)
 			if errors.Is(err, syscall.EBUSY) { // a crashed import counts as running
 				time.Sleep(simLease)
-				return importing(imports.Request{}, nil)(ctx, a)
+				return importing(ImportOptions{}, nil)(ctx, a)
 			}
 			return report, err
 		})
@@ -54,7 +53,7 @@ func (r *simRun) importStep() {
 	r.together(2)
 	isFree := r.untilDone(r.a, "backup", func(ctx context.Context, a *Archive) (Report, error) {
 		err := failureOf(runNow(ctx, a))
-		if list, _ := a.sources(); err == nil && (len(list) != 1 || !list[0].CanSwitchOff) {
+		if list, _ := a.Sources(); err == nil && (len(list) != 1 || !list[0].CanSwitchOff) {
 			err = fmt.Errorf("the status after a backup is %+v", list)
 		}
 		return Report{}, err

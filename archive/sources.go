@@ -14,18 +14,29 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/source"
 	"scoutfs/format"
-	"scoutfs/internal/client/imports"
 )
 
 // maxDependants is how many files of a source a status reads. Beyond that it uses the total, which
 // has only the files that agents have seen, and so cannot show that a source is free.
 const maxDependants = 10_000
 
-// sources says what depends on each source of the policy.
-func (a *Archive) sources() (list []imports.Source, _ error) {
+// SourceStatus says how many imported files still depend on a source.
+type SourceStatus struct {
+	Name         string `json:"name"`
+	Address      string `json:"address"`
+	Files        int64  `json:"files"`
+	Bytes        int64  `json:"bytes"`
+	IsEstimate   bool   `json:"estimate,omitempty"` // files that no agent has seen yet may be missing
+	IsImported   bool   `json:"imported"`           // the last import has finished without a failure
+	Skipped      int64  `json:"skipped"`            // how many files the last import has skipped
+	CanSwitchOff bool   `json:"can_switch_off"`
+}
+
+// Sources says what depends on each source of the policy.
+func (a *Archive) Sources() (list []SourceStatus, _ error) {
 	for _, from := range a.destinations.Sources() {
-		s := imports.Source{Name: source.Name(from)}
-		s.Address = source.Addresses(a.dir.Policy())[s.Name]
+		s := SourceStatus{Name: source.Name(from)}
+		s.Address = a.dir.Policy().Sources()[s.Name]
 		var last lastImport
 		if err := env.First(a.dir.Note(importNote(s.Name), &last), a.countDependants(from, &s)); err != nil {
 			return nil, env.Wrap(err, "count the files of source %s", s.Name)
@@ -38,7 +49,7 @@ func (a *Archive) sources() (list []imports.Source, _ error) {
 	return list, nil
 }
 
-func (a *Archive) countDependants(from string, s *imports.Source) error {
+func (a *Archive) countDependants(from string, s *SourceStatus) error {
 	err := a.env.Volume.Search(inode.OriginMark(from), func(inos []format.Ino) error {
 		for f, err := range a.inodes.Each(inos, inode.Brief) {
 			if err != nil || s.Files == maxDependants {
@@ -95,7 +106,7 @@ func (s *survey) sourceFaults(ctx context.Context) error {
 
 // probeSource looks only at a directory.
 func (s *survey) probeSource(ctx context.Context, from string) error {
-	address := source.Addresses(s.dir.Policy())[source.Name(from)]
+	address := s.dir.Policy().Sources()[source.Name(from)]
 	if !destination.IsDirectory(address) || !s.isNeeded(from) {
 		return nil
 	}

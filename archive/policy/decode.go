@@ -16,7 +16,6 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"scoutfs/archive/internal/traits"
 	"scoutfs/internal/base/text"
 )
 
@@ -47,10 +46,6 @@ type document struct {
 		ScrubEvery  Duration `toml:"scrub_every"`
 		ScrubRate   Size     `toml:"scrub_rate"`
 	}
-}
-
-func init() {
-	traits.ReleasesBeforeReadBack = func(p any) bool { return p.(*Policy).releasesBeforeReadBack }
 }
 
 func (d *document) policy() *Policy {

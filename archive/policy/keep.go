@@ -7,13 +7,20 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"scoutfs/archive/internal/tier"
+	"time"
 )
 
-func init() {
-	tier.Stages = func(rule any) []tier.Stage { return rule.(*Rule).stages }
+// Stage is what a rule means for the files from some age on. Each copy with the setting keep adds a
+// stage to its rule.
+type Stage struct {
+	Age     time.Duration
+	Rule    *Rule    // the rule without the expired copies
+	Expired []string // the destinations of the expired copies
 }
+
+// Stages returns the stages of the rule, by ascending age. A rule that keeps all its copies has
+// none. The caller must not change the result.
+func (r *Rule) Stages() []Stage { return r.stages }
 
 // ruleText is the layout of a rule in the file.
 type ruleText struct {
@@ -31,7 +38,7 @@ func (t *ruleText) rule() Rule {
 	for _, c := range t.Copies {
 		r.Copies = append(r.Copies, c.Copy)
 		if c.Keep != nil && c.Keep.Duration < forever {
-			r.stages = append(r.stages, tier.Stage{Age: c.Keep.Duration, Expired: []string{c.To}})
+			r.stages = append(r.stages, Stage{Age: c.Keep.Duration, Expired: []string{c.To}})
 		}
 	}
 	return r
@@ -42,7 +49,7 @@ func (r *Rule) prepareStages() error {
 	if len(r.stages) > 0 && len(r.stages) == len(r.Copies) {
 		return errors.New("all its copies have keep, so none would be left: remove keep from one of them")
 	}
-	slices.SortStableFunc(r.stages, func(x, y tier.Stage) int { return cmp.Compare(x.Age, y.Age) })
+	slices.SortStableFunc(r.stages, func(x, y Stage) int { return cmp.Compare(x.Age, y.Age) })
 	var expired []string
 	for i := range r.stages {
 		s := &r.stages[i]
@@ -70,7 +77,7 @@ func (r *Rule) deriveStages() {
 // lasting returns the copies that never expire.
 func (r *Rule) lasting() []Copy {
 	if n := len(r.stages); n > 0 {
-		return r.stages[n-1].Rule.(*Rule).Copies
+		return r.stages[n-1].Rule.Copies
 	}
 	return r.Copies
 }

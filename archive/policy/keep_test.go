@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-
-	"scoutfs/archive/internal/tier"
 )
 
 func TestKeep(t *testing.T) {
@@ -25,8 +23,8 @@ func TestKeep(t *testing.T) {
 		p, err := Parse([]byte("[destinations]\na = '/a'\nb = '/b'\nc = '/c'\n[[rule]]\ncopies = [" + copies + "]"))
 		got := fmt.Sprint(err)
 		if err == nil {
-			for _, s := range tier.Stages(&p.Rules[0]) {
-				got += fmt.Sprintf("%v %v %d; ", s.Age, s.Expired, len(s.Rule.(*Rule).Copies))
+			for _, s := range p.Rules[0].Stages() {
+				got += fmt.Sprintf("%v %v %d; ", s.Age, s.Expired, len(s.Rule.Copies))
 			}
 			got += fmt.Sprint(p.Review("/mnt"))
 		}

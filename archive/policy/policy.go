@@ -82,6 +82,10 @@ type Policy struct {
 	sources                map[string]string // addresses by name
 }
 
+// ReleasesBeforeReadBack returns before_read_back of [release], which lets a copy count before its
+// store has read it back from tape.
+func (p *Policy) ReleasesBeforeReadBack() bool { return p.releasesBeforeReadBack }
+
 // Owners are the values of Quota.By, in the order of the sources of a quota rule.
 var Owners = []string{"project", "user", "group"}
 

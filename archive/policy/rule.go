@@ -12,8 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/archive/internal/tier"
-
 	"github.com/bmatcuk/doublestar/v4"
 )
 
@@ -41,7 +39,7 @@ type Rule struct {
 	Fixity string
 
 	conditions []condition
-	stages     []tier.Stage
+	stages     []Stage
 }
 
 // Copy is a copy that a rule requires.

@@ -9,20 +9,20 @@ import (
 	"path"
 	"slices"
 	"strings"
-
-	"scoutfs/archive/internal/source"
 )
 
-func init() {
-	source.Addresses = func(p any) map[string]string { return p.(*Policy).sources }
-	source.AddTo = func(text, name, address string) string {
-		if edited := withAddress(text, "sources", name, quote(address)); edited != text {
-			return edited
-		}
-		return text + "\n# Imported files are read from here until they have their copies.\n[sources]\n" +
-			name + " = " + quote(address) + "\n"
+// WithSource returns the text of a policy with another source of imported files.
+func WithSource(text, name, address string) string {
+	if edited := withAddress(text, "sources", name, quote(address)); edited != text {
+		return edited
 	}
+	return text + "\n# Imported files are read from here until they have their copies.\n[sources]\n" +
+		name + " = " + quote(address) + "\n"
 }
+
+// Sources returns the addresses from which files were imported, keyed by the name of the source.
+// The caller must not change the result.
+func (p *Policy) Sources() map[string]string { return p.sources }
 
 func (p *Policy) validateSources() error {
 	for _, name := range slices.Sorted(maps.Keys(p.sources)) {

@@ -13,7 +13,6 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/imports"
 )
 
 func newArchiveImport() *cobra.Command {
@@ -33,7 +32,7 @@ size, key, offset, mtime, mode, uid, gid and sha256: see lists.md in the manual.
 		Example: `  scoutfs archive import /mnt/old-nas /mnt/archive/old
   scoutfs archive import --list catalog.csv exec:hpss /mnt/archive/hpss`,
 	}
-	var q imports.Request
+	var q archive.ImportOptions
 	c.Flags().BoolVarP(&q.DryRun, "dry-run", "n", false, "only count the files, and report what is wrong")
 	c.Flags().BoolVar(&q.Again, "again", false, "also add imported files that were removed or renamed since")
 	c.Flags().BoolVar(&q.Tar, "tar", false, "import the members of the tar files in SOURCE")
@@ -58,7 +57,7 @@ size, key, offset, mtime, mode, uid, gid and sha256: see lists.md in the manual.
 	return c
 }
 
-func (a *archiveCall) importFiles(q imports.Request) (err error) {
+func (a *archiveCall) importFiles(q archive.ImportOptions) (err error) {
 	q.Address = a.args[0]
 	q.Dir = a.args[1]
 	if q.Address == "" || q.Dir == "" {
@@ -74,7 +73,7 @@ func (a *archiveCall) importFiles(q imports.Request) (err error) {
 		a.endProgress = func() { _ = bar.Clear() }
 	}
 	debug.SetGCPercent(400) // the heap is small, and does not grow with the files
-	r, err := imports.Run(a.ctx, a.Archive, q)
+	r, err := a.Import(a.ctx, q)
 	if err != nil {
 		return err
 	}
@@ -87,7 +86,7 @@ func (a *archiveCall) importFiles(q imports.Request) (err error) {
 	return failures(archive.Report{Failed: r.Failed, Error: r.Error}, nil)
 }
 
-func describeSources(list []imports.Source) string {
+func describeSources(list []archive.SourceStatus) string {
 	var page strings.Builder
 	for _, s := range list {
 		line := fmt.Sprintf("%s, %s", plural(s.Files, "file"), base(uint64(s.Bytes)))

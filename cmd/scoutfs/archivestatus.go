@@ -13,7 +13,6 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/imports"
 	"scoutfs/internal/daemon/health"
 )
 
@@ -33,11 +32,11 @@ func newArchiveStatus() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			sources, err := imports.Sources(a.Archive)
+			sources, err := a.Sources()
 			if err == nil {
 				a.print(struct {
 					*archive.Status
-					Sources []imports.Source `json:"sources,omitempty"`
+					Sources []archive.SourceStatus `json:"sources,omitempty"`
 				}{s, sources}, "%s", strings.TrimSuffix(describeArchive(s)+describeSources(sources), "\n"))
 			}
 			return err

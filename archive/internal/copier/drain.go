@@ -61,7 +61,7 @@ type drainPass struct {
 // awaitsDrain reports whether a [Drain] will find a file.
 func (c *Copier) awaitsDrain(f *inode.File) bool {
 	o := f.Origin()
-	return o != nil && source.Addresses(c.dir.Policy())[source.Name(o.Destination)] != ""
+	return o != nil && c.dir.Policy().Sources()[source.Name(o.Destination)] != ""
 }
 
 // drainAll does a pass for each source.

@@ -11,14 +11,13 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/traits"
 )
 
 // awaitsReadBack reports whether a copy stays unverified until its store has read it from tape.
 // Other files wait for that when they are released. An imported file is offline from the start, and
 // gives up its source as soon as its copies are verified.
 func (c *Copier) awaitsReadBack(s destination.Store, f *inode.File) bool {
-	return s.Traits().VerifiesLater && f.HasOrigin() && !traits.ReleasesBeforeReadBack(c.dir.Policy())
+	return s.Traits().VerifiesLater && f.HasOrigin() && !c.dir.Policy().ReleasesBeforeReadBack()
 }
 
 // askForReadBack does those checks of the round that only wait for the store, and removes them.

@@ -24,7 +24,7 @@ var ErrSourceDown = errors.New("the source cannot be used")
 
 // Sources returns the sources of the policy as the destinations of origins, sorted.
 func (set *Set) Sources() (names []string) {
-	for name := range source.Addresses(set.dir.Policy()) {
+	for name := range set.dir.Policy().Sources() {
 		names = append(names, source.Prefix+name)
 	}
 	slices.Sort(names)
@@ -33,9 +33,9 @@ func (set *Set) Sources() (names []string) {
 
 // openSource returns a source by the destination of an origin. With isProbe it opens it anew.
 func (set *Set) openSource(ctx context.Context, name string, isProbe bool) (source.Source, error) {
-	address := source.Addresses(set.dir.Policy())[source.Name(name)]
+	address := set.dir.Policy().Sources()[source.Name(name)]
 	if address == "" && set.dir.LoadPolicy() == nil { // an import may just have added it
-		address = source.Addresses(set.dir.Policy())[source.Name(name)]
+		address = set.dir.Policy().Sources()[source.Name(name)]
 	}
 	if address == "" {
 		return nil, fmt.Errorf("%w: the policy has no source %s: add it again", ErrSourceDown, source.Name(name))

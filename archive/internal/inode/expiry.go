@@ -9,22 +9,21 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/tier"
 	"scoutfs/archive/policy"
 )
 
 // stageAt returns a rule without the copies whose keep has passed at a time.
 func (f *File) stageAt(r *policy.Rule, t time.Time) *policy.Rule {
-	for _, s := range slices.Backward(tier.Stages(r)) {
+	for _, s := range slices.Backward(r.Stages()) {
 		if f.HasData() && max(t.Sub(f.Changed()), 0) >= s.Age {
-			return s.Rule.(*policy.Rule)
+			return s.Rule
 		}
 	}
 	return r
 }
 
 func (f *File) isExpired(c *container.Copy) bool {
-	return f.Rule != nil && c.Version <= f.Version && slices.ContainsFunc(tier.Stages(f.Rule), func(s tier.Stage) bool {
+	return f.Rule != nil && c.Version <= f.Version && slices.ContainsFunc(f.Rule.Stages(), func(s policy.Stage) bool {
 		return s.Rule == f.Rule && slices.Contains(s.Expired, c.Destination)
 	})
 }

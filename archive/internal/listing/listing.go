@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"path"
 	"slices"
 	"strings"
@@ -21,8 +22,18 @@ import (
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/source"
 	"scoutfs/internal/base/spill"
-	"scoutfs/internal/client/imports"
 )
+
+// Request says what an import does.
+type Request struct {
+	Address  string    // the address of the source
+	Dir      string    // the directory that gets the files
+	Tar      bool      // the members of the source's tar files become the files
+	List     io.Reader // a list that describes the files; may be nil
+	Again    bool      // also add the files that an earlier run has added, and that are missing
+	DryRun   bool
+	Progress func() // is called for each entry that is read or made; may be nil
+}
 
 // Item is a name that an import makes. A file with data has its origin as its one copy.
 type Item struct {
@@ -47,7 +58,7 @@ func (it *Item) Label() string {
 
 // Listing is the items of one import.
 type Listing struct {
-	imports.Request
+	Request
 	Env        *env.Env
 	Source     source.Source
 	SourceName string

@@ -20,7 +20,6 @@ import (
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/source"
 	"scoutfs/internal/base/spill"
-	"scoutfs/internal/client/imports"
 )
 
 // found is the outcome of a listing of a directory.
@@ -30,7 +29,7 @@ type found struct {
 	failures []string
 }
 
-func list(t *testing.T, q imports.Request) *found {
+func list(t *testing.T, q Request) *found {
 	t.Helper()
 	s, err := source.OpenDir(t.Context(), q.Address)
 	if err != nil {
@@ -76,7 +75,7 @@ func TestTarPrograms(t *testing.T) {
 		for i in $(seq 30); do echo $i | dd of=d/$long/sparse bs=1 seek=${i}00700 status=none; done
 		truncate -s 4000001 d/$long/sparse hole; ln -s d/$long soft; mkfifo fifo; chmod 2750 d
 		setfattr -n 'user.a=b c' -v 0x00ff a; setfacl -m u:77:rw,g:0:r a; setfacl -d -m g:5:rx d`)
-	tree := list(t, imports.Request{Address: dir})
+	tree := list(t, Request{Address: dir})
 	for _, c := range []struct {
 		command             string
 		hasHoles, hasXattrs bool
@@ -89,7 +88,7 @@ func TestTarPrograms(t *testing.T) {
 		t.Run(c.command, func(t *testing.T) {
 			file := t.TempDir() + "/x.tar"
 			shell(t, dir, c.command+" '"+file+"' .")
-			got := list(t, imports.Request{Address: file, Tar: true})
+			got := list(t, Request{Address: file, Tar: true})
 			if len(got.items) != len(tree.items) || got.failures != nil || got.items["hard"].Group == "" {
 				t.Fatalf("%d of %d items; %q", len(got.items), len(tree.items), got.failures)
 			}
@@ -141,7 +140,7 @@ func TestOddTars(t *testing.T) {
 	shell(t, dir, `mkdir s; echo old > a; ln a b; seq 9999 > c; echo text > s/README; tar -cf s/1.tar a b
 		rm a; echo newer > a; tar -H pax --pax-option=SCHILY.xattr.scoutfs.hide.x:=1 -c a >> s/1.tar
 		tar -czf s/2.tgz a; tar -cf c.tar c; head -c 2000 c.tar > s/3.tar; tar -Pcf s/4.tar s/../c`)
-	f := list(t, imports.Request{Address: dir + "/s", Tar: true})
+	f := list(t, Request{Address: dir + "/s", Tar: true})
 	f.expectFailures(t, "compressed", "cut off", `".."`)
 	if len(f.items) != 2 || f.items["a"].Size != 6 || f.items["b"].Size != 4 || len(f.items["a"].Xattrs) > 0 {
 		t.Errorf("the items are %+v", f.items)
@@ -151,7 +150,7 @@ func TestOddTars(t *testing.T) {
 func TestChangedDirectory(t *testing.T) {
 	dir := t.TempDir()
 	shell(t, dir, `mkdir s; for f in same link fifo; do echo old > s/$f; done; cp -p s/same was; sleep 0.02`)
-	f := list(t, imports.Request{Address: dir + "/s"})
+	f := list(t, Request{Address: dir + "/s"})
 	shell(t, dir, `echo new > s/same; touch -r was s/same; ln -sf ../was s/link; rm s/fifo; mkfifo s/fifo`)
 	for name, want := range map[string]error{"same": source.ErrChanged, "link": unix.ENOENT, "fifo": unix.ENOENT} {
 		if _, _, err := f.read(f.items[name]); !errors.Is(err, want) {
@@ -164,7 +163,7 @@ func TestLists(t *testing.T) {
 	dir := t.TempDir()
 	shell(t, dir, `seq 9999 > k`)
 	const plain = "path,key,offset,size,mtime,mode\na b,k,7,1234,2024-03-15T14:30:00Z,0640\n"
-	want := list(t, imports.Request{Address: dir, List: strings.NewReader(plain)}).items["a b"]
+	want := list(t, Request{Address: dir, List: strings.NewReader(plain)}).items["a b"]
 	if want.Size != 1234 || want.Mtime[0] != 1710513000 || want.Mode != 0o100640 || want.Copies[0].Offset != 7 {
 		t.Fatalf("the item is %+v", want)
 	}
@@ -183,12 +182,12 @@ func TestLists(t *testing.T) {
 		texts = append(texts, strings.Replace(plain, "2024-03-15T14:30:00Z", date, 1))
 	}
 	for _, text := range texts {
-		f := list(t, imports.Request{Address: dir, List: strings.NewReader(text)})
+		f := list(t, Request{Address: dir, List: strings.NewReader(text)})
 		if it := f.items["a b"]; it == nil || it.Print != want.Print || f.failures != nil {
 			t.Errorf("%q gives %+v, %q", text, it, f.failures)
 		}
 	}
-	f := list(t, imports.Request{Address: dir, List: strings.NewReader(plain + `"open,k,0,1,,
+	f := list(t, Request{Address: dir, List: strings.NewReader(plain + `"open,k,0,1,,
 c,k,0,1,01/02/2024,
 c,k,0,1.234,,
 c,k,48888,1,,

@@ -12,7 +12,6 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/tier"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
@@ -22,7 +21,7 @@ import (
 // dropExpired makes files forget the copies whose keep has passed. Repacks then treat these like
 // the copies of deleted files. It may read for long, so it does not exclude an undelete.
 func (m *Tasks) dropExpired(ctx context.Context, r *env.Report) {
-	if !slices.ContainsFunc(m.dir.Policy().Rules, func(r policy.Rule) bool { return len(tier.Stages(&r)) > 0 }) {
+	if !slices.ContainsFunc(m.dir.Policy().Rules, func(r policy.Rule) bool { return len(r.Stages()) > 0 }) {
 		return
 	}
 	d := &dropper{Tasks: m, report: r, hasFailed: make(map[string]bool)}

@@ -11,7 +11,6 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/policy"
 )
 
@@ -21,7 +20,7 @@ var errNotReadBack = fmt.Errorf("none of its copies was read back from tape yet,
 // objectSize, which opens the stores.
 func (p *pass) checkReadBack(ctx context.Context, f *inode.File) error {
 	isVerified := func(c policy.Copy) bool { return !p.stores[c.To].Traits().VerifiesLater }
-	if slices.ContainsFunc(f.Rule.Copies, isVerified) || traits.ReleasesBeforeReadBack(p.dir.Policy()) {
+	if slices.ContainsFunc(f.Rule.Copies, isVerified) || p.dir.Policy().ReleasesBeforeReadBack() {
 		return nil
 	}
 	for _, want := range f.Rule.Copies {

@@ -18,14 +18,28 @@ import (
 	"scoutfs/archive/internal/source"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
-	"scoutfs/internal/client/imports"
 )
+
+// ImportReport is the outcome of an import. Its counts of files count each hard link.
+type ImportReport struct {
+	Time        time.Time `json:"time"` // when the import finished
+	Source      string    `json:"source"`
+	Files       int64     `json:"files"` // files that were added, replaced or marked
+	Bytes       int64     `json:"bytes"`
+	Directories int64     `json:"directories"` // directories that were added
+	Replaced    int64     `json:"replaced"`
+	Marked      int64     `json:"marked"`    // offline files that existed, and have got an origin
+	Unchanged   int64     `json:"unchanged"` // files that have not changed at the source
+	Skipped     int64     `json:"skipped"`   // the log names each, and the reason
+	Failed      int64     `json:"failed"`
+	Error       string    `json:"error,omitempty"` // the first failure
+}
 
 // importer is one import.
 type importer struct {
 	*builder
-	imports.Request
-	result  imports.Report
+	listing.Request
+	result  ImportReport
 	ledger  ledger
 	project uint64 // of the top, which all inodes get
 
@@ -41,15 +55,15 @@ const progressPause = 30 * time.Second
 // Import makes the files of the source with a name. q.Dir is a path from the root. For a dry run
 // the restorer need not be a member.
 func (m *Restorer) Import(
-	ctx context.Context, name string, from source.Source, q imports.Request,
-) (imports.Report, error) {
+	ctx context.Context, name string, from source.Source, q listing.Request,
+) (ImportReport, error) {
 	var r env.Report
 	none := catalog.NewSource(m.env, 0, &r)
 	defer none.Close()
 	newMap := none.Space.NewMap
 	b := &importer{
 		builder: m.newBuilder(ctx, none, &r), Request: q, ledger: ledger{Restorer: m, prints: newMap()},
-		listedDirs: newMap(), foundDirs: newMap(), firstNames: newMap(), result: imports.Report{Source: name},
+		listedDirs: newMap(), foundDirs: newMap(), firstNames: newMap(), result: ImportReport{Source: name},
 	}
 	if b.Progress == nil {
 		b.Progress = b.logProgress()

@@ -78,11 +78,3 @@ var (
 	// ErrEmpty says that a whole directory is gone.
 	ErrEmpty = errors.New("the directory is missing or empty: if it is on another disk or server, mount that")
 )
-
-// Package policy sets these, since its exported names are frozen.
-var (
-	// Addresses returns the sources of a *policy.Policy, by name.
-	Addresses func(policy any) map[string]string
-	// AddTo returns the text of a policy with another source.
-	AddTo func(policy, name, address string) string
-)

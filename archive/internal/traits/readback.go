@@ -18,7 +18,3 @@ func IsReadBack(ctx context.Context, store any, key string) (bool, error) {
 	}
 	return true, nil
 }
-
-// ReleasesBeforeReadBack returns release.before_read_back of a *policy.Policy. That package sets
-// it, since its exported names are frozen.
-var ReleasesBeforeReadBack func(policy any) bool
