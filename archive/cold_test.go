@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
-	"scoutfs/internal/client/coldfetch"
 )
 
 // coldBucket is what class=DEEP_ARCHIVE&verify=upload makes of a destination.
@@ -98,7 +97,7 @@ func TestRepackFetchesOnlyOnRequest(t *testing.T) {
 			t.Fatal("only the warm destination should be repacked")
 		}
 		fetch := func(ctx context.Context, a *Archive) (Report, error) {
-			return task("repack")(coldfetch.With(ctx, true), a)
+			return a.Task(ctx, "repack", TaskOptions{Fetch: true})
 		}
 		w.expectFailure(fetch, "must be fetched")
 		time.Sleep(coldBucket.Cold)

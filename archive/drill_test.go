@@ -10,7 +10,6 @@ import (
 
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/simtest"
-	"scoutfs/internal/client/coldfetch"
 )
 
 func TestDrillKeepsEvidence(t *testing.T) {
@@ -71,7 +70,7 @@ func TestDrillFetchesOnlyOnRequest(t *testing.T) {
 		w.run(runNow)
 		w.expectFaults("archive_no_agent")
 		w.expectFailure(func(ctx context.Context, a *Archive) (Report, error) {
-			return task("drill")(coldfetch.With(ctx, true), a)
+			return a.Task(ctx, "drill", TaskOptions{Fetch: true})
 		}, "all copies are cold")
 		time.Sleep(coldBucket.Cold)
 		if r := w.run(task("drill")); r.Files != 2 {

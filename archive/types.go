@@ -29,6 +29,7 @@ type TaskOptions struct {
 	Sample    int           // drill: files; default 100
 	Dir       string        // drill: where files are restored; default: the temporary directory
 	Rekey     bool          // repack: also move the files of objects that are encrypted with an older key
+	Fetch     bool          // drill, repack: ask the stores for cold objects, which may cost money
 }
 
 // Member is a process that works on the archive.

@@ -22,7 +22,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
-	"scoutfs/internal/client/coldfetch"
 )
 
 func newArchiveCommand() *cobra.Command {
@@ -377,8 +376,7 @@ that is online. 'scoutfs archive status' shows the result.`,
 	c.Flags().String("key", "", "use only the saved key in `FILE`, to prove that it suffices")
 	fetch := c.Flags().Bool("fetch", false, "order cold objects for the next drill, which may cost money")
 	c.RunE = onArchive(func(a *archiveCall) error {
-		a.ctx = coldfetch.With(a.ctx, *fetch)
-		o := archive.TaskOptions{Sample: int(*n), Dir: *dir}
+		o := archive.TaskOptions{Sample: int(*n), Dir: *dir, Fetch: *fetch}
 		return a.report("restored and compared FILES, BYTES, from OBJECTS")(a.Task(a.ctx, "drill", o))
 	})
 	return c
@@ -405,9 +403,8 @@ objects move only with --fetch or --rekey.`,
 	}
 	var o archive.TaskOptions
 	c.Flags().BoolVar(&o.Rekey, "rekey", false, "also move the files of objects that have an older key")
-	fetch := c.Flags().Bool("fetch", false, "also move the files of cold objects, which may cost money")
+	c.Flags().BoolVar(&o.Fetch, "fetch", false, "also move the files of cold objects, which may cost money")
 	c.RunE = onArchive(func(a *archiveCall) error {
-		a.ctx = coldfetch.With(a.ctx, *fetch)
 		return a.report("moved FILES; deleted OBJECTS, BYTES")(a.Task(a.ctx, "repack", o))
 	})
 	return c

@@ -19,7 +19,6 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
-	"scoutfs/internal/client/coldfetch"
 )
 
 const (
@@ -168,7 +167,7 @@ func (r *round) chooseSource(ctx context.Context, from *destination.Fetcher, it 
 			it.layout, err = from.Layout(ctx, origin)
 			it.layout = inode.PaddedMap(it.layout, it.Size)
 		}
-	} else if list := r.sources(ctx, it.File); len(list) == 0 || list[0].Damaged {
+	} else if list := r.sources(it.File); len(list) == 0 || list[0].Damaged {
 		return inode.ErrNoCopy
 	} else if it.source, it.layout = list[0], layout.Whole(it.Size); it.source.IsSparse() {
 		it.layout, err = from.Layout(ctx, it.source)
@@ -185,9 +184,9 @@ func (r *round) chooseSource(ctx context.Context, from *destination.Fetcher, it 
 
 // sources returns the copies that can give the data of a file. A repack that may not fetch starts
 // with the copy that it replaces, since the first one of the rule may be cold.
-func (r *round) sources(ctx context.Context, f *inode.File) []*container.Copy {
+func (r *round) sources(f *inode.File) []*container.Copy {
 	list := r.inodes.Sources(f)
-	if i := slices.Index(list, f.CopyAt(r.to)); i > 0 && coldfetch.IsForbidden(ctx) && !list[i].Damaged {
+	if i := slices.Index(list, f.CopyAt(r.to)); i > 0 && !r.destinations.MayFetch() && !list[i].Damaged {
 		list[0], list[i] = list[i], list[0]
 	}
 	return list

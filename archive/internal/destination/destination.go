@@ -85,10 +85,11 @@ func (s Store) Owner(ctx context.Context) (o Owner, nr int, _ error) {
 // Set is the destinations of the policy that is in force.
 type Set struct {
 	*shared
-	isHasty bool
+	isHasty    bool // see [Set.Hasty]
+	leavesCold bool // see [Set.WithoutFetches]
 }
 
-// shared is what a set has in common with the result of [Set.Hasty].
+// shared is what a set has in common with the results of [Set.Hasty] and [Set.WithoutFetches].
 type shared struct {
 	env     *env.Env
 	dir     *state.Dir
@@ -109,7 +110,23 @@ func NewSet(e *env.Env, dir *state.Dir) *Set {
 
 // Hasty returns the same destinations for a caller that has another one to turn to. Calls to their
 // stores fail after 10 s without progress.
-func (set *Set) Hasty() *Set { return &Set{shared: set.shared, isHasty: true} }
+func (set *Set) Hasty() *Set {
+	hasty := *set
+	hasty.isHasty = true
+	return &hasty
+}
+
+// WithoutFetches returns the same destinations for a caller that must not order cold objects, which
+// may cost money. A read of such an object still fails with [objects.ErrCold], but the store or the
+// source is not asked to fetch it.
+func (set *Set) WithoutFetches() *Set {
+	limited := *set
+	limited.leavesCold = true
+	return &limited
+}
+
+// MayFetch reports whether a read of a cold object asks its store to fetch that object.
+func (set *Set) MayFetch() bool { return !set.leavesCold }
 
 // Destination is what this process knows of a destination.
 type Destination struct {
@@ -148,6 +165,7 @@ func (set *Set) Failing() map[string]string {
 func (set *Set) Store(ctx context.Context, name string) (Store, error) {
 	s, err := set.sharedStore(ctx, name)
 	s.isHasty = set.isHasty
+	s.leavesCold = set.leavesCold
 	return s, err
 }
 

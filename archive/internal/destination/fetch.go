@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
-	"scoutfs/internal/client/coldfetch"
 )
 
 const (
@@ -102,7 +101,11 @@ func (set *Set) NewFetcher() *Fetcher {
 }
 
 // Destinations returns the destinations with the time limit that the fetcher has now.
-func (f *Fetcher) Destinations() *Set { return &Set{shared: f.set.shared, isHasty: f.IsHasty} }
+func (f *Fetcher) Destinations() *Set {
+	set := *f.set
+	set.isHasty = f.IsHasty
+	return &set
+}
 
 // Announce says that a copy will be read.
 func (f *Fetcher) Announce(c *container.Copy) {
@@ -218,7 +221,7 @@ func (f *Fetcher) seekTo(ctx context.Context, at Place, r layout.Range, until, g
 	s, err := f.Destinations().Store(ctx, at.Destination)
 	if err == nil {
 		if f.LeavesCold {
-			ctx = coldfetch.With(ctx, false)
+			s.leavesCold = true
 		}
 		f.body, f.done, err = s.openAt(ctx, at, f.pos, n)
 	}

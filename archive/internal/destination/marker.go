@@ -40,6 +40,7 @@ const sealedFormat = 1
 // matches [sealed.ErrKey] unless this process has all keys of the store.
 func (set *Set) Open(ctx context.Context, address string) (s Store, _ Marker, err error) {
 	s.isHasty = set.isHasty
+	s.leavesCold = set.leavesCold
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	if s.raw, err = set.env.OpenStore(dog.ctx, address); err != nil {

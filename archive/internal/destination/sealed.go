@@ -21,7 +21,6 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/coldfetch"
 )
 
 // Sealed returns a store that stores its objects in a form. s must be plain.
@@ -154,7 +153,7 @@ func (s Store) HasOldKey(ctx context.Context, o objects.Info) (bool, error) {
 }
 
 func (s Store) warm(ctx context.Context, key string) error {
-	if coldfetch.IsForbidden(ctx) {
+	if s.leavesCold {
 		return nil
 	}
 	dog := s.newWatchdog(ctx)

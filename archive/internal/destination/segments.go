@@ -14,7 +14,6 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
-	"scoutfs/internal/client/coldfetch"
 )
 
 // dataOf returns what a [Fetcher] reads the data of a copy from. The segments of a set count as one
@@ -74,7 +73,7 @@ func (s Store) openAt(ctx context.Context, at Place, off, n int64) (_ io.Reader,
 
 // warmAll asks for all segments at once, since a store may take a day for each request.
 func (s Store) warmAll(ctx context.Context, set layout.Set) error {
-	if coldfetch.IsForbidden(ctx) {
+	if s.leavesCold {
 		return nil
 	}
 	list, err := s.List(ctx, set.Prefix())

@@ -16,7 +16,6 @@ import (
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
-	"scoutfs/internal/client/coldfetch"
 )
 
 // ErrSourceDown says that a whole source fails, and not just one of its files.
@@ -63,7 +62,7 @@ func stalled(dog *watchdog, err error) error {
 
 func (set *Set) warmOrigin(ctx context.Context, at Place) error {
 	s, err := set.openSource(ctx, at.Destination, false)
-	if err != nil || coldfetch.IsForbidden(ctx) {
+	if err != nil || set.leavesCold {
 		return err
 	}
 	dog := Store{}.newWatchdog(ctx)

@@ -124,6 +124,7 @@ type Store struct {
 	seal          *sealed.Store // the same as raw; nil if the destination is plain
 	reads, writes *limiter      // nil without a policy
 	isHasty       bool          // see [Set.Hasty]
+	leavesCold    bool          // see [Set.WithoutFetches]
 }
 
 // String returns the address, without secrets.
@@ -171,7 +172,8 @@ func (s Store) Delete(ctx context.Context, key string) error {
 	return dog.explain(s, s.raw.Delete(dog.ctx, key))
 }
 
-// Open reads n bytes of an object, or up to its end if n is -1. It asks for an object that is cold.
+// Open reads n bytes of an object, or up to its end if n is -1. It asks for an object that is cold,
+// unless the store is from [Set.WithoutFetches].
 func (s Store) Open(ctx context.Context, key string, off, n int64) (_ io.Reader, done func(), _ error) {
 	dog := s.newWatchdog(ctx)
 	body, err := s.raw.Open(dog.ctx, key, off, n)

@@ -26,7 +26,6 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
-	"scoutfs/internal/client/coldfetch"
 )
 
 // drill restores a sample of files from each destination alone, as after the loss of the volume.
@@ -40,7 +39,7 @@ func (m *Tasks) drill(ctx context.Context, o Options, r *env.Report) error {
 		return fmt.Errorf("make a temporary file: name another directory with --dir: %w", err)
 	}
 	probe.Close()
-	ctx = coldfetch.With(sealed.Fresh(ctx), coldfetch.IsAllowed(ctx))
+	ctx = sealed.Fresh(ctx)
 	var hasCold atomic.Bool
 	m.eachDestination(func(_ int, name string) {
 		d := &driller{Tasks: m, name: name, tempDir: dir, size: cmp.Or(o.Sample, 100), report: r}
@@ -114,7 +113,7 @@ func (d *driller) run(ctx context.Context) error {
 	}
 	d.compareImported(ctx)
 	list := slices.Concat(d.readable.list, d.lost.list)
-	if coldfetch.IsAllowed(ctx) {
+	if d.destinations.MayFetch() {
 		list = append(list, d.cold.list...)
 	}
 	switch {

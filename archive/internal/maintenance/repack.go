@@ -18,7 +18,6 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
-	"scoutfs/internal/client/coldfetch"
 )
 
 // moveBatch is how many inodes a repack collects before it moves their copies.
@@ -45,7 +44,6 @@ type repacker struct {
 // dump refers to them. The report has the files that were moved, and the objects that were deleted
 // with their bytes.
 func (m *Tasks) repack(ctx context.Context, rekey bool, isStill func() error, r *env.Report) error {
-	ctx = coldfetch.With(ctx, rekey || coldfetch.IsAllowed(ctx))
 	walked, err := m.dumpEach(ctx, m.dir.Policy().Names(), nil, r, func(t *target, d outcome) {
 		space := spill.New(m.env.Spill).OrMemory()
 		defer space.Close()
@@ -116,7 +114,7 @@ func (p *repacker) shouldMove(ctx context.Context, o objects.Info) (bool, error)
 		}
 	}
 	// A new cold object is billed for months, and has to be fetched if its upload is not trusted.
-	if t := p.store.Traits(); coldfetch.IsForbidden(ctx) && (o.Cold || t.WarmIndexes && !t.TrustsUploads) {
+	if t := p.store.Traits(); !p.destinations.MayFetch() && (o.Cold || t.WarmIndexes && !t.TrustsUploads) {
 		return false, nil
 	}
 	o, err := p.store.Measure(ctx, o)
@@ -198,7 +196,7 @@ func (p *repacker) move(ctx context.Context, byObject map[string][]format.Ino) e
 		err := p.copier.Rewrite(ctx, p.name, inos, func(f *inode.File) bool {
 			c := f.CopyAt(p.name)
 			return c != nil && isWanted[c.Object]
-		}, coldfetch.IsAllowed(ctx), &moved)
+		}, p.destinations.MayFetch(), &moved)
 		p.env.Add(p.report, env.Report{Files: moved.Files, Failed: moved.Failed, Error: moved.Error})
 		if isFull(err) { // a smaller object may fit, so the destination must not count as failing
 			p.destinations.Get(p.name).Writes.Note(nil)

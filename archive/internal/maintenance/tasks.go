@@ -34,6 +34,7 @@ type Options struct {
 	Sample    int           // drill: files; default 100
 	Dir       string        // drill: where files are restored; default: the temporary directory
 	Rekey     bool          // repack: also move the files of objects that are encrypted with an older key
+	Fetch     bool          // drill, repack: ask the stores for cold objects, which may cost money
 }
 
 // Tasks does the maintenance as one member.
@@ -44,7 +45,11 @@ type Tasks struct {
 	destinations *destination.Set
 	inodes       *inode.Table
 	copier       *copier.Copier
+	*taskState
+}
 
+// taskState is what a [Tasks] shares with the results of [Tasks.fetchingIf].
+type taskState struct {
 	retries map[format.Ino]time.Time // when HealMarked tries a file again
 
 	isAfterBackup bool               // this process has copied all files
@@ -57,8 +62,18 @@ type Tasks struct {
 func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.Set, inodes *inode.Table) *Tasks {
 	return &Tasks{
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
-		copier: copier.New(e, dir, w, destinations, inodes),
+		copier: copier.New(e, dir, w, destinations, inodes), taskState: new(taskState),
 	}
+}
+
+// fetchingIf returns the same tasks, which ask the stores for cold objects only if mayFetch is set.
+func (m *Tasks) fetchingIf(mayFetch bool) *Tasks {
+	if mayFetch {
+		return m
+	}
+	limited := New(m.env, m.dir, m.worker, m.destinations.WithoutFetches(), m.inodes)
+	limited.taskState = m.taskState
+	return limited
 }
 
 // interval returns how often a policy wants a task, 0 for never.
@@ -126,10 +141,13 @@ func (m *Tasks) run(ctx context.Context, task string, o Options, resume bool) (r
 	case "verify":
 		err = m.verify(ctx, o, &r)
 	case "drill":
-		err = m.drill(ctx, o, &r)
+		err = m.fetchingIf(o.Fetch).drill(ctx, o, &r)
 	case "repack":
-		m.dropExpired(ctx, &r)
-		err = m.worker.Exclusively(func(isStill func() error) error { return m.repack(ctx, o.Rekey, isStill, &r) })
+		m.fetchingIf(o.Fetch).dropExpired(ctx, &r)
+		err = m.worker.Exclusively(func(isStill func() error) error {
+			// An old key is needed until the files of cold objects have moved too.
+			return m.fetchingIf(o.Fetch || o.Rekey).repack(ctx, o.Rekey, isStill, &r)
+		})
 	}
 	if r.Time = m.env.Now(); ctx.Err() != nil || len(o.Paths) > 0 {
 		return r, env.First(err, ctx.Err())

@@ -15,7 +15,6 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
-	"scoutfs/internal/client/coldfetch"
 )
 
 // dropExpired makes files forget the copies whose keep has passed. Repacks then treat these like
@@ -25,7 +24,6 @@ func (m *Tasks) dropExpired(ctx context.Context, r *env.Report) {
 		return
 	}
 	d := &dropper{Tasks: m, report: r, hasFailed: make(map[string]bool)}
-	ctx = coldfetch.With(ctx, coldfetch.IsAllowed(ctx))
 	err := m.eachBatch(ctx, (*inode.File).MayDropExpired, func(files []*inode.File) error { return d.drop(ctx, files) })
 	if err != nil && ctx.Err() == nil {
 		m.env.Fail(r, "cannot drop expired copies", m.env.Volume.Dir(), err)
@@ -103,7 +101,7 @@ func (d *dropper) confirm(ctx context.Context, name string, list []inode.Check) 
 		case c.File.IsLeaving(c.Copy):
 			leaving = append(leaving, c.File.Ino)
 		case !isRead && o.Cold: // a later repack drops the expired copy
-		case o.Cold && coldfetch.IsForbidden(ctx) && o.Size >= neededSize(c.File, c.Copy):
+		case o.Cold && !d.destinations.MayFetch() && o.Size >= neededSize(c.File, c.Copy):
 			d.confirmed[c.File]++
 		default:
 			reads = append(reads, c)
