@@ -79,15 +79,16 @@ func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*state.Job, any
 	if len(jobs) > 0 && strings.HasPrefix(c.destinations.Get(to).Address, "exec:") {
 		_, _ = c.destinations.Hasty().Store(ctx, to) // for its size of objects; the write reports a failure
 	}
-	newRound := func() *round {
-		r := c.newRound(to, report)
-		r.anyAge = anyAge
-		return r
+	purposeOf := func(try int) purpose {
+		if anyAge {
+			return backupCopy{try: try}
+		}
+		return dueCopy{}
 	}
 	for len(jobs) > 0 {
 		n := firstBatch(jobs, c.limitsFor(to).batch())
 		err := c.worker.Do(jobs[:n], func(_ []*state.Job, inos []format.Ino) error {
-			return c.copyNow(ctx, inos, newRound)
+			return c.copyNow(ctx, to, inos, report, purposeOf)
 		})
 		if jobs = jobs[n:]; err != nil {
 			return err

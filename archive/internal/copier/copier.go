@@ -245,10 +245,10 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 				if err := c.dir.LoadPolicy(); err != nil { // see fullpass.go
 					return err
 				}
-				r := c.newRound(to, &report)
-				// With so many inodes some need no work, so waiting would not fill an object
-				// either.
-				r.flush = wait.Duration == 0 || groupOf(jobs) == dueGroup || len(inos) >= files
+				r := c.newRound(dueCopy{}, to, &report)
+				// Files wait only once. If there are enough inodes for an object and some need no
+				// work, waiting would not fill the object either.
+				r.awaitsFull = wait.Duration != 0 && groupOf(jobs) != dueGroup && len(inos) < files
 				rest := r.gather(ctx, inos)
 				spec := state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: jobs[0].Due, Destination: to}
 				if err := c.worker.Add(spec, rest); err != nil {
@@ -271,11 +271,7 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 // With isOnce it reports the files whose sources are cold, which otherwise wait for a repack.
 func (c *Copier) Rewrite(ctx context.Context, to string, inos []format.Ino, wanted func(*inode.File) bool,
 	isOnce bool, report *env.Report) error {
-	return c.copyNow(ctx, inos, func() *round {
-		r := c.newRound(to, report)
-		r.rewrite, r.isOnce = wanted, isOnce
-		return r
-	})
+	return c.copyNow(ctx, to, inos, report, func(int) purpose { return repackCopy{wanted, isOnce} })
 }
 
 // maxTries is how often a command reads a file that changes, or whose source is found damaged.
@@ -285,22 +281,18 @@ var errBusy = fmt.Errorf("it changes while it is read; with copy_within its rule
 	unix.EBUSY)
 
 // copyNow does all work that inodes need in one destination, without waiting for objects to fill.
-func (c *Copier) copyNow(ctx context.Context, inos []format.Ino, newRound func() *round) error {
+func (c *Copier) copyNow(ctx context.Context, to string, inos []format.Ino, report *env.Report,
+	purposeOf func(try int) purpose) error {
 	for try := 1; len(inos) > 0 && try <= maxTries; try++ {
 		var again []format.Ino
 		for len(inos) > 0 {
-			r := newRound()
-			r.flush = true
-			r.isRetry = try > 1
+			r := c.newRound(purposeOf(try), to, report)
 			inos = r.gather(ctx, inos)
 			if err := r.run(ctx); err != nil {
 				return err
 			}
 			for _, it := range r.again {
-				if again = append(again, it.Ino); try == maxTries && r.anyAge {
-					c.env.Fail(r.report, "cannot copy a file", it.Path(),
-						env.First(env.Ignore(it.err, unix.ESTALE), errBusy))
-				}
+				again = append(again, it.Ino)
 			}
 		}
 		inos = again

@@ -36,7 +36,7 @@ func (r *round) addDigests(ctx context.Context) {
 		if it.withData || !lacksDigest(it.File, c) {
 			continue
 		}
-		r.flush = true // otherwise the data would be read again
+		r.awaitsFull = false // otherwise the data would be read again
 		if c.SHA256 = it.Digest(); c.SHA256 != "" {
 			continue
 		}

@@ -156,10 +156,7 @@ func (p *drainPass) flush(ctx context.Context) error {
 	defer func(start time.Time) { p.copying += time.Since(start) }(time.Now())
 	for to, inos := range p.waiting {
 		for len(inos) > 0 {
-			r := p.newRound(to, p.report)
-			r.drain = p
-			r.flush = true
-			r.anyAge = true
+			r := p.newRound(firstCopy{pass: p}, to, p.report)
 			inos = r.gather(ctx, inos)
 			if err := r.run(ctx); err != nil {
 				return err
@@ -178,10 +175,7 @@ func (p *drainPass) flush(ctx context.Context) error {
 	return nil
 }
 
-// isOrdered reports whether the files of a round must be read one after the other. p may be nil.
-func (p *drainPass) isOrdered() bool { return p != nil && p.last.Position != "" }
-
-// failed is [round.failed] for a first copy, which the next pass tries again.
+// failed deals with an item that cannot be copied from the source. A later pass tries it again.
 func (p *drainPass) failed(it *item) {
 	_, isFetch := errors.AsType[*destination.FetchError](it.err)
 	switch {

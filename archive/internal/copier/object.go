@@ -182,7 +182,7 @@ func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group 
 		}
 		// A backup should not miss a log file because a line was added since it was examined.
 		read(t, it)
-		for try := 1; it.err == unix.ESTALE && r.anyAge && !it.isSparse && try < maxTries; try++ {
+		for try := 1; it.err == unix.ESTALE && r.purpose.reading().rereads && !it.isSparse && try < maxTries; try++ {
 			if !t.Refresh(it.File) || !isSmall(it) {
 				return
 			}

@@ -26,6 +26,7 @@ const (
 	verifyCopy
 	awaitAge
 	addDigest
+	passOver // like noAction, but the round does not record the state of the file either
 )
 
 // WantedCopies returns the destinations of an inode. Each one gets all directories.

@@ -45,7 +45,7 @@ func (r *round) askForReadBack(ctx context.Context) {
 			r.postpone(retryFile, c.File.Ino)
 		}
 		if err != nil {
-			r.failed(&item{File: c.File, err: err})
+			r.purpose.failed(r, &item{File: c.File, err: err})
 		}
 		return true
 	})

@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/policy"
 	"scoutfs/format"
 )
 
@@ -60,40 +59,39 @@ func (it *item) weight() int64 {
 	return 512
 }
 
-// round is the work of one destination on as many inodes as fit in memory.
+// round is the work of one destination on as many inodes as fit in memory. [round.gather] plans the
+// work, and [round.run] does it.
 type round struct {
 	*Copier
-	to      string
+	purpose purpose
+	to      string // the name of the destination
 	limits  limits
 	report  *env.Report
-	flush   bool                   // write objects that are not full, too
-	anyAge  bool                   // and report each file that gets no copy
-	isRetry bool                   // of files that have changed while they were read
-	rewrite func(*inode.File) bool // if set, these files get a new copy and no others do
-	isOnce  bool                   // no agent repeats this rewrite, so a cold source is a failure
-	drain   *drainPass             // nil unless it makes first copies of imported files
+	// awaitsFull postpones the items that do not fill an object, so that later files can join them.
+	awaitsFull bool
 
-	files  []*inode.File
+	files  []*inode.File // the files whose states are recorded at the end
 	items  []*item
-	checks []inode.Check
+	checks []inode.Check // the copies that exist, and only have to be verified
 	later  agenda
-	again  []*item // another try may help them at once
+	again  []*item // the failed items that another try may help at once
 
-	bytes       int64 // of items
-	memory      int
+	bytes       int64    // the sum of the weights of the items
+	memory      int      // about how many bytes the files and items take
 	hasOldAgent *bool    // nil until it matters
-	streams     env.Lock // of segments
+	streams     env.Lock // limits how many segments are transferred at once
 }
 
-func (c *Copier) newRound(to string, report *env.Report) *round {
-	return &round{Copier: c, to: to, report: report, limits: c.limitsFor(to), later: agenda{},
-		streams: env.NewLock(segmentStreams)}
-}
-
-func (r *round) postpone(pause time.Duration, ino format.Ino) {
-	if r.drain == nil {
-		r.later.postpone(r.dir.Policy(), r.to, r.env.Now().Add(pause), ino)
+func (c *Copier) newRound(p purpose, to string, report *env.Report) *round {
+	return &round{
+		Copier: c, purpose: p, to: to, report: report, limits: c.limitsFor(to), later: agenda{},
+		streams: env.NewLock(segmentStreams),
 	}
+}
+
+// postpone asks for another look at an inode after a pause.
+func (r *round) postpone(pause time.Duration, ino format.Ino) {
+	r.purpose.postpone(r, r.env.Now().Add(pause), ino)
 }
 
 // gather plans the work for as many inodes as a round has room for, and returns the others. The
@@ -118,64 +116,87 @@ func (r *round) gather(ctx context.Context, inos []format.Ino) (rest []format.In
 	return nil
 }
 
+// plan adds the work that a file needs to the round.
 func (r *round) plan(ctx context.Context, from *destination.Fetcher, f *inode.File) {
-	wanted := WantedCopies(r.dir.Policy(), f)
-	action, until := noAction, time.Time{}
-	if r.rewrite != nil {
-		if !r.rewrite(f) {
-			return
-		}
-		action = writeData
-	} else if i := slices.IndexFunc(wanted, func(c policy.Copy) bool { return c.To == r.to }); i >= 0 {
-		action, until = actionFor(r.env, f, wanted[i], r.anyAge)
+	action, until := r.purpose.plan(r, f)
+	if action == passOver {
+		return
 	}
-	r.files, r.memory = append(r.files, f), r.memory+f.Weight()
+	r.files = append(r.files, f)
+	r.memory += f.Weight()
 	switch action {
 	case awaitAge:
-		r.later.postpone(r.dir.Policy(), r.to, until, f.Ino)
+		r.purpose.postpone(r, until, f.Ino)
 	case verifyCopy:
 		r.checks = append(r.checks, inode.Check{File: f, Copy: f.CopyAt(r.to)})
 	case writeEntry, writeData, addDigest:
 		it := &item{File: f, withData: action == writeData || action == writeEntry && needsAnchor(f, r.to)}
 		it.isLinked = !it.withData && f.HasData() && hasAnchor(f, r.to)
 		if it.withData {
-			if it.err = r.chooseSource(ctx, from, it); it.err == nil {
-				it.err = r.chooseSegments(it)
-			}
+			it.err = r.planData(ctx, from, it)
 		}
 		if it.err != nil {
-			r.failed(it)
+			r.purpose.failed(r, it)
 			return
 		}
-		r.items, r.bytes, r.memory = append(r.items, it), r.bytes+it.weight(), r.memory+16*len(it.layout)
+		r.items = append(r.items, it)
+		r.bytes += it.weight()
+		r.memory += 16 * len(it.layout)
 	}
 }
 
-// chooseSource finds where the data of an item is, and how to store it.
-func (r *round) chooseSource(ctx context.Context, from *destination.Fetcher, it *item) (err error) {
+// planData decides where the data of an item is read, and how it is stored.
+func (r *round) planData(ctx context.Context, from *destination.Fetcher, it *item) error {
 	if err := r.inodes.RejectDissent(it.File); err != nil {
 		return err
 	}
+	if err := r.chooseInput(ctx, from, it); err != nil {
+		return err
+	}
+	if err := r.chooseSparse(it); err != nil {
+		return err
+	}
+	return r.chooseSegments(it)
+}
+
+// chooseInput chooses among the online data, the origin and the copies of an item, and finds the
+// ranges that have data there.
+func (r *round) chooseInput(ctx context.Context, from *destination.Fetcher, it *item) (err error) {
+	how := r.purpose.reading()
 	if it.Offline == 0 && !it.Differs() {
-		latest, ok := latestCopy(it.File, r.to)
-		it.anyVersion = ok && (r.anyAge && r.isRetry || r.env.Since(latest) >= 0)
+		// Only a rule with copy_within accepts the copy of a file that changes while it is read.
+		deadline, ok := latestCopy(it.File, r.to)
+		it.anyVersion = ok && (how.isOverdue || r.env.Since(deadline) >= 0)
 		it.layout, err = r.inodes.Layout(it.File)
-	} else if origin := it.Origin(); origin != nil && r.drain != nil {
+		return err
+	}
+	needsProbe := false
+	if origin := it.Origin(); origin != nil && how.prefersOrigin {
 		it.source = origin
-		it.layout = layout.Whole(it.Size)
-		if origin.IsSparse() || it.Size > smallFile { // its failure would have the object written again
-			it.layout, err = from.Layout(ctx, origin)
-			it.layout = inode.PaddedMap(it.layout, it.Size)
+		// A large file is streamed, so its failure would have the whole object written again. The
+		// question for its layout shows beforehand whether it is cold or has changed.
+		needsProbe = it.Size > smallFile
+	} else {
+		list := r.sources(it.File)
+		if len(list) == 0 || list[0].Damaged {
+			return inode.ErrNoCopy
 		}
-	} else if list := r.sources(it.File); len(list) == 0 || list[0].Damaged {
-		return inode.ErrNoCopy
-	} else if it.source, it.layout = list[0], layout.Whole(it.Size); it.source.IsSparse() {
+		it.source = list[0]
+	}
+	it.layout = layout.Whole(it.Size)
+	if needsProbe || it.source.IsSparse() {
 		it.layout, err = from.Layout(ctx, it.source)
 		it.layout = inode.PaddedMap(it.layout, it.Size)
 	}
+	return err
+}
+
+// chooseSparse decides whether the object leaves out the holes of an item. An agent of release 0.2
+// cannot read such a copy.
+func (r *round) chooseSparse(it *item) error {
 	holes := it.Size - it.layout.Bytes()
-	if err != nil || holes < inode.MinHoles {
-		return err
+	if holes < inode.MinHoles {
+		return nil
 	}
 	isOld, err := r.isBesideOldAgent()
 	it.isSparse = !isOld || holes > maxStoredHoles
@@ -203,19 +224,21 @@ func (r *round) isBesideOldAgent() (bool, error) {
 	return *r.hasOldAgent, nil
 }
 
+// run verifies the copies and writes the objects that the round has planned, and then records the
+// states of the files.
 func (r *round) run(ctx context.Context) error {
 	r.askForReadBack(ctx)
 	r.inodes.Verify(ctx, r.destinations, r.checks, nil, func(c inode.Check, err error) {
 		if errors.Is(err, objects.ErrCold) {
 			r.postpone(retryFile, c.File.Ino)
 		} else if err != nil {
-			r.failed(&item{File: c.File, err: err})
+			r.purpose.failed(r, &item{File: c.File, err: err})
 		}
 	})
 	r.addDigests(ctx)
 	batches := r.split()
 	errs := make([]error, len(batches))
-	if r.drain.isOrdered() {
+	if r.purpose.reading().inOrder {
 		for i, items := range batches {
 			errs[i] = r.write(ctx, items)
 		}
@@ -230,19 +253,16 @@ func (r *round) run(ctx context.Context) error {
 			if errs[i] != nil {
 				r.postpone(r.destinations.Get(r.to).Writes.Pause(), it.Ino)
 			} else if it.err != nil {
-				r.failed(it)
+				r.purpose.failed(r, it)
 			}
 		}
 	}
 	r.settle(r.files, r.report)
-	if r.rewrite != nil { // the next repack tries again
-		return env.First(errs...)
-	}
-	return r.later.publish(r.worker)
+	return r.purpose.finish(r, env.First(errs...))
 }
 
-// split sorts the items and divides them into objects. It postpones those that fill none,
-// unless the round flushes.
+// split sorts the items and divides them into objects. Sparse items and linked items go into
+// objects of their own kinds, and a large item has an object to itself.
 func (r *round) split() (batches [][]*item) {
 	slices.SortFunc(r.items, inReadingOrder)
 	for _, kind := range []struct{ isSparse, isLinked bool }{{}, {isSparse: true}, {isLinked: true}} {
@@ -252,21 +272,26 @@ func (r *round) split() (batches [][]*item) {
 			switch {
 			case it.isSparse != kind.isSparse || it.isLinked != kind.isLinked:
 			case it.weight() >= r.limits.size || it.segmentSize > 0:
-				if r.drain.isOrdered() && last != nil {
+				// The small files before this one must not be read after it.
+				if r.purpose.reading().inOrder && last != nil {
 					batches = append(batches, last)
 					last = nil
 					size = 0
 				}
 				batches = append(batches, []*item{it})
 			default:
-				if last, size = append(last, it), size+it.weight(); size >= r.limits.size ||
-					len(last) >= r.limits.files {
-					batches, last, size = append(batches, last), nil, 0
+				last = append(last, it)
+				size += it.weight()
+				if size >= r.limits.size || len(last) >= r.limits.files {
+					batches = append(batches, last)
+					last = nil
+					size = 0
 				}
 			}
 		}
-		if r.flush && last != nil {
-			batches, last = append(batches, last), nil
+		if !r.awaitsFull && last != nil {
+			batches = append(batches, last)
+			continue
 		}
 		for _, it := range last {
 			r.postpone(0, it.Ino)
@@ -297,17 +322,16 @@ func (r *round) write(ctx context.Context, items []*item) error {
 		err = r.pack(ctx, items)
 		health.Note(err)
 	}
-	if err != nil && ctx.Err() == nil && r.rewrite == nil {
-		r.env.Fail(r.report, "cannot write an object: its files stay pending until the destination works", r.to, err)
+	if err != nil && ctx.Err() == nil {
+		r.purpose.writeFailed(r, err)
 	}
 	return err
 }
 
-// failed decides what becomes of an item that has got no copy.
-func (r *round) failed(it *item) {
+// handleDataFault deals with an item whose data has changed, is damaged or is lost. It returns
+// false for any other failure.
+func (r *round) handleDataFault(it *item) bool {
 	switch {
-	case r.drain != nil && it.source != nil:
-		r.drain.failed(it)
 	case it.err == inode.ErrDiffers: // the next try takes the data from a copy
 		r.env.Fail(r.report, "a file is damaged", it.Path(), env.First(r.inodes.MarkDiffers(it.File, true), it.err))
 		r.again = append(r.again, it)
@@ -329,12 +353,14 @@ func (r *round) failed(it *item) {
 		r.env.Fail(r.report,
 			"the data of a file is lost: put its object back and run 'scoutfs archive verify', or remove the file",
 			it.Path(), it.err)
-	case r.isOnce && errors.Is(it.err, objects.ErrCold):
-		r.env.Fail(r.report, "a file cannot move before the store has fetched its object", it.Path(), it.err)
 	default:
-		r.postpone(retryFile, it.Ino)
-		if r.anyAge || !errors.Is(it.err, objects.ErrCold) {
-			r.env.Fail(r.report, "cannot copy a file: it is tried again later", it.Path(), it.err)
-		}
+		return false
 	}
+	return true
+}
+
+// retryLater reports the failure of an item, and postpones the item.
+func (r *round) retryLater(it *item) {
+	r.postpone(retryFile, it.Ino)
+	r.env.Fail(r.report, "cannot copy a file: it is tried again later", it.Path(), it.err)
 }
