@@ -81,7 +81,7 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 		return nil, fmt.Errorf("%v is a destination of this volume, but %s is not: mount its disk, or leave it out "+
 			"and add it to the policy afterwards: %w", stores[0], stranger, unix.EEXIST)
 	}
-	if err := a.checkSources(ctx, byName, addresses); err != nil {
+	if err := a.checkEncrypted(ctx, byName, addresses); err != nil {
 		return nil, err
 	}
 	stored, err := a.newestPolicy(ctx, stores, owners)

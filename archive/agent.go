@@ -29,7 +29,7 @@ var Tasks = slices.Clone(maintenance.Names)
 // agent is the loops of [Archive.Run].
 type agent struct {
 	*Archive
-	*member
+	*parts
 	loops  sync.WaitGroup
 	leads  atomic.Bool     // it is the coordinator
 	isLost atomic.Bool     // its state directory fails [state.Dir.Check]
@@ -44,14 +44,14 @@ func (a *Archive) Run(ctx context.Context) error {
 	if a.env.Volume.IsReadOnly() {
 		return fmt.Errorf("%s: %w", readOnlyMount, unix.EROFS)
 	}
-	return a.as(ctx, state.AgentRole, func(m *member) error {
+	return a.as(ctx, state.AgentRole, func(own *parts) error {
 		ctx, stop := context.WithCancel(ctx)
-		g := &agent{Archive: a, member: m, served: make(map[string]bool)}
+		g := &agent{Archive: a, parts: own, served: make(map[string]bool)}
 		defer g.loops.Wait()
 		defer stop()
 		g.start(ctx)
 		a.env.Log.Info("the archive agent runs", "mount", a.env.Volume.Dir(), "policy", a.PolicyFile())
-		return m.recaller.ServeWaiters(ctx)
+		return own.recaller.ServeWaiters(ctx)
 	})
 }
 
@@ -183,33 +183,33 @@ func sparingly(ctx context.Context, search func(context.Context) (enough bool, _
 // the report then has no failure, each file that was written before the call has its copies, and
 // each destination has a dump with the policy in force.
 func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) {
-	err := a.as(ctx, "run --once", func(m *member) error {
+	err := a.as(ctx, "run --once", func(own *parts) error {
 		ctx, stop := context.WithCancel(ctx)
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		defer stop()
-		wg.Go(func() { _ = m.recaller.ServeWaiters(ctx) }) // the calls below fail too if the mount does
+		wg.Go(func() { _ = own.recaller.ServeWaiters(ctx) }) // the calls below fail too if the mount does
 		if err := a.queue.ReclaimDead(); err != nil {
 			return err
 		}
 		if err := a.dir.RestorePolicyFile(ctx); err != nil {
 			a.env.Log.Warn("cannot write the policy file again: the last good policy stays in force", "err", err)
 		}
-		healErr := m.tasks.HealMarked(ctx)
-		if err := m.copier.Backup(ctx, anyAge, r.counts()); err != nil {
+		healErr := own.tasks.HealMarked(ctx)
+		if err := own.copier.Backup(ctx, anyAge, r.counts()); err != nil {
 			return err
 		}
 		_, err := a.releaser.ToWatermark(ctx)
 		for _, name := range append(a.dir.Policy().Names(), "") {
-			err = env.First(err, m.recaller.RecallDue(ctx, name))
+			err = env.First(err, own.recaller.RecallDue(ctx, name))
 		}
 		if anyAge {
-			err = env.First(err, m.tasks.Complete(ctx, r.counts()))
+			err = env.First(err, own.tasks.Complete(ctx, r.counts()))
 		}
 		for _, name := range maintenance.Names {
-			err = env.First(err, m.tasks.RunIfDue(ctx, name))
+			err = env.First(err, own.tasks.RunIfDue(ctx, name))
 		}
-		return env.First(err, healErr, m.copier.FindLate())
+		return env.First(err, healErr, own.copier.FindLate())
 	})
 	r.Time = a.env.Now()
 	return r, err
@@ -217,8 +217,8 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 
 // Task does one of [Tasks] now.
 func (a *Archive) Task(ctx context.Context, task string, o TaskOptions) (r Report, err error) {
-	err = a.as(ctx, task, func(m *member) error {
-		r, err = reported(m.tasks.Run(ctx, task, maintenance.Options(o)))
+	err = a.as(ctx, task, func(own *parts) error {
+		r, err = reported(own.tasks.Run(ctx, task, maintenance.Options(o)))
 		return err
 	})
 	return r, err

@@ -158,8 +158,8 @@ func (a *Archive) Close() { a.close() }
 // PolicyFile is the path of the file that administrators edit.
 func (a *Archive) PolicyFile() string { return a.dir.Path(state.PolicyFile) }
 
-// member has the parts that need this process to be a member of the archive.
-type member struct {
+// parts are those parts of the archiver that need this process to be a worker.
+type parts struct {
 	worker   *state.Worker
 	copier   *copier.Copier
 	recaller *recall.Recaller
@@ -167,13 +167,13 @@ type member struct {
 	restorer *restore.Restorer
 }
 
-// as runs fn with this process as a member.
-func (a *Archive) as(ctx context.Context, role string, fn func(*member) error) error {
+// as runs fn with this process as a worker.
+func (a *Archive) as(ctx context.Context, role string, fn func(*parts) error) error {
 	return a.queue.Join(ctx, role, a.destinations.Failing, func(w *state.Worker) error {
 		ctx, stop := context.WithCancel(ctx)
 		var wg sync.WaitGroup
 		wg.Go(func() { a.env.Repeat(ctx, "saving counts", state.Heartbeat, a.destinations.SaveCounts) })
-		err := fn(&member{
+		err := fn(&parts{
 			worker:   w,
 			copier:   copier.New(a.env, a.dir, w, a.destinations, a.inodes),
 			recaller: recall.New(a.env, a.dir, w, a.destinations, a.inodes),

@@ -59,7 +59,7 @@ func (h *host) expectFailure(c command, text string) {
 
 // backUpOnly is runNow without the maintenance, which would heal files and write a dump.
 func backUpOnly(ctx context.Context, a *Archive) (r Report, _ error) {
-	err := a.as(ctx, "test", func(m *member) error { return m.copier.Backup(ctx, true, r.counts()) })
+	err := a.as(ctx, "test", func(own *parts) error { return own.copier.Backup(ctx, true, r.counts()) })
 	return r, err
 }
 

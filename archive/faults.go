@@ -104,16 +104,16 @@ func (s *survey) add(code, message, detail string, args ...any) {
 	s.faults = append(s.faults, Fault{code, message, fmt.Sprintf(detail, args...)})
 }
 
-// agents looks for the agent of this mount, and for the destinations that fail any member.
+// agents looks for the agent of this mount, and for the destinations that fail any worker.
 func (s *survey) agents(ctx context.Context) error {
-	members, _, err := s.queue.Members()
+	workers, _, err := s.queue.Workers()
 	if err != nil {
 		return err
 	}
 	p, failing := s.dir.Policy(), make(map[string]string)
 	var silent string
 	var hasAgent, isProbed bool
-	for _, m := range members {
+	for _, m := range workers {
 		if m.Role == state.AgentRole && s.queue.IsHere(&m) {
 			if age := s.env.Since(m.Seen); age > silentAgent {
 				silent = fmt.Sprintf("process %d has given no sign of life for %v", m.PID, age.Round(time.Second))
@@ -148,7 +148,7 @@ func (s *survey) agents(ctx context.Context) error {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(failing)) {
-		if strings.Contains(failing[name], text.OfError(sealed.ErrKey)) { // members publish only texts
+		if strings.Contains(failing[name], text.OfError(sealed.ErrKey)) { // workers publish only texts
 			s.add("archive_key_missing", "the key of destination "+name+" is missing or wrong, so it takes no copies "+
 				"and may serve no recalls: run 'scoutfs archive init --key FILE MOUNT' with the newest saved key",
 				"%s", failing[name])

@@ -86,17 +86,17 @@ func (a *Archive) importFiles(ctx context.Context, q listing.Request) (r restore
 	if q.DryRun {
 		return restore.New(a.env, a.dir, nil, a.destinations, a.inodes).Import(ctx, name, from, q)
 	}
-	err = a.as(ctx, importRole, func(m *member) error {
-		name, err := a.beginImport(m, q.Address)
+	err = a.as(ctx, importRole, func(own *parts) error {
+		name, err := a.beginImport(own, q.Address)
 		if err != nil {
 			return err
 		}
-		if r, err = m.restorer.Import(ctx, name, from, q); err != nil {
+		if r, err = own.restorer.Import(ctx, name, from, q); err != nil {
 			return err
 		}
 		// No object has the names of files without copies. The commit also lets a status find the
 		// files if it finds the note.
-		if err := m.tasks.RequestDump(); err != nil {
+		if err := own.tasks.RequestDump(); err != nil {
 			return err
 		}
 		return a.dir.SetNote(importNote(name), lastImport{q.Address, r.Failed == 0, r.Skipped})
@@ -158,8 +158,8 @@ func (a *Archive) withSource(address string) (string, *policy.Policy, error) {
 }
 
 // beginImport records a source in the policy, which no earlier release can read from then on.
-func (a *Archive) beginImport(m *member, address string) (string, error) {
-	if err := env.First(a.mayImport(m), a.dir.LoadPolicy()); err != nil {
+func (a *Archive) beginImport(own *parts, address string) (string, error) {
+	if err := env.First(a.mayImport(own), a.dir.LoadPolicy()); err != nil {
 		return "", err
 	}
 	name, p, err := a.withSource(address)
@@ -169,17 +169,17 @@ func (a *Archive) beginImport(m *member, address string) (string, error) {
 	if err == nil && p != a.dir.Policy() {
 		err = a.dir.ReplacePolicy(p)
 	}
-	return name, env.First(err, a.mayImport(m)) // an old agent may have started meanwhile
+	return name, env.First(err, a.mayImport(own)) // an old agent may have started meanwhile
 }
 
-func (a *Archive) mayImport(m *member) error {
-	alive, _, err := a.queue.Members()
+func (a *Archive) mayImport(own *parts) error {
+	alive, _, err := a.queue.Workers()
 	for _, other := range alive {
 		switch {
 		case other.Role != "" && !other.KnowsSources():
 			return fmt.Errorf("process %d on %s is of release 0.3 or older, and cannot read imported files: "+
 				"upgrade all agents first: %w", other.PID, other.Host, text.Explained(unix.EBUSY))
-		case other.Role == importRole && other.Name != m.worker.Name:
+		case other.Role == importRole && other.Name != own.worker.Name:
 			return fmt.Errorf("process %d on %s imports too, try again afterwards: %w",
 				other.PID, other.Host, unix.EBUSY)
 		}

@@ -323,7 +323,7 @@ func TestImportOldListOfNewObject(t *testing.T) {
 func TestImportRefusesOldAgents(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.fillNAS(100, "a")
-		const home = container.Dir + "/" + state.MembersDir + "/old"
+		const home = container.Dir + "/" + state.WorkersDir + "/old"
 		w.Mkdir(home)
 		w.SetXattr(home, state.NotePrefix+"member",
 			`{"role":"agent","level":1,"seen":"`+w.Mount.Now().Format(time.RFC3339)+`"}`)

@@ -96,7 +96,7 @@ func initializeWith(
 		}
 	}
 	if takeOver {
-		err = a.as(ctx, "init", func(m *member) error { return m.tasks.TakeOver(ctx, stores) })
+		err = a.as(ctx, "init", func(own *parts) error { return own.tasks.TakeOver(ctx, stores) })
 	}
 	return a.PolicyFile(), err
 }

@@ -48,12 +48,12 @@ func lastKnown(
 ) ([]*container.Entry, error) {
 	a := &Archive{env: e, dir: new(state.Dir)}
 	a.destinations = destination.NewSet(e, a.dir)
-	from, err := a.openSources(ctx, addresses)
+	from, err := a.openDestinations(ctx, addresses)
 	if err != nil {
 		return nil, err
 	}
 	var r env.Report
-	s := catalog.NewSource(e, fsid, &r)
+	s := catalog.NewTimeline(e, fsid, &r)
 	defer s.Close()
 	for _, name := range slices.Sorted(maps.Keys(from.Stores)) {
 		if err := s.AddStore(ctx, name, from.Stores[name]); err != nil {
@@ -81,7 +81,7 @@ func lastKnown(
 		entry.Xattrs = append(entry.Xattrs, inode.MarksOf(entry.Copies)...)
 	}
 	if r.Failed > 0 { // the log names the objects, but a destination that is gone is an error
-		if _, err := a.openSources(ctx, addresses); err != nil {
+		if _, err := a.openDestinations(ctx, addresses); err != nil {
 			return nil, err
 		}
 	}

@@ -25,7 +25,7 @@ func (w *world) loseStores() {
 	w.store2.Set(simtest.Condition{Down: true})
 }
 
-// heldJob is a gateway's recall of the released file "f", which a member of the archive has. No
+// heldJob is a gateway's recall of the released file "f", which a worker of the archive has. No
 // agent finds it due.
 type heldJob struct {
 	*state.Worker
@@ -36,12 +36,12 @@ type heldJob struct {
 func withHeldJob(w *world, fn func(*heldJob)) {
 	w.Write("f", contents("f", 1000))
 	w.run(runNow, release("f"), func(ctx context.Context, a *Archive) (Report, error) {
-		return Report{}, a.as(ctx, "stage", func(m *member) error {
+		return Report{}, a.as(ctx, "stage", func(own *parts) error {
 			st, err := a.env.Volume.Lookup(format.RootIno, "f")
 			if err != nil {
 				return err
 			}
-			h := &heldJob{Worker: m.worker, inos: []format.Ino{st.Ino}}
+			h := &heldJob{Worker: own.worker, inos: []format.Ino{st.Ino}}
 			spec := state.JobSpec{Kind: state.RecallJob, Group: state.GatewayGroup, Due: a.env.Now().Add(time.Minute)}
 			jobs, err := h.Hold(spec, h.inos)
 			if err == nil {
@@ -54,7 +54,7 @@ func withHeldJob(w *world, fn func(*heldJob)) {
 	})
 }
 
-// jobMove is what a member does with its job before another process begins, and meanwhile.
+// jobMove is what a worker does with its job before another process begins, and meanwhile.
 type jobMove struct{ before, meanwhile func(*heldJob) error }
 
 func (h *heldJob) stay() error    { return nil }
@@ -100,7 +100,7 @@ func forEachMove(t *testing.T, c command, check func(*testing.T, *world, Report)
 						var previous atomic.Value
 						p := w.Process()
 						p.SetHook(func(call simtest.Call, do func() error) error {
-							isListing := call.Op == "Lookup" && call.Name == state.MembersDir &&
+							isListing := call.Op == "Lookup" && call.Name == state.WorkersDir &&
 								previous.Load() == state.QueueDir
 							isUse := call.Op == "GetXattr" && strings.HasSuffix(call.Name, "inodes") ||
 								call.Op == "Remove" && strings.HasPrefix(call.Name, state.RecallJob)
@@ -156,7 +156,7 @@ func TestJobIsListedOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			p.SetHook(func(call simtest.Call, do func() error) error {
-				if call.Op == "Lookup" && call.Name == state.MembersDir {
+				if call.Op == "Lookup" && call.Name == state.WorkersDir {
 					if err := h.claim(); err != nil {
 						t.Error(err)
 					}

@@ -54,7 +54,7 @@ func restoreVolume(
 	if err := restore.RepairMarkers(ctx, e, a.destinations, a.dir.ID, addresses); err != nil {
 		return r, err
 	}
-	from, err := a.openSources(ctx, addresses)
+	from, err := a.openDestinations(ctx, addresses)
 	if err != nil {
 		return r, err
 	}
@@ -95,8 +95,8 @@ func restoreVolume(
 			return r, err
 		}
 	}
-	err = a.as(ctx, "restore", func(m *member) error {
-		if err := m.restorer.Rebuild(ctx, c, r.counts()); err != nil || !takeOver {
+	err = a.as(ctx, "restore", func(own *parts) error {
+		if err := own.restorer.Rebuild(ctx, c, r.counts()); err != nil || !takeOver {
 			return err
 		}
 		if r.Failed > 0 { // a repack would delete what is missing here
@@ -104,7 +104,7 @@ func restoreVolume(
 				"or accept it with 'scoutfs archive init --take-over'")
 			return nil
 		}
-		return m.tasks.TakeOver(ctx, from.Stores)
+		return own.tasks.TakeOver(ctx, from.Stores)
 	})
 	r.Time, r.Objects = e.Now(), c.CountObjects()
 	return r, err
@@ -146,12 +146,12 @@ func (a *Archive) checkEmpty(at time.Time) (isRepeat bool, _ error) {
 	return false, err
 }
 
-func (a *Archive) openSources(ctx context.Context, addresses []string) (*restore.Sources, error) {
-	from, err := restore.OpenSources(ctx, a.env, a.destinations, a.dir.ID, addresses...)
+func (a *Archive) openDestinations(ctx context.Context, addresses []string) (*restore.Destinations, error) {
+	from, err := restore.OpenDestinations(ctx, a.env, a.destinations, a.dir.ID, addresses...)
 	if err != nil {
 		return nil, err
 	}
-	return from, a.checkSources(ctx, from.Stores, from.Addresses)
+	return from, a.checkEncrypted(ctx, from.Stores, from.Addresses)
 }
 
 // Undelete brings back what was deleted at and below a path, with offline data, and tells found of
@@ -162,8 +162,8 @@ func (a *Archive) Undelete(ctx context.Context, path string, dryRun bool, found 
 	if err != nil {
 		return r, err
 	}
-	err = a.as(ctx, "undelete", func(m *member) error {
-		return m.restorer.Undelete(ctx, restore.Request{Path: top, DryRun: dryRun}, r.counts(), found)
+	err = a.as(ctx, "undelete", func(own *parts) error {
+		return own.restorer.Undelete(ctx, restore.Request{Path: top, DryRun: dryRun}, r.counts(), found)
 	})
 	if r.Time = a.env.Now(); err == nil && r.Files+r.Failed == 0 {
 		err = fmt.Errorf("the archive knows nothing deleted at %s whose name is free: %w", path, unix.ENOENT)

@@ -20,7 +20,7 @@ import (
 	"scoutfs/internal/test/testvolume"
 )
 
-// simLease is a little more than the time after which a silent member counts as dead.
+// simLease is a little more than the time after which a silent worker counts as dead.
 const simLease = 125 * time.Second
 
 // simPatience is the time in which a command must finish, and in which the agents must settle.

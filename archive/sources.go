@@ -76,7 +76,7 @@ func (a *Archive) countDependants(from string, s *SourceStatus) error {
 
 // sourceFaults looks for the sources that files depend on, and that fail or are not in the policy.
 func (s *survey) sourceFaults(ctx context.Context) error {
-	members, _, err := s.queue.Members()
+	workers, _, err := s.queue.Workers()
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (s *survey) sourceFaults(ctx context.Context) error {
 	for _, from := range s.destinations.Sources() {
 		listed[inode.SourceTotalOf(from)] = true
 		why := s.probeSource(ctx, from)
-		for _, m := range members {
+		for _, m := range workers {
 			if m.Failing[from] != "" {
 				why = fmt.Errorf("on %s: %s", m.Host, m.Failing[from])
 			}

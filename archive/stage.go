@@ -47,15 +47,15 @@ func (a *Archive) estimate(ctx context.Context, p *Plan) error {
 // Submit queues a plan, and sets its Request.
 func (a *Archive) Submit(ctx context.Context, p *Plan) error {
 	p.Request = env.RandomName()
-	return a.as(ctx, "stage", func(m *member) error { return m.recaller.Submit(ctx, p.Request, p.inodes) })
+	return a.as(ctx, "stage", func(own *parts) error { return own.recaller.Submit(ctx, p.Request, p.inodes) })
 }
 
 // Await waits for a plan that was submitted, and reports the files that are online then. While no
 // agent runs it does the work itself. It tells progress how many files are left.
 func (a *Archive) Await(ctx context.Context, p *Plan, progress func(left int64)) (Report, error) {
 	r := Report{Objects: p.Objects, Failed: p.Failed, Error: p.Error}
-	err := a.as(ctx, "stage", func(m *member) error {
-		return m.recaller.Await(ctx, p.Request, p.inodes, r.counts(), progress)
+	err := a.as(ctx, "stage", func(own *parts) error {
+		return own.recaller.Await(ctx, p.Request, p.inodes, r.counts(), progress)
 	})
 	r.Time = a.env.Now()
 	return r, err

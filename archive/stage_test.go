@@ -41,7 +41,9 @@ func queueAs(request string, names ...string) command {
 		if err != nil {
 			return Report{}, err
 		}
-		return p.Report, a.as(ctx, "stage", func(m *member) error { return m.recaller.Submit(ctx, request, p.inodes) })
+		return p.Report, a.as(ctx, "stage", func(own *parts) error {
+			return own.recaller.Submit(ctx, request, p.inodes)
+		})
 	}
 }
 
@@ -137,12 +139,12 @@ func TestShortJobsShareAListing(t *testing.T) {
 			return r.hook(c, do)
 		})
 		_, err := runIn(p, func(ctx context.Context, a *Archive) (Report, error) {
-			return Report{}, a.as(ctx, "test", func(m *member) (err error) {
+			return Report{}, a.as(ctx, "test", func(own *parts) (err error) {
 				spec := state.JobSpec{Kind: state.RecallJob, Group: "old", Due: a.env.Now(), Destination: "copy1"}
 				for _, name := range names {
-					err = env.First(err, m.worker.Add(spec, []format.Ino{w.Stat(name).Ino}))
+					err = env.First(err, own.worker.Add(spec, []format.Ino{w.Stat(name).Ino}))
 				}
-				return env.First(err, m.recaller.RecallDue(ctx, "copy1"))
+				return env.First(err, own.recaller.RecallDue(ctx, "copy1"))
 			})
 		})
 		if _, most := r.result(); err != nil || most != 8 || listings.Load() > 10 || w.online(names) != len(names) {

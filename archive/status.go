@@ -84,12 +84,12 @@ func (a *Archive) addWork(s *Status) error {
 	for i, r := range requests {
 		s.Requests[i] = Request(r)
 	}
-	members, _, err := a.queue.Members()
+	workers, _, err := a.queue.Workers()
 	if err != nil {
 		return err
 	}
-	for _, m := range members {
-		if s.Members = append(s.Members, Member(m.Member)); m.Role == state.AgentRole {
+	for _, m := range workers {
+		if s.Members = append(s.Members, Member(m.WorkerInfo)); m.Role == state.AgentRole {
 			s.Agents++
 		}
 	}

@@ -223,9 +223,9 @@ func (a *Archive) checkNamedKeys() error {
 	return a.checkSaved(own)
 }
 
-// checkSources refuses a destination that should be encrypted and is not. Any writer of a store can
-// replace its marker, and a restore would then take root's policy and files from that writer.
-func (a *Archive) checkSources(
+// checkEncrypted refuses a destination that should be encrypted and is not. Any writer of a store
+// can replace its marker, and a restore would then take root's policy and files from that writer.
+func (a *Archive) checkEncrypted(
 	ctx context.Context, stores map[string]destination.Store, addresses map[string]string,
 ) error {
 	if a.env.Keys != nil && !anyEncrypted(stores) {

@@ -77,7 +77,7 @@ func TestJobsOfNewerPolicy(t *testing.T) {
 	}
 	take := func(step int) command {
 		return func(ctx context.Context, a *Archive) (Report, error) {
-			return Report{}, a.as(ctx, "test", func(m *member) error { return steps[step](m.copier, ctx) })
+			return Report{}, a.as(ctx, "test", func(own *parts) error { return steps[step](own.copier, ctx) })
 		}
 	}
 	for late := 1; late < len(steps); late++ {

@@ -32,7 +32,8 @@ type TaskOptions struct {
 	Fetch     bool          // drill, repack: ask the stores for cold objects, which may cost money
 }
 
-// Member is a process that works on the archive.
+// Member describes a worker, which is a process that works on the archive. It has nothing to do
+// with the members of the quorum.
 type Member struct {
 	Name    string            `json:"name"`
 	Role    string            `json:"role"` // agent, or the command

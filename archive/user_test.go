@@ -70,15 +70,15 @@ func inOffice(t *testing.T, test func(t *testing.T, o office)) {
 	simulate(t, func(t *testing.T, w *world) { test(t, office{w, make(chan caller)}) })
 }
 
-// serve starts a member that serves only users, so that requests stay in the queue.
+// serve starts a worker that serves only users, so that requests stay in the queue.
 func (o office) serve(maxFiles int64) (p *simtest.Process, stop func()) {
 	p = o.Process()
 	p.Env.Volume = provingVolume{p.Env.Volume}
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		_, _ = runIn(p, func(ctx context.Context, a *Archive) (Report, error) {
-			return Report{}, a.as(ctx, "test", func(m *member) error {
-				s := (&agent{Archive: a, member: m}).newUserServer()
+			return Report{}, a.as(ctx, "test", func(own *parts) error {
+				s := (&agent{Archive: a, parts: own}).newUserServer()
 				s.maxFiles = maxFiles
 				closed, close := context.WithCancel(ctx)
 				return s.serve(ctx, pipeListener{o.calls, closed, close})

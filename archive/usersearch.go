@@ -68,9 +68,9 @@ func (a *Archive) searchAs(
 		f.Report, err = a.versions(ctx, shown, q, func(v *Version) { f.Versions = append(f.Versions, v) })
 		return f, err
 	}
-	// As a member of its own it excludes the repacks of this agent too.
-	err = a.as(ctx, state.UserRole, func(m *member) error {
-		return m.restorer.Undelete(ctx, q, f.Report.counts(),
+	// As a worker of its own it excludes the repacks of this agent too.
+	err = a.as(ctx, state.UserRole, func(own *parts) error {
+		return own.restorer.Undelete(ctx, q, f.Report.counts(),
 			func(path string) { f.Made = append(f.Made, []byte(path)) })
 	})
 	f.Log = log.String()

@@ -95,7 +95,7 @@ func (a *Archive) UndeleteAt(
 			return r, fmt.Errorf("the files share their copies, so they must go into the same volume: %w", err)
 		}
 	}
-	err = a.as(ctx, "undelete", func(m *member) error { return m.restorer.Undelete(ctx, q, r.counts(), found) })
+	err = a.as(ctx, "undelete", func(own *parts) error { return own.restorer.Undelete(ctx, q, r.counts(), found) })
 	r.Time = a.env.Now()
 	return r, err
 }

@@ -186,7 +186,7 @@ func TestOneColdCopyIsFetched(t *testing.T) {
 					return do()
 				})
 				go runIn(p, func(ctx context.Context, a *Archive) (Report, error) { //nolint:errcheck // it is killed
-					return Report{}, a.as(ctx, "test", func(m *member) error { return m.recaller.ServeWaiters(ctx) })
+					return Report{}, a.as(ctx, "test", func(own *parts) error { return own.recaller.ServeWaiters(ctx) })
 				})
 				defer p.Kill()
 				got, stores := w.Within(2*time.Hour).Read("f"), ""

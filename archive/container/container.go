@@ -57,7 +57,7 @@ type Writer struct {
 	out             counter
 	fsid            uint64
 	destination, id string
-	members         []member
+	files           []addedFile
 	pieceSize       int64
 	cut             *cut // nil unless the object is a head
 
@@ -68,7 +68,8 @@ type Writer struct {
 	dirBytes     int64 // of the directories that were written for the present inode
 }
 
-type member struct {
+// addedFile is what a writer keeps of an inode until it writes the index.
+type addedFile struct {
 	entry *Entry
 	copy  *Copy  // nil without data
 	name  string // of the member with the data
@@ -122,7 +123,7 @@ func (w *Writer) Reserve(e *Entry) (*Copy, error) {
 // the inode gets the members of [Writer.AddNames].
 func (w *Writer) Add(e *Entry, data func(io.Writer) error) (*Copy, error) {
 	if data == nil {
-		w.members = append(w.members, member{entry: e})
+		w.files = append(w.files, addedFile{entry: e})
 		return nil, w.AddNames(e)
 	}
 	h, err := w.start(e)
@@ -131,12 +132,12 @@ func (w *Writer) Add(e *Entry, data func(io.Writer) error) (*Copy, error) {
 	}
 	h.Size = e.Size
 	table := w.newPieceTable(nil, e.Size)
-	off, sum, err := w.member(h, func(out io.Writer) error { return data(table.tee(out)) })
+	off, sum, err := w.writeMember(h, func(out io.Writer) error { return data(table.tee(out)) })
 	if err != nil {
 		return nil, err
 	}
 	c := w.copyOf(e, off, sum)
-	return c, w.finish(member{entry: e, copy: c, isListed: true, plain: sum, table: table}, h.Name)
+	return c, w.finish(addedFile{entry: e, copy: c, isListed: true, plain: sum, table: table}, h.Name)
 }
 
 func (w *Writer) copyOf(e *Entry, off int64, sum Sum) *Copy {
@@ -146,8 +147,8 @@ func (w *Writer) copyOf(e *Entry, off int64, sum Sum) *Copy {
 
 var zeros [2 * blockSize]byte
 
-// member writes a header and its data, and returns their place and checksum.
-func (w *Writer) member(h *tar.Header, data func(io.Writer) error) (off int64, _ Sum, err error) {
+// writeMember writes a header and its data, and returns their place and checksum.
+func (w *Writer) writeMember(h *tar.Header, data func(io.Writer) error) (off int64, _ Sum, err error) {
 	if err := writeHeader(&w.out, h); err != nil {
 		return 0, 0, err
 	}
@@ -176,7 +177,7 @@ func (w *Writer) describe(suffix string, data func(io.Writer) error) (t trailer,
 		return t, err
 	}
 	t = trailer{Format: formatVersion, Fsid: Sum(w.fsid), Size: size.n}
-	t.Offset, t.Sum, err = w.member(&tar.Header{Name: Dir + "/" + w.id + suffix, Mode: 0o600, Size: size.n}, data)
+	t.Offset, t.Sum, err = w.writeMember(&tar.Header{Name: Dir + "/" + w.id + suffix, Mode: 0o600, Size: size.n}, data)
 	return t, err
 }
 
@@ -212,7 +213,7 @@ func (w *Writer) Close() error {
 var sumEscapes = strings.NewReplacer(`\`, `\\`, "\n", `\n`, "\r", `\r`)
 
 func (w *Writer) writeSums(out io.Writer) error {
-	for _, m := range w.members {
+	for _, m := range w.files {
 		if !m.isListed {
 			continue
 		}
@@ -231,7 +232,7 @@ func (w *Writer) writeIndex(out io.Writer) error {
 	lines := fastjson.NewEncoder(out)
 	var e Entry
 	var copies []Copy
-	for _, m := range w.members {
+	for _, m := range w.files {
 		e = *m.entry
 		if m.copy != nil {
 			copies = append(append(copies[:0], e.Copies...), *m.copy)

@@ -191,9 +191,9 @@ func privateDir(name string) *tar.Header {
 }
 
 // finish completes a file whose data member has a name: it gets its other names, and an anchor.
-func (w *Writer) finish(m member, name string) error {
+func (w *Writer) finish(m addedFile, name string) error {
 	m.name = name
-	w.members = append(w.members, m)
+	w.files = append(w.files, m)
 	if w.tree != nil {
 		m.copy.Anchor = fmt.Sprintf("%016x/%d/%d", w.fsid, m.entry.Ino/1e6, m.entry.Ino)
 		w.anchors[name] = linkHeader(m.entry, anchorDir+m.copy.Anchor, name)

@@ -46,14 +46,14 @@ func (t pieceTable) tee(out io.Writer) io.Writer {
 // files, since GNU tar sets the times of a directory as soon as a member lies outside of it.
 func (w *Writer) writePieces() error {
 	h := &tar.Header{Name: Dir + "/" + w.id + ".pieces", Mode: 0o600}
-	for _, m := range w.members {
+	for _, m := range w.files {
 		h.Size += m.table.size
 	}
 	if h.Size == 0 {
 		return nil
 	}
-	_, _, err := w.member(h, func(out io.Writer) error {
-		for _, m := range w.members {
+	_, _, err := w.writeMember(h, func(out io.Writer) error {
+		for _, m := range w.files {
 			if m.table.builder == nil {
 				continue
 			}

@@ -62,7 +62,7 @@ func (w *Writer) AddSparse(e *Entry, m layout.Map, data func(io.WriterAt) error)
 	}
 	c := w.copyOf(e, off, Sum(sum.Finish()))
 	c.Stored = h.Size
-	added := member{entry: e, copy: c, isListed: plain != nil, table: table}
+	added := addedFile{entry: e, copy: c, isListed: plain != nil, table: table}
 	if plain != nil && data != nil {
 		added.plain = Sum(plain.Finish())
 	}

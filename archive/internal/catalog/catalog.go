@@ -21,7 +21,7 @@ import (
 
 // Catalog is one state of a volume: a dump, and the indexes of the objects that it does not cover.
 type Catalog struct {
-	*Source
+	*Timeline
 	// Entries has all directories, and the files of which the dump does not say all. The rest of
 	// the dump is read when it is needed.
 	Entries *Entries
@@ -45,7 +45,7 @@ func Load(
 ) (*Catalog, error) {
 	o := e.Spill
 	o.Dir = cmp.Or(scope.TempDir, o.Dir)
-	c := &Catalog{Source: newSource(e, spill.New(o), fsid, r)}
+	c := &Catalog{Timeline: newTimeline(e, spill.New(o), fsid, r)}
 	if err := env.First(c.load(ctx, stores, scope), ctx.Err(), c.Err()); err != nil {
 		c.Close()
 		return nil, err
@@ -119,7 +119,7 @@ func (c *Catalog) findBase(ctx context.Context) (present Inodes, _ error) {
 	return present, nil
 }
 
-// neededOf is [Source.objectsOf] without the objects that say nothing about the time of the
+// neededOf is [Timeline.objectsOf] without the objects that say nothing about the time of the
 // catalog.
 func (c *Catalog) neededOf(first, last int) places {
 	return env.Filter(c.objectsOf(first, last), func(at destination.Place) bool { return !c.isNeedless(at, true) })

@@ -17,19 +17,19 @@ import (
 
 // Directories finds the entries of directories when they are needed.
 type Directories struct {
-	source  *Source
-	ctx     context.Context
-	keep    func(format.Ino) bool
-	entries *Entries
-	places  *spill.Map // records as in a guide, of the entries that no guide knows
-	fetched map[format.Ino]bool
+	timeline *Timeline
+	ctx      context.Context
+	keep     func(format.Ino) bool
+	entries  *Entries
+	places   *spill.Map // records as in a guide, of the entries that no guide knows
+	fetched  map[format.Ino]bool
 }
 
 // Directories reads the directories that no guide knows. The result has entries only of those that
 // keep accepts.
-func (s *Source) Directories(ctx context.Context, keep func(format.Ino) bool) *Directories {
-	d := &Directories{s, ctx, keep, s.NewEntries(), s.Space.NewMap(), make(map[format.Ino]bool)}
-	s.readUnguided(ctx, false, func(e *container.Entry) bool { return e.Type() == unix.S_IFDIR && keep(e.Ino) },
+func (tl *Timeline) Directories(ctx context.Context, keep func(format.Ino) bool) *Directories {
+	d := &Directories{tl, ctx, keep, tl.NewEntries(), tl.Space.NewMap(), make(map[format.Ino]bool)}
+	tl.readUnguided(ctx, false, func(e *container.Entry) bool { return e.Type() == unix.S_IFDIR && keep(e.Ino) },
 		func(e *container.Entry) {
 			for _, l := range e.Links {
 				path, base := headLink{l.Dir, []byte(l.Path)}.split()
@@ -43,7 +43,7 @@ func (s *Source) Directories(ctx context.Context, keep func(format.Ino) bool) *D
 
 // Fetch gets the entries of many directories at once.
 func (d *Directories) Fetch(inos []format.Ino) {
-	if !d.source.HasGuides() {
+	if !d.timeline.HasGuides() {
 		return
 	}
 	var missing []format.Ino
@@ -53,7 +53,7 @@ func (d *Directories) Fetch(inos []format.Ino) {
 		}
 	}
 	slices.Sort(missing)
-	d.source.readInodes(d.ctx, false, missing, func(e *container.Entry) {
+	d.timeline.readInodes(d.ctx, false, missing, func(e *container.Entry) {
 		if e.Type() == unix.S_IFDIR {
 			d.entries.Add(e)
 		}
@@ -112,7 +112,7 @@ func (d *Directories) scan(prefixes []string) []format.Ino {
 			found[format.Ino(lastNumber(key))] = true
 		}
 	}
-	d.source.ask(d.ctx, func(g *guide) error {
+	d.timeline.ask(d.ctx, func(g *guide) error {
 		for _, prefix := range prefixes {
 			if err := g.table.Scan(prefix, add); err != nil {
 				return err

@@ -38,11 +38,11 @@ func InoKey(ino format.Ino) string { return spill.Key(uint64(ino)) }
 // Entries has the newest entry of each inode, with the copies of all its entries. Each entry that
 // it returns belongs to the caller.
 //
-// If its source has an end in time, later entries add only copies of the data that the inode had
+// If its timeline has an end in time, later entries add only copies of the data that the inode had
 // then.
 type Entries struct {
-	source  *Source
-	records *spill.Map
+	timeline *Timeline
+	records  *spill.Map
 	// whole are dumps that would have found each inode that they do not say they may lack.
 	whole []*dump
 }
@@ -54,55 +54,55 @@ type record struct {
 }
 
 // NewSet returns an empty set that does not ask whether its inodes were deleted.
-func (s *Source) NewSet() *Entries { return &Entries{source: s, records: s.Space.NewMap()} }
+func (tl *Timeline) NewSet() *Entries { return &Entries{timeline: tl, records: tl.Space.NewMap()} }
 
-// NewEntries returns an empty set. If the source has an end in time, the set leaves out the inodes
-// that its last dump shows to be deleted.
-func (s *Source) NewEntries() *Entries {
-	m := s.NewSet()
-	if !s.until.IsZero() {
-		m.whole = slices.Clone(s.dumps)
+// NewEntries returns an empty set. If the timeline has an end in time, the set leaves out the
+// inodes that its last dump shows to be deleted.
+func (tl *Timeline) NewEntries() *Entries {
+	m := tl.NewSet()
+	if !tl.until.IsZero() {
+		m.whole = slices.Clone(tl.dumps)
 	}
 	return m
 }
 
-func (s *Source) encode(v any) string {
+func (tl *Timeline) encode(v any) string {
 	b, err := json.Marshal(v)
-	s.Space.Fail(err)
+	tl.Space.Fail(err)
 	return string(b)
 }
 
-func (s *Source) decode(text string, v any) bool {
+func (tl *Timeline) decode(text string, v any) bool {
 	err := layout.DecodeLine([]byte(text), v)
-	s.Space.Fail(err)
+	tl.Space.Fail(err)
 	return err == nil
 }
 
-// IsLate reports whether an entry was made after the end of the source.
-func (s *Source) IsLate(e *container.Entry) bool {
-	return !s.until.IsZero() && time.Unix(0, e.Seen).After(s.until)
+// IsLate reports whether an entry was made after the end of the timeline.
+func (tl *Timeline) IsLate(e *container.Entry) bool {
+	return !tl.until.IsZero() && time.Unix(0, e.Seen).After(tl.until)
 }
 
-// IsCloser reports whether x says more than y about the end of the source.
-func (s *Source) IsCloser(x, y *container.Entry) bool {
-	if s.IsLate(x) != s.IsLate(y) {
-		return s.IsLate(y)
+// IsCloser reports whether x says more than y about the end of the timeline.
+func (tl *Timeline) IsCloser(x, y *container.Entry) bool {
+	if tl.IsLate(x) != tl.IsLate(y) {
+		return tl.IsLate(y)
 	}
-	return (NewestFirst(x, y) < 0) != s.IsLate(x)
+	return (NewestFirst(x, y) < 0) != tl.IsLate(x)
 }
 
 // Add adds an entry, and may change it.
 func (m *Entries) Add(e *container.Entry) {
 	r := record{e, e.Seq}
 	var old record
-	if text, ok := m.records.Get(InoKey(e.Ino)); ok && m.source.decode(text, &old) {
-		if m.source.IsCloser(old.Entry, e) {
+	if text, ok := m.records.Get(InoKey(e.Ino)); ok && m.timeline.decode(text, &old) {
+		if m.timeline.IsCloser(old.Entry, e) {
 			r, old = old, r
 		}
 		r.LastSeq = max(r.LastSeq, old.LastSeq)
 		addCopies(r.Entry, old.Copies)
 	}
-	m.records.Put(InoKey(e.Ino), m.source.encode(r))
+	m.records.Put(InoKey(e.Ino), m.timeline.encode(r))
 }
 
 func addCopies(e *container.Entry, copies []container.Copy) {
@@ -123,10 +123,10 @@ func addCopies(e *container.Entry, copies []container.Copy) {
 func (m *Entries) open(text string) *container.Entry {
 	var r record
 	wouldHave := func(d *dump) bool { return r.LastSeq < d.Seq && !d.mayLack(r.Ino) && len(d.from) > 0 }
-	if !m.source.decode(text, &r) || slices.ContainsFunc(m.whole, wouldHave) {
+	if !m.timeline.decode(text, &r) || slices.ContainsFunc(m.whole, wouldHave) {
 		return nil
 	}
-	if !m.source.until.IsZero() {
+	if !m.timeline.until.IsZero() {
 		r.Copies = slices.DeleteFunc(r.Copies, func(c container.Copy) bool { return c.Version > r.Version })
 	}
 	return r.Entry
@@ -147,7 +147,7 @@ func (m *Entries) has(ino format.Ino) bool { return m.records.Has(InoKey(ino)) }
 func (m *Entries) All() iter.Seq[*container.Entry] {
 	return func(yield func(*container.Entry) bool) {
 		for _, text := range m.records.Scan("") {
-			if e := m.open(text); e != nil && !m.source.IsLate(e) && !yield(e) {
+			if e := m.open(text); e != nil && !m.timeline.IsLate(e) && !yield(e) {
 				return
 			}
 		}
@@ -157,22 +157,22 @@ func (m *Entries) All() iter.Seq[*container.Entry] {
 // Sorted returns the entries of [Entries.All] that keep accepts, from the newest on.
 func (m *Entries) Sorted(keep func(*container.Entry) bool) iter.Seq[*container.Entry] {
 	return func(yield func(*container.Entry) bool) {
-		order := m.source.Space.NewMap()
+		order := m.timeline.Space.NewMap()
 		defer order.Clear()
 		for e := range m.All() {
 			if keep(e) {
-				order.Put(Rank(e), m.source.encode(e))
+				order.Put(Rank(e), m.timeline.encode(e))
 			}
 		}
-		m.source.entriesOf(order)(yield)
+		m.timeline.entriesOf(order)(yield)
 	}
 }
 
 // entriesOf decodes the values of a map.
-func (s *Source) entriesOf(m *spill.Map) iter.Seq[*container.Entry] {
+func (tl *Timeline) entriesOf(m *spill.Map) iter.Seq[*container.Entry] {
 	return func(yield func(*container.Entry) bool) {
 		for _, text := range m.Scan("") {
-			if e := new(container.Entry); !s.decode(text, e) || !yield(e) {
+			if e := new(container.Entry); !tl.decode(text, e) || !yield(e) {
 				return
 			}
 		}
@@ -183,7 +183,7 @@ func (s *Source) entriesOf(m *spill.Map) iter.Seq[*container.Entry] {
 type Holders struct{ ranks *spill.Map }
 
 // NewHolders returns holders that know no name.
-func (s *Source) NewHolders() Holders { return Holders{s.Space.NewMap()} }
+func (tl *Timeline) NewHolders() Holders { return Holders{tl.Space.NewMap()} }
 
 // Add notes the names of an inode.
 func (h Holders) Add(e *container.Entry) {

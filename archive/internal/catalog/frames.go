@@ -58,8 +58,8 @@ type frameDecoder struct {
 }
 
 // eachLineOfFrame calls fn for the lines of a frame, as [readLine] returns them.
-func (s *Source) eachLineOfFrame(ctx context.Context, frame []byte, fn func(line []byte, isWhole bool) error) error {
-	d := &s.decoder
+func (tl *Timeline) eachLineOfFrame(ctx context.Context, frame []byte, fn func(line []byte, isWhole bool) error) error {
+	d := &tl.decoder
 	if d.z == nil {
 		z, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
 		if err != nil {

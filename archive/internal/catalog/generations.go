@@ -15,7 +15,7 @@ import (
 // uncovered is the generation of the objects that no dump covers.
 const uncovered = math.MaxInt
 
-// coverage is what a source keeps of the lists of its dumps.
+// coverage is what a timeline keeps of the lists of its dumps.
 type coverage struct {
 	coveredBy  *spill.Map      // by place: the [dumpRank] of the first dump that covers the object
 	hasCovered map[string]bool // the dumps that are in coveredBy
@@ -31,18 +31,18 @@ func newCoverage(space *spill.Space) coverage {
 func dumpRank(sum *Summary) string { return spill.Key(sum.Seq) + sum.ID }
 
 // readSummary also notes the objects that a dump is the first to cover.
-func (s *Source) readSummary(ctx context.Context, store destination.Store, id string) (*Summary, error) {
-	if s.hasCovered[id] {
+func (tl *Timeline) readSummary(ctx context.Context, store destination.Store, id string) (*Summary, error) {
+	if tl.hasCovered[id] {
 		return ReadSummary(ctx, store, id)
 	}
 	var rank string
 	isFirst := func(key string) bool {
-		old, ok := s.coveredBy.Get(key)
+		old, ok := tl.coveredBy.Get(key)
 		return !ok || rank < old
 	}
 	// The rest of the summary may be damaged. If its Seq follows the list, there are only more
 	// candidates.
-	candidates := s.Space.NewMap()
+	candidates := tl.Space.NewMap()
 	defer candidates.Clear()
 	sum, err := visitSummary(ctx, store, id, visitor{Covered: func(at destination.Place, sum *Summary) {
 		if rank == "" {
@@ -52,58 +52,58 @@ func (s *Source) readSummary(ctx context.Context, store destination.Store, id st
 			candidates.Put(key, "")
 		}
 	}})
-	if err != nil || uint64(sum.Fsid) != s.fsid {
+	if err != nil || uint64(sum.Fsid) != tl.fsid {
 		return sum, err
 	}
 	if sum.covers == nil {
-		return sum, s.readLive(ctx, store, id)
+		return sum, tl.readLive(ctx, store, id)
 	}
 	rank = dumpRank(sum)
 	for key := range candidates.Scan("") {
 		if isFirst(key) {
-			s.coveredBy.Put(key, rank)
+			tl.coveredBy.Put(key, rank)
 		}
 	}
-	s.hasCovered[id] = true
+	tl.hasCovered[id] = true
 	return sum, nil
 }
 
-// readLive prepares [Source.liveIn] for a dump.
-func (s *Source) readLive(ctx context.Context, store destination.Store, id string) error {
-	if s.hasLive[id] {
+// readLive prepares [Timeline.liveIn] for a dump.
+func (tl *Timeline) readLive(ctx context.Context, store destination.Store, id string) error {
+	if tl.hasLive[id] {
 		return nil
 	}
 	_, err := visitSummary(ctx, store, id, visitor{Live: func(at destination.Place, bytes int64) {
-		s.live.Put(id+"\x00"+placeKey(at), spill.Key(uint64(bytes)))
+		tl.live.Put(id+"\x00"+placeKey(at), spill.Key(uint64(bytes)))
 	}})
-	s.hasLive[id] = err == nil
+	tl.hasLive[id] = err == nil
 	return err
 }
 
 // liveIn returns the encoded number of bytes that a dump refers to in an object, or "".
-func (s *Source) liveIn(d *dump, at destination.Place) string {
-	bytes, _ := s.live.Get(d.ID + "\x00" + placeKey(at))
+func (tl *Timeline) liveIn(d *dump, at destination.Place) string {
+	bytes, _ := tl.live.Get(d.ID + "\x00" + placeKey(at))
 	return bytes
 }
 
 // generation returns the number of the first dump that covers an object.
-func (s *Source) generation(at destination.Place) int {
-	first := len(s.dumps)
-	if rank, ok := s.coveredBy.Get(placeKey(at)); ok {
-		first, _ = s.findDump(&Summary{Seq: spill.Number(rank, 0), ID: rank[8:]})
+func (tl *Timeline) generation(at destination.Place) int {
+	first := len(tl.dumps)
+	if rank, ok := tl.coveredBy.Get(placeKey(at)); ok {
+		first, _ = tl.findDump(&Summary{Seq: spill.Number(rank, 0), ID: rank[8:]})
 	}
 	for i := 1; i < first; i++ {
-		d, before := s.dumps[i], s.dumps[i-1]
+		d, before := tl.dumps[i], tl.dumps[i-1]
 		if d.covers != nil || d.isBrief || before.Seq == d.Seq {
 			continue
 		}
 		// A dump of release 0.2 may refer to an object whose copies were being recorded
 		// while it ran. That is over if the dump before has found the same copies.
-		if bytes := s.liveIn(d, at); bytes != "" && bytes == s.liveIn(before, at) {
+		if bytes := tl.liveIn(d, at); bytes != "" && bytes == tl.liveIn(before, at) {
 			return i
 		}
 	}
-	if first == len(s.dumps) {
+	if first == len(tl.dumps) {
 		return uncovered
 	}
 	return first
@@ -111,9 +111,9 @@ func (s *Source) generation(at destination.Place) int {
 
 // objectsOf returns the objects of the generations from first to last. It leaves out tree objects,
 // whose indexes are empty.
-func (s *Source) objectsOf(first, last int) places {
-	return env.Filter(s.allObjects, func(at destination.Place) bool {
-		g := s.generation(at)
+func (tl *Timeline) objectsOf(first, last int) places {
+	return env.Filter(tl.allObjects, func(at destination.Place) bool {
+		g := tl.generation(at)
 		return first <= g && g <= last && !copier.HasEmptyIndex(at.Object)
 	})
 }

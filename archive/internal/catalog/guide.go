@@ -109,7 +109,9 @@ type guide struct {
 }
 
 // openGuide reads the header of a guide.
-func (s *Source) openGuide(ctx context.Context, name string, store destination.Store, o objects.Info) (*guide, error) {
+func (tl *Timeline) openGuide(
+	ctx context.Context, name string, store destination.Store, o objects.Info,
+) (*guide, error) {
 	n := min(o.Size, guideGuess)
 	b, err := store.Get(ctx, o.Key, o.Size-n, n)
 	if err != nil {
@@ -140,14 +142,14 @@ func (s *Source) openGuide(ctx context.Context, name string, store destination.S
 		return nil, fmt.Errorf("it does not fit its dump: %w", container.ErrDamaged)
 	}
 	g.Summary.isBrief = true
-	g.table = s.Space.OpenTable(g.Root, maxGuidePage, func(off, n int64) ([]byte, error) {
+	g.table = tl.Space.OpenTable(g.Root, maxGuidePage, func(off, n int64) ([]byte, error) {
 		return store.Get(ctx, o.Key, off, n)
 	})
 	return g, nil
 }
 
 // openGuides returns the guides of a store that can be used, by the IDs of their dumps.
-func (s *Source) openGuides(ctx context.Context, name string, store destination.Store) (map[string]*guide, error) {
+func (tl *Timeline) openGuides(ctx context.Context, name string, store destination.Store) (map[string]*guide, error) {
 	parts, err := store.List(ctx, destination.DumpsPrefix)
 	if err != nil {
 		return nil, err
@@ -166,25 +168,25 @@ func (s *Source) openGuides(ctx context.Context, name string, store destination.
 		if _, ok := sizes[id+SummarySuffix]; !ok {
 			continue
 		}
-		switch g, err := s.openGuide(ctx, name, store, o); {
+		switch g, err := tl.openGuide(ctx, name, store, o); {
 		case err == nil && g.DumpSize != sizes[id+EntriesSuffix]: // the search reports that dump
 		case err == nil:
 			guides[id] = g
 			for _, object := range g.Objects {
-				s.guided.Put(placeKey(destination.Place{Destination: name, Object: object}), id)
+				tl.guided.Put(placeKey(destination.Place{Destination: name, Object: object}), id)
 			}
 			g.Objects = nil
 		case ctx.Err() != nil, isStalled(err):
 			return nil, err
 		default:
-			s.warnOfGuide(name, id, err)
+			tl.warnOfGuide(name, id, err)
 		}
 	}
 	return guides, nil
 }
 
-func (s *Source) warnOfGuide(name, id string, err error) {
-	s.env.Log.Warn("cannot use the guide of a dump, so a search takes longer: check the destination",
+func (tl *Timeline) warnOfGuide(name, id string, err error) {
+	tl.env.Log.Warn("cannot use the guide of a dump, so a search takes longer: check the destination",
 		"destination", name, "dump", id, "err", err)
 }
 

@@ -56,7 +56,7 @@ type hashedName struct {
 // WriteGuide writes the guide of a dump that a destination has. It includes the objects that the
 // dump covers and that a search would otherwise have to read, unless their indexes are cold.
 func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.Store, sum *Summary) error {
-	s := NewSource(e, uint64(sum.Fsid), new(env.Report))
+	s := NewTimeline(e, uint64(sum.Fsid), new(env.Report))
 	defer s.Close()
 	if err := s.AddGuided(ctx, name, store); err != nil {
 		return err
@@ -99,9 +99,9 @@ func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.
 }
 
 // newestUnguided returns the IDs of the objects for the guide of a dump, in ascending order.
-func (s *Source) newestUnguided(ctx context.Context, name string, sum *Summary) (ids []string, _ error) {
-	err := sum.EachCovered(ctx, s.stores[name], name, func(id string) {
-		if at := (destination.Place{Destination: name, Object: id}); s.isUnguided(at, true) && !s.hasColdIndex(at) {
+func (tl *Timeline) newestUnguided(ctx context.Context, name string, sum *Summary) (ids []string, _ error) {
+	err := sum.EachCovered(ctx, tl.stores[name], name, func(id string) {
+		if at := (destination.Place{Destination: name, Object: id}); tl.isUnguided(at, true) && !tl.hasColdIndex(at) {
 			ids = append(ids[max(len(ids)+1-maxGuided, 0):], id)
 		}
 	})
@@ -110,7 +110,7 @@ func (s *Source) newestUnguided(ctx context.Context, name string, sum *Summary) 
 
 func isStalled(err error) bool { return errors.Is(err, destination.ErrStalled) }
 
-func (w *guideWriter) addDump(ctx context.Context, s *Source, store destination.Store) error {
+func (w *guideWriter) addDump(ctx context.Context, tl *Timeline, store destination.Store) error {
 	r, done, err := store.Open(ctx, destination.DumpsPrefix+w.Summary.ID+EntriesSuffix, 0, -1)
 	if err != nil {
 		return err
@@ -122,11 +122,11 @@ func (w *guideWriter) addDump(ctx context.Context, s *Source, store destination.
 		if frame, err = readFrame(in, frame[:0]); err != nil {
 			break
 		}
-		err := s.eachLineOfFrame(ctx, frame, func(line []byte, isWhole bool) error {
+		err := tl.eachLineOfFrame(ctx, frame, func(line []byte, isWhole bool) error {
 			count++
 			return w.addLine(line, isWhole)
 		})
-		if err := env.First(err, s.Err()); err != nil {
+		if err := env.First(err, tl.Err()); err != nil {
 			return err
 		}
 		w.endPiece(piece{offset: w.DumpSize, size: int64(len(frame)), sum: xxhash.Sum64(frame)})

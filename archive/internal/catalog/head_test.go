@@ -50,7 +50,7 @@ func TestFramesHaveWholeLines(t *testing.T) {
 	if err := w.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s, in, frames := NewSource(new(env.Env), 1, nil), bufio.NewReader(&packed), 0
+	s, in, frames := NewTimeline(new(env.Env), 1, nil), bufio.NewReader(&packed), 0
 	defer s.Close()
 	for ; err == nil; frames++ {
 		var frame []byte

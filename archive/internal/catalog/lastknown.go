@@ -38,7 +38,7 @@ func (m known) add(e *container.Entry) {
 //
 // It goes back one dump at a time until it has all inodes that exist, because the dumps since the
 // damage lack them.
-func (s *Source) LastKnown(
+func (tl *Timeline) LastKnown(
 	ctx context.Context, exist []format.Ino, mayExist func(format.Ino) bool,
 ) (list []*container.Entry, newest *Summary, _ error) {
 	found, later := make(known), []*dump(nil)
@@ -48,12 +48,12 @@ func (s *Source) LastKnown(
 		}
 		return mayExist(e.Ino) && !slices.ContainsFunc(later, func(d *dump) bool { return !d.mayLack(e.Ino) })
 	}
-	for i, last := len(s.dumps)-1, uncovered; ctx.Err() == nil; i, last = i-1, i {
-		objects := s.objectsOf(i+1, last)
+	for i, last := len(tl.dumps)-1, uncovered; ctx.Err() == nil; i, last = i-1, i {
+		objects := tl.objectsOf(i+1, last)
 		if i < 0 {
-			objects = s.withoutOldCold(ctx, objects)
+			objects = tl.withoutOldCold(ctx, objects)
 		}
-		s.readIndexes(ctx, objects, func(e *container.Entry) {
+		tl.readIndexes(ctx, objects, func(e *container.Entry) {
 			if isWanted(e) {
 				found.add(e)
 			}
@@ -61,8 +61,8 @@ func (s *Source) LastKnown(
 		if i < 0 {
 			break
 		}
-		d := s.dumps[i]
-		entries, ok := s.entriesIn(ctx, d, isWanted)
+		d := tl.dumps[i]
+		entries, ok := tl.entriesIn(ctx, d, isWanted)
 		if !ok {
 			continue
 		}
@@ -79,12 +79,12 @@ func (s *Source) LastKnown(
 	for _, ino := range slices.Sorted(maps.Keys(found)) {
 		list = append(list, found[ino])
 	}
-	return list, newest, env.First(ctx.Err(), s.Err())
+	return list, newest, env.First(ctx.Err(), tl.Err())
 }
 
 // entriesIn returns the entries of a dump that keep accepts, from the first store that has it
 // whole.
-func (s *Source) entriesIn(
+func (tl *Timeline) entriesIn(
 	ctx context.Context, d *dump, keep func(*container.Entry) bool,
 ) (list []*container.Entry, ok bool) {
 	for _, store := range d.from {
@@ -101,9 +101,9 @@ func (s *Source) entriesIn(
 			return list, true
 		}
 		if env.Ignore(err, container.ErrDamaged) != nil && ctx.Err() == nil {
-			s.env.Fail(s.report, "cannot read a dump", d.ID, err)
+			tl.env.Fail(tl.report, "cannot read a dump", d.ID, err)
 		} else if ctx.Err() == nil {
-			s.noteDamage(d.ID, err)
+			tl.noteDamage(d.ID, err)
 		}
 	}
 	return nil, false

@@ -88,18 +88,18 @@ func (g *guide) piece(nr uint64) (p piece, _ error) {
 }
 
 // readGuided calls fn for the entries that keep accepts, in the pieces that find names.
-func (s *Source) readGuided(
+func (tl *Timeline) readGuided(
 	ctx context.Context, wantsCopies bool, find func(*guide, map[uint64]bool) error, keep func(*head) bool,
 	fn func(*container.Entry),
 ) {
-	s.ask(ctx, func(g *guide) error {
+	tl.ask(ctx, func(g *guide) error {
 		numbers := make(map[uint64]bool)
 		if err := find(g, numbers); err != nil {
 			return err
 		}
-		hasFrames := s.guideOf(g.Summary.ID) == g
+		hasFrames := tl.guideOf(g.Summary.ID) == g
 		for _, nr := range slices.Sorted(maps.Keys(numbers)) {
-			if nr < g.Frames && !hasFrames || s.Err() != nil {
+			if nr < g.Frames && !hasFrames || tl.Err() != nil {
 				continue
 			}
 			p, err := g.piece(nr)
@@ -107,15 +107,15 @@ func (s *Source) readGuided(
 				return err
 			}
 			at := destination.Place{Destination: g.destination, Object: p.object}
-			if p.object != "" && !s.isSearched(at, wantsCopies) {
+			if p.object != "" && !tl.isSearched(at, wantsCopies) {
 				continue
 			}
-			list, err := s.readPiece(ctx, g, p, keep)
+			list, err := tl.readPiece(ctx, g, p, keep)
 			if err != nil && (p.object == "" || isStalled(err) || ctx.Err() != nil) {
 				return err
 			}
 			if err != nil {
-				s.failObject(at, err)
+				tl.failObject(at, err)
 			}
 			for _, e := range list { // fn may ask the guides too
 				fn(e)
@@ -125,10 +125,10 @@ func (s *Source) readGuided(
 	})
 }
 
-func (s *Source) readPiece(
+func (tl *Timeline) readPiece(
 	ctx context.Context, g *guide, p piece, keep func(*head) bool,
 ) (list []*container.Entry, _ error) {
-	b, err := s.fetch(ctx, g, p)
+	b, err := tl.fetch(ctx, g, p)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (s *Source) readPiece(
 		return err
 	}
 	if p.object == "" {
-		err := s.eachLineOfFrame(ctx, b, visit)
+		err := tl.eachLineOfFrame(ctx, b, visit)
 		return list, err
 	}
 	for line := range bytes.Lines(b) {
@@ -163,31 +163,31 @@ type pieceCache struct {
 
 const maxCachedPieces = 16 << 20 // bytes
 
-func (s *Source) fetch(ctx context.Context, g *guide, p piece) ([]byte, error) {
-	if b := s.pieces.of[p.sum]; b != nil {
+func (tl *Timeline) fetch(ctx context.Context, g *guide, p piece) ([]byte, error) {
+	if b := tl.pieces.of[p.sum]; b != nil {
 		return b, nil
 	}
-	b, err := s.get(ctx, g, p)
+	b, err := tl.get(ctx, g, p)
 	if err != nil {
 		return nil, err
 	}
 	if xxhash.Sum64(b) != p.sum {
 		return nil, container.ErrDamaged
 	}
-	if s.pieces.of == nil || s.pieces.bytes > maxCachedPieces {
-		s.pieces = pieceCache{of: make(map[uint64][]byte)}
+	if tl.pieces.of == nil || tl.pieces.bytes > maxCachedPieces {
+		tl.pieces = pieceCache{of: make(map[uint64][]byte)}
 	}
-	s.pieces.of[p.sum], s.pieces.bytes = b, s.pieces.bytes+len(b)
+	tl.pieces.of[p.sum], tl.pieces.bytes = b, tl.pieces.bytes+len(b)
 	return b, nil
 }
 
 // get reads a piece. It prefers a warm index, since an object may have become cold after the guide
 // was written.
-func (s *Source) get(ctx context.Context, g *guide, p piece) ([]byte, error) {
+func (tl *Timeline) get(ctx context.Context, g *guide, p piece) ([]byte, error) {
 	if p.object == "" {
 		return g.store.Get(ctx, destination.DumpsPrefix+g.Summary.ID+EntriesSuffix, p.offset, p.size)
 	}
-	o := s.info(destination.Place{Destination: g.destination, Object: p.object})
+	o := tl.info(destination.Place{Destination: g.destination, Object: p.object})
 	if b, err := g.store.GetWarm(ctx, o, p.offset, p.size); isStalled(err) || err == nil && xxhash.Sum64(b) == p.sum {
 		return b, err
 	}

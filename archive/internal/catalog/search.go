@@ -22,30 +22,30 @@ import (
 // A search asks the guides, and reads whole what they do not know: the dumps of release 0.2,
 // and the objects that have cold indexes or are newer than the last dump.
 
-// AddGuided is [Source.AddStore] for a search. It takes what it needs of each summary from the
-// guide, since a summary lists all objects. [Source.Begin] must follow the last call.
-func (s *Source) AddGuided(ctx context.Context, name string, store destination.Store) error {
-	guides, err := s.openGuides(ctx, name, store)
+// AddGuided is [Timeline.AddStore] for a search. It takes what it needs of each summary from the
+// guide, since a summary lists all objects. [Timeline.Begin] must follow the last call.
+func (tl *Timeline) AddGuided(ctx context.Context, name string, store destination.Store) error {
+	guides, err := tl.openGuides(ctx, name, store)
 	if err != nil {
 		return err
 	}
-	return s.add(ctx, name, store, guides)
+	return tl.add(ctx, name, store, guides)
 }
 
 // Begin reads the summary of the oldest dump, which says which objects a search can leave out.
-func (s *Source) Begin(ctx context.Context) error {
-	for len(s.dumps) > 0 && s.dumps[0].isBrief {
-		d := s.dumps[0]
+func (tl *Timeline) Begin(ctx context.Context) error {
+	for len(tl.dumps) > 0 && tl.dumps[0].isBrief {
+		d := tl.dumps[0]
 		if len(d.from) == 0 {
-			s.dumps = s.dumps[1:]
+			tl.dumps = tl.dumps[1:]
 			continue
 		}
-		switch sum, err := s.readSummary(ctx, d.from[0], d.ID); {
+		switch sum, err := tl.readSummary(ctx, d.from[0], d.ID); {
 		case err == nil:
 			d.Summary = sum
 		case env.Is(err, container.ErrDamaged, unix.ENOENT), len(d.from) > 1 && ctx.Err() == nil:
 			d.from = d.from[1:]
-			s.noteDamage(d.ID, err)
+			tl.noteDamage(d.ID, err)
 		default:
 			return err
 		}
@@ -54,37 +54,37 @@ func (s *Source) Begin(ctx context.Context) error {
 }
 
 // KnownFrom returns the earliest time whose state includes an entry.
-func (s *Source) KnownFrom(e *container.Entry) time.Time {
+func (tl *Timeline) KnownFrom(e *container.Entry) time.Time {
 	t := time.Unix(0, e.Seen)
-	for _, d := range s.dumps {
+	for _, d := range tl.dumps {
 		if d.Seq == e.Seq && d.Start.Equal(t) {
 			t = d.finished()
 		}
 	}
-	if t.Before(s.since()) {
-		return s.since()
+	if t.Before(tl.since()) {
+		return tl.since()
 	}
 	return t
 }
 
-// since returns the earliest time whose state the source knows. It is zero if no repack has given
+// since returns the earliest time whose state the timeline knows. It is zero if no repack has given
 // up anything.
-func (s *Source) since() time.Time {
-	if len(s.dumps) == 0 || !s.dumps[0].HasEarlier {
+func (tl *Timeline) since() time.Time {
+	if len(tl.dumps) == 0 || !tl.dumps[0].HasEarlier {
 		return time.Time{}
 	}
-	return s.dumps[0].finished()
+	return tl.dumps[0].finished()
 }
 
 // endAt drops the dumps that finished after a time, and makes the later entries late.
-func (s *Source) endAt(t time.Time) error {
-	if since := s.since(); t.Before(since) {
+func (tl *Timeline) endAt(t time.Time) error {
+	if since := tl.since(); t.Before(since) {
 		return tooEarly(since)
 	}
-	for len(s.dumps) > 0 && s.dumps[len(s.dumps)-1].finished().After(t) {
-		s.dumps = s.dumps[:len(s.dumps)-1]
+	for len(tl.dumps) > 0 && tl.dumps[len(tl.dumps)-1].finished().After(t) {
+		tl.dumps = tl.dumps[:len(tl.dumps)-1]
 	}
-	s.until = t
+	tl.until = t
 	return nil
 }
 
@@ -98,16 +98,16 @@ func FormatTime(t time.Time) string {
 	return t.Add(time.Millisecond - 1).Local().Format("2006-01-02T15:04:05.000Z07:00")
 }
 
-// EndAt limits a search to the state at a time. It must precede [Source.Begin].
-func (s *Source) EndAt(t time.Time) error {
-	if err := s.endAt(t); err != nil {
+// EndAt limits a search to the state at a time. It must precede [Timeline.Begin].
+func (tl *Timeline) EndAt(t time.Time) error {
+	if err := tl.endAt(t); err != nil {
 		return err
 	}
-	for i, d := range slices.Backward(s.dumps) {
+	for i, d := range slices.Backward(tl.dumps) {
 		// A dump that does not tell its end may have read some inodes later, unless another
 		// follows.
-		if !d.isPartial() && (!d.End.IsZero() || i < len(s.dumps)-1) {
-			s.dumps, s.isCut = s.dumps[i:], true
+		if !d.isPartial() && (!d.End.IsZero() || i < len(tl.dumps)-1) {
+			tl.dumps, tl.isCut = tl.dumps[i:], true
 			break
 		}
 	}
@@ -119,96 +119,97 @@ const maxDelay = 24 * time.Hour
 
 // isNeedless reports whether an object has only late entries. With wantsCopies it counts only if
 // its index is cold: it may have the only copies that are left of older data.
-func (s *Source) isNeedless(at destination.Place, wantsCopies bool) bool {
-	return !s.until.IsZero() && env.TimeOf(at.Object).Sub(s.until) > maxDelay && (!wantsCopies || s.hasColdIndex(at))
+func (tl *Timeline) isNeedless(at destination.Place, wantsCopies bool) bool {
+	return !tl.until.IsZero() && env.TimeOf(at.Object).Sub(tl.until) > maxDelay && (!wantsCopies || tl.hasColdIndex(at))
 }
 
 // isSearched reports whether the entries of an object count in a search.
-func (s *Source) isSearched(at destination.Place, wantsCopies bool) bool {
-	if !s.exists(at) || s.failed.Has(placeKey(at)) || copier.HasEmptyIndex(at.Object) {
+func (tl *Timeline) isSearched(at destination.Place, wantsCopies bool) bool {
+	if !tl.exists(at) || tl.failed.Has(placeKey(at)) || copier.HasEmptyIndex(at.Object) {
 		return false
 	}
 	// A complete dump has all files that existed at its time. So a search that starts there can
 	// skip the objects that this dump covers. A damaged or partial dump proves nothing.
-	if s.startsAtOldestDump() && s.oldestDumpIsComplete() && s.generation(at) == 0 {
+	if tl.startsAtOldestDump() && tl.oldestDumpIsComplete() && tl.generation(at) == 0 {
 		return false
 	}
-	return !s.isNeedless(at, wantsCopies)
+	return !tl.isNeedless(at, wantsCopies)
 }
 
 // startsAtOldestDump reports whether a search leaves out the files that were deleted before the
 // oldest dump. Either a repack has given them up, or the search asks for a later state.
-func (s *Source) startsAtOldestDump() bool {
-	return len(s.dumps) > 0 && (s.dumps[0].HasEarlier || s.isCut)
+func (tl *Timeline) startsAtOldestDump() bool {
+	return len(tl.dumps) > 0 && (tl.dumps[0].HasEarlier || tl.isCut)
 }
 
 // oldestDumpIsComplete is false after damage to any dump, since that may have been the oldest.
-func (s *Source) oldestDumpIsComplete() bool { return !s.dumps[0].isPartial() && !s.hasDamage }
+func (tl *Timeline) oldestDumpIsComplete() bool { return !tl.dumps[0].isPartial() && !tl.hasDamage }
 
 // isUnguided reports whether an object counts in a search, and no guide knows it.
-func (s *Source) isUnguided(at destination.Place, wantsCopies bool) bool {
-	id, _ := s.guided.Get(placeKey(at))
+func (tl *Timeline) isUnguided(at destination.Place, wantsCopies bool) bool {
+	id, _ := tl.guided.Get(placeKey(at))
 	knows := func(g *guide) bool { return g.destination == at.Destination && g.Summary.ID == id }
-	return !slices.ContainsFunc(s.guides, knows) && s.isSearched(at, wantsCopies)
+	return !slices.ContainsFunc(tl.guides, knows) && tl.isSearched(at, wantsCopies)
 }
 
 // guideOf returns the guide that is used for the frames of a dump, or nil.
-func (s *Source) guideOf(id string) *guide {
-	i := slices.IndexFunc(s.guides, func(g *guide) bool { return g.Summary.ID == id })
-	if i < 0 || !slices.ContainsFunc(s.dumps, func(d *dump) bool { return d.ID == id }) {
+func (tl *Timeline) guideOf(id string) *guide {
+	i := slices.IndexFunc(tl.guides, func(g *guide) bool { return g.Summary.ID == id })
+	if i < 0 || !slices.ContainsFunc(tl.dumps, func(d *dump) bool { return d.ID == id }) {
 		return nil
 	}
-	return s.guides[i]
+	return tl.guides[i]
 }
 
 // errAgain says that a search has counted on a guide that is not used any more.
 var errAgain = fmt.Errorf("a guide has failed during the command: run it again: %w", unix.EAGAIN)
 
 // Search calls fn, which must only read, until it has run without the loss of a guide.
-func (s *Source) Search(ctx context.Context, fn func() error) error {
+func (tl *Timeline) Search(ctx context.Context, fn func() error) error {
 	for {
-		s.hasLostGuide = false
-		if err := env.First(fn(), ctx.Err(), s.Space.Err()); !s.hasLostGuide || ctx.Err() != nil {
+		tl.hasLostGuide = false
+		if err := env.First(fn(), ctx.Err(), tl.Space.Err()); !tl.hasLostGuide || ctx.Err() != nil {
 			return err
 		}
 	}
 }
 
 // HasGuides reports whether a search needs a [Selection].
-func (s *Source) HasGuides() bool { return len(s.guides) > 0 }
+func (tl *Timeline) HasGuides() bool { return len(tl.guides) > 0 }
 
 // DropGuides makes the search read everything. That is faster for a large part of the volume.
-func (s *Source) DropGuides() {
-	s.guides, s.hasLostGuide = nil, s.hasLostGuide || s.HasGuides()
+func (tl *Timeline) DropGuides() {
+	tl.guides, tl.hasLostGuide = nil, tl.hasLostGuide || tl.HasGuides()
 }
 
 // ask calls fn for each guide, and stops using one that fails.
-func (s *Source) ask(ctx context.Context, fn func(*guide) error) {
-	for i, g := range s.guides {
-		if s.Err() != nil || ctx.Err() != nil {
+func (tl *Timeline) ask(ctx context.Context, fn func(*guide) error) {
+	for i, g := range tl.guides {
+		if tl.Err() != nil || ctx.Err() != nil {
 			return
 		}
 		if err := fn(g); err != nil && ctx.Err() == nil {
-			s.warnOfGuide(g.destination, g.Summary.ID, err)
-			s.guides, s.hasLostGuide = slices.Delete(slices.Clone(s.guides), i, i+1), true
+			tl.warnOfGuide(g.destination, g.Summary.ID, err)
+			tl.guides, tl.hasLostGuide = slices.Delete(slices.Clone(tl.guides), i, i+1), true
 		}
 	}
 }
 
 // readUnguided calls fn for the entries that keep accepts, of all that no guide knows.
-func (s *Source) readUnguided(
+func (tl *Timeline) readUnguided(
 	ctx context.Context, wantsCopies bool, keep func(*container.Entry) bool, fn func(*container.Entry),
 ) {
-	for _, d := range s.dumps {
-		if s.guideOf(d.ID) != nil || len(d.from) == 0 || s.Err() != nil {
+	for _, d := range tl.dumps {
+		if tl.guideOf(d.ID) != nil || len(d.from) == 0 || tl.Err() != nil {
 			continue
 		}
-		if !s.collect(ctx, d, keep, fn) && env.First(ctx.Err(), s.Err()) == nil {
-			s.env.Fail(s.report, "cannot read a dump: files that only it has are left out", d.ID, container.ErrDamaged)
+		if !tl.collect(ctx, d, keep, fn) && env.First(ctx.Err(), tl.Err()) == nil {
+			tl.env.Fail(tl.report, "cannot read a dump: files that only it has are left out",
+				d.ID, container.ErrDamaged)
 		}
 	}
-	unguided := env.Filter(s.allObjects, func(at destination.Place) bool { return s.isUnguided(at, wantsCopies) })
-	s.readIndexes(ctx, s.withoutOldCold(ctx, unguided), func(e *container.Entry) {
+	unguided := env.Filter(tl.allObjects, func(at destination.Place) bool { return tl.isUnguided(at, wantsCopies) })
+	tl.readIndexes(ctx, tl.withoutOldCold(ctx, unguided), func(e *container.Entry) {
 		if keep(e) {
 			fn(e)
 		}
@@ -238,10 +239,12 @@ func (q Selection) Has(l container.Link) bool { return q.Dirs[l.Dir] || q.Names[
 
 // Files calls fn for the entries that keep accepts, other than those of directories. It may leave
 // out those that have no selected name. keep may also see entries of a damaged dump.
-func (s *Source) Files(ctx context.Context, q Selection, keep func(*container.Entry) bool, fn func(*container.Entry)) {
+func (tl *Timeline) Files(
+	ctx context.Context, q Selection, keep func(*container.Entry) bool, fn func(*container.Entry),
+) {
 	isWanted := func(e *container.Entry) bool { return e.Type() != unix.S_IFDIR && keep(e) }
-	s.readUnguided(ctx, false, isWanted, fn)
-	s.readGuided(ctx, false, func(g *guide, pieces map[uint64]bool) error { return g.findFiles(q, pieces) },
+	tl.readUnguided(ctx, false, isWanted, fn)
+	tl.readGuided(ctx, false, func(g *guide, pieces map[uint64]bool) error { return g.findFiles(q, pieces) },
 		func(h *head) bool {
 			return slices.ContainsFunc(h.links, func(l headLink) bool {
 				_, base := l.split()
@@ -261,7 +264,7 @@ const inodeBatch = 1 << 18
 type Inodes struct{ keys *spill.Map }
 
 // NewInodes returns an empty set.
-func (s *Source) NewInodes() Inodes { return Inodes{s.Space.NewMap()} }
+func (tl *Timeline) NewInodes() Inodes { return Inodes{tl.Space.NewMap()} }
 
 // Add adds an inode.
 func (set Inodes) Add(ino format.Ino) { set.keys.Put(InoKey(ino), "") }
@@ -270,24 +273,24 @@ func (set Inodes) Add(ino format.Ino) { set.keys.Put(InoKey(ino), "") }
 func (set Inodes) Has(ino format.Ino) bool { return set.keys.Has(InoKey(ino)) }
 
 // EntriesOf calls fn for all entries of some inodes.
-func (s *Source) EntriesOf(ctx context.Context, set Inodes, fn func(*container.Entry)) {
-	s.readUnguided(ctx, true, func(e *container.Entry) bool { return set.Has(e.Ino) }, fn)
+func (tl *Timeline) EntriesOf(ctx context.Context, set Inodes, fn func(*container.Entry)) {
+	tl.readUnguided(ctx, true, func(e *container.Entry) bool { return set.Has(e.Ino) }, fn)
 	var batch []format.Ino
 	for key := range set.keys.Scan("") {
 		if batch = append(batch, format.Ino(lastNumber(key))); len(batch) == inodeBatch {
-			s.readInodes(ctx, true, batch, fn)
+			tl.readInodes(ctx, true, batch, fn)
 			batch = batch[:0]
 		}
 	}
-	s.readInodes(ctx, true, batch, fn)
+	tl.readInodes(ctx, true, batch, fn)
 }
 
 // readInodes calls fn for the entries that the guides know of some inodes, which are in order.
-func (s *Source) readInodes(ctx context.Context, wantsCopies bool, inos []format.Ino, fn func(*container.Entry)) {
+func (tl *Timeline) readInodes(ctx context.Context, wantsCopies bool, inos []format.Ino, fn func(*container.Entry)) {
 	if len(inos) == 0 {
 		return
 	}
-	s.readGuided(ctx, wantsCopies, func(g *guide, pieces map[uint64]bool) error { return g.findInodes(inos, pieces) },
+	tl.readGuided(ctx, wantsCopies, func(g *guide, pieces map[uint64]bool) error { return g.findInodes(inos, pieces) },
 		func(h *head) bool {
 			_, ok := slices.BinarySearch(inos, h.ino)
 			return ok
@@ -296,6 +299,6 @@ func (s *Source) readInodes(ctx context.Context, wantsCopies bool, inos []format
 
 // IsExpired reports whether an inode was last seen before the oldest dump. A repack may have
 // deleted its data.
-func (s *Source) IsExpired(e *container.Entry) bool {
-	return len(s.dumps) > 0 && e.Seq < s.dumps[0].Seq
+func (tl *Timeline) IsExpired(e *container.Entry) bool {
+	return len(tl.dumps) > 0 && e.Seq < tl.dumps[0].Seq
 }

@@ -53,7 +53,7 @@ type Summary struct {
 	Archive string `json:"archive,omitempty"`
 
 	covers  []string // the destinations in [Lists.Covered]; nil for release 0.2
-	isBrief bool     // its source has not read its lists
+	isBrief bool     // its timeline has not read its lists
 }
 
 // Covers reports whether the dump says which objects of a destination it covers.

@@ -31,10 +31,10 @@ func withMtimes(e *container.Entry) *container.Entry {
 }
 
 // bestCopy returns a copy of the newest version that the stores or a source have, or nil.
-func (s *Source) bestCopy(e *container.Entry) (best *container.Copy) {
+func (tl *Timeline) bestCopy(e *container.Entry) (best *container.Copy) {
 	for i := range e.Copies {
 		if c := &e.Copies[i]; (best == nil || c.Version > best.Version) && !inode.Dissents(e, c) &&
-			(source.Is(c.Destination) || s.Has(c)) {
+			(source.Is(c.Destination) || tl.Has(c)) {
 			best = c
 		}
 	}
@@ -42,35 +42,35 @@ func (s *Source) bestCopy(e *container.Entry) (best *container.Copy) {
 }
 
 // CanRestore reports whether the stores have some version of an inode's data, or it needs none.
-func (s *Source) CanRestore(e *container.Entry) bool { return !e.HasData() || s.bestCopy(e) != nil }
+func (tl *Timeline) CanRestore(e *container.Entry) bool { return !e.HasData() || tl.bestCopy(e) != nil }
 
 // ChooseVersion makes e the newest version that the stores have, and reports whether that is older
 // than the last known one. Copies in other destinations stay, since these may come back.
-func (s *Source) ChooseVersion(ctx context.Context, e *container.Entry) (isOlder bool, _ error) {
+func (tl *Timeline) ChooseVersion(ctx context.Context, e *container.Entry) (isOlder bool, _ error) {
 	if !e.HasData() {
 		e.Copies = nil
 		return false, nil
 	}
-	best := s.bestCopy(e)
+	best := tl.bestCopy(e)
 	if best == nil {
-		return false, env.First(s.Space.Err(), ErrNotArchived)
+		return false, env.First(tl.Space.Err(), ErrNotArchived)
 	}
 	if isOlder = best.Version < e.Version; best.Version != e.Version {
-		e.Version, e.Size, e.Mtime = best.Version, best.Size, s.mtimeOf(ctx, e, best)
+		e.Version, e.Size, e.Mtime = best.Version, best.Size, tl.mtimeOf(ctx, e, best)
 	}
 	// Old entries have the origin of a file whose source may be gone for long.
 	isOrigin := func(c container.Copy) bool { return source.Is(c.Destination) }
 	isArchived := slices.ContainsFunc(e.Copies, isOrigin) && slices.ContainsFunc(e.Copies, func(c container.Copy) bool {
-		return c.Version == e.Version && inode.TrustIn(e, &c) == inode.Verified && s.Has(&c)
+		return c.Version == e.Version && inode.TrustIn(e, &c) == inode.Verified && tl.Has(&c)
 	})
 	// A copy may dissent from one that is gone, so all are judged before any is dropped.
 	e.Copies = slices.DeleteFunc(slices.Clone(e.Copies), func(c container.Copy) bool {
-		_, isListed := s.stores[c.Destination]
-		return c.Version != e.Version || isListed && !s.Has(&c) || inode.Dissents(e, &c) ||
+		_, isListed := tl.stores[c.Destination]
+		return c.Version != e.Version || isListed && !tl.Has(&c) || inode.Dissents(e, &c) ||
 			isArchived && isOrigin(c)
 	})
 	withMtimes(e)
-	return isOlder, s.Space.Err() // after that failure all objects seem to be gone
+	return isOlder, tl.Space.Err() // after that failure all objects seem to be gone
 }
 
 // mtimeCache has the mtimes of the files of some objects, by the offsets of their data.
@@ -82,33 +82,33 @@ type mtimeCache struct {
 const maxCachedMtimes = 1 << 20
 
 // mtimeOf returns the mtime that a file had with the version of a copy.
-func (s *Source) mtimeOf(ctx context.Context, e *container.Entry, c *container.Copy) container.Time {
+func (tl *Timeline) mtimeOf(ctx context.Context, e *container.Entry, c *container.Copy) container.Time {
 	for _, o := range e.Copies {
 		if o.Version == c.Version && (o.Mtime != (container.Time{}) || source.Is(o.Destination)) {
 			return o.Mtime
 		}
 	}
 	at := destination.PlaceOf(c)
-	if s.mtimes.of == nil || s.mtimes.files > maxCachedMtimes {
-		s.mtimes = mtimeCache{of: make(map[destination.Place]map[int64]container.Time)}
+	if tl.mtimes.of == nil || tl.mtimes.files > maxCachedMtimes {
+		tl.mtimes = mtimeCache{of: make(map[destination.Place]map[int64]container.Time)}
 	}
-	if s.mtimes.of[at] == nil {
+	if tl.mtimes.of[at] == nil {
 		// The object may be of an earlier volume, with other inode numbers, so offsets are the
 		// keys.
 		times := make(map[int64]container.Time)
-		err := s.stores[at.Destination].ReadIndex(ctx, s.info(at), func(_ uint64, e *container.Entry) error {
+		err := tl.stores[at.Destination].ReadIndex(ctx, tl.info(at), func(_ uint64, e *container.Entry) error {
 			if n := len(e.Copies) - 1; n >= 0 && destination.PlaceOf(&e.Copies[n]) == at {
 				times[e.Copies[n].Offset] = e.Mtime
 			}
 			return nil
 		})
 		if err != nil {
-			s.env.Log.Warn("cannot read the index of an object: its older contents get an estimated mtime",
+			tl.env.Log.Warn("cannot read the index of an object: its older contents get an estimated mtime",
 				"destination", at.Destination, "object", at.Object, "err", err)
 		}
-		s.mtimes.of[at], s.mtimes.files = times, s.mtimes.files+len(times)
+		tl.mtimes.of[at], tl.mtimes.files = times, tl.mtimes.files+len(times)
 	}
-	if t, ok := s.mtimes.of[at][c.Offset]; ok {
+	if t, ok := tl.mtimes.of[at][c.Offset]; ok {
 		return t
 	}
 	// With the mtime of the last change, rsync would take the older contents for the newer ones.

@@ -30,7 +30,7 @@ func (b *backup) mayMiss(dir format.Ino, seq uint64) bool {
 }
 
 // Backup does the copy work that is due for all that has changed before the call. With anyAge it
-// does all other work too, also that which other members have claimed: they may be slow, paused or
+// does all other work too, also that which other workers have claimed: they may be slow, paused or
 // dead. Each file then has its copies, or the report has a failure.
 func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 	if err := c.env.FlushPages(); err != nil {

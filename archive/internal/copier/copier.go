@@ -37,7 +37,7 @@ const (
 	retryFile     = 10 * time.Minute // after the failure of a file, or while its object is cold
 )
 
-// Copier does the copy jobs of one member.
+// Copier does the copy jobs of one worker.
 type Copier struct {
 	env          *env.Env
 	dir          *state.Dir
@@ -49,7 +49,7 @@ type Copier struct {
 	scanned  uint64 // under scanning: checksum of the policy that [state.Dir.ScannedPolicy] is known to have
 }
 
-// New returns the copier of a member.
+// New returns the copier of a worker.
 func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.Set, inodes *inode.Table) *Copier {
 	return &Copier{env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes, scanning: env.NewLock(1)}
 }
@@ -268,13 +268,13 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 }
 
 // Rewrite gives new copies in a destination to those of the files for which wanted is true.
-// With isOnce it reports the files whose sources are cold, which otherwise wait for a repack.
+// With isOnce it reports the files whose objects are cold, which otherwise wait for a repack.
 func (c *Copier) Rewrite(ctx context.Context, to string, inos []format.Ino, wanted func(*inode.File) bool,
 	isOnce bool, report *env.Report) error {
 	return c.copyNow(ctx, to, inos, report, func(int) purpose { return repackCopy{wanted, isOnce} })
 }
 
-// maxTries is how often a command reads a file that changes, or whose source is found damaged.
+// maxTries is how often a command reads a file that changes, or whose copy is found damaged.
 const maxTries = 3
 
 var errBusy = fmt.Errorf("it changes while it is read; with copy_within its rule allows a copy all the same: %w",

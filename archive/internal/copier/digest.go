@@ -44,18 +44,18 @@ func (r *round) addDigests(ctx context.Context) {
 			online = append(online, it)
 			continue
 		}
-		it.source, offline = c, append(offline, it)
+		it.input, offline = c, append(offline, it)
 	}
 	env.Parallel(online, func(_ int, it *item) {
 		if it.layout, it.err = r.inodes.Layout(it.File); it.err == nil {
 			r.addDigest(ctx, nil, it)
 		}
 	})
-	slices.SortFunc(offline, func(x, y *item) int { return destination.Compare(x.source, y.source) })
+	slices.SortFunc(offline, func(x, y *item) int { return destination.Compare(x.input, y.input) })
 	from := r.destinations.NewFetcher()
 	defer from.Close()
 	for _, it := range offline {
-		from.Announce(it.source)
+		from.Announce(it.input)
 	}
 	for _, it := range offline {
 		r.addDigest(ctx, from, it)

@@ -19,7 +19,7 @@ import (
 )
 
 // The first copy of an imported file is in no job, since jobs have no order. An import makes the
-// inodes in the order of the source, and one member goes through them by their numbers. The other
+// inodes in the order of the source, and one worker goes through them by their numbers. The other
 // destinations then copy from that first copy, so the source is read once.
 
 // A pass asks for so much cold data at most, and leaves the rest to a later one.
@@ -187,8 +187,8 @@ func (p *drainPass) failed(it *item) {
 		if !p.anyAge {
 			return
 		}
-	case destination.IsLost(it.err) && it.source != nil:
-		p.inodes.MarkDamaged(it.File, it.source, it.err)
+	case destination.IsLost(it.err) && it.input != nil:
+		p.inodes.MarkDamaged(it.File, it.input, it.err)
 	case isFetch:
 		p.failure = env.First(p.failure, it.err)
 	}

@@ -23,7 +23,7 @@ import (
 // A file with data records its copies, so its needs are known. Other inodes record nothing. They
 // need work if they have a destination that the policy of the last pass did not give them.
 //
-// A member reads the policy again after it has claimed jobs. Under an older one it would find no
+// A worker reads the policy again after it has claimed jobs. Under an older one it would find no
 // work for the inodes of a pass, and they would wait for the next dump.
 
 // Pass is a full pass that has not finished. An interrupted one starts again.

@@ -17,7 +17,7 @@ func (d *dispatch) noteRequest(f *inode.File) {
 		return
 	}
 	from := ""
-	if list := d.inodes.Sources(f); len(list) > 0 {
+	if list := d.inodes.CopiesToTry(f); len(list) > 0 {
 		from = list[0].Destination
 	}
 	if d.requests == nil {

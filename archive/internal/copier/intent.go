@@ -23,15 +23,15 @@ import (
 	"scoutfs/format"
 )
 
-// intent is an empty file MEMBER.DESTINATION.OBJECT in [state.IntentsDir]. It protects an object
+// intent is an empty file WORKER.DESTINATION.OBJECT in [state.IntentsDir]. It protects an object
 // from a repack until the files have recorded their copies.
 type intent struct {
 	destination.Place
 	dir    format.Ino
-	member string
+	worker string
 }
 
-func (in intent) name() string { return in.member + "." + in.Destination + "." + in.Object }
+func (in intent) name() string { return in.worker + "." + in.Destination + "." + in.Object }
 
 // pack writes an object, reads it back, and records the copies. Items that fail get their err and
 // are left out; the result is about the destination or the volume.
@@ -41,7 +41,7 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 	if err != nil {
 		return err
 	}
-	in := intent{Place: destination.Place{Destination: r.to, Object: r.env.NewID()}, member: r.worker.Name}
+	in := intent{Place: destination.Place{Destination: r.to, Object: r.env.NewID()}, worker: r.worker.Name}
 	var d *draft
 	if items[0].segmentSize > 0 {
 		if d, err = r.draftFor(ctx, s, items[0]); err != nil {
@@ -57,9 +57,9 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 	if _, err := v.Mknod(in.dir, in.name(), unix.S_IFREG|0o600, 0); err != nil {
 		return fmt.Errorf("create %s: %w", r.dir.Path(state.IntentsDir, in.name()), err)
 	}
-	// If this attempt fails, the object may be there all the same. Any member finishes an intent
-	// that has no member.
-	defer func() { _ = v.Rename(in.dir, in.name(), in.dir, intent{Place: in.Place, member: "none"}.name()) }()
+	// If this attempt fails, the object may be there all the same. Any worker finishes an intent
+	// that has no worker.
+	defer func() { _ = v.Rename(in.dir, in.name(), in.dir, intent{Place: in.Place, worker: "none"}.name()) }()
 	if err := v.Commit(); err != nil {
 		return err
 	}
@@ -112,8 +112,8 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 		if it.err != nil || known == nil {
 			return
 		}
-		if it.source != nil && source.Is(it.source.Destination) { // this read may have fixed its checksum
-			if it.err = t.MarkVerified(it.File, it.source); it.err != nil {
+		if it.input != nil && source.Is(it.input.Destination) { // this read may have fixed its checksum
+			if it.err = t.MarkVerified(it.File, it.input); it.err != nil {
 				return
 			}
 		}
@@ -225,13 +225,13 @@ func (c *Copier) AdoptOrphans(ctx context.Context, to string) error {
 	if len(intents) == 0 {
 		return err
 	}
-	alive, _, err := c.worker.Members()
+	alive, _, err := c.worker.Workers()
 	if err != nil {
 		return err
 	}
 	for _, in := range intents {
 		d := c.destinations.Get(in.Destination)
-		isWritten := slices.ContainsFunc(alive, func(m state.MemberNote) bool { return m.Name == in.member })
+		isWritten := slices.ContainsFunc(alive, func(m state.WorkerNote) bool { return m.Name == in.worker })
 		if isWritten || d.Address != "" && (in.Destination != to || d.Writes.Pause() > 0) {
 			continue
 		}

@@ -47,8 +47,8 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 	from := r.destinations.NewFetcher()
 	defer from.Close()
 	for _, it := range items {
-		if it.source != nil && it.withData {
-			from.Announce(it.source)
+		if it.input != nil && it.withData {
+			from.Announce(it.input)
 		}
 	}
 	var room []byte
@@ -177,7 +177,7 @@ func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group 
 		}
 	}
 	inode.Together(r.inodes, group, func(t *inode.Table, _ int, it *item) {
-		if !isSmall(it) || it.source != nil {
+		if !isSmall(it) || it.input != nil {
 			return
 		}
 		// A backup should not miss a log file because a line was added since it was examined.
@@ -191,7 +191,7 @@ func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group 
 		}
 	})
 	for _, it := range group {
-		if isSmall(it) && it.source != nil {
+		if isSmall(it) && it.input != nil {
 			read(r.inodes, it)
 		}
 	}
@@ -208,10 +208,10 @@ func (r *round) read(ctx context.Context, t *inode.Table, from *destination.Fetc
 			}
 		}
 		return nil
-	case it.source == nil:
+	case it.input == nil:
 		return t.ReadOnline(ctx, w, it.File, it.layout, it.anyVersion)
 	}
-	from.IsHasty = it.source.Destination != r.to // another destination must not hold this one up
-	_, err := from.Read(ctx, inode.Padded(w, it.Size), it.source)
+	from.IsHasty = it.input.Destination != r.to // another destination must not hold this one up
+	_, err := from.Read(ctx, inode.Padded(w, it.Size), it.input)
 	return err
 }

@@ -156,7 +156,7 @@ func (p firstCopy) reading() reading {
 func (firstCopy) postpone(*round, time.Time, format.Ino) {}
 
 func (p firstCopy) failed(r *round, it *item) {
-	if it.source == nil { // the round has not read the source for this item
+	if it.input == nil { // the round has not read the source for this item
 		p.backupCopy.failed(r, it)
 		return
 	}

@@ -37,7 +37,7 @@ type item struct {
 	*inode.File
 	withData    bool
 	anyVersion  bool            // the file may change while it is read
-	source      *container.Copy // of the data; nil: the file itself
+	input       *container.Copy // the copy or origin that is read; nil for the online data
 	layout      layout.Map      // the ranges that have data
 	isSparse    bool            // the object gets only these
 	segmentSize int64           // 0 unless its data is cut
@@ -172,20 +172,20 @@ func (r *round) chooseInput(ctx context.Context, from *destination.Fetcher, it *
 	}
 	needsProbe := false
 	if origin := it.Origin(); origin != nil && how.prefersOrigin {
-		it.source = origin
+		it.input = origin
 		// A large file is streamed, so its failure would have the whole object written again. The
 		// question for its layout shows beforehand whether it is cold or has changed.
 		needsProbe = it.Size > smallFile
 	} else {
-		list := r.sources(it.File)
+		list := r.inputs(it.File)
 		if len(list) == 0 || list[0].Damaged {
 			return inode.ErrNoCopy
 		}
-		it.source = list[0]
+		it.input = list[0]
 	}
 	it.layout = layout.Whole(it.Size)
-	if needsProbe || it.source.IsSparse() {
-		it.layout, err = from.Layout(ctx, it.source)
+	if needsProbe || it.input.IsSparse() {
+		it.layout, err = from.Layout(ctx, it.input)
 		it.layout = inode.PaddedMap(it.layout, it.Size)
 	}
 	return err
@@ -203,10 +203,10 @@ func (r *round) chooseSparse(it *item) error {
 	return err
 }
 
-// sources returns the copies that can give the data of a file. A repack that may not fetch starts
+// inputs returns the copies that can give the data of a file. A repack that may not fetch starts
 // with the copy that it replaces, since the first one of the rule may be cold.
-func (r *round) sources(f *inode.File) []*container.Copy {
-	list := r.inodes.Sources(f)
+func (r *round) inputs(f *inode.File) []*container.Copy {
+	list := r.inodes.CopiesToTry(f)
 	if i := slices.Index(list, f.CopyAt(r.to)); i > 0 && !r.destinations.MayFetch() && !list[i].Damaged {
 		list[0], list[i] = list[i], list[0]
 	}
@@ -304,8 +304,8 @@ func (r *round) split() (batches [][]*item) {
 // The order of their paths could have each byte read many times.
 func inReadingOrder(x, y *item) int {
 	from := func(it *item) *container.Copy {
-		if it.source != nil && it.IsImported() {
-			return it.source
+		if it.input != nil && it.IsImported() {
+			return it.input
 		}
 		return &noCopy
 	}
@@ -336,8 +336,8 @@ func (r *round) handleDataFault(it *item) bool {
 		r.env.Fail(r.report, "a file is damaged", it.Path(), env.First(r.inodes.MarkDiffers(it.File, true), it.err))
 		r.again = append(r.again, it)
 	case destination.IsLost(it.err):
-		if it.source != nil {
-			r.inodes.MarkDamaged(it.File, it.source, it.err)
+		if it.input != nil {
+			r.inodes.MarkDamaged(it.File, it.input, it.err)
 		}
 		r.again = append(r.again, it)
 	case it.err == unix.ESTALE:

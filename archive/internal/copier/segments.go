@@ -73,7 +73,7 @@ func (r *round) writeSegmented(ctx context.Context, s destination.Store, l *obje
 	c := &cutter{round: r, store: s, draft: d, item: it, total: (it.storedBytes() + tarBlock - 1) &^ (tarBlock - 1),
 		sum: xxhash.New()}
 	// A file that does not rest would change between two reads.
-	c.isParallel = it.source == nil && !s.Traits().IsSerial &&
+	c.isParallel = it.input == nil && !s.Traits().IsSerial &&
 		(!it.anyVersion || r.env.Since(it.Touched()) > retryFile)
 	c.ctx, c.cancel = context.WithCancel(ctx)
 	defer c.cancel()

@@ -121,7 +121,7 @@ func (e *Env) Since(t time.Time) time.Duration { return e.Now().Sub(t) }
 
 const idLayout = "20060102-150405"
 
-// NewID returns a name for an object, a dump or a member. Names sort by the time of day.
+// NewID returns a name for an object, a dump or a worker. Names sort by the time of day.
 func (e *Env) NewID() string {
 	now := e.Now().UTC()
 	return fmt.Sprintf("%s-%06d-%s", now.Format(idLayout), now.Nanosecond()/1000, RandomName())

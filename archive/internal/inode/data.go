@@ -137,9 +137,9 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout
 	return verdict
 }
 
-// Sources returns the copies of the file's data in the order in which to try them. Damaged ones
+// CopiesToTry returns the copies of the file's data in the order in which to try them. Damaged ones
 // come last: the administrator may have put the object back.
-func (t *Table) Sources(f *File) (list []*container.Copy) {
+func (t *Table) CopiesToTry(f *File) (list []*container.Copy) {
 	costs := make(map[*container.Copy]int)
 	for i := range f.Copies {
 		c := &f.Copies[i]

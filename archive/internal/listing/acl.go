@@ -26,7 +26,7 @@ type aclEntry struct {
 var aclTags = map[string]uint16{"user": 1, "u": 1, "group": 4, "g": 4, "mask": 16, "m": 16, "other": 32, "o": 32}
 
 // appendACL appends the xattr of an ACL in the form of getfacl, unless it only repeats a mode.
-func (l *Listing) appendACL(list []container.Xattr, kind, text string) ([]container.Xattr, error) {
+func (l *Lister) appendACL(list []container.Xattr, kind, text string) ([]container.Xattr, error) {
 	var entries []aclEntry
 	for field := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '\n' }) {
 		field, _, _ = strings.Cut(field, "#")
@@ -50,7 +50,7 @@ func (l *Listing) appendACL(list []container.Xattr, kind, text string) ([]contai
 	return append(list, container.Xattr{Name: container.Name(aclXattr + kind), Value: value}), err
 }
 
-func (l *Listing) parseACLEntry(parts []string) (e aclEntry, err error) {
+func (l *Lister) parseACLEntry(parts []string) (e aclEntry, err error) {
 	e = aclEntry{Tag: aclTags[parts[0]], ID: math.MaxUint32}
 	takesName := e.Tag <= aclTags["group"]
 	if len(parts) < 3 || e.Tag == 0 || strings.Trim(parts[2], "rwx-") != "" || parts[1] != "" && !takesName {

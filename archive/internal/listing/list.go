@@ -26,15 +26,15 @@ const maxStats = 200
 
 // listReader turns the rows of a list into items.
 type listReader struct {
-	*Listing
+	*Lister
 	times  timeParser
 	last   *source.Object
 	stats  int
 	listed *spill.Map // by key
 }
 
-func (l *Listing) readList(ctx context.Context) error {
-	r := listReader{Listing: l, listed: l.Space.NewMap()}
+func (l *Lister) readList(ctx context.Context) error {
+	r := listReader{Lister: l, listed: l.Space.NewMap()}
 	defer r.listed.Clear()
 	warned := make(map[string]bool)
 	rows := newRowReader(l.List, func(column string) {

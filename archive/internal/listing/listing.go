@@ -56,8 +56,8 @@ func (it *Item) Label() string {
 	return string(it.Name)
 }
 
-// Listing is the items of one import.
-type Listing struct {
+// Lister finds the items of one import.
+type Lister struct {
 	Request
 	Env        *env.Env
 	Source     source.Source
@@ -73,7 +73,7 @@ type Listing struct {
 }
 
 // Run finds all items. Its memory does not grow with them.
-func (l *Listing) Run(ctx context.Context) (err error) {
+func (l *Lister) Run(ctx context.Context) (err error) {
 	l.byName = l.Space.NewMap()
 	l.owners = make(map[string]owner)
 	switch {
@@ -90,12 +90,12 @@ func (l *Listing) Run(ctx context.Context) (err error) {
 	return l.emitInOrder(ctx)
 }
 
-func (l *Listing) isTree() bool {
+func (l *Lister) isTree() bool {
 	_, ok := l.Source.(source.Tree)
 	return ok
 }
 
-func (l *Listing) readObjects(ctx context.Context) error {
+func (l *Lister) readObjects(ctx context.Context) error {
 	return l.Source.List(ctx, func(o *source.Object) error {
 		it := &Item{Entry: o.Entry, Group: container.Name(o.Group)}
 		l.setOrigin(it, o, 0, true)
@@ -111,7 +111,7 @@ func (l *Listing) readObjects(ctx context.Context) error {
 }
 
 // setOrigin says that the data of an item is at an offset of an object.
-func (l *Listing) setOrigin(it *Item, o *source.Object, offset int64, isWhole bool) {
+func (l *Lister) setOrigin(it *Item, o *source.Object, offset int64, isWhole bool) {
 	if it.Type() != unix.S_IFREG || it.Size == 0 {
 		it.Size = 0
 		return
@@ -144,7 +144,7 @@ func cleanPath(name string) (string, error) {
 }
 
 // complete checks an item, and gives it its name and its print. identity stands for its data.
-func (l *Listing) complete(it *Item, name, identity string) error {
+func (l *Lister) complete(it *Item, name, identity string) error {
 	name, err := cleanPath(name)
 	switch {
 	case err != nil:

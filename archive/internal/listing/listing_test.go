@@ -37,7 +37,7 @@ func list(t *testing.T, q Request) *found {
 	}
 	f := &found{Source: s, items: make(map[string]*Item)}
 	q.Progress = func() {}
-	l := Listing{
+	l := Lister{
 		Request: q, Env: env.New(nil, nil, nil), Source: s, Space: spill.New(spill.Options{}),
 		Fail: func(what string, why error) { f.failures = append(f.failures, fmt.Sprint(what, ": ", why)) },
 		Skip: func(string, error) {}, Emit: func(it *Item) error { f.items[string(it.Name)] = it; return nil },

@@ -26,7 +26,7 @@ func nameKey(name container.Name) string {
 }
 
 // add keeps an item. As with tar, a member replaces an earlier one of its name.
-func (l *Listing) add(it *Item) {
+func (l *Lister) add(it *Item) {
 	key, place := nameKey(it.Name), ""
 	if !l.Tar {
 		l.serial++
@@ -42,7 +42,7 @@ func (l *Listing) add(it *Item) {
 }
 
 // member returns the last member of a name, or nil.
-func (l *Listing) member(name container.Name) *Item {
+func (l *Lister) member(name container.Name) *Item {
 	value, ok := l.byName.Get(nameKey(name))
 	if !ok {
 		return nil
@@ -51,7 +51,7 @@ func (l *Listing) member(name container.Name) *Item {
 	return Decode(text)
 }
 
-func (l *Listing) emitInOrder(ctx context.Context) error {
+func (l *Lister) emitInOrder(ctx context.Context) error {
 	byPlace, last := l.Space.NewMap(), "\x00"
 	for key, value := range l.byName.Scan("") {
 		name, _, _ := strings.Cut(key, "\x00")

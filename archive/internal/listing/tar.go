@@ -34,7 +34,7 @@ var (
 )
 
 // readTars reads the tar files by their positions and then by their names.
-func (l *Listing) readTars(ctx context.Context) error {
+func (l *Lister) readTars(ctx context.Context) error {
 	files := l.Space.NewMap()
 	defer files.Clear()
 	err := l.Source.List(ctx, func(o *source.Object) error {
@@ -53,7 +53,7 @@ func (l *Listing) readTars(ctx context.Context) error {
 	for key, value := range files.Scan("") {
 		o := &source.Object{Stamp: value[8:], Entry: container.Entry{Size: int64(spill.Number(value, 0))}}
 		o.Position, o.Key, _ = strings.Cut(key, "\x00")
-		t := tarFile{Listing: l, object: o}
+		t := tarFile{Lister: l, object: o}
 		err := t.read(ctx)
 		t.close()
 		switch {
@@ -72,7 +72,7 @@ func (l *Listing) readTars(ctx context.Context) error {
 
 // tarFile reads the headers of one object.
 type tarFile struct {
-	*Listing
+	*Lister
 	object *source.Object
 	body   io.Closer
 	in     *bufio.Reader
@@ -123,7 +123,7 @@ func (t *tarFile) read(ctx context.Context) error {
 			continue
 		}
 		magic := string(block[:min(len(block), 8)])
-		m, err := source.ReadMember(t.in)
+		m, err := source.ReadTarHeaders(t.in)
 		if off == 0 && env.Is(err, tar.ErrHeader, io.ErrUnexpectedEOF) {
 			return kindOf(magic)
 		} else if err != nil {
@@ -158,7 +158,7 @@ var tarTypes = map[byte]uint32{
 }
 
 // addMember adds the member whose headers start at an offset.
-func (t *tarFile) addMember(m *source.Member, off int64) (err error) {
+func (t *tarFile) addMember(m *source.TarHeaders, off int64) (err error) {
 	switch {
 	case m.Typeflag == tar.TypeXGlobalHeader, m.Typeflag == 'V': // these describe the archive
 		return nil
@@ -218,7 +218,7 @@ func (t *tarFile) addLink(name, target string) error {
 }
 
 // xattrsOf decodes the records of GNU tar, star and bsdtar.
-func (l *Listing) xattrsOf(records map[string]string) (list []container.Xattr, err error) {
+func (l *Lister) xattrsOf(records map[string]string) (list []container.Xattr, err error) {
 	values := make(map[string][]byte)
 	unescaped := func(name string) string {
 		plain, _ := url.PathUnescape(name)

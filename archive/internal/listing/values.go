@@ -123,7 +123,7 @@ type owner struct {
 }
 
 // idOf returns the number of a user or a group, which may be given as a name of this host.
-func (l *Listing) idOf(kind, name string) (uint32, error) {
+func (l *Lister) idOf(kind, name string) (uint32, error) {
 	if n, err := parseCount(name); err == nil && n < math.MaxUint32 {
 		return uint32(n), nil
 	}

@@ -198,7 +198,7 @@ func (m *Tasks) Complete(ctx context.Context, r *env.Report) error {
 	return m.replaceDamaged(ctx, r)
 }
 
-// replaceDamaged repeats the backup if a task of any member has found bad copies since that began.
+// replaceDamaged repeats the backup if a task of any worker has found bad copies since that began.
 func (m *Tasks) replaceDamaged(ctx context.Context, r *env.Report) error {
 	if err := m.env.Volume.Commit(); err != nil { // a search finds only what is committed
 		return err

@@ -168,7 +168,7 @@ func (d *driller) load(ctx context.Context) (*catalog.Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
-	from, err := restore.OpenSources(ctx, d.env, d.destinations, d.dir.ID, d.destinations.Get(d.name).Address)
+	from, err := restore.OpenDestinations(ctx, d.env, d.destinations, d.dir.ID, d.destinations.Get(d.name).Address)
 	if err != nil {
 		return nil, err
 	}
@@ -299,7 +299,7 @@ func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, dir st
 	if f == nil || f.Version != c.Version || f.Size != c.Size || !m.canScrub(f) {
 		return err
 	}
-	for _, known := range m.sources(f) {
+	for _, known := range m.comparableCopies(f) {
 		if known.IsSparse() == c.IsSparse() && known.Sum != c.Sum {
 			return errDissents
 		}

@@ -42,7 +42,7 @@ type target struct {
 	name  string
 	store destination.Store
 	// covered are its objects whose copies the files had recorded before the dump began.
-	covered destination.Listing
+	covered destination.ObjectSet
 	hasDump bool
 	shared  *spill.Space // has covered and the surveys, for all targets of a task
 }

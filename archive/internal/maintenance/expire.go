@@ -106,12 +106,12 @@ func (p *repacker) findBase(ctx context.Context, h *history) (int, error) {
 // doomed is what a repack is about to delete from a destination.
 type doomed struct {
 	dumps   map[string]*catalog.Summary // by ID
-	objects destination.Listing
+	objects destination.ObjectSet
 }
 
 // unused returns the objects that the survey covers and does not refer to.
-func (p *repacker) unused() destination.Listing {
-	list := destination.NewListing(p.space)
+func (p *repacker) unused() destination.ObjectSet {
+	list := destination.NewObjectSet(p.space)
 	for o := range p.covered.All() {
 		if _, isUsed := p.now.live.bytesIn(p.name, destination.ObjectID(o.Key)); !isUsed {
 			list.Add(o)
@@ -121,7 +121,7 @@ func (p *repacker) unused() destination.Listing {
 }
 
 // spare takes the objects that some dumps refer to out of a listing.
-func (p *repacker) spare(ctx context.Context, list destination.Listing, dumps ...*catalog.Summary) error {
+func (p *repacker) spare(ctx context.Context, list destination.ObjectSet, dumps ...*catalog.Summary) error {
 	for _, d := range dumps {
 		if list.IsEmpty() {
 			break
@@ -166,10 +166,10 @@ func (p *repacker) expire(ctx context.Context) error {
 
 // olderThan returns the objects of a listing that a dump covers.
 func (p *repacker) olderThan(
-	ctx context.Context, h *history, d *catalog.Summary, list destination.Listing,
-) (destination.Listing, error) {
+	ctx context.Context, h *history, d *catalog.Summary, list destination.ObjectSet,
+) (destination.ObjectSet, error) {
 	if d.Covers(p.name) && !list.IsEmpty() {
-		older := destination.NewListing(p.space)
+		older := destination.NewObjectSet(p.space)
 		return older, d.EachCovered(ctx, p.store, p.name, func(id string) {
 			if o, ok := list.Get(id); ok {
 				older.Add(o)
@@ -196,7 +196,7 @@ func (p *repacker) deleteLeftovers(ctx context.Context, h *history) error {
 	for _, d := range slices.Concat(h.own, h.foreign) {
 		isKnown[d.ID] = true
 	}
-	d := &doomed{dumps: make(map[string]*catalog.Summary), objects: destination.NewListing(p.space)}
+	d := &doomed{dumps: make(map[string]*catalog.Summary), objects: destination.NewObjectSet(p.space)}
 	for key, o := range h.parts {
 		id, ok := strings.CutSuffix(strings.TrimPrefix(key, destination.DumpsPrefix), catalog.EntriesSuffix)
 		if !ok {

@@ -52,7 +52,7 @@ func (p *repacker) makeRoom(ctx context.Context, full error) error {
 	if err := p.rescue(ctx, d, p.now.Summary, h.own); err != nil {
 		return err
 	}
-	covered := destination.NewListing(p.space)
+	covered := destination.NewObjectSet(p.space)
 	for _, dump := range slices.Backward(h.own) {
 		if dump.Missing == 0 && checkDump(ctx, p.store, dump) == nil {
 			if covered, err = p.olderThan(ctx, h, dump, d.objects); err != nil {
@@ -61,9 +61,9 @@ func (p *repacker) makeRoom(ctx context.Context, full error) error {
 			break
 		}
 	}
-	var byLoss [losesFiles + 1]destination.Listing
+	var byLoss [losesFiles + 1]destination.ObjectSet
 	for l := range byLoss {
-		byLoss[l] = destination.NewListing(p.space)
+		byLoss[l] = destination.NewObjectSet(p.space)
 	}
 	for o := range d.objects.All() {
 		l := losesNothing
@@ -100,12 +100,12 @@ func (p *repacker) makeRoom(ctx context.Context, full error) error {
 }
 
 // idleObjects returns the objects that no file has used for keep_deleted, and notes the others.
-func (p *repacker) idleObjects(ctx context.Context, h *history) (destination.Listing, error) {
+func (p *repacker) idleObjects(ctx context.Context, h *history) (destination.ObjectSet, error) {
 	unused := p.unused()
 	if p.keepDeleted() == 0 {
 		return unused, nil
 	}
-	idle := destination.NewListing(p.space)
+	idle := destination.NewObjectSet(p.space)
 	var old idleNote
 	name := "idle." + p.name
 	if err := p.dir.Note(name, &old); err != nil {
@@ -135,7 +135,7 @@ func (p *repacker) idleObjects(ctx context.Context, h *history) (destination.Lis
 }
 
 // largest returns the n objects whose deletion frees the most.
-func largest(all destination.Listing, n int) (list []objects.Info) {
+func largest(all destination.ObjectSet, n int) (list []objects.Info) {
 	for batch := range env.Batches(all.All(), n) {
 		list = append(list, batch...)
 		slices.SortFunc(list, func(x, y objects.Info) int {

@@ -94,7 +94,7 @@ func wrapUnlessStale(err error, what string) error {
 // findPatch tries the copies of a file until one is good, and marks those that are not.
 func (m *Tasks) findPatch(ctx context.Context, f *inode.File, pace func(int) error) (*scratch, error) {
 	var unreached error
-	for _, c := range m.sources(f) {
+	for _, c := range m.comparableCopies(f) {
 		patch, err := m.newScratch(f.Size)
 		if err != nil {
 			return nil, err
@@ -231,7 +231,7 @@ func (m *Tasks) keepRanges(f *inode.File, each func(func(layout.Range) error) er
 
 const scratchVersion = 1
 
-// scratch is a sparse file in the directory of this member. It is staged and not written, since a
+// scratch is a sparse file in the directory of this worker. It is staged and not written, since a
 // write would count against the quota of root. Its extents say which blocks it has, so these take
 // no memory.
 type scratch struct {
@@ -279,4 +279,4 @@ func (s *scratch) each(ctx context.Context, fn func(layout.Range) error) error {
 	})
 }
 
-func (s *scratch) remove() { _ = s.env.Volume.Remove(s.dir, s.name) } // otherwise when the member exits
+func (s *scratch) remove() { _ = s.env.Volume.Remove(s.dir, s.name) } // otherwise when the worker exits

@@ -121,8 +121,8 @@ func (p *repacker) shouldMove(ctx context.Context, o objects.Info) (bool, error)
 	return err == nil && o.Size != destination.UnknownSize && isHalfEmpty(live, o.Size), err
 }
 
-// findMoves adds those of some objects to a listing whose files need new copies.
-func (p *repacker) findMoves(ctx context.Context, batch []objects.Info, moved destination.Listing) error {
+// findMoves adds to moved those objects of a batch whose files need new copies.
+func (p *repacker) findMoves(ctx context.Context, batch []objects.Info, moved destination.ObjectSet) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	moves := make([]bool, len(batch))
@@ -148,7 +148,7 @@ func (p *repacker) findMoves(ctx context.Context, batch []objects.Info, moved de
 
 // evacuate makes new copies for those in objects that are more than half empty, or have an old key.
 func (p *repacker) evacuate(ctx context.Context) error {
-	moved := destination.NewListing(p.space)
+	moved := destination.NewObjectSet(p.space)
 	for batch := range env.Batches(p.covered.All(), askBatch) {
 		if err := p.findMoves(ctx, batch, moved); err != nil {
 			return err

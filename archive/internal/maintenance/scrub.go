@@ -82,12 +82,12 @@ func (m *Tasks) scrub(ctx context.Context, o Options, resume bool, r *env.Report
 
 // canScrub reports whether all data of a file is online, and has a checksum to compare it with.
 func (m *Tasks) canScrub(f *inode.File) bool {
-	return f.HasData() && f.Offline == 0 && len(m.sources(f)) > 0 &&
+	return f.HasData() && f.Offline == 0 && len(m.comparableCopies(f)) > 0 &&
 		!slices.ContainsFunc(f.Xattrs, func(x container.Xattr) bool { return x.Name == attachedMark })
 }
 
-func (m *Tasks) sources(f *inode.File) []*container.Copy {
-	return slices.DeleteFunc(m.inodes.Sources(f), func(c *container.Copy) bool {
+func (m *Tasks) comparableCopies(f *inode.File) []*container.Copy {
+	return slices.DeleteFunc(m.inodes.CopiesToTry(f), func(c *container.Copy) bool {
 		return c.Size != f.Size || source.LacksSum(c)
 	})
 }

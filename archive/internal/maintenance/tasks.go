@@ -37,7 +37,7 @@ type Options struct {
 	Fetch     bool          // drill, repack: ask the stores for cold objects, which may cost money
 }
 
-// Tasks does the maintenance as one member.
+// Tasks does the maintenance as one worker.
 type Tasks struct {
 	env          *env.Env
 	dir          *state.Dir
@@ -58,7 +58,7 @@ type taskState struct {
 	running sync.Map // the *result of each task that runs, by the address of its report
 }
 
-// New returns the maintenance of a member.
+// New returns the maintenance of a worker.
 func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.Set, inodes *inode.Table) *Tasks {
 	return &Tasks{
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,

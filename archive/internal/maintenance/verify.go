@@ -105,7 +105,7 @@ func (v *verifier) add(f *inode.File) {
 			v.reportDissent(f, c.Object)
 		}
 	}
-	for _, c := range v.inodes.Sources(f) {
+	for _, c := range v.inodes.CopiesToTry(f) {
 		if c.Destination == v.name && (c.Damaged || v.env.Since(time.Unix(c.Verified, 0)).Abs() >= v.olderThan) {
 			v.checks, v.memory = append(v.checks, inode.Check{File: f, Copy: c}), v.memory+f.Weight()
 		}

@@ -170,7 +170,7 @@ func (m *Tasks) lastInode() (last format.Ino, indexErr, _ error) {
 	}
 }
 
-// EachInode calls fn for all committed inodes, in a process that need not be a member. It logs
+// EachInode calls fn for all committed inodes, in a process that need not be a worker. It logs
 // those that it cannot read.
 func EachInode(ctx context.Context, e *env.Env, dir *state.Dir, inodes *inode.Table, fn func(*inode.File) error) error {
 	w := walk{Tasks: &Tasks{env: e, dir: dir, inodes: inodes}, report: new(env.Report), visit: fn}

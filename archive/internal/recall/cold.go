@@ -19,11 +19,11 @@ import (
 const (
 	// bulkFetchTime is how long a job waits at least. Its object may be the last of thousands.
 	bulkFetchTime = 12 * time.Hour
-	// fetchMemory is how long a member remembers an object for which it no longer asks.
+	// fetchMemory is how long a worker remembers an object for which it no longer asks.
 	fetchMemory = time.Hour
 )
 
-// fetches has the cold objects that a member has asked for.
+// fetches has the cold objects that a worker has asked for.
 type fetches struct {
 	mu      sync.Mutex
 	objects map[destination.Place]fetch // guarded by mu

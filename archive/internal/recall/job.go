@@ -33,7 +33,7 @@ type speed struct {
 	cost  atomic.Int64 // see [Cost]
 }
 
-// job is a recall job that this member has claimed.
+// job is a recall job that this worker has claimed.
 type job struct {
 	*Recaller
 	*state.Job

@@ -283,9 +283,9 @@ func (a *readAhead) fetch(ctx context.Context, b *smallBatch, inos []format.Ino)
 		if err != nil {
 			continue
 		}
-		for _, c := range a.inodes.Sources(f) {
+		for _, c := range a.inodes.CopiesToTry(f) {
 			if a.isHere(*c) && !c.Damaged && isSmall(f, c) {
-				wanted[f.Ino] = &recall{File: f, sources: []source{{Copy: c}}}
+				wanted[f.Ino] = &recall{File: f, untried: []copyToTry{{Copy: c}}}
 				from.Announce(c)
 			}
 		}

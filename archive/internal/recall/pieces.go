@@ -41,7 +41,7 @@ func (r *Recaller) canStagePieces(rc *recall, c *container.Copy) bool {
 }
 
 // pieceRecall stages a file piece by piece, each after its checksum was compared. It looks at the
-// extents before each piece, since other members may stage or release the same file.
+// extents before each piece, since other workers may stage or release the same file.
 type pieceRecall struct {
 	*Recaller
 	options
@@ -166,7 +166,7 @@ func (p *pieceRecall) followWaiters(ctx context.Context) error {
 		s.next++
 		idle = time.Now()
 		if p.file.last.staged == staged {
-			_ = env.Sleep(ctx, lingerPoll) // there was only a hole, or another member was faster
+			_ = env.Sleep(ctx, lingerPoll) // there was only a hole, or another worker was faster
 		}
 	}
 	if wantsRest && ctx.Err() == nil {

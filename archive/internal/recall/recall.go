@@ -36,7 +36,7 @@ const (
 	spareSlots  = 8 // further ones, each for an owner of files that has no other
 )
 
-// Recaller stages files for one member.
+// Recaller stages files for one worker.
 type Recaller struct {
 	env          *env.Env
 	dir          *state.Dir
@@ -60,7 +60,7 @@ type Recaller struct {
 	queued  sync.Map // inodes that have got a job in restGroup lately
 }
 
-// New returns the recaller of a member.
+// New returns the recaller of a worker.
 func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.Set, inodes *inode.Table) *Recaller {
 	return &Recaller{
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
@@ -76,7 +76,7 @@ type outcome int
 const (
 	staged      outcome = iota
 	failed              // waiting programs get the error
-	changed             // the file or its copies have changed, or another member stages it
+	changed             // the file or its copies have changed, or another worker stages it
 	unreachable         // no destination with a good copy answers
 	cold                // the store fetches the object
 )
@@ -86,8 +86,8 @@ func (o outcome) pause() time.Duration {
 	return [...]time.Duration{changed: waiterPoll, unreachable: 5 * time.Second, cold: time.Minute}[o]
 }
 
-// source is a copy to try.
-type source struct {
+// copyToTry is a copy or an origin from which a recall may get the data.
+type copyToTry struct {
 	*container.Copy
 	isPatient bool // it has been given up once for the sake of another copy
 }
@@ -95,7 +95,7 @@ type source struct {
 // recall is a released file on its way back.
 type recall struct {
 	*inode.File
-	sources []source // that were not tried yet
+	untried []copyToTry // the best copy comes first
 	outcome outcome
 	err     error
 	lost    map[*container.Copy]error
@@ -110,7 +110,7 @@ type recall struct {
 
 // BestPlace returns the object that a recall tries first, which is zero if there is none.
 func BestPlace(inodes *inode.Table, f *inode.File) (at destination.Place) {
-	if list := inodes.Sources(f); len(list) > 0 {
+	if list := inodes.CopiesToTry(f); len(list) > 0 {
 		at = destination.PlaceOf(list[0])
 	}
 	return at
@@ -152,10 +152,10 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, o options
 	for _, f := range files {
 		rc := &recall{File: f, outcome: failed, err: inode.ErrNoCopy, lost: make(map[*container.Copy]error)}
 		rc.isUnasked = o.purpose == unasked
-		for _, c := range r.inodes.Sources(f) {
-			rc.sources = append(rc.sources, source{Copy: c})
+		for _, c := range r.inodes.CopiesToTry(f) {
+			rc.untried = append(rc.untried, copyToTry{Copy: c})
 		}
-		if len(rc.sources) > 0 {
+		if len(rc.untried) > 0 {
 			list = append(list, rc)
 			continue
 		}
@@ -168,19 +168,19 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, o options
 	}
 }
 
-// isHasty reports whether the first source should be given up soon, since there is another good
-// one.
+// isHasty reports whether the first untried copy should be given up soon, since there is another
+// good one.
 func (rc *recall) isHasty() bool {
-	first := rc.sources[0]
-	return !first.isPatient && slices.ContainsFunc(rc.sources,
-		func(s source) bool { return s.Destination != first.Destination && !s.Damaged })
+	first := rc.untried[0]
+	return !first.isPatient && slices.ContainsFunc(rc.untried,
+		func(c copyToTry) bool { return c.Destination != first.Destination && !c.Damaged })
 }
 
-// tried records the outcome for the first source. It leaves no sources if another one would not
-// help.
+// tried records the outcome for the first untried copy. It leaves no untried copies if another one
+// would not help.
 func (rc *recall) tried(err error) {
-	first, wasHasty := rc.sources[0], rc.isHasty()
-	rc.sources = rc.sources[1:]
+	first, wasHasty := rc.untried[0], rc.isHasty()
+	rc.untried = rc.untried[1:]
 	_, isFetch := errors.AsType[*destination.FetchError](err)
 	if !isFetch {
 		rc.cold = nil
@@ -189,13 +189,13 @@ func (rc *recall) tried(err error) {
 	}
 	switch {
 	case err == nil && rc.last.isPartial:
-		rc.outcome, rc.err, rc.sources = staged, nil, nil
+		rc.outcome, rc.err, rc.untried = staged, nil, nil
 	case err == nil:
-		rc.outcome, rc.err, rc.sources, rc.used = staged, nil, nil, first.Copy
+		rc.outcome, rc.err, rc.untried, rc.used = staged, nil, nil, first.Copy
 	case !isFetch && errors.Is(err, unix.ESTALE):
-		rc.outcome, rc.err, rc.sources = changed, err, nil
+		rc.outcome, rc.err, rc.untried = changed, err, nil
 	case !isFetch:
-		rc.outcome, rc.err, rc.sources, rc.unreadable = failed, err, nil, nil
+		rc.outcome, rc.err, rc.untried, rc.unreadable = failed, err, nil, nil
 	case destination.IsLost(err):
 		rc.lost[first.Copy] = err
 		rc.narrow()
@@ -206,7 +206,7 @@ func (rc *recall) tried(err error) {
 		}
 	default:
 		if rc.outcome, rc.err = unreachable, err; wasHasty && errors.Is(err, destination.ErrStalled) {
-			rc.sources = append(rc.sources, source{first.Copy, true})
+			rc.untried = append(rc.untried, copyToTry{first.Copy, true})
 		}
 	}
 }
@@ -282,7 +282,7 @@ func (rc *recall) mark(t *inode.Table) {
 // hasNewCopy reports whether a repack or an agent has made a good copy since f was examined.
 func (r *Recaller) hasNewCopy(f *inode.File) bool {
 	now, err := r.inodes.Nameless(f.Ino)
-	return err == nil && slices.ContainsFunc(r.inodes.Sources(now), func(c *container.Copy) bool {
+	return err == nil && slices.ContainsFunc(r.inodes.CopiesToTry(now), func(c *container.Copy) bool {
 		isKnown := slices.ContainsFunc(f.Copies, func(old container.Copy) bool {
 			return destination.PlaceOf(&old) == destination.PlaceOf(c)
 		})

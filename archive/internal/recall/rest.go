@@ -22,7 +22,7 @@ const (
 	restGroup = "rest"
 	// restDelay keeps such a job out of the way of an application that reads a few more places.
 	restDelay = 5 * time.Second
-	// restRepeat is how long a member queues no second such job for a file.
+	// restRepeat is how long a worker queues no second such job for a file.
 	restRepeat = time.Minute
 )
 
@@ -42,18 +42,18 @@ var errWatermark = errors.New("the volume has reached its low watermark")
 
 // recallRest does a job of restGroup for one file, if all of the file fits.
 func (j *job) recallRest(ctx context.Context, f *inode.File) {
-	sources := j.inodes.Sources(f)
-	if f.Online == 0 || len(sources) == 0 { // it was released again
+	copies := j.inodes.CopiesToTry(f)
+	if f.Online == 0 || len(copies) == 0 { // it was released again
 		return
 	}
 	low := j.dir.Policy().Release.Low
-	release, ok := j.room.reserve(low, spaceFor(f, sources[0]))
+	release, ok := j.room.reserve(low, spaceFor(f, copies[0]))
 	if !ok {
 		return
 	}
 	defer release()
 	defer j.acquire()()
-	yield := j.yielding(ctx, j.Job, j.slotsOf(sources[0].Destination))
+	yield := j.yielding(ctx, j.Job, j.slotsOf(copies[0].Destination))
 	pace := func(n int) error {
 		if n > 0 && j.room.left(low) <= 0 { // applications have taken the space meanwhile
 			return errWatermark

@@ -9,7 +9,7 @@ import (
 	"scoutfs/archive/internal/destination"
 )
 
-// round tries one source of each of some files.
+// round tries one copy of each of some files.
 type round struct {
 	*Recaller
 	options
@@ -20,8 +20,8 @@ type round struct {
 	warmed map[destination.Place]error
 }
 
-// tryFirst tries the first source of each file, and returns the files that need another try. It
-// returns none if the recall was stopped.
+// tryFirst tries the first untried copy of each file, and returns the files that need another try.
+// It returns none if the recall was stopped.
 func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done func(*recall)) []*recall {
 	from := r.destinations.NewFetcher()
 	defer from.Close()
@@ -30,9 +30,9 @@ func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done
 		r.env.Progress(int64(n))
 		return o.pace(n)
 	}
-	slices.SortFunc(list, func(x, y *recall) int { return destination.Compare(x.sources[0].Copy, y.sources[0].Copy) })
+	slices.SortFunc(list, func(x, y *recall) int { return destination.Compare(x.untried[0].Copy, y.untried[0].Copy) })
 	for _, rc := range list {
-		from.Announce(rc.sources[0].Copy)
+		from.Announce(rc.untried[0].Copy)
 	}
 	try := &round{Recaller: r, options: o, from: from, done: done, warmed: make(map[destination.Place]error)}
 	for _, run := range splitBySize(list) {
@@ -56,7 +56,7 @@ type run struct {
 // splitBySize keeps the order of the files, so that one request still reads each object.
 func splitBySize(list []*recall) (runs []run) {
 	for _, rc := range list {
-		small := isSmall(rc.File, rc.sources[0].Copy)
+		small := isSmall(rc.File, rc.untried[0].Copy)
 		if len(runs) == 0 || runs[len(runs)-1].isSmall != small {
 			runs = append(runs, run{isSmall: small})
 		}
@@ -100,7 +100,7 @@ func (r *round) stageBatches(ctx context.Context, files []*recall) error {
 	return nil
 }
 
-// fetchInto adds a file to a batch, or records the failure of its source.
+// fetchInto adds a file to a batch, or records the failure of its copy.
 func (r *round) fetchInto(ctx context.Context, batch *smallBatch, rc *recall) error {
 	r.from.IsHasty = rc.isHasty()
 	if result := batch.fetch(ctx, r.from, rc); result != nil {
@@ -116,10 +116,10 @@ func (r *round) record(ctx context.Context, rc *recall, result error) error {
 		return err
 	}
 	if result == nil {
-		r.fetches.arrive(destination.PlaceOf(rc.sources[0].Copy))
+		r.fetches.arrive(destination.PlaceOf(rc.untried[0].Copy))
 	}
 	rc.tried(result)
-	if len(rc.sources) > 0 {
+	if len(rc.untried) > 0 {
 		r.next = append(r.next, rc)
 		return nil
 	}

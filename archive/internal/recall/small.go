@@ -34,10 +34,10 @@ type fetched struct {
 	data []byte
 }
 
-// fetch adds a file, unless its first source fails.
+// fetch adds a file, unless its first untried copy fails.
 func (b *smallBatch) fetch(ctx context.Context, from *destination.Fetcher, rc *recall) error {
 	data := make([]byte, rc.Size)
-	_, err := from.Read(ctx, layout.Buffer(data), rc.sources[0].Copy)
+	_, err := from.Read(ctx, layout.Buffer(data), rc.untried[0].Copy)
 	if err == nil {
 		b.files, b.bytes = append(b.files, fetched{rc, data}), b.bytes+rc.Size
 	}
@@ -66,7 +66,7 @@ func (r *Recaller) stageSmall(b *smallBatch, purpose purpose) (done, failed []*r
 			failed = append(failed, f.recall)
 			continue
 		}
-		r.fetches.arrive(destination.PlaceOf(f.sources[0].Copy))
+		r.fetches.arrive(destination.PlaceOf(f.untried[0].Copy))
 		f.tried(nil)
 		r.room.take(f.Offline)
 		f.isUnasked = purpose == unasked

@@ -25,7 +25,7 @@ const memoryFile = 4 << 20
 
 // stage brings a file back from a copy. If the volume is full it releases other files.
 func (r *round) stage(ctx context.Context, rc *recall) error {
-	f, c := rc.File, rc.sources[0].Copy
+	f, c := rc.File, rc.untried[0].Copy
 	rc.last = attempt{}
 	undo, err := r.quota.chargeMany(r.purpose)(f, spaceFor(f, c))
 	if err != nil {
@@ -171,7 +171,7 @@ func (b *fileBuffer) stage(r layout.Range) error {
 	return b.volume.StageFrom(b.file.Ino, b.ino, b.file.DataVersion, r.Off, r.End-r.Off)
 }
 
-func (b *fileBuffer) drop() { _ = b.volume.Remove(b.dir, b.name) } // otherwise when the member exits
+func (b *fileBuffer) drop() { _ = b.volume.Remove(b.dir, b.name) } // otherwise when the worker exits
 
 func stageHoles(v env.Volume, f *inode.File, holes layout.Map) error {
 	for _, part := range holes {

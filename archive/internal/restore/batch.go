@@ -76,7 +76,7 @@ func (b *builder) shortcut(e container.Entry, parent *dir) *queued {
 	if err != nil {
 		return nil
 	}
-	if isOlder, err := b.source.ChooseVersion(b.ctx, &e); isOlder || err != nil {
+	if isOlder, err := b.timeline.ChooseVersion(b.ctx, &e); isOlder || err != nil {
 		return nil
 	}
 	return newQueued(&e, at)

@@ -25,7 +25,7 @@ import (
 	"scoutfs/format"
 )
 
-// Restorer makes inodes as one member.
+// Restorer makes inodes as one worker.
 type Restorer struct {
 	env          *env.Env
 	state        *state.Dir
@@ -34,7 +34,7 @@ type Restorer struct {
 	inodes       *inode.Table
 }
 
-// New returns the restorer of a member.
+// New returns the restorer of a worker.
 func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.Set, inodes *inode.Table) *Restorer {
 	return &Restorer{e, dir, w, destinations, inodes}
 }
@@ -42,12 +42,12 @@ func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.
 // builder is what a restore, an undelete and an import share.
 type builder struct {
 	*Restorer
-	ctx    context.Context
-	source *catalog.Source
-	report *env.Report
-	root   *dir
-	prefix string   // of the paths in messages
-	voice  *env.Env // logs these
+	ctx      context.Context
+	timeline *catalog.Timeline
+	report   *env.Report
+	root     *dir
+	prefix   string   // of the paths in messages
+	voice    *env.Env // logs these
 
 	user      *User      // nil for root
 	allowance *allowance // nil until a user makes an inode
@@ -63,19 +63,19 @@ type builder struct {
 	last     format.Ino // that the note "restored" is known to cover
 	newest   format.Ino // the highest number that a file with data has got
 	prepared int
-	home     format.Ino // of this member
+	home     format.Ino // of this worker
 	homeSeen time.Time
 }
 
-func (m *Restorer) newBuilder(ctx context.Context, s *catalog.Source, r *env.Report) *builder {
+func (m *Restorer) newBuilder(ctx context.Context, tl *catalog.Timeline, r *env.Report) *builder {
 	return &builder{
-		Restorer: m, ctx: ctx, source: s, report: r, root: &dir{ino: format.RootIno, path: "."}, voice: m.env,
+		Restorer: m, ctx: ctx, timeline: tl, report: r, root: &dir{ino: format.RootIno, path: "."}, voice: m.env,
 		batch: batch{names: make(map[batchName]bool)},
 	}
 }
 
 // stopped returns why no more inodes can be made.
-func (b *builder) stopped() error { return env.First(b.ctx.Err(), b.fatal, b.source.Err()) }
+func (b *builder) stopped() error { return env.First(b.ctx.Err(), b.fatal, b.timeline.Err()) }
 
 // mayPublish must precede each rename that gives objects a new file. A repack does not see a file
 // that is being prepared, and would delete its objects.
@@ -157,7 +157,7 @@ func (b *builder) survey(e *container.Entry, names []spot) (ino format.Ino, free
 // Its data is released. With isHarmless it loses its privileges.
 func (b *builder) makeFile(e *container.Entry, ino format.Ino, free []spot, isHarmless bool) error {
 	if ino == 0 {
-		isOlder, err := b.source.ChooseVersion(b.ctx, e)
+		isOlder, err := b.timeline.ChooseVersion(b.ctx, e)
 		if err != nil {
 			return err
 		}

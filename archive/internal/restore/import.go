@@ -53,12 +53,12 @@ type importer struct {
 const progressPause = 30 * time.Second
 
 // Import makes the files of the source with a name. q.Dir is a path from the root. For a dry run
-// the restorer need not be a member.
+// the restorer need not be a worker.
 func (m *Restorer) Import(
 	ctx context.Context, name string, from source.Source, q listing.Request,
 ) (ImportReport, error) {
 	var r env.Report
-	none := catalog.NewSource(m.env, 0, &r)
+	none := catalog.NewTimeline(m.env, 0, &r)
 	defer none.Close()
 	newMap := none.Space.NewMap
 	b := &importer{
@@ -68,7 +68,7 @@ func (m *Restorer) Import(
 	if b.Progress == nil {
 		b.Progress = b.logProgress()
 	}
-	l := listing.Listing{
+	l := listing.Lister{
 		Request: b.Request, Env: m.env, Source: from, SourceName: name, Space: none.Space,
 		Fail: b.refuse, Skip: b.skip, Emit: b.take,
 	}

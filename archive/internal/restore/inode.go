@@ -51,7 +51,7 @@ func (b *builder) create(e *container.Entry, at spot, mark func(format.Ino) erro
 		err = v.Rename(home, tmp, at.dir.ino, at.name)
 	}
 	if err != nil || isLinked {
-		_ = v.Remove(home, tmp) // otherwise when this member exits
+		_ = v.Remove(home, tmp) // otherwise when this worker exits
 	}
 	if err != nil {
 		return 0, err
@@ -107,7 +107,7 @@ func modeBeforeACL(e *container.Entry) uint32 {
 	return e.Mode & 0o7777
 }
 
-// findHome returns the directory of this member, which only root can enter. Another member takes
+// findHome returns the directory of this worker, which only root can enter. Another worker takes
 // it away only after minutes of silence, so one look in a second suffices.
 func (b *builder) findHome() (_ format.Ino, err error) {
 	if time.Since(b.homeSeen) > time.Second {

@@ -16,10 +16,10 @@ import (
 	"scoutfs/format"
 )
 
-// past is a file or a tree as the archive knew it at the end of a source.
+// past is a file or a tree as the archive knew it at the end of a timeline.
 type past struct {
-	source *catalog.Source
-	all    *catalog.Directories
+	timeline *catalog.Timeline
+	all      *catalog.Directories
 
 	// base is a directory of the volume, and above are the directories that were between it and the
 	// name, from the top down.
@@ -38,9 +38,9 @@ var errNotThen = fmt.Errorf("the archive knew nothing at that path at that time;
 	"'scoutfs archive versions' lists the times of a file: %w", unix.ENOENT)
 
 // findPast searches for what was at a path from the root.
-func findPast(ctx context.Context, v env.Volume, s *catalog.Source, top string) (*past, error) {
+func findPast(ctx context.Context, v env.Volume, tl *catalog.Timeline, top string) (*past, error) {
 	p := &past{
-		source: s, all: s.Directories(ctx, func(format.Ino) bool { return true }), files: s.NewEntries(),
+		timeline: tl, all: tl.Directories(ctx, func(format.Ino) bool { return true }), files: tl.NewEntries(),
 		dirs: make(map[format.Ino]bool), unknown: make(map[format.Ino]bool),
 	}
 	q, heir := catalog.NewSelection(), format.Ino(0)
@@ -52,8 +52,8 @@ func findPast(ctx context.Context, v env.Volume, s *catalog.Source, top string) 
 		}
 		level = p.subdirs(q.With(p.name))
 	}
-	inodes := s.NewInodes()
-	if e := p.all.Get(heir); e != nil && len(level) == 0 && !s.IsLate(e) {
+	inodes := tl.NewInodes()
+	if e := p.all.Get(heir); e != nil && len(level) == 0 && !tl.IsLate(e) {
 		p.adopted, level = heir, []format.Ino{heir}
 	} else if heir != 0 && len(level) == 0 {
 		inodes.Add(heir)
@@ -66,7 +66,7 @@ func findPast(ctx context.Context, v env.Volume, s *catalog.Source, top string) 
 			}
 		}
 		if len(p.dirs) > catalog.MaxSelection {
-			s.DropGuides()
+			tl.DropGuides()
 		}
 		level = p.subdirs(parents)
 	}
@@ -78,13 +78,13 @@ func findPast(ctx context.Context, v env.Volume, s *catalog.Source, top string) 
 		}
 	}
 	// A later entry may say that a file has left, or have the copy of its data.
-	s.Files(ctx, q, func(e *container.Entry) bool {
-		if !s.IsLate(e) && slices.ContainsFunc(e.Links, q.Has) {
+	tl.Files(ctx, q, func(e *container.Entry) bool {
+		if !tl.IsLate(e) && slices.ContainsFunc(e.Links, q.Has) {
 			inodes.Add(e.Ino)
 		}
 		return false
 	}, nil)
-	s.EntriesOf(ctx, inodes, func(e *container.Entry) {
+	tl.EntriesOf(ctx, inodes, func(e *container.Entry) {
 		if !isDir(e) {
 			p.files.Add(e)
 		}
@@ -106,7 +106,7 @@ func (p *past) checkTop(heir format.Ino) error {
 		}
 	}
 	for ino := range p.dirs {
-		if e := p.all.Get(ino); e != nil && !p.source.IsLate(e) {
+		if e := p.all.Get(ino); e != nil && !p.timeline.IsLate(e) {
 			return nil
 		}
 	}
@@ -115,7 +115,7 @@ func (p *past) checkTop(heir format.Ino) error {
 			return nil
 		}
 	}
-	if e := p.files.Get(heir); e == nil || p.source.IsLate(e) {
+	if e := p.files.Get(heir); e == nil || p.timeline.IsLate(e) {
 		return errNotThen
 	}
 	p.adopted = heir
@@ -170,7 +170,7 @@ func (p *past) subdirs(q catalog.Selection) []format.Ino {
 // lastOf returns the last of the directories that had one name, or nil.
 func (p *past) lastOf(list []format.Ino) (last *container.Entry) {
 	for _, ino := range list {
-		if e := p.all.Get(ino); e != nil && (last == nil || p.source.IsCloser(e, last)) {
+		if e := p.all.Get(ino); e != nil && (last == nil || p.timeline.IsCloser(e, last)) {
 			last = e
 		}
 	}

@@ -33,7 +33,7 @@ type Origin struct {
 }
 
 // OriginOf returns the state of the catalog of a volume. r has the failures of its loading.
-func (from *Sources) OriginOf(c *catalog.Catalog, fsid uint64, began time.Time, r *env.Report) (Origin, error) {
+func (from *Destinations) OriginOf(c *catalog.Catalog, fsid uint64, began time.Time, r *env.Report) (Origin, error) {
 	o := Origin{Fsid: fsid, Began: began}
 	if r.Failed == 0 {
 		o.Destinations = slices.Sorted(maps.Keys(from.Stores))
@@ -85,7 +85,7 @@ func (b *rebuild) checkCurrent(ino format.Ino, e container.Entry) error {
 	if err != nil {
 		return err
 	}
-	if _, err := b.source.ChooseVersion(b.ctx, &e); err != nil {
+	if _, err := b.timeline.ChooseVersion(b.ctx, &e); err != nil {
 		return err
 	}
 	if e.HasData() && now.Version < e.Version {

@@ -30,7 +30,7 @@ type rebuild struct {
 // Rebuild makes all inodes of a catalog. It finishes what an interrupted call has begun.
 func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Report) error {
 	b := &rebuild{
-		builder: m.newBuilder(ctx, c.Source, r), catalog: c,
+		builder: m.newBuilder(ctx, c.Timeline, r), catalog: c,
 		holders: c.NewHolders(), dirs: dirMap{c.Space.NewMap()}, lacking: c.NewSet(),
 	}
 	b.dirs.set(format.RootIno, b.root)

@@ -38,8 +38,8 @@ var (
 
 func (b *builder) rewind(top, to string) error {
 	w := &rewind{builder: b, to: to, places: make(map[format.Ino]outcome), copies: make(map[format.Ino]*dir)}
-	err := b.source.Search(b.ctx, func() (err error) {
-		w.past, err = findPast(b.ctx, b.env.Volume, b.source, top)
+	err := b.timeline.Search(b.ctx, func() (err error) {
+		w.past, err = findPast(b.ctx, b.env.Volume, b.timeline, top)
 		if err == nil && b.user != nil {
 			err = w.keepOwn()
 		}
@@ -48,10 +48,10 @@ func (b *builder) rewind(top, to string) error {
 	if err != nil {
 		return env.Wrap(err, "%s", b.shown(top))
 	}
-	b.isExact, w.holders = true, b.source.NewHolders()
+	b.isExact, w.holders = true, b.timeline.NewHolders()
 	levels := make(map[int][]format.Ino) // the directories that existed for certain, by their depth
 	for _, ino := range sortedKeys(w.dirs) {
-		if e := w.all.Get(ino); e != nil && ino != format.RootIno && !b.source.IsLate(e) {
+		if e := w.all.Get(ino); e != nil && ino != format.RootIno && !b.timeline.IsLate(e) {
 			depth := strings.Count(e.Path(), "/")
 			e.Links = w.linksOf(e)
 			w.holders.Add(e)
@@ -61,7 +61,7 @@ func (b *builder) rewind(top, to string) error {
 		}
 	}
 	for e := range w.files.All() {
-		if e.Links = w.linksOf(e); b.source.CanRestore(e) {
+		if e.Links = w.linksOf(e); b.timeline.CanRestore(e) {
 			w.holders.Add(e)
 		}
 	}
@@ -101,7 +101,7 @@ func (w *rewind) keepOwn() error {
 	s := w.user.sightOf(t, func(dir format.Ino) bool { return w.dirs[dir] })
 	isInside := func(e *container.Entry) bool { return len(w.linksOf(e)) > 0 }
 	var files int
-	w.files, files = s.own(w.builder.source, w.files, isInside)
+	w.files, files = s.own(w.builder.timeline, w.files, isInside)
 	w.ownDirs = make(map[format.Ino]bool)
 	for ino := range w.dirs {
 		if e := w.all.Get(ino); e != nil && s.owns(e) && s.narrow(e) {
@@ -227,7 +227,7 @@ func (w *rewind) isSuperseded(e *container.Entry, l container.Link) bool {
 }
 
 func (w *rewind) rewindFile(e *container.Entry) {
-	isOlder, lacks := w.builder.source.ChooseVersion(w.ctx, e)
+	isOlder, lacks := w.builder.timeline.ChooseVersion(w.ctx, e)
 	var names []spot
 	for _, l := range e.Links {
 		if w.isSuperseded(e, l) {

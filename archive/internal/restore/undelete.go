@@ -43,17 +43,17 @@ type Request struct {
 // each. The log says what it leaves out.
 func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found func(string)) error {
 	return m.worker.Exclusively(func(isStill func() error) error {
-		failures, finish := q.User.sourceReport(m.env, r)
+		failures, finish := q.User.timelineReport(m.env, r)
 		defer finish()
-		source, err := m.openSource(ctx, q.At, failures)
+		timeline, err := m.openTimeline(ctx, q.At, failures)
 		if err != nil {
 			return err
 		}
-		defer source.Close()
+		defer timeline.Close()
 		if q.Path == "." {
-			source.DropGuides()
+			timeline.DropGuides()
 		}
-		b := m.newBuilder(ctx, source, r)
+		b := m.newBuilder(ctx, timeline, r)
 		b.prefix = q.User.mountOf(m.env.Volume)
 		b.isStill = isStill
 		if b.flag, err = m.worker.Flag(); err != nil {
@@ -79,47 +79,47 @@ func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found
 	})
 }
 
-// openSource returns a source for a search, without the objects that a repack may delete.
-func (m *Restorer) openSource(ctx context.Context, at time.Time, r *env.Report) (*catalog.Source, error) {
+// openTimeline returns a timeline for a search, without the objects that a repack may delete.
+func (m *Restorer) openTimeline(ctx context.Context, at time.Time, r *env.Report) (*catalog.Timeline, error) {
 	// Read before the objects are listed: the record goes when its object is gone.
 	condemned, err := m.destinations.Condemned()
 	if err != nil {
 		return nil, err
 	}
-	source := catalog.NewSource(m.env, m.env.Volume.Fsid(), r)
+	timeline := catalog.NewTimeline(m.env, m.env.Volume.Fsid(), r)
 	for _, name := range m.state.Policy().Names() {
 		s, err := m.destinations.Store(ctx, name)
 		if err == nil {
-			err = source.AddGuided(ctx, name, s)
+			err = timeline.AddGuided(ctx, name, s)
 		}
 		if err != nil {
 			m.env.Fail(r, "cannot search a destination", name, err)
 		}
 	}
 	for at := range condemned {
-		source.Forget(at)
+		timeline.Forget(at)
 	}
 	if !at.IsZero() {
-		err = source.EndAt(at)
+		err = timeline.EndAt(at)
 	}
 	if err == nil {
-		err = source.Begin(ctx)
+		err = timeline.Begin(ctx)
 	}
 	if err != nil {
-		source.Close()
+		timeline.Close()
 		return nil, err
 	}
-	return source, nil
+	return timeline, nil
 }
 
 // search returns the newest entry at or below the path of each inode that was deleted.
 func (u *revival) search() *catalog.Entries {
 	// Directories come first, since they say where a file was.
-	u.begin(u.source.Directories(u.ctx, u.isGone))
-	q, isSelective := catalog.NewSelection(), u.source.HasGuides()
+	u.begin(u.timeline.Directories(u.ctx, u.isGone))
+	q, isSelective := catalog.NewSelection(), u.timeline.HasGuides()
 	if isSelective {
 		if q, isSelective = u.explore(func() bool { return u.stopped() != nil }); !isSelective && u.stopped() == nil {
-			u.source.DropGuides()
+			u.timeline.DropGuides()
 		}
 	}
 	isInside := func(e *container.Entry) bool {
@@ -127,9 +127,9 @@ func (u *revival) search() *catalog.Entries {
 			return (!isSelective || q.Has(l) || u.hasRecordedPath(l)) && u.isInside(l)
 		})
 	}
-	wanted := u.source.NewEntries()
+	wanted := u.timeline.NewEntries()
 	isWanted := func(e *container.Entry) bool { return isInside(e) && u.isDeleted(e.Ino) }
-	u.source.Files(u.ctx, q, isWanted, func(e *container.Entry) {
+	u.timeline.Files(u.ctx, q, isWanted, func(e *container.Entry) {
 		for _, l := range e.Links {
 			u.ofDir(l.Dir)
 		}
@@ -145,7 +145,7 @@ func (u *revival) search() *catalog.Entries {
 			p := u.ofDir(dir)
 			return p == nil || p.matched == len(u.top)
 		}
-		wanted, _ = u.user.sightOf(u.locator, isListed).own(u.source, wanted, isInside)
+		wanted, _ = u.user.sightOf(u.locator, isListed).own(u.timeline, wanted, isInside)
 	}
 	return wanted
 }
@@ -157,7 +157,7 @@ func (b *builder) revive(top string) error {
 	}
 	u := &revival{b, t, map[format.Ino]outcome{format.RootIno: {dir: b.root}}, make(map[format.Ino]*dir)}
 	var wanted *catalog.Entries
-	if err := u.source.Search(u.ctx, func() error { wanted = u.search(); return nil }); err != nil {
+	if err := u.timeline.Search(u.ctx, func() error { wanted = u.search(); return nil }); err != nil {
 		return err
 	}
 	// Of the inodes that had a name, the last one gets it.
@@ -247,9 +247,9 @@ func (u *revival) undeleteDir(e *container.Entry) outcome {
 
 func (u *revival) undeleteFile(e *container.Entry) {
 	links := slices.DeleteFunc(slices.Clone(e.Links), func(l container.Link) bool { return !u.isInside(l) })
-	if !u.source.CanRestore(e) {
+	if !u.timeline.CanRestore(e) {
 		// No directory is made for it, and it is no failure if its name is in use anyway.
-		if path := u.of(links[0]).path; !u.source.IsExpired(e) && !u.isInUse(links[0]) {
+		if path := u.of(links[0]).path; !u.timeline.IsExpired(e) && !u.isInUse(links[0]) {
 			u.fail("cannot undelete a file", path, catalog.ErrNotArchived)
 		}
 		return

@@ -167,9 +167,9 @@ func (s *sight) narrow(e *container.Entry) bool {
 
 // own returns the user's part of some entries. isWanted gets each with the names that are left.
 func (s *sight) own(
-	source *catalog.Source, all *catalog.Entries, isWanted func(*container.Entry) bool,
+	timeline *catalog.Timeline, all *catalog.Entries, isWanted func(*container.Entry) bool,
 ) (_ *catalog.Entries, n int) {
-	own := source.NewSet()
+	own := timeline.NewSet()
 	for e := range all.All() {
 		if s.owns(e) && s.narrow(e) && isWanted(e) {
 			own.Add(e)
@@ -179,9 +179,9 @@ func (s *sight) own(
 	return own, n
 }
 
-// sourceReport returns the report for the failures of a source, which may name the files of others.
-// finish tells a user only that there were some.
-func (u *User) sourceReport(e *env.Env, r *env.Report) (_ *env.Report, finish func()) {
+// timelineReport returns the report for the failures of a timeline, which may name the files of
+// others. finish tells a user only that there were some.
+func (u *User) timelineReport(e *env.Env, r *env.Report) (_ *env.Report, finish func()) {
 	if u == nil {
 		return r, func() {}
 	}

@@ -54,7 +54,7 @@ func (s sighting) isBetter(other sighting) bool {
 
 // Versions returns the contents of the regular files that have had a path from the root, and those
 // that the file at the path had under other names. The oldest come first. The restorer need not be
-// a member.
+// a worker.
 func (m *Restorer) Versions(ctx context.Context, q Request, r *env.Report) (list []Version, _ error) {
 	v, top := m.env.Volume, q.Path
 	mount := q.User.mountOf(v)
@@ -72,17 +72,17 @@ func (m *Restorer) Versions(ctx context.Context, q Request, r *env.Report) (list
 	if err != nil {
 		return nil, err
 	}
-	failures, finish := q.User.sourceReport(m.env, r)
+	failures, finish := q.User.timelineReport(m.env, r)
 	defer finish()
-	source, err := m.openSource(ctx, time.Time{}, failures)
+	timeline, err := m.openTimeline(ctx, time.Time{}, failures)
 	if err != nil {
 		return nil, err
 	}
-	defer source.Close()
+	defer timeline.Close()
 	var first map[versionID]sighting
 	var known *catalog.Entries
-	err = source.Search(ctx, func() (err error) {
-		first, known, err = findVersions(ctx, source, t, now.Ino, q.User)
+	err = timeline.Search(ctx, func() (err error) {
+		first, known, err = findVersions(ctx, timeline, t, now.Ino, q.User)
 		return err
 	})
 	if err != nil {
@@ -95,20 +95,20 @@ func (m *Restorer) Versions(ctx context.Context, q Request, r *env.Report) (list
 			s.Copies, s.Xattrs = all.Copies, all.Xattrs // the newest marks say which copies dissent
 		}
 		s.Copies = slices.DeleteFunc(s.Copies, func(c container.Copy) bool { return c.Version != s.Version })
-		if _, err := source.ChooseVersion(ctx, s.Entry); err != nil {
+		if _, err := timeline.ChooseVersion(ctx, s.Entry); err != nil {
 			continue
 		}
-		x := s.describe(mount, source.KnownFrom(s.Entry))
+		x := s.describe(mount, timeline.KnownFrom(s.Entry))
 		x.IsCurrent = s.Ino == now.Ino && s.Size == attrs.Size && (s.Size == 0 || s.Version == attrs.Version)
 		list = append(list, x)
 	}
-	return list, source.Err()
+	return list, timeline.Err()
 }
 
 func findVersions(
-	ctx context.Context, source *catalog.Source, t *locator, now format.Ino, user *User,
+	ctx context.Context, timeline *catalog.Timeline, t *locator, now format.Ino, user *User,
 ) (map[versionID]sighting, *catalog.Entries, error) {
-	t.begin(source.Directories(ctx, t.isGone))
+	t.begin(timeline.Directories(ctx, t.isGone))
 	q, _, err := t.descend(true)
 	if err != nil {
 		return nil, nil, err
@@ -116,18 +116,18 @@ func findVersions(
 	isAtPath := func(l container.Link) bool {
 		return string(l.Path) == t.topPath || q.Has(l) && t.of(l).path == t.topPath
 	}
-	inodes := source.NewInodes()
+	inodes := timeline.NewInodes()
 	if now != 0 {
 		inodes.Add(now)
 	}
-	source.Files(ctx, q, func(e *container.Entry) bool {
+	timeline.Files(ctx, q, func(e *container.Entry) bool {
 		if slices.ContainsFunc(e.Links, isAtPath) {
 			inodes.Add(e.Ino)
 		}
 		return false
 	}, nil)
-	first, known := make(map[versionID]sighting), source.NewEntries()
-	source.EntriesOf(ctx, inodes, func(e *container.Entry) {
+	first, known := make(map[versionID]sighting), timeline.NewEntries()
+	timeline.EntriesOf(ctx, inodes, func(e *container.Entry) {
 		if e.Type() != unix.S_IFREG || len(e.Links) == 0 {
 			return
 		}

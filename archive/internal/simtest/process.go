@@ -175,7 +175,7 @@ func (p *Process) openStore(_ context.Context, address string) (objects.Store, e
 }
 
 // Callers returns the innermost n lines of the archiver that have led to the call that a hook sees,
-// as in "queue/members.go:120 < queue/members.go:104".
+// as in "state/workers.go:120 < state/workers.go:104".
 func Callers(n int) string {
 	var pcs [32]uintptr
 	var list []string

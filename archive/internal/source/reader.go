@@ -144,7 +144,7 @@ func (r *Reader) ranges(ctx context.Context, c *container.Copy, readahead int64)
 	if err := r.seek(ctx, c, c.Offset, c.Offset+c.Stored); err != nil {
 		return nil, err
 	}
-	m, err := ReadMember(layout.ReaderFunc(func(b []byte) (int, error) { return r.next(b, readahead) }))
+	m, err := ReadTarHeaders(layout.ReaderFunc(func(b []byte) (int, error) { return r.next(b, readahead) }))
 	if err == tar.ErrHeader || err == io.EOF || err == nil && (m.Ranges == nil || m.Size != c.Size) {
 		err = ErrChanged
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // leftovers are jobs that a worker has failed to put into the queue, as on a full volume. No
-// other process takes jobs from a living member, so the worker tries again with each heartbeat.
+// other process takes jobs from a living worker, so the worker tries again with each heartbeat.
 type leftovers struct {
 	mu     sync.Mutex
 	byName map[string]Job // guarded by mu

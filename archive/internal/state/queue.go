@@ -20,7 +20,7 @@ import (
 	"scoutfs/internal/client"
 )
 
-// This file keeps the archive's work in the volume. members.go knows the processes that do it.
+// This file keeps the archive's work in the volume. workers.go knows the processes that do it.
 //
 // A job is a list of inodes: an empty file with the list in an xattr. A worker claims a job by a
 // rename into its own directory, and removes it when each inode is done or in another job. The jobs
@@ -109,7 +109,7 @@ func parseJobs(dir format.Ino, list []client.DirEntry, kind string) (jobs []*Job
 	return jobs
 }
 
-// Queue is the jobs and the members of an archive.
+// Queue is the jobs and the workers of an archive.
 type Queue struct {
 	env *env.Env
 	dir *Dir
@@ -198,15 +198,15 @@ func (q *Queue) All(kind string) ([]*Job, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, members, err := q.dir.List(MembersDir)
+	_, workers, err := q.dir.List(WorkersDir)
 	if err != nil {
 		return nil, err
 	}
 	var jobs []*Job
-	for _, m := range members {
+	for _, m := range workers {
 		list, err := env.List(q.env.Volume, m.Ino)
 		if env.IgnoreGone(err) != nil {
-			return nil, fmt.Errorf("read %s: %w", q.dir.Path(MembersDir, m.Name), err)
+			return nil, fmt.Errorf("read %s: %w", q.dir.Path(WorkersDir, m.Name), err)
 		}
 		jobs = append(jobs, parseJobs(m.Ino, list, kind)...)
 	}
@@ -251,7 +251,7 @@ func (q *Queue) Snapshot(ctx context.Context, kind string) ([]*Job, error) {
 // describe returns a text that changes with the jobs and with each change of their directories.
 func (q *Queue) describe(jobs []*Job) (string, error) {
 	var text strings.Builder
-	members, dirs, err := q.dir.List(MembersDir)
+	workers, dirs, err := q.dir.List(WorkersDir)
 	if err != nil {
 		return "", err
 	}
@@ -259,7 +259,7 @@ func (q *Queue) describe(jobs []*Job) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for _, d := range append(dirs, client.DirEntry{Ino: members}, client.DirEntry{Ino: queue}) {
+	for _, d := range append(dirs, client.DirEntry{Ino: workers}, client.DirEntry{Ino: queue}) {
 		st, err := q.env.Volume.Stat(d.Ino)
 		if env.IgnoreGone(err) != nil {
 			return "", err

@@ -29,7 +29,7 @@ import (
 const (
 	PolicyFile = "policy.toml"
 	QueueDir   = "queue"   // jobs
-	MembersDir = "members" // a directory for each process that works on the archive, with its jobs
+	WorkersDir = "members" // a directory for each process that works on the archive, with its jobs
 	IntentsDir = "writing" // objects whose copies are not recorded yet
 	CountsDir  = "counts"  // of verifications
 )
@@ -191,7 +191,7 @@ func (d *Dir) SetUp(id, text string) error {
 		}
 	}
 	_ = v.RemoveXattr(d.ino, "system.posix_acl_default") // restored files are made here, and must inherit none
-	for _, name := range []string{QueueDir, MembersDir, IntentsDir} {
+	for _, name := range []string{QueueDir, WorkersDir, IntentsDir} {
 		if _, err := d.Sub(name); err != nil {
 			return err
 		}

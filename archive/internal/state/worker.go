@@ -16,7 +16,8 @@ import (
 	"scoutfs/format"
 )
 
-// Worker is this process as a member of the archive.
+// Worker is this process while it works on the archive, as an agent or for a command. It has a
+// directory in [WorkersDir] with the jobs that it has claimed.
 type Worker struct {
 	*Queue
 	Name string
@@ -28,8 +29,8 @@ type Worker struct {
 	leftovers leftovers
 }
 
-// Join runs fn with this process as a member. Jobs that it still has afterwards go back to the
-// queue. failing gives the value of [Member.Failing].
+// Join runs fn with this process as a worker. Jobs that it still has afterwards go back to the
+// queue. failing gives the value of [WorkerInfo.Failing].
 func (q *Queue) Join(ctx context.Context, role string, failing func() map[string]string, fn func(*Worker) error) error {
 	w := &Worker{Queue: q, Name: q.env.NewID(), role: role, failing: failing, beating: env.NewLock(1)}
 	if _, err := w.beat(); err != nil {
@@ -49,36 +50,38 @@ func (q *Queue) Join(ctx context.Context, role string, failing func() map[string
 	return env.First(err, leaveErr, q.env.Volume.Commit())
 }
 
-// beat renews the member's note, and makes its directory again if it was taken for dead.
+// beat renews the worker's note, and makes its directory again if it was taken for dead.
 func (w *Worker) beat() (home format.Ino, _ error) {
 	defer w.beating.Acquire()()
-	members, err := w.dir.Sub(MembersDir)
+	workers, err := w.dir.Sub(WorkersDir)
 	if err != nil {
 		return 0, err
 	}
 	v, self := w.env.Volume, &w.env.Process
-	if home, err = MakeDir(v, members, w.Name); err == nil {
-		err = WriteNote(v, home, "member", &MemberNote{Level: level, MountID: v.MountID(), Rid: v.Rid(), Member: Member{
+	if home, err = MakeDir(v, workers, w.Name); err == nil {
+		info := WorkerInfo{
 			Name: w.Name, Role: w.role, Host: self.Host, Mount: v.Dir(), PID: self.PID, PIDs: self.Space,
 			Seen: w.env.Now(), Failing: w.failing(),
-		}})
+		}
+		note := WorkerNote{WorkerInfo: info, Level: level, MountID: v.MountID(), Rid: v.Rid()}
+		err = WriteNote(v, home, "member", &note)
 	}
-	return home, env.Wrap(err, "write %s", w.dir.Path(MembersDir, w.Name))
+	return home, env.Wrap(err, "write %s", w.dir.Path(WorkersDir, w.Name))
 }
 
-// Announce renews the member's note before the next heartbeat.
+// Announce renews the worker's note before the next heartbeat.
 func (w *Worker) Announce() error {
 	_, err := w.beat()
 	return err
 }
 
-// Home returns the directory of this member. What the member leaves there is removed when it exits.
+// Home returns the directory of this worker. What the worker leaves there is removed when it exits.
 func (w *Worker) Home() (format.Ino, error) {
-	members, err := w.dir.Sub(MembersDir)
+	workers, err := w.dir.Sub(WorkersDir)
 	if err != nil {
 		return 0, err
 	}
-	st, err := w.env.Volume.Lookup(members, w.Name)
+	st, err := w.env.Volume.Lookup(workers, w.Name)
 	if env.IsGone(err) {
 		return w.beat()
 	}
@@ -107,7 +110,7 @@ func (w *Worker) Hold(s JobSpec, inos []format.Ino) (jobs []*Job, _ error) {
 		}
 		if err != nil {
 			_ = v.Remove(home, tmp)
-			return jobs, fmt.Errorf("add a job to %s: %w", w.dir.Path(MembersDir, w.Name), err)
+			return jobs, fmt.Errorf("add a job to %s: %w", w.dir.Path(WorkersDir, w.Name), err)
 		}
 		jobs, inos = append(jobs, j), inos[n:]
 	}
@@ -248,7 +251,7 @@ func (w *Worker) Flag() (format.Ino, error) {
 }
 
 // Exclusively keeps a repack from deleting objects while an undelete gives them new owners. Each
-// sets its flag and then looks for the other's, so they cannot both go on. A member that is paused
+// sets its flag and then looks for the other's, so they cannot both go on. A worker that is paused
 // for long loses its flag; isStill then fails. So does the undelete of a user when root needs
 // the flag, since a user could otherwise keep all repacks from running.
 func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
@@ -260,12 +263,12 @@ func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
 	if _, err := v.Mknod(home, flag, unix.S_IFREG|0o600, 0); env.Ignore(err, unix.EEXIST) != nil {
 		return err
 	}
-	defer func() { _ = v.Remove(home, flag) }() // otherwise when this member exits
-	// The others ignore no flag but that of a dead member, and they remove that first.
+	defer func() { _ = v.Remove(home, flag) }() // otherwise when this worker exits
+	// The others ignore no flag but that of a dead worker, and they remove that first.
 	if err := w.ReclaimDead(); err != nil {
 		return err
 	}
-	alive, dead, err := w.Members()
+	alive, dead, err := w.Workers()
 	if err != nil {
 		return err
 	}

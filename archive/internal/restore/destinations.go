@@ -20,19 +20,19 @@ import (
 	"scoutfs/archive/policy"
 )
 
-// Sources are the destinations that a restore or a drill reads. It knows only their addresses.
-type Sources struct {
+// Destinations are the destinations that a restore or a drill reads. It knows only their addresses.
+type Destinations struct {
 	ID        string                       // of their archive
 	Stores    map[string]destination.Store // by name
 	Addresses map[string]string
 	Owner     destination.Owner // the last one
 }
 
-// OpenSources opens destinations of the archive id, or of any one archive if id is empty.
-func OpenSources(
+// OpenDestinations opens destinations of the archive id, or of any one archive if id is empty.
+func OpenDestinations(
 	ctx context.Context, e *env.Env, set *destination.Set, id string, addresses ...string,
-) (_ *Sources, err error) {
-	from := &Sources{ID: id, Stores: map[string]destination.Store{}, Addresses: map[string]string{}}
+) (_ *Destinations, err error) {
+	from := &Destinations{ID: id, Stores: map[string]destination.Store{}, Addresses: map[string]string{}}
 	for _, address := range addresses {
 		s, m, err := set.Open(ctx, address)
 		if err != nil {
@@ -54,7 +54,7 @@ func OpenSources(
 
 // Policy returns the last policy with the present addresses, and without the passwords that release
 // 0.2 may have stored. dump may be nil.
-func (from *Sources) Policy(e *env.Env, dump *catalog.Summary) (string, error) {
+func (from *Destinations) Policy(e *env.Env, dump *catalog.Summary) (string, error) {
 	why := errors.New("no dump has a policy")
 	if dump != nil && dump.Policy != "" {
 		text, err := policy.WithAddresses(dump.Policy, from.Addresses)

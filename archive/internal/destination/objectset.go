@@ -14,20 +14,21 @@ import (
 	"scoutfs/internal/base/spill"
 )
 
-// Listing is some objects of one destination, by their IDs. Its memory does not grow with them. It
-// is empty after a failure of its space, so a caller must check [spill.Space.Err] before it acts.
-type Listing struct {
+// ObjectSet is some objects of one destination, by their IDs. Its memory does not grow with them.
+// It is empty after a failure of its space, so a caller must check [spill.Space.Err] before it
+// acts.
+type ObjectSet struct {
 	space   *spill.Space
 	records *spill.Map // an empty value stands for a removed object
 }
 
-// NewListing returns a listing without objects.
-func NewListing(space *spill.Space) Listing { return Listing{space, space.NewMap()} }
+// NewObjectSet returns a set without objects.
+func NewObjectSet(space *spill.Space) ObjectSet { return ObjectSet{space, space.NewMap()} }
 
 // Objects lists the objects of a store.
-func (s Store) Objects(ctx context.Context, space *spill.Space) (Listing, error) {
-	l := NewListing(space)
-	return l, s.eachObject(ctx, l.Add)
+func (s Store) Objects(ctx context.Context, space *spill.Space) (ObjectSet, error) {
+	objs := NewObjectSet(space)
+	return objs, s.eachObject(ctx, objs.Add)
 }
 
 // eachObject leaves out the keys that no ID leads to.
@@ -40,12 +41,12 @@ func (s Store) eachObject(ctx context.Context, fn func(objects.Info)) error {
 }
 
 // Add adds an object.
-func (l Listing) Add(o objects.Info) {
+func (objs ObjectSet) Add(o objects.Info) {
 	cold := uint64(0)
 	if o.Cold {
 		cold = 1
 	}
-	l.records.Put(ObjectID(o.Key),
+	objs.records.Put(ObjectID(o.Key),
 		spill.Key(uint64(o.Size), uint64(o.Modified.Unix()), uint64(o.Modified.Nanosecond()), cold))
 }
 
@@ -57,52 +58,52 @@ func decodeInfo(id, value string) objects.Info {
 }
 
 // Get describes an object.
-func (l Listing) Get(id string) (_ objects.Info, ok bool) {
-	if value, _ := l.records.Get(id); value != "" {
+func (objs ObjectSet) Get(id string) (_ objects.Info, ok bool) {
+	if value, _ := objs.records.Get(id); value != "" {
 		return decodeInfo(id, value), true
 	}
 	return objects.Info{}, false
 }
 
-// Has reports whether the listing has an object.
-func (l Listing) Has(id string) bool {
-	value, _ := l.records.Get(id)
+// Has reports whether the set has an object.
+func (objs ObjectSet) Has(id string) bool {
+	value, _ := objs.records.Get(id)
 	return value != ""
 }
 
 // Remove takes an object out, if it is there.
-func (l Listing) Remove(id string) {
-	if l.Has(id) {
-		l.records.Put(id, "")
+func (objs ObjectSet) Remove(id string) {
+	if objs.Has(id) {
+		objs.records.Put(id, "")
 	}
 }
 
 // IDs returns the IDs in ascending order.
-func (l Listing) IDs() iter.Seq[string] {
+func (objs ObjectSet) IDs() iter.Seq[string] {
 	return func(yield func(string) bool) {
-		l.records.Scan("")(func(id, value string) bool { return value == "" || yield(strings.Clone(id)) })
+		objs.records.Scan("")(func(id, value string) bool { return value == "" || yield(strings.Clone(id)) })
 	}
 }
 
 // All returns the objects in the order of their IDs.
-func (l Listing) All() iter.Seq[objects.Info] {
+func (objs ObjectSet) All() iter.Seq[objects.Info] {
 	return func(yield func(objects.Info) bool) {
-		l.records.Scan("")(func(id, value string) bool { return value == "" || yield(decodeInfo(id, value)) })
+		objs.records.Scan("")(func(id, value string) bool { return value == "" || yield(decodeInfo(id, value)) })
 	}
 }
 
-// IsEmpty reports whether the listing has no object.
-func (l Listing) IsEmpty() bool {
-	for range l.IDs() {
+// IsEmpty reports whether the set has no object.
+func (objs ObjectSet) IsEmpty() bool {
+	for range objs.IDs() {
 		return false
 	}
 	return true
 }
 
-// Where returns a new listing with the objects that keep accepts.
-func (l Listing) Where(keep func(objects.Info) bool) Listing {
-	kept := NewListing(l.space)
-	for o := range env.Filter(l.All(), keep) {
+// Where returns a new set with the objects that keep accepts.
+func (objs ObjectSet) Where(keep func(objects.Info) bool) ObjectSet {
+	kept := NewObjectSet(objs.space)
+	for o := range env.Filter(objs.All(), keep) {
 		kept.Add(o)
 	}
 	return kept
@@ -112,10 +113,10 @@ func (l Listing) Where(keep func(objects.Info) bool) Listing {
 // take.
 type SegmentCounts struct{ records *spill.Map }
 
-// CountSegments lists the segments of a store, unless a listing of its objects has no head.
-func (s Store) CountSegments(ctx context.Context, l Listing) (SegmentCounts, error) {
-	counts := SegmentCounts{l.space.NewMap()}
-	for range env.Filter(l.IDs(), func(id string) bool { return layout.SetOf(id) != "" }) {
+// CountSegments lists the segments of a store, unless none of its objects is a head.
+func (s Store) CountSegments(ctx context.Context, objs ObjectSet) (SegmentCounts, error) {
+	counts := SegmentCounts{objs.space.NewMap()}
+	for range env.Filter(objs.IDs(), func(id string) bool { return layout.SetOf(id) != "" }) {
 		return counts, env.Wrap(s.Each(ctx, layout.SegmentPrefix, counts.add), "list the segments")
 	}
 	return counts, nil

@@ -20,22 +20,22 @@ const TarBlock = 512
 // maxHeaders bounds the bytes before the data of a member.
 const maxHeaders = 8 << 20
 
-// Member is the headers of a member of a tar file.
-type Member struct {
+// TarHeaders is all that precedes the data of one member of a tar file.
+type TarHeaders struct {
 	*tar.Header
 	Length int64      // of the headers, in bytes
 	Stored int64      // bytes of data that follow them
 	Ranges layout.Map // where these belong in the file; nil unless the member is sparse
 }
 
-// ReadMember reads up to the data of the next member.
-func ReadMember(r io.Reader) (*Member, error) {
+// ReadTarHeaders reads up to the data of the next member.
+func ReadTarHeaders(r io.Reader) (*TarHeaders, error) {
 	var raw bytes.Buffer
 	h, err := tar.NewReader(io.TeeReader(io.LimitReader(r, maxHeaders), &raw)).Next()
 	if err != nil && err != tar.ErrInsecurePath {
 		return nil, err
 	}
-	m := &Member{Header: h, Length: int64(raw.Len()), Stored: h.Size}
+	m := &TarHeaders{Header: h, Length: int64(raw.Len()), Stored: h.Size}
 	switch h.Typeflag {
 	case tar.TypeLink, tar.TypeSymlink, tar.TypeChar, tar.TypeBlock, tar.TypeDir, tar.TypeFifo, tar.TypeXGlobalHeader:
 		m.Stored = 0
@@ -45,7 +45,7 @@ func ReadMember(r io.Reader) (*Member, error) {
 }
 
 // findRanges takes the map from the raw headers, since package tar does not show it.
-func (m *Member) findRanges(raw []byte) error {
+func (m *TarHeaders) findRanges(raw []byte) error {
 	const sizeAt, sizeEnd, typeAt, oldMapAt, oldMapEnd = 124, 136, 156, 386, 482 // in a header
 	for len(raw) >= TarBlock && strings.IndexByte("xLK", raw[typeAt]) >= 0 {     // these precede the main header
 		raw = raw[min(TarBlock+(tarNumber(raw[sizeAt:sizeEnd])+TarBlock-1)&^(TarBlock-1), int64(len(raw))):]

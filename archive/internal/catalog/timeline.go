@@ -19,12 +19,12 @@ import (
 	"scoutfs/internal/base/spill"
 )
 
-// Source is the dumps and the objects that some destinations have of one volume.
+// Timeline is the dumps and the objects that some destinations have of one volume.
 //
 // Dumps are numbered from 0 in the order of their sequence numbers. The generation of an object is
 // the number of the first dump that covers it, so its entries lie between that dump and the one
 // before. No time of day has a part in this.
-type Source struct {
+type Timeline struct {
 	Space *spill.Space // for all that grows with the number of inodes or objects
 
 	env    *env.Env
@@ -40,7 +40,7 @@ type Source struct {
 	coverage
 	mtimes mtimeCache
 
-	until time.Time // the end of the source, or zero
+	until time.Time // the end of the timeline, or zero
 	isCut bool      // a search does not need the dumps before the first one
 
 	guides       []*guide
@@ -60,14 +60,14 @@ type dump struct {
 func (d *dump) isPartial() bool             { return d.Missing > 0 || len(d.skipped) > 0 }
 func (d *dump) mayLack(ino format.Ino) bool { return d.MayLack(ino) || d.skipped[ino] }
 
-// NewSource returns a source without destinations. It counts in r what it cannot read. The
+// NewTimeline returns a timeline without destinations. It counts in r what it cannot read. The
 // caller must close it.
-func NewSource(e *env.Env, fsid uint64, r *env.Report) *Source {
-	return newSource(e, spill.New(e.Spill), fsid, r)
+func NewTimeline(e *env.Env, fsid uint64, r *env.Report) *Timeline {
+	return newTimeline(e, spill.New(e.Spill), fsid, r)
 }
 
-func newSource(e *env.Env, space *spill.Space, fsid uint64, r *env.Report) *Source {
-	return &Source{
+func newTimeline(e *env.Env, space *spill.Space, fsid uint64, r *env.Report) *Timeline {
+	return &Timeline{
 		Space: space, env: e, report: r, fsid: fsid, stores: make(map[string]destination.Store),
 		listed: make(map[string]*inventory), failed: space.NewMap(), guided: space.NewMap(),
 		coverage: newCoverage(space),
@@ -75,35 +75,35 @@ func newSource(e *env.Env, space *spill.Space, fsid uint64, r *env.Report) *Sour
 }
 
 // Close frees the temporary files.
-func (s *Source) Close() {
-	s.Space.Close()
-	if s.decoder.z != nil {
-		s.decoder.z.Close()
+func (tl *Timeline) Close() {
+	tl.Space.Close()
+	if tl.decoder.z != nil {
+		tl.decoder.z.Close()
 	}
 }
 
-// Err returns why the source may have left out entries without counting a failure. A caller must
+// Err returns why the timeline may have left out entries without counting a failure. A caller must
 // check it before it acts on what it has found.
-func (s *Source) Err() error {
-	if s.hasLostGuide {
-		return env.First(s.Space.Err(), errAgain)
+func (tl *Timeline) Err() error {
+	if tl.hasLostGuide {
+		return env.First(tl.Space.Err(), errAgain)
 	}
-	return s.Space.Err()
+	return tl.Space.Err()
 }
 
 // AddStore lists a destination. It adds nothing if that does not answer.
-func (s *Source) AddStore(ctx context.Context, name string, store destination.Store) error {
-	return s.add(ctx, name, store, nil)
+func (tl *Timeline) AddStore(ctx context.Context, name string, store destination.Store) error {
+	return tl.add(ctx, name, store, nil)
 }
 
-func (s *Source) add(ctx context.Context, name string, store destination.Store, guides map[string]*guide) error {
+func (tl *Timeline) add(ctx context.Context, name string, store destination.Store, guides map[string]*guide) error {
 	// The dumps come first, so that the listing has all objects that they refer to.
 	h, err := readHistory(ctx, store, func(id string) (*Summary, error) {
 		if g := guides[id]; g != nil {
 			return g.Summary, nil
 		}
 		if guides == nil {
-			return s.readSummary(ctx, store, id)
+			return tl.readSummary(ctx, store, id)
 		}
 		sum, err := ReadSummary(ctx, store, id) // a search needs only the lists of the oldest dump
 		if err == nil {
@@ -114,95 +114,96 @@ func (s *Source) add(ctx context.Context, name string, store destination.Store, 
 	if err != nil {
 		return err
 	}
-	listed, err := s.list(ctx, store)
+	listed, err := tl.list(ctx, store)
 	if err != nil {
 		return err
 	}
-	s.stores[name] = store
-	s.listed[name] = listed
+	tl.stores[name] = store
+	tl.listed[name] = listed
 	for id, err := range h.Damaged {
-		s.noteDamage(id, err)
+		tl.noteDamage(id, err)
 	}
-	for _, sum := range h.Volumes[s.fsid] {
-		i, ok := s.findDump(sum)
+	for _, sum := range h.Volumes[tl.fsid] {
+		i, ok := tl.findDump(sum)
 		g := guides[sum.ID]
 		if !ok {
 			d := &dump{Summary: sum, skipped: make(map[format.Ino]bool)}
-			s.dumps = slices.Insert(s.dumps, i, d)
+			tl.dumps = slices.Insert(tl.dumps, i, d)
 		}
 		if g != nil {
-			s.guides = append(s.guides, g)
+			tl.guides = append(tl.guides, g)
 		}
-		s.dumps[i].from = append(s.dumps[i].from, store)
+		tl.dumps[i].from = append(tl.dumps[i].from, store)
 	}
 	return nil
 }
 
-func (s *Source) noteDamage(id string, err error) {
-	s.hasDamage = true
-	s.env.Log.Warn("cannot read a dump: using another one, or the objects; check the destination, "+
+func (tl *Timeline) noteDamage(id string, err error) {
+	tl.hasDamage = true
+	tl.env.Log.Warn("cannot read a dump: using another one, or the objects; check the destination, "+
 		"and run 'scoutfs archive dump'", "dump", id, "err", err)
 }
 
 // findDump returns the number of a dump, or that of the next one.
-func (s *Source) findDump(sum *Summary) (int, bool) {
-	return slices.BinarySearchFunc(s.dumps, sum, func(d *dump, sum *Summary) int { return OldestFirst(d.Summary, sum) })
+func (tl *Timeline) findDump(sum *Summary) (int, bool) {
+	return slices.BinarySearchFunc(tl.dumps, sum,
+		func(d *dump, sum *Summary) int { return OldestFirst(d.Summary, sum) })
 }
 
 // indexBatch is how many objects are taken from a listing at a time.
 const indexBatch = 1024
 
 // readIndexes calls fn for the entries of objects, one call at a time.
-func (s *Source) readIndexes(ctx context.Context, list places, fn func(*container.Entry)) {
+func (tl *Timeline) readIndexes(ctx context.Context, list places, fn func(*container.Entry)) {
 	for batch := range env.Batches(list, indexBatch) {
 		if ctx.Err() != nil {
 			return
 		}
-		s.readIndexBatch(ctx, batch, fn)
+		tl.readIndexBatch(ctx, batch, fn)
 	}
 }
 
-func (s *Source) readIndexBatch(ctx context.Context, list []destination.Place, fn func(*container.Entry)) {
+func (tl *Timeline) readIndexBatch(ctx context.Context, list []destination.Place, fn func(*container.Entry)) {
 	lock := env.NewLock(1)
 	env.Parallel(list, func(_ int, at destination.Place) {
 		release := lock.Acquire()
-		o := s.info(at)
-		isSkipped := s.failed.Has(placeKey(at)) || ctx.Err() != nil || s.Err() != nil
+		o := tl.info(at)
+		isSkipped := tl.failed.Has(placeKey(at)) || ctx.Err() != nil || tl.Err() != nil
 		release()
 		if isSkipped {
 			return
 		}
-		err := s.stores[at.Destination].ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
+		err := tl.stores[at.Destination].ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
 			defer lock.Acquire()()
-			if fsid == s.fsid {
+			if fsid == tl.fsid {
 				fn(withMtimes(unalias(e)))
 			} else {
-				s.hasForeign = true
+				tl.hasForeign = true
 			}
 			return nil
 		})
 		if err != nil && ctx.Err() == nil {
 			defer lock.Acquire()()
-			s.failObject(at, err)
+			tl.failObject(at, err)
 		}
 	})
 }
 
 // failObject reports an object whose index cannot be read, unless a repack has deleted it.
-func (s *Source) failObject(at destination.Place, err error) {
+func (tl *Timeline) failObject(at destination.Place, err error) {
 	if !errors.Is(err, unix.ENOENT) {
-		s.failed.Put(placeKey(at), "")
-		s.env.Fail(s.report, "cannot read the index of an object: files that only it has are left out",
+		tl.failed.Put(placeKey(at), "")
+		tl.env.Fail(tl.report, "cannot read the index of an object: files that only it has are left out",
 			at.Destination+": "+destination.ObjectKey(at.Object), err)
 	}
 }
 
 // collect calls fn for the entries of a dump that keep accepts, from the first store that has it
 // whole, and reports whether there is one. keep may also see entries of a damaged one.
-func (s *Source) collect(
+func (tl *Timeline) collect(
 	ctx context.Context, d *dump, keep func(*container.Entry) bool, fn func(*container.Entry),
 ) bool {
-	list := s.Space.NewMap()
+	list := tl.Space.NewMap()
 	defer list.Clear()
 	for ; len(d.from) > 0; d.from = d.from[1:] {
 		list.Clear()
@@ -211,25 +212,25 @@ func (s *Source) collect(
 			if n++; err != nil {
 				skipped[e.Ino] = err
 			} else if keep(e) {
-				list.Put(spill.Key(n), s.encode(withMtimes(e)))
+				list.Put(spill.Key(n), tl.encode(withMtimes(e)))
 			}
-			return s.Err()
+			return tl.Err()
 		})
-		if ctx.Err() != nil || s.Err() != nil {
+		if ctx.Err() != nil || tl.Err() != nil {
 			break
 		}
 		if err != nil {
-			s.noteDamage(d.ID, err)
+			tl.noteDamage(d.ID, err)
 			continue
 		}
 		for _, ino := range slices.Sorted(maps.Keys(skipped)) {
 			if !d.skipped[ino] {
 				d.skipped[ino] = true
-				s.env.Fail(s.report, "cannot read an entry of a dump: an older one is used if there is any",
+				tl.env.Fail(tl.report, "cannot read an entry of a dump: an older one is used if there is any",
 					fmt.Sprintf("inode %d in dump %s", ino, d.ID), skipped[ino])
 			}
 		}
-		for e := range s.entriesOf(list) {
+		for e := range tl.entriesOf(list) {
 			if ctx.Err() != nil {
 				return false
 			}
