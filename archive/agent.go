@@ -31,8 +31,8 @@ type agent struct {
 	*Archive
 	*parts
 	loops  sync.WaitGroup
-	leads  atomic.Bool     // it is the coordinator
-	isLost atomic.Bool     // its state directory fails [state.Dir.Check]
+	leads  atomic.Bool     // this agent is the coordinator
+	isLost atomic.Bool     // the state directory fails [state.Dir.Check]
 	served map[string]bool // destinations that have their loops
 }
 

@@ -83,6 +83,7 @@ func (a *Archive) importFiles(ctx context.Context, q listing.Request) (r restore
 	if err != nil {
 		return r, env.Wrap(err, "source %s", name)
 	}
+	// A dry run changes nothing in the volume, so it does not become a worker.
 	if q.DryRun {
 		return restore.New(a.env, a.dir, nil, a.destinations, a.inodes).Import(ctx, name, from, q)
 	}
@@ -172,6 +173,7 @@ func (a *Archive) beginImport(own *parts, address string) (string, error) {
 	return name, env.First(err, a.mayImport(own)) // an old agent may have started meanwhile
 }
 
+// mayImport fails with EBUSY beside another import, or beside a worker that cannot read origins.
 func (a *Archive) mayImport(own *parts) error {
 	alive, _, err := a.queue.Workers()
 	for _, other := range alive {

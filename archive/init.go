@@ -49,7 +49,7 @@ func InitWith(
 type setup struct {
 	id     string
 	policy *policy.Policy
-	names  []string // of the destinations to prepare
+	names  []string // the destinations to prepare
 }
 
 func initializeWith(

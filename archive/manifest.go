@@ -15,7 +15,7 @@ import (
 // ManifestEntry is a name of a regular file, with the digest of its present contents.
 type ManifestEntry struct {
 	Path    string `json:"path"`
-	RawPath []byte `json:"raw_path,omitempty"` // if the path is not UTF-8
+	RawPath []byte `json:"raw_path,omitempty"` // is set if the path is not UTF-8
 	SHA256  string `json:"sha256"`
 }
 

@@ -225,7 +225,7 @@ const reviewPause = 10 * time.Minute
 
 // reviewed is what an agent remembers of its last review.
 type reviewed struct {
-	text  string    // of the policy
+	text  string    // the text of the policy
 	again time.Time // zero if only another policy needs another review
 }
 

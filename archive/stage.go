@@ -20,7 +20,7 @@ type Plan struct {
 	Request  string  `json:"request,omitempty"`
 
 	inodes recall.Batch
-	files  []users.File // in place of inodes, for a [User]
+	files  []users.File // replaces inodes in the plan of a [User]
 }
 
 // guessedRate is the speed of a bulk recall before one was measured, in bytes a second.

@@ -17,7 +17,7 @@ import (
 // Status is the state of a whole archive.
 type Status struct {
 	PolicyError string  `json:"policy_error,omitempty"`
-	UsedBytes   int64   `json:"used_bytes"` // of the data device
+	UsedBytes   int64   `json:"used_bytes"` // the space in use on the data device
 	TotalBytes  int64   `json:"total_bytes"`
 	High        float64 `json:"high_percent"`
 	Low         float64 `json:"low_percent"`
@@ -25,14 +25,14 @@ type Status struct {
 	States    []Total      `json:"states"` // up to 20 s old
 	Owners    []OwnerUse   `json:"owners,omitempty"`
 	Queued    int64        `json:"queued"`              // inodes that agents have to look at
-	OldestDue time.Time    `json:"oldest_due,omitzero"` // of these
+	OldestDue time.Time    `json:"oldest_due,omitzero"` // the earliest due time of the queued inodes
 	Waiting   int          `json:"waiting"`             // files for which programs of this mount wait
 	Requests  []Request    `json:"requests"`
 	Agents    int          `json:"agents"`
 	Members   []Member     `json:"members"`
 	Tasks     []TaskStatus `json:"tasks"`
 
-	Verified []Verifications `json:"verified"` // since the archive began; up to 10 s old
+	Verified []Verifications `json:"verified"` // the counts since the archive began; up to 10 s old
 }
 
 // Total counts the files in a state.

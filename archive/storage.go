@@ -25,7 +25,7 @@ import (
 // Storage says how [InitWith] makes destinations store their objects. The zero value leaves that to
 // the policy.
 type Storage struct {
-	Compress, Encrypt bool   // for the destinations of a new archive
+	Compress, Encrypt bool   // both apply to the destinations of a new archive
 	SaveKey           string // a new file outside of the volume that gets all keys; a new key needs it
 	RotateKey         bool   // add a key, which new objects then use
 }

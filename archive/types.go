@@ -13,12 +13,12 @@ import (
 
 // Report is the outcome of a task.
 type Report struct {
-	Time    time.Time `json:"time"` // of its end
+	Time    time.Time `json:"time"` // when the task finished
 	Files   int64     `json:"files"`
 	Bytes   int64     `json:"bytes"`
 	Objects int64     `json:"objects"`
 	Failed  int64     `json:"failed"`          // files or objects; the log names each
-	Error   string    `json:"error,omitempty"` // the first one
+	Error   string    `json:"error,omitempty"` // the first failure
 }
 
 // TaskOptions are the settings of [Archive.Task]. The zero value is the default.
@@ -49,7 +49,7 @@ type Member struct {
 type Request struct {
 	ID       string    `json:"id"`
 	Files    int64     `json:"files"`
-	Position int       `json:"position"` // of its first object in the queue, from 1
+	Position int       `json:"position"` // the place of the request's first object in the queue, from 1
 	Due      time.Time `json:"due"`
 }
 

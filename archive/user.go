@@ -25,9 +25,9 @@ var errAgentGone = errors.New("the archive agent has stopped: queued requests st
 // work. The methods are those of [Archive], and run one at a time. See
 // doc/guide/archive.md#let-users-manage-their-files.
 type User struct {
-	life      context.Context // of the calls that have no context
+	life      context.Context // the context for the methods that take none
 	host      users.Host
-	env       *env.Env // without a volume
+	env       *env.Env // has no volume
 	conn      net.Conn
 	replies   *json.Decoder
 	challenge string

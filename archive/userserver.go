@@ -36,7 +36,7 @@ const (
 // What a command asks of an agent.
 const (
 	opList    = "list"
-	opAdd     = "add" // to the plan of the connection
+	opAdd     = "add" // adds files to the plan of the connection
 	opPlan    = "plan"
 	opSubmit  = "submit"
 	opLeft    = "left"
@@ -63,7 +63,7 @@ type userFile struct {
 type userReply struct {
 	Error     string                     `json:",omitempty"`
 	Challenge string                     `json:",omitempty"`
-	Files     map[format.Ino]*FileStatus `json:",omitempty"` // without paths
+	Files     map[format.Ino]*FileStatus `json:",omitempty"` // the statuses have no paths
 	Failures  map[format.Ino]string      `json:",omitempty"`
 	Plan      Plan                       `json:",omitzero"`
 	Report    Report                     `json:",omitzero"`
@@ -77,7 +77,7 @@ type userServer struct {
 	slots                *syncs.FairSlots
 	planned              syncs.FairPool              // files of the plans of all connections
 	submitting           sync.Map                    // an env.Lock for each user
-	searches             map[string]*syncs.FairSlots // by operation
+	searches             map[string]*syncs.FairSlots // keyed by operation
 
 	positionsLock env.Lock // guards the rest
 	positions     map[format.Ino]int
@@ -141,7 +141,7 @@ type userSession struct {
 	hasProofs bool // the mount computes them
 
 	plan  Plan
-	taken int // from planned; less than the plan has if that is too large
+	taken int // the files charged to userServer.planned; fewer than the plan has if that is too large
 }
 
 // answer does the work of one message, or greets if q is nil. It never waits for the command.

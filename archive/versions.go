@@ -17,14 +17,14 @@ import (
 
 // Version is contents that a file has had, and that [Archive.UndeleteAt] can bring back.
 type Version struct {
-	Time         time.Time `json:"time"`                  // from which on the archive knew the contents at Path
-	Path         string    `json:"path"`                  // at that time
-	RawPath      []byte    `json:"path_base64,omitempty"` // if Path is not UTF-8
+	Time         time.Time `json:"time"`                  // since when the archive has known the contents at Path
+	Path         string    `json:"path"`                  // the path at that time
+	RawPath      []byte    `json:"path_base64,omitempty"` // is set if Path is not UTF-8
 	Size         int64     `json:"size"`
 	Modified     time.Time `json:"mtime"`
 	Ino          uint64    `json:"ino"`
 	DataVersion  uint64    `json:"data_version"`
-	Destinations []string  `json:"destinations"` // that have a copy; none for an empty file
+	Destinations []string  `json:"destinations"` // the destinations with a copy; none for an empty file
 	IsCurrent    bool      `json:"current"`      // the file at the path has the contents now
 }
 

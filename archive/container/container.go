@@ -62,20 +62,20 @@ type Writer struct {
 	cut             *cut // nil unless the object is a head
 
 	tree         Tree
-	open         []openDir              // from the top down
-	anchors      map[string]*tar.Header // that are still to write, by the name of the data member
+	open         []openDir              // the outermost directory comes first
+	anchors      map[string]*tar.Header // the unwritten anchors, keyed by the name of the data member
 	hasAnchorDir bool
-	dirBytes     int64 // of the directories that were written for the present inode
+	dirBytes     int64 // the bytes of the directories written for the present inode
 }
 
 // addedFile is what a writer keeps of an inode until it writes the index.
 type addedFile struct {
 	entry *Entry
 	copy  *Copy  // nil without data
-	name  string // of the member with the data
+	name  string // the name of the tar member with the data
 
-	isListed bool // in the member for xxhsum
-	plain    Sum  // of all bytes, for that member
+	isListed bool // the list of checksums for xxhsum has the file
+	plain    Sum  // the checksum of all bytes, as that list has it
 	table    pieceTable
 }
 

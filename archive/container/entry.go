@@ -35,8 +35,8 @@ type Entry struct {
 	Retention bool    `json:"retention,omitempty"`
 	Xattrs    []Xattr `json:"xattrs,omitempty"`
 
-	Version uint64 `json:"version,omitempty"` // of the data
-	Copies  []Copy `json:"copies,omitempty"`  // also of older versions
+	Version uint64 `json:"version,omitempty"` // the data version
+	Copies  []Copy `json:"copies,omitempty"`  // includes the copies of older versions
 }
 
 // Time is seconds and nanoseconds since 1970.
@@ -60,14 +60,14 @@ type Copy struct {
 	Destination string `json:"destination"`
 	Object      string `json:"object"`
 	Version     uint64 `json:"version"`
-	Offset      int64  `json:"offset"` // of the first byte in the object
+	Offset      int64  `json:"offset"` // the place of the first byte in the object
 	Size        int64  `json:"size"`
 	Sum         Sum    `json:"xxh64"`
 	Verified    int64  `json:"verified,omitempty"` // when it was last read and found right, in seconds
 	Damaged     bool   `json:"damaged,omitempty"`
 
 	// Records of release 0.2 lack these, and its agents drop them.
-	Mtime  Time  `json:"mtime,omitzero"`   // of the file when it had the version
+	Mtime  Time  `json:"mtime,omitzero"`   // the file's mtime at this version
 	Stored int64 `json:"stored,omitempty"` // bytes of a sparse copy in the object
 	// Anchor names a hard link to the data in the object, below .scoutfs-archive/inodes/.
 	Anchor string `json:"anchor,omitempty"`
@@ -79,8 +79,8 @@ type Copy struct {
 	SHA256 string `json:"sha256,omitempty"`
 
 	// These have a meaning only in the volume that the file is in.
-	Metadata Sum    `json:"-"` // of the names and attributes that the destination knows
-	DataSeq  uint64 `json:"-"` // of the file when it had the version
+	Metadata Sum    `json:"-"` // a checksum of the names and attributes that the destination knows
+	DataSeq  uint64 `json:"-"` // the file's data_seq at this version
 }
 
 // Type returns the type bits of the mode.

@@ -62,7 +62,7 @@ func (w *Writer) writePieces() error {
 			if _, err := out.Write(b); err != nil {
 				return err
 			}
-			w.out.n += m.table.size - int64(len(b)) // if only the size is wanted
+			w.out.n += m.table.size - int64(len(b)) // this adds bytes only if the caller just wants the size
 		}
 		return nil
 	})

@@ -76,7 +76,7 @@ func appendBlock(b []byte, h *tar.Header) []byte {
 	if h.Typeflag != tar.TypeXHeader {
 		copy(block[329:], "0000000\x000000000") // the numbers of a device
 	}
-	sum := int64(8 * ' ') // for its own field
+	sum := int64(8 * ' ') // the field of the checksum counts as spaces
 	for _, c := range block[:345] {
 		sum += int64(c)
 	}

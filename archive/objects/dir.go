@@ -251,7 +251,7 @@ type fileReader struct {
 	next int64
 	left int64 // -1: to the end
 	buf  []byte
-	data []byte // of buf, not yet returned
+	data []byte // the part of buf that was not returned yet
 }
 
 func (d *directory) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
@@ -278,7 +278,7 @@ func (d *directory) Open(ctx context.Context, key string, off, n int64) (io.Read
 		// A verification must read the disk, not memory. The kernel drops only folios that lie in
 		// the range as a whole.
 		const folio = 2 << 20
-		length := int64(0) // to the end
+		length := int64(0) // 0 means up to the end
 		if n >= 0 {
 			length = min(n, 1<<62) + 2*folio
 		}

@@ -23,7 +23,7 @@ const (
 	syncSize  = 256 << 20 // bytes between two flushes, so that no flush takes minutes
 	window    = 32 << 20  // bytes that may be on their way to the disk
 	tmpDir    = ".tmp"    // objects that are not whole yet
-	sweepTime = time.Hour // between two searches for leftovers; and the age of those of other hosts
+	sweepTime = time.Hour // the time between two searches for leftovers, and the age of those of other hosts
 )
 
 // upload is an object on its way into the directory: a locked file in tmpDir until publish. Names

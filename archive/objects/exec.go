@@ -19,7 +19,7 @@ import (
 // protocol. The store checks keys, markers and sizes itself, so that a program can be simple.
 type program struct {
 	name string
-	root string // before each key; empty except in [Test]
+	root string // the prefix of each key; empty except in [Test]
 	declaration
 	isSource bool
 

@@ -22,7 +22,7 @@ const (
 	// in the variable programDirEnv.
 	programDir    = "/etc/scoutfs/destinations"
 	programDirEnv = "SCOUTFS_DESTINATIONS_DIR"
-	maxLinks      = 40 // as in the kernel
+	maxLinks      = 40 // the same limit as in the kernel
 )
 
 var programName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$`)

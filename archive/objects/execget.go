@@ -59,7 +59,7 @@ type programReader struct {
 
 	mu        sync.Mutex
 	ahead     []byte // was read from the program, and not by the caller
-	off, left int64  // of what the program has yet to print
+	off, left int64  // the range that the program has yet to print
 	get       *process
 	idle      *time.Timer // runs between the reads of a process with a stream
 	err       error

@@ -18,8 +18,8 @@ import (
 // declaration is what a program says about itself in its answer to `info`.
 type declaration struct {
 	streams int           // transfers of objects at a time
-	timeout time.Duration // of silence, after which a call is killed
-	delay   time.Duration // of silence that is normal for a transfer, such as the time to load a tape
+	timeout time.Duration // the silence after which a call is killed
+	delay   time.Duration // the silence that is normal for a transfer, such as the time to load a tape
 	ordered bool          // objects have positions
 	traits  traits.Traits
 }

@@ -34,7 +34,7 @@ var exitErrors = map[string]map[int]error{
 }
 
 const (
-	termTime = cleanupTime / 2 // between SIGTERM and SIGKILL
+	termTime = cleanupTime / 2 // the time between SIGTERM and SIGKILL
 	maxLine  = 4096            // bytes of a line from the program
 	pipeSize = 64 << 10
 )

@@ -16,7 +16,7 @@ type streams struct {
 	mu      sync.Mutex
 	free    int     // guarded by mu
 	last    string  // the position of the last transfer that has started; guarded by mu
-	waiting []*turn // in the order of arrival; guarded by mu
+	waiting []*turn // the oldest turn comes first; guarded by mu
 }
 
 type turn struct {

@@ -55,7 +55,7 @@ type Info struct {
 	Key      string
 	Size     int64
 	Modified time.Time
-	Cold     bool // in a storage class that must be asked for it with Warm
+	Cold     bool // the object cannot be read before Warm has asked for it
 }
 
 // Marker is the key of the object that says that a store is in use. The caller decides what is in

@@ -24,7 +24,7 @@ import (
 type bucket struct {
 	s3Address
 	client   *s3.Client
-	pageSize *int32       // of listings; nil leaves it to the server
+	pageSize *int32       // the keys in one page of a listing; nil leaves it to the server
 	marked   atomic.Bool  // the marker was there; looked for again when an object is missing
 	swept    atomic.Int64 // when leftovers were last looked for, Unix seconds
 
@@ -33,7 +33,7 @@ type bucket struct {
 	coldClasses       sync.Map    // the names of the server's own classes that have turned out to be cold
 	versioned         atomic.Bool // a response has had a version
 	canLock           atomic.Bool // the bucket has Object Lock
-	retained          sync.Map    // by key, a time until which the object is known to be locked
+	retained          sync.Map    // a time until which the object with each key is known to be locked
 }
 
 func openBucket(ctx context.Context, address string) (Store, error) {

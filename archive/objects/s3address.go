@@ -38,7 +38,7 @@ type s3Address struct {
 // option is an option of an address.
 type option struct {
 	value   *string
-	choices []string // in lower case; nil for any value
+	choices []string // the allowed values in lower case; nil for any value
 }
 
 func (a *s3Address) options() map[string]option {

@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	silence      = time.Minute      // without a byte, after which an attempt has failed
+	silence      = time.Minute      // an attempt has failed after so long without a byte
 	assemblyTime = 15 * time.Minute // the same while a server puts the parts of an object together
-	pollTime     = time.Second      // between two looks at a connection that waits
+	pollTime     = time.Second      // the time between two looks at a connection that waits
 
 	// The socket of a server or a proxy acknowledges bytes before its program has read them. Up to
 	// hiddenBytes may still be on their way unseen, and get the time that they need at hiddenRate.
@@ -144,7 +144,7 @@ type conn struct {
 	exchange *exchange // the last one; nil during the handshake; guarded by mu
 	moved    time.Time // guarded by mu
 	acked    uint64    // guarded by mu
-	sent     int64     // since the last byte that came back; guarded by mu
+	sent     int64     // the bytes sent since the last byte came back; guarded by mu
 }
 
 func (c *conn) begin(e *exchange) {

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	identityTime = time.Minute     // for one attempt to get credentials
-	renewalTime  = 5 * time.Minute // before credentials expire, and between two runs if they never do
+	identityTime = time.Minute     // the limit for one attempt to get credentials
+	renewalTime  = 5 * time.Minute // how early credentials are renewed, and how often if they never expire
 	renewalPause = 30 * time.Second
 	maxChain     = 5       // profiles that are each other's source
 	maxAnswer    = 1 << 20 // bytes of an answer with credentials

@@ -28,8 +28,8 @@ type objectReader struct {
 	next     int64
 	left     int64
 	requests int
-	attempts int      // without a byte
-	retryer  *retryer // of these attempts
+	attempts int      // the attempts since the last byte arrived
+	retryer  *retryer // decides whether another attempt follows
 }
 
 func (b *bucket) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {

@@ -18,8 +18,8 @@ const maxAttempts = 10
 
 // Tests in real time change these.
 var (
-	maxBackoff = 20 * time.Second // between two attempts
-	retryTime  = 10 * time.Second // after the first failure, in which a request without data is repeated
+	maxBackoff = 20 * time.Second // the longest pause between two attempts
+	retryTime  = 10 * time.Second // how long after its first failure a request without data is repeated
 )
 
 // retryer decides about the attempts of one request. The library says which errors may pass.
@@ -27,7 +27,7 @@ type retryer struct {
 	aws.Retryer
 	first, longest time.Duration // delays; each is twice the one before
 	silences       int           // attempts that may still end with errSilent
-	within         time.Duration // after the first failure; 0 for requests that a slow link makes long
+	within         time.Duration // the time limit after the first failure; 0 for requests that a slow link makes long
 	failed         time.Time
 }
 

@@ -27,7 +27,7 @@ type session struct {
 	err   error
 	ended bool
 	steps steps
-	done  <-chan struct{} // of the context of the last operation
+	done  <-chan struct{} // the Done channel of the last operation's context
 }
 
 // steps lets a long operation say that it advances. The zero value ignores that.

@@ -187,7 +187,7 @@ func tryList(t *trial, s Store) {
 			t.failf("the listing of %q is %q, want %q", prefix, got, want)
 		}
 	}
-	for info, err := range s.List(t.ctx, "meta/a") { // and stops
+	for info, err := range s.List(t.ctx, "meta/a") { // the caller of a listing may stop early
 		if err != nil || info.Key != all[0] || info.Size != int64(len(all[0])) || info.Modified.IsZero() {
 			t.failf("a listing begins with %+v, %v", info, err)
 		}

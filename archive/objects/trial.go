@@ -23,7 +23,7 @@ type check struct {
 // trial is one run of a check. It stands in for testing.T, which the program does not link.
 type trial struct {
 	ctx      context.Context
-	wait     time.Duration // for a cold object
+	wait     time.Duration // how long a check waits for a cold object
 	isUnread bool          // a cold object was not read back
 	warning  error         // a flaw with which the archiver still works
 

@@ -124,7 +124,7 @@ func pathCovers(a, b string) bool {
 // patterns is the path or the name of a rule, prepared for comparisons.
 type patterns struct {
 	text   string
-	list   []string // its alternatives
+	list   []string // the alternatives in text
 	all    bool     // it matches every file
 	covers func(a, b string) bool
 }

@@ -47,7 +47,7 @@ type Policy struct {
 	Text         string                                      `toml:"-"`
 	Destinations map[string]string                           // addresses by name
 	Limits       map[string]struct{ Read, Write Size }       // bytes a second by destination; 0 for no limit
-	Storage      map[string]struct{ Compress, Encrypt bool } // by destination; its marker must agree
+	Storage      map[string]struct{ Compress, Encrypt bool } // keyed by destination; its marker must agree
 	Rules        []Rule                                      `toml:"rule"`
 	Objects      struct {
 		Size  Size

@@ -17,7 +17,7 @@ import (
 
 // Rule says what happens to the files that meet all of its conditions.
 type Rule struct {
-	Nr          int `toml:"-"` // from 1
+	Nr          int `toml:"-"` // the place of the rule in the file, from 1
 	Path, Name  string
 	User, Group Owner
 	MinSize     *Size     `toml:"min_size"`
@@ -25,7 +25,7 @@ type Rule struct {
 	MinAge      *Duration `toml:"min_age"`
 	MaxAge      *Duration `toml:"max_age"`
 
-	Copies    []Copy // in the order in which recalls try them
+	Copies    []Copy // recalls try the copies in this order
 	NoArchive bool   `toml:"no_archive"`
 	NoRelease bool   `toml:"no_release"`
 
@@ -62,7 +62,7 @@ type File struct {
 	Path     string // below the root of the volume
 	Size     int64
 	UID, GID uint32
-	Age      time.Duration // since its contents changed
+	Age      time.Duration // the time since the contents changed
 }
 
 type condition struct {

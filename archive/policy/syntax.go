@@ -16,10 +16,10 @@ const maxDepth = 16
 // element is the header of a table, or a value, and its place in the text.
 type element struct {
 	kind       unstable.Kind
-	key        []string // from the root, without the positions in lists
+	key        []string // the full key, without the positions in lists
 	keyOffset  int
-	start, end int    // of a string with its quotes, of the brace that opens a table, or of a header's key
-	value      string // of a string
+	start, end int    // the offsets of a string with its quotes, of the brace that opens a table, or of a header's key
+	value      string // is set only for a string
 }
 
 // walk calls visit for each element of a text, in order. It stops at a syntax error, and leaves

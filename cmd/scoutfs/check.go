@@ -41,7 +41,7 @@ type checkArgs struct {
 	reportPrinter
 	noProgress, repair, yes, dataSuper bool
 	olderSuper                         bool      // the user accepts a spare super block that may lack commits
-	notes                              io.Writer // for text that has no place in JSON
+	notes                              io.Writer // gets the text that has no place in JSON
 	dead                               bool      // mounts that have not ended are certainly dead
 	salvage                            bool
 	salvaging                          salvage.Options

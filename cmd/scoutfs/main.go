@@ -97,7 +97,7 @@ func execute(program *daemon.Program, args []string, stdout, stderr io.Writer) (
 // first error.
 type output struct {
 	w   io.Writer
-	err error // the first one
+	err error // the first failure of a write
 }
 
 func (o *output) Write(b []byte) (int, error) {

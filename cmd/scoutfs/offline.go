@@ -274,7 +274,7 @@ func runPrepareData(c *cobra.Command, args []string) error {
 		}
 		devices.UpdateFarSpare(c.ErrOrStderr(), devs[0], devs[1])
 		if wantsJSON(c) {
-			if s, err = block.ReadSuper(devs[0]); err != nil { // that of the data device does not have all fields
+			if s, err = block.ReadSuper(devs[0]); err != nil { // the super block of the data device lacks some fields
 				return err
 			}
 			return printJSON(w, volumeJSON(args[0], args[1], s))

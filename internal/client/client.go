@@ -126,6 +126,8 @@ var bootID = sync.OnceValue(func() string {
 func (m *Mount) AttrMask() uint64 { return m.attrMask }
 
 // MayWait reports whether calls on a file can wait for a program that waits for its offline data.
+// That is so if the daemon is too old for the ioctl INODE_CALL. Calls then open the file, and may
+// need a lock that Linux holds for the waiting program.
 func (m *Mount) MayWait() bool { return m.oldDaemon.Load() }
 
 // IsReadOnly reports whether the mount and all its bind mounts are read-only.

@@ -73,7 +73,7 @@ const stagePiece = 1 << 20
 type StageError struct {
 	Offset       uint64
 	Staged, Size int   // bytes of the piece
-	Err          error // of the ioctl; nil if it has taken only a part
+	Err          error // the error of the ioctl; nil if the volume has taken only a part
 }
 
 // Error implements [error].

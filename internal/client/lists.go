@@ -212,7 +212,7 @@ func (f File) SearchXattrs(name string, pageSize int) iter.Seq2[[]format.Ino, er
 // Path is a path to an inode from the root of the volume, without a leading slash.
 type Path struct {
 	Dir  format.Ino // has the last name of the path
-	Pos  uint64     // of that name in Dir
+	Pos  uint64     // the position of that name in Dir
 	Path []byte
 }
 

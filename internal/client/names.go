@@ -136,7 +136,7 @@ func (m *Mount) SetTimes(ino format.Ino, atime, mtime Time) error {
 // SetAttrX is the ioctl SET_ATTR_X, for a file or a directory.
 func (m *Mount) SetAttrX(ino format.Ino, x format.IocAttrX) error {
 	flags := readFlags
-	if x.Mask&format.IocAttrSize != 0 { // of a new file; the daemon then need not read our mount table
+	if x.Mask&format.IocAttrSize != 0 { // only a new file gets a size; the daemon then need not read our mount table
 		flags = unix.O_WRONLY
 	}
 	return m.withFile(ino, flags|unix.O_NONBLOCK, func(f File) error { return f.SetAttrX(x) })

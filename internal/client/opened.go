@@ -49,7 +49,7 @@ func (m *Mount) openedAttrs(ino format.Ino) (Attrs, error) {
 	var x format.IocAttrX
 	st, err := m.withIoctl(ino, func(f File) (err error) { x, err = f.GetAttrX(m.attrMask); return err })
 	if st.Type() == unix.S_IFREG {
-		st.Size = int64(x.Size) // of the same moment as the version
+		st.Size = int64(x.Size) // this size is of the same moment as the version
 	}
 	return Attrs{
 		Stat: st, Crtime: Time{int64(x.CrtimeSec), int64(x.CrtimeNsec)},

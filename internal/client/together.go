@@ -23,7 +23,7 @@ const (
 var fewXattrsPool = sync.Pool{New: func() any { return new([fewXattrs]byte) }}
 
 const (
-	idleBatches = 2       // that a mount keeps, each with a few MiB of stacks and buffers
+	idleBatches = 2       // the unused batches that a mount keeps, each with a few MiB of stacks and buffers
 	maxPacked   = 2 << 10 // bytes; a larger buffer is worth a copy of its own
 )
 

@@ -36,7 +36,7 @@ type Attrs struct {
 	Crtime           Time
 	Online, Offline  int64 // bytes
 	MetaSeq, DataSeq uint64
-	Version          uint64 // of the data
+	Version          uint64 // the data version
 	Project          uint64
 	Retention        bool
 }
@@ -68,7 +68,7 @@ func blockBytes(n uint64) int64 {
 // Name is an entry that leads to an inode.
 type Name struct {
 	Dir  format.Ino
-	Pos  uint64 // in the directory; each new entry gets a greater one
+	Pos  uint64 // the position in the directory; each new entry gets a greater one
 	Name string
 }
 

@@ -28,7 +28,7 @@ type Catalog struct {
 	Dump    *Summary // nil if there is none
 	base    int      // the number of the dump, or -1
 
-	HasLostSummary bool // of the newest dump
+	HasLostSummary bool // the summary of the newest dump is lost
 }
 
 // Scope says what [Load] finds. The zero value is all of the last state.

@@ -34,8 +34,8 @@ const (
 const (
 	maxWindow = 32 << 20 // bytes; writers use 1 MiB
 	maxLine   = 256 << 20
-	maxValues = 4 << 20 // in a line; an xattr or a name has two
-	maxCopies = 4096    // of an entry
+	maxValues = 4 << 20 // the values in one line; an xattr or a name has two
+	maxCopies = 4096    // the copies of one entry
 )
 
 var errHugeEntry = errors.New("the entry is too large")

@@ -50,7 +50,7 @@ type Entries struct {
 // record is what [Entries] knows of an inode.
 type record struct {
 	*container.Entry
-	LastSeq uint64 `json:"last_seq"` // of all its entries
+	LastSeq uint64 `json:"last_seq"` // the greatest Seq among the entries of the inode
 }
 
 // NewSet returns an empty set that does not ask whether its inodes were deleted.

@@ -17,9 +17,9 @@ const uncovered = math.MaxInt
 
 // coverage is what a timeline keeps of the lists of its dumps.
 type coverage struct {
-	coveredBy  *spill.Map      // by place: the [dumpRank] of the first dump that covers the object
+	coveredBy  *spill.Map      // keyed by place: the [dumpRank] of the first dump that covers the object
 	hasCovered map[string]bool // the dumps that are in coveredBy
-	live       *spill.Map      // by dump and place: the bytes that the dump refers to
+	live       *spill.Map      // keyed by dump and place: the bytes that the dump refers to
 	hasLive    map[string]bool // the dumps that are in live
 }
 

@@ -50,8 +50,8 @@ const (
 
 type guideHeader struct {
 	Format   int        `json:"format"`
-	Summary  *Summary   `json:"summary"`   // of the dump, without the policy and the lists of objects
-	DumpSize int64      `json:"dump_size"` // of its entries
+	Summary  *Summary   `json:"summary"`   // the dump's summary, without the policy and the lists of objects
+	DumpSize int64      `json:"dump_size"` // the size of the object with the dump's entries
 	Frames   uint64     `json:"frames"`    // the first pieces are those of the dump
 	Objects  []string   `json:"objects"`   // whose entries the guide knows
 	Root     spill.Root `json:"root"`

@@ -85,7 +85,7 @@ func (p *scanner) expect(text string) { p.hasFailed = !p.skip(text) || p.hasFail
 
 // number reads a text and the number after it.
 func (p *scanner) number(before string) (n uint64) {
-	const maxDigits = 19 // that always fit
+	const maxDigits = 19 // so many digits always fit into 64 bits
 	p.expect(before)
 	i := 0
 	for ; i < len(p.rest) && p.rest[i]-'0' <= 9; i++ {

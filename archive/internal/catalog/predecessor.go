@@ -35,9 +35,9 @@ type Predecessors struct {
 	catalog *Catalog
 	names   *spill.Map // all that were wanted
 	wanted  *spill.Map // the names that are still searched for
-	byPath  *spill.Map // their links by path and owner, since a directory may have been replaced too
+	byPath  *spill.Map // the wanted links, keyed by path and owner, since a directory may have been replaced too
 	isHeld  *spill.Map // the names that any inode of the dump has that was read last
-	holders *spill.Map // by name and rank
+	holders *spill.Map // keyed by name and rank
 	found   *Entries
 }
 

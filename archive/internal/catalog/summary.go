@@ -24,7 +24,7 @@ type Summary struct {
 	ID      string        `json:"id"`
 	Fsid    container.Sum `json:"fsid"`
 	Seq     uint64        `json:"seq"`   // stable at its start
-	Start   time.Time     `json:"start"` // by a clock that may be wrong, so it orders nothing
+	Start   time.Time     `json:"start"` // the clock may be wrong, so this time orders nothing
 	Entries int64         `json:"entries"`
 	Missing int64         `json:"missing"` // failures to read an inode or a range of inodes
 	Policy  string        `json:"policy"`
@@ -53,7 +53,7 @@ type Summary struct {
 	Archive string `json:"archive,omitempty"`
 
 	covers  []string // the destinations in [Lists.Covered]; nil for release 0.2
-	isBrief bool     // its timeline has not read its lists
+	isBrief bool     // the timeline has not read the dump's lists
 }
 
 // Covers reports whether the dump says which objects of a destination it covers.

@@ -25,7 +25,7 @@ import (
 // the number of the first dump that covers it, so its entries lie between that dump and the one
 // before. No time of day has a part in this.
 type Timeline struct {
-	Space *spill.Space // for all that grows with the number of inodes or objects
+	Space *spill.Space // holds all that grows with the number of inodes or objects
 
 	env    *env.Env
 	report *env.Report
@@ -35,8 +35,8 @@ type Timeline struct {
 	dumps      []*dump
 	hasDamage  bool                  // some dump cannot be read
 	hasForeign bool                  // some object is of another volume
-	listed     map[string]*inventory // by destination
-	failed     *spill.Map            // by place: objects whose index was reported as unreadable
+	listed     map[string]*inventory // keyed by destination
+	failed     *spill.Map            // keyed by place: objects whose index was reported as unreadable
 	coverage
 	mtimes mtimeCache
 
@@ -44,7 +44,7 @@ type Timeline struct {
 	isCut bool      // a search does not need the dumps before the first one
 
 	guides       []*guide
-	guided       *spill.Map // by place: the ID of the dump whose guide knows the object
+	guided       *spill.Map // keyed by place: the ID of the dump whose guide knows the object
 	hasLostGuide bool
 	pieces       pieceCache
 	decoder      frameDecoder

@@ -77,7 +77,7 @@ func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*state.Job, any
 		return err
 	}
 	if len(jobs) > 0 && strings.HasPrefix(c.destinations.Get(to).Address, "exec:") {
-		_, _ = c.destinations.Hasty().Store(ctx, to) // for its size of objects; the write reports a failure
+		_, _ = c.destinations.Hasty().Store(ctx, to) // this learns the store's object size; the write reports a failure
 	}
 	purposeOf := func(try int) purpose {
 		if anyAge {

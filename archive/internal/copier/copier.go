@@ -34,7 +34,7 @@ const (
 const (
 	minBatch      = 256              // inodes
 	unstableBatch = 1 << 16          // entries of the index
-	retryFile     = 10 * time.Minute // after the failure of a file, or while its object is cold
+	retryFile     = 10 * time.Minute // the pause after the failure of a file, or while its object is cold
 )
 
 // Copier does the copy jobs of one worker.
@@ -46,7 +46,7 @@ type Copier struct {
 	inodes       *inode.Table
 
 	scanning env.Lock
-	scanned  uint64 // under scanning: checksum of the policy that [state.Dir.ScannedPolicy] is known to have
+	scanned  uint64 // the checksum of the policy that [state.Dir.ScannedPolicy] has; guarded by scanning
 }
 
 // New returns the copier of a worker.

@@ -22,16 +22,16 @@ import (
 type dispatch struct {
 	*Copier
 	report *env.Report
-	group  string  // of the jobs that it makes
+	group  string  // the group of the jobs that the dispatch makes
 	backup *backup // nil in an agent
 
-	now    map[string][]format.Ino // by destination; "" has the entries of directories that have moved
+	now    map[string][]format.Ino // keyed by destination; "" has the entries of directories that have moved
 	later  agenda
 	held   []*state.Job
-	places map[format.Ino]string // of directories, as far as they are known
+	places map[format.Ino]string // the known places of directories, see followMove
 	moved  []format.Ino
 
-	requests map[string][]format.Ino // of gateways, by the destination that a recall tries first
+	requests map[string][]format.Ino // the recalls that gateways ask for, keyed by the destination to try first
 }
 
 // run returns the jobs that are due now, which the worker holds. It queues the others.

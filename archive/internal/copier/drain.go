@@ -31,16 +31,17 @@ const retryDamaged = 24 * time.Hour
 // searchPauses is how many times as long as its search a drain rests if it has found nothing to do.
 const searchPauses = 50
 
-// Drain gives their first copies to the files of one source.
+// Drain gives their first copies to the files of one source, so that the source can be switched off
+// in the end.
 type Drain struct {
 	*Copier
-	from    string
-	anyAge  bool
+	from    string    // the source as origins name it: [source.Prefix] and its name
+	anyAge  bool      // the drain is part of `run --now`, for which a cold file is a failure
 	retried time.Time // when a pass has last tried the damaged origins
-	next    time.Time // of the next pass
+	next    time.Time // when the next pass is due
 }
 
-// NewDrain returns the drain for the destination of some origins.
+// NewDrain returns the drain of a source, which is an element of [destination.Set.Sources].
 func (c *Copier) NewDrain(from string) *Drain { return &Drain{Copier: c, from: from} }
 
 // drainPass goes through the files once.
@@ -49,13 +50,13 @@ type drainPass struct {
 	report       *env.Report
 	triesDamaged bool
 
-	waiting    map[string][]format.Ino // by destination
-	files      int                     // that wait
-	last       source.Locator
-	cold       env.Report
-	failure    error         // of the source
-	copying    time.Duration // as opposed to searching
-	isRequired bool          // some file has only the source
+	waiting    map[string][]format.Ino // the files to copy at the next flush, keyed by destination
+	files      int                     // the number of files in waiting
+	last       source.Locator          // where the source has the file that was added last
+	cold       env.Report              // counts the files that the source has been asked to fetch
+	failure    error                   // a failure that counts against the source, and not against one file
+	copying    time.Duration           // the time spent on copying, as opposed to searching
+	isRequired bool                    // some file has only the source
 }
 
 // awaitsDrain reports whether a [Drain] will find a file.
@@ -80,6 +81,8 @@ func (c *Copier) drainAll(ctx context.Context, anyAge bool, r *env.Report) error
 
 // RunIfDue does a pass of an agent.
 func (d *Drain) RunIfDue(ctx context.Context) error {
+	// Nothing is written to a source. Its Writes has the backoff of the drain, apart from that of
+	// recalls in Reads.
 	start, health := time.Now(), d.destinations.Get(d.from)
 	if start.Before(d.next) || health.Writes.Pause() > 0 || !slices.Contains(d.destinations.Sources(), d.from) {
 		return nil
@@ -87,6 +90,7 @@ func (d *Drain) RunIfDue(ctx context.Context) error {
 	p := drainPass{Drain: d, report: new(env.Report), triesDamaged: start.Sub(d.retried) > retryDamaged}
 	err := p.run(ctx)
 	health.Writes.Note(p.failure)
+	// If no file needs the source, no recall will succeed there and clear an old failure.
 	if err == nil && !p.isRequired {
 		health.Reads.Note(nil)
 	}
@@ -109,6 +113,7 @@ func (d *Drain) RunIfDue(ctx context.Context) error {
 func (p *drainPass) run(ctx context.Context) error {
 	p.waiting = make(map[string][]format.Ino)
 	err := p.env.Volume.Search(inode.OriginMark(p.from), func(inos []format.Ino) error {
+		// Only one agent drains a source, since several would not read it in order.
 		if p.worker.Defers(p.from) {
 			p.isRequired = true
 			return fs.SkipAll
@@ -128,6 +133,8 @@ func (p *drainPass) run(ctx context.Context) error {
 	return env.Ignore(err, fs.SkipAll)
 }
 
+// add keeps a file for the next flush, if only the source has its data and its rule asks for a
+// copy.
 func (p *drainPass) add(ctx context.Context, f *inode.File) error {
 	o, wanted := f.Origin(), WantedCopies(p.dir.Policy(), f)
 	if o == nil || o.Destination != p.from {
@@ -143,6 +150,8 @@ func (p *drainPass) add(ctx context.Context, f *inode.File) error {
 			return err
 		}
 	}
+	// The first copy goes to the first destination of the rule that works, or to the first one if
+	// none does.
 	works := func(c policy.Copy) bool { return !p.destinations.Get(c.To).Writes.IsSuspect() }
 	to := wanted[max(slices.IndexFunc(wanted, works), 0)].To
 	p.waiting[to] = append(p.waiting[to], f.Ino)

@@ -55,7 +55,7 @@ type fullPass struct {
 	base   *policy.Policy // nil: all inodes without data need work
 	// placesDirs says that no earlier policy has kept the marks of directories.
 	placesDirs bool
-	stable     uint64 // before the view
+	stable     uint64 // the stable sequence number before the view was opened
 	inos       []format.Ino
 }
 

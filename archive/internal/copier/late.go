@@ -66,7 +66,7 @@ func (w waiting) lack(e *env.Env, p *policy.Policy, f *inode.File) (since, late 
 type LateSearch struct {
 	c            *Copier
 	known, found waiting
-	newest       format.Ino // of found, once that is full
+	newest       format.Ino // the newest file in found, once that map is full
 }
 
 // NewLateSearch starts a search.

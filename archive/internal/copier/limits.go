@@ -7,9 +7,9 @@ const maxFiles = 1_000_000
 
 // limits bound the objects and the rounds of one destination.
 type limits struct {
-	size   int64 // of an object
-	files  int   // in an object
-	memory int   // of a round
+	size   int64 // the bytes in an object
+	files  int   // the files in an object
+	memory int   // the bytes of memory for a round
 }
 
 // limitsFor raises all limits of the policy in proportion if a destination asks for larger objects.

@@ -40,9 +40,9 @@ type objectTree struct {
 	*Copier
 	to    string
 	notes format.Ino   // 0 if there is no such file
-	table *inode.Table // that of the copier, or that of [inode.Together]
+	table *inode.Table // the copier's table, or the one from [inode.Together]
 
-	dirs  map[string]*container.Entry // by path
+	dirs  map[string]*container.Entry // keyed by path
 	used  map[string]bool
 	moved map[format.Ino]string // directories whose entries the destination has below another path
 }

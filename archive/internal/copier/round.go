@@ -22,7 +22,7 @@ import (
 
 const (
 	roundObjects = 4        // a round takes data for so many objects, and leaves the rest to other agents
-	roundMemory  = 32 << 20 // and so many bytes of names, xattrs and maps
+	roundMemory  = 32 << 20 // a round keeps so many bytes of names, xattrs and maps
 
 	// MemberBytes is about what a file takes in an object beside its data: headers, padding and
 	// its entry.
@@ -39,12 +39,12 @@ type item struct {
 	anyVersion  bool            // the file may change while it is read
 	input       *container.Copy // the copy or origin that is read; nil for the online data
 	layout      layout.Map      // the ranges that have data
-	isSparse    bool            // the object gets only these
+	isSparse    bool            // the object gets only the ranges of layout
 	segmentSize int64           // 0 unless its data is cut
 	isReadBack  bool            // all its segments are verified
 	isLinked    bool            // its names are hard links to an earlier object, see tree.go
-	data        []byte          // of the ranges, if they were read ahead
-	copy        *container.Copy // that the object has
+	data        []byte          // the contents of the file, if they were read ahead
+	copy        *container.Copy // the new copy in the object
 	err         error           // why it is left out; ESTALE: the file has changed
 }
 

@@ -124,18 +124,18 @@ type cutter struct {
 	isParallel bool
 
 	encodedMap []byte
-	ranges     layout.Map // of the file
-	starts     []int64    // of each range in the member, and then the end of the data
+	ranges     layout.Map // the ranges of the file that are stored
+	starts     []int64    // the offset of each range in the tar member, and then the end of the data
 
 	pos int64
-	sum *xxhash.Digest // of the present segment
-	put *segmentPut    // the same, unless isParallel
+	sum *xxhash.Digest // the checksum of the present segment
+	put *segmentPut    // the upload of the present segment, unless isParallel
 
 	ctx      context.Context
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
 	failure  atomic.Pointer[error]
-	verified atomic.Int64 // segments
+	verified atomic.Int64 // the number of verified segments
 }
 
 func (c *cutter) mapMember() {

@@ -117,7 +117,7 @@ func (l *objectTree) walk(ctx context.Context, w *container.Writer, top format.I
 		dir := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
 		batch := []format.Ino{dir}
-		var failure error // of the object
+		var failure error // a failure of the whole object
 		err := l.env.Volume.ReadDir(dir, func(e client.DirEntry) error {
 			if e.Type != unix.S_IFDIR {
 				batch = append(batch, e.Ino)

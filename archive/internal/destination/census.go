@@ -10,8 +10,8 @@ import (
 
 // Census describes the objects of a store in a few bytes.
 type Census struct {
-	Last  string `json:"last"`  // key
-	Count int64  `json:"count"` // of the objects up to that one
+	Last  string `json:"last"`  // the greatest key
+	Count int64  `json:"count"` // the number of objects up to Last
 	Bytes int64  `json:"bytes"`
 }
 

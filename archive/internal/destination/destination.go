@@ -27,7 +27,7 @@ import (
 type Owner struct {
 	Fsid   container.Sum `json:"fsid"`
 	Since  time.Time     `json:"since"`
-	Policy string        `json:"policy"` // for a restore without a dump
+	Policy string        `json:"policy"` // the text of the policy, for a restore without a dump
 	// Keys are the IDs of all keys that the objects may need. A new key adds a record of the same
 	// volume.
 	Keys []string `json:"keys,omitempty"`
@@ -94,10 +94,10 @@ type shared struct {
 	env     *env.Env
 	dir     *state.Dir
 	ring    atomic.Pointer[sealed.Ring] // all keys that this process has seen
-	sources sync.Map                    // those that are open, by address
+	sources sync.Map                    // the open sources, keyed by address
 
 	mu      sync.Mutex
-	known   map[[2]string]*Destination // by name and address; guarded by mu
+	known   map[[2]string]*Destination // keyed by name and address; guarded by mu
 	unsaved map[countKey]uint64        // verifications that the volume lacks; guarded by mu
 }
 
@@ -128,7 +128,8 @@ func (set *Set) WithoutFetches() *Set {
 // MayFetch reports whether a read of a cold object asks its store to fetch that object.
 func (set *Set) MayFetch() bool { return !set.leavesCold }
 
-// Destination is what this process knows of a destination.
+// Destination is what this process knows of a destination. A source has one too, for its health
+// alone, since an origin names its source where a copy names its destination.
 type Destination struct {
 	Address string // empty if the policy does not have the destination
 	// Reads and Writes are apart, since a full destination still serves recalls.

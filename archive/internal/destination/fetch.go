@@ -78,10 +78,10 @@ type Fetcher struct {
 	LeavesCold bool
 
 	set  *Set
-	ends map[Place]int64 // of the last announced copy
+	ends map[Place]int64 // where the last announced copy in each object ends
 	errs map[Place]error // an object that has failed is not tried for each of its files
 
-	origins map[string]*originReader // by destination
+	origins map[string]*originReader // keyed by destination
 
 	at       Place
 	pos, end int64

@@ -19,7 +19,7 @@ import (
 func (set *Set) SortForRecall(ctx context.Context, places []Place) map[Place]uint64 {
 	media := make(map[Place]uint64)
 	slices.SortFunc(places, func(x, y Place) int { return cmp.Compare(x.Object, y.Object) })
-	slots := make(map[string][]int) // by destination
+	slots := make(map[string][]int) // keyed by destination
 	for i, at := range places {
 		slots[at.Destination] = append(slots[at.Destination], i)
 	}

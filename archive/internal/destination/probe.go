@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	directoryPause = 5 * time.Second // between two probes
+	directoryPause = 5 * time.Second // the time between two probes
 	bucketPause    = time.Minute     // each probe is a request that costs money
 	// ProbeTime is how long a destination may take to answer before it counts as failing.
 	ProbeTime = 10 * time.Second

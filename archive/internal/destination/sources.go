@@ -73,7 +73,7 @@ func (set *Set) warmOrigin(ctx context.Context, at Place) error {
 // originReader is the part of a [Fetcher] for one source.
 type originReader struct {
 	source.Reader
-	dog  *watchdog // of the open request; nil if there is none
+	dog  *watchdog // watches the open request; nil if there is none
 	down error
 }
 
@@ -158,6 +158,7 @@ func (f *Fetcher) originFailed(ctx context.Context, c *container.Copy, err error
 	if errors.Is(err, objects.ErrCold) && !f.LeavesCold {
 		err = env.First(f.set.warmOrigin(ctx, PlaceOf(c)), err)
 	}
+	// Opening the source anew tells the failure of one file from that of the whole source.
 	if !env.Is(err, objects.ErrCold, ErrSourceDown, source.ErrChanged) {
 		_, probeErr := f.set.openSource(ctx, c.Destination, true)
 		err = env.First(probeErr, err)

@@ -68,7 +68,7 @@ type watchdog struct {
 	limit  time.Duration
 
 	mu      sync.Mutex
-	allowed time.Duration // after each report, 0 during a pause; guarded by mu
+	allowed time.Duration // the silence allowed after each report, 0 during a pause; guarded by mu
 }
 
 func (s Store) newWatchdog(ctx context.Context) *watchdog {

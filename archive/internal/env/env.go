@@ -32,8 +32,8 @@ import (
 // Env is shared by the parts of one archiver.
 type Env struct {
 	Volume     Volume
-	Projects   quota.Volume                                         // the same mount
-	OpenView   func(ViewKind) (v *view.View, close func(), _ error) // for [Env.View]
+	Projects   quota.Volume                                         // the same mount as Volume
+	OpenView   func(ViewKind) (v *view.View, close func(), _ error) // callers use [Env.View]
 	OpenStore  func(ctx context.Context, address string) (objects.Store, error)
 	OpenSource func(ctx context.Context, address string) (source.Source, error)
 	// Now is the time of day, which may jump and differ between hosts. Pauses and time limits use
@@ -41,7 +41,7 @@ type Env struct {
 	Now     func() time.Time
 	Uptime  func() Uptime
 	Process Process
-	Spill   spill.Options // for what is too large for memory
+	Spill   spill.Options // where data goes that is too large for memory
 	// PieceSize is that of new copies, and of the frames of compressed objects, in bytes. 0 is the
 	// default.
 	PieceSize int64
@@ -49,7 +49,7 @@ type Env struct {
 	Keys *sealed.Ring
 
 	Log      *slog.Logger
-	Rare     *stats.RateLog    // for what may repeat without end
+	Rare     *stats.RateLog    // the log for messages that may repeat without end
 	Progress func(bytes int64) // is told of file data that was processed
 
 	reports   sync.Mutex
@@ -138,12 +138,12 @@ func RandomName() string { return strings.ToLower(rand.Text()[:10]) }
 
 // Report is the outcome of a task.
 type Report struct {
-	Time    time.Time `json:"time"` // of its end
+	Time    time.Time `json:"time"` // when the task finished
 	Files   int64     `json:"files"`
 	Bytes   int64     `json:"bytes"`
 	Objects int64     `json:"objects"`
 	Failed  int64     `json:"failed"`          // files or objects; the log names each
-	Error   string    `json:"error,omitempty"` // the first one
+	Error   string    `json:"error,omitempty"` // the first failure
 }
 
 // Add adds the counts of part to a report. Many goroutines may call it and [Env.Fail] at once.

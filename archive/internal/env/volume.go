@@ -18,7 +18,7 @@ type Volume interface {
 	Rid() uint64
 	MountID() string
 	AttrMask() uint64
-	MayWait() bool
+	MayWait() bool // the daemon is old, so a call on a file can block behind the file's waiters
 	IsReadOnly() bool
 	Keep(dir format.Ino) error
 	Contains(hostDir string) bool

@@ -90,7 +90,7 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout
 	if anyVersion {
 		version = 0
 	}
-	want, sums, writers := map[bool]container.Sum{}, map[bool]*layout.Sum{}, []io.WriterAt{w} // by IsSparse
+	want, sums, writers := map[bool]container.Sum{}, map[bool]*layout.Sum{}, []io.WriterAt{w} // keyed by IsSparse
 	for i := range f.Copies {
 		if c := &f.Copies[i]; c.Version == f.DataVersion && c.Size == f.Size && sums[c.IsSparse()] == nil &&
 			!Dissents(&f.Entry, c) && !source.LacksSum(c) {

@@ -23,7 +23,7 @@ type Table struct {
 	env          *env.Env
 	dir          *state.Dir
 	destinations *destination.Set
-	volume       env.Volume // that of env, or that of [Together]
+	volume       env.Volume // the volume of env, or the one from [Together]
 	settling     *inodeLocks
 	isSettling   bool // [Table.Settling] holds the lock of the file
 }

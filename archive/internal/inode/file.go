@@ -26,7 +26,7 @@ type State int
 const (
 	Pending    State = iota + 1 // a required copy is missing or not verified
 	Releasable                  // online, with all copies
-	Pinned                      // the same, but its rule keeps it online
+	Pinned                      // like Releasable, but its rule keeps it online
 	Released                    // offline, with all copies
 	NoArchive                   // its rule excludes it
 	Unmatched                   // there is no rule for it
@@ -42,7 +42,7 @@ func (s State) String() string {
 type File struct {
 	container.Entry
 	Marks
-	DataVersion      uint64 // for calls of the volume; Entry.Version may be older, see adoptGrowth
+	DataVersion      uint64 // the version that calls of the volume need; Entry.Version may be older, see adoptGrowth
 	DataSeq, MetaSeq uint64
 	Online, Offline  int64 // bytes
 	Rule             *policy.Rule
@@ -54,7 +54,7 @@ type File struct {
 	IsPathless bool
 
 	ctime     int64
-	rulePaths []string // of Links, which have a shorter one where a path is very deep
+	rulePaths []string // the paths of Links as rules see them; Links shortens a very deep path
 	weight    int
 }
 

@@ -145,7 +145,7 @@ func (p *paths) addLinks(f *File, names []client.Name) (isMoving bool, _ error) 
 // linker gives a file its links.
 type linker struct {
 	*File
-	size int // of their paths
+	size int // the bytes of all paths so far
 }
 
 // add adds a name in the directory with the path dir, unless that is in the state directory.

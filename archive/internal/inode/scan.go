@@ -27,8 +27,8 @@ const (
 
 // Moment is a time before a view was opened. The view has all that had changed until then.
 type Moment struct {
-	Seq  uint64 // for [container.Entry.Seq]
-	Seen int64  // for [container.Entry.Seen]
+	Seq  uint64 // the value for [container.Entry.Seq]
+	Seen int64  // the value for [container.Entry.Seen]
 }
 
 // Scan reads all inodes from a view. It takes no lock. If the volume reuses the blocks of the view,
@@ -55,17 +55,17 @@ type scanner struct {
 
 	next    format.Ino      // all smaller numbers are done
 	lost    [][2]format.Ino // the ranges that Others has not got yet
-	failure error           // of Visit or Others
+	failure error           // the error that Visit or Others has returned
 	lastDir *viewpaths.Dir  // the last one whose path was needed
-	path    string          // of lastDir
-	file    File            // that is visited
+	path    string          // the path of lastDir
+	file    File            // the file that is being visited
 }
 
 // scanned is an inode without its paths, which can take far more memory than its items.
 type scanned struct {
 	File
 	names   []client.Name
-	dirs    []*viewpaths.Dir // of names
+	dirs    []*viewpaths.Dir // the directory of each element of names
 	isOther bool
 }
 
@@ -73,8 +73,8 @@ type scanned struct {
 type scanPart struct {
 	inodes   []scanned
 	resolver *viewpaths.Resolver
-	xattrs   []client.Xattr // of one inode
-	values   []byte         // of xattrs
+	xattrs   []client.Xattr // the xattrs of one inode
+	values   []byte         // the memory for the values of xattrs
 }
 
 // Reset implements [view.Part].

@@ -71,7 +71,7 @@ type walker struct {
 	report *env.Report
 	fn     func(string, *File) error
 	linked map[format.Ino]bool // nil: each name counts
-	path   []byte              // of the inode that is visited
+	path   []byte              // the path of the inode that is being visited
 	paths  *paths
 }
 

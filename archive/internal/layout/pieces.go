@@ -79,7 +79,7 @@ type Pieces struct {
 
 	sums   []byte
 	ranges Map
-	starts []int64 // of each range in the data, and then the end of the data
+	starts []int64 // the offset of each range in the data, and then the end of the data
 }
 
 // DecodePieces reads the table of a file with a size. It calls readMap for the first n bytes of the

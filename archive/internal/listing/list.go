@@ -30,7 +30,7 @@ type listReader struct {
 	times  timeParser
 	last   *source.Object
 	stats  int
-	listed *spill.Map // by key
+	listed *spill.Map // the size, mtime, position and stamp for each key of the source
 }
 
 func (l *Lister) readList(ctx context.Context) error {

@@ -41,7 +41,7 @@ type Item struct {
 	Name  container.Name // a path below the top of the import, without ".."; "." is the top
 	Group container.Name // see [source.Object.Group]
 	Print uint64         // a fingerprint, which changes with the file at the source
-	Line  int            // in a list
+	Line  int            // the number of the line, if the item is from a list
 
 	// These come from a list, and must fit an offline file that exists.
 	HasMtime    bool

@@ -22,8 +22,8 @@ import (
 
 const (
 	maxLine       = 1 << 20 // bytes
-	maxTitleLines = 20      // before the header
-	maxRowLines   = 8       // of a row with line breaks in quotes
+	maxTitleLines = 20      // the lines before the header
+	maxRowLines   = 8       // the lines of one row with line breaks in quotes
 )
 
 // row is a line of a list, by the first names in fieldNames.
@@ -70,7 +70,7 @@ type rowReader struct {
 	in      *bufio.Reader
 	newline byte
 	ahead   []string // lines that were read
-	nr      int      // of the first of these
+	nr      int      // the number of the first line in ahead
 	err     error
 	unknown func(column string)
 

@@ -76,7 +76,7 @@ type tarFile struct {
 	object *source.Object
 	body   io.Closer
 	in     *bufio.Reader
-	pos    int64 // of in
+	pos    int64 // the offset in the object that the reader has reached
 }
 
 func (t *tarFile) close() {
@@ -232,7 +232,7 @@ func (l *Lister) xattrsOf(records map[string]string) (list []container.Xattr, er
 		} else if key == "RHT.security.selinux" {
 			values["security.selinux"] = []byte(strings.TrimSuffix(value, "\x00") + "\x00")
 		} else if key == "SCHILY.acl.ace" {
-			values["system.nfs4_acl"] = nil // for the warning
+			values["system.nfs4_acl"] = nil // the name alone causes a warning
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", key, err)

@@ -15,7 +15,7 @@ const maxSkew = time.Hour
 // moment is a point in time by three clocks.
 type moment struct {
 	Host   time.Time // the time of day of the process
-	Store  time.Time // that of the destination
+	Store  time.Time // the time by the destination's clock
 	Uptime env.Uptime
 }
 

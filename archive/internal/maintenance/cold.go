@@ -75,7 +75,7 @@ func (v *verifier) skipCold(ctx context.Context) error {
 // deleteStrayIndexes deletes the warm indexes whose objects are gone. An index is stored before its
 // object, so the intents are listed between the two.
 func (p *repacker) deleteStrayIndexes(ctx context.Context) error {
-	indexes := destination.NewObjectSet(p.space) // under the keys of their objects
+	indexes := destination.NewObjectSet(p.space) // each index is entered under the key of its object
 	err := p.store.Each(ctx, destination.IndexesPrefix, func(o objects.Info) {
 		indexes.Add(objects.Info{Key: destination.ObjectKey(strings.TrimPrefix(o.Key, destination.IndexesPrefix))})
 	})

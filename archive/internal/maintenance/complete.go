@@ -29,9 +29,9 @@ import (
 type receipt struct {
 	ID       string `json:"id"`
 	Seq      uint64 `json:"seq"`
-	Bytes    int64  `json:"bytes"`    // of its entries and its summary
-	Policy   uint64 `json:"policy"`   // a checksum
-	Projects uint64 `json:"projects"` // the same
+	Bytes    int64  `json:"bytes"`    // the size of the dump's entries and summary
+	Policy   uint64 `json:"policy"`   // a checksum of the policy
+	Projects uint64 `json:"projects"` // a checksum of the projects
 	// IsEarly says that it names files that had no copy yet. A restore misses those that are
 	// deleted before they get one.
 	IsEarly bool `json:"is_early"`

@@ -76,7 +76,7 @@ var (
 type driller struct {
 	*Tasks
 	name, tempDir string
-	size          int // of each sample
+	size          int // the greatest number of files in each sample
 	report        *env.Report
 
 	readable, cold, lost, imported sample

@@ -80,7 +80,7 @@ type survey struct {
 	// uncopied has, by destination, checksums of the last names of the files that lack a copy
 	// there.
 	uncopied map[string]map[uint64]bool
-	sum      uint64 // of the compressed entries
+	sum      uint64 // the checksum of the compressed entries
 }
 
 func nameSum(l container.Link) uint64 { return xxhash.Sum64String(path.Base(string(l.Path))) }

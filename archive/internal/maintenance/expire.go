@@ -22,8 +22,8 @@ const leftoverAge = 24 * time.Hour
 // history is the dumps of a destination.
 type history struct {
 	own     []*catalog.Summary      // the oldest first
-	foreign []*catalog.Summary      // of the volumes that owned the destination before
-	parts   map[string]objects.Info // by key
+	foreign []*catalog.Summary      // the dumps of the volumes that owned the destination before
+	parts   map[string]objects.Info // keyed by key
 }
 
 func (p *repacker) readHistory(ctx context.Context) (*history, error) {
@@ -105,7 +105,7 @@ func (p *repacker) findBase(ctx context.Context, h *history) (int, error) {
 
 // doomed is what a repack is about to delete from a destination.
 type doomed struct {
-	dumps   map[string]*catalog.Summary // by ID
+	dumps   map[string]*catalog.Summary // keyed by ID
 	objects destination.ObjectSet
 }
 

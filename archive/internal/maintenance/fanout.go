@@ -48,8 +48,8 @@ type feed struct {
 	*target
 	begun  chan *survey // gets nil if the walk cannot begin
 	chunks chan []byte
-	err    error         // of the walk; valid when chunks is closed
-	waited time.Duration // for which it has held the walk up
+	err    error         // the result of the walk; valid when chunks is closed
+	waited time.Duration // how long this feed has held the walk up
 }
 
 func newFeed(t *target) *feed {

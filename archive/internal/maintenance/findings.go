@@ -34,7 +34,7 @@ const (
 // Finding is a file that a scrub has healed. Its paths are from the root of the volume.
 type Finding struct {
 	Ino  format.Ino `json:"ino"`
-	Path string     `json:"path"` // when it was healed
+	Path string     `json:"path"` // the path that the file had when it was healed
 	Kept string     `json:"kept"` // the file that has the bytes which were replaced
 	Time time.Time  `json:"time"`
 }

@@ -32,8 +32,8 @@ type idleNote struct {
 type loss int
 
 const (
-	losesNothing     loss = iota // but files that are deleted
-	losesDirectories             // their owners, modes and new names
+	losesNothing     loss = iota // only deleted files are lost
+	losesDirectories             // the owners, modes and new names of directories are lost
 	losesFiles                   // links, empty files, or new names and attributes
 )
 

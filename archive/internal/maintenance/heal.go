@@ -128,7 +128,7 @@ func (m *Tasks) fillPatch(
 	}
 	buf := make([]byte, min(f.Size, pieceSize))
 	compare := func(good []byte, off int64) error {
-		end := off // of the blocks that were compared
+		end := off // the end of the blocks that were compared
 		err := m.readAround(f, off, buf[:len(good)], func(online []byte, at int64) error {
 			for i := 0; i < len(online); i += layout.BlockSize {
 				block, pos := online[i:min(i+layout.BlockSize, len(online))], at+int64(i)

@@ -22,9 +22,9 @@ var errIsGone = fmt.Errorf("its object is gone or too short: %w", unix.EIO)
 type lossSearch struct {
 	*Tasks
 	*target
-	sizes   *spill.Map // of the lost objects, by ID; 0 if one is gone
+	sizes   *spill.Map // the sizes of the lost objects, keyed by ID; 0 if an object is gone
 	hasLoss bool
-	marked  int64 // copies
+	marked  int64 // the number of marked copies
 }
 
 // markLosses marks the copies whose objects are gone or too short, so that agents replace them.

@@ -35,7 +35,7 @@ type repacker struct {
 	rekeys   bool
 	isStill  func() error
 	report   *env.Report
-	space    *spill.Space // for the lists of this destination alone
+	space    *spill.Space // holds the lists of this destination alone
 	deleted  *spill.Map   // the heads that this repack has deleted
 }
 

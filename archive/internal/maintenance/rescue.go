@@ -27,8 +27,8 @@ const maxWitnesses = 1 << 18
 type witness struct {
 	seq     uint64
 	seen    int64
-	dump    string   // that has the entry, or empty
-	objects []string // that have the entry or its data
+	dump    string   // the ID of the dump that has the entry, or empty
+	objects []string // the IDs of the objects that have the entry or its data
 }
 
 // rescuer finds the old entries that stand in for live files.
@@ -36,7 +36,7 @@ type rescuer struct {
 	*repacker
 	doomed *doomed
 	base   *catalog.Summary
-	newest map[format.Ino]witness // by the live inode
+	newest map[format.Ino]witness // keyed by the live inode
 }
 
 // rescue takes out of d what a restore needs although the dumps from base on do not refer to it:

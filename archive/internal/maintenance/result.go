@@ -19,7 +19,7 @@ type result struct {
 	// damaged until it is repaired, and should not go on warning for half a year after that.
 	IsSettled bool `json:"is_settled,omitempty"`
 
-	settled atomic.Int64 // failures
+	settled atomic.Int64 // the number of settled failures
 }
 
 // settleFailure says that one of the failures in r does not call for another run.

@@ -37,9 +37,9 @@ func (m *Tasks) dropExpired(ctx context.Context, r *env.Report) {
 type dropper struct {
 	*Tasks
 	report    *env.Report
-	hasFailed map[string]bool     // destinations
+	hasFailed map[string]bool     // keyed by destination
 	confirmed map[*inode.File]int // how many remaining copies of each file of a batch are good
-	dropped   int64               // files
+	dropped   int64               // the number of files that have dropped copies
 }
 
 func (d *dropper) drop(ctx context.Context, files []*inode.File) error {

@@ -13,8 +13,8 @@ import (
 
 // use is what files need of an object.
 type use struct {
-	bytes int64 // that their copies take
-	end   int64 // of the last copy that is current and not known to be damaged, or 0
+	bytes int64 // the bytes that the copies take
+	end   int64 // the end of the last copy that is current and not known to be damaged, or 0
 }
 
 func (u use) plus(v use) use { return use{env.SumOf(u.bytes, v.bytes), max(u.end, v.end)} }
@@ -25,7 +25,7 @@ const usageBatch = 1024
 // usage adds up the uses of all objects. Files name their objects in any order, and a search for
 // each would read a page. So each batch adds records of its own, and a reader adds them up.
 type usage struct {
-	records      *spill.Map // by destination, object and batch
+	records      *spill.Map // keyed by destination, object and batch
 	destinations map[string]bool
 	batch        map[destination.Place]use
 	batches      uint64

@@ -84,7 +84,7 @@ type verifier struct {
 	checks []inode.Check
 	memory int
 	seen   *spill.Map // objects
-	cold   int64      // copies
+	cold   int64      // the number of cold copies
 	unread int64      // copies that skipCold has left out
 }
 

@@ -53,7 +53,7 @@ func bestFirst(x, y candidate) int {
 type choice struct {
 	*pass
 	want  int64 // bytes
-	start int64 // in seconds; all scores are of this time
+	start int64 // the time for which all scores are computed, in seconds
 	// early chooses the files in place of the policy's min_age. It may be nil.
 	early func(*inode.File) bool
 

@@ -26,7 +26,7 @@ import (
 // the waiters, releases no file, and records no failure and no use.
 
 const (
-	missMemory  = 5 * time.Minute // for how long a miss counts
+	missMemory  = 5 * time.Minute // how long a miss counts
 	maxMissed   = 4096            // objects whose misses are remembered
 	maxPerUser  = 4               // objects whose neighbours are recalled for a user at once
 	aheadBytes  = 256 << 20       // how much is recalled after the last miss in an object
@@ -41,7 +41,7 @@ type neighbours struct {
 	objects map[destination.Place]*missed // guarded by mu
 	running map[uint32]int                // objects by user; guarded by mu
 	urgent  map[destination.Place]int     // recalls for waiters; without an object for large files; guarded by mu
-	turns   map[string]*syncs.FairSlots   // by destination; guarded by mu
+	turns   map[string]*syncs.FairSlots   // keyed by destination; guarded by mu
 }
 
 func newNeighbours() *neighbours {
@@ -64,7 +64,7 @@ type missed struct {
 // miss is a file that an application has waited for.
 type miss struct {
 	ino, dir format.Ino // dir is 0 for a file without a name
-	offset   int64      // in the object
+	offset   int64      // the place of the file's data in the object
 	at       time.Time
 }
 
@@ -152,7 +152,7 @@ type readAhead struct {
 	*Recaller
 	*missed
 	searched map[format.Ino]bool
-	left     []neighbour // by offset
+	left     []neighbour // the remaining neighbours, sorted by offset
 }
 
 // recallNeighbours stages files in the order of the object, from the last miss on.

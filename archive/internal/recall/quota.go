@@ -27,8 +27,8 @@ type quotaLedger struct {
 
 	lock     env.Lock               // guards the rest
 	rules    []format.QuotaRule     // the greatest first
-	read     time.Time              // of rules
-	accounts map[[3]uint64]*account // by total
+	read     time.Time              // when the rules were last read
+	accounts map[[3]uint64]*account // keyed by total
 }
 
 func newQuotaLedger(e *env.Env) *quotaLedger {

@@ -53,7 +53,7 @@ type Recaller struct {
 	freed   atomic.Int64 // how often that has succeeded
 
 	mu    sync.Mutex
-	slots map[string]*syncs.FairSlots // by destination; guarded by mu
+	slots map[string]*syncs.FairSlots // keyed by destination; guarded by mu
 
 	active  sync.Map // inodes that are recalled for waiters
 	marking sync.Map // inodes whose marks wait for the kernel's lock
@@ -99,7 +99,7 @@ type recall struct {
 	outcome outcome
 	err     error
 	lost    map[*container.Copy]error
-	cold    []*container.Copy // in the order in which they were tried
+	cold    []*container.Copy // the cold copies, in the order in which they were tried
 	used    *container.Copy   // nil unless all of it was compared
 	last    attempt
 	// unreadable is what none of the tried copies can give. If it is nil, that is the whole file.
@@ -194,17 +194,19 @@ func (rc *recall) tried(err error) {
 		rc.outcome, rc.err, rc.untried, rc.used = staged, nil, nil, first.Copy
 	case !isFetch && errors.Is(err, unix.ESTALE):
 		rc.outcome, rc.err, rc.untried = changed, err, nil
-	case !isFetch:
+	case !isFetch: // the copy is not at fault, so no other one would help
 		rc.outcome, rc.err, rc.untried, rc.unreadable = failed, err, nil, nil
 	case destination.IsLost(err):
 		rc.lost[first.Copy] = err
 		rc.narrow()
-	case first.Damaged: // not worth waiting for
+	case first.Damaged: // a damaged copy is not worth waiting for
 	case errors.Is(err, objects.ErrCold):
 		if rc.outcome != unreachable {
 			rc.outcome, rc.err = cold, err
 		}
 	default:
+		// A destination that has only missed the short time limit gets a last try with the long
+		// one.
 		if rc.outcome, rc.err = unreachable, err; wasHasty && errors.Is(err, destination.ErrStalled) {
 			rc.untried = append(rc.untried, copyToTry{first.Copy, true})
 		}
@@ -222,7 +224,10 @@ func (r *Recaller) finish(rc *recall) {
 	if rc.outcome == failed && rc.unreadable != nil && len(rc.unreadable) == 0 { // each piece has a copy
 		rc.outcome = changed
 	}
-	if rc.outcome != staged && r.env.Volume.MayWait() { // the marks wait until the waiters have left
+	// With an old daemon, setting a mark can block until the waiters of the file have left. They
+	// leave only when this agent fails them or stages the file, so another goroutine sets the
+	// marks.
+	if rc.outcome != staged && r.env.Volume.MayWait() {
 		if _, was := r.marking.LoadOrStore(rc.Ino, nil); !was {
 			go func() { defer r.marking.Delete(rc.Ino); rc.mark(r.inodes) }()
 		}

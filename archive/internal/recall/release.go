@@ -38,7 +38,7 @@ type pass struct {
 	from   *destination.Set // may be hasty
 	report env.Report
 	stores map[string]destination.Store
-	errs   map[string]error // of destinations
+	errs   map[string]error // why a destination cannot be used, keyed by its name
 	sizes  map[destination.Place]int64
 
 	readBacks destination.ReadBacks

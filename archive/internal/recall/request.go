@@ -91,7 +91,7 @@ func (r *Recaller) Submit(ctx context.Context, request string, b Batch) error {
 	places := slices.Collect(maps.Keys(b))
 	media := r.destinations.SortForRecall(ctx, places)
 	var drafts []*draft
-	last := make(map[string]*draft) // by destination
+	last := make(map[string]*draft) // keyed by destination
 	for _, at := range places {
 		d := last[at.Destination]
 		if d == nil || d.Medium != media[at] || d.Objects == jobObjects || len(d.inos)+len(b[at]) > jobFiles {
@@ -204,7 +204,7 @@ func (r *Recaller) FilesLeft(ctx context.Context, request string) (left int64, _
 type Request struct {
 	ID       string
 	Files    int64
-	Position int // of its first object in the queue, from 1
+	Position int // the place of the request's first object in the queue, from 1
 	Due      time.Time
 }
 

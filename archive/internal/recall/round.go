@@ -25,7 +25,7 @@ type round struct {
 func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done func(*recall)) []*recall {
 	from := r.destinations.NewFetcher()
 	defer from.Close()
-	from.LeavesCold = true
+	from.LeavesCold = true // another copy may be readable without a fetch, see cold.go
 	from.Pace = func(n int) error {
 		r.env.Progress(int64(n))
 		return o.pace(n)

@@ -37,16 +37,16 @@ type scheduler struct {
 	drives  int    // 0 unless the store is ordered
 	askers  map[string]*asker
 	turns   int
-	lanes   map[lane]bool // that are taken
-	running int           // jobs
-	files   int64         // of these
+	lanes   map[lane]bool // the lanes that are taken
+	running int           // the number of running jobs
+	files   int64         // the number of files in the running jobs
 	failure error
 }
 
 // asker is a user, root, the gateways or restGroup.
 type asker struct {
 	id       uint32
-	jobs     []*state.Job // as of the last listing; the claim of one that has gone fails
+	jobs     []*state.Job // the jobs at the last listing; the claim of a job that has gone fails
 	lastTurn int
 }
 

@@ -32,6 +32,7 @@ func (r *round) stage(ctx context.Context, rc *recall) error {
 		return err
 	}
 	err = r.stageCopy(ctx, rc, c)
+	// The quota was charged for the whole file, and must keep only what was staged.
 	if err != nil || rc.last.isPartial {
 		undo()
 		if rc.last.staged > 0 {

@@ -38,6 +38,7 @@ func (r *Recaller) ServeWaiters(ctx context.Context) error {
 			limit = waiterPoll
 		}
 		isCrowded := len(inos) >= manyWaiters
+		// The list also has the files whose recalls are running already.
 		inos = slices.DeleteFunc(inos, func(ino format.Ino) bool {
 			_, was := r.active.LoadOrStore(ino, nil)
 			return was
@@ -85,13 +86,17 @@ func (r *Recaller) userOf(f *inode.File) uint32 {
 	return f.UID
 }
 
+// serve recalls files of one object when it is the user's turn at the destination.
 func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, at destination.Place,
 	files []*inode.File) {
 	defer r.neighbours.giveWay(at, files)()
 	defer r.slotsOf(at.Destination).Acquire(user)()
 	o := options{pace: func(int) error { return nil }, followsWaiters: true}
 	r.recallAll(ctx, files, o, func(rc *recall) {
+		// While the file counts as active, its waiters start no new recall. That is the backoff.
 		time.AfterFunc(rc.outcome.pause(), func() { r.active.Delete(rc.Ino) })
+		// Neighbours are recalled only after a whole copy was read, and not with an old daemon,
+		// where calls on them could block.
 		if rc.used == nil || r.env.Volume.MayWait() {
 			return
 		}
@@ -108,6 +113,7 @@ func (r *Recaller) admit(ino format.Ino) *inode.File {
 		return nil
 	}
 	f, err := r.inodes.Examine(ino, inode.Brief)
+	// A program can wait for a file that has no name any more.
 	if f == nil {
 		f, err = r.inodes.Nameless(ino)
 	}

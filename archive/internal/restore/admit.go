@@ -140,7 +140,7 @@ func newAllowance(v env.Volume) (*allowance, error) {
 // with limits from e: the rename into that project then checks its exact number of inodes.
 func (a *allowance) charge(e *container.Entry) (refund func(), _ error) {
 	owners := [4]uint64{format.QuotaProj: e.Project, format.QuotaUID: uint64(e.UID), format.QuotaGID: uint64(e.GID)}
-	isDecided := make(map[uint8]bool) // by operation
+	isDecided := make(map[uint8]bool) // keyed by operation
 	charged := make(map[*format.IocXattrTotal]bool)
 	for _, r := range a.rules {
 		name, applies := totalOf(&r, owners)

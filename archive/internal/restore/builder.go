@@ -46,24 +46,24 @@ type builder struct {
 	timeline *catalog.Timeline
 	report   *env.Report
 	root     *dir
-	prefix   string   // of the paths in messages
+	prefix   string   // the start of the paths in messages
 	voice    *env.Env // logs these
 
 	user      *User      // nil for root
 	allowance *allowance // nil until a user makes an inode
 
 	isStill func() error          // fails if a repack may have begun; nil if none can
-	flag    format.Ino            // of an undelete; a repack removes it, and so stops a batch on its way
+	flag    format.Ino            // the flag file of an undelete; a repack removes it, and so stops a batch on its way
 	planned map[spotKey]*occupant // nil except in a dry run
 	fatal   error                 // would make all other inodes fail too
 	isExact bool                  // another version of a file is another file
 	made    []string              // the paths of what an undelete has made
 
 	batch    batch
-	last     format.Ino // that the note "restored" is known to cover
+	last     format.Ino // the greatest inode number that the note "restored" is known to cover
 	newest   format.Ino // the highest number that a file with data has got
 	prepared int
-	home     format.Ino // of this worker
+	home     format.Ino // the directory of this worker
 	homeSeen time.Time
 }
 

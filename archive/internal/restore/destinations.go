@@ -22,8 +22,8 @@ import (
 
 // Destinations are the destinations that a restore or a drill reads. It knows only their addresses.
 type Destinations struct {
-	ID        string                       // of their archive
-	Stores    map[string]destination.Store // by name
+	ID        string                       // the ID of the archive
+	Stores    map[string]destination.Store // keyed by name
 	Addresses map[string]string
 	Owner     destination.Owner // the last one
 }

@@ -19,7 +19,7 @@ import (
 // lead elsewhere.
 type dir struct {
 	ino   format.Ino // 0 if a dry run would make it
-	path  string     // from the root, only for messages
+	path  string     // the path from the root, only for messages
 	depth int
 }
 

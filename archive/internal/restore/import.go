@@ -41,12 +41,12 @@ type importer struct {
 	listing.Request
 	result  ImportReport
 	ledger  ledger
-	project uint64 // of the top, which all inodes get
+	project uint64 // the project of the top directory, which all inodes get
 
 	listedDirs *spill.Map // items, by name
 	foundDirs  *spill.Map // see [importer.dirOf]
 	lastDir    foundDir
-	firstNames *spill.Map // of the groups of hard links
+	firstNames *spill.Map // the first name of each group of hard links
 }
 
 // progressPause is the time between two lines of progress in the log.
@@ -58,6 +58,8 @@ func (m *Restorer) Import(
 	ctx context.Context, name string, from source.Source, q listing.Request,
 ) (ImportReport, error) {
 	var r env.Report
+	// The builder is that of a restore, and needs a timeline. An import reads no dump, so its
+	// timeline is empty.
 	none := catalog.NewTimeline(m.env, 0, &r)
 	defer none.Close()
 	newMap := none.Space.NewMap
@@ -156,7 +158,7 @@ func (b *importer) take(it *listing.Item) error {
 	return b.stopped()
 }
 
-// itemShortcut returns nil for an item that must take the long way.
+// itemShortcut returns nil for an item that cannot be made with a single call of the volume.
 func (b *importer) itemShortcut(it *listing.Item, at spot) *queued {
 	if b.DryRun || !isPlain(&it.Entry) || b.isFirstWithData(&it.Entry) {
 		return nil
@@ -168,6 +170,8 @@ func (b *importer) itemShortcut(it *listing.Item, at spot) *queued {
 	return q
 }
 
+// importSoon queues a new item for a batch, which makes many inodes with one request. It returns
+// false if the item needs [importer.importAlone].
 func (b *importer) importSoon(it *listing.Item) bool {
 	at, err := b.spotOf(it.Name)
 	if err != nil || it.Group != "" && b.firstNames.Has(string(it.Group)) {
@@ -184,7 +188,8 @@ func (b *importer) importSoon(it *listing.Item) bool {
 	return true
 }
 
-// importAlone is the long way for an item that is no directory.
+// importAlone makes an item that is no directory outside of a batch, and deals with a file that has
+// its name already.
 func (b *importer) importAlone(it *listing.Item) error {
 	at, err := b.spotOf(it.Name)
 	if err != nil {

@@ -27,8 +27,8 @@ var errUsers = errors.New("the volume has another file there, or one that a user
 // receipt is the value of [inode.ImportXattr].
 type receipt struct {
 	place uint64 // a checksum of the source and the name
-	print uint64 // of the item
-	state uint64 // of the new inode
+	print uint64 // the fingerprint of the item, see [listing.Item.Print]
+	state uint64 // a checksum of the inode as the import has made it
 }
 
 const receiptFormat = "%x %x %x"

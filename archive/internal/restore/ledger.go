@@ -24,7 +24,7 @@ type ledger struct {
 	file   string // empty until the directory exists
 	ino    format.Ino
 	parts  int
-	prints *spill.Map // of the earlier runs
+	prints *spill.Map // the fingerprints that earlier runs have recorded
 	unsent []byte
 }
 

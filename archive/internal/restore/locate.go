@@ -31,8 +31,8 @@ type locator struct {
 	deleted   *catalog.Directories
 	olds      map[format.Ino]format.Ino // the keys of remade, by the new directories
 	remade    map[format.Ino]remade
-	alive     map[format.Ino]bool      // of directories
-	positions map[format.Ino]*position // of directories; nil if that is not known
+	alive     map[format.Ino]bool      // whether each directory still exists
+	positions map[format.Ino]*position // the position of each directory; nil if it is unknown
 }
 
 // remade is a directory that an undelete has made in the place of a deleted one.

@@ -29,7 +29,7 @@ type past struct {
 	// adopted is the inode that has the name now and had another one then, or 0.
 	adopted format.Ino
 
-	dirs    map[format.Ino]bool // at and below the name
+	dirs    map[format.Ino]bool // the directories at and below the name
 	unknown map[format.Ino]bool // directories below the path that have no entry
 	files   *catalog.Entries
 }

@@ -26,9 +26,9 @@ const originNote = "restoring_from"
 type Origin struct {
 	Fsid         uint64    `json:"fsid"` // 0 if a release up to 0.3 has begun the restore
 	Dump         string    `json:"dump"`
-	Seq          uint64    `json:"seq"`          // of the newest entry
-	Seen         int64     `json:"seen"`         // the same
-	Destinations []string  `json:"destinations"` // that were read without a failure
+	Seq          uint64    `json:"seq"`          // the Seq of the newest entry
+	Seen         int64     `json:"seen"`         // the greatest Seen of all entries
+	Destinations []string  `json:"destinations"` // the destinations that were read without a failure
 	Began        time.Time `json:"began"`
 }
 

@@ -21,7 +21,7 @@ import (
 type rebuild struct {
 	*builder
 	catalog *catalog.Catalog
-	holders catalog.Holders // among the inodes of catalog.Entries that can be restored
+	holders catalog.Holders // considers only the inodes of catalog.Entries that can be restored
 	dirs    dirMap
 	lacking *catalog.Entries // files whose data the destinations do not have
 	lostDir *dir             // nil until it is needed

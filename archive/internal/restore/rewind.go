@@ -23,9 +23,9 @@ type rewind struct {
 	*past
 	to      string // the directory that gets the top, or empty for its own
 	holders catalog.Holders
-	places  map[format.Ino]outcome // by the numbers in entries
-	copies  map[format.Ino]*dir    // the same; those that this run or an earlier one has made
-	ownDirs map[format.Ino]bool    // the same; those that a user gets even if they are empty
+	places  map[format.Ino]outcome // keyed by the inode numbers in entries
+	copies  map[format.Ino]*dir    // the directories that this run or an earlier one has made, keyed likewise
+	ownDirs map[format.Ino]bool    // the directories that a user gets even if they are empty, keyed likewise
 }
 
 var (

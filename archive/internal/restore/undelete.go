@@ -20,8 +20,8 @@ import (
 type revival struct {
 	*builder
 	*locator
-	dirs       map[format.Ino]outcome // by their numbers in entries
-	unfinished map[format.Ino]*dir    // the same; these still need their times
+	dirs       map[format.Ino]outcome // keyed by the inode numbers in entries
+	unfinished map[format.Ino]*dir    // the directories that still need their times, keyed likewise
 }
 
 // outcome is the directory that takes the files of an old one, or why there is none.
@@ -34,7 +34,7 @@ type outcome struct {
 type Request struct {
 	Path   string
 	At     time.Time // zero for all that was deleted, and otherwise the time whose state it makes
-	To     string    // with At: the directory that gets Path; empty for its own
+	To     string    // the directory that gets Path if At is set; empty for the directory that had it
 	DryRun bool      // it changes nothing
 	User   *User     // nil for root
 }

@@ -89,7 +89,7 @@ func (u *User) mayUse(v env.Volume, dir format.Ino, want uint32) error {
 func (u *User) isAllowed(a access, want uint32) bool {
 	const (
 		header, entry                      = 4, 8    // bytes of an ACL
-		namedUser, owningGroup, namedGroup = 2, 4, 8 // its tags
+		namedUser, owningGroup, namedGroup = 2, 4, 8 // the tags of its entries
 	)
 	if a.uid == u.UID {
 		return true

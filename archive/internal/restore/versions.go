@@ -22,14 +22,14 @@ import (
 
 // Version is contents that a file has had, and that an undelete can bring back.
 type Version struct {
-	Time         time.Time  // from which on the archive knew these contents at Path
-	Path         string     // of the host, at that time
+	Time         time.Time  // since when the archive has known these contents at Path
+	Path         string     // the path on the host at that time
 	Size         int64      // bytes
 	Modified     time.Time  // mtime
-	Ino          format.Ino // of the file that had them
-	DataVersion  uint64     // of that file
-	Destinations []string   // that have a copy
-	IsCurrent    bool       // the file at the path has them now
+	Ino          format.Ino // the file that had these contents
+	DataVersion  uint64
+	Destinations []string // the destinations that have a copy
+	IsCurrent    bool     // the file at the path has them now
 }
 
 type versionID struct {

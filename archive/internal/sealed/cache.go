@@ -38,7 +38,7 @@ type entry[K comparable, V any] struct {
 	key   K
 	value V
 	cost  int
-	epoch uint64 // when its reading began
+	epoch uint64 // the epoch in which the reading of the value began
 	time  time.Time
 }
 

@@ -32,8 +32,8 @@ type compressor struct {
 	frameSize int
 
 	in, out []byte
-	data    []byte // of out, not yet returned
-	lengths []byte // for the table
+	data    []byte // the part of out that was not returned yet
+	lengths []byte // the stored length of each frame, for the table
 	size    int64
 	err     error // follows data
 }

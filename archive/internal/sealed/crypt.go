@@ -18,7 +18,7 @@ import (
 
 // The layout of a file of age, in bytes: a header, a nonce, and chunks that each have a tag.
 const (
-	stanzaType = "scoutfs" // of a line in the header that has the ID of the key; age ignores it
+	stanzaType = "scoutfs" // marks the line of the header that has the ID of the key; age ignores it
 	headerSize = 168 + len("-> "+stanzaType+" \n\n") + idSize
 	nonceSize  = 16
 	payload    = int64(headerSize + nonceSize) // the offset of the first chunk
@@ -192,10 +192,10 @@ type chunkReader struct {
 	key        string
 	aead       cipher.AEAD
 	body       io.Reader
-	nr         int64 // of the next chunk
+	nr         int64 // the number of the next chunk
 	skip, left int64 // plain bytes
 	in, out    []byte
-	data       []byte // of out, not yet returned
+	data       []byte // the part of out that was not returned yet
 	err        error  // follows data
 }
 

@@ -30,7 +30,7 @@ type frameReader struct {
 	began    uint64
 
 	in, out []byte
-	data    []byte // not yet returned
+	data    []byte // the bytes that were not returned yet
 	err     error  // follows data
 	atEnd   error  // follows the range
 }

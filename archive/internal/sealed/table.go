@@ -15,7 +15,7 @@ import (
 
 const (
 	tailGuess = 4 << 10 // bytes; has the table of an object of 3 GiB
-	maxFrames = 1 << 24 // of an object; bounds the memory of a reader
+	maxFrames = 1 << 24 // the frames of one object; bounds the memory of a reader
 )
 
 // table says where the frames of an object are.

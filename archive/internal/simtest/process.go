@@ -32,7 +32,7 @@ type Call struct {
 	// whose reads only [Process.SetDeviceFault] sees.
 	Op    string
 	Ino   format.Ino // the inode or the directory, if the call has one
-	Name  string     // of the entry or the xattr, or the key or prefix in the store
+	Name  string     // the name of the entry or the xattr, or the key or prefix in the store
 	Store string     // the address
 
 	IsBatched bool  // the call has no request of its own
@@ -54,10 +54,10 @@ type Process struct {
 	hook    atomic.Pointer[Hook]
 	fault   atomic.Pointer[func(format.Blkno) error]
 	batches atomic.Int64
-	offset  atomic.Int64 // of the clock from that of the host
+	offset  atomic.Int64 // how far the clock of the process is ahead of the host's
 
 	mu     sync.Mutex
-	paused time.Time       // until then; guarded by mu
+	paused time.Time       // when the pause ends; guarded by mu
 	log    strings.Builder // guarded by mu
 }
 

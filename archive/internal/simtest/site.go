@@ -33,8 +33,8 @@ type Site struct {
 	stores map[string]*Store // guarded by mu
 	pids   int               // guarded by mu
 
-	instant time.Time     // of the last tick; guarded by mu
-	ticks   time.Duration // in that instant; guarded by mu
+	instant time.Time     // the time of the last tick; guarded by mu
+	ticks   time.Duration // what the ticks have added to that instant; guarded by mu
 }
 
 // tick makes clocks move on within one instant of fake time, as real ones do. Otherwise objects of
@@ -85,7 +85,7 @@ type Host struct {
 	site     *Site
 	super    *format.Super
 	meta     block.Device
-	ctx      context.Context // of all its programs
+	ctx      context.Context // the context of all programs on the host
 	shutDown context.CancelFunc
 
 	mu        sync.Mutex

@@ -38,7 +38,7 @@ type Condition struct {
 	Cold      time.Duration     // how long Warm takes; with 0 no object is cold
 	Down      bool              // calls fail with ECONNREFUSED
 	Ordered   bool              // its objects are read best in the reverse order of their keys
-	Positions map[string]string // by key, in place of that order
+	Positions map[string]string // the position of each key, which replaces that order
 	Traits    traits.Traits
 	Hung      bool // calls wait until that changes, or their context is done
 }
@@ -46,8 +46,8 @@ type Condition struct {
 type object struct {
 	data     []byte // never changed in place
 	modified time.Time
-	asked    time.Time // by Warm
-	locked   time.Time // until
+	asked    time.Time // when Warm asked for the object
+	locked   time.Time // when the lock expires
 }
 
 func newStore() *Store {

@@ -34,8 +34,8 @@ func (v mount) Together(n int, task func(env.Volume, int)) {
 
 type batch struct {
 	syncs.Lockstep
-	request int64 // the last one
-	err     error // of that request
+	request int64 // the number of the last request
+	err     error // the result of the last request
 }
 
 // join waits for the request that serves a call, unless the call has its own. b may be nil.

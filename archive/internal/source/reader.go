@@ -30,11 +30,11 @@ const (
 type Reader struct {
 	Source Source
 
-	wanted map[string]layout.Map // by locator
+	wanted map[string]layout.Map // the announced ranges, keyed by locator
 
 	object      string // the locator of the open request, or empty
 	body        Body
-	stamp       string // of the object at the start of the request
+	stamp       string // the stamp of the object at the start of the request
 	pos, end    int64
 	ahead       []byte // the bytes from pos on that were fetched
 	isConfirmed bool   // the object still had its stamp after these

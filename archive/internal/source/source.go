@@ -49,7 +49,7 @@ type Body struct {
 
 // Object is a file of a source.
 type Object struct {
-	container.Entry // without links and copies
+	container.Entry // has no links and no copies
 
 	Key      string
 	Stamp    string // changes whenever the data does

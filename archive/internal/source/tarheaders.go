@@ -23,7 +23,7 @@ const maxHeaders = 8 << 20
 // TarHeaders is all that precedes the data of one member of a tar file.
 type TarHeaders struct {
 	*tar.Header
-	Length int64      // of the headers, in bytes
+	Length int64      // the bytes of the headers
 	Stored int64      // bytes of data that follow them
 	Ranges layout.Map // where these belong in the file; nil unless the member is sparse
 }
@@ -46,7 +46,7 @@ func ReadTarHeaders(r io.Reader) (*TarHeaders, error) {
 
 // findRanges takes the map from the raw headers, since package tar does not show it.
 func (m *TarHeaders) findRanges(raw []byte) error {
-	const sizeAt, sizeEnd, typeAt, oldMapAt, oldMapEnd = 124, 136, 156, 386, 482 // in a header
+	const sizeAt, sizeEnd, typeAt, oldMapAt, oldMapEnd = 124, 136, 156, 386, 482 // offsets in a header
 	for len(raw) >= TarBlock && strings.IndexByte("xLK", raw[typeAt]) >= 0 {     // these precede the main header
 		raw = raw[min(TarBlock+(tarNumber(raw[sizeAt:sizeEnd])+TarBlock-1)&^(TarBlock-1), int64(len(raw))):]
 	}

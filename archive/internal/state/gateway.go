@@ -25,7 +25,7 @@ const (
 // but waits for as long as the queue is busy.
 func (q *Queue) GatewayRequests() (map[format.Ino]JobProgress, error) {
 	found := make(map[format.Ino]JobProgress)
-	isRead := make(map[format.Ino]bool) // by the inode of the job
+	isRead := make(map[format.Ino]bool) // keyed by the inode of the job
 	for range 2 {
 		jobs, err := q.All(RecallJob)
 		if err != nil {

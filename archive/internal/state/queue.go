@@ -50,7 +50,7 @@ type JobSpec struct {
 	Destination string
 
 	// These follow the random part of the name, where releases 0.2 and 0.3 ignore them.
-	Objects int64  // that a recall reads; 0 if that is not known
+	Objects int64  // how many objects a recall reads; 0 if that is not known
 	Medium  uint64 // the hash of the cartridge with these objects, or 0
 }
 
@@ -114,7 +114,7 @@ type Queue struct {
 	env *env.Env
 	dir *Dir
 
-	length atomic.Int64 // of the last listing
+	length atomic.Int64 // the length of the queue at the last listing
 }
 
 // NewQueue returns the queue of an archive.

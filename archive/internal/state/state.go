@@ -31,7 +31,7 @@ const (
 	QueueDir   = "queue"   // jobs
 	WorkersDir = "members" // a directory for each process that works on the archive, with its jobs
 	IntentsDir = "writing" // objects whose copies are not recorded yet
-	CountsDir  = "counts"  // of verifications
+	CountsDir  = "counts"  // the counts of verifications
 )
 
 // NotePrefix starts the names of notes, which are JSON in xattrs. A note is replaced atomically.
@@ -51,10 +51,10 @@ type Dir struct {
 	policy atomic.Pointer[policy.Policy]
 	parsed atomic.Pointer[parsedPolicy]
 
-	loading env.Lock // so that an older policy does not replace a newer one
+	loading env.Lock // keeps an older policy from replacing a newer one
 
 	mu        sync.Mutex
-	policyErr error // of the file; guarded by mu
+	policyErr error // what is wrong with the policy file; guarded by mu
 }
 
 // Open finds the state directory. It is no error if there is none.

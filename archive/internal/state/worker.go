@@ -24,7 +24,7 @@ type Worker struct {
 
 	role    string
 	failing func() map[string]string
-	beating env.Lock // so that an older note does not replace a newer one
+	beating env.Lock // keeps an older note from replacing a newer one
 
 	leftovers leftovers
 }

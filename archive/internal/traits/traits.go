@@ -1,6 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package traits has what a store may tell the archiver beyond the methods of objects.Store.
+// Package traits has what a store may tell the archiver beyond the methods of objects.Store, and
+// the hints that accompany a single call. Most stores have only a few of these abilities, so each
+// is an optional interface.
 package traits
 
 import (

@@ -65,7 +65,7 @@ const (
 // Status is the limits and the usage of a project. A limit of 0 stands for none.
 type Status struct {
 	Project    uint64 `json:"project"`
-	Path       string `json:"path"` // from the root; empty if the top directory was removed
+	Path       string `json:"path"` // the path from the root; empty if the top directory was removed
 	Bytes      uint64 `json:"bytes"`
 	Limit      uint64 `json:"limit"`
 	Inodes     uint64 `json:"inodes"`
@@ -225,7 +225,7 @@ func (t *Tree) update(id uint64, c Change, mustCount bool) error {
 	if err != nil {
 		return err
 	}
-	l.Counting = l.Counting || mustCount || !hasRules || inodes == 0 // as after a restore
+	l.Counting = l.Counting || mustCount || !hasRules || inodes == 0 // the count is 0 after a restore, for example
 	if err := storeRules(t.Volume, id, l.Rules(id)); err != nil || !l.Counting {
 		return err
 	}

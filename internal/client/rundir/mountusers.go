@@ -20,7 +20,7 @@ import (
 const (
 	namedUsers   = 5                      // how many users of a mount a message names
 	findUsersFor = 2 * time.Second        // how long a caller waits for them
-	slowLook     = 100 * time.Millisecond // after which the search also goes on to the next process
+	slowLook     = 100 * time.Millisecond // how long the search waits for one process before it goes on
 	maxLooks     = 64                     // limits the threads that wait for processes
 )
 

@@ -28,17 +28,17 @@ import (
 type Record struct {
 	PID   int    `json:"pid"`
 	PIDNS string `json:"pid_ns"` // namespace of that number
-	Start uint64 `json:"start"`  // of the process, clock ticks since boot
+	Start uint64 `json:"start"`  // when the process started, in clock ticks since boot
 	Dir   string `json:"dir"`
 	Data  string `json:"data"`
 	Meta  string `json:"meta"`
-	ID    string `json:"id"`     // of the status tree
+	ID    string `json:"id"`     // the name of the mount in the status tree
 	NS    string `json:"mnt_ns"` // mount namespace of the daemon
 	Dev   string `json:"dev"`    // number of the file system in all namespaces; empty until it is served
 	path  string
 	run   Dir
 
-	Options mount.MountOptions `json:"options"` // of the mount command, or the defaults
+	Options mount.MountOptions `json:"options"` // the options of the mount command, or the defaults
 
 	// RawDir is Dir if that is not UTF-8, which a JSON string cannot hold.
 	RawDir []byte `json:"dir_base64,omitempty"`

@@ -30,7 +30,7 @@ const Patience = time.Minute
 // Search asks about the past of a path. Its paths are bytes, since they need not be UTF-8.
 type Search struct {
 	Mount    []byte // where the command sees the volume; only for the paths in the reply
-	Path, To []byte // from the root of the volume
+	Path, To []byte // both start at the root of the volume
 	At       time.Time
 	DryRun   bool
 }

@@ -29,7 +29,7 @@ type Conn struct {
 	conn  net.Conn
 	lines *bufio.Scanner
 	table *table
-	heard time.Time // under table.mu
+	heard time.Time // when the command connected or last sent a message; guarded by table.mu
 }
 
 // Receive waits for a request.
@@ -51,8 +51,8 @@ func (c *Conn) Send(reply any) error { return json.NewEncoder(c.conn).Encode(rep
 type table struct {
 	mu     sync.Mutex
 	open   map[*Conn]bool // guarded by mu
-	served map[uint32]int // by user, with those that are closed and still have work; guarded by mu
-	total  int            // of served; guarded by mu
+	served map[uint32]int // each user's connections, also closed ones that still have work; guarded by mu
+	total  int            // the sum of served; guarded by mu
 }
 
 // add reports false if the user or the agent has too many connections.
