@@ -247,35 +247,43 @@ func TestAdviceAboutSnapshot(t *testing.T) {
 	c.snapshot().mount().sh("grep kept f")
 }
 
+// healthShorthand prints the findings, and fails only if scoutfs health has reached no result.
+const healthShorthand = `
+health() {
+	local out
+	out=$(scoutfs health -p .) || true
+	echo "$out"
+	has '^SCOUTFS (OK|WARNING|CRITICAL)' "$out"
+}
+`
+
 func TestAdviceAboutArchive(t *testing.T) {
-	newArchiver(newVolume(t).mount()).do(`
-advises() { has "$1" "$(scoutfs health -p .)"; }
-lacks() { ! advises "$1"; }
+	newArchiver(newVolume(t).mount()).do(healthShorthand + `
+advises() { says "$1" health; }
 echo kept > f; A run --now .; A release f
 soon advises "run: scoutfs archive run $PWD"
 scoutfs archive run $PWD &>/dev/null & trap "kill $!; wait" EXIT
 grep kept f
-soon lacks archive_
+soon lacks archive_ health
 cp $policy ../policy; echo nonsense >> $policy
 soon advises "run: scoutfs archive check $PWD"
 refuses policy.toml A check $PWD
 cp ../policy $policy
-soon lacks archive_`)
+soon lacks archive_ health`)
 }
 
 // A program waits first for an agent, and then for one that is stopped.
 func TestAdviceAboutWaiters(t *testing.T) {
-	newArchiver(newVolume(t).mount()).do(`
-health() { ` + syncs.TimeScaleEnv + `=0.1 scoutfs health -p . || :; }
-advises() { has "$2" "$(health | grep -A1 " $1 ")"; }
-lacks() { ! has "$1" "$(health)"; }
+	newArchiver(newVolume(t).mount()).do(healthShorthand + `
+impatient_health() { ` + syncs.TimeScaleEnv + `=0.1 health; }
+advises() { has "$2" "$(impatient_health | grep -A1 " $1 ")"; }
 echo kept | tee f > g; A run --now .; A release f g
 trap 'kill $(jobs -p); kill -CONT $agent; wait' EXIT
 grep kept f & reader=$!
 soon advises archive_not_serving "run: scoutfs archive run $PWD"
 scoutfs archive run $PWD &>/dev/null & agent=$!
 wait $reader
-soon lacks archive_
+soon lacks archive_ impatient_health
 kill -STOP $agent
 grep kept g & reader=$!
 sleep 5
@@ -283,7 +291,7 @@ soon advises archive_wait_long "run: scoutfs archive status $PWD"
 has "\b$agent\b" "$(A status $PWD)"
 kill -CONT $agent
 wait $reader
-soon lacks archive_`)
+soon lacks archive_ impatient_health`)
 }
 
 // Release 0.2 does not tell users about the archive.
@@ -293,7 +301,7 @@ func TestAdviceAboutUncheckedArchive(t *testing.T) {
 	archiver{theirs}.do(`
 health() { setpriv --reuid $1 scoutfs health || :; }
 has "archive_unchecked .*$PWD:.*ask as root, or run scoutfs upgrade" "$(health 1234)"
-checked() { local out=$(health $1); has "archive_no_agent .*$PWD:" "$out" && ! has archive_unchecked "$out"; }
+checked() { local out=$(health $1); has "archive_no_agent .*$PWD:" "$out" && lacks archive_unchecked echo "$out"; }
 soon checked 0
 scoutfs upgrade $PWD
 soon checked 1234`)

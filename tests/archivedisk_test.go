@@ -154,7 +154,7 @@ func TestArchiveDiskUnmounted(t *testing.T) {
 	if _, err := d.Stat(t.Context(), "a"); !errors.Is(err, objects.ErrNoMarker) {
 		t.Error(err)
 	}
-	if list, err := os.ReadDir(d.mnt); len(list) != 0 {
+	if list, err := os.ReadDir(d.mnt); err != nil || len(list) != 0 {
 		t.Errorf("in the mount point are %v, %v", list, err)
 	}
 	d.run("mount", "-o", "loop", d.image, d.mnt)

@@ -69,7 +69,7 @@ func TestArchiverProgram(t *testing.T) {
 		echo '[ $1 != get ] || [ ${2%%/*} != objects ] || { printf x; exit; }' >../hook
 		A verify . || :; all released t; rm ../hook
 		: >../read; says 'staged 3 files' A stage t; diff -r t ../want
-		diff <(uniq ../read) <(tac ../written)
+		alike <(uniq ../read) <(tac ../written)
 		mkdir ../plain; (program=$SCOUTFS_DESTINATIONS_DIR/tape; cd ../plain; ` + recipe + `)
 		diff -r ../plain/t ../want
 		A release t; cold=../$(basename $(head -1 ../written)).cold; touch $cold

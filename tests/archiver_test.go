@@ -35,22 +35,51 @@ func newArchiver(v *volume) archiver {
 // do runs a script in the mount, with shorthands.
 func (a archiver) do(script string) string {
 	a.t.Helper()
-	return a.sh(`set -E; trap 'echo "FAILED: $BASH_COMMAND"' ERR; PATH=` + filepath.Dir(bin) +
-		`:$PATH; policy=.scoutfs-archive/policy.toml
+	return a.sh("PATH=" + filepath.Dir(bin) + ":$PATH\n" + archiveShorthands + script)
+}
+
+// archiveShorthands adds to the helpers of [strictBash]. "all STATE PATH..." demands that each path
+// has at least one file, and that all its files are in that state.
+const archiveShorthands = `policy=.scoutfs-archive/policy.toml
 A() { scoutfs archive "$@"; }
 setting() { sed -i "s|^$1 = .*|$1 = $2|" $policy; }
 rule() { sed -i "0,/^# A copy is made/s||[[rule]]\n$1\n&|" $policy; }
-has() { grep -aqE -- "$1" <<<"$2" || { echo "no '$1' in: $2"; return 1; }; }
-says() { local out; out=$("${@:2}" 2>&1) || { echo "${*:2}: $out"; return 1; }; has "$1" "$out"; }
-refuses() { local out; if out=$("${@:2}" 2>&1); then echo "${*:2} succeeds: $out"; return 1; fi; has "$1" "$out"; }
 soon() { for _ in $(seq 400); do "$@" >/dev/null 2>&1 && return; sync .; sleep 0.2; done; "$@"; }
-all() { A ls "${@:2}" | { ! grep -av "^$1"; }; }
+all() {
+	local path out line
+	for path in "$2" "${@:3}"; do
+		out=$(A ls "$path") || return
+		while read -r line; do # An empty output gives one empty line.
+			[[ $line == "$1 "* ]] || { echo "$path is not all $1: $out"; return 1; }
+		done <<<"$out"
+	done
+}
 random() { head -c $1 /dev/urandom > $2; }
-copy() { A ls --json $2 | sed -E 's/.*"destination":"'$1'","object":"([^"]*)","version":[0-9]*,"offset":([0-9]*).*/\1 \2/'; }
-object() { echo ../*/objects/*/$(copy $1 $2 | cut -d' ' -f1).tar; }
+copy() { A ls --json $2 | sed -nE 's/.*"destination":"'$1'","object":"([^"]*)","version":[0-9]*,"offset":([0-9]*).*/\1 \2/p' | grep .; }
+object() { ls ../*/objects/*/$(copy $1 $2 | cut -d' ' -f1).tar; }
 damage() { echo damage | dd of=$(object $1 $2) bs=1 seek=$(copy $1 $2 | cut -d' ' -f2) conv=notrunc status=none; }
 describe() { find $1 -printf '%p %y %m %U %G %T@ %l\n' ! -type d -printf '%p %s %n\n' | sort; find $1 -print0 | sort -z | xargs -0 getfattr -hd -m - -e hex; }
-` + script)
+`
+
+func TestAllCanFail(t *testing.T) {
+	expectVerdicts(t, archiveShorthands+`A() {
+		case $2 in
+		good) echo 'released a'; echo 'released b' ;;
+		mixed) echo 'released a'; echo 'pending b'; echo 'released c' ;;
+		failing) echo 'released a'; return 1 ;;
+		empty) ;;
+		esac
+	}
+	`, map[string]bool{
+		"all released good good":          true,
+		"all pending good":                false,
+		"all release good":                false,
+		"all released mixed":              false,
+		"all released failing":            false,
+		"all released empty":              false,
+		"all released empty good":         false,
+		"refuses '' all released failing": true, // as a condition, which is how soon calls it
+	})
 }
 
 // agent runs an agent until kill is called or the test ends.
@@ -321,7 +350,7 @@ func TestArchiverKills(t *testing.T) {
 	})
 	a.do(
 		`A run --now .; A run --now .; A release t; A verify --rate 1G .; A repack .; A repack .; test -z "$(ls .scoutfs-archive/writing)"
-		diff <(A ls --json t | grep -o '"object":"[^"]*' | cut -d'"' -f4 | sort -u) <(basename -s .tar ../{one,two}/objects/*/* | grep -v -e -tree | sort)
+		alike <(A ls --json t | grep -o '"object":"[^"]*' | cut -d'"' -f4 | sort -u) <(basename -s .tar ../{one,two}/objects/*/* | grep -v -e -tree | sort)
 		A stage t; diff -r ../want t`)
 }
 

@@ -90,7 +90,7 @@ func TestArchiverSealedProgram(t *testing.T) {
 		: >../read
 		A stage t
 		diff -r t ../want`)
-	a.step("the objects were read in the program's order", `diff <(uniq ../read) <(tac ../written)`)
+	a.step("the objects were read in the program's order", `alike <(uniq ../read) <(tac ../written)`)
 	a.step("a drill works with the key file", `
 		A dump .
 		says 'compared 2 files' A drill --key ../key .`)

@@ -31,9 +31,9 @@ func TestArchiveUsers(t *testing.T) {
 	a.agent()
 	a.do(helpers + `
 		soon U ls t/mine
-		diff <(U ls t/{mine,open,acl,empty}) <(A ls t/{mine,open,acl,empty})
+		alike <(U ls t/{mine,open,acl,empty}) <(A ls t/{mine,open,acl,empty})
 		refuses '2 failures.*closed: permission denied' U ls t
-		diff <(U ls t 2>/dev/null || true) <(A ls t | grep -v 'secret\|closed')
+		alike <(U ls t 2>/dev/null || true) <(A ls t | grep -v 'secret\|closed')
 		refuses 'staged 3 files' U stage t; all released t/secret t/closed; is releasable t/acl
 		refuses 'only its owner' U release t/open; is releasable t/open
 		says 'released 1 file' U release t/mine; is released t/mine
@@ -54,9 +54,9 @@ func TestArchiveUsersUndelete(t *testing.T) {
 	a.agent()
 	a.do(`
 		U() { setpriv --reuid 1000 --regid 1000 --groups 50 scoutfs archive "$@"; }
-		soon U versions group/f; diff <(U versions home/d/$'\xff') <(A versions home/d/$'\xff')
+		soon U versions group/f; alike <(U versions home/d/$'\xff') <(A versions home/d/$'\xff')
 		refuses 'no contents' U versions group/theirs
-		A undelete -n home/d > ../list; U undelete -n home/d | diff - ../list
+		A undelete -n home/d > ../list; U undelete -n home/d | alike - ../list
 		says '^1 file' U undelete --at now --to home/then group; says old cat home/then/group/f
 		refuses 'only root can make a device' U undelete home; describe home/d | diff -a - ../want
 		for d in group acl; do says '^1 file' U undelete $d; says old cat $d/f; done

@@ -18,7 +18,8 @@ func TestArchiverLeavesAWriterAlone(t *testing.T) {
 	// A dump waits for the commits of the writer, which would otherwise come every 10 s.
 	dump := func(command string) {
 		a.do(`(while test ! -e ../stop; do echo 1 >&3; sync /dev/fd/3; sleep 0.1; done) 3>>` + writer.on("w/f") + ` &
-			` + command + ` 2>&1 | tr '\n' ' ' >../said || true; touch ../stop; wait; rm ../stop`)
+			` + command + ` 2>&1 | tr '\n' ' ' >../said || code=$?; touch ../stop; wait $!; rm ../stop
+			cat ../said; exit ${code:-0}`)
 	}
 	dump("A dump .") // the writer gives up its lock for writing to the root
 	names := []string{"lock_invalidate_request", "lock_invalidate_sync"}

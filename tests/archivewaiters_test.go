@@ -40,6 +40,6 @@ func TestEachWaiterIsServed(t *testing.T) {
 	a.agent()
 	a.do(`
 		for f in *; do timeout -s KILL 90 python3 -IS ../waiter.py $f >> ../outcomes & done; wait
-		diff <(sort ../outcomes) <(ls | sed -E 's/\.lost$/& failed/; s/\.(good|second)$/& ok/' | sort)
+		alike <(sort ../outcomes) <(ls | sed -E 's/\.lost$/& failed/; s/\.(good|second)$/& ok/' | sort)
 		all damaged *.lost; says 'last recall: .*no good copy' A ls append.lost`)
 }

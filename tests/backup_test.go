@@ -16,10 +16,10 @@ import (
 // up mounts the volume, and down unmounts it.
 func (v *volume) script(text string) {
 	v.t.Helper()
-	out, err := command(limit*slowness, "bash", "-euxc", fmt.Sprintf(`cd %s; PATH=%s:$PATH; port=%d
+	out, err := bashIn(filepath.Dir(v.mnt), fmt.Sprintf(`PATH=%s:$PATH; port=%d
 up() { scoutfs %s; }
 down() { scoutfs umount mnt; }
-%s`, filepath.Dir(v.mnt), filepath.Dir(bin), v.port, strings.Join(v.mountArgs(), " "), text))
+%s`, filepath.Dir(bin), v.port, strings.Join(v.mountArgs(), " "), text))
 	noError(v.t, out, err)
 }
 
@@ -74,7 +74,7 @@ func TestForcedUmountBelowOtherMount(t *testing.T) {
 	v := newVolume(t).mount()
 	v.script(`
 mount -t tmpfs other mnt; touch mnt/kept
-scoutfs umount -f mnt 2>&1 | grep 'type tmpfs hides'
+refuses 'type tmpfs hides' scoutfs umount -f mnt
 rm mnt/kept; umount -i mnt
 scoutfs umount -f mnt
 up`)

@@ -238,7 +238,7 @@ func TestCorruptBtreeBlock(t *testing.T) {
 	}
 	v.mount()
 	out, _ := v.trySh(`r=0 e=0; while IFS= read -r -d '' f; do if cat "$f" >/dev/null 2>err; then r=$((r+1)); else
-		grep -q 'Input/output error' err || cat err; e=$((e+1)); fi; done < <(find . -type f -not -path './hsm/*' -not -name onepib -print0 2>/dev/null); ls -lR . >/dev/null 2>&1 || true; echo "readable $r, failed $e"`)
+		grep -q 'Input/output error' err || cat err; e=$((e+1)); fi; done < <(find . -type f -not -path './hsm/*' -not -name onepib -print0 2>/dev/null || true); ls -lR . >/dev/null 2>&1 || true; echo "readable $r, failed $e"`)
 	var readable, failed int
 	if _, err := fmt.Sscanf(out, "readable %d, failed %d", &readable, &failed); err != nil || readable < 50 {
 		t.Errorf("with one corrupt leaf: %s", out)

@@ -27,9 +27,8 @@ func needUblk(t *testing.T) {
 }
 
 // blockPrelude has the functions of the tests' scripts.
-const blockPrelude = `set -o pipefail; trap 'echo "failed: $BASH_COMMAND"' ERR
+const blockPrelude = strictBash + `
 scoutfs() { BIN "$@"; }
-refused() { local want=$1 out; shift; if out=$("$@" 2>&1); then echo "not refused: $*"; return 1; fi; [[ $out == *"$want"* ]] || { echo "$*: $out"; return 1; }; }
 put() { dd if=$1 of=$2 bs=1M oflag=direct conv=notrunc status=none "${@:3}"; }
 same() { dd if=$2 bs=1M iflag=direct count=$(($(stat -c %s $1) >> 20)) status=none | cmp - $1; }
 version() { scoutfs stat -s data_version $1; }
@@ -39,7 +38,7 @@ version() { scoutfs stat -s data_version $1; }
 func (v *volume) blockSh(script string) string {
 	v.t.Helper()
 	out, err := command(5*time.Minute,
-		"bash", "-euc", fmt.Sprintf("cd %s; T=%[1]s/..; ", v.mnt)+strings.Replace(blockPrelude, "BIN", bin, 1)+script)
+		"bash", "-c", strings.Replace(blockPrelude, "BIN", bin, 1)+fmt.Sprintf("cd %s; T=%[1]s/..; ", v.mnt)+script)
 	if err != nil {
 		v.t.Fatalf("%v\n%s", err, out)
 	}
@@ -102,9 +101,9 @@ func TestBlockWithoutDriver(t *testing.T) {
 	if _, err := os.Stat("/dev/ublk-control"); err == nil {
 		t.Skip("there is a ublk driver")
 	}
-	newVolume(t).mount().blockSh(`truncate -s 1M f; refused "modprobe ublk_drv" scoutfs block attach f
-		echo x > f; refused "not a regular file" scoutfs block attach .; refused "not in a mounted" scoutfs block attach $T/meta
-		refused "not attached" scoutfs block detach f; rm f`)
+	newVolume(t).mount().blockSh(`truncate -s 1M f; refuses "modprobe ublk_drv" scoutfs block attach f
+		echo x > f; refuses "not a regular file" scoutfs block attach .; refuses "not in a mounted" scoutfs block attach $T/meta
+		refuses "not attached" scoutfs block detach f; rm f`)
 }
 
 func TestBlockData(t *testing.T) {
@@ -116,10 +115,10 @@ func TestBlockData(t *testing.T) {
 		[ $(stat -c %b f) -ge 8192 ]; blkdiscard -f $d; [ $(stat -c %b f) = 0 ]; cmp f $T/zero
 		put $T/a $d; blkdiscard -f -z $d; same $T/zero $d; cmp f $T/zero
 		[[ $(scoutfs block list --json) == *'"state":"live"'*'"size":4194304'* ]]
-		exec 7<$d; refused "in use by process" scoutfs block detach $d; exec 7<&-
-		refused "in use by $d" scoutfs umount $PWD
+		exec 7<$d; refuses "in use by process" scoutfs block detach $d; exec 7<&-
+		refuses "in use by $d" scoutfs umount $PWD
 		cat $T/b > $d; scoutfs block detach f; cmp f $T/b; [ ! -e $d ]
-		d=$(scoutfs block attach -r --number 7 f); [ $d = /dev/ublkb7 ]; same $T/b $d; refused "" put $T/a $d; scoutfs block detach $d
+		d=$(scoutfs block attach -r --number 7 f); [ $d = /dev/ublkb7 ]; same $T/b $d; refuses "" put $T/a $d; scoutfs block detach $d
 		d=$(scoutfs block attach --sector-size 512 f)
 		for to in "$d oflag=direct" $T/b; do dd if=$T/a of=$to bs=512 seek=3 count=9 conv=notrunc status=none; done; same $T/b $d
 		scoutfs block detach $d
@@ -146,20 +145,20 @@ func TestBlockRefusals(t *testing.T) {
 	v.blockSh(
 		`head -c 1M /dev/urandom > $T/a; cp $T/a f; cp f g; touch empty; truncate -s 1T thin; d=$(scoutfs block attach f)
 		for m in $PWD ${PWD}2; do
-			refused busy put $T/a $m/f; refused busy dd if=$T/a of=$m/f conv=notrunc; refused busy truncate -s 0 $m/f; refused busy rm $m/f
-			refused busy mv $m/g $m/f; refused busy scoutfs release $m/f -V $(version f); refused attached scoutfs block attach $m/f; cmp $m/f $T/a
+			refuses busy put $T/a $m/f; refuses busy dd if=$T/a of=$m/f conv=notrunc; refuses busy truncate -s 0 $m/f; refuses busy rm $m/f
+			refuses busy mv $m/g $m/f; refuses busy scoutfs release $m/f -V $(version f); refuses attached scoutfs block attach $m/f; cmp $m/f $T/a
 		done
 		head -c 1M /dev/urandom > $T/a; put $T/a $d; cmp ${PWD}2/f $T/a
 		scoutfs block detach $d; put $T/a ${PWD}2/f
-		refused smaller scoutfs block attach empty; refused sparse scoutfs block attach thin
-		exec 7>>g; refused "open for writing" scoutfs block attach g; exec 7>&-
-		scoutfs set-attr-x -t 1 g; refused retention scoutfs block attach g; scoutfs block detach $(scoutfs block attach -r g)
-		v=$(version f); scoutfs release f -V $v; refused archived scoutfs block attach f
+		refuses smaller scoutfs block attach empty; refuses sparse scoutfs block attach thin
+		exec 7>>g; refuses "open for writing" scoutfs block attach g; exec 7>&-
+		scoutfs set-attr-x -t 1 g; refuses retention scoutfs block attach g; scoutfs block detach $(scoutfs block attach -r g)
+		v=$(version f); scoutfs release f -V $v; refuses archived scoutfs block attach f
 		(d=$(scoutfs block attach --archived f); same $T/a $d; scoutfs block detach $d) &
 		until [[ $(scoutfs data-waiting -I 0 -B 0 -p .) == *ino* ]]; do sleep 0.2; done
 		scoutfs stage $T/a f -V $v; wait $!
 		d=$(scoutfs block attach --sparse thin); fallocate -l 2G fill || true
-		refused "No space" put /dev/zero $d count=200; rm fill; put $T/a $d; same $T/a $d; scoutfs block detach $d`)
+		refuses "No space" put /dev/zero $d count=200; rm fill; put $T/a $d; same $T/a $d; scoutfs block detach $d`)
 }
 
 const fioVerify = "fio --name=v --ioengine=io_uring --direct=1 --rw=randwrite --bsrange=4k-128k --iodepth=16 " +
@@ -170,7 +169,7 @@ func TestBlockFileSystems(t *testing.T) {
 		e=$(scoutfs block attach e); x=$(scoutfs block attach x); f=$(scoutfs block attach f)
 		` + fioVerify + ` --filename=$f >/dev/null &
 		mkfs.ext4 -q $e; mkfs.xfs -q $x; mount -t ext4 $e $T/e; mount -t xfs $x $T/x; cp $T/a $T/e; cp $T/a $T/x; wait $!
-		refused "in use" scoutfs block detach $e; umount $T/e $T/x
+		refuses "in use" scoutfs block detach $e; umount $T/e $T/x
 		for d in $e $x $f; do scoutfs block detach $d; done
 		e=$(scoutfs block attach e); x=$(scoutfs block attach x); e2fsck -fn $e; xfs_repair -n $x
 		mount -t ext4 $e $T/e; mount -t xfs $x $T/x; cmp $T/a $T/e/a; cmp $T/a $T/x/a; umount $T/e $T/x
@@ -223,9 +222,9 @@ func TestBlockUpgrade(t *testing.T) {
 		v=$(version r); scoutfs release r -V $v -o 512k -l 4k; r=$(scoutfs block attach --archived r)
 		same $T/a $r & waits=$!
 		(until [ -e $T/stop ]; do ` + fioVerify + ` --iodepth=128 --filename=$f >/dev/null; done) & load=$!
-		(until [ -e $T/stop ]; do refused busy rm f; cp $T/a $T/e; sync $T/e/a; done) & rm=$!
+		(until [ -e $T/stop ]; do refuses busy rm f; cp $T/a $T/e; sync $T/e/a; done) & rm=$!
 		for round in 1 2 3; do sleep 1; scoutfs upgrade $PWD; done
-		refused "failed to take it over" scoutfs upgrade --program $T/bad $PWD
+		refuses "failed to take it over" scoutfs upgrade --program $T/bad $PWD
 		touch $T/stop; wait $load; wait $rm; kill -0 $waits
 		dd if=$T/a of=$T/part bs=4k skip=128 count=1 status=none; scoutfs stage $T/part r -V $v -o 512k; wait $waits
 		umount $T/e; e2fsck -fn $e >/dev/null 2>&1; for d in $e $f $r; do scoutfs block detach $d; done; rm e f r`)
@@ -248,11 +247,11 @@ func TestBlockChangedMeanwhile(t *testing.T) {
 	devs := strings.Fields(peer.blockSh(`truncate -s 1M f g h; for f in f g h; do scoutfs block attach $f; done`))
 	peer.must("umount", "-f", peer.mnt)
 	v.blockSh(fmt.Sprintf(`until put /dev/zero f count=1 2>/dev/null; do sleep 0.2; done
-		refused "has died" scoutfs block detach %[1]s; scoutfs block detach -f %[1]s; [ ! -e %[1]s ]`, devs[2]))
+		refuses "has died" scoutfs block detach %[1]s; scoutfs block detach -f %[1]s; [ ! -e %[1]s ]`, devs[2]))
 	peer.mount()
 	v.blockSh(
 		fmt.Sprintf(
-			`while [ -e %s ]; do sleep 0.2; done; put /dev/zero %s count=1; refused busy rm g; scoutfs block detach %[2]s; rm f g h`, devs[0], devs[1]))
+			`while [ -e %s ]; do sleep 0.2; done; put /dev/zero %s count=1; refuses busy rm g; scoutfs block detach %[2]s; rm f g h`, devs[0], devs[1]))
 	if !strings.Contains(peer.log(), "was changed or removed") {
 		t.Errorf("the log does not say why the device is gone:\n%s", peer.log())
 	}

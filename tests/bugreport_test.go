@@ -18,7 +18,7 @@ func TestReport(t *testing.T) {
 	t.Setenv("TMPDIR", openDir(t))
 	a := newArchiver(newVolume(t).mount())
 	a.do(`head -c 100000 /dev/urandom >salaries; A run --once .; damage copy1 salaries
-		A verify . 2>>$SCOUTFS_LOG_FILE || grep -q salaries $SCOUTFS_LOG_FILE
+		A verify . 2>>$SCOUTFS_LOG_FILE || true; grep -q salaries $SCOUTFS_LOG_FILE
 		sed -i '1i hunter2 = "hunter2"' .scoutfs-archive/policy.toml`)
 	awaitText(t, a.outputOf("health"), `salaries`, `hunter2`)
 	expect := func(script string, hasName bool, patterns ...string) {

@@ -214,7 +214,7 @@ func (c *checklist) waitErr() {
 	testenv.Await(c.T, "no waiter is left behind", func() bool {
 		return c.a.must("data-waiting", "-p", c.a.mnt, "-I", "0", "-B", "0") == ""
 	})
-	_, ended = c.waiter("ino "+ino+" iblock 0 ops read", "sh", "-c", "cat lost 2>&1 | grep -q 'Input/output error'")
+	_, ended = c.waiter("ino "+ino+" iblock 0 ops read", "sh", "-c", "cat lost 2>&1 | grep 'Input/output error'")
 	out := c.a.must("data-wait-err", "-p", c.a.mnt, "-I", ino, "-V", version,
 		"-F", "0", "-C", "4K", "-O", "read", "-E", "-5")
 	c.same("data-wait-err", out, "data_wait_err found 1 waiters.\n")

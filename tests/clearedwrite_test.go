@@ -138,7 +138,8 @@ func copyZerosAfterCut(t *testing.T, near *volume) {
 	far := near.furtherMount().mount()
 	near.sh("head -c 4000 /dev/zero > zeros; cp zeros f")
 	from, to := int(openLog(t, near.on("zeros"), os.O_RDONLY).Fd()), int(openLog(t, near.on("f"), os.O_RDWR).Fd())
-	for _, look := range []string{"cat f", "stat f", "ls -l", "stat f; ! getfattr -n security.capability f"} {
+	const noCapability = "refuses 'No such attribute' getfattr -n security.capability f"
+	for _, look := range []string{"cat f", "stat f", "ls -l", "stat f; " + noCapability} {
 		noError(t, "truncate", os.Truncate(far.on("f"), 100))
 		near.sh(look)
 		if n, err := unix.CopyFileRange(from, new(int64), to, new(int64), 4000, 0); n != 4000 {

@@ -133,7 +133,11 @@ func (c *goClient) quota() {
 	if len(all) != len(adds) {
 		c.Errorf("%d rules of %d", len(all), len(adds))
 	}
-	for i, line := range strings.Split(strings.TrimSpace(c.v.must("quota-list", "-p", c.v.mnt)), "\n") {
+	lines := strings.Split(strings.TrimSpace(c.v.must("quota-list", "-p", c.v.mnt)), "\n")
+	if len(lines) != len(all) {
+		c.Errorf("quota-list shows %d rules of %d", len(lines), len(all))
+	}
+	for i, line := range lines {
 		if op := map[byte]string{'I': "File", 'D': "Size"}[line[strings.LastIndexAny(line, "ID")]]; i < len(all) &&
 			op != all[i].Op.String() {
 			c.Errorf("our rule %d is %q, the client's %v", i, line, all[i])

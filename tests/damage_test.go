@@ -43,6 +43,9 @@ func goodBlocks(t *testing.T, path string) (list [][2]int64) {
 	for _, m := range regexp.MustCompile(`blkno (\d+) seq`).FindAllStringSubmatch(printed, -1) {
 		used[m[1]] = true
 	}
+	if len(used) == 0 {
+		t.Fatalf("print names no blocks: %.1000s", printed)
+	}
 	f, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)

@@ -158,7 +158,8 @@ func TestDeployGuide(t *testing.T) {
 		d.wants(h.run("cat /etc/fstab"), fstab)
 		d.wants(h.run(d.setupCommand()), "nothing to change")
 		curl := fmt.Sprintf("curl --noproxy '*' -s http://192.168.1.%d:9469/metrics", h.nr)
-		d.local(curl + " | grep ^scoutfs_health_status; ! " + curl + " --connect-timeout 1 --interface 192.168.1.101")
+		d.local("says ^scoutfs_health_status " + curl)
+		d.local("refuses '' " + curl + " --connect-timeout 1 --interface 192.168.1.101")
 	})
 	d.works()
 	d.testFailures()
@@ -225,8 +226,8 @@ func (d *deployment) changeHosts() {
 	d.works()
 
 	d.follow("Retire a host", d.cluster...)
-	d.cluster[2].await(`[ -z "$(grep -s scoutfs /etc/fstab /proc/[0-9]*/comm; findmnt /mnt/archive; ` +
-		`find /etc/systemd -type l | grep scoutfs)" ]`)
+	d.cluster[2].await(noDaemon + `; lacks scoutfs cat /etc/fstab; lacks /mnt/archive cat /proc/mounts
+		lacks scoutfs find /etc/systemd -type l`)
 	d.cluster = slices.Delete(d.cluster, 2, 3)
 	d.works()
 	d.wants(d.cluster[0].run(listMounts), mounts)
@@ -251,7 +252,7 @@ func (d *deployment) changeStorage() {
 	d.cluster[0].run("scoutfs check /dev/mapper/ssd /dev/mapper/hdd")
 	d.wants(d.cluster[0].run(d.setupCommand()), "not mounted yet")
 	d.cluster[0].run("scoutfs setup --remove /mnt/archive") // it also stops a mount that waits
-	d.cluster[0].await(`[ -z "$(grep -s scoutfs /proc/[0-9]*/comm)" ]`)
+	d.cluster[0].await(noDaemon)
 	d.each(func(h *siteHost) { h.run(d.setupCommand()) })
 	d.works()
 }

@@ -72,7 +72,7 @@ func newSite(t *testing.T) *site {
 // local runs a script outside the hosts.
 func (s *site) local(script string) {
 	s.t.Helper()
-	out, err := command(limit, "env", "-C", s.dir, "bash", "-ec", script)
+	out, err := bashIn(s.dir, script)
 	noError(s.t, script+"\n"+out, err)
 }
 
@@ -163,7 +163,7 @@ func (h *siteHost) awaitOff() {
 
 func (h *siteHost) try(script string) (string, error) {
 	return command(limit, "nsenter", "--all", "--root", "--wd", "-t", h.init,
-		"env", "-i", "-C", "/root", "HOME=/root", "PATH=/usr/sbin:/usr/bin", "bash", "-eo", "pipefail", "-c", script)
+		"env", "-i", "-C", "/root", "HOME=/root", "PATH=/usr/sbin:/usr/bin", "bash", "-c", strictBash+script)
 }
 
 func (h *siteHost) run(script string) string {
@@ -175,6 +175,9 @@ func (h *siteHost) run(script string) string {
 	}
 	return out
 }
+
+// noDaemon is a script for await. It also fails if a process exits while the names are read.
+const noDaemon = "lacks scoutfs cat /proc/[0-9]*/comm"
 
 // await repeats a script until it succeeds.
 func (h *siteHost) await(script string) {

@@ -122,13 +122,13 @@ func fenceByMistake(t *testing.T, leads bool) {
 	rest := others(nodes, x)
 	pid := x.pid()
 	within(t, nodes, fenceLimit, func() {
-		x.sh("yes old | head -c 1M > f; sync f")
+		x.sh("(yes old || true) | head -c 1M > f; sync f")
 		writer := exec.Command("sh",
 			"-c", "while yes old | dd of="+x.on("f")+" bs=64k count=16 iflag=fullblock conv=notrunc; do :; done")
 		noError(t, "write", writer.Start())
 		time.Sleep(100 * time.Millisecond)
 		noError(t, "stop", syscall.Kill(pid, syscall.SIGSTOP))
-		rest[0].sh("yes new | dd of=f bs=64k count=16 iflag=fullblock conv=notrunc; sync f")
+		rest[0].sh("(yes new || true) | dd of=f bs=64k count=16 iflag=fullblock conv=notrunc; sync f")
 		noError(t, "continue", syscall.Kill(pid, syscall.SIGCONT))
 		noError(t, "writer", writer.Wait())
 		for x.pid() == pid {
@@ -137,7 +137,7 @@ func fenceByMistake(t *testing.T, leads bool) {
 		if _, err := os.Stat(x.on("f")); !errors.Is(err, syscall.ENOTCONN) {
 			t.Errorf("the mount that was fenced answers %v", err)
 		}
-		rest[1].sh("yes new | head -c 1M | cmp - f")
+		rest[1].sh("(yes new || true) | head -c 1M | cmp - f")
 	})
 	if log := x.log(); !strings.Contains(log, "this mount was fenced") {
 		t.Error("the log does not say why the mount ended")
@@ -212,7 +212,7 @@ func strike(t *testing.T, nodes []*volume, name string, leads bool, signal sysca
 	t.Logf("%s: the others went on after %v", name, time.Since(began).Round(time.Millisecond))
 	within(t, nodes, fenceLimit, func() {
 		x.mount()
-		x.sh("ls " + dir + " | grep -c next | grep -q 2")
+		x.sh("[ $(ls " + dir + " | grep -c next) = 2 ]")
 	})
 }
 

@@ -249,7 +249,11 @@ func goldenNames(t *testing.T, record string, run func(name string) string) {
 // goldenStat compares `scoutfs stat`; in the record, another command's lines
 // with colons follow for each file.
 func goldenStat(t *testing.T, v *volume) {
-	for _, sec := range strings.Split(said(t, "stat.txt"), "## ")[1:] {
+	sections := strings.Split(said(t, "stat.txt"), "## ")[1:]
+	if len(sections) == 0 {
+		t.Error("nothing compared")
+	}
+	for _, sec := range sections {
 		path, rest, _ := strings.Cut(sec, "\n")
 		var want strings.Builder
 		for line := range strings.Lines(rest) {
@@ -310,7 +314,7 @@ func goldenWrite(v *volume) {
 		setfattr -n user.big -v 0x$(head -c 3000 /dev/zero | xxd -p | tr -d '\n') xattrs/x; setfattr -x trusted.t xattrs/x
 		rm srch/s1 srch/s10; setfattr -n scoutfs.hide.srch.tag1 -v new srch/s12; setfattr -x scoutfs.hide.srch.tag2 srch/s11
 		rm -r totl indx; rm srch/combo; chmod 600 srch/s14; cp -a big/16m big/copy; rm big/16m; rm hsm/rel; rm -rf sparse special/[!r]*
-		rm -f special/retained && exit 1
+		refuses 'not permitted' rm -f special/retained
 		dd if=/dev/urandom of=new bs=1M count=20 conv=fsync status=none; sync -f .`)
 	want := v.sh("find . -type f -not -path './hsm/*' -print0 | sort -z | xargs -0 sha256sum")
 	v.umount()

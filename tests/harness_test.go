@@ -232,7 +232,7 @@ func formatted(path string, magic []byte) bool {
 	return err == nil && bytes.Equal(magic, []byte{0x8b, 0x42, 0x3c, 0x10})
 }
 
-// sh runs a shell script in the mount.
+// sh runs a script in the mount, after [strictBash].
 func (v *volume) sh(script string) string {
 	v.t.Helper()
 	out, err := v.trySh(script)
@@ -243,14 +243,14 @@ func (v *volume) sh(script string) string {
 }
 
 func (v *volume) trySh(script string) (string, error) {
-	return command(5*time.Minute, "bash", "-euc", "cd "+v.mnt+"; "+script)
+	return command(5*time.Minute, "bash", "-c", strictBash+"cd "+v.mnt+"; "+script)
 }
 
 // prepareScript starts the shell for a script that has to run while a write of the test waits. A
 // new process closes the files that it has inherited, and on old kernels that waits for the write.
 func prepareScript(t *testing.T, script string, args ...string) (run func()) {
 	script = "echo; exec >&2; read -r; " + script
-	c := exec.CommandContext(t.Context(), "bash", append([]string{"-euc", script, "bash"}, args...)...)
+	c := exec.CommandContext(t.Context(), "bash", append([]string{"-c", strictBash + script, "bash"}, args...)...)
 	var out bytes.Buffer
 	c.Stderr = &out
 	proceed, err := c.StdinPipe()

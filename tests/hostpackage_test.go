@@ -20,7 +20,7 @@ import (
 func TestUmountWaitsWithoutFuseHelper(t *testing.T) {
 	v := newHost(t, false)
 	// The helper announces itself, or a fast daemon would hide that umount did not wait.
-	v.prints("", `set -e; cd /sbin; test ! -e umount.fuse; real=$(readlink umount.fuse.scoutfs); rm umount.fuse.scoutfs
+	v.prints("", `cd /sbin; test ! -e umount.fuse; real=$(readlink umount.fuse.scoutfs); rm umount.fuse.scoutfs
 printf '#!/bin/sh\n[ "$2" = -l ] || echo the helper runs\nexec "%s" "$@"\n' "$real" >umount.fuse.scoutfs
 chmod +x umount.fuse.scoutfs`)
 	bound, fstab := openDir(t), filepath.Join(openDir(t), "fstab")
@@ -32,13 +32,13 @@ chmod +x umount.fuse.scoutfs`)
 		{"mount -T " + fstab + " " + v.mnt, v.mnt},
 		{fmt.Sprintf("%s; mount --bind %s %s; umount -l %[2]s", byHand, v.mnt, bound), bound},
 	} {
-		v.prints("the helper runs", fmt.Sprintf("set -e; %s; date >%s/f; umount %[2]s", c.mount, c.last))
+		v.prints("the helper runs", fmt.Sprintf("%s; date >%s/f; umount %[2]s", c.mount, c.last))
 		if v.pid() != 0 {
 			t.Errorf("%s: umount(8) returned before the daemon had exited", c.mount)
 		}
-		v.prints("", "! grep TARGET= /run/mount/utab")
+		v.prints("", "lacks TARGET= cat /run/mount/utab")
 	}
-	v.prints("32", fmt.Sprintf("mount -t scoutfs -o metadev_path=%s %[1]s %s 2>/dev/null; echo $?", v.data, v.mnt))
+	v.prints("32", fmt.Sprintf("mount -t scoutfs -o metadev_path=%s %[1]s %s 2>/dev/null || echo $?", v.data, v.mnt))
 }
 
 // Only the archive agent may have a mount namespace, and systemd rates its unit as safe enough.

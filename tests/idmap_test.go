@@ -85,7 +85,7 @@ func kernelBefore(major, minor int) bool {
 func (c container) as(uid int, script string) (string, error) {
 	id := fmt.Sprint(uid)
 	out, err := command(limit, "nsenter", "--user="+c.userns, "-S", id, "-G", id,
-		"--", "bash", "-euc", "cd "+c.mounted+"; "+script)
+		"--", "bash", "-c", strictBash+"cd "+c.mounted+"; "+script)
 	return strings.TrimSpace(out), err
 }
 

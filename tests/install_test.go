@@ -15,7 +15,7 @@ func TestInstall(t *testing.T) {
 		"absolute link": {"ln -s $outside sbin", "test -L sbin; rmdir $outside; cd ./$outside"},
 	} {
 		out, err := command(limit, "env", "DESTDIR="+t.TempDir()+"/a root", "outside="+t.TempDir(),
-			"PROGRAM="+bin, "sh", "-exc", `
+			"PROGRAM="+bin, "bash", "-c", strictBash+`
 conf=etc/scoutfs/scoutfs-fenced.conf
 (mkdir "$DESTDIR"; cd "$DESTDIR"; `+c.before+`)
 make -C .. -o build install PREFIX=/opt
@@ -25,7 +25,7 @@ grep ^SCOUTFS_FENCED_RUN=/opt/libexec/scoutfs/scoutfs-fence-hosts opt/share/doc/
 grep '^exec /opt/sbin/scoutfs fence' opt/libexec/scoutfs/scoutfs-fence-hosts
 test -x opt/libexec/scoutfs/scoutfs-ipmitool
 test $(stat -c %a etc/scoutfs/fence-hosts.conf) = 600
-ls $conf opt/share/man/man8/scoutfs-mount.8 opt/share/man/man8/mount.scoutfs.8 opt/share/man/man5/scoutfs.5 opt/share/doc/scoutfs/doc/start/install.md
+ls $conf opt/share/man/man8/scoutfs-mount.8 opt/share/man/man8/mount.scoutfs.8 opt/share/man/man5/scoutfs.5 opt/share/doc/scoutfs/{CHANGELOG,doc/start/install}.md
 for unit in @ -archive@ -fenced; do grep ^ExecStart=/opt/sbin/scoutfs opt/lib/systemd/system/scoutfs$unit.service; done
 `+c.after+`
 test -x umount.fuse.scoutfs
@@ -40,7 +40,8 @@ test "$(readlink mount.scoutfs)" = /opt/sbin/scoutfs`)
 func installScript(t *testing.T, script string) {
 	t.Helper()
 	out, err := command(limit, "env", "root="+t.TempDir()+"/a root", "make=make -sC .. -o build", "PROGRAM="+bin,
-		"unshare", "--mount", "bash", "-exc", `mkdir "$root"; tree() { find "$root" -printf '%P\n' | sort; }`+script)
+		"unshare", "--mount", "bash", "-c",
+		strictBash+`mkdir "$root"; tree() { find "$root" -printf '%P\n' | sort; }`+script)
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
@@ -53,7 +54,7 @@ func TestUninstall(t *testing.T) {
 export DESTDIR=$root
 mkdir -p "$root"/{sbin,etc/scoutfs,opt/share/man/man8,var/lib/scoutfs/fsid}
 before=$(tree)
-$make uninstall PREFIX=/opt 2>&1 | grep 'does not exist: give the PREFIX'
+refuses 'does not exist: give the PREFIX' $make uninstall PREFIX=/opt
 $make install PREFIX=/opt
 touch "$root"/opt/share/doc/scoutfs/old.md "$root"/opt/sbin/other
 echo /opt/share/doc/scoutfs/old.md >>"$root"/opt/share/scoutfs/installed-files # as if an earlier version had it
@@ -109,7 +110,7 @@ func TestUninstallWhileMounted(t *testing.T) {
 mount -t tmpfs tmpfs /etc # gets the configuration
 HELPERDIR=$root/helpers $make install PREFIX="$root"
 before=$(tree)
-$make uninstall PREFIX="$root" 2>&1 | grep 'unmount .*`+v.mnt+`.* first'
+refuses 'unmount .*`+v.mnt+`.* first' $make uninstall PREFIX="$root"
 diff <(echo "$before") <(tree)
 umount -il -a -t fuse.scoutfs,fuseblk.scoutfs # only in the namespace of this script
 $make uninstall PREFIX="$root"

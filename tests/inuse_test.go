@@ -122,15 +122,15 @@ func TestUmountNamesUser(t *testing.T) {
 // The only member is unmounted before its client. umount -a then ends both, and their status trees.
 func TestUmountAll(t *testing.T) {
 	v := newHost(t, false)
-	v.prints("", fmt.Sprintf(`set -e
+	v.prints("", fmt.Sprintf(`
 mount -t scoutfs -o metadev_path=%[1]s,quorum_slot_nr=0 %[2]s %[3]s
 mkdir %[3]s2
 mount -t scoutfs -o metadev_path=%[1]s %[2]s %[3]s2
 echo kept >%[3]s/file
-umount %[3]s 2>&1 | grep -c 'unmount %[3]s2 too' >/dev/null
+says 'unmount %[3]s2 too' umount %[3]s
 grep -q kept %[3]s2/file
 umount -a -t fuse.scoutfs,fuse.scoutfs-status
-! grep fuse.scoutfs /proc/mounts`, v.meta, v.data, v.mnt))
+lacks fuse.scoutfs cat /proc/mounts`, v.meta, v.data, v.mnt))
 	v.check()
 }
 
@@ -150,7 +150,7 @@ func TestUmountDuringRestart(t *testing.T) {
 	if <-ended == nil {
 		t.Error("the mount has succeeded")
 	}
-	v.prints("", "! grep ' "+v.mnt+" ' /proc/mounts")
+	v.prints("", "lacks ' "+v.mnt+" ' cat /proc/mounts")
 	mountAll(nodes)
 }
 

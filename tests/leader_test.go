@@ -88,9 +88,9 @@ func TestLeaderLeaves(t *testing.T) {
 			t.Error("the leader that left still leads")
 		}
 		l.mount()
-		a, b := nodes[0].sh("ls shared | sort | md5sum"), l.sh("ls shared | sort | md5sum")
-		if a != b {
-			t.Errorf("the mounts list different names: %s %s", a, b)
+		a, b := nodes[0].sh("ls shared"), l.sh("ls shared")
+		if a == "" || a != b {
+			t.Errorf("the mounts list no names or different ones:\n%s", firstDifference(a, b))
 		}
 	}
 }

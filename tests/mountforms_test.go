@@ -43,6 +43,7 @@ func (v *volume) prints(want, script string) {
 func (v *volume) refuses(script string, words ...string) {
 	v.t.Helper()
 	out, err := runIn(v.enter, script)
+	out, _, _ = strings.Cut(out, failureMark) // The failed command itself may contain the words.
 	if err == nil || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(out, w) }) {
 		v.t.Errorf("%s: %v\n%s\nwant a failure with %q", script, err, out, words)
 	}
@@ -61,7 +62,7 @@ func testMountForms(t *testing.T, v *volume) {
 	state := "findmnt -n -t fuse.scoutfs -o SOURCE,VFS-OPTIONS " + v.mnt + " | tr -s ' '"
 	for _, typ := range []string{"scoutfs", "fuse.scoutfs"} {
 		mount := fmt.Sprintf("mount -t %s -o 'users,exec,noatime,%s' %s %s", typ, own, v.data, v.mnt)
-		v.prints("", strings.Replace(mount, "mount", "mount --fake", 1)+"; findmnt "+v.mnt+"; true")
+		v.prints("", strings.Replace(mount, "mount", "mount --fake", 1)+"; lacks "+v.mnt+" cat /proc/mounts")
 		v.prints("", mount)
 		v.prints(v.data+" rw,nosuid,nodev,noatime", state)
 		v.prints("", "mount -o remount,ro "+v.mnt)

@@ -69,7 +69,7 @@ func newMountNamespace(t *testing.T, more ...string) (enter []string) {
 
 // runIn runs a shell script through a command that [newMountNamespace] returned.
 func runIn(enter []string, script string) (string, error) {
-	args := slices.Concat(enter, []string{"bash", "-c", script})
+	args := slices.Concat(enter, []string{"bash", "-c", strictBash + script})
 	return command(limit, args[0], args[1:]...)
 }
 

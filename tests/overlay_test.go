@@ -69,14 +69,14 @@ func overlay(t *testing.T, version int) {
 	merged := filepath.Join(dir, "merged")
 	run := func(script string) string {
 		t.Helper()
-		out, err := command(limit, "bash", "-ec", "cd "+merged+"\n"+script)
+		out, err := bashIn(merged, script)
 		if err != nil {
 			t.Errorf("%s: %v\n%s", script, err, out)
 		}
 		other.sh("date +%N >other/file; mv other/file other/moved; ls -lR . >/dev/null")
 		return out
 	}
-	if out, err := command(limit, "bash", "-ec", "cd "+dir+"; mkdir -p merged lower/dir/sub; echo low >lower/a; "+
+	if out, err := bashIn(dir, "mkdir -p merged lower/dir/sub; echo low >lower/a; "+
 		"echo low >lower/gone; echo f >lower/dir/sub/f; chmod 4711 lower/a"); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
@@ -95,7 +95,7 @@ func overlay(t *testing.T, version int) {
 	run("mv dir moved; echo g >moved/moved/g; setfattr -n user.x -v 1 new; chown 5:6 new; truncate -s 1M big; " +
 		"rmdir z/y; cat hard; rm hard")
 	const look = "find . -printf '%P %y %s %m %u:%g %n\\n' | sort; cat a moved/moved/f moved/moved/g; " +
-		"getfattr --only-values -n user.x new; ls gone 2>/dev/null && exit 1; true"
+		"getfattr --only-values -n user.x new; refuses 'No such file' ls gone"
 	want := run(look)
 	if !strings.Contains(want, "moved/moved/f f 2 644 0:0 1\n") && !strings.Contains(want,
 		"moved/moved/f f 2 644 root:root 1\n") {

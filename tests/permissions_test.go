@@ -452,7 +452,7 @@ func TestXattrBound(t *testing.T) {
 	}
 	newArchiver(v).do(`
 		echo data > f; chown 1000 f; getfattr -d f > ../want; A run --now .
-		rm f; A undelete f; getfattr -d f | cmp - ../want`)
+		rm f; A undelete f; getfattr -d f | alike - ../want`)
 }
 
 // rootOfContainer: capabilities in a user namespace do not lift retention.

@@ -361,7 +361,7 @@ func testSetuid(t *testing.T, dir string) {
 	path := filepath.Join(dir, "f")
 	write(t, path, "x")
 	wantErr(t, "chmod", unix.Chmod(path, 0o6755), nil)
-	out, err := command(limit, "bash", "-c", "chmod 777 "+dir+"; chown 1000:1000 "+path+"; chmod 6777 "+path+
+	out, err := bashIn(dir, "chmod 777 .; chown 1000:1000 "+path+"; chmod 6777 "+path+
 		"; setpriv --reuid=1001 --regid=1001 --clear-groups sh -c 'echo y >> "+path+"'; stat -c %a "+path)
 	if err != nil || strings.TrimSpace(out) != "777" {
 		t.Errorf("mode after a write by another user: %s %v", out, err)
@@ -369,11 +369,10 @@ func testSetuid(t *testing.T, dir string) {
 }
 
 func testDefaultACL(t *testing.T, dir string) {
-	out, err := command(limit,
-		"bash", "-euxc", "cd "+dir+`; setfacl -d -m u:1000:rwx,g::rx,o::- .; umask 022; mkdir sub; : > f
+	out, err := bashIn(dir, `setfacl -d -m u:1000:rwx,g::rx,o::- .; umask 022; mkdir sub; : > f
 		getfacl -ncp f | grep -x 'user:1000:rwx.*effective:rw-'; getfacl -ncp sub | grep -x default:user:1000:rwx; stat -c %A f
 		chmod 600 f; getfacl -ncp f | grep -x mask::---; setfacl -b f; [ "$(stat -c %a f)" = 600 ]
-		chmod 755 .; setfacl -m u:1001:- f; chmod 644 f; setpriv --reuid=1001 --regid=1001 --clear-groups cat f && exit 1; true`)
+		chmod 755 .; setfacl -m u:1001:- f; chmod 644 f; refuses 'f: Permission denied' setpriv --reuid=1001 --regid=1001 --clear-groups cat f`)
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
@@ -416,10 +415,10 @@ func testHandles(t *testing.T, dir string) {
 }
 
 func testDirect(t *testing.T, dir string) {
-	out, err := command(limit, "bash", "-euc", "cd "+dir+`; dd if=/dev/urandom of=src bs=1M count=9 status=none
+	out, err := bashIn(dir, `dd if=/dev/urandom of=src bs=1M count=9 status=none
 		dd if=src of=d1 bs=1M oflag=direct status=none; cmp src d1; dd if=d1 of=d2 bs=4096 iflag=direct status=none; cmp src d2
 		dd if=src of=d1 bs=4096 skip=3 seek=100 count=500 oflag=direct conv=notrunc status=none
-		cmp <(head -c $((4096*503)) src | tail -c $((4096*500))) <(head -c $((4096*600)) d1 | tail -c $((4096*500)))`)
+		cmp -n $((4096*500)) src d1 $((4096*3)) $((4096*100))`)
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -27,7 +27,7 @@ func TestRecreateTogether(t *testing.T) {
 	dir, err := m.Lookup(format.RootIno, "d")
 	noError(t, "look up", err)
 	for round := range 3 {
-		in := fmt.Sprintf("set -e; cd %s/d; dir=%d-0 file=%[2]d-1; ", v.mnt, round)
+		in := fmt.Sprintf("cd %s/d; dir=%d-0 file=%[2]d-1; ", v.mnt, round)
 		v.prints(fmt.Sprint(2+round), in+"[ ! -e $dir ]; [ ! -e $file ]; stat -c %h .")
 		inos, before := make([]format.Ino, 100), requestsServed(t, "ioctl")
 		m.Together(len(inos), func(m *client.Mount, i int) {
@@ -69,6 +69,6 @@ func TestRecreateNeedsItsGuard(t *testing.T) {
 		if _, err := m.Recreate(&w); err != want {
 			t.Errorf("got %v, want %v", err, want)
 		}
-		v.prints("0 81a0", "cd "+v.mnt+" && rm -f guard; stat -c '%n %f' *")
+		v.prints("0 81a0", "cd "+v.mnt+"; rm -f guard; stat -c '%n %f' *")
 	}
 }

@@ -254,6 +254,9 @@ func (c *requester) release(name string) {
 func (c *requester) list(string) {
 	entries, err := os.ReadDir(c.dir + "many")
 	c.ok(err)
+	if len(entries) == 0 {
+		c.t.Error("the listing is empty")
+	}
 	for _, e := range entries {
 		path := c.dir + "many/" + e.Name()
 		c.ok(unix.Lstat(path, new(unix.Stat_t)))

@@ -21,7 +21,7 @@ func TestSourceTreeRoundTrip(t *testing.T) {
 	v := newVolume(t).mount()
 	src := filepath.Join(goRoot(t), testenv.Size("src", "src/go"))
 	v.sh("cp -a " + src + " tree")
-	want, err := command(limit, "bash", "-euc", "cd "+src+"; "+metadata)
+	want, err := bashIn(src, metadata)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestLoopDevices(t *testing.T) {
 		v.mount()
 		v.sh("cp -a a c; diff -r a c; rm -r b; mv c b")
 	}
-	v.sh("diff -r a/http " + filepath.Join(goRoot(t), "src/net/http") + " | grep -v '_test.go$' && exit 1; true")
+	v.sh("diff -r -x '*_test.go' a/http " + filepath.Join(goRoot(t), "src/net/http"))
 }
 
 func TestPrograms(t *testing.T) {

@@ -79,13 +79,12 @@ func TestAutoSlot(t *testing.T) {
 }
 
 const setupScript = `
-refuses() { if "$@"; then false; fi; }
 mkdir -p /run/systemd/system
 rm /etc/systemd/system/scoutfs*; cp /opt/lib/systemd/system/* /run/systemd/system/
 dir='/mnt/new one-%n' agent='scoutfs-archive@mnt-new\x20one\x2d\x25n'
 ln /volume/meta '/volume/me ta,1'
 setup() { scoutfs setup "$@" '/volume/me ta,1' /volume/data "$dir"; }
-refuses setup
+refuses '' setup
 echo '# mine' >/etc/fstab
 setup
 echo kept >"$dir/file"; sync "$dir/file"
@@ -95,12 +94,14 @@ mkdir /volume/copies; scoutfs archive init --to /volume/copies "$dir"
 await 'scoutfs archive status "$dir" | grep "^agent .*process"'
 [ $(systemctl show -P NRestarts "$agent") = 0 ]
 crash; await 'stat -f "$dir" && grep kept "$dir/file"'
-says 'Status: .daemon .* runs'
-refuses setup --remove <"$dir/file"
+shows 'Status: .daemon .* runs'
+refuses '' setup --remove <"$dir/file"
 grep scoutfs /etc/fstab; systemctl is-active scoutfs-fenced
 setup --remove
 [ "$(cat /etc/fstab)" = '# mine' ]
-await '[ -z "$(left "scoutfs*"; findmnt "$dir"; ls -R /etc/systemd | grep "scoutfs.*service$")" ]'
+gone
+await 'lacks /mnt/new cat /proc/mounts'
+lacks 'scoutfs.*service$' ls -R /etc/systemd
 `
 
 // systemd and mount(8) understand the line of setup, also with awkward names. The agent waits for

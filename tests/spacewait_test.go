@@ -23,7 +23,7 @@ import (
 func (v *volume) fillAndWait() (waiters string) {
 	v.t.Helper()
 	// The second attempt takes what a slow mount has given back too late for the first.
-	v.sh("fallocate -l 1G ballast && ! fallocate -l 1T rest 2>/dev/null && ! fallocate -l 1T rest 2>/dev/null")
+	v.sh("fallocate -l 1G ballast; for _ in 1 2; do refuses 'No space' fallocate -l 1T rest; done")
 	if err := v.set("mount_options/enospc_wait_ms", "600000"); err != nil {
 		v.t.Fatal(err)
 	}

@@ -185,18 +185,25 @@ done
 const scriptHead = `#!/bin/bash
 exec >/volume/log 2>&1
 trap 'rc=$?; systemctl status "scoutfs*"; echo $rc >/volume/rc; mv /volume/rc /volume/result' EXIT
-set -ex
+` + strictBash + `set -x
 dir=/mnt/archive
-await() { local -; set +x; until eval "$1" &>/dev/null; do ((SECONDS < 240)); sleep 0.2; done; }
-says() { await "systemctl status 'scoutfs*' | grep '$1'"; }
-crash() { pid=$(grep -oP '"pid":\K\d+' /run/scoutfs/mounts/*.json); kill -9 $pid; await "! test -e /proc/$pid"; }
-works() { await "stat -f $dir && grep kept $dir/file"; says "Status: .$1"; await "systemctl is-active mnt-archive.mount"; }
+# Commands such as systemctl status fail in some awaited states, so only the grep after them counts.
+await() { local -; set +x +o pipefail; until eval "$1" &>/dev/null; do ((SECONDS < 240)); sleep 0.2; done; }
+shows() { await "systemctl status 'scoutfs*' | grep '$1'"; }
+crash() { pid=$(grep -oP '"pid":\K\d+' /run/scoutfs/mounts/*.json); kill -9 $pid; await "test ! -e /proc/$pid"; }
+works() { await "stat -f $dir && grep kept $dir/file"; shows "Status: .$1"; await "systemctl is-active mnt-archive.mount"; }
 # Failed units are listed too. In a container with cgroup v1 systemd may not learn that a scope is empty.
-left() { systemctl list-units --no-legend "$@" | grep -v '\.scope  *loaded  *active  *running'; grep -sx scoutfs /proc/[0-9]*/comm; }
+no_units() {
+  local units
+  units=$(systemctl list-units --no-legend "$@") || return
+  lacks . sed '/\.scope  *loaded  *active  *running/d' <<<"$units"
+}
+gone() { await "no_units 'scoutfs*' $* && lacks '^scoutfs$' cat /proc/[0-9]*/comm"; }
+unmounted() { lacks " $dir " cat /proc/mounts; }
 unmount() {
   umount $dir
-  await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
-  [ -z "$(findmnt $dir)" ]
+  gone mnt-archive.mount
+  unmounted
 }
 agent=scoutfs-archive@mnt-archive
 serves() { await "scoutfs archive status $dir | grep '^agent .*process'"; }
@@ -213,7 +220,7 @@ upgrade 'daemon .* runs'
 scoutfs mount -o remount,ro /volume/data $dir
 options=$(findmnt -no VFS-OPTIONS $dir)
 mv /volume/meta /volume/away; crash
-says 'status=1/FAILURE'
+shows 'status=1/FAILURE'
 await "scoutfs health | grep 'run: journalctl'"
 mv /volume/away /volume/meta
 works 'daemon .* runs'
@@ -224,17 +231,17 @@ unmount
 mount $dir
 mv /volume/meta /volume/away; crash
 await "umount $dir"
-await '[ -z "$(left "scoutfs*")" ]'
+gone
 mv /volume/away /volume/meta
 
 mv /etc/fstab /etc/fstab.away; systemctl daemon-reload
 systemctl start scoutfs@mnt-archive
 upgrade mounted
 crash
-says 'Status: .the daemon has ended'
+shows 'Status: .the daemon has ended'
 works mounted
 unmount
-[ -z "$(journalctl -b -t scoutfs | grep -E '^[^=]*(nothing is mounted|not a volume|is in use by|unmount /)')" ]
+lacks '^[^=]*(nothing is mounted|not a volume|is in use by|unmount /)' journalctl -b -t scoutfs
 
 # The agent follows its mount.
 systemctl start scoutfs@mnt-archive
@@ -249,7 +256,7 @@ systemctl start --wait once@mnt-archive
 sed 's/run --now/dump/' /etc/systemd/system/once@.service >/etc/systemd/system/dump@.service
 systemctl start --wait dump@mnt-archive
 await "journalctl -b -u dump@mnt-archive | grep dumped"
-[ -z "$(journalctl -b -u dump@mnt-archive | grep 'through the mount')" ]
+lacks 'through the mount' journalctl -b -u dump@mnt-archive
 scoutfs archive release $dir/tool
 [ $(scoutfs stat -s online_blocks $dir/tool) = 0 ]
 cmp $dir/tool <(seq 100000)
@@ -259,25 +266,25 @@ rm $dir/tool; chown 1 $dir
 setpriv --reuid=1 --regid=1 --clear-groups scoutfs archive undelete $dir/tool
 [ "$(stat -c '%a %u %y' $dir/tool)" = "${mode#6}" ]
 systemctl stop scoutfs@mnt-archive
-[ -z "$(findmnt $dir)" ]
+unmounted
 systemctl start scoutfs@mnt-archive; serves
 crash; works mounted; serves
 systemctl stop scoutfs@mnt-archive
-await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
+gone mnt-archive.mount
 
 scoutfs mount -o metadev_path=/volume/meta,quorum_slot_nr=0 /volume/data $dir; serves
 await "systemctl is-active mnt-archive.mount"
 systemctl stop mnt-archive.mount
-await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
+gone mnt-archive.mount
 
 mv /etc/fstab.away /etc/fstab; systemctl daemon-reload
 systemctl start $agent
 await "journalctl -b -u $agent | grep 'is not in a mount'"
-[ -z "$(findmnt $dir)" ]
+unmounted
 systemctl stop $agent
 systemctl start mnt-archive.mount; serves
 systemctl stop mnt-archive.mount
-await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
+gone mnt-archive.mount
 `
 
 // systemd mounts again after the death of a daemon, from fstab and as a service, also if the first
@@ -293,37 +300,36 @@ recalls() {
   [ $(scoutfs stat -s online_blocks $dir/file) = 0 ]
   timeout 60 cmp $dir/file <(seq 10000)
 }
-refuses() { if "$@"; then false; fi; }
 systemctl start mnt-archive.mount
 mkdir /volume/copies; scoutfs archive init --to /volume/copies $dir
 seq 10000 >$dir/file; scoutfs archive run --now $dir
 systemctl start $agent; serves
 cd $dir
-refuses systemctl stop mnt-archive.mount
+refuses '' systemctl stop mnt-archive.mount
 recalls
 
 systemctl stop $agent
-refuses systemctl stop mnt-archive.mount
+refuses '' systemctl stop mnt-archive.mount
 [ -z "$(systemctl show -P Job $agent)" ]
-refuses systemctl is-active $agent
+refuses '' systemctl is-active $agent
 
 systemctl enable --now $agent; serves
 cd /
 systemctl stop mnt-archive.mount
-[ -z "$(findmnt $dir)" ]
-refuses scoutfs umount $dir
+unmounted
+refuses '' scoutfs umount $dir
 systemctl reset-failed mnt-archive.mount # systemd remembers the stops that have failed
-await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
+gone mnt-archive.mount
 
 mv /etc/fstab /etc/fstab.away; systemctl daemon-reload
 systemctl start scoutfs@mnt-archive; serves
 cd $dir
 systemctl stop --no-block scoutfs@mnt-archive
-says 'stays until it is free'
+shows 'stays until it is free'
 recalls
 cd /
-await '[ -z "$(left "scoutfs*" mnt-archive.mount)" ]'
-[ -z "$(findmnt $dir)" ]
+gone mnt-archive.mount
+unmounted
 `
 
 // A mount that cannot be stopped keeps its archive agent, unless that was stopped before. A service

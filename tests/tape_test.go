@@ -67,7 +67,7 @@ func tapePrograms(t *testing.T) {
 const tapeShorthands = `
 T() { scoutfs tape "$@"; }
 cold() { T call $1 list '' | awk '$3 == "cold" {print $5}'; }
-is_warm() { test -z "$(cold $1)"; }
+is_warm() { lacks . cold $1; }
 fetch() { for key in $(cold $1); do T call $1 warm $key; done; soon is_warm $1; }
 `
 
@@ -137,8 +137,7 @@ func TestTapeShelf(t *testing.T) {
 	a.step("the other copy serves while a cartridge is on the shelf", tapeShorthands+`
 		T eject A00000L9
 		scoutfs archive stage a >/dev/null 2>&1 &
-		segments_are_warm() { ! cold tape2 | grep segments/; }
-		soon segments_are_warm
+		soon lacks segments/ cold tape2
 		kill $! || :
 		wait
 		A stage a
@@ -203,8 +202,7 @@ func TestTapeKeepsOtherCopy(t *testing.T) {
 		touch -d 2020-01-01 a
 		A run --now .
 		rule 'copies = [{ to = "copy1" }, { to = "copy2", keep = "0" }]'
-		out=$(A repack . 2>&1)
-		refuses '' has 'dropped expired' "$out"
+		lacks 'dropped expired' A repack .
 		T verify A00000L9
 		says 'dropped expired' A repack .`)
 }
@@ -218,6 +216,6 @@ systemctl start scoutfs-tape
 await 'scoutfs tape status | grep ABSENT'
 systemctl stop scoutfs-tape
 [ $(systemctl show -P Result scoutfs-tape) = success ]
-grep tape_server_down <(scoutfs health)
+refuses tape_server_down scoutfs health
 `)
 }

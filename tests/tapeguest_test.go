@@ -90,7 +90,7 @@ func tapeInGuest(t *testing.T) {
 	a.step("mtx, mt and tar read the cartridges", common+`
 		says 'IMPORT/EXPORT:Full.*A00002L9' mtx status
 		load() {
-			mtx unload $(mtx status | sed -n 's/.*Storage Element \([0-9]*\):Empty.*/\1/p' | head -1) 0
+			mtx unload $(mtx status | sed -n 's/.*Storage Element \([0-9]*\):Empty.*/\1/p' | sed -n 1p) 0
 			mtx load $(slot $1) 0
 			soon mt rewind
 		}

@@ -38,7 +38,7 @@ func TestFstrim(t *testing.T) {
 			v.refuses("fstrim -o 16G "+v.mnt, "Invalid argument")
 			ro := v.mnt + "-ro"
 			v.sh("mkdir " + ro)
-			v.refuses(fmt.Sprintf("mount -o bind,ro %s %s; fstrim %[2]s; r=$?; umount %[2]s; exit $r", v.mnt, ro),
+			v.refuses(fmt.Sprintf("mount -o bind,ro %s %s; trap 'umount %[2]s' EXIT; fstrim %[2]s", v.mnt, ro),
 				"Read-only")
 			if out := v.sh("fstrim -v -o 8G -l 3M -m 1M ."); !strings.Contains(out, "(3145728 bytes)") {
 				t.Errorf("fstrim of a range: %s", out)

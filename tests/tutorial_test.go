@@ -71,7 +71,7 @@ func runPage(t *testing.T, name string, oldNew ...string) {
 	}
 
 	const separator = "--- next command\n"
-	script := "set -eo pipefail\n"
+	script := strictBash
 	for _, step := range steps {
 		script += step.command + "\nprintf -- '" + separator + "'\n"
 	}

@@ -229,9 +229,9 @@ func keptState(l *upgradeLoad, v, peer *volume) (check func()) {
 		for _, fn := range finish {
 			fn()
 		}
-		if _, err := peer.trySh("cat want want | cmp - appended; head -c 5000 want | cmp - cut; ! flock -n " +
-			locked.Name() + " true"); err != nil {
-			t.Errorf("results of the waiting programs, and the lock: %v", err)
+		if out, err := peer.trySh("cat want want | cmp - appended; head -c 5000 want | cmp - cut; " +
+			"refuses 'failed to get lock' flock --verbose -n " + locked.Name() + " true"); err != nil {
+			t.Errorf("results of the waiting programs, and the lock: %v\n%s", err, out)
 		}
 		if err := hasAt(unlinked, 0, data); err != nil {
 			t.Error(err)

@@ -40,12 +40,12 @@ func TestVirtualDisk(t *testing.T) {
 		}
 		return st.Blocks * 512
 	}
-	if out, err := command(limit, "bash", "-ec",
-		"cd "+dir+"; dd if=/dev/urandom of=big bs=1M count=200 status=none; echo kept >small; sync -f ."); err != nil {
+	if out, err := bashIn(dir,
+		"dd if=/dev/urandom of=big bs=1M count=200 status=none; echo kept >small; sync -f ."); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
 	full := used()
-	if out, err := command(limit, "bash", "-ec", "cd "+dir+"; rm big; sync -f .; fstrim ."); err != nil {
+	if out, err := bashIn(dir, "rm big; sync -f .; fstrim ."); err != nil {
 		t.Fatalf("%v %s", err, out)
 	}
 	if left := used(); full < 200<<20 || left > full-190<<20 {
