@@ -193,7 +193,7 @@ func archiveBeside(t *testing.T, old string) {
 			O run --now .; O verify .; O release t; O repack .; A repack .; A verify .; A dump .; diff -r ../want t; stop
 
 			truncate -s 1G t/image; echo end >> t/image; A run --now .; A release t/image; mv t/image image
-			setting keep_deleted '"0"'; O run --now . || true; O repack . || true; O repack . || true
+			setting keep_deleted '"0"'; for task in 'run --now' repack repack; do O $task . || test $? = 1; done
 			A stage image; says end tail -c 4 image; rm image; A run --now .; A dump .`)
 		a.replaceVolume()
 		a.do(prelude + `O restore --from ../one --from ../two .; A stage t; diff -r ../want t`)
@@ -205,7 +205,7 @@ func archiveBeside(t *testing.T, old string) {
 		}
 		newArchiver(v).do(prelude + sampleTree + `
 			A run --now .; A release t; agent scoutfs; diff -r ../want t
-			A run --now .; A release t; rm $(object copy1 t/big); echo more >> t/big; A verify . || true; A run --now .
+			A run --now .; A release t; rm $(object copy1 t/big); echo more >> t/big; A verify . || test $? = 1; A run --now .
 			rm -r t/d t/hard; A undelete t/d; diff -r ../want/d t/d; A scrub .; A repack .; A drill .
 			A release t/big; rm $(object copy1 t/big) $(object copy2 t/big); refuses 'Input/output' bash -c 'echo more >> t/big'
 			soon all damaged t/big; stop`)

@@ -58,6 +58,9 @@ func runIsolated(dir string) (passed bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if len(names) == 0 && top != "^$" {
+		return false, fmt.Errorf("no test matches %q", top)
+	}
 	var mu sync.Mutex
 	passed = true
 	run := func(name string) {

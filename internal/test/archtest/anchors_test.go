@@ -63,7 +63,7 @@ func TestAnchors(t *testing.T) {
 	}
 }
 
-// markdownPages returns the text of the README, CONTRIBUTING.md and the pages below doc, by their
+// markdownPages returns the text of the pages at the top and below doc, by their
 // paths from the root of the repository.
 func markdownPages(t *testing.T) map[string]string {
 	t.Helper()
@@ -72,7 +72,8 @@ func markdownPages(t *testing.T) map[string]string {
 		t.Fatal(err)
 	}
 	pages := map[string]string{}
-	for _, name := range append(names, root+"/doc/README.md", root+"/README.md", root+"/CONTRIBUTING.md") {
+	names = append(names, root+"/doc/README.md", root+"/README.md", root+"/CHANGELOG.md", root+"/CONTRIBUTING.md")
+	for _, name := range names {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			t.Fatal(err)
