@@ -37,6 +37,7 @@ const (
 	OpPath
 	OpProjectUsage
 	OpCountProject
+	OpFreePrealloc
 )
 
 // The results of [OpProjectUsage] and [OpCountProject] start with two words. One call of the latter

@@ -71,7 +71,7 @@ func (r *request) inodeOp(a *format.InodeArgs) (int, error) {
 	case format.OpProjectUsage:
 		return 0, r.projectUsage(a)
 	case format.OpSetHidden, format.OpRemoveHidden, format.OpStage, format.OpStageFrom,
-		format.OpStageHole, format.OpRelease, format.OpRecreate, format.OpCountProject:
+		format.OpStageHole, format.OpRelease, format.OpRecreate, format.OpCountProject, format.OpFreePrealloc:
 		return r.changeInode(a)
 	}
 	return 0, syscall.EINVAL
@@ -194,6 +194,8 @@ func (r *request) changeInode(a *format.InodeArgs) (int, error) {
 		return 0, r.recreate(a)
 	case format.OpCountProject:
 		return r.countProject(a)
+	case format.OpFreePrealloc:
+		return 0, vol.FreePreallocated(&r.caller, a.Ino, a.Offset, a.Length)
 	case format.OpRelease:
 		return 0, r.releaseClosed(a)
 	case format.OpStageHole:

@@ -79,6 +79,7 @@ func (v *volume) mustEqualDu(args string) {
 			DirSize uint64 `json:"dir_size"`
 			Online  uint64 `json:"online_bytes"`
 			Offline uint64 `json:"offline_bytes"`
+			Held    uint64 `json:"held_bytes"`
 			Size    uint64
 		}
 		if err := d.Decode(&l); err != nil {
@@ -90,7 +91,7 @@ func (v *volume) mustEqualDu(args string) {
 		if !countsDirs {
 			l.Size -= l.DirSize
 		}
-		blocks[l.Path], sizes[l.Path] = l.Online+l.Offline, l.Size
+		blocks[l.Path], sizes[l.Path] = l.Online-l.Held+l.Offline, l.Size
 	}
 	for option, got := range map[string]map[string]uint64{"": blocks, "--apparent-size": sizes} {
 		if diff := cmp.Diff(v.duSums(option+" "+args), got); diff != "" {

@@ -3,8 +3,11 @@
 package volume
 
 import (
+	"syscall"
+
 	"scoutfs/format"
 	"scoutfs/lock"
+	"scoutfs/txn"
 )
 
 // maxCounted is how many extents of a file are looked at for its preallocated blocks. It keeps stat
@@ -58,4 +61,40 @@ func (o *op) attrOf(s *inodeEdit) Attr {
 	}
 	a.Atime = o.v.atimes.get(a.Ino, a.Atime)
 	return a
+}
+
+// FreePreallocated frees one preallocated extent behind the end of a file. The data, the times and
+// the data version stay. It fails with ESTALE unless the n bytes at off are exactly such an extent,
+// so the caller can go by an older view. It fails with EPERM without CAP_SYS_ADMIN.
+func (v *Volume) FreePreallocated(c *Caller, ino format.Ino, off, n uint64) error {
+	first, end, ok := blockRange(off, n)
+	switch {
+	case !c.Has(CapSysAdmin):
+		return syscall.EPERM
+	case !ok || n == 0 || !isAligned(off, n):
+		return syscall.EINVAL
+	}
+	o := v.start(c)
+	defer o.end()
+	s, err := o.lockInode(ino)
+	if err != nil {
+		return err
+	}
+	return o.changeFull(nil, txn.Freeing, func() error {
+		e, err := o.nextExtent(v.engine, s.lk, ino, first)
+		if err != nil && !notFound(err) {
+			return err
+		}
+		if s.in.Nlink == 0 || off < s.in.Size || e.Iblock != first || e.end() != end ||
+			e.Flags != format.ExtentUnwritten {
+			return syscall.ESTALE
+		}
+		if err := o.marks.check(s); err != nil {
+			return err
+		}
+		if _, err := o.removeExtents(s, first, end); err != nil {
+			return err
+		}
+		return o.writeInode(s)
+	})
 }

@@ -18,8 +18,8 @@ func newDuCommand() *cobra.Command {
 current directory. The command reads one consistent view from the metadata device, so it
 needs root and does not disturb other mounts. A file with several names counts once.
 
-  ONLINE   bytes on the data device
-  OFFLINE  bytes that are only in an archive; du(1) prints the sum of these two
+  ONLINE   bytes on the data device, including preallocated blocks that du(1) leaves out
+  OFFLINE  bytes that are only in an archive
   SIZE     the sum of the sizes with their holes, as from du --apparent-size
   INODES   files, directories and links
 

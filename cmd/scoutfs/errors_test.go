@@ -67,6 +67,7 @@ var ownErrors = []struct {
 	{"project recount PATH", 1, asksAgent},
 	{"project remove PATH", 1, asksAgent},
 	{"du PATH", 1, [3]string{"'PATH' is not in a mount of a whole ScoutFS volume", opens[1], opens[2]}},
+	{"free-prealloc PATH", 1, [3]string{"'PATH' is not in a mount of a whole ScoutFS volume", opens[1], opens[2]}},
 	{"find PATH", 1, [3]string{"'PATH' is not in a mount of a whole ScoutFS volume", opens[1], opens[2]}},
 	{"export PATH", 1, [3]string{"'PATH' is not in a mount of a whole ScoutFS volume", opens[1], opens[2]}},
 	{"fenced --run-dir RUN", 1,

@@ -275,3 +275,13 @@ func (m *Mount) Release(ino format.Ino, version uint64, size int64) error {
 		return f.Release(version, 0, WholeBlocks(size))
 	})
 }
+
+// FreePreallocated frees the preallocated extent of n bytes at off, behind the end of a file. It
+// fails with ESTALE if there is no such extent, and with ENOTTY if the daemon is too old.
+func (m *Mount) FreePreallocated(ino format.Ino, off, n uint64) error {
+	_, err := m.inodeCall(&format.InodeArgs{Op: format.OpFreePrealloc, Ino: ino, Offset: off, Length: n}, nil)
+	if err == unix.EINVAL {
+		return unix.ENOTTY
+	}
+	return err
+}

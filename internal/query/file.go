@@ -67,10 +67,13 @@ func (f *File) Length() uint64 {
 // IsFirst reports whether [Want.Once] would visit the inode under this name.
 func (f *File) IsFirst() bool { return f.v.isFirst() }
 
-// OnlineBytes is the space on the data device that [File.Blocks] counts.
-func (f *File) OnlineBytes() uint64 { return (f.Blocks() - f.OfflineBlocks) * format.SmallSize }
+// OnlineBytes is the space on the data device.
+func (f *File) OnlineBytes() uint64 {
+	shown, held := f.Space()
+	return (shown + held - f.OfflineBlocks) * format.SmallSize
+}
 
-// OfflineBytes is the rest of [File.Blocks].
+// OfflineBytes is the data that is only in an archive.
 func (f *File) OfflineBytes() uint64 { return f.OfflineBlocks * format.SmallSize }
 
 // countedExtents is how many extents stat(2) looks at for preallocated blocks.
@@ -79,21 +82,36 @@ const countedExtents = 256
 // Blocks is st_blocks in units of 4 KiB: the online and offline blocks, and those within the size
 // that are preallocated.
 func (f *File) Blocks() uint64 {
-	blocks, end := f.OnlineBlocks+f.OfflineBlocks, (f.Size+format.SmallSize-1)/format.SmallSize
-	if f.Type() != syscall.S_IFREG || blocks >= end {
-		return blocks
+	shown, _ := f.Space()
+	return shown
+}
+
+// Space returns [File.Blocks], and the preallocated blocks that the file holds beyond those.
+func (f *File) Space() (shown, held uint64) {
+	shown = f.OnlineBlocks + f.OfflineBlocks
+	if f.Type() != syscall.S_IFREG {
+		return shown, 0
 	}
+	end := f.endBlock()
+	hasGaps := shown < end
 	n := 0
 	for e := range f.Extents() {
-		if n++; n > countedExtents || e.First >= end {
-			break
+		n++
+		if e.Blkno == 0 || e.Flags&format.ExtentUnwritten == 0 {
+			continue
 		}
-		if e.Blkno != 0 && e.Flags == format.ExtentUnwritten {
-			blocks += min(e.First+e.Blocks, end) - e.First
+		counted := uint64(0)
+		if hasGaps && n <= countedExtents && e.First < end && e.Flags == format.ExtentUnwritten {
+			counted = min(e.Blocks, end-e.First)
 		}
+		shown += counted
+		held += e.Blocks - counted
 	}
-	return blocks
+	return shown, held
 }
+
+// endBlock is the first block behind the end of the file.
+func (f *File) endBlock() uint64 { return (f.Size + format.SmallSize - 1) / format.SmallSize }
 
 // Unknown is the state of a file whose rule is unknown, because damage hides its path.
 const Unknown = "unknown"

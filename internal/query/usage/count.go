@@ -12,6 +12,7 @@ import (
 	"syscall"
 
 	"scoutfs/archive"
+	"scoutfs/format"
 	"scoutfs/internal/disk/view/paths"
 	"scoutfs/internal/query"
 )
@@ -121,7 +122,7 @@ func (c *counter) visit(p *part, f *query.File) error {
 		state = c.stateOf(f) // the state needs the names, whose items precede the extents
 	}
 	var u Usage
-	u.set(f, f.Blocks())
+	u.set(f)
 	for _, by := range c.ways {
 		switch by {
 		case State:
@@ -135,8 +136,11 @@ func (c *counter) visit(p *part, f *query.File) error {
 	return nil
 }
 
-// set makes an empty u that of a file.
-func (u *Usage) set(f *query.File, blocks uint64) {
+// set makes an empty u that of a file, and returns the sum of its online and offline blocks.
+func (u *Usage) set(f *query.File) (blocks uint64) {
+	shown, held := f.Space()
+	blocks = shown + held
+	u.Held = held * format.SmallSize
 	u.Inodes = 1
 	u.Online = ofBlocks(blocks - f.OfflineBlocks)
 	u.Offline = ofBlocks(f.OfflineBlocks)
@@ -144,6 +148,7 @@ func (u *Usage) set(f *query.File, blocks uint64) {
 	if f.Type() == syscall.S_IFDIR {
 		u.DirSize = u.Size
 	}
+	return blocks
 }
 
 func (c *counter) numberOf(by By, f *query.File) uint64 {

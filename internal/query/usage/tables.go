@@ -110,9 +110,8 @@ func (p *page) visit(t *pagePart, f *query.File) error {
 	for by := range State {
 		binary.BigEndian.PutUint64(labels[by][:], p.numberOf(by, f))
 	}
-	blocks := f.Blocks()
 	var u Usage
-	u.set(f, blocks)
+	blocks := u.set(f)
 	if key := t.dirOf(f, p.o.Depth); t.node == nil || key != t.at {
 		p.turnTo(t, key)
 	}

@@ -56,26 +56,28 @@ func (b Bytes) human() string {
 
 var units = [...]string{"B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB", "ZiB", "YiB"}
 
-// Usage is what some inodes take. Online and Offline together are what du(1) counts.
+// Usage is what some inodes take.
 type Usage struct {
 	Inodes  uint64 `json:"inodes"`
 	Online  Bytes  `json:"online_bytes"`
 	Offline Bytes  `json:"offline_bytes"`
-	Size    Bytes  `json:"size"`     // the sum of st_size
-	DirSize Bytes  `json:"dir_size"` // the part of Size that is of directories
+	Size    Bytes  `json:"size"`       // the sum of st_size
+	DirSize Bytes  `json:"dir_size"`   // the part of Size that is of directories
+	Held    uint64 `json:"held_bytes"` // the part of Online that is preallocated, and that du(1) leaves out
 }
 
 func (u *Usage) add(o *Usage) {
 	u.Inodes += o.Inodes
+	u.Held += o.Held
 	u.Online, u.Offline = u.Online.plus(o.Online), u.Offline.plus(o.Offline)
 	u.Size, u.DirSize = u.Size.plus(o.Size), u.DirSize.plus(o.DirSize)
 }
 
 // words returns all numbers, for a temporary file.
-func (u *Usage) words() [9]*uint64 {
+func (u *Usage) words() [10]*uint64 {
 	return [...]*uint64{
 		&u.Inodes, &u.Online.hi, &u.Online.lo, &u.Offline.hi, &u.Offline.lo,
-		&u.Size.hi, &u.Size.lo, &u.DirSize.hi, &u.DirSize.lo,
+		&u.Size.hi, &u.Size.lo, &u.DirSize.hi, &u.DirSize.lo, &u.Held,
 	}
 }
 

@@ -145,7 +145,15 @@ func (k *walker) walk(ino format.Ino, path string, depth int) sum {
 	a, err := k.Getattr(root, ino)
 	k.must(err)
 	s := sum{Inodes: 1, Offline: a.OfflineBlocks * 4096, Size: a.Length()}
-	s.Online = a.Blocks512()*512 - s.Offline
+	if a.Mode&syscall.S_IFMT == syscall.S_IFREG {
+		extents, err := k.Extents(root, ino, 0, 1000)
+		k.must(err)
+		for _, e := range extents {
+			if e.Blkno != 0 {
+				s.Online += e.Blocks * 4096
+			}
+		}
+	}
 	k.owners[fmt.Sprint(a.Proj)] = k.owners[fmt.Sprint(a.Proj)].plus(s)
 	k.files = append(k.files, walked{s, path, a})
 	isDir := a.Mode&syscall.S_IFMT == syscall.S_IFDIR
@@ -292,7 +300,7 @@ func TestSumsDoNotWrap(t *testing.T) {
 			w.set(w.file(format.RootIno, fmt.Sprint(i), 1), volume.SetAttr{Valid: volume.SetSize, Size: math.MaxInt64})
 		}
 		want := `{"path":".","depth":0,"inodes":6,"online_bytes":20480,"offline_bytes":0,` +
-			`"size":46116860184273879040,"dir_size":5}`
+			`"size":46116860184273879040,"dir_size":5,"held_bytes":0}`
 		if got := w.print(Options{By: Dir, JSON: true, memory: 1}); got != want+"\n" {
 			t.Errorf("got  %swant %s", got, want)
 		}
