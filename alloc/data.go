@@ -25,6 +25,7 @@ type Data struct {
 	cached       extent   // an unused extent that was taken out of avail's tree
 	back         []extent // extents that this transaction took back, and that avail's tree still lacks
 	backLen      uint64
+	runways      runways // they outlast transactions
 }
 
 // NewData starts the first transaction with the given trees.
@@ -34,7 +35,11 @@ func NewData(avail, freed format.AllocRoot) *Data { return &Data{avail: avail, f
 // have been called for the one before.
 func (d *Data) Reset(avail, freed format.AllocRoot) {
 	invariants.Check(d.cached.n == 0 && d.backLen == 0, "alloc: data extents not returned before reset")
-	*d = Data{avail: avail, freed: freed, back: d.back[:0]}
+	d.avail = avail
+	d.freed = freed
+	d.cached.n = 0
+	d.back = d.back[:0]
+	d.backLen = 0
 }
 
 // Roots are the current trees, to be stored at commit after [Data.Return].
@@ -71,6 +76,12 @@ func (d *Data) take(t *btree.Tx, want uint64) (format.Blkno, uint64, error) {
 	if d.avail.TotalLen == 0 && len(d.back) > 0 {
 		return d.takeBack(want)
 	}
+	if len(d.runways.byStart) > 0 {
+		if x, err := d.takeClear(t, 0, want, want); err != nil || x.n > 0 {
+			return x.start, x.n, err
+		}
+	}
+	// This may take the blocks of a runway, since no others were found.
 	start, n, err := takeFrom(t, &d.avail, want, format.DataEdge)
 	if errors.Is(err, ErrNoSpace) && !d.Low() {
 		err = ErrAgain
@@ -133,6 +144,6 @@ func (d *Data) Return(t *btree.Tx) error {
 	if err := InsertExtent(t, &d.avail, d.cached.start, d.cached.n); err != nil {
 		return fmt.Errorf("alloc: return data blocks: %w", err)
 	}
-	d.cached = extent{}
+	d.cached.n = 0 // the next transaction tries to continue at its start
 	return nil
 }

@@ -21,9 +21,10 @@ func (e extent) end() format.Blkno { return e.start + format.Blkno(e.n) }
 // edit is one change of a tree of free extents, which either happens as a
 // whole or is taken back.
 type edit struct {
-	t    *btree.Tx
-	root *format.AllocRoot
-	done []step
+	t     *btree.Tx
+	root  *format.AllocRoot
+	done  [6]step // an edit adds or removes at most three extents
+	steps int
 }
 
 // step is one btree change of an edit.
@@ -33,11 +34,11 @@ type step struct {
 }
 
 // begin refuses the edit if the transaction might lack room for it.
-func begin(t *btree.Tx, root *format.AllocRoot) (*edit, error) {
+func begin(t *btree.Tx, root *format.AllocRoot) (edit, error) {
 	if err := NeedRoom(t.Alloc, ExtentCost(root)); err != nil {
-		return nil, err
+		return edit{}, err
 	}
-	return &edit{t: t, root: root, done: make([]step, 0, 6)}, nil
+	return edit{t: t, root: root}, nil
 }
 
 // insert adds both items of x. New extents are added before old ones are
@@ -59,7 +60,8 @@ func (e *edit) both(x extent, del bool) error {
 		if err := e.apply(s); err != nil {
 			return e.undo(e.explain(x, err))
 		}
-		e.done = append(e.done, s)
+		e.done[e.steps] = s
+		e.steps++
 	}
 	return nil
 }
@@ -80,7 +82,7 @@ func (e *edit) explain(x extent, err error) error {
 }
 
 func (e *edit) undo(cause error) error {
-	for i := len(e.done) - 1; i >= 0; i-- {
+	for i := e.steps - 1; i >= 0; i-- {
 		s := e.done[i]
 		s.del = !s.del
 		if err := e.apply(s); err != nil {

@@ -45,6 +45,7 @@ func (l *liveOptions) set(opt *option, text string) error {
 	defer l.mu.Unlock()
 	o := *l.snapshot()
 	n.store(opt.field(&o), v)
+	o.DataPreallocGiven = o.DataPreallocGiven || opt.preallocates
 	l.store(o)
 	return nil
 }

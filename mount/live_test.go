@@ -39,3 +39,16 @@ func TestLiveOptionsAtOnce(t *testing.T) {
 	}
 	wg.Wait()
 }
+
+func TestPreallocatesOnlyIfAsked(t *testing.T) {
+	for options, want := range map[string]uint64{
+		"noacl": 0, "data_prealloc_blocks=8": 8, "data_prealloc_blocks=2048": 2048, "data_prealloc_contig_only=1": 2048,
+	} {
+		var l liveOptions
+		o, err := DefaultOptions().With(options)
+		l.store(o)
+		if got := l.tunables.DataPreallocBlocks.Load(); got != want || err != nil {
+			t.Errorf("%s: %d blocks, want %d: %v", options, got, want, err)
+		}
+	}
+}

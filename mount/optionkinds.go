@@ -24,6 +24,8 @@ type option struct {
 	once     bool // it may not be given twice
 	file     optionFile
 
+	preallocates bool // any value of the option switches preallocation on
+
 	// field returns a pointer to the option's field.
 	field func(*MountOptions) any
 	// apply passes the value to the volume, at the start and after each change. It is nil for an

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/format"
 	"scoutfs/internal/base/text"
 )
 
@@ -43,6 +44,18 @@ type MountOptions struct {
 	QuorumSlot             int // -1: not a member
 	TCPKeepaliveMS         uint64
 	ZeroCopy               bool // the data device transfers the pages of applications and of the kernel
+
+	// DataPreallocGiven says that a data_prealloc option was given, even if with its default value.
+	DataPreallocGiven bool
+}
+
+// preallocBlocks is how many blocks a write preallocates at most. That is 0 unless the mount was
+// asked for it.
+func (o *MountOptions) preallocBlocks() uint64 {
+	if !o.DataPreallocGiven && o.DataPreallocContigOnly && o.DataPreallocBlocks == format.DefaultDataPreallocBlocks {
+		return 0
+	}
+	return o.DataPreallocBlocks
 }
 
 // NoSlot is the QuorumSlot of a mount that neither votes nor runs a server.
@@ -183,6 +196,7 @@ func CheckRemount(s string, sets ...MountOptions) error {
 			if sameFile(want.MetadevPath, have.MetadevPath) {
 				want.MetadevPath = have.MetadevPath
 			}
+			want.DataPreallocGiven = have.DataPreallocGiven
 			same = same || want == have
 		}
 		if !same {
@@ -210,6 +224,7 @@ func (o *MountOptions) parseOne(tok string, seen map[*option]bool) error {
 		return errors.New("may be given only once")
 	}
 	seen[opt] = true
+	o.DataPreallocGiven = o.DataPreallocGiven || opt.preallocates
 	return opt.kind.parse(opt.field(o), value)
 }
 

@@ -56,7 +56,7 @@ func TestOptionsDoc(t *testing.T) {
 // Each field has one row, and each row fits its kind.
 func TestOptionTable(t *testing.T) {
 	o := DefaultOptions()
-	rows := make(map[any]int)
+	rows := map[any]int{&o.DataPreallocGiven: 1} // it is no option
 	for i := range optionTable {
 		opt := &optionTable[i]
 		rows[opt.field(&o)]++

@@ -32,6 +32,7 @@ func TestParseOptions(t *testing.T) {
 		{"metadev_path=/dev/m,data_prealloc_blocks=4503599627370495,data_prealloc_contig_only=0",
 			with(func(o *mount.MountOptions) {
 				o.DataPreallocBlocks, o.DataPreallocContigOnly = 1<<52-1, false
+				o.DataPreallocGiven = true
 			})},
 		{"metadev_path=/dev/m,ino_alloc_per_lock=1,lock_idle_count=32," +
 			"log_merge_wait_timeout_ms=100,orphan_scan_delay_ms=60000", with(func(o *mount.MountOptions) {

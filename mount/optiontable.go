@@ -88,13 +88,13 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.CheckRateMB },
 	},
 	{
-		name: "data_prealloc_blocks", help: "blocks of 4 KiB to allocate ahead of a writer",
+		name: "data_prealloc_blocks", help: "if given: blocks of 4 KiB that a file gets ahead", preallocates: true,
 		kind: number{1, format.MaxIblock}, def: format.DefaultDataPreallocBlocks, file: liveFile,
 		field: func(o *MountOptions) any { return &o.DataPreallocBlocks },
-		apply: func(t *volume.Tunables, o *MountOptions) { t.DataPreallocBlocks.Store(o.DataPreallocBlocks) },
+		apply: func(t *volume.Tunables, o *MountOptions) { t.DataPreallocBlocks.Store(o.preallocBlocks()) },
 	},
 	{
-		name: "data_prealloc_contig_only", help: "1: only for files written from their start",
+		name: "data_prealloc_contig_only", help: "1: only for files written from their start", preallocates: true,
 		kind: number{0, 1}, def: 1, file: liveFile,
 		field: func(o *MountOptions) any { return &o.DataPreallocContigOnly },
 		apply: func(t *volume.Tunables, o *MountOptions) { t.RegionPrealloc.Store(!o.DataPreallocContigOnly) },

@@ -139,6 +139,10 @@ func TestOptionEffects(t *testing.T) {
 		return v.usedData() - before
 	}
 	t.Run("data_prealloc_blocks", func(t *testing.T) {
+		if n := taken("dd if=/dev/zero of=plain bs=4k count=300 status=none"); n != 300 {
+			t.Errorf("%d blocks for 300, without the option", n)
+		}
+		must("data_prealloc_blocks", 2048)
 		if n := taken("dd if=/dev/zero of=a bs=4k count=300 status=none"); n <= 300 {
 			t.Errorf("%d blocks for 300 that are written in a row", n)
 		}

@@ -228,3 +228,15 @@ func (s *space) install(lt *format.LogTrees) error {
 	s.publishLocked()
 	return nil
 }
+
+// maxFinished is how many calls of [Engine.FinishFile] can wait for the next allocation.
+const maxFinished = 256
+
+// FinishFile says that a writer has closed a file, so that other files may be placed right behind
+// it. It never waits for a commit, and drops the hint instead.
+func (e *Engine) FinishFile(ino format.Ino) {
+	select {
+	case e.space.finished <- ino:
+	default:
+	}
+}

@@ -231,6 +231,11 @@ func (e *Engine) mark(lk *lock.Lock) {
 // ENOSPC if the mount has no data blocks left and a commit that was made for that
 // brought none.
 func (t *Tx) AllocData(want uint64) (format.Blkno, uint64, error) {
+	return t.AllocDataAt(alloc.Place{}, want)
+}
+
+// AllocDataAt is [Tx.AllocData] for a place in a file.
+func (t *Tx) AllocDataAt(p alloc.Place, want uint64) (format.Blkno, uint64, error) {
 	if want == 0 || !t.open {
 		return 0, 0, syscall.EINVAL
 	}
@@ -244,7 +249,10 @@ func (t *Tx) AllocData(want uint64) (format.Blkno, uint64, error) {
 		s.spent.Store(true)
 		return 0, 0, syscall.ENOBUFS
 	}
-	start, n, err := s.data.Alloc(&s.tree, want)
+	for len(s.finished) > 0 {
+		s.data.Closed(<-s.finished)
+	}
+	start, n, err := s.data.AllocAt(&s.tree, p, want)
 	s.publishLocked()
 	switch {
 	case err == nil:

@@ -143,6 +143,8 @@ type space struct {
 	opened    atomic.Pointer[time.Time] // the time at which the transaction was opened
 	dataLow   atomic.Bool
 	spent     atomic.Bool // an operation could not get space and waits for the next transaction
+
+	finished chan format.Ino // see [Engine.FinishFile]; received only under mu
 }
 
 // extent is n data blocks from start.
@@ -167,6 +169,7 @@ func Open(ctx context.Context, o Options) (*Engine, error) {
 	w := o.Cache.NewWriter()
 	e.space.pair = alloc.NewPair(o.Cache, w, format.AllocList{}, format.AllocList{})
 	e.space.data = alloc.NewData(format.AllocRoot{}, format.AllocRoot{})
+	e.space.finished = make(chan format.Ino, maxFinished)
 	e.space.tree = btree.Tx{Cache: o.Cache, Writer: w, Alloc: e.space.pair}
 	if o.ReadOnly {
 		return e.openReadOnly(ctx)

@@ -364,7 +364,7 @@ type KernelCache interface {
 // Tunables can be changed while the volume is in use. A zero field stands for
 // the default of the mount option.
 type Tunables struct {
-	DataPreallocBlocks atomic.Uint64 // blocks
+	DataPreallocBlocks atomic.Uint64 // with 0 and without RegionPrealloc, nothing is preallocated
 	RegionPrealloc     atomic.Bool   // true: data_prealloc_contig_only=0
 	InoAllocPerLock    atomic.Uint64 // 1..1024
 	OrphanScanDelay    atomic.Int64  // nanoseconds

@@ -5,6 +5,7 @@ package volume
 import (
 	"syscall"
 
+	"scoutfs/alloc"
 	"scoutfs/format"
 	"scoutfs/txn"
 )
@@ -178,7 +179,7 @@ func (o *op) fallocateStep(s *inodeEdit, f *fallocating) (zeroed bool, err error
 			b = to
 			continue
 		}
-		blkno, got, err := o.projects.alloc(project, min(to-b, maxFallocate))
+		blkno, got, err := o.projects.alloc(project, alloc.Place{}, min(to-b, maxFallocate))
 		if err != nil {
 			if b == f.b || !isSpace(err) {
 				return false, err

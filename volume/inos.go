@@ -116,11 +116,3 @@ func (t *Tunables) inoAllocPerLock() uint64 {
 	}
 	return format.LockGroup
 }
-
-func (t *Tunables) policy() policy {
-	p := policy{blocks: format.DefaultDataPreallocBlocks, regions: t.RegionPrealloc.Load()}
-	if n := t.DataPreallocBlocks.Load(); n > 0 {
-		p.blocks = n
-	}
-	return p
-}

@@ -130,7 +130,10 @@ func (v *Volume) OpenToWrite(ino format.Ino, fresh bool) {
 }
 
 // CloseWritable undoes [Volume.OpenForWriting].
-func (v *Volume) CloseWritable(ino format.Ino) { v.rules.CloseWritable(ino) }
+func (v *Volume) CloseWritable(ino format.Ino) {
+	v.rules.CloseWritable(ino)
+	v.engine.FinishFile(ino)
+}
 
 // keep leaves the last lock of the operation to the caller if it asked for it: see
 // [KernelRequest.SizeReply].

@@ -329,6 +329,7 @@ func (m *mount) layout(t *testing.T, ino format.Ino) string {
 
 func TestAllocationPolicy(t *testing.T) {
 	m := one(t)
+	m.tun.DataPreallocBlocks.Store(format.DefaultDataPreallocBlocks)
 	v := m.v()
 	file := func(name string) format.Ino {
 		return must[volume.Attr](t)(v.Create(root, rootIno, name, 0o600)).Ino

@@ -2,15 +2,39 @@
 
 package volume
 
-import "scoutfs/format"
+import (
+	"cmp"
+
+	"scoutfs/alloc"
+	"scoutfs/format"
+)
+
+// This file has the original's rules for preallocation, which give a file more blocks than it has
+// written. Only a mount with a data_prealloc option follows them. place.go has the default.
 
 // policy is how many blocks are allocated when a write needs one.
 type policy struct {
-	blocks  uint64 // P, at least 1
+	blocks  uint64 // data_prealloc_blocks, or 0 if nothing is preallocated
 	regions bool   // data_prealloc_contig_only is 0
+}
 
-	project  uint64 // whose limit applies to the file, or 0
-	isExempt bool   // the write may exceed that limit
+func (t *Tunables) policy() policy {
+	p := policy{blocks: t.DataPreallocBlocks.Load(), regions: t.RegionPrealloc.Load()}
+	if p.regions {
+		p.blocks = cmp.Or(p.blocks, format.DefaultDataPreallocBlocks)
+	}
+	return p
+}
+
+// preallocate gives block b of o.win a place, and preallocates blocks around it. online is the
+// number of written blocks of the file.
+func (o *op) preallocate(pol policy, b, online uint64) error {
+	r := pol.plan(&o.win, b, online)
+	blkno, got, err := o.allocData(alloc.Place{}, r.want)
+	if err != nil {
+		return err
+	}
+	return r.apply(&o.win, b, blkno, got)
 }
 
 // request is what to ask of the allocator for a block: the run of logical

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"syscall"
 
+	"scoutfs/alloc"
 	"scoutfs/format"
 	"scoutfs/lock"
 )
@@ -22,12 +23,6 @@ const (
 
 	// maxAdoptedExtents is how many extents a rename adds up, while commits wait for it.
 	maxAdoptedExtents = 4096
-
-	// Preallocated blocks count for a project although no application has asked for them, and they
-	// stay when the file is closed. So a file gets one for every writtenPerSpare blocks of its data
-	// at most, and none if fewer than nearLimit bytes are left.
-	writtenPerSpare = 4
-	nearLimit       = 64 << 20
 )
 
 // projectOp is the part of an operation that counts the usage of projects and keeps their limits.
@@ -187,36 +182,17 @@ func (p *projectOp) limiting(s *inodeEdit) (uint64, error) {
 	return s.in.Proj, nil
 }
 
-// restrain adapts r to a file of a project. The write needs n blocks from b on, and the file has
-// online written blocks.
-func (p *projectOp) restrain(project uint64, r request, b, n, online uint64) (request, error) {
-	spare := max(r.start+r.want, b+n) - (b + n)
-	if r.flags&format.ExtentOffline == 0 { // otherwise the rest of a recall fills them
-		spare = min(spare, online/writtenPerSpare)
-	}
-	r.start = b
-	r.want = n
-	if spare == 0 {
-		return r, nil
-	}
-	room, err := p.room(accountKey{project, projectBytes})
-	if room >= nearLimit {
-		r.want += spare
-	}
-	return r, err
-}
-
 // alloc is allocData within the limit of a project, which is 0 if no limit applies.
-func (p *projectOp) alloc(project, want uint64) (format.Blkno, uint64, error) {
+func (p *projectOp) alloc(project uint64, at alloc.Place, want uint64) (format.Blkno, uint64, error) {
 	if project == 0 {
-		return p.op.allocData(want)
+		return p.op.allocData(at, want)
 	}
 	key := accountKey{project, projectBytes}
 	bytes, err := p.reserve(key, format.SmallSize, int64(want)<<format.SmallShift)
 	if err != nil {
 		return 0, 0, err
 	}
-	blkno, got, err := p.op.allocData(uint64(bytes) >> format.SmallShift)
+	blkno, got, err := p.op.allocData(at, uint64(bytes)>>format.SmallShift)
 	p.unreserve(key, bytes-int64(got)<<format.SmallShift)
 	return blkno, got, err
 }

@@ -120,11 +120,6 @@ func (p *projectOp) recount(s *inodeEdit, id uint64) (changed bool, err error) {
 			return false, err
 		}
 	}
-	if id != 0 && !mayBeCounted(&s.in) {
-		if err := p.trimPreallocation(s); err != nil {
-			return false, err
-		}
-	}
 	changed = len(stale) > 0 || s.in.Proj != id
 	s.in.Proj = id
 	if id == 0 {
@@ -138,28 +133,6 @@ func (p *projectOp) recount(s *inodeEdit, id uint64) (changed bool, err error) {
 		return changed, err
 	}
 	return true, p.setUsage(s, bytes)
-}
-
-// trimPreallocation frees the blocks behind the end of a file, if there are no more than a write
-// may have added by itself. They would nearly double the usage of small files.
-func (p *projectOp) trimPreallocation(s *inodeEdit) error {
-	if !isReg(&s.in) || s.in.Flags&format.InodeTruncate != 0 || p.op.marks.mayApply(&s.in) {
-		return nil
-	}
-	end := blocksOf(s.in.Size)
-	e, err := p.op.nextExtent(p.op.v.engine, s.lk, s.ino, end)
-	if notFound(err) {
-		return nil
-	}
-	if err != nil || e.Iblock != end || e.Flags != format.ExtentUnwritten ||
-		e.Blocks >= min(s.in.OnlineBlocks, p.op.v.tun.policy().blocks) {
-		return err
-	}
-	if _, err := p.op.nextExtent(p.op.v.engine, s.lk, s.ino, e.end()); !notFound(err) {
-		return err
-	}
-	_, err = p.op.removeExtents(s, end, e.end())
-	return err
 }
 
 // otherUsages returns the names of the usage xattrs of s for other projects than id.

@@ -133,24 +133,6 @@ func (p *projectOp) limitOf(key accountKey) (limit int64, ok bool) {
 	return int64(n), ok && n < math.MaxInt64/2
 }
 
-// room returns how much of a resource is left, as far as this mount knows.
-func (p *projectOp) room(key accountKey) (int64, error) {
-	limit, ok := p.limitOf(key)
-	if !ok {
-		return math.MaxInt64, nil
-	}
-	l := &p.op.v.ledger
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	a := l.account(key, p.op.tx.Seq())
-	if time.Since(a.read) >= ledgerFresh {
-		if err := p.op.v.refresh(key, a); err != nil {
-			return 0, err
-		}
-	}
-	return limit - a.used(), nil
-}
-
 // reserve sets aside between least and most of a resource for the running change, and returns how
 // much. EDQUOT if the project has no room. ENOBUFS if the change has to finish with what it has
 // reserved before; that happens only if least is less than most.

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/alloc"
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
 )
@@ -116,10 +117,10 @@ func (w *spaceWaits) takeTurn() bool {
 	return true
 }
 
-// allocData is [txn.Tx.AllocData]. It notes a lack of data blocks, since low metadata is ENOSPC
+// allocData is [txn.Tx.AllocDataAt]. It notes a lack of data blocks, since low metadata is ENOSPC
 // too.
-func (o *op) allocData(want uint64) (format.Blkno, uint64, error) {
-	blkno, got, err := o.tx.AllocData(want)
+func (o *op) allocData(at alloc.Place, want uint64) (format.Blkno, uint64, error) {
+	blkno, got, err := o.tx.AllocDataAt(at, want)
 	o.noData = errors.Is(err, syscall.ENOSPC)
 	return blkno, got, err
 }

@@ -252,13 +252,23 @@ type piece struct {
 	direct                bool   // it bypasses the write-back cache
 	relocated             uint64 // blocks
 	isStage               bool
+	project               uint64 // the project whose limit the piece must keep, or 0
 }
 
 // mapBlocks gives all blocks of p a place on the device, in o.win. If space runs
 // out it makes p shorter; ENOSPC and ENOBUFS are returned if nothing is left.
 // See doc/reference/semantics.md#data-allocation.
 func (o *op) mapBlocks(s *inodeEdit, p *piece) error {
-	pol := o.v.tun.policy()
+	project, err := o.projects.limiting(s)
+	if err != nil {
+		return err
+	}
+	var pol policy
+	if project == 0 { // preallocated blocks would count for the limit
+		pol = o.v.tun.policy()
+	} else if !o.projects.isRecall(p.isStage) {
+		p.project = project
+	}
 	from, err := o.windowStart(s, p, pol)
 	if err != nil {
 		return err
@@ -270,13 +280,9 @@ func (o *op) mapBlocks(s *inodeEdit, p *piece) error {
 	if w.to <= p.last { // too many extents for one step
 		p.cut(w.to)
 	}
-	if pol.project, err = o.projects.limiting(s); err != nil {
-		return err
-	}
-	pol.isExempt = pol.project != 0 && o.projects.isRecall(p.isStage)
 	online := s.in.OnlineBlocks
 	for b := p.first; b <= p.last; {
-		n, fresh, err := o.mapRun(w, pol, b, p.last, online)
+		n, fresh, err := o.mapRun(s, p, pol, b, online)
 		if err != nil {
 			// If space runs out after the first block, the step writes the blocks that it has.
 			if b == p.first || !isSpace(err) {
@@ -308,10 +314,10 @@ func isSpace(err error) bool {
 
 // windowStart is the first block that allocation for p may touch.
 func (o *op) windowStart(s *inodeEdit, p *piece, pol policy) (uint64, error) {
-	start := p.first - p.first%pol.blocks
-	if !pol.regions || start == p.first {
+	if !pol.regions || p.first%pol.blocks == 0 {
 		return p.first, nil
 	}
+	start := p.first - p.first%pol.blocks
 	e, err := o.nextExtent(o.v.engine, s.lk, s.ino, start)
 	if err == nil && e.Iblock < p.first {
 		return p.first, nil // the region has been begun before p
@@ -322,11 +328,12 @@ func (o *op) windowStart(s *inodeEdit, p *piece, pol policy) (uint64, error) {
 	return start, err
 }
 
-// mapRun makes some blocks from b to last written. n says how many; fresh that
+// mapRun makes some blocks of p from b on written. n says how many; fresh that
 // they had no data before. Written blocks stay where they are.
-func (o *op) mapRun(w *window, pol policy, b, last, online uint64) (n uint64, fresh bool, err error) {
+func (o *op) mapRun(s *inodeEdit, p *piece, pol policy, b, online uint64) (n uint64, fresh bool, err error) {
+	w := &o.win
 	e := w.at(b)
-	n = min(e.end(), last+1) - b
+	n = min(e.end(), p.last+1) - b
 	if e.written() {
 		return n, false, nil
 	}
@@ -336,22 +343,19 @@ func (o *op) mapRun(w *window, pol policy, b, last, online uint64) (n uint64, fr
 		x.Flags = 0
 		return n, true, w.set(x)
 	}
-	r := pol.plan(w, b, online)
-	if pol.project != 0 {
-		if r, err = o.projects.restrain(pol.project, r, b, n, online); err != nil {
-			return 0, false, err
-		}
+	if pol.blocks > 0 {
+		// Only block b counts as written. The next call finds the following blocks preallocated.
+		return 1, true, o.preallocate(pol, b, online)
 	}
-	project := pol.project
-	if pol.isExempt {
-		project = 0
-	}
-	blkno, got, err := o.projects.alloc(project, r.want)
+	at, err := o.placeOf(s, b, n)
 	if err != nil {
 		return 0, false, err
 	}
-	// Only block b counts as written. The next call finds the following blocks preallocated.
-	return 1, true, r.apply(w, b, blkno, got)
+	blkno, got, err := o.projects.alloc(p.project, at, n)
+	if err != nil {
+		return 0, false, err
+	}
+	return got, true, w.set(Extent{Iblock: b, Blocks: got, Blkno: blkno})
 }
 
 // transfer writes data to the blocks of p. Blocks that it does not fill are

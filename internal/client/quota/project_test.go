@@ -461,7 +461,7 @@ func TestPreallocation(t *testing.T) {
 		for _, limit := range []uint64{0, 100 * mib} {
 			dir := n.limited(fmt.Sprint(limit), limit)
 			files := []format.Ino{n.file(dir, "a", 0), n.file(dir, "b", 0)}
-			if extents, used := inTurns(files, write), n.status(dir).Bytes; extents > 25 || used > 2*size*5/4 {
+			if extents, used := inTurns(files, write), n.status(dir).Bytes; extents > 3 || used != 2*size {
 				t.Errorf("limit %d: %d extents and %d bytes", limit, extents, used)
 			}
 			n.exact("written", dir)

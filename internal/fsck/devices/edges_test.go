@@ -120,9 +120,9 @@ func TestFilesInEdgesAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		live := testvolume.New(t, testvolume.Options{DataSize: 4 * mebibyte}) // too small to avoid the edges
 		m := live.Mount()
-		for _, name := range []string{"head", "middle", "tail"} {
-			syncedFile(t, m, name, make([]byte, mebibyte))
-		}
+		syncedFile(t, m, "middle", make([]byte, 2*mebibyte))
+		syncedFile(t, m, "tail", make([]byte, mebibyte))
+		syncedFile(t, m, "head", make([]byte, mebibyte/2)) // the first MiB is used last
 		live.Close()
 		v := &volume{t, live.Meta, live.Data}
 		v.data.Corrupt(block.SuperOff+600, 4)

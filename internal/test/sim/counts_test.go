@@ -48,11 +48,11 @@ var costs = []struct {
 	{cost{0, 0, 0, 0, 0, 0, 0, 0}, "a file of tar -x", (*pair).extract},
 	{cost{0, 0, 0, 0, 0, 0, 0, 0}, "fsync without changes", (*pair).idleSync},
 	{cost{0, 0, 0, 0, 1, 0, 0, 0}, "read past the kernel's cache", (*pair).read},
-	{cost{0, 0, 9, 2, 0, 2, 1, upTo(64)}, "append and fsync on the leader", (*pair).leaderSync},
-	{cost{2, 0, 10, 3, 0, 2, 1, upTo(115)}, "append and fsync elsewhere", (*pair).otherSync},
+	{cost{0, 0, 10, 2, 0, 2, 1, upTo(64)}, "append and fsync on the leader", (*pair).leaderSync},
+	{cost{2, 0, 11, 3, 0, 2, 1, upTo(115)}, "append and fsync elsewhere", (*pair).otherSync},
 	{cost{0, 0, 0, 0, 0, 1, 1, 2}, "overwrite and fdatasync", (*pair).overwriteSync},
 	{cost{5, 3, 10, 2, 0, 2, 1, upTo(200)}, "a lock that changes hands and back", (*pair).handOver},
-	{cost{0, 0, upTo(28), 4, 0, upTo(100), 2, upTo(200)}, "100 appends and fsyncs at once", (*pair).crowd},
+	{cost{0, 0, upTo(28), 4, 0, upTo(102), 2, upTo(200)}, "100 appends and fsyncs at once", (*pair).crowd},
 }
 
 func TestCounts(t *testing.T) {
