@@ -63,6 +63,17 @@ func (c *Conn) RefreshLocked(fd int) {
 	_ = unix.Removexattr(fmt.Sprint("/proc/self/fd/", fd), "none")
 }
 
+// LookUp makes the kernel look a name up in a directory of this mount that is open as dir, and
+// returns the attributes that it has cached. It can block while a thread has locked the directory.
+func (c *Conn) LookUp(dir int, name string) (st unix.Statx_t, err error) {
+	defer c.beginOwnCall()()
+	const flags = unix.AT_STATX_DONT_SYNC | unix.AT_SYMLINK_NOFOLLOW | unix.AT_NO_AUTOMOUNT
+	if err := unix.Statx(dir, name, flags, unix.STATX_INO, &st); err != nil {
+		return st, fmt.Errorf("fuse: look up a name in %s: %w", c.dir, err)
+	}
+	return st, nil
+}
+
 // beginOwnCall precedes a system call on this mount. Like a notification, that must not run while
 // the connection is frozen.
 func (c *Conn) beginOwnCall() (end func()) {

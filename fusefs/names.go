@@ -30,7 +30,7 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fus
 	if err != nil {
 		return f.errno(err)
 	}
-	timeout, ok := f.nameTimeout(names, n, &a, true)
+	timeout, ok := f.nameTimeout(names, n, &a, h)
 	if !ok {
 		f.names.ConfirmNameOf(a.Ino)
 		return f.Lookup(cancel, h, n, out)
@@ -42,23 +42,44 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fus
 }
 
 // nameTimeout returns how long the kernel may keep a name. If the reply must not have the inode, it
-// drops the reference and returns false.
-func (f *FS) nameTimeout(q coherence.Naming, n string, a *volume.Attr, lend bool) (time.Duration, bool) {
+// drops the reference and returns false. lookup is nil for an entry of a list.
+func (f *FS) nameTimeout(q coherence.Naming, n string, a *volume.Attr, lookup *fuse.InHeader) (time.Duration, bool) {
 	if !isDirectory(a) || n == "." || n == ".." {
 		return f.names.Found(q), true
 	}
-	timeout, ok := f.names.FoundDirectory(q, name(n), a.Ino, lend)
+	n = name(n)
+	if !f.names.Place(q, n, a.Ino) {
+		if lookup == nil {
+			f.Forget(NodeID(a.Ino), 1)
+			return 0, false
+		}
+		f.names.Move(q, n, a.Ino, threadOf(lookup))
+	}
+	timeout, ok := f.names.FoundDirectory(q, n, a.Ino, lookup != nil)
 	if !ok {
 		f.Forget(NodeID(a.Ino), 1)
 	}
 	return timeout, ok
 }
 
+func threadOf(h *fuse.InHeader) int32 {
+	if ownfile.IsLookingUp(h.Pid) {
+		return coherence.OwnThread
+	}
+	return int32(h.Pid)
+}
+
+// changer is [FS.caller] for a request that changes the entries of its directory.
+func (f *FS) changer(h *fuse.InHeader, cancel <-chan struct{}) volume.Caller {
+	f.names.Changing(Ino(h.NodeId), int32(h.Pid))
+	return f.caller(h, cancel)
+}
+
 func isDirectory(a *volume.Attr) bool { return a.Mode&syscall.S_IFMT == syscall.S_IFDIR }
 
 // Mknod makes files of any type but directories.
 func (f *FS) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
+	c, names := f.changer(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
 	c.Umask = in.Umask
 	a, err := f.vol.Mknod(&c, Ino(in.NodeId), name(n), in.Mode, decodeDev(in.Rdev))
 	return f.entry(names, &a, err, out)
@@ -66,11 +87,12 @@ func (f *FS) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, n string, out *fuse
 
 // Mkdir makes a directory.
 func (f *FS) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
+	c, names := f.changer(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
 	c.Umask = in.Umask
 	a, err := f.vol.Mkdir(&c, Ino(in.NodeId), name(n), in.Mode)
 	for err == nil { // another mount can rename even a new directory
 		if _, ok := f.names.FoundDirectory(names, name(n), a.Ino, false); ok {
+			f.names.Place(names, name(n), a.Ino)
 			break
 		}
 		f.names.ConfirmNameOf(a.Ino)
@@ -80,7 +102,7 @@ func (f *FS) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, n string, out *fuse
 
 // Symlink makes a symbolic link.
 func (f *FS) Symlink(cancel <-chan struct{}, h *fuse.InHeader, target, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(h, cancel), f.names.Begin(Ino(h.NodeId))
+	c, names := f.changer(h, cancel), f.names.Begin(Ino(h.NodeId))
 	a, err := f.vol.Symlink(&c, Ino(h.NodeId), name(n), name(target))
 	return f.entry(names, &a, err, out)
 }
@@ -95,20 +117,20 @@ func (f *FS) Readlink(cancel <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.St
 
 // Link gives an inode another name.
 func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.caller(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
+	c, names := f.changer(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
 	a, err := f.vol.Link(&c, Ino(in.Oldnodeid), Ino(in.NodeId), name(n))
 	return f.oldEntry(names, &a, err, out)
 }
 
 // Unlink removes a name that is not a directory's.
 func (f *FS) Unlink(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Status {
-	c := f.caller(h, cancel)
+	c := f.changer(h, cancel)
 	return f.errno(f.vol.Unlink(&c, Ino(h.NodeId), n))
 }
 
 // Rmdir removes an empty directory.
 func (f *FS) Rmdir(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Status {
-	c := f.caller(h, cancel)
+	c := f.changer(h, cancel)
 	err := f.vol.Rmdir(&c, Ino(h.NodeId), n)
 	if err == nil {
 		f.names.Removed(coherence.Name{Dir: Ino(h.NodeId), Name: n})
@@ -118,7 +140,7 @@ func (f *FS) Rmdir(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Stat
 
 // Rename moves a name.
 func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) fuse.Status {
-	c := f.caller(&in.InHeader, cancel)
+	c := f.changer(&in.InHeader, cancel)
 	source := coherence.Name{Dir: Ino(in.NodeId), Name: name(from)}
 	target := coherence.Name{Dir: Ino(in.Newdir), Name: name(to)}
 	err := f.vol.Rename(&c, source.Dir, source.Name, target.Dir, target.Name, in.Flags)
@@ -189,7 +211,7 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 		if e.Pos < format.FirstReaddirPos || a == nil {
 			return true
 		}
-		if _, ok := f.nameTimeout(names, shared(e.Name), a, false); ok {
+		if _, ok := f.nameTimeout(names, shared(e.Name), a, nil); ok {
 			f.fillEntry(a, eo)
 			given = append(given, eo)
 			sent[len(sent)-1].Ino = e.Ino

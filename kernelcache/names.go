@@ -46,3 +46,15 @@ func (k *connection) ExpireName(n coherence.Name) error {
 func (k *connection) DropName(n coherence.Name) error {
 	return k.conn.Load().InvalEntry(k.nodeID(n.Dir), n.Name)
 }
+
+func (k *connection) ParentOf(dir format.Ino) format.Ino {
+	c := k.conn.Load()
+	if c == nil || c.Ended() {
+		return 0
+	}
+	return k.opener.ParentOf(c, dir, k.nodeID(dir))
+}
+
+func (k *connection) LookUp(n coherence.Name) error {
+	return k.opener.LookUp(k.conn.Load(), n.Dir, k.nodeID(n.Dir), n.Name)
+}

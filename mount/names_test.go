@@ -61,3 +61,9 @@ func TestNamesExpireForAnotherLeader(t *testing.T) {
 	wg.Wait()
 	v.check()
 }
+
+// These tests do not use the rules for moved directories.
+
+func (*keptNames) InvalInode(format.Ino, int64, int64) bool { return true }
+func (*keptNames) ParentOf(format.Ino) format.Ino           { return 0 }
+func (*keptNames) LookUp(coherence.Name) error              { return nil }

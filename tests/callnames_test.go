@@ -89,12 +89,12 @@ var nameKinds = []kind{
 	{"tree", 1, func(*picker, *call) {}, func(*hand, *call) (answer, error) { return walk(), nil }},
 }
 
-// rename retries if the kernel still caches a directory in the way, under a name that it had
-// before another mount moved it, or the old owner of an open file: see doc/reference/semantics.md.
+// rename retries if the kernel still caches the old owner of an open file: see
+// doc/reference/semantics.md.
 func (h *hand) rename(c *call) (answer, error) {
 	at := h.at(c)
 	err := unix.Renameat2(at, c.Path, at, c.Other, uint(c.Flags))
-	if err == unix.ESTALE || err == unix.EPERM {
+	if err == unix.EPERM {
 		var st unix.Stat_t
 		_, _ = unix.Fstatat(at, c.Path, &st, 0), unix.Fstatat(at, c.Other, &st, 0)
 		err = unix.Renameat2(at, c.Path, at, c.Other, uint(c.Flags))

@@ -44,7 +44,7 @@ const crowdSlack = 500 * time.Microsecond
 // longTests start first, so that none of them is left to run alone at the end.
 var longTests = []string{
 	"TestHosts", "TestDifferential", "TestFenceByAgent", "TestDamagedMetadata", "TestPrograms", "TestReleasedSealed",
-	"TestAgeingBesideExt4", "TestReleasedImports",
+	"TestAgeingBesideExt4", "TestReleasedImports", "TestCallsByPath",
 }
 
 // hostTests depend on state of the kernel that no namespace separates. They run one at a time,

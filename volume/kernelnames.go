@@ -5,6 +5,7 @@ package volume
 import (
 	"cmp"
 	"context"
+	"slices"
 	"syscall"
 	"time"
 
@@ -69,7 +70,7 @@ func (v *cachedVolume) EachName(fn func(coherence.Name)) error {
 	})
 }
 
-// These methods implement the part of [coherence.NameVolume] that checks lent names.
+// These methods implement the part of [coherence.NameVolume] that checks names.
 
 func (v *cachedVolume) IsUsed(ino format.Ino) bool { return v.refs.Used(ino) }
 
@@ -86,6 +87,31 @@ func (v *cachedVolume) IsRemoved(ino format.Ino, deadline time.Time) bool {
 		err := o.readInode(lk, ino, &in)
 		return err == syscall.ESTALE || err == nil && in.Nlink == 0
 	})
+}
+
+func (v *cachedVolume) References(ino format.Ino) uint64 { return v.refs.Count(ino) }
+
+func (v *cachedVolume) PathOf(dir format.Ino, deadline time.Time) (path []coherence.Name) {
+	for seen := make(map[format.Ino]bool); dir != format.RootIno; dir = path[len(path)-1].Dir {
+		addName := func(o *op, lk *lock.Lock) bool {
+			_, parent, name, err := o.firstBackref(lk, dir, 0, 0)
+			path = append(path, coherence.Name{Dir: parent, Name: string(name)})
+			return err == nil
+		}
+		if seen[dir] || !v.holds(dir, deadline, addName) {
+			return nil
+		}
+		seen[dir] = true
+	}
+	slices.Reverse(path)
+	return path
+}
+
+// showNewName tells the rules for names where a rename has put an inode.
+func (o *op) showNewName(s *inodeEdit, dir format.Ino, name string) {
+	if isDir(&s.in) {
+		o.v.names.RenamedDirectory(s.ino, coherence.Name{Dir: dir, Name: name})
+	}
 }
 
 // holds tests a condition under the locks of a directory.

@@ -114,6 +114,10 @@ func (o *op) rename(r *renaming) error {
 
 // showRename tells the kernel of the changed inodes.
 func (o *op) showRename(r *renaming) {
+	o.showNewName(r.src, r.ndir, r.nname)
+	if r.flags&RenameExchange != 0 {
+		o.showNewName(r.dst, r.odir, r.oname)
+	}
 	for i := range o.inodes[:o.ninodes] {
 		s := &o.inodes[i]
 		moved := s == r.src || s == r.dst && r.flags&RenameExchange != 0

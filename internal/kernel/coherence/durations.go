@@ -53,6 +53,8 @@ var (
 	// A request that waits for a changed name takes its lease for over. The timeout starts when the
 	// thread takes its reply, and is rounded up by two ticks. A later thread can leave an old name.
 	leaseLife = newLimit("name_lease", lateTime.Duration+leaseTime+20*time.Millisecond)
+	// A call goes on with a moved directory still in its old parent, and can fail with ESTALE.
+	moveWait = newLimit("moved_directory", syncs.Scaled(5*time.Second))
 	// JoinLimits end the wait of a new mount for the names of a lone one, which can then show old
 	// names. The new mount has no lock yet, so no thread can be waiting for it.
 	JoinLimits = ShareLimits{newLimit("join_names", 30*time.Second), newLimit("join_directories", 10*time.Second)}
@@ -69,7 +71,7 @@ var (
 
 // These are the pauses between two looks at what the kernel does not report. They decide nothing.
 const (
-	// lookupPause is for a LOOKUP whose name a rename is about to move.
+	// lookupPause is for a LOOKUP whose name a rename is about to move, or that was refused.
 	lookupPause = time.Millisecond
 
 	kernelPoll = 50 * time.Microsecond // applies to the kernel's copy of an inode, and to writes

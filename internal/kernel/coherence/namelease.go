@@ -59,7 +59,9 @@ func (t *leases) init() {
 	t.paused = make(map[format.Ino]time.Time)
 }
 
-func (t *leases) lossesOf(dir format.Ino) *uint64 { return &t.losses[stripeOf(format.Ino(group(dir)))] }
+func (t *leases) lossesOf(dir format.Ino) *uint64 { return &t.losses[groupStripeOf(dir)] }
+
+func groupStripeOf(dir format.Ino) uint64 { return stripeOf(format.Ino(group(dir))) }
 
 func (l *lease) isLive() bool { return l != nil && !isClosed(l.over) && time.Now().Before(l.end) }
 
@@ -172,7 +174,7 @@ func (n *NameRules) FoundDirectory(q Naming, entry string, ino format.Ino, lend 
 func (n *NameRules) MayKeepAttributes(dir format.Ino) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return !slices.ContainsFunc(n.leases.byDir[dir], n.leases.isDoubted)
+	return !n.places.hasCheckpoints(dir) && !slices.ContainsFunc(n.leases.byDir[dir], n.leases.isDoubted)
 }
 
 // Forgotten follows a FORGET. An inode that the kernel does not have has no name there.
@@ -181,6 +183,10 @@ func (n *NameRules) Forgotten(ino format.Ino) {
 	defer n.mu.Unlock()
 	if l := n.leases.byIno[ino]; l != nil && !n.volume.IsUsed(ino) {
 		n.leases.remove(l)
+	}
+	if _, ok := n.places.of[ino]; ok && !n.volume.IsUsed(ino) {
+		delete(n.places.of, ino)
+		delete(n.places.checkpoints, ino)
 	}
 }
 

@@ -33,6 +33,13 @@ type NameConn interface {
 	ExpireName(Name) error
 	// DropName removes a name, and unmounts all that is below it. It blocks as ExpireName does.
 	DropName(Name) error
+	// InvalInode is that of [Conn].
+	InvalInode(ino format.Ino, off, n int64) (known bool)
+	// ParentOf returns the parent in which the kernel has a directory, or 0 if that is unknown. It
+	// needs none of the kernel's locks.
+	ParentOf(dir format.Ino) format.Ino
+	// LookUp makes the kernel look a name up, as a program would. It blocks as ExpireName does.
+	LookUp(Name) error
 }
 
 // NameVolume is the file system whose names the kernel caches.
@@ -40,12 +47,17 @@ type NameVolume interface {
 	// EachName calls fn for each name of the inodes that the kernel refers to. It fails with
 	// EINTR when the mount ends.
 	EachName(fn func(Name)) error
-	// IsUsed reports whether the kernel refers to an inode. It does not block.
+	// IsUsed reports whether the kernel refers to an inode, and References how often. They do not
+	// block.
 	IsUsed(ino format.Ino) bool
+	References(ino format.Ino) uint64
 	// LeadsTo reports whether a name is that of ino, and IsRemoved whether ino has none. Both take
 	// a cluster lock, and return false after an error or at the deadline.
 	LeadsTo(name Name, ino format.Ino, deadline time.Time) bool
 	IsRemoved(ino format.Ino, deadline time.Time) bool
+	// PathOf returns the names that lead from the root to a directory. It takes cluster locks, and
+	// returns nil if there is no path, after an error, or at the deadline.
+	PathOf(dir format.Ino, deadline time.Time) []Name
 }
 
 // NameRules decides how long the kernel may keep each name.
@@ -63,6 +75,7 @@ type NameRules struct {
 	shares  uint64    // how often that has stopped
 	expiry  *expiry   // nil unless one is under way
 	leases  leases
+	places  places
 }
 
 // NameState is what a new daemon needs of [NameRules].
@@ -77,6 +90,7 @@ func (n *NameRules) Init(conn NameConn, tasks Tasks, log *slog.Logger) {
 	n.tasks = tasks
 	n.log = log
 	n.leases.init()
+	n.places.init()
 }
 
 // SetVolume must precede [NameRules.Serve].

@@ -329,11 +329,14 @@ func (r *Refs) Unclaim(ino format.Ino) (again bool) {
 }
 
 // Used reports whether the kernel refers to ino.
-func (r *Refs) Used(ino format.Ino) bool {
+func (r *Refs) Used(ino format.Ino) bool { return r.Count(ino) > 0 }
+
+// Count returns how often the kernel refers to ino.
+func (r *Refs) Count(ino format.Ino) uint64 {
 	s := r.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.get(s.groups[group(ino)], ino).n > 0
+	return s.get(s.groups[group(ino)], ino).n
 }
 
 // Nameless reports whether the kernel refers to ino and knows that it has no link.

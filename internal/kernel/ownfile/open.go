@@ -32,10 +32,7 @@ var errUnreachable = errors.New("no path leads to the root of the mount")
 // Open opens an inode by its handle. If the daemon cannot do that, it borrows a descriptor of
 // thread. It fails if the kernel has no copy of the inode.
 func (o *Opener) Open(c Conn, log *slog.Logger, ino format.Ino, node uint64, thread int32) (*File, bool) {
-	fd, err := o.openRoot(c.Dev())
-	if err == nil && ino != format.RootIno {
-		fd, err = openByHandle(fd, node)
-	}
+	fd, err := o.openInode(c, ino, node)
 	switch err {
 	case nil:
 		return &File{conn: c, fd: fd}, true
@@ -49,6 +46,14 @@ func (o *Opener) Open(c Conn, log *slog.Logger, ino format.Ino, node uint64, thr
 	}
 	fd, ok := procfs.ReopenFile(thread, c.Dev(), uint64(ino))
 	return &File{conn: c, fd: fd, borrowed: true}, ok
+}
+
+func (o *Opener) openInode(c Conn, ino format.Ino, node uint64) (int, error) {
+	fd, err := o.openRoot(c.Dev())
+	if err != nil || ino == format.RootIno {
+		return fd, err
+	}
+	return openByHandle(fd, node)
 }
 
 // openRoot sends no request.
@@ -77,7 +82,7 @@ func openRootAt(dir, dev string) (fd int, ok bool) {
 		return -1, false
 	}
 	st, err := cachedStat(fd)
-	if err != nil || st.Ino != uint64(format.RootIno) || fmt.Sprint(st.Dev_major, ":", st.Dev_minor) != dev {
+	if err != nil || st.Ino != uint64(format.RootIno) || deviceOf(&st) != dev {
 		unix.Close(fd)
 		return -1, false
 	}
@@ -135,7 +140,6 @@ func openByHandle(root int, node uint64) (int, error) {
 
 // openBelow runs on the opening thread.
 func openBelow(root int, node uint64) (int, error) {
-	unchanged := func(in coherence.Inode) (coherence.Inode, bool) { return in, true }
 	defer begin(&call{fd: root, answer: unchanged})() // answers the GETATTR of the permission check
 	if err := unix.Fchdir(root); err != nil {
 		return -1, err
@@ -148,3 +152,7 @@ func openBelow(root int, node uint64) (int, error) {
 	const flags = unix.O_PATH | unix.O_CLOEXEC
 	return unix.OpenByHandleAt(unix.AT_FDCWD, unix.NewFileHandle(nodeAndGeneration, handle[:]), flags)
 }
+
+func unchanged(in coherence.Inode) (coherence.Inode, bool) { return in, true }
+
+func deviceOf(st *unix.Statx_t) string { return fmt.Sprint(st.Dev_major, ":", st.Dev_minor) }

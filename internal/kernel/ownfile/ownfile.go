@@ -2,7 +2,7 @@
 
 // Package ownfile lets a daemon open the inodes of its own mount, look at the kernel's copy of
 // their attributes, and change that copy. The requests that the kernel sends for these calls are
-// answered here, so they wait for no cluster lock and no device.
+// answered here, so they wait for no cluster lock and no device. [Opener.LookUp] is an exception.
 package ownfile
 
 import (
@@ -22,6 +22,7 @@ type Conn interface {
 	Dev() string
 	Refresh(fd int) error
 	RefreshLocked(fd int)
+	LookUp(dir int, name string) (unix.Statx_t, error)
 }
 
 // File implements [coherence.File].
@@ -76,7 +77,8 @@ func (f *File) Close() {
 	}
 }
 
-// call is a system call of this process that sends GETATTR. It has either answer or locked.
+// call is a system call of this process that sends GETATTR. It has either answer or locked, unless
+// it is lookingUp.
 type call struct {
 	fd     int
 	answer func(coherence.Inode) (coherence.Inode, bool)
@@ -112,14 +114,14 @@ func callOf(thread uint32) *call {
 }
 
 // IsOwn reports whether a call of this package has sent a request. Its LOOKUP must get ESTALE: the
-// kernel sends one for an inode of which it has no copy.
-func IsOwn(thread uint32) bool { return callOf(thread) != nil }
+// kernel sends one for an inode of which it has no copy. [Opener.LookUp] does not count.
+func IsOwn(thread uint32) bool { return callOf(thread) != nil && !IsLookingUp(thread) }
 
 // Getattr answers a GETATTR, unless that is the volume's job. The kernel ignores the reply if the
 // copy changes after the request, so the reply never undoes a change.
 func Getattr(thread uint32, out *fuse.AttrOut) (status fuse.Status, answered bool) {
 	c := callOf(thread)
-	if c == nil {
+	if c == nil || c == lookingUp {
 		return fuse.OK, false
 	}
 	if c.locked != nil {

@@ -1,0 +1,138 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// pathWeights are the kinds of calls in TestCallsByPath, which keep nothing open.
+var pathWeights = map[string]int{
+	"mkdir": 10, "rmdir": 4, "open": 8, "rename": 30, "link": 3, "symlink": 2, "readlink": 1, "unlink": 6,
+	"stat": 6, "chmod": 3, "list": 3,
+}
+
+// TestCallsByPath makes random calls by path on three mounts in turn, and compares the answers with
+// those of ext4. It moves many directories. Unlike TestDifferential, it reads the tree only at the
+// end of a script, since that would show each kernel where the directories are.
+func TestCallsByPath(t *testing.T) {
+	const length = 500
+	seed, _ := seeded(t)
+	nodes := newCluster(t, 3, "nodev,noatime")
+	d := newDuel(t, nodes)
+	scripts, wrong := testenv.Size[uint64](40, 2), 0
+	for i := range scripts {
+		within(t, nodes, 2*time.Minute, func() {
+			if diff, err := d.playPaths(seed+i, length); diff != "" || err != nil {
+				wrong++
+				t.Errorf("repeat with SEED=%d: %s %v, after %d calls that end with:%s", seed+i, diff, err,
+					len(d.now), texts(d.now[max(0, len(d.now)-10):]))
+			}
+		})
+	}
+	t.Logf("calls: %v, of which fail on ext4: %v", d.all, d.failed)
+	t.Logf("campaign: calls by path against ext4: %d scripts of %d calls, %d differ", scripts, length, wrong)
+}
+
+func (d *duel) playPaths(seed uint64, calls int) (diff string, err error) {
+	p := newPicker(seed, len(d.ours.hands))
+	for i, k := range kinds {
+		p.weights[i] = pathWeights[k.name]
+	}
+	done := 0
+	return d.play(func() (c call, ok bool) {
+		if n := len(d.now); n > 0 && d.now[n-1].Kind == "open" && d.worked {
+			return call{Kind: "close", By: d.now[n-1].By, Slot: d.now[n-1].Slot}, true
+		}
+		done++
+		if by := done - calls - 1; by >= 0 {
+			return call{Kind: "tree", By: by}, by < p.processes
+		}
+		p.look(filepath.Join(d.local.dirs[0], d.dir()))
+		for c.Path == "" {
+			c = p.choose()
+		}
+		if c.Kind == "rename" && p.IntN(2) == 0 {
+			c.Path = p.dir(&c)
+		}
+		return c, true
+	})
+}
+
+func openDirectory(t *testing.T, path string) int {
+	t.Helper()
+	fd, err := unix.Open(path, unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	noError(t, "open "+path, err)
+	t.Cleanup(func() { unix.Close(fd) })
+	return fd
+}
+
+// TestRenameOfMovedDirectories exchanges two directories that another mount has moved. They are in
+// use, and the call walks no path. The mounts below them stay, and so does the mount below a third
+// directory whose name a fourth has taken.
+func TestRenameOfMovedDirectories(t *testing.T) {
+	nodes := newCluster(t, 2)
+	here, there := nodes[0], nodes[1]
+	here.sh("mkdir -p old/{a,b,next}/sub app/sub p q")
+	for _, dir := range []string{"old/a", "old/b", "old/next", "app"} {
+		fd := openDirectory(t, here.on(dir))
+		here.sh(fmt.Sprintf("mount -t tmpfs none %[1]s/sub; touch %[1]s/sub/%s", dir, filepath.Base(dir)))
+		defer func() { _ = unix.Unmount(fmt.Sprintf("/proc/self/fd/%d/sub", fd), unix.MNT_DETACH) }()
+	}
+	p, q := openDirectory(t, here.on("p")), openDirectory(t, here.on("q"))
+	there.sh("mv old/a p; mv old/b q; mv app last; mv old/next app")
+	noError(t, "exchange", unix.Renameat2(p, "a", q, "b", unix.RENAME_EXCHANGE))
+	here.sh("ls p/a/sub/b q/b/sub/a app/sub/next last/sub/app")
+}
+
+// TestMovedDirectoriesBesideRenames: several threads use paths through two moved directories, while
+// others keep the kernel's locks of renames and of the old parents busy.
+func TestMovedDirectoriesBesideRenames(t *testing.T) {
+	nodes := newCluster(t, 2)
+	here, there := nodes[0], nodes[1]
+	here.sh("mkdir -p 0/outer/0/inner 0/outer/1 1; touch 0/outer/0/inner/file 0/busy{0,1,2}")
+	openDirectory(t, here.on("0/outer/0/inner"))
+	within(t, nodes, 3*time.Minute, func() {
+		var busy sync.WaitGroup
+		var stop atomic.Bool
+		defer busy.Wait()
+		defer stop.Store(true)
+		for nr := range 3 {
+			busy.Go(func() {
+				for i := 0; !stop.Load() && !t.Failed(); i++ {
+					from, to := fmt.Sprint(i%2, "/busy", nr), fmt.Sprint(1-i%2, "/busy", nr)
+					noError(t, "rename", unix.Rename(here.on(from), here.on(to)))
+					noError(t, "create", os.WriteFile(here.on(from), nil, 0o644))
+				}
+			})
+		}
+		for i := 0; i < testenv.Size(100, 10) && !t.Failed(); i++ {
+			outer := fmt.Sprint(1-i%2, "/outer")
+			inner := fmt.Sprint(outer, "/", 1-i%2, "/inner")
+			noError(t, "move", unix.Rename(there.on(fmt.Sprint(i%2, "/outer")), there.on(outer)))
+			noError(t, "move", unix.Rename(there.on(fmt.Sprint(outer, "/", i%2, "/inner")), there.on(inner)))
+			var users sync.WaitGroup
+			users.Go(func() { noError(t, "open", os.WriteFile(here.on(inner+"/file"), nil, 0o644)) })
+			users.Go(func() { noError(t, "chmod", os.Chmod(here.on(inner), 0o755)) })
+			users.Go(func() { noError(t, "mkdir", os.Mkdir(here.on(fmt.Sprint(inner, "/", i)), 0o755)) })
+			users.Go(func() {
+				if err := unix.Rmdir(here.on(inner)); err != unix.ENOTEMPTY {
+					t.Errorf("rmdir of a directory with entries: %v", err)
+				}
+			})
+			users.Wait()
+		}
+	})
+}
