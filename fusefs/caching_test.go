@@ -27,6 +27,7 @@ func TestChooseCaching(t *testing.T) {
 		{opening{flags: rw, isLog: true}, never, "cluster lock"},
 		{opening{flags: r, isOffline: true}, never, "cluster lock"},
 		{opening{flags: w, creates: true}, from66, "capabilities"},
+		{opening{flags: rw, isShared: true}, from66, "share"},
 		{opening{flags: r, noPageCache: true}, from66, "nopagecache"},
 		{opening{flags: rw, noPageCache: true}, from66, "nopagecache"},
 		{opening{flags: r | syscall.O_DIRECT}, from66, "O_DIRECT"},

@@ -23,7 +23,7 @@ func (f *FS) Tmpfile(cancel <-chan struct{}, in *fuse.CreateIn, out *fuse.Create
 	return f.entry(f.names.Begin(Ino(in.NodeId)), &a, err, &out.EntryOut)
 }
 
-// Open opens a file. Its pages stay cached: the cluster lock covers them.
+// Open opens a file. Its pages stay cached, unless the file has changed since they were read.
 func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fuse.Status {
 	a, c := volume.Attr{Ino: Ino(in.NodeId)}, f.caller(&in.InHeader, cancel)
 	f.retries.end(&in.InHeader, "")
@@ -36,25 +36,50 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 			return f.errno(err)
 		}
 	}
-	return f.errno(f.opened(&c, &a, in.Flags, false, out))
+	if err := f.vol.OpenFile(&c, a.Ino, readable(in.Flags)); err != nil {
+		return f.errno(err)
+	}
+	shared := f.isShared(&c, a.Ino, in.Flags)
+	return f.errno(f.opened(&c, &a, opening{flags: in.Flags, isShared: shared}, out))
+}
+
+// isShared reports whether a new handle should leave the cluster lock to be shared with readers on
+// other mounts.
+func (f *FS) isShared(c *volume.Caller, ino format.Ino, flags uint32) bool {
+	if !readable(flags) || !f.handleRules || !f.kernel.MapsBypassing() {
+		return false
+	}
+	return f.vol.IsShared(ino) || writable(flags) && f.vol.IsUsedElsewhere(c, ino)
+}
+
+// mayPrecedeRead reports whether a GETATTR needs the lock that a read of pages would take. That of
+// an lseek in a shared file does not.
+func (f *FS) mayPrecedeRead(in *fuse.GetAttrIn) bool {
+	if in.Flags()&fuse.FUSE_GETATTR_FH == 0 {
+		return false
+	}
+	return caching(in.Fh())&direct == 0 || !f.vol.IsShared(Ino(in.NodeId))
 }
 
 // enteredAndOpened is opened for an inode to which the reply also gives the kernel a reference.
+// fresh says that the request has created the file. Otherwise the caller has dropped its pages.
 func (f *FS) enteredAndOpened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
-	err := f.opened(c, a, flags, fresh, out)
+	f.vol.OpenUncached(a.Ino, readable(flags))
+	err := f.opened(c, a, opening{flags: flags, creates: fresh}, out)
 	if err != nil {
 		f.vol.Forget(a.Ino, 1)
 	}
 	return err
 }
 
-// opened describes a new handle to the kernel. fresh says that the request has created the file.
-func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
+// opened describes a new handle to the kernel, and closes it in the volume if that fails. o has the
+// facts about the request, and opened adds the others.
+func (f *FS) opened(c *volume.Caller, a *volume.Attr, o opening, out *fuse.OpenOut) error {
 	mode, _ := chooseCaching(opening{
-		flags: flags, minor: f.kernel.Minor(), noPageCache: f.opts.NoPageCache, creates: fresh && f.handleRules,
-		isOffline: a.OfflineBlocks > 0, isLog: f.inodes != nil && f.inodes.IsLog(a.Ino),
+		flags: o.flags, minor: f.kernel.Minor(), noPageCache: f.opts.NoPageCache, creates: o.creates && f.handleRules,
+		isOffline: a.OfflineBlocks > 0, isLog: f.inodes != nil && f.inodes.IsLog(a.Ino), isShared: o.isShared,
 	})
-	flags = mode.storeIn(flags)
+	flags := mode.storeIn(o.flags)
 	out.Fh = f.handle(flags)
 	out.OpenFlags = fuse.FOPEN_KEEP_CACHE
 	if mode != cached {
@@ -71,7 +96,14 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 		f.opens.of(a.Ino).Add(1)
 		return nil
 	}
-	if err := f.vol.OpenForWriting(c, a.Ino, fresh); err != nil {
+	var err error
+	if o.isShared {
+		err = f.vol.OpenShared(c, a.Ino)
+	} else {
+		err = f.vol.OpenForWriting(c, a.Ino, o.creates)
+	}
+	if err != nil {
+		f.vol.CloseFile(a.Ino)
 		return err
 	}
 	f.opens.of(a.Ino).Add(1)
@@ -93,6 +125,8 @@ func (f *FS) noteLog(ino format.Ino, flags uint32) {
 // writable reports whether a file that was opened with the flags can be written.
 func writable(flags uint32) bool { return flags&syscall.O_ACCMODE != syscall.O_RDONLY }
 
+func readable(flags uint32) bool { return flags&syscall.O_ACCMODE != syscall.O_WRONLY }
+
 // handle is what the kernel sends with requests on an open file or directory:
 // its flags, and above them its number.
 func (f *FS) handle(flags uint32) uint64 { return uint64(f.vol.Opened())<<32 | uint64(flags) }
@@ -110,6 +144,7 @@ func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 		}
 		f.vol.CloseWritable(Ino(in.NodeId))
 	}
+	f.vol.CloseFile(Ino(in.NodeId))
 	f.showAtime(in.Fh, in.Flags, Ino(in.NodeId))
 }
 

@@ -51,11 +51,17 @@ func (l *Listing) End() uint64 { return l.end.Load() }
 func (l *Listing) SetEnd(end uint64) { l.end.Store(end) }
 
 // PauseWork starts no more queued deletions, updates of sizes or batches of access times until
-// ResumeWork, and reports whether none runs.
-func (v *Volume) PauseWork() (idle bool) { return v.work.Pause() }
+// ResumeWork, and reports whether none runs. It includes [Volume.DropKeptPages].
+func (v *Volume) PauseWork() (idle bool) {
+	v.DropKeptPages()
+	return v.work.Pause()
+}
 
 // ResumeWork undoes PauseWork.
-func (v *Volume) ResumeWork() { v.work.Resume() }
+func (v *Volume) ResumeWork() {
+	v.rules.ResumeKeeping()
+	v.work.Resume()
+}
 
 // RestartWaits makes calls that block for offline data or space fail with [ErrRestart], now and
 // until stop is called. Deferred reads go on waiting.

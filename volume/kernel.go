@@ -53,7 +53,7 @@ func (v *cachedVolume) CachedInode(lk *lock.Lock, ino format.Ino) (coherence.Ino
 }
 
 func forRules(in *format.Inode) coherence.Inode {
-	return coherence.Inode{Size: in.Size, Regular: isReg(in), Access: coherence.AccessOf(in)}
+	return coherence.Inode{Size: in.Size, Regular: isReg(in), Access: coherence.AccessOf(in), Stamp: stampOf(in)}
 }
 
 // showChange follows a [coherence.Change] of an inode from old to new.

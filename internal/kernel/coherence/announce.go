@@ -120,8 +120,12 @@ func (r *Rules) announce(ino format.Ino, size uint64) {
 }
 
 // Grown tells the kernel that another mount, which has the write lock, has made a file longer. It
-// returns the inodes of that group whose sizes this mount wants to be told.
+// returns the inodes of that group whose sizes this mount wants to be told. The size 0 stands for
+// the question of [Call.IsUsedElsewhere].
 func (r *Rules) Grown(ino format.Ino, size uint64) (bits GroupBits) {
+	if size == 0 {
+		return r.usesFile(ino)
+	}
 	if r.sizing != AllSizes || !r.kernel.Prunes() { // the kernel's references do not say which files are in use
 		return bits
 	}

@@ -111,12 +111,12 @@ func (m *mount) IsAlone() bool                       { return false }
 func (m *mount) WaitForPages(format.Ino, bool) error { return errWait }
 
 func (m *mount) Inode(*lock.Lock, format.Ino) (Inode, error) {
-	m.w.note(m.w.file.size, m.w.file.mode)
-	return inodeOf(m.w.file.size, m.w.file.mode), nil
+	m.w.note(m.w.file.size, m.w.file.mode, m.w.file.version)
+	return m.w.inode(), nil
 }
 
 func (m *mount) CachedInode(*lock.Lock, format.Ino) (Inode, bool) {
-	return inodeOf(m.w.file.size, m.w.file.mode), true
+	return m.w.inode(), true
 }
 
 func (m *mount) call(r Request) *Call {
@@ -353,6 +353,7 @@ func (m *mount) serveWriteback(q *request) {
 	for i := q.off; i < min(q.off+q.n, f.size); i++ {
 		f.cells[i] = q.cells[i]
 	}
+	m.w.raiseVersion()
 	q.size = f.size
 	m.rules.Release(theLock, theFile, format.LockWrite, 0)
 	end()
@@ -510,7 +511,7 @@ func (m *mount) hash() uint64 {
 	l := &m.lock
 	h := mix(m.kernel.hash(), int(l.mode), int(l.old), int(l.to), l.readers, l.writers, l.rounds,
 		flags(l.asked, l.gated, l.open, l.late))
-	return mix(h, m.hashRules(), m.hashCache())
+	return mix(h, m.hashRules(), m.hashCache(), m.hashHandles())
 }
 
 func (m *mount) hashRules() uint64 {

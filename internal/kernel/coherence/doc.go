@@ -35,6 +35,10 @@
 //     After too many of them it shuts and seals the inode, and further requests wait.
 //   - Writable pages (writers.go). While an inode has a writable handle, the kernel has pages of it
 //     only under W. So a revocation of R drops no pages of such an inode.
+//   - Shared files (sharing.go). A handle with O_RDWR bypasses the pages of a file that another
+//     mount uses, so that its reads need only R.
+//   - Kept pages (keptpages.go). A revocation leaves the pages of closed files in the kernel. The
+//     next OPEN drops them if the file has changed.
 //   - Locked pages (offlinewait.go, pagegate.go). An invalidation waits for locked pages, except
 //     for those of requests that wait without a lock. Such a request acquires the lock again.
 //   - Stale pages (staleread.go, bypass.go, redrop.go, write.go). The kernel does not lock the
@@ -64,5 +68,6 @@
 // check the invariants. See doc/design/testing.md#the-model-of-the-kernels-caches.
 //
 // Lock order: a turn of a revocation's drops or of a group's updates of sizes is held while the
-// kernel blocks. All mutexes are leaf mutexes.
+// kernel blocks. The mutex of a shard of [Refs] precedes that of the writable handles. All other
+// mutexes are leaf mutexes.
 package coherence

@@ -63,9 +63,10 @@ func (s *refShard) restore(from *GroupState, many map[format.Ino]uint64) {
 	if s.groups == nil {
 		s.groups, s.many = make(map[uint64]*refGroup), make(map[format.Ino]uint64)
 	}
-	g := &refGroup{dirs: from.Dirs}
+	g := &refGroup{dirs: from.Dirs, kept: new(keptGroup)}
 	for _, x := range from.Words {
 		g.set(x>>refNrShift, refWord(x))
+		g.kept.inherited.Set(format.Ino(x >> refNrShift))
 		if ino := format.Ino(from.Nr*format.LockGroup + uint64(x>>refNrShift)); refWord(x)>>refShift == refMany {
 			s.many[ino] = many[ino]
 		}

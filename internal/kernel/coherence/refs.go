@@ -29,9 +29,10 @@ type refShard struct {
 	hasStale atomic.Bool // a group has or had a staleGroup
 
 	mu     sync.Mutex
-	groups map[uint64]*refGroup  // the groups that are not empty, keyed by number; guarded by mu
-	many   map[format.Ino]uint64 // counts that do not fit in a word; guarded by mu
-	lost   map[format.Ino]bool   // inodes in use whose last link another mount has removed; guarded by mu
+	groups map[uint64]*refGroup    // the groups that are not empty, keyed by number; guarded by mu
+	many   map[format.Ino]uint64   // counts that do not fit in a word; guarded by mu
+	lost   map[format.Ino]bool     // inodes in use whose last link another mount has removed; guarded by mu
+	open   map[format.Ino]openFile // guarded by mu
 	// an empty one that is not in groups, so that a use and its end do not allocate; guarded by mu
 	spare *refGroup
 }
@@ -43,6 +44,7 @@ type refGroup struct {
 	n     int         // entries that are not zero
 	dirs  bool        // there was a directory among them
 	stale *staleGroup // nil if the lock has not been away
+	kept  *keptGroup  // nil until a file is opened for reading, or an upgrade
 }
 
 // refWord is a count and flags; zero is no entry.
@@ -210,11 +212,15 @@ func (s *refShard) set(g *refGroup, ino format.Ino, was, e ref) {
 	} else if was.n >= uint64(refMany) {
 		delete(s.many, ino)
 	}
+	if e.n == 0 && g.kept != nil {
+		g.kept.forget(ino)
+	}
 	g.dirs = g.dirs || e.dir
 	g.set(uint32(ino%format.LockGroup), w)
 	if g.n == 0 {
 		delete(s.groups, group(ino))
 		g.dirs, g.stale = false, nil
+		g.kept = nil
 		s.spare = g
 	}
 }

@@ -116,7 +116,7 @@ func (r *Rules) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 		for _, ino := range r.Refs.cached(all) {
 			r.kernel.AskBeforeWrite(ino)
 		}
-		r.kernel.Prune(all)
+		r.kernel.Prune(slices.DeleteFunc(all, r.Refs.hasKeptPages))
 	}
 }
 
@@ -283,7 +283,7 @@ func (r *revocation) drop(inos []format.Ino) {
 	}
 	defer r.beginDrop()()
 	if r.new == format.LockNull {
-		r.rules.dropInodes(inos, r.old)
+		r.rules.dropInodes(r.lk, inos, r.old)
 	} else {
 		r.rules.dropWritten(inos)
 	}

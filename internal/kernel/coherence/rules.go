@@ -86,6 +86,7 @@ type Inode struct {
 	Size    uint64 // bytes
 	Regular bool
 	Access  Access
+	Stamp   Stamp
 }
 
 // Volume is the file system whose inodes the kernel caches.
@@ -134,7 +135,10 @@ type Rules struct {
 
 	lateRequests uint8 // see maxLateRequests; small worlds of the search need a smaller number
 
+	keepsNoPages atomic.Bool // see DropKeptPages
+
 	writers     writers
+	sharing     sharing
 	pages       pageGate
 	revocations revocations
 	late, stuck lateReplies
@@ -195,17 +199,6 @@ func (r *Rules) DropPages(ino format.Ino) {
 	if r.kernel != nil {
 		r.kernel.InvalidateInode(ino, true)
 	}
-}
-
-// InUse returns the inodes of a group that the kernel refers to. It also makes the kernel forget
-// those that it only caches, which a later result shows.
-func (r *Rules) InUse(grp uint64) GroupBits {
-	if r.kernel != nil {
-		if inos := r.Refs.List(grp); len(inos) > 0 {
-			r.kernel.Prune(inos)
-		}
-	}
-	return r.Refs.Bits(grp)
 }
 
 // Request says how a call takes part in the kernel's caches.

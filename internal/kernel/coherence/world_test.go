@@ -21,6 +21,7 @@ type file struct {
 	cells    [maxCells]uint8
 	size     int
 	mode     int
+	version  int  // counts the changes, in worlds that keep pages
 	unlinked bool // the name has gone; the file has another one
 }
 
@@ -36,7 +37,9 @@ func (f *file) truncate(size int) {
 	f.size = size
 }
 
-func (f *file) hash() uint64 { return mix(mix(0, f.size, f.mode, flags(f.unlinked)), f.cells[:]...) }
+func (f *file) hash() uint64 {
+	return mix(mix(0, f.size, f.mode, f.version, flags(f.unlinked)), f.cells[:]...)
+}
 
 // answers are the results that a call may have, as sets of bits.
 type answers struct {
@@ -68,6 +71,7 @@ type scenario struct {
 	long    bool      // only a campaign searches it
 
 	unopened        bool // the kernel of mount A does not know the file at first
+	keepsPages      bool // the file has a stamp; its handles on mount A come from openHandle
 	hasNames        bool // calls use the name
 	noAnnouncements bool // the mounts are of a release that announces no sizes
 	preemptedReads  bool // a thread can lose its CPU inside of a cached read
@@ -89,6 +93,12 @@ type plant struct {
 	neverRead      bool // a write past the pages ignores the READs before it
 	unseenData     bool // the rules do not look at the data of a write
 	earlyUnlock    bool // a truncation releases its lock before its reply
+	sameStamp      bool // a change leaves the stamp as it is
+	uncountedOpen  bool // an open file counts as closed
+	earlyStampDrop bool // an OPEN removes the stamp before it has dropped the pages
+	sharesPages    bool // a shared handle neither drops the pages nor takes W
+	ignoresHandles bool // a shared handle drops the pages, whatever other handles do
+	unlockedShare  bool // a shared handle is counted without the lock
 }
 
 // program is the calls of a thread.
@@ -218,6 +228,9 @@ func (w *world) finish() {
 		if w.hasNames {
 			p.calls = append(p.calls, lookUp)
 		}
+		if nr == 0 && w.keepsPages {
+			p.calls = append(p.calls, openHandle)
+		}
 		if nr > 0 || !w.unopened {
 			for cell := range min(w.truth.size+1, maxCells) {
 				p.calls = append(p.calls, read(cell))
@@ -253,6 +266,7 @@ func (w *world) allow(f *file) {
 // change is a change that a daemon makes.
 func (w *world) change(fn func(*file)) {
 	fn(&w.file)
+	w.raiseVersion()
 	fn(&w.truth)
 	w.allow(&w.truth)
 }

@@ -19,7 +19,7 @@ import (
 // pages of it only while this mount holds the lock of its group for writing.
 //
 //   - Reads of its pages take W.
-//   - The first handle is opened under W.
+//   - The first handle is opened under W, or while the kernel has no pages of the inode.
 //   - Before W is reduced or taken, the pages are dropped, and dirty ones are
 //     written, under W.
 //
@@ -141,6 +141,10 @@ func (c *Call) AcquireToRead(ino format.Ino, use Use) (*lock.Lock, format.LockMo
 
 // AcquireToWrite is [Call.Acquire] for a write of a file's data.
 func (c *Call) AcquireToWrite(ino format.Ino) (*lock.Lock, error) {
+	c.Rules.sharing.noteWrite(ino)
+	if c.Pages {
+		c.Rules.Refs.withKept(ino, func(k *keptGroup, _ openFile) { k.stored.Set(ino) })
+	}
 	if c.Buffered {
 		return c.Acquire(ino, format.LockWrite, useBuffered)
 	}
@@ -176,10 +180,14 @@ func (r *Rules) dropWritten(inos []format.Ino) {
 	}
 }
 
-// dropInodes drops attributes and pages that were cached under mode old.
-func (r *Rules) dropInodes(inos []format.Ino, old format.LockMode) {
+// dropInodes drops attributes and pages that were cached under mode old, except for the pages
+// that closed files keep.
+func (r *Rules) dropInodes(lk *lock.Lock, inos []format.Ino, old format.LockMode) {
 	r.volume.CountRevoked(len(inos))
 	r.dropKnown(inos, func(ino format.Ino) bool {
-		return r.kernel.InvalidateInode(ino, old != format.LockRead || !r.IsWritable(ino))
+		if r.IsWritable(ino) {
+			return r.kernel.InvalidateInode(ino, old != format.LockRead)
+		}
+		return r.kernel.InvalidateInode(ino, !r.keepPages(lk, ino))
 	})
 }

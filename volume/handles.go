@@ -1,0 +1,62 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"scoutfs/format"
+	"scoutfs/internal/kernel/coherence"
+)
+
+// OpenFile precedes the reply that gives the kernel a handle of an existing file. A program that
+// reports its handles like this must report all of them. Its closed files then keep their pages
+// when their lock goes, and OpenFile drops those pages if the file has changed since.
+func (v *Volume) OpenFile(c *Caller, ino format.Ino, reads bool) error {
+	o := v.start(c)
+	defer o.end()
+	if err := o.call.Open(ino, reads); err != nil {
+		return o.lockError(err)
+	}
+	return nil
+}
+
+// OpenUncached is [Volume.OpenFile] for a file of which the kernel has no pages. It takes no lock.
+func (v *Volume) OpenUncached(ino format.Ino, reads bool) { v.refs.AddHandle(ino, reads) }
+
+// CloseFile undoes [Volume.OpenFile] or [Volume.OpenUncached].
+func (v *Volume) CloseFile(ino format.Ino) { v.refs.DropHandle(ino) }
+
+// IsUsedElsewhere reports whether another mount has a file open, or has lately only read it. The
+// result is a hint, and may cost a message to each mount.
+func (v *Volume) IsUsedElsewhere(c *Caller, ino format.Ino) bool {
+	o := v.start(c)
+	defer o.end()
+	return o.call.IsUsedElsewhere(ino)
+}
+
+// OpenShared follows [Volume.OpenFile], and is [Volume.OpenForWriting] for a handle that bypasses
+// the kernel's pages. It avoids the write lock where it can.
+func (v *Volume) OpenShared(c *Caller, ino format.Ino) error {
+	o := v.start(c)
+	defer o.end()
+	if err := o.call.OpenShared(ino); err != nil {
+		return o.lockError(err)
+	}
+	return nil
+}
+
+// IsShared reports whether further readers of a file should bypass the kernel's pages, because of
+// a call of [Volume.OpenShared].
+func (v *Volume) IsShared(ino format.Ino) bool { return v.rules.IsShared(ino) }
+
+// DropKeptPages drops the pages that have outlasted their lock, and keeps no others until
+// [Volume.ResumeWork]. [Volume.PauseWork] does so too, but this can take seconds.
+func (v *Volume) DropKeptPages() { v.rules.DropKeptPages() }
+
+// stampOf returns no stamp for a file whose pages are of no further use. Nor does it for a file
+// that is or was a block device, whose last overwrites may be missing from its version.
+func stampOf(in *format.Inode) coherence.Stamp {
+	if !isReg(in) || in.Nlink == 0 || in.OnlineBlocks == 0 || in.NextXattrID >= markedIDs {
+		return coherence.Stamp{}
+	}
+	return coherence.Stamp{DataVersion: in.DataVersion, MetaSeq: in.MetaSeq}
+}
