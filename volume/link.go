@@ -245,7 +245,7 @@ func (o *op) dropLink(s *inodeEdit, orphans *lock.Lock) error {
 // unlinked lets s be deleted if it has no link. It is the last step of a
 // change; the deletion waits for the stripe.
 func (o *op) unlinked(s *inodeEdit) {
-	if s.in.Nlink == 0 && o.v.refs.Unlinked(s.ino) {
+	if s.in.Nlink == 0 && o.v.rules.Unlinked(s.ino) {
 		o.v.orphans.push(s.ino)
 	}
 }
