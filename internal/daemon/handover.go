@@ -138,6 +138,7 @@ func (d *Daemon) bringToRest(ctx context.Context, u *upgrade, atRest func()) (er
 
 	d.checks.Stop() // the next program would not know its worker
 	defer d.checks.Start()
+	d.m.Volume().DropKeptPages() // before the time limits begin
 	defer d.m.ResumeWork()
 	defer d.blocks.ResumeChanges()
 	for _, limit := range pauseLimits {
