@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -81,6 +82,7 @@ func TestKeptPages(t *testing.T) {
 	testenv.Await(t, "the neighbour is deleted", func() bool { return b.counter("inode_deleted") > deleted })
 	a.fetches(0, "cksum f")
 
+	path := "PATH=" + filepath.Dir(bin) + ":$PATH; "
 	const release = "v=$(scoutfs stat -s data_version f); scoutfs release f -V $v; "
 	for _, change := range []string{
 		overwriteKept, overwriteKept + " oflag=direct", "echo >>f", "truncate -s 5000 f",
@@ -90,13 +92,13 @@ func TestKeptPages(t *testing.T) {
 		release + "scoutfs punch-offline -V $v -o 0 -l 64K f",
 	} {
 		a.keepPages(b)
-		b.script(change)
+		b.sh(path + change)
 		a.sh("stat f") // the pages outlast a second grant
 		b.sh("echo >>log")
 		a.readsLike(b, change)
 
 		a.keepPages(b)
-		b.script("rm -f to; " + change)
+		b.sh(path + "rm -f to; " + change)
 		a.readsLike(b, change)
 	}
 
