@@ -52,6 +52,11 @@ func (f *FS) isShared(c *volume.Caller, ino format.Ino, flags uint32) bool {
 	return f.vol.IsShared(ino) || writable(flags) && f.vol.IsUsedElsewhere(c, ino)
 }
 
+// readsShared reports whether a direct read is direct only because its file is shared.
+func (f *FS) readsShared(in *fuse.ReadIn) bool {
+	return in.Flags&syscall.O_DIRECT == 0 && f.vol.IsShared(Ino(in.NodeId))
+}
+
 // mayPrecedeRead reports whether a GETATTR needs the lock that a read of pages would take. That of
 // an lseek in a shared file does not.
 func (f *FS) mayPrecedeRead(in *fuse.GetAttrIn) bool {
@@ -170,7 +175,7 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	c.Lent = f.opts.ZeroCopy.Find(in.Unique)
 	pages := in.ReadFlags&fuse.READ_LOCKOWNER == 0 // else the program gets the data directly
 	n, err := f.files.Read(&c, &kernelcache.Read{
-		Unique: in.Unique, Ino: Ino(in.NodeId), Off: int64(in.Offset), Pages: pages,
+		Unique: in.Unique, Ino: Ino(in.NodeId), Off: int64(in.Offset), Pages: pages, Shared: !pages && f.readsShared(in),
 		Writable: uint32(in.Fh)&syscall.O_ACCMODE == syscall.O_RDWR,
 		Mapped:   pages && in.Fh&syscall.O_RDWR != 0 && caching(in.Fh)&directOffline != 0,
 	}, buf)

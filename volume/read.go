@@ -106,7 +106,9 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		return 0, nil
 	}
 	n := int(min(uint64(len(buf)), in.Size-off))
-	err = o.readData(lk, ino, off, buf, n)
+	if !o.kernel.Shared || o.c.Lent != nil || !o.readAhead(lk, ino, &in, off, buf[:n]) {
+		err = o.readData(lk, ino, off, buf, n)
+	}
 	if n < len(buf) && err == nil {
 		o.keep()
 	}

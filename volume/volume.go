@@ -65,8 +65,9 @@ type Volume struct {
 	rules coherence.Rules // decides what the kernel may cache, and when it has to drop that
 	refs  *coherence.Refs // points to rules.Refs, the kernel's references to inodes
 
-	attached attachments
-	versions versions
+	attached   attachments
+	versions   versions
+	readaheads [readaheadFiles]readahead
 
 	work syncs.Gate // pauses deleteLoop and atimeLoop
 
