@@ -32,8 +32,7 @@ const Restart fuse.Status = 512
 var (
 	ErrNotServed = errors.New("the mount is starting or ending")
 	ErrRequests  = errors.New("requests of programs do not end")
-	ErrNotifying = errors.New(
-		"the kernel keeps a page locked that has to be invalidated, as it does while a program waits for archived data")
+	ErrNotifying = errors.New("the kernel has not finished updating its cache of names and pages")
 )
 
 // pause is the state of these steps.
@@ -199,11 +198,13 @@ const firstRelease = 5 * time.Millisecond
 
 // Drain waits until no handler and no notification runs, and isQuiet returns nil. Each of them may
 // wait for a page that the kernel has locked for a held request, so such requests pass now and
-// then.
-func (c *Conn) Drain(ctx context.Context, isQuiet func() error) (err error) {
+// then. A busy mount sends short notifications all the time, so the error is ErrNotifying only if
+// Drain has seen no other reason.
+func (c *Conn) Drain(ctx context.Context, isQuiet func() error) (reason error) {
 	last, step := time.Now(), firstRelease
 	syncs.Await(ctx, func() bool {
-		if err = c.CanPause(); err == nil {
+		err := c.CanPause()
+		if err == nil {
 			err = isQuiet()
 		}
 		if err == nil && c.isHandling() {
@@ -213,9 +214,12 @@ func (c *Conn) Drain(ctx context.Context, isQuiet func() error) (err error) {
 			c.pause.release(false)
 			last, step = time.Now(), 2*step
 		}
+		if reason == nil || !errors.Is(err, ErrNotifying) {
+			reason = err
+		}
 		return err == nil
 	})
-	return err
+	return reason
 }
 
 func (c *Conn) isHandling() bool {

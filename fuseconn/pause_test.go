@@ -106,12 +106,21 @@ func TestPauseRefusedWhilePageIsLocked(t *testing.T) {
 			}
 		})
 		<-fs.waiting
-		wg.Go(func() {
-			if _, err := c.InvalInode(2, 0, 0); err != nil {
-				t.Errorf("invalidation: %v", err)
-			}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		err = c.Drain(ctx, func() error {
+			wg.Go(func() {
+				if _, err := c.InvalInode(2, 0, 0); err != nil {
+					t.Errorf("invalidation: %v", err)
+				}
+			})
+			testenv.Await(t, "a refusal", func() bool { return errors.Is(c.CanPause(), fuseconn.ErrNotifying) })
+			time.AfterFunc(20*time.Millisecond, cancel)
+			return unix.EBUSY
 		})
-		testenv.Await(t, "a pause is refused", func() bool { return errors.Is(c.CanPause(), fuseconn.ErrNotifying) })
+		if !errors.Is(err, unix.EBUSY) {
+			t.Errorf("the notification hides the earlier reason: %v", err)
+		}
 		close(fs.block)
 		wg.Wait()
 		if err := c.CanPause(); err != nil {

@@ -165,7 +165,22 @@ func (d *Daemon) bringToRest(ctx context.Context, u *upgrade, atRest func()) (er
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return err
+	waited, _ := d.m.Volume().LongestWaits()
+	return explainRefusal(err, waited)
+}
+
+// explainRefusal adds advice to the reason why a mount did not come to rest. waited is the longest
+// current wait for offline data, which can only be to blame if it has lasted for all of
+// prepareWait.
+func explainRefusal(err error, waited time.Duration) error {
+	switch {
+	case !errors.Is(err, fuseconn.ErrNotifying):
+		return err
+	case waited >= prepareWait:
+		return fmt.Errorf("%w, and a program that waits for archived data may keep a page locked: "+
+			"stage what scoutfs data-waiting lists", err)
+	}
+	return fmt.Errorf("%w: try again under less load", err)
 }
 
 // prepareUpgrade does what needs no pause. Its commit leaves little to the one in the pause.
