@@ -39,6 +39,7 @@ func (m *Mount) stallLoop(ctx context.Context) {
 		case <-tick.C:
 		}
 		syncs.Wake(m.release)
+		m.keepCommitting()
 		for _, d := range []*fencedDevice{m.dev.meta, m.dev.data} {
 			m.watchFailures(d)
 			since := d.Stalled()
@@ -55,6 +56,15 @@ func (m *Mount) stallLoop(ctx context.Context) {
 		if since := m.dev.meta.Stalled(); since >= leaderStall {
 			m.runner.resign(since)
 		}
+	}
+}
+
+// keepCommitting makes an idle mount commit after a device has failed a request, which shows
+// whether it still can, and while a trigger waits for a commit.
+func (m *Mount) keepCommitting() {
+	needed := m.dev.meta.failures.isRecent() || m.dev.data.failures.isRecent() || m.status.triggers.needCommit()
+	if e := m.engine.Load(); e != nil && needed {
+		e.CommitWhenDue()
 	}
 }
 

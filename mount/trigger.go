@@ -21,6 +21,11 @@ type triggers struct {
 	compactLogsPad, srchMergeStop, statfsLockPurge, fillFreedList trigger
 }
 
+// needCommit reports whether a trigger is armed that fires in a commit.
+func (t *triggers) needCommit() bool {
+	return t.forceFinalizeOurs.armed.Load() || t.forceLogRotate.armed.Load() || t.fillFreedList.armed.Load()
+}
+
 // node is the directory with a file for each trigger.
 func (t *triggers) node() *Node {
 	return dir("trigger",

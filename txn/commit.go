@@ -83,8 +83,8 @@ func (e *Engine) Commit(ctx context.Context) error {
 // SyncAsync starts a commit, also of an empty transaction, and does not wait.
 func (e *Engine) SyncAsync() { e.admission.requestCommit(true) }
 
-// commitLoop runs all commits: when one is wanted, and at the latest
-// CommitInterval after the last one.
+// commitLoop runs all commits: when one is wanted, and CommitInterval after the last one unless
+// the volume is idle.
 func (e *Engine) commitLoop() {
 	timer := time.NewTimer(e.o.CommitInterval)
 	defer timer.Stop()
@@ -97,6 +97,11 @@ func (e *Engine) commitLoop() {
 			}
 		case <-e.admission.kick:
 		case <-timer.C:
+			var isIdle bool
+			if isIdle, flushErr = e.mayStayOpen(); isIdle {
+				timer.Reset(e.o.CommitInterval / idlePolls)
+				continue
+			}
 			e.stats.causes.TransCommitTimer.Add(1)
 		case <-e.ctx.Done():
 			return
@@ -114,6 +119,7 @@ func (e *Engine) commitLoop() {
 			return
 		}
 		timer.Reset(e.o.CommitInterval)
+		e.countMounts()
 	}
 }
 
@@ -178,6 +184,7 @@ func (e *Engine) openTrans(ctx context.Context) error {
 	for n := 1; ; n++ {
 		lt, err := e.o.Service.GetLogTrees(ctx)
 		if err == nil {
+			e.space.mayRename.Store(e.hasRoomForRenames(ctx, &lt))
 			err = e.opened(&lt)
 		}
 		if err == nil {
@@ -293,6 +300,7 @@ func (e *Engine) carry(what string, n int) {
 	avail, freed := e.space.pair.Room()
 	invariants.Check(false, "no room for %d %s in the transaction: %d blocks to allocate, %d to free",
 		n, what, avail, freed)
+	e.CommitWhenDue()
 	e.stats.CarriedOver.Add(int64(n))
 	e.o.Log.Error("the transaction has no room for some of its changes, moving them to the next one: "+
 		"check free metadata with scoutfs df", "what", what, "nr", n, "seq", e.Seq())

@@ -581,8 +581,8 @@ func openEngine(t *testing.T, d disks, s *testServer) *txn.Engine {
 	return e
 }
 
-// TestInterval lets time pass: a transaction ends after its interval, also an unused
-// one.
+// TestInterval lets time pass: the first transaction ends after its interval. The next one stays
+// open while nothing changes, until a commit is wanted.
 func TestInterval(t *testing.T) {
 	d := newDisks(t)
 	s := openServer(t, d.meta)
@@ -595,8 +595,13 @@ func TestInterval(t *testing.T) {
 		}
 		time.Sleep(22 * time.Second)
 		synctest.Wait()
-		if got := e.Metrics().Commits; got != 3 || e.Seq() <= first {
+		if got := e.Metrics().Commits; got != 1 || e.Seq() <= first {
 			t.Errorf("%d commits after 31 s, seq %d", got, e.Seq())
+		}
+		e.CommitWhenDue()
+		time.Sleep(time.Minute)
+		if got := e.Metrics().Commits; got != 2 {
+			t.Errorf("%d commits after one was wanted, want 2", got)
 		}
 		if err := e.Close(ctx); err != nil {
 			t.Fatal(err)

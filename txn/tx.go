@@ -22,6 +22,7 @@ type Kind int
 const (
 	Allocating Kind = iota // may use space: ENOSPC once metadata is low
 	Freeing                // frees space or changes in place: always admitted
+	Renaming               // replaces items by others: ENOSPC once a third of the reserve is used
 )
 
 // Tx is one operation's changes, all of which stay or none. It holds the open
@@ -47,8 +48,8 @@ const maxUndoKept = 16 << 10
 // Begin holds the open transaction for one operation. Cluster locks must have
 // been acquired before, and the caller must not have another hold. It waits
 // while a commit runs, and for the next transaction if this one has too little
-// space left. It fails with ENOSPC for an Allocating operation if metadata is
-// low, EINTR when ctx is done, ESHUTDOWN after Close and ENOLINK after Abort.
+// space left. It fails with ENOSPC if metadata is too low for an operation of kind
+// k, EINTR when ctx is done, ESHUTDOWN after Close and ENOLINK after Abort.
 // ctx also ends reads on behalf of the Tx.
 func (e *Engine) Begin(ctx context.Context, k Kind) (*Tx, error) {
 	t := new(Tx)
@@ -62,7 +63,7 @@ func (e *Engine) Begin(ctx context.Context, k Kind) (*Tx, error) {
 func (e *Engine) BeginIn(ctx context.Context, k Kind, t *Tx) error {
 	invariants.Check(!t.open, "operation begins twice")
 	for queue := (*opQueue)(nil); ; {
-		if k == Allocating && e.space.metaLow.Load() {
+		if e.space.refuses(k) {
 			if queue != nil {
 				e.admission.giveUp(queue)
 			}

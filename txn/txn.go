@@ -43,7 +43,7 @@ type Options struct {
 	Service        Service       // the server
 	Rid            format.Rid    // this mount's rid, which its log trees must have; 0 accepts any
 	ItemBudget     int64         // bytes of cached items, at least 256 KiB; default 256 MiB
-	CommitInterval time.Duration // longest life of a transaction; default 10 s
+	CommitInterval time.Duration // longest life of a transaction with changes; default 10 s
 	RetryPause     time.Duration // the pause between attempts of a failing commit; default 2 s
 	MergePoll      time.Duration // how often an idle mount asks for a log merge; default 5 s
 	// called for each piece of a merge; true ends it after one item; for tests; default: never
@@ -113,6 +113,10 @@ type Engine struct {
 
 	skipJoint bool // a device failed in the last commit, or was too slow for a joint one; only commitLoop uses it
 
+	idle          idleState
+	mounts        atomic.Uint64 // how many mounts have a log tree; 0 until they are counted
+	mountsCounted time.Time     // only Open and commitLoop use it
+
 	bloomMu sync.Mutex
 	blooms  []format.Key // lock start keys whose bits have yet to be set; guarded by bloomMu
 
@@ -140,6 +144,7 @@ type space struct {
 	dataAvail atomic.Uint64
 	reserve   atomic.Int64 // metadata blocks that the commit itself may need besides items
 	metaLow   atomic.Bool
+	mayRename atomic.Bool               // see hasRoomForRenames
 	opened    atomic.Pointer[time.Time] // the time at which the transaction was opened
 	dataLow   atomic.Bool
 	spent     atomic.Bool // an operation could not get space and waits for the next transaction
@@ -164,6 +169,7 @@ func Open(ctx context.Context, o Options) (*Engine, error) {
 	e.working, e.stopWork = context.WithCancel(e.ctx)
 	e.mergeDue, e.compactDue = make(chan struct{}, 1), make(chan struct{}, 1)
 	e.complained = make(map[string]bool)
+	e.mountsCounted = time.Now()
 	e.forest.init(o.Cache)
 	e.admission.init()
 	w := o.Cache.NewWriter()

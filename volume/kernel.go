@@ -201,6 +201,7 @@ func (v *Volume) Grown(ino format.Ino, size uint64) (bits [16]uint64) {
 // scans of other mounts skip the group instead of taking its lock.
 func (v *Volume) OpenMap(group uint64) (bits [16]uint64) {
 	if v.orphans.marked(group) == v.engine.Seq() {
+		v.engine.CommitWhenDue() // ends the mark also if the deletion failed before its first change
 		for i := range bits {
 			bits[i] = ^uint64(0)
 		}

@@ -16,8 +16,8 @@ import (
 
 const (
 	watchTime = 5 * Interval
-	// slowWatch is for a leader that writes no stamps. Even an idle mount makes it commit every 10
-	// s.
+	// slowWatch is for a leader that writes no stamps. Such a program commits every 10 s even when
+	// it is idle.
 	slowWatch = 13 * time.Second
 )
 
