@@ -29,7 +29,9 @@ func (v *Volume) StatfsOf(c *Caller, ino format.Ino) (Statfs, error) {
 		s.Bavail = min(s.Bavail, s.Bfree)
 	}
 	if limits.Inodes != format.NoProjectLimit {
-		s.Files, s.Ffree, s.Inodes = limits.Inodes, limits.Inodes-min(limits.Inodes, inodes), inodes
+		s.Inodes = inodes
+		s.Files = min(limits.Inodes, inodes+s.Ffree)
+		s.Ffree = s.Files - min(s.Files, inodes)
 	}
 	return s, nil
 }

@@ -26,13 +26,14 @@ func (v *Volume) Statfs(c *Caller) (Statfs, error) {
 		Type: format.StatfsMagic, Bsize: format.SmallSize, Frsize: format.SmallSize, Namelen: format.MaxNameLen,
 		Blocks: n.TotalMeta*format.SmallPerLarge + n.TotalData,
 		Bfree:  n.FreeMeta*format.SmallPerLarge + n.FreeData,
-		Files:  n.TotalMeta * format.LargeSize / 2048,
 		Inodes: n.InodeCount,
 	}
 	if !v.engine.MetadataLow() { // else nothing can be written
 		s.Bavail = n.FreeData
+		spare := n.FreeMeta - min(n.FreeMeta, v.engine.MetadataReserve())
+		s.Ffree = max(1, spare) * inodesPerBlock
 	}
-	s.Ffree = s.Files - min(s.Files, n.InodeCount)
+	s.Files = s.Inodes + s.Ffree
 	var w [4]uint32
 	for i := range w {
 		w[i] = binary.LittleEndian.Uint32(n.UUID[4*i:])
@@ -40,6 +41,9 @@ func (v *Volume) Statfs(c *Caller) (Statfs, error) {
 	s.Fsid = [2]uint32{w[0] ^ w[1], w[2] ^ w[3]}
 	return s, nil
 }
+
+// inodesPerBlock is how many files statfs expects to fit into a metadata block.
+const inodesPerBlock = format.LargeSize / 2048
 
 // Metadata blocks that the server keeps for itself, and for each mount.
 // See doc/reference/interfaces.md#statfs_more.

@@ -37,7 +37,10 @@ func TestWalkInodes(t *testing.T) {
 		want[a.Ino] = 0
 	}
 	// An idle mount may have an older transaction open, which no fsync commits.
-	newest := max(m1.Engine.Seq(), m2.Engine.Seq())
+	var newest uint64
+	for ino := range want {
+		newest = max(newest, must[volume.Attr](t)(m1.v().Getattr(root, ino)).MetaSeq)
+	}
 	testenv.Await(t, "all changes are stable", func() bool {
 		return must[volume.StatfsMore](t)(m1.v().StatfsMore(root)).CommittedSeq >= newest
 	})
@@ -143,7 +146,8 @@ func TestStatfs(t *testing.T) {
 	if s.Type != 0x554f4353 || s.Bsize != 4096 || s.Blocks != 2*diskSize/4096 || s.Namelen != 255 || s.Inodes != 11 {
 		t.Errorf("%+v", s)
 	}
-	if s.Bfree == 0 || s.Bfree > s.Blocks || s.Files != diskSize/2048 || s.Ffree != s.Files-11 {
+	spare := (s.Bfree-s.Bavail)/format.SmallPerLarge - volume.ReservedMetaBlocks(1) - 3*4092
+	if s.Bfree == 0 || s.Bfree > s.Blocks || s.Ffree != spare*32 || s.Ffree != s.Files-11 {
 		t.Errorf("%+v", s)
 	}
 	more := must[volume.StatfsMore](t)(v.StatfsMore(root))
