@@ -94,7 +94,11 @@ func (o *op) rename(r *renaming) error {
 	if err := o.lockRename(r, src, dst); err != nil {
 		return err
 	}
-	err = o.change(txn.Allocating, func() error {
+	kind := txn.Renaming
+	if r.white != nil { // a whiteout is a new inode
+		kind = txn.Allocating
+	}
+	err = o.change(kind, func() error {
 		if o.isKeptBySticky(r.from, r.src) || o.isKeptBySticky(r.to, r.dst) {
 			return syscall.EPERM
 		}

@@ -183,13 +183,18 @@ func testMetadataFull(t *testing.T) {
 			"mknod":     func() error { _, err := v.Mknod(root, d, "new", syscall.S_IFIFO, 0); return err },
 			"symlink":   func() error { _, err := v.Symlink(root, d, "new", "to"); return err },
 			"link":      func() error { _, err := v.Link(root, file, d, "new"); return err },
-			"rename":    func() error { return v.Rename(root, d, "file", rootIno, "new", 0) },
+			"whiteout":  func() error { return v.Rename(root, d, "file", rootIno, "new", volume.RenameWhiteout) },
 			"setxattr":  func() error { return v.Setxattr(root, file, "user.new", val, 0) },
 			"write":     func() error { _, _, err := v.Write(root, file, 2<<20, []byte("x"), 0); return err },
 			"fallocate": func() error { return v.Fallocate(root, file, 0, 8<<20, 1<<20) },
 		} {
 			wantErr(t, what, fn(), syscall.ENOSPC)
 		}
+		if s := must[volume.Statfs](t)(v.Statfs(root)); s.Ffree != 0 || s.Files != s.Inodes {
+			t.Errorf("statfs of a full metadata device: %+v", s)
+		}
+		ok(t, v.Rename(root, d, "file", rootIno, "new", 0))
+		ok(t, v.Rename(root, rootIno, "new", d, "file", 0))
 	}
 	refused(v)
 	must[volume.Attr](t)(v.Setattr(root, file, &volume.SetAttr{Valid: volume.SetAtime}))
