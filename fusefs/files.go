@@ -175,7 +175,8 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	c.Lent = f.opts.ZeroCopy.Find(in.Unique)
 	pages := in.ReadFlags&fuse.READ_LOCKOWNER == 0 // else the program gets the data directly
 	n, err := f.files.Read(&c, &kernelcache.Read{
-		Unique: in.Unique, Ino: Ino(in.NodeId), Off: int64(in.Offset), Pages: pages, Shared: !pages && f.readsShared(in),
+		Unique: in.Unique, Ino: Ino(in.NodeId), Off: int64(in.Offset), Pages: pages,
+		Shared:   !pages && f.readsShared(in),
 		Writable: uint32(in.Fh)&syscall.O_ACCMODE == syscall.O_RDWR,
 		Mapped:   pages && in.Fh&syscall.O_RDWR != 0 && caching(in.Fh)&directOffline != 0,
 	}, buf)
