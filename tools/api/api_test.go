@@ -158,3 +158,17 @@ func TestAdditions(t *testing.T) {
 		}
 	}
 }
+
+// An internal type may become public, but must keep its members. An embedded function that no
+// program can call may go.
+func TestInternalTypeMoves(t *testing.T) {
+	const before = "\n== m/p\npackage p; import \"m/internal/i\"; var V i.T; type f func(i.A); type S struct{ f }" +
+		"\n== m/internal/i\npackage i; type T struct{}; func (T) M(A) {}; type A struct{ X int }"
+	const after = "\n== m/p\npackage p; import \"m/internal/i\"; var V i.T; type S struct{ f func() }" +
+		"\n== m/internal/i\npackage i; import \"m/q\"; type T struct{}; func (T) M(q.A) {}\n== m/q\npackage q; type A "
+	for fields, want := range map[string]string{"struct{ X int }": "", "struct{}": "m/p.V.M.X: removed"} {
+		if f := compare(build(t, before), build(t, after+fields)); strings.Join(f.broken, " ") != want {
+			t.Errorf("%s: breaks are %q, want %q", fields, f.broken, want)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"go/types"
 	"regexp"
 	"slices"
+	"strings"
 
 	"golang.org/x/exp/apidiff"
 )
@@ -47,6 +48,7 @@ func breaks(release, now module) (list []string) {
 
 var (
 	changedType  = regexp.MustCompile(`: changed from (.*) to (.*)$`)
+	typeName     = regexp.MustCompile(`[\w./-]+\.\w+`)
 	internalType = regexp.MustCompile(`[\w./-]*/internal/[\w/-]+\.\w+`)
 )
 
@@ -63,14 +65,17 @@ func isInternalMove(message string) bool {
 // changedMembers returns the methods and fields of internal types that a program could select in
 // the release, and that are gone or have another type.
 func changedMembers(release, now module) (list []string) {
-	current := names(now)
-	for name, old := range names(release) {
+	released := names(release, isHidden)
+	// A type that was internal may be public now. Programs for the release still do not name it.
+	isUnnamed := func(name string) bool { return strings.HasPrefix(name, now.path+"/") && released[name] == nil }
+	current := names(now, func(o types.Object) bool { return isUnnamed(o.Pkg().Path() + "." + o.Name()) })
+	for name, old := range released {
 		if old.Pkg() == nil || !isInternal(old.Pkg().Path()) {
 			continue
 		}
 		if o := current[name]; o == nil {
 			list = append(list, name+": removed")
-		} else if shape(o.Type()) != shape(old.Type()) {
+		} else if shape(o.Type(), isUnnamed) != shape(old.Type(), isUnnamed) {
 			list = append(list, name+": changed from "+old.Type().String())
 		}
 	}
@@ -78,15 +83,21 @@ func changedMembers(release, now module) (list []string) {
 	return list
 }
 
-// shape describes a type without the names of its parameters and of internal types.
-func shape(t types.Type) (s string) {
+// shape describes a type without the names of its parameters and of the types that programs
+// cannot name.
+func shape(t types.Type, isUnnamed func(string) bool) (s string) {
 	f, ok := t.(*types.Signature)
 	if !ok {
-		return withoutInternalNames(t.String())
+		return typeName.ReplaceAllStringFunc(t.String(), func(name string) string {
+			if isUnnamed(name) {
+				return "unnamed"
+			}
+			return name
+		})
 	}
 	for _, tuple := range []*types.Tuple{f.Params(), f.Results()} {
 		for v := range tuple.Variables() {
-			s += shape(v.Type()) + ","
+			s += shape(v.Type(), isUnnamed) + ","
 		}
 		s += ";"
 	}
@@ -104,9 +115,9 @@ func isHidden(o types.Object) bool {
 
 // names returns all exported names of a module: "scoutfs/rpc" for a package that exports something,
 // "scoutfs/rpc.Client" for a declaration, and "scoutfs/rpc.Client.Call" for a method or a field.
-// It includes the members of hidden types.
-func names(m module) map[string]types.Object {
-	n := namer{module: m.path, found: map[string]types.Object{}, open: map[types.Type]bool{}}
+// It includes the members of those types of the module that follow chooses.
+func names(m module, follow func(types.Object) bool) map[string]types.Object {
+	n := namer{module: m.path, follow: follow, found: map[string]types.Object{}, open: map[types.Type]bool{}}
 	for _, p := range m.public {
 		for _, name := range p.Scope().Names() {
 			o := p.Scope().Lookup(name)
@@ -129,12 +140,17 @@ func names(m module) map[string]types.Object {
 // namer collects the methods and fields that programs can select.
 type namer struct {
 	module string
+	follow func(types.Object) bool
 	found  map[string]types.Object
 	open   map[types.Type]bool // types whose members are being collected: a type may refer to itself
 }
 
 // members adds the methods and fields of t, and those of the types that it embeds.
-func (n *namer) members(prefix string, t types.Type) {
+func (n *namer) members(prefix string, t types.Type) { n.collect(prefix, t, false) }
+
+// collect does the work of members. An embedded type lends its methods and fields to the outer one,
+// but not its parameters or elements.
+func (n *namer) collect(prefix string, t types.Type, isEmbedded bool) {
 	t = types.Unalias(t)
 	if p, ok := t.(*types.Pointer); ok {
 		t = types.Unalias(p.Elem())
@@ -161,11 +177,13 @@ func (n *namer) members(prefix string, t types.Type) {
 	case *types.Struct:
 		for f := range u.Fields() {
 			if member(f); f.Embedded() {
-				n.members(prefix, f.Type())
+				n.collect(prefix, f.Type(), true)
 			}
 		}
 	default:
-		n.reach(prefix, u)
+		if !isEmbedded {
+			n.reach(prefix, u)
+		}
 	}
 	if named, ok := t.(*types.Named); ok { // last, since they hide the members of embedded types
 		for m := range named.Methods() {
@@ -179,7 +197,7 @@ func (n *namer) members(prefix string, t types.Type) {
 func (n *namer) reach(prefix string, t types.Type) {
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:
-		if inModule(n.module, t.Obj()) && isHidden(t.Obj()) {
+		if inModule(n.module, t.Obj()) && n.follow(t.Obj()) {
 			n.members(prefix, t)
 		}
 	case *types.Struct, *types.Interface:
