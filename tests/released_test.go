@@ -148,7 +148,8 @@ func checkReleased(t *testing.T, dir string) {
 // TestReleasedTapes restores from cartridges of release 0.4, with their catalogue and without it.
 func TestReleasedTapes(t *testing.T) {
 	needReleased(t, released04)
-	out, err := command(10*time.Minute, "env", "SCOUTFS="+bin, released04+"check-tapes")
+	// The archiver runs no program below a directory that all users can write to.
+	out, err := command(10*time.Minute, "env", "TMPDIR=/run", "SCOUTFS="+bin, released04+"check-tapes")
 	if err != nil || !strings.Contains(out, "the tree is as it was") {
 		t.Fatalf("check-tapes: %v\n%s", err, out)
 	}
