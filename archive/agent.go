@@ -181,7 +181,8 @@ func sparingly(ctx context.Context, search func(context.Context) (enough bool, _
 // RunOnce does the work of an agent that is due, for all that has changed before the call, and
 // reports the copies. With anyAge it also copies files that are younger than the policy says. If
 // the report then has no failure, each file that was written before the call has its copies, and
-// each destination has a dump with the policy in force.
+// each destination has a dump with the policy in force. It leaves the periodic [Tasks] to an agent
+// if one runs.
 func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) {
 	err := a.as(ctx, "run --once", func(own *parts) error {
 		ctx, stop := context.WithCancel(ctx)
@@ -207,7 +208,10 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 			err = env.First(err, own.tasks.Complete(ctx, r.counts()))
 		}
 		for _, name := range maintenance.Names {
-			err = env.First(err, own.tasks.RunIfDue(ctx, name))
+			// A task stays due while an agent works on it, which for a verify can be months.
+			if a.queue.Coordinator() == "" {
+				err = env.First(err, own.tasks.RunIfDue(ctx, name))
+			}
 		}
 		return env.First(err, healErr, own.copier.FindLate())
 	})

@@ -1,0 +1,39 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"testing"
+	"time"
+
+	"scoutfs/archive/internal/simtest"
+)
+
+func TestBackupLeavesTasksToAgent(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.Write("old", contents("old", 4000<<10))
+		w.run(runNow)
+		w.EditPolicy(`verify_every = "180d"`, `verify_every = "6s"`)
+		w.store1.Set(simtest.Condition{Bandwidth: 40 << 10})
+		const verifyTime = 100 * time.Second // for one copy at that rate
+		backUp := func(name string) time.Duration {
+			w.Write(name, contents(name, 100))
+			start := time.Now()
+			w.run(runNow)
+			w.expectState(Releasable, name)
+			return time.Since(start)
+		}
+		agent := w.startAgent()
+		time.Sleep(15 * time.Second)
+		if took := backUp("beside"); took > verifyTime/2 {
+			t.Errorf("beside an agent that verifies, a backup takes %v", took)
+		}
+		if err := agent.stop(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(15 * time.Second)
+		if took := backUp("alone"); took < verifyTime/2 {
+			t.Errorf("without an agent, a backup takes only %v, and so cannot have verified", took)
+		}
+	})
+}
