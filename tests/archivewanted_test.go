@@ -30,3 +30,15 @@ func TestArchiverReadOnlyMount(t *testing.T) {
 	a.agent()
 	a.do(`mkdir ../view; unshare -m sh -c 'mount --bind -o ro . ../view; cmp ../view/f ../want'`)
 }
+
+// A waiting writer gets the space of a young file, but not that of its own, larger one.
+func TestArchiverReleasesYoungFilesForWriter(t *testing.T) {
+	v := newVolume(t, 32<<30, 64<<20)
+	v.options = "enospc_wait_ms=60000"
+	a := newArchiver(v.mount())
+	a.do(`setting min_age '"10m"'; rule 'name = "filler"\nno_archive = true'
+		random 8M own; random 4M other; A run --now .; sync .
+		fallocate -l $(df -B1 --output=avail . | tail -1) filler; all releasable own other`)
+	a.agent()
+	a.do(`head -c 1M /dev/zero >> own; soon all released other; says '^0$' scoutfs stat -s offline_blocks own`)
+}

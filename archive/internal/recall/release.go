@@ -170,11 +170,11 @@ func (r *Releaser) ToWatermark(ctx context.Context) (enough bool, _ error) {
 		now, err := r.env.Volume.Space()
 		return err != nil || float64(now.Used) >= (marks.High+100)/200*float64(now.Total)
 	}
-	return r.freeAll(ctx, space.Used-int64(marks.Low/100*float64(space.Total)), isNearlyFull)
+	return r.freeAll(ctx, space.Used-int64(marks.Low/100*float64(space.Total)), nil, isNearlyFull)
 }
 
 // ForWriters releases a hundredth of the volume if programs of this mount wait for space, whatever
-// the watermarks say. It reports whether there were enough files.
+// the watermarks say, and if necessary before min_age. It reports whether there were enough files.
 func (r *Releaser) ForWriters(ctx context.Context) (enough bool, _ error) {
 	if n, err := r.env.Volume.SpaceWaiters(); n == 0 {
 		return true, err
@@ -183,15 +183,26 @@ func (r *Releaser) ForWriters(ctx context.Context) (enough bool, _ error) {
 	if err != nil {
 		return true, err
 	}
-	return r.freeAll(ctx, space.Total/100, func() bool {
+	// The writer would have to recall its own file, and then lack space again.
+	isNotWritten := func(f *inode.File) bool {
+		isOpen, err := r.env.Volume.IsOpenForWriting(f.Ino)
+		return err == nil && !isOpen
+	}
+	return r.freeAll(ctx, space.Total/100, isNotWritten, func() bool {
 		n, err := r.env.Volume.SpaceWaiters()
 		return err != nil || n > 0
 	})
 }
 
-func (r *Releaser) freeAll(ctx context.Context, excess int64, isUrgent func() bool) (enough bool, _ error) {
+// freeAll releases excess bytes. If no file is as old as min_age and the space is still urgent, it
+// takes the younger files that early accepts. early may be nil.
+func (r *Releaser) freeAll(ctx context.Context, excess int64, early func(*inode.File) bool,
+	isUrgent func() bool) (enough bool, _ error) {
 	for excess > 0 {
 		report, err := r.free(ctx, excess, nil, isUrgent)
+		if err == nil && report.Files == 0 && early != nil && isUrgent() {
+			report, err = r.free(ctx, excess, early, isUrgent)
+		}
 		if err != nil {
 			return false, err
 		}
