@@ -60,7 +60,7 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 		switch {
 		case err != nil:
 			return nil, err
-		case uint64(o.Fsid) != a.env.Volume.Fsid():
+		case !o.IsVolume(a.env.Volume.Fsid()):
 			stranger = address
 			continue
 		case s.id != "" && s.id != m.Archive:
@@ -73,6 +73,7 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 		s.id, s.names, addresses[m.Destination] = m.Archive, append(s.names, m.Destination), address
 		stores, owners = append(stores, store), append(owners, storedPolicy{o.Policy, o.Since})
 		byName[m.Destination] = store
+		s.adopted = uint64(o.Fsid)
 	}
 	if s.id == "" {
 		return nil, nil
@@ -84,7 +85,7 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 	if err := a.checkEncrypted(ctx, byName, addresses); err != nil {
 		return nil, err
 	}
-	stored, err := a.newestPolicy(ctx, stores, owners)
+	stored, err := a.newestPolicy(ctx, s.adopted, stores, owners)
 	if err != nil {
 		return nil, err
 	}
@@ -100,17 +101,35 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 	return s, nil
 }
 
+// resume lets a new state directory continue the generation that [Archive.adopt] has found. The
+// volume then takes all that the destinations have for its own. But a volume without marks may have
+// been rolled back to the time before its archive, so it has to pass the test of a take-over.
+func (a *Archive) resume(s *setup) (needsTakeOver bool, _ error) {
+	if s.adopted == 0 {
+		return false, nil
+	}
+	isMarked, err := inode.AnyMarked(a.env.Volume)
+	if err := env.First(err, a.dir.SetGeneration(s.adopted)); err != nil || !isMarked {
+		return true, err
+	}
+	for _, name := range s.policy.Names() {
+		err = env.First(err, a.dir.SetNote(destination.RegisterPrefix+name, true))
+	}
+	return false, err
+}
+
 // newestPolicy returns the policy of the last dump. An owner's record has the policy of the day on
 // which its destination was added, which may be later.
-func (a *Archive) newestPolicy(ctx context.Context, stores []destination.Store, owners []storedPolicy) (storedPolicy,
-	error) {
+func (a *Archive) newestPolicy(
+	ctx context.Context, generation uint64, stores []destination.Store, owners []storedPolicy,
+) (storedPolicy, error) {
 	var dumps []*catalog.Summary
 	for _, s := range stores {
-		h, err := catalog.ReadHistory(ctx, s)
+		h, err := catalog.ReadHeads(ctx, s)
 		if err != nil {
 			return storedPolicy{}, err
 		}
-		dumps = append(dumps, h.Volumes[a.env.Volume.Fsid()]...)
+		dumps = append(dumps, h.Volumes[generation]...)
 	}
 	owner := slices.MaxFunc(owners, func(x, y storedPolicy) int { return x.time.Compare(y.time) })
 	if len(dumps) == 0 {

@@ -44,6 +44,8 @@ func (a *Archive) Run(ctx context.Context) error {
 	if a.env.Volume.IsReadOnly() {
 		return fmt.Errorf("%s: %w", readOnlyMount, unix.EROFS)
 	}
+	// Health must not turn green with this agent if the devices were rolled back.
+	quickly(ctx, a.dir.Policy().Names(), a.destinations.Own)
 	return a.as(ctx, state.AgentRole, func(own *parts) error {
 		ctx, stop := context.WithCancel(ctx)
 		g := &agent{Archive: a, parts: own, served: make(map[string]bool)}
@@ -163,6 +165,7 @@ func (g *agent) serve(ctx context.Context, name string) {
 			_ = g.worker.Announce() // otherwise with the next heartbeat
 		})
 	})
+	g.loop(ctx, "auditing "+name, taskPoll, whileListed((&auditor{agent: g}).auditIfDue))
 	g.lead(ctx, "finishing objects in "+name, state.QueuePoll, whileListed(g.copier.AdoptOrphans))
 	g.poll(ctx, "copying to "+name, whileListed(g.copier.CopyDue))
 	g.poll(ctx, "staging from "+name, whileListed(g.recaller.RecallDue))

@@ -39,6 +39,8 @@ type Options struct {
 	// KeyFile is the saved key of encrypted destinations. Init and Restore give it to the volume.
 	// An archive that is opened with it uses no other key.
 	KeyFile string
+	// Abandon lets a take-over give up the changes that the destinations have and the volume lacks.
+	Abandon bool
 }
 
 // Archive is the archive of a mounted volume. Its exported methods run one at a time.

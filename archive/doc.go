@@ -35,6 +35,8 @@
 //   - A repack records the objects that it is about to delete before it checks for an undelete, and
 //     an undelete gives no such object to a file.
 //   - Only the volume that owns a destination writes to it or deletes from it.
+//   - Each object and dump is announced in the volume, and committed, before it is written. A
+//     volume that finds one that it has not announced neither writes, deletes nor releases.
 //   - A key is saved outside the volume, and recorded in a destination, before it encrypts an
 //     object there. A process that lacks a recorded key does not write, delete or release.
 //   - One version of a file has one checksum. Online data that lacks the checksum of its copies is

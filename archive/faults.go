@@ -76,7 +76,7 @@ func faultsOf(ctx context.Context, e *env.Env) ([]Fault, error) {
 	}
 	s := survey{Archive: a}
 	looks := []func(context.Context) error{
-		s.agents, s.policy, s.damage, s.healed, s.dumps, s.tasks, s.late, s.rates, s.sourceFaults,
+		s.diverged, s.agents, s.policy, s.damage, s.healed, s.dumps, s.tasks, s.late, s.rates, s.sourceFaults,
 	}
 	for _, look := range looks {
 		if err := look(ctx); err != nil {
@@ -152,6 +152,9 @@ func (s *survey) agents(ctx context.Context) error {
 			s.add("archive_key_missing", "the key of destination "+name+" is missing or wrong, so it takes no copies "+
 				"and may serve no recalls: run 'scoutfs archive init --key FILE MOUNT' with the newest saved key",
 				"%s", failing[name])
+			continue
+		}
+		if d, _ := s.destinations.Divergence(name); d != (destination.Divergence{}) { // that has its own code
 			continue
 		}
 		s.add("archive_destination_failing", "destination "+name+" fails: check it, and its address in the policy",

@@ -23,6 +23,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
@@ -59,10 +60,14 @@ func (w *world) inflateDump(n, perDir int) {
 	w.store1.SetBytes(destination.DumpsPrefix+sum.ID+catalog.EntriesSuffix, packed.Bytes())
 	w.run(func(ctx context.Context, a *Archive) (Report, error) {
 		s, err := a.destinations.Store(ctx, "copy1")
-		if err == nil {
-			err = catalog.WriteGuide(ctx, a.env, "copy1", s, &sum.Summary)
+		if err != nil {
+			return Report{}, err
 		}
-		return Report{}, err
+		space := spill.New(a.env.Spill)
+		defer space.Close()
+		covered, listErr := s.Objects(ctx, space)
+		own, err := catalog.OwnBranch(a.dir, a.destinations)
+		return Report{}, env.First(listErr, err, catalog.WriteGuide(ctx, a.env, own, "copy1", s, &sum.Summary, covered))
 	})
 }
 
@@ -131,11 +136,11 @@ func TestUndeleteFetchesFewPieces(t *testing.T) {
 			run  command
 			want reads
 		}{
-			{"a file of one object", undelete("home/kim/brief1"), reads{6, 1, 0, 0, 1}},
-			{"a file of a huge directory", undelete("bulk1/f5000"), reads{6, 1, 2 * dumps, 0, 0}},
-			{"a directory", undelete("home"), reads{6, 1, dumps, 0, 3}},
-			{"versions", versions("home/kim/kept", new([]*Version)), reads{6, 1, dumps, 0, 3}},
-			{"a time", undeleteAt("home/kim/kept", times[0], "old"), reads{6, 1, 1, 0, 4}},
+			{"a file of one object", undelete("home/kim/brief1"), reads{6, 0, 0, 0, 1}},
+			{"a file of a huge directory", undelete("bulk1/f5000"), reads{6, 0, 2 * dumps, 0, 0}},
+			{"a directory", undelete("home"), reads{6, 0, dumps, 0, 3}},
+			{"versions", versions("home/kim/kept", new([]*Version)), reads{6, 0, dumps, 0, 3}},
+			{"a time", undeleteAt("home/kim/kept", times[0], "old"), reads{6, 0, 1, 0, 4}},
 		} {
 			if got := w.countReads(c.run); got != c.want {
 				t.Errorf("%s: fetched %+v, want %+v", c.name, got, c.want)

@@ -25,8 +25,8 @@ import (
 
 // Init gives the volume at path an archive that copies all files to each address, and returns its
 // policy file. Without addresses it prepares the destinations that were added to the policy.
-// takeOver makes this volume the owner of destinations that it was restored from. Init can be
-// repeated.
+// takeOver makes this volume the owner of destinations that it was restored from, or whose history
+// has left its own: see [Options.Abandon]. Init can be repeated.
 //
 // If the volume has lost its state directory, Init takes up the archive that is at the addresses.
 func Init(ctx context.Context, path string, addresses []string, takeOver bool, o Options) (string, error) {
@@ -42,7 +42,7 @@ func InitWith(
 		return "", err
 	}
 	defer close()
-	return initializeWith(ctx, e, absolute(addresses), takeOver, storage)
+	return initRequest{absolute(addresses), storage, takeOver, o.Abandon}.run(ctx, e)
 }
 
 // setup is what Init makes of a volume.
@@ -50,20 +50,27 @@ type setup struct {
 	id     string
 	policy *policy.Policy
 	names  []string // the destinations to prepare
+	// adopted is the generation that owns them, if the volume has lost its state directory.
+	adopted uint64
 }
 
-func initializeWith(
-	ctx context.Context, e *env.Env, addresses []string, takeOver bool, storage Storage,
-) (string, error) {
+// initRequest is the arguments of [InitWith].
+type initRequest struct {
+	addresses         []string
+	storage           Storage
+	takeOver, abandon bool
+}
+
+func (q initRequest) run(ctx context.Context, e *env.Env) (string, error) {
 	a, err := newArchive(e)
 	if err != nil {
 		return "", err
 	}
 	var s *setup
 	if a.dir.ID == "" {
-		s, err = a.firstSetup(ctx, addresses, takeOver, storage.form())
+		s, err = a.firstSetup(ctx, q.addresses, q.takeOver, q.storage.form())
 	} else {
-		s, err = a.nextSetup(addresses)
+		s, err = a.nextSetup(q.addresses)
 	}
 	if err != nil {
 		return "", err
@@ -75,7 +82,7 @@ func initializeWith(
 			return "", err
 		}
 	}
-	keys, err := a.prepareKeys(s, stores, storage)
+	keys, err := a.prepareKeys(s, stores, q.storage)
 	if err != nil {
 		return "", err
 	}
@@ -85,18 +92,23 @@ func initializeWith(
 	if err := a.dir.SetUp(s.id, s.policy.Text); err != nil {
 		return "", err
 	}
+	needsTakeOver, err := a.resume(s)
+	if err != nil {
+		return "", err
+	}
+	q.takeOver = q.takeOver || needsTakeOver
 	if err := a.useKeys(keys); err != nil {
 		return "", err
 	}
 	a.dir.UsePolicy(s.policy) // a policy file that was there may have other addresses
 	for _, name := range s.names {
 		err := a.destinations.Claim(ctx, name, stores[name], false)
-		if err != nil && !(takeOver && env.Is(err, unix.EPERM, container.ErrDamaged)) {
+		if err != nil && !(q.takeOver && env.Is(err, unix.EPERM, container.ErrDamaged)) {
 			return "", err
 		}
 	}
-	if takeOver {
-		err = a.as(ctx, "init", func(own *parts) error { return own.tasks.TakeOver(ctx, stores) })
+	if q.takeOver {
+		err = a.as(ctx, "init", func(own *parts) error { return own.tasks.TakeOver(ctx, stores, q.abandon) })
 	}
 	return a.PolicyFile(), err
 }
@@ -149,7 +161,7 @@ func (a *Archive) firstSetup(ctx context.Context, addresses []string, takeOver b
 			return nil, err
 		}
 	}
-	return &setup{env.RandomName(), p, p.Names()}, nil
+	return &setup{id: env.RandomName(), policy: p, names: p.Names()}, nil
 }
 
 func newPolicy(addresses []string) (*policy.Policy, error) {
@@ -178,7 +190,7 @@ func (a *Archive) nextSetup(addresses []string) (*setup, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &setup{a.dir.ID, p, p.Names()}
+	s := &setup{id: a.dir.ID, policy: p, names: p.Names()}
 	if len(addresses) == 0 {
 		return s, nil
 	}

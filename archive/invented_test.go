@@ -82,13 +82,15 @@ func (in *invention) process(h *host) *simtest.Process {
 	return p
 }
 
-// repeatDump gives the last dump more names.
+// repeatDump gives the last dump more names, in the form of release 0.4.
 func (in *invention) repeatDump() (err error) {
 	for address := range in.objects {
 		parts, _ := filepath.Glob(filepath.Join(in.dir, address, destination.DumpsPrefix, "2*"))
 		for _, part := range parts[len(parts)-2:] {
 			for i := range repeatedDumps {
-				err = errors.Join(err, os.Link(part, strings.Replace(part, ".json", fmt.Sprintf("x%02d.json", i), 1)))
+				_, suffix, _ := strings.Cut(filepath.Base(part), ".")
+				name := fmt.Sprintf("%.22s-olderx%02d.%s", filepath.Base(part), i, suffix)
+				err = errors.Join(err, os.Link(part, filepath.Join(filepath.Dir(part), name)))
 			}
 		}
 	}

@@ -52,6 +52,14 @@ func lastKnown(
 	if err != nil {
 		return nil, err
 	}
+	notes := map[string]any{"id": from.ID}
+	for name := range from.Stores {
+		notes[destination.RegisterPrefix+name] = false
+	}
+	if from.Owner.IsVolume(fsid) && uint64(from.Owner.Fsid) != fsid {
+		fsid = uint64(from.Owner.Fsid)
+		notes[state.GenerationsNote] = []uint64{fsid}
+	}
 	var r env.Report
 	s := catalog.NewTimeline(e, fsid, &r)
 	defer s.Close()
@@ -89,8 +97,10 @@ func lastKnown(
 	if err != nil {
 		return nil, err
 	}
-	id, err := json.Marshal(from.ID)
-	return append(list, &container.Entry{Xattrs: []container.Xattr{
-		{Name: state.NotePrefix + "id", Value: id}, {Name: state.NotePrefix + "policy", Value: []byte(text)},
-	}}), err
+	xattrs := []container.Xattr{{Name: state.NotePrefix + "policy", Value: []byte(text)}}
+	for _, name := range slices.Sorted(maps.Keys(notes)) {
+		value, _ := json.Marshal(notes[name]) // it cannot fail
+		xattrs = append(xattrs, container.Xattr{Name: container.Name(state.NotePrefix + name), Value: value})
+	}
+	return append(list, &container.Entry{Xattrs: xattrs}), nil
 }

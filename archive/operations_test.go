@@ -441,7 +441,9 @@ func TestBucketIsProbedEachMinute(t *testing.T) {
 		time.Sleep(taskPoll + 1500*time.Millisecond) // the first dump may wait for the second poll
 		first := len(requests)
 		time.Sleep(time.Minute)
-		if len(requests) != first+1 {
+		// The probe reads the marker. The audit reads the marker and the owner, and lists the
+		// owners, the dumps, and the objects of two days, since fake time starts at midnight.
+		if len(requests) != first+1+6 {
 			t.Errorf("%d requests in a minute", len(requests)-first)
 		}
 	})

@@ -77,9 +77,9 @@ func restoreVolume(
 	if err != nil {
 		return r, err
 	}
-	origin, err := from.OriginOf(c, fsid, began, r.counts())
+	heritage, err := from.HeritageOf(ctx, c, fsid, at, began)
 	if err == nil && isRepeat {
-		err = origin.CheckRepeat(e, a.dir)
+		err = heritage.CheckRepeat(e, a.dir, a.destinations)
 	}
 	if err != nil {
 		return r, err
@@ -90,10 +90,8 @@ func restoreVolume(
 	if err := a.dir.AddKeys(e.Keys); err != nil {
 		return r, err
 	}
-	if !isRepeat {
-		if err := a.noteRestore(at, origin); err != nil {
-			return r, err
-		}
+	if err := a.noteRestore(at, heritage); err != nil {
+		return r, err
 	}
 	err = a.as(ctx, "restore", func(own *parts) error {
 		if err := own.restorer.Rebuild(ctx, c, r.counts()); err != nil || !takeOver {
@@ -104,7 +102,7 @@ func restoreVolume(
 				"or accept it with 'scoutfs archive init --take-over'")
 			return nil
 		}
-		return own.tasks.TakeOver(ctx, from.Stores)
+		return own.tasks.TakeOver(ctx, from.Stores, !at.IsZero()) // the time says what to give up
 	})
 	r.Time, r.Objects = e.Now(), c.CountObjects()
 	return r, err
@@ -113,8 +111,8 @@ func restoreVolume(
 // restoringAt is the note with the time whose state a restore makes.
 const restoringAt = "restoring_at"
 
-func (a *Archive) noteRestore(at time.Time, origin restore.Origin) error {
-	if err := env.First(a.dir.SetNote(restoringAt, at), origin.Save(a.dir)); err != nil {
+func (a *Archive) noteRestore(at time.Time, heritage *restore.Heritage) error {
+	if err := env.First(a.dir.SetNote(restoringAt, at), heritage.Save(a.dir, a.destinations)); err != nil {
 		return err
 	}
 	return a.dir.SetNote("restoring", true)

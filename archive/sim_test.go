@@ -29,6 +29,7 @@ import (
 //	simrewind_test.go  the old contents of a file, which must outlast the repacks
 //	simrefill_test.go  a lost destination, which must restore alone once it is called complete
 //	simimport_test.go  a source, which is switched off as soon as the status allows that
+//	simfork_test.go    clones, rollbacks, and the take-over by an old trial of a restore
 //	simplant_test.go   faults that the simulation must find
 
 var simCampaign = flag.Bool("campaign", false, "run the long form of the simulation")
@@ -167,6 +168,12 @@ var simSample = []struct {
 		"kill-after,refill,1,init store.Put meta/owners/",
 		"kill-before,refill,1,agent SetXattr trusted.archive.dumped.",
 		"crash,refill,2,backup store.Put meta/dumps/",
+	},
+}, {
+	"copy clone rollback expire", []string{
+		"kill-after,rollback,1,abandon SetXattr trusted.archive.generations",
+		"crash,rollback,1,abandon store.Put meta/dumps/",
+		"fail-after,rollback,1,abandon store.Put meta/owners/",
 	},
 }, {
 	"import", []string{

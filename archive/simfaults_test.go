@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/objects"
 	"scoutfs/format"
 	"scoutfs/internal/client"
 )
@@ -79,7 +80,7 @@ type simWatch struct {
 	p       *simtest.Process
 	role    string
 	machine *simMachine // nil on another volume
-	isLate  bool        // the process began after its volume lost the destinations
+	isLate  bool        // the process began after its volume lost the destinations, or missed a dump
 
 	mu          sync.Mutex
 	intents     map[string]bool // objects whose intents it has made, and whether they are committed
@@ -162,7 +163,8 @@ func (r *simRun) jumpClock(h *simtest.Host, d time.Duration) {
 func (r *simRun) pause(w *simWatch, steps int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.step >= simStepOf("settle") || r.step == simStepOf("import") { // these steps wait for their commands
+	// These steps wait for their commands.
+	if r.step >= simStepOf("settle") || slices.Contains([]string{"import", "clone", "rollback"}, simSteps[r.step].name) {
 		w.p.Pause(simLease)
 		return
 	}
@@ -201,7 +203,8 @@ func (r *simRun) overtake(c simtest.Call, wait time.Duration) {
 func (w *simWatch) checkRules(c simtest.Call, do func() error) error {
 	key := plainKey(c.Name)
 	object, isObject := destination.ObjectID(key), strings.HasPrefix(c.Name, destination.ObjectsPrefix)
-	if w.isLate && (c.Op == "store.Put" || c.Op == "store.Delete") {
+	// The marker exists, so an attempt to put it changes nothing.
+	if w.isLate && (c.Op == "store.Put" && key != objects.Marker || c.Op == "store.Delete") {
 		w.problem("a volume that is not the owner changes a destination: %s %s", c.Op, c.Name)
 	}
 	if c.Op == "SetHidden" && c.Name == "scoutfs.hide.archive.damaged.online" && w.isHealthy(c.Ino) {
@@ -218,7 +221,8 @@ func (w *simWatch) checkRules(c simtest.Call, do func() error) error {
 	switch {
 	case c.Op == "store.Put" && isObject && !w.intents[object]: // harmless if it has only names
 		w.unprotected = append(w.unprotected, object)
-	case c.Op == "SetHidden" && slices.Contains(w.unprotected, c.Name[strings.LastIndex(c.Name, ".")+1:]):
+	case c.Op == "SetHidden" && strings.HasPrefix(c.Name, simCopyMark) &&
+		slices.Contains(w.unprotected, c.Name[strings.LastIndex(c.Name, ".")+1:]):
 		w.problem("an object is written before its intent is committed: %s", c.Name)
 	case c.Op == "Commit":
 		for object := range w.intents {

@@ -124,6 +124,17 @@ func (v unmarkedDamage) SetHidden(ino format.Ino, name, value string, flags int)
 	return v.Volume.SetHidden(ino, name, value, flags)
 }
 
+// credulous has a record of each object and dump that it is asked for.
+type credulous struct{ env.Volume }
+
+func (v credulous) GetXattr(ino format.Ino, name string) ([]byte, error) {
+	value, err := v.Volume.GetXattr(ino, name)
+	if strings.HasPrefix(name, "scoutfs.hide.archive.known.") {
+		err = env.Ignore(err, syscall.ENODATA)
+	}
+	return value, err
+}
+
 // firstOwner shows only the first owner of a destination.
 type firstOwner struct{ objects.Store }
 
@@ -180,9 +191,18 @@ func TestSimFindsPlantedFaults(t *testing.T) {
 			finding: "drops its last copy",
 			plant:   func(e *env.Env) { e.Volume = unmarkedDamage{e.Volume} },
 		}, {
+			name: "a clone trusts what it has not announced", steps: "copy clone",
+			finding: "not the owner",
+			plant:   func(e *env.Env) { e.Volume = credulous{e.Volume} },
+		}, {
+			name: "a rollback goes unnoticed", steps: "copy rollback",
+			finding: "goes on after a rollback",
+			plant:   func(e *env.Env) { e.Volume = credulous{e.Volume} },
+		}, {
 			name: "a volume ignores a new owner", steps: "copy backup take-over",
 			finding: "not the owner",
 			plant: func(e *env.Env) {
+				e.Volume = credulous{e.Volume}
 				open := e.OpenStore
 				e.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
 					s, err := open(ctx, address)

@@ -31,7 +31,7 @@ type simCase struct {
 	seed   uint64 // of the writers, and of the kind of the second destination
 	isCalm bool   // the writers do no random operations, and the agents have time after each part of a step
 	faults []simFault
-	plant  func(*env.Env)   // breaks a rule in each process of the first volume; may be nil
+	plant  func(*env.Env)   // breaks a rule in each process but a restore; may be nil
 	steps  string           // the names of those that it plays; default: all
 	census map[simPlace]int // gets the number of calls of each site in each step; may be nil
 }
@@ -221,12 +221,12 @@ func (r *simRun) resume(step int) {
 func (r *simRun) process(role string, m *simMachine, h *host) *simtest.Process {
 	p := h.Process()
 	w := &simWatch{simRun: r, p: p, role: role, machine: m, intents: make(map[string]bool)}
-	r.locked(func() { w.isLate = r.isDisowned && m != nil })
+	r.locked(func() { w.isLate = r.isDisowned && m != nil || role == "stale" })
 	p.SetHook(w.hook)
 	if m == nil {
 		p.Env.Keys = r.keys
 	}
-	if r.plant != nil && m != nil {
+	if r.plant != nil && role != "restore" {
 		r.plant(p.Env)
 	}
 	return p
@@ -316,6 +316,9 @@ func (r *simRun) backup(m *simMachine) simJob {
 			}
 		})
 		r.try("backup", m, runNow, func(err error) {
+			if err != nil && strings.Contains(err.Error(), "has not written") {
+				r.problem("the volume takes its own work for that of a stranger: %v", err)
+			}
 			r.mu.Lock()
 			defer r.mu.Unlock()
 			if err == nil && wasOwing {

@@ -5,6 +5,7 @@ package archive
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"syscall"
@@ -35,6 +36,8 @@ func init() { // the steps refer to the list
 		{"import", (*simRun).importStep},
 		{"undelete", (*simRun).undeleteStep},
 		{"rewind", (*simRun).rewindStep},
+		{"clone", (*simRun).cloneStep},
+		{"rollback", (*simRun).rollbackStep},
 		{"expire", (*simRun).expireStep},
 		{"rot", (*simRun).rotStep},
 		{"repack", (*simRun).repackStep},
@@ -286,7 +289,8 @@ func (r *simRun) takeOverStep() {
 		report, err = restoreVolume(p.Ctx, p.Env, []string{store1, r.second}, time.Time{}, true)
 		p.Kill()
 		r.locked(func() { r.notef("restore: %v", failureOf(report, err)) })
-		if err != nil && strings.Contains(err.Error(), "the archive has changed since") { // the old agents run
+		// The old agents still run.
+		if errors.Is(err, destination.ErrDiverged) || strings.Contains(fmt.Sprint(err), "archive has changed") {
 			heir.vol.Close()
 			heir = r.world.emptyVolume("heir")
 			before = -1

@@ -39,6 +39,10 @@ func initialize(ctx context.Context, e *env.Env, addresses []string, takeOver bo
 	return initializeWith(ctx, e, addresses, takeOver, Storage{})
 }
 
+func initializeWith(ctx context.Context, e *env.Env, addresses []string, takeOver bool, s Storage) (string, error) {
+	return initRequest{addresses: addresses, storage: s, takeOver: takeOver}.run(ctx, e)
+}
+
 func plainKey(key string) string { return strings.TrimSuffix(strings.TrimSuffix(key, ".age"), ".zst") }
 
 // withKeys is a process that was given a key file, unless keys is nil.

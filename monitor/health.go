@@ -96,6 +96,8 @@ var Checks = []Check{
 		spaceBetween(fullPercent, math.Inf(1))},
 	{"archive_state_lost", Critical, "the archive's state directory is missing, or users can change it",
 		archiveFault("archive_state_lost", "archive status")},
+	{"archive_diverged", Critical, "a destination has a history that this volume does not know",
+		archiveFault("archive_diverged", "archive dump")},
 	{"archive_not_serving", Critical, "a program has waited for 10 s, and this mount has no agent", archiveNotServing},
 	{"archive_damaged", Critical, "files or their copies are damaged", archiveFault("archive_damaged", "archive ls")},
 	{"archive_key_missing", Critical, "the key of an encrypted destination is missing or wrong",

@@ -161,6 +161,7 @@ func TestCodes(t *testing.T) {
 			v.Mounts[1].Self, v.Mounts[1].FileLocks, v.Mounts[2].FileLocks = true, "local", "unsupported"
 		}},
 		{"archive_state_lost", faulty("archive_state_lost")},
+		{"archive_diverged", faulty("archive_diverged")},
 		{"archive_damaged", faulty("archive_damaged")},
 		{"archive_key_missing", faulty("archive_key_missing")},
 		{"archive_no_agent", faulty("archive_no_agent")},

@@ -223,7 +223,8 @@ that file apart from the volume and the destinations: a lost key is a lost archi
 	}
 	to := c.Flags().StringArray("to", nil, "keep a copy at `ADDRESS`")
 	takeOver := c.Flags().Bool("take-over", false,
-		"after a restore: take the destinations from the volume that was lost")
+		"after a restore or a rollback: make this volume the owner of the destinations")
+	abandon := c.Flags().Bool("abandon", false, "with --take-over: give up the changes that this volume lacks")
 	var s archive.Storage
 	c.Flags().BoolVar(&s.Compress, "compress", false, "compress the objects with zstd")
 	c.Flags().BoolVar(&s.Encrypt, "encrypt", false, "encrypt the objects and dumps with age")
@@ -231,6 +232,9 @@ that file apart from the volume and the destinations: a lost key is a lost archi
 	c.Flags().BoolVar(&s.RotateKey, "rotate-key", false, "add a key for new objects; needs --save-key")
 	c.Flags().String("key", "", "give the volume the saved key in `FILE`")
 	c.RunE = archiveRun(func(a *archiveCall) error {
+		if a.options.Abandon = *abandon; *abandon && !*takeOver {
+			return usagef("--abandon needs --take-over")
+		}
 		path, err := archive.InitWith(a.ctx, a.args[0], *to, *takeOver, s, a.options)
 		if err == nil {
 			a.print(map[string]string{"policy": path},

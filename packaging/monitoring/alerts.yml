@@ -87,6 +87,13 @@ groups:
         annotations:
           summary: "the archive's state directory of volume {{ $labels.fsid }} is missing, or users can change it"
           description: "Run scoutfs archive status, which says what to do."
+      - alert: ScoutFSArchiveDiverged
+        expr: max by (fsid) (scoutfs_health_detail{code="archive_diverged"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "a destination has a history that volume {{ $labels.fsid }} does not know"
+          description: "Run scoutfs health, which says what to do."
       - alert: ScoutFSArchiveDestinationFailing
         expr: scoutfs_health_detail{code="archive_destination_failing"} == 1
         for: 10m

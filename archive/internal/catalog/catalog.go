@@ -43,9 +43,16 @@ type Scope struct {
 func Load(
 	ctx context.Context, e *env.Env, stores map[string]destination.Store, fsid uint64, scope Scope, r *env.Report,
 ) (*Catalog, error) {
+	return LoadBranch(ctx, e, stores, Branch{generations: []uint64{fsid}}, scope, r)
+}
+
+// LoadBranch is [Load] for one branch of the history.
+func LoadBranch(
+	ctx context.Context, e *env.Env, stores map[string]destination.Store, b Branch, scope Scope, r *env.Report,
+) (*Catalog, error) {
 	o := e.Spill
 	o.Dir = cmp.Or(scope.TempDir, o.Dir)
-	c := &Catalog{Timeline: newTimeline(e, spill.New(o), fsid, r)}
+	c := &Catalog{Timeline: newTimeline(e, spill.New(o), b, r)}
 	if err := env.First(c.load(ctx, stores, scope), ctx.Err(), c.Err()); err != nil {
 		c.Close()
 		return nil, err
@@ -60,11 +67,17 @@ func (c *Catalog) load(ctx context.Context, stores map[string]destination.Store,
 			return err
 		}
 	}
+	for len(c.dumps) > 0 && !c.readLists(ctx, c.dumps[len(c.dumps)-1]) {
+		c.dumps = c.dumps[:len(c.dumps)-1]
+	}
+	if c.failure != nil {
+		return c.failure
+	}
 	for _, name := range slices.Sorted(maps.Keys(stores)) {
 		c.addLostSummaries(ctx, name)
 	}
 	if !scope.At.IsZero() {
-		if err := c.endAt(scope.At); err != nil {
+		if err := c.endAt(ctx, scope.At); err != nil {
 			return err
 		}
 	}
@@ -77,7 +90,7 @@ func (c *Catalog) load(ctx context.Context, stores map[string]destination.Store,
 	if err != nil {
 		return err
 	}
-	c.readIndexes(ctx, c.neededOf(c.base+1, uncovered), add)
+	c.readIndexes(ctx, c.neededOf(ctx, c.base+1, uncovered), add)
 	if c.Dump == nil {
 		if c.hasDamage && c.hasForeign { // only a dump says which files a restored volume has inherited
 			c.env.Fail(c.report, "no dump can be read: the files in the objects of an earlier volume are left out",
@@ -101,7 +114,7 @@ func (c *Catalog) findBase(ctx context.Context) (present Inodes, _ error) {
 	for c.base = len(c.dumps) - 1; c.base >= 0; c.base-- {
 		d, last := c.dumps[c.base], int64(0)
 		present = c.NewInodes()
-		ok := c.collect(ctx, d, func(e *container.Entry) bool {
+		ok := c.readLists(ctx, d) && c.collect(ctx, d, func(e *container.Entry) bool {
 			if last = max(last, e.Seen); d.MayLack(e.Ino) {
 				present.Add(e.Ino)
 			}
@@ -121,8 +134,8 @@ func (c *Catalog) findBase(ctx context.Context) (present Inodes, _ error) {
 
 // neededOf is [Timeline.objectsOf] without the objects that say nothing about the time of the
 // catalog.
-func (c *Catalog) neededOf(first, last int) places {
-	return env.Filter(c.objectsOf(first, last), func(at destination.Place) bool { return !c.isNeedless(at, true) })
+func (c *Catalog) neededOf(ctx context.Context, first, last int) places {
+	return env.Filter(c.objectsOf(ctx, first, last), func(at destination.Place) bool { return !c.isNeedless(at, true) })
 }
 
 // addUnreadable takes the inodes that the dump could not read from older dumps and objects. It
@@ -137,7 +150,7 @@ func (c *Catalog) addUnreadable(ctx context.Context, present Inodes, add func(*c
 		return !slices.ContainsFunc(used, func(d *dump) bool { return !d.mayLack(e.Ino) }) && !present.Has(e.Ino)
 	}
 	for i := c.base; i >= 0 && used[len(used)-1].isPartial(); i-- {
-		c.readIndexes(ctx, c.objectsOf(i, i), func(e *container.Entry) {
+		c.readIndexes(ctx, c.objectsOf(ctx, i, i), func(e *container.Entry) {
 			if isWanted(e) {
 				add(e)
 			}

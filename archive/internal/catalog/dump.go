@@ -9,8 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path"
-	"strings"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -26,7 +24,7 @@ import (
 // counts once both are there.
 const (
 	EntriesSuffix = ".jsonl.zst"
-	SummarySuffix = ".json"
+	SummarySuffix = destination.SummarySuffix
 )
 
 // A few compressed bytes can stand for any amount of memory, so a reader has limits. Release
@@ -39,17 +37,6 @@ const (
 )
 
 var errHugeEntry = errors.New("the entry is too large")
-
-// Dumps returns the IDs of a store's dumps. Their order means nothing: see [ReadHistory].
-func Dumps(ctx context.Context, s destination.Store) (ids []string, _ error) {
-	list, err := s.List(ctx, destination.DumpsPrefix)
-	for _, o := range list {
-		if id, ok := strings.CutSuffix(o.Key[len(destination.DumpsPrefix):], SummarySuffix); ok && path.Base(id) == id {
-			ids = append(ids, id)
-		}
-	}
-	return ids, err
-}
 
 // ReadDump calls fn for each entry, and fails if one cannot be decoded. The checksum is at the end,
 // so the entries are right only if the result is nil.

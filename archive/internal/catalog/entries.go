@@ -93,6 +93,7 @@ func (tl *Timeline) IsCloser(x, y *container.Entry) bool {
 
 // Add adds an entry, and may change it.
 func (m *Entries) Add(e *container.Entry) {
+	m.timeline.noteAge(e)
 	r := record{e, e.Seq}
 	var old record
 	if text, ok := m.records.Get(InoKey(e.Ino)); ok && m.timeline.decode(text, &old) {
@@ -100,7 +101,9 @@ func (m *Entries) Add(e *container.Entry) {
 			r, old = old, r
 		}
 		r.LastSeq = max(r.LastSeq, old.LastSeq)
-		addCopies(r.Entry, old.Copies)
+		if r.Crtime == old.Crtime { // a copy of the volume gives the same numbers to other files
+			addCopies(r.Entry, old.Copies)
+		}
 	}
 	m.records.Put(InoKey(e.Ino), m.timeline.encode(r))
 }

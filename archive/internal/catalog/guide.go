@@ -7,6 +7,8 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"iter"
+	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -23,7 +25,7 @@ import (
 
 // A guide says which pieces of a dump, and of the indexes of some objects, have a name or an inode.
 // It only saves time: all that it leads to can be found without it. It is a table of package spill,
-// a [guideHeader] in JSON, and the size and the checksum of that header. See
+// a list of objects, a [guideHeader] in JSON, and the size and the checksum of that header. See
 // doc/design/archive.md#guides.
 
 // The kinds of records, with what follows in their keys, and their values.
@@ -53,8 +55,11 @@ type guideHeader struct {
 	Summary  *Summary   `json:"summary"`   // the dump's summary, without the policy and the lists of objects
 	DumpSize int64      `json:"dump_size"` // the size of the object with the dump's entries
 	Frames   uint64     `json:"frames"`    // the first pieces are those of the dump
-	Objects  []string   `json:"objects"`   // whose entries the guide knows
 	Root     spill.Root `json:"root"`
+	// List is the place of the IDs of the objects whose entries the guide knows, one on each line.
+	// Releases up to 0.4 have these in Objects instead.
+	List    container.Span `json:"list,omitzero"`
+	Objects []string       `json:"objects,omitempty"`
 }
 
 // piece is some whole lines: a frame of the dump, or a part of the index of an object.
@@ -172,9 +177,7 @@ func (tl *Timeline) openGuides(ctx context.Context, name string, store destinati
 		case err == nil && g.DumpSize != sizes[id+EntriesSuffix]: // the search reports that dump
 		case err == nil:
 			guides[id] = g
-			for _, object := range g.Objects {
-				tl.guided.Put(placeKey(destination.Place{Destination: name, Object: object}), id)
-			}
+			tl.noteGuided(g, slices.Values(g.Objects))
 			g.Objects = nil
 		case ctx.Err() != nil, isStalled(err):
 			return nil, err
@@ -183,6 +186,27 @@ func (tl *Timeline) openGuides(ctx context.Context, name string, store destinati
 		}
 	}
 	return guides, nil
+}
+
+func (tl *Timeline) noteGuided(g *guide, ids iter.Seq[string]) {
+	for id := range ids {
+		tl.guided.Put(placeKey(destination.Place{Destination: g.destination, Object: id}), g.Summary.ID)
+	}
+}
+
+// readGuidedObjects notes the objects that a guide knows, and reports whether it can be used.
+func (tl *Timeline) readGuidedObjects(ctx context.Context, g *guide) bool {
+	if g.List.Size <= 0 {
+		return true
+	}
+	b, err := g.store.Get(ctx, destination.GuidesPrefix+g.Summary.ID, g.List.Offset, g.List.Size)
+	if err != nil || container.Sum(xxhash.Sum64(b)) != g.List.Sum {
+		tl.warnOfGuide(g.destination, g.Summary.ID, env.First(err, container.ErrDamaged))
+		return false
+	}
+	tl.noteGuided(g, strings.SplitSeq(string(b), "\n"))
+	g.List = container.Span{}
+	return true
 }
 
 func (tl *Timeline) warnOfGuide(name, id string, err error) {
@@ -196,7 +220,7 @@ func DeleteStrayGuides(ctx context.Context, store destination.Store, mayDelete f
 	if err != nil {
 		return err
 	}
-	ids, err := Dumps(ctx, store)
+	ids, err := store.Dumps(ctx)
 	if err != nil {
 		return err
 	}

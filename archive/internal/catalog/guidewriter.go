@@ -13,6 +13,7 @@ import (
 	"io"
 	"io/fs"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -30,13 +31,14 @@ import (
 // up the next dump, whose guide goes on with the older objects.
 const maxObjectTime = time.Hour
 
-// maxGuided is how many objects a guide takes, since its header lists them.
+// maxGuided is how many objects a guide takes, since their list is in memory.
 const maxGuided = 1 << 16
 
 // guideWriter collects the records of a guide.
 type guideWriter struct {
 	guideHeader
 	records *spill.Map
+	objects []string // the IDs of those whose entries are in the records
 	pieces  uint64
 	head    head
 
@@ -55,15 +57,20 @@ type hashedName struct {
 
 // WriteGuide writes the guide of a dump that a destination has. It includes the objects that the
 // dump covers and that a search would otherwise have to read, unless their indexes are cold.
-func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.Store, sum *Summary) error {
-	s := NewTimeline(e, uint64(sum.Fsid), new(env.Report))
+func WriteGuide(ctx context.Context, e *env.Env, own Branch, name string, store destination.Store, sum *Summary,
+	covered destination.ObjectSet) error {
+	s := newTimeline(e, spill.New(e.Spill), own, new(env.Report))
 	defer s.Close()
+	oldLeads := s.Space.NewMap()
+	s.eachLead(name, func(id string, kind destination.Lead) { oldLeads.Put(id, string(kind)) })
 	if err := s.AddGuided(ctx, name, store); err != nil {
 		return err
 	}
-	if err := s.Begin(ctx); err != nil {
+	s.listed[name] = &inventory{objects: covered, warm: s.Space.NewMap()}
+	if err := s.listed[name].listWarm(ctx, store); err != nil {
 		return err
 	}
+	s.listAll(ctx)
 	brief := *sum
 	brief.Policy = ""
 	w := &guideWriter{
@@ -73,17 +80,13 @@ func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.
 	if err := w.addDump(ctx, s, store); err != nil {
 		return err
 	}
-	ids, err := s.newestUnguided(ctx, name, sum)
-	if err != nil {
-		return err
-	}
 	start := time.Now()
-	for _, id := range slices.Backward(ids) {
+	for _, id := range slices.Backward(s.newestUnguided()) {
 		if time.Since(start) > maxObjectTime {
 			break
 		}
 		// A search reports an object that cannot be read.
-		err := w.addObject(ctx, store, s.info(destination.Place{Destination: name, Object: id}))
+		err := w.addObject(ctx, s, store, s.info(destination.Place{Destination: name, Object: id}))
 		if err := env.First(s.Err(), ctx.Err()); err != nil {
 			return err
 		}
@@ -91,21 +94,27 @@ func WriteGuide(ctx context.Context, e *env.Env, name string, store destination.
 			return err
 		}
 		if err == nil {
-			w.Objects = append(w.Objects, id)
+			w.objects = append(w.objects, id)
 		}
 	}
 	out, end := store.Create(ctx, destination.GuidesPrefix+sum.ID, -1)
-	return end(env.First(w.writeTo(out), s.Err()))
+	if err := end(env.First(w.writeTo(out), s.Err(), covered.Err())); err != nil {
+		return err
+	}
+	g := &guide{guideHeader: w.guideHeader, destination: name}
+	s.guides = append(s.guides, g)
+	s.noteGuided(g, slices.Values(w.objects))
+	return s.renewLeads(ctx, name, oldLeads)
 }
 
-// newestUnguided returns the IDs of the objects for the guide of a dump, in ascending order.
-func (tl *Timeline) newestUnguided(ctx context.Context, name string, sum *Summary) (ids []string, _ error) {
-	err := sum.EachCovered(ctx, tl.stores[name], name, func(id string) {
-		if at := (destination.Place{Destination: name, Object: id}); tl.isUnguided(at, true) && !tl.hasColdIndex(at) {
-			ids = append(ids[max(len(ids)+1-maxGuided, 0):], id)
+// newestUnguided returns the IDs of the objects for a new guide, in ascending order.
+func (tl *Timeline) newestUnguided() (ids []string) {
+	for at := range tl.allObjects {
+		if tl.isUnguided(at, true) && !tl.hasColdIndex(at) {
+			ids = append(ids[max(len(ids)+1-maxGuided, 0):], at.Object)
 		}
-	})
-	return ids, err
+	}
+	return ids
 }
 
 func isStalled(err error) bool { return errors.Is(err, destination.ErrStalled) }
@@ -140,7 +149,7 @@ func (w *guideWriter) addDump(ctx context.Context, tl *Timeline, store destinati
 
 var errIsChecked = errors.New("the index is right")
 
-func (w *guideWriter) addObject(ctx context.Context, store destination.Store, o objects.Info) error {
+func (w *guideWriter) addObject(ctx context.Context, tl *Timeline, store destination.Store, o objects.Info) error {
 	o, err := store.Measure(ctx, o)
 	if err != nil {
 		return err
@@ -155,7 +164,7 @@ func (w *guideWriter) addObject(ctx context.Context, store destination.Store, o 
 		}
 		return index, err
 	}, func(fsid uint64, _ *container.Entry) error {
-		if fsid != uint64(w.Summary.Fsid) {
+		if !tl.hasGeneration(fsid) {
 			index = nil
 		}
 		return errIsChecked
@@ -232,7 +241,10 @@ func (w *guideWriter) endPiece(p piece) {
 }
 
 func (w *guideWriter) writeTo(out io.Writer) (err error) {
-	table := spill.NewWriter(out)
+	table := spill.NewWriter(env.WriterFunc(func(b []byte) (int, error) {
+		w.List.Offset += int64(len(b))
+		return out.Write(b)
+	}))
 	for key, value := range w.records.Scan("") {
 		if err := table.Add(key, value); err != nil {
 			return err
@@ -241,10 +253,12 @@ func (w *guideWriter) writeTo(out io.Writer) (err error) {
 	if w.Root, err = table.Close(); err != nil {
 		return err
 	}
+	list := []byte(strings.Join(w.objects, "\n"))
+	w.List.Size, w.List.Sum = int64(len(list)), container.Sum(xxhash.Sum64(list))
 	header, err := json.Marshal(&w.guideHeader)
 	if err != nil {
 		return err
 	}
-	_, err = out.Write(append(header, spill.Key(uint64(len(header)), xxhash.Sum64(header))...))
+	_, err = out.Write(slices.Concat(list, header, []byte(spill.Key(uint64(len(header)), xxhash.Sum64(header)))))
 	return err
 }

@@ -49,7 +49,7 @@ func (tl *Timeline) LastKnown(
 		return mayExist(e.Ino) && !slices.ContainsFunc(later, func(d *dump) bool { return !d.mayLack(e.Ino) })
 	}
 	for i, last := len(tl.dumps)-1, uncovered; ctx.Err() == nil; i, last = i-1, i {
-		objects := tl.objectsOf(i+1, last)
+		objects := tl.objectsOf(ctx, i+1, last)
 		if i < 0 {
 			objects = tl.withoutOldCold(ctx, objects)
 		}

@@ -4,6 +4,7 @@ package catalog
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"io"
@@ -35,6 +36,9 @@ type Lists struct {
 	Covered map[string]iter.Seq[string]
 }
 
+// startOfLists follows all other fields of a summary. No string of JSON can contain it.
+const startOfLists = `,"live":{`
+
 // EncodeSummary writes a summary and its lists as one object of JSON.
 func EncodeSummary(out io.Writer, sum *Summary, lists Lists) error {
 	short, err := json.Marshal(sum)
@@ -42,7 +46,7 @@ func EncodeSummary(out io.Writer, sum *Summary, lists Lists) error {
 		return err
 	}
 	w := jsonWriter{Writer: bufio.NewWriter(out)}
-	w.open(string(short[:len(short)-1]) + `,"live":{`)
+	w.open(string(short[:len(short)-1]) + startOfLists)
 	for _, name := range slices.Sorted(maps.Keys(lists.Live)) {
 		w.element(name)
 		w.open(":{")
@@ -79,8 +83,25 @@ func ReadSummary(ctx context.Context, s destination.Store, id string) (*Summary,
 	return visitSummary(ctx, s, id, visitor{})
 }
 
+// headBytes is more than a summary usually has before its lists.
+const headBytes = 16 << 10
+
+// ReadHead is [ReadSummary] that may leave the lists unread, and so does not notice their damage.
+func ReadHead(ctx context.Context, s destination.Store, id string) (*Summary, error) {
+	if summaryInID(id) != nil { // an earlier release may have fields after the lists
+		b, err := s.Get(ctx, destination.SummaryKey(id), 0, headBytes)
+		if err != nil {
+			return nil, err
+		}
+		if head, _, ok := bytes.Cut(b, []byte(startOfLists)); ok {
+			return decodeSummary(bytes.NewReader(append(head, '}')), id, visitor{})
+		}
+	}
+	return ReadSummary(ctx, s, id)
+}
+
 func visitSummary(ctx context.Context, s destination.Store, id string, v visitor) (*Summary, error) {
-	key := destination.DumpsPrefix + id + SummarySuffix
+	key := destination.SummaryKey(id)
 	r, done, err := s.Open(ctx, key, 0, -1)
 	if err != nil {
 		return nil, err
@@ -128,6 +149,9 @@ func decodeSummary(in io.Reader, id string, v visitor) (*Summary, error) {
 	})
 	if !sum.IsValid() {
 		r.refuse("it is not the summary of a dump")
+	}
+	if named := summaryInID(id); named != nil && (named.Fsid != sum.Fsid || named.Seq != sum.Seq) {
+		r.refuse("it is the summary of another dump")
 	}
 	if err := r.end(); err != nil {
 		return nil, err

@@ -51,12 +51,12 @@ func (l *lineage) findLostOwner(ctx context.Context) error {
 
 // lastDump returns the last summary of any volume by the time of day, or an empty one.
 func lastDump(ctx context.Context, s destination.Store) (*Summary, error) {
-	ids, err := Dumps(ctx, s)
+	ids, err := s.Dumps(ctx)
 	for _, id := range slices.Backward(ids) {
 		if env.TimeOf(id).IsZero() {
 			continue
 		}
-		if sum, err := ReadSummary(ctx, s, id); !env.Is(err, container.ErrDamaged, unix.ENOENT) {
+		if sum, err := ReadHead(ctx, s, id); !env.Is(err, container.ErrDamaged, unix.ENOENT) {
 			return sum, err
 		}
 	}
@@ -121,8 +121,11 @@ func (c *Catalog) addLostSummaries(ctx context.Context, name string) {
 		if slices.ContainsFunc(c.dumps, func(d *dump) bool { return d.ID == id }) {
 			continue
 		}
+		if sum := summaryInID(id); sum != nil && !c.hasDump(name, sum) {
+			continue
+		}
 		g, err := c.openGuide(ctx, name, store, o)
-		if err != nil || uint64(g.Summary.Fsid) != c.fsid {
+		if err != nil || !c.hasDump(name, g.Summary) {
 			continue
 		}
 		i, _ := c.findDump(g.Summary)
@@ -139,6 +142,7 @@ func (c *Catalog) addLostSummaries(ctx context.Context, name string) {
 		if i > 0 {
 			g.Summary.Policy = c.dumps[i-1].Policy
 		}
+		g.Summary.isBrief = false // there are no lists to read
 		c.dumps = append(c.dumps,
 			&dump{Summary: g.Summary, from: []destination.Store{store}, skipped: make(map[format.Ino]bool)})
 	}

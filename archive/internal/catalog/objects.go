@@ -10,9 +10,12 @@ import (
 	"strings"
 	"sync"
 
+	"golang.org/x/sys/unix"
+
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/base/spill"
 )
@@ -22,24 +25,81 @@ type inventory struct {
 	objects  destination.ObjectSet
 	segments destination.SegmentCounts
 	warm     *spill.Map // the IDs of the warm indexes that can be read, if any object is cold
+
+	// ask adds one object to the other fields. It is nil if they have a whole listing.
+	ask func(id string)
 }
 
-func (tl *Timeline) list(ctx context.Context, store destination.Store) (_ *inventory, err error) {
+func (tl *Timeline) list(ctx context.Context, name string, store destination.Store) (err error) {
 	in := &inventory{warm: tl.Space.NewMap()}
 	if in.objects, err = store.Objects(ctx, tl.Space); err != nil {
-		return nil, err
+		return err
 	}
 	if in.segments, err = store.CountSegments(ctx, in.objects); err != nil {
-		return nil, err
+		return err
 	}
+	if err := in.listWarm(ctx, store); err != nil {
+		return err
+	}
+	tl.listed[name] = in
+	return nil
+}
+
+func (in *inventory) listWarm(ctx context.Context, store destination.Store) error {
 	for range env.Filter(in.objects.All(), func(o objects.Info) bool { return o.Cold }) {
-		return in, store.Each(ctx, destination.IndexesPrefix, func(o objects.Info) {
+		return store.Each(ctx, destination.IndexesPrefix, func(o objects.Info) {
 			if !o.Cold {
 				in.warm.Put(strings.TrimPrefix(o.Key, destination.IndexesPrefix), "")
 			}
 		})
 	}
-	return in, nil
+	return nil
+}
+
+// askSingly gives a destination an inventory that asks for each object when it is first needed.
+func (tl *Timeline) askSingly(ctx context.Context, name string) {
+	in := &inventory{
+		objects: destination.NewObjectSet(tl.Space), segments: destination.NewSegmentCounts(tl.Space),
+		warm: tl.Space.NewMap(),
+	}
+	asked := tl.Space.NewMap()
+	in.ask = func(id string) {
+		if !asked.Has(id) && tl.failure == nil {
+			asked.Put(id, "")
+			tl.failure = env.Ignore(in.describe(ctx, tl.stores[name], id), unix.ENOENT)
+		}
+	}
+	tl.listed[name] = in
+}
+
+func (in *inventory) describe(ctx context.Context, store destination.Store, id string) error {
+	o, err := store.Describe(ctx, destination.ObjectKey(id))
+	if err != nil {
+		return err
+	}
+	in.objects.Add(o)
+	if set := layout.SetOf(id); set != "" {
+		err = in.segments.CountSet(ctx, store, set)
+	}
+	if err != nil || !o.Cold {
+		return err
+	}
+	if o, err = store.Describe(ctx, destination.IndexesPrefix+id); err == nil && !o.Cold {
+		in.warm.Put(id, "")
+	}
+	return err
+}
+
+// Listed returns the IDs of all dumps and objects of a destination, with the sizes of the objects.
+func (tl *Timeline) Listed(name string) iter.Seq2[string, int64] {
+	return func(yield func(string, int64) bool) {
+		for _, id := range tl.dumpsIn[name] {
+			if !yield(id, 0) {
+				return
+			}
+		}
+		tl.listed[name].objects.All()(func(o objects.Info) bool { return yield(destination.ObjectID(o.Key), o.Size) })
+	}
 }
 
 // places is a sequence of objects.
@@ -66,16 +126,18 @@ func (tl *Timeline) CountObjects() (n int64) {
 	return n
 }
 
-// Forget makes the timeline take an object for deleted.
-func (tl *Timeline) Forget(at destination.Place) {
-	if tl.exists(at) {
-		tl.listed[at.Destination].objects.Remove(at.Object)
-	}
-}
+// Forget makes the timeline take some objects for deleted.
+func (tl *Timeline) Forget(objects map[destination.Place]bool) { tl.forgotten = objects }
 
 func (tl *Timeline) exists(at destination.Place) bool {
 	in := tl.listed[at.Destination]
-	return in != nil && in.objects.Has(at.Object)
+	if in == nil || tl.forgotten[at] {
+		return false
+	}
+	if in.ask != nil {
+		in.ask(at.Object)
+	}
+	return in.objects.Has(at.Object)
 }
 
 // info describes an object that exists.

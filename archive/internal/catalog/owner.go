@@ -89,14 +89,16 @@ func LastOwner(
 func VolumeAt(ctx context.Context, stores map[string]destination.Store, owner uint64, t time.Time) (uint64, error) {
 	var last *Summary
 	for _, name := range slices.Sorted(maps.Keys(stores)) {
-		h, err := ReadHistory(ctx, stores[name])
+		h, err := ListHistory(ctx, stores[name])
 		if err != nil {
 			return 0, err
 		}
-		for _, sum := range slices.Concat(slices.Collect(maps.Values(h.Volumes))...) {
-			switch {
-			case sum.finished().After(t):
-			case uint64(sum.Fsid) == owner:
+		for generation, dumps := range h.Volumes {
+			switch sum, err := lastFinished(ctx, stores[name], dumps, t); {
+			case err != nil:
+				return 0, err
+			case sum == nil:
+			case generation == owner:
 				return owner, nil
 			case last == nil || sum.Start.After(last.Start):
 				last = sum
@@ -107,6 +109,34 @@ func VolumeAt(ctx context.Context, stores map[string]destination.Store, owner ui
 		return owner, nil
 	}
 	return uint64(last.Fsid), nil
+}
+
+// lastFinished returns the newest of some listed dumps that had finished at a time, or nil.
+func lastFinished(ctx context.Context, s destination.Store, dumps []*Summary, t time.Time) (_ *Summary, err error) {
+	for _, sum := range slices.Backward(dumps) {
+		if sum.isNamedOnly && !sum.Start.After(t) {
+			if sum, err = ReadHead(ctx, s, sum.ID); env.Ignore(err, container.ErrDamaged, unix.ENOENT) != nil {
+				return nil, err
+			}
+		}
+		if sum != nil && !sum.finished().After(t) {
+			return sum, nil
+		}
+	}
+	return nil, nil
+}
+
+// Owners returns the records of a store's owners that can be read, the oldest first.
+func Owners(ctx context.Context, s destination.Store) (list []destination.Owner, _ error) {
+	numbers, err := s.Owners(ctx)
+	for _, nr := range numbers {
+		if o, err := s.ReadOwner(ctx, nr); err == nil {
+			list = append(list, o)
+		} else if !env.Is(err, unix.EIO, objects.ErrCold) {
+			return nil, err
+		}
+	}
+	return list, err
 }
 
 // read makes the last record that is whole the last owner.

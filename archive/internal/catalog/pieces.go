@@ -93,13 +93,17 @@ func (tl *Timeline) readGuided(
 	fn func(*container.Entry),
 ) {
 	tl.ask(ctx, func(g *guide) error {
+		hasFrames := tl.guideOf(g.Summary.ID) == g
+		hasObjects := !tl.skipsCovered() || OldestFirst(g.Summary, tl.dumps[0].Summary) > 0
+		if !hasFrames && !hasObjects {
+			return nil
+		}
 		numbers := make(map[uint64]bool)
 		if err := find(g, numbers); err != nil {
 			return err
 		}
-		hasFrames := tl.guideOf(g.Summary.ID) == g
 		for _, nr := range slices.Sorted(maps.Keys(numbers)) {
-			if nr < g.Frames && !hasFrames || tl.Err() != nil {
+			if nr < g.Frames && !hasFrames || nr >= g.Frames && !hasObjects || tl.Err() != nil {
 				continue
 			}
 			p, err := g.piece(nr)

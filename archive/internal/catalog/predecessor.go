@@ -117,11 +117,11 @@ func (s *Predecessors) Each(ctx context.Context, fn func(Predecessor) error) err
 	return env.First(ctx.Err(), c.Err())
 }
 
-// read reads dump i, unless i is -1, and the objects after it up to a generation. It reports
+// read reads dump i, unless i is -1, and the objects after it up to a period. It reports
 // whether the dump had all inodes.
 func (s *Predecessors) read(ctx context.Context, i, last int) bool {
 	c := s.catalog
-	list := c.neededOf(i+1, last)
+	list := c.neededOf(ctx, i+1, last)
 	if i < 0 {
 		list = c.withoutOldCold(ctx, list)
 	}

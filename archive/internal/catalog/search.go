@@ -5,6 +5,7 @@ package catalog
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -22,35 +23,63 @@ import (
 // A search asks the guides, and reads whole what they do not know: the dumps of release 0.2,
 // and the objects that have cold indexes or are newer than the last dump.
 
+// NewSearch returns a timeline for [Timeline.AddGuided]. The caller must close it.
+func NewSearch(e *env.Env, b Branch, r *env.Report) *Timeline {
+	tl := newTimeline(e, spill.New(e.Spill), b, r)
+	if b.Abandoned == nil {
+		if ok, _ := copier.AnnouncesAll(e, b.dir); ok { // otherwise a listing finds the same
+			tl.leads = tl.Space.NewMap()
+		}
+	}
+	return tl
+}
+
 // AddGuided is [Timeline.AddStore] for a search. It takes what it needs of each summary from the
-// guide, since a summary lists all objects. [Timeline.Begin] must follow the last call.
+// guide, since a summary lists all objects.
 func (tl *Timeline) AddGuided(ctx context.Context, name string, store destination.Store) error {
+	reliedOn := tl.readLeads(name) // first, since a guide is written before it replaces any lead
 	guides, err := tl.openGuides(ctx, name, store)
 	if err != nil {
 		return err
 	}
-	return tl.add(ctx, name, store, guides)
+	h, err := readHistory(ctx, store, func(id string) (*Summary, error) {
+		if g := guides[id]; g != nil {
+			return g.Summary, nil
+		}
+		sum, err := ReadHead(ctx, store, id)
+		if err == nil {
+			sum.isBrief = true
+		}
+		return sum, err
+	})
+	if err != nil {
+		return err
+	}
+	if dumps := tl.addDumps(name, store, h, guides); !leadsSuffice(reliedOn, guides, dumps) {
+		tl.leads = nil
+	}
+	tl.askSingly(ctx, name)
+	return nil
 }
 
-// Begin reads the summary of the oldest dump, which says which objects a search can leave out.
-func (tl *Timeline) Begin(ctx context.Context) error {
-	for len(tl.dumps) > 0 && tl.dumps[0].isBrief {
-		d := tl.dumps[0]
-		if len(d.from) == 0 {
-			tl.dumps = tl.dumps[1:]
+// listAll prepares a search that cannot follow the leads. It lists the objects, and reads which of
+// them the guides know and which the oldest dump covers.
+func (tl *Timeline) listAll(ctx context.Context) {
+	tl.leads = nil
+	for _, name := range slices.Sorted(maps.Keys(tl.listed)) {
+		if tl.listed[name].ask == nil {
 			continue
 		}
-		switch sum, err := tl.readSummary(ctx, d.from[0], d.ID); {
-		case err == nil:
-			d.Summary = sum
-		case env.Is(err, container.ErrDamaged, unix.ENOENT), len(d.from) > 1 && ctx.Err() == nil:
-			d.from = d.from[1:]
-			tl.noteDamage(d.ID, err)
-		default:
-			return err
+		if err := tl.list(ctx, name, tl.stores[name]); err != nil {
+			tl.env.Fail(tl.report, "cannot search a destination", name, err)
+			delete(tl.listed, name)
+			delete(tl.stores, name)
 		}
 	}
-	return nil
+	tl.guides = slices.DeleteFunc(tl.guides, func(g *guide) bool { return !tl.readGuidedObjects(ctx, g) })
+	for len(tl.dumps) > 0 && !tl.readLists(ctx, tl.dumps[0]) {
+		tl.dumps = tl.dumps[1:]
+	}
 }
 
 // KnownFrom returns the earliest time whose state includes an entry.
@@ -60,6 +89,9 @@ func (tl *Timeline) KnownFrom(e *container.Entry) time.Time {
 		if d.Seq == e.Seq && d.Start.Equal(t) {
 			t = d.finished()
 		}
+	}
+	if tl.IsAbandoned() && t.Before(tl.branch.Abandoned.From) {
+		t = tl.branch.Abandoned.From
 	}
 	if t.Before(tl.since()) {
 		return tl.since()
@@ -77,14 +109,23 @@ func (tl *Timeline) since() time.Time {
 }
 
 // endAt drops the dumps that finished after a time, and makes the later entries late.
-func (tl *Timeline) endAt(t time.Time) error {
+func (tl *Timeline) endAt(ctx context.Context, t time.Time) error {
+	// The ID of a dump tells only its start. Of the oldest dump, the error needs more.
+	isLate := func(i int) bool {
+		d := tl.dumps[i]
+		if d.isNamedOnly && (i == 0 || !d.Start.After(t)) {
+			tl.readLists(ctx, d)
+		}
+		return d.finished().After(t)
+	}
+	n := len(tl.dumps)
+	for n > 0 && isLate(n-1) {
+		n--
+	}
 	if since := tl.since(); t.Before(since) {
 		return tooEarly(since)
 	}
-	for len(tl.dumps) > 0 && tl.dumps[len(tl.dumps)-1].finished().After(t) {
-		tl.dumps = tl.dumps[:len(tl.dumps)-1]
-	}
-	tl.until = t
+	tl.dumps, tl.until = tl.dumps[:n], t
 	return nil
 }
 
@@ -98,9 +139,9 @@ func FormatTime(t time.Time) string {
 	return t.Add(time.Millisecond - 1).Local().Format("2006-01-02T15:04:05.000Z07:00")
 }
 
-// EndAt limits a search to the state at a time. It must precede [Timeline.Begin].
-func (tl *Timeline) EndAt(t time.Time) error {
-	if err := tl.endAt(t); err != nil {
+// EndAt limits a search to the state at a time. It must precede [Timeline.Search].
+func (tl *Timeline) EndAt(ctx context.Context, t time.Time) error {
+	if err := tl.endAt(ctx, t); err != nil {
 		return err
 	}
 	for i, d := range slices.Backward(tl.dumps) {
@@ -125,16 +166,18 @@ func (tl *Timeline) isNeedless(at destination.Place, wantsCopies bool) bool {
 
 // isSearched reports whether the entries of an object count in a search.
 func (tl *Timeline) isSearched(at destination.Place, wantsCopies bool) bool {
-	if !tl.exists(at) || tl.failed.Has(placeKey(at)) || copier.HasEmptyIndex(at.Object) {
+	if tl.failed.Has(placeKey(at)) || copier.HasEmptyIndex(at.Object) {
 		return false
 	}
-	// A complete dump has all files that existed at its time. So a search that starts there can
-	// skip the objects that this dump covers. A damaged or partial dump proves nothing.
-	if tl.startsAtOldestDump() && tl.oldestDumpIsComplete() && tl.generation(at) == 0 {
+	if tl.skipsCovered() && tl.period(at) == 0 {
 		return false
 	}
-	return !tl.isNeedless(at, wantsCopies)
+	return tl.belongs(at) && tl.exists(at) && !tl.isNeedless(at, wantsCopies)
 }
+
+// skipsCovered reports whether a search can skip the objects that the oldest dump covers. A
+// complete dump has all files that existed at its time. A damaged or partial dump proves nothing.
+func (tl *Timeline) skipsCovered() bool { return tl.startsAtOldestDump() && tl.oldestDumpIsComplete() }
 
 // startsAtOldestDump reports whether a search leaves out the files that were deleted before the
 // oldest dump. Either a repack has given them up, or the search asks for a later state.
@@ -167,9 +210,12 @@ var errAgain = fmt.Errorf("a guide has failed during the command: run it again: 
 // Search calls fn, which must only read, until it has run without the loss of a guide.
 func (tl *Timeline) Search(ctx context.Context, fn func() error) error {
 	for {
+		if tl.leads == nil || tl.hasLostGuide {
+			tl.listAll(ctx)
+		}
 		tl.hasLostGuide = false
 		if err := env.First(fn(), ctx.Err(), tl.Space.Err()); !tl.hasLostGuide || ctx.Err() != nil {
-			return err
+			return env.First(tl.failure, err)
 		}
 	}
 }
@@ -208,7 +254,7 @@ func (tl *Timeline) readUnguided(
 				d.ID, container.ErrDamaged)
 		}
 	}
-	unguided := env.Filter(tl.allObjects, func(at destination.Place) bool { return tl.isUnguided(at, wantsCopies) })
+	unguided := env.Filter(tl.candidates, func(at destination.Place) bool { return tl.isUnguided(at, wantsCopies) })
 	tl.readIndexes(ctx, tl.withoutOldCold(ctx, unguided), func(e *container.Entry) {
 		if keep(e) {
 			fn(e)

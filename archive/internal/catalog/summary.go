@@ -6,7 +6,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -22,7 +25,7 @@ import (
 // neither writes nor reads the fields after Policy.
 type Summary struct {
 	ID      string        `json:"id"`
-	Fsid    container.Sum `json:"fsid"`
+	Fsid    container.Sum `json:"fsid"`  // the generation of the volume
 	Seq     uint64        `json:"seq"`   // stable at its start
 	Start   time.Time     `json:"start"` // the clock may be wrong, so this time orders nothing
 	Entries int64         `json:"entries"`
@@ -52,8 +55,31 @@ type Summary struct {
 	// Archive is the name in the markers. Those releases do not write it either.
 	Archive string `json:"archive,omitempty"`
 
-	covers  []string // the destinations in [Lists.Covered]; nil for release 0.2
-	isBrief bool     // the timeline has not read the dump's lists
+	covers      []string // the destinations in [Lists.Covered]; nil for release 0.2
+	isBrief     bool     // the timeline has not read the dump's lists
+	isNamedOnly bool     // all is from [summaryInID]
+}
+
+// DumpID returns the ID of a new dump. It has all that orders dumps, so a reader finds the newest
+// one in a listing. The IDs of releases up to 0.4 have only the first part.
+func DumpID(id string, generation, seq uint64) string {
+	return fmt.Sprintf("%s-%016x-%d", id, generation, seq)
+}
+
+// summaryInID returns what the ID of a dump says of it, or nil if it is not from [DumpID].
+func summaryInID(id string) *Summary {
+	parts := strings.Split(id, "-")
+	if len(parts) != 6 {
+		return nil
+	}
+	generation, _ := strconv.ParseUint(parts[4], 16, 64)
+	seq, _ := strconv.ParseUint(parts[5], 10, 64)
+	if DumpID(strings.Join(parts[:4], "-"), generation, seq) != id {
+		return nil
+	}
+	return &Summary{
+		ID: id, Fsid: container.Sum(generation), Seq: seq, Start: env.TimeOf(id), isBrief: true, isNamedOnly: true,
+	}
 }
 
 // Covers reports whether the dump says which objects of a destination it covers.
@@ -126,8 +152,24 @@ func ReadHistory(ctx context.Context, s destination.Store) (History, error) {
 	return readHistory(ctx, s, func(id string) (*Summary, error) { return ReadSummary(ctx, s, id) })
 }
 
+// ReadHeads is [ReadHistory] with [ReadHead].
+func ReadHeads(ctx context.Context, s destination.Store) (History, error) {
+	return readHistory(ctx, s, func(id string) (*Summary, error) { return ReadHead(ctx, s, id) })
+}
+
+// ListHistory is [ReadHistory] whose summaries may have only an ID, a generation, a Seq and the
+// second of their Start. It reads only those of releases up to 0.4.
+func ListHistory(ctx context.Context, s destination.Store) (History, error) {
+	return readHistory(ctx, s, func(id string) (*Summary, error) {
+		if sum := summaryInID(id); sum != nil {
+			return sum, nil
+		}
+		return ReadSummary(ctx, s, id)
+	})
+}
+
 func readHistory(ctx context.Context, s destination.Store, read func(id string) (*Summary, error)) (History, error) {
-	ids, err := Dumps(ctx, s)
+	ids, err := s.Dumps(ctx)
 	if err != nil {
 		return History{}, err
 	}

@@ -21,7 +21,7 @@ import (
 
 // Timeline is the dumps and the objects that some destinations have of one volume.
 //
-// Dumps are numbered from 0 in the order of their sequence numbers. The generation of an object is
+// Dumps are numbered from 0 in the order of their sequence numbers. The period of an object is
 // the number of the first dump that covers it, so its entries lie between that dump and the one
 // before. No time of day has a part in this.
 type Timeline struct {
@@ -29,16 +29,21 @@ type Timeline struct {
 
 	env    *env.Env
 	report *env.Report
-	fsid   uint64
+	branch Branch
 	stores map[string]destination.Store
 
 	dumps      []*dump
+	dumpsIn    map[string][]string   // keyed by destination: the IDs of the dumps of all volumes
+	failure    error                 // the first failure of a store or of the volume that no caller was told of
 	hasDamage  bool                  // some dump cannot be read
 	hasForeign bool                  // some object is of another volume
 	listed     map[string]*inventory // keyed by destination
 	failed     *spill.Map            // keyed by place: objects whose index was reported as unreadable
 	coverage
-	mtimes mtimeCache
+	mtimes     mtimeCache
+	known      *spill.Map                 // keyed by place: the results of [Timeline.isKnown]
+	beforeFork Inodes                     // see [Timeline.IsShared]
+	forgotten  map[destination.Place]bool // see [Timeline.Forget]
 
 	until time.Time // the end of the timeline, or zero
 	isCut bool      // a search does not need the dumps before the first one
@@ -46,6 +51,7 @@ type Timeline struct {
 	guides       []*guide
 	guided       *spill.Map // keyed by place: the ID of the dump whose guide knows the object
 	hasLostGuide bool
+	leads        *spill.Map // keyed by place: the objects that no guide knows; nil once the objects are listed
 	pieces       pieceCache
 	decoder      frameDecoder
 }
@@ -63,14 +69,15 @@ func (d *dump) mayLack(ino format.Ino) bool { return d.MayLack(ino) || d.skipped
 // NewTimeline returns a timeline without destinations. It counts in r what it cannot read. The
 // caller must close it.
 func NewTimeline(e *env.Env, fsid uint64, r *env.Report) *Timeline {
-	return newTimeline(e, spill.New(e.Spill), fsid, r)
+	return newTimeline(e, spill.New(e.Spill), Branch{generations: []uint64{fsid}}, r)
 }
 
-func newTimeline(e *env.Env, space *spill.Space, fsid uint64, r *env.Report) *Timeline {
+func newTimeline(e *env.Env, space *spill.Space, b Branch, r *env.Report) *Timeline {
 	return &Timeline{
-		Space: space, env: e, report: r, fsid: fsid, stores: make(map[string]destination.Store),
+		Space: space, env: e, report: r, branch: b, stores: make(map[string]destination.Store),
 		listed: make(map[string]*inventory), failed: space.NewMap(), guided: space.NewMap(),
-		coverage: newCoverage(space),
+		coverage: newCoverage(space), dumpsIn: make(map[string][]string), known: space.NewMap(),
+		beforeFork: Inodes{space.NewMap()},
 	}
 }
 
@@ -86,60 +93,61 @@ func (tl *Timeline) Close() {
 // check it before it acts on what it has found.
 func (tl *Timeline) Err() error {
 	if tl.hasLostGuide {
-		return env.First(tl.Space.Err(), errAgain)
+		return env.First(tl.failure, tl.Space.Err(), errAgain)
 	}
-	return tl.Space.Err()
+	return env.First(tl.failure, tl.Space.Err())
 }
 
 // AddStore lists a destination. It adds nothing if that does not answer.
 func (tl *Timeline) AddStore(ctx context.Context, name string, store destination.Store) error {
-	return tl.add(ctx, name, store, nil)
-}
-
-func (tl *Timeline) add(ctx context.Context, name string, store destination.Store, guides map[string]*guide) error {
 	// The dumps come first, so that the listing has all objects that they refer to.
 	h, err := readHistory(ctx, store, func(id string) (*Summary, error) {
-		if g := guides[id]; g != nil {
-			return g.Summary, nil
+		if sum := summaryInID(id); sum != nil { // the rest is read when it is needed
+			return sum, nil
 		}
-		if guides == nil {
-			return tl.readSummary(ctx, store, id)
-		}
-		sum, err := ReadSummary(ctx, store, id) // a search needs only the lists of the oldest dump
-		if err == nil {
-			sum.isBrief = true
-		}
-		return sum, err
+		return tl.readSummary(ctx, store, id)
 	})
 	if err != nil {
 		return err
 	}
-	listed, err := tl.list(ctx, store)
-	if err != nil {
+	if err := tl.list(ctx, name, store); err != nil {
 		return err
 	}
+	tl.addDumps(name, store, h, nil)
+	return nil
+}
+
+// addDumps adds a destination, and returns those of its dumps that are in the branch, in order.
+func (tl *Timeline) addDumps(name string, store destination.Store, h History, guides map[string]*guide) []*Summary {
 	tl.stores[name] = store
-	tl.listed[name] = listed
 	for id, err := range h.Damaged {
+		tl.dumpsIn[name] = append(tl.dumpsIn[name], id)
 		tl.noteDamage(id, err)
 	}
-	for _, sum := range h.Volumes[tl.fsid] {
-		i, ok := tl.findDump(sum)
-		g := guides[sum.ID]
-		if !ok {
-			d := &dump{Summary: sum, skipped: make(map[format.Ino]bool)}
-			tl.dumps = slices.Insert(tl.dumps, i, d)
+	all := slices.Concat(slices.Collect(maps.Values(h.Volumes))...)
+	slices.SortFunc(all, OldestFirst)
+	var added []*Summary
+	for _, sum := range all {
+		tl.dumpsIn[name] = append(tl.dumpsIn[name], sum.ID)
+		if !tl.hasDump(name, sum) {
+			continue
 		}
-		if g != nil {
+		i, ok := tl.findDump(sum)
+		if !ok {
+			tl.dumps = slices.Insert(tl.dumps, i, &dump{Summary: sum, skipped: make(map[format.Ino]bool)})
+		}
+		if g := guides[sum.ID]; g != nil {
 			tl.guides = append(tl.guides, g)
 		}
 		tl.dumps[i].from = append(tl.dumps[i].from, store)
+		added = append(added, sum)
 	}
-	return nil
+	return added
 }
 
 func (tl *Timeline) noteDamage(id string, err error) {
 	tl.hasDamage = true
+	tl.hasLostGuide = tl.hasLostGuide || tl.leads != nil // the leads leave out what the oldest dump covers
 	tl.env.Log.Warn("cannot read a dump: using another one, or the objects; check the destination, "+
 		"and run 'scoutfs archive dump'", "dump", id, "err", err)
 }
@@ -175,7 +183,7 @@ func (tl *Timeline) readIndexBatch(ctx context.Context, list []destination.Place
 		}
 		err := tl.stores[at.Destination].ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
 			defer lock.Acquire()()
-			if fsid == tl.fsid {
+			if tl.hasGeneration(fsid) {
 				fn(withMtimes(unalias(e)))
 			} else {
 				tl.hasForeign = true

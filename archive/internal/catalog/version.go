@@ -53,7 +53,7 @@ func (tl *Timeline) ChooseVersion(ctx context.Context, e *container.Entry) (isOl
 	}
 	best := tl.bestCopy(e)
 	if best == nil {
-		return false, env.First(tl.Space.Err(), ErrNotArchived)
+		return false, env.First(tl.failure, tl.Space.Err(), ErrNotArchived)
 	}
 	if isOlder = best.Version < e.Version; best.Version != e.Version {
 		e.Version, e.Size, e.Mtime = best.Version, best.Size, tl.mtimeOf(ctx, e, best)
@@ -70,7 +70,7 @@ func (tl *Timeline) ChooseVersion(ctx context.Context, e *container.Entry) (isOl
 			isArchived && isOrigin(c)
 	})
 	withMtimes(e)
-	return isOlder, tl.Space.Err() // after that failure all objects seem to be gone
+	return isOlder, env.First(tl.failure, tl.Space.Err()) // after such a failure, objects seem to be gone
 }
 
 // mtimeCache has the mtimes of the files of some objects, by the offsets of their data.

@@ -62,6 +62,9 @@ type Cursor struct {
 	Policy uint64     // checksum of its text: another one needs all files again
 	// Watched says that the queue was marked as intact. Agents of release 0.2 drop it.
 	Watched bool `json:",omitempty"`
+	// Announces says that the last scan was by a program that announces its objects. Releases up to
+	// 0.4 drop it.
+	Announces bool `json:",omitempty"`
 	// Pass is set while Policy is 0. Agents of release 0.2 then start from the beginning.
 	Pass Pass `json:",omitzero"`
 }
@@ -70,6 +73,17 @@ type Cursor struct {
 func ReadCursor(dir *state.Dir) (c Cursor, _ error) {
 	err := dir.Note("cursor", &c)
 	return c, err
+}
+
+// AnnouncesAll reports whether the registers have all objects of this volume. Those of a release
+// up to 0.4 get their records only from the next audit.
+func AnnouncesAll(e *env.Env, dir *state.Dir) (bool, error) {
+	at, err := ReadCursor(dir)
+	if err != nil || !at.Announces {
+		return false, err
+	}
+	alive, _, err := state.NewQueue(e, dir).Workers()
+	return !slices.ContainsFunc(alive, func(n state.WorkerNote) bool { return !n.Announces() }), err
 }
 
 // Scan queues the inodes that have changed. It does a full pass first after a change of the
@@ -183,6 +197,7 @@ func (c *Copier) cursorFor(sum uint64) (Cursor, error) {
 			return at, err
 		}
 	}
+	at.Announces = true
 	if at.Watched = true; !isIntact {
 		err = c.worker.MarkIntact()
 	}

@@ -29,6 +29,8 @@ type intent struct {
 	destination.Place
 	dir    format.Ino
 	worker string
+
+	generation uint64 // the generation in the object's index, once that is known
 }
 
 func (in intent) name() string { return in.worker + "." + in.Destination + "." + in.Object }
@@ -60,10 +62,13 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 	// If this attempt fails, the object may be there all the same. Any worker finishes an intent
 	// that has no worker.
 	defer func() { _ = v.Rename(in.dir, in.name(), in.dir, intent{Place: in.Place, worker: "none"}.name()) }()
-	if err := v.Commit(); err != nil {
+	if err := r.announce(in.Place); err != nil {
 		return err
 	}
-	l := r.newObjectTree(r.to)
+	if in.generation, err = r.dir.Generation(); err != nil {
+		return err
+	}
+	l := r.newObjectTree(r.to, in.generation)
 	for err = errLeftOut; err == errLeftOut; {
 		if items = slices.DeleteFunc(slices.Clone(items),
 			func(it *item) bool { return it.err != nil }); len(items) == 0 {
@@ -94,6 +99,21 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 	return nil
 }
 
+// announce must precede the writing of an object. It also commits the object's intent.
+func (c *Copier) announce(at destination.Place) error {
+	r, err := c.destinations.Register(at.Destination)
+	if err == nil && !HasEmptyIndex(at.Object) {
+		err = r.SetLeads(destination.ObjectLead, slices.Values([]string{at.Object}))
+	}
+	if err != nil {
+		return err
+	}
+	return r.Announce(at.Object)
+}
+
+// errOldGeneration is for an object whose entries a restore would pass over.
+var errOldGeneration = errors.New("a take-over has begun a new generation since the object was written")
+
 // record reads a new object back, writes its copies into the xattrs of the files, and removes the
 // intent. Copies in a cold object stay unverified, unless the destination trusts its uploads.
 func (c *Copier) record(ctx context.Context, s destination.Store, in intent, items []*item, r *env.Report) error {
@@ -103,6 +123,9 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 	}
 	if _, err := v.Lookup(in.dir, in.name()); err != nil { // nothing protects the object
 		return fmt.Errorf("another process has removed %s: %w", c.dir.Path(state.IntentsDir, in.name()), err)
+	}
+	if now, err := c.dir.Generation(); err != nil || now != in.generation {
+		return env.First(err, errOldGeneration)
 	}
 	inode.Together(c.inodes, items, func(t *inode.Table, _ int, it *item) {
 		known, store := it.copy, t.AddCopy
@@ -130,7 +153,7 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 }
 
 func (c *Copier) readBack(ctx context.Context, s destination.Store, at destination.Place, items []*item) error {
-	info, err := s.Stat(ctx, destination.ObjectKey(at.Object))
+	info, err := c.destinations.RecordSizes(ctx, s, at)
 	if err != nil {
 		return err
 	}
@@ -197,7 +220,8 @@ func listIntents(dir *state.Dir) (intents []intent, _ error) {
 	ino, list, err := dir.List(state.IntentsDir)
 	for _, e := range list {
 		if parts := strings.Split(e.Name, "."); len(parts) == 3 {
-			intents = append(intents, intent{destination.Place{Destination: parts[1], Object: parts[2]}, ino, parts[0]})
+			at := destination.Place{Destination: parts[1], Object: parts[2]}
+			intents = append(intents, intent{Place: at, dir: ino, worker: parts[0]})
 		}
 	}
 	return intents, err
@@ -236,8 +260,8 @@ func (c *Copier) AdoptOrphans(ctx context.Context, to string) error {
 			continue
 		}
 		err := c.adopt(ctx, in)
-		if err == nil || env.Is(err, unix.ENOENT, container.ErrDamaged, objects.ErrCold) || destination.IsLost(err) ||
-			d.Address == "" {
+		if err == nil || env.Is(err, unix.ENOENT, container.ErrDamaged, objects.ErrCold, errOldGeneration) ||
+			destination.IsLost(err) || d.Address == "" {
 			_ = c.env.Volume.Remove(in.dir, in.name()) // the job is done again, and a repack deletes what is of no use
 		} else {
 			d.Writes.Note(err)
@@ -256,7 +280,8 @@ func (c *Copier) adopt(ctx context.Context, in intent) error {
 		return err
 	}
 	var items []*item
-	err = s.ReadIndex(ctx, info, func(_ uint64, e *container.Entry) error {
+	err = s.ReadIndex(ctx, info, func(generation uint64, e *container.Entry) error {
+		in.generation = generation
 		n := len(e.Copies) - 1
 		if n < 0 || destination.PlaceOf(&e.Copies[n]) != in.Place {
 			return nil

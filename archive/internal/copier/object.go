@@ -88,7 +88,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 }
 
 func (l *objectTree) newWriter(out io.Writer, at destination.Place) *container.Writer {
-	w := container.NewWriter(out, l.env.Volume.Fsid(), at.Destination, at.Object)
+	w := container.NewWriter(out, l.generation, at.Destination, at.Object)
 	w.SetTree(l)
 	if l.env.PieceSize > 0 {
 		w.SetPieceSize(l.env.PieceSize)

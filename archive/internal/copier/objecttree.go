@@ -38,17 +38,18 @@ const maxRemembered = 4096
 // copy, so it only logs them.
 type objectTree struct {
 	*Copier
-	to    string
-	notes format.Ino   // 0 if there is no such file
-	table *inode.Table // the copier's table, or the one from [inode.Together]
+	to         string
+	generation uint64
+	notes      format.Ino   // 0 if there is no such file
+	table      *inode.Table // the copier's table, or the one from [inode.Together]
 
 	dirs  map[string]*container.Entry // keyed by path
 	used  map[string]bool
 	moved map[format.Ino]string // directories whose entries the destination has below another path
 }
 
-func (c *Copier) newObjectTree(to string) *objectTree {
-	l := &objectTree{Copier: c, to: to, table: c.inodes, dirs: map[string]*container.Entry{},
+func (c *Copier) newObjectTree(to string, generation uint64) *objectTree {
+	l := &objectTree{Copier: c, to: to, generation: generation, table: c.inodes, dirs: map[string]*container.Entry{},
 		used: map[string]bool{}, moved: map[format.Ino]string{}}
 	v := c.env.Volume
 	st, err := v.Lookup(c.dir.Ino(), directoriesFile)

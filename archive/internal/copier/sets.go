@@ -5,6 +5,7 @@ package copier
 import (
 	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -153,9 +154,10 @@ func (c *Copier) writtenSets(to, own string) (map[layout.Set]bool, error) {
 }
 
 // SweepSegments deletes the segments of a destination that belong neither to a head nor to a copy
-// that will be continued. needed names the objects that files and dumps refer to: a recall can do
-// without a head that was lost. mayDelete precedes the deletion of each set.
-func (c *Copier) SweepSegments(ctx context.Context, s destination.Store, to string,
+// that will be continued. heads are objects that the caller knows to exist. needed names those that
+// files and dumps refer to: a recall can do without a head that was lost. mayDelete precedes the
+// deletion of each set.
+func (c *Copier) SweepSegments(ctx context.Context, s destination.Store, to string, heads iter.Seq[string],
 	needed func(keep func(id string)) error, mayDelete func(context.Context) error, r *env.Report) error {
 	drafts, err := c.listDrafts(to)
 	if err != nil {
@@ -174,7 +176,7 @@ func (c *Copier) SweepSegments(ctx context.Context, s destination.Store, to stri
 		}
 	}
 	w := sweep{Copier: c, store: s, to: to, prefix: layout.SegmentPrefix, needed: needed, mayDelete: mayDelete,
-		report: r}
+		heads: heads, report: r}
 	return w.run(ctx)
 }
 
@@ -193,6 +195,7 @@ type sweep struct {
 	*Copier
 	store           destination.Store
 	to, prefix, own string
+	heads           iter.Seq[string]                 // may be nil
 	needed          func(keep func(id string)) error // may be nil
 	mayDelete       func(context.Context) error
 	report          *env.Report
@@ -202,10 +205,17 @@ func (w *sweep) run(ctx context.Context) error {
 	space := spill.New(w.env.Spill).OrMemory()
 	defer space.Close()
 	sizes, used := space.NewMap(), space.NewMap()
+	if w.heads != nil { // if all segments have their heads, nothing else has to be read
+		for id := range w.heads {
+			used.Put(string(layout.SetOf(id)), "")
+		}
+	}
 	isEmpty := true
 	err := w.store.Each(ctx, w.prefix, func(o objects.Info) {
-		sizes.Put(o.Key, spill.Key(uint64(o.Size)))
-		isEmpty = false
+		if set, _ := layout.ParseSegmentKey(o.Key); !used.Has(string(set)) {
+			sizes.Put(o.Key, spill.Key(uint64(o.Size)))
+			isEmpty = false
+		}
 	})
 	if err != nil || isEmpty {
 		return err

@@ -4,20 +4,17 @@ package copier
 
 import (
 	"context"
-	"io"
 	"maps"
 	"path"
 	"slices"
 	"strings"
 
-	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
 	"scoutfs/internal/client"
@@ -43,10 +40,13 @@ func HasEmptyIndex(id string) bool { return IsTree(id) || strings.HasSuffix(id, 
 // IsTree reports whether an object is from [Copier.WriteTree].
 func IsTree(id string) bool { return strings.HasSuffix(id, treeSuffix) }
 
-// WriteTree writes a tree object of the whole volume to the destination to, and returns its ID.
-func (c *Copier) WriteTree(ctx context.Context, s destination.Store, to string) (string, error) {
-	id := c.env.NewID() + treeSuffix
-	return id, c.newObjectTree(to).writeTree(ctx, s, id, []format.Ino{format.RootIno})
+// WriteTree writes tree objects of the whole volume to the destination to.
+func (c *Copier) WriteTree(ctx context.Context, s destination.Store, to string) (Tree, error) {
+	generation, err := c.dir.Generation()
+	if err != nil {
+		return Tree{}, err
+	}
+	return c.newObjectTree(to, generation).writeTree(ctx, s, treeSuffix, []format.Ino{format.RootIno})
 }
 
 // followMoves writes a tree object of the directories that have moved, since the objects with their
@@ -67,7 +67,8 @@ func (l *objectTree) followMoves(ctx context.Context, s destination.Store, r *en
 		}
 		return p != "."
 	})
-	if err := l.writeTree(ctx, s, l.env.NewID()+movedSuffix, tops); err != nil {
+	tree, err := l.writeTree(ctx, s, movedSuffix, tops)
+	if err != nil {
 		if ctx.Err() == nil {
 			l.env.Rare.Warn("moved",
 				"cannot write the new paths of a renamed directory: tar uses the old ones; check the destination",
@@ -75,44 +76,32 @@ func (l *objectTree) followMoves(ctx context.Context, s destination.Store, r *en
 		}
 		return
 	}
-	l.env.Add(r, env.Report{Objects: 1})
+	l.env.Add(r, env.Report{Objects: int64(tree.Parts)})
 	for _, dir := range tops {
 		l.Directory(dir, moved[dir]) // a path in a note must count as used
 		l.setNote(pathNote(l.to, dir), pathSum(moved[dir]))
 	}
 }
 
-func (l *objectTree) writeTree(ctx context.Context, s destination.Store, id string, tops []format.Ino) error {
-	key, written, read := destination.ObjectKey(id), xxhash.New(), xxhash.New()
-	out, end := s.Create(ctx, key, -1)
-	w := container.NewWriter(io.MultiWriter(written, out), l.env.Volume.Fsid(), l.to, id)
-	w.SetTree(l)
-	var err error
+func (l *objectTree) writeTree(
+	ctx context.Context, s destination.Store, suffix string, tops []format.Ino,
+) (_ Tree, err error) {
+	w := &treeWriter{objectTree: l, store: s, tree: Tree{ID: l.env.NewID() + partName(0) + suffix}}
+	err = w.begin(ctx)
 	for _, top := range tops {
 		if err == nil {
 			err = l.walk(ctx, w, top)
 		}
 	}
-	if err == nil {
-		err = w.Close()
+	if err = w.finish(ctx, err); err != nil {
+		w.discard(ctx)
 	}
-	if err := end(err); err != nil || s.Traits().TrustsUploads {
-		return err
-	}
-	body, done, err := s.Open(ctx, key, 0, -1)
-	if err != nil {
-		return env.Ignore(err, objects.ErrCold)
-	}
-	defer done()
-	if _, err = io.Copy(read, body); err == nil && read.Sum64() != written.Sum64() {
-		err = env.First(s.Delete(ctx, key), container.ErrDamaged)
-	}
-	return env.Wrap(err, "read back %s from %v", key, s)
+	return w.tree, err
 }
 
 // walk writes the members of a directory and of all below it. It keeps only the numbers of the
 // directories that are still to do. What moves meanwhile gets members in another object.
-func (l *objectTree) walk(ctx context.Context, w *container.Writer, top format.Ino) error {
+func (l *objectTree) walk(ctx context.Context, w *treeWriter, top format.Ino) error {
 	for todo := []format.Ino{top}; len(todo) > 0; {
 		dir := todo[len(todo)-1]
 		todo = todo[:len(todo)-1]
@@ -149,7 +138,7 @@ func (l *objectTree) walk(ctx context.Context, w *container.Writer, top format.I
 	return nil
 }
 
-func (l *objectTree) addNames(ctx context.Context, w *container.Writer, inos []format.Ino) error {
+func (l *objectTree) addNames(ctx context.Context, w *treeWriter, inos []format.Ino) error {
 	isHere := func(c policy.Copy) bool { return c.To == l.to }
 	for f, err := range l.inodes.Each(inos, inode.Whole) {
 		if err != nil {
@@ -157,7 +146,7 @@ func (l *objectTree) addNames(ctx context.Context, w *container.Writer, inos []f
 				return err
 			}
 		} else if f.HasData() || slices.ContainsFunc(WantedCopies(l.dir.Policy(), f), isHere) {
-			if err := w.AddNames(&f.Entry); err != nil {
+			if err := w.add(ctx, &f.Entry); err != nil {
 				return err
 			}
 		}

@@ -5,6 +5,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -20,12 +21,11 @@ import (
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
-	"scoutfs/internal/base/text"
 )
 
 // Owner says which volume may write to a destination.
 type Owner struct {
-	Fsid   container.Sum `json:"fsid"`
+	Fsid   container.Sum `json:"fsid"` // the generation of the volume
 	Since  time.Time     `json:"since"`
 	Policy string        `json:"policy"` // the text of the policy, for a restore without a dump
 	// Keys are the IDs of all keys that the objects may need. A new key adds a record of the same
@@ -33,7 +33,12 @@ type Owner struct {
 	Keys []string `json:"keys,omitempty"`
 	// Marker lets a restore replace a lost marker. Releases up to 0.3 do not write it.
 	Marker Marker `json:"marker,omitzero"`
+	// Volume is the fsid of the devices. Releases up to 0.4 do not write it.
+	Volume container.Sum `json:"volume,omitempty"`
 }
+
+// IsVolume reports whether the owner is a generation of the volume with an fsid.
+func (o Owner) IsVolume(fsid uint64) bool { return uint64(cmp.Or(o.Volume, o.Fsid)) == fsid }
 
 // CheckMarker fails unless a store that has a marker is the wanted one.
 func (s Store) CheckMarker(has, want Marker) error {
@@ -135,7 +140,8 @@ type Destination struct {
 	// Reads and Writes are apart, since a full destination still serves recalls.
 	Reads, Writes Health
 
-	store Store // zero until it was reached; guarded by shared.mu
+	audited atomic.Pointer[time.Time] // when this process last found no stranger
+	store   Store                     // zero until it was reached; guarded by shared.mu
 }
 
 // Get returns a destination by its name.
@@ -234,9 +240,14 @@ func (set *Set) marked(ctx context.Context, name string) (Store, error) {
 	return s, s.CheckForm(set.dir.Policy(), name)
 }
 
-// Own is Checked for callers that write, delete, or rely on objects staying. EPERM if the
-// destination belongs to another volume.
+// Own is Checked for callers that write, delete, or rely on objects staying. It fails with
+// [ErrDiverged] if another volume owns the destination, or has written to it.
 func (set *Set) Own(ctx context.Context, name string) (Store, error) {
+	return set.OwnIf(ctx, name, func(s Store) error { return set.checkHistory(ctx, name, s) })
+}
+
+// OwnIf is [Set.Own] for a caller that makes its own [Audit], and concludes it.
+func (set *Set) OwnIf(ctx context.Context, name string, audit func(Store) error) (Store, error) {
 	s, err := set.marked(ctx, name)
 	if err != nil {
 		return s, err
@@ -245,15 +256,17 @@ func (set *Set) Own(ctx context.Context, name string) (Store, error) {
 		return s, err
 	}
 	o, nr, ring, err := set.ownerAndKeys(ctx, s)
-	if v := set.env.Volume; err == nil && uint64(o.Fsid) != v.Fsid() {
-		err = fmt.Errorf("%v belongs to volume %016x; if that is lost, run 'scoutfs archive init --take-over %s': %w",
-			s, o.Fsid, v.Dir(), text.Explained(unix.EPERM))
+	if err == nil {
+		err = set.checkOwner(name, s, o)
+	}
+	if err == nil {
+		err = audit(s)
 	}
 	if err != nil || ring == nil || slices.Contains(o.Keys, ring.Newest()) {
 		return s, err
 	}
 	// A key is recorded before its first object, so that a process without it uses no object.
-	if err := set.putOwner(ctx, name, s, nr+1, ring); !env.Is(err, unix.EEXIST) {
+	if err := set.putOwner(ctx, name, s, nr+1, o.Fsid, ring); !env.Is(err, unix.EEXIST) {
 		return s, err
 	}
 	if _, next, err := s.Owner(ctx); err != nil || next <= nr {
@@ -262,10 +275,12 @@ func (set *Set) Own(ctx context.Context, name string) (Store, error) {
 	return set.Own(ctx, name)
 }
 
-func (set *Set) putOwner(ctx context.Context, name string, s Store, nr int, ring *sealed.Ring) error {
+func (set *Set) putOwner(
+	ctx context.Context, name string, s Store, nr int, generation container.Sum, ring *sealed.Ring,
+) error {
 	return s.PutJSON(ctx, ownerKey(nr), Owner{
-		container.Sum(set.env.Volume.Fsid()), set.env.Now(), set.dir.Policy().Text, ring.IDs(),
-		Marker{set.dir.ID, name},
+		Fsid: generation, Since: set.env.Now(), Policy: set.dir.Policy().Text, Keys: ring.IDs(),
+		Marker: Marker{set.dir.ID, name}, Volume: container.Sum(set.env.Volume.Fsid()),
 	})
 }
 
@@ -279,8 +294,9 @@ func (set *Set) Claim(ctx context.Context, name string, s Store, takeOver bool) 
 	if takeOver {
 		err = env.Ignore(err, container.ErrDamaged)
 	}
-	if fsid := container.Sum(set.env.Volume.Fsid()); err == nil && o.Fsid != fsid && (nr == 0 || takeOver) {
-		err = set.putOwner(ctx, name, s, nr+1, ring)
+	generation, noteErr := set.dir.Generation()
+	if err = env.First(err, noteErr); err == nil && uint64(o.Fsid) != generation && (nr == 0 || takeOver) {
+		err = set.putOwner(ctx, name, s, nr+1, container.Sum(generation), ring)
 	}
 	if err == nil {
 		_, err = set.Own(ctx, name)

@@ -5,6 +5,7 @@ package destination
 import (
 	"context"
 	"iter"
+	"path"
 	"strings"
 	"time"
 
@@ -28,17 +29,20 @@ func NewObjectSet(space *spill.Space) ObjectSet { return ObjectSet{space, space.
 // Objects lists the objects of a store.
 func (s Store) Objects(ctx context.Context, space *spill.Space) (ObjectSet, error) {
 	objs := NewObjectSet(space)
-	return objs, s.eachObject(ctx, objs.Add)
+	return objs, s.eachObject(ctx, "", objs.Add)
 }
 
-// eachObject leaves out the keys that no ID leads to.
-func (s Store) eachObject(ctx context.Context, fn func(objects.Info)) error {
-	return s.Each(ctx, ObjectsPrefix, func(o objects.Info) {
+// eachObject lists one day, or all if day is empty. It leaves out the keys that no ID leads to.
+func (s Store) eachObject(ctx context.Context, day string, fn func(objects.Info)) error {
+	return s.Each(ctx, path.Join(ObjectsPrefix, day)+"/", func(o objects.Info) {
 		if ObjectKey(ObjectID(o.Key)) == o.Key {
 			fn(o)
 		}
 	})
 }
+
+// Err returns the failure of the set's space.
+func (objs ObjectSet) Err() error { return objs.space.Err() }
 
 // Add adds an object.
 func (objs ObjectSet) Add(o objects.Info) {
@@ -113,13 +117,27 @@ func (objs ObjectSet) Where(keep func(objects.Info) bool) ObjectSet {
 // take.
 type SegmentCounts struct{ records *spill.Map }
 
+// NewSegmentCounts returns counts without any set.
+func NewSegmentCounts(space *spill.Space) SegmentCounts { return SegmentCounts{space.NewMap()} }
+
 // CountSegments lists the segments of a store, unless none of its objects is a head.
 func (s Store) CountSegments(ctx context.Context, objs ObjectSet) (SegmentCounts, error) {
-	counts := SegmentCounts{objs.space.NewMap()}
+	counts := NewSegmentCounts(objs.space)
 	for range env.Filter(objs.IDs(), func(id string) bool { return layout.SetOf(id) != "" }) {
 		return counts, env.Wrap(s.Each(ctx, layout.SegmentPrefix, counts.add), "list the segments")
 	}
 	return counts, nil
+}
+
+// CountSet adds the segments of one set.
+func (c SegmentCounts) CountSet(ctx context.Context, s Store, set layout.Set) error {
+	return s.Each(ctx, set.Prefix(), c.add)
+}
+
+// SegmentBytes returns the sum of the listed sizes of a set's segments.
+func (s Store) SegmentBytes(ctx context.Context, set layout.Set) (n int64, _ error) {
+	err := s.Each(ctx, set.Prefix(), func(o objects.Info) { n = env.SumOf(n, o.Size) })
+	return n, err
 }
 
 func (c SegmentCounts) add(o objects.Info) {

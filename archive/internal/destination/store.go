@@ -34,6 +34,12 @@ const (
 	OwnersPrefix  = objects.Readable + "owners/" // numbered; the last one counts
 )
 
+// SummarySuffix ends the key of a dump's summary, with which the dump begins to count.
+const SummarySuffix = ".json"
+
+// SummaryKey returns the key of a dump's summary.
+func SummaryKey(id string) string { return DumpsPrefix + id + SummarySuffix }
+
 // ObjectKey returns the key of an object.
 func ObjectKey(id string) string {
 	suffix := ".tar"
@@ -153,15 +159,31 @@ func (s Store) Each(ctx context.Context, prefix string, fn func(objects.Info)) e
 	return nil
 }
 
-// Stat describes an object. The size may be [UnknownSize].
-func (s Store) Stat(ctx context.Context, key string) (objects.Info, error) {
+// Dumps returns the IDs of a store's dumps, by the time of day.
+func (s Store) Dumps(ctx context.Context) (ids []string, _ error) {
+	list, err := s.List(ctx, DumpsPrefix)
+	for _, o := range list {
+		if id, ok := strings.CutSuffix(o.Key[len(DumpsPrefix):], SummarySuffix); ok && filepath.Base(id) == id {
+			ids = append(ids, id)
+		}
+	}
+	return ids, err
+}
+
+// Describe returns what a listing says of an object.
+func (s Store) Describe(ctx context.Context, key string) (objects.Info, error) {
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
 	info, err := s.raw.Stat(dog.ctx, key)
+	return info, dog.explain(s, err)
+}
+
+// Stat describes an object with its plain size, which may be [UnknownSize].
+func (s Store) Stat(ctx context.Context, key string) (objects.Info, error) {
+	info, err := s.Describe(ctx, key)
 	if err != nil {
-		return info, dog.explain(s, err)
+		return info, err
 	}
-	dog.pause()
 	return s.Measure(ctx, info)
 }
 

@@ -121,10 +121,21 @@ func (e *Env) Since(t time.Time) time.Duration { return e.Now().Sub(t) }
 
 const idLayout = "20060102-150405"
 
+// announcedSign starts the random part of an ID. Releases up to 0.4 never have this digit there.
+const announcedSign = "-8"
+
 // NewID returns a name for an object, a dump or a worker. Names sort by the time of day.
-func (e *Env) NewID() string {
-	now := e.Now().UTC()
-	return fmt.Sprintf("%s-%06d-%s", now.Format(idLayout), now.Nanosecond()/1000, RandomName())
+func (e *Env) NewID() string { return IDAt(e.Now()) + announcedSign + RandomName()[1:] }
+
+// IDAt returns a string that sorts between the IDs that were made before and after a time.
+func IDAt(t time.Time) string {
+	return fmt.Sprintf("%s-%06d", t.UTC().Format(idLayout), t.Nanosecond()/1000)
+}
+
+// IsAnnouncedID reports whether an ID is from a program that announces each object and dump in its
+// volume before it writes them.
+func IsAnnouncedID(id string) bool {
+	return strings.HasPrefix(id[min(len(id), len(idLayout+"-000000")):], announcedSign)
 }
 
 // TimeOf returns when an ID was made, or the zero time if it is none.

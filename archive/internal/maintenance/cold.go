@@ -77,7 +77,9 @@ func (v *verifier) skipCold(ctx context.Context) error {
 func (p *repacker) deleteStrayIndexes(ctx context.Context) error {
 	indexes := destination.NewObjectSet(p.space) // each index is entered under the key of its object
 	err := p.store.Each(ctx, destination.IndexesPrefix, func(o objects.Info) {
-		indexes.Add(objects.Info{Key: destination.ObjectKey(strings.TrimPrefix(o.Key, destination.IndexesPrefix))})
+		if id := strings.TrimPrefix(o.Key, destination.IndexesPrefix); !p.covered.Has(id) || p.deleted.Has(id) {
+			indexes.Add(objects.Info{Key: destination.ObjectKey(id)})
+		}
 	})
 	if err != nil || indexes.IsEmpty() {
 		return err

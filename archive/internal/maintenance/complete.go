@@ -18,6 +18,7 @@ import (
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
+	"scoutfs/internal/base/spill"
 	"scoutfs/internal/client/quota"
 )
 
@@ -37,11 +38,8 @@ type receipt struct {
 	IsEarly bool `json:"is_early"`
 }
 
-// The name of a destination follows those of these notes.
-const (
-	receiptNote = "dumped."
-	censusNote  = "objects."
-)
+// receiptNote and the name of a destination are the note with its receipt.
+const receiptNote = "dumped."
 
 // readReceipt returns nil for a destination of a new archive, or of one of a release up to 0.3.
 func readReceipt(dir *state.Dir, name string) (d *receipt, _ error) {
@@ -135,7 +133,7 @@ func (m *Tasks) dumpFor(ctx context.Context, names []string) (r env.Report, _ er
 		return r, err
 	}
 	if all := len(m.dir.Policy().Destinations); last.Error != "" && len(names) < all {
-		if err := m.dumpTo(ctx, names, m.destinations.Own, &r); r.Objects == 0 {
+		if err := m.dumpTo(ctx, names, nil, &r); r.Objects == 0 {
 			return r, err
 		}
 	}
@@ -143,8 +141,7 @@ func (m *Tasks) dumpFor(ctx context.Context, names []string) (r env.Report, _ er
 }
 
 func (m *Tasks) owed(ctx context.Context) (names []string, _ error) {
-	var isRestoring bool // the destinations then belong to another volume
-	if err := m.dir.Note("restoring", &isRestoring); err != nil || isRestoring {
+	if isRestoring, err := m.dir.IsRestoring(); err != nil || isRestoring { // another volume has the destinations
 		return nil, err
 	}
 	p := m.dir.Policy()
@@ -211,11 +208,10 @@ func (m *Tasks) replaceDamaged(ctx context.Context, r *env.Report) error {
 }
 
 func (m *Tasks) isComplete(ctx context.Context, name string, projects []quota.Saved) (bool, error) {
-	s, err := m.destinations.Own(ctx, name)
+	space := spill.New(m.env.Spill).OrMemory()
+	defer space.Close()
+	s, _, err := m.ownAudited(ctx, name, space)
 	if err != nil {
-		return false, err
-	}
-	if err := m.checkObjects(ctx, name, s); err != nil {
 		return false, err
 	}
 	d, err := readReceipt(m.dir, name)
@@ -224,21 +220,4 @@ func (m *Tasks) isComplete(ctx context.Context, name string, projects []quota.Sa
 	}
 	n, err := dumpBytes(ctx, s, d.ID)
 	return n == d.Bytes, err
-}
-
-// checkObjects asks for a dump if objects have gone since the last backup. Only a dump can tell
-// whether files need them, and they may have had the only record of a link or a directory.
-func (m *Tasks) checkObjects(ctx context.Context, name string, s destination.Store) error {
-	var earlier destination.Census
-	if err := m.dir.Note(censusNote+name, &earlier); err != nil {
-		return err
-	}
-	now, hasShrunk, err := s.TakeCensus(ctx, earlier)
-	if hasShrunk {
-		err = ForgetDump(m.dir, name)
-	}
-	if err != nil || now == earlier {
-		return err
-	}
-	return m.dir.SetNote(censusNote+name, now)
 }

@@ -98,7 +98,7 @@ func (p *repacker) deleteObjects(ctx context.Context, list []objects.Info) error
 			return err
 		}
 		isOwn[id] = true
-		p.noteDeleted(id)
+		p.noteDeleted(o)
 		p.env.Add(p.report, env.Report{Objects: 1, Bytes: o.Size})
 	}
 	return nil

@@ -177,9 +177,12 @@ func (d *driller) load(ctx context.Context) (*catalog.Catalog, error) {
 		return nil, err
 	}
 	recorded, _, err := s.Owner(ctx)
-	fsid := d.env.Volume.Fsid()
+	fsid, noteErr := d.dir.Generation()
 	if uint64(recorded.Fsid) != fsid || uint64(from.Owner.Fsid) != fsid {
-		return nil, env.First(err, errNotOwner)
+		return nil, env.First(err, noteErr, errNotOwner)
+	}
+	if _, err := d.destinations.Own(ctx, d.name); err != nil { // a restore would read the strangers too
+		return nil, err
 	}
 	scope := catalog.Scope{OnlyFiles: true, TempDir: d.tempDir}
 	c, err := catalog.Load(ctx, d.env, map[string]destination.Store{d.name: s}, fsid, scope, d.report)

@@ -6,16 +6,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"iter"
-	"maps"
 	"path"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/goccy/go-json"
-	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
@@ -43,14 +40,20 @@ type target struct {
 	store destination.Store
 	// covered are its objects whose copies the files had recorded before the dump began.
 	covered destination.ObjectSet
-	hasDump bool
+	audit   *destination.Audit
+	isTaken bool         // the dump is that of a take-over, so the volume need not own the destination
 	shared  *spill.Space // has covered and the surveys, for all targets of a task
 }
 
 // list must precede a dump. The order is the proof: an object that is listed, and has no intent
-// afterwards, has all its records.
-func (m *Tasks) list(ctx context.Context, t *target) error {
-	list, err := t.store.Objects(ctx, t.shared)
+// afterwards, has all its records. It fails for a destination with strangers, unless the volume is
+// taking that over.
+func (m *Tasks) list(ctx context.Context, t *target) (err error) {
+	if t.isTaken {
+		t.audit, err = m.destinations.Audit(ctx, t.name, t.store, destination.Whole, t.shared)
+	} else {
+		t.store, t.audit, err = m.ownAudited(ctx, t.name, t.shared)
+	}
 	if err != nil {
 		return err
 	}
@@ -58,17 +61,12 @@ func (m *Tasks) list(ctx context.Context, t *target) error {
 	if err != nil {
 		return err
 	}
-	dumps, err := catalog.Dumps(ctx, t.store)
-	if err != nil {
-		return err
-	}
-	t.hasDump = len(dumps) > 0
+	t.covered = t.audit.Objects
 	for at := range intents {
 		if at.Destination == t.name {
-			list.Remove(at.Object)
+			t.covered.Remove(at.Object)
 		}
 	}
-	t.covered = list
 	return nil
 }
 
@@ -149,8 +147,8 @@ func (m *Tasks) dump(ctx context.Context, r *env.Report) error {
 	return m.dumpTo(ctx, m.dir.Policy().Names(), nil, r)
 }
 
-func (m *Tasks) dumpTo(ctx context.Context, names []string, open opener, r *env.Report) error {
-	walked, err := m.dumpEach(ctx, names, open, r, func(t *target, d outcome) {
+func (m *Tasks) dumpTo(ctx context.Context, names []string, taken stores, r *env.Report) error {
+	walked, err := m.dumpEach(ctx, names, taken, r, func(t *target, d outcome) {
 		if d.err != nil {
 			m.env.Fail(r, "a destination gets no dump", t.name, d.err)
 		} else {
@@ -170,9 +168,13 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
+	generation, err := m.dir.Generation()
+	if err != nil {
+		return nil, err
+	}
 	s := &survey{uncopied: make(map[string]map[uint64]bool), Summary: &catalog.Summary{
-		ID: m.env.NewID(), Fsid: container.Sum(m.env.Volume.Fsid()), Seq: seq, Start: m.env.Now(),
-		Policy: m.dir.Policy().Text,
+		ID: catalog.DumpID(m.env.NewID(), generation, seq), Fsid: container.Sum(generation), Seq: seq,
+		Start: m.env.Now(), Policy: m.dir.Policy().Text,
 	}}
 	s.Archive = m.dir.ID
 	if s.Projects, err = quota.Save(m.env.Projects); err != nil {
@@ -180,8 +182,11 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 	}
 	s.live = newUsage(targets[0].shared)
 	s.covered = make(map[string]iter.Seq[string])
-	s.HasEarlier = !slices.ContainsFunc(targets, func(t *target) bool { return !t.hasDump })
+	s.HasEarlier = !slices.ContainsFunc(targets, func(t *target) bool { return len(t.audit.Dumps) == 0 })
 	for _, t := range targets {
+		if err := t.audit.Announce(s.ID); err != nil {
+			return nil, err
+		}
 		s.covered[t.name] = t.covered.IDs()
 		s.uncopied[t.name] = make(map[uint64]bool)
 	}
@@ -290,23 +295,4 @@ func checkLine(ctx context.Context, text []byte) error {
 		return err
 	}
 	return catalog.DecodeDump(ctx, &packed, 1, func(_ *container.Entry, err error) error { return err })
-}
-
-// TakeOver makes this volume the owner of destinations. They get its dump first, so that a restore
-// finds a whole volume at any time.
-func (m *Tasks) TakeOver(ctx context.Context, stores map[string]destination.Store) error {
-	var r env.Report
-	open := func(_ context.Context, name string) (destination.Store, error) { return stores[name], nil }
-	if err := m.dumpTo(ctx, slices.Sorted(maps.Keys(stores)), open, &r); err != nil {
-		return err
-	}
-	if r.Failed > 0 {
-		return fmt.Errorf("write a dump: %s: %w", r.Error, unix.EIO)
-	}
-	for name, s := range stores {
-		if err := m.destinations.Claim(ctx, name, s, true); err != nil {
-			return err
-		}
-	}
-	return m.dir.SetNote("restoring", false)
 }

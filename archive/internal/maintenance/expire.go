@@ -27,11 +27,17 @@ type history struct {
 }
 
 func (p *repacker) readHistory(ctx context.Context) (*history, error) {
+	return p.readHistoryWith(ctx, catalog.ReadHistory)
+}
+
+func (p *repacker) readHistoryWith(
+	ctx context.Context, read func(context.Context, destination.Store) (catalog.History, error),
+) (*history, error) {
 	parts, err := p.store.List(ctx, destination.DumpsPrefix)
 	if err != nil {
 		return nil, err
 	}
-	all, err := catalog.ReadHistory(ctx, p.store)
+	all, err := read(ctx, p.store)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +47,7 @@ func (p *repacker) readHistory(ctx context.Context) (*history, error) {
 	}
 	h := &history{parts: make(map[string]objects.Info)}
 	for fsid, dumps := range all.Volumes {
-		if fsid == p.env.Volume.Fsid() {
+		if fsid == uint64(p.now.Fsid) {
 			h.own = dumps
 		} else {
 			h.foreign = append(h.foreign, dumps...)
@@ -93,7 +99,10 @@ func (p *repacker) findBase(ctx context.Context, h *history) (int, error) {
 		if max(age, 0) < p.keepDeleted() || d.Missing > 0 && len(d.Unreadable) == 0 {
 			continue
 		}
-		err := checkDump(ctx, p.store, d)
+		_, err := catalog.ReadSummary(ctx, p.store, d.ID)
+		if err == nil {
+			err = checkDump(ctx, p.store, d)
+		}
 		if err == nil || ctx.Err() != nil || errors.Is(err, destination.ErrStalled) {
 			return i, err
 		}
@@ -136,7 +145,11 @@ func (p *repacker) spare(ctx context.Context, list destination.ObjectSet, dumps 
 // expire deletes the dumps before the base, and the objects that the base covers and no later dump
 // needs.
 func (p *repacker) expire(ctx context.Context) error {
-	h, err := p.readHistory(ctx)
+	unused, read := p.unused(), catalog.ReadHistory
+	if unused.IsEmpty() { // no object can go, so the lists of the dumps do not matter
+		read = catalog.ReadHeads
+	}
+	h, err := p.readHistoryWith(ctx, read)
 	if err != nil {
 		return err
 	}
@@ -147,8 +160,16 @@ func (p *repacker) expire(ctx context.Context) error {
 	if err := p.deleteLeftovers(ctx, h); err != nil || i < 0 {
 		return err
 	}
+	if list, _ := catalog.Abandonments(p.dir, p.name); len(list) > 0 { // their dumps are among the foreign ones
+		if err := p.mayDelete(ctx); err != nil {
+			return err
+		}
+		if err := catalog.SetAbandonments(p.dir, p.name, nil); err != nil {
+			return err
+		}
+	}
 	base, older := h.own[i], slices.Concat(h.foreign, h.own[:i])
-	d := &doomed{dumps: make(map[string]*catalog.Summary), objects: p.unused()}
+	d := &doomed{dumps: make(map[string]*catalog.Summary), objects: unused}
 	for _, dump := range older {
 		d.dumps[dump.ID] = dump
 	}

@@ -34,8 +34,8 @@ const (
 
 var errLeftBehind = errors.New("the destination is slower than the others")
 
-// opener returns the store of a destination.
-type opener func(ctx context.Context, name string) (destination.Store, error)
+// stores are some destinations by their names.
+type stores = map[string]destination.Store
 
 // outcome is the result of a dump in one destination.
 type outcome struct {
@@ -63,14 +63,10 @@ func (f *feed) end(err error) {
 
 // dumpEach writes a dump to each destination, and then calls done on the goroutine of that
 // destination. It returns the report of the shared walk. It reports to r the destinations that
-// cannot be listed. open is nil for destinations that the volume owns.
+// cannot be listed. taken is nil unless the volume takes the destinations over.
 func (m *Tasks) dumpEach(
-	ctx context.Context, names []string, open opener, r *env.Report, done func(*target, outcome),
+	ctx context.Context, names []string, taken stores, r *env.Report, done func(*target, outcome),
 ) (env.Report, error) {
-	isOwned := open == nil
-	if isOwned {
-		open = m.destinations.Own
-	}
 	shared := spill.NewShared(m.env.Spill).OrMemory()
 	defer shared.Close()
 	var wg sync.WaitGroup
@@ -78,12 +74,9 @@ func (m *Tasks) dumpEach(
 	ready, started := make(chan *feed), make(chan struct{})
 	for _, name := range names {
 		wg.Go(func() {
-			t, err := &target{name: name, shared: shared}, error(nil)
-			if t.store, err = open(ctx, name); err == nil {
-				err = m.list(ctx, t)
-			}
+			t := &target{name: name, shared: shared, store: taken[name], isTaken: taken != nil}
 			f := newFeed(t)
-			if err != nil {
+			if err := m.list(ctx, t); err != nil {
 				m.env.Fail(r, "a destination gets no dump", name, err)
 				f = nil
 			}
@@ -102,7 +95,7 @@ func (m *Tasks) dumpEach(
 				d = m.dumpAlone(ctx, t)
 			}
 			m.retainLive(ctx, t, d.survey, r)
-			if isOwned && d.survey != nil && (d.err == nil || isFull(d.err)) {
+			if !t.isTaken && d.survey != nil && (d.err == nil || isFull(d.err)) {
 				m.markLosses(ctx, t, d.survey, r)
 				m.noteVerifyLoad(t, d.survey, r)
 			}
@@ -242,7 +235,11 @@ func (t *target) putSummary(ctx context.Context, s *survey) error {
 
 // writeGuide only logs a failure, since a dump is whole without its guide.
 func (m *Tasks) writeGuide(ctx context.Context, t *target, sum *catalog.Summary) {
-	if err := catalog.WriteGuide(ctx, m.env, t.name, t.store, sum); err != nil && ctx.Err() == nil {
+	own, err := catalog.OwnBranch(m.dir, m.destinations)
+	if err == nil {
+		err = catalog.WriteGuide(ctx, m.env, own, t.name, t.store, sum, t.covered)
+	}
+	if err != nil && ctx.Err() == nil {
 		m.env.Log.Warn("a dump gets no guide, so an undelete has to read all of it: fix the cause before the next dump",
 			"destination", t.name, "dump", sum.ID, "err", err)
 	}

@@ -152,7 +152,7 @@ func (p *repacker) lossOf(ctx context.Context, o objects.Info) (l loss) {
 		return losesFiles
 	}
 	err := p.store.ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
-		if fsid == p.env.Volume.Fsid() {
+		if fsid == uint64(p.now.Fsid) {
 			l = max(l, p.lossOfEntry(e))
 		}
 		return nil

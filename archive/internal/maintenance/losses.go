@@ -54,17 +54,25 @@ func (l *lossSearch) find(ctx context.Context, s *survey) error {
 	}
 	for id, need := range s.live.in(l.name) {
 		o, isListed := l.covered.Get(id)
+		record := l.audit.Recorded(id)
 		if set := layout.SetOf(id); set != "" {
 			o.Size = segments.Bytes(set)
+			record = destination.Record{Listed: record.Segments}
 		}
-		// A listing does not have the plain size of a compressed object.
-		isLong := o.Size >= need.end || l.store.Form().Compress && o.Size > 0
+		isLong, hasShrunk := o.Size >= need.end, false
+		if l.store.Form().Compress { // a listing does not have the plain size
+			hasShrunk = isListed && o.Size < record.Listed
+			isLong = o.Size > 0 && !hasShrunk && (record.Plain == 0 || record.Plain >= need.end)
+		}
 		if need.end == 0 || isListed && isLong && !segments.Lack(id, need.end) {
 			continue
 		}
 		o, err := l.store.StatData(ctx, id)
 		if env.Ignore(err, unix.ENOENT) != nil {
 			return err
+		}
+		if hasShrunk && (o.Cold || l.store.Traits().WarmIndexes) { // only a fetch would tell what is left
+			o.Size = 0
 		}
 		if o.Size < need.end {
 			l.sizes.Put(id, spill.Key(uint64(o.Size)))

@@ -36,7 +36,7 @@ type repacker struct {
 	isStill  func() error
 	report   *env.Report
 	space    *spill.Space // holds the lists of this destination alone
-	deleted  *spill.Map   // the heads that this repack has deleted
+	deleted  *spill.Map   // the objects that this repack has deleted
 }
 
 // repack deletes the dumps and objects that are not needed any more, and copies the files of
@@ -117,8 +117,29 @@ func (p *repacker) shouldMove(ctx context.Context, o objects.Info) (bool, error)
 	if t := p.store.Traits(); !p.destinations.MayFetch() && (o.Cold || t.WarmIndexes && !t.TrustsUploads) {
 		return false, nil
 	}
+	size, err := p.plainSize(ctx, o)
+	return err == nil && size != destination.UnknownSize && isHalfEmpty(live, size), err
+}
+
+// plainSize reads a compressed object only if the volume has not recorded its size: an earlier
+// release or an earlier volume has written it.
+func (p *repacker) plainSize(ctx context.Context, o objects.Info) (int64, error) {
+	id := destination.ObjectID(o.Key)
+	record := p.audit.Recorded(id)
+	if !p.store.Form().Compress || record.Plain > 0 {
+		return cmp.Or(record.Plain, o.Size), nil
+	}
+	record.Listed = max(record.Listed, o.Size)
 	o, err := p.store.Measure(ctx, o)
-	return err == nil && o.Size != destination.UnknownSize && isHalfEmpty(live, o.Size), err
+	if err != nil || o.Size == destination.UnknownSize {
+		return o.Size, err
+	}
+	record.Plain = max(o.Size, 1) // the next dump notices if that is too little
+	r, err := p.destinations.Register(p.name)
+	if err != nil {
+		return 0, err
+	}
+	return o.Size, r.Put(id, record)
 }
 
 // findMoves adds to moved those objects of a batch whose files need new copies.

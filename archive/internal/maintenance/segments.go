@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
 )
@@ -33,15 +34,18 @@ func (p *repacker) sweepSegments(ctx context.Context) error {
 		}
 		return nil
 	}
-	return p.copier.SweepSegments(ctx, p.store, p.name, needed, p.mayDelete, p.report)
+	heads := env.Filter(p.covered.IDs(), func(id string) bool { return layout.SetOf(id) != "" && !p.deleted.Has(id) })
+	return p.copier.SweepSegments(ctx, p.store, p.name, heads, needed, p.mayDelete, p.report)
 }
 
-// noteDeleted lets the segments of a head go although a dump refers to it, which a full destination
-// needs.
-func (p *repacker) noteDeleted(id string) {
-	if layout.SetOf(id) != "" {
-		p.deleted.Put(id, "")
-	}
+// noteDeleted keeps the next audit from taking an object for lost. It also lets the segments of a
+// head go although a dump refers to it, which a full destination needs.
+func (p *repacker) noteDeleted(o objects.Info) {
+	id := destination.ObjectID(o.Key)
+	p.deleted.Put(id, "")
+	record := p.audit.Recorded(id)
+	record.Listed, record.IsGone = o.Size, true
+	_ = p.audit.Put(id, record) // otherwise that audit asks for a dump
 }
 
 // leastSize returns how many bytes the deletion of an object frees at least.

@@ -13,10 +13,9 @@ import (
 	"scoutfs/archive/objects"
 )
 
-// treeNote is what the volume knows of the tree object of a destination.
+// treeNote is what the volume knows of the tree objects of a destination.
 type treeNote struct {
-	ID    string
-	Size  int64
+	copier.Tree
 	IsDue bool `json:",omitempty"` // objects were deleted since it was written
 }
 
@@ -29,8 +28,8 @@ func (m *Tasks) listTrees(live *usage) error {
 		if err := m.dir.Note(treeNoteName(name), &note); err != nil {
 			return err
 		}
-		if note.ID != "" {
-			live.add(destination.Place{Destination: name, Object: note.ID}, use{bytes: note.Size, end: 1})
+		for id := range note.IDs {
+			live.add(destination.Place{Destination: name, Object: id}, use{bytes: note.Size, end: 1})
 		}
 	}
 	return nil
@@ -90,24 +89,19 @@ func (p *repacker) replaceTree(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	id, err := p.copier.WriteTree(ctx, p.store, p.name)
+	tree, err := p.copier.WriteTree(ctx, p.store, p.name)
 	if err != nil {
-		return fmt.Errorf("write the object with all names for tar: %w", err)
-	}
-	info, err := p.store.Stat(ctx, destination.ObjectKey(id))
-	if err != nil {
-		return err
-	}
-	if info.Size == destination.UnknownSize {
-		info.Size = 1 // it only has to count as used
+		return fmt.Errorf("write the objects with all names for tar: %w", err)
 	}
 	for _, o := range trees {
 		if err := p.mayDelete(ctx); err != nil {
 			return err
 		}
-		if err := p.store.Delete(ctx, o.Key); env.Ignore(err, traits.ErrLocked) != nil {
+		if err := p.store.Delete(ctx, o.Key); err == nil {
+			p.noteDeleted(o)
+		} else if !env.Is(err, traits.ErrLocked) {
 			return err
 		}
 	}
-	return p.dir.SetNote(treeNoteName(p.name), &treeNote{ID: id, Size: info.Size})
+	return p.dir.SetNote(treeNoteName(p.name), &treeNote{Tree: tree})
 }

@@ -125,8 +125,8 @@ func (b *builder) isMadeFrom(o *occupant, e *container.Entry) bool {
 		return false
 	}
 	attrs, err := b.env.Volume.Attrs(o.ino)
-	if b.isExact && e.Type() == unix.S_IFREG && (attrs.Size != e.Size ||
-		e.HasData() && attrs.Version != e.Version || o.ino != e.Ino && attrs.Mtime != e.Mtime) {
+	if b.isExact && e.Type() == unix.S_IFREG && (attrs.Size != e.Size || e.HasData() && attrs.Version != e.Version ||
+		(o.ino != e.Ino || b.timeline.IsAbandoned()) && attrs.Mtime != e.Mtime) {
 		return false
 	}
 	if e.Type() == unix.S_IFREG || isDir(e) {

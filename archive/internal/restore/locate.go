@@ -33,6 +33,10 @@ type locator struct {
 	remade    map[format.Ino]remade
 	alive     map[format.Ino]bool      // whether each directory still exists
 	positions map[format.Ino]*position // the position of each directory; nil if it is unknown
+
+	// isAbandoned says that the entries are of an abandoned branch. All its inodes but the root
+	// then count as deleted, whatever has their numbers.
+	isAbandoned bool
 }
 
 // remade is a directory that an undelete has made in the place of a deleted one.
@@ -41,14 +45,17 @@ type remade struct {
 	isFinished bool // it has got its times
 }
 
-func (r remade) mark(v env.Volume, old format.Ino) error {
-	return v.SetHidden(r.ino, inode.RemadeMark, fmt.Sprint(old, r.isFinished), 0)
+func (t *locator) mark(r remade, old format.Ino) error {
+	if t.isAbandoned {
+		return nil
+	}
+	return t.volume.SetHidden(r.ino, inode.RemadeMark, fmt.Sprint(old, r.isFinished), 0)
 }
 
-func newLocator(v env.Volume, top string) (*locator, error) {
+func newLocator(v env.Volume, top string, tl *catalog.Timeline) (*locator, error) {
 	t := &locator{
 		volume: v, remade: make(map[format.Ino]remade), alive: make(map[format.Ino]bool),
-		topPath: top, olds: make(map[format.Ino]format.Ino),
+		topPath: top, olds: make(map[format.Ino]format.Ino), isAbandoned: tl.IsAbandoned(),
 	}
 	if top != "." {
 		t.top = strings.Split(top, "/")
@@ -82,6 +89,9 @@ func (t *locator) begin(deleted *catalog.Directories) {
 func (t *locator) isGone(dir format.Ino) bool { return t.present(dir) != dir }
 
 func (t *locator) isDeleted(ino format.Ino) bool {
+	if t.isAbandoned {
+		return ino != format.RootIno
+	}
 	st, err := t.volume.Stat(ino)
 	return env.IsGone(err) || err == nil && st.Nlink == 0
 }

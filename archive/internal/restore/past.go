@@ -127,6 +127,9 @@ func (p *past) checkTop(heir format.Ino) error {
 func (p *past) findParent(v env.Volume, names []string) (heir format.Ino, ok bool) {
 	today := []*dir{{ino: format.RootIno, path: "."}}
 	for i, name := range names {
+		if p.timeline.IsAbandoned() { // only the names lead from its inodes to those of today
+			break
+		}
 		st, err := v.Lookup(today[i].ino, name)
 		if err == nil && i == len(names)-1 {
 			heir = st.Ino

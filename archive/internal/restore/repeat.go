@@ -3,9 +3,10 @@
 package restore
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"iter"
 	"slices"
 	"time"
 
@@ -13,68 +14,112 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
 )
 
-const originNote = "restoring_from"
+const heritageNote = "restoring_from"
 
-// Origin is the state of an archive from which a restore has begun. A later restore into the same
-// volume only adds what is missing, so it cannot bring the volume to another state.
-type Origin struct {
-	Fsid         uint64    `json:"fsid"` // 0 if a release up to 0.3 has begun the restore
-	Dump         string    `json:"dump"`
-	Seq          uint64    `json:"seq"`          // the Seq of the newest entry
-	Seen         int64     `json:"seen"`         // the greatest Seen of all entries
-	Destinations []string  `json:"destinations"` // the destinations that were read without a failure
-	Began        time.Time `json:"began"`
+// Heritage is the state of an archive from which a restore makes a volume. The volume enters all
+// that it inherits into its registers, so whatever is written later is a stranger to it.
+type Heritage struct {
+	Generation uint64    `json:"fsid"` // 0 if a release up to 0.3 has begun the restore
+	Dump       string    `json:"dump"`
+	Began      time.Time `json:"began"`
+	Entered    []string  `json:"entered"` // the destinations whose registers have the heritage
+
+	catalog *catalog.Catalog
+	ends    map[string]time.Time // keyed by destination: from when on nothing is inherited; may be zero
 }
 
-// OriginOf returns the state of the catalog of a volume. r has the failures of its loading.
-func (from *Destinations) OriginOf(c *catalog.Catalog, fsid uint64, began time.Time, r *env.Report) (Origin, error) {
-	o := Origin{Fsid: fsid, Began: began}
-	if r.Failed == 0 {
-		o.Destinations = slices.Sorted(maps.Keys(from.Stores))
-	}
+// HeritageOf returns what a restore of a catalog at a time inherits. The time may be zero.
+func (from *Destinations) HeritageOf(
+	ctx context.Context, c *catalog.Catalog, generation uint64, at, began time.Time,
+) (*Heritage, error) {
+	h := &Heritage{Generation: generation, Began: began, catalog: c, ends: make(map[string]time.Time)}
 	if c.Dump != nil {
-		o.Dump = c.Dump.ID
+		h.Dump = c.Dump.ID
 	}
-	for e := range c.Entries.All() {
-		o.Seq = max(o.Seq, e.Seq)
-		o.Seen = max(o.Seen, e.Seen)
+	for name, s := range from.Stores {
+		if h.ends[name] = at; !at.IsZero() {
+			continue
+		}
+		o, _, err := s.Owner(ctx)
+		if env.Ignore(err, container.ErrDamaged) != nil {
+			return nil, err
+		}
+		if o.Fsid != 0 && o.Fsid != from.Owner.Fsid { // the volume that was replaced may have gone on there
+			h.ends[name] = from.Owner.Since
+		}
 	}
-	return o, c.Err()
+	return h, nil
 }
 
-// Save notes the origin of a first restore.
-func (o Origin) Save(dir *state.Dir) error { return dir.SetNote(originNote, o) }
+func (h *Heritage) records(name string) iter.Seq2[string, destination.Record] {
+	return func(yield func(string, destination.Record) bool) {
+		end := env.IDAt(h.ends[name])
+		h.catalog.Listed(name)(func(id string, size int64) bool {
+			isInherited := destination.IsID(id) && (h.ends[name].IsZero() || id < end)
+			return !isInherited || yield(id, destination.Record{Listed: size})
+		})
+	}
+}
 
-// CheckRepeat fails unless a restore from o continues the one that the volume has begun.
-func (o Origin) CheckRepeat(e *env.Env, dir *state.Dir) error {
-	var first Origin
-	if err := env.First(dir.Note("since", &first.Began), dir.Note(originNote, &first)); err != nil {
+// CheckRepeat fails unless a restore continues the one that the volume has begun. It only adds what
+// is missing, so it cannot bring the volume to another state.
+func (h *Heritage) CheckRepeat(e *env.Env, dir *state.Dir, set *destination.Set) error {
+	var first Heritage
+	own, err := dir.Generations()
+	if err := env.First(err, dir.Note("since", &first.Began), dir.Note(heritageNote, &first)); err != nil {
 		return err
 	}
-	if o.Fsid == e.Volume.Fsid() || o.continues(first) { // the former after an interrupted take-over
+	h.Began, h.Entered = first.Began, first.Entered
+	if slices.Contains(own, h.Generation) { // only the take-over was interrupted
+		clear(h.ends)
 		return nil
 	}
-	return fmt.Errorf("%s has the files of an earlier restore, and the archive has changed since: "+
+	changed := fmt.Errorf("%s has the files of an earlier restore, and the archive has changed since: "+
 		"restore into a new volume: %w", e.Volume.Dir(), text.Explained(unix.ENOTEMPTY))
+	if first.Generation != 0 && (h.Generation != first.Generation || h.Dump != first.Dump) {
+		return changed
+	}
+	for name := range h.ends {
+		r, err := set.Register(name)
+		if err != nil {
+			return err
+		}
+		for id := range h.records(name) {
+			// Of a destination that the first restore has not read, only the clocks tell what is
+			// new.
+			if !slices.Contains(first.Entered, name) && id < env.IDAt(first.Began) {
+				continue
+			}
+			if _, ok, err := r.Get(id); !ok {
+				return env.First(err, changed)
+			}
+		}
+	}
+	return h.catalog.Err()
 }
 
-func (o Origin) continues(first Origin) bool {
-	if first.Fsid != 0 && (o.Fsid != first.Fsid || o.Dump != first.Dump) {
-		return false
+// Save enters the heritage into the volume.
+func (h *Heritage) Save(dir *state.Dir, set *destination.Set) error {
+	for name := range h.ends {
+		r, err := set.Register(name)
+		if err != nil {
+			return err
+		}
+		if err := env.First(r.PutAll(h.records(name)), h.catalog.Err()); err != nil {
+			return err
+		}
+		if !slices.Contains(h.Entered, name) {
+			h.Entered = append(h.Entered, name)
+		}
 	}
-	if o.Seq <= first.Seq && o.Seen <= first.Seen {
-		return true
-	}
-	// Only the clocks can tell whether an entry is new that the first restore could not read.
-	isAdded := func(name string) bool { return !slices.Contains(first.Destinations, name) }
-	readsMore := first.Destinations == nil || slices.ContainsFunc(o.Destinations, isAdded)
-	return readsMore && time.Unix(0, o.Seen).Before(first.Began)
+	return dir.SetNote(heritageNote, h)
 }
 
 var errOutdated = errors.New("an earlier restore has made it from an older record: remove it, or use a new volume")

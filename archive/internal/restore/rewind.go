@@ -98,6 +98,7 @@ func (b *builder) rewind(top, to string) error {
 // as for a path that had nothing.
 func (w *rewind) keepOwn() error {
 	t := &locator{volume: w.env.Volume, deleted: w.all, alive: make(map[format.Ino]bool)}
+	t.isAbandoned = w.builder.timeline.IsAbandoned()
 	s := w.user.sightOf(t, func(dir format.Ino) bool { return w.dirs[dir] })
 	isInside := func(e *container.Entry) bool { return len(w.linksOf(e)) > 0 }
 	var files int
@@ -147,9 +148,7 @@ func (w *rewind) makeParent() (err error) {
 
 func (w *rewind) rewindSoon(e *container.Entry) {
 	e.Links = w.linksOf(e)
-	for i := range e.Copies { // tar gives an anchor to the last version of its inode
-		e.Copies[i].Anchor = ""
-	}
+	dropAnchors(e)
 	var parent *dir
 	if len(e.Links) == 1 && w.holders.Allows(e, e.Links[0]) {
 		parent = w.places[e.Links[0].Dir].dir
@@ -174,10 +173,8 @@ func (w *rewind) rewindDir(e *container.Entry, at spot) (*dir, error) {
 	}
 	isCopy := false
 	d, isNew, err := w.makeDir(e, at, nil, func(o *occupant) error {
-		if isCopy = o.ino != e.Ino && w.isMadeFrom(o, e); o.ino == e.Ino {
-			return nil
-		}
-		return o.mayStandIn(accessOf(e))
+		isCopy = !w.isSameDir(o, e) && w.isMadeFrom(o, e)
+		return w.mayHold(o, e)
 	})
 	if err == nil && (isNew || isCopy) {
 		w.copies[e.Ino] = d

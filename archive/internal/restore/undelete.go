@@ -45,15 +45,14 @@ func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found
 	return m.worker.Exclusively(func(isStill func() error) error {
 		failures, finish := q.User.timelineReport(m.env, r)
 		defer finish()
-		timeline, err := m.openTimeline(ctx, q.At, failures)
+		branches, err := catalog.Branches(m.state, m.destinations)
 		if err != nil {
 			return err
 		}
-		defer timeline.Close()
-		if q.Path == "." {
-			timeline.DropGuides()
+		if !q.At.IsZero() {
+			branches = []catalog.Branch{catalog.BranchAt(branches, q.At)}
 		}
-		b := m.newBuilder(ctx, timeline, r)
+		b := m.newBuilder(ctx, nil, r)
 		b.prefix = q.User.mountOf(m.env.Volume)
 		b.isStill = isStill
 		if b.flag, err = m.worker.Flag(); err != nil {
@@ -66,10 +65,10 @@ func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found
 		if q.DryRun {
 			b.planned = make(map[spotKey]*occupant)
 		}
-		if q.At.IsZero() {
-			err = b.revive(q.Path)
-		} else {
-			err = b.rewind(q.Path, q.To)
+		for _, branch := range branches {
+			if err == nil {
+				err = b.undeleteFrom(branch, q, failures)
+			}
 		}
 		slices.Sort(b.made)
 		for _, path := range b.made {
@@ -79,15 +78,31 @@ func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found
 	})
 }
 
+func (b *builder) undeleteFrom(branch catalog.Branch, q Request, failures *env.Report) (err error) {
+	if b.timeline, err = b.openTimeline(b.ctx, branch, q.At, failures); err != nil {
+		return err
+	}
+	defer b.timeline.Close()
+	if q.Path == "." {
+		b.timeline.DropGuides()
+	}
+	if q.At.IsZero() {
+		return b.revive(q.Path)
+	}
+	return b.rewind(q.Path, q.To)
+}
+
 // openTimeline returns a timeline for a search, without the objects that a repack may delete.
-func (m *Restorer) openTimeline(ctx context.Context, at time.Time, r *env.Report) (*catalog.Timeline, error) {
+func (m *Restorer) openTimeline(
+	ctx context.Context, branch catalog.Branch, at time.Time, r *env.Report,
+) (*catalog.Timeline, error) {
 	// Read before the objects are listed: the record goes when its object is gone.
 	condemned, err := m.destinations.Condemned()
 	if err != nil {
 		return nil, err
 	}
-	timeline := catalog.NewTimeline(m.env, m.env.Volume.Fsid(), r)
-	for _, name := range m.state.Policy().Names() {
+	timeline := catalog.NewSearch(m.env, branch, r)
+	for _, name := range branch.Destinations {
 		s, err := m.destinations.Store(ctx, name)
 		if err == nil {
 			err = timeline.AddGuided(ctx, name, s)
@@ -96,14 +111,9 @@ func (m *Restorer) openTimeline(ctx context.Context, at time.Time, r *env.Report
 			m.env.Fail(r, "cannot search a destination", name, err)
 		}
 	}
-	for at := range condemned {
-		timeline.Forget(at)
-	}
+	timeline.Forget(condemned)
 	if !at.IsZero() {
-		err = timeline.EndAt(at)
-	}
-	if err == nil {
-		err = timeline.Begin(ctx)
+		err = timeline.EndAt(ctx, at)
 	}
 	if err != nil {
 		timeline.Close()
@@ -151,7 +161,7 @@ func (u *revival) search() *catalog.Entries {
 }
 
 func (b *builder) revive(top string) error {
-	t, err := newLocator(b.env.Volume, top)
+	t, err := newLocator(b.env.Volume, top, b.timeline)
 	if err != nil {
 		return err
 	}
@@ -161,9 +171,12 @@ func (b *builder) revive(top string) error {
 		return err
 	}
 	// Of the inodes that had a name, the last one gets it.
-	for e := range wanted.Sorted(func(*container.Entry) bool { return true }) {
+	for e := range wanted.Sorted(func(e *container.Entry) bool { return !u.timeline.IsShared(e) }) {
 		if err := u.stopped(); err != nil {
 			return err
+		}
+		if u.isAbandoned {
+			dropAnchors(e)
 		}
 		if isDir(e) {
 			u.flush()
@@ -182,7 +195,7 @@ func (b *builder) revive(top string) error {
 			return u.stopped()
 		}
 		u.setTimes(d, e)
-		if err := env.IgnoreGone(remade{d.ino, true}.mark(u.volume, old)); err != nil {
+		if err := env.IgnoreGone(u.mark(remade{d.ino, true}, old)); err != nil {
 			return err
 		}
 	}
@@ -231,8 +244,8 @@ func (u *revival) undeleteDir(e *container.Entry) outcome {
 		return outcome{err: err}
 	}
 	d, isNew, err := u.makeDir(e, at,
-		func(ino format.Ino) error { return remade{ino: ino}.mark(u.volume, e.Ino) },
-		func(o *occupant) error { return o.mayStandIn(accessOf(e)) })
+		func(ino format.Ino) error { return u.mark(remade{ino: ino}, e.Ino) },
+		func(o *occupant) error { return u.mayHold(o, e) })
 	switch {
 	case env.Is(err, unix.EEXIST):
 		u.warn("a directory is left out: to get it, move away what has its name", path, "why", err)
@@ -243,6 +256,30 @@ func (u *revival) undeleteDir(e *container.Entry) outcome {
 		u.done(e, at)
 	}
 	return outcome{d, env.Wrap(err, "directory %s", u.shown(path))}
+}
+
+// isSameDir reports whether a directory of the volume is that of an entry.
+func (b *builder) isSameDir(o *occupant, e *container.Entry) bool {
+	if b.timeline.IsAbandoned() {
+		return b.isMadeFrom(o, e)
+	}
+	return o.ino == e.Ino
+}
+
+// mayHold fails unless a directory may get the files of an old one.
+func (b *builder) mayHold(o *occupant, e *container.Entry) error {
+	if b.isSameDir(o, e) {
+		return nil
+	}
+	return o.mayStandIn(accessOf(e))
+}
+
+// dropAnchors is for a version that need not be the last of its inode, to which tar gives the
+// anchor.
+func dropAnchors(e *container.Entry) {
+	for i := range e.Copies {
+		e.Copies[i].Anchor = ""
+	}
 }
 
 func (u *revival) undeleteFile(e *container.Entry) {

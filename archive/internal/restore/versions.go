@@ -68,27 +68,58 @@ func (m *Restorer) Versions(ctx context.Context, q Request, r *env.Report) (list
 		return nil, fmt.Errorf("%s is a directory: name a file, or list a tree with 'scoutfs archive undelete -n "+
 			"--at TIME --to DIR': %w", filepath.Join(mount, top), text.Explained(unix.EISDIR))
 	}
-	t, err := newLocator(v, top)
+	branches, err := catalog.Branches(m.state, m.destinations)
 	if err != nil {
 		return nil, err
 	}
 	failures, finish := q.User.timelineReport(m.env, r)
 	defer finish()
-	timeline, err := m.openTimeline(ctx, time.Time{}, failures)
+	for _, branch := range branches {
+		found, err := m.versionsIn(ctx, branch, q, now.Ino, failures)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, slices.DeleteFunc(found, func(x Version) bool {
+			return slices.ContainsFunc(list, x.hasSameContents) // branches share what is before the fork
+		})...)
+	}
+	if len(branches) > 1 { // only the clocks order different branches
+		slices.SortStableFunc(list, func(x, y Version) int { return x.Time.Compare(y.Time) })
+	}
+	return list, nil
+}
+
+func (x Version) hasSameContents(y Version) bool {
+	return x.DataVersion == y.DataVersion && x.Size == y.Size && x.Modified.Equal(y.Modified)
+}
+
+// versionsIn returns the versions that one branch has. now is the file at the path, or 0.
+func (m *Restorer) versionsIn(
+	ctx context.Context, branch catalog.Branch, q Request, now format.Ino, failures *env.Report,
+) (list []Version, _ error) {
+	v := m.env.Volume
+	timeline, err := m.openTimeline(ctx, branch, time.Time{}, failures)
 	if err != nil {
 		return nil, err
 	}
 	defer timeline.Close()
+	t, err := newLocator(v, q.Path, timeline)
+	if err != nil {
+		return nil, err
+	}
+	if timeline.IsAbandoned() {
+		now = 0
+	}
 	var first map[versionID]sighting
 	var known *catalog.Entries
 	err = timeline.Search(ctx, func() (err error) {
-		first, known, err = findVersions(ctx, timeline, t, now.Ino, q.User)
+		first, known, err = findVersions(ctx, timeline, t, now, q.User)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	attrs, _ := v.Attrs(now.Ino) // without them, no version is the current one
+	attrs, _ := v.Attrs(now) // without them, no version is the current one
 	oldestFirst := func(x, y sighting) int { return catalog.NewestFirst(y.Entry, x.Entry) }
 	for _, s := range slices.SortedFunc(maps.Values(first), oldestFirst) {
 		if all := known.Get(s.Ino); all != nil {
@@ -98,8 +129,8 @@ func (m *Restorer) Versions(ctx context.Context, q Request, r *env.Report) (list
 		if _, err := timeline.ChooseVersion(ctx, s.Entry); err != nil {
 			continue
 		}
-		x := s.describe(mount, timeline.KnownFrom(s.Entry))
-		x.IsCurrent = s.Ino == now.Ino && s.Size == attrs.Size && (s.Size == 0 || s.Version == attrs.Version)
+		x := s.describe(q.User.mountOf(v), timeline.KnownFrom(s.Entry))
+		x.IsCurrent = s.Ino == now && s.Size == attrs.Size && (s.Size == 0 || s.Version == attrs.Version)
 		list = append(list, x)
 	}
 	return list, timeline.Err()

@@ -23,8 +23,8 @@ const (
 	// UserRole is the role of an undelete that an agent does for an ordinary user.
 	UserRole = "user undelete"
 
-	// level says what this program can read. Workers of release 0.2 have 0, and of 0.3 have 1.
-	level = 2
+	// level says what this program can do. Workers of the releases 0.2 to 0.4 have 0 to 2.
+	level = 3
 )
 
 // WorkerInfo describes a process that works on the archive.
@@ -126,6 +126,9 @@ func (q *Queue) HasOldAgent() (bool, error) {
 
 // KnowsSources reports whether a worker can work with imported files.
 func (n *WorkerNote) KnowsSources() bool { return n.Level >= 2 }
+
+// Announces reports whether a worker enters its objects into the register of their destination.
+func (n *WorkerNote) Announces() bool { return n.Level >= 3 }
 
 // ReclaimDead takes back the jobs of dead workers.
 func (q *Queue) ReclaimDead() error {

@@ -4,15 +4,20 @@ package catalog
 
 import (
 	"context"
+	"maps"
 	"math"
+	"slices"
 
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/internal/base/spill"
 )
 
-// uncovered is the generation of the objects that no dump covers.
+// uncovered is the period of the objects that no dump covers.
 const uncovered = math.MaxInt
 
 // coverage is what a timeline keeps of the lists of its dumps.
@@ -52,7 +57,7 @@ func (tl *Timeline) readSummary(ctx context.Context, store destination.Store, id
 			candidates.Put(key, "")
 		}
 	}})
-	if err != nil || uint64(sum.Fsid) != tl.fsid {
+	if err != nil || !tl.hasGeneration(uint64(sum.Fsid)) {
 		return sum, err
 	}
 	if sum.covers == nil {
@@ -66,6 +71,34 @@ func (tl *Timeline) readSummary(ctx context.Context, store destination.Store, id
 	}
 	tl.hasCovered[id] = true
 	return sum, nil
+}
+
+// readLists replaces a brief summary with the whole one, and reports whether any store has that.
+func (tl *Timeline) readLists(ctx context.Context, d *dump) bool {
+	for d.isBrief && len(d.from) > 0 && tl.failure == nil {
+		switch sum, err := tl.readSummary(ctx, d.from[0], d.ID); {
+		case err == nil:
+			d.Summary = sum
+		case env.Is(err, container.ErrDamaged, unix.ENOENT), len(d.from) > 1 && ctx.Err() == nil:
+			d.from = d.from[1:]
+			tl.noteDamage(d.ID, err)
+		default:
+			tl.failure = err
+		}
+	}
+	return !d.isBrief
+}
+
+// readBackTo must precede a question about the periods after dump i. It reads that summary, and
+// older ones only for a destination of which it says nothing.
+func (tl *Timeline) readBackTo(ctx context.Context, i int) {
+	for _, name := range slices.Sorted(maps.Keys(tl.stores)) {
+		for j, d := range slices.Backward(tl.dumps[:i+1]) {
+			if (j == i || slices.Contains(tl.dumpsIn[name], d.ID)) && tl.readLists(ctx, d) && d.Covers(name) {
+				break
+			}
+		}
+	}
 }
 
 // readLive prepares [Timeline.liveIn] for a dump.
@@ -86,8 +119,8 @@ func (tl *Timeline) liveIn(d *dump, at destination.Place) string {
 	return bytes
 }
 
-// generation returns the number of the first dump that covers an object.
-func (tl *Timeline) generation(at destination.Place) int {
+// period returns the number of the first dump that covers an object.
+func (tl *Timeline) period(at destination.Place) int {
 	first := len(tl.dumps)
 	if rank, ok := tl.coveredBy.Get(placeKey(at)); ok {
 		first, _ = tl.findDump(&Summary{Seq: spill.Number(rank, 0), ID: rank[8:]})
@@ -109,11 +142,12 @@ func (tl *Timeline) generation(at destination.Place) int {
 	return first
 }
 
-// objectsOf returns the objects of the generations from first to last. It leaves out tree objects,
+// objectsOf returns the objects of the periods from first to last. It leaves out tree objects,
 // whose indexes are empty.
-func (tl *Timeline) objectsOf(first, last int) places {
+func (tl *Timeline) objectsOf(ctx context.Context, first, last int) places {
+	tl.readBackTo(ctx, first-1)
 	return env.Filter(tl.allObjects, func(at destination.Place) bool {
-		g := tl.generation(at)
-		return first <= g && g <= last && !copier.HasEmptyIndex(at.Object)
+		p := tl.period(at)
+		return first <= p && p <= last && !copier.HasEmptyIndex(at.Object) && tl.belongs(at)
 	})
 }

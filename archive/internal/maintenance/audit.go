@@ -1,0 +1,63 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package maintenance
+
+import (
+	"context"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/objects"
+	"scoutfs/internal/base/spill"
+)
+
+// ownAudited is [destination.Set.Own] with an audit of all objects. It asks for a dump if objects
+// have gone. Only a dump can tell whether files need them, and they may have had the only record of
+// a link or a directory.
+func (m *Tasks) ownAudited(
+	ctx context.Context, name string, space *spill.Space,
+) (destination.Store, *destination.Audit, error) {
+	var a *destination.Audit
+	s, err := m.destinations.OwnIf(ctx, name, func(s destination.Store) (err error) {
+		if a, err = m.destinations.Audit(ctx, name, s, destination.Whole, space); err != nil {
+			return err
+		}
+		if err := m.judgeUnannouncedDumps(ctx, s, a); err != nil {
+			return err
+		}
+		return a.Conclude(s)
+	})
+	if err != nil {
+		return s, nil, err
+	}
+	return s, a, env.First(a.Rebuild(), a.NoteLosses(func() error { return ForgetDump(m.dir, name) }))
+}
+
+// judgeUnannouncedDumps gives these dumps their records. One that is ahead of the volume is a
+// stranger, whichever release has written it.
+func (m *Tasks) judgeUnannouncedDumps(ctx context.Context, s destination.Store, a *destination.Audit) error {
+	for id := range env.Filter(slices.Values(a.Dumps), a.Unannounced.Has) {
+		sum, err := catalog.ReadHead(ctx, s, id)
+		if env.Is(err, unix.EIO, unix.ENOENT, objects.ErrCold) { // it misleads no restore
+			sum, err = new(catalog.Summary), nil
+		}
+		generation, noteErr := m.dir.Generation()
+		seq, seqErr := m.env.Volume.StableSeq()
+		if err := env.First(err, noteErr, seqErr); err != nil {
+			return err
+		}
+		var record destination.Record
+		if uint64(sum.Fsid) == generation && sum.Seq > seq {
+			record.Standing = destination.Stranger
+			a.Strangers.Put(id, destination.SummaryKey(id))
+		}
+		if err := a.Put(id, record); err != nil {
+			return err
+		}
+	}
+	return nil
+}

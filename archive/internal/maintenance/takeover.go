@@ -1,0 +1,216 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package maintenance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/internal/base/spill"
+)
+
+// takeOver is what a take-over has found in its destinations.
+type takeOver struct {
+	*Tasks
+	stores stores
+	own    []uint64                      // the generations of this volume
+	audits map[string]*destination.Audit // keyed by destination
+
+	// branches has the generations that may have written strangers.
+	branches map[container.Sum]catalog.Abandonment
+	// hasOwnName says that a destination with strangers knows the present generation, so these may
+	// be in its name.
+	hasOwnName bool
+}
+
+// TakeOver makes this volume the owner of destinations. They get its dump first, so that a restore
+// finds a whole volume at any time. If they have changes that the volume lacks, it gives these up
+// with mayAbandon, and otherwise names them and fails with [destination.ErrDiverged].
+func (m *Tasks) TakeOver(ctx context.Context, taken map[string]destination.Store, mayAbandon bool) (err error) {
+	space := spill.New(m.env.Spill).OrMemory()
+	defer space.Close()
+	t := &takeOver{
+		Tasks: m, stores: taken, audits: make(map[string]*destination.Audit),
+		branches: make(map[container.Sum]catalog.Abandonment),
+	}
+	if t.own, err = m.dir.Generations(); err != nil {
+		return err
+	}
+	names := slices.Sorted(maps.Keys(taken))
+	for _, name := range names {
+		if err := env.First(t.examine(ctx, name, space), space.Err()); err != nil {
+			return err
+		}
+	}
+	if err := t.settleStrangers(ctx, mayAbandon); err != nil {
+		return err
+	}
+	var r env.Report
+	if err := m.dumpTo(ctx, names, taken, &r); err != nil {
+		return err
+	}
+	if r.Failed > 0 {
+		return fmt.Errorf("write a dump: %s: %w", r.Error, unix.EIO)
+	}
+	for _, name := range names {
+		// The other volume may have deleted objects that files still record. Only the dump of an
+		// owner marks these files.
+		if err := t.audits[name].NoteLosses(func() error { return ForgetDump(m.dir, name) }); err != nil {
+			return err
+		}
+		if err := m.destinations.Claim(ctx, name, taken[name], true); err != nil {
+			return err
+		}
+	}
+	if r.Time = m.env.Now(); len(names) == len(m.dir.Policy().Destinations) { // the last dump may have been refused
+		err = m.dir.SetNote("dump", r)
+	}
+	return env.First(err, m.dir.SetNote("restoring", false))
+}
+
+// examine finds the strangers of a destination, and the generations that may have written them.
+func (t *takeOver) examine(ctx context.Context, name string, space *spill.Space) error {
+	s := t.stores[name]
+	a, err := t.destinations.Audit(ctx, name, s, destination.Whole, space)
+	if err != nil {
+		return err
+	}
+	t.audits[name] = a
+	last, err := catalog.LastOwner(ctx, t.env, stores{name: s})
+	switch {
+	case errors.Is(err, unix.ENOENT): // no restore would find anything there
+		return a.Enter(a.Strangers, destination.Known)
+	case err != nil:
+		return err
+	case slices.Contains(t.own, uint64(last.Fsid)):
+		if err := env.First(t.judgeUnannouncedDumps(ctx, s, a), a.EnterUnannounced()); err != nil {
+			return err
+		}
+	default:
+		for id, key := range a.Unannounced.Scan("") {
+			a.Strangers.Put(id, key)
+		}
+	}
+	if first, _ := a.FirstStranger(); first == "" {
+		return nil
+	}
+	return t.findBranches(ctx, s, a, last)
+}
+
+func (t *takeOver) findBranches(
+	ctx context.Context, s destination.Store, a *destination.Audit, last destination.Owner,
+) error {
+	owners, err := catalog.Owners(ctx, s)
+	if err != nil {
+		return err
+	}
+	h, err := catalog.ListHistory(ctx, s)
+	if err != nil {
+		return err
+	}
+	owners = append(owners, last)
+	firstRecord := func(generation container.Sum) int {
+		return slices.IndexFunc(owners, func(o destination.Owner) bool { return o.Fsid == generation })
+	}
+	writers := []container.Sum{last.Fsid}
+	for generation, dumps := range h.Volumes {
+		if slices.ContainsFunc(dumps, func(d *catalog.Summary) bool { return a.Strangers.Has(d.ID) }) {
+			writers = append(writers, container.Sum(generation))
+		}
+	}
+	if present := t.own[len(t.own)-1]; h.Volumes[present] != nil || firstRecord(container.Sum(present)) >= 0 {
+		t.hasOwnName = true
+		writers = append(writers, container.Sum(present))
+	}
+	fork := a.Fork()
+	for _, generation := range writers {
+		i := firstRecord(generation)
+		if i < 0 { // an interrupted take-over has left only a dump
+			continue
+		}
+		b := catalog.Abandonment{
+			Generation: generation, Fork: max(fork, t.branches[generation].Fork), From: owners[i].Since,
+			Until: t.env.Now(),
+		}
+		if slices.Contains(t.own, uint64(generation)) { // before the fork, the own branch has the same
+			b.From = env.TimeOf(b.Fork)
+		}
+		t.branches[generation] = b
+	}
+	return nil
+}
+
+// settleStrangers gives all strangers their records, unless the administrator has to decide.
+func (t *takeOver) settleStrangers(ctx context.Context, mayAbandon bool) error {
+	if len(t.branches) == 0 {
+		return nil
+	}
+	if !mayAbandon {
+		if err := t.checkNothingIsLost(ctx); err != nil {
+			return err
+		}
+	}
+	if !mayAbandon && !t.hasOwnName { // the volume has inherited the same from another destination
+		return t.enterStrangers(destination.Known)
+	}
+	// A repack of the old generation would take the dumps of the new one for outdated.
+	return t.worker.Exclusively(func(func() error) error { return t.abandon() })
+}
+
+// abandon enters the strangers last, so that a repeated take-over does all steps again.
+func (t *takeOver) abandon() error {
+	for name := range t.stores {
+		list, err := catalog.Abandonments(t.dir, name)
+		if err != nil {
+			return err
+		}
+		for generation, b := range t.branches {
+			if !slices.ContainsFunc(list, func(old catalog.Abandonment) bool { return old.Generation == generation }) {
+				list = append(list, b)
+			}
+		}
+		if err := catalog.SetAbandonments(t.dir, name, list); err != nil {
+			return err
+		}
+	}
+	if t.hasOwnName {
+		if err := t.dir.SetGeneration(xxhash.Sum64String(t.env.NewID()) | 1); err != nil {
+			return err
+		}
+	}
+	dumps, objects := t.countStrangers()
+	t.env.Log.Warn("giving up the changes that this volume lacks: until keep_deleted has passed, 'scoutfs archive "+
+		"undelete' brings their files back, and lists them with -n", "dumps", dumps, "objects", objects,
+		"keep_deleted", t.dir.Policy().Maintenance.KeepDeleted.Duration)
+	return t.enterStrangers(destination.Abandoned)
+}
+
+func (t *takeOver) enterStrangers(standing destination.Standing) (err error) {
+	for _, a := range t.audits {
+		err = env.First(err, a.Enter(a.Strangers, standing))
+	}
+	return err
+}
+
+func (t *takeOver) countStrangers() (dumps, objects int) {
+	for _, a := range t.audits {
+		for id := range a.Strangers.Scan("") {
+			if a.Objects.Has(id) {
+				objects++
+			} else {
+				dumps++
+			}
+		}
+	}
+	return dumps, objects
+}
