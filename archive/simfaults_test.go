@@ -164,7 +164,8 @@ func (r *simRun) pause(w *simWatch, steps int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// These steps wait for their commands.
-	if r.step >= simStepOf("settle") || slices.Contains([]string{"import", "clone", "rollback"}, simSteps[r.step].name) {
+	waits := slices.Contains([]string{"import", "clone", "rollback"}, simSteps[r.step].name)
+	if waits || r.step >= simStepOf("settle") {
 		w.p.Pause(simLease)
 		return
 	}
