@@ -127,7 +127,7 @@ func (g *agent) start(ctx context.Context) {
 	var last reviewed
 	g.loop(ctx, "reviewing the policy", state.QueuePoll, func() error { return g.review(ctx, &last) })
 	g.lead(ctx, "finding changed files", state.QueuePoll,
-		func() error { return env.First(g.queue.ReclaimDead(), g.copier.Scan(ctx)) })
+		func() error { return env.First(g.worker.ReclaimDead(), g.copier.Scan(ctx)) })
 	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.copier.FindRestless(ctx) })
 	g.lead(ctx, "finding files that are long without a copy", healPoll, func() error {
 		return sparingly(ctx, func(context.Context) (bool, error) { return false, g.copier.FindLate() })
@@ -193,7 +193,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 		defer wg.Wait()
 		defer stop()
 		wg.Go(func() { _ = own.recaller.ServeWaiters(ctx) }) // the calls below fail too if the mount does
-		if err := a.queue.ReclaimDead(); err != nil {
+		if err := own.worker.ReclaimDead(); err != nil {
 			return err
 		}
 		if err := a.dir.RestorePolicyFile(ctx); err != nil {

@@ -114,11 +114,14 @@ type Queue struct {
 	env *env.Env
 	dir *Dir
 
-	length atomic.Int64 // the length of the queue at the last listing
+	length  *atomic.Int64 // the length of the queue at the last listing
+	stopped func() error  // see [Queue.until]
 }
 
 // NewQueue returns the queue of an archive.
-func NewQueue(e *env.Env, dir *Dir) *Queue { return &Queue{env: e, dir: dir} }
+func NewQueue(e *env.Env, dir *Dir) *Queue {
+	return &Queue{env: e, dir: dir, length: new(atomic.Int64), stopped: func() error { return nil }}
+}
 
 // Backoff returns how much longer than usual a caller that polls the queue should pause. So the
 // listings take a small share of the time even if the queue is long.
@@ -141,6 +144,9 @@ func (q *Queue) Inodes(j *Job) (inos []format.Ino, _ error) {
 }
 
 func (q *Queue) load(j *Job) (err error) {
+	if err := q.stopped(); err != nil {
+		return err
+	}
 	if j.encoded == nil {
 		j.encoded, err = q.env.Volume.GetXattr(j.ino, inodesXattr)
 	}
@@ -164,12 +170,18 @@ func (q *Queue) Remove(j *Job) error {
 
 // TryRemove is [Queue.Remove], and reports whether the job was still there.
 func (q *Queue) TryRemove(j *Job) (bool, error) {
+	if err := q.stopped(); err != nil {
+		return false, err
+	}
 	err := q.env.Volume.Remove(j.dir, j.name)
 	return err == nil, env.IgnoreGone(err)
 }
 
 // publish moves a job of a worker into the queue, unless another process has done that.
 func (q *Queue) publish(j *Job) error {
+	if err := q.stopped(); err != nil {
+		return err
+	}
 	dir, err := q.dir.Sub(QueueDir)
 	if err != nil {
 		return err
@@ -182,13 +194,20 @@ func (q *Queue) publish(j *Job) error {
 
 // Queued returns the jobs of a kind that no worker has, in the order in which they are due.
 func (q *Queue) Queued(kind string) ([]*Job, error) {
-	dir, list, err := q.dir.List(QueueDir)
+	dir, err := q.env.Volume.Lookup(q.dir.ino, QueueDir)
+	var list []client.DirEntry
+	if err == nil {
+		list, err = q.list(dir.Ino)
+	}
+	if err != nil {
+		return nil, env.Wrap(env.IgnoreGone(err), "read %s", q.dir.Path(QueueDir))
+	}
 	q.length.Store(int64(len(list)))
-	jobs := parseJobs(dir, list, kind)
+	jobs := parseJobs(dir.Ino, list, kind)
 	for _, j := range jobs {
 		j.isQueued = true
 	}
-	return jobs, err
+	return jobs, nil
 }
 
 // All returns the jobs of a kind that workers have, then those of the queue. It may miss one that
@@ -204,7 +223,7 @@ func (q *Queue) All(kind string) ([]*Job, error) {
 	}
 	var jobs []*Job
 	for _, m := range workers {
-		list, err := env.List(q.env.Volume, m.Ino)
+		list, err := q.list(m.Ino)
 		if env.IgnoreGone(err) != nil {
 			return nil, fmt.Errorf("read %s: %w", q.dir.Path(WorkersDir, m.Name), err)
 		}

@@ -27,27 +27,29 @@ type Worker struct {
 	beating env.Lock // keeps an older note from replacing a newer one
 
 	leftovers leftovers
+
+	flagging  env.Lock
+	staleFlag format.Ino // the directory with a flag that no call needs, or 0; guarded by flagging
 }
 
 // Join runs fn with this process as a worker. Jobs that it still has afterwards go back to the
 // queue. failing gives the value of [WorkerInfo.Failing].
 func (q *Queue) Join(ctx context.Context, role string, failing func() map[string]string, fn func(*Worker) error) error {
-	w := &Worker{Queue: q, Name: q.env.NewID(), role: role, failing: failing, beating: env.NewLock(1)}
+	w := &Worker{
+		Queue: q.until(ctx), Name: q.env.NewID(), role: role, failing: failing,
+		beating: env.NewLock(1), flagging: env.NewLock(1),
+	}
 	if _, err := w.beat(); err != nil {
 		return err
 	}
-	ctx, stop := context.WithCancel(ctx)
+	working, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
-	heartbeat := func() error { return env.First(w.Announce(), w.Publish(w.leftovers.take()...)) }
-	wg.Go(func() { q.env.Repeat(ctx, "heartbeat", Heartbeat, heartbeat) })
+	heartbeat := func() error { return env.First(w.Announce(), w.removeStaleFlag(), w.Publish(w.leftovers.take()...)) }
+	wg.Go(func() { q.env.Repeat(working, "heartbeat", Heartbeat, heartbeat) })
 	err := fn(w)
 	stop()
 	wg.Wait()
-	home, leaveErr := w.Home()
-	if leaveErr == nil {
-		leaveErr = q.reclaim(w.Name, home)
-	}
-	return env.First(err, leaveErr, q.env.Volume.Commit())
+	return env.First(err, w.leave(ctx), q.env.Volume.Commit())
 }
 
 // beat renews the worker's note, and makes its directory again if it was taken for dead.
@@ -91,6 +93,9 @@ func (w *Worker) Home() (format.Ino, error) {
 // Hold makes jobs for the inodes that this worker has claimed from the start.
 func (w *Worker) Hold(s JobSpec, inos []format.Ino) (jobs []*Job, _ error) {
 	for v := w.env.Volume; len(inos) > 0; {
+		if err := w.stopped(); err != nil {
+			return jobs, err
+		}
 		home, err := w.Home()
 		if err != nil {
 			return jobs, err
@@ -135,8 +140,8 @@ func (w *Worker) Renew(old *Job, s JobSpec, inos []format.Ino) error {
 
 // Claim takes a job of the queue. It reports false if another worker was first.
 func (w *Worker) Claim(j *Job) (bool, error) {
-	if !j.isQueued {
-		return false, nil
+	if err := w.stopped(); err != nil || !j.isQueued {
+		return false, err
 	}
 	home, err := w.Home()
 	if err != nil {
@@ -236,62 +241,4 @@ func (w *Worker) CatchUp(ctx context.Context) (err error) {
 		}
 	}
 	return ctx.Err()
-}
-
-const flag = "exclusive"
-
-// Flag returns the inode that has a name for as long as isStill of [Worker.Exclusively] succeeds.
-func (w *Worker) Flag() (format.Ino, error) {
-	home, err := w.Home()
-	if err != nil {
-		return 0, err
-	}
-	st, err := w.env.Volume.Lookup(home, flag)
-	return st.Ino, err
-}
-
-// Exclusively keeps a repack from deleting objects while an undelete gives them new owners. Each
-// sets its flag and then looks for the other's, so they cannot both go on. A worker that is paused
-// for long loses its flag; isStill then fails. So does the undelete of a user when root needs
-// the flag, since a user could otherwise keep all repacks from running.
-func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
-	v := w.env.Volume
-	home, err := w.Home()
-	if err != nil {
-		return err
-	}
-	if _, err := v.Mknod(home, flag, unix.S_IFREG|0o600, 0); env.Ignore(err, unix.EEXIST) != nil {
-		return err
-	}
-	defer func() { _ = v.Remove(home, flag) }() // otherwise when this worker exits
-	// The others ignore no flag but that of a dead worker, and they remove that first.
-	if err := w.ReclaimDead(); err != nil {
-		return err
-	}
-	alive, dead, err := w.Workers()
-	if err != nil {
-		return err
-	}
-	for _, m := range append(alive, dead...) {
-		if m.Role == UserRole && w.role != UserRole {
-			// The flag goes first. An inode that the undelete may still publish is then in its
-			// directory, and goes with that.
-			if err := env.First(env.IgnoreGone(v.Remove(m.home, flag)), w.reclaim(m.Name, m.home)); err != nil {
-				return err
-			}
-		} else if _, err := v.Lookup(m.home, flag); m.Name != w.Name && !env.IsGone(err) {
-			return fmt.Errorf("process %d on %s repacks or undeletes, try again afterwards: %w",
-				m.PID, m.Host, unix.EBUSY)
-		}
-	}
-	return fn(func() error {
-		_, err := v.Lookup(home, flag)
-		if env.IsGone(err) && w.role == UserRole {
-			return fmt.Errorf("the administrator repacks or undeletes, try again afterwards: %w", unix.EBUSY)
-		}
-		if env.IsGone(err) {
-			return fmt.Errorf("this process was taken for dead meanwhile, try again: %w", unix.EBUSY)
-		}
-		return err
-	})
 }

@@ -131,12 +131,12 @@ func (n *WorkerNote) KnowsSources() bool { return n.Level >= 2 }
 func (n *WorkerNote) Announces() bool { return n.Level >= 3 }
 
 // ReclaimDead takes back the jobs of dead workers.
-func (q *Queue) ReclaimDead() error {
-	_, dead, err := q.Workers()
+func (w *Worker) ReclaimDead() error {
+	_, dead, err := w.Workers()
 	for _, m := range dead {
-		q.env.Log.Info("taking over the work of a process that has exited", "host", m.Host,
+		w.env.Log.Info("taking over the work of a process that has exited", "host", m.Host,
 			"pid", m.PID, "role", m.Role)
-		err = env.First(err, q.reclaim(m.Name, m.home))
+		err = env.First(err, w.reclaim(m.Name, m.home))
 	}
 	return err
 }
@@ -145,7 +145,7 @@ func (q *Queue) ReclaimDead() error {
 // job meanwhile. The directory then stays for the next time.
 func (q *Queue) reclaim(name string, home format.Ino) error {
 	v := q.env.Volume
-	list, err := env.List(v, home)
+	list, err := q.list(home)
 	if err != nil {
 		return env.IgnoreGone(err)
 	}
