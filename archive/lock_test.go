@@ -3,6 +3,9 @@
 package archive
 
 import (
+	"fmt"
+	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -83,4 +86,58 @@ func TestLockedDumpKeepsObjects(t *testing.T) {
 			t.Error("the object has outlived the lock")
 		}
 	})
+}
+
+// extensions runs a task in a new process, and returns for how many objects it asks for a lock.
+func (w *world) extensions(name string, outcome error) int {
+	var n atomic.Int64
+	p := w.Process()
+	p.SetHook(func(c simtest.Call, do func() error) error {
+		if c.Op != "store.Retain" || !strings.HasPrefix(c.Name, "objects/") {
+			return do()
+		}
+		n.Add(1)
+		if outcome == simtest.ErrKilled {
+			p.Kill()
+		}
+		if outcome != nil {
+			return outcome
+		}
+		return do()
+	})
+	if err := failureOf(runIn(p, task(name))); (err == nil) != (outcome == nil) {
+		w.t.Errorf("%s: %v, want %v", name, err, outcome)
+	}
+	return int(n.Load())
+}
+
+// TestLocksCostWhatHasChanged: no process remembers objects, and yet each is extended only once in
+// a period.
+func TestLocksCostWhatHasChanged(t *testing.T) {
+	for _, objects := range []int{3, 12} {
+		simulate(t, func(t *testing.T, w *world) {
+			expect := func(when, task string, want int) {
+				if got := w.extensions(task, nil); got != want {
+					t.Errorf("%d objects, %s: %d extensions, want %d", objects, when, got, want)
+				}
+			}
+			w.store2.Set(simtest.Condition{Traits: traits.Traits{Lock: time.Hour}})
+			for i := range objects {
+				w.archiveAlone(fmt.Sprint(i), 100)
+			}
+			w.run(task("dump"))
+			expect("without a change", "dump", 0)
+			w.archiveAlone("new", 100)
+			expect("after a new object", "dump", 1)
+			w.Remove("new")
+			time.Sleep(time.Hour / 4)
+			w.extensions("dump", simtest.ErrKilled)
+			w.extensions("dump", syscall.EACCES)
+			expect("in the next period", "dump", objects)
+			expect("for the deleted file", "repack", 1)
+			expect("in a second repack", "repack", 0)
+			w.run(undelete("new"))
+			expect("after an undelete", "dump", 1)
+		})
+	}
 }

@@ -33,7 +33,6 @@ type bucket struct {
 	coldClasses       sync.Map    // the names of the server's own classes that have turned out to be cold
 	versioned         atomic.Bool // a response has had a version
 	canLock           atomic.Bool // the bucket has Object Lock
-	retained          sync.Map    // a time until which the object with each key is known to be locked
 }
 
 func openBucket(ctx context.Context, address string) (Store, error) {

@@ -45,7 +45,7 @@ type retention struct {
 
 // retentionFor returns the retention of an object that is needed until a time.
 func (a *s3Address) retentionFor(needed time.Time) retention {
-	r := retention{types.ObjectLockModeCompliance, new(needed.Add(a.Traits().Slack()).Truncate(time.Second))}
+	r := retention{types.ObjectLockModeCompliance, new(needed.Add(time.Second - 1).Truncate(time.Second))}
 	if a.lockMode == "governance" {
 		r.mode = types.ObjectLockModeGovernance
 	}
@@ -71,7 +71,7 @@ func (b *bucket) newRetention(ctx context.Context) (retention, error) {
 		}
 		b.canLock.Store(true)
 	}
-	return b.retentionFor(time.Now().Add(b.lockTime)), nil
+	return b.retentionFor(time.Now().Add(b.lockTime + b.Traits().Slack())), nil
 }
 
 // Retain implements [traits.Retainer].
@@ -80,9 +80,6 @@ func (b *bucket) Retain(ctx context.Context, key string, until time.Time) error 
 }
 
 func (b *bucket) retain(ctx context.Context, key string, until time.Time) error {
-	if known, ok := b.retained.Load(key); ok && !known.(time.Time).Before(until) {
-		return nil
-	}
 	if err := b.check(ctx, key); err != nil {
 		return err
 	}
@@ -95,27 +92,24 @@ func (b *bucket) retain(ctx context.Context, key string, until time.Time) error 
 		return b.missing(ctx, key, err)
 	}
 	has := aws.ToTime(out.ObjectLockRetainUntilDate)
-	if has.Before(until) {
-		r := b.retentionFor(until)
-		if out.ObjectLockMode != "" && has.After(time.Now()) { // a server may refuse to change the mode
-			r.mode = out.ObjectLockMode
-		}
-		_, err := b.client.PutObjectRetention(ctx, &s3.PutObjectRetentionInput{
-			Bucket: &b.bucket, Key: b.name(key), VersionId: out.VersionId,
-			Retention: &types.ObjectLockRetention{
-				Mode: types.ObjectLockRetentionMode(r.mode), RetainUntilDate: r.until,
-			},
-		}, withoutData, withMD5)
-		if has = *r.until; err != nil {
-			// Another agent may have set a later time meanwhile.
-			out, headErr := b.headWithLock(ctx, key, id)
-			if headErr != nil || aws.ToTime(out.ObjectLockRetainUntilDate).Before(until) {
-				return cause(ctx, err)
-			}
-			has = *out.ObjectLockRetainUntilDate
+	if !has.Before(until) {
+		return nil
+	}
+	r := b.retentionFor(until)
+	if out.ObjectLockMode != "" && has.After(time.Now()) { // a server may refuse to change the mode
+		r.mode = out.ObjectLockMode
+	}
+	_, err = b.client.PutObjectRetention(ctx, &s3.PutObjectRetentionInput{
+		Bucket: &b.bucket, Key: b.name(key), VersionId: out.VersionId,
+		Retention: &types.ObjectLockRetention{Mode: types.ObjectLockRetentionMode(r.mode), RetainUntilDate: r.until},
+	}, withoutData, withMD5)
+	if err != nil {
+		// Another agent may have set a later time meanwhile.
+		out, headErr := b.headWithLock(ctx, key, id)
+		if headErr != nil || aws.ToTime(out.ObjectLockRetainUntilDate).Before(until) {
+			return cause(ctx, err)
 		}
 	}
-	b.retained.Store(key, has)
 	return nil
 }
 

@@ -29,6 +29,14 @@ type version struct {
 // once and deletes by version, so later versions and delete markers are not its own.
 func (a *s3Address) seesThrough() bool { return a.lock != "" || a.versions == "first" }
 
+// Dates is for [traits.DatesOf].
+func (a *s3Address) Dates() traits.Dates {
+	if a.seesThrough() {
+		return traits.FixedDates
+	}
+	return traits.ServerDates
+}
+
 // eachVersion calls fn for the versions of the keys with a prefix, or of one key, in the order of
 // the server.
 func (b *bucket) eachVersion(ctx context.Context, prefix string, isKey bool, fn func(version)) error {
@@ -190,6 +198,5 @@ func (b *bucket) deleteVersions(ctx context.Context, key string) error {
 			return fmt.Errorf("version %s: %w", *v.id, err)
 		}
 	}
-	b.retained.Delete(key)
 	return nil
 }

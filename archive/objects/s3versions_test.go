@@ -113,7 +113,7 @@ func TestS3Versions(t *testing.T) {
 	testVersions(t, func(options string) Store { return f.open(t, options) })
 }
 
-// TestS3LockRunsOut: an extension costs requests only when it is due, and an object goes after it.
+// TestS3LockRunsOut: a lock is extended only if it is too short, and an object goes after it.
 func TestS3LockRunsOut(t *testing.T) {
 	inFakeTime(t, func(t *testing.T, f *fakeS3, s Store) {
 		f.enableVersions()
@@ -121,14 +121,12 @@ func TestS3LockRunsOut(t *testing.T) {
 		s = f.open(t, "&lock=40s")
 		put(t, s, "a", nil)
 		f.count("")
-		for _, c := range []struct {
-			op   string
-			want int
-		}{{"PUT", 0}, {"HEAD", 0}, {"PUT", 1}, {"HEAD", 0}} {
+		start := time.Now()
+		for _, c := range []struct{ seconds, want int }{{44, 0}, {50, 0}, {62, 1}, {62, 0}} {
 			time.Sleep(4 * time.Second)
-			err := s.(traits.Retainer).Retain(t.Context(), "a", time.Now().Add(40*time.Second))
-			if n := f.count(c.op); err != nil || n != c.want {
-				t.Errorf("%d requests %s, want %d: %v", n, c.op, c.want, err)
+			err := s.(traits.Retainer).Retain(t.Context(), "a", start.Add(time.Duration(c.seconds)*time.Second))
+			if n := f.count("PUT"); err != nil || n != c.want {
+				t.Errorf("%d extensions to %d s, want %d: %v", n, c.seconds, c.want, err)
 			}
 		}
 		time.Sleep(45 * time.Second)

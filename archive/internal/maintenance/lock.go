@@ -62,49 +62,120 @@ func (n needs) addDump(d *catalog.Summary, until time.Time) {
 	n.add(destination.DumpsPrefix+d.ID+catalog.EntriesSuffix, until)
 }
 
+// lockNote is followed by the name of a destination.
+const lockNote = "locked."
+
+// lockPeriod says which locks of a destination are known to be long enough. All extensions within a
+// quarter of the lock's time aim at the same end, so this note replaces a record of each object.
+type lockPeriod struct {
+	Address uint64        `json:"address"` // a checksum
+	Until   time.Time     `json:"until"`
+	Dump    string        `json:"dump"`    // the objects of this dump are locked until then
+	History time.Duration `json:"history"` // so is all that this keep_deleted asks for
+}
+
+// presentPeriod returns the note of a destination, or an empty one if that is of another period.
+func (m *Tasks) presentPeriod(t *target) lockPeriod {
+	traits := t.store.Traits()
+	now := lockPeriod{
+		Address: checksum(t.store.String()),
+		Until:   m.env.Now().Add(traits.Lock + traits.Slack()).Truncate(traits.Slack()),
+	}
+	var noted lockPeriod
+	if m.dir.Note(lockNote+t.name, &noted) == nil && noted.Address == now.Address && noted.Until.Equal(now.Until) {
+		return noted
+	}
+	return now
+}
+
+// notePeriod may fail, which only makes the next task ask the destination again.
+func (m *Tasks) notePeriod(t *target, period lockPeriod) { _ = m.dir.SetNote(lockNote+t.name, period) }
+
+// lockedObjects returns the IDs of the objects that need no extension in a period.
+func (period lockPeriod) lockedObjects(ctx context.Context, t *target, space *spill.Space) *spill.Map {
+	ids := space.NewMap()
+	dump := catalog.Summary{ID: period.Dump}
+	if dump.ID != "" && dump.EachLive(ctx, t.store, t.name, func(id string) { ids.Put(id, "") }) != nil {
+		ids.Clear()
+	}
+	return ids
+}
+
 // retainLive extends the locks of all that a survey refers to, whether or not the destination has
 // stored it as a dump. s may be nil.
 func (m *Tasks) retainLive(ctx context.Context, t *target, s *survey, r *env.Report) {
-	lock := t.store.Traits().Lock
-	if lock == 0 || s == nil {
+	if t.store.Traits().Lock == 0 || s == nil {
 		return
 	}
-	until := m.env.Now().Add(lock)
+	period := m.presentPeriod(t)
+	locked := period.lockedObjects(ctx, t, t.shared)
+	defer locked.Clear()
 	n := newNeeds(t.shared)
 	defer n.times.Clear()
-	n.add(objects.Marker, until)
-	n.addDump(s.Summary, until)
+	n.add(objects.Marker, period.Until)
+	n.addDump(s.Summary, period.Until)
 	for id := range s.live.in(t.name) {
-		n.add(destination.ObjectKey(id), until)
+		if !locked.Has(id) {
+			n.add(destination.ObjectKey(id), period.Until)
+		}
 	}
 	owners, err := t.store.List(ctx, destination.OwnersPrefix)
 	for _, o := range owners {
-		n.add(o.Key, until)
+		n.add(o.Key, period.Until)
 	}
-	m.reportUnlocked(ctx, t, env.First(n.retain(ctx, t.store), err), r)
+	if err = env.First(n.retain(ctx, t.store), err); err != nil {
+		period.History = 0
+	} else if _, err := t.store.Stat(ctx, destination.DumpsPrefix+s.ID+catalog.SummarySuffix); err == nil {
+		period.Dump = s.ID
+	}
+	m.notePeriod(t, period)
+	m.reportUnlocked(ctx, t, err, r)
 }
 
 // retainHistory extends the locks of the dumps that keep_deleted asks for, and of their objects.
+// Once in a period is enough, since each later dump of that period extends its own.
 func (p *repacker) retainHistory(ctx context.Context) {
 	lock, keep := p.store.Traits().Lock, p.dir.Policy().Maintenance.KeepDeleted.Duration
 	if lock == 0 || keep <= lock {
 		return
 	}
-	h, err := p.readHistory(ctx)
+	period := p.presentPeriod(p.target)
+	if period.History >= keep {
+		return
+	}
+	period.History = keep
+	err := p.retainDumps(ctx, period)
 	if err == nil {
-		n, now := newNeeds(p.space), p.env.Now()
-		defer n.times.Clear()
-		for _, d := range slices.Backward(slices.Concat(h.foreign, h.own)) { // the longest locks first
-			if left := d.Start.Add(keep).Sub(now); left > 0 {
-				until := now.Add(min(left, lock))
-				n.addDump(d, until)
-				add := func(id string) { n.add(destination.ObjectKey(id), until) }
-				err = env.First(err, d.EachLive(ctx, p.store, p.name, add))
-			}
-		}
-		err = env.First(err, n.retain(ctx, p.store))
+		p.notePeriod(p.target, period)
 	}
 	p.reportUnlocked(ctx, p.target, err, p.report)
+}
+
+func (p *repacker) retainDumps(ctx context.Context, period lockPeriod) error {
+	h, err := p.readHistory(ctx)
+	if err != nil {
+		return err
+	}
+	locked := period.lockedObjects(ctx, p.target, p.space)
+	defer locked.Clear()
+	n := newNeeds(p.space)
+	defer n.times.Clear()
+	for _, d := range slices.Backward(slices.Concat(h.foreign, h.own)) { // the longest locks first
+		until := d.Start.Add(period.History + p.store.Traits().Slack())
+		if until.After(period.Until) {
+			until = period.Until
+		}
+		if p.env.Since(d.Start) >= period.History {
+			continue
+		}
+		n.addDump(d, until)
+		err = env.First(err, d.EachLive(ctx, p.store, p.name, func(id string) {
+			if !locked.Has(id) {
+				n.add(destination.ObjectKey(id), until)
+			}
+		}))
+	}
+	return env.First(err, n.retain(ctx, p.store))
 }
 
 func (m *Tasks) reportUnlocked(ctx context.Context, t *target, err error, r *env.Report) {
@@ -140,7 +211,7 @@ func (n needs) retain(ctx context.Context, s destination.Store) error {
 	if len(errs) > 0 {
 		return fmt.Errorf("at least %d objects, the first: %w", len(errs), errs[0])
 	}
-	return n.space.Err()
+	return env.First(ctx.Err(), n.space.Err())
 }
 
 // keepDeleted is how old a dump must be before those before it go. With locks it is so old that

@@ -40,6 +40,7 @@ type Condition struct {
 	Ordered   bool              // its objects are read best in the reverse order of their keys
 	Positions map[string]string // the position of each key, which replaces that order
 	Traits    traits.Traits
+	Dates     traits.Dates
 	Hung      bool // calls wait until that changes, or their context is done
 }
 
@@ -226,6 +227,14 @@ func (c storeClient) Traits() traits.Traits {
 	return s.condition.Traits
 }
 
+// Dates is for [traits.DatesOf].
+func (c storeClient) Dates() traits.Dates {
+	s := c.store()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.condition.Dates
+}
+
 func (c storeClient) store() *Store { return c.p.Host.site.Store(c.address) }
 
 func (c storeClient) call(op, key string, fn func() error) error {
@@ -342,7 +351,7 @@ func (c storeClient) Retain(ctx context.Context, key string, until time.Time) er
 			return syscall.ENOENT
 		}
 		if o.locked.Before(until) {
-			o.locked = until.Add(s.condition.Traits.Slack())
+			o.locked = until
 			s.objects[key] = o
 		}
 		return nil
