@@ -37,6 +37,10 @@ func (a *Archive) Review(ctx context.Context) ([]policy.Finding, error) {
 	if err != nil {
 		return nil, err
 	}
+	if _, isSet := p.RequiresCopy(); !isSet {
+		list = append(list, policy.Finding{Warning: true, Text: "'scoutfs release' destroys the data of a file that " +
+			"has no copy: add require_copy = true to [release], once no agent of release 0.4 or earlier is left"})
+	}
 	for _, f := range a.probe(ctx, p.Names(), destination.ProbeTime) {
 		list = append(list, policy.Finding{Text: fmt.Sprintf("destination %s cannot be used, so it gets no copies and "+
 			"serves no recalls: correct its name or address: %v", f.name, f.err)})

@@ -34,7 +34,8 @@ type document struct {
 		High, Low      float64
 		MinAge         Duration `toml:"min_age"`
 		Small          Size
-		BeforeReadBack bool `toml:"before_read_back"`
+		BeforeReadBack bool  `toml:"before_read_back"`
+		RequireCopy    *bool `toml:"require_copy"`
 	}
 	Maintenance struct {
 		KeepDeleted keepTime `toml:"keep_deleted"`
@@ -55,6 +56,7 @@ func (d *document) policy() *Policy {
 	p.Release.MinAge = d.Release.MinAge
 	p.Release.Small = d.Release.Small
 	p.releasesBeforeReadBack = d.Release.BeforeReadBack
+	p.requiresCopy = d.Release.RequireCopy
 	to := &p.Maintenance
 	to.KeepDeleted = Duration(m.KeepDeleted)
 	to.DumpEvery, to.RepackEvery, to.DrillEvery = m.DumpEvery, m.RepackEvery, m.DrillEvery

@@ -79,12 +79,19 @@ type Policy struct {
 	SegmentSize Size `toml:"-"`
 
 	releasesBeforeReadBack bool
+	requiresCopy           *bool
 	sources                map[string]string // addresses by name
 }
 
 // ReleasesBeforeReadBack returns before_read_back of [release], which lets a copy count before its
 // store has read it back from tape.
 func (p *Policy) ReleasesBeforeReadBack() bool { return p.releasesBeforeReadBack }
+
+// RequiresCopy returns require_copy of [release], with which `scoutfs release` refuses a file that
+// has no copy, and whether the policy has that setting.
+func (p *Policy) RequiresCopy() (value, isSet bool) {
+	return p.requiresCopy != nil && *p.requiresCopy, p.requiresCopy != nil
+}
 
 // Owners are the values of Quota.By, in the order of the sources of a quota rule.
 var Owners = []string{"project", "user", "group"}
@@ -162,6 +169,7 @@ func parse(content []byte) (*Policy, error) {
 			return nil, err
 		}
 	}
+	d.Release.RequireCopy = nil // a site with an older file may release files by its own scripts
 	if err := d.decode(content); err != nil {
 		return nil, err
 	}

@@ -10,8 +10,11 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pelletier/go-toml/v2"
+
+	"scoutfs/internal/base/text"
 )
 
 // Finding is something in a valid policy that leaves files with less protection than its author
@@ -59,7 +62,38 @@ func (p *Policy) Review(mountPoint string) []Finding {
 		f.warn(`dump_every = "0" switches dumps off, so a restore misses renames, deletions and changes ` +
 			`of attributes: set a time such as "1d"`)
 	}
+	f.reviewTimes(p)
 	return f
+}
+
+// reviewTimes finds the times of protection that are too short for the tasks which they rely on.
+func (f *findings) reviewTimes(p *Policy) {
+	const advice = "choose a longer time, such as 180d (the unit m means minutes)"
+	m := &p.Maintenance
+	if m.KeepDeleted.Duration/2 < m.DumpEvery.Duration {
+		f.warn("keep_deleted is %v, which is less than two dumps of dump_every = %v, so a repack gives up nearly all "+
+			"deleted files and earlier versions: %s", m.KeepDeleted, m.DumpEvery, advice)
+	}
+	for _, name := range p.Names() {
+		switch lock := lockOf(p.Destinations[name]); {
+		case lock == 0:
+		case lock/2 < m.DumpEvery.Duration:
+			f.warn("the lock of destination %s is %v, which is less than two dumps of dump_every = %v, so it can run "+
+				"out before a dump extends it: %s", name, lock, m.DumpEvery, advice)
+		case m.DumpEvery.Duration == 0:
+			f.warn("no regular dump extends the locks of destination %s, so they can run out: set dump_every", name)
+		}
+	}
+}
+
+// lockOf returns the option lock of an address, or 0. The store refuses one that is not valid.
+func lockOf(address string) time.Duration {
+	u, err := url.Parse(address)
+	if err != nil || u.Scheme != "s3" {
+		return 0
+	}
+	lock, _ := text.ParseDuration(u.Query().Get("lock"))
+	return lock
 }
 
 // span is a range of sizes or ages, with both ends.

@@ -63,6 +63,14 @@ func TestReview(t *testing.T) {
 		before("path = 'a'; no_release = true; copies = [{ to = 'b' }]"): nil,
 		before() + "[maintenance]\ndump_every = '0'":                     {"warning: dump_every"},
 
+		before() + "[maintenance]\nkeep_deleted = '6m'":  {"warning: keep_deleted is 6m"},
+		before() + "[maintenance]\nkeep_deleted = '47h'": {"warning: keep_deleted is 47h"},
+		before() + "[maintenance]\nkeep_deleted = '2d'":  nil,
+		at("/a", "s3://b?lock=47h"):                      {"warning: the lock of destination b is 47h"},
+		at("/a?lock=6m", "s3://b?lock=2d"):               nil,
+
+		at("/a", "s3://b?lock=9d") + "[maintenance]\ndump_every = '0'": {"warning: dump_every", "warning: no regular"},
+
 		at("/a", "//a/."):                         {"mistake: destinations a and b have the same"},
 		at("/a/b", "/a/"):                         {"mistake: destination a is inside destination b"},
 		at("s3://b/p/?class=GLACIER", "s3://b/p"): {"mistake: destinations a and b have the same"},

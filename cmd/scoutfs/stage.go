@@ -45,7 +45,7 @@ func archivedRange(c *cobra.Command) (version, off, n uint64, err error) {
 
 func newReleaseCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "release -V VERSION [-o SIZE] [-l SIZE] FILE",
+		Use:   "release -V VERSION [-o SIZE] [-l SIZE] [--force] FILE",
 		Short: "mark file region offline and free extents",
 		Long: `Take the data of FILE offline and free its space. Make sure first that an archive has a
 copy. The size and the times of FILE do not change. Applications that read offline data
@@ -53,7 +53,10 @@ wait until it is staged.
 
 The command fails and changes nothing if FILE no longer has the data version VERSION. The
 offset and the length must be multiples of 4096. The default length, 0, stands for the
-size of FILE.`,
+size of FILE.
+
+If the policy of 'scoutfs archive' has require_copy, the command refuses a file of which
+that archive has no copy. Use 'scoutfs archive release' on such a volume.`,
 		Example: `  v=$(scoutfs stat -s data_version FILE) &&
     cp FILE /archive/ && sync /archive/FILE /archive &&
     scoutfs release -V $v FILE`,
@@ -61,6 +64,7 @@ size of FILE.`,
 		RunE: func(c *cobra.Command, args []string) error { return runRelease(c, args[0]) },
 	}
 	rangeOptions(c, "; default: all of FILE")
+	c.Flags().Bool("force", false, "release FILE even if the volume's archive has no copy of it")
 	return withAttrsJSON(c)
 }
 
@@ -74,6 +78,11 @@ func runRelease(c *cobra.Command, path string) error {
 		return err
 	}
 	defer t.close()
+	if force, _ := c.Flags().GetBool("force"); !force {
+		if err := t.checkHasCopy(); err != nil {
+			return err
+		}
+	}
 	if n == 0 {
 		var st unix.Stat_t
 		if err := unix.Fstat(t.Fd, &st); err != nil {
@@ -86,6 +95,22 @@ func runRelease(c *cobra.Command, path string) error {
 		err = fmt.Errorf("offset and length must be multiples of %d: %w", format.SmallSize, err)
 	}
 	return t.failedOn("release", explainVersion(err, version))
+}
+
+// checkHasCopy applies require_copy. It asks the daemon, since only root can read the policy.
+func (t *target) checkHasCopy() error {
+	value := make([]byte, len(client.ReleaseRefused))
+	n, err := unix.Fgetxattr(t.Fd, client.ReleaseXattr, value)
+	switch {
+	case err == unix.ENODATA || err == unix.EOPNOTSUPP:
+	case err != nil:
+		return fmt.Errorf("cannot tell whether '%s' is archived: see 'scoutfs health', or add --force: %w",
+			t.path, err)
+	case string(value[:n]) == client.ReleaseRefused:
+		return fmt.Errorf("the archive has no copy of '%s', so its data would be lost: "+
+			"run 'scoutfs archive run --now' first, or add --force if you have a copy: %w", t.path, unix.EPERM)
+	}
+	return nil
 }
 
 // explainVersion explains an error of an exchange with an archive.

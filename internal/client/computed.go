@@ -6,6 +6,11 @@ package client
 const (
 	// StateXattr has the word that `archive ls` prints for a file.
 	StateXattr = "user.scoutfs.state"
+	// ReleaseXattr exists if the policy has require_copy. Its value is ReleaseRefused for a file
+	// whose data has no copy, and otherwise ReleaseAllowed.
+	ReleaseXattr   = "user.scoutfs.release"
+	ReleaseRefused = "refused"
+	ReleaseAllowed = "allowed"
 	// ProofXattr, followed by a challenge of ChallengeLen bytes, has a value that only the daemon
 	// can compute. The kernel gives it only to a caller that may read the inode.
 	ProofXattr   = "user.scoutfs.proof."

@@ -48,14 +48,14 @@ func (s *archiveXattrs) Getxattr(c *volume.Caller, ino format.Ino, name string, 
 	}
 	// A stored xattr comes first: it is listed, so backups ask for its value.
 	n, err := s.vol.Getxattr(c, ino, name, buf)
-	if name != client.StateXattr || err != syscall.ENODATA {
+	if name != client.StateXattr && name != client.ReleaseXattr || err != syscall.ENODATA {
 		return n, err
 	}
-	state, err := s.state(&volume.Caller{Cancel: c.Cancel}, ino)
+	value, err := s.compute(&volume.Caller{Cancel: c.Cancel}, ino, name)
 	if err != nil {
 		return 0, err
 	}
-	return deliver(buf, state)
+	return deliver(buf, value)
 }
 
 func deliver(buf []byte, value string) (int, error) {
@@ -65,8 +65,9 @@ func deliver(buf []byte, value string) (int, error) {
 	return len(value), nil
 }
 
-// state fails with ENODATA for an inode that `archive ls` does not show. c has the rights of root.
-func (s *archiveXattrs) state(c *volume.Caller, ino format.Ino) (string, error) {
+// compute returns an xattr that follows from the policy. An inode that `archive ls` does not show
+// has no state. c has the rights of root.
+func (s *archiveXattrs) compute(c *volume.Caller, ino format.Ino, xattr string) (string, error) {
 	a, err := s.vol.Getattr(c, ino)
 	if err != nil {
 		return "", err
@@ -78,6 +79,9 @@ func (s *archiveXattrs) state(c *volume.Caller, ino format.Ino) (string, error) 
 	if err != nil {
 		return "", err
 	}
+	if isRequired, _ := p.RequiresCopy(); xattr == client.ReleaseXattr && !isRequired {
+		return "", syscall.ENODATA
+	}
 	judge := archive.JudgeBy(p, time.Now())
 	var marks []client.Xattr
 	_, _, _, err = s.vol.ReadXattrs(c, ino, 0, 0, func(name string) bool { return judge.Wants([]byte(name)) },
@@ -88,16 +92,21 @@ func (s *archiveXattrs) state(c *volume.Caller, ino format.Ino) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	state, _ := judge.Of(&view.Inode{Ino: ino, Inode: a.Inode}, marks, func(yield func(string) bool) {
+	state, copies := judge.Of(&view.Inode{Ino: ino, Inode: a.Inode}, marks, func(yield func(string) bool) {
 		for at := (volume.Path{}); ; at.DirPos++ {
 			if at, err = s.vol.InoPath(c, ino, at.DirIno, at.DirPos, maxPath); err != nil || !yield(string(at.Path)) {
 				return
 			}
 		}
 	})
+	hasCopy := slices.ContainsFunc(copies, func(name string) bool { return p.Destinations[name] != "" })
 	switch {
 	case err != nil && err != syscall.ENOENT:
 		return "", err
+	case xattr == client.ReleaseXattr && (hasCopy || a.Size == 0):
+		return client.ReleaseAllowed, nil
+	case xattr == client.ReleaseXattr:
+		return client.ReleaseRefused, nil
 	case state == "":
 		return "", syscall.ENODATA
 	}
