@@ -54,7 +54,7 @@ func restoreVolume(
 	if err := restore.RepairMarkers(ctx, e, a.destinations, a.dir.ID, addresses); err != nil {
 		return r, err
 	}
-	from, err := a.openDestinations(ctx, addresses)
+	from, err := a.openAsOf(ctx, addresses, at, r.counts())
 	if err != nil {
 		return r, err
 	}
@@ -69,6 +69,9 @@ func restoreVolume(
 		return r, err
 	}
 	defer c.Close()
+	if err := from.CheckReach(ctx, c); err != nil {
+		return r, err
+	}
 	if !at.IsZero() && c.IsEmpty() { // an empty volume must not take the destinations
 		return r, env.First(c.Err(), fmt.Errorf("the archive knew no file at %s: choose a later time: %w",
 			catalog.FormatTime(at), text.Explained(unix.ENOENT)))
@@ -94,7 +97,10 @@ func restoreVolume(
 		return r, err
 	}
 	err = a.as(ctx, "restore", func(own *parts) error {
-		if err := own.restorer.Rebuild(ctx, c, r.counts()); err != nil || !takeOver {
+		if err := own.restorer.Rebuild(ctx, c, r.counts()); err != nil {
+			return err
+		}
+		if err := from.CheckHasFiles(ctx, c); err != nil || !takeOver {
 			return err
 		}
 		if r.Failed > 0 { // a repack would delete what is missing here
@@ -102,7 +108,7 @@ func restoreVolume(
 				"or accept it with 'scoutfs archive init --take-over'")
 			return nil
 		}
-		return own.tasks.TakeOver(ctx, from.Stores, !at.IsZero()) // the time says what to give up
+		return own.tasks.TakeOver(ctx, from.Whole, !at.IsZero()) // the time says what to give up
 	})
 	r.Time, r.Objects = e.Now(), c.CountObjects()
 	return r, err
@@ -147,6 +153,16 @@ func (a *Archive) checkEmpty(at time.Time) (isRepeat bool, _ error) {
 func (a *Archive) openDestinations(ctx context.Context, addresses []string) (*restore.Destinations, error) {
 	from, err := restore.OpenDestinations(ctx, a.env, a.destinations, a.dir.ID, addresses...)
 	if err != nil {
+		return nil, err
+	}
+	return from, a.checkEncrypted(ctx, from.Stores, from.Addresses)
+}
+
+func (a *Archive) openAsOf(
+	ctx context.Context, addresses []string, at time.Time, r *env.Report,
+) (*restore.AsOf, error) {
+	from := &restore.AsOf{At: at, Env: a.env, Report: r}
+	if err := from.Open(ctx, a.destinations, a.dir.ID, addresses); err != nil {
 		return nil, err
 	}
 	return from, a.checkEncrypted(ctx, from.Stores, from.Addresses)

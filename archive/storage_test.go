@@ -5,7 +5,6 @@ package archive
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -316,9 +315,8 @@ func TestSealedRotation(t *testing.T) {
 		_, err := runIn(w.withKeys(old), task("drill"))
 		expectErrorText(t, err, "lacks key "+keys.Newest())
 		expectErrorText(t, err, "init --save-key")
-		if _, err = w.emptyVolume("empty").restoreWithKeys(old, true, store2); !errors.Is(err, sealed.ErrKey) {
-			t.Errorf("a restore with the old file: %v", err)
-		}
+		expectErrorText(t, failureOf(w.emptyVolume("empty").restoreWithKeys(old, true, store2)),
+			"needs key "+keys.Newest())
 		if r, err := runIn(w.withKeys(keys), task("drill")); failureOf(r, err) != nil || r.Files != 2 {
 			t.Errorf("the drill: %+v, %v", r, err)
 		}

@@ -76,6 +76,7 @@ func (s Store) PutIndex(ctx context.Context, id string, size int64, tail []byte)
 
 // ReadIndex calls fn for the entries of an object. If the object is cold, it uses the warm index.
 func (s Store) ReadIndex(ctx context.Context, o objects.Info, fn func(fsid uint64, e *container.Entry) error) error {
+	fn = s.redating(o, fn)
 	// Not all servers tell in a listing that an object is cold, and a read would order a fetch.
 	if o.Cold || s.Traits().WarmIndexes {
 		hasBegun := false

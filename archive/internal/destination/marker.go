@@ -37,7 +37,7 @@ type sealedMarker struct {
 const sealedFormat = 1
 
 // Open returns the store at an address and its marker, which is zero if it has none. The error
-// matches [sealed.ErrKey] unless this process has all keys of the store.
+// matches [sealed.ErrKey] unless this process has a key of the store.
 func (set *Set) Open(ctx context.Context, address string) (s Store, _ Marker, err error) {
 	s.isHasty = set.isHasty
 	s.leavesCold = set.leavesCold
@@ -51,7 +51,7 @@ func (set *Set) Open(ctx context.Context, address string) (s Store, _ Marker, er
 		return s, m, err
 	}
 	s = set.Sealed(s, form)
-	return s, m, set.checkKeys(ctx, s)
+	return s, m, set.checkAnyKey(ctx, s)
 }
 
 // readMarker returns zero values if the store has no marker.

@@ -44,7 +44,45 @@ func (set *Set) Sealed(s Store, form sealed.Form) Store {
 		},
 	})
 	s.raw = s.seal
+	s.seal.Unopened = s.judgeMissingKey
 	return s
+}
+
+// judgeMissingKey turns a missing key into damage if the last owner does not list that key. A
+// take-over has then given the key up, and its objects must not stop the tasks of the new owner.
+func (s Store) judgeMissingKey(ctx context.Context, key, id string, missing error) error {
+	numbers, err := s.Owners(ctx)
+	if err != nil || len(numbers) == 0 || key == ownerKey(slices.Max(numbers)) {
+		return missing
+	}
+	if o, err := s.ReadOwner(ctx, slices.Max(numbers)); err != nil || slices.Contains(o.Keys, id) {
+		return missing
+	}
+	return fmt.Errorf("%v: %s has key %s, which the archive has given up: %w", s, key, id, container.ErrDamaged)
+}
+
+// lastOpenOwner returns the number of the last record of an owner whose key this process has, or 0.
+func (s Store) lastOpenOwner(ctx context.Context) (int, error) {
+	numbers, err := s.Owners(ctx)
+	for _, nr := range slices.Backward(numbers) {
+		if _, err := s.ReadOwner(ctx, nr); !env.Is(err, sealed.ErrKey, unix.EIO) {
+			return nr, err
+		}
+	}
+	return 0, err
+}
+
+// checkAnyKey fails unless this process has a key of the store. A reader needs no others than those
+// of the objects that it opens.
+func (set *Set) checkAnyKey(ctx context.Context, s Store) error {
+	missing := set.checkKeys(ctx, s)
+	if !env.Is(missing, sealed.ErrKey) {
+		return missing
+	}
+	if nr, err := s.lastOpenOwner(ctx); nr > 0 || err != nil {
+		return err
+	}
+	return missing
 }
 
 // Form says how the store keeps its objects.

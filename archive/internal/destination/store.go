@@ -131,6 +131,7 @@ type Store struct {
 	reads, writes *limiter      // nil without a policy
 	isHasty       bool          // see [Set.Hasty]
 	leavesCold    bool          // see [Set.WithoutFetches]
+	until         time.Time     // see [Store.AsOf]
 }
 
 // String returns the address, without secrets.

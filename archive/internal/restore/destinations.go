@@ -31,7 +31,15 @@ type Destinations struct {
 // OpenDestinations opens destinations of the archive id, or of any one archive if id is empty.
 func OpenDestinations(
 	ctx context.Context, e *env.Env, set *destination.Set, id string, addresses ...string,
-) (_ *Destinations, err error) {
+) (*Destinations, error) {
+	from, err := openStores(ctx, set, id, addresses)
+	if err == nil {
+		from.Owner, err = catalog.LastOwner(ctx, e, from.Stores)
+	}
+	return from, err
+}
+
+func openStores(ctx context.Context, set *destination.Set, id string, addresses []string) (*Destinations, error) {
 	from := &Destinations{ID: id, Stores: map[string]destination.Store{}, Addresses: map[string]string{}}
 	for _, address := range addresses {
 		s, m, err := set.Open(ctx, address)
@@ -48,8 +56,7 @@ func OpenDestinations(
 		from.Stores[m.Destination] = s
 		from.Addresses[m.Destination] = address
 	}
-	from.Owner, err = catalog.LastOwner(ctx, e, from.Stores)
-	return from, err
+	return from, nil
 }
 
 // Policy returns the last policy with the present addresses, and without the passwords that release
@@ -76,6 +83,7 @@ func (from *Destinations) Policy(e *env.Env, dump *catalog.Summary) (string, err
 			name, form.Compress, form.Encrypt)
 		copies = append(copies, fmt.Sprintf(`{ to = %q, age = "4m" }`, name))
 	}
+	text.WriteString("release.require_copy = true\n")
 	fmt.Fprintf(&text, "maintenance.keep_deleted = \"forever\"\n\n[[rule]]\ncopies = [%s]\n",
 		strings.Join(copies, ", "))
 	return policy.WithAddresses(text.String(), from.Addresses)

@@ -82,13 +82,13 @@ func (s *Store) KeyOf(ctx context.Context, key string) (string, error) {
 }
 
 // readCipher reads the start of an object, and returns the cipher of its chunks.
-func (s *Store) readCipher(key string, r io.Reader) (cipher.AEAD, error) {
+func (s *Store) readCipher(ctx context.Context, key string, r io.Reader) (cipher.AEAD, error) {
 	began := epoch.Load()
 	head, id, err := s.readHead(key, r)
 	if err != nil {
 		return nil, err
 	}
-	fileKey, err := s.unwrap(key, id, head[:headerSize])
+	fileKey, err := s.unwrap(ctx, key, id, head[:headerSize])
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +104,7 @@ func (s *Store) readCipher(key string, r io.Reader) (cipher.AEAD, error) {
 }
 
 // unwrap returns the secret of one object from its header.
-func (s *Store) unwrap(key, id string, header []byte) ([]byte, error) {
+func (s *Store) unwrap(ctx context.Context, key, id string, header []byte) ([]byte, error) {
 	ring, err := s.Keys(false)
 	if err == nil && ring.Lacks(id) != "" { // another process may have added it
 		ring, err = s.Keys(true)
@@ -125,7 +125,11 @@ func (s *Store) unwrap(key, id string, header []byte) ([]byte, error) {
 			return nil, s.damaged(key, "its header names the wrong key")
 		}
 	}
-	return nil, fmt.Errorf("%v needs key %s: %w", s, id, ErrKey)
+	err = fmt.Errorf("%v needs key %s: %w", s, id, ErrKey)
+	if s.Unopened != nil {
+		err = s.Unopened(ctx, key, id, err)
+	}
+	return nil, err
 }
 
 // probe finds out whether a header is for a key, even if other parts of the header are damaged.
@@ -166,7 +170,7 @@ func (s *Store) decrypt(ctx context.Context, key string, off, n int64) (io.ReadC
 		return nil, err
 	}
 	if r.body = body; r.nr == 0 {
-		if r.aead, err = s.readCipher(key, body); err != nil {
+		if r.aead, err = s.readCipher(ctx, key, body); err != nil {
 			body.Close()
 			return nil, err
 		}
@@ -183,7 +187,7 @@ func (s *Store) cipherOf(ctx context.Context, key string) (cipher.AEAD, error) {
 		return nil, err
 	}
 	defer body.Close()
-	return s.readCipher(key, body)
+	return s.readCipher(ctx, key, body)
 }
 
 // chunkReader returns the bytes of chunks whose tags are right.

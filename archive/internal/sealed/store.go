@@ -52,7 +52,9 @@ type Options struct {
 	// Compressible reports whether the objects with a key are worth compressing.
 	Compressible func(key string) bool
 	// Keys returns the keys. With reload it must look for keys that were added since.
-	Keys      func(reload bool) (*Ring, error)
+	Keys func(reload bool) (*Ring, error)
+	// Unopened may replace the error for an object that needs the missing key id. It may be nil.
+	Unopened  func(ctx context.Context, key, id string, err error) error
 	FrameSize int64 // plain bytes in a frame of new objects; 0 is the default
 }
 
@@ -84,6 +86,9 @@ func New(raw objects.Store, o Options) *Store {
 		tables: newCache[string, *table](8 << 20), frames: newCache[frameID, []byte](8 * maxFrame),
 	}
 }
+
+// Raw returns the store below.
+func (s *Store) Raw() objects.Store { return s.raw }
 
 // Suffixes of the keys in the store.
 const (
