@@ -48,6 +48,9 @@ func (a *Archive) Review(ctx context.Context) ([]policy.Finding, error) {
 	former, err := a.formerDestinations(ctx, p)
 	for _, f := range former {
 		list = append(list, f.findings()...)
+		if f.use != state.Needed {
+			list = append(list, a.reviewHistory(ctx, p, f.name)...)
+		}
 	}
 	return list, err
 }

@@ -128,6 +128,9 @@ func (d *Dir) setGoodPolicy(text string) error {
 		if err := d.SetUses(Unknown, old.Names()...); err != nil {
 			return err
 		}
+		if err := d.noteAddresses(old, text); err != nil {
+			return err
+		}
 	}
 	return d.env.Volume.SetXattr(d.ino, goodPolicyNote, []byte(text))
 }

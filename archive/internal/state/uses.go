@@ -2,7 +2,11 @@
 
 package state
 
-import "maps"
+import (
+	"maps"
+
+	"scoutfs/archive/policy"
+)
 
 // Use says what files have in a destination that the policy has lost. To find that out takes a look
 // at all files, so an agent notes it.
@@ -41,4 +45,28 @@ func (d *Dir) SetUses(use Use, names ...string) error {
 		return nil
 	}
 	return d.SetNote(usesNote, uses)
+}
+
+// addressNote is followed by the name of a destination.
+const addressNote = "address."
+
+// noteAddresses keeps the addresses of the destinations that the text of the next policy lacks.
+func (d *Dir) noteAddresses(old *policy.Policy, text string) error {
+	next, err := parseGoodPolicy(text)
+	for name, address := range old.Destinations {
+		if err == nil && next.Destinations[name] == "" {
+			err = d.SetNote(addressNote+name, address)
+		}
+	}
+	return err
+}
+
+// LastAddress returns where a destination is or was, and whether the agents still use it. The
+// address is empty if a release up to 0.4 has removed the destination.
+func (d *Dir) LastAddress(name string) (address string, isInUse bool, _ error) {
+	if good, err := d.GoodPolicy(); err == nil && good.Destinations[name] != "" {
+		return good.Destinations[name], true, nil
+	}
+	err := d.Note(addressNote+name, &address)
+	return address, false, err
 }
