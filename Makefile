@@ -9,7 +9,7 @@ TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test image-test
+.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -162,6 +162,11 @@ bucket: ## archives in real S3 servers on loopback: root, SeaweedFS as WEED=, mi
 	VERSITYGW=$(CURDIR)/scratch/versitygw WEED=$(abspath $(WEED)) unshare -n sh -c 'ip link set lo up && \
 	  scratch/objects.test -test.v -test.run ^TestReal -test.skip TestRealSeaweedFS/plain/backslash'
 	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -tags system -count=1 -v -run '^Test(Archiver|Import)Bucket$$' ./tests
+
+archive-model: build ## compare restores with a model after accidents, with a real S3 server: root, minutes
+	$(GO) build -C tests/gateway -o $(CURDIR)/scratch/versitygw github.com/versity/versitygw/cmd/versitygw
+	VERSITYGW=$(CURDIR)/scratch/versitygw SCOUTFS=$(CURDIR)/bin/scoutfs $(call gotest,archive-model,testname) \
+	  -tags system -count=1 -timeout 1h -v -run '^TestArchiveModel' ./tests
 
 rclone: ## the adapter for rclone against `rclone serve` on loopback: root, rclone in PATH, minutes
 	unshare -n sh -c 'ip link set lo up && $(GO) test -tags rclone -count=1 -timeout 30m -v -run ^TestRclone ./archive/objects'

@@ -89,21 +89,34 @@ func TestArchiverBucket(t *testing.T) {
 
 // archiverWithServer returns a mount without an archive, and a server for ../s3/bucket.
 func archiverWithServer(t *testing.T) (archiver, string) {
+	gatewayProgram(t)
+	a := archiver{newVolume(t).mount()}
+	addr := fmt.Sprint("127.0.0.1:", freePort(t))
+	startGateway(t, filepath.Dir(a.mnt)+"/s3", addr)
+	return a, addr
+}
+
+func gatewayProgram(t *testing.T) string {
 	program := os.Getenv("VERSITYGW")
 	if program == "" {
 		t.Skip("VERSITYGW does not name the program: see make bucket")
 	}
+	return program
+}
+
+// startGateway serves dir/bucket until kill is called or the test ends.
+func startGateway(t *testing.T, dir, addr string) (kill func()) {
+	server := exec.Command(gatewayProgram(t), "--port", addr, "--access", "test", "--secret", "test-secret",
+		"posix", dir)
 	t.Setenv("AWS_ACCESS_KEY_ID", "test")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
-	a := archiver{newVolume(t).mount()}
-	dir, addr := filepath.Dir(a.mnt), fmt.Sprint("127.0.0.1:", freePort(t))
-	a.do("mkdir -p ../s3/bucket")
-	server := exec.Command(program, "--port", addr, "--access", "test", "--secret", "test-secret", "posix", dir+"/s3")
+	noError(t, "make the bucket", os.MkdirAll(dir+"/bucket", 0o755))
 	noError(t, "start the server", server.Start())
-	t.Cleanup(func() { _, _ = server.Process.Kill(), server.Wait() })
+	kill = func() { _, _ = server.Process.Kill(), server.Wait() }
+	t.Cleanup(kill)
 	testenv.Await(t, "the server listens", func() bool {
 		c, err := net.Dial("tcp", addr)
 		return err == nil && c.Close() == nil
 	})
-	return a, addr
+	return kill
 }
