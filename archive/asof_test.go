@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"testing"
@@ -159,4 +160,69 @@ func TestRestoreWithoutFilesFails(t *testing.T) {
 		}
 		w.run(task("dump")) // the destinations still belong to this volume
 	})
+}
+
+// TestTakeOverWithoutNewerKey: each way back from a lost key ends with an archive that works.
+func TestTakeOverWithoutNewerKey(t *testing.T) {
+	for _, way := range []string{"restore --at", "restore", "rollback", "interrupted"} {
+		t.Run(way, func(t *testing.T) {
+			simulateSealed(t, func(t *testing.T, w *world, old *sealed.Ring) {
+				w.store2.Set(simtest.Condition{Dates: traits.FixedDates})
+				w.writeText("f", "old")
+				w.run(runNow)
+				mount, at := w.snapshot(), w.moment()
+				lost := w.initSaving(Storage{RotateKey: true}).Newest()
+				w.writeText("f", "bad")
+				w.run(runNow, task("dump"))
+				var h *host
+				switch way {
+				case "restore --at":
+					h = w.emptyVolume("new")
+					p := h.withKeys(old)
+					if err := failureOf(restoreVolume(p.Ctx, p.Env, []string{store2}, at, true)); err != nil {
+						t.Fatal(err)
+					}
+				case "restore":
+					h, _ = w.trialAt(time.Time{}, old)
+				default:
+					h = mount()
+				}
+				if way != "restore --at" {
+					h.expectRefused("needs key", task("dump"), takingOver(false))
+					if way == "interrupted" {
+						h.killAfterFirstPut(takingOver(true))
+					}
+					h.run(takingOver(true))
+				}
+				h.writeText("g", "new")
+				h.run(runNow, task("repack"), task("drill"), task("verify"))
+				h.expectFaults("archive_no_agent")
+				h.mustTrialAt(time.Time{}, old).expectTexts("f", "old", "g", "new")
+				h.mustTrialAt(at, old).expectTexts("f", "old")
+				h.Remove("g")
+				h.run(undelete("g"))
+
+				h.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
+				h.run(task("repack"), task("repack"))
+				for _, key := range w.store2.Keys(destination.ObjectsPrefix) {
+					if bytes.Contains(w.store2.Bytes(key), []byte(lost)) {
+						t.Errorf("%s stays", key)
+					}
+				}
+			})
+		})
+	}
+}
+
+func (h *host) killAfterFirstPut(c command) {
+	p := h.Process()
+	p.SetHook(func(call simtest.Call, do func() error) error {
+		if call.Op == "store.Put" {
+			defer p.Kill()
+		}
+		return do()
+	})
+	if _, err := runIn(p, c); err == nil {
+		h.t.Fatal("the command stores nothing")
+	}
 }

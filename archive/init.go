@@ -103,7 +103,7 @@ func (q initRequest) run(ctx context.Context, e *env.Env) (string, error) {
 	a.dir.UsePolicy(s.policy) // a policy file that was there may have other addresses
 	for _, name := range s.names {
 		err := a.destinations.Claim(ctx, name, stores[name], false)
-		if err != nil && !(q.takeOver && env.Is(err, unix.EPERM, container.ErrDamaged)) {
+		if err != nil && !(q.takeOver && env.Is(err, unix.EPERM, container.ErrDamaged, sealed.ErrKey)) {
 			return "", err
 		}
 	}

@@ -199,7 +199,10 @@ func (tl *Timeline) readIndexBatch(ctx context.Context, list []destination.Place
 
 // failObject reports an object whose index cannot be read, unless a repack has deleted it.
 func (tl *Timeline) failObject(at destination.Place, err error) {
-	if !errors.Is(err, unix.ENOENT) {
+	if errors.Is(err, destination.ErrKeyGivenUp) && tl.branch.set != nil { // it must not fail each undelete
+		tl.failed.Put(placeKey(at), "")
+		tl.env.Rare.Warn("given up", "objects whose key is lost are not searched", "err", err)
+	} else if !errors.Is(err, unix.ENOENT) {
 		tl.failed.Put(placeKey(at), "")
 		tl.env.Fail(tl.report, "cannot read the index of an object: files that only it has are left out",
 			at.Destination+": "+destination.ObjectKey(at.Object), err)

@@ -48,6 +48,10 @@ func (set *Set) Sealed(s Store, form sealed.Form) Store {
 	return s
 }
 
+// ErrKeyGivenUp says that an object needs a key which the archive no longer has. It matches
+// [container.ErrDamaged], without the text of that error.
+var ErrKeyGivenUp = fmt.Errorf("a take-over has given up that key%.0w", container.ErrDamaged)
+
 // judgeMissingKey turns a missing key into damage if the last owner does not list that key. A
 // take-over has then given the key up, and its objects must not stop the tasks of the new owner.
 func (s Store) judgeMissingKey(ctx context.Context, key, id string, missing error) error {
@@ -58,7 +62,7 @@ func (s Store) judgeMissingKey(ctx context.Context, key, id string, missing erro
 	if o, err := s.ReadOwner(ctx, slices.Max(numbers)); err != nil || slices.Contains(o.Keys, id) {
 		return missing
 	}
-	return fmt.Errorf("%v: %s has key %s, which the archive has given up: %w", s, key, id, container.ErrDamaged)
+	return fmt.Errorf("%v: %s needs key %s: %w", s, key, id, ErrKeyGivenUp)
 }
 
 // lastOpenOwner returns the number of the last record of an owner whose key this process has, or 0.
@@ -70,6 +74,25 @@ func (s Store) lastOpenOwner(ctx context.Context) (int, error) {
 		}
 	}
 	return 0, err
+}
+
+// GiveUpKeys lets a take-over go on without the newest keys of a store. It repeats the last record
+// of an owner that this process can read, so all that has a newer key then counts as damaged.
+func (set *Set) GiveUpKeys(ctx context.Context, s Store) error {
+	_, last, missing := s.Owner(ctx)
+	if !env.Is(missing, sealed.ErrKey) {
+		return env.Ignore(missing, container.ErrDamaged)
+	}
+	nr, err := s.lastOpenOwner(ctx)
+	if nr == 0 || err != nil {
+		return env.First(err, missing)
+	}
+	o, err := s.ReadOwner(ctx, nr)
+	if err != nil {
+		return err
+	}
+	set.env.Log.Warn("giving up a key, and after keep_deleted all that it has encrypted", "err", missing)
+	return s.PutJSON(ctx, ownerKey(last+1), o)
 }
 
 // checkAnyKey fails unless this process has a key of the store. A reader needs no others than those

@@ -48,6 +48,11 @@ func (m *Tasks) TakeOver(ctx context.Context, taken map[string]destination.Store
 	}
 	names := slices.Sorted(maps.Keys(taken))
 	for _, name := range names {
+		if mayAbandon {
+			if err := m.destinations.GiveUpKeys(ctx, taken[name]); err != nil {
+				return err
+			}
+		}
 		if err := env.First(t.examine(ctx, name, space), space.Err()); err != nil {
 			return err
 		}

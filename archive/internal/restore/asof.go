@@ -75,7 +75,7 @@ func (p *AsOf) CheckReach(ctx context.Context, c *catalog.Catalog) error {
 		}
 		first := slices.MinFunc(list, func(x, y objects.Info) int { return x.Modified.Compare(y.Modified) })
 		id := strings.TrimSuffix(strings.TrimPrefix(first.Key, destination.DumpsPrefix), catalog.SummarySuffix)
-		switch sum, err := catalog.ReadSummary(ctx, s, id); {
+		switch sum, err := catalog.ReadHead(ctx, s, id); {
 		case env.Is(err, sealed.ErrKey):
 			p.Env.Fail(p.Report, "the key opens no dump, so files may be missing", first.Key, err)
 			return nil
