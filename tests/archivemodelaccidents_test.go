@@ -163,7 +163,6 @@ func (s *modelSite) runStaleClone() {
 	s.live[0].sh("rm -r home*; echo clone > clone")
 	s.try(s.anyMount(), "run --now", "dump", "repack", "repack")
 	exchange()
-	s.mayDiverge = true
 }
 
 // runFreshClone lets a copy of the devices write first. Nothing tells it from the real volume.
