@@ -49,11 +49,13 @@ func TestArchiveModel(t *testing.T) {
 // TestArchiveModelFindsPlantedFault uses a program whose dump only claims to succeed.
 func TestArchiveModelFindsPlantedFault(t *testing.T) {
 	s := newModelSite(t, testenv.Seed(t))
+	name := s.users[0].freshName() // only a dump records that a file has lost its last name
+	s.require(s.users[0].write(s.live[0].mnt, name, 1))
 	s.require(s.judge())
 	s.program = filepath.Join(s.dir, "faulty")
 	script := "#!/bin/sh\n[ $2 = dump ] || exec " + bin + ` "$@"`
 	s.require(os.WriteFile(s.program, []byte(script), 0o700))
-	s.require(s.users[0].move(s.live[0].mnt, s.users[0].pick(0), ""))
+	s.require(s.users[0].move(s.live[0].mnt, name, ""))
 	if err := s.judge(); !errors.Is(err, errNotModel) {
 		t.Errorf("the fault is not found: %v", err)
 	}
