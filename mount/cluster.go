@@ -46,6 +46,10 @@ type ClusterStatus struct {
 	Snapshot bool `json:"snapshot,omitempty"`
 	// Unreachable is the elected server if no connection to it can be made.
 	Unreachable *Unreachable `json:"unreachable,omitempty"`
+	// SlotError is why a mount that has started cannot vote with its slot.
+	SlotError string `json:"slot_error,omitempty"`
+	// HostAddresses are the addresses by which other hosts may reach the host of this mount.
+	HostAddresses []string `json:"host_addresses,omitempty"`
 }
 
 // ServerState is the state of the leader's server.
@@ -295,6 +299,7 @@ func (t *statusTree) clusterStatus() ClusterStatus {
 	} else if err := t.m.runner.failure.Load(); err != nil && s.LeaderSlot == nil {
 		s.ServerError = (*err).Error()
 	}
+	t.m.describeSlot(&s)
 	if v.member == nil || v.member.Role != quorum.RoleLeader {
 		return s
 	}

@@ -40,7 +40,8 @@ func (m *Mount) openKeys() error {
 		return block.Refuse(err, "the cluster key of %s cannot be read: %v", name, err)
 	}
 	m.keys = clusterkey.NewRing(blocks, state, m.log)
-	m.port.listen, m.port.wanted = m.listen, m.HasClusterKey
+	m.port.listen = m.listen
+	m.port.wanted = func() bool { return m.HasClusterKey() && m.Slot() != NoSlot }
 	if state.Number() == 0 {
 		return nil
 	}
@@ -49,7 +50,7 @@ func (m *Mount) openKeys() error {
 			"then scoutfs cluster-key rotate", "device", name)
 	}
 	if m.o.Inherit == nil {
-		return m.checkKeySupport(func(slot int) bool { return slot != m.o.QuorumSlot })
+		return m.checkKeySupport(func(slot int) bool { return slot != m.Slot() })
 	}
 	if !m.o.Inherit.Key.Supported && len(m.status.listMounts()) != 1 {
 		return clusterkey.IgnoredError(name, "another mount")
@@ -115,7 +116,7 @@ func (m *Mount) keyLoop(ctx context.Context) {
 
 // holdPort reports whether the port is in the state that the key asks for.
 func (m *Mount) holdPort() bool {
-	if m.o.QuorumSlot == NoSlot {
+	if m.Slot() == NoSlot {
 		return true
 	}
 	err := m.port.adjust()
@@ -140,10 +141,10 @@ func (m *Mount) listen() (net.Listener, error) {
 	if s := m.o.Inherit; s != nil && s.Key.TCP != 0 {
 		return adoptSocket(&s.Key.TCP, net.FileListener)
 	}
-	addr, _ := quorum.SlotAddr(&m.super.Quorum, m.o.QuorumSlot)
+	addr := m.ownSlot().addr
 	l, err := m.o.Host.Listen(addr)
 	if err != nil {
-		return nil, fmt.Errorf("mount: listen on the address of slot %d: %w", m.o.QuorumSlot, err)
+		return nil, fmt.Errorf("mount: listen on the address of slot %d: %w", m.Slot(), err)
 	}
 	return l, nil
 }
@@ -156,7 +157,7 @@ func (m *Mount) listenPacket() (net.PacketConn, error) {
 	if m.o.Host.ListenPacket == nil {
 		return nil, nil
 	}
-	addr, _ := quorum.SlotAddr(&m.super.Quorum, m.o.QuorumSlot)
+	addr := m.ownSlot().addr
 	return m.o.Host.ListenPacket(addr)
 }
 
@@ -171,7 +172,7 @@ func adoptSocket[T any](fd *int, open func(*os.File) (T, error)) (T, error) {
 // keepPorts passes the sockets of a member to the next program, so that no user can take their
 // ports in between.
 func (m *Mount) keepPorts(k *clusterkey.Handover) {
-	if a := m.agent.Load(); a != nil && k.InUse {
+	if a := m.lastAgent(); a != nil && k.InUse {
 		k.UDP, k.TCP = duplicate(a.Socket()), duplicate(m.port.held())
 	}
 }

@@ -202,7 +202,10 @@ func (m *Mount) dropVolume() error {
 }
 
 func (m *Mount) endQuorum(how ending) error {
-	a := m.agent.Load()
+	if a := m.agent.Load(); a != nil && how == forced {
+		a.Abort() // lastAgent may wait for a device
+	}
+	a := m.lastAgent()
 	if a == nil {
 		return nil
 	}
@@ -230,7 +233,7 @@ func (m *Mount) unwind() {
 		e.Abort()
 	}
 	recorded := true
-	if a := m.agent.Load(); a != nil {
+	if a := m.lastAgent(); a != nil {
 		timer := time.AfterFunc(unwindWait, a.Abort)
 		recorded = a.Close() == nil
 		timer.Stop()

@@ -65,7 +65,7 @@ func (f *fencing) loop(ctx context.Context) {
 	tick := time.NewTicker(fencingPoll)
 	defer tick.Stop()
 	for {
-		isOnlyMember := f.m.o.QuorumSlot != NoSlot && f.m.slotCount() <= 1 // the slots can change at any time
+		isOnlyMember := f.m.Slot() != NoSlot && f.m.slotCount() <= 1 // the slots can change at any time
 		if !isOnlyMember {
 			f.poll(ctx)
 		}

@@ -43,6 +43,7 @@ type State struct {
 	Volume         *volume.State
 	Key            clusterkey.Handover
 	Snapshot       bool // the devices are read-only
+	AutoSlot       bool // see [Options]
 }
 
 // Descriptors returns the descriptors that have to stay open.
@@ -176,6 +177,7 @@ func (m *Mount) Suspend(ctx context.Context) (*State, error) {
 	}
 	s.Key = clusterkey.Handover{Supported: true, InUse: m.HasClusterKey()}
 	s.Volume, s.Snapshot = m.vol.Load().State(), m.IsSnapshot()
+	s.AutoSlot = m.o.AutoSlot
 	if m.fileLocks != nil {
 		s.FileLocks = m.fileLocks.State()
 	}
@@ -211,6 +213,7 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 		return fmt.Errorf("mount: options of the previous program: %w", err)
 	}
 	m.live.store(live)
+	m.o.AutoSlot = s.AutoSlot
 	m.live.compactDelayMS.Store(s.CompactDelayMS)
 	o.ReadOnly = s.Snapshot
 	meta, err := block.Adopt(s.Meta, m.o.MetadevPath, o)
@@ -242,7 +245,7 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	}
 	if m.entry, err = m.registry.Get(m.rid); err == nil {
 		m.entry.ExpectPulses()
-		m.entry.SetSlot(m.o.QuorumSlot)
+		m.registerSlot()
 		_ = m.registry.Add(m.rid, m.entry) // the entry of the previous program serves too, but not against clones
 	}
 	return nil

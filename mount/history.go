@@ -14,7 +14,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/fence/proof"
-	"scoutfs/quorum"
 	"scoutfs/server"
 )
 
@@ -100,7 +99,7 @@ func (f *fencing) writeHistory(ctx context.Context, events []proof.Event) (err e
 
 // hostOf returns the address of a mount, which is invalid if the volume does not know the mount.
 func (f *fencing) hostOf(rid format.Rid) netip.Addr {
-	if addr, ok := quorum.SlotAddr(&f.m.super.Quorum, f.m.o.QuorumSlot); ok && rid == f.m.rid {
+	if addr := f.m.ownSlot().addr; addr.IsValid() && rid == f.m.rid {
 		return addr.Addr()
 	}
 	for _, r := range slices.Concat(f.m.runner.fences.List(), f.relayed()) {

@@ -4,6 +4,7 @@ package mount
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"time"
@@ -13,7 +14,6 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/slotaddr"
-	"scoutfs/quorum"
 	"scoutfs/rpc"
 )
 
@@ -25,6 +25,8 @@ type Host struct {
 	Listen func(addr netip.AddrPort) (net.Listener, error)
 	// ListenPacket opens the socket for elections; nil: package quorum does.
 	ListenPacket func(addr netip.AddrPort) (net.PacketConn, error)
+	// Addresses lists the addresses of the host. With ListenPacket, they are unknown by default.
+	Addresses func() ([]netip.Addr, error)
 	// SinceBoot is a clock that also counts while the host sleeps.
 	SinceBoot func() time.Duration
 
@@ -56,6 +58,11 @@ func (h Host) withDefaults() Host {
 			return net.ListenTCP("tcp", net.TCPAddrFromAddrPort(addr))
 		}
 	}
+	if h.Addresses == nil && h.ListenPacket == nil {
+		h.Addresses = slotaddr.OfHost
+	} else if h.Addresses == nil {
+		h.Addresses = func() ([]netip.Addr, error) { return nil, errors.ErrUnsupported }
+	}
 	if h.SinceBoot == nil {
 		h.SinceBoot = sinceBoot
 	}
@@ -65,7 +72,7 @@ func (h Host) withDefaults() Host {
 // connect opens a connection to the server at an address.
 func (m *Mount) connect(ctx context.Context, to netip.AddrPort) (net.Conn, error) {
 	if m.o.Host.dials && to.Addr().Is6() {
-		own, _ := quorum.SlotAddr(&m.super.Quorum, m.o.QuorumSlot)
+		own := m.ownSlot().addr
 		return slotaddr.DialIPv6(ctx, own.Addr(), to)
 	}
 	return m.o.Host.Dial(ctx, to)

@@ -39,6 +39,9 @@ type Options struct {
 	Device string // path of the data device
 	MountOptions
 
+	// AutoSlot lets a mount that does not vote take the slot whose address its host has, at any
+	// time. QuorumSlot is the slot with which it starts.
+	AutoSlot bool
 	// RegistryDir is where this host's mounts are registered.
 	// Default: DefaultRegistryDir.
 	RegistryDir string
@@ -102,6 +105,7 @@ type Mount struct {
 	keys       *clusterkey.Ring
 	keeper     *reserve.Keeper // nil unless the volume is reserved
 	port       port
+	member     member
 	fencing    *fencing
 	fileLocks  *filelock.Client // nil if the kernel keeps them
 	checks     *messages.Checks
@@ -121,8 +125,8 @@ type Mount struct {
 	cancel context.CancelFunc
 	loops  sync.WaitGroup
 
-	// The parts that exist so far. Open sets each of them once; callbacks and the status tree
-	// read them at any time.
+	// The parts that exist so far. Open sets each of them once, and memberLoop can replace the
+	// agent. Callbacks and the status tree read them at any time.
 	agent  atomic.Pointer[quorum.Agent]
 	client atomic.Pointer[rpc.Client]
 	locks  atomic.Pointer[lock.Client]
@@ -276,12 +280,19 @@ func (m *Mount) register() error {
 		return fmt.Errorf("mount: %w", err)
 	}
 	m.entry.ExpectPulses()
-	m.entry.SetSlot(m.o.QuorumSlot)
+	m.registerSlot()
 	m.entry.Inodes = []string{proof.InodeOf(m.entry.Meta), proof.InodeOf(m.entry.Data)}
 	if err := m.registry.Add(m.rid, m.entry); err != nil {
 		return err
 	}
 	return m.joinReservation()
+}
+
+// registerSlot leaves the slot of a mount unknown that may take one later.
+func (m *Mount) registerSlot() {
+	if m.o.QuorumSlot != NoSlot || !m.o.AutoSlot {
+		m.entry.SetSlot(m.o.QuorumSlot)
+	}
 }
 
 // MountedOn records in the registry which FUSE mount serves this one, so that another process can
@@ -317,13 +328,15 @@ func (m *Mount) bringUp(ctx context.Context) error {
 	}
 	m.loops.Go(func() { m.stallLoop(m.ctx) })
 	m.startKeeper()
-	if m.o.QuorumSlot != NoSlot {
-		if err := m.startMember(ctx); err != nil {
-			return err
-		}
+	if err := m.startMember(ctx); err != nil {
+		return err
 	}
 	m.loops.Go(func() { m.keyLoop(m.ctx) })
 	m.startClient()
+	if m.Slot() != NoSlot || m.o.AutoSlot && !m.IsSnapshot() {
+		m.startMemberLoop()
+		m.loops.Go(func() { m.fencing.sweepLoop(m.ctx) })
+	}
 	m.loops.Go(func() { m.releaseLoop(m.ctx) })
 	if !m.IsSnapshot() {
 		m.loops.Go(func() { m.fencing.loop(m.ctx) })
@@ -417,29 +430,25 @@ func (m *Mount) join(ctx context.Context) error {
 }
 
 func (m *Mount) startQuorum(ctx context.Context) error {
-	if err := m.confirmSlot(); err != nil { // another host may have the slot by now
-		return err
-	}
+	own := m.ownSlot()
 	conn, err := m.listenPacket()
 	if err != nil {
 		return fmt.Errorf("mount: %w", err)
 	}
 	agent, err := quorum.Start(ctx, quorum.Options{
-		Conn: conn, Dev: m.dev.meta, Super: m.current(), Slot: m.o.QuorumSlot, Rid: m.rid,
+		Conn: conn, Dev: m.dev.meta, Super: m.current(), Slot: own.nr, Rid: m.rid,
 		HeartbeatTimeout: m.live.heartbeatTimeout, Server: m.runner, Dead: m.fencing.knownDead,
 		OnHeartbeat: m.leaderHeartbeat, Log: m.log, OnResignation: m.runner.noteResignation, Keys: m.keys,
 		SinceBoot: m.o.Host.SinceBoot, Slots: m.runner, OnConfirming: m.runner.membersConfirm,
 	})
-	if errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, syscall.EADDRNOTAVAIL) {
-		addr, _ := quorum.SlotAddr(&m.super.Quorum, m.o.QuorumSlot)
-		return block.Refuse(err, "address %s of quorum slot %d cannot be used on this host: %v", addr, m.o.QuorumSlot,
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return block.Refuse(err, "address %s of quorum slot %d cannot be used on this host: %v", own.addr, own.nr,
 			errors.Unwrap(err))
 	}
 	if err != nil {
 		return fmt.Errorf("mount: %w", err)
 	}
 	m.agent.Store(agent)
-	m.loops.Go(func() { m.fencing.sweepLoop(m.ctx) })
 	return nil
 }
 

@@ -39,10 +39,10 @@ type option struct {
 type optionFile uint8
 
 const (
-	noFile          optionFile = iota
-	fileIfGiven                // read-only, and absent while the option has its default
-	fileWithNewline            // read-only; only the value of this kind ends with a newline
-	liveFile                   // a write changes the option; only for a number
+	noFile      optionFile = iota
+	fileIfGiven            // read-only, and absent while the option has its default
+	slotFile               // read-only; has the present slot, and is the only one with a newline
+	liveFile               // a write changes the option; only for a number
 )
 
 // optionKind is the form of an option: [number], [flag], [text] or [choice].

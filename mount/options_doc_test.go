@@ -29,7 +29,7 @@ func docRow(opt *option) string {
 	if opt.required {
 		def = "required"
 	}
-	file := map[optionFile]string{fileIfGiven: "read-only ", fileWithNewline: "read-only ", liveFile: "yes "}[opt.file]
+	file := map[optionFile]string{fileIfGiven: "read-only ", slotFile: "read-only ", liveFile: "yes "}[opt.file]
 	return fmt.Sprintf("| %s | %s| %s | %s|", quoted(opt.words()...), values, cmp.Or(def, "none"), file)
 }
 

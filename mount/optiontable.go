@@ -147,7 +147,7 @@ var optionTable = []option{
 	},
 	{
 		name: "quorum_slot_nr", help: "quorum slot of a mount that may vote and lead",
-		kind: number{0, format.QuorumSlots - 1}, once: true, file: fileWithNewline,
+		kind: number{0, format.QuorumSlots - 1}, once: true, file: slotFile,
 		field: func(o *MountOptions) any { return &o.QuorumSlot },
 	},
 	{

@@ -203,7 +203,7 @@ func (t *statusTree) info() format.MountInfo {
 	host, _ := os.Hostname()
 	meta, data := t.m.dev.meta.Stalled(), t.m.dev.data.Stalled()
 	return format.MountInfo{
-		Clock: time.Now(), Age: time.Since(began), Slot: t.m.o.QuorumSlot,
+		Clock: time.Now(), Age: time.Since(began), Slot: t.m.Slot(),
 		Version: cmp.Or(t.m.o.Version, UnknownVersion), Host: host,
 		FenceAgent: proof.DaemonRuns.IsSet(t.m.o.RunDir), AgentRefused: proof.AgentRefused.IsSet(t.m.o.RunDir),
 		Stalled: max(meta, data), DataStalled: data > meta, FileLocks: t.m.lockScope(),

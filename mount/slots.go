@@ -52,7 +52,8 @@ func (m *Mount) followSlots() (*format.Super, error) {
 // mayFollow keeps a member from leading that has lost its slot, or that an offline change has
 // declared dead.
 func (m *Mount) mayFollow(super *format.Super) error {
-	slot := m.o.QuorumSlot
+	own := m.ownSlot()
+	slot := own.nr
 	if slot == NoSlot {
 		return nil
 	}
@@ -60,7 +61,7 @@ func (m *Mount) mayFollow(super *format.Super) error {
 	if err != nil {
 		return err
 	}
-	hasLostSlot := super.Quorum.Slots[slot].AddrPort() != m.super.Quorum.Slots[slot].AddrPort()
+	hasLostSlot := super.Quorum.Slots[slot].AddrPort() != own.addr
 	if hasLostSlot || super.FmtVers != m.super.FmtVers || slices.Contains(dead, m.rid) {
 		return block.Refuse(quorum.ErrReconfigured, "the volume was reconfigured, and this mount has lost quorum "+
 			"slot %d: see scoutfs quorum-status, and mount again", slot)
@@ -96,11 +97,13 @@ func (m *Mount) confirmSlot() error {
 func (m *Mount) slotsAnswer() [16]uint64 {
 	_, _ = m.followSlots() // the version shows a failure
 	answer := slotchange.Answer{Version: m.current().Quorum.Version}
+	if slot := m.Slot(); slot != NoSlot {
+		answer.Slot = 1 << slot
+	}
 	if a := m.agent.Load(); a != nil {
 		// After a mount or an election, the first heartbeat may still be to come.
 		ctx, cancel := context.WithTimeout(m.ctx, 5*quorum.HeartbeatInterval)
 		defer cancel()
-		answer.Slot = 1 << m.o.QuorumSlot
 		answer.Votes = syncs.Await(ctx, func() bool { return (&clusterView{member: new(a.Status())}).leader() >= 0 })
 	}
 	return answer.Bits()
@@ -130,7 +133,7 @@ func (s *serverRunner) acceptSlots(have, next format.QuorumConfig) {
 // other.
 func (s *serverRunner) mayWrite(ctx context.Context, term format.Term) error {
 	slots := s.slots.Load()
-	leader := quorum.Leader{Slot: s.m.o.QuorumSlot, Term: term, Rid: s.m.rid}
+	leader := quorum.Leader{Slot: s.m.Slot(), Term: term, Rid: s.m.rid}
 	err := quorum.MayWrite(ctx, s.m.dev.meta, slots.have, leader)
 	if errors.Is(err, quorum.ErrReconfigured) && slots.next.Quorum != slots.have.Quorum {
 		err = quorum.MayWrite(ctx, s.m.dev.meta, slots.next, leader)

@@ -71,7 +71,7 @@ func (m *Mount) pulseLoop() {
 
 func (m *Mount) newStampWriter(term format.Term) *stamp.Writer {
 	permit := func() error { return m.runner.lease.Load().check() }
-	return stamp.NewWriter(*m.stampPair(), stamp.Leader{Rid: m.rid, Term: term, Slot: m.o.QuorumSlot, Permit: permit})
+	return stamp.NewWriter(*m.stampPair(), stamp.Leader{Rid: m.rid, Term: term, Slot: m.Slot(), Permit: permit})
 }
 
 // finishStamps records the last changes if the leadership ends because this mount unmounts.

@@ -78,7 +78,7 @@ func (t *statusTree) sysfsChildren() []*Node {
 		t.m.fencing.historyNode(),
 		t.slotsNode(),
 	}
-	if t.m.o.QuorumSlot != NoSlot {
+	if t.m.Slot() != NoSlot {
 		nodes = append(nodes, dir("quorum",
 			file("is_leader", func() string { return strconv.FormatUint(boolNumber(t.m.isLeader()), 10) }),
 			file("status", t.quorumStatus)),
@@ -132,7 +132,7 @@ func (t *statusTree) quorumStatus() string {
 	if a := t.m.agent.Load(); a != nil {
 		return a.StatusText()
 	}
-	st := quorum.Status{Slot: t.m.o.QuorumSlot, VoteFor: -1} // it is about to start
+	st := quorum.Status{Slot: t.m.Slot(), VoteFor: -1} // it is about to start
 	return st.Text()
 }
 
@@ -173,8 +173,8 @@ func (t *statusTree) optionNodes() (nodes []*Node) {
 		case opt.file == liveFile:
 			nodes = append(nodes, file(opt.name, func() string { return opt.value(t.m.live.snapshot()) }).
 				writable(func(b []byte) error { return t.setOption(opt, b) }))
-		case opt.file == fileWithNewline:
-			nodes = append(nodes, file(opt.name, func() string { return given + "\n" }))
+		case opt.file == slotFile:
+			nodes = append(nodes, file(opt.name, func() string { return fmt.Sprintln(t.m.Slot()) }))
 		case opt.file == fileIfGiven && given != "" && given != opt.shownDefault():
 			nodes = append(nodes, file(opt.name, func() string { return given }))
 		}

@@ -157,6 +157,8 @@ func (v *Vitals) addSlots() {
 			if p := &v.Mounts[i]; s.Rid == p.Rid {
 				if p.Slot = &s.Slot; s.State == SlotLeader {
 					p.Role = RoleLeader
+				} else if s.State != SlotUnmounted {
+					p.Role = RoleMember // an older server does not record a slot that was taken late
 				}
 			}
 		}

@@ -302,8 +302,7 @@ func (a *Agent) electionLoop() {
 	defer close(a.done)
 	err := a.run()
 	if err != nil && !a.aborted.Load() {
-		a.o.Log.Error("quorum member ends after an error: check the devices (dmesg, multipath -ll), "+
-			"and see scoutfs quorum-status", "slot", a.o.Slot, "err", err)
+		a.o.Log.Error("quorum member ends after an error: see scoutfs health", "slot", a.o.Slot, "err", err)
 		a.mu.Lock()
 		a.err = err
 		a.mu.Unlock()

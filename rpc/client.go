@@ -261,6 +261,13 @@ func (c *Client) Term() uint64 {
 	return c.term
 }
 
+// SetQuorum changes [ClientOptions].Quorum for the next greetings.
+func (c *Client) SetQuorum(isMember bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.o.Quorum = isMember
+}
+
 // Connected reports whether there is a greeted connection now.
 func (c *Client) Connected() bool {
 	c.s.mu.Lock()

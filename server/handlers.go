@@ -10,6 +10,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/internal/cluster/slotchange"
 	"scoutfs/lock"
 	"scoutfs/rpc"
 )
@@ -98,6 +99,10 @@ func (s *Server) handleLock(_ context.Context, rid format.Rid, id uint64, l form
 func (s *Server) handleOpenInoMap(
 	_ context.Context, rid format.Rid, _ uint64, args format.NetOpenInoMapArgs, reply openMapFunc,
 ) {
+	if isMember := args == slotchange.Role(rid, true); isMember || args == slotchange.Role(rid, false) {
+		reply(format.NetOpenInoMap{Args: args}, s.setRole(rid, isMember))
+		return
+	}
 	if format.IsInfoGroup(args.Group) {
 		s.passInfoRequest(args, reply)
 		return

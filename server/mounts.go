@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/base/text"
 	"scoutfs/quorum"
 	"scoutfs/server/internal/store"
@@ -58,12 +59,7 @@ func (s *Server) addMounted(rid format.Rid, flags uint64, addr netip.AddrPort) e
 		if _, ok := s.mounted[rid]; ok {
 			return nil
 		}
-		key := format.KeyMountedClient(rid)
-		if err := h.Force(&h.Super().MountedClients, &key, format.Bytes(&mc)); err != nil {
-			return fmt.Errorf("server: mounted client %s: %w", text.Hex16(rid), err)
-		}
-		s.putMountedLocked(rid, mc)
-		return nil
+		return s.writeMounted(h, rid, mc)
 	}
 	for {
 		changed := s.o.Fences.Changed()
@@ -80,6 +76,38 @@ func (s *Server) addMounted(rid format.Rid, flags uint64, addr netip.AddrPort) e
 }
 
 var errReclaiming = errors.New("server: the mount is being reclaimed")
+
+// setRole records that a mount has got or lost a quorum slot since its first greeting.
+func (s *Server) setRole(rid format.Rid, isMember bool) error {
+	isOutdatedLocked := func() bool {
+		mc, ok := s.mounted[rid]
+		return ok && s.knows(rid) && (mc.Flags&format.MountedClientQuorum != 0) != isMember
+	}
+	s.store.Lock()
+	isOutdated := isOutdatedLocked()
+	s.store.Unlock()
+	if !isOutdated {
+		return nil
+	}
+	defer syncs.Wake(s.members.departures) // another member may be free to leave now
+	return s.store.Update(s.ctx, func(h *store.Hold) error {
+		if !isOutdatedLocked() {
+			return nil
+		}
+		mc := s.mounted[rid]
+		mc.Flags ^= format.MountedClientQuorum
+		return s.writeMounted(h, rid, mc)
+	})
+}
+
+func (s *Server) writeMounted(h *store.Hold, rid format.Rid, mc format.MountedClient) error {
+	key := format.KeyMountedClient(rid)
+	if err := h.Force(&h.Super().MountedClients, &key, format.Bytes(&mc)); err != nil {
+		return fmt.Errorf("server: mounted client %s: %w", text.Hex16(rid), err)
+	}
+	s.putMountedLocked(rid, mc)
+	return nil
+}
 
 func (s *Server) putMountedLocked(rid format.Rid, mc format.MountedClient) {
 	s.mounted[rid] = mc

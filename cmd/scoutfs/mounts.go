@@ -103,12 +103,18 @@ func addMountOption(c *cobra.Command) {
 		"any `PATH` in a mount, default $"+mountPathEnv+", the only mount of this host, or the current directory")
 }
 
+// mountPath returns the value of the option of [addMountOption].
+func mountPath(c *cobra.Command) string {
+	if all := runDirOf(c).Records(); !namesPath(c) && len(all) == 1 {
+		return all[0].Dir
+	}
+	return targetPath(c)
+}
+
 // liveRecordOf returns the mount that a command names, if its daemon lives.
 func liveRecordOf(c *cobra.Command) (*rundir.Record, error) {
-	path := targetPath(c)
-	if all := runDirOf(c).Records(); !namesPath(c) && len(all) == 1 {
-		path = all[0].Dir
-	} else if !namesPath(c) && len(all) == 0 {
+	path := mountPath(c)
+	if !namesPath(c) && len(runDirOf(c).Records()) == 0 {
 		return nil, errors.New("no volume is mounted on this host")
 	}
 	r, err := runDirOf(c).RecordOf(path)

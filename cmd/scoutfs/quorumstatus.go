@@ -84,6 +84,8 @@ With --json one object is printed. Numbers that are not known are null:
   snapshot             true for a mount of read-only devices; absent otherwise
   unreachable          the leader, if it accepts no TCP connection from here: slot,
                        address, error, secs; absent otherwise
+  slot_error           why that mount cannot vote with its slot; absent otherwise
+  host_addresses       of the host of that mount
 
 Exit codes:
   0   there is a leader, or the mount has read-only devices and needs none
@@ -96,7 +98,7 @@ Exit codes:
 		Args: cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error { return runQuorumStatus(c, runDir) },
 	}
-	addPathOption(c)
+	addMountOption(c)
 	addJSONOption(c, "a JSON object")
 	addRunDirOption(c, &runDir)
 	return c
@@ -106,13 +108,13 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 	if !inChild() {
 		err := bounded(c, statusLimit)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			return noStatus(runDir, targetPath(c))
+			return noStatus(runDir, mountPath(c))
 		}
 		if !errors.Is(err, process.ErrNoChild) {
 			return err
 		}
 	}
-	s, err := rundir.Dir(runDir).ClusterOf(targetPath(c), text.SafeLines(c.ErrOrStderr()))
+	s, err := rundir.Dir(runDir).ClusterOf(mountPath(c), text.SafeLines(c.ErrOrStderr()))
 	if err != nil {
 		return err
 	}
@@ -209,6 +211,9 @@ func printCluster(w io.Writer, s *mount.ClusterStatus) error {
 
 // printDelays prints devices that hang, and locks that other mounts wait for.
 func printDelays(w io.Writer, s *mount.ClusterStatus) {
+	if s.SlotError != "" {
+		fmt.Fprintf(w, "this mount cannot vote: %s\n", s.SlotError)
+	}
 	if u := s.Unreachable; u != nil {
 		fmt.Fprintf(w, "cannot connect to slot %d at %s by TCP (%s): check that host and the firewalls\n",
 			u.Slot, u.Address, u.Error)

@@ -280,7 +280,7 @@ func (d *Daemon) save(u *upgrade) {
 func (d *Daemon) exec(u *upgrade, leave bool) {
 	next := &succession{
 		State: int(u.file.Fd()), Previous: int(u.previous.Fd()),
-		Args: d.successorArgs(), Foreground: d.args.Foreground, Leave: leave,
+		Args: d.successorArgs(d.m.Slot()), Foreground: d.args.Foreground, Leave: leave,
 	}
 	if next.Foreground {
 		next.Args = slices.Insert(next.Args, 1, "-f")

@@ -64,17 +64,19 @@ func (d *Daemon) open(ctx context.Context) error {
 	})
 	defer late.Stop()
 	if hasAutoSlot(d.options.ours) {
-		return d.openWithOwnSlot(ctx)
+		if err := d.findSlot(ctx); err != nil {
+			return err
+		}
 	}
-	return d.openVolume(ctx, mount.Host{})
+	return d.openVolume(ctx)
 }
 
-func (d *Daemon) openVolume(ctx context.Context, host mount.Host) (err error) {
+func (d *Daemon) openVolume(ctx context.Context) (err error) {
 	a := d.args
 	o := mount.Options{
 		Device: a.Data, MountOptions: d.opts, RunDir: a.RunDir, RegistryDir: a.RegistryDir, Kernel: d.kernel.Cache,
 		OnStatus: d.showStatus, OnFence: d.callFenced, OnHeld: d.recordDeparture, Stopping: d.stopping, Log: d.log,
-		Version: a.Version, ReadOnly: isReadOnly(d.options.flags), Host: host,
+		Version: a.Version, ReadOnly: isReadOnly(d.options.flags), AutoSlot: hasAutoSlot(d.options.ours),
 	}
 	o.CacheSizeMB = d.cacheMiB()
 	if d.successor != nil {

@@ -90,7 +90,7 @@ func (d *Daemon) lastRequests() error {
 
 // recordDeparture notes in a member's record that it has committed and waits to leave.
 func (d *Daemon) recordDeparture() {
-	if d.rec == nil || d.opts.QuorumSlot == mount.NoSlot {
+	if d.rec == nil || d.m.Slot() == mount.NoSlot {
 		return
 	}
 	super, slots := d.m.Super(), 0

@@ -219,7 +219,8 @@ func (d *Daemon) checkProgram(ctx context.Context, program *os.File, version int
 func (d *Daemon) runCheck(ctx context.Context, program *os.File, version int) error {
 	ctx, cancel := context.WithTimeout(ctx, checkWait)
 	defer cancel()
-	args := append([]string{"upgrade", fmt.Sprint("--check-state=", version), "--"}, d.successorArgs()[1:]...)
+	args := append([]string{"upgrade", fmt.Sprint("--check-state=", version), "--"},
+		d.successorArgs(d.opts.QuorumSlot)[1:]...)
 	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", args...)
 	cmd.Args[0], cmd.ExtraFiles, cmd.WaitDelay = "scoutfs", []*os.File{program}, time.Second
 	out, err := cmd.CombinedOutput()

@@ -26,6 +26,7 @@ func recordedDaemon(t *testing.T) *Daemon {
 	t.Helper()
 	a := &Args{Data: "/dev/data", Dir: t.TempDir(), RunDir: t.TempDir(), Options: []string{"acl"}, Say: io.Discard}
 	d := newDaemon(new(Program), a)
+	d.opts = mount.DefaultOptions()
 	var err error
 	if d.rec, err = a.runDir().Add(testID, a.Data, a.Dir, mount.MountOptions{}); err != nil {
 		t.Fatal(err)

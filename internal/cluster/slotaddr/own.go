@@ -14,24 +14,33 @@ import (
 	"scoutfs/internal/base/text"
 )
 
-// Own returns the slot whose address this host has, or -1. It fails if there are several. It asks
-// the interfaces, since a host with ip_nonlocal_bind can bind any address, and no host can bind an
-// IPv6 address that it still checks for duplicates.
+// Own is [SlotOf] for this host.
 func Own(cfg *format.QuorumConfig) (int, error) {
+	own, err := OfHost()
+	if err != nil {
+		return -1, err
+	}
+	return SlotOf(cfg, own)
+}
+
+// OfHost returns the addresses of this host. It asks the interfaces, since a host with
+// ip_nonlocal_bind can bind any address, and no host can bind an IPv6 address that it still checks
+// for duplicates.
+func OfHost() (own []netip.Addr, _ error) {
 	list, err := net.InterfaceAddrs()
 	if err != nil {
-		return -1, fmt.Errorf("list the addresses of this host: %w", err)
+		return nil, fmt.Errorf("list the addresses of this host: %w", err)
 	}
-	var own []netip.Addr
 	for _, a := range list {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
 			own = append(own, prefix.Addr())
 		}
 	}
-	return slotOf(cfg, own)
+	return own, nil
 }
 
-func slotOf(cfg *format.QuorumConfig, own []netip.Addr) (int, error) {
+// SlotOf returns the slot that has one of a host's addresses, or -1. It fails if there are several.
+func SlotOf(cfg *format.QuorumConfig, own []netip.Addr) (int, error) {
 	var found, loopback []int
 	for nr := range cfg.Slots {
 		ip := cfg.Slots[nr].AddrPort().Addr()

@@ -24,7 +24,7 @@ func TestSlotOfHost(t *testing.T) {
 		for nr, ip := range strings.Fields(slots) {
 			cfg.Slots[nr] = format.InetOf(netip.AddrPortFrom(netip.MustParseAddr(ip), uint16(1+nr)))
 		}
-		if got, err := slotOf(&cfg, own); got != max(want, -1) || (err != nil) != (want == several) {
+		if got, err := SlotOf(&cfg, own); got != max(want, -1) || (err != nil) != (want == several) {
 			t.Errorf("%s: slot %d, %v, want %d", slots, got, err, want)
 		}
 	}

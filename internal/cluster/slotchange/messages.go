@@ -79,6 +79,12 @@ func Question(rid format.Rid) format.NetOpenInoMapArgs {
 	return format.NetOpenInoMapArgs{Group: format.InfoGroup(rid), ReqID: magic}
 }
 
+// Role tells the server whether the mount that sends it has a slot. An older server takes it for
+// the request for that mount's facts.
+func Role(rid format.Rid, hasSlot bool) format.NetOpenInoMapArgs {
+	return format.NetOpenInoMapArgs{Group: format.InfoGroup(rid), ReqID: magic + 1 + number(hasSlot)}
+}
+
 // Answer is the answer to a [Question].
 type Answer struct {
 	Version uint64 // the version of the table of slots that the mount uses

@@ -120,6 +120,11 @@ func (c *Cluster) refusal(want Table) *Obstacle {
 	voters := (c.Voting &^ c.Leaving &^ old).count()
 	slots := want.all().count()
 	if needed := quorum.VotesNeeded(slots); voters < needed {
+		if used := old & c.Mounted; used != 0 {
+			return Obstaclef(syscall.EINVAL, "the change would leave no majority, since the list lacks members that "+
+				"run, such as %s: list all slots that are to stay, or add --wait to retire those members step by step",
+				c.Slots.name(used))
+		}
 		return Obstaclef(syscall.EINVAL, "the change would leave no majority, since an election needs %d of the "+
 			"given slots and members run in %d: change fewer slots, or add --wait to go step by step", needed, voters)
 	}

@@ -86,3 +86,15 @@ func pause(ctx context.Context) error {
 		return nil
 	}
 }
+
+// MayLive is [Listen] for one mount. It also returns true if the pulses of another mount may have
+// overwritten those of this one.
+func (p *Pair) MayLive(ctx context.Context, rid format.Rid) (bool, error) {
+	heard, err := Listen(ctx, p.Data, p.Fsid, []format.Rid{rid})
+	for other := range heard {
+		if other == rid || dataPulse(other) == dataPulse(rid) && other != p.Latest().Rid {
+			return true, nil
+		}
+	}
+	return false, err
+}

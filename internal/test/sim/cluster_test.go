@@ -81,6 +81,8 @@ type host struct {
 
 	hidden [2]atomic.Int64 // the bytes at the end of each disk that the host does not see
 
+	adjust func(*mount.Options) // changes the options of its mounts; may be nil
+
 	unaware bool // its program knows nothing of reservations, like that of an earlier release
 }
 
@@ -232,6 +234,9 @@ func (p *process) mount() (*mount.Mount, error) {
 	}
 	o.QuorumHeartbeatMS = cmp.Or(c.heartbeat, o.QuorumHeartbeatMS)
 	o.MetadevPath, o.QuorumSlot = p.devs[metaDisk].Name(), p.h.slot
+	if p.h.adjust != nil {
+		p.h.adjust(&o)
+	}
 	m, err := mount.Open(p.ctx, o)
 	if err == nil {
 		p.m.Store(m)
