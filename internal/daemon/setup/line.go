@@ -14,11 +14,12 @@ import (
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/cluster/slotaddr"
 	"scoutfs/internal/daemon"
+	"scoutfs/internal/daemon/fstab"
 	"scoutfs/mount"
 )
 
 // wanted returns the line that fstab should have. old is the one that it has, or nil.
-func (h *Host) wanted(v Volume, tab *fstab, old *entry) (*entry, error) {
+func (h *Host) wanted(v Volume, tab *fstab.Table, old *fstab.Entry) (*fstab.Entry, error) {
 	given, err := mount.SplitOptions(v.Options)
 	switch {
 	case err != nil:
@@ -27,11 +28,11 @@ func (h *Host) wanted(v Volume, tab *fstab, old *entry) (*entry, error) {
 		if err := h.checkUnused(v, tab); err != nil {
 			return nil, err
 		}
-	case given == nil || !old.isOurs:
+	case given == nil || !old.IsOurs:
 		for _, o := range given {
-			if !strings.Contains(","+old.options+",", ","+o+",") {
+			if !strings.Contains(","+old.Options+",", ","+o+",") {
 				return nil, refuse("line %d of %s was written or edited by hand, and lacks %s: add the option there, "+
-					"or leave it out here", old.nr, tab.path, o)
+					"or leave it out here", old.Nr, tab.Path, o)
 			}
 		}
 		return old, nil
@@ -40,12 +41,12 @@ func (h *Host) wanted(v Volume, tab *fstab, old *entry) (*entry, error) {
 }
 
 // checkUnused refuses devices that fstab has elsewhere, and files that the mount would hide.
-func (h *Host) checkUnused(v Volume, tab *fstab) error {
-	for _, e := range tab.entries {
+func (h *Host) checkUnused(v Volume, tab *fstab.Table) error {
+	for _, e := range tab.Entries {
 		for _, device := range []string{v.Meta, v.Data} {
-			if h.sameDevice(e.source, device) || h.sameDevice(e.meta(), device) {
+			if h.sameDevice(e.Source, device) || h.sameDevice(e.Meta(), device) {
 				return refuse("line %d of %s uses %s for %s: name that directory, or remove that mount first",
-					e.nr, tab.path, device, e.dir)
+					e.Nr, tab.Path, device, e.Dir)
 			}
 		}
 	}
@@ -62,9 +63,9 @@ func (h *Host) checkUnused(v Volume, tab *fstab) error {
 	return err
 }
 
-func (h *Host) newEntry(v Volume, given []string) (*entry, error) {
+func (h *Host) newEntry(v Volume, given []string) (*fstab.Entry, error) {
 	for _, name := range []string{"metadev_path", "remount", "accept_stale_device", "x-systemd.automount"} {
-		if _, found := option(v.Options, name); found {
+		if _, found := fstab.Option(v.Options, name); found {
 			return nil, refuse("setup does not take the option %s: leave it out", name)
 		}
 	}
@@ -85,17 +86,17 @@ func (h *Host) newEntry(v Volume, given []string) (*entry, error) {
 	}
 	for _, usual := range []string{daemon.AutoSlot, "_netdev", "nofail", "x-systemd.mount-timeout=10min"} {
 		name, _, _ := strings.Cut(usual, "=")
-		if _, found := option(v.Options, name); !found {
+		if _, found := fstab.Option(v.Options, name); !found {
 			options = append(options, usual)
 		}
 	}
 	options = append(append(options, h.waitOption(meta)), given...)
-	return &entry{source: data, dir: v.Dir, kind: "scoutfs", options: strings.Join(options, ",")}, nil
+	return &fstab.Entry{Source: data, Dir: v.Dir, Kind: "scoutfs", Options: strings.Join(options, ",")}, nil
 }
 
 // describe checks the options of a line, and prints the slot and the ports that follow from them.
-func (h *Host) describe(e *entry, slots *format.QuorumConfig) error {
-	o, isAuto, err := daemon.ParseOptions(e.options)
+func (h *Host) describe(e *fstab.Entry, slots *format.QuorumConfig) error {
+	o, isAuto, err := daemon.ParseOptions(e.Options)
 	if err != nil {
 		return err
 	}
@@ -114,10 +115,10 @@ func (h *Host) describe(e *entry, slots *format.QuorumConfig) error {
 	} else {
 		return refuse("the volume has no quorum slot %d: use %s", o.QuorumSlot, daemon.AutoSlot)
 	}
-	if r, process, err := rundir.Dir(h.root + mount.DefaultRunDir).Find(realDir(e.dir)); err == nil {
+	if r, process, err := rundir.Dir(h.root + mount.DefaultRunDir).Find(fstab.RealDir(e.Dir)); err == nil {
 		process.Close()
 		if r.Options.QuorumSlot != o.QuorumSlot {
-			h.say("warning: the running mount does not match that: unmount %s, and run the command again", e.dir)
+			h.say("warning: the running mount does not match that: unmount %s, and run the command again", e.Dir)
 		}
 	}
 	if ownErr == nil && own != o.QuorumSlot {

@@ -16,6 +16,7 @@ import (
 
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/fstab"
 	"scoutfs/internal/daemon/systemd"
 	"scoutfs/internal/fsck/devices"
 	"scoutfs/internal/host/hostdir"
@@ -113,9 +114,9 @@ func (h *Host) Remove(v Volume) error {
 	switch {
 	case err != nil:
 		return err
-	case old != nil && !old.isOurs:
+	case old != nil && !old.IsOurs:
 		return refuse("line %d of %s was written or edited by hand, so nothing is removed: unmount %s, "+
-			"delete the line, and run the command again", old.nr, tab.path, v.Dir)
+			"delete the line, and run the command again", old.Nr, tab.Path, v.Dir)
 	case h.mountOn(v.Dir) != nil && (old == nil || !h.hasSystemd):
 		return refuse("setup has not mounted %s: unmount it, and run the command again", v.Dir)
 	}
@@ -125,8 +126,8 @@ func (h *Host) Remove(v Volume) error {
 	}
 	if old != nil {
 		steps = append(steps, func() error {
-			return h.change("remove", "removed", "from "+tab.path+": "+old.line(),
-				func() error { return tab.replace(old, "") })
+			return h.change("remove", "removed", "from "+tab.Path+": "+old.Line(),
+				func() error { return tab.Replace(old, "") })
 		})
 	}
 	agent := systemd.AgentUnit(v.Dir)
@@ -137,10 +138,10 @@ func (h *Host) Remove(v Volume) error {
 	return h.apply(append(steps, func() error { return h.disable(agent) }, h.reload)...)
 }
 
-func (h *Host) hasOtherVolume(tab *fstab, own *entry, dir string) bool {
+func (h *Host) hasOtherVolume(tab *fstab.Table, own *fstab.Entry, dir string) bool {
 	services, _ := filepath.Glob(h.root + "/etc/systemd/system/*.wants/scoutfs@*") // the pattern is valid
 	return services != nil ||
-		slices.ContainsFunc(tab.entries, func(e *entry) bool { return e != own && e.isVolume() }) ||
+		slices.ContainsFunc(tab.Entries, func(e *fstab.Entry) bool { return e != own && e.IsVolume() }) ||
 		slices.ContainsFunc(h.mounts, func(m procfs.Mount) bool {
 			return m.Point != dir && rundir.IsVolumeType(m.Type)
 		})
@@ -155,38 +156,29 @@ func (h *Host) mountOn(dir string) *procfs.Mount {
 	return nil
 }
 
-// realDir resolves the links in an absolute path whose end need not exist. systemd names a mount
-// by its real path.
-func realDir(dir string) string {
-	if real, err := procfs.RealPath(dir); err == nil || dir == "/" {
-		return filepath.Join("/", real)
-	}
-	return filepath.Join(realDir(filepath.Dir(dir)), filepath.Base(dir))
-}
-
 // find resolves v.Dir, and returns its line in fstab, if any. It refuses a directory that has
 // another use.
-func (h *Host) find(v *Volume) (tab *fstab, found *entry, err error) {
+func (h *Host) find(v *Volume) (tab *fstab.Table, found *fstab.Entry, err error) {
 	if v.Dir == "" {
 		return nil, nil, refuse("the name of the directory is empty: give the mount point")
 	}
 	if v.Dir, err = rundir.Absolute(v.Dir); err != nil {
 		return nil, nil, err
 	}
-	v.Dir = realDir(v.Dir)
-	if tab, err = readFstab(h.root + "/etc/fstab"); err != nil {
+	v.Dir = fstab.RealDir(v.Dir)
+	if tab, err = fstab.Read(h.root + "/etc/fstab"); err != nil {
 		return nil, nil, err
 	}
-	for _, e := range tab.entries {
-		if !filepath.IsAbs(e.dir) || realDir(filepath.Clean(e.dir)) != v.Dir {
+	for _, e := range tab.Entries {
+		if !filepath.IsAbs(e.Dir) || fstab.RealDir(filepath.Clean(e.Dir)) != v.Dir {
 			continue
 		}
 		if found != nil {
-			return nil, nil, refuse("lines %d and %d of %s both mount %s: delete one", found.nr, e.nr, tab.path, v.Dir)
+			return nil, nil, refuse("lines %d and %d of %s both mount %s: delete one", found.Nr, e.Nr, tab.Path, v.Dir)
 		}
-		if !e.isVolume() || v.Data != "" && !(h.sameDevice(e.source, v.Data) && h.sameDevice(e.meta(), v.Meta)) {
+		if !e.IsVolume() || v.Data != "" && !(h.sameDevice(e.Source, v.Data) && h.sameDevice(e.Meta(), v.Meta)) {
 			return nil, nil, refuse("line %d of %s mounts other devices on %s: choose another directory, "+
-				"or remove that mount first", e.nr, tab.path, v.Dir)
+				"or remove that mount first", e.Nr, tab.Path, v.Dir)
 		}
 		found = e
 	}
@@ -204,16 +196,16 @@ func (h *Host) makeDir(dir string) error {
 	return h.change("make", "made", dir, func() error { return hostdir.MkdirAll(dir, 0o755) })
 }
 
-func (h *Host) writeLine(tab *fstab, old, want *entry) error {
-	if old != nil && !old.isOurs {
-		h.say("line %d of %s was written or edited by hand, and stays as it is", old.nr, tab.path)
+func (h *Host) writeLine(tab *fstab.Table, old, want *fstab.Entry) error {
+	if old != nil && !old.IsOurs {
+		h.say("line %d of %s was written or edited by hand, and stays as it is", old.Nr, tab.Path)
 	}
-	if old != nil && old.line() == want.line() {
+	if old != nil && old.Line() == want.Line() {
 		return nil
 	}
-	if h.mountOn(want.dir) != nil {
-		h.say("%s keeps its present options until it is mounted again", want.dir)
+	if h.mountOn(want.Dir) != nil {
+		h.say("%s keeps its present options until it is mounted again", want.Dir)
 	}
-	return h.change("write", "wrote", "to "+tab.path+": "+want.line(),
-		func() error { return tab.replace(old, want.line()+"\n") })
+	return h.change("write", "wrote", "to "+tab.Path+": "+want.Line(),
+		func() error { return tab.Replace(old, want.Line()+"\n") })
 }

@@ -19,6 +19,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/fstab"
 	"scoutfs/internal/daemon/systemd"
 	"scoutfs/internal/host/procfs"
 	"scoutfs/internal/test/testenv"
@@ -36,12 +37,12 @@ type rig struct {
 	failAt  int               // the one of them that fails
 }
 
-func newRig(t *testing.T, fstab string) *rig {
-	root := realDir(t.TempDir())
+func newRig(t *testing.T, table string) *rig {
+	root := fstab.RealDir(t.TempDir())
 	r := &rig{T: t, v: Volume{Meta: root + "/meta", Data: root + "/data", Dir: root + "/mnt/a b"}}
 	r.host = Host{root: root, hasSystemd: true, systemctl: r.systemctl}
 	r.answers = map[string]string{}
-	r.write("etc/fstab", fstab)
+	r.write("etc/fstab", table)
 	var devs []block.Device
 	for _, name := range []string{"meta", "data"} {
 		r.write(name, "")
@@ -197,11 +198,11 @@ func TestLinesOfTheAdministratorStay(t *testing.T) {
 }
 
 func TestRefusalsChangeNothing(t *testing.T) {
-	fstab := func(text string) func(*rig) { return func(r *rig) { r.write("etc/fstab", text) } }
+	table := func(text string) func(*rig) { return func(r *rig) { r.write("etc/fstab", text) } }
 	options := func(text string) func(*rig) { return func(r *rig) { r.v.Options = text } }
 	for pattern, spoil := range map[string]func(*rig){
-		"mounts other devices": fstab(`/dev/x ROOT/mnt/a\040b xfs`),
-		"uses .*data for /old": fstab("ROOT/data /old scoutfs metadev_path=/x"),
+		"mounts other devices": table(`/dev/x ROOT/mnt/a\040b xfs`),
+		"uses .*data for /old": table("ROOT/data /old scoutfs metadev_path=/x"),
 		"uses .*meta for none": func(r *rig) {
 			r.must(os.Symlink(r.v.Meta, r.path("dev/disk/by-partuuid/12")))
 			r.write("etc/fstab", `PARTUUID="12" none swap`)
@@ -249,10 +250,10 @@ func TestWithoutSystemdAndFstab(t *testing.T) {
 
 func TestEditMeanwhileIsKept(t *testing.T) {
 	r := newRig(t, "")
-	tab, err := readFstab(r.path("etc/fstab"))
+	tab, err := fstab.Read(r.path("etc/fstab"))
 	r.must(err)
 	r.write("etc/fstab", "# new")
-	r.run(func(*Host, Volume) error { return tab.replace(nil, "line\n") }, "changed meanwhile")
+	r.run(func(*Host, Volume) error { return tab.Replace(nil, "line\n") }, "changed meanwhile")
 	r.want("# new", 0)
 }
 

@@ -1,6 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package setup
+// Package fstab reads and edits the table of file systems. `scoutfs setup` writes its lines there,
+// and mounts and `scoutfs health` learn from them what the host does at boot.
+package fstab
 
 import (
 	"errors"
@@ -15,21 +17,26 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/mount"
 )
+
+// Path is the table of this host.
+const Path = "/etc/fstab"
 
 // markOption is the last option of a line that setup has written. Its value is a checksum of the
 // line, so a line belongs to the administrator from the first edit on.
 const markOption = ",x-scoutfs.setup="
 
-// entry is a line of fstab, without escapes.
-type entry struct {
-	source, dir, kind, options string
+// Entry is a line of fstab, without escapes.
+type Entry struct {
+	Source, Dir, Kind, Options string
 
-	nr         int // the line number, from 1
-	start, end int // the offsets of the line in the file, including its newline
-	isOurs     bool
+	Nr         int  // the line number, from 1
+	start, end int  // the offsets of the line in the file, including its newline
+	IsOurs     bool // setup has written the line, and it was not edited
 }
 
 var (
@@ -44,22 +51,24 @@ func unescape(s string) string {
 	})
 }
 
-// line returns the entry as setup writes it.
-func (e *entry) line() string {
-	options, _, _ := strings.Cut(e.options, markOption)
-	s := fmt.Sprintf("%s %s %s %s", escaper.Replace(e.source), escaper.Replace(e.dir), e.kind, escaper.Replace(options))
+// Line returns the entry as setup writes it.
+func (e *Entry) Line() string {
+	options, _, _ := strings.Cut(e.Options, markOption)
+	s := fmt.Sprintf("%s %s %s %s", escaper.Replace(e.Source), escaper.Replace(e.Dir), e.Kind, escaper.Replace(options))
 	return fmt.Sprintf("%s%s%08x 0 0", s, markOption, crc32.ChecksumIEEE([]byte(s)))
 }
 
-func (e *entry) isVolume() bool { return e.kind == "scoutfs" || rundir.IsVolumeType(e.kind) }
+// IsVolume reports whether the line mounts a ScoutFS volume.
+func (e *Entry) IsVolume() bool { return e.Kind == "scoutfs" || rundir.IsVolumeType(e.Kind) }
 
-func (e *entry) meta() string {
-	path, _ := option(e.options, "metadev_path")
+// Meta returns the path of the metadata device.
+func (e *Entry) Meta() string {
+	path, _ := Option(e.Options, "metadev_path")
 	return path
 }
 
-// option returns the last value of a mount option.
-func option(options, name string) (value string, found bool) {
+// Option returns the last value of a mount option.
+func Option(options, name string) (value string, found bool) {
 	list, _ := mount.SplitOptions(options) // a broken list has no options
 	for _, o := range list {
 		if key, v, _ := strings.Cut(strings.ReplaceAll(o, `"`, ""), "="); strings.EqualFold(key, name) {
@@ -70,18 +79,19 @@ func option(options, name string) (value string, found bool) {
 	return value, found
 }
 
-// fstab is the file as it was read.
-type fstab struct {
-	path, text string
-	entries    []*entry
+// Table is the file as it was read.
+type Table struct {
+	Path, text string
+	Entries    []*Entry
 }
 
-func readFstab(path string) (*fstab, error) {
+// Read reads a table. A missing file is an empty one.
+func Read(path string) (*Table, error) {
 	b, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	t := &fstab{path: path, text: string(b)}
+	t := &Table{Path: path, text: string(b)}
 	end := 0
 	for i, line := range strings.SplitAfter(t.text, "\n") {
 		end += len(line)
@@ -90,19 +100,21 @@ func readFstab(path string) (*fstab, error) {
 			continue
 		}
 		f := append(fields, "", "")
-		e := &entry{
-			source: unescape(f[0]), dir: unescape(f[1]), kind: f[2], options: unescape(f[3]),
-			nr: i + 1, start: end - len(line), end: end,
+		e := &Entry{
+			Source: unescape(f[0]), Dir: unescape(f[1]), Kind: f[2], Options: unescape(f[3]),
+			Nr: i + 1, start: end - len(line), end: end,
 		}
-		e.isOurs = strings.Join(fields, " ") == e.line()
-		t.entries = append(t.entries, e)
+		e.IsOurs = strings.Join(fields, " ") == e.Line()
+		t.Entries = append(t.Entries, e)
 	}
 	return t, nil
 }
 
-// replace writes the file with a text in the place of an entry, or at the end if old is nil. All
+var errChanged = fmt.Errorf("has changed meanwhile: run the command again: %w", text.Explained(unix.EINVAL))
+
+// Replace writes the file with a text in the place of an entry, or at the end if old is nil. All
 // other bytes stay.
-func (t *fstab) replace(old *entry, text string) error {
+func (t *Table) Replace(old *Entry, text string) error {
 	switch {
 	case old != nil:
 		text = t.text[:old.start] + text + t.text[old.end:]
@@ -111,7 +123,7 @@ func (t *fstab) replace(old *entry, text string) error {
 	default:
 		text = t.text + "\n" + text
 	}
-	dir, err := os.Open(filepath.Dir(t.path))
+	dir, err := os.Open(filepath.Dir(t.Path))
 	if err != nil {
 		return err
 	}
@@ -119,13 +131,13 @@ func (t *fstab) replace(old *entry, text string) error {
 	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX); err != nil { // against another run of setup
 		return fmt.Errorf("lock %s: %w", dir.Name(), err)
 	}
-	f, err := os.OpenFile(t.path, os.O_WRONLY|os.O_CREATE, 0o644) // it also makes the target of a link
+	f, err := os.OpenFile(t.Path, os.O_WRONLY|os.O_CREATE, 0o644) // it also makes the target of a link
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if now, err := os.ReadFile(t.path); err != nil || string(now) != t.text {
-		return errors.Join(err, refuse("%s has changed meanwhile: run the command again", t.path))
+	if now, err := os.ReadFile(t.Path); err != nil || string(now) != t.text {
+		return errors.Join(err, fmt.Errorf("%s %w", t.Path, errChanged))
 	}
 	err = renameOver(f, text)
 	if !errors.Is(err, unix.EBUSY) {
@@ -133,7 +145,7 @@ func (t *fstab) replace(old *entry, text string) error {
 	}
 	// The file is a mount point, as in some containers.
 	if _, err := f.WriteString(text); err != nil {
-		return errors.Join(err, os.WriteFile(t.path, []byte(t.text), 0o644))
+		return errors.Join(err, os.WriteFile(t.Path, []byte(t.text), 0o644))
 	}
 	return errors.Join(f.Truncate(int64(len(text))), f.Sync())
 }
@@ -172,4 +184,13 @@ func renameOver(old *os.File, text string) error {
 		return err
 	}
 	return dir.Sync()
+}
+
+// RealDir resolves the links in an absolute path whose end need not exist. systemd names a mount
+// by its real path.
+func RealDir(dir string) string {
+	if real, err := procfs.RealPath(dir); err == nil || dir == "/" {
+		return filepath.Join("/", real)
+	}
+	return filepath.Join(RealDir(filepath.Dir(dir)), filepath.Base(dir))
 }
