@@ -28,8 +28,9 @@ host to the new text file FILE, and print its name. The default is a file in $TM
 and "-" is standard output. The command also works if a daemon hangs or nothing is mounted.
 Only root gets the stacks and all logs.
 
-The report has no keys and no passwords, and without --file-names it names no file of a
-volume. It does name hosts, addresses, devices and mount points.`,
+The report hides keys and passwords, and without --file-names the names of users' files. It
+does name hosts, addresses, devices and mount points. It quotes the errors of other programs,
+such as fence agents, so read it before you publish it.`,
 		Example: "  scoutfs report",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package bugreport collects the text of `scoutfs report`. It reads only the sources that it lists,
-// and never a configuration, a policy, an environment or a command line. See
+// Package bugreport collects the text of `scoutfs report`. It prints only the sources that it
+// lists, and never a configuration, a policy, an environment or a command line. See
 // doc/guide/monitoring.md#report-a-bug.
 package bugreport
 
@@ -16,6 +16,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"scoutfs/internal/client/rundir"
@@ -48,39 +49,44 @@ type section struct {
 
 // Write writes the report. It says in place what cannot be read.
 func Write(w io.Writer, o Options) {
-	var mounts []string
+	f := &filter{keepsNames: o.FileNames}
+	var findings atomic.Pointer[func(*filter) string]
 	list := []section{
 		{title: "versions", read: o.versions},
-		{title: "health", read: func() (string, error) { return o.health(mounts) }},
+		{title: "health", read: func() (string, error) {
+			print, err := o.health()
+			findings.Store(&print)
+			return "", err
+		}},
 	}
 	dir := rundir.Dir(o.RunDir)
 	for _, r := range dir.Records() {
 		list = append(list, mountSections(dir, r)...)
-		mounts = append(mounts, r.Dir)
+		f.mounts = append(f.mounts, r.Dir)
+		f.devices = append(f.devices, r.Meta, r.Data)
 	}
 	list = append(list, section{title: "kernel stacks", read: kernelStacks}, section{"journal", journal, true})
 	logs, _ := filepath.Glob(filepath.Join(o.RunDir, "log", "*.log"))
 	for _, path := range append(logs, daemonlog.File()) {
 		list = append(list, section{"log " + path, func() (string, error) { return tail(path) }, true})
 	}
-	f := o.filter(mounts)
-	for i, r := range readAll(list) {
+	results := readAll(append(list, section{read: hostSecrets}))
+	for i, r := range results {
+		if i == len(list) || list[i].isLog {
+			f.learn(r.text)
+		}
+	}
+	for i, r := range results[:len(list)] {
 		if list[i].isLog {
 			r.text = f.log(r.text)
+		} else if print := findings.Load(); print != nil && list[i].title == "health" {
+			r.text = (*print)(f)
 		}
 		fmt.Fprintf(w, "== %s\n%s\n", list[i].title, r.text)
 		if r.err != nil {
 			fmt.Fprintf(w, "not available: %v\n\n", r.err)
 		}
 	}
-}
-
-func (o Options) filter(mounts []string) *filter {
-	f := newFilter()
-	if o.FileNames {
-		f.mounts = append([]string{}, mounts...)
-	}
-	return f
 }
 
 type result struct {
@@ -119,10 +125,15 @@ func (o Options) versions() (string, error) {
 		o.FileNames, host), err
 }
 
-// health has the messages that every user can see, and filters the others.
-func (o Options) health(mounts []string) (string, error) {
-	f := o.filter(mounts)
+// health asks the mounts. The filter comes later, when it has learned from the logs.
+func (o Options) health() (print func(*filter) string, _ error) {
 	facts, err := health.Gather(o.RunDir, "", sourceWait/2)
+	ofTape, _ := service.Dir(o.RunDir).Health()
+	return func(f *filter) string { return f.health(facts, ofTape) }, err
+}
+
+// health has the messages that every user can see, and filters the others.
+func (f *filter) health(facts []monitor.Facts, ofTape []monitor.Finding) string {
 	for _, m := range facts {
 		if m.ArchiveHealth != nil {
 			for i, fault := range m.ArchiveHealth.Faults {
@@ -131,10 +142,9 @@ func (o Options) health(mounts []string) (string, error) {
 		}
 	}
 	status, findings := monitor.Judge(facts...)
-	if err != nil {
+	if facts == nil {
 		status = monitor.Unknown
 	}
-	ofTape, _ := service.Dir(o.RunDir).Health()
 	for i := range ofTape {
 		ofTape[i].Message = f.text(ofTape[i].Message)
 	}
@@ -142,7 +152,7 @@ func (o Options) health(mounts []string) (string, error) {
 	for _, x := range slices.Concat(findings, ofTape, monitor.Notices(facts...)) {
 		text += fmt.Sprintf("%v %s %s: %s\n", x.Severity, x.Code, x.Dir, x.Message)
 	}
-	return text, err
+	return text
 }
 
 func mountSections(dir rundir.Dir, r *rundir.Record) []section {

@@ -3,109 +3,160 @@
 package bugreport
 
 import (
-	"bytes"
-	"debug/elf"
-	"fmt"
+	"cmp"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
+	"unicode"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/base/text"
 )
 
 // hidden stands for what a filter has left out.
 const hidden = "[...]"
 
-// filter lets only text through that is known to be harmless. A list of what to hide would fail,
-// since errors quote paths, URLs, policies and the output of other programs.
+// filter hides secrets and the names of users' files, and keeps the rest. It knows them by their
+// place in a text, and by their value once it has met them in such a place.
 type filter struct {
-	constants []byte          // the strings of this program
-	known     map[string]bool // whether a phrase is one of them
-	mounts    []string        // the names of files below these directories are wanted
+	keepsNames bool
+	mounts     []string // all names below these directories belong to users
+	devices    []string
+	secrets    values
+	names      values
 }
 
-func newFilter() *filter {
-	f := &filter{known: map[string]bool{"": true}}
-	if program, err := elf.Open("/proc/self/exe"); err == nil {
-		defer program.Close()
-		if s := program.Section(".rodata"); s != nil {
-			f.constants, _ = s.Data() // without the constants all phrases are hidden
+// values are texts that are hidden wherever they begin or end a word.
+type values struct {
+	byStart map[string][]string // keyed by their first minValue bytes, the longest first
+}
+
+// minValue is the length of the shortest value. Shorter ones would match numbers and plain words.
+const minValue = 4
+
+func (v *values) add(value string) {
+	if v.byStart == nil {
+		v.byStart = make(map[string][]string)
+	}
+	if len(value) < minValue {
+		return
+	}
+	list := v.byStart[value[:minValue]]
+	if i, found := slices.BinarySearchFunc(list, value, func(a, b string) int {
+		return cmp.Or(len(b)-len(a), strings.Compare(a, b))
+	}); !found {
+		v.byStart[value[:minValue]] = slices.Insert(list, i, value)
+	}
+}
+
+func (v *values) hide(s string) string {
+	isWord := func(i int) bool {
+		return i >= 0 && i < len(s) && (unicode.IsLetter(rune(s[i])) || unicode.IsDigit(rune(s[i])))
+	}
+	for i := 0; i+minValue <= len(s); i++ {
+		for _, value := range v.byStart[s[i:i+minValue]] {
+			if end := i + len(value); strings.HasPrefix(s[i:], value) && !(isWord(i-1) && isWord(end)) {
+				s = s[:i] + hidden + s[end:]
+				break
+			}
 		}
 	}
-	for errno := range syscall.Errno(134) {
-		f.known[errno.Error()] = true
-	}
-	return f
+	return s
 }
 
-func (f *filter) isConstant(phrase string) bool {
-	if _, ok := f.known[phrase]; !ok {
-		f.known[phrase] = bytes.Contains(f.constants, []byte(phrase))
-	}
-	return f.known[phrase]
-}
-
-var phrasePattern = regexp.MustCompile(`(?s)(.*?)(: |; |$)`)
-
-// text keeps the phrases that this program has itself. Short ones could be names by chance.
+// text filters a message or an error.
 func (f *filter) text(s string) string {
-	var b strings.Builder
-	for _, m := range phrasePattern.FindAllStringSubmatch(s, -1) {
-		phrase := m[1]
-		if !f.known[phrase] && (strings.Count(phrase, " ") < 2 || !f.isConstant(phrase)) {
-			phrase = hidden + f.pathIn(phrase)
-		}
-		b.WriteString(phrase + m[2])
+	if inner, err := strconv.Unquote(s); err == nil && strings.Contains(inner, ": ") && inner[0] != '/' {
+		s = inner // a finding has quoted an error
 	}
-	return b.String()
+	return f.hideNames(f.hideSecrets(s))
 }
 
-// pathIn returns a wanted name, up to the closing quote or the next space.
-func (f *filter) pathIn(phrase string) string {
-	for _, dir := range f.mounts {
-		pattern, err := regexp.Compile(fmt.Sprintf(`"%[1]s/[^"]*"|'%[1]s/[^']*'|(^| )%[1]s/\S*`, regexp.QuoteMeta(dir)))
-		if err == nil && pattern.MatchString(phrase) {
-			return " " + strings.TrimSpace(pattern.FindString(phrase))
-		}
-	}
-	return ""
-}
-
-// The fields of log lines that have only numbers, ids, addresses or words of this program, and
-// those that name files.
 var (
-	plainFields = strings.Fields(`level added addr address attempt block bytes cache_size_mb cartridge copies daemon_pid
-		delay destination direct drive dump errors event excess_bytes failed fence_rid files host id ino inodes ip
-		leaks len length limit_mb lines locks mode mount mounts new next nr objects offset old pause paused pid
-		reason recovering rid role secs seq server since size slot state term took version waited warnings`)
-	nameFields = []string{"path", "name", "file", "after_file", "dir"}
-
-	plainValue   = regexp.MustCompile(`^[\wµ.:~+\[\]-]*$`)
+	nameFields   = []string{"path", "name", "file", "after_file", "kept"}
 	fieldPattern = regexp.MustCompile(`(\w+)=("(?:[^"\\]|\\.)*"|\S*)`)
 )
 
-func (f *filter) field(pair []string) string {
-	name := pair[1]
-	value, err := strconv.Unquote(pair[2])
-	if err != nil {
-		value = pair[2]
+type field struct{ name, value string }
+
+func fieldsOf(line string) (fields []field) {
+	for _, pair := range fieldPattern.FindAllStringSubmatch(line, -1) {
+		value, err := strconv.Unquote(pair[2])
+		if err != nil {
+			value = pair[2]
+		}
+		fields = append(fields, field{pair[1], value})
 	}
-	switch {
-	case slices.Contains([]string{"msg", "io", "setting"}, name) && f.isConstant(value),
-		name == "device" && strings.HasPrefix(value, "/dev/"),
-		slices.Contains(plainFields, name) && plainValue.MatchString(value),
-		slices.Contains(nameFields, name) && f.mounts != nil && !strings.Contains(value, "://"):
-		return pair[0]
-	case name == "daemon":
-		return name + "=" + daemonName.FindString(value)
-	case slices.Contains(nameFields, name), name == "xattr":
-		return name + "=" + hidden
+	return fields
+}
+
+// addNames adds the names of files among some fields to a set.
+func (f *filter) addNames(to *values, fields []field) {
+	for _, x := range fields {
+		if !f.keepsNames && slices.Contains(nameFields, x.name) && f.isUsers(x.value) {
+			to.add(x.value)
+			to.add(filepath.Base(x.value))
+		}
 	}
-	return name + "=" + strconv.Quote(f.text(value))
+}
+
+// learn notes the secrets and names of a log. It is called for all logs before any is filtered.
+func (f *filter) learn(log string) {
+	for line := range strings.Lines(log) {
+		if line = line[len(lineHead.FindString(line)):]; ownLine.MatchString(line) {
+			f.addNames(&f.names, fieldsOf(line))
+		}
+		f.learnSecrets(line)
+	}
+}
+
+// fields filters a line of one of our daemons. Its error may repeat the name of its file.
+func (f *filter) fields(line string) string {
+	fields := fieldsOf(line)
+	var names values
+	f.addNames(&names, fields)
+	var out []string
+	for _, x := range fields {
+		switch {
+		case x.name == "level":
+		case x.name == "xattr", x.name == "key", secretField.MatchString(x.name):
+			x.value = hidden
+		case x.name == "agent": // its arguments may have a password in any place
+			x.value, _, _ = strings.Cut(strings.Trim(x.value, "[]"), " ")
+		case slices.Contains(nameFields, x.name) && !f.keepsNames:
+			x.value = hidden
+		case x.name == "msg":
+			x.value = f.text(x.value)
+		default:
+			start, errno := cutErrno(x.value) // a file may be called "file"
+			x.value = f.text(names.hide(start)) + errno
+		}
+		if quoted := strconv.Quote(x.value); x.value == "" || strings.ContainsAny(quoted, ` =\`) {
+			x.value = quoted
+		}
+		out = append(out, x.name+"="+x.value)
+	}
+	return strings.Join(out, " ")
+}
+
+// cutErrno separates the text of an error number from the end of an error.
+func cutErrno(s string) (start, errno string) {
+	if i := strings.LastIndex(s, ": "); i >= 0 {
+		for nr := range unix.EHWPOISON {
+			if s[i+2:] == nr.Error() {
+				return s[:i], s[i:]
+			}
+		}
+	}
+	return s, ""
 }
 
 var (
-	daemonName = regexp.MustCompile(`^(mount|archive|fenced|tape)`)
+	// A shell that traces a script prints all arguments and variables.
+	shellTrace = regexp.MustCompile(`^(\++ [^ =]*[ =]).*`)
 	// lineHead is the time, and in the journal also the process.
 	lineHead  = regexp.MustCompile(`^(\d{4}-[\d:.TZ+-]+ \S+ scoutfs[a-z-]*\[\d+\]: )?(time=[\d:.TZ+-]+ )?`)
 	ownLine   = regexp.MustCompile(`^level=(DEBUG|INFO|WARN|ERROR) msg=`)
@@ -115,28 +166,25 @@ var (
 		`^(\s+\S+\.(?:go|s):\d+)(?: \S*0x[0-9a-f]+)*$|^(created by \S+ in goroutine \d+)$`)
 )
 
-// log filters the lines of a log, among them the traces of crashes.
+// log filters the lines of a log, among them the traces of crashes and the output of fence agents.
 func (f *filter) log(log string) string {
 	var b strings.Builder
 	inTrace := false
 	for line := range strings.Lines(log) {
 		head := lineHead.FindString(line)
 		line = strings.TrimSuffix(line[len(head):], "\n")
+		if strings.HasPrefix(line, `output="`) { // a log file has the lines of other programs in this form
+			line = text.SafeLine(fieldsOf(line)[0].value)
+		}
 		switch {
 		case ownLine.MatchString(line):
-			var fields []string
-			for _, pair := range fieldPattern.FindAllStringSubmatch(line, -1) {
-				fields = append(fields, f.field(pair))
-			}
-			line = strings.Join(fields, " ")
+			line = f.fields(line)
 		case goroutine.MatchString(line):
 			inTrace = true
 		case inTrace && frame.MatchString(line):
 			line = frame.ReplaceAllString(line, "$1$2$3")
-		case strings.HasPrefix(line, "panic: "):
-			line = "panic: " + f.text(line[len("panic: "):])
-		case line != "":
-			line = f.text(line)
+		default:
+			line = f.text(f.names.hide(shellTrace.ReplaceAllString(line, "${1}"+hidden)))
 		}
 		b.WriteString(head + line + "\n")
 	}
