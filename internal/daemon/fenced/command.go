@@ -63,7 +63,8 @@ func confirm(ctx context.Context, registry string, rid format.Rid, say io.Writer
 	case err != nil:
 		fmt.Fprintf(say, here+"the other hosts cannot be told (%v); "+elsewhere+"\n", err)
 	default:
-		fmt.Fprintln(say, here+"no volume that is mounted here waits for this mount now; "+elsewhere)
+		fmt.Fprintln(say, here+"no server of its volumes waits for this mount any more, or the id is wrong: "+
+			"see scoutfs health")
 	}
 	return nil
 }

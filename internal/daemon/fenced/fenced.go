@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -54,6 +55,8 @@ type Daemon struct {
 
 	reach   *proof.Reach // the reach that was announced last
 	limited *os.File     // open once a reach was announced
+
+	neverLeads atomic.Bool // this host has mounts, and none of them has a quorum slot
 
 	wg    sync.WaitGroup // running agents and system calls
 	slots chan struct{}  // one for each running agent
@@ -97,6 +100,7 @@ func (d *Daemon) Serve(ctx context.Context, again <-chan os.Signal) {
 	d.log.Info("waiting for fence requests", "dir", rundir.Dir(d.runDir).StatusTrees(), "agent", d.config.run,
 		"delay", d.config.delay)
 	d.announceReach() // first, so that the daemon never looks more able than it is
+	d.startProbes(ctx)
 	if f, err := proof.DaemonRuns.Set(d.runDir); err != nil {
 		d.log.Warn("scoutfs health will not see that this daemon runs: check the run directory", "err", err)
 	} else {
@@ -186,6 +190,7 @@ func (d *Daemon) requests() (open []request) {
 		d.log.Error("cannot read the fence requests: check --run-dir", "err", err)
 	}
 	seen := make(map[string]*tree)
+	neverLeads := len(names) > 0
 	for _, name := range names {
 		t := d.trees[name.Name()]
 		if t == nil {
@@ -193,7 +198,9 @@ func (d *Daemon) requests() (open []request) {
 		}
 		seen[name.Name()] = t
 		open = append(open, t.open()...)
+		neverLeads = neverLeads && t.isMissing
 	}
+	d.neverLeads.Store(neverLeads)
 	d.trees = seen
 	return open
 }
@@ -268,8 +275,9 @@ func (d *Daemon) answer(r request, failure error) {
 // tree is the fence directory in the status tree of one mount. If the mount's daemon is stopped,
 // system calls there do not return.
 type tree struct {
-	dir   string
-	limit time.Duration
+	dir       string
+	limit     time.Duration
+	isMissing bool // the mount had no quorum slot at the last call of open
 
 	mu   sync.Mutex
 	busy chan struct{} // closed when the last call has returned, nil before the first one; guarded by mu
@@ -318,6 +326,7 @@ func (t *tree) open() []request {
 		found <- open
 		return err
 	})
+	t.isMissing = errors.Is(err, fs.ErrNotExist)
 	if err != nil {
 		return nil
 	}

@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"strings"
 	"syscall"
+
+	"scoutfs/internal/host/procfs"
 )
 
 // This file recognizes fence agents that were written for the kernel module.
@@ -176,6 +178,10 @@ func (s *scan) read(path string) []byte {
 	}
 	s.files[path] = version
 	if version.size == 0 { // a read of such a file in /proc may never finish
+		return nil
+	}
+	// The installed agents name this program, which a busy host needs seconds to read.
+	if filepath.Base(path) == "scoutfs" && version == versionOf(procfs.Current.Path("exe")) {
 		return nil
 	}
 	text, err := os.ReadFile(path)

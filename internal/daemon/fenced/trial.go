@@ -46,7 +46,7 @@ func Try(ctx context.Context, runDir string, out io.Writer) error {
 }
 
 func (c *configuration) try(ctx context.Context, a *HostsAgent, out io.Writer) error {
-	if err := c.inspect(); err != nil {
+	if err := c.inspectWithin(trialLimit); err != nil {
 		return err
 	}
 	if c.installedAgent() == "" {

@@ -17,6 +17,9 @@ const trustEnv = "SCOUTFS_FENCED_TRUST"
 // inspectLimit bounds the inspection of an agent, which may name files on a mount that hangs.
 var inspectLimit = 2 * time.Second
 
+// trialLimit replaces inspectLimit in a trial, for which no cluster waits.
+const trialLimit = 2 * time.Minute
+
 // agentPoll is how often the daemon looks whether the files of its agent have changed.
 var agentPoll = 2 * time.Second
 
@@ -47,11 +50,13 @@ func (c *configuration) trusted() bool { return slices.Contains(c.env, trustEnv+
 
 // inspect returns a *refusedError unless the files of the agent show that it can be trusted. An
 // agent may name a mount that waits for this fence, so an earlier search can stand in.
-func (c *configuration) inspect() error {
+func (c *configuration) inspect() error { return c.inspectWithin(inspectLimit) }
+
+func (c *configuration) inspectWithin(limit time.Duration) error {
 	if c.trusted() {
 		return nil
 	}
-	s, finished := c.searching.Get(0, inspectLimit, func() *scan {
+	s, finished := c.searching.Get(0, limit, func() *scan {
 		s := search(c.run, c.env)
 		c.searched.Store(s)
 		return s

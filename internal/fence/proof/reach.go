@@ -37,13 +37,16 @@ func (r *Reach) Equal(other *Reach) bool {
 }
 
 // Publish shows r to the mounts of this host. They believe it while the flag [AgentLimited] is set.
-func (r *Reach) Publish(runDir string) error {
-	b, err := json.Marshal(r)
+func (r *Reach) Publish(runDir string) error { return publish(runDir, reachFile, r) }
+
+// publish replaces a file of the run directory with the JSON of a value.
+func publish(runDir, name string, value any) error {
+	b, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(runDir, reachFile)
-	if err := hostdir.Check(runDir, reachFile+".tmp"); err != nil {
+	path := filepath.Join(runDir, name)
+	if err := hostdir.Check(runDir, name+".tmp"); err != nil {
 		return err
 	}
 	if err := hostdir.WriteFile(path+".tmp", b, 0o644); err != nil {
@@ -53,13 +56,22 @@ func (r *Reach) Publish(runDir string) error {
 }
 
 // ReadReach returns what the fence daemon of this host has published.
-func ReadReach(runDir string) (r *Reach) {
-	if !AgentLimited.IsSet(runDir) || hostdir.Check(runDir, reachFile) != nil {
+func ReadReach(runDir string) *Reach {
+	if !AgentLimited.IsSet(runDir) {
 		return nil
 	}
-	b, err := text.ReadFile(filepath.Join(runDir, reachFile), text.MaxConfig)
-	if err != nil || json.Unmarshal(b, &r) != nil {
-		return nil
+	return published[*Reach](runDir, reachFile)
+}
+
+// published returns the value of publish, or the zero value.
+func published[T any](runDir, name string) (value T) {
+	var none T
+	if hostdir.Check(runDir, name) != nil {
+		return none
 	}
-	return r
+	b, err := text.ReadFile(filepath.Join(runDir, name), text.MaxConfig)
+	if err != nil || json.Unmarshal(b, &value) != nil {
+		return none
+	}
+	return value
 }
