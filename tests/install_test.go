@@ -21,6 +21,7 @@ conf=etc/scoutfs/scoutfs-fenced.conf
 make -C .. -o build install PREFIX=/opt
 cd "$DESTDIR"
 opt/sbin/scoutfs-fenced --help
+opt/bin/scoutfs --version
 grep ^SCOUTFS_FENCED_RUN=/opt/libexec/scoutfs/scoutfs-fence-hosts opt/share/doc/scoutfs/scoutfs-fenced.conf
 grep '^exec /opt/sbin/scoutfs fence' opt/libexec/scoutfs/scoutfs-fence-hosts
 test -x opt/libexec/scoutfs/scoutfs-ipmitool
@@ -45,6 +46,14 @@ func installScript(t *testing.T, script string) {
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
+}
+
+// The link for users must not replace the program where sbin and bin are one directory.
+func TestInstallWithMergedBin(t *testing.T) {
+	installScript(t, `
+mkdir -p "$root"/usr/bin; ln -s bin "$root"/usr/sbin
+DESTDIR=$root $make install PREFIX=/usr
+"$root"/usr/bin/scoutfs --version`)
 }
 
 // An uninstallation removes all that installations have made, except the configuration. It keeps

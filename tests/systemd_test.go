@@ -236,6 +236,7 @@ mv /volume/away /volume/meta
 
 mv /etc/fstab /etc/fstab.away; systemctl daemon-reload
 systemctl start scoutfs@mnt-archive
+await 'systemctl is-active scoutfs-mounted@mnt-archive.target'
 upgrade mounted
 crash
 shows 'Status: .the daemon has ended'
@@ -342,7 +343,10 @@ func runUnderSystemd(t *testing.T, script string) {
 	c := newSystemdHost(v)
 	out, err := command(limit, "env", "-C", "..", "DESTDIR="+c.root, "PREFIX=/opt", "PROGRAM="+bin, "packaging/install")
 	noError(t, out, err)
-	for _, unit := range []string{"scoutfs@.service", "scoutfs-archive@.service", "scoutfs-tape.service"} {
+	for _, unit := range []string{
+		"scoutfs@.service", "scoutfs-archive@.service", "scoutfs-tape.service", "scoutfs-mounted@.target",
+		"scoutfs-recalls@.target",
+	} {
 		c.symlink("/opt/lib/systemd/system/"+unit, "etc/systemd/system/"+unit)
 	}
 	if err := os.Mkdir(filepath.Join(c.root, "etc/systemd/system/service.d"), 0o755); err != nil {
