@@ -34,15 +34,29 @@ func archiveFault(code, command string) func(*Facts, report) {
 	}
 }
 
+// waitsForFence reports whether programs may wait for a fence. An agent gives no sign of life then.
+func (f *Facts) waitsForFence() (waits bool) {
+	fenceWaiting(f, func(string, string, ...any) { waits = true })
+	return waits
+}
+
+func archiveNoAgent(f *Facts, found report) {
+	if !f.waitsForFence() {
+		archiveFault("archive_no_agent", "")(f, func(_, message string, args ...any) {
+			found(f.agentCommand(), message, args...)
+		})
+	}
+}
+
 func archiveNotServing(f *Facts, found report) {
-	if !slices.ContainsFunc(f.archiveHealth().Faults, func(x archive.Fault) bool {
+	if f.waitsForFence() || !slices.ContainsFunc(f.archiveHealth().Faults, func(x archive.Fault) bool {
 		return x.Code == "archive_no_agent"
 	}) {
 		return
 	}
 	for _, what := range waitedFor {
 		if secs := f.Vitals.LongestWait[what[0]]; secs >= unservedSecs {
-			found(f.command("archive run"), "a program has waited for %s for %.0f s, and goes on waiting until "+
+			found(f.agentCommand(), "a program has waited for %s for %.0f s, and goes on waiting until "+
 				"this mount has an agent: start one", what[1], secs)
 		}
 	}

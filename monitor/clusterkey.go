@@ -12,11 +12,21 @@ import (
 // severity is OK. A stranger can cause one, so none may raise an alert.
 func Notices(mounts ...Facts) (list []Finding) {
 	for _, f := range mounts {
-		if f.Vitals == nil || f.Vitals.ClusterKey == nil {
+		if f.Vitals == nil {
+			continue
+		}
+		as := func(code string) report {
+			return func(command, message string, args ...any) {
+				list = append(list, Finding{code, OK, f.Dir, fmt.Sprintf(message, args...), command})
+			}
+		}
+		bootNotices(&f, as("boot_needs_help"))
+		switchNotices(&f, as("fencing_unchecked"))
+		if f.Vitals.ClusterKey == nil {
 			continue
 		}
 		add := func(code, command, message string, args ...any) {
-			list = append(list, Finding{code, OK, f.Dir, fmt.Sprintf(message, args...), f.command(command + " -p")})
+			as(code)(f.command(command+" -p"), message, args...)
 		}
 		k := f.Vitals.ClusterKey
 		switch {

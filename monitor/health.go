@@ -57,6 +57,10 @@ type Facts struct {
 	SyncProblem string // why the call that the option durable names does not commit; otherwise ""
 
 	ArchiveHealth *ArchiveHealth // nil if the archive was not looked at
+	Host          *Host          // nil if the host was not looked at
+
+	Unmounted bool   // the host should have the volume on Dir, but it is not mounted
+	WaitsFor  string // why the attempts to mount it have not succeeded yet; "" if there are none
 }
 
 // Check is a condition with a name.
@@ -81,6 +85,7 @@ const (
 // Checks are all conditions, the gravest first.
 var Checks = []Check{
 	{"dead_mount", Critical, "a mount of this host has no daemon: it died, or was fenced", deadMount},
+	{"not_mounted", Critical, "a volume of fstab or of a service is not mounted", notMounted},
 	{"daemon_unresponsive", Critical, "the daemon lives, but does not answer", daemonUnresponsive},
 	{"device_stalled", Critical, "a device has completed no request for 15 s", deviceStalled},
 	{"other_mount_stalled", Critical, "a device of another mount has hung or failed for 15 s", otherMountStalled},
@@ -110,11 +115,14 @@ var Checks = []Check{
 	{"no_majority", Warning, "this mount leads, but hears too few members to fence a host", noMajority},
 	{"member_unresponsive", Warning, "a quorum member does not answer", memberUnresponsive},
 	{"member_unreachable", Warning, "a quorum member receives no UDP from a member that runs", memberUnreachable},
+	{"slot_unusable", Warning, "this host lacks the address of its slot, or the slot is taken", slotUnusable},
 	{"quorum_at_risk", Warning, "the loss of one more member, or of one host, stops the volume", quorumAtRisk},
 	{"client_unresponsive", Warning, "a mount without a quorum slot does not answer", clientUnresponsive},
 	{"locks_late", Warning, "a mount keeps locks that others wait for; seen on the leader's host", locksLate},
 	{"no_fence_agent", Warning, "mounts are on several hosts, and a member's host runs no fence daemon", noFenceAgent},
 	{"cannot_fence", Warning, "the fence agent of a member cannot switch another host off", cannotFence},
+	{"switch_failing", Warning, "the power switch of another host gives no answer, or a wrong one", switchFailing},
+	{"boot_at_risk", Warning, "the next boot would lack a device or the fence daemon", bootAtRisk},
 	{"reservation_faulty", Warning, "a reserved volume cannot fence a mount, or refuses a path", reservationFaulty},
 	{"fence_agent_refused", Warning, "a fence daemon does not trust its agent", fenceAgentRefused},
 	{"host_stays_off", Warning, "a fenced host with power_on=yes is not switched on again", hostStaysOff},
@@ -125,8 +133,7 @@ var Checks = []Check{
 	{"check_overdue", Warning, "no check of the volume has finished for two of its intervals", checkOverdue},
 	{"cluster_key_damaged", Warning, "both blocks of the cluster key are damaged", clusterKeyDamaged},
 	{"cluster_key_exposed", Warning, "every user can read the metadata device, and so its key", clusterKeyExposed},
-	{"archive_no_agent", Warning, "no archive agent serves this mount",
-		archiveFault("archive_no_agent", "archive run")},
+	{"archive_no_agent", Warning, "no archive agent serves this mount", archiveNoAgent},
 	{"archive_destination_failing", Warning, "a destination of the archive cannot be used",
 		archiveFault("archive_destination_failing", "archive status")},
 	{"archive_wait_long", Warning, "a program has waited for a minute for offline data or for space", archiveWaitLong},
@@ -179,7 +186,7 @@ func (f *Facts) onDevices(words string) string {
 }
 
 func shellQuoted(path string) string {
-	if strings.Trim(strings.ToLower(path), "abcdefghijklmnopqrstuvwxyz0123456789/._-") == "" {
+	if strings.Trim(strings.ToLower(path), "abcdefghijklmnopqrstuvwxyz0123456789/._@-") == "" {
 		return path
 	}
 	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
@@ -193,6 +200,9 @@ func deadMount(f *Facts, found report) {
 	if f.Dead && f.Restarting {
 		found("journalctl -t scoutfs", "the daemon has ended, and programs get errors until the volume is mounted "+
 			"again, which is under way: wait, then restart the programs that had files open; if it lasts, read the log")
+	} else if unit := f.mountUnit(); f.Dead && unit != "" {
+		found("systemctl restart "+unit, "the daemon has ended, and programs get errors: read its log "+
+			"(journalctl -t scoutfs), then stop the programs that use the mount, and restart its unit")
 	} else if f.Dead {
 		found(f.command("umount"), "the daemon has ended, and programs get errors: "+
 			"read its log (journalctl -t scoutfs, syslog or /var/log/scoutfs.log), "+
@@ -363,7 +373,7 @@ func memberUnresponsive(f *Facts, found report) {
 		if (s.State == mount.SlotSilent || s.State == mount.SlotMounted && v.Space != nil && v.Mounts != nil) &&
 			!isSlotUp(v, &s) {
 			found(f.command("quorum-status -p"),
-				"the member of slot %d at %s does not answer: check its host, and mount there again; "+
+				"the member of slot %d at %s does not answer: see scoutfs health on its host; "+
 					"if it is mounted, open the ports of all slots for UDP and TCP in the firewalls", s.Slot, s.Address)
 		}
 	}

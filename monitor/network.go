@@ -97,7 +97,8 @@ func whyNoLeader(v *mount.Vitals) string {
 	case c.Slot == nil && up == 0 && c.ServerError != "": // the mount cannot take its slot yet
 		return c.ServerError
 	case c.Slot == nil && c.Unreachable != nil:
-		return fmt.Sprintf("slot %d was elected, but this mount cannot connect to it", c.Unreachable.Slot)
+		return fmt.Sprintf("slot %d was elected, but this mount cannot connect to it", c.Unreachable.Slot) +
+			strangeAddresses(c)
 	case c.Slot != nil && v.Space != nil && silent != "":
 		return fmt.Sprintf("a server answers, but this member at %s receives nothing by UDP from %s: "+
 			"check the firewalls", slotAddress(c, *c.Slot), silent)
@@ -106,8 +107,8 @@ func whyNoLeader(v *mount.Vitals) string {
 	case up >= c.VotesNeeded && (c.Slot == nil || len(c.Slots) == 1):
 		return "enough members answer for an election: if none wins within a minute, read their logs"
 	}
-	why := fmt.Sprintf("an election needs %d of the %d members: mount them, and check the network "+
-		"(if their hosts are gone for good, see scoutfs change-quorum-config --help)", c.VotesNeeded, len(c.Slots))
+	why := fmt.Sprintf("an election needs %d of the %d members: %s (if their hosts are gone for good, see "+
+		"scoutfs change-quorum-config --help)", c.VotesNeeded, len(c.Slots), adviseMembers(v))
 	if up == 1 && len(c.Slots) == 2 && silent != "" {
 		why = "this member does not hear the other one, and waits while that one may lead: check its host and " +
 			"the network"

@@ -59,18 +59,15 @@ func quorumAtRisk(f *Facts, found report) {
 	if c.LeaderSlot == nil || v.Space == nil || v.Mounts == nil {
 		return
 	}
-	var up, down []string // up has rids, and down has addresses
+	var up []string // rids
 	for _, s := range c.Slots {
 		if isSlotUp(v, &s) {
 			up = append(up, s.Rid)
-		} else {
-			down = append(down, s.Address)
 		}
 	}
-	if len(up) <= c.VotesNeeded && down != nil {
+	if len(up) <= c.VotesNeeded && len(up) < len(c.Slots) {
 		found(f.command("quorum-status -p"), "the loss of one more member stops the volume: an election needs %d of "+
-			"the %d members, and has %d; mount the volume with the slot of %s", c.VotesNeeded, len(c.Slots), len(up),
-			strings.Join(down, ", "))
+			"the %d members, and has %d; %s", c.VotesNeeded, len(c.Slots), len(up), adviseMembers(v))
 		return
 	}
 	for _, p := range v.Mounts {

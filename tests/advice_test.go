@@ -76,7 +76,7 @@ func TestAdviceWithoutMajority(t *testing.T) {
 		x.flags = []string{"--registry-dir=" + x.mnt + ".registry"}
 	}
 	first := v.mountInBackground()
-	wantText(t, v.runAdvised("no_leader"), "mount them", "1 of the 2 votes")
+	wantText(t, v.runAdvised("no_leader"), "should have the address 127.0.0.2", "1 of the 2 votes")
 	nodes[1].mount()
 	noError(t, "the first mount", first())
 	wantText(t, v.runAdvised("quorum_at_risk"), "mount the volume with the slot of 127.0.0.3")
@@ -211,11 +211,14 @@ func TestAdviceAboutFenceAgents(t *testing.T) {
 
 	awaitText(t, v.outputOf("health"), `^warning fence_agent_refused .*scoutfs-fence-ssh, export SCOUTFS_POWER_OFF`)
 	reload("scoutfs-fence-ssh\nexport SCOUTFS_POWER_OFF=DIR/power")
-	v.awaitHealthy()
+	awaitText(t, v.outputOf("health"), `\ASCOUTFS OK: .*\nnotice fencing_unchecked .*\n.*\nexit <nil>`)
 
 	reload("scoutfs-fence-ssh\nSCOUTFS_POWER_OFF=DIR/power") // this agent sees neither the variable nor the table
 	awaitText(t, v.outputOf("health"), `^warning cannot_fence .*use the agent scoutfs-fence-hosts`)
 	reload("scoutfs-fence-hosts")
+	awaitText(t, v.outputOf("health"), `^warning switch_failing .* check its address and password`)
+	r.write("power", "#!/bin/sh\ngrep -q password=right", 0o755)
+	r.write("table", strings.ReplaceAll(table, "\n", " password=right\n"), 0o600)
 	v.awaitHealthy()
 }
 

@@ -71,9 +71,9 @@ func checkHostModes(t *testing.T, top string) {
 		switch parent := filepath.Base(filepath.Dir(path)); {
 		case parent == "sysfs" || parent == "debugfs":
 			return fs.SkipDir // the daemon serves these modes
-		case d.Type() == fs.ModeSocket:
+		case d.Type() == fs.ModeSocket, parent == "looks": // a user's lock there would hold an unmount up
 			want = 0o600
-		case strings.Contains(path, "/run/sockets"):
+		case strings.Contains(path, "/run/sockets"), d.Name() == "looks":
 			want = 0o700
 		case d.IsDir():
 			want = 0o755

@@ -49,6 +49,13 @@ func TestAutoSlotBesideLeader(t *testing.T) {
 		v.must("upgrade", "--run-dir", v.run, v.mnt)
 		v.awaitSlot(c.slot)
 		awaitText(t, v.outputOf("mounts"), `\A(.*\n){4}exit <nil>`)
+		if c.slot == "-1" { // the upgraded mount takes its slot while it runs
+			ip("addr", "add", network+".3/24", "dev", "eth0")
+			v.awaitSlot("2")
+			awaitText(t, r.nodes[0].outputOf("quorum-status"), `^2 .* follower `)
+			v.must("upgrade", "--run-dir", v.run, v.mnt)
+			v.awaitSlot("2")
+		}
 	}
 }
 

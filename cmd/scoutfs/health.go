@@ -34,7 +34,7 @@ func newHealthCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "health [-p PATH] [--json]",
 		Short: "say whether all is well, and what to do if not",
-		Long: `Check the mount that has PATH, or all mounts of this host. The first line is the
+		Long: `Check the mount that has PATH, or all volumes of this host. The first line is the
 result; each finding follows with its code, its severity and a command that helps.
 The command exits within ` + healthLimit.String() + `, even if a mount hangs or its daemon is dead.
 It needs no root, but only root sees the files and addresses of an archive's faults.
@@ -45,6 +45,8 @@ Codes:
 ` + codes.String() + `
 Notices follow the findings, and do not change the result:
 
+  boot_needs_help              the next boot may not bring the mount or its agent back
+  fencing_unchecked            a host is fenced in a way that cannot be probed
   no_cluster_key               any process that reaches the leader's port can join
   cluster_key_changing         the leader is turning the key on or off, or rotating it
   mount_without_key            the leader refuses a mount that has no key

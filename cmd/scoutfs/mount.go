@@ -24,7 +24,7 @@ devices or plain files.
 
 Without quorum_slot_nr the mount is a plain client, and waits until a mount with a slot
 runs the server. With quorum_slot_nr=auto it takes the slot whose address this host has,
-if there is one. With -o ro, a volume that was unmounted cleanly also mounts from
+now or later. With -o ro, a volume that was unmounted cleanly also mounts from
 read-only devices, such as a snapshot, without a quorum and a network. Options:
 
 ` + mount.OptionsHelp() + `  ro, nosuid, nodev, noexec, ...  the generic options of mount(8), also with remount

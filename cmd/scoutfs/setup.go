@@ -20,7 +20,7 @@ func newSetupCommand() *cobra.Command {
 host's quorum slot by its addresses, and adds a line with stable device names to /etc/fstab.
 It enables and starts the fence daemon, the mount on DIR and the archive agent. It prints
 what it has changed, and the ports that must be open. If the mount still waits for other
-hosts after 15 s, the command says so and succeeds.
+hosts after 15 s, the command says so and succeeds. The host keeps trying without a limit.
 
 Run the same command on each host. It can be repeated, and -o then replaces the options of
 the earlier run. It never changes or removes a line that you have written or edited.

@@ -18,6 +18,9 @@ import (
 // agentPoll is how often a daemon that has to exit looks at the users of its mount.
 const agentPoll = 2 * time.Second
 
+// agentStopWait is longer than the 90 s after which systemd kills an agent.
+const agentStopWait = 2 * time.Minute
+
 // systemdSeesMounts is false in another mount namespace, where a directory is not the one that
 // systemd knows.
 func systemdSeesMounts() bool {
@@ -31,10 +34,43 @@ func resumeAgent(dir string, say io.Writer) {
 	if !isMounted || !systemdSeesMounts() || !systemd.TakeAgentMark(dir) || systemd.HostStops() {
 		return
 	}
+	startAgent(dir, say)
+}
+
+func startAgent(dir string, say io.Writer) {
 	if err := systemd.RunAgent(dir, true); err != nil {
 		fmt.Fprintf(say, "%s: its archive agent is stopped: run systemctl start '%s' (%v)\n", dir,
 			systemd.AgentUnit(dir), err)
 	}
+}
+
+// usersOf tells the unit of the archive agent from the other users of a mount.
+func usersOf(dir, dev string) (hasAgent bool, others []string) {
+	var found atomic.Bool
+	others = rundir.UsersExcept(dev, func(p procfs.Process) bool {
+		isAgent := systemd.IsAgent(p, dir)
+		if isAgent {
+			found.Store(true)
+		}
+		return isAgent
+	})
+	return found.Load(), others
+}
+
+// stopLoneAgent stops the unit of the archive agent if only the agent keeps the mount busy. It
+// waits until the agent has left the mount.
+func stopLoneAgent(dir, dev string) (stopped bool) {
+	if !systemdSeesMounts() {
+		return false
+	}
+	hasAgent, others := usersOf(dir, dev)
+	if !hasAgent || len(others) > 0 || systemd.RunAgent(dir, false) != nil {
+		return false
+	}
+	for began := time.Now(); hasAgent && time.Since(began) < agentStopWait; hasAgent, _ = usersOf(dir, dev) {
+		time.Sleep(leavePoll)
+	}
+	return true
 }
 
 // stopAgentLast stops the unit of the archive agent when only the agent keeps the mount busy. It
@@ -47,18 +83,11 @@ func (d *Daemon) stopAgentLast(ctx context.Context, dev string) {
 			return
 		case <-time.After(agentPoll):
 		}
-		var hasAgent atomic.Bool
-		others := rundir.UsersExcept(dev, func(p procfs.Process) bool {
-			isAgent := systemd.IsAgent(p, dir)
-			if isAgent {
-				hasAgent.Store(true)
-			}
-			return isAgent
-		})
+		hasAgent, others := usersOf(dir, dev)
 		data, space := d.m.Volume().LongestWaits() // the search does not find the kernel's NFS server
 		needed := (len(others) > 0 || data > 0 || space > 0) && mountpoint.Dev(dir) == dev
 		mustStart := needed && stopped
-		mustStop := !needed && hasAgent.Load()
+		mustStop := !needed && hasAgent
 		if !mustStart && !mustStop {
 			continue
 		}

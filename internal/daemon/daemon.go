@@ -56,6 +56,7 @@ type Daemon struct {
 	stats     fuseconn.Stats
 	lent      zerocopy.Requests
 	faults    syncs.Sample[health.Archive]
+	root      atomic.Pointer[mount.Node]    // the status tree, which exists before m
 	served    atomic.Pointer[fuseconn.Conn] // conn, for the status tree
 	snapshot  atomic.Bool                   // m.IsSnapshot, for the status tree
 	detaching atomic.Int32                  // commands that wait for their answer

@@ -3,6 +3,7 @@
 package daemon
 
 import (
+	"context"
 	"os"
 	"os/signal"
 	"sync"
@@ -55,4 +56,10 @@ func (p *Program) OnInterrupt(fn func()) (stop func()) {
 		close(ended)
 		watch.Wait()
 	}
+}
+
+// untilInterrupt is OnInterrupt as a context.
+func (p *Program) untilInterrupt() (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	return ctx, p.OnInterrupt(cancel)
 }

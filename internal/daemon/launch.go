@@ -20,6 +20,7 @@ import (
 
 	"scoutfs/internal/daemon/systemd"
 	"scoutfs/internal/host/procfs"
+	"scoutfs/monitor"
 )
 
 // A mount's daemon is this program again with the same arguments, in a session of its own. It
@@ -32,7 +33,7 @@ import (
 const readyEnv = "SCOUTFS_READY_FD"
 
 // launch starts the daemon and waits until it serves or has failed.
-func (p *Program) launch(a *Args) error {
+func (p *Program) launch(ctx context.Context, a *Args) error {
 	exe, err := os.Executable()
 	if err != nil {
 		return err
@@ -58,17 +59,16 @@ func (p *Program) launch(a *Args) error {
 	if unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) != nil {
 		closeOnExec()
 	}
-	defer p.OnInterrupt(func() { _ = ours.SetReadDeadline(time.Now()) })()
+	defer context.AfterFunc(ctx, func() { _ = ours.SetReadDeadline(time.Now()) })()
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the daemon: %w", err)
 	}
 	theirs.Close()
-	late := time.AfterFunc(sayAfter, func() {
-		fmt.Fprintf(a.Say, "%s: still waiting for the volume; `scoutfs quorum-status -p %[1]s` shows the reason\n",
-			a.Dir)
+	stopTelling := tellWaits(func() monitor.Facts { return askWaiting(a) }, func(why string) {
+		fmt.Fprintf(a.Say, "%s: still waiting for the volume: %s\n", a.Dir, why)
 	})
-	defer late.Stop()
 	line, err := bufio.NewReader(ours).ReadString('\n')
+	stopTelling()
 	warning, hasWarning := strings.CutPrefix(line, "ok ")
 	switch {
 	case line == "ok\n" || hasWarning:
@@ -79,12 +79,11 @@ func (p *Program) launch(a *Args) error {
 			return nil
 		}
 	case line != "":
-		waitChild(cmd)
+		p.waitChild(cmd)
 		return parseFailure(strings.TrimSuffix(line, "\n"))
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		late.Stop()
 		ours.Close() // the daemon notices it
-		waitChild(cmd)
+		p.waitChild(cmd)
 		return fmt.Errorf("mount on %s: %w", a.Dir, syscall.EINTR)
 	}
 	if errors.Is(err, io.EOF) {
@@ -95,9 +94,13 @@ func (p *Program) launch(a *Args) error {
 
 // waitChild waits for a daemon that ends. A daemon that waits for a device that hangs cannot end
 // and is left running.
-func waitChild(cmd *exec.Cmd) {
+func (p *Program) waitChild(cmd *exec.Cmd) {
 	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
+	p.children.Add(1)
+	go func() {
+		defer p.children.Add(-1)
+		ended <- cmd.Wait()
+	}()
 	select {
 	case <-ended:
 	case <-time.After(forceWait):

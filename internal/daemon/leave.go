@@ -103,6 +103,7 @@ func fromKernel(opcode uint32) bool {
 // closed the connection, after the last mount namespace has dropped the mount.
 func (d *Daemon) leaveWhenFree(ctx context.Context) {
 	dev := mountpoint.Dev(d.args.Dir)
+	defer d.args.runDir().BarLooks(d.args.Dir).Close()
 	began := time.Now()
 	d.use.last.Store(began.UnixNano())
 	d.use.on.Store(true)

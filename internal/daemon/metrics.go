@@ -19,6 +19,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/stats"
 	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/health"
 	"scoutfs/monitor"
 )
@@ -59,6 +60,7 @@ type exporter struct {
 	ctx     context.Context
 	rare    *stats.RateLog
 	archive syncs.Sample[archiveState]
+	host    syncs.Sample[*monitor.Host]
 }
 
 // listenLoop tries until the address is free: a volume matters more than its metrics, and a killed
@@ -94,6 +96,7 @@ func (e *exporter) figures() *monitor.Figures {
 		Counters: d.m.LiveCounters(), Requests: d.stats.Operations(), Waiting: d.conn.Waiting(),
 	}
 	f.Commits, f.LockWaits = d.m.Latencies()
+	f.Host, _ = e.host.Get(0, archiveWait, func() *monitor.Host { return health.HostOf(d.args.RunDir, d.args.Dir) })
 	f.DeadMounts = health.DeadOfVolume(d.args.runDir().Records(), d.m.ID())
 	if f.Vitals.Space != nil { // otherwise the command would wait for a server
 		state, _ := e.archive.Get(archiveAge, archiveWait, e.readArchive)
@@ -123,9 +126,16 @@ func (d *Daemon) archiveStatus(ctx context.Context, flag string, v any) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, archiveLimit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "/proc/self/exe", "archive", "status", flag, d.args.Dir)
-	cmd.Args[0], cmd.Env, cmd.WaitDelay = "scoutfs", []string{}, time.Second
-	out, err := cmd.Output()
+	var out []byte
+	var err error
+	barred := d.args.runDir().Look(ctx, d.args.Dir, func(ctx context.Context) {
+		cmd := exec.CommandContext(ctx, "/proc/self/exe", "archive", "status", flag, d.args.Dir)
+		cmd.Args[0], cmd.Env, cmd.WaitDelay = "scoutfs", []string{}, time.Second
+		out, err = cmd.Output()
+	})
+	if barred != nil {
+		return barred
+	}
 	if exit := new(exec.ExitError); errors.As(err, &exit) {
 		if bytes.Contains(exit.Stderr, []byte(archive.ErrNoArchive.Error())) {
 			return archive.ErrNoArchive
@@ -150,7 +160,7 @@ func (e *exporter) readArchive() archiveState {
 	case archive.ErrNoArchive:
 		return archiveState{}
 	}
-	if e.ctx.Err() == nil {
+	if e.ctx.Err() == nil && err != rundir.ErrUnmounting {
 		e.rare.Error("archive", "metrics lack the archive, since its state cannot be read: try scoutfs archive status",
 			"err", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync/atomic"
 	"syscall"
 
 	"scoutfs/internal/base/text"
@@ -19,6 +20,7 @@ type Program struct {
 	successor *succession     // nil unless this program takes a mount over
 	launched  bool            // a mount command has started this process, and waits for the result on descriptor 3
 	caller    *rundir.Process // the mount(8) that runs this program as its helper, or nil
+	children  atomic.Int32    // the daemons that have failed, but cannot exit yet
 
 	// firstThread takes functions that Main runs. An exec by another thread would kill the first
 	// one, and for that moment other daemons would take this one for killed.
@@ -110,5 +112,10 @@ func (p *Program) mountInBackground(a *Args) error {
 	if err := mountpoint.CheckTimeLimits(); err != nil {
 		fmt.Fprintf(a.Say, "%s: %v\n", a.Dir, err)
 	}
-	return p.launch(a)
+	ctx, stop := p.untilInterrupt()
+	defer stop()
+	if inUnlimitedUnit(a.Dir) {
+		return p.launchUntilMounted(ctx, a, opts.MetadevPath)
+	}
+	return p.launch(ctx, a)
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 
 	"scoutfs/block"
 	"scoutfs/fuseconn"
@@ -57,12 +56,10 @@ func (d *Daemon) open(ctx context.Context) error {
 	if err := coherence.CheckPageSize(os.Getpagesize()); err != nil && d.successor == nil {
 		return err
 	}
-	late := time.AfterFunc(sayAfter, func() {
-		command := "scoutfs quorum-status -p " + a.Dir
-		systemd.Notify("STATUS=waiting for the volume: see " + command)
-		d.log.Warn("still waiting for the volume; the command shows the reason", "command", command)
-	})
-	defer late.Stop()
+	defer tellWaits(d.ownFacts, func(why string) {
+		systemd.Notify("STATUS=waiting for the volume: " + why)
+		d.log.Warn("still waiting for the volume: see scoutfs health", "why", why)
+	})()
 	if hasAutoSlot(d.options.ours) {
 		if err := d.findSlot(ctx); err != nil {
 			return err
@@ -94,6 +91,7 @@ func (d *Daemon) openVolume(ctx context.Context) (err error) {
 
 // showStatus mounts the status tree and records its place. A mount works without both.
 func (d *Daemon) showStatus(id string, root *mount.Node) {
+	d.root.Store(root)
 	var err error
 	if d.rec, err = d.args.runDir().Add(id, d.args.Data, d.args.Dir, d.opts); err != nil {
 		d.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)

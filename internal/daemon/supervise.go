@@ -62,7 +62,9 @@ func (p *Program) supervise(a *Args) error {
 		flags = append(flags, "strictatime") // the mount table has no word for it
 	}
 	a.Options = slices.Concat([]string{o.ours}, o.security, flags)
-	if err := p.launch(a); err != nil && mountpoint.IsMounted(a.Dir) {
+	ctx, stop := p.untilInterrupt()
+	defer stop()
+	if err := p.launch(ctx, a); err != nil && mountpoint.IsMounted(a.Dir) {
 		return err
 	} else if err != nil {
 		log.Warn("the directory is unmounted, giving up: mount it by hand if it is needed", "dir", a.Dir, "err", err)

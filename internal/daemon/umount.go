@@ -45,14 +45,32 @@ type unmounter struct {
 // Unmount unmounts the volume on dir. Unless lazy is set, it waits until the daemon has exited, and
 // says why if that takes long.
 func Unmount(run rundir.Dir, dir string, lazy bool, say io.Writer) error {
+	if stopRetries(run, dir) {
+		return nil
+	}
 	u := unmounter{run: run, dir: dir, lazy: lazy, say: say, hostStops: systemd.HostStops}
 	dropNote := passNote(run, dir)
-	if err := u.unmount(); err != nil {
+	if err := u.unmountInTime(); err != nil {
 		resumeAgent(dir, say)
 		return err
 	}
 	dropNote()
 	return nil
+}
+
+func (u *unmounter) unmountInTime() error {
+	if !inUnlimitedUnit(u.dir) {
+		return u.unmount()
+	}
+	result := make(chan error, 1)
+	go func() { result <- u.unmount() }()
+	select {
+	case err := <-result:
+		return err
+	case <-time.After(unitStopLimit):
+		return refusal(syscall.ETIMEDOUT, "the daemon of %s has not exited in %v: see scoutfs health", u.dir,
+			unitStopLimit)
+	}
 }
 
 func (u *unmounter) unmount() error {
@@ -116,8 +134,10 @@ func (u *unmounter) stopDaemon(r *rundir.Record, proc *rundir.Process) error {
 		}
 	case r.Waiting() || stopping:
 		err = proc.Signal(unix.SIGTERM) // it unmounts when no application uses the mount
+	case u.lazy:
+		err = unmountVolume(u.run, u.dir, false, true)
 	default:
-		err = unmountVolume(u.run, u.dir, false, u.lazy)
+		err = u.unmountPastOurs(dev)
 	}
 	// After EINVAL the directory is already unmounted, and the daemon is about to exit.
 	if err != nil && !errors.Is(err, syscall.EINVAL) {
@@ -127,6 +147,27 @@ func (u *unmounter) stopDaemon(r *rundir.Record, proc *rundir.Process) error {
 		return nil
 	}
 	return u.awaitExit(r, proc, cmp.Or(dev, r.Dev), stopping)
+}
+
+// unmountPastOurs unmounts although a scrape, `scoutfs health` or the unit of the archive agent
+// uses the mount.
+func (u *unmounter) unmountPastOurs(dev string) error {
+	bar := u.run.BarLooks(u.dir)
+	defer bar.Close()
+	late := time.AfterFunc(sayAfter, func() {
+		fmt.Fprintf(u.say, "%s: waiting for a call of scoutfs health or of the metrics: see scoutfs quorum-status\n",
+			u.dir)
+	})
+	bar.Wait()
+	late.Stop()
+	err := unmountVolume(u.run, u.dir, false, false)
+	if !errors.Is(err, syscall.EBUSY) || !stopLoneAgent(u.dir, dev) {
+		return err
+	}
+	if err = unmountVolume(u.run, u.dir, false, false); err != nil {
+		startAgent(u.dir, u.say)
+	}
+	return err
 }
 
 // findBound returns the record of the volume dev that is bound to the directory, with a handle on
@@ -252,6 +293,9 @@ func (u *unmounter) awaitHeld(r *rundir.Record) error {
 
 // ForceUnmount stops the daemon of dir without a commit, and unmounts the volume.
 func ForceUnmount(run rundir.Dir, dir string) error {
+	if stopRetries(run, dir) {
+		return nil
+	}
 	r, proc, err := run.Find(dir)
 	if err != nil {
 		defer run.ClearStatus()

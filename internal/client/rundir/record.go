@@ -48,6 +48,8 @@ type Record struct {
 
 	// HeldBelow is set after a member's last commit: it stays while fewer other members remain.
 	HeldBelow int `json:"held_below,omitempty"`
+	// Failure is why the last attempt has failed, in the record of a mount helper that retries.
+	Failure string `json:"failure,omitempty"`
 }
 
 // The directories of records: for daemons that wait for a server, and for those that serve their
@@ -73,18 +75,24 @@ func (d Dir) recordPath(kind, dir string) string {
 
 // Add records this process as the daemon of dir, which waits for a server.
 func (d Dir) Add(id, data, dir string, o mount.MountOptions) (*Record, error) {
+	return d.add(recordsWaiting, &Record{Dir: dir, Data: data, Meta: o.MetadevPath, Options: o, ID: id})
+}
+
+// add completes and writes a record of this process.
+func (d Dir) add(kind string, r *Record) (*Record, error) {
 	p, err := mount.ThisProcess()
 	if err != nil {
 		return nil, err
 	}
-	r := &Record{
-		PID: p.PID, PIDNS: p.Namespace, Start: p.Start, NS: mountNamespace(),
-		Dir: dir, Data: data, Meta: o.MetadevPath, Options: o, ID: id, run: d,
+	r.PID = p.PID
+	r.PIDNS = p.Namespace
+	r.Start = p.Start
+	r.NS = mountNamespace()
+	r.run = d
+	if !utf8.ValidString(r.Dir) {
+		r.RawDir = []byte(r.Dir)
 	}
-	if !utf8.ValidString(dir) {
-		r.RawDir = []byte(dir)
-	}
-	if err := r.write(recordsWaiting); err != nil {
+	if err := r.write(kind); err != nil {
 		return nil, err
 	}
 	return r, nil

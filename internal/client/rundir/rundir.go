@@ -5,6 +5,8 @@
 //
 //	waiting/DIR.json     the [Record] of a daemon that waits for a server
 //	mounts/DIR.json      the record of a daemon that serves its directory
+//	retrying/DIR.json    the record of a mount helper that repeats failed attempts
+//	looks/DIR.lock       locked while a process looks at the archive of a mount, see [Dir.Look]
 //	log/DIR.log          the output of a daemon in the background
 //	sockets/SERVICE/ID   the socket of a [Service]
 //	sysfs/ID, debugfs/ID the status tree, which package fusefs mounts

@@ -96,7 +96,12 @@ func lookAtArchive(runDir string, r *rundir.Record) Archive {
 	}
 	isVisible := rundir.IsVolumeType(top.Type) && (r.Dev == "" || r.Dev == top.Dev)
 	if isVisible && os.Geteuid() == 0 {
-		if h := SurveyArchive(r.Dir); h.HasArchive || h.Faults == nil {
+		var h Archive
+		look := func(context.Context) { h = SurveyArchive(r.Dir) }
+		if err := rundir.Dir(runDir).Look(context.Background(), r.Dir, look); err != nil {
+			return UncheckedArchive(err.Error(), "")
+		}
+		if h.HasArchive || h.Faults == nil {
 			return h
 		} // root of a container may lack the capabilities
 	}

@@ -32,9 +32,9 @@ func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, er
 	all := rundir.Dir(runDir).Records()
 	asked := slices.DeleteFunc(slices.Clone(all), func(r *rundir.Record) bool { return !r.Lives() })
 	dead := unservedMounts(all)
+	var abs string
 	if path != "" {
-		abs, err := resolveOutside(path, dead, all)
-		if err != nil {
+		if abs, err = resolveOutside(path, dead, all); err != nil {
 			return nil, err
 		}
 		dead = slices.DeleteFunc(dead, func(m procfs.Mount) bool { return !rundir.IsBelow(abs, []string{m.Point}) })
@@ -56,6 +56,7 @@ func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, er
 			if path != "" {
 				addLeadersView(runDir, &f.Vitals.Cluster)
 			}
+			addWait(r, f)
 			answer().AddTo(f)
 		})
 	}
@@ -72,6 +73,7 @@ func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, er
 	for i, f := range facts {
 		facts[i].Restarting = f.Dead && isRestarting(all, f.Dir)
 	}
+	facts = readPlan("", runDir).complete(facts, abs)
 	switch {
 	case len(facts) > 0:
 		return facts, nil

@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -28,7 +30,9 @@ func (h *Host) wanted(v Volume, tab *fstab.Table, old *fstab.Entry) (*fstab.Entr
 		if err := h.checkUnused(v, tab); err != nil {
 			return nil, err
 		}
-	case given == nil || !old.IsOurs:
+	case given == nil && old.IsOurs:
+		return h.updated(old), nil
+	case !old.IsOurs:
 		for _, o := range given {
 			if !strings.Contains(","+old.Options+",", ","+o+",") {
 				return nil, refuse("line %d of %s was written or edited by hand, and lacks %s: add the option there, "+
@@ -38,6 +42,26 @@ func (h *Host) wanted(v Volume, tab *fstab.Table, old *fstab.Entry) (*fstab.Entr
 		return old, nil
 	}
 	return h.newEntry(v, given)
+}
+
+// earlierWaits matches the options by which release 0.4 has made systemd wait. That release wrote
+// the options of the administrator after them.
+var earlierWaits = regexp.MustCompile(`^(metadev_path=(?:"[^"]*"|[^,]*)(?:,` + daemon.AutoSlot +
+	`|,_netdev|,nofail)*)(,x-systemd.mount-timeout=10min)?,x-systemd.requires(?:-mounts-for)?=[^,]*(.*)`)
+
+// updated returns a line of setup with the options that this release gives it.
+func (h *Host) updated(old *fstab.Entry) *fstab.Entry {
+	m := earlierWaits.FindStringSubmatch(old.Options)
+	if m == nil {
+		return old
+	}
+	options := []string{m[1]}
+	if m[2] != "" {
+		options = append(options, fstab.NoMountLimit)
+	}
+	e := *old
+	e.Options = strings.Join(append(options, h.waitOptions(e.Meta(), e.Source)...), ",") + m[3]
+	return &e
 }
 
 // checkUnused refuses devices that fstab has elsewhere, and files that the mount would hide.
@@ -84,13 +108,13 @@ func (h *Host) newEntry(v Volume, given []string) (*fstab.Entry, error) {
 	if strings.Contains(meta, ",") {
 		options[0] = `metadev_path="` + meta + `"`
 	}
-	for _, usual := range []string{daemon.AutoSlot, "_netdev", "nofail", "x-systemd.mount-timeout=10min"} {
+	for _, usual := range []string{daemon.AutoSlot, "_netdev", "nofail", fstab.NoMountLimit} {
 		name, _, _ := strings.Cut(usual, "=")
 		if _, found := fstab.Option(v.Options, name); !found {
 			options = append(options, usual)
 		}
 	}
-	options = append(append(options, h.waitOption(meta)), given...)
+	options = slices.Concat(options, h.waitOptions(meta, data), given)
 	return &fstab.Entry{Source: data, Dir: v.Dir, Kind: "scoutfs", Options: strings.Join(options, ",")}, nil
 }
 
@@ -117,6 +141,9 @@ func (h *Host) describe(e *fstab.Entry, slots *format.QuorumConfig) error {
 	}
 	if r, process, err := rundir.Dir(h.root + mount.DefaultRunDir).Find(fstab.RealDir(e.Dir)); err == nil {
 		process.Close()
+		if now, err := rundir.ReadStatus[int](r.StatusTree() + "/mount_options/quorum_slot_nr"); err == nil {
+			r.Options.QuorumSlot = *now
+		}
 		if r.Options.QuorumSlot != o.QuorumSlot {
 			h.say("warning: the running mount does not match that: unmount %s, and run the command again", e.Dir)
 		}

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/daemon/fstab"
 )
 
 // stableNames are the names below /dev that survive a reboot, the best first. The alias of a
@@ -69,9 +71,7 @@ func deviceNumber(path string) string {
 
 // sameDevice reports whether a name in fstab means the device or file with the path.
 func (h *Host) sameDevice(name, path string) bool {
-	if tag, value, ok := strings.Cut(name, "="); ok && !filepath.IsAbs(name) { // such as PARTUUID=
-		name = h.root + "/dev/disk/by-" + strings.ToLower(tag) + "/" + strings.Trim(value, `"'`)
-	}
+	name = fstab.DevicePath(h.root, name)
 	if !filepath.IsAbs(name) {
 		return false
 	}
@@ -83,13 +83,17 @@ func (h *Host) sameDevice(name, path string) bool {
 	return name == path || os.SameFile(a, b)
 }
 
-// waitOption makes systemd wait for the metadata device. It waits for the data device by itself.
-func (h *Host) waitOption(path string) string {
-	if strings.HasPrefix(path, h.root+"/dev/") && deviceNumber(path) != "" {
-		return "x-systemd.requires=" + path
+// waitOptions lets systemd wait for the data device without a limit, and for the file system of a
+// metadata file. The mount helper waits for a metadata device, since systemd would give up.
+func (h *Host) waitOptions(meta, data string) (options []string) {
+	if strings.HasPrefix(data, h.root+"/dev/") && deviceNumber(data) != "" {
+		options = append(options, fstab.NoDeviceLimit)
 	}
-	for strings.ContainsAny(path, awkward) {
-		path = filepath.Dir(path)
+	if strings.HasPrefix(meta, h.root+"/dev/") && deviceNumber(meta) != "" {
+		return options
 	}
-	return "x-systemd.requires-mounts-for=" + path
+	for strings.ContainsAny(meta, awkward) {
+		meta = filepath.Dir(meta)
+	}
+	return append(options, "x-systemd.requires-mounts-for="+meta)
 }

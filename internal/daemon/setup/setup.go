@@ -200,6 +200,10 @@ func (h *Host) writeLine(tab *fstab.Table, old, want *fstab.Entry) error {
 	if old != nil && !old.IsOurs {
 		h.say("line %d of %s was written or edited by hand, and stays as it is", old.Nr, tab.Path)
 	}
+	if want.GivesUp() {
+		h.say("warning: a boot gives up on %s if the storage or the other hosts are late: see man mount.scoutfs",
+			want.Dir)
+	}
 	if old != nil && old.Line() == want.Line() {
 		return nil
 	}

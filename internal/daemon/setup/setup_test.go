@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -177,13 +178,62 @@ func TestSecondRunCompletesTheFirst(t *testing.T) {
 	}
 }
 
+// A repeated setup removes the time limits of release 0.4, and keeps what the administrator gave.
+func TestLineOfEarlierRelease(t *testing.T) {
+	const usual, wait = "quorum_slot_nr=auto,_netdev,nofail,", "x-systemd.requires-mounts-for=ROOT/meta"
+	const limit = "x-systemd.mount-timeout=10min,"
+	for old, given := range map[string]string{
+		usual + limit + wait: "",
+		"_netdev,nofail," + limit + wait + ",quorum_slot_nr=2,noacl": "quorum_slot_nr=2,noacl",
+		usual + wait + "," + limit + "ro":                            limit + "ro",
+	} {
+		r := newRig(t, "")
+		r.v.Options = given
+		r.run(add, "ok$")
+		fresh := r.fstab()
+		options := strings.ReplaceAll("metadev_path=ROOT/meta,"+old, "ROOT", r.host.root)
+		e := fstab.Entry{Source: r.v.Data, Dir: r.v.Dir, Kind: "scoutfs", Options: options}
+		r.write("etc/fstab", e.Line()+"\n")
+		r.v.Options = ""
+		r.run(add, "ok$")
+		r.want(fresh, allUnits)
+		r.run(add, "nothing to change\nok$")
+	}
+}
+
+// The systemd of a container ignores devices, so this test asks systemd's generator what it makes
+// of a line with disks.
+func TestSystemdWaitsForDisks(t *testing.T) {
+	testenv.NeedRoot(t)
+	const generator = "/usr/lib/systemd/system-generators/systemd-fstab-generator"
+	if _, err := os.Stat(generator); err != nil {
+		testenv.Missing(t, "needs systemd")
+	}
+	r := newRig(t, "")
+	meta, data := r.path("dev/ssd"), r.path("dev/hdd")
+	for _, node := range []string{meta, data} {
+		r.must(unix.Mknod(node, unix.S_IFBLK, int(unix.Mkdev(60, 0)))) // no driver has that number
+	}
+	e := r.host.updated(&fstab.Entry{Source: data, Dir: "/v", Kind: "scoutfs", Options: "metadev_path=" + meta +
+		",quorum_slot_nr=auto,_netdev,nofail,x-systemd.mount-timeout=10min,x-systemd.requires=" + meta})
+	r.write("etc/fstab", strings.ReplaceAll(e.Line(), r.host.root, "")+"\n")
+	c := exec.Command("sh", "-ec", `SYSTEMD_FSTAB=$PWD/etc/fstab $0 $PWD $PWD $PWD
+		grep -x TimeoutSec=infinity v.mount
+		grep -x JobRunningTimeoutSec=infinity dev-hdd.device.d/*
+		! grep -E 'dev-ssd|Before=remote-fs' v.mount`, generator)
+	c.Dir = r.host.root
+	if out, err := c.CombinedOutput(); err != nil {
+		t.Errorf("%s: %v\n%s", e.Line(), err, out)
+	}
+}
+
 func TestLinesOfTheAdministratorStay(t *testing.T) {
 	r := newRig(t, "")
 	r.run(add, "ok$")
 	r.must(os.Symlink("mnt", r.path("link")))
 	ours := r.fstab()
 	for _, line := range []string{
-		strings.Replace(ours, "10min", "20min", 1), strings.Replace(ours, "\n", " # mine\n", 1),
+		strings.Replace(ours, "infinity", "20min", 1), strings.Replace(ours, "\n", " # mine\n", 1),
 		strings.Replace(ours, " 0 0", ",ro 0 0", 1),
 		"ROOT/data\tROOT/link/a\\040b/\tfuse.scoutfs\tdefaults,metadev_path=ROOT/meta,quorum_slot_nr=2\r\n",
 	} {
@@ -296,11 +346,11 @@ func TestStableNames(t *testing.T) {
 	for given, pattern := range map[string]string{
 		"sda": "wwn-1\nok", "disk/by-path/pci-1": "wwn-1\nok", "disk/by-id/scsi-1": "scsi-1\nok",
 		"sdb": "no stable name.*sdb\nok", "sdc": "part of /dev/dm-0", "dm-0": "dm-uuid-mpath-2\nok",
-		"dm-1": "mapper/vg-meta\nok", "vg/meta": `requires=\S*/vg/meta\nok`, "vda1": "by-partuuid/3\nok",
+		"dm-1": "mapper/vg-meta\nok", "vg/meta": `/vg/meta\nok`, "vda1": "by-partuuid/3\nok",
 	} {
 		r.run(func(h *Host, _ Volume) error {
 			name, err := h.stableName(r.path("dev/" + given))
-			h.say("%s", h.waitOption(name))
+			h.say("%s", name)
 			return err
 		}, pattern)
 	}

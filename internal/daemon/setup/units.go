@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	fenceUnit = "scoutfs-fenced.service"
+	fenceUnit = systemd.FenceUnit
 	// mountWait covers an election, but not the time until setup has run on another host.
 	mountWait = 15 * time.Second
 )
@@ -55,7 +55,7 @@ func (h *Host) checkUnits(dir string) error {
 	if _, err := os.Lstat(h.root + "/etc/systemd/system/" + unit); err == nil {
 		return refuse("/etc/systemd/system/%s defines the mount on %s: remove that file first", unit, dir)
 	}
-	service := "scoutfs@" + strings.TrimSuffix(unit, ".mount") + ".service"
+	service := systemd.ServiceUnit(dir)
 	if h.ask("is-enabled", service) == "enabled" {
 		return refuse("%s mounts %s: disable and stop that unit first", service, dir)
 	}
@@ -125,8 +125,7 @@ func (h *Host) startMount(dir string) error {
 		return fmt.Errorf("%s is not mounted: see journalctl -u '%s', and run the command again: %w", dir, unit, err)
 	}
 	if err != nil {
-		h.say("%s is not mounted yet, and waits in the background: set up the other hosts, or see "+
-			"scoutfs quorum-status -p %[1]s", dir)
+		h.say("%s is not mounted yet, and waits in the background: set up the other hosts, or see scoutfs health", dir)
 	}
 	return nil
 }

@@ -33,7 +33,10 @@ func RunAgent(dir string, run bool) error {
 }
 
 // IsAgent reports whether a process belongs to the unit of the agent of the mount on dir.
-func IsAgent(p procfs.Process, dir string) bool {
+func IsAgent(p procfs.Process, dir string) bool { return isInUnit(p, AgentUnit(dir)) }
+
+func isInUnit(p procfs.Process, unit string) bool {
 	groups, _ := os.ReadFile(p.Path("cgroup")) // a process that has exited belongs to no unit
-	return strings.Contains(string(groups), "/"+AgentUnit(dir)+"\n")
+	// systemd adds "_" to a name such as io.mount, which could be that of a controller's file.
+	return strings.Contains(string(groups), "/"+unit+"\n") || strings.Contains(string(groups), "/_"+unit+"\n")
 }

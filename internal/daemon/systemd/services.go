@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/host/procfs"
 )
 
 // Notify reports the state of this daemon to the service manager, if there is one.
@@ -83,6 +85,28 @@ func Restarts(dir string) bool {
 	ours := regexp.MustCompile(`^scoutfs(@` + name + `|-` + name + `-\d+)\.service$`)
 	return err == nil && slices.ContainsFunc(units, func(u []any) bool { return ours.MatchString(fmt.Sprint(u[0])) })
 }
+
+// FenceUnit is the service of the fence daemon.
+const FenceUnit = "scoutfs-fenced.service"
+
+// ServiceUnit is the usual name of the service that mounts a volume on dir.
+func ServiceUnit(dir string) string {
+	return "scoutfs@" + strings.TrimSuffix(MountUnit(dir), ".mount") + ".service"
+}
+
+// EnabledUnits lists the units of ScoutFS that start at boot. It needs neither root nor a bus. root
+// is the parent of /etc.
+func EnabledUnits(root string) (units []string) {
+	links, _ := filepath.Glob(root + "/etc/systemd/system/*/scoutfs*.service") // the pattern is valid
+	for _, link := range links {
+		units = append(units, filepath.Base(link))
+	}
+	slices.Sort(units)
+	return slices.Compact(units)
+}
+
+// InMountUnit reports whether systemd runs this process to start or stop the mount on dir.
+func InMountUnit(dir string) bool { return isInUnit(procfs.Current, MountUnit(dir)) }
 
 // AgentUnit names the service of the archive agent of the mount on dir.
 func AgentUnit(dir string) string {
