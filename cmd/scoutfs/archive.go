@@ -22,6 +22,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
+	"scoutfs/internal/daemon/health"
 )
 
 func newArchiveCommand() *cobra.Command {
@@ -237,9 +238,11 @@ that file apart from the volume and the destinations: a lost key is a lost archi
 		}
 		path, err := archive.InitWith(a.ctx, a.args[0], *to, *takeOver, s, a.options)
 		if err == nil {
-			a.print(map[string]string{"policy": path},
-				"The policy is %s.\nStart an agent on each mount: scoutfs archive run %s", text.SafeName(path),
-				text.SafeName(a.args[0]))
+			advice := "Start an agent on each mount: scoutfs archive run " + text.SafeName(a.args[0])
+			if unit := health.AgentUnit(a.args[0]); unit != "" {
+				advice = "The agent of this host is " + unit + ", which notices the archive by itself."
+			}
+			a.print(map[string]string{"policy": path}, "The policy is %s.\n%s", text.SafeName(path), advice)
 		}
 		return err
 	})

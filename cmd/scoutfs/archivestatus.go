@@ -34,10 +34,11 @@ func newArchiveStatus() *cobra.Command {
 			}
 			sources, err := a.Sources()
 			if err == nil {
+				page := describeArchive(s, health.AgentUnit(a.args[0])) + describeSources(sources)
 				a.print(struct {
 					*archive.Status
 					Sources []archive.SourceStatus `json:"sources,omitempty"`
-				}{s, sources}, "%s", strings.TrimSuffix(describeArchive(s)+describeSources(sources), "\n"))
+				}{s, sources}, "%s", strings.TrimSuffix(page, "\n"))
 			}
 			return err
 		})(c, args)
@@ -45,7 +46,7 @@ func newArchiveStatus() *cobra.Command {
 	return c
 }
 
-func describeArchive(s *archive.Status) string {
+func describeArchive(s *archive.Status, unit string) string {
 	var page strings.Builder
 	line := func(name, format string, args ...any) {
 		fmt.Fprintf(&page, "%-11s %s\n", name, text.SafeLine(fmt.Sprintf(format, args...)))
@@ -55,7 +56,7 @@ func describeArchive(s *archive.Status) string {
 		line("policy", "FAULTY, the last good one is in force: %s", s.PolicyError)
 	}
 	if s.Agents == 0 {
-		line("agent", "NONE runs, so nothing is copied or recalled: start 'scoutfs archive run'")
+		line("agent", "NONE runs, so nothing is copied or recalled: start '%s'", cmp.Or(unit, "scoutfs archive run"))
 	}
 	for _, m := range s.Members {
 		line(m.Role, "%s:%s, process %d", m.Host, m.Mount, m.PID)
