@@ -233,8 +233,8 @@ packages: build ## a deb and an rpm in dist/, of VERSION= and for ARCH=: the mod
 packages-test: build ## install, upgrade and remove both in a Debian root: root, debootstrap, minutes
 	GO="$(GO)" packaging/test
 
-deploy-test: build ## follow doc/start/deploy.md in containers: root, debootstrap, openipmi, minutes
-	GO="$(GO)" packaging/test-deploy $(call gotest,deploy,testname) -tags system -count=1 -timeout $(TEST_TIME) -v \
+deploy-test: build ## follow doc/start/deploy.md in containers: root, debootstrap, openipmi, half an hour
+	GO="$(GO)" packaging/test-deploy $(call gotest,deploy,testname) -tags system -count=1 -timeout 1h -v \
 	  -run '^TestDeployGuide$$' ./tests
 
 image-test: ## build the Containerfile without a registry and run it: root, debootstrap, podman, minutes

@@ -135,6 +135,19 @@ func (d *deployment) each(steps ...func(*siteHost)) {
 	}
 }
 
+// atOnce runs a script on all hosts at the same time.
+func (d *deployment) atOnce(script string) {
+	var wg sync.WaitGroup
+	d.each(func(h *siteHost) {
+		wg.Go(func() {
+			if out, err := h.try(script); err != nil {
+				d.t.Error(h.name, err, out)
+			}
+		})
+	})
+	wg.Wait()
+}
+
 func (d *deployment) wants(out string, parts ...string) {
 	d.t.Helper()
 	for _, part := range parts {
@@ -157,12 +170,16 @@ func TestDeployGuide(t *testing.T) {
 	d.each(func(h *siteHost) {
 		d.wants(h.run("cat /etc/fstab"), fstab)
 		d.wants(h.run(d.setupCommand()), "nothing to change")
+		h.await("lacks ^notice setpriv --reuid=1 --regid=1 --clear-groups env -C / PATH=/usr/bin scoutfs health")
 		curl := fmt.Sprintf("curl --noproxy '*' -s http://192.168.1.%d:9469/metrics", h.nr)
 		d.local("says ^scoutfs_health_status " + curl)
 		d.local("refuses '' " + curl + " --connect-timeout 1 --interface 192.168.1.101")
 	})
 	d.works()
 	d.testFailures()
+	d.spoilPasswords()
+	d.renumber()
+	d.cutAllPower()
 	d.changeHosts()
 	d.changeStorage()
 	d.each((*siteHost).shutDown, (*siteHost).awaitOff)
@@ -199,9 +216,10 @@ func (d *deployment) testFailures() {
 	d.works()
 }
 
+const listMounts = "ls /run/scoutfs/sysfs"
+
 // changeHosts replaces node2, adds node4 and retires node3. The mount of node1 must stay.
 func (d *deployment) changeHosts() {
-	const listMounts = "ls /run/scoutfs/sysfs"
 	mounts := d.cluster[0].run(listMounts)
 	replaced := d.cluster[1]
 	d.writes(replaced)
@@ -221,8 +239,10 @@ func (d *deployment) changeHosts() {
 	d.cluster = append(d.cluster, added)
 	d.wants(d.setUp(added), "has no quorum slot")
 	d.works()
+	first := added.run(listMounts)
 	d.follow("Add a host", d.cluster...)
-	added.run("grep -x 3 /run/scoutfs/sysfs/*/mount_options/quorum_slot_nr")
+	added.await("grep -x 3 /run/scoutfs/sysfs/*/mount_options/quorum_slot_nr")
+	d.wants(added.run(listMounts), first)
 	d.works()
 
 	d.follow("Retire a host", d.cluster...)
@@ -240,15 +260,7 @@ func (d *deployment) changeStorage() {
 	d.follow("Grow the devices", d.cluster...)
 	d.wants(d.cluster[1].run("scoutfs statfs -s total_data_blocks -p /mnt/archive"), fmt.Sprint(100<<30/4096))
 
-	var wg sync.WaitGroup
-	d.each(func(h *siteHost) {
-		wg.Go(func() {
-			if out, err := h.try(d.guide["Retire a host"].commands[0][0]); err != nil {
-				d.t.Error(h.name, err, out)
-			}
-		})
-	})
-	wg.Wait()
+	d.atOnce(d.guide["Retire a host"].commands[0][0])
 	d.cluster[0].run("scoutfs check /dev/mapper/ssd /dev/mapper/hdd")
 	d.wants(d.cluster[0].run(d.setupCommand()), "not mounted yet")
 	d.cluster[0].run("scoutfs setup --remove /mnt/archive") // it also stops a mount that waits

@@ -84,7 +84,8 @@ func (s *site) newHost(nr int) *siteHost {
 	h.paths.attach()
 	fill := strings.NewReplacer("NR", fmt.Sprint(nr), "DIR", h.own, "NETNS", fmt.Sprint(h.net.pid)).Replace
 	s.local(fill(`ip link add nodeNR type veth peer name eth0 netns NETNS; ip link set nodeNR master switch up
-		ip addr add 10.0.9.NR/24 dev switch; mkdir DIR/root`))
+		ip addr add 10.0.9.NR/24 dev switch; mkdir DIR/root DIR/disks DIR/away`))
+	s.local(fill("cp -a " + h.paths.meta + " DIR/disks/ssd; cp -a " + h.paths.data + " DIR/disks/hdd"))
 	h.net.ip("link set lo up", "link set eth0 up", fill("addr add 10.0.0.NR/24 dev eth0"),
 		fill("addr add 10.0.9.10NR/24 dev eth0"), fill("addr add 192.168.1.NR/24 dev eth0"))
 	files := map[string]string{"conf": controllerConfig, "emu": controllerCommands, "power": controllerPower}
@@ -125,7 +126,7 @@ func (h *siteHost) boot() {
 		"--keep-unit", "--link-journal=no", "--resolv-conf=off", "--console=passive",
 		"--capability=CAP_IPC_LOCK,CAP_NET_ADMIN",
 		"--system-call-filter=open_by_handle_at", fmt.Sprintf("--network-namespace-path=/proc/%d/ns/net", h.net.pid),
-		"--bind=/dev/fuse", "--bind="+h.paths.meta+":/disks/ssd", "--bind="+h.paths.data+":/disks/hdd",
+		"--bind=/dev/fuse", "--bind="+h.own+"/disks:/disks",
 		"--bind="+h.dir+"/nas1:/mnt/nas1", "--bind="+h.dir+"/nas2:/mnt/nas2")
 	c.Stderr = os.Stderr
 	noError(h.t, "boot", c.Start())
