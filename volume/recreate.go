@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"bytes"
 	"iter"
 	"math"
 	"strings"
@@ -157,7 +158,7 @@ func (o *op) storePlainXattrs(s *inodeEdit, xattrs iter.Seq2[string, []byte]) er
 		if len(name) > format.MaxNameLen || strings.IndexByte(name, 0) >= 0 {
 			return syscall.EINVAL
 		}
-		if err := checkXattrName(name); err != nil {
+		if err := checkXattrName(name); err != nil && !isACLName(name) {
 			return err
 		}
 		tags, err := parseTagged(name)
@@ -166,7 +167,7 @@ func (o *op) storePlainXattrs(s *inodeEdit, xattrs iter.Seq2[string, []byte]) er
 		}
 		items += format.XattrParts(len(name), len(val))
 		if items > maxRecreatedItems || tags.set&(format.TagTotl|format.TagIndx) != 0 || name == markName ||
-			isACLName(name) || strings.HasPrefix(name, "security.") {
+			name == capabilities || isACLName(name) && !(o.v.acls && isStoredForm(&s.in, name, val)) {
 			return syscall.EOPNOTSUPP
 		}
 		if val == nil {
@@ -177,4 +178,18 @@ func (o *op) storePlainXattrs(s *inodeEdit, xattrs iter.Seq2[string, []byte]) er
 		}
 	}
 	return nil
+}
+
+// isStoredForm reports whether setting an ACL would store just this value, and leave the mode
+// alone.
+func isStoredForm(in *format.Inode, name string, val []byte) bool {
+	a, err := parseACL(val)
+	if err != nil || !a.valid() || !bytes.Equal(a.bytes(), val) {
+		return false
+	}
+	if name == defaultACL {
+		return isDir(in)
+	}
+	mode, equivalent := a.mode()
+	return !equivalent && mode == in.Mode&0o777
 }

@@ -97,3 +97,25 @@ func TestRefusedRecreateLeavesNothing(t *testing.T) {
 	_, err := v.Lookup(root, format.RootIno, "f")
 	wantErr(t, "lookup", err, syscall.ENOENT)
 }
+
+// TestRecreateWithACL stores an ACL only where setxattr would leave it and the mode as they are.
+func TestRecreateWithACL(t *testing.T) {
+	const name, noID = "system.posix_acl_access", "\xff\xff\xff\xff"
+	const acl = "\x02\x00\x00\x00\x01\x00\x07\x00" + noID + "\x04\x00\x04\x00" + noID +
+		"\x10\x00\x05\x00" + noID + "\x20\x00\x01\x00" + noID // u::rwx,g::r--,m::r-x,o::--x
+	v := one(t).v()
+	try := func(name string, mode uint32) (format.Ino, error) {
+		w := format.WholeInode{Dir: format.RootIno, Name: "f", Item: format.Inode{Mode: mode}, MaxIno: math.MaxUint64}
+		w.AddXattr(name, []byte(acl), false)
+		w.AddXattr("security.selinux", []byte("label"), false)
+		return v.RecreateWhole(root, &w)
+	}
+	_, err := try(name, syscall.S_IFREG|0o741)
+	wantErr(t, "another mode", err, syscall.EOPNOTSUPP)
+	_, err = try("system.posix_acl_default", syscall.S_IFREG|0o751)
+	wantErr(t, "a default ACL", err, syscall.EOPNOTSUPP)
+	ino, buf := must[format.Ino](t)(try(name, syscall.S_IFREG|0o751)), make([]byte, 100)
+	if n := must[int](t)(v.Getxattr(root, ino, name, buf)); string(buf[:n]) != acl {
+		t.Errorf("the ACL is %q", buf[:n])
+	}
+}

@@ -4,8 +4,6 @@ package restore
 
 import (
 	"math"
-	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -175,8 +173,5 @@ func (b *builder) recreate(list []*queued) {
 
 // isPlain reports whether one step of the volume can make an inode.
 func isPlain(e *container.Entry) bool {
-	return (e.Type() == unix.S_IFREG || isDir(e)) && isLight(e) &&
-		!slices.ContainsFunc(e.Xattrs, func(x container.Xattr) bool {
-			return strings.HasPrefix(string(x.Name), "system.") || strings.HasPrefix(string(x.Name), "security.")
-		})
+	return (e.Type() == unix.S_IFREG || isDir(e)) && isLight(e) && xattrOf(e, capabilities) == nil
 }
