@@ -21,6 +21,9 @@ import (
 // ErrSourceDown says that a whole source fails, and not just one of its files.
 var ErrSourceDown = errors.New("the source cannot be used")
 
+// ErrNoSource says that the administrator has retired a source, so no reader should wait for it.
+var ErrNoSource = fmt.Errorf("%w: the policy has no source", ErrSourceDown)
+
 // Sources returns the sources of the policy as the destinations of origins, sorted.
 func (set *Set) Sources() (names []string) {
 	for name := range set.dir.Policy().Sources() {
@@ -33,11 +36,14 @@ func (set *Set) Sources() (names []string) {
 // openSource returns a source by the destination of an origin. With isProbe it opens it anew.
 func (set *Set) openSource(ctx context.Context, name string, isProbe bool) (source.Source, error) {
 	address := set.dir.Policy().Sources()[source.Name(name)]
-	if address == "" && set.dir.LoadPolicy() == nil { // an import may just have added it
+	if address == "" { // an import may just have added it
+		if err := set.dir.LoadPolicy(); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrSourceDown, err)
+		}
 		address = set.dir.Policy().Sources()[source.Name(name)]
 	}
 	if address == "" {
-		return nil, fmt.Errorf("%w: the policy has no source %s: add it again", ErrSourceDown, source.Name(name))
+		return nil, fmt.Errorf("%w %s: add it again", ErrNoSource, source.Name(name))
 	}
 	if s, ok := set.sources.Load(address); ok && !isProbe {
 		return s.(source.Source), nil

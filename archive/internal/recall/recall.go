@@ -12,6 +12,7 @@ package recall
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -200,6 +201,10 @@ func (rc *recall) tried(err error) {
 		rc.lost[first.Copy] = err
 		rc.narrow()
 	case first.Damaged: // a damaged copy is not worth waiting for
+	case errors.Is(err, destination.ErrNoSource):
+		if rc.outcome == failed {
+			rc.err = fmt.Errorf("%w: %w", err, inode.ErrNoCopy)
+		}
 	case errors.Is(err, objects.ErrCold):
 		if rc.outcome != unreachable {
 			rc.outcome, rc.err = cold, err
@@ -218,7 +223,7 @@ func (r *Recaller) finish(rc *recall) {
 	if rc.isUnasked && rc.outcome != staged { // the failure counts when an application needs the data
 		rc.outcome = changed
 	}
-	if rc.err == inode.ErrNoCopy && r.hasNewCopy(rc.File) {
+	if errors.Is(rc.err, inode.ErrNoCopy) && r.hasNewCopy(rc.File) {
 		rc.outcome = changed
 	}
 	if rc.outcome == failed && rc.unreadable != nil && len(rc.unreadable) == 0 { // each piece has a copy
