@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -18,6 +19,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/listing"
 	"scoutfs/archive/internal/restore"
 	"scoutfs/archive/internal/state"
@@ -35,6 +37,15 @@ type ImportOptions struct {
 	Again    bool      // also add the files that an earlier run has added, and that are missing
 	DryRun   bool
 	Progress func() // is called for each entry that is read or made; may be nil
+
+	TarDirs       bool     // like Tar, but the members of each tar file go into a directory of its name
+	Delete        bool     // remove the names that have vanished at the source, unless a user has changed them
+	DeleteAbsent  bool     // like Delete, and also for the names that an earlier run has called absent
+	Exclude       []string // patterns of the paths to leave out
+	Take          []string // patterns of the paths where the state of the source replaces that of users
+	OneFileSystem bool     // leave out the file systems that are mounted below the source
+	IgnoreCtime   bool     // size and mtime alone show whether the data of a file has changed
+	Metadata      bool     // take times, modes and owners from the metadata of a bucket's objects
 }
 
 // ImportReport is the outcome of an import. Its counts of files count each hard link.
@@ -50,6 +61,11 @@ type ImportReport struct {
 	Skipped     int64     `json:"skipped"`   // the log names each, and the reason
 	Failed      int64     `json:"failed"`
 	Error       string    `json:"error,omitempty"` // the first failure
+
+	Updated  int64 `json:"updated"`  // files that have kept their data, and have got new attributes
+	Vanished int64 `json:"vanished"` // names that the source no longer shows, and that the volume still has
+	Removed  int64 `json:"removed"`  // such names that were removed
+	Excluded int64 `json:"excluded"` // the files and directories that options have left out
 }
 
 const importRole = "import"
@@ -57,8 +73,10 @@ const importRole = "import"
 // lastImport is a note for each source. It outlasts the source, so no other one gets the name.
 type lastImport struct {
 	Address string `json:"address"`
-	IsWhole bool   `json:"whole"`
+	IsWhole bool   `json:"whole"` // the run has finished without a failure
 	Skipped int64  `json:"skipped"`
+	Epoch   string `json:"epoch,omitempty"`   // see [ledger.Summary]
+	Storage string `json:"storage,omitempty"` // see [Archive.identify]
 }
 
 func importNote(name string) string { return "import." + name }
@@ -72,6 +90,9 @@ func (a *Archive) Import(ctx context.Context, o ImportOptions) (ImportReport, er
 
 func (a *Archive) importFiles(ctx context.Context, q listing.Request) (r restore.ImportReport, err error) {
 	q.Address = absolute([]string{q.Address})[0]
+	if err := checkImport(&q); err != nil {
+		return r, err
+	}
 	if q.Dir, err = a.literalPath(q.Dir); err != nil {
 		return r, err
 	}
@@ -79,30 +100,66 @@ func (a *Archive) importFiles(ctx context.Context, q listing.Request) (r restore
 	if err != nil {
 		return r, err
 	}
-	from, err := a.env.OpenSource(ctx, q.Address)
+	opened, err := a.env.OpenSource(ctx, q.Address)
 	if err != nil {
 		return r, env.Wrap(err, "source %s", name)
 	}
+	storage, err := a.identify(ctx, name, q.Address)
+	if err != nil {
+		return r, err
+	}
 	// A dry run changes nothing in the volume, so it does not become a worker.
 	if q.DryRun {
-		return restore.New(a.env, a.dir, nil, a.destinations, a.inodes).Import(ctx, name, from, q)
+		from, err := a.importSource(name)
+		if err != nil {
+			return r, err
+		}
+		from.Source = opened
+		return restore.New(a.env, a.dir, nil, a.destinations, a.inodes).Import(ctx, from, q)
 	}
 	err = a.as(ctx, importRole, func(own *parts) error {
-		name, err := a.beginImport(own, q.Address)
+		from, err := a.beginImport(own, q.Address, storage)
 		if err != nil {
 			return err
 		}
-		if r, err = own.restorer.Import(ctx, name, from, q); err != nil {
+		from.Source = opened
+		if r, err = own.restorer.Import(ctx, from, q); err != nil {
 			return err
 		}
-		// No object has the names of files without copies. The commit also lets a status find the
-		// files if it finds the note.
+		// No object has the names of files without copies.
 		if err := own.tasks.RequestDump(); err != nil {
 			return err
 		}
-		return a.dir.SetNote(importNote(name), lastImport{q.Address, r.Failed == 0, r.Skipped})
+		last := lastImport{q.Address, r.Failed == 0, r.Skipped, from.Epoch, storage}
+		return a.dir.SetNote(importNote(from.Name), last)
 	})
 	return r, err
+}
+
+// checkImport refuses options that would not do what they seem to say.
+func checkImport(q *listing.Request) error {
+	for _, pattern := range slices.Concat(q.Exclude, q.Take) {
+		if !listing.IsPattern(pattern) {
+			return invalidf("%q is no pattern: write it like '*.tmp' or 'home/*/cache'", pattern)
+		}
+		if inode.IsBelow(pattern, q.Address) || filepath.IsAbs(q.Dir) && inode.IsBelow(pattern, q.Dir) {
+			return invalidf("the pattern %q would match nothing: write only the part below SOURCE or DIR", pattern)
+		}
+	}
+	q.Delete = q.Delete || q.DeleteAbsent
+	q.Tar = q.Tar || q.TarDirs
+	if q.Metadata && (q.Form() != ledger.Objects || !strings.HasPrefix(q.Address, "s3:")) {
+		return invalidf("only the objects of a bucket have metadata: leave out --metadata")
+	}
+	return nil
+}
+
+// importSource returns what earlier imports have noted of a source.
+func (a *Archive) importSource(name string) (restore.ImportSource, error) {
+	var last lastImport
+	err := a.dir.Note(importNote(name), &last)
+	isNew := last.Address == "" && a.dir.Policy().Sources()[name] == ""
+	return restore.ImportSource{Name: name, Epoch: cmp.Or(last.Epoch, env.RandomName()), IsNew: isNew}, err
 }
 
 // literalPath returns a path from the root of the volume. It resolves no symbolic link in the
@@ -159,18 +216,21 @@ func (a *Archive) withSource(address string) (string, *policy.Policy, error) {
 }
 
 // beginImport records a source in the policy, which no earlier release can read from then on.
-func (a *Archive) beginImport(own *parts, address string) (string, error) {
+func (a *Archive) beginImport(own *parts, address, storage string) (from restore.ImportSource, _ error) {
 	if err := env.First(a.mayImport(own), a.dir.LoadPolicy()); err != nil {
-		return "", err
+		return from, err
 	}
 	name, p, err := a.withSource(address)
 	if err == nil {
-		err = a.dir.SetNote(importNote(name), lastImport{Address: address})
+		from, err = a.importSource(name)
+	}
+	if err == nil {
+		err = a.dir.SetNote(importNote(name), lastImport{Address: address, Epoch: from.Epoch, Storage: storage})
 	}
 	if err == nil && p != a.dir.Policy() {
 		err = a.dir.ReplacePolicy(p)
 	}
-	return name, env.First(err, a.mayImport(own)) // an old agent may have started meanwhile
+	return from, env.First(err, a.mayImport(own)) // an old agent may have started meanwhile
 }
 
 // mayImport fails with EBUSY beside another import, or beside a worker that cannot read origins.

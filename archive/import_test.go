@@ -50,7 +50,7 @@ func (h *host) expectImport(q ImportOptions, want ImportReport) string {
 	_, err := runIn(p, importing(q, &r))
 	got := ImportReport{
 		Files: r.Files, Replaced: r.Replaced, Marked: r.Marked, Unchanged: r.Unchanged, Skipped: r.Skipped,
-		Failed: r.Failed,
+		Failed: r.Failed, Updated: r.Updated, Vanished: r.Vanished, Removed: r.Removed, Excluded: r.Excluded,
 	}
 	if err != nil || got != want {
 		h.t.Fatalf("the import gives %+v, %v; want %+v", r, err, want)
@@ -214,7 +214,7 @@ func TestImportAgainSparesUsers(t *testing.T) {
 		if _, err := runIn(p, importing(ImportOptions{}, nil)); err == nil || w.Exists("old/racing") {
 			t.Fatalf("the import was not killed with a file aside: %v", err)
 		}
-		w.expectImport(ImportOptions{}, ImportReport{Unchanged: 5, Skipped: 6})
+		w.expectImport(ImportOptions{}, ImportReport{Unchanged: 6, Skipped: 5})
 		w.run(stage("."))
 		w.expectData("old/changed", contents("changed", 200))
 		w.expectData("old/covered", contents("moved", 100))
@@ -222,7 +222,7 @@ func TestImportAgainSparesUsers(t *testing.T) {
 		if names := w.List("old"); len(names) != 9 {
 			t.Errorf("the directory has %q", names)
 		}
-		w.expectImport(ImportOptions{Again: true}, ImportReport{Files: 2, Unchanged: 3, Skipped: 6})
+		w.expectImport(ImportOptions{Again: true}, ImportReport{Files: 2, Unchanged: 4, Skipped: 5})
 
 		w.fillNAS(300, "changed")
 		p = w.Process()

@@ -34,11 +34,15 @@ func (inventedSource) List(_ context.Context, fn func(*source.Object) error) (er
 // discardingVolume drops what an import makes, so that the memory is that of the import.
 type discardingVolume struct {
 	env.Volume
-	dir format.Ino
+	dir         format.Ino
+	ledgerBytes *int
 }
 
 func (v discardingVolume) Recreate(*client.WholeInode) (format.Ino, error) { return v.dir, nil }
-func (v discardingVolume) SetHidden(format.Ino, string, string, int) error { return nil }
+func (v discardingVolume) SetHidden(_ format.Ino, _, value string, _ int) error {
+	*v.ledgerBytes += len(value)
+	return nil
+}
 
 // TestImportMemory measures the peak memory of its process, so it must run alone.
 func TestImportMemory(t *testing.T) {
@@ -49,13 +53,14 @@ func TestImportMemory(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.Mkdir("old")
 		p := w.Process()
-		p.Env.Volume = discardingVolume{p.Env.Volume, w.Stat("old").Ino}
+		ledgerBytes := 0
+		p.Env.Volume = discardingVolume{p.Env.Volume, w.Stat("old").Ino, &ledgerBytes}
 		p.Env.Spill = spill.Options{Dir: t.TempDir()}
 		p.Env.OpenSource = func(context.Context, string) (source.Source, error) { return inventedSource{}, nil }
 		var r ImportReport
 		var use syscall.Rusage
 		err := env.First(failureOf(runIn(p, importing(ImportOptions{}, &r))), syscall.Getrusage(0, &use))
-		t.Logf("%d files in %d MiB", r.Files, use.Maxrss>>10)
+		t.Logf("%d files in %d MiB, with a ledger of %d bytes", r.Files, use.Maxrss>>10, ledgerBytes)
 		if err != nil || r.Files != int64(*importedFiles) || use.Maxrss > 256<<10 {
 			t.Errorf("want all files in 256 MiB: %v", err)
 		}

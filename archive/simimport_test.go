@@ -51,8 +51,18 @@ func (r *simRun) importStep() {
 		return
 	}
 	r.together(2)
+	keep := ReconcileOptions{Keep: true, Paths: []string{mounted("old/d/edited")}}
 	isFree := r.untilDone(r.a, "backup", func(ctx context.Context, a *Archive) (Report, error) {
 		err := failureOf(runNow(ctx, a))
+		if list, _ := a.Sources(); err == nil && len(list) == 1 && list[0].Differences.Settled == 0 {
+			if list[0].CanSwitchOff {
+				return Report{}, errors.New("the source is free, although only it has its last change of d/edited")
+			}
+			if _, err = a.Reconcile(ctx, keep, func(Difference) {}); errors.Is(err, syscall.EBUSY) {
+				time.Sleep(simLease)
+				_, err = a.Reconcile(ctx, keep, func(Difference) {})
+			}
+		}
 		if list, _ := a.Sources(); err == nil && (len(list) != 1 || !list[0].CanSwitchOff) {
 			err = fmt.Errorf("the status after a backup is %+v", list)
 		}

@@ -7,7 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+	"time"
 
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
@@ -20,7 +26,7 @@ import (
 // has only the files that agents have seen, and so cannot show that a source is free.
 const maxDependants = 10_000
 
-// SourceStatus says how many imported files still depend on a source.
+// SourceStatus says what keeps a source from being switched off.
 type SourceStatus struct {
 	Name         string `json:"name"`
 	Address      string `json:"address"`
@@ -30,23 +36,68 @@ type SourceStatus struct {
 	IsImported   bool   `json:"imported"`           // the last import has finished without a failure
 	Skipped      int64  `json:"skipped"`            // how many files the last import has skipped
 	CanSwitchOff bool   `json:"can_switch_off"`
+
+	Arrived     int64            `json:"arrived"` // the files that have come from it, and are not known to be deleted
+	Differences DifferenceCounts `json:"differences"`
+	// SharesWith names a source in the same storage that cannot be switched off.
+	SharesWith string `json:"shares_with,omitempty"`
+	// AsOf is zero if the source and the volume were compared just now. Otherwise the status knows
+	// of no change at the source, and of no deletion, since that time.
+	AsOf time.Time `json:"as_of,omitzero"`
 }
 
-// Sources says what depends on each source of the policy.
-func (a *Archive) Sources() (list []SourceStatus, _ error) {
-	for _, from := range a.destinations.Sources() {
-		s := SourceStatus{Name: source.Name(from)}
-		s.Address = a.dir.Policy().Sources()[s.Name]
-		var last lastImport
-		if err := env.First(a.dir.Note(importNote(s.Name), &last), a.countDependants(from, &s)); err != nil {
-			return nil, env.Wrap(err, "count the files of source %s", s.Name)
+// Sources says for each source of the policy whether it can be switched off. Before it says so, it
+// lists a small source again.
+func (a *Archive) Sources() ([]SourceStatus, error) {
+	return (&reconciliation{Archive: a}).run(context.Background())
+}
+
+// lineage identifies the storage at an address, and then each directory above it. It is empty if
+// the source does not answer.
+func (a *Archive) lineage(ctx context.Context, address string) (list []string) {
+	if u, err := url.Parse(address); err == nil && u.Scheme == "s3" {
+		endpoint := strings.ToLower(strings.TrimRight(u.Query().Get("endpoint"), "/"))
+		for at := path.Join("/", u.Host, u.Path); at != "/"; at = path.Dir(at) {
+			list = append(list, endpoint+at)
 		}
-		s.IsImported = last.IsWhole
-		s.Skipped = last.Skipped
-		s.CanSwitchOff = s.IsImported && s.Files == 0 && !s.IsEstimate
-		list = append(list, s)
+	} else if destination.IsDirectory(address) {
+		ctx, cancel := context.WithTimeout(ctx, quickProbe)
+		defer cancel()
+		from, _ := a.env.OpenSource(ctx, address)
+		if tree, ok := from.(source.Tree); ok {
+			list, _ = tree.Lineage(ctx)
+		}
 	}
-	return list, nil
+	return list
+}
+
+// identify returns a text by which a later import recognizes the storage at an address, when that
+// is no longer mounted there. It fails if a new source is one that the policy has under another
+// address.
+func (a *Archive) identify(ctx context.Context, name, address string) (string, error) {
+	known, own := a.dir.Policy().Sources(), a.lineage(ctx, address)
+	if len(own) == 0 {
+		return "", nil
+	}
+	storage, _, _ := strings.Cut(own[0], "@")
+	if known[name] != "" {
+		return storage, nil
+	}
+	for _, other := range slices.Sorted(maps.Keys(known)) {
+		var last lastImport
+		if err := a.dir.Note(importNote(other), &last); err != nil {
+			return "", err
+		}
+		switch now := a.lineage(ctx, known[other]); {
+		case len(now) > 0 && now[0] == own[0]:
+			return "", invalidf("%s is the same storage as source %s: import from %s, or change that address in %s",
+				address, other, known[other], a.PolicyFile())
+		case len(now) == 0 && last.Storage == storage:
+			return "", invalidf("%s seems to be source %s, which is missing at %s: mount it, or change its line in %s",
+				address, other, known[other], a.PolicyFile())
+		}
+	}
+	return storage, nil
 }
 
 func (a *Archive) countDependants(from string, s *SourceStatus) error {

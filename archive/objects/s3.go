@@ -6,12 +6,14 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 
+	"scoutfs/archive/internal/source"
 	"scoutfs/archive/internal/traits"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
@@ -59,6 +61,9 @@ func openBucket(ctx context.Context, address string) (Store, error) {
 
 // name is the full key of an object.
 func (b *bucket) name(key string) *string {
+	if key == source.Self {
+		return &b.prefix
+	}
 	key = b.base() + key
 	return &key
 }
@@ -154,7 +159,7 @@ func (b *bucket) list(ctx context.Context, prefix string, add func(Info)) error 
 	if b.seesThrough() {
 		return b.listFirstVersions(ctx, prefix, add)
 	}
-	return b.eachKey(ctx, prefix, func(key string, o *types.Object) error {
+	return b.eachKey(ctx, prefix, "", func(key string, o *types.Object) error {
 		if checkKey(key) != nil {
 			return nil // made by another program, as are the names of folders
 		}
@@ -167,9 +172,11 @@ func (b *bucket) list(ctx context.Context, prefix string, add func(Info)) error 
 	})
 }
 
-func (b *bucket) eachKey(ctx context.Context, prefix string, fn func(string, *types.Object) error) error {
+func (b *bucket) eachKey(
+	ctx context.Context, prefix string, encoding types.EncodingType, fn func(string, *types.Object) error,
+) error {
 	pages := s3.NewListObjectsV2Paginator(b.client, &s3.ListObjectsV2Input{
-		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix), MaxKeys: b.pageSize,
+		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix), MaxKeys: b.pageSize, EncodingType: encoding,
 		OptionalObjectAttributes: []types.OptionalObjectAttributes{types.OptionalObjectAttributesRestoreStatus},
 	})
 	seen := pageCheck{}
@@ -182,7 +189,11 @@ func (b *bucket) eachKey(ctx context.Context, prefix string, fn func(string, *ty
 			return cause(ctx, err)
 		}
 		for _, o := range page.Contents {
-			if err := fn(strings.TrimPrefix(aws.ToString(o.Key), b.base()), &o); err != nil {
+			key := aws.ToString(o.Key)
+			if plain, err := url.QueryUnescape(key); err == nil && page.EncodingType == types.EncodingTypeUrl {
+				key = plain
+			}
+			if err := fn(strings.TrimPrefix(key, b.base()), &o); err != nil {
 				return err
 			}
 		}

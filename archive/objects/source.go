@@ -5,6 +5,7 @@ package objects
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"syscall"
@@ -39,10 +40,27 @@ func foreignObject(key string, size *int64, etag *string, modified *time.Time) *
 	return o
 }
 
+// List asks for encoded keys, since XML cannot have control characters.
 func (s bucketSource) List(ctx context.Context, fn func(*source.Object) error) error {
-	return s.b.eachKey(ctx, "", func(key string, o *types.Object) error {
-		return fn(foreignObject(key, o.Size, o.ETag, o.LastModified))
+	isEmpty := true
+	err := s.b.eachKey(ctx, "", types.EncodingTypeUrl, func(key string, o *types.Object) error {
+		isEmpty = false
+		found := foreignObject(key, o.Size, o.ETag, o.LastModified)
+		if key == source.Self {
+			found.Err = errors.New("a file has no name")
+		}
+		return fn(found)
 	})
+	if err != nil || !isEmpty || s.b.prefix == "" {
+		return err
+	}
+	o, err := s.Stat(ctx, source.Self)
+	if errors.Is(err, syscall.ENOENT) || err == nil && o.Size == 0 {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return fn(o)
 }
 
 func (s bucketSource) Stat(ctx context.Context, key string) (*source.Object, error) {
@@ -52,6 +70,11 @@ func (s bucketSource) Stat(ctx context.Context, key string) (*source.Object, err
 	}
 	o := foreignObject(key, out.ContentLength, out.ETag, out.LastModified)
 	o.IsCold = s.b.cold(out)
+	o.Metadata = out.Metadata
+	kind, _, _ := strings.Cut(aws.ToString(out.ContentType), ";")
+	if o.Size == 0 && strings.HasSuffix(kind, "directory") {
+		o.Mode = syscall.S_IFDIR | 0o755
+	}
 	return o, nil
 }
 

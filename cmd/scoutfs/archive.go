@@ -44,6 +44,7 @@ If a file or an object fails, a command does the rest of its work and then exits
 		newArchiveStage(), newArchiveCancel(), newArchiveRelease(), newArchiveVerify(), newArchiveDrill(),
 		newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(), newArchiveScrub(),
 		newArchiveVersions(), newArchiveManifest(), newArchiveTestDestination(), newArchiveImport(),
+		newArchiveReconcile(),
 	} {
 		addJSONOption(sub, "JSON, an object on each line")
 		prepare(sub)
@@ -82,7 +83,7 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 			}
 		}
 		call.options.Log = slog.New(slog.NewTextHandler(log, nil))
-		if terminal && c.Name() != "stage" && c.Name() != "import" { // which count files
+		if terminal && c.Name() != "stage" && c.Name() != "import" && c.Name() != "reconcile" { // which count files
 			bar := newByteBar(c.ErrOrStderr(), -1, c.Name())
 			call.options.Progress, call.endProgress = func(n int64) { _ = bar.Add64(n) }, func() { _ = bar.Clear() }
 		}

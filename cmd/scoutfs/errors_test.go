@@ -95,6 +95,7 @@ var ownErrors = []struct {
 	{"archive versions PATH", 1, [3]string{asksAgent[0], asksAgent[0], opens[2]}},
 	{"archive manifest PATH", 1, needsRoot},
 	{"archive import RUN PATH", 1, needsRoot},
+	{"archive reconcile PATH", 1, needsRoot},
 }
 
 // TestErrorsEndWithTheirCause: a command of our own fails with one line, which ends with the cause.

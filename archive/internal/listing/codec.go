@@ -12,7 +12,7 @@ type codec struct{ out, in []byte }
 
 // Encode returns an item as the value of a temporary map.
 func (it *Item) Encode() string {
-	var c codec
+	c := codec{out: make([]byte, 0, 256)}
 	c.item(it)
 	return string(c.out)
 }
@@ -32,7 +32,8 @@ func (c *codec) item(it *Item) {
 	numbers(c, &xattrs, &copies, &hasMtime, &it.Line)
 	numbers(c, &it.Mode, &it.UID, &it.GID)
 	numbers(c, &it.Size, &it.Atime[0], &it.Atime[1], &it.Mtime[0], &it.Mtime[1])
-	numbers(c, &it.Rdev, &it.Version, &it.Print, &it.DataVersion)
+	numbers(c, &it.Rdev, &it.Version, &it.Print, &it.DataVersion, &it.Data, &it.Class)
+	texts(c, &it.Key)
 	texts(c, &it.Name, &it.Group, &it.Target)
 	it.HasMtime = hasMtime == 1
 	it.Xattrs = slices.Grow(it.Xattrs[:0], xattrs)[:xattrs]

@@ -7,54 +7,73 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/source"
 	"scoutfs/internal/base/spill"
 )
 
-// maxStats is the number of objects beyond which one listing replaces a request for each.
-const maxStats = 200
-
 // listReader turns the rows of a list into items.
 type listReader struct {
 	*Lister
-	times  timeParser
-	last   *source.Object
-	stats  int
-	listed *spill.Map // the size, mtime, position and stamp for each key of the source
+	times timeParser
+	last  *source.Object
 }
 
 func (l *Lister) readList(ctx context.Context) error {
-	r := listReader{Lister: l, listed: l.Space.NewMap()}
-	defer r.listed.Clear()
+	r, pathless := listReader{Lister: l}, l.Space.NewMap()
+	defer pathless.Clear()
 	warned := make(map[string]bool)
 	rows := newRowReader(l.List, func(column string) {
-		if !warned[column] && len(warned) < 100 {
+		if !warned[column] && len(warned) < 100 && !slices.Contains(rcloneFields, column) {
 			warned[column] = true
 			l.Env.Log.Warn("the import ignores a field of the list: see doc/reference/lists.md", "field", column)
 		}
 	})
-	return env.Wrap(rows.each(func(line int, values row, err error) error {
-		it := &Item{Line: line}
+	if err := rows.start(); err != nil {
+		return env.Wrap(err, "read the list")
+	}
+	l.listObjects(ctx)
+	err := rows.each(func(line int, values row, err error) error {
+		l.Rows++
+		it := &Item{Line: line, Class: Described}
 		if err == nil {
 			err = r.describe(ctx, it, values)
 		}
-		if err == nil {
-			l.add(it)
-		} else if ctx.Err() == nil {
-			l.Fail(fmt.Sprint("line ", line), err)
+		switch name := string(it.Name); {
+		case err == nil:
+			if it.Type() != unix.S_IFDIR { // many lists may have the same directory
+				l.FirstName = cmp.Or(l.FirstName, name)
+			}
+			if Match(l.Exclude, name) == "" {
+				l.named.Put(namedPath+name, "")
+			}
+			l.add(it, it.Key)
+		case name == "" || name == ".":
+			pathless.Put(spill.Key(l.Rows), fmt.Sprintf("line %d: %v", line, err))
+		case Match(l.Exclude, name) != "":
+			l.exclude(Match(l.Exclude, name), errPattern)
+		default:
+			l.doubts.Put(name, "")
+			why := fmt.Sprintf("line %d: %v", line, err)
+			l.Remark(ledger.Record{Name: name, Tag: fmt.Sprint(values), Kind: ledger.Failed, Why: why})
 		}
 		return env.First(ctx.Err(), l.Space.Err())
-	}), "read the list")
+	})
+	for _, why := range pathless.Scan("") {
+		l.Remark(l.AboutList(why))
+	}
+	return env.Wrap(err, "read the list")
 }
 
 // fields decodes a row, and keeps the first error.
@@ -84,25 +103,35 @@ func (r *listReader) describe(ctx context.Context, it *Item, values row) error {
 	take(f, "pathbase64", &name, base64.StdEncoding.DecodeString)
 	r.takeAttributes(f, it, bytes.HasSuffix(name, []byte("/")))
 	path := r.below(string(name))
-	if _, err := cleanPath(path); f.err != nil || err != nil || len(name) == 0 {
+	clean, err := cleanPath(path)
+	it.Name = container.Name(clean)
+	if f.err != nil || err != nil || len(name) == 0 {
 		return env.First(f.err, env.Wrap(err, "%.200s", name), errors.New("it has no path"))
 	}
-	identity := cmp.Or(string(it.Group), path)
-	hasSize := take(f, "size", &it.Size, parseCount)
-	if it.Type() != unix.S_IFREG || hasSize && it.Size == 0 {
-		it.Size = 0
-		err := r.complete(it, path, identity)
+	key := cmp.Or(r.below(values["key"]), path)
+	it.Key, _ = cleanPath(key)
+	var offset int64
+	isFile := it.Type() == unix.S_IFREG
+	hasSize := isFile && values["size"] != unknownSize && take(f, "size", &it.Size, parseCount)
+	isEmpty := hasSize && it.Size == 0
+	isPart := isFile && !(isEmpty && values["offset"] == unknownSize) && take(f, "offset", &offset, parseCount)
+	if it.Key == clean && offset == 0 {
+		it.Class = WholeObject
+	}
+	if !isFile || isEmpty {
+		err := r.complete(it, path, cmp.Or(string(it.Group), path), "")
 		it.defaultTimes(source.TimeOf(r.Env.Now()))
+		if err == nil && it.Type() != unix.S_IFDIR && (!isPart || it.Class == WholeObject) {
+			err = r.checkEmpty(ctx, it)
+		}
 		return env.First(f.err, err)
 	}
-	var offset int64
 	var digest string
-	isPart := take(f, "offset", &offset, parseCount)
 	take(f, "sha256", &digest, parseDigest)
 	if f.err != nil || isPart && !hasSize {
 		return env.First(f.err, errors.New("it has an offset, but no size"))
 	}
-	o, err := r.object(ctx, cmp.Or(r.below(values["key"]), path))
+	o, err := r.object(ctx, key)
 	if err != nil {
 		return err
 	}
@@ -111,11 +140,14 @@ func (r *listReader) describe(ctx context.Context, it *Item, values row) error {
 		return fmt.Errorf("its size or offset does not fit %q, which has %d bytes", o.Key, o.Size)
 	}
 	isWhole := it.Size == o.Size
-	identity = fmt.Sprintln(cmp.Or(string(it.Group), o.Key), offset, digest)
+	identity := fmt.Sprintln(cmp.Or(string(it.Group), o.Key), offset, digest)
+	lasting := fmt.Sprintln(o.Key, offset, digest, it.Mtime)
 	if isWhole && digest == "" { // an old offset or digest says nothing about a new object
 		identity += o.Stamp
+		lasting = o.Key + "\x00" + source.WithoutCtime(o.Stamp)
 	}
-	err = r.complete(it, path, identity)
+	r.named.Put(ledger.KeyOf(o.Key), o.Stamp)
+	err = r.complete(it, path, identity, lasting)
 	it.defaultTimes(o.Mtime)
 	take(f, "position", &o.Position, parsePosition)
 	r.setOrigin(it, &o, offset, isWhole)
@@ -123,6 +155,27 @@ func (r *listReader) describe(ctx context.Context, it *Item, values row) error {
 		it.Copies[0].SHA256 = digest
 	}
 	return err
+}
+
+// checkEmpty fails if the object of an empty file has data. A row without data needs no object.
+func (r *listReader) checkEmpty(ctx context.Context, it *Item) error {
+	key := ledger.KeyOf(it.Key)
+	value, _ := r.objects.Get(key)
+	o := new(source.Object)
+	if value != "" {
+		o = decodeObject(it.Key, value)
+	} else if it.Type() == unix.S_IFREG && r.MayLack(&ledger.Record{Name: it.Key}) {
+		var err error
+		if o, err = r.Source.Stat(ctx, it.Key); err != nil {
+			return env.Ignore(err, unix.ENOENT)
+		}
+	}
+	if o.Size == 0 {
+		r.named.Put(key, o.Stamp)
+	} else if it.Type() == unix.S_IFREG {
+		return fmt.Errorf("its size does not fit %q, which has %d bytes", o.Key, o.Size)
+	}
+	return nil
 }
 
 // defaultTimes must follow complete, so that [Item.Print] has only what the list says.
@@ -142,9 +195,16 @@ func (r *listReader) below(path string) string {
 }
 
 func (r *listReader) takeAttributes(f *fields, it *Item, isDir bool) {
-	hasMode := take(f, "mode", &it.Mode, parseMode)
+	var stored row                                         // "rclone lsjson --metadata" writes it
+	_ = json.Unmarshal([]byte(f.row["metadata"]), &stored) // other programs may mean something else by the field
+	for _, name := range []string{"uid", "gid", "atime"} {
+		if stored[name] != "" {
+			f.row[name] = cmp.Or(f.row[name], stored[name])
+		}
+	}
+	hasMode := take(f, "mode", &it.Mode, parseMode) || take(&fields{row: stored}, "mode", &it.Mode, parseStoredMode)
 	kind := cmp.Or(it.Type(), unix.S_IFREG)
-	if isDir {
+	if isDir || strings.EqualFold(f.row["isdir"], "true") {
 		kind = unix.S_IFDIR
 	} else if f.row["target"] != "" {
 		kind = cmp.Or(it.Type(), unix.S_IFLNK)
@@ -158,13 +218,9 @@ func (r *listReader) takeAttributes(f *fields, it *Item, isDir bool) {
 		it.Target = container.Name(f.row["target"])
 	}
 	it.Group = container.Name(strings.TrimSpace(f.row["linkgroup"]))
-	parseTime := func(s string) (container.Time, error) {
-		t, err := r.times.parse(s)
-		return source.TimeOf(t), err
-	}
-	it.HasMtime = take(f, "mtime", &it.Mtime, parseTime)
+	it.HasMtime = take(f, "mtime", &it.Mtime, r.times.parseTime)
 	it.Atime = it.Mtime
-	take(f, "atime", &it.Atime, parseTime)
+	take(f, "atime", &it.Atime, r.times.parseTime)
 	take(f, "uid", &it.UID, func(s string) (uint32, error) { return r.idOf("user", s) })
 	take(f, "gid", &it.GID, func(s string) (uint32, error) { return r.idOf("group", s) })
 	var version int64
@@ -191,21 +247,14 @@ func (r *listReader) object(ctx context.Context, key string) (source.Object, err
 }
 
 func (r *listReader) stat(ctx context.Context, key string) (*source.Object, error) {
-	r.stats++
-	if r.stats == maxStats && !r.isTree() {
-		err := r.Source.List(ctx, func(o *source.Object) error {
-			r.listed.Put(o.Key, spill.Key(uint64(o.Size), uint64(o.Mtime[0]))+o.Position+" "+o.Stamp)
-			return ctx.Err()
-		})
-		if err != nil {
-			r.Env.Log.Warn("cannot list the source, so the import asks for each object", "err", err)
+	if !r.IsTree() { // the holes of a file need a look
+		if value, _ := r.objects.Get(ledger.KeyOf(key)); value != "" {
+			return decodeObject(key, value), nil
 		}
 	}
-	value, ok := r.listed.Get(key)
-	if !ok {
-		return r.Source.Stat(ctx, key)
+	o, err := r.Source.Stat(ctx, key)
+	if err == nil && r.IgnoreCtime && r.IsTree() {
+		o.Stamp = source.WithoutCtime(o.Stamp)
 	}
-	o := source.Plain(key, int64(spill.Number(value, 0)), time.Unix(int64(spill.Number(value, 1)), 0))
-	o.Position, o.Stamp, _ = strings.Cut(value[16:], " ")
-	return o, nil
+	return o, err
 }

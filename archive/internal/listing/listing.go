@@ -5,7 +5,6 @@
 package listing
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +19,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/source"
 	"scoutfs/internal/base/spill"
 )
@@ -33,20 +33,62 @@ type Request struct {
 	Again    bool      // also add the files that an earlier run has added, and that are missing
 	DryRun   bool
 	Progress func() // is called for each entry that is read or made; may be nil
+
+	TarDirs       bool     // like Tar, but the members of each tar file go into a directory of its name
+	Delete        bool     // remove the names that have vanished at the source, unless a user has changed them
+	DeleteAbsent  bool     // like Delete, and also for the names that an earlier run has called absent
+	Exclude       []string // patterns of the paths to leave out
+	Take          []string // patterns of the paths where the state of the source replaces that of users
+	OneFileSystem bool     // leave out the file systems that are mounted below the source
+	IgnoreCtime   bool     // size and mtime alone show whether the data of a file has changed
+	Metadata      bool     // take times, modes and owners from the metadata of a bucket's objects
 }
+
+// Form returns the form of the ledger of an import.
+func (q *Request) Form() ledger.Form {
+	switch {
+	case q.List != nil:
+		return ledger.Lists
+	case q.Tar:
+		return ledger.Tars
+	}
+	return ledger.Objects
+}
+
+// Scope returns the options with which a later listing sees the same objects.
+func (q *Request) Scope() ledger.Scope {
+	s := ledger.Scope{OneFileSystem: q.OneFileSystem, IgnoreCtime: q.IgnoreCtime}
+	for _, pattern := range q.Exclude {
+		s.Exclude = append(s.Exclude, container.Name(pattern))
+	}
+	return s
+}
+
+// Classes of items. Two items of one source and name are the same entry only within a class.
+const (
+	WholeObject = iota + 1 // the name is the key of the object
+	Member                 // a member of a tar file
+	Described              // any other line of a list
+)
 
 // Item is a name that an import makes. A file with data has its origin as its one copy.
 type Item struct {
 	container.Entry
 	Name  container.Name // a path below the top of the import, without ".."; "." is the top
-	Group container.Name // see [source.Object.Group]
+	Group container.Name // the same for the hard links of a file in this run; empty if it has one name
 	Print uint64         // a fingerprint, which changes with the file at the source
-	Line  int            // the number of the line, if the item is from a list
+	Data  uint64         // the same without the owners, the mode, the xattrs and the ctime
+	Key   string         // the object that has the item, unless its key is the name
+	Class uint64
+	Line  int // the number of the line, if the item is from a list
 
 	// These come from a list, and must fit an offline file that exists.
 	HasMtime    bool
 	DataVersion uint64 // 0 for any
 }
+
+// IsImplied reports whether an item is a directory that the source has only in the paths of others.
+func (it *Item) IsImplied() bool { return it.Print == 0 }
 
 // Label names an item in messages.
 func (it *Item) Label() string {
@@ -63,51 +105,86 @@ type Lister struct {
 	Source     source.Source
 	SourceName string
 	Space      *spill.Space
-	Fail, Skip func(what string, why error)
-	// Emit gets each directory before its entries, and the files in the order of their data.
-	Emit func(*Item) error
 
-	byName *spill.Map // see order.go
-	serial uint64
-	owners map[string]owner
+	// Run sets these.
+	Digest    ledger.Digest
+	Rows      uint64 // the rows of the list
+	FirstName string // the name in its first good row
+
+	byName  *spill.Map // see order.go
+	remarks *spill.Map // records, by their keys
+	doubts  *spill.Map // the keys and names at and below which the listing may lack something
+	mounts  *spill.Map // [source.Object.Mount], by key
+	members *spill.Map // the last member of each name
+	objects *spill.Map // see coverage.go
+	named   *spill.Map // the same
+	serial  uint64
+	owners  map[string]owner
 }
 
 // Run finds all items. Its memory does not grow with them.
 func (l *Lister) Run(ctx context.Context) (err error) {
-	l.byName = l.Space.NewMap()
+	for _, m := range []**spill.Map{&l.byName, &l.remarks, &l.doubts, &l.mounts, &l.members, &l.objects, &l.named} {
+		*m = l.Space.NewMap()
+	}
 	l.owners = make(map[string]owner)
-	switch {
-	case l.List != nil:
+	switch l.Form() {
+	case ledger.Lists:
 		err = l.readList(ctx)
-	case l.Tar:
+	case ledger.Tars:
 		err = l.readTars(ctx)
 	default:
 		err = l.readObjects(ctx)
 	}
-	if err := env.First(err, l.Space.Err()); err != nil {
-		return err
-	}
-	return l.emitInOrder(ctx)
+	return env.First(err, l.Space.Err())
 }
 
-func (l *Lister) isTree() bool {
+// IsTree reports whether the source is a file system.
+func (l *Lister) IsTree() bool {
 	_, ok := l.Source.(source.Tree)
 	return ok
 }
 
-func (l *Lister) readObjects(ctx context.Context) error {
-	return l.Source.List(ctx, func(o *source.Object) error {
-		it := &Item{Entry: o.Entry, Group: container.Name(o.Group)}
-		l.setOrigin(it, o, 0, true)
-		if err := env.First(o.Err, l.complete(it, o.Key, cmp.Or(o.Group, o.Key)+"\x00"+o.Stamp)); err != nil {
-			l.Fail(o.Key, err)
-		} else if l.isTree() { // it has no better order, and no name twice
-			return l.Emit(it)
-		} else {
-			l.add(it)
+// Remark notes an entry that does not become an item. The record needs no tag if its name, kind and
+// object tell it from others.
+func (l *Lister) Remark(r ledger.Record) {
+	r.Name = r.Name[:min(len(r.Name), unix.PathMax)]
+	r.Why = fmt.Sprintf("%.1000s", r.Why)
+	r.Tag = spill.Key(xxhash.Sum64String(fmt.Sprintln(r.Kind, r.Object, r.Tag)))
+	l.remarks.Put(r.Key(), r.Encode())
+}
+
+// leaveOut notes an object that the listing has not read, or not to its end.
+func (l *Lister) leaveOut(kind ledger.Kind, o *source.Object, why error) {
+	l.doubts.Put(o.Key, "")
+	l.Remark(ledger.Record{Name: o.Key, Kind: kind, About: xxhash.Sum64String(o.Stamp), Why: why.Error()})
+}
+
+// Remarks returns the remarks, which are complete after [Lister.Items].
+func (l *Lister) Remarks(yield func(ledger.Record) bool) {
+	for _, value := range l.remarks.Scan("") {
+		if r, _ := ledger.Decode(value); !yield(r) {
+			return
 		}
-		return env.First(ctx.Err(), l.Space.Err())
-	})
+	}
+}
+
+// Resolves reports whether this listing shows that a remark of an earlier run no longer holds.
+func (l *Lister) Resolves(r *ledger.Record) bool {
+	switch {
+	case l.remarks.Has(r.Key()):
+		return false
+	case l.List == nil:
+		return r.Kind == ledger.Excluded || !l.MayLack(r) && (r.Mount == 0 || r.Mount == l.MountOf(r))
+	case r.Kind == ledger.Hidden:
+		return l.named.Has(namedData + spill.Key(r.About))
+	case r.Name == ".": // see [Lister.AboutList]
+		return l.Rows >= r.About && l.named.Has(namedPath+r.Object) ||
+			r.Object == "" && l.FirstName != "" && l.Rows == r.About
+	case r.Kind == ledger.Excluded && l.named.Has(namedDir+r.Name):
+		return true
+	}
+	return l.named.Has(namedPath + r.Name)
 }
 
 // setOrigin says that the data of an item is at an offset of an object.
@@ -129,10 +206,13 @@ func (l *Lister) setOrigin(it *Item, o *source.Object, offset int64, isWhole boo
 	it.Copies = []container.Copy{c}
 }
 
+// MaxPath is the length of the longest name of an item, in bytes.
+const MaxPath = 4 * unix.PathMax
+
 // cleanPath returns a path that cannot lead upwards. Like tar, it takes an absolute one as
 // relative.
 func cleanPath(name string) (string, error) {
-	if len(name) > 4*unix.PathMax {
+	if len(name) > MaxPath {
 		return "", unix.ENAMETOOLONG
 	}
 	for part := range strings.SplitSeq(name, "/") {
@@ -143,8 +223,9 @@ func cleanPath(name string) (string, error) {
 	return path.Clean(strings.TrimLeft(name, "/")), nil
 }
 
-// complete checks an item, and gives it its name and its print. identity stands for its data.
-func (l *Lister) complete(it *Item, name, identity string) error {
+// complete checks an item, and gives it its name and its print. identity stands for its data,
+// and lasting does so without the ctime and the inode.
+func (l *Lister) complete(it *Item, name, identity, lasting string) error {
 	name, err := cleanPath(name)
 	switch {
 	case err != nil:
@@ -163,6 +244,8 @@ func (l *Lister) complete(it *Item, name, identity string) error {
 		return !IsPortable(x.Name)
 	})
 	it.Print = Print(&it.Entry, identity)
+	it.Data = Print(&container.Entry{Mode: it.Type(), Size: it.Size, Rdev: it.Rdev, Target: it.Target}, lasting)
+	it.followACL()
 	return nil
 }
 

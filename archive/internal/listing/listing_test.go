@@ -15,14 +15,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/source"
 	"scoutfs/internal/base/spill"
 )
 
-// found is the outcome of a listing of a directory.
+// found is the outcome of a listing of a source.
 type found struct {
 	source.Source
 	items    map[string]*Item
@@ -31,7 +30,7 @@ type found struct {
 
 func list(t *testing.T, q Request) *found {
 	t.Helper()
-	s, err := source.OpenDir(t.Context(), q.Address)
+	s, err := env.New(nil, nil, nil).OpenSource(t.Context(), q.Address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,12 +38,18 @@ func list(t *testing.T, q Request) *found {
 	q.Progress = func() {}
 	l := Lister{
 		Request: q, Env: env.New(nil, nil, nil), Source: s, Space: spill.New(spill.Options{}),
-		Fail: func(what string, why error) { f.failures = append(f.failures, fmt.Sprint(what, ": ", why)) },
-		Skip: func(string, error) {}, Emit: func(it *Item) error { f.items[string(it.Name)] = it; return nil },
 	}
 	defer l.Space.Close()
 	if err := l.Run(t.Context()); err != nil {
 		t.Fatal(err)
+	}
+	for _, it := range l.Items {
+		if !it.IsImplied() {
+			f.items[string(it.Name)] = it
+		}
+	}
+	for r := range l.Remarks {
+		f.failures = append(f.failures, fmt.Sprint(r.Kind, " ", r.Name, ": ", r.Why))
 	}
 	return f
 }
@@ -94,9 +99,6 @@ func TestTarPrograms(t *testing.T) {
 			}
 			for name, want := range tree.items {
 				it := got.items[name]
-				if acl := xattrValue(it, aclXattr+"access"); acl != nil { // it sets the bits of the group
-					it.Mode = it.Mode&^0o70 | want.Mode&0o70
-				}
 				it.Mtime[1] = want.Mtime[1]
 				if !c.hasXattrs {
 					it.Xattrs = want.Xattrs
@@ -119,18 +121,10 @@ func TestTarPrograms(t *testing.T) {
 	}
 }
 
-func xattrValue(it *Item, name container.Name) []byte {
-	for _, x := range it.Xattrs {
-		if x.Name == name {
-			return x.Value
-		}
-	}
-	return nil
-}
-
 func (f *found) expectFailures(t *testing.T, parts ...string) {
 	t.Helper()
-	if !slices.EqualFunc(f.failures, parts, strings.Contains) {
+	isMissing := func(part string) bool { return !strings.Contains(strings.Join(f.failures, "\n"), part) }
+	if len(f.failures) != len(parts) || slices.ContainsFunc(parts, isMissing) {
 		t.Errorf("the failures are %q, want %q", f.failures, parts)
 	}
 }
@@ -141,7 +135,7 @@ func TestOddTars(t *testing.T) {
 		rm a; echo newer > a; tar -H pax --pax-option=SCHILY.xattr.scoutfs.hide.x:=1 -c a >> s/1.tar
 		tar -czf s/2.tgz a; tar -cf c.tar c; head -c 2000 c.tar > s/3.tar; tar -Pcf s/4.tar s/../c`)
 	f := list(t, Request{Address: dir + "/s", Tar: true})
-	f.expectFailures(t, "compressed", "cut off", `".."`)
+	f.expectFailures(t, "compressed", "cut off", `".."`, "skipped README", "hidden a")
 	if len(f.items) != 2 || f.items["a"].Size != 6 || f.items["b"].Size != 4 || len(f.items["a"].Xattrs) > 0 {
 		t.Errorf("the items are %+v", f.items)
 	}
@@ -199,7 +193,7 @@ a b,k,0,1,,
 lines",k,,,,
 ` + strings.Repeat("x", 3*maxLine) + "\nlast,k,,,,")})
 	f.expectFailures(t, "line 3: its quotes", "line 4: mtime", "line 5: size", "line 6: its size", "line 7: its size",
-		`line 8: "missing"`, "line 9: it has 2", "line 13: it is longer", "line 10: a b: an earlier")
+		`line 8: "missing"`, "line 9: it has 2", "line 13: it is longer", "a b: line 10: an earlier")
 	if len(f.items) != 3 || f.items["two\nlines"] == nil {
 		t.Errorf("the items are %+v", f.items)
 	}

@@ -36,8 +36,14 @@ var fieldNames = [][]string{
 	{"mtime", "modified", "lastmodified", "lastmodifieddate", "modtime"}, {"atime", "accessed"},
 	{"mode", "permissions", "perm", "perms"}, {"uid", "user", "owner"}, {"gid", "group"},
 	{"sha256", "sha256sum"}, {"type"}, {"target", "linktarget"}, {"linkgroup"}, {"dataversion"},
-	{"xattrs"}, {"xattrsbase64"}, {"acl"}, {"defaultacl"},
+	{"xattrs"}, {"xattrsbase64"}, {"acl"}, {"defaultacl"}, {"isdir"}, {"metadata"},
 }
+
+// rcloneFields are in the output of "rclone lsjson", and say nothing that a file keeps.
+var rcloneFields = []string{"Name", "MimeType", "Tier", "ID", "IsBucket"}
+
+// unknownSize is the size that rclone gives to an object whose storage does not tell it.
+const unknownSize = "-1"
 
 var inNames = strings.NewReplacer("_", "", "-", "", " ", "", "\u00a0", "", "(", "", ")", "", "#", "", "\ufeff", "")
 
@@ -148,11 +154,8 @@ func (r *rowReader) start() error {
 		errors.New("it has neither a JSON object on each line, nor a CSV header such as path,size,key"))
 }
 
-// each calls fn for the rows that are not empty.
+// each calls fn for the rows that are not empty. It must follow start.
 func (r *rowReader) each(fn func(line int, _ row, _ error) error) error {
-	if err := r.start(); err != nil {
-		return err
-	}
 	for r.has(0) {
 		nr, values, err := r.nr, []string(nil), error(nil)
 		switch line := r.ahead[0]; {

@@ -15,13 +15,16 @@ import (
 	"maps"
 	"math"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 
+	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/base/spill"
@@ -37,15 +40,16 @@ var (
 func (l *Lister) readTars(ctx context.Context) error {
 	files := l.Space.NewMap()
 	defer files.Clear()
-	err := l.Source.List(ctx, func(o *source.Object) error {
+	defer l.members.Clear()
+	err := l.eachObject(ctx, func(o *source.Object) {
 		if o.Err != nil {
-			l.Fail(o.Key, o.Err)
+			l.leaveOut(ledger.Failed, o, o.Err)
 		} else if o.Type() == unix.S_IFREG {
+			l.objects.Put(ledger.KeyOf(o.Key), "")
 			files.Put(o.Position+"\x00"+o.Key, spill.Key(uint64(o.Size))+o.Stamp)
 		} else if o.Type() != unix.S_IFDIR {
-			l.Skip(o.Key, errNoTar)
+			l.leaveOut(ledger.Skipped, o, errNoTar)
 		}
-		return ctx.Err()
 	})
 	if err != nil {
 		return err
@@ -54,17 +58,23 @@ func (l *Lister) readTars(ctx context.Context) error {
 		o := &source.Object{Stamp: value[8:], Entry: container.Entry{Size: int64(spill.Number(value, 0))}}
 		o.Position, o.Key, _ = strings.Cut(key, "\x00")
 		t := tarFile{Lister: l, object: o}
+		if l.TarDirs {
+			t.dir = l.nameOf(o) + "/"
+			if path.Base(t.dir) != ".tar" {
+				t.dir = strings.TrimSuffix(l.nameOf(o), ".tar") + "/"
+			}
+		}
 		err := t.read(ctx)
 		t.close()
 		switch {
 		case env.First(ctx.Err(), l.Space.Err()) != nil:
 			return ctx.Err()
-		case err == errNoTar && !strings.HasSuffix(o.Key, ".tar"):
-			l.Skip(o.Key, err)
+		case err == errNoTar && !strings.HasSuffix(l.nameOf(o), ".tar"):
+			l.leaveOut(ledger.Skipped, o, err)
 		case errors.Is(err, objects.ErrCold) && !l.DryRun:
-			l.Fail(o.Key, env.First(l.Source.Warm(ctx, o.Key), fmt.Errorf("it was asked for: %w", err)))
+			l.leaveOut(ledger.Failed, o, env.First(l.Source.Warm(ctx, o.Key), fmt.Errorf("it was asked for: %w", err)))
 		case err != nil:
-			l.Fail(o.Key, err)
+			l.leaveOut(ledger.Failed, o, err)
 		}
 	}
 	return nil
@@ -74,6 +84,7 @@ func (l *Lister) readTars(ctx context.Context) error {
 type tarFile struct {
 	*Lister
 	object *source.Object
+	dir    string // precedes the names of the members
 	body   io.Closer
 	in     *bufio.Reader
 	pos    int64 // the offset in the object that the reader has reached
@@ -89,7 +100,7 @@ func (t *tarFile) close() {
 func (t *tarFile) seek(ctx context.Context, off int64) error {
 	gap := off - t.pos
 	t.pos = off
-	if t.body != nil && (gap <= 64<<10 || gap <= 4<<20 && !t.isTree()) { // a request costs more
+	if t.body != nil && (gap <= 64<<10 || gap <= 4<<20 && !t.IsTree()) { // a request costs more
 		_, err := t.in.Discard(int(gap))
 		return err
 	}
@@ -100,7 +111,7 @@ func (t *tarFile) seek(ctx context.Context, off int64) error {
 	}
 	t.body = body
 	t.in = bufio.NewReaderSize(body, 64<<10)
-	if stamp != t.object.Stamp {
+	if !source.Fits(stamp, t.object.Stamp) {
 		return errors.New("it changes while it is read")
 	}
 	return nil
@@ -134,7 +145,12 @@ func (t *tarFile) read(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", m.Name, errCutOff)
 		}
 		if err := t.addMember(m, off); err != nil {
-			t.Fail(t.object.Key+": "+m.Name, err)
+			name := path.Clean(t.dir + strings.TrimLeft(m.Name, "/"))
+			t.doubts.Put(name, "")
+			t.Remark(ledger.Record{
+				Name: name, Tag: fmt.Sprint(off), Kind: ledger.Failed, Object: t.object.Key,
+				About: xxhash.Sum64String(t.object.Stamp), Why: fmt.Sprintf("in %s: %v", t.object.Key, err),
+			})
 		}
 		off = (t.pos + m.Stored + source.TarBlock - 1) &^ (source.TarBlock - 1)
 		end = errCutOff
@@ -163,13 +179,13 @@ func (t *tarFile) addMember(m *source.TarHeaders, off int64) (err error) {
 	case m.Typeflag == tar.TypeXGlobalHeader, m.Typeflag == 'V': // these describe the archive
 		return nil
 	case m.Typeflag == tar.TypeLink:
-		return t.addLink(m.Name, m.Linkname)
+		return t.addLink(t.dir+m.Name, t.dir+m.Linkname)
 	case tarTypes[m.Typeflag] == 0:
 		return fmt.Errorf("a member of the type %q cannot be imported: extract it with tar", m.Typeflag)
 	case uint64(m.Uid) >= math.MaxUint32, uint64(m.Gid) >= math.MaxUint32:
 		return errors.New("the number of its owner or group is too large")
 	}
-	it := &Item{Entry: container.Entry{
+	it := &Item{Class: Member, Key: t.object.Key, Entry: container.Entry{
 		Mode: tarTypes[m.Typeflag] | uint32(m.Mode&0o7777), UID: uint32(m.Uid), GID: uint32(m.Gid), Size: m.Size,
 		Atime: source.TimeOf(cmp.Or(m.AccessTime, m.ModTime)), Mtime: source.TimeOf(m.ModTime),
 	}}
@@ -183,9 +199,10 @@ func (t *tarFile) addMember(m *source.TarHeaders, off int64) (err error) {
 		return err
 	}
 	t.setOrigin(it, t.object, off+m.Length, false)
-	identity := m.Name
+	identity, lasting := t.dir+m.Name, ""
 	if it.HasData() {
 		identity = fmt.Sprintln(t.object.Key, t.object.Stamp, off)
+		lasting = fmt.Sprintln(t.object.Key, source.WithoutCtime(t.object.Stamp), off)
 	}
 	if it.HasData() && m.Ranges != nil {
 		c := &it.Copies[0]
@@ -193,10 +210,16 @@ func (t *tarFile) addMember(m *source.TarHeaders, off int64) (err error) {
 		c.Offset = off
 		c.Stored = m.Length + m.Stored
 	}
-	if err = t.complete(it, m.Name, identity); err == nil {
-		t.add(it)
+	if err = t.complete(it, t.dir+m.Name, identity, lasting); err == nil {
+		t.keep(it)
 	}
 	return err
+}
+
+// keep adds a member, to which later ones may be hard links.
+func (t *tarFile) keep(it *Item) {
+	t.members.Put(string(it.Name), it.Encode())
+	t.add(it, cmp.Or(it.Key, t.object.Key))
 }
 
 // addLink gives another name to a member, and never to a file that only the volume has.
@@ -206,14 +229,17 @@ func (t *tarFile) addLink(name, target string) error {
 		return err
 	}
 	target, err = cleanPath(target)
-	it := t.member(container.Name(target))
+	var it *Item
+	if value, ok := t.members.Get(target); ok {
+		it = Decode(value)
+	}
 	if err != nil || it == nil || it.Type() == unix.S_IFDIR || name == "." {
 		return errors.New("the target of the hard link is no earlier member")
 	}
 	it.Group = container.Name(fmt.Sprint(it.Print))
-	t.add(it)
+	t.keep(it)
 	it.Name = container.Name(name)
-	t.add(it)
+	t.keep(it)
 	return nil
 }
 

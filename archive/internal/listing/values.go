@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/source"
 )
 
 // grouped matches a number with separators between its thousands. 1.234 is not among them.
@@ -116,6 +117,19 @@ func parsePosition(s string) (string, error) {
 	return digits.ReplaceAllStringFunc(s, func(n string) string { return fmt.Sprintf("%020s", n) }), nil
 }
 
+func parseID(s string) (uint32, error) {
+	n, err := parseCount(s)
+	if n >= math.MaxUint32 {
+		return 0, errors.New("the number is too large")
+	}
+	return uint32(n), err
+}
+
+func (p *timeParser) parseTime(s string) (container.Time, error) {
+	t, err := p.parse(s)
+	return source.TimeOf(t), err
+}
+
 // owner is the result of a look-up.
 type owner struct {
 	id  uint32
@@ -124,8 +138,8 @@ type owner struct {
 
 // idOf returns the number of a user or a group, which may be given as a name of this host.
 func (l *Lister) idOf(kind, name string) (uint32, error) {
-	if n, err := parseCount(name); err == nil && n < math.MaxUint32 {
-		return uint32(n), nil
+	if n, err := parseID(name); err == nil {
+		return n, nil
 	}
 	o, ok := l.owners[kind+name]
 	if ok {

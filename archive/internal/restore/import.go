@@ -4,16 +4,16 @@ package restore
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"path"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/listing"
 	"scoutfs/archive/internal/source"
 	"scoutfs/format"
@@ -33,59 +33,174 @@ type ImportReport struct {
 	Skipped     int64     `json:"skipped"`   // the log names each, and the reason
 	Failed      int64     `json:"failed"`
 	Error       string    `json:"error,omitempty"` // the first failure
+
+	Updated  int64 `json:"updated"`  // files that have kept their data, and have got new attributes
+	Vanished int64 `json:"vanished"` // names that the source no longer shows, and that the volume still has
+	Removed  int64 `json:"removed"`  // such names that were removed
+	Excluded int64 `json:"excluded"` // the files and directories that options have left out
 }
 
-// importer is one import.
+// ImportSource is the source of an import.
+type ImportSource struct {
+	source.Source
+	Name  string
+	Epoch string // see [ledger.Summary]
+	IsNew bool   // no import has used the name yet
+}
+
+// importer is one import. It lists the source, compares the listing with the ledger, deals with the
+// names that have vanished, and then with those that are new or have changed.
 type importer struct {
 	*builder
-	listing.Request
+	*listing.Lister
+	from    ImportSource
 	result  ImportReport
-	ledger  ledger
 	project uint64 // the project of the top directory, which all inodes get
 
-	listedDirs *spill.Map // items, by name
+	book      *ledger.Ledger // nil until the top exists
+	oldPrints *ledger.OldPrints
+	moved     *spill.Map // inodes that lack the names in their receipts, by the places of these names
+	partial   *spill.Map // the names whose inodes have not got all of their xattrs
+	plan
+	links
+
+	listedDirs *spill.Map // tasks, by name
 	foundDirs  *spill.Map // see [importer.dirOf]
 	lastDir    foundDir
-	firstNames *spill.Map // the first name of each group of hard links
+	lastSeen   foundDir // see [importer.existingDir]
 }
 
 // progressPause is the time between two lines of progress in the log.
 const progressPause = 30 * time.Second
 
-// Import makes the files of the source with a name. q.Dir is a path from the root. For a dry run
-// the restorer need not be a worker.
-func (m *Restorer) Import(
-	ctx context.Context, name string, from source.Source, q listing.Request,
-) (ImportReport, error) {
+// Import makes the files of a source. q.Dir is a path from the root. For a dry run the restorer
+// need not be a worker.
+func (m *Restorer) Import(ctx context.Context, from ImportSource, q listing.Request) (ImportReport, error) {
 	var r env.Report
 	// The builder is that of a restore, and needs a timeline. An import reads no dump, so its
 	// timeline is empty.
 	none := catalog.NewTimeline(m.env, 0, &r)
 	defer none.Close()
-	newMap := none.Space.NewMap
+	space := none.Space
 	b := &importer{
-		builder: m.newBuilder(ctx, none, &r), Request: q, ledger: ledger{Restorer: m, prints: newMap()},
-		listedDirs: newMap(), foundDirs: newMap(), firstNames: newMap(), result: ImportReport{Source: name},
+		builder: m.newBuilder(ctx, none, &r), from: from, result: ImportReport{Source: from.Name},
+		Lister: &listing.Lister{Request: q, Env: m.env, Source: from.Source, SourceName: from.Name, Space: space},
+		plan:   newPlan(space), links: newLinks(space),
+		moved: space.NewMap(), partial: space.NewMap(), listedDirs: space.NewMap(), foundDirs: space.NewMap(),
 	}
 	if b.Progress == nil {
 		b.Progress = b.logProgress()
 	}
-	l := listing.Lister{
-		Request: b.Request, Env: m.env, Source: from, SourceName: name, Space: none.Space,
-		Fail: b.refuse, Skip: b.skip, Emit: b.take,
-	}
-	err := b.findTop()
-	if err == nil {
-		err = l.Run(ctx)
-	}
-	if err == nil {
-		b.flush()
-		b.finishDirs()
+	err := b.run()
+	if b.book != nil {
+		err = env.First(err, b.book.Flush())
 	}
 	b.result.Time = m.env.Now()
 	b.result.Failed = r.Failed
 	b.result.Error = r.Error
-	return b.result, env.First(err, b.stopped(), b.ledger.flush())
+	return b.result, err
+}
+
+func (b *importer) run() error {
+	began := b.env.Now()
+	if err := b.findTop(); err != nil {
+		return err
+	}
+	if err := b.Run(b.ctx); err != nil {
+		return err
+	}
+	if err := b.makeTop(); err != nil {
+		return err
+	}
+	if err := b.compare(); err != nil {
+		return err
+	}
+	// Another list must not make up for this one.
+	unfinished := b.AboutList("the import of the list with " + b.FirstName + " was interrupted")
+	if b.FirstName != "" {
+		b.put(unfinished)
+	}
+	b.settleVanished()
+	b.doTasks()
+	b.finishDirs()
+	if err := b.stopped(); err != nil || b.DryRun {
+		return err
+	}
+	if b.FirstName != "" {
+		b.book.Drop(unfinished)
+	}
+	return b.finish(began)
+}
+
+// openLedger loads a ledger, and stores that a run has begun.
+func (b *importer) openLedger(top format.Ino, form ledger.Form) (_ *ledger.Ledger, wasFinished bool, _ error) {
+	l, err := ledger.Open(b.env, b.state, ledger.ID{Source: b.SourceName, Top: top, Form: form})
+	if err != nil {
+		return nil, false, err
+	}
+	wasFinished = l.Epoch != "" && l.Epoch == b.from.Epoch
+	// A run without the option would open all files to all users.
+	b.Metadata = b.Metadata || l.HasMetadata
+	l.HasMetadata = b.Metadata
+	l.IsReadOnly = b.DryRun
+	l.Epoch = ""
+	l.IsGivenUp = false
+	l.Dir = container.Name(b.Dir)
+	return l, wasFinished, env.First(l.SaveSummary(), l.Load(b.ctx, b.Space))
+}
+
+// finish stores that the ledgers describe the source.
+func (b *importer) finish(began time.Time) (err error) {
+	// A status that finds the summary must also find the files that depend on the source.
+	if err := b.env.Volume.Commit(); err != nil {
+		return err
+	}
+	whole := b.book // the ledger that speaks for all objects
+	if b.List != nil {
+		if whole, _, err = b.openLedger(0, ledger.Coverage); err != nil {
+			return err
+		}
+		if err := b.Cover(b.ctx, whole); err != nil {
+			return err
+		}
+	}
+	// Only two listings that agree show that the source was at rest.
+	whole.HasChanged = false
+	if b.Digest != whole.Digest && b.Digest.Objects > 0 {
+		if whole.HasChanged, err = listing.HasChanged(b.ctx, b.Source, b.Scope(), b.Digest); err != nil {
+			return env.Wrap(err, "list the source again")
+		}
+	}
+	if err := whole.SaveChanged(); err != nil {
+		return err
+	}
+	whole.Scope = b.Scope()
+	whole.Digest = b.Digest
+	for _, l := range slices.Compact([]*ledger.Ledger{whole, b.book}) {
+		l.Epoch = b.from.Epoch
+		l.Began = began
+		if err := l.Save(); err != nil {
+			return err
+		}
+	}
+	return b.dropReplacedLedgers()
+}
+
+// dropReplacedLedgers removes the ledgers of deleted directories whose whole import this one has
+// repeated.
+func (b *importer) dropReplacedLedgers() error {
+	if b.List != nil {
+		return nil
+	}
+	all, err := ledger.OfSource(b.env, b.state, b.SourceName)
+	for _, l := range all {
+		if l.Form == b.Form() && err == nil {
+			if err = checkExists(b.env.Volume, l.Top); env.IsGone(err) {
+				err = l.Remove()
+			}
+		}
+	}
+	return err
 }
 
 func (b *importer) logProgress() func() {
@@ -99,159 +214,77 @@ func (b *importer) logProgress() func() {
 	}
 }
 
-func (b *importer) refuse(what string, why error) {
+// put changes the ledger. Its failure stops the import.
+func (b *importer) put(r ledger.Record) {
+	b.book.Put(r)
+	b.fatal = env.First(b.fatal, b.book.Err())
+}
+
+// note records and reports a difference between the source and the volume. old is the record that
+// the entry had before this run.
+func (b *importer) note(r, old ledger.Record, label string) {
+	r.IsSettled = old.IsSettled && old.Kind == r.Kind && old.About == r.About
+	if r != old || old.HasArrived() { // see [importer.announce]
+		b.put(r)
+	}
+	switch {
+	case r.IsSettled:
+	case r.Kind == ledger.Excluded:
+		b.result.Excluded++
+	case r.Kind == ledger.Vanished, r.Kind == ledger.Absent:
+		b.env.Log.Warn("a name that the source no longer shows stays on the volume", "name", label, "why", r.Why)
+		b.result.Vanished++
+	case r.Kind == ledger.Failed, r.Kind == ledger.Hidden && !b.Tar && r.Why != hiddenByList:
+		b.env.Log.Error("cannot import a file: fix the cause and repeat the import", "name", label, "err", r.Why)
+		b.env.Add(b.report, env.Report{Failed: 1, Error: fmt.Sprintf("%.1000s: %s", label, r.Why)})
+	default:
+		b.env.Log.Warn("the import skips a file", "name", label, "why", r.Why)
+		b.result.Skipped++
+	}
+}
+
+// arrival returns the record of an item that the volume has.
+func (b *importer) arrival(it *listing.Item, ino format.Ino) ledger.Record {
+	r := ledger.Record{
+		Name: string(it.Name), Kind: ledger.Arrived, Object: it.Key, IsDir: isDir(&it.Entry),
+		Ino: ino, Print: it.Print, Data: it.Data,
+	}
+	// Other names of a list may never have been objects, so they cannot vanish.
+	if b.List == nil || it.Class == listing.WholeObject && it.HasData() {
+		r.Mount = b.MountOf(&r)
+	}
+	return r
+}
+
+// conclude records the inode that has the item of a task now, or why none has.
+func (b *importer) conclude(t *task, ino format.Ino, err error) {
+	r := b.arrival(t.Item, ino)
+	if err == nil {
+		if b.partial.Has(r.Name) {
+			r.Kind = ledger.Failed
+			r.About = t.Print
+			r.Why = "the volume has refused one of its xattrs"
+		}
+		b.put(r)
+		return
+	}
 	if b.stopped() != nil {
 		return
 	}
-	b.env.Log.Error("cannot import a file: fix the cause and repeat the import", "name", what, "err", why)
-	b.env.Add(b.report, env.Report{Failed: 1, Error: fmt.Sprintf("%.1000s: %.1000s", what, why)})
-	if env.Is(why, unix.ENOSPC, unix.ENOTCONN, unix.EROFS) {
-		b.fatal = why
+	r.Kind = ledger.Failed
+	if env.Is(err, errUsers, errOlderMember, errOtherTar) {
+		r.Kind = ledger.Conflict
 	}
-}
-
-func (b *importer) skip(what string, why error) {
-	b.env.Log.Warn("the import skips a file", "name", what, "why", why)
-	b.result.Skipped++
-}
-
-// conclude notes an item that the volume has now, or says why it has not.
-func (b *importer) conclude(it *listing.Item, err error) {
-	switch {
-	case err == errUsers:
-		b.skip(it.Label(), err)
-	case err != nil:
-		b.refuse(it.Label(), err)
-	case !b.DryRun && b.fatal == nil && b.ledger.get(it.Name) != it.Print:
-		b.fatal = b.ledger.add(it.Name, it.Print)
+	if t.known.Print != 0 {
+		r.Object = t.known.Object
 	}
-}
-
-func (b *importer) countFile(it *listing.Item) {
-	b.result.Files++
-	b.result.Bytes = env.SumOf(b.result.Bytes, it.Size)
-}
-
-// take makes an item, at the latest in the next flush.
-func (b *importer) take(it *listing.Item) error {
-	b.Progress()
-	it.Crtime = source.TimeOf(b.env.Now())
-	it.Project = b.project
-	known := b.ledger.get(it.Name)
-	if err := b.stopped(); err != nil {
-		return err
+	r.Ino = t.known.Ino
+	r.Print = t.known.Print
+	r.Data = t.known.Data
+	r.About = t.Print
+	r.Why = fmt.Sprintf("%.1000s", err)
+	b.note(r, t.known, t.Label())
+	if env.Is(err, unix.ENOSPC, unix.ENOTCONN, unix.EROFS) {
+		b.fatal = err
 	}
-	switch isDone := known == it.Print && !b.Again; {
-	case isDir(&it.Entry):
-		b.takeDir(it, isDone)
-	case isDone:
-		b.result.Unchanged++
-	case known != 0 || !b.importSoon(it):
-		if it.HasData() || it.Group != "" { // the numbers of the inodes keep the order of the source
-			b.flush()
-		}
-		b.conclude(it, b.importAlone(it))
-	}
-	if it.Group != "" && !b.firstNames.Has(string(it.Group)) {
-		b.firstNames.Put(string(it.Group), string(it.Name))
-	}
-	return b.stopped()
-}
-
-// itemShortcut returns nil for an item that cannot be made with a single call of the volume.
-func (b *importer) itemShortcut(it *listing.Item, at spot) *queued {
-	if b.DryRun || !isPlain(&it.Entry) || b.isFirstWithData(&it.Entry) {
-		return nil
-	}
-	q := newQueued(&it.Entry, at)
-	if q == nil || !q.whole.AddXattr(inode.ImportXattr, []byte(b.receiptOf(it, stateOf(it.Entry)).String()), false) {
-		return nil
-	}
-	return q
-}
-
-// importSoon queues a new item for a batch, which makes many inodes with one request. It returns
-// false if the item needs [importer.importAlone].
-func (b *importer) importSoon(it *listing.Item) bool {
-	at, err := b.spotOf(it.Name)
-	if err != nil || it.Group != "" && b.firstNames.Has(string(it.Group)) {
-		return false
-	}
-	q := b.itemShortcut(it, at)
-	if q == nil {
-		return false
-	}
-	b.enqueue(q, func(*queued) {
-		b.countFile(it)
-		b.conclude(it, nil)
-	}, func() { b.conclude(it, b.importAlone(it)) })
-	return true
-}
-
-// importAlone makes an item that is no directory outside of a batch, and deals with a file that has
-// its name already.
-func (b *importer) importAlone(it *listing.Item) error {
-	at, err := b.spotOf(it.Name)
-	if err != nil {
-		return err
-	}
-	old, err := b.holderOf(it, at)
-	switch {
-	case err != nil:
-		return err
-	case old == nil:
-	case isDir(&old.Entry) && old.receipt != (receipt{}):
-		return errors.New("an imported directory has its name")
-	case old.print == it.Print && !(b.Again && old.hasOtherOrigin(it)):
-		b.result.Unchanged++
-		return nil
-	case b.List != nil && old.receipt == (receipt{}) && old.Offline > 0 && it.HasData():
-		return b.adopt(it, old.File)
-	case b.Tar && b.isReplaceable(it, old) && it.Mtime[0] < old.Mtime[0]: // a later tar file is missing or cold
-		b.skip(it.Label(), errors.New("an earlier import has found a newer member of this name"))
-		return nil
-	default:
-		if err := b.removeOld(it, at, old); err != nil {
-			return err
-		}
-		b.result.Replaced++
-	}
-	if first := b.firstOf(it); first != 0 {
-		err = b.env.Volume.Link(first, at.dir.ino, at.name)
-	} else {
-		_, err = b.makeItem(it, at)
-	}
-	if err == nil {
-		b.countFile(it)
-	}
-	return err
-}
-
-// firstOf returns the inode that an earlier name of an item has got, unless a user has changed it.
-func (b *importer) firstOf(it *listing.Item) format.Ino {
-	name, ok := b.firstNames.Get(string(it.Group))
-	if !ok || b.DryRun {
-		return 0
-	}
-	if st, err := inode.Resolve(b.env.Volume, path.Join(b.Dir, name)); err == nil {
-		if h, _ := b.examine(st.Ino); h != nil && h.print == it.Print && h.isUntouched() {
-			return h.Ino
-		}
-	}
-	b.firstNames.Put(string(it.Group), string(it.Name))
-	return 0
-}
-
-// makeItem makes an inode with its receipt. It never replaces another.
-func (b *importer) makeItem(it *listing.Item, at spot) (format.Ino, error) {
-	if b.DryRun {
-		return 0, nil
-	}
-	if q := b.itemShortcut(it, at); q != nil {
-		b.recreate([]*queued{q})
-		if q.ino != 0 {
-			return q.ino, nil
-		}
-	}
-	return b.create(&it.Entry, at, func(ino format.Ino) error { return b.sign(it, ino) })
 }

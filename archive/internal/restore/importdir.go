@@ -12,6 +12,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/listing"
 	"scoutfs/archive/internal/source"
 	"scoutfs/format"
@@ -50,20 +51,50 @@ func (b *importer) findTop() error {
 	if err != nil || top != b.Dir {
 		return err
 	}
-	b.remember(foundDir{name: ".", dir: &dir{ino: st.Ino, path: b.Dir}})
-	return b.ledger.open(b.result.Source, st.Ino)
+	return b.openTop(foundDir{name: ".", dir: &dir{ino: st.Ino, path: b.Dir}})
 }
 
-// takeDir leaves a directory that an earlier run has made until a file needs it, since a user may
-// have removed it.
-func (b *importer) takeDir(it *listing.Item, isDone bool) {
-	b.listedDirs.Put(string(it.Name), it.Encode())
-	if isDone {
-		return
+// openTop opens the ledger of the top directory, and completes it if it may lack names.
+func (b *importer) openTop(f foundDir) (err error) {
+	b.remember(f)
+	var wasFinished bool
+	if b.book, wasFinished, err = b.openLedger(f.dir.ino, b.Form()); err != nil || f.isNew || b.from.IsNew {
+		return err
 	}
-	if _, err := b.dirOf(string(it.Name)); err != nil {
-		b.refuse(it.Label(), err)
+	if b.book.Began.IsZero() || b.List != nil { // otherwise a run has taken over all of its names
+		b.oldPrints, err = ledger.ReadOld(b.ctx, b.book)
 	}
+	if err != nil || wasFinished {
+		return err
+	}
+	return b.recoverLedger()
+}
+
+// existingDir returns a directory of the import, or nil if the volume has none there.
+func (b *importer) existingDir(name string) (*dir, error) {
+	if b.lastSeen.name == name {
+		return b.lastSeen.dir, nil
+	}
+	if value, ok := b.foundDirs.Get(name); ok {
+		return decodeFound(name, value).dir, nil
+	}
+	if err := b.stopped(); err != nil { // the top may seem to be missing
+		return nil, err
+	}
+	parent, err := b.existingDir(path.Dir(name))
+	if parent == nil || parent.ino == 0 {
+		return nil, err
+	}
+	at, err := spotIn(parent, path.Base(name))
+	if err != nil {
+		return nil, err
+	}
+	st, err := b.env.Volume.Lookup(parent.ino, at.name)
+	if err != nil || st.Type() != unix.S_IFDIR {
+		return nil, env.IgnoreGone(err)
+	}
+	b.lastSeen = foundDir{name: name, dir: at.holding(st.Ino)}
+	return b.lastSeen.dir, nil
 }
 
 // spotOf returns the place of a name. It goes down from the top by inodes, one name at a time.
@@ -85,16 +116,17 @@ func decodeFound(name, value string) foundDir {
 	return foundDir{name, decodeDir(value[1:]), value[0] == '+'}
 }
 
-// dirItem describes a directory. One that the listing lacks has the print 0.
-func (b *importer) dirItem(name string) *listing.Item {
-	it := &listing.Item{Entry: *b.privateDir(), Name: container.Name(name)}
-	it.Mode |= 0o755
+// dirTask describes a directory, which may be implied.
+func (b *importer) dirTask(name string) *task {
+	t := &task{&listing.Item{Entry: *b.privateDir(), Name: container.Name(name)}, ledger.Record{Name: name}}
+	t.Mode |= 0o755
+	t.Class = b.class()
 	if value, ok := b.listedDirs.Get(name); ok {
-		it = listing.Decode(value)
-		it.Crtime = source.TimeOf(b.env.Now())
+		t = decodeTask(value)
+		t.Crtime = source.TimeOf(b.env.Now())
 	}
-	it.Project = b.project
-	return it
+	t.Project = b.project
+	return t
 }
 
 // dirOf returns a directory of the import, and makes it and those above it if they are missing.
@@ -106,14 +138,14 @@ func (b *importer) dirOf(name string) (*dir, error) {
 		b.lastDir = decodeFound(name, value)
 		return b.lastDir.dir, nil
 	}
-	if name == "." {
-		return b.makeTop()
+	if err := b.stopped(); err != nil { // the top may seem to be missing
+		return nil, err
 	}
 	at, err := b.spotOf(container.Name(name))
 	if err != nil {
 		return nil, err
 	}
-	f, err := b.enter(b.dirItem(name), at)
+	f, err := b.enter(b.dirTask(name), at)
 	if err != nil {
 		return nil, env.Wrap(err, "%s", at.path())
 	}
@@ -121,51 +153,61 @@ func (b *importer) dirOf(name string) (*dir, error) {
 	return f.dir, nil
 }
 
-func (b *importer) makeTop() (*dir, error) {
+// makeTop makes the top directory, unless findTop has found it.
+func (b *importer) makeTop() error {
+	if b.book != nil {
+		return nil
+	}
+	for _, top := range b.Items {
+		if !top.IsImplied() {
+			b.listedDirs.Put(".", (&task{top, ledger.Record{Name: "."}}).encode())
+		}
+		break
+	}
 	f, names := foundDir{dir: b.root}, strings.Split(b.Dir, "/")
 	for i, name := range names {
-		it := b.dirItem("..")
+		t := b.dirTask("..")
 		if i == len(names)-1 {
-			it = b.dirItem(".")
+			t = b.dirTask(".")
 		}
 		at, err := spotIn(f.dir, name)
 		if err == nil {
-			f, err = b.enter(it, at)
+			f, err = b.enter(t, at)
 		}
 		if err != nil {
-			b.fatal = env.Wrap(err, "make the directory %s", b.Dir)
-			return nil, b.fatal
+			return env.Wrap(err, "make the directory %s", b.Dir)
 		}
 	}
-	b.remember(f)
-	b.fatal = env.First(b.fatal, b.ledger.open(b.result.Source, f.dir.ino))
-	return f.dir, b.fatal
+	return b.openTop(f)
 }
 
 // enter makes a directory, or accepts the one that is there. It never accepts a symbolic link.
-func (b *importer) enter(it *listing.Item, at spot) (f foundDir, err error) {
+func (b *importer) enter(t *task, at spot) (f foundDir, err error) {
 	if err := b.stopped(); err != nil { // the item may lack its mode
 		return f, err
 	}
-	f.name = string(it.Name)
+	f.name = string(t.Name)
 	var ino format.Ino
-	if q := b.itemShortcut(it, at); q != nil && b.ledger.get(it.Name) == 0 {
+	if q := b.itemShortcut(t.Item, &t.Entry, at); q != nil && t.known.Kind == "" {
 		ino, _ = b.env.Volume.Recreate(&q.whole)
 	}
+	create := func(*holder) (err error) {
+		ino, err = b.makeItem(t.Item, &t.Entry, at)
+		return err
+	}
 	if ino == 0 {
-		old, err := b.holderOf(it, at)
+		old, err := b.holderOf(t, at)
 		switch {
-		case old == nil:
+		case err != nil:
+		case old == nil, b.wouldRemove.Has(f.name):
+			err = create(nil)
 		case isDir(&old.Entry):
 			f.dir = at.holding(old.Ino)
-			return f, b.mayEnter(it, old)
-		case it.Print == 0 || !b.isReplaceable(it, old):
+			return f, b.mayEnter(t, old)
+		case t.IsImplied() || !b.mayReplace(t, old):
 			return f, errNoDir
 		default:
-			err = b.removeOld(it, at, old)
-		}
-		if err == nil {
-			ino, err = b.makeItem(it, at)
+			err = b.displace(t, at, b.mayReplace, create)
 		}
 		if err != nil {
 			return f, err
@@ -176,54 +218,39 @@ func (b *importer) enter(it *listing.Item, at spot) (f foundDir, err error) {
 }
 
 // mayEnter keeps a user from getting the files of a closed directory by making it first.
-func (b *importer) mayEnter(it *listing.Item, old *holder) error {
-	isPublic := it.Mode&0o55 == 0o55 && xattrOf(&it.Entry, accessACL) == nil
-	if b.isOwn(it, old) || isPublic {
+func (b *importer) mayEnter(t *task, old *holder) error {
+	isPublic := t.Mode&0o55 == 0o55 && xattrOf(&t.Entry, accessACL) == nil
+	if old.hasPlace(placeOf(b.SourceName, t.known.Name)) || isPublic {
 		return nil
 	}
-	return accessOf(&old.Entry).mayStandIn(accessOf(&it.Entry))
+	return accessOf(&old.Entry).mayStandIn(accessOf(&t.Entry))
 }
 
 // finishDirs gives the directories their times, which their new entries have changed.
 func (b *importer) finishDirs() {
 	for name, value := range b.foundDirs.Scan("") {
-		f, it := decodeFound(name, value), b.dirItem(name)
+		f, t := decodeFound(name, value), b.dirTask(name)
 		switch {
 		case b.DryRun || b.stopped() != nil:
 			return
-		case it.Print == 0:
+		case t.IsImplied():
 		case f.isNew:
-			b.conclude(it, env.IgnoreGone(b.env.Volume.SetTimes(f.dir.ino, it.Atime, it.Mtime)))
+			b.conclude(t, 0, env.IgnoreGone(b.env.Volume.SetTimes(f.dir.ino, t.Atime, t.Mtime)))
 		default:
-			b.conclude(it, env.IgnoreGone(b.updateDir(it, f.dir.ino)))
+			b.conclude(t, 0, env.IgnoreGone(b.updateDir(t, f.dir.ino)))
 		}
 	}
 }
 
 // updateDir gives the attributes of the source to a directory of an earlier run.
-func (b *importer) updateDir(it *listing.Item, ino format.Ino) error {
-	v := b.env.Volume
+func (b *importer) updateDir(t *task, ino format.Ino) error {
 	old, err := b.examine(ino)
-	if err != nil || !b.isOwn(it, old) || !old.isUntouched() && old.state != 0 {
+	if err != nil || !b.isOwn(t, old) || !old.hasOnlyNewAccess(t.Item) {
 		return err
 	}
-	if old.state != 0 && (old.print == it.Print || old.state == stateOf(it.Entry)) {
-		return v.SetTimes(ino, it.Atime, it.Mtime)
+	e := old.merged(t.Item)
+	if !old.lacks(t, e) {
+		return b.env.Volume.SetTimes(ino, t.Atime, t.Mtime)
 	}
-	// Without a state, the next run does not take a half of these changes for those of a user.
-	if err := v.SetHidden(ino, inode.ImportXattr, b.receiptOf(it, 0).String(), 0); err != nil {
-		return err
-	}
-	for _, x := range old.Xattrs {
-		if listing.IsPortable(x.Name) && xattrOf(&it.Entry, x.Name) == nil {
-			err = env.First(err, v.RemoveXattr(ino, string(x.Name)))
-		}
-	}
-	it.Crtime = old.Crtime
-	it.Project = old.Project
-	lost, fillErr := b.fill(ino, &it.Entry)
-	if err := env.First(fillErr, err, lost); err != nil {
-		return err
-	}
-	return b.sign(it, ino)
+	return b.updateAttributes(t.Item, e, old)
 }

@@ -3,194 +3,142 @@
 package restore
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"slices"
+	"path"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/listing"
-	"scoutfs/archive/internal/source"
-	"scoutfs/format"
-	"scoutfs/internal/base/spill"
+	"scoutfs/internal/client"
 )
 
-// This file decides what an import does with a name that is taken.
+// This file has the one way in which an import takes a name from an inode.
 
-var errUsers = errors.New("the volume has another file there, or one that a user has changed or is writing")
-
-// receipt is the value of [inode.ImportXattr].
-type receipt struct {
-	place uint64 // a checksum of the source and the name
-	print uint64 // the fingerprint of the item, see [listing.Item.Print]
-	state uint64 // a checksum of the inode as the import has made it
-}
-
-const receiptFormat = "%x %x %x"
-
-func (r receipt) String() string { return fmt.Sprintf(receiptFormat, r.place, r.print, r.state) }
-
-func (b *importer) receiptOf(it *listing.Item, state uint64) receipt {
-	return receipt{xxhash.Sum64String(b.result.Source + "/" + string(it.Name)), it.Print, state}
-}
-
-// stateOf changes with all that a user can do to an inode, apart from its names and its entries.
-func stateOf(e container.Entry) uint64 {
-	e.Target = "" // it cannot change
-	if isDir(&e) {
-		e.Mtime = container.Time{}
+// isOwn reports whether an import of this source has given an inode the name of a task.
+func (b *importer) isOwn(t *task, h *holder) bool {
+	switch {
+	case h.place == 0:
+		return false
+	case h.Ino == t.known.Ino && t.known.Print != 0:
+		return true
+	case h.hasPlace(placeOf(b.SourceName, t.known.Name)):
+		return h.class == t.Class || h.class == 0 || isDir(&h.Entry)
 	}
-	return listing.Print(&e, spill.Key(e.Version))
+	// A receipt of release 0.4 has only the first name of a file.
+	return t.Group != "" && b.former.Has(t.group()+catalog.InoKey(h.Ino))
 }
 
-// holder is an inode of the volume. Its receipt is zero unless an import has made it.
-type holder struct {
-	*inode.File
-	receipt
+func (b *importer) mayReplace(t *task, h *holder) bool {
+	return b.takes(t.known.Name) || b.isOwn(t, h) && h.hasOnlyNewAccess(t.Item)
 }
 
-func (b *importer) examine(ino format.Ino) (*holder, error) {
-	f, err := b.inodes.WithXattrs(ino)
-	if err != nil {
-		return nil, err
-	}
-	var r receipt
-	text := string(xattrOf(&f.Entry, inode.ImportXattr))
-	if _, err := fmt.Sscanf(text, receiptFormat, &r.place, &r.print, &r.state); err != nil {
-		r = receipt{}
-	}
-	return &holder{f, r}, nil
-}
-
-// sign takes the state from the volume, which may store a mode or an ACL in another form.
-func (b *importer) sign(it *listing.Item, ino format.Ino) error {
-	h, err := b.examine(ino)
-	if err != nil {
-		return err
-	}
-	return b.env.Volume.SetHidden(ino, inode.ImportXattr, b.receiptOf(it, stateOf(h.Entry)).String(), 0)
-}
-
-func (h *holder) isUntouched() bool {
-	return h.state == stateOf(h.Entry) && !h.Retention && !h.IsPartial
-}
-
-// hasOtherOrigin reports whether a file needs an object that has changed, although its line in a
-// list has not.
-func (h *holder) hasOtherOrigin(it *listing.Item) bool {
-	o := h.Origin()
-	return o != nil && it.HasData() && source.CheckStamp(o, source.Locate(it.Copies[0].Object).Stamp) != nil
-}
-
-// isOwn reports whether an import of this source has given an inode the name of an item. The
-// receipt has only the first name of a file.
-func (b *importer) isOwn(it *listing.Item, h *holder) bool {
-	return h.place == b.receiptOf(it, 0).place || h.print != 0 && h.print == b.ledger.get(it.Name)
-}
-
-func (b *importer) isReplaceable(it *listing.Item, h *holder) bool {
-	return b.isOwn(it, h) && h.isUntouched()
-}
-
-// asideOf returns the name that a file has while [importer.removeOld] looks at it.
+// asideOf returns the name that a file has while [importer.displace] looks at it.
 func asideOf(at spot) string {
 	return fmt.Sprintf(".scoutfs-import-%016x", xxhash.Sum64String(at.name))
 }
 
-// holderOf returns what has the name of an item, or nil. It first puts back a file that a killed
-// import has left aside.
-func (b *importer) holderOf(it *listing.Item, at spot) (*holder, error) {
-	v, in := b.env.Volume, at.dir.ino
-	if in == 0 {
+// find returns what has the name of a task, or nil. It makes no directory.
+func (b *importer) find(t *task) (spot, *holder, error) {
+	d, err := b.existingDir(path.Dir(t.known.Name))
+	if d == nil {
+		return spot{}, nil, err
+	}
+	at, err := spotIn(d, path.Base(t.known.Name))
+	if err != nil {
+		return at, nil, err
+	}
+	h, err := b.holderOf(t, at)
+	return at, h, err
+}
+
+// holderOf returns what has the name of a task, or nil.
+func (b *importer) holderOf(t *task, at spot) (*holder, error) {
+	if at.dir.ino == 0 {
 		return nil, nil
 	}
-	st, err := v.Lookup(in, at.name)
-	if err == unix.ENOENT && !b.DryRun && b.ledger.get(it.Name) != 0 {
-		if err = v.Rename(in, asideOf(at), in, at.name); err == nil {
-			st, err = v.Lookup(in, at.name)
+	if t.known.Kind != "" && !t.known.HasArrived() && !b.DryRun {
+		if err := b.clearAside(t, at); err != nil {
+			return nil, fmt.Errorf("an interrupted import has left the old file as %s: %w", asideOf(at), err)
 		}
 	}
+	st, err := b.env.Volume.Lookup(at.dir.ino, at.name)
 	if err != nil {
 		return nil, env.Ignore(err, unix.ENOENT)
 	}
 	return b.examine(st.Ino)
 }
 
-// removeOld removes a file that an earlier run has made, unless a user has changed it. A user may
-// open or replace the file at any moment, so the check that counts follows a rename.
-func (b *importer) removeOld(it *listing.Item, at spot, old *holder) error {
+// clearAside puts back a file that a killed import has left aside, or removes it if that import has
+// made its successor.
+func (b *importer) clearAside(t *task, at spot) error {
 	v, in, aside := b.env.Volume, at.dir.ino, asideOf(at)
-	if !b.isReplaceable(it, old) {
-		return errUsers
+	if err := v.Rename(in, aside, in, at.name); !errors.Is(err, unix.EEXIST) {
+		return env.Ignore(err, unix.ENOENT)
 	}
-	if err := b.mayRemove(it, in, at.name); err != nil || b.DryRun {
-		return err
-	}
-	if b.ledger.get(it.Name) != old.print { // for holderOf
-		if err := env.First(b.ledger.add(it.Name, old.print), b.ledger.flush()); err != nil {
-			return err
-		}
-	}
-	if err := v.Rename(in, at.name, in, aside); err != nil {
-		return err
-	}
-	if err := b.mayRemove(it, in, aside); err != nil {
-		return env.First(env.Wrap(v.Rename(in, aside, in, at.name), "the old file stays as %s", aside), err)
+	if _, err := b.checkRemoval(t, spot{at.dir, aside}, b.mayReplace); err != nil {
+		return env.Ignore(err, unix.ENOENT)
 	}
 	return v.Remove(in, aside)
 }
 
-func (b *importer) mayRemove(it *listing.Item, in format.Ino, name string) error {
-	st, err := b.env.Volume.Lookup(in, name)
-	isOpen := false
-	if err == nil && st.Type() == unix.S_IFREG {
-		isOpen, err = b.env.Volume.IsOpenForWriting(st.Ino)
-	}
-	if err != nil {
+// displace removes a name if may allows that, and lets create use the name. A user may open or
+// replace the file at any moment, so the check that counts follows a rename. The old inode stays if
+// create fails.
+func (b *importer) displace(t *task, at spot, may func(*task, *holder) bool, create func(old *holder) error) error {
+	v, in, aside := b.env.Volume, at.dir.ino, asideOf(at)
+	if _, err := b.checkRemoval(t, at, may); err != nil || b.DryRun {
 		return err
 	}
-	h, err := b.examine(st.Ino)
-	if err == nil && (isOpen || isDir(&h.Entry) || !b.isReplaceable(it, h)) {
-		return errUsers
+	if t.known.Kind == "" { // for holderOf
+		b.put(interrupted(t.known))
+		b.fatal = env.First(b.fatal, b.book.Flush())
 	}
-	return err
+	if err := b.stopped(); err != nil {
+		return err
+	}
+	if err := v.Rename(in, at.name, in, aside); err != nil {
+		return err
+	}
+	old, err := b.checkRemoval(t, spot{at.dir, aside}, may)
+	if err == nil {
+		err = create(old)
+	}
+	if err == nil {
+		err = v.Remove(in, aside)
+	}
+	if err != nil {
+		return env.First(env.Wrap(v.Rename(in, aside, in, at.name), "the old file stays as %s", aside), err)
+	}
+	return nil
 }
 
-// adopt gives an origin to an offline file of another archive manager, and changes nothing else.
-func (b *importer) adopt(it *listing.Item, f *inode.File) error {
-	c := it.Copies[0]
-	c.Version = f.DataVersion
-	c.DataSeq = f.DataSeq
-	c.Mtime = f.Mtime
-	isKnown := func(old container.Copy) bool { return !source.LacksSum(&old) }
-	old := f.CopyAt(c.Destination)
-	isSameOrigin := old != nil && old.Offset == c.Offset && old.SHA256 == c.SHA256 &&
-		source.Locate(old.Object).Key == source.Locate(c.Object).Key
+// checkRemoval returns the inode of a name. It fails with errUsers if may refuses that, if it is
+// open for writing, or if it has entries.
+func (b *importer) checkRemoval(t *task, at spot, may func(*task, *holder) bool) (*holder, error) {
+	v := b.env.Volume
+	st, err := v.Lookup(at.dir.ino, at.name)
+	isOpen := false
 	switch {
-	case old != nil && isKnown(*old), isSameOrigin && !b.Again: // a new stamp would admit other bytes
-		b.result.Unchanged++
-		return nil
-	case slices.ContainsFunc(f.Copies, isKnown):
-		return errUsers
-	case f.Size != it.Size, it.HasMtime && f.Mtime[0] != it.Mtime[0],
-		cmp.Or(it.DataVersion, f.DataVersion) != f.DataVersion:
-		return fmt.Errorf("the offline file there may have other contents: it has size %d, mtime @%d and "+
-			"data_version %d", f.Size, f.Mtime[0], f.DataVersion)
+	case err != nil:
+	case st.Type() == unix.S_IFREG:
+		isOpen, err = v.IsOpenForWriting(st.Ino)
+	case st.Type() == unix.S_IFDIR:
+		err = v.ReadDir(st.Ino, func(e client.DirEntry) error {
+			if b.wouldRemove.Has(path.Join(t.known.Name, e.Name)) {
+				return nil
+			}
+			return errUsers
+		})
 	}
-	if !b.DryRun {
-		if err := b.noteRestored(f.Ino); err != nil {
-			return err
-		}
-		if err := b.inodes.ReplaceOrigin(f.Ino, &c); err != nil {
-			return err
-		}
+	if err != nil {
+		return nil, err
 	}
-	b.result.Marked++
-	b.countFile(it)
-	return nil
+	h, err := b.examine(st.Ino)
+	if err == nil && (isOpen || h.Retention || !may(t, h)) {
+		err = errUsers
+	}
+	return h, err
 }

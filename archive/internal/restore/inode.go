@@ -182,15 +182,20 @@ func (b *builder) fill(ino format.Ino, e *container.Entry) (lost, _ error) {
 			return nil, err
 		}
 	}
+	return b.setXattrs(ino, e), v.SetTimes(ino, e.Atime, e.Mtime)
+}
+
+// setXattrs goes on after a failure, and returns the first one.
+func (b *builder) setXattrs(ino format.Ino, e *container.Entry) (lost error) {
 	for _, x := range e.Xattrs {
 		if inode.IsMark(string(x.Name)) {
 			continue
 		}
-		if err := v.SetXattr(ino, string(x.Name), x.Value); err != nil && lost == nil {
+		if err := b.env.Volume.SetXattr(ino, string(x.Name), x.Value); err != nil && lost == nil {
 			lost = fmt.Errorf("set xattr %.255q: %v", x.Name, err) // its ENOSPC need not stop other files
 		}
 	}
-	return lost, v.SetTimes(ino, e.Atime, e.Mtime)
+	return lost
 }
 
 func xattrOf(e *container.Entry, name container.Name) []byte {

@@ -4,16 +4,23 @@ package simtest
 
 import (
 	"context"
+	"strings"
 
 	"scoutfs/archive/internal/source"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/format"
 )
 
+// HostSuffix ends the address of a source that is a real directory of the host.
+const HostSuffix = "-on-host"
+
 // sourceClient is a store as the source of an import. It needs no marker.
 type sourceClient struct{ c storeClient }
 
 func (p *Process) openSource(ctx context.Context, address string) (source.Source, error) {
+	if strings.HasSuffix(address, HostSuffix) {
+		return source.OpenDir(ctx, address)
+	}
 	c := storeClient{p, address}
 	return sourceClient{c}, c.locked(traits.Unmarked(ctx), "Stat", "", func(s *Store) error {
 		if len(s.objects) == 0 {

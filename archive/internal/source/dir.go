@@ -26,7 +26,7 @@ type directory struct {
 
 // OpenDir returns the source at the path of a directory or of a single file.
 func OpenDir(ctx context.Context, path string) (Source, error) {
-	return detached(ctx, func() (Source, error) {
+	return Detached(ctx, func() (Source, error) {
 		path, err := filepath.EvalSymlinks(path)
 		if errors.Is(err, unix.ENOENT) {
 			return nil, ErrEmpty
@@ -47,8 +47,8 @@ func OpenDir(ctx context.Context, path string) (Source, error) {
 	})
 }
 
-// detached leaves fn behind when ctx is done, since a call to a file server may never return.
-func detached[T any](ctx context.Context, fn func() (T, error)) (none T, _ error) {
+// Detached leaves fn behind when ctx is done, since a call to a file server may never return.
+func Detached[T any](ctx context.Context, fn func() (T, error)) (none T, _ error) {
 	var result T
 	done := make(chan error, 1)
 	go func() {
@@ -96,29 +96,49 @@ func (d directory) open(key string) (*os.File, error) {
 	return unnoticed(func(flags int) (*os.File, error) { return root.OpenFile(key, flags, 0) })
 }
 
-// statAt puts the ctime into the stamp, because a program can set the mtime back.
+func statx(dir int, name string, flags int) (st unix.Statx_t, _ error) {
+	err := unix.Statx(dir, name, flags|unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st)
+	return st, err
+}
+
 func statAt(dir int, name string, flags int) (*Object, error) {
-	var st unix.Statx_t
-	if err := unix.Statx(dir, name, flags|unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BASIC_STATS, &st); err != nil {
-		return new(Object), err
-	}
-	o := &Object{Entry: container.Entry{
+	st, err := statx(dir, name, flags)
+	return objectOf(&st), err
+}
+
+// objectOf puts the ctime into the stamp, because a program can set the mtime back.
+func objectOf(st *unix.Statx_t) *Object {
+	o := &Object{Device: unix.Mkdev(st.Dev_major, st.Dev_minor), Entry: container.Entry{
 		Mode: uint32(st.Mode), UID: st.Uid, GID: st.Gid, Rdev: unix.Mkdev(st.Rdev_major, st.Rdev_minor),
 		Atime: container.Time{st.Atime.Sec, int64(st.Atime.Nsec)},
 		Mtime: container.Time{st.Mtime.Sec, int64(st.Mtime.Nsec)},
 	}}
 	if o.Type() == unix.S_IFDIR {
-		return o, nil
+		return o
 	}
 	o.Stamp = fmt.Sprintf("%x.%x.%x.%x.%x", st.Size, st.Mtime.Sec, st.Mtime.Nsec, st.Ctime.Sec, st.Ctime.Nsec)
 	if st.Nlink > 1 {
-		o.Group = fmt.Sprint(st.Ino, " ", o.Stamp) // the number of the device changes with each mount
+		o.Inode = st.Ino
 	}
 	if o.Type() == unix.S_IFREG {
 		o.Size = int64(st.Size)
 		o.Holes = max(o.Size-int64(st.Blocks)*512, 0)
 	}
-	return o, nil
+	return o
+}
+
+// Lineage leaves out the device, since two mounts of one NFS export can have different ones.
+func (d directory) Lineage(ctx context.Context) ([]string, error) {
+	return Detached(ctx, func() (list []string, _ error) {
+		for at := filepath.Join(d.path, d.only); at != "/"; at = filepath.Dir(at) {
+			st, err := statx(unix.AT_FDCWD, at, unix.AT_STATX_FORCE_SYNC)
+			if err != nil {
+				return nil, err
+			}
+			list = append(list, fmt.Sprint(st.Ino, st.Btime, "@", st.Ctime, st.Mtime))
+		}
+		return list, nil
+	})
 }
 
 // statOpen asks the server of a file, and not the cache of this host.
@@ -128,7 +148,7 @@ func statOpen(f *os.File) (*Object, error) {
 
 // inspect calls fn with an open file, and then describes the file.
 func (d directory) inspect(ctx context.Context, key string, fn func(*os.File) error) (*Object, error) {
-	return detached(ctx, func() (*Object, error) {
+	return Detached(ctx, func() (*Object, error) {
 		f, err := d.open(key)
 		if err != nil {
 			return nil, err
@@ -144,7 +164,7 @@ func (d directory) inspect(ctx context.Context, key string, fn func(*os.File) er
 }
 
 func (d directory) Stat(ctx context.Context, key string) (*Object, error) {
-	if o, _ := detached(ctx, func() (*Object, error) { return d.statQuickly(key), nil }); o != nil {
+	if o, _ := Detached(ctx, func() (*Object, error) { return d.statQuickly(key), nil }); o != nil {
 		return o, nil
 	}
 	return d.inspect(ctx, key, func(*os.File) error { return nil })
@@ -202,7 +222,7 @@ func (d directory) Ranges(ctx context.Context, key string) (layout.Map, string, 
 }
 
 func (d directory) Open(ctx context.Context, key string, off, n int64) (Body, string, error) {
-	f, err := detached(ctx, func() (*os.File, error) { return d.open(key) })
+	f, err := Detached(ctx, func() (*os.File, error) { return d.open(key) })
 	if err != nil {
 		return Body{}, "", err
 	}
@@ -224,12 +244,12 @@ type fileReader struct {
 func (r *fileReader) Read(b []byte) (int, error) {
 	r.buf = slices.Grow(r.buf[:0], len(b))
 	buf := r.buf[:len(b)]
-	n, err := detached(r.ctx, func() (int, error) { return r.part.Read(buf) })
+	n, err := Detached(r.ctx, func() (int, error) { return r.part.Read(buf) })
 	return copy(b, buf[:n]), err
 }
 
 func (r *fileReader) stamp() (string, error) {
-	return detached(r.ctx, func() (string, error) {
+	return Detached(r.ctx, func() (string, error) {
 		o, err := statOpen(r.file)
 		return o.Stamp, err
 	})
@@ -237,6 +257,6 @@ func (r *fileReader) stamp() (string, error) {
 
 // Close leaves a file that may hang to the garbage collector.
 func (r *fileReader) Close() error {
-	_, err := detached(r.ctx, func() (any, error) { return nil, r.file.Close() })
+	_, err := Detached(r.ctx, func() (any, error) { return nil, r.file.Close() })
 	return err
 }

@@ -5,14 +5,17 @@ package source
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
@@ -43,12 +46,17 @@ func (d directory) List(_ context.Context, fn func(*Object) error) error {
 }
 
 type walker struct {
-	fn  func(*Object) error
-	buf []byte // has room for any xattr or target
+	device uint64 // the device of the directory that is being read; 0 above the top
+	fn     func(*Object) error
+	buf    []byte // has room for any xattr or target
 }
 
 func (w walker) visit(dir int, name, key string) error {
-	o, err := statAt(dir, name, 0)
+	st, err := statx(dir, name, 0)
+	o := objectOf(&st)
+	if o.Type() == unix.S_IFDIR && (o.Device != w.device || st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0) {
+		o.Mount = xxhash.Sum64String(fmt.Sprint(st.Ino, st.Btime.Sec, st.Btime.Nsec))
+	}
 	if err == nil {
 		o.Xattrs, err = w.xattrs("/proc/self/fd/" + strconv.Itoa(dir) + "/" + name)
 	}
@@ -59,7 +67,9 @@ func (w walker) visit(dir int, name, key string) error {
 	}
 	o.Key = key
 	o.Err = err
-	if stop := w.fn(o); stop != nil || err != nil || o.Type() != unix.S_IFDIR {
+	if stop := w.fn(o); stop == fs.SkipDir {
+		return nil
+	} else if stop != nil || err != nil || o.Type() != unix.S_IFDIR {
 		return stop
 	}
 	f, err := openDirAt(dir, name)
@@ -67,6 +77,11 @@ func (w walker) visit(dir int, name, key string) error {
 		return w.fn(&Object{Key: key, Err: err})
 	}
 	defer f.Close()
+	now, err := statx(int(f.Fd()), "", unix.AT_EMPTY_PATH)
+	if err != nil || now.Ino != st.Ino || objectOf(&now).Device != o.Device {
+		return w.fn(&Object{Key: key, Err: cmp.Or(err, errors.New("it was replaced or unmounted during the listing"))})
+	}
+	w.device = o.Device
 	for fd := int(f.Fd()); ; {
 		names, err := f.Readdirnames(4096)
 		if err == io.EOF {

@@ -62,7 +62,7 @@ func (r *Reader) Close() {
 // CheckStamp fails if an object has changed since the import. If the origin has a checksum, that
 // decides instead.
 func CheckStamp(c *container.Copy, stamp string) error {
-	if LacksSum(c) && c.SHA256 == "" && stamp != Locate(c.Object).Stamp {
+	if LacksSum(c) && c.SHA256 == "" && !Fits(stamp, Locate(c.Object).Stamp) {
 		return ErrChanged
 	}
 	return nil

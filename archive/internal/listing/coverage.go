@@ -1,0 +1,103 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package listing
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/ledger"
+	"scoutfs/archive/internal/source"
+	"scoutfs/internal/base/spill"
+)
+
+// A list says nothing of what it leaves out. So an import of a list also lists the source, and
+// notes which objects the rows have named.
+
+// Lister.named has these sections, and the stamp that a row has seen under the key that its object
+// has in a ledger.
+const (
+	namedPath = "p"
+	namedDir  = "i" // an implied directory
+	namedData = "d"
+)
+
+// listObjects fills Lister.objects with the size, mtime, position and stamp of each object.
+func (l *Lister) listObjects(ctx context.Context) {
+	add := func(o *source.Object) {
+		l.Progress()
+		if o.Err != nil {
+			l.doubts.Put(o.Key, "")
+			l.objects.Put(ledger.KeyOf(o.Key), "")
+		} else if o.Type() != unix.S_IFDIR {
+			l.objects.Put(ledger.KeyOf(o.Key), spill.Key(uint64(o.Size), uint64(o.Mtime[0]))+o.Position+" "+o.Stamp)
+		}
+	}
+	if err := l.eachObject(ctx, add); err != nil {
+		l.Env.Log.Warn("cannot list the source, so the import cannot tell what the list leaves out", "err", err)
+		l.Digest = ledger.Digest{}
+		add(&source.Object{Key: ".", Err: err})
+	}
+}
+
+func decodeObject(key, value string) *source.Object {
+	o := source.Plain(key, int64(spill.Number(value, 0)), time.Unix(int64(spill.Number(value, 1)), 0))
+	o.Position, o.Stamp, _ = strings.Cut(value[16:], " ")
+	return o
+}
+
+// HasObject reports whether the source of a list, or of tar files, has the object of a record.
+func (l *Lister) HasObject(r *ledger.Record) bool {
+	return l.objects.Has(ledger.KeyOf(cmp.Or(r.Object, r.Name)))
+}
+
+// AboutList returns a remark on a failure that has no path. A later list resolves it if that has
+// the first name of this list, and no fewer rows. If no row was good, it needs as many rows.
+func (l *Lister) AboutList(why string) ledger.Record {
+	return ledger.Record{
+		Name: ".", Tag: fmt.Sprintln(l.Rows, xxhash.Sum64String(l.FirstName+why)), Kind: ledger.Failed,
+		Object: l.FirstName, About: l.Rows, Why: why,
+	}
+}
+
+// Cover brings the ledger of the form [ledger.Coverage] up to date.
+func (l *Lister) Cover(ctx context.Context, book *ledger.Ledger) error {
+	objects := func(yield func(string, *string) bool) {
+		for key, value := range l.objects.Scan("") {
+			if !yield(key, &value) {
+				return
+			}
+		}
+	}
+	return ledger.Join(book, objects, func(value *string, old ledger.Record) error {
+		r := ledger.Record{Name: old.Name, Kind: ledger.Unlisted, Mount: l.MountOf(&old), Why: "it cannot be listed"}
+		if value == nil {
+			if !l.MayLack(&old) && (old.Mount == 0 || old.Mount == r.Mount) {
+				book.Drop(old)
+			}
+			return ctx.Err()
+		}
+		if *value != "" {
+			stamp := decodeObject(r.Name, *value).Stamp
+			r.About = xxhash.Sum64String(stamp)
+			r.Why = ""
+			if seen, _ := l.named.Get(r.Key()); seen == stamp {
+				r.Kind = ledger.Arrived
+			}
+		}
+		if r.Kind == ledger.Unlisted && old.Kind != "" && old.About == r.About {
+			r.Kind = old.Kind
+			r.IsSettled = old.IsSettled
+		}
+		if r != old {
+			book.Put(r)
+		}
+		return ctx.Err()
+	})
+}

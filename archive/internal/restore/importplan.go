@@ -1,0 +1,183 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package restore
+
+import (
+	"path"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/ledger"
+	"scoutfs/archive/internal/listing"
+	"scoutfs/archive/internal/source"
+	"scoutfs/internal/base/spill"
+)
+
+// This file compares the listing with the ledger. Both are in the same order, and an entry that has
+// not changed costs no request.
+
+// task is an item that needs a look at the volume.
+type task struct {
+	*listing.Item
+	known ledger.Record // the record that its name had before this run
+}
+
+func (t *task) encode() string { return t.known.Encode() + t.Encode() }
+
+func decodeTask(value string) *task {
+	known, n := ledger.Decode(value)
+	return &task{listing.Decode(value[n:]), known}
+}
+
+// plan is the result of the comparison.
+type plan struct {
+	tasks  *spill.Map // in the order of their data
+	gone   *spill.Map // the records without items, each directory after its entries
+	serial uint64
+
+	behindLinks *spill.Map // the gone names whose directory has become a symbolic link
+	wouldRemove *spill.Map // the names that only a dry run has left
+
+	inhabited     *spill.Map // the directories of the source that still have a file of an earlier run
+	lastInhabited string
+	goneFiles     int64
+}
+
+func newPlan(s *spill.Space) plan {
+	return plan{
+		tasks: s.NewMap(), gone: s.NewMap(), inhabited: s.NewMap(), wouldRemove: s.NewMap(), behindLinks: s.NewMap(),
+	}
+}
+
+const hiddenByList = "a later list has given its name to another object"
+
+// takes reports whether the administrator wants the state of the source at a name.
+func (b *importer) takes(name string) bool { return listing.Match(b.Take, name) != "" }
+
+func (b *importer) compare() error {
+	var symlink string // the last one
+	err := ledger.Join(b.book, b.Items, func(it *listing.Item, known ledger.Record) error {
+		if it != nil && it.Type() == unix.S_IFLNK && b.IsTree() {
+			symlink = known.Name
+		} else if it == nil && inode.IsBelow(known.Name, symlink) {
+			b.behindLinks.Put(known.Name, "")
+		}
+		switch {
+		case it == nil, it.IsImplied() && known.Kind != "" && !known.IsDir:
+			b.planRemoval(known)
+		case !it.IsImplied():
+			b.planItem(&task{it, known})
+		case b.List == nil && known != b.arrival(it, 0):
+			b.put(b.arrival(it, 0))
+		}
+		return b.stopped()
+	})
+	if err != nil {
+		return err
+	}
+	b.planLinks()
+	for _, old := range b.book.Scan(ledger.Remarks) {
+		if b.Resolves(&old) {
+			b.book.Drop(old)
+		}
+	}
+	for r := range b.Remarks {
+		r.Mount = b.MountOf(&r)
+		label := r.Name
+		if b.List != nil && r.Name == "." {
+			label = "the list"
+		}
+		b.note(r, b.book.Get(r.Key()), label)
+	}
+	return b.stopped()
+}
+
+func (b *importer) planItem(t *task) {
+	isRecalled := t.known.Kind == ""
+	if isRecalled {
+		b.recall(t)
+	}
+	known, isFile := &t.known, !isDir(&t.Entry)
+	if !isFile {
+		b.listedDirs.Put(known.Name, t.encode())
+	} else if known.Print != 0 {
+		b.noteFormer(t)
+		if dir := path.Dir(known.Name); dir != b.lastInhabited {
+			b.lastInhabited = dir
+			b.inhabited.Put(dir, "")
+		}
+	}
+	if b.List != nil && known.Data != 0 && known.Data != t.Data && known.Object != t.Key && b.HasObject(known) {
+		b.Hide(known.Name, known.Object, known.Data, hiddenByList)
+	}
+	if !known.HasArrived() || known.Print != t.Print || b.Again || b.takes(known.Name) || isRecalled && isFile {
+		b.schedule(t)
+		return
+	}
+	if r := b.arrival(t.Item, known.Ino); r != *known {
+		b.put(r)
+	}
+	if isFile {
+		b.result.Unchanged++
+		b.noteUnchanged(t)
+	}
+}
+
+func (b *importer) schedule(t *task) {
+	b.announce(t.known)
+	b.tasks.Put(b.Place(t.Item)+"\x00"+t.known.Key(), t.encode())
+}
+
+// announce must reach the ledger before a name that has arrived is removed. Otherwise the run after
+// a crash would take that removal for a user's.
+func (b *importer) announce(r ledger.Record) {
+	if r.HasArrived() {
+		b.put(interrupted(r))
+	}
+}
+
+func interrupted(r ledger.Record) ledger.Record {
+	r.Kind = ledger.Failed
+	r.Why = "its import was interrupted"
+	r.IsSettled = false
+	return r
+}
+
+// doTasks makes what is new or has changed. A new name of a file that the volume has comes last, so
+// that it finds the inode.
+func (b *importer) doTasks() {
+	late := b.Space.NewMap()
+	for _, tasks := range []*spill.Map{b.tasks, late} {
+		for key, value := range tasks.Scan("") {
+			if b.stopped() != nil {
+				return
+			}
+			if t := decodeTask(value); tasks != late && b.isNewLink(t) {
+				late.Put(key, value)
+			} else {
+				b.take(t)
+			}
+		}
+		b.flush()
+		tasks.Clear()
+	}
+}
+
+// take does a task, at the latest in the next flush.
+func (b *importer) take(t *task) {
+	b.Progress()
+	t.Crtime = source.TimeOf(b.env.Now())
+	t.Project = b.project
+	switch {
+	case isDir(&t.Entry):
+		if _, err := b.dirOf(t.known.Name); err != nil {
+			b.conclude(t, 0, err)
+		}
+	case t.known.Kind != "" || t.known.Ino != 0 || !b.importSoon(t):
+		if t.HasData() || t.Group != "" { // the numbers of the inodes keep the order of the source
+			b.flush()
+		}
+		b.importAlone(t)
+	}
+}
