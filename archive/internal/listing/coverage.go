@@ -7,11 +7,11 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/source"
 	"scoutfs/internal/base/spill"
@@ -28,7 +28,7 @@ const (
 	namedData = "d"
 )
 
-// listObjects fills Lister.objects with the size, mtime, position and stamp of each object.
+// listObjects fills Lister.objects with all that is no directory. An error has an empty value.
 func (l *Lister) listObjects(ctx context.Context) {
 	add := func(o *source.Object) {
 		l.Progress()
@@ -36,7 +36,7 @@ func (l *Lister) listObjects(ctx context.Context) {
 			l.doubts.Put(o.Key, "")
 			l.objects.Put(ledger.KeyOf(o.Key), "")
 		} else if o.Type() != unix.S_IFDIR {
-			l.objects.Put(ledger.KeyOf(o.Key), spill.Key(uint64(o.Size), uint64(o.Mtime[0]))+o.Position+" "+o.Stamp)
+			l.objects.Put(ledger.KeyOf(o.Key), encodeObject(o))
 		}
 	}
 	if err := l.eachObject(ctx, add); err != nil {
@@ -46,10 +46,25 @@ func (l *Lister) listObjects(ctx context.Context) {
 	}
 }
 
+func encodeObject(o *source.Object) string {
+	return spill.Key(uint64(o.Size), uint64(o.Mtime[0]), uint64(o.Mtime[1]), uint64(o.Holes), uint64(o.Mode)) +
+		o.Position + " " + o.Stamp
+}
+
 func decodeObject(key, value string) *source.Object {
-	o := source.Plain(key, int64(spill.Number(value, 0)), time.Unix(int64(spill.Number(value, 1)), 0))
-	o.Position, o.Stamp, _ = strings.Cut(value[16:], " ")
+	number := func(i int) int64 { return int64(spill.Number(value, i)) }
+	o := &source.Object{Key: key, Holes: number(3), Entry: container.Entry{
+		Size: number(0), Mtime: container.Time{number(1), number(2)}, Mode: uint32(number(4)),
+	}}
+	o.Position, o.Stamp, _ = strings.Cut(value[5*8:], " ")
 	return o
+}
+
+// noteNamed keeps what [Lister.Resolves] needs to know of a list.
+func (l *Lister) noteNamed(section, key string) {
+	if l.HasOldRemarks && l.List != nil {
+		l.named.Put(section+key, "")
+	}
 }
 
 // HasObject reports whether the source of a list, or of tar files, has the object of a record.

@@ -56,7 +56,7 @@ func (l *Lister) readList(ctx context.Context) error {
 				l.FirstName = cmp.Or(l.FirstName, name)
 			}
 			if Match(l.Exclude, name) == "" {
-				l.named.Put(namedPath+name, "")
+				l.noteNamed(namedPath, name)
 			}
 			l.add(it, it.Key)
 		case name == "" || name == ".":
@@ -247,9 +247,9 @@ func (r *listReader) object(ctx context.Context, key string) (source.Object, err
 }
 
 func (r *listReader) stat(ctx context.Context, key string) (*source.Object, error) {
-	if !r.IsTree() { // the holes of a file need a look
-		if value, _ := r.objects.Get(ledger.KeyOf(key)); value != "" {
-			return decodeObject(key, value), nil
+	if value, _ := r.objects.Get(ledger.KeyOf(key)); value != "" {
+		if o := decodeObject(key, value); o.Type() == unix.S_IFREG {
+			return o, nil
 		}
 	}
 	o, err := r.Source.Stat(ctx, key)

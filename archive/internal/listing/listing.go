@@ -105,6 +105,8 @@ type Lister struct {
 	Source     source.Source
 	SourceName string
 	Space      *spill.Space
+	// HasOldRemarks says that [Lister.Resolves] will be called.
+	HasOldRemarks bool
 
 	// Run sets these.
 	Digest    ledger.Digest

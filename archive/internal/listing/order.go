@@ -82,10 +82,10 @@ func (l *Lister) Items(yield func(string, *Item) bool) {
 		return &Item{Entry: container.Entry{Mode: unix.S_IFDIR}, Name: container.Name(name), Key: key}
 	}
 	emit := func(it *Item) bool {
-		if l.List != nil && it.IsImplied() {
-			l.named.Put(namedDir+string(it.Name), "")
-		} else if l.List != nil {
-			l.named.Put(namedData+spill.Key(it.Data), "")
+		if it.IsImplied() {
+			l.noteNamed(namedDir, string(it.Name))
+		} else {
+			l.noteNamed(namedData, spill.Key(it.Data))
 		}
 		return yield(ledger.KeyOf(string(it.Name)), it)
 	}

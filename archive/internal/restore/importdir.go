@@ -61,6 +61,10 @@ func (b *importer) openTop(f foundDir) (err error) {
 	if b.book, wasFinished, err = b.openLedger(f.dir.ino, b.Form()); err != nil || f.isNew || b.from.IsNew {
 		return err
 	}
+	for range b.book.Scan(ledger.Remarks) {
+		b.HasOldRemarks = true
+		break
+	}
 	if b.book.Began.IsZero() || b.List != nil { // otherwise a run has taken over all of its names
 		b.oldPrints, err = ledger.ReadOld(b.ctx, b.book)
 	}
