@@ -3,8 +3,12 @@
 package main
 
 import (
+	"bufio"
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"slices"
@@ -68,12 +72,15 @@ func newTapeServe() *cobra.Command {
 		Long: `Drive the library until SIGINT or SIGTERM arrives. The unit scoutfs-tape.service runs this
 command. The configuration is a TOML file with these settings:
 
-  drives      the serial numbers of the drives, as a list
-  changer     that of the changer; none for a single drive
-  spool       the directory of the spool and the catalogue: /var/lib/scoutfs-tape
-  spool_size  the room for objects on their way: "512G"
-  min_blank   health warns if a pool has fewer blank cartridges: 2
-  metrics     the address at which Prometheus can scrape; none by default`,
+  drives        the serial numbers of the drives, as a list
+  changer       that of the changer; none for a single drive
+  spool         the directory of the spool and the catalogue: /var/lib/scoutfs-tape
+  spool_size    the room for objects on their way: "512G"
+  min_blank     health warns if a pool has fewer blank cartridges: 2
+  write_drives  how many drives a pool may write with at once: 1
+  wait          how long agents collect files that do not fill an object: "3h"
+  verify_every  the age at which a cartridge is read again, or "0" for never: "365d"
+  metrics       the address at which Prometheus can scrape; none by default`,
 		Example: "  scoutfs tape serve --config /etc/scoutfs/tape.toml",
 		Args:    cobra.ExactArgs(0),
 	}
@@ -144,43 +151,74 @@ be blank, or have only served for this test. It can be labelled for a pool after
 }
 
 func newTapeLabel() *cobra.Command {
-	return &cobra.Command{
-		Use:   "label POOL CARTRIDGE...",
-		Short: "give blank cartridges to a pool",
-		Long: `Write a label on each cartridge. A pool has the cartridges of one destination. CARTRIDGE is
-the barcode, or without a changer the name that the cartridge in the drive gets. The command
-refuses a cartridge that has data or cannot be read. A drive may take two hours to load a new
-LTO-9 cartridge.`,
+	c := &cobra.Command{
+		Use:   "label [--erase [--yes]] POOL CARTRIDGE...",
+		Short: "give cartridges to a pool",
+		Long: `Write a label on each cartridge, with all drives at once. A pool has the cartridges of one
+destination. CARTRIDGE is the barcode, or without a changer the name that the cartridge in the
+drive gets. A drive may take two hours to load a new LTO-9 cartridge.
+
+The command refuses a cartridge that has data or partitions. With --erase it asks, and then
+destroys both. It never erases a cartridge that has objects, that has a label of ScoutFS which
+the catalogue lacks, or whose start cannot be read.`,
 		Example: "  scoutfs tape label tape1 A00001L9 A00002L9",
 		Args:    cobra.MinimumNArgs(2),
-		RunE: func(c *cobra.Command, args []string) error {
-			return askTape(c, service.Request{Pool: args[0], Args: args[1:]})
-		},
 	}
+	erases := c.Flags().Bool("erase", false, "destroy what the cartridges have")
+	isSure := c.Flags().Bool("yes", false, "with --erase: do not ask")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		r := service.Request{Pool: args[0], Args: args[1:]}
+		if *erases {
+			r.Command = "erase"
+		} else if *isSure {
+			return usagef("--yes needs --erase")
+		}
+		if *erases && !*isSure {
+			if _, err := tapeDir(c).Status(); err != nil {
+				return err
+			}
+			fmt.Fprintf(c.ErrOrStderr(), "Destroy all data on %s? Type yes to go on.\n", strings.Join(r.Args, " "))
+			answer, _ := bufio.NewReader(io.LimitReader(c.InOrStdin(), 100)).ReadString('\n')
+			if strings.TrimSpace(answer) != "yes" {
+				return errors.New("nothing was erased: answer yes, or add --yes")
+			}
+		}
+		return askTape(c, r)
+	}
+	return c
 }
 
 func newTapeEject() *cobra.Command {
-	return &cobra.Command{
-		Use:   "eject [CARTRIDGE...]",
+	c := &cobra.Command{
+		Use:   "eject [CARTRIDGE... | --pool POOL [--close]]",
 		Short: "move cartridges to the mail slots",
 		Long: `Read back what was not read back yet, and move each cartridge to a mail slot. A single drive
-ejects its cartridge, and needs no name.`,
-		Example: "  scoutfs tape eject A00001L9",
-		RunE: func(c *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				args = []string{""}
-			}
-			return onCartridges(c, args)
-		},
+ejects its cartridge, and needs no name. With --pool the command ejects all full cartridges of
+a pool for the vault, and waits whenever the mail slots must be emptied.`,
+		Example: "  scoutfs tape eject A00001L9\n  scoutfs tape eject --pool tape2 --close",
 	}
+	pool := c.Flags().String("pool", "", "eject the full cartridges of `POOL`")
+	closes := c.Flags().Bool("close", false, "with --pool: also close and eject those that are partly filled")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		switch {
+		case *pool != "" && len(args) == 0:
+			return askTape(c, service.Request{Command: "vault", Pool: *pool, Closes: *closes})
+		case *pool != "" || *closes:
+			return usagef("--close needs --pool, and --pool takes no cartridge")
+		case len(args) == 0:
+			args = []string{""}
+		}
+		return onCartridges(c, args)
+	}
+	return c
 }
 
 func newTapeVerify() *cobra.Command {
 	return &cobra.Command{
 		Use:   "verify CARTRIDGE...",
 		Short: "read whole cartridges, and compare their checksums",
-		Long: `Read each cartridge in one pass. An object that fails twice counts as lost, and
-'scoutfs archive verify' then replaces its copies. A faulty cartridge that passes is used again.`,
+		Long: `Read each cartridge in one pass. What fails is read again, in another drive if there is one.
+A faulty cartridge that passes is used again, and so is an object that was unreadable.`,
 		Example: "  scoutfs tape verify A00001L9",
 		Args:    cobra.MinimumNArgs(1),
 		RunE:    onCartridges,
@@ -192,8 +230,9 @@ func newTapeReclaim() *cobra.Command {
 		Use:   "reclaim CARTRIDGE...",
 		Short: "move the objects off cartridges, and erase them",
 		Long: `Copy the objects of each cartridge to others of its pool, read them back, and erase the
-cartridge. A faulty cartridge is emptied, but not erased. The command waits if the pool has no
-room. It can be interrupted and run again.`,
+cartridge. A faulty cartridge is emptied, but not erased. An object that no clean drive can read
+counts as lost from then on, and 'scoutfs archive verify' replaces its copies. The command waits
+if the pool has no room. It can be interrupted and run again.`,
 		Example: "  scoutfs tape reclaim A00001L9",
 		Args:    cobra.MinimumNArgs(1),
 		RunE:    onCartridges,
@@ -204,8 +243,8 @@ func newTapeRebuild() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rebuild [--give-up] [CARTRIDGE...]",
 		Short: "recover the catalogue from the cartridges",
-		Long: `Read whole cartridges into the catalogue: by default all at hand that it lacks. The command
-writes to no cartridge. It fails until it has seen all cartridges that the others name.
+		Long: `Read the listings of cartridges into the catalogue: by default of all at hand that it lacks.
+The command writes to no cartridge. It fails until it has seen all that the others name.
 
 With --give-up the pool goes on without what cannot be read from the named cartridges. All
 objects of an absent one count as lost. A rebuild that names the cartridge undoes this.`,

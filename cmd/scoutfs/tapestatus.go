@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -81,6 +82,14 @@ whether it was read back, and the key.`,
 	}
 }
 
+// roomText has no figure for 0, which may mean that the drives do not tell.
+func roomText(bytes int64) string {
+	if bytes == 0 {
+		return "-"
+	}
+	return base(uint64(bytes))
+}
+
 func newTapeStatus() *cobra.Command {
 	return &cobra.Command{
 		Use:     "status",
@@ -97,13 +106,23 @@ func newTapeStatus() *cobra.Command {
 			if wantsJSON(c) {
 				return json.NewEncoder(out).Encode(st)
 			}
-			_ = printRows(c, "DEVICE CARTRIDGE TASK LOADS ERRORS", st.Devices, func(d library.Device) string {
-				return fmt.Sprintf("%s\t%s\t%s\t%d\t%d", d.Serial, cmp.Or(d.Cartridge, "-"), cmp.Or(d.Task, "-"),
-					d.Loads, d.Errors)
+			_ = printRows(c, "DEVICE CARTRIDGE TASK LOADS ERRORS CORRECTED/GB UNCORRECTED", st.Devices,
+				func(d library.Device) string {
+					return fmt.Sprintf("%s\t%s\t%s\t%d\t%d\t%.1f\t%d", d.Serial, cmp.Or(d.Cartridge, "-"),
+						cmp.Or(d.Task, "-"), d.Loads, d.Errors, d.ErrorRate(), d.Uncorrected)
+				})
+			_ = printRows(c, "\nPOOL OBJECTS USED BLANK WAITING ROOM", st.Pools, func(p tape.Pool) string {
+				return fmt.Sprintf("%s\t%d\t%s\t%d\t%d\t%s", p.Name, p.Objects, base(uint64(p.Bytes)), p.Blank,
+					p.Commits, roomText(p.Room))
 			})
-			_ = printRows(c, "\nPOOL OBJECTS USED BLANK WAITING", st.Pools, func(p tape.Pool) string {
-				return fmt.Sprintf("%s\t%d\t%s\t%d\t%d", p.Name, p.Objects, base(uint64(p.Bytes)), p.Blank, p.Commits)
+			filling := slices.DeleteFunc(slices.Clone(st.Cartridges), func(t tape.Cartridge) bool {
+				return t.State != "filling" || t.Room == nil
 			})
+			if len(filling) > 0 {
+				_ = printRows(c, "\nCARTRIDGE POOL ROOM CORRECTED", filling, func(t tape.Cartridge) string {
+					return fmt.Sprintf("%s\t%s\t%s\t%d", t.Name, t.Pool, roomText(*t.Room), t.Corrected)
+				})
+			}
 			fmt.Fprintf(out, "\nspool: %s of %s; waiting recalls: %d\n", base(uint64(st.SpoolUsed)),
 				base(uint64(st.SpoolSize)), st.Recalls)
 			for _, f := range service.Judge(st) {

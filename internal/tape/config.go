@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pelletier/go-toml/v2"
 
@@ -24,11 +25,17 @@ type Config struct {
 	SpoolSize policy.Size `toml:"spool_size"`
 	MinBlank  int         `toml:"min_blank"`
 	Metrics   string
+
+	WriteDrives int `toml:"write_drives"` // for each pool; 0 is 1
+	Wait        policy.Duration
+	VerifyEvery policy.Duration `toml:"verify_every"` // 0 is never
 }
 
 // ReadConfig reads and checks a configuration.
 func ReadConfig(path string) (Config, error) {
-	c := Config{Spool: "/var/lib/scoutfs-tape", SpoolSize: policy.Size{Bytes: 512 << 30}, MinBlank: 2}
+	c := Config{Spool: "/var/lib/scoutfs-tape", SpoolSize: policy.Size{Bytes: 512 << 30}, MinBlank: 2,
+		WriteDrives: 1, Wait: policy.Duration{Duration: 3 * time.Hour},
+		VerifyEvery: policy.Duration{Duration: 365 * 24 * time.Hour}}
 	b, err := text.ReadFile(path, text.MaxConfig)
 	if err != nil {
 		return c, err
@@ -55,6 +62,10 @@ func (c Config) check() error {
 		return errors.New("a serial number is given twice")
 	case c.Changer == "" && len(c.Drives) > 1:
 		return errors.New("several drives need a changer")
+	case c.WriteDrives < 1 || c.WriteDrives > len(c.Drives):
+		return errors.New("write_drives is not between 1 and the number of drives")
+	case c.Wait.Duration > 12*time.Hour:
+		return errors.New("wait is more than 12h")
 	case c.SpoolSize.Bytes < 64<<20:
 		return errors.New("spool_size is less than 64M")
 	case err != nil || !info.IsDir():

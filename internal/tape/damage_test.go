@@ -3,6 +3,7 @@
 package tape
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"os"
@@ -50,7 +51,8 @@ func TestNoAppendToChangedCartridge(t *testing.T) {
 				before := r.records(0)
 				r.must(r.store("objects/b", 5))
 				r.equal("records", r.records(0), before)
-				r.equal("the state", r.cartridge(0).State, "faulty")
+				r.equal("the state", r.cartridge(0).State,
+					cmp.Or(map[string]string{"protected": "read-only"}[name], "faulty"))
 				r.equal("errors of the drive", r.Status().Devices[0].Errors, 0)
 				r.must(r.compare("objects/b"))
 			})
@@ -123,6 +125,7 @@ func TestRebuildWithBadTOC(t *testing.T) {
 	for file, survivor := range map[int]string{2: "objects/b", 4: "objects/a"} {
 		simulate(t, twoCartridges, func(r *rig) {
 			r.must(errors.Join(r.store("objects/a", 5), r.store("objects/b", 5)))
+			r.asOfRelease04(0) // otherwise the second TOC has all
 			r.loseDisk()
 			r.spoil(0, file, true)
 			r.refuses("still lacks A00000L9", r.rebuild())
@@ -143,18 +146,15 @@ func TestFailingDrive(t *testing.T) {
 			r.must(r.store("objects/a", 5))
 			r.before(func(d *simtape.Drive, cdb []byte) error {
 				if d == r.sim.Drives[0] && cdb[0] == 0x08 {
-					d.IsDirty = true
 					return scsi.Sense{Key: key}
 				}
 				return nil
 			})
 			r.must(r.compareAll())
-			want := map[byte][]int{scsi.HardwareError: {1, 0}, scsi.MediumError: {0, 1}}[key]
+			want := map[byte][]int{scsi.HardwareError: {1, 0}, scsi.MediumError: {0, 0}}[key]
 			r.equal("errors of drive and cartridge", []int{r.Status().Devices[0].Errors, r.cartridge(0).Errors}, want)
-			r.equal("cleaning", r.Status().Devices[0].NeedsCleaning, true)
-			r.must(r.Verify(r.ctx, barcodeOf(0)))
 			r.equal("the state", r.cartridge(0).State, "filling")
-			r.equal("cleaning of the other drive", r.Status().Devices[1].NeedsCleaning, false)
+			r.must(r.Verify(r.ctx, barcodeOf(0)))
 		})
 	}
 }

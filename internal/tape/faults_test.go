@@ -20,14 +20,28 @@ import (
 const faultsInRun = 10
 
 // suffer stores, deletes and reclaims while faults strike between any two commands. It fails if a
-// record was destroyed, or an acknowledged object is missing before or after a rebuild.
+// record was destroyed, or an acknowledged object is missing before or after a rebuild. Routine
+// events come in between, in a library with drives of two generations.
 func (r *rig) suffer(seed uint64) error {
 	dice := rand.New(rand.NewPCG(seed, 0))
+	r.sim.With(func() {
+		r.sim.Cleans = true
+		r.sim.HidesSerials = seed%3 == 0
+		r.sim.AddSlots(2)
+		r.sim.Drives[1].Generation = 1
+		r.sim.Cartridges[dice.IntN(3)].Generation = 1
+	})
+	r.config.WriteDrives = 2
+	r.restart()
 	for range faultsInRun {
-		left, kind, share, kill := dice.IntN(150), dice.IntN(3), dice.Float64(), r.stop
+		left, kind, share, kill := dice.IntN(250), dice.IntN(3), dice.Float64(), r.stop
+		events := rand.New(rand.NewPCG(dice.Uint64(), 0))
 		var hasStruck atomic.Bool
 		r.before(func(*simtape.Drive, []byte) error {
 			const reset, killed, powerCut = 0, 1, 2
+			if events.IntN(80) == 0 {
+				r.routineEvent(events)
+			}
 			left--
 			if left < 0 && !hasStruck.Swap(true) && kind != killed {
 				for _, d := range r.sim.Drives {
@@ -43,15 +57,18 @@ func (r *rig) suffer(seed uint64) error {
 		for !hasStruck.Load() {
 			r.work(dice)
 		}
+		r.sim.With(func() { r.sim.ClosedSlots = 0 })
 		if r.ctx.Err() != nil {
 			r.must(r.Close())
 			r.before(nil)
+			r.sim.With(func() { r.sim.ShortBarcodes = dice.IntN(2) == 0 })
 			r.start()
 		}
 	}
 	r.before(nil)
+	r.sim.With(func() { r.sim.ClosedSlots = 0 })
 	r.restart()
-	err := r.compareAll()
+	err := errors.Join(r.checkSound(), r.compareAll())
 	r.loseDisk()
 	if r.rebuild() != nil { // an erasure was interrupted, and has left no label
 		for _, c := range r.catalog.Cartridges() {
@@ -66,7 +83,40 @@ func (r *rig) suffer(seed uint64) error {
 		}
 		r.sim.Erased = nil
 	})
-	return errors.Join(err, r.compareAll())
+	return errors.Join(err, r.compareAll(), r.checkSound())
+}
+
+// routineEvent does one of the things that harm neither cartridges nor objects.
+func (r *rig) routineEvent(dice *rand.Rand) {
+	d, length := r.sim.Drives[dice.IntN(2)], time.Duration(dice.IntN(120))*time.Second
+	switch dice.IntN(6) {
+	case 0, 1:
+		d.IsDirty = true
+	case 2:
+		d.Pause([]uint16{0x0400, 0x0401, 0x0403, 0x0412, 0x3e00}[dice.IntN(5)], length)
+	case 3:
+		r.sim.OpenUntil = time.Now().Add(length)
+	case 4:
+		r.sim.ClosedSlots = 2 - r.sim.ClosedSlots
+	case 5:
+		c := r.sim.Cartridges[dice.IntN(6)]
+		c.IsProtected = !c.IsProtected
+	}
+}
+
+// checkSound fails if a cartridge counts as faulty, or an acknowledged object as lost.
+func (r *rig) checkSound() (err error) {
+	for _, c := range r.Status().Cartridges {
+		if c.State == "faulty" || c.Errors > 0 {
+			err = errors.Join(err, fmt.Errorf("%s counts as faulty: %s", c.Name, c.Fault))
+		}
+	}
+	for key := range r.stored.Range {
+		if r.try("stat", key.(string)) == ErrNone || r.entry(key.(string)).Failures > 0 {
+			err = errors.Join(err, fmt.Errorf("%s counts as lost or unreadable", key))
+		}
+	}
+	return err
 }
 
 func (r *rig) work(dice *rand.Rand) {

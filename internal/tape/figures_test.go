@@ -26,9 +26,7 @@ func TestRecallOrder(t *testing.T) {
 		}
 		r.equal("objects on the last cartridge", r.cartridge(9).Objects, int64(10))
 		time.Sleep(2 * time.Hour)
-		r.must(r.Eject(r.ctx, r.Status().Devices[0].Cartridge)) // the drive starts empty
-		r.sim.With(r.sim.Import)
-		time.Sleep(time.Minute)
+		r.equal("the cartridge in the idle drive", r.Status().Devices[0].Cartridge, "")
 		r.sim.With(func() {
 			r.sim.Loads = 0
 			r.sim.Backwards = 0

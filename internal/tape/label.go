@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"regexp"
 
-	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/tape/cartridge"
 	"scoutfs/internal/tape/catalog"
 	"scoutfs/internal/tape/library"
@@ -37,32 +36,73 @@ func (s *Server) request(name, task string) library.Request {
 	return library.Request{Cartridge: name, Task: task}
 }
 
-// labelUnused labels a cartridge that is blank, or has only what Test has written.
-func (s *Server) labelUnused(t *library.Turn, name, pool string) error {
-	switch c := s.catalog.Cartridge(name); {
-	case !barcode.MatchString(name) || library.IsCleaning(name):
-		return cartridge.Local(errors.New("a name has up to 32 capital letters and digits, and no CLN in front"))
-	case c.Name != "":
-		return cartridge.Local(errors.New("the catalogue has that name already: see 'scoutfs tape ls'"))
-	case t.IsBlank || t.Label.Pool == scratchPool:
-		return t.Relabel(t.Label, name, pool)
-	case t.Label.ID != "":
-		return cartridge.Local(fmt.Errorf("it has the label %s of pool %s: add it with 'scoutfs tape rebuild'",
-			t.Label.Name, t.Label.Pool))
+// labelUnused labels a cartridge that is blank, or has only what Test has written. With erases it
+// also takes one of other software.
+func (s *Server) labelUnused(t *library.Turn, l cartridge.Label, erases bool) error {
+	if t.Label == l { // an earlier attempt has only failed to read it back
+		return nil
 	}
-	return cartridge.Local(errors.New("it has data of other software: use a blank one, or erase it with 'mt erase'"))
+	isPartitioned, err := t.IsPartitioned()
+	if err != nil {
+		return err
+	}
+	const advice = "use a blank one, or destroy its data with 'scoutfs tape label --erase'"
+	switch isUnused := t.IsBlank || t.Label.Pool == scratchPool; {
+	case !barcode.MatchString(l.Name) || library.IsCleaning(l.Name):
+		err = errors.New("a name has up to 32 capital letters and digits, and no CLN in front")
+	case s.catalog.Cartridge(s.Name(l.Name)).Pool != "":
+		err = errors.New("the catalogue has that name already: see 'scoutfs tape ls'")
+	case !isUnused && t.Label.ID != "":
+		err = fmt.Errorf("it has the label %s of pool %s: add it with 'scoutfs tape rebuild'", t.Label.Name,
+			t.Label.Pool)
+	case !isUnused && t.IsOurs:
+		err = errors.New("it has a label of ScoutFS that is damaged or from a later release: use another cartridge")
+	case !isUnused && !erases:
+		err = errors.New("it has data of other software: " + advice)
+	case isPartitioned && !erases:
+		err = errors.New("it has partitions, as from LTFS: " + advice)
+	default:
+		return t.Relabel(l, erases)
+	}
+	return cartridge.Local(err)
 }
 
 // Label gives a blank cartridge to a pool.
 func (s *Server) Label(ctx context.Context, pool, name string) error {
+	return s.label(ctx, pool, name, false)
+}
+
+// Erase is like Label, but also takes a cartridge of other software, or one that the catalogue
+// knows to have no objects.
+func (s *Server) Erase(ctx context.Context, pool, name string) error {
 	if err := checkPool(pool); err != nil {
 		return err
 	}
-	defer syncs.Wake(s.writerOf(pool).wake)
+	c := s.catalog.Cartridge(s.Name(name))
+	if c.Pool == "" {
+		return s.label(ctx, pool, name, true)
+	}
+	// The cartridge may still have notes of deletions, which a reclaim moves.
+	isErased, err := s.recycle(ctx, c.Name, pool)
+	if err == nil && !isErased {
+		return fmt.Errorf("cartridge %s has failed, and is not erased: eject it, or run 'scoutfs tape verify'", c.Name)
+	}
+	return err
+}
+
+func (s *Server) label(ctx context.Context, pool, name string, erases bool) error {
+	if err := checkPool(pool); err != nil {
+		return err
+	}
+	defer s.writerOf(pool).wake()
+	l := cartridge.NewLabel(name, pool)
 	return s.library.Use(ctx, s.request(name, "label"), func(t *library.Turn) error {
-		if err := s.labelUnused(t, name, pool); err != nil {
+		if err := s.labelUnused(t, l, erases); err != nil {
 			return err
 		}
-		return s.catalog.Change(name, func(c *catalog.Cartridge) { c.Label = t.Label })
+		return s.catalog.Update(func(tx *catalog.Tx) {
+			*tx.Cartridge(name) = catalog.Cartridge{Known: cartridge.Known{Label: l}}
+			s.setBarcode(tx, name, t.Barcode())
+		})
 	})
 }

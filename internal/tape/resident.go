@@ -3,6 +3,7 @@
 package tape
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,7 +12,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"scoutfs/internal/tape/cartridge"
 	"scoutfs/internal/tape/catalog"
+	"scoutfs/internal/tape/library"
 )
 
 // The archiver expects its marker, dumps and indexes to be readable at once. Such a key is
@@ -69,4 +72,51 @@ func (s *Server) onDisk(e catalog.Entry) string {
 		return f.path
 	}
 	return ""
+}
+
+func isIndex(key string) bool { return strings.HasPrefix(key, "meta/indexes/") && isResident(key) }
+
+// missingFiles returns the resident keys of a cartridge that the disk lacks after a rebuild.
+func (s *Server) missingFiles(name string, withIndexes bool) (list []catalog.Entry, _ error) {
+	for e, err := range s.catalog.On(s.catalog.Cartridge(name).Pool, name) {
+		if err != nil {
+			return nil, err
+		}
+		if e.Exists() && !e.IsUnreadable() && isResident(e.Key) && (withIndexes || !isIndex(e.Key)) &&
+			s.onDisk(e) == "" {
+			list = append(list, e)
+		}
+	}
+	return list, nil
+}
+
+// fetchSomeFiles reads missing resident keys for one turn, and reports whether none was missing.
+func (s *Server) fetchSomeFiles(ctx context.Context, name string, r library.Request, withIndexes bool) (bool, error) {
+	list, err := s.missingFiles(name, withIndexes)
+	if len(list) == 0 {
+		if err == nil && withIndexes {
+			err = s.catalog.Change(name, func(c *catalog.Cartridge) { c.LacksFiles = false })
+		}
+		return true, err
+	}
+	return false, s.useAs(ctx, name, r, func(t *library.Turn) error {
+		for ; len(list) > 0 && !t.IsOver(); list = list[1:] {
+			if err := s.fetch(ctx, t, list[0]); cartridge.IsFault(err) && t.IsRetry {
+				s.note(name, func(c *catalog.Cartridge) { blame(c, err) })
+			} else if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// fetchFiles is fetchSomeFiles in as many turns as it takes.
+func (s *Server) fetchFiles(ctx context.Context, name string, withIndexes bool) error {
+	for {
+		isDone, err := s.fetchSomeFiles(ctx, name, library.Request{Task: "rebuild"}, withIndexes)
+		if isDone || err != nil {
+			return err
+		}
+	}
 }

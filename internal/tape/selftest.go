@@ -24,9 +24,10 @@ func (s *Server) Test(ctx context.Context, name, drive string, size int64, repor
 	}
 	r := s.request(name, "test")
 	r.Drive = drive
+	r.IsOnce = true
 	return s.library.Use(ctx, r, func(t *library.Turn) error {
 		if cmp.Or(drive, t.Drive()) != t.Drive() {
-			return cartridge.Local(errors.Join(errors.New("it was in another drive: try again"), t.Unload()))
+			return cartridge.Local(errors.Join(errors.New("it was in another drive: try again"), t.Unload(ctx)))
 		}
 		report("load", "ok in drive "+t.Drive())
 		var first, second *cartridge.TOC
@@ -35,14 +36,14 @@ func (s *Server) Test(ctx context.Context, name, drive string, size int64, repor
 			bytes int64
 			run   func() error
 		}{
-			{"label", 0, func() error { return s.labelUnused(t, name, scratchPool) }},
+			{"label", 0, func() error { return s.labelUnused(t, cartridge.NewLabel(name, scratchPool), false) }},
 			{"write", size, func() (err error) { first, err = appendPatterns(ctx, t, 0, 1, size); return err }},
 			{"read", size, func() error { return checkBatch(ctx, t, first) }},
 			{"reload", 0, func() error { return t.Reload(ctx) }},
 			{"append", 0, func() (err error) { second, err = appendPatterns(ctx, t, first.File, 0, 1e6); return err }},
 			{"seek", 0, func() error { return t.Read(ctx, second.Objects[1], io.Discard) }},
 			{"reread", 0, func() error { return errors.Join(checkBatch(ctx, t, first), checkBatch(ctx, t, second)) }},
-			{"unload", 0, t.Unload},
+			{"unload", 0, func() error { return t.Unload(ctx) }},
 		} {
 			start := time.Now()
 			if err := step.run(); err != nil {

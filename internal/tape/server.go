@@ -15,11 +15,13 @@
 //   - A moved object keeps its old place until it was read back from the new one.
 //   - A cartridge is erased only if it has no entry and no fault, and ends as the catalogue says.
 //   - No key counts as missing while a cartridge of its pool has not been scanned.
+//   - An unreadable object counts as missing only after an administrator has given it up.
 package tape
 
 import (
 	"cmp"
 	"context"
+	"iter"
 	"log/slog"
 	"path/filepath"
 	"sync"
@@ -45,6 +47,7 @@ type Server struct {
 	tasks sync.WaitGroup
 
 	bytesWritten, bytesRead atomic.Int64
+	rebuilds                atomic.Int32 // the number of calls of Rebuild that run
 
 	mu       sync.Mutex
 	writers  map[string]*writer       // keyed by pool; guarded by mu
@@ -53,13 +56,14 @@ type Server struct {
 	checking map[string]bool          // cartridges that are being read back; guarded by mu
 	wanted   map[string]time.Time     // absent cartridges, and when they were last needed; guarded by mu
 	failures map[string]failures      // keyed by cartridge; guarded by mu
+	retries  map[string]failures      // the recalls of unreadable objects, keyed by nameOf; guarded by mu
 }
 
 // Start starts a server. open is [scsi.Open], except in tests.
 func Start(c Config, open func(serial string) (scsi.Device, error), log *slog.Logger) (_ *Server, err error) {
 	s := &Server{config: c, log: log, writers: map[string]*writer{}, readers: map[string]*reader{},
 		locks: map[string]chan struct{}{}, checking: map[string]bool{}, wanted: map[string]time.Time{},
-		failures: map[string]failures{}}
+		failures: map[string]failures{}, retries: map[string]failures{}}
 	if s.catalog, err = catalog.Open(filepath.Join(c.Spool, "catalog")); err != nil {
 		return nil, err
 	}
@@ -74,11 +78,13 @@ func Start(c Config, open func(serial string) (scsi.Device, error), log *slog.Lo
 		return nil, err
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
-	s.library = library.New(library.Options{Changer: c.Changer, Drives: c.Drives, Open: open, Log: log})
+	s.library = library.New(library.Options{Changer: c.Changer, Drives: c.Drives, Open: open, Log: log,
+		Report: s.noteLogs})
 	if !s.library.IsManual() { // a drive may take hours to load what it has
 		s.library.Refresh(s.ctx)
 	}
 	s.tasks.Go(s.watch)
+	s.tasks.Go(s.patrol)
 	return s, nil
 }
 
@@ -103,15 +109,18 @@ func (s *Server) watch() {
 		pools := make(map[string]bool)
 		for _, c := range s.catalog.Cartridges() {
 			pools[c.Pool] = true
-			// A read-back winds the tape away from its end, so it waits until the writing has
-			// paused.
-			if !c.IsWritable() || time.Since(c.WrittenAt).Abs() >= restTime {
+			if s.isReadBackDue(c) {
 				s.startReadBack(c)
+			}
+			// An operator takes a cartridge out to move its tab, so the next write tries again.
+			if c.IsReadOnly && !s.has(c.Name) {
+				s.note(c.Name, func(c *catalog.Cartridge) { c.IsReadOnly = false })
 			}
 		}
 		for pool := range pools {
 			s.writerOf(pool).askForBacklog(restTime)
 		}
+		s.library.Tidy(s.ctx)
 	}
 }
 
@@ -142,6 +151,40 @@ func (s *Server) lock(ctx context.Context, name string) (unlock func(), _ error)
 		case <-holder:
 		case <-ctx.Done():
 			return nil, ctx.Err()
+		}
+	}
+}
+
+// note changes the state of a cartridge for a task that has no caller to report to.
+func (s *Server) note(name string, change func(*catalog.Cartridge)) {
+	if err := s.catalog.Change(name, change); err != nil {
+		s.log.Error("cannot record the state of a cartridge", "cartridge", name, "err", err)
+	}
+}
+
+// OnAllDrives calls fn for as many names at once as there are drives, so other work gets its turn
+// after each of them. It yields the indexes and the results in the order of the names.
+func (s *Server) OnAllDrives(names []string, fn func(i int, name string) error) iter.Seq2[int, error] {
+	return func(yield func(int, error) bool) {
+		results, next := make([]chan error, len(names)), make(chan int, len(names))
+		for i := range names {
+			results[i] = make(chan error, 1)
+			next <- i
+		}
+		close(next)
+		var workers sync.WaitGroup
+		defer workers.Wait()
+		for range s.config.Drives {
+			workers.Go(func() {
+				for i := range next {
+					results[i] <- fn(i, names[i])
+				}
+			})
+		}
+		for i, result := range results {
+			if !yield(i, <-result) {
+				return
+			}
 		}
 	}
 }

@@ -8,8 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/internal/tape/cartridge"
 	"scoutfs/internal/tape/catalog"
 	"scoutfs/internal/tape/library"
+	"scoutfs/internal/tape/scsi"
 )
 
 // Status is the output of `scoutfs tape status --json`. All users may read it, so it has no keys.
@@ -31,9 +33,10 @@ type Pool struct {
 	Name    string `json:"name"`
 	Objects int64  `json:"objects"`
 	Bytes   int64  `json:"bytes"`
-	Blank   int    `json:"blank"`   // the number of blank cartridges
-	Commits int    `json:"commits"` // objects that wait
-	IsStuck bool   `json:"stuck"`   // the waiting objects have no cartridge
+	Blank   int    `json:"blank"`      // the number of blank cartridges
+	Commits int    `json:"commits"`    // objects that wait
+	IsStuck bool   `json:"stuck"`      // the waiting objects have no cartridge
+	Room    int64  `json:"room_bytes"` // on the cartridges at hand, as far as drives have told
 }
 
 // Cartridge is a line of `scoutfs tape ls`.
@@ -49,6 +52,13 @@ type Cartridge struct {
 	Fault     string `json:"fault,omitempty"`
 	IsChecked bool   `json:"read_back"`
 	IsWanted  bool   `json:"wanted"`
+
+	Barcode    string       `json:"barcode,omitempty"`    // only if it differs from the name
+	Room       *int64       `json:"room_bytes,omitempty"` // without compression; nil until a drive has told
+	VerifiedAt time.Time    `json:"verified_at,omitzero"`
+	Alerts     []scsi.Alert `json:"alerts,omitempty"`
+	Corrected  int64        `json:"corrected_errors"`
+	Resting    string       `json:"resting,omitempty"` // the failure after which it is tried again later
 }
 
 func stateOf(c catalog.Cartridge) string {
@@ -61,10 +71,36 @@ func stateOf(c catalog.Cartridge) string {
 		return "faulty"
 	case c.IsFull:
 		return "full"
+	case c.IsReadOnly:
+		return "read-only"
 	case c.Last == 0:
 		return "blank"
 	}
 	return "filling"
+}
+
+// The caller holds s.mu.
+func (s *Server) lineOf(c catalog.Cartridge) Cartridge {
+	barcode := s.barcode(c.Name)
+	line := Cartridge{Name: c.Name, Pool: c.Pool, State: stateOf(c), Place: s.library.Places()[barcode],
+		Objects: c.Objects, Bytes: c.Bytes, Written: c.Written, Errors: c.Errors, Fault: c.Fault,
+		IsChecked: c.IsReadBack(), Room: c.Room, VerifiedAt: c.VerifiedAt, Alerts: c.Alerts.List(),
+		Corrected: c.Corrected}
+	if !s.has(c.Name) {
+		line.Place = "shelf"
+		line.IsWanted = time.Since(s.wanted[c.Name]) <= restTime
+	}
+	line.Place = cmp.Or(line.Place, "unknown") // the changer has not answered yet
+	if barcode != c.Name {
+		line.Barcode = barcode
+	}
+	if !c.IsWritable() {
+		line.Room = new(int64)
+	}
+	if why := s.resting(c.Name); why != nil && !cartridge.IsLocal(why) { // a local error may name a key
+		line.Resting = why.Error()
+	}
+	return line
 }
 
 // Status waits for no device.
@@ -78,15 +114,16 @@ func (s *Server) Status() *Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.catalog.Cartridges() {
-		isHere := places[c.Name] != ""
-		st.Cartridges = append(st.Cartridges, Cartridge{Name: c.Name, Pool: c.Pool, State: stateOf(c),
-			Place: cmp.Or(places[c.Name], "shelf"), Objects: c.Objects, Bytes: c.Bytes, Written: c.Written,
-			Errors: c.Errors, Fault: c.Fault, IsChecked: c.IsReadBack(),
-			IsWanted: !isHere && time.Since(s.wanted[c.Name]) <= restTime})
-		delete(places, c.Name)
+		line := s.lineOf(c)
+		isHere := line.Place != "shelf"
+		st.Cartridges = append(st.Cartridges, line)
+		delete(places, cmp.Or(line.Barcode, c.Name))
 		p := pools[c.Pool]
 		p.Objects += c.Objects
 		p.Bytes += c.Bytes
+		if line.Room != nil && isHere {
+			p.Room += *line.Room
+		}
 		if stateOf(c) == "blank" && (isHere || s.library.IsManual()) {
 			p.Blank++
 		}

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"time"
 
 	"scoutfs/internal/tape/cartridge"
@@ -86,7 +85,7 @@ func (s *Server) commit(ctx context.Context, pool, upload, key string, out io.Wr
 	}
 	// An index only repeats the end of the object that follows it, and so can share its flush. An
 	// entry without a cartridge joins the backlog, and this commit does not wait for the tape.
-	if strings.HasPrefix(key, "meta/indexes/") && isResident(key) {
+	if isIndex(key) {
 		err = s.catalog.Update(func(tx *catalog.Tx) { tx.Put(e) })
 	} else {
 		err = s.writerOf(pool).submit(ctx, &write{entry: e, path: path})

@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -51,6 +52,7 @@ const (
 // arguments has the number of arguments of each verb.
 var arguments = map[string]int{
 	"info": 0, "put": 1, "commit": 2, "get": 3, "stat": 1, "list": 1, "delete": 1, "warm": 1, "verified": 1, "prune": 1,
+	"hints": 0, "await": 1,
 }
 
 // Call runs a verb with its arguments for a pool.
@@ -61,7 +63,11 @@ func (s *Server) Call(ctx context.Context, pool string, args []string, in io.Rea
 	switch args[0] {
 	case "info":
 		_, err := fmt.Fprintf(out, "protocol 1\nstreams 32\ntimeout 14400\nordered yes\nindexes warm\nverify later\n"+
-			"object-mib %d\n", min(objectSize, s.uploads.limit/16)>>20)
+			"object-mib %d\n", s.objectSize()>>20)
+		return err
+	case "hints":
+		_, err := fmt.Fprintf(out, "await yes\nwait %.0f\nwriters %d\n", s.config.Wait.Seconds(),
+			max(s.config.WriteDrives, 1))
 		return err
 	case "put":
 		return s.put(ctx, pool+"/"+args[1], in, out)
@@ -82,12 +88,16 @@ func (s *Server) Call(ctx context.Context, pool string, args []string, in io.Rea
 	case "stat":
 		return s.describe(e, out)
 	case "get":
-		return s.get(e, args[2], args[3], out)
+		return s.get(ctx, e, args[2], args[3], out)
+	case "await":
+		return s.awaitRecall(ctx, e)
 	case "warm":
 		return s.warm(e)
 	}
 	return s.verified(e)
 }
+
+func (s *Server) objectSize() int64 { return min(objectSize, s.uploads.limit/16) }
 
 func checkCall(pool string, args []string) error {
 	if len(args) == 0 {
@@ -110,7 +120,7 @@ func (s *Server) checkComplete(pool string) error {
 	err := fmt.Errorf("pool %s has no cartridge: run 'scoutfs tape label', or 'scoutfs tape rebuild' if it had some",
 		pool)
 	for _, c := range s.catalog.Cartridges() {
-		if c.IsUnscanned && cmp.Or(c.Pool, pool) == pool {
+		if c.IsUnscanned && (c.Pool == pool || c.Pool == "" && !slices.Contains(c.Spared, pool)) {
 			return fmt.Errorf("the catalogue lacks cartridge %s: insert it, and run 'scoutfs tape rebuild'", c.Name)
 		}
 		if c.Pool == pool {
@@ -123,7 +133,7 @@ func (s *Server) checkComplete(pool string) error {
 func (s *Server) lookUp(pool, key string) (catalog.Entry, error) {
 	incomplete := s.checkComplete(pool) // first, since a rebuild may finish meanwhile
 	e, err := s.catalog.Get(pool, key)
-	if err != nil || e.Exists() && !e.IsLost() {
+	if err != nil || e.Exists() && !s.isLost(e) {
 		return e, err
 	}
 	return e, cmp.Or(incomplete, error(ErrNone))
@@ -135,7 +145,7 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 func (s *Server) describe(e catalog.Entry, out io.Writer) error {
 	state := "ready"
-	if s.onDisk(e) == "" {
+	if !isResident(e.Key) && s.onDisk(e) == "" {
 		state = "cold"
 	}
 	_, err := fmt.Fprintf(out, "%d %d %s %s:%d %s\n", e.Size, e.Version/1e9, state, e.Cartridge, e.File, e.Key)
@@ -162,11 +172,20 @@ func (s *Server) list(ctx context.Context, pool, dir string, out io.Writer) erro
 	return err
 }
 
-func (s *Server) get(e catalog.Entry, offset, length string, out io.Writer) error {
+func (s *Server) get(ctx context.Context, e catalog.Entry, offset, length string, out io.Writer) error {
 	off, offErr := strconv.ParseInt(offset, 10, 64)
 	n, err := strconv.ParseInt(length, 10, 64)
 	if offErr != nil || err != nil || off < 0 || n < 0 || n > e.Size-off {
 		return fmt.Errorf("the range is not within the %d bytes of the object", e.Size)
+	}
+	// The archiver does not expect a resident key to be cold, so the call waits for its cartridge.
+	if isResident(e.Key) {
+		if err := s.warm(e); err != nil {
+			return err
+		}
+		if err := s.awaitRecall(ctx, e); err != nil {
+			return err
+		}
 	}
 	f, err := os.Open(s.onDisk(e))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -201,6 +220,8 @@ func (s *Server) delete(pool, key string) error {
 // verified succeeds if an object was read back, and otherwise has that done soon.
 func (s *Server) verified(e catalog.Entry) error {
 	switch {
+	case e.IsUnreadable(): // the caller still has the data, and makes another copy
+		return ErrNone
 	case e.Failures > 0:
 		_ = s.recall(e) // a second read decides; the caller asks again
 	case e.IsChecked:

@@ -18,11 +18,12 @@ import (
 	"scoutfs/internal/tape/library"
 )
 
-// A batch takes what arrives while it is written, up to these limits.
-const (
-	batchBytes   = 64 << 30
-	batchObjects = 4000
-)
+// A batch takes what arrives while it is written, up to this many objects and batchBytes.
+const batchObjects = 4000
+
+// batchBytes is what an agent sends in one round. A larger batch would answer several rounds at
+// once, and the drive would then wait until the agent has filled the spool again.
+func (s *Server) batchBytes() int64 { return 4 * s.objectSize() }
 
 // write is an entry that waits to be written to a cartridge. If the entry names a cartridge
 // already, a reclaim is moving it from there.
@@ -35,11 +36,12 @@ type write struct {
 	input *cartridge.Input // the state of the current attempt
 }
 
-// writer appends to one cartridge of a pool at a time.
+// writer has what waits for the cartridges of a pool. Its lanes write it.
 type writer struct {
 	*Server
 	pool         string
-	wake         chan struct{}
+	lanes        []*lane
+	hasBacklog   atomic.Bool // a batch is taking the backlog
 	isBacklogDue atomic.Bool
 	isStuck      atomic.Bool // the writer has work, but no cartridge with room
 	queue        []*write    // guarded by mu
@@ -49,8 +51,14 @@ func (s *Server) writerOf(pool string) *writer {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.writers[pool] == nil {
-		s.writers[pool] = &writer{Server: s, pool: pool, wake: make(chan struct{}, 1)}
-		s.tasks.Go(s.writers[pool].run)
+		w := &writer{Server: s, pool: pool}
+		for range max(s.config.WriteDrives, 1) {
+			w.lanes = append(w.lanes, &lane{writer: w, more: make(chan struct{}, 1)})
+		}
+		for _, l := range w.lanes {
+			s.tasks.Go(l.run)
+		}
+		s.writers[pool] = w
 	}
 	return s.writers[pool]
 }
@@ -63,7 +71,7 @@ func (w *writer) backlog() iter.Seq[catalog.Entry] {
 		for e, err := range w.catalog.On(w.pool, "") {
 			if err != nil {
 				w.log.Error("cannot read the catalogue", "err", err)
-			} else if !e.IsLost() && !yield(e) {
+			} else if !w.isLost(e) && !yield(e) {
 				return
 			}
 		}
@@ -75,7 +83,7 @@ func (w *writer) askForBacklog(age time.Duration) {
 	for e := range w.backlog() {
 		if time.Since(time.Unix(0, e.Version)).Abs() >= age {
 			w.isBacklogDue.Store(true)
-			syncs.Wake(w.wake)
+			w.wake()
 			return
 		}
 	}
@@ -90,7 +98,7 @@ func (w *writer) submit(ctx context.Context, list ...*write) (failure error) {
 	w.mu.Lock()
 	w.queue = append(w.queue, list...)
 	w.mu.Unlock()
-	syncs.Wake(w.wake)
+	w.wake()
 	for left := len(list); left > 0; {
 		select {
 		case err := <-done:
@@ -132,62 +140,13 @@ func (w *writer) take() (first *write) {
 func (w *writer) hasWork() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.queue) > 0 || w.isBacklogDue.Load()
+	return len(w.queue) > 0 || w.isBacklogDue.Load() && !w.hasBacklog.Load()
 }
 
-// run is the goroutine of the pool. It asks for a drive whenever it has work and a cartridge.
-func (w *writer) run() {
-	for w.ctx.Err() == nil {
-		name := w.choose()
-		isStuck := name == "" && w.hasWork()
-		if !w.isStuck.Swap(isStuck) && isStuck {
-			w.log.Warn("a cartridge with room is wanted: insert one, or run 'scoutfs tape label'", "pool", w.pool)
-		}
-		if name == "" || !w.hasWork() {
-			select {
-			case <-w.wake:
-			case <-time.After(watchTime):
-			case <-w.ctx.Done():
-			}
-		} else if err := w.use(w.ctx, name, "write", w.fill); err != nil {
-			// Server.use has recorded the failure, so the next choice may be another cartridge.
-			sleep(w.ctx, 5*time.Second)
-		}
+func (w *writer) wake() {
+	for _, l := range w.lanes {
+		syncs.Wake(l.more)
 	}
-}
-
-// choose returns the fullest cartridge of the pool that has room and is at hand, or "".
-func (w *writer) choose() string {
-	var best catalog.Cartridge
-	for _, c := range w.catalog.Cartridges() {
-		isFuller := best.Name == "" || c.Written > best.Written
-		if c.Pool == w.pool && c.IsWritable() && isFuller && w.library.Has(c.Name) && w.available(c.Name) == nil {
-			best = c
-		}
-	}
-	return best.Name
-}
-
-// fill writes batches until the turn in the drive is over, the cartridge takes no more, or no
-// further work arrives.
-func (w *writer) fill(t *library.Turn) error {
-	for !t.IsOver() && w.ctx.Err() == nil {
-		c := w.catalog.Cartridge(t.Label.Name)
-		if c.Pool != w.pool || !c.IsWritable() {
-			break
-		}
-		if w.hasWork() {
-			if err := w.writeBatch(t, c); err != nil {
-				return err
-			}
-			if w.catalog.Cartridge(c.Name).IsFull { // the backlog may not have fitted
-				w.askForBacklog(0)
-			}
-		} else if !t.Linger(w.ctx, w.wake) {
-			break
-		}
-	}
-	return nil
 }
 
 // writeBatch appends one batch to the cartridge, records it in the catalogue, and answers the
@@ -195,6 +154,13 @@ func (w *writer) fill(t *library.Turn) error {
 func (w *writer) writeBatch(t *library.Turn, c catalog.Cartridge) (err error) {
 	if err := t.FindEnd(w.ctx, c.Known); err != nil {
 		return err
+	}
+	if !w.hasWork() { // another lane has taken it meanwhile
+		return nil
+	}
+	withBacklog := !w.hasBacklog.Swap(true)
+	if withBacklog {
+		defer w.hasBacklog.Store(false)
 	}
 	// A crash may leave a TOC on the tape that the catalogue lacks. This mark tells the next
 	// FindEnd that such a TOC was never acknowledged, and does not mean that the catalogue is
@@ -204,7 +170,7 @@ func (w *writer) writeBatch(t *library.Turn, c catalog.Cartridge) (err error) {
 	}
 	var batch []*write
 	defer func() { w.answer(batch, err) }()
-	toc, err := t.Append(w.ctx, w.gather(&batch), w.peers())
+	toc, err := t.Append(w.ctx, w.gather(&batch, withBacklog), w.peers())
 	if err != nil {
 		return err
 	}
@@ -223,6 +189,10 @@ func (w *writer) writeBatch(t *library.Turn, c catalog.Cartridge) (err error) {
 			c.Written += o.Size
 			w.bytesWritten.Add(o.Size)
 		}
+		if c.IsReadBack() || c.IsRebuilt {
+			c.UnreadSince = time.Now()
+			c.IsRebuilt = false
+		}
 		// Checked covers the tape from its start, so it advances only if no earlier batch is
 		// unread.
 		if isMove && c.Checked == c.Last {
@@ -235,7 +205,7 @@ func (w *writer) writeBatch(t *library.Turn, c catalog.Cartridge) (err error) {
 	})
 }
 
-// peers returns the barcodes of the pool for a TOC, from which a rebuild learns what it must scan.
+// peers returns the names in the pool for a TOC, from which a rebuild learns what it must scan.
 func (w *writer) peers() (names []string) {
 	for _, c := range w.catalog.Cartridges() {
 		if c.Pool == w.pool && c.Fault != givenUp {
@@ -248,7 +218,7 @@ func (w *writer) peers() (names []string) {
 // gather returns the inputs of a batch. It takes each write from the queue only when the drive is
 // ready for it, and adds it to batch. The backlog comes last, so that it has the indexes of all
 // these objects.
-func (w *writer) gather(batch *[]*write) iter.Seq[*cartridge.Input] {
+func (w *writer) gather(batch *[]*write, withBacklog bool) iter.Seq[*cartridge.Input] {
 	add := func(one *write) *cartridge.Input {
 		*batch = append(*batch, one)
 		open := func() (io.ReadCloser, error) { return os.Open(one.path) }
@@ -256,9 +226,7 @@ func (w *writer) gather(batch *[]*write) iter.Seq[*cartridge.Input] {
 		return one.input
 	}
 	return func(yield func(*cartridge.Input) bool) {
-		// If this batch leaves a backlog behind, Server.watch asks for it again.
-		w.isBacklogDue.Store(false)
-		for size := int64(0); size < batchBytes && len(*batch) < batchObjects; {
+		for size := int64(0); size < w.batchBytes() && len(*batch) < batchObjects; {
 			one := w.take()
 			if one == nil {
 				break
@@ -268,6 +236,11 @@ func (w *writer) gather(batch *[]*write) iter.Seq[*cartridge.Input] {
 				return
 			}
 		}
+		if !withBacklog {
+			return
+		}
+		// If this batch leaves a backlog behind, Server.watch asks for it again.
+		w.isBacklogDue.Store(false)
 		for e := range w.backlog() {
 			// The limit is doubled, so that a full batch still has room for an index of each
 			// object.
@@ -287,7 +260,7 @@ func (w *writer) answer(batch []*write, err error) {
 		case isBacklog && one.input.Err != nil:
 			// The file on the disk is unreadable. After repeated failures the entry counts as lost,
 			// and leaves the backlog.
-			w.noteRead(one.entry, false)
+			w.noteRead(one.entry, 1)
 		case isBacklog: // an entry that was not written stays in the backlog
 		case one.input.Err != nil || cartridge.IsLocal(err) || err == nil && one.input.IsWhole():
 			// The object is durable, or this host has failed, and then another cartridge would not

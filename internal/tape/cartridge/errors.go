@@ -26,8 +26,14 @@ const (
 func IsFault(err error) bool {
 	_, ok := errors.AsType[Fault](err)
 	return ok || errors.Is(err, scsi.ErrEndOfData) || errors.Is(err, scsi.ErrLength) ||
-		scsi.HasKey(err, scsi.MediumError, scsi.DataProtect, scsi.VolumeOverflow)
+		scsi.IsMediumError(err)
 }
+
+// IsUnreadable reports whether a fault is one that a bad drive can cause too.
+func IsUnreadable(err error) bool { return scsi.IsMediumError(err) || errors.Is(err, ErrDamaged) }
+
+// ErrOpenEnd says that a cartridge has all that the catalogue knows, but that nothing can follow.
+var ErrOpenEnd = errors.New("its data has no end mark, as after a power cut")
 
 // LocalError is a failure of the spool or the catalogue, which says nothing against a drive.
 type LocalError struct{ Err error }

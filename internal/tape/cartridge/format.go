@@ -11,6 +11,7 @@ package cartridge
 import (
 	"archive/tar"
 	"bytes"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,18 +26,22 @@ const (
 	// RecordSize is the length of each record but the first. Zeros fill the last record of a file.
 	RecordSize = 256 << 10
 
-	version = 1
-	maxTOC  = 64 << 20
+	software = "SCOUTFS" // in the standard label, from byte 24 on
+	version  = 1
+	maxTOC   = 64 << 20
 )
 
 // Label says whose a cartridge is.
 type Label struct {
-	Name string `json:"name"` // the barcode
+	Name string `json:"name"` // the barcode that the library reported at the labelling
 	Pool string `json:"pool"`
 	// ID is random, and new after each erasure. Each TOC repeats it, so the data of a user's
 	// file cannot pass for a TOC.
 	ID string `json:"id"`
 }
+
+// NewLabel returns a label that no cartridge has.
+func NewLabel(name, pool string) Label { return Label{Name: name, Pool: pool, ID: rand.Text()} }
 
 // labelRecord follows the standard label.
 type labelRecord struct {
@@ -46,7 +51,7 @@ type labelRecord struct {
 
 // standard returns the volume label of ISO 1001, by which other software sees that a tape is taken.
 func (l Label) standard() []byte {
-	return fmt.Appendf(nil, "VOL1%-6.6s%14s%-13s%-14.14s%28s4", l.Name, "", "SCOUTFS", strings.ToUpper(l.Pool), "")
+	return fmt.Appendf(nil, "VOL1%-6.6s%14s%-13s%-14.14s%28s4", l.Name, "", software, strings.ToUpper(l.Pool), "")
 }
 
 // Object is an object on a cartridge, or the note of its deletion.
@@ -62,11 +67,15 @@ type Object struct {
 // TOC is the table of contents that follows each batch of objects. The catalogue can be rebuilt
 // from the TOCs.
 type TOC struct {
-	File     int      `json:"file"`
-	Previous int      `json:"previous"`   // the file of the last TOC that the server had recorded
-	Peers    []string `json:"cartridges"` // the pool's barcodes, so that a rebuild knows what it lacks
-	IsFull   bool     `json:"full,omitempty"`
-	Objects  []Object `json:"objects"`
+	File     int       `json:"file"`
+	Previous int       `json:"previous"`   // the file of the last TOC that the server had recorded
+	Peers    []string  `json:"cartridges"` // the names in the pool, so that a rebuild knows what it lacks
+	IsFull   bool      `json:"full,omitempty"`
+	Objects  []Object  `json:"objects"`
+	Earlier  *Earlier  `json:"earlier,omitempty"` // release 0.4 does not write it
+	Time     time.Time `json:"-"`                 // when it was written; only set in a TOC that was read
+
+	size int // the bytes of its JSON
 }
 
 func (l Label) tocName(file int) string {
@@ -79,6 +88,7 @@ func (l Label) encode(toc *TOC) (*bytes.Buffer, error) {
 	if err != nil {
 		return nil, err
 	}
+	toc.size = len(text)
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	err = w.WriteHeader(&tar.Header{Name: l.tocName(toc.File), Mode: 0o600, Size: int64(len(text)),
@@ -101,6 +111,8 @@ func decode(b []byte) (*TOC, error) {
 	if err != nil || h.Uname != checksum(b) || json.Unmarshal(b, toc) != nil {
 		return nil, ErrDamaged
 	}
+	toc.size = len(b)
+	toc.Time = h.ModTime
 	return toc, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -20,7 +21,8 @@ import (
 // the caller must mount it again.
 type Tape struct {
 	Label   Label // zero unless the cartridge has a label of ScoutFS
-	IsBlank bool
+	IsBlank bool  // it has nothing, or only a part of a label of ScoutFS
+	IsOurs  bool  // its first record names ScoutFS, even if the rest of the label is unknown
 
 	drive scsi.Drive
 	buf   []byte
@@ -43,7 +45,9 @@ func (t *Tape) readLabel() error {
 	err := t.drive.Read(standard)
 	t.IsBlank = errors.Is(err, scsi.ErrEndOfData)
 	if err == nil {
+		t.IsOurs = bytes.HasPrefix(standard[24:], []byte(software))
 		err = t.drive.Read(t.buf)
+		t.IsBlank = t.IsOurs && errors.Is(err, scsi.ErrEndOfData)
 	}
 	if errors.Is(err, scsi.ErrEndOfData) || err == scsi.ErrFilemark || err == scsi.ErrLength {
 		return nil
@@ -55,7 +59,10 @@ func (t *Tape) readLabel() error {
 	if json.Unmarshal(text, &r) != nil || r.Format != version || !bytes.Equal(standard, r.standard()) {
 		return nil
 	}
-	if err := t.drive.Skip(1); err != nil {
+	if err := t.drive.Skip(1); errors.Is(err, scsi.ErrEndOfData) {
+		t.IsBlank = true
+		return nil
+	} else if err != nil {
 		return fmt.Errorf("read the label: %w", err)
 	}
 	t.Label = r.Label
@@ -122,8 +129,9 @@ type content struct {
 	toc     *TOC // nil for an object
 }
 
-// examine reads the file at whose start the tape is.
-func (t *Tape) examine(ctx context.Context, file int) (c content, err error) {
+// examine reads the file at whose start the tape is. With onlyTOC it stops after the first record
+// of any other file.
+func (t *Tape) examine(ctx context.Context, file int, onlyTOC bool) (c content, err error) {
 	var kept []byte
 	name := []byte(t.Label.tocName(file) + "\x00")
 	c.sum, err = t.readFile(ctx, file, func(b []byte) error {
@@ -132,8 +140,14 @@ func (t *Tape) examine(ctx context.Context, file int) (c content, err error) {
 			kept = append(kept, b...)
 		}
 		c.records++
+		if onlyTOC && !isTOC {
+			return fs.SkipAll
+		}
 		return nil
 	})
+	if errors.Is(err, fs.SkipAll) {
+		return c, nil
+	}
 	if err == nil && kept != nil {
 		c.toc, err = decode(kept)
 	}
@@ -158,17 +172,18 @@ func (b Batch) AreIntact(list []Object) bool {
 }
 
 // NextBatch reads all files after a TOC, or after the label if that is 0, up to the next
-// readable TOC. It returns io.EOF if all other files are readable, and none is a TOC.
-func (t *Tape) NextBatch(ctx context.Context, after int) (Batch, error) {
+// readable TOC. It returns io.EOF if all other files are readable, and none is a TOC. Without
+// passesFaults it stops at the first unreadable file.
+func (t *Tape) NextBatch(ctx context.Context, after int, passesFaults bool) (Batch, error) {
 	sums, atEnd := make(map[int]uint64), io.EOF
 	for file := after + 1; ; file++ {
 		if err := t.seek(file); err != nil {
 			return Batch{}, err
 		}
-		switch c, err := t.examine(ctx, file); {
+		switch c, err := t.examine(ctx, file, false); {
 		case errors.Is(err, scsi.ErrEndOfData):
 			return Batch{}, atEnd
-		case IsFault(err):
+		case IsFault(err) && passesFaults:
 			atEnd = err
 		case err != nil:
 			return Batch{}, err

@@ -6,9 +6,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"iter"
 
 	"scoutfs/internal/tape/scsi"
@@ -20,7 +20,8 @@ import (
 //     left. FindEnd gets there by reading the last TOC that the catalogue knows, and all after it.
 //  2. The position is confirmed before each file, and after the flush.
 //  3. No command is repeated. After any error the end must be found again.
-//  4. Only Relabel erases. It first reads the label again, and refuses any but the expected one.
+//  4. Only Relabel erases. It first reads the label again, and refuses any but the one that its
+//     caller has seen.
 
 // Known is what the catalogue says of a cartridge.
 type Known struct {
@@ -36,7 +37,11 @@ type end struct {
 	block     int64 // -1 if the drive does not count blocks
 	isTorn    bool  // the file has records already
 	isNearEnd bool
+	earlier   *Earlier // what the next TOC repeats
 }
+
+// IsAtEnd reports whether the tape is known to be at the end of its data.
+func (t *Tape) IsAtEnd() bool { return t.end != nil }
 
 var errMoved = errors.New("the tape is not where it should be: check that no other program uses the drive")
 
@@ -49,22 +54,27 @@ func (t *Tape) FindEnd(ctx context.Context, k Known) error {
 	if t.end != nil && t.end.last == k.Last {
 		return nil
 	}
+	var earlier *Earlier
 	for file := max(k.Last, 1); ; file++ {
 		if err := t.seek(file); err != nil {
 			return err
 		}
-		switch c, err := t.examine(ctx, file); {
-		case err == scsi.ErrEndOfData && file > k.Last: // ErrNoEndMark must not match: nothing may follow it
+		switch c, err := t.examine(ctx, file, false); {
+		case err == scsi.ErrNoEndMark && file > k.Last:
+			return ErrOpenEnd
+		case err == scsi.ErrEndOfData && file > k.Last:
 			block, err := t.drive.Position()
 			if err != nil || block >= 0 && block <= int64(file) { // each earlier file has a filemark
 				return cmp.Or(err, errMoved)
 			}
-			t.end = &end{last: k.Last, file: file, block: block, isTorn: c.records > 0}
+			t.end = &end{last: k.Last, file: file, block: block, isTorn: c.records > 0, earlier: earlier}
 			return nil
 		case err != nil:
 			return err
 		case file == k.Last && c.toc == nil:
 			return ErrMismatch
+		case file == k.Last:
+			earlier = c.toc.repeated()
 		case file > k.Last && c.toc != nil && (!k.IsWriting || c.toc.Previous != k.Last):
 			// The only TOC that the catalogue may lack is that of a batch which it knows was begun.
 			return ErrAhead
@@ -138,7 +148,7 @@ func (t *Tape) Append(ctx context.Context, all iter.Seq[*Input], peers []string)
 			return nil, err
 		}
 	}
-	toc := &TOC{Previous: e.last, Peers: peers}
+	toc := &TOC{Previous: e.last, Peers: peers, Earlier: e.earlier}
 	for in := range all {
 		// A deletion has no tape file, and appears only in the TOC.
 		if !in.IsDeleted {
@@ -167,23 +177,29 @@ func (t *Tape) Append(ctx context.Context, all iter.Seq[*Input], peers []string)
 	if err != nil {
 		return nil, err
 	}
-	t.end = &end{last: toc.File, file: e.file, block: e.block}
+	t.end = &end{last: toc.File, file: e.file, block: e.block, earlier: toc.repeated()}
 	// The warning may have come while the TOC itself was written.
 	toc.IsFull = toc.IsFull || e.isNearEnd
 	return toc, nil
 }
 
-// Relabel erases a cartridge with the label old, or labels a blank one if old is zero.
-func (t *Tape) Relabel(old Label, name, pool string) error {
+// IsPartitioned reports whether the cartridge has further partitions, which may have data.
+func (t *Tape) IsPartitioned() (bool, error) { return t.drive.IsPartitioned() }
+
+// Relabel erases the cartridge, and gives it a label. With formats it also removes its partitions.
+func (t *Tape) Relabel(label Label, formats bool) error {
+	seen := *t
 	if err := t.readLabel(); err != nil {
 		return err
 	}
-	if t.Label != old || old.ID == "" && !t.IsBlank {
+	if t.Label != seen.Label || t.IsBlank != seen.IsBlank || t.IsOurs != seen.IsOurs {
 		return ErrForeign
 	}
-	label := Label{Name: name, Pool: pool, ID: rand.Text()}
 	text, _ := json.Marshal(labelRecord{version, label}) // it has only strings and a number
 	err := t.seek(0)
+	if err == nil && formats {
+		err = t.removePartitions()
+	}
 	e := new(end)
 	if err == nil {
 		e.block, err = t.drive.Position()
@@ -201,4 +217,18 @@ func (t *Tape) Relabel(old Label, name, pool string) error {
 		return ErrDamaged
 	}
 	return err
+}
+
+// removePartitions formats only if it must, since that may take a drive of LTO-9 hours.
+func (t *Tape) removePartitions() error {
+	if has, err := t.IsPartitioned(); err != nil || !has {
+		return err
+	}
+	if err := t.drive.Format(); err != nil {
+		return fmt.Errorf("remove its partitions: %w", err)
+	}
+	if has, err := t.IsPartitioned(); err != nil || has {
+		return cmp.Or(err, errors.New("the drive has not removed its partitions: use another cartridge"))
+	}
+	return t.drive.Rewind()
 }

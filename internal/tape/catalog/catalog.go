@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/tape/cartridge"
+	"scoutfs/internal/tape/scsi"
 )
 
 // Cartridge is the state of a labelled cartridge.
@@ -33,10 +34,30 @@ type Cartridge struct {
 	Bytes       int64     `json:"bytes"`
 	Written     int64     `json:"written_bytes"` // the bytes of all objects, including deleted ones
 	WrittenAt   time.Time `json:"written_at,omitzero"`
+
+	// Release 0.4 lacks the fields from here on.
+
+	Barcode    string `json:"barcode,omitempty"`   // only if the name does not find it
+	IsReadOnly bool   `json:"read_only,omitempty"` // the drives have refused to write it
+	// Spared has the pools that were complete when a rebuild met this cartridge, whose pool is
+	// unknown.
+	Spared     []string `json:"spared,omitempty"`
+	IsRebuilt  bool     `json:"rebuilt,omitempty"`     // it was not written since a rebuild has listed it
+	LacksFiles bool     `json:"lacks_files,omitempty"` // some of its resident keys may not be on the disk
+
+	UnreadSince time.Time `json:"unread_since,omitzero"` // when the first batch after Checked was written
+	VerifiedAt  time.Time `json:"verified_at,omitzero"`  // when it was last read from its start
+	Reread      int       `json:"reread,omitempty"`      // the TOC up to which the periodic reading has come
+
+	Room      *int64      `json:"room,omitempty"` // the bytes that are left, if a drive has told
+	Alerts    scsi.Alerts `json:"alerts,omitempty"`
+	Corrected int64       `json:"corrected,omitempty"` // the errors that drives have corrected
 }
 
 // IsWritable reports whether objects may be appended.
-func (c Cartridge) IsWritable() bool { return !c.IsFull && !c.IsUnscanned && c.Fault == "" }
+func (c Cartridge) IsWritable() bool {
+	return !c.IsFull && !c.IsReadOnly && !c.IsUnscanned && c.Fault == ""
+}
 
 // IsReadBack reports whether all batches were read since they were written.
 func (c Cartridge) IsReadBack() bool { return c.Checked >= c.Last }

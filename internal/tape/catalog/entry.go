@@ -17,9 +17,10 @@ import (
 type Entry struct {
 	cartridge.Object
 	Pool      string `json:"pool"`
-	Cartridge string `json:"cartridge"` // "" while the entry is in the backlog
-	IsChecked bool   `json:"checked"`   // a read-back has found its TOC, and has set Failures
-	Failures  uint8  `json:"failures"`  // the number of failed reads since the last successful one
+	Cartridge string `json:"cartridge"`      // "" while the entry is in the backlog
+	IsChecked bool   `json:"checked"`        // a read-back has found its TOC, and has set Failures
+	Failures  uint8  `json:"failures"`       // the number of failed reads since the last successful one
+	IsLost    bool   `json:"lost,omitempty"` // a reclaim has failed to read it
 }
 
 // Exists reports whether the entry is that of an object.
@@ -28,8 +29,8 @@ func (e Entry) Exists() bool { return e.Version != 0 && !e.IsDeleted }
 // MaxFailures is more than one, since a single failure may have been that of a drive.
 const MaxFailures = 2
 
-// IsLost reports whether the object is unreadable.
-func (e Entry) IsLost() bool { return e.Failures >= MaxFailures }
+// IsUnreadable reports whether the last reads have failed. A later one may still succeed.
+func (e Entry) IsUnreadable() bool { return e.Failures >= MaxFailures }
 
 func join(parts ...string) []byte { return []byte(strings.Join(parts, "\x00")) }
 
@@ -52,6 +53,9 @@ func (e Entry) encode() []byte {
 	if e.IsChecked {
 		b[34] = 1
 	}
+	if e.IsLost {
+		b[34] |= 2
+	}
 	b = append(b, e.Cartridge...)
 	be.PutUint32(b, checksum(e.Key, b[4:]))
 	return b
@@ -65,5 +69,6 @@ func decode(pool, key string, b []byte) (Entry, error) {
 	}
 	o := cartridge.Object{Key: key, File: int(be.Uint32(b[4:])), Size: int64(be.Uint64(b[8:])), Sum: be.Uint64(b[16:]),
 		Version: int64(be.Uint64(b[24:])), IsDeleted: b[33] != 0}
-	return Entry{Object: o, Pool: pool, Cartridge: string(b[35:]), IsChecked: b[34] != 0, Failures: b[32]}, nil
+	return Entry{Object: o, Pool: pool, Cartridge: string(b[35:]), IsChecked: b[34]&1 != 0, IsLost: b[34]&2 != 0,
+		Failures: b[32]}, nil
 }

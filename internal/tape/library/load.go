@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"syscall"
 	"time"
 
@@ -14,65 +13,41 @@ import (
 	"scoutfs/internal/tape/scsi"
 )
 
-func (t *Turn) open() (err error) {
-	if t.drive.unit.Device == nil {
-		t.drive.unit.Device, err = t.library.opts.Open(t.drive.Serial)
+// eject has a drive give up its cartridge.
+func (l *Library) eject(ctx context.Context, d *drive) error {
+	d.tape = nil
+	d.wasEmptied = true
+	if err := l.open(d); err != nil {
+		return err
 	}
-	return err
+	return l.await(ctx, &d.Device, d.unit.Unload)
+}
+
+// isForeign reports whether other software uses a drive.
+func isForeign(err error) bool {
+	return errors.Is(err, scsi.ErrReserved) || errors.Is(err, syscall.EBUSY)
 }
 
 // Unload empties the drive. The turn cannot use its tape afterwards.
-func (t *Turn) Unload() error {
+func (t *Turn) Unload(ctx context.Context) error {
 	l, d := t.library, t.drive
-	d.tape = nil
-	err := t.open()
-	if err == nil {
-		err = d.unit.Unload()
-	}
-	if l.IsManual() {
-		l.noteLabel(d, "")
-		return err
-	}
-	if errors.Is(err, scsi.ErrReserved) || errors.Is(err, syscall.EBUSY) { // other software uses it
+	err := l.eject(ctx, d)
+	l.noteLabel(d, "")
+	if l.IsManual() || isForeign(err) || err != nil && ctx.Err() != nil {
 		return err
 	}
 	// Most libraries can also take a cartridge from a drive that does not answer this host.
-	return l.withRobot(func(all []scsi.Element) error {
-		if bay := l.bayOf(d, all); bay != nil && bay.IsFull {
-			return l.putAway(all, bay, scsi.Slot, "slot")
-		}
-		return nil
-	})
-}
-
-var errOccupied = errors.New("the drive has another cartridge")
-
-// fetch has the changer bring the cartridge, unless the drive has it.
-func (t *Turn) fetch(all []scsi.Element) error {
-	l, d, name := t.library, t.drive, t.request.Cartridge
-	bay := l.bayOf(d, all)
-	from := find(all, func(e scsi.Element) bool { return isStored(e) && e.Barcode == name })
-	switch {
-	case bay == nil:
-		return fmt.Errorf("changer %s has no drive %s: correct the configuration", l.opts.Changer, d.Serial)
-	case bay.Barcode == name:
-		return nil
-	case from == nil:
-		return cartridge.Local(ErrAbsent)
-	case bay.IsFull:
-		return errOccupied
-	}
-	return l.move(all, from, bay)
+	return l.emptyBay(ctx, t.bay())
 }
 
 // mount sets t.Tape. If the drive is still ready with the right cartridge, the tape keeps its
 // position from the last turn.
 func (t *Turn) mount(ctx context.Context) error {
 	d, name := t.drive, t.request.Cartridge
-	if err := t.open(); err != nil {
+	if err := t.library.open(d); err != nil {
 		return err
 	}
-	isOther := func() bool { return name != "" && d.tape.Label.Name != name }
+	isOther := func() bool { return name != "" && t.library.Places()[name] != "drive "+d.Serial }
 	if d.tape == nil || d.unit.Ready() != nil || isOther() && !t.library.IsManual() {
 		if err := t.load(ctx); err != nil {
 			return err
@@ -90,23 +65,29 @@ func (t *Turn) load(ctx context.Context) error {
 	d.tape = nil
 	l.noteLabel(d, "")
 	if !l.IsManual() {
-		err := l.withRobot(t.fetch)
+		err := l.fillBay(ctx, t.bay(), t.request.Cartridge)
 		if err == errOccupied {
-			if err = t.Unload(); err == nil {
-				err = l.withRobot(t.fetch)
+			if err = t.Unload(ctx); err == nil {
+				err = l.fillBay(ctx, t.bay(), t.request.Cartridge)
 			}
 		}
 		if err != nil {
 			return err
 		}
 	}
-	err := d.unit.Load(ctx)
-	if err == scsi.ErrEmpty && l.IsManual() {
+	err := l.await(ctx, &d.Device, d.unit.Load)
+	if scsi.IsEmpty(err) && l.IsManual() {
 		return cartridge.Local(ErrAbsent)
 	}
-	for i := 0; err == scsi.ErrEmpty && i < 30; i++ { // the robot may finish before the drive notices
-		time.Sleep(time.Second)
-		err = d.unit.Load(ctx)
+	if scsi.IsEmpty(err) && awaitCartridge(d) != nil {
+		err = l.await(ctx, &d.Device, d.unit.Load)
+	}
+	if err == nil && d.wasEmptied { // the drive counts its errors from 0 again
+		d.wasEmptied = false
+		d.logs = scsi.Logs{}
+	}
+	if err == nil {
+		err = t.inspect()
 	}
 	if err != nil {
 		return err
@@ -127,20 +108,24 @@ func (t *Turn) load(ctx context.Context) error {
 
 // Eject moves a cartridge to a mail slot, or out of a single drive.
 func (l *Library) Eject(ctx context.Context, name string) error {
-	return l.withTurn(ctx, Request{Cartridge: name, Task: "eject"}, func(t *Turn) error {
+	r := Request{Cartridge: name, Task: "eject"}
+	return l.withTurn(ctx, &Turn{request: r}, func(t *Turn) error {
+		name := t.request.Cartridge
 		if name == "" || l.Places()[name] == "drive "+t.drive.Serial {
-			if err := t.Unload(); err != nil || l.IsManual() {
+			if err := t.Unload(ctx); err != nil || l.IsManual() {
 				return err
 			}
 		} else if l.IsManual() {
 			return cartridge.Local(ErrAbsent)
 		}
-		return cartridge.Local(l.withRobot(func(all []scsi.Element) error {
-			from := find(all, func(e scsi.Element) bool { return e.Kind == scsi.Slot && e.Barcode == name })
+		return cartridge.Local(l.withRobot(ctx, func(all []scsi.Element) error {
+			from := find(all, func(e scsi.Element) bool {
+				return e.Kind == scsi.Slot && !e.IsClosed && e.Barcode == name
+			})
 			if from == nil {
 				return errors.New("it is in no slot: see 'scoutfs tape ls'")
 			}
-			return l.putAway(all, from, scsi.MailSlot, "mail slot")
+			return l.putAway(all, from, scsi.MailSlot)
 		}))
 	})
 }
@@ -149,7 +134,7 @@ func (l *Library) Eject(ctx context.Context, name string) error {
 func (t *Turn) Reload(ctx context.Context) error {
 	t.drive.tape = nil
 	if !t.library.IsManual() {
-		if err := t.Unload(); err != nil {
+		if err := t.Unload(ctx); err != nil {
 			return err
 		}
 	}

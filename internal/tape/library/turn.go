@@ -3,10 +3,10 @@
 package library
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -26,37 +26,121 @@ type Request struct {
 	Cartridge string // the barcode; without a changer, "" is whatever the drive has
 	Task      string // the purpose, which the status shows
 	Drive     string // "" is any
+	IsOnce    bool   // no other drive tries again after a failure
+	IsSpare   bool   // the turn is over as soon as another task waits
 }
 
 // Turn is the sole use of a cartridge and a drive.
 type Turn struct {
 	*cartridge.Tape
+	// IsRetry says that the cartridge has just had a medium error, in another drive if there is
+	// one. A further error is thus that of the cartridge.
+	IsRetry bool
+
 	request Request
+	avoids  []*drive // the drives in which this request has failed
 	library *Library
 	drive   *drive
 	granted chan struct{}
 	start   time.Time
+
+	isDirty   bool        // the drive has asked for cleaning during this turn
+	hasSoiled bool        // this cartridge counts as the cause of that
+	alerts    scsi.Alerts // the flags about the cartridge
 }
 
 // Use waits for a turn, mounts the cartridge and calls fn. An error of fn counts against the drive,
 // unless it is a fault of the cartridge or a [cartridge.LocalError].
+//
+// fn must be able to go on after its own failure. It is called again if the drive was not ready,
+// and in another drive if the first was dirty, was of another generation, or has had a medium
+// error.
 func (l *Library) Use(ctx context.Context, r Request, fn func(*Turn) error) error {
-	return l.withTurn(ctx, r, func(t *Turn) error {
-		if err := t.mount(ctx); err != nil {
+	var failed []*drive
+	for isRetry := false; ; {
+		t := &Turn{request: r, avoids: failed, IsRetry: isRetry}
+		err := l.withTurn(ctx, t, func(t *Turn) error {
+			return l.await(ctx, &t.drive.Device, func() error { return t.work(ctx, fn) })
+		})
+		failed = append(failed, t.drive)
+		switch {
+		case r.IsOnce || ctx.Err() != nil || t.drive == nil:
+			return err
+		case scsi.IsIncompatible(err):
+			if !l.refuse(t) || len(failed) > 2*len(l.drives) {
+				return fmt.Errorf("%w: no drive can use this kind of cartridge", err)
+			}
+		case errors.Is(err, ErrDirty) && len(failed) <= max(len(l.drives), maxSoiled):
+		case cartridge.IsUnreadable(err) && !isRetry:
+			isRetry = true
+		default:
 			return err
 		}
-		t.start = time.Now()
-		err := fn(t)
-		if t.drive.tape != nil {
-			l.noteLabel(t.drive, t.Label.Name)
-		}
-		t.askAboutCleaning()
-		return err
-	})
+		l.opts.Log.Warn("a cartridge is tried again, in another drive if there is one", "drive", t.Drive(), "err", err)
+	}
 }
 
-func (l *Library) withTurn(ctx context.Context, r Request, fn func(*Turn) error) error {
-	t := &Turn{request: r, library: l, granted: make(chan struct{})}
+func (t *Turn) work(ctx context.Context, fn func(*Turn) error) error {
+	l, d := t.library, t.drive
+	if err := t.mount(ctx); err != nil {
+		return err
+	}
+	t.start = time.Now()
+	err := fn(t)
+	if d.tape != nil {
+		l.noteLabel(d, t.Label.Name)
+	}
+	_ = t.inspect() // the next turn meets a failure that lasts
+	if scsi.IsBusy(err) {
+		d.tape = nil
+	}
+	return err
+}
+
+// refuse keeps the cartridge of a turn from its drive, and reports whether another drive is left.
+// If none is, all get a new chance: a drive may read what it cannot write.
+func (l *Library) refuse(t *Turn) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.refused[pairing{t.drive, t.request.Cartridge}] = true
+	if slices.ContainsFunc(l.drives, t.suits) {
+		return true
+	}
+	maps.DeleteFunc(l.refused, func(p pairing, _ bool) bool { return p.barcode == t.request.Cartridge })
+	return false
+}
+
+// prepare makes sure that the barcode is known as the library reports it, and that a drive suits.
+func (t *Turn) prepare(ctx context.Context) error {
+	l := t.library
+	if !l.IsManual() && l.Places() == nil {
+		if err := l.Inventory(ctx); err != nil {
+			return err
+		}
+	}
+	t.request.Cartridge = l.Find(t.request.Cartridge)
+	if err := l.findBays(ctx, t.request.Cartridge); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !slices.ContainsFunc(l.drives, t.suits) {
+		return cartridge.Local(errNoBay)
+	}
+	return nil
+}
+
+func (l *Library) withTurn(ctx context.Context, t *Turn, fn func(*Turn) error) (err error) {
+	t.library = l
+	t.granted = make(chan struct{})
+	defer func() {
+		if err != nil && t.request.Cartridge != "" {
+			err = fmt.Errorf("cartridge %s: %w", t.request.Cartridge, err)
+		}
+	}()
+	if err := t.prepare(ctx); err != nil {
+		return err
+	}
 	l.mu.Lock()
 	l.waiting = append(l.waiting, t)
 	l.mu.Unlock()
@@ -67,11 +151,8 @@ func (l *Library) withTurn(ctx context.Context, r Request, fn func(*Turn) error)
 		case <-t.granted:
 			err := fn(t)
 			t.judge(ctx, err)
-			if err != nil && r.Cartridge != "" {
-				return fmt.Errorf("cartridge %s: %w", r.Cartridge, err)
-			}
 			return err
-		case <-time.After(10 * time.Second): // a drive may have rested
+		case <-time.After(5 * time.Second): // a drive may have rested
 		case <-ctx.Done():
 		}
 	}
@@ -95,7 +176,7 @@ func (l *Library) grant() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.waiting = slices.DeleteFunc(l.waiting, func(t *Turn) bool {
-		d := l.driveFor(t.request)
+		d := l.driveFor(t)
 		if d == nil || !d.isFree() {
 			return false
 		}
@@ -109,19 +190,33 @@ func (l *Library) grant() {
 
 func (d *drive) isFree() bool { return d.turn == nil && !d.freeAt.After(time.Now()) }
 
-// driveFor returns the drive that has or gets the cartridge, or otherwise the one that was idle
-// longest. So a cartridge that has failed in one drive goes to another.
-func (l *Library) driveFor(r Request) (best *drive) {
+// suits reports whether a drive may get the cartridge. The caller holds Library.mu.
+func (t *Turn) suits(d *drive) bool {
+	if t.request.Drive != "" {
+		return d.hasBay && d.Serial == t.request.Drive
+	}
+	return d.hasBay && !t.library.refused[pairing{d, t.request.Cartridge}]
+}
+
+// driveFor returns the drive that has or gets the cartridge. Otherwise it returns the one that was
+// idle longest, and a clean one before a dirty one. After a failure it waits for another drive, if
+// there is a sound one.
+func (l *Library) driveFor(t *Turn) (best *drive) {
+	hasOther := false
 	for _, d := range l.drives {
-		if d.turn != nil && d.turn.request.Cartridge == r.Cartridge {
+		if d.turn != nil && d.turn.request.Cartridge == t.request.Cartridge {
 			return d
 		}
+		isSound := d.Fault == "" && d.Waiting == "" && !d.NeedsCleaning
+		hasOther = hasOther || isSound && t.suits(d) && !slices.Contains(t.avoids, d)
 	}
 	for _, d := range l.drives {
-		if d.Cartridge == r.Cartridge {
+		switch {
+		case d.Cartridge == t.request.Cartridge:
 			return d
-		}
-		if d.isFree() && cmp.Or(r.Drive, d.Serial) == d.Serial && (best == nil || d.freeAt.Before(best.freeAt)) {
+		case !d.isFree() || !t.suits(d) || hasOther && slices.Contains(t.avoids, d):
+		case best == nil || best.NeedsCleaning && !d.NeedsCleaning,
+			best.NeedsCleaning == d.NeedsCleaning && d.freeAt.Before(best.freeAt):
 			best = d
 		}
 	}
@@ -131,11 +226,18 @@ func (l *Library) driveFor(r Request) (best *drive) {
 // Drive returns the serial number of the drive.
 func (t *Turn) Drive() string { return t.drive.Serial }
 
-// IsOver reports whether the caller should let others have the drive.
+// Barcode returns what the library reads on the cartridge.
+func (t *Turn) Barcode() string { return t.request.Cartridge }
+
+// IsOver reports whether the caller should return, since others wait or the drive needs care.
 func (t *Turn) IsOver() bool {
+	wasDirty := t.isDirty
+	if time.Since(t.drive.logsAt) >= inspectTime && (t.inspect() != nil || t.isDirty != wasDirty) {
+		return true
+	}
 	t.library.mu.Lock()
 	defer t.library.mu.Unlock()
-	return len(t.library.waiting) > 0 && time.Since(t.start) >= turnTime
+	return len(t.library.waiting) > 0 && (t.request.IsSpare || time.Since(t.start) >= turnTime)
 }
 
 // Linger waits for more work, for about as long as it would take to get the cartridge back.
@@ -143,21 +245,19 @@ func (t *Turn) Linger(ctx context.Context, more <-chan struct{}) bool {
 	select {
 	case <-more:
 		return true
-	case <-time.After(min(3*t.drive.loadTime, 90*time.Second)):
+	case <-time.After(t.drive.changeTime()):
 	case <-ctx.Done():
 	}
 	return false
 }
 
-func (t *Turn) askAboutCleaning() {
-	isDirty, err := t.drive.unit.NeedsCleaning()
-	if err != nil { // it may have been the only report of a reset
-		t.drive.tape = nil
-		return
-	}
-	t.library.mu.Lock()
-	defer t.library.mu.Unlock()
-	t.drive.NeedsCleaning = isDirty
+// changeTime is about how long it takes to change the cartridge.
+func (d *drive) changeTime() time.Duration { return min(3*d.loadTime, 90*time.Second) }
+
+// IsRefusal reports whether a sound drive has refused a sound cartridge, or a write to it.
+func IsRefusal(err error) bool {
+	return scsi.IsIncompatible(err) || scsi.IsProtected(err) || scsi.HasKey(err, scsi.VolumeOverflow) ||
+		errors.Is(err, cartridge.ErrOpenEnd)
 }
 
 // judge notes the result of a turn. A drive that fails with one cartridge after the other rests for
@@ -166,8 +266,10 @@ func (t *Turn) judge(ctx context.Context, err error) {
 	l, d := t.library, t.drive
 	isOfTape := err != nil && !cartridge.IsLocal(err)
 	hasFailed := isOfTape && ctx.Err() == nil
-	if hasFailed && !l.IsManual() {
-		_ = t.Unload() // if it fails, the next turn finds the cartridge in this drive
+	// A library cleans a drive when it is emptied, so a dirty one then stays empty for a while.
+	needsCleaning := t.isDirty && ctx.Err() == nil && !l.IsManual()
+	if hasFailed && !l.IsManual() || needsCleaning {
+		_ = t.Unload(ctx) // if it fails, the next turn finds the cartridge in this drive
 	}
 	if hasFailed {
 		d.close()
@@ -177,14 +279,20 @@ func (t *Turn) judge(ctx context.Context, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	d.freeAt = time.Now()
+	if needsCleaning {
+		d.freeAt = d.freeAt.Add(d.changeTime())
+	}
+	if err == nil && !t.isDirty {
+		delete(l.soiled, t.request.Cartridge)
+	}
 	if err == nil || l.IsManual() && errors.Is(err, ErrAbsent) {
 		d.failedOn = nil
 		d.Fault = ""
 	}
 	// A bad drive can cause errors of the medium, so those count against the drive too. Other
 	// faults of a cartridge do not.
-	isMedium := scsi.HasKey(err, scsi.MediumError) || errors.Is(err, cartridge.ErrDamaged)
-	if !hasFailed || cartridge.IsFault(err) && !isMedium {
+	isMedium := cartridge.IsUnreadable(err)
+	if !hasFailed || cartridge.IsFault(err) && !isMedium || IsRefusal(err) {
 		return
 	}
 	if !slices.Contains(d.failedOn, t.request.Cartridge) {

@@ -4,8 +4,8 @@ package scsi
 
 import (
 	"errors"
-	"fmt"
 	"math/bits"
+	"slices"
 )
 
 // Changer is the robot of a library.
@@ -24,21 +24,23 @@ type Element struct {
 	Kind       byte
 	Address    uint16
 	IsFull     bool
-	IsImported bool // an operator has put the cartridge into this mail slot
+	IsImported bool   // an operator has put the cartridge into this mail slot
+	IsClosed   bool   // the robot cannot reach this slot, as in a magazine that is pulled out
+	Source     uint16 // the address from which the cartridge has come, or 0
 	Barcode    string
 	Identifier string // a drive's identifier, which contains its serial number
+
+	hasAccess bool
 }
 
 // Elements returns the first robot, and then all slots and drives.
 func (c Changer) Elements() ([]Element, error) {
-	const noBlockDescriptors, addressPage = 0x08, 0x1d
-	b := make([]byte, 136)
-	cdb := []byte{opModeSense, noBlockDescriptors, addressPage, 0, byte(len(b)), 0}
-	if err := insist(c, Command{CDB: cdb, In: b, Timeout: queryTime}); err != nil {
+	const addressPage = 0x1d
+	page, err := modePage(c, addressPage, 18, insist)
+	if err != nil {
 		return nil, err
 	}
-	page := b[min(4+int(b[3]), len(b)):]
-	if len(page) < 18 || page[0]&0x3f != addressPage {
+	if page == nil {
 		return nil, errors.New("the device does not tell the addresses of its slots: check that it is a changer")
 	}
 	all := []Element{{Kind: Robot, Address: be.Uint16(page[2:])}}
@@ -57,8 +59,16 @@ func (c Changer) Elements() ([]Element, error) {
 			first = list[len(list)-1].Address + 1
 		}
 	}
+	// Some virtual libraries never set the bit Access.
+	if slices.ContainsFunc(all, func(e Element) bool { return e.hasAccess }) {
+		for i, e := range all {
+			all[i].IsClosed = e.IsClosed || !e.hasAccess
+		}
+	}
 	return all, nil
 }
+
+var errShortElement = errors.New("the changer describes its slots in too few bytes")
 
 // describe asks for barcodes and identifiers apart, since not all libraries return both at once.
 func (c Changer) describe(kind byte, first uint16, n int) ([]Element, error) {
@@ -70,6 +80,9 @@ func (c Changer) describe(kind byte, first uint16, n int) ([]Element, error) {
 	named, err := c.readStatus(kind, deviceIDs, first, n)
 	for i := range min(len(list), len(named)) {
 		list[i].Identifier = named[i].Identifier
+	}
+	if errors.Is(err, errShortElement) { // the drives can be told apart without their identifiers
+		return list, nil
 	}
 	return list, optional(err)
 }
@@ -88,10 +101,16 @@ func (c Changer) readStatus(kind, flags byte, first uint16, n int) (list []Eleme
 	hasTags, size := b[9]&0x80 != 0, int(be.Uint16(b[10:]))
 	idAt := 12 + 36*bits.OnesCount8(b[9]&0xc0) // the identifier follows the primary and the alternate tag
 	if n > 0 && size < idAt {
-		return nil, fmt.Errorf("the changer describes a slot in only %d bytes", size)
+		return nil, errShortElement
 	}
 	for d := b[16:]; len(list) < n && len(d) >= size; d = d[size:] {
 		e := Element{Kind: kind & 0xf, Address: be.Uint16(d), IsFull: d[2]&1 != 0, IsImported: d[2]&2 != 0}
+		const access, disabled, sourceValid = 0x08, 0x08, 0x80
+		e.hasAccess = d[2]&access != 0
+		e.IsClosed = d[9]&disabled != 0
+		if d[9]&sourceValid != 0 {
+			e.Source = be.Uint16(d[10:])
+		}
 		if hasTags && e.IsFull {
 			e.Barcode = trim(d[12:44])
 		}
@@ -109,5 +128,5 @@ func (c Changer) Move(robot, from, to uint16) error {
 	be.PutUint16(cdb[2:], robot)
 	be.PutUint16(cdb[4:], from)
 	be.PutUint16(cdb[6:], to)
-	return run(c, Command{CDB: cdb, Timeout: loadTime})
+	return run(c, Command{CDB: cdb, Timeout: LoadTime})
 }

@@ -3,15 +3,12 @@
 package scsi
 
 import (
-	"bytes"
-	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"time"
 )
 
-// Drive is a tape drive with records of variable length. Only Load and Unload repeat a command.
+// Drive is a tape drive with records of variable length. It repeats no command that depends on
+// the position of the tape.
 type Drive struct{ Device }
 
 // What a drive finds instead of a record.
@@ -21,7 +18,6 @@ var (
 	// ErrNoEndMark is an ErrEndOfData. The tape is new, or the drive lost power while it wrote.
 	ErrNoEndMark = fmt.Errorf("%w without an end mark", ErrEndOfData)
 	ErrLength    = errors.New("a record has an unexpected length")
-	ErrEmpty     = errors.New("the drive has no cartridge")
 )
 
 // Ready sends TEST UNIT READY. It fails once after each reset and change of the cartridge.
@@ -29,36 +25,28 @@ func (d Drive) Ready() error {
 	return run(d, Command{CDB: short(opTestUnitReady, 0, 0), Timeout: queryTime})
 }
 
-// Load waits until the cartridge in the drive is ready, and reserves the drive for this host.
-func (d Drive) Load(ctx context.Context) error {
-	const needsLoad = 0x0402
-	for start := time.Now(); ctx.Err() == nil; time.Sleep(time.Second) {
-		err := insist(d, Command{CDB: short(opTestUnitReady, 0, 0), Timeout: queryTime})
-		switch s, _ := err.(Sense); {
-		case err == nil:
-			return optional(run(d, Command{CDB: short(opReserve, 0, 0), Timeout: queryTime}))
-		case s.Key != NotReady || time.Since(start) > loadTime:
-			return err
-		case isEmpty(s):
-			return ErrEmpty
-		case s.Code == needsLoad:
-			if err := insist(d, Command{CDB: short(opLoadUnload, 0, 1), Timeout: loadTime}); err != nil {
-				return err
-			}
-		case !isBusy(s):
-			return err
+// isEjected reports whether a drive holds a cartridge that is not threaded.
+func isEjected(err error) bool { return HasKey(err, NotReady) && codeOf(err) == 0x0402 }
+
+// Probe is like Ready, but passes over resets and changes of the cartridge.
+func (d Drive) Probe() error {
+	return insist(d, Command{CDB: short(opTestUnitReady, 0, 0), Timeout: queryTime})
+}
+
+// Load makes the cartridge in the drive ready, and reserves the drive for this host. The caller
+// repeats it while the error satisfies [IsBusy].
+func (d Drive) Load() error {
+	err := d.Probe()
+	if isEjected(err) {
+		if err = insist(d, Command{CDB: short(opLoadUnload, 0, 1), Timeout: LoadTime}); err == nil {
+			err = d.Probe()
 		}
 	}
-	return ctx.Err()
+	if err != nil {
+		return err
+	}
+	return optional(run(d, Command{CDB: short(opReserve, 0, 0), Timeout: queryTime}))
 }
-
-func isBusy(s Sense) bool {
-	const becomingReady, formatting, working, cleaning, starting = 0x0401, 0x0404, 0x0407, 0x3003, 0x3e00
-	return s.Key == NotReady &&
-		slices.Contains([]uint16{becomingReady, formatting, working, cleaning, starting}, s.Code)
-}
-
-func isEmpty(s Sense) bool { return s.Key == NotReady && s.Code>>8 == 0x3a }
 
 func optional(err error) error {
 	if HasKey(err, IllegalRequest) {
@@ -69,14 +57,11 @@ func optional(err error) error {
 
 // Unload rewinds and ejects the cartridge, if there is one.
 func (d Drive) Unload() error {
-	for start := time.Now(); ; time.Sleep(time.Second) {
-		err := insist(d, Command{CDB: short(opLoadUnload, 0, 0), Timeout: motionTime})
-		if s, _ := err.(Sense); isEmpty(s) {
-			return nil
-		} else if !isBusy(s) || time.Since(start) > loadTime {
-			return err
-		}
+	err := insist(d, Command{CDB: short(opLoadUnload, 0, 0), Timeout: motionTime})
+	if IsEmpty(err) || isEjected(err) {
+		return nil
 	}
+	return err
 }
 
 // Close releases the reservation, and closes the device.
@@ -92,9 +77,14 @@ func (d Drive) Rewind() error {
 // MaxSkip is the largest count of SPACE. A larger one would be negative.
 const MaxSkip = 1<<23 - 1
 
-// Skip moves forward past n filemarks.
+// Skip moves past n filemarks. With a negative n it moves back, and stops before the last of them.
 func (d Drive) Skip(n int) error {
 	return readResult(d.Do(Command{CDB: short(opSpace, 1, n), Timeout: searchTime}))
+}
+
+// SkipToEnd moves to the end of the data.
+func (d Drive) SkipToEnd() error {
+	return optional(readResult(d.Do(Command{CDB: short(opSpace, 3, 0), Timeout: searchTime})))
 }
 
 // Read reads a record, which must have the length of b.
@@ -157,21 +147,27 @@ func (d Drive) Position() (int64, error) {
 	return int64(be.Uint32(b[4:])), nil
 }
 
-// NeedsCleaning sends LOG SENSE. Unlike the flag of TapeAlert, this parameter is not cleared by
-// reading it.
-func (d Drive) NeedsCleaning() (bool, error) {
-	const currentValues, devicePage, cleaningRequired = 0x40, 0x0c, 0x100
-	b := make([]byte, 512)
-	cdb := []byte{opLogSense, 0, currentValues | devicePage, 7: byte(len(b) >> 8), 9: 0}
-	if err := run(d, Command{CDB: cdb, In: b, Timeout: queryTime}); err != nil {
-		return false, optional(err)
+// File returns the number of filemarks before the position, or 0 if the drive does not know it. It
+// is the long form of READ POSITION.
+func (d Drive) File() (int, error) {
+	const longForm, unknown = 6, 0x08
+	b := make([]byte, 32)
+	err := run(d, Command{CDB: []byte{opReadPosition, longForm, 9: 0}, In: b, Timeout: queryTime})
+	file := be.Uint64(b[16:])
+	if err != nil || b[0]&unknown != 0 || file >= MaxSkip {
+		return 0, optional(err)
 	}
-	for p := b[4:min(4+int(be.Uint16(b[2:])), len(b))]; len(p) >= 4; {
-		end := min(4+int(p[3]), len(p))
-		if be.Uint16(p) == cleaningRequired {
-			return len(bytes.Trim(p[4:end], "\x00")) > 0, nil
-		}
-		p = p[end:]
-	}
-	return false, nil
+	return int(file), nil
+}
+
+// IsPartitioned reports whether the cartridge has more than one partition, as LTFS leaves it.
+func (d Drive) IsPartitioned() (bool, error) {
+	const partitionPage = 0x11
+	page, err := modePage(d, partitionPage, 4, run)
+	return page != nil && page[3] > 0, optional(err)
+}
+
+// Format erases the cartridge, and leaves one partition. The tape must be at its beginning.
+func (d Drive) Format() error {
+	return run(d, Command{CDB: short(opFormatMedium, 0, 0), Timeout: LoadTime})
 }

@@ -29,12 +29,21 @@ type Command struct {
 	Timeout time.Duration
 }
 
+// Bytes returns how much data the command reads from the tape, or writes to it.
+func (c Command) Bytes() int {
+	if c.CDB[0] != opRead && c.CDB[0] != opWrite {
+		return 0
+	}
+	return len(c.In) + len(c.Out)
+}
+
 // Linux resets a device when a command times out, so the limits leave room for a drive's retries.
 const (
 	queryTime  = 5 * time.Minute
 	motionTime = time.Hour
-	// A new LTO-9 cartridge is calibrated for up to two hours when it is first loaded.
-	loadTime = 3 * time.Hour
+	// LoadTime covers the two hours for which a new LTO-9 cartridge is calibrated at its first
+	// load.
+	LoadTime = 3 * time.Hour
 	// A drive reads the whole tape to find a file if the directory of the cartridge is lost.
 	searchTime = 20 * time.Hour
 )
@@ -43,6 +52,7 @@ const (
 const (
 	opTestUnitReady     = 0x00
 	opRewind            = 0x01
+	opFormatMedium      = 0x04
 	opRead              = 0x08
 	opWrite             = 0x0a
 	opWriteFilemarks    = 0x10
@@ -99,6 +109,35 @@ func (s Sense) hasRun() bool { return s.Key <= RecoveredError && !s.IsDeferred }
 func HasKey(err error, keys ...byte) bool {
 	s, ok := errors.AsType[Sense](err)
 	return ok && slices.Contains(keys, s.Key)
+}
+
+// IsBusy reports whether a device says "not now". That is each NOT READY, unless it is about a
+// cartridge that is missing or of another generation.
+func IsBusy(err error) bool { return HasKey(err, NotReady) && !IsEmpty(err) && !IsIncompatible(err) }
+
+// IsEmpty reports whether a drive says that it has no cartridge.
+func IsEmpty(err error) bool { return HasKey(err, NotReady) && codeOf(err)>>8 == 0x3a }
+
+// IsLoading reports whether a device says that it is becoming ready.
+func IsLoading(err error) bool { return HasKey(err, NotReady) && codeOf(err) == 0x0401 }
+
+// IsIncompatible reports whether a drive cannot read, write or format this kind of cartridge.
+// Drives differ in the key with which they say so.
+func IsIncompatible(err error) bool {
+	const first, cleaning, last = 0x3000, 0x3003, 0x3006
+	code := codeOf(err)
+	return code >= first && code <= last && code != cleaning
+}
+
+// IsProtected reports whether a cartridge is protected against writing.
+func IsProtected(err error) bool { return HasKey(err, DataProtect) && codeOf(err)>>8 == 0x27 }
+
+// IsMediumError reports whether a drive has failed to read or write a cartridge that suits it.
+func IsMediumError(err error) bool { return HasKey(err, MediumError) && codeOf(err)>>8 != 0x30 }
+
+func codeOf(err error) uint16 {
+	s, _ := errors.AsType[Sense](err)
+	return s.Code
 }
 
 // ErrReserved is the status RESERVATION CONFLICT.
@@ -159,6 +198,19 @@ func insist(d Device, c Command) (err error) {
 		}
 	}
 	return err
+}
+
+// modePage sends MODE SENSE. It returns nil if the answer lacks the first size bytes of the page.
+func modePage(d Device, code byte, size int, send func(Device, Command) error) ([]byte, error) {
+	const noBlockDescriptors = 0x08
+	b := make([]byte, 136)
+	cdb := []byte{opModeSense, noBlockDescriptors, code, 0, byte(len(b)), 0}
+	err := send(d, Command{CDB: cdb, In: b, Timeout: queryTime})
+	page := b[min(4+int(b[3]), len(b)):]
+	if err != nil || len(page) < size || page[0]&0x3f != code {
+		return nil, err
+	}
+	return page, nil
 }
 
 // Serial asks a device for its serial number with INQUIRY.

@@ -35,6 +35,7 @@ type Request struct {
 	Args        []string
 	Size        int64
 	JSON        bool
+	Closes      bool // see [tape.Server.Vault]
 }
 
 func (r Request) hasInput() bool { return r.Command == "call" && len(r.Args) > 0 && r.Args[0] == "put" }

@@ -33,11 +33,13 @@ func run(ctx context.Context, s *tape.Server, r Request, in io.Reader, out *bufi
 		return s.Call(ctx, r.Pool, r.Args, in, out)
 	case "rebuild":
 		return s.Rebuild(ctx, r.Args, report)
+	case "vault":
+		return s.Vault(ctx, r.Pool, r.Closes, report)
+	case "label", "erase":
+		return label(ctx, s, r, report)
 	}
 	one := func(name string) (result string, _ error) {
 		switch r.Command {
-		case "label":
-			return "labelled for pool " + r.Pool, s.Label(ctx, r.Pool, name)
 		case "eject":
 			return "ejected", s.Eject(ctx, name)
 		case "verify":
@@ -60,11 +62,26 @@ func run(ctx context.Context, s *tape.Server, r Request, in io.Reader, out *bufi
 	}
 	var errs []error
 	for _, name := range r.Args {
-		if result, err := one(name); err != nil {
+		if result, err := one(s.Name(name)); err != nil {
 			errs = append(errs, err)
 		} else if result != "" {
 			report(name, result)
 		}
+	}
+	return errors.Join(errs...)
+}
+
+func label(ctx context.Context, s *tape.Server, r Request, report func(name, result string)) error {
+	do := s.Label
+	if r.Command == "erase" {
+		do = s.Erase
+	}
+	var errs []error
+	for i, err := range s.OnAllDrives(r.Args, func(_ int, name string) error { return do(ctx, r.Pool, name) }) {
+		if err == nil {
+			report(r.Args[i], "labelled for pool "+r.Pool)
+		}
+		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }

@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/internal/tape"
 	"scoutfs/internal/tape/library"
+	"scoutfs/internal/tape/scsi"
 	"scoutfs/monitor"
 )
 
@@ -26,10 +27,12 @@ func TestEachCode(t *testing.T) {
 	found, _ := dir.Health()
 	found = append(found, Judge(&tape.Status{
 		IsSpoolFull: true, MinBlank: 1, Pools: []tape.Pool{{}, {Blank: 1, IsStuck: true}},
-		Devices: []library.Device{{}, {NeedsCleaning: true}, {Fault: "broken"}},
+		Devices: []library.Device{{}, {NeedsCleaning: true}, {Fault: "broken"}, {Waiting: "door"},
+			{Alerts: []scsi.Alert{{Flag: 36}}}},
 		Cartridges: []tape.Cartridge{{State: "unscanned"}, {State: "faulty", Objects: 1},
-			{State: "faulty", Place: "shelf"}},
+			{State: "faulty", Place: "shelf"}, {State: "unknown"}, {Resting: "dirty"}},
 	})...)
+	found = append(found, Judge(&tape.Status{Cartridges: []tape.Cartridge{{State: "unknown"}}})...)
 	for _, c := range Checks {
 		if len(found) != len(Checks) ||
 			!slices.ContainsFunc(found, func(f monitor.Finding) bool { return f.Code == c.Code }) {

@@ -3,6 +3,7 @@
 package service
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -42,15 +43,32 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	for _, d := range st.Devices {
 		add("drive_errors_total", "Failures of a drive or the changer.", int64(d.Errors), "serial", d.Serial)
 		add("drive_loads_total", "Cartridges that a drive has mounted.", int64(d.Loads), "serial", d.Serial)
+		add("drive_bytes_total", "Data that a drive has read and written.", d.Bytes, "serial", d.Serial)
+		add("drive_corrected_errors_total", "Errors that a drive has corrected.", d.Corrected, "serial", d.Serial)
+		add("drive_uncorrected_errors_total", "Errors that a drive could not correct.", d.Uncorrected, "serial",
+			d.Serial)
+		for _, a := range d.Alerts {
+			add("drive_alert", "A flag of TapeAlert of the last day.", 1, "serial", "flag", d.Serial,
+				fmt.Sprint(a.Flag))
+		}
 	}
 	for _, p := range st.Pools {
 		add("stored_bytes", "Objects of a pool.", p.Bytes, "pool", p.Name)
+		add("room_bytes", "Room on the cartridges of a pool that are at hand.", p.Room, "pool", p.Name)
 		add("blank_cartridges", "Labelled cartridges without objects.", int64(p.Blank), "pool", p.Name)
 		add("commits_waiting", "Objects that wait to be written.", int64(p.Commits), "pool", p.Name)
 	}
 	for _, c := range st.Cartridges {
 		if c.Pool != "" {
 			add("cartridge_errors_total", "Failures of a cartridge.", int64(c.Errors), "cartridge", c.Name)
+			add("cartridge_corrected_errors_total", "Errors that drives have corrected on a cartridge.", c.Corrected,
+				"cartridge", c.Name)
+		}
+		if c.Room != nil {
+			add("cartridge_room_bytes", "Room on a cartridge, without compression.", *c.Room, "cartridge", c.Name)
+		}
+		for _, a := range c.Alerts {
+			add("cartridge_alert", "A flag of TapeAlert.", 1, "cartridge", "flag", c.Name, fmt.Sprint(a.Flag))
 		}
 	}
 	found := make(map[string]int64)

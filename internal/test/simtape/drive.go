@@ -14,8 +14,11 @@ import (
 
 // Drive is a simulated drive.
 type Drive struct {
-	Tape    *Cartridge
-	IsDirty bool
+	Tape       *Cartridge
+	IsDirty    bool // it asks for cleaning, and fails to read and write beyond the label
+	Generation int
+	Alerts     []int // the flags of TapeAlert, until they are read
+	Corrected  int   // the read errors since the load
 
 	library   *Library
 	ejected   *Cartridge // the cartridge that the robot has yet to take
@@ -23,12 +26,21 @@ type Drive struct {
 	buffered  int // how many of the last records are only in the buffer
 	attention uint16
 	readyAt   time.Time
+	pause     uint16
+	pauseEnd  time.Time
+}
+
+// Pause makes the drive answer NOT READY with a code for some time.
+func (d *Drive) Pause(code uint16, length time.Duration) {
+	d.pause = code
+	d.pauseEnd = time.Now().Add(length)
 }
 
 // Insert loads a cartridge.
 func (d *Drive) Insert(c *Cartridge) {
 	d.Rewind()
 	d.Tape = c
+	d.Corrected = 0
 	d.attention = 0x2800
 	d.readyAt = time.Now().Add(d.library.Times.Load)
 	d.library.Loads++
@@ -59,11 +71,9 @@ func (d *Drive) do(c scsi.Command) (time.Duration, error) {
 	case op == 0x16 || op == 0x17: // RESERVE and RELEASE
 		return 0, nil
 	case op == 0x4d: // LOG SENSE
-		copy(c.In, []byte{0x0c, 0, 0, 13, 0, 3, 0x60, 1, 9, 1, 0, 0x60, 4, 0, 0, 0, 0})
-		if d.IsDirty {
-			c.In[16] = 1
-		}
-		return 0, nil
+		return 0, d.logSense(c.CDB[2]&0x3f, c.In)
+	case time.Now().Before(d.pauseEnd):
+		return 0, sense(2, d.pause)
 	case d.Tape == nil && d.ejected != nil && op == 0x1b && n == 1: // LOAD
 		d.Insert(d.ejected)
 		return 0, nil
@@ -73,6 +83,12 @@ func (d *Drive) do(c scsi.Command) (time.Duration, error) {
 		return 0, sense(2, 0x3a00)
 	case time.Now().Before(d.readyAt):
 		return 0, sense(2, 0x0401)
+	case d.Tape.Generation > d.Generation && op != 0x1b:
+		return 0, sense(3, 0x3000)
+	case d.IsDirty && d.at > 2 && op == 0x08:
+		return 0, sense(3, 0x1100)
+	case d.IsDirty && d.at > 2 && op == 0x0a:
+		return 0, sense(3, 0x0c00)
 	}
 	return d.onTape(c, n)
 }
@@ -101,13 +117,29 @@ func (d *Drive) onTape(c scsi.Command, n int) (took time.Duration, _ error) {
 		took += l.Times.Unload
 	case 0x3400: // READ POSITION
 		be.PutUint32(c.In[4:], uint32(d.at))
+	case 0x3406: // READ POSITION, long form
+		be.PutUint64(c.In[16:], uint64(d.file()))
+	case 0x1a08: // MODE SENSE
+		copy(c.In, []byte{11, 0, 0x10, 0, 0x11, 6, 3, byte(one(d.Tape.IsPartitioned))})
+	case 0x0400: // FORMAT MEDIUM
+		return l.Times.Rewind, d.format()
+	case 0x1103: // SPACE to the end of the data
+		l.Seeks++
+		if err := d.skip(math.MaxInt); d.Tape.lacksEnd {
+			return l.Times.Seek, err
+		}
+		return l.Times.Seek, nil
 	case 0x0800: // READ
+		l.Reads++
 		return took, d.read(c.In[:n])
 	case 0x1101: // SPACE over filemarks
-		if d.at != 2 {
+		from := d.at
+		err := d.skip(int(int32(n<<8) >> 8))
+		if d.at != from && d.at != from+1 {
 			took = l.Times.Seek
+			l.Seeks++
 		}
-		return took, d.skip(n)
+		return took, err
 	case 0x0a00: // WRITE
 		return took, d.write(c.Out[:n])
 	case 0x1001: // WRITE FILEMARKS with IMMED
@@ -132,6 +164,14 @@ func (d *Drive) next() (Record, error) {
 }
 
 func (d *Drive) skip(n int) error {
+	for n < 0 {
+		if d.at == 0 {
+			return sense(0x40, 0x0004)
+		}
+		d.buffered = 0
+		d.at--
+		n += one(d.Tape.Records[d.at].Length == 0)
+	}
 	for n > 0 {
 		if r, err := d.next(); err != nil {
 			return err
@@ -148,6 +188,7 @@ func (d *Drive) read(b []byte) error {
 	case err != nil:
 		return err
 	case r.IsBad:
+		d.IsDirty = d.IsDirty || d.Tape.Soils
 		return sense(3, 0x1100)
 	case r.Length == 0:
 		return sense(0x80, 0x0001)
@@ -169,6 +210,8 @@ func (d *Drive) write(b []byte) error {
 		return sense(0x4d, 0x0002)
 	case d.at == 0 && t.MayErase:
 		t.MayErase = false
+	case d.at == 0 && len(t.Records) > 0 && t.File(0) == nil && bytes.Equal(t.Records[0].Data, b):
+		// A label that was left unfinished is written again.
 	case d.at < len(t.Records):
 		d.library.Erased = append(d.library.Erased, fmt.Sprintf("%s from record %d on", t.Name, d.at))
 	}
@@ -195,5 +238,65 @@ func (d *Drive) flush() error {
 		t.Records = t.Records[:d.at]
 		return scsi.Result(2, []byte{0x71, 0, 3, 7: 10, 12: 0x0c, 17: 0})
 	}
+	return nil
+}
+
+func one(holds bool) int {
+	if holds {
+		return 1
+	}
+	return 0
+}
+
+func (d *Drive) file() (n int) {
+	for _, r := range d.Tape.Records[:d.at] {
+		n += one(r.Length == 0)
+	}
+	return n
+}
+
+func (d *Drive) format() error {
+	t := d.Tape
+	switch {
+	case d.at != 0:
+		return sense(5, 0x3b0c)
+	case t.IsProtected:
+		return sense(7, 0x2700)
+	case !t.MayErase:
+		d.library.Erased = append(d.library.Erased, t.Name+" by a format")
+	}
+	t.Records = nil
+	t.IsPartitioned = false
+	return nil
+}
+
+func (d *Drive) logSense(page byte, in []byte) error {
+	b := []byte{page, 0, 0, 0}
+	add := func(code, size, value int) {
+		b = append(be.AppendUint16(b, uint16(code)), 0x60, byte(size))
+		b = append(b, be.AppendUint64(nil, uint64(value))[8-size:]...)
+	}
+	switch {
+	case page == 0x03:
+		add(3, 4, d.Corrected)
+		add(5, 8, d.at)
+	case page == 0x0c:
+		add(3, 8, d.at)
+		add(0x100, 8, one(d.IsDirty))
+	case page == 0x2e:
+		for flag := 1; flag <= 64; flag++ {
+			add(flag, 1, one(slices.Contains(d.Alerts, flag)))
+		}
+		d.Alerts = nil
+	case page == 0x31 && d.Tape == nil:
+		return sense(2, 0x3a00)
+	case page == 0x31: // four records are one MiB
+		add(1, 4, max(d.Tape.Capacity-len(d.Tape.Records), 0)/4)
+		add(3, 4, d.Tape.Capacity/4)
+	default:
+		return sense(5, 0x2400)
+	}
+	be.PutUint16(b[2:], uint16(len(b)-4))
+	copy(in, b)
 	return nil
 }

@@ -42,13 +42,17 @@ type Record struct {
 
 // Cartridge is a simulated cartridge.
 type Cartridge struct {
-	Name        string
-	Records     []Record
-	Capacity    int // records before the early warning
-	BadFrom     int // the first record that cannot be written, or 0
-	IsProtected bool
-	MayErase    bool // the next write at the beginning is intended
-	lacksEnd    bool
+	Name          string
+	Records       []Record
+	Capacity      int // records before the early warning
+	BadFrom       int // the first record that cannot be written, or 0
+	IsProtected   bool
+	MayErase      bool // the next write at the beginning is intended
+	IsPartitioned bool
+	Generation    int  // a drive refuses a cartridge of a later generation than its own
+	Soils         bool // each of its medium errors makes the drive ask for cleaning
+	lacksEnd      bool
+	source        uint16
 }
 
 // File returns the records of a tape file.
@@ -73,9 +77,17 @@ type Library struct {
 	// The drive is nil for the changer.
 	Before func(d *Drive, cdb []byte) error
 
-	Loads     int
-	Backwards int      // rewinds of a tape that had moved
-	Erased    []string // the writes that have destroyed records
+	// The changer answers NOT READY until OpenUntil, as while its door is open.
+	OpenUntil     time.Time
+	ClosedSlots   int  // the robot cannot reach so many of the first slots
+	HidesSerials  bool // the changer refuses to name its drives
+	ShortBarcodes bool // the changer reports six characters
+	Cleans        bool // the library cleans a dirty drive when it is emptied
+
+	Loads        int
+	Reads, Seeks int      // the records that were read, and the moves over more than one filemark
+	Backwards    int      // rewinds of a tape that had moved
+	Erased       []string // the writes that have destroyed records
 
 	mu       sync.Mutex
 	elements [5][]*Cartridge // indexed by kind; the address is 1000 times the kind, plus the index
@@ -109,6 +121,26 @@ func (l *Library) Import() {
 			l.elements[scsi.MailSlot][i] = nil
 		}
 	}
+}
+
+// Export takes the cartridges from the mail slots for good, and returns their names.
+func (l *Library) Export() (names []string) {
+	for _, c := range l.elements[scsi.MailSlot] {
+		if c != nil {
+			names = append(names, c.Name)
+		}
+	}
+	clear(l.elements[scsi.MailSlot])
+	return names
+}
+
+// AddSlots adds empty slots after the others.
+func (l *Library) AddSlots(n int) {
+	l.elements[scsi.Slot] = append(l.elements[scsi.Slot], make([]*Cartridge, n)...)
+}
+
+func (l *Library) isClosed(address uint16) bool {
+	return address/1000 == scsi.Slot && int(address%1000) < l.ClosedSlots
 }
 
 // Open is like [scsi.Open].
@@ -155,6 +187,12 @@ func sense(key byte, code uint16) error {
 var be = binary.BigEndian
 
 func (l *Library) do(c scsi.Command) (time.Duration, error) {
+	if time.Now().Before(l.OpenUntil) {
+		return 0, sense(2, 0x0483)
+	} else if !l.OpenUntil.IsZero() {
+		l.OpenUntil = time.Time{}
+		return 0, sense(6, 0x2800)
+	}
 	switch c.CDB[0] {
 	case 0x1a: // MODE SENSE
 		b := []byte{23, 0, 0, 0, 0x1d, 18}
@@ -164,6 +202,9 @@ func (l *Library) do(c scsi.Command) (time.Duration, error) {
 		copy(c.In, b)
 		return 0, nil
 	case 0xb8: // READ ELEMENT STATUS
+		if l.HidesSerials && c.CDB[6]&1 != 0 {
+			return 0, sense(5, 0x2400)
+		}
 		copy(c.In, l.describe(c.CDB))
 		return 0, nil
 	case 0xa5: // MOVE MEDIUM
@@ -180,9 +221,16 @@ func (l *Library) describe(cdb []byte) []byte {
 		be.PutUint16(d, first+uint16(i))
 		if c != nil {
 			d[2] = 1
+			d[9] = 0x80
+			be.PutUint16(d[10:], c.source)
+		}
+		if !l.isClosed(first + uint16(i)) {
+			d[2] |= 0x08
 		}
 		if cdb[6]&1 != 0 {
 			copy(d[12:], fmt.Sprintf("\x02\x01\x00\x22%-8s%-16s%-10s", "SIM", "LTO-9", DriveName(i)))
+		} else if c != nil && l.ShortBarcodes {
+			copy(d[12:], fmt.Sprintf("%-32.6s", c.Name))
 		} else if c != nil {
 			copy(d[12:], fmt.Sprintf("%-32s", c.Name))
 		}
@@ -194,6 +242,8 @@ func (l *Library) describe(cdb []byte) []byte {
 func (l *Library) move(source, target uint16) error {
 	from, to := &l.elements[source/1000][source%1000], &l.elements[target/1000][target%1000]
 	switch {
+	case l.isClosed(source) || l.isClosed(target):
+		return sense(5, 0x3b12)
 	case *from == nil:
 		return sense(5, 0x3b0e)
 	case *to != nil:
@@ -201,10 +251,16 @@ func (l *Library) move(source, target uint16) error {
 	case source/1000 == scsi.DriveBay && l.Drives[source%1000].Tape != nil:
 		return sense(5, 0x5301)
 	case source/1000 == scsi.DriveBay:
-		l.Drives[source%1000].ejected = nil
+		d := l.Drives[source%1000]
+		d.ejected = nil
+		if d.IsDirty && l.Cleans {
+			d.IsDirty = false
+			d.Pause(0x3003, 2*time.Minute)
+		}
 	case target/1000 == scsi.DriveBay:
 		l.Drives[target%1000].Insert(*from)
 	}
+	(*from).source = source
 	*from, *to = *to, *from
 	return nil
 }
