@@ -41,6 +41,7 @@ func openProgram(ctx context.Context, address string) (*program, error) {
 	if err != nil {
 		return nil, errorOf(p, "open", "", err)
 	}
+	p.askForHints(ctx)
 	p.medium, p.uploads = &streams{free: p.streams}, &streams{free: p.streams}
 	return p, nil
 }

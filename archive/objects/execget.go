@@ -33,7 +33,7 @@ func (p *program) Open(ctx context.Context, key string, off, n int64) (io.ReadCl
 
 func (p *program) get(ctx context.Context, o placed, off, n int64) (io.ReadCloser, error) {
 	if o.Cold {
-		return nil, errorOf(p, "get", o.Key, ErrCold)
+		return nil, p.coldError(o.Key)
 	}
 	r := &programReader{p: p, object: o, off: off, left: max(o.Size-off, 0)}
 	if n >= 0 {

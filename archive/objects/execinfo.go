@@ -21,6 +21,7 @@ type declaration struct {
 	timeout time.Duration // the silence after which a call is killed
 	delay   time.Duration // the silence that is normal for a transfer, such as the time to load a tape
 	ordered bool          // objects have positions
+	awaits  bool          // the program has the verb await
 	traits  traits.Traits
 }
 

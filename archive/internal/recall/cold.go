@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/traits"
 )
@@ -21,13 +22,27 @@ const (
 	bulkFetchTime = 12 * time.Hour
 	// fetchMemory is how long a worker remembers an object for which it no longer asks.
 	fetchMemory = time.Hour
+	// maxAwaited is for how many objects a worker waits at once. Each takes a process.
+	maxAwaited = 64
 )
+
+// coldCopy is a copy that must be fetched. Its arrival may be nil.
+type coldCopy struct {
+	*container.Copy
+	arrival *traits.Arrival
+}
 
 // fetches has the cold objects that a worker has asked for.
 type fetches struct {
 	mu      sync.Mutex
 	objects map[destination.Place]fetch // guarded by mu
 	swept   time.Time                   // guarded by mu
+	// awaited has the calls of afterPause that wait for the same objects. It is guarded by mu.
+	awaited map[string][]func()
+}
+
+func newFetches() *fetches {
+	return &fetches{objects: make(map[destination.Place]fetch), awaited: make(map[string][]func())}
 }
 
 // fetch has the times of the requests for an object. first is zero once the object has arrived.
@@ -69,7 +84,7 @@ func (r *round) warm(ctx context.Context, rc *recall) {
 	var failure error
 	isComing := false
 	for i, c := range rc.cold {
-		at := destination.PlaceOf(c)
+		at := destination.PlaceOf(c.Copy)
 		if err := r.warmOnce(ctx, at, i < len(rc.cold)-1); err != nil {
 			failure = err
 			continue
@@ -99,4 +114,44 @@ func (r *round) warmOnce(ctx context.Context, at destination.Place, hasOther boo
 		r.warmed[at] = from.Warm(ctx, at)
 	}
 	return r.warmed[at]
+}
+
+// afterPause calls next when another attempt at a recall is due. If the stores can tell, that is as
+// soon as any of the cold objects has arrived.
+func (f *fetches) afterPause(ctx context.Context, wg *sync.WaitGroup, rc *recall, next func()) {
+	var arrivals []*traits.Arrival
+	key := ""
+	for _, c := range rc.cold {
+		if c.arrival != nil {
+			arrivals = append(arrivals, c.arrival)
+			key += c.arrival.Error() // which names the store and the object
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if rc.outcome != cold || key == "" || len(f.awaited) >= maxAwaited {
+		time.AfterFunc(rc.outcome.pause(), next)
+		return
+	}
+	f.awaited[key] = append(f.awaited[key], next)
+	if len(f.awaited[key]) > 1 {
+		return
+	}
+	pause, end := context.WithTimeout(ctx, cold.pause())
+	for _, a := range arrivals {
+		wg.Go(func() {
+			if a.Await(pause) == nil {
+				end()
+			}
+		})
+	}
+	context.AfterFunc(pause, func() {
+		defer end()
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		for _, next := range f.awaited[key] {
+			next()
+		}
+		delete(f.awaited, key)
+	})
 }

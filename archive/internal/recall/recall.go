@@ -27,6 +27,7 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/base/syncs"
 )
@@ -67,7 +68,7 @@ func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
 		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e),
 		room: newSpaceLedger(e), neighbours: newNeighbours(), slots: make(map[string]*syncs.FairSlots),
-		fetches: &fetches{objects: make(map[destination.Place]fetch)}, freeing: env.NewLock(1),
+		fetches: newFetches(), freeing: env.NewLock(1),
 	}
 }
 
@@ -100,8 +101,8 @@ type recall struct {
 	outcome outcome
 	err     error
 	lost    map[*container.Copy]error
-	cold    []*container.Copy // the cold copies, in the order in which they were tried
-	used    *container.Copy   // nil unless all of it was compared
+	cold    []coldCopy      // in the order in which they were tried
+	used    *container.Copy // nil unless all of it was compared
 	last    attempt
 	// unreadable is what none of the tried copies can give. If it is nil, that is the whole file.
 	unreadable layout.Map
@@ -186,7 +187,8 @@ func (rc *recall) tried(err error) {
 	if !isFetch {
 		rc.cold = nil
 	} else if errors.Is(err, objects.ErrCold) {
-		rc.cold = append(rc.cold, first.Copy)
+		arrival, _ := errors.AsType[*traits.Arrival](err)
+		rc.cold = append(rc.cold, coldCopy{first.Copy, arrival})
 	}
 	switch {
 	case err == nil && rc.last.isPartial:

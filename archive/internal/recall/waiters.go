@@ -94,7 +94,7 @@ func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, a
 	o := options{pace: func(int) error { return nil }, followsWaiters: true}
 	r.recallAll(ctx, files, o, func(rc *recall) {
 		// While the file counts as active, its waiters start no new recall. That is the backoff.
-		time.AfterFunc(rc.outcome.pause(), func() { r.active.Delete(rc.Ino) })
+		r.fetches.afterPause(ctx, wg, rc, func() { r.active.Delete(rc.Ino) })
 		// Neighbours are recalled only after a whole copy was read, and not with an old daemon,
 		// where calls on them could block.
 		if rc.used == nil || r.env.Volume.MayWait() {

@@ -3,6 +3,7 @@
 package traits
 
 import (
+	"context"
 	"net/url"
 	"strings"
 	"time"
@@ -34,3 +35,16 @@ func FetchTime(address string) time.Duration {
 	}
 	return 12 * time.Hour
 }
+
+// Arrival is the error for a cold object, from a store that can tell when the object has arrived.
+type Arrival struct {
+	Err error
+	// Await returns when the object can be read. It fails if the store is not fetching the object.
+	Await func(context.Context) error
+}
+
+// Error returns the text of the cause.
+func (a *Arrival) Error() string { return a.Err.Error() }
+
+// Unwrap returns the cause.
+func (a *Arrival) Unwrap() error { return a.Err }

@@ -20,6 +20,11 @@ type Traits struct {
 	VerifiesLater bool
 	// ObjectSize is the size below which objects waste the time of a drive, or 0.
 	ObjectSize int64
+	// Wait is how long files that do not fill an object should wait, since each write loads a
+	// medium. It is 0 for most stores.
+	Wait time.Duration
+	// Writers is how many drives write objects from a spool, and stand still if that is empty.
+	Writers int
 	// WarmIndexes is set if objects are or become cold, so that their indexes need a readable copy.
 	WarmIndexes bool
 	// IsSlow is set if a read of an object may have to load or wind a medium.
