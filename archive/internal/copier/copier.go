@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -44,6 +45,8 @@ type Copier struct {
 	worker       *state.Worker
 	destinations *destination.Set
 	inodes       *inode.Table
+
+	uploads sync.Map // the locks of [round.create]
 
 	scanning env.Lock
 	scanned  uint64 // the checksum of the policy that [state.Dir.ScannedPolicy] has; guarded by scanning
@@ -251,7 +254,11 @@ func groupOf(jobs []*state.Job) string {
 // CopyDue does the jobs of one destination that are due. While the destination fails they stay
 // queued.
 func (c *Copier) CopyDue(ctx context.Context, to string) error {
-	for ctx.Err() == nil && c.destinations.Get(to).Writes.Pause() == 0 {
+	var busy busyInodes
+	return c.overlap(ctx, to, func() (bool, error) {
+		if c.destinations.Get(to).Writes.Pause() != 0 {
+			return false, nil
+		}
 		var report env.Report
 		files, wait := c.limitsFor(to).files, c.dir.Policy().Objects.Wait
 		wanted := func(j *state.Job) bool { return j.Destination == to && c.isDue(j) }
@@ -264,7 +271,9 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 				// Files wait only once. If there are enough inodes for an object and some need no
 				// work, waiting would not fill the object either.
 				r.awaitsFull = wait.Duration != 0 && groupOf(jobs) != dueGroup && len(inos) < files
-				rest := r.gather(ctx, inos)
+				rest, done := busy.gather(ctx, r, inos)
+				defer done()
+				r.awaitsFull = r.awaitsFull || len(rest) == 0 && len(inos) < files && r.sparesLoad(jobs)
 				spec := state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: jobs[0].Due, Destination: to}
 				if err := c.worker.Add(spec, rest); err != nil {
 					return err
@@ -275,11 +284,8 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 			c.env.Log.Info("copied", "destination", to, "files", report.Files, "bytes", report.Bytes,
 				"objects", report.Objects)
 		}
-		if !more || err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
+		return more, err
+	})
 }
 
 // Rewrite gives new copies in a destination to those of the files for which wanted is true.
@@ -300,15 +306,21 @@ func (c *Copier) copyNow(ctx context.Context, to string, inos []format.Ino, repo
 	purposeOf func(try int) purpose) error {
 	for try := 1; len(inos) > 0 && try <= maxTries; try++ {
 		var again []format.Ino
-		for len(inos) > 0 {
+		lists := env.NewLock(1) // guards inos and again
+		err := c.overlap(ctx, to, func() (bool, error) {
 			r := c.newRound(purposeOf(try), to, report)
+			release := lists.Acquire()
 			inos = r.gather(ctx, inos)
-			if err := r.run(ctx); err != nil {
-				return err
-			}
+			release()
+			err := r.run(ctx)
+			defer lists.Acquire()()
 			for _, it := range r.again {
 				again = append(again, it.Ino)
 			}
+			return len(inos) > 0, err
+		})
+		if err != nil {
+			return err
 		}
 		inos = again
 	}

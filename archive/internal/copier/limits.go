@@ -15,7 +15,7 @@ type limits struct {
 // limitsFor raises all limits of the policy in proportion if a destination asks for larger objects.
 func (c *Copier) limitsFor(to string) limits {
 	o := c.dir.Policy().Objects
-	size := max(o.Size.Bytes, c.destinations.ObjectSize(to))
+	size := max(o.Size.Bytes, c.destinations.Traits(to).ObjectSize)
 	files := min(int64(o.Files)*(size/o.Size.Bytes), maxFiles)
 	return limits{size: size, files: int(files), memory: roundMemory * min(int(files)/o.Files, 16)}
 }

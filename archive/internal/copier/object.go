@@ -37,7 +37,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 			return errLeftOut
 		}
 	}
-	out, end := s.Create(ctx, destination.ObjectKey(at.Object), size)
+	out, end := r.create(ctx, s, destination.ObjectKey(at.Object), size)
 	defer func() { err = end(err) }()
 	var storeErr error
 	w := l.newWriter(env.WriterFunc(func(b []byte) (n int, _ error) {

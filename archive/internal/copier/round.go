@@ -69,6 +69,7 @@ type round struct {
 	report  *env.Report
 	// awaitsFull postpones the items that do not fill an object, so that later files can join them.
 	awaitsFull bool
+	began      time.Time
 
 	files  []*inode.File // the files whose states are recorded at the end
 	items  []*item
@@ -85,7 +86,7 @@ type round struct {
 func (c *Copier) newRound(p purpose, to string, report *env.Report) *round {
 	return &round{
 		Copier: c, purpose: p, to: to, report: report, limits: c.limitsFor(to), later: agenda{},
-		streams: env.NewLock(segmentStreams),
+		streams: env.NewLock(segmentStreams), began: c.env.Now(),
 	}
 }
 
@@ -294,7 +295,7 @@ func (r *round) split() (batches [][]*item) {
 			continue
 		}
 		for _, it := range last {
-			r.postpone(0, it.Ino)
+			r.purpose.postpone(r, r.began, it.Ino)
 		}
 	}
 	return batches

@@ -294,7 +294,7 @@ func (c *cutter) beginPut(i int64) (*segmentPut, error) {
 	info, err := c.store.Stat(c.ctx, p.key)
 	switch {
 	case errors.Is(err, unix.ENOENT):
-		p.out, p.end = c.store.Create(c.ctx, p.key, p.size)
+		p.out, p.end = c.create(c.ctx, c.store, p.key, p.size)
 	case err != nil:
 		return nil, err
 	case info.Size != p.size && info.Size != destination.UnknownSize:

@@ -78,7 +78,7 @@ func (s Store) warmAll(ctx context.Context, set layout.Set) error {
 	}
 	list, err := s.List(ctx, set.Prefix())
 	if err != nil {
-		return err
+		return s.warmUnlisted(ctx, set, err)
 	}
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()

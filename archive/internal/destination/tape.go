@@ -11,13 +11,12 @@ import (
 	"scoutfs/archive/internal/traits"
 )
 
-// ObjectSize returns the size of objects that a destination asks for. That is 0 for most, and for
-// one that was not opened yet.
-func (set *Set) ObjectSize(name string) int64 {
+// Traits returns the traits of a destination, which are zero until it was opened.
+func (set *Set) Traits(name string) traits.Traits {
 	d := set.Get(name)
 	set.mu.Lock()
 	defer set.mu.Unlock()
-	return d.store.Traits().ObjectSize
+	return d.store.Traits()
 }
 
 // ReadBacks remembers the answers of [Store.IsReadBack] during one pass over many files.
@@ -56,4 +55,13 @@ func (s Store) IsReadBack(ctx context.Context, id string) (bool, error) {
 		}
 	}
 	return true, nil
+}
+
+// warmUnlisted asks for segments by their numbers, since a tape server lists nothing during a
+// rebuild. It returns the error of the listing unless the first segment is coming.
+func (s Store) warmUnlisted(ctx context.Context, set layout.Set, listErr error) error {
+	for i := int64(0); s.Traits().VerifiesLater && s.warm(ctx, set.Key(i)) == nil; i++ {
+		listErr = nil
+	}
+	return listErr
 }

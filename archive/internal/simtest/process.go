@@ -171,6 +171,9 @@ func (p *Process) call(c Call, fn func() error) error {
 }
 
 func (p *Process) openStore(_ context.Context, address string) (objects.Store, error) {
+	if s := p.Host.site.Real[address]; s != nil {
+		return s, p.proceed()
+	}
 	return storeClient{p, address}, p.proceed()
 }
 

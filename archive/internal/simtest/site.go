@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/archive/objects"
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/test/testvolume"
@@ -26,6 +27,8 @@ import (
 type Site struct {
 	// PieceSize is [env.Env.PieceSize] for later processes.
 	PieceSize int64
+	// Real has stores that later processes get in place of simulated ones, keyed by address.
+	Real map[string]objects.Store
 
 	t testing.TB
 
