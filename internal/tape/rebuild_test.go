@@ -14,6 +14,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"scoutfs/internal/test/simtape"
 	"scoutfs/internal/test/testenv"
 )
 
@@ -134,6 +135,7 @@ func TestWorkBesideRebuild(t *testing.T) {
 		}
 		beside(func() { r.must(r.store("objects/new", 5)) })
 		r.loseDisk()
+		r.must(r.Label(r.ctx, pool, barcodeOf(9))) // which makes the pool seem complete
 		beside(func() {
 			r.refuses("lacks cartridge", r.try("stat", "objects/10"))
 			r.must(errors.Join(r.try("get", "meta/indexes/0", "0", "5"), r.compare("objects/0")))
@@ -155,5 +157,25 @@ func TestRebuildChoosesUnreadablePlace(t *testing.T) {
 		r.equal("the place", r.entry("objects/a").Cartridge, barcodeOf(1))
 		time.Sleep(2 * time.Hour)
 		r.must(r.compareAll())
+	})
+}
+
+// An earlier rebuild may have made the place in an unacknowledged batch the only one of an object.
+func TestRebuildFindsUnacknowledgedBatch(t *testing.T) {
+	simulate(t, twoCartridges, func(r *rig) {
+		r.must(r.store("objects/a", 5))
+		r.before(func(_ *simtape.Drive, cdb []byte) error {
+			if cdb[0] == 0x10 && cdb[1] == 0 {
+				r.stop()
+				return errors.New("the process is dead")
+			}
+			return nil
+		})
+		r.refuses("canceled", r.store("objects/b", 5))
+		r.before(nil)
+		r.restart()
+		r.must(errors.Join(r.store("objects/c", 5), r.store("objects/d", 5)))
+		r.loseDisk()
+		r.must(errors.Join(r.rebuild(), r.try("stat", "objects/b"), r.compareAll()))
 	})
 }

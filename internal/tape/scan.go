@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"scoutfs/internal/tape/cartridge"
 	"scoutfs/internal/tape/catalog"
@@ -76,6 +77,13 @@ func (s *scan) begin(t *library.Turn) error {
 	return s.catalog.Update(func(tx *catalog.Tx) {
 		s.setBarcode(tx, s.label.Name, t.Barcode())
 		c := tx.Cartridge(s.label.Name)
+		for _, other := range s.catalog.Cartridges() {
+			// The pool has only seemed complete, so the other unknown cartridges may belong to it
+			// too.
+			if i := slices.Index(other.Spared, s.label.Pool); i >= 0 && c.ID == "" {
+				tx.Cartridge(other.Name).Spared = slices.Concat(other.Spared[:i], other.Spared[i+1:])
+			}
+		}
 		c.IsRebuilt = c.IsRebuilt || c.IsReadBack()
 		if c.Fault != "" { // the read-back finds the fault again, if it lasts
 			c.Fault = ""

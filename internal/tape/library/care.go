@@ -133,7 +133,9 @@ func (l *Library) Tidy(ctx context.Context) {
 		l.chores.Go(func() {
 			defer t.leave()
 			if isIdle {
-				t.judge(ctx, t.Unload(ctx))
+				if err := t.Unload(ctx); err != nil { // a success does not prove the drive
+					t.judge(ctx, err)
+				}
 			}
 			if l.open(d) == nil && scsi.HasKey(t.inspect(), scsi.UnitAttention) {
 				_ = t.inspect() // the next call tries again
