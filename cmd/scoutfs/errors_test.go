@@ -43,6 +43,8 @@ var ownErrors = []struct {
 	{"tape call --run-dir /proc/none pool info", 1, needsTape},
 	{"tape eject --run-dir /proc/none", 1, needsTape},
 	{"tape label --run-dir /proc/none pool A", 1, needsTape},
+	{"tape label --run-dir /proc/none --erase pool A", 1, needsTape},
+	{"tape eject --run-dir /proc/none --pool pool", 1, needsTape},
 	{"tape ls --run-dir /proc/none", 1, needsTape},
 	{"tape rebuild --run-dir /proc/none", 1, needsTape},
 	{"tape reclaim --run-dir /proc/none A", 1, needsTape},

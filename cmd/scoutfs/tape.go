@@ -18,7 +18,6 @@ import (
 
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/tape"
-	"scoutfs/internal/tape/scsi"
 	"scoutfs/internal/tape/service"
 	"scoutfs/mount"
 )
@@ -80,7 +79,8 @@ command. The configuration is a TOML file with these settings:
   write_drives  how many drives a pool may write with at once: 1
   wait          how long agents collect files that do not fill an object: "3h"
   verify_every  the age at which a cartridge is read again, or "0" for never: "365d"
-  metrics       the address at which Prometheus can scrape; none by default`,
+  metrics       the address at which Prometheus can scrape; none by default
+  virtual       for a trial, the loopback address and port of a virtual library of tgtd`,
 		Example: "  scoutfs tape serve --config /etc/scoutfs/tape.toml",
 		Args:    cobra.ExactArgs(0),
 	}
@@ -95,7 +95,7 @@ command. The configuration is a TOML file with these settings:
 		defer programOf(c).OnInterrupt(cancel)()
 		log := newDaemonLog(c.ErrOrStderr(), "tape")
 		defer log.Flush()
-		return tapeDir(c).Serve(ctx, config, scsi.Open, slog.New(slog.NewTextHandler(log, nil)))
+		return tapeDir(c).Serve(ctx, config, config.Open, slog.New(slog.NewTextHandler(log, nil)))
 	}
 	return c
 }

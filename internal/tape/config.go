@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"scoutfs/archive/policy"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/tape/scsi"
 )
 
 // Config is the file /etc/scoutfs/tape.toml.
@@ -25,6 +27,7 @@ type Config struct {
 	SpoolSize policy.Size `toml:"spool_size"`
 	MinBlank  int         `toml:"min_blank"`
 	Metrics   string
+	Virtual   netip.AddrPort // where tgtd has the devices, for a trial
 
 	WriteDrives int `toml:"write_drives"` // for each pool; 0 is 1
 	Wait        policy.Duration
@@ -62,6 +65,8 @@ func (c Config) check() error {
 		return errors.New("a serial number is given twice")
 	case c.Changer == "" && len(c.Drives) > 1:
 		return errors.New("several drives need a changer")
+	case c.Virtual.IsValid() && !c.Virtual.Addr().IsLoopback():
+		return errors.New("virtual is no loopback address")
 	case c.WriteDrives < 1 || c.WriteDrives > len(c.Drives):
 		return errors.New("write_drives is not between 1 and the number of drives")
 	case c.Wait.Duration > 12*time.Hour:
@@ -72,4 +77,12 @@ func (c Config) check() error {
 		return fmt.Errorf("the spool %s is no directory", c.Spool)
 	}
 	return nil
+}
+
+// Open opens a device of the library by its serial number.
+func (c Config) Open(serial string) (scsi.Device, error) {
+	if c.Virtual.IsValid() {
+		return scsi.Virtual(c.Virtual.String())(serial)
+	}
+	return scsi.Open(serial)
 }

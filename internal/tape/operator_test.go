@@ -114,6 +114,8 @@ func TestBadInput(t *testing.T) {
 			"": "drives lacks", "drive = 1": "drive is no setting", `drives = ["a", "b"]`: "need a changer",
 			`drives = ["a", "a"]`: "twice", "drives = ['a']\nspool_size = '5'": "less than",
 			"drives = ['a']\nspool = '/dev/null'": "no directory",
+			"drives = ['a']\nwrite_drives = 2":    "number of drives", "drives = ['a']\nwait = '1d'": "more than 12h",
+			"drives = ['a']\nvirtual = '0.0.0.0:1'": "no loopback",
 		} {
 			r.must(os.WriteFile(r.config.Spool+"/config", []byte(text), 0o600))
 			r.refuses(want, second(ReadConfig(r.config.Spool+"/config")))

@@ -59,7 +59,7 @@ type Server struct {
 	retries  map[string]failures      // the recalls of unreadable objects, keyed by nameOf; guarded by mu
 }
 
-// Start starts a server. open is [scsi.Open], except in tests.
+// Start starts a server. open is [Config.Open], except in tests.
 func Start(c Config, open func(serial string) (scsi.Device, error), log *slog.Logger) (_ *Server, err error) {
 	s := &Server{config: c, log: log, writers: map[string]*writer{}, readers: map[string]*reader{},
 		locks: map[string]chan struct{}{}, checking: map[string]bool{}, wanted: map[string]time.Time{},

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package scsi has the commands of tape drives (SSC) and changers (SMC). All of them pass through
-// [Device], behind which stands SG_IO, or in tests a simulator or an iSCSI target.
+// [Device], behind which stands SG_IO, a virtual library, or in tests a simulator.
 package scsi
 
 import (

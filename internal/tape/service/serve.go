@@ -22,7 +22,7 @@ import (
 	"scoutfs/internal/tape/scsi"
 )
 
-// Serve runs a tape server until the context ends. open is [scsi.Open], except in tests.
+// Serve runs a tape server until the context ends. open is [tape.Config.Open], except in tests.
 func (d Dir) Serve(ctx context.Context, c tape.Config, open func(string) (scsi.Device, error), log *slog.Logger) error {
 	if err := hostdir.Make(string(d), "tape", 0o755); err != nil {
 		return err

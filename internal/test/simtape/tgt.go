@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 
@@ -16,7 +15,7 @@ import (
 )
 
 const (
-	target = "iqn.2026-01.test:library"
+	target = scsi.VirtualTarget
 	portal = "127.0.0.1:3260"
 )
 
@@ -61,13 +60,11 @@ func StartTgt(t testing.TB, drives, cartridges, mebibytes int) func(string) (scs
 			mebibytes, Barcode(i), dir)
 		run(set+"element_type=2,address=%d,barcode=%s,sides=1", 2000+i, Barcode(i))
 	}
-	serials := []string{Changer}
 	for i := range drives {
-		serials = append(serials, DriveName(i))
 		run(unit+"%d --op new --device-type tape --bstype ssc -b %s/%s", i+2, dir, Barcode(0))
 		run(unit+"%d --op update --params online=0,scsi_sn=%s", i+2, DriveName(i))
 		run(set+"element_type=4,address=%d,tid=1,lun=%d", 4000+i, i+2)
 	}
 	run("tgtadm --lld iscsi --mode target --op bind --tid 1 -I 127.0.0.1")
-	return func(serial string) (scsi.Device, error) { return login(portal, byte(1+slices.Index(serials, serial))) }
+	return scsi.Virtual(portal)
 }
