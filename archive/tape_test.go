@@ -77,20 +77,20 @@ func TestTapeLoads(t *testing.T) {
 	simulateTape(t, 1, []string{"one", "two"}, func(w *tapeWorld) {
 		before := w.loads()
 		w.startCalmAgent()
-		hours := 4
+		hours := 6
 		if *simCampaign {
 			hours = 24
 		}
 		for i := range hours * 12 {
 			w.Write(fmt.Sprint("file", i), contents("file", 100))
 			time.Sleep(5 * time.Minute)
-			if i >= 42 {
-				w.expectState(Releasable, fmt.Sprint("file", i-42))
+			if i >= 54 {
+				w.expectState(Releasable, fmt.Sprint("file", i-54))
 			}
 		}
 		loads := w.loads() - before
 		t.Logf("%d loads", loads)
-		if loads > max(hours, 6) {
+		if loads > hours {
 			t.Errorf("that is too many for %d hours", hours)
 		}
 	})

@@ -77,7 +77,7 @@ command. The configuration is a TOML file with these settings:
   spool_size    the room for objects on their way: "512G"
   min_blank     health warns if a pool has fewer blank cartridges: 2
   write_drives  how many drives a pool may write with at once: 1
-  wait          how long agents collect files that do not fill an object: "3h"
+  wait          how long agents collect files that do not fill an object: "4h"
   verify_every  the age at which a cartridge is read again, or "0" for never: "365d"
   metrics       the address at which Prometheus can scrape; none by default
   virtual       for a trial, the loopback address and port of a virtual library of tgtd`,

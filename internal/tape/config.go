@@ -37,7 +37,7 @@ type Config struct {
 // ReadConfig reads and checks a configuration.
 func ReadConfig(path string) (Config, error) {
 	c := Config{Spool: "/var/lib/scoutfs-tape", SpoolSize: policy.Size{Bytes: 512 << 30}, MinBlank: 2,
-		WriteDrives: 1, Wait: policy.Duration{Duration: 3 * time.Hour},
+		WriteDrives: 1, Wait: policy.Duration{Duration: 4 * time.Hour},
 		VerifyEvery: policy.Duration{Duration: 365 * 24 * time.Hour}}
 	b, err := text.ReadFile(path, text.MaxConfig)
 	if err != nil {
