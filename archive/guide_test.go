@@ -129,8 +129,7 @@ func TestUndeleteFetchesFewPieces(t *testing.T) {
 			times = append(times, w.moment())
 		}
 		// Each guide takes a read for its header and one for its page. A deleted directory takes a
-		// frame of each dump, and so does a file. For a time, the directories on the path count
-		// too.
+		// frame of each dump, and so does a file. The time of a dump needs only that dump.
 		for _, c := range []struct {
 			name string
 			run  command
@@ -140,7 +139,7 @@ func TestUndeleteFetchesFewPieces(t *testing.T) {
 			{"a file of a huge directory", undelete("bulk1/f5000"), reads{6, 0, 2 * dumps, 0, 0}},
 			{"a directory", undelete("home"), reads{6, 0, dumps, 0, 3}},
 			{"versions", versions("home/kim/kept", new([]*Version)), reads{6, 0, dumps, 0, 3}},
-			{"a time", undeleteAt("home/kim/kept", times[0], "old"), reads{6, 0, 1, 0, 4}},
+			{"a time", undeleteAt("home/kim/kept", times[0], "old"), reads{4, 0, 1, 0, 0}},
 		} {
 			if got := w.countReads(c.run); got != c.want {
 				t.Errorf("%s: fetched %+v, want %+v", c.name, got, c.want)

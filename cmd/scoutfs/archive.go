@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -32,7 +33,7 @@ func newArchiveCommand() *cobra.Command {
 		Long: `Keep copies of the volume's files in other directories or in S3 buckets, release their
 data when the volume fills, recall it when applications read it, and rebuild a lost volume
 from the copies. While an agent runs, all users can use ls, stage, cancel, release, versions
-and undelete. The other commands need root.
+and undelete. Any user who can read a destination can use mount. The others need root.
 
 If a file or an object fails, a command does the rest of its work and then exits with 1.`,
 		Example: `  scoutfs archive init --to /mnt/nas/archive --to s3://bucket/archive /mnt/archive
@@ -44,7 +45,7 @@ If a file or an object fails, a command does the rest of its work and then exits
 		newArchiveStage(), newArchiveCancel(), newArchiveRelease(), newArchiveVerify(), newArchiveDrill(),
 		newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(), newArchiveScrub(),
 		newArchiveVersions(), newArchiveManifest(), newArchiveTestDestination(), newArchiveImport(),
-		newArchiveReconcile(),
+		newArchiveReconcile(), newArchiveMount(),
 	} {
 		addJSONOption(sub, "JSON, an object on each line")
 		prepare(sub)
@@ -83,7 +84,8 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 			}
 		}
 		call.options.Log = slog.New(slog.NewTextHandler(log, nil))
-		if terminal && c.Name() != "stage" && c.Name() != "import" && c.Name() != "reconcile" { // which count files
+		countsBytes := !slices.Contains([]string{"stage", "import", "reconcile", "mount"}, c.Name())
+		if terminal && countsBytes {
 			bar := newByteBar(c.ErrOrStderr(), -1, c.Name())
 			call.options.Progress, call.endProgress = func(n int64) { _ = bar.Add64(n) }, func() { _ = bar.Clear() }
 		}

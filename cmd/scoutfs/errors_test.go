@@ -91,6 +91,7 @@ var ownErrors = []struct {
 	{"archive drill PATH", 1, needsRoot},
 	{"archive dump PATH", 1, needsRoot},
 	{"archive repack PATH", 1, needsRoot},
+	{"archive mount --from RUN PATH", 1, [3]string{"no destination", "name a directory", "name a directory"}},
 	{"archive restore --from RUN PATH", 1, needsRoot},
 	{"archive test-destination exec:PATH", 1, same("no path or arguments")},
 	{"archive undelete PATH", 1, [3]string{asksAgent[0], asksAgent[0], opens[2]}},

@@ -31,7 +31,8 @@ func init() { runtime.LockOSThread() } // main stays on the first thread
 
 func main() {
 	program := daemon.ThisProgram()
-	args, isHelper := os.Args[1:], daemon.IsMountHelper(os.Args[0])
+	isArchiveHelper := filepath.Base(os.Args[0]) == archiveHelper
+	args, isHelper := os.Args[1:], daemon.IsMountHelper(os.Args[0]) || isArchiveHelper
 	switch {
 	case isHelper:
 		var namespace string
@@ -41,6 +42,9 @@ func main() {
 		if namespace != "" {
 			fmt.Fprintln(os.Stderr, daemon.EnterNamespace(namespace, args[1:]))
 			os.Exit(helperSystemError)
+		}
+		if isArchiveHelper {
+			args = archiveHelperArgs(args)
 		}
 	case filepath.Base(os.Args[0]) == "scoutfs-fenced":
 		args = append([]string{"fenced"}, args...)

@@ -28,8 +28,8 @@ type Directories struct {
 // Directories reads the directories that no guide knows. The result has entries only of those that
 // keep accepts.
 func (tl *Timeline) Directories(ctx context.Context, keep func(format.Ino) bool) *Directories {
-	d := &Directories{tl, ctx, keep, tl.NewEntries(), tl.Space.NewMap(), make(map[format.Ino]bool)}
-	tl.readUnguided(ctx, false, func(e *container.Entry) bool { return e.Type() == unix.S_IFDIR && keep(e.Ino) },
+	d := &Directories{tl, ctx, keep, tl.NewSet(), tl.Space.NewMap(), make(map[format.Ino]bool)}
+	tl.readUnguided(ctx, func(e *container.Entry) bool { return e.Type() == unix.S_IFDIR && keep(e.Ino) },
 		func(e *container.Entry) {
 			for _, l := range e.Links {
 				path, base := headLink{l.Dir, []byte(l.Path)}.split()
@@ -53,7 +53,7 @@ func (d *Directories) Fetch(inos []format.Ino) {
 		}
 	}
 	slices.Sort(missing)
-	d.timeline.readInodes(d.ctx, false, missing, func(e *container.Entry) {
+	d.timeline.readGuided(d.ctx, question{inodes: missing}, func(e *container.Entry) {
 		if e.Type() == unix.S_IFDIR {
 			d.entries.Add(e)
 		}
@@ -66,25 +66,21 @@ func (d *Directories) Get(ino format.Ino) *container.Entry {
 	return d.entries.Get(ino)
 }
 
-// IsKnown reports whether a directory has any entry, even if a dump shows that it was deleted.
-func (d *Directories) IsKnown(ino format.Ino) bool {
-	d.Fetch([]format.Ino{ino})
-	return d.entries.has(ino)
-}
-
 // Loaded returns the entries that were read so far.
 func (d *Directories) Loaded() iter.Seq[*container.Entry] { return d.entries.All() }
 
 // Named returns the directories that may ever have had a selected name, in order.
-func (d *Directories) Named(q Selection) []format.Ino {
-	var prefixes []string
+func (d *Directories) Named(q Selection) []format.Ino { return d.scan(q.subdirPrefixes()) }
+
+func (q Selection) subdirPrefixes() (prefixes []string) {
 	for dir := range q.Dirs {
 		prefixes = append(prefixes, subdirRecord+InoKey(dir))
 	}
 	for name := range q.Names {
 		prefixes = append(prefixes, subdirRecord+InoKey(name.Dir)+hashKey(hashOf([]byte(name.Base))))
 	}
-	return d.scan(prefixes)
+	slices.Sort(prefixes)
+	return prefixes
 }
 
 // At returns directories that entries name with a path from the root, in order. With isTree it
@@ -101,7 +97,6 @@ func (d *Directories) At(path string, isTree bool) []format.Ino {
 }
 
 func (d *Directories) scan(prefixes []string) []format.Ino {
-	slices.Sort(prefixes)
 	found := make(map[format.Ino]bool)
 	add := func(key, _ string) error {
 		found[format.Ino(lastNumber(key))] = true

@@ -63,11 +63,18 @@ func readWanted(ctx context.Context, s destination.Store, sum *Summary, wants fu
 		return err
 	}
 	defer done()
-	var stop error
-	err = decodeWanted(ctx, r, sum.Entries, wants, func(e *container.Entry, err error) error {
+	var stop, readErr error
+	body := layout.ReaderFunc(func(b []byte) (n int, _ error) {
+		n, readErr = r.Read(b)
+		return n, readErr
+	})
+	err = decodeWanted(ctx, body, sum.Entries, wants, func(e *container.Entry, err error) error {
 		stop = fn(e, err)
 		return stop
 	})
+	if env.Ignore(err, container.ErrDamaged, procfs.ErrNoRoom, ctx.Err()) != nil && env.Ignore(readErr, io.EOF) == nil {
+		err = fmt.Errorf("%w: %w", err, container.ErrDamaged) // the store has answered, so zstd has refused its bytes
+	}
 	return env.First(stop, env.Wrap(err, "%v: dump %s", s, sum.ID))
 }
 

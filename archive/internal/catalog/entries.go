@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
@@ -56,16 +57,6 @@ type record struct {
 // NewSet returns an empty set that does not ask whether its inodes were deleted.
 func (tl *Timeline) NewSet() *Entries { return &Entries{timeline: tl, records: tl.Space.NewMap()} }
 
-// NewEntries returns an empty set. If the timeline has an end in time, the set leaves out the
-// inodes that its last dump shows to be deleted.
-func (tl *Timeline) NewEntries() *Entries {
-	m := tl.NewSet()
-	if !tl.until.IsZero() {
-		m.whole = slices.Clone(tl.dumps)
-	}
-	return m
-}
-
 func (tl *Timeline) encode(v any) string {
 	b, err := json.Marshal(v)
 	tl.Space.Fail(err)
@@ -83,8 +74,22 @@ func (tl *Timeline) IsLate(e *container.Entry) bool {
 	return !tl.until.IsZero() && time.Unix(0, e.Seen).After(tl.until)
 }
 
-// IsCloser reports whether x says more than y about the end of the timeline.
-func (tl *Timeline) IsCloser(x, y *container.Entry) bool {
+// isLateObject reports whether an object was begun after the end of the timeline.
+func (tl *Timeline) isLateObject(at destination.Place) bool {
+	return !tl.until.IsZero() && env.TimeOf(at.Object).After(tl.until)
+}
+
+// dated returns an entry of an object's index. The archive knows it only from the time of that
+// object on, so the name of an object says whether it matters at a time.
+func (tl *Timeline) dated(e *container.Entry, at destination.Place) *container.Entry {
+	if t := env.TimeOf(at.Object); !t.IsZero() && (tl.DatesByObjects || tl.isLateObject(at)) {
+		e.Seen = max(e.Seen, t.UnixNano())
+	}
+	return withMtimes(e)
+}
+
+// isCloser reports whether x says more than y about the end of the timeline.
+func (tl *Timeline) isCloser(x, y *container.Entry) bool {
 	if tl.IsLate(x) != tl.IsLate(y) {
 		return tl.IsLate(y)
 	}
@@ -97,7 +102,7 @@ func (m *Entries) Add(e *container.Entry) {
 	r := record{e, e.Seq}
 	var old record
 	if text, ok := m.records.Get(InoKey(e.Ino)); ok && m.timeline.decode(text, &old) {
-		if m.timeline.IsCloser(old.Entry, e) {
+		if m.timeline.isCloser(old.Entry, e) {
 			r, old = old, r
 		}
 		r.LastSeq = max(r.LastSeq, old.LastSeq)
@@ -180,31 +185,4 @@ func (tl *Timeline) entriesOf(m *spill.Map) iter.Seq[*container.Entry] {
 			}
 		}
 	}
-}
-
-// Holders says which inode was the last to have each name.
-type Holders struct{ ranks *spill.Map }
-
-// NewHolders returns holders that know no name.
-func (tl *Timeline) NewHolders() Holders { return Holders{tl.Space.NewMap()} }
-
-// Add notes the names of an inode.
-func (h Holders) Add(e *container.Entry) {
-	for _, l := range e.Links {
-		if !h.IsSuperseded(e, l) {
-			h.ranks.Put(NameOf(l).key(), Rank(e))
-		}
-	}
-}
-
-// Allows reports whether no other inode holds a name of e.
-func (h Holders) Allows(e *container.Entry, l container.Link) bool {
-	rank, ok := h.ranks.Get(NameOf(l).key())
-	return !ok || InoOfRank(rank) == e.Ino
-}
-
-// IsSuperseded reports whether a newer entry than e has one of its names.
-func (h Holders) IsSuperseded(e *container.Entry, l container.Link) bool {
-	rank, ok := h.ranks.Get(NameOf(l).key())
-	return ok && rank < Rank(e)
 }

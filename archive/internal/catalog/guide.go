@@ -30,11 +30,13 @@ import (
 
 // The kinds of records, with what follows in their keys, and their values.
 const (
-	subdirRecord = "d" // directory, hash of a name, the directory that had the name
-	filesRecord  = "f" // directory, bucket, piece: the hashes of the names that are not directories
-	inodesRecord = "i" // inode / 64, piece: a bit for each inode
-	pathRecord   = "p" // path with a slash, a zero byte, the directory that had the path
-	pieceRecord  = "s" // piece: its offset, size and checksum, and the ID of its object
+	subdirRecord  = "d" // directory, hash of a name, the directory that had the name
+	filesRecord   = "f" // directory, bucket, piece: the hashes of the names that are not directories
+	inodesRecord  = "i" // inode / 64, piece: a bit for each inode
+	missingRecord = "m" // a directory in which the dump has names, and which it lacks
+	orphanRecord  = "o" // a directory that an object names before any of these has its entry
+	pathRecord    = "p" // path with a slash, a zero byte, the directory that had the path
+	pieceRecord   = "s" // piece: its offset, size and checksum, and the ID of its object
 )
 
 const (
@@ -56,6 +58,9 @@ type guideHeader struct {
 	DumpSize int64      `json:"dump_size"` // the size of the object with the dump's entries
 	Frames   uint64     `json:"frames"`    // the first pieces are those of the dump
 	Root     spill.Root `json:"root"`
+	// First is the least ID of those objects that have entries. Releases up to 0.4 write neither
+	// that nor the records of orphans.
+	First string `json:"first,omitempty"`
 	// List is the place of the IDs of the objects whose entries the guide knows, one on each line.
 	// Releases up to 0.4 have these in Objects instead.
 	List    container.Span `json:"list,omitzero"`
@@ -110,7 +115,11 @@ type guide struct {
 	guideHeader
 	destination string
 	store       destination.Store
-	table       *spill.Table
+	isOld       bool // it knows objects, but has no First
+	table       interface {
+		Scan(prefix string, fn func(key, value string) error) error
+	}
+	lines *spill.Map // the pieces of a local guide by their offsets, and otherwise nil
 }
 
 // openGuide reads the header of a guide.
@@ -147,6 +156,7 @@ func (tl *Timeline) openGuide(
 		return nil, fmt.Errorf("it does not fit its dump: %w", container.ErrDamaged)
 	}
 	g.Summary.isBrief = true
+	g.isOld = len(g.Objects) > 0
 	g.table = tl.Space.OpenTable(g.Root, maxGuidePage, func(off, n int64) ([]byte, error) {
 		return store.Get(ctx, o.Key, off, n)
 	})
@@ -154,7 +164,9 @@ func (tl *Timeline) openGuide(
 }
 
 // openGuides returns the guides of a store that can be used, by the IDs of their dumps.
-func (tl *Timeline) openGuides(ctx context.Context, name string, store destination.Store) (map[string]*guide, error) {
+func (tl *Timeline) openGuides(
+	ctx context.Context, name string, store destination.Store, wants func(id string) bool,
+) (map[string]*guide, error) {
 	parts, err := store.List(ctx, destination.DumpsPrefix)
 	if err != nil {
 		return nil, err
@@ -170,7 +182,7 @@ func (tl *Timeline) openGuides(ctx context.Context, name string, store destinati
 	guides := make(map[string]*guide)
 	for _, o := range list {
 		id := strings.TrimPrefix(o.Key, destination.GuidesPrefix)
-		if _, ok := sizes[id+SummarySuffix]; !ok {
+		if _, ok := sizes[id+SummarySuffix]; !ok || !wants(id) {
 			continue
 		}
 		switch g, err := tl.openGuide(ctx, name, store, o); {
@@ -210,6 +222,9 @@ func (tl *Timeline) readGuidedObjects(ctx context.Context, g *guide) bool {
 }
 
 func (tl *Timeline) warnOfGuide(name, id string, err error) {
+	if tl.failsFor(err) {
+		return
+	}
 	tl.env.Log.Warn("cannot use the guide of a dump, so a search takes longer: check the destination",
 		"destination", name, "dump", id, "err", err)
 }

@@ -42,12 +42,23 @@ type guideWriter struct {
 	pieces  uint64
 	head    head
 
+	// The objects come from the newest on. These maps have, for each directory, the oldest object
+	// that has a name in it, and the oldest one with its own entry.
+	namedIn, enteredIn *spill.Map
+
 	// These are of the present piece.
 	names  []hashedName
 	inodes map[format.Ino]uint64
 
 	lastDir  format.Ino // whose path was recorded last
 	lastPath []byte
+}
+
+func (tl *Timeline) newGuideWriter(sum *Summary) *guideWriter {
+	return &guideWriter{
+		guideHeader: guideHeader{Format: guideFormat, Summary: sum}, records: tl.Space.NewMap(),
+		inodes: make(map[format.Ino]uint64), namedIn: tl.Space.NewMap(), enteredIn: tl.Space.NewMap(),
+	}
 }
 
 type hashedName struct {
@@ -73,13 +84,11 @@ func WriteGuide(ctx context.Context, e *env.Env, own Branch, name string, store 
 	s.listAll(ctx)
 	brief := *sum
 	brief.Policy = ""
-	w := &guideWriter{
-		guideHeader: guideHeader{Format: guideFormat, Summary: &brief},
-		records:     s.Space.NewMap(), inodes: make(map[format.Ino]uint64),
-	}
+	w := s.newGuideWriter(&brief)
 	if err := w.addDump(ctx, s, store); err != nil {
 		return err
 	}
+	w.addOrphans(missingRecord)
 	start := time.Now()
 	for _, id := range slices.Backward(s.newestUnguided()) {
 		if time.Since(start) > maxObjectTime {
@@ -110,7 +119,7 @@ func WriteGuide(ctx context.Context, e *env.Env, own Branch, name string, store 
 // newestUnguided returns the IDs of the objects for a new guide, in ascending order.
 func (tl *Timeline) newestUnguided() (ids []string) {
 	for at := range tl.allObjects {
-		if tl.isUnguided(at, true) && !tl.hasColdIndex(at) {
+		if tl.isUnguided(at) && !tl.hasColdIndex(at) {
 			ids = append(ids[max(len(ids)+1-maxGuided, 0):], at.Object)
 		}
 	}
@@ -172,7 +181,9 @@ func (w *guideWriter) addObject(ctx context.Context, tl *Timeline, store destina
 	if err != errIsChecked {
 		return err
 	}
-	err = nil
+	if err = nil; len(index) > 0 {
+		w.First, w.lastDir = destination.ObjectID(o.Key), 0
+	}
 	for len(index) > 0 {
 		size := 0
 		for line := range bytes.Lines(index) {
@@ -193,6 +204,9 @@ func (w *guideWriter) addLine(line []byte, isWhole bool) error {
 		return err
 	}
 	w.inodes[h.ino/64] |= 1 << (h.ino % 64)
+	if isDirectory(h) {
+		w.enteredIn.Put(InoKey(h.ino), w.First)
+	}
 	for _, l := range h.links {
 		path, base := l.split()
 		if h.mode&unix.S_IFMT == unix.S_IFDIR {
@@ -202,6 +216,7 @@ func (w *guideWriter) addLine(line []byte, isWhole bool) error {
 		}
 		if l.dir != w.lastDir || !bytes.Equal(path, w.lastPath) {
 			w.records.Put(pathKey(path, l.dir), "")
+			w.namedIn.Put(InoKey(l.dir), w.First)
 			w.lastDir, w.lastPath = l.dir, append(w.lastPath[:0], path...)
 		}
 	}
@@ -240,7 +255,19 @@ func (w *guideWriter) endPiece(p piece) {
 	w.names, w.pieces = w.names[:0], w.pieces+1
 }
 
+// addOrphans must follow the dump, and again the last object.
+func (w *guideWriter) addOrphans(record string) {
+	defer w.namedIn.Clear()
+	defer w.enteredIn.Clear()
+	for dir, named := range w.namedIn.Scan("") {
+		if entered, ok := w.enteredIn.Get(dir); dir != InoKey(format.RootIno) && (!ok || entered > named) {
+			w.records.Put(record+dir, "")
+		}
+	}
+}
+
 func (w *guideWriter) writeTo(out io.Writer) (err error) {
+	w.addOrphans(orphanRecord)
 	table := spill.NewWriter(env.WriterFunc(func(b []byte) (int, error) {
 		w.List.Offset += int64(len(b))
 		return out.Write(b)
@@ -260,5 +287,39 @@ func (w *guideWriter) writeTo(out io.Writer) (err error) {
 		return err
 	}
 	_, err = out.Write(slices.Concat(list, header, []byte(spill.Key(uint64(len(header)), xxhash.Sum64(header)))))
+	return err
+}
+
+// localShelf makes a guide in the temporary files, for entries that no stored guide knows.
+func (tl *Timeline) localShelf(fill func(add func(*container.Entry))) shelf {
+	const pieceBytes = 16 << 10
+	w, pieces := tl.newGuideWriter(nil), tl.Space.NewMap()
+	var lines []byte
+	flush := func() {
+		pieces.Put(spill.Key(w.pieces), string(lines))
+		w.endPiece(piece{offset: int64(w.pieces), size: int64(len(lines))})
+		lines = lines[:0]
+	}
+	fill(func(e *container.Entry) {
+		start := len(lines)
+		lines = append(append(lines, tl.encode(e)...), '\n')
+		if w.addLine(lines[start:], true) != nil { // it describes no inode
+			lines = lines[:start]
+		}
+		if len(lines) >= pieceBytes {
+			flush()
+		}
+	})
+	flush()
+	w.addOrphans(missingRecord)
+	w.Frames = w.pieces
+	g := &guide{guideHeader: w.guideHeader, table: localTable{w.records}, lines: pieces}
+	return shelf{guide: g, hasFrames: true}
+}
+
+type localTable struct{ records *spill.Map }
+
+func (t localTable) Scan(prefix string, fn func(key, value string) error) (err error) {
+	t.records.Scan(prefix)(func(key, value string) bool { err = fn(key, value); return err == nil })
 	return err
 }

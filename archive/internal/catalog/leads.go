@@ -78,7 +78,7 @@ func (tl *Timeline) renewLeads(ctx context.Context, name string, old *spill.Map)
 	}
 	covered := tl.listed[name].objects
 	place := func(id string) destination.Place { return destination.Place{Destination: name, Object: id} }
-	isMissed := func(id string) bool { return !old.Has(id) && tl.isUnguided(place(id), true) }
+	isMissed := func(id string) bool { return !old.Has(id) && tl.isUnguided(place(id)) }
 	if err := env.First(r.SetLeads(destination.ObjectLead, env.Filter(covered.IDs(), isMissed)), tl.Err(),
 		covered.Err()); err != nil {
 		return err
@@ -96,7 +96,7 @@ func (tl *Timeline) renewLeads(ctx context.Context, name string, old *spill.Map)
 		case kind == destination.GuideLead:
 			return !slices.Contains(guides, id)
 		case covered.Has(id):
-			return !tl.isUnguided(place(id), true)
+			return !tl.isUnguided(place(id))
 		case intents[place(id)]:
 			return false
 		}

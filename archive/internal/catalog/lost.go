@@ -113,37 +113,37 @@ func LostMarker(ctx context.Context, s destination.Store) (destination.Marker, e
 
 // addLostSummaries adds the dumps of a store that are newer than all known ones, and have lost
 // their summaries. A guide repeats the summary, without the policy and the lists of objects.
-func (c *Catalog) addLostSummaries(ctx context.Context, name string) {
-	store := c.stores[name]
+func (t *Tree) addLostSummaries(ctx context.Context, name string) {
+	store := t.stores[name]
 	list, _ := store.List(ctx, destination.GuidesPrefix) // no restore depends on guides
 	for _, o := range list {
 		id := strings.TrimPrefix(o.Key, destination.GuidesPrefix)
-		if slices.ContainsFunc(c.dumps, func(d *dump) bool { return d.ID == id }) {
+		if slices.ContainsFunc(t.dumps, func(d *dump) bool { return d.ID == id }) {
 			continue
 		}
-		if sum := summaryInID(id); sum != nil && !c.hasDump(name, sum) {
+		if sum := summaryInID(id); sum != nil && !t.hasDump(name, sum) {
 			continue
 		}
-		g, err := c.openGuide(ctx, name, store, o)
-		if err != nil || !c.hasDump(name, g.Summary) {
+		g, err := t.openGuide(ctx, name, store, o)
+		if err != nil || !t.hasDump(name, g.Summary) {
 			continue
 		}
-		i, _ := c.findDump(g.Summary)
-		if i < len(c.dumps) {
+		i, _ := t.findDump(g.Summary)
+		if i < len(t.dumps) {
 			continue
 		}
 		// The dump may have been written since the summaries were listed.
 		if _, err := ReadSummary(ctx, store, id); !env.Is(err, container.ErrDamaged, unix.ENOENT) {
 			continue
 		}
-		c.env.Log.Warn("the summary of a dump is missing or damaged, so the policy may be an older one: check it",
+		t.env.Log.Warn("the summary of a dump is missing or damaged, so the policy may be an older one: check it",
 			"destination", name, "dump", id)
-		c.HasLostSummary = true
+		t.HasLostSummary = true
 		if i > 0 {
-			g.Summary.Policy = c.dumps[i-1].Policy
+			g.Summary.Policy = t.dumps[i-1].Policy
 		}
 		g.Summary.isBrief = false // there are no lists to read
-		c.dumps = append(c.dumps,
+		t.dumps = append(t.dumps,
 			&dump{Summary: g.Summary, from: []destination.Store{store}, skipped: make(map[format.Ino]bool)})
 	}
 }

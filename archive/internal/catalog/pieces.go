@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 )
@@ -87,34 +88,73 @@ func (g *guide) piece(nr uint64) (p piece, _ error) {
 	return p, err
 }
 
-// readGuided calls fn for the entries that keep accepts, in the pieces that find names.
-func (tl *Timeline) readGuided(
-	ctx context.Context, wantsCopies bool, find func(*guide, map[uint64]bool) error, keep func(*head) bool,
-	fn func(*container.Entry),
-) {
-	tl.ask(ctx, func(g *guide) error {
-		hasFrames := tl.guideOf(g.Summary.ID) == g
-		hasObjects := !tl.skipsCovered() || OldestFirst(g.Summary, tl.dumps[0].Summary) > 0
-		if !hasFrames && !hasObjects {
-			return nil
+// question asks a guide for the entries of files that have some names, and for those of some
+// inodes.
+type question struct {
+	names  Selection
+	inodes []format.Ino // ascending
+}
+
+func (q question) matches(h *head) bool {
+	_, ok := slices.BinarySearch(q.inodes, h.ino)
+	return ok || slices.ContainsFunc(h.links, func(l headLink) bool {
+		_, base := l.split()
+		return q.names.Dirs[l.dir] || q.names.Names[Name{l.dir, string(base)}]
+	})
+}
+
+// shelf is the part of a guide that concerns a search or a tree.
+type shelf struct {
+	*guide
+	hasFrames bool
+	hasObject func(destination.Place) bool // nil if no object counts
+}
+
+// readGuided asks all guides of a search.
+func (tl *Timeline) readGuided(ctx context.Context, q question, fn func(*container.Entry)) {
+	for _, g := range tl.guides {
+		s := shelf{guide: g, hasFrames: tl.guideOf(g.Summary.ID) == g}
+		if !tl.skipsCovered() || OldestFirst(g.Summary, tl.dumps[0].Summary) > 0 {
+			s.hasObject = tl.isSearched
 		}
-		numbers := make(map[uint64]bool)
-		if err := find(g, numbers); err != nil {
-			return err
+		tl.readShelf(ctx, s, q, fn)
+	}
+}
+
+// piecesFor returns the pieces that may have an answer, in their order.
+func (s shelf) piecesFor(q question) (list []piece, _ error) {
+	if !s.hasFrames && s.hasObject == nil {
+		return nil, nil
+	}
+	numbers := make(map[uint64]bool)
+	if err := s.findFiles(q.names, numbers); err != nil {
+		return nil, err
+	}
+	if err := s.findInodes(q.inodes, numbers); err != nil {
+		return nil, err
+	}
+	for _, nr := range slices.Sorted(maps.Keys(numbers)) {
+		if nr < s.Frames && !s.hasFrames || nr >= s.Frames && s.hasObject == nil {
+			continue
 		}
-		for _, nr := range slices.Sorted(maps.Keys(numbers)) {
-			if nr < g.Frames && !hasFrames || nr >= g.Frames && !hasObjects || tl.Err() != nil {
-				continue
-			}
-			p, err := g.piece(nr)
-			if err != nil {
-				return err
-			}
+		p, err := s.piece(nr)
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, p)
+	}
+	return list, nil
+}
+
+func (tl *Timeline) readShelf(ctx context.Context, s shelf, q question, fn func(*container.Entry)) {
+	tl.askOne(ctx, s.guide, func(g *guide) error {
+		pieces, err := s.piecesFor(q)
+		for i, p := range pieces {
 			at := destination.Place{Destination: g.destination, Object: p.object}
-			if p.object != "" && !tl.isSearched(at, wantsCopies) {
+			if tl.Err() != nil || p.object != "" && !s.hasObject(at) {
 				continue
 			}
-			list, err := tl.readPiece(ctx, g, p, keep)
+			list, err := tl.readPiece(ctx, g, pieces[i:], q)
 			if err != nil && (p.object == "" || isStalled(err) || ctx.Err() != nil) {
 				return err
 			}
@@ -122,32 +162,33 @@ func (tl *Timeline) readGuided(
 				tl.failObject(at, err)
 			}
 			for _, e := range list { // fn may ask the guides too
-				fn(e)
+				fn(tl.dated(e, at))
 			}
 		}
-		return nil
+		return err
 	})
 }
 
+// readPiece returns the answers in the first of some pieces. The others are needed next.
 func (tl *Timeline) readPiece(
-	ctx context.Context, g *guide, p piece, keep func(*head) bool,
+	ctx context.Context, g *guide, pieces []piece, q question,
 ) (list []*container.Entry, _ error) {
-	b, err := tl.fetch(ctx, g, p)
+	b, err := tl.fetch(ctx, g, pieces)
 	if err != nil {
 		return nil, err
 	}
 	var h head
 	visit := func(line []byte, isWhole bool) error {
-		if err := h.parse(line, isWhole); err != nil || !keep(&h) {
+		if err := h.parse(line, isWhole); err != nil || !q.matches(&h) {
 			return err
 		}
 		e, err := decodeEntry(line, isWhole)
 		if err == nil {
-			list = append(list, withMtimes(e))
+			list = append(list, e)
 		}
 		return err
 	}
-	if p.object == "" {
+	if pieces[0].object == "" && g.lines == nil {
 		err := tl.eachLineOfFrame(ctx, b, visit)
 		return list, err
 	}
@@ -165,24 +206,46 @@ type pieceCache struct {
 	bytes int
 }
 
-const maxCachedPieces = 16 << 20 // bytes
+// Limits in bytes.
+const (
+	maxCachedPieces = 16 << 20
+	maxFrameGap     = 512 << 10 // so much between two frames is cheaper than another request
+	maxFrameRun     = 4 << 20   // one request for several frames
+)
 
-func (tl *Timeline) fetch(ctx context.Context, g *guide, p piece) ([]byte, error) {
-	if b := tl.pieces.of[p.sum]; b != nil {
+// fetch returns the first of some pieces. Frames that follow it closely come with the same request.
+func (tl *Timeline) fetch(ctx context.Context, g *guide, pieces []piece) ([]byte, error) {
+	run, n := pieces[0], 1
+	if g.lines != nil {
+		lines, _ := g.lines.Get(spill.Key(uint64(run.offset)))
+		return []byte(lines), nil
+	}
+	if b := tl.pieces.of[run.sum]; b != nil {
 		return b, nil
 	}
-	b, err := tl.get(ctx, g, p)
-	if err != nil {
-		return nil, err
+	for _, p := range pieces[1:] {
+		gap := p.offset - run.offset - run.size
+		if p.object != "" || gap < 0 || gap > maxFrameGap || run.size+gap+p.size > maxFrameRun {
+			break
+		}
+		run.size, n = run.size+gap+p.size, n+1
 	}
-	if xxhash.Sum64(b) != p.sum {
-		return nil, container.ErrDamaged
+	all, err := tl.get(ctx, g, run)
+	if err != nil || int64(len(all)) != run.size {
+		return nil, env.First(err, container.ErrDamaged)
 	}
 	if tl.pieces.of == nil || tl.pieces.bytes > maxCachedPieces {
 		tl.pieces = pieceCache{of: make(map[uint64][]byte)}
 	}
-	tl.pieces.of[p.sum], tl.pieces.bytes = b, tl.pieces.bytes+len(b)
-	return b, nil
+	tl.pieces.bytes += len(all)
+	for _, p := range pieces[:n] {
+		b := all[p.offset-run.offset:][:p.size]
+		if xxhash.Sum64(b) != p.sum {
+			return nil, container.ErrDamaged
+		}
+		tl.pieces.of[p.sum] = b
+	}
+	return tl.pieces.of[run.sum], nil
 }
 
 // get reads a piece. It prefers a warm index, since an object may have become cold after the guide

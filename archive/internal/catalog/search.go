@@ -38,7 +38,7 @@ func NewSearch(e *env.Env, b Branch, r *env.Report) *Timeline {
 // guide, since a summary lists all objects.
 func (tl *Timeline) AddGuided(ctx context.Context, name string, store destination.Store) error {
 	reliedOn := tl.readLeads(name) // first, since a guide is written before it replaces any lead
-	guides, err := tl.openGuides(ctx, name, store)
+	guides, err := tl.openGuides(ctx, name, store, func(string) bool { return true })
 	if err != nil {
 		return err
 	}
@@ -139,60 +139,38 @@ func FormatTime(t time.Time) string {
 	return t.Add(time.Millisecond - 1).Local().Format("2006-01-02T15:04:05.000Z07:00")
 }
 
-// EndAt limits a search to the state at a time. It must precede [Timeline.Search].
-func (tl *Timeline) EndAt(ctx context.Context, t time.Time) error {
-	if err := tl.endAt(ctx, t); err != nil {
-		return err
-	}
-	for i, d := range slices.Backward(tl.dumps) {
-		// A dump that does not tell its end may have read some inodes later, unless another
-		// follows.
-		if !d.isPartial() && (!d.End.IsZero() || i < len(tl.dumps)-1) {
-			tl.dumps, tl.isCut = tl.dumps[i:], true
-			break
-		}
-	}
-	return nil
-}
-
-// maxDelay is how long after its entries were read an object is made at most.
+// maxDelay is how long after a change its copy is usually made.
 const maxDelay = 24 * time.Hour
 
-// isNeedless reports whether an object has only late entries. With wantsCopies it counts only if
-// its index is cold: it may have the only copies that are left of older data.
-func (tl *Timeline) isNeedless(at destination.Place, wantsCopies bool) bool {
-	return !tl.until.IsZero() && env.TimeOf(at.Object).Sub(tl.until) > maxDelay && (!wantsCopies || tl.hasColdIndex(at))
+// isNeedless reports whether a late object is not worth a fetch, although it may have a copy of
+// older data.
+func (tl *Timeline) isNeedless(at destination.Place) bool {
+	return !tl.until.IsZero() && env.TimeOf(at.Object).Sub(tl.until) > maxDelay && tl.hasColdIndex(at)
 }
 
 // isSearched reports whether the entries of an object count in a search.
-func (tl *Timeline) isSearched(at destination.Place, wantsCopies bool) bool {
+func (tl *Timeline) isSearched(at destination.Place) bool {
 	if tl.failed.Has(placeKey(at)) || copier.HasEmptyIndex(at.Object) {
 		return false
 	}
 	if tl.skipsCovered() && tl.period(at) == 0 {
 		return false
 	}
-	return tl.belongs(at) && tl.exists(at) && !tl.isNeedless(at, wantsCopies)
+	return tl.belongs(at) && tl.exists(at)
 }
 
-// skipsCovered reports whether a search can skip the objects that the oldest dump covers. A
-// complete dump has all files that existed at its time. A damaged or partial dump proves nothing.
-func (tl *Timeline) skipsCovered() bool { return tl.startsAtOldestDump() && tl.oldestDumpIsComplete() }
-
-// startsAtOldestDump reports whether a search leaves out the files that were deleted before the
-// oldest dump. Either a repack has given them up, or the search asks for a later state.
-func (tl *Timeline) startsAtOldestDump() bool {
-	return len(tl.dumps) > 0 && (tl.dumps[0].HasEarlier || tl.isCut)
+// skipsCovered reports whether a search can skip the objects that the oldest dump covers. A repack
+// has given up the files that were deleted before it, and the dump has all others. A partial dump
+// proves nothing, and a damaged one may have been the oldest.
+func (tl *Timeline) skipsCovered() bool {
+	return len(tl.dumps) > 0 && tl.dumps[0].HasEarlier && !tl.dumps[0].isPartial() && !tl.hasDamage
 }
-
-// oldestDumpIsComplete is false after damage to any dump, since that may have been the oldest.
-func (tl *Timeline) oldestDumpIsComplete() bool { return !tl.dumps[0].isPartial() && !tl.hasDamage }
 
 // isUnguided reports whether an object counts in a search, and no guide knows it.
-func (tl *Timeline) isUnguided(at destination.Place, wantsCopies bool) bool {
+func (tl *Timeline) isUnguided(at destination.Place) bool {
 	id, _ := tl.guided.Get(placeKey(at))
 	knows := func(g *guide) bool { return g.destination == at.Destination && g.Summary.ID == id }
-	return !slices.ContainsFunc(tl.guides, knows) && tl.isSearched(at, wantsCopies)
+	return !slices.ContainsFunc(tl.guides, knows) && tl.isSearched(at)
 }
 
 // guideOf returns the guide that is used for the frames of a dump, or nil.
@@ -230,20 +208,29 @@ func (tl *Timeline) DropGuides() {
 
 // ask calls fn for each guide, and stops using one that fails.
 func (tl *Timeline) ask(ctx context.Context, fn func(*guide) error) {
-	for i, g := range tl.guides {
-		if tl.Err() != nil || ctx.Err() != nil {
+	for _, g := range tl.guides {
+		tl.askOne(ctx, g, fn)
+	}
+}
+
+func (tl *Timeline) askOne(ctx context.Context, g *guide, fn func(*guide) error) {
+	if tl.Err() != nil || ctx.Err() != nil {
+		return
+	}
+	if err := fn(g); err != nil && ctx.Err() == nil {
+		if g.lines != nil { // nothing can take the place of a local guide
+			tl.failure = err
 			return
 		}
-		if err := fn(g); err != nil && ctx.Err() == nil {
-			tl.warnOfGuide(g.destination, g.Summary.ID, err)
-			tl.guides, tl.hasLostGuide = slices.Delete(slices.Clone(tl.guides), i, i+1), true
-		}
+		tl.warnOfGuide(g.destination, g.Summary.ID, err)
+		tl.guides = slices.DeleteFunc(slices.Clone(tl.guides), func(other *guide) bool { return other == g })
+		tl.hasLostGuide = true
 	}
 }
 
 // readUnguided calls fn for the entries that keep accepts, of all that no guide knows.
 func (tl *Timeline) readUnguided(
-	ctx context.Context, wantsCopies bool, keep func(*container.Entry) bool, fn func(*container.Entry),
+	ctx context.Context, keep func(*container.Entry) bool, fn func(*container.Entry),
 ) {
 	for _, d := range tl.dumps {
 		if tl.guideOf(d.ID) != nil || len(d.from) == 0 || tl.Err() != nil {
@@ -254,7 +241,7 @@ func (tl *Timeline) readUnguided(
 				d.ID, container.ErrDamaged)
 		}
 	}
-	unguided := env.Filter(tl.candidates, func(at destination.Place) bool { return tl.isUnguided(at, wantsCopies) })
+	unguided := env.Filter(tl.candidates, func(at destination.Place) bool { return tl.isUnguided(at) })
 	tl.readIndexes(ctx, tl.withoutOldCold(ctx, unguided), func(e *container.Entry) {
 		if keep(e) {
 			fn(e)
@@ -289,18 +276,12 @@ func (tl *Timeline) Files(
 	ctx context.Context, q Selection, keep func(*container.Entry) bool, fn func(*container.Entry),
 ) {
 	isWanted := func(e *container.Entry) bool { return e.Type() != unix.S_IFDIR && keep(e) }
-	tl.readUnguided(ctx, false, isWanted, fn)
-	tl.readGuided(ctx, false, func(g *guide, pieces map[uint64]bool) error { return g.findFiles(q, pieces) },
-		func(h *head) bool {
-			return slices.ContainsFunc(h.links, func(l headLink) bool {
-				_, base := l.split()
-				return q.Dirs[l.dir] || q.Names[Name{l.dir, string(base)}]
-			})
-		}, func(e *container.Entry) {
-			if isWanted(e) {
-				fn(e)
-			}
-		})
+	tl.readUnguided(ctx, isWanted, fn)
+	tl.readGuided(ctx, question{names: q}, func(e *container.Entry) {
+		if isWanted(e) {
+			fn(e)
+		}
+	})
 }
 
 // inodeBatch is how many inodes share a round of questions to the guides.
@@ -320,27 +301,15 @@ func (set Inodes) Has(ino format.Ino) bool { return set.keys.Has(InoKey(ino)) }
 
 // EntriesOf calls fn for all entries of some inodes.
 func (tl *Timeline) EntriesOf(ctx context.Context, set Inodes, fn func(*container.Entry)) {
-	tl.readUnguided(ctx, true, func(e *container.Entry) bool { return set.Has(e.Ino) }, fn)
+	tl.readUnguided(ctx, func(e *container.Entry) bool { return set.Has(e.Ino) }, fn)
 	var batch []format.Ino
 	for key := range set.keys.Scan("") {
 		if batch = append(batch, format.Ino(lastNumber(key))); len(batch) == inodeBatch {
-			tl.readInodes(ctx, true, batch, fn)
+			tl.readGuided(ctx, question{inodes: batch}, fn)
 			batch = batch[:0]
 		}
 	}
-	tl.readInodes(ctx, true, batch, fn)
-}
-
-// readInodes calls fn for the entries that the guides know of some inodes, which are in order.
-func (tl *Timeline) readInodes(ctx context.Context, wantsCopies bool, inos []format.Ino, fn func(*container.Entry)) {
-	if len(inos) == 0 {
-		return
-	}
-	tl.readGuided(ctx, wantsCopies, func(g *guide, pieces map[uint64]bool) error { return g.findInodes(inos, pieces) },
-		func(h *head) bool {
-			_, ok := slices.BinarySearch(inos, h.ino)
-			return ok
-		}, fn)
+	tl.readGuided(ctx, question{inodes: batch}, fn)
 }
 
 // IsExpired reports whether an inode was last seen before the oldest dump. A repack may have

@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/objects"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 )
@@ -26,6 +27,8 @@ import (
 // before. No time of day has a part in this.
 type Timeline struct {
 	Space *spill.Space // holds all that grows with the number of inodes or objects
+	// DatesByObjects gives each entry of an index the time from which a tree has it.
+	DatesByObjects bool
 
 	env    *env.Env
 	report *env.Report
@@ -45,8 +48,8 @@ type Timeline struct {
 	beforeFork Inodes                     // see [Timeline.IsShared]
 	forgotten  map[destination.Place]bool // see [Timeline.Forget]
 
-	until time.Time // the end of the timeline, or zero
-	isCut bool      // a search does not need the dumps before the first one
+	until    time.Time // the end of the timeline, or zero
+	isStrict bool      // see [Open]
 
 	guides       []*guide
 	guided       *spill.Map // keyed by place: the ID of the dump whose guide knows the object
@@ -145,7 +148,20 @@ func (tl *Timeline) addDumps(name string, store destination.Store, h History, gu
 	return added
 }
 
+// failsFor reports whether an error ends a strict timeline. That passes over damage, which stays,
+// but not over a store that does not answer now, or from which a repack has deleted something.
+func (tl *Timeline) failsFor(err error) bool {
+	if !tl.isStrict || env.Is(err, container.ErrDamaged, spill.ErrDamaged, objects.ErrCold, unix.EOPNOTSUPP) {
+		return false
+	}
+	tl.failure = env.First(tl.failure, err)
+	return true
+}
+
 func (tl *Timeline) noteDamage(id string, err error) {
+	if tl.failsFor(err) {
+		return
+	}
 	tl.hasDamage = true
 	tl.hasLostGuide = tl.hasLostGuide || tl.leads != nil // the leads leave out what the oldest dump covers
 	tl.env.Log.Warn("cannot read a dump: using another one, or the objects; check the destination, "+
@@ -184,7 +200,7 @@ func (tl *Timeline) readIndexBatch(ctx context.Context, list []destination.Place
 		err := tl.stores[at.Destination].ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
 			defer lock.Acquire()()
 			if tl.hasGeneration(fsid) {
-				fn(withMtimes(unalias(e)))
+				fn(tl.dated(unalias(e), at))
 			} else {
 				tl.hasForeign = true
 			}
@@ -202,7 +218,7 @@ func (tl *Timeline) failObject(at destination.Place, err error) {
 	if errors.Is(err, destination.ErrKeyGivenUp) && tl.branch.set != nil { // it must not fail each undelete
 		tl.failed.Put(placeKey(at), "")
 		tl.env.Rare.Warn("given up", "objects whose key is lost are not searched", "err", err)
-	} else if !errors.Is(err, unix.ENOENT) {
+	} else if !tl.failsFor(err) && !errors.Is(err, unix.ENOENT) {
 		tl.failed.Put(placeKey(at), "")
 		tl.env.Fail(tl.report, "cannot read the index of an object: files that only it has are left out",
 			at.Destination+": "+destination.ObjectKey(at.Object), err)

@@ -53,6 +53,29 @@ func (s Store) AsOf(ctx context.Context, e *env.Env, at time.Time) (Store, error
 	}), nil
 }
 
+// ShownFrom returns the earliest time from t on for which [Store.AsOf] has those of some keys that
+// exist.
+func (s Store) ShownFrom(ctx context.Context, t time.Time, keys ...string) (time.Time, error) {
+	if traits.DatesOf(s.bottom()) == traits.LooseDates {
+		return t, nil
+	}
+	if began, err := s.began(ctx); err != nil || began.After(t) {
+		return t, err
+	}
+	for _, key := range keys {
+		// A listing may have a more exact date than the answer for one key.
+		err := s.Each(ctx, path.Dir(key)+"/", func(o objects.Info) {
+			if o.Key == key && o.Modified.After(t) {
+				t = o.Modified
+			}
+		})
+		if err != nil {
+			return t, err
+		}
+	}
+	return t, nil
+}
+
 // isNamedAfter reports whether the name of a dump, a guide or an object has a time after t.
 func isNamedAfter(key string, t time.Time) bool { return env.TimeOf(path.Base(key)).After(t) }
 
@@ -144,6 +167,9 @@ type filter struct {
 
 // Traits is for [traits.Of].
 func (f filter) Traits() traits.Traits { return traits.Of(f.Store) }
+
+// Dates is for [traits.DatesOf].
+func (f filter) Dates() traits.Dates { return traits.DatesOf(f.Store) }
 
 func (f filter) Stat(ctx context.Context, key string) (objects.Info, error) {
 	o, err := f.Store.Stat(ctx, key)

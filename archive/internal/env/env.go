@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -140,7 +141,11 @@ func IsAnnouncedID(id string) bool {
 
 // TimeOf returns when an ID was made, or the zero time if it is none.
 func TimeOf(id string) time.Time {
-	t, _ := time.Parse(idLayout, id[:min(len(id), len(idLayout))])
+	t, err := time.Parse(idLayout, id[:min(len(id), len(idLayout))])
+	if end := len(idLayout + "-000000"); err == nil && len(id) >= end {
+		micros, _ := strconv.ParseUint(id[len(idLayout)+1:end], 10, 32)
+		t = t.Add(time.Duration(micros) * time.Microsecond)
+	}
 	return t
 }
 

@@ -117,6 +117,9 @@ func DecodePieces(b []byte, fileSize int64, readMap func(n int64) ([]byte, error
 
 func (t *Pieces) dataSize() int64 { return t.starts[len(t.ranges)] }
 
+// Ranges returns all ranges of the file that have data.
+func (t *Pieces) Ranges() Map { return t.ranges }
+
 // Len returns the number of pieces.
 func (t *Pieces) Len() int { return len(t.sums) / numberSize }
 

@@ -163,7 +163,7 @@ func (d *driller) isUsed() (isUsed bool, _ error) {
 
 // load starts as a restore does, from the address alone. It also reports the damage that a restore
 // would pass over.
-func (d *driller) load(ctx context.Context) (*catalog.Catalog, error) {
+func (d *driller) load(ctx context.Context) (*catalog.Tree, error) {
 	last, err := readReceipt(d.dir, d.name)
 	if err != nil {
 		return nil, err
@@ -200,7 +200,7 @@ func (d *driller) load(ctx context.Context) (*catalog.Catalog, error) {
 
 // offer gives a file to the sample of its kind. The listing shows each lost object, so finding one
 // is not left to chance.
-func (d *driller) offer(c *catalog.Catalog, e *container.Entry) {
+func (d *driller) offer(c *catalog.Tree, e *container.Entry) {
 	best := inode.CopyAt(e, d.name)
 	if origin := inode.SoleOrigin(e); origin != nil {
 		d.imported.offer(&container.Entry{Ino: e.Ino, Copies: []container.Copy{*origin}}, d.size)

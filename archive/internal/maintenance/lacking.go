@@ -75,7 +75,7 @@ type lacking struct {
 	env     *env.Env
 	example string
 
-	catalog *catalog.Catalog
+	catalog *catalog.Tree
 	dirs    *spill.Map // the directories of the volume, keyed by those of the catalog; 0 for none
 }
 

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/format"
@@ -103,7 +104,7 @@ func (u *User) limit(old *container.Entry, parent *client.Attrs) (e *container.E
 	}
 	if e.GID != gid && !slices.Contains(u.Groups, e.GID) {
 		e.GID = gid
-		makePrivate(e)
+		catalog.MakePrivate(e)
 		losses = append(losses, "you are not in the old group of a file, so only you can use it: change its mode")
 	}
 	e.Project = parent.Project

@@ -60,7 +60,7 @@ func (p *AsOf) Open(ctx context.Context, set *destination.Set, id string, addres
 
 // CheckReach fails if a catalog has no dump because a repack has deleted those of its time. Only
 // the first dump that is left says so, and the catalog may not have seen that one.
-func (p *AsOf) CheckReach(ctx context.Context, c *catalog.Catalog) error {
+func (p *AsOf) CheckReach(ctx context.Context, c *catalog.Tree) error {
 	if c.Dump != nil || p.At.IsZero() {
 		return nil
 	}
@@ -102,7 +102,7 @@ var errNoFile = errors.New("the destination has files, but this state of the vol
 	"restore another time with --at, into a new volume")
 
 // CheckHasFiles counts a failure if a catalog has only directories, although an object has a file.
-func (p *AsOf) CheckHasFiles(ctx context.Context, c *catalog.Catalog) error {
+func (p *AsOf) CheckHasFiles(ctx context.Context, c *catalog.Tree) error {
 	if p.Report.Bytes > 0 || p.Report.Failed > 0 {
 		return nil
 	}

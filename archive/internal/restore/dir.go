@@ -70,8 +70,13 @@ func isValidName(name string) bool {
 		!strings.ContainsAny(name, "/\x00")
 }
 
+// CanBeMade reports whether a file of a volume can have a name.
+func CanBeMade(n catalog.Name) bool {
+	return isValidName(n.Base) && (n.Dir != format.RootIno || n.Base != container.Dir)
+}
+
 func spotIn(d *dir, name string) (spot, error) {
-	if !isValidName(name) || d.ino == format.RootIno && name == container.Dir {
+	if !CanBeMade(catalog.Name{Dir: d.ino, Base: name}) {
 		return spot{}, errBadName
 	}
 	return spot{d, name}, nil
@@ -201,6 +206,8 @@ func dirNames(l container.Link) []string {
 	return names[:len(names)-1]
 }
 
+const unknownDir = "the archive does not know the owner and the mode of a directory: it belongs to root; change that"
+
 // standIn returns a directory for a link whose own directory has no entry, at the path that the
 // link recalls. The old permissions are not known, so only root can use this one.
 func (b *builder) standIn(l container.Link) (d *dir, err error) {
@@ -217,7 +224,7 @@ func (b *builder) standIn(l container.Link) (d *dir, err error) {
 	if d, err = b.rootDir(d, names[len(names)-1], isPrivate); err != nil {
 		return nil, err
 	}
-	b.warn("the archive does not know the owner and the mode of a directory: it belongs to root; change that", d.path)
+	b.warn(unknownDir, d.path)
 	return d, nil
 }
 

@@ -281,9 +281,3 @@ func dropPrivileges(e *container.Entry) (dropped []string) {
 	e.Xattrs = slices.DeleteFunc(e.Xattrs, func(x container.Xattr) bool { return x.Name == capabilities })
 	return dropped
 }
-
-// makePrivate takes from all users but the owner the right to use a file.
-func makePrivate(e *container.Entry) {
-	e.Mode &^= 0o77
-	e.Xattrs = slices.DeleteFunc(e.Xattrs, func(x container.Xattr) bool { return x.Name == accessACL })
-}

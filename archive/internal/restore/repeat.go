@@ -31,13 +31,13 @@ type Heritage struct {
 	Began      time.Time `json:"began"`
 	Entered    []string  `json:"entered"` // the destinations whose registers have the heritage
 
-	catalog *catalog.Catalog
+	catalog *catalog.Tree
 	ends    map[string]time.Time // keyed by destination: from when on nothing is inherited; may be zero
 }
 
 // HeritageOf returns what a restore of a catalog at a time inherits. The time may be zero.
 func (from *Destinations) HeritageOf(
-	ctx context.Context, c *catalog.Catalog, generation uint64, at, began time.Time,
+	ctx context.Context, c *catalog.Tree, generation uint64, at, began time.Time,
 ) (*Heritage, error) {
 	h := &Heritage{Generation: generation, Began: began, catalog: c, ends: make(map[string]time.Time)}
 	if c.Dump != nil {

@@ -20,28 +20,15 @@ import (
 // rebuild is one restore. Inode numbers in entries are those of the lost volume.
 type rebuild struct {
 	*builder
-	catalog *catalog.Catalog
-	holders catalog.Holders // considers only the inodes of catalog.Entries that can be restored
+	catalog *catalog.Tree
 	dirs    dirMap
-	lacking *catalog.Entries // files whose data the destinations do not have
-	lostDir *dir             // nil until it is needed
+	lostDir *dir // nil until it is needed
 }
 
 // Rebuild makes all inodes of a catalog. It finishes what an interrupted call has begun.
-func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Report) error {
-	b := &rebuild{
-		builder: m.newBuilder(ctx, c.Timeline, r), catalog: c,
-		holders: c.NewHolders(), dirs: dirMap{c.Space.NewMap()}, lacking: c.NewSet(),
-	}
+func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Tree, r *env.Report) error {
+	b := &rebuild{builder: m.newBuilder(ctx, c.Timeline, r), catalog: c, dirs: dirMap{c.Space.NewMap()}}
 	b.dirs.set(format.RootIno, b.root)
-	for e := range c.Entries.All() {
-		if err := b.stopped(); err != nil {
-			return err
-		}
-		if c.CanRestore(e) {
-			b.holders.Add(e)
-		}
-	}
 	if root := b.dirEntry(format.RootIno); root != nil {
 		lost, err := b.fill(format.RootIno, root)
 		b.reportXattrs(".", lost)
@@ -50,18 +37,8 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Catalog, r *env.Repor
 		}
 	}
 	b.makeDirs()
-	err := c.EachFile(ctx, func(e *container.Entry) error {
-		if c.CanRestore(e) {
-			b.restoreSoon(e)
-		} else {
-			b.lacking.Add(&container.Entry{Ino: e.Ino, Seq: e.Seq, Seen: e.Seen, UID: e.UID, Links: e.Links})
-		}
-		return b.stopped()
-	})
+	err := c.EachNode(ctx, func(n catalog.Node) error { b.restoreNode(n); return b.stopped() })
 	b.flush()
-	if err == nil {
-		err = b.restorePredecessors()
-	}
 	if err != nil {
 		return err
 	}
@@ -99,8 +76,7 @@ func (b *rebuild) dirEntry(old format.Ino) *container.Entry {
 	return nil
 }
 
-// makeDirs first makes the directories that entries connect with the root, so that none of the
-// directories that stand in for missing entries takes one of their names.
+// makeDirs first makes the directories that are connected with the root, a level at a time.
 func (b *rebuild) makeDirs() {
 	newMap := b.catalog.Space.NewMap
 	children, byLength := newMap(), newMap()
@@ -114,7 +90,7 @@ func (b *rebuild) makeDirs() {
 			continue
 		}
 		byLength.Put(spill.Key(uint64(len(e.Path())), uint64(e.Ino)), "") // a loop is cut at the same place each time
-		if len(e.Links) > 0 && b.holders.Allows(e, e.Links[0]) {
+		if b.catalog.HasName(e) {
 			children.Put(spill.Key(uint64(e.Links[0].Dir), uint64(e.Ino)), "")
 		}
 	}
@@ -152,13 +128,47 @@ func (b *rebuild) makeDirs() {
 	}
 }
 
+func (b *rebuild) restoreNode(n catalog.Node) {
+	if n.Fate == catalog.Present {
+		b.restoreSoon(n.Entry)
+		return
+	}
+	b.flush()
+	switch b.explain(n, b.spotOf); {
+	case n.Fate == catalog.Predecessor:
+		b.restoreFile(n.Entry, n.Links, true)
+	case n.Fate == catalog.Outdated:
+	case b.catalog.CanRestore(n.Entry):
+		b.restoreFile(n.Entry, nil, false)
+	default:
+		b.fail("cannot restore a file", n.Path(), catalog.ErrNotArchived)
+	}
+}
+
+// explain tells of names that get other contents than they had.
+func (b *builder) explain(n catalog.Node, spotOf func(container.Link) (spot, error)) {
+	if n.IsElsewhere {
+		b.warn("older contents come from a directory that was replaced: only their owner can use them", n.Path())
+	}
+	if n.Fate != catalog.Outdated {
+		return
+	}
+	for _, l := range n.Links {
+		if at, err := spotOf(l); err == nil {
+			b.warn("a file has older contents: it was replaced by a file that was not copied; tell its owner",
+				at.path())
+		}
+	}
+}
+
 func (b *rebuild) restoreSoon(e *container.Entry) {
 	var parent *dir
-	if len(e.Links) == 1 && b.holders.Allows(e, e.Links[0]) {
+	if len(e.Links) == 1 && !catalog.IsStandIn(e) {
 		parent, _ = b.dirs.get(e.Links[0].Dir)
 	}
 	if !isDir(e) {
-		b.enqueue(b.shortcut(*e, parent), func(q *queued) { b.count(&q.entry) }, func() { b.restoreFile(e, false) })
+		b.enqueue(b.shortcut(*e, parent), func(q *queued) { b.count(&q.entry) },
+			func() { b.restoreFile(e, e.Links, false) })
 		return
 	}
 	b.enqueue(b.shortcut(*e, parent), func(q *queued) {
@@ -182,8 +192,10 @@ func (b *rebuild) restoreDir(e *container.Entry) {
 		return d, err
 	}
 	d, err := (*dir)(nil), errBadName
-	if len(e.Links) > 0 {
-		d, err = makeAt(b.spotOf(e, e.Links[0]))
+	if b.catalog.HasName(e) {
+		d, err = makeAt(b.spotOf(e.Links[0]))
+	} else if len(e.Links) > 0 {
+		err = errTaken
 	}
 	if why := err; env.Is(why, unix.EEXIST, errBadName, errLoop) {
 		if d, err = makeAt(b.lostSpot(e)); err == nil {
@@ -193,22 +205,21 @@ func (b *rebuild) restoreDir(e *container.Entry) {
 	if err != nil {
 		b.fail("cannot restore a directory: its files go to "+inode.LostDir, e.Path(), err)
 		d, _ = b.lostDirOf(e.Ino)
+	} else if catalog.IsStandIn(e) {
+		b.warn(unknownDir, d.path)
 	} else {
 		b.count(e)
 	}
 	b.dirs.set(e.Ino, d)
 }
 
-// spotOf returns the place of a name of e.
-func (b *rebuild) spotOf(e *container.Entry, l container.Link) (spot, error) {
-	if !b.holders.Allows(e, l) {
-		return spot{}, errTaken
-	}
+// spotOf returns the place of a name.
+func (b *rebuild) spotOf(l container.Link) (spot, error) {
 	d, isKnown := b.dirs.get(l.Dir)
 	if !isKnown {
 		if parent := b.dirEntry(l.Dir); parent != nil {
 			b.restoreDir(parent)
-		} else if made, err := b.standInOrLost(l); err != nil {
+		} else if made, err := b.lostDirOf(l.Dir); err != nil {
 			return spot{}, err
 		} else {
 			b.dirs.set(l.Dir, made)
@@ -219,13 +230,6 @@ func (b *rebuild) spotOf(e *container.Entry, l container.Link) (spot, error) {
 		return spot{}, errLoop
 	}
 	return spotIn(d, baseOf(l))
-}
-
-func (b *rebuild) standInOrLost(l container.Link) (*dir, error) {
-	if d, err := b.standIn(l); err == nil {
-		return d, nil
-	}
-	return b.lostDirOf(l.Dir)
 }
 
 // lostDirOf returns lost+found/INO, which only root can use. If a user has taken the name
@@ -255,12 +259,12 @@ func (b *rebuild) lostSpot(e *container.Entry) (spot, error) {
 
 // restoreFile makes an inode that is not a directory. One that can have none of its names goes to
 // lost+found: a dump takes time, so two of its files may have one name.
-func (b *rebuild) restoreFile(e *container.Entry, isPredecessor bool) {
+func (b *rebuild) restoreFile(e *container.Entry, links []container.Link, isPredecessor bool) {
 	var names []spot
-	for _, l := range e.Links {
-		if at, err := b.spotOf(e, l); err == nil {
+	for _, l := range links {
+		if at, err := b.spotOf(l); err == nil {
 			names = append(names, at)
-		} else if !env.Is(err, errTaken, errBadName) {
+		} else if !env.Is(err, errBadName) {
 			b.fail("cannot restore a name of a file", string(l.Path), err)
 		}
 	}
@@ -287,57 +291,4 @@ func (b *rebuild) restoreFile(e *container.Entry, isPredecessor bool) {
 		return
 	}
 	b.count(e)
-}
-
-// restorePredecessors gives the names of the files that have no data to the files that they
-// replaced.
-func (b *rebuild) restorePredecessors() error {
-	isFilled := func(l container.Link) bool {
-		d, _ := b.dirs.get(l.Dir)
-		if d == nil || !isValidName(baseOf(l)) {
-			return false
-		}
-		o, err := b.look(spot{d, baseOf(l)})
-		return err == nil && o != nil && o.mode&unix.S_IFMT == unix.S_IFREG
-	}
-	search := b.catalog.NewPredecessors()
-	for e := range b.lacking.All() {
-		for _, l := range e.Links {
-			if err := b.stopped(); err != nil {
-				return err
-			}
-			if !isFilled(l) {
-				search.Want(l, e.UID)
-			}
-		}
-	}
-	err := search.Each(b.ctx, func(p catalog.Predecessor) error {
-		if p.IsElsewhere {
-			makePrivate(p.Entry)
-			b.warn("older contents come from a directory that was replaced: only their owner can use them", p.Path())
-		}
-		b.restoreFile(p.Entry, true)
-		return b.stopped()
-	})
-	if err != nil {
-		return err
-	}
-	for e := range b.lacking.All() {
-		if err := b.stopped(); err != nil {
-			return err
-		}
-		var left []string
-		for _, l := range e.Links {
-			if b.holders.IsSuperseded(e, l) || !isFilled(l) {
-				left = append(left, string(l.Path))
-			} else if d, _ := b.dirs.get(l.Dir); d != nil {
-				b.warn("a file has older contents: it was replaced by a file that was not copied; tell its owner",
-					spot{d, baseOf(l)}.path())
-			}
-		}
-		if left != nil {
-			b.fail("cannot restore a file", left[0], catalog.ErrNotArchived)
-		}
-	}
-	return b.stopped()
 }

@@ -4,7 +4,7 @@ package restore
 
 import (
 	"fmt"
-	"maps"
+	"iter"
 	"slices"
 	"strings"
 
@@ -20,96 +20,136 @@ import (
 // moved since, or has other contents now, gets a new inode at its old place.
 type rewind struct {
 	*builder
-	*past
-	to      string // the directory that gets the top, or empty for its own
-	holders catalog.Holders
-	places  map[format.Ino]outcome // keyed by the inode numbers in entries
-	copies  map[format.Ino]*dir    // the directories that this run or an earlier one has made, keyed likewise
-	ownDirs map[format.Ino]bool    // the directories that a user gets even if they are empty, keyed likewise
+	tree *catalog.Tree
+	to   string // the directory that gets the top, or empty for its own
+
+	// base is a directory of the volume, and above are the directories that were between it and the
+	// top, from the top down.
+	base  *dir
+	above []*container.Entry
+	top   catalog.Name // the name that the top gets
+	old   catalog.Name // the name that it had; without a base for the root
+
+	// These are keyed by the inode numbers in entries.
+	dirs   *catalog.Entries
+	places map[format.Ino]outcome
+	copies map[format.Ino]*dir // the directories that this run or an earlier one has made
 }
 
 var (
-	errSuperseded = fmt.Errorf("a later directory had its name: %w", unix.EEXIST)
-	errOtherFile  = fmt.Errorf("another file, or another version, has its name: move that away, or use --to: %w",
+	errOtherFile = fmt.Errorf("another file, or another version, has its name: move that away, or use --to: %w",
 		unix.EEXIST)
-	errNoDirectory = fmt.Errorf("the archive has no record of its directory: undelete it without --at: %w",
-		unix.ENOENT)
+	errNoDirectory = fmt.Errorf("the archive has no record of it: undelete them without --at: %w", unix.ENOENT)
+	errNotThen     = fmt.Errorf("the archive knew nothing at that path at that time; "+
+		"'scoutfs archive versions' lists the times of a file: %w", unix.ENOENT)
 )
 
-func (b *builder) rewind(top, to string) error {
-	w := &rewind{builder: b, to: to, places: make(map[format.Ino]outcome), copies: make(map[format.Ino]*dir)}
-	err := b.timeline.Search(b.ctx, func() (err error) {
-		w.past, err = findPast(b.ctx, b.env.Volume, b.timeline, top)
-		if err == nil && b.user != nil {
-			err = w.keepOwn()
-		}
+func (b *builder) rewind(q Request) (err error) {
+	w := &rewind{
+		builder: b, to: q.To, base: b.root, old: catalog.Name{Dir: format.RootIno}, dirs: b.timeline.NewSet(),
+		places: make(map[format.Ino]outcome), copies: make(map[format.Ino]*dir),
+	}
+	b.isExact = true
+	if w.tree, err = b.timeline.Browse(b.ctx, q.At); err != nil {
 		return err
-	})
-	if err != nil {
-		return env.Wrap(err, "%s", b.shown(top))
 	}
-	b.isExact, w.holders = true, b.timeline.NewHolders()
-	levels := make(map[int][]format.Ino) // the directories that existed for certain, by their depth
-	for _, ino := range sortedKeys(w.dirs) {
-		if e := w.all.Get(ino); e != nil && ino != format.RootIno && !b.timeline.IsLate(e) {
-			depth := strings.Count(e.Path(), "/")
-			e.Links = w.linksOf(e)
-			w.holders.Add(e)
-			if b.user == nil || w.ownDirs[ino] {
-				levels[depth] = append(levels[depth], ino)
-			}
-		}
+	top := catalog.NewSelection()
+	if q.Path == "." {
+		top.Dirs[format.RootIno] = true
+	} else if w.findTop(strings.Split(q.Path, "/")) {
+		top.With(w.old)
 	}
-	for e := range w.files.All() {
-		if e.Links = w.linksOf(e); b.timeline.CanRestore(e) {
-			w.holders.Add(e)
-		}
+	nodes, err := w.tree.Below(b.ctx, top)
+	if err == nil {
+		err = w.makeAll(nodes, top.Dirs[format.RootIno])
 	}
-	if err := w.makeParent(); err != nil {
-		return env.First(b.stopped(), err)
-	}
-	for _, depth := range slices.Sorted(maps.Keys(levels)) {
-		for _, ino := range levels[depth] {
-			if e := w.all.Get(ino); e != nil && b.stopped() == nil {
-				w.rewindSoon(e)
-			}
-		}
-		b.flush()
-	}
-	for e := range w.files.All() {
-		if b.stopped() != nil {
-			break
-		}
-		w.rewindSoon(e)
-	}
-	b.flush()
-	if b.planned != nil || b.stopped() != nil {
-		return b.stopped()
+	if err = env.First(b.stopped(), err); err != nil || b.planned != nil {
+		return env.Wrap(err, "%s", b.shown(q.Path))
 	}
 	for _, ino := range sortedKeys(w.copies) {
-		if e := w.all.Get(ino); e != nil {
+		if e := w.dirs.Get(ino); e != nil {
 			b.setTimes(w.copies[ino], e)
 		}
 	}
 	return env.First(b.stopped(), b.env.Volume.Commit())
 }
 
-// keepOwn leaves out all that the user must not get. If that is everything, the error is the same
-// as for a path that had nothing.
-func (w *rewind) keepOwn() error {
-	t := &locator{volume: w.env.Volume, deleted: w.all, alive: make(map[format.Ino]bool)}
-	t.isAbandoned = w.builder.timeline.IsAbandoned()
-	s := w.user.sightOf(t, func(dir format.Ino) bool { return w.dirs[dir] })
-	isInside := func(e *container.Entry) bool { return len(w.linksOf(e)) > 0 }
-	var files int
-	w.files, files = s.own(w.builder.timeline, w.files, isInside)
-	w.ownDirs = make(map[format.Ino]bool)
-	for ino := range w.dirs {
-		if e := w.all.Get(ino); e != nil && s.owns(e) && s.narrow(e) {
-			w.ownDirs[ino] = true
+// findTop follows the names from the root. If they lead nowhere, the top or a directory above it
+// may have been renamed since, so it starts again from those of today.
+func (w *rewind) findTop(names []string) bool {
+	today := []*dir{w.root}
+	for i, name := range names {
+		st, err := w.env.Volume.Lookup(today[i].ino, name)
+		if err != nil || w.tree.IsAbandoned() { // the numbers of its inodes mean nothing today
+			break
+		}
+		today = append(today, spot{today[i], name}.holding(st.Ino))
+	}
+	bases := slices.Clone(today[:min(len(today), len(names))])
+	slices.Reverse(bases[1:])
+	for _, w.base = range bases {
+		w.above = nil
+		for dir, rest := w.base.ino, names[w.base.depth:]; ; rest = rest[1:] {
+			w.top = catalog.Name{Dir: dir, Base: rest[0]}
+			e := w.tree.Lookup(w.ctx, w.top)
+			if w.old = w.top; e != nil && len(rest) == 1 {
+				return true
+			}
+			if e == nil || !isDir(e) {
+				break
+			}
+			w.above, dir = append(w.above, e), e.Ino
 		}
 	}
-	if files+len(w.ownDirs) == 0 {
+	if len(today) <= len(names) {
+		return false
+	}
+	w.base, w.above = today[len(names)-1], nil
+	w.top = catalog.Name{Dir: w.base.ino, Base: names[len(names)-1]}
+	heir := w.tree.Inode(w.ctx, today[len(names)].ino)
+	return heir != nil && slices.ContainsFunc(heir.Links, func(l container.Link) bool {
+		w.old = catalog.NameOf(l)
+		e := w.tree.Lookup(w.ctx, w.old)
+		return e != nil && e.Ino == heir.Ino
+	})
+}
+
+// makeAll leaves out all that a user must not get. If that is everything, the error is the same as
+// for a path that had nothing.
+func (w *rewind) makeAll(nodes iter.Seq2[int, catalog.Node], isRoot bool) error {
+	t := &locator{volume: w.env.Volume, alive: make(map[format.Ino]bool), isAbandoned: w.tree.IsAbandoned()}
+	s := w.user.sightOf(t, func(dir format.Ino) bool {
+		isAbove := slices.ContainsFunc(w.above, func(e *container.Entry) bool { return e.Ino == dir })
+		return !isAbove && w.dirs.Get(dir) != nil || isRoot && dir == format.RootIno
+	})
+	s.entryOf = func(dir format.Ino) *container.Entry {
+		if e := w.dirs.Get(dir); e != nil {
+			return e
+		}
+		return w.tree.Inode(w.ctx, dir)
+	}
+	last := 0
+	for round, n := range nodes {
+		if isDir(n.Entry) {
+			w.dirs.Add(n.Entry)
+		}
+		if w.user != nil && !(s.owns(n.Entry) && s.narrow(n.Entry)) {
+			continue
+		}
+		if last == 0 {
+			if err := w.makeParent(); err != nil {
+				return err
+			}
+		}
+		if round != last {
+			w.flush()
+		}
+		if last = round; w.stopped() != nil {
+			break
+		}
+		w.rewindSoon(n)
+	}
+	if w.flush(); last == 0 && (!isRoot || w.user != nil) {
 		return errNotThen
 	}
 	return nil
@@ -117,13 +157,11 @@ func (w *rewind) keepOwn() error {
 
 // makeParent makes the directory that gets the top, and those above it.
 func (w *rewind) makeParent() (err error) {
-	d, old := w.base, w.name.Dir
-	if w.dirs[format.RootIno] {
-		d, old = w.root, format.RootIno
-	}
+	d := w.base
+	above := w.above
 	if w.to != "" {
 		// The directories above the top may have kept users out, so new ones admit only the caller.
-		d, w.above = w.root, nil
+		d, above = w.root, nil
 		for name := range strings.SplitSeq(w.to, "/") {
 			if name == "." {
 				continue
@@ -133,7 +171,8 @@ func (w *rewind) makeParent() (err error) {
 			}
 		}
 	}
-	for _, e := range w.above {
+	for _, e := range above {
+		w.dirs.Add(e)
 		at, err := spotIn(d, baseOf(e.Links[0]))
 		if err == nil {
 			d, err = w.rewindDir(e, at)
@@ -142,15 +181,22 @@ func (w *rewind) makeParent() (err error) {
 			return env.Wrap(err, "make the directory %s: use --to", w.shown(e.Path()))
 		}
 	}
-	w.places[old] = outcome{dir: d}
+	w.places[w.old.Dir] = outcome{dir: d}
 	return nil
 }
 
-func (w *rewind) rewindSoon(e *container.Entry) {
-	e.Links = w.linksOf(e)
+func (w *rewind) rewindSoon(n catalog.Node) {
+	if w.explain(n, w.spotOf); n.Fate == catalog.Outdated {
+		return
+	}
+	e := n.Entry
+	if n.Fate == catalog.Displaced {
+		w.fail("cannot bring back the files of a directory", e.Path(), errNoDirectory)
+		return
+	}
 	dropAnchors(e)
 	var parent *dir
-	if len(e.Links) == 1 && w.holders.Allows(e, e.Links[0]) {
+	if len(e.Links) == 1 && (w.top == w.old || catalog.NameOf(e.Links[0]) != w.old) && !catalog.IsStandIn(e) {
 		parent = w.places[e.Links[0].Dir].dir
 	}
 	if !isDir(e) {
@@ -179,7 +225,9 @@ func (w *rewind) rewindDir(e *container.Entry, at spot) (*dir, error) {
 	if err == nil && (isNew || isCopy) {
 		w.copies[e.Ino] = d
 	}
-	if isNew {
+	if isNew && catalog.IsStandIn(e) {
+		w.warn(unknownDir, d.path)
+	} else if isNew {
 		w.done(e, at)
 	}
 	return d, err
@@ -190,49 +238,40 @@ func (w *rewind) placeOf(old format.Ino) outcome {
 	if o, ok := w.places[old]; ok {
 		return o
 	}
-	e := w.all.Get(old)
-	if e == nil || len(w.linksOf(e)) == 0 {
-		return outcome{err: errNoDirectory}
+	e := w.dirs.Get(old)
+	if e == nil {
+		return outcome{err: env.First(w.stopped(), errLoop)}
 	}
-	w.places[old] = outcome{err: errLoop}
 	var o outcome
-	at, err := w.spotOf(e, w.linksOf(e)[0])
+	at, err := w.spotOf(e.Links[0])
 	if o.err = err; err == nil {
 		o.dir, o.err = w.rewindDir(e, at)
 	}
-	if o.err != nil && o.err != errSuperseded {
+	if o.err != nil {
 		w.fail("cannot bring back a directory", e.Path(), o.err)
 	}
 	w.places[old] = o
 	return o
 }
 
-func (w *rewind) spotOf(e *container.Entry, l container.Link) (spot, error) {
-	if !w.holders.Allows(e, l) {
-		return spot{}, errSuperseded
-	}
-	o := w.placeOf(l.Dir)
+func (w *rewind) spotOf(l container.Link) (spot, error) {
+	o, name := w.placeOf(l.Dir), catalog.NameOf(l)
 	if o.err != nil {
 		return spot{}, o.err
 	}
-	return spotIn(o.dir, baseOf(l))
-}
-
-// isSuperseded reports whether a later inode had a name, or that of a directory above it.
-func (w *rewind) isSuperseded(e *container.Entry, l container.Link) bool {
-	return w.holders.IsSuperseded(e, l) || w.placeOf(l.Dir).err == errSuperseded
+	if name == w.old {
+		name = w.top
+	}
+	return spotIn(o.dir, name.Base)
 }
 
 func (w *rewind) rewindFile(e *container.Entry) {
-	isOlder, lacks := w.builder.timeline.ChooseVersion(w.ctx, e)
+	isOlder, lacks := w.tree.ChooseVersion(w.ctx, e)
 	var names []spot
 	for _, l := range e.Links {
-		if w.isSuperseded(e, l) {
-			continue
-		}
 		at, err := spot{}, lacks
 		if err == nil {
-			at, err = w.spotOf(e, l)
+			at, err = w.spotOf(l)
 		}
 		if err != nil {
 			w.fail("cannot bring back a file", string(l.Path), err)

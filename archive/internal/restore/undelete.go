@@ -79,22 +79,22 @@ func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found
 }
 
 func (b *builder) undeleteFrom(branch catalog.Branch, q Request, failures *env.Report) (err error) {
-	if b.timeline, err = b.openTimeline(b.ctx, branch, q.At, failures); err != nil {
+	if b.timeline, err = b.openTimeline(b.ctx, branch, failures); err != nil {
 		return err
 	}
 	defer b.timeline.Close()
+	if !q.At.IsZero() {
+		return b.rewind(q)
+	}
 	if q.Path == "." {
 		b.timeline.DropGuides()
 	}
-	if q.At.IsZero() {
-		return b.revive(q.Path)
-	}
-	return b.rewind(q.Path, q.To)
+	return b.revive(q.Path)
 }
 
 // openTimeline returns a timeline for a search, without the objects that a repack may delete.
 func (m *Restorer) openTimeline(
-	ctx context.Context, branch catalog.Branch, at time.Time, r *env.Report,
+	ctx context.Context, branch catalog.Branch, r *env.Report,
 ) (*catalog.Timeline, error) {
 	// Read before the objects are listed: the record goes when its object is gone.
 	condemned, err := m.destinations.Condemned()
@@ -112,13 +112,6 @@ func (m *Restorer) openTimeline(
 		}
 	}
 	timeline.Forget(condemned)
-	if !at.IsZero() {
-		err = timeline.EndAt(ctx, at)
-	}
-	if err != nil {
-		timeline.Close()
-		return nil, err
-	}
 	return timeline, nil
 }
 
@@ -137,7 +130,7 @@ func (u *revival) search() *catalog.Entries {
 			return (!isSelective || q.Has(l) || u.hasRecordedPath(l)) && u.isInside(l)
 		})
 	}
-	wanted := u.timeline.NewEntries()
+	wanted := u.timeline.NewSet()
 	isWanted := func(e *container.Entry) bool { return isInside(e) && u.isDeleted(e.Ino) }
 	u.timeline.Files(u.ctx, q, isWanted, func(e *container.Entry) {
 		for _, l := range e.Links {
@@ -155,7 +148,7 @@ func (u *revival) search() *catalog.Entries {
 			p := u.ofDir(dir)
 			return p == nil || p.matched == len(u.top)
 		}
-		wanted, _ = u.user.sightOf(u.locator, isListed).own(u.timeline, wanted, isInside)
+		wanted = u.user.sightOf(u.locator, isListed).own(u.timeline, wanted, isInside)
 	}
 	return wanted
 }

@@ -125,11 +125,12 @@ type sight struct {
 	*locator
 	// isListed reports whether the search tells the names in a directory, which needs R_OK too.
 	isListed func(format.Ino) bool
+	entryOf  func(dir format.Ino) *container.Entry // returns nil for an unknown directory
 	known    map[format.Ino]bool
 }
 
 func (u *User) sightOf(t *locator, isListed func(format.Ino) bool) *sight {
-	return &sight{u, t, isListed, make(map[format.Ino]bool)}
+	return &sight{u, t, isListed, t.deleted.Get, make(map[format.Ino]bool)}
 }
 
 // hides reports whether the user must not learn of a name.
@@ -150,7 +151,7 @@ func (s *sight) reaches(old format.Ino) bool {
 			return false
 		}
 		_ = s.volume.Names(ino, func(n client.Name) bool { parent = n.Dir; return false })
-	} else if e := s.deleted.Get(old); e != nil && len(e.Links) > 0 && s.isAllowed(accessOf(e), want) {
+	} else if e := s.entryOf(old); e != nil && len(e.Links) > 0 && s.isAllowed(accessOf(e), want) {
 		parent = e.Links[0].Dir
 	}
 	s.known[old] = old == format.RootIno || parent != 0 && s.reaches(parent)
@@ -168,15 +169,14 @@ func (s *sight) narrow(e *container.Entry) bool {
 // own returns the user's part of some entries. isWanted gets each with the names that are left.
 func (s *sight) own(
 	timeline *catalog.Timeline, all *catalog.Entries, isWanted func(*container.Entry) bool,
-) (_ *catalog.Entries, n int) {
+) *catalog.Entries {
 	own := timeline.NewSet()
 	for e := range all.All() {
 		if s.owns(e) && s.narrow(e) && isWanted(e) {
 			own.Add(e)
-			n++
 		}
 	}
-	return own, n
+	return own
 }
 
 // timelineReport returns the report for the failures of a timeline, which may name the files of

@@ -98,11 +98,12 @@ func (m *Restorer) versionsIn(
 	ctx context.Context, branch catalog.Branch, q Request, now format.Ino, failures *env.Report,
 ) (list []Version, _ error) {
 	v := m.env.Volume
-	timeline, err := m.openTimeline(ctx, branch, time.Time{}, failures)
+	timeline, err := m.openTimeline(ctx, branch, failures)
 	if err != nil {
 		return nil, err
 	}
 	defer timeline.Close()
+	timeline.DatesByObjects = true
 	t, err := newLocator(v, q.Path, timeline)
 	if err != nil {
 		return nil, err
@@ -157,7 +158,7 @@ func findVersions(
 		}
 		return false
 	}, nil)
-	first, known := make(map[versionID]sighting), timeline.NewEntries()
+	first, known := make(map[versionID]sighting), timeline.NewSet()
 	timeline.EntriesOf(ctx, inodes, func(e *container.Entry) {
 		if e.Type() != unix.S_IFREG || len(e.Links) == 0 {
 			return

@@ -1,0 +1,262 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package past
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io"
+	"math"
+	"os"
+	"slices"
+	"sort"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/objects"
+	"scoutfs/internal/base/spill"
+)
+
+const (
+	// maxInMemory is the size above which a copy without pieces goes to a temporary file.
+	maxInMemory = 16 << 20
+	// streamPieces is how many pieces a request fetches for a program that reads on.
+	streamPieces = 4
+)
+
+// Reader reads the data of a file. It gives no byte that a checksum has not confirmed.
+type Reader struct {
+	library *Library
+
+	turn   env.Lock // guards the following fields
+	file   *File
+	part   part
+	ranges layout.Map                         // all that have data, once a part was read
+	tables map[*container.Copy]*layout.Pieces // nil for a copy whose table is damaged
+	temp   *os.File
+}
+
+// part is a range of a file whose checksums are right.
+type part struct {
+	layout.Range
+	data   layout.Map
+	starts []int64     // where each range of data is in packed
+	packed io.ReaderAt // the ranges, one after the other
+}
+
+// NewReader opens a regular file. The caller must close the reader.
+func (l *Library) NewReader(f *File) (*Reader, error) {
+	r := &Reader{library: l, turn: env.NewLock(1), file: f, tables: make(map[*container.Copy]*layout.Pieces)}
+	if !f.HasData() {
+		r.part.End = math.MaxInt64
+	} else if f.Fate == catalog.Lacking || inode.SoleOrigin(f.Entry) != nil {
+		return nil, ErrNoCopy
+	}
+	return r, nil
+}
+
+// Close frees the temporary file.
+func (r *Reader) Close() {
+	defer r.turn.Acquire()()
+	if r.temp != nil {
+		r.temp.Close()
+	}
+}
+
+// Read returns n bytes from an offset on, or fewer at the end of the file.
+func (r *Reader) Read(off, n int64) ([]byte, error) {
+	defer r.turn.Acquire()()
+	b := make([]byte, max(min(n, r.file.Size-off), 0))
+	for pos, end := off, off+int64(len(b)); pos < end; pos = r.part.End {
+		if pos < r.part.Off || pos >= r.part.End {
+			if err := r.load(pos); err != nil {
+				return nil, err
+			}
+		}
+		p := &r.part
+		for i := firstAfter(p.data, pos); i < len(p.data) && p.data[i].Off < end; i++ {
+			from, to := max(p.data[i].Off, pos), min(p.data[i].End, end)
+			if _, err := p.packed.ReadAt(b[from-off:to-off], p.starts[i]+from-p.data[i].Off); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return b, nil
+}
+
+// firstAfter returns the index of the first range that ends after an offset.
+func firstAfter(m layout.Map, off int64) int {
+	return sort.Search(len(m), func(i int) bool { return m[i].End > off })
+}
+
+// DataAfter returns the first range with data that ends after an offset. It is empty if there is
+// none.
+func (r *Reader) DataAfter(off int64) (layout.Range, error) {
+	defer r.turn.Acquire()()
+	m := layout.Whole(r.file.Size)
+	if r.file.DataBytes() < r.file.Size {
+		if r.part.End == 0 {
+			if err := r.load(off); err != nil {
+				return layout.Range{}, err
+			}
+		}
+		m = r.ranges
+	}
+	if i := firstAfter(m, off); i < len(m) {
+		return m[i], nil
+	}
+	return layout.Range{}, nil
+}
+
+// load reads the part that has an offset. If all objects are gone, a repack may have moved the
+// data.
+func (r *Reader) load(off int64) error {
+	err := r.tryCopies(off)
+	if err != ErrStale {
+		return err
+	}
+	r.library.refresh()
+	f, err := r.library.findOne(r.file, r.file.Name)
+	if err != nil || f.ID != r.file.ID {
+		return env.First(env.Ignore(err, ErrNotFound), ErrStale)
+	}
+	r.file = f
+	return r.tryCopies(off)
+}
+
+// copies returns those in the destinations that answer, in the order in which to try them.
+func (r *Reader) copies(set *destination.Set) (list []*container.Copy) {
+	costs := make(map[*container.Copy]int)
+	for i := range r.file.Copies {
+		c := &r.file.Copies[i]
+		d := set.Get(c.Destination)
+		if d.Address == "" || c.Size > r.file.Size {
+			continue
+		}
+		list, costs[c] = append(list, c), slices.Index(r.library.o.Addresses, d.Address)
+		if c.Damaged || d.Reads.IsSuspect() {
+			costs[c] += len(r.library.o.Addresses)
+		}
+	}
+	slices.SortStableFunc(list, func(x, y *container.Copy) int { return costs[x] - costs[y] })
+	return list
+}
+
+func (r *Reader) tryCopies(off int64) (failure error) {
+	l := r.library
+	set := l.data.Load()
+	var cold *container.Copy
+	for _, c := range r.copies(set) {
+		switch err := r.tryCopy(set, c, off); {
+		case err == nil:
+			return nil
+		case errors.Is(err, objects.ErrCold):
+			cold = cmp.Or(cold, c)
+		case destination.IsLost(err) && errors.Is(err, unix.ENOENT):
+		default:
+			l.blocks.clear() // the administrator may put the object right
+			l.env.Rare.Warn(c.Destination, "cannot read a copy: check its destination", "path", r.file.Path(),
+				"destination", c.Destination, "object", c.Object, "err", err)
+			failure = env.First(failure, err)
+		}
+	}
+	switch {
+	case cold != nil && l.o.MayFetch:
+		return env.First(set.Warm(l.ctx, destination.PlaceOf(cold)), ErrOrdered)
+	case cold != nil:
+		return ErrCold
+	}
+	return env.First(failure, ErrStale)
+}
+
+// tryCopy leaves no request open, since a destination may allow only one at a time.
+func (r *Reader) tryCopy(set *destination.Set, c *container.Copy, off int64) (err error) {
+	from := set.WithoutFetches().NewFetcher()
+	defer from.Close()
+	from.IsHasty = !isSlow(set.Get(c.Destination).Address)
+	table, ok := r.tables[c]
+	if !ok && c.Pieces != (container.Span{}) {
+		if table, err = from.Pieces(r.library.ctx, c); env.Ignore(err, layout.ErrBadPieces) != nil {
+			return err
+		}
+		r.tables[c] = table
+	}
+	if table == nil {
+		return r.readWhole(from, c)
+	}
+	return r.readPieces(from, c, table, off)
+}
+
+func (r *Reader) readPieces(from *destination.Fetcher, c *container.Copy, table *layout.Pieces, off int64) error {
+	first := min(table.At(off), table.Len()-1)
+	end := first + 1
+	if off > 0 && off == r.part.End {
+		end = min(first+streamPieces, table.Len())
+	}
+	span, packed := table.Span(first), make([]byte, 0, table.Stored(end-1).End-table.Stored(first).Off)
+	var data layout.Map
+	for i := first; i < end; i++ {
+		b, err := from.ReadPiece(r.library.ctx, c, table, i, end)
+		if err != nil && i == first {
+			return err
+		}
+		if err != nil { // the program may not come so far
+			break
+		}
+		span.End, packed, data = table.Span(i).End, append(packed, b...), append(data, table.Data(i)...)
+	}
+	if span.End == c.Size { // the file is longer than its copy if fallocate has extended it
+		span.End = math.MaxInt64
+	}
+	r.part, r.ranges = newPart(span, data, bytes.NewReader(packed)), table.Ranges()
+	return nil
+}
+
+func (r *Reader) readWhole(from *destination.Fetcher, c *container.Copy) (err error) {
+	var memory bytes.Buffer
+	out, isLarge := io.Writer(&memory), cmp.Or(destination.StoredBytes(c), c.Size) > maxInMemory
+	if isLarge {
+		if err := r.makeTemp(); err != nil {
+			return err
+		}
+		out = io.NewOffsetWriter(r.temp, 0)
+	}
+	data, err := from.Read(r.library.ctx, layout.WriterFunc(func(b []byte, _ int64) error {
+		_, err := out.Write(b)
+		return err
+	}), c)
+	if err != nil {
+		return err
+	}
+	r.part, r.ranges = newPart(layout.Range{End: math.MaxInt64}, data, bytes.NewReader(memory.Bytes())), data
+	if isLarge {
+		r.part.packed = r.temp
+	}
+	return nil
+}
+
+func (r *Reader) makeTemp() error {
+	if r.temp != nil {
+		return nil
+	}
+	dir, err := spill.TempDir(r.library.env.Spill.Dir, nil)
+	if err == nil {
+		r.temp, err = spill.CreateTemp(dir)
+	}
+	return env.Wrap(err, "make a temporary file: set TMPDIR")
+}
+
+func newPart(span layout.Range, data layout.Map, packed io.ReaderAt) part {
+	p := part{Range: span, data: data, packed: packed, starts: []int64{0}}
+	for i, r := range data {
+		p.starts = append(p.starts, p.starts[i]+r.End-r.Off)
+	}
+	return p
+}

@@ -1,0 +1,209 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package past
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/objects"
+	"scoutfs/internal/base/spill"
+)
+
+// reading is the part of a store that this package holds on to. It has no method that writes.
+type reading interface {
+	Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error)
+	Stat(ctx context.Context, key string) (objects.Info, error)
+	List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error]
+	Warm(ctx context.Context, key string) error
+	String() string
+}
+
+// readOnly makes an [objects.Store] of that part.
+type readOnly struct{ reading }
+
+func (readOnly) Put(context.Context, string, io.Reader, int64) error { return unix.EROFS }
+func (readOnly) Delete(context.Context, string) error                { return unix.EROFS }
+
+// Traits is for [traits.Of].
+func (s readOnly) Traits() traits.Traits { return traits.Of(s.reading) }
+
+// Dates is for [traits.DatesOf].
+func (s readOnly) Dates() traits.Dates { return traits.DatesOf(s.reading) }
+
+// listedOnce is the store for the names. It repeats its listings, so all times share them.
+type listedOnce struct {
+	readOnly
+	space *spill.Space
+	lists sync.Map // a *spill.Map for each prefix
+	stats sync.Map // the result for each key that a listing does not answer
+}
+
+// Warm orders nothing, since a search for names must cost no money.
+func (*listedOnce) Warm(context.Context, string) error { return nil }
+
+func decodeInfo(key, value string) objects.Info {
+	number := func(i int) int64 { return int64(spill.Number(value, i)) }
+	return objects.Info{
+		Key: strings.Clone(key), Size: number(0), Modified: time.Unix(number(1), number(2)),
+		Cold: value[3*8:] == "true",
+	}
+}
+
+func (s *listedOnce) listing(ctx context.Context, prefix string) (*spill.Map, error) {
+	if list, ok := s.lists.Load(prefix); ok {
+		return list.(*spill.Map), nil
+	}
+	list := s.space.NewMap()
+	for o, err := range s.reading.List(ctx, prefix) {
+		if err != nil {
+			return nil, err
+		}
+		numbers := spill.Key(uint64(o.Size), uint64(o.Modified.Unix()), uint64(o.Modified.Nanosecond()))
+		list.Put(o.Key, numbers+strconv.FormatBool(o.Cold))
+		traits.ReportProgress(ctx)
+	}
+	s.lists.Store(prefix, list)
+	return list, nil
+}
+
+func (s *listedOnce) List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error] {
+	return func(yield func(objects.Info, error) bool) {
+		list, err := s.listing(ctx, prefix)
+		if err == nil {
+			for key, value := range list.Scan("") {
+				if !yield(decodeInfo(key, value), nil) {
+					return
+				}
+			}
+		}
+		if err = env.First(err, s.space.Err()); err != nil {
+			yield(objects.Info{}, err)
+		}
+	}
+}
+
+// Stat saves the requests with which [destination.Store.AsOf] precedes each read of a dump.
+func (s *listedOnce) Stat(ctx context.Context, key string) (objects.Info, error) {
+	if list, ok := s.lists.Load(path.Dir(key) + "/"); ok {
+		if value, ok := list.(*spill.Map).Get(key); ok {
+			return decodeInfo(key, value), nil
+		}
+	}
+	if o, ok := s.stats.Load(key); ok {
+		return o.(objects.Info), nil
+	}
+	o, err := s.reading.Stat(ctx, key)
+	if err == nil && key == objects.Marker {
+		s.stats.Store(key, o)
+	}
+	return o, err
+}
+
+// An object has its files in the order of their paths, so the next file is usually close by.
+const (
+	smallRead = 512 << 10 // bytes
+	blockSize = 2 << 20
+	maxBlocks = 12
+)
+
+// blockCache has the parts of objects that were used last, the newest first.
+type blockCache struct {
+	mu     sync.Mutex
+	blocks []*block // guarded by mu
+}
+
+type blockID struct {
+	store, key string
+	offset     int64
+}
+
+type block struct {
+	blockID
+	data []byte
+}
+
+func (c *blockCache) get(id blockID) *block {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := slices.IndexFunc(c.blocks, func(b *block) bool { return b.blockID == id })
+	if i < 0 {
+		return nil
+	}
+	b := c.blocks[i]
+	c.blocks = slices.Insert(slices.Delete(c.blocks, i, i+1), 0, b)
+	return b
+}
+
+func (c *blockCache) add(b *block) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.blocks = slices.Insert(c.blocks[:min(len(c.blocks), maxBlocks-1)], 0, b)
+}
+
+func (c *blockCache) clear() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.blocks = nil
+}
+
+// readingAhead is the store for the data. It fetches a whole block for a small read.
+type readingAhead struct {
+	readOnly
+	cache *blockCache
+}
+
+func (s readingAhead) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+	if off < 0 || n <= 0 || n > smallRead || !strings.HasPrefix(key, destination.ObjectsPrefix) {
+		return s.reading.Open(ctx, key, off, n)
+	}
+	var parts []io.Reader
+	for start := off - off%blockSize; start < off+n; start += blockSize {
+		data, err := s.block(ctx, blockID{s.String(), key, start})
+		if errors.Is(err, unix.EIO) { // a bad sector may be in another file
+			return s.reading.Open(ctx, key, off, n)
+		}
+		if err != nil {
+			return nil, err
+		}
+		parts = append(parts, bytes.NewReader(data[min(max(off-start, 0), int64(len(data))):]))
+	}
+	return io.NopCloser(io.LimitReader(io.MultiReader(parts...), n)), nil
+}
+
+func (s readingAhead) block(ctx context.Context, id blockID) ([]byte, error) {
+	if b := s.cache.get(id); b != nil {
+		return b.data, nil
+	}
+	body, err := s.reading.Open(ctx, id.key, id.offset, blockSize)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	data := make([]byte, 0, blockSize)
+	for err == nil && len(data) < blockSize {
+		var n int
+		n, err = body.Read(data[len(data):blockSize])
+		data = data[:len(data)+n]
+		traits.ReportProgress(ctx)
+	}
+	if err != nil && err != io.EOF {
+		return nil, err
+	}
+	s.cache.add(&block{id, data})
+	return data, nil
+}

@@ -1,0 +1,93 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// pastShorthands unmount ../past at the end of a script. "as UID COMMAND..." runs as a user.
+const pastShorthands = `
+mkdir -p ../past; past=$(realpath ../past); trap 'umount -l $past 2>/dev/null || true' EXIT
+as() { setpriv --reuid $1 --regid $1 --clear-groups "${@:2}"; }
+`
+
+// TestMountedArchive compares the mount with the volume itself, and with a copy on another disk.
+func TestMountedArchive(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	a.do(pastShorthands + sampleTree + `
+		mkfifo t/fifo; mknod t/device c 300 70000; chmod 600 t/d/f6; setfacl -m u:77:r t/d/f6
+		A run --now .; describe t >../described; damage copy1 t/big; damage copy1 t/d/f7
+		sleep 0.01; echo second >t/d/f8; A run --now .; between=$(date +@%s.%N)
+		echo third >t/d/f8; A run --now .; echo uncopied >t/new; A dump .
+		describe '../one ../two' >../stored
+		refuses 'would hide' A mount --from ../one ..
+		refuses 'no destination can be read' A mount --from ../want $past
+
+		A mount --from ../one --from ../two $past
+		says 'ro,nosuid,nodev' findmnt -t fuse.scoutfs-archive $past
+		times=($past/*); test ${#times[@]} = 3
+		diff ../described <(cd $times; describe t); diff -r -x fifo -x device ../want $times/t
+		test $times/t/hard -ef $times/t/d/f1; says '^12c 11170$' stat -c '%t %T' $times/t/device
+		says second cat $past/$between/t/d/f8; says third cat $past/latest/t/d/f8
+		tar -C $past/latest/t -Scf ../holes.tar sparse; test $(stat -c %s ../holes.tar) -lt 40000
+		tar -xOf ../holes.tar | cmp - t/sparse
+		refuses 'No data available' cat $past/latest/t/new
+		refuses 'No such file' ls $past/2001-01-01
+		refuses 'Read-only' touch $past/latest/t/empty
+		(cd $past; refuses 'Permission denied' as 77 cat latest/t/d/f6)
+		umount $past
+
+		ln -s $(command -v scoutfs) ../mount.fuse.scoutfs-archive
+		../mount.fuse.scoutfs-archive ../one $past -o ro,allow_other,_netdev,nofail
+		(cd $past; as 77 cat latest/t/d/f6) | cmp - t/d/f6
+		(cd $past; refuses 'Permission denied' as 78 cat latest/t/d/f6)
+		refuses 'Input/output error' cat $past/latest/t/big
+		cmp -i 5M t/big $past/latest/t/big
+		umount $past
+		diff ../stored <(describe '../one ../two')`)
+}
+
+// TestArchiveMountedByUser has a user mount a destination that this user can only read.
+func TestArchiveMountedByUser(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	a.do(`echo private >f; chmod 600 f; A run --now .
+		unshare --mount bash -euo pipefail -c '
+			mount -t tmpfs -o mode=755 none /mnt; cp -r ../one $(command -v scoutfs) /mnt; cd /mnt
+			chmod -R a+rX .; mknod -m 666 fuse c 10 229; mount --bind fuse /dev/fuse; install -d -o 65534 past
+			as="setpriv --reuid 65534 --regid 65534 --clear-groups"
+			$as ./scoutfs archive mount --foreground --from one past & server=$!
+			for _ in $(seq 600); do if $as test -r past/latest/f; then break; fi; sleep 0.1; done
+			got=$($as cat past/latest/f || true); kill $server; wait $server
+			test "$got" = private; rmdir past'`)
+}
+
+// TestReleasedArchivesMount compares the archives of earlier releases with their manifests.
+func TestReleasedArchivesMount(t *testing.T) {
+	for _, dir := range []string{released02, released03, released04} {
+		needReleased(t, dir)
+		v := unpackVolume(t, dir+"volume.tar.zst", ".")
+		top, m := filepath.Dir(v.mnt), readManifest(t, dir)
+		from := []string{"--from", top + "/sealed", "--key", top + "/archive.key"}
+		if dir == released02 {
+			from = []string{"--from", top + "/copies"}
+		}
+		v.must(append([]string{"archive", "mount", v.mnt}, from...)...)
+		t.Cleanup(func() { noError(t, "unmount", syscall.Unmount(v.mnt, 0)) })
+		for _, tree := range []string{"released", "online"} {
+			for i, line := range m[tree] { // a directory has one link
+				fields := strings.Split(line, " ")
+				if fields[1][0] == 'd' {
+					fields[5] = "1"
+				}
+				m[tree][i] = strings.Join(fields, " ")
+			}
+			v.expectTree(filepath.Join(v.mnt, "latest", tree), m[tree])
+		}
+	}
+}
