@@ -412,6 +412,7 @@ func TestFaultsOfAgentsAndDestinations(t *testing.T) {
 		w.expectFaults("archive_no_agent", "archive_destination_failing*copy1*does not answer within 2s")
 
 		g := w.startAgent()
+		time.Sleep(quickProbe) // the audit at the start waits that long
 		w.awaitFaults(12*time.Second, "archive_destination_failing*copy1*does not answer within 10s")
 		w.store1.Set(simtest.Condition{})
 		w.awaitFaults(7 * time.Second)
@@ -432,7 +433,7 @@ func TestBucketIsProbedEachMinute(t *testing.T) {
 		const bucket = "s3://bucket/a"
 		w.site.SetStore(bucket, w.store2)
 		w.EditPolicy(store2, bucket)
-		p, requests := w.Process(), make(chan string, 100)
+		p, requests := w.Process(), make(chan string, 1000)
 		p.SetHook(func(c simtest.Call, do func() error) error {
 			if c.Store == bucket && c.Op != "store.Read" {
 				requests <- c.Op
@@ -440,7 +441,8 @@ func TestBucketIsProbedEachMinute(t *testing.T) {
 			return do()
 		})
 		w.startAgentIn(p)
-		time.Sleep(taskPoll + 1500*time.Millisecond) // the first dump may wait for the second poll
+		// The first dump may wait for the second poll, and its audit then replaces the next one.
+		time.Sleep(taskPoll + time.Minute + 1500*time.Millisecond)
 		first := len(requests)
 		time.Sleep(time.Minute)
 		// The probe reads the marker. The audit reads the marker and the owner, and lists the

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -89,11 +88,12 @@ func TestMemoryDoesNotGrowWithDumps(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		m := newManyObjects(t, w, n, 64<<10)
 		for _, name := range []string{"restore", "repack"} {
-			var mu sync.Mutex
+			turn := make(chan struct{}, 1)
 			var most int64
 			m.sample = func() {
-				mu.Lock()
-				defer mu.Unlock()
+				turn <- struct{}{}
+				defer func() { <-turn }()
+				time.Sleep(time.Millisecond) // until all others rest, since their garbage would count
 				most = max(most, liveHeap())
 			}
 			m.do(name)
