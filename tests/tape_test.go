@@ -101,9 +101,18 @@ func TestTapeDisaster(t *testing.T) {
 	a.replaceVolume()
 	a.step("health misses the server", `refuses 'critical tape_server_down' scoutfs health`)
 	tapeServer(t, library)
-	a.step("the cartridges alone give the volume back", tapeShorthands+`
+	a.step("the cartridges alone give the catalogue back", tapeShorthands+`
 		refuses 'tape rebuild' A restore --from exec:tape1 .
-		says 'A00002L9 blank or foreign' T rebuild
+		says 'A00002L9 blank or foreign' T rebuild`)
+	a.step("a mounted archive orders objects only with --fetch", tapeShorthands+pastShorthands+`
+		A mount --from exec:tape1 $past
+		diff <(ls ../want) <(ls $past/latest/t)
+		refuses 'No data available' cat $past/latest/t/a
+		umount $past
+		A mount --fetch --from exec:tape1 $past
+		diff -r ../want $past/latest/t
+		umount $past`)
+	a.step("a restore gives the volume back", tapeShorthands+`
 		A restore --from exec:tape1 .
 		fetch tape1
 		A stage t
