@@ -46,6 +46,7 @@ func TestImportAfterRelease(t *testing.T) {
 	old := releaseProgram(t)
 	a := newArchiver(newVolume(t).mount())
 	a.do(`O() { ` + old + ` archive import ../nas old; }
+		sed -i /^require_copy/d $policy # release 0.4 does not know it
 		mkdir -p ../nas/{m,n,sub}
 		for f in same owned gone removed moved m/link sub/f; do echo $f > ../nas/$f; done
 		ln ../nas/m/link ../nas/n/link; O; mv ../nas/n ../nas/a; O; A run --now .
