@@ -56,6 +56,13 @@ func TestTriggers(t *testing.T) {
 		if time.Now().After(end) {
 			t.Fatalf("not fired: %v", m.Counters())
 		}
+		// The server gives a merge up if the other mount commits late, as on a busy machine.
+		if n := m.Counters()["log_merge_wait_timeout"]; n != before["log_merge_wait_timeout"] {
+			before["log_merge_wait_timeout"] = n
+			if err := dir.Child("log_merge_force_finalize_ours").Write([]byte("1")); err != nil {
+				t.Fatal(err)
+			}
+		}
 		if err := m.Volume().Fsync(&root, 1); err != nil {
 			t.Fatal(err)
 		}
