@@ -218,17 +218,20 @@ func (w *world) expectOneTree(at time.Time, to string, truth *outline) {
 	defer h.vol.Close()
 	_, restoreErr := h.restoreAt(at, false) // files without a copy count as failures
 	_, undeleteErr := w.try(undeleteAt(".", at, to))
-	root, err := b.Root(at)
-	if err := errors.Join(restoreErr, undeleteErr, err); err != nil {
+	root, err := b.Root(at) // the mount has no directory for a time before the first name
+	if err := errors.Join(restoreErr, undeleteErr, env.Ignore(err, past.ErrNotFound)); err != nil {
 		w.t.Fatal(err)
+	}
+	mounted := new(outline)
+	if err == nil {
+		mounted.ofLibrary(b, root, "")
 	}
 	w.Mkdir(to)
 	h.run(stage("."))
 	w.run(stage(to))
 	want := new(outline).ofVolume(h, ".", "").lines
 	for name, got := range map[string]*outline{
-		"the undelete": new(outline).ofVolume(w.host, to, ""), "the mount": new(outline).ofLibrary(b, root, ""),
-		"the volume": truth,
+		"the undelete": new(outline).ofVolume(w.host, to, ""), "the mount": mounted, "the volume": truth,
 	} {
 		if got != nil && !slices.Equal(got.lines, want) {
 			w.t.Errorf("at %v %s has\n%s\nand the restore has\n%s", at, name, strings.Join(got.lines, "\n"),

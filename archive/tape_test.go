@@ -110,6 +110,20 @@ func TestTapeWaitEndsForCopyWithin(t *testing.T) {
 	})
 }
 
+func TestTapeWaitEndsOnFullVolume(t *testing.T) {
+	testenv.Slow(t)
+	simulateTape(t, 1, []string{"one"}, func(w *tapeWorld) {
+		w.run(runNow)
+		w.Write("a", contents("a", 100_000))
+		w.startCalmAgent()
+		time.Sleep(20 * time.Minute)
+		w.expectState(Pending, "a")
+		w.EditPolicy("high = 85", "high = 0.00002", "low = 80", "low = 0.00001")
+		time.Sleep(20 * time.Minute)
+		w.expectState(Released, "a")
+	})
+}
+
 // TestTapeRecallWithDirtyDrive has both copies of a file in a library whose only drive is dirty.
 func TestTapeRecallWithDirtyDrive(t *testing.T) {
 	simulateTape(t, 1, []string{"one", "two"}, func(w *tapeWorld) {
