@@ -105,7 +105,7 @@ race-short: ## the short tests with the race detector, for the packages that ser
 	$(call race-short-of,race,-p $(PROGRAMS),$(filter-out $(CLUSTERS) $(SWEEPERS),$(RACE_SHORT)))
 	$(call race-short-of,race-sweepers,-skip '$(SWEEPS)',$(filter $(RACE_SHORT),$(SWEEPERS)))
 
-nightly: ## all checks of .ci/run, with every test at its full size: root, under an hour
+nightly: ## all checks of .ci/run, with every test at its full size: root, allow two hours
 	.ci/run nightly
 
 check: lint race ## the linters and the race detector on all packages
