@@ -91,7 +91,8 @@ var ownErrors = []struct {
 	{"archive drill PATH", 1, needsRoot},
 	{"archive dump PATH", 1, needsRoot},
 	{"archive repack PATH", 1, needsRoot},
-	{"archive mount --from RUN PATH", 1, [3]string{"no destination", "name a directory", "name a directory"}},
+	{"archive mount --from RUN PATH", 1,
+		[3]string{"needs 'scoutfs archive init'", "PATH: no such file or directory", "PATH: permission denied"}},
 	{"archive restore --from RUN PATH", 1, needsRoot},
 	{"archive test-destination exec:PATH", 1, same("no path or arguments")},
 	{"archive undelete PATH", 1, [3]string{asksAgent[0], asksAgent[0], opens[2]}},
@@ -117,7 +118,9 @@ func TestErrorsEndWithTheirCause(t *testing.T) {
 				if !strings.HasPrefix(v.line, "archive") || i != 0 {
 					continue
 				}
-				cause = "'PATH' is not in a mount of a whole ScoutFS volume"
+				if !strings.HasPrefix(v.line, "archive mount") { // which needs no volume
+					cause = "'PATH' is not in a mount of a whole ScoutFS volume"
+				}
 			}
 			t.Setenv(fenced.ConfigEnv, path)
 			fill := strings.NewReplacer("PATH", path, "RUN", runDir).Replace
