@@ -57,6 +57,7 @@ func TestSalvage(t *testing.T) {
 			t.Fatal(err)
 		}
 		leaves := leavesOf(t, w.vol.Meta)
+		stored := map[*simtest.Store][]string{w.store1: w.store1.Keys(""), w.store2: w.store2.Keys("")}
 		for i, leaf := range leaves[:testenv.Bulk(len(leaves))] {
 			meta := w.vol.Meta.Clone()
 			meta.Corrupt(int64(leaf)<<format.LargeShift, format.LargeSize)
@@ -87,6 +88,13 @@ func TestSalvage(t *testing.T) {
 			h.run(backUpOnly)
 			h.run(task("dump"))
 			h.vol.Close()
+			for s, keys := range stored { // the next volume would see the work of a clone
+				for _, key := range s.Keys("") {
+					if !slices.Contains(keys, key) {
+						s.Remove(key)
+					}
+				}
+			}
 		}
 	})
 }
