@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/policy"
 )
 
 // quickly calls fn for some destinations at once, and returns the results that come in time.
@@ -38,6 +39,12 @@ func quickly[T any](ctx context.Context, names []string, fn func(context.Context
 		}
 	}
 	return values
+}
+
+// directoriesOf returns the destinations that a survey may look at itself, free of charge.
+func directoriesOf(p *policy.Policy) []string {
+	isBucket := func(name string) bool { return !destination.IsDirectory(p.Destinations[name]) }
+	return slices.DeleteFunc(p.Names(), isBucket)
 }
 
 // auditor keeps the [destination.Divergence] of a destination true while nothing is written there.
@@ -75,8 +82,7 @@ func (s *survey) diverged(ctx context.Context) error {
 	p := s.dir.Policy()
 	var found map[string]destination.Divergence
 	if s.queue.Coordinator() == "" { // nothing else may have looked since a rollback
-		isBucket := func(name string) bool { return !destination.IsDirectory(p.Destinations[name]) }
-		found = quickly(ctx, slices.DeleteFunc(p.Names(), isBucket), s.destinations.Inspect)
+		found = quickly(ctx, directoriesOf(p), s.destinations.Inspect)
 	}
 	for _, name := range p.Names() {
 		d, err := s.destinations.Divergence(name)

@@ -134,8 +134,7 @@ func (s *survey) agents(ctx context.Context) error {
 			silent)
 	}
 	if !isProbed {
-		isBucket := func(name string) bool { return !destination.IsDirectory(p.Destinations[name]) }
-		for _, f := range s.probe(ctx, slices.DeleteFunc(p.Names(), isBucket), quickProbe) {
+		for _, f := range s.probe(ctx, directoriesOf(p), quickProbe) {
 			failing[f.name] = f.err.Error()
 		}
 	}

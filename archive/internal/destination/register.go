@@ -23,7 +23,7 @@ const (
 	// RegisterPrefix and the name of a destination are a subdirectory of the state directory. It
 	// has an empty file for each day, with an xattr for each object and dump of that day.
 	//
-	// A note of the same name exists once the directory does, and outlasts it if somebody empties
+	// A note of the same name exists once the directory does, and outlasts it if root empties
 	// the state directory. It is true while records are known to be lost.
 	RegisterPrefix = "register."
 	recordPrefix   = "scoutfs.hide.archive.known."
