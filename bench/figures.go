@@ -117,6 +117,7 @@ var figureParts = []struct {
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
 	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall}, {"restic", (*figures).restic},
 	{"contention", (*figures).contention}, {"views", (*figures).views}, {"programs", (*figures).programs},
+	{largePart, (*figures).large},
 }
 
 // FigureNames returns the parts and single rows that [FigureOptions.Only] can select.
@@ -143,7 +144,7 @@ func (f *figures) wants(part, row string) bool {
 			return true
 		}
 	}
-	return f.Only == ""
+	return f.Only == "" && part != largePart
 }
 
 // wantsRow is wants for a row of the current part, which is partial without that row.
