@@ -38,6 +38,7 @@ const (
 	OpProjectUsage
 	OpCountProject
 	OpFreePrealloc
+	OpBadChunks
 )
 
 // The results of [OpProjectUsage] and [OpCountProject] start with two words. One call of the latter
@@ -58,6 +59,12 @@ const (
 	StatVersion  = 1
 	XattrsNoUser = 1
 	XattrsSmall  = 2 // the buffer may be too small for the next xattr
+)
+
+// Flags of [OpRead] and [OpAwaitWaiters], which daemons up to release 0.4 ignore.
+const (
+	ReadChecked = 1 // a bad chunk gives EIO
+	AwaitHeals  = 1 // the caller heals bad chunks, so reads of these may wait
 )
 
 // BatchPacked says that the Offset bytes before the buffer of an [OpBatch] have only buffers of its

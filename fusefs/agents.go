@@ -17,6 +17,9 @@ func (r *request) awaitWaiters(a *format.InodeArgs) (int, error) {
 	if a.Length > uint64(format.MaxAwait.Milliseconds()) {
 		return 0, syscall.EINVAL
 	}
+	if a.Flags&format.AwaitHeals != 0 {
+		r.f.vol.ExpectHealing()
+	}
 	count, err := r.f.vol.AwaitWaiters(&r.caller, uint32(a.Version), time.Duration(a.Length)*time.Millisecond)
 	return int(count), err
 }
@@ -34,4 +37,17 @@ func (r *request) waitingUser(a *format.InodeArgs) error {
 		return syscall.ENOENT
 	}
 	return r.mem.write(a.Ptr, binary.LittleEndian.AppendUint32(nil, c.UID))
+}
+
+func (r *request) badChunks(a *format.InodeArgs) (int, error) {
+	list, err := r.f.vol.BadChunks(&r.caller, a.Ino)
+	list = list[:min(uint64(len(list)), a.Length/uint64(binary.Size(format.BadChunk{})))]
+	if len(list) == 0 {
+		return 0, err
+	}
+	b, err := binary.Append(nil, binary.LittleEndian, list)
+	if err != nil {
+		return 0, err
+	}
+	return len(list), r.mem.write(a.Ptr, b)
 }

@@ -170,7 +170,7 @@ func (f *FS) errno(err error) fuse.Status {
 	if errors.Is(err, volume.ErrRestart) {
 		return fuseconn.Restart
 	}
-	if errors.Is(err, volume.ErrNoRecall) {
+	if errors.Is(err, volume.ErrNoRecall) || errors.Is(err, volume.ErrBadChunk) {
 		return fuse.EIO
 	}
 	var stale *format.StaleError

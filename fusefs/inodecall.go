@@ -57,6 +57,8 @@ func (r *request) inodeOp(a *format.InodeArgs) (int, error) {
 	case format.OpWakeAgents:
 		r.f.vol.WakeAgents()
 		return 0, nil
+	case format.OpBadChunks:
+		return r.badChunks(a)
 	case format.OpWaitingUser:
 		return 0, r.waitingUser(a)
 	case format.OpNames:
@@ -167,7 +169,12 @@ func (r *request) readOnline(a *format.InodeArgs) (int, error) {
 	}
 	buf := block.AlignedBuf(int(a.Length+format.SmallSize-1) &^ (format.SmallSize - 1))
 	defer block.FreeBuf(buf)
-	n, err := r.f.vol.ReadOnline(&r.caller, a.Ino, a.Version, int64(a.Offset), buf[:a.Length])
+	// The scrub of release 0.4 sets no flag, and must be able to keep the bytes that it replaces.
+	read := r.f.vol.ReadUnchecked
+	if a.Flags&format.ReadChecked != 0 {
+		read = r.f.vol.ReadOnline
+	}
+	n, err := read(&r.caller, a.Ino, a.Version, int64(a.Offset), buf[:a.Length])
 	if err != nil {
 		return 0, err
 	}

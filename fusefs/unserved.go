@@ -19,8 +19,8 @@ const stateXattr = "user.scoutfs.state"
 // failUnserved fails a read of offline data with ENODATA if no agent can run on this mount. Without
 // our archive the read goes on waiting, since other software may stage through another mount.
 func (f *FS) failUnserved(cancel <-chan struct{}, ino format.Ino, wait *volume.Deferred) {
-	if wait.IsBrief() || f.kernel == nil || f.opts.Getxattr == nil || f.kernel.MountFlags()&unix.MS_RDONLY == 0 ||
-		!procfs.IsReadOnly(f.kernel.Device()) {
+	if wait.IsBrief() || wait.IsForHealing() || f.kernel == nil || f.opts.Getxattr == nil ||
+		f.kernel.MountFlags()&unix.MS_RDONLY == 0 || !procfs.IsReadOnly(f.kernel.Device()) {
 		return
 	}
 	root := &volume.Caller{Cancel: cancel}

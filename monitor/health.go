@@ -147,7 +147,7 @@ var Checks = []Check{
 		archiveFault("archive_copies_late", "archive run --now")},
 	{"archive_verify_slow", Warning, "verify cannot read all copies within its interval",
 		archiveFault("archive_verify_slow", "archive status")},
-	{"archive_file_healed", Warning, "a scrub has healed a file, and keeps the bytes that it has replaced",
+	{"archive_file_healed", Warning, "a file was healed, and the bytes that were replaced are kept",
 		archiveFault("archive_file_healed", "archive status")},
 	{"archive_unchecked", Warning, "the state of the archive cannot be read",
 		archiveFault("archive_unchecked", "archive status")},

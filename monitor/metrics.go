@@ -176,6 +176,12 @@ func (s scrape) work(f *Figures) {
 	c := f.Counters
 	s.counter("commit_failures_total", "Attempts to commit or to open a transaction that failed.",
 		c["txn_commit_failed"])
+	s.counter("bad_chunks_total", "Chunks of archived files that reads have found bad on the data device.",
+		c["data_bad_chunk"])
+	if bad := f.Vitals.LastBadChunk; bad != nil {
+		s.gauge("last_bad_chunk_info", "The file and the place of the last such chunk.", 1, "ino", fmt.Sprint(bad.Ino),
+			"offset", fmt.Sprint(bad.Offset), "device_offset", fmt.Sprint(bad.DeviceOffset))
+	}
 	s.counter("cache_hits_total", "Reads of metadata blocks from memory.", c["block_cache_hits"])
 	s.counter("cache_misses_total", "Reads of metadata blocks from the device.", c["block_cache_misses"])
 	s.counter("server_commits_total", "Commits of the servers of this mount.", c["server_commit_worker"])

@@ -48,6 +48,9 @@ type Vitals struct {
 	// log merges leave out.
 	DamagedBlocks []view.DamagedBlock `json:"damaged_blocks,omitempty"`
 
+	// LastBadChunk is the last one that a read of this mount has met. It may be healed by now.
+	LastBadChunk *format.BadChunk `json:"last_bad_chunk,omitempty"`
+
 	// LongestWait has the seconds for which a program of this mount has waited by now, for offline
 	// "data" and for free "space". It lacks the key if no program waits.
 	LongestWait map[string]float64 `json:"longest_wait_secs,omitempty"`
@@ -107,6 +110,7 @@ func (t *statusTree) vitals() *Vitals {
 	}
 	v.CommitsFailing = metricsOf(t.m.engine.Load(), (*txn.Engine).IsFailing)
 	v.LongestWait = metricsOf(t.m.vol.Load(), longestWaits)
+	v.LastBadChunk = metricsOf(t.m.vol.Load(), (*volume.Volume).LastBadChunk)
 	v.DamagedBlocks = t.damagedBlocks()
 	c := t.liveCounters()
 	v.DataErrors, v.Corrupt = c["txn_data_flush_fail"], c["block_cache_corrupt"]+c["txn_corrupt_reads"]+supers

@@ -22,7 +22,7 @@ func (o *op) checkAlive(s *inodeEdit) error {
 
 // ReadXattrs calls fn with the xattrs whose names want accepts, hidden ones too, from the cursor
 // (hash, id) on. If fn refuses one, more is true and the next cursor is at that xattr. The value is
-// valid only during the call of fn.
+// valid only during the call of fn. Of the tables of read checksums it gives only the first.
 func (v *Volume) ReadXattrs(c *Caller, ino format.Ino, hash uint32, id uint64, want func(name string) bool,
 	fn func(name string, val []byte) bool) (nextHash uint32, nextID uint64, more bool, err error) {
 	type found struct {
@@ -38,7 +38,7 @@ func (v *Volume) ReadXattrs(c *Caller, ino format.Ino, hash uint32, id uint64, w
 			if hash, id = h, i; len(list) == batch {
 				return errStop
 			}
-			if want(string(name)) {
+			if !format.IsLaterSums(name) && want(string(name)) {
 				list = append(list, found{h, i, string(name)})
 			}
 			return nil
@@ -108,19 +108,35 @@ func (o *op) compareXattr(s *inodeEdit, name string, want []byte) error {
 	return nil
 }
 
-// ReadOnline is [Volume.Read] that never waits for offline data. ESTALE if it meets any, or if the
-// file does not have the data version afterwards. Version 0 stands for any.
+// ReadOnline is [Volume.Read] that never waits for an agent. ESTALE if it meets offline data, or if
+// the file does not have the data version afterwards. Version 0 stands for any.
 func (v *Volume) ReadOnline(c *Caller, ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
+	return v.readOnline(c, ino, version, off, buf, false)
+}
+
+// ReadUnchecked is [Volume.ReadOnline] that also returns bytes which do not have their checksum.
+func (v *Volume) ReadUnchecked(c *Caller, ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
+	return v.readOnline(c, ino, version, off, buf, true)
+}
+
+func (v *Volume) readOnline(c *Caller, ino format.Ino, version uint64, off int64, buf []byte,
+	unchecked bool) (int, error) {
+	if off < 0 {
+		return 0, syscall.EINVAL
+	}
 	reader := *c
 	reader.Atime, reader.Kernel = AtimeNever, &KernelRequest{Readahead: true}
-	n, err := v.Read(&reader, ino, off, buf)
+	o := v.start(&reader)
+	o.unchecked = unchecked
+	n, err := o.read(ino, uint64(off), buf)
+	o.end()
 	if err == syscall.EAGAIN {
 		return 0, syscall.ESTALE
 	}
 	if err != nil || version == 0 {
 		return n, err
 	}
-	o := v.start(c)
+	o = v.start(c)
 	defer o.end()
 	lk, err := o.lockRead(ino)
 	if err != nil {

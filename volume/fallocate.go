@@ -123,6 +123,9 @@ func (o *op) fallocateIn(
 		if err := o.checkOnline(s, 0, blocksOf(s.in.Size), waitWrite); err != nil {
 			return err
 		}
+		if err := o.checkEdges(s, f.off, f.end, waitWrite); err != nil {
+			return err
+		}
 	}
 	if err := o.dropCapabilities(s); err != nil {
 		return err

@@ -21,6 +21,8 @@ type Metrics counterTable[int64]
 
 // counterTable lists the counters. N is a number, or an atomic one for the live values.
 type counterTable[N any] struct {
+	DataBadChunk               N // chunks that were found bad; not in the original
+	DataCheckFailed            N // checked reads that had to be repeated; not in the original
 	DataFallocateENOBUFSRetry  N
 	DataWriteBeginENOBUFSRetry N
 	DataZeroCopyRead           N // reads into lent pages; not in the original

@@ -78,6 +78,9 @@ type op struct {
 
 	noData bool // the last allocation of this attempt has found no data blocks
 
+	unchecked bool     // reads ignore the checksums
+	sums      []uint32 // see loadSums
+
 	projects projectOp
 	marks    markOp
 
@@ -127,7 +130,7 @@ func (v *Volume) start(c *Caller) *op {
 func (o *op) end() {
 	o.unlock()
 	o.wait.end()
-	o.v, o.c, o.hasRefs = nil, nil, false
+	o.v, o.c, o.hasRefs, o.unchecked = nil, nil, false, false
 	o.kernel = KernelRequest{}
 	o.call.Rules = nil
 	opPool.Put(o)

@@ -29,7 +29,8 @@ func alignedBuf(buf []byte) bool {
 }
 
 // Read reads from a file into buf and returns how many bytes there were: less
-// than len(buf) only at the end of the file. It waits for offline data.
+// than len(buf) only at the end of the file. It waits for offline data, and for an agent to heal
+// data that does not have its checksum.
 // The contents of buf beyond the returned length are undefined. If off and buf are aligned to
 // 4096, and cap(buf) reaches to the end of the last block, data goes
 // from the device straight into buf.
@@ -68,17 +69,18 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 	st := &o.v.stripes[stripeOf(ino)]
 	st.RLock()
 	defer st.RUnlock()
-	var in format.Inode
-	if err := o.readInode(lk, ino, &in); err != nil {
+	s := inodeEdit{ino: ino, lk: lk}
+	in := &s.in
+	if err := o.readInode(lk, ino, in); err != nil {
 		return 0, err
 	}
-	if !isReg(&in) {
-		if isDir(&in) {
+	if !isReg(in) {
+		if isDir(in) {
 			return 0, syscall.EISDIR
 		}
 		return 0, syscall.EINVAL
 	}
-	o.marks.notePages(ino, &in)
+	o.marks.notePages(ino, in)
 	// A call such as a release keeps pages of the file out of the kernel (closePages). The read
 	// waits for that call as it would for offline data.
 	if o.kernel.Pages && o.v.rules.PagesClosed(ino) {
@@ -88,7 +90,6 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		return 0, o.offline(ino, off>>format.SmallShift, waitPages)
 	}
 	if in.OfflineBlocks > 0 {
-		s := inodeEdit{ino: ino, lk: lk, in: in}
 		end := min(off+uint64(len(buf)), maxFileSize)
 		err := o.checkOnline(&s, off>>format.SmallShift, blocksOf(end), waitRead)
 		// A program can store to a mapped page without a request, and writeback cannot wait. So a
@@ -100,14 +101,14 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 			return 0, err
 		}
 	}
-	o.v.accessed(o.c, ino, &in)
+	o.v.accessed(o.c, ino, in)
 	if off >= in.Size || len(buf) == 0 {
 		o.keep()
 		return 0, nil
 	}
 	n := int(min(uint64(len(buf)), in.Size-off))
-	if !o.kernel.Shared || o.c.Lent != nil || !o.readAhead(lk, ino, &in, off, buf[:n]) {
-		err = o.readData(lk, ino, off, buf, n)
+	if !o.kernel.Shared || o.c.Lent != nil || !o.readAhead(&s, off, buf[:n]) {
+		err = o.awaitHealing(o.readData(&s, off, buf, n), waitRead)
 	}
 	if n < len(buf) && err == nil {
 		o.keep()
@@ -116,22 +117,19 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 }
 
 // readData reads n bytes at off, all inside of the file, into buf.
-func (o *op) readData(lk *lock.Lock, ino format.Ino, off uint64, buf []byte, n int) error {
+func (o *op) readData(s *inodeEdit, off uint64, buf []byte, n int) error {
 	first, end := off>>format.SmallShift, blocksOf(off+uint64(n))
 	size := int(end-first) << format.SmallShift
 	skip := int(off & (format.SmallSize - 1))
 	if skip == 0 && size <= cap(buf) && alignedBuf(buf[:size]) {
-		// Lent pages are the application's own memory, which the device fills without a copy.
-		if size == n && o.c.Lent != nil { // the rest of a last block must not reach the application
-			return o.readLent(lk, ino, first, end, buf[:size])
-		}
-		return o.readBlocks(lk, ino, first, end, buf[:size])
+		// The rest of a last block must not reach the pages of the application.
+		return o.readBlocks(s, first, end, buf[:size], size == n && o.c.Lent != nil)
 	}
 	// The range or the buffer is not aligned, so the data passes a bounce buffer of at most 1 MiB.
 	for n > 0 {
 		end := min(end, first+maxStep)
 		tmp := block.AlignedBuf(int(end-first) << format.SmallShift)
-		err := o.readBlocks(lk, ino, first, end, tmp)
+		err := o.readBlocks(s, first, end, tmp, false)
 		got := copy(buf[:n], tmp[skip:])
 		block.FreeBuf(tmp)
 		if err != nil {
@@ -142,21 +140,22 @@ func (o *op) readData(lk *lock.Lock, ino format.Ino, off uint64, buf []byte, n i
 	return nil
 }
 
-// readBlocks reads the blocks [first, end) into the aligned buf, in one batch.
-// Holes and preallocated blocks are zeros.
-func (o *op) readBlocks(lk *lock.Lock, ino format.Ino, first, end uint64, buf []byte) error {
-	if err := o.collectReads(lk, ino, first, end, buf); err != nil {
+// readBlocks reads the blocks [first, end) into the aligned buf, in one batch. Holes and
+// preallocated blocks are zeros. With isLent, buf stands for the application's own pages, which the
+// device may fill without a copy.
+func (o *op) readBlocks(s *inodeEdit, first, end uint64, buf []byte, isLent bool) error {
+	isChecked, err := o.loadSums(s, first<<format.SmallShift, end<<format.SmallShift)
+	if err != nil {
 		return err
 	}
-	return o.doOps()
-}
-
-// readLent is readBlocks for a buffer that stands for lent pages.
-func (o *op) readLent(lk *lock.Lock, ino format.Ino, first, end uint64, buf []byte) error {
-	if err := o.collectReads(lk, ino, first, end, buf); err != nil {
+	if isChecked {
+		return o.readChecked(s, first, end, buf)
+	}
+	o.ops = o.ops[:0]
+	if err := o.addReads(s.lk, s.ino, first, end, buf); err != nil {
 		return err
 	}
-	if !o.c.Lent.Read(o.v.data, o.ops) {
+	if !isLent || !o.c.Lent.Read(o.v.data, o.ops) {
 		return o.doOps()
 	}
 	o.v.m.DataZeroCopyRead.Add(1)
@@ -164,9 +163,8 @@ func (o *op) readLent(lk *lock.Lock, ino format.Ino, first, end uint64, buf []by
 	return nil
 }
 
-// collectReads collects the operations of readBlocks, and clears the rest of buf.
-func (o *op) collectReads(lk *lock.Lock, ino format.Ino, first, end uint64, buf []byte) error {
-	o.ops = o.ops[:0]
+// addReads adds the operations that read blocks to o.ops, and clears the rest of buf.
+func (o *op) addReads(lk *lock.Lock, ino format.Ino, first, end uint64, buf []byte) error {
 	piece := func(b, n uint64) []byte {
 		return buf[(b-first)<<format.SmallShift:][:n<<format.SmallShift]
 	}

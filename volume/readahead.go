@@ -8,7 +8,6 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/kernel/coherence"
-	"scoutfs/lock"
 )
 
 // The kernel does not read ahead in a [Volume.IsShared] file, so a scan in small reads would wait
@@ -38,7 +37,8 @@ type readahead struct {
 
 // readAhead fills buf, which lies inside of the file, and reports whether it has done so. It leaves
 // random reads and all errors to the caller. The inode's mutex is held.
-func (o *op) readAhead(lk *lock.Lock, ino format.Ino, in *format.Inode, off uint64, buf []byte) bool {
+func (o *op) readAhead(s *inodeEdit, off uint64, buf []byte) bool {
+	lk, ino, in := s.lk, s.ino, &s.in
 	now := contents{ino, lk.RefreshGen(), stampOf(in)}
 	r := &o.v.readaheads[ino%readaheadFiles]
 	if len(buf) > readaheadSize/4 || now.stamp == (coherence.Stamp{}) || in.OfflineBlocks > 0 ||
@@ -59,7 +59,7 @@ func (o *op) readAhead(lk *lock.Lock, ino format.Ino, in *format.Inode, off uint
 		aligned := block.AlignedBuf(readaheadSize)
 		defer block.FreeBuf(aligned)
 		n := int(min(readaheadSize, in.Size-off))
-		if o.readData(lk, ino, off, aligned, n) != nil {
+		if o.readData(s, off, aligned, n) != nil {
 			return false
 		}
 		r.off = off

@@ -210,6 +210,9 @@ func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 		if err := o.checkOnline(s, 0, blocksOf(size), waitChangeSize); err != nil {
 			return err
 		}
+		if err := o.checkEdges(s, min(size, in.Size), in.Size, waitChangeSize); err != nil {
+			return err
+		}
 	}
 	var err error
 	if size < in.Size {

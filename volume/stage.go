@@ -102,6 +102,7 @@ func (v *Volume) stage(c *Caller, ino format.Ino, st *staging) error {
 		v.rules.DropAttributes(ino)
 	}
 	if st.replaced {
+		v.waits.wakeHealing(ino, nil)
 		v.rules.FlushPages(ino)
 	}
 	return err

@@ -24,7 +24,8 @@ type Transfer struct {
 
 // StartTransfer begins t for the bytes of buf at off, without waiting for anything. It reports
 // false, and has changed nothing, unless they are whole blocks of one written extent, and all locks
-// and items are there. c must stay valid until t ends.
+// and items are there. It leaves data with read checksums to [Volume.Read]. c must stay valid until
+// t ends.
 func (v *Volume) StartTransfer(t *Transfer, c *Caller, ino format.Ino, off int64, buf []byte, write bool) bool {
 	if off < 0 || off%format.SmallSize != 0 || !alignedBuf(buf) {
 		return false
@@ -36,7 +37,8 @@ func (v *Volume) StartTransfer(t *Transfer, c *Caller, ino format.Ino, off int64
 		o.end()
 		return false
 	}
-	ok := t.cachedInode() && (!write || t.isPlainOverwrite()) && t.mapBlocks(uint64(off))
+	ok := t.cachedInode() && (!write || t.isPlainOverwrite()) && t.mapBlocks(uint64(off)) &&
+		(write || o.lacksSums(t.s, uint64(off), uint64(off)+uint64(len(buf))))
 	if ok {
 		t.FD, ok = block.BeginOp(v.data, &t.Op)
 	}

@@ -136,6 +136,7 @@ func (r *versionRun) look(m *mount, ino format.Ino) volume.Attr {
 		must[int](r.t)(m.v().Stage(root, ino, a.DataVersion, 0, len(before), from(before)))
 	}
 	now := m.read(r.t, ino)
+	m.addSums(r.t, ino, now) // so each later read is also a test for false alarms
 	switch {
 	case r.isCut(): // the program has not lived to see it
 	case isKnown && !bytes.Equal(now, before):

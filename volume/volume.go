@@ -57,6 +57,7 @@ type Volume struct {
 	inos    [2]inoPool // directories, others
 	lanes   lanes
 	waits   waiters
+	bad     badChunks
 	space   spaceWaits
 	atimes  atimes
 	orphans orphanWork
@@ -99,6 +100,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 		v.log = slog.Default()
 	}
 	v.readOnly, v.rare = o.ReadOnly, stats.NewRateLog(v.log)
+	v.ExpectHealing()
 	bg, stop := context.WithCancel(context.Background())
 	v.stop, v.stopped = stop, bg.Done()
 	v.attached.isMounted = o.IsMounted

@@ -32,6 +32,8 @@ type waiter struct {
 	uid    uint32 // the user who waits
 	thread int32
 
+	isForHealing bool // the block is online, and its chunk is bad
+
 	// The mutex of the waiters guards the rest.
 	since  time.Time // see [waitStarts]
 	hidden bool      // perhaps no program waits: it is not listed
@@ -296,42 +298,47 @@ func (o *op) sleep(w *waiter, abandoned <-chan struct{}) error {
 
 // offline registers the call as a waiter and returns the error that says so.
 func (o *op) offline(ino format.Ino, iblock uint64, op uint8) error {
+	return &offlineError{o.v.waits.add(o.newWaiter(ino, iblock, op))}
+}
+
+func (o *op) newWaiter(ino format.Ino, iblock uint64, op uint8) *waiter {
 	// A deferred read may be mere readahead, so it is hidden from the archiver until Deferred.List.
-	return &offlineError{o.v.waits.add(&waiter{
+	return &waiter{
 		ino: ino, iblock: iblock, op: op, uid: o.c.UID, thread: o.c.PID, hidden: o.kernel.Defer && op != waitPages,
-	})}
+	}
 }
 
 // checkOnline returns an offlineError if an extent of ino that intersects the
 // blocks [from, to) is offline.
 func (o *op) checkOnline(s *inodeEdit, from, to uint64, op uint8) error {
-	if s.in.OfflineBlocks == 0 {
-		return nil
+	b, isOffline, err := o.firstOffline(s, from, to)
+	switch {
+	case !isOffline:
+		return err
+	case o.kernel.Readahead: // perhaps no program needs this data, so it must not cause a recall
+		return syscall.EAGAIN
+	case o.v.readOnly:
+		return o.v.cannotRecall(s.ino, b)
 	}
-	for b := from; b < to; {
+	return o.offline(s.ino, b, op)
+}
+
+// firstOffline returns the first of the blocks [from, to) that is offline.
+func (o *op) firstOffline(s *inodeEdit, from, to uint64) (iblock uint64, found bool, _ error) {
+	for b := from; b < to && s.in.OfflineBlocks > 0; {
 		e, err := o.nextExtent(o.v.engine, s.lk, s.ino, b)
-		if notFound(err) {
-			return nil
+		if notFound(err) || err == nil && e.Iblock >= to {
+			break
 		}
 		if err != nil {
-			return err
-		}
-		if e.Iblock >= to {
-			return nil
+			return 0, false, err
 		}
 		if e.offline() > 0 {
-			// Perhaps no program needs this data, so readahead must not cause a recall.
-			if o.kernel.Readahead {
-				return syscall.EAGAIN
-			}
-			if o.v.readOnly {
-				return o.v.cannotRecall(s.ino, max(e.Iblock, from))
-			}
-			return o.offline(s.ino, max(e.Iblock, from), op)
+			return max(e.Iblock, from), true, nil
 		}
 		b = e.end()
 	}
-	return nil
+	return 0, false, nil
 }
 
 // wakeWaiters makes those look again that wait for what s has got back: a step of staging knows

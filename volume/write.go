@@ -153,7 +153,10 @@ func (o *op) checkWrite(s *inodeEdit, w *writing) error {
 	if o.kernel.Pages {
 		return nil
 	}
-	return o.checkOnline(s, 0, blocksOf(in.Size), waitWrite)
+	if err := o.checkOnline(s, 0, blocksOf(in.Size), waitWrite); err != nil || len(w.data) == 0 {
+		return err
+	}
+	return o.checkEdges(s, w.off+uint64(w.done), w.off+uint64(len(w.data)), waitWrite)
 }
 
 // writeStep writes the next piece of w, at most maxStep blocks, in the open

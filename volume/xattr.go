@@ -193,6 +193,9 @@ func (v *Volume) setXattr(c *Caller, ino format.Ino, x *xattrChange) error {
 	if err != nil {
 		return err
 	}
+	if x.name == format.FirstSums || x.val != nil && format.IsLaterSums(x.name) {
+		return o.changeSums(s, x)
+	}
 	if err := o.lockTags(x); err != nil {
 		return err
 	}

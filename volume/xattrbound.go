@@ -19,6 +19,9 @@ func (o *op) checkXattrRoom(s *inodeEdit, added int) error {
 	if added <= 0 || s.in.NextXattrID < uint64(maxXattrItems/largest) { // each xattr has had an id
 		return nil
 	}
+	// Read checksums do not count. The file has room for as many tables as its data can need.
+	const span = format.TableChunks * chunkBlocks
+	limit := maxXattrItems + int(min(s.in.OnlineBlocks, (blocksOf(s.in.Size)+span-1)/span))
 	var keys [64]format.Key
 	key := format.KeyXattr(s.ino, 0, 0, 0)
 	last := format.KeyXattr(s.ino, 1<<32-1, format.MaxKeyU64, 255)
@@ -28,10 +31,10 @@ func (o *op) checkXattrRoom(s *inodeEdit, added int) error {
 			return err
 		}
 		items += n
-		if items > maxXattrItems && !o.c.Has(CapSysAdmin) {
+		if items > limit && !o.c.Has(CapSysAdmin) {
 			return syscall.ENOSPC
 		}
-		if items > maxXattrItems || n < len(keys) {
+		if items > limit || n < len(keys) {
 			return nil
 		}
 		key = keys[n-1]

@@ -1,0 +1,131 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"syscall"
+
+	"scoutfs/block"
+	"scoutfs/format"
+)
+
+// This file compares the data that is read with its checksums. badchunks.go deals with failures.
+
+const chunkBlocks = format.ChunkSize >> format.SmallShift
+
+var errMismatch = fmt.Errorf("the data does not have its checksum: %w", syscall.EIO)
+
+// readChecked is readBlocks for blocks whose checksums are in o.sums. It fails with a
+// [badChunkError] if a chunk is still bad when it is read again.
+func (o *op) readChecked(s *inodeEdit, first, end uint64, buf []byte) error {
+	if err := o.skipPartlyOffline(s, first, end); err != nil {
+		return err
+	}
+	failure := o.compareChunks(s, first, end, buf, o.sums)
+	if !errors.Is(failure, syscall.EIO) {
+		return failure
+	}
+	o.v.m.DataCheckFailed.Add(1)
+	var bad error
+	for i, b := 0, first; b < end; i++ {
+		next := min(b-b%chunkBlocks+chunkBlocks, end)
+		part := buf[(b-first)<<format.SmallShift : (next-first)<<format.SmallShift]
+		err := o.compareChunks(s, b, next, part, o.sums[i:])
+		if errors.Is(err, syscall.EIO) {
+			err = o.foundBad(s, b-b%chunkBlocks, err)
+		}
+		bad = cmp.Or(bad, err)
+		b = next
+	}
+	if bad == nil {
+		o.v.rare.Warn("reread", "the data device has failed a read or returned wrong bytes, but a second read was "+
+			"right: check the device and its paths", "ino", s.ino, "offset", first<<format.SmallShift, "err", failure)
+	}
+	return bad
+}
+
+// skipPartlyOffline takes the chunks out of o.sums that have offline blocks beside those which are
+// read.
+func (o *op) skipPartlyOffline(s *inodeEdit, first, end uint64) error {
+	for _, b := range [...]uint64{first, end - 1} {
+		b -= b % chunkBlocks
+		_, isOffline, err := o.firstOffline(s, b, b+chunkBlocks)
+		if err != nil {
+			return err
+		}
+		if isOffline {
+			o.sums[b/chunkBlocks-first/chunkBlocks] = 0
+		}
+	}
+	return nil
+}
+
+// compareChunks reads the blocks [first, end) straight into buf, and the rest of their first and
+// last chunks into other memory, in one batch.
+func (o *op) compareChunks(s *inodeEdit, first, end uint64, buf []byte, sums []uint32) error {
+	from := first - first%chunkBlocks
+	to := min(end+-end%chunkBlocks, blocksOf(s.in.Size))
+	parts := [3][]byte{1: buf}
+	if from < first || end < to {
+		rest := block.AlignedBuf(2 * format.ChunkSize)
+		defer block.FreeBuf(rest)
+		parts[0] = rest[:(first-from)<<format.SmallShift]
+		parts[2] = rest[format.ChunkSize:][:(to-end)<<format.SmallShift]
+	}
+	o.ops = o.ops[:0]
+	for i, b := range [...]uint64{from, first, end} {
+		if err := o.addReads(s.lk, s.ino, b, b+uint64(len(parts[i]))>>format.SmallShift, parts[i]); err != nil {
+			return err
+		}
+	}
+	if err := o.doOps(); err != nil {
+		return err
+	}
+	pos, sum := from<<format.SmallShift, uint32(0)
+	for _, part := range parts {
+		for len(part) > 0 && pos < s.in.Size {
+			n := min(uint64(len(part)), format.ChunkSize-pos%format.ChunkSize, s.in.Size-pos)
+			sum = format.ChunkSum(sum, part[:n])
+			part, pos = part[n:], pos+n
+			if pos%format.ChunkSize != 0 && pos < s.in.Size {
+				continue
+			}
+			if sums[0] != 0 && sums[0] != max(sum, 1) {
+				return errMismatch
+			}
+			sums, sum = sums[1:], 0
+		}
+	}
+	o.v.bad.forget(s.ino, from<<format.SmallShift, pos)
+	return nil
+}
+
+// checkEdges checks the chunks of which a change of the bytes [off, end) keeps a part. Otherwise
+// their damage would pass for a part of the new version. waits says what the call does.
+func (o *op) checkEdges(s *inodeEdit, off, end uint64, waits uint8) error {
+	if s.in.NextXattrID == 0 || o.v.versions.isLastUnseen(s.ino) {
+		return nil
+	}
+	if end >= s.in.Size || off%format.ChunkSize != 0 && end/format.ChunkSize == off/format.ChunkSize {
+		end = 0
+	}
+	for _, edge := range [...]uint64{off, end} {
+		start := edge - edge%format.ChunkSize
+		if start == edge || start >= s.in.Size {
+			continue
+		}
+		isChecked, err := o.loadSums(s, start, start+1)
+		if isChecked {
+			buf := block.AlignedBuf(format.SmallSize)
+			err = o.readChecked(s, start>>format.SmallShift, start>>format.SmallShift+1, buf)
+			block.FreeBuf(buf)
+		}
+		if err != nil {
+			return o.awaitHealing(err, waits)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,8 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import "scoutfs/format"
+
+// OverwriteInPlace switches the relocation off for the next writes to a file.
+func (v *Volume) OverwriteInPlace(ino format.Ino) { v.versions.create(ino, v.engine.Seq()) }

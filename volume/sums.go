@@ -1,0 +1,195 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"syscall"
+
+	"scoutfs/format"
+	"scoutfs/lock"
+	"scoutfs/txn"
+)
+
+// This file keeps the tables of read checksums, which the archiver computes. A table names its data
+// version, so a write need not touch it. See doc/reference/semantics.md#read-checksums.
+
+// sumsPerStep is how many tables one transaction removes.
+const sumsPerStep = 64
+
+// sumsKeys returns the range of keys in which the table for an offset of a file would be.
+func (o *op) sumsKeys(ino format.Ino, off uint64) (first, last format.Key) {
+	hash := format.CRC32C(format.AppendSumsName(o.val[:0], off))
+	return format.KeyXattr(ino, hash, 0, 0), format.KeyXattr(ino, hash, format.MaxKeyU64, 255)
+}
+
+// lacksSums reports whether the cached items show that a range of a file has no valid checksums.
+// It neither waits nor allocates.
+func (o *op) lacksSums(s *inodeEdit, off, end uint64) bool {
+	if s.in.NextXattrID == 0 {
+		return true
+	}
+	const span = format.ChunkSize * format.TableChunks
+	for at := off - off%span; at < end; at += span {
+		for key, last := o.sumsKeys(s.ino, at); ; key.Third, key.Fourth = key.Third+1, 0 {
+			n, err := o.v.engine.CachedNext(s.lk, &key, &last, o.buf[:])
+			if notFound(err) {
+				break
+			}
+			if err != nil {
+				return false
+			}
+			_, _, val, ok := format.ParseXattr(o.buf[:min(n, len(o.buf))])
+			if !ok || format.Sums(val).Version() == s.in.DataVersion || key.Third == format.MaxKeyU64 {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// findSums returns a table in the memory of o.buf, or nil if the file lacks it.
+func (o *op) findSums(lk *lock.Lock, ino format.Ino, name string) (format.Sums, error) {
+	_, val, err := o.findXattr(lk, ino, name)
+	if err == errNoAttr {
+		return nil, nil
+	}
+	return val, err
+}
+
+// loadSums sets o.sums to the checksums of the chunks that have the bytes [off, end) of a file. It
+// reports whether there is any.
+func (o *op) loadSums(s *inodeEdit, off, end uint64) (found bool, _ error) {
+	if o.unchecked || o.lacksSums(s, off, end) {
+		return false, nil
+	}
+	// A block device overwrites its file without a new version.
+	if _, isAttached, err := o.marks.read(s); isAttached || err != nil {
+		return false, err
+	}
+	o.sums = o.sums[:0]
+	var table format.Sums
+	for at := off - off%format.ChunkSize; at < end; at += format.ChunkSize {
+		if at <= off || at/format.ChunkSize%format.TableChunks == 0 {
+			var err error
+			if table, err = o.findSums(s.lk, s.ino, string(format.AppendSumsName(o.val[:0], at))); err != nil {
+				return false, err
+			}
+			if table.Version() != s.in.DataVersion {
+				table = nil
+			}
+		}
+		o.sums = append(o.sums, table.At(at))
+		found = found || table.At(at) != 0
+	}
+	return found, nil
+}
+
+// changeSums is setXattr for a table.
+func (o *op) changeSums(s *inodeEdit, x *xattrChange) error {
+	if x.val == nil {
+		return o.removeSums(s)
+	}
+	if format.Sums(x.val).Version() == 0 || len(x.name) > len(format.SumsPrefix)+20 {
+		return syscall.EINVAL
+	}
+	for {
+		err := o.changeFull(nil, txn.Allocating, func() error { return o.addSums(s, x.name, x.val) })
+		if err != errAgain {
+			return err
+		}
+		if err := o.removeSums(s); err != nil {
+			return err
+		}
+	}
+}
+
+// addSums adds checksums to a table, since the pieces of a recall arrive in any order. It returns
+// errAgain if the file still has the tables of an earlier version.
+func (o *op) addSums(s *inodeEdit, name string, added format.Sums) error {
+	if err := cmp.Or(o.checkAlive(s), checkArchived(&s.in, added.Version())); err != nil {
+		return err
+	}
+	s.named = true
+	table := format.NewSums(added.Version())
+	switch first, err := o.findSums(s.lk, s.ino, format.FirstSums); {
+	case err != nil:
+		return err
+	case first != nil && first.Version() != added.Version():
+		return errAgain
+	case first == nil && name != format.FirstSums:
+		if _, err := o.storeXattr(s, sumsChange(format.FirstSums, table)); err != nil {
+			return err
+		}
+	}
+	old, err := o.findSums(s.lk, s.ino, name)
+	if err != nil {
+		return err
+	}
+	if old.Version() == added.Version() {
+		table = slices.Clone(old)
+	}
+	for off := uint64(0); off < format.TableChunks*format.ChunkSize; off += format.ChunkSize {
+		if sum := added.At(off); sum != 0 {
+			table = table.With(off, sum)
+		}
+	}
+	if bytes.Equal(table, old) && s.in == s.old { // a scrub must not make all files look changed
+		return nil
+	}
+	if _, err := o.storeXattr(s, sumsChange(name, table)); err != nil {
+		return err
+	}
+	s.in.Version++
+	return o.writeInode(s)
+}
+
+func sumsChange(name string, table []byte) *xattrChange {
+	x := &xattrChange{name: name, val: table, tags: tagged{set: format.TagHide}}
+	if table == nil {
+		x.flags = XattrReplace
+	}
+	return x
+}
+
+// removeSums removes all tables of a file. The first one goes last, so that after a crash it shows
+// that some are left.
+func (o *op) removeSums(s *inodeEdit) error {
+	if first, err := o.findSums(s.lk, s.ino, format.FirstSums); first == nil {
+		return err
+	}
+	key := format.KeyXattr(s.ino, 0, 0, 0)
+	for more := true; more; {
+		var names []string
+		for more && len(names) < sumsPerStep {
+			name, err := o.nextXattr(s.lk, &key)
+			if err != nil && !notFound(err) {
+				return err
+			}
+			if format.IsLaterSums(name) {
+				names = append(names, string(name))
+			}
+			if key, more = afterXattr(key); err != nil || !more {
+				names, more = append(names, format.FirstSums), false
+			}
+		}
+		err := o.changeFull(nil, txn.Freeing, func() error {
+			if err := o.checkAlive(s); err != nil {
+				return err
+			}
+			for _, name := range names {
+				if _, err := o.storeXattr(s, sumsChange(name, nil)); err != nil && err != errNoAttr {
+					return err
+				}
+			}
+			s.in.Version++
+			return o.writeInode(s)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
