@@ -139,6 +139,7 @@ func (g *agent) start(ctx context.Context) {
 	g.lead(ctx, "healing files", healPoll, func() error {
 		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.tasks.HealMarked(ctx) })
 	})
+	g.loop(ctx, "healing what reads have found", healPoll, func() error { return g.recaller.HealFound(ctx) })
 	for _, name := range maintenance.Names {
 		g.lead(ctx, name, taskPoll, func() error { return g.tasks.RunIfDue(ctx, name) })
 	}
@@ -199,7 +200,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 		if err := a.dir.RestorePolicyFile(ctx); err != nil {
 			a.env.Log.Warn("cannot write the policy file again: the last good policy stays in force", "err", err)
 		}
-		healErr := own.tasks.HealMarked(ctx)
+		healErr := env.First(own.recaller.HealFound(ctx), own.tasks.HealMarked(ctx))
 		if err := own.copier.Backup(ctx, anyAge, r.counts()); err != nil {
 			return err
 		}

@@ -76,6 +76,9 @@ func TestRottenDataGetsNoCopy(t *testing.T) {
 	for name, size := range map[string]int64{"small": 1000, "large": 400_000, "sparse": 1 << 40} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, w *world) {
+				if name == "small" {
+					w.EditPolicy("check_reads = true", "")
+				}
 				data := contents("f", int(min(size, 400_000)))
 				w.Write("f", data)
 				w.Truncate("f", size)
@@ -106,6 +109,7 @@ func TestRottenDataGetsNoCopy(t *testing.T) {
 // TestOldestCopyWins has a second copy as release 0.2 made it from rotten data.
 func TestOldestCopyWins(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
+		w.EditPolicy("check_reads = true", "")
 		data := contents("f", 1000)
 		w.Write("f", data)
 		w.store2.Set(simtest.Condition{Down: true})
@@ -497,10 +501,10 @@ func TestCallsForEachFile(t *testing.T) {
 			want    string
 		}{
 			{backUpOnly,
-				"map[Attrs:1 Names:2 Peek:1 ReadOnline:1 SetHidden:2 Xattrs:3 store.Open:3 store.Put:1 store.Stat:1]"},
+				"map[Attrs:1 Names:2 Peek:1 ReadOnline:1 SetHidden:3 Xattrs:3 store.Open:3 store.Put:1 store.Stat:1]"},
 			{release("."), "map[Attrs:1 Names:1 Release:1 RemoveHidden:1 SetHidden:1 Xattrs:1 store.Stat:1]"},
 			{stage("."),
-				"map[Attrs:3 Names:2 Peek:1 RemoveHidden:1 SetHidden:2 Stage:1 Xattrs:3 store.Open:1 store.Stat:1]"},
+				"map[Attrs:3 Names:2 Peek:1 RemoveHidden:1 SetHidden:3 Stage:1 Xattrs:3 store.Open:1 store.Stat:1]"},
 		} {
 			var mu sync.Mutex
 			calls, p := map[string]int{}, w.Process()

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/maintenance"
+	"scoutfs/archive/internal/recall"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
@@ -76,7 +78,8 @@ func faultsOf(ctx context.Context, e *env.Env) ([]Fault, error) {
 	}
 	s := survey{Archive: a}
 	looks := []func(context.Context) error{
-		s.diverged, s.agents, s.policy, s.damage, s.healed, s.dumps, s.tasks, s.late, s.rates, s.sourceFaults,
+		s.diverged, s.agents, s.policy, s.damage, s.badChunks, s.healed, s.dumps, s.tasks, s.late, s.rates,
+		s.sourceFaults,
 	}
 	for _, look := range looks {
 		if err := look(ctx); err != nil {
@@ -218,16 +221,35 @@ func (s *survey) damage(context.Context) error {
 	return nil
 }
 
+const badPlace = ", at byte %d of the file and byte %d of the data device"
+
+// badChunks needs no agent, which would mark the files.
+func (s *survey) badChunks(context.Context) error {
+	list, err := s.env.Volume.BadChunks(0)
+	for _, c := range list[:min(len(list), maxNamed)] {
+		name := fmt.Sprint("inode ", c.Ino)
+		if path, err := s.env.Volume.Path(c.Ino); err == nil {
+			name = strconv.Quote(s.hostPath(path))
+		}
+		s.add("archive_damaged", "a read has met bad data that is not healed: check the data device, scrub the file",
+			"%s"+badPlace, name, c.Offset, c.DeviceOffset)
+	}
+	return err
+}
+
 func (s *survey) hostPath(path string) string { return filepath.Join(s.env.Volume.Dir(), path) }
 
 func (s *survey) healed(context.Context) error {
-	list, err := maintenance.Findings(s.env, s.dir)
+	list, err := recall.Findings(s.env, s.dir)
 	for _, f := range list {
-		s.add("archive_file_healed",
-			"a scrub has healed a file: check the data device, then remove the bytes that it has kept",
-			"%q, kept in %q", s.hostPath(f.Path), s.hostPath(f.Kept))
+		place := ""
+		if f.DeviceOffset != 0 {
+			place = fmt.Sprintf(badPlace, f.Offset, f.DeviceOffset)
+		}
+		s.add("archive_file_healed", "a file was healed: check the data device, then remove the bytes that were kept",
+			"%q, kept in %q%s", s.hostPath(f.Path), s.hostPath(f.Kept), place)
 	}
-	if len(list) == maintenance.MaxFindings {
+	if len(list) == recall.MaxFindings {
 		s.add("archive_file_healed", "more files may be healed than are named here: see lost+found", "")
 	}
 	return err

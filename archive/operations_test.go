@@ -522,7 +522,7 @@ func TestFaultClearsWithScrub(t *testing.T) {
 		w.Rot("f", 10)
 		w.store2.Set(simtest.Condition{})
 		w.expectFailure(backUpOnly, "differs from its copies")
-		w.expectFaults("archive_no_agent", "archive_damaged*scrub it")
+		w.expectFaults("archive_no_agent", "archive_damaged*scrub it", "archive_damaged*of the data device")
 		w.try(task("scrub"))
 		w.expectFaults("archive_no_agent", "archive_file_healed")
 		w.expectData("f", data)

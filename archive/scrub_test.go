@@ -12,14 +12,14 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/internal/maintenance"
+	"scoutfs/archive/internal/recall"
 	"scoutfs/archive/internal/simtest"
 )
 
-func (h *host) findings() (list []maintenance.Finding) {
+func (h *host) findings() (list []recall.Finding) {
 	h.t.Helper()
 	h.run(func(_ context.Context, a *Archive) (_ Report, err error) {
-		list, err = maintenance.Findings(a.env, a.dir)
+		list, err = recall.Findings(a.env, a.dir)
 		return Report{}, err
 	})
 	return list
@@ -118,7 +118,9 @@ func TestScrubWithoutGoodCopy(t *testing.T) {
 		if err != nil || r.Failed != 1 || !strings.Contains(r.Error, "no copy is good") {
 			t.Errorf("%+v, %v", r, err)
 		}
-		w.expectData("f", withRotten(data, 100))
+		if !bytes.Equal(w.ReadUnchecked("f"), withRotten(data, 100)) {
+			t.Error("the file has changed")
+		}
 		w.expectState(Damaged, "f")
 
 		w.site.SetStore(store2, good)
@@ -134,6 +136,7 @@ func TestScrubWithoutGoodCopy(t *testing.T) {
 
 func TestScrubLeavesOtherWritersAlone(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
+		w.EditPolicy("check_reads = true", "") // otherwise the write would wait for the scrub
 		attached := w.archiveAndRot("attached", 9000, 100)
 		data := w.archiveAndRot("f", 9000, 100)
 		p, ino := w.Process(), w.Stat("f").Ino

@@ -46,7 +46,7 @@ func TestImportAfterRelease(t *testing.T) {
 	old := releaseProgram(t)
 	a := newArchiver(newVolume(t).mount())
 	a.do(`O() { ` + old + ` archive import ../nas old; }
-		sed -i /^require_copy/d $policy # release 0.4 does not know it
+		sed -i '/^require_copy/d; /^check_reads/d' $policy # release 0.4 does not know them
 		mkdir -p ../nas/{m,n,sub}
 		for f in same owned gone removed moved m/link sub/f; do echo $f > ../nas/$f; done
 		ln ../nas/m/link ../nas/n/link; O; mv ../nas/n ../nas/a; O; A run --now .

@@ -168,7 +168,7 @@ func TestFileLocksBesideRelease(t *testing.T) {
 }
 
 // policyFor02 removes the settings of a new policy that release 0.2 refuses.
-const policyFor02 = "sed -i '/^copy_within/d; /^require_copy/d' $policy"
+const policyFor02 = "sed -i '/^copy_within/d; /^require_copy/d; /^check_reads/d' $policy"
 
 // TestArchiverBesideRelease mixes our commands with the agents, commands and daemons of releases.
 func TestArchiverBesideRelease(t *testing.T) {

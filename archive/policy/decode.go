@@ -37,6 +37,10 @@ type document struct {
 		BeforeReadBack bool  `toml:"before_read_back"`
 		RequireCopy    *bool `toml:"require_copy"`
 	}
+	Recall struct {
+		OnAccess   bool `toml:"on_access"`
+		CheckReads bool `toml:"check_reads"`
+	}
 	Maintenance struct {
 		KeepDeleted keepTime `toml:"keep_deleted"`
 		DumpEvery   Duration `toml:"dump_every"`
@@ -57,6 +61,7 @@ func (d *document) policy() *Policy {
 	p.Release.Small = d.Release.Small
 	p.releasesBeforeReadBack = d.Release.BeforeReadBack
 	p.requiresCopy = d.Release.RequireCopy
+	p.Recall.OnAccess = d.Recall.OnAccess
 	to := &p.Maintenance
 	to.KeepDeleted = Duration(m.KeepDeleted)
 	to.DumpEvery, to.RepackEvery, to.DrillEvery = m.DumpEvery, m.RepackEvery, m.DrillEvery
@@ -66,7 +71,7 @@ func (d *document) policy() *Policy {
 	o := &d.Objects
 	p.Objects.Size, p.Objects.Files, p.Objects.Wait, p.SegmentSize = o.Size, o.Files, o.Wait, o.SegmentSize
 	for i := range d.Rules {
-		p.Rules = append(p.Rules, d.Rules[i].rule())
+		p.Rules = append(p.Rules, d.Rules[i].rule(d.Recall.CheckReads))
 	}
 	return p
 }

@@ -25,7 +25,8 @@ func (r *Rule) Stages() []Stage { return r.stages }
 // ruleText is the layout of a rule in the file.
 type ruleText struct {
 	Rule
-	Copies []copyText
+	Copies     []copyText
+	CheckReads *bool `toml:"check_reads"`
 }
 
 type copyText struct {
@@ -33,8 +34,9 @@ type copyText struct {
 	Keep *keepTime
 }
 
-func (t *ruleText) rule() Rule {
+func (t *ruleText) rule(checksReads bool) Rule {
 	r := t.Rule
+	r.checksReads = *cmp.Or(t.CheckReads, &checksReads) && !r.NoArchive
 	for _, c := range t.Copies {
 		r.Copies = append(r.Copies, c.Copy)
 		if c.Keep != nil && c.Keep.Duration < forever {

@@ -160,6 +160,7 @@ func parse(content []byte) (*Policy, error) {
 	if len(content) <= 4*MaxSize+2 { // UTF-16 with CRLF shrinks to a quarter at best
 		content = text.Decode(content)
 	}
+	content = hiddenSetting.ReplaceAll(content, nil)
 	if len(content) > MaxSize {
 		return nil, fmt.Errorf("the file is longer than %d bytes", MaxSize)
 	}
@@ -170,6 +171,7 @@ func parse(content []byte) (*Policy, error) {
 		}
 	}
 	d.Release.RequireCopy = nil // a site with an older file may release files by its own scripts
+	d.Recall.CheckReads = false
 	if err := d.decode(content); err != nil {
 		return nil, err
 	}
@@ -177,6 +179,15 @@ func parse(content []byte) (*Policy, error) {
 	p.Text = Redacted(string(content))
 	return p, p.validate()
 }
+
+var (
+	laterSetting  = regexp.MustCompile(`(?m)^[ \t]*(\w+\.)?(require_copy|check_reads)[ \t]*=`)
+	hiddenSetting = regexp.MustCompile(`(?m)^#0\.5#`)
+)
+
+// ForEarlierAgents turns those settings into comments that agents of release 0.4 would refuse, and
+// can safely ignore. [Parse] still reads them.
+func ForEarlierAgents(text string) string { return laterSetting.ReplaceAllString(text, "#0.5#$0") }
 
 type invalid struct{ error }
 

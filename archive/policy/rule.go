@@ -38,8 +38,9 @@ type Rule struct {
 	// Fixity is "sha256" if the copies record that digest, and otherwise empty.
 	Fixity string
 
-	conditions []condition
-	stages     []Stage
+	checksReads bool
+	conditions  []condition
+	stages      []Stage
 }
 
 // Copy is a copy that a rule requires.
@@ -205,3 +206,7 @@ func (r *Rule) String() string {
 	}
 	return fmt.Sprintf("rule %d (%s)", r.Nr, strings.Join(list, ", "))
 }
+
+// ChecksReads reports whether the files of a rule, which may be nil, get read checksums. That is
+// check_reads of the rule, or else of [recall].
+func (r *Rule) ChecksReads() bool { return r != nil && r.checksReads }

@@ -51,6 +51,9 @@ If a file or an object fails, a command does the rest of its work and then exits
 		prepare(sub)
 		c.AddCommand(sub)
 	}
+	read := newArchiveReadUnchecked() // its output is no JSON
+	prepare(read)
+	c.AddCommand(read)
 	return c
 }
 

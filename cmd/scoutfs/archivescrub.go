@@ -18,7 +18,9 @@ func newArchiveScrub() *cobra.Command {
 		Long: `Read all online files, or those at and below each PATH, and compare them with the
 checksums of their copies. A file that differs or cannot be read is healed in place from a
 good copy, and keeps its times. Its previous contents are kept in lost+found, and 'scoutfs
-health' names the file until you remove them.`,
+health' names the file until you remove them.
+
+If the policy has check_reads, a scrub also gives read checksums to files that lack them.`,
 		Example: "  scoutfs archive scrub --rate 200M /mnt/archive",
 		Args:    cobra.MinimumNArgs(1),
 	}
@@ -32,4 +34,23 @@ health' names the file until you remove them.`,
 		return a.report("compared FILES, BYTES; healed "+plural(r.Objects, "file"))(r, err)
 	})
 	return c
+}
+
+func newArchiveReadUnchecked() *cobra.Command {
+	return &cobra.Command{
+		Use:   "read-unchecked FILE",
+		Short: "print what is left of a damaged file",
+		Long: `Write the contents of FILE to standard output as the data device has them. Use it for a file
+whose reads give EIO because its data is damaged and no copy is good. Blocks that are offline
+or that the device cannot read become zeros, and the command then exits with 1.`,
+		Example: "  scoutfs archive read-unchecked /mnt/archive/film.mov >/var/tmp/film.mov",
+		Args:    cobra.ExactArgs(1),
+		RunE: onArchive(func(a *archiveCall) error {
+			out := a.c.OutOrStdout()
+			if !isTerminal(out) {
+				out = text.Unwrap(out)
+			}
+			return a.ReadUnchecked(a.ctx, a.args[0], out)
+		}),
+	}
 }

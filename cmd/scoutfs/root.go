@@ -166,7 +166,7 @@ func prepare(c *cobra.Command) {
 var mountFirst = []string{
 	"umount", "upgrade", "check", "counters", "du", "export", "archive init", "archive run", "archive status",
 	"archive cancel", "archive verify", "archive scrub", "archive drill", "archive dump", "archive repack",
-	"archive restore", "free-prealloc",
+	"archive restore", "archive read-unchecked", "free-prealloc",
 }
 
 // acceptMounts lets each command that takes a mount accept it both with -p and as an argument.

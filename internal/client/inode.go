@@ -204,15 +204,24 @@ func (m *Mount) Extents(ino format.Ino, off int64) ([]Extent, error) {
 	list := make([]Extent, n)
 	for i := range list {
 		e, _ := format.Load[format.IocExtent](buf[i*size:])
-		list[i] = ExtentOf(e.Logical, e.Blocks, e.Flags)
+		list[i] = ExtentOf(e.Logical, e.Blocks, format.Blkno(e.Physical), e.Flags)
 	}
 	return list, err
 }
 
 // ReadOnline reads up to 4 MiB from the data device. ESTALE if the range has offline data, or if
-// the file does not have the version afterwards. Version 0 stands for any.
+// the file does not have the version afterwards. Version 0 stands for any. EIO for a bad chunk.
 func (m *Mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
-	a := format.InodeArgs{Ino: ino, Op: format.OpRead, Version: version, Offset: uint64(off)}
+	return m.read(ino, format.ReadChecked, version, off, buf)
+}
+
+// ReadUnchecked is [Mount.ReadOnline] that also returns bytes which do not have their checksum.
+func (m *Mount) ReadUnchecked(ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
+	return m.read(ino, 0, version, off, buf)
+}
+
+func (m *Mount) read(ino format.Ino, flags uint32, version uint64, off int64, buf []byte) (int, error) {
+	a := format.InodeArgs{Ino: ino, Op: format.OpRead, Flags: flags, Version: version, Offset: uint64(off)}
 	n, err := m.inodeCall(&a, buf)
 	if err == unix.ENOTTY {
 		return m.openedRead(ino, version, off, buf)

@@ -101,7 +101,7 @@ func (m *Mount) openedExtents(ino format.Ino, off int64) (list []Extent, err err
 	err = m.withFile(ino, readFlags|unix.O_DIRECT, func(f File) error {
 		page, err := f.getExtents(uint64(off)>>format.SmallShift, make([]format.IocExtent, someExtents))
 		for _, e := range page {
-			list = append(list, ExtentOf(e.Logical, e.Blocks, e.Flags))
+			list = append(list, ExtentOf(e.Logical, e.Blocks, format.Blkno(e.Physical), e.Flags))
 		}
 		return err
 	})

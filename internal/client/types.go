@@ -88,15 +88,16 @@ type Xattr struct {
 // Extent is a range of a file that is not a hole.
 type Extent struct {
 	Off, End  int64 // bytes; End may lie behind the end of the file
+	DeviceOff int64 // where its blocks start on the data device, if it has any
 	Offline   bool
 	Unwritten bool // it is allocated and reads as zeros
 }
 
 // ExtentOf converts an extent of blocks.
-func ExtentOf(iblock, blocks uint64, flags uint8) Extent {
+func ExtentOf(iblock, blocks uint64, blkno format.Blkno, flags uint8) Extent {
 	offline := flags&format.ExtentOffline != 0
 	return Extent{
-		Off: blockBytes(iblock), End: blockBytes(iblock + blocks),
+		Off: blockBytes(iblock), End: blockBytes(iblock + blocks), DeviceOff: blockBytes(uint64(blkno)),
 		Offline: offline, Unwritten: !offline && flags&format.ExtentUnwritten != 0,
 	}
 }

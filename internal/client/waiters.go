@@ -17,6 +17,7 @@ const WaiterPoll = 50 * time.Millisecond
 
 // AwaitWaiters returns when an application has begun to wait for offline data since the call that
 // returned seen, when ctx ends, or after limit, which is at most a second. It may return earlier.
+// The caller must heal the [Mount.BadChunks] of the files that applications wait for.
 func (m *Mount) AwaitWaiters(ctx context.Context, seen uint32, limit time.Duration) (uint32, error) {
 	woken := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
@@ -29,8 +30,8 @@ func (m *Mount) AwaitWaiters(ctx context.Context, seen uint32, limit time.Durati
 		}
 	}()
 	count, err := m.inodeCall(&format.InodeArgs{
-		Op: format.OpAwaitWaiters, Version: uint64(seen), Length: uint64(min(limit,
-			format.MaxAwait).Milliseconds()),
+		Op: format.OpAwaitWaiters, Flags: format.AwaitHeals, Version: uint64(seen),
+		Length: uint64(min(limit, format.MaxAwait).Milliseconds()),
 	}, nil)
 	if !isUnknown(err) {
 		return uint32(count), err
@@ -54,4 +55,20 @@ func (m *Mount) WaitingUser(ino format.Ino) (uint32, error) {
 		err = unix.ENOENT
 	}
 	return binary.LittleEndian.Uint32(uid), err
+}
+
+// BadChunks returns the chunks of a file that reads of this mount have found bad, or with ino 0
+// those of all files.
+func (m *Mount) BadChunks(ino format.Ino) ([]format.BadChunk, error) {
+	buf := make([]byte, format.MaxBadChunks*binary.Size(format.BadChunk{}))
+	n, err := m.inodeCall(&format.InodeArgs{Ino: ino, Op: format.OpBadChunks}, buf)
+	if isUnknown(err) { // such a daemon checks nothing
+		return nil, nil
+	}
+	if err != nil || n == 0 {
+		return nil, err
+	}
+	list := make([]format.BadChunk, n)
+	_, err = binary.Decode(buf, binary.LittleEndian, list)
+	return list, err
 }

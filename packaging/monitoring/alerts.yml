@@ -111,7 +111,7 @@ groups:
         expr: max by (fsid) (scoutfs_health_detail{code="archive_file_healed"}) == 1
         labels: {severity: warning}
         annotations:
-          summary: "a scrub has healed files of volume {{ $labels.fsid }} whose online data was damaged"
+          summary: "the archiver has healed files of volume {{ $labels.fsid }} whose online data was damaged"
           description: "Run scoutfs health as root, check the data device, and remove the kept bytes."
       - alert: ScoutFSArchivePolicyInvalid
         expr: |-

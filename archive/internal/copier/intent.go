@@ -140,6 +140,9 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 				return
 			}
 		}
+		if it.err = it.sums.Store(t.Volume(), it.Size); it.err != nil {
+			return
+		}
 		known.Metadata, known.DataSeq, known.Mtime = inode.MetadataSum(v.Fsid(), &it.Entry), it.DataSeq, it.Mtime
 		if it.err = store(it.Ino, known); it.err == nil && it.copy != nil {
 			c.env.Count(r, it.Size)
@@ -280,6 +283,7 @@ func (c *Copier) adopt(ctx context.Context, in intent) error {
 		return err
 	}
 	var items []*item
+	var inos []format.Ino
 	err = s.ReadIndex(ctx, info, func(generation uint64, e *container.Entry) error {
 		in.generation = generation
 		n := len(e.Copies) - 1
@@ -288,11 +292,23 @@ func (c *Copier) adopt(ctx context.Context, in intent) error {
 		}
 		if attrs, err := c.env.Volume.Attrs(e.Ino); err == nil && attrs.Version == e.Version {
 			items = append(items, &item{File: &inode.File{Entry: *e, DataSeq: attrs.DataSeq}, copy: &e.Copies[n]})
+			inos = append(inos, e.Ino)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	return c.record(ctx, s, in, items, new(env.Report))
+	if err := c.record(ctx, s, in, items, new(env.Report)); err != nil {
+		return err
+	}
+	// The read checksums have died with the writer.
+	for f, err := range c.inodes.Each(inos, inode.Brief) {
+		if err == nil && f.Rule.ChecksReads() && f.Offline == 0 && len(c.inodes.ComparableCopies(f)) > 0 {
+			if c.inodes.Compare(ctx, f, func(int) error { return nil }) == inode.ErrDiffers {
+				_ = c.inodes.MarkDiffers(f, true) // otherwise the next scrub finds it
+			}
+		}
+	}
+	return ctx.Err()
 }

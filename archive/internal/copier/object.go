@@ -120,8 +120,13 @@ func (l *objectTree) sizeOf(at destination.Place, it *item) (int64, error) {
 	return w.Size(), err
 }
 
-// add adds an item, and computes its digest in the same pass.
-func add(w *container.Writer, it *item, read func(io.WriterAt) error) (*container.Copy, error) {
+// add adds an item, and computes its digest and its read checksums in the same pass.
+func add(w *container.Writer, it *item, contents func(io.WriterAt) error) (*container.Copy, error) {
+	read := contents
+	if it.withData && it.input == nil && !it.HasSums() {
+		it.sums = inode.NewSums(it.File)
+		read = func(w io.WriterAt) error { return contents(layout.Tee(it.sums, w)) }
+	}
 	if !it.wantsDigest() {
 		return addMember(w, it, read)
 	}

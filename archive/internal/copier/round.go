@@ -44,6 +44,7 @@ type item struct {
 	isReadBack  bool            // all its segments are verified
 	isLinked    bool            // its names are hard links to an earlier object, see tree.go
 	data        []byte          // the contents of the file, if they were read ahead
+	sums        *inode.Sums     // its read checksums, if it lacks them
 	copy        *container.Copy // the new copy in the object
 	err         error           // why it is left out; ESTALE: the file has changed
 }

@@ -41,6 +41,7 @@ type Volume interface {
 	WaitingUser(ino format.Ino) (uint32, error)
 	FailWaiters(ino format.Ino, errno syscall.Errno) error
 	WaitingAt(ino format.Ino) ([]int64, error)
+	BadChunks(ino format.Ino) ([]format.BadChunk, error)
 	HasWaitingWriter(ino format.Ino) (bool, error)
 	FailWaitersIn(ino format.Ino, off, n int64, errno syscall.Errno) error
 
@@ -56,6 +57,7 @@ type Volume interface {
 	SwapHidden(ino format.Ino, name, old, value string) error
 	Extents(ino format.Ino, off int64) ([]client.Extent, error)
 	ReadOnline(ino format.Ino, version uint64, off int64, buf []byte) (int, error)
+	ReadUnchecked(ino format.Ino, version uint64, off int64, buf []byte) (int, error)
 	Stage(ino format.Ino, version uint64, off int64, b []byte) error
 	StageFrom(ino, from format.Ino, version uint64, off, n int64) error
 	StageHole(ino format.Ino, version uint64, off, n int64) error

@@ -103,25 +103,28 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout
 	if !isInPlace {
 		buf = make([]byte, min(m.Bytes(), readSize))
 	}
-	for _, r := range m {
-		for off := r.Off; off < r.End; {
-			piece := buf[:min(r.End-off, readSize)]
-			if isInPlace {
-				piece = buf[off:][:len(piece)]
-			}
-			n, err := t.volume.ReadOnline(f.Ino, version, off, piece)
-			if err == nil && n < len(piece) {
-				err = unix.ESTALE
-			}
-			if err := env.First(ctx.Err(), err); err != nil {
-				return err
-			}
-			if _, err := all.WriteAt(piece, off); err != nil {
-				return err
-			}
-			off += int64(n)
-			t.env.Progress(int64(n))
+	read := t.volume.ReadOnline
+	if f.Differs() { // only the copies can settle whether the data or a read checksum is wrong
+		read = t.volume.ReadUnchecked
+	}
+	for r := range m.Cut(readSize) {
+		piece := buf[:r.End-r.Off]
+		if isInPlace {
+			piece = buf[r.Off:r.End]
 		}
+		n, err := read(f.Ino, version, r.Off, piece)
+		if err == nil && n < len(piece) {
+			err = unix.ESTALE
+		} else if errors.Is(err, unix.EIO) && f.HasSums() && len(sums) > 0 {
+			err = ErrDiffers
+		}
+		if err := env.First(ctx.Err(), err); err != nil {
+			return err
+		}
+		if _, err := all.WriteAt(piece, r.Off); err != nil {
+			return err
+		}
+		t.env.Progress(int64(n))
 	}
 	var verdict error
 	for isSparse, sum := range sums {
@@ -130,7 +133,7 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout
 		}
 	}
 	if verdict != nil || len(m) == 0 && !anyVersion { // no read has confirmed the version
-		if _, err := t.volume.ReadOnline(f.Ino, f.DataVersion, 0, make([]byte, 1)); err != nil {
+		if _, err := read(f.Ino, f.DataVersion, 0, make([]byte, 1)); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/policy"
+	"scoutfs/format"
 	"scoutfs/internal/client"
 	"scoutfs/internal/disk/view"
 )
@@ -23,8 +24,8 @@ type Judge struct {
 // Wants reports whether the state of a file can depend on an xattr.
 func (j *Judge) Wants(name []byte) bool {
 	has := func(prefix string) bool { return len(name) >= len(prefix) && string(name[:len(prefix)]) == prefix }
-	return has(copyMark) || has(damagedMark) || has(rejectedMark) || has(stateMark) || has(FlagsXattr) ||
-		has(originMark)
+	return has(copyMark) && !has(format.SumsPrefix) || has(damagedMark) || has(rejectedMark) || has(stateMark) ||
+		has(FlagsXattr) || has(originMark)
 }
 
 // Of returns the state of a regular file, and the sorted destinations that have a good copy of its

@@ -70,6 +70,7 @@ type Marks struct {
 
 	differs uint64
 	staging uint64
+	sums    uint64   // the version that has read checksums
 	leaving []string // the names of copies
 	totals  []total
 
@@ -113,6 +114,8 @@ func (f *File) takeMark(name, value string) bool {
 	switch {
 	case name == stagingMark:
 		f.staging, _ = strconv.ParseUint(value, 10, 64)
+	case name == format.FirstSums:
+		f.sums = format.Sums(value).Version()
 	case strings.HasPrefix(name, copyMark):
 		if c, ok := decodeCopy(name[len(copyMark):], value); ok {
 			f.Copies = append(f.Copies, c)
@@ -317,6 +320,9 @@ func (f *File) obsoleteMarks() (names []string) {
 	}
 	if f.staging != 0 && f.Offline == 0 {
 		names = append(names, stagingMark)
+	}
+	if f.sums != 0 && (f.sums < f.DataVersion || !f.Rule.ChecksReads()) {
+		names = append(names, format.FirstSums)
 	}
 	if f.differs != 0 && f.differs <= f.DataVersion && !f.Differs() {
 		names = append(names, differsMark)

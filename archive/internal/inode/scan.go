@@ -165,7 +165,7 @@ func (s *scanner) collect(p *scanPart, in *view.Inode) error {
 }
 
 func (s *scanner) wantsXattr(name []byte) bool {
-	return s.Detail != Brief || !client.IsUserXattr(string(name))
+	return (s.Detail != Brief || !client.IsUserXattr(string(name))) && !format.IsLaterSums(name)
 }
 
 func (s *scanner) findDirs(p *scanPart, v *view.View, it *scanned) error {

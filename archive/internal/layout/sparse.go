@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
+	"sort"
 	"strconv"
 )
 
@@ -72,6 +74,39 @@ func (m Map) Split(other Map) (inside, outside Map) {
 		}
 	}
 	return inside, outside
+}
+
+// Within returns the parts of m that lie in a range.
+func (m Map) Within(r Range) Map {
+	first := sort.Search(len(m), func(i int) bool { return m[i].End > r.Off })
+	inside, _ := Map{r}.Split(m[first:])
+	return inside
+}
+
+// Scatter writes b, which has the bytes of all ranges one after the other.
+func (m Map) Scatter(w io.WriterAt, b []byte) error {
+	for _, r := range m {
+		if _, err := w.WriteAt(b[:r.End-r.Off], r.Off); err != nil {
+			return err
+		}
+		b = b[r.End-r.Off:]
+	}
+	return nil
+}
+
+// Cut returns the ranges in parts of at most size bytes.
+func (m Map) Cut(size int64) iter.Seq[Range] {
+	return func(yield func(Range) bool) {
+		for _, r := range m {
+			for r.Off < r.End {
+				end := r.Off + min(r.End-r.Off, size)
+				if !yield(Range{r.Off, end}) {
+					return
+				}
+				r.Off = end
+			}
+		}
+	}
 }
 
 // Encode returns the map of a file as it precedes the data in GNU tar's sparse format 1.0.

@@ -302,7 +302,7 @@ func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, dir st
 	if f == nil || f.Version != c.Version || f.Size != c.Size || !m.canScrub(f) {
 		return err
 	}
-	for _, known := range m.comparableCopies(f) {
+	for _, known := range m.inodes.ComparableCopies(f) {
 		if known.IsSparse() == c.IsSparse() && known.Sum != c.Sum {
 			return errDissents
 		}

@@ -6,26 +6,18 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 
-	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/layout"
-	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 )
 
 const (
-	// attachedMark is the xattr of a file that is a block device. See
-	// doc/reference/semantics.md#the-mark.
-	attachedMark = "scoutfs.hide.block"
-
 	positionNote = "scrub-position"
 	savePosition = time.Minute
 
@@ -36,7 +28,7 @@ const (
 // pacer returns a function that waits until n more bytes, at most 1 MiB, may be read. A rate of 0
 // is no limit.
 func pacer(ctx context.Context, bytesPerSecond int64) func(n int) error {
-	limiter := rate.NewLimiter(cmp.Or(rate.Limit(bytesPerSecond), rate.Inf), pieceSize)
+	limiter := rate.NewLimiter(cmp.Or(rate.Limit(bytesPerSecond), rate.Inf), 1<<20)
 	return func(n int) error { return limiter.WaitN(ctx, n) }
 }
 
@@ -80,16 +72,9 @@ func (m *Tasks) scrub(ctx context.Context, o Options, resume bool, r *env.Report
 	return env.First(err, m.dir.SetNote(positionNote, &at))
 }
 
-// canScrub reports whether all data of a file is online, and has a checksum to compare it with.
+// canScrub reports whether a file has online data, and checksums to compare it with.
 func (m *Tasks) canScrub(f *inode.File) bool {
-	return f.HasData() && f.Offline == 0 && len(m.comparableCopies(f)) > 0 &&
-		!slices.ContainsFunc(f.Xattrs, func(x container.Xattr) bool { return x.Name == attachedMark })
-}
-
-func (m *Tasks) comparableCopies(f *inode.File) []*container.Copy {
-	return slices.DeleteFunc(m.inodes.CopiesToTry(f), func(c *container.Copy) bool {
-		return c.Size != f.Size || source.LacksSum(c)
-	})
+	return f.HasData() && (f.Offline == 0 || f.Online > 0 && f.HasSums()) && len(m.inodes.ComparableCopies(f)) > 0
 }
 
 // scrubFile reports what is wrong with a file. It returns only the error of ctx.
@@ -124,15 +109,31 @@ func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) err
 	return nil
 }
 
-// compareOnline fails with [inode.ErrDiffers] unless the online data has the checksum of its
-// copies.
+// compareOnline fails with EIO unless the online data has its checksums.
 func (m *Tasks) compareOnline(ctx context.Context, f *inode.File, pace func(int) error) error {
-	extents, err := m.inodes.Layout(f)
+	if f.Offline == 0 {
+		return m.inodes.Compare(ctx, f, pace)
+	}
+	online, err := m.inodes.OnlineRanges(f)
 	if err != nil {
 		return err
 	}
-	paced := layout.WriterFunc(func(b []byte, _ int64) error { return pace(len(b)) })
-	return m.inodes.ReadOnline(ctx, paced, f, extents, false)
+	return m.inodes.CheckRanges(ctx, f, online, pace)
+}
+
+// heal has a damaged file recalled, and reads it again.
+func (m *Tasks) heal(ctx context.Context, f *inode.File, pace func(int) error, r *env.Report) error {
+	if err := m.env.FlushPages(); err != nil { // stores to a mapping make a new version
+		return err
+	}
+	hasReplaced, err := m.recaller.Heal(ctx, f, pace)
+	if err == nil {
+		err = m.compareOnline(ctx, f, pace)
+	}
+	if err == nil && hasReplaced {
+		m.env.Add(r, env.Report{Objects: 1})
+	}
+	return err
 }
 
 // markDiffers also sets the state of the file, by which agents find it.
@@ -149,7 +150,7 @@ func (m *Tasks) markDiffers(f *inode.File, differs bool) error {
 // HealMarked scrubs the files whose online data was found to differ from their copies, unless the
 // policy switches scrubs off. One goroutine may call it.
 func (m *Tasks) HealMarked(ctx context.Context) error {
-	if err := m.forgetFindings(); err != nil || interval(m.dir.Policy(), "scrub") == 0 {
+	if err := m.recaller.ForgetFindings(); err != nil || interval(m.dir.Policy(), "scrub") == 0 {
 		return err
 	}
 	pace, retries := pacer(ctx, m.dir.Policy().ScrubRate.Bytes), make(map[format.Ino]time.Time)

@@ -13,6 +13,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/recall"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
@@ -45,6 +46,7 @@ type Tasks struct {
 	destinations *destination.Set
 	inodes       *inode.Table
 	copier       *copier.Copier
+	recaller     *recall.Recaller
 	*taskState
 }
 
@@ -62,7 +64,8 @@ type taskState struct {
 func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.Set, inodes *inode.Table) *Tasks {
 	return &Tasks{
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
-		copier: copier.New(e, dir, w, destinations, inodes), taskState: new(taskState),
+		copier: copier.New(e, dir, w, destinations, inodes), recaller: recall.New(e, dir, w, destinations, inodes),
+		taskState: new(taskState),
 	}
 }
 

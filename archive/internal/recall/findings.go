@@ -1,13 +1,13 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package maintenance
+package recall
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
@@ -16,6 +16,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 	"scoutfs/internal/client"
@@ -31,12 +32,16 @@ const (
 	MaxFindings = 1000
 )
 
-// Finding is a file that a scrub has healed. Its paths are from the root of the volume.
+// Finding is a file that was healed. Its paths are from the root of the volume.
 type Finding struct {
 	Ino  format.Ino `json:"ino"`
 	Path string     `json:"path"` // the path that the file had when it was healed
 	Kept string     `json:"kept"` // the file that has the bytes which were replaced
 	Time time.Time  `json:"time"`
+
+	// These are the place of the first block that was replaced. Releases up to 0.4 left them 0.
+	Offset       int64 `json:"offset"`
+	DeviceOffset int64 `json:"device_offset"`
 }
 
 // Findings returns the files that were healed and whose kept bytes the administrator has not
@@ -85,53 +90,89 @@ func eachFinding(e *env.Env, dir *state.Dir, fn func(dir format.Ino, record clie
 	return env.Wrap(env.IgnoreGone(err), "read %s", dir.Path(findingsDir))
 }
 
-// forgetFindings removes the records whose kept bytes are gone.
-func (m *Tasks) forgetFindings() error {
-	return eachFinding(m.env, m.dir, func(dir format.Ino, record client.DirEntry, kept string) error {
+// ForgetFindings removes the records whose kept bytes are gone.
+func (r *Recaller) ForgetFindings() error {
+	return eachFinding(r.env, r.dir, func(dir format.Ino, record client.DirEntry, kept string) error {
 		if kept != "" {
 			return nil
 		}
-		return env.IgnoreGone(m.env.Volume.Remove(dir, record.Name))
+		return env.IgnoreGone(r.env.Volume.Remove(dir, record.Name))
 	})
 }
 
-// addFinding moves the kept bytes of a file to lost+found and records them. Both are durable when
-// it returns their path.
-func (m *Tasks) addFinding(f *inode.File, kept *scratch) (string, error) {
-	v, now := m.env.Volume, m.env.Now()
-	dir, err := m.lostAndFound()
+// keep saves ranges of the online data in the state directory, and records them. Both are durable
+// when it returns.
+func (p *patch) keep(ctx context.Context, ranges layout.Map) (err error) {
+	f := p.file
+	dir, err := p.dir.Sub(inode.LostDir)
 	if err != nil {
-		return "", err
+		return err
 	}
-	if err := v.Rename(kept.dir, kept.name, dir, fmt.Sprintf("scrub-%d-%s", f.Ino, m.env.NewID())); err != nil {
-		return "", err
-	}
-	records, err := m.dir.Sub(findingsDir)
+	kept, err := p.newFileBuffer(f.File, p.online, dir, fmt.Sprintf("scrub-%d-%s", f.Ino, p.env.NewID()))
 	if err != nil {
-		return "", err
+		return err
 	}
-	record, err := v.Mknod(records, strconv.FormatUint(uint64(kept.ino), 10), unix.S_IFREG|0o600, 0)
+	defer func() {
+		if err != nil {
+			kept.drop()
+		}
+	}()
+	found := Finding{Ino: f.Ino, Path: f.Path(), Time: p.env.Now(), Offset: p.differs[0].Off}
+	if list, _ := p.env.Volume.Extents(f.Ino, found.Offset); len(list) > 0 {
+		found.DeviceOffset = list[0].DeviceOff + found.Offset - list[0].Off
+	}
+	if err := p.addFinding(&found, kept.ino); err != nil {
+		return err
+	}
+	for r := range ranges.Cut(healStep) {
+		err := p.inodes.ReadAround(f.File, r.Off, p.buf[:r.End-r.Off], func(b []byte, off int64) error {
+			_, err := kept.WriteAt(b, off)
+			return err
+		})
+		if err := env.First(err, ctx.Err()); err != nil {
+			return err
+		}
+	}
+	if err := p.env.Volume.Commit(); err != nil {
+		return err
+	}
+	f.damage.kept = append(f.damage.kept, kept)
+	p.env.Log.Warn("a file differs from its copy and is healed: check the data device, then remove the kept bytes",
+		"path", f.Path(), "offset", found.Offset, "device_offset", found.DeviceOffset, "kept", kept.name)
+	return nil
+}
+
+func (r *Recaller) addFinding(f *Finding, kept format.Ino) error {
+	records, err := r.dir.Sub(findingsDir)
 	if err != nil {
-		return "", err
+		return err
 	}
-	if err := state.WriteNote(v, record, findingNote, &Finding{Ino: f.Ino, Path: f.Path(), Time: now}); err != nil {
-		return "", err
+	record, err := r.env.Volume.Mknod(records, strconv.FormatUint(uint64(kept), 10), unix.S_IFREG|0o600, 0)
+	if err != nil {
+		return err
 	}
-	if err := v.Commit(); err != nil {
-		return "", err
+	return state.WriteNote(r.env.Volume, record, findingNote, f)
+}
+
+// publish moves the kept bytes to lost+found. It comes last, because a rename can block behind a
+// program that waits for the file. If it fails, [Findings] still says where the bytes are.
+func (r *Recaller) publish(d *damage) {
+	for _, kept := range d.kept {
+		dir, err := r.lostAndFound()
+		if err == nil && dir != kept.dir && r.env.Volume.Rename(kept.dir, kept.name, dir, kept.name) == nil {
+			_ = r.env.Volume.Commit()
+		}
 	}
-	path, err := v.Path(kept.ino)
-	return filepath.Join(v.Dir(), path), err
 }
 
 // lostAndFound returns a directory that only root can enter. It is used by its number, so the owner
 // of the root directory cannot redirect it. If a user has taken the name, the directory is in the
 // state directory.
-func (m *Tasks) lostAndFound() (format.Ino, error) {
-	v := m.env.Volume
+func (r *Recaller) lostAndFound() (format.Ino, error) {
+	v := r.env.Volume
 	if _, err := v.Lookup(format.RootIno, inode.LostDir); err == unix.ENOENT {
 		// In the root directory it would inherit a default ACL and a project.
-		home, err := m.worker.Home()
+		home, err := r.worker.Home()
 		if err != nil {
 			return 0, err
 		}
@@ -158,5 +199,5 @@ func (m *Tasks) lostAndFound() (format.Ino, error) {
 	if errors.Is(err, unix.ENOSPC) {
 		return 0, err
 	}
-	return m.dir.Sub(inode.LostDir)
+	return r.dir.Sub(inode.LostDir)
 }

@@ -1,14 +1,15 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package maintenance
+package recall
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-
-	"golang.org/x/sys/unix"
+	"slices"
+	"sync"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
@@ -17,266 +18,232 @@ import (
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
-	"scoutfs/internal/client"
+
+	"golang.org/x/sys/unix"
 )
 
+// Healing is a recall over online blocks. Its order makes a kill harmless:
+//
+//  1. The blocks in which the copy differs go to a buffer, until their checksum is confirmed.
+//  2. The online bytes go to a file of their own, and are committed.
+//  3. The blocks are staged. The volume refuses that if the file has another version by then.
+
 const (
-	pieceSize = 1 << 20
-	// keepWhole is the size up to which all data of a damaged file is kept. Of a larger file, or on
-	// a full volume, only the blocks that are replaced are kept.
+	healStep = 1 << 20
+	// keepWhole is the size up to which a scrub keeps all data of a damaged file. Otherwise only
+	// the blocks that are replaced are kept.
 	keepWhole = 256 << 20
 )
 
 var errNoGoodCopy = fmt.Errorf(
 	"its online data is damaged and no copy is good; put an object back, or write the file again: %w", unix.EIO)
 
-// heal makes the online data of a file equal to a good copy. The order makes a kill harmless:
-//
-//  1. The blocks in which the copy differs go to a scratch file, until its checksum is confirmed.
-//  2. The online bytes go to lost+found, and are committed.
-//  3. The blocks are staged. The volume refuses that if the file has another version by then.
-func (m *Tasks) heal(ctx context.Context, f *inode.File, pace func(int) error, r *env.Report) error {
-	if err := m.env.FlushPages(); err != nil { // stores to a mapping make a new version
-		return err
+// damage is what a recall heals.
+type damage struct {
+	suspects layout.Map // the pieces with these ranges are compared
+	keepsAll bool
+	kept     []*fileBuffer // the bytes that were replaced so far
+}
+
+// badRanges returns the chunks of a file that reads of this mount have found bad. After an error it
+// returns none, and their waiters are listed again.
+func (r *Recaller) badRanges(ino format.Ino) (m layout.Map) {
+	list, _ := r.env.Volume.BadChunks(ino)
+	slices.SortFunc(list, func(x, y format.BadChunk) int { return cmp.Compare(x.Offset, y.Offset) })
+	for _, c := range list {
+		m = m.Add(layout.Range{Off: int64(c.Offset), End: env.SumOf(int64(c.Offset), format.ChunkSize)}, 0)
 	}
-	patch, err := m.findPatch(ctx, f, pace)
-	if err != nil {
-		return err
+	return m
+}
+
+// Heal makes all online data of a file equal to a good copy, and reports whether that has replaced
+// any bytes. It fails with ESTALE if the file has changed.
+func (r *Recaller) Heal(ctx context.Context, f *inode.File, pace func(int) error) (hasReplaced bool, err error) {
+	d := &damage{keepsAll: f.Online <= keepWhole}
+	if d.suspects, err = r.inodes.OnlineRanges(f); err != nil {
+		return false, err
 	}
-	defer patch.remove()
-	if patch.isEmpty { // the device has returned other bytes this time
-		return m.compareOnline(ctx, f, pace)
-	}
-	now, err := m.inodes.Examine(f.Ino, inode.Brief)
-	if err != nil {
-		return err
-	}
-	if now == nil || now.DataVersion != f.DataVersion || !m.canScrub(now) {
-		return unix.ESTALE
-	}
-	kept, err := m.keep(ctx, f, patch)
-	if err != nil {
-		return wrapUnlessStale(err, "keep its damaged bytes")
-	}
-	v := m.env.Volume
-	err = patch.each(ctx, func(part layout.Range) error {
-		b := make([]byte, part.End-part.Off)
-		if err := m.readFull(patch.ino, scratchVersion, part.Off, b); err != nil {
-			return err
+	defer r.publish(d)
+	r.recallAll(ctx, []*inode.File{f}, options{pace: pace, damage: d}, func(rc *recall) {
+		if err = rc.err; rc.outcome == changed {
+			err = unix.ESTALE
+		} else if rc.outcome == failed && len(rc.cold) > 0 { // the administrator may have put it back
+			err = fmt.Errorf("its online data is damaged, and its copy in %s cannot be read now: %w",
+				rc.cold[0].Destination, objects.ErrCold)
 		}
-		return v.Stage(f.Ino, f.DataVersion, part.Off, b)
 	})
-	if err == unix.EINVAL { // the file was truncated
-		err = env.First(m.readFull(f.Ino, f.DataVersion, 0, make([]byte, 1)), err)
-	}
-	if err == nil {
-		err = v.Commit()
-	}
-	if err == nil {
-		err = m.compareOnline(ctx, f, pace)
-	}
-	if err != nil {
-		return wrapUnlessStale(err, "heal it")
-	}
-	m.env.Log.Warn("a file differed from its copy and was healed: check the data device, then remove the kept bytes",
-		"path", f.Path(), "kept", kept)
-	m.env.Add(r, env.Report{Objects: 1})
-	return nil
+	return len(d.kept) > 0, env.First(ctx.Err(), err)
 }
 
-func wrapUnlessStale(err error, what string) error {
-	if err == unix.ESTALE {
-		return err
-	}
-	return env.Wrap(err, "%s", what)
-}
-
-// findPatch tries the copies of a file until one is good, and marks those that are not.
-func (m *Tasks) findPatch(ctx context.Context, f *inode.File, pace func(int) error) (*scratch, error) {
-	var unreached error
-	for _, c := range m.comparableCopies(f) {
-		patch, err := m.newScratch(f.Size)
-		if err != nil {
-			return nil, err
-		}
-		if err = m.fillPatch(ctx, patch, f, c, pace); err == nil {
-			return patch, nil
-		}
-		patch.remove()
-		_, isFetch := errors.AsType[*destination.FetchError](err)
-		switch {
-		case !isFetch || ctx.Err() != nil:
-			return nil, err
-		case destination.IsLost(err):
-			m.inodes.MarkDamaged(f, c, err)
-		case unreached == nil || errors.Is(err, objects.ErrCold):
-			unreached = fmt.Errorf("its online data is damaged, and its copy in %s cannot be read now: %w",
-				c.Destination, err)
-		}
-	}
-	return nil, env.First(unreached, errNoGoodCopy)
-}
-
-// fillPatch stores the blocks of a copy that the file does not have, or that cannot be read from
-// it.
-func (m *Tasks) fillPatch(
-	ctx context.Context, patch *scratch, f *inode.File, c *container.Copy, pace func(int) error,
-) error {
-	extents, err := m.inodes.Layout(f)
-	if err != nil {
-		return err
-	}
-	buf := make([]byte, min(f.Size, pieceSize))
-	compare := func(good []byte, off int64) error {
-		end := off // the end of the blocks that were compared
-		err := m.readAround(f, off, buf[:len(good)], func(online []byte, at int64) error {
-			for i := 0; i < len(online); i += layout.BlockSize {
-				block, pos := online[i:min(i+layout.BlockSize, len(online))], at+int64(i)
-				if !bytes.Equal(block, good[pos-off:][:len(block)]) {
-					continue
-				}
-				if err := patch.write(good[end-off:pos-off], end); err != nil {
-					return err
-				}
-				end = pos + int64(len(block))
+// HealFound heals the bad chunks of this mount for which no program waits: readahead has met them,
+// or a read has failed while no agent ran. A file that is marked as damaged is left to the scrub.
+func (r *Recaller) HealFound(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	list, err := r.env.Volume.BadChunks(0)
+	for _, c := range list {
+		f, _ := r.inodes.Examine(c.Ino, inode.Brief) // the dump reports inodes that cannot be read
+		if bad := r.badRanges(c.Ino); f != nil && !f.Differs() && len(bad) > 0 && ctx.Err() == nil {
+			if _, was := r.active.LoadOrStore(f.Ino, nil); !was {
+				r.serveDamaged(ctx, &wg, f, bad)
 			}
-			return nil
-		})
-		if err != nil {
-			return err
 		}
-		return patch.write(good[end-off:], end)
-	}
-	from := m.destinations.NewFetcher()
-	defer from.Close()
-	from.Pace = pace
-	stored, err := from.Read(ctx, layout.WriterFunc(compare), c)
-	if err != nil {
-		return err
-	}
-	_, holes := extents.Split(stored)
-	zeros := make([]byte, len(buf))
-	return eachPiece(ctx, holes, func(part layout.Range) error { return compare(zeros[:part.End-part.Off], part.Off) })
-}
-
-// readAround fills buf from a file, and calls fn for the parts that the device can read.
-func (m *Tasks) readAround(f *inode.File, off int64, buf []byte, fn func(b []byte, off int64) error) error {
-	switch err := m.readFull(f.Ino, f.DataVersion, off, buf); {
-	case err == nil:
-		return fn(buf, off)
-	case !errors.Is(err, unix.EIO):
-		return err
-	case len(buf) <= layout.BlockSize:
-		return nil
-	}
-	half := (len(buf)/2 + layout.BlockSize - 1) &^ (layout.BlockSize - 1)
-	if err := m.readAround(f, off, buf[:half], fn); err != nil {
-		return err
-	}
-	return m.readAround(f, off+int64(half), buf[half:], fn)
-}
-
-// readFull reads bytes that lie within a version of a file.
-func (m *Tasks) readFull(ino format.Ino, version uint64, off int64, buf []byte) error {
-	n, err := m.env.Volume.ReadOnline(ino, version, off, buf)
-	if err == nil && n < len(buf) { // the version has the same size, so the device has failed
-		return unix.EIO
 	}
 	return err
 }
 
-// eachPiece calls fn for the ranges of a map, cut into pieces that fit in memory.
-func eachPiece(ctx context.Context, ranges layout.Map, fn func(layout.Range) error) error {
-	for _, r := range ranges {
-		for r.Off < r.End {
-			end := r.Off + min(r.End-r.Off, pieceSize)
-			if err := env.First(fn(layout.Range{Off: r.Off, End: end}), ctx.Err()); err != nil {
-				return err
-			}
-			r.Off = end
+// patch collects the blocks of a copy that the file does not have, or that cannot be read from it.
+type patch struct {
+	*round
+	file    *recall
+	online  layout.Map
+	good    buffer
+	differs layout.Map
+	buf     []byte
+}
+
+// heal replaces what differs from a copy. It uses the good pieces of a copy that has bad ones.
+func (r *round) heal(ctx context.Context, rc *recall, c *container.Copy) error {
+	return r.withRoom(ctx, r.options, healStep, func() (err error) {
+		rc.last = attempt{isPartial: true}
+		p := &patch{round: r, file: rc, buf: make([]byte, min(rc.Size, healStep))}
+		if p.online, err = r.inodes.OnlineRanges(rc.File); err != nil {
+			return err
+		}
+		if p.good, err = r.newBuffer(rc.File, p.online); err != nil {
+			return err
+		}
+		defer p.good.drop()
+		lost := p.compare(ctx, c)
+		if lost != nil && rc.last.bad == nil {
+			return lost
+		}
+		if err := env.First(p.apply(ctx), lost); err != nil || !r.followsWaiters {
+			return err
+		}
+		suspects, _ := rc.damage.suspects.Split(p.online)
+		return env.Wrap(r.inodes.CheckRanges(ctx, rc.File, suspects, r.pace), "read the healed data back")
+	})
+}
+
+// compare fetches those pieces with suspects whose online data is wrong, or else the whole copy.
+func (p *patch) compare(ctx context.Context, c *container.Copy) (lost error) {
+	table, err := (*layout.Pieces)(nil), layout.ErrBadPieces
+	if c.Pieces != (container.Span{}) {
+		table, err = p.from.Pieces(ctx, c)
+	}
+	if errors.Is(err, layout.ErrBadPieces) {
+		stored, err := p.from.Read(ctx, p, c)
+		if err != nil {
+			return err
+		}
+		return p.compareHoles(p.online, stored)
+	}
+	if err != nil {
+		return err
+	}
+	for i := range table.Len() {
+		if len(p.file.damage.suspects.Within(table.Span(i))) == 0 {
+			continue
+		}
+		switch err := env.First(p.comparePiece(ctx, c, table, i), ctx.Err()); {
+		case destination.IsLost(err) && !errors.Is(err, unix.ENOENT):
+			lost, p.file.last.bad = err, p.file.last.bad.Add(table.Span(i), 0)
+		case err != nil:
+			p.file.last.bad = nil
+			return err
+		}
+	}
+	return lost
+}
+
+func (p *patch) comparePiece(ctx context.Context, c *container.Copy, table *layout.Pieces, i int) error {
+	if err := p.compareHoles(p.online.Within(table.Span(i)), table.Data(i)); err != nil {
+		return err
+	}
+	var piece []byte
+	for r := range table.Data(i).Cut(healStep) {
+		// After an error the piece does not match.
+		_ = p.inodes.ReadAround(p.file.File, r.Off, p.buf[:r.End-r.Off], func(b []byte, _ int64) error {
+			piece = append(piece, b...)
+			return p.pace(len(b))
+		})
+	}
+	if table.Matches(i, piece) {
+		return nil
+	}
+	piece, err := p.from.ReadPiece(ctx, c, table, i, i+1)
+	if err != nil {
+		return err
+	}
+	return table.Data(i).Scatter(p, piece)
+}
+
+// compareHoles expects zeros in those online ranges that the copy has not stored.
+func (p *patch) compareHoles(online, stored layout.Map) error {
+	_, holes := online.Split(stored)
+	for r := range holes.Cut(healStep) {
+		if _, err := p.WriteAt(make([]byte, r.End-r.Off), r.Off); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// keep saves the online bytes that a patch will replace, and returns the path of the file that has
-// them.
-func (m *Tasks) keep(ctx context.Context, f *inode.File, patch *scratch) (string, error) {
-	if f.Online <= keepWhole {
-		extents, err := m.inodes.Layout(f)
-		if err != nil {
-			return "", err
-		}
-		path, err := m.keepRanges(f, func(fn func(layout.Range) error) error { return eachPiece(ctx, extents, fn) })
-		if !errors.Is(err, unix.ENOSPC) {
-			return path, err
-		}
-	}
-	return m.keepRanges(f, func(fn func(layout.Range) error) error { return patch.each(ctx, fn) })
-}
-
-func (m *Tasks) keepRanges(f *inode.File, each func(func(layout.Range) error) error) (string, error) {
-	kept, err := m.newScratch(f.Size)
-	if err != nil {
-		return "", err
-	}
-	defer kept.remove() // its name in lost+found stays
-	buf := make([]byte, min(f.Size, pieceSize))
-	err = each(func(part layout.Range) error { return m.readAround(f, part.Off, buf[:part.End-part.Off], kept.write) })
-	if err != nil {
-		return "", err
-	}
-	return m.addFinding(f, kept)
-}
-
-const scratchVersion = 1
-
-// scratch is a sparse file in the directory of this worker. It is staged and not written, since a
-// write would count against the quota of root. Its extents say which blocks it has, so these take
-// no memory.
-type scratch struct {
-	*Tasks
-	dir, ino format.Ino
-	name     string
-	size     int64
-	isEmpty  bool
-}
-
-func (m *Tasks) newScratch(size int64) (*scratch, error) {
-	home, err := m.worker.Home()
-	if err != nil {
-		return nil, err
-	}
-	s := &scratch{Tasks: m, dir: home, name: "scrub-" + env.RandomName(), size: size, isEmpty: true}
-	if s.ino, err = m.env.Volume.Mknod(home, s.name, unix.S_IFREG|0o600, 0); err == nil {
-		err = m.env.Volume.SetAttrX(s.ino, format.IocAttrX{
-			Mask: format.IocAttrSize | format.IocAttrDataVersion, Size: uint64(size), DataVersion: scratchVersion,
+// WriteAt takes bytes of the copy.
+func (p *patch) WriteAt(good []byte, off int64) (int, error) {
+	for r := range p.online.Within(layout.Range{Off: off, End: off + int64(len(good))}).Cut(healStep) {
+		var equal layout.Map
+		err := p.inodes.ReadAround(p.file.File, r.Off, p.buf[:r.End-r.Off], func(online []byte, at int64) error {
+			for block := range slices.Chunk(online, layout.BlockSize) {
+				if bytes.HasPrefix(good[at-off:], block) {
+					equal = equal.Add(layout.Range{Off: at, End: at + int64(len(block))}, 0)
+				}
+				at += int64(len(block))
+			}
+			return nil
 		})
+		if err != nil {
+			return 0, err
+		}
+		_, differs := layout.Map{r}.Split(equal)
+		for _, d := range differs {
+			if _, err := p.good.WriteAt(good[d.Off-off:d.End-off], d.Off); err != nil {
+				return 0, err
+			}
+		}
+		p.differs = append(p.differs, differs...)
 	}
-	if err != nil {
-		s.remove()
-		return nil, fmt.Errorf("make a temporary file: %w", err)
-	}
-	return s, nil
+	return len(good), nil
 }
 
-func (s *scratch) write(b []byte, off int64) error {
-	if len(b) == 0 {
+// apply keeps the wrong blocks, and then replaces them.
+func (p *patch) apply(ctx context.Context) error {
+	if len(p.differs) == 0 { // the device has returned other bytes this time
 		return nil
 	}
-	s.isEmpty = false
-	return env.Wrap(s.env.Volume.Stage(s.ino, scratchVersion, off, b), "write a temporary file")
-}
-
-// each calls fn for the pieces that were written.
-func (s *scratch) each(ctx context.Context, fn func(layout.Range) error) error {
-	f := &inode.File{Entry: container.Entry{Ino: s.ino, Size: s.size}}
-	return s.inodes.EachExtent(f, func(e client.Extent) error {
-		if e.Unwritten {
-			return nil
+	v, f := p.env.Volume, p.file
+	if now, err := p.inodes.Nameless(f.Ino); err != nil || now.DataVersion != f.DataVersion || now.IsAttached() {
+		return env.First(err, unix.ESTALE)
+	}
+	err := error(unix.ENOSPC)
+	if f.damage.keepsAll {
+		err = p.keep(ctx, p.online)
+	}
+	if errors.Is(err, unix.ENOSPC) {
+		err = p.keep(ctx, p.differs)
+	}
+	if err != nil {
+		return env.Wrap(err, "keep its damaged bytes")
+	}
+	for _, r := range p.differs {
+		b, err := p.good.read(r)
+		if err == nil {
+			err = staleIfStaged(v.Stage(f.Ino, f.DataVersion, r.Off, b))
 		}
-		return eachPiece(ctx, layout.Map{{Off: e.Off, End: e.End}}, fn)
-	})
+		if err := env.First(err, ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return v.Commit()
 }
-
-func (s *scratch) remove() { _ = s.env.Volume.Remove(s.dir, s.name) } // otherwise when the worker exits

@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
 )
 
@@ -49,6 +50,7 @@ type pieceRecall struct {
 	from  *destination.Fetcher
 	copy  *container.Copy
 	table *layout.Pieces
+	sums  *inode.Sums
 
 	inOrder int // so many pieces from the start were found good
 }
@@ -70,7 +72,8 @@ func (r *round) stageCopy(ctx context.Context, rc *recall, c *container.Copy) er
 	}
 	r.releaser.staging.Store(rc.Ino, nil)
 	defer r.releaser.staging.Delete(rc.Ino)
-	p := &pieceRecall{Recaller: r.Recaller, options: r.options, file: rc, from: r.from, copy: c, table: table}
+	p := &pieceRecall{Recaller: r.Recaller, options: r.options, file: rc, from: r.from, copy: c, table: table,
+		sums: inode.NewSums(rc.File)}
 	defer func() { rc.last.isPartial = p.inOrder < table.Len() }()
 	if r.followsWaiters {
 		return p.followWaiters(ctx)
@@ -166,6 +169,9 @@ func (p *pieceRecall) followWaiters(ctx context.Context) error {
 		s.next++
 		idle = time.Now()
 		if p.file.last.staged == staged {
+			if isWaitedFor && len(p.badRanges(p.file.Ino)) > 0 {
+				return unix.ESTALE // the next attempt heals them
+			}
 			_ = env.Sleep(ctx, lingerPoll) // there was only a hole, or another worker was faster
 		}
 	}
@@ -253,6 +259,9 @@ func (p *pieceRecall) stagePiece(ctx context.Context, i, end int, room int64) er
 	if i == p.inOrder {
 		p.inOrder++
 	}
+	p.sums.SkipTo(p.table.Span(i).Off)
+	_ = ranges.Scatter(p.sums, b) // it cannot fail
+	p.storeSums(v, p.sums, p.table.Span(i).End)
 	for _, r := range ranges {
 		for ; len(wanted) > 0 && wanted[0].End <= r.End; wanted = wanted[1:] {
 			part := b[wanted[0].Off-r.Off : wanted[0].End-r.Off]

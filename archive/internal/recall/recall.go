@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package recall moves data between online and offline. It stages files for waiting programs and
-// for requests, and it releases files.
+// for requests, heals online data that is damaged, and releases files.
 //
 // A program that waits for offline data may hold the kernel's lock of its inode, or a lease. So on
 // the way to stage a file or to fail its waiters, this package uses only those calls of
@@ -107,6 +107,8 @@ type recall struct {
 	// unreadable is what none of the tried copies can give. If it is nil, that is the whole file.
 	unreadable layout.Map
 
+	damage *damage // nil unless the recall heals online data
+
 	isUnasked bool // no application has asked for it, so its recall is no use of it
 }
 
@@ -144,6 +146,7 @@ type options struct {
 	batchesSmall   bool            // small files wait for each other, and are staged together
 	followsWaiters bool            // the recall goes where applications wait, and leaves the rest to a job
 	purpose        purpose
+	damage         *damage   // what to heal in the only file
 	asked          time.Time // when the request of a job was made
 }
 
@@ -154,7 +157,11 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, o options
 	for _, f := range files {
 		rc := &recall{File: f, outcome: failed, err: inode.ErrNoCopy, lost: make(map[*container.Copy]error)}
 		rc.isUnasked = o.purpose == unasked
-		for _, c := range r.inodes.CopiesToTry(f) {
+		copies := r.inodes.CopiesToTry(f)
+		if o.damage != nil {
+			rc.damage, rc.err, copies = o.damage, errNoGoodCopy, r.inodes.ComparableCopies(f)
+		}
+		for _, c := range copies {
 			rc.untried = append(rc.untried, copyToTry{Copy: c})
 		}
 		if len(rc.untried) > 0 {
@@ -225,7 +232,7 @@ func (r *Recaller) finish(rc *recall) {
 	if rc.isUnasked && rc.outcome != staged { // the failure counts when an application needs the data
 		rc.outcome = changed
 	}
-	if errors.Is(rc.err, inode.ErrNoCopy) && r.hasNewCopy(rc.File) {
+	if env.Is(rc.err, inode.ErrNoCopy, errNoGoodCopy) && r.hasNewCopy(rc.File) {
 		rc.outcome = changed
 	}
 	if rc.outcome == failed && rc.unreadable != nil && len(rc.unreadable) == 0 { // each piece has a copy
@@ -255,6 +262,9 @@ func (r *Recaller) finish(rc *recall) {
 		if !ok {
 			errno = unix.EIO
 		}
+		if rc.damage != nil && rc.unreadable == nil {
+			errno, rc.unreadable = unix.EIO, rc.damage.suspects
+		}
 		if rc.unreadable != nil {
 			r.failRanges(rc, errno)
 		} else {
@@ -270,6 +280,14 @@ func (rc *recall) mark(t *inode.Table) {
 		t.MarkDamaged(&f, c, why)
 	}
 	if rc.outcome == changed {
+		return
+	}
+	if rc.damage != nil {
+		// The mark keeps the file from being released, and has an agent try again.
+		isLeft := rc.outcome != staged && len(t.ComparableCopies(&f)) > 0
+		if isLeft && t.MarkDiffers(&f, true) == nil && len(f.Links) > 0 {
+			_ = t.Settle(&f)
+		}
 		return
 	}
 	if rc.outcome == failed {

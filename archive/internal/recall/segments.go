@@ -8,6 +8,7 @@ import (
 
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
 )
 
 // segmentShare is the pieces that start in one segment, and what their recall has achieved.
@@ -62,7 +63,8 @@ func (p *pieceRecall) stageSegments(ctx context.Context, size int64) (lost error
 
 func (p *pieceRecall) stageShare(ctx context.Context, s *segmentShare, pace func(int) error) {
 	own := pieceRecall{Recaller: p.Recaller, options: p.options, file: &recall{File: p.file.File},
-		from: p.from.Destinations().NewFetcher(), copy: p.copy, table: p.table, inOrder: s.first}
+		from: p.from.Destinations().NewFetcher(), copy: p.copy, table: p.table, inOrder: s.first,
+		sums: inode.NewSums(p.file.File)}
 	defer own.from.Close()
 	own.from.LeavesCold = true
 	own.from.Pace = pace

@@ -54,6 +54,9 @@ func (r *Recaller) stageSmall(b *smallBatch, purpose purpose) (done, failed []*r
 	env.Together(r.env.Volume, b.files, func(v env.Volume, i int, f fetched) {
 		undo, err := charge(f.File, f.Offline)
 		if err == nil {
+			sums := inode.NewSums(f.File)
+			_, _ = sums.WriteAt(f.data, 0) // it cannot fail
+			r.storeSums(v, sums, f.Size)
 			if err = v.Stage(f.Ino, f.DataVersion, 0, f.data); err != nil {
 				undo()
 			}

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"io"
-	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -27,6 +26,9 @@ const memoryFile = 4 << 20
 func (r *round) stage(ctx context.Context, rc *recall) error {
 	f, c := rc.File, rc.untried[0].Copy
 	rc.last = attempt{}
+	if rc.damage != nil {
+		return r.heal(ctx, rc, c)
+	}
 	undo, err := r.quota.chargeMany(r.purpose)(f, spaceFor(f, c))
 	if err != nil {
 		return err
@@ -75,10 +77,12 @@ func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *
 		return err
 	}
 	defer buffer.drop()
-	has, err := from.Read(ctx, inode.Padded(buffer, f.Size), c)
+	sums := inode.NewSums(f)
+	has, err := from.Read(ctx, inode.Padded(layout.Tee(sums, buffer), f.Size), c)
 	if err != nil {
 		return err
 	}
+	r.storeSums(v, sums, f.Size)
 	data, holes := offline.Split(inode.PaddedMap(has, f.Size))
 	if err := stageHoles(v, f, holes); err != nil {
 		return err
@@ -89,6 +93,14 @@ func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *
 		}
 	}
 	return nil
+}
+
+// storeSums must precede the staging, so that even the first read is checked. A full metadata
+// device must not stop a recall.
+func (r *Recaller) storeSums(v env.Volume, sums *inode.Sums, end int64) {
+	if err := sums.Store(v, end); err != nil {
+		r.env.Rare.Warn("sums", "reads of a recalled file are not checked until the next scrub", "err", err)
+	}
 }
 
 // staleIfStaged converts the errors for a range that is not all offline any more.
@@ -103,6 +115,8 @@ func staleIfStaged(err error) error {
 type buffer interface {
 	io.WriterAt
 	stage(layout.Range) error
+	// read returns a range, for a file that is online and so cannot take the blocks.
+	read(layout.Range) ([]byte, error)
 	drop()
 }
 
@@ -111,19 +125,27 @@ func (r *Recaller) newBuffer(f *inode.File, offline layout.Map) (buffer, error) 
 	if f.Size <= memoryFile {
 		return &memoryBuffer{v, f, make([]byte, f.Size)}, nil
 	}
-	b := &fileBuffer{volume: v, file: f, wanted: offline, name: "stage-" + env.RandomName()}
-	var err error
+	name := "stage-" + env.RandomName()
 	if r.dir.Check() != nil { // programs must get their data without the state directory too
-		b.dir, b.name = format.RootIno, container.Dir+"-"+b.name
-	} else if b.dir, err = r.worker.Home(); err != nil {
+		return r.newFileBuffer(f, offline, format.RootIno, container.Dir+"-"+name)
+	}
+	home, err := r.worker.Home()
+	if err != nil {
 		return nil, err
 	}
-	if b.ino, err = v.Mknod(b.dir, b.name, unix.S_IFREG|0o600, 0); err != nil {
+	return r.newFileBuffer(f, offline, home, name)
+}
+
+func (r *Recaller) newFileBuffer(f *inode.File, wanted layout.Map, dir format.Ino, name string) (*fileBuffer, error) {
+	v := r.env.Volume
+	ino, err := v.Mknod(dir, name, unix.S_IFREG|0o600, 0)
+	if err != nil {
 		return nil, staleIfStaged(err)
 	}
+	b := &fileBuffer{volume: v, file: f, wanted: wanted, dir: dir, ino: ino, name: name}
 	x := format.IocAttrX{Mask: format.IocAttrSize | format.IocAttrDataVersion, Size: uint64(f.Size),
 		DataVersion: bufferVersion}
-	if err := v.SetAttrX(b.ino, x); err != nil {
+	if err := v.SetAttrX(ino, x); err != nil {
 		b.drop()
 		return nil, err
 	}
@@ -142,6 +164,8 @@ func (b *memoryBuffer) stage(r layout.Range) error {
 	return b.volume.Stage(b.file.Ino, b.file.DataVersion, r.Off, b.bytes[r.Off:r.End])
 }
 
+func (b *memoryBuffer) read(r layout.Range) ([]byte, error) { return b.bytes[r.Off:r.End], nil }
+
 func (b *memoryBuffer) drop() {}
 
 const bufferVersion = 1
@@ -157,10 +181,7 @@ type fileBuffer struct {
 }
 
 func (b *fileBuffer) WriteAt(p []byte, off int64) (int, error) {
-	first, _ := slices.BinarySearchFunc(b.wanted, off+1,
-		func(r layout.Range, off int64) int { return cmp.Compare(r.End, off) })
-	parts, _ := layout.Map{{Off: off, End: off + int64(len(p))}}.Split(b.wanted[first:])
-	for _, r := range parts {
+	for _, r := range b.wanted.Within(layout.Range{Off: off, End: off + int64(len(p))}) {
 		if err := b.volume.Stage(b.ino, bufferVersion, r.Off, p[r.Off-off:r.End-off]); err != nil {
 			return 0, err
 		}
@@ -170,6 +191,15 @@ func (b *fileBuffer) WriteAt(p []byte, off int64) (int, error) {
 
 func (b *fileBuffer) stage(r layout.Range) error {
 	return b.volume.StageFrom(b.file.Ino, b.ino, b.file.DataVersion, r.Off, r.End-r.Off)
+}
+
+func (b *fileBuffer) read(r layout.Range) ([]byte, error) {
+	p := make([]byte, r.End-r.Off)
+	n, err := b.volume.ReadOnline(b.ino, bufferVersion, r.Off, p)
+	if err == nil && n < len(p) {
+		err = unix.EIO
+	}
+	return p, err
 }
 
 func (b *fileBuffer) drop() { _ = b.volume.Remove(b.dir, b.name) } // otherwise when the worker exits

@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/format"
 )
 
@@ -63,11 +64,22 @@ func (r *Recaller) ServeWaiters(ctx context.Context) error {
 func (r *Recaller) serveNew(ctx context.Context, wg *sync.WaitGroup, inos []format.Ino) {
 	byUser := make(map[uint32][]*inode.File)
 	for _, ino := range inos {
-		if f := r.admit(ino); f != nil && f.Offline > 0 {
+		f := r.examineWaited(ino)
+		var bad layout.Map
+		if f != nil && f.Online > 0 {
+			bad = r.badRanges(ino)
+		}
+		switch {
+		case len(bad) > 0:
+			wg.Go(func() { r.serveDamaged(ctx, wg, f, bad) })
+		case f == nil || f.Offline == 0:
+			r.active.Delete(ino)
+		case !r.dir.Policy().Recall.OnAccess:
+			r.failWaiters(ino, unix.ENODATA)
+			r.active.Delete(ino)
+		default:
 			user := r.userOf(f)
 			byUser[user] = append(byUser[user], f)
-		} else {
-			r.active.Delete(ino)
 		}
 	}
 	for user, files := range byUser {
@@ -106,12 +118,19 @@ func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, a
 	})
 }
 
-// admit returns a file that may be recalled for waiting programs. Otherwise these get an error.
-func (r *Recaller) admit(ino format.Ino) *inode.File {
-	if !r.dir.Policy().Recall.OnAccess {
-		r.failWaiters(ino, unix.ENODATA)
-		return nil
-	}
+// serveDamaged is serve for the bad chunks of a file.
+func (r *Recaller) serveDamaged(ctx context.Context, wg *sync.WaitGroup, f *inode.File, bad layout.Map) {
+	d := &damage{suspects: bad}
+	defer r.publish(d)
+	defer r.slotsOf(BestPlace(r.inodes, f).Destination).Acquire(r.userOf(f))()
+	o := options{pace: func(int) error { return nil }, followsWaiters: true, damage: d}
+	r.recallAll(ctx, []*inode.File{f}, o, func(rc *recall) {
+		r.fetches.afterPause(ctx, wg, rc, func() { r.active.Delete(rc.Ino) })
+	})
+}
+
+// examineWaited returns a file that programs wait for. If it cannot be read, they get an error.
+func (r *Recaller) examineWaited(ino format.Ino) *inode.File {
 	f, err := r.inodes.Examine(ino, inode.Brief)
 	// A program can wait for a file that has no name any more.
 	if f == nil {

@@ -361,8 +361,25 @@ func (u User) Do(name string, fn func(v *volume.Volume, c *volume.Caller, ino fo
 // Rot commits, and inverts a byte of a file on the data device. ENXIO if the byte is not there.
 func (u User) Rot(name string, off int64) {
 	u.t.Helper()
+	u.host.Mount.Of.Data.Corrupt(u.Place(name, off), 1)
+}
+
+// ReadUnchecked is [User.Read] for an online file that may be damaged.
+func (u User) ReadUnchecked(name string) (data []byte) {
+	u.t.Helper()
+	u.on("read", name, func(r *request, a volume.Attr) error {
+		data = make([]byte, a.Size)
+		_, err := r.ReadUnchecked(r.c, a.Ino, 0, 0, data)
+		return err
+	})
+	return data
+}
+
+// Place commits, and returns where a byte of a file is on the data device.
+func (u User) Place(name string, off int64) (at int64) {
+	u.t.Helper()
 	u.Sync()
-	u.on("rot", name, func(r *request, a volume.Attr) error {
+	u.on("find", name, func(r *request, a volume.Attr) error {
 		iblock := uint64(off) / format.SmallSize
 		list, err := r.Extents(r.c, a.Ino, iblock, 1)
 		if err != nil {
@@ -372,9 +389,10 @@ func (u User) Rot(name string, off int64) {
 			return syscall.ENXIO
 		}
 		blkno := uint64(list[0].Blkno) + iblock - list[0].Iblock
-		u.host.Mount.Of.Data.Corrupt(int64(blkno)*format.SmallSize+off%format.SmallSize, 1)
+		at = int64(blkno)*format.SmallSize + off%format.SmallSize
 		return nil
 	})
+	return at
 }
 
 // PolicyFile is the path of the policy.

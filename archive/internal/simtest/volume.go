@@ -181,6 +181,7 @@ func (v mount) Waiting() ([]format.Ino, error) {
 func (v mount) AwaitWaiters(ctx context.Context, seen uint32, limit time.Duration) (uint32, error) {
 	return get(v, "AwaitWaiters", 0, "", func(r *request) (uint32, error) {
 		defer context.AfterFunc(ctx, r.WakeAgents)()
+		r.ExpectHealing()
 		return r.AwaitWaiters(r.c, seen, limit)
 	})
 }
@@ -283,19 +284,34 @@ func (v mount) Extents(ino format.Ino, off int64) ([]client.Extent, error) {
 	return get(v, "Extents", ino, "", func(r *request) (list []client.Extent, _ error) {
 		found, err := r.Extents(r.c, ino, uint64(off)>>format.SmallShift, 128)
 		for _, e := range found {
-			list = append(list, client.ExtentOf(e.Iblock, e.Blocks, e.Flags))
+			list = append(list, client.ExtentOf(e.Iblock, e.Blocks, e.Blkno, e.Flags))
 		}
 		return list, err
 	})
 }
 
+func (v mount) BadChunks(ino format.Ino) ([]format.BadChunk, error) {
+	return get(v, "BadChunks", ino, "", func(r *request) ([]format.BadChunk, error) { return r.BadChunks(r.c, ino) })
+}
+
 func (v mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
+	return v.read(ino, buf, func(r *request, b []byte) (int, error) { return r.ReadOnline(r.c, ino, version, off, b) })
+}
+
+func (v mount) ReadUnchecked(ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
+	return v.read(ino, buf, func(r *request, b []byte) (int, error) {
+		return r.ReadUnchecked(r.c, ino, version, off, b)
+	})
+}
+
+// read serves both kinds of reads, which are one operation of the daemon.
+func (v mount) read(ino format.Ino, buf []byte, fill func(*request, []byte) (int, error)) (int, error) {
 	return get(v, "ReadOnline", ino, "", func(r *request) (int, error) {
 		if len(buf) == 0 || len(buf) > 4<<20 {
 			return 0, syscall.EINVAL
 		}
 		own := make([]byte, len(buf)) // the volume may write beyond the bytes that it returns
-		n, err := r.ReadOnline(r.c, ino, version, off, own)
+		n, err := fill(r, own)
 		return copy(buf, own[:n]), err
 	})
 }

@@ -16,7 +16,8 @@ import (
 	"scoutfs/format"
 )
 
-// goodPolicyNote has the text of the last policy that was valid.
+// goodPolicyNote has the text of the last policy that was valid. An agent of an earlier release
+// falls back on it if the file has a setting that it does not know.
 const goodPolicyNote = NotePrefix + "policy"
 
 // Policy returns the policy that is in force.
@@ -99,7 +100,7 @@ func (d *Dir) LoadPolicy() error {
 		}
 		d.env.Rare.Error("policy", "the policy file is faulty, the last good one stays in force: correct it", "err",
 			fileErr)
-	} else if good, _ := d.env.Volume.GetXattr(d.ino, goodPolicyNote); p.Text != string(good) {
+	} else if good, _ := d.env.Volume.GetXattr(d.ino, goodPolicyNote); policy.ForEarlierAgents(p.Text) != string(good) {
 		_ = d.setGoodPolicy(p.Text) // otherwise the next time, or on a mount that can write
 	}
 	d.policy.Store(p)
@@ -132,7 +133,7 @@ func (d *Dir) setGoodPolicy(text string) error {
 			return err
 		}
 	}
-	return d.env.Volume.SetXattr(d.ino, goodPolicyNote, []byte(text))
+	return d.env.Volume.SetXattr(d.ino, goodPolicyNote, []byte(policy.ForEarlierAgents(text)))
 }
 
 // scannedPolicyNote has the text of the policy for which all inodes were last queued.

@@ -13,7 +13,7 @@ import (
 	"scoutfs/internal/disk/view"
 )
 
-const scrubAdvice = "file data has no checksums, so this repair cannot know whether the contents of files are " +
+const scrubAdvice = "this repair reads no file data, so it cannot know whether the contents of files are " +
 	"intact: mount the volume and run 'scoutfs archive scrub', and compare files without a copy with a backup"
 
 // WarnOfData is for a data device that has lost its super block. It says that file data may be lost

@@ -1,0 +1,266 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/block"
+	"scoutfs/format"
+	"scoutfs/internal/test/simdisk"
+	"scoutfs/internal/test/testenv"
+	"scoutfs/volume"
+)
+
+func (h *host) readError(name string, off int64) error {
+	return h.Try(func(u simtest.User) { u.ReadAt(name, off, 1) })
+}
+
+// expectChecked plants rot at each offset, and takes it back. No agent may run.
+func (h *host) expectChecked(want bool, name string, offsets ...int64) {
+	h.t.Helper()
+	for _, off := range offsets {
+		h.Rot(name, off)
+		if err := h.readError(name, off); errors.Is(err, syscall.EIO) != want {
+			h.t.Errorf("a read of rot at %d of %s: %v", off, name, err)
+		}
+		h.Rot(name, off)
+		h.ReadAt(name, off, 1)
+	}
+}
+
+// TestReadsHeal damages the device 1,000 times beside an agent.
+func TestReadsHeal(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		rng, rounds := testenv.Rand(t), 1000
+		if testing.Short() {
+			rounds = 40
+		}
+		files := [][]byte{contents("0", 100), contents("1", 70_000), contents("2", 300_000), contents("3", 4<<20+5)}
+		for i, data := range files {
+			w.Write(fmt.Sprint(i), data)
+		}
+		w.run(runNow, release("2"), stage("2"))
+		w.startAgent()
+		time.Sleep(time.Minute)
+		sector := block.AlignedBuf(format.SmallSize)
+		defer block.FreeBuf(sector)
+		for round := range rounds {
+			n := rng.IntN(16) / 5
+			name, data := fmt.Sprint(n), files[n]
+			off := rng.Int64N(int64(len(data))) &^ (format.SmallSize - 1)
+			good := data[off:min(off+format.SmallSize, int64(len(data)))]
+			switch clear(sector); round % 3 { // a lost write leaves zeros
+			case 0:
+				copy(sector, good)
+				sector[rng.IntN(len(good))] ^= 1 << rng.IntN(8)
+			case 1:
+				copy(sector, files[(n+1)%len(files)])
+			}
+			at := w.Place(name, off)
+			if err := block.WriteAt(w.vol.Data, sector, at); err != nil {
+				t.Fatal(err)
+			}
+			if !bytes.Equal(w.ReadAt(name, off, int64(len(good))), good) {
+				t.Fatalf("round %d: wrong bytes at %d of %s", round, off, name)
+			}
+			time.Sleep(100 * time.Millisecond)
+			list := w.findings()
+			if len(list) != 1 || list[0].Path != name || list[0].Offset != off || list[0].DeviceOffset != at ||
+				!bytes.Equal(w.ReadAt(list[0].Kept, off, int64(len(good))), sector[:len(good)]) {
+				t.Fatalf("round %d: rot at %d of %s, findings: %+v", round, off, name, list)
+			}
+			w.Remove(list[0].Kept)
+			if err := block.ReadAt(w.vol.Data, sector, at); err != nil || !bytes.HasPrefix(sector, good) {
+				t.Fatalf("round %d: the device is not healed: %v", round, err)
+			}
+		}
+		w.expectFaults()
+	})
+}
+
+func TestChecksumsFollowTheData(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		const far = 1<<63 - 1<<20
+		places := map[string][]int64{
+			"small": {0, 99}, "large": {0, 4 << 20, 200 << 16, 13 << 20}, "holes": {0, far + 4999},
+			"sparse": {1<<20 + 8192, 5<<20 + 8191, 5<<20 + 8192, 6 << 20},
+		}
+		w.Write("small", contents("small", 100))
+		w.Write("large", contents("large", 13<<20+1))
+		w.Write("holes", contents("holes", 5000))
+		w.WriteAt("holes", contents("end", 5000), far)
+		w.WriteAt("sparse", contents("sparse", 5<<20), 1<<20+8192) // its pieces end inside of chunks
+		expect := func(h *host, want bool) {
+			t.Helper()
+			for name, offsets := range places {
+				h.expectChecked(want, name, offsets...)
+			}
+		}
+		w.EditPolicy("check_reads = true", "")
+		w.run(runNow, task("scrub"))
+		expect(w.host, false)
+		w.EditPolicy("on_access = true", "check_reads = true")
+		w.run(runNow, task("scrub"))
+		expect(w.host, true)
+		if r := w.run(runNow); r.Objects != 0 {
+			t.Errorf("the checksums have caused %d objects", r.Objects)
+		}
+		before := w.Stat("large")
+		if w.run(task("scrub")); w.Stat("large").MetaSeq != before.MetaSeq {
+			t.Error("a second scrub has changed the inode")
+		}
+		w.run(release("."), stage("."))
+		expect(w.host, true)
+		w.Append("large", []byte("more"))
+		w.expectChecked(false, "large", 0)
+		w.run(runNow, task("dump"))
+		expect(w.host, true)
+
+		restored := w.restore(false, store1, store2)
+		for name := range restored.Xattrs("large") {
+			if strings.HasPrefix(name, format.SumsPrefix) {
+				t.Errorf("the archive has %s", name)
+			}
+		}
+		restored.run(stage("."))
+		expect(restored, true)
+		w.EditPolicy(`copy_within = "1d"`, "check_reads = false")
+		w.run(runNow)
+		expect(w.host, false)
+	})
+}
+
+func TestBadChunkWithoutAgentOrCopy(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := w.archiveAndRot("f", 200_000, 70_000)
+		time.Sleep(time.Minute)
+		start := time.Now()
+		if err := w.readError("f", 70_000); !errors.Is(err, syscall.EIO) || time.Since(start) > time.Second {
+			t.Errorf("without an agent: %v after %v", err, time.Since(start))
+		}
+		w.expectFaults("archive_no_agent", fmt.Sprintf(`archive_damaged*"/mnt/f", at byte 65536 of the file and byte %d`,
+			w.Place("f", 65536)))
+		w.EditPolicy("on_access = true", "on_access = false")
+		w.startAgent()
+		time.Sleep(2 * time.Minute)
+		w.expectFaults("archive_file_healed")
+
+		w.Rot("f", 5)
+		w.WriteAt("f", data[9:10], 9)
+		w.run(runNow)
+		w.expectData("f", data)
+
+		w.store1.Rot(data[:32])
+		w.store2.Rot(data[:32])
+		w.Rot("f", 5)
+		if err := w.readError("f", 5); !errors.Is(err, syscall.EIO) {
+			t.Errorf("without a good copy: %v", err)
+		}
+		w.ReadAt("f", 70_000, 1)
+		w.expectState(Damaged, "f")
+		w.try(release("f"))
+		var left bytes.Buffer
+		w.run(func(ctx context.Context, a *Archive) (Report, error) {
+			return Report{}, a.ReadUnchecked(ctx, mounted("f"), &left)
+		})
+		if !bytes.Equal(left.Bytes(), withRotten(data, 5)) {
+			t.Error("root cannot read what is left")
+		}
+	})
+}
+
+// A read heals a sector that the device cannot read, and waits for a destination that is away.
+func TestUnreadableSectorHeals(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := w.archiveAndRot("f", 200_000)
+		at := w.Place("f", 100_000)
+		var isRewritten atomic.Bool
+		w.vol.Data.SetFault(func(op simdisk.FaultOp) error {
+			if op.Off > at || op.Off+int64(op.Len) <= at || isRewritten.Load() {
+				return nil
+			}
+			if isRewritten.Store(op.Write); op.Write {
+				return nil
+			}
+			return syscall.EIO
+		})
+		w.store1.Rot(data[:32])
+		w.store2.Set(simtest.Condition{Cold: 3 * time.Minute})
+		w.startAgent()
+		if !bytes.Equal(w.Within(time.Hour).Read("f"), data) {
+			t.Error("wrong bytes")
+		}
+		w.await("the rewrite", time.Minute, isRewritten.Load)
+	})
+}
+
+// Each piece comes from the copy that has it, also while other pieces are offline.
+func TestPartlyOfflineFileHeals(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := w.archiveAndRot("f", 9<<20, 5, 5<<20)
+		w.Do("f", func(v *volume.Volume, c *volume.Caller, ino format.Ino) error {
+			a, err := v.GetVersion(c, ino)
+			return errors.Join(err, v.Release(c, ino, 8<<20, 1<<20, a.DataVersion))
+		})
+		w.store1.Rot(data[100:132])
+		w.store2.Rot(data[6<<20:][:32])
+		if r := w.run(task("scrub")); r.Objects != 1 || w.Stat("f").Offline != 1<<20 {
+			t.Errorf("%+v, %+v", r, w.Stat("f"))
+		}
+		w.Rot("f", 5)
+		w.startAgent()
+		w.expectData("f", data)
+	})
+}
+
+// The agent dies, or the power fails, before each call that changes something.
+func TestHealingSurvivesDeaths(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := w.archiveAndRot("f", 4000)
+		h := w.host
+		changes := []string{"Mknod", "SetAttrX", "SetXattr", "Stage", "Rename", "Commit"}
+		for n, wasKilled := int64(2), true; wasKilled; n++ {
+			h.Rot("f", 1)
+			_ = h.readError("f", 1)
+			p := h.Process()
+			var calls atomic.Int64
+			p.SetHook(func(c simtest.Call, do func() error) error {
+				if slices.Contains(changes, c.Op) && calls.Add(1) == n/2 {
+					p.Kill()
+				}
+				return do()
+			})
+			_, _ = runIn(p, func(ctx context.Context, a *Archive) (Report, error) {
+				return Report{}, a.as(ctx, "test", func(own *parts) error { return own.recaller.HealFound(ctx) })
+			})
+			if wasKilled = calls.Load() >= n/2; n%2 == 1 {
+				w.vol.PowerCut()
+				h = h.another(fmt.Sprint("after", n))
+			}
+			agent := h.startAgent()
+			time.Sleep(time.Second)
+			h.expectData("f", data)
+			time.Sleep(time.Second)
+			_ = agent.stop()
+			isKept := false
+			for _, f := range h.findings() {
+				isKept = isKept || bytes.Equal(h.Read(f.Kept), withRotten(data, 1))
+				h.Remove(f.Kept)
+			}
+			if !isKept {
+				t.Fatalf("after a death at call %d the replaced bytes are lost", n/2)
+			}
+		}
+	})
+}

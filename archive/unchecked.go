@@ -1,0 +1,58 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/layout"
+)
+
+// ReadUnchecked writes the contents of an online file to w as the data device has them, even if
+// they do not have their read checksums. It writes zeros for what the device cannot read, and then
+// fails with EIO.
+func (a *Archive) ReadUnchecked(ctx context.Context, path string, w io.Writer) error {
+	rel, err := a.env.Volume.Relative(path)
+	if err != nil {
+		return err
+	}
+	st, err := inode.Resolve(a.env.Volume, rel)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	f, err := a.inodes.Nameless(st.Ino)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	if f.Type() != unix.S_IFREG {
+		return fmt.Errorf("%s is not a regular file: %w", path, unix.EINVAL)
+	}
+	online, err := a.inodes.OnlineRanges(f)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	out := layout.NewStream(w, layout.Whole(f.Size))
+	buf := make([]byte, 1<<20)
+	missing := online.Bytes() + f.Offline
+	for r := range online.Cut(int64(len(buf))) {
+		err := a.inodes.ReadAround(f, r.Off, buf[:r.End-r.Off], func(b []byte, off int64) error {
+			n, err := out.WriteAt(b, off)
+			missing -= int64(n)
+			return err
+		})
+		if err := env.First(ctx.Err(), err); err != nil {
+			return fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	if err := out.Fill(f.Size); err != nil || missing == 0 {
+		return err
+	}
+	return fmt.Errorf("%s: %d bytes are offline or unreadable, and were written as zeros: %w", path,
+		min(missing, f.Size), unix.EIO)
+}
