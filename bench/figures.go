@@ -112,7 +112,7 @@ var figureParts = []struct {
 	{"merge", (*figures).merge}, {"syncs", (*figures).syncs},
 	{"space", (*figures).space}, {"archive", (*figures).archive}, {"posix", (*figures).posix},
 	{"requests", (*figures).requests},
-	{"zerocopy", (*figures).zeroCopy}, {"exact", (*figures).exact},
+	{"zerocopy", (*figures).zeroCopy}, {"exact", (*figures).exact}, {"checksums", (*figures).checksums},
 	{"growth", (*figures).growth}, {"cold", (*figures).cold},
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
 	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall}, {"restic", (*figures).restic},
