@@ -93,11 +93,11 @@ func TestChecksumsFollowTheData(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		const far = 1<<63 - 1<<20
 		places := map[string][]int64{
-			"small": {0, 99}, "large": {0, 4 << 20, 200 << 16, 13 << 20}, "holes": {0, far + 4999},
+			"small": {0, 99}, "large": {0, 4 << 20, 25<<20 - 1, 25 << 20}, "holes": {0, far + 4999},
 			"sparse": {1<<20 + 8192, 5<<20 + 8191, 5<<20 + 8192, 6 << 20},
 		}
 		w.Write("small", contents("small", 100))
-		w.Write("large", contents("large", 13<<20+1))
+		w.Write("large", contents("large", 25<<20+1))
 		w.Write("holes", contents("holes", 5000))
 		w.WriteAt("holes", contents("end", 5000), far)
 		w.WriteAt("sparse", contents("sparse", 5<<20), 1<<20+8192) // its pieces end inside of chunks
@@ -143,14 +143,14 @@ func TestChecksumsFollowTheData(t *testing.T) {
 
 func TestBadChunkWithoutAgentOrCopy(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		data := w.archiveAndRot("f", 200_000, 70_000)
+		data := w.archiveAndRot("f", 200_000, 140_000)
 		time.Sleep(time.Minute)
 		start := time.Now()
-		if err := w.readError("f", 70_000); !errors.Is(err, syscall.EIO) || time.Since(start) > time.Second {
+		if err := w.readError("f", 140_000); !errors.Is(err, syscall.EIO) || time.Since(start) > time.Second {
 			t.Errorf("without an agent: %v after %v", err, time.Since(start))
 		}
-		w.expectFaults("archive_no_agent", fmt.Sprintf(`archive_damaged*"/mnt/f", at byte 65536 of the file and byte %d`,
-			w.Place("f", 65536)))
+		w.expectFaults("archive_no_agent",
+			fmt.Sprintf(`archive_damaged*"/mnt/f", at byte 131072 of the file and byte %d`, w.Place("f", 131072)))
 		w.EditPolicy("on_access = true", "on_access = false")
 		w.startAgent()
 		time.Sleep(2 * time.Minute)
@@ -167,7 +167,7 @@ func TestBadChunkWithoutAgentOrCopy(t *testing.T) {
 		if err := w.readError("f", 5); !errors.Is(err, syscall.EIO) {
 			t.Errorf("without a good copy: %v", err)
 		}
-		w.ReadAt("f", 70_000, 1)
+		w.ReadAt("f", 140_000, 1)
 		w.expectState(Damaged, "f")
 		w.try(release("f"))
 		var left bytes.Buffer

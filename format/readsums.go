@@ -11,8 +11,8 @@ import (
 // Read checksums let a mount check the online data of an archived file. They are kept in tables,
 // which are hidden xattrs. See doc/reference/semantics.md#read-checksums.
 const (
-	ChunkSize   = 64 << 10 // the bytes of a file that one checksum covers
-	TableChunks = 200      // the checksums of one table, which then fits into one item
+	ChunkSize   = 128 << 10 // the bytes of a file that one checksum covers
+	TableChunks = 200       // the checksums of one table, which then fits into one item
 
 	// SumsPrefix and a number are the name of a table. The agents of earlier releases take it for
 	// a faulty record of a copy, so they ignore it and leave it out of their objects.

@@ -85,7 +85,7 @@ func (o *op) foundBad(s *inodeEdit, iblock uint64, why error) error {
 	if !o.v.bad.add(bad) {
 		return bad
 	}
-	const message = "64 KiB of a file are bad on the data device, and give EIO unless an archive agent heals them: " +
+	const message = "128 KiB of a file are bad on the data device, and give EIO unless an archive agent heals them: " +
 		"check the device, and see scoutfs health"
 	place := []any{"ino", s.ino, "offset", bad.Offset, "device_offset", bad.DeviceOffset, "err", why}
 	if o.v.m.DataBadChunk.Add(1) <= loggedChunks {

@@ -74,11 +74,11 @@ func (f *versionFile) readAt(off int64, n int) ([]byte, error) {
 func TestCheckedReads(t *testing.T) {
 	withCheckedFile(t, func(t *testing.T, f *versionFile, data []byte) {
 		rng := testenv.Rand(t)
-		for _, rot := range []int64{0, chunk - 1, chunk, 3*chunk + 5000, versionFileSize - 1} {
+		for _, rot := range []int64{0, chunk - 1, chunk, chunk + 5000, versionFileSize - 1} {
 			f.w.data.Corrupt(f.placeOf(rot), 1)
 			for range 200 {
 				off := rng.Int64N(versionFileSize) &^ (rng.Int64N(2) * (blockSize - 1))
-				end := min(off+1+rng.Int64N(3*chunk), versionFileSize)
+				end := min(off+1+rng.Int64N(2*chunk), versionFileSize)
 				got, err := f.readAt(off, int(end-off))
 				isBad := off/chunk <= rot/chunk && rot/chunk <= (end-1)/chunk
 				if errors.Is(err, syscall.EIO) != isBad || !isBad && !bytes.Equal(got, data[off:end]) {
