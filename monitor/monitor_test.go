@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"scoutfs/archive"
+	"scoutfs/format"
 	"scoutfs/fuseconn"
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/cluster/messages"
@@ -287,12 +288,16 @@ func TestNamedMetricsExist(t *testing.T) {
 			Tasks:    []archive.TaskStatus{{Name: "dump", Last: archive.Report{Time: now}, Due: now}},
 			Verified: []archive.Verifications{{Destination: "s3", Result: "ok"}},
 		}}
+	f.Vitals.LastBadChunk = &format.BadChunk{Ino: 7, Offset: 131072, DeviceOffset: 1 << 30}
 	req, resp := httptest.NewRequest("GET", "/metrics", nil), httptest.NewRecorder()
 	req.Header.Set("Accept", "application/openmetrics-text;version=1.0.0")
 	Handler(func() *Figures { return f }).ServeHTTP(resp, req)
 	scraped := resp.Body.String()
 	if !strings.HasSuffix(scraped, "# EOF\n") {
 		t.Fatalf("not OpenMetrics: %s", scraped)
+	}
+	if !regexp.MustCompile(`chunk_info{device_offset="1073741824",.*ino="7",offset="131072"}`).MatchString(scraped) {
+		t.Error("the place of the bad chunk is missing")
 	}
 	alerts, panels, page := read(t, "../packaging/monitoring/alerts.yml"), read(t,
 		"../packaging/monitoring/dashboard.json"), read(t, "../doc/guide/monitoring.md")
