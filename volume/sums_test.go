@@ -105,6 +105,7 @@ func TestCheckedReadCosts(t *testing.T) {
 		buf := block.AlignedBuf(blockSize)
 		defer block.FreeBuf(buf)
 		expect := func(what string, size int64, isTransfer bool) {
+			synctest.Wait() // for the writes that follow a commit
 			before := f.w.data.Counters()
 			must[[]byte](t)(f.readAt(chunk+blockSize, blockSize))
 			if c := f.w.data.Counters(); c.Batches-before.Batches != 1 || c.BytesRead-before.BytesRead != size {
