@@ -4,6 +4,7 @@ package stamp
 
 import (
 	"context"
+	"math/rand/v2"
 	"time"
 
 	"scoutfs/block"
@@ -20,6 +21,7 @@ func pulseHeader(fsid uint64, b format.Blkno) format.BlockHeader {
 	return format.BlockHeader{Magic: pulseMagic, Fsid: fsid, Seq: 1, Blkno: b}
 }
 
+// dataPulse returns the block in which a mount begins. A mount of release 0.4 stays there.
 func dataPulse(rid format.Rid) format.Blkno { return dataPulses + format.Blkno(rid%pulseCount) }
 
 // Pulse writes the pulses of a mount until ctx ends, whenever wanted returns true. The metadata
@@ -28,6 +30,7 @@ func (p *Pair) Pulse(ctx context.Context, rid format.Rid, wanted func() bool) {
 	tick := time.NewTicker(Interval)
 	defer tick.Stop()
 	var seen Stamp
+	place := dataPulse(rid)
 	for own := (pulse{Rid: rid}); ; {
 		select {
 		case <-ctx.Done():
@@ -44,18 +47,24 @@ func (p *Pair) Pulse(ctx context.Context, rid format.Rid, wanted func() bool) {
 			_ = write(p.Meta, pulseHeader(p.Fsid, metaPulse), &own)
 		}
 		seen = s
+		// Another mount in the same block could overwrite each pulse before a listener reads it.
+		var last pulse
+		if read(p.Data, pulseHeader(p.Fsid, place), &last) == nil && last.Rid != rid && own.Number > 1 {
+			place = dataPulses + (place-dataPulses+1+rand.N[format.Blkno](pulseCount-1))%pulseCount
+		}
 		if wanted() {
-			_ = write(p.Data, pulseHeader(p.Fsid, dataPulse(rid)), &own)
+			_ = write(p.Data, pulseHeader(p.Fsid, place), &own)
 		}
 	}
 }
 
 // Listen watches a data device for some seconds, and returns the mounts that write stamps or pulses
-// meanwhile. It returns early once it has heard all of the wanted mounts.
+// meanwhile. It returns early once it has heard all of the wanted mounts. It listens longer among
+// many mounts, since these keep overwriting each other's pulses.
 func Listen(ctx context.Context, data block.Device, fsid uint64, wanted []format.Rid) (map[format.Rid]bool, error) {
 	heard := make(map[format.Rid]bool)
 	var before head
-	for end := time.Now().Add(stampWait); ; {
+	for start := time.Now(); ; {
 		h, err := readHead(data)
 		if err != nil {
 			return nil, err
@@ -69,7 +78,8 @@ func Listen(ctx context.Context, data block.Device, fsid uint64, wanted []format
 		for _, rid := range wanted {
 			all = all && heard[rid]
 		}
-		if before = h; all || !time.Now().Before(end) {
+		before = h
+		if all || time.Since(start) >= stampWait*time.Duration(1+len(heard)/(pulseCount/2)) {
 			return heard, nil
 		}
 		if err := pause(ctx); err != nil {

@@ -77,6 +77,15 @@ func write(d block.Device, h format.BlockHeader, body any) error {
 	return block.WriteAt(d, buf, offset(h.Blkno))
 }
 
+func read(d block.Device, want format.BlockHeader, body any) error {
+	buf := block.AlignedBuf(format.SmallSize)
+	defer block.FreeBuf(buf)
+	if err := block.ReadAt(d, buf, offset(want.Blkno)); err != nil {
+		return err
+	}
+	return decode(buf, want, body)
+}
+
 // decode leaves body as it is if the block holds something other than want.
 func decode(b []byte, want format.BlockHeader, body any) error {
 	h, _ := format.Load[format.BlockHeader](b)
@@ -110,12 +119,7 @@ func NewPair(meta, data block.Device, fsid uint64) *Pair {
 }
 
 func (p *Pair) readMeta() (s Stamp, err error) {
-	buf := block.AlignedBuf(format.SmallSize)
-	defer block.FreeBuf(buf)
-	if err := block.ReadAt(p.Meta, buf, offset(metaStamp)); err != nil {
-		return s, err
-	}
-	err = decode(buf, stampHeader(p.Fsid, metaStamp), &s)
+	err = read(p.Meta, stampHeader(p.Fsid, metaStamp), &s)
 	return s, err
 }
 
