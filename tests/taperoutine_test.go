@@ -7,6 +7,7 @@ package tests
 import (
 	"io"
 	"net/http"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -15,8 +16,8 @@ import (
 
 // TestTapeGuide follows the trial without hardware.
 func TestTapeGuide(t *testing.T) {
-	if !simtape.UsesTgt() {
-		t.Skip("make tape runs this test")
+	if _, err := exec.LookPath("tgtd"); err != nil {
+		t.Skip("it needs tgtd, which .ci/run and make tape provide")
 	}
 	const dir = "/run/tape" // the program of a destination needs a trusted directory
 	t.Cleanup((&volume{t: t, meta: dir + "/meta", data: dir + "/data", mnt: dir + "/mnt", run: runDir}).cleanup)
