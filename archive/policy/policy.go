@@ -137,8 +137,8 @@ func New(addresses []string) string {
 # path = "scratch"
 # no_archive = true
 
-# A copy is made when the file has not changed for its age, but at most copy_within after its last copy or
-# its creation, even if it never rests. Agents of release 0.2 refuse that setting.
+# A copy is made when the file has not changed for its age, but at most copy_within after its first
+# change, even if it never rests. Agents of release 0.2 refuse that setting.
 [[rule]]
 copies = [%s]
 copy_within = "1d"

@@ -55,6 +55,9 @@ func (d *dispatch) run(ctx context.Context, inos []format.Ino) ([]*state.Job, er
 			continue
 		}
 		d.noteRequest(f)
+		if d.backup == nil { // a command has not watched the file, which may have been changing for days
+			d.inodes.MarkOutdated(f)
+		}
 		// A backup does the work at once, and its rounds mark the file afterwards.
 		if hasWork := d.plan(f); !hasWork || d.backup == nil {
 			seen, weight = append(seen, f), weight+f.Weight()

@@ -79,7 +79,11 @@ func latestCopy(f *inode.File, to string) (_ time.Time, ok bool) {
 	if f.Rule == nil || f.Rule.CopyWithin == nil {
 		return time.Time{}, false
 	}
-	return lastCopy(f, to).Add(f.Rule.CopyWithin.Duration), true
+	since := lastCopy(f, to)
+	if f.Outdated().After(since) {
+		since = f.Outdated()
+	}
+	return since.Add(f.Rule.CopyWithin.Duration), true
 }
 
 // lastCopy returns when a file was last copied to a destination, or else when it was created.

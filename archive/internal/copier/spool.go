@@ -121,7 +121,7 @@ func (r *round) sparesLoad(jobs []*state.Job) bool {
 	}
 	last := r.began.Truncate(wait)
 	isUrgent := func(it *item) bool {
-		// For a file that has rested long, the time of copy_within was over before it changed.
+		// If no agent has seen the change, the time of copy_within may have been over before it.
 		latest, ok := latestCopy(it.File, r.to)
 		return ok && it.withData && latest.Before(r.began) && (latest.After(last) || it.Rule.CopyWithin.Duration < wait)
 	}

@@ -36,6 +36,9 @@ const (
 	// leavingMark + the name of a copy: see [Table.DropExpired]. Earlier releases ignore it.
 	leavingMark = damagedMark + "leaving."
 
+	// outdatedMark has the time of [File.Outdated], in seconds. Earlier releases ignore it.
+	outdatedMark = damagedMark + "outdated"
+
 	// rejectedMark + VERSION.CHECKSUM names contents that a version never had. It counts as an
 	// ordinary xattr, so that dumps and restores keep it.
 	rejectedMark = "scoutfs.hide.archive.rejected."
@@ -74,6 +77,7 @@ type Marks struct {
 	leaving []string // the names of copies
 	totals  []total
 
+	outdated       int64
 	damagedOrigins []string // marks, which sort before those of their origins
 }
 
@@ -126,6 +130,8 @@ func (f *File) takeMark(name, value string) bool {
 		f.damagedOrigins = append(f.damagedOrigins, name)
 	case strings.HasPrefix(name, leavingMark):
 		f.leaving = append(f.leaving, name[len(leavingMark):])
+	case name == outdatedMark:
+		f.outdated, _ = strconv.ParseInt(value, 10, 64)
 	case name == differsMark:
 		f.differs, _ = strconv.ParseUint(value, 10, 64)
 	case strings.HasPrefix(name, damagedMark):
@@ -314,6 +320,9 @@ func (f *File) obsoleteMarks() (names []string) {
 		if !slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return copyName(&c) == name }) {
 			names = append(names, damagedMark+name, leavingMark+name)
 		}
+	}
+	if f.outdated != 0 && f.State() != Pending {
+		names = append(names, outdatedMark)
 	}
 	if f.RecallError != "" && f.Offline == 0 {
 		names = append(names, errorMark)
