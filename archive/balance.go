@@ -49,7 +49,10 @@ func (b *balance) contains(other *balance) bool {
 }
 
 // isFree is the rule by which a source can be switched off, unless it shares its storage.
-func (b *balance) isFree() bool {
+func (b *balance) isFree() bool { return b.seemsFree() && b.status.AsOf.IsZero() }
+
+// seemsFree reports whether nothing that is known keeps the source.
+func (b *balance) seemsFree() bool {
 	for kind, n := range b.counts {
 		if n > 0 && kind.IsObstacle() {
 			return false
@@ -63,6 +66,7 @@ func (b *balance) arrived() int64 { return b.status.Arrived - b.counts[ledger.De
 func (b *balance) verdict() SourceStatus {
 	s, n := b.status, b.counts
 	s.CanSwitchOff = b.isFree() && s.SharesWith == ""
+	s.IsUnchecked = b.seemsFree() && !b.isFree()
 	s.Arrived = max(b.arrived(), 0)
 	s.Differences = DifferenceCounts{
 		Incomplete: n[ledger.Incomplete], Changed: n[ledger.Changed], Failed: n[ledger.Failed],
@@ -97,7 +101,7 @@ func (b *balance) judge(ctx context.Context) error {
 			b.status.AsOf = l.Began
 		}
 	}
-	if !b.isThorough() && !b.isFree() {
+	if !b.isThorough() && !b.seemsFree() {
 		return nil
 	}
 	if err := b.findDamaged(); err != nil || !b.isThorough() && entries > maxQuickEntries {
@@ -203,7 +207,8 @@ func (b *balance) relist(ctx context.Context, l *ledger.Ledger) bool {
 		b.env.Log.Warn("cannot list a source, so changes since its last import are unknown: check its address",
 			"source", b.status.Name, "err", err)
 	}
-	return err == nil
+	// If the import of a list could not list the source either, that is a difference of its own.
+	return err == nil || l.Form == ledger.Coverage && l.Digest == (ledger.Digest{})
 }
 
 // reportRun reports and settles what is wrong with the last run of a ledger.

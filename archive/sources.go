@@ -44,6 +44,9 @@ type SourceStatus struct {
 	// AsOf is zero if the source and the volume were compared just now. Otherwise the status knows
 	// of no change at the source, and of no deletion, since that time.
 	AsOf time.Time `json:"as_of,omitzero"`
+	// IsUnchecked says that only a comparison is missing for CanSwitchOff: the source cannot be
+	// listed, or is so large that only [Archive.Reconcile] lists it.
+	IsUnchecked bool `json:"unchecked,omitempty"`
 }
 
 // Sources says for each source of the policy whether it can be switched off. Before it says so, it

@@ -101,6 +101,9 @@ func (a *archiveCall) reconcile(o archive.ReconcileOptions) error {
 	if slices.ContainsFunc(sources, func(s archive.SourceStatus) bool { return s.Files > 0 }) {
 		page += "to settle   needed: wait for the copies, and stage the files whose rule has none\n"
 	}
+	if slices.ContainsFunc(sources, func(s archive.SourceStatus) bool { return s.IsUnchecked }) && o.Source == "" {
+		page += "to settle   not listed: make the source readable, or remove it from the policy if it is retired\n"
+	}
 	page += cmp.Or(strings.ReplaceAll(describeSources(sources), seeReconcile, ""), "the policy has no sources")
 	a.print(map[string]any{"sources": sources}, "%s", strings.TrimSuffix(page, "\n"))
 	return nil
@@ -115,6 +118,8 @@ func describeSources(list []archive.SourceStatus) string {
 		switch size := fmt.Sprintf("%s, %s", plural(s.Files, "file"), base(uint64(s.Bytes))); {
 		case s.CanSwitchOff:
 			line = "no file depends on it, so it can be switched off"
+		case s.IsUnchecked:
+			line = "no file depends on it, but it was not listed again"
 		case s.IsEstimate:
 			line = "needed for at least " + size
 		case s.Files > 0:
@@ -130,7 +135,7 @@ func describeSources(list []archive.SourceStatus) string {
 				more += "; " + strings.Replace(k.summary, "#", fmt.Sprint(k.count), 1)
 			}
 		}
-		if s.CanSwitchOff && !s.AsOf.IsZero() {
+		if s.IsUnchecked {
 			more += "; changes and deleted files since " + s.AsOf.Local().Format(time.DateTime) + " are not known"
 		}
 		if more != "" {
