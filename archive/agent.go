@@ -45,7 +45,10 @@ func (a *Archive) Run(ctx context.Context) error {
 		return fmt.Errorf("%s: %w", readOnlyMount, unix.EROFS)
 	}
 	// Health must not turn green with this agent if the devices were rolled back.
-	quickly(ctx, a.dir.Policy().Names(), a.destinations.Own)
+	_, errs := quickly(ctx, a.dir.Policy().Names(), a.destinations.Own)
+	for name, err := range errs {
+		a.noteAudit(name, err)
+	}
 	return a.as(ctx, state.AgentRole, func(own *parts) error {
 		ctx, stop := context.WithCancel(ctx)
 		g := &agent{Archive: a, parts: own, served: make(map[string]bool)}

@@ -6,15 +6,20 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/policy"
 )
 
-// quickly calls fn for some destinations at once, and returns the results that come in time.
-func quickly[T any](ctx context.Context, names []string, fn func(context.Context, string) (T, error)) map[string]T {
+// quickly calls fn for some destinations at once. It returns the results that come in time, and an
+// error for each other destination.
+func quickly[T any](
+	ctx context.Context, names []string, fn func(context.Context, string) (T, error),
+) (map[string]T, map[string]error) {
 	type result struct {
 		name  string
 		value T
@@ -22,8 +27,9 @@ func quickly[T any](ctx context.Context, names []string, fn func(context.Context
 	}
 	ctx, cancel := context.WithTimeout(ctx, quickProbe)
 	defer cancel()
-	results, values := make(chan result, len(names)), make(map[string]T)
+	results, values, errs := make(chan result, len(names)), make(map[string]T), make(map[string]error)
 	for _, name := range names {
+		errs[name] = fmt.Errorf("that takes more than %v", quickProbe)
 		go func() {
 			value, err := fn(ctx, name)
 			results <- result{name, value, err}
@@ -32,13 +38,22 @@ func quickly[T any](ctx context.Context, names []string, fn func(context.Context
 	for range names {
 		select {
 		case r := <-results:
-			if r.err == nil { // the probes report a destination that fails
+			errs[r.name] = r.err
+			if r.err == nil {
 				values[r.name] = r.value
 			}
 		case <-ctx.Done(): // a call to a file server may never return
 		}
 	}
-	return values
+	return values, errs
+}
+
+// unaudited begins the error of an audit that has no result. Workers publish only texts.
+const unaudited = "cannot compare it with the volume"
+
+// noteAudit records whether an audit has had a result.
+func (a *Archive) noteAudit(name string, err error) {
+	a.destinations.Get(name).Audits.Note(env.Wrap(env.Ignore(err, destination.ErrDiverged), unaudited))
 }
 
 // directoriesOf returns the destinations that a survey may look at itself, free of charge.
@@ -60,21 +75,25 @@ func (u *auditor) auditIfDue(ctx context.Context, name string) error {
 		return err
 	}
 	// After a take-over by another process, the copies must not wait for the end of their pause.
-	writes := &u.destinations.Get(name).Writes
-	isRefused := errors.Is(writes.Err(), destination.ErrDiverged)
-	if now == u.last && (time.Now().Before(u.next) || !u.leads.Load() && !isRefused) {
+	d := u.destinations.Get(name)
+	isRefused := errors.Is(d.Writes.Err(), destination.ErrDiverged)
+	hadFailed := d.Audits.Err() != nil
+	if now == u.last && !hadFailed && (time.Now().Before(u.next) || !u.leads.Load() && !isRefused) {
 		return nil
 	}
 	_, err = u.destinations.Own(ctx, name)
 	u.last, u.next = now, time.Now().Add(destination.AuditPause)
+	u.noteAudit(name, err)
 	if err == nil && isRefused {
-		writes.Note(nil)
+		d.Writes.Note(nil)
+	}
+	if err == nil && (isRefused || hadFailed) {
 		return u.worker.Announce()
 	}
 	if errors.Is(err, destination.ErrDiverged) && now != (destination.Divergence{}) {
 		return err
 	}
-	return nil // the probes report a destination that fails
+	return nil // the next heartbeat has the failure
 }
 
 // diverged reports the destinations whose history has left that of the volume.
@@ -82,7 +101,11 @@ func (s *survey) diverged(ctx context.Context) error {
 	p := s.dir.Policy()
 	var found map[string]destination.Divergence
 	if s.queue.Coordinator() == "" { // nothing else may have looked since a rollback
-		found = quickly(ctx, directoriesOf(p), s.destinations.Inspect)
+		var errs map[string]error
+		found, errs = quickly(ctx, directoriesOf(p), s.destinations.Inspect)
+		for name, err := range errs {
+			s.noteAudit(name, err)
+		}
 	}
 	for _, name := range p.Names() {
 		d, err := s.destinations.Divergence(name)

@@ -113,7 +113,7 @@ func (s *survey) agents(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p, failing := s.dir.Policy(), make(map[string]string)
+	p, failing := s.dir.Policy(), s.destinations.Failing()
 	var silent string
 	var hasAgent, isProbed bool
 	for _, m := range workers {
@@ -157,6 +157,11 @@ func (s *survey) agents(ctx context.Context) error {
 			continue
 		}
 		if d, _ := s.destinations.Divergence(name); d != (destination.Divergence{}) { // that has its own code
+			continue
+		}
+		if strings.Contains(failing[name], unaudited) {
+			s.add("archive_unchecked", "it is not known whether a restore from destination "+name+" would give this "+
+				"volume: check that the destination can be listed", "%s", failing[name])
 			continue
 		}
 		s.add("archive_destination_failing", "destination "+name+" fails: check it, and its address in the policy",

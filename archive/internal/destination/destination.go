@@ -139,6 +139,7 @@ type Destination struct {
 	Address string // empty if the policy does not have the destination
 	// Reads and Writes are apart, since a full destination still serves recalls.
 	Reads, Writes Health
+	Audits        Health // a destination may serve its objects, and yet fail to list them
 
 	audited atomic.Pointer[time.Time] // when this process last found no stranger
 	store   Store                     // zero until it was reached; guarded by shared.mu
@@ -150,7 +151,8 @@ func (set *Set) Get(name string) *Destination {
 	set.mu.Lock()
 	defer set.mu.Unlock()
 	if set.known[key] == nil {
-		set.known[key] = &Destination{Address: key[1]}
+		failed := make(chan struct{}, 1)
+		set.known[key] = &Destination{Address: key[1], Reads: Health{failed: failed}, Writes: Health{failed: failed}}
 	}
 	return set.known[key]
 }
@@ -160,7 +162,7 @@ func (set *Set) Failing() map[string]string {
 	errs := make(map[string]string)
 	for _, name := range append(set.dir.Policy().Names(), set.Sources()...) {
 		d := set.Get(name)
-		if err := env.First(d.Writes.Err(), d.Reads.Err()); err != nil {
+		if err := env.First(d.Writes.Err(), d.Reads.Err(), d.Audits.Err()); err != nil {
 			errs[name] = fmt.Sprintf("%.1000s", err)
 		}
 	}

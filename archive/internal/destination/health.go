@@ -14,6 +14,8 @@ const (
 
 // Health is how the last uses of a destination went.
 type Health struct {
+	failed chan struct{} // wakes [Set.Watch] when uses begin to fail; may be nil
+
 	mu      sync.Mutex
 	failure error         // guarded by mu
 	backoff time.Duration // guarded by mu
@@ -24,6 +26,12 @@ type Health struct {
 func (h *Health) Note(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.failure == nil && err != nil {
+		select {
+		case h.failed <- struct{}{}:
+		default:
+		}
+	}
 	if h.failure = err; err == nil {
 		h.backoff, h.retry = 0, time.Time{}
 	} else if !time.Now().Before(h.retry) {

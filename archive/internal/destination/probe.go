@@ -83,7 +83,16 @@ func (set *Set) Watch(ctx context.Context, name string, changed func(error)) {
 		}
 		last = err
 	}
-	for next := time.Now(); ctx.Err() == nil; _ = env.Sleep(ctx, directoryPause) {
+	var next time.Time
+	pause := func() {
+		select {
+		case <-set.Get(name).Reads.failed: // only a probe that has seen an outage can tell its end
+			next = time.Time{}
+		case <-time.After(directoryPause):
+		case <-ctx.Done():
+		}
+	}
+	for ; ctx.Err() == nil; pause() {
 		now := set.Get(name)
 		if now.Address == "" || now == d && last == nil && time.Now().Before(next) {
 			continue
