@@ -415,7 +415,7 @@ func (r *request) getQuotaRules() (int, error) {
 }
 
 // getExtents needs a descriptor that is open for reading. See
-// doc/reference/semantics.md#lseek-and-fiemap.
+// doc/reference/interfaces.md#get_extents.
 func (r *request) getExtents() (int, error) {
 	if r.flags&syscall.O_ACCMODE == syscall.O_WRONLY {
 		return 0, syscall.EBADF

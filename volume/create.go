@@ -236,7 +236,7 @@ func (v *Volume) Readlink(c *Caller, ino format.Ino) (string, error) {
 	return o.readSymlink(lk, ino, in.Size)
 }
 
-// readSymlink assembles and checks a target. See doc/reference/semantics.md#symlink.
+// readSymlink assembles and checks a target. See doc/reference/format.md#symbolic-links.
 func (o *op) readSymlink(lk *lock.Lock, ino format.Ino, size uint64) (string, error) {
 	m, log := &o.v.m, o.v.log
 	if size == 0 || size > format.MaxSymlink {

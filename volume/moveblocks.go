@@ -270,7 +270,7 @@ func (v *Volume) punchOffline(c *Caller, ino format.Ino, off, n, version uint64,
 
 // punchStep removes up to extentsPerPunch offline extents of the blocks [b, end) in the open
 // transaction, and returns the block from which on more may be there. Extents before one with data
-// are removed. See doc/reference/semantics.md#punch-offline.
+// are removed. See doc/reference/interfaces.md#punch_offline.
 func (o *op) punchStep(s *inodeEdit, b, end, version uint64, isStage bool) (uint64, error) {
 	in := &s.in
 	if !isReg(in) {

@@ -61,7 +61,7 @@ func totlValue(val []byte, valLen int) (uint64, error) {
 
 // tagEffects changes what hangs on an xattr's tags after it was created,
 // replaced (existed) or removed. oldTotal is the value that a totl xattr had.
-// See doc/reference/semantics.md#xattr-tags.
+// See doc/reference/interfaces.md#xattr-tags.
 func (o *op) tagEffects(s *inodeEdit, x *xattrChange, id uint64, existed bool, oldTotal uint64) error {
 	t, gone := &x.tags, x.val == nil
 	if t.set&format.TagSrch != 0 && existed == gone {
