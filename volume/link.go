@@ -129,7 +129,7 @@ func (v *Volume) remove(c *Caller, dir format.Ino, name string, wantDir bool) er
 	return o.again(func() error { return o.remove(dir, name, wantDir) })
 }
 
-// remove is one attempt at unlink or rmdir. See doc/reference/semantics.md#deletion.
+// remove is one attempt at unlink or rmdir. See doc/reference/semantics.md#unlink.
 func (o *op) remove(dirIno format.Ino, name string, wantDir bool) error {
 	ino, err := o.resolve(dirIno, name)
 	if err != nil {

@@ -32,7 +32,7 @@ const ruleHelp = `A rule compares a total of the volume (see read-xattr-totals) 
   RF     C compare how many attributes the total has, not their sum; - the sum
 
 Applications maintain the totals by setting scoutfs.totl attributes on files. A change of
-these attributes takes effect after 15 seconds at the latest. The rules also apply to
+these attributes takes effect after 20 seconds at the latest. The rules also apply to
 root. quota-add and quota-restore warn of a rule whose totals no file has so far.`
 
 func newQuotaAddCommand() *cobra.Command {
