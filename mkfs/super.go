@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/netip"
 
+	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/slotaddr"
@@ -157,8 +158,8 @@ func checkSlot(nr int, a netip.AddrPort) error {
 // what its two lists hold; besides what the server's active list holds.
 // See doc/reference/protocol.md#low-space.
 const (
-	listBlocks  = 8185
-	mountBlocks = 18311 + 2*listBlocks
+	listBlocks  = format.AllocListNr
+	mountBlocks = alloc.MountReserve + 2*listBlocks
 )
 
 // MaxMounts is how many mounts at once a new volume has metadata space for

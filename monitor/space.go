@@ -3,17 +3,16 @@
 package monitor
 
 import (
+	"scoutfs/alloc"
 	"scoutfs/format"
 	"scoutfs/mount"
-	"scoutfs/volume"
 )
 
 // hasRoomFor reports whether files can be created with more mounts than the volume has. It is true
 // if that is not known. See doc/reference/protocol.md#low-space.
 func hasRoomFor(v *mount.Vitals, more int) bool {
 	n := len(v.Mounts)
-	lists := uint64(n+more+2) * (format.AllocListNr / 2)
-	need := volume.ReservedMetaBlocks(n+more) - volume.ReservedMetaBlocks(n) + lists
+	need := alloc.MetaLowMark(n+more) - alloc.MetaReserve(n)
 	return v.Space == nil || n == 0 || v.Space.Meta.Free > need*format.LargeSize
 }
 

@@ -3,6 +3,7 @@
 package server
 
 import (
+	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
@@ -22,7 +23,7 @@ func OpenOffline(meta block.Device) (*Offline, error) {
 	}
 	st := store.New(store.Options{
 		Meta: meta, Cache: block.NewCache(meta, block.CacheOptions{Fsid: sup.Hdr.Fsid}), Fsid: sup.Hdr.Fsid,
-		Counters: new(store.Counters), Reserve: func() uint64 { return reserved(0) },
+		Counters: new(store.Counters), Reserve: func() uint64 { return alloc.MetaReserve(0) },
 	})
 	if err := st.Load(); err != nil {
 		return nil, err

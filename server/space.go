@@ -43,13 +43,7 @@ type space struct {
 
 // reserved is how many metadata blocks must be free for all mounts to continue. The store
 // must be locked.
-func (sp *space) reserved() uint64 { return reserved(len(sp.mounted)) }
-
-// reserved is how many metadata blocks must be free for so many mounts to continue.
-// See doc/reference/protocol.md#low-space.
-func reserved(mounts int) uint64 {
-	return 2*format.AllocListNr + uint64(max(1, mounts))*(2*format.AllocListNr+1028+913)
-}
+func (sp *space) reserved() uint64 { return alloc.MetaReserve(len(sp.mounted)) }
 
 // spareMeta is how many metadata blocks mounts may get for their transactions. Where little
 // is left, half of it is for log merges, without which what mounts delete never becomes free.
@@ -90,7 +84,7 @@ func (sp *space) fillMeta(h *store.Hold, lt *format.LogTrees) (done bool, err er
 // stay so after much was deleted. See doc/reference/protocol.md#low-space.
 func (sp *space) metaLow(h *store.Hold, lt *format.LogTrees) (bool, error) {
 	mounts := uint64(max(1, len(sp.mounted)))
-	need := sp.reserved() + (2+mounts)*store.FillLow
+	need := alloc.MetaLowMark(len(sp.mounted))
 	have := h.FreeMeta() + lt.MetaAvail.TotalNr
 	if have > need || have+(mounts-1)*store.FillTarget <= need { // whatever the other mounts have
 		return have <= need, nil

@@ -6,20 +6,14 @@ import (
 	"context"
 	"time"
 
+	"scoutfs/alloc"
 	"scoutfs/format"
-)
-
-// Metadata is low when no more blocks are free than these, for the server and for each mount.
-// See doc/reference/protocol.md#low-space.
-const (
-	serverReserve = 16370 + 2*4092
-	mountReserve  = 18311 + 4092
 )
 
 // MetadataReserve is the number of free metadata blocks at which metadata becomes low. It follows
 // the number of mounts with a delay of about CommitInterval.
 func (e *Engine) MetadataReserve() uint64 {
-	return serverReserve + max(1, e.mounts.Load())*mountReserve
+	return alloc.MetaLowMark(int(e.mounts.Load()))
 }
 
 // countMounts keeps the count up to date in a mount that is never idle.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"syscall"
 
+	"scoutfs/alloc"
 	"scoutfs/format"
 	"scoutfs/lock"
 )
@@ -45,18 +46,9 @@ func (v *Volume) Statfs(c *Caller) (Statfs, error) {
 // inodesPerBlock is how many files statfs expects to fit into a metadata block.
 const inodesPerBlock = format.LargeSize / 2048
 
-// Metadata blocks that the server keeps for itself, and for each mount.
-// See doc/reference/interfaces.md#statfs_more.
-const (
-	reservedServer = 2 * format.AllocListNr
-	reservedMount  = format.AllocListNr + format.AllocListNr + 1028 + 913
-)
-
 // ReservedMetaBlocks is how many free metadata blocks a volume with some mounts cannot use for
 // files.
-func ReservedMetaBlocks(mounts int) uint64 {
-	return reservedServer + uint64(max(1, mounts))*reservedMount
-}
+func ReservedMetaBlocks(mounts int) uint64 { return alloc.MetaReserve(mounts) }
 
 // StatfsMore returns what statfs has no room for. It waits for a server.
 func (v *Volume) StatfsMore(c *Caller) (StatfsMore, error) {
