@@ -56,6 +56,7 @@ type Options struct {
 	Log           *slog.Logger // slog.Default() if nil
 	NoACL         bool         // POSIX ACLs are neither checked nor changed
 	NoPageCache   bool         // reads and writes bypass the kernel's pages; only mappings use them
+	NoTreeCalls   bool         // tree calls with paths are refused, so that the kernel sees each access
 	FormatVersion uint64       // the volume's, 1 or 2
 	MetaPath      string       // the path of the metadata device, for programs that read it themselves
 	Kernel        *Kernel      // is told what changes behind the kernel's back; may be nil
@@ -104,7 +105,8 @@ type FS struct {
 	complained   []string  // errors that were logged since complainedAt; guarded by mu
 	complainedAt time.Time // guarded by mu
 
-	writers recentWriters // recent callers of INODE_CALL that were allowed to write
+	writers    recent[struct{}]
+	treeMounts recent[treeMount] // recent callers of INODE_CALL that were allowed to write
 }
 
 var _ fuse.RawFileSystem = (*FS)(nil)

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/disk/treecall"
 	"scoutfs/volume"
 )
 
@@ -36,6 +37,7 @@ var argsWithPointers = map[format.IoctlNr]any{
 	format.IocGetQuotaRules:       format.IocGetQuotaRulesArgs{},
 	format.IocGetExtents:          format.IocGetExtentsArgs{},
 	format.IocInodeCall:           format.InodeArgs{},
+	treecall.Ioctl:                treecall.Args{},
 }
 
 const (

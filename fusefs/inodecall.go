@@ -21,19 +21,28 @@ const maxInodeRead = 4 << 20
 // inodeCall serves the operations on an inode that is named by its number. See
 // doc/reference/interfaces.md#inode_call.
 func (r *request) inodeCall() (int, error) {
-	const needed = 1<<volume.CapSysAdmin | 1<<volume.CapDacOverride | 1<<volume.CapDacReadSearch
-	caps := capabilitiesOf(&r.caller)
-	if caps&needed != needed {
+	if !r.fixCapabilities() {
 		return 0, syscall.EPERM
 	}
-	r.caller.Capable = func(_ *volume.Caller, capability int) bool { return caps>>capability&1 != 0 }
-	r.mem.copier = nil
-	r.mayWrite = sync.OnceValue(func() error { return r.f.writers.check(writer{r.caller.PID, r.handle}, r.mayChange) })
+	r.mayWrite = sync.OnceValue(r.mayChangeAgain)
 	if len(r.in) < format.InodeArgsSize {
 		return 0, syscall.EFAULT
 	}
 	a := format.ParseInodeArgs(r.in)
 	return r.inodeOp(&a)
+}
+
+// fixCapabilities reads the caller's capabilities once for the request. It reports whether they are
+// those of archive software.
+func (r *request) fixCapabilities() (isTrusted bool) {
+	const needed = 1<<volume.CapSysAdmin | 1<<volume.CapDacOverride | 1<<volume.CapDacReadSearch
+	caps := capabilitiesOf(&r.caller)
+	r.caller.Capable = func(_ *volume.Caller, capability int) bool { return caps>>capability&1 != 0 }
+	if caps&needed != needed {
+		return false
+	}
+	r.mem.copier = nil
+	return true
 }
 
 func (r *request) inodeOp(a *format.InodeArgs) (int, error) {
@@ -228,38 +237,47 @@ func (r *request) changeInode(a *format.InodeArgs) (int, error) {
 	return 0, vol.SetHiddenXattr(&r.caller, a.Ino, string(b[:a.NameLen]), val, a.Flags)
 }
 
-// writerAge is how long a thread may go on after its mount has become read-only.
-const writerAge = 100 * time.Millisecond
+// mountAge is how long a thread may go on after its mounts have changed.
+const mountAge = 100 * time.Millisecond
 
-// writer is a thread and the open file through which it calls.
-type writer struct {
+// handleUser is a thread and the open file through which it calls.
+type handleUser struct {
 	thread int32
 	handle uint64
 }
 
-// recentWriters remembers the threads whose descriptor is on a writable mount. Reading their mount
-// table for each call would cost more than the change itself.
-type recentWriters struct {
+// recent remembers what the mount tables of threads have shown. Reading a table for each call would
+// cost more than the call itself.
+type recent[T any] struct {
 	mu      sync.Mutex
-	until   time.Time       // guarded by mu
-	threads map[writer]bool // guarded by mu
+	until   time.Time        // guarded by mu
+	answers map[handleUser]T // guarded by mu
 }
 
-// check calls mayChange, unless that has just succeeded for the thread.
-func (w *recentWriters) check(thread writer, mayChange func() error) error {
+// get calls look, unless that has just succeeded for the thread and the open file of r.
+func (w *recent[T]) get(r *request, look func() (T, error)) (T, error) {
+	user := handleUser{r.caller.PID, r.handle}
 	w.mu.Lock()
 	if now := time.Now(); now.After(w.until) {
-		w.until, w.threads = now.Add(writerAge), make(map[writer]bool)
+		w.until, w.answers = now.Add(mountAge), make(map[handleUser]T)
 	}
-	threads := w.threads
-	isKnown := threads[thread]
+	answers := w.answers
+	answer, isKnown := answers[user]
 	w.mu.Unlock()
 	if isKnown {
-		return nil
+		return answer, nil
 	}
-	err := mayChange()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	threads[thread] = err == nil
+	answer, err := look()
+	if err == nil {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		answers[user] = answer
+	}
+	return answer, err
+}
+
+// mayChangeAgain is [request.mayChange] for a caller that makes many calls.
+func (r *request) mayChangeAgain() error {
+	_, err := r.f.writers.get(r, func() (struct{}, error) { return struct{}{}, r.mayChange() })
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
+	"scoutfs/internal/disk/treecall"
 	"scoutfs/srch"
 	"scoutfs/volume"
 )
@@ -67,6 +68,7 @@ var ioctls = map[format.IoctlNr]func(*request) (int, error){
 	format.IocMetaPath:            (*request).metaPath,
 	format.IocInodeCall:           (*request).inodeCall,
 	format.IocPinView:             (*request).pinView,
+	treecall.Ioctl:                (*request).treeCall,
 	fitrim:                        (*request).trim,
 }
 

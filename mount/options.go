@@ -39,6 +39,7 @@ type MountOptions struct {
 	MetricsOwners          bool   // the metrics have series for single users, groups and projects
 	NoHostChanges          bool   // the daemon changes no sysctl or module parameter, not even for a moment
 	NoPageCache            bool   // reads and writes bypass the kernel's page cache
+	NoTreeCalls            bool   // tree calls with paths are refused
 	OrphanScanDelayMS      uint64
 	QuorumHeartbeatMS      uint64
 	QuorumSlot             int // -1: not a member

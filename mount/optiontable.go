@@ -43,6 +43,11 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.NoPageCache },
 	},
 	{
+		name: "treecalls", help: "let scoutfs cp, rm and tar pass the kernel by",
+		kind: flag{sets: "notreecalls", clears: "treecalls"}, def: "treecalls",
+		field: func(o *MountOptions) any { return &o.NoTreeCalls },
+	},
+	{
 		name: "zerocopy", help: "move large reads and direct writes without a copy, from Linux 7.3 on",
 		kind: flag{sets: "zerocopy", clears: "nozerocopy"}, def: "nozerocopy",
 		field: func(o *MountOptions) any { return &o.ZeroCopy },

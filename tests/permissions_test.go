@@ -374,7 +374,8 @@ func aclFor(tag, perm uint16, id uint32) []byte {
 		Tag, Perm uint16
 		ID        uint32
 	}
-	list := []entry{{1, 6, 0}, {4, 2, 0}, {0x10, 6, 0}, {0x20, 2, 0}, {tag, perm, id}}
+	const none = 1<<32 - 1
+	list := []entry{{1, 6, none}, {4, 2, none}, {0x10, 6, none}, {0x20, 2, none}, {tag, perm, id}}
 	slices.SortFunc(list, func(a, b entry) int { return int(a.Tag) - int(b.Tag) })
 	b, _ := binary.Append([]byte{2, 0, 0, 0}, binary.LittleEndian, list)
 	return b

@@ -11,8 +11,9 @@ import (
 
 // What [op.access] is asked for.
 const (
-	mayWrite = 2
-	mayRead  = 4
+	maySearch = 1
+	mayWrite  = 2
+	mayRead   = 4
 )
 
 // KernelMayHaveOldAccess reports whether the kernel may check permissions for a file by a mode or

@@ -90,7 +90,7 @@ func (o *op) create(n *newInode) (Attr, error) {
 	if err := o.lockInodes(); err != nil {
 		return Attr{}, err
 	}
-	if err := o.mayCreate(dir); err != nil {
+	if err := o.mayCreate(dir, false); err != nil {
 		return Attr{}, err
 	}
 	var orphans *lock.Lock

@@ -126,11 +126,12 @@ func (v *Volume) remove(c *Caller, dir format.Ino, name string, wantDir bool) er
 	}
 	o := v.start(c)
 	defer o.end()
-	return o.again(func() error { return o.remove(dir, name, wantDir) })
+	return o.again(func() error { return o.remove(dir, name, wantDir, nil) })
 }
 
 // remove is one attempt at unlink or rmdir. See doc/reference/semantics.md#unlink.
-func (o *op) remove(dirIno format.Ino, name string, wantDir bool) error {
+// check is nil if the kernel has made its checks, and otherwise makes them under the mutexes.
+func (o *op) remove(dirIno format.Ino, name string, wantDir bool, check func(dir, s *inodeEdit) error) error {
 	ino, err := o.resolve(dirIno, name)
 	if err != nil {
 		return err
@@ -147,7 +148,14 @@ func (o *op) remove(dirIno format.Ino, name string, wantDir bool) error {
 	if err != nil {
 		return err
 	}
-	err = o.changeVisibly(dir, txn.Freeing, func() error { return o.removeIn(dir, s, name, wantDir, orphans) })
+	err = o.changeVisibly(dir, txn.Freeing, func() error {
+		if check != nil {
+			if err := check(dir, s); err != nil {
+				return err
+			}
+		}
+		return o.removeIn(dir, s, name, wantDir, orphans)
+	})
 	if err == nil && wantDir { // older kernels raise the version only for a file
 		o.showChange(ino, &s.old, &s.in)
 	}

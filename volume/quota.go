@@ -123,8 +123,9 @@ func (o *op) eachRule(
 	}
 }
 
-// mayCreate checks the quota for a new inode in a directory. See doc/reference/semantics.md#quota.
-func (o *op) mayCreate(dir *inodeEdit) error {
+// mayCreate checks the quota for a new inode in a directory, and perhaps for its first write.
+// See doc/reference/semantics.md#quota.
+func (o *op) mayCreate(dir *inodeEdit, withData bool) error {
 	set, err := o.quotaRules()
 	if set == nil || err != nil {
 		return err
@@ -136,7 +137,10 @@ func (o *op) mayCreate(dir *inodeEdit) error {
 	if dir.in.Mode&modeSGID != 0 {
 		gid = dir.in.GID
 	}
-	return o.checkQuota(set, useOf(format.QuotaOpInode, dir.in.Proj, o.c.UID, gid))
+	if err := o.checkQuota(set, useOf(format.QuotaOpInode, dir.in.Proj, o.c.UID, gid)); err != nil || !withData {
+		return err
+	}
+	return o.checkQuota(set, useOf(format.QuotaOpData, dir.in.Proj, o.c.UID, gid))
 }
 
 // mayWrite checks the quota for data of a file, once for each call.

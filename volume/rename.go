@@ -206,7 +206,7 @@ func (o *op) lockRename(r *renaming, src, dst format.Ino) error {
 		return err
 	}
 	if r.white != nil {
-		if err := o.mayCreate(r.from); err != nil {
+		if err := o.mayCreate(r.from, false); err != nil {
 			return err
 		}
 	}

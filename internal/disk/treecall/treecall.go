@@ -5,8 +5,10 @@
 package treecall
 
 import (
+	"bytes"
 	"encoding/binary"
 	"iter"
+	"strconv"
 	"syscall"
 
 	"scoutfs/format"
@@ -33,13 +35,13 @@ const (
 
 // Args is the argument of the call.
 type Args struct {
-	Op         uint32
-	Options    Options
-	List, Data uint64 // the addresses of the two buffers
-	ListLen    uint32 // bytes of the request, which the reply overwrites
-	ListRoom   uint32 // bytes that the reply may have
-	DataLen    uint32
-	Fd         uint32 // the descriptor of the call, which shows the daemon the caller's mount
+	Op               uint32
+	Options          Options
+	ListPtr, DataPtr uint64 // the addresses of the two buffers
+	ListLen          uint32 // bytes of the request, which the reply overwrites
+	ListRoom         uint32 // bytes that the reply may have
+	DataLen          uint32
+	Fd               uint32 // the descriptor of the call, which shows the daemon the caller's mount
 }
 
 // Options apply to a whole call.
@@ -49,6 +51,9 @@ type Options uint32
 const (
 	StopAtError  Options = 1 << iota // a put tries no entry after one that has failed
 	OnlyWritable                     // a removal leaves what the caller has no permission to write
+	// ByNumber is for archive software, and needs the capabilities of INODE_CALL. Entries then have
+	// inode numbers instead of paths, and a put makes them as [format.OpRecreate] does.
+	ByNumber
 )
 
 // Flags apply to one entry.
@@ -89,6 +94,10 @@ type Entry struct {
 	// Err says that the daemon has left the entry to ordinary calls, which decide and give the
 	// error. Then a put has changed nothing, and a get has set only Name, Pos and Ino.
 	Err syscall.Errno
+
+	// These are for [ByNumber]. [format.WholeInode] explains them.
+	Parent, MaxIno, Guard format.Ino
+	Stamped               uint64 // how many xattrs at the start are stamped
 }
 
 // Room returns how many bytes of the data buffer a file of that size takes.
@@ -117,8 +126,31 @@ func (x Xattrs) All() iter.Seq2[string, []byte] {
 	}
 }
 
+// IsValid reports whether x has only whole xattrs, and not too many.
+func (x Xattrs) IsValid() bool {
+	ok := len(x) <= MaxXattrs
+	for ok && len(x) > 0 {
+		_, _, x, ok = format.NextXattr(x)
+	}
+	return ok
+}
+
+// XattrsFor yields the xattrs of a new inode with a data_seq.
+func (e *Entry) XattrsFor(dataSeq uint64) iter.Seq2[string, []byte] {
+	return func(yield func(string, []byte) bool) {
+		stamped := e.Stamped
+		e.Xattrs.All()(func(name string, value []byte) bool {
+			if stamped > 0 {
+				value = bytes.Replace(value, []byte(format.DataSeqHere), strconv.AppendUint(nil, dataSeq, 10), 1)
+				stamped--
+			}
+			return yield(name, value)
+		})
+	}
+}
+
 const (
-	headWords = 9
+	headWords = 13
 	headSize  = 8*headWords + format.InodeSizeV2
 )
 
@@ -130,6 +162,7 @@ func (e *Entry) Append(b []byte) []byte {
 	for _, n := range [headWords]uint64{
 		uint64(len(e.Dir)), uint64(len(e.Name)), uint64(len(e.Target)), uint64(len(e.Xattrs)),
 		uint64(e.Flags), e.Off, e.Pos, uint64(e.Ino), uint64(e.Err),
+		uint64(e.Parent), uint64(e.MaxIno), uint64(e.Guard), e.Stamped,
 	} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
@@ -155,6 +188,7 @@ func Parse(list []Entry, b []byte) (_ []Entry, ok bool) {
 			Dir: string(parts[0]), Name: string(parts[1]), Target: string(parts[2]),
 			Xattrs: append(Xattrs(nil), parts[3]...),
 			Flags:  Flags(word(4)), Off: word(5), Pos: word(6), Ino: format.Ino(word(7)), Err: syscall.Errno(word(8)),
+			Parent: format.Ino(word(9)), MaxIno: format.Ino(word(10)), Guard: format.Ino(word(11)), Stamped: word(12),
 		})
 		copy(format.Bytes(&list[len(list)-1].Item), head[8*headWords:])
 	}

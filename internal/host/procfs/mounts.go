@@ -17,6 +17,7 @@ import (
 // Mount is a line of a mount table.
 type Mount struct {
 	ID           string // the number of the mount
+	Parent       string // the number of the mount that has its mount point
 	Dev          string // MAJOR:MINOR of the file system
 	Root         string // the directory of the file system that is mounted
 	Point        string
@@ -46,7 +47,7 @@ func parseMounts(b []byte) (table []Mount) {
 		parsed, _ := mountinfo.GetMountsFromReader(r, nil)
 		for _, m := range parsed {
 			table = append(table, Mount{
-				ID: strconv.Itoa(m.ID), Dev: devName(m.Major, m.Minor),
+				ID: strconv.Itoa(m.ID), Parent: strconv.Itoa(m.Parent), Dev: devName(m.Major, m.Minor),
 				Root: m.Root, Point: m.Mountpoint, Options: m.Options, Type: m.FSType, Source: m.Source,
 				SuperOptions: m.VFSOptions,
 			})

@@ -30,19 +30,19 @@ not a mount
 	want := []Mount{
 		{
 			ID: "22", Dev: "259:1", Point: "/", Options: "rw,relatime", Type: "ext4", Source: "/dev/vda",
-			SuperOptions: "ro,discard", Root: "/",
+			SuperOptions: "ro,discard", Root: "/", Parent: "1",
 		},
 		{
 			ID: "30", Dev: "0:50", Point: "/a - b\tc\nd\\040", Options: "rw,idmapped", Type: "fuse.a b",
-			Source: "/dev/x #", SuperOptions: "rw", Root: "/",
+			Source: "/dev/x #", SuperOptions: "rw", Root: "/", Parent: "22",
 		},
 		{
 			ID: "31", Dev: "0:51", Point: "/bound", Options: "ro", Type: "tmpfs", Source: "-",
-			SuperOptions: "rw", Root: "/gone//deleted",
+			SuperOptions: "rw", Root: "/gone//deleted", Parent: "22",
 		},
 		{
 			ID: "32", Dev: "0:52", Point: "/no\u00a0break", Options: "rw", Type: "tmpfs",
-			SuperOptions: "rw,name=a", Root: "/",
+			SuperOptions: "rw,name=a", Root: "/", Parent: "31",
 		},
 	}
 	if got, err := readMounts(dir + "/mountinfo"); err != nil || !slices.Equal(got, want) {

@@ -68,11 +68,12 @@ func HasGroup(tid int32, gid uint32) bool { return slices.Contains(Groups(tid), 
 
 // Groups returns the supplementary groups of a thread in ascending order, or none if the thread
 // cannot be inspected.
-func Groups(tid int32) (groups []uint32) {
-	s, err := readStatus(threadDir(tid) + "/status")
-	if err != nil {
-		return nil
-	}
+func Groups(tid int32) []uint32 {
+	s, _ := readStatus(threadDir(tid) + "/status")
+	return s.groups()
+}
+
+func (s status) groups() (groups []uint32) {
 	for word := range strings.FieldsSeq(s.field("Groups")) {
 		if gid, err := strconv.ParseUint(word, 10, 32); err == nil {
 			groups = append(groups, uint32(gid))

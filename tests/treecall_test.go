@@ -1,0 +1,175 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
+	"scoutfs/internal/client"
+	"scoutfs/internal/disk/treecall"
+	"scoutfs/internal/test/testenv"
+)
+
+func treeCallsAt(t *testing.T, dir string) client.File {
+	t.Helper()
+	f, err := os.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { f.Close() })
+	return client.File{Fd: int(f.Fd())}
+}
+
+var treeCallData = bytes.Repeat([]byte("abc\n"), treecall.MaxFile/4)
+
+func putEntry(f client.File, e treecall.Entry) error {
+	list := []treecall.Entry{e}
+	if _, err := f.PutTree(list, treeCallData, 0); err != nil || list[0].Err == 0 {
+		return err
+	}
+	return list[0].Err
+}
+
+func putByCall(f client.File, name string, size uint64) error {
+	dir, name := path.Split(name)
+	return putEntry(f, treecall.Entry{Dir: dir, Name: name, Item: format.Inode{Mode: unix.S_IFREG | 0o644, Size: size}})
+}
+
+func removeByCall(f client.File, dir string) (removed int, err error) {
+	err = f.RemoveTree(dir, 0, func(n int) bool { removed += n; return true })
+	return removed, err
+}
+
+// getByCall describes the entries of a small directory.
+func getByCall(f client.File, dir string) string {
+	data := make([]byte, treecall.MaxData)
+	list, _, err := f.GetTree(dir, 0, data)
+	if err != nil {
+		return err.Error()
+	}
+	var words []string
+	for _, e := range list {
+		if e.Err != 0 {
+			e.Name += "?"
+		} else if e.Flags&treecall.HasData != 0 {
+			e.Name += "=" + strings.TrimRight(string(data[e.Off:][:treecall.Room(e.Item.Size)]), "\n\x00")
+		}
+		words = append(words, e.Name)
+	}
+	return strings.Join(words, " ")
+}
+
+func expectOfCall[T comparable](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if got != want {
+		t.Errorf("%s: got %v, want %v", what, got, want)
+	}
+}
+
+// TestTreeCallsAreSeen changes a directory of which the kernels have cached all that they can.
+func TestTreeCallsAreSeen(t *testing.T) {
+	v := newVolume(t).mount()
+	var watch seen
+	watch.follow(v)
+	f, mounts := treeCallsAt(t, v.mnt), []*volume{v}
+	for _, dir := range []string{"alone", "shared"} {
+		if dir == "shared" {
+			mounts = append(mounts, v.newPeer("").mount())
+		}
+		v.sh("mkdir " + dir)
+		look := func(want, script string) {
+			t.Helper()
+			for _, m := range mounts {
+				m.prints(want, "cd "+m.on(dir)+"; echo $("+script+")")
+			}
+		}
+		look("2 0", "ls; ls; [ ! -e f ]; stat -c '%h %s' .")
+		noError(t, "put", putByCall(f, dir+"/f", 4))
+		look("abc f 2 1", "cat f; ls; stat -c '%h %s' .")
+		noError(t, "put", putEntry(f, treecall.Entry{Dir: dir, Name: "d", Item: format.Inode{Mode: unix.S_IFDIR}}))
+		noError(t, "put", putByCall(f, dir+"/d/g", 4))
+		look("3 2", "stat -c '%h %s' .")
+		open := treeCallsAt(t, v.on(dir+"/f"))
+		n, err := removeByCall(f, dir)
+		expectOfCall(t, "remove", fmt.Sprint(n, err), "2 <nil>")
+		look("2 1 f", "stat -c '%h %s' .; ls")
+		ino, want, err := statMore(fmt.Sprint("/proc/self/fd/", open.Fd))
+		noError(t, "stat", err)
+		testenv.Await(t, "the watch has the file", func() bool {
+			for _, m := range mounts {
+				m.sh("touch .; sync .")
+			}
+			watch.mu.Lock()
+			defer watch.mu.Unlock()
+			return watch.data[ino] == want.DataSeq
+		})
+	}
+}
+
+// TestTreeCallLimits meets each limit that is not a mode or an ACL.
+func TestTreeCallLimits(t *testing.T) {
+	v := newVolume(t).mount()
+	v.sh(`chmod 755 . ..; mkdir -p d/covered p; cd d; ln -s .. link
+		for f in covered/hidden bound cut open released kept; do echo data >$f; done; truncate -s 2 cut`)
+	v.must("set-attr-x", "--retention", "1", v.on("d/kept"))
+	v.must("release", v.on("d/released"), "-V", "1")
+	v.must("project", "set", v.on("p"), "--limit", "1M")
+	v.umount()
+	v.mount()
+	ro := openDir(t)
+	v.sh("mount -t tmpfs t d/covered; mount --bind /dev/null d/bound; mount --bind -o ro . " + ro)
+	t.Cleanup(func() { v.sh("umount d/covered d/bound " + ro) })
+	f, readOnly := treeCallsAt(t, v.mnt), treeCallsAt(t, ro)
+	treeCallsAt(t, v.on("d/open"))
+
+	expectOfCall(t, "get", getByCall(f, "d"), "covered? link bound? cut=da open released kept=data")
+	for dir, want := range map[string]error{"d/covered": unix.EXDEV, "d/link": unix.ENOTDIR, "d/..": unix.ENOENT} {
+		expectOfCall(t, "get "+dir, getByCall(f, dir), want.Error())
+		expectOfCall(t, "put into "+dir, putByCall(f, dir+"/new", 1), want)
+	}
+	_, err := removeByCall(readOnly, "d")
+	expectOfCall[error](t, "remove on a read-only mount", err, unix.EROFS)
+	expectOfCall[error](t, "put on a read-only mount", putByCall(readOnly, "new", 1), unix.EROFS)
+	_, err = removeByCall(f, "d")
+	noError(t, "remove", err)
+	v.prints("bound covered kept open covered/hidden", "cd "+ro+"/d; echo * */*")
+
+	noError(t, "put", putByCall(f, "p/first", 600<<10))
+	expectOfCall[error](t, "put above the limit", putByCall(f, "p/second", 600<<10), unix.EDQUOT)
+	v.prints("first 600", "cd "+v.on("p")+"; echo * $(df -k --output=used . | tail -1)")
+	v.sh("touch counted; setfattr -n scoutfs.totl.files.0.0.0 -v 1 counted; sync .")
+	for size, op := range []string{"I", "D"} {
+		v.must("quota-add", "-p", v.mnt, "-r", "7 0,L,- 0,L,- 0,L,- "+op+" 1 C")
+		testenv.Await(t, "the quota applies", func() bool { return putByCall(f, "new", uint64(size)) == unix.EDQUOT })
+		v.must("quota-wipe", "-p", v.mnt)
+	}
+
+	const none = unix.RLIM_INFINITY
+	noError(t, "limit", unix.Setrlimit(unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: 100, Max: none}))
+	err = putByCall(f, "large", 101)
+	noError(t, "limit", unix.Setrlimit(unix.RLIMIT_FSIZE, &unix.Rlimit{Cur: none, Max: none}))
+	expectOfCall[error](t, "put above ulimit -f", err, unix.EFBIG)
+	expectOfCall[error](t, "by number", asUser(someUser, nil, func() error {
+		_, err := f.PutTree(make([]treecall.Entry, 1), nil, treecall.ByNumber)
+		return err
+	}), unix.EPERM)
+	expectOfCall(t, "no_new_privs", errors.Is(asUser(0, nil, func() error {
+		return errors.Join(unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0), putByCall(f, "other", 1))
+	}), unix.ENOTTY), true)
+	off := treeCallsAt(t, v.newPeer("notreecalls").mount().mnt)
+	expectOfCall(t, "notreecalls", getByCall(off, ""), unix.ENOTTY.Error())
+	if !kernelBefore(6, 12) {
+		expectOfCall(t, "idmapped", getByCall(treeCallsAt(t, newContainer(t, v.mnt).mounted), ""), unix.ENOTTY.Error())
+	}
+}
