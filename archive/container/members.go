@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/pax"
 )
 
 // Tree is what a [Writer] must know so that tar can unpack its object on top of all earlier ones.
@@ -55,7 +56,7 @@ func (w *Writer) AddNames(e *Entry) error {
 		}
 		return nil
 	}
-	if tarTypes[e.Type()] == 0 {
+	if pax.Types[e.Type()] == 0 {
 		return nil
 	}
 	h, err := w.start(e)

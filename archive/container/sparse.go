@@ -3,14 +3,11 @@
 package container
 
 import (
-	"archive/tar"
-	"bytes"
-	"fmt"
 	"io"
-	"strconv"
 	"strings"
 
 	"scoutfs/archive/internal/layout"
+	"scoutfs/internal/base/pax"
 )
 
 // SparseSuffix ends the names of the objects in which all files are sparse members. The name says
@@ -39,7 +36,7 @@ func (w *Writer) AddSparse(e *Entry, m layout.Map, data func(io.WriterAt) error)
 		return nil, err
 	}
 	h.Size = int64(len(text)) + m.Bytes()
-	if err := writeSparseHeader(&w.out, *h, e); err != nil {
+	if err := pax.WriteSparseHeader(&w.out, *h, uint64(e.Ino), e.Size); err != nil {
 		return nil, err
 	}
 	table := w.newPieceTable(text, m.Bytes())
@@ -67,32 +64,4 @@ func (w *Writer) AddSparse(e *Entry, m layout.Map, data func(io.WriterAt) error)
 		added.plain = Sum(plain.Finish())
 	}
 	return c, w.finish(added, h.Name)
-}
-
-// writeSparseHeader writes the header of GNU tar's sparse format 1.0. archive/tar drops the records
-// of that format, so they get their names afterwards. They sort before all others.
-func writeSparseHeader(w io.Writer, h tar.Header, e *Entry) error {
-	const standIn, prefix = "GNU_sparse.", "GNU.sparse."
-	records := map[string]string{"major": "1", "minor": "0", "name": h.Name, "realsize": strconv.FormatInt(e.Size, 10)}
-	for key, value := range records {
-		h.PAXRecords[standIn+key] = value
-	}
-	declareCharset(&h)
-	h.Name = fmt.Sprint("GNUSparseFile.0/", e.Ino)
-	var b bytes.Buffer
-	if err := writeHeader(&b, &h); err != nil {
-		return err
-	}
-	rest := b.Bytes()[blockSize:]
-	for range records {
-		digits, record, _ := bytes.Cut(rest, []byte{' '})
-		n, err := strconv.Atoi(string(digits))
-		if err != nil || !bytes.HasPrefix(record, []byte(standIn)) {
-			return fmt.Errorf("archive/tar has written the records of %s in an unknown order", e.Path())
-		}
-		copy(record, prefix)
-		rest = rest[n:]
-	}
-	_, err := w.Write(b.Bytes())
-	return err
 }

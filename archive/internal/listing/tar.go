@@ -8,15 +8,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"math"
-	"net/url"
 	"path"
-	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -27,6 +23,7 @@ import (
 	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/base/pax"
 	"scoutfs/internal/base/spill"
 )
 
@@ -245,32 +242,8 @@ func (t *tarFile) addLink(name, target string) error {
 
 // xattrsOf decodes the records of GNU tar, star and bsdtar.
 func (l *Lister) xattrsOf(records map[string]string) (list []container.Xattr, err error) {
-	values := make(map[string][]byte)
-	unescaped := func(name string) string {
-		plain, _ := url.PathUnescape(name)
-		return cmp.Or(plain, name)
-	}
-	for key, value := range records {
-		if name, ok := strings.CutPrefix(key, "SCHILY.xattr."); ok {
-			values[unescaped(name)] = []byte(value)
-		} else if name, ok := strings.CutPrefix(key, "LIBARCHIVE.xattr."); ok {
-			values[unescaped(name)], err = base64.RawStdEncoding.DecodeString(strings.TrimRight(value, "="))
-		} else if key == "RHT.security.selinux" {
-			values["security.selinux"] = []byte(strings.TrimSuffix(value, "\x00") + "\x00")
-		} else if key == "SCHILY.acl.ace" {
-			values["system.nfs4_acl"] = nil // the name alone causes a warning
-		}
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", key, err)
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		list = append(list, container.Xattr{Name: container.Name(name), Value: values[name]})
-	}
-	for _, kind := range []string{"access", "default"} {
-		if values[aclXattr+kind] == nil && err == nil {
-			list, err = l.appendACL(list, kind, records["SCHILY.acl."+kind])
-		}
-	}
+	err = pax.Xattrs(records, l.idOf, func(name string, value []byte) {
+		list = append(list, container.Xattr{Name: container.Name(name), Value: value})
+	})
 	return list, err
 }
