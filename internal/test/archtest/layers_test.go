@@ -18,7 +18,7 @@ var layers = [][]string{
 	{"internal/kernel", "txn", "volume", "mount"},
 	{"mkfs", "check", "dump", "repair"},
 	{"fuseconn", "kernelcache", "fusefs", "ublk"},
-	{"internal/client", "internal/query", "internal/tape", "archive", "monitor"},
+	{"internal/client", "internal/query", "internal/trees", "internal/tape", "archive", "monitor"},
 	{"internal/fsck", "internal/daemon", "internal/cmdline", "internal/measure", "bench", "cmd"},
 }
 

@@ -1,0 +1,214 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package trees
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strings"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/client"
+	"scoutfs/internal/disk/treecall"
+)
+
+// Keep is a set of attributes that a copy gets from its original.
+type Keep uint
+
+// The attributes.
+const (
+	KeepMode   Keep = 1 << iota // the mode whatever the umask is, and the ACLs
+	KeepNoACL                   // the absence of ACLs, although the target's directory passes some on
+	KeepOwner                   // the owner and the group, as far as the user may give files away
+	KeepTimes                   // the times of the last access and the last modification
+	KeepLinks                   // hard links
+	KeepXattrs                  // the xattrs that the user may set, and that the target supports
+	NeedOwner                   // an owner that cannot be set is a failure
+	NeedXattrs                  // an xattr that cannot be set is a failure
+
+	KeepAll = KeepMode | KeepNoACL | KeepOwner | KeepTimes | KeepLinks | KeepXattrs
+)
+
+const (
+	accessACL  = "system.posix_acl_access"
+	defaultACL = "system.posix_acl_default"
+)
+
+type xattr struct {
+	name  string
+	value []byte
+}
+
+func (x xattr) isACL() bool { return x.name == accessACL || x.name == defaultACL }
+
+func (k Keep) covers(x xattr) bool {
+	if x.isACL() {
+		return k&KeepMode != 0
+	}
+	return k&KeepXattrs != 0
+}
+
+// attributes describes an inode.
+type attributes struct {
+	id                    inodeID
+	mode, uid, gid, nlink uint32
+	rdev                  uint64
+	size                  int64
+	atime, mtime          unix.Timespec
+	isSparse              bool
+	xattrs                []xattr
+}
+
+func (a *attributes) kind() uint32    { return a.mode & unix.S_IFMT }
+func (a *attributes) isDir() bool     { return a.kind() == unix.S_IFDIR }
+func (a *attributes) isRegular() bool { return a.kind() == unix.S_IFREG }
+func (a *attributes) isSymlink() bool { return a.kind() == unix.S_IFLNK }
+func (a *attributes) hasLinks() bool  { return a.nlink > 1 && !a.isDir() }
+
+// stat returns the attributes of a descriptor, without the xattrs.
+func stat(fd int) (attributes, error) { return statAt(fd, "", unix.AT_EMPTY_PATH) }
+
+func statAt(dir int, name string, flags int) (attributes, error) {
+	var st unix.Stat_t
+	err := unix.Fstatat(dir, name, &st, flags)
+	return attributes{
+		id: inodeID{st.Dev, st.Ino}, mode: st.Mode, uid: st.Uid, gid: st.Gid, nlink: uint32(st.Nlink), rdev: st.Rdev,
+		size: st.Size, atime: st.Atim, mtime: st.Mtim, isSparse: st.Blocks < st.Size/512,
+	}, err
+}
+
+// attributesOf converts the result of a tree call.
+func attributesOf(dev uint64, t *treecall.Entry) attributes {
+	s := client.AttrsOf(t.Ino, &t.Item)
+	a := attributes{
+		id: inodeID{dev, uint64(t.Ino)}, mode: s.Mode, uid: s.UID, gid: s.GID, nlink: s.Nlink, rdev: s.Rdev,
+		size: s.Size, isSparse: s.Allocated < s.Size,
+		atime: unix.Timespec{Sec: s.Atime[0], Nsec: s.Atime[1]}, mtime: unix.Timespec{Sec: s.Mtime[0], Nsec: s.Mtime[1]},
+	}
+	for name, value := range t.Xattrs.All() {
+		a.xattrs = append(a.xattrs, xattr{name, value})
+	}
+	return a
+}
+
+// xattrBuffers have the greatest size of a value and of a list of names.
+var xattrBuffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
+
+// describe is [stat] with the xattrs that the user can read.
+func describe(fd int) (attributes, error) {
+	a, err := stat(fd)
+	if err != nil {
+		return a, err
+	}
+	n, err := unix.Flistxattr(fd, nil) // the kernel would allocate as much as the buffer has
+	if err == nil && n == 0 {
+		return a, nil
+	}
+	buf := xattrBuffers.Get().(*[64 << 10]byte)
+	defer xattrBuffers.Put(buf)
+	if n, err = unix.Listxattr(procPath(fd), buf[:]); err != nil {
+		return a, except(err, unix.ENOTSUP)
+	}
+	for name := range strings.FieldsFuncSeq(string(buf[:n]), func(r rune) bool { return r == 0 }) {
+		n, err := unix.Getxattr(procPath(fd), name, buf[:])
+		if err == nil {
+			a.xattrs = append(a.xattrs, xattr{name, bytes.Clone(buf[:n])})
+		} else if except(err, unix.ENODATA, unix.EACCES, unix.ENOTSUP) != nil {
+			return a, err
+		}
+	}
+	return a, nil
+}
+
+// except returns err, unless it is among the harmless ones.
+func except(err error, harmless ...error) error {
+	if slices.Contains(harmless, err) {
+		return nil
+	}
+	return err
+}
+
+// apply gives an inode the attributes of a that are in keep. It returns the first failure.
+func (s *treeSink) apply(fd int, path string, a *attributes, keep Keep) (first error) {
+	note := func(what string, err error) {
+		if first == nil && err != nil {
+			first = s.cannot("set the "+what+" of", path, err)
+		}
+	}
+	now, err := stat(fd)
+	note("attributes", err)
+	if keep&KeepTimes != 0 {
+		note("times", unix.UtimesNanoAt(fd, "", []unix.Timespec{a.atime, a.mtime}, unix.AT_EMPTY_PATH))
+	}
+	if first != nil {
+		return first
+	}
+	mode := a.mode
+	if keep&KeepOwner != 0 && (now.uid != a.uid || now.gid != a.gid) {
+		err := unix.Fchownat(fd, "", int(a.uid), int(a.gid), unix.AT_EMPTY_PATH)
+		if err != nil {
+			mode &^= 0o7000
+		}
+		if keep&NeedOwner == 0 && (err == unix.EPERM || err == unix.EINVAL) {
+			_ = unix.Fchownat(fd, "", -1, int(a.gid), unix.AT_EMPTY_PATH) // the group may be refused too
+			err = nil
+		}
+		note("owner", err)
+	}
+	note("xattrs", s.setXattrs(fd, path, a.xattrs, now.mode, keep))
+	if keep&KeepMode == 0 || a.isSymlink() {
+		return first
+	}
+	note("ACL", setACL(fd, a, accessACL, keep))
+	if a.isDir() {
+		note("default ACL", setACL(fd, a, defaultACL, keep))
+	}
+	if mode != now.mode || mode&0o6000 != 0 { // a chown clears these bits
+		note("mode", chmod(fd, mode))
+	}
+	return first
+}
+
+func chmod(fd int, mode uint32) error {
+	if err := unix.Fchmod(fd, mode&0o7777); err != unix.EBADF {
+		return err
+	}
+	return unix.Chmod(procPath(fd), mode&0o7777)
+}
+
+// setXattrs sets the xattrs other than ACLs, on an inode that has that mode.
+func (s *treeSink) setXattrs(fd int, path string, list []xattr, mode uint32, keep Keep) error {
+	for _, x := range list {
+		if x.isACL() || !keep.covers(x) {
+			continue
+		}
+		err := unix.Setxattr(procPath(fd), x.name, x.value, 0)
+		if err == unix.EACCES && mode&0o200 == 0 && chmod(fd, mode|0o200) == nil {
+			err = cmp.Or(unix.Setxattr(procPath(fd), x.name, x.value, 0), chmod(fd, mode))
+		}
+		if err != nil && keep&NeedXattrs != 0 {
+			return err
+		}
+		if except(err, unix.ENOTSUP, unix.EPERM, unix.EACCES) != nil {
+			s.Warn(s.cannot("set the xattr "+x.name+" of", path, err))
+		}
+	}
+	return nil
+}
+
+func setACL(fd int, a *attributes, name string, keep Keep) error {
+	if i := slices.IndexFunc(a.xattrs, func(x xattr) bool { return x.name == name }); i >= 0 {
+		return unix.Setxattr(procPath(fd), name, a.xattrs[i].value, 0)
+	}
+	if keep&KeepNoACL == 0 {
+		return nil
+	}
+	_, err := unix.Fgetxattr(fd, name, nil)
+	if err == nil || err == unix.EBADF {
+		err = unix.Removexattr(procPath(fd), name)
+	}
+	return except(err, unix.ENODATA, unix.ENOTSUP)
+}

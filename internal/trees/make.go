@@ -1,0 +1,223 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package trees
+
+import (
+	"cmp"
+	"errors"
+	"math"
+
+	"golang.org/x/sys/unix"
+)
+
+// make makes an entry by ordinary calls.
+func (s *treeSink) make(e *entry) error {
+	if s.drafts.paths[e.path] {
+		s.settle()
+	}
+	d := &draft{entry: e, fd: -1}
+	if s.linksTo(e) {
+		if d.first = s.copies[e.id]; d.first != nil && d.first.err == nil {
+			e.linkTo = d.first.path
+		} else {
+			d.first = &firstCopy{path: e.path}
+			s.copies[e.id] = d.first
+		}
+	}
+	if e.isKept && e.linkTo == "" && !s.NoClobber {
+		return nil
+	}
+	err := s.makeDraft(d)
+	if err != nil {
+		s.discard(d, err)
+	}
+	return except(err, errDeclined)
+}
+
+// errDeclined says that the user wants an existing file to stay.
+var errDeclined = errors.New("the file exists")
+
+func (s *treeSink) makeDraft(d *draft) error {
+	if d.isKept && s.NoClobber {
+		return errDeclined
+	}
+	dir, name, err := s.cursor.parent(d.path)
+	if err != nil {
+		return s.cannot("create", d.path, err)
+	}
+	if d.isDir() {
+		return s.cannot("create", d.path, s.makeDir(d.entry, dir, name))
+	}
+	old, err := statAt(dir, name, unix.AT_SYMLINK_NOFOLLOW)
+	exists := err == nil
+	switch {
+	case !exists:
+		err = except(err, unix.ENOENT)
+	case s.NoClobber || s.Interactive && !s.Confirm("overwrite '"+join(s.path, d.path)+"'"):
+		return errDeclined
+	case s.Update && d.linkTo == "" && old.isRegular() && !isBefore(old.mtime, d.mtime):
+		return nil // the file has appeared since the source looked for it
+	case old.id == d.id || d.isLinkTo(&old):
+		err = errSame
+	case old.isDir() && s.isTar:
+		s.settle()
+		dir, _, _ = s.cursor.parent(d.path) // after an error, the next call fails too
+		err = unix.Unlinkat(dir, name, unix.AT_REMOVEDIR)
+	case old.isDir():
+		err = unix.EISDIR
+	}
+	if old.isDir() || old.isSymlink() {
+		defer s.cursor.closeFrom(0) // it may have passed through this name
+	}
+	switch {
+	case err != nil:
+		return s.cannot("create", d.path, err)
+	case d.linkTo != "":
+		s.submit(d, len(s.drafts.list) > 0)
+		return nil
+	case d.isRegular():
+		return s.makeFile(d, dir, name, exists && !s.isTar && !s.RemoveDestination)
+	}
+	return s.makeNode(d, dir)
+}
+
+var errSame = errors.New("it is the same file as its source")
+
+// isLinkTo reports whether the entry is a symbolic link that leads to an inode. It must not take the
+// place of that inode.
+func (e *entry) isLinkTo(old *attributes) bool {
+	if !e.isSymlink() {
+		return false
+	}
+	a, err := statAt(unix.AT_FDCWD, e.origin(), 0)
+	return err == nil && a.id == old.id
+}
+
+func (s *treeSink) makeDir(e *entry, dir int, name string) error {
+	err := unix.Mkdirat(dir, name, s.firstMode(e)&0o7777)
+	if err == unix.EEXIST {
+		var old attributes
+		switch old, err = statAt(dir, name, unix.AT_SYMLINK_NOFOLLOW); {
+		case err != nil || e.isImplied || s.isTar && s.NoClobber:
+			return err
+		case old.id == e.id:
+			return errSame
+		case old.isDir():
+			s.dirs = append(s.dirs, e)
+			return nil
+		case !s.isTar:
+			return unix.ENOTDIR
+		}
+		err = cmp.Or(unix.Unlinkat(dir, name, 0), unix.Mkdirat(dir, name, s.firstMode(e)&0o7777))
+		s.cursor.closeFrom(0)
+	}
+	if err == nil {
+		s.madeDir(e)
+	}
+	return err
+}
+
+// makeNode makes a symbolic link or a special file.
+func (s *treeSink) makeNode(d *draft, dir int) error {
+	err := d.makeTemporary(dir, func(name string) error {
+		if d.isSymlink() {
+			return unix.Symlinkat(d.target, dir, name)
+		}
+		return unix.Mknodat(dir, name, s.firstMode(d.entry), int(d.rdev))
+	})
+	if err == nil {
+		d.fd, err = openAt(dir, d.temporary, unix.O_PATH|unix.O_NOFOLLOW)
+	}
+	if a, _ := stat(d.fd); err == nil && (a.kind() != d.kind() || a.hasLinks()) {
+		err = errors.New("another program has replaced it")
+	}
+	if err != nil {
+		return s.cannot("create", d.path, err)
+	}
+	s.report(s.apply(d.fd, d.path, &d.attributes, s.Keep))
+	s.submit(d, false)
+	return nil
+}
+
+// makeFile makes a regular file. If it overwrites one, the result is that of writing into that file.
+func (s *treeSink) makeFile(d *draft, dir int, name string, overwrites bool) error {
+	c, err := s.opener.open(d.entry)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	old := -1
+	if overwrites {
+		old, err = openAt(dir, name, unix.O_WRONLY)
+		if err != nil && (!s.Force || err == unix.ENOENT) {
+			return s.cannot("create", d.path, err)
+		}
+	}
+	err = d.create(dir, s.firstMode(d.entry)&0o7777)
+	if old >= 0 {
+		defer unix.Close(old)
+		if err != nil || !s.imitate(d, dir, name, old) {
+			s.discard(d, nil)
+			return s.writeInPlace(old, c)
+		}
+	}
+	if err != nil {
+		return s.cannot("create", d.path, err)
+	}
+	if err := s.write(d.fd, c); err != nil {
+		return err
+	}
+	s.report(s.apply(d.fd, d.path, &d.attributes, s.Keep))
+	// A volume commits changes in their order, so there a name never precedes its data.
+	a, _ := stat(d.fd)
+	d.dev = a.id.dev
+	s.submit(d, !s.volumes.has(d.dev, d.fd))
+	return nil
+}
+
+// imitate gives a draft the attributes of an open file with that name. It reports whether the draft
+// can take its place: not if the file has other names or another owner, or is a mount point.
+func (s *treeSink) imitate(d *draft, dir int, name string, old int) bool {
+	var st unix.Statx_t
+	a, err := describe(old)
+	return err == nil && (!a.hasLinks() || s.linksTo(d.entry)) &&
+		unix.Statx(dir, name, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_TYPE, &st) == nil &&
+		st.Mode&unix.S_IFMT == unix.S_IFREG && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT == 0 &&
+		s.apply(d.fd, d.path, &a, KeepAll&^KeepTimes|NeedOwner) == nil
+}
+
+func (s *treeSink) writeInPlace(fd int, c *contents) error {
+	old, err := stat(fd)
+	switch {
+	case err != nil:
+	case old.id == c.id:
+		err = errSame
+	case old.isRegular():
+		err = unix.Ftruncate(fd, 0)
+	default: // a device or a pipe has no holes, and O_DIRECT would change what a pipe does
+		c.spans = []span{{0, math.MaxInt64}}
+		c.isSparse = false
+		c.size = int64(len(c.data))
+	}
+	if err != nil {
+		return s.cannot("create", c.path, err)
+	}
+	if err := s.write(fd, c); err != nil {
+		return err
+	}
+	if old.isRegular() {
+		s.report(s.cannot("write", c.path, flush(fd)))
+		s.report(s.apply(fd, c.path, &c.attributes, s.Keep))
+	}
+	s.done(c.entry)
+	return nil
+}
+
+// flush returns the errors that a file system such as NFS reports only when a file is closed.
+func flush(fd int) error {
+	other, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	return unix.Close(other)
+}

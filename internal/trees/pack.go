@@ -1,0 +1,190 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package trees
+
+import (
+	"archive/tar"
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/base/pax"
+	"scoutfs/internal/query"
+)
+
+// TarOptions are the options of tar with similar names. Of the options of a copy, [Pack] takes
+// OneFileSystem, and [Unpack] takes Keep, Update and NoClobber.
+type TarOptions struct {
+	CopyOptions
+	Dir          string
+	NumericOwner bool
+}
+
+// tarSink writes a stream in the POSIX format.
+type tarSink struct {
+	Observer
+	TarOptions
+	out    *bufio.Writer // it keeps its first error, so only the flushes are checked
+	opener opener
+	names  map[inodeID]string // the first member of each file with hard links
+}
+
+// Pack writes files and trees to a stream as tar -c does. It returns the error of the stream.
+func Pack(w io.Writer, paths []string, options TarOptions, o Observer) error {
+	defer holdSignals()()
+	all := &selection{oneFileSystem: options.OneFileSystem}
+	if f, ok := w.(*os.File); ok {
+		if a, _ := stat(int(f.Fd())); a.isRegular() {
+			all.output = a.id
+		}
+	}
+	for _, p := range paths {
+		p = cmp.Or(strings.TrimRight(p, "/"), p)
+		name := "/" + p + "/"
+		if i := strings.LastIndex(name, "/../"); i >= 0 {
+			name = name[i+len("/.."):]
+		}
+		name = cmp.Or(strings.Trim(name, "/"), ".")
+		if p != "" && p[0] != '/' {
+			p = join(options.Dir, p)
+		}
+		all.sources = append(all.sources, &source{path: p, name: name, prefix: name})
+	}
+	s := &tarSink{o, options, bufio.NewWriterSize(w, 256<<10), opener{selection: all, observer: o}, map[inodeID]string{}}
+	defer s.opener.close()
+	err := transfer(func(p *pipe) { all.fill(p, o) }, s.take)
+	s.pad(2 * pax.BlockSize)
+	return cmp.Or(err, s.out.Flush())
+}
+
+func (s *tarSink) take(b batch) error {
+	for _, e := range b.entries {
+		err := s.add(e)
+		if _, broken := s.out.Write(nil); broken != nil {
+			return broken
+		}
+		if err != nil {
+			s.Failed(err)
+		}
+	}
+	return s.out.Flush()
+}
+
+func (s *tarSink) add(e *entry) (err error) {
+	e.linkTo = s.names[e.id]
+	switch {
+	case e.kind() == unix.S_IFSOCK:
+		s.Warn(fmt.Errorf("'%s' is left out, since it is a socket", e.origin()))
+		return nil
+	case e.id == s.opener.output:
+		s.Warn(fmt.Errorf("'%s' is left out, since it is the output", e.origin()))
+		return nil
+	case e.isRegular() && e.linkTo == "":
+		err = s.addFile(e)
+	default:
+		err = cannot("pack", e.origin(), pax.WriteHeader(s.out, s.header(e)))
+	}
+	if err != nil {
+		return err
+	}
+	if e.hasLinks() && e.linkTo == "" {
+		s.names[e.id] = e.path
+	}
+	s.Done(e.origin(), e.path, e.isDir())
+	s.Progress(1, 0)
+	return nil
+}
+
+func (s *tarSink) header(e *entry) *tar.Header {
+	h := &tar.Header{
+		Format: tar.FormatPAX, Typeflag: pax.Types[e.kind()], Name: e.path, Linkname: cmp.Or(e.linkTo, e.target),
+		Mode: int64(e.mode & 0o7777), Uid: int(e.uid), Gid: int(e.gid),
+		ModTime: time.Unix(e.mtime.Unix()), AccessTime: time.Unix(e.atime.Unix()),
+		Devmajor: int64(unix.Major(e.rdev)), Devminor: int64(unix.Minor(e.rdev)), PAXRecords: map[string]string{},
+	}
+	if !s.NumericOwner {
+		h.Uname = query.Users.Name(e.uid)
+		h.Gname = query.Groups.Name(e.gid)
+	}
+	if e.isDir() {
+		h.Name += "/"
+	} else if e.linkTo != "" {
+		h.Typeflag = tar.TypeLink
+	}
+	for _, x := range e.xattrs {
+		pax.AddXattr(h, x.name, x.value)
+	}
+	return h
+}
+
+// addFile writes a regular file. Zeros replace what it cannot read, so that the stream stays valid.
+func (s *tarSink) addFile(e *entry) error {
+	if e.isSparse {
+		e.data = nil // only the open file tells where its holes are
+	}
+	c, err := s.opener.open(e)
+	if err != nil {
+		return err
+	}
+	defer c.close()
+	left, err := s.beginFile(c)
+	if err != nil {
+		return cannot("pack", e.origin(), err)
+	}
+	padding := -left & (pax.BlockSize - 1)
+	_, err = c.each(func(b []byte, _ int64) error {
+		left -= int64(len(b))
+		s.Progress(0, int64(len(b)))
+		_, err := s.out.Write(b)
+		return err
+	})
+	s.pad(left + padding)
+	if err == nil && c.fd >= 0 {
+		if now, _ := stat(c.fd); left > 0 || now.mtime != e.mtime || now.size != e.size {
+			err = cannot("pack", e.origin(), errors.New("it has changed while it was read"))
+		}
+	}
+	return err
+}
+
+// beginFile writes the header, and the map of a file with holes. It returns how many bytes must follow.
+func (s *tarSink) beginFile(c *contents) (size int64, _ error) {
+	h := s.header(c.entry)
+	if len(c.spans) == 1 && c.spans[0].start == 0 {
+		c.spans[0].end = c.size
+		h.Size = c.size
+		return c.size, pax.WriteHeader(s.out, h)
+	}
+	list := fmt.Appendln(nil, len(c.spans))
+	for _, p := range c.spans {
+		list = fmt.Appendf(list, "%d\n%d\n", p.start, p.end-p.start)
+		size += p.end - p.start
+	}
+	list = append(list, zeros[:-len(list)&(pax.BlockSize-1)]...)
+	if len(list) > maxSparseMap {
+		c.spans = []span{{0, c.size}}
+		return s.beginFile(c)
+	}
+	h.Size = int64(len(list)) + size
+	err := pax.WriteSparseHeader(s.out, *h, c.id.ino, c.size)
+	if err == nil {
+		_, err = s.out.Write(list)
+	}
+	return size, err
+}
+
+// maxSparseMap is the size of the longest map that archive/tar reads, in bytes.
+const maxSparseMap = 1 << 20
+
+func (s *tarSink) pad(n int64) {
+	for ; n > 0; n -= int64(len(zeros)) {
+		_, _ = s.out.Write(zeros[:min(n, int64(len(zeros)))])
+	}
+}

@@ -1,0 +1,263 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package trees
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/format"
+	"scoutfs/internal/client"
+	"scoutfs/internal/disk/treecall"
+)
+
+// maxOpenDirs is how many directories of a walk may wait for their attributes.
+const maxOpenDirs = 16 << 10
+
+// treeSink makes entries below a directory.
+type treeSink struct {
+	Observer
+	CopyOptions
+	isTar    bool   // entries come in any order, and replace those of any other type
+	path     string // the top, for messages
+	cursor   cursor
+	opener   opener
+	present  *present
+	volumes  volumes
+	hasCalls bool
+	calls    []treecall.Entry // the buffer of a put
+
+	dirs    []*entry // the directories that get their attributes after their contents
+	skipped string   // the last directory of a walk that could not be made
+	copies  map[inodeID]*firstCopy
+	drafts  drafts
+}
+
+// firstCopy is the first name that the sink has given to a file with hard links.
+type firstCopy struct {
+	path string
+	err  error // why it has not got that name after all
+}
+
+func openSink(dir string, options CopyOptions, o Observer) (*treeSink, error) {
+	top, err := openAt(unix.AT_FDCWD, cmp.Or(dir, "."), unix.O_DIRECTORY)
+	if err == unix.EACCES {
+		top, err = openAt(unix.AT_FDCWD, cmp.Or(dir, "."), unix.O_DIRECTORY|unix.O_PATH)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s := &treeSink{
+		Observer: o, CopyOptions: options, path: dir, cursor: cursor{top: top}, opener: opener{observer: o},
+		volumes: volumes{}, hasCalls: isOnVolume(top), copies: map[inodeID]*firstCopy{},
+	}
+	if s.Update || s.NoClobber {
+		s.present = &present{keepsOlder: s.NoClobber, hasCalls: s.hasCalls, cursor: cursor{top: top}}
+	}
+	return s, nil
+}
+
+// close completes the tree.
+func (s *treeSink) close() {
+	s.finishDirs(s.dirs)
+	s.opener.close()
+	s.cursor.closeFrom(0)
+	if s.present != nil {
+		s.present.cursor.closeFrom(0)
+	}
+	unix.Close(s.cursor.top)
+}
+
+func (s *treeSink) cannot(verb, path string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return cannot(verb, join(s.path, path), err)
+}
+
+func (s *treeSink) report(err error) {
+	if err != nil {
+		s.Failed(err)
+	}
+}
+
+func (s *treeSink) done(e *entry) {
+	if !e.isImplied {
+		s.Done(e.origin(), join(s.path, e.path), e.isDir())
+		s.Progress(1, 0)
+	}
+}
+
+// take is the sink of a [transfer].
+func (s *treeSink) take(b batch) error {
+	for i, isMade := range s.put(b, s.creation) {
+		switch e := b.entries[i]; {
+		case isMade && e.isDir():
+			s.madeDir(e)
+		case isMade:
+			s.done(e)
+			s.Progress(0, int64(len(e.data)))
+		case s.skipped == "" || !isBelow(e.path, s.skipped):
+			err := s.make(e)
+			s.report(err)
+			if err != nil && e.isDir() && !s.isTar {
+				s.skipped = e.path
+			}
+		}
+	}
+	if len(s.dirs) > maxOpenDirs && !s.isTar {
+		last := s.dirs[len(s.dirs)-1]
+		isOpen := func(e *entry) bool { return e == last || isBelow(last.path, e.path) }
+		s.finishDirs(slices.DeleteFunc(slices.Clone(s.dirs), isOpen))
+		s.dirs = slices.DeleteFunc(s.dirs, func(e *entry) bool { return !isOpen(e) })
+	}
+	return nil
+}
+
+// put offers the entries that convert accepts to the daemon, and returns which ones it has done.
+func (s *treeSink) put(b batch, convert func(*entry, *treecall.Entry) bool) []bool {
+	isDone := make([]bool, len(b.entries))
+	if !s.hasCalls {
+		return isDone
+	}
+	var places []int
+	for i, e := range b.entries {
+		dir, name := split(e.path)
+		s.calls = append(s.calls[:len(places)], treecall.Entry{Dir: dir, Name: name, Target: e.target, Off: uint64(e.off)})
+		if name != "." && convert(e, &s.calls[len(places)]) {
+			places = append(places, i)
+		}
+	}
+	n, err := client.File{Fd: s.cursor.top}.PutTree(s.calls[:len(places)], b.data, 0)
+	s.hasCalls = err != unix.ENOTTY
+	for i := range n {
+		isDone[places[i]] = s.calls[i].Err == 0
+	}
+	return isDone
+}
+
+// creation converts an entry that is to be made.
+func (s *treeSink) creation(e *entry, t *treecall.Entry) bool {
+	t.Item.Mode = s.firstMode(e)
+	switch {
+	case e.isDir():
+		return true
+	case e.isKept || e.linkTo != "" || s.linksTo(e) || e.isRegular() && e.data == nil:
+		return false
+	case e.isRegular() && e.isSparse:
+		t.Flags = treecall.Sparse
+	}
+	t.Item.Size = uint64(len(e.data))
+	return s.addAttributes(e, t)
+}
+
+// completion converts a directory that has its contents.
+func (s *treeSink) completion(e *entry, t *treecall.Entry) bool {
+	t.Flags = treecall.Existing
+	t.Item.Mode = e.mode
+	// It must stay searchable for the subdirectories that the daemon hands back.
+	return e.lent == 0 && e.mode&0o100 != 0 && s.addAttributes(e, t)
+}
+
+// addAttributes is [treeSink.apply] for a put.
+func (s *treeSink) addAttributes(e *entry, t *treecall.Entry) bool {
+	if s.Keep&KeepOwner != 0 {
+		t.Item.UID = e.uid
+		t.Item.GID = e.gid
+		if s.Keep&NeedOwner != 0 {
+			t.Flags |= treecall.SetOwner
+		} else {
+			t.Flags |= treecall.TryOwner
+		}
+	}
+	if s.Keep&KeepMode != 0 && !e.isSymlink() {
+		t.Item.Mode = e.mode
+		t.Flags |= treecall.SetMode
+		if s.Keep&KeepNoACL != 0 {
+			t.Flags |= treecall.DropACLs
+		}
+	}
+	if s.Keep&KeepTimes != 0 {
+		t.Item.Mtime = format.Timespec{Sec: uint64(e.mtime.Sec), Nsec: uint32(e.mtime.Nsec)}
+		t.Flags |= treecall.SetMtime
+		if e.atime.Nsec != unix.UTIME_OMIT {
+			t.Item.Atime = format.Timespec{Sec: uint64(e.atime.Sec), Nsec: uint32(e.atime.Nsec)}
+			t.Flags |= treecall.SetAtime
+		}
+	}
+	return !slices.ContainsFunc(e.xattrs, func(x xattr) bool { return s.Keep.covers(x) && !t.Xattrs.Add(x.name, x.value) })
+}
+
+// firstMode returns the mode with which an entry is made. Other users get no access before the owner
+// and the ACL are right.
+func (s *treeSink) firstMode(e *entry) uint32 {
+	mode := e.mode &^ 0o7000
+	switch {
+	case e.isImplied || e.isSymlink():
+		return mode
+	case s.Keep&KeepMode != 0:
+		mode &^= 0o077
+	case s.DefaultMode && e.isDir():
+		mode |= 0o777
+	case s.DefaultMode:
+		mode = e.kind() | 0o666
+	case !s.isTar && !e.isRegular():
+		mode = e.mode
+	}
+	if e.isDir() {
+		return mode&^0o6000 | 0o700
+	}
+	return mode
+}
+
+func (s *treeSink) linksTo(e *entry) bool { return s.Keep&KeepLinks != 0 && e.hasLinks() }
+
+func (s *treeSink) madeDir(e *entry) {
+	if s.Keep&KeepMode == 0 && !s.DefaultMode {
+		e.lent = ^e.mode & 0o700
+	}
+	s.done(e)
+	if !e.isImplied {
+		s.dirs = append(s.dirs, e)
+	}
+}
+
+// finishDirs gives directories their attributes, each before its parent. If a path occurs twice, its
+// last entry counts.
+func (s *treeSink) finishDirs(dirs []*entry) {
+	s.settle()
+	key := func(e *entry) string { return strings.TrimPrefix(e.path+"/", "./") }
+	slices.Reverse(dirs)
+	slices.SortStableFunc(dirs, func(a, b *entry) int { return strings.Compare(key(b), key(a)) })
+	dirs = slices.CompactFunc(dirs, func(a, b *entry) bool { return a.path == b.path })
+	dirs = slices.DeleteFunc(dirs, func(e *entry) bool { return s.Keep&KeepAll&^KeepLinks == 0 && e.lent == 0 })
+	for part := range slices.Chunk(dirs, batchEntries) {
+		for i, isDone := range s.put(batch{entries: part}, s.completion) {
+			if !isDone {
+				s.report(s.finishDir(part[i]))
+			}
+		}
+	}
+}
+
+func (s *treeSink) finishDir(e *entry) error {
+	fd, err := s.cursor.open(e.path, unix.O_PATH|unix.O_DIRECTORY)
+	if err == unix.ENOTDIR && s.isTar { // a later member has replaced it
+		return nil
+	}
+	if err != nil {
+		return s.cannot("set the attributes of", e.path, err)
+	}
+	defer unix.Close(fd)
+	if err := s.apply(fd, e.path, &e.attributes, s.Keep); err != nil || e.lent == 0 {
+		return err
+	}
+	now, err := stat(fd)
+	if err == nil {
+		err = chmod(fd, now.mode&^e.lent)
+	}
+	return s.cannot("set the mode of", e.path, err)
+}

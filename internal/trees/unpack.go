@@ -1,0 +1,205 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package trees
+
+import (
+	"archive/tar"
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/base/pax"
+	"scoutfs/internal/disk/treecall"
+	"scoutfs/internal/query"
+)
+
+// tarSource reads the members of a stream, whose names it does not trust.
+type tarSource struct {
+	Observer
+	TarOptions
+	*pipe
+	present *present
+	in      *tar.Reader
+	dirs    map[string]bool     // the directories that the sink was given
+	inBatch map[string]bool     // the paths in the current batch
+	ids     map[[2]string]int64 // the numbers of users and groups; -1 if the host knows none
+}
+
+// Unpack extracts a stream as tar -x does. It changes nothing outside of the directory. It returns an
+// error if it cannot read the whole stream.
+func Unpack(r io.Reader, options TarOptions, o Observer) (err error) {
+	defer holdSignals()()
+	s, err := openSink(options.Dir, options.CopyOptions, o)
+	if err != nil {
+		return cannot("open", options.Dir, err)
+	}
+	defer s.close()
+	s.path = ""
+	s.isTar = true
+	s.cursor.followsInside = true
+	in := bufio.NewReaderSize(r, 64<<10)
+	if _, err = in.Peek(1); err == nil {
+		_ = transfer(func(p *pipe) { // this sink reports its errors itself
+			t := tarSource{
+				Observer: o, TarOptions: options, pipe: p, present: s.present, in: tar.NewReader(in),
+				dirs: map[string]bool{"": true}, inBatch: map[string]bool{}, ids: map[[2]string]int64{},
+			}
+			err = t.run()
+		}, s.take)
+	}
+	switch err {
+	case nil: // the writer of a pipe must get rid of its padding
+		_, _ = in.Discard(1 << 20)
+	case tar.ErrHeader, io.ErrUnexpectedEOF, io.EOF:
+		return errors.New("the input is cut off, damaged or no tar stream; if it is compressed, decompress it in a pipe")
+	}
+	return err
+}
+
+func (t *tarSource) run() error {
+	for {
+		h, err := t.in.Next()
+		if except(err, tar.ErrInsecurePath) != nil {
+			return except(err, io.EOF)
+		}
+		if h.Typeflag == tar.TypeXGlobalHeader || h.Typeflag == 'V' { // V is a label
+			continue
+		}
+		e, err := t.entryOf(h)
+		if err != nil {
+			t.Failed(cannot("extract", h.Name, err))
+		} else if err := t.pass(e); err != nil {
+			return err
+		}
+	}
+}
+
+// pass gives the sink an entry with its contents, after the directories that it needs.
+func (t *tarSource) pass(e *entry) error {
+	if dir, _ := split(e.path); !t.dirs[dir] {
+		_ = t.pass(&entry{path: dir, isImplied: true, attributes: attributes{mode: unix.S_IFDIR | 0o777}}) // it reads nothing
+	}
+	if e.isDir() {
+		t.dirs[e.path] = true
+	}
+	if t.inBatch[e.path] { // within a batch, the daemon's entries overtake the others
+		t.send()
+	}
+	room := t.room()
+	if len(t.entries) == 0 {
+		clear(t.inBatch)
+	}
+	t.inBatch[e.path] = true
+	switch {
+	case t.present.keeps(e):
+		return nil
+	case !e.isRegular() || e.linkTo != "":
+	case e.size > treecall.MaxFile:
+		e.stream = t.in
+		defer t.drain()
+	default:
+		e.data = room[:e.size]
+		if _, err := io.ReadFull(t.in, e.data); err != nil {
+			return err
+		}
+	}
+	t.add(e)
+	return nil
+}
+
+// maxMemberName limits the depth of a member, whose directories each take memory and a descriptor.
+const maxMemberName = 16 << 10
+
+// safePath turns the name of a member into a clean path below the top.
+func safePath(name string) (string, error) {
+	switch {
+	case len(name) > maxMemberName:
+		return "", unix.ENAMETOOLONG
+	case strings.Contains("/"+name+"/", "/../"):
+		return "", errors.New("a name with '..' could lead out of the directory")
+	}
+	return path.Clean(strings.Clone(strings.TrimLeft(name, "/"))), nil
+}
+
+// inodeTypes has the type of inode for each type of member. D is a directory of an incremental dump.
+var inodeTypes = map[byte]uint32{
+	tar.TypeReg: unix.S_IFREG, tar.TypeCont: unix.S_IFREG, tar.TypeGNUSparse: unix.S_IFREG, tar.TypeLink: unix.S_IFREG,
+	tar.TypeDir: unix.S_IFDIR, 'D': unix.S_IFDIR, tar.TypeSymlink: unix.S_IFLNK,
+	tar.TypeFifo: unix.S_IFIFO, tar.TypeChar: unix.S_IFCHR, tar.TypeBlock: unix.S_IFBLK,
+}
+
+func (t *tarSource) entryOf(h *tar.Header) (_ *entry, err error) {
+	e := &entry{attributes: attributes{
+		mode: inodeTypes[h.Typeflag] | uint32(h.Mode&0o7777), uid: uint32(h.Uid), gid: uint32(h.Gid), size: h.Size,
+		rdev: unix.Mkdev(uint32(h.Devmajor), uint32(h.Devminor)), atime: timespec(h.AccessTime), mtime: timespec(h.ModTime),
+		isSparse: h.Typeflag == tar.TypeGNUSparse || h.PAXRecords["GNU.sparse.realsize"]+h.PAXRecords["GNU.sparse.size"] != "",
+	}}
+	switch e.path, err = safePath(h.Name); {
+	case err != nil:
+	case e.kind() == 0:
+		err = fmt.Errorf("its type %q is not supported, so use tar(1)", h.Typeflag)
+	case t.Keep&KeepOwner != 0 && max(uint64(h.Uid), uint64(h.Gid)) >= math.MaxUint32:
+		err = errors.New("its owner or group is out of range, so use --no-same-owner")
+	case h.Typeflag == tar.TypeLink:
+		e.linkTo, err = safePath(h.Linkname)
+	case e.isSymlink():
+		e.target = h.Linkname
+		e.mode |= 0o777
+	}
+	if err != nil {
+		return nil, err
+	}
+	if t.Keep&KeepOwner != 0 && !t.NumericOwner {
+		if id, ok := t.lookUp("user", h.Uname); ok {
+			e.uid = id
+		}
+		if id, ok := t.lookUp("group", h.Gname); ok {
+			e.gid = id
+		}
+	}
+	return e, pax.Xattrs(h.PAXRecords, t.idInACL, func(name string, value []byte) {
+		// With hidden xattrs, a stream could make the archiver believe that a file has copies.
+		if !strings.HasPrefix(name, "scoutfs.") || !strings.Contains(name, ".hide.") {
+			e.xattrs = append(e.xattrs, xattr{name, value})
+		}
+	})
+}
+
+func timespec(t time.Time) unix.Timespec {
+	if t.IsZero() {
+		return unix.Timespec{Nsec: unix.UTIME_OMIT}
+	}
+	return unix.Timespec{Sec: t.Unix(), Nsec: int64(t.Nanosecond())}
+}
+
+func (t *tarSource) idInACL(kind, name string) (uint32, error) {
+	if id, err := strconv.ParseUint(name, 10, 32); err == nil {
+		return uint32(id), nil
+	}
+	if id, ok := t.lookUp(kind, name); ok || t.Keep&KeepMode == 0 {
+		return id, nil
+	}
+	return 0, fmt.Errorf("this host has no such %s, so add it or use --no-same-permissions", kind)
+}
+
+func (t *tarSource) lookUp(kind, name string) (_ uint32, ok bool) {
+	if name == "" {
+		return 0, false
+	}
+	key := [2]string{kind, name}
+	if _, ok := t.ids[key]; !ok {
+		t.ids[key] = -1
+		if id, ok := map[string]*query.Owners{"user": query.Users, "group": query.Groups}[kind].ID(name); ok {
+			t.ids[key] = int64(id)
+		}
+	}
+	return uint32(t.ids[key]), t.ids[key] >= 0
+}
