@@ -102,7 +102,7 @@ func addCopyOptions(c *cobra.Command, o *trees.CopyOptions) {
 		o.NoClobber = false
 	})
 	f.BoolVarP(&o.Force, "force", "f", false, "replace a file that cannot be opened for writing")
-	f.BoolVar(&o.RemoveDestination, "remove-destination", false, "replace each existing file, and write into none")
+	f.BoolVar(&o.RemoveDestination, "remove-destination", false, "remove each existing file before it is copied")
 	f.BoolVarP(&o.OntoTarget, "no-target-directory", "T", false, "make TARGET the copy, even if it is a directory")
 	f.BoolVarP(&o.OneFileSystem, "one-file-system", "x", false, "leave out what is on other file systems")
 	addRecursive(c, &o.Recursive, "copy")

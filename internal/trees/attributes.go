@@ -166,6 +166,7 @@ func (s *treeSink) apply(fd int, path string, a *attributes, keep Keep) (first e
 	if a.isDir() {
 		note("default ACL", setACL(fd, a, defaultACL, keep))
 	}
+	mode = s.finalMode(mode, now.mode)
 	if mode != now.mode || mode&0o6000 != 0 { // a chown clears these bits
 		note("mode", chmod(fd, mode))
 	}
@@ -186,7 +187,7 @@ func (s *treeSink) setXattrs(fd int, path string, list []xattr, mode uint32, kee
 			continue
 		}
 		err := unix.Setxattr(procPath(fd), x.name, x.value, 0)
-		if err == unix.EACCES && mode&0o200 == 0 && chmod(fd, mode|0o200) == nil {
+		if err == unix.EACCES && mode&(unix.S_IFMT|0o200) == unix.S_IFREG && chmod(fd, mode|0o200) == nil {
 			err = cmp.Or(unix.Setxattr(procPath(fd), x.name, x.value, 0), chmod(fd, mode))
 		}
 		if err != nil && keep&NeedXattrs != 0 {

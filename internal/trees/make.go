@@ -65,6 +65,8 @@ func (s *treeSink) makeDraft(d *draft) error {
 		err = unix.Unlinkat(dir, name, unix.AT_REMOVEDIR)
 	case old.isDir():
 		err = unix.EISDIR
+	case s.RemoveDestination && d.linkTo != d.path:
+		err = unix.Unlinkat(dir, name, 0)
 	}
 	if old.isDir() || old.isSymlink() {
 		defer s.cursor.closeFrom(0) // it may have passed through this name
@@ -103,6 +105,8 @@ func (s *treeSink) makeDir(e *entry, dir int, name string) error {
 		case old.id == e.id:
 			return errSame
 		case old.isDir():
+			e.isOld = true
+			s.special[e.path] = old.mode & 0o7000
 			s.dirs = append(s.dirs, e)
 			return nil
 		case !s.isTar:

@@ -99,7 +99,9 @@ func (o *opener) recall(first *entry, fd int) {
 		}
 	}
 	for _, list := range paths {
-		if err := o.observer.Recall(list); err != nil {
+		result := make(chan error) // the archiver cannot run on a locked thread
+		go func() { result <- o.observer.Recall(list) }()
+		if err := <-result; err != nil {
 			o.observer.Warn(fmt.Errorf("waiting for each released file in turn, since a joint recall has failed: %w", err))
 		}
 	}

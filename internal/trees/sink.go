@@ -30,8 +30,10 @@ type treeSink struct {
 	hasCalls bool
 	calls    []treecall.Entry // the buffer of a put
 
-	dirs    []*entry // the directories that get their attributes after their contents
-	skipped string   // the last directory of a walk that could not be made
+	dirs    []*entry          // the directories that get their attributes after their contents
+	skipped string            // the last directory of a walk that could not be made
+	special map[string]uint32 // the bits 07000 of the directories that have any
+	umask   uint32
 	copies  map[inodeID]*firstCopy
 	drafts  drafts
 }
@@ -54,6 +56,10 @@ func openSink(dir string, options CopyOptions, o Observer) (*treeSink, error) {
 		Observer: o, CopyOptions: options, path: dir, cursor: cursor{top: top}, opener: opener{observer: o},
 		volumes: volumes{}, hasCalls: isOnVolume(top), copies: map[inodeID]*firstCopy{},
 	}
+	a, _ := stat(top)
+	s.special = map[string]uint32{"": a.mode & 0o7000}
+	s.umask = uint32(unix.Umask(0o077))
+	unix.Umask(int(s.umask))
 	if s.Update || s.NoClobber {
 		s.present = &present{keepsOlder: s.NoClobber, hasCalls: s.hasCalls, cursor: cursor{top: top}}
 	}
@@ -74,6 +80,9 @@ func (s *treeSink) close() {
 func (s *treeSink) cannot(verb, path string, err error) error {
 	if err == nil {
 		return nil
+	}
+	if path == "." && s.path != "" {
+		path = ""
 	}
 	return cannot(verb, join(s.path, path), err)
 }
@@ -157,9 +166,24 @@ func (s *treeSink) creation(e *entry, t *treecall.Entry) bool {
 // completion converts a directory that has its contents.
 func (s *treeSink) completion(e *entry, t *treecall.Entry) bool {
 	t.Flags = treecall.Existing
-	t.Item.Mode = e.mode
 	// It must stay searchable for the subdirectories that the daemon hands back.
-	return e.lent == 0 && e.mode&0o100 != 0 && s.addAttributes(e, t)
+	if e.isOld || e.lent != 0 || e.mode&0o100 == 0 || !s.addAttributes(e, t) {
+		return false
+	}
+	t.Item.Mode = s.finalMode(e.mode, s.special[e.path])
+	if s.special[e.path] != 0 && t.Flags&treecall.TryOwner != 0 { // a refusal must not clear these bits
+		t.Flags ^= treecall.TryOwner | treecall.SetOwner
+	}
+	return true
+}
+
+// finalMode returns the mode for an inode whose mode is kept. As with cp, a directory keeps the bits
+// 07000 that it has now, unless the original has some. So a group's tree stays set-group-id.
+func (s *treeSink) finalMode(original, now uint32) uint32 {
+	if original&(unix.S_IFMT|0o7000) == unix.S_IFDIR && !s.isTar {
+		return original | now&0o7000
+	}
+	return original
 }
 
 // addAttributes is [treeSink.apply] for a put.
@@ -204,11 +228,12 @@ func (s *treeSink) firstMode(e *entry) uint32 {
 		mode |= 0o777
 	case s.DefaultMode:
 		mode = e.kind() | 0o666
-	case !s.isTar && !e.isRegular():
-		mode = e.mode
+	}
+	if e.isDir() && !s.isTar {
+		mode |= e.mode & unix.S_ISVTX
 	}
 	if e.isDir() {
-		return mode&^0o6000 | 0o700
+		return mode | 0o700
 	}
 	return mode
 }
@@ -216,6 +241,10 @@ func (s *treeSink) firstMode(e *entry) uint32 {
 func (s *treeSink) linksTo(e *entry) bool { return s.Keep&KeepLinks != 0 && e.hasLinks() }
 
 func (s *treeSink) madeDir(e *entry) {
+	parent, _ := split(e.path)
+	if bits := s.special[parent]&unix.S_ISGID | s.firstMode(e)&unix.S_ISVTX; bits != 0 {
+		s.special[e.path] = bits
+	}
 	if s.Keep&KeepMode == 0 && !s.DefaultMode {
 		e.lent = ^e.mode & 0o700
 	}
@@ -233,12 +262,13 @@ func (s *treeSink) finishDirs(dirs []*entry) {
 	slices.Reverse(dirs)
 	slices.SortStableFunc(dirs, func(a, b *entry) int { return strings.Compare(key(b), key(a)) })
 	dirs = slices.CompactFunc(dirs, func(a, b *entry) bool { return a.path == b.path })
-	dirs = slices.DeleteFunc(dirs, func(e *entry) bool { return s.Keep&KeepAll&^KeepLinks == 0 && e.lent == 0 })
+	dirs = slices.DeleteFunc(dirs, func(e *entry) bool { return s.Keep&KeepAll&^KeepLinks == 0 && e.lent == 0 && !e.isOld })
 	for part := range slices.Chunk(dirs, batchEntries) {
 		for i, isDone := range s.put(batch{entries: part}, s.completion) {
 			if !isDone {
 				s.report(s.finishDir(part[i]))
 			}
+			delete(s.special, part[i].path)
 		}
 	}
 }
@@ -252,12 +282,16 @@ func (s *treeSink) finishDir(e *entry) error {
 		return s.cannot("set the attributes of", e.path, err)
 	}
 	defer unix.Close(fd)
-	if err := s.apply(fd, e.path, &e.attributes, s.Keep); err != nil || e.lent == 0 {
+	if err := s.apply(fd, e.path, &e.attributes, s.Keep); err != nil || s.Keep&KeepMode != 0 {
 		return err
 	}
 	now, err := stat(fd)
-	if err == nil {
-		err = chmod(fd, now.mode&^e.lent)
+	mode := now.mode &^ e.lent
+	if e.isOld && s.isTar {
+		mode = mode&^0o777 | e.mode&0o777&^s.umask
+	}
+	if err == nil && mode != now.mode {
+		err = chmod(fd, mode)
 	}
 	return s.cannot("set the mode of", e.path, err)
 }

@@ -63,7 +63,10 @@ type entry struct {
 	isImplied bool   // a directory that a stream has only as a part of other names
 	isKept    bool   // the sink has a file there that is new enough
 	isOffline bool
-	lent      uint32 // the permissions that a new directory has only while it is filled
+
+	// The sink sets these for a directory.
+	isOld bool   // it has existed before
+	lent  uint32 // the permissions that it has only while it is filled
 
 	// The contents are in data, in stream, or still in the file rel of from.
 	data   []byte
