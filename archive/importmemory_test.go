@@ -38,7 +38,12 @@ type discardingVolume struct {
 	ledgerBytes *int
 }
 
-func (v discardingVolume) Recreate(*client.WholeInode) (format.Ino, error) { return v.dir, nil }
+func (v discardingVolume) Put(list []client.TreeEntry) {
+	for i := range list {
+		list[i].Ino = v.dir
+	}
+}
+
 func (v discardingVolume) SetHidden(_ format.Ino, _, value string, _ int) error {
 	*v.ledgerBytes += len(value)
 	return nil

@@ -147,11 +147,14 @@ func (v inventedVolume) SetHidden(ino format.Ino, name, value string, flags int)
 	return nil
 }
 
-func (v inventedVolume) Recreate(w *client.WholeInode) (format.Ino, error) {
-	if !strings.HasPrefix(w.Name, "invented") {
-		return v.Volume.Recreate(w)
+func (v inventedVolume) Put(list []client.TreeEntry) {
+	for i := range list {
+		if strings.HasPrefix(list[i].Name, "invented") {
+			list[i].Ino = firstInvented
+		} else {
+			v.Volume.Put(list[i : i+1])
+		}
 	}
-	return firstInvented, nil
 }
 
 type inventedStore struct {

@@ -66,7 +66,7 @@ type Volume interface {
 	// a user that a program waits for.
 	Release(ino format.Ino, version uint64, size int64) error
 	IsOpenForWriting(ino format.Ino) (bool, error)
-	Recreate(w *client.WholeInode) (format.Ino, error)
+	Put(list []client.TreeEntry)
 	Lookup(dir format.Ino, name string) (client.Stat, error)
 	ReadDir(dir format.Ino, fn func(client.DirEntry) error) error
 	Mknod(dir format.Ino, name string, mode uint32, rdev uint64) (format.Ino, error)

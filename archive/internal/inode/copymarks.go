@@ -13,7 +13,7 @@ import (
 // MarksOf returns the xattrs that record some copies, as [Table.AddCopy] sets them.
 func MarksOf(copies []container.Copy) []container.Xattr { return marksOf(copies, "") }
 
-// StampedMarksOf is [MarksOf] for a file that [client.Mount.Recreate] is going to make.
+// StampedMarksOf is [MarksOf] for a file that [client.Mount.Put] is going to make.
 func StampedMarksOf(copies []container.Copy) []container.Xattr {
 	return marksOf(copies, client.DataSeqHere)
 }

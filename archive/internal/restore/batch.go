@@ -32,7 +32,7 @@ type batchName struct {
 type queued struct {
 	entry container.Entry
 	at    spot
-	whole client.WholeInode
+	whole client.TreeEntry
 	ino   format.Ino // 0 unless it was made
 
 	made   func(*queued)
@@ -83,14 +83,15 @@ func (b *builder) shortcut(e container.Entry, parent *dir) *queued {
 // newQueued returns nil for an inode that does not fit into one step.
 func newQueued(e *container.Entry, at spot) *queued {
 	q := &queued{entry: *e, at: at}
-	q.whole = client.WholeInode{Dir: at.dir.ino, Name: at.name, Item: itemOf(e), MaxIno: math.MaxUint64}
+	q.whole = client.TreeEntry{Parent: at.dir.ino, Name: at.name, Item: itemOf(e), MaxIno: math.MaxUint64}
 	for _, x := range inode.StampedMarksOf(e.Copies) {
-		if !q.whole.AddXattr(string(x.Name), x.Value, true) {
+		if !q.whole.Xattrs.Add(string(x.Name), x.Value) {
 			return nil
 		}
+		q.whole.Stamped++
 	}
 	for _, x := range e.Xattrs {
-		if !inode.IsMark(string(x.Name)) && !q.whole.AddXattr(string(x.Name), x.Value, false) {
+		if !inode.IsMark(string(x.Name)) && !q.whole.Xattrs.Add(string(x.Name), x.Value) {
 			return nil
 		}
 	}
@@ -157,18 +158,33 @@ func (b *builder) flush() {
 
 // recreate makes inodes with one request.
 func (b *builder) recreate(list []*queued) {
-	// Without the note, the long way reports why.
-	if b.newest == 0 || b.noteRestored(b.newest+env.MaxTogether) == nil {
-		env.Together(b.env.Volume, list, func(v env.Volume, _ int, q *queued) {
-			if q.entry.HasData() {
-				q.whole.MaxIno = b.last
-			}
-			q.ino, _ = v.Recreate(&q.whole)
-			if q.entry.HasData() {
-				b.newest = max(b.newest, q.ino)
-			}
-		})
+	if b.newest != 0 && b.noteRestored(b.newest+env.MaxTogether) != nil {
+		return // the long way reports why
 	}
+	entries := make([]client.TreeEntry, len(list))
+	for i, q := range list {
+		entries[i] = q.whole
+		if q.entry.HasData() {
+			entries[i].MaxIno = b.last
+		}
+	}
+	b.env.Volume.Put(entries)
+	for i, q := range list {
+		q.ino = entries[i].Ino
+		if q.entry.HasData() {
+			b.newest = max(b.newest, q.ino)
+		}
+	}
+}
+
+// putOne makes an inode without data.
+func (b *builder) putOne(e client.TreeEntry) (format.Ino, error) {
+	list := []client.TreeEntry{e}
+	b.env.Volume.Put(list)
+	if list[0].Err != 0 {
+		return 0, list[0].Err
+	}
+	return list[0].Ino, nil
 }
 
 // isPlain reports whether one step of the volume can make an inode.

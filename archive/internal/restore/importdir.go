@@ -193,7 +193,7 @@ func (b *importer) enter(t *task, at spot) (f foundDir, err error) {
 	f.name = string(t.Name)
 	var ino format.Ino
 	if q := b.itemShortcut(t.Item, &t.Entry, at); q != nil && t.known.Kind == "" {
-		ino, _ = b.env.Volume.Recreate(&q.whole)
+		ino, _ = b.putOne(q.whole)
 	}
 	create := func(*holder) (err error) {
 		ino, err = b.makeItem(t.Item, &t.Entry, at)

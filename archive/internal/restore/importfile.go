@@ -36,7 +36,7 @@ func (b *importer) itemShortcut(it *listing.Item, e *container.Entry, at spot) *
 		return nil
 	}
 	q, r := newQueued(e, at), b.receiptOf(it, &it.Entry)
-	if q == nil || !q.whole.AddXattr(inode.ImportXattr, r.encode(), false) {
+	if q == nil || !q.whole.Xattrs.Add(inode.ImportXattr, r.encode()) {
 		return nil
 	}
 	return q

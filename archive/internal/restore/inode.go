@@ -82,7 +82,7 @@ func (b *builder) prepare(e *container.Entry, parent *dir) (home format.Ino, tmp
 		ino, err = v.Symlink(home, tmp, string(e.Target))
 	} else if b.isMadeWithMode(e) {
 		item := format.Inode{Mode: e.Type() | modeBeforeACL(e)}
-		ino, err = v.Recreate(&client.WholeInode{Dir: home, Name: tmp, Item: item, MaxIno: math.MaxUint64})
+		ino, err = b.putOne(client.TreeEntry{Parent: home, Name: tmp, Item: item, MaxIno: math.MaxUint64})
 	} else {
 		ino, err = v.Mknod(home, tmp, firstMode(e), e.Rdev)
 	}

@@ -3,10 +3,16 @@
 package simtest
 
 import (
+	"errors"
 	"slices"
+	"syscall"
 
 	"scoutfs/archive/internal/env"
+	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/client"
+	"scoutfs/internal/disk/treecall"
+	"scoutfs/volume"
 )
 
 // batched are the calls that [client.Mount.Together] serves with one request.
@@ -46,4 +52,28 @@ func (b *batch) join(c *Call) error {
 	b.Wait()
 	c.Request = b.request
 	return b.err
+}
+
+// Put shows a hook each entry as a call "Recreate" of one request.
+func (v mount) Put(list []client.TreeEntry) {
+	env.Together(v, list, func(v env.Volume, i int, e client.TreeEntry) {
+		ino, err := get(v.(mount), "Recreate", e.Parent, e.Name, func(r *request) (format.Ino, error) {
+			call := volume.TreeCall{Volume: r.Volume, Caller: r.c, Options: treecall.ByNumber, Errno: errnoOf}
+			one := []client.TreeEntry{e}
+			call.Put(one)
+			if one[0].Err != 0 {
+				return 0, one[0].Err
+			}
+			return one[0].Ino, nil
+		})
+		list[i].Ino = ino
+		list[i].Err = errnoOf(err)
+	})
+}
+
+func errnoOf(err error) (errno syscall.Errno) {
+	if err != nil && !errors.As(err, &errno) {
+		return syscall.EIO
+	}
+	return errno
 }

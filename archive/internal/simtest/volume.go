@@ -342,12 +342,6 @@ func (v mount) StageFrom(ino, from format.Ino, version uint64, off, n int64) err
 	})
 }
 
-func (v mount) Recreate(w *client.WholeInode) (format.Ino, error) {
-	return get(v, "Recreate", w.Dir, w.Name, func(r *request) (format.Ino, error) {
-		return r.RecreateWhole(r.c, w)
-	})
-}
-
 func wholeBlocks(n int64) uint64 { return (uint64(n) + format.SmallSize - 1) &^ (format.SmallSize - 1) }
 
 func (v mount) StageHole(ino format.Ino, version uint64, off, n int64) error {
