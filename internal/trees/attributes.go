@@ -182,12 +182,13 @@ func chmod(fd int, mode uint32) error {
 
 // setXattrs sets the xattrs other than ACLs, on an inode that has that mode.
 func (s *treeSink) setXattrs(fd int, path string, list []xattr, mode uint32, keep Keep) error {
+	mayLend := mode&0o200 == 0 && (s.isTar || mode&unix.S_IFMT == unix.S_IFREG) // the permission to write
 	for _, x := range list {
 		if x.isACL() || !keep.covers(x) {
 			continue
 		}
 		err := unix.Setxattr(procPath(fd), x.name, x.value, 0)
-		if err == unix.EACCES && mode&(unix.S_IFMT|0o200) == unix.S_IFREG && chmod(fd, mode|0o200) == nil {
+		if err == unix.EACCES && mayLend && chmod(fd, mode|0o200) == nil {
 			err = cmp.Or(unix.Setxattr(procPath(fd), x.name, x.value, 0), chmod(fd, mode))
 		}
 		if err != nil && keep&NeedXattrs != 0 {
@@ -208,7 +209,10 @@ func setACL(fd int, a *attributes, name string, keep Keep) error {
 		return nil
 	}
 	_, err := unix.Fgetxattr(fd, name, nil)
-	if err == nil || err == unix.EBADF {
+	if err == unix.EBADF {
+		_, err = unix.Getxattr(procPath(fd), name, nil)
+	}
+	if err == nil {
 		err = unix.Removexattr(procPath(fd), name)
 	}
 	return except(err, unix.ENODATA, unix.ENOTSUP)

@@ -59,7 +59,7 @@ func Copy(paths []string, target string, options CopyOptions, o Observer) error 
 		}
 	}
 	s.opener.selection = all
-	return transfer(func(p *pipe) { all.fill(p, o) }, s.take)
+	return transfer(all.fill, s.take)
 }
 
 func isDirectory(path string) bool {

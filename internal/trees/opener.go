@@ -77,7 +77,7 @@ func (o *opener) openFile(e *entry) (int, error) {
 func (o *opener) recall(first *entry, fd int) {
 	if o.ahead == nil {
 		o.ahead, o.stopAhead = iter.Pull(func(yield func(*entry) bool) {
-			w := walker{selection: o.selection, failed: func(error) {}, room: func() []byte { return nil }}
+			w := walker{selection: o.selection, room: func() []byte { return nil }}
 			w.yield = func(e *entry) bool { return !e.isOffline || e.isKept || yield(e) }
 			w.run()
 		})

@@ -59,7 +59,7 @@ func Pack(w io.Writer, paths []string, options TarOptions, o Observer) error {
 	}
 	s := &tarSink{o, options, bufio.NewWriterSize(w, 256<<10), opener{selection: all, observer: o}, map[inodeID]string{}}
 	defer s.opener.close()
-	err := transfer(func(p *pipe) { all.fill(p, o) }, s.take)
+	err := transfer(all.fill, s.take)
 	s.pad(2 * pax.BlockSize)
 	return cmp.Or(err, s.out.Flush())
 }
@@ -80,6 +80,8 @@ func (s *tarSink) take(b batch) error {
 func (s *tarSink) add(e *entry) (err error) {
 	e.linkTo = s.names[e.id]
 	switch {
+	case e.err != nil:
+		return e.err
 	case e.kind() == unix.S_IFSOCK:
 		s.Warn(fmt.Errorf("'%s' is left out, since it is a socket", e.origin()))
 		return nil

@@ -31,7 +31,7 @@ type treeSink struct {
 	calls    []treecall.Entry // the buffer of a put
 
 	dirs    []*entry          // the directories that get their attributes after their contents
-	skipped string            // the last directory of a walk that could not be made
+	skipped *entry            // the last directory of a walk that could not be made
 	special map[string]uint32 // the bits 07000 of the directories that have any
 	umask   uint32
 	copies  map[inodeID]*firstCopy
@@ -109,17 +109,20 @@ func (s *treeSink) take(b batch) error {
 		case isMade:
 			s.done(e)
 			s.Progress(0, int64(len(e.data)))
-		case s.skipped == "" || !isBelow(e.path, s.skipped):
+		case s.skipped != nil && e.from == s.skipped.from && isWithin(e.path, s.skipped.path):
+		case e.err != nil:
+			s.Failed(e.err)
+		default:
 			err := s.make(e)
 			s.report(err)
 			if err != nil && e.isDir() && !s.isTar {
-				s.skipped = e.path
+				s.skipped = e
 			}
 		}
 	}
 	if len(s.dirs) > maxOpenDirs && !s.isTar {
 		last := s.dirs[len(s.dirs)-1]
-		isOpen := func(e *entry) bool { return e == last || isBelow(last.path, e.path) }
+		isOpen := func(e *entry) bool { return isWithin(last.path, e.path) }
 		s.finishDirs(slices.DeleteFunc(slices.Clone(s.dirs), isOpen))
 		s.dirs = slices.DeleteFunc(s.dirs, func(e *entry) bool { return !isOpen(e) })
 	}
@@ -154,7 +157,7 @@ func (s *treeSink) creation(e *entry, t *treecall.Entry) bool {
 	switch {
 	case e.isDir():
 		return true
-	case e.isKept || e.linkTo != "" || s.linksTo(e) || e.isRegular() && e.data == nil:
+	case e.err != nil || e.isKept || e.linkTo != "" || s.linksTo(e) || e.isRegular() && e.data == nil:
 		return false
 	case e.isRegular() && e.isSparse:
 		t.Flags = treecall.Sparse
@@ -230,7 +233,7 @@ func (s *treeSink) firstMode(e *entry) uint32 {
 		mode = e.kind() | 0o666
 	}
 	if e.isDir() && !s.isTar {
-		mode |= e.mode & unix.S_ISVTX
+		mode = mode&^(s.umask&0o022) | e.mode&unix.S_ISVTX // cp does that even under a default ACL
 	}
 	if e.isDir() {
 		return mode | 0o700

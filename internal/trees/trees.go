@@ -63,6 +63,7 @@ type entry struct {
 	isImplied bool   // a directory that a stream has only as a part of other names
 	isKept    bool   // the sink has a file there that is new enough
 	isOffline bool
+	err       error // why the source cannot read the path; the entry has nothing else then
 
 	// The sink sets these for a directory.
 	isOld bool   // it has existed before

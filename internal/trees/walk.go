@@ -34,9 +34,8 @@ type selection struct {
 // walker reads trees. It yields a directory, then its files, and then its subdirectories.
 type walker struct {
 	*selection
-	failed func(error)
-	yield  func(*entry) bool
-	room   func() []byte // returns the buffer for contents, or nil if they are not wanted
+	yield func(*entry) bool
+	room  func() []byte // returns the buffer for contents, or nil if they are not wanted
 
 	from              *source
 	cursor            cursor
@@ -47,8 +46,8 @@ type walker struct {
 }
 
 // fill is the source of a [transfer].
-func (s *selection) fill(p *pipe, o Observer) {
-	(&walker{selection: s, failed: o.Failed, yield: p.add, room: p.room}).run()
+func (s *selection) fill(p *pipe) {
+	(&walker{selection: s, yield: p.add, room: p.room}).run()
 }
 
 func (w *walker) run() {
@@ -59,7 +58,7 @@ func (w *walker) run() {
 		switch {
 		case w.stopped || !w.inspect(e, unix.AT_FDCWD, w.from.path, a.isRegular()):
 		case e.isDir() && w.isFlat:
-			w.failed(cannot("copy", e.origin(), errors.New("it is a directory, so add -r or -a")))
+			w.fail("copy", e, errors.New("it is a directory, so add -r or -a"))
 		case e.isDir():
 			w.descend(e)
 		default:
@@ -74,6 +73,11 @@ func (w *walker) emit(e *entry) {
 	w.stopped = w.stopped || !w.yield(e)
 }
 
+// fail leaves an error to the sink, which may have given up this part of the tree.
+func (w *walker) fail(verb string, e *entry, err error) {
+	w.emit(&entry{from: e.from, path: e.path, err: cannot(verb, e.origin(), err)})
+}
+
 func (s *selection) noFollow(e *entry) int {
 	return noFollowUnless(s.followsAll || s.followsOperands && e.rel == "")
 }
@@ -84,17 +88,17 @@ func (w *walker) descend(dir *entry) {
 	case w.stopped:
 		return
 	case dir.id == w.output:
-		w.failed(cannot("copy", dir.origin(), errors.New("the target is inside it")))
+		w.fail("copy", dir, errors.New("the target is inside it"))
 		return
 	case w.followsAll && slices.Contains(w.parents, dir.id):
-		w.failed(cannot("copy", dir.origin(), unix.ELOOP))
+		w.fail("copy", dir, unix.ELOOP)
 		return
 	}
 	w.emit(dir)
 	if dir.rel == "" {
 		top, err := openAt(unix.AT_FDCWD, dir.origin(), unix.O_DIRECTORY|w.noFollow(dir))
 		if err != nil {
-			w.failed(cannot("read", dir.origin(), err))
+			w.fail("read", dir, err)
 			return
 		}
 		defer unix.Close(top)
@@ -113,7 +117,7 @@ func (w *walker) descend(dir *entry) {
 		}
 	})
 	if err != nil {
-		w.failed(cannot("read", dir.origin(), err))
+		w.fail("read", dir, err)
 	}
 	w.parents = append(w.parents, dir.id)
 	for _, e := range subdirs {
@@ -192,7 +196,7 @@ func (w *walker) get(dir *entry, pos uint64, found func(*entry)) (next uint64, _
 	for _, e := range others {
 		fd, name, err := w.cursor.parent(e.rel)
 		if err != nil {
-			w.failed(cannot("stat", e.origin(), err))
+			w.fail("stat", e, err)
 		} else if a, _ := statAt(fd, name, 0); w.inspect(e, fd, name, a.isRegular()) {
 			found(e)
 		}
@@ -221,7 +225,7 @@ func (w *walker) inspect(e *entry, dir int, name string, seemsRegular bool) (ok 
 		e.target, err = readLink(fd)
 	}
 	if err != nil {
-		w.failed(cannot("stat", e.origin(), err))
+		w.fail("stat", e, err)
 		return false
 	}
 	if w.isFlat && !e.isDir() && !e.isSymlink() {

@@ -1,0 +1,251 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// treeShorthands adds to [archiveShorthands]. "same A B" compares two trees, and U runs a command as a
+// user. "both SCRIPT" runs a failing script in gnu and in ours, and compares its causes and its results.
+const treeShorthands = `
+same() { alike <(cd $1; describe .) <(cd $2; describe .); alike <(sums $1) <(sums $2); }
+sums() { cd $1; find . -type f -print0 | sort -z | xargs -0 cksum; }
+U() { setpriv --reuid 1000 --regid 1000 --clear-groups "$@"; }
+attempt() {
+	cd $1; S=$2
+	if out=$(eval "$3" 2>&1); then echo "it works in $1"; fi
+	sed '/exiting with/d; s/.*: //' <<<"${out,,}" | sort
+	find . -printf '%p %y %m %U\n' -type f -printf '%p %s\n' | sort
+}
+both() { alike <(attempt gnu '' "$1") <(attempt ours scoutfs "$1"); }
+many() { for d in $(seq $2); do mkdir -p $1/d$d; seq $(($3 * 500)) | split -l 500 -a 3 - $1/d$d/; done; }
+`
+
+func (v *volume) trees(script string) string {
+	v.t.Helper()
+	return archiver{v}.do(treeShorthands + script)
+}
+
+const treeRoundTrip = sampleTree + `
+	rm -r t; cd ../want; mkfifo fifo; mknod null c 1 3; truncate -s 500K holes; echo end >> holes; cd - >/dev/null
+	keep="--xattrs --acls"
+	scoutfs cp -a ../want in; scoutfs cp -a in ../out
+	mkdir x ../x ../gnu; tar -Sc $keep -C ../want . | scoutfs tar -x -C x
+	scoutfs tar -c -C x . | tee ../made.tar | scoutfs tar -x -C ../x; tar -xf ../made.tar $keep -C ../gnu 2>/dev/null
+	for copy in in x ../out ../x ../gnu; do
+		same ../want $copy; test $(du -kc $copy/{sparse,holes} | tail -1 | cut -f1) -lt 100
+	done
+	scoutfs rm -r in x ../out; test -z "$(ls)"`
+
+func TestTreeCommandsKeepAll(t *testing.T) { newVolume(t).mount().trees(treeRoundTrip) }
+
+func TestTreeCommandsOnRelease(t *testing.T) {
+	_, old := mountBeside(t, releaseProgram(t), newVolume(t), true)
+	old.trees(treeRoundTrip)
+}
+
+// TestTreeCommandsGainNoRight has the obstacles that the random trees lack.
+func TestTreeCommandsGainNoRight(t *testing.T) {
+	v := newVolume(t).mount()
+	v.trees(`
+		mkdir -p ../src/d; for f in a b c; do echo new > ../src/d/$f; done; tar -cf ../tar -C ../src d
+		for side in gnu ours; do
+			mkdir -p $side/{kept,ro,covered,box}/d $side/{project,quota,fixed}; chmod 777 $side/{project,quota,box}
+			for d in kept ro covered box; do echo old | tee $side/$d/d/{a,z}; done
+			scoutfs set-attr-x -t 1 $side/kept/d/a; scoutfs project set --inodes 2 $side/project
+		done`)
+	v.umount() // the kernel forgets the files
+	v.mount().trees(`
+		src=$PWD/../src; trap 'umount -q {gnu,ours}/{ro,covered/d,fixed} || true' EXIT
+		for side in gnu ours; do
+			mount --bind -o ro $side/ro $side/ro; mount -t tmpfs -o mode=755 t $side/covered/d
+			mount -t tmpfs t $side/fixed
+			mkdir $side/fixed/d; echo old > $side/fixed/d/a; chattr +i $side/fixed/d/a
+		done
+		both '$S rm -r kept ro/d fixed/d covered'
+		for d in kept ro fixed; do both '$S cp -r $src/d '$d; done
+		both '$S cp -r $src ro/new'; both 'U $S cp -r $src/d project'; both 'U $S tar -xf $src/../tar -C project'
+		refuses 'not permitted' scoutfs tar -xf ../tar -C ours/kept; says old cat ours/kept/d/a
+		for side in gnu ours; do scoutfs cp -a $src/d $side/covered; done
+		refuses 'another file system' scoutfs rm -r --one-file-system ours/covered
+		scoutfs cp -a ours/covered ../over; same $src/d ../over/d
+		scoutfs cp -ax ours/covered ../beside; test -z "$(ls ../beside/d)"
+		umount {gnu,ours}/covered/d; test "$(cat ours/covered/d/*)" = $'old\nold'
+		touch used; setfattr -n scoutfs.totl.q.7.1000.0 -v 9 used; sync .
+		scoutfs quota-add -p . -r '1 7,L,- 0,U,- 0,L,- I 1 -'
+		both 'U $S cp -r $src/d quota'; scoutfs quota-wipe -p .`)
+	c := newContainer(t, v.on("ours/box"))
+	c.allowed(1000, bin+" cp -a d mine; "+bin+" tar -c d | "+bin+" tar -x -C mine; cat mine/d/a", "old")
+	c.refused(1001, bin+" rm -r mine", "permission denied")
+	v.sh(`test "$(find ours/box/mine -printf '%U\n' | uniq -c | xargs)" = '6 1000'`)
+	c.allowed(1000, bin+" rm -r mine; ls", "d")
+}
+
+// TestTreeCommandsAreSeen: both kernels have cached the names and their absence before each command.
+func TestTreeCommandsAreSeen(t *testing.T) {
+	v := newVolume(t).mount()
+	other := v.newPeer("").mount()
+	var watched seen
+	watched.follow(other)
+	v.trees(`many ../src 3 5; mkdir -p t/d1; echo old > t/d1/aaa
+		for m in . ` + other.mnt + `; do ls -lR $m/t; cat $m/t/d1/aaa; test ! -e $m/t/d2 -a ! -e $m/t/d1/aab; done
+		scoutfs cp -aT ../src t; same ../src ` + other.on("t"))
+	paths, _ := filepath.Glob(other.on("t/*/*"))
+	for _, path := range paths[:15] {
+		ino, more, err := statMore(path)
+		noError(t, path, err)
+		testenv.Await(t, "a line of watch for "+path, func() bool { return watched.has(ino, more) })
+	}
+	v.trees(`same ../src/d1 t/d1; test -d t/d2; scoutfs rm -r t/d?
+		for m in . ` + other.mnt + `; do test ! -e $m/t/d2/aaa -a -z "$(ls $m/t)"; done`)
+}
+
+// TestTreeCommandsAfterPowerCuts mounts what a cut leaves at several moments of a copy, and repeats it.
+func TestTreeCommandsAfterPowerCuts(t *testing.T) {
+	for _, kind := range []string{"volume", "ext4"} {
+		t.Run(kind, func(t *testing.T) { cutCopies(t, kind == "ext4") })
+	}
+}
+
+func cutCopies(t *testing.T, isExt4 bool) {
+	_, rng := seeded(t)
+	v := newVolume(t)
+	v.damaged = true // the files change below it
+	mount, crash, umount := func() { v.mount() }, v.kill, func() { v.umount(); v.check() }
+	if isExt4 {
+		v.sh("mkfs.ext4 -qF -b 4096 " + v.data + " 100M")
+		mount = func() { v.sh("mount -o loop " + v.data + " " + v.mnt) }
+		umount = func() { noError(t, "umount", unix.Unmount(v.mnt, 0)) }
+		crash = umount
+	}
+	base, image := [2]string{v.meta + ".base", v.data + ".base"}, [2]string{v.meta + ".cut", v.data + ".cut"}
+	copyImage(t, v.meta, base[0])
+	copyImage(t, v.data, base[1])
+	r := newRecorder(t, [2]string{v.meta, v.data})
+	v.meta, v.data = r.path(0), r.path(1)
+	t.Cleanup(v.cleanup) // runs before the recorder ends
+	mount()
+	begun := r.pos()
+	v.trees(`many ../src 6 30; for d in ../src/*; do random 2000000 $d/large; done; mkdir t
+		commit() { touch .; sync .; }
+		until [ -e ../done ]; do commit; done &
+		scoutfs cp -aT ../src t; touch ../done; wait; commit`)
+	end := r.pos()
+	crash()
+	p := newPlayer(t, base, r.recording())
+	v.meta, v.data = image[0], image[1]
+	for i, n := 1, testenv.Size(10, 2); i <= n; i++ {
+		p.seek(begun + (end-begun)*i/n)
+		p.image(image, rng)
+		mount()
+		t.Log(v.trees(`mkdir -p t; find t -type f | wc -l
+			lacks differ sh -c 'diff -rq ../src t; [ $? -lt 2 ]'; scoutfs cp -auT ../src t; same ../src t`))
+		umount()
+	}
+}
+
+// TestTreeCommandsKilled stops each command in the middle of a file.
+func TestTreeCommandsKilled(t *testing.T) {
+	newVolume(t).mount().trees(`
+		many ../src 2 5; random 20000000 ../src/large; tar -cf ../tar -H posix --sort=name -C ../src .; mkfifo ../pipe
+		interrupt() { "$@" & exec 3>../pipe; head -c 15000000 ../tar >&3; kill -9 $!; wait $! || true; exec 3>&-; }
+		for t in t ../t; do
+			mkdir $t; interrupt scoutfs tar -xf ../pipe -C $t; test "$(ls -A $t | xargs)" = 'd1 d2'
+			scoutfs tar -xf ../tar --update -C $t; same ../src $t
+			interrupt scoutfs cp ../pipe $t/large; same ../src $t
+		done
+		echo more >> ../src/d1/aab; echo new > ../src/d2/new
+		test $(scoutfs cp -auvT ../src t | wc -l) = 2; test $(scoutfs cp -auvT t ../t | wc -l) = 2; same ../src ../t
+		scoutfs cp ../src/large large; scoutfs cp large ../large
+		test $(fincore -bno RES large) = 0; test $(fincore -bno RES ../large) -le $((1 << 20)); cmp ../large ../src/large
+		mkdir ../full; mount -t tmpfs -o size=5M t ../full; trap 'umount ../full' EXIT
+		refuses "large': no space" scoutfs cp -aT t ../full; test "$(ls -A ../full | xargs)" = 'd1 d2'`)
+}
+
+// TestTreeCommandsRecall: with on_access off, only a joint recall can bring the files back.
+func TestTreeCommandsRecall(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	a.trees(`many ../src 3 10; random 3000000 ../src/large; scoutfs cp -a ../src t; setting on_access false
+		A run --now .; A release t
+		says 'recalling 31 released files' scoutfs cp -av t ../out; same ../src ../out
+		A release t; rm ../out/d[13]/aab
+		says 'recalling 2 released files' scoutfs cp -auvT t ../out; all released t/d2 t/large`)
+	a.agent()
+	a.trees(`soon U scoutfs archive ls t; install -m 666 /dev/null ../tar
+		for way in '' --no-new-privs; do
+			A release t; says 'recalling 31 released files' U $way scoutfs tar -cvf ../tar -C t .; tar -df ../tar -C ../src
+		done`)
+}
+
+// TestTreeRequests counts the requests for 2,000 files in 20 directories, on a new mount each time.
+func TestTreeRequests(t *testing.T) {
+	if kernelBefore(6, 18) {
+		t.Skip("the table is for Linux 6.18 and later")
+	}
+	trace := newRequestTrace(t)
+	v := newVolume(t).mount()
+	v.trees(`many ../src 20 100; tar -cf ../tar -C .. src`)
+	for _, row := range [][2]string{
+		{"cp -a MNT/../src MNT/t", "IOCTL:5 LOOKUP:1 OPENDIR:1 STATFS:1"},
+		{"cp -auT MNT/../src MNT/t", "GETXATTR:42 IOCTL:23 LOOKUP:21 OPENDIR:1 SETATTR:21 STATFS:1"},
+		{"cp -a MNT/t MNT/../out", "IOCTL:22 LISTXATTR:1 LOOKUP:1 OPENDIR:1 STATFS:1"},
+		{"tar -xf MNT/../tar -C MNT", "IOCTL:5 OPENDIR:1 STATFS:1"},
+		{"tar -cf MNT/../tar -C MNT t", "IOCTL:22 LISTXATTR:1 LOOKUP:1 OPENDIR:1 STATFS:1"},
+		{"rm -r MNT/t", "IOCTL:2 LOOKUP:1 OPENDIR:1 READDIRPLUS:2 RMDIR:1 STATFS:1"},
+	} {
+		v.umount()
+		trace.follow(v.mount().mnt)
+		got := trace.count(func() { v.must(strings.Fields(strings.ReplaceAll(row[0], "MNT", v.mnt))...) })
+		delete(got, "GETATTR") // their number depends on the version of Linux
+		if fmt.Sprint(got) != "map["+row[1]+"]" {
+			t.Errorf("%s: requests %v, want %s", row[0], got, row[1])
+		}
+	}
+}
+
+// TestTreeCommandsOptions compares single calls, with their exit codes and their standard output.
+func TestTreeCommandsOptions(t *testing.T) {
+	newVolume(t).mount().trees(`
+		mkdir -p ../start/{d/sub,e,empty}; cd ../start; echo f > f; echo g > d/g; echo other > e/f; ln d/g d/h
+		ln -s f link; ln -s d dirlink; ln -s ../f d/up; ln -s ../e d/aside; chmod 600 f; cd - >/dev/null
+		try() {
+			scoutfs cp -a ../start $1; cd $1; S=$2; echo "$3"; eval "$3" 2>/dev/null </dev/null || echo "code $?"
+			find . -printf '%p %y %m %n %l\n' | sort; sums .
+		}
+		n=0
+		while read -r line; do
+			n=$((n + 1)); diff -U99 <(try gnu$n '' "$line") <(try ours$n scoutfs "$line")
+		done <<-'END'
+		$S cp -v f new; $S cp link new2; $S cp -P link new3; $S cp -t empty f d/g; $S cp f/ x; $S cp f missing/
+		$S cp f f || $S cp d/g d/h || $S cp f link || $S cp -a link f || $S cp -r d . || $S cp d new || $S cp f d/g new
+		$S cp f d/g; $S cp e/f link; $S cp f /dev/null; $S cp f /dev/stdout | cat; $S cp /proc/version v; $S cp /dev/null f
+		$S cp -RL d new; $S cp -rH dirlink new2; $S cp -r dirlink new3; $S cp -a dirlink/ new4/; $S cp -r e dirlink
+		$S cp -a d/. empty; $S cp -rd d new; $S cp -a --no-preserve=links,mode f d e; $S cp -a d/sub/.. e
+		echo n | $S cp -i f e; echo y | $S cp -i f d/g; $S cp f e/f empty
+		$S rm -rv e; $S rm -d empty; $S rm -r dirlink; $S rm -f missing f/x; $S rm -f; echo n | $S rm -i f; $S rm -d d
+		$S rm -r . || $S rm -r d/sub/.. || $S rm d || $S rm '' || $S rm -r dirlink/
+		$S tar -cf t e/ d/../f; $S tar -xvf t -C empty; echo x > f; $S tar -xf t --skip-old-files; rm t; $S tar -xf f
+		chmod 4755 f; tar -cf t f d/g; tar -rf t -C e f; $S tar -xf t -C empty; rm t
+		END`)
+}
+
+// TestTarStaysInside gives the daemon a stream whose names point at a directory beside the target.
+func TestTarStaysInside(t *testing.T) {
+	newVolume(t).mount().trees(`
+		mkdir in beside ../parts; echo old > beside/f; cp -a beside ../want; echo new > ../parts/f
+		ln -s ../beside ../parts/up; ln -s $PWD/beside ../parts/abs
+		setfattr -n user.x -v 1 ../parts/f; tar -cf ../tar -C ../parts --pax-option=SCHILY.xattr.scoutfs.hide.x:=1 -H posix .
+		for name in ../beside/f up/f up/new abs/f abs/d/new; do tar -Prf ../tar -C ../parts --xform "s|f|$name|" f; done
+		refuses "'up/new': a symbolic link" scoutfs tar -xf ../tar -C in
+		same ../want beside; says new cat in/f; lacks hide scoutfs list-hidden-xattrs in/f`)
+}
