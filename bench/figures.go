@@ -117,7 +117,7 @@ var figureParts = []struct {
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
 	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall}, {"restic", (*figures).restic},
 	{"contention", (*figures).contention}, {"views", (*figures).views}, {"programs", (*figures).programs},
-	{largePart, (*figures).large},
+	{"trees", (*figures).trees},
 }
 
 // FigureNames returns the parts and single rows that [FigureOptions.Only] can select.
@@ -133,6 +133,9 @@ func FigureNames() (names []string) {
 	}
 	for _, row := range programRivals {
 		names = append(names, "programs/"+row)
+	}
+	for _, row := range treeRows {
+		names = append(names, "trees/"+row)
 	}
 	return names
 }

@@ -103,14 +103,23 @@ func (f *figures) volumeWorkplace(ctx context.Context, undo *cleanups, isMember 
 	if !isMember {
 		return f.furnish(ctx, leader.dir, leader.dir, leader)
 	}
-	member := *leader
+	member, err := leader.join(ctx, undo)
+	if err != nil {
+		return nil, err
+	}
+	return f.furnish(ctx, member.dir, leader.dir, member)
+}
+
+// join adds a mount without a quorum slot.
+func (d *daemon) join(ctx context.Context, undo *cleanups) (*daemon, error) {
+	member := *d
 	member.dir += "-member"
 	member.client = true
 	if err := errors.Join(os.Mkdir(member.dir, 0o755), member.mount(ctx, 0)); err != nil {
 		return nil, err
 	}
 	undo.add(member.umount)
-	return f.furnish(ctx, member.dir, leader.dir, &member)
+	return &member, nil
 }
 
 // programSide makes a side of a load. What a load leaves to the background finishes outside of the
