@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"path"
 	"slices"
+	"sync"
 	"syscall"
 
 	"scoutfs/format"
@@ -14,14 +15,15 @@ import (
 	"scoutfs/volume"
 )
 
+var treeLists = sync.Pool{New: func() any { return new([256]treecall.Entry) }}
+
 // treeCall puts, gets or removes many entries. See doc/reference/interfaces.md#tree_call.
 func (r *request) treeCall() (int, error) {
 	var a treecall.Args
 	if _, err := binary.Decode(r.in, binary.LittleEndian, &a); err != nil {
 		return 0, syscall.EFAULT
 	}
-	if !r.isDir || a.ListLen > a.ListRoom || a.ListRoom > treecall.MaxList || a.DataLen > treecall.MaxData ||
-		a.Options >= 2*treecall.ByNumber {
+	if !r.isDir || a.ListLen > a.ListRoom || a.ListRoom > treecall.MaxList || a.Options >= 2*treecall.ByNumber {
 		return 0, syscall.EINVAL
 	}
 	t := &volume.TreeCall{
@@ -40,7 +42,9 @@ func (r *request) treeCall() (int, error) {
 	if err := r.mem.read(a.ListPtr, *buf); err != nil {
 		return 0, err
 	}
-	list, ok := treecall.Parse(nil, *buf)
+	room := treeLists.Get().(*[256]treecall.Entry)
+	defer treeLists.Put(room)
+	list, ok := treecall.Parse(room[:0], *buf)
 	if !ok || len(list) == 0 {
 		return 0, syscall.EINVAL
 	}
@@ -65,8 +69,14 @@ func serveTree(t *volume.TreeCall, a *treecall.Args, list []treecall.Entry, b []
 			b = le.AppendUint64(b, result)
 		}
 		return b, nil
-	case a.Op == treecall.Get && hasPaths:
-		list, next, err := t.Get(list[0].Dir, list[0].Pos, int(a.ListRoom)-8)
+	case a.Op == treecall.Get:
+		var next uint64
+		var err error
+		if hasPaths {
+			list, next, err = t.Get(list[0].Dir, list[0].Pos, int(a.ListRoom)-8)
+		} else {
+			err = t.GetByNumber(list, int(a.ListRoom-a.ListLen)-8)
+		}
 		b = le.AppendUint64(b, next)
 		for i := range list {
 			b = list[i].Append(b)
@@ -112,6 +122,7 @@ func (r *request) admitTreeCall(t *volume.TreeCall, a *treecall.Args) error {
 	if a.Op == treecall.Put {
 		t.MaxSize = procfs.FileSizeLimit(c.PID)
 	}
+	t.DataLen = min(t.DataLen, treecall.MaxData)
 	t.MountPoints = m.points
 	c.UID, c.GID, c.Umask = rights.UID, rights.GID, rights.Umask
 	c.Sticky = nil // a removal has its own check

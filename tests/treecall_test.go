@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 
@@ -171,5 +172,84 @@ func TestTreeCallLimits(t *testing.T) {
 	expectOfCall(t, "notreecalls", getByCall(off, ""), unix.ENOTTY.Error())
 	if !kernelBefore(6, 12) {
 		expectOfCall(t, "idmapped", getByCall(treeCallsAt(t, newContainer(t, v.mnt).mounted), ""), unix.ENOTTY.Error())
+	}
+}
+
+func TestGetLeavesDamagedData(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	a.do(`mkdir d; echo 1 >d/before; random 200000 d/rotten; echo 2 >d/after; A run --now .`)
+	a.rot("d/rotten", 199999)
+	a.umount()
+	a.mount()
+	expectOfCall(t, "get", getByCall(treeCallsAt(t, a.mnt), "d"), "before=1 rotten after=2")
+}
+
+// TestTreeCallsByNumber compares the answers of a get with those of single calls, and counts the
+// requests. The daemon of the last release gives the same results.
+func TestTreeCallsByNumber(t *testing.T) {
+	v := newVolume(t)
+	v.options = "metrics_addr=" + countedAt
+	v.mount().sh(`for f in 0 1 2 5 6; do echo file $f >$f; done; ln -s 0 3; mkdir 4; ln 5 link
+		setfattr -n user.a -v b 0; setfattr -n scoutfs.hide.a 1; setfacl -m u:7:r 4
+		setfattr -n user.large -v ` + strings.Repeat("x", 20000) + ` 6`)
+	type reader interface {
+		Attrs(format.Ino) (client.Attrs, error)
+		Names(format.Ino, func(client.Name) bool) error
+		Xattrs(format.Ino, bool, func(client.Xattr) bool) error
+	}
+	describe := func(m reader, ino format.Ino) string {
+		s := fmt.Sprint(m.Attrs(ino))
+		err := errors.Join(m.Names(ino, func(n client.Name) bool { s += fmt.Sprint(n); return true }),
+			m.Xattrs(ino, true, func(x client.Xattr) bool { s += fmt.Sprint(x); return true }))
+		return fmt.Sprint(s, err)
+	}
+	for round, program := range []string{bin, releaseProgram(t)} {
+		v.umount()
+		if out, err := command(limit, program, v.mountArgs()...); err != nil {
+			t.Fatalf("mount: %v\n%s", err, out)
+		}
+		m, err := client.Open(v.mnt)
+		noError(t, "open", err)
+		inos := []format.Ino{7: format.RootIno, 8: 1 << 40}
+		var asks []client.TreeEntry
+		var want []string
+		for i := range inos {
+			if st, err := m.Lookup(format.RootIno, fmt.Sprint(i)); err == nil {
+				inos[i] = st.Ino
+			}
+			asks = append(asks, client.AskInode(inos[i], false))
+			want = append(want, describe(m, inos[i]))
+		}
+		compare := func(m *client.Fetched, i int) { expectOfCall(t, "inode", describe(m, inos[i]), want[i]) }
+		m.Fetching(slices.Clone(asks), nil, compare)
+		awaitText(t, func() string { return fmt.Sprint(requestsServed(t, "ioctl")) }, `^[1-9]`)
+		before := requestsServed(t, "ioctl")
+		m.Fetching(asks[:5], nil, compare)
+		for _, version := range []uint64{1, 2} {
+			for i := range 3 {
+				asks[i] = client.AskData(inos[i], version, 7, 4096*int64(i))
+			}
+			m.Fetching(asks[:3], make([]byte, 3*4096), func(m *client.Fetched, i int) {
+				b := make([]byte, 10)
+				if n, err := m.ReadOnline(inos[i], version, 5, b); version == 1 {
+					expectOfCall(t, "data", string(b[:n]), fmt.Sprintln(i))
+				} else {
+					expectOfCall[error](t, "another version", err, unix.ESTALE)
+				}
+			})
+		}
+		e := client.TreeEntry{Parent: inos[4], Name: fmt.Sprint(round), MaxIno: 1 << 60, Stamped: 1}
+		e.Item.Mode = unix.S_IFREG
+		e.Xattrs.Add("user.a", []byte(client.DataSeqHere))
+		list := []client.TreeEntry{e, e}
+		list[1].MaxIno = 1
+		m.Put(list)
+		if round == 0 { // the wrong version needs a second request
+			expectOfCall(t, "requests", requestsServed(t, "ioctl")-before, 5)
+		}
+		a, _ := m.Attrs(list[0].Ino)
+		value, _ := m.GetXattr(a.Ino, "user.a")
+		expectOfCall(t, "put", fmt.Sprintln(string(value), list[1].Err), fmt.Sprintln(a.DataSeq, unix.ERANGE))
+		m.Close()
 	}
 }

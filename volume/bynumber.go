@@ -136,20 +136,25 @@ func (v *Volume) readOnline(c *Caller, ino format.Ino, version uint64, off int64
 	if err != nil || version == 0 {
 		return n, err
 	}
-	o = v.start(c)
+	return n, v.confirmVersion(c, ino, version)
+}
+
+// confirmVersion fails with ESTALE unless the data that was just read is of a version.
+func (v *Volume) confirmVersion(c *Caller, ino format.Ino, version uint64) error {
+	o := v.start(c)
 	defer o.end()
 	lk, err := o.lockRead(ino)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	st := &v.stripes[stripeOf(ino)]
 	st.Lock() // a direct overwrite shares the stripe with reads, and moves the version at its end
 	defer st.Unlock()
 	var in format.Inode
 	if err := o.readInode(lk, ino, &in); err != nil {
-		return 0, err
+		return err
 	}
-	return n, checkArchived(&in, version)
+	return checkArchived(&in, version)
 }
 
 // StageHole is [Volume.PunchOffline] for a range in which the archived file has a hole. That brings

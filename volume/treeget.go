@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"cmp"
 	"slices"
 	"syscall"
 
@@ -52,11 +53,36 @@ func (t *TreeCall) Get(path string, pos uint64, room int) (list []treecall.Entry
 	return list, next, err
 }
 
+// GetByNumber completes entries, which may grow by room bytes in all, and stores their data.
+func (t *TreeCall) GetByNumber(list []treecall.Entry, room int) error {
+	if !t.isByNumber() || room < 0 {
+		return syscall.EINVAL
+	}
+	used := uint64(0)
+	for i := range list {
+		e := &list[i]
+		if e.Flags&treecall.HasData != 0 {
+			if e.Off != used || e.Item.Size > treecall.MaxFile || used+treecall.Room(e.Item.Size) > t.DataLen {
+				return syscall.EINVAL
+			}
+			used += treecall.Room(e.Item.Size)
+			continue
+		}
+		room += e.Len()
+		t.describe(e)
+		if e.Len() > room {
+			*e = treecall.Entry{Ino: e.Ino, Err: syscall.ERANGE}
+		}
+		room -= e.Len()
+	}
+	return t.readFiles(list)
+}
+
 // describe completes an entry, or sets its Err. HasData says that its data should be read.
 func (t *TreeCall) describe(e *treecall.Entry) {
 	o := t.Volume.start(t.Caller)
 	defer o.end()
-	o.wait.scan = true
+	o.wait.scan = !t.isByNumber()
 	if err := t.describeIn(o, e); err != nil {
 		*e = treecall.Entry{Name: e.Name, Pos: e.Pos, Ino: e.Ino, Err: t.Errno(err)}
 	}
@@ -65,6 +91,12 @@ func (t *TreeCall) describe(e *treecall.Entry) {
 func (t *TreeCall) describeIn(o *op, e *treecall.Entry) (err error) {
 	if t.isCovered(e.Name, e.Ino) {
 		return syscall.EXDEV
+	}
+	var shown Attr
+	if e.Flags&treecall.ShowVersion != 0 {
+		if shown, err = o.v.GetVersion(o.c, e.Ino); err != nil {
+			return err
+		}
 	}
 	s := &o.inodes[o.addInode(e.Ino)]
 	if s.lk, err = o.lockRead(e.Ino); err != nil {
@@ -83,6 +115,13 @@ func (t *TreeCall) describeIn(o *op, e *treecall.Entry) (err error) {
 			return err
 		}
 	}
+	if t.isByNumber() {
+		e.Item.DataVersion = min(e.Item.DataVersion, 1)
+		if shown.Ino != 0 {
+			e.Item = shown.Inode
+		}
+		return cmp.Or(o.getOnlyName(s, e), t.getXattrs(o, s, e))
+	}
 	// An open file may have a lease, or pages that the kernel has not written yet.
 	if isReg(&s.in) && treecall.Room(s.in.Size) <= min(treecall.MaxFile, t.DataLen) && s.in.OfflineBlocks == 0 &&
 		!(o.v.kernelHas(e.Ino) && t.IsOpen(e.Ino)) && o.access(s, mayRead) == nil {
@@ -91,9 +130,19 @@ func (t *TreeCall) describeIn(o *op, e *treecall.Entry) (err error) {
 	return t.getXattrs(o, s, e)
 }
 
+// getOnlyName gives e the name of s. It fails unless there is exactly one.
+func (o *op) getOnlyName(s *inodeEdit, e *treecall.Entry) error {
+	if !lastLink(&s.in) {
+		return syscall.EMLINK
+	}
+	d, parent, name, err := o.firstBackref(s.lk, s.ino, 0, 0)
+	e.Parent, e.Pos, e.Name = parent, d.Pos, string(name)
+	return err
+}
+
 // getXattrs gives e the xattrs of s that the caller can list.
 func (t *TreeCall) getXattrs(o *op, s *inodeEdit, e *treecall.Entry) error {
-	var value []byte
+	value := o.val[:0]
 	for key, ok := format.KeyXattr(s.ino, 0, 0, 0), s.in.NextXattrID != 0; ok; key, ok = afterXattr(key) {
 		stored, err := o.nextXattr(s.lk, &key)
 		if notFound(err) {
@@ -103,10 +152,10 @@ func (t *TreeCall) getXattrs(o *op, s *inodeEdit, e *treecall.Entry) error {
 			return err
 		}
 		name := string(stored)
-		if tags, ok := format.ParseTags(name); ok && tags&format.TagHide != 0 {
+		switch tags, ok := format.ParseTags(name); {
+		case format.IsLaterSums(name), !t.isByNumber() && ok && tags&format.TagHide != 0:
 			continue
-		}
-		if !o.mayUseXattr(s, name, mayRead) {
+		case (!t.isByNumber() || isACLName(name)) && !o.mayUseXattr(s, name, mayRead):
 			return syscall.EOPNOTSUPP
 		}
 		x, start, err := o.findXattr(s.lk, s.ino, name)

@@ -24,7 +24,8 @@ func (t *TreeCall) readFiles(list []treecall.Entry) error {
 	}
 	buf := block.AlignedBuf(treecall.MaxFile)
 	defer block.FreeBuf(buf)
-	for len(files) > 0 {
+	inodes := make([]inodeEdit, min(len(files), maxReadRun))
+	for v := t.Volume; len(files) > 0; {
 		first := files[0]
 		end := func(e *treecall.Entry) uint64 { return e.Off + treecall.Room(e.Item.Size) - first.Off }
 		n := 1
@@ -32,15 +33,16 @@ func (t *TreeCall) readFiles(list []treecall.Entry) error {
 			end(files[n]) <= treecall.MaxFile {
 			n++
 		}
-		items := t.readRun(files[:n], buf)
+		err := t.readRun(files[:n], inodes, buf)
 		for i, e := range files[:n] {
-			rest := buf[e.Off-first.Off : end(e)] // must show neither other files nor what was cut off
-			if items[i].Mode == 0 {
+			if err != nil || t.isByNumber() && v.confirmVersion(t.Caller, e.Ino, e.Item.DataVersion) != nil {
 				e.Flags &^= treecall.HasData
-			} else {
+			}
+			rest := buf[e.Off-first.Off : end(e)] // must show neither other files nor what was cut off
+			if e.Flags&treecall.HasData != 0 {
 				rest = rest[e.Item.Size:]
-				if t.Volume.accessed(t.Caller, e.Ino, &items[i]) {
-					t.Volume.showAttributes(e.Ino)
+				if v.accessed(t.Caller, e.Ino, &inodes[i].in) {
+					v.showAttributes(e.Ino)
 				}
 			}
 			clear(rest)
@@ -53,15 +55,13 @@ func (t *TreeCall) readFiles(list []treecall.Entry) error {
 	return nil
 }
 
-// readRun reads files of one lock group into buf. It returns the items of those that it has read.
-func (t *TreeCall) readRun(files []*treecall.Entry, buf []byte) (items []format.Inode) {
+// readRun reads files of one lock group into buf, and their items into inodes.
+func (t *TreeCall) readRun(files []*treecall.Entry, inodes []inodeEdit, buf []byte) error {
 	o := t.Volume.start(t.Caller)
 	defer o.end()
-	defer o.forgetOps()
-	items = make([]format.Inode, len(files))
 	lk, err := o.lockRead(files[0].Ino)
 	if err != nil {
-		return items
+		return err
 	}
 	stripes := make([]uint16, 0, maxReadRun)
 	for _, e := range files {
@@ -72,32 +72,51 @@ func (t *TreeCall) readRun(files []*treecall.Entry, buf []byte) (items []format.
 		o.v.stripes[n].RLock()
 		defer o.v.stripes[n].RUnlock()
 	}
-	var ops []block.Op
+	o.ops = o.ops[:0]
 	for i, e := range files {
-		in := &items[i]
+		inodes[i] = inodeEdit{ino: e.Ino, lk: lk}
+		in := &inodes[i].in
 		if o.readInode(lk, e.Ino, in) != nil || !isReg(in) || in.OfflineBlocks > 0 || in.Size != e.Item.Size ||
 			in.DataVersion != e.Item.DataVersion ||
-			o.collectReads(lk, e.Ino, 0, blocksOf(in.Size), buf[e.Off-files[0].Off:]) != nil {
-			*in = format.Inode{}
-			continue
+			o.addReads(lk, e.Ino, 0, blocksOf(in.Size), buf[e.Off-files[0].Off:]) != nil {
+			e.Flags &^= treecall.HasData
 		}
-		ops = joinReads(ops, o.ops)
 	}
-	if len(ops) > 0 && o.v.data.Do(ops) != nil {
-		clear(items)
+	o.ops = joinReads(o.ops)
+	if err := o.doOps(); err != nil {
+		return err
 	}
-	return items
+	for i, e := range files {
+		if !o.matchesSums(&inodes[i], buf[e.Off-files[0].Off:][:e.Item.Size]) {
+			e.Flags &^= treecall.HasData // an ordinary read reports the damage, and has it healed
+		}
+	}
+	return nil
 }
 
-// joinReads appends reads into one buffer, and joins those of neighbours.
-func joinReads(ops, more []block.Op) []block.Op {
-	for _, x := range more {
-		if n := len(ops) - 1; n >= 0 && ops[n].Off+int64(len(ops[n].Buf)) == x.Off &&
-			cap(ops[n].Buf)-len(ops[n].Buf) == cap(x.Buf) {
-			ops[n].Buf = ops[n].Buf[:len(ops[n].Buf)+len(x.Buf)]
+// matchesSums reports whether the contents of a file have its read checksums, if there are any.
+func (o *op) matchesSums(s *inodeEdit, data []byte) bool {
+	isChecked, err := o.loadSums(s, 0, uint64(len(data)))
+	for i := 0; isChecked && len(data) > 0; i++ {
+		n := min(len(data), format.ChunkSize)
+		if o.sums[i] != 0 && o.sums[i] != max(format.ChunkSum(0, data[:n]), 1) {
+			return false
+		}
+		data = data[n:]
+	}
+	return err == nil
+}
+
+// joinReads joins reads into one buffer that are neighbours there and on the device.
+func joinReads(ops []block.Op) []block.Op {
+	joined := ops[:0]
+	for _, x := range ops {
+		if n := len(joined) - 1; n >= 0 && joined[n].Off+int64(len(joined[n].Buf)) == x.Off &&
+			cap(joined[n].Buf)-len(joined[n].Buf) == cap(x.Buf) {
+			joined[n].Buf = joined[n].Buf[:len(joined[n].Buf)+len(x.Buf)]
 		} else {
-			ops = append(ops, x)
+			joined = append(joined, x)
 		}
 	}
-	return ops
+	return joined
 }

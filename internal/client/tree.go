@@ -30,7 +30,7 @@ func (f File) treeCall(a treecall.Args, list []treecall.Entry, data []byte, fn f
 	var pin runtime.Pinner
 	defer pin.Unpin()
 	a.ListPtr, a.ListLen, a.ListRoom = address(&pin, buf[:]), uint32(len(request)), treecall.MaxList
-	a.DataPtr, a.DataLen = address(&pin, data), uint32(min(len(data), treecall.MaxData))
+	a.DataPtr, a.DataLen = address(&pin, data), uint32(len(data))
 	a.Fd = uint32(f.Fd)
 	arg, _ := binary.Append(nil, binary.LittleEndian, &a)
 	n, err := f.ioctl(treecall.Ioctl, arg)

@@ -87,7 +87,7 @@ func (c *Copier) update(files []*inode.File, r *env.Report) {
 }
 
 func (c *Copier) settle(files []*inode.File, r *env.Report) {
-	c.inodes.Settling(files, func(t *inode.Table, _ int, f *inode.File) { c.marked(f, t.Settle(f), r) })
+	c.inodes.SettleAll(files, func(f *inode.File, err error) { c.marked(f, err, r) })
 }
 
 func (c *Copier) marked(f *inode.File, err error, r *env.Report) {

@@ -4,6 +4,7 @@ package copier
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/internal/client"
 )
 
 const (
@@ -156,12 +158,14 @@ func addMember(w *container.Writer, it *item, read func(io.WriterAt) error) (*co
 
 func isSmall(it *item) bool { return it.withData && it.Size <= smallFile }
 
+func roomOf(it *item) int64 { return int64(client.WholeBlocks(it.Size)) }
+
 // nextGroup returns the items that are read ahead together, and the bytes of the small ones.
 func nextGroup(items []*item) (_ []*item, size int64) {
 	n := 0
 	for ; n < min(len(items), env.MaxTogether) && size <= readAhead-smallFile; n++ {
 		if isSmall(items[n]) {
-			size += items[n].Size
+			size += roomOf(items[n])
 		}
 	}
 	return items[:n], size
@@ -170,34 +174,37 @@ func nextGroup(items []*item) (_ []*item, size int64) {
 // readSmall reads the small files of a group, so that one that fails or changes costs nothing.
 // They share room, which has zeros.
 func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group []*item, room []byte) {
-	read := func(t *inode.Table, it *item) {
-		if int64(len(room)) < it.Size { // a file is read again
-			room = make([]byte, it.Size)
-		}
-		b := room[:it.Size]
-		room = room[it.Size:]
+	read := func(t *inode.Table, it *item, b []byte) {
 		it.err = r.read(ctx, t, from, it, layout.Buffer(b))
 		if it.err == nil {
 			it.data = b
 		}
 	}
-	inode.Together(r.inodes, group, func(t *inode.Table, _ int, it *item) {
-		if !isSmall(it) || it.input != nil {
-			return
-		}
+	online := slices.DeleteFunc(slices.Clone(group), func(it *item) bool { return !isSmall(it) || it.input != nil })
+	slices.SortFunc(online, func(x, y *item) int { return cmp.Compare(x.Ino, y.Ino) }) // as they often lie on the disk
+	offs, end := make([]int64, len(online)), int64(0)
+	for i, it := range online {
+		offs[i] = end
+		end += roomOf(it)
+	}
+	ask := func(i int, it *item) client.TreeEntry {
+		return client.AskData(it.Ino, it.DataVersion, it.Size, offs[i])
+	}
+	inode.Fetching(r.inodes, online, room, ask, func(t *inode.Table, i int, it *item) {
 		// A backup should not miss a log file because a line was added since it was examined.
-		read(t, it)
+		read(t, it, room[offs[i]:][:it.Size])
 		for try := 1; it.err == unix.ESTALE && r.purpose.reading().rereads && !it.isSparse && try < maxTries; try++ {
 			if !t.Refresh(it.File) || !isSmall(it) {
 				return
 			}
 			it.layout = layout.Whole(it.Size)
-			read(t, it)
+			read(t, it, make([]byte, it.Size))
 		}
 	})
 	for _, it := range group {
 		if isSmall(it) && it.input != nil {
-			read(r.inodes, it)
+			read(r.inodes, it, room[end:][:it.Size])
+			end += it.Size
 		}
 	}
 }

@@ -49,7 +49,7 @@ const (
 )
 
 const (
-	batchSize = 256
+	batchSize = env.MaxTogether
 	// MaxMetadata is how many bytes of its names, and of its user.* xattrs, are kept of an inode.
 	MaxMetadata = 16 << 20
 	// lightMetadata is the same for the inodes of a batch. Those with more are read one at a time.
@@ -122,10 +122,15 @@ func (t *Table) Each(inos []format.Ino, d Detail) iter.Seq2[*File, error] {
 		for batch := range slices.Chunk(inos, batchSize) {
 			seq, seqErr := t.volume.StableSeq()
 			results, p := make([]lightRead, len(batch)), t.newPaths()
-			Together(t, batch, func(t *Table, i int, ino format.Ino) {
+			seen := t.env.Now().UnixNano() // must not be later than the get
+			ask := func(_ int, ino format.Ino) client.TreeEntry { return client.AskInode(ino, d == Planning) }
+			Fetching(t, batch, nil, ask, func(t *Table, i int, ino format.Ino) {
 				r := &results[i]
 				if r.err = seqErr; r.err == nil {
 					r.file, r.names, r.err = t.read(ino, d, lightMetadata)
+				}
+				if r.err == nil {
+					r.file.Seen = seen
 				}
 			})
 			p.readAhead(results)

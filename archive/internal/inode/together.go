@@ -8,6 +8,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/format"
+	"scoutfs/internal/client"
 )
 
 // Together is [env.Together] with a table whose calls share requests.
@@ -19,11 +20,51 @@ func Together[T any](t *Table, list []T, fn func(t *Table, i int, x T)) {
 	})
 }
 
+var requests = sync.Pool{New: func() any { return new([env.MaxTogether]client.TreeEntry) }}
+
+// Fetching is [Together] for at most [env.MaxTogether] elements. On a real mount, one tree call
+// first gets what ask returns for them: see [client.Mount.Fetching].
+func Fetching[T any](t *Table, list []T, data []byte, ask func(i int, x T) client.TreeEntry,
+	fn func(t *Table, i int, x T)) {
+	m, ok := t.volume.(*client.Mount)
+	if !ok {
+		Together(t, list, fn)
+		return
+	}
+	entries, tables := requests.Get().(*[env.MaxTogether]client.TreeEntry), make([]Table, len(list))
+	defer requests.Put(entries)
+	for i, x := range list {
+		entries[i] = ask(i, x)
+	}
+	m.Fetching(entries[:len(list)], data, func(v *client.Fetched, i int) {
+		tables[i] = *t
+		tables[i].volume = v
+		fn(&tables[i], i, list[i])
+	})
+}
+
 // Volume returns the volume through which the table makes its calls.
 func (t *Table) Volume() env.Volume { return t.volume }
 
 // Settling is [Together] for a function that calls [Table.Settle] for its file.
 func (t *Table) Settling(files []*File, fn func(t *Table, i int, f *File)) {
+	t.lockEach(files, func(t *Table, first int, part []*File) {
+		Together(t, part, func(t *Table, i int, f *File) { fn(t, first+i, f) })
+	})
+}
+
+// SettleAll calls [Table.Settle] for each file, and passes the result to done.
+func (t *Table) SettleAll(files []*File, done func(*File, error)) {
+	ask := func(_ int, f *File) client.TreeEntry { return client.AskInode(f.Ino, true) }
+	t.lockEach(files, func(t *Table, _ int, part []*File) {
+		Fetching(t, part, nil, ask, func(t *Table, _ int, f *File) { done(f, t.Settle(f)) })
+	})
+}
+
+// lockEach calls fn for some files at a time, with their locks held.
+func (t *Table) lockEach(files []*File, fn func(t *Table, first int, part []*File)) {
+	own := *t
+	own.isSettling = true
 	size := env.MaxTogether
 	if t.volume.MayWait() { // a file that an application keeps locked must not keep the others
 		size = 1
@@ -31,10 +72,7 @@ func (t *Table) Settling(files []*File, fn func(t *Table, i int, f *File)) {
 	for first := 0; first < len(files); first += size {
 		part := files[first:min(first+size, len(files))]
 		unlock := t.settling.lock(part...)
-		Together(t, part, func(t *Table, i int, f *File) {
-			t.isSettling = true
-			fn(t, first+i, f)
-		})
+		fn(&own, first, part)
 		unlock()
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"iter"
+	"slices"
 	"strconv"
 	"syscall"
 
@@ -26,7 +27,7 @@ const (
 
 // Limits of one call.
 const (
-	MaxData   = 4 << 20  // bytes of the data buffer
+	MaxData   = 4 << 20  // bytes of the data buffer that a call with paths uses
 	MaxFile   = 1 << 20  // bytes of a file whose data is in that buffer
 	MaxList   = 1 << 20  // bytes of all encoded entries
 	MaxXattrs = 16 << 10 // bytes of the encoded xattrs of an entry
@@ -52,7 +53,8 @@ const (
 	StopAtError  Options = 1 << iota // a put tries no entry after one that has failed
 	OnlyWritable                     // a removal leaves what the caller has no permission to write
 	// ByNumber is for archive software, and needs the capabilities of INODE_CALL. Entries then have
-	// inode numbers instead of paths, and a put makes them as [format.OpRecreate] does.
+	// inode numbers instead of paths, and a put makes them as [format.OpRecreate] does. A get
+	// returns inodes that have one name, with Parent and with hidden xattrs.
 	ByNumber
 )
 
@@ -76,7 +78,10 @@ const (
 
 	// HasData in the reply to a get says that the contents of a regular file are in the data
 	// buffer. Otherwise the caller has to open the file.
+	// A get by number asks with it for the contents of Item.Size and Item.DataVersion, and for
+	// nothing else. These files must lie side by side in the buffer.
 	HasData
+	ShowVersion // a get by number shows the data version, as [format.StatVersion] does
 )
 
 // Entry is a name with its inode.
@@ -183,6 +188,9 @@ func Parse(list []Entry, b []byte) (_ []Entry, ok bool) {
 			}
 			parts[i] = b[:word(i)]
 			b = b[word(i):]
+		}
+		if len(list) == cap(list) {
+			list = slices.Grow(list, 1+len(b)/headSize)
 		}
 		list = append(list, Entry{
 			Dir: string(parts[0]), Name: string(parts[1]), Target: string(parts[2]),
