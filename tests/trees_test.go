@@ -10,13 +10,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/hanwen/go-fuse/v2/fs"
+	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/test/testenv"
 )
 
-// treeShorthands adds to [archiveShorthands]. "same A B" compares two trees, and U runs a command as a
-// user. "both SCRIPT" runs a failing script in gnu and in ours, and compares its causes and its results.
+// treeShorthands adds to [archiveShorthands]. "same A B" compares two trees, and U runs a command
+// as a user. "both SCRIPT" runs a failing script in gnu and in ours, and compares its causes and
+// its results.
 const treeShorthands = `
 same() { alike <(cd $1; describe .) <(cd $2; describe .); alike <(sums $1) <(sums $2); }
 sums() { cd $1; find . -type f -print0 | sort -z | xargs -0 cksum; }
@@ -91,7 +94,8 @@ func TestTreeCommandsGainNoRight(t *testing.T) {
 	c.allowed(1000, bin+" rm -r mine; ls", "d")
 }
 
-// TestTreeCommandsAreSeen: both kernels have cached the names and their absence before each command.
+// TestTreeCommandsAreSeen: both kernels have cached the names and their absence before each
+// command.
 func TestTreeCommandsAreSeen(t *testing.T) {
 	v := newVolume(t).mount()
 	other := v.newPeer("").mount()
@@ -110,7 +114,8 @@ func TestTreeCommandsAreSeen(t *testing.T) {
 		for m in . ` + other.mnt + `; do test ! -e $m/t/d2/aaa -a -z "$(ls $m/t)"; done`)
 }
 
-// TestTreeCommandsAfterPowerCuts mounts what a cut leaves at several moments of a copy, and repeats it.
+// TestTreeCommandsAfterPowerCuts mounts what a cut leaves at several moments of a copy, and repeats
+// it.
 func TestTreeCommandsAfterPowerCuts(t *testing.T) {
 	for _, kind := range []string{"volume", "ext4"} {
 		t.Run(kind, func(t *testing.T) { cutCopies(t, kind == "ext4") })
@@ -248,4 +253,30 @@ func TestTarStaysInside(t *testing.T) {
 		for name in ../beside/f up/f up/new abs/f abs/d/new; do tar -Prf ../tar -C ../parts --xform "s|f|$name|" f; done
 		refuses "'up/new': a symbolic link" scoutfs tar -xf ../tar -C in
 		same ../want beside; says new cat in/f; lacks hide scoutfs list-hidden-xattrs in/f`)
+}
+
+// TestTreeCommandsWithoutTmpfile copies to a file system on which each file needs a name, as on
+// NFS.
+func TestTreeCommandsWithoutTmpfile(t *testing.T) {
+	v := newVolume(t).mount()
+	v.trees(`many t 2 3; ln t/d1/aaa t/link; mkdir ../to; mkfifo ../pipe`)
+	root, err := fs.NewLoopbackRoot(t.TempDir())
+	noError(t, "loopback", err)
+	server, err := fs.Mount(v.on("../to"), root, &fs.Options{MountOptions: fuse.MountOptions{DirectMountStrict: true}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { noError(t, "umount", server.Unmount()) }()
+	v.trees(`
+		scoutfs cp ../pipe ../to/link & exec 3>../pipe; head -c 3000000 /dev/zero >&3; kill -9 $!; wait $! || true
+		says '^.scoutfs-part-' ls -A ../to; test ! -e ../to/link
+		scoutfs cp -auT t ../to; same t ../to`)
+}
+
+func TestTreeCommandsOnTerminal(t *testing.T) {
+	newVolume(t).mount().trees(`
+		many ../src 2 3; chown -R 1000 ../src .; chmod 444 ../src/d1/aab
+		says 'cp: 1 file' U script -qec 'scoutfs cp -a ../src t' /dev/null
+		says "write-protected 't/d1/aab'" U script -qec 'scoutfs rm -r t' /dev/null <<<n
+		test "$(find t | xargs)" = 't t/d1 t/d1/aab'`)
 }

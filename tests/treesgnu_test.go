@@ -142,7 +142,8 @@ func treeLines(t *testing.T, top string) (lines []string) {
 func expectSameLines(t *testing.T, what string, want, got []string) {
 	t.Helper()
 	only := func(a, b []string) string {
-		return strings.Join(slices.DeleteFunc(slices.Clone(a), func(s string) bool { return slices.Contains(b, s) }), "\n")
+		a = slices.DeleteFunc(slices.Clone(a), func(s string) bool { return slices.Contains(b, s) })
+		return strings.Join(a, "\n")
 	}
 	if !slices.Equal(want, got) {
 		t.Errorf("%s: missing:\n%.700s\nunexpected:\n%.700s", what, only(want, got), only(got, want))
@@ -245,10 +246,12 @@ func compareWithGNU(v, other *volume, seed, number uint64, s treeScript) {
 		results[side] = lines
 		failures[side] = append(failuresIn(out), fmt.Sprint(err))
 		if s.quirk != "" {
-			failures[side] = slices.DeleteFunc(failuresIn(out), func(f string) bool { return strings.HasSuffix(f, s.quirk) })
+			failures[side] = slices.DeleteFunc(failuresIn(out),
+				func(f string) bool { return strings.HasSuffix(f, s.quirk) })
 		}
 	}
-	// Where both fail, ours keeps an old file that GNU has removed, and packs an unreadable directory.
+	// Where both fail, ours keeps an old file that GNU has removed, and packs an unreadable
+	// directory.
 	results[1] = slices.DeleteFunc(results[1], func(line string) bool {
 		path, _, _ := strings.Cut(line, " ")
 		below := failedPath.FindString(path)

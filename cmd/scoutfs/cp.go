@@ -80,7 +80,7 @@ func addCopyOptions(c *cobra.Command, o *trees.CopyOptions) {
 		return func(list string) error {
 			for word := range strings.SplitSeq(list, ",") {
 				if preserved[word] == 0 {
-					return fmt.Errorf("choose among mode, ownership, timestamps, links, xattr and all: %w", syscall.EINVAL)
+					return fmt.Errorf("write mode, ownership, timestamps, links, xattr or all: %w", syscall.EINVAL)
 				}
 				fn(preserved[word])
 			}

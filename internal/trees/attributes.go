@@ -86,7 +86,8 @@ func attributesOf(dev uint64, t *treecall.Entry) attributes {
 	a := attributes{
 		id: inodeID{dev, uint64(t.Ino)}, mode: s.Mode, uid: s.UID, gid: s.GID, nlink: s.Nlink, rdev: s.Rdev,
 		size: s.Size, isSparse: s.Allocated < s.Size,
-		atime: unix.Timespec{Sec: s.Atime[0], Nsec: s.Atime[1]}, mtime: unix.Timespec{Sec: s.Mtime[0], Nsec: s.Mtime[1]},
+		atime: unix.Timespec{Sec: s.Atime[0], Nsec: s.Atime[1]},
+		mtime: unix.Timespec{Sec: s.Mtime[0], Nsec: s.Mtime[1]},
 	}
 	for name, value := range t.Xattrs.All() {
 		a.xattrs = append(a.xattrs, xattr{name, value})

@@ -63,8 +63,8 @@ func (c *contents) prepare() {
 // setDirect switches direct I/O on or off. A file system without it keeps using its cache.
 func setDirect(fd, flag int) { _, _ = unix.FcntlInt(uintptr(fd), unix.F_SETFL, flag) }
 
-// move repeats pread or pwrite until all of b is done, or the file ends. A pipe needs the call without
-// an offset, and direct I/O can refuse the last bytes of a file.
+// move repeats pread or pwrite until all of b is done, or the file ends. A pipe needs the call
+// without an offset, and direct I/O can refuse the last bytes of a file.
 func move(fd int, b []byte, off int64, at func(int, []byte, int64) (int, error), next func(int, []byte) (int, error)) (
 	done int, _ error,
 ) {

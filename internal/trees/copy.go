@@ -67,7 +67,8 @@ func isDirectory(path string) bool {
 	return a.isDir()
 }
 
-// place returns the directory that gets the copies, and the name of the copy if the target gives it.
+// place returns the directory that gets the copies, and the name of the copy if the target gives
+// it.
 func (o *CopyOptions) place(paths []string, target string) (dir, name string, _ error) {
 	flags := 0
 	if o.OntoTarget {

@@ -54,8 +54,8 @@ func (d *draft) create(dir int, mode uint32) (err error) {
 	})
 }
 
-// makeTemporary calls create with a temporary name. A repeated command chooses the same name, and so
-// removes what a killed one has left.
+// makeTemporary calls create with a temporary name. A repeated command chooses the same name, and
+// so removes what a killed one has left.
 func (d *draft) makeTemporary(dir int, create func(name string) error) error {
 	_, name := split(d.path)
 	name = fmt.Sprintf(".scoutfs-part-%d-%016x", os.Geteuid(), xxhash.Sum64String(name))
@@ -74,6 +74,13 @@ func (s *treeSink) submit(d *draft, waits bool) {
 	if !waits {
 		s.publish(d, nil)
 		return
+	}
+	if len(s.drafts.list) == fewDrafts {
+		// Linux waits some milliseconds whenever the table of descriptors grows, so it grows only
+		// once.
+		if fd, err := unix.FcntlInt(uintptr(s.cursor.top), unix.F_DUPFD_CLOEXEC, draftLimit()); err == nil {
+			unix.Close(fd)
+		}
 	}
 	if s.drafts.paths == nil {
 		s.drafts.paths = map[string]bool{}

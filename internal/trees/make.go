@@ -3,7 +3,6 @@
 package trees
 
 import (
-	"cmp"
 	"errors"
 	"math"
 
@@ -85,8 +84,8 @@ func (s *treeSink) makeDraft(d *draft) error {
 
 var errSame = errors.New("it is the same file as its source")
 
-// isLinkTo reports whether the entry is a symbolic link that leads to an inode. It must not take the
-// place of that inode.
+// isLinkTo reports whether the entry is a symbolic link that leads to an inode. It must not take
+// the place of that inode.
 func (e *entry) isLinkTo(old *attributes) bool {
 	if !e.isSymlink() {
 		return false
@@ -112,7 +111,10 @@ func (s *treeSink) makeDir(e *entry, dir int, name string) error {
 		case !s.isTar:
 			return unix.ENOTDIR
 		}
-		err = cmp.Or(unix.Unlinkat(dir, name, 0), unix.Mkdirat(dir, name, s.firstMode(e)&0o7777))
+		if err := unix.Unlinkat(dir, name, 0); err != nil {
+			return err
+		}
+		err = unix.Mkdirat(dir, name, s.firstMode(e)&0o7777)
 		s.cursor.closeFrom(0)
 	}
 	if err == nil {
@@ -143,7 +145,8 @@ func (s *treeSink) makeNode(d *draft, dir int) error {
 	return nil
 }
 
-// makeFile makes a regular file. If it overwrites one, the result is that of writing into that file.
+// makeFile makes a regular file. If it overwrites one, the result is that of writing into that
+// file.
 func (s *treeSink) makeFile(d *draft, dir int, name string, overwrites bool) error {
 	c, err := s.opener.open(d.entry)
 	if err != nil {

@@ -29,8 +29,8 @@ type opener struct {
 	recalled  int // the position in the walk up to which files were recalled
 }
 
-// open returns the contents of a regular file. The file may have changed since the walk, so the entry
-// gets the attributes that belong to these contents.
+// open returns the contents of a regular file. The file may have changed since the walk, so the
+// entry gets the attributes that belong to these contents.
 func (o *opener) open(e *entry) (*contents, error) {
 	if e.data != nil || e.stream != nil {
 		return &contents{entry: e, fd: -1, spans: []span{{0, e.size}}}, nil
@@ -102,7 +102,7 @@ func (o *opener) recall(first *entry, fd int) {
 		result := make(chan error) // the archiver cannot run on a locked thread
 		go func() { result <- o.observer.Recall(list) }()
 		if err := <-result; err != nil {
-			o.observer.Warn(fmt.Errorf("waiting for each released file in turn, since a joint recall has failed: %w", err))
+			o.observer.Warn(fmt.Errorf("a joint recall has failed, so each file is awaited in turn: %w", err))
 		}
 	}
 }

@@ -57,11 +57,16 @@ func Pack(w io.Writer, paths []string, options TarOptions, o Observer) error {
 		}
 		all.sources = append(all.sources, &source{path: p, name: name, prefix: name})
 	}
-	s := &tarSink{o, options, bufio.NewWriterSize(w, 256<<10), opener{selection: all, observer: o}, map[inodeID]string{}}
+	s := &tarSink{
+		Observer: o, TarOptions: options, out: bufio.NewWriterSize(w, 256<<10),
+		opener: opener{selection: all, observer: o}, names: map[inodeID]string{},
+	}
 	defer s.opener.close()
-	err := transfer(all.fill, s.take)
+	if err := transfer(all.fill, s.take); err != nil {
+		return err
+	}
 	s.pad(2 * pax.BlockSize)
-	return cmp.Or(err, s.out.Flush())
+	return s.out.Flush()
 }
 
 func (s *tarSink) take(b batch) error {
@@ -156,7 +161,8 @@ func (s *tarSink) addFile(e *entry) error {
 	return err
 }
 
-// beginFile writes the header, and the map of a file with holes. It returns how many bytes must follow.
+// beginFile writes the header, and the map of a file with holes. It returns how many bytes must
+// follow.
 func (s *tarSink) beginFile(c *contents) (size int64, _ error) {
 	h := s.header(c.entry)
 	if len(c.spans) == 1 && c.spans[0].start == 0 {

@@ -77,8 +77,9 @@ func (v volumes) has(dev uint64, fd int) bool {
 	return v[dev]
 }
 
-// cursor opens the directories below a top one name at a time, and keeps those of the last path open.
-// So paths can have any length, and a symbolic link that takes a directory's place leads nowhere.
+// cursor opens the directories below a top one name at a time, and keeps those of the last path
+// open. So paths can have any length, and a symbolic link that takes a directory's place leads
+// nowhere.
 type cursor struct {
 	top           int
 	followsAll    bool

@@ -138,7 +138,8 @@ func (s *treeSink) put(b batch, convert func(*entry, *treecall.Entry) bool) []bo
 	var places []int
 	for i, e := range b.entries {
 		dir, name := split(e.path)
-		s.calls = append(s.calls[:len(places)], treecall.Entry{Dir: dir, Name: name, Target: e.target, Off: uint64(e.off)})
+		s.calls = append(s.calls[:len(places)],
+			treecall.Entry{Dir: dir, Name: name, Target: e.target, Off: uint64(e.off)})
 		if name != "." && convert(e, &s.calls[len(places)]) {
 			places = append(places, i)
 		}
@@ -180,8 +181,8 @@ func (s *treeSink) completion(e *entry, t *treecall.Entry) bool {
 	return true
 }
 
-// finalMode returns the mode for an inode whose mode is kept. As with cp, a directory keeps the bits
-// 07000 that it has now, unless the original has some. So a group's tree stays set-group-id.
+// finalMode returns the mode for an inode whose mode is kept. As with cp, a directory keeps the
+// bits 07000 that it has now, unless the original has some. So a group's tree stays set-group-id.
 func (s *treeSink) finalMode(original, now uint32) uint32 {
 	if original&(unix.S_IFMT|0o7000) == unix.S_IFDIR && !s.isTar {
 		return original | now&0o7000
@@ -215,11 +216,13 @@ func (s *treeSink) addAttributes(e *entry, t *treecall.Entry) bool {
 			t.Flags |= treecall.SetAtime
 		}
 	}
-	return !slices.ContainsFunc(e.xattrs, func(x xattr) bool { return s.Keep.covers(x) && !t.Xattrs.Add(x.name, x.value) })
+	return !slices.ContainsFunc(e.xattrs, func(x xattr) bool {
+		return s.Keep.covers(x) && !t.Xattrs.Add(x.name, x.value)
+	})
 }
 
-// firstMode returns the mode with which an entry is made. Other users get no access before the owner
-// and the ACL are right.
+// firstMode returns the mode with which an entry is made. Other users get no access before the
+// owner and the ACL are right.
 func (s *treeSink) firstMode(e *entry) uint32 {
 	mode := e.mode &^ 0o7000
 	switch {
@@ -257,15 +260,17 @@ func (s *treeSink) madeDir(e *entry) {
 	}
 }
 
-// finishDirs gives directories their attributes, each before its parent. If a path occurs twice, its
-// last entry counts.
+// finishDirs gives directories their attributes, each before its parent. If a path occurs twice,
+// its last entry counts.
 func (s *treeSink) finishDirs(dirs []*entry) {
 	s.settle()
 	key := func(e *entry) string { return strings.TrimPrefix(e.path+"/", "./") }
 	slices.Reverse(dirs)
 	slices.SortStableFunc(dirs, func(a, b *entry) int { return strings.Compare(key(b), key(a)) })
 	dirs = slices.CompactFunc(dirs, func(a, b *entry) bool { return a.path == b.path })
-	dirs = slices.DeleteFunc(dirs, func(e *entry) bool { return s.Keep&KeepAll&^KeepLinks == 0 && e.lent == 0 && !e.isOld })
+	if s.Keep&KeepAll == 0 {
+		dirs = slices.DeleteFunc(dirs, func(e *entry) bool { return e.lent == 0 && !e.isOld })
+	}
 	for part := range slices.Chunk(dirs, batchEntries) {
 		for i, isDone := range s.put(batch{entries: part}, s.completion) {
 			if !isDone {

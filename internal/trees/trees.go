@@ -7,9 +7,9 @@
 //	                       +-- batches --+
 //	tarSource (a stream) --+             +--> tarSink
 //
-// A source and its sink run at the same time. Ordinary system calls define all results, and give all
-// errors. The tree calls of a volume are only a shortcut: whatever they do not do, for any reason,
-// takes the ordinary way.
+// A source and its sink run at the same time. Ordinary system calls define all results, and give
+// all errors. The tree calls of a volume are only a shortcut: whatever they do not do, for any
+// reason, takes the ordinary way.
 package trees
 
 import (

@@ -58,7 +58,8 @@ func into(dir string) TarOptions {
 	return TarOptions{Dir: dir, CopyOptions: CopyOptions{Keep: KeepMode | KeepTimes}}
 }
 
-// TestUnpackStaysInside extracts random members whose names and links point at a neighbouring directory.
+// TestUnpackStaysInside extracts random members whose names and links point at a neighbouring
+// directory.
 func TestUnpackStaysInside(t *testing.T) {
 	rng := rand.New(rand.NewPCG(testenv.Seed(t), 0))
 	top := t.TempDir()
@@ -75,7 +76,8 @@ func TestUnpackStaysInside(t *testing.T) {
 		members := make([]tar.Header, 12)
 		for i := range members {
 			members[i] = tar.Header{
-				Typeflag: types[rng.IntN(len(types))], Name: names[rng.IntN(len(names))], Linkname: names[rng.IntN(len(names))],
+				Typeflag: types[rng.IntN(len(types))],
+				Name:     names[rng.IntN(len(names))], Linkname: names[rng.IntN(len(names))],
 			}
 		}
 		dir := fmt.Sprint(top, "/", i)

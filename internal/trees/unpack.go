@@ -33,8 +33,8 @@ type tarSource struct {
 	ids     map[[2]string]int64 // the numbers of users and groups; -1 if the host knows none
 }
 
-// Unpack extracts a stream as tar -x does. It changes nothing outside of the directory. It returns an
-// error if it cannot read the whole stream.
+// Unpack extracts a stream as tar -x does. It changes nothing outside of the directory. It returns
+// an error if it cannot read the whole stream.
 func Unpack(r io.Reader, options TarOptions, o Observer) (err error) {
 	defer holdSignals()()
 	s, err := openSink(options.Dir, options.CopyOptions, o)
@@ -59,7 +59,7 @@ func Unpack(r io.Reader, options TarOptions, o Observer) (err error) {
 	case nil: // the writer of a pipe must get rid of its padding
 		_, _ = in.Discard(1 << 20)
 	case tar.ErrHeader, io.ErrUnexpectedEOF, io.EOF:
-		return errors.New("the input is cut off, damaged or no tar stream; if it is compressed, decompress it in a pipe")
+		return errors.New("the input is cut off, damaged or no tar stream; decompress a compressed one in a pipe")
 	}
 	return err
 }
@@ -85,7 +85,8 @@ func (t *tarSource) run() error {
 // pass gives the sink an entry with its contents, after the directories that it needs.
 func (t *tarSource) pass(e *entry) error {
 	if dir, _ := split(e.path); !t.dirs[dir] {
-		_ = t.pass(&entry{path: dir, isImplied: true, attributes: attributes{mode: unix.S_IFDIR | 0o777}}) // it reads nothing
+		implied := &entry{path: dir, isImplied: true, attributes: attributes{mode: unix.S_IFDIR | 0o777}}
+		_ = t.pass(implied) // it reads nothing
 	}
 	if e.isDir() {
 		t.dirs[e.path] = true
@@ -129,7 +130,8 @@ func safePath(name string) (string, error) {
 	return path.Clean(strings.Clone(strings.TrimLeft(name, "/"))), nil
 }
 
-// inodeTypes has the type of inode for each type of member. D is a directory of an incremental dump.
+// inodeTypes has the type of inode for each type of member. D is a directory of an incremental
+// dump.
 var inodeTypes = map[byte]uint32{
 	tar.TypeReg: unix.S_IFREG, tar.TypeCont: unix.S_IFREG, tar.TypeGNUSparse: unix.S_IFREG, tar.TypeLink: unix.S_IFREG,
 	tar.TypeDir: unix.S_IFDIR, 'D': unix.S_IFDIR, tar.TypeSymlink: unix.S_IFLNK,
@@ -139,8 +141,10 @@ var inodeTypes = map[byte]uint32{
 func (t *tarSource) entryOf(h *tar.Header) (_ *entry, err error) {
 	e := &entry{attributes: attributes{
 		mode: inodeTypes[h.Typeflag] | uint32(h.Mode&0o7777), uid: uint32(h.Uid), gid: uint32(h.Gid), size: h.Size,
-		rdev: unix.Mkdev(uint32(h.Devmajor), uint32(h.Devminor)), atime: timespec(h.AccessTime), mtime: timespec(h.ModTime),
-		isSparse: h.Typeflag == tar.TypeGNUSparse || h.PAXRecords["GNU.sparse.realsize"]+h.PAXRecords["GNU.sparse.size"] != "",
+		rdev:  unix.Mkdev(uint32(h.Devmajor), uint32(h.Devminor)),
+		atime: timespec(h.AccessTime), mtime: timespec(h.ModTime),
+		isSparse: h.Typeflag == tar.TypeGNUSparse ||
+			h.PAXRecords["GNU.sparse.realsize"]+h.PAXRecords["GNU.sparse.size"] != "",
 	}}
 	switch e.path, err = safePath(h.Name); {
 	case err != nil:

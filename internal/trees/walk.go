@@ -204,8 +204,8 @@ func (w *walker) get(dir *entry, pos uint64, found func(*entry)) (next uint64, _
 	return next, nil
 }
 
-// inspect fills an entry by ordinary calls, or reports why it cannot. If it does not get the contents
-// of a file, the sink tries again.
+// inspect fills an entry by ordinary calls, or reports why it cannot. If it does not get the
+// contents of a file, the sink tries again.
 func (w *walker) inspect(e *entry, dir int, name string, seemsRegular bool) (ok bool) {
 	room := w.room()
 	var fd int
