@@ -211,7 +211,7 @@ perf-programs: build
 # .ci/run has these among all other tests.
 perf-counts:
 	$(GO) test -vet=off -run '^Test(Counts|ColdCounts|FdatasyncCosts|Pieces)$$' ./internal/test/sim ./volume ./iouring
-	@if [ "$$(id -u)" = 0 ]; then $(MAKE) --no-print-directory system RUN='^Test(Requests|ZeroCopyCounts)$$$$'; \
+	@if [ "$$(id -u)" = 0 ]; then $(MAKE) --no-print-directory system RUN='^Test(Requests|TreeRequests|ZeroCopyCounts)$$$$'; \
 	  else echo "perf-ci: NOT COUNTED: the FUSE requests, which need root"; fi
 
 cover: ## coverage of the unit tests
