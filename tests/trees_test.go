@@ -84,8 +84,8 @@ func TestTreeCommandsGainNoRight(t *testing.T) {
 		scoutfs cp -a ours/covered ../over; same $src/d ../over/d
 		scoutfs cp -ax ours/covered ../beside; test -z "$(ls ../beside/d)"
 		umount {gnu,ours}/covered/d; test "$(cat ours/covered/d/*)" = $'old\nold'
-		touch used; setfattr -n scoutfs.totl.q.7.1000.0 -v 9 used; sync .
-		scoutfs quota-add -p . -r '1 7,L,- 0,U,- 0,L,- I 1 -'
+		mkdir -m 777 spare; touch used; setfattr -n scoutfs.totl.q.7.1000.0 -v 9 used; sync .
+		scoutfs quota-add -p . -r '1 7,L,- 0,U,- 0,L,- I 1 -'; soon refuses quota U mktemp -p spare
 		both 'U $S cp -r $src/d quota'; scoutfs quota-wipe -p .`)
 	c := newContainer(t, v.on("ours/box"))
 	c.allowed(1000, bin+" cp -a d mine; "+bin+" tar -c d | "+bin+" tar -x -C mine; cat mine/d/a", "old")
@@ -241,6 +241,7 @@ func TestTreeCommandsOptions(t *testing.T) {
 		$S rm -r . || $S rm -r d/sub/.. || $S rm d || $S rm '' || $S rm -r dirlink/
 		$S tar -cf t e/ d/../f; $S tar -xvf t -C empty; echo x > f; $S tar -xf t --skip-old-files; rm t; $S tar -xf f
 		chmod 4755 f; tar -cf t f d/g; tar -rf t -C e f; $S tar -xf t -C empty; rm t
+		tar -cf t d e; touch empty/d; ln -s ../d empty/e; $S tar -xf t -C empty; rm t
 		END`)
 }
 
@@ -255,6 +256,12 @@ func TestTarStaysInside(t *testing.T) {
 		same ../want beside; says new cat in/f; lacks hide scoutfs list-hidden-xattrs in/f`)
 }
 
+type noTmpfile struct{ fuse.RawFileSystem }
+
+func (noTmpfile) Tmpfile(<-chan struct{}, *fuse.CreateIn, *fuse.CreateOut) fuse.Status {
+	return fuse.ENOSYS
+}
+
 // TestTreeCommandsWithoutTmpfile copies to a file system on which each file needs a name, as on
 // NFS.
 func TestTreeCommandsWithoutTmpfile(t *testing.T) {
@@ -262,10 +269,12 @@ func TestTreeCommandsWithoutTmpfile(t *testing.T) {
 	v.trees(`many t 2 3; ln t/d1/aaa t/link; mkdir ../to; mkfifo ../pipe`)
 	root, err := fs.NewLoopbackRoot(t.TempDir())
 	noError(t, "loopback", err)
-	server, err := fs.Mount(v.on("../to"), root, &fs.Options{MountOptions: fuse.MountOptions{DirectMountStrict: true}})
+	server, err := fuse.NewServer(noTmpfile{fs.NewNodeFS(root, &fs.Options{})}, v.on("../to"),
+		&fuse.MountOptions{DirectMountStrict: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+	go server.Serve()
 	defer func() { noError(t, "umount", server.Unmount()) }()
 	v.trees(`
 		scoutfs cp ../pipe ../to/link & exec 3>../pipe; head -c 3000000 /dev/zero >&3; kill -9 $!; wait $! || true

@@ -33,6 +33,7 @@ type grower struct {
 	rng      *rand.Rand
 	user     int  // owns most entries
 	isSource bool // only a source has hard links and special files, and old times of directories
+	script   string
 	files    []string
 }
 
@@ -51,10 +52,12 @@ func (g *grower) dir(path string, depth int) {
 		path := path + "/" + string(name)
 		switch n := g.rng.IntN(20); {
 		case n < 3:
+		case n == 3 && strings.Contains(g.script, "tar -x") && g.isSource != (i < 3):
+			// If GNU tar cannot replace a file by a directory, it gives the file that mode.
 		case depth < 2 && (i < 3) == (n != 3):
 			g.dir(path, depth+1)
 			g.decorate(path, true, oneOf[uint32](g.rng, 0o755, 0o755, 0o777, 0o1777, 0o2775, 0o700, 0o555, 0o711))
-		case n == 4:
+		case n == 4 && (g.isSource || !strings.Contains(g.script, "cp -an")): // GNU overlooks a dangling link
 			g.ok(errors.Join(os.Symlink("nowhere", path), os.Lchown(path, g.user, 50)))
 			g.age(path)
 		case n == 5 && g.isSource:
@@ -94,10 +97,13 @@ func (g *grower) decorate(path string, isDir bool, mode uint32) {
 		// give xattrs to a read-only file.
 		fits := isDir || mode != 0o444 && !strings.HasSuffix(name, "default") && (g.isSource || name != "trusted.b")
 		if g.rng.IntN(6) == 0 && fits {
-			value, err := pax.ParseACL("u::rwx,g::rx,m::rwx,o::rx,u:some:"+oneOf(g.rng, "rwx", "rx", "-"),
+			value, err := pax.ParseACL("u::rwx,g::rx,m::rwx,o::rwx,u:some:"+oneOf(g.rng, "rwx", "rx", "-"),
 				func(_, _ string) (uint32, error) { return 1000 + g.rng.Uint32N(2), nil })
 			g.ok(errors.Join(err, unix.Setxattr(path, name, value, 0)))
 		}
+	}
+	if !isDir && !g.isSource {
+		mode &= 0o777 // GNU cp can leave the other bits on a file that it overwrites
 	}
 	g.ok(unix.Chmod(path, mode))
 	if g.isSource || !isDir {
@@ -190,7 +196,7 @@ var treeScripts = []treeScript{
 	{"$S cp -a src dst/new", ""}, {"$S cp -aT src dst", ""}, {"$S rm -r src dst", ""},
 	{"$S tar -xpf ../full.tar --acls $X", ""}, {"$S tar -cf ../made.tar $X src", ""},
 	{"$S cp -r src dst/new", ""}, {"$S cp -rp src dst/new", ""}, {"$S cp -rT src dst", ""},
-	{"$S cp -auT src dst", "is a directory"}, {"$S cp -an src/* dst", "no such file or directory"},
+	{"$S cp -auT src dst", "is a directory"}, {"$S cp -an src/* dst", ""},
 	{"$S cp -afT src dst", ""}, {"$S cp -aT --remove-destination src dst", ""},
 	{"$S rm -f src/*/* missing", ""}, {"$S tar -xf ../plain.tar", ""},
 }
@@ -218,10 +224,11 @@ func compareWithGNU(v, other *volume, seed, number uint64, s treeScript) {
 	var before []string
 	for side, variables := range []string{"S= X='" + keepAll + "'", "X= S=" + bin} {
 		top := fmt.Sprintf("%d-%d-%d/top", seed, number, side)
-		g := grower{t: t, rng: rand.New(rand.NewPCG(treeSeed, 0)), user: user}
+		g := grower{t: t, rng: rand.New(rand.NewPCG(treeSeed, 0)), user: user, script: script}
 		g.ok(os.MkdirAll(other.on(top), 0o755))
 		g.dir(other.on(top+"/dst"), 0)
 		g.decorate(other.on(top+"/dst"), true, oneOf[uint32](g.rng, 0o777, 0o2777, 0o1777))
+		_ = unix.Removexattr(other.on(top+"/dst"), "system.posix_acl_access") // it could shut the user out
 		g.isSource = true
 		g.dir(other.on(top+"/src"), 0)
 		g.ok(errors.Join(os.Chmod(other.on(top), 0o777), os.Chmod(other.on(top+"/.."), 0o777)))

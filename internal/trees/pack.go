@@ -135,6 +135,8 @@ func (s *tarSink) header(e *entry) *tar.Header {
 func (s *tarSink) addFile(e *entry) error {
 	if e.isSparse {
 		e.data = nil // only the open file tells where its holes are
+	} else if e.size == 0 {
+		e.data = []byte{} // as with tar, it need not be readable
 	}
 	c, err := s.opener.open(e)
 	if err != nil {
