@@ -43,7 +43,7 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.NoPageCache },
 	},
 	{
-		name: "treecalls", help: "let scoutfs cp, rm and tar pass the kernel by",
+		name: "treecalls", help: "let scoutfs cp, rm and tar handle many files with one request",
 		kind: flag{sets: "notreecalls", clears: "treecalls"}, def: "treecalls",
 		field: func(o *MountOptions) any { return &o.NoTreeCalls },
 	},

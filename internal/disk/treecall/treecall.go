@@ -78,6 +78,7 @@ const (
 
 	// HasData in the reply to a get says that the contents of a regular file are in the data
 	// buffer. Otherwise the caller has to open the file.
+	//
 	// A get by number asks with it for the contents of Item.Size and Item.DataVersion, and for
 	// nothing else. These files must lie side by side in the buffer.
 	HasData

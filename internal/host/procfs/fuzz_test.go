@@ -38,7 +38,7 @@ func FuzzFiles(f *testing.F) {
 			"%d 1 0:40 / %s ro shared:1 - fuse.sshfs %s rw\n2 1 0:41 / /mnt rw - fuse.scoutfs data rw\n",
 			id, inTable(point), inTable(name))
 		table := parseMounts([]byte(text))
-		want := Mount{fmt.Sprint(id), "0:40", "/", point, "ro", "fuse.sshfs", name, "rw"}
+		want := Mount{fmt.Sprint(id), "1", "0:40", "/", point, "ro", "fuse.sshfs", name, "rw"}
 		if len(table) != 2 || table[0] != want || table[1].Point != "/mnt" {
 			t.Errorf("%q is read as %q", text, table)
 		}
