@@ -60,7 +60,7 @@ func TestCallsByNumber(t *testing.T) {
 		noError(t, "release", m.Release(ino, a.Version, a.Size))
 		extents, err := m.Extents(ino, 0)
 		if offline := read(0); otherVersion != unix.ESTALE || offline != unix.ESTALE ||
-			fmt.Sprint(extents, err) != "[{0 12288 true false}] <nil>" {
+			fmt.Sprint(extents, err) != "[{0 12288 0 true false}] <nil>" {
 			t.Errorf("reads return %v and %v; extents %v, %v", otherVersion, offline, extents, err)
 		}
 		noError(t, "stage", m.Stage(ino, a.Version, 0, data[:4096]))
