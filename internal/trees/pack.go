@@ -135,8 +135,8 @@ func (s *tarSink) header(e *entry) *tar.Header {
 func (s *tarSink) addFile(e *entry) error {
 	if e.isSparse {
 		e.data = nil // only the open file tells where its holes are
-	} else if e.size == 0 {
-		e.data = []byte{} // as with tar, it need not be readable
+	} else if e.size == 0 && e.mode&0o444 == 0o444 {
+		e.data = []byte{} // tar does not open it either
 	}
 	c, err := s.opener.open(e)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 )
 
 // maxOpenDirs is how many directories of a walk may wait for their attributes.
-const maxOpenDirs = 16 << 10
+const maxOpenDirs = 4096
 
 // treeSink makes entries below a directory.
 type treeSink struct {

@@ -109,7 +109,7 @@ func TestLargeTree(t *testing.T) {
 	var members []tar.Header
 	add := func(dir string) {
 		members = append(members, tar.Header{Name: dir + "/", Typeflag: tar.TypeDir})
-		if len(members)%4 == 0 {
+		if len(members)%5 != 0 {
 			members = append(members, tar.Header{Name: dir + "/f", Size: 3})
 		}
 	}
