@@ -16,7 +16,8 @@ import (
 const (
 	maxDrafts     = 4096
 	maxDraftBytes = 256 << 20
-	fewDrafts     = 16 // up to here each is synced alone, which does not wait for other programs' data
+	earlyDrafts   = 512 // the writeback starts after each so many
+	fewDrafts     = 16  // up to here each is synced alone, which does not wait for other programs' data
 )
 
 // draft is a file that gets its name only when it is whole, or a hard link.
@@ -33,6 +34,7 @@ type drafts struct {
 	list  []*draft
 	paths map[string]bool
 	bytes int64
+	early sync.WaitGroup
 }
 
 // draftLimit leaves half of the descriptors for other uses.
@@ -90,12 +92,17 @@ func (s *treeSink) submit(d *draft, waits bool) {
 	s.drafts.bytes += d.size
 	if len(s.drafts.list) >= draftLimit() || s.drafts.bytes >= maxDraftBytes {
 		s.settle()
+	} else if len(s.drafts.list)%earlyDrafts == 0 {
+		// The device works meanwhile. The sync in settle gets any error again, by its own
+		// descriptor.
+		s.drafts.early.Go(func() { _ = unix.Syncfs(s.cursor.top) })
 	}
 }
 
 // settle publishes the drafts that wait. Without the sync, a power cut could leave a name with the
 // right times and without its data, and --update would keep that file.
 func (s *treeSink) settle() {
+	s.drafts.early.Wait()
 	isSynced := map[uint64]bool{}
 	for _, d := range s.drafts.list {
 		if _, tried := isSynced[d.dev]; !tried && d.fd >= 0 {
