@@ -27,7 +27,9 @@ func newCpCommand() *cobra.Command {
 small files, and released files are recalled together.
 
 A file gets its name only when it is whole. To continue a copy that was interrupted,
-repeat it with -u. With -T, the repeated command does not copy into the first copy.`,
+repeat it with -u. With -T, the repeated command does not copy into the first copy.
+
+See also scoutfs rm and scoutfs tar.`,
 		Example: "  scoutfs cp -auT /data/run17 /mnt/archive/run17",
 		Args:    cobra.MinimumNArgs(1),
 	}

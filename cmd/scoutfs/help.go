@@ -15,7 +15,7 @@ import (
 // tasks has the commands that most people need.
 var tasks = []struct{ title, commands string }{
 	{"Archive files", "archive tape"},
-	{"Find and copy files, and manage space", "cp rm df du find project"},
+	{"Find and copy files, and manage space", "cp df du find project"},
 	{"Set up a cluster", "mkfs setup mount umount upgrade"},
 	{"Keep it healthy", "health mounts top check fence report"},
 }
