@@ -118,6 +118,7 @@ var figureParts = []struct {
 	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall}, {"restic", (*figures).restic},
 	{"contention", (*figures).contention}, {"views", (*figures).views}, {"programs", (*figures).programs},
 	{"trees", (*figures).trees},
+	{largePart, (*figures).large},
 }
 
 // FigureNames returns the parts and single rows that [FigureOptions.Only] can select.
