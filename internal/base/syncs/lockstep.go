@@ -5,6 +5,7 @@ package syncs
 import (
 	"iter"
 	"slices"
+	"sync"
 )
 
 // This file runs many copies of sequential code in turns, so that one request can serve the
@@ -60,9 +61,13 @@ func (g *Lockstep) Wait() {
 	g.yield = yield
 }
 
-// Close must follow the last run.
+// Close must follow the last run. Its caller may be locked to a thread.
 func (g *Lockstep) Close() {
-	for _, c := range g.coroutines {
-		c.stop()
-	}
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for _, c := range g.coroutines {
+			c.stop()
+		}
+	})
+	wg.Wait()
 }

@@ -4,6 +4,7 @@ package syncs
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
 	"testing/synctest"
 )
@@ -33,4 +34,16 @@ func TestRunsShareCoroutines(t *testing.T) {
 			t.Errorf("a run makes %v allocations", n)
 		}
 	})
+}
+
+// The runtime ends the process if a locked thread stops a coroutine that an unlocked one has made.
+func TestLockstepClosesOnLockedThread(t *testing.T) {
+	var g Lockstep
+	served := 0
+	g.Run(2, func(int) { g.Wait() }, func() { served++ })
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if g.Close(); served != 1 {
+		t.Errorf("%d calls of serve", served)
+	}
 }
