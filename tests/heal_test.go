@@ -44,6 +44,8 @@ var waysToRead = map[string]func(a archiver) error{
 	"by a user":    byScript(`setpriv --reuid 1000 --regid 1000 --clear-groups cat f > ../got`),
 	"direct":       byScript(`dd if=f of=../got iflag=direct bs=1M`),
 	"small direct": byScript(`dd if=f of=../got iflag=direct bs=16k`),
+	"scoutfs cp":   func(a archiver) error { return byScript(bin + ` cp f ../got`)(a) },
+	"scoutfs tar":  func(a archiver) error { return byScript(bin + ` tar -c f | tar -xO > ../got`)(a) },
 	"sendfile": byCall(func(to, from int) (int, error) {
 		n, err := unix.Sendfile(to, from, nil, healedSize)
 		if err == nil && n < healedSize {
