@@ -4,6 +4,7 @@ package kernelcache
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -184,10 +185,18 @@ func (d *deferredRead) hasEnded() bool {
 
 // Interrupt implements [fuseconn.Wait].
 func (d *deferredRead) Interrupt() {
-	if d.wait.Cancel() {
+	switch {
+	case !d.wait.Cancel():
+	case d.wait.IsBrief():
+		d.end(errSignaled)
+	default:
 		d.end(syscall.EINTR)
 	}
 }
+
+// errSignaled ends a wait for a revocation whose thread has got a signal. The read goes on in a
+// goroutine, and fails only if the thread is being killed.
+var errSignaled = errors.New("kernelcache: the reader has a signal")
 
 // queueCheck has checkLoop check the read. One goroutine serves all reads of a user: a check
 // reads files of /proc, which block for as long as the thread hangs in an exec.

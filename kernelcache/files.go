@@ -131,7 +131,8 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	// A request that was deferred arrives here again, and continues with what it had.
 	t, admitted, err := f.deferred.take(r.Unique)
 	defer func() { admitted.End() }()
-	if err != nil {
+	isSignaled := err == errSignaled
+	if err != nil && !isSignaled {
 		f.endRead(c, r, t)
 		return 0, err
 	}
@@ -143,6 +144,12 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	}
 	c.Kernel = r.request(t)
 	defer func() { c.Kernel = nil }() // it may be memory of t
+	if isSignaled {
+		// The kernel tells of a signal only once.
+		signal := make(chan struct{})
+		close(signal)
+		c.Cancel, c.Kernel.Defer = signal, false
+	}
 	n, err := f.read(c, r, t, buf)
 	var thread *pageWait
 	// The first attempt counts as readahead, and fails where it would have to wait. If a program

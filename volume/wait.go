@@ -278,6 +278,11 @@ func (o *op) sleep(w *waiter, abandoned <-chan struct{}) error {
 		s.Asleep(true)
 		defer s.Asleep(false)
 	}
+	// A wait for pages is like one for a lock: a signal that the program handles does not end it.
+	interrupted := o.c.Done()
+	if w.op == waitPages {
+		interrupted = o.wait.Done()
+	}
 	end := make(chan error, 1)
 	o.v.waits.onEnd(w, func(err error) { end <- err })
 	select {
@@ -289,7 +294,7 @@ func (o *op) sleep(w *waiter, abandoned <-chan struct{}) error {
 			return <-end
 		}
 		return ErrRestart
-	case <-o.c.Done():
+	case <-interrupted:
 	case <-abandoned:
 	}
 	o.v.waits.remove(w)
