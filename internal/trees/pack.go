@@ -172,12 +172,10 @@ func (s *tarSink) beginFile(c *contents) (size int64, _ error) {
 		h.Size = c.size
 		return c.size, pax.WriteHeader(s.out, h)
 	}
-	list := fmt.Appendln(nil, len(c.spans))
+	list := pax.SparseMap(len(c.spans), func(i int) (int64, int64) { return c.spans[i].start, c.spans[i].end })
 	for _, p := range c.spans {
-		list = fmt.Appendf(list, "%d\n%d\n", p.start, p.end-p.start)
 		size += p.end - p.start
 	}
-	list = append(list, zeros[:-len(list)&(pax.BlockSize-1)]...)
 	if len(list) > maxSparseMap {
 		c.spans = []span{{0, c.size}}
 		return s.beginFile(c)

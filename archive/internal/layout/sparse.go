@@ -5,11 +5,12 @@ package layout
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"iter"
 	"sort"
 	"strconv"
+
+	"scoutfs/internal/base/pax"
 )
 
 // This file describes files with holes: the map of their data, its form in a tar member, and
@@ -114,11 +115,7 @@ func (m Map) Encode(size int64) []byte {
 	if len(m) == 0 || m[len(m)-1].End < size { // tar gives the file its length by an empty range
 		m = append(m[:len(m):len(m)], Range{size, size})
 	}
-	b := fmt.Appendf(nil, "%d\n", len(m))
-	for _, r := range m {
-		b = fmt.Appendf(b, "%d\n%d\n", r.Off, r.End-r.Off)
-	}
-	return append(b, make([]byte, -len(b)&(tarBlock-1))...)
+	return pax.SparseMap(len(m), func(i int) (int64, int64) { return m[i].Off, m[i].End })
 }
 
 // ErrBadMap says that bytes are not a map that Encode has written for a file of the size.

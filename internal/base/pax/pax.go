@@ -126,3 +126,14 @@ func WriteSparseHeader(w io.Writer, h tar.Header, ino uint64, size int64) error 
 	_, err := w.Write(b.Bytes())
 	return err
 }
+
+// SparseMap returns the whole blocks that precede the data of a file in that format. The function
+// returns the bounds of each of the n ranges with data.
+func SparseMap(n int, bounds func(i int) (off, end int64)) []byte {
+	b := fmt.Appendln(nil, n)
+	for i := range n {
+		off, end := bounds(i)
+		b = fmt.Appendf(b, "%d\n%d\n", off, end-off)
+	}
+	return append(b, make([]byte, -len(b)&(BlockSize-1))...)
+}
