@@ -251,7 +251,11 @@ func (s *survey) healed(context.Context) error {
 		if f.DeviceOffset != 0 {
 			place = fmt.Sprintf(badPlace, f.Offset, f.DeviceOffset)
 		}
-		s.add("archive_file_healed", "a file was healed: check the data device, then remove the bytes that were kept",
+		what := "a file was healed:"
+		if f.IsUnfinished {
+			what = "an attempt to heal a file has not finished: scrub the file,"
+		}
+		s.add("archive_file_healed", what+" check the data device, then remove the bytes that were kept",
 			"%q, kept in %q%s", s.hostPath(f.Path), s.hostPath(f.Kept), place)
 	}
 	if len(list) == recall.MaxFindings {

@@ -215,7 +215,7 @@ func TestPartlyOfflineFileHeals(t *testing.T) {
 		})
 		w.store1.Rot(data[100:132])
 		w.store2.Rot(data[6<<20:][:32])
-		if r := w.run(task("scrub")); r.Objects != 1 || w.Stat("f").Offline != 1<<20 {
+		if r := w.run(task("scrub")); r.Objects != 1 || r.Bytes != 8<<20 || w.Stat("f").Offline != 1<<20 {
 			t.Errorf("%+v, %+v", r, w.Stat("f"))
 		}
 		w.Rot("f", 5)

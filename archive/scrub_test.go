@@ -204,7 +204,10 @@ func TestScrubSurvivesKills(t *testing.T) {
 			})
 			_, err := runIn(p, task("scrub"))
 			wasKilled = err != nil
-			w.run(task("scrub"))
+			seemsHealed := slices.ContainsFunc(w.findings(), func(f recall.Finding) bool { return !f.IsUnfinished })
+			if r := w.run(task("scrub")); seemsHealed && r.Objects > 0 || !seemsHealed && !wasKilled {
+				t.Errorf("after call %d the file seems healed: %t, and the next scrub reports %+v", n, seemsHealed, r)
+			}
 			w.expectData("f", data)
 			isKept := false
 			for _, f := range w.findings() {

@@ -98,6 +98,8 @@ func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) err
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
+	case err == nil && f.Offline > 0:
+		m.env.Count(r, min(f.Online, f.Size))
 	case err == nil:
 		m.env.Count(r, f.Size)
 	case err == unix.ESTALE: // the file has another version by now, or is released or deleted

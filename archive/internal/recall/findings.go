@@ -42,6 +42,9 @@ type Finding struct {
 	// These are the place of the first block that was replaced. Releases up to 0.4 left them 0.
 	Offset       int64 `json:"offset"`
 	DeviceOffset int64 `json:"device_offset"`
+
+	// IsUnfinished is set until all blocks are replaced. It stays if that has failed.
+	IsUnfinished bool `json:"unfinished,omitempty"`
 }
 
 // Findings returns the files that were healed and whose kept bytes the administrator has not
@@ -101,7 +104,7 @@ func (r *Recaller) ForgetFindings() error {
 }
 
 // keep saves ranges of the online data in the state directory, and records them. Both are durable
-// when it returns.
+// when it returns. The record is unfinished.
 func (p *patch) keep(ctx context.Context, ranges layout.Map) (err error) {
 	f := p.file
 	dir, err := p.dir.Sub(inode.LostDir)
@@ -117,11 +120,12 @@ func (p *patch) keep(ctx context.Context, ranges layout.Map) (err error) {
 			kept.drop()
 		}
 	}()
-	found := Finding{Ino: f.Ino, Path: f.Path(), Time: p.env.Now(), Offset: p.differs[0].Off}
+	found := &p.found
+	*found = Finding{Ino: f.Ino, Path: f.Path(), Time: p.env.Now(), Offset: p.differs[0].Off, IsUnfinished: true}
 	if list, _ := p.env.Volume.Extents(f.Ino, found.Offset); len(list) > 0 {
 		found.DeviceOffset = list[0].DeviceOff + found.Offset - list[0].Off
 	}
-	if err := p.addFinding(&found, kept.ino); err != nil {
+	if err := p.addFinding(kept.ino); err != nil {
 		return err
 	}
 	for r := range ranges.Cut(healStep) {
@@ -137,21 +141,28 @@ func (p *patch) keep(ctx context.Context, ranges layout.Map) (err error) {
 		return err
 	}
 	f.damage.kept = append(f.damage.kept, kept)
-	p.env.Log.Warn("a file differs from its copy and is healed: check the data device, then remove the kept bytes",
+	p.env.Log.Warn("a file differs from its copy and is being healed: check the data device",
 		"path", f.Path(), "offset", found.Offset, "device_offset", found.DeviceOffset, "kept", kept.name)
 	return nil
 }
 
-func (r *Recaller) addFinding(f *Finding, kept format.Ino) error {
-	records, err := r.dir.Sub(findingsDir)
+func (p *patch) addFinding(kept format.Ino) error {
+	records, err := p.dir.Sub(findingsDir)
 	if err != nil {
 		return err
 	}
-	record, err := r.env.Volume.Mknod(records, strconv.FormatUint(uint64(kept), 10), unix.S_IFREG|0o600, 0)
+	p.record, err = p.env.Volume.Mknod(records, strconv.FormatUint(uint64(kept), 10), unix.S_IFREG|0o600, 0)
 	if err != nil {
 		return err
 	}
-	return state.WriteNote(r.env.Volume, record, findingNote, f)
+	return state.WriteNote(p.env.Volume, p.record, findingNote, &p.found)
+}
+
+// finish records that all blocks are replaced, and commits that with them.
+func (p *patch) finish() error {
+	p.found.IsUnfinished = false
+	err := state.WriteNote(p.env.Volume, p.record, findingNote, &p.found)
+	return env.First(p.env.Volume.Commit(), env.IgnoreGone(err))
 }
 
 // publish moves the kept bytes to lost+found. It comes last, because a rename can block behind a

@@ -100,6 +100,9 @@ type patch struct {
 	good    buffer
 	differs layout.Map
 	buf     []byte
+
+	found  Finding
+	record format.Ino // the file whose note has the finding
 }
 
 // heal replaces what differs from a copy. It uses the good pieces of a copy that has bad ones.
@@ -245,5 +248,5 @@ func (p *patch) apply(ctx context.Context) error {
 			return err
 		}
 	}
-	return v.Commit()
+	return p.finish()
 }
