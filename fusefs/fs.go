@@ -105,8 +105,8 @@ type FS struct {
 	complained   []string  // errors that were logged since complainedAt; guarded by mu
 	complainedAt time.Time // guarded by mu
 
-	writers    recent[struct{}]
-	treeMounts recent[treeMount] // recent callers of INODE_CALL that were allowed to write
+	writers    recent[struct{}]  // the callers of INODE_CALL that were allowed to write
+	treeMounts recent[treeMount] // the mounts through which tree calls have come
 }
 
 var _ fuse.RawFileSystem = (*FS)(nil)

@@ -46,8 +46,9 @@ func signaledRead(f *Files, r *Read, isKilled bool) (wasDeferred bool, err error
 	return wait != nil, err
 }
 
-// A read that waits for a revocation gets its data in spite of a signal, as on ext4. It ends at once
-// if its thread is being killed. Both hold for reads that sleep, and for those that are deferred.
+// A read that waits for a revocation gets its data in spite of a signal, as on ext4. It ends at
+// once if its thread is being killed. Both hold for reads that sleep, and for those that are
+// deferred.
 func TestSignalDuringRevocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		vol, k := testvolume.New(t, testvolume.Options{}), new(slowKernel)

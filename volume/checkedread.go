@@ -18,6 +18,10 @@ const chunkBlocks = format.ChunkSize >> format.SmallShift
 
 var errMismatch = fmt.Errorf("the data does not have its checksum: %w", syscall.EIO)
 
+// contradicts reports whether a table has another checksum for a chunk than its data has. A table
+// has 0 for a chunk without a checksum, and therefore stores the checksum 0 as 1.
+func contradicts(stored, computed uint32) bool { return stored != 0 && stored != max(computed, 1) }
+
 // readChecked is readBlocks for blocks whose checksums are in o.sums. It fails with a
 // [badChunkError] if a chunk is still bad when it is read again.
 func (o *op) readChecked(s *inodeEdit, first, end uint64, buf []byte) error {
@@ -93,7 +97,7 @@ func (o *op) compareChunks(s *inodeEdit, first, end uint64, buf []byte, sums []u
 			if pos%format.ChunkSize != 0 && pos < s.in.Size {
 				continue
 			}
-			if sums[0] != 0 && sums[0] != max(sum, 1) {
+			if contradicts(sums[0], sum) {
 				return errMismatch
 			}
 			sums, sum = sums[1:], 0

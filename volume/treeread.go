@@ -99,7 +99,7 @@ func (o *op) matchesSums(s *inodeEdit, data []byte) bool {
 	isChecked, err := o.loadSums(s, 0, uint64(len(data)))
 	for i := 0; isChecked && len(data) > 0; i++ {
 		n := min(len(data), format.ChunkSize)
-		if o.sums[i] != 0 && o.sums[i] != max(format.ChunkSum(0, data[:n]), 1) {
+		if contradicts(o.sums[i], format.ChunkSum(0, data[:n])) {
 			return false
 		}
 		data = data[n:]

@@ -99,7 +99,8 @@ func (o *opener) recall(first *entry, fd int) {
 		}
 	}
 	for _, list := range paths {
-		result := make(chan error) // the archiver cannot run on a locked thread
+		// holdSignals has locked this thread, which the archiver's coroutines would inherit.
+		result := make(chan error)
 		go func() { result <- o.observer.Recall(list) }()
 		if err := <-result; err != nil {
 			o.observer.Warn(fmt.Errorf("a joint recall has failed, so each file is awaited in turn: %w", err))
