@@ -275,7 +275,7 @@ func (m *Mount) showsLife(ctx context.Context, qb *format.QuorumBlock) (bool, er
 	if in, err := m.listed(rid); !in && (err == nil || !qb.InUse()) {
 		return false, nil
 	}
-	return m.stampPair().MayLive(ctx, rid)
+	return m.stampPair().Hears(ctx, rid)
 }
 
 // tellRole tells each server whether the mount has a slot, which may have changed since its first

@@ -21,16 +21,13 @@ func pulseHeader(fsid uint64, b format.Blkno) format.BlockHeader {
 	return format.BlockHeader{Magic: pulseMagic, Fsid: fsid, Seq: 1, Blkno: b}
 }
 
-// dataPulse returns the block in which a mount begins. A mount of release 0.4 stays there.
-func dataPulse(rid format.Rid) format.Blkno { return dataPulses + format.Blkno(rid%pulseCount) }
-
 // Pulse writes the pulses of a mount until ctx ends, whenever wanted returns true. The metadata
 // device has room for one pulse only, so it gets them only while no leader stamps it.
 func (p *Pair) Pulse(ctx context.Context, rid format.Rid, wanted func() bool) {
 	tick := time.NewTicker(Interval)
 	defer tick.Stop()
 	var seen Stamp
-	place := dataPulse(rid)
+	place := dataPulses + format.Blkno(rid%pulseCount) // a mount of release 0.4 stays in this block
 	for own := (pulse{Rid: rid}); ; {
 		select {
 		case <-ctx.Done():
@@ -97,14 +94,8 @@ func pause(ctx context.Context) error {
 	}
 }
 
-// MayLive is [Listen] for one mount. It also returns true if the pulses of another mount may have
-// overwritten those of this one.
-func (p *Pair) MayLive(ctx context.Context, rid format.Rid) (bool, error) {
+// Hears is [Listen] for one mount.
+func (p *Pair) Hears(ctx context.Context, rid format.Rid) (bool, error) {
 	heard, err := Listen(ctx, p.Data, p.Fsid, []format.Rid{rid})
-	for other := range heard {
-		if other == rid || dataPulse(other) == dataPulse(rid) && other != p.Latest().Rid {
-			return true, nil
-		}
-	}
-	return false, err
+	return heard[rid], err
 }

@@ -30,3 +30,17 @@ func TestPulsesInOneBlock(t *testing.T) {
 		})
 	}
 }
+
+// A host takes the slot of a silent mount, also while another mount pulses in that mount's block.
+func TestDeadMountInSharedBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const dead, living = 9, 9 + pulseCount
+		p := Pair{Meta: simdisk.New(1<<20, simdisk.Options{}), Data: simdisk.New(1<<20, simdisk.Options{}), Fsid: 5}
+		go p.Pulse(t.Context(), living, func() bool { return true })
+		for _, rid := range []format.Rid{dead, living} {
+			if lives, err := p.Hears(t.Context(), rid); err != nil || lives != (rid == living) {
+				t.Errorf("mount %d lives: %v, %v", rid, lives, err)
+			}
+		}
+	})
+}
