@@ -344,3 +344,17 @@ func TestPoolOnTwoDrives(t *testing.T) {
 		r.must(errors.Join(r.rebuild(), r.compareAll()))
 	})
 }
+
+func TestFailedVerifyKeepsAlerts(t *testing.T) {
+	simulate(t, shape{drives: 1, cartridges: 1, labelled: 1}, func(r *rig) {
+		r.sim.With(func() { r.sim.Drives[0].Alerts = []int{19} })
+		r.must(r.store("objects/a", 5))
+		r.must(r.Eject(r.ctx, barcodeOf(0)))
+		r.equal("alerts on the shelf", len(r.cartridge(0).Alerts), 1)
+		r.refuses("insert it", r.Verify(r.ctx, barcodeOf(0)))
+		r.equal("alerts after a verify that has read nothing", len(r.cartridge(0).Alerts), 1)
+		r.sim.With(r.sim.Import)
+		r.must(r.Verify(r.ctx, barcodeOf(0)))
+		r.equal("alerts after a whole verify", len(r.cartridge(0).Alerts), 0)
+	})
+}

@@ -139,16 +139,17 @@ func checkBatch(ctx context.Context, t *library.Turn, toc *cartridge.TOC) (err e
 // Verify reads a whole cartridge. If all is well, the cartridge no longer counts as faulty.
 func (s *Server) Verify(ctx context.Context, name string) error {
 	c, err := s.known(name)
-	if err == nil { // the drive raises again what still holds
+	if err == nil { // the drive raises the alerts again that still hold
 		err = s.catalog.Change(name, func(c *catalog.Cartridge) {
 			c.Alerts = 0
 			c.IsReadOnly = false
 		})
 	}
-	if err == nil {
-		err = s.readBack(ctx, c, 0)
-	}
 	if err != nil {
+		return err
+	}
+	if err := s.readBack(ctx, c, 0); err != nil { // only a whole reading refutes an alert
+		s.note(name, func(now *catalog.Cartridge) { now.Alerts |= c.Alerts })
 		return err
 	}
 	return s.catalog.Change(name, func(now *catalog.Cartridge) {
