@@ -14,8 +14,8 @@ import (
 )
 
 var (
-	poolName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$`)
-	barcode  = regexp.MustCompile(`^[A-Z0-9]{1,32}$`)
+	poolName      = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_.-]{0,63}$`)
+	cartridgeName = regexp.MustCompile(`^[A-Z0-9]{1,32}$`)
 )
 
 func checkPool(pool string) error {
@@ -48,7 +48,7 @@ func (s *Server) labelUnused(t *library.Turn, l cartridge.Label, erases bool) er
 	}
 	const advice = "use a blank one, or destroy its data with 'scoutfs tape label --erase'"
 	switch isUnused := t.IsBlank || t.Label.Pool == scratchPool; {
-	case !barcode.MatchString(l.Name) || library.IsCleaning(l.Name):
+	case !cartridgeName.MatchString(l.Name) || library.IsCleaning(l.Name):
 		err = errors.New("a name has up to 32 capital letters and digits, and no CLN in front")
 	case s.catalog.Cartridge(s.Name(l.Name)).Pool != "":
 		err = errors.New("the catalogue has that name already: see 'scoutfs tape ls'")

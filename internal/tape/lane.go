@@ -16,7 +16,7 @@ import (
 type lane struct {
 	*writer
 	more chan struct{}
-	name string // the cartridge that it has chosen, or ""; guarded by mu
+	name string // the cartridge that the lane has chosen, or ""; guarded by mu
 }
 
 // run asks for a drive whenever the lane has work and a cartridge.

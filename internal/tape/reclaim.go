@@ -22,7 +22,7 @@ func (s *Server) Reclaim(ctx context.Context, name string) (isErased bool, _ err
 }
 
 // recycle is Reclaim if pool is empty. Otherwise it refuses a cartridge that has objects, and
-// gives\n// the erased one to that pool.
+// gives the erased one to that pool.
 func (s *Server) recycle(ctx context.Context, name, pool string) (isErased bool, _ error) {
 	unlock, err := s.lock(ctx, name)
 	if err != nil {

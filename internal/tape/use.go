@@ -43,7 +43,7 @@ type failures struct {
 // resting returns why a cartridge is not tried for now, or nil. The caller holds s.mu.
 func (s *Server) resting(name string) error {
 	f := s.failures[name]
-	// Library.Use has tried the other drives already for these two.
+	// After these two errors one failure suffices, since Library.Use has tried the other drives.
 	isHopeless := scsi.IsIncompatible(f.err) || errors.Is(f.err, library.ErrDirty)
 	if (f.count >= 3 || isHopeless) && time.Since(f.last) < restTime && f.cleanings == s.library.Cleanings() {
 		return f.err
@@ -105,15 +105,15 @@ func (s *Server) judge(ctx context.Context, name, task string, err error) error 
 func (s *Server) noteLogs(t *cartridge.Tape, logs scsi.Logs) {
 	c := s.catalog.Cartridge(t.Label.Name)
 	// A drive may count the room from the position of the tape.
-	hasRoom := logs.Room >= 0 && (t.IsAtEnd() || c.Last == 0 && !c.IsUnscanned) &&
+	isNewRoom := logs.Room >= 0 && (t.IsAtEnd() || c.Last == 0 && !c.IsUnscanned) &&
 		(c.Room == nil || *c.Room != logs.Room)
-	if c.ID == "" || c.Label != t.Label || !hasRoom && logs.Alerts&^c.Alerts == 0 && logs.Corrected == 0 {
+	if c.ID == "" || c.Label != t.Label || !isNewRoom && logs.Alerts&^c.Alerts == 0 && logs.Corrected == 0 {
 		return
 	}
 	s.note(c.Name, func(c *catalog.Cartridge) {
 		c.Alerts |= logs.Alerts
 		c.Corrected += logs.Corrected
-		if hasRoom {
+		if isNewRoom {
 			c.Room = &logs.Room
 		}
 	})

@@ -39,12 +39,12 @@ type write struct {
 // writer has what waits for the cartridges of a pool. Its lanes write it.
 type writer struct {
 	*Server
-	pool         string
-	lanes        []*lane
-	hasBacklog   atomic.Bool // a batch is taking the backlog
-	isBacklogDue atomic.Bool
-	isStuck      atomic.Bool // the writer has work, but no cartridge with room
-	queue        []*write    // guarded by mu
+	pool           string
+	lanes          []*lane
+	isBacklogTaken atomic.Bool // one lane is writing the backlog, so the others leave it out
+	isBacklogDue   atomic.Bool
+	isStuck        atomic.Bool // the writer has work, but no cartridge with room
+	queue          []*write    // guarded by mu
 }
 
 func (s *Server) writerOf(pool string) *writer {
@@ -140,7 +140,7 @@ func (w *writer) take() (first *write) {
 func (w *writer) hasWork() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.queue) > 0 || w.isBacklogDue.Load() && !w.hasBacklog.Load()
+	return len(w.queue) > 0 || w.isBacklogDue.Load() && !w.isBacklogTaken.Load()
 }
 
 func (w *writer) wake() {
@@ -158,9 +158,9 @@ func (w *writer) writeBatch(t *library.Turn, c catalog.Cartridge) (err error) {
 	if !w.hasWork() { // another lane has taken it meanwhile
 		return nil
 	}
-	withBacklog := !w.hasBacklog.Swap(true)
+	withBacklog := !w.isBacklogTaken.Swap(true)
 	if withBacklog {
-		defer w.hasBacklog.Store(false)
+		defer w.isBacklogTaken.Store(false)
 	}
 	// A crash may leave a TOC on the tape that the catalogue lacks. This mark tells the next
 	// FindEnd that such a TOC was never acknowledged, and does not mean that the catalogue is

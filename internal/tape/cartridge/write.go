@@ -186,8 +186,8 @@ func (t *Tape) Append(ctx context.Context, all iter.Seq[*Input], peers []string)
 // IsPartitioned reports whether the cartridge has further partitions, which may have data.
 func (t *Tape) IsPartitioned() (bool, error) { return t.drive.IsPartitioned() }
 
-// Relabel erases the cartridge, and gives it a label. With formats it also removes its partitions.
-func (t *Tape) Relabel(label Label, formats bool) error {
+// Relabel erases the cartridge, and gives it a label. On request it also removes its partitions.
+func (t *Tape) Relabel(label Label, removesPartitions bool) error {
 	seen := *t
 	if err := t.readLabel(); err != nil {
 		return err
@@ -197,7 +197,7 @@ func (t *Tape) Relabel(label Label, formats bool) error {
 	}
 	text, _ := json.Marshal(labelRecord{version, label}) // it has only strings and a number
 	err := t.seek(0)
-	if err == nil && formats {
+	if err == nil && removesPartitions {
 		err = t.removePartitions()
 	}
 	e := new(end)

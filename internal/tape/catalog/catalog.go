@@ -37,10 +37,10 @@ type Cartridge struct {
 
 	// Release 0.4 lacks the fields from here on.
 
-	Barcode    string `json:"barcode,omitempty"`   // only if the name does not find it
+	Barcode    string `json:"barcode,omitempty"`   // "" if the barcode is the name
 	IsReadOnly bool   `json:"read_only,omitempty"` // the drives have refused to write it
-	// Spared has the pools that were complete when a rebuild met this cartridge, whose pool is
-	// unknown.
+	// A cartridge whose label is unread may belong to any pool, and makes each one incomplete. The
+	// exceptions are in Spared: the pools that were complete when a rebuild met the cartridge.
 	Spared     []string `json:"spared,omitempty"`
 	IsRebuilt  bool     `json:"rebuilt,omitempty"`     // it was not written since a rebuild has listed it
 	LacksFiles bool     `json:"lacks_files,omitempty"` // some of its resident keys may not be on the disk

@@ -18,7 +18,7 @@ type Entry struct {
 	cartridge.Object
 	Pool      string `json:"pool"`
 	Cartridge string `json:"cartridge"`      // "" while the entry is in the backlog
-	IsChecked bool   `json:"checked"`        // a read-back has found its TOC, and has set Failures
+	IsChecked bool   `json:"checked"`        // it was read back; Failures has the result
 	Failures  uint8  `json:"failures"`       // the number of failed reads since the last successful one
 	IsLost    bool   `json:"lost,omitempty"` // a reclaim has failed to read it
 }

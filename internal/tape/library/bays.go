@@ -22,14 +22,6 @@ func bayAt(all []scsi.Element, address uint16) *scsi.Element {
 }
 
 // The caller holds Library.mu.
-func (d *drive) bayIn(all []scsi.Element) *scsi.Element {
-	if !d.hasBay {
-		return nil
-	}
-	return bayAt(all, d.bay)
-}
-
-// The caller holds Library.mu.
 func (d *drive) setBay(address uint16) {
 	if d.Fault == errNoBay.Error() {
 		d.Fault = ""
@@ -63,7 +55,7 @@ func (l *Library) openBaysLocked(all []scsi.Element) (bays []scsi.Element) {
 	return bays
 }
 
-// matchBays uses the serial numbers that the changer reports. An only bay needs none.
+// matchBays uses the serial numbers that the changer reports. A single drive needs none.
 func (l *Library) matchBays(all []scsi.Element) {
 	select {
 	case l.searching <- struct{}{}:

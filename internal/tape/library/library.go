@@ -67,7 +67,7 @@ type drive struct {
 	tape       *cartridge.Tape
 	loadTime   time.Duration
 	logs       scsi.Logs // the last reading since the load
-	wasEmptied bool
+	wasEmptied bool      // the next load resets the counts in the logs
 	logsAt     time.Time
 }
 

@@ -90,7 +90,7 @@ func (l *Library) notePlaces(all []scsi.Element) {
 		}
 	}
 	for _, d := range l.drives {
-		if bay := d.bayIn(all); bay != nil {
+		if bay := bayAt(all, d.bay); d.hasBay && bay != nil {
 			d.Cartridge = bay.Barcode
 		}
 		if d.Cartridge != "" && !IsCleaning(d.Cartridge) {
