@@ -288,7 +288,7 @@ func (m *Mount) register() error {
 	return m.joinReservation()
 }
 
-// registerSlot leaves the slot of a mount unknown that may take one later.
+// registerSlot puts the slot into the registry's entry, unless the mount may still take one.
 func (m *Mount) registerSlot() {
 	if m.o.QuorumSlot != NoSlot || !m.o.AutoSlot {
 		m.entry.SetSlot(m.o.QuorumSlot)

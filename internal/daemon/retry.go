@@ -25,8 +25,8 @@ import (
 // the helper of a unit without a time limit does not fail while there is hope: it tries again.
 
 const (
-	firstRetry = time.Second
-	lastRetry  = 20 * time.Second
+	firstRetry   = time.Second
+	longestRetry = 20 * time.Second
 	// unitStopLimit replaces the unit's time limit for an unmount, so that a host can shut down.
 	unitStopLimit = 10 * time.Minute
 )
@@ -47,7 +47,7 @@ func inUnlimitedUnit(dir string) bool {
 // absentError says that a device is not there yet, so that no daemon was started.
 type absentError struct{ error }
 
-// checkPresent reads nothing, since a process that waits for a device cannot be stopped.
+// checkPresent fails for an absent device. It reads nothing, since a hung read cannot be stopped.
 func checkPresent(path string) error {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -71,7 +71,7 @@ func needsAdministrator(err error) bool {
 // retry repeats an attempt until it succeeds or ctx is done. It reports each new kind of failure.
 func retry(ctx context.Context, attempt func() error, report func(error)) error {
 	reported := ""
-	for pause := firstRetry; ; pause = min(2*pause, lastRetry) {
+	for pause := firstRetry; ; pause = min(2*pause, longestRetry) {
 		err := attempt()
 		if _, isAbsent := errors.AsType[absentError](err); isAbsent {
 			pause = firstRetry // the other hosts fence this one if it lets them wait

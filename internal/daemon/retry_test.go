@@ -28,7 +28,7 @@ func TestRetriesOutlastAnyWait(t *testing.T) {
 				}
 				return nil
 			}, func(error) { reports++ })
-			if err != nil || reports != 1 || time.Since(back) > lastRetry {
+			if err != nil || reports != 1 || time.Since(back) > longestRetry {
 				t.Errorf("%v: %v, with %d reports and %v late", failure, err, reports, time.Since(back))
 			}
 		})

@@ -48,7 +48,7 @@ func (d *Daemon) start(ctx context.Context) (lifecycle.Event, error) {
 }
 
 // open waits for a server and opens the volume.
-func (d *Daemon) open(ctx context.Context) error {
+func (d *Daemon) open(ctx context.Context) (err error) {
 	a := d.args
 	if err := a.runDir().Check(); err != nil && d.successor == nil {
 		return err
@@ -65,11 +65,6 @@ func (d *Daemon) open(ctx context.Context) error {
 			return err
 		}
 	}
-	return d.openVolume(ctx)
-}
-
-func (d *Daemon) openVolume(ctx context.Context) (err error) {
-	a := d.args
 	o := mount.Options{
 		Device: a.Data, MountOptions: d.opts, RunDir: a.RunDir, RegistryDir: a.RegistryDir, Kernel: d.kernel.Cache,
 		OnStatus: d.showStatus, OnFence: d.callFenced, OnHeld: d.recordDeparture, Stopping: d.stopping, Log: d.log,

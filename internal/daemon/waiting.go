@@ -40,7 +40,7 @@ func tellWaits(ask func() monitor.Facts, say func(why string)) (stop func()) {
 	return stop
 }
 
-// askWaiting is for the command that has started a daemon.
+// askWaiting returns the facts of the daemon that this command has started.
 func askWaiting(a *Args) monitor.Facts {
 	r, proc, err := a.runDir().Find(a.Dir)
 	if err != nil {
@@ -50,7 +50,7 @@ func askWaiting(a *Args) monitor.Facts {
 	return health.AskDaemon(a.RunDir, r)
 }
 
-// ownFacts is for the daemon itself, which must not use its mounts.
+// ownFacts reads the daemon's own facts from memory, since a daemon must not use its mounts.
 func (d *Daemon) ownFacts() monitor.Facts {
 	f := monitor.Facts{Dir: d.args.Dir}
 	if root := d.root.Load(); root != nil {

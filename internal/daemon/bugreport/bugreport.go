@@ -16,7 +16,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"scoutfs/internal/client/rundir"
@@ -50,12 +49,13 @@ type section struct {
 // Write writes the report. It says in place what cannot be read.
 func Write(w io.Writer, o Options) {
 	f := &filter{keepsNames: o.FileNames}
-	var findings atomic.Pointer[func(*filter) string]
+	var facts []monitor.Facts
+	var ofTape []monitor.Finding
 	list := []section{
 		{title: "versions", read: o.versions},
-		{title: "health", read: func() (string, error) {
-			print, err := o.health()
-			findings.Store(&print)
+		{title: "health", read: func() (_ string, err error) { // its text needs the filter, and comes below
+			facts, err = health.Gather(o.RunDir, "", sourceWait/2)
+			ofTape, _ = service.Dir(o.RunDir).Health()
 			return "", err
 		}},
 	}
@@ -70,7 +70,7 @@ func Write(w io.Writer, o Options) {
 	for _, path := range append(logs, daemonlog.File()) {
 		list = append(list, section{"log " + path, func() (string, error) { return tail(path) }, true})
 	}
-	results := readAll(append(list, section{read: hostSecrets}))
+	results := readAll(append(list, section{read: hostSecrets})) // only the filter sees the secrets
 	for i, r := range results {
 		if i == len(list) || list[i].isLog {
 			f.learn(r.text)
@@ -79,8 +79,8 @@ func Write(w io.Writer, o Options) {
 	for i, r := range results[:len(list)] {
 		if list[i].isLog {
 			r.text = f.log(r.text)
-		} else if print := findings.Load(); print != nil && list[i].title == "health" {
-			r.text = (*print)(f)
+		} else if list[i].title == "health" && r.err != errLate {
+			r.text = f.health(facts, ofTape)
 		}
 		fmt.Fprintf(w, "== %s\n%s\n", list[i].title, r.text)
 		if r.err != nil {
@@ -88,6 +88,9 @@ func Write(w io.Writer, o Options) {
 		}
 	}
 }
+
+// errLate is the result of a section whose goroutine may still run.
+var errLate = fmt.Errorf("no answer within %v", sourceWait)
 
 type result struct {
 	index int
@@ -99,7 +102,7 @@ func readAll(list []section) []result {
 	results := make([]result, len(list))
 	done := make(chan result, len(list))
 	for i, s := range list {
-		results[i].err = fmt.Errorf("no answer within %v", sourceWait)
+		results[i].err = errLate
 		go func() {
 			text, err := s.read()
 			done <- result{i, text, err}
@@ -123,13 +126,6 @@ func (o Options) versions() (string, error) {
 	return fmt.Sprintf("scoutfs %s, %s, %s, %d CPUs\nwritten at %s by user %d; with file names: %v\n%s", o.Version,
 		runtime.Version(), runtime.GOARCH, runtime.NumCPU(), time.Now().Format(time.RFC3339), os.Geteuid(),
 		o.FileNames, host), err
-}
-
-// health asks the mounts. The filter comes later, when it has learned from the logs.
-func (o Options) health() (print func(*filter) string, _ error) {
-	facts, err := health.Gather(o.RunDir, "", sourceWait/2)
-	ofTape, _ := service.Dir(o.RunDir).Health()
-	return func(f *filter) string { return f.health(facts, ofTape) }, err
 }
 
 // health has the messages that every user can see, and filters the others.

@@ -64,7 +64,7 @@ type Daemon struct {
 	mu        sync.Mutex
 	state     map[string]agentState // keyed by rid; guarded by mu
 	refused   *os.File              // open while the agent is refused; guarded by mu
-	inspected *configuration        // the one that refused is about; guarded by mu
+	inspected *configuration        // the configuration that was inspected last; guarded by mu
 }
 
 // agentState is the state of the agent for one mount.
@@ -198,7 +198,7 @@ func (d *Daemon) requests() (open []request) {
 		}
 		seen[name.Name()] = t
 		open = append(open, t.open()...)
-		neverLeads = neverLeads && t.isMissing
+		neverLeads = neverLeads && t.lacksSlot
 	}
 	d.neverLeads.Store(neverLeads)
 	d.trees = seen
@@ -277,7 +277,7 @@ func (d *Daemon) answer(r request, failure error) {
 type tree struct {
 	dir       string
 	limit     time.Duration
-	isMissing bool // the mount had no quorum slot at the last call of open
+	lacksSlot bool // the mount had no quorum slot at the last call of open
 
 	mu   sync.Mutex
 	busy chan struct{} // closed when the last call has returned, nil before the first one; guarded by mu
@@ -326,7 +326,7 @@ func (t *tree) open() []request {
 		found <- open
 		return err
 	})
-	t.isMissing = errors.Is(err, fs.ErrNotExist)
+	t.lacksSlot = errors.Is(err, fs.ErrNotExist)
 	if err != nil {
 		return nil
 	}

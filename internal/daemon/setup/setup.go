@@ -166,7 +166,7 @@ func (h *Host) find(v *Volume) (tab *fstab.Table, found *fstab.Entry, err error)
 		return nil, nil, err
 	}
 	v.Dir = fstab.RealDir(v.Dir)
-	if tab, err = fstab.Read(h.root + "/etc/fstab"); err != nil {
+	if tab, err = fstab.Read(h.root + fstab.Path); err != nil {
 		return nil, nil, err
 	}
 	for _, e := range tab.Entries {
