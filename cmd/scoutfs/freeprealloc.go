@@ -3,13 +3,11 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/base/text"
 	"scoutfs/internal/query"
 	"scoutfs/mkfs"
 )
@@ -35,7 +33,7 @@ many as the file has data. A smaller rest looks like that of a write, and is fre
 					return err
 				}
 				if wantsJSON(c) {
-					return json.NewEncoder(c.OutOrStdout()).Encode(sum)
+					return printJSON(c.OutOrStdout(), sum)
 				}
 				return printFreed(c.OutOrStdout(), sum, o.DryRun)
 			})
@@ -56,7 +54,7 @@ func printFreed(w io.Writer, sum query.Freed, isDryRun bool) error {
 	if isDryRun {
 		verb = "would free"
 	}
-	lines := fmt.Sprintf("%s %s in %s\n", verb, size(sum.Bytes), text.Counted(int(sum.Files), "file", "files"))
+	lines := fmt.Sprintf("%s %s in %s\n", verb, size(sum.Bytes), plural(int64(sum.Files), "file"))
 	if sum.Kept > 0 {
 		lines += fmt.Sprintf("%s stay, since programs may have asked for them: --all frees them too\n", size(sum.Kept))
 	}

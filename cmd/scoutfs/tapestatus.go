@@ -4,7 +4,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -23,7 +22,7 @@ import (
 func printRows[T any](c *cobra.Command, heading string, rows []T, cells func(T) string) error {
 	if wantsJSON(c) {
 		for _, row := range rows {
-			if err := json.NewEncoder(c.OutOrStdout()).Encode(row); err != nil {
+			if err := printJSON(c.OutOrStdout(), row); err != nil {
 				return err
 			}
 		}
@@ -104,7 +103,7 @@ func newTapeStatus() *cobra.Command {
 			}
 			out := c.OutOrStdout()
 			if wantsJSON(c) {
-				return json.NewEncoder(out).Encode(st)
+				return printJSON(out, st)
 			}
 			_ = printRows(c, "DEVICE CARTRIDGE TASK LOADS ERRORS CORRECTED/GB UNCORRECTED", st.Devices,
 				func(d library.Device) string {
