@@ -8,8 +8,6 @@ import (
 	"maps"
 	"slices"
 
-	"golang.org/x/sys/unix"
-
 	"scoutfs/archive/container"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
@@ -29,7 +27,7 @@ type Directories struct {
 // keep accepts.
 func (tl *Timeline) Directories(ctx context.Context, keep func(format.Ino) bool) *Directories {
 	d := &Directories{tl, ctx, keep, tl.NewSet(), tl.Space.NewMap(), make(map[format.Ino]bool)}
-	tl.readUnguided(ctx, func(e *container.Entry) bool { return e.Type() == unix.S_IFDIR && keep(e.Ino) },
+	tl.readUnguided(ctx, func(e *container.Entry) bool { return isDir(e) && keep(e.Ino) },
 		func(e *container.Entry) {
 			for _, l := range e.Links {
 				path, base := headLink{l.Dir, []byte(l.Path)}.split()
@@ -54,7 +52,7 @@ func (d *Directories) Fetch(inos []format.Ino) {
 	}
 	slices.Sort(missing)
 	d.timeline.readGuided(d.ctx, question{inodes: missing}, func(e *container.Entry) {
-		if e.Type() == unix.S_IFDIR {
+		if isDir(e) {
 			d.entries.Add(e)
 		}
 	})
@@ -98,22 +96,15 @@ func (d *Directories) At(path string, isTree bool) []format.Ino {
 
 func (d *Directories) scan(prefixes []string) []format.Ino {
 	found := make(map[format.Ino]bool)
-	add := func(key, _ string) error {
-		found[format.Ino(lastNumber(key))] = true
-		return nil
-	}
 	for _, prefix := range prefixes {
 		for key := range d.places.Scan(prefix) {
 			found[format.Ino(lastNumber(key))] = true
 		}
 	}
-	d.timeline.ask(d.ctx, func(g *guide) error {
-		for _, prefix := range prefixes {
-			if err := g.table.Scan(prefix, add); err != nil {
-				return err
-			}
+	for _, g := range d.timeline.guides {
+		for _, dir := range d.timeline.scan(d.ctx, shelf{guide: g}, prefixes...) {
+			found[dir] = true
 		}
-		return nil
-	})
+	}
 	return slices.Sorted(maps.Keys(found))
 }

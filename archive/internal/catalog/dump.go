@@ -41,7 +41,7 @@ var errHugeEntry = errors.New("the entry is too large")
 // ReadDump calls fn for each entry, and fails if one cannot be decoded. The checksum is at the end,
 // so the entries are right only if the result is nil.
 func ReadDump(ctx context.Context, s destination.Store, sum *Summary, fn func(*container.Entry) error) error {
-	return readDump(ctx, s, sum, func(e *container.Entry, err error) error {
+	return readDump(ctx, s, sum, nil, func(e *container.Entry, err error) error {
 		if err != nil {
 			return fmt.Errorf("%v: dump %s, inode %d: %w", s, sum.ID, e.Ino, err)
 		}
@@ -49,14 +49,9 @@ func ReadDump(ctx context.Context, s destination.Store, sum *Summary, fn func(*c
 	})
 }
 
-// readDump is [DecodeDump] for a dump in a store. It returns an error of fn as it is.
-func readDump(ctx context.Context, s destination.Store, sum *Summary, fn func(*container.Entry, error) error) error {
-	return readWanted(ctx, s, sum, nil, fn)
-}
-
-// readWanted is [readDump] that may leave out the entries whose heads are not wanted, which saves
-// decoding them. wants may be nil.
-func readWanted(ctx context.Context, s destination.Store, sum *Summary, wants func(*head) bool,
+// readDump is [DecodeDump] for a dump in a store. It returns an error of fn as it is. Unless wants
+// is nil, it may leave out the entries whose heads are not wanted, which saves decoding them.
+func readDump(ctx context.Context, s destination.Store, sum *Summary, wants func(*head) bool,
 	fn func(*container.Entry, error) error) error {
 	r, done, err := s.Open(ctx, destination.DumpsPrefix+sum.ID+EntriesSuffix, 0, -1)
 	if err != nil {

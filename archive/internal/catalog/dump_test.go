@@ -24,7 +24,7 @@ func TestDecodeWanted(t *testing.T) {
 {"mode":32768,"ino":3}
 `), nil)
 	var got []format.Ino
-	err = decodeWanted(t.Context(), bytes.NewReader(dump), 3, isDirectory, func(e *container.Entry, err error) error {
+	err = decodeWanted(t.Context(), bytes.NewReader(dump), 3, (*head).isDir, func(e *container.Entry, err error) error {
 		got = append(got, e.Ino)
 		return err
 	})

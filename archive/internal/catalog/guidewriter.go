@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
@@ -204,12 +203,12 @@ func (w *guideWriter) addLine(line []byte, isWhole bool) error {
 		return err
 	}
 	w.inodes[h.ino/64] |= 1 << (h.ino % 64)
-	if isDirectory(h) {
+	if h.isDir() {
 		w.enteredIn.Put(InoKey(h.ino), w.First)
 	}
 	for _, l := range h.links {
 		path, base := l.split()
-		if h.mode&unix.S_IFMT == unix.S_IFDIR {
+		if h.isDir() {
 			w.records.Put(subdirKey(l.dir, base, h.ino), "")
 		} else {
 			w.names = append(w.names, hashedName{l.dir, hashOf(base)})

@@ -5,6 +5,8 @@ package catalog
 import (
 	"bytes"
 
+	"golang.org/x/sys/unix"
+
 	"scoutfs/archive/container"
 	"scoutfs/format"
 )
@@ -16,6 +18,8 @@ type head struct {
 	mode  uint32
 	links []headLink
 }
+
+func (h *head) isDir() bool { return h.mode&unix.S_IFMT == unix.S_IFDIR }
 
 type headLink struct {
 	dir  format.Ino

@@ -89,7 +89,7 @@ func (tl *Timeline) entriesIn(
 ) (list []*container.Entry, ok bool) {
 	for _, store := range d.from {
 		list = nil
-		err := readDump(ctx, store, d.Summary, func(e *container.Entry, err error) error {
+		err := readDump(ctx, store, d.Summary, nil, func(e *container.Entry, err error) error {
 			if err != nil {
 				d.skipped[e.Ino] = true
 			} else if keep(e) {

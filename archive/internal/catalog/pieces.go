@@ -147,7 +147,7 @@ func (s shelf) piecesFor(q question) (list []piece, _ error) {
 }
 
 func (tl *Timeline) readShelf(ctx context.Context, s shelf, q question, fn func(*container.Entry)) {
-	tl.askOne(ctx, s.guide, func(g *guide) error {
+	tl.ask(ctx, s.guide, func(g *guide) error {
 		pieces, err := s.piecesFor(q)
 		for i, p := range pieces {
 			at := destination.Place{Destination: g.destination, Object: p.object}

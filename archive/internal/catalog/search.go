@@ -206,14 +206,8 @@ func (tl *Timeline) DropGuides() {
 	tl.guides, tl.hasLostGuide = nil, tl.hasLostGuide || tl.HasGuides()
 }
 
-// ask calls fn for each guide, and stops using one that fails.
-func (tl *Timeline) ask(ctx context.Context, fn func(*guide) error) {
-	for _, g := range tl.guides {
-		tl.askOne(ctx, g, fn)
-	}
-}
-
-func (tl *Timeline) askOne(ctx context.Context, g *guide, fn func(*guide) error) {
+// ask calls fn for a guide, and stops using that guide if fn fails.
+func (tl *Timeline) ask(ctx context.Context, g *guide, fn func(*guide) error) {
 	if tl.Err() != nil || ctx.Err() != nil {
 		return
 	}
@@ -241,7 +235,7 @@ func (tl *Timeline) readUnguided(
 				d.ID, container.ErrDamaged)
 		}
 	}
-	unguided := env.Filter(tl.candidates, func(at destination.Place) bool { return tl.isUnguided(at) })
+	unguided := env.Filter(tl.candidates, tl.isUnguided)
 	tl.readIndexes(ctx, tl.withoutOldCold(ctx, unguided), func(e *container.Entry) {
 		if keep(e) {
 			fn(e)
@@ -275,7 +269,7 @@ func (q Selection) Has(l container.Link) bool { return q.Dirs[l.Dir] || q.Names[
 func (tl *Timeline) Files(
 	ctx context.Context, q Selection, keep func(*container.Entry) bool, fn func(*container.Entry),
 ) {
-	isWanted := func(e *container.Entry) bool { return e.Type() != unix.S_IFDIR && keep(e) }
+	isWanted := func(e *container.Entry) bool { return !isDir(e) && keep(e) }
 	tl.readUnguided(ctx, isWanted, fn)
 	tl.readGuided(ctx, question{names: q}, func(e *container.Entry) {
 		if isWanted(e) {

@@ -126,9 +126,7 @@ func (t *Tree) objectShelves(ctx context.Context, list places, ofDump func(*Summ
 		return counts(at) && !copier.HasEmptyIndex(at.Object) && !t.failed.Has(placeKey(at)) && t.belongs(at) &&
 			t.exists(at) && !t.isNeedless(at)
 	}
-	hasAny := false
-	env.Filter(list, has)(func(destination.Place) bool { hasAny = true; return false })
-	if hasAny {
+	if !env.IsEmpty(env.Filter(list, has)) {
 		t.openGuidesOf(ctx, ofDump)
 	} else if t.leads == nil { // the list is complete
 		return nil
@@ -171,9 +169,9 @@ func (t *Tree) objectsAfter(ctx context.Context, i int) []shelf {
 }
 
 // scan returns the directories at the ends of a shelf's records that have some prefixes.
-func (t *Tree) scan(ctx context.Context, s shelf, prefixes ...string) (dirs []format.Ino) {
+func (tl *Timeline) scan(ctx context.Context, s shelf, prefixes ...string) (dirs []format.Ino) {
 	for _, prefix := range prefixes {
-		t.askOne(ctx, s.guide, func(g *guide) error {
+		tl.ask(ctx, s.guide, func(g *guide) error {
 			return g.table.Scan(prefix, func(key, _ string) error {
 				dirs = append(dirs, format.Ino(lastNumber(key)))
 				return nil
@@ -207,7 +205,7 @@ func (t *Tree) orphans(ctx context.Context) *parents {
 // dumpHas asks only the guide, and fetches no frame.
 func (t *Tree) dumpHas(ctx context.Context, ino format.Ino) (has bool) {
 	s := t.browser.dumps[0]
-	t.askOne(ctx, s.guide, func(*guide) error {
+	t.ask(ctx, s.guide, func(*guide) error {
 		pieces, err := s.piecesFor(question{inodes: []format.Ino{ino}})
 		has = len(pieces) > 0
 		return err

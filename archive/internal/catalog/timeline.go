@@ -235,7 +235,7 @@ func (tl *Timeline) collect(
 	for ; len(d.from) > 0; d.from = d.from[1:] {
 		list.Clear()
 		skipped, n := make(map[format.Ino]error), uint64(0)
-		err := readDump(ctx, d.from[0], d.Summary, func(e *container.Entry, err error) error {
+		err := readDump(ctx, d.from[0], d.Summary, nil, func(e *container.Entry, err error) error {
 			if n++; err != nil {
 				skipped[e.Ino] = err
 			} else if keep(e) {

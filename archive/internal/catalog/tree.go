@@ -11,8 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
@@ -83,7 +81,7 @@ func (t *Tree) load(ctx context.Context, stores map[string]destination.Store, sc
 		}
 	}
 	add := func(e *container.Entry) {
-		if !scope.OnlyFiles || e.Type() != unix.S_IFDIR {
+		if !scope.OnlyFiles || !isDir(e) {
 			t.Entries.Add(e)
 		}
 	}
@@ -101,7 +99,7 @@ func (t *Tree) load(ctx context.Context, stores map[string]destination.Store, sc
 	}
 	t.Entries.whole = t.addUnreadable(ctx, present, add)
 	wants := func(h *head) bool {
-		if isDirectory(h) || t.Entries.has(h.ino) {
+		if h.isDir() || t.Entries.has(h.ino) {
 			return true
 		}
 		for _, l := range h.links {
@@ -110,7 +108,7 @@ func (t *Tree) load(ctx context.Context, stores map[string]destination.Store, sc
 		return false
 	}
 	return t.eachOfDump(ctx, wants, func(e *container.Entry) error {
-		if e.Type() == unix.S_IFDIR || t.Entries.has(e.Ino) {
+		if isDir(e) || t.Entries.has(e.Ino) {
 			add(e)
 		} else {
 			parents.add(e)
@@ -192,22 +190,15 @@ func (t *Tree) addUnreadable(ctx context.Context, present Inodes, add func(*cont
 }
 
 // IsEmpty reports whether the tree has neither a dump nor an entry.
-func (t *Tree) IsEmpty() bool {
-	for range t.Entries.All() {
-		return false
-	}
-	return t.Dump == nil
-}
+func (t *Tree) IsEmpty() bool { return t.Dump == nil && env.IsEmpty(t.Entries.All()) }
 
-func isDirectory(h *head) bool { return h.mode&unix.S_IFMT == unix.S_IFDIR }
-
-// eachOfDump is [readWanted] for the dump of the tree.
+// eachOfDump is [readDump] for the dump of the tree.
 func (t *Tree) eachOfDump(ctx context.Context, wants func(*head) bool, fn func(*container.Entry) error) error {
 	d := t.dumps[t.base]
 	if len(d.from) == 0 {
 		return container.ErrDamaged
 	}
-	return readWanted(ctx, d.from[0], d.Summary, wants, func(e *container.Entry, err error) error {
+	return readDump(ctx, d.from[0], d.Summary, wants, func(e *container.Entry, err error) error {
 		if err != nil { // Load has reported it
 			return nil
 		}
@@ -218,7 +209,7 @@ func (t *Tree) eachOfDump(ctx context.Context, wants func(*head) bool, fn func(*
 // EachFile calls fn for all inodes other than directories: those of Entries from the newest on,
 // then the rest of the dump.
 func (t *Tree) EachFile(ctx context.Context, fn func(*container.Entry) error) error {
-	isFile := func(e *container.Entry) bool { return e.Type() != unix.S_IFDIR }
+	isFile := func(e *container.Entry) bool { return !isDir(e) }
 	for e := range t.Entries.Sorted(isFile) {
 		if err := env.First(fn(e), ctx.Err()); err != nil {
 			return err
@@ -227,7 +218,7 @@ func (t *Tree) EachFile(ctx context.Context, fn func(*container.Entry) error) er
 	if t.Dump == nil || t.Err() != nil {
 		return t.Err()
 	}
-	return t.eachOfDump(ctx, func(h *head) bool { return !isDirectory(h) }, func(e *container.Entry) error {
+	return t.eachOfDump(ctx, func(h *head) bool { return !h.isDir() }, func(e *container.Entry) error {
 		if !isFile(e) || t.Entries.Get(e.Ino) != nil || t.Err() != nil {
 			return t.Err()
 		}

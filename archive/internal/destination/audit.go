@@ -171,10 +171,10 @@ func (a *Audit) Fork() (last string) {
 	return last
 }
 
-// Enter gives records to [Audit.Strangers] or to [Audit.Unannounced].
-func (a *Audit) Enter(ids *spill.Map, standing Standing) error {
+// EnterStrangers gives each stranger a record with a standing.
+func (a *Audit) EnterStrangers(standing Standing) error {
 	return a.enter(func(yield func(string) bool) {
-		ids.Scan("")(func(id, _ string) bool { return yield(id) })
+		a.Strangers.Scan("")(func(id, _ string) bool { return yield(id) })
 	}, standing)
 }
 

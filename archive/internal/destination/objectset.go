@@ -6,6 +6,7 @@ import (
 	"context"
 	"iter"
 	"path"
+	"strconv"
 	"strings"
 	"time"
 
@@ -45,26 +46,24 @@ func (s Store) eachObject(ctx context.Context, day string, fn func(objects.Info)
 func (objs ObjectSet) Err() error { return objs.space.Err() }
 
 // Add adds an object.
-func (objs ObjectSet) Add(o objects.Info) {
-	cold := uint64(0)
-	if o.Cold {
-		cold = 1
-	}
-	objs.records.Put(ObjectID(o.Key),
-		spill.Key(uint64(o.Size), uint64(o.Modified.Unix()), uint64(o.Modified.Nanosecond()), cold))
+func (objs ObjectSet) Add(o objects.Info) { objs.records.Put(ObjectID(o.Key), EncodeInfo(o)) }
+
+// EncodeInfo returns the description of an object, without its key, as a value for a [spill.Map].
+func EncodeInfo(o objects.Info) string {
+	numbers := spill.Key(uint64(o.Size), uint64(o.Modified.Unix()), uint64(o.Modified.Nanosecond()))
+	return numbers + strconv.FormatBool(o.Cold)
 }
 
-func decodeInfo(id, value string) objects.Info {
+// DecodeInfo undoes [EncodeInfo].
+func DecodeInfo(key, value string) objects.Info {
 	number := func(i int) int64 { return int64(spill.Number(value, i)) }
-	return objects.Info{
-		Key: ObjectKey(id), Size: number(0), Modified: time.Unix(number(1), number(2)), Cold: number(3) != 0,
-	}
+	return objects.Info{Key: key, Size: number(0), Modified: time.Unix(number(1), number(2)), Cold: value[3*8] == 't'}
 }
 
 // Get describes an object.
 func (objs ObjectSet) Get(id string) (_ objects.Info, ok bool) {
 	if value, _ := objs.records.Get(id); value != "" {
-		return decodeInfo(id, value), true
+		return DecodeInfo(ObjectKey(id), value), true
 	}
 	return objects.Info{}, false
 }
@@ -92,17 +91,14 @@ func (objs ObjectSet) IDs() iter.Seq[string] {
 // All returns the objects in the order of their IDs.
 func (objs ObjectSet) All() iter.Seq[objects.Info] {
 	return func(yield func(objects.Info) bool) {
-		objs.records.Scan("")(func(id, value string) bool { return value == "" || yield(decodeInfo(id, value)) })
+		objs.records.Scan("")(func(id, value string) bool {
+			return value == "" || yield(DecodeInfo(ObjectKey(id), value))
+		})
 	}
 }
 
 // IsEmpty reports whether the set has no object.
-func (objs ObjectSet) IsEmpty() bool {
-	for range objs.IDs() {
-		return false
-	}
-	return true
-}
+func (objs ObjectSet) IsEmpty() bool { return env.IsEmpty(objs.IDs()) }
 
 // Where returns a new set with the objects that keep accepts.
 func (objs ObjectSet) Where(keep func(objects.Info) bool) ObjectSet {

@@ -30,3 +30,11 @@ func Filter[T any](all iter.Seq[T], keep func(T) bool) iter.Seq[T] {
 		all(func(v T) bool { return !keep(v) || yield(v) })
 	}
 }
+
+// IsEmpty reports whether a sequence has no element.
+func IsEmpty[T any](all iter.Seq[T]) bool {
+	for range all {
+		return false
+	}
+	return true
+}

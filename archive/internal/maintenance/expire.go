@@ -61,7 +61,7 @@ func (p *repacker) readHistoryWith(
 
 // stored returns when a dump was stored, by the clock of the destination.
 func (h *history) stored(d *catalog.Summary) time.Time {
-	return h.parts[destination.DumpsPrefix+d.ID+catalog.SummarySuffix].Modified
+	return h.parts[destination.SummaryKey(d.ID)].Modified
 }
 
 // present returns the moment of the survey.

@@ -228,7 +228,7 @@ func (m *Tasks) receive(ctx context.Context, f *feed) outcome {
 
 // putSummary stores no summary whose lists may be short, since a repack deletes what they lack.
 func (t *target) putSummary(ctx context.Context, s *survey) error {
-	w, end := t.store.Create(ctx, destination.DumpsPrefix+s.ID+catalog.SummarySuffix, -1)
+	w, end := t.store.Create(ctx, destination.SummaryKey(s.ID), -1)
 	err := catalog.EncodeSummary(w, s.Summary, catalog.Lists{Live: s.live.lists(), Covered: s.covered})
 	return end(env.First(t.shared.Err(), err))
 }
@@ -268,7 +268,7 @@ func checkDump(ctx context.Context, s destination.Store, sum *catalog.Summary) e
 
 // deleteDump deletes the summary first, since that makes a dump count.
 func deleteDump(ctx context.Context, s destination.Store, id string) error {
-	if err := s.Delete(ctx, destination.DumpsPrefix+id+catalog.SummarySuffix); err != nil {
+	if err := s.Delete(ctx, destination.SummaryKey(id)); err != nil {
 		return err
 	}
 	if err := s.Delete(ctx, destination.GuidesPrefix+id); env.Ignore(err, traits.ErrLocked) != nil {

@@ -58,7 +58,7 @@ func (n needs) add(key string, until time.Time) {
 
 // addDump adds the two parts of a dump.
 func (n needs) addDump(d *catalog.Summary, until time.Time) {
-	n.add(destination.DumpsPrefix+d.ID+catalog.SummarySuffix, until)
+	n.add(destination.SummaryKey(d.ID), until)
 	n.add(destination.DumpsPrefix+d.ID+catalog.EntriesSuffix, until)
 }
 
@@ -125,7 +125,7 @@ func (m *Tasks) retainLive(ctx context.Context, t *target, s *survey, r *env.Rep
 	}
 	if err = env.First(n.retain(ctx, t.store), err); err != nil {
 		period.History = 0
-	} else if _, err := t.store.Stat(ctx, destination.DumpsPrefix+s.ID+catalog.SummarySuffix); err == nil {
+	} else if _, err := t.store.Stat(ctx, destination.SummaryKey(s.ID)); err == nil {
 		period.Dump = s.ID
 	}
 	m.notePeriod(t, period)

@@ -94,7 +94,7 @@ func (t *takeOver) examine(ctx context.Context, name string, space *spill.Space)
 	last, err := catalog.LastOwner(ctx, t.env, stores{name: s})
 	switch {
 	case errors.Is(err, unix.ENOENT): // no restore would find anything there
-		return a.Enter(a.Strangers, destination.Known)
+		return a.EnterStrangers(destination.Known)
 	case err != nil:
 		return err
 	case slices.Contains(t.own, uint64(last.Fsid)):
@@ -202,7 +202,7 @@ func (t *takeOver) abandon() error {
 
 func (t *takeOver) enterStrangers(standing destination.Standing) (err error) {
 	for _, a := range t.audits {
-		err = env.First(err, a.Enter(a.Strangers, standing))
+		err = env.First(err, a.EnterStrangers(standing))
 	}
 	return err
 }

@@ -10,10 +10,8 @@ import (
 	"iter"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -56,14 +54,6 @@ type listedOnce struct {
 // Warm orders nothing, since a search for names must cost no money.
 func (*listedOnce) Warm(context.Context, string) error { return nil }
 
-func decodeInfo(key, value string) objects.Info {
-	number := func(i int) int64 { return int64(spill.Number(value, i)) }
-	return objects.Info{
-		Key: strings.Clone(key), Size: number(0), Modified: time.Unix(number(1), number(2)),
-		Cold: value[3*8:] == "true",
-	}
-}
-
 func (s *listedOnce) listing(ctx context.Context, prefix string) (*spill.Map, error) {
 	if list, ok := s.lists.Load(prefix); ok {
 		return list.(*spill.Map), nil
@@ -73,8 +63,7 @@ func (s *listedOnce) listing(ctx context.Context, prefix string) (*spill.Map, er
 		if err != nil {
 			return nil, err
 		}
-		numbers := spill.Key(uint64(o.Size), uint64(o.Modified.Unix()), uint64(o.Modified.Nanosecond()))
-		list.Put(o.Key, numbers+strconv.FormatBool(o.Cold))
+		list.Put(o.Key, destination.EncodeInfo(o))
 		traits.ReportProgress(ctx)
 	}
 	s.lists.Store(prefix, list)
@@ -86,7 +75,7 @@ func (s *listedOnce) List(ctx context.Context, prefix string) iter.Seq2[objects.
 		list, err := s.listing(ctx, prefix)
 		if err == nil {
 			for key, value := range list.Scan("") {
-				if !yield(decodeInfo(key, value), nil) {
+				if !yield(destination.DecodeInfo(strings.Clone(key), value), nil) {
 					return
 				}
 			}
@@ -101,7 +90,7 @@ func (s *listedOnce) List(ctx context.Context, prefix string) iter.Seq2[objects.
 func (s *listedOnce) Stat(ctx context.Context, key string) (objects.Info, error) {
 	if list, ok := s.lists.Load(path.Dir(key) + "/"); ok {
 		if value, ok := list.(*spill.Map).Get(key); ok {
-			return decodeInfo(key, value), nil
+			return destination.DecodeInfo(key, value), nil
 		}
 	}
 	if o, ok := s.stats.Load(key); ok {
