@@ -6,13 +6,11 @@ import (
 	"cmp"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/goccy/go-json"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
@@ -67,25 +65,6 @@ func (tl *Timeline) decode(text string, v any) bool {
 	err := layout.DecodeLine([]byte(text), v)
 	tl.Space.Fail(err)
 	return err == nil
-}
-
-// IsLate reports whether an entry was made after the end of the timeline.
-func (tl *Timeline) IsLate(e *container.Entry) bool {
-	return !tl.until.IsZero() && time.Unix(0, e.Seen).After(tl.until)
-}
-
-// isLateObject reports whether an object was begun after the end of the timeline.
-func (tl *Timeline) isLateObject(at destination.Place) bool {
-	return !tl.until.IsZero() && env.TimeOf(at.Object).After(tl.until)
-}
-
-// dated returns an entry of an object's index. The archive knows it only from the time of that
-// object on, so the name of an object says whether it matters at a time.
-func (tl *Timeline) dated(e *container.Entry, at destination.Place) *container.Entry {
-	if t := env.TimeOf(at.Object); !t.IsZero() && (tl.DatesByObjects || tl.isLateObject(at)) {
-		e.Seen = max(e.Seen, t.UnixNano())
-	}
-	return withMtimes(e)
 }
 
 // isCloser reports whether x says more than y about the end of the timeline.

@@ -6,10 +6,12 @@ import (
 	"context"
 	"iter"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
+	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 )
 
@@ -19,6 +21,38 @@ import (
 //   - Of several inodes with one name, the newest that can be restored holds it.
 //   - The name of a file without a copy goes to its predecessor, if it has one.
 //   - A directory without an entry exists if something has a name in it: see orphans.go.
+
+// Name is a name in a directory.
+type Name struct {
+	Dir  format.Ino
+	Base string
+}
+
+// NameOf returns the name of a link.
+func NameOf(l container.Link) Name {
+	return Name{l.Dir, string(l.Path[strings.LastIndexByte(string(l.Path), '/')+1:])}
+}
+
+// key returns a string that starts no other key.
+func (n Name) key() string { return spill.Key(uint64(n.Dir), uint64(len(n.Base))) + n.Base }
+
+// Selection is some names, and all names in some directories.
+type Selection struct {
+	Names map[Name]bool
+	Dirs  map[format.Ino]bool
+}
+
+// NewSelection returns a selection without names.
+func NewSelection() Selection { return Selection{make(map[Name]bool), make(map[format.Ino]bool)} }
+
+// With adds a name, and returns the selection.
+func (q Selection) With(n Name) Selection {
+	q.Names[n] = true
+	return q
+}
+
+// Has reports whether a link is selected.
+func (q Selection) Has(l container.Link) bool { return q.Dirs[l.Dir] || q.Names[NameOf(l)] }
 
 // Fate says what a tree makes of an inode.
 type Fate int

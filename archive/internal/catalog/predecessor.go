@@ -13,20 +13,6 @@ import (
 	"scoutfs/internal/base/spill"
 )
 
-// Name is a name in a directory.
-type Name struct {
-	Dir  format.Ino
-	Base string
-}
-
-// NameOf returns the name of a link.
-func NameOf(l container.Link) Name {
-	return Name{l.Dir, string(l.Path[strings.LastIndexByte(string(l.Path), '/')+1:])}
-}
-
-// key returns a string that starts no other key.
-func (n Name) key() string { return spill.Key(uint64(n.Dir), uint64(len(n.Base))) + n.Base }
-
 // predecessors finds, for files that have no data in the stores, the last files that had their
 // names and have data there. A file of the same owner that had the same path counts too.
 //

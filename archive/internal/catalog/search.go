@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -17,7 +16,6 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
-	"scoutfs/internal/base/text"
 )
 
 // A search asks the guides, and reads whole what they do not know: the dumps of release 0.2,
@@ -80,72 +78,6 @@ func (tl *Timeline) listAll(ctx context.Context) {
 	for len(tl.dumps) > 0 && !tl.readLists(ctx, tl.dumps[0]) {
 		tl.dumps = tl.dumps[1:]
 	}
-}
-
-// KnownFrom returns the earliest time whose state includes an entry.
-func (tl *Timeline) KnownFrom(e *container.Entry) time.Time {
-	t := time.Unix(0, e.Seen)
-	for _, d := range tl.dumps {
-		if d.Seq == e.Seq && d.Start.Equal(t) {
-			t = d.finished()
-		}
-	}
-	if tl.IsAbandoned() && t.Before(tl.branch.Abandoned.From) {
-		t = tl.branch.Abandoned.From
-	}
-	if t.Before(tl.since()) {
-		return tl.since()
-	}
-	return t
-}
-
-// since returns the earliest time whose state the timeline knows. It is zero if no repack has given
-// up anything.
-func (tl *Timeline) since() time.Time {
-	if len(tl.dumps) == 0 || !tl.dumps[0].HasEarlier {
-		return time.Time{}
-	}
-	return tl.dumps[0].finished()
-}
-
-// endAt drops the dumps that finished after a time, and makes the later entries late.
-func (tl *Timeline) endAt(ctx context.Context, t time.Time) error {
-	// The ID of a dump tells only its start. Of the oldest dump, the error needs more.
-	isLate := func(i int) bool {
-		d := tl.dumps[i]
-		if d.isNamedOnly && (i == 0 || !d.Start.After(t)) {
-			tl.readLists(ctx, d)
-		}
-		return d.finished().After(t)
-	}
-	n := len(tl.dumps)
-	for n > 0 && isLate(n-1) {
-		n--
-	}
-	if since := tl.since(); t.Before(since) {
-		return tooEarly(since)
-	}
-	tl.dumps, tl.until = tl.dumps[:n], t
-	return nil
-}
-
-func tooEarly(since time.Time) error {
-	return fmt.Errorf("the archive goes back only to %s: choose a later time, and raise keep_deleted to keep more: %w",
-		FormatTime(since), text.Explained(unix.ERANGE))
-}
-
-// FormatTime returns a local time, rounded up so that it is not before t when it is read again.
-func FormatTime(t time.Time) string {
-	return t.Add(time.Millisecond - 1).Local().Format("2006-01-02T15:04:05.000Z07:00")
-}
-
-// maxDelay is how long after a change its copy is usually made.
-const maxDelay = 24 * time.Hour
-
-// isNeedless reports whether a late object is not worth a fetch, although it may have a copy of
-// older data.
-func (tl *Timeline) isNeedless(at destination.Place) bool {
-	return !tl.until.IsZero() && env.TimeOf(at.Object).Sub(tl.until) > maxDelay && tl.hasColdIndex(at)
 }
 
 // isSearched reports whether the entries of an object count in a search.
@@ -245,24 +177,6 @@ func (tl *Timeline) readUnguided(
 
 // MaxSelection is the number of directories above which a search should drop the guides.
 const MaxSelection = 1 << 20
-
-// Selection is some names, and all names in some directories.
-type Selection struct {
-	Names map[Name]bool
-	Dirs  map[format.Ino]bool
-}
-
-// NewSelection returns a selection without names.
-func NewSelection() Selection { return Selection{make(map[Name]bool), make(map[format.Ino]bool)} }
-
-// With adds a name, and returns the selection.
-func (q Selection) With(n Name) Selection {
-	q.Names[n] = true
-	return q
-}
-
-// Has reports whether a link is selected.
-func (q Selection) Has(l container.Link) bool { return q.Dirs[l.Dir] || q.Names[NameOf(l)] }
 
 // Files calls fn for the entries that keep accepts, other than those of directories. It may leave
 // out those that have no selected name. keep may also see entries of a damaged dump.

@@ -4,6 +4,7 @@ package catalog
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -11,6 +12,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/internal/base/text"
 )
 
 // DumpTimes returns, by the ID of each dump of a store, the earliest time whose tree has that dump.
@@ -44,4 +46,89 @@ func DumpTimes(ctx context.Context, s destination.Store, known map[string]time.T
 		}
 	}
 	return times, nil
+}
+
+// KnownFrom returns the earliest time whose state includes an entry.
+func (tl *Timeline) KnownFrom(e *container.Entry) time.Time {
+	t := time.Unix(0, e.Seen)
+	for _, d := range tl.dumps {
+		if d.Seq == e.Seq && d.Start.Equal(t) {
+			t = d.finished()
+		}
+	}
+	if tl.IsAbandoned() && t.Before(tl.branch.Abandoned.From) {
+		t = tl.branch.Abandoned.From
+	}
+	if t.Before(tl.since()) {
+		return tl.since()
+	}
+	return t
+}
+
+// since returns the earliest time whose state the timeline knows. It is zero if no repack has given
+// up anything.
+func (tl *Timeline) since() time.Time {
+	if len(tl.dumps) == 0 || !tl.dumps[0].HasEarlier {
+		return time.Time{}
+	}
+	return tl.dumps[0].finished()
+}
+
+// endAt drops the dumps that finished after a time, and makes the later entries late.
+func (tl *Timeline) endAt(ctx context.Context, t time.Time) error {
+	// The ID of a dump tells only its start. Of the oldest dump, the error needs more.
+	isLate := func(i int) bool {
+		d := tl.dumps[i]
+		if d.isNamedOnly && (i == 0 || !d.Start.After(t)) {
+			tl.readLists(ctx, d)
+		}
+		return d.finished().After(t)
+	}
+	n := len(tl.dumps)
+	for n > 0 && isLate(n-1) {
+		n--
+	}
+	if since := tl.since(); t.Before(since) {
+		return tooEarly(since)
+	}
+	tl.dumps, tl.until = tl.dumps[:n], t
+	return nil
+}
+
+func tooEarly(since time.Time) error {
+	return fmt.Errorf("the archive goes back only to %s: choose a later time, and raise keep_deleted to keep more: %w",
+		FormatTime(since), text.Explained(unix.ERANGE))
+}
+
+// FormatTime returns a local time, rounded up so that it is not before t when it is read again.
+func FormatTime(t time.Time) string {
+	return t.Add(time.Millisecond - 1).Local().Format("2006-01-02T15:04:05.000Z07:00")
+}
+
+// maxDelay is how long after a change its copy is usually made.
+const maxDelay = 24 * time.Hour
+
+// isNeedless reports whether a late object is not worth a fetch, although it may have a copy of
+// older data.
+func (tl *Timeline) isNeedless(at destination.Place) bool {
+	return !tl.until.IsZero() && env.TimeOf(at.Object).Sub(tl.until) > maxDelay && tl.hasColdIndex(at)
+}
+
+// IsLate reports whether an entry was made after the end of the timeline.
+func (tl *Timeline) IsLate(e *container.Entry) bool {
+	return !tl.until.IsZero() && time.Unix(0, e.Seen).After(tl.until)
+}
+
+// isLateObject reports whether an object was begun after the end of the timeline.
+func (tl *Timeline) isLateObject(at destination.Place) bool {
+	return !tl.until.IsZero() && env.TimeOf(at.Object).After(tl.until)
+}
+
+// dated returns an entry of an object's index. The archive knows it only from the time of that
+// object on, so the name of an object says whether it matters at a time.
+func (tl *Timeline) dated(e *container.Entry, at destination.Place) *container.Entry {
+	if t := env.TimeOf(at.Object); !t.IsZero() && (tl.DatesByObjects || tl.isLateObject(at)) {
+		e.Seen = max(e.Seen, t.UnixNano())
+	}
+	return withMtimes(e)
 }
