@@ -22,7 +22,7 @@ type Branch struct {
 	Destinations []string     // those that have the branch
 
 	generations []uint64
-	// The others are nil for a branch that has all dumps and objects of its generation.
+	// The following fields are nil for a branch that has all dumps and objects of its generation.
 	dir       *state.Dir
 	set       *destination.Set
 	registers map[string]*destination.Register

@@ -93,8 +93,8 @@ func (t *Tree) gather(ctx context.Context, q Selection, inos ...format.Ino) *Ent
 	set.whole = b.whole
 	note := func(e *container.Entry) { inos = append(inos, e.Ino) }
 	sorted := func() []format.Ino { return slices.Compact(slices.Sorted(slices.Values(inos))) }
-	// Another entry of a file may say that it has left. So all shelves are asked twice, but for the
-	// tree's dump, which has one entry of each inode and is asked in between.
+	// A newer entry may give a file another name, so each shelf is asked first by name and then by
+	// inode. The tree's dump has one entry of each inode, so one question in between is enough.
 	n := min(len(b.dumps), 1)
 	others := slices.Concat(b.dumps[n:], b.objects)
 	for _, s := range others {

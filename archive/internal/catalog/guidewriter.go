@@ -45,7 +45,7 @@ type guideWriter struct {
 	// that has a name in it, and the oldest one with its own entry.
 	namedIn, enteredIn *spill.Map
 
-	// These are of the present piece.
+	// These fields describe the piece that is being read.
 	names  []hashedName
 	inodes map[format.Ino]uint64
 
@@ -69,33 +69,33 @@ type hashedName struct {
 // dump covers and that a search would otherwise have to read, unless their indexes are cold.
 func WriteGuide(ctx context.Context, e *env.Env, own Branch, name string, store destination.Store, sum *Summary,
 	covered destination.ObjectSet) error {
-	s := newTimeline(e, spill.New(e.Spill), own, new(env.Report))
-	defer s.Close()
-	oldLeads := s.Space.NewMap()
-	s.eachLead(name, func(id string, kind destination.Lead) { oldLeads.Put(id, string(kind)) })
-	if err := s.AddGuided(ctx, name, store); err != nil {
+	tl := newTimeline(e, spill.New(e.Spill), own, new(env.Report))
+	defer tl.Close()
+	oldLeads := tl.Space.NewMap()
+	tl.eachLead(name, func(id string, kind destination.Lead) { oldLeads.Put(id, string(kind)) })
+	if err := tl.AddGuided(ctx, name, store); err != nil {
 		return err
 	}
-	s.listed[name] = &inventory{objects: covered, warm: s.Space.NewMap()}
-	if err := s.listed[name].listWarm(ctx, store); err != nil {
+	tl.listed[name] = &inventory{objects: covered, warm: tl.Space.NewMap()}
+	if err := tl.listed[name].listWarm(ctx, store); err != nil {
 		return err
 	}
-	s.listAll(ctx)
+	tl.listAll(ctx)
 	brief := *sum
 	brief.Policy = ""
-	w := s.newGuideWriter(&brief)
-	if err := w.addDump(ctx, s, store); err != nil {
+	w := tl.newGuideWriter(&brief)
+	if err := w.addDump(ctx, tl, store); err != nil {
 		return err
 	}
 	w.addOrphans(missingRecord)
 	start := time.Now()
-	for _, id := range slices.Backward(s.newestUnguided()) {
+	for _, id := range slices.Backward(tl.newestUnguided()) {
 		if time.Since(start) > maxObjectTime {
 			break
 		}
 		// A search reports an object that cannot be read.
-		err := w.addObject(ctx, s, store, s.info(destination.Place{Destination: name, Object: id}))
-		if err := env.First(s.Err(), ctx.Err()); err != nil {
+		err := w.addObject(ctx, tl, store, tl.info(destination.Place{Destination: name, Object: id}))
+		if err := env.First(tl.Err(), ctx.Err()); err != nil {
 			return err
 		}
 		if isStalled(err) {
@@ -106,13 +106,13 @@ func WriteGuide(ctx context.Context, e *env.Env, own Branch, name string, store 
 		}
 	}
 	out, end := store.Create(ctx, destination.GuidesPrefix+sum.ID, -1)
-	if err := end(env.First(w.writeTo(out), s.Err(), covered.Err())); err != nil {
+	if err := end(env.First(w.writeTo(out), tl.Err(), covered.Err())); err != nil {
 		return err
 	}
 	g := &guide{guideHeader: w.guideHeader, destination: name}
-	s.guides = append(s.guides, g)
-	s.noteGuided(g, slices.Values(w.objects))
-	return s.renewLeads(ctx, name, oldLeads)
+	tl.guides = append(tl.guides, g)
+	tl.noteGuided(g, slices.Values(w.objects))
+	return tl.renewLeads(ctx, name, oldLeads)
 }
 
 // newestUnguided returns the IDs of the objects for a new guide, in ascending order.
@@ -254,7 +254,8 @@ func (w *guideWriter) endPiece(p piece) {
 	w.names, w.pieces = w.names[:0], w.pieces+1
 }
 
-// addOrphans must follow the dump, and again the last object.
+// addOrphans records the directories that have names in them before they have their own entry. It
+// is called after the dump, and again after the last object.
 func (w *guideWriter) addOrphans(record string) {
 	defer w.namedIn.Clear()
 	defer w.enteredIn.Clear()

@@ -130,7 +130,7 @@ func (t *Tree) EachNode(ctx context.Context, fn func(Node) error) error {
 	return n.finish(ctx)
 }
 
-// naming gives inodes their fates. The holders must know them all, but for those of a dump.
+// naming gives inodes their fates. Its holders may lack only the files that come from the dump.
 type naming struct {
 	*Tree
 	holders holders
@@ -171,7 +171,7 @@ func (n *naming) give(node Node) error {
 	return n.fn(node)
 }
 
-// fateOf is for a name of a file without a copy.
+// fateOf returns the fate of one name of a file that has no copy.
 func (n *naming) fateOf(e *container.Entry, l container.Link) Fate {
 	rank, kind := n.holders.of(NameOf(l))
 	if value, ok := n.filled.Get(NameOf(l).key()); ok {

@@ -74,7 +74,7 @@ func (t *Tree) adopt(ctx context.Context, p *parents) {
 	}
 }
 
-// addStandIn also makes up the directories above, whose numbers no entry tells.
+// addStandIn makes up a directory at a path, and those of its ancestors that are missing.
 func (t *Tree) addStandIn(ctx context.Context, dir format.Ino, path string) {
 	if path == "" || len(path) > unix.PathMax {
 		return

@@ -23,7 +23,7 @@ import (
 type lineage struct {
 	name    string
 	hasGap  bool // some record is missing or damaged
-	isLost  bool // the record of the last owner
+	isLost  bool // the record of the last owner is missing or damaged
 	store   destination.Store
 	last    destination.Owner
 	nr      int

@@ -22,7 +22,7 @@ type browser struct {
 	// unopened has the dumps whose guides are opened when they are needed, by ID.
 	unopened map[string]bool
 
-	// The others are found anew after the loss of a guide.
+	// The following fields are found anew after the loss of a guide.
 	whole   []*dump            // see [Entries]
 	dumps   []shelf            // those of whole: the tree's dump, and older ones if that is partial
 	objects []shelf            // the objects between these and the time of the tree
@@ -159,7 +159,7 @@ func (t *Tree) objectsAfter(ctx context.Context, i int) []shelf {
 			b.earlier[i] = append(b.earlier[i], shelf{guide: g, hasObject: t.exists})
 		}
 	}
-	// Before a dump whose forerunners have expired lie nearly all objects of the archive.
+	// Once earlier dumps have expired, the oldest one covers too many objects to read them all.
 	if b.earlier[i] == nil && t.leads == nil && (i >= 0 || !t.dumps[0].HasEarlier) {
 		t.readBackTo(ctx, i+1)
 		list := t.withoutOldCold(ctx, t.objectsOf(ctx, i+1, i+1))
@@ -202,7 +202,7 @@ func (t *Tree) orphans(ctx context.Context) *parents {
 	return p
 }
 
-// dumpHas asks only the guide, and fetches no frame.
+// dumpHas reports whether the tree's dump has an inode. It fetches no frame.
 func (t *Tree) dumpHas(ctx context.Context, ino format.Ino) (has bool) {
 	s := t.browser.dumps[0]
 	t.ask(ctx, s.guide, func(*guide) error {

@@ -57,7 +57,7 @@ type Summary struct {
 
 	covers      []string // the destinations in [Lists.Covered]; nil for release 0.2
 	isBrief     bool     // the timeline has not read the dump's lists
-	isNamedOnly bool     // all is from [summaryInID]
+	isNamedOnly bool     // it has only the fields that [summaryInID] sets
 }
 
 // DumpID returns the ID of a new dump. It has all that orders dumps, so a reader finds the newest
@@ -157,8 +157,8 @@ func ReadHeads(ctx context.Context, s destination.Store) (History, error) {
 	return readHistory(ctx, s, func(id string) (*Summary, error) { return ReadHead(ctx, s, id) })
 }
 
-// ListHistory is [ReadHistory] whose summaries may have only an ID, a generation, a Seq and the
-// second of their Start. It reads only those of releases up to 0.4.
+// ListHistory is [ReadHistory] whose summaries may have only an ID, a generation, a Seq and an
+// approximate Start. It reads only the summaries of releases up to 0.4.
 func ListHistory(ctx context.Context, s destination.Store) (History, error) {
 	return readHistory(ctx, s, func(id string) (*Summary, error) {
 		if sum := summaryInID(id); sum != nil {

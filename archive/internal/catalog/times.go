@@ -76,7 +76,7 @@ func (tl *Timeline) since() time.Time {
 
 // endAt drops the dumps that finished after a time, and makes the later entries late.
 func (tl *Timeline) endAt(ctx context.Context, t time.Time) error {
-	// The ID of a dump tells only its start. Of the oldest dump, the error needs more.
+	// An ID tells only a dump's start. The error below also needs the end of the oldest dump.
 	isLate := func(i int) bool {
 		d := tl.dumps[i]
 		if d.isNamedOnly && (i == 0 || !d.Start.After(t)) {

@@ -27,7 +27,7 @@ type Tree struct {
 	// Entries has all directories of a tree from Load, and the files of which the dump does not say
 	// all. The rest of the dump is read when it is needed.
 	Entries *Entries
-	holders holders // of the names in Entries
+	holders holders // which inode of Entries holds each name
 
 	Dump *Summary // nil if there is none
 	base int      // the number of the dump, or -1

@@ -100,7 +100,7 @@ func (a *Audit) list(ctx context.Context, s Store) (err error) {
 	return nil
 }
 
-// recentDays returns nil if the audit lists all objects.
+// recentDays returns the days since the last dump, or nil if the audit must list all objects.
 func (a *Audit) recentDays() (days []string) {
 	const day = 24 * time.Hour
 	var first time.Time
@@ -212,8 +212,8 @@ func (a *Audit) Rebuild() error {
 	return a.set.dir.SetNote(RegisterPrefix+a.name, false)
 }
 
-// NoteLosses records which objects are gone or too short. If that is news of any, it calls found
-// first. The audit must be whole.
+// NoteLosses records which objects are gone or too short. It calls found once, before it records
+// the first new loss. The audit must be whole.
 func (a *Audit) NoteLosses(found func() error) (err error) {
 	found = sync.OnceValue(found)
 	putErr := a.PutAll(func(yield func(string, Record) bool) {

@@ -75,8 +75,8 @@ type lacking struct {
 	env     *env.Env
 	example string
 
-	catalog *catalog.Tree
-	dirs    *spill.Map // the directories of the volume, keyed by those of the catalog; 0 for none
+	tree *catalog.Tree
+	dirs *spill.Map // the directories of the volume, keyed by those of the tree; 0 for none
 }
 
 func (l *lacking) search(ctx context.Context, from stores, b catalog.Branch) error {
@@ -85,7 +85,7 @@ func (l *lacking) search(ctx context.Context, from stores, b catalog.Branch) err
 		return err
 	}
 	defer c.Close()
-	l.catalog, l.dirs = c, c.Space.NewMap()
+	l.tree, l.dirs = c, c.Space.NewMap()
 	return c.EachFile(ctx, func(e *container.Entry) error {
 		if c.IsShared(e) || len(e.Links) == 0 {
 			return nil
@@ -106,12 +106,13 @@ func (l *lacking) search(ctx context.Context, from stores, b catalog.Branch) err
 	})
 }
 
-// lookUp goes by the directories of the catalog, since one may have moved after the link's entry.
+// lookUp finds a link in the volume. It follows the directories of the tree and not the link's
+// path, since a directory may have moved after that path was recorded.
 func (l *lacking) lookUp(link container.Link) (client.Stat, error) {
 	key := catalog.InoKey(link.Dir)
 	dir, isKnown := l.dirs.Get(key)
 	if !isKnown {
-		e := l.catalog.Entries.Get(link.Dir)
+		e := l.tree.Entries.Get(link.Dir)
 		if e == nil || len(e.Links) == 0 {
 			return inode.Resolve(l.env.Volume, string(link.Path))
 		}

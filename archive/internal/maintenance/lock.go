@@ -68,10 +68,10 @@ const lockNote = "locked."
 // lockPeriod says which locks of a destination are known to be long enough. All extensions within a
 // quarter of the lock's time aim at the same end, so this note replaces a record of each object.
 type lockPeriod struct {
-	Address uint64        `json:"address"` // a checksum
+	Address uint64        `json:"address"` // the checksum of the destination's address
 	Until   time.Time     `json:"until"`
 	Dump    string        `json:"dump"`    // the objects of this dump are locked until then
-	History time.Duration `json:"history"` // so is all that this keep_deleted asks for
+	History time.Duration `json:"history"` // the keep_deleted for which older dumps were locked
 }
 
 // presentPeriod returns the note of a destination, or an empty one if that is of another period.

@@ -28,9 +28,9 @@ type takeOver struct {
 
 	// branches has the generations that may have written strangers.
 	branches map[container.Sum]catalog.Abandonment
-	// hasOwnName says that a destination with strangers knows the present generation, so these may
-	// be in its name.
-	hasOwnName bool
+	// sharesGeneration says that strangers may have been written under the present generation of
+	// this volume, which then needs a new one.
+	sharesGeneration bool
 }
 
 // TakeOver makes this volume the owner of destinations. They get its dump first, so that a restore
@@ -134,7 +134,7 @@ func (t *takeOver) findBranches(
 		}
 	}
 	if present := t.own[len(t.own)-1]; h.Volumes[present] != nil || firstRecord(container.Sum(present)) >= 0 {
-		t.hasOwnName = true
+		t.sharesGeneration = true
 		writers = append(writers, container.Sum(present))
 	}
 	fork := a.Fork()
@@ -165,14 +165,15 @@ func (t *takeOver) settleStrangers(ctx context.Context, mayAbandon bool) error {
 			return err
 		}
 	}
-	if !mayAbandon && !t.hasOwnName { // the volume has inherited the same from another destination
+	if !mayAbandon && !t.sharesGeneration { // the volume has inherited the same from another destination
 		return t.enterStrangers(destination.Known)
 	}
 	// A repack of the old generation would take the dumps of the new one for outdated.
 	return t.worker.Exclusively(func(func() error) error { return t.abandon() })
 }
 
-// abandon enters the strangers last, so that a repeated take-over does all steps again.
+// abandon gives up the branches. It records the strangers last, so that a take-over which is
+// repeated after an interruption does all steps again.
 func (t *takeOver) abandon() error {
 	for name := range t.stores {
 		list, err := catalog.Abandonments(t.dir, name)
@@ -188,7 +189,7 @@ func (t *takeOver) abandon() error {
 			return err
 		}
 	}
-	if t.hasOwnName {
+	if t.sharesGeneration {
 		if err := t.dir.SetGeneration(xxhash.Sum64String(t.env.NewID()) | 1); err != nil {
 			return err
 		}

@@ -38,7 +38,7 @@ type Reader struct {
 	turn   env.Lock // guards the following fields
 	file   *File
 	part   part
-	ranges layout.Map                         // all that have data, once a part was read
+	ranges layout.Map                         // the file's ranges with data, once a part was read
 	tables map[*container.Copy]*layout.Pieces // nil for a copy whose table is damaged
 	temp   *os.File
 }

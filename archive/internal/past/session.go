@@ -104,7 +104,7 @@ func (l *Library) newSession() (*session, error) {
 	return s, nil
 }
 
-// openStore is the only place where this package has a whole store.
+// openStore opens a store once, and keeps only its methods for reading.
 func (l *Library) openStore(address string) (readOnly, error) {
 	if s, ok := l.stores[address]; ok {
 		return s, nil

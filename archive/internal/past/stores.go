@@ -40,12 +40,12 @@ func (s readOnly) Traits() traits.Traits { return traits.Of(s.reading) }
 // Dates is for [traits.DatesOf].
 func (s readOnly) Dates() traits.Dates { return traits.DatesOf(s.reading) }
 
-// listedOnce is the store for the names. It repeats its listings, so all times share them.
+// listedOnce is the store for the names. It caches its listings for all trees of a session.
 type listedOnce struct {
 	readOnly
 	space *spill.Space
 	lists sync.Map // a *spill.Map for each prefix
-	stats sync.Map // the result for each key that a listing does not answer
+	stats sync.Map // the description of the marker, by its key
 }
 
 // Warm orders nothing, since a search for names must cost no money.

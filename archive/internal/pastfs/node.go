@@ -23,7 +23,7 @@ import (
 type node struct {
 	fs.Inode
 	*server
-	// known is nil for the root of a tree, which is asked for each time: it follows a take-over.
+	// known is nil for the root of a tree, which each call looks up anew to follow a take-over.
 	known atomic.Pointer[past.File]
 	at    time.Time // the time of that root
 }

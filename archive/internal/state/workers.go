@@ -49,8 +49,8 @@ type WorkerNote struct {
 	home format.Ino
 }
 
-// isAlive takes a heartbeat from the future for as old: a wrong clock must not keep a worker
-// forever.
+// isAlive reports whether a worker's lease holds. A heartbeat far in the future counts as expired,
+// since a wrong clock must not keep a worker alive forever.
 func (q *Queue) isAlive(m *WorkerInfo) bool {
 	self := &q.env.Process
 	return q.env.Since(m.Seen).Abs() < workerLease && (m.PIDs != self.Space || self.Exists(m.PID))
