@@ -85,15 +85,17 @@ func (m *Entries) Add(e *container.Entry) {
 			r, old = old, r
 		}
 		r.LastSeq = max(r.LastSeq, old.LastSeq)
-		if r.Crtime == old.Crtime { // a copy of the volume gives the same numbers to other files
-			addCopies(r.Entry, old.Copies)
-		}
+		addCopies(r.Entry, old.Entry)
 	}
 	m.records.Put(InoKey(e.Ino), m.timeline.encode(r))
 }
 
-func addCopies(e *container.Entry, copies []container.Copy) {
-	for _, x := range copies {
+// addCopies gives an entry the copies of another entry of the same file.
+func addCopies(e, other *container.Entry) {
+	if e.Crtime != other.Crtime { // a copy of the volume gives the same numbers to other files
+		return
+	}
+	for _, x := range other.Copies {
 		i := slices.IndexFunc(e.Copies, func(y container.Copy) bool {
 			return destination.PlaceOf(&x) == destination.PlaceOf(&y)
 		})

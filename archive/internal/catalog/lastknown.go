@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/format"
 )
@@ -21,14 +20,9 @@ func (m known) add(e *container.Entry) {
 	if old != nil && NewestFirst(old, e) < 0 {
 		e, old = old, e
 	}
-	if m[e.Ino] = e; old == nil {
-		return
-	}
-	for _, c := range old.Copies {
-		isSame := func(o container.Copy) bool { return destination.PlaceOf(&o) == destination.PlaceOf(&c) }
-		if !slices.ContainsFunc(e.Copies, isSame) {
-			e.Copies = append(e.Copies, c)
-		}
+	m[e.Ino] = e
+	if old != nil {
+		addCopies(e, old)
 	}
 }
 
