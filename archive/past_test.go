@@ -341,6 +341,28 @@ func TestMountBesideAbsentDestination(t *testing.T) {
 	}
 }
 
+// A destination that does not answer may still have a file, so the file must not count as deleted.
+func TestMountWithOnlyCopyInAbsentDestination(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := w.archiveAlone("dir/f", 1000)
+		w.run(dumpLater)
+		for _, key := range w.store2.Keys(destination.ObjectsPrefix) {
+			w.store2.Remove(key)
+		}
+		b := w.browse(nil, false, store1, store2)
+		f := b.find(time.Time{}, "dir/f")
+		w.store1.Set(simtest.Condition{Down: true})
+		time.Sleep(past.Freshness + time.Second)
+		for _, f := range []*past.File{f, b.find(time.Time{}, "dir/f")} {
+			if _, err := b.read(f); !strings.Contains(fmt.Sprint(err), store1) {
+				t.Errorf("the error does not name the absent destination: %v", err)
+			}
+		}
+		w.store1.Set(simtest.Condition{})
+		b.expect(f, data, nil)
+	})
+}
+
 func TestMountBesideRepack(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.keepDeletedFor("0")

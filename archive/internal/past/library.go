@@ -49,6 +49,7 @@ type Library struct {
 	env    *env.Env
 	o      Options
 	data   atomic.Pointer[destination.Set]
+	absent atomic.Pointer[error] // why data lacks a destination; the error is nil if it has all
 	blocks blockCache
 
 	turn    env.Lock // guards the following fields

@@ -20,6 +20,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/base/spill"
 )
@@ -57,9 +58,20 @@ func (l *Library) NewReader(f *File) (*Reader, error) {
 	if !f.HasData() {
 		r.part.End = math.MaxInt64
 	} else if f.Fate == catalog.Lacking || inode.SoleOrigin(f.Entry) != nil {
-		return nil, ErrNoCopy
+		return nil, l.unlessAbsent(f, ErrNoCopy)
 	}
 	return r, nil
+}
+
+// unlessAbsent returns a verdict that a file has no copy, unless one of its copies may be in a
+// destination that does not answer. It then returns the error of that destination.
+func (l *Library) unlessAbsent(f *File, verdict error) error {
+	for _, c := range f.Copies {
+		if !source.Is(c.Destination) && l.data.Load().Get(c.Destination).Address == "" {
+			return env.First(*l.absent.Load(), verdict)
+		}
+	}
+	return verdict
 }
 
 // Close frees the temporary file.
@@ -125,7 +137,7 @@ func (r *Reader) load(off int64) error {
 	r.library.refresh()
 	f, err := r.library.findOne(r.file, r.file.Name)
 	if err != nil || f.ID != r.file.ID {
-		return env.First(env.Ignore(err, ErrNotFound), ErrStale)
+		return env.First(env.Ignore(err, ErrNotFound), r.library.unlessAbsent(r.file, ErrStale))
 	}
 	r.file = f
 	return r.tryCopies(off)

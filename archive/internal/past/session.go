@@ -100,6 +100,7 @@ func (l *Library) newSession() (*session, error) {
 			"err", err)
 	}
 	dir.UsePolicy(p)
+	l.absent.Store(new(env.First(failures...)))
 	l.data.Store(destination.NewSet(l.withStores(forData), dir))
 	return s, nil
 }
