@@ -97,7 +97,8 @@ func (b *balance) judge(ctx context.Context) error {
 	for _, l := range b.ledgers {
 		entries += max(l.Digest.Objects, l.Files)
 		b.add(l, 1)
-		if b.status.AsOf.IsZero() || l.Began.Before(b.status.AsOf) {
+		// An import that has never finished has no time, and a zero AsOf would mean "just now".
+		if !l.Began.IsZero() && (b.status.AsOf.IsZero() || l.Began.Before(b.status.AsOf)) {
 			b.status.AsOf = l.Began
 		}
 	}

@@ -108,6 +108,34 @@ func TestSourceThatWasNotListed(t *testing.T) {
 	})
 }
 
+// interruptImport leaves an unfinished ledger, by an import that cannot list its source.
+func (h *host) interruptImport(q ImportOptions) {
+	h.t.Helper()
+	var fails atomic.Bool
+	fails.Store(true)
+	p := h.failing(&fails, func(c simtest.Call) bool { return c.Store == oldNAS && c.Op == "store.List" })
+	if _, err := runIn(p, importing(q, nil)); err == nil {
+		h.t.Fatal("the import has not noticed that its listing failed")
+	}
+}
+
+// An import that has never finished has no time. That must not pass for a comparison of just now.
+func TestGivenUpImportDoesNotVouchForSource(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		nas := w.fillNAS(100, "a")
+		w.run(importing(ImportOptions{}, nil), runNow)
+		w.interruptImport(ImportOptions{Tar: true})
+		w.reconcile(ReconcileOptions{GiveUp: true, Kind: "incomplete"})
+		w.expectVerdict(true, "settled /mnt/old")
+
+		w.fillNAS(100, "new")
+		nas.Set(simtest.Condition{Down: true})
+		if s := w.sources()[0]; s.CanSwitchOff || !s.IsUnchecked || s.AsOf.IsZero() {
+			t.Errorf("the status is %+v", s)
+		}
+	})
+}
+
 func TestCopyWithinCountsFromTheChange(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.EditPolicy(`copy_within = "1d"`, `copy_within = "1m"`, `wait = "5m"`, `wait = "1s"`)
