@@ -219,6 +219,7 @@ func (b *balance) reportRun(l *ledger.Ledger) error {
 		return nil
 	}
 	l.IsGivenUp = true
+	b.hasGivenUpRun = true
 	return l.SaveSummary()
 }
 

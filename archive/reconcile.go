@@ -76,6 +76,11 @@ func (a *Archive) Reconcile(
 			return err
 		}
 		list, err = c.run(ctx)
+		if err == nil && c.hasGivenUpRun { // the objects that no list has named may count again
+			c.options = ReconcileOptions{Source: o.Source}
+			c.found = func(Difference) {}
+			list, err = c.run(ctx)
+		}
 		return env.First(err, a.env.Volume.Commit())
 	})
 	if err == nil && c.settled == 0 {
@@ -89,8 +94,10 @@ type reconciliation struct {
 	*Archive
 	options ReconcileOptions
 	found   func(Difference) // nil for a status
-	tops    []string
-	settled int64
+	tops    []string         // the paths of the options, from the root
+
+	settled       int64 // how many differences were settled
+	hasGivenUpRun bool  // one of these was a whole import
 }
 
 func (c *reconciliation) run(ctx context.Context) (list []SourceStatus, _ error) {

@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"context"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -133,6 +134,22 @@ func TestGivenUpImportDoesNotVouchForSource(t *testing.T) {
 		if s := w.sources()[0]; s.CanSwitchOff || !s.IsUnchecked || s.AsOf.IsZero() {
 			t.Errorf("the status is %+v", s)
 		}
+	})
+}
+
+func TestGivenUpImportDoesNotCoverList(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.fillNAS(100, "a", "b")
+		w.run(importing(listOf("path\na\n"), nil), runNow)
+		w.interruptImport(ImportOptions{})
+		w.run(func(ctx context.Context, a *Archive) (Report, error) {
+			list, err := a.Reconcile(ctx, ReconcileOptions{GiveUp: true, Kind: "incomplete"}, func(Difference) {})
+			if len(list) != 1 || list[0].CanSwitchOff || list[0].Differences.Unlisted != 1 {
+				t.Errorf("the reconciliation gives %+v", list)
+			}
+			return Report{}, err
+		})
+		w.expectVerdict(false, "settled /mnt/old", "unlisted b")
 	})
 }
 
