@@ -101,11 +101,6 @@ func statx(dir int, name string, flags int) (st unix.Statx_t, _ error) {
 	return st, err
 }
 
-func statAt(dir int, name string, flags int) (*Object, error) {
-	st, err := statx(dir, name, flags)
-	return objectOf(&st), err
-}
-
 // objectOf puts the ctime into the stamp, because a program can set the mtime back.
 func objectOf(st *unix.Statx_t) *Object {
 	o := &Object{Device: unix.Mkdev(st.Dev_major, st.Dev_minor), Entry: container.Entry{
@@ -143,7 +138,8 @@ func (d directory) Lineage(ctx context.Context) ([]string, error) {
 
 // statOpen asks the server of a file, and not the cache of this host.
 func statOpen(f *os.File) (*Object, error) {
-	return statAt(int(f.Fd()), "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC)
+	st, err := statx(int(f.Fd()), "", unix.AT_EMPTY_PATH|unix.AT_STATX_FORCE_SYNC)
+	return objectOf(&st), err
 }
 
 // inspect calls fn with an open file, and then describes the file.
@@ -164,30 +160,7 @@ func (d directory) inspect(ctx context.Context, key string, fn func(*os.File) er
 }
 
 func (d directory) Stat(ctx context.Context, key string) (*Object, error) {
-	if o, _ := Detached(ctx, func() (*Object, error) { return d.statQuickly(key), nil }); o != nil {
-		return o, nil
-	}
 	return d.inspect(ctx, key, func(*os.File) error { return nil })
-}
-
-// statQuickly saves the calls for each name in a key. It returns nil after any failure, also if the
-// unit of an agent forbids openat2.
-func (d directory) statQuickly(key string) *Object {
-	if d.only != "" || !filepath.IsLocal(key) {
-		return nil
-	}
-	how := unix.OpenHow{Flags: unix.O_PATH | unix.O_CLOEXEC, Resolve: unix.RESOLVE_NO_SYMLINKS}
-	fd, err := unix.Openat2(unix.AT_FDCWD, d.path+"/"+key, &how)
-	if err != nil {
-		return nil
-	}
-	defer unix.Close(fd)
-	o, err := statAt(fd, "", unix.AT_EMPTY_PATH)
-	if err != nil || o.Type() != unix.S_IFREG {
-		return nil
-	}
-	o.Key = key
-	return o
 }
 
 func (directory) Warm(context.Context, string) error { return nil }
