@@ -54,8 +54,11 @@ func restoreVolume(
 	if err := restore.RepairMarkers(ctx, e, a.destinations, a.dir.ID, addresses); err != nil {
 		return r, err
 	}
-	from, err := a.openAsOf(ctx, addresses, at, r.counts())
-	if err != nil {
+	from := &restore.AsOf{At: at, Env: e, Report: r.counts()}
+	if err := from.Open(ctx, a.destinations, a.dir.ID, addresses); err != nil {
+		return r, err
+	}
+	if err := a.checkEncrypted(ctx, from.Stores, from.Addresses); err != nil {
 		return r, err
 	}
 	fsid := uint64(from.Owner.Fsid)
@@ -153,16 +156,6 @@ func (a *Archive) checkEmpty(at time.Time) (isRepeat bool, _ error) {
 func (a *Archive) openDestinations(ctx context.Context, addresses []string) (*restore.Destinations, error) {
 	from, err := restore.OpenDestinations(ctx, a.env, a.destinations, a.dir.ID, addresses...)
 	if err != nil {
-		return nil, err
-	}
-	return from, a.checkEncrypted(ctx, from.Stores, from.Addresses)
-}
-
-func (a *Archive) openAsOf(
-	ctx context.Context, addresses []string, at time.Time, r *env.Report,
-) (*restore.AsOf, error) {
-	from := &restore.AsOf{At: at, Env: a.env, Report: r}
-	if err := from.Open(ctx, a.destinations, a.dir.ID, addresses); err != nil {
 		return nil, err
 	}
 	return from, a.checkEncrypted(ctx, from.Stores, from.Addresses)

@@ -196,7 +196,7 @@ func (p *drainPass) failed(it *item) {
 		if !p.anyAge {
 			return
 		}
-	case destination.IsLost(it.err) && it.input != nil:
+	case destination.IsLost(it.err):
 		p.inodes.MarkDamaged(it.File, it.input, it.err)
 	case isFetch:
 		p.failure = env.First(p.failure, it.err)

@@ -13,9 +13,8 @@ import (
 // MarkOutdated records the time of a change if the file had all its copies when an agent last saw
 // it. The times of the file cannot tell later whether it had rested until then, or never rests.
 func (t *Table) MarkOutdated(f *File) {
-	wasIn := func(s State) bool { return hasTotal(f.totals, StateMark(s)) }
 	isCurrent := func(c container.Copy) bool { return c.Version == f.Version }
-	if f.outdated != 0 || !slices.ContainsFunc([]State{Releasable, Pinned, Released}, wasIn) ||
+	if f.outdated != 0 || !slices.ContainsFunc([]State{Releasable, Pinned, Released}, f.IsMarked) ||
 		slices.ContainsFunc(f.Copies, isCurrent) || f.State() != Pending || f.Rule.CopyWithin == nil {
 		return
 	}

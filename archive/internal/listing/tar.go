@@ -24,7 +24,6 @@ import (
 	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/base/pax"
-	"scoutfs/internal/base/spill"
 )
 
 var (
@@ -43,7 +42,7 @@ func (l *Lister) readTars(ctx context.Context) error {
 			l.leaveOut(ledger.Failed, o, o.Err)
 		} else if o.Type() == unix.S_IFREG {
 			l.objects.Put(ledger.KeyOf(o.Key), "")
-			files.Put(o.Position+"\x00"+o.Key, spill.Key(uint64(o.Size))+o.Stamp)
+			files.Put(o.Position+"\x00"+o.Key, encodeObject(o))
 		} else if o.Type() != unix.S_IFDIR {
 			l.leaveOut(ledger.Skipped, o, errNoTar)
 		}
@@ -52,8 +51,8 @@ func (l *Lister) readTars(ctx context.Context) error {
 		return err
 	}
 	for key, value := range files.Scan("") {
-		o := &source.Object{Stamp: value[8:], Entry: container.Entry{Size: int64(spill.Number(value, 0))}}
-		o.Position, o.Key, _ = strings.Cut(key, "\x00")
+		_, key, _ = strings.Cut(key, "\x00")
+		o := decodeObject(key, value)
 		t := tarFile{Lister: l, object: o}
 		if l.TarDirs {
 			t.dir = l.nameOf(o) + "/"
