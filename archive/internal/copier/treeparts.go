@@ -19,7 +19,7 @@ import (
 // treeMargin is the room that a part of a tree keeps for its last name and its end, in bytes.
 const treeMargin = 32 << 10
 
-// Tree is the objects among which some names were divided. Each is a whole tar file.
+// Tree describes a tree object, which is stored in parts. Each part is a whole tar file.
 type Tree struct {
 	ID    string // the ID of the first part
 	Size  int64  // the size of the largest part
@@ -45,7 +45,7 @@ type treeWriter struct {
 	store destination.Store
 	tree  Tree
 
-	// These are of the present part. out is nil between two parts.
+	// These describe the present part. out is nil between two parts.
 	at  destination.Place
 	out *container.Writer
 	sum *xxhash.Digest

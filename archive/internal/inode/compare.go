@@ -33,7 +33,7 @@ func (t *Table) Compare(ctx context.Context, f *File, pace func(int) error) erro
 		return err
 	}
 	sums := NewSums(f)
-	if f.HasSums() && !f.Differs() && f.Size <= layout.DefaultPieceSize { // they came all at once
+	if f.HasSums() && !f.Differs() && f.Size <= layout.DefaultPieceSize { // one piece has all checksums or none
 		sums = nil
 	}
 	paced := layout.WriterFunc(func(b []byte, _ int64) error { return pace(len(b)) })

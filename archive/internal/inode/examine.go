@@ -25,7 +25,7 @@ type Table struct {
 	destinations *destination.Set
 	volume       env.Volume // the volume of env, or the one from [Together]
 	settling     *inodeLocks
-	isSettling   bool // [Table.Settling] holds the lock of the file
+	isSettling   bool // [Table.lockEach] holds the lock of the file
 }
 
 // NewTable returns the inodes of an archive's volume.
@@ -122,7 +122,7 @@ func (t *Table) Each(inos []format.Ino, d Detail) iter.Seq2[*File, error] {
 		for batch := range slices.Chunk(inos, batchSize) {
 			seq, seqErr := t.volume.StableSeq()
 			results, p := make([]lightRead, len(batch)), t.newPaths()
-			seen := t.env.Now().UnixNano() // must not be later than the get
+			seen := t.env.Now().UnixNano() // the time must precede the tree call, which reads the attributes
 			ask := func(_ int, ino format.Ino) client.TreeEntry { return client.AskInode(ino, d == Planning) }
 			Fetching(t, batch, nil, ask, func(t *Table, i int, ino format.Ino) {
 				r := &results[i]

@@ -32,12 +32,12 @@ type Sums struct {
 	size    int64
 
 	pos    int64  // the end of the bytes that it has seen
-	sum    uint32 // of the present chunk
+	sum    uint32 // the checksum of the present chunk so far
 	tables []sumsTable
 }
 
 type sumsTable struct {
-	off uint64 // of its first checksum
+	off uint64 // an offset in the chunk that has the first checksum of the table
 	format.Sums
 }
 

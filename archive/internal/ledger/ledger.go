@@ -101,7 +101,7 @@ type Ledger struct {
 	err   error
 
 	records *spill.Map
-	changes *spill.Map // apart, since a map that is being scanned cannot merge its files
+	changes *spill.Map // new records wait here, since a map that is being scanned cannot merge its files
 	logged  int64      // the records in all parts
 	unsent  []byte
 }
@@ -161,7 +161,7 @@ func (l *Ledger) Err() error {
 var errDamaged = fmt.Errorf("unless an import is rewriting it, it is damaged: remove it, and import again: %w",
 	unix.EIO)
 
-// eachPart also finds the end of the log.
+// eachPart calls fn for the parts of the log, and moves End behind the last one.
 func (l *Ledger) eachPart(ctx context.Context, fn func([]byte) error) {
 	for n := l.First; l.ino != 0 && l.Err() == nil; n++ {
 		b, err := l.env.Volume.GetXattr(l.ino, partName(n))
@@ -275,7 +275,7 @@ func (l *Ledger) Drop(r Record) { l.Put(Record{Name: r.Name, Tag: r.Tag}) }
 
 func (l *Ledger) log(value string) {
 	if len(l.unsent)+len(value) > partBytes {
-		_ = l.Flush() // the error stays
+		_ = l.Flush() // Err keeps the error
 	}
 	l.unsent = append(l.unsent, value...)
 	l.logged++

@@ -20,12 +20,12 @@ import (
 // A list says nothing of what it leaves out. So an import of a list also lists the source, and
 // notes which objects the rows have named.
 
-// Lister.named has these sections, and the stamp that a row has seen under the key that its object
-// has in a ledger.
+// Lister.named maps the ledger key of each named object to the stamp that its row has seen. It also
+// has keys with these prefixes, for [Lister.Resolves].
 const (
-	namedPath = "p"
+	namedPath = "p" // the path of a good row
 	namedDir  = "i" // an implied directory
-	namedData = "d"
+	namedData = "d" // the [Item.Data] of an item that has got its name
 )
 
 // listObjects fills Lister.objects with all that is no directory. An error has an empty value.

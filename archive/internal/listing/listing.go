@@ -118,8 +118,8 @@ type Lister struct {
 	doubts  *spill.Map // the keys and names at and below which the listing may lack something
 	mounts  *spill.Map // [source.Object.Mount], by key
 	members *spill.Map // the last member of each name
-	objects *spill.Map // see coverage.go
-	named   *spill.Map // the same
+	objects *spill.Map // the objects behind a list, or the tar files, by their ledger keys
+	named   *spill.Map // what the rows of a list have named, see coverage.go
 	serial  uint64
 	owners  map[string]owner
 }

@@ -25,8 +25,8 @@ import (
 	"scoutfs/internal/base/text"
 )
 
-// AsOf is destinations as a restore reads them: without what was stored after its time, and without
-// what needs a newer key than it has.
+// AsOf shows destinations as a restore reads them. It hides what was stored after the time of the
+// restore, and what needs a newer key than the restore has.
 type AsOf struct {
 	*Destinations
 	Whole map[string]destination.Store // the same stores with all that they have

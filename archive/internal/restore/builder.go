@@ -47,7 +47,7 @@ type builder struct {
 	report   *env.Report
 	root     *dir
 	prefix   string   // the start of the paths in messages
-	voice    *env.Env // logs these
+	voice    *env.Env // logs the messages about files, to the user who has asked if there is one
 
 	user      *User      // nil for root
 	allowance *allowance // nil until a user makes an inode

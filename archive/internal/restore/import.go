@@ -115,7 +115,7 @@ func (b *importer) run() error {
 	if err := b.compare(); err != nil {
 		return err
 	}
-	// Another list must not make up for this one.
+	// This remark outlasts a crash, so that the import of another list does not hide the failure.
 	unfinished := b.AboutList("the import of the list with " + b.FirstName + " was interrupted")
 	if b.FirstName != "" {
 		b.put(unfinished)
@@ -186,8 +186,8 @@ func (b *importer) finish(began time.Time) (err error) {
 	return b.dropReplacedLedgers()
 }
 
-// dropReplacedLedgers removes the ledgers of deleted directories whose whole import this one has
-// repeated.
+// dropReplacedLedgers removes the ledgers of earlier imports of the same form into directories that
+// were deleted since. This import has brought the same files again.
 func (b *importer) dropReplacedLedgers() error {
 	if b.List != nil {
 		return nil

@@ -82,7 +82,7 @@ func (b *importer) existingDir(name string) (*dir, error) {
 	if value, ok := b.foundDirs.Get(name); ok {
 		return decodeFound(name, value).dir, nil
 	}
-	if err := b.stopped(); err != nil { // the top may seem to be missing
+	if err := b.stopped(); err != nil { // a failed map may lack the top, where this recursion stops
 		return nil, err
 	}
 	parent, err := b.existingDir(path.Dir(name))
@@ -142,7 +142,7 @@ func (b *importer) dirOf(name string) (*dir, error) {
 		b.lastDir = decodeFound(name, value)
 		return b.lastDir.dir, nil
 	}
-	if err := b.stopped(); err != nil { // the top may seem to be missing
+	if err := b.stopped(); err != nil { // a failed map may lack the top, where this recursion stops
 		return nil, err
 	}
 	at, err := b.spotOf(container.Name(name))
@@ -170,7 +170,7 @@ func (b *importer) makeTop() error {
 	}
 	f, names := foundDir{dir: b.root}, strings.Split(b.Dir, "/")
 	for i, name := range names {
-		t := b.dirTask("..")
+		t := b.dirTask("..") // no item has this name, so the directories above the top get the defaults
 		if i == len(names)-1 {
 			t = b.dirTask(".")
 		}
@@ -187,7 +187,7 @@ func (b *importer) makeTop() error {
 
 // enter makes a directory, or accepts the one that is there. It never accepts a symbolic link.
 func (b *importer) enter(t *task, at spot) (f foundDir, err error) {
-	if err := b.stopped(); err != nil { // the item may lack its mode
+	if err := b.stopped(); err != nil { // after the failure of a map, the task may have a default mode
 		return f, err
 	}
 	f.name = string(t.Name)

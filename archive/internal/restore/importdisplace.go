@@ -92,7 +92,7 @@ func (b *importer) displace(t *task, at spot, may func(*task, *holder) bool, cre
 	if _, err := b.checkRemoval(t, at, may); err != nil || b.DryRun {
 		return err
 	}
-	if t.known.Kind == "" { // for holderOf
+	if t.known.Kind == "" { // after a crash, holderOf looks aside only for a name with such a record
 		b.put(interrupted(t.known))
 		b.fatal = env.First(b.fatal, b.book.Flush())
 	}

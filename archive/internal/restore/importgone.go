@@ -27,7 +27,7 @@ import (
 //   - The source, asked once more, says that the object does not exist.
 //   - An import of this source has given the inode this name, and no user has changed the inode.
 
-// manyFiles is from how many files on it is suspicious that a source has lost all of them.
+// A source that has lost all of at least manyFiles files may be other storage at the same address.
 const manyFiles = 10
 
 func (b *importer) planRemoval(r ledger.Record) {

@@ -23,8 +23,8 @@ func newLinks(s *spill.Space) links {
 	return links{s.NewMap(), s.NewMap(), s.NewMap(), s.NewMap(), s.NewMap(), s.NewMap()}
 }
 
-// group has the print, since a source may use the number of an inode again during the listing. A
-// file with one name is a group of its own.
+// group returns the key that the hard links of a file share. It includes the print, since a source
+// may use the number of an inode again during the listing. A file with one name is its own group.
 func (t *task) group() string {
 	if t.Group == "" {
 		return "/" + string(t.Name)

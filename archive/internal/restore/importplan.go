@@ -32,12 +32,12 @@ func decodeTask(value string) *task {
 
 // plan is the result of the comparison.
 type plan struct {
-	tasks  *spill.Map // in the order of their data
+	tasks  *spill.Map // the tasks, in the order of their data
 	gone   *spill.Map // the records without items, each directory after its entries
 	serial uint64
 
 	behindLinks *spill.Map // the gone names whose directory has become a symbolic link
-	wouldRemove *spill.Map // the names that only a dry run has left
+	wouldRemove *spill.Map // the names that a dry run would have removed
 
 	inhabited     *spill.Map // the directories of the source that still have a file of an earlier run
 	lastInhabited string
@@ -56,7 +56,7 @@ const hiddenByList = "a later list has given its name to another object"
 func (b *importer) takes(name string) bool { return listing.Match(b.Take, name) != "" }
 
 func (b *importer) compare() error {
-	var symlink string // the last one
+	var symlink string // the name of the last symbolic link in the listing
 	err := ledger.Join(b.book, b.Items, func(it *listing.Item, known ledger.Record) error {
 		if it != nil && it.Type() == unix.S_IFLNK && b.IsTree() {
 			symlink = known.Name
@@ -94,9 +94,9 @@ func (b *importer) compare() error {
 }
 
 func (b *importer) planItem(t *task) {
-	isRecalled := t.known.Kind == ""
-	if isRecalled {
-		b.recall(t)
+	lacksRecord := t.known.Kind == ""
+	if lacksRecord {
+		b.recoverRecord(t)
 	}
 	known, isFile := &t.known, !isDir(&t.Entry)
 	if !isFile {
@@ -111,7 +111,7 @@ func (b *importer) planItem(t *task) {
 	if b.List != nil && known.Data != 0 && known.Data != t.Data && known.Object != t.Key && b.HasObject(known) {
 		b.Hide(known.Name, known.Object, known.Data, hiddenByList)
 	}
-	if !known.HasArrived() || known.Print != t.Print || b.Again || b.takes(known.Name) || isRecalled && isFile {
+	if !known.HasArrived() || known.Print != t.Print || b.Again || b.takes(known.Name) || lacksRecord && isFile {
 		b.schedule(t)
 		return
 	}
@@ -129,8 +129,8 @@ func (b *importer) schedule(t *task) {
 	b.tasks.Put(b.Place(t.Item)+"\x00"+t.known.Key(), t.encode())
 }
 
-// announce must reach the ledger before a name that has arrived is removed. Otherwise the run after
-// a crash would take that removal for a user's.
+// announce records a name that has arrived as interrupted. That must reach the ledger before the
+// name is removed. Otherwise the run after a crash would take the removal for a user's.
 func (b *importer) announce(r ledger.Record) {
 	if r.HasArrived() {
 		b.put(interrupted(r))
@@ -156,7 +156,7 @@ func (b *importer) doTasks() {
 			if t := decodeTask(value); tasks != late && b.isNewLink(t) {
 				late.Put(key, value)
 			} else {
-				b.take(t)
+				b.doTask(t)
 			}
 		}
 		b.flush()
@@ -164,8 +164,8 @@ func (b *importer) doTasks() {
 	}
 }
 
-// take does a task, at the latest in the next flush.
-func (b *importer) take(t *task) {
+// doTask finishes a task at the latest in the next flush.
+func (b *importer) doTask(t *task) {
 	b.Progress()
 	t.Crtime = source.TimeOf(b.env.Now())
 	t.Project = b.project

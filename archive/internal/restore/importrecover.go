@@ -98,8 +98,8 @@ func (b *importer) takeReceipt(name string, e client.DirEntry, r receipt, found 
 	}
 }
 
-// recall tells a task without a record what is known of a file that a user has renamed or removed.
-func (b *importer) recall(t *task) {
+// recoverRecord gives a task without a record what is known of its renamed or removed file.
+func (b *importer) recoverRecord(t *task) {
 	t.known.Ino = inoIn(b.moved, spill.Key(placeOf(b.SourceName, t.known.Name)))
 	t.known.Print = b.oldPrints.Get(t.known.Name)
 	if t.known.Print != 0 {

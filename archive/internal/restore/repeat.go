@@ -92,8 +92,7 @@ func (h *Heritage) CheckRepeat(e *env.Env, dir *state.Dir, set *destination.Set)
 			return err
 		}
 		for id := range h.records(name) {
-			// Of a destination that the first restore has not read, only the clocks tell what is
-			// new.
+			// If the first restore has not read a destination, only the clocks tell what is new.
 			if !slices.Contains(first.Entered, name) && id < env.IDAt(first.Began) {
 				continue
 			}
