@@ -3,6 +3,7 @@
 package fusefs
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -79,11 +80,10 @@ func (r *request) releaseClosed(a *format.InodeArgs) error {
 	if r.f.opens.mayHave(a.Ino) {
 		return syscall.EBUSY
 	}
-	// The reference keeps a deletion from beginning during the release.
-	if _, err := r.f.vol.Lookup(&r.caller, a.Ino, "."); err != nil {
-		return err
+	// Another mount may still have a file without names open.
+	if now, err := r.f.vol.Getattr(&r.caller, a.Ino); err != nil || now.Nlink == 0 {
+		return cmp.Or(err, error(syscall.ESTALE))
 	}
-	defer r.f.vol.Forget(a.Ino, 1)
 	return r.f.vol.Release(&r.caller, a.Ino, a.Offset, a.Length, a.Version)
 }
 

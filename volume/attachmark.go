@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"syscall"
@@ -152,7 +153,7 @@ func (m *markOp) dropDead(s *inodeEdit) error {
 	s.data = true
 	defer func() { s.data = false }()
 	return m.op.change(txn.Freeing, func() error {
-		if err := m.check(s); err != nil {
+		if err := cmp.Or(m.op.checkAlive(s), m.check(s)); err != nil {
 			return err
 		}
 		if _, marked, err := m.read(s); !marked {

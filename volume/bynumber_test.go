@@ -101,5 +101,6 @@ func TestNoChangeDuringDeletion(t *testing.T) {
 		wantErr(t, "hole", v.StageHole(root, a.Ino, 0, blockSize, a.DataVersion), syscall.ESTALE)
 		_, err := v.Stage(root, a.Ino, a.DataVersion, 0, 4, from([]byte("data")))
 		wantErr(t, "stage", err, syscall.ESTALE)
+		wantErr(t, "release", v.Release(root, a.Ino, 0, blockSize, a.DataVersion), syscall.ESTALE)
 	})
 }

@@ -17,7 +17,8 @@ var errAgain = errors.New("volume: names changed")
 
 // Lookup returns the inode that name has in dir and adds a reference to it.
 // "." is dir itself, ".." its parent; for these ESTALE says that dir is gone.
-// ENOENT if there is no such name.
+// ENOENT if there is no such name. A revocation waits until the kernel knows each inode that has a
+// reference. So a caller that does not pass it on must drop it before it waits for any lock.
 func (v *Volume) Lookup(c *Caller, dir format.Ino, name string) (a Attr, err error) {
 	if len(name) > format.MaxNameLen {
 		if d, err := v.Getattr(c, dir); err == nil && d.Nlink == 0 {

@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"cmp"
 	"syscall"
 
 	"scoutfs/format"
@@ -98,7 +99,7 @@ type releasing struct {
 // releaseStep releases up to extentsPerStep extents in the open transaction.
 // See doc/reference/semantics.md#release.
 func (o *op) releaseStep(s *inodeEdit, r *releasing) error {
-	if err := checkArchived(&s.in, r.version); err != nil {
+	if err := cmp.Or(o.checkAlive(s), checkArchived(&s.in, r.version)); err != nil {
 		return err
 	}
 	if err := o.checkRetention(&s.in); err != nil {
@@ -167,7 +168,8 @@ func (w *window) setOffline(p Extent, eof uint64) error {
 func (o *op) removeUnused(s *inodeEdit, version uint64) error {
 	for more := true; more; {
 		err := o.changeFull(nil, txn.Freeing, func() error {
-			if more = s.in.OnlineBlocks == 0 && s.in.Size > 0 && s.in.DataVersion == version; !more {
+			more = s.in.OnlineBlocks == 0 && s.in.Size > 0 && s.in.DataVersion == version && o.checkAlive(s) == nil
+			if !more {
 				return nil
 			}
 			before := s.in

@@ -44,7 +44,7 @@ func (s *archiveXattrs) policy(c *volume.Caller) (*policy.Policy, error) {
 	}
 	file, err := s.vol.Lookup(c, dir, policyFile)
 	if err == nil {
-		defer s.vol.Forget(file.Ino, 1)
+		s.vol.Forget(file.Ino, 1)
 	} else if file = (volume.Attr{}); err != syscall.ENOENT {
 		return nil, err
 	}
@@ -97,7 +97,7 @@ func (s *archiveXattrs) stateDir(c *volume.Caller) (format.Ino, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer s.vol.Forget(a.Ino, 1)
+	s.vol.Forget(a.Ino, 1)
 	if err := s.checkDir(c, a.Ino); err != nil {
 		return 0, err
 	}
