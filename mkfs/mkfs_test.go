@@ -399,7 +399,7 @@ func TestSizes(t *testing.T) {
 			"allowing with -A",
 		"maximum data size 1099511627776 is larger than the device's 8589934592, ignoring it",
 		"data: warning: data device of 8.00 GB is smaller than the recommended minimum of 64 GB, allowing with -A",
-		"warning: metadata space is low from the start even with one mount, 5.30 GB would suffice",
+		"warning: metadata may be low from the start even with one mount, 5.30 GB would suffice",
 	}
 	if diff := cmp.Diff(want, notes); diff != "" {
 		t.Errorf("notes (-want +got):\n%s", diff)

@@ -176,7 +176,7 @@ func noteMounts(s *format.Super, o *Options) {
 	case n == 0:
 		need := 2*(listBlocks+mountBlocks) + uint64(metaFree)
 		v, unit := Scale(need, format.LargeSize)
-		o.Note(fmt.Sprintf("warning: metadata space is low from the start even with one mount, %.2f %s would suffice",
+		o.Note(fmt.Sprintf("warning: metadata may be low from the start even with one mount, %.2f %s would suffice",
 			v, unit))
 	case n < format.QuorumSlots:
 		o.Note(fmt.Sprintf("metadata space suffices for %d mounts at once", n))
