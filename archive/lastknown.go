@@ -80,6 +80,8 @@ func lastKnown(
 		isOlder, err := s.ChooseVersion(ctx, entry)
 		if errors.Is(err, catalog.ErrNotArchived) {
 			entry.Copies = nil
+		} else if err != nil {
+			return nil, err
 		} else if isOlder {
 			entry.Seq = 0
 		}
