@@ -53,7 +53,8 @@ func newArchiveReconcile() *cobra.Command {
 and how to settle each kind of difference. No file is changed.
 
 --keep and --give-up accept these differences. A decision holds until the entry changes at
-the source. To take the source's file instead, use 'scoutfs archive import --take'.`,
+the source. If you give up a whole import, later changes are ignored until you repeat it.
+To take the source's file instead, use 'scoutfs archive import --take'.`,
 		Example: `  scoutfs archive reconcile /mnt/archive
   scoutfs archive reconcile --keep /mnt/archive/old/papers`,
 	}
