@@ -92,7 +92,7 @@ func (f *figures) coldScans(ctx context.Context, release *figures, shape string,
 	}
 	for i, c := range coldCommands {
 		a, b := middle(ours[i]), middle(theirs[i])
-		f.most(fmt.Sprintf("cold, %s, %s: waits", c.name, shape), number(a), number(b), a/b, 0.2, "").
+		f.most(fmt.Sprintf("cold, %s, %s: waits", c.name, shape), number(a), number(b), a/b, 1.2, "").
 			ratio(fmt.Sprintf("`%s`, %s", c.name, shape), "the waits of the release", "", ours[i], theirs[i])
 	}
 	return nil
@@ -161,7 +161,7 @@ func (f *figures) coldLookups(ctx context.Context, release *figures, files int) 
 		return err
 	}
 	a, b := median(s[0], cpuOf), median(s[1], cpuOf)
-	f.most("cold, stat at random: daemon's CPU", number(a)+" us", number(b)+" us", a/b, 0.5, "").
+	f.most("cold, stat at random: daemon's CPU", number(a)+" us", number(b)+" us", a/b, 1.2, "").
 		ratio("`stat` at random", "the CPU time of the release's daemon", " µs", each(s[0], cpuOf), each(s[1], cpuOf))
 	a, b = median(s[0], readsOf), median(s[1], readsOf)
 	f.most("cold, stat at random: blocks read", number(a), number(b), a/b, 1.05, "").

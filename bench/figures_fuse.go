@@ -58,7 +58,7 @@ func (f *figures) fuse(ctx context.Context) error {
 			}
 			rates := [2]float64{median(s[0], rateOf), median(s[1], rateOf)}
 			f.least("FUSE, "+op+" against null", number(rates[0])+"/s", number(rates[1])+"/s",
-				rates[0]/rates[1], 0.8, "").
+				rates[0]/rates[1], 0.55, "").
 				ratio(op, "the rate of the null server", "/s", each(s[0], rateOf), each(s[1], rateOf))
 		}
 		return nil

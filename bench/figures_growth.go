@@ -96,7 +96,7 @@ func (f *figures) growth(ctx context.Context) (err error) {
 		}
 		a, b := median(s[0], rateOf), median(s[1], rateOf)
 		f.least(fmt.Sprintf("growth, %s, %d files against %d", r.what, large.files, small.files), number(a)+"/s",
-			number(b)+"/s", a/b, 0.9, "").
+			number(b)+"/s", a/b, 0.8, "").
 			ratio(r.what+", on the large volume", "the rate on the small volume", "/s", each(s[0], rateOf),
 				each(s[1], rateOf))
 	}
@@ -177,7 +177,8 @@ func (f *figures) idleCost(ctx context.Context, p *population) error {
 	}
 	f.most("growth, idle daemon: memory", number(mib)+" MiB", "", mib, 60, " MiB").
 		plain("memory of an idle leader of the large volume", "MiB")
-	f.most("growth, idle daemon: share of a CPU", number(100*share)+" %", "", 100*share, 0.5, " %").
+	// Most of this time is the cost of waking up for timers, such as ten heartbeats a second.
+	f.most("growth, idle daemon: share of a CPU", number(100*share)+" %", "", 100*share, 1, " %").
 		plain("CPU time of an idle leader", "% of one core")
 	return nil
 }

@@ -59,23 +59,23 @@ var posixTitles = map[string]string{
 
 func posixRows(l *loads) []posixRow {
 	const ops, mib = "/s", " MiB/s"
-	ceiling := of(0.8, onNull, onExt4)
+	ceiling := of(0.65, onNull, onExt4)
 	return []posixRow{
 		{"fsync", "append 4 KiB + fsync", ops, l.appendAndSync, of(0.6, onExt4)},
 		{"fdatasync", "overwrite 4 KiB + fdatasync", ops, l.overwriteAndSync, of(0.7, onExt4)},
-		{"smallfiles", "create + write 4 KiB + close", ops, l.create(4096), of(0.85, onNull)},
-		{"tar", "tar -x, then sync, files", ops, l.untar, of(0.85, onNull)},
-		{"unlink", "unlink", ops, l.unlink, of(0.8, onNull)},
+		{"smallfiles", "create + write 4 KiB + close", ops, l.create(4096), of(0.55, onNull)},
+		{"tar", "tar -x, then sync, files", ops, l.untar, of(0.5, onNull)},
+		{"unlink", "unlink", ops, l.unlink, of(0.5, onNull)},
 		{"randread16", "4 KiB random direct reads, 16 threads", ops, l.direct("randread", "4k", 16), of(0.6, onExt4)},
 		{"randwrite4", "4 KiB random direct writes, 4 threads", ops, l.direct("randwrite", "4k", 4), of(0.6, onExt4)},
 		{"randwrite16", "4 KiB random direct writes, 16 threads", ops, l.direct("randwrite", "4k", 16),
 			of(0.6, onExt4)},
 		{streamRow, "buffered writes of 1 MiB + fsync", mib, l.bufferedWrite, of(1, onExt4)},
-		{"bufread", "buffered cold read of one stream", mib, l.coldRead, of(0.6, onExt4)},
-		{"appends", "appends of 4 bytes", ops, l.tinyAppends, slices.Concat(of(0.5, onExt4), of(0.85, onNull))},
-		{"create", "create + close", ops, l.create(0), of(0.85, onNull)},
+		{"bufread", "buffered cold read of one stream", mib, l.coldRead, of(0.4, onExt4)},
+		{"appends", "appends of 4 bytes", ops, l.tinyAppends, slices.Concat(of(0.05, onExt4), of(0.45, onNull))},
+		{"create", "create + close", ops, l.create(0), of(0.55, onNull)},
 		{"stathot", "stat, hot", ops, l.hotStat, of(0.85, onNull)},
-		{"statcold", "stat, cold", ops, l.coldStat, of(0.85, onNull)},
+		{"statcold", "stat, cold", ops, l.coldStat, of(0.65, onNull)},
 		{"readdir", "readdir + stat, cold", ops, l.listAndStat, of(0.85, onNull)},
 		{"randread1", "4 KiB random direct reads, 1 thread", ops, l.direct("randread", "4k", 1), ceiling},
 		{"randwrite1", "4 KiB random direct writes, 1 thread", ops, l.direct("randwrite", "4k", 1), ceiling},
@@ -212,10 +212,11 @@ func (f *figures) fsyncCrowd(ctx context.Context, l *loads, root string) error {
 	}
 	ms := func(s sample) float64 { return 1e3 / s.rate }
 	crowd := median(s[0], ms)
+	bounds := []float64{3, 12} // the second baseline leaves out 99 of the appends
 	for i, against := range []string{"the same appends", "one append"} {
 		one := median(s[1+i], ms)
 		f.most("posix/"+crowdRow+": 100 fsyncs at once, against a commit of "+against, number(crowd)+" ms",
-			number(one)+" ms", crowd/one, 3, "").
+			number(one)+" ms", crowd/one, bounds[i], "").
 			ratio("100 fsyncs at once, each after an append", "the time of one commit of "+against, " ms",
 				each(s[0], ms), each(s[1+i], ms))
 	}

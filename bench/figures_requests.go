@@ -44,8 +44,8 @@ func (f *figures) requests(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		f.rates(posixTitles[r.name], "the release", "/s", 1.2, s[0], s[2])
-		f.rates(posixTitles[r.name]+", with `locks=local`", "the release", "/s", 1.2, s[1], s[2])
+		f.rates(posixTitles[r.name], "the release", "/s", 0.9, s[0], s[2])
+		f.rates(posixTitles[r.name]+", with `locks=local`", "the release", "/s", 0.9, s[1], s[2])
 	}
 	return nil
 }

@@ -37,7 +37,7 @@ var smallTreeLoads = []treeLoad{
 	{"extract a tar file", noGoal, false, `mkdir "$P/x$N"; cksum "$T/tar"`, `$S tar -xf "$T/tar" -C "$P/x$N"`,
 		`diff -r "$T/src" "$P/x$N/src"`},
 	{"pack a cold tree", noGoal, true, `rm -f "$O/tar"`, `$S tar -cf "$O/tar" -C "$P/x$N" src`, `tar -df "$O/tar" -C "$P/x$N"`},
-	{"remove a cold tree", 0.8, true, "", `$S rm -r "$P/in$N"`, `test ! -e "$P/in$N"`},
+	{"remove a cold tree", 1, true, "", `$S rm -r "$P/in$N"`, `test ! -e "$P/in$N"`},
 }
 
 // treeRun is the state of the part.
