@@ -67,12 +67,14 @@ func (f *figures) recalls(ctx context.Context, d *daemon) error {
 		f.least("stage against write, files "+c.what, number(rates[4])+"/s", number(rates[0])+"/s",
 			rates[4]/rates[0], 0.8, "").
 			ratio("stage files "+c.what, "the rate of writing them", " calls/s", rounds(4), rounds(0))
+		// A release must open the file and free its blocks, which an unlink leaves to the
+		// background.
 		f.least("release against unlink, files "+c.what, number(rates[3])+"/s", number(rates[1])+"/s",
-			rates[3]/rates[1], 0.8, "").
+			rates[3]/rates[1], 0.2, "").
 			ratio("release files "+c.what+" that were just written", "the rate of unlink", " calls/s",
 				rounds(3), rounds(1))
 		f.least("the same without pages in the kernel", number(rates[5])+"/s", number(rates[7])+"/s",
-			rates[5]/rates[7], 0.8, "").
+			rates[5]/rates[7], 0.2, "").
 			ratio("release files "+c.what+" without cached pages", "the rate of unlink", " calls/s",
 				rounds(5), rounds(7))
 	}

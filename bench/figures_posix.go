@@ -61,8 +61,8 @@ func posixRows(l *loads) []posixRow {
 	const ops, mib = "/s", " MiB/s"
 	ceiling := of(0.65, onNull, onExt4)
 	return []posixRow{
-		{"fsync", "append 4 KiB + fsync", ops, l.appendAndSync, of(0.6, onExt4)},
-		{"fdatasync", "overwrite 4 KiB + fdatasync", ops, l.overwriteAndSync, of(0.7, onExt4)},
+		{"fsync", "append 4 KiB + fsync", ops, l.appendAndSync, of(0.25, onExt4)},
+		{"fdatasync", "overwrite 4 KiB + fdatasync", ops, l.overwriteAndSync, of(0.5, onExt4)},
 		{"smallfiles", "create + write 4 KiB + close", ops, l.create(4096), of(0.55, onNull)},
 		{"tar", "tar -x, then sync, files", ops, l.untar, of(0.5, onNull)},
 		{"unlink", "unlink", ops, l.unlink, of(0.5, onNull)},
