@@ -184,7 +184,9 @@ done
 // time.
 const scriptHead = `#!/bin/bash
 exec >/volume/log 2>&1
-trap 'rc=$?; systemctl status "scoutfs*"; echo $rc >/volume/rc; mv /volume/rc /volume/result' EXIT
+# The status only helps a reader of the log. It fails if a unit is stopping or has just gone.
+trap '{ rc=$?; set +x; } 2>/dev/null; systemctl status "scoutfs*" || true
+  echo $rc >/volume/rc; mv /volume/rc /volume/result' EXIT
 ` + strictBash + `set -x
 dir=/mnt/archive
 # Commands such as systemctl status fail in some awaited states, so only the grep after them counts.
@@ -366,6 +368,8 @@ func runUnderSystemd(t *testing.T, script string) {
 	}
 	if string(result) != "0\n" {
 		log, _ := os.ReadFile(filepath.Join(filepath.Dir(v.meta), "log"))
-		t.Errorf("exit code %q:\n%s", result, log)
+		// The report of CI has only the first line of a message.
+		last, _, _ := bytes.Cut(log[bytes.LastIndex(log, []byte("\n+"))+1:], []byte("\n"))
+		t.Errorf("exit code %q after %q:\n%s", result, last, log)
 	}
 }
