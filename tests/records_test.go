@@ -235,7 +235,9 @@ func (w *crew) records(t *testing.T, round, seed int) (steps int64) {
 	}
 	defer first.Close()
 	noError(t, "token", binary.Write(first, binary.LittleEndian, &token{}))
-	w.enter(t, name)
+	if !w.enter(t, name) {
+		return 0
+	}
 	for by, a := range w.all(t, func(by int) call {
 		return call{
 			Kind: "records", By: by, Path: dir, Name: fmt.Sprint("locks", by%len(w.nodes)), Slot: by,

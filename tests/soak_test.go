@@ -158,7 +158,9 @@ func keepMerging(t *testing.T, nodes []*volume) {
 			case <-stop:
 				return
 			case <-tick:
-				noError(t, "force a merge", os.WriteFile(trigger, []byte("1"), 0o644))
+				if !noError(t, "force a merge", os.WriteFile(trigger, []byte("1"), 0o644)) {
+					return
+				}
 			}
 		}
 	}()

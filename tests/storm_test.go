@@ -99,7 +99,7 @@ func newCrew(t *testing.T, nodes []*volume, each int) *crew {
 // mount is the mount of a process.
 func (w *crew) mount(by int) *volume { return w.nodes[by%len(w.nodes)] }
 
-// all makes every process make a call at the same time, and returns the answers. An error ends
+// all makes every process make a call at the same time, and returns the answers. An error fails
 // the test.
 func (w *crew) all(t *testing.T, c func(by int) call) []answer {
 	t.Helper()
@@ -117,11 +117,13 @@ func (w *crew) all(t *testing.T, c func(by int) call) []answer {
 	return answers
 }
 
-// enter makes a directory and makes it the working directory of all processes.
-func (w *crew) enter(t *testing.T, name string) {
+// enter makes a directory and makes it the working directory of all processes. If it returns false,
+// they must not work, because they may still be in a directory of the host.
+func (w *crew) enter(t *testing.T, name string) bool {
 	t.Helper()
 	noError(t, "mkdir", unix.Mkdir(w.nodes[0].on(name), 0o755))
 	w.all(t, func(by int) call { return call{Kind: "enter", By: by, Path: w.mount(by).on(name)} })
+	return !t.Failed()
 }
 
 // clear removes the directory through one of the mounts.
@@ -151,7 +153,9 @@ func TestStorm(t *testing.T) {
 	for round := range rounds(t) {
 		within(t, w.nodes, stormTime+stormLimit, func() {
 			name := fmt.Sprint("storm", round)
-			w.enter(t, name)
+			if !w.enter(t, name) {
+				return
+			}
 			for _, a := range w.all(t, func(by int) call {
 				return call{Kind: "storm", By: by, Off: int(seed) + round*100 + by, Len: int(stormTime.Milliseconds())}
 			}) {
