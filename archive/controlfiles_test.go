@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
@@ -102,6 +103,26 @@ func TestControlFiles(t *testing.T) {
 				}
 			}
 			w.site.SetStore(address, whole)
+		}
+	})
+}
+
+// The clock of the first owner was ahead, so its dumps and objects have the last names.
+func TestLostOwnerAfterWrongClock(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.Mount.JumpClock(400 * 24 * time.Hour)
+		w.writeText("old", "old")
+		w.run(runNow, task("dump"))
+		heir := w.restore(true, store1, store2)
+		heir.writeText("new", "new")
+		heir.run(runNow)
+		for _, f := range controlFaults {
+			t.Log(f.name)
+			w.site.SetStore(store1, w.store1.Clone())
+			f.spoil(w.site.Store(store1))
+			h := w.restore(false, store1)
+			h.expectTexts("old", "old", "new", "new")
+			h.vol.Close()
 		}
 	})
 }

@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"io/fs"
 	"slices"
@@ -34,9 +35,9 @@ func (l *lineage) findLostOwner(ctx context.Context) error {
 	if dump.Fsid == 0 || !l.isLost {
 		// A take-over that was interrupted leaves a dump too, but only an owner writes objects.
 		var writer container.Sum
-		err := searchObjects(ctx, l.store, func(_ string, fsid uint64, _ *container.Entry) bool {
+		err := searchObjects(ctx, l.store, func(id string, fsid uint64, _ *container.Entry) bool {
 			writer = container.Sum(fsid)
-			return true
+			return dump.Fsid == 0 || writer == dump.Fsid || id < dump.ID // a wrong clock gives later IDs
 		})
 		if err != nil || writer == 0 || dump.Fsid != 0 && writer != dump.Fsid {
 			return err
@@ -49,18 +50,52 @@ func (l *lineage) findLostOwner(ctx context.Context) error {
 	return nil
 }
 
-// lastDump returns the last summary of any volume by the time of day, or an empty one.
+// lastDump returns the last summary of any generation that can be read, or an empty one.
 func lastDump(ctx context.Context, s destination.Store) (*Summary, error) {
 	ids, err := s.Dumps(ctx)
-	for _, id := range slices.Backward(ids) {
-		if env.TimeOf(id).IsZero() {
-			continue
-		}
-		if sum, err := ReadHead(ctx, s, id); !env.Is(err, container.ErrDamaged, unix.ENOENT) {
-			return sum, err
+	var heads []*Summary
+	for _, dumps := range byGeneration(ids) {
+		for _, d := range slices.Backward(dumps) {
+			if sum, err := ReadHead(ctx, s, d.ID); err == nil {
+				heads = append(heads, sum)
+				break
+			} else if !env.Is(err, container.ErrDamaged, unix.ENOENT) {
+				return nil, err
+			}
 		}
 	}
-	return new(Summary), err
+	last := new(Summary)
+	for _, sum := range heads {
+		follows := func(other *Summary) bool { return slices.Contains(other.Follows, sum.ID) }
+		if sum.ID > last.ID && !slices.ContainsFunc(heads, follows) {
+			last = sum
+		}
+	}
+	return last, err
+}
+
+// byGeneration returns the dumps of each generation as far as their IDs describe them, the oldest
+// first. Those of releases up to 0.4 are all in generation 0, by the time of day.
+func byGeneration(ids []string) map[container.Sum][]*Summary {
+	all := make(map[container.Sum][]*Summary)
+	for _, id := range ids {
+		if sum := cmp.Or(summaryInID(id), &Summary{ID: id}); !env.TimeOf(id).IsZero() {
+			all[sum.Fsid] = append(all[sum.Fsid], sum)
+		}
+	}
+	for _, dumps := range all {
+		slices.SortFunc(dumps, OldestFirst)
+	}
+	return all
+}
+
+// Follow notes in a new summary that the dumps with these IDs exist already.
+func (s *Summary) Follow(ids []string) {
+	for _, dumps := range byGeneration(ids) {
+		if id := dumps[len(dumps)-1].ID; id > s.ID && !slices.Contains(s.Follows, id) {
+			s.Follows = append(s.Follows, id)
+		}
+	}
 }
 
 // searchObjects calls found for entries until it returns true, from the last object on.

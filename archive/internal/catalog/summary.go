@@ -54,6 +54,9 @@ type Summary struct {
 	Projects []quota.Saved `json:"projects,omitempty"`
 	// Archive is the name in the markers. Those releases do not write it either.
 	Archive string `json:"archive,omitempty"`
+	// Follows has the IDs of dumps that are older than this one, although a wrong clock has given
+	// them later IDs. It has only the last one of each generation.
+	Follows []string `json:"follows,omitempty"`
 
 	covers      []string // the destinations in [Lists.Covered]; nil for release 0.2
 	isBrief     bool     // the timeline has not read the dump's lists

@@ -187,6 +187,7 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 		if err := t.audit.Announce(s.ID); err != nil {
 			return nil, err
 		}
+		s.Follow(t.audit.Dumps)
 		s.covered[t.name] = t.covered.IDs()
 		s.uncopied[t.name] = make(map[uint64]bool)
 	}
