@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/simtest"
 )
 
@@ -246,5 +247,32 @@ func TestUnannouncedDump(t *testing.T) {
 		w.store1.Remove(ahead)
 		w.run(release("f"))
 		w.expectFaults("archive_no_agent")
+	})
+}
+
+// The old volume copies a file while a restore writes its dump. It must stay the owner, or the next
+// restore would lack that file.
+func TestTakeOverIsOvertaken(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.writeText("old", "old")
+		w.run(runNow)
+		p := w.emptyVolume("heir").Process()
+		defer p.Kill()
+		turn, isDone := env.NewLock(1), false
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "store.Put" && strings.HasPrefix(c.Name, destination.DumpsPrefix) {
+				release := turn.Acquire()
+				if !isDone {
+					isDone = true
+					w.writeText("new", "new")
+					w.run(runNow)
+				}
+				release()
+			}
+			return do()
+		})
+		_, err := restoreVolume(p.Ctx, p.Env, []string{store1, store2}, time.Time{}, true)
+		expectErrorText(t, err, "nothing is taken over")
+		w.restore(true, store1, store2).expectTexts("old", "old", "new", "new")
 	})
 }

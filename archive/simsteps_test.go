@@ -283,7 +283,7 @@ func (r *simRun) takeOverStep() {
 	defer func() { heir.vol.Close() }()
 	var report Report
 	var err error
-	for before := -1; before < r.countFired() && (before < 0 || failureOf(report, err) != nil); {
+	for before, tries := -1, 0; before < r.countFired() && (before < 0 || failureOf(report, err) != nil); {
 		before = r.countFired()
 		p := r.process("restore", nil, heir)
 		report, err = restoreVolume(p.Ctx, p.Env, []string{store1, r.second}, time.Time{}, true)
@@ -291,6 +291,12 @@ func (r *simRun) takeOverStep() {
 		r.locked(func() { r.notef("restore: %v", failureOf(report, err)) })
 		// The old agents still run.
 		if errors.Is(err, destination.ErrDiverged) || strings.Contains(fmt.Sprint(err), "archive has changed") {
+			if tries++; tries == 5 { // they have written between the last audit and a claim
+				if r.hasFired() {
+					err = failureOf(heir.try(takingOver(true)))
+				}
+				break
+			}
 			heir.vol.Close()
 			heir = r.world.emptyVolume("heir")
 			before = -1

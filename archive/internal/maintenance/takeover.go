@@ -67,6 +67,11 @@ func (m *Tasks) TakeOver(ctx context.Context, taken map[string]destination.Store
 	if r.Failed > 0 {
 		return fmt.Errorf("write a dump: %s: %w", r.Error, unix.EIO)
 	}
+	if !mayAbandon {
+		if err := t.checkUnchanged(ctx, names, space); err != nil {
+			return err
+		}
+	}
 	for _, name := range names {
 		// The other volume may have deleted objects that files still record. Only the dump of an
 		// owner marks these files.
@@ -81,6 +86,22 @@ func (m *Tasks) TakeOver(ctx context.Context, taken map[string]destination.Store
 		err = m.dir.SetNote("dump", r)
 	}
 	return env.First(err, m.dir.SetNote("restoring", false))
+}
+
+// checkUnchanged fails if another volume has written during the dump, which can take hours. A
+// restore reads only what the last owner has written, so a claim would hide these changes.
+func (t *takeOver) checkUnchanged(ctx context.Context, names []string, space *spill.Space) error {
+	for _, name := range names {
+		a, err := t.destinations.Audit(ctx, name, t.stores[name], destination.Whole, space)
+		if err != nil {
+			return err
+		}
+		if _, key := a.FirstStranger(); key != "" {
+			return fmt.Errorf("another volume has just written %s to %v, so nothing is taken over: stop its agents, "+
+				"then restore into a new volume: %w", key, t.stores[name], destination.ErrDiverged)
+		}
+	}
+	return space.Err()
 }
 
 // examine finds the strangers of a destination, and the generations that may have written them.
