@@ -251,7 +251,7 @@ func (s *survey) healed(context.Context) error {
 		if f.DeviceOffset != 0 {
 			place = fmt.Sprintf(badPlace, f.Offset, f.DeviceOffset)
 		}
-		what := "a file was healed:"
+		what := "blocks of a file were healed:" // others may have had no good copy
 		if f.IsUnfinished {
 			what = "an attempt to heal a file has not finished: scrub the file,"
 		}

@@ -224,6 +224,22 @@ func TestPartlyOfflineFileHeals(t *testing.T) {
 	})
 }
 
+// No copy has the first piece, so health must not call the whole file healed.
+func TestFileHealsInPart(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		data := w.archiveAndRot("f", 9<<20, 5, 5<<20)
+		w.store1.Rot(data[100:132])
+		w.store2.Rot(data[100:132])
+		w.try(task("scrub"))
+		if !bytes.Equal(w.ReadAt("f", 5<<20, 4096), data[5<<20:][:4096]) {
+			t.Error("the second piece is not healed")
+		}
+		w.expectState(Damaged, "f")
+		w.expectFaults("archive_no_agent", "archive_damaged*differs", "archive_damaged*at byte 0 ",
+			"archive_file_healed*blocks of a file")
+	})
+}
+
 // The agent dies, or the power fails, before each call that changes something.
 func TestHealingSurvivesDeaths(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {

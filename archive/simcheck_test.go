@@ -4,6 +4,7 @@ package archive
 
 import (
 	"bytes"
+	"errors"
 	"path"
 	"slices"
 	"syscall"
@@ -117,7 +118,7 @@ func (s *simSnapshot) stageAll(h *host) map[uint32][]*simFound {
 		default:
 			f := &simFound{names: []string{name}, isOffline: a.Offline > 0}
 			if !f.isOffline {
-				f.data = h.Read(name)
+				f.data = s.read(h, name, a.UID)
 			}
 			inodes[a.Ino], owners[a.UID] = f, append(owners[a.UID], f)
 		}
@@ -125,6 +126,16 @@ func (s *simSnapshot) stageAll(h *host) map[uint32][]*simFound {
 	walk(".")
 	s.checkImported(h)
 	return owners
+}
+
+// read returns nil for a rotten file that the mount refuses to read, since no agent heals it here.
+func (s *simSnapshot) read(h *host, name string, uid uint32) (data []byte) {
+	err := h.Try(func(u simtest.User) { data = u.Read(name) })
+	isRotten := slices.ContainsFunc(s.files, func(f simFile) bool { return f.uid == uid && f.isRotten })
+	if err != nil && (!isRotten || !errors.Is(err, syscall.EIO)) {
+		s.problem("%v", err)
+	}
+	return data
 }
 
 // checkRecall releases all files that can be released, undeletes, and recalls all.

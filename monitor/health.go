@@ -147,7 +147,7 @@ var Checks = []Check{
 		archiveFault("archive_copies_late", "archive run --now")},
 	{"archive_verify_slow", Warning, "verify cannot read all copies within its interval",
 		archiveFault("archive_verify_slow", "archive status")},
-	{"archive_file_healed", Warning, "a file was healed, and the bytes that were replaced are kept",
+	{"archive_file_healed", Warning, "blocks of a file were healed, and their old bytes are kept",
 		archiveFault("archive_file_healed", "archive status")},
 	{"archive_unchecked", Warning, "the state of the archive cannot be read",
 		archiveFault("archive_unchecked", "archive status")},
