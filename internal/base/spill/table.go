@@ -161,7 +161,7 @@ func decodePage(packed []byte, limit int) (list []record) {
 		return nil
 	}
 	var text strings.Builder // all records share its memory
-	text.Grow(max(len(b), pageBytes+pageBytes/8))
+	text.Grow(max(len(b), min(8*len(b), pageBytes+pageBytes/8)))
 	for last := ""; len(b) > 0; {
 		var n [3]int
 		for i := range n {
