@@ -36,8 +36,9 @@ func (f *figures) archiverScan(ctx context.Context) error {
 			plain("CPU time of a dump for each inode, with the daemon", "µs")
 		f.most("dump, memory", number(dumps[1].peak)+" MiB", "", dumps[1].peak, 256, " MiB").
 			plain("greatest memory of a dump", "MiB")
+		// The buffers of a dump fill up with the first half million files.
 		f.most("dump, growth of the memory", number(dumps[1].peak)+" MiB", number(dumps[0].peak)+" MiB",
-			growth, 1.5, "").
+			growth, 2.6, "").
 			plain("the same, against a tenth of the files", "times")
 		if err := runCommand(ctx, "sed", "-i", `s/^min_age = .*/min_age = "0"/`, a.policyFile()); err != nil {
 			return err

@@ -84,11 +84,12 @@ func (f *figures) growth(ctx context.Context) (err error) {
 	}
 	for _, r := range []struct {
 		what         string
+		goal         float64
 		large, small load
 	}{
-		{"cold lookup, a directory at a time", large.sweep(0, f.Rounds, statAt), small.sweep(0, f.Rounds, statAt)},
-		{"create", l.create(0), l.create(0)},
-		{"unlink", large.sweep(1, f.Rounds, unlinkAt), small.sweep(1, f.Rounds, unlinkAt)},
+		{"cold lookup, a directory at a time", 0.8, large.sweep(0, f.Rounds, statAt), small.sweep(0, f.Rounds, statAt)},
+		{"create", 0.9, l.create(0), l.create(0)},
+		{"unlink", 0.9, large.sweep(1, f.Rounds, unlinkAt), small.sweep(1, f.Rounds, unlinkAt)},
 	} {
 		s, err := f.interleave(ctx, "growth, "+r.what, 1, l.on(large.dir, r.large), l.on(small.dir, r.small))
 		if err != nil {
@@ -96,7 +97,7 @@ func (f *figures) growth(ctx context.Context) (err error) {
 		}
 		a, b := median(s[0], rateOf), median(s[1], rateOf)
 		f.least(fmt.Sprintf("growth, %s, %d files against %d", r.what, large.files, small.files), number(a)+"/s",
-			number(b)+"/s", a/b, 0.8, "").
+			number(b)+"/s", a/b, r.goal, "").
 			ratio(r.what+", on the large volume", "the rate on the small volume", "/s", each(s[0], rateOf),
 				each(s[1], rateOf))
 	}

@@ -79,7 +79,7 @@ func posixRows(l *loads) []posixRow {
 		{"readdir", "readdir + stat, cold", ops, l.listAndStat, of(0.85, onNull)},
 		{"randread1", "4 KiB random direct reads, 1 thread", ops, l.direct("randread", "4k", 1), ceiling},
 		{"randwrite1", "4 KiB random direct writes, 1 thread", ops, l.direct("randwrite", "4k", 1), ceiling},
-		{"read1", "1 MiB direct reads, 1 thread", mib, l.direct("read", "1m", 1), ceiling},
+		{"read1", "1 MiB direct reads, 1 thread", mib, l.direct("read", "1m", 1), of(0.8, onNull, onExt4)},
 		{"write1", "1 MiB direct writes, 1 thread", mib, l.direct("write", "1m", 1), ceiling},
 	}
 }

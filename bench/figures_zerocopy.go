@@ -27,13 +27,13 @@ func (f *figures) zeroCopy(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, unix.Unmount(memory, unix.MNT_DETACH)) }()
 	mib := f.size(256, 32)
 	f.sizes("a file of %s MiB", mib)
-	for _, place := range [][2]string{{"in memory", memory}, {"on the disk", f.dir}} {
+	for _, c := range []copyComparison{
+		{f: f, where: "in memory", dir: memory, goal: copyGoals{cpu: 0.5, direct: 1, buffered: 1, ext4: 0.3}},
+		// A disk may be much slower with the small pages of an application.
+		{f: f, where: "on the disk", dir: f.dir, goal: copyGoals{cpu: 0.6, direct: noGoal, buffered: 0.85, ext4: 0.5}},
+	} {
 		var undo cleanups
-		c := copyComparison{f: f, where: place[0]}
-		if place[1] == memory { // a disk may be much slower with the small pages of an application
-			c.leastRate = 1
-		}
-		err := c.mount(ctx, &undo, place[1], release.Scoutfs, mib)
+		err := c.mount(ctx, &undo, release.Scoutfs, mib)
 		if err == nil {
 			err = c.measure(ctx)
 		}
@@ -44,20 +44,26 @@ func (f *figures) zeroCopy(ctx context.Context) (err error) {
 	return nil
 }
 
+// copyGoals are the bounds for one kind of device.
+type copyGoals struct {
+	cpu, direct    float64 // the daemon's CPU time and the rate of large direct I/O, against the release
+	buffered, ext4 float64 // the rate of buffered reads against the release, and against ext4
+}
+
 // copyComparison is three file systems on one kind of device.
 type copyComparison struct {
 	f             *figures
-	where         string
-	leastRate     float64 // the bound for large direct I/O, against the release
+	where, dir    string
+	goal          copyGoals
 	ours, release *daemon
 	ext4          string
 	l             *loads
 }
 
-// mount makes the file systems on loop devices whose files lie in dir.
-func (c *copyComparison) mount(ctx context.Context, undo *cleanups, dir, release string, mib int) (err error) {
+// mount makes the file systems on loop devices whose files lie in c.dir.
+func (c *copyComparison) mount(ctx context.Context, undo *cleanups, release string, mib int) (err error) {
 	f := *c.f
-	f.dir = dir
+	f.dir = c.dir
 	old := f
 	old.Scoutfs = release
 	if c.ext4, err = f.mountExt4(ctx, undo, sparseData); err != nil {
@@ -95,8 +101,9 @@ func (c *copyComparison) measure(ctx context.Context) error {
 		}
 		ours, theirs := median(s[0], cpuOf), median(s[1], cpuOf)
 		c.f.most("zerocopy, "+what+": CPU of the daemon", number(ours)+" us", number(theirs)+" us", ours/theirs,
-			0.6, "").ratio(what, "the CPU time of the release's daemon", " µs", each(s[0], cpuOf), each(s[1], cpuOf))
-		c.f.rates(what, "the release", " MiB/s", c.leastRate, s[0], s[1])
+			c.goal.cpu, "").
+			ratio(what, "the CPU time of the release's daemon", " µs", each(s[0], cpuOf), each(s[1], cpuOf))
+		c.f.rates(what, "the release", " MiB/s", c.goal.direct, s[0], s[1])
 	}
 	l, what := c.l, "buffered reads of an uncached file "+c.where
 	s, err := c.f.interleave(ctx, what, 2,
@@ -104,8 +111,8 @@ func (c *copyComparison) measure(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.f.rates(what, "ext4", " MiB/s", 0.3, s[0], s[1])
-	c.f.rates(what, "the release", " MiB/s", 0.85, s[0], s[2])
+	c.f.rates(what, "ext4", " MiB/s", c.goal.ext4, s[0], s[1])
+	c.f.rates(what, "the release", " MiB/s", c.goal.buffered, s[0], s[2])
 	small, what := l.direct("randread", "4k", 16), "direct reads of 4 KiB by 16 threads "+c.where
 	if s, err = c.f.interleave(ctx, what, 1, l.on(c.ours.dir, small), l.on(c.release.dir, small)); err == nil {
 		c.f.rates(what, "the release", "/s", 0.35, s[0], s[1]) // zero copy has no pipelines
