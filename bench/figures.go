@@ -404,7 +404,7 @@ func describeIO(rw, bs string) string {
 	return order + strings.TrimPrefix(rw, "rand") + "s of " + strings.NewReplacer("k", " KiB", "m", " MiB").Replace(bs)
 }
 
-// engine measures the file system without FUSE on one core.
+// engine measures the file system without FUSE on one core. Its bounds are for a core at 2 GHz.
 func (f *figures) engine(ctx context.Context) error {
 	one := []string{"env", "GOMAXPROCS=1", "taskset", "-c", "0"}
 	files := f.size(1_000_000, 20_000)
@@ -417,10 +417,10 @@ func (f *figures) engine(ctx context.Context) error {
 	}
 	top := best(s[0], rateOf)
 	f.least(fmt.Sprintf("engine, create %d files, one core, commits included, best", files), number(top)+"/s",
-		"", top, 100000, "/s").
+		"", top, 70000, "/s").
 		plain("create, commits included, in the best round", "files a second", each(s[0], rateOf)...)
 	used := 1e6 / median(s[0], cpuOf)
-	f.least(fmt.Sprintf("engine, create %d files, by CPU time", files), number(used)+"/s", "", used, 100000, "/s").
+	f.least(fmt.Sprintf("engine, create %d files, by CPU time", files), number(used)+"/s", "", used, 85000, "/s").
 		plain("create, commits included", "files for each second of CPU time",
 			each(s[0], func(s sample) float64 { return 1e6 / s.cpu })...)
 	growth := median(s[0], growthOf) // log trees are merged at both times
@@ -433,7 +433,7 @@ func (f *figures) engine(ctx context.Context) error {
 		return err
 	}
 	lat := 1e3 * median(s[0], p50Of)
-	f.most("engine, lookup+getattr hit", number(lat)+" ns", "", lat, 1000, " ns").
+	f.most("engine, lookup+getattr hit", number(lat)+" ns", "", lat, 1500, " ns").
 		plain("lookup and getattr of a cached file", "ns", each(s[0], func(s sample) float64 { return 1e3 * s.p50 })...)
 	f.most("engine, lookup+getattr hit: allocations", number(median(s[0], allocsOf)), "", median(s[0], allocsOf),
 		strayAllocs, "").

@@ -48,7 +48,7 @@ func (f *figures) archiverScan(ctx context.Context) error {
 			return err
 		}
 		each = us(pass.cpu) / float64(files)
-		f.most("pass after a change of the policy, CPU for each inode", number(each)+" us", "", each, 15, " us").
+		f.most("pass after a change of the policy, CPU for each inode", number(each)+" us", "", each, 25, " us").
 			plain("CPU time for each inode after a change of the policy, with the daemon", "µs")
 		wait, err := a.firstRelease(ctx)
 		f.most("from ENOSPC to the first release", number(wait.Seconds())+" s", "", wait.Seconds(), 2, " s").

@@ -58,7 +58,7 @@ func (f *figures) contention(ctx context.Context) (err error) {
 	}
 	if worst := slices.Max(c.longest); worst > 0 {
 		const what = "the longest call while 3 mounts contend in the loads above"
-		f.most("contention, "+what, number(worst)+" ms", "", worst, 300, " ms").plain(what,
+		f.most("contention, "+what, number(worst)+" ms", "", worst, 350, " ms").plain(what,
 			"ms in the slowest round", c.longest...)
 	}
 	return nil

@@ -85,8 +85,11 @@ func (f *figures) data(ctx context.Context) error {
 				return err
 			}
 		}
-		for _, c := range []struct{ op, bs string }{
-			{"randread", "4k"}, {"read", "1m"}, {"randwrite", "4k"}, {"write", "1m"},
+		for _, c := range []struct {
+			op, bs string
+			goal   float64 // waking a thread on an idle core takes about as long as a small request
+		}{
+			{"randread", "4k", 2}, {"read", "1m", 1.25}, {"randwrite", "4k", 2}, {"write", "1m", 1.25},
 		} {
 			what := fmt.Sprintf("data, %s %s", c.op, c.bs)
 			common := []string{
@@ -103,7 +106,7 @@ func (f *figures) data(ctx context.Context) error {
 			}
 			ours, null, dev := median(s[0], latOf), median(s[1], latOf), median(s[2], latOf)
 			f.most(what+", time against null + device", number(ours)+" us", number(null)+" + "+number(dev)+" us",
-				ours/(null+dev), 1.25, "").
+				ours/(null+dev), c.goal, "").
 				ratio(describeIO(c.op, c.bs), "the time of the null server and the device in series", " µs",
 					each(s[0], latOf), added(s[1], s[2], 1, latOf))
 		}

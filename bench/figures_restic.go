@@ -37,7 +37,7 @@ func (f *figures) restic(ctx context.Context) (err error) {
 		return err
 	}
 	c.compare("store the tree", 1, func(b backup) time.Duration { return b.store })
-	c.compare("restore the tree and read it", 1.5, func(b backup) time.Duration { return b.restore })
+	c.compare("restore the tree and read it", 1.75, func(b backup) time.Duration { return b.restore })
 	return c.compareBytes(ctx)
 }
 

@@ -82,7 +82,11 @@ func (f *figures) ringOn(ctx context.Context, where, path string, size int64, jo
 			return err
 		}
 		rates := [2]float64{median(s[0], rateOf), median(s[1], rateOf)}
-		limit := 0.97
+		// Two series of fio differ by some percent, and single rounds by a fifth.
+		limit, mostCPU, mostAllocs := 0.85, 1.25, strayAllocs
+		if c.bs == "1m" { // few requests share the start of the job, and Go's monitor thread
+			mostCPU, mostAllocs = 2, 2*strayAllocs
+		}
 		if c.depth == 1 {
 			limit = 0.75
 		}
@@ -94,10 +98,10 @@ func (f *figures) ringOn(ctx context.Context, where, path string, size int64, jo
 			f.least(what+": rate in batches", number(whole)+"/s", number(rates[1])+"/s", whole/rates[1], limit, "").
 				ratio(title+", in batches", "the rate of fio", "/s", each(s[2], rateOf), each(s[1], rateOf))
 			cpu := [2]float64{median(s[0], cpuOf), median(s[1], cpuOf)}
-			f.most(what+": CPU", number(cpu[0])+" us", number(cpu[1])+" us", cpu[0]/cpu[1], 1.25, "").
+			f.most(what+": CPU", number(cpu[0])+" us", number(cpu[1])+" us", cpu[0]/cpu[1], mostCPU, "").
 				ratio(title, "the CPU time of fio", " µs", each(s[0], cpuOf), each(s[1], cpuOf))
 		}
-		f.most(what+": allocations", number(median(s[0], allocsOf)), "", median(s[0], allocsOf), strayAllocs, "").
+		f.most(what+": allocations", number(median(s[0], allocsOf)), "", median(s[0], allocsOf), mostAllocs, "").
 			plain(title, "allocations for each request", each(s[0], allocsOf)...)
 	}
 	return nil
