@@ -127,6 +127,22 @@ func TestLostOwnerAfterWrongClock(t *testing.T) {
 	})
 }
 
+// The objects of the last owner have earlier names than its dump and than all other objects.
+func TestLostOwnerWithEarlyObjects(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.writeText("old", "old")
+		w.run(runNow)
+		heir := w.restore(true, store1, store2)
+		heir.Mount.JumpClock(-400 * 24 * time.Hour)
+		heir.writeText("new", "new")
+		heir.run(runNow)
+		heir.Mount.JumpClock(400 * 24 * time.Hour)
+		heir.run(task("dump"))
+		w.store1.Remove(lastKey(w.store1, destination.OwnersPrefix, ""))
+		w.restore(false, store1).expectTexts("old", "old", "new", "new")
+	})
+}
+
 func TestRestoreFromObjectsAlone(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("f", "data")

@@ -34,10 +34,14 @@ func (l *lineage) findLostOwner(ctx context.Context) error {
 	}
 	if dump.Fsid == 0 || !l.isLost {
 		// A take-over that was interrupted leaves a dump too, but only an owner writes objects.
+		older, err := l.coveredObjects(ctx)
+		if err != nil {
+			return err
+		}
 		var writer container.Sum
-		err := searchObjects(ctx, l.store, func(id string, fsid uint64, _ *container.Entry) bool {
+		err = searchObjects(ctx, l.store, older, func(_ string, fsid uint64, _ *container.Entry) bool {
 			writer = container.Sum(fsid)
-			return dump.Fsid == 0 || writer == dump.Fsid || id < dump.ID // a wrong clock gives later IDs
+			return dump.Fsid == 0 || writer == dump.Fsid
 		})
 		if err != nil || writer == 0 || dump.Fsid != 0 && writer != dump.Fsid {
 			return err
@@ -48,6 +52,21 @@ func (l *lineage) findLostOwner(ctx context.Context) error {
 	l.last.Fsid = dump.Fsid
 	l.earlier = append(l.earlier, dump.Fsid)
 	return nil
+}
+
+// coveredObjects returns the objects that are older than the last dump of the last recorded owner.
+// A later owner may have written any other one, whatever time its ID shows.
+func (l *lineage) coveredObjects(ctx context.Context) (map[string]bool, error) {
+	h, err := ListHistory(ctx, l.store)
+	dumps := h.Volumes[uint64(l.last.Fsid)]
+	if len(dumps) == 0 {
+		return nil, err
+	}
+	last, covered := dumps[len(dumps)-1], make(map[string]bool)
+	if err := last.EachCovered(ctx, l.store, l.name, func(id string) { covered[id] = true }); err != nil {
+		return nil, env.Ignore(err, container.ErrDamaged, unix.ENOENT)
+	}
+	return covered, nil
 }
 
 // lastDump returns the last summary of any generation that can be read, or an empty one.
@@ -100,12 +119,13 @@ func (s *Summary) Follow(ids []string) {
 
 // searchObjects calls found for entries until it returns true, from the last object on.
 func searchObjects(
-	ctx context.Context, s destination.Store, found func(object string, fsid uint64, e *container.Entry) bool,
+	ctx context.Context, s destination.Store, skipped map[string]bool,
+	found func(object string, fsid uint64, e *container.Entry) bool,
 ) error {
 	list, err := s.List(ctx, destination.ObjectsPrefix)
 	for _, o := range slices.Backward(list) {
 		id := destination.ObjectID(o.Key)
-		if destination.ObjectKey(id) != o.Key || copier.HasEmptyIndex(id) {
+		if destination.ObjectKey(id) != o.Key || copier.HasEmptyIndex(id) || skipped[id] {
 			continue
 		}
 		err := s.ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
@@ -135,7 +155,7 @@ func LostMarker(ctx context.Context, s destination.Store) (destination.Marker, e
 		return m, err
 	}
 	m.Archive = dump.Archive
-	err = searchObjects(ctx, s, func(object string, _ uint64, e *container.Entry) bool {
+	err = searchObjects(ctx, s, nil, func(object string, _ uint64, e *container.Entry) bool {
 		for _, c := range e.Copies {
 			if c.Object == object {
 				m.Destination = c.Destination
