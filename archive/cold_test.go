@@ -240,3 +240,24 @@ func TestInitWritesTrustIntoThePolicy(t *testing.T) {
 		}
 	})
 }
+
+// A copy in a cold object stays unverified until the store has fetched it. A backup must keep the
+// file's new name both before that and when it can verify the copy at last.
+func TestBackupKeepsNameOfUnverifiedCopy(t *testing.T) {
+	cold := simtest.Condition{Cold: time.Minute}
+	for _, later := range []simtest.Condition{cold, {}} {
+		simulate(t, func(t *testing.T, w *world) {
+			w.store2.Set(cold)
+			w.writeText("dir/old", "data")
+			w.run(runOnce, task("dump"), runNow)
+			w.expectState(Pending, "dir/old")
+			w.store2.Set(later)
+			w.Rename("dir/old", "dir/new")
+			w.run(runNow)
+			w.store2.Set(simtest.Condition{})
+			h := w.restore(false, store2)
+			h.expectNames("dir", "new")
+			h.expectTexts("dir/new", "data")
+		})
+	}
+}

@@ -276,3 +276,60 @@ func TestTakeOverIsOvertaken(t *testing.T) {
 		w.restore(true, store1, store2).expectTexts("old", "old", "new", "new")
 	})
 }
+
+// An object of the old volume arrives after the last listing, so a take-over gets only the first
+// destination. The manual names two remedies.
+func TestPartialTakeOver(t *testing.T) {
+	for name, remedy := range map[string]func(heir *host) *host{
+		"restore": func(heir *host) *host {
+			h := heir.restore(true, store2)
+			h.run(takingOver(true))
+			return h
+		},
+		"abandon": func(heir *host) *host {
+			heir.run(takingOver(true), undelete("new"))
+			return heir
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T, w *world) {
+				h := remedy(w.takeOverPartly(t))
+				h.run(runNow)
+				h.expectFaults("archive_no_agent")
+				for _, from := range [][]string{{store1}, {store2}, {store1, store2}} {
+					h.restore(false, from...).expectTexts("old", "old", "new", "new")
+				}
+			})
+		})
+	}
+}
+
+// takeOverPartly holds the objects of the file "new" back until a restore claims a destination.
+func (w *world) takeOverPartly(t *testing.T) (heir *host) {
+	w.writeText("old", "old")
+	w.run(runNow)
+	w.writeText("new", "new")
+	heir = w.emptyVolume("heir")
+	writer, restorer := w.Process(), heir.Process()
+	defer restorer.Kill()
+	claiming, claim := context.WithCancel(restorer.Ctx)
+	defer claim()
+	writer.SetHook(func(c simtest.Call, do func() error) error {
+		if c.Op == "store.Put" && strings.HasPrefix(c.Name, destination.ObjectsPrefix) {
+			<-claiming.Done()
+		}
+		return do()
+	})
+	restorer.SetHook(func(c simtest.Call, do func() error) error {
+		if c.Op == "store.Put" && strings.HasPrefix(c.Name, destination.OwnersPrefix) {
+			claim()
+			time.Sleep(5 * time.Second)
+		}
+		return do()
+	})
+	go runIn(writer, runNow)
+	time.Sleep(5 * time.Second)
+	_, err := restoreVolume(restorer.Ctx, restorer.Env, []string{store1, store2}, time.Time{}, true)
+	expectErrorText(t, err, "has not written")
+	return heir
+}

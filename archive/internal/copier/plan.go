@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
@@ -63,12 +64,19 @@ func actionFor(e *env.Env, f *inode.File, want policy.Copy, anyAge bool) (action
 		return writeData, time.Time{}
 	case trust == inode.Unverified:
 		return verifyCopy, time.Time{}
-	case c.Metadata != inode.MetadataSum(e.Volume.Fsid(), &f.Entry):
-		return writeEntry, time.Time{}
-	case lacksDigest(f, c):
-		return addDigest, time.Time{}
 	}
-	return noAction, time.Time{}
+	return entryAction(e, f, c), time.Time{}
+}
+
+// entryAction returns what a destination needs of a file whose data it has in the copy c.
+func entryAction(e *env.Env, f *inode.File, c *container.Copy) action {
+	switch {
+	case c.Metadata != inode.MetadataSum(e.Volume.Fsid(), &f.Entry):
+		return writeEntry
+	case lacksDigest(f, c) && f.Trust(c) == inode.Verified:
+		return addDigest
+	}
+	return noAction
 }
 
 // maxSkew is how far the clocks of hosts may differ without counting as wrong.

@@ -4,6 +4,7 @@ package copier
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -11,7 +12,31 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/objects"
 )
+
+// verify does the checks of the round, and then plans the entries that their files need too. A new
+// name does not wait for a copy that the store can give only later.
+func (r *round) verify(ctx context.Context) {
+	all := slices.Clone(r.checks)
+	hasFailed := make(map[*inode.File]bool)
+	r.askForReadBack(ctx)
+	r.inodes.Verify(ctx, r.destinations, r.checks, nil, func(c inode.Check, err error) {
+		if errors.Is(err, objects.ErrCold) {
+			r.postpone(retryFile, c.File.Ino)
+		} else if err != nil {
+			hasFailed[c.File] = true
+			r.purpose.failed(r, &item{File: c.File, err: err})
+		}
+	})
+	from := r.destinations.Hasty().NewFetcher()
+	defer from.Close()
+	for _, c := range all {
+		if action := entryAction(r.env, c.File, c.Copy); action != noAction && !hasFailed[c.File] && !c.Copy.Damaged {
+			r.addItem(ctx, from, c.File, action)
+		}
+	}
+}
 
 // awaitsReadBack reports whether a copy stays unverified until its store has read it from tape.
 // Other files wait for that when they are released. An imported file is offline from the start, and

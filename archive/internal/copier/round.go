@@ -5,7 +5,6 @@ package copier
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -16,7 +15,6 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
-	"scoutfs/archive/objects"
 	"scoutfs/format"
 )
 
@@ -132,19 +130,24 @@ func (r *round) plan(ctx context.Context, from *destination.Fetcher, f *inode.Fi
 	case verifyCopy:
 		r.checks = append(r.checks, inode.Check{File: f, Copy: f.CopyAt(r.to)})
 	case writeEntry, writeData, addDigest:
-		it := &item{File: f, withData: action == writeData || action == writeEntry && needsAnchor(f, r.to)}
-		it.isLinked = !it.withData && f.HasData() && hasAnchor(f, r.to)
-		if it.withData {
-			it.err = r.planData(ctx, from, it)
-		}
-		if it.err != nil {
-			r.purpose.failed(r, it)
-			return
-		}
-		r.items = append(r.items, it)
-		r.bytes += it.weight()
-		r.memory += 16 * len(it.layout)
+		r.addItem(ctx, from, f, action)
 	}
+}
+
+// addItem gives a file a place in an object of the round.
+func (r *round) addItem(ctx context.Context, from *destination.Fetcher, f *inode.File, action action) {
+	it := &item{File: f, withData: action == writeData || action == writeEntry && needsAnchor(f, r.to)}
+	it.isLinked = !it.withData && f.HasData() && hasAnchor(f, r.to)
+	if it.withData {
+		it.err = r.planData(ctx, from, it)
+	}
+	if it.err != nil {
+		r.purpose.failed(r, it)
+		return
+	}
+	r.items = append(r.items, it)
+	r.bytes += it.weight()
+	r.memory += 16 * len(it.layout)
 }
 
 // planData decides where the data of an item is read, and how it is stored.
@@ -229,14 +232,7 @@ func (r *round) isBesideOldAgent() (bool, error) {
 // run verifies the copies and writes the objects that the round has planned, and then records the
 // states of the files.
 func (r *round) run(ctx context.Context) error {
-	r.askForReadBack(ctx)
-	r.inodes.Verify(ctx, r.destinations, r.checks, nil, func(c inode.Check, err error) {
-		if errors.Is(err, objects.ErrCold) {
-			r.postpone(retryFile, c.File.Ino)
-		} else if err != nil {
-			r.purpose.failed(r, &item{File: c.File, err: err})
-		}
-	})
+	r.verify(ctx)
 	r.addDigests(ctx)
 	batches := r.split()
 	errs := make([]error, len(batches))
