@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -354,6 +355,17 @@ func TestFailedVerifyKeepsAlerts(t *testing.T) {
 		r.refuses("insert it", r.Verify(r.ctx, barcodeOf(0)))
 		r.equal("alerts after a verify that has read nothing", len(r.cartridge(0).Alerts), 1)
 		r.sim.With(r.sim.Import)
+		var isForgotten atomic.Bool // a server that is killed would keep that
+		r.before(func(*simtape.Drive, []byte) error {
+			if r.catalog.Cartridge(barcodeOf(0)).Alerts == 0 {
+				isForgotten.Store(true)
+			}
+			return nil
+		})
+		r.sim.With(func() { r.sim.Drives[0].Alerts = []int{19} })
+		r.must(r.Verify(r.ctx, barcodeOf(0)))
+		r.equal("forgotten during a verify", isForgotten.Load(), false)
+		r.equal("alerts after the drive has repeated one", len(r.cartridge(0).Alerts), 1)
 		r.must(r.Verify(r.ctx, barcodeOf(0)))
 		r.equal("alerts after a whole verify", len(r.cartridge(0).Alerts), 0)
 	})

@@ -107,11 +107,13 @@ func (s *Server) noteLogs(t *cartridge.Tape, logs scsi.Logs) {
 	// A drive may count the room from the position of the tape.
 	isNewRoom := logs.Room >= 0 && (t.IsAtEnd() || c.Last == 0 && !c.IsUnscanned) &&
 		(c.Room == nil || *c.Room != logs.Room)
-	if c.ID == "" || c.Label != t.Label || !isNewRoom && logs.Alerts&^c.Alerts == 0 && logs.Corrected == 0 {
+	hasNewAlert := logs.Alerts&(^c.Alerts|c.OldAlerts) != 0
+	if c.ID == "" || c.Label != t.Label || !isNewRoom && !hasNewAlert && logs.Corrected == 0 {
 		return
 	}
 	s.note(c.Name, func(c *catalog.Cartridge) {
 		c.Alerts |= logs.Alerts
+		c.OldAlerts &^= logs.Alerts
 		c.Corrected += logs.Corrected
 		if isNewRoom {
 			c.Room = &logs.Room

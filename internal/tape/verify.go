@@ -141,18 +141,18 @@ func (s *Server) Verify(ctx context.Context, name string) error {
 	c, err := s.known(name)
 	if err == nil { // the drive raises the alerts again that still hold
 		err = s.catalog.Change(name, func(c *catalog.Cartridge) {
-			c.Alerts = 0
+			c.OldAlerts = c.Alerts
 			c.IsReadOnly = false
 		})
+	}
+	if err == nil {
+		err = s.readBack(ctx, c, 0)
 	}
 	if err != nil {
 		return err
 	}
-	if err := s.readBack(ctx, c, 0); err != nil { // only a whole reading refutes an alert
-		s.note(name, func(now *catalog.Cartridge) { now.Alerts |= c.Alerts })
-		return err
-	}
 	return s.catalog.Change(name, func(now *catalog.Cartridge) {
+		now.Alerts &^= now.OldAlerts & c.Alerts // only a whole reading refutes an alert
 		now.VerifiedAt = time.Now()
 		now.Reread = 0
 		if now.Errors == c.Errors && now.Fault != givenUp {

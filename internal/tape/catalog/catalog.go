@@ -51,7 +51,8 @@ type Cartridge struct {
 
 	Room      *int64      `json:"room,omitempty"` // the bytes that are left, if a drive has told
 	Alerts    scsi.Alerts `json:"alerts,omitempty"`
-	Corrected int64       `json:"corrected,omitempty"` // the errors that drives have corrected
+	OldAlerts scsi.Alerts `json:"old_alerts,omitempty"` // not raised since the last verify began
+	Corrected int64       `json:"corrected,omitempty"`  // the errors that drives have corrected
 }
 
 // IsWritable reports whether objects may be appended.
