@@ -53,7 +53,10 @@ const unaudited = "cannot compare it with the volume"
 
 // noteAudit records whether an audit has had a result.
 func (a *Archive) noteAudit(name string, err error) {
-	a.destinations.Get(name).Audits.Note(env.Wrap(env.Ignore(err, destination.ErrDiverged), unaudited))
+	if !errors.Is(err, destination.ErrNoOwner) {
+		err = env.Ignore(err, destination.ErrDiverged)
+	}
+	a.destinations.Get(name).Audits.Note(env.Wrap(err, unaudited))
 }
 
 // directoriesOf returns the destinations that a survey may look at itself, free of charge.

@@ -173,6 +173,23 @@ func TestDamagedOwnerStopsWrites(t *testing.T) {
 	})
 }
 
+// Such a destination gets no copies, which health must say before a file needs one.
+func TestHealthNamesLostOwner(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		const fault = "archive_unchecked*no record of its owner"
+		w.writeText("f", "data")
+		w.run(runNow)
+		removeKeys(destination.OwnersPrefix)(w.store1)
+		w.expectFaults("archive_no_agent", fault)
+		w.startAgent()
+		time.Sleep(time.Minute)
+		w.expectFaults(fault)
+		w.run(takingOver(false))
+		time.Sleep(destination.AuditPause + time.Minute)
+		w.expectFaults()
+	})
+}
+
 func TestRestoreIsNotRepeatedAfterChanges(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("f", "old")

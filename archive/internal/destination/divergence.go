@@ -4,6 +4,7 @@ package destination
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -44,7 +45,14 @@ func (d Divergence) String() string {
 	return "has " + d.Key + ", which this volume has not written"
 }
 
+// ErrNoOwner is the case of [ErrDiverged] that no [Divergence] records.
+var ErrNoOwner = errors.New("has no record of its owner in " + OwnersPrefix)
+
 func (set *Set) explain(s Store, d Divergence) error {
+	if d == (Divergence{}) {
+		return fmt.Errorf("%v %w; if it belongs to this volume, run 'scoutfs archive init --take-over %s': %w",
+			s, ErrNoOwner, set.env.Volume.Dir(), ErrDiverged)
+	}
 	advice := "its devices were rolled back, or a copy of them is in use: if this is the volume to keep"
 	if d.Key == "" {
 		advice = "if that is lost"
@@ -145,6 +153,9 @@ func (set *Set) Inspect(ctx context.Context, name string) (d Divergence, _ error
 		return d, err
 	}
 	o, _, err := s.Owner(ctx)
+	if err == nil && o.Fsid == 0 {
+		return d, set.explain(s, d)
+	}
 	generation, noteErr := set.dir.Generation()
 	if err := env.First(err, noteErr); err != nil || uint64(o.Fsid) != generation {
 		return Divergence{Owner: o.Fsid}, err
