@@ -127,6 +127,25 @@ func TestLostOwnerAfterWrongClock(t *testing.T) {
 	})
 }
 
+// An interrupted repack has deleted the first owner's last dump, but not one from a wrong clock.
+func TestLostOwnerAfterPartialRepack(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.Mount.JumpClock(400 * 24 * time.Hour)
+		w.writeText("old", "old")
+		w.run(runNow, task("dump"))
+		w.Mount.JumpClock(-400 * 24 * time.Hour)
+		w.run(task("dump"))
+		last := w.store1.Keys(destination.DumpsPrefix)[0]
+		w.moment()
+		heir := w.restore(true, store1, store2)
+		heir.writeText("new", "new")
+		heir.run(runNow)
+		removeKeys(last)(w.store1)
+		removeKeys(destination.OwnersPrefix)(w.store1)
+		w.restore(false, store1).expectTexts("old", "old", "new", "new")
+	})
+}
+
 // The objects of the last owner have earlier names than its dump and than all other objects.
 func TestLostOwnerWithEarlyObjects(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {

@@ -110,11 +110,15 @@ func byGeneration(ids []string) map[container.Sum][]*Summary {
 
 // Follow notes in a new summary that the dumps with these IDs exist already.
 func (s *Summary) Follow(ids []string) {
-	for _, dumps := range byGeneration(ids) {
-		if id := dumps[len(dumps)-1].ID; id > s.ID && !slices.Contains(s.Follows, id) {
-			s.Follows = append(s.Follows, id)
+	for generation, dumps := range byGeneration(ids) {
+		for _, d := range dumps {
+			if generation != s.Fsid && d.ID > s.ID {
+				s.Follows = append(s.Follows, d.ID)
+			}
 		}
 	}
+	slices.Sort(s.Follows)
+	s.Follows = slices.Compact(s.Follows)
 }
 
 // searchObjects calls found for entries until it returns true, from the last object on.

@@ -54,8 +54,8 @@ type Summary struct {
 	Projects []quota.Saved `json:"projects,omitempty"`
 	// Archive is the name in the markers. Those releases do not write it either.
 	Archive string `json:"archive,omitempty"`
-	// Follows has the IDs of dumps that are older than this one, although a wrong clock has given
-	// them later IDs. It has only the last one of each generation.
+	// Follows has the dumps of other generations that are older than this one, although a wrong
+	// clock has given them later IDs. A repack can leave any of them as the last of its generation.
 	Follows []string `json:"follows,omitempty"`
 
 	covers      []string // the destinations in [Lists.Covered]; nil for release 0.2
