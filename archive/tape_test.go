@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -150,5 +151,29 @@ func TestTapeRecallWithDirtyDrive(t *testing.T) {
 			w.t.Errorf("the read has ended %v after the object's arrival, with %v", time.Since(arrived), err)
 		}
 		w.expectData("a", contents("a", 100))
+	})
+}
+
+// The backup that learns of a failed read-back must not end with the source as the only copy.
+func TestBackupReplacesImportThatTapeHasLost(t *testing.T) {
+	simulateTape(t, 1, []string{"one"}, func(w *tapeWorld) {
+		nas, pool := w.fillNAS(100, "a"), w.site.Real["exec:one"]
+		w.run(importing(ImportOptions{}, nil))
+		w.run(runNow)
+		w.expectState(Pending, "old/a")
+		for o, err := range pool.List(w.t.Context(), "objects/") {
+			if err == nil {
+				err = pool.Delete(w.t.Context(), o.Key)
+			}
+			if err != nil {
+				w.t.Fatal(err)
+			}
+		}
+		w.run(backUpOnly)
+		nas.Set(simtest.Condition{Down: true})
+		w.startCalmAgent()
+		if !bytes.Equal(w.Within(10*time.Minute).Read("old/a"), contents("a", 100)) {
+			w.t.Error("the file has other data than its source had")
+		}
 	})
 }

@@ -20,19 +20,20 @@ import (
 func (r *round) verify(ctx context.Context) {
 	all := slices.Clone(r.checks)
 	hasFailed := make(map[*inode.File]bool)
-	r.askForReadBack(ctx)
-	r.inodes.Verify(ctx, r.destinations, r.checks, nil, func(c inode.Check, err error) {
+	done := func(c inode.Check, err error) {
 		if errors.Is(err, objects.ErrCold) {
 			r.postpone(retryFile, c.File.Ino)
 		} else if err != nil {
 			hasFailed[c.File] = true
 			r.purpose.failed(r, &item{File: c.File, err: err})
 		}
-	})
+	}
+	r.askForReadBack(ctx, done)
+	r.inodes.Verify(ctx, r.destinations, r.checks, nil, done)
 	from := r.destinations.Hasty().NewFetcher()
 	defer from.Close()
 	for _, c := range all {
-		if action := entryAction(r.env, c.File, c.Copy); action != noAction && !hasFailed[c.File] && !c.Copy.Damaged {
+		if action := entryAction(r.env, c.File, c.Copy); action != noAction && !hasFailed[c.File] {
 			r.addItem(ctx, from, c.File, action)
 		}
 	}
@@ -46,7 +47,8 @@ func (c *Copier) awaitsReadBack(s destination.Store, f *inode.File) bool {
 }
 
 // askForReadBack does those checks of the round that only wait for the store, and removes them.
-func (r *round) askForReadBack(ctx context.Context) {
+// It calls done with the result of each.
+func (r *round) askForReadBack(ctx context.Context, done func(inode.Check, error)) {
 	if !slices.ContainsFunc(r.checks, func(c inode.Check) bool { return c.File.HasOrigin() }) {
 		return
 	}
@@ -61,17 +63,15 @@ func (r *round) askForReadBack(ctx context.Context) {
 		}
 		isRead, err := answers.Of(ctx, s, c.Copy)
 		switch {
-		case env.Is(err, unix.ENOENT): // the read-back has failed, so the drain makes another copy
+		case env.Is(err, unix.ENOENT): // the read-back has failed, so the file needs another copy
 			r.inodes.MarkDamaged(c.File, c.Copy, err)
-			return true
+			err = &destination.FetchError{Err: err, Lost: true}
 		case isRead:
 			err = r.inodes.MarkVerified(c.File, c.Copy)
 		case err == nil:
-			r.postpone(retryFile, c.File.Ino)
+			err = objects.ErrCold
 		}
-		if err != nil {
-			r.purpose.failed(r, &item{File: c.File, err: err})
-		}
+		done(c, err)
 		return true
 	})
 }
