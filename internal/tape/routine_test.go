@@ -370,3 +370,26 @@ func TestFailedVerifyKeepsAlerts(t *testing.T) {
 		r.equal("alerts after a whole verify", len(r.cartridge(0).Alerts), 0)
 	})
 }
+
+func TestSecondVerifyKeepsRepeatedAlert(t *testing.T) {
+	simulate(t, shape{drives: 1, cartridges: 2, labelled: 1}, func(r *rig) {
+		r.sim.With(func() { r.sim.Drives[0].Alerts = []int{19} })
+		r.must(r.store("objects/a", 5*record))
+		r.must(r.store("objects/b", 5))
+		r.must(r.Eject(r.ctx, barcodeOf(0)))
+		r.sim.With(r.sim.Import)
+		r.sim.With(func() { r.sim.Times.Rate = record / 400 })
+		labelled := make(chan error, 1) // this divides the reading into two turns
+		time.AfterFunc(time.Minute, func() { labelled <- r.Label(r.ctx, pool, barcodeOf(1)) })
+		interrupted, cancel := context.WithCancel(r.ctx)
+		cancel()
+		r.sim.With(func() { r.sim.Drives[0].Alerts = []int{19} })
+		r.before(func(*simtape.Drive, []byte) error {
+			_ = r.Verify(interrupted, barcodeOf(0))
+			return nil
+		})
+		r.must(r.Verify(r.ctx, barcodeOf(0)))
+		r.must(<-labelled)
+		r.equal("alerts", len(r.cartridge(0).Alerts), 1)
+	})
+}

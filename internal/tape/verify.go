@@ -138,6 +138,11 @@ func checkBatch(ctx context.Context, t *library.Turn, toc *cartridge.TOC) (err e
 
 // Verify reads a whole cartridge. If all is well, the cartridge no longer counts as faulty.
 func (s *Server) Verify(ctx context.Context, name string) error {
+	unlock, err := s.lock(ctx, "verify "+name) // a second verify would take a new alert for an old one
+	if err != nil {
+		return err
+	}
+	defer unlock()
 	c, err := s.known(name)
 	if err == nil { // the drive raises the alerts again that still hold
 		err = s.catalog.Change(name, func(c *catalog.Cartridge) {
