@@ -96,3 +96,9 @@ func (s *Server) PutFS(ctx context.Context, next func() (*btree.Item, bool)) err
 		return err
 	})
 }
+
+// LackMeta begins a mount's request for metadata blocks, which takes none of them.
+func (s *Server) LackMeta(ctx context.Context, rid format.Rid) error {
+	_, err := s.space.beginRequest(ctx, rid, true)
+	return err
+}

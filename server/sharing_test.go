@@ -19,6 +19,8 @@ func TestMetadataShared(t *testing.T) {
 	s := v.start(func(o *server.Options) { o.ShareWait = time.Minute })
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
 	var all []*worker
 	for rid := range format.Rid(12) {
 		all = append(all, v.worker(ctx, &wg, s, 20+rid))
@@ -28,6 +30,27 @@ func TestMetadataShared(t *testing.T) {
 	v.audit()
 	for _, w := range all {
 		must(t, w.l.Farewell(t.Context()))
+	}
+	v.audit()
+}
+
+// A mount must not take what another one has donated, before the one that waits for it has come.
+func TestEachMountDonatesMetadata(t *testing.T) {
+	v := newVolumeOf(t, 1, 16000, dataBlocks)
+	s := v.start()
+	mounts := []*mount{v.mount(s, 7, 0, nil), v.mount(s, 8, 0, nil)}
+	for _, m := range mounts {
+		must(t, m.open(t.Context()))
+		must(t, m.commit(t.Context(), 1))
+	}
+	must(t, s.LackMeta(t.Context(), 9))
+	for i, m := range mounts {
+		had := m.lt.MetaAvail.TotalNr
+		must(t, m.open(t.Context()))
+		if has := m.lt.MetaAvail.TotalNr; has > (had+1)/2 {
+			t.Errorf("mount %d had %d blocks, and has %d", i, had, has)
+		}
+		must(t, m.commit(t.Context(), 1))
 	}
 	v.audit()
 }

@@ -56,7 +56,8 @@ func spareMeta(h *store.Hold) uint64 {
 // done is false if the hold did not suffice.
 func (sp *space) fillMeta(h *store.Hold, lt *format.LogTrees) (done bool, err error) {
 	list := &lt.MetaAvail
-	if n, self := sp.lacking(lt.Rid, true); !self && list.FirstNr >= shareLeast && spareMeta(h) < n*shareLeast {
+	// A mount donates even if some blocks are free, since each commit of the store may take half.
+	if n, self := sp.lacking(lt.Rid, true); n > 0 && !self && list.FirstNr >= shareLeast {
 		done, err = true, alloc.TrimList(&h.Tx, h.MetaAvail(), list, list.FirstNr/2, store.MoveBudget)
 	} else {
 		done, err = h.FillMeta(list, uint64(list.FirstNr)+spareMeta(h))
