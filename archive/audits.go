@@ -70,6 +70,8 @@ type auditor struct {
 	*agent
 	last destination.Divergence
 	next time.Time
+
+	wasRestoring bool // a trial restore notes no divergence, so only this shows its take-over
 }
 
 func (u *auditor) auditIfDue(ctx context.Context, name string) error {
@@ -77,15 +79,21 @@ func (u *auditor) auditIfDue(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	isRestoring, err := u.dir.IsRestoring()
+	if err != nil {
+		return err
+	}
 	// After a take-over by another process, the copies must not wait for the end of their pause.
 	d := u.destinations.Get(name)
 	isRefused := errors.Is(d.Writes.Err(), destination.ErrDiverged)
 	hadFailed := d.Audits.Err() != nil
-	if now == u.last && !hadFailed && (time.Now().Before(u.next) || !u.leads.Load() && !isRefused) {
+	isSame := now == u.last && isRestoring == u.wasRestoring
+	if isSame && !hadFailed && (time.Now().Before(u.next) || !u.leads.Load() && !isRefused) {
 		return nil
 	}
 	_, err = u.destinations.Own(ctx, name)
 	u.last, u.next = now, time.Now().Add(destination.AuditPause)
+	u.wasRestoring = isRestoring
 	u.noteAudit(name, err)
 	if err == nil && isRefused {
 		d.Writes.Note(nil)

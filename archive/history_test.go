@@ -145,7 +145,7 @@ func TestAgentBesideClone(t *testing.T) {
 		w.writeText("f", "data")
 		w.run(runNow)
 		clone := w.snapshot()()
-		w.startAgent()
+		agent := w.startAgent()
 		w.awaitFaults(10 * time.Second)
 		clone.run(task("dump"))
 		w.awaitFaults(2*destination.AuditPause, "archive_diverged", "archive_diverged")
@@ -155,8 +155,27 @@ func TestAgentBesideClone(t *testing.T) {
 		w.run(takingOver(false)) // a dump without news needs no flag
 		w.awaitFaults(10 * time.Second)
 		w.await("the copies", 20*time.Second, func() bool { return w.ls("g").State == Releasable.String() })
+		if err := agent.stop(); err != nil { // its objects must not count as those of the clone
+			t.Fatal(err)
+		}
 		clone.expectRefused("belongs to volume", task("repack"), release("f"))
 		w.restore(false, store2).expectTexts("g", "later")
+	})
+}
+
+// Health must not go on asking for a take-over that has succeeded.
+func TestAgentOfTrialNoticesTakeOver(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.copyAtOnce()
+		w.writeText("f", "data")
+		w.run(runNow)
+		trial := w.restore(false, store1, store2)
+		trial.startAgent()
+		trial.writeText("g", "later")
+		time.Sleep(70 * time.Second)
+		trial.expectFault("belongs to volume")
+		trial.run(takingOver(false), runNow)
+		trial.awaitFaults(taskPoll + time.Second)
 	})
 }
 

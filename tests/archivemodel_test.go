@@ -250,6 +250,14 @@ func (s *modelSite) findings() (text string) {
 	return text
 }
 
+// takeOver also waits until the agents have noticed it. They look each five seconds.
+func (s *modelSite) takeOver() {
+	s.require(s.archive(s.anyMount(), "init", "--take-over", "--abandon"))
+	if !testenv.Until(30*time.Second, func() bool { return !strings.Contains(s.findings(), "--take-over") }) {
+		s.t.Fatalf("health still asks for a take-over:\n%s", s.findings())
+	}
+}
+
 var failedTask = regexp.MustCompile(`the task (\w+) has failed`)
 
 // backUp makes a backup, and does what health advises until that is green.
@@ -263,12 +271,9 @@ func (s *modelSite) backUp() {
 				s.t.Fatalf("health asks for a take-over without a reason:\n%s", findings)
 			}
 			s.mayDiverge = false
-			s.require(s.archive(s.anyMount(), "init", "--take-over", "--abandon"))
+			s.takeOver()
 		} else if m := failedTask.FindStringSubmatch(findings); m != nil {
 			s.try(s.anyMount(), m[1])
-		} else if ok && strings.Contains(findings, "connection refused") {
-			s.killAgents() // an idle agent reports a short outage for ten minutes
-			s.startAgents()
 		}
 		return ok && findings == ""
 	})

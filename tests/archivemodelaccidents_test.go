@@ -203,6 +203,6 @@ func (s *modelSite) takeOverLate() {
 		if s.try(s.anyMount(), "init --take-over") {
 			s.t.Fatal("a take-over gives up newer files without --abandon")
 		}
-		s.require(s.archive(s.anyMount(), "init", "--take-over", "--abandon"))
+		s.takeOver()
 	})
 }
