@@ -9,7 +9,7 @@ TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test nightly race race-short race-clusters race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test image-test
+.PHONY: help build up down quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -18,7 +18,7 @@ export GOFLAGS += -trimpath
 export AWS_EC2_METADATA_DISABLED = true
 
 # The compiler and the linters take a fifth less time if they collect garbage less often.
-build quick test race-short race-clusters race-others lint api system sim: export GOGC = 400
+build quick test race-short race-clusters race-archive race-others lint api system sim: export GOGC = 400
 
 # The daemons of tests stay out of the host's journal and /var/log.
 gateway: export SCOUTFS_LOG_FILE = /dev/null
@@ -78,12 +78,21 @@ SWEEPERS = ./btree ./quorum ./srch
 BTREE_SWEEPS = Faults|FaultsTall|Model|MergeModel|Mutations|NodeExercise|Subtree|SpliceRejects
 SWEEPS = ^Test($(BTREE_SWEEPS)|EveryState|BrokenRules|Wander|Shrink|Compaction|Height3)$$
 
-race: race-clusters race-others ## the same with the race detector and invariants: a C compiler
+race: race-clusters race-archive race-others ## the same with the race detector and invariants: a C compiler
 
-race-short race-clusters race-others: export CGO_ENABLED = 1
-race-short race-clusters race-others: export GORACE += atexit_sleep_ms=0
+race-short race-clusters race-archive race-others: export CGO_ENABLED = 1
+race-short race-clusters race-archive race-others: export GORACE += atexit_sleep_ms=0
 race-clusters:
-	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -cpu 1 $(CLUSTERS)
+	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -cpu 1 $(filter-out ./archive,$(CLUSTERS))
+
+# The race detector's own memory grows from test to test, to more than 16 GB for this package. So its
+# tests run in several processes, by the first letters of their names.
+INITIALS = A-H I-Q R-S T ^A-T
+race-archive:
+	status=0; for initials in $(INITIALS); do \
+	  $(call gotest,race-archive-$$initials) $(RACE) $(PLAIN_CHECKER) -cpu 1 \
+	    -run "^(Test|Fuzz|Example)[$$initials]" ./archive || status=1; \
+	done; exit $$status
 
 race-others:
 	$(call gotest,race) $(RACE) $$($(GO) list ./... | grep -vxF $(patsubst ./%,-e scoutfs/%,$(CLUSTERS) $(SEQUENTIAL) $(SWEEPERS)))

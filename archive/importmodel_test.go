@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -306,15 +307,12 @@ func TestImportInterrupted(t *testing.T) {
 				nas.write("changed", contents("changed", 200))
 				nas.write("new", contents("new", 100))
 				nas.ok(os.Rename(nas.path("d"), nas.path("../d")))
-				p, h, calls := w.Process(), w.host, 0
+				p, h, calls := w.Process(), w.host, new(atomic.Int64)
 				p.SetHook(func(c simtest.Call, do func() error) error {
-					if slices.Contains(writes, c.Op) {
-						calls++
-						if calls == at-2 {
-							w.Sync()
-						}
+					if slices.Contains(writes, c.Op) && int(calls.Add(1)) == at-2 {
+						w.Sync()
 					}
-					if calls < at {
+					if int(calls.Load()) < at {
 						return do()
 					}
 					if blow != "device" {
@@ -323,7 +321,7 @@ func TestImportInterrupted(t *testing.T) {
 					return syscall.EIO
 				})
 				_, _ = runIn(p, run)
-				isReached = calls >= at
+				isReached = int(calls.Load()) >= at
 				if blow == "power" {
 					w.vol.PowerCut()
 					h = w.another("second")
