@@ -174,6 +174,35 @@ func TestDrivesWithoutSerials(t *testing.T) {
 	})
 }
 
+// TestPauseWhileDrivesAreFound lets each drive pause before each command of the search in turn, as
+// one does that is being cleaned. It must neither drop out, nor get the place of the other.
+func TestPauseWhileDrivesAreFound(t *testing.T) {
+	for step, isOver := 0, false; !isOver && !t.Failed(); step++ {
+		simulate(t, shape{drives: 2, cartridges: 2}, func(r *rig) {
+			r.sim.With(func() { r.sim.HidesSerials = true })
+			slices.Reverse(r.config.Drives)
+			left := step / 2
+			r.before(func(*simtape.Drive, []byte) error {
+				if left--; left == -1 {
+					r.sim.Drives[step%2].Pause(0x3003, 2*time.Minute)
+				}
+				return nil
+			})
+			r.restart()
+			r.labelAll(2, r.Label)
+			for _, d := range r.Status().Devices {
+				r.equal(fmt.Sprintf("step %d: the fault of %s", step, d.Serial), d.Fault, "")
+			}
+			r.sim.With(func() {
+				isOver = left >= 0
+				for _, c := range r.sim.Cartridges {
+					r.equal("the label", string(c.Records[0].Data[4:10]), c.Name[:6])
+				}
+			})
+		})
+	}
+}
+
 func TestLabelNamesCartridge(t *testing.T) {
 	for _, wasShort := range []bool{false, true} {
 		simulate(t, shape{drives: 1, cartridges: 2}, func(r *rig) {

@@ -142,8 +142,11 @@ func (l *Library) watchLoads(ctx context.Context, drives []*drive, barcode strin
 	found := make(map[*drive]uint16)
 	for _, bay := range bays {
 		working = slices.DeleteFunc(working, func(d *drive) bool {
-			_, isFound := found[d]
-			return isFound || !scsi.IsEmpty(d.unit.Probe())
+			if _, isFound := found[d]; isFound {
+				return true
+			}
+			isFull, err := l.hasCartridge(ctx, d)
+			return isFull || err != nil
 		})
 		if len(working) == 0 {
 			break
@@ -151,7 +154,7 @@ func (l *Library) watchLoads(ctx context.Context, drives []*drive, barcode strin
 		if err = l.fillBay(ctx, bay.Address, barcode); err != nil {
 			continue
 		}
-		if d := awaitCartridge(working...); d != nil {
+		if d := l.awaitCartridge(ctx, working...); d != nil {
 			found[d] = bay.Address
 			_ = l.eject(ctx, d) // the move fails if it matters
 		}
@@ -162,14 +165,30 @@ func (l *Library) watchLoads(ctx context.Context, drives []*drive, barcode strin
 
 // awaitCartridge returns the drive that notices a cartridge, which may be some time after the robot
 // has finished. It returns nil if none does.
-func awaitCartridge(drives ...*drive) *drive {
+func (l *Library) awaitCartridge(ctx context.Context, drives ...*drive) *drive {
 	for range 30 {
+		var empty []*drive
 		for _, d := range drives {
-			if err := d.unit.Probe(); err == nil || scsi.IsBusy(err) || scsi.IsIncompatible(err) {
+			if isFull, err := l.hasCartridge(ctx, d); isFull {
 				return d
+			} else if err == nil {
+				empty = append(empty, d)
 			}
+		}
+		if drives = empty; len(drives) == 0 {
+			break
 		}
 		time.Sleep(time.Second)
 	}
 	return nil
+}
+
+// hasCartridge waits until a drive can tell whether it has a cartridge. One that is not ready may
+// be loading, but it may as well be starting or being cleaned.
+func (l *Library) hasCartridge(ctx context.Context, d *drive) (isFull bool, err error) {
+	err = l.await(ctx, &d.Device, func() (err error) {
+		isFull, err = d.unit.HasCartridge()
+		return err
+	})
+	return isFull, err
 }

@@ -79,7 +79,7 @@ func (t *Turn) load(ctx context.Context) error {
 	if scsi.IsEmpty(err) && l.IsManual() {
 		return cartridge.Local(ErrAbsent)
 	}
-	if scsi.IsEmpty(err) && awaitCartridge(d) != nil {
+	if scsi.IsEmpty(err) && l.awaitCartridge(ctx, d) != nil {
 		err = l.await(ctx, &d.Device, d.unit.Load)
 	}
 	if err == nil && d.wasEmptied { // the drive counts its errors from 0 again

@@ -28,18 +28,31 @@ func (d Drive) Ready() error {
 // isEjected reports whether a drive holds a cartridge that is not threaded.
 func isEjected(err error) bool { return HasKey(err, NotReady) && codeOf(err) == 0x0402 }
 
-// Probe is like Ready, but passes over resets and changes of the cartridge.
-func (d Drive) Probe() error {
+// probe is like Ready, but passes over resets and changes of the cartridge.
+func (d Drive) probe() error {
 	return insist(d, Command{CDB: short(opTestUnitReady, 0, 0), Timeout: queryTime})
+}
+
+// HasCartridge reports whether the drive holds a cartridge, even one that it cannot use. The caller
+// repeats it while the error satisfies [IsBusy].
+func (d Drive) HasCartridge() (bool, error) {
+	switch err := d.probe(); {
+	case err == nil || isEjected(err) || IsIncompatible(err) || IsMediumError(err):
+		return true, nil
+	case IsEmpty(err):
+		return false, nil
+	default:
+		return false, err
+	}
 }
 
 // Load makes the cartridge in the drive ready, and reserves the drive for this host. The caller
 // repeats it while the error satisfies [IsBusy].
 func (d Drive) Load() error {
-	err := d.Probe()
+	err := d.probe()
 	if isEjected(err) {
 		if err = insist(d, Command{CDB: short(opLoadUnload, 0, 1), Timeout: LoadTime}); err == nil {
-			err = d.Probe()
+			err = d.probe()
 		}
 	}
 	if err != nil {
