@@ -56,3 +56,25 @@ func TestUnlocked(t *testing.T) {
 		t.Errorf("a page is not free after its request has ended: %v, %v", free, continued)
 	}
 }
+
+func TestTransfersOfThread(t *testing.T) {
+	var k Cache
+	var all []*Transfer
+	for i, thread := range []int32{7, 0, 9, 7, 3, 9, 7, 1} {
+		all = append(all, k.transfers.begin(&Transfer{ino: 5, tid: thread, write: i%3 == 2}, int64(i)*pageSize, 1))
+	}
+	for ended := range all {
+		for i, x := range all {
+			for thread := range int32(11) {
+				want := i >= ended && thread == x.tid && !x.write
+				if got := k.IsReading(5, thread, x.from, x.to); got != want {
+					t.Errorf("after %d ends, thread %d reads page %d: %v, want %v", ended, thread, i, got, want)
+				}
+			}
+		}
+		all[ended].End()
+	}
+	if s := k.transfers.shard(5); len(s.list)+len(s.writes) > 0 {
+		t.Errorf("%d transfers and %d writes are left", len(s.list), len(s.writes))
+	}
+}

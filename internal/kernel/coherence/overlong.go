@@ -66,7 +66,8 @@ func (a *transfers) noteOverlong(ino format.Ino, thread int32) {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, t := range s.list {
+	own, _ := s.ofThreadLocked(thread)
+	for _, t := range own {
 		if t.isReadOf(ino, thread) {
 			t.sawOverlong = true
 		}
@@ -131,7 +132,8 @@ func (a *transfers) forgetWaits(ino format.Ino, thread int32) {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, t := range s.list {
+	own, _ := s.ofThreadLocked(thread)
+	for _, t := range own {
 		if t.isReadOf(ino, thread) && t.waited && !t.waiting {
 			t.waited = false
 			s.notifyLocked()

@@ -217,8 +217,8 @@ func (a *transfers) reach(ino format.Ino) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	end := s.written[ino].lastEnd
-	for _, t := range s.list {
-		if t.ino == ino && t.write {
+	for _, t := range s.writes {
+		if t.ino == ino {
 			end = max(end, t.off+t.n)
 		}
 	}

@@ -64,8 +64,8 @@ func (a *transfers) endsOfWrites(ino format.Ino) (ends []<-chan struct{}) {
 	s := a.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, t := range s.list {
-		if t.ino == ino && t.write {
+	for _, t := range s.writes {
+		if t.ino == ino {
 			ends = append(ends, t.servedLocked())
 		}
 	}

@@ -4,6 +4,7 @@ package coherence
 
 import (
 	"slices"
+	"sort"
 	"sync"
 	"time"
 
@@ -69,7 +70,8 @@ func (a *transfers) shard(ino format.Ino) *transferShard { return &a[ino%format.
 
 type transferShard struct {
 	mu         sync.Mutex
-	list       []*Transfer                // guarded by mu
+	list       []*Transfer                // sorted by thread; guarded by mu
+	writes     []*Transfer                // the part of list that writes; guarded by mu
 	changed    chan struct{}              // closed by notifyLocked; nil if no task waits; guarded by mu
 	replying   []*Transfer                // rereads whose replies the kernel does not have yet; guarded by mu
 	replied    chan struct{}              // closed when one of them has it; nil if no task waits; guarded by mu
@@ -78,6 +80,14 @@ type transferShard struct {
 	writebacks []writeback                // guarded by mu
 	stats      []*ownStat                 // guarded by mu
 	scratch    writtenFile                // guarded by mu
+}
+
+// ofThreadLocked returns the transfers of a thread, and where they begin in the list. Thousands of
+// reads may wait for one file, so a read must not look at all others.
+func (s *transferShard) ofThreadLocked(thread int32) (own []*Transfer, start int) {
+	start = sort.Search(len(s.list), func(i int) bool { return s.list[i].tid >= thread })
+	end := sort.Search(len(s.list), func(i int) bool { return s.list[i].tid > thread })
+	return s.list[start:end], start
 }
 
 // Read is a READ request for pages.
@@ -103,16 +113,20 @@ func (a *transfers) begin(t *Transfer, off, n int64) *Transfer {
 	t.shard = s
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, x := range s.list {
-		if t.write {
+	if t.write {
+		for _, x := range s.list {
 			t.addStale(x, &t.readDuring)
 			t.follows, x.follows = t.follows || x.precedes(t), x.follows || t.precedes(x)
-		} else {
+		}
+		s.writes = append(s.writes, t)
+	} else {
+		for _, x := range s.writes {
 			x.addStale(t, &x.readDuring)
 		}
 	}
 	s.addRereadLocked(t)
-	s.list = append(s.list, t)
+	own, start := s.ofThreadLocked(t.tid)
+	s.list = slices.Insert(s.list, start+len(own), t)
 	return t
 }
 
@@ -130,10 +144,9 @@ func (t *Transfer) End() (follow bool) {
 	s := t.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := slices.Index(s.list, t)
-	last := len(s.list) - 1
-	s.list[i], s.list[last] = s.list[last], nil
-	s.list = s.list[:last]
+	own, start := s.ofThreadLocked(t.tid)
+	i := start + slices.Index(own, t)
+	s.list = slices.Delete(s.list, i, i+1)
 	s.noteEndLocked(t)
 	if t.served != nil {
 		close(t.served)
@@ -142,6 +155,7 @@ func (t *Transfer) End() (follow bool) {
 		s.notifyLocked()
 	}
 	if t.write {
+		s.writes = slices.DeleteFunc(s.writes, func(x *Transfer) bool { return x == t })
 		t.data = nil
 		if f, ok := s.written[t.ino]; ok {
 			f.lastEnd = t.off + t.n
@@ -232,7 +246,8 @@ func (k *Cache) IsReading(ino format.Ino, thread int32, from, to int64) bool {
 	s := k.transfers.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.list, func(t *Transfer) bool {
+	own, _ := s.ofThreadLocked(thread)
+	return slices.ContainsFunc(own, func(t *Transfer) bool {
 		return t.isReadOf(ino, thread) && t.to > from && t.from < to
 	})
 }
@@ -243,7 +258,6 @@ func (k *Cache) HasLaterRead(ino format.Ino, thread int32, unique uint64) bool {
 	s := k.transfers.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.list, func(t *Transfer) bool {
-		return t.ino == ino && t.tid == thread && t.unique > unique
-	})
+	own, _ := s.ofThreadLocked(thread)
+	return slices.ContainsFunc(own, func(t *Transfer) bool { return t.ino == ino && t.unique > unique })
 }
