@@ -48,7 +48,7 @@ const (
 func (w *worker) joinPipeline() bool {
 	q, e, p := w.q, w.e, &w.q.pipeline
 	switch {
-	case q.u.transfers == nil || q.u.pools != nil || e.transfer != nil || e.passing || w.free:
+	case q.u.transfers == nil || q.u.pools != nil || e.transfer != nil || e.passing || w.back == nil:
 		return false
 	case !e.hasData():
 		p.streak.Store(0)

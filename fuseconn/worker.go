@@ -14,6 +14,13 @@ import (
 // handler waits. Go allows a process 10000 threads. Tests change it.
 var maxThreads int32 = 1000
 
+// Among more than manyWorkers, a new one gets its thread only after trialRequests. In a burst of
+// requests that are deferred most workers end before that, and Go would never free their threads.
+const (
+	manyWorkers   = 128
+	trialRequests = 8
+)
+
 // worker serves one entry until the connection ends, or the entry is parked or moves to the
 // pipeline.
 type worker struct {
@@ -21,7 +28,8 @@ type worker struct {
 	e    *entry
 	ring *iouring.Commands
 	a    *activity
-	free bool // the worker has no thread of its own, and runs on any CPU
+	free bool   // the worker never gets a thread of its own
+	back func() // gives up the thread; nil while the worker has none, and runs on any CPU
 }
 
 // startWorker starts the worker of an entry that has a request.
@@ -32,10 +40,12 @@ func (e *entry) startWorker() {
 
 func (q *queue) work(e *entry) {
 	q.u.c.started.Add(1)
-	w := worker{q: q, e: e, free: q.u.threads.Add(1) > maxThreads}
+	workers := q.u.threads.Add(1)
 	defer q.u.threads.Add(-1)
-	if !w.free {
-		defer q.here()()
+	w := worker{q: q, e: e, free: workers > maxThreads}
+	defer w.giveUpThread()
+	if workers <= manyWorkers {
+		w.takeThread()
 	}
 	if w.ring = e.ring; w.ring == nil {
 		w.ring = q.u.single.take()
@@ -47,7 +57,10 @@ func (q *queue) work(e *entry) {
 	}()
 	w.a = q.u.c.enter(q)
 	defer q.u.c.leave(w.a)
-	for e.full || w.fetch() {
+	for served := 0; e.full || w.fetch(); served++ {
+		if served == trialRequests {
+			w.takeThread()
+		}
 		e.full = false
 		switch id := token(e.unique()); {
 		case id&(wakeToken|retireToken) == 0:
@@ -70,6 +83,18 @@ func (q *queue) work(e *entry) {
 	e.free(q.u.memory)
 }
 
+func (w *worker) takeThread() {
+	if w.back == nil && !w.free {
+		w.back = w.q.here()
+	}
+}
+
+func (w *worker) giveUpThread() {
+	if w.back != nil {
+		w.back()
+	}
+}
+
 // fetch gives the kernel what the entry has for it, and waits for a request, on
 // one thread.
 func (w *worker) fetch() bool {
@@ -84,7 +109,7 @@ func (w *worker) fetch() bool {
 	if kind := w.e.follow; kind != 0 {
 		w.e.follow = 0
 		_ = w.ring.Enter(0) // what is not taken now is taken in result
-		if w.free {
+		if w.back == nil {
 			w.q.sendFromAnywhere(kind)
 		} else {
 			w.q.send(kind)

@@ -103,6 +103,10 @@ func TestManyWaiters(t *testing.T) {
 	if cost > waitersLimit {
 		t.Errorf("they may cost %d MiB", waitersLimit>>20)
 	}
+	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", v.pid()))
+	if noError(t, "threads of the daemon", err) && len(threads) >= manyReaders/10 {
+		t.Errorf("they have left %d threads in the daemon", len(threads))
+	}
 	var staged [manyReaders / wakeStep]int64
 	for i := range staged {
 		off := i * wakeStep * format.SmallSize
