@@ -16,7 +16,8 @@ import (
 	"scoutfs/internal/test/testenv"
 )
 
-// faultsInRun is the number of kills, resets and power cuts for each seed.
+// faultsInRun is the least number of kills, resets and power cuts for each seed. There are more if
+// they have left no time to store as many objects.
 const faultsInRun = 10
 
 // suffer stores, deletes and reclaims while faults strike between any two commands. It fails if a
@@ -33,14 +34,18 @@ func (r *rig) suffer(seed uint64) error {
 	})
 	r.config.WriteDrives = 2
 	r.restart()
-	for range faultsInRun {
+	soiled := make(map[*simtape.Cartridge]int)
+	for faults := 0; faults < faultsInRun || r.countStored() < faultsInRun; faults++ {
+		if faults == 20*faultsInRun {
+			return errors.New("too few objects were acknowledged")
+		}
 		left, kind, share, kill := dice.IntN(250), dice.IntN(3), dice.Float64(), r.stop
 		events := rand.New(rand.NewPCG(dice.Uint64(), 0))
 		var hasStruck atomic.Bool
 		r.before(func(*simtape.Drive, []byte) error {
 			const reset, killed, powerCut = 0, 1, 2
 			if events.IntN(80) == 0 {
-				r.routineEvent(events)
+				r.routineEvent(events, soiled)
 			}
 			left--
 			if left < 0 && !hasStruck.Swap(true) && kind != killed {
@@ -86,12 +91,22 @@ func (r *rig) suffer(seed uint64) error {
 	return errors.Join(err, r.compareAll(), r.checkSound())
 }
 
+func (r *rig) countStored() (n int) {
+	for range r.stored.Range {
+		n++
+	}
+	return n
+}
+
 // routineEvent does one of the things that harm neither cartridges nor objects.
-func (r *rig) routineEvent(dice *rand.Rand) {
+func (r *rig) routineEvent(dice *rand.Rand, soiled map[*simtape.Cartridge]int) {
 	d, length := r.sim.Drives[dice.IntN(2)], time.Duration(dice.IntN(120))*time.Second
 	switch dice.IntN(6) {
 	case 0, 1:
-		d.IsDirty = true
+		// A cartridge with which drives get dirty three times in a row rightly counts as faulty.
+		if soiled[d.Tape]++; d.Tape == nil || soiled[d.Tape] < 3 {
+			d.IsDirty = true
+		}
 	case 2:
 		d.Pause([]uint16{0x0400, 0x0401, 0x0403, 0x0412, 0x3e00}[dice.IntN(5)], length)
 	case 3:
@@ -150,15 +165,10 @@ func TestFaults(t *testing.T) {
 			if err := r.suffer(seed); err != nil {
 				r.t.Errorf("seed %d: %v", seed, err)
 			}
-			for range r.stored.Range {
-				objects++
-			}
+			objects += r.countStored()
 		})
 	}
-	t.Logf("%d faults, %d acknowledged objects", len(seeds)*faultsInRun, objects)
-	if objects < len(seeds)*faultsInRun {
-		t.Error("too few objects were acknowledged")
-	}
+	t.Logf("at least %d faults, %d acknowledged objects", len(seeds)*faultsInRun, objects)
 }
 
 // planted makes the server break a rule.

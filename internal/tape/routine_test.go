@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/internal/tape/scsi"
 	"scoutfs/internal/test/simtape"
 )
 
@@ -55,6 +56,42 @@ func TestOtherDriveServes(t *testing.T) {
 			r.sim.With(func() { r.equal("loads beside a drive that is "+name, r.sim.Loads, 5) })
 		})
 	}
+}
+
+// TestBadDriveReadsMoveBack has a drive that can read nothing of what it has just written. That
+// alone is no fault of the cartridge.
+func TestBadDriveReadsMoveBack(t *testing.T) {
+	simulate(t, shape{drives: 2, cartridges: 2, labelled: 2}, func(r *rig) {
+		r.must(r.store("objects/a", 5))
+		var bad *simtape.Drive
+		r.before(func(d *simtape.Drive, cdb []byte) error {
+			const read, write = 0x08, 0x0a
+			if cdb[0] == write && bad == nil {
+				bad = d
+			}
+			if cdb[0] == read && d == bad && d.Tape == r.sim.Cartridges[1] {
+				return scsi.Result(2, []byte{0x70, 0, 3, 7: 10, 12: 0x11, 17: 0})
+			}
+			return nil
+		})
+		_, err := r.reclaim(0)
+		r.must(errors.Join(r.checkSound(), err, r.compareAll()))
+	})
+}
+
+// TestErasureRefusedHalfway protects a cartridge when its old label is gone already.
+func TestErasureRefusedHalfway(t *testing.T) {
+	simulate(t, twoCartridges, func(r *rig) {
+		r.before(func(d *simtape.Drive, cdb []byte) error {
+			if cdb[0] == 0x10 { // WRITE FILEMARKS
+				d.Tape.IsProtected = true
+			}
+			return nil
+		})
+		_, err := r.reclaim(0)
+		r.refuses("protected", err)
+		r.equal("the label in the catalogue", r.catalog.Cartridge(barcodeOf(0)).ID, "")
+	})
 }
 
 func TestNoDriveSuits(t *testing.T) {

@@ -177,7 +177,9 @@ func (b Batch) AreIntact(list []Object) bool {
 func (t *Tape) NextBatch(ctx context.Context, after int, passesFaults bool) (Batch, error) {
 	sums, atEnd := make(map[int]uint64), io.EOF
 	for file := after + 1; ; file++ {
-		if err := t.seek(file); err != nil {
+		if err := t.seek(file); errors.Is(err, scsi.ErrEndOfData) && atEnd != io.EOF {
+			return Batch{}, atEnd // the drive could not even read where the data ends
+		} else if err != nil {
 			return Batch{}, err
 		}
 		switch c, err := t.examine(ctx, file, false); {

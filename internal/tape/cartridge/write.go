@@ -208,6 +208,7 @@ func (t *Tape) Relabel(label Label, removesPartitions bool) error {
 		err = e.advance(t.drive.Write(label.standard()))
 	}
 	if err == nil {
+		t.Label = Label{} // the old one is gone, even if the drive refuses the rest
 		err = t.finish(e, bytes.NewBuffer(append(text, '\n')))
 	}
 	if err == nil {
