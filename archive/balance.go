@@ -231,10 +231,14 @@ func (b *balance) audit(ctx context.Context, l *ledger.Ledger) error {
 	space := spill.New(b.env.Spill)
 	defer space.Close()
 	defer l.Unload()
+	counted := l.End
 	if err := l.Load(ctx, space); err != nil {
 		return err
 	}
 	before, dir := b.settled, string(l.Dir)
+	if l.End > counted && b.isFinished(l) && (b.options.Keep || b.options.GiveUp) {
+		b.settled++ // an interrupted command has settled records, but has not saved their counts
+	}
 	err := restore.New(b.env, b.dir, nil, b.destinations, b.inodes).Audit(ctx, l, dir, func(r ledger.Record) {
 		if r.Kind == ledger.Deleted {
 			b.counts[r.Kind]++

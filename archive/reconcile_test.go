@@ -92,6 +92,33 @@ func (h *host) expectVerdict(isFree bool, want ...string) {
 	}
 }
 
+// TestInterruptedReconcile fails after the records were settled, and before they were counted.
+func TestInterruptedReconcile(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.fillNAS(100, "kept", "other")
+		w.run(importing(ImportOptions{}, nil), stage("."))
+		w.Write("old/kept", []byte("mine"))
+		w.fillNAS(200, "kept")
+		w.run(importing(ImportOptions{}, nil))
+		p, keep := w.Process(), ReconcileOptions{Keep: true}
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "SetXattr" && strings.HasSuffix(c.Name, ".summary") {
+				return syscall.EIO
+			}
+			return do()
+		})
+		if _, err := runIn(p, func(ctx context.Context, a *Archive) (Report, error) {
+			_, err := a.Reconcile(ctx, keep, func(Difference) {})
+			return Report{}, err
+		}); !errors.Is(err, syscall.EIO) {
+			t.Fatalf("the first command gives %v, want EIO", err)
+		}
+		w.expectVerdict(false, "settled kept")
+		w.reconcile(keep)
+		w.expectVerdict(true, "settled kept")
+	})
+}
+
 func TestImportConflicts(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.fillNAS(100, "kept", "taken", "owned", "deleted")
