@@ -102,6 +102,9 @@ func (g *grower) decorate(path string, isDir bool, mode uint32) {
 			g.ok(errors.Join(err, unix.Setxattr(path, name, value, 0)))
 		}
 	}
+	if mode == 0o700 && g.isSource && strings.Contains(g.script, "tar -x") {
+		mode = 0o710 // GNU tar leaves an inherited set-group-id on private directories, and only on these
+	}
 	if !isDir && !g.isSource {
 		mode &= 0o777 // GNU cp can leave the other bits on a file that it overwrites
 	}
