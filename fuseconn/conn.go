@@ -193,14 +193,13 @@ func Mount(dir string, o Options) (*Conn, error) {
 	if c.transport != DeviceTransport {
 		c.offer = makeOffer(ringParameter, mountpoint.ReadRingChoice(os.DirFS("/")), c.log)
 	}
-	c.syncs.prepare(o.Sync)
 	numbers.HoldFreed()
 	if err := attach(dir, fd); err != nil {
-		c.syncs.close()
 		c.offer.withdraw()
 		unix.Close(fd)
 		return nil, fmt.Errorf("mount %s: %w", dir, mountpoint.Explain(err, o.FuseOptions))
 	}
+	c.syncs.prepare(o.Sync) // not earlier, or its relay would compete for the device number
 	c.dev = MountDev(real)
 	if c.id, err = MountID(dir); err != nil {
 		c.log.Warn("fuse: if this process is killed, other daemons may be unable to end its mount: "+

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -82,25 +83,30 @@ func TestUmountNamesOtherNamespace(t *testing.T) {
 // A volume has the same device number at its next mount, although other file systems were mounted
 // meanwhile: tar -g saves all files again if the number changes.
 func TestDeviceNumber(t *testing.T) {
-	v := newVolume(t)
+	var v *volume
+	var want uint64
 	number := func() uint64 {
 		var st unix.Stat_t
 		v.mount()
 		if err := unix.Stat(v.mnt, &st); err != nil {
 			t.Fatal(err)
 		}
+		fsid, err := strconv.ParseUint(strings.TrimSpace(v.must("statfs", "-s", "fsid", "-p", v.mnt)), 16, 64)
+		noError(t, "fsid", err)
+		want = unix.Mkdev(0, 256+uint32(fsid%500))
 		v.umount()
 		return st.Dev
 	}
 	var got []uint64
 	for range 5 { // another program of the host may take the number at the wrong moment
+		v = newVolume(t)
 		got = append(got, number())
 		other := openDir(t)
 		if err := unix.Mount("tmpfs", other, "tmpfs", 0, ""); err != nil {
 			t.Fatal(err)
 		}
 		defer func() { _ = unix.Unmount(other, unix.MNT_DETACH) }()
-		if n := number(); n == got[len(got)-1] {
+		if n := number(); n == want && n == got[len(got)-1] {
 			return
 		}
 	}
