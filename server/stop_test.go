@@ -42,6 +42,7 @@ func TestStopWithHungCommit(t *testing.T) {
 		v := newVolume(t, 1)
 		s := v.start(func(o *server.Options) { o.Meta = stalling{v.meta} })
 		m := v.mount(s, 7, 0, nil)
+		synctest.Wait() // a loop that starts late would wait for the commit's mutex, which stops fake time
 		back := make(chan struct{})
 		v.meta.SetFault(func(simdisk.FaultOp) error {
 			<-back
