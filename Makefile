@@ -141,10 +141,7 @@ api: ## fail if the exported Go API breaks programs written for the last release
 	@GO="$(GO)" scripts/api
 
 system: build ## tests of bin/scoutfs on real mounts, or those of RUN=: root, /dev/fuse, loop devices
-	SCOUTFS_RELEASE=$$(GO="$(GO)" scripts/release-program) && \
-	  SCOUTFS_RELEASE_0_2=$$(GO="$(GO)" scripts/release-program 0.2) && \
-	  SCOUTFS_RELEASE_0_3=$$(GO="$(GO)" scripts/release-program 0.3) && \
-	  export SCOUTFS_RELEASE SCOUTFS_RELEASE_0_2 SCOUTFS_RELEASE_0_3 && \
+	export GO="$(GO)" && . scripts/release-env && \
 	  SCOUTFS=$(CURDIR)/bin/scoutfs $(call gotest,system,testname) -tags system -count=1 -timeout $(TEST_TIME) \
 	  $(if $(SHORT),-short) $(if $(RUN),-v -run '$(RUN)') ./tests
 

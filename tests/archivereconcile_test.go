@@ -41,9 +41,9 @@ func TestImportTwoDevices(t *testing.T) {
 		test "$(stat -c %h old/?/? | uniq)" = 2; A stage old; diff -r ../nas old`)
 }
 
-// TestImportAfterRelease continues an import of the last release.
+// TestImportAfterRelease continues an import of release 0.4.
 func TestImportAfterRelease(t *testing.T) {
-	old := releaseProgram(t)
+	old := release04(t)
 	a := newArchiver(newVolume(t).mount())
 	a.do(`O() { ` + old + ` archive import ../nas old; }
 		sed -i '/^require_copy/d; /^check_reads/d' $policy # release 0.4 does not know them

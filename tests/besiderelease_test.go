@@ -20,6 +20,10 @@ import (
 // releaseProgram is the path of scoutfs of the last release.
 func releaseProgram(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE") }
 
+// release04 is the path of scoutfs of release 0.4. It has no tree calls, read checksums or ledgers,
+// and keeps no pages across a revocation.
+func release04(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE_0_4") }
+
 // release03 is the path of scoutfs of release 0.3. It keeps names in a cluster, and can neither
 // follow a change of the slots nor report the sizes of its devices.
 func release03(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE_0_3") }

@@ -112,9 +112,9 @@ func TestEachReadHeals(t *testing.T) {
 	wantText(t, a.log(), fmt.Sprint(" offset=1048576 device_offset=", at))
 }
 
-// The last release changes, releases, recalls and heals files that have read checksums.
+// Release 0.4 changes, releases, recalls and heals files that have read checksums.
 func TestChecksumsBesideRelease(t *testing.T) {
-	old, v := releaseProgram(t), newVolume(t).mount()
+	old, v := release04(t), newVolume(t).mount()
 	a := newArchiver(v)
 	prelude := "O() { " + old + ` archive "$@"; }; `
 	a.do(`mkdir t; for f in written released rotten; do random 300000 t/$f; done; A run --now .; cp -a t ../want`)
