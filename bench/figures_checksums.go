@@ -14,8 +14,8 @@ import (
 	"scoutfs/format"
 )
 
-// checksums compares buffered reads of an archived file with those of the last release, once with
-// read checksums and once without.
+// checksums compares buffered reads of a file that has read checksums with those of a file that has
+// none, and the latter with those of the last release.
 func (f *figures) checksums(ctx context.Context) (err error) {
 	release := f.release()
 	if release == nil {
@@ -39,24 +39,25 @@ func (f *figures) checksums(ctx context.Context) (err error) {
 	l.mib = f.size(512, 32)
 	f.sizes("a file of %s MiB", l.mib)
 	var sides []side
-	for i, archiver := range []string{f.Scoutfs, release.Scoutfs, release.Scoutfs} {
-		dir := mounts[i].dir
-		target := filepath.Join(filepath.Dir(dir), "archive")
-		_, err := l.dataFile(dir)
-		err = errors.Join(err, os.Mkdir(target, 0o700),
-			runCommand(ctx, archiver, "archive", "init", "--to", target, dir),
-			runCommand(ctx, archiver, "archive", "run", "--now", dir))
-		if err != nil {
+	for _, d := range mounts {
+		if _, err := l.dataFile(d.dir); err != nil {
 			return err
 		}
-		sides = append(sides, l.on(dir, l.coldRead))
+		sides = append(sides, l.on(d.dir, l.coldRead))
+	}
+	target := filepath.Join(filepath.Dir(mounts[0].dir), "archive")
+	err = errors.Join(os.Mkdir(target, 0o700),
+		runCommand(ctx, f.Scoutfs, "archive", "init", "--to", target, mounts[0].dir),
+		runCommand(ctx, f.Scoutfs, "archive", "run", "--now", mounts[0].dir))
+	if err != nil {
+		return err
 	}
 	if _, err := unix.Getxattr(filepath.Join(mounts[0].dir, "data"), format.FirstSums, nil); err != nil {
 		return fmt.Errorf("the file has no read checksums: %w", err)
 	}
 	s, err := f.interleave(ctx, "buffered reads", 4, sides...)
 	if err == nil {
-		f.rates("buffered reads with checksums", "the release", " MiB/s", 0.85, s[0], s[2])
+		f.rates("buffered reads with checksums", "reads without them", " MiB/s", 0.85, s[0], s[1])
 		f.rates("buffered reads without checksums", "the release", " MiB/s", 0.98, s[1], s[2])
 	}
 	return err
