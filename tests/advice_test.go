@@ -76,6 +76,7 @@ func TestAdviceWithoutMajority(t *testing.T) {
 		x.flags = []string{"--registry-dir=" + x.mnt + ".registry"}
 	}
 	first := v.mountInBackground()
+	awaitText(t, v.outputOf("quorum-status", "-p", v.mnt), `(follower|candidate) +this mount`) // it has its slot
 	wantText(t, v.runAdvised("no_leader"), "should have the address 127.0.0.2", "1 of the 2 votes")
 	nodes[1].mount()
 	noError(t, "the first mount", first())
