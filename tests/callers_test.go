@@ -26,6 +26,7 @@ import (
 func TestCallers32(t *testing.T) {
 	caller, err := exec.LookPath("caller32")
 	if err != nil {
+		allowGoCache(t)
 		caller = filepath.Join(openDir(t), "caller32")
 		c := exec.Command("go", "build", "-gcflags=all=-N -l", "-o", caller, "./testdata/caller32")
 		c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOARCH=386", "GOGC=400")

@@ -122,6 +122,7 @@ func (h *siteHost) installDebian() {
 
 // boot returns when the host takes commands, which is before it has mounted the volume.
 func (h *siteHost) boot() {
+	allowTmp(h.t)
 	c := inNewCgroup(h.t, "systemd-nspawn", "-q", "--boot", "-D", h.own+"/root", "-M", h.name, "--register=no",
 		"--keep-unit", "--link-journal=no", "--resolv-conf=off", "--console=passive",
 		"--capability=CAP_IPC_LOCK,CAP_NET_ADMIN",

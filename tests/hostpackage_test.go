@@ -43,6 +43,7 @@ chmod +x umount.fuse.scoutfs`)
 
 // Only the archive agent may have a mount namespace, and systemd rates its unit as safe enough.
 func TestUnitRestrictions(t *testing.T) {
+	allowTmp(t)
 	out, err := command(limit, "systemd-analyze", "security", "--offline=true", "--threshold=49",
 		"../packaging/scoutfs-archive@.service")
 	noError(t, out, err)

@@ -27,7 +27,8 @@ import (
 // Each top-level test runs in a process of its own, with its own mount namespace, network
 // namespace, /run, registry and temporary directory. So tests run in parallel without t.Parallel,
 // may use any address, and may change their environment. No test keeps another test's mount busy
-// with an inherited descriptor, or interrupts its system calls with SIGCHLD.
+// with an inherited descriptor, or interrupts its system calls with SIGCHLD. All other directories
+// of the host are read-only for it.
 
 // isolatedEnv is set in the process of one test.
 const isolatedEnv = "SCOUTFS_TEST_ISOLATED"
@@ -186,22 +187,6 @@ func withoutVerdict(out []byte) (rest []byte) {
 		}
 	}
 	return rest
-}
-
-// furnishNamespaces gives the new namespaces of a test what the programs need in them.
-func furnishNamespaces() error {
-	for _, dir := range []string{"/run", "/var/lib/scoutfs"} {
-		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return err
-		}
-		if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "mode=755"); err != nil {
-			return fmt.Errorf("mount a tmpfs on %s: %w", dir, err)
-		}
-	}
-	if out, err := exec.Command("ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
-		return fmt.Errorf("ip link set lo up: %w: %s", err, out)
-	}
-	return nil
 }
 
 // TestScheduledTestsExist keeps the lists above true when a test is renamed.

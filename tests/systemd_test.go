@@ -95,6 +95,7 @@ func (c *systemdHost) boot(unit string) (shutdown func()) {
 		"--register=no", "--keep-unit", "--private-network", "--capability=all", "--console=pipe",
 		"--system-call-filter=open_by_handle_at", // the archiver opens inodes by number
 		"--kill-signal=SIGRTMIN+4"}, c.binds...)
+	allowTmp(c.t)
 	cmd := inNewCgroup(c.t, "systemd-nspawn",
 		append(args, "/usr/lib/systemd/systemd", "--unit="+unit, "--show-status=no")...)
 	var out lockedBuffer
