@@ -66,6 +66,7 @@ func (b browsing) read(f *past.File) (data []byte, _ error) {
 		return nil, err
 	}
 	defer r.Close()
+	data = make([]byte, 0, f.Size)
 	for err == nil && int64(len(data)) < f.Size {
 		var part []byte
 		part, err = r.Read(int64(len(data)), 5000)

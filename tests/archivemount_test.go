@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"scoutfs/internal/test/released"
 )
 
 // pastShorthands unmount ../past at the end of a script. "as UID COMMAND..." runs as a user.
@@ -69,12 +71,12 @@ func TestArchiveMountedByUser(t *testing.T) {
 
 // TestReleasedArchivesMount compares the archives of earlier releases with their manifests.
 func TestReleasedArchivesMount(t *testing.T) {
-	for _, dir := range []string{released02, released03, released04} {
-		needReleased(t, dir)
-		v := unpackVolume(t, dir+"volume.tar.zst", ".")
-		top, m := filepath.Dir(v.mnt), readManifest(t, dir)
+	released.Each(t, released.Archive, func(t *testing.T, s released.Set) {
+		v := unpackReleased(t, s)
+		top := filepath.Dir(v.mnt)
+		m := s.Manifest(t)
 		from := []string{"--from", top + "/sealed", "--key", top + "/archive.key"}
-		if dir == released02 {
+		if !s.Has(released.Sealed) {
 			from = []string{"--from", top + "/copies"}
 		}
 		v.must(append([]string{"archive", "mount", v.mnt}, from...)...)
@@ -89,5 +91,5 @@ func TestReleasedArchivesMount(t *testing.T) {
 			}
 			v.expectTree(filepath.Join(v.mnt, "latest", tree), m[tree])
 		}
-	}
+	})
 }

@@ -44,8 +44,8 @@ const crowdSlack = 500 * time.Microsecond
 
 // longTests start first, so that none of them is left to run alone at the end.
 var longTests = []string{
-	"TestHosts", "TestDifferential", "TestFenceByAgent", "TestDamagedMetadata", "TestPrograms", "TestReleasedSealed",
-	"TestAgeingBesideExt4", "TestReleasedImports", "TestCallsByPath",
+	"TestHosts", "TestDifferential", "TestFenceByAgent", "TestDamagedMetadata", "TestPrograms", "TestReleasedRecall",
+	"TestAgeingBesideExt4", "TestReleasedRestore", "TestCallsByPath",
 }
 
 // hostTests depend on state of the kernel that no namespace separates. They run one at a time,

@@ -18,27 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A manifest describes the trees of a released volume. Each line starts with the name of a tree,
-// and goes on with one entry:
-//
-//	PATH LS-MODE OCTAL-MODE UID GID LINKS SIZE MTIME CONTENTS same-as=PATH XATTR=VALUE...
-//
-// same-as is the least path of the entry's inode.
-
-// readManifest returns the rest of each line of the manifest in dir, by its first word.
-func readManifest(t *testing.T, dir string) map[string][]string {
-	t.Helper()
-	text, err := command(limit, "zstd", "-dc", dir+"manifest.txt.zst")
-	if err != nil {
-		t.Fatalf("manifest: %v\n%.1000s", err, text)
-	}
-	m := map[string][]string{}
-	for line := range strings.Lines(text) {
-		first, rest, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
-		m[first] = append(m[first], rest)
-	}
-	return m
-}
+// testdata/releases/README.md describes the lines of a manifest.
 
 func expectLines(t *testing.T, what string, want, got []string) {
 	t.Helper()
@@ -53,12 +33,20 @@ func expectLines(t *testing.T, what string, want, got []string) {
 // expectTree compares all entries at and below root with their lines in a manifest.
 func (v *volume) expectTree(root string, lines []string) {
 	v.t.Helper()
-	var want, got, paths []string
+	var want []string
 	for _, line := range lines { // of the mode as ls prints it, only the type is not in the octal one
 		f := strings.Split(line, " ")
 		f[1] = f[1][:1]
 		want = append(want, strings.Join(f, " "))
 	}
+	slices.Sort(want)
+	expectLines(v.t, root, want, v.manifestOf(root))
+}
+
+// manifestOf returns the sorted lines for all entries at and below root.
+func (v *volume) manifestOf(root string) (lines []string) {
+	v.t.Helper()
+	var paths []string
 	err := filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
 		if err == nil {
 			path, err = filepath.Rel(root, path)
@@ -79,13 +67,12 @@ func (v *volume) expectTree(root string, lines []string) {
 		kind := "?pc?d?b?-?l?s???"[st.Mode&unix.S_IFMT>>12]
 		size, contents, err := manifestContents(full, &st)
 		noError(v.t, "read "+full, err)
-		got = append(got, fmt.Sprintf("%s %c %o %d %d %d %d %d %s same-as=%s%s", manifestText(path), kind,
+		lines = append(lines, fmt.Sprintf("%s %c %o %d %d %d %d %d %s same-as=%s%s", manifestText(path), kind,
 			st.Mode&^unix.S_IFMT, st.Uid, st.Gid, st.Nlink, size, st.Mtim.Nano(), contents,
 			manifestText(least[st.Ino]), v.manifestXattrs(full, strings.HasPrefix(path, "x/f"))))
 	}
-	slices.Sort(want)
-	slices.Sort(got)
-	expectLines(v.t, root, want, got)
+	slices.Sort(lines)
+	return lines
 }
 
 func manifestContents(path string, st *unix.Stat_t) (size int64, contents string, err error) {

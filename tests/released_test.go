@@ -5,6 +5,7 @@
 package tests
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,26 +13,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
+
+	"scoutfs/internal/test/released"
+	"scoutfs/internal/test/simtape"
 )
 
-// These tests open volumes and archives that releases have written. Two archives are part of the
-// project. The larger ones lie beside it, and their tests are skipped where they are missing.
-const (
-	storedArchive = "testdata/archive/"
-	storedSealed  = "testdata/sealed/"
-	released01    = golden + "released-44ad158/"
-	released02    = golden + "released-ce639c2/"
-	released03    = golden + "released-cdfcae24/"
-	released04    = golden + "released-963d4836/"
-)
-
-func needReleased(t *testing.T, dir string) {
-	t.Helper()
-	if _, err := os.Stat(dir); err != nil {
-		t.Skipf("the volume of that release is not there: %v", err)
-	}
-}
+// These tests open the volumes, archives and cartridges in testdata/releases.
 
 // unpackVolume unpacks a tar file, and returns the volume in its directory sub, not mounted. The
 // quorum slots keep their addresses, since each test has a network of its own.
@@ -49,13 +36,17 @@ func unpackVolume(t *testing.T, file, sub string, members ...string) *volume {
 // beside returns the path of a name in the directory that holds the devices.
 func (v *volume) beside(name string) string { return filepath.Join(filepath.Dir(v.meta), name) }
 
-// openArchive mounts an unpacked volume, and points its policy to the unpacked destinations. It
-// switches the maintenance off, which would delete old objects from some date on.
+// openArchive mounts an unpacked volume.
 func openArchive(v *volume) archiver {
 	v.check()
-	a := archiver{v.mount()}
+	return archiver{v.mount()}.withUnpackedPolicy()
+}
+
+// withUnpackedPolicy points the policy to the unpacked destinations and sources. It switches the
+// maintenance off, which would delete old objects from some date on.
+func (a archiver) withUnpackedPolicy() archiver {
 	a.do(`
-		sed -Ei 's|^(copy[0-9]) = ".*/([a-z]+)"$|\1 = "` + v.beside(`\2`) + `"|' $policy
+		sed -Ei 's#"/[^"]*/(one|two|copies|sealed|source)"#"` + a.beside(`\1`) + `"#' $policy
 		for task in dump repack drill verify; do setting ${task}_every '"0"'; done`)
 	return a
 }
@@ -65,119 +56,104 @@ func openArchive(v *volume) archiver {
 func restoreArchive(v *volume, flags string) archiver {
 	v.must("mkfs", "-f", "-A", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
 	a := archiver{v.mount()}
-	a.do(`A restore ` + flags + ` .
-		for task in dump repack drill verify; do setting ${task}_every '"0"'; done`)
-	return a
+	a.do(`A restore ` + flags + ` .`)
+	return a.withUnpackedPolicy()
 }
 
-// expectSaid compares a tree of the stored archive with what the release said of it.
-func expectSaid(a archiver, tree string) {
-	a.t.Helper()
-	say, err := filepath.Abs(storedArchive + "say")
-	noError(a.t, "path", err)
-	a.do(fmt.Sprintf(`SCOUTFS=scoutfs %q %s > ../now; diff -a ../said/%[2]s ../now`, say, tree))
+func TestReleasedRecall(t *testing.T)   { released.Each(t, released.Archive, recallReleased) }
+func TestReleasedUndelete(t *testing.T) { released.Each(t, released.Archive, undeleteReleased) }
+func TestReleasedRestore(t *testing.T)  { released.Each(t, released.Archive, restoreReleased) }
+func TestReleasedHealing(t *testing.T)  { released.Each(t, released.Checksums, healReleased) }
+func TestReleasedTapes(t *testing.T)    { released.Each(t, released.Tapes, restoreReleasedTapes) }
+
+func unpackReleased(t *testing.T, s released.Set) *volume {
+	return unpackVolume(t, s.Path("volume.tar.zst"), ".")
 }
 
-// TestStoredArchive reads the marks, objects and dumps that release 0.2 has written.
-func TestStoredArchive(t *testing.T) {
-	a := openArchive(unpackVolume(t, storedArchive+"archive.tar.zst", "."))
-	a.do(`
-		same_states() { A ls kept | sed "s|$(pwd -P)/||" | diff -a ../said/states -; }
-		same_states
-		refuses '^1 failure, the first: kept/offline/damaged: the checksum is wrong' A verify .
-		same_states
-		A undelete gone; A stage gone`)
-	expectSaid(a, "gone")
-	kill := a.agent()
-	expectSaid(a, "kept") // the agent recalls each file, and one of them from its second copy
-	kill()
-	a.do(`A run --now .; says '^releasable .* copy1,copy2 ' A ls kept/offline/damaged`)
-}
-
-// TestStoredArchiveRestore rebuilds the volume from the destinations that release 0.2 has written.
-func TestStoredArchiveRestore(t *testing.T) {
-	a := restoreArchive(unpackVolume(t, storedArchive+"archive.tar.zst", "."), "--from ../one --from ../two")
-	a.do(`test ! -e gone; says '^released ' A ls kept/online/file; says '^path = "kept/pinned"' cat $policy`)
+// expectReleasedTrees reads all files, so that an agent has to recall them.
+func expectReleasedTrees(a archiver, s released.Set) {
 	a.agent()
-	expectSaid(a, "kept")
+	a.do(`find released online -type f -print0 | xargs -0 -P32 -n8 cat >/dev/null`)
+	for _, tree := range []string{"released", "online"} {
+		a.expectTree(a.on(tree), s.Manifest(a.t)[tree])
+	}
+	if s.Has(released.Imports) {
+		a.step("two files still come from their source", `cat waiting/{one,two} | cmp - ../source/bundle`)
+	}
 }
 
-// TestStoredSealed reads the compressed and encrypted archive that release 0.3 has written.
-func TestStoredSealed(t *testing.T) {
-	a := openArchive(unpackVolume(t, storedSealed+"archive.tar.zst", "."))
-	a.step("the files are offline, and their copies are good", `
-		all released kept
-		A verify .`)
+// recallReleased recalls all files from each destination alone.
+func recallReleased(t *testing.T, s released.Set) {
+	losses := []string{"sealed"}
+	if s.Has(released.Sealed) {
+		losses = append(losses, "copies")
+	}
+	for _, lost := range losses {
+		t.Run("without "+lost, func(t *testing.T) {
+			a := openArchive(unpackReleased(t, s))
+			a.do(`all released released/sparse; rm -rf ../` + lost + `/{objects,segments}`)
+			expectReleasedTrees(a, s)
+		})
+	}
+}
+
+func undeleteReleased(t *testing.T, s released.Set) {
+	a := openArchive(unpackReleased(t, s))
+	a.step("all copies are good", `A verify .`)
 	a.step("a deleted tree comes back", `
 		A undelete gone
-		A stage gone`)
-	expectSaid(a, "gone")
+		A stage gone
+		says '^deleted after its copy$' cat gone/file`)
+	if !s.Has(released.Sealed) {
+		return
+	}
 	a.step("an older version comes back", `
-		A undelete --at "$(cat ../said/time)" --to old kept/twice
+		A undelete --at "$(cat ../then)" --to old released/twice
 		A stage old
 		says '^first version$' cat old/twice`)
-	a.agent()
-	expectSaid(a, "kept")
+	a.step("the project has its limit", `says '^ *1073741824$' df -B1 --output=size online`)
 }
 
-// TestStoredSealedRestore rebuilds the volume from that destination and its key file.
-func TestStoredSealedRestore(t *testing.T) {
-	a := restoreArchive(unpackVolume(t, storedSealed+"archive.tar.zst", "."), "--from ../one --key ../key")
-	a.step("the deleted tree stays deleted", `test ! -e gone`)
-	a.step("the dumped files are released", `all released kept/{d,segmented,sparse,twice}`)
-	a.agent()
-	expectSaid(a, "kept")
-}
-
-// TestReleasedSealed opens a larger archive of release 0.3.
-func TestReleasedSealed(t *testing.T) { checkReleased(t, released03) }
-
-// TestReleasedImports opens an archive of release 0.4, which also has imported files.
-func TestReleasedImports(t *testing.T) { checkReleased(t, released04) }
-
-// checkReleased runs the script that comes with an archive. The script recalls from each
-// destination alone, undeletes, restores, and checks each volume.
-func checkReleased(t *testing.T, dir string) {
-	needReleased(t, dir)
-	out, err := command(10*time.Minute, dir+"check", bin, t.TempDir())
-	if err != nil || strings.Count(out, "entries as they were") != 3 {
-		t.Fatalf("check must find three volumes as they were: %v\n%s", err, out)
+func restoreReleased(t *testing.T, s released.Set) {
+	v := unpackReleased(t, s)
+	flags := "--from ../copies"
+	if s.Has(released.Sealed) {
+		noError(t, "remove", os.RemoveAll(v.beside("copies")))
+		flags = "--from ../sealed --key ../archive.key"
 	}
+	expectReleasedTrees(restoreArchive(v, flags), s)
 }
 
-// TestReleasedTapes restores from cartridges of release 0.4, with their catalogue and without it.
-func TestReleasedTapes(t *testing.T) {
-	needReleased(t, released04)
-	// The archiver runs no program below a directory that all users can write to.
-	out, err := command(10*time.Minute, "env", "TMPDIR=/run", "SCOUTFS="+bin, released04+"check-tapes")
-	if err != nil || !strings.Contains(out, "the tree is as it was") {
-		t.Fatalf("check-tapes: %v\n%s", err, out)
-	}
-}
-
-// TestReleasedArchive undeletes, verifies and recalls the files of a larger archive of release 0.2.
-func TestReleasedArchive(t *testing.T) {
-	needReleased(t, released02)
-	a := openArchive(unpackVolume(t, released02+"volume.tar.zst", "."))
-	a.do(`
-		A verify .; says '^released ' A ls released/sparse
-		A undelete gone; A stage gone; test "$(cat gone/file)" = 'deleted after its copy'`)
-	expectReleasedTrees(a)
-}
-
-// TestReleasedArchiveRestore rebuilds the volume of that archive from its destination.
-func TestReleasedArchiveRestore(t *testing.T) {
-	needReleased(t, released02)
-	expectReleasedTrees(restoreArchive(unpackVolume(t, released02+"volume.tar.zst", "."), "--from ../copies"))
-}
-
-func expectReleasedTrees(a archiver) {
+func healReleased(t *testing.T, s released.Set) {
+	a := openArchive(unpackReleased(t, s))
+	a.rot("online/checked", 0)
+	a.do(`refuses Input/output head -1 online/checked`)
 	a.agent()
-	// The agent looks for waiting readers every 50 ms, so a single reader would take long.
-	a.do(`find released online -type f -print0 | xargs -0 -P32 -n8 cat >/dev/null`)
-	m := readManifest(a.t, released02)
-	for _, tree := range []string{"released", "online"} {
-		a.expectTree(filepath.Join(a.mnt, tree), m[tree])
+	a.do(`soon says '^this block will rot$' head -1 online/checked`)
+}
+
+// restoreReleasedTapes restores from the cartridges and appends to them, with their catalogue and
+// with a rebuilt one.
+func restoreReleasedTapes(t *testing.T, s released.Set) {
+	dir := s.Unpack(t, "tapes.tar.zst")
+	library := simtape.Load(t, dir+"/cartridges", released.CartridgeRecords)
+	tapePrograms(t)
+	for _, catalogue := range []string{"kept", "rebuilt"} {
+		stop := tapeServerWithSpool(t, library.Open, dir+"/spool")
+		archiver{newVolume(t).mount()}.step("the catalogue is "+catalogue, tapeShorthands+`
+			way=`+catalogue+` want=`+dir+`/want
+			[ $way = kept ] || T rebuild
+			A restore --from exec:tape1 --read-only .
+			fetch tape1
+			A stage t
+			diff -r --no-dereference $want t
+			T call tape1 put upload-$way <$want/1
+			T call tape1 commit upload-$way objects/new-$way.tar`)
+		stop()
+		noError(t, "lose the spool", errors.Join(os.RemoveAll(dir+"/spool"), os.Mkdir(dir+"/spool", 0o700)))
+	}
+	if len(library.Erased) > 0 {
+		t.Errorf("writes have erased %q", library.Erased)
 	}
 }
 
@@ -188,10 +164,10 @@ func TestReleasedVolume(t *testing.T) { testReleasedVolume(t, "clean") }
 func TestReleasedVolumeAfterKill(t *testing.T) { testReleasedVolume(t, "killed") }
 
 func testReleasedVolume(t *testing.T, name string) {
-	needReleased(t, released01)
-	v := unpackVolume(t, released01+"volumes.tar.zst", name, name)
+	s := released.Numbered(t, "0.1")
+	v := unpackVolume(t, s.Path("volumes.tar.zst"), name, name)
 	v.check()
-	m := readManifest(t, released01)
+	m := s.Manifest(t)
 
 	// The killed mounts ran on another host, so an administrator has to confirm their death.
 	registry := v.beside("registry")

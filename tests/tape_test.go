@@ -25,8 +25,12 @@ import (
 
 // tapeServer runs a tape server in this process, until the result is called.
 func tapeServer(t *testing.T, open func(string) (scsi.Device, error)) (stop func()) {
+	return tapeServerWithSpool(t, open, t.TempDir())
+}
+
+func tapeServerWithSpool(t *testing.T, open func(string) (scsi.Device, error), spool string) (stop func()) {
 	c := tape.Config{Changer: simtape.Changer, Drives: []string{simtape.DriveName(0)},
-		Spool: t.TempDir(), SpoolSize: policy.Size{Bytes: 1 << 30}, MinBlank: 1, Metrics: "127.0.0.1:9474"}
+		Spool: spool, SpoolSize: policy.Size{Bytes: 1 << 30}, MinBlank: 1, Metrics: "127.0.0.1:9474"}
 	dir := service.Dir("/run/scoutfs")
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)

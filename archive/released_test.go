@@ -1,0 +1,100 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/internal/test/released"
+	"scoutfs/internal/test/testenv"
+	"scoutfs/internal/test/testvolume"
+)
+
+// These tests open the data of all releases without root. Those in tests/ do more with it.
+
+// expectContents compares each regular file of a manifest with the bytes that read returns.
+func expectContents(t *testing.T, manifest []string, read func(name string) []byte) {
+	t.Helper()
+	files := 0
+	for _, line := range manifest {
+		fields := strings.Fields(line)
+		if fields[1][0] != '-' {
+			continue
+		}
+		name, err := strconv.Unquote(`"` + strings.ReplaceAll(fields[0], `"`, `\"`) + `"`)
+		if err != nil {
+			t.Fatalf("%s: %v", line, err)
+		}
+		if got := fmt.Sprintf("%x", sha256.Sum256(read(name))); got != fields[8] {
+			t.Errorf("%q has the SHA-256 %s, want %s", name, got, fields[8])
+		}
+		files++
+	}
+	if files == 0 {
+		t.Error("the manifest has no files")
+	}
+}
+
+// expectOnVolume mounts an unpacked volume, reads the files below top, and checks the volume.
+func expectOnVolume(t *testing.T, dir, top string, manifest []string) {
+	synctest.Test(t, func(t *testing.T) {
+		vol := testvolume.Open(t, released.Disk(t, dir+"/meta"), released.Disk(t, dir+"/data"))
+		h := newHost(t, simtest.NewSite(t), "first", vol)
+		expectContents(t, manifest, func(name string) []byte { return h.Read(top + name) })
+	})
+}
+
+func TestReleasedVolumes(t *testing.T) {
+	testenv.Slow(t)
+	released.Each(t, released.Volume, func(t *testing.T, s released.Set) {
+		if s.Has(released.Archive) {
+			expectOnVolume(t, s.Unpack(t, "volume.tar.zst", "meta", "data"), "online/", s.Manifest(t)["online"])
+			return
+		}
+		dir := s.Unpack(t, "volumes.tar.zst")
+		expectOnVolume(t, dir+"/clean", "", s.Manifest(t)["clean"])
+		testvolume.Check(t, released.Disk(t, dir+"/killed/meta"), released.Disk(t, dir+"/killed/data"))
+	})
+}
+
+// TestReleasedDestinations reads all files from each destination alone, as a mounted archive does.
+func TestReleasedDestinations(t *testing.T) {
+	testenv.Slow(t)
+	released.Each(t, released.Archive, func(t *testing.T, s released.Set) {
+		dir := s.Unpack(t, "volume.tar.zst")
+		expectInDestination(t, s, dir+"/copies", "")
+		if s.Has(released.Sealed) {
+			expectInDestination(t, s, dir+"/sealed", dir+"/archive.key")
+		}
+	})
+}
+
+func expectInDestination(t *testing.T, s released.Set, address, keyFile string) {
+	var err error
+	e := env.New(nil, slog.New(slog.DiscardHandler), nil)
+	if e.Keys, err = readKeyFile(keyFile); err != nil {
+		t.Fatal(err)
+	}
+	b := browsing{t: t}
+	if b.Library, err = openPast(t.Context(), e, []string{address}, false); err != nil {
+		t.Fatal(err)
+	}
+	for tree, manifest := range s.Manifest(t) {
+		expectContents(t, manifest, func(name string) []byte {
+			data, err := b.read(b.find(time.Time{}, tree+"/"+name))
+			if err != nil {
+				t.Errorf("%s/%s in %s: %v", tree, name, address, err)
+			}
+			return data
+		})
+	}
+}

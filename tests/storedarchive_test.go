@@ -1,0 +1,76 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+)
+
+// These small archives have what those of testdata/releases lack, such as a damaged copy.
+const (
+	storedArchive = "testdata/archive/"
+	storedSealed  = "testdata/sealed/"
+)
+
+// expectSaid compares a tree of the stored archive with what the release said of it.
+func expectSaid(a archiver, tree string) {
+	a.t.Helper()
+	say, err := filepath.Abs(storedArchive + "say")
+	noError(a.t, "path", err)
+	a.do(fmt.Sprintf(`SCOUTFS=scoutfs %q %s > ../now; diff -a ../said/%[2]s ../now`, say, tree))
+}
+
+// TestStoredArchive reads the marks, objects and dumps that release 0.2 has written.
+func TestStoredArchive(t *testing.T) {
+	a := openArchive(unpackVolume(t, storedArchive+"archive.tar.zst", "."))
+	a.do(`
+		same_states() { A ls kept | sed "s|$(pwd -P)/||" | diff -a ../said/states -; }
+		same_states
+		refuses '^1 failure, the first: kept/offline/damaged: the checksum is wrong' A verify .
+		same_states
+		A undelete gone; A stage gone`)
+	expectSaid(a, "gone")
+	kill := a.agent()
+	expectSaid(a, "kept") // the agent recalls each file, and one of them from its second copy
+	kill()
+	a.do(`A run --now .; says '^releasable .* copy1,copy2 ' A ls kept/offline/damaged`)
+}
+
+// TestStoredArchiveRestore rebuilds the volume from the destinations that release 0.2 has written.
+func TestStoredArchiveRestore(t *testing.T) {
+	a := restoreArchive(unpackVolume(t, storedArchive+"archive.tar.zst", "."), "--from ../one --from ../two")
+	a.do(`test ! -e gone; says '^released ' A ls kept/online/file; says '^path = "kept/pinned"' cat $policy`)
+	a.agent()
+	expectSaid(a, "kept")
+}
+
+// TestStoredSealed reads the compressed and encrypted archive that release 0.3 has written.
+func TestStoredSealed(t *testing.T) {
+	a := openArchive(unpackVolume(t, storedSealed+"archive.tar.zst", "."))
+	a.step("the files are offline, and their copies are good", `
+		all released kept
+		A verify .`)
+	a.step("a deleted tree comes back", `
+		A undelete gone
+		A stage gone`)
+	expectSaid(a, "gone")
+	a.step("an older version comes back", `
+		A undelete --at "$(cat ../said/time)" --to old kept/twice
+		A stage old
+		says '^first version$' cat old/twice`)
+	a.agent()
+	expectSaid(a, "kept")
+}
+
+// TestStoredSealedRestore rebuilds the volume from that destination and its key file.
+func TestStoredSealedRestore(t *testing.T) {
+	a := restoreArchive(unpackVolume(t, storedSealed+"archive.tar.zst", "."), "--from ../one --key ../key")
+	a.step("the deleted tree stays deleted", `test ! -e gone`)
+	a.step("the dumped files are released", `all released kept/{d,segmented,sparse,twice}`)
+	a.agent()
+	expectSaid(a, "kept")
+}
