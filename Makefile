@@ -4,12 +4,13 @@ TOOL       = $(GO) tool -modfile=tools/go.mod
 PREFIX    ?= /usr/local
 VOLUME    ?= scratch/volume
 MNT       ?= scratch/mnt
+CLUSTER   ?= scratch/cluster
 FUZZTIME  ?= 30s
 TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build up down quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test image-test
+.PHONY: help build program up cluster down release-data quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -27,13 +28,22 @@ help: ## list the targets
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build static programs to bin/
-	$(GO) build -o bin/ ./cmd/...
+	@GO="$(GO)" scripts/build
 
-up: build ## mount a volume on two sparse files, then archive, release and recall a file: root
+# The targets that people run with sudo need no Go if bin/scoutfs is current, or PROGRAM names another.
+program:
+	@[ -n "$(PROGRAM)" ] || GO="$(GO)" scripts/build if-possible
+
+up: program ## mount a volume on two sparse files, then archive, release and recall a file: root
 	@MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up
 
-down: build ## stop the archive agent and unmount the volume of `make up`; its files stay
+cluster: program ## mount another volume three times, share a file, and kill the leader: root
+	@CLUSTER="$(CLUSTER)" scripts/cluster
+
+down: ## end the agent and the mounts of `make up` and `make cluster`; their files stay: root
+	@[ -n "$(PROGRAM)" ] || GO="$(GO)" scripts/build if-possible || echo "unmounting with the old program"
 	@MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up down
+	@CLUSTER="$(CLUSTER)" scripts/cluster down
 
 # The longest come first, so that all processors have work until the end.
 PACKAGES = ./archive ./mount ./server ./volume ./txn ./check ./btree ./internal/test/sim ./...
@@ -119,8 +129,9 @@ nightly: ## all checks of .ci/run, with every test at its full size: root, allow
 
 check: lint race ## the linters and the race detector on all packages
 
+SOURCES = $(filter-out scratch/,$(wildcard *.go */))
 format:
-	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo "run gofmt -w on these"; exit 1; }
+	@test -z "$$(gofmt -l $(SOURCES))" || { gofmt -l $(SOURCES); echo "run gofmt -w on these"; exit 1; }
 
 # The tag system only adds files. The other tags replace files, so their packages are read twice.
 TAGGED = $(sort $(dir $(shell grep -rlE '^//go:build .*\b(invariants|sim)\b' --include='*.go' --exclude-dir=scratch .)))
@@ -227,11 +238,15 @@ cover-archive: ## coverage of the archiver by its own unit tests
 	$(GO) test -coverprofile=coverage.out -coverpkg=$$($(GO) list ./archive/... | grep -v /simtest | paste -sd,) ./archive/... >/dev/null
 	@$(GO) tool cover -func=coverage.out | tail -1
 
-install: build ## install programs, mount helpers, units and manual pages under PREFIX
+install: program ## install programs, mount helpers, units and manual pages under PREFIX
 	DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" packaging/install
 
 uninstall: ## remove what `make install` made under PREFIX; configuration, state and volumes stay
 	@DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" packaging/uninstall
+
+release-data: build ## write the volume, archive and cartridges that later releases must open: root
+	RELEASE_DATA=$(CURDIR)/tests/testdata/releases/$$(cat cmd/scoutfs/VERSION) SCOUTFS=$(CURDIR)/bin/scoutfs \
+	  $(GO) test -tags system -count=1 -v -run '^TestWriteReleaseData$$' ./tests
 
 packages: build ## a deb and an rpm in dist/, of VERSION= and for ARCH=: the module proxy, no root
 	GO="$(GO)" packaging/build

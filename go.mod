@@ -2,6 +2,9 @@ module scoutfs
 
 go 1.26.0
 
+// It has the trial volumes of `sudo make up`, which other users cannot read.
+ignore ./scratch
+
 require (
 	filippo.io/age v1.3.2
 	github.com/aws/aws-sdk-go-v2 v1.50.0

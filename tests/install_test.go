@@ -18,7 +18,7 @@ func TestInstall(t *testing.T) {
 			"PROGRAM="+bin, "bash", "-c", strictBash+`
 conf=etc/scoutfs/scoutfs-fenced.conf
 (mkdir "$DESTDIR"; cd "$DESTDIR"; `+c.before+`)
-make -C .. -o build install PREFIX=/opt
+make -C .. install PREFIX=/opt
 cd "$DESTDIR"
 opt/sbin/scoutfs-fenced --help
 opt/bin/scoutfs --version
@@ -40,7 +40,7 @@ test "$(readlink mount.scoutfs)" = /opt/sbin/scoutfs`)
 // installScript runs a script in which $root is a new directory and $make runs the Makefile.
 func installScript(t *testing.T, script string) {
 	t.Helper()
-	out, err := command(limit, "env", "root="+t.TempDir()+"/a root", "make=make -sC .. -o build", "PROGRAM="+bin,
+	out, err := command(limit, "env", "root="+t.TempDir()+"/a root", "make=make -sC ..", "PROGRAM="+bin,
 		"unshare", "--mount", "bash", "-c",
 		strictBash+`mkdir "$root"; tree() { find "$root" -printf '%P\n' | sort; }`+script)
 	if err != nil {
@@ -125,4 +125,21 @@ umount -il -a -t fuse.scoutfs,fuseblk.scoutfs # only in the namespace of this sc
 $make uninstall PREFIX="$root"
 test -z "$(tree)"
 test -e /etc/scoutfs/scoutfs-fenced.conf`)
+}
+
+// A user's installation has all that lies under the prefix, or nothing.
+func TestInstallByUser(t *testing.T) {
+	newVolume(t).mount() // which does not depend on that installation
+	inUsersClone(t, `
+refuses 'nothing was installed.* /usr/local.*use sudo' user make install
+user mkdir -p $prefix/share
+mkdir $prefix/share/man
+refuses 'nothing was installed.*/share/man ' user make install PREFIX=$prefix
+test "$(ls $prefix)" = share
+rmdir $prefix/share/man
+
+says 'left out, because they need root' user make install PREFIX=$prefix
+user $prefix/bin/scoutfs --version
+user make uninstall PREFIX=$prefix
+rmdir $prefix/share $prefix`)
 }

@@ -1,0 +1,173 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// inUsersClone runs a script as root in a copy of the project, which a user owns and has built.
+// There is no Go. The function "user" runs a command as that user, who can make $prefix.
+func inUsersClone(t *testing.T, script string) {
+	t.Helper()
+	out, err := bashIn("..", `
+home=`+openDir(t)+`
+prefix=$home/prefix
+mkdir "$home/a clone"
+cp -r Makefile go.* *.md LICENSE cmd doc packaging scripts "$home/a clone"
+cd "$home/a clone"
+find . -exec touch -d '-2 hours' {} +
+install -D `+bin+` bin/scoutfs
+touch -d '-1 hour' bin/scoutfs
+chown -R 1000:1000 $home
+user() { setpriv --reuid 1000 --regid 1000 --clear-groups "$@"; }
+unset MAKEFLAGS
+export GO=no-such-go`+script)
+	if err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// TestMakeUnderSudo follows the README without Go in the PATH of root.
+func TestMakeUnderSudo(t *testing.T) {
+	inUsersClone(t, `
+refuses 'run this with sudo' user make up
+test ! -e scratch
+make install DESTDIR=$prefix
+cmp bin/scoutfs $prefix/usr/local/sbin/scoutfs
+says '^100000 ' make up
+says 'is the new leader' make cluster
+user touch scratch/mine
+
+touch cmd/scoutfs/VERSION
+for target in up cluster install; do
+  refuses 'older than cmd/scoutfs/VERSION.*make build without sudo' make $target DESTDIR=$prefix
+done
+says 'older than' make down
+lacks "$home" cat /proc/mounts
+for volume in volume cluster; do bin/scoutfs check scratch/$volume/{meta,data}; done
+
+touch -r go.mod cmd/scoutfs/VERSION
+rm cmd/scoutfs/root.go
+refuses 'older than cmd/scoutfs,' make up
+rm bin/scoutfs
+refuses 'not built yet' make up`)
+}
+
+// Root builds in a user's repository, which git refuses to read, and leaves bin/ to that user.
+func TestBuildInUsersClone(t *testing.T) {
+	allowGoCache(t)
+	inUsersClone(t, `
+rm -r bin cmd/*
+mkdir cmd/scoutfs
+echo 'package main; func main() { println("built") }' >cmd/scoutfs/main.go
+printf 'module scoutfs\ngo 1.26\n' >go.mod
+user env HOME=$home git init -q
+GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 make program GO=go
+says built bin/scoutfs
+test "$(stat -c %u bin bin/scoutfs | uniq)" = 1000`)
+}
+
+// TestMakeCluster runs `make cluster` twice in a row, and both it and `make down` after the
+// majority was killed. The tutorial shows the first run.
+func TestMakeCluster(t *testing.T) {
+	dir := openDir(t)
+	var nodes []*volume
+	for slot := range 3 {
+		mnt := fmt.Sprint(dir, "/node", slot)
+		nodes = append(nodes, &volume{t: t, meta: dir + "/meta", data: dir + "/data", mnt: mnt, run: runDir})
+	}
+	nodes[0].peers = nodes[1:]
+	t.Cleanup(nodes[0].cleanup)
+	run := func(target string) string {
+		t.Helper()
+		out, err := command(limit, "make", "-sC", "..", target, "PROGRAM="+bin, "CLUSTER="+dir, "VOLUME="+dir, "MNT="+dir)
+		if err != nil {
+			t.Fatalf("make %s: %v\n%s", target, err, out)
+		}
+		return out
+	}
+	story := regexp.MustCompile(`(?s)node1/greeting\nhello from node0\n.*"path":"greeting".*` +
+		`The leader, node(\d), is killed.*waited \d+ ms, and node(\d) is the new leader.*` +
+		`\nhello from node0\nnode\d leads\nnode\d goes on\nnode\d goes on\n`)
+	expectStory := func(out string) {
+		t.Helper()
+		if leaders := story.FindStringSubmatch(out); leaders == nil || leaders[1] == leaders[2] {
+			t.Fatalf("this shows no shared file and no new leader:\n%s", out)
+		}
+	}
+	page, err := os.ReadFile("../doc/start/tutorial.md")
+	noError(t, "read", err)
+	expectStory(string(page))
+	expectStory(run("cluster"))
+	for range 2 {
+		expectStory(run("cluster"))
+		for _, v := range nodes {
+			v.sh("says hello cat greeting")
+		}
+		nodes[0].kill()
+		nodes[2].kill()
+	}
+	run("down")
+	run("down")
+	for _, v := range nodes {
+		if left, err := os.ReadDir(v.mnt); err != nil || len(left) > 0 || v.pid() != 0 {
+			t.Errorf("%s is still mounted after make down: %v", v.mnt, err)
+		}
+	}
+}
+
+// TestMakeUp runs `make up` twice in a row, after a crash and after `make down`. Each run must
+// recall the file, and `make down` must leave no agent.
+func TestMakeUp(t *testing.T) {
+	dir := openDir(t)
+	v := &volume{t: t, meta: dir + "/meta", data: dir + "/data", mnt: dir + "/mnt", run: runDir}
+	t.Cleanup(v.cleanup)
+	run := func(target string, agents int) string {
+		t.Helper()
+		out, err := command(limit, "env", "PROGRAM="+bin,
+			"make", "-sC", "..", target, "VOLUME="+dir, "MNT="+v.mnt, "CLUSTER="+dir)
+		if err != nil {
+			t.Fatalf("make %s: %v\n%s", target, err, out)
+		}
+		if n := agentsOf(v.mnt); n != agents {
+			t.Fatalf("%d agents run after make %s, want %d", n, target, agents)
+		}
+		return out
+	}
+	recalled := regexp.MustCompile(`(?s)\nreleased +\S+ +copy1 .*\n100000 .*\nreleasable +\S+ +copy1 `)
+	up := func() {
+		t.Helper()
+		if out := run("up", 1); !recalled.MatchString(out) {
+			t.Fatalf("make up shows no release and recall:\n%s", out)
+		}
+	}
+	up()
+	up()
+	run("down", 0)
+	up()
+	v.kill()
+	up()
+	run("down", 0)
+	if v.pid() != 0 {
+		t.Error("the daemon runs after make down")
+	}
+}
+
+// agentsOf counts the processes that run an archive agent for a mount point.
+func agentsOf(mnt string) (n int) {
+	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
+	for _, file := range files {
+		if args, _ := os.ReadFile(file); strings.HasSuffix(string(args), "\x00archive\x00run\x00"+mnt+"\x00") {
+			n++
+		}
+	}
+	return n
+}
