@@ -13,13 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// zeroCopy compares a mount that has the option zerocopy with the last release and with ext4, on a
+// zeroCopy compares a mount that has the option zerocopy with one that lacks it and with ext4, on a
 // device in memory and on the disk.
 func (f *figures) zeroCopy(ctx context.Context) (err error) {
-	release := f.release()
-	if release == nil {
-		return nil
-	}
 	memory := filepath.Join(f.dir, "memory")
 	if err := errors.Join(os.Mkdir(memory, 0o755), unix.Mount("none", memory, "tmpfs", 0, "")); err != nil {
 		return fmt.Errorf("mount a tmpfs on %s: %w", memory, err)
@@ -33,7 +29,7 @@ func (f *figures) zeroCopy(ctx context.Context) (err error) {
 		{f: f, where: "on the disk", dir: f.dir, goal: copyGoals{cpu: 0.6, direct: noGoal, buffered: 0.85, ext4: 0.5}},
 	} {
 		var undo cleanups
-		err := c.mount(ctx, &undo, release.Scoutfs, mib)
+		err := c.mount(ctx, &undo, mib)
 		if err == nil {
 			err = c.measure(ctx)
 		}
@@ -46,8 +42,8 @@ func (f *figures) zeroCopy(ctx context.Context) (err error) {
 
 // copyGoals are the bounds for one kind of device.
 type copyGoals struct {
-	cpu, direct    float64 // the daemon's CPU time and the rate of large direct I/O, against the release
-	buffered, ext4 float64 // the rate of buffered reads against the release, and against ext4
+	cpu, direct    float64 // the daemon's CPU time and the rate of large direct I/O, against copying
+	buffered, ext4 float64 // the rate of buffered reads against copying, and against ext4
 }
 
 // copyComparison is three file systems on one kind of device.
@@ -55,36 +51,31 @@ type copyComparison struct {
 	f             *figures
 	where, dir    string
 	goal          copyGoals
-	ours, release *daemon
+	ours, copying *daemon
 	ext4          string
 	l             *loads
 }
 
 // mount makes the file systems on loop devices whose files lie in c.dir.
-func (c *copyComparison) mount(ctx context.Context, undo *cleanups, release string, mib int) (err error) {
+func (c *copyComparison) mount(ctx context.Context, undo *cleanups, mib int) (err error) {
 	f := *c.f
 	f.dir = c.dir
-	old := f
-	old.Scoutfs = release
 	if c.ext4, err = f.mountExt4(ctx, undo, sparseData); err != nil {
 		return err
 	}
-	for _, d := range []**daemon{&c.ours, &c.release} {
+	for _, d := range []**daemon{&c.ours, &c.copying} {
 		if *d, err = f.loopVolume(ctx, undo, sparseData, 0, 0); err != nil {
 			return err
 		}
 	}
-	c.ours.options, c.release.f = ",zerocopy", &old
-	for _, d := range []*daemon{c.ours, c.release} {
-		if err := runCommand(ctx, f.Scoutfs, "cluster-key", "off", "--offline", d.meta); err != nil {
-			return err
-		}
+	c.ours.options = ",zerocopy"
+	for _, d := range []*daemon{c.ours, c.copying} {
 		if err := d.mount(ctx, 0); err != nil {
 			return err
 		}
 		undo.add(d.umount)
 	}
-	c.l = f.newLoads(c.ours, c.release)
+	c.l = f.newLoads(c.ours, c.copying)
 	c.l.mib, c.l.runtime = mib, 300*time.Millisecond
 	return nil
 }
@@ -95,27 +86,27 @@ func (c *copyComparison) measure(ctx context.Context) error {
 		do   func(fd int, b []byte) (int, error)
 	}{{"direct reads of 1 MiB", unix.Read}, {"direct writes of 1 MiB", unix.Write}} {
 		what := call.what + " " + c.where
-		s, err := c.f.interleave(ctx, what, 2, c.direct(c.ours, call.do), c.direct(c.release, call.do))
+		s, err := c.f.interleave(ctx, what, 2, c.direct(c.ours, call.do), c.direct(c.copying, call.do))
 		if err != nil {
 			return err
 		}
 		ours, theirs := median(s[0], cpuOf), median(s[1], cpuOf)
 		c.f.most("zerocopy, "+what+": CPU of the daemon", number(ours)+" us", number(theirs)+" us", ours/theirs,
 			c.goal.cpu, "").
-			ratio(what, "the CPU time of the release's daemon", " µs", each(s[0], cpuOf), each(s[1], cpuOf))
-		c.f.rates(what, "the release", " MiB/s", c.goal.direct, s[0], s[1])
+			ratio(what, "the CPU time of a daemon that copies", " µs", each(s[0], cpuOf), each(s[1], cpuOf))
+		c.f.rates(what, "a mount that copies", " MiB/s", c.goal.direct, s[0], s[1])
 	}
 	l, what := c.l, "buffered reads of an uncached file "+c.where
 	s, err := c.f.interleave(ctx, what, 2,
-		l.on(c.ours.dir, l.coldRead), l.on(c.ext4, l.coldRead), l.on(c.release.dir, l.coldRead))
+		l.on(c.ours.dir, l.coldRead), l.on(c.ext4, l.coldRead), l.on(c.copying.dir, l.coldRead))
 	if err != nil {
 		return err
 	}
 	c.f.rates(what, "ext4", " MiB/s", c.goal.ext4, s[0], s[1])
-	c.f.rates(what, "the release", " MiB/s", c.goal.buffered, s[0], s[2])
+	c.f.rates(what, "a mount that copies", " MiB/s", c.goal.buffered, s[0], s[2])
 	small, what := l.direct("randread", "4k", 16), "direct reads of 4 KiB by 16 threads "+c.where
-	if s, err = c.f.interleave(ctx, what, 1, l.on(c.ours.dir, small), l.on(c.release.dir, small)); err == nil {
-		c.f.rates(what, "the release", "/s", 0.35, s[0], s[1]) // zero copy has no pipelines
+	if s, err = c.f.interleave(ctx, what, 1, l.on(c.ours.dir, small), l.on(c.copying.dir, small)); err == nil {
+		c.f.rates(what, "a mount that copies", "/s", 0.35, s[0], s[1]) // zero copy has no pipelines
 	}
 	return err
 }
