@@ -131,14 +131,14 @@ func New(addresses []string) string {
 # It has copies, or no_archive = true. With no_release = true its files stay online.
 # With fixity = "sha256" the copies record that digest, which 'scoutfs archive manifest' prints.
 # With verify_before_release = "30d" a release first reads the copies again, unless they were
-# verified in the last 30 days; "0" means always. Upgrade all agents before you use these two.
+# verified in the last 30 days; "0" means always.
 #
 # [[rule]]
 # path = "scratch"
 # no_archive = true
 
 # A copy is made when the file has not changed for its age, but at most copy_within after its first
-# change, even if it never rests. Agents of release 0.2 refuse that setting.
+# change, even if it never rests.
 [[rule]]
 copies = [%s]
 copy_within = "1d"
