@@ -88,7 +88,8 @@ func TestMakeCluster(t *testing.T) {
 	t.Cleanup(nodes[0].cleanup)
 	run := func(target string) string {
 		t.Helper()
-		out, err := command(limit, "make", "-sC", "..", target, "PROGRAM="+bin, "CLUSTER="+dir, "VOLUME="+dir, "MNT="+dir)
+		out, err := command(limit, "make", "-sC", "..", target,
+			"PROGRAM="+bin, "CLUSTER="+dir, "VOLUME="+dir, "MNT="+dir)
 		if err != nil {
 			t.Fatalf("make %s: %v\n%s", target, err, out)
 		}

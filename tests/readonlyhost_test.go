@@ -82,7 +82,8 @@ func allowGoCache(t *testing.T) {
 }
 
 func TestHostIsReadOnly(t *testing.T) {
-	for _, dir := range []string{"/", ".", "..", "/etc", "/dev", "/tmp", "/var/tmp", "/usr/local", os.TempDir() + "/.."} {
+	dirs := []string{"/", ".", "..", "/etc", "/dev", "/tmp", "/var/tmp", "/usr/local", os.TempDir() + "/.."}
+	for _, dir := range dirs {
 		made, err := os.MkdirTemp(dir, "")
 		if !errors.Is(err, unix.EROFS) {
 			t.Errorf("a new directory in %s: %v, want EROFS", dir, err)

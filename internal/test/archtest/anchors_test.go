@@ -63,8 +63,8 @@ func TestAnchors(t *testing.T) {
 	}
 }
 
-// markdownPages returns the text of the pages at the top and below doc, by their
-// paths from the root of the repository.
+// markdownPages returns the text of the project's pages, by their paths from the root of the
+// repository.
 func markdownPages(t *testing.T) map[string]string {
 	t.Helper()
 	names, err := filepath.Glob(root + "/doc/*/*.md")
@@ -72,7 +72,8 @@ func markdownPages(t *testing.T) map[string]string {
 		t.Fatal(err)
 	}
 	pages := map[string]string{}
-	names = append(names, root+"/doc/README.md", root+"/README.md", root+"/CHANGELOG.md", root+"/CONTRIBUTING.md")
+	names = append(names, root+"/doc/README.md", root+"/README.md", root+"/CHANGELOG.md", root+"/CONTRIBUTING.md",
+		root+"/tests/testdata/releases/README.md")
 	for _, name := range names {
 		text, err := os.ReadFile(name)
 		if err != nil {

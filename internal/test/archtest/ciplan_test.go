@@ -34,7 +34,7 @@ func TestPlanOfCI(t *testing.T) {
 	for _, c := range []struct{ files, runs, leaves string }{
 		{"doc/start/tutorial.md", "TestTutorial", "TestHosts TestReleasedTapes volume archive"},
 		{"internal/tape/server.go", "TestReleasedTapes internal/tape", "TestHosts volume internal/test/sim"},
-		{"archive/archive.go", "TestReleasedSealed TestRecall cmd/scoutfs", "TestHosts volume server"},
+		{"archive/archive.go", "TestReleasedRestore TestRecall cmd/scoutfs", "TestHosts volume server"},
 		{"btree/new_test.go", "btree", "TestHosts volume"},
 		{"archive/archive.go btree/new.go", "TestHosts volume internal/test/sim", "iouring"},
 		{"tests/harness_test.go", "TestHosts", "volume"},
