@@ -274,7 +274,7 @@ func TestRequestsForManyFiles(t *testing.T) {
 			for i, step := range []struct {
 				command command
 				want    int
-			}{{runNow, 12}, {release("d"), 6}, {stage("d"), 14}, {free, 7}} {
+			}{{runNow, 12}, {release("d"), 6}, {stage("d"), 14}, {free, 6}} {
 				var mu sync.Mutex
 				requests, seen, p := 0, map[int64]bool{}, w.Process()
 				p.SetHook(func(c simtest.Call, do func() error) error {

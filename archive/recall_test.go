@@ -224,6 +224,30 @@ func TestWatermark(t *testing.T) {
 	})
 }
 
+// TestRecallCountsAsUse: files of long ago that were staged stay online, and those of last week go.
+// The view shows the recall only after a commit.
+func TestRecallCountsAsUse(t *testing.T) {
+	for _, pause := range []time.Duration{0, time.Hour} {
+		simulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *world) {
+			w.EditPolicy(`min_age = "10m"`, `min_age = "0"`)
+			staged, used := []string{"old/a", "old/b"}, []string{"used/a", "used/b", "used/c"}
+			for days, names := range map[int][]string{2000: staged, 7: used} {
+				for _, name := range names {
+					w.Write(name, contents(name, 100_000))
+					w.Touch(name, w.Mount.Now().AddDate(0, 0, -days))
+				}
+			}
+			w.run(runNow, release("old"), stage("old"))
+			time.Sleep(pause)
+			w.run(func(ctx context.Context, a *Archive) (Report, error) {
+				return reported(a.releaser.Free(ctx, 300_000))
+			})
+			w.expectState(Released, used...)
+			w.expectState(Releasable, staged...)
+		})
+	}
+}
+
 // TestFullVolume: a recall and a writer that may wait get the space of other files.
 func TestFullVolume(t *testing.T) {
 	simulateWith(t, testvolume.Options{DataSize: 64 << 20}, func(t *testing.T, w *world) {

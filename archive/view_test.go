@@ -336,7 +336,7 @@ func TestMountConfirmsTheChoiceOfAView(t *testing.T) {
 		w.run(runNow)
 		w.Mount.JumpClock(time.Hour)
 		p := w.Process()
-		asked := noteInodes(p, "Stat", func(c simtest.Call, do func() error) error {
+		asked := noteInodes(p, "Attrs", func(c simtest.Call, do func() error) error {
 			if err := do(); err != nil || c.Op != "OpenView" {
 				return err
 			}

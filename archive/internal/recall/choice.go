@@ -14,7 +14,6 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 	"scoutfs/internal/disk/view"
 )
 
@@ -103,8 +102,8 @@ func (c *choice) read(inos []format.Ino) {
 	if before := len(c.best); !c.readView(inos) {
 		c.best = c.best[:before]
 		for _, ino := range inos {
-			if st, err := c.env.Volume.Stat(ino); err == nil {
-				c.offer(&st)
+			if attrs, err := c.env.Volume.Peek(ino); err == nil {
+				c.offer(inode.UseOf(&attrs))
 			}
 		}
 	}
@@ -134,8 +133,7 @@ func (c *choice) readView(inos []format.Ino) bool {
 		}
 		for in := range c.cursor.Inodes(inos[0], inos[n-1]) {
 			if _, ok := slices.BinarySearch(inos[:n], in.Ino); ok {
-				attrs := client.AttrsOf(in.Ino, &in.Inode)
-				c.offer(&attrs.Stat)
+				c.offer(inode.UseInView(in))
 			}
 		}
 		inos = inos[n:]
@@ -155,27 +153,21 @@ func (c *choice) close() {
 	}
 }
 
-func (c *choice) offer(st *client.Stat) {
-	if next, ok := c.rank(st); ok && (c.cutoff == nil || bestFirst(next, *c.cutoff) < 0) {
+func (c *choice) offer(u inode.Use) {
+	if next, ok := c.rank(u); ok && (c.cutoff == nil || bestFirst(next, *c.cutoff) < 0) {
 		c.best = append(c.best, next)
 	}
 }
 
-// rank reports false for a file that has no data, or has changed within the policy's min_age.
-func (c *choice) rank(st *client.Stat) (_ candidate, ok bool) {
-	idle := max(float64(c.start)-float64(max(st.Atime[0], st.Mtime[0])), 0)
-	next := candidate{ino: st.Ino, bytes: st.Allocated, score: float64(st.Allocated) * (idle + 60)}
-	if st.Size <= c.dir.Policy().Release.Small.Bytes {
+// rank reports false for a file that has no online data, or that the policy's min_age protects.
+func (c *choice) rank(u inode.Use) (_ candidate, ok bool) {
+	idle := max(float64(c.start)-float64(u.Last().Unix()), 0)
+	next := candidate{ino: u.Ino, bytes: u.Online, score: float64(u.Online) * (idle + 60)}
+	if u.Size <= c.dir.Policy().Release.Small.Bytes {
 		next.small = 1
 	}
-	return next, st.Allocated > 0 && (c.early != nil || !c.isRecent(time.Unix(st.Ctime[0], 0)))
-}
-
-func (c *choice) mayTake(f *inode.File) bool {
-	if c.early != nil {
-		return c.early(f)
-	}
-	return !c.isRecent(f.Recalled)
+	isProtected := c.early == nil && (c.isRecent(u.Touched) || c.isRecent(u.Recalled))
+	return next, u.Online > 0 && !isProtected
 }
 
 // releaseBest releases files until a deadline, unless that is zero, and commits. It returns
@@ -206,46 +198,49 @@ func (c *choice) releaseFirst(ctx context.Context) {
 	for ; n < min(len(c.best), env.MaxTogether) && c.best[n].bytes <= room; n++ {
 		room -= c.best[n].bytes
 	}
-	var files []*inode.File
-	for f, err := range c.inodes.Each(c.confirm(n), inode.Brief) {
-		// An application may wait for a file that is partly offline, and then the call would wait
-		// too.
-		if err != nil {
-			c.failed(f.Ino, err)
-		} else if f.Online > 0 && f.State() == inode.Releasable && c.mayTake(f) && !c.isWaitedFor(f) {
-			files = append(files, f)
-		}
-	}
+	files := c.confirm(n)
 	c.release(ctx, files, func(i int, err error) { c.failed(files[i].Ino, err) })
 }
 
-// confirm takes the first n candidates, and returns those that the mount ranks first too. It drops
-// the others, or moves them back if they were used recently.
-func (c *choice) confirm(n int) (inos []format.Ino) {
-	all, first := c.best, slices.Clone(c.best[:n])
+// confirm takes the first n candidates, and returns the files that the mount ranks first too. It
+// drops the others, or moves them back if they were used recently.
+func (c *choice) confirm(n int) (files []*inode.File) {
+	all := c.best
 	c.best = all[n:]
-	stats, errs := make([]client.Stat, n), make([]error, n)
-	env.Together(c.env.Volume, first, func(v env.Volume, i int, x candidate) { stats[i], errs[i] = v.Stat(x.ino) })
-	for i, x := range first {
-		if errs[i] != nil {
-			c.failed(x.ino, errs[i])
+	inos := make([]format.Ino, n)
+	isConfirmed := make(map[format.Ino]bool, n)
+	for i, x := range all[:n] {
+		inos[i] = x.ino
+		isConfirmed[x.ino] = x.isConfirmed
+	}
+	for f, err := range c.inodes.Each(inos, inode.Brief) {
+		if err != nil {
+			c.failed(f.Ino, err)
 			continue
 		}
-		now, ok := c.rank(&stats[i])
-		if !ok {
+		now, ok := c.rank(f.Use())
+		if !ok || !c.mayTake(f) {
 			continue
 		}
 		at, _ := slices.BinarySearchFunc(c.best, now, bestFirst)
-		if at == 0 || x.isConfirmed {
-			inos = append(inos, x.ino)
+		if at == 0 || isConfirmed[f.Ino] {
+			files = append(files, f)
 			continue
 		}
 		longer := all[len(all)-len(c.best)-1:]
 		copy(longer, c.best[:at])
 		now.isConfirmed = true
-		longer[at], c.best = now, longer
+		longer[at] = now
+		c.best = longer
 	}
-	return inos
+	return files
+}
+
+// mayTake leaves out a partly offline file that an application waits for, since its release would
+// wait too.
+func (c *choice) mayTake(f *inode.File) bool {
+	isChosen := c.early == nil || c.early(f)
+	return isChosen && f.State() == inode.Releasable && !c.isWaitedFor(f)
 }
 
 func (c *choice) failed(ino format.Ino, err error) {
