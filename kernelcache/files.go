@@ -3,6 +3,7 @@
 package kernelcache
 
 import (
+	"math"
 	"sync"
 	"syscall"
 
@@ -174,11 +175,29 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 		}
 		wait.Cancel()
 	}
+	if t != nil {
+		f.followReadahead(c, t, len(buf), err)
+	}
 	f.endRead(c, r, t)
 	if err != nil {
 		return 0, err
 	}
 	return n, nil
+}
+
+// followReadahead keeps the kernel from asking page by page where its readahead has met offline
+// data. t is a READ of n bytes that ends with err.
+func (f *Files) followReadahead(c *volume.Caller, t *transfer, n int, err error) {
+	offline, isAhead := c.NextOffline()
+	if !isAhead {
+		offline = math.MaxInt64
+	}
+	switch {
+	case n > pageSize && isAhead:
+		t.FailedOffline()
+	case n == pageSize && err == nil && !c.Kept():
+		f.cache.inodes.DropFailedPages(&t.Transfer, offline)
+	}
 }
 
 // read reads until the kernel will not take the rest of a short result for zeros. t may be nil.

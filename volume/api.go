@@ -35,6 +35,8 @@ type Caller struct {
 	Kernel  *KernelRequest // nil: the result does not get into the kernel's caches
 	kept    held           // see [KernelRequest.SizeReply]
 
+	nextOffline uint64 // one more than the block that [Caller.NextOffline] reports; 0: none
+
 	// Lent has the pages for which the buffer of a Read or Write stands. It may be nil.
 	Lent *zerocopy.Pages
 

@@ -40,6 +40,9 @@ func (v *Volume) Read(c *Caller, ino format.Ino, off int64, buf []byte) (n int, 
 	}
 	o := v.start(c)
 	defer o.end()
+	if o.kernel.Pages {
+		c.nextOffline = 0
+	}
 	for {
 		err = o.await(func() error {
 			n, err = o.read(ino, uint64(off), buf)
@@ -100,6 +103,9 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		if err != nil {
 			return 0, err
 		}
+		if o.kernel.Pages && len(buf) <= format.SmallSize {
+			o.noteNextOffline(&s, blocksOf(end))
+		}
 	}
 	o.v.accessed(o.c, ino, in)
 	if off >= in.Size || len(buf) == 0 {
@@ -114,6 +120,22 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		o.keep()
 	}
 	return n, err
+}
+
+// lookAhead is how many blocks after a page are searched for offline data.
+const lookAhead = 64 << 20 >> format.SmallShift
+
+// noteNextOffline needs no result: a later read of the extents reports their error.
+func (o *op) noteNextOffline(s *inodeEdit, from uint64) {
+	if b, isOffline, _ := o.firstOffline(s, from, from+lookAhead); isOffline {
+		o.c.nextOffline = b + 1
+	}
+}
+
+// NextOffline returns the offset of the offline data that has made the caller's readahead fail, or
+// that follows closely on a single page which it has read. ok is false if there is none.
+func (c *Caller) NextOffline() (off int64, ok bool) {
+	return int64(c.nextOffline-1) << format.SmallShift, c.nextOffline > 0
 }
 
 // readData reads n bytes at off, all inside of the file, into buf.

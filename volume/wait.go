@@ -321,6 +321,7 @@ func (o *op) checkOnline(s *inodeEdit, from, to uint64, op uint8) error {
 	case !isOffline:
 		return err
 	case o.kernel.Readahead: // perhaps no program needs this data, so it must not cause a recall
+		o.c.nextOffline = b + 1
 		return syscall.EAGAIN
 	case o.v.readOnly:
 		return o.v.cannotRecall(s.ino, b)

@@ -41,6 +41,8 @@
 //     next OPEN drops them if the file has changed.
 //   - Locked pages (offlinewait.go, pagegate.go). An invalidation waits for locked pages, except
 //     for those of requests that wait without a lock. Such a request acquires the lock again.
+//   - Failed pages (failedpages.go). Pages whose readahead has met offline data are dropped when
+//     the first of them has arrived, so that the kernel does not read each of them alone.
 //   - Stale pages (staleread.go, bypass.go, redrop.go, write.go). The kernel does not lock the
 //     pages of a WRITE. So pages that were read while it was under way are dropped before its
 //     reply, and until then the kernel must not learn the size that it gives the file.

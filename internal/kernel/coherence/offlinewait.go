@@ -19,8 +19,8 @@ import (
 // lock again when it continues. A write that waits for free space counts as such a request.
 //
 // The kernel also reads ahead in the background, with few requests at a time for a whole mount.
-// Such a read fails if the data is archived. The kernel then sends one READ for each page that a
-// program needs: FUSE has no larger units there, as of Linux 6.18.
+// Such a read fails if the data is offline, and the kernel then sends a READ of the one page that a
+// program needs. failedpages.go deals with the other pages.
 
 // Asleep is called when the request begins to wait, without any lock, and when it continues.
 func (t *Transfer) Asleep(is bool) {

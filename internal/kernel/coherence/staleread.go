@@ -78,6 +78,7 @@ type transferShard struct {
 	rereads    map[format.Ino]reread      // guarded by mu
 	written    map[format.Ino]writtenFile // guarded by mu
 	writebacks []writeback                // guarded by mu
+	failed     []failedPages              // oldest first; guarded by mu
 	stats      []*ownStat                 // guarded by mu
 	scratch    writtenFile                // guarded by mu
 }

@@ -1,0 +1,60 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"math/rand/v2"
+	"os"
+	"testing"
+
+	client "github.com/versity/scoutfs-go"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// TestRecalledDataIsReadInLargeRequests stages each piece only when the reader waits for it, so
+// that readahead fails again and again. Page by page, the file would take 4,096 requests.
+func TestRecalledDataIsReadInLargeRequests(t *testing.T) {
+	const piece, pieces, perPiece = 4 << 20, 4, 25
+	trace := newRequestTrace(t)
+	v := newVolume(t).mount()
+	data := make([]byte, pieces*piece)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(data) // it cannot fail
+	source := t.TempDir() + "/source"
+	noError(t, "write", os.WriteFile(source, data, 0o644))
+	v.sh("cp " + source + " f")
+	version := dataVersion(t, v, "f")
+	root, err := os.Open(v.mnt)
+	noError(t, "open", err)
+	defer root.Close()
+	trace.follow(v.mnt)
+	for name, reader := range map[string]string{
+		"large reads": "cat f",
+		"small reads": "dd if=f bs=1000 status=none",
+		"a mapping":   `python3 -c 'import mmap, os; os.write(1, mmap.mmap(os.open("f", 0), 0, prot=1)[:])'`,
+	} {
+		noError(t, "release", client.ReleaseFile(v.on("f"), version))
+		requests := trace.count(func() {
+			ended := make(chan error, 1)
+			go func() {
+				_, err := v.trySh(reader + " | cmp - " + source)
+				ended <- err
+			}()
+			for off := 0; off < len(data); off += piece {
+				testenv.Await(t, "the reader waits", func() bool {
+					waiting, err := client.NewWaiters(root).Next()
+					return err == nil && len(waiting) > 0 && int(waiting[0].Iblock)*pageSize >= off
+				})
+				_, err := client.StageFile(v.on("f"), version, uint64(off), data[off:off+piece])
+				noError(t, "stage", err)
+			}
+			noError(t, name, <-ended)
+		})
+		t.Logf("%s: %d READ requests", name, requests["READ"])
+		if n := requests["READ"]; n == 0 || n > pieces*perPiece {
+			t.Errorf("%s: %d READ requests, want at most %d", name, n, pieces*perPiece)
+		}
+	}
+}
