@@ -10,17 +10,20 @@ import (
 	"scoutfs/internal/host/mountpoint"
 )
 
-// setReadAhead lets the kernel read ahead by whole requests; FUSE's default of 128 KiB makes eight
-// requests of what fits in one, which slows down buffered sequential reads. The file system is not
-// asked anything, so this may run before requests are served, but not before INIT, whose reply sets
-// the default.
+// readAhead is the size of the kernel's window. A stream has up to two windows in flight, which
+// hides the latency of a disk array. A larger one would cost too much for each page fault of a
+// mapping, since the kernel reads a whole window around that.
+const readAhead = 4 * MaxWrite
+
+// setReadAhead replaces FUSE's default of 128 KiB. The file system is not asked anything, so this
+// may run before requests are served, but not before INIT, whose reply sets the default.
 func (c *Conn) setReadAhead() {
 	m, err := mountpoint.Top(c.real)
 	if c.syncs.mode == BlockSync {
 		m.Dev += "-fuseblk"
 	}
 	if err == nil {
-		err = os.WriteFile(filepath.Join("/sys/class/bdi", m.Dev, "read_ahead_kb"), fmt.Appendln(nil, MaxWrite>>10), 0)
+		err = os.WriteFile(filepath.Join("/sys/class/bdi", m.Dev, "read_ahead_kb"), fmt.Appendln(nil, readAhead>>10), 0)
 	}
 	if err != nil {
 		c.log.Debug("fuse: readahead stays at the kernel's default", "dir", c.dir, "err", err)

@@ -14,7 +14,7 @@ import (
 	"scoutfs/fuseconn"
 )
 
-// The kernel reads ahead by whole requests.
+// The kernel reads ahead by several whole requests.
 func TestReadAhead(t *testing.T) { overBoth(t, testReadAhead) }
 
 func testReadAhead(t *testing.T, over fuseconn.Transport) {
@@ -27,7 +27,7 @@ func testReadAhead(t *testing.T, over fuseconn.Transport) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := strings.TrimSpace(string(b)), fmt.Sprint(fuseconn.MaxWrite>>10); got != want {
+	if got, want := strings.TrimSpace(string(b)), fmt.Sprint(4*fuseconn.MaxWrite>>10); got != want {
 		t.Errorf("readahead is %s KiB, want %s", got, want)
 	}
 	if err := c.Unmount(false, false); err != nil {
