@@ -3,7 +3,6 @@
 package block
 
 import (
-	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,15 +12,17 @@ import (
 
 const (
 	chunkBlocks = 1 << (chunkShift - format.SmallShift)
-	startBlocks = chunkBlocks     // the number of dirty blocks at which background writeback starts
-	limitBlocks = 8 * chunkBlocks // the number of dirty blocks at which writers wait for writeback
+	startBlocks = chunkBlocks      // the number of dirty blocks at which background writeback starts
+	limitBlocks = 32 * chunkBlocks // the number of dirty blocks at which writers wait for writeback
 )
 
 // Writeback is a [Device] with a write-back cache of 4 KiB blocks. [Writeback.Buffer] copies writes
 // to memory. They reach the device as runs of neighbours: in the background from 1 MiB on, and at
-// the latest in Flush. Do reads dirty blocks from memory and writes through. The cache holds two
-// batches of about 8 MiB at most, one that fills and one that is written, and no memory while it is
-// clean.
+// the latest in Flush. Do reads dirty blocks from memory and writes through. The cache holds about
+// 32 MiB at most, and no memory while it is clean.
+//
+// New blocks go into one batch, while earlier batches are written side by side. A device may
+// reorder such writes, so a batch does not start while an earlier one has any of its blocks.
 //
 // Dirty blocks are never dropped because of an error: metadata that is about to be committed refers
 // to them. Flush fails until they are written, and meanwhile Buffer writes through, so that its
@@ -33,18 +34,15 @@ type Writeback struct {
 	dirty atomic.Bool // a batch has blocks
 
 	mu      sync.Mutex
-	changed sync.Cond   // a write of older began or ended
-	newer   *dirtyBatch // takes new blocks; guarded by mu
-	older   *dirtyBatch // being written, or failed; its blocks do not change; guarded by mu
-	writing bool        // a goroutine writes older; guarded by mu
-	failed  bool        // the last write of older failed; guarded by mu
-	started bool        // writeLoop runs; guarded by mu
-	written uint64      // batches so far; guarded by mu
+	changed sync.Cond     // the write of a batch has ended
+	filling *dirtyBatch   // takes new blocks; guarded by mu
+	started []*dirtyBatch // being written, or failed, oldest first; their blocks do not change; guarded by mu
+	spare   []*dirtyBatch // empty; guarded by mu
 }
 
 // NewWriteback returns d with an empty cache.
 func NewWriteback(d Device) *Writeback {
-	w := &Writeback{Device: d, newer: newDirtyBatch(), older: newDirtyBatch()}
+	w := &Writeback{Device: d, filling: newDirtyBatch()}
 	w.changed.L = &w.mu
 	return w
 }
@@ -58,11 +56,10 @@ func (w *Writeback) Buffer(ops []Op) error {
 		}
 	}
 	w.mu.Lock()
-	for len(w.newer.blocks) >= limitBlocks && !w.failed {
-		w.startLocked()
+	for w.sizeLocked() >= limitBlocks && !w.hasFailedLocked() {
 		w.changed.Wait()
 	}
-	if w.failed {
+	if w.hasFailedLocked() {
 		w.mu.Unlock()
 		return w.Do(ops)
 	}
@@ -71,7 +68,7 @@ func (w *Writeback) Buffer(ops []Op) error {
 	for i := range ops {
 		op := &ops[i]
 		for at := 0; at < len(op.Buf); at += format.SmallSize {
-			copy(w.newer.add(op.Off+int64(at)), op.Buf[at:])
+			copy(w.addLocked(op.Off+int64(at)), op.Buf[at:])
 		}
 		op.Err = nil
 	}
@@ -79,61 +76,116 @@ func (w *Writeback) Buffer(ops []Op) error {
 	return nil
 }
 
-// startLocked starts writeback in the background if there is enough to write.
+// addLocked returns the memory for new contents of the block at off.
+func (w *Writeback) addLocked(off int64) []byte {
+	for _, b := range w.started {
+		if b.blocks[off] != nil {
+			b.isRewritten = true
+		}
+	}
+	return w.filling.add(off)
+}
+
+// sizeLocked returns the number of blocks in all batches.
+func (w *Writeback) sizeLocked() int {
+	n := len(w.filling.blocks)
+	for _, b := range w.started {
+		n += len(b.blocks)
+	}
+	return n
+}
+
+func (w *Writeback) hasFailedLocked() bool {
+	return slices.ContainsFunc(w.started, func(b *dirtyBatch) bool { return b.hasFailed })
+}
+
+// mayStartLocked reports whether the batch that fills can be written beside the others.
+func (w *Writeback) mayStartLocked() bool {
+	return !slices.ContainsFunc(w.started, func(b *dirtyBatch) bool { return b.isRewritten || b.hasFailed })
+}
+
+// startLocked starts writeback in the background if there is enough to write. Each further batch in
+// flight has to be larger, so that a device that falls behind gets few and long runs.
 func (w *Writeback) startLocked() {
-	if !w.started && len(w.newer.blocks) >= startBlocks {
-		w.started = true
-		go w.writeLoop()
+	isEnough := len(w.filling.blocks) >= startBlocks*(len(w.started)+1)
+	if isEnough && w.mayStartLocked() {
+		b := w.sealLocked()
+		go func() { _ = w.write(b) }() // Flush tries again, and reports it
 	}
 }
 
-func (w *Writeback) writeLoop() {
+// sealLocked returns the batch that fills, which the caller has to write, and begins the next one.
+func (w *Writeback) sealLocked() *dirtyBatch {
+	b := w.filling
+	w.started = append(w.started, b)
+	if n := len(w.spare); n > 0 {
+		w.filling = w.spare[n-1]
+		w.spare = w.spare[:n-1]
+	} else {
+		w.filling = newDirtyBatch()
+	}
+	w.filling.number = b.number + 1
+	return b
+}
+
+// write writes a batch that has started, and takes it out of the cache unless that fails.
+func (w *Writeback) write(b *dirtyBatch) error {
+	err := w.Device.Do(b.runs())
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for !w.failed && len(w.newer.blocks) >= startBlocks {
-		_ = w.stepLocked() // Flush tries again, and reports it
+	defer w.changed.Broadcast()
+	b.isWaiting = err != nil
+	b.hasFailed = err != nil
+	if err != nil {
+		return err
 	}
-	w.started = false
-	w.changed.Broadcast()
-}
-
-// stepLocked writes the oldest batch, or waits for the goroutine that does. It unlocks mu
-// meanwhile.
-func (w *Writeback) stepLocked() error {
-	if w.writing {
-		w.changed.Wait()
-		return nil
-	}
-	if !w.failed {
-		w.newer, w.older = w.older, w.newer
-		w.changed.Broadcast()
-	}
-	w.writing = true
-	b := w.older
-	ops := b.runs()
-	w.mu.Unlock()
-	err := w.Device.Do(ops)
-	w.mu.Lock()
-	if w.writing, w.failed = false, err != nil; err == nil {
-		b.reset()
-		w.written++
-		w.dirty.Store(len(w.newer.blocks) > 0)
-	}
-	w.changed.Broadcast()
-	return err
+	w.started = slices.DeleteFunc(w.started, func(other *dirtyBatch) bool { return other == b })
+	b.reset()
+	w.spare = append(w.spare, b)
+	w.dirty.Store(w.sizeLocked() > 0)
+	w.startLocked()
+	return nil
 }
 
 // drain writes the blocks that are dirty now.
 func (w *Writeback) drain() error {
 	w.mu.Lock()
-	defer w.mu.Unlock()
-	goal := w.written + uint64(min(len(w.older.blocks), 1)+min(len(w.newer.blocks), 1))
-	for w.written < goal {
-		if err := w.stepLocked(); err != nil {
+	end := w.filling.number
+	if len(w.filling.blocks) > 0 {
+		end++
+	}
+	w.mu.Unlock()
+	for b := w.nextBefore(end); b != nil; b = w.nextBefore(end) {
+		if err := w.write(b); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// nextBefore returns a batch that the caller has to write: one that has failed, or one with a
+// number below end. It waits while other goroutines write such batches, and returns nil when none
+// is left.
+func (w *Writeback) nextBefore(end uint64) *dirtyBatch {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for {
+		for _, b := range w.started {
+			if b.isWaiting {
+				b.isWaiting = false
+				return b
+			}
+		}
+		isFillingDue := w.filling.number < end
+		if isFillingDue && w.mayStartLocked() {
+			return w.sealLocked()
+		}
+		isWritingDue := len(w.started) > 0 && w.started[0].number < end
+		if !isFillingDue && !isWritingDue {
+			return nil
+		}
+		w.changed.Wait()
+	}
 }
 
 // Flush writes all dirty blocks and flushes the device.
@@ -202,21 +254,29 @@ func (w *Writeback) read(op *Op) error {
 
 // findLocked returns the newest contents of the block at off, or nil if it is clean.
 func (w *Writeback) findLocked(off int64) []byte {
-	if b := w.newer.blocks[off]; b != nil {
-		return b
+	if buf := w.filling.blocks[off]; buf != nil {
+		return buf
 	}
-	return w.older.blocks[off]
+	for _, b := range w.started {
+		if buf := b.blocks[off]; buf != nil {
+			return buf
+		}
+	}
+	return nil
 }
 
 // Discard waits for writeback that is under way and drops what is still dirty, as a crash would.
 func (w *Writeback) Discard() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for w.writing || w.started {
+	w.filling.reset()
+	for slices.ContainsFunc(w.started, func(b *dirtyBatch) bool { return !b.isWaiting }) {
 		w.changed.Wait()
 	}
-	w.newer.reset()
-	w.older.reset()
+	for _, b := range w.started {
+		b.reset()
+	}
+	w.started = nil
 	w.dirty.Store(false)
 }
 
@@ -226,58 +286,4 @@ func (w *Writeback) Resize() (int64, error) {
 		return r.Resize()
 	}
 	return w.Size(), nil
-}
-
-// dirtyBatch is dirty blocks, in memory in the order of their first write. So a file that is
-// written from its start, and files that get blocks one behind the other, are neighbours in memory
-// as on the device.
-type dirtyBatch struct {
-	blocks map[int64][]byte // keyed by offset
-	chunks [][]byte
-	ops    []Op // the same blocks as runs
-}
-
-func newDirtyBatch() *dirtyBatch { return &dirtyBatch{blocks: make(map[int64][]byte)} }
-
-// add returns the memory of the block at off.
-func (b *dirtyBatch) add(off int64) []byte {
-	if buf := b.blocks[off]; buf != nil {
-		return buf
-	}
-	i := len(b.blocks) % chunkBlocks
-	if i == 0 {
-		b.chunks = append(b.chunks, AlignedBuf(1<<chunkShift))
-	}
-	buf := b.chunks[len(b.chunks)-1][i*format.SmallSize:][:format.SmallSize]
-	b.blocks[off] = buf
-	b.ops = appendRun(b.ops, Op{Write: true, Off: off, Buf: buf})
-	return buf
-}
-
-// runs returns the writes of the batch in the order of the device, in which the kernel merges
-// neighbours.
-func (b *dirtyBatch) runs() []Op {
-	slices.SortFunc(b.ops, func(x, y Op) int { return cmp.Compare(x.Off, y.Off) })
-	return b.ops
-}
-
-func (b *dirtyBatch) reset() {
-	for _, c := range b.chunks {
-		FreeBuf(c)
-	}
-	clear(b.blocks)
-	b.chunks, b.ops = b.chunks[:0], b.ops[:0]
-}
-
-// appendRun appends op to ops, as a part of the last one if it follows that on the device and in
-// memory.
-func appendRun(ops []Op, op Op) []Op {
-	if len(ops) > 0 {
-		last := &ops[len(ops)-1]
-		if n := len(last.Buf); last.Off+int64(n) == op.Off && cap(last.Buf) > n && &last.Buf[:n+1][n] == &op.Buf[0] {
-			last.Buf = last.Buf[:n+len(op.Buf)]
-			return ops
-		}
-	}
-	return append(ops, op)
 }

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"scoutfs/block"
 	"scoutfs/block/blocktest"
@@ -154,7 +155,7 @@ func TestWritebackIsBoundedWhileDeviceHangs(t *testing.T) {
 		disk.SetFault(func(simdisk.FaultOp) error { <-answer; return nil })
 		var done atomic.Int32
 		go func() {
-			for i := range 20 {
+			for i := range 40 {
 				if err := writeBlocks(w.Buffer, i*256, 256, byte(i)); err != nil {
 					t.Error(err)
 				}
@@ -162,15 +163,96 @@ func TestWritebackIsBoundedWhileDeviceHangs(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		if n := done.Load(); n < 9 || n > 16 {
-			t.Errorf("%d MiB are buffered, want a full batch and one that hangs", n)
+		if n := done.Load(); n != 32 {
+			t.Errorf("%d MiB are buffered, want 32", n)
 		}
 		wantBlocks(t, w, 255, 0, 1)
 		close(answer)
 		synctest.Wait()
-		if err := w.Flush(); err != nil || done.Load() != 20 {
+		if err := w.Flush(); err != nil || done.Load() != 40 {
 			t.Fatalf("%d writes ended, flush: %v", done.Load(), err)
 		}
-		wantBlocks(t, disk, 19*256-1, 18, 19)
+		wantBlocks(t, disk, 39*256-1, 38, 39)
+	})
+}
+
+// slowDevice answers each batch after the time that delay returns for it.
+type slowDevice struct {
+	block.Device
+	delay func(ops []block.Op) time.Duration
+}
+
+func (d slowDevice) Do(ops []block.Op) error {
+	time.Sleep(d.delay(ops))
+	return d.Device.Do(ops)
+}
+
+// A stream of 2 GiB/s needs 10 MiB in flight on a device that answers after 5 ms.
+func TestWritebackWaitsOfStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const wait = 5 * time.Millisecond
+		disk := simdisk.New(128<<20, simdisk.Options{})
+		w := block.NewWriteback(slowDevice{disk, func([]block.Op) time.Duration { return wait }})
+		start := time.Now()
+		for i := range 112 {
+			if err := writeBlocks(w.Buffer, i*256, 256, byte(i)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Microsecond) // it gives the writes an order
+		}
+		if err := w.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		if waits := time.Since(start) / wait; waits != 4 {
+			t.Errorf("112 MiB have taken %d waits in a row, want 4", waits)
+		}
+	})
+}
+
+// The first write of a block is slower than all later ones, which must not overtake it.
+func TestWritebackKeepsOrderOfBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := simdisk.New(64<<20, simdisk.Options{})
+		w := block.NewWriteback(slowDevice{disk, func(ops []block.Op) time.Duration {
+			if ops[0].Buf[0] == 1 {
+				return time.Second
+			}
+			return time.Millisecond
+		}})
+		err := errors.Join(writeBlocks(w.Buffer, 0, 256, 1), writeBlocks(w.Buffer, 255, 1024, 2), w.Flush())
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantBlocks(t, disk, 254, 1, 2, 2)
+	})
+}
+
+// Of several batches in flight one fails. A flush succeeds only when that one is written too.
+func TestWritebackRepeatsOneOfSeveralBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := simdisk.New(64<<20, simdisk.Options{})
+		w := block.NewWriteback(slowDevice{disk, func([]block.Op) time.Duration { return time.Millisecond }})
+		disk.SetFault(func(op simdisk.FaultOp) error {
+			if op.Write && op.Off == 1<<20 {
+				return simdisk.ErrInjected
+			}
+			return nil
+		})
+		for i := range 7 {
+			if err := writeBlocks(w.Buffer, i*256, 256, byte(i+1)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := w.Flush(); !errors.Is(err, syscall.EIO) {
+			t.Errorf("flush: %v, want EIO", err)
+		}
+		disk.SetFault(nil)
+		if err := w.Flush(); err != nil {
+			t.Fatal(err)
+		}
+		after := disk.Crash(rand.New(rand.NewPCG(1, 1)), 0)
+		for i := range 7 {
+			wantBlocks(t, after, i*256, byte(i+1))
+		}
 	})
 }
