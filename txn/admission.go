@@ -29,7 +29,10 @@ type admission struct {
 	needsCommit bool      // the transaction has more than records of overwrites; guarded by mu
 	flush       *flushRun // the next flush without a commit; nil: none is wanted; guarded by mu
 
+	callers callers // guarded by mu
+
 	kick      chan struct{} // a commit is wanted; capacity 1
+	hurry     chan struct{} // that commit must not wait for more callers; capacity 1
 	kickFlush chan struct{} // a flush is wanted; capacity 1
 }
 
@@ -61,6 +64,7 @@ func newRun() *run { return &run{done: make(chan struct{}), failedTwice: make(ch
 
 func (a *admission) init() {
 	a.kick = make(chan struct{}, 1)
+	a.hurry = make(chan struct{}, 1)
 	a.kickFlush = make(chan struct{}, 1)
 	a.next = newRun()
 }
@@ -84,6 +88,7 @@ func (a *admission) enter(from *opQueue, tight func(holders int) bool) (q *opQue
 	default:
 		a.holders++
 		a.used = true
+		a.callers.arrived++
 		return nil, nil
 	}
 	if a.queue == nil {
@@ -133,9 +138,11 @@ func (a *admission) close() <-chan struct{} {
 		close(a.flush.done)
 		a.flush = nil
 	}
-	select {
-	case <-a.kick: // this is the commit that was wanted
-	default:
+	for _, wanted := range [...]chan struct{}{a.kick, a.hurry} { // this is the commit that was wanted
+		select {
+		case <-wanted:
+		default:
+		}
 	}
 	ch := make(chan struct{})
 	if a.holders == 0 {
@@ -210,7 +217,9 @@ func isClosed(ch <-chan struct{}) bool {
 	}
 }
 
+// kickLocked starts a commit without delay.
 func (a *admission) kickLocked() {
+	syncs.Wake(a.hurry)
 	syncs.Wake(a.kick)
 }
 
@@ -218,6 +227,7 @@ func (a *admission) kickLocked() {
 func (a *admission) committed() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.expectCallersLocked()
 	a.used, a.needsCommit, a.starved, a.opening = false, false, false, true
 	a.finishRunLocked(nil)
 }

@@ -40,7 +40,7 @@ func (e *Engine) SyncFile(ctx context.Context, ino format.Ino, open uint32) erro
 		return syscall.ENOLINK
 	}
 	lost := false
-	if r := e.admission.requestCommit(false); r != nil {
+	if r := e.admission.requestSync(); r != nil {
 		select {
 		case <-r.done:
 			if r.err != nil {
@@ -65,7 +65,7 @@ func (e *Engine) SyncFile(ctx context.Context, ino format.Ino, open uint32) erro
 func (e *Engine) Opened() uint32 { return e.writeErrs.opens.Add(1) }
 
 // Commit is Sync for callers that need a commit but own no file data: it does not
-// report lost data, and a later call of Sync still does.
+// report lost data, and a later call of Sync still does. It never waits for other callers.
 func (e *Engine) Commit(ctx context.Context) error {
 	if e.dead.Load() {
 		return syscall.ENOLINK
@@ -96,6 +96,7 @@ func (e *Engine) commitLoop() {
 				continue
 			}
 		case <-e.admission.kick:
+			e.gather()
 		case <-timer.C:
 			var isIdle bool
 			if isIdle, flushErr = e.mayStayOpen(); isIdle {
@@ -151,6 +152,7 @@ func (e *Engine) commit(flushErr error) error {
 	if err := e.openTrans(e.ctx); err != nil {
 		return err
 	}
+	e.gatherer.opened(time.Since(start) - a.dataWait)
 	e.admission.open()
 	return nil
 }
@@ -236,7 +238,8 @@ type attempt struct {
 	maxSeq uint64
 	lt     format.LogTrees // the request of COMMIT_LOG_TREES
 
-	committed bool // a joint commit has made the transaction durable, so lt is not sent
+	committed bool          // a joint commit has made the transaction durable, so lt is not sent
+	dataWait  time.Duration // how long the commit has waited only for file data
 }
 
 // steps are the parts of a commit in their order.

@@ -53,11 +53,12 @@ type flushRun struct {
 }
 
 // requestFlush returns a flush that begins after the call. It returns nil if a flush does not
-// suffice, if a commit is running anyway, or if nothing has changed.
+// suffice, if a commit is wanted anyway, or if nothing has changed.
 func (a *admission) requestFlush() *flushRun {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.used || a.needsCommit || a.shut || a.failed != nil {
+	isCommitComing := a.shut || a.callers.syncing > 0
+	if !a.used || a.needsCommit || isCommitComing || a.failed != nil {
 		return nil
 	}
 	if a.flush == nil {

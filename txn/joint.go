@@ -28,6 +28,8 @@ type dataFlush struct {
 	done chan struct{}
 	err  error         // valid once done is closed
 	took time.Duration // valid once done is closed
+
+	awaited time.Duration // how long the commit has waited for nothing else
 }
 
 func startFlush(d block.Device) *dataFlush {
@@ -43,6 +45,7 @@ func startFlush(d block.Device) *dataFlush {
 
 // ready reports whether the flush succeeds within jointWait.
 func (f *dataFlush) ready() bool {
+	defer f.countWait(time.Now())
 	timer := time.NewTimer(jointWait)
 	defer timer.Stop()
 	select {
@@ -53,6 +56,13 @@ func (f *dataFlush) ready() bool {
 	}
 }
 
+func (f *dataFlush) wait() {
+	defer f.countWait(time.Now())
+	<-f.done
+}
+
+func (f *dataFlush) countWait(start time.Time) { f.awaited += time.Since(start) }
+
 // writeDevices makes metadata and file data durable, at the same time, in a joint commit if it can.
 func (e *Engine) writeDevices(a *attempt, w *block.Writer) (meta, data error) {
 	f := startFlush(e.o.Data)
@@ -62,7 +72,8 @@ func (e *Engine) writeDevices(a *attempt, w *block.Writer) (meta, data error) {
 	if !a.committed {
 		meta = w.WriteFlush()
 	}
-	<-f.done
+	f.wait()
+	a.dataWait += f.awaited
 	e.skipJoint = !a.committed && (meta != nil || f.err != nil || f.took >= jointWait)
 	return meta, f.err
 }

@@ -113,6 +113,7 @@ type Engine struct {
 
 	skipJoint bool // a device failed in the last commit, or was too slow for a joint one; only commitLoop uses it
 
+	gatherer      gatherer
 	idle          idleState
 	mounts        atomic.Uint64 // how many mounts have a log tree; 0 until they are counted
 	mountsCounted time.Time     // only Open and commitLoop use it
