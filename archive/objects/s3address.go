@@ -143,6 +143,7 @@ func (a *s3Address) Traits() traits.Traits {
 	return traits.Traits{
 		TrustsUploads: a.verify == "upload",
 		WarmIndexes:   a.indexes == "warm" || a.indexes == "" && traits.IsColdClass(string(a.class)),
+		HasRanges:     true,
 		Lock:          a.lockTime,
 	}
 }

@@ -28,6 +28,10 @@ const (
 	assemblyTime = 15 * time.Minute // the same while a server puts the parts of an object together
 	pollTime     = time.Second      // the time between two looks at a connection that waits
 
+	// maxIdle is more connections than the streams of any policy use, so no request of a steady
+	// transfer needs a new handshake.
+	maxIdle = 1024
+
 	// The socket of a server or a proxy acknowledges bytes before its program has read them. Up to
 	// hiddenBytes may still be on their way unseen, and get the time that they need at hiddenRate.
 	hiddenBytes = 8 << 20
@@ -70,7 +74,7 @@ func newHTTP(caFile string) (*http.Client, error) {
 			return &conn{Conn: c, acknowledged: acknowledged}, nil
 		},
 		TLSHandshakeTimeout: 10 * time.Second, ExpectContinueTimeout: time.Second,
-		MaxIdleConnsPerHost: uploads + 1, IdleConnTimeout: silence / 2,
+		MaxIdleConnsPerHost: maxIdle, IdleConnTimeout: silence / 2,
 	}
 	if caFile != "" {
 		pem, err := text.ReadFile(caFile, text.MaxList)

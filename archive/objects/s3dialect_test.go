@@ -128,6 +128,7 @@ func TestS3Traits(t *testing.T) {
 		"indexes=warm":                   {WarmIndexes: true},
 	} {
 		a, err := parseAddress("s3://bucket?" + options)
+		want.HasRanges = true
 		if got := traits.Of(&bucket{s3Address: a}); err != nil || got != want {
 			t.Errorf("%s: %+v, %v", options, got, err)
 		}

@@ -3,7 +3,6 @@
 package objects
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -20,11 +19,11 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
+	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/traits"
 )
 
 const (
-	uploads   = 3             // parts of one object that are sent at the same time; each is in memory
 	maxParts  = 10_000        // S3's limit
 	maxObject = 5 << 40       // the same, in bytes
 	idMeta    = "scoutfs-put" // metadata with a random value, by which a Put knows its object
@@ -40,12 +39,12 @@ const (
 )
 
 // partSize is the least size of a part. Tests shorten it.
-var partSize int64 = 16 << 20
+var partSize int64 = 8 << 20
 
 // partSizeFor returns the size of all parts but the last: some servers want equal ones.
 func partSizeFor(size int64) int64 {
 	if size < 0 {
-		return 2 * partSize
+		return 4 * partSize
 	}
 	return max(partSize, min(size, fewPartsUpTo)/fewParts+1, size/(maxParts-1)+1)
 }
@@ -57,6 +56,7 @@ type s3Upload struct {
 	id        string // value of idMeta
 	part      int64  // size of parts
 	retention retention
+	queue     *pipeline.Queue // has the parts that are in memory
 }
 
 func (b *bucket) Put(ctx context.Context, key string, body io.Reader, size int64) error {
@@ -90,20 +90,24 @@ func (b *bucket) put(ctx context.Context, key string, body io.Reader, size int64
 	if hint > 0 {
 		u.part = partSizeFor(hint)
 	}
-	first := make([]byte, u.part)
+	room := u.part
 	if size >= 0 {
-		first = first[:min(u.part, size+1)]
+		room = min(room, size+1)
 	}
-	n, err := readChunk(body, first)
+	u.queue = pipeline.Of(ctx).NewQueue()
+	defer u.queue.Close()
+	first := u.queue.Add(ctx, int(room))
+	n, err := readChunk(body, first.Buffer)
 	switch {
-	case err != nil && err != io.EOF:
-		return err
 	case err == nil:
-		return u.inParts(ctx, first, body)
-	case n > 0 && u.needsProof():
-		return u.inParts(ctx, first[:n], nil)
+		return u.inParts(ctx, first, n, body)
+	case err == io.EOF && n > 0 && u.needsProof():
+		return u.inParts(ctx, first, n, nil)
+	case err == io.EOF:
+		err = u.whole(ctx, first.Buffer[:n])
 	}
-	return u.whole(ctx, first[:n])
+	first.Finish(nil, nil)
+	return err
 }
 
 func (u *s3Upload) staysReadable() bool { return u.key == Marker || strings.HasPrefix(u.key, Readable) }
@@ -118,8 +122,10 @@ func (u *s3Upload) storageClass() types.StorageClass {
 func (u *s3Upload) whole(ctx context.Context, b []byte) error {
 	sse, kmsKey := u.encryption()
 	return u.finish(ctx, func(ifNoneMatch *string) error {
+		body := lend(b)
+		defer body.end()
 		_, err := u.client.PutObject(ctx, &s3.PutObjectInput{
-			Bucket: &u.bucket.bucket, Key: u.name(u.key), Body: bytes.NewReader(b), ContentMD5: digestOf(b).header(),
+			Bucket: &u.bucket.bucket, Key: u.name(u.key), Body: body, ContentMD5: digestOf(b).header(),
 			IfNoneMatch: ifNoneMatch, StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
 			ObjectLockMode: u.retention.mode, ObjectLockRetainUntilDate: u.retention.until,
 			ServerSideEncryption: sse, SSEKMSKeyId: kmsKey,
@@ -158,13 +164,14 @@ func (u *s3Upload) create(ctx context.Context) (*string, error) {
 	return out.UploadId, nil
 }
 
-// inParts sends the first part and the rest, which is nil if there is none.
-func (u *s3Upload) inParts(ctx context.Context, first []byte, rest io.Reader) error {
+// inParts sends the first part, which has n bytes, and the rest, which is nil if there is none.
+func (u *s3Upload) inParts(ctx context.Context, first *pipeline.Step, n int, rest io.Reader) error {
 	id, err := u.create(ctx)
 	if err != nil {
+		first.Finish(nil, nil)
 		return err
 	}
-	parts, err := u.sendParts(ctx, id, first, rest)
+	parts, err := u.sendParts(ctx, id, first, n, rest)
 	if err == nil {
 		err = u.complete(ctx, id, parts)
 	}
@@ -175,50 +182,60 @@ func (u *s3Upload) inParts(ctx context.Context, first []byte, rest io.Reader) er
 }
 
 // sendParts reads the body on the caller's goroutine and sends several parts at the same time.
-func (u *s3Upload) sendParts(ctx context.Context, id *string, b []byte, body io.Reader) ([]types.CompletedPart, error) {
+func (u *s3Upload) sendParts(ctx context.Context, id *string, step *pipeline.Step, n int,
+	body io.Reader) ([]types.CompletedPart, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var (
-		wg    sync.WaitGroup
-		slots = make(chan struct{}, uploads)
-		done  = make(chan types.CompletedPart, maxParts)
-		err   error
-	)
-	for nr := int32(1); len(b) > 0 && ctx.Err() == nil; nr++ {
-		if nr > maxParts {
+	var mu sync.Mutex
+	var parts []types.CompletedPart // guarded by mu
+	for nr := int32(1); ; nr++ {
+		if n > 0 && nr > maxParts {
 			cancel(fmt.Errorf("an object of unknown size ends at %d GiB: %w", maxParts*u.part>>30, syscall.EFBIG))
+		}
+		if n == 0 || ctx.Err() != nil {
+			step.Finish(nil, nil)
 			break
 		}
-		part := b
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			p, err := u.sendPart(ctx, id, nr, part)
+		b := step.Buffer[:n]
+		step.Go(func() ([]byte, error) {
+			part, err := u.sendPart(ctx, id, nr, b)
 			if err != nil {
 				cancel(cause(ctx, err))
 			}
-			done <- p
+			mu.Lock()
+			defer mu.Unlock()
+			parts = append(parts, part)
+			return nil, nil
 		})
-		if err == io.EOF || body == nil {
+		if body == nil {
 			break
 		}
-		var n int
-		b = make([]byte, u.part) // a new one: a connection that was cut may still read the old one
-		if n, err = readChunk(body, b); err != nil && err != io.EOF {
+		step = u.nextStep(ctx)
+		if ctx.Err() != nil { // the body may take long
+			continue
+		}
+		var err error
+		if n, err = readChunk(body, step.Buffer); err == io.EOF {
+			body = nil
+		} else if err != nil {
 			cancel(err)
 		}
-		b = b[:n]
 	}
-	wg.Wait()
-	close(done)
-	var parts []types.CompletedPart
-	for p := range done {
-		parts = append(parts, p)
-	}
+	u.queue.Close()
 	slices.SortFunc(parts, func(a, b types.CompletedPart) int {
 		return cmp.Compare(aws.ToInt32(a.PartNumber), aws.ToInt32(b.PartNumber))
 	})
 	return parts, context.Cause(ctx)
+}
+
+// nextStep waits until there is room for another part.
+func (u *s3Upload) nextStep(ctx context.Context) *pipeline.Step {
+	for {
+		if step := u.queue.Add(ctx, int(u.part)); step != nil {
+			return step
+		}
+		_, _ = u.queue.Next() // a part that fails ends the context
+	}
 }
 
 func (u *s3Upload) sendPart(ctx context.Context, id *string, nr int32, b []byte) (types.CompletedPart, error) {
@@ -231,8 +248,10 @@ func (u *s3Upload) sendPart(ctx context.Context, id *string, nr int32, b []byte)
 }
 
 func (u *s3Upload) uploadPart(ctx context.Context, id *string, nr int32, b []byte, sum digest) (etag *string, _ error) {
+	body := lend(b)
+	defer body.end()
 	out, err := u.client.UploadPart(ctx, &s3.UploadPartInput{
-		Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, PartNumber: &nr, Body: bytes.NewReader(b),
+		Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, PartNumber: &nr, Body: body,
 		ContentMD5: sum.header(),
 	}, onePart)
 	if err != nil {

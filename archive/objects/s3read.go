@@ -15,6 +15,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"scoutfs/archive/internal/traits"
 )
 
 // objectReader reads a part of an object, and goes on with a new request when a connection is cut.
@@ -31,6 +33,11 @@ type objectReader struct {
 	attempts int      // the attempts since the last byte arrived
 	retryer  *retryer // decides whether another attempt follows
 }
+
+// objectVersion is what [traits.Versions] keeps of an object.
+type objectVersion struct{ etag, id *string }
+
+var errReplaced = errors.New("the object was replaced while it was read: find out who writes to the bucket")
 
 func (b *bucket) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
 	r, err := b.open(ctx, key, off, n)
@@ -54,7 +61,11 @@ func (b *bucket) open(ctx context.Context, key string, off, n int64) (io.ReadClo
 		return r, b.missing(ctx, key, err)
 	}
 	var err error
-	if r.version, err = b.versionOf(ctx, key); err != nil {
+	versions := traits.VersionsOf(ctx)
+	if first, ok := versions.Load(key); ok {
+		r.etag = first.(objectVersion).etag
+		r.version = first.(objectVersion).id
+	} else if r.version, err = b.versionOf(ctx, key); err != nil {
 		return nil, b.missing(ctx, key, err)
 	}
 	out, err := r.request()
@@ -67,6 +78,11 @@ func (b *bucket) open(ctx context.Context, key string, off, n int64) (io.ReadClo
 	}
 	b.noteVersion(out.VersionId)
 	r.etag, r.left = out.ETag, aws.ToInt64(out.ContentLength)
+	first, _ := versions.LoadOrStore(key, objectVersion{r.etag, r.version})
+	if aws.ToString(first.(objectVersion).etag) != aws.ToString(r.etag) {
+		r.Close()
+		return nil, errReplaced
+	}
 	if r.left == 0 { // SeaweedFS serves a folder like an empty object, but not to HEAD
 		if _, err := b.head(ctx, key); err != nil {
 			r.Close()
@@ -86,6 +102,9 @@ func (r *objectReader) request() (*s3.GetObjectOutput, error) {
 		in.Range = aws.String(fmt.Sprintf("bytes=%d-", r.next))
 	}
 	out, err := r.b.client.GetObject(r.ctx, in, withoutData)
+	if hasCode(err, "PreconditionFailed") {
+		return nil, errReplaced
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -23,6 +23,7 @@ import (
 type document struct {
 	Policy
 	Sources map[string]string
+	Limits  map[string]limitsText
 	Rules   []ruleText `toml:"rule"`
 	Objects struct {
 		Size        Size
@@ -53,6 +54,26 @@ type document struct {
 	}
 }
 
+// limitsText is the entry of a destination in [limits].
+type limitsText struct {
+	Read, Write Size
+	Streams     *int
+}
+
+// copyLimits divides [limits] between two fields, since the type of Policy.Limits must stay.
+func (d *document) copyLimits(p *Policy) {
+	for name, l := range d.Limits {
+		if p.Limits == nil {
+			p.Limits = make(map[string]struct{ Read, Write Size })
+			p.streams = make(map[string]int)
+		}
+		p.Limits[name] = struct{ Read, Write Size }{l.Read, l.Write}
+		if l.Streams != nil {
+			p.streams[name] = *l.Streams
+		}
+	}
+}
+
 func (d *document) policy() *Policy {
 	p, m := &d.Policy, &d.Maintenance
 	p.Release.High = d.Release.High
@@ -68,6 +89,7 @@ func (d *document) policy() *Policy {
 	to.VerifyEvery, to.VerifyRate = m.VerifyEvery, m.VerifyRate
 	p.ScrubEvery, p.ScrubRate = m.ScrubEvery, m.ScrubRate
 	p.sources = d.Sources
+	d.copyLimits(p)
 	o := &d.Objects
 	p.Objects.Size, p.Objects.Files, p.Objects.Wait, p.SegmentSize = o.Size, o.Files, o.Wait, o.SegmentSize
 	for i := range d.Rules {
@@ -196,7 +218,7 @@ func explainType(message string) string {
 	if m == nil {
 		return message
 	}
-	if strings.Contains(message, "Write policy.Size") {
+	if strings.HasSuffix(message, "policy.limitsText") {
 		return `the value must be a table such as { write = "50M" }`
 	}
 	if strings.Contains(message, "Encrypt bool") && !strings.HasSuffix(message, " bool") {

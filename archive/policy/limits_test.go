@@ -13,11 +13,19 @@ func TestLimits(t *testing.T) {
 	if err != nil || p.Limits["copy2"].Write.Bytes != 2<<20 || p.Limits["copy2"].Read.Bytes != 0 {
 		t.Errorf("%+v, %v", p, err)
 	}
+	p, err = Parse([]byte(text + `copy1 = { streams = 3, read = "1M" }`))
+	if err != nil || p.Streams("copy1") != 3 || p.Streams("copy2") != 0 || p.Limits["copy1"].Read.Bytes != 1<<20 {
+		t.Errorf("%+v, %v", p, err)
+	}
 	for line, want := range map[string]string{
-		`copy3 = { write = "2M" }`: `no destination "copy3"`,
-		`copy1 = { rate = "2M" }`:  "no setting limits.copy1.rate",
-		`copy1 = { read = "50" }`:  "at least",
-		`copy1 = "2M"`:             "the value must be",
+		`copy3 = { streams = 2 }`:   `no destination "copy3"`,
+		`copy1 = { streams = 0 }`:   "from 1 to 512",
+		`copy1 = { streams = 513 }`: "from 1 to 512",
+		`copy1 = { streams = "4" }`: "a whole number",
+		`copy3 = { write = "2M" }`:  `no destination "copy3"`,
+		`copy1 = { rate = "2M" }`:   "no setting limits.copy1.rate",
+		`copy1 = { read = "50" }`:   "at least",
+		`copy1 = "2M"`:              "the value must be",
 	} {
 		if _, err := Parse([]byte(text + line)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", line, err)

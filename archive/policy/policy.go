@@ -41,6 +41,9 @@ const MaxSize = 60000
 // minRate is the lowest limit of a destination, in bytes a second. A lower one lacks its unit.
 const minRate = 1024
 
+// maxStreams is the most streams that a destination can have.
+const maxStreams = 512
+
 // Policy is a valid policy file.
 type Policy struct {
 	// without the credentials that its comments may have
@@ -81,7 +84,11 @@ type Policy struct {
 	releasesBeforeReadBack bool
 	requiresCopy           *bool
 	sources                map[string]string // addresses by name
+	streams                map[string]int    // keyed by destination
 }
+
+// Streams returns streams of a destination in [limits], or 0 if the policy leaves it to the host.
+func (p *Policy) Streams(destination string) int { return p.streams[destination] }
 
 // ReleasesBeforeReadBack returns before_read_back of [release], which lets a copy count before its
 // store has read it back from tape.
@@ -223,6 +230,10 @@ func (p *Policy) validate() error {
 		if p.Destinations[name] == "" {
 			return fmt.Errorf("limits: there is no destination %q, only %s", hideAddress(name),
 				strings.Join(p.Names(), ", "))
+		}
+		if n, isSet := p.streams[name]; isSet && (n < 1 || n > maxStreams) {
+			return fmt.Errorf("limits.%s: streams must be from 1 to %d; leave it out for the host's default", name,
+				maxStreams)
 		}
 		for _, rate := range []Size{p.Limits[name].Read, p.Limits[name].Write} {
 			if rate.Bytes != 0 && rate.Bytes < minRate {

@@ -36,8 +36,9 @@ type intent struct {
 func (in intent) name() string { return in.worker + "." + in.Destination + "." + in.Object }
 
 // pack writes an object, reads it back, and records the copies. Items that fail get their err and
-// are left out; the result is about the destination or the volume.
-func (r *round) pack(ctx context.Context, items []*item) error {
+// are left out; the result is about the destination or the volume. It calls written before the
+// read-back.
+func (r *round) pack(ctx context.Context, items []*item, written func()) error {
 	v := r.env.Volume
 	s, err := r.destinations.Own(ctx, r.to)
 	if err != nil {
@@ -92,6 +93,7 @@ func (r *round) pack(ctx context.Context, items []*item) error {
 	if err != nil {
 		return err
 	}
+	written()
 	if err := r.record(ctx, s, in, items, r.report); err != nil {
 		return err
 	}

@@ -5,11 +5,18 @@ package copier
 // maxFiles is the most that a policy allows for one object.
 const maxFiles = 1_000_000
 
+// roundWaves is how many objects a round has for each that it writes at once. So the objects of one
+// wave are read back while those of the next one are written.
+const roundWaves = 2
+
 // limits bound the objects and the rounds of one destination.
 type limits struct {
-	size   int64 // the bytes in an object
-	files  int   // the files in an object
-	memory int   // the bytes of memory for a round
+	size    int64 // the bytes in an object
+	files   int   // the files in an object
+	memory  int   // the bytes of memory for a round
+	width   int   // the objects that are written at once
+	atOnce  int   // the objects that are written or read back at once
+	objects int   // a round takes data for so many objects, and leaves the rest to other agents
 }
 
 // limitsFor raises all limits of the policy in proportion if a destination asks for larger objects.
@@ -17,7 +24,17 @@ func (c *Copier) limitsFor(to string) limits {
 	o := c.dir.Policy().Objects
 	size := max(o.Size.Bytes, c.destinations.Traits(to).ObjectSize)
 	files := min(int64(o.Files)*(size/o.Size.Bytes), maxFiles)
-	return limits{size: size, files: int(files), memory: roundMemory * min(int(files)/o.Files, 16)}
+	l := limits{size: size, files: int(files), memory: roundMemory * min(int(files)/o.Files, 16)}
+	l.width = c.destinations.Objects(to)
+	l.objects = roundWaves * l.width
+	l.atOnce = l.objects
+	if c.destinations.Traits(to).HasDrives() || l.width == 1 {
+		l.atOnce = l.width
+	}
+	if c.destinations.Traits(to).Writers > 0 { // its rounds overlap instead
+		l.objects = spoolObjects
+	}
+	return l
 }
 
 // batch is how many inodes are worked on at once.

@@ -17,6 +17,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/internal/client"
 )
 
@@ -39,7 +40,11 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 			return errLeftOut
 		}
 	}
-	out, end := r.create(ctx, s, destination.ObjectKey(at.Object), size)
+	hinted := ctx
+	if size < 0 { // a bucket then takes smaller parts
+		hinted = traits.WithSizeHint(ctx, r.mostBytes(items))
+	}
+	out, end := r.create(hinted, s, destination.ObjectKey(at.Object), size)
 	defer func() { err = end(err) }()
 	var storeErr error
 	w := l.newWriter(env.WriterFunc(func(b []byte) (n int, _ error) {
@@ -53,6 +58,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 			from.Announce(it.input)
 		}
 	}
+	defer r.readLargeAhead(items)()
 	var room []byte
 	for rest := items; len(rest) > 0; {
 		group, size := nextGroup(rest)
@@ -87,6 +93,41 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 		return err
 	}
 	return s.PutIndex(ctx, at.Object, w.Size(), tail.Bytes())
+}
+
+// mostBytes returns a size that an object with some items does not exceed. Its index and the
+// headers repeat the names and xattrs, in longer forms.
+func (r *round) mostBytes(items []*item) int64 {
+	const expansion = 16
+	size := int64(expansion * r.memory)
+	for _, it := range items {
+		size = env.SumOf(size, it.weight())
+	}
+	return size + size/4
+}
+
+// readLargeAhead gives one reader to the online items that [round.readSmall] leaves out.
+func (r *round) readLargeAhead(items []*item) (done func()) {
+	var list []inode.Online
+	large := slices.DeleteFunc(slices.Clone(items), func(it *item) bool {
+		return !it.withData || isSmall(it) || it.input != nil
+	})
+	for _, it := range large {
+		list = append(list, inode.Online{File: it.File, Ranges: it.layout, AnyVersion: it.anyVersion})
+	}
+	if len(list) == 0 {
+		return func() {}
+	}
+	reader := r.inodes.NewOnlineReader(list...)
+	for _, it := range large {
+		it.online = reader
+	}
+	return func() {
+		reader.Close()
+		for _, it := range large {
+			it.online = nil
+		}
+	}
 }
 
 func (l *objectTree) newWriter(out io.Writer, at destination.Place) *container.Writer {
@@ -220,6 +261,8 @@ func (r *round) read(ctx context.Context, t *inode.Table, from *destination.Fetc
 			}
 		}
 		return nil
+	case it.online != nil:
+		return it.online.Read(ctx, w, it.File)
 	case it.input == nil:
 		return t.ReadOnline(ctx, w, it.File, it.layout, it.anyVersion)
 	}

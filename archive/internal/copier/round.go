@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -19,8 +20,7 @@ import (
 )
 
 const (
-	roundObjects = 4        // a round takes data for so many objects, and leaves the rest to other agents
-	roundMemory  = 32 << 20 // a round keeps so many bytes of names, xattrs and maps
+	roundMemory = 32 << 20 // a round keeps so many bytes of names, xattrs and maps
 
 	// MemberBytes is about what a file takes in an object beside its data: headers, padding and
 	// its entry.
@@ -34,17 +34,18 @@ const (
 type item struct {
 	*inode.File
 	withData    bool
-	anyVersion  bool            // the file may change while it is read
-	input       *container.Copy // the copy or origin that is read; nil for the online data
-	layout      layout.Map      // the ranges that have data
-	isSparse    bool            // the object gets only the ranges of layout
-	segmentSize int64           // 0 unless its data is cut
-	isReadBack  bool            // all its segments are verified
-	isLinked    bool            // its names are hard links to an earlier object, see tree.go
-	data        []byte          // the contents of the file, if they were read ahead
-	sums        *inode.Sums     // its read checksums, if it lacks them
-	copy        *container.Copy // the new copy in the object
-	err         error           // why it is left out; ESTALE: the file has changed
+	anyVersion  bool                // the file may change while it is read
+	input       *container.Copy     // the copy or origin that is read; nil for the online data
+	layout      layout.Map          // the ranges that have data
+	isSparse    bool                // the object gets only the ranges of layout
+	segmentSize int64               // 0 unless its data is cut
+	isReadBack  bool                // all its segments are verified
+	isLinked    bool                // its names are hard links to an earlier object, see tree.go
+	online      *inode.OnlineReader // reads ahead for the large files of its object; may be nil
+	data        []byte              // the contents of the file, if they were read ahead
+	sums        *inode.Sums         // its read checksums, if it lacks them
+	copy        *container.Copy     // the new copy in the object
+	err         error               // why it is left out; ESTALE: the file has changed
 }
 
 // weight is about how many bytes the item takes in an object.
@@ -76,16 +77,18 @@ type round struct {
 	later  agenda
 	again  []*item // the failed items that another try may help at once
 
-	bytes       int64    // the sum of the weights of the items
+	bytes       int64    // the sum of the shares of the items
 	memory      int      // about how many bytes the files and items take
 	hasOldAgent *bool    // nil until it matters
-	streams     env.Lock // limits how many segments are transferred at once
+	segments    env.Lock // limits how many segments are transferred at once
+	writing     env.Lock // limits how many objects are written at once
 }
 
 func (c *Copier) newRound(p purpose, to string, report *env.Report) *round {
+	l := c.limitsFor(to)
 	return &round{
-		Copier: c, purpose: p, to: to, report: report, limits: c.limitsFor(to), later: agenda{},
-		streams: env.NewLock(segmentStreams), began: c.env.Now(),
+		Copier: c, purpose: p, to: to, report: report, limits: l, later: agenda{},
+		segments: env.NewLock(l.width), writing: env.NewLock(l.width), began: c.env.Now(),
 	}
 }
 
@@ -107,7 +110,7 @@ func (r *round) gather(ctx context.Context, inos []format.Ino) (rest []format.In
 		} else {
 			r.plan(ctx, from, f)
 		}
-		if r.bytes >= roundObjects*r.limits.size || r.memory > r.limits.memory ||
+		if r.bytes >= int64(r.limits.objects)*r.limits.size || r.memory > r.limits.memory ||
 			len(r.files) >= r.limits.batch() || ctx.Err() != nil {
 			n, _ := slices.BinarySearch(inos, f.Ino+1)
 			return inos[n:]
@@ -146,8 +149,17 @@ func (r *round) addItem(ctx context.Context, from *destination.Fetcher, f *inode
 		return
 	}
 	r.items = append(r.items, it)
-	r.bytes += it.weight()
+	r.bytes += r.shareOf(it)
 	r.memory += 16 * len(it.layout)
+}
+
+// shareOf returns how many of the round's bytes an item takes. A large file is only one object, so
+// others are copied beside it. Segments and the objects in a spool are side by side anyway.
+func (r *round) shareOf(it *item) int64 {
+	if it.segmentSize > 0 || r.destinations.Traits(r.to).Writers > 0 {
+		return it.weight()
+	}
+	return min(it.weight(), r.limits.size)
 }
 
 // planData decides where the data of an item is read, and how it is stored.
@@ -241,7 +253,7 @@ func (r *round) run(ctx context.Context) error {
 			errs[i] = r.write(ctx, items)
 		}
 	} else {
-		env.Parallel(batches, func(i int, items []*item) { errs[i] = r.write(ctx, items) })
+		env.SideBySide(r.limits.atOnce, batches, func(i int, items []*item) { errs[i] = r.write(ctx, items) })
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -314,10 +326,12 @@ var noCopy container.Copy
 
 // write makes one object, unless the destination has just failed.
 func (r *round) write(ctx context.Context, items []*item) error {
+	written := sync.OnceFunc(r.writing.Acquire())
+	defer written()
 	health := &r.destinations.Get(r.to).Writes
 	err := health.Err()
 	if health.Pause() == 0 || err == nil {
-		err = r.pack(ctx, items)
+		err = r.pack(ctx, items, written)
 		health.Note(err)
 	}
 	if err != nil && ctx.Err() == nil {

@@ -25,7 +25,6 @@ import (
 )
 
 const (
-	segmentStreams = 4 // segments that a round writes at once
 	// maxWhole is how many bytes of a file go into one object for the sake of an old agent. S3
 	// allows 5 TiB.
 	maxWhole = 4 << 40
@@ -213,7 +212,7 @@ func (c *cutter) take(i int64, b []byte) (err error) {
 		c.put = nil
 		return put.finish(sum)
 	}
-	release := c.streams.Acquire()
+	release := c.segments.Acquire()
 	c.wg.Go(func() {
 		defer release()
 		if c.err() == nil {
@@ -244,33 +243,37 @@ func (c *cutter) putOnline(i int64, sum uint64) error {
 
 // readMember writes a part of the member of an online file.
 func (c *cutter) readMember(w io.Writer, part layout.Range) error {
-	buf := make([]byte, min(part.End-part.Off+layout.BlockSize, 1<<20))
-	for pos := part.Off; pos < part.End; {
-		var b []byte
-		switch r := sort.Search(len(c.starts), func(r int) bool { return c.starts[r] > pos }) - 1; r {
-		case -1:
-			b = c.encodedMap[pos:]
-		case len(c.ranges):
-			b = make([]byte, c.total-pos)
-		default:
-			off := c.ranges[r].Off + pos - c.starts[r]
-			start := off &^ (layout.BlockSize - 1)
-			b = buf[:min(c.ranges[r].End-start, int64(len(buf)))]
-			n, err := c.env.Volume.ReadOnline(c.item.Ino, c.item.DataVersion, start, b)
-			if err == nil && n < len(b) {
-				err = unix.ESTALE
-			}
-			if err != nil {
-				return fileError{err}
-			}
-			b = b[off-start:]
-		}
-		n, err := w.Write(b[:min(int64(len(b)), part.End-pos)])
-		if pos += int64(n); err != nil {
-			return err
-		}
+	dataStart, dataEnd := c.starts[0], c.starts[len(c.ranges)]
+	if _, err := w.Write(c.encodedMap[min(part.Off, dataStart):min(part.End, dataStart)]); err != nil {
+		return err
 	}
-	return nil
+	wanted := c.rangesOf(part)
+	skip := int64(0)
+	if len(wanted) > 0 { // a read starts at a block
+		skip = wanted[0].Off % layout.BlockSize
+		wanted[0].Off -= skip
+	}
+	var storeErr error
+	err := c.inodes.ReadRanges(c.ctx, layout.WriterFunc(func(b []byte, _ int64) error {
+		_, storeErr = w.Write(b[skip:])
+		skip = 0
+		return storeErr
+	}), c.item.File, wanted)
+	if err != nil {
+		return env.First(storeErr, fileError{err})
+	}
+	_, err = w.Write(make([]byte, max(part.End-max(part.Off, dataEnd), 0)))
+	return err
+}
+
+// rangesOf returns the ranges of the file that a part of the member has.
+func (c *cutter) rangesOf(part layout.Range) (m layout.Map) {
+	i := sort.Search(len(c.ranges), func(i int) bool { return c.starts[i+1] > part.Off })
+	for ; i < len(c.ranges) && c.starts[i] < part.End; i++ {
+		shift := c.ranges[i].Off - c.starts[i]
+		m = append(m, layout.Range{Off: max(part.Off, c.starts[i]) + shift, End: min(part.End, c.starts[i+1]) + shift})
+	}
+	return m
 }
 
 // segmentPut is a segment on its way into the destination.
@@ -278,7 +281,7 @@ type segmentPut struct {
 	*cutter
 	out       io.Writer
 	key, note string
-	size      int64
+	nr, size  int64
 	end       func(error) error // nil if the destination has the segment
 }
 
@@ -290,7 +293,7 @@ func (p *segmentPut) Write(b []byte) (int, error) {
 
 func (c *cutter) beginPut(i int64) (*segmentPut, error) {
 	p := &segmentPut{cutter: c, out: io.Discard, key: c.draft.set.Key(i), size: c.span(i).End - c.span(i).Off,
-		note: segmentNote + strconv.FormatInt(i, 10)}
+		nr: i, note: segmentNote + strconv.FormatInt(i, 10)}
 	info, err := c.store.Stat(c.ctx, p.key)
 	switch {
 	case errors.Is(err, unix.ENOENT):
@@ -367,13 +370,8 @@ func (c *cutter) explain(err error) error {
 }
 
 func (p *segmentPut) compare(want uint64) error {
-	body, done, err := p.store.Open(p.ctx, p.key, 0, -1)
-	if err != nil {
-		return err
-	}
-	defer done()
-	sum := xxhash.New()
-	if _, err = io.CopyBuffer(sum, body, make([]byte, min(p.size+1, 1<<20))); err == nil && sum.Sum64() != want {
+	sum, err := p.destinations.SumOfSegment(p.ctx, p.store, p.to, p.draft.set, p.nr, p.size)
+	if err == nil && sum != want {
 		return container.ErrDamaged
 	}
 	return err

@@ -24,6 +24,9 @@ import (
 // round stand in line before those of the next one, so the rounds also finish one after the other.
 const roundSpacing = 5 * time.Second
 
+// spoolObjects is how many objects a round has, and how many are written to the spool at once.
+const spoolObjects = 4
+
 // overlap repeats a round until it finds no more work, or fails. With a spool it runs several at
 // once: one fills the spool, while each drive writes one and has the next one waiting.
 func (c *Copier) overlap(ctx context.Context, to string, round func() (more bool, _ error)) (failure error) {
@@ -66,7 +69,7 @@ func (r *round) create(ctx context.Context, s destination.Store, key string,
 	if s.Traits().Writers == 0 {
 		return s.Create(ctx, key, size)
 	}
-	kind, limit := destination.ObjectsPrefix, roundObjects
+	kind, limit := destination.ObjectsPrefix, spoolObjects
 	if !strings.HasPrefix(key, kind) { // a segment has the size of two objects
 		kind = layout.SegmentPrefix
 		limit = 2 * s.Traits().Writers

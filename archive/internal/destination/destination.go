@@ -18,6 +18,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
@@ -98,18 +99,21 @@ type Set struct {
 type shared struct {
 	env     *env.Env
 	dir     *state.Dir
+	host    *pipeline.Host
 	ring    atomic.Pointer[sealed.Ring] // all keys that this process has seen
 	sources sync.Map                    // the open sources, keyed by address
 
 	mu      sync.Mutex
-	known   map[[2]string]*Destination // keyed by name and address; guarded by mu
-	unsaved map[countKey]uint64        // verifications that the volume lacks; guarded by mu
+	known   map[[2]string]*Destination       // keyed by name and address; guarded by mu
+	unsaved map[countKey]uint64              // verifications that the volume lacks; guarded by mu
+	streams map[streamsKey]*pipeline.Streams // guarded by mu
 }
 
 // NewSet returns the destinations of an archive.
 func NewSet(e *env.Env, dir *state.Dir) *Set {
 	return &Set{shared: &shared{
 		env: e, dir: dir, known: make(map[[2]string]*Destination), unsaved: make(map[countKey]uint64),
+		host: cmp.Or(e.Host, new(pipeline.Host)), streams: make(map[streamsKey]*pipeline.Streams),
 	}}
 }
 
@@ -142,7 +146,8 @@ type Destination struct {
 	Audits        Health // a destination may serve its objects, and yet fail to list them
 
 	audited atomic.Pointer[time.Time] // when this process last found no stranger
-	store   Store                     // zero until it was reached; guarded by shared.mu
+	flights flights
+	store   Store // zero until it was reached; guarded by shared.mu
 }
 
 // Get returns a destination by its name.

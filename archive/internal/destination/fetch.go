@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
+	"sort"
 
 	"golang.org/x/sys/unix"
 
@@ -67,7 +69,8 @@ func IsLost(err error) bool {
 }
 
 // Fetcher reads copies and compares their checksums. Those that were announced and are read in the
-// order of [Compare] take one request for each object. One goroutine uses a fetcher.
+// order of [Compare] take one request for each object, or one series of ranges that are read
+// ahead. One goroutine uses a fetcher.
 type Fetcher struct {
 	// Pace is called with the number of bytes of each read, also between copies. Its error ends the
 	// reading. It may be nil.
@@ -76,16 +79,22 @@ type Fetcher struct {
 	IsHasty bool
 	// LeavesCold keeps a read from asking for a cold object. The caller uses [Set.Warm].
 	LeavesCold bool
+	// IsUrgent is for a recall that an application waits for. It needs no stream of the others.
+	IsUrgent bool
+	// SharesRanges lets such fetchers use each other's requests, which a verification must not.
+	SharesRanges bool
 
 	set  *Set
-	ends map[Place]int64 // where the last announced copy in each object ends
-	errs map[Place]error // an object that has failed is not tried for each of its files
+	runs map[Place]layout.Map // the announced copies of each object, joined across gaps up to maxGap
+	errs map[Place]error      // an object that has failed is not tried for each of its files
 
 	origins map[string]*originReader // keyed by destination
 
 	at       Place
 	pos, end int64
 	body     io.Reader
+	ranges   *rangeReader // the same as body; nil if that is a single request
+	object   *reading     // nil before the first ranges
 	done     func()
 	buf      []byte
 	piece    []byte
@@ -95,7 +104,7 @@ type Fetcher struct {
 // NewFetcher returns a fetcher. The caller must close it.
 func (set *Set) NewFetcher() *Fetcher {
 	return &Fetcher{
-		IsHasty: set.isHasty, set: set, ends: make(map[Place]int64), errs: make(map[Place]error),
+		IsHasty: set.isHasty, set: set, runs: make(map[Place]layout.Map), errs: make(map[Place]error),
 		origins: make(map[string]*originReader),
 	}
 }
@@ -113,20 +122,62 @@ func (f *Fetcher) Announce(c *container.Copy) {
 		f.readerOf(c).Announce(c)
 		return
 	}
-	f.ends[dataOf(c)] = max(f.ends[dataOf(c)], endOf(c))
+	f.runs[dataOf(c)] = withRun(f.runs[dataOf(c)], layout.Range{Off: c.Offset, End: endOf(c)})
 	f.tables.announce(c)
+}
+
+// withRun adds a range to some runs, and joins it with those that are near.
+func withRun(runs layout.Map, r layout.Range) layout.Map {
+	first := sort.Search(len(runs), func(i int) bool { return env.SumOf(runs[i].End, maxGap) >= r.Off })
+	end := first
+	for ; end < len(runs) && runs[end].Off <= env.SumOf(r.End, maxGap); end++ {
+		r = layout.Range{Off: min(r.Off, runs[end].Off), End: max(r.End, runs[end].End)}
+	}
+	return slices.Replace(runs, first, end, r)
+}
+
+// endOfRun returns how far a request for a copy should reach, so that it has the announced copies
+// that follow closely.
+func (f *Fetcher) endOfRun(c *container.Copy) int64 {
+	runs := f.runs[dataOf(c)]
+	if i := sort.Search(len(runs), func(i int) bool { return runs[i].End >= c.Offset }); i < len(runs) &&
+		runs[i].Off <= c.Offset {
+		return runs[i].End
+	}
+	return c.Offset
 }
 
 func endOf(c *container.Copy) int64 { return env.SumOf(c.Offset, cmp.Or(StoredBytes(c), toTheEnd)) }
 
 // Close ends the request that is open. The fetcher can still be used.
 func (f *Fetcher) Close() {
+	f.endRequest()
+	f.object = nil
+}
+
+// Beside returns a new fetcher with the same settings.
+func (f *Fetcher) Beside() *Fetcher {
+	other := f.set.NewFetcher()
+	other.Pace = f.Pace
+	other.IsHasty = f.IsHasty
+	other.LeavesCold = f.LeavesCold
+	other.IsUrgent = f.IsUrgent
+	other.SharesRanges = f.SharesRanges
+	return other
+}
+
+// ReadsAhead reports whether the open request has ranges, which are lost if the fetcher goes to
+// another place. Such a request occupies no connection while it is not read.
+func (f *Fetcher) ReadsAhead() bool { return f.ranges != nil }
+
+func (f *Fetcher) endRequest() {
 	for _, r := range f.origins {
 		r.close()
 	}
 	if f.body != nil {
 		f.done()
 		f.body = nil
+		f.ranges = nil
 	}
 }
 
@@ -194,7 +245,7 @@ func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (layout.Map, er
 // seek makes the next byte the first of a copy.
 func (f *Fetcher) seek(ctx context.Context, c *container.Copy) error {
 	f.Announce(c)
-	return f.seekTo(ctx, dataOf(c), layout.Range{Off: c.Offset, End: endOf(c)}, f.ends[dataOf(c)], maxGap)
+	return f.seekTo(ctx, dataOf(c), layout.Range{Off: c.Offset, End: endOf(c)}, f.endOfRun(c), maxGap)
 }
 
 // seekTo makes the next bytes those of a range of an object. It drops up to gap bytes of the open
@@ -203,7 +254,7 @@ func (f *Fetcher) seekTo(ctx context.Context, at Place, r layout.Range, until, g
 	if err := f.errs[at]; err != nil {
 		return err
 	}
-	if f.body != nil && f.at == at && r.Off >= f.pos && r.Off <= f.pos+gap && r.End <= f.end {
+	if f.body != nil && f.at == at && f.continuesTo(r, until, gap) {
 		var err error
 		for err == nil && f.pos < r.Off {
 			err = f.fill(ctx, f.buffer(r.Off-f.pos))
@@ -212,23 +263,52 @@ func (f *Fetcher) seekTo(ctx context.Context, at Place, r layout.Range, until, g
 			return err
 		}
 	}
-	f.Close()
+	f.endRequest()
 	f.at, f.pos, f.end = at, r.Off, until
+	if err := f.open(ctx); err != nil {
+		return f.failed(ctx, err)
+	}
+	return nil
+}
+
+// continuesTo reports whether the open request leads to a range of its object. It moves the end of
+// a request with ranges to until.
+func (f *Fetcher) continuesTo(r layout.Range, until, gap int64) bool {
+	isNear := r.Off >= f.pos && r.Off <= f.pos+gap
+	if f.ranges == nil {
+		return isNear && r.End <= f.end
+	}
+	isRequested := r.Off >= f.pos && r.Off <= f.ranges.requested
+	leadsThere := isRequested || isNear && r.Off <= f.end
+	if !leadsThere || until == toTheEnd {
+		return false
+	}
+	f.end = until
+	f.ranges.end = until
+	return true
+}
+
+// open starts the request from pos to end.
+func (f *Fetcher) open(ctx context.Context) error {
+	s, err := f.Destinations().Store(ctx, f.at.Destination)
+	if err != nil {
+		return err
+	}
+	if f.LeavesCold {
+		s.leavesCold = true
+	}
 	n := f.end - f.pos
 	if f.end == toTheEnd {
 		n = -1
 	}
-	s, err := f.Destinations().Store(ctx, at.Destination)
-	if err == nil {
-		if f.LeavesCold {
-			s.leavesCold = true
-		}
-		f.body, f.done, err = s.openAt(ctx, at, f.pos, n)
+	if n > 0 && s.Traits().HasRanges {
+		f.ranges = f.openRanges(ctx, s, f.at, layout.Range{Off: f.pos, End: f.end})
+		f.body = f.ranges
+		f.done = f.ranges.close
+		return nil
 	}
-	if err != nil {
-		return f.failed(ctx, err)
-	}
-	return nil
+	f.body, f.done, err = s.openAt(ctx, f.at, f.pos, n)
+	return err
 }
 
 func (f *Fetcher) buffer(n int64) []byte {

@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 )
@@ -66,6 +67,7 @@ func (l *limiter) charge(n int, rate int64) time.Duration {
 func (set *Set) limited(s Store, name string) Store {
 	s.reads = &limiter{rate: func() int64 { return set.dir.Policy().Limits[name].Read.Bytes }}
 	s.writes = &limiter{rate: func() int64 { return set.dir.Policy().Limits[name].Write.Bytes }}
+	s.streams = func(kind traffic) *pipeline.Streams { return set.streamsFor(name, kind) }
 	if s.seal != nil { // the limits are for the bytes that are stored
 		s.seal.Reads, s.seal.Writes = s.reads.reader, s.writes.reader
 		s.reads, s.writes = nil, nil

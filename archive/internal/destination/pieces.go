@@ -57,7 +57,7 @@ func (f *Fetcher) table(ctx context.Context, c *container.Copy) ([]byte, error) 
 			all = r
 		}
 		b := make([]byte, all.End-all.Off)
-		if err := f.readRange(ctx, at, all.Off, b, all.End, 0); err != nil {
+		if err := f.readAside(ctx, at, all.Off, b); err != nil {
 			if IsLost(err) && f.errs[at] == nil { // the data may be good
 				err = errors.Join(layout.ErrBadPieces, errors.Unwrap(err))
 			}
@@ -105,7 +105,7 @@ func (f *Fetcher) ReadPiece(ctx context.Context, c *container.Copy, t *layout.Pi
 	at, r := dataOf(c), t.Stored(i)
 	until, gap := c.Offset+t.Stored(min(end, t.Len())-1).End, int64(0)
 	if end > t.Len() {
-		until, gap = max(until, f.ends[at]), maxGap
+		until, gap = max(until, f.endOfRun(c)), maxGap
 	}
 	if int64(len(f.piece)) < r.End-r.Off {
 		f.piece = make([]byte, r.End-r.Off)
@@ -119,6 +119,17 @@ func (f *Fetcher) ReadPiece(ctx context.Context, c *container.Copy, t *layout.Pi
 		return nil, f.lost(ctx, container.ErrDamaged)
 	}
 	return b, nil
+}
+
+// readAside fills b from an offset of an object, and keeps the ranges that were read ahead.
+func (f *Fetcher) readAside(ctx context.Context, at Place, off int64, b []byte) error {
+	if f.ReadsAhead() && f.at == at {
+		errs := f.errs
+		f = f.Beside()
+		f.errs = errs
+		defer f.Close()
+	}
+	return f.readRange(ctx, at, off, b, off+int64(len(b)), 0)
 }
 
 // readRange fills b from an offset of an object. See [Fetcher.seekTo] for until and gap.

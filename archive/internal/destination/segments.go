@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
@@ -153,4 +154,28 @@ func (f *Fetcher) checkHead(ctx context.Context, c *container.Copy) error {
 		return nil
 	}
 	return f.readRange(ctx, PlaceOf(c), 0, make([]byte, 1), 1, 0)
+}
+
+// SumOfSegment reads a segment of a size, and returns the XXH64 of its bytes.
+func (set *Set) SumOfSegment(ctx context.Context, s Store, name string, of layout.Set, i, size int64) (uint64, error) {
+	var body io.Reader
+	if s.Traits().HasRanges {
+		part := layout.Range{Off: i * of.Size(), End: i*of.Size() + size}
+		ranges := set.NewFetcher().openRanges(ctx, s, Place{name, of.Prefix()}, part)
+		defer ranges.close()
+		body = ranges
+	} else {
+		whole, done, err := s.Open(ctx, of.Key(i), 0, -1)
+		if err != nil {
+			return 0, err
+		}
+		defer done()
+		body = whole
+	}
+	sum := xxhash.New()
+	_, err := io.CopyBuffer(sum, body, make([]byte, min(size+1, pieceSize)))
+	if open, ok := err.(openError); ok {
+		err = open.error
+	}
+	return sum.Sum64(), err
 }

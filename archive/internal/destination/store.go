@@ -20,6 +20,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
@@ -127,11 +128,12 @@ func (w *watchdog) explain(s Store, err error) error {
 // Store adds time limits to a store, so that one that hangs fails.
 type Store struct {
 	raw           objects.Store
-	seal          *sealed.Store // the same as raw; nil if the destination is plain
-	reads, writes *limiter      // nil without a policy
-	isHasty       bool          // see [Set.Hasty]
-	leavesCold    bool          // see [Set.WithoutFetches]
-	until         time.Time     // see [Store.AsOf]
+	seal          *sealed.Store                   // the same as raw; nil if the destination is plain
+	reads, writes *limiter                        // nil without a policy
+	streams       func(traffic) *pipeline.Streams // nil without a policy
+	isHasty       bool                            // see [Set.Hasty]
+	leavesCold    bool                            // see [Set.WithoutFetches]
+	until         time.Time                       // see [Store.AsOf]
 }
 
 // String returns the address, without secrets.
@@ -269,6 +271,11 @@ func (s Store) Create(ctx context.Context, key string, size int64) (_ io.Writer,
 }
 
 func (s Store) createUnbuffered(ctx context.Context, key string, size int64) (_ io.Writer, end func(error) error) {
+	// A record must not wait behind data, and a dump is written too slowly to occupy a stream.
+	if s.streams != nil && !strings.HasPrefix(key, objects.Readable) {
+		ctx = pipeline.With(ctx, s.streams(uploads))
+		ctx = sealed.WithCompressors(ctx, s.streams(compression))
+	}
 	dog := s.newWatchdog(ctx)
 	r, w := io.Pipe()
 	stored := make(chan error, 1)

@@ -11,7 +11,9 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,6 +22,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
@@ -42,7 +45,8 @@ type Env struct {
 	Now     func() time.Time
 	Uptime  func() Uptime
 	Process Process
-	Spill   spill.Options // where data goes that is too large for memory
+	Host    *pipeline.Host // the cores and the memory for transfers; nil stands for a small host
+	Spill   spill.Options  // where data goes that is too large for memory
 	// PieceSize is that of new copies, and of the frames of compressed objects, in bytes. 0 is the
 	// default.
 	PieceSize int64
@@ -100,11 +104,24 @@ func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 		temp.Avoid = v.Contains
 	}
 	return &Env{
-		Uptime: uptime, Spill: temp, OpenSource: openSource,
+		Uptime: uptime, Host: thisHost(), Spill: temp, OpenSource: openSource,
 		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: stats.NewRateLog(log),
 		Progress: progress,
 	}
 }
+
+// thisHost is shared by all parts of the process, so that they have one budget.
+var thisHost = sync.OnceValue(func() *pipeline.Host {
+	memory := min(procfs.MemoryLimit(), math.MaxInt64)
+	var info unix.Sysinfo_t
+	if unix.Sysinfo(&info) == nil {
+		memory = min(memory, uint64(info.Totalram)*uint64(info.Unit))
+	}
+	return &pipeline.Host{Cores: runtime.GOMAXPROCS(0), Memory: min(int64(memory), procfs.Room()*roomShare)}
+})
+
+// roomShare converts [procfs.Room], which is a share of a process's limit, for [pipeline.Host].
+const roomShare = 4
 
 func openSource(ctx context.Context, address string) (source.Source, error) {
 	if strings.HasPrefix(address, "/") {

@@ -64,10 +64,13 @@ func Sleep(ctx context.Context, d time.Duration) error {
 }
 
 // Parallel calls fn for each element, a few at a time: each call mostly waits for the mount.
-func Parallel[T any](list []T, fn func(int, T)) {
+func Parallel[T any](list []T, fn func(int, T)) { SideBySide(4, list, fn) }
+
+// SideBySide calls fn for each element, in their order and up to width at a time.
+func SideBySide[T any](width int, list []T, fn func(int, T)) {
 	var next atomic.Int64
 	var wg sync.WaitGroup
-	for range min(len(list), 4) {
+	for range min(len(list), width) {
 		wg.Go(func() {
 			for i := int(next.Add(1)) - 1; i < len(list); i = int(next.Add(1)) - 1 {
 				fn(i, list[i])

@@ -16,13 +16,11 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
-	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/source"
 	"scoutfs/internal/client"
 )
 
 const (
-	readSize = 1 << 20
 	// MinHoles is how many bytes of holes make a file sparse.
 	MinHoles = 64 << 10
 	// maxJoined is the largest hole that counts as data if a file has too many ranges.
@@ -82,14 +80,10 @@ func (t *Table) Layout(f *File) (layout.Map, error) {
 	return m, err
 }
 
-// ReadOnline writes the ranges of an online file to w, past the page cache. It fails with ESTALE if
-// the file is not as it was examined, unless anyVersion is set. It fails with ErrDiffers if the
-// data lacks the checksum of a copy of its version.
-func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout.Map, anyVersion bool) error {
-	version := f.DataVersion
-	if anyVersion {
-		version = 0
-	}
+// compareParts writes the parts of a file that read returns, and compares them with its copies.
+func (t *Table) compareParts(ctx context.Context, w io.WriterAt, o *Online,
+	read func(part layout.Range) ([]byte, error)) error {
+	f := o.File
 	want, sums, writers := map[bool]container.Sum{}, map[bool]*layout.Sum{}, []io.WriterAt{w} // keyed by IsSparse
 	for i := range f.Copies {
 		if c := &f.Copies[i]; c.Version == f.DataVersion && c.Size == f.Size && sums[c.IsSparse()] == nil &&
@@ -99,32 +93,18 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout
 		}
 	}
 	all := layout.Tee(writers...)
-	buf, isInPlace := w.(layout.Buffer)
-	if !isInPlace {
-		buf = make([]byte, min(m.Bytes(), readSize))
-	}
-	read := t.volume.ReadOnline
-	if f.Differs() { // only the copies can settle whether the data or a read checksum is wrong
-		read = t.volume.ReadUnchecked
-	}
-	for r := range m.Cut(readSize) {
-		piece := buf[:r.End-r.Off]
-		if isInPlace {
-			piece = buf[r.Off:r.End]
-		}
-		n, err := read(f.Ino, version, r.Off, piece)
-		if err == nil && n < len(piece) {
-			err = unix.ESTALE
-		} else if errors.Is(err, unix.EIO) && f.HasSums() && len(sums) > 0 {
+	for part := range o.Ranges.Cut(readSize) {
+		b, err := read(part)
+		if errors.Is(err, unix.EIO) && f.HasSums() && len(sums) > 0 {
 			err = ErrDiffers
 		}
 		if err := env.First(ctx.Err(), err); err != nil {
 			return err
 		}
-		if _, err := all.WriteAt(piece, r.Off); err != nil {
+		if _, err := all.WriteAt(b, part.Off); err != nil {
 			return err
 		}
-		t.env.Progress(int64(n))
+		t.env.Progress(int64(len(b)))
 	}
 	var verdict error
 	for isSparse, sum := range sums {
@@ -132,8 +112,8 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout
 			verdict = ErrDiffers
 		}
 	}
-	if verdict != nil || len(m) == 0 && !anyVersion { // no read has confirmed the version
-		if _, err := read(f.Ino, f.DataVersion, 0, make([]byte, 1)); err != nil {
+	if verdict != nil || len(o.Ranges) == 0 && !o.AnyVersion { // no read has confirmed the version
+		if _, err := t.readerOf(f)(f.Ino, f.DataVersion, 0, make([]byte, 1)); err != nil {
 			return err
 		}
 	}
@@ -159,48 +139,6 @@ func (t *Table) CopiesToTry(f *File) (list []*container.Copy) {
 	}
 	slices.SortStableFunc(list, func(x, y *container.Copy) int { return cmp.Compare(costs[x], costs[y]) })
 	return list
-}
-
-// Check is one of the copies of a file.
-type Check struct {
-	File *File
-	Copy *container.Copy
-}
-
-// Verify reads copies object by object, and records what it finds. pace is
-// [destination.Fetcher.Pace].
-func (t *Table) Verify(ctx context.Context, set *destination.Set, list []Check, pace func(n int) error,
-	done func(Check, error)) {
-	slices.SortFunc(list, func(x, y Check) int { return destination.Compare(x.Copy, y.Copy) })
-	ctx = sealed.Fresh(ctx)
-	from := set.NewFetcher()
-	defer from.Close()
-	from.Pace = pace
-	for _, c := range list {
-		from.Announce(c.Copy)
-	}
-	for _, c := range list {
-		err := from.CheckPieces(ctx, c.Copy)
-		if errors.Is(err, layout.ErrBadPieces) {
-			t.env.Log.Warn("the checksums of a copy's pieces are damaged, so a recall reads it whole: "+
-				"check the destination",
-				"path", c.File.Path(), "destination", c.Copy.Destination, "object", c.Copy.Object)
-			c.Copy.Pieces, err = container.Span{}, nil
-		}
-		if err == nil {
-			_, err = from.Read(ctx, layout.Discard, c.Copy)
-		}
-		if ctx.Err() != nil {
-			return
-		}
-		set.CountVerification(c.Copy.Destination, err)
-		if destination.IsLost(err) {
-			t.MarkDamaged(c.File, c.Copy, err)
-		} else if err == nil {
-			err = t.MarkVerified(c.File, c.Copy)
-		}
-		done(c, err)
-	}
 }
 
 // Padded adds zeros to the last block of a copy, as far as a file of the given size reaches. The

@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"sort"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -30,6 +31,10 @@ const (
 	maxInMemory = 16 << 20
 	// streamPieces is how many pieces a request fetches for a program that reads on.
 	streamPieces = 4
+	// windowGrowth is by which factor each such piece widens the read-ahead in a store with ranges.
+	windowGrowth = 4
+	// aheadTime is how long a reader keeps the ranges that were fetched ahead, if it is not used.
+	aheadTime = time.Minute
 )
 
 // Reader reads the data of a file. It gives no byte that a checksum has not confirmed.
@@ -42,6 +47,15 @@ type Reader struct {
 	ranges layout.Map                         // the file's ranges with data, once a part was read
 	tables map[*container.Copy]*layout.Pieces // nil for a copy whose table is damaged
 	temp   *os.File
+	ahead  *ahead // nil unless the last read has left ranges behind
+}
+
+// ahead is a request with ranges for a program that reads on.
+type ahead struct {
+	from   *destination.Fetcher
+	copy   *container.Copy
+	window int // how many pieces it may have ahead of the program
+	expiry *time.Timer
 }
 
 // part is a range of a file whose checksums are right.
@@ -74,9 +88,10 @@ func (l *Library) unlessAbsent(f *File, verdict error) error {
 	return verdict
 }
 
-// Close frees the temporary file.
+// Close frees the temporary file, and what was fetched ahead.
 func (r *Reader) Close() {
 	defer r.turn.Acquire()()
+	r.dropAhead()
 	if r.temp != nil {
 		r.temp.Close()
 	}
@@ -188,7 +203,7 @@ func (r *Reader) tryCopies(off int64) (failure error) {
 	return env.First(failure, ErrStale)
 }
 
-// tryCopy leaves no request open, since a destination may allow only one at a time.
+// tryCopy leaves no connection in use, since a destination may allow only one at a time.
 func (r *Reader) tryCopy(set *destination.Set, c *container.Copy, off int64) (err error) {
 	from := set.WithoutFetches().NewFetcher()
 	defer from.Close()
@@ -203,7 +218,46 @@ func (r *Reader) tryCopy(set *destination.Set, c *container.Copy, off int64) (er
 	if table == nil {
 		return r.readWhole(from, c)
 	}
+	if set.Traits(c.Destination).HasRanges {
+		return r.readAhead(from, c, table, off)
+	}
 	return r.readPieces(from, c, table, off)
+}
+
+// readAhead reads one piece from a store with ranges. The further a program reads on, the more of
+// the following pieces are fetched while it uses this one.
+func (r *Reader) readAhead(like *destination.Fetcher, c *container.Copy, table *layout.Pieces, off int64) error {
+	i := min(table.At(off), table.Len()-1)
+	readsOn := r.ahead != nil && r.ahead.copy == c && off == r.part.End
+	if readsOn {
+		r.ahead.window = min(windowGrowth*r.ahead.window, table.Len())
+		r.ahead.expiry.Reset(aheadTime)
+	} else {
+		r.dropAhead()
+		r.ahead = &ahead{from: like.Beside(), copy: c, window: 1, expiry: time.AfterFunc(aheadTime, func() {
+			defer r.turn.Acquire()()
+			r.dropAhead()
+		})}
+	}
+	b, err := r.ahead.from.ReadPiece(r.library.ctx, c, table, i, min(i+r.ahead.window, table.Len()))
+	if err != nil {
+		r.dropAhead()
+		r.part = part{} // its bytes were those of the fetcher
+		if readsOn {    // the failure may be a minute old
+			return r.readAhead(like, c, table, off)
+		}
+		return err
+	}
+	r.usePieces(c, table, table.Span(i), table.Data(i), b)
+	return nil
+}
+
+func (r *Reader) dropAhead() {
+	if r.ahead != nil {
+		r.ahead.expiry.Stop()
+		r.ahead.from.Close()
+		r.ahead = nil
+	}
 }
 
 func (r *Reader) readPieces(from *destination.Fetcher, c *container.Copy, table *layout.Pieces, off int64) error {
@@ -224,11 +278,16 @@ func (r *Reader) readPieces(from *destination.Fetcher, c *container.Copy, table 
 		}
 		span.End, packed, data = table.Span(i).End, append(packed, b...), append(data, table.Data(i)...)
 	}
+	r.usePieces(c, table, span, data, packed)
+	return nil
+}
+
+// usePieces makes some pieces the present part.
+func (r *Reader) usePieces(c *container.Copy, table *layout.Pieces, span layout.Range, data layout.Map, packed []byte) {
 	if span.End == c.Size { // the file is longer than its copy if fallocate has extended it
 		span.End = math.MaxInt64
 	}
 	r.part, r.ranges = newPart(span, data, bytes.NewReader(packed)), table.Ranges()
-	return nil
 }
 
 func (r *Reader) readWhole(from *destination.Fetcher, c *container.Copy) (err error) {

@@ -46,11 +46,12 @@ func (r *Recaller) canStagePieces(rc *recall, c *container.Copy) bool {
 type pieceRecall struct {
 	*Recaller
 	options
-	file  *recall
-	from  *destination.Fetcher
-	copy  *container.Copy
-	table *layout.Pieces
-	sums  *inode.Sums
+	file      *recall
+	from      *destination.Fetcher
+	copy      *container.Copy
+	table     *layout.Pieces
+	sums      *inode.Sums
+	hasRanges bool // the store is read ahead, see [destination.Fetcher.ReadsAhead]
 
 	inOrder int // so many pieces from the start were found good
 }
@@ -73,7 +74,7 @@ func (r *round) stageCopy(ctx context.Context, rc *recall, c *container.Copy) er
 	r.releaser.staging.Store(rc.Ino, nil)
 	defer r.releaser.staging.Delete(rc.Ino)
 	p := &pieceRecall{Recaller: r.Recaller, options: r.options, file: rc, from: r.from, copy: c, table: table,
-		sums: inode.NewSums(rc.File)}
+		sums: inode.NewSums(rc.File), hasRanges: r.destinations.Traits(c.Destination).HasRanges}
 	defer func() { rc.last.isPartial = p.inOrder < table.Len() }()
 	if r.followsWaiters {
 		return p.followWaiters(ctx)
@@ -131,22 +132,28 @@ func (p *pieceRecall) follow(s *stretch, i int) {
 
 // followWaiters stages the pieces that applications wait for, in turns, and those that follow in
 // the same request. Above the low watermark it leaves these in the request until an application
-// waits for them, unless that would stop a tape.
+// waits for them, unless that would stop a tape, or they are fetched already.
 func (p *pieceRecall) followWaiters(ctx context.Context) error {
 	var s stretch
 	isSlow := p.isSlow(ctx)
 	wantsRest := isSlow
+	takesAll := isSlow || p.hasRanges
 	for idle := time.Now(); ctx.Err() == nil; {
 		i, isWaitedFor, err := p.nextWaiter(s.next, s.window == 0)
 		if err != nil {
 			return err
 		}
 		room := int64(0)
-		if isWaitedFor {
+		if isWaitedFor && p.interrupts(s, i) {
+			if err := p.stageAside(ctx, i); err != nil {
+				return err
+			}
+			isWaitedFor = false
+		} else if isWaitedFor {
 			p.follow(&s, i)
 			wantsRest = wantsRest || p.behind(i) > 0
 			room = p.storedIn(s.next, s.end)
-		} else if s.next >= s.end || !isSlow && p.room.left(p.dir.Policy().Release.Low) < p.storedIn(s.next, s.next+1) {
+		} else if s.next >= s.end || !takesAll && p.lacksRoomFor(s.next) {
 			attrs, err := p.env.Volume.Peek(p.file.Ino)
 			if err != nil || attrs.Offline == 0 {
 				return err
@@ -179,6 +186,26 @@ func (p *pieceRecall) followWaiters(ctx context.Context) error {
 		p.queueRest()
 	}
 	return ctx.Err()
+}
+
+func (p *pieceRecall) lacksRoomFor(i int) bool {
+	return p.room.left(p.dir.Policy().Release.Low) < p.storedIn(i, i+1)
+}
+
+// interrupts reports whether a move to piece i would drop ranges that were fetched for a stretch.
+func (p *pieceRecall) interrupts(s stretch, i int) bool {
+	return p.from.ReadsAhead() && s.next < s.end && i != s.next
+}
+
+// stageAside stages piece i with a request of its own, and leaves the open one as it is.
+func (p *pieceRecall) stageAside(ctx context.Context, i int) error {
+	open := p.from
+	p.from = open.Beside()
+	defer func() {
+		p.from.Close()
+		p.from = open
+	}()
+	return p.stagePiece(ctx, i, i+1, p.storedIn(i, i+1))
 }
 
 // storedIn returns the bytes of the pieces from first up to, and without, end.
@@ -233,6 +260,23 @@ func (p *pieceRecall) nextOffline(i, end int) (int, error) {
 	return p.table.At(m[0].Off), err
 }
 
+// endOfOffline lowers the end of a request for piece i to the first piece after it that is not
+// needed, since the request would fetch that piece ahead. It looks no further than any request
+// reads ahead, and otherwise keeps the end.
+func (p *pieceRecall) endOfOffline(i, end int) (int, error) {
+	horizon := min(end, p.table.Len(), i+2+p.destinations.Streams(p.copy.Destination))
+	if i+1 >= horizon {
+		return end, nil
+	}
+	m, err := p.offlineIn(layout.Range{Off: p.table.Span(i + 1).Off, End: p.table.Span(horizon - 1).End}, math.MaxInt)
+	for next := i + 1; next < horizon && err == nil; next++ {
+		if len(m.Within(p.table.Span(next))) == 0 {
+			return next, nil
+		}
+	}
+	return end, err
+}
+
 // stagePiece stages what is offline in the span of piece i. end is for
 // [destination.Fetcher.ReadPiece]. If the volume is full, it releases up to about room bytes.
 func (p *pieceRecall) stagePiece(ctx context.Context, i, end int, room int64) error {
@@ -248,6 +292,11 @@ func (p *pieceRecall) stagePiece(ctx context.Context, i, end int, room int64) er
 	}
 	if len(wanted) == 0 {
 		return nil
+	}
+	if p.hasRanges {
+		if end, err = p.endOfOffline(i, end); err != nil {
+			return err
+		}
 	}
 	b, err := p.from.ReadPiece(ctx, p.copy, p.table, i, end)
 	if destination.IsLost(err) && !errors.Is(err, unix.ENOENT) {

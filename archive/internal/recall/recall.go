@@ -33,9 +33,8 @@ import (
 )
 
 const (
-	waiterPoll  = 50 * time.Millisecond
-	recallSlots = 8 // objects of a destination that are read at once for waiting programs
-	spareSlots  = 8 // further ones, each for an owner of files that has no other
+	waiterPoll = 50 * time.Millisecond
+	spareSlots = 8 // slots beyond the streams, each for an owner of files that has no other
 )
 
 // Recaller stages files for one worker.
@@ -55,7 +54,7 @@ type Recaller struct {
 	freed   atomic.Int64 // how often that has succeeded
 
 	mu    sync.Mutex
-	slots map[string]*syncs.FairSlots // keyed by destination; guarded by mu
+	slots map[slotsKey]*syncs.FairSlots // guarded by mu
 
 	active  sync.Map // inodes that are recalled for waiters
 	marking sync.Map // inodes whose marks wait for the kernel's lock
@@ -67,7 +66,7 @@ func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.
 	return &Recaller{
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
 		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e),
-		room: newSpaceLedger(e), neighbours: newNeighbours(), slots: make(map[string]*syncs.FairSlots),
+		room: newSpaceLedger(e), neighbours: newNeighbours(), slots: make(map[slotsKey]*syncs.FairSlots),
 		fetches: newFetches(), freeing: env.NewLock(1),
 	}
 }
@@ -131,13 +130,21 @@ func (r *Recaller) byObject(files []*inode.File) map[destination.Place][]*inode.
 	return groups
 }
 
+// slotsKey is a destination, and how many of its objects the policy lets be recalled at once.
+type slotsKey struct {
+	destination string
+	width       int
+}
+
+// slotsOf returns the slots of the recalls from a destination that applications wait for.
 func (r *Recaller) slotsOf(name string) *syncs.FairSlots {
+	key := slotsKey{name, r.destinations.Recalls(name)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.slots[name] == nil {
-		r.slots[name] = syncs.NewFairSlots(recallSlots, spareSlots)
+	if r.slots[key] == nil {
+		r.slots[key] = syncs.NewFairSlots(key.width, spareSlots)
 	}
-	return r.slots[name]
+	return r.slots[key]
 }
 
 // options say how files are recalled.

@@ -44,9 +44,12 @@ func (b Batch) Cold(ctx context.Context, destinations *destination.Set) int {
 	var unreachable sync.Map // destinations
 	var n atomic.Int64
 	var wg sync.WaitGroup
-	slots := env.NewLock(recallSlots)
+	slots := make(map[string]env.Lock) // keyed by destination
 	for at := range b {
-		release := slots.Acquire()
+		if slots[at.Destination] == nil {
+			slots[at.Destination] = env.NewLock(destinations.Recalls(at.Destination))
+		}
+		release := slots[at.Destination].Acquire()
 		wg.Go(func() {
 			defer release()
 			if _, is := unreachable.Load(at.Destination); is {

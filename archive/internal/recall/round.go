@@ -26,6 +26,8 @@ func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done
 	from := r.destinations.NewFetcher()
 	defer from.Close()
 	from.LeavesCold = true // another copy may be readable without a fetch, see cold.go
+	from.SharesRanges = true
+	from.IsUrgent = o.followsWaiters
 	from.Pace = func(n int) error {
 		r.env.Progress(int64(n))
 		return o.pace(n)

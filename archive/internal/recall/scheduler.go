@@ -64,8 +64,8 @@ func (r *Recaller) RecallDue(ctx context.Context, from string) error {
 
 func (r *Recaller) newScheduler(from string) *scheduler {
 	return &scheduler{
-		Recaller: r, streams: syncs.NewFairSlots(recallSlots, 0), events: make(chan func()), from: from,
-		onPoll: func() {}, askers: make(map[string]*asker), lanes: make(map[lane]bool),
+		Recaller: r, streams: syncs.NewFairSlots(r.destinations.Recalls(from), 0), events: make(chan func()),
+		from: from, onPoll: func() {}, askers: make(map[string]*asker), lanes: make(map[lane]bool),
 		speed: &speed{began: time.Now()},
 	}
 }

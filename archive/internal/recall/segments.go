@@ -35,7 +35,7 @@ func (p *pieceRecall) stageSegments(ctx context.Context, size int64) (lost error
 		return p.from.Pace(n)
 	}
 	var failure atomic.Pointer[error]
-	env.Parallel(shares, func(_ int, s *segmentShare) {
+	env.SideBySide(p.destinations.Objects(p.copy.Destination), shares, func(_ int, s *segmentShare) {
 		if failure.Load() != nil {
 			return
 		}
@@ -63,10 +63,9 @@ func (p *pieceRecall) stageSegments(ctx context.Context, size int64) (lost error
 
 func (p *pieceRecall) stageShare(ctx context.Context, s *segmentShare, pace func(int) error) {
 	own := pieceRecall{Recaller: p.Recaller, options: p.options, file: &recall{File: p.file.File},
-		from: p.from.Destinations().NewFetcher(), copy: p.copy, table: p.table, inOrder: s.first,
-		sums: inode.NewSums(p.file.File)}
+		from: p.from.Beside(), copy: p.copy, table: p.table, inOrder: s.first,
+		sums: inode.NewSums(p.file.File), hasRanges: p.hasRanges}
 	defer own.from.Close()
-	own.from.LeavesCold = true
 	own.from.Pace = pace
 	s.err = own.stageRange(ctx, s.first, s.end, s.end)
 	s.last, s.isCompared = own.file.last, own.inOrder == s.end

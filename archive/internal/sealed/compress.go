@@ -3,12 +3,15 @@
 package sealed
 
 import (
+	"context"
 	"encoding/binary"
 	"io"
-	"slices"
+	"sync"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/klauspost/compress/zstd"
+
+	"scoutfs/archive/internal/pipeline"
 )
 
 // A compressed object has a label before each frame, and a table at its end. Both are skippable
@@ -25,23 +28,37 @@ const (
 
 var le = binary.LittleEndian
 
-// compressor returns the compressed form of what it reads.
-type compressor struct {
-	body      io.Reader
-	encoder   *zstd.Encoder
-	frameSize int
+type compressorsKey struct{}
 
-	in, out []byte
-	data    []byte // the part of out that was not returned yet
+// WithCompressors returns a context in which [Store.Put] compresses with these streams.
+func WithCompressors(ctx context.Context, s *pipeline.Streams) context.Context {
+	return context.WithValue(ctx, compressorsKey{}, s)
+}
+
+// compressor returns the compressed form of what it reads. It compresses several frames at once.
+type compressor struct {
+	ctx       context.Context
+	body      io.Reader
+	frameSize int
+	encoders  *sync.Pool
+	queue     *pipeline.Queue
+	bodyErr   error // io.EOF when the queue has the last frame
+
+	data    []byte // the bytes that were not returned yet
 	lengths []byte // the stored length of each frame, for the table
 	size    int64
 	err     error // follows data
 }
 
-func newCompressor(body io.Reader, frameSize int64) (*compressor, error) {
-	encoder, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(maxFrame),
-		zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithLowerEncoderMem(true))
-	return &compressor{body: body, encoder: encoder, frameSize: int(frameSize)}, err
+// newCompressor returns a compressor, whose queue the caller must close.
+func (s *Store) newCompressor(ctx context.Context, body io.Reader) *compressor {
+	streams, ok := ctx.Value(compressorsKey{}).(*pipeline.Streams)
+	if !ok {
+		streams = new(pipeline.Host).NewStreams(1, 0)
+	}
+	return &compressor{
+		ctx: ctx, body: body, frameSize: int(s.FrameSize), encoders: &s.encoders, queue: streams.NewQueue(),
+	}
 }
 
 func (c *compressor) Read(b []byte) (int, error) {
@@ -56,30 +73,56 @@ func (c *compressor) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// next compresses a frame. With the last one it adds the table, and returns io.EOF.
+// next waits for a frame. After the last one it adds the table, and returns io.EOF.
 func (c *compressor) next() (err error) {
-	for c.in = c.in[:0]; len(c.in) < c.frameSize && err == nil; { // a small object needs little memory
-		c.in = slices.Grow(c.in, min(max(3*len(c.in), 64<<10), c.frameSize-len(c.in)))
-		var n int
-		n, err = fill(c.body, c.in[len(c.in):min(cap(c.in), c.frameSize)])
-		c.in = c.in[:len(c.in)+n]
+	c.startFrames()
+	if c.bodyErr != nil && c.bodyErr != io.EOF {
+		return c.bodyErr
 	}
-	if err != nil && err != io.EOF {
-		return err
+	if c.queue.Len() == 0 {
+		c.data = c.appendTable(nil)
+		return io.EOF
 	}
-	if c.out = c.out[:0]; len(c.in) > 0 {
-		c.out = c.encoder.EncodeAll(c.in, append(c.out, make([]byte, labelSize)...))
-		stored := uint32(len(c.out) - labelSize)
-		for i, n := range []uint32{labelMagic, labelSize - 8, stored, uint32(len(c.in))} {
-			le.PutUint32(c.out[4*i:], n)
-		}
-		c.lengths, c.size = le.AppendUint32(c.lengths, stored), c.size+int64(len(c.in))
+	if c.data, err = c.queue.Next(); len(c.data) > 0 {
+		c.lengths = le.AppendUint32(c.lengths, uint32(len(c.data)-labelSize))
 	}
-	if err == io.EOF {
-		c.out = c.appendTable(c.out)
-	}
-	c.data = c.out
 	return err
+}
+
+// startFrames reads as many frames as the queue takes.
+func (c *compressor) startFrames() {
+	for c.bodyErr == nil {
+		// The buffer has the plain frame, and then room for one that does not shrink.
+		step := c.queue.Add(c.ctx, 2*c.frameSize+c.frameSize/128+labelSize)
+		if step == nil {
+			return
+		}
+		var n int
+		n, c.bodyErr = fill(c.body, step.Buffer[:c.frameSize])
+		c.size += int64(n)
+		step.Go(func() ([]byte, error) { return c.compressFrame(step.Buffer[:n], step.Buffer[c.frameSize:]) })
+	}
+}
+
+// compressFrame returns a frame with its label, in the memory of room. No bytes have no frame.
+func (c *compressor) compressFrame(plain, room []byte) (_ []byte, err error) {
+	if len(plain) == 0 {
+		return nil, nil
+	}
+	encoder, ok := c.encoders.Get().(*zstd.Encoder)
+	if !ok {
+		encoder, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(maxFrame),
+			zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithLowerEncoderMem(true))
+		if err != nil {
+			return nil, err
+		}
+	}
+	defer c.encoders.Put(encoder)
+	out := encoder.EncodeAll(plain, room[:labelSize])
+	for i, n := range []uint32{labelMagic, labelSize - 8, uint32(len(out) - labelSize), uint32(len(plain))} {
+		le.PutUint32(out[4*i:], n)
+	}
+	return out, nil
 }
 
 func (c *compressor) appendTable(b []byte) []byte {

@@ -15,6 +15,7 @@ import (
 	"io"
 	"iter"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -73,6 +74,8 @@ type Store struct {
 	ciphers *cache[string, cipher.AEAD]
 	tables  *cache[string, *table]
 	frames  *cache[frameID, []byte]
+
+	encoders sync.Pool // has a *zstd.Encoder for each frame that is compressed at a time
 }
 
 // New returns the plain view of raw.
@@ -139,10 +142,8 @@ func (s *Store) Put(ctx context.Context, key string, body io.Reader, size int64)
 	plain := &checkedBody{r: body, size: size}
 	body = plain
 	if s.Compresses(key) {
-		z, err := newCompressor(body, s.FrameSize)
-		if err != nil {
-			return err
-		}
+		z := s.newCompressor(ctx, body)
+		defer z.queue.Close()
 		if size >= 0 {
 			ctx = traits.WithSizeHint(ctx, size+size/128) // data that does not shrink grows by less
 		}

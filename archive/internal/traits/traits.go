@@ -27,6 +27,8 @@ type Traits struct {
 	Writers int
 	// WarmIndexes is set if objects are or become cold, so that their indexes need a readable copy.
 	WarmIndexes bool
+	// HasRanges is set if an object is read fastest with many requests at once.
+	HasRanges bool
 	// IsSlow is set if a read of an object may have to load or wind a medium.
 	IsSlow bool
 	// IsSerial is set for a single drive with an ordered medium, which parallel transfers would
@@ -38,6 +40,9 @@ type Traits struct {
 	// [Retainer].
 	Lock time.Duration
 }
+
+// HasDrives reports whether the store works with tapes, or may do so.
+func (t Traits) HasDrives() bool { return t.IsSlow || t.IsSerial || t.Writers > 0 }
 
 // Slack is how much longer than needed a store locks an object, so that few dumps extend a lock.
 func (t Traits) Slack() time.Duration { return t.Lock / 4 }

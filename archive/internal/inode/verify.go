@@ -1,0 +1,109 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package inode
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/sealed"
+)
+
+// Check is one of the copies of a file.
+type Check struct {
+	File *File
+	Copy *container.Copy
+}
+
+// Verify reads copies, several objects at a time, and records what it finds. pace is
+// [destination.Fetcher.Pace], and many goroutines may call it. The calls of done do not overlap.
+func (t *Table) Verify(ctx context.Context, set *destination.Set, list []Check, pace func(n int) error,
+	done func(Check, error)) {
+	slices.SortFunc(list, func(x, y Check) int { return destination.Compare(x.Copy, y.Copy) })
+	v := verification{Table: t, set: set, pace: pace, done: done, turn: env.NewLock(1)}
+	ctx = sealed.Fresh(ctx)
+	for len(list) > 0 && ctx.Err() == nil {
+		var objects [][]Check
+		name := list[0].Copy.Destination
+		for len(list) > 0 && list[0].Copy.Destination == name {
+			n := leadingObject(list)
+			objects = append(objects, list[:n])
+			list = list[n:]
+		}
+		v.verifyObjects(ctx, name, objects)
+	}
+}
+
+// leadingObject returns how many checks are in the same object as the first one.
+func leadingObject(list []Check) int {
+	at := destination.PlaceOf(list[0].Copy)
+	n := slices.IndexFunc(list, func(c Check) bool { return destination.PlaceOf(c.Copy) != at })
+	if n < 0 {
+		return len(list)
+	}
+	return n
+}
+
+// verification is one call of [Table.Verify].
+type verification struct {
+	*Table
+	set  *destination.Set
+	pace func(n int) error
+	done func(Check, error)
+	turn env.Lock // guards the files, since one may have copies in several objects
+}
+
+// verifyObjects verifies objects of one destination.
+func (v *verification) verifyObjects(ctx context.Context, name string, objects [][]Check) {
+	if len(objects) == 1 || !v.set.ReadsSideBySide(ctx, name) {
+		v.verify(ctx, slices.Concat(objects...))
+		return
+	}
+	env.SideBySide(v.set.Objects(name), objects, func(_ int, list []Check) { v.verify(ctx, list) })
+}
+
+// verify reads copies with one fetcher.
+func (v *verification) verify(ctx context.Context, list []Check) {
+	from := v.set.NewFetcher()
+	defer from.Close()
+	from.Pace = v.pace
+	for _, c := range list {
+		from.Announce(c.Copy)
+	}
+	for _, c := range list {
+		if ctx.Err() != nil {
+			return
+		}
+		err := from.CheckPieces(ctx, c.Copy)
+		hasBadTable := errors.Is(err, layout.ErrBadPieces)
+		if err == nil || hasBadTable {
+			_, err = from.Read(ctx, layout.Discard, c.Copy)
+		}
+		v.record(ctx, c, hasBadTable, err)
+	}
+}
+
+func (v *verification) record(ctx context.Context, c Check, hasBadTable bool, err error) {
+	defer v.turn.Acquire()()
+	if ctx.Err() != nil {
+		return
+	}
+	if hasBadTable {
+		v.env.Log.Warn("the checksums of a copy's pieces are damaged, so a recall reads it whole: "+
+			"check the destination",
+			"path", c.File.Path(), "destination", c.Copy.Destination, "object", c.Copy.Object)
+		c.Copy.Pieces = container.Span{}
+	}
+	v.set.CountVerification(c.Copy.Destination, err)
+	if destination.IsLost(err) {
+		v.MarkDamaged(c.File, c.Copy, err)
+	} else if err == nil {
+		err = v.MarkVerified(c.File, c.Copy)
+	}
+	v.done(c, err)
+}
