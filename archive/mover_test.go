@@ -58,6 +58,12 @@ func (g *gauge) wait() {
 	time.Sleep(time.Nanosecond) // all calls of a wave have left before the next one begins
 }
 
+func (g *gauge) isBusy() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.running > 0
+}
+
 func (g *gauge) expect(t *testing.T, what string, want waves) {
 	t.Helper()
 	g.mu.Lock()
@@ -72,6 +78,7 @@ type mover struct {
 	*simtest.Process
 	reads, puts, gets gauge
 	fetched           atomic.Int64 // the bytes that the gets have asked for
+	putsBesideGets    atomic.Int64
 }
 
 type slowStore struct {
@@ -100,6 +107,12 @@ func (s slowStore) Put(ctx context.Context, key string, body io.Reader, size int
 		return err
 	}
 	if hasData(key) && len(b) > 2*piece {
+		halfway := time.AfterFunc(s.puts.duration/2, func() {
+			if s.gets.isBusy() {
+				s.putsBesideGets.Add(1)
+			}
+		})
+		defer halfway.Stop()
 		s.puts.wait()
 	}
 	return s.Store.Put(ctx, key, bytes.NewReader(b), size)
@@ -233,15 +246,18 @@ func TestReadBackOverlapsWithUploads(t *testing.T) {
 	withBucket(t, func(t *testing.T, w *world) {
 		w.site.PieceSize = 0
 		w.EditPolicy(`size = "256M"`, `size = "8K"`)
-		w.run(runNow)
 		for i := range 8 {
-			w.Write(fmt.Sprint("f", i), contents("f", 2*piece))
+			w.Write(fmt.Sprint("f", i), nil)
+		}
+		w.run(runNow) // the next run writes no object for the directory
+		for i := range 8 {
+			w.Append(fmt.Sprint("f", i), contents("f", 2*piece))
 		}
 		m := w.mover(2)
-		m.gets.duration = 2 * m.puts.duration // the second wave is written during the first get
+		m.gets.duration = 2 * m.puts.duration
 		m.run(t, runNow)
-		if m.gets.seen.widest != 8+1 { // one object has the root directory
-			t.Errorf("%d objects are read back at once", m.gets.seen.widest)
+		if n := m.putsBesideGets.Load(); n != 4 {
+			t.Errorf("%d objects are written while others are read back", n)
 		}
 	})
 }
@@ -424,6 +440,11 @@ func TestMountedArchiveReadsAhead(t *testing.T) {
 			t.Fatalf("%d bytes: %v", len(got), err)
 		}
 		m.gets.expect(t, "a read", waves{1 + 7, 1 + 3, 4}) // the table, and then 1, 4 and 2 pieces
+		m.gets.seen = waves{}
+		if got, err := b.read(f); err != nil || !bytes.Equal(got, data) {
+			t.Fatalf("%d bytes: %v", len(got), err)
+		}
+		m.gets.expect(t, "the read after a whole file", waves{7, 2, 6})
 	})
 }
 

@@ -80,7 +80,9 @@ func (b *bucket) put(ctx context.Context, key string, body io.Reader, size int64
 	}
 	if now := time.Now().Unix(); now-b.swept.Load() >= int64(sweepTime/time.Second) {
 		b.swept.Store(now)
-		b.sweep(ctx)
+		var sweeping sync.WaitGroup
+		defer sweeping.Wait()
+		sweeping.Go(func() { b.sweep(ctx) })
 	}
 	retention, err := b.newRetention(ctx)
 	if err != nil {
@@ -230,6 +232,9 @@ func (u *s3Upload) sendParts(ctx context.Context, id *string, step *pipeline.Ste
 
 // nextStep waits until there is room for another part.
 func (u *s3Upload) nextStep(ctx context.Context) *pipeline.Step {
+	for u.queue.IsReady() { // its buffer is cheaper than a new one
+		_, _ = u.queue.Next()
+	}
 	for {
 		if step := u.queue.Add(ctx, int(u.part)); step != nil {
 			return step

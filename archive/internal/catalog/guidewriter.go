@@ -33,6 +33,9 @@ const maxObjectTime = time.Hour
 // maxGuided is how many objects a guide takes, since their list is in memory.
 const maxGuided = 1 << 16
 
+// indexesAtOnce is how many indexes a guide fetches from a bucket at once. They are in memory.
+const indexesAtOnce = 4
+
 // guideWriter collects the records of a guide.
 type guideWriter struct {
 	guideHeader
@@ -88,22 +91,8 @@ func WriteGuide(ctx context.Context, e *env.Env, own Branch, name string, store 
 		return err
 	}
 	w.addOrphans(missingRecord)
-	start := time.Now()
-	for _, id := range slices.Backward(tl.newestUnguided()) {
-		if time.Since(start) > maxObjectTime {
-			break
-		}
-		// A search reports an object that cannot be read.
-		err := w.addObject(ctx, tl, store, tl.info(destination.Place{Destination: name, Object: id}))
-		if err := env.First(tl.Err(), ctx.Err()); err != nil {
-			return err
-		}
-		if isStalled(err) {
-			return err
-		}
-		if err == nil {
-			w.objects = append(w.objects, id)
-		}
+	if err := w.addObjects(ctx, tl, name, store); err != nil {
+		return err
 	}
 	out, end := store.Create(ctx, destination.GuidesPrefix+sum.ID, -1)
 	if err := end(env.First(w.writeTo(out), tl.Err(), covered.Err())); err != nil {
@@ -157,32 +146,76 @@ func (w *guideWriter) addDump(ctx context.Context, tl *Timeline, store destinati
 
 var errIsChecked = errors.New("the index is right")
 
-func (w *guideWriter) addObject(ctx context.Context, tl *Timeline, store destination.Store, o objects.Info) error {
-	o, err := store.Measure(ctx, o)
+// addObjects adds the objects that no guide has, from the newest on.
+func (w *guideWriter) addObjects(ctx context.Context, tl *Timeline, name string, store destination.Store) error {
+	start, ids, atOnce := time.Now(), tl.newestUnguided(), 1
+	slices.Reverse(ids)
+	if store.TakesManyRequests() {
+		atOnce = indexesAtOnce
+	}
+	for group := range slices.Chunk(ids, atOnce) {
+		if time.Since(start) > maxObjectTime {
+			break
+		}
+		indexes := make([]rawIndex, len(group))
+		for i, id := range group {
+			indexes[i].object = tl.info(destination.Place{Destination: name, Object: id})
+		}
+		env.SideBySide(atOnce, group, func(i int, _ string) { indexes[i].read(ctx, store) })
+		for i, id := range group {
+			// A search reports an object that cannot be read.
+			err := w.addObject(tl, &indexes[i])
+			if err := env.First(tl.Err(), ctx.Err()); err != nil {
+				return err
+			}
+			if isStalled(err) {
+				return err
+			}
+			if err == nil {
+				w.objects = append(w.objects, id)
+			}
+		}
+	}
+	return nil
+}
+
+// rawIndex is the index of an object, with a right checksum unless there is an error.
+type rawIndex struct {
+	object     objects.Info
+	lines      []byte // nil if it has no entry
+	offset     int64
+	generation uint64
+	err        error
+}
+
+func (x *rawIndex) read(ctx context.Context, store destination.Store) {
+	o, err := store.Measure(ctx, x.object)
 	if err != nil {
-		return err
+		x.err = err
+		return
 	}
 	// The last read of ReadIndex is the index, and it checks that before it decodes an entry.
-	var index []byte
-	var offset int64
+	var last []byte
 	err = container.ReadIndex(o.Size, func(off, n int64) (_ []byte, err error) {
-		offset = off
-		if index, err = store.GetWarm(ctx, o, off, n); errors.Is(err, fs.ErrNotExist) && !o.Cold {
-			index, err = store.Get(ctx, o.Key, off, n)
+		x.offset = off
+		if last, err = store.GetWarm(ctx, o, off, n); errors.Is(err, fs.ErrNotExist) && !o.Cold {
+			last, err = store.Get(ctx, o.Key, off, n)
 		}
-		return index, err
+		return last, err
 	}, func(fsid uint64, _ *container.Entry) error {
-		if !tl.hasGeneration(fsid) {
-			index = nil
-		}
+		x.lines = last
+		x.generation = fsid
 		return errIsChecked
 	})
-	if err != errIsChecked {
-		return err
+	x.err = env.Ignore(err, errIsChecked)
+}
+
+func (w *guideWriter) addObject(tl *Timeline, x *rawIndex) (err error) {
+	if x.lines == nil || !tl.hasGeneration(x.generation) {
+		return x.err
 	}
-	if err = nil; len(index) > 0 {
-		w.First, w.lastDir = destination.ObjectID(o.Key), 0
-	}
+	o, index, offset := x.object, x.lines, x.offset
+	w.First, w.lastDir = destination.ObjectID(o.Key), 0
 	for len(index) > 0 {
 		size := 0
 		for line := range bytes.Lines(index) {

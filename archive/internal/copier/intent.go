@@ -166,22 +166,30 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 	if traits.TrustsUploads && traits.WarmIndexes {
 		readIndex = s.ReadIndex
 	}
-	// The first entry comes after the checksum of all was compared.
-	if traits.WarmIndexes || !traits.TrustsUploads {
-		err = readIndex(ctx, info, func(uint64, *container.Entry) error { return fs.SkipAll })
-	}
-	if env.Ignore(err, fs.SkipAll) != nil {
-		return err
+	checkIndex := func() error {
+		if traits.TrustsUploads && !traits.WarmIndexes {
+			return nil
+		}
+		// The first entry comes after the checksum of all was compared.
+		return env.Ignore(readIndex(ctx, info, func(uint64, *container.Entry) error { return fs.SkipAll }), fs.SkipAll)
 	}
 	items = slices.DeleteFunc(slices.Clone(items), func(it *item) bool { return it.err != nil || it.copy == nil })
-	if layout.SetOf(at.Object) != "" && traits.TrustsUploads {
+	if !traits.TrustsUploads {
+		return s.Both(checkIndex, func() error { return c.readCopies(ctx, at, items) })
+	}
+	if err := checkIndex(); err != nil {
+		return err
+	}
+	if layout.SetOf(at.Object) != "" {
 		if info, err = s.StatData(ctx, at.Object); err != nil {
 			return err
 		}
 	}
-	if traits.TrustsUploads {
-		return c.trust(s, info, items)
-	}
+	return c.trust(s, info, items)
+}
+
+// readCopies verifies the copies in a new object.
+func (c *Copier) readCopies(ctx context.Context, at destination.Place, items []*item) error {
 	from := c.destinations.NewFetcher()
 	defer from.Close()
 	for _, it := range items {

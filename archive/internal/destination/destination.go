@@ -255,14 +255,22 @@ func (set *Set) Own(ctx context.Context, name string) (Store, error) {
 
 // OwnIf is [Set.Own] for a caller that makes its own [Audit], and concludes it.
 func (set *Set) OwnIf(ctx context.Context, name string, audit func(Store) error) (Store, error) {
-	s, err := set.marked(ctx, name)
+	s, err := set.Store(ctx, name)
 	if err != nil {
 		return s, err
 	}
-	if err := CheckOutside(set.env, s.String()); err != nil {
-		return s, err
-	}
-	o, nr, ring, err := set.ownerAndKeys(ctx, s)
+	var o Owner
+	var nr int
+	var ring *sealed.Ring
+	err = s.Both(func() error {
+		if _, err := set.marked(ctx, name); err != nil {
+			return err
+		}
+		return CheckOutside(set.env, s.String())
+	}, func() (err error) {
+		o, nr, ring, err = set.ownerAndKeys(ctx, s)
+		return err
+	})
 	if err == nil {
 		err = set.checkOwner(name, s, o)
 	}

@@ -97,7 +97,6 @@ type Fetcher struct {
 	object   *reading     // nil before the first ranges
 	done     func()
 	buf      []byte
-	piece    []byte
 	tables   tableCache
 }
 
@@ -194,8 +193,8 @@ func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (l
 	sum := NewSum(c)
 	for _, r := range m {
 		for off := r.Off; off < r.End; {
-			piece := f.buffer(r.End - off)
-			if err := f.fill(ctx, piece); err != nil {
+			piece, err := f.next(ctx, min(r.End-off, pieceSize))
+			if err != nil {
 				return nil, err
 			}
 			if _, err := layout.Tee(sum, w).WriteAt(piece, off); err != nil {
@@ -257,7 +256,7 @@ func (f *Fetcher) seekTo(ctx context.Context, at Place, r layout.Range, until, g
 	if f.body != nil && f.at == at && f.continuesTo(r, until, gap) {
 		var err error
 		for err == nil && f.pos < r.Off {
-			err = f.fill(ctx, f.buffer(r.Off-f.pos))
+			_, err = f.next(ctx, min(r.Off-f.pos, pieceSize))
 		}
 		if !IsLost(err) || f.errs[at] != nil { // otherwise the damage is before this copy
 			return err
@@ -311,22 +310,40 @@ func (f *Fetcher) open(ctx context.Context) error {
 	return err
 }
 
-func (f *Fetcher) buffer(n int64) []byte {
-	if n = min(n, pieceSize); int64(len(f.buf)) < n {
-		f.buf = make([]byte, min(2*n, pieceSize))
+// next returns the next n bytes of the object, which are valid until the fetcher is used again.
+func (f *Fetcher) next(ctx context.Context, n int64) ([]byte, error) {
+	if f.ranges != nil {
+		if b := f.ranges.view(n); b != nil {
+			f.pos += n
+			return b, f.pace(len(b))
+		}
 	}
-	return f.buf[:n]
+	if int64(len(f.buf)) < n {
+		f.buf = make([]byte, max(n, min(2*n, pieceSize)))
+	}
+	return f.buf[:n], f.fill(ctx, f.buf[:n])
+}
+
+// pace calls Pace, which takes at most pieceSize at a time.
+func (f *Fetcher) pace(n int) error {
+	if f.Pace == nil {
+		return nil
+	}
+	for ; n > pieceSize; n -= pieceSize {
+		if err := f.Pace(pieceSize); err != nil {
+			return err
+		}
+	}
+	return f.Pace(n)
 }
 
 // fill reads the next bytes of the object.
 func (f *Fetcher) fill(ctx context.Context, b []byte) error {
 	for len(b) > 0 {
-		n, err := f.body.Read(b)
+		n, err := f.body.Read(b[:min(len(b), pieceSize)])
 		b, f.pos = b[n:], f.pos+int64(n)
-		if f.Pace != nil {
-			if err := f.Pace(n); err != nil {
-				return err
-			}
+		if err := f.pace(n); err != nil {
+			return err
 		}
 		switch open, isOpen := err.(openError); {
 		case err == nil || len(b) == 0:

@@ -107,11 +107,11 @@ func (f *Fetcher) ReadPiece(ctx context.Context, c *container.Copy, t *layout.Pi
 	if end > t.Len() {
 		until, gap = max(until, f.endOfRun(c)), maxGap
 	}
-	if int64(len(f.piece)) < r.End-r.Off {
-		f.piece = make([]byte, r.End-r.Off)
+	if err := f.seekTo(ctx, at, layout.Range{Off: c.Offset + r.Off, End: c.Offset + r.End}, until, gap); err != nil {
+		return nil, err
 	}
-	b := f.piece[:r.End-r.Off]
-	if err := f.readRange(ctx, at, c.Offset+r.Off, b, until, gap); err != nil {
+	b, err := f.next(ctx, r.End-r.Off)
+	if err != nil {
 		return nil, err
 	}
 	f.set.Get(c.Destination).Reads.Note(nil)
@@ -137,12 +137,5 @@ func (f *Fetcher) readRange(ctx context.Context, at Place, off int64, b []byte, 
 	if err := f.seekTo(ctx, at, layout.Range{Off: off, End: off + int64(len(b))}, until, gap); err != nil {
 		return err
 	}
-	for len(b) > 0 {
-		n := min(len(b), pieceSize) // the most that Pace takes
-		if err := f.fill(ctx, b[:n]); err != nil {
-			return err
-		}
-		b = b[n:]
-	}
-	return nil
+	return f.fill(ctx, b)
 }

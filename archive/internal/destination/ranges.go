@@ -133,24 +133,43 @@ func (r *rangeReader) fetch(b []byte, off int64, isFirst bool, answered chan str
 	return n, err
 }
 
-// Read implements [io.Reader]. The failure of a range comes after all bytes that precede it.
-func (r *rangeReader) Read(b []byte) (int, error) {
+// advance makes the next range the present one, if that is used up.
+func (r *rangeReader) advance() error {
 	for len(r.data) == 0 {
 		if r.err != nil {
-			return 0, r.err
+			return r.err
 		}
 		r.flights.remove(r.current)
 		r.request()
 		if r.queue.Len() == 0 {
-			return 0, io.EOF
+			return io.EOF
 		}
 		r.current = r.mine[0]
 		r.mine = r.mine[1:]
 		r.data, r.err = r.queue.Next()
 	}
+	return nil
+}
+
+// Read implements [io.Reader]. The failure of a range comes after all bytes that precede it.
+func (r *rangeReader) Read(b []byte) (int, error) {
+	if err := r.advance(); err != nil {
+		return 0, err
+	}
 	n := copy(b, r.data)
 	r.data = r.data[n:]
 	return n, nil
+}
+
+// view reads the next n bytes without copying them, if one range has them all. It otherwise returns
+// nil. The bytes are valid until the next call.
+func (r *rangeReader) view(n int64) []byte {
+	if r.advance() != nil || int64(len(r.data)) < n {
+		return nil
+	}
+	b := r.data[:n:n]
+	r.data = r.data[n:]
+	return b
 }
 
 func (r *rangeReader) close() {

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/source"
 )
@@ -97,4 +98,23 @@ func (set *Set) streamsFor(name string, kind traffic) *pipeline.Streams {
 		set.streams[key] = set.host.NewStreams(width, budget)
 	}
 	return set.streams[key]
+}
+
+// Both runs two steps that only read from the store, and returns the first error. In a bucket they
+// share their waits. In other stores the second step follows if the first one has succeeded.
+func (s Store) Both(first, second func() error) error {
+	if !s.TakesManyRequests() {
+		if err := first(); err != nil {
+			return err
+		}
+		return second()
+	}
+	secondErr := make(chan error)
+	go func() { secondErr <- second() }()
+	return env.First(first(), <-secondErr)
+}
+
+// TakesManyRequests reports whether small requests to the store should overlap.
+func (s Store) TakesManyRequests() bool {
+	return s.Traits().HasRanges && (s.streams == nil || s.streams(uploads).Width() > 1)
 }

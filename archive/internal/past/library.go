@@ -51,6 +51,9 @@ type Library struct {
 	data   atomic.Pointer[destination.Set]
 	absent atomic.Pointer[error] // why data lacks a destination; the error is nil if it has all
 	blocks blockCache
+	// readsWholeFiles says that the last file with pieces was read to its end, so that the next one
+	// is fetched ahead from its start.
+	readsWholeFiles atomic.Bool
 
 	turn    env.Lock // guards the following fields
 	session *session // nil until it is needed

@@ -234,7 +234,11 @@ func (r *Reader) readAhead(like *destination.Fetcher, c *container.Copy, table *
 		r.ahead.expiry.Reset(aheadTime)
 	} else {
 		r.dropAhead()
-		r.ahead = &ahead{from: like.Beside(), copy: c, window: 1, expiry: time.AfterFunc(aheadTime, func() {
+		window := 1
+		if off == 0 && r.library.readsWholeFiles.Swap(false) {
+			window = windowGrowth * windowGrowth
+		}
+		r.ahead = &ahead{from: like.Beside(), copy: c, window: window, expiry: time.AfterFunc(aheadTime, func() {
 			defer r.turn.Acquire()()
 			r.dropAhead()
 		})}
@@ -242,11 +246,13 @@ func (r *Reader) readAhead(like *destination.Fetcher, c *container.Copy, table *
 	b, err := r.ahead.from.ReadPiece(r.library.ctx, c, table, i, min(i+r.ahead.window, table.Len()))
 	if err != nil {
 		r.dropAhead()
-		r.part = part{} // its bytes were those of the fetcher
-		if readsOn {    // the failure may be a minute old
+		if readsOn { // the failure may be a minute old
 			return r.readAhead(like, c, table, off)
 		}
 		return err
+	}
+	if readsOn && i == table.Len()-1 {
+		r.library.readsWholeFiles.Store(true)
 	}
 	r.usePieces(c, table, table.Span(i), table.Data(i), b)
 	return nil
@@ -257,6 +263,7 @@ func (r *Reader) dropAhead() {
 		r.ahead.expiry.Stop()
 		r.ahead.from.Close()
 		r.ahead = nil
+		r.part = part{} // its bytes may be those of the fetcher
 	}
 }
 

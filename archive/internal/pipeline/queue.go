@@ -94,6 +94,19 @@ type Step struct {
 // Len returns how many steps [Queue.Next] has not returned yet.
 func (q *Queue) Len() int { return len(q.steps) }
 
+// IsReady reports whether [Queue.Next] has a result at once.
+func (q *Queue) IsReady() bool {
+	if len(q.steps) == 0 {
+		return false
+	}
+	select {
+	case <-q.steps[0].done:
+		return true
+	default:
+		return false
+	}
+}
+
 // Add adds a step with a buffer of a size, for which the caller must call [Step.Go] or
 // [Step.Finish]. It returns nil if the transfer cannot work further ahead, but never for an empty
 // queue.
