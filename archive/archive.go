@@ -135,7 +135,9 @@ func Open(path string, o Options) (*Archive, error) {
 	return a, nil
 }
 
-func open(e *env.Env) (*Archive, error) {
+func open(e *env.Env) (*Archive, error) { return openWith(e, (*state.Dir).LoadPolicy) }
+
+func openWith(e *env.Env, loadPolicy func(*state.Dir) error) (*Archive, error) {
 	a, err := newArchive(e)
 	if err != nil {
 		return nil, err
@@ -143,7 +145,7 @@ func open(e *env.Env) (*Archive, error) {
 	if a.dir.ID == "" {
 		err = whyNoArchive(e)
 	} else {
-		err = a.dir.LoadPolicy()
+		err = loadPolicy(a.dir)
 	}
 	if err == nil && e.Keys != nil {
 		err = a.checkNamedKeys()

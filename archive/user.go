@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/state"
+	"scoutfs/format"
 	"scoutfs/internal/client/users"
 )
 
@@ -31,6 +32,7 @@ type User struct {
 	conn      net.Conn
 	replies   *json.Decoder
 	challenge string
+	unchecked int64 // the sum of [Preview.Unchecked] in the replies to a dry run
 }
 
 // OpenAsUser connects to the agent of the mount that has the path.
@@ -97,14 +99,15 @@ func (u *User) call(ctx context.Context, q *userRequest) (r userReply, err error
 func (u *User) send(ctx context.Context, op string, files []users.File, report *Report,
 	fn func(users.File, *FileStatus) error) error {
 	q, failure := &userRequest{Op: op}, "cannot release a file"
-	if op != opRelease {
+	needsProofs := op != opRelease && op != opPreview
+	if needsProofs {
 		failure = "cannot read a file"
 	}
 	var sent []users.File
 	for _, f := range files {
 		var proof string
 		var err error
-		if op != opRelease {
+		if needsProofs {
 			proof, err = u.host.Prove(f, u.challenge)
 		}
 		if err == nil {
@@ -119,6 +122,7 @@ func (u *User) send(ctx context.Context, op string, files []users.File, report *
 	}
 	u.env.Add(report.counts(), env.Report(r.Report))
 	u.env.Progress(r.Report.Bytes)
+	u.unchecked += r.Unchecked
 	for _, f := range sent {
 		if why, ok := r.Failures[f.Ino]; ok {
 			u.env.Fail(report.counts(), failure, f.Path, errors.New(why))
@@ -136,9 +140,18 @@ func (u *User) send(ctx context.Context, op string, files []users.File, report *
 // walk is send for the files at and below the paths.
 func (u *User) walk(ctx context.Context, op string, paths []string, r *Report,
 	fn func(users.File, *FileStatus) error) error {
+	// A file that is below several of the paths is still online when a dry run meets it again.
+	counted := make(map[format.Ino]bool)
+	mayRepeat := op == opPreview && len(paths) > 1
 	var batch []users.File
 	failed := func(path string, err error) { u.env.Fail(r.counts(), "cannot read a file", path, err) }
 	err := u.host.Walk(ctx, paths, failed, func(f users.File) (err error) {
+		if counted[f.Ino] {
+			return nil
+		}
+		if mayRepeat {
+			counted[f.Ino] = true
+		}
 		if batch = append(batch, f); len(batch) == userBatch {
 			err, batch = u.send(ctx, op, batch, r, fn), nil
 		}
@@ -161,6 +174,15 @@ func (u *User) Release(ctx context.Context, paths []string) (r Report, _ error) 
 	err := u.walk(ctx, opRelease, paths, &r, nil)
 	r.Time = u.env.Now()
 	return r, err
+}
+
+// PreviewRelease is [DryRun.Release] for the files of the user.
+func (u *User) PreviewRelease(ctx context.Context, paths []string) (p Preview, _ error) {
+	u.unchecked = 0
+	err := u.walk(ctx, opPreview, paths, &p.Report, nil)
+	p.Time = u.env.Now()
+	p.Unchecked = u.unchecked
+	return p, err
 }
 
 // PlanStage finds the released files that the user may read. Call it once for a connection.

@@ -42,6 +42,8 @@ const (
 	opLeft    = "left"
 	opCancel  = "cancel"
 	opRelease = "release"
+	// A dry run is an operation of its own, since an older agent would ignore a field and release.
+	opPreview = "preview-release"
 )
 
 var errAgentLost = errors.New("the archive agent cannot use its state directory: tell the administrator")
@@ -67,6 +69,7 @@ type userReply struct {
 	Failures  map[format.Ino]string      `json:",omitempty"`
 	Plan      Plan                       `json:",omitzero"`
 	Report    Report                     `json:",omitzero"`
+	Unchecked int64                      `json:",omitempty"` // see [Preview]
 	Backoff   time.Duration              `json:",omitempty"` // see [state.Queue.Backoff]
 }
 
@@ -190,7 +193,7 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 	case opCancel:
 		defer u.forgetPositions()
 		r.Report, err = reported(recall.CancelOf(u.env, u.queue, u.inodes, u.uid, q.Request))
-	case opRelease:
+	case opRelease, opPreview:
 		return u.release(ctx, q, r)
 	default:
 		return fmt.Errorf("the archive agent is too old for this command: ask the administrator to restart it: %w",
@@ -307,15 +310,22 @@ func (u *userSession) submit(ctx context.Context) (request string, _ error) {
 	return request, u.env.Volume.Commit()
 }
 
-func (u *userSession) release(ctx context.Context, q *userRequest, r *userReply) error {
+func (u *userSession) release(ctx context.Context, q *userRequest, r *userReply) (err error) {
 	var inos []format.Ino
 	for _, f := range q.Files {
 		inos = append(inos, f.Ino)
 	}
-	report, failures, err := u.releaser.ReleaseOf(ctx, u.uid, inos)
+	var result env.Preview
+	var failures map[format.Ino]error
+	if q.Op == opPreview {
+		result, failures = u.releaser.PreviewOf(ctx, u.uid, inos)
+	} else {
+		result.Report, failures, err = u.releaser.ReleaseOf(ctx, u.uid, inos)
+	}
 	for ino, err := range failures {
 		r.Failures[ino] = err.Error()
 	}
-	r.Report = Report(report)
+	r.Report = Report(result.Report)
+	r.Unchecked = result.Unchecked
 	return err
 }

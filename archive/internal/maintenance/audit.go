@@ -26,7 +26,7 @@ func (m *Tasks) ownAudited(
 		if a, err = m.destinations.Audit(ctx, name, s, destination.Whole, space); err != nil {
 			return err
 		}
-		if err := m.judgeUnannouncedDumps(ctx, s, a); err != nil {
+		if err := m.judgeUnannouncedDumps(ctx, s, a, a.Put); err != nil {
 			return err
 		}
 		return a.Conclude(s)
@@ -37,9 +37,11 @@ func (m *Tasks) ownAudited(
 	return s, a, env.First(a.Rebuild(), a.NoteLosses(func() error { return ForgetDump(m.dir, name) }))
 }
 
-// judgeUnannouncedDumps gives these dumps their records. One that is ahead of the volume is a
-// stranger, whichever release has written it.
-func (m *Tasks) judgeUnannouncedDumps(ctx context.Context, s destination.Store, a *destination.Audit) error {
+// judgeUnannouncedDumps passes the records of these dumps to put. One that is ahead of the volume
+// is a stranger, whichever release has written it.
+func (m *Tasks) judgeUnannouncedDumps(
+	ctx context.Context, s destination.Store, a *destination.Audit, put func(id string, _ destination.Record) error,
+) error {
 	for id := range env.Filter(slices.Values(a.Dumps), a.Unannounced.Has) {
 		sum, err := catalog.ReadHead(ctx, s, id)
 		if env.Is(err, unix.EIO, unix.ENOENT, objects.ErrCold) { // it misleads no restore
@@ -55,7 +57,7 @@ func (m *Tasks) judgeUnannouncedDumps(ctx context.Context, s destination.Store, 
 			record.Standing = destination.Stranger
 			a.Strangers.Put(id, destination.SummaryKey(id))
 		}
-		if err := a.Put(id, record); err != nil {
+		if err := put(id, record); err != nil {
 			return err
 		}
 	}

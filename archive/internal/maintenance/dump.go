@@ -57,6 +57,11 @@ func (m *Tasks) list(ctx context.Context, t *target) (err error) {
 	if err != nil {
 		return err
 	}
+	return m.findCovered(t)
+}
+
+// findCovered takes the objects that have an intent out of the listing of a target.
+func (m *Tasks) findCovered(t *target) error {
 	intents, err := copier.Unrecorded(m.dir)
 	if err != nil {
 		return err
@@ -115,6 +120,14 @@ func (s *survey) add(f *inode.File, wanted []policy.Copy) {
 	}
 }
 
+// miss notes a range of inodes that the walk could not read.
+func (s *survey) miss(first, last format.Ino) {
+	if len(s.Unreadable) == maxUnreadable {
+		first = s.Unreadable[maxUnreadable-1].Last
+	}
+	s.AddUnreadable(first, last)
+}
+
 // neededSize returns the size that the data of an object must have for a copy. It is 0 if the copy
 // has to be replaced anyway.
 func neededSize(f *inode.File, c *container.Copy) int64 {
@@ -164,6 +177,20 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 	if err := m.worker.CatchUp(ctx); err != nil {
 		return nil, err
 	}
+	s, err := m.newSurvey(targets)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range targets {
+		if err := t.audit.Announce(s.ID); err != nil {
+			return nil, err
+		}
+	}
+	return s, nil
+}
+
+// newSurvey is the part of [Tasks.begin] that changes nothing.
+func (m *Tasks) newSurvey(targets []*target) (*survey, error) {
 	seq, err := m.env.Volume.StableSeq()
 	if err != nil {
 		return nil, err
@@ -184,9 +211,6 @@ func (m *Tasks) begin(ctx context.Context, targets []*target) (*survey, error) {
 	s.covered = make(map[string]iter.Seq[string])
 	s.HasEarlier = !slices.ContainsFunc(targets, func(t *target) bool { return len(t.audit.Dumps) == 0 })
 	for _, t := range targets {
-		if err := t.audit.Announce(s.ID); err != nil {
-			return nil, err
-		}
 		s.Follow(t.audit.Dumps)
 		s.covered[t.name] = t.covered.IDs()
 		s.uncopied[t.name] = make(map[uint64]bool)
@@ -222,12 +246,6 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 		}
 		stale = nil
 	}
-	missed := func(first, last format.Ino) {
-		if len(s.Unreadable) == maxUnreadable {
-			first = s.Unreadable[maxUnreadable-1].Last
-		}
-		s.AddUnreadable(first, last)
-	}
 	visit := func(f *inode.File) error {
 		if m.inodes.HasStaleTotals(f) || f.State() == inode.Pending && !f.HasTotals() || f.AwaitsRecall() {
 			if stale = append(stale, f.Ino); len(stale) == maxStale {
@@ -246,7 +264,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 		}
 		if err := checkLine(ctx, text.Bytes()); err != nil {
 			m.env.Fail(r, "a dump leaves out an inode: remove some of its xattrs", f.Path(), err)
-			missed(f.Ino, f.Ino)
+			s.miss(f.Ino, f.Ino)
 			return nil
 		}
 		s.Entries++
@@ -256,7 +274,7 @@ func (m *Tasks) writeEntries(ctx context.Context, w io.Writer, s *survey, r *env
 		return err
 	}
 	at := inode.Moment{Seq: s.Seq, Seen: s.Start.UnixNano()}
-	err = walk{Tasks: m, detail: inode.Whole, report: r, visit: visit, missed: missed}.scan(ctx, at)
+	err = walk{Tasks: m, detail: inode.Whole, report: r, visit: visit, missed: s.miss}.scan(ctx, at)
 	queueStale()
 	if err == nil {
 		err = late.Save()

@@ -168,21 +168,28 @@ func (p *repacker) expire(ctx context.Context) error {
 			return err
 		}
 	}
+	d, err := p.doomedBy(ctx, h, i, unused)
+	if err != nil {
+		return err
+	}
+	return p.delete(ctx, d)
+}
+
+// doomedBy returns the dumps and the unused objects that can go if h.own[i] is the base.
+func (p *repacker) doomedBy(ctx context.Context, h *history, i int, unused destination.ObjectSet) (*doomed, error) {
 	base, older := h.own[i], slices.Concat(h.foreign, h.own[:i])
 	d := &doomed{dumps: make(map[string]*catalog.Summary), objects: unused}
 	for _, dump := range older {
 		d.dumps[dump.ID] = dump
 	}
-	if err := p.spare(ctx, d.objects, h.own[i:]...); err != nil {
-		return err
+	err := p.spare(ctx, d.objects, h.own[i:]...)
+	if err != nil {
+		return nil, err
 	}
 	if d.objects, err = p.olderThan(ctx, h, base, d.objects); err != nil {
-		return err
+		return nil, err
 	}
-	if err := p.rescue(ctx, d, base, h.own[:i]); err != nil {
-		return err
-	}
-	return p.delete(ctx, d)
+	return d, p.rescue(ctx, d, base, h.own[:i])
 }
 
 // olderThan returns the objects of a listing that a dump covers.

@@ -33,6 +33,7 @@ type repacker struct {
 	now      *survey
 	isStored bool // the destination has the survey as a dump
 	rekeys   bool
+	isDry    bool // this is a dry run, which must record nothing
 	isStill  func() error
 	report   *env.Report
 	space    *spill.Space // holds the lists of this destination alone
@@ -131,7 +132,7 @@ func (p *repacker) plainSize(ctx context.Context, o objects.Info) (int64, error)
 	}
 	record.Listed = max(record.Listed, o.Size)
 	o, err := p.store.Measure(ctx, o)
-	if err != nil || o.Size == destination.UnknownSize {
+	if err != nil || o.Size == destination.UnknownSize || p.isDry {
 		return o.Size, err
 	}
 	record.Plain = max(o.Size, 1) // the next dump notices if that is too little
@@ -167,20 +168,26 @@ func (p *repacker) findMoves(ctx context.Context, batch []objects.Info, moved de
 	return context.Cause(ctx)
 }
 
-// evacuate makes new copies for those in objects that are more than half empty, or have an old key.
-func (p *repacker) evacuate(ctx context.Context) error {
+// objectsToMove returns the objects that are more than half empty, or have an old key.
+func (p *repacker) objectsToMove(ctx context.Context) (destination.ObjectSet, error) {
 	moved := destination.NewObjectSet(p.space)
 	for batch := range env.Batches(p.covered.All(), askBatch) {
 		if err := p.findMoves(ctx, batch, moved); err != nil {
-			return err
+			return moved, err
 		}
 	}
-	if moved.IsEmpty() {
-		return nil
+	return moved, nil
+}
+
+// evacuate makes new copies for those in [repacker.objectsToMove].
+func (p *repacker) evacuate(ctx context.Context) error {
+	moved, err := p.objectsToMove(ctx)
+	if err != nil || moved.IsEmpty() {
+		return err
 	}
 	byObject, n := make(map[string][]format.Ino), 0
 	// The dump has reported the same failures, and a move examines each file again.
-	err := EachInode(ctx, p.env, p.dir, p.inodes, func(f *inode.File) error {
+	err = EachInode(ctx, p.env, p.dir, p.inodes, func(f *inode.File) error {
 		c := f.CopyAt(p.name)
 		if c == nil || !moved.Has(c.Object) {
 			return nil

@@ -119,7 +119,7 @@ func (t *takeOver) examine(ctx context.Context, name string, space *spill.Space)
 	case err != nil:
 		return err
 	case slices.Contains(t.own, uint64(last.Fsid)):
-		if err := env.First(t.judgeUnannouncedDumps(ctx, s, a), a.EnterUnannounced()); err != nil {
+		if err := env.First(t.judgeUnannouncedDumps(ctx, s, a, a.Put), a.EnterUnannounced()); err != nil {
 			return err
 		}
 	default:

@@ -16,11 +16,16 @@ import (
 
 var errNotReadBack = fmt.Errorf("none of its copies was read back from tape yet, try again later: %w", unix.EBUSY)
 
-// checkReadBack fails unless one of the required copies was read from its medium. It follows
+// needsReadBack reports whether the release of a file depends on a read-back from tape. It follows
 // objectSize, which opens the stores.
-func (p *pass) checkReadBack(ctx context.Context, f *inode.File) error {
+func (p *pass) needsReadBack(f *inode.File) bool {
 	isVerified := func(c policy.Copy) bool { return !p.stores[c.To].Traits().VerifiesLater }
-	if slices.ContainsFunc(f.Rule.Copies, isVerified) || p.dir.Policy().ReleasesBeforeReadBack() {
+	return !slices.ContainsFunc(f.Rule.Copies, isVerified) && !p.dir.Policy().ReleasesBeforeReadBack()
+}
+
+// checkReadBack fails unless one of the required copies was read from its medium.
+func (p *pass) checkReadBack(ctx context.Context, f *inode.File) error {
+	if !p.needsReadBack(f) {
 		return nil
 	}
 	for _, want := range f.Rule.Copies {

@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
+	"scoutfs/format"
 )
 
 // Releaser frees the space of files whose copies are all there.
@@ -42,6 +43,9 @@ type pass struct {
 	sizes  map[destination.Place]int64
 
 	readBacks destination.ReadBacks
+
+	isDry     bool  // the pass only reports what it would release, and records nothing
+	unchecked int64 // see [env.Preview]
 }
 
 func (r *Releaser) newPass(from *destination.Set) *pass {
@@ -53,7 +57,11 @@ func (r *Releaser) newPass(from *destination.Set) *pass {
 func (p *pass) objectSize(ctx context.Context, at destination.Place) (int64, error) {
 	name := at.Destination
 	if _, ok := p.stores[name]; !ok {
-		p.stores[name], p.errs[name] = p.from.Own(ctx, name)
+		own := p.from.Own
+		if p.isDry {
+			own = p.from.WouldOwn
+		}
+		p.stores[name], p.errs[name] = own(ctx, name)
 	}
 	if size, ok := p.sizes[at]; ok || p.errs[name] != nil {
 		return size, p.errs[name]
@@ -77,7 +85,9 @@ func (p *pass) checkCopies(ctx context.Context, f *inode.File) error {
 		size, err := p.objectSize(ctx, destination.PlaceOf(c))
 		if err == nil && size-c.Offset < max(destination.StoredBytes(c), 1) {
 			err = fmt.Errorf("its object in %s is gone or too short: %w", want.To, unix.EIO)
-			p.inodes.MarkDamaged(f, c, err)
+			if !p.isDry {
+				p.inodes.MarkDamaged(f, c, err)
+			}
 		}
 		if err != nil {
 			return err
@@ -86,6 +96,12 @@ func (p *pass) checkCopies(ctx context.Context, f *inode.File) error {
 			p.env.Since(time.Unix(c.Verified, 0)).Abs() >= limit.Duration {
 			stale = append(stale, inode.Check{File: f, Copy: c})
 		}
+	}
+	if p.isDry { // a read may order a fetch, and the question for a read-back starts one
+		if len(stale) > 0 || p.needsReadBack(f) {
+			p.unchecked++
+		}
+		return nil
 	}
 	if err := p.checkReadBack(ctx, f); err != nil {
 		return err
@@ -117,6 +133,10 @@ func (p *pass) releaseOne(ctx context.Context, t *inode.Table, f *inode.File) er
 	if err := p.checkCopies(ctx, f); err != nil {
 		return err
 	}
+	if p.isDry {
+		p.env.Count(&p.report, f.Online)
+		return nil
+	}
 	if err := t.ClearStaleFlags(f); err != nil {
 		return err
 	}
@@ -133,16 +153,36 @@ func (p *pass) releaseOne(ctx context.Context, t *inode.Table, f *inode.File) er
 // are left out; those that lack a verified copy count as failed.
 func (r *Releaser) Release(ctx context.Context, paths []string) (env.Report, error) {
 	p := r.newPass(r.destinations)
+	err := p.releaseTrees(ctx, paths)
+	return p.report, env.First(err, r.env.Volume.Commit())
+}
+
+// Preview is the dry run of [Releaser.Release].
+func (r *Releaser) Preview(ctx context.Context, paths []string) (env.Preview, error) {
+	p := r.newPass(r.destinations)
+	p.isDry = true
+	err := p.releaseTrees(ctx, paths)
+	return env.Preview{Report: p.report, Unchecked: p.unchecked}, err
+}
+
+func (p *pass) releaseTrees(ctx context.Context, paths []string) error {
+	// A file that is below several of the paths is still online when a dry run meets it again.
+	counted := make(map[format.Ino]bool)
+	mayRepeat := p.isDry && len(paths) > 1
 	var files []*inode.File
 	var names []string
 	bytes := int64(0)
 	flush := func() {
-		p.release(ctx, files, func(i int, err error) { r.env.Fail(&p.report, "cannot release a file", names[i], err) })
+		p.release(ctx, files, func(i int, err error) { p.env.Fail(&p.report, "cannot release a file", names[i], err) })
 		files, names, bytes = nil, nil, 0
 	}
-	err := r.inodes.Walk(ctx, paths, inode.Brief, &p.report, func(path string, f *inode.File) error {
+	err := p.inodes.Walk(ctx, paths, inode.Brief, &p.report, func(path string, f *inode.File) error {
 		isListed := slices.ContainsFunc(files, func(other *inode.File) bool { return other.Ino == f.Ino })
-		if s := f.State(); f.Online > 0 && s != inode.NoArchive && s != inode.Pinned && !isListed {
+		staysOnline := f.State() == inode.NoArchive || f.State() == inode.Pinned
+		if f.Online > 0 && !staysOnline && !isListed && !counted[f.Ino] {
+			if mayRepeat {
+				counted[f.Ino] = true
+			}
 			files, names = append(files, f), append(names, path)
 			bytes = env.SumOf(bytes+int64(f.Weight()), f.Online)
 		}
@@ -154,8 +194,8 @@ func (r *Releaser) Release(ctx context.Context, paths []string) (env.Report, err
 	if ctx.Err() == nil {
 		flush()
 	}
-	p.report.Time = r.env.Now()
-	return p.report, env.First(err, ctx.Err(), r.env.Volume.Commit())
+	p.report.Time = p.env.Now()
+	return env.First(err, ctx.Err())
 }
 
 // ToWatermark releases down to the low watermark if the high one is reached. It reports whether

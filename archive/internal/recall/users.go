@@ -36,16 +36,29 @@ func askerOf(j *state.Job) string {
 func (r *Releaser) ReleaseOf(ctx context.Context, uid uint32, inos []format.Ino) (env.Report, map[format.Ino]error,
 	error) {
 	p := r.newPass(r.destinations.Hasty())
+	failures := p.releaseAllOf(ctx, uid, inos)
+	if p.report.Files == 0 {
+		return p.report, failures, nil
+	}
+	return p.report, failures, r.env.Volume.Commit()
+}
+
+// PreviewOf is the dry run of [Releaser.ReleaseOf].
+func (r *Releaser) PreviewOf(ctx context.Context, uid uint32, inos []format.Ino) (env.Preview, map[format.Ino]error) {
+	p := r.newPass(r.destinations.Hasty())
+	p.isDry = true
+	failures := p.releaseAllOf(ctx, uid, inos)
+	return env.Preview{Report: p.report, Unchecked: p.unchecked}, failures
+}
+
+func (p *pass) releaseAllOf(ctx context.Context, uid uint32, inos []format.Ino) map[format.Ino]error {
 	failures := make(map[format.Ino]error)
 	for _, ino := range inos {
 		if err := p.releaseOf(ctx, uid, ino); err != nil {
 			failures[ino] = err
 		}
 	}
-	if p.report.Files == 0 {
-		return p.report, failures, nil
-	}
-	return p.report, failures, r.env.Volume.Commit()
+	return failures
 }
 
 var errNotOwner = fmt.Errorf("only its owner and root can release it: %w", unix.EPERM)

@@ -84,7 +84,12 @@ type parsedPolicy struct {
 
 // LoadPolicy puts the policy file in force, or the last good one if it is faulty. It takes neither
 // from a directory that fails [Dir.Check].
-func (d *Dir) LoadPolicy() error {
+func (d *Dir) LoadPolicy() error { return d.loadPolicy(true) }
+
+// PeekPolicy is [Dir.LoadPolicy] that does not store the policy as the last good one.
+func (d *Dir) PeekPolicy() error { return d.loadPolicy(false) }
+
+func (d *Dir) loadPolicy(stores bool) error {
 	defer d.loading.Acquire()()
 	if err := d.Check(); err != nil {
 		return err
@@ -100,11 +105,17 @@ func (d *Dir) LoadPolicy() error {
 		}
 		d.env.Rare.Error("policy", "the policy file is faulty, the last good one stays in force: correct it", "err",
 			fileErr)
-	} else if good, _ := d.env.Volume.GetXattr(d.ino, goodPolicyNote); policy.ForEarlierAgents(p.Text) != string(good) {
+	} else if stores && !d.isGoodPolicy(p) {
 		_ = d.setGoodPolicy(p.Text) // otherwise the next time, or on a mount that can write
 	}
 	d.policy.Store(p)
 	return nil
+}
+
+// isGoodPolicy reports whether p is stored as the last good policy.
+func (d *Dir) isGoodPolicy(p *policy.Policy) bool {
+	good, _ := d.env.Volume.GetXattr(d.ino, goodPolicyNote)
+	return policy.ForEarlierAgents(p.Text) == string(good)
 }
 
 // GoodPolicy returns the last policy that was valid.

@@ -1,0 +1,62 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/maintenance"
+	"scoutfs/archive/internal/state"
+)
+
+// Preview is the report that a command would give.
+type Preview struct {
+	Report
+	// Unchecked counts the files for which the real command reads a copy first, which a dry run
+	// does not. The report assumes that these copies are good.
+	Unchecked int64 `json:"unchecked"`
+}
+
+func previewed(p env.Preview, err error) (Preview, error) {
+	return Preview{Report(p.Report), p.Unchecked}, err
+}
+
+// DryRun says what commands would do. It changes nothing in the volume or in a destination, and
+// asks no store to fetch a cold object. Its methods run one at a time.
+type DryRun struct{ archive *Archive }
+
+// OpenDryRun is [Open] for a dry run.
+func OpenDryRun(path string, o Options) (*DryRun, error) {
+	e, close, err := onHost(path, o)
+	if err != nil {
+		return nil, err
+	}
+	d, err := openDryRun(e)
+	if err != nil {
+		close()
+		return nil, err
+	}
+	d.archive.close = close
+	return d, nil
+}
+
+func openDryRun(e *env.Env) (*DryRun, error) {
+	a, err := openWith(e, (*state.Dir).PeekPolicy)
+	return &DryRun{a}, err
+}
+
+// Close closes the mount.
+func (d *DryRun) Close() { d.archive.Close() }
+
+// Release reports what [Archive.Release] would release. It cannot tell that a file is a running
+// program or has a lease.
+func (d *DryRun) Release(ctx context.Context, paths []string) (Preview, error) {
+	return previewed(d.archive.releaser.Preview(ctx, paths))
+}
+
+// Repack reports what the task repack would move and delete, if all destinations have room.
+func (d *DryRun) Repack(ctx context.Context, o TaskOptions) (Preview, error) {
+	a := d.archive
+	return previewed(maintenance.PreviewRepack(ctx, a.env, a.dir, a.destinations, a.inodes, maintenance.Options(o)))
+}
