@@ -103,8 +103,8 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 // onArchive is archiveRun for the archive that has the first argument.
 func onArchive(fn func(*archiveCall) error) func(*cobra.Command, []string) error {
 	return archiveRun(func(a *archiveCall) (err error) {
-		if len(a.args) == 0 {
-			a.args = []string{targetPath(a.c)}
+		if err := a.completeArgs(); err != nil {
+			return err
 		}
 		if a.Archive, err = a.open(); a.Archive == nil {
 			return err
@@ -114,6 +114,16 @@ func onArchive(fn func(*archiveCall) error) func(*cobra.Command, []string) error
 		a.past = a.Archive
 		return fn(a)
 	})
+}
+
+// completeArgs gives a command without arguments its default path.
+func (a *archiveCall) completeArgs() error {
+	if len(a.args) > 0 {
+		return nil
+	}
+	path, err := targetPath(a.c)
+	a.args = []string{path}
+	return err
 }
 
 // archivePoll is longer than the time without calls that a daemon needs to unmount after a signal.
@@ -163,8 +173,8 @@ func onFiles(fn func(*archiveCall) error) func(*cobra.Command, []string) error {
 		return onArchive(fn)
 	}
 	return archiveRun(func(a *archiveCall) error {
-		if len(a.args) == 0 {
-			a.args = []string{targetPath(a.c)}
+		if err := a.completeArgs(); err != nil {
+			return err
 		}
 		u, err := archive.OpenAsUser(a.ctx, a.args[0], a.options)
 		if err != nil {
@@ -190,11 +200,15 @@ func (a *archiveCall) print(v any, text string, args ...any) {
 func (a *archiveCall) report(text string) func(archive.Report, error) error {
 	return func(r archive.Report, err error) error {
 		if err == nil {
-			a.print(r, "%s", strings.NewReplacer("FILES", plural(r.Files, "file"), "BYTES", base(uint64(r.Bytes)),
-				"OBJECTS", plural(r.Objects, "object")).Replace(text))
+			a.print(r, "%s", fillReport(text, r))
 		}
 		return failures(r, err)
 	}
+}
+
+func fillReport(text string, r archive.Report) string {
+	return strings.NewReplacer("FILES", plural(r.Files, "file"), "BYTES", base(uint64(r.Bytes)),
+		"OBJECTS", plural(r.Objects, "object")).Replace(text)
 }
 
 func plural(n int64, noun string) string { return text.Counted(int(n), noun, noun+"s") }
@@ -281,8 +295,9 @@ needs one. The unit scoutfs-archive@.service runs this command.`,
 
 func newArchiveStage() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "stage [--dry-run] [--no-wait] PATH...",
-		Short: "recall files and trees",
+		Use:     "stage [--dry-run] [--no-wait] PATH...",
+		Short:   "recall files and trees",
+		Aliases: []string{"recall"},
 		Long: `Recall the offline files at and below each PATH. The command prints what the recall needs,
 queues a request, and waits for it. Each object is read only once, and files for which
 applications wait come first. The request stays in the queue if this command is
@@ -341,16 +356,21 @@ func newArchiveCancel() *cobra.Command {
 }
 
 func newArchiveRelease() *cobra.Command {
-	return &cobra.Command{
-		Use: "release PATH...", Short: "free the space of files and trees now", Args: cobra.MinimumNArgs(1),
+	c := &cobra.Command{
+		Use: "release [--dry-run] PATH...", Short: "free the space of files and trees now", Args: cobra.MinimumNArgs(1),
 		Example: "  scoutfs archive release /mnt/archive/projects/2019",
 		Long: `Take the data of the files at and below each PATH offline. A file is released only if all
 the copies that it requires are verified and still exist. Files that match no_archive or
-no_release are left out. Users other than root can release only their own files.`,
+no_release are left out. Users other than root can release only their own files.
+
+A dry run checks that the copies exist, but reads none, and asks for no read-back of a tape.
+It says for how many files the real command would do that, which is 'unchecked' in JSON. It
+cannot tell that a file is a running program or has a lease.`,
 		RunE: onFiles(func(a *archiveCall) error {
 			return a.report("released FILES, BYTES")(a.files.Release(a.ctx, a.args))
 		}),
 	}
+	return withDryRun(c, "would release FILES, BYTES", (*archiveCall).previewRelease)
 }
 
 func newArchiveVerify() *cobra.Command {
@@ -407,12 +427,16 @@ func newArchiveDump() *cobra.Command {
 
 func newArchiveRepack() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "repack [--rekey] [--fetch] MOUNT",
+		Use:   "repack [--dry-run] [--rekey] [--fetch] MOUNT",
 		Short: "free unused space in the destinations", Args: cobra.ExactArgs(1),
 		Example: "  scoutfs archive repack /mnt/archive",
 		Long: `Delete dumps and objects that no file has needed for the policy's keep_deleted, and move
 the files of objects that are more than half empty into new objects. The files of cold
-objects move only with --fetch or --rekey.`,
+objects move only with --fetch or --rekey.
+
+A dry run writes no dump, and orders no cold object. It assumes that the destinations have
+room, and does not count what interrupted copies have left. It also assumes that the expired
+copies of a file can go, and counts these files, which is 'unchecked' in JSON.`,
 	}
 	var o archive.TaskOptions
 	c.Flags().BoolVar(&o.Rekey, "rekey", false, "also move the files of objects that have an older key")
@@ -420,7 +444,8 @@ objects move only with --fetch or --rekey.`,
 	c.RunE = onArchive(func(a *archiveCall) error {
 		return a.report("moved FILES; deleted OBJECTS, BYTES")(a.Task(a.ctx, "repack", o))
 	})
-	return c
+	preview := func(a *archiveCall) (archive.Preview, error) { return a.previewRepack(o) }
+	return withDryRun(c, "would move FILES; would delete OBJECTS, BYTES", preview)
 }
 
 func newArchiveRestore() *cobra.Command {

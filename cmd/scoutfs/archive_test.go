@@ -16,7 +16,8 @@ func TestArchiveArguments(t *testing.T) {
 		code int
 		want string // the first line
 	}{
-		{"release f", 64, "release: must provide --data-version (scoutfs stat -s data_version FILE)"},
+		{"release f", 64, "release: must provide --data-version (scoutfs stat -s data_version FILE); " +
+			"to release files with the volume's own archive, run 'scoutfs archive release PATH'"},
 		{"stage -V 1 a", 64, "stage: accepts 2 arg(s), received 1"},
 		{"stage -V 1 -o 1X a f",
 			1, "--offset '1X' is not a size such as 4096, 16G or 1.5TiB: numerical result out of range"},

@@ -46,8 +46,12 @@ func runOnlineCheck(c *cobra.Command, args []string, a *checkArgs) error {
 	if offline != "" {
 		return &exitError{check.ExitUsage, usagef("--%s needs an unmounted volume: leave out --online", offline)}
 	}
-	if len(args) != 1 {
+	if len(args) > 1 {
 		return &exitError{check.ExitUsage, usagef("--online accepts one mount point, received %d arguments", len(args))}
+	}
+	path, err := argumentOrTarget(c, args)
+	if err != nil {
+		return &exitError{check.ExitUsage, usagef("%v", err)}
 	}
 	a.w, a.json = c.OutOrStdout(), wantsJSON(c)
 	bar := &checkBar{w: c.ErrOrStderr()}
@@ -58,7 +62,7 @@ func runOnlineCheck(c *cobra.Command, args []string, a *checkArgs) error {
 	if !a.quiet && !a.noProgress && !a.json && isTerminal(bar.w) {
 		o.Progress = bar.show
 	}
-	out, err := online.Mounted(c.Context(), args[0], o)
+	out, err := online.Mounted(c.Context(), path, o)
 	bar.end()
 	if err == nil {
 		err = a.findings(out.Report)
@@ -73,7 +77,7 @@ func runOnlineCheck(c *cobra.Command, args []string, a *checkArgs) error {
 		fmt.Fprintf(a.w, "to fix the damage, unmount everywhere and run: scoutfs check %s %s %s\n", out.Result.Remedy(),
 			text.SafeName(out.Meta), text.SafeName(out.Data))
 	}
-	a.summary(args[0], out.Report)
+	a.summary(path, out.Report)
 	if code := out.Report.ExitCode(); code != check.ExitClean {
 		return &exitError{code: code}
 	}

@@ -62,7 +62,7 @@ Exit codes:
 		Args: checkKeyArgs,
 		RunE: func(c *cobra.Command, args []string) error { return runClusterKey(c, args, runDir, limit) },
 	}
-	addMountOption(c)
+	addPathOption(c)
 	c.Flags().BoolP("offline", "F", false, "work on the metadata device META, not through a mount")
 	c.Flags().DurationVar(&limit, "timeout", 2*time.Minute, "how long to wait for a change")
 	addJSONOption(c, "the state as a JSON object")

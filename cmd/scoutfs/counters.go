@@ -23,14 +23,18 @@ import (
 
 func newCountersCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "counters [-t] {MOUNT | STATUS-DIR}",
+		Use:   "counters [-t] [MOUNT | STATUS-DIR]",
 		Short: "show the counters of a mount",
 		Long: `Show the counters of a mount since its start, sorted by name. STATUS-DIR is its directory
 in the status tree, /run/scoutfs/sysfs/f.FSID.r.RID.`,
 		Example: "  scoutfs counters -t /mnt/archive",
-		Args:    cobra.ExactArgs(1),
+		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			list, err := readCounters(statusDirOf(args[0]))
+			path, err := argumentOrTarget(c, args)
+			if err != nil {
+				return usagef("%v", err)
+			}
+			list, err := readCounters(statusDirOf(path, len(args) == 0))
 			if err != nil {
 				return err
 			}
@@ -53,14 +57,15 @@ in the status tree, /run/scoutfs/sysfs/f.FSID.r.RID.`,
 	return c
 }
 
-// statusDirOf returns the status directory of a mount point, and any other path as it is.
-func statusDirOf(path string) string {
+// statusDirOf returns the status directory of a mount point, and any other path as it is. A default
+// path may lie anywhere in its mount.
+func statusDirOf(path string, isDefault bool) string {
 	dir, _ := rundir.RealDir(path) // readCounters reports a path that is wrong
 	runDir := rundir.Dir(mount.DefaultRunDir)
-	for _, r := range runDir.Records() {
-		if r.Dir == dir && r.Lives() {
-			return runDir.StatusTree(r.ID)
-		}
+	r := rundir.Longest(runDir.Records(), dir)
+	isNamed := r != nil && (isDefault || r.Dir == dir)
+	if isNamed && r.Lives() {
+		return runDir.StatusTree(r.ID)
 	}
 	return path
 }

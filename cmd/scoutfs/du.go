@@ -14,9 +14,9 @@ func newDuCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "du [--by KEY] [-d DEPTH] [--time TIME] [-h] [--json | --html FILE] [PATH... | META-DEVICE]",
 		Short: "add up online and offline space by directory, owner, age or size",
-		Long: `Add up the files at and below the paths, which default to $` + mountPathEnv + ` or the
-current directory. The command reads one consistent view from the metadata device, so it
-needs root and does not disturb other mounts. A file with several names counts once.
+		Long: `Add up the files at and below the paths. The command reads one consistent view from the
+metadata device, so it needs root and does not disturb other mounts. A file with several
+names counts once.
 
   ONLINE   bytes on the data device, including preallocated blocks that du(1) leaves out
   OFFLINE  bytes that are only in an archive
@@ -43,7 +43,11 @@ names of all users, so only its owner can read FILE.`,
 				o.Depth = du.PageDepth
 			}
 			if len(paths) <= 1 {
-				o.Path = append(paths, targetPath(c))[0]
+				path, err := argumentOrTarget(c, paths)
+				if err != nil {
+					return err
+				}
+				o.Path = path
 			}
 			return onQuery(c, paths, false, func(q *query.Query) error {
 				switch file {

@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -41,6 +42,10 @@ func runFind(c *cobra.Command, args []string) error {
 		return nil
 	case line.Help != "":
 		return c.Help()
+	}
+	if len(line.Paths) == 0 && slices.Contains(args, "-print0") {
+		// The output is for a command such as rm, which must not get a whole volume by a guess.
+		line.Paths = []string{pathOrWorkDir(c)}
 	}
 	return onQuery(c, line.Paths, true, func(q *query.Query) error {
 		return line.Run(c.Context(), q, text.Unwrap(c.OutOrStdout()))

@@ -82,9 +82,9 @@ type healthReport struct {
 }
 
 func runHealth(c *cobra.Command, runDir string) (err error) {
-	path := targetPath(c)
-	if !namesPath(c) {
-		path = ""
+	path := namedPath(c)
+	if c.Flags().Changed("path") {
+		path = pathOrWorkDir(c)
 	}
 	var facts []monitor.Facts
 	var ofTape []monitor.Finding

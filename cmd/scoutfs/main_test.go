@@ -17,5 +17,6 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "a test started a daemon")
 		os.Exit(1)
 	}
+	_ = os.Setenv(mountPathEnv, ".") // no command may find a mount of the host that runs the tests
 	os.Exit(m.Run())
 }

@@ -55,7 +55,7 @@ Exit codes:
 		Args: cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error { return runMounts(c, runDir) },
 	}
-	addMountOption(c)
+	addPathOption(c)
 	addJSONOption(c, "an array of JSON objects")
 	addRunDirOption(c, &runDir)
 	return c
@@ -65,7 +65,7 @@ func runMounts(c *cobra.Command, runDir string) error {
 	if !inChild() {
 		err := bounded(c, statusLimit)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			return noStatus(runDir, targetPath(c))
+			return noStatus(c, runDir)
 		}
 		if !errors.Is(err, process.ErrNoChild) {
 			return err
@@ -97,25 +97,11 @@ func runMounts(c *cobra.Command, runDir string) error {
 	return printMounts(c.OutOrStdout(), f.Vitals.Mounts)
 }
 
-// addMountOption adds the -p of [liveRecordOf].
-func addMountOption(c *cobra.Command) {
-	c.Flags().StringP("path", "p", "",
-		"any `PATH` in a mount, default $"+mountPathEnv+", the only mount of this host, or the current directory")
-}
-
-// mountPath returns the value of the option of [addMountOption].
-func mountPath(c *cobra.Command) string {
-	if all := runDirOf(c).Records(); !namesPath(c) && len(all) == 1 {
-		return all[0].Dir
-	}
-	return targetPath(c)
-}
-
 // liveRecordOf returns the mount that a command names, if its daemon lives.
 func liveRecordOf(c *cobra.Command) (*rundir.Record, error) {
-	path := mountPath(c)
-	if !namesPath(c) && len(runDirOf(c).Records()) == 0 {
-		return nil, errors.New("no volume is mounted on this host")
+	path, err := targetPath(c)
+	if err != nil {
+		return nil, err
 	}
 	r, err := runDirOf(c).RecordOf(path)
 	switch {
@@ -128,10 +114,6 @@ func liveRecordOf(c *cobra.Command) (*rundir.Record, error) {
 		return nil, deadDaemon(r)
 	}
 	return r, nil
-}
-
-func namesPath(c *cobra.Command) bool {
-	return c.Flags().Changed("path") || os.Getenv(mountPathEnv) != ""
 }
 
 func deadDaemon(r *rundir.Record) error {

@@ -21,7 +21,11 @@ func newProjectCommand() *cobra.Command {
 		sub := &cobra.Command{Use: use, Short: short, Long: long, Args: cobra.ExactArgs(1)}
 		sub.Example = "  scoutfs project " + sub.Name() + " /mnt/archive" + args
 		sub.RunE = func(c *cobra.Command, args []string) error {
-			return quota.WithVolume(append(args, targetPath(c))[0], func(t *quota.Tree) error {
+			path, err := argumentOrTarget(c, args)
+			if err != nil {
+				return err
+			}
+			return quota.WithVolume(path, func(t *quota.Tree) error {
 				if isTerminal(c.ErrOrStderr()) {
 					t.Progress = quota.ProgressOn(text.Unwrap(c.ErrOrStderr()))
 				}

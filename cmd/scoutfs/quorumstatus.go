@@ -98,7 +98,7 @@ Exit codes:
 		Args: cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error { return runQuorumStatus(c, runDir) },
 	}
-	addMountOption(c)
+	addPathOption(c)
 	addJSONOption(c, "a JSON object")
 	addRunDirOption(c, &runDir)
 	return c
@@ -108,13 +108,17 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 	if !inChild() {
 		err := bounded(c, statusLimit)
 		if errors.Is(err, os.ErrDeadlineExceeded) {
-			return noStatus(runDir, mountPath(c))
+			return noStatus(c, runDir)
 		}
 		if !errors.Is(err, process.ErrNoChild) {
 			return err
 		}
 	}
-	s, err := rundir.Dir(runDir).ClusterOf(mountPath(c), text.SafeLines(c.ErrOrStderr()))
+	path, err := targetPath(c)
+	if err != nil {
+		return err
+	}
+	s, err := rundir.Dir(runDir).ClusterOf(path, text.SafeLines(c.ErrOrStderr()))
 	if err != nil {
 		return err
 	}
@@ -131,7 +135,11 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 }
 
 // noStatus returns an error that names what has not answered within [statusLimit].
-func noStatus(runDir, path string) error {
+func noStatus(c *cobra.Command, runDir string) error {
+	path, err := targetPath(c)
+	if err != nil {
+		return err
+	}
 	abs, err := rundir.Absolute(path)
 	if r := rundir.Longest(rundir.Dir(runDir).Records(), abs); err == nil && r != nil {
 		return fmt.Errorf("the daemon of %s (process %d) does not answer within %v: it is stopped, "+

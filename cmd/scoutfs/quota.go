@@ -73,10 +73,20 @@ func changeQuotaCommand(name, short string, change ruleChange, long, example str
 }
 
 func newQuotaListCommand() *cobra.Command {
-	c := quotaCommand("quota-list -p PATH [-U]", "print quota rules",
-		`Print all quota rules, in the order in which they apply.
-
-`+ruleHelp, listRules)
+	c := &cobra.Command{
+		Use: "quota-list [-p PATH] [-U]", Short: "print quota rules", Args: cobra.ExactArgs(0),
+		Long: "Print all quota rules, in the order in which they apply.\n\n" + ruleHelp,
+	}
+	addPathOption(c)
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		path, err := targetPath(c)
+		if err != nil {
+			return usagef("%v", err)
+		}
+		return onFile(c, path, syscall.O_RDONLY, func(t *target, out *bufio.Writer) error {
+			return listRules(c, t, out)
+		})
+	}
 	c.Example = "  scoutfs quota-list -p /mnt/archive > rules"
 	c.Flags().BoolP("unsorted", "U", false, "print the rules in the order in which they are stored")
 	addJSONOption(c, "a JSON object for each rule")
@@ -157,7 +167,7 @@ func quotaCommand(use, short, long string, fn func(*cobra.Command, *target, *buf
 			return onMount(c, func(t *target, out *bufio.Writer) error { return fn(c, t, out) })
 		},
 	}
-	c.Flags().StringP("path", "p", "", "any `PATH` in the mounted file system")
+	c.Flags().StringP("path", "p", "", pathOptionHelp)
 	return c
 }
 

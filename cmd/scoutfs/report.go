@@ -72,7 +72,7 @@ func report(w io.Writer, c *cobra.Command, err error) int {
 		return exitFailure
 	case errors.As(err, &usage):
 		fmt.Fprintf(w, "%s: %v\nTry `%[1]s --help' or `%[1]s --usage' for more information.\n",
-			strings.TrimPrefix(c.CommandPath(), "scoutfs "), message(c, usage))
+			commandName(c), message(c, usage)+archiveHint(c))
 		return exitUsage
 	}
 	if !isOriginal(c) {
@@ -98,7 +98,7 @@ var originalCommands = []string{
 }
 
 func isOriginal(c *cobra.Command) bool {
-	return slices.Contains(originalCommands, strings.TrimPrefix(c.CommandPath(), "scoutfs "))
+	return slices.Contains(originalCommands, commandName(c))
 }
 
 // nearCommands asks whether the user has meant a subcommand of c that resembles name.
@@ -110,11 +110,11 @@ func nearCommands(c *cobra.Command, name string) string {
 			near = append(near, sub.Name())
 		}
 	}
+	slices.Sort(near)
+	near = append(cmdline.NestedCommands(c, name), slices.Compact(near)...)
 	if len(near) == 0 {
 		return ""
 	}
-	slices.Sort(near)
-	near = slices.Compact(near)
 	return "Did you mean " + strings.Join(near[:min(len(near), 6)], ", ") + "? "
 }
 
@@ -150,4 +150,14 @@ func flagError(_ *cobra.Command, err error) error {
 		return err
 	}
 	return &usageError{cmdline.FlagMessage(err)}
+}
+
+// archiveHint completes an error in the arguments of stage and release. These commands are for
+// other archive software, which always names a data version.
+func archiveHint(c *cobra.Command) string {
+	verb := map[string]string{"stage": "recall", "release": "release"}[commandName(c)]
+	if verb == "" || c.Flags().Changed("data-version") {
+		return ""
+	}
+	return "; to " + verb + " files with the volume's own archive, run 'scoutfs archive " + c.Name() + " PATH'"
 }

@@ -57,7 +57,7 @@ func runResize(c *cobra.Command) error {
 	if r.DataBlocks, err = newBlocks(c, "data-size", format.SmallShift); err != nil {
 		return err
 	}
-	t, err := openTarget(targetPath(c), syscall.O_RDONLY)
+	t, err := openTarget(pathOrWorkDir(c), syscall.O_RDONLY)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func runResize(c *cobra.Command) error {
 // resizeRefusal returns why the daemon has refused its last resize, if its status tree can be
 // found.
 func resizeRefusal(c *cobra.Command) (why string, isOlder bool) {
-	r, err := runDirOf(c).RecordOf(targetPath(c))
+	r, err := runDirOf(c).RecordOf(pathOrWorkDir(c))
 	if err != nil || r == nil {
 		return "", false
 	}

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	_ "embed"
 	"fmt"
 	"runtime/debug"
@@ -127,7 +128,10 @@ func newRootCommand() *cobra.Command {
 	man := newManCommand() // not in the list, since it depends on the list
 	prepare(man)
 	root.AddCommand(man)
-	acceptMounts(root)
+	for _, c := range cmdline.Documented(root) {
+		acceptMount(c)
+		cmdline.AcceptLsAndList(c)
+	}
 	addHelp(root)
 	return root
 }
@@ -172,18 +176,49 @@ var mountFirst = []string{
 	"archive restore", "archive read-unchecked", "free-prealloc",
 }
 
-// acceptMounts lets each command that takes a mount accept it both with -p and as an argument.
-func acceptMounts(root *cobra.Command) {
-	for _, c := range cmdline.Documented(root) {
-		switch name := strings.TrimPrefix(c.CommandPath(), "scoutfs "); {
-		case name == "walk-inodes": // it reads both
-		case c.Flags().Lookup("path") != nil:
-			cmdline.AcceptPathArgument(c)
-		case slices.Contains(mountFirst, name):
-			cmdline.AcceptPathOption(c)
+// findsMount has the commands that take the only mount of the host. They only report, since a wrong
+// guess must do no harm. The exception is cluster-key, whose released actions all do that.
+var findsMount = []string{
+	"archive check", "archive ls", "archive manifest", "archive reconcile", "archive status", "check", "cluster-key",
+	"counters", "data-waiting", "df", "du", "export", "find", "get-allocated-inos", "get-referring-entries",
+	"ino-path", "mounts", "project list", "quorum-status", "quota-list", "read-xattr-index", "read-xattr-totals",
+	"search-xattrs", "statfs", "top", "walk-inodes", "watch",
+}
+
+// defaultMountHelp completes the help of the commands in findsMount.
+const defaultMountHelp = `If no mount or path is named, the command takes $` + mountPathEnv + `, or the current
+directory if that is in a volume, or the only mount of this host.`
+
+// addDefaultMountHelp adds defaultMountHelp to the help of a command, before its exit codes.
+func addDefaultMountHelp(c *cobra.Command) {
+	long := cmp.Or(c.Long, strings.ToUpper(c.Short[:1])+c.Short[1:]+".")
+	before, codes, hasCodes := strings.Cut(long, "\n\nExit codes:")
+	c.Long = before + "\n\n" + defaultMountHelp
+	if hasCodes {
+		c.Long += "\n\nExit codes:" + codes
+	}
+}
+
+// acceptMount lets a command that takes a mount accept it both with -p and as an argument.
+func acceptMount(c *cobra.Command) {
+	name, option := commandName(c), c.Flags().Lookup("path")
+	switch {
+	case name == "walk-inodes": // it reads both
+	case option != nil:
+		cmdline.AcceptPathArgument(c)
+	case slices.Contains(mountFirst, name):
+		cmdline.AcceptPathOption(c)
+	}
+	if slices.Contains(findsMount, name) {
+		addDefaultMountHelp(c)
+		if option != nil {
+			option.Usage = pathOptionHelp
 		}
 	}
 }
+
+// commandName returns the words that name a command, such as "archive ls".
+func commandName(c *cobra.Command) string { return strings.TrimPrefix(c.CommandPath(), "scoutfs ") }
 
 // packageVersion is set by packaging/build, through the linker.
 var packageVersion string

@@ -47,7 +47,11 @@ func newStatfsCommand() *cobra.Command {
 		Example: "  scoutfs statfs -s fsid -p /mnt/archive",
 		Args:    cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			return showFields(c, targetPath(c), client.File.StatfsMore, func(s *format.IocStatfsMoreResult) []field {
+			path, err := targetPath(c)
+			if err != nil {
+				return err
+			}
+			return showFields(c, path, client.File.StatfsMore, func(s *format.IocStatfsMoreResult) []field {
 				return []field{
 					{"fsid", fmt.Sprintf("%016x", s.Fsid)}, {"rid", fmt.Sprintf("%016x", uint64(s.Rid))},
 					{"committed_seq", s.CommittedSeq},

@@ -4,12 +4,14 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
 	"os"
+	"slices"
 	"syscall"
 	"unicode/utf8"
 
@@ -20,6 +22,8 @@ import (
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
 	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/cmdline"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/internal/query"
 	"scoutfs/mount"
 )
@@ -27,10 +31,11 @@ import (
 // mountPathEnv names a path in the mount that commands use without -p.
 const mountPathEnv = "SCOUTFS_MOUNT_PATH"
 
+const pathOptionHelp = "any `PATH` in the mounted file system"
+
 // addPathOption adds -p. Use targetPath to get its value.
 func addPathOption(c *cobra.Command) {
-	c.Flags().StringP("path", "p", "",
-		"any `PATH` in the mounted file system, default $"+mountPathEnv+" or the current directory")
+	c.Flags().StringP("path", "p", "", pathOptionHelp+", default $"+mountPathEnv+" or the current directory")
 }
 
 func addRunDirOption(c *cobra.Command, dir *string) {
@@ -61,14 +66,35 @@ func notText(name []byte) []byte {
 // printJSON prints v on one line.
 func printJSON(w io.Writer, v any) error { return json.NewEncoder(w).Encode(v) }
 
-func targetPath(c *cobra.Command) string {
-	if path, _ := c.Flags().GetString("path"); path != "" {
-		return path
+// namedPath returns the value of -p or of the variable, or "" if neither names a path.
+func namedPath(c *cobra.Command) string {
+	path, _ := c.Flags().GetString("path") // some commands lack the option
+	return cmp.Or(path, os.Getenv(mountPathEnv))
+}
+
+// pathOrWorkDir is [targetPath] without a guess.
+func pathOrWorkDir(c *cobra.Command) string { return cmp.Or(namedPath(c), ".") }
+
+// targetPath returns the path on which a command works if it has no path as an argument. It
+// accesses no mount, since one may hang.
+func targetPath(c *cobra.Command) (string, error) {
+	if namedPath(c) != "" || !slices.Contains(findsMount, commandName(c)) {
+		return pathOrWorkDir(c), nil
 	}
-	if path := os.Getenv(mountPathEnv); path != "" {
-		return path
+	runDir := rundir.Dir(mount.DefaultRunDir)
+	if c.Flags().Lookup("run-dir") != nil {
+		runDir = runDirOf(c)
 	}
-	return "."
+	workDir, _ := unix.Getwd() // a directory that was removed is in no mount
+	return cmdline.DefaultMount(workDir, runDir.Records(), rundir.MountTable(procfs.Current))
+}
+
+// argumentOrTarget returns the first argument, or [targetPath] if there is none.
+func argumentOrTarget(c *cobra.Command, args []string) (string, error) {
+	if len(args) > 0 {
+		return args[0], nil
+	}
+	return targetPath(c)
 }
 
 // target is an open file or directory of a mount.
@@ -92,7 +118,11 @@ func openTarget(path string, mode int) (*target, error) {
 
 // onMount is onFile for the path of the option -p.
 func onMount(c *cobra.Command, fn func(t *target, out *bufio.Writer) error) error {
-	return onFile(c, targetPath(c), unix.O_RDONLY, fn)
+	path, err := targetPath(c)
+	if err != nil {
+		return err
+	}
+	return onFile(c, path, unix.O_RDONLY, fn)
 }
 
 // onFile opens a file and calls fn, which prints to out.
@@ -157,7 +187,11 @@ func onQuery(c *cobra.Command, paths []string, isStreaming bool, fn func(*query.
 		o.Terminal = text.Unwrap(c.ErrOrStderr())
 	}
 	if len(paths) == 0 {
-		paths = []string{targetPath(c)}
+		path, err := targetPath(c)
+		if err != nil {
+			return err
+		}
+		paths = []string{path}
 	}
 	q, err := query.Open(paths, o)
 	if err != nil {

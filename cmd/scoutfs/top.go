@@ -63,7 +63,7 @@ Exit codes:
 		Args: cobra.ExactArgs(0),
 		RunE: func(c *cobra.Command, _ []string) error { return t.run(c) },
 	}
-	addMountOption(c)
+	addPathOption(c)
 	addJSONOption(c, "a JSON object for each interval")
 	c.Flags().StringVar(&t.by, "by", "op", "rows: op, user or program")
 	c.Flags().Float64VarP(&t.seconds, "delay", "d", 2, "`SECONDS` of an interval")

@@ -91,6 +91,9 @@ func pageCommand(c *cobra.Command, exitHelp string) *cobra.Command {
 		codes, after, _ := strings.Cut(rest, "\n\n")
 		long, exit = before+after, strings.TrimPrefix(codes, " ")
 	}
+	for _, alias := range c.Aliases {
+		long += fmt.Sprintf("\n\nThe command can also be called as '%s %s'.", c.Parent().CommandPath(), alias)
+	}
 	text := Markdown(long) + "# OPTIONS\n"
 	c.Flags().VisitAll(func(f *pflag.Flag) { text += optionText(f) })
 	page := &cobra.Command{

@@ -7,7 +7,7 @@ const Help = `Print the files at and below the paths for which the expression is
 The command reads one committed state of the volume from the metadata device, so it needs
 root, takes no locks and recalls nothing. The order of the files is not that of find(1).
 
-The paths must be in one mount; the default is $SCOUTFS_MOUNT_PATH or the current directory.
+The paths must be in one mount. With -print0 the command never takes the host's only mount.
 The metadata device of a volume, mounted or not, stands for its root directory ".".
 
 These mean the same as in GNU find:
