@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"scoutfs/internal/base/glob"
 )
 
 // syntax says which operators of a regular expression need a backslash.
@@ -50,7 +52,7 @@ func (p *parser) regexType(arg string) (test, error) {
 }
 
 func (p *parser) regex(arg string, fold bool) (test, error) {
-	text, err := p.syntax.translate(chars(arg, p.o.UTF8))
+	text, err := p.syntax.translate(glob.Chars(arg, p.o.UTF8))
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +72,7 @@ func (p *parser) regex(arg string, fold bool) (test, error) {
 			return re.Match(path)
 		}
 		for s.scratch = s.scratch[:0]; len(path) > 0; {
-			c, n := firstChar(path, p.o.UTF8)
+			c, n := glob.FirstChar(path, p.o.UTF8)
 			s.scratch, path = utf8.AppendRune(s.scratch, c), path[n:]
 		}
 		return re.Match(s.scratch)
@@ -138,7 +140,7 @@ func translateSet(out *strings.Builder, p []rune) (rest []rune, _ error) {
 		p = p[1:]
 	}
 	for isFirst := true; len(p) > 0; isFirst = false {
-		name, isClass := className(p)
+		name, isClass := glob.ClassName(p)
 		switch {
 		case p[0] == ']' && !isFirst:
 			out.WriteByte(']')

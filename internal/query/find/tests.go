@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"scoutfs/archive"
+	"scoutfs/internal/base/glob"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/query"
 )
@@ -133,8 +134,8 @@ func (s *subject) target() []byte {
 
 func (p *parser) pattern(fold bool, of func(*subject) []byte) maker {
 	return func(arg string) (test, error) {
-		g, err := compileGlob(arg, fold, p.o.UTF8)
-		return func(s *subject) bool { return g.match(of(s)) }, err
+		g, err := glob.Compile(arg, fold, p.o.UTF8)
+		return func(s *subject) bool { return g.Match(of(s)) }, err
 	}
 }
 

@@ -1,6 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package find
+// Package glob matches names with the patterns of fnmatch(3).
+package glob
 
 import (
 	"fmt"
@@ -14,8 +15,8 @@ import (
 // for private use, so they have no case and are in no class.
 const rawByte = 0x10ff00
 
-// firstChar returns the character at the start of a name, and its length.
-func firstChar(s []byte, isUTF8 bool) (rune, int) {
+// FirstChar returns the character at the start of a name, and its length.
+func FirstChar(s []byte, isUTF8 bool) (rune, int) {
 	if s[0] < utf8.RuneSelf {
 		return rune(s[0]), 1
 	}
@@ -25,17 +26,18 @@ func firstChar(s []byte, isUTF8 bool) (rune, int) {
 	return rawByte + rune(s[0]), 1
 }
 
-func chars(text string, isUTF8 bool) (list []rune) {
+// Chars splits a text into its characters.
+func Chars(text string, isUTF8 bool) (list []rune) {
 	for s := []byte(text); len(s) > 0; {
-		c, n := firstChar(s, isUTF8)
+		c, n := FirstChar(s, isUTF8)
 		list, s = append(list, c), s[n:]
 	}
 	return list
 }
 
-// glob is a pattern of fnmatch(3), in which slashes and leading dots are ordinary characters.
+// Pattern is a pattern of fnmatch(3), in which slashes and leading dots are ordinary characters.
 // Package path cannot match slashes or bytes, and knows no classes.
-type glob struct {
+type Pattern struct {
 	elements     []element
 	fold, isUTF8 bool
 }
@@ -71,9 +73,10 @@ func isDigit(c rune) bool { return '0' <= c && c <= '9' }
 func isAlnum(c rune) bool { return unicode.IsLetter(c) || isDigit(c) }
 func isGraph(c rune) bool { return unicode.IsGraphic(c) && !unicode.IsSpace(c) }
 
-func compileGlob(pattern string, fold, isUTF8 bool) (*glob, error) {
-	g := &glob{fold: fold, isUTF8: isUTF8}
-	for p := chars(pattern, isUTF8); len(p) > 0; {
+// Compile reads a pattern. With fold, the case of letters does not matter.
+func Compile(pattern string, fold, isUTF8 bool) (*Pattern, error) {
+	g := &Pattern{fold: fold, isUTF8: isUTF8}
+	for p := Chars(pattern, isUTF8); len(p) > 0; {
 		e := element{char: g.lower(p[0])}
 		switch p = p[1:]; e.char {
 		case '*':
@@ -101,7 +104,7 @@ func compileGlob(pattern string, fold, isUTF8 bool) (*glob, error) {
 }
 
 // compileSet reads what follows a bracket. Without a closing bracket there is no set.
-func (g *glob) compileSet(p []rune) (_ *charSet, rest []rune, _ error) {
+func (g *Pattern) compileSet(p []rune) (_ *charSet, rest []rune, _ error) {
 	set := new(charSet)
 	if set.negated = len(p) > 0 && (p[0] == '!' || p[0] == '^'); set.negated {
 		p = p[1:]
@@ -117,7 +120,7 @@ func (g *glob) compileSet(p []rune) (_ *charSet, rest []rune, _ error) {
 		if p[0] == ']' && !isFirst {
 			return set, p[1:], nil
 		}
-		if name, ok := className(p); ok {
+		if name, ok := ClassName(p); ok {
 			if classes[name] == nil {
 				return nil, nil, fmt.Errorf("there is no class [:%s:]", name)
 			}
@@ -135,22 +138,23 @@ func (g *glob) compileSet(p []rune) (_ *charSet, rest []rune, _ error) {
 	return nil, nil, nil
 }
 
-// className returns the name if p starts with [:NAME:].
-func className(p []rune) (name string, ok bool) {
+// ClassName returns the name if p starts with [:NAME:].
+func ClassName(p []rune) (name string, ok bool) {
 	rest, isClass := strings.CutPrefix(string(p), "[:")
 	name, _, ok = strings.Cut(rest, ":]")
 	return name, isClass && ok && strings.Trim(name, "abcdefghijklmnopqrstuvwxyz") == ""
 }
 
-func (g *glob) lower(c rune) rune {
+func (g *Pattern) lower(c rune) rune {
 	if g.fold {
 		return unicode.ToLower(c)
 	}
 	return c
 }
 
-// match goes back only to the last star, so its time is at most the product of the two lengths.
-func (g *glob) match(s []byte) bool {
+// Match reports whether all of s matches. It goes back only to the last star, so its time is
+// at most the product of the two lengths.
+func (g *Pattern) Match(s []byte) bool {
 	at, star := 0, -1
 	var afterStar []byte
 	for len(s) > 0 {
@@ -161,21 +165,21 @@ func (g *glob) match(s []byte) bool {
 			star, afterStar = at, s
 			continue
 		}
-		if c, n := firstChar(s, g.isUTF8); at < len(g.elements) && g.accepts(&g.elements[at], c) {
+		if c, n := FirstChar(s, g.isUTF8); at < len(g.elements) && g.accepts(&g.elements[at], c) {
 			at, s = at+1, s[n:]
 			continue
 		}
 		if star < 0 {
 			return false
 		}
-		_, n := firstChar(afterStar, g.isUTF8)
+		_, n := FirstChar(afterStar, g.isUTF8)
 		afterStar = afterStar[n:]
 		at, s = star, afterStar
 	}
 	return !slices.ContainsFunc(g.elements[at:], func(e element) bool { return e.char != anyText })
 }
 
-func (g *glob) accepts(e *element, c rune) bool {
+func (g *Pattern) accepts(e *element, c rune) bool {
 	low := g.lower(c)
 	if e.char != inSet {
 		return e.char == low || e.char == anyChar
