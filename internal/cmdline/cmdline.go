@@ -5,9 +5,9 @@
 package cmdline
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -17,29 +17,38 @@ import (
 // Exact is an annotation of an option that has no abbreviations, since they belong to an older one.
 const Exact = "exact"
 
+// Later is an annotation of an option that has only the abbreviations that no older one has.
+const Later = "later"
+
 // Abbreviations accepts an unambiguous prefix of a long option, as GNU programs do.
 func Abbreviations(f *pflag.FlagSet) func(*pflag.FlagSet, string) pflag.NormalizedName {
-	var names []string
+	var older, later []string
 	f.VisitAll(func(flag *pflag.Flag) {
-		if _, exact := flag.Annotations[Exact]; !exact {
-			names = append(names, flag.Name)
+		if _, isLater := flag.Annotations[Later]; isLater {
+			later = append(later, flag.Name)
+		} else if _, exact := flag.Annotations[Exact]; !exact {
+			older = append(older, flag.Name)
 		}
 	})
 	return func(_ *pflag.FlagSet, given string) pflag.NormalizedName {
-		match := ""
-		for _, name := range names {
-			switch {
-			case name == given:
-				return pflag.NormalizedName(given)
-			case !strings.HasPrefix(name, given):
-			case match == "":
-				match = name
-			default:
-				return pflag.NormalizedName(given) // ambiguous
-			}
+		matches := withPrefix(older, given)
+		if len(matches) == 0 {
+			matches = withPrefix(later, given)
 		}
-		return pflag.NormalizedName(cmp.Or(match, given))
+		if len(matches) != 1 || slices.Contains(later, given) {
+			return pflag.NormalizedName(given)
+		}
+		return pflag.NormalizedName(matches[0])
 	}
+}
+
+func withPrefix(names []string, prefix string) (matches []string) {
+	for _, name := range names {
+		if strings.HasPrefix(name, prefix) {
+			matches = append(matches, name)
+		}
+	}
+	return matches
 }
 
 // FlagMessage words an error of pflag like getopt.
