@@ -107,6 +107,7 @@ type FS struct {
 
 	writers    recent[struct{}]  // the callers of INODE_CALL that were allowed to write
 	treeMounts recent[treeMount] // the mounts through which tree calls have come
+	treeTurns  callers.Turns
 }
 
 var _ fuse.RawFileSystem = (*FS)(nil)
@@ -131,6 +132,7 @@ func New(v *volume.Volume, o Options) *FS {
 	f.handleRules = f.inodes != nil
 	f.waits = f.newWaits()
 	f.copier.Waits = f.waits
+	f.treeTurns.Waits = f.waits
 	f.sticky = f.passesSticky
 	return f
 }

@@ -3,6 +3,7 @@
 package fusefs
 
 import (
+	"context"
 	"encoding/binary"
 	"path"
 	"slices"
@@ -25,6 +26,13 @@ func (r *request) treeCall() (int, error) {
 	}
 	if !r.isDir || a.ListLen > a.ListRoom || a.ListRoom > treecall.MaxList || a.Options >= 2*treecall.ByNumber {
 		return 0, syscall.EINVAL
+	}
+	if a.Options&treecall.ByNumber == 0 { // the archiver is trusted, and must not wait for root's copies
+		release, err := r.takeTreeTurn()
+		if err != nil {
+			return 0, err
+		}
+		defer release()
 	}
 	t := &volume.TreeCall{
 		Volume: r.f.vol, Caller: &r.caller, Top: r.ino, Options: a.Options, DataLen: uint64(a.DataLen),
@@ -54,6 +62,15 @@ func (r *request) treeCall() (int, error) {
 	}
 	*buf = reply
 	return len(reply), r.mem.write(a.ListPtr, reply)
+}
+
+// takeTreeTurn waits until the caller's user has few enough tree calls under way.
+func (r *request) takeTreeTurn() (release func(), err error) {
+	err = r.caller.Killable(func(ctx context.Context) (err error) {
+		release, err = r.f.treeTurns.Take(ctx, r.caller.PID, r.caller.UID)
+		return err
+	})
+	return release, err
 }
 
 // serveTree does the work of a call, and appends the reply to b.
@@ -112,7 +129,7 @@ func (r *request) admitTreeCall(t *volume.TreeCall, a *treecall.Args) error {
 		return r.mayChangeAgain()
 	}
 	rights, err := procfs.RightsOf(c.PID)
-	if err != nil || rights.IsConfined || r.f.opts.NoTreeCalls || !sameUserNamespace(c) {
+	if err != nil || rights.Confinement != "" || r.f.opts.NoTreeCalls || !sameUserNamespace(c) {
 		return syscall.ENOTTY
 	}
 	m, err := r.f.treeMounts.get(r, func() (treeMount, error) { return r.findTreeMount(a.Fd) })

@@ -82,6 +82,8 @@ func (o *op) mayUseXattr(s *inodeEdit, name string, want uint16) bool {
 		return o.v.acls && s.in.Mode&modeType != modeLnk
 	case strings.HasPrefix(name, "trusted."):
 		return o.c.Has(CapSysAdmin)
+	case name == "security.selinux", name == "security.NTACL": // whole trees of servers have these
+		return want == mayRead || o.c.Has(CapSysAdmin)
 	}
 	return strings.HasPrefix(name, "user.") && !strings.HasPrefix(name, "user.scoutfs.") &&
 		(isReg(&s.in) || isDir(&s.in)) && o.access(s, want) == nil

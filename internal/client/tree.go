@@ -4,13 +4,17 @@ package client
 
 import (
 	"encoding/binary"
+	"os"
 	"runtime"
+	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
 	"scoutfs/internal/disk/treecall"
+	"scoutfs/internal/host/procfs"
 )
 
 // The tree calls work below a directory that is open for reading, with the rights of the calling
@@ -88,4 +92,26 @@ func (f File) RemoveTree(dir string, opts treecall.Options, progress func(remove
 		})
 	}
 	return err
+}
+
+// WhyNoTreeCalls explains an ENOTTY of the calling thread.
+func (f File) WhyNoTreeCalls() string {
+	// A daemon that knows the call checks the options before the caller.
+	if f.treeCall(treecall.Args{Options: ^treecall.Options(0)}, nil, nil, nil) == unix.ENOTTY {
+		return "its daemon is older than release 0.5"
+	}
+	thread := int32(unix.Gettid())
+	rights, _ := procfs.RightsOf(thread)
+	open, _ := procfs.OpenFile(thread, uint64(f.Fd))
+	mount, _ := procfs.Current.FindMount(open.MountID)
+	ids, _ := os.ReadFile(procfs.Current.Path("uid_map"))
+	switch {
+	case rights.Confinement != "":
+		return "this process has " + rights.Confinement
+	case strings.Contains(mount.Options, "idmapped"):
+		return "the mount is idmapped"
+	case len(ids) > 0 && !slices.Equal(strings.Fields(string(ids)), []string{"0", "0", "4294967295"}):
+		return "this process is in a user namespace"
+	}
+	return "the mount has the option notreecalls, or its daemon cannot see this process"
 }

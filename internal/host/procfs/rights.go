@@ -14,9 +14,10 @@ import (
 type Rights struct {
 	UID, GID, Umask uint32
 	Groups          []uint32 // in ascending order
-	// IsConfined says that a security module may have further rules. Landlock does not show itself,
-	// but an ordinary user can only use it together with no_new_privs.
-	IsConfined bool
+	// Confinement names what lets a security module have further rules, or is empty. Landlock does
+	// not show itself, but an ordinary user can only use it together with no_new_privs.
+	Confinement string
+	HasSELinux  bool // the thread has a label of SELinux
 }
 
 // RightsOf returns the rights of a thread.
@@ -27,19 +28,47 @@ func readRights(dir string) (Rights, error) {
 	uid, uidErr := s.fileID("Uid")
 	gid, gidErr := s.fileID("Gid")
 	umask, umaskErr := strconv.ParseUint(s.field("Umask"), 8, 32)
-	return Rights{
-		UID: uid, GID: gid, Umask: uint32(umask), Groups: s.groups(),
-		IsConfined: s.field("NoNewPrivs") != "0" || hasLabel(dir+"/attr/current") ||
-			hasLabel(dir+"/attr/apparmor/current"),
-	}, cmp.Or(err, uidErr, gidErr, umaskErr)
+	label := readLabel(dir + "/attr/current")
+	r := Rights{
+		UID: uid, GID: gid, Umask: uint32(umask), Groups: s.groups(), HasSELinux: seLinuxType(label) != "",
+		Confinement: cmp.Or(confinementBy(label), confinementBy(readLabel(dir+"/attr/apparmor/current"))),
+	}
+	if s.field("NoNewPrivs") != "0" {
+		r.Confinement = "the flag no_new_privs"
+	}
+	return r, cmp.Or(err, uidErr, gidErr, umaskErr)
 }
 
-// hasLabel reports whether a file has a label of SELinux, Smack or AppArmor that rules can apply
-// to. SELinux without a policy calls each thread "kernel".
-func hasLabel(path string) bool {
+// readLabel returns a label of SELinux, Smack or AppArmor.
+func readLabel(path string) string {
 	b, err := readFile(path)
-	label := strings.TrimRight(string(b), "\x00\n")
-	return err != syscall.EINVAL && err != syscall.ENOENT && label != "unconfined" && label != "kernel"
+	switch err {
+	case nil:
+		return strings.TrimRight(string(b), "\x00\n")
+	case syscall.EINVAL, syscall.ENOENT:
+		return "unconfined"
+	}
+	return "unknown"
+}
+
+// confinementBy describes a label that rules can apply to, and returns "" for others. SELinux
+// without a policy calls each thread "kernel". Its targeted policy does not restrict the two types.
+func confinementBy(label string) string {
+	kind := seLinuxType(label)
+	if label == "unconfined" || label == "kernel" || kind == "unconfined_t" || kind == "unconfined_service_t" {
+		return ""
+	}
+	return "the security label '" + label + "'"
+}
+
+// seLinuxType returns the type in a label of the form USER:ROLE:TYPE[:LEVEL], or "". The labels of
+// AppArmor can have colons too, but they end with a space and a mode.
+func seLinuxType(label string) string {
+	fields := strings.Split(label, ":")
+	if len(fields) < 3 || strings.Contains(label, " ") {
+		return ""
+	}
+	return fields[2]
 }
 
 // FileSizeLimit returns RLIMIT_FSIZE of a thread, or 0 if it is not known. prlimit would need

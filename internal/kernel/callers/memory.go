@@ -48,13 +48,7 @@ type Copier struct {
 	Waits *Waits // may be nil
 
 	common atomic.Int32 // slots in use
-	mu     sync.Mutex
-	users  map[uint32]*user // guarded by mu
-}
-
-type user struct {
-	slots chan struct{}
-	calls int // counts the calls that have a slot or wait for one
+	users  slots
 }
 
 // Run copies for a caller that is not trusted. It fails with EFAULT for a bad address, with EINTR
@@ -75,7 +69,7 @@ func (c *Copier) Run(ctx context.Context, x Copy) error {
 	if w == nil {
 		id = procfs.AccountOf(x.Thread).User
 	}
-	release, err := c.acquire(ctx, id)
+	release, err := c.users.acquire(ctx, id, userSlots)
 	if err != nil {
 		return err
 	}
@@ -92,34 +86,6 @@ func (c *Copier) tryCommonSlot(x Copy) (done bool, err error) {
 		return false, nil
 	}
 	return x.tryHere()
-}
-
-// acquire waits for a slot of a user.
-func (c *Copier) acquire(ctx context.Context, id uint32) (release func(), err error) {
-	c.mu.Lock()
-	if c.users == nil {
-		c.users = make(map[uint32]*user)
-	}
-	if c.users[id] == nil {
-		c.users[id] = &user{slots: make(chan struct{}, userSlots)}
-	}
-	u := c.users[id]
-	u.calls++
-	c.mu.Unlock()
-	leave := func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if u.calls--; u.calls == 0 {
-			delete(c.users, id)
-		}
-	}
-	select {
-	case u.slots <- struct{}{}:
-		return func() { <-u.slots; leave() }, nil
-	case <-ctx.Done():
-		leave()
-		return nil, syscall.EINTR
-	}
 }
 
 // tryHere copies on the calling thread, unless that may wait for long.

@@ -93,10 +93,10 @@ func TestMayBeFuse(t *testing.T) {
 
 func TestSlotsOfUser(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var c Copier
+		var c slots
 		var releases []func()
 		for _, user := range [userSlots + 1]uint32{0: 1} {
-			release, err := c.acquire(t.Context(), user)
+			release, err := c.acquire(t.Context(), user, userSlots)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -107,7 +107,7 @@ func TestSlotsOfUser(t *testing.T) {
 			synctest.Wait()
 			kill()
 		}()
-		if _, err := c.acquire(ctx, 0); err != syscall.EINTR {
+		if _, err := c.acquire(ctx, 0, userSlots); err != syscall.EINTR {
 			t.Errorf("a call beyond the user's slots: %v", err)
 		}
 		for _, release := range releases {
