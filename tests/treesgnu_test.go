@@ -193,16 +193,52 @@ func failuresIn(out string) (list []string) {
 type treeScript struct {
 	script string
 	quirk  string // a cause that GNU's program reports or omits only because of the order of its checks
+	// repeats says that root has copied the source before, has kept a snapshot of the target by hard
+	// links, and has then changed some files of the source.
+	repeats bool
 }
 
 var treeScripts = []treeScript{
-	{"$S cp -a src dst/new", ""}, {"$S cp -aT src dst", ""}, {"$S rm -r src dst", ""},
-	{"$S tar -xpf ../full.tar --acls $X", ""}, {"$S tar -cf ../made.tar $X src", ""},
-	{"$S cp -r src dst/new", ""}, {"$S cp -rp src dst/new", ""}, {"$S cp -rT src dst", ""},
-	{"$S cp -auT src dst", "is a directory"}, {"$S cp -an src/* dst", ""},
-	{"$S cp -afT src dst", ""}, {"$S cp -aT --remove-destination src dst", ""},
-	{"$S rm -f src/*/* missing", ""}, {"$S tar -xf ../plain.tar", ""},
+	{script: "$S cp -a src dst/new"}, {script: "$S cp -aT src dst"}, {script: "$S rm -r src dst"},
+	{script: "$S tar -xpf ../full.tar --acls $X"}, {script: "$S tar -cf ../made.tar $X src"},
+	{script: "$S cp -auT src dst/new", repeats: true},
+	{script: "$S cp -r src dst/new"}, {script: "$S cp -rp src dst/new"}, {script: "$S cp -rT src dst"},
+	{script: "$S cp -auT src dst", quirk: "is a directory"}, {script: "$S cp -an src/* dst"},
+	{script: "$S cp -afT src dst"}, {script: "$S cp -aT --remove-destination src dst"},
+	{script: "$S rm -f src/*/* missing"}, {script: "$S tar -xf ../plain.tar"},
 }
+
+// randomTreeScripts have random options.
+func randomTreeScripts(rng *rand.Rand) []treeScript {
+	some := func(words ...string) string {
+		rng.Shuffle(len(words), func(i, j int) { words[i], words[j] = words[j], words[i] })
+		return strings.Join(words[:rng.IntN(len(words)+1)], " ")
+	}
+	cp := func() string {
+		return "$S cp -T " + oneOf(rng, "-a", "-r", "-Rp", "-rd") + " " +
+			some("-u", "-f", "-x", "-P", "--preserve=timestamps", "--preserve=links", "--no-preserve=links")
+	}
+	excludes := func() string {
+		return some("--exclude=a", "--exclude='b/*'", "--exclude='*-link*'", "--exclude='c*[!d-f]'", "--exclude=src/g")
+	}
+	return []treeScript{
+		{script: cp() + " src dst/new"},
+		{script: cp() + " src dst/new", repeats: true},
+		{script: cp() + " src dst/new", repeats: true},
+		{script: "$S tar -cf ../made.tar $X " + oneOf(rng, "-z ", "--zstd ", "") + excludes() + " src"},
+		{script: "$S tar -xf ../plain.tar " + some("-m", "-o", "--numeric-owner") + " " + excludes() + " " +
+			oneOf(rng, "", "dst", "-C dst --strip-components=1")},
+	}
+}
+
+// copyAndChange prepares a script that repeats, for a user that can read all. GNU's cp would remove
+// a target before it fails to read the source. The files that change have no hard links, since the
+// result would depend on the order of the walk.
+const copyAndChange = `chown -hR $user:50 src; chmod -R u+rX src; find src -type d -exec chmod u+w {} +
+	cp -aT src dst/new; cp -al dst/new ../snapshot; rm -rf dst/new/[ad]; find dst -type d -exec touch {} +
+	find src -type f -links 1 -name '[bdf]' -exec sh -c 'for f; do echo changed >> $f; done' - {} +`
+
+var linkCount = regexp.MustCompile(`links \d+`)
 
 // TestTreeCommandsLikeGNU runs random users on random trees. Another mount makes the trees, so the
 // kernel knows none of their entries, unless the round has looked at them before.
@@ -210,7 +246,8 @@ func TestTreeCommandsLikeGNU(t *testing.T) {
 	other := newVolume(t).mount()
 	v := other.newPeer("").mount()
 	for _, seed := range testenv.Seeds(t, testenv.Size(4, 1)) {
-		for i, script := range testenv.Size(treeScripts, treeScripts[:5]) {
+		scripts := randomTreeScripts(rand.New(rand.NewPCG(seed, 0)))
+		for i, script := range slices.Concat(testenv.Size(treeScripts, treeScripts[:6]), scripts) {
 			compareWithGNU(v, other, seed, uint64(i), script)
 		}
 	}
@@ -239,6 +276,9 @@ func compareWithGNU(v, other *volume, seed, number uint64, s treeScript) {
 			other.sh("cd " + top + "; tar -Scf ../plain.tar --xform s/src/dst/ src\n" +
 				"tar -cf ../full.tar --xform s/src/dst/ " + keepAll + " src")
 		}
+		if s.repeats {
+			other.sh(fmt.Sprint("cd ", top, "; user=", user, "; ", copyAndChange))
+		}
 		if side == 1 {
 			before = treeLines(t, other.on(top))
 		}
@@ -253,6 +293,11 @@ func compareWithGNU(v, other *volume, seed, number uint64, s treeScript) {
 		if isCached {
 			expectSameLines(t, "the cache after "+script, lines, treeLines(t, v.on(top)))
 		}
+		if s.repeats {
+			for _, line := range treeLines(t, other.on(top+"/../snapshot")) {
+				lines = append(lines, "snapshot"+linkCount.ReplaceAllString(line, ""))
+			}
+		}
 		results[side] = lines
 		failures[side] = append(failuresIn(out), fmt.Sprint(err))
 		if s.quirk != "" {
@@ -260,6 +305,12 @@ func compareWithGNU(v, other *volume, seed, number uint64, s treeScript) {
 				func(f string) bool { return strings.HasSuffix(f, s.quirk) })
 		}
 	}
+	expectLikeGNU(t, fmt.Sprintf("SEED=%d, %s", seed, script), before, results, failures)
+}
+
+// expectLikeGNU compares what GNU's program and ours have made of a tree, and their failures.
+func expectLikeGNU(t *testing.T, what string, before []string, results, failures [2][]string) {
+	t.Helper()
 	// Where both fail, ours keeps an old file that GNU has removed, and packs an unreadable
 	// directory.
 	results[1] = slices.DeleteFunc(results[1], func(line string) bool {
@@ -271,7 +322,6 @@ func compareWithGNU(v, other *volume, seed, number uint64, s treeScript) {
 		return hasFailed && !slices.Contains(results[0], line) &&
 			(slices.Contains(before, line) || strings.HasPrefix(line, "/unpacked/"+below+" 4"))
 	})
-	what := fmt.Sprintf("SEED=%d, %s", seed, script)
 	expectSameLines(t, what, failures[0], failures[1])
 	expectSameLines(t, what, results[0], results[1])
 }

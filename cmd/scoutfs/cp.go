@@ -31,7 +31,6 @@ repeat it with -u. With -T, the repeated command does not copy into the first co
 
 See also scoutfs rm and scoutfs tar.`,
 		Example: "  scoutfs cp -auT /data/run17 /mnt/archive/run17",
-		Args:    cobra.MinimumNArgs(1),
 	}
 	var o trees.CopyOptions
 	choseLinks := false
@@ -53,16 +52,19 @@ See also scoutfs rm and scoutfs tar.`,
 	onFlag(c, "follow-sources", "H", "follow a SOURCE that is a symbolic link", func() { follow(true, false) })
 	onFlag(c, "dereference", "L", "follow all symbolic links", func() { follow(true, true) })
 	addCopyOptions(c, &o)
-	target := c.Flags().StringP("target-directory", "t", "", "copy all arguments into `DIR`")
+	var target string
+	once(c, "target-directory", "t", "copy all arguments into `DIR`", &target)
 	c.RunE = func(c *cobra.Command, paths []string) error {
 		o.IntoTarget = c.Flags().Changed("target-directory")
 		switch {
+		case len(paths) == 0:
+			return usagef("name a source and a target")
 		case o.OntoTarget && (o.IntoTarget || len(paths) > 2):
 			return usagef("-T takes one source and one target, and excludes -t")
 		case !o.IntoTarget && len(paths) == 1:
 			return usagef("name a target after '%s'", paths[0])
 		case !o.IntoTarget:
-			*target = paths[len(paths)-1]
+			target = paths[len(paths)-1]
 			paths = paths[:len(paths)-1]
 		}
 		if !choseLinks {
@@ -72,8 +74,9 @@ See also scoutfs rm and scoutfs tar.`,
 			o.Keep |= trees.NeedOwner
 		}
 		out := observe(c, func(from, to string, _ bool) string { return "'" + from + "' -> '" + to + "'" })
-		return out.end(trees.Copy(paths, *target, o, out), exitFailure)
+		return out.end(trees.Copy(paths, target, o, out), exitFailure)
 	}
+	refuseH(c)
 	return c
 }
 

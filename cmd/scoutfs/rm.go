@@ -45,5 +45,6 @@ are all files with -v or -i. The space becomes free in the background.`,
 	c.Flags().BoolVar(&o.OneFileSystem, "one-file-system", false, "leave what is on other file systems")
 	addRecursive(c, &o.Recursive, "remove")
 	addTreeOptions(c)
+	refuseH(c)
 	return c
 }

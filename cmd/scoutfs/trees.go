@@ -15,9 +15,11 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"scoutfs/archive"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/cmdline"
 )
 
 // treeObserver prints what cp, rm and tar do, and connects them with the archiver.
@@ -47,6 +49,50 @@ func onFlag(c *cobra.Command, name, letter, usage string, set func()) {
 			return fmt.Errorf("it takes no value: %w", syscall.EINVAL)
 		}
 		set()
+		return nil
+	})
+}
+
+// addedLater marks options that release 0.5 lacks, so that its abbreviations keep their meaning.
+func addedLater(f *pflag.FlagSet, names ...string) {
+	for _, name := range names {
+		_ = f.SetAnnotation(name, cmdline.Later, nil) // the option exists
+	}
+}
+
+// addLetter adds a short option that has no long form, and that the help does not list.
+func addLetter(c *cobra.Command, letter string) *bool {
+	name := "letter-" + letter
+	isGiven := c.Flags().BoolP(name, letter, false, "")
+	c.Flags().Lookup(name).Hidden = true
+	_ = c.Flags().SetAnnotation(name, cmdline.Exact, nil) // the option exists
+	return isGiven
+}
+
+// isAlone reports whether a command has one option and no argument.
+func isAlone(c *cobra.Command, args []string) bool { return c.Flags().NFlag() == 1 && len(args) == 0 }
+
+// refuseH lets -h print the help only if the command has no work to do, since that exits with 0.
+func refuseH(c *cobra.Command) {
+	hasH, run := addLetter(c, "h"), c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		switch {
+		case !*hasH:
+			return run(c, args)
+		case isAlone(c, args):
+			return c.Help()
+		}
+		return usagef("invalid option -- 'h'")
+	}
+}
+
+// once is an option with a text, which may be given only once.
+func once(c *cobra.Command, name, letter, usage string, value *string) {
+	c.Flags().FuncP(name, letter, usage, func(given string) error {
+		if c.Flags().Changed(name) {
+			return fmt.Errorf("give it only once: %w", syscall.EINVAL)
+		}
+		*value = given
 		return nil
 	})
 }

@@ -98,30 +98,44 @@ func attributesOf(dev uint64, t *treecall.Entry) attributes {
 // xattrBuffers have the greatest size of a value and of a list of names.
 var xattrBuffers = sync.Pool{New: func() any { return new([64 << 10]byte) }}
 
-// describe is [stat] with the xattrs that the user can read.
-func describe(fd int) (attributes, error) {
+// describe is [stat] with the xattrs that keep covers and that the user can read.
+func describe(fd int, keep Keep) (attributes, error) {
 	a, err := stat(fd)
-	if err != nil {
+	if err != nil || keep&(KeepMode|KeepXattrs) == 0 {
 		return a, err
-	}
-	n, err := unix.Flistxattr(fd, nil) // the kernel would allocate as much as the buffer has
-	if err == nil && n == 0 {
-		return a, nil
 	}
 	buf := xattrBuffers.Get().(*[64 << 10]byte)
 	defer xattrBuffers.Put(buf)
-	if n, err = unix.Listxattr(procPath(fd), buf[:]); err != nil {
+	names, err := readXattr(buf[:], func(b []byte) (int, error) {
+		if n, err := unix.Flistxattr(fd, b); err != unix.EBADF {
+			return n, err
+		}
+		return unix.Listxattr(procPath(fd), b)
+	})
+	if err != nil {
 		return a, except(err, unix.ENOTSUP)
 	}
-	for name := range strings.FieldsFuncSeq(string(buf[:n]), func(r rune) bool { return r == 0 }) {
-		n, err := unix.Getxattr(procPath(fd), name, buf[:])
+	for name := range strings.FieldsFuncSeq(string(names), func(r rune) bool { return r == 0 }) {
+		if !keep.covers(xattr{name: name}) {
+			continue
+		}
+		value, err := readXattr(buf[:], func(b []byte) (int, error) { return unix.Getxattr(procPath(fd), name, b) })
 		if err == nil {
-			a.xattrs = append(a.xattrs, xattr{name, bytes.Clone(buf[:n])})
+			a.xattrs = append(a.xattrs, xattr{name, bytes.Clone(value)})
 		} else if except(err, unix.ENODATA, unix.EACCES, unix.ENOTSUP) != nil {
 			return a, err
 		}
 	}
 	return a, nil
+}
+
+// readXattr tries a part of the buffer first, since the kernel allocates as much as it is offered.
+func readXattr(buf []byte, call func([]byte) (int, error)) ([]byte, error) {
+	n, err := call(buf[:2<<10])
+	if err == unix.ERANGE {
+		n, err = call(buf)
+	}
+	return buf[:max(n, 0)], err
 }
 
 // except returns err, unless it is among the harmless ones.
@@ -132,15 +146,27 @@ func except(err error, harmless ...error) error {
 	return err
 }
 
+// inode is an open inode of the target.
+type inode struct {
+	fd        int
+	now       attributes // the owner and the mode, if they are known
+	lacksACLs bool       // it is known to have none
+}
+
 // apply gives an inode the attributes of a that are in keep. It returns the first failure.
-func (s *treeSink) apply(fd int, path string, a *attributes, keep Keep) (first error) {
+func (s *treeSink) apply(in *inode, path string, a *attributes, keep Keep) (first error) {
 	note := func(what string, err error) {
 		if first == nil && err != nil {
 			first = s.cannot("set the "+what+" of", path, err)
 		}
 	}
-	now, err := stat(fd)
-	note("attributes", err)
+	fd, now := in.fd, in.now
+	in.now = attributes{}
+	if now.mode == 0 {
+		var err error
+		now, err = stat(fd)
+		note("attributes", err)
+	}
 	if keep&KeepTimes != 0 {
 		note("times", unix.UtimesNanoAt(fd, "", []unix.Timespec{a.atime, a.mtime}, unix.AT_EMPTY_PATH))
 	}
@@ -163,12 +189,17 @@ func (s *treeSink) apply(fd int, path string, a *attributes, keep Keep) (first e
 	if keep&KeepMode == 0 || a.isSymlink() {
 		return first
 	}
+	if in.lacksACLs {
+		keep &^= KeepNoACL
+	}
+	setsACL := slices.ContainsFunc(a.xattrs, xattr.isACL)
+	in.lacksACLs = in.lacksACLs && !setsACL
 	note("ACL", setACL(fd, a, accessACL, keep))
 	if a.isDir() {
 		note("default ACL", setACL(fd, a, defaultACL, keep))
 	}
 	mode = s.finalMode(mode, now.mode)
-	if mode != now.mode || mode&0o6000 != 0 { // a chown clears these bits
+	if mode != now.mode || mode&0o6000 != 0 || setsACL { // a chown clears these bits, and an ACL sets the others
 		note("mode", chmod(fd, mode))
 	}
 	return first
@@ -197,6 +228,8 @@ func (s *treeSink) setXattrs(fd int, path string, list []xattr, mode uint32, kee
 		}
 		if except(err, unix.ENOTSUP, unix.EPERM, unix.EACCES) != nil {
 			s.Warn(s.cannot("set the xattr "+x.name+" of", path, err))
+		} else if err != nil {
+			s.lost.add(x.name)
 		}
 	}
 	return nil

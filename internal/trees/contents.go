@@ -16,7 +16,7 @@ import (
 
 const (
 	pieceSize  = 1 << 20 // bytes of one read
-	pieces     = 8       // the reads that can be ahead of the writes
+	pieces     = 8       // the reads that can be under way, or ahead of the writes
 	directSize = 8 << 20 // the size from which a file bypasses the page caches
 )
 
@@ -40,6 +40,9 @@ func (c *contents) close() {
 func (c *contents) prepare() {
 	if c.size >= directSize {
 		setDirect(c.fd, unix.O_DIRECT)
+	}
+	if c.size < directSize && !c.isSparse {
+		return // the two questions could take as long as the reads
 	}
 	var spans []span
 	for at := int64(0); at < c.size; {
@@ -92,43 +95,84 @@ func (c *contents) read(b []byte, off int64) (int, error) {
 	return move(c.fd, b, off, unix.Pread, unix.Read)
 }
 
-// each passes the data of the spans to write in their order, and reads ahead meanwhile. It returns
-// where the file has ended.
+// piece is what one read has returned.
+type piece struct {
+	data   []byte
+	off    int64
+	isLast bool // the file has ended, or the read has failed
+	err    error
+}
+
+// readPieces passes each n-th piece of the spans to yield, from the piece first on.
+func (c *contents) readPieces(first, n int, yield func(piece) bool) {
+	i := 0
+	for _, s := range c.spans {
+		for off := s.start; off < s.end; off += pieceSize {
+			if i%n == first {
+				buf := block.AlignedBuf(pieceSize)[:min(pieceSize, s.end-off)]
+				got, err := c.read(buf, off)
+				p := piece{buf[:got], off, got < len(buf), cannot("read", cmp.Or(c.origin(), c.path), err)}
+				if !yield(p) || p.isLast {
+					return
+				}
+			}
+			i++
+		}
+	}
+}
+
+// readAhead yields the pieces in their order. A file with a size gets several reads at once.
+func (c *contents) readAhead(yield func(piece) bool) {
+	n := 1
+	if c.stream == nil {
+		n = int(min(c.size/pieceSize+1, pieces))
+	}
+	var isOver atomic.Bool
+	queues := make([]chan piece, n)
+	for i := range queues {
+		queues[i] = make(chan piece, pieces/n-1)
+		go func() {
+			defer holdSignals()()
+			defer close(queues[i])
+			c.readPieces(i, n, func(p piece) bool {
+				queues[i] <- p
+				return !isOver.Load()
+			})
+		}()
+	}
+	for i := 0; !isOver.Load(); i++ {
+		p, ok := <-queues[i%n]
+		isOver.Store(!ok || !yield(p) || p.isLast)
+	}
+	for _, queue := range queues {
+		for p := range queue {
+			block.FreeBuf(p.data)
+		}
+	}
+}
+
+// each passes the data of the spans to write in their order. It returns where the file has ended.
 func (c *contents) each(write func(b []byte, off int64) error) (end int64, err error) {
 	if c.data != nil {
 		return c.size, write(c.data, 0)
 	}
-	type piece struct {
-		data []byte
-		off  int64
+	isCutShort := false
+	take := func(p piece) bool {
+		defer block.FreeBuf(p.data)
+		end = p.off + int64(len(p.data))
+		isCutShort = p.isLast
+		err = cmp.Or(write(p.data, p.off), p.err)
+		return err == nil
 	}
-	var readErr error
-	var hasFailed atomic.Bool
-	full := make(chan piece, pieces)
-	go func() {
-		defer holdSignals()()
-		defer close(full)
-		for _, s := range c.spans {
-			for end = s.start; end < s.end; {
-				buf := block.AlignedBuf(pieceSize)[:min(pieceSize, s.end-end)]
-				n, err := c.read(buf, end)
-				full <- piece{buf[:n], end}
-				end += int64(n)
-				if n < len(buf) || hasFailed.Load() {
-					readErr = cannot("read", cmp.Or(c.origin(), c.path), err)
-					return
-				}
-			}
-		}
-	}()
-	for p := range full {
-		if err == nil {
-			err = write(p.data, p.off)
-			hasFailed.Store(err != nil)
-		}
-		block.FreeBuf(p.data)
+	if c.size > 0 && c.size < pieceSize {
+		c.readPieces(0, 1, take)
+	} else {
+		c.readAhead(take)
 	}
-	return end, cmp.Or(err, readErr)
+	if !isCutShort { // the file can end with a hole
+		end = c.spans[len(c.spans)-1].end
+	}
+	return end, err
 }
 
 var zeros [format.SmallSize]byte

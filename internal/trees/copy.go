@@ -40,6 +40,7 @@ func Copy(paths []string, target string, options CopyOptions, o Observer) error 
 		return cannot("create", target, err)
 	}
 	all := &selection{
+		observer: o, volumes: s.volumes, keep: s.Keep,
 		followsOperands: s.FollowOperands || s.FollowAll, followsAll: s.FollowAll, isFlat: !s.Recursive,
 		oneFileSystem: s.OneFileSystem, output: top.id, present: s.present,
 	}

@@ -23,8 +23,10 @@ const (
 // draft is a file that gets its name only when it is whole, or a hard link.
 type draft struct {
 	*entry
-	fd        int
-	dev       uint64
+	inode
+	own       inodeID    // the inode of fd, if it is known
+	hasLooked bool       // the sink has dealt with what had its name
+	replaces  bool       // its name is known to be taken
 	temporary string     // its present name, if it has one
 	first     *firstCopy // nil for a file without hard links
 }
@@ -44,16 +46,21 @@ var draftLimit = sync.OnceValue(func() int {
 	return int(min(limit.Cur/2, maxDrafts))
 })
 
-// create opens the file of a draft, without a name if the file system can do that.
-func (d *draft) create(dir int, mode uint32) (err error) {
-	d.fd, err = unix.Openat(dir, ".", unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, mode)
-	if err != unix.ENOTSUP {
-		return err
+// create opens the file of a draft, without a name if the file system can do that. Other users
+// cannot reach such a file, so it can get its last mode at once.
+func (d *draft) create(dir int, firstMode, lastMode uint32) (err error) {
+	d.fd, err = unix.Openat(dir, ".", unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, lastMode&0o777)
+	if err == unix.ENOTSUP {
+		err = d.makeTemporary(dir, func(name string) (err error) {
+			d.fd, err = unix.Openat(dir, name, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY|unix.O_CLOEXEC, firstMode&0o777)
+			return err
+		})
 	}
-	return d.makeTemporary(dir, func(name string) (err error) {
-		d.fd, err = unix.Openat(dir, name, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY|unix.O_CLOEXEC, mode)
-		return err
-	})
+	if err == nil {
+		d.now, err = stat(d.fd) // after a write, this would be a request
+		d.own = d.now.id
+	}
+	return err
 }
 
 // makeTemporary calls create with a temporary name. A repeated command chooses the same name, and
@@ -105,13 +112,13 @@ func (s *treeSink) settle() {
 	s.drafts.early.Wait()
 	isSynced := map[uint64]bool{}
 	for _, d := range s.drafts.list {
-		if _, tried := isSynced[d.dev]; !tried && d.fd >= 0 {
+		if _, tried := isSynced[d.own.dev]; !tried && d.fd >= 0 {
 			var st unix.Statfs_t // syncfs does not reach a FUSE daemon
-			isSynced[d.dev] = len(s.drafts.list) > fewDrafts && unix.Fstatfs(d.fd, &st) == nil &&
+			isSynced[d.own.dev] = len(s.drafts.list) > fewDrafts && unix.Fstatfs(d.fd, &st) == nil &&
 				st.Type != unix.FUSE_SUPER_MAGIC && unix.Syncfs(d.fd) == nil
 		}
 		var err error
-		if d.fd >= 0 && !isSynced[d.dev] {
+		if d.fd >= 0 && !isSynced[d.own.dev] {
 			err = except(unix.Fsync(d.fd), unix.EINVAL)
 		}
 		s.publish(d, err)
@@ -152,18 +159,34 @@ func (s *treeSink) name(d *draft) (err error) {
 		}
 		return err
 	}
-	if d.temporary == "" {
+	if d.temporary == "" && !d.replaces {
 		if err := link(name); err != unix.EEXIST {
 			return err
 		}
 	}
-	own, _ := stat(d.fd)
-	if old, err := statAt(dir, name, unix.AT_SYMLINK_NOFOLLOW); err == nil && (s.NoClobber || old.id == own.id) {
-		return errDeclined
+	own := d.own
+	if own == (inodeID{}) {
+		a, _ := stat(d.fd)
+		own = a.id
+	}
+	isUnknown := s.isTar && !d.hasLooked
+	if s.NoClobber || d.linkTo != "" || isUnknown {
+		switch old, err := statAt(dir, name, unix.AT_SYMLINK_NOFOLLOW); {
+		case err != nil:
+		case s.NoClobber || old.id == own:
+			return errDeclined
+		case old.isDir() && s.isTar:
+			defer s.cursor.closeFrom(0) // it may have passed through this name
+			if err := unix.Unlinkat(dir, name, unix.AT_REMOVEDIR); err != nil {
+				return err
+			}
+		case old.isSymlink():
+			defer s.cursor.closeFrom(0)
+		}
 	}
 	if d.temporary == "" {
 		err = d.makeTemporary(dir, link)
-	} else if a, _ := statAt(dir, d.temporary, unix.AT_SYMLINK_NOFOLLOW); a.id != own.id {
+	} else if a, _ := statAt(dir, d.temporary, unix.AT_SYMLINK_NOFOLLOW); a.id != own {
 		d.temporary = ""
 		err = errors.New("another command is writing the same file")
 	}

@@ -14,7 +14,7 @@ func (s *treeSink) make(e *entry) error {
 	if s.drafts.paths[e.path] {
 		s.settle()
 	}
-	d := &draft{entry: e, fd: -1}
+	d := &draft{entry: e, inode: inode{fd: -1}}
 	if s.linksTo(e) {
 		if d.first = s.copies[e.id]; d.first != nil && d.first.err == nil {
 			e.linkTo = d.first.path
@@ -47,10 +47,14 @@ func (s *treeSink) makeDraft(d *draft) error {
 	if d.isDir() {
 		return s.cannot("create", d.path, s.makeDir(d.entry, dir, name))
 	}
-	old, err := statAt(dir, name, unix.AT_SYMLINK_NOFOLLOW)
-	exists := err == nil
+	var old attributes
+	if s.mustLook(d, dir) {
+		d.hasLooked = true
+		old, err = statAt(dir, name, unix.AT_SYMLINK_NOFOLLOW)
+		d.replaces = err == nil
+	}
 	switch {
-	case !exists:
+	case !d.replaces:
 		err = except(err, unix.ENOENT)
 	case s.NoClobber || s.Interactive && !s.Confirm("overwrite '"+join(s.path, d.path)+"'"):
 		return errDeclined
@@ -62,10 +66,12 @@ func (s *treeSink) makeDraft(d *draft) error {
 		s.settle()
 		dir, _, _ = s.cursor.parent(d.path) // after an error, the next call fails too
 		err = unix.Unlinkat(dir, name, unix.AT_REMOVEDIR)
+		d.replaces = false
 	case old.isDir():
 		err = unix.EISDIR
 	case s.RemoveDestination && d.linkTo != d.path:
 		err = unix.Unlinkat(dir, name, 0)
+		d.replaces = false
 	}
 	if old.isDir() || old.isSymlink() {
 		defer s.cursor.closeFrom(0) // it may have passed through this name
@@ -77,9 +83,45 @@ func (s *treeSink) makeDraft(d *draft) error {
 		s.submit(d, len(s.drafts.list) > 0)
 		return nil
 	case d.isRegular():
-		return s.makeFile(d, dir, name, exists && !s.isTar && !s.RemoveDestination)
+		return s.makeFile(d, dir, name, d.replaces && !s.isTar && !s.isShared(dir, name, old))
 	}
 	return s.makeNode(d, dir)
+}
+
+// isShared reports whether a name leads to a file whose other names must keep their contents, as
+// those of a snapshot from cp -al. That is so for a copy that keeps hard links.
+func (s *treeSink) isShared(dir int, name string, old attributes) bool {
+	if old.isSymlink() {
+		old, _ = statAt(dir, name, 0)
+	}
+	return s.Keep&KeepLinks != 0 && old.hasLinks()
+}
+
+// mustLook reports whether the sink has to know what has the name of a draft before it makes the
+// draft. On a volume that costs a request, and a draft that gets its name at once meets it anyway.
+func (s *treeSink) mustLook(d *draft, dir int) bool {
+	if !s.isTar {
+		parent, _ := split(d.path)
+		return !s.newDirs[parent]
+	}
+	if !s.isVolume || s.present != nil || len(s.drafts.list) > 0 {
+		return true
+	}
+	var st unix.Statx_t
+	err := unix.Statx(dir, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, 0, &st)
+	return err != nil || unix.Mkdev(st.Dev_major, st.Dev_minor) != s.device
+}
+
+// passesNoACL reports whether new files in the directory of a path are known to inherit no ACL.
+func (s *treeSink) passesNoACL(dir int, path string) bool {
+	last := &s.lastDir
+	if parent, _ := split(path); !last.isKnown || last.path != parent {
+		_, err := unix.Getxattr(procPath(dir), defaultACL, nil)
+		last.path = parent
+		last.isKnown = true
+		last.lacksACL = err == unix.ENODATA
+	}
+	return last.lacksACL
 }
 
 var errSame = errors.New("it is the same file as its source")
@@ -105,8 +147,12 @@ func (s *treeSink) makeDir(e *entry, dir int, name string) error {
 			return errSame
 		case old.isDir():
 			e.isOld = true
+			delete(s.newDirs, e.path)
 			s.special[e.path] = old.mode & 0o7000
 			s.dirs = append(s.dirs, e)
+			if s.isTar { // cp -v names only the directories that it makes
+				s.done(e)
+			}
 			return nil
 		case !s.isTar:
 			return unix.ENOTDIR
@@ -134,13 +180,15 @@ func (s *treeSink) makeNode(d *draft, dir int) error {
 	if err == nil {
 		d.fd, err = openAt(dir, d.temporary, unix.O_PATH|unix.O_NOFOLLOW)
 	}
-	if a, _ := stat(d.fd); err == nil && (a.kind() != d.kind() || a.hasLinks()) {
+	d.now, _ = stat(d.fd)
+	d.own = d.now.id
+	if err == nil && (d.now.kind() != d.kind() || d.now.hasLinks()) {
 		err = errors.New("another program has replaced it")
 	}
 	if err != nil {
 		return s.cannot("create", d.path, err)
 	}
-	s.report(s.apply(d.fd, d.path, &d.attributes, s.Keep))
+	s.report(s.apply(&d.inode, d.path, &d.attributes, s.Keep))
 	s.submit(d, false)
 	return nil
 }
@@ -153,44 +201,65 @@ func (s *treeSink) makeFile(d *draft, dir int, name string, overwrites bool) err
 		return err
 	}
 	defer c.close()
-	old := -1
-	if overwrites {
-		old, err = openAt(dir, name, unix.O_WRONLY)
-		if err != nil && (!s.Force || err == unix.ENOENT) {
+	if overwrites && !s.imitate(d, dir, name) {
+		s.discard(d, nil)
+		old, err := openAt(dir, name, unix.O_WRONLY)
+		if err == nil {
+			defer unix.Close(old)
+			return s.writeInPlace(old, c)
+		}
+		if !s.Force || err == unix.ENOENT {
 			return s.cannot("create", d.path, err)
 		}
 	}
-	err = d.create(dir, s.firstMode(d.entry)&0o7777)
-	if old >= 0 {
-		defer unix.Close(old)
-		if err != nil || !s.imitate(d, dir, name, old) {
-			s.discard(d, nil)
-			return s.writeInPlace(old, c)
+	if d.fd < 0 {
+		firstMode := s.firstMode(d.entry)
+		lastMode := firstMode
+		if s.Keep&KeepMode != 0 {
+			lastMode = d.mode
 		}
-	}
-	if err != nil {
-		return s.cannot("create", d.path, err)
+		if err := d.create(dir, firstMode, lastMode); err != nil {
+			return s.cannot("create", d.path, err)
+		}
+		d.lacksACLs = s.Keep&KeepNoACL != 0 && s.passesNoACL(dir, d.path)
 	}
 	if err := s.write(d.fd, c); err != nil {
 		return err
 	}
-	s.report(s.apply(d.fd, d.path, &d.attributes, s.Keep))
+	s.report(s.apply(&d.inode, d.path, &d.attributes, s.Keep))
 	// A volume commits changes in their order, so there a name never precedes its data.
-	a, _ := stat(d.fd)
-	d.dev = a.id.dev
-	s.submit(d, !s.volumes.has(d.dev, d.fd))
+	s.submit(d, !s.volumes.has(d.own.dev, d.fd))
 	return nil
 }
 
-// imitate gives a draft the attributes of an open file with that name. It reports whether the draft
-// can take its place: not if the file has other names or another owner, or is a mount point.
-func (s *treeSink) imitate(d *draft, dir int, name string, old int) bool {
+// imitate creates a draft with the attributes of the file that has its name. It reports whether the
+// draft can take that place: not if the user may not write the file, or if the file has other names
+// or another owner, or is a mount point.
+func (s *treeSink) imitate(d *draft, dir int, name string) bool {
+	fd, err := openAt(dir, name, unix.O_PATH|unix.O_NOFOLLOW)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
 	var st unix.Statx_t
-	a, err := describe(old)
-	return err == nil && (!a.hasLinks() || s.linksTo(d.entry)) &&
-		unix.Statx(dir, name, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_TYPE, &st) == nil &&
-		st.Mode&unix.S_IFMT == unix.S_IFREG && st.Attributes&unix.STATX_ATTR_MOUNT_ROOT == 0 &&
-		s.apply(d.fd, d.path, &a, KeepAll&^KeepTimes|NeedOwner) == nil
+	err = unix.Statx(fd, "", unix.AT_EMPTY_PATH|unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE, &st)
+	const fixed = unix.STATX_ATTR_MOUNT_ROOT | unix.STATX_ATTR_APPEND
+	if err != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || st.Attributes&fixed != 0 {
+		return false
+	}
+	if unix.Faccessat(dir, name, unix.W_OK, unix.AT_EACCESS) != nil {
+		return false
+	}
+	old, err := describe(fd, KeepAll)
+	if err != nil || old.hasLinks() || d.create(dir, old.mode&0o700, old.mode) != nil {
+		return false
+	}
+	d.lacksACLs = s.passesNoACL(dir, d.path)
+	if s.apply(&d.inode, d.path, &old, KeepAll&^KeepTimes|NeedOwner) != nil {
+		return false
+	}
+	d.now = attributes{mode: old.mode, uid: old.uid, gid: old.gid}
+	return true
 }
 
 func (s *treeSink) writeInPlace(fd int, c *contents) error {
@@ -214,7 +283,7 @@ func (s *treeSink) writeInPlace(fd int, c *contents) error {
 	}
 	if old.isRegular() {
 		s.report(s.cannot("write", c.path, flush(fd)))
-		s.report(s.apply(fd, c.path, &c.attributes, s.Keep))
+		s.report(s.apply(&inode{fd: fd}, c.path, &c.attributes, s.Keep))
 	}
 	s.done(c.entry)
 	return nil

@@ -19,9 +19,8 @@ const maxRecall = 100_000
 // opener opens the files whose contents are not in their batch, for a sink.
 type opener struct {
 	*selection
-	observer Observer
-	from     *source // the source that the cursor is in
-	cursor   cursor
+	from   *source // the source that the cursor is in
+	cursor cursor
 
 	// A second walk runs ahead from the first released file on, and yields the released files.
 	ahead     func() (*entry, bool)
@@ -43,7 +42,7 @@ func (o *opener) open(e *entry) (*contents, error) {
 		o.recall(e, fd)
 	}
 	c := &contents{entry: e, fd: fd, spans: []span{{0, math.MaxInt64}}}
-	a, err := describe(fd)
+	a, err := describe(fd, o.keep)
 	switch {
 	case err == nil && a.isRegular():
 		e.attributes = a
@@ -77,7 +76,7 @@ func (o *opener) openFile(e *entry) (int, error) {
 func (o *opener) recall(first *entry, fd int) {
 	if o.ahead == nil {
 		o.ahead, o.stopAhead = iter.Pull(func(yield func(*entry) bool) {
-			w := walker{selection: o.selection, room: func() []byte { return nil }}
+			w := walker{selection: o.selection}
 			w.yield = func(e *entry) bool { return !e.isOffline || e.isKept || yield(e) }
 			w.run()
 		})

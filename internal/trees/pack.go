@@ -4,7 +4,6 @@ package trees
 
 import (
 	"archive/tar"
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -20,66 +19,104 @@ import (
 )
 
 // TarOptions are the options of tar with similar names. Of the options of a copy, [Pack] takes
-// OneFileSystem, and [Unpack] takes Keep, Update and NoClobber.
+// OneFileSystem, FollowAll and KeepXattrs, and [Unpack] takes Keep, Update and NoClobber.
 type TarOptions struct {
 	CopyOptions
-	Dir          string
-	NumericOwner bool
+	Dir             string
+	NumericOwner    bool
+	Excluded        *Exclusions // may be nil
+	Compressor      *Compressor // may be nil
+	StripComponents int
 }
 
 // tarSink writes a stream in the POSIX format.
 type tarSink struct {
 	Observer
 	TarOptions
-	out    *bufio.Writer // it keeps its first error, so only the flushes are checked
+	out    *streamWriter
 	opener opener
-	names  map[inodeID]string // the first member of each file with hard links
+	names  map[inodeID]string // the first member of each file that can have further names
 }
 
 // Pack writes files and trees to a stream as tar -c does. It returns the error of the stream.
 func Pack(w io.Writer, paths []string, options TarOptions, o Observer) error {
-	defer holdSignals()()
-	all := &selection{oneFileSystem: options.OneFileSystem}
-	if f, ok := w.(*os.File); ok {
-		if a, _ := stat(int(f.Fd())); a.isRegular() {
+	all := &selection{
+		observer: o, volumes: new(volumes), sources: sourcesOf(paths, options.Dir), excluded: options.Excluded,
+		keep: KeepMode | options.Keep&KeepXattrs, followsOperands: options.FollowAll, followsAll: options.FollowAll,
+		oneFileSystem: options.OneFileSystem,
+	}
+	file, _ := w.(*os.File)
+	if file != nil {
+		if a, _ := stat(int(file.Fd())); a.isRegular() {
 			all.output = a.id
 		}
 	}
+	plain, finish, err := options.Compressor.compress(w)
+	if err != nil {
+		return err
+	}
+	s := &tarSink{
+		Observer: o, TarOptions: options, out: newStreamWriter(plain),
+		opener: opener{selection: all}, names: map[inodeID]string{},
+	}
+	err = s.run()
+	err = cmp.Or(finish(), err)
+	if err == nil && all.output != (inodeID{}) {
+		err = flush(int(file.Fd()))
+	}
+	return err
+}
+
+func (s *tarSink) run() error {
+	defer holdSignals()()
+	defer s.opener.close()
+	err := transfer(func(p *pipe) {
+		w := &walker{selection: s.opener.selection, room: p.room}
+		w.yield = func(e *entry) bool {
+			wantsMore := p.add(e)
+			if e.number == 1 { // a stream without any byte looks whole too
+				p.send()
+			}
+			return wantsMore
+		}
+		w.run()
+	}, s.take)
+	if err != nil {
+		return err
+	}
+	return s.out.finish()
+}
+
+// sourcesOf names the operands as tar does: without a leading slash, and without all up to "..".
+func sourcesOf(paths []string, dir string) (sources []*source) {
 	for _, p := range paths {
-		p = cmp.Or(strings.TrimRight(p, "/"), p)
+		p = trimSlashes(p)
 		name := "/" + p + "/"
 		if i := strings.LastIndex(name, "/../"); i >= 0 {
 			name = name[i+len("/.."):]
 		}
 		name = cmp.Or(strings.Trim(name, "/"), ".")
+		from := &source{path: p, typed: p, name: name, prefix: name}
 		if p != "" && p[0] != '/' {
-			p = join(options.Dir, p)
+			from.path = join(dir, p)
 		}
-		all.sources = append(all.sources, &source{path: p, name: name, prefix: name})
+		sources = append(sources, from)
 	}
-	s := &tarSink{
-		Observer: o, TarOptions: options, out: bufio.NewWriterSize(w, 256<<10),
-		opener: opener{selection: all, observer: o}, names: map[inodeID]string{},
-	}
-	defer s.opener.close()
-	if err := transfer(all.fill, s.take); err != nil {
-		return err
-	}
-	s.pad(2 * pax.BlockSize)
-	return s.out.Flush()
+	return sources
 }
 
 func (s *tarSink) take(b batch) error {
 	for _, e := range b.entries {
 		err := s.add(e)
-		if _, broken := s.out.Write(nil); broken != nil {
-			return broken
+		if s.out.err != nil {
+			return s.out.err
 		}
 		if err != nil {
 			s.Failed(err)
 		}
 	}
-	return s.out.Flush()
+	s.out.flush()
+	return s.out.err
 }
 
 func (s *tarSink) add(e *entry) (err error) {
@@ -96,12 +133,13 @@ func (s *tarSink) add(e *entry) (err error) {
 	case e.isRegular() && e.linkTo == "":
 		err = s.addFile(e)
 	default:
-		err = cannot("pack", e.origin(), pax.WriteHeader(s.out, s.header(e)))
+		err = cannot("pack", e.origin(), s.writeHeader(s.header(e)))
 	}
 	if err != nil {
 		return err
 	}
-	if e.hasLinks() && e.linkTo == "" {
+	mayRecur := e.hasLinks() || s.FollowAll && !e.isDir()
+	if mayRecur && e.linkTo == "" {
 		s.names[e.id] = e.path
 	}
 	s.Done(e.origin(), e.path, e.isDir())
@@ -109,6 +147,11 @@ func (s *tarSink) add(e *entry) (err error) {
 	return nil
 }
 
+func (s *tarSink) writeHeader(h *tar.Header) error {
+	return s.out.header(func(w io.Writer) error { return pax.WriteHeader(w, h) })
+}
+
+// header describes an entry. Its access time gives each member an extended header.
 func (s *tarSink) header(e *entry) *tar.Header {
 	h := &tar.Header{
 		Format: tar.FormatPAX, Typeflag: pax.Types[e.kind()], Name: e.path, Linkname: cmp.Or(e.linkTo, e.target),
@@ -126,7 +169,9 @@ func (s *tarSink) header(e *entry) *tar.Header {
 		h.Typeflag = tar.TypeLink
 	}
 	for _, x := range e.xattrs {
-		pax.AddXattr(h, x.name, x.value)
+		if s.opener.keep.covers(x) {
+			pax.AddXattr(h, x.name, x.value)
+		}
 	}
 	return h
 }
@@ -151,10 +196,13 @@ func (s *tarSink) addFile(e *entry) error {
 	_, err = c.each(func(b []byte, _ int64) error {
 		left -= int64(len(b))
 		s.Progress(0, int64(len(b)))
-		_, err := s.out.Write(b)
-		return err
+		s.out.contents(b, left == 0)
+		return s.out.err
 	})
-	s.pad(left + padding)
+	for n := left; n > 0 && s.out.err == nil; n -= int64(len(zeros)) {
+		s.out.contents(zeros[:min(n, int64(len(zeros)))], n <= int64(len(zeros)))
+	}
+	_, _ = s.out.Write(zeros[:padding])
 	if err == nil && c.fd >= 0 {
 		if now, _ := stat(c.fd); left > 0 || now.mtime != e.mtime || now.size != e.size {
 			err = cannot("pack", e.origin(), errors.New("it has changed while it was read"))
@@ -170,7 +218,7 @@ func (s *tarSink) beginFile(c *contents) (size int64, _ error) {
 	if len(c.spans) == 1 && c.spans[0].start == 0 {
 		c.spans[0].end = c.size
 		h.Size = c.size
-		return c.size, pax.WriteHeader(s.out, h)
+		return c.size, s.writeHeader(h)
 	}
 	list := pax.SparseMap(len(c.spans), func(i int) (int64, int64) { return c.spans[i].start, c.spans[i].end })
 	for _, p := range c.spans {
@@ -181,18 +229,12 @@ func (s *tarSink) beginFile(c *contents) (size int64, _ error) {
 		return s.beginFile(c)
 	}
 	h.Size = int64(len(list)) + size
-	err := pax.WriteSparseHeader(s.out, *h, c.id.ino, c.size)
+	err := s.out.header(func(w io.Writer) error { return pax.WriteSparseHeader(w, *h, c.id.ino, c.size) })
 	if err == nil {
-		_, err = s.out.Write(list)
+		s.out.contents(list, size == 0)
 	}
 	return size, err
 }
 
 // maxSparseMap is the size of the longest map that archive/tar reads, in bytes.
 const maxSparseMap = 1 << 20
-
-func (s *tarSink) pad(n int64) {
-	for ; n > 0; n -= int64(len(zeros)) {
-		_, _ = s.out.Write(zeros[:min(n, int64(len(zeros)))])
-	}
-}

@@ -4,12 +4,9 @@ package trees
 
 import (
 	"errors"
-	"io"
-	"io/fs"
-	"os"
-	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -42,21 +39,6 @@ func openAt(dir int, name string, flags int) (int, error) {
 // procPath names the inode of a descriptor, for the calls that refuse one with O_PATH.
 func procPath(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
-// eachName lists an open directory, until fn returns false. It closes the descriptor.
-func eachName(fd int, fn func(fs.DirEntry) bool) error {
-	dir := os.NewFile(uintptr(fd), procPath(fd))
-	defer dir.Close()
-	for {
-		list, err := dir.ReadDir(100_000)
-		if slices.ContainsFunc(list, func(d fs.DirEntry) bool { return !fn(d) }) || err == io.EOF {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
 // isOnVolume reports whether an open file or directory belongs to a ScoutFS mount.
 func isOnVolume(fd int) bool {
 	var st unix.Statfs_t
@@ -67,14 +49,31 @@ func isOnVolume(fd int) bool {
 	return err == nil
 }
 
-// volumes remembers [isOnVolume] for each device.
-type volumes map[uint64]bool
+// volumes is what a command knows of the mounts that it uses. Several goroutines may use it.
+type volumes struct {
+	isVolume sync.Map // the result of isOnVolume for each device
+	refusal  sync.Once
+}
 
-func (v volumes) has(dev uint64, fd int) bool {
-	if _, ok := v[dev]; !ok {
-		v[dev] = isOnVolume(fd)
+func (v *volumes) has(dev uint64, fd int) bool {
+	is, ok := v.isVolume.Load(dev)
+	if !ok {
+		is, _ = v.isVolume.LoadOrStore(dev, isOnVolume(fd))
 	}
-	return v[dev]
+	return is.(bool)
+}
+
+// refuses reports whether the error of a tree call on fd says that no such call will work. The
+// first time it tells the user why.
+func (v *volumes) refuses(err error, fd int, o Observer) bool {
+	if err != unix.ENOTTY {
+		return false
+	}
+	v.refusal.Do(func() {
+		why := client.File{Fd: fd}.WhyNoTreeCalls()
+		o.Warn(errors.New("the volume takes one file at a time, which is slower, because " + why))
+	})
+	return true
 }
 
 // cursor opens the directories below a top one name at a time, and keeps those of the last path

@@ -16,78 +16,101 @@ const maxListed = 1 << 20
 // present tells a source which files the target has already, so that it does not read them. A nil
 // value keeps no file.
 type present struct {
-	keepsOlder, hasCalls bool
+	keepsOlder bool
+	observer   Observer
+	volumes    *volumes
 
-	mu      sync.Mutex
-	cursor  cursor
-	dir     string                   // the last directory
-	mtimes  map[string]unix.Timespec // the files that tree calls have found in it
-	isWhole bool                     // it has no other files
+	mu       sync.Mutex
+	hasCalls bool   // guarded by mu
+	cursor   cursor // guarded by mu
 }
 
-func (p *present) listLocked(dir string) {
-	if p.mtimes != nil && dir == p.dir {
+// presentDir is one directory of the target. It is read at its first use, and several goroutines
+// may use it. A nil value keeps no file.
+type presentDir struct {
+	*present
+	path string
+
+	once   sync.Once
+	mtimes map[string]unix.Timespec // the files that tree calls have found in it
+	fd     int                      // the directory if it can have other files, and otherwise -1
+}
+
+func (p *present) open(dir string) *presentDir {
+	if p == nil {
+		return nil
+	}
+	return &presentDir{present: p, path: dir, fd: -1}
+}
+
+func (d *presentDir) close() {
+	if d != nil && d.fd >= 0 {
+		unix.Close(d.fd)
+	}
+}
+
+func (d *presentDir) load() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.listLocked() {
 		return
 	}
-	p.dir = dir
-	p.mtimes = map[string]unix.Timespec{}
-	p.isWhole = true
-	for pos := uint64(0); p.hasCalls && len(p.mtimes) < maxListed; {
-		list, next, err := client.File{Fd: p.cursor.top}.GetTree(dir, pos, nil)
-		if err == unix.ENOENT {
-			return
-		}
+	// After an error the source reads all files, and the sink looks at the target itself.
+	if fd, err := d.cursor.at(d.path); err == nil {
+		d.fd, _ = unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
+	}
+}
+
+// listLocked fills mtimes by tree calls, and reports whether the directory has no other files.
+func (d *presentDir) listLocked() bool {
+	d.mtimes = map[string]unix.Timespec{}
+	isWhole := true
+	for pos := uint64(0); d.hasCalls && len(d.mtimes) < maxListed; {
+		list, next, err := client.File{Fd: d.cursor.top}.GetTree(d.path, pos, nil)
 		if err != nil {
-			p.hasCalls = err != unix.ENOTTY
-			break
+			d.hasCalls = !d.volumes.refuses(err, d.cursor.top, d.observer)
+			return err == unix.ENOENT
 		}
 		for i := range list {
 			if a := attributesOf(0, &list[i]); list[i].Err != 0 || a.isSymlink() {
-				p.isWhole = false
+				isWhole = false
 			} else if !a.isDir() {
-				p.mtimes[list[i].Name] = a.mtime
+				d.mtimes[list[i].Name] = a.mtime
 			}
 		}
 		if next == 0 {
-			return
+			return isWhole
 		}
 		pos = next
 	}
-	_, err := p.cursor.at(dir)
-	p.isWhole = err != nil
+	return false
 }
 
-// hasFilesIn reports whether a directory of the target may have files.
-func (p *present) hasFilesIn(dir string) bool {
-	if p == nil {
+// hasFiles reports whether the directory may have files.
+func (d *presentDir) hasFiles() bool {
+	if d == nil {
 		return false
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.listLocked(dir)
-	return !p.isWhole || len(p.mtimes) > 0
+	d.once.Do(d.load)
+	return d.fd >= 0 || len(d.mtimes) > 0
 }
 
-// keeps reports whether the target has a file that stays in the place of an entry.
-func (p *present) keeps(e *entry) bool {
-	if p == nil || e.isDir() {
+// keeps reports whether the directory has a file that stays in the place of an entry.
+func (d *presentDir) keeps(e *entry) bool {
+	if e.isDir() || !d.hasFiles() {
 		return false
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	dir, name := split(e.path)
-	p.listLocked(dir)
-	mtime, ok := p.mtimes[name]
-	if !ok && !p.isWhole {
-		fd, _ := p.cursor.at(dir) // after an error, statAt fails too
-		a, err := statAt(fd, name, unix.AT_SYMLINK_NOFOLLOW)
+	_, name := split(e.path)
+	mtime, ok := d.mtimes[name]
+	if !ok && d.fd >= 0 {
+		a, err := statAt(d.fd, name, unix.AT_SYMLINK_NOFOLLOW)
 		if a.isSymlink() && e.isRegular() && e.from != nil { // cp writes through the link
-			a, err = statAt(fd, name, 0)
+			a, err = statAt(d.fd, name, 0)
 		}
 		mtime = a.mtime
 		ok = err == nil && !a.isDir()
 	}
-	return ok && (p.keepsOlder || !isBefore(mtime, e.mtime))
+	return ok && (d.keepsOlder || !isBefore(mtime, e.mtime))
 }
 
 func isBefore(a, b unix.Timespec) bool { return a.Sec < b.Sec || a.Sec == b.Sec && a.Nsec < b.Nsec }

@@ -24,16 +24,18 @@ type RemoveOptions struct {
 type remover struct {
 	Observer
 	RemoveOptions
-	dev uint64 // the file system of the operand
+	dev     uint64 // the file system of the operand
+	volumes *volumes
 }
 
 // Remove removes files and trees as rm does.
 func Remove(paths []string, options RemoveOptions, o Observer) {
 	defer holdSignals()()
 	root, _ := statAt(unix.AT_FDCWD, "/", 0)
+	var known volumes
 	for _, p := range paths {
 		a, err := statAt(unix.AT_FDCWD, p, unix.AT_SYMLINK_NOFOLLOW)
-		r := remover{o, options, a.id.dev}
+		r := remover{o, options, a.id.dev, &known}
 		switch base := path.Base(p); {
 		case err != nil:
 			r.check(p, err)
@@ -91,24 +93,26 @@ func (r *remover) remove(dir int, name, path string, isDir bool) bool {
 
 // empty removes the entries of an open directory, and closes it.
 func (r *remover) empty(fd int, path string, isOperand bool) bool {
+	names := newListing(fd)
+	defer names.close()
 	if r.OneFileSystem {
 		if a, err := stat(fd); a.id.dev != r.dev {
-			unix.Close(fd)
 			return r.check(path, cmp.Or(err, errors.New("it is on another file system")))
 		}
 	}
-	if isOperand && !r.Verbose && !r.Interactive && isOnVolume(fd) {
+	if isOperand && !r.Verbose && !r.Interactive && r.volumes.has(r.dev, fd) {
 		var options treecall.Options
 		if r.AskIfProtected {
 			options = treecall.OnlyWritable
 		}
-		_ = client.File{Fd: fd}.RemoveTree("", options, func(n int) bool { // the rest takes the ordinary way
+		err := client.File{Fd: fd}.RemoveTree("", options, func(n int) bool {
 			r.Progress(n, 0)
 			return true
 		})
+		r.volumes.refuses(err, fd, r) // the rest takes the ordinary way in any case
 	}
 	isEmpty := true
-	err := eachName(fd, func(d fs.DirEntry) bool {
+	err := names.each(func(d fs.DirEntry) bool {
 		isEmpty = r.remove(fd, d.Name(), join(path, d.Name()), d.IsDir()) && isEmpty
 		return true
 	})

@@ -26,7 +26,9 @@ type treeSink struct {
 	cursor   cursor
 	opener   opener
 	present  *present
-	volumes  volumes
+	volumes  *volumes
+	device   uint64 // the file system of the top
+	isVolume bool   // that is a volume
 	hasCalls bool
 	calls    []treecall.Entry // the buffer of a put
 
@@ -36,6 +38,14 @@ type treeSink struct {
 	umask   uint32
 	copies  map[inodeID]*firstCopy
 	drafts  drafts
+	lost    lostXattrs
+
+	// These spare requests for each file.
+	newDirs map[string]bool // the unfinished directories that hold only what one source has given
+	lastDir struct {
+		path              string
+		isKnown, lacksACL bool // whether it has no default ACL
+	}
 }
 
 // firstCopy is the first name that the sink has given to a file with hard links.
@@ -53,15 +63,23 @@ func openSink(dir string, options CopyOptions, o Observer) (*treeSink, error) {
 		return nil, err
 	}
 	s := &treeSink{
-		Observer: o, CopyOptions: options, path: dir, cursor: cursor{top: top}, opener: opener{observer: o},
-		volumes: volumes{}, hasCalls: isOnVolume(top), copies: map[inodeID]*firstCopy{},
+		Observer: o, CopyOptions: options, path: dir, cursor: cursor{top: top},
+		volumes: new(volumes), copies: map[inodeID]*firstCopy{}, newDirs: map[string]bool{},
 	}
 	a, _ := stat(top)
+	s.device = a.id.dev
+	s.isVolume = isOnVolume(top)
+	s.hasCalls = s.isVolume
+	if s.isVolume {
+		s.volumes.isVolume.Store(a.id.dev, true)
+	}
 	s.special = map[string]uint32{"": a.mode & 0o7000}
 	s.umask = uint32(unix.Umask(0o077))
 	unix.Umask(int(s.umask))
 	if s.Update || s.NoClobber {
-		s.present = &present{keepsOlder: s.NoClobber, hasCalls: s.hasCalls, cursor: cursor{top: top}}
+		s.present = &present{
+			keepsOlder: s.NoClobber, observer: o, volumes: s.volumes, hasCalls: s.hasCalls, cursor: cursor{top: top},
+		}
 	}
 	return s, nil
 }
@@ -69,6 +87,7 @@ func openSink(dir string, options CopyOptions, o Observer) (*treeSink, error) {
 // close completes the tree.
 func (s *treeSink) close() {
 	s.finishDirs(s.dirs)
+	s.lost.warn(s)
 	s.opener.close()
 	s.cursor.closeFrom(0)
 	if s.present != nil {
@@ -102,11 +121,23 @@ func (s *treeSink) done(e *entry) {
 
 // take is the sink of a [transfer].
 func (s *treeSink) take(b batch) error {
-	for i, isMade := range s.put(b, s.creation) {
+	inBatch := map[inodeID]bool{}
+	convert := func(e *entry, t *treecall.Entry) bool {
+		if s.linksTo(e) { // only the first name of a file is put
+			isFirst := s.copies[e.id] == nil && !inBatch[e.id]
+			inBatch[e.id] = true
+			return isFirst && s.creation(e, t)
+		}
+		return s.creation(e, t)
+	}
+	for i, isMade := range s.put(b, convert) {
 		switch e := b.entries[i]; {
 		case isMade && e.isDir():
 			s.madeDir(e)
 		case isMade:
+			if s.linksTo(e) {
+				s.copies[e.id] = &firstCopy{path: e.path}
+			}
 			s.done(e)
 			s.Progress(0, int64(len(e.data)))
 		case s.skipped != nil && e.from == s.skipped.from && isWithin(e.path, s.skipped.path):
@@ -145,9 +176,14 @@ func (s *treeSink) put(b batch, convert func(*entry, *treecall.Entry) bool) []bo
 		}
 	}
 	n, err := client.File{Fd: s.cursor.top}.PutTree(s.calls[:len(places)], b.data, 0)
-	s.hasCalls = err != unix.ENOTTY
+	s.hasCalls = !s.volumes.refuses(err, s.cursor.top, s)
 	for i := range n {
 		isDone[places[i]] = s.calls[i].Err == 0
+		for _, x := range b.entries[places[i]].xattrs {
+			if isDone[places[i]] && s.leavesOut(x) {
+				s.lost.add(x.name)
+			}
+		}
 	}
 	return isDone
 }
@@ -158,7 +194,7 @@ func (s *treeSink) creation(e *entry, t *treecall.Entry) bool {
 	switch {
 	case e.isDir():
 		return true
-	case e.err != nil || e.isKept || e.linkTo != "" || s.linksTo(e) || e.isRegular() && e.data == nil:
+	case e.err != nil || e.isKept || e.linkTo != "" || e.isRegular() && e.data == nil:
 		return false
 	case e.isRegular() && e.isSparse:
 		t.Flags = treecall.Sparse
@@ -216,9 +252,17 @@ func (s *treeSink) addAttributes(e *entry, t *treecall.Entry) bool {
 			t.Flags |= treecall.SetAtime
 		}
 	}
-	return !slices.ContainsFunc(e.xattrs, func(x xattr) bool {
-		return s.Keep.covers(x) && !t.Xattrs.Add(x.name, x.value)
-	})
+	for _, x := range e.xattrs {
+		if s.Keep.covers(x) && !s.leavesOut(x) && !t.Xattrs.Add(x.name, x.value) {
+			return false
+		}
+	}
+	return true
+}
+
+// leavesOut reports whether a put goes without an xattr that an ordinary call could not set either.
+func (s *treeSink) leavesOut(x xattr) bool {
+	return s.Keep&NeedXattrs == 0 && s.Keep.covers(x) && volumeRefuses(x)
 }
 
 // firstMode returns the mode with which an entry is made. Other users get no access before the
@@ -244,7 +288,11 @@ func (s *treeSink) firstMode(e *entry) uint32 {
 	return mode
 }
 
-func (s *treeSink) linksTo(e *entry) bool { return s.Keep&KeepLinks != 0 && e.hasLinks() }
+// linksTo reports whether the further names of an entry's inode become hard links. A symbolic link
+// that is followed is such a name.
+func (s *treeSink) linksTo(e *entry) bool {
+	return s.Keep&KeepLinks != 0 && e.err == nil && !e.isDir() && (e.hasLinks() || s.opener.follows(e))
+}
 
 func (s *treeSink) madeDir(e *entry) {
 	parent, _ := split(e.path)
@@ -258,12 +306,19 @@ func (s *treeSink) madeDir(e *entry) {
 	if !e.isImplied {
 		s.dirs = append(s.dirs, e)
 	}
+	if s.isVolume && !s.isTar {
+		s.newDirs[e.path] = true
+	}
 }
 
 // finishDirs gives directories their attributes, each before its parent. If a path occurs twice,
 // its last entry counts.
 func (s *treeSink) finishDirs(dirs []*entry) {
 	s.settle()
+	s.lastDir.isKnown = false
+	for _, e := range dirs {
+		delete(s.newDirs, e.path)
+	}
 	key := func(e *entry) string { return strings.TrimPrefix(e.path+"/", "./") }
 	slices.Reverse(dirs)
 	slices.SortStableFunc(dirs, func(a, b *entry) int { return strings.Compare(key(b), key(a)) })
@@ -290,7 +345,7 @@ func (s *treeSink) finishDir(e *entry) error {
 		return s.cannot("set the attributes of", e.path, err)
 	}
 	defer unix.Close(fd)
-	if err := s.apply(fd, e.path, &e.attributes, s.Keep); err != nil || s.Keep&KeepMode != 0 {
+	if err := s.apply(&inode{fd: fd}, e.path, &e.attributes, s.Keep); err != nil || s.Keep&KeepMode != 0 {
 		return err
 	}
 	now, err := stat(fd)

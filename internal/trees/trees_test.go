@@ -23,6 +23,7 @@ type recorder struct {
 	Observer
 	mu       sync.Mutex
 	failures []error
+	warnings []error
 }
 
 func (r *recorder) Done(string, string, bool) {}
@@ -32,6 +33,12 @@ func (r *recorder) Failed(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failures = append(r.failures, err)
+}
+
+func (r *recorder) Warn(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.warnings = append(r.warnings, err)
 }
 
 func must(t *testing.T, errs ...error) {
@@ -81,7 +88,7 @@ func TestUnpackStaysInside(t *testing.T) {
 			}
 		}
 		dir := fmt.Sprint(top, "/", i)
-		must(t, os.Mkdir(dir, 0o700), Unpack(streamOf(t, members...), into(dir), &r))
+		must(t, os.Mkdir(dir, 0o700), Unpack(streamOf(t, members...), nil, into(dir), &r))
 		if state() != want {
 			t.Fatalf("these members have changed the neighbour: %+v", members)
 		}
@@ -96,7 +103,7 @@ func TestCutStreamLeavesWholeFiles(t *testing.T) {
 		dir := t.TempDir()
 		b := streamOf(t, tar.Header{Name: "a", Size: size}, tar.Header{Name: "b", Size: size})
 		b.Truncate(b.Len() - 3000)
-		err := Unpack(b, into(dir), new(recorder))
+		err := Unpack(b, nil, into(dir), new(recorder))
 		data, _ := os.ReadFile(dir + "/a")
 		if names, _ := os.ReadDir(dir); err == nil || len(names) != 1 || int64(len(data)) != size {
 			t.Errorf("size %d: %v, names %v, %d bytes", size, err, names, len(data))
@@ -122,7 +129,7 @@ func TestLargeTree(t *testing.T) {
 	a, b := t.TempDir(), t.TempDir()
 	var r recorder
 	var packed bytes.Buffer
-	must(t, Unpack(streamOf(t, members...), into(a), &r),
+	must(t, Unpack(streamOf(t, members...), nil, into(a), &r),
 		Copy([]string{a + "/t"}, b, CopyOptions{Keep: KeepAll, Recursive: true}, &r),
 		Pack(&packed, []string{"t"}, into(b), &r))
 	Remove([]string{a + "/t", b + "/t"}, RemoveOptions{Recursive: true}, &r)
