@@ -193,8 +193,8 @@ func failuresIn(out string) (list []string) {
 type treeScript struct {
 	script string
 	quirk  string // a cause that GNU's program reports or omits only because of the order of its checks
-	// repeats says that root has copied the source before, has kept a snapshot of the target by hard
-	// links, and has then changed some files of the source.
+	// repeats says that root has copied the source before, has kept a snapshot of the target by
+	// hard links, and has then changed some files of the source.
 	repeats bool
 }
 
@@ -231,7 +231,7 @@ func randomTreeScripts(rng *rand.Rand) []treeScript {
 	}
 }
 
-// copyAndChange prepares a script that repeats, for a user that can read all. GNU's cp would remove
+// copyAndChange prepares a script that repeats. Its user can read all, since GNU's cp would remove
 // a target before it fails to read the source. The files that change have no hard links, since the
 // result would depend on the order of the walk.
 const copyAndChange = `chown -hR $user:50 src; chmod -R u+rX src; find src -type d -exec chmod u+w {} +

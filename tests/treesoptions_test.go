@@ -32,6 +32,7 @@ func TestTreeCommandsOptions(t *testing.T) {
 		$S cp -a f d/g; ln e/f e/x; $S cp -d f e/x; ln -s e/f y; ln e/f z; $S cp -a f y; ln -P link l; $S cp -a e/f l
 		$S cp -aL d e f empty; mkdir x; $S cp -aH f link x; $S cp -in f e; echo y | $S cp -ni f d/h
 		mkdir -p x/d/sub; echo x > x/d/g; echo y > x/d/sub/y; $S cp -r x/. d empty; $S cp --arch --no-t e x/e
+		mkdir x y; seq 300000 >x/f; echo small >y/f; $S cp -r x/. y/. empty
 		$S rm -rv e; $S rm -d empty; $S rm -r dirlink; $S rm -f missing f/x; $S rm -f; echo n | $S rm -i f; $S rm -d d
 		$S rm -r . || $S rm -r d/sub/.. || $S rm d || $S rm '' || $S rm -r dirlink/
 		$S tar -cf t e/ d/../f; $S tar -xvf t -C empty; echo x > f; $S tar -xf t --skip-old-files; rm t; $S tar -xf f
@@ -51,7 +52,7 @@ func TestTarTakesWhatPeopleType(t *testing.T) {
 		for s in tgz tar.zst tbz2 tar.xz; do $S tar caf t.$s f; head -c 2 t.$s | od -x; tar tf t.$s; rm t.$s; done
 		$S tar -I 'xz -1' -cf t e; $S tar -I 'xz -1' -xf t -C empty; rm t
 		tar cf t e; for z in gzip zstd xz; do (head -c 700 t | $z; tail -c +701 t | $z) >z; $S tar xvf z; done; rm t z
-		for z in gzip zstd xz; do tar c e | $z | head -c -3 >z; $S tar xf z || echo "fails with $?"; done; rm z
+		for z in gzip zstd xz; do tar c e | $z >z; truncate -s -3 z; $S tar xf z || echo "fails with $?"; done; rm z
 		tar cf t ./d e; for n in 1 2 3; do mkdir $n; $S tar xf t -C $n --strip $n; done; rm t
 		tar cPf t $PWD/e/f; $S tar xf t -C empty --strip-components=$(tr -cd / <<<$PWD | wc -c); rm t
 		tar cf t d e f; $S tar xvf t -C empty d/sub/ e; $S tar xf t -C d/sub --strip-components=1 e/f; rm t

@@ -115,7 +115,8 @@ func TestTreeCommandsOnFileServer(t *testing.T) {
 			t.Errorf("%s: the most requests at once are %v", c.script, most)
 		}
 	}
-	requests, _ := s.during(v, "echo new >> ../local/wide/d1/aab; scoutfs cp -au ../server/wide .; same ../local/wide wide")
+	requests, _ := s.during(v, `echo new >> ../local/wide/d1/aab
+		scoutfs cp -au ../server/wide .; same ../local/wide wide`)
 	expectOfCall(t, "an update of one file in two directories", fmt.Sprint(requests),
 		"map[listxattr:3 open:1 opendir:2 read:1]")
 	v.trees(`out=$(scoutfs cp -a ../server/dirs again 2>&1); test $(wc -l <<<"$out") = 1
@@ -137,7 +138,8 @@ func TestForeignXattrsCostNoRequest(t *testing.T) {
 		{"", "security.selinux", true}, {"", "security.NTACL", true},
 		{"U", "security.selinux", false}, {"U", "trusted.lov", false},
 	} {
-		v.trees(fmt.Sprintf("tar -cf ../t -H posix --pax-option=SCHILY.xattr.%s:=value --xform s/src/%d/ -C .. src", c.name, i))
+		v.trees(fmt.Sprintf("tar -cf ../t -H posix --pax-option=SCHILY.xattr.%s:=value --xform s/src/%d/ -C .. src",
+			c.name, i))
 		var out string
 		got := trace.count(func() { out = v.trees(c.user + " scoutfs tar -xf ../t 2>&1") })
 		expectOfCall(t, c.name+": ordinary calls", got["TMPFILE"]+got["SETXATTR"]+got["SETATTR"], 0)

@@ -37,7 +37,10 @@ ino-path json path
 get-referring-entries json path
 print json skip-likely-huge
 get-fiemap byte json logical physical
-get-allocated-inos ino json path single`
+get-allocated-inos ino json path single
+cp archive dereference follow-sources force interactive keep-links no-clobber no-dereference no-preserve no-progress no-target-directory one-file-system preserve recursive remove-destination target-directory update verbose
+rm dir force interactive no-progress one-file-system recursive verbose
+tar acls create directory extract file no-progress no-same-owner no-same-permissions no-xattrs numeric-owner one-file-system preserve-permissions skip-old-files touch update verbose xattrs`
 
 // A new long option must not make an abbreviation ambiguous that works in the release.
 func TestReleasedAbbreviations(t *testing.T) {

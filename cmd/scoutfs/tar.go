@@ -153,7 +153,7 @@ func (t *tarCommand) addCompressors(c *cobra.Command) {
 		})
 		addedLater(f, compressor.Name)
 	}
-	f.FuncP("use-compress-program", "I", "compress with `COMMAND`, or extract with COMMAND -d", func(line string) error {
+	f.FuncP("use-compress-program", "I", "compress with `COMMAND`, and extract with its -d", func(line string) error {
 		if line == "" {
 			return fmt.Errorf("name a program: %w", syscall.EINVAL)
 		}
@@ -245,6 +245,9 @@ func (t *tarCommand) create(out *treeObserver, paths []string) error {
 	if err != nil {
 		return err
 	}
-	err = trees.Pack(f, paths, t.TarOptions, out)
-	return cmp.Or(err, f.Close())
+	defer f.Close()
+	if err := trees.Pack(f, paths, t.TarOptions, out); err != nil {
+		return err
+	}
+	return f.Close()
 }

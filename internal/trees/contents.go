@@ -124,7 +124,7 @@ func (c *contents) readPieces(first, n int, yield func(piece) bool) {
 // readAhead yields the pieces in their order. A file with a size gets several reads at once.
 func (c *contents) readAhead(yield func(piece) bool) {
 	n := 1
-	if c.stream == nil {
+	if _, err := unix.Seek(c.fd, 0, io.SeekCurrent); err == nil { // streams and some files of FUSE cannot seek
 		n = int(min(c.size/pieceSize+1, pieces))
 	}
 	var isOver atomic.Bool

@@ -121,16 +121,7 @@ func (s *treeSink) done(e *entry) {
 
 // take is the sink of a [transfer].
 func (s *treeSink) take(b batch) error {
-	inBatch := map[inodeID]bool{}
-	convert := func(e *entry, t *treecall.Entry) bool {
-		if s.linksTo(e) { // only the first name of a file is put
-			isFirst := s.copies[e.id] == nil && !inBatch[e.id]
-			inBatch[e.id] = true
-			return isFirst && s.creation(e, t)
-		}
-		return s.creation(e, t)
-	}
-	for i, isMade := range s.put(b, convert) {
+	for i, isMade := range s.put(b, s.firstCreations()) {
 		switch e := b.entries[i]; {
 		case isMade && e.isDir():
 			s.madeDir(e)
@@ -158,6 +149,25 @@ func (s *treeSink) take(b batch) error {
 		s.dirs = slices.DeleteFunc(s.dirs, func(e *entry) bool { return !isOpen(e) })
 	}
 	return nil
+}
+
+// firstCreations returns [treeSink.creation] for one batch. A put overtakes the ordinary calls for
+// earlier entries, so it gets only the first entry of each inode and of each path.
+func (s *treeSink) firstCreations() func(*entry, *treecall.Entry) bool {
+	inodes, paths := map[inodeID]bool{}, map[string]bool{}
+	hasSeveralSources := !s.isTar && len(s.opener.sources) > 1
+	return func(e *entry, t *treecall.Entry) bool {
+		isFirst := true
+		if s.linksTo(e) {
+			isFirst = s.copies[e.id] == nil && !inodes[e.id]
+			inodes[e.id] = true
+		}
+		if hasSeveralSources {
+			isFirst = isFirst && !paths[e.path]
+			paths[e.path] = true
+		}
+		return isFirst && s.creation(e, t)
+	}
 }
 
 // put offers the entries that convert accepts to the daemon, and returns which ones it has done.
@@ -291,7 +301,8 @@ func (s *treeSink) firstMode(e *entry) uint32 {
 // linksTo reports whether the further names of an entry's inode become hard links. A symbolic link
 // that is followed is such a name.
 func (s *treeSink) linksTo(e *entry) bool {
-	return s.Keep&KeepLinks != 0 && e.err == nil && !e.isDir() && (e.hasLinks() || s.opener.follows(e))
+	isFollowed := s.FollowAll || s.FollowOperands && e.rel == ""
+	return s.Keep&KeepLinks != 0 && e.err == nil && !e.isDir() && (e.hasLinks() || isFollowed)
 }
 
 func (s *treeSink) madeDir(e *entry) {
