@@ -15,12 +15,14 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
+	"scoutfs/format"
 )
 
 // The tests in this file count how many calls of one kind wait at once, and how many waits follow
@@ -78,12 +80,26 @@ type mover struct {
 	*simtest.Process
 	reads, puts, gets gauge
 	fetched           atomic.Int64 // the bytes that the gets have asked for
+	exclusiveReads    atomic.Int64 // in the daemon, each of them waits for all others of its file
 	putsBesideGets    atomic.Int64
 }
 
 type slowStore struct {
 	objects.Store
 	*mover
+}
+
+type slowVolume struct {
+	env.Volume
+	*mover
+}
+
+func (v slowVolume) ReadOnline(ino format.Ino, version uint64, off int64, b []byte) (int, error) {
+	if version != 0 {
+		v.exclusiveReads.Add(1)
+	}
+	v.reads.wait()
+	return v.Volume.ReadOnline(ino, version, off, b)
 }
 
 func hasData(key string) bool {
@@ -129,12 +145,7 @@ func (h *host) mover(cores int) *mover {
 		s, err := open(ctx, address)
 		return slowStore{s, m}, err
 	}
-	m.SetHook(func(c simtest.Call, do func() error) error {
-		if c.Op == "ReadOnline" && !c.IsBatched {
-			m.reads.wait()
-		}
-		return do()
-	})
+	m.Env.Volume = slowVolume{m.Env.Volume, m}
 	return m
 }
 
@@ -169,7 +180,11 @@ func TestDeviceReadsOverlap(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		oneCopy(w)
 		w.Write("f", bytes.Repeat(contents("f", 1<<20), 32))
-		w.mover(2).run(t, runNow).reads.expect(t, "a copy", waves{32, 2, 16})
+		m := w.mover(2).run(t, runNow)
+		m.reads.expect(t, "a copy", waves{32, 2, 16})
+		if n := m.exclusiveReads.Load(); n != 0 {
+			t.Errorf("%d reads name a version", n)
+		}
 		w.EditPolicy(`# scrub_rate = "20M"`, `scrub_rate = "0"`)
 		w.mover(32).run(t, task("scrub")).reads.expect(t, "a scrub with 32 cores", waves{32, 1, 32})
 		w.setStreams(1)

@@ -16,8 +16,12 @@ import (
 	"scoutfs/format"
 )
 
-// readSize is the bytes in one read of the data device.
-const readSize = 1 << 20
+const (
+	// readSize is the bytes in one read of the data device.
+	readSize = 1 << 20
+	// confirmReads is after how many reads a large file is checked for a change.
+	confirmReads = 256
+)
 
 // Online is some data of a file that is online.
 type Online struct {
@@ -47,34 +51,66 @@ func (t *Table) readAt(o *Online, off int64, b []byte) ([]byte, error) {
 	return b, err
 }
 
+// confirm fails with ESTALE unless all finished reads of a file have met the examined version. It
+// reads beyond the end, so it needs no device.
+func (t *Table) confirm(f *File) error {
+	beyond := env.SumOf(f.Size, layout.BlockSize-1) &^ (layout.BlockSize - 1)
+	_, err := t.volume.ReadUnchecked(f.Ino, f.DataVersion, beyond, make([]byte, 1))
+	return err
+}
+
+// plannedRead is one read of an [OnlineReader].
+//
+// A read that names a version waits for all other reads of the file, and stops new ones meanwhile.
+// So the reads of a large file name none, and a confirmation follows them.
+type plannedRead struct {
+	Online
+	part          layout.Range
+	isUnconfirmed bool
+	confirms      bool // the confirmation follows this read even if it succeeds
+}
+
+// planReads returns the reads of some files, in their order.
+func planReads(list []Online) iter.Seq[plannedRead] {
+	return func(yield func(plannedRead) bool) {
+		for _, o := range list {
+			read, count, left := plannedRead{Online: o}, 0, o.Ranges.Bytes()
+			read.isUnconfirmed = !o.AnyVersion && !o.isOneRead()
+			read.AnyVersion = o.AnyVersion || read.isUnconfirmed
+			for read.part = range o.Ranges.Cut(readSize) {
+				count++
+				left -= read.part.End - read.part.Off
+				read.confirms = left == 0 || count%confirmReads == 0
+				if !yield(read) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (o *Online) isOneRead() bool { return len(o.Ranges) <= 1 && o.Ranges.Bytes() <= readSize }
+
 // OnlineReader reads files one after the other, with many reads of the device in flight, also
 // across the ends of files. After an error it can only be closed.
 type OnlineReader struct {
 	table  *Table
 	queue  *pipeline.Queue
+	queued []plannedRead // the reads in the queue
 	unread []Online
 
-	// file and part are the next read that is not in the queue. file is nil after the last one.
-	file *Online
-	part layout.Range
-	next func() (*Online, layout.Range, bool)
-	stop func()
+	upcoming plannedRead // the next read that is not in the queue, if hasMore is set
+	hasMore  bool
+	next     func() (plannedRead, bool)
+	stop     func()
 }
 
 // NewOnlineReader returns a reader for the files of a list, which the caller must close. The table
 // must not be one of [Together].
 func (t *Table) NewOnlineReader(list ...Online) *OnlineReader {
 	r := &OnlineReader{table: t, queue: t.destinations.DeviceStreams().NewQueue(), unread: list}
-	r.next, r.stop = iter.Pull2(func(yield func(*Online, layout.Range) bool) {
-		for i := range list {
-			for part := range list[i].Ranges.Cut(readSize) {
-				if !yield(&list[i], part) {
-					return
-				}
-			}
-		}
-	})
-	r.file, r.part, _ = r.next()
+	r.next, r.stop = iter.Pull(planReads(list))
+	r.upcoming, r.hasMore = r.next()
 	return r
 }
 
@@ -84,17 +120,25 @@ func (r *OnlineReader) Close() {
 	r.queue.Close()
 }
 
-// nextPart returns the bytes of the next read, which are valid until the next call.
+// nextPart returns the bytes of the next read, which are valid until the next call. The bytes of a
+// file are those of its version only if its last part has no error.
 func (r *OnlineReader) nextPart(ctx context.Context) ([]byte, error) {
-	for ; r.file != nil; r.file, r.part, _ = r.next() {
-		file, part := r.file, r.part
-		step := r.queue.Add(ctx, int(part.End-part.Off))
+	for ; r.hasMore; r.upcoming, r.hasMore = r.next() {
+		read := r.upcoming
+		step := r.queue.Add(ctx, int(read.part.End-read.part.Off))
 		if step == nil {
 			break
 		}
-		step.Go(func() ([]byte, error) { return r.table.readAt(file, part.Off, step.Buffer) })
+		r.queued = append(r.queued, read)
+		step.Go(func() ([]byte, error) { return r.table.readAt(&read.Online, read.part.Off, step.Buffer) })
 	}
-	return r.queue.Next()
+	read := r.queued[0]
+	r.queued = r.queued[1:]
+	b, err := r.queue.Next()
+	if read.isUnconfirmed && (read.confirms || err != nil) {
+		err = env.First(r.table.confirm(read.File), err) // a change explains any other failure
+	}
+	return b, err
 }
 
 // Read is [Table.ReadOnline] for f, which must be the next file of the list.
@@ -109,7 +153,7 @@ func (r *OnlineReader) Read(ctx context.Context, w io.WriterAt, f *File) error {
 
 // ReadOnline writes the ranges of an online file to w, past the page cache. It fails with ESTALE if
 // the file is not as it was examined, unless anyVersion is set. It fails with ErrDiffers if the
-// data lacks the checksum of a copy of its version.
+// data lacks the checksum of a copy of its version. What w got is right only if the error is nil.
 func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout.Map, anyVersion bool) error {
 	o := Online{File: f, Ranges: m, AnyVersion: anyVersion}
 	if whole, ok := w.(layout.Buffer); ok {
@@ -117,7 +161,7 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout
 			return t.readAt(&o, part.Off, whole[part.Off:part.End])
 		})
 	}
-	if len(m) <= 1 && m.Bytes() <= readSize { // a single read has nothing to overlap with
+	if o.isOneRead() { // a single read has nothing to overlap with
 		return t.compareParts(ctx, w, &o, func(part layout.Range) ([]byte, error) {
 			return t.readAt(&o, part.Off, make([]byte, part.End-part.Off))
 		})
