@@ -95,6 +95,9 @@ func (d *Dir) loadPolicy(stores bool) error {
 		return err
 	}
 	p, fileErr := d.ReadPolicy()
+	if fileErr == nil {
+		fileErr = d.checkAgents(p)
+	}
 	d.mu.Lock()
 	d.policyErr = fileErr
 	d.mu.Unlock()

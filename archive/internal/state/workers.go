@@ -23,8 +23,8 @@ const (
 	// UserRole is the role of an undelete that an agent does for an ordinary user.
 	UserRole = "user undelete"
 
-	// level says what this program can do. Workers of the releases 0.2 to 0.4 have 0 to 2.
-	level = 3
+	// level says what this program can do. Workers of the releases 0.2 to 0.5 have 0 to 3.
+	level = 4
 )
 
 // WorkerInfo describes a process that works on the archive.
@@ -129,6 +129,9 @@ func (n *WorkerNote) KnowsSources() bool { return n.Level >= 2 }
 
 // Announces reports whether a worker enters its objects into the register of their destination.
 func (n *WorkerNote) Announces() bool { return n.Level >= 3 }
+
+// KnowsStreams reports whether a worker can read a policy that has the setting streams.
+func (n *WorkerNote) KnowsStreams() bool { return n.Level >= 4 }
 
 // ReclaimDead takes back the jobs of dead workers.
 func (w *Worker) ReclaimDead() error {
