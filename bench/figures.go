@@ -117,7 +117,7 @@ var figureParts = []struct {
 	{"archiver", (*figures).archiver}, {"archiver-memory", (*figures).archiverMemory},
 	{"archiver-scan", (*figures).archiverScan}, {"recall", (*figures).recall}, {"restic", (*figures).restic},
 	{"contention", (*figures).contention}, {"views", (*figures).views}, {"programs", (*figures).programs},
-	{"trees", (*figures).trees},
+	{"trees", (*figures).trees}, {"mover", (*figures).mover},
 	{largePart, (*figures).large},
 }
 
