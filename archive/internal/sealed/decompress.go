@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"io/fs"
 	"slices"
 
 	"github.com/klauspost/compress/zstd"
@@ -20,19 +21,34 @@ type frameID struct {
 // frameReader reads a range of a compressed object. Its first and last frames also have the bytes
 // of neighbours, so it looks for them in the cache, and leaves them there.
 type frameReader struct {
-	s        *Store
-	key      string
-	table    *table
-	off, end int64 // plain; of what is not in data yet
-	cached   map[int64][]byte
-	body     io.ReadCloser // has the other frames; nil if there are none
-	decoder  *zstd.Decoder
-	began    uint64
+	s         *Store
+	key       string
+	table     *table
+	off, end  int64 // plain; of what is not in data yet
+	cached    map[int64][]byte
+	body      io.ReadCloser // has the other frames; nil if there are none
+	*decoding               // nil without a body
+	began     uint64
 
+	data  []byte // the bytes that were not returned yet
+	err   error  // follows data
+	atEnd error  // follows the range
+}
+
+// decoding is what a reader needs to decode frames. An object that is read in ranges has a reader
+// for each frame, so a store uses these again.
+type decoding struct {
+	decoder *zstd.Decoder
 	in, out []byte
-	data    []byte // the bytes that were not returned yet
-	err     error  // follows data
-	atEnd   error  // follows the range
+}
+
+func (s *Store) newDecoding() (*decoding, error) {
+	if d, ok := s.decodings.Get().(*decoding); ok {
+		return d, nil
+	}
+	// Such a decoder starts no goroutine, so it need not be closed.
+	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxFrame))
+	return &decoding{decoder: decoder}, err
 }
 
 func (s *Store) decompress(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
@@ -69,12 +85,10 @@ func (s *Store) decompress(ctx context.Context, key string, off, n int64) (io.Re
 	if first > last {
 		return r, nil
 	}
-	r.decoder, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxFrame))
-	if err != nil {
+	if r.decoding, err = s.newDecoding(); err != nil {
 		return nil, err
 	}
 	if r.body, err = s.decrypt(ctx, key, t.starts[first], t.starts[last+1]-t.starts[first]); err != nil {
-		r.decoder.Close()
 		return nil, err
 	}
 	return r, nil
@@ -131,9 +145,12 @@ func (r *frameReader) decode(nr int64, size int) (_ []byte, err error) {
 }
 
 func (r *frameReader) Close() error {
-	if r.body == nil {
+	if r.decoding == nil {
 		return nil
 	}
-	r.decoder.Close()
+	r.s.decodings.Put(r.decoding)
+	r.decoding = nil
+	r.data = nil
+	r.err = fs.ErrClosed
 	return r.body.Close()
 }

@@ -75,7 +75,8 @@ type Store struct {
 	tables  *cache[string, *table]
 	frames  *cache[frameID, []byte]
 
-	encoders sync.Pool // has a *zstd.Encoder for each frame that is compressed at a time
+	encoders  sync.Pool // has a *zstd.Encoder for each frame that is compressed at a time
+	decodings sync.Pool // has a *decoding for each reader at a time
 }
 
 // New returns the plain view of raw.
