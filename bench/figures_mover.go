@@ -65,13 +65,12 @@ type moving struct {
 
 // mover compares the archiver with s5cmd, on storage with latency.
 func (f *figures) mover(ctx context.Context) error {
-	version, err := exec.CommandContext(ctx, "s5cmd", "version").Output()
-	if err != nil {
+	if _, err := exec.LookPath("s5cmd"); err != nil {
 		f.Progress("  skipped: this part compares with s5cmd, which conda-forge has")
 		f.part.Partial = true
 		return nil
 	}
-	f.sizes("128 or 256 MiB of files, and s5cmd " + strings.TrimSpace(string(version)))
+	f.sizes("128 or 256 MiB of files")
 	store := &measure.SlowStore{Delay: bucketDelay, Rate: bucketRate}
 	server := httptest.NewTLSServer(store)
 	defer server.Close()
