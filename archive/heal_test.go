@@ -123,7 +123,8 @@ func TestChecksumsFollowTheData(t *testing.T) {
 		w.run(release("."), stage("."))
 		expect(w.host, true)
 		w.Append("large", []byte("more"))
-		w.expectChecked(false, "large", 0)
+		w.expectChecked(true, "large", 0)
+		w.expectChecked(false, "large", 25<<20)
 		w.run(runNow, task("dump"))
 		expect(w.host, true)
 

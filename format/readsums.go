@@ -30,7 +30,8 @@ func AppendSumsName(b []byte, off uint64) []byte {
 
 // IsLaterSums reports whether an xattr is a table other than the first. A file can have millions.
 func IsLaterSums[S string | []byte](name S) bool {
-	return len(name) > len(SumsPrefix) && string(name[:len(SumsPrefix)]) == SumsPrefix && string(name) != FirstSums
+	hasPrefix := len(name) > len(SumsPrefix) && string(name[:len(SumsPrefix)]) == SumsPrefix
+	return hasPrefix && string(name) != FirstSums && string(name) != ChangesName
 }
 
 // ChunkSum adds the next bytes of a chunk to its checksum, which begins as 0.

@@ -72,6 +72,15 @@ func (b *badChunks) forget(ino format.Ino, off, end uint64) {
 	b.count.Store(int32(len(b.list)))
 }
 
+// hasAny reports whether a file has a bad chunk whose bytes [off, end) the function matches.
+func (b *badChunks) hasAny(ino format.Ino, matches func(off, end uint64) bool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.ContainsFunc(b.list, func(e badChunkError) bool {
+		return e.Ino == ino && matches(e.Offset, e.Offset+format.ChunkSize)
+	})
+}
+
 // foundBad records the chunk that starts at a block of a file, and returns its error.
 func (o *op) foundBad(s *inodeEdit, iblock uint64, why error) error {
 	bad := badChunkError{format.BadChunk{Ino: s.ino, Offset: iblock << format.SmallShift}, s.in.Version}
@@ -153,6 +162,9 @@ func (v *Volume) BadChunks(c *Caller, ino format.Ino) (list []format.BadChunk, _
 			err = bad
 		} else if err == nil {
 			_, err = v.ReadOnline(c, bad.Ino, 0, int64(bad.Offset), make([]byte, 1))
+			if errors.Is(err, syscall.EIO) && !errors.Is(err, ErrBadChunk) {
+				err = nil // the chunk has lost its checksum, so no agent can heal it
+			}
 		}
 		switch {
 		case errors.Is(err, ErrBadChunk):

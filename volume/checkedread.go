@@ -107,29 +107,14 @@ func (o *op) compareChunks(s *inodeEdit, first, end uint64, buf []byte, sums []u
 	return nil
 }
 
-// checkEdges checks the chunks of which a change of the bytes [off, end) keeps a part. Otherwise
-// their damage would pass for a part of the new version. waits says what the call does.
-func (o *op) checkEdges(s *inodeEdit, off, end uint64, waits uint8) error {
-	if s.in.NextXattrID == 0 || o.v.versions.isLastUnseen(s.ino) {
-		return nil
+// checkBlocks compares the chunks with the blocks [first, end) of a file with their checksums, and
+// reports whether they have any.
+func (o *op) checkBlocks(s *inodeEdit, first, end uint64) (isChecked bool, err error) {
+	isChecked, err = o.loadSums(s, first<<format.SmallShift, end<<format.SmallShift)
+	if !isChecked {
+		return false, err
 	}
-	if end >= s.in.Size || off%format.ChunkSize != 0 && end/format.ChunkSize == off/format.ChunkSize {
-		end = 0
-	}
-	for _, edge := range [...]uint64{off, end} {
-		start := edge - edge%format.ChunkSize
-		if start == edge || start >= s.in.Size {
-			continue
-		}
-		isChecked, err := o.loadSums(s, start, start+1)
-		if isChecked {
-			buf := block.AlignedBuf(format.SmallSize)
-			err = o.readChecked(s, start>>format.SmallShift, start>>format.SmallShift+1, buf)
-			block.FreeBuf(buf)
-		}
-		if err != nil {
-			return o.awaitHealing(err, waits)
-		}
-	}
-	return nil
+	buf := block.AlignedBuf(int(end-first) << format.SmallShift)
+	defer block.FreeBuf(buf)
+	return true, o.readChecked(s, first, end, buf)
 }

@@ -123,9 +123,10 @@ func (o *op) fallocateIn(
 		if err := o.checkOnline(s, 0, blocksOf(s.in.Size), waitWrite); err != nil {
 			return err
 		}
-		if err := o.checkEdges(s, f.off, f.end, waitWrite); err != nil {
-			return err
-		}
+	}
+	off, end := f.changed(s.in.Size)
+	if err := o.prepareChange(s, off, end, waitWrite); err != nil {
+		return err
 	}
 	if err := o.dropCapabilities(s); err != nil {
 		return err
@@ -135,21 +136,46 @@ func (o *op) fallocateIn(
 	if err != nil {
 		return err
 	}
-	if !zeroes {
-		return o.writeInode(s)
+	if zeroes {
+		o.noteZeroing(s, zeroed || s.in.OnlineBlocks < online)
 	}
+	if zeroes && !f.done {
+		end = off
+	}
+	if err := o.recordChange(s, end); err != nil {
+		return err
+	}
+	err = o.writeInode(s)
+	s.data = zeroes // makes the next attempt lock the index of data_seq too
+	return err
+}
+
+// changed returns the bytes that the call changes or adds in a file of some size.
+func (f *fallocating) changed(size uint64) (off, end uint64) {
+	off, end = f.off, f.end
+	if !f.zero && !f.punch {
+		off = size
+	}
+	if f.keep {
+		end = min(end, size)
+	}
+	if off >= end {
+		return 0, 0
+	}
+	return off, end
+}
+
+// noteZeroing sets the times and the versions after a step of a mode that zeroes bytes.
+func (o *op) noteZeroing(s *inodeEdit, hasLostData bool) {
 	now := o.v.timestamp()
 	s.in.Mtime, s.in.Ctime = now, now
 	// A filesystem inside of the file discards its free space again and again. Where that is a hole
 	// already nothing has to be archived anew.
-	s.data = zeroed || s.in.OnlineBlocks < online || s.in.Size != s.old.Size
+	s.data = hasLostData || s.in.Size != s.old.Size
 	if s.data {
 		s.in.DataVersion++
 		s.in.Version++
 	}
-	err = o.writeInode(s)
-	s.data = true // makes the next attempt lock the index of data_seq too
-	return err
 }
 
 // fallocateStep gives blocks to up to extentsPerStep extents, or makes them unwritten.

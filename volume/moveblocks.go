@@ -47,17 +47,19 @@ func (v *Volume) MoveBlocks(c *Caller, m *Move) error {
 	o := v.start(c)
 	defer o.end()
 	mv := moving{Move: *m, next: m.FromOff >> format.SmallShift}
-	from, to := o.addInode(m.From), o.addInode(m.To)
-	mv.from, mv.to = &o.inodes[from], &o.inodes[to]
-	mv.from.data, mv.to.data = true, !m.Stage
-	if err := o.lockInodes(); err != nil {
+	return o.await(func() error { return o.move(&mv) })
+}
+
+// move is one attempt.
+func (o *op) move(mv *moving) error {
+	if err := o.lockChecked(mv); err != nil {
 		return err
 	}
 	defer o.closePages()()
-	defer v.rules.DropAttributes(m.From)
-	defer v.rules.DropAttributes(m.To)
+	defer o.v.rules.DropAttributes(mv.From)
+	defer o.v.rules.DropAttributes(mv.To)
 	for {
-		err := o.changeTruncated(txn.Freeing, func() error { return o.moveStep(&mv) })
+		err := o.changeTruncated(txn.Freeing, func() error { return o.moveStep(mv) })
 		if err != nil || mv.done {
 			return err
 		}
@@ -75,6 +77,9 @@ type moving struct {
 	end      uint64
 	done     bool
 	win      window // the extents of From; op.win has those of To
+
+	checked       [2]uint64 // the first blocks of From and To that are not compared with their checksums yet
+	spreadsDamage bool
 }
 
 // checkMove refuses moves in the order that callers rely on. See
@@ -128,6 +133,9 @@ func (o *op) checkMove(m *moving) error {
 // the kernel locks no inode for an ioctl, so a release or a truncation can come between two steps.
 func (o *op) moveStep(m *moving) error {
 	if err := o.checkMove(m); err != nil || m.done {
+		return err
+	}
+	if err := o.prepareMove(m); err != nil {
 		return err
 	}
 	w := &m.win
@@ -226,6 +234,9 @@ func (o *op) storeMove(m *moving) error {
 			s.in.Mtime, s.in.Ctime = now, now
 			s.in.DataVersion++
 			s.in.Version++
+			if err := o.recordMove(m, s); err != nil {
+				return err
+			}
 		}
 		if err := o.writeInode(s); err != nil {
 			return err

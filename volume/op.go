@@ -52,6 +52,8 @@ type inodeEdit struct {
 	data  bool         // data_seq is set to the transaction's
 	named bool         // the caller has named its data version, and so knows it
 
+	log *changeLog // see prepareChange
+
 	stripped bool // a step has taken privileges away, which the kernel does not know of
 
 	staged [2]uint64 // this step staged the blocks [staged[0], staged[1]); if empty, all waiters wake
@@ -80,6 +82,8 @@ type op struct {
 
 	unchecked bool     // reads ignore the checksums
 	sums      []uint32 // see loadSums
+	logs      [2]changeLog
+	changes   [format.MaxChangesSize]byte // the record of changes for a read
 
 	projects projectOp
 	marks    markOp

@@ -76,7 +76,7 @@ func (o *op) mapInPlace(s *inodeEdit, w *writing) (ok bool, err error) {
 		return false, nil
 	}
 	// If a program may have seen the data version, the blocks may need new places (version.go).
-	if !o.v.versions.isUnseen(s.ino, o.seq) {
+	if !o.v.versions.isUnseen(s.ino, o.seq) || !o.prepareOverwrite(s, pos, pos+uint64(len(data))) {
 		return false, nil
 	}
 	// The file may have xattrs: the mark of an attachment, or capabilities that a write removes.
@@ -122,7 +122,7 @@ func (o *op) finishOverwrite(s *inodeEdit, w *writing) (done bool, err error) {
 		o.killPriv(&s.in)
 		w.killed = w.killed || s.in.Mode != mode
 	}
-	if err := o.recordWrite(s); err != nil {
+	if err := o.recordWrite(s, toTheEnd); err != nil {
 		o.hold.Undo() // undone here, before another overwrite can change the inode
 		return false, err
 	}

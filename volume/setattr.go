@@ -210,11 +210,12 @@ func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 		if err := o.checkOnline(s, 0, blocksOf(size), waitChangeSize); err != nil {
 			return err
 		}
-		if err := o.checkEdges(s, min(size, in.Size), in.Size, waitChangeSize); err != nil {
-			return err
-		}
 	}
-	var err error
+	changedEnd := max(size, in.Size)
+	err := o.prepareChange(s, min(size, in.Size), changedEnd, waitChangeSize)
+	if err != nil {
+		return err
+	}
 	if size < in.Size {
 		size, err = o.cutTail(s, size)
 	} else {
@@ -242,6 +243,9 @@ func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 	in.Size = size
 	in.Mtime, in.Ctime = now, now
 	in.Version++
+	if err := o.recordChange(s, changedEnd); err != nil {
+		return err
+	}
 	return o.writeInode(s)
 }
 

@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"cmp"
 	"syscall"
 
 	"scoutfs/block"
@@ -16,8 +17,9 @@ import (
 // the block counts change, and waiting programs go on. Ranges can come in any order and at once.
 //
 // EINVAL unless ino is a regular file, off is aligned to 4096 bytes, and the range ends there too
-// or at the end of the file; ESTALE if the file has another data version. A short count has no
-// error. EPERM under retention without CAP_SYS_ADMIN.
+// or at the end of the file; ESTALE if the file has another data version, unless the call heals
+// chunks that have not changed since. A short count has no error. EPERM under retention without
+// CAP_SYS_ADMIN.
 func (v *Volume) Stage(c *Caller, ino format.Ino, version, off uint64, n int, read func([]byte) error) (int, error) {
 	if n < 0 || off+uint64(n) > maxFileSize || off+uint64(n) < off || !isAligned(off) {
 		return 0, syscall.EINVAL
@@ -61,12 +63,15 @@ type staging struct {
 
 // check refuses to stage to a file that is not what the archive holds, or a range that it does not
 // have.
-func (st *staging) check(o *op, in *format.Inode) error {
+func (st *staging) check(o *op, s *inodeEdit) error {
+	in := &s.in
 	if !isReg(in) || st.end > in.Size || st.end != in.Size && !isAligned(st.end) {
 		return syscall.EINVAL
 	}
-	if err := checkArchived(in, st.version); err != nil {
-		return err
+	if in.DataVersion != st.version {
+		if isHealable, err := o.isHealable(s, st.version, st.off, st.end); !isHealable {
+			return cmp.Or(err, error(syscall.ESTALE))
+		}
 	}
 	return o.checkRetention(in)
 }
@@ -78,10 +83,13 @@ func (v *Volume) checkStage(c *Caller, ino format.Ino, st *staging) error {
 	if err != nil {
 		return err
 	}
+	stripe := &v.stripes[stripeOf(ino)]
+	stripe.RLock()
+	defer stripe.RUnlock()
 	if err := o.readInode(s.lk, ino, &s.in); err != nil {
 		return err
 	}
-	return st.check(o, &s.in)
+	return st.check(o, s)
 }
 
 // stage writes st.data.
@@ -112,7 +120,7 @@ func (v *Volume) stage(c *Caller, ino format.Ino, st *staging) error {
 // doc/reference/semantics.md#stage.
 func (o *op) stageStep(s *inodeEdit, st *staging) error {
 	in := &s.in
-	if err := st.check(o, in); err != nil {
+	if err := st.check(o, s); err != nil {
 		return err
 	}
 	if err := o.checkAlive(s); err != nil {

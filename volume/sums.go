@@ -14,7 +14,8 @@ import (
 )
 
 // This file keeps the tables of read checksums, which the archiver computes. A table names its data
-// version, so a write need not touch it. See doc/reference/semantics.md#read-checksums.
+// version, and a write does not touch it: changes.go records the chunks that have changed since.
+// See doc/reference/semantics.md#read-checksums.
 
 // sumsPerStep is how many tables one transaction removes.
 const sumsPerStep = 64
@@ -32,6 +33,7 @@ func (o *op) lacksSums(s *inodeEdit, off, end uint64) bool {
 		return true
 	}
 	const span = format.ChunkSize * format.TableChunks
+	hasEarlierTable := false
 	for at := off - off%span; at < end; at += span {
 		for key, last := o.sumsKeys(s.ino, at); ; key.Third, key.Fourth = key.Third+1, 0 {
 			n, err := o.v.engine.CachedNext(s.lk, &key, &last, o.buf[:])
@@ -45,9 +47,14 @@ func (o *op) lacksSums(s *inodeEdit, off, end uint64) bool {
 			if !ok || format.Sums(val).Version() == s.in.DataVersion || key.Third == format.MaxKeyU64 {
 				return false
 			}
+			hasEarlierTable = true
 		}
 	}
-	return true
+	if !hasEarlierTable {
+		return true
+	}
+	changes, _, err := o.findChanges(s, o.changes[:], false)
+	return err == nil && (changes == nil || changes.Covers(off, end))
 }
 
 // findSums returns a table in the memory of o.buf, or nil if the file lacks it.
@@ -69,20 +76,31 @@ func (o *op) loadSums(s *inodeEdit, off, end uint64) (found bool, _ error) {
 	if _, isAttached, err := o.marks.read(s); isAttached || err != nil {
 		return false, err
 	}
+	changes, _, err := o.findChanges(s, o.changes[:], true)
+	if err != nil {
+		return false, err
+	}
+	version := s.in.DataVersion
+	if changes != nil {
+		version = changes.Base()
+	}
 	o.sums = o.sums[:0]
 	var table format.Sums
 	for at := off - off%format.ChunkSize; at < end; at += format.ChunkSize {
 		if at <= off || at/format.ChunkSize%format.TableChunks == 0 {
-			var err error
 			if table, err = o.findSums(s.lk, s.ino, string(format.AppendSumsName(o.val[:0], at))); err != nil {
 				return false, err
 			}
-			if table.Version() != s.in.DataVersion {
+			if table.Version() != version {
 				table = nil
 			}
 		}
-		o.sums = append(o.sums, table.At(at))
-		found = found || table.At(at) != 0
+		sum := table.At(at)
+		if changes.Touches(at, at+1) {
+			sum = 0
+		}
+		o.sums = append(o.sums, sum)
+		found = found || sum != 0
 	}
 	return found, nil
 }
@@ -113,6 +131,7 @@ func (o *op) addSums(s *inodeEdit, name string, added format.Sums) error {
 		return err
 	}
 	s.named = true
+	o.v.versions.withoutSums.remove(s.ino)
 	table := format.NewSums(added.Version())
 	switch first, err := o.findSums(s.lk, s.ino, format.FirstSums); {
 	case err != nil:
@@ -154,8 +173,8 @@ func sumsChange(name string, table []byte) *xattrChange {
 	return x
 }
 
-// removeSums removes all tables of a file. The first one goes last, so that after a crash it shows
-// that some are left.
+// removeSums removes all tables of a file, and its record of changes. The first table goes last, so
+// that after a crash it shows that some are left.
 func (o *op) removeSums(s *inodeEdit) error {
 	if first, err := o.findSums(s.lk, s.ino, format.FirstSums); first == nil {
 		return err
@@ -168,7 +187,7 @@ func (o *op) removeSums(s *inodeEdit) error {
 			if err != nil && !notFound(err) {
 				return err
 			}
-			if format.IsLaterSums(name) {
+			if format.IsLaterSums(name) || string(name) == format.ChangesName {
 				names = append(names, string(name))
 			}
 			if key, more = afterXattr(key); err != nil || !more {
@@ -180,7 +199,7 @@ func (o *op) removeSums(s *inodeEdit) error {
 				return err
 			}
 			for _, name := range names {
-				if _, err := o.storeXattr(s, sumsChange(name, nil)); err != nil && err != errNoAttr {
+				if err := o.storeHidden(s, name, nil); err != nil {
 					return err
 				}
 			}

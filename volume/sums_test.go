@@ -119,8 +119,9 @@ func TestCheckedReadCosts(t *testing.T) {
 		f.sync()
 		expect("with checksums", chunk, false)
 		f.overwrite(0)
+		f.overwrite(chunk / blockSize)
 		f.sync()
-		expect("with void checksums", blockSize, true)
+		expect("in a changed chunk", blockSize, true)
 	})
 }
 

@@ -37,8 +37,7 @@ func (v *Volume) StartTransfer(t *Transfer, c *Caller, ino format.Ino, off int64
 		o.end()
 		return false
 	}
-	ok := t.cachedInode() && (!write || t.isPlainOverwrite()) && t.mapBlocks(uint64(off)) &&
-		(write || o.lacksSums(t.s, uint64(off), uint64(off)+uint64(len(buf))))
+	ok := t.cachedInode() && (!write || t.isPlainOverwrite()) && t.mapBlocks(uint64(off)) && t.needsNoSums(uint64(off))
 	if ok {
 		t.FD, ok = block.BeginOp(v.data, &t.Op)
 	}
@@ -46,6 +45,15 @@ func (v *Volume) StartTransfer(t *Transfer, c *Caller, ino format.Ino, off int64
 		t.unlock()
 	}
 	return ok
+}
+
+// needsNoSums reports whether the chunks of t are known to have no read checksums.
+func (t *Transfer) needsNoSums(off uint64) bool {
+	end := off + uint64(len(t.Op.Buf))
+	if t.Op.Write {
+		return t.o.prepareOverwrite(t.s, off, end)
+	}
+	return t.o.lacksSums(t.s, off, end)
 }
 
 // tryAcquire is acquire without waiting; nil if it would have to.

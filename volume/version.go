@@ -89,11 +89,20 @@ func (v *Volume) versionGate(ino format.Ino) *syncs.RWMutex {
 type exposedError struct {
 	s       *inodeEdit
 	offline uint64 // blocks of the file when the step decided that it need not wait for them
+
+	off, end uint64 // the bytes that the step has passed to prepareChange
 }
 
 func (*exposedError) Error() string { return "volume: a new data version has to be committed first" }
 
-func (s *inodeEdit) exposed() error { return &exposedError{s, s.old.OfflineBlocks} }
+func (s *inodeEdit) exposed() error {
+	e := &exposedError{s: s, offline: s.old.OfflineBlocks}
+	if s.log != nil {
+		e.off = s.log.off
+		e.end = s.log.end
+	}
+	return e
+}
 
 // changeExposed repeats a change that has failed with e, after the commit of a new version.
 func (o *op) changeExposed(kind txn.Kind, fn func() error, e *exposedError) error {
@@ -114,7 +123,7 @@ func (o *op) changeExposed(kind txn.Kind, fn func() error, e *exposedError) erro
 }
 
 // commitVersion commits a file. It raises the version first, unless the open transaction has
-// changed the data already.
+// changed the data already. The commit also takes the checksums from the chunks of the failed step.
 func (o *op) commitVersion(kind txn.Kind, e *exposedError) error {
 	s, needed := e.s, false
 	err := o.changeOnce(kind, func() error {
@@ -122,11 +131,21 @@ func (o *op) commitVersion(kind txn.Kind, e *exposedError) error {
 		if s.in.OfflineBlocks > e.offline {
 			return nil
 		}
+		if err := o.prepareChange(s, e.off, e.end, waitPages); err != nil {
+			return err
+		}
 		c, exposed := o.v.versions.exposure(s, o.tx.Seq())
-		if needed = exposed; !exposed || c.isRecorded {
+		needed = exposed
+		hasNewVersion := c.isRaised || c.isUnseen
+		if !exposed || hasNewVersion && s.log == nil {
 			return nil
 		}
-		s.in.DataVersion++
+		if !hasNewVersion {
+			s.in.DataVersion++
+		}
+		if err := o.recordChange(s, e.off); err != nil {
+			return err
+		}
 		return o.writeInode(s)
 	})
 	if err != nil || !needed {

@@ -125,6 +125,9 @@ func testVersionCosts(t *testing.T) {
 			func(f file) { m.write(t, f.ino, 0, make([]byte, 9<<20)) }, 1, 2048},
 		{"a file in many pieces", file.crowd, many, 1, 0},
 		{"a truncation of such a file", file.crowd, func(f file) { f.truncate(5000) }, 1, 0},
+		{"ZERO_RANGE in such a file", file.crowd, func(f file) {
+			ok(t, v.Fallocate(root, f.ino, volume.FallocZeroRange, 100, 3*blockSize))
+		}, 1, 0},
 		{"appends", see, func(f file) {
 			for i := range int64(50) {
 				m.write(t, f.ino, versionFileSize+i*1000, pattern(1000, 2))

@@ -24,6 +24,8 @@ type versions struct {
 	// lastUnseen has an unseen file of each stripe, so that its writes need no mutex. An entry
 	// changes under the mutex of the file's shard.
 	lastUnseen [1 << stripeBits]atomic.Uint64
+
+	withoutSums, withoutDamage absences
 }
 
 type versionShard struct {
@@ -41,7 +43,6 @@ type versionGroup struct {
 
 // fileChange is what the open transaction has done to the data of a file.
 type fileChange struct {
-	isRecorded bool // the table has it
 	isRaised   bool // the version is not the committed one
 	isUnseen   bool // no program has seen that version
 	isBorrowed bool // the file has blocks that the last commit gave to another file
@@ -96,7 +97,6 @@ func (h *versionShard) storeLocked(ino format.Ino, c fileChange) {
 	if h.changes == nil {
 		h.changes = make(map[format.Ino]fileChange)
 	}
-	c.isRecorded = true
 	h.changes[ino] = c
 }
 
@@ -195,6 +195,13 @@ func (t *versions) borrow(s *inodeEdit, seq uint64) {
 	t.clearUnseenLocked(h, s.ino)
 }
 
+// expose keeps the blocks of a file from being overwritten in place until the next commit.
+func (t *versions) expose(ino format.Ino, seq uint64) {
+	h := t.lock(group(ino), seq)
+	defer h.mu.Unlock()
+	t.clearUnseenLocked(h, ino)
+}
+
 // see notes that a program knows the version of a file. It reports whether a crash cannot leave the
 // file with an earlier version.
 func (t *versions) see(ino format.Ino, in *format.Inode, seq uint64) (durable bool) {
@@ -211,6 +218,8 @@ func (t *versions) see(ino format.Ino, in *format.Inode, seq uint64) (durable bo
 
 // dropGroup forgets a group whose changes are committed, since other mounts can now read it.
 func (t *versions) dropGroup(grp uint64) {
+	t.withoutSums.dropGroup(grp)
+	t.withoutDamage.dropGroup(grp)
 	h := t.lock(grp, 0)
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.changes, func(ino format.Ino, _ fileChange) bool { return group(ino) == grp })

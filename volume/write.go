@@ -153,10 +153,21 @@ func (o *op) checkWrite(s *inodeEdit, w *writing) error {
 	if o.kernel.Pages {
 		return nil
 	}
-	if err := o.checkOnline(s, 0, blocksOf(in.Size), waitWrite); err != nil || len(w.data) == 0 {
-		return err
+	return o.checkOnline(s, 0, blocksOf(in.Size), waitWrite)
+}
+
+// dropWriterPrivileges takes the privileges off a file that a write(2) takes. A store to a mapping
+// takes none.
+func (o *op) dropWriterPrivileges(s *inodeEdit, w *writing) error {
+	if o.kernel.Pages {
+		return nil
 	}
-	return o.checkEdges(s, w.off+uint64(w.done), w.off+uint64(len(w.data)), waitWrite)
+	if w.kill {
+		mode := s.in.Mode
+		o.killPriv(&s.in)
+		w.killed = w.killed || s.in.Mode != mode
+	}
+	return o.dropCapabilities(s)
 }
 
 // writeStep writes the next piece of w, at most maxStep blocks, in the open
@@ -165,19 +176,13 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 	if err := o.checkWrite(s, w); err != nil || len(w.data) == 0 {
 		return err
 	}
-	// A write(2) takes privileges off the file. A store to a mapping does not.
-	if !o.kernel.Pages {
-		if w.kill {
-			mode := s.in.Mode
-			o.killPriv(&s.in)
-			w.killed = w.killed || s.in.Mode != mode
-		}
-		if err := o.dropCapabilities(s); err != nil {
-			return err
-		}
+	if err := o.dropWriterPrivileges(s, w); err != nil {
+		return err
 	}
 	pos := w.off + uint64(w.done)
+	waits := uint8(waitWrite)
 	if o.kernel.Pages { // writeback must not bring back what another mount has truncated
+		waits = waitPages
 		w.data = w.data[:min(uint64(len(w.data)), max(s.in.Size, pos)-w.off)]
 		if w.done == len(w.data) {
 			return nil
@@ -187,6 +192,9 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 	end := min(pos+uint64(len(w.data)-w.done), (first+maxStep)<<format.SmallShift, maxFileSize)
 	if pos >= end {
 		return syscall.EFBIG
+	}
+	if err := o.prepareChange(s, pos, w.off+uint64(len(w.data)), waits); err != nil {
+		return err
 	}
 	// The write begins behind the file's last block, whose unused rest becomes part of the file.
 	if first > s.in.Size>>format.SmallShift {
@@ -222,7 +230,7 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 		return err
 	}
 	s.in.Size = max(s.in.Size, p.end)
-	if err := o.recordWrite(s); err != nil {
+	if err := o.recordWrite(s, p.end); err != nil {
 		return err
 	}
 	if protected {
@@ -234,16 +242,20 @@ func (o *op) writeStep(s *inodeEdit, w *writing) error {
 }
 
 // recordWrite stores the inode with new times and versions, as the last change of a step that has
-// written data.
-func (o *op) recordWrite(s *inodeEdit) error {
+// written data up to the offset end.
+func (o *op) recordWrite(s *inodeEdit, end uint64) error {
 	in, now := &s.in, o.v.timestamp()
 	// If the step has changed nothing else in the inode, fdatasync may get by without a commit.
-	if bytes.Equal(format.Bytes(in), format.Bytes(&s.old)) { // faster than field by field
+	isSame := bytes.Equal(format.Bytes(in), format.Bytes(&s.old)) // faster than field by field
+	if isSame && (s.log == nil || s.log.keepsOnlyVersion()) {
 		o.tx.RecordsOverwrite()
 	}
 	in.Mtime, in.Ctime = now, now
 	in.DataVersion++
 	in.Version++
+	if err := o.recordChange(s, end); err != nil {
+		return err
+	}
 	return o.writeInode(s)
 }
 

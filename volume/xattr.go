@@ -39,11 +39,21 @@ type xattr struct {
 // findXattr looks an xattr up. The beginning of its value is returned in memory
 // of o.buf. ENODATA if it is not there.
 func (o *op) findXattr(lk *lock.Lock, ino format.Ino, name string) (x xattr, val []byte, err error) {
+	return o.seekXattr(lk, ino, name, true)
+}
+
+// seekXattr is findXattr. Without mayWait it fails with EAGAIN unless the items are cached.
+func (o *op) seekXattr(lk *lock.Lock, ino format.Ino, name string, mayWait bool) (x xattr, val []byte, err error) {
 	hash := format.XattrNameHash(name)
 	key := format.KeyXattr(ino, hash, 0, 0)
 	last := format.KeyXattr(ino, hash, format.MaxKeyU64, 255)
 	for {
-		n, err := o.v.engine.Next(&o.wait, lk, &key, &last, o.buf[:])
+		var n int
+		if mayWait {
+			n, err = o.v.engine.Next(&o.wait, lk, &key, &last, o.buf[:])
+		} else {
+			n, err = o.v.engine.CachedNext(lk, &key, &last, o.buf[:])
+		}
 		if notFound(err) {
 			return x, nil, errNoAttr
 		}
@@ -187,6 +197,9 @@ func (v *Volume) setXattr(c *Caller, ino format.Ino, x *xattrChange) error {
 	if x.tags.set != 0 && !c.Has(CapSysAdmin) || strings.HasPrefix(x.name, format.ProjectUsagePrefix) {
 		return syscall.EPERM
 	}
+	if x.name == format.ChangesName && x.val != nil { // only mounts know what has changed
+		return syscall.EINVAL
+	}
 	o := v.start(c)
 	defer o.end()
 	s, err := o.lockInode(ino)
@@ -287,6 +300,9 @@ func (o *op) storeXattr(s *inodeEdit, x *xattrChange) (noop bool, err error) {
 			return false, err
 		}
 	}
+	if x.name == format.DamageName {
+		o.v.versions.withoutDamage.remove(s.ino)
+	}
 	id := old.id
 	if !exists {
 		id = s.in.NextXattrID
@@ -296,6 +312,12 @@ func (o *op) storeXattr(s *inodeEdit, x *xattrChange) (noop bool, err error) {
 		return false, err
 	}
 	return false, o.tagEffects(s, x, id, exists, oldTotal)
+}
+
+// appendXattrHead appends what precedes the value in the first item of an xattr.
+func appendXattrHead(b []byte, name string, valLen int) []byte {
+	h := format.XattrHdr{ValLen: uint16(valLen), NameLen: uint8(len(name))}
+	return append(append(b, format.Bytes(&h)...), name...)
 }
 
 // storeParts writes the items of an xattr that has oldParts of them now.
@@ -309,8 +331,7 @@ func (o *op) storeParts(s *inodeEdit, x *xattrChange, id uint64, oldParts int) e
 	for part := range parts {
 		val := o.val[:0]
 		if part == 0 {
-			h := format.XattrHdr{ValLen: uint16(len(x.val)), NameLen: uint8(len(x.name))}
-			val = append(append(val, format.Bytes(&h)...), x.name...)
+			val = appendXattrHead(val, x.name, len(x.val))
 		}
 		n := min(len(rest), format.MaxValue-len(val))
 		val = append(val, rest[:n]...)
