@@ -139,6 +139,7 @@ func (g *agent) start(ctx context.Context) {
 	g.poll(ctx, "staging", func() error { return g.recaller.RecallDue(ctx, "") })
 	g.lead(ctx, "releasing", releasePoll, func() error { return sparingly(ctx, g.releaser.ToWatermark) })
 	g.loop(ctx, "releasing for writers", state.QueuePoll, func() error { return sparingly(ctx, g.releaser.ForWriters) })
+	g.lead(ctx, "checking the data device", healPoll, func() error { return g.tasks.NoticeLoss(ctx) })
 	g.lead(ctx, "healing files", healPoll, func() error {
 		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.tasks.HealMarked(ctx) })
 	})
@@ -202,6 +203,9 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 		}
 		if err := a.dir.RestorePolicyFile(ctx); err != nil {
 			a.env.Log.Warn("cannot write the policy file again: the last good policy stays in force", "err", err)
+		}
+		if err := own.tasks.NoticeLoss(ctx); err != nil {
+			return err
 		}
 		healErr := env.First(own.recaller.HealFound(ctx), own.tasks.HealMarked(ctx))
 		if err := own.copier.Backup(ctx, anyAge, r.counts()); err != nil {

@@ -98,7 +98,7 @@ func TestRottenDataGetsNoCopy(t *testing.T) {
 				if got := restored.ReadAt("f", 0, int64(len(data))); string(got) != string(data) {
 					t.Error("the second copy has the rotten bytes")
 				}
-				w.Append("f", []byte("a new version"))
+				w.Write("f", []byte("a new version"))
 				w.run(runNow)
 				w.expectState(Releasable, "f")
 			})

@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,15 +48,26 @@ const (
 // of that mount. It asks no bucket, and waits for directories only for a moment. The error is
 // [ErrNoArchive] if the volume shows no sign of an archive.
 func Faults(ctx context.Context, path string) ([]Fault, error) {
-	e, close, err := onHost(path, Options{})
-	if err != nil {
-		return nil, err
-	}
-	defer close()
-	return faultsOf(ctx, e)
+	faults, _, err := FaultsAndNotices(ctx, path)
+	return faults, err
 }
 
-func faultsOf(ctx context.Context, e *env.Env) ([]Fault, error) {
+// FaultsAndNotices is [Faults] that also returns what the administrator should know although it may
+// be intended.
+func FaultsAndNotices(ctx context.Context, path string) (faults, notices []Fault, _ error) {
+	e, close, err := onHost(path, Options{})
+	if err != nil {
+		return nil, nil, err
+	}
+	defer close()
+	s := new(survey)
+	if s.faults, err = s.run(ctx, e); err != nil {
+		return nil, nil, err
+	}
+	return s.faults, s.notices, nil
+}
+
+func (s *survey) run(ctx context.Context, e *env.Env) ([]Fault, error) {
 	a, err := newArchive(e)
 	if errors.Is(err, state.ErrUntrusted) {
 		if !hasID(e) && whyNoArchive(e) == ErrNoArchive {
@@ -76,10 +88,10 @@ func faultsOf(ctx context.Context, e *env.Env) ([]Fault, error) {
 		return []Fault{{"archive_policy_faulty", "no policy can be put in force: correct the policy file",
 			err.Error()}}, nil
 	}
-	s := survey{Archive: a}
+	s.Archive = a
 	looks := []func(context.Context) error{
-		s.diverged, s.agents, s.policy, s.damage, s.badChunks, s.healed, s.dumps, s.tasks, s.late, s.rates,
-		s.sourceFaults,
+		s.diverged, s.agents, s.policy, s.witness, s.damage, s.badChunks, s.healed, s.dumps, s.tasks, s.late,
+		s.rates, s.sourceFaults,
 	}
 	for _, look := range looks {
 		if err := look(ctx); err != nil {
@@ -100,7 +112,7 @@ func hasID(e *env.Env) bool {
 // survey collects the faults of an archive whose policy is in force.
 type survey struct {
 	*Archive
-	faults []Fault
+	faults, notices []Fault
 }
 
 func (s *survey) add(code, message, detail string, args ...any) {
@@ -181,11 +193,23 @@ func (s *survey) policy(context.Context) error {
 			s.add(code, mistake, "%s", f.Text)
 		}
 	}
+	if p.OmitsCheckReads() {
+		s.notices = append(s.notices, Fault{Code: "archive_reads_unchecked", Message: uncheckedReads})
+	}
 	uses, err := s.dir.Uses()
 	for _, name := range slices.Sorted(maps.Keys(uses)) {
 		if uses[name] == state.Needed && p.Destinations[name] == "" {
 			s.add(code, mistake, "destination %s was renamed or removed, but files have their only copy there", name)
 		}
+	}
+	return err
+}
+
+func (s *survey) witness(context.Context) error {
+	err := s.dir.CheckWitness()
+	if err == state.ErrDataLost {
+		s.add("archive_damaged", "the data device was replaced or erased, so nothing is copied: scrub the volume", "")
+		return nil
 	}
 	return err
 }
@@ -207,6 +231,9 @@ func (s *survey) damage(context.Context) error {
 		case err != nil:
 			return env.Wrap(err, "inode %d", f.Ino)
 		case f.State() != inode.Damaged: // it was repaired since the last commit
+		case f.NeedsDecision():
+			s.add(code, "a file may have wrong bytes that no copy can heal, and gets no new copy: write it again, "+
+				"remove it, or keep it with 'scoutfs archive accept'", "%q", s.hostPath(f.Path()))
 		case f.Differs():
 			s.add(code, "the online data of a file differs from its copies: scrub it", "%q", s.hostPath(f.Path()))
 		case f.Origin() != nil && f.Origin().Damaged:
@@ -231,6 +258,8 @@ const badPlace = ", at byte %d of the file and byte %d of the data device"
 // badChunks needs no agent, which would mark the files.
 func (s *survey) badChunks(context.Context) error {
 	list, err := s.env.Volume.BadChunks(0)
+	slices.SortStableFunc(list, func(x, y format.BadChunk) int { return cmp.Compare(x.Ino, y.Ino) })
+	list = slices.CompactFunc(list, func(x, y format.BadChunk) bool { return x.Ino == y.Ino })
 	for _, c := range list[:min(len(list), maxNamed)] {
 		name := fmt.Sprint("inode ", c.Ino)
 		if path, err := s.env.Volume.Path(c.Ino); err == nil {

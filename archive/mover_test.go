@@ -92,9 +92,13 @@ type slowStore struct {
 type slowVolume struct {
 	env.Volume
 	*mover
+	witness format.Ino // its reads do not count
 }
 
 func (v slowVolume) ReadOnline(ino format.Ino, version uint64, off int64, b []byte) (int, error) {
+	if ino == v.witness {
+		return v.Volume.ReadOnline(ino, version, off, b)
+	}
 	if version != 0 {
 		v.exclusiveReads.Add(1)
 	}
@@ -145,7 +149,7 @@ func (h *host) mover(cores int) *mover {
 		s, err := open(ctx, address)
 		return slowStore{s, m}, err
 	}
-	m.Env.Volume = slowVolume{m.Env.Volume, m}
+	m.Env.Volume = slowVolume{m.Env.Volume, m, h.Stat(witnessPath).Ino}
 	return m
 }
 

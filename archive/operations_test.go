@@ -48,7 +48,7 @@ func (h *host) policyInForce() (p *policy.Policy) {
 func (h *host) tryFaults() ([]Fault, error) {
 	p := h.Process()
 	defer p.Kill()
-	return faultsOf(p.Ctx, p.Env)
+	return new(survey).run(p.Ctx, p.Env)
 }
 
 // faults returns a line for each fault, with its code, message and detail.

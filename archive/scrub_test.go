@@ -5,6 +5,7 @@ package archive
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -153,13 +154,13 @@ func TestScrubLeavesOtherWritersAlone(t *testing.T) {
 			t.Errorf("%+v, %v", r, err)
 		}
 		w.expectData("f", append([]byte("new"), withRotten(data, 100)[3:]...))
+		w.expectState(Damaged, "f")
 		w.expectData("attached", withRotten(attached, 100))
 	})
 }
 
 func TestScrubKeepsBytesFromUsers(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
-		w.archiveAndRot("f", 100)
 		w.Mkdir("theirs")
 		w.Chmod("theirs", 0o700)
 		for i, c := range []struct {
@@ -174,8 +175,8 @@ func TestScrubKeepsBytesFromUsers(t *testing.T) {
 			}, ".scoutfs-archive/lost+found/"},
 			{func() { w.Chown("lost+found", 0, 0); w.Chmod("lost+found", 0o755) }, "lost+found/scrub/"},
 		} {
+			w.archiveAndRot(fmt.Sprint(i), 100, 1)
 			c.plant()
-			w.Rot("f", 1)
 			time.Sleep(time.Second)
 			w.run(task("scrub"))
 			if list := w.findings(); len(list) != i+1 || !strings.HasPrefix(list[i].Kept, c.want) {

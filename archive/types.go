@@ -30,6 +30,7 @@ type TaskOptions struct {
 	Dir       string        // drill: where files are restored; default: the temporary directory
 	Rekey     bool          // repack: also move the files of objects that are encrypted with an older key
 	Fetch     bool          // drill, repack: ask the stores for cold objects, which may cost money
+	AfterLoss bool          // scrub: mark the files that cannot be checked as damaged
 }
 
 // Member describes a worker, which is a process that works on the archive. It has nothing to do

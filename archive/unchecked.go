@@ -56,3 +56,15 @@ func (a *Archive) ReadUnchecked(ctx context.Context, path string, w io.Writer) e
 	return fmt.Errorf("%s: %d bytes are offline or unreadable, and were written as zeros: %w", path,
 		min(missing, f.Size), unix.EIO)
 }
+
+// Accept heals what it can of the damaged files at and below the paths, and takes the rest of their
+// online data for right, so that they get new copies. The report has the files that it has
+// accepted.
+func (a *Archive) Accept(ctx context.Context, paths []string) (r Report, err error) {
+	if len(paths) == 0 {
+		return r, fmt.Errorf("no file is named: %w", unix.EINVAL)
+	}
+	err = a.as(ctx, "accept", func(own *parts) error { return own.tasks.Accept(ctx, paths, r.counts()) })
+	r.Time = a.env.Now()
+	return r, err
+}

@@ -33,7 +33,7 @@ func TestAuditThatCannotList(t *testing.T) {
 		var fails atomic.Bool
 		fails.Store(true)
 		isListing := func(c simtest.Call) bool { return c.Store == store1 && c.Op == "store.List" }
-		faults, err := faultsOf(t.Context(), w.failing(&fails, isListing).Env)
+		faults, err := new(survey).run(t.Context(), w.failing(&fails, isListing).Env)
 		if err != nil || len(faults) != 2 || faults[1].Code != "archive_unchecked" {
 			t.Errorf("without an agent: %v, %v", faults, err)
 		}

@@ -77,6 +77,7 @@ func archiveWaitLong(f *Facts, found report) {
 type ArchiveHealth struct {
 	HasArchive bool            // the volume is known to have one, or to have had one
 	Faults     []archive.Fault // includes the code archive_unchecked if the archive's state is not known
+	Notices    []archive.Fault
 }
 
 func (f *Facts) archiveHealth() *ArchiveHealth { return cmp.Or(f.ArchiveHealth, &ArchiveHealth{}) }

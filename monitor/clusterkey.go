@@ -22,6 +22,9 @@ func Notices(mounts ...Facts) (list []Finding) {
 		}
 		bootNotices(&f, as("boot_needs_help"))
 		switchNotices(&f, as("fencing_unchecked"))
+		for _, notice := range f.archiveHealth().Notices {
+			as(notice.Code)(f.command("archive check"), "%s", notice.Message)
+		}
 		if f.Vitals.ClusterKey == nil {
 			continue
 		}

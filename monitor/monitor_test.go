@@ -47,7 +47,9 @@ func healthy() Facts {
 
 func faulty(code string) func(*Facts, *mount.Vitals) {
 	return func(f *Facts, _ *mount.Vitals) {
-		f.ArchiveHealth = &ArchiveHealth{true, []archive.Fault{{Code: code, Message: "100% wrong", Detail: "/a"}}}
+		f.ArchiveHealth = &ArchiveHealth{
+			HasArchive: true, Faults: []archive.Fault{{Code: code, Message: "100% wrong", Detail: "/a"}},
+		}
 	}
 }
 

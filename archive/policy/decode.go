@@ -39,8 +39,8 @@ type document struct {
 		RequireCopy    *bool `toml:"require_copy"`
 	}
 	Recall struct {
-		OnAccess   bool `toml:"on_access"`
-		CheckReads bool `toml:"check_reads"`
+		OnAccess   bool  `toml:"on_access"`
+		CheckReads *bool `toml:"check_reads"`
 	}
 	Maintenance struct {
 		KeepDeleted keepTime `toml:"keep_deleted"`

@@ -34,9 +34,11 @@ type copyText struct {
 	Keep *keepTime
 }
 
-func (t *ruleText) rule(checksReads bool) Rule {
+func (t *ruleText) rule(checksReads *bool) Rule {
 	r := t.Rule
-	r.checksReads = *cmp.Or(t.CheckReads, &checksReads) && !r.NoArchive
+	checksReads = cmp.Or(t.CheckReads, checksReads)
+	r.checksReads = checksReads != nil && *checksReads && !r.NoArchive
+	r.omitsCheckReads = checksReads == nil && len(t.Copies) > 0
 	for _, c := range t.Copies {
 		r.Copies = append(r.Copies, c.Copy)
 		if c.Keep != nil && c.Keep.Duration < forever {

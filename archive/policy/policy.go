@@ -178,7 +178,7 @@ func parse(content []byte) (*Policy, error) {
 		}
 	}
 	d.Release.RequireCopy = nil // a site with an older file may release files by its own scripts
-	d.Recall.CheckReads = false
+	d.Recall.CheckReads = nil
 	if err := d.decode(content); err != nil {
 		return nil, err
 	}

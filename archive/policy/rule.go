@@ -38,9 +38,10 @@ type Rule struct {
 	// Fixity is "sha256" if the copies record that digest, and otherwise empty.
 	Fixity string
 
-	checksReads bool
-	conditions  []condition
-	stages      []Stage
+	checksReads     bool
+	omitsCheckReads bool // it has copies, and neither it nor [recall] has the setting
+	conditions      []condition
+	stages          []Stage
 }
 
 // Copy is a copy that a rule requires.
@@ -210,3 +211,9 @@ func (r *Rule) String() string {
 // ChecksReads reports whether the files of a rule, which may be nil, get read checksums. That is
 // check_reads of the rule, or else of [recall].
 func (r *Rule) ChecksReads() bool { return r != nil && r.checksReads }
+
+// OmitsCheckReads reports whether some files with copies get no read checksums only because the
+// policy does not mention check_reads.
+func (p *Policy) OmitsCheckReads() bool {
+	return slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.omitsCheckReads })
+}

@@ -45,7 +45,7 @@ If a file or an object fails, a command does the rest of its work and then exits
 		newArchiveStage(), newArchiveCancel(), newArchiveRelease(), newArchiveVerify(), newArchiveDrill(),
 		newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(), newArchiveScrub(),
 		newArchiveVersions(), newArchiveManifest(), newArchiveTestDestination(), newArchiveImport(),
-		newArchiveReconcile(), newArchiveMount(),
+		newArchiveReconcile(), newArchiveMount(), newArchiveAccept(),
 	} {
 		addJSONOption(sub, "JSON, an object on each line")
 		prepare(sub)

@@ -91,6 +91,7 @@ var ownErrors = []struct {
 	{"archive release PATH", 1, asksAgent},
 	{"archive verify PATH", 1, needsRoot},
 	{"archive scrub PATH", 1, needsRoot},
+	{"archive accept PATH", 1, needsRoot},
 	{"archive read-unchecked PATH", 1, needsRoot},
 	{"archive drill PATH", 1, needsRoot},
 	{"archive dump PATH", 1, needsRoot},

@@ -173,7 +173,7 @@ func prepare(c *cobra.Command) {
 var mountFirst = []string{
 	"umount", "upgrade", "check", "counters", "du", "export", "archive init", "archive run", "archive status",
 	"archive cancel", "archive verify", "archive scrub", "archive drill", "archive dump", "archive repack",
-	"archive restore", "archive read-unchecked", "free-prealloc",
+	"archive restore", "archive read-unchecked", "archive accept", "free-prealloc",
 }
 
 // findsMount has the commands that take the only mount of the host. They only report, since a wrong

@@ -28,7 +28,7 @@ func (d *Daemon) readArchiveHealth() (h health.Archive) {
 			faults = append(faults, f)
 		}
 	}
-	return health.Archive{HasArchive: h.HasArchive, Faults: faults}
+	return health.Archive{HasArchive: h.HasArchive, Faults: faults, Notices: h.Notices}
 }
 
 // withArchiveHealth returns a status tree with health.ArchiveFile added.

@@ -267,6 +267,9 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 				if err := c.dir.LoadPolicy(); err != nil { // see fullpass.go
 					return err
 				}
+				if err := c.dir.CheckWitness(); err != nil {
+					return err
+				}
 				r := c.newRound(dueCopy{}, to, &report)
 				// Files wait only once. If there are enough inodes for an object and some need no
 				// work, waiting would not fill the object either.
@@ -308,6 +311,9 @@ func (c *Copier) copyNow(ctx context.Context, to string, inos []format.Ino, repo
 		var again []format.Ino
 		lists := env.NewLock(1) // guards inos and again
 		err := c.overlap(ctx, to, func() (bool, error) {
+			if err := c.dir.CheckWitness(); err != nil {
+				return false, err
+			}
 			r := c.newRound(purposeOf(try), to, report)
 			release := lists.Acquire()
 			inos = r.gather(ctx, inos)

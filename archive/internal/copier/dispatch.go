@@ -115,7 +115,7 @@ func (d *dispatch) plan(f *inode.File) (hasWork bool) {
 		d.later.postpone(p, "", at, f.Ino)
 	}
 	if anyAge && f.Differs() && !hasWork {
-		d.env.Fail(d.report, "a file is damaged", f.Path(), inode.ErrDiffers)
+		d.env.Fail(d.report, "a file is damaged", f.Path(), f.DamageError())
 	}
 	return hasWork
 }

@@ -48,6 +48,9 @@ func actionFor(e *env.Env, f *inode.File, want policy.Copy, anyAge bool) (action
 	if !f.HasData() {
 		return writeEntry, time.Time{}
 	}
+	if f.Differs() && !hasPresentCopy(f) { // the file comes back through the index when it is healed
+		return noAction, time.Time{}
+	}
 	if c == nil && !anyAge && want.Age.Duration > 0 && f.Origin() == nil {
 		until := f.Changed().Add(want.Age.Duration)
 		if latest, ok := latestCopy(f, want.To); ok && latest.Before(until) {
@@ -66,6 +69,10 @@ func actionFor(e *env.Env, f *inode.File, want policy.Copy, anyAge bool) (action
 		return verifyCopy, time.Time{}
 	}
 	return entryAction(e, f, c), time.Time{}
+}
+
+func hasPresentCopy(f *inode.File) bool {
+	return slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return c.Version == f.Version })
 }
 
 // entryAction returns what a destination needs of a file whose data it has in the copy c.
@@ -147,7 +154,9 @@ func horizon(p *policy.Policy) time.Duration {
 // Explain says what agents will do with a file.
 func Explain(e *env.Env, p *policy.Policy, f *inode.File) (next []string) {
 	wanted := WantedCopies(p, f)
-	if f.Differs() {
+	if f.NeedsDecision() {
+		next = append(next, "wait until the file is written again, removed or accepted")
+	} else if f.Differs() {
 		next = append(next, "heal the online data at the next scrub")
 	}
 	for _, want := range wanted {

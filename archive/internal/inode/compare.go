@@ -59,7 +59,7 @@ func (t *Table) OnlineRanges(f *File) (m layout.Map, _ error) {
 func (t *Table) CheckRanges(ctx context.Context, f *File, m layout.Map, pace func(int) error) error {
 	buf := make([]byte, min(m.Bytes(), readSize))
 	for r := range m.Cut(readSize) {
-		n, err := t.volume.ReadOnline(f.Ino, f.DataVersion, r.Off, buf[:r.End-r.Off])
+		n, err := t.volume.ReadOnline(f.Ino, f.versionToRead(), r.Off, buf[:r.End-r.Off])
 		if err := env.First(ctx.Err(), err, pace(max(n, 0))); err != nil {
 			return err
 		}
@@ -70,7 +70,7 @@ func (t *Table) CheckRanges(ctx context.Context, f *File, m layout.Map, pace fun
 // ReadAround fills buf from a file without checking it, and calls fn for the parts that the device
 // can read.
 func (t *Table) ReadAround(f *File, off int64, buf []byte, fn func(b []byte, off int64) error) error {
-	switch n, err := t.volume.ReadUnchecked(f.Ino, f.DataVersion, off, buf); {
+	switch n, err := t.volume.ReadUnchecked(f.Ino, f.versionToRead(), off, buf); {
 	case err == nil && n == len(buf):
 		return fn(buf, off)
 	case err != nil && !errors.Is(err, unix.EIO):

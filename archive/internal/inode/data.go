@@ -93,9 +93,10 @@ func (t *Table) compareParts(ctx context.Context, w io.WriterAt, o *Online,
 		}
 	}
 	all := layout.Tee(writers...)
+	isChecked := f.HasSums() && len(sums) > 0 || f.KeepsSums()
 	for part := range o.Ranges.Cut(readSize) {
 		b, err := read(part)
-		if errors.Is(err, unix.EIO) && f.HasSums() && len(sums) > 0 {
+		if errors.Is(err, unix.EIO) && isChecked {
 			err = ErrDiffers
 		}
 		if err := env.First(ctx.Err(), err); err != nil {

@@ -242,7 +242,7 @@ func (t *Table) read(ino format.Ino, d Detail, limit int) (f *File, names []clie
 		}
 		f.Target = container.Name(target)
 	}
-	if err = t.readXattrs(f, limit); err == nil && d == Planning && (len(f.Copies) > 0 || f.differs != 0) {
+	if err = t.readXattrs(f, limit); err == nil && d == Planning && (len(f.Copies) > 0 || f.damage.Version != 0) {
 		err = t.setAttrs(f, v.Attrs)
 	}
 	return f, names, err

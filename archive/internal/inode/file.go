@@ -167,9 +167,6 @@ func (f *File) CopyAt(destination string) *container.Copy { return CopyAt(&f.Ent
 // Trust is [TrustIn].
 func (f *File) Trust(c *container.Copy) Trust { return TrustIn(&f.Entry, c) }
 
-// Differs reports whether the online data was found to differ from the copies of its version.
-func (f *File) Differs() bool { return f.Online > 0 && f.differs != 0 && f.differs == f.DataVersion }
-
 // State returns 0 for an inode without data.
 func (f *File) State() State {
 	isGood := func(c container.Copy) bool { return c.Version == f.Version && f.Trust(&c) != Bad }
@@ -208,6 +205,8 @@ func (f *File) isObsolete(c *container.Copy) bool {
 	best := f.CopyAt(c.Destination)
 	switch {
 	case c.Version > f.Version: // f is out of date
+		return false
+	case c.Version < f.Version && f.Differs(): // it may be the last good one
 		return false
 	case source.Is(c.Destination):
 		return f.isIndependent()

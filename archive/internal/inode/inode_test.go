@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/policy"
+	"scoutfs/format"
 )
 
 // copies decodes words of destination, version and object, such as a2x. A ? follows if the copy is
@@ -91,7 +92,7 @@ func FuzzMarks(f *testing.F) {
 	const first = "offset=1536 size=5 xxh64=26c7827d889f6da3 verified=7 metadata=0000000000000001 data_seq=3"
 	f.Add(copyMark+"2.nas.20260101-000000-000000-abc", first)
 	f.Add(copyMark+"2.nas.20260101-000000-000000-abc-sparse", first+" mtime=-5.7 stored=4608")
-	f.Add(differsMark, "2")
+	f.Add(format.DamageName, "2")
 	f.Add(recallMark, "99999999999999999999")
 	f.Add(StateMark(Released), "5")
 	f.Fuzz(func(t *testing.T, name, value string) {

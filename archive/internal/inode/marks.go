@@ -25,7 +25,6 @@ const (
 	copyMark = "scoutfs.hide.archive.copy." // + VERSION.DESTINATION.OBJECT
 	// the same; apart, so that a late update of the copy does not clear it
 	damagedMark = "scoutfs.hide.archive.damaged."
-	differsMark = damagedMark + "online"          // the version whose online data differs from its copies
 	errorMark   = "scoutfs.hide.archive.error"    // why the last recall failed
 	recallMark  = "scoutfs.hide.archive.recalled" // when the last recall succeeded
 	// the version that is being staged in pieces; release 0.2 takes it for a faulty copy
@@ -71,7 +70,10 @@ type Marks struct {
 	Recalled    time.Time
 	Place       string
 
-	differs uint64
+	damage     format.Damage
+	damageText string // the value of the mark
+	changes    format.Changes
+
 	staging uint64
 	sums    uint64   // the version that has read checksums
 	leaving []string // the names of copies
@@ -120,6 +122,8 @@ func (f *File) takeMark(name, value string) bool {
 		f.staging, _ = strconv.ParseUint(value, 10, 64)
 	case name == format.FirstSums:
 		f.sums = format.Sums(value).Version()
+	case name == format.ChangesName:
+		f.changes = format.Changes(value)
 	case strings.HasPrefix(name, copyMark):
 		if c, ok := decodeCopy(name[len(copyMark):], value); ok {
 			f.Copies = append(f.Copies, c)
@@ -132,8 +136,9 @@ func (f *File) takeMark(name, value string) bool {
 		f.leaving = append(f.leaving, name[len(leavingMark):])
 	case name == outdatedMark:
 		f.outdated, _ = strconv.ParseInt(value, 10, 64)
-	case name == differsMark:
-		f.differs, _ = strconv.ParseUint(value, 10, 64)
+	case name == format.DamageName:
+		f.damage = format.ParseDamage(value)
+		f.damageText = value
 	case strings.HasPrefix(name, damagedMark):
 		for i := range f.Copies {
 			if c := &f.Copies[i]; damagedMark+copyName(c) == name {
@@ -207,19 +212,6 @@ func (t *Table) MarkDamaged(f *File, c *container.Copy, why error) {
 	}
 	t.env.Log.Error("a copy is damaged: it is made again from the file or another copy; check the destination",
 		"path", f.Path(), "destination", c.Destination, "object", c.Object, "err", errors.Join(why, err))
-}
-
-// MarkDiffers records whether the online data differs from the copies of its version.
-func (t *Table) MarkDiffers(f *File, differs bool) error {
-	switch {
-	case differs == f.Differs():
-		return nil
-	case differs:
-		f.differs = f.DataVersion
-		return t.set(f.Ino, differsMark, fmt.Sprint(f.DataVersion), 0)
-	}
-	f.differs = 0
-	return t.remove(f.Ino, differsMark)
 }
 
 // MarkStaging must precede the first piece of a file that stays partly online for some time. See
@@ -330,11 +322,12 @@ func (f *File) obsoleteMarks() (names []string) {
 	if f.staging != 0 && f.Offline == 0 {
 		names = append(names, stagingMark)
 	}
-	if f.sums != 0 && (f.sums < f.DataVersion || !f.Rule.ChecksReads()) {
+	// The checksums of an earlier version stay until the next copy replaces them.
+	if f.sums != 0 && (!f.HasData() || !f.Rule.ChecksReads()) {
 		names = append(names, format.FirstSums)
 	}
-	if f.differs != 0 && f.differs <= f.DataVersion && !f.Differs() {
-		names = append(names, differsMark)
+	if f.damage.Version != 0 && f.damage.Version <= f.DataVersion && !f.Differs() {
+		names = append(names, format.DamageName)
 	}
 	return names
 }

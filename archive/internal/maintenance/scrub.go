@@ -41,8 +41,24 @@ type position struct {
 // scrub compares online files with the checksums of their copies, and heals those that differ. The
 // report has the files that were compared, and as objects those that were healed.
 func (m *Tasks) scrub(ctx context.Context, o Options, resume bool, r *env.Report) error {
+	if err := m.NoticeLoss(ctx); err != nil {
+		return err
+	}
 	pace := pacer(ctx, cmp.Or(o.Rate, m.dir.Policy().ScrubRate.Bytes))
-	visit := func(f *inode.File) error { return m.scrubFile(ctx, f, pace, r) }
+	unchecked := 0
+	defer func() { m.warnOfUnchecked(unchecked, r) }()
+	visit := func(f *inode.File) error {
+		if mayBeLost(f) && !f.NeedsDecision() && !m.canCompareAll(f) {
+			if o.AfterLoss {
+				if err := m.inodes.Distrust(f); err != nil {
+					return err
+				}
+			} else if len(m.inodes.ComparableCopies(f)) == 0 {
+				unchecked++
+			}
+		}
+		return m.scrubFile(ctx, f, pace, r)
+	}
 	if len(o.Paths) > 0 {
 		return m.eachFile(ctx, o.Paths, r, visit)
 	}
@@ -72,26 +88,56 @@ func (m *Tasks) scrub(ctx context.Context, o Options, resume bool, r *env.Report
 	return env.First(err, m.dir.SetNote(positionNote, &at))
 }
 
-// canScrub reports whether a file has online data, and checksums to compare it with.
-func (m *Tasks) canScrub(f *inode.File) bool {
-	return f.HasData() && (f.Offline == 0 || f.Online > 0 && f.HasSums()) && len(m.inodes.ComparableCopies(f)) > 0
+// warnOfUnchecked tells the administrator that the damage may have hit more files than it shows.
+func (m *Tasks) warnOfUnchecked(files int, r *env.Report) {
+	if files > 0 && r.Objects+r.Failed > 0 {
+		m.env.Log.Warn("the scrub could not check files that have no copy of their present data: if the device has "+
+			"lost much, list them and hold their copies back with 'scoutfs archive scrub --after-loss'", "files", files)
+	}
 }
 
-// scrubFile reports what is wrong with a file. It returns only the error of ctx.
-func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) error, r *env.Report) error {
+// canScrub reports whether a file has online data, and checksums or copies to compare it with.
+func (m *Tasks) canScrub(f *inode.File) bool {
+	hasParts := f.Online > 0 && (f.HasSums() || f.KeepsSums() || f.Differs())
+	return f.HasData() && (f.Offline == 0 || hasParts) && len(m.inodes.Healing(f).Copies) > 0
+}
+
+// canCompareAll reports whether one checksum of a copy covers all online data of a file.
+func (m *Tasks) canCompareAll(f *inode.File) bool {
+	return f.Offline == 0 && len(m.inodes.ComparableCopies(f)) > 0
+}
+
+// healFile compares a file, heals it if it has to, and removes its mark of damage.
+func (m *Tasks) healFile(ctx context.Context, f *inode.File, pace func(int) error, r *env.Report) error {
 	if !m.canScrub(f) {
-		return nil
+		return inode.ErrUndecided
 	}
-	err := m.compareOnline(ctx, f, pace)
+	// Known damage may lie in a chunk without a read checksum, which only a copy can show.
+	err := error(unix.EIO)
+	if !f.Differs() || m.canCompareAll(f) {
+		err = m.compareOnline(ctx, f, pace)
+	}
 	if errors.Is(err, unix.EIO) && ctx.Err() == nil { // the data differs, or the device cannot read it
 		// The mark keeps the file from being released, and has an agent continue after a kill.
 		if err = m.markDiffers(f, true); err == nil {
 			err = m.heal(ctx, f, pace, r)
 		}
 	}
-	if err == nil {
-		err = m.markDiffers(f, false)
+	switch {
+	case err != nil:
+		return err
+	case f.NeedsDecision():
+		return inode.ErrUndecided
 	}
+	return m.markDiffers(f, false)
+}
+
+// scrubFile reports what is wrong with a file. It returns only the error of ctx.
+func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) error, r *env.Report) error {
+	if !m.canScrub(f) && !f.Differs() {
+		return nil
+	}
+	err := m.healFile(ctx, f, pace, r)
 	if err != nil && err != unix.ESTALE && f.Differs() {
 		m.settleFailure(r)
 	}
@@ -103,6 +149,8 @@ func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) err
 	case err == nil:
 		m.env.Count(r, f.Size)
 	case err == unix.ESTALE: // the file has another version by now, or is released or deleted
+	case err == inode.ErrUndecided:
+		m.env.Fail(r, "a file cannot be checked", f.Path(), err)
 	case errors.Is(err, objects.ErrCold):
 		m.env.Fail(r, "a damaged file is healed when the store has fetched its copy", f.Path(), err)
 	default:
@@ -113,7 +161,7 @@ func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) err
 
 // compareOnline fails with EIO unless the online data has its checksums.
 func (m *Tasks) compareOnline(ctx context.Context, f *inode.File, pace func(int) error) error {
-	if f.Offline == 0 {
+	if m.canCompareAll(f) {
 		return m.inodes.Compare(ctx, f, pace)
 	}
 	online, err := m.inodes.OnlineRanges(f)
@@ -159,7 +207,7 @@ func (m *Tasks) HealMarked(ctx context.Context) error {
 	defer func() { m.retries = retries }()
 	return m.env.Volume.Search(inode.StateMark(inode.Damaged), func(inos []format.Ino) error {
 		for f, err := range m.inodes.Each(inos, inode.Brief) {
-			if err != nil || !f.Differs() { // the dump reports inodes that cannot be read
+			if err != nil || !f.Differs() || f.NeedsDecision() { // the dump reports inodes that cannot be read
 				continue
 			}
 			next := m.retries[f.Ino]

@@ -36,6 +36,7 @@ type Options struct {
 	Dir       string        // drill: where files are restored; default: the temporary directory
 	Rekey     bool          // repack: also move the files of objects that are encrypted with an older key
 	Fetch     bool          // drill, repack: ask the stores for cold objects, which may cost money
+	AfterLoss bool          // scrub: mark the files that cannot be checked as damaged
 }
 
 // Tasks does the maintenance as one worker.

@@ -4,7 +4,6 @@ package recall
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,7 +15,6 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 	"scoutfs/internal/client"
@@ -28,9 +26,12 @@ const (
 	findingsDir = "healed"
 	findingNote = "finding"
 
-	// MaxFindings bounds the result of [Findings], and so its time.
+	// MaxFindings bounds the files with kept bytes, and the result of [Findings].
 	MaxFindings = 1000
 )
+
+// keptNote is the note of findingsDir that has the inode of the kept bytes of a file.
+func keptNote(ino format.Ino) string { return fmt.Sprint("kept.", ino) }
 
 // Finding is a file that was healed. Its paths are from the root of the volume.
 type Finding struct {
@@ -99,80 +100,30 @@ func (r *Recaller) ForgetFindings() error {
 		if kept != "" {
 			return nil
 		}
-		return env.IgnoreGone(r.env.Volume.Remove(dir, record.Name))
+		v := r.env.Volume
+		var f Finding
+		var noted format.Ino
+		_ = state.ReadNote(v, record.Ino, findingNote, &f) // a note that stays behind does no harm
+		if state.ReadNote(v, dir, keptNote(f.Ino), &noted) == nil && recordName(noted) == record.Name {
+			_ = v.RemoveXattr(dir, state.NotePrefix+keptNote(f.Ino))
+		}
+		return env.IgnoreGone(v.Remove(dir, record.Name))
 	})
-}
-
-// keep saves ranges of the online data in the state directory, and records them. Both are durable
-// when it returns. The record is unfinished.
-func (p *patch) keep(ctx context.Context, ranges layout.Map) (err error) {
-	f := p.file
-	dir, err := p.dir.Sub(inode.LostDir)
-	if err != nil {
-		return err
-	}
-	kept, err := p.newFileBuffer(f.File, p.online, dir, fmt.Sprintf("scrub-%d-%s", f.Ino, p.env.NewID()))
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			kept.drop()
-		}
-	}()
-	found := &p.found
-	*found = Finding{Ino: f.Ino, Path: f.Path(), Time: p.env.Now(), Offset: p.differs[0].Off, IsUnfinished: true}
-	if list, _ := p.env.Volume.Extents(f.Ino, found.Offset); len(list) > 0 {
-		found.DeviceOffset = list[0].DeviceOff + found.Offset - list[0].Off
-	}
-	if err := p.addFinding(kept.ino); err != nil {
-		return err
-	}
-	for r := range ranges.Cut(healStep) {
-		err := p.inodes.ReadAround(f.File, r.Off, p.buf[:r.End-r.Off], func(b []byte, off int64) error {
-			_, err := kept.WriteAt(b, off)
-			return err
-		})
-		if err := env.First(err, ctx.Err()); err != nil {
-			return err
-		}
-	}
-	if err := p.env.Volume.Commit(); err != nil {
-		return err
-	}
-	f.damage.kept = append(f.damage.kept, kept)
-	p.env.Log.Warn("a file differs from its copy and is being healed: check the data device",
-		"path", f.Path(), "offset", found.Offset, "device_offset", found.DeviceOffset, "kept", kept.name)
-	return nil
-}
-
-func (p *patch) addFinding(kept format.Ino) error {
-	records, err := p.dir.Sub(findingsDir)
-	if err != nil {
-		return err
-	}
-	p.record, err = p.env.Volume.Mknod(records, strconv.FormatUint(uint64(kept), 10), unix.S_IFREG|0o600, 0)
-	if err != nil {
-		return err
-	}
-	return state.WriteNote(p.env.Volume, p.record, findingNote, &p.found)
-}
-
-// finish records that all blocks are replaced, and commits that with them.
-func (p *patch) finish() error {
-	p.found.IsUnfinished = false
-	err := state.WriteNote(p.env.Volume, p.record, findingNote, &p.found)
-	return env.First(p.env.Volume.Commit(), env.IgnoreGone(err))
 }
 
 // publish moves the kept bytes to lost+found. It comes last, because a rename can block behind a
 // program that waits for the file. If it fails, [Findings] still says where the bytes are.
 func (r *Recaller) publish(d *damage) {
-	for _, kept := range d.kept {
-		dir, err := r.lostAndFound()
-		if err == nil && dir != kept.dir && r.env.Volume.Rename(kept.dir, kept.name, dir, kept.name) == nil {
-			_ = r.env.Volume.Commit()
-		}
+	if d.evidence == nil {
+		return
+	}
+	kept := d.evidence.kept
+	if first, err := r.dir.Sub(inode.LostDir); err != nil || kept.dir != first { // it was published earlier
+		return
+	}
+	dir, err := r.lostAndFound()
+	if err == nil && dir != kept.dir && r.env.Volume.Rename(kept.dir, kept.name, dir, kept.name) == nil {
+		_ = r.env.Volume.Commit()
 	}
 }
 

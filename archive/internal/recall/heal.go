@@ -25,8 +25,11 @@ import (
 // Healing is a recall over online blocks. Its order makes a kill harmless:
 //
 //  1. The blocks in which the copy differs go to a buffer, until their checksum is confirmed.
-//  2. The online bytes go to a file of their own, and are committed.
-//  3. The blocks are staged. The volume refuses that if the file has another version by then.
+//  2. The online bytes go to a file of their own, and are committed (keep.go).
+//  3. The blocks are staged. The volume refuses that if they may have changed by then.
+//
+// A copy with pieces takes these steps for each piece, so that healing needs no free space. If the
+// file has changed since the copy, only the chunks that have kept their checksums are compared.
 
 const (
 	healStep = 1 << 20
@@ -35,14 +38,18 @@ const (
 	keepWhole = 256 << 20
 )
 
-var errNoGoodCopy = fmt.Errorf(
+// ErrNoGoodCopy is the error of a healing that has found all copies wrong or gone.
+var ErrNoGoodCopy = fmt.Errorf(
 	"its online data is damaged and no copy is good; put an object back, or write the file again: %w", unix.EIO)
 
 // damage is what a recall heals.
 type damage struct {
 	suspects layout.Map // the pieces with these ranges are compared
 	keepsAll bool
-	kept     []*fileBuffer // the bytes that were replaced so far
+
+	evidence     *evidence // nil until bytes are kept
+	isOverBounds bool      // no further bytes are kept
+	hasReplaced  bool
 }
 
 // badRanges returns the chunks of a file that reads of this mount have found bad. After an error it
@@ -56,13 +63,14 @@ func (r *Recaller) badRanges(ino format.Ino) (m layout.Map) {
 	return m
 }
 
-// Heal makes all online data of a file equal to a good copy, and reports whether that has replaced
-// any bytes. It fails with ESTALE if the file has changed.
+// Heal makes all online data of a file that a good copy has equal to that copy, and reports whether
+// that has replaced any bytes. It fails with ESTALE if the file has changed.
 func (r *Recaller) Heal(ctx context.Context, f *inode.File, pace func(int) error) (hasReplaced bool, err error) {
 	d := &damage{keepsAll: f.Online <= keepWhole}
 	if d.suspects, err = r.inodes.OnlineRanges(f); err != nil {
 		return false, err
 	}
+	_, d.suspects = d.suspects.Split(r.inodes.Healing(f).Changed)
 	defer r.publish(d)
 	r.recallAll(ctx, []*inode.File{f}, options{pace: pace, damage: d}, func(rc *recall) {
 		if err = rc.err; rc.outcome == changed {
@@ -72,7 +80,7 @@ func (r *Recaller) Heal(ctx context.Context, f *inode.File, pace func(int) error
 				rc.cold[0].Destination, objects.ErrCold)
 		}
 	})
-	return len(d.kept) > 0, env.First(ctx.Err(), err)
+	return d.hasReplaced, env.First(ctx.Err(), err)
 }
 
 // HealFound heals the bad chunks of this mount for which no program waits: readahead has met them,
@@ -96,51 +104,56 @@ func (r *Recaller) HealFound(ctx context.Context) error {
 type patch struct {
 	*round
 	file    *recall
-	online  layout.Map
-	good    buffer
+	version uint64     // the version that the volume must have for the blocks
+	online  layout.Map // the online ranges that have not changed since the copy
 	differs layout.Map
+	nonZero layout.Map // the blocks of differs that are worth keeping
 	buf     []byte
 
-	found  Finding
-	record format.Ino // the file whose note has the finding
+	// The right bytes of differs are in good, keyed by their offsets, or else in spill.
+	good  map[int64][]byte
+	spill buffer
+
+	hasReplaced bool
 }
 
 // heal replaces what differs from a copy. It uses the good pieces of a copy that has bad ones.
 func (r *round) heal(ctx context.Context, rc *recall, c *container.Copy) error {
-	return r.withRoom(ctx, r.options, healStep, func() (err error) {
+	return r.withRoom(ctx, r.options, healStep, func() error {
 		rc.last = attempt{isPartial: true}
-		p := &patch{round: r, file: rc, buf: make([]byte, min(rc.Size, healStep))}
-		if p.online, err = r.inodes.OnlineRanges(rc.File); err != nil {
+		online, err := r.inodes.OnlineRanges(rc.File)
+		if err != nil {
 			return err
 		}
-		if p.good, err = r.newBuffer(rc.File, p.online); err != nil {
-			return err
+		h := r.inodes.Healing(rc.File)
+		p := &patch{
+			round: r, file: rc, version: h.Version, buf: make([]byte, min(max(rc.Size, c.Size), healStep)),
+			good: make(map[int64][]byte),
 		}
-		defer p.good.drop()
+		_, p.online = online.Split(h.Changed)
 		lost := p.compare(ctx, c)
 		if lost != nil && rc.last.bad == nil {
 			return lost
 		}
-		if err := env.First(p.apply(ctx), lost); err != nil || !r.followsWaiters {
+		if p.hasReplaced {
+			err = p.finish()
+		}
+		if err := env.First(err, lost); err != nil || !r.followsWaiters {
 			return err
 		}
-		suspects, _ := rc.damage.suspects.Split(p.online)
+		suspects, _ := rc.damage.suspects.Split(online)
 		return env.Wrap(r.inodes.CheckRanges(ctx, rc.File, suspects, r.pace), "read the healed data back")
 	})
 }
 
-// compare fetches those pieces with suspects whose online data is wrong, or else the whole copy.
+// compare fetches and applies those pieces with suspects whose online data is wrong, or else the whole copy.
 func (p *patch) compare(ctx context.Context, c *container.Copy) (lost error) {
 	table, err := (*layout.Pieces)(nil), layout.ErrBadPieces
 	if c.Pieces != (container.Span{}) {
 		table, err = p.from.Pieces(ctx, c)
 	}
 	if errors.Is(err, layout.ErrBadPieces) {
-		stored, err := p.from.Read(ctx, p, c)
-		if err != nil {
-			return err
-		}
-		return p.compareHoles(p.online, stored)
+		return p.compareWhole(ctx, c)
 	}
 	if err != nil {
 		return err
@@ -149,7 +162,11 @@ func (p *patch) compare(ctx context.Context, c *container.Copy) (lost error) {
 		if len(p.file.damage.suspects.Within(table.Span(i))) == 0 {
 			continue
 		}
-		switch err := env.First(p.comparePiece(ctx, c, table, i), ctx.Err()); {
+		err := p.comparePiece(ctx, c, table, i)
+		if err == nil || destination.IsLost(err) { // the holes of a lost piece are known too
+			err = env.First(p.apply(ctx), err)
+		}
+		switch err := env.First(err, ctx.Err()); {
 		case destination.IsLost(err) && !errors.Is(err, unix.ENOENT):
 			lost, p.file.last.bad = err, p.file.last.bad.Add(table.Span(i), 0)
 		case err != nil:
@@ -158,6 +175,23 @@ func (p *patch) compare(ctx context.Context, c *container.Copy) (lost error) {
 		}
 	}
 	return lost
+}
+
+func (p *patch) compareWhole(ctx context.Context, c *container.Copy) (err error) {
+	if destination.StoredBytes(c) > memoryFile || c.Pieces != (container.Span{}) {
+		if p.spill, err = p.newBuffer(p.file.File, p.online); err != nil {
+			return err
+		}
+		defer p.spill.drop()
+	}
+	stored, err := p.from.Read(ctx, p, c)
+	if err != nil {
+		return err
+	}
+	if err := p.compareHoles(p.online, stored); err != nil {
+		return err
+	}
+	return p.apply(ctx)
 }
 
 func (p *patch) comparePiece(ctx context.Context, c *container.Copy, table *layout.Pieces, i int) error {
@@ -196,13 +230,16 @@ func (p *patch) compareHoles(online, stored layout.Map) error {
 // WriteAt takes bytes of the copy.
 func (p *patch) WriteAt(good []byte, off int64) (int, error) {
 	for r := range p.online.Within(layout.Range{Off: off, End: off + int64(len(good))}).Cut(healStep) {
-		var equal layout.Map
+		var equal, wrong layout.Map
 		err := p.inodes.ReadAround(p.file.File, r.Off, p.buf[:r.End-r.Off], func(online []byte, at int64) error {
 			for block := range slices.Chunk(online, layout.BlockSize) {
+				r := layout.Range{Off: at, End: at + int64(len(block))}
 				if bytes.HasPrefix(good[at-off:], block) {
-					equal = equal.Add(layout.Range{Off: at, End: at + int64(len(block))}, 0)
+					equal = equal.Add(r, 0)
+				} else if !isZeros(block) {
+					wrong = wrong.Add(r, 0)
 				}
-				at += int64(len(block))
+				at = r.End
 			}
 			return nil
 		})
@@ -211,11 +248,15 @@ func (p *patch) WriteAt(good []byte, off int64) (int, error) {
 		}
 		_, differs := layout.Map{r}.Split(equal)
 		for _, d := range differs {
-			if _, err := p.good.WriteAt(good[d.Off-off:d.End-off], d.Off); err != nil {
+			right := good[d.Off-off : d.End-off]
+			if p.spill == nil {
+				p.good[d.Off] = slices.Clone(right)
+			} else if _, err := p.spill.WriteAt(right, d.Off); err != nil {
 				return 0, err
 			}
 		}
 		p.differs = append(p.differs, differs...)
+		p.nonZero = append(p.nonZero, wrong...)
 	}
 	return len(good), nil
 }
@@ -225,28 +266,33 @@ func (p *patch) apply(ctx context.Context) error {
 	if len(p.differs) == 0 { // the device has returned other bytes this time
 		return nil
 	}
-	v, f := p.env.Volume, p.file
-	if now, err := p.inodes.Nameless(f.Ino); err != nil || now.DataVersion != f.DataVersion || now.IsAttached() {
-		return env.First(err, unix.ESTALE)
+	f := p.file
+	if !p.hasReplaced {
+		if err := p.inodes.CheckUnchanged(f.File); err != nil {
+			return err
+		}
 	}
-	err := error(unix.ENOSPC)
-	if f.damage.keepsAll {
-		err = p.keep(ctx, p.online)
-	}
-	if errors.Is(err, unix.ENOSPC) {
-		err = p.keep(ctx, p.differs)
-	}
-	if err != nil {
+	// The holes of a copy are compared apart from its data.
+	slices.SortFunc(p.nonZero, func(x, y layout.Range) int { return cmp.Compare(x.Off, y.Off) })
+	if err := p.keep(ctx); err != nil {
 		return env.Wrap(err, "keep its damaged bytes")
 	}
 	for _, r := range p.differs {
-		b, err := p.good.read(r)
+		b, err := p.good[r.Off], error(nil)
+		if p.spill != nil {
+			b, err = p.spill.read(r)
+		}
 		if err == nil {
-			err = staleIfStaged(v.Stage(f.Ino, f.DataVersion, r.Off, b))
+			err = staleIfStaged(p.env.Volume.Stage(f.Ino, p.version, r.Off, b))
 		}
 		if err := env.First(err, ctx.Err()); err != nil {
 			return err
 		}
 	}
-	return p.finish()
+	p.differs = nil
+	p.nonZero = nil
+	clear(p.good)
+	p.hasReplaced = true
+	f.damage.hasReplaced = true
+	return nil
 }

@@ -50,6 +50,7 @@ type Recaller struct {
 	neighbours   *neighbours
 	fetches      *fetches
 
+	keeping env.Lock     // is held while a healing keeps bytes
 	freeing env.Lock     // is held while a recall releases files
 	freed   atomic.Int64 // how often that has succeeded
 
@@ -67,7 +68,7 @@ func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
 		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e),
 		room: newSpaceLedger(e), neighbours: newNeighbours(), slots: make(map[slotsKey]*syncs.FairSlots),
-		fetches: newFetches(), freeing: env.NewLock(1),
+		fetches: newFetches(), freeing: env.NewLock(1), keeping: env.NewLock(1),
 	}
 }
 
@@ -166,7 +167,7 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, o options
 		rc.isUnasked = o.purpose == unasked
 		copies := r.inodes.CopiesToTry(f)
 		if o.damage != nil {
-			rc.damage, rc.err, copies = o.damage, errNoGoodCopy, r.inodes.ComparableCopies(f)
+			rc.damage, rc.err, copies = o.damage, ErrNoGoodCopy, r.inodes.Healing(f).Copies
 		}
 		for _, c := range copies {
 			rc.untried = append(rc.untried, copyToTry{Copy: c})
@@ -239,7 +240,7 @@ func (r *Recaller) finish(rc *recall) {
 	if rc.isUnasked && rc.outcome != staged { // the failure counts when an application needs the data
 		rc.outcome = changed
 	}
-	if env.Is(rc.err, inode.ErrNoCopy, errNoGoodCopy) && r.hasNewCopy(rc.File) {
+	if env.Is(rc.err, inode.ErrNoCopy, ErrNoGoodCopy) && r.hasNewCopy(rc.File) {
 		rc.outcome = changed
 	}
 	if rc.outcome == failed && rc.unreadable != nil && len(rc.unreadable) == 0 { // each piece has a copy
@@ -291,7 +292,7 @@ func (rc *recall) mark(t *inode.Table) {
 	}
 	if rc.damage != nil {
 		// The mark keeps the file from being released, and has an agent try again.
-		isLeft := rc.outcome != staged && len(t.ComparableCopies(&f)) > 0
+		isLeft := rc.outcome != staged && len(t.Healing(&f).Copies) > 0
 		if isLeft && t.MarkDiffers(&f, true) == nil && len(f.Links) > 0 {
 			_ = t.Settle(&f)
 		}

@@ -4,8 +4,8 @@
 // its notes, its policy and its subdirectories.
 //
 // The directory is found once, and used by its inode number afterwards, so the owner of the root
-// directory cannot put another one in its place. All state but the policy file is in names and
-// xattrs. These need no data blocks, so agents work on a full volume.
+// directory cannot put another one in its place. All state but the policy, the keys and the
+// witness is in names and xattrs. These need no data blocks, so agents work on a full volume.
 package state
 
 import (
@@ -208,6 +208,9 @@ func (d *Dir) SetUp(id, text string) error {
 		if err := d.writePolicyFile(text); err != nil {
 			return err
 		}
+	}
+	if err := d.PlaceWitness(); err != nil {
+		return err
 	}
 	if err := d.setGoodPolicy(text); err != nil {
 		return env.Wrap(err, "store the policy in %s", d.Path())

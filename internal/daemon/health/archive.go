@@ -31,6 +31,7 @@ const (
 type Archive struct {
 	HasArchive bool            `json:"has_archive"` // false also if that is not known
 	Faults     []archive.Fault `json:"faults"`
+	Notices    []archive.Fault `json:"notices,omitempty"`
 }
 
 // UncheckedArchive says why an archive was not checked. Only root sees the detail.
@@ -48,16 +49,16 @@ func SilentArchive() Archive {
 // adds nothing about an archive that the volume may not even have.
 func (h Archive) AddTo(f *monitor.Facts) {
 	if worst, _ := monitor.Judge(*f); h.HasArchive || worst == monitor.OK {
-		f.ArchiveHealth = &monitor.ArchiveHealth{HasArchive: h.HasArchive, Faults: h.Faults}
+		f.ArchiveHealth = &monitor.ArchiveHealth{HasArchive: h.HasArchive, Faults: h.Faults, Notices: h.Notices}
 	}
 }
 
 // SurveyArchive needs root, and waits as long as the mount does.
 func SurveyArchive(dir string) Archive {
-	faults, err := archive.Faults(context.Background(), dir)
+	faults, notices, err := archive.FaultsAndNotices(context.Background(), dir)
 	switch err {
 	case nil:
-		return Archive{true, faults}
+		return Archive{HasArchive: true, Faults: faults, Notices: notices}
 	case archive.ErrNoArchive:
 		return Archive{}
 	}
@@ -118,5 +119,5 @@ func lookAtArchive(runDir string, r *rundir.Record) Archive {
 		return Archive{}
 	}
 	unchecked := UncheckedArchive("the daemon is of an earlier release, so ask as root, or run scoutfs upgrade", "")
-	return Archive{true, unchecked.Faults}
+	return Archive{HasArchive: true, Faults: unchecked.Faults}
 }
