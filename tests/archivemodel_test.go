@@ -76,6 +76,7 @@ type modelSite struct {
 	users        []modelUser
 	// mayDiverge is set while a destination may have what the live volume has not written.
 	mayDiverge bool
+	mayHeal    bool // the data device was damaged in this round
 }
 
 func newModelSite(t *testing.T, seed uint64) *modelSite {
@@ -228,6 +229,7 @@ func (s *modelSite) workBeside(fn func()) {
 // round lets an accident happen to a volume with released files, and judges the archive.
 func (s *modelSite) round(accident func(*modelSite)) error {
 	s.require(s.archive(filepath.Join(s.anyMount(), s.users[s.rng.IntN(len(s.users))].home), "release"))
+	s.mayHeal = false
 	accident(s)
 	if err := s.judge(); err != nil {
 		return err
@@ -272,6 +274,8 @@ func (s *modelSite) backUp() {
 			}
 			s.mayDiverge = false
 			s.takeOver()
+		} else if strings.Contains(findings, "archive_file_healed") && s.mayHeal {
+			s.live[0].sh("rm -rf lost+found .scoutfs-archive/lost+found")
 		} else if m := failedTask.FindStringSubmatch(findings); m != nil {
 			s.try(s.anyMount(), m[1])
 		}

@@ -25,6 +25,8 @@ var modelAccidents = map[string]func(*modelSite){
 	"fresh-clone":     (*modelSite).runFreshClone,
 	"lost-volume":     (*modelSite).loseVolume,
 	"stale-take-over": (*modelSite).takeOverLate,
+	"rot":             (*modelSite).rotAndWrite,
+	"zeroed-device":   (*modelSite).zeroDataDevice,
 }
 
 func (s *modelSite) maintain() {

@@ -1,0 +1,200 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// eraseData makes the data device of an unmounted volume a new one.
+func (v *volume) eraseData() {
+	info, err := os.Stat(v.data)
+	noError(v.t, "stat the device", err)
+	noError(v.t, "erase the device", errors.Join(os.Truncate(v.data, 0), os.Truncate(v.data, info.Size())))
+}
+
+// guideToLostData returns the commands of the guide's steps, for a volume.
+func guideToLostData(v *volume) (commands []string) {
+	page, err := os.ReadFile("../doc/guide/repair.md")
+	noError(v.t, "read the guide", err)
+	_, section, _ := strings.Cut(string(page), "## Recover from lost file data")
+	section, _, _ = strings.Cut(section, "\n## ")
+	paths := strings.NewReplacer("/mnt/archive", v.mnt, "META", v.meta, "DATA", v.data,
+		"/media/stick/archive.key", v.on("../key"))
+	for line := range strings.Lines(section) {
+		if command, ok := strings.CutPrefix(line, "       "); ok && !strings.HasPrefix(command, "systemctl") {
+			commands = append(commands, paths.Replace(strings.TrimSpace(command)))
+		}
+	}
+	if len(commands) != 6 {
+		v.t.Fatalf("the guide has the commands %q", commands)
+	}
+	return commands
+}
+
+func TestGuideToLostData(t *testing.T) {
+	v := newVolume(t).mount()
+	a, guide := archiver{v}, guideToLostData(v)
+	a.do(`mkdir ../one ../two t; A init --to ../one --to ../two --encrypt --save-key ../key .
+		setting min_age '"0"'; setting high 77; setting low 66; cp $policy ../policy
+		for f in current released log reverted; do random 1000000 t/$f; done; random 9000000 t/large
+		A run --now .; cp -a t ../want; A release t/released; sleep 1; date '+%F %T' > ../then; sleep 1
+		echo today | tee -a t/log t/reverted; random 5000 t/new; random 5000 t/replaced`)
+	v.umount()
+	v.eraseData()
+	if out, err := bashIn("/", strings.Replace(guide[0], "scoutfs", bin, 1)); err != nil {
+		t.Fatalf("%s: %v\n%s", guide[0], err, out)
+	}
+	v.mount()
+	a.do(`refuses 'archive_damaged .*replaced or erased' scoutfs health .
+		` + strings.Join(guide[1:4], "\n") + `; cmp $policy ../policy
+		refuses '^4 failures' ` + guide[4] + `
+		alike <(` + guide[5] + ` | sed 's|.*/||' | sort) <(printf '%s\n' log new replaced reverted)
+		refuses 'archive accept' A run --now .
+		cmp t/current ../want/current; cmp t/large ../want/large; cmp -n 896K t/log ../want/log`)
+	a.agent()
+	a.do(`cmp t/released ../want/released
+		A undelete --at "$(cat ../then)" --to old t/reverted; mv old/reverted t/reverted; rm -r old
+		cmp t/reverted ../want/reverted; echo again > t/replaced; rm t/new; says 'accepted 1 file' A accept t/log
+		test "$(du -sk lost+found | cut -f1)" -lt 100; rm -r lost+found
+		A run --now .; all releasable t/log t/replaced; soon lacks archive_ scoutfs health .`)
+}
+
+// waysToChange change the file $f, but not its second MiB.
+var waysToChange = map[string]string{
+	"append":    `echo more >> $f`,
+	"overwrite": `printf '7 bytes' | dd of=$f bs=1 seek=5 conv=notrunc status=none`,
+	"direct":    `dd if=../part of=$f bs=4k count=2 seek=3 oflag=direct conv=notrunc status=none`,
+	"synced":    `dd if=../part of=$f bs=4k count=2 seek=3 oflag=dsync conv=notrunc status=none`,
+	"scattered": `for n in 0 2 4 17 19; do dd if=../part of=$f bs=128k seek=$n conv=notrunc status=none; done`,
+	"far-write": `dd if=../part of=$f bs=4k seek=2000 conv=notrunc status=none`,
+	"cut":       `truncate -s 2500001 $f`,
+	"extension": `truncate -s 5000000 $f`,
+	"fallocate": `fallocate -l 5000000 $f`,
+	"hole":      `fallocate -p -o 100 -l 300000 $f`,
+	"zeros":     `fallocate -z -o 100 -l 300000 $f`,
+}
+
+func TestNoChangeArchivesRot(t *testing.T) {
+	const rotAt = 1<<20 + 5000
+	a := newArchiver(newVolume(t).mount())
+	names := "mapped move-in move-out moved-rot"
+	for name := range waysToChange {
+		names += " " + name
+	}
+	a.do(`mkdir t; random 8192 ../part; for f in ` + names + `; do random 3M t/$f; done; A run --now .; cp -a t ../want`)
+	for name := range strings.FieldsSeq(names) {
+		a.rot("t/"+name, rotAt)
+	}
+	a.agent()
+	a.do(`soon says '^agent .*process' A status`)
+	for name, script := range waysToChange {
+		a.do(fmt.Sprintf(`f=t/%s; %s; f=../want/%[1]s; %[2]s`, name, script))
+	}
+	for _, dir := range []string{"t", "../want"} {
+		f, err := os.OpenFile(a.on(dir+"/mapped"), os.O_RDWR, 0)
+		noError(t, "open", err)
+		b, err := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+		noError(t, "mmap", err)
+		noError(t, "madvise", unix.Madvise(b, unix.MADV_RANDOM))
+		_, err = unix.Pread(int(f.Fd()), b[5:12], 100) // the kernel stores, so no thread of Go waits for a page
+		noError(t, "store", errors.Join(err, unix.Msync(b, unix.MS_SYNC), unix.Munmap(b), f.Close()))
+	}
+	a.do(`move() { scoutfs move-blocks t/$1 -f $2 -l $3 t/$4 -t $5
+			dd if=../want/$1 of=../want/$4 iflag=skip_bytes,count_bytes oflag=seek_bytes skip=$2 count=$3 seek=$5 \
+				conv=notrunc status=none
+			fallocate -p -o $2 -l $3 ../want/$1; }
+		move move-out 0 8192 move-in 3145728; touch t/taker; move moved-rot 1048576 1048576 taker 0
+		soon A run --now .; A release t; A stage t; diff -r t ../want`)
+}
+
+// TestChangesBesideRelease changes archived files on a mount of this program and on one of the last
+// release, and kills both daemons. Nothing rots, so a scrub must heal nothing.
+func TestChangesBesideRelease(t *testing.T) {
+	const files, size, changesPerRound = 8, 4 << 20, 200
+	old, rng := releaseProgram(t), testenv.Rand(t)
+	ours, theirs := mountBeside(t, old, newVolume(t), false)
+	a := newArchiver(ours)
+	a.do(fmt.Sprintf(`for f in $(seq 0 %d); do random %d $f; done`, files-1, size))
+	for range testenv.Size(10, 2) {
+		a.do(`A run --now .`)
+		for n := range changesPerRound {
+			v, name := ours, fmt.Sprint(rng.IntN(files))
+			if n > changesPerRound/2 && rng.IntN(25) == 0 {
+				v = theirs
+			}
+			noError(t, "change", changeAnyhow(rng, v.on(name), size))
+		}
+		for _, v := range []*volume{theirs, ours} {
+			noError(t, "kill", syscall.Kill(v.pid(), syscall.SIGKILL))
+		}
+		for _, v := range []*volume{theirs, ours} {
+			testenv.Await(t, "the daemon exits", func() bool { return v.pid() == 0 })
+			noError(t, "unmount", syscall.Unmount(v.mnt, syscall.MNT_DETACH))
+		}
+		ours.mount()
+		if out, err := command(limit, old, theirs.mountArgs()...); err != nil {
+			t.Fatalf("mount: %v\n%s", err, out)
+		}
+		a.do(`for f in [0-9]; do A read-unchecked $f > ../raw$f; done; says 'healed 0 files' A scrub --rate 10G .
+			for f in [0-9]; do cmp $f ../raw$f; done; lacks '^damaged' A ls .`)
+	}
+}
+
+// changeAnyhow makes one change of a file of about a size. Direct writes reach the device before
+// their commit.
+func changeAnyhow(rng *rand.Rand, path string, size int64) error {
+	kind, flags := rng.IntN(10), os.O_WRONLY
+	if kind < 5 {
+		flags |= unix.O_DIRECT
+	}
+	f, err := os.OpenFile(path, flags, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	off := rng.Int64N(size) &^ 4095
+	data, err := unix.Mmap(-1, 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON)
+	if err != nil {
+		return err
+	}
+	defer unix.Munmap(data)
+	copy(data, bytes.Repeat([]byte{byte(rng.Uint32())}, len(data)))
+	switch kind {
+	case 5:
+		_, err = f.WriteAt(data[:7], off+9)
+		return errors.Join(err, unix.Fdatasync(int(f.Fd())))
+	case 6:
+		_, err = f.WriteAt(data[:100], size)
+	case 7:
+		return f.Truncate(size - rng.Int64N(300_000))
+	case 8:
+		return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off+9, 9000)
+	default:
+		_, err = f.WriteAt(data, off)
+	}
+	return err
+}
+
+func TestPolicyWithoutCheckReads(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	a.agent()
+	a.do(`sed -i '/^check_reads/d' $policy; says check_reads A check .
+		soon says '^notice archive_reads_unchecked' scoutfs health .
+		soon says '^notice archive_reads_unchecked' setpriv --reuid 1000 --regid 1000 --clear-groups scoutfs health .
+		sed -i 's/^on_access.*/&\ncheck_reads = false/' $policy
+		lacks check_reads A check .; soon lacks archive_reads_unchecked scoutfs health .`)
+}
