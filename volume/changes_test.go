@@ -313,7 +313,8 @@ func TestPowerCutsTakeNoWriteBack(t *testing.T) {
 				a := must[volume.Attr](t)(m.v().GetVersion(root, ino))
 				must[int](t)(m.v().ReadOnline(root, ino, 0, 0, make([]byte, a.Size)))
 				buf := make([]byte, format.MaxChangesSize)
-				if n, _ := m.v().Getxattr(root, ino, format.ChangesName, buf); format.Changes(buf[:n]).Reaches(a.DataVersion) {
+				n, _ := m.v().Getxattr(root, ino, format.ChangesName, buf)
+				if format.Changes(buf[:n]).Reaches(a.DataVersion) {
 					kept++
 				}
 			}
