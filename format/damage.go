@@ -16,7 +16,7 @@ const DamageName = "scoutfs.hide.archive.damaged.online"
 type Damage struct {
 	Version  uint64 // the data version in which the damage was found; 0 if there is none
 	Replaced uint64 // the bytes from the start of the file that were written again since
-	// NeedsDecision says that wrong bytes may lie where neither a checksum nor a copy can show them.
+	// NeedsDecision says that wrong bytes may lie where no checksum or copy can show them.
 	NeedsDecision bool
 }
 

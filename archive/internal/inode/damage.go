@@ -110,8 +110,8 @@ func (t *Table) MarkDiffers(f *File, differs bool) error {
 	if differs == f.Differs() {
 		return nil
 	}
-	// A file that has lost its checksums meanwhile was most likely replaced. Of any other file it is
-	// not known what has changed, so it gets the mark.
+	// A file that has lost its checksums meanwhile was most likely replaced. Of any other file it
+	// is not known what has changed, so it gets the mark.
 	if f.KeepsSums() || differs && f.HasSums() {
 		if err := t.CheckUnchanged(f); err != nil {
 			return err

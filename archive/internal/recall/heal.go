@@ -146,7 +146,8 @@ func (r *round) heal(ctx context.Context, rc *recall, c *container.Copy) error {
 	})
 }
 
-// compare fetches and applies those pieces with suspects whose online data is wrong, or else the whole copy.
+// compare fetches and applies those pieces with suspects whose online data is wrong, or else the
+// whole copy.
 func (p *patch) compare(ctx context.Context, c *container.Copy) (lost error) {
 	table, err := (*layout.Pieces)(nil), layout.ErrBadPieces
 	if c.Pieces != (container.Span{}) {
