@@ -17,7 +17,8 @@ func TestEachCommandWithMountDecides(t *testing.T) {
 		"archive run", "archive scrub", "archive verify", "change-quorum-config", "data-wait-err", "free-prealloc",
 		"quota-add", "quota-del", "quota-restore", "quota-wipe", "resize-devices", "umount", "upgrade",
 	}
-	others := []string{"health", "fence", "archive read-unchecked"} // they take all mounts, or need a file
+	// These take all mounts, or need a file.
+	others := []string{"health", "fence", "archive read-unchecked", "archive accept"}
 	var known []string
 	for _, c := range cmdline.Documented(newRootCommand()) {
 		name := commandName(c)
