@@ -152,7 +152,8 @@ type readAhead struct {
 	*Recaller
 	*missed
 	searched map[format.Ino]bool
-	left     []neighbour // the remaining neighbours, sorted by offset
+	left     []neighbour  // the remaining neighbours, sorted by offset
+	claimed  []format.Ino // the files of the current batch, which no sequence recalls meanwhile
 }
 
 // recallNeighbours stages files in the order of the object, from the last miss on.
@@ -260,6 +261,12 @@ func (a *readAhead) stageNext(ctx context.Context, offset int64) (int64, error) 
 		return 0, errNoMore
 	}
 	var b smallBatch
+	defer func() {
+		for _, ino := range a.claimed {
+			a.guessed.Delete(ino)
+		}
+		a.claimed = a.claimed[:0]
+	}()
 	n, err := a.fetch(ctx, &b, inos)
 	a.left = slices.Delete(a.left, first, first+n)
 	b.files = slices.DeleteFunc(b.files, func(f fetched) bool { _, is := a.active.Load(f.Ino); return is })
@@ -283,6 +290,10 @@ func (a *readAhead) fetch(ctx context.Context, b *smallBatch, inos []format.Ino)
 		if err != nil {
 			continue
 		}
+		if _, was := a.guessed.LoadOrStore(f.Ino, nil); was {
+			continue
+		}
+		a.claimed = append(a.claimed, f.Ino)
 		for _, c := range a.inodes.CopiesToTry(f) {
 			if a.isHere(*c) && !c.Damaged && isSmall(f, c) {
 				wanted[f.Ino] = &recall{File: f, untried: []copyToTry{{Copy: c}}}

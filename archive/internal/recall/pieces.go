@@ -71,6 +71,10 @@ func (r *round) stageCopy(ctx context.Context, rc *recall, c *container.Copy) er
 	if err := r.inodes.MarkStaging(rc.File); err != nil { // a full metadata device must not stop a recall
 		return r.stageWhole(ctx, rc.File, c)
 	}
+	if r.purpose == requested && !r.followsWaiters {
+		// Without this, an agent on another host would release the first pieces as unused.
+		_ = r.inodes.MarkRecall(rc.File, nil)
+	}
 	r.releaser.staging.Store(rc.Ino, nil)
 	defer r.releaser.staging.Delete(rc.Ino)
 	p := &pieceRecall{Recaller: r.Recaller, options: r.options, file: rc, from: r.from, copy: c, table: table,
@@ -117,6 +121,8 @@ type stretch struct{ next, end, window int }
 // that reads on goes twice as far as the last one.
 func (p *pieceRecall) follow(s *stretch, i int) {
 	switch {
+	case s.window == 0 && i == 0 && p.readsThrough:
+		s.window = maxWindow
 	case s.window == 0:
 		s.window = max(p.behind(i), 1)
 	case i != s.next:
@@ -136,7 +142,7 @@ func (p *pieceRecall) follow(s *stretch, i int) {
 func (p *pieceRecall) followWaiters(ctx context.Context) error {
 	var s stretch
 	isSlow := p.isSlow(ctx)
-	wantsRest := isSlow
+	readsOn := false
 	takesAll := isSlow || p.hasRanges
 	for idle := time.Now(); ctx.Err() == nil; {
 		i, isWaitedFor, err := p.nextWaiter(s.next, s.window == 0)
@@ -151,7 +157,10 @@ func (p *pieceRecall) followWaiters(ctx context.Context) error {
 			isWaitedFor = false
 		} else if isWaitedFor {
 			p.follow(&s, i)
-			wantsRest = wantsRest || p.behind(i) > 0
+			if !readsOn && p.behind(i) > 0 {
+				readsOn = true
+				p.sequences.readOn(p.file.File)
+			}
 			room = p.storedIn(s.next, s.end)
 		} else if s.next >= s.end || !takesAll && p.lacksRoomFor(s.next) {
 			attrs, err := p.env.Volume.Peek(p.file.Ino)
@@ -182,7 +191,7 @@ func (p *pieceRecall) followWaiters(ctx context.Context) error {
 			_ = env.Sleep(ctx, lingerPoll) // there was only a hole, or another worker was faster
 		}
 	}
-	if wantsRest && ctx.Err() == nil {
+	if (isSlow || readsOn) && ctx.Err() == nil {
 		p.queueRest()
 	}
 	return ctx.Err()

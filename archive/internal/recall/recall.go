@@ -48,6 +48,7 @@ type Recaller struct {
 	quota        *quotaLedger
 	room         *spaceLedger
 	neighbours   *neighbours
+	sequences    sequences
 	fetches      *fetches
 
 	keeping env.Lock     // is held while a healing keeps bytes
@@ -58,6 +59,7 @@ type Recaller struct {
 	slots map[slotsKey]*syncs.FairSlots // guarded by mu
 
 	active  sync.Map // inodes that are recalled for waiters
+	guessed sync.Map // inodes that are recalled as neighbours or in a sequence
 	marking sync.Map // inodes whose marks wait for the kernel's lock
 	queued  sync.Map // inodes that have got a job in restGroup lately
 }
@@ -153,6 +155,8 @@ type options struct {
 	pace           func(int) error // see [destination.Fetcher.Pace]; its error stops the recall
 	batchesSmall   bool            // small files wait for each other, and are staged together
 	followsWaiters bool            // the recall goes where applications wait, and leaves the rest to a job
+	readsThrough   bool            // the application probably reads the file from its start to its end
+	isUrgent       bool            // the recall goes before jobs; followsWaiters implies that
 	purpose        purpose
 	damage         *damage   // what to heal in the only file
 	asked          time.Time // when the request of a job was made

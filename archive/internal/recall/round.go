@@ -27,7 +27,7 @@ func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done
 	defer from.Close()
 	from.LeavesCold = true // another copy may be readable without a fetch, see cold.go
 	from.SharesRanges = true
-	from.IsUrgent = o.followsWaiters
+	from.IsUrgent = o.followsWaiters || o.isUrgent
 	from.Pace = func(n int) error {
 		r.env.Progress(int64(n))
 		return o.pace(n)

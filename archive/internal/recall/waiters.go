@@ -104,6 +104,12 @@ func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, a
 	defer r.neighbours.giveWay(at, files)()
 	defer r.slotsOf(at.Destination).Acquire(user)()
 	o := options{pace: func(int) error { return nil }, followsWaiters: true}
+	if s := r.sequenceOf(user, at, files[0]); s != nil {
+		o.readsThrough = len(files) == 1
+		done := make(chan struct{})
+		defer close(done)
+		wg.Go(func() { s.recall(ctx, done) })
+	}
 	r.recallAll(ctx, files, o, func(rc *recall) {
 		// While the file counts as active, its waiters start no new recall. That is the backoff.
 		r.fetches.afterPause(ctx, wg, rc, func() { r.active.Delete(rc.Ino) })

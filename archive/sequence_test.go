@@ -1,0 +1,134 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/internal/traits"
+)
+
+const sequenceSize = 4 * piece
+
+// releasedSequence makes 12 files of four pieces, with so many in each object. The order of their
+// names differs from that of their listing.
+func (w *world) releasedSequence(perObject int) (names []string) {
+	w.EditPolicy("files = 50000", fmt.Sprint("files = ", perObject))
+	for i := range 12 {
+		names = append(names, fmt.Sprint("d/f", i))
+		w.Write(names[i], contents(names[i], sequenceSize))
+	}
+	w.run(runNow, release("."))
+	return names
+}
+
+// readThrough reads files piece by piece, and returns for how many of them it had to wait.
+func (h *host) readThrough(names ...string) (waits int) {
+	for _, name := range names {
+		start := time.Now()
+		for off := int64(0); off < sequenceSize; off += piece {
+			if want := contents(name, sequenceSize)[off:][:piece]; !slices.Equal(h.ReadAt(name, off, piece), want) {
+				h.t.Errorf("%s differs at %d", name, off)
+			}
+		}
+		if time.Since(start) > 0 {
+			waits++
+		}
+	}
+	return waits
+}
+
+func TestSequenceFindsFilesOnTheirWay(t *testing.T) {
+	for _, c := range []struct {
+		order     string
+		perObject int
+	}{{"listing", 12}, {"names", 12}, {"listing", 3}} {
+		withBucket(t, func(t *testing.T, w *world) {
+			names := w.releasedSequence(c.perObject)
+			if c.order == "names" {
+				slices.Sort(names)
+			}
+			w.setStreams(64)
+			m := w.mover(2)
+			tables := m.countTables(sequenceSize)
+			w.startAgentIn(m.Process)
+			w.readThrough(names[:3]...)
+			time.Sleep(time.Millisecond)
+			if n := w.readThrough(names[3:]...); n != 0 {
+				t.Errorf("%+v: the reader has waited for %d more files", c, n)
+			}
+			if n := m.fetched.Load() - tables.Load(); n != 12*sequenceSize {
+				t.Errorf("%+v: %d bytes are fetched for %d", c, n, 12*sequenceSize)
+			}
+		})
+	}
+}
+
+func TestLimitsOfSequences(t *testing.T) {
+	tape := simtest.Condition{Traits: traits.Traits{IsSerial: true, Drives: 1}}
+	for name, c := range map[string]struct {
+		use    func(w *world, names []string)
+		online int
+	}{
+		"one file":           {func(w *world, names []string) { w.readThrough(names[4]) }, 1},
+		"files at random":    {func(w *world, names []string) { w.readThrough(names[4], names[7], names[3]) }, 3},
+		"from the middle on": {func(w *world, names []string) { w.readThrough(names[4:6]...) }, 6},
+		"only their starts": {func(w *world, names []string) {
+			for _, name := range names {
+				w.ReadAt(name, 0, 100)
+			}
+		}, 0},
+		"after a long pause": {func(w *world, names []string) {
+			w.readThrough(names[4])
+			time.Sleep(5 * time.Minute)
+			w.readThrough(names[5])
+		}, 2},
+		"above the watermark": {func(w *world, names []string) {
+			w.EditPolicy("low = 80", "low = 0")
+			time.Sleep(20 * time.Second)
+			w.readThrough(names[4:6]...)
+		}, 2},
+	} {
+		withBucket(t, func(t *testing.T, w *world) {
+			names := w.releasedSequence(12)
+			w.startAgent()
+			c.use(w, names)
+			time.Sleep(20 * time.Second)
+			if n := w.online(names); n != c.online {
+				t.Errorf("%s: %d files are online, want %d", name, n, c.online)
+			}
+		})
+	}
+	withBucket(t, func(t *testing.T, w *world) {
+		w.store1.Set(tape)
+		names := w.releasedSequence(4)
+		w.startAgent()
+		w.readThrough(names[4:6]...)
+		time.Sleep(20 * time.Second)
+		if n := w.online(names); n != 4 {
+			t.Errorf("tape: %d files are online, want the 4 of one object", n)
+		}
+	})
+}
+
+// A bad copy ends the guess without a trace. The reader then gets the error by its own recall.
+func TestFailureInSequence(t *testing.T) {
+	withBucket(t, func(t *testing.T, w *world) {
+		names := w.releasedSequence(12)
+		w.store1.Rot(contents(names[7], sequenceSize))
+		w.startAgent()
+		w.readThrough(names[4:7]...)
+		time.Sleep(20 * time.Second)
+		if why := w.ls(names[7]).Error; why != "" {
+			t.Errorf("a file that no application has asked for has the error %q", why)
+		}
+		if err := w.Try(func(u simtest.User) { u.Read(names[7]) }); err == nil {
+			t.Error("a file without a good copy was read")
+		}
+		w.readThrough(names[8:]...)
+	})
+}
