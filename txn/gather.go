@@ -30,6 +30,7 @@ type callers struct {
 	syncing  int    // calls of fsync that wait for the running commit, or for the next one
 	expected int    // calls of fsync and operations that have waited for the last commit
 	arrived  uint64 // all calls of fsync and all operations so far
+	hurried  int    // calls of [Engine.Hurry] that have not ended
 }
 
 // requestSync is requestCommit for an fsync, which can wait for other callers.
@@ -43,12 +44,29 @@ func (a *admission) requestSync() *run {
 	a.callers.arrived++
 	switch {
 	case a.failed != nil || a.shut:
-	case a.callers.syncing >= a.callers.expected:
+	case a.callers.syncing >= a.callers.expected || a.callers.hurried > 0:
 		a.kickLocked()
 	default:
 		syncs.Wake(a.kick)
 	}
 	return a.next
+}
+
+// Hurry keeps commits from gathering until end is called. A revocation needs that from its start,
+// since it waits for the replies to requests that may wait for a commit.
+func (e *Engine) Hurry() (end func()) {
+	e.admission.addHurried(1)
+	return func() { e.admission.addHurried(-1) }
+}
+
+func (a *admission) addHurried(n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.callers.hurried += n
+	isGathering := a.callers.syncing > 0 && !a.shut && a.failed == nil
+	if n > 0 && isGathering {
+		a.kickLocked()
+	}
 }
 
 // expectCallersLocked runs when a commit is durable, before its callers are woken.

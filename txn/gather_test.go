@@ -146,6 +146,24 @@ func TestRevocationDoesNotWaitForGathering(t *testing.T) {
 	})
 }
 
+func TestHurryEndsGathering(t *testing.T) {
+	gatherTest(t, func(t *testing.T, m *mount) {
+		stop := m.busyWriter()
+		defer stop()
+		m.syncLoop(1, 3)
+		var hurried sync.WaitGroup
+		hurried.Go(func() {
+			time.Sleep(commitTime / 10)
+			defer m.engine.Hurry()()
+			time.Sleep(5 * commitTime)
+		})
+		if took, want := m.syncLoop(1, 3), 3*commitTime+commitTime/10; took != want {
+			t.Errorf("three commits have taken %v, want %v", took, want)
+		}
+		hurried.Wait()
+	})
+}
+
 // One operation waits during each commit and does not come back, as the deletion after an unlink.
 func TestUselessDelaysBecomeRare(t *testing.T) {
 	gatherTest(t, func(t *testing.T, m *mount) {

@@ -172,6 +172,7 @@ func (v *Volume) Abort() {
 // writes that this brings are served under the old mode: see doc/design/locking.md#cluster-locks.
 // It implements [lock.Revoker].
 func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint64) error {
+	defer v.engine.Hurry()()
 	isInodes := lk.Start.Zone == format.ZoneFS
 	if isInodes {
 		v.rules.Revoke(lk, old, new)
