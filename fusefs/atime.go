@@ -21,12 +21,17 @@ import (
 // reading counts as read when it is closed, unless other requests came through the handle: tools
 // open files to ask for their state, too.
 
+// mountFlags returns the generic options that the mount has now.
+func (f *FS) mountFlags() uint64 {
+	if f.kernel == nil {
+		return unix.MS_RELATIME
+	}
+	return f.kernel.MountFlags()
+}
+
 // atimeRule is what a read does that comes through a handle with the given flags.
 func (f *FS) atimeRule(handle uint32, dir bool) volume.AtimeRule {
-	mount := uint64(unix.MS_RELATIME)
-	if f.kernel != nil {
-		mount = f.kernel.MountFlags()
-	}
+	mount := f.mountFlags()
 	switch {
 	case handle&syscall.O_NOATIME != 0, mount&(unix.MS_RDONLY|unix.MS_NOATIME) != 0,
 		dir && mount&unix.MS_NODIRATIME != 0:

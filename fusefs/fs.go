@@ -57,6 +57,8 @@ type Options struct {
 	NoACL         bool         // POSIX ACLs are neither checked nor changed
 	NoPageCache   bool         // reads and writes bypass the kernel's pages; only mappings use them
 	NoTreeCalls   bool         // tree calls with paths are refused, so that the kernel sees each access
+	NoNFSSync     bool         // changes by the NFS server are not committed before their replies
+	Export        bool         // the mount serves a file server, whose clients see by st_blocks what is offline
 	FormatVersion uint64       // the volume's, 1 or 2
 	MetaPath      string       // the path of the metadata device, for programs that read it themselves
 	Kernel        *Kernel      // is told what changes behind the kernel's back; may be nil
@@ -101,6 +103,10 @@ type FS struct {
 	copier             callers.Copier
 	sticky             func(*volume.Caller, format.Ino, uint32, uint32) bool // passesSticky, allocated once
 
+	isNFS    func(thread int32) bool   // tells the threads of the kernel's NFS server
+	repeats  func(*volume.Caller) bool // the same for a caller
+	verifier newVerifier
+
 	mu           sync.Mutex
 	complained   []string  // errors that were logged since complainedAt; guarded by mu
 	complainedAt time.Time // guarded by mu
@@ -134,6 +140,8 @@ func New(v *volume.Volume, o Options) *FS {
 	f.copier.Waits = f.waits
 	f.treeTurns.Waits = f.waits
 	f.sticky = f.passesSticky
+	f.isNFS = new(nfsThreads).has
+	f.repeats = func(c *volume.Caller) bool { return f.isNFS(c.PID) }
 	return f
 }
 
@@ -233,17 +241,17 @@ func (f *FS) complain(err error) {
 func (f *FS) caller(h *fuse.InHeader, cancel <-chan struct{}) volume.Caller {
 	return volume.Caller{
 		UID: h.Uid, GID: h.Gid, PID: int32(h.Pid), Cancel: cancel, Dying: f.dying, Capable: capable, Member: member,
-		Waits: f.waits, Sticky: f.sticky,
+		Waits: f.waits, Sticky: f.sticky, Repeats: f.repeats,
 	}
 }
 
 func timespec(sec uint64, nsec uint32) format.Timespec { return format.Timespec{Sec: sec, Nsec: nsec} }
 
 // fillAttr converts attributes to what the kernel wants.
-func fillAttr(a *volume.Attr, out *fuse.Attr) {
+func (f *FS) fillAttr(a *volume.Attr, out *fuse.Attr) {
 	out.Ino = uint64(a.Ino)
 	out.Size = a.Length()
-	out.Blocks = a.Blocks512()
+	out.Blocks = f.blocksOf(a)
 	out.Atime, out.Atimensec = a.Atime.Sec, a.Atime.Nsec
 	out.Mtime, out.Mtimensec = a.Mtime.Sec, a.Mtime.Nsec
 	out.Ctime, out.Ctimensec = a.Ctime.Sec, a.Ctime.Nsec
@@ -252,6 +260,14 @@ func fillAttr(a *volume.Attr, out *fuse.Attr) {
 	out.Uid, out.Gid = a.UID, a.GID
 	out.Rdev = encodeDev(a.Rdev)
 	out.Blksize = ioSize(a)
+}
+
+// blocksOf returns st_blocks.
+func (f *FS) blocksOf(a *volume.Attr) uint64 {
+	if f.opts.Export {
+		return a.OnlineBlocks512()
+	}
+	return a.Blocks512()
 }
 
 // fileIOSize is st_blksize of regular files. Many libraries give their buffers that size, and each
@@ -286,6 +302,9 @@ func (f *FS) lendAttr(a *volume.Attr) uint64 {
 	if isDirectory(a) && !f.names.MayKeepAttributes(a.Ino) {
 		return 0
 	}
+	if f.opts.Export && a.OfflineBlocks > 0 { // a stage changes st_blocks, and does not tell the kernel
+		return 0
+	}
 	return forever
 }
 
@@ -314,7 +333,7 @@ func (f *FS) fillEntry(a *volume.Attr, out *fuse.EntryOut) {
 	}
 	out.NodeId = NodeID(a.Ino)
 	out.AttrValid = f.lendAttr(a)
-	fillAttr(a, &out.Attr)
+	f.fillAttr(a, &out.Attr)
 }
 
 // entry answers a request that made or found an inode.
@@ -367,7 +386,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	}
 	out.AttrValid = f.lendAttr(&a)
 	f.tell(asker, a.Ino, &out.AttrValid)
-	fillAttr(&a, &out.Attr)
+	f.fillAttr(&a, &out.Attr)
 	return fuse.OK
 }
 
@@ -388,7 +407,7 @@ func (f *FS) Statx(cancel <-chan struct{}, in *fuse.StatxIn, out *fuse.StatxOut)
 	s.Nlink, s.Uid, s.Gid = a.Nlink, a.UID, a.GID
 	s.Mode = uint16(a.Mode)
 	s.Ino = uint64(a.Ino)
-	s.Size, s.Blocks = a.Length(), a.Blocks512()
+	s.Size, s.Blocks = a.Length(), f.blocksOf(&a)
 	s.Atime, s.Mtime = sxTime(a.Atime), sxTime(a.Mtime)
 	s.Ctime, s.Btime = sxTime(a.Ctime), sxTime(a.Crtime)
 	s.RdevMajor, s.RdevMinor = a.Rdev>>20, a.Rdev&0xfffff
@@ -445,7 +464,7 @@ func (f *FS) SetAttr(cancel <-chan struct{}, in *fuse.SetAttrIn, out *fuse.AttrO
 	if f.kernel.IsOlder(lateSetattrMinor) {
 		out.AttrValid = 0
 	}
-	fillAttr(&a, &out.Attr)
+	f.fillAttr(&a, &out.Attr)
 	return fuse.OK
 }
 

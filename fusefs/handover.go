@@ -26,11 +26,14 @@ type State struct {
 	// HandleRules says that handles may use cached listings, or bypass the pages of new files. It
 	// stays false on a mount that a program without these rules has started, and may get back.
 	HandleRules bool
+
+	HasNewVerifier bool // the NFS server has changed its write verifier since the mount began
 }
 
 // State returns the state of a file system that serves no request.
 func (f *FS) State() State {
 	s := State{Listings: map[uint64]uint64{}, Opens: f.opens.state(), HandleRules: f.handleRules}
+	s.HasNewVerifier = f.verifier.isChanged.Load()
 	s.Mappable, s.AllMappable = f.mappable.state()
 	f.listings.mu.Lock()
 	for handle, l := range f.listings.open {
@@ -46,6 +49,7 @@ func (f *FS) State() State {
 // Restore continues from the state of the last program, before requests are served.
 func (f *FS) Restore(s *State) {
 	f.handleRules = f.handleRules && s.HandleRules
+	f.verifier.isChanged.Store(s.HasNewVerifier)
 	f.opens.restore(s.Opens)
 	f.mappable.restore(s.Mappable, s.AllMappable)
 	for handle, end := range s.Listings {

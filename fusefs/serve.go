@@ -32,7 +32,7 @@ var (
 
 // HandleRequest implements [fuseconn.Handler].
 func (h handler) HandleRequest(in, out [][]byte) (int, fuse.Status) {
-	return h.Handler.HandleRequest(translateSyncfs(in), out)
+	return h.fs.handleDurably(h.Handler, translateSyncfs(in), out)
 }
 
 // Handler answers the requests of one mount: pass it to [fuseconn.Conn.Serve].

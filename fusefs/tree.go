@@ -57,6 +57,10 @@ func (r *request) treeCall() (int, error) {
 		return 0, syscall.EINVAL
 	}
 	reply, err := serveTree(t, &a, list, (*buf)[:0])
+	changesNames := a.Op != treecall.Get && a.Options&treecall.ByNumber == 0
+	if err == nil && changesNames && r.f.isPromised(changeOfNames, r.caller.PID) {
+		err = r.f.vol.Commit()
+	}
 	if err != nil {
 		return 0, err
 	}

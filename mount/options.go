@@ -38,6 +38,8 @@ type MountOptions struct {
 	MetricsAddr            string // HOST:PORT; empty: no metrics are served
 	MetricsOwners          bool   // the metrics have series for single users, groups and projects
 	NoHostChanges          bool   // the daemon changes no sysctl or module parameter, not even for a moment
+	NoNFSSync              bool   // changes by the NFS server are not committed before their replies
+	Export                 bool   // the mount serves a file server
 	NoPageCache            bool   // reads and writes bypass the kernel's page cache
 	NoTreeCalls            bool   // tree calls with paths are refused
 	OrphanScanDelayMS      uint64

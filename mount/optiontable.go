@@ -48,6 +48,16 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.NoTreeCalls },
 	},
 	{
+		name: "export", help: "prepare for a file server: st_blocks counts only online data",
+		kind: flag{sets: "export", clears: "noexport"}, def: "noexport",
+		field: func(o *MountOptions) any { return &o.Export },
+	},
+	{
+		name: "nfs_sync", help: "commit each change by the kernel's NFS server before its reply",
+		kind: flag{sets: "nonfs_sync", clears: "nfs_sync"}, def: "nfs_sync",
+		field: func(o *MountOptions) any { return &o.NoNFSSync },
+	},
+	{
 		name: "zerocopy", help: "move large reads and direct writes without a copy, from Linux 7.3 on",
 		kind: flag{sets: "zerocopy", clears: "nozerocopy"}, def: "nozerocopy",
 		field: func(o *MountOptions) any { return &o.ZeroCopy },

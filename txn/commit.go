@@ -67,10 +67,20 @@ func (e *Engine) Opened() uint32 { return e.writeErrs.opens.Add(1) }
 // Commit is Sync for callers that need a commit but own no file data: it does not
 // report lost data, and a later call of Sync still does. It never waits for other callers.
 func (e *Engine) Commit(ctx context.Context) error {
+	return e.awaitCommit(ctx, func() *run { return e.admission.requestCommit(false) })
+}
+
+// CommitShared is Commit for a caller that holds no cluster lock. It waits for other callers as
+// Sync does.
+func (e *Engine) CommitShared(ctx context.Context) error {
+	return e.awaitCommit(ctx, e.admission.requestSync)
+}
+
+func (e *Engine) awaitCommit(ctx context.Context, request func() *run) error {
 	if e.dead.Load() {
 		return syscall.ENOLINK
 	}
-	r := e.admission.requestCommit(false)
+	r := request()
 	if r == nil {
 		return nil
 	}

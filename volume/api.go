@@ -55,6 +55,10 @@ type Caller struct {
 	// It is asked only where the kernel does not check. nil: UID 0 has all.
 	Capable func(c *Caller, cap int) bool
 
+	// Repeats says whether the caller is a file server, whose client repeats a call that fails with
+	// EAGAIN. Such a call waits neither for offline data nor for space. nil: it is none.
+	Repeats func(c *Caller) bool
+
 	// Member says whether a group is one of the caller's supplementary ones. nil: none is.
 	Member func(c *Caller, gid uint32) bool
 
@@ -186,6 +190,12 @@ type Attr struct {
 
 // Blocks512 is st_blocks: allocated and offline blocks, in 512 byte units.
 func (a *Attr) Blocks512() uint64 { return (a.OnlineBlocks + a.OfflineBlocks + a.Preallocated) * 8 }
+
+// OnlineBlocks512 is [Attr.Blocks512] without the offline blocks. It is at least 1 if there are
+// any, because programs such as tar take a file without blocks for a hole.
+func (a *Attr) OnlineBlocks512() uint64 {
+	return max((a.OnlineBlocks+a.Preallocated)*8, min(a.OfflineBlocks, 1))
+}
 
 // Length is st_size. The size of a symbolic link counts the NUL that is stored behind its target.
 func (a *Attr) Length() uint64 {

@@ -57,12 +57,7 @@ func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) erro
 		return err
 	}
 	defer o.closePages()()
-	blocks := s.in.OnlineBlocks + s.in.OfflineBlocks
-	defer func() { // st_blocks changes only with preallocation
-		if s.stripped || s.in.OnlineBlocks+s.in.OfflineBlocks != blocks {
-			v.rules.DropAttributes(ino)
-		}
-	}()
+	defer v.rules.DropAttributes(ino) // st_blocks and the mode may change
 	for r := (releasing{next: first, end: end, version: version}); r.next < r.end; {
 		if err := o.changeFull(nil, txn.Freeing, func() error { return o.releaseStep(s, &r) }); err != nil {
 			return err
@@ -71,6 +66,7 @@ func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) erro
 			return syscall.EINTR
 		}
 	}
+	v.standIns.released()
 	if s.in.OnlineBlocks == 0 && s.in.NextXattrID > 0 { // a recall brings the checksums back
 		if err := o.removeSums(s); err != nil {
 			return err

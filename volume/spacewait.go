@@ -48,8 +48,15 @@ func inodesOfGroup(grp uint64) inoRange {
 	return inoRange{first, first + format.LockGroup - 1}
 }
 
-// SpaceWaiters returns how many calls of this mount wait for free data blocks.
-func (v *Volume) SpaceWaiters() int { return int(v.space.calls.Load()) }
+// SpaceWaiters returns how many calls of this mount wait for free data blocks. Those that a file
+// server repeats count as one.
+func (v *Volume) SpaceWaiters() int {
+	n := int(v.space.calls.Load())
+	if _, isWaiting := v.standIns.spaceWait(); isWaiting {
+		n++
+	}
+	return n
+}
 
 // subscribe returns the channel that the next broadcast closes.
 func subscribe(ch *chan struct{}) <-chan struct{} {

@@ -50,3 +50,16 @@ func (v *Volume) writeMappedPages(ctx context.Context, mayBeMapped func(format.I
 		return syscall.EINTR
 	}
 }
+
+// Commit makes all changes durable, for a call that has promised that of a name or an attribute.
+// Unlike [Volume.Fsync] it reports no lost data, and fails only if the mount has ended.
+func (v *Volume) Commit() error {
+	v.m.TransCommitFsync.Add(1)
+	return v.engine.CommitShared(context.Background())
+}
+
+// CommitNow is [Volume.Commit] for a call that has kept a lock. It waits for no other caller.
+func (v *Volume) CommitNow() error {
+	v.m.TransCommitFsync.Add(1)
+	return v.engine.Commit(context.Background())
+}

@@ -69,6 +69,7 @@ type Volume struct {
 	attached   attachments
 	versions   versions
 	readaheads [readaheadFiles]readahead
+	standIns   standIns
 
 	work syncs.Gate // pauses deleteLoop and atimeLoop
 

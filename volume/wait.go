@@ -223,6 +223,7 @@ func (e *offlineError) Error() string { return "volume: data is offline" }
 func (o *op) await(attempt func() error) (err error) {
 	var space spaceWaiter
 	var admitted *callers.Wait
+	var patientUntil time.Time
 	defer func() {
 		o.endSpaceWait(&space, err)
 		admitted.End()
@@ -233,6 +234,12 @@ func (o *op) await(attempt func() error) (err error) {
 		if off, ok := err.(*offlineError); ok {
 			// The stage that ends this wait needs the inode's lock, perhaps on another mount.
 			o.unlock()
+			if off.w.op != waitPages && o.repeats() {
+				if err = o.leaveStandIn(off.w, &patientUntil); err != nil {
+					return err
+				}
+				continue
+			}
 			// A call that sleeps keeps its goroutine and its buffers, so it counts against its
 			// caller's share. A deferred read keeps neither, and a wait for pages is brief.
 			if off.w.op != waitPages && !o.kernel.Defer && !o.admitWait(&admitted) {
@@ -243,6 +250,9 @@ func (o *op) await(attempt func() error) (err error) {
 		} else if o.mayWaitForSpace(&space, err) {
 			ino := o.inodes[0].ino
 			o.unlock()
+			if o.repeats() {
+				return o.v.standIns.lackSpace(time.Duration(o.v.tun.SpaceWait.Load()))
+			}
 			if !o.admitWait(&admitted) {
 				return err
 			}

@@ -111,6 +111,10 @@ func remount(a *Args, o mountOptions) error {
 		return fmt.Errorf("remount of %s: its devices are read-only: unmount it, and mount writable devices: %w",
 			a.Dir, syscall.EROFS)
 	}
+	if slices.Contains(flags, "dirsync") && !slices.Contains(mountpoint.CurrentFlags(a.Dir), "dirsync") {
+		return fmt.Errorf("remount of %s: Linux takes dirsync only for a new mount: unmount it first: %w",
+			a.Dir, syscall.EINVAL)
+	}
 	if err := mountpoint.Remount(a.Dir, flags); err != nil {
 		return err
 	}

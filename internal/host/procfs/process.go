@@ -57,6 +57,17 @@ func read[T any](p Process, reader func(procfs.Proc) (T, error)) (value T, err e
 // Name returns the short name of the process, as ps shows it.
 func (p Process) Name() (string, error) { return read(p, procfs.Proc.Comm) }
 
+// KernelName returns the name of a thread of the kernel, and "" for any other process. Unlike
+// [Process.Name], no program can choose it.
+func (p Process) KernelName() (string, error) {
+	const kernelThread = 0x00200000 // PF_KTHREAD
+	stat, err := read(p, procfs.Proc.Stat)
+	if err != nil || stat.Flags&kernelThread == 0 {
+		return "", err
+	}
+	return stat.Comm, nil
+}
+
 // Args returns the command line, with the name of the program. A zombie has none.
 func (p Process) Args() ([]string, error) { return read(p, procfs.Proc.CmdLine) }
 

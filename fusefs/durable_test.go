@@ -1,0 +1,114 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package fusefs
+
+import (
+	"encoding/binary"
+	"os"
+	"slices"
+	"syscall"
+	"testing"
+	"testing/synctest"
+
+	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"scoutfs/format"
+	"scoutfs/internal/test/testvolume"
+	"scoutfs/volume"
+)
+
+// In these tests the threads from firstNFS on belong to the NFS server.
+const firstNFS = noThread + 1
+
+func withNFS(t *testing.T, o Options, test func(f *FS, flushes func() int64)) {
+	synctest.Test(t, func(t *testing.T) {
+		disks := testvolume.New(t, testvolume.Options{})
+		must(t, disks.Mount().Use(func(v *volume.Volume) error {
+			f := New(v, o)
+			f.isNFS = func(thread int32) bool { return thread >= firstNFS }
+			test(f, func() int64 { return disks.Data.Counters().Flushes })
+			return nil
+		}))
+	})
+}
+
+// send passes a request for the root directory through the handler, and returns its error.
+func send(f *FS, opcode uint32, thread int32, body []byte) syscall.Errno {
+	le := binary.LittleEndian
+	in, out := append(make([]byte, inHeaderSize), body...), make([]byte, 4096)
+	le.PutUint32(in, uint32(len(in)))
+	le.PutUint32(in[opcodeOff:], opcode)
+	le.PutUint64(in[8:], 2)
+	le.PutUint64(in[16:], NodeID(format.RootIno))
+	le.PutUint32(in[threadOff:], uint32(thread))
+	f.Handler().HandleRequest([][]byte{in}, [][]byte{out})
+	return syscall.Errno(-int32(le.Uint32(out[errorOff:])))
+}
+
+func TestChangesOfNFSAreCommittedBeforeReply(t *testing.T) {
+	mkdir := append(make([]byte, 8), "d\x00"...)
+	touch := make([]byte, 88)
+	binary.LittleEndian.PutUint32(touch, fuse.FATTR_MTIME)
+	for name, c := range map[string]struct {
+		options Options
+		thread  int32
+		want    int64
+	}{
+		"NFS":                         {Options{}, firstNFS, 1},
+		"a local program":             {Options{}, noThread, 0},
+		"switched off":                {Options{NoNFSSync: true}, firstNFS, 0},
+		"an unknown thread":           {Options{}, 0, 0},
+		"an unknown thread of export": {Options{Export: true}, 0, 1},
+	} {
+		withNFS(t, c.options, func(f *FS, flushes func() int64) {
+			for _, r := range []struct {
+				opcode uint32
+				body   []byte
+				errno  syscall.Errno
+			}{{opMkdir, mkdir, 0}, {opSetattr, touch, 0}, {opMkdir, mkdir, syscall.EEXIST}, {opRmdir, mkdir[8:], 0}} {
+				want := c.want
+				if r.errno != 0 {
+					want = 0
+				}
+				before := flushes()
+				if errno := send(f, r.opcode, c.thread, r.body); errno != r.errno || flushes()-before != want {
+					t.Errorf("%s, opcode %d: %v and %d commits, want %d", name, r.opcode, errno, flushes()-before, want)
+				}
+			}
+		})
+	}
+}
+
+// Another thread must not succeed while the first one may not have changed the verifier yet.
+func TestFirstSyncsOfNFSFail(t *testing.T) {
+	withNFS(t, Options{}, func(f *FS, _ func() int64) {
+		sync := func(f *FS, thread int32) syscall.Errno {
+			return send(f, opFsyncDir, thread, make([]byte, fsyncInSize))
+		}
+		got := []syscall.Errno{
+			sync(f, noThread), sync(f, firstNFS), sync(f, firstNFS+1), sync(f, firstNFS), sync(f, firstNFS+2),
+		}
+		if want := []syscall.Errno{0, syscall.ETIMEDOUT, syscall.ETIMEDOUT, 0, 0}; !slices.Equal(got, want) {
+			t.Errorf("the results are %v, want %v", got, want)
+		}
+		upgraded, state := New(f.vol, Options{}), f.State()
+		upgraded.isNFS = f.isNFS
+		upgraded.Restore(&state)
+		if errno := sync(upgraded, firstNFS); errno != 0 {
+			t.Errorf("after an upgrade: %v", errno)
+		}
+	})
+}
+
+// Any program can take the name of the server's threads.
+func TestProgramIsNotNFS(t *testing.T) {
+	name, err := os.ReadFile("/proc/self/comm")
+	must(t, err)
+	must(t, os.WriteFile("/proc/self/comm", []byte("nfsd"), 0))
+	defer func() { must(t, os.WriteFile("/proc/self/comm", name[:len(name)-1], 0)) }()
+	for _, thread := range []int32{0, int32(os.Getpid()), noThread} {
+		if new(nfsThreads).has(thread) {
+			t.Errorf("thread %d counts as the NFS server", thread)
+		}
+	}
+}

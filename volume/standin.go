@@ -1,0 +1,186 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package volume
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+// A file server has few threads for all its clients, so none of them may wait for the archive. Its
+// call fails with EAGAIN instead, and the client repeats it. Meanwhile the waiter stays listed as a
+// stand-in, so that the recall goes on. See doc/reference/semantics.md#calls-of-the-nfs-server.
+
+const (
+	// standInTime is how long a stand-in outlasts the last try of its call. Clients pause for up to
+	// 15 s between their tries.
+	standInTime = time.Minute
+	// maxStandIns bounds the memory. A further call causes its recall at a later try.
+	maxStandIns = 8192
+
+	// A few calls at a time do wait for a moment, so that a recall from a disk does not cost the
+	// pause of a client.
+	patience   = time.Second
+	maxPatient = 2
+)
+
+// standIns are the waits whose calls have failed with EAGAIN.
+type standIns struct {
+	patient atomic.Int32 // the calls that wait for patience
+
+	mu    sync.Mutex           // follows the mutex of the waiters
+	data  map[Waiting]*standIn // guarded by mu
+	space spaceStandIn         // guarded by mu
+}
+
+// standIn is a waiter without a call. After a failure it is kept until a try has got the error.
+type standIn struct {
+	w      *waiter
+	expiry *time.Timer
+	ended  chan struct{}
+	err    error // valid once ended is closed
+}
+
+// spaceStandIn stands for all calls that have found no data blocks.
+type spaceStandIn struct {
+	since, lastTry time.Time // both are zero after a release
+}
+
+func (s spaceStandIn) isWaiting() bool { return time.Since(s.lastTry) < standInTime }
+
+// repeats reports whether the call must fail with EAGAIN instead of waiting.
+func (o *op) repeats() bool { return o.c.Repeats != nil && o.c.Repeats(o.c) }
+
+// leaveStandIn takes the place of a wait for w. It returns nil if the data has come before the
+// deadline, which it sets at the first wait of a call.
+func (o *op) leaveStandIn(w *waiter, deadline *time.Time) error {
+	all := &o.v.standIns
+	in, isNew := all.standFor(&o.v.waits, w)
+	if in == nil {
+		return syscall.EAGAIN
+	}
+	if deadline.IsZero() {
+		*deadline = time.Now().Add(patience)
+	}
+	if isNew {
+		o.waitBriefly(in.ended, *deadline)
+	}
+	select {
+	case <-in.ended:
+	default:
+		return syscall.EAGAIN
+	}
+	all.forget(in)
+	if errors.Is(in.err, syscall.ENODATA) { // NFS has no such error for a read or a write
+		return syscall.EIO
+	}
+	return in.err
+}
+
+// standFor returns the stand-in for the place of w, or nil if there are too many. It takes w out of
+// the waiters unless w becomes that stand-in.
+func (s *standIns) standFor(waits *waiters, w *waiter) (in *standIn, isNew bool) {
+	s.mu.Lock()
+	in = s.data[w.waiting()]
+	isNew = in == nil && len(s.data) < maxStandIns
+	if isNew {
+		in = s.addLocked(waits, w)
+	} else if in != nil {
+		in.expiry.Reset(standInTime)
+	}
+	s.mu.Unlock()
+	if !isNew {
+		waits.remove(w)
+		return in, false
+	}
+	waits.onEnd(w, func(err error) {
+		if err == nil {
+			s.forget(in)
+		}
+		in.err = err
+		close(in.ended)
+	})
+	(&Deferred{waits, w}).List()
+	return in, true
+}
+
+func (s *standIns) addLocked(waits *waiters, w *waiter) *standIn {
+	in := &standIn{w: w, ended: make(chan struct{})}
+	in.expiry = time.AfterFunc(standInTime, func() {
+		s.forget(in)
+		waits.remove(w)
+	})
+	if s.data == nil {
+		s.data = make(map[Waiting]*standIn)
+	}
+	s.data[w.waiting()] = in
+	return in
+}
+
+func (s *standIns) forget(in *standIn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	in.expiry.Stop()
+	if s.data[in.w.waiting()] == in {
+		delete(s.data, in.w.waiting())
+	}
+}
+
+func (t *waiter) waiting() Waiting { return Waiting{Ino: t.ino, Iblock: t.iblock, Op: t.op} }
+
+// waitBriefly waits for ended until a deadline, unless enough other calls do that.
+func (o *op) waitBriefly(ended <-chan struct{}, deadline time.Time) {
+	patient := &o.v.standIns.patient
+	defer patient.Add(-1)
+	if patient.Add(1) > maxPatient {
+		return
+	}
+	if s := o.kernel.Sleeper; s != nil {
+		s.Asleep(true)
+		defer s.Asleep(false)
+	}
+	timer := time.NewTimer(time.Until(deadline))
+	defer timer.Stop()
+	select {
+	case <-ended:
+	case <-timer.C:
+	case <-o.v.waits.onRestart():
+	}
+}
+
+// lackSpace takes the place of a wait for data blocks. It returns EAGAIN, or ENOSPC if calls have
+// tried for the limit and no file was released meanwhile.
+func (s *standIns) lackSpace(limit time.Duration) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Now()
+	if !s.space.isWaiting() {
+		s.space.since = now
+	}
+	s.space.lastTry = now
+	if now.Sub(s.space.since) >= limit {
+		return syscall.ENOSPC
+	}
+	return syscall.EAGAIN
+}
+
+// released notes that a file was released. Only the next try can tell whether that was enough, and
+// until then the archive need not release more.
+func (s *standIns) released() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.space = spaceStandIn{}
+}
+
+// spaceWait returns for how long calls have tried in vain to get data blocks, if they still do.
+func (s *standIns) spaceWait() (d time.Duration, isWaiting bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.space.isWaiting() {
+		return 0, false
+	}
+	return time.Since(s.space.since), true
+}
