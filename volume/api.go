@@ -382,6 +382,7 @@ type Tunables struct {
 	InoAllocPerLock    atomic.Uint64 // 1..1024
 	OrphanScanDelay    atomic.Int64  // nanoseconds
 	SpaceWait          atomic.Int64  // nanoseconds for which a call waits for data blocks
+	ShowsOnlineBlocks  atomic.Bool   // the kernel gets [Attr.OnlineBlocks512] as st_blocks
 }
 
 // Options of [Open]. All fields without a default are required.

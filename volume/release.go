@@ -57,7 +57,12 @@ func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) erro
 		return err
 	}
 	defer o.closePages()()
-	defer v.rules.DropAttributes(ino) // st_blocks and the mode may change
+	blocks := s.in.OnlineBlocks + s.in.OfflineBlocks
+	defer func() { // unless it counts only online blocks, st_blocks changes only with preallocation
+		if s.stripped || v.tun.ShowsOnlineBlocks.Load() || s.in.OnlineBlocks+s.in.OfflineBlocks != blocks {
+			v.rules.DropAttributes(ino)
+		}
+	}()
 	for r := (releasing{next: first, end: end, version: version}); r.next < r.end; {
 		if err := o.changeFull(nil, txn.Freeing, func() error { return o.releaseStep(s, &r) }); err != nil {
 			return err
