@@ -33,16 +33,21 @@ type Writeback struct {
 	Device
 	dirty atomic.Bool // a batch has blocks
 
-	mu      sync.Mutex
-	changed sync.Cond     // the write of a batch has ended
-	filling *dirtyBatch   // takes new blocks; guarded by mu
-	started []*dirtyBatch // being written, or failed, oldest first; their blocks do not change; guarded by mu
-	spare   []*dirtyBatch // empty; guarded by mu
+	mu       sync.Mutex
+	changed  sync.Cond // the write of a batch has ended
+	*batches           // guarded by mu
+}
+
+// batches are the blocks of a [Writeback].
+type batches struct {
+	filling *dirtyBatch   // takes new blocks
+	started []*dirtyBatch // being written, or failed, oldest first; their blocks do not change
+	spare   []*dirtyBatch // empty
 }
 
 // NewWriteback returns d with an empty cache.
 func NewWriteback(d Device) *Writeback {
-	w := &Writeback{Device: d, filling: newDirtyBatch()}
+	w := &Writeback{Device: d, batches: &batches{filling: newDirtyBatch()}}
 	w.changed.L = &w.mu
 	return w
 }
