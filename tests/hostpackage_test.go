@@ -48,7 +48,7 @@ func TestUnitRestrictions(t *testing.T) {
 		"../packaging/scoutfs-archive@.service")
 	noError(t, out, err)
 	hidesMounts := regexp.MustCompile(`(?m)^(Private|Protect|Proc|Bind|Root|Mount|Temporary|Dynamic|\w+Paths=).*`)
-	for _, unit := range []string{"scoutfs@.service", "scoutfs-fenced.service"} {
+	for _, unit := range []string{"scoutfs@.service", "scoutfs-alive@.service", "scoutfs-fenced.service"} {
 		text, err := os.ReadFile("../packaging/" + unit)
 		noError(t, unit, err)
 		if line := hidesMounts.Find(text); line != nil || !strings.Contains(string(text), "\nNoNewPrivileges=yes\n") {

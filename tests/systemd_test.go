@@ -340,6 +340,59 @@ unmounted
 // still unmounts as soon as the last program has left.
 func TestSystemdBusyMount(t *testing.T) { runUnderSystemd(t, busyScript) }
 
+// The service "server" keeps the mount open, as a file server does. Its "front" stops before it,
+// and only while the file /run/hold is absent. A cluster manager starts "managed".
+const followerScript = `
+alive=scoutfs-alive@mnt-archive.service
+follower() {
+  printf '%s\n' '[Unit]' BindsTo=$alive After=$alive StartLimitIntervalSec=0 '[Service]' WorkingDirectory=-$dir \
+    'ExecStart=sleep infinity' "${@:2}" >/etc/systemd/system/$1.service
+}
+uses_mount() { await "grep kept /proc/\$(systemctl show -P MainPID $1)/cwd/file"; }
+stopped() { await "[ \$(systemctl show -P ActiveState $1) = inactive ]"; }
+follower server '[Install]' WantedBy=$alive
+follower front "ExecStop=sh -c 'while [ -e /run/hold ]; do sleep 0.1; done'" '[Unit]' After=server.service \
+  '[Install]' WantedBy=$alive
+follower managed
+
+systemctl start mnt-archive.mount
+echo kept >$dir/file; sync $dir/file
+[ -z "$(journalctl -qb -u $alive)" ]
+systemctl enable --now server front
+systemctl start managed
+pid=$(systemctl show -P MainPID server)
+scoutfs upgrade $dir
+[ $(systemctl show -P MainPID server) = $pid ]
+
+# The stop of the server still waits for its turn when the new daemon starts.
+touch /run/hold; crash
+works 'daemon .* runs'
+rm /run/hold
+uses_mount server; uses_mount front; stopped managed
+
+systemctl stop mnt-archive.mount
+unmounted; stopped server
+refuses '' systemctl start server
+await "journalctl -b -u $alive | grep 'no daemon serves $dir'"
+unmounted
+
+mv /etc/fstab /etc/fstab.away; systemctl daemon-reload
+systemctl start scoutfs@mnt-archive; uses_mount server
+crash; uses_mount server
+systemctl stop scoutfs@mnt-archive
+unmounted
+
+by_hand() { scoutfs mount -o metadev_path=/volume/meta,quorum_slot_nr=0 /volume/data $dir; }
+by_hand; uses_mount server
+crash; stopped server
+by_hand; uses_mount server
+umount -l $dir; stopped server
+`
+
+// A service that follows the daemon is stopped when the daemon dies or its mount is gone, and is
+// started on the new mount, with each kind of mount. An upgrade leaves it alone.
+func TestSystemdFollowers(t *testing.T) { runUnderSystemd(t, followerScript) }
+
 // runUnderSystemd runs a script on a host with the installed units, and with a volume in fstab.
 func runUnderSystemd(t *testing.T, script string) {
 	v := newVolume(t)
@@ -348,7 +401,7 @@ func runUnderSystemd(t *testing.T, script string) {
 	noError(t, out, err)
 	for _, unit := range []string{
 		"scoutfs@.service", "scoutfs-archive@.service", "scoutfs-tape.service", "scoutfs-mounted@.target",
-		"scoutfs-recalls@.target",
+		"scoutfs-recalls@.target", "scoutfs-alive@.service",
 	} {
 		c.symlink("/opt/lib/systemd/system/"+unit, "etc/systemd/system/"+unit)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/daemon"
 	"scoutfs/mount"
@@ -61,6 +62,20 @@ program is installed as /sbin/mount.scoutfs, mount(8) and /etc/fstab can use it:
 	c.Flags().Var(&a.Transport, "transport", "how requests come from the kernel")
 	c.Flags().StringVar(&a.Supervise, "supervise", "", "mount only after the daemon with this ID has died")
 	c.Flags().Lookup("supervise").Hidden = true
+	return c
+}
+
+// newWhileAliveCommand makes the command of scoutfs-alive@.service.
+func newWhileAliveCommand() *cobra.Command {
+	var runDir string
+	c := &cobra.Command{
+		Use:    "while-alive DIR",
+		Short:  "run until the daemon of a mount no longer serves it",
+		Hidden: true,
+		Args:   cobra.ExactArgs(1),
+		RunE:   func(_ *cobra.Command, args []string) error { return daemon.WhileAlive(rundir.Dir(runDir), args[0]) },
+	}
+	addRunDirOption(c, &runDir)
 	return c
 }
 

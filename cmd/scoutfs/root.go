@@ -125,9 +125,10 @@ func newRootCommand() *cobra.Command {
 		prepare(c)
 		root.AddCommand(c)
 	}
-	man := newManCommand() // not in the list, since it depends on the list
-	prepare(man)
-	root.AddCommand(man)
+	for _, hidden := range []*cobra.Command{newManCommand(), newWhileAliveCommand()} {
+		prepare(hidden)
+		root.AddCommand(hidden)
+	}
 	for _, c := range cmdline.Documented(root) {
 		acceptMount(c)
 		cmdline.AcceptLsAndList(c)

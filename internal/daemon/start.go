@@ -200,9 +200,9 @@ func (d *Daemon) publish() {
 	d.atExit = append(d.atExit, d.checks.Close)
 }
 
-// startUnits starts the supervisor of a mount that fstab or a unit file defines, and the archive
-// agent if its unit is enabled. The links of the agent's unit do not suffice: systemd ignores them
-// for a mount that no file defines.
+// startUnits starts the supervisor of a mount that fstab or a unit file defines, the services that
+// follow the daemon, and the archive agent if its unit is enabled. The links of the agent's unit do
+// not suffice: systemd ignores them for a mount that no file defines.
 func (d *Daemon) startUnits() {
 	if !systemdSeesMounts() {
 		return
@@ -214,6 +214,10 @@ func (d *Daemon) startUnits() {
 		if err := systemd.StartSupervisor(dir, args, restartDelay); err != nil {
 			d.log.Warn("systemd will not restart this daemon: mount again by hand if it dies", "dir", dir, "err", err)
 		}
+	}
+	if err := systemd.RestartFollowers(dir); err != nil {
+		d.log.Warn("cannot start the services that follow this daemon, if there are any: restart their unit by hand",
+			"unit", systemd.AliveUnit(dir), "err", err)
 	}
 	if d.m.IsSnapshot() {
 		return

@@ -135,17 +135,20 @@ func (m *manager) isLocalUnit(name string) bool {
 
 // unitDefinition returns the file that defines a unit, if any, and the units that it starts after.
 func (m *manager) unitDefinition(name string) (file string, after []string) {
-	var path dbus.ObjectPath
-	if m.call("LoadUnit", name).Store(&path) != nil {
+	if m.unitProperty(name, "FragmentPath", &file) != nil || m.unitProperty(name, "After", &after) != nil {
 		return "", nil
 	}
-	for property, to := range map[string]any{"FragmentPath": &file, "After": &after} {
-		if m.conn.Object(systemdName, path).CallWithContext(m.ctx, "org.freedesktop.DBus.Properties.Get", 0,
-			systemdName+".Unit", property).Store(to) != nil {
-			return "", nil
-		}
-	}
 	return file, after
+}
+
+// unitProperty reads a property of a unit. A unit that is not installed has empty ones.
+func (m *manager) unitProperty(name, property string, to any) error {
+	var path dbus.ObjectPath
+	if err := m.call("LoadUnit", name).Store(&path); err != nil {
+		return err
+	}
+	return m.conn.Object(systemdName, path).CallWithContext(m.ctx, "org.freedesktop.DBus.Properties.Get", 0,
+		systemdName+".Unit", property).Store(to)
 }
 
 // HostStops reports whether systemd is shutting the host down. Programs in units without an

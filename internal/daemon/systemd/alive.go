@@ -1,0 +1,27 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package systemd
+
+import "strings"
+
+// AliveUnit names the service that is active while a daemon serves the mount on dir.
+func AliveUnit(dir string) string {
+	return "scoutfs-alive@" + strings.TrimSuffix(MountUnit(dir), ".mount") + ".service"
+}
+
+// RestartFollowers queues the start of the services that want to follow the daemon of dir. It
+// restarts their unit, because a mere start would cancel the stop of a service that still waits
+// for its turn, and would leave that service on the dead mount.
+func RestartFollowers(dir string) error {
+	m, err := openManager(systemdWait)
+	if err != nil {
+		return err
+	}
+	defer m.close()
+	unit := AliveUnit(dir)
+	var wanted []string
+	if err := m.unitProperty(unit, "Wants", &wanted); err != nil || len(wanted) == 0 {
+		return err
+	}
+	return m.call("RestartUnit", unit, "replace").Err
+}
