@@ -38,18 +38,23 @@ const (
 	opLink        = 13
 	opSetxattr    = 21
 	opRemovexattr = 24
+	opFsyncDir    = 30
 	opCreate      = 35
 	opFallocate   = 43
 	opRename2     = 45
+	opSyncfs      = 50
 )
 
-// Offsets in a request and in a reply.
+// Offsets and sizes in a request and in a reply.
 const (
-	opcodeOff = 4
-	threadOff = 32
-	validOff  = inHeaderSize // the attributes that a SETATTR sets
-	errorOff  = 4
+	opcodeOff     = 4
+	threadOff     = 32
+	inHeaderSize  = 40
+	validOff      = inHeaderSize // the attributes that a SETATTR sets
+	fsyncFlagsOff = inHeaderSize + 8
+	fsyncInSize   = 16
 
+	errorOff      = 4
 	outHeaderSize = 16
 )
 
@@ -79,8 +84,8 @@ func (f *FS) isPromised(c change, thread int32) bool {
 		return true
 	}
 	// A daemon in a PID namespace sees no thread of the kernel, and gets the number 0 for it.
-	mayBeNFS := thread == 0 && f.opts.Export
-	return !f.opts.NoNFSSync && (mayBeNFS || f.isNFS(thread))
+	mayBeNFS := thread == 0 && f.vol.IsExport()
+	return !f.opts.NoNFSSync && (mayBeNFS || f.kindOf(thread) != otherThread)
 }
 
 // handleDurably passes a request to next, and commits its change if that is promised.

@@ -13,19 +13,33 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
+	"scoutfs/internal/host/procfs"
 	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
 // In these tests the threads from firstNFS on belong to the NFS server.
-const firstNFS = noThread + 1
+const (
+	unreadable = noThread + 1 + iota
+	firstNFS
+)
 
-func withNFS(t *testing.T, o Options, test func(f *FS, flushes func() int64)) {
+func withNFS(t *testing.T, o Options, isExport bool, test func(f *FS, flushes func() int64)) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := testvolume.New(t, testvolume.Options{})
-		must(t, disks.Mount().Use(func(v *volume.Volume) error {
+		m := disks.Mount()
+		m.Tunables.Export.Store(isExport)
+		must(t, m.Use(func(v *volume.Volume) error {
 			f := New(v, o)
-			f.isNFS = func(thread int32) bool { return thread >= firstNFS }
+			f.kindOf = func(thread int32) threadKind {
+				switch {
+				case thread >= firstNFS:
+					return nfsThread
+				case thread == unreadable:
+					return unknownThread
+				}
+				return otherThread
+			}
 			test(f, func() int64 { return disks.Data.Counters().Flushes })
 			return nil
 		}))
@@ -50,17 +64,19 @@ func TestChangesOfNFSAreCommittedBeforeReply(t *testing.T) {
 	touch := make([]byte, 88)
 	binary.LittleEndian.PutUint32(touch, fuse.FATTR_MTIME)
 	for name, c := range map[string]struct {
-		options Options
-		thread  int32
-		want    int64
+		options  Options
+		isExport bool
+		thread   int32
+		want     int64
 	}{
-		"NFS":                         {Options{}, firstNFS, 1},
-		"a local program":             {Options{}, noThread, 0},
-		"switched off":                {Options{NoNFSSync: true}, firstNFS, 0},
-		"an unknown thread":           {Options{}, 0, 0},
-		"an unknown thread of export": {Options{Export: true}, 0, 1},
+		"NFS":                        {Options{}, false, firstNFS, 1},
+		"a local program":            {Options{}, true, noThread, 0},
+		"switched off":               {Options{NoNFSSync: true}, false, firstNFS, 0},
+		"an unknown thread":          {Options{}, false, unreadable, 1},
+		"an unseen thread":           {Options{}, false, 0, 0},
+		"an unseen thread of export": {Options{}, true, 0, 1},
 	} {
-		withNFS(t, c.options, func(f *FS, flushes func() int64) {
+		withNFS(t, c.options, c.isExport, func(f *FS, flushes func() int64) {
 			for _, r := range []struct {
 				opcode uint32
 				body   []byte
@@ -81,9 +97,14 @@ func TestChangesOfNFSAreCommittedBeforeReply(t *testing.T) {
 
 // Another thread must not succeed while the first one may not have changed the verifier yet.
 func TestFirstSyncsOfNFSFail(t *testing.T) {
-	withNFS(t, Options{}, func(f *FS, _ func() int64) {
+	withNFS(t, Options{}, false, func(f *FS, _ func() int64) {
 		sync := func(f *FS, thread int32) syscall.Errno {
 			return send(f, opFsyncDir, thread, make([]byte, fsyncInSize))
+		}
+		for range 2 {
+			if errno := sync(f, unreadable); errno != syscall.ETIMEDOUT {
+				t.Errorf("an unknown thread: %v", errno)
+			}
 		}
 		got := []syscall.Errno{
 			sync(f, noThread), sync(f, firstNFS), sync(f, firstNFS+1), sync(f, firstNFS), sync(f, firstNFS+2),
@@ -92,7 +113,7 @@ func TestFirstSyncsOfNFSFail(t *testing.T) {
 			t.Errorf("the results are %v, want %v", got, want)
 		}
 		upgraded, state := New(f.vol, Options{}), f.State()
-		upgraded.isNFS = f.isNFS
+		upgraded.kindOf = f.kindOf
 		upgraded.Restore(&state)
 		if errno := sync(upgraded, firstNFS); errno != 0 {
 			t.Errorf("after an upgrade: %v", errno)
@@ -107,8 +128,25 @@ func TestProgramIsNotNFS(t *testing.T) {
 	must(t, os.WriteFile("/proc/self/comm", []byte("nfsd"), 0))
 	defer func() { must(t, os.WriteFile("/proc/self/comm", name[:len(name)-1], 0)) }()
 	for _, thread := range []int32{0, int32(os.Getpid()), noThread} {
-		if new(nfsThreads).has(thread) {
+		if newThreadKinds().of(thread) != otherThread {
 			t.Errorf("thread %d counts as the NFS server", thread)
 		}
 	}
+}
+
+func TestUnreadableThreadIsUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reads := 0
+		kinds := threadKinds{session: func(int) (int, error) { return 0, nil }}
+		kinds.kernelName = func(procfs.Process) (string, error) {
+			if reads++; reads == 1 {
+				return "", syscall.EMFILE
+			}
+			return "nfsd", nil
+		}
+		got := []threadKind{kinds.of(firstNFS), kinds.of(firstNFS), kinds.of(firstNFS)}
+		if want := []threadKind{unknownThread, nfsThread, nfsThread}; !slices.Equal(got, want) || reads != 2 {
+			t.Errorf("got %v with %d reads, want %v with 2", got, reads, want)
+		}
+	})
 }

@@ -284,7 +284,7 @@ func (f *FS) Fsync(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 // fsync commits, and reports lost data of ino, or of all files if that is 0.
 func (f *FS) fsync(cancel <-chan struct{}, in *fuse.FsyncIn, ino format.Ino) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
-	if !f.verifier.isChanged.Load() && f.isNFS(c.PID) && f.verifier.refuses(c.PID) {
+	if f.verifier.refuses(c.PID, f.kindOf) {
 		return fuse.Status(syscall.ETIMEDOUT)
 	}
 	c.Open = uint32(in.Fh >> 32)

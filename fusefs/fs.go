@@ -58,7 +58,6 @@ type Options struct {
 	NoPageCache   bool         // reads and writes bypass the kernel's pages; only mappings use them
 	NoTreeCalls   bool         // tree calls with paths are refused, so that the kernel sees each access
 	NoNFSSync     bool         // changes by the NFS server are not committed before their replies
-	Export        bool         // the mount serves a file server, whose clients see by st_blocks what is offline
 	FormatVersion uint64       // the volume's, 1 or 2
 	MetaPath      string       // the path of the metadata device, for programs that read it themselves
 	Kernel        *Kernel      // is told what changes behind the kernel's back; may be nil
@@ -103,16 +102,16 @@ type FS struct {
 	copier             callers.Copier
 	sticky             func(*volume.Caller, format.Ino, uint32, uint32) bool // passesSticky, allocated once
 
-	isNFS    func(thread int32) bool   // tells the threads of the kernel's NFS server
-	repeats  func(*volume.Caller) bool // the same for a caller
+	kindOf   func(thread int32) threadKind
+	repeats  func(*volume.Caller) bool // tells the callers that are known to be the NFS server
 	verifier newVerifier
 
 	mu           sync.Mutex
 	complained   []string  // errors that were logged since complainedAt; guarded by mu
 	complainedAt time.Time // guarded by mu
 
-	writers    recent[struct{}]  // the callers of INODE_CALL that were allowed to write
-	treeMounts recent[treeMount] // the mounts through which tree calls have come
+	writers    recent[handleUser, struct{}]  // the callers of INODE_CALL that were allowed to write
+	treeMounts recent[handleUser, treeMount] // the mounts through which tree calls have come
 	treeTurns  callers.Turns
 }
 
@@ -140,8 +139,8 @@ func New(v *volume.Volume, o Options) *FS {
 	f.copier.Waits = f.waits
 	f.treeTurns.Waits = f.waits
 	f.sticky = f.passesSticky
-	f.isNFS = new(nfsThreads).has
-	f.repeats = func(c *volume.Caller) bool { return f.isNFS(c.PID) }
+	f.kindOf = newThreadKinds().of
+	f.repeats = func(c *volume.Caller) bool { return f.kindOf(c.PID) == nfsThread }
 	return f
 }
 
@@ -264,7 +263,7 @@ func (f *FS) fillAttr(a *volume.Attr, out *fuse.Attr) {
 
 // blocksOf returns st_blocks.
 func (f *FS) blocksOf(a *volume.Attr) uint64 {
-	if f.opts.Export {
+	if f.vol.IsExport() {
 		return a.OnlineBlocks512()
 	}
 	return a.Blocks512()
@@ -302,7 +301,7 @@ func (f *FS) lendAttr(a *volume.Attr) uint64 {
 	if isDirectory(a) && !f.names.MayKeepAttributes(a.Ino) {
 		return 0
 	}
-	if f.opts.Export && a.OfflineBlocks > 0 { // a stage changes st_blocks, and does not tell the kernel
+	if f.vol.IsExport() && a.OfflineBlocks > 0 { // a stage changes st_blocks, and does not tell the kernel
 		return 0
 	}
 	return forever

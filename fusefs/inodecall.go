@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"scoutfs/block"
 	"scoutfs/format"
@@ -237,47 +236,16 @@ func (r *request) changeInode(a *format.InodeArgs) (int, error) {
 	return 0, vol.SetHiddenXattr(&r.caller, a.Ino, string(b[:a.NameLen]), val, a.Flags)
 }
 
-// mountAge is how long a thread may go on after its mounts have changed.
-const mountAge = 100 * time.Millisecond
-
 // handleUser is a thread and the open file through which it calls.
 type handleUser struct {
 	thread int32
 	handle uint64
 }
 
-// recent remembers what the mount tables of threads have shown. Reading a table for each call would
-// cost more than the call itself.
-type recent[T any] struct {
-	mu      sync.Mutex
-	until   time.Time        // guarded by mu
-	answers map[handleUser]T // guarded by mu
-}
-
-// get calls look, unless that has just succeeded for the thread and the open file of r.
-func (w *recent[T]) get(r *request, look func() (T, error)) (T, error) {
-	user := handleUser{r.caller.PID, r.handle}
-	w.mu.Lock()
-	if now := time.Now(); now.After(w.until) {
-		w.until, w.answers = now.Add(mountAge), make(map[handleUser]T)
-	}
-	answers := w.answers
-	answer, isKnown := answers[user]
-	w.mu.Unlock()
-	if isKnown {
-		return answer, nil
-	}
-	answer, err := look()
-	if err == nil {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		answers[user] = answer
-	}
-	return answer, err
-}
+func (r *request) handleUser() handleUser { return handleUser{r.caller.PID, r.handle} }
 
 // mayChangeAgain is [request.mayChange] for a caller that makes many calls.
 func (r *request) mayChangeAgain() error {
-	_, err := r.f.writers.get(r, func() (struct{}, error) { return struct{}{}, r.mayChange() })
+	_, err := r.f.writers.get(r.handleUser(), func() (struct{}, error) { return struct{}{}, r.mayChange() })
 	return err
 }

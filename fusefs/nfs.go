@@ -5,7 +5,6 @@ package fusefs
 import (
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -16,37 +15,44 @@ import (
 // requests. They need other answers than those of local programs: see durable.go for changes,
 // [volume.Caller.Repeats] for waits, and [newVerifier] for a daemon that replaces a dead one.
 
-// nfsMemory is how long the daemon relies on what it has found out about a thread.
-const nfsMemory = 10 * time.Second
+// threadKind says whether a thread belongs to the NFS server.
+type threadKind int
 
-// nfsThreads recognizes the threads of the NFS server.
-type nfsThreads struct {
-	mu    sync.Mutex
-	until time.Time      // guarded by mu
-	known map[int32]bool // guarded by mu
+const (
+	otherThread   threadKind = iota
+	nfsThread                // it belongs to the server
+	unknownThread            // /proc cannot be read just now, so it gets the answers that lose no data
+)
+
+// threadKinds recognizes the threads of the NFS server.
+type threadKinds struct {
+	session    func(thread int) (int, error)
+	kernelName func(procfs.Process) (string, error)
+	names      recent[int32, string]
 }
 
-// has costs an ordinary program one system call, since a thread of the kernel has no session.
-func (n *nfsThreads) has(thread int32) bool {
-	if session, err := unix.Getsid(int(thread)); thread == 0 || session != 0 || err != nil {
-		return false
+func newThreadKinds() *threadKinds {
+	return &threadKinds{session: unix.Getsid, kernelName: procfs.Process.KernelName}
+}
+
+// of costs an ordinary program one system call, since a thread of the kernel has no session.
+func (k *threadKinds) of(thread int32) threadKind {
+	if thread == 0 {
+		return otherThread
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if now := time.Now(); now.After(n.until) {
-		n.until = now.Add(nfsMemory)
-		n.known = make(map[int32]bool)
+	session, err := k.session(int(thread))
+	hasExited := err == unix.ESRCH // the server's threads wait for their replies
+	if hasExited || err == nil && session != 0 {
+		return otherThread
 	}
-	is, isKnown := n.known[thread]
-	if !isKnown {
-		name, err := procfs.Process(thread).KernelName()
-		if err != nil { // the next request asks again
-			return false
-		}
-		is = name == "nfsd"
-		n.known[thread] = is
+	name, err := k.names.get(thread, func() (string, error) { return k.kernelName(procfs.Process(thread)) })
+	switch {
+	case err != nil:
+		return unknownThread
+	case name == "nfsd":
+		return nfsThread
 	}
-	return is
+	return otherThread
 }
 
 // newVerifier makes the NFS server change its write verifier, so that its clients send again what
@@ -60,8 +66,14 @@ type newVerifier struct {
 	refused map[int32]bool // guarded by mu
 }
 
-// refuses reports whether an fsync by a thread of the NFS server has to fail.
-func (v *newVerifier) refuses(thread int32) bool {
+// refuses reports whether an fsync by a thread has to fail.
+func (v *newVerifier) refuses(thread int32, kindOf func(int32) threadKind) bool {
+	if v.isChanged.Load() {
+		return false
+	}
+	if kind := kindOf(thread); kind != nfsThread {
+		return kind == unknownThread
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.refused[thread] {

@@ -15,29 +15,21 @@ import (
 	"scoutfs/internal/host/procfs"
 )
 
-const (
-	opFsyncDir = 30
-	opSyncfs   = 50
-
-	inHeaderSize = 40 // fuse_in_header
-	fsyncInSize  = 16 // fuse_fsync_in
-
-	// wholeMount is the flags of an FSYNCDIR that stands for SYNCFS. The kernel sets only bit 0.
-	wholeMount = 1 << 31
-)
+// wholeMount is the flags of an FSYNCDIR that stands for SYNCFS. The kernel sets only bit 0.
+const wholeMount = 1 << 31
 
 // translateSyncfs turns SYNCFS, for which go-fuse has no method, into FSYNCDIR. It returns other
 // requests as they are.
 func translateSyncfs(in [][]byte) [][]byte {
 	le := binary.LittleEndian
-	if len(in) == 0 || len(in[0]) < inHeaderSize || le.Uint32(in[0][4:]) != opSyncfs {
+	if len(in) == 0 || len(in[0]) < inHeaderSize || le.Uint32(in[0][opcodeOff:]) != opSyncfs {
 		return in
 	}
 	b := make([]byte, inHeaderSize+fsyncInSize)
 	copy(b, in[0][:inHeaderSize])
 	le.PutUint32(b, uint32(len(b)))
-	le.PutUint32(b[4:], opFsyncDir)
-	le.PutUint32(b[inHeaderSize+8:], wholeMount)
+	le.PutUint32(b[opcodeOff:], opFsyncDir)
+	le.PutUint32(b[fsyncFlagsOff:], wholeMount)
 	return [][]byte{b}
 }
 

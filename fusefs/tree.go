@@ -136,7 +136,7 @@ func (r *request) admitTreeCall(t *volume.TreeCall, a *treecall.Args) error {
 	if err != nil || rights.Confinement != "" || r.f.opts.NoTreeCalls || !sameUserNamespace(c) {
 		return syscall.ENOTTY
 	}
-	m, err := r.f.treeMounts.get(r, func() (treeMount, error) { return r.findTreeMount(a.Fd) })
+	m, err := r.f.treeMounts.get(r.handleUser(), func() (treeMount, error) { return r.findTreeMount(a.Fd) })
 	if err == nil && m.isReadOnly && a.Op != treecall.Get {
 		return syscall.EROFS
 	}

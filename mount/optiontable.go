@@ -51,7 +51,7 @@ var optionTable = []option{
 		name: "export", help: "prepare for a file server: st_blocks counts only online data",
 		kind: flag{sets: "export", clears: "noexport"}, def: "noexport",
 		field: func(o *MountOptions) any { return &o.Export },
-		apply: func(t *volume.Tunables, o *MountOptions) { t.ShowsOnlineBlocks.Store(o.Export) },
+		apply: func(t *volume.Tunables, o *MountOptions) { t.Export.Store(o.Export) },
 	},
 	{
 		name: "nfs_sync", help: "commit each change by the kernel's NFS server before its reply",

@@ -382,8 +382,12 @@ type Tunables struct {
 	InoAllocPerLock    atomic.Uint64 // 1..1024
 	OrphanScanDelay    atomic.Int64  // nanoseconds
 	SpaceWait          atomic.Int64  // nanoseconds for which a call waits for data blocks
-	ShowsOnlineBlocks  atomic.Bool   // the kernel gets [Attr.OnlineBlocks512] as st_blocks
+	Export             atomic.Bool   // the mount serves a file server
 }
+
+// IsExport reports whether the mount serves a file server. The kernel then gets
+// [Attr.OnlineBlocks512] as st_blocks.
+func (v *Volume) IsExport() bool { return v.tun.Export.Load() }
 
 // Options of [Open]. All fields without a default are required.
 type Options struct {

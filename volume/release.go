@@ -59,7 +59,7 @@ func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) erro
 	defer o.closePages()()
 	blocks := s.in.OnlineBlocks + s.in.OfflineBlocks
 	defer func() { // unless it counts only online blocks, st_blocks changes only with preallocation
-		if s.stripped || v.tun.ShowsOnlineBlocks.Load() || s.in.OnlineBlocks+s.in.OfflineBlocks != blocks {
+		if s.stripped || v.IsExport() || s.in.OnlineBlocks+s.in.OfflineBlocks != blocks {
 			v.rules.DropAttributes(ino)
 		}
 	}()

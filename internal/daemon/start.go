@@ -152,7 +152,7 @@ func (d *Daemon) serve() {
 	d.fs = fusefs.New(d.m.Volume(), fusefs.Options{
 		Log: d.log, NoACL: !d.opts.ACL, FormatVersion: super.FmtVers, Kernel: d.kernel, Resize: d.m.Resize,
 		FileLocks: d.m.FileLocks(), NoPageCache: d.opts.NoPageCache, MetaPath: d.opts.MetadevPath,
-		NoTreeCalls: d.opts.NoTreeCalls, NoNFSSync: d.opts.NoNFSSync, Export: d.opts.Export,
+		NoTreeCalls: d.opts.NoTreeCalls, NoNFSSync: d.opts.NoNFSSync,
 		Checks: d.m.Checks(), Getxattr: newArchiveXattrs(d.m.Volume()).Getxattr, ZeroCopy: &d.lent,
 	})
 	d.blocks = &ublk.Server{
