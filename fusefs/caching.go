@@ -30,6 +30,7 @@ type opening struct {
 	noPageCache bool   // the mount has that option
 	creates     bool   // the call has created the file
 	isOffline   bool   // the file has offline data
+	isExport    bool   // the mount has the option export
 	isLog       bool   // a program on this mount has the file open with O_APPEND
 	isShared    bool   // the file is open with O_RDWR here, or is about to be, and another mount uses it
 }
@@ -54,6 +55,8 @@ func chooseCaching(o opening) (mode caching, reason string) {
 		return cached, "Linux before 6.6 refuses shared mappings of a file that bypasses the page cache"
 	case o.noPageCache:
 		return direct, "the mount has the option nopagecache"
+	case o.isExport && o.isOffline:
+		return direct, "a writer would wait without a limit for the page that a waiting reader keeps locked"
 	case o.flags&(syscall.O_APPEND|syscall.O_DIRECT) != 0:
 		return direct, "the reader has O_DIRECT or O_APPEND"
 	case !writes && o.isLog:

@@ -26,6 +26,8 @@ func TestChooseCaching(t *testing.T) {
 		{opening{flags: rw, creates: true}, never, "cluster lock"},
 		{opening{flags: rw, isLog: true}, never, "cluster lock"},
 		{opening{flags: r, isOffline: true}, never, "cluster lock"},
+		{opening{flags: r, isExport: true}, never, "cluster lock"},
+		{opening{flags: r, isExport: true, isOffline: true}, from66, "waiting reader"},
 		{opening{flags: w, creates: true}, from66, "capabilities"},
 		{opening{flags: rw, isShared: true}, from66, "share"},
 		{opening{flags: r, noPageCache: true}, from66, "nopagecache"},

@@ -114,6 +114,13 @@ func member(c *volume.Caller, gid uint32) bool {
 	return c.GID == gid || c.PID != 0 && sameUserNamespace(c) && procfs.HasGroup(c.PID, gid)
 }
 
+// hasGroup is [volume.Caller.HasGroup]. Linux shows groups by the numbers that the reader knows.
+func hasGroup(thread int32, gid uint32) bool {
+	c := volume.Caller{UID: unknownID, GID: unknownID, PID: thread}
+	identify(&c)
+	return c.GID == gid || thread != 0 && procfs.HasGroup(thread, gid)
+}
+
 var ownUserNamespace = sync.OnceValue(func() string { return procfs.Current.Namespace("user") })
 
 func sameUserNamespace(c *volume.Caller) bool {

@@ -30,7 +30,8 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 	if err := f.checkAccess(&c, a.Ino, neededToOpen(in.Flags)); err != nil {
 		return f.errno(err)
 	}
-	if writable(in.Flags) {
+	mayWaitOnExport := f.vol.IsExport() && !f.repeats(&c)
+	if writable(in.Flags) || mayWaitOnExport {
 		var err error
 		if a, err = f.vol.Getattr(&c, a.Ino); err != nil {
 			return f.errno(err)
@@ -83,6 +84,7 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, o opening, out *fuse.OpenO
 	mode, _ := chooseCaching(opening{
 		flags: o.flags, minor: f.kernel.Minor(), noPageCache: f.opts.NoPageCache, creates: o.creates && f.handleRules,
 		isOffline: a.OfflineBlocks > 0, isLog: f.inodes != nil && f.inodes.IsLog(a.Ino), isShared: o.isShared,
+		isExport: f.vol.IsExport(),
 	})
 	flags := mode.storeIn(o.flags)
 	out.Fh = f.handle(flags)

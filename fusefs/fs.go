@@ -240,7 +240,7 @@ func (f *FS) complain(err error) {
 func (f *FS) caller(h *fuse.InHeader, cancel <-chan struct{}) volume.Caller {
 	return volume.Caller{
 		UID: h.Uid, GID: h.Gid, PID: int32(h.Pid), Cancel: cancel, Dying: f.dying, Capable: capable, Member: member,
-		Waits: f.waits, Sticky: f.sticky, Repeats: f.repeats,
+		Waits: f.waits, Sticky: f.sticky, Repeats: f.repeats, HasGroup: hasGroup,
 	}
 }
 

@@ -210,14 +210,20 @@ func sleepingCall(thread int32) (call procfs.SystemCall, err error) {
 }
 
 // Flush releases the locks of a process that closes a descriptor. The kernel has no other way to
-// report that. A close has nothing else to do, since it promises no durability: without file locks
-// the answer makes the kernel ask no more.
+// report that. On most mounts a close promises no durability, so without file locks the answer
+// makes the kernel ask no more.
 func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
-	if f.opts.FileLocks == nil {
+	if f.opts.FileLocks != nil {
+		f.unlockAtClose(cancel, in)
+	} else if !f.commitsAtClose() {
 		return fuse.ENOSYS
 	}
+	return f.errno(f.commitAtClose(in))
+}
+
+func (f *FS) unlockAtClose(cancel <-chan struct{}, in *fuse.FlushIn) {
 	if f.lockCalls.take(in.Unique) != nil {
-		return fuse.OK
+		return
 	}
 	call := f.opts.FileLocks.Closed(Ino(in.NodeId), in.Fh, filelock.Owner{ID: in.LockOwner}, func(pid uint32) bool {
 		return unix.Tgkill(int(pid), int(in.Pid), 0) != unix.ESRCH // signal 0 only looks the thread up
@@ -225,5 +231,4 @@ func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	if call != nil {
 		f.lockCalls.await(cancel, in.Unique, call)
 	}
-	return fuse.OK
 }

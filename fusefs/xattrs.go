@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/dosattr"
 	"scoutfs/volume"
 )
 
@@ -20,6 +21,10 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 	c := f.caller(h, cancel)
 	if err := f.checkXattr(&c, Ino(h.NodeId), attr, unix.R_OK); err != nil {
 		return 0, f.errno(err)
+	}
+	if attr == dosattr.Name {
+		n, err := f.getDOSAttributes(&c, Ino(h.NodeId), dest)
+		return uint32(n), f.errno(err)
 	}
 	if f.opts.Getxattr != nil && strings.HasPrefix(attr, "user.scoutfs.") {
 		c := f.caller(h, cancel) // only this one escapes to the heap

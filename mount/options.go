@@ -41,6 +41,7 @@ type MountOptions struct {
 	NoNFSSync              bool   // changes by the NFS server are not committed before their replies
 	Export                 bool   // the mount serves a file server
 	NoPageCache            bool   // reads and writes bypass the kernel's page cache
+	NoRecallGID            uint64 // the group whose members cannot cause recalls; 0: none
 	NoTreeCalls            bool   // tree calls with paths are refused
 	OrphanScanDelayMS      uint64
 	QuorumHeartbeatMS      uint64

@@ -48,7 +48,7 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.NoTreeCalls },
 	},
 	{
-		name: "export", help: "prepare for a file server: st_blocks counts only online data",
+		name: "export", help: "prepare for a file server: st_blocks counts online data, writes wait 20 s for a recall",
 		kind: flag{sets: "export", clears: "noexport"}, def: "noexport",
 		field: func(o *MountOptions) any { return &o.Export },
 		apply: func(t *volume.Tunables, o *MountOptions) { t.Export.Store(o.Export) },
@@ -146,6 +146,12 @@ var optionTable = []option{
 		name: "log_merge_wait_timeout_ms", help: "wait of the mounts for each other before a log merge",
 		kind: number{100, 60000}, def: 500, file: liveFile,
 		field: func(o *MountOptions) any { return &o.LogMergeWaitMS },
+	},
+	{
+		name: "norecall_gid", help: "group whose members get EACCES for offline data, 0: none",
+		kind: number{0, 1<<32 - 2}, def: 0, file: liveFile,
+		field: func(o *MountOptions) any { return &o.NoRecallGID },
+		apply: func(t *volume.Tunables, o *MountOptions) { t.NoRecallGID.Store(uint32(o.NoRecallGID)) },
 	},
 	{
 		name: "orphan_scan_delay_ms", help: "pause between searches for removed files without users",

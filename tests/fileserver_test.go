@@ -101,3 +101,61 @@ func TestExportShowsWhatIsOffline(t *testing.T) {
 	v.must("archive", "release", v.on("f"))
 	v.sh(bin + " cp f " + copies + "/got; cmp " + copies + "/got " + copies + "/want")
 }
+
+// TestOfflineAttributeIsNeverStored copies a released file in all ways that read its xattrs first.
+func TestOfflineAttributeIsNeverStored(t *testing.T) {
+	v := newVolume(t)
+	v.options = "notreecalls"
+	a := newArchiver(v.mount())
+	a.do(`dos() { getfattr --only-values -n user.DOSATTRIB "$@" | tr -d '\0'; }
+		mkdir t; seq 999 | tee t/bare >t/f; setfattr -n user.DOSATTRIB -v '"0x20"' t/f
+		A run --now .; A release t
+		says '^0x1020$' dos t/f; says '^0x1000$' dos t/bare; test -z "$(getfattr -d t/bare)"
+		getfattr -d t/f >../saved; setfattr --restore ../saved; A run --now .; A dump .`)
+	a.agent()
+	a.do(`dos() { getfattr --only-values -n user.DOSATTRIB "$@" | tr -d '\0'; }
+		scoutfs tar --xattrs -cf ../t.tar t; says 'DOSATTRIB=0x20$' grep -ao 'DOSATTRIB=.*' ../t.tar
+		says '^0x20$' dos t/f; refuses 'No such attribute' getfattr -n user.DOSATTRIB t/bare
+		A release t; rsync -aX t/ copy; says '^0x20$' dos copy/f
+		A run --now .; A mount --from ../one $(mktemp -dp ..); past=$(realpath ../tmp.*); trap 'umount -l $past' EXIT
+		says '^0x20$' dos $past/latest/t/f; says '^0x20$' dos $past/latest/copy/f`)
+}
+
+func TestMembersOfGroupCannotRecall(t *testing.T) {
+	v := newVolume(t)
+	v.options = "norecall_gid=77"
+	a := newArchiver(v.mount())
+	a.do(`mkdir t; seq 99999 | tee t/f >online; chmod -R a+rwX t; A run --now .; A release t`)
+	a.agent()
+	a.do(`user='setpriv --reuid 1000 --regid 1000 --clear-groups'; soon $user scoutfs archive ls t/f
+		for ids in '--regid 77 --clear-groups' '--regid 1000 --groups 5,77'; do
+			member="setpriv --reuid 1000 $ids"
+			refuses 'Permission denied' $member head -c 4096 t/f
+			refuses 'Permission denied' $member dd if=t/f of=/dev/null iflag=direct bs=4096
+			refuses 'Permission denied' $member dd if=online of=t/f conv=notrunc
+			refuses 'ermission denied' $member scoutfs archive stage t/f
+			$member cat online | cmp - <(seq 99999)
+		done
+		refuses 'Permission denied' setpriv --groups 77 unshare --user cat t/f
+		all released t; $user cmp t/f online`)
+}
+
+// No agent runs, so the reader waits until the end. Linux must not hold the writers up behind it.
+func TestWriteToOfflineFileFreesItsDirectory(t *testing.T) {
+	if kernelBefore(6, 6) {
+		t.Skip("readers cannot bypass the page cache")
+	}
+	v := newVolume(t)
+	v.options = "export"
+	a := newArchiver(v.mount())
+	script := `mkdir t; seq 99999 | tee ../want >t/f; A run --now .; A release t
+		waits() { says "$1" scoutfs data-waiting -I 0 -B 0 -p .; }
+		cmp t/f ../want & soon waits read
+		for i in 1 2 3; do { dd if=../want of=t/f conv=notrunc status=none 2>>../errors || true; } & done
+		soon waits write
+		`
+	if !testing.Short() { // this takes 20 s
+		script += "mv t/f t/g; says g ls t; soon says 'timed out' cat ../errors\n"
+	}
+	a.do(script + `A stage t; wait`)
+}

@@ -34,6 +34,7 @@ var liveOptions = []struct {
 	{"lock_revoke_timeout_ms", 20000, 3600000, 25000},
 	{"lock_turn_ms", 0, 1000, 100},
 	{"log_merge_wait_timeout_ms", 100, 60000, 500},
+	{"norecall_gid", 0, 1<<32 - 2, 0},
 	{"orphan_scan_delay_ms", 100, 60000, 10000},
 	{"quorum_heartbeat_timeout_ms", 2000, 60000, 10000},
 }

@@ -62,6 +62,10 @@ type Caller struct {
 	// Member says whether a group is one of the caller's supplementary ones. nil: none is.
 	Member func(c *Caller, gid uint32) bool
 
+	// HasGroup says whether a thread has a group of this host, in whichever user namespace the
+	// thread is. It only serves to refuse a call. nil: it has none.
+	HasGroup func(thread int32, gid uint32) bool
+
 	// Sticky says whether the caller may take a name of an inode out of a sticky directory. It gets
 	// the present owners of both. nil: it may.
 	Sticky func(c *Caller, ino format.Ino, owner, dirOwner uint32) bool
@@ -382,11 +386,12 @@ type Tunables struct {
 	InoAllocPerLock    atomic.Uint64 // 1..1024
 	OrphanScanDelay    atomic.Int64  // nanoseconds
 	SpaceWait          atomic.Int64  // nanoseconds for which a call waits for data blocks
+	NoRecallGID        atomic.Uint32 // the group whose members get EACCES for offline data; 0: none
 	Export             atomic.Bool   // the mount serves a file server
 }
 
 // IsExport reports whether the mount serves a file server. The kernel then gets
-// [Attr.OnlineBlocks512] as st_blocks.
+// [Attr.OnlineBlocks512] as st_blocks, and a change waits for offline data only for a limited time.
 func (v *Volume) IsExport() bool { return v.tun.Export.Load() }
 
 // Options of [Open]. All fields without a default are required.

@@ -22,8 +22,9 @@ func serverThread() *volume.Caller {
 
 // offlineFile is a released file on a mount in fake time.
 type offlineFile struct {
-	t *testing.T
-	v *volume.Volume
+	t   *testing.T
+	v   *volume.Volume
+	tun *volume.Tunables
 	volume.Attr
 	data []byte
 }
@@ -32,7 +33,7 @@ func withOfflineFile(t *testing.T, blocks int, test func(t *testing.T, f *offlin
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 2)
 		m := w.mount(mountOptions{})
-		f := &offlineFile{t: t, v: m.v(), data: pattern(blocks*blockSize, 1)}
+		f := &offlineFile{t: t, v: m.v(), tun: m.tun, data: pattern(blocks*blockSize, 1)}
 		f.Attr = m.create(t, "f", f.data)
 		ok(t, f.v.Release(root, f.Ino, 0, uint64(len(f.data)), f.DataVersion))
 		test(t, f)

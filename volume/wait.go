@@ -74,7 +74,7 @@ func (w *waiters) add(t *waiter) *waiter {
 		t.end()
 		return t
 	}
-	t.since = w.woken.startOf(t)
+	t.since = w.woken.startAt(t.place())
 	w.m[t.ino] = append(w.m[t.ino], t)
 	if t.isListed() {
 		w.arrivals.add()
@@ -224,7 +224,9 @@ func (o *op) await(attempt func() error) (err error) {
 	var space spaceWaiter
 	var admitted *callers.Wait
 	var patientUntil time.Time
+	var change changeWait
 	defer func() {
+		o.endChange(&change, err)
 		o.endSpaceWait(&space, err)
 		admitted.End()
 	}()
@@ -246,7 +248,8 @@ func (o *op) await(attempt func() error) (err error) {
 				o.v.waits.remove(off.w)
 				return syscall.EAGAIN
 			}
-			err = o.sleep(off.w, admitted.Context().Done())
+			o.limitChange(&change, off.w)
+			err = o.sleep(off.w, admitted.Context().Done(), change.late)
 		} else if o.mayWaitForSpace(&space, err) {
 			ino := o.inodes[0].ino
 			o.unlock()
@@ -279,8 +282,8 @@ func (o *op) admitWait(w **callers.Wait) bool {
 	return err == nil
 }
 
-// sleep waits until a waiter is woken, or its process has abandoned the call.
-func (o *op) sleep(w *waiter, abandoned <-chan struct{}) error {
+// sleep waits until a waiter is woken, its process has abandoned the call, or the call is late.
+func (o *op) sleep(w *waiter, abandoned <-chan struct{}, late <-chan time.Time) error {
 	if o.kernel.Defer && w.op != waitPages {
 		return &Deferred{&o.v.waits, w}
 	}
@@ -304,6 +307,8 @@ func (o *op) sleep(w *waiter, abandoned <-chan struct{}) error {
 			return <-end
 		}
 		return ErrRestart
+	case <-late:
+		return o.timeOut(w)
 	case <-interrupted:
 	case <-abandoned:
 	}
@@ -335,6 +340,8 @@ func (o *op) checkOnline(s *inodeEdit, from, to uint64, op uint8) error {
 		return syscall.EAGAIN
 	case o.v.readOnly:
 		return o.v.cannotRecall(s.ino, b)
+	case !o.v.MayRecall(o.c):
+		return syscall.EACCES
 	}
 	return o.offline(s.ino, b, op)
 }

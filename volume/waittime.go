@@ -24,26 +24,28 @@ func (t *waiter) isListed() bool { return t.op != waitPages && !t.hidden }
 
 // keep notes a waiter that is woken although its data may still be offline.
 func (s *waitStarts) keep(t *waiter) {
-	if t.op == waitPages {
-		return
+	if t.op != waitPages {
+		s.keepAt(t.place(), t.since)
 	}
+}
+
+func (s *waitStarts) keepAt(place waitPlace, since time.Time) {
 	now := time.Now()
 	if now.Sub(s.turned) > rejoinTime {
 		s.recent, s.older, s.turned = make(map[waitPlace]wokenWait), s.recent, now
 	}
-	since := s.startOf(t)
-	if t.since.Before(since) {
-		since = t.since
+	if earlier := s.startAt(place); earlier.Before(since) {
+		since = earlier
 	}
-	s.recent[t.place()] = wokenWait{since, now}
+	s.recent[place] = wokenWait{since, now}
 }
 
-// startOf returns since when a new waiter counts as waiting.
-func (s *waitStarts) startOf(t *waiter) time.Time {
+// startAt returns since when a new waiter counts as waiting.
+func (s *waitStarts) startAt(place waitPlace) time.Time {
 	now := time.Now()
-	w, ok := s.recent[t.place()]
+	w, ok := s.recent[place]
 	if !ok {
-		w, ok = s.older[t.place()]
+		w, ok = s.older[place]
 	}
 	if ok && now.Sub(w.woken) <= rejoinTime {
 		return w.since

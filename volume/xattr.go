@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
+	"scoutfs/internal/base/dosattr"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -275,6 +276,7 @@ func (o *op) setXattrIn(s *inodeEdit, x *xattrChange) error {
 // storeXattr replaces the items of an xattr and does what its tags say. It
 // does not store the inode. noop says that nothing had to change.
 func (o *op) storeXattr(s *inodeEdit, x *xattrChange) (noop bool, err error) {
+	x.val = dosattr.Stored(x.name, x.val) // a program may have copied it from a released file
 	old, val, err := o.findXattr(s.lk, s.ino, x.name)
 	exists := err == nil
 	switch {

@@ -42,6 +42,9 @@ func newArchiveXattrs(v *volume.Volume) *archiveXattrs {
 // caller may read the inode.
 func (s *archiveXattrs) Getxattr(c *volume.Caller, ino format.Ino, name string, buf []byte) (int, error) {
 	if challenge, ok := strings.CutPrefix(name, client.ProofXattr); ok && len(challenge) == client.ChallengeLen {
+		if err := s.checkRecall(c, ino); err != nil {
+			return 0, err
+		}
 		mac := hmac.New(sha256.New, []byte(s.secret))
 		fmt.Fprint(mac, uint64(ino), " ", challenge)
 		return deliver(buf, fmt.Sprintf("%.16x", mac.Sum(nil)))
@@ -56,6 +59,18 @@ func (s *archiveXattrs) Getxattr(c *volume.Caller, ino format.Ino, name string, 
 		return 0, err
 	}
 	return deliver(buf, value)
+}
+
+// checkRecall keeps a caller that may not recall a file from asking an agent to do that.
+func (s *archiveXattrs) checkRecall(c *volume.Caller, ino format.Ino) error {
+	if s.vol.MayRecall(c) {
+		return nil
+	}
+	a, err := s.vol.Getattr(c, ino)
+	if err == nil && a.OfflineBlocks > 0 {
+		return syscall.EACCES
+	}
+	return err
 }
 
 func deliver(buf []byte, value string) (int, error) {

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/base/dosattr"
 	"scoutfs/internal/client"
 	"scoutfs/internal/disk/treecall"
 )
@@ -121,7 +122,7 @@ func describe(fd int, keep Keep) (attributes, error) {
 		}
 		value, err := readXattr(buf[:], func(b []byte) (int, error) { return unix.Getxattr(procPath(fd), name, b) })
 		if err == nil {
-			a.xattrs = append(a.xattrs, xattr{name, bytes.Clone(value)})
+			a.xattrs = append(a.xattrs, xattr{name, dosattr.Stored(name, bytes.Clone(value))})
 		} else if except(err, unix.ENODATA, unix.EACCES, unix.ENOTSUP) != nil {
 			return a, err
 		}
