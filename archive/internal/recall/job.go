@@ -67,6 +67,13 @@ func (j *job) do(ctx context.Context) error {
 		}
 		return ctx.Err()
 	}
+	if j.Group == orderedGroup {
+		return j.doOrdered(ctx, files)
+	}
+	return j.recallFiles(ctx, files)
+}
+
+func (j *job) recallFiles(ctx context.Context, files []*inode.File) (err error) {
 	parts := j.split(files)
 	var wg sync.WaitGroup
 	for _, p := range parts {
@@ -119,13 +126,10 @@ func (j *job) split(files []*inode.File) (parts []*part) {
 
 func (j *job) read(ctx context.Context, p *part) {
 	if time.Since(p.examined) > freshFor {
-		var inos []format.Ino
-		for _, f := range p.files {
-			inos = append(inos, f.Ino)
-		}
-		p.files = j.examine(inos)
+		p.files = j.examine(numbersOf(p.files))
 	}
 	o := options{pace: j.yielding(ctx, j.Job, j.slotsOf(p.Destination)), batchesSmall: true, asked: j.Due}
+	o.releasesNothing = j.Group == orderedGroup
 	var done env.Report
 	j.recallAll(ctx, p.files, o, func(rc *recall) {
 		if rc.outcome == staged {

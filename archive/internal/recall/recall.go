@@ -50,10 +50,12 @@ type Recaller struct {
 	neighbours   *neighbours
 	sequences    sequences
 	fetches      *fetches
+	orders       orders
 
-	keeping env.Lock     // is held while a healing keeps bytes
-	freeing env.Lock     // is held while a recall releases files
-	freed   atomic.Int64 // how often that has succeeded
+	ordering env.Lock     // is held while a job of orderedGroup is queued
+	keeping  env.Lock     // is held while a healing keeps bytes
+	freeing  env.Lock     // is held while a recall releases files
+	freed    atomic.Int64 // how often that has succeeded
 
 	mu    sync.Mutex
 	slots map[slotsKey]*syncs.FairSlots // guarded by mu
@@ -70,7 +72,7 @@ func New(e *env.Env, dir *state.Dir, w *state.Worker, destinations *destination.
 		env: e, dir: dir, worker: w, destinations: destinations, inodes: inodes,
 		releaser: NewReleaser(e, dir, destinations, inodes), quota: newQuotaLedger(e),
 		room: newSpaceLedger(e), neighbours: newNeighbours(), slots: make(map[slotsKey]*syncs.FairSlots),
-		fetches: newFetches(), freeing: env.NewLock(1), keeping: env.NewLock(1),
+		fetches: newFetches(), freeing: env.NewLock(1), keeping: env.NewLock(1), ordering: env.NewLock(1),
 	}
 }
 
@@ -152,14 +154,15 @@ func (r *Recaller) slotsOf(name string) *syncs.FairSlots {
 
 // options say how files are recalled.
 type options struct {
-	pace           func(int) error // see [destination.Fetcher.Pace]; its error stops the recall
-	batchesSmall   bool            // small files wait for each other, and are staged together
-	followsWaiters bool            // the recall goes where applications wait, and leaves the rest to a job
-	readsThrough   bool            // the application probably reads the file from its start to its end
-	isUrgent       bool            // the recall goes before jobs; followsWaiters implies that
-	purpose        purpose
-	damage         *damage   // what to heal in the only file
-	asked          time.Time // when the request of a job was made
+	pace            func(int) error // see [destination.Fetcher.Pace]; its error stops the recall
+	batchesSmall    bool            // small files wait for each other, and are staged together
+	followsWaiters  bool            // the recall goes where applications wait, and leaves the rest to a job
+	readsThrough    bool            // the application probably reads the file from its start to its end
+	isUrgent        bool            // the recall goes before jobs; followsWaiters implies that
+	releasesNothing bool            // the recall fails if the volume is full
+	purpose         purpose
+	damage          *damage   // what to heal in the only file
+	asked           time.Time // when the request of a job was made
 }
 
 // recallAll stages files in the order of their objects, then those whose copy failed from their

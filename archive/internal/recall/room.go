@@ -27,7 +27,8 @@ func (r *Recaller) withRoom(ctx context.Context, o options, n int64, step func()
 	for {
 		seen := r.freed.Load()
 		err := step()
-		if !errors.Is(err, unix.ENOSPC) || n == 0 || o.purpose == unasked || !r.makeRoom(ctx, o, n, seen) {
+		mayRelease := n > 0 && o.purpose != unasked && !o.releasesNothing
+		if !errors.Is(err, unix.ENOSPC) || !mayRelease || !r.makeRoom(ctx, o, n, seen) {
 			return err
 		}
 	}

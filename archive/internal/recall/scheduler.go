@@ -43,7 +43,7 @@ type scheduler struct {
 	failure error
 }
 
-// asker is a user, root, the gateways or restGroup.
+// asker is a user, root, the gateways, restGroup or orderedGroup.
 type asker struct {
 	id       uint32
 	jobs     []*state.Job // the jobs at the last listing; the claim of a job that has gone fails
@@ -118,7 +118,7 @@ func (s *scheduler) list(ctx context.Context) error {
 	defers := s.worker.Defers(s.from)
 	for _, j := range jobs {
 		// Several agents would take the drives from each other, and count on the same free space.
-		if defers && (s.drives > 0 || j.Group == restGroup) {
+		if defers && (s.drives > 0 || isAgentsOwn(j)) {
 			continue
 		}
 		name := askerOf(j)
@@ -143,7 +143,7 @@ func (s *scheduler) countDrives(ctx context.Context) int {
 }
 
 func (s *scheduler) laneOf(a *asker, j *state.Job) lane {
-	if s.drives > 0 {
+	if s.drives > 0 && j.Group != orderedGroup {
 		return lane{medium: j.Medium}
 	}
 	return lane{asker: a}

@@ -23,9 +23,12 @@ func prefixOf(uid uint32) string { return fmt.Sprintf("u%d-", uid) }
 // IsRequestOf reports whether a user has made a request.
 func IsRequestOf(uid uint32, request string) bool { return strings.HasPrefix(request, prefixOf(uid)) }
 
+// isAgentsOwn reports whether an agent has made a job without a request.
+func isAgentsOwn(j *state.Job) bool { return j.Group == restGroup || j.Group == orderedGroup }
+
 // askerOf returns the same name for all requests of one user, and an empty one for root.
 func askerOf(j *state.Job) string {
-	if user, _, ok := strings.Cut(j.Group, "-"); ok || j.Group == state.GatewayGroup || j.Group == restGroup {
+	if user, _, ok := strings.Cut(j.Group, "-"); ok || j.Group == state.GatewayGroup || isAgentsOwn(j) {
 		return user
 	}
 	return ""

@@ -34,6 +34,9 @@ func (r *Recaller) ServeWaiters(ctx context.Context) error {
 	defer stop()
 	for seen := uint32(0); ctx.Err() == nil; {
 		inos, err := r.env.Volume.Waiting()
+		if abandoned := r.orders.takeAbandoned(inos); len(abandoned) > 0 {
+			wg.Go(func() { r.queueOrdered(abandoned) })
+		}
 		limit := idleWait
 		if len(inos) > 0 { // a recall may leave its waiters behind
 			limit = waiterPoll
@@ -110,7 +113,9 @@ func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, a
 		defer close(done)
 		wg.Go(func() { s.recall(ctx, done) })
 	}
+	wasOrdered := r.orders.suspend(files)
 	r.recallAll(ctx, files, o, func(rc *recall) {
+		r.orders.note(rc, at, wasOrdered[rc.Ino])
 		// While the file counts as active, its waiters start no new recall. That is the backoff.
 		r.fetches.afterPause(ctx, wg, rc, func() { r.active.Delete(rc.Ino) })
 		// Neighbours are recalled only after a whole copy was read, and not with an old daemon,
