@@ -36,6 +36,9 @@ func TestMountedArchive(t *testing.T) {
 		times=($past/*); test ${#times[@]} = 3
 		diff ../described <(cd $times; describe t); diff -r -x fifo -x device ../want $times/t
 		test $times/t/hard -ef $times/t/d/f1; says '^12c 11170$' stat -c '%t %T' $times/t/device
+		utc=($past/utc/*); last=$(date -ud "${times[1]##*/} + 0.999 seconds" +%FT%TZ); test ${utc[-1]} = $past/utc/$last
+		diff <(cd ${times[1]}; describe t) <(cd ${utc[-1]}; describe t)
+		refuses 'No such file' ls $past/utc/2001-01-01T00:00:00Z
 		says second cat $past/$between/t/d/f8; says third cat $past/latest/t/d/f8
 		tar -C $past/latest/t -Scf ../holes.tar sparse; test $(stat -c %s ../holes.tar) -lt 40000
 		tar -xOf ../holes.tar | cmp - t/sparse

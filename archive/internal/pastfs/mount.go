@@ -120,31 +120,42 @@ func (*server) Statfs(_ context.Context, out *fuse.StatfsOut) syscall.Errno {
 	return 0
 }
 
-func (*top) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
+// Getattr serves the directories of times.
+func (*server) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
 	out.Attr = fuse.Attr{Mode: 0o555, Nlink: 1, Owner: *fuse.CurrentOwner()}
 	return 0
 }
 
 func inoOf(at time.Time) uint64 { return uint64(at.UnixNano()) | 1<<62 }
 
+func roundUp(at time.Time, unit time.Duration) time.Time { return at.Add(unit - 1).Truncate(unit) }
+
 func (t *top) Readdir(ctx context.Context) (fs.DirStream, syscall.Errno) {
 	times, errno := await(ctx, t.server, &t.Inode, t.Times)
 	list := dots(&t.Inode)
 	for _, at := range times {
-		at = at.Add(time.Millisecond - 1).Truncate(time.Millisecond)
+		at = roundUp(at, time.Millisecond)
 		list = append(list, fuse.DirEntry{Name: catalog.FormatTime(at), Mode: unix.S_IFDIR, Ino: inoOf(at)})
 	}
 	list = append(slices.Compact(list), fuse.DirEntry{Name: latest, Mode: unix.S_IFDIR, Ino: inoOf(time.Time{})})
 	return fs.NewListDirStream(list), errno
 }
 
-// Lookup opens no tree, since a listing looks each time up. Its attributes are not valid, so the
-// kernel asks for the real ones before it checks a right.
 func (t *top) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
+	if name == utcName {
+		out.Nlink = 1
+		return t.NewInode(ctx, &utcDir{server: t.server}, fs.StableAttr{Mode: unix.S_IFDIR, Ino: utcIno}), 0
+	}
 	at, err := text.ParseMoment(name, t.env.Now())
 	if err != nil && name != latest {
 		return nil, syscall.ENOENT
 	}
+	return t.rootAt(ctx, &t.Inode, at, out), 0
+}
+
+// rootAt opens no tree, since a listing looks each time up. The attributes are not valid, so the
+// kernel asks for the real ones before it checks a right.
+func (s *server) rootAt(ctx context.Context, dir *fs.Inode, at time.Time, out *fuse.EntryOut) *fs.Inode {
 	out.Nlink = 1
-	return t.NewInode(ctx, &node{server: t.server, at: at}, fs.StableAttr{Mode: unix.S_IFDIR, Ino: inoOf(at)}), 0
+	return dir.NewInode(ctx, &node{server: s, at: at}, fs.StableAttr{Mode: unix.S_IFDIR, Ino: inoOf(at)})
 }
