@@ -101,6 +101,10 @@ func (p *bootPlan) hostOf(dir string) *monitor.Host {
 	if unit := systemd.AgentUnit(dir); p.hasSystemd && slices.Contains(p.enabled, unit) {
 		h.AgentUnit = unit
 	}
+	records := rundir.Dir(p.runDir).Records()
+	if i := slices.IndexFunc(records, func(r *rundir.Record) bool { return r.Dir == dir && r.Lives() }); i >= 0 {
+		h.SMB = readSMB("", rundir.MountTable(procfs.Current), records[i])
+	}
 	for _, m := range p.volumes {
 		if m.dir != dir {
 			continue
