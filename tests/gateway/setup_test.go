@@ -7,12 +7,14 @@ package gateway
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -20,6 +22,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"golang.org/x/sys/unix"
 )
 
 // The gateway listens on loopback only, and accepts only these users.
@@ -36,6 +39,10 @@ type gateway struct {
 	mnt, root        string // root has a directory for each bucket
 	url              string
 	s3               *s3.Client
+
+	meta, data, users string
+	options           []string // of the gateway's backend
+	stop              func()   // ends the gateway
 }
 
 // start builds everything, makes a volume and mounts it, and starts a gateway on it with options
@@ -52,14 +59,14 @@ func start(t *testing.T, options ...string) *gateway {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	g := &gateway{
 		T: t, scoutfs: filepath.Join(dir, "scoutfs"), program: filepath.Join(dir, "versitygw"),
-		mnt: filepath.Join(dir, "mnt"),
+		mnt: filepath.Join(dir, "mnt"), meta: filepath.Join(dir, "meta"), data: filepath.Join(dir, "data"),
+		users: filepath.Join(dir, "users"), options: options,
 	}
 	g.root = filepath.Join(g.mnt, "buckets")
 	g.run(10*time.Minute, "go", "build", "-C", "../..", "-o", g.scoutfs, "./cmd/scoutfs")
 	g.run(30*time.Minute, "go", "build", "-o", g.program, "github.com/versity/versitygw/cmd/versitygw")
 
-	meta, data := filepath.Join(dir, "meta"), filepath.Join(dir, "data")
-	for path, size := range map[string]int64{meta: 32 << 30, data: 16 << 30} {
+	for path, size := range map[string]int64{g.meta: 32 << 30, g.data: 16 << 30} {
 		f, err := os.Create(path)
 		if err == nil {
 			err = f.Truncate(size)
@@ -72,15 +79,57 @@ func start(t *testing.T, options ...string) *gateway {
 	if err := os.Mkdir(g.mnt, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	g.must("mkfs", "-A", "-Q", "0,"+strings.Replace(free(t), ":", ",", 1), meta, data)
-	t.Cleanup(func() { g.must("check", "--no-progress", meta, data) })
-	g.must("mount", "-o", "quorum_slot_nr=0,metadev_path="+meta, data, g.mnt)
+	g.must("mkfs", "-A", "-Q", "0,"+strings.Replace(free(t), ":", ",", 1), g.meta, g.data)
+	t.Cleanup(func() { g.must("check", "--no-progress", g.meta, g.data) })
+	g.mount()
 	t.Cleanup(func() { g.must("umount", g.mnt) })
 	if err := os.Mkdir(g.root, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	g.serve(filepath.Join(dir, "users"), options)
+	if err := os.Mkdir(g.users, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	g.serve()
 	return g
+}
+
+// mount has the option that doc/guide/s3.md asks for.
+func (g *gateway) mount() {
+	g.must("mount", "-o", "dirsync,quorum_slot_nr=0,metadev_path="+g.meta, g.data, g.mnt)
+}
+
+// killDaemon returns when the daemon that has the record of this mount has exited.
+func (g *gateway) killDaemon() {
+	records, _ := filepath.Glob("/run/scoutfs/mounts/*.json")
+	for _, path := range records {
+		var r struct {
+			PID int
+			Dir string
+		}
+		if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &r) != nil || r.Dir != g.mnt {
+			continue
+		}
+		fd, err := unix.PidfdOpen(r.PID, 0)
+		if err == nil {
+			defer unix.Close(fd)
+			err = unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0)
+		}
+		for exited := 0; exited <= 0 && (err == nil || err == unix.EINTR); {
+			exited, err = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, -1)
+		}
+		if err != nil {
+			g.Fatal("kill the daemon: ", err)
+		}
+		return
+	}
+	g.Fatal("the mount has no record")
+}
+
+// restart does what the supervisor and systemd do after the death of a daemon.
+func (g *gateway) restart() {
+	g.stop()
+	g.mount()
+	g.serve()
 }
 
 // free is an address of loopback on which no program listens.
@@ -94,21 +143,18 @@ func free(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// serve runs the gateway until the test ends.
-func (g *gateway) serve(users string, options []string) {
+// serve runs the gateway until g.stop is called or the test ends.
+func (g *gateway) serve() {
 	g.Helper()
-	if err := os.Mkdir(users, 0o700); err != nil {
-		g.Fatal(err)
-	}
 	addr := free(g.T)
 	g.url = "http://" + addr
 	args := append([]string{
-		"sysfs-bind", g.program, "--port", addr, "--access", rootUser, "--secret", rootSecret, "--iam-dir", users,
+		"sysfs-bind", g.program, "--port", addr, "--access", rootUser, "--secret", rootSecret, "--iam-dir", g.users,
 		"--iam-cache-disable", // it forgets the projects of users
 		"--quiet", "scoutfs",
-	}, options...)
+	}, g.options...)
 	c := exec.Command(g.scoutfs, append(args, g.root)...)
-	c.Env = plainEnv(users)
+	c.Env = plainEnv(g.users)
 	var log bytes.Buffer
 	c.Stdout, c.Stderr = &log, &log
 	if err := c.Start(); err != nil {
@@ -116,7 +162,7 @@ func (g *gateway) serve(users string, options []string) {
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- c.Wait() }()
-	g.Cleanup(func() {
+	g.stop = sync.OnceFunc(func() {
 		_ = c.Process.Signal(syscall.SIGTERM)
 		select {
 		case <-ended:
@@ -129,6 +175,7 @@ func (g *gateway) serve(users string, options []string) {
 			g.Logf("the gateway said:\n%s", log.String())
 		}
 	})
+	g.Cleanup(g.stop)
 	g.s3 = client(g.url, rootUser, rootSecret)
 	for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		conn, err := net.Dial("tcp", addr)
