@@ -10,7 +10,7 @@ TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build program up cluster down release-data quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test image-test
+.PHONY: help build program up cluster down release-data quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test smb image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -257,6 +257,12 @@ packages-test: build ## install, upgrade and remove both in a Debian root: root,
 deploy-test: build ## follow doc/start/deploy.md in containers: root, debootstrap, openipmi, half an hour
 	GO="$(GO)" packaging/test-deploy $(call gotest,deploy,testname) -tags system -count=1 -timeout 1h -v \
 	  -run '^TestDeployGuide$$' ./tests
+
+SMB_PACKAGES = samba,samba-vfs-modules,ctdb,iptables,ethtool
+smb: build ## follow the guides to SMB and S3 in containers, with failures: root, debootstrap, openipmi, samba-testsuite
+	$(GO) build -C tests/gateway -o $(CURDIR)/scratch/versitygw github.com/versity/versitygw/cmd/versitygw
+	GO="$(GO)" VERSITYGW=$(CURDIR)/scratch/versitygw MORE_PACKAGES=$(SMB_PACKAGES) packaging/test-deploy \
+	  $(call gotest,smb,testname) -tags system -count=1 -timeout 2h -parallel 1 $(if $(SHORT),-short) -v -run '$(or $(RUN),^TestSMBGuide)' ./tests
 
 image-test: ## build the Containerfile without a registry and run it: root, debootstrap, podman, minutes
 	GO="$(GO)" packaging/test-image

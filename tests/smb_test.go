@@ -1,0 +1,184 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// guideBlock is an indented block of a page on a server. It has lines for a file, or else commands.
+type guideBlock struct{ file, text string }
+
+var indentedBlock = regexp.MustCompile(`(?m)(^    .*\n)+`)
+
+const smbPage, s3Page = "../doc/guide/smb.md", "../doc/guide/s3.md"
+
+// readBlocks returns the blocks by the titles of their sections.
+func readBlocks(t *testing.T, path string) map[string][]guideBlock {
+	page, err := os.ReadFile(path)
+	noError(t, "read the guide", err)
+	sections := map[string][]guideBlock{}
+	for _, section := range regexp.MustCompile(`\n##+ `).Split(string(page), -1) {
+		title, _, _ := strings.Cut(section, "\n")
+		for _, text := range indentedBlock.FindAllString(section, -1) {
+			b := guideBlock{text: strings.ReplaceAll("\n"+text, "\n    ", "\n")[1:]}
+			if named, ok := strings.CutPrefix(b.text, "# "); ok {
+				b.file, b.text, _ = strings.Cut(named, "\n")
+			}
+			sections[title] = append(sections[title], b)
+		}
+	}
+	return sections
+}
+
+// oneHostSections are the sections that need no CTDB, in their order.
+var oneHostSections = []string{"Share from one host", "Work with offline files", "Offer previous versions"}
+
+// smbShorthands has "smb SHARE COMMANDS", which runs smbclient as the user of the guide.
+const smbShorthands = `smb() { smbclient -s /dev/null -U kim%secret //${server:-127.0.0.1}/$1 -c "$2"; }
+`
+
+// newSambaHost mounts a volume as the guide does, and gives this test's namespace the guide's
+// smb.conf and user.
+func newSambaHost(t *testing.T) archiver {
+	if _, err := exec.LookPath("smbd"); err != nil {
+		testenv.Missing(t, "samba, samba-vfs-modules and smbclient")
+	}
+	v := newVolume(t)
+	guide := readBlocks(t, smbPage)
+	v.options = regexp.MustCompile(`export,\S+`).FindString(guide[oneHostSections[0]][0].text)
+	conf := "[global]\nsmb ports = 445\nmulticast dns register = no\nload printers = no\n"
+	for _, title := range oneHostSections {
+		for _, b := range guide[title] {
+			if b.file == "/etc/samba/smb.conf" {
+				conf += b.text
+			}
+		}
+	}
+	out, err := bashIn(filepath.Dir(v.mnt), `
+		for dir in /mnt /etc/samba /var/{lib,cache,log}/samba; do mount -t tmpfs -o mode=755 none $dir; done
+		mkdir -p /mnt/{archive,past} /var/lib/samba/private /run/samba
+		cp /etc/{passwd,group} /mnt; mount --bind /mnt/passwd /etc/passwd; mount --bind /mnt/group /etc/group
+		echo kim:x:4001:4001::/:/bin/false >>/mnt/passwd; printf 'kim:x:4001:\nnorecall:x:4000:\n' >>/mnt/group
+		cat >/etc/samba/smb.conf <<'END'`+"\n"+conf+`END
+		printf 'secret\nsecret\n' | smbpasswd -s -a kim`)
+	noError(t, out, err)
+	v.mnt = "/mnt/archive"
+	a := newArchiver(v.mount())
+	a.do("install -d -o kim -g kim share")
+	return a
+}
+
+// startSamba runs smbd until the test ends.
+func (a archiver) startSamba() {
+	c := exec.Command("smbd", "--foreground", "--no-process-group")
+	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	noError(a.t, "start smbd", c.Start())
+	a.t.Cleanup(func() {
+		_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL)
+		_ = c.Wait()
+		testenv.Await(a.t, "the end of Samba", func() bool { return syscall.Kill(-c.Process.Pid, 0) != nil })
+	})
+	a.do(smbShorthands + "soon smb archive pwd")
+}
+
+func TestSambaServesArchive(t *testing.T) {
+	t.Setenv("TZ", "Asia/Kolkata")
+	a := newSambaHost(t)
+	a.startSamba()
+	a.do(smbShorthands + `
+		seq 9999 >../data; echo old >../old; touch ../empty
+		smb archive 'put ../data doc; put ../data photo; put ../old gone'; seq 9999 >share/bare
+		install -m 600 ../old share/private; A run --now .; A dump .; A release share
+		smb archive 'rm gone; put ../old doc'
+		says ' photo +Ao ' smb archive ls; says ' bare +o ' smb archive ls; says ' doc +A ' smb archive ls
+		smb archive 'setmode photo +h; rename photo picture'; says ' picture +AHo ' smb archive ls
+
+		A mount --allow-other --from ../one ../past; trap 'umount -l ../past' EXIT
+		version=$(smb archive 'allinfo doc' | grep ^@GMT | sed -n 1p)
+		smb archive "get $version/doc ../doc; get $version/gone ../gone"; cmp ../doc ../data; cmp ../gone ../old
+		refuses ACCESS_DENIED smb archive "get $version/private ../private"`)
+	stopAgent := a.agent()
+	a.do(smbShorthands + `
+		health() { scoutfs health || true; }; lacks smb_unsafe health
+		echo 'strict sync = no' >>/etc/samba/smb.conf; says 'smb_unsafe.* share archive ' health
+		sed -i '$d' /etc/samba/smb.conf
+		refuses ACCESS_DENIED smb browse 'get picture ../picture'; smb browse 'get doc ../doc'; cmp ../doc ../old
+		all released share/picture
+		smb archive 'get picture ../picture'; cmp ../picture ../data; says ' picture +AH ' smb archive ls`)
+	stopAgent()
+
+	// Each change is the last one before the daemon is killed.
+	for change, check := range map[string]string{
+		"put ../data closed": "cmp share/closed ../data",
+		"put ../empty empty": "test -e share/empty",
+		"scopy picture copy": "cmp share/copy ../data",
+	} {
+		a.do(smbShorthands + "smb archive '" + change + "'")
+		a.kill()
+		a.mount().sh(check)
+	}
+}
+
+// tortureSuites are the tests of smbtorture whose results depend on the file system.
+var tortureSuites = []string{
+	"acls", "compound", "create", "delete-on-close-perms", "dir", "dosmode", "fileid", "getinfo", "ioctl", "lock",
+	"mkdir", "read", "rename", "rw", "setinfo", "sharemode", "streams", "timestamps", "winattr",
+}
+
+var tortureResult = regexp.MustCompile(`(?m)^(success|failure|error|skip): (\S+)`)
+
+func TestSMBGuideBesideExt4(t *testing.T) {
+	if os.Getenv("SCOUTFS_DEPLOY_ROOT") == "" {
+		t.Skip("takes long: make smb")
+	}
+	a := newSambaHost(t)
+	image := t.TempDir() + "/image"
+	a.do(`truncate -s 8G ` + image + `; mkfs.ext4 -q -O ea_inode ` + image + `; mkdir ../ext4; mount ` + image + ` ../ext4
+		install -d -o kim -g kim ../ext4/share
+		sed -i 's/ shadow_copy2//' /etc/samba/smb.conf
+		printf '[ext4]\ncopy = archive\npath = /mnt/ext4/share\n' >>/etc/samba/smb.conf`)
+	t.Cleanup(func() { noError(t, "unmount", syscall.Unmount("/mnt/ext4", syscall.MNT_DETACH)) })
+	a.startSamba()
+	counts := map[string]int{}
+	for _, suite := range tortureSuites {
+		want, _ := torture(t, "ext4", suite)
+		got, out := torture(t, "archive", suite)
+		if !maps.Equal(got, want) {
+			t.Errorf("%s: the results are\n%v, and on ext4\n%v\n%s", suite, got, want, out)
+		}
+		for result := range maps.Values(got) {
+			counts[result]++
+		}
+	}
+	if counts["success"] < slices.Max(slices.Collect(maps.Values(counts))) {
+		t.Error("most tests do not pass")
+	}
+	t.Log("the results of smbtorture:", counts)
+}
+
+// torture returns the results of a suite by the names of its tests, and the output.
+func torture(t *testing.T, share, suite string) (results map[string]string, out string) {
+	out, err := command(10*limit, "smbtorture", "-s", "/dev/null", "--basedir", t.TempDir(), "--seed", "1",
+		"-U", "kim%secret", "//127.0.0.1/"+share, "smb2."+suite)
+	results = map[string]string{}
+	for _, m := range tortureResult.FindAllStringSubmatch(out, -1) {
+		results[m[2]] = m[1]
+	}
+	if len(results) == 0 { // smbtorture also fails if one of its tests does
+		t.Fatal(suite, err, out)
+	}
+	return results, out
+}
