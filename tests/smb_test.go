@@ -115,7 +115,8 @@ func TestSambaServesArchive(t *testing.T) {
 		health() { scoutfs health || true; }; lacks smb_unsafe health
 		echo 'strict sync = no' >>/etc/samba/smb.conf; says 'smb_unsafe.* share archive ' health
 		sed -i '$d' /etc/samba/smb.conf
-		refuses ACCESS_DENIED smb browse 'get picture ../picture'; smb browse 'get doc ../doc'; cmp ../doc ../old
+		refuses ACCESS_DENIED smb archive 'get doc ../doc; tcon browse; get picture ../picture'
+		smb browse 'get doc ../doc'; cmp ../doc ../old
 		all released share/picture
 		smb archive 'get picture ../picture'; cmp ../picture ../data; says ' picture +AH ' smb archive ls`)
 	stopAgent()
