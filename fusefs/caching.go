@@ -32,7 +32,6 @@ type opening struct {
 	isOffline   bool   // the file has offline data
 	isExport    bool   // the mount has the option export
 	isLog       bool   // a program on this mount has the file open with O_APPEND
-	isShared    bool   // the file is open with O_RDWR here, or is about to be, and another mount uses it
 }
 
 // chooseCaching returns the mode of a new handle, and the reason for it.
@@ -61,8 +60,6 @@ func chooseCaching(o opening) (mode caching, reason string) {
 		return direct, "the reader has O_DIRECT or O_APPEND"
 	case !writes && o.isLog:
 		return direct, "an append can overtake a cached read"
-	case o.isShared:
-		return direct, "pages that a program may store to need the write lock, which readers cannot share"
 	case o.creates && o.flags&syscall.O_ACCMODE == syscall.O_WRONLY:
 		return direct, "Linux then neither asks for the new file's capabilities nor splits a write inside of a page"
 	}

@@ -29,7 +29,7 @@ func TestChooseCaching(t *testing.T) {
 		{opening{flags: r, isExport: true}, never, "cluster lock"},
 		{opening{flags: r, isExport: true, isOffline: true}, from66, "waiting reader"},
 		{opening{flags: w, creates: true}, from66, "capabilities"},
-		{opening{flags: rw, isShared: true}, from66, "share"},
+		{opening{flags: rw}, never, "cluster lock"},
 		{opening{flags: r, noPageCache: true}, from66, "nopagecache"},
 		{opening{flags: rw, noPageCache: true}, from66, "nopagecache"},
 		{opening{flags: r | syscall.O_DIRECT}, from66, "O_DIRECT"},

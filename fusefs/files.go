@@ -40,53 +40,28 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 	if err := f.vol.OpenFile(&c, a.Ino, readable(in.Flags)); err != nil {
 		return f.errno(err)
 	}
-	shared := f.isShared(&c, a.Ino, in.Flags)
-	return f.errno(f.opened(&c, &a, opening{flags: in.Flags, isShared: shared}, out))
-}
-
-// isShared reports whether a new handle should leave the cluster lock to be shared with readers on
-// other mounts.
-func (f *FS) isShared(c *volume.Caller, ino format.Ino, flags uint32) bool {
-	if !readable(flags) || !f.handleRules || !f.kernel.MapsBypassing() {
-		return false
-	}
-	return f.vol.IsShared(ino) || writable(flags) && f.vol.IsUsedElsewhere(c, ino)
-}
-
-// readsShared reports whether a direct read is direct only because its file is shared.
-func (f *FS) readsShared(in *fuse.ReadIn) bool {
-	return in.Flags&syscall.O_DIRECT == 0 && f.vol.IsShared(Ino(in.NodeId))
-}
-
-// mayPrecedeRead reports whether a GETATTR needs the lock that a read of pages would take. That of
-// an lseek in a shared file does not.
-func (f *FS) mayPrecedeRead(in *fuse.GetAttrIn) bool {
-	if in.Flags()&fuse.FUSE_GETATTR_FH == 0 {
-		return false
-	}
-	return caching(in.Fh())&direct == 0 || !f.vol.IsShared(Ino(in.NodeId))
+	return f.errno(f.opened(&c, &a, in.Flags, false, out))
 }
 
 // enteredAndOpened is opened for an inode to which the reply also gives the kernel a reference.
 // fresh says that the request has created the file. Otherwise the caller has dropped its pages.
 func (f *FS) enteredAndOpened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
 	f.vol.OpenUncached(a.Ino, readable(flags))
-	err := f.opened(c, a, opening{flags: flags, creates: fresh}, out)
+	err := f.opened(c, a, flags, fresh, out)
 	if err != nil {
 		f.vol.Forget(a.Ino, 1)
 	}
 	return err
 }
 
-// opened describes a new handle to the kernel, and closes it in the volume if that fails. o has the
-// facts about the request, and opened adds the others.
-func (f *FS) opened(c *volume.Caller, a *volume.Attr, o opening, out *fuse.OpenOut) error {
+// opened describes a new handle to the kernel, and closes it in the volume if that fails. fresh
+// says that the request has created the file.
+func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
 	mode, _ := chooseCaching(opening{
-		flags: o.flags, minor: f.kernel.Minor(), noPageCache: f.opts.NoPageCache, creates: o.creates && f.handleRules,
-		isOffline: a.OfflineBlocks > 0, isLog: f.inodes != nil && f.inodes.IsLog(a.Ino), isShared: o.isShared,
-		isExport: f.vol.IsExport(),
+		flags: flags, minor: f.kernel.Minor(), noPageCache: f.opts.NoPageCache, creates: fresh && f.handleRules,
+		isOffline: a.OfflineBlocks > 0, isLog: f.inodes != nil && f.inodes.IsLog(a.Ino), isExport: f.vol.IsExport(),
 	})
-	flags := mode.storeIn(o.flags)
+	flags = mode.storeIn(flags)
 	out.Fh = f.handle(flags)
 	out.OpenFlags = fuse.FOPEN_KEEP_CACHE
 	if mode != cached {
@@ -103,13 +78,7 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, o opening, out *fuse.OpenO
 		f.opens.of(a.Ino).Add(1)
 		return nil
 	}
-	var err error
-	if o.isShared {
-		err = f.vol.OpenShared(c, a.Ino)
-	} else {
-		err = f.vol.OpenForWriting(c, a.Ino, o.creates)
-	}
-	if err != nil {
+	if err := f.vol.OpenForWriting(c, a.Ino, fresh); err != nil {
 		f.vol.CloseFile(a.Ino)
 		return err
 	}
@@ -178,7 +147,6 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	pages := in.ReadFlags&fuse.READ_LOCKOWNER == 0 // else the program gets the data directly
 	n, err := f.files.Read(&c, &kernelcache.Read{
 		Unique: in.Unique, Ino: Ino(in.NodeId), Off: int64(in.Offset), Pages: pages,
-		Shared:   !pages && f.readsShared(in),
 		Writable: uint32(in.Fh)&syscall.O_ACCMODE == syscall.O_RDWR,
 		Mapped:   pages && in.Fh&syscall.O_RDWR != 0 && caching(in.Fh)&directOffline != 0,
 	}, buf)

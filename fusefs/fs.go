@@ -379,7 +379,7 @@ func (f *FS) GetAttr(cancel <-chan struct{}, in *fuse.GetAttrIn, out *fuse.AttrO
 	f.names.AwaitMoves(Ino(in.NodeId), int32(in.Pid))
 	f.names.Confirm(Ino(in.NodeId))
 	asker := f.ask(&in.InHeader)
-	a, err := f.files.Getattr(&c, in.Unique, Ino(in.NodeId), f.mayPrecedeRead(in))
+	a, err := f.files.Getattr(&c, in.Unique, Ino(in.NodeId), in.Flags()&fuse.FUSE_GETATTR_FH != 0)
 	if err != nil {
 		return f.errno(err)
 	}

@@ -14,7 +14,7 @@ var _ fuseconn.Transferrer = handler{}
 
 // StartRead implements [fuseconn.Transferrer] for reads that fill no pages.
 func (h handler) StartRead(in *fuse.ReadIn, buf []byte) fuseconn.Transfer {
-	if in.ReadFlags&fuse.READ_LOCKOWNER == 0 || h.fs.readsShared(in) {
+	if in.ReadFlags&fuse.READ_LOCKOWNER == 0 {
 		return nil
 	}
 	c := h.fs.caller(&in.InHeader, nil)

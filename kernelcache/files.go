@@ -40,7 +40,6 @@ var (
 	sizeRequest = volume.KernelRequest{SizeReply: true}
 	statRequest = volume.KernelRequest{Stat: true}
 	directRead  = volume.KernelRequest{Defer: true}
-	sharedRead  = volume.KernelRequest{Defer: true, Shared: true}
 	writeback   = volume.KernelRequest{Pages: true}
 )
 
@@ -122,7 +121,9 @@ type Read struct {
 	Pages    bool // it fills pages; otherwise the program gets the data directly
 	Writable bool // the file is open for reading and writing
 	Mapped   bool // it is for a mapping that programs can store to
-	Shared   bool // see [volume.KernelRequest]
+
+	// Deprecated: Shared has no effect.
+	Shared bool
 }
 
 // Read reads into buf and returns how many bytes there were. If the error is a [*volume.Deferred],
@@ -221,9 +222,6 @@ func (f *Files) endRead(c *volume.Caller, r *Read, t *transfer) {
 
 // request returns what the volume has to know of r. t is its transfer, nil if there is none.
 func (r *Read) request(t *transfer) *volume.KernelRequest {
-	if r.Shared {
-		return &sharedRead
-	}
 	if !r.Pages {
 		return &directRead
 	}

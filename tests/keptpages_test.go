@@ -176,47 +176,36 @@ func storeThrough(t *testing.T, f *os.File, check func()) {
 	noError(t, "munmap", unix.Munmap(m))
 }
 
-func TestReadersShareTheLock(t *testing.T) {
-	if kernelBefore(6, 6) {
-		t.Skip("this kernel cannot map a file that bypasses its pages")
-	}
+// TestWritableReadersAreCached reads as SQLite does, which opens its file with O_RDWR.
+func TestWritableReadersAreCached(t *testing.T) {
 	a := newVolume(t).mount()
 	b := a.newPeer("").mount()
-	a.sh("head -c 4096 /dev/zero | tee f >own; cksum own")
-	b.sh("ls -l")
-	a.fetches(0, "cksum <>own") // a file that one mount uses stays cached
+	b.sh(fmt.Sprintf("head -c %d /dev/urandom >f", keptSize))
+	held, err := os.Open(b.on("f"))
+	noError(t, "open", err)
+	defer held.Close()
+	b.sh("cksum f")
+	a.fetches(keptSize, "for i in 1 2 3; do cksum <>f; cksum f; done")
 
-	a.sh("cksum <>f")
+	for _, pair := range [][2]*volume{{a, b}, {b, a}} {
+		file := openReadWrite(t, pair[0].on("f"))
+		storeThrough(t, file, func() { pair[1].readsLike(pair[0], "a store") })
+	}
+}
+
+func TestReadOnlyHandlesShareTheLock(t *testing.T) {
+	a := newVolume(t).mount()
+	b := a.newPeer("").mount()
+	a.sh("head -c 4096 /dev/zero >f")
 	a.awaitCloses()
-	files := []*os.File{openReadWrite(t, b.on("f")), openReadWrite(t, a.on("f"))}
-	allRead := func(want byte) {
-		for _, f := range files {
-			got := make([]byte, 1)
-			if _, err := f.ReadAt(got, 0); err != nil || got[0] != want {
-				t.Errorf("%s has %d, want %d: %v", f.Name(), got[0], want, err)
-			}
-			_, err := f.Seek(0, io.SeekEnd)
-			noError(t, "seek", err)
-		}
+	revocations := func() int {
+		a.sh("cksum f")
+		b.sh("cksum f")
+		return a.counter("lock_invalidate_request") + b.counter("lock_invalidate_request")
 	}
-	revocations := func() int { return a.counter("lock_invalidate_request") + b.counter("lock_invalidate_request") }
-	wantSharing := func(what string, read func()) {
-		before := revocations()
-		for range 3 {
-			read()
-			for _, v := range []*volume{a, b} {
-				v.sh("cksum <>f; cksum f")
-			}
-		}
-		if n := revocations() - before; n != 0 {
-			t.Errorf("%s: %d revocations", what, n)
-		}
+	if first, second := revocations(), revocations(); second != first {
+		t.Errorf("readers cause %d revocations", second-first)
 	}
-	wantSharing("readers", func() { allRead(0) })
-	for i := range byte(4) {
-		storeThrough(t, files[i%2], func() { allRead(i + 1) })
-	}
-	wantSharing("readers after stores", func() { allRead(4) })
 }
 
 // TestSQLiteKeepsLastTransaction only logs the result of FULL, since a periodic commit may save it.

@@ -88,7 +88,6 @@ type KernelRequest struct {
 	Readahead bool
 	Defer     bool // a Read that would wait for offline data fails with [*Deferred] instead
 	Mapped    bool // a Read is for a mapping that programs can store to: it waits for all of the file's offline data
-	Shared    bool // a Read bypasses the pages of a [Volume.IsShared] file, so the volume may read ahead
 	Buffered  bool // the data of a Write is also in the kernel's pages
 	Partial   bool // ReadDirPlus may fail with EINTR after some entries, if a revocation waits for the reply
 
@@ -106,6 +105,9 @@ type KernelRequest struct {
 	Stat bool
 
 	Sleeper Sleeper // is told of waits for offline data or space; may be nil
+
+	// Deprecated: Shared has no effect.
+	Shared bool
 }
 
 // describe sets k, which is zero, to c.Kernel or to what the deprecated fields say.

@@ -25,28 +25,20 @@ func (v *Volume) OpenUncached(ino format.Ino, reads bool) { v.refs.AddHandle(ino
 // CloseFile undoes [Volume.OpenFile] or [Volume.OpenUncached].
 func (v *Volume) CloseFile(ino format.Ino) { v.refs.DropHandle(ino) }
 
-// IsUsedElsewhere reports whether another mount has a file open, or has lately only read it. The
-// result is a hint, and may cost a message to each mount.
-func (v *Volume) IsUsedElsewhere(c *Caller, ino format.Ino) bool {
-	o := v.start(c)
-	defer o.end()
-	return o.call.IsUsedElsewhere(ino)
-}
+// IsUsedElsewhere is a hint to bypass the kernel's pages, and is always false.
+//
+// Deprecated: a handle uses the pages whether or not another mount uses its file.
+func (v *Volume) IsUsedElsewhere(*Caller, format.Ino) bool { return false }
 
-// OpenShared follows [Volume.OpenFile], and is [Volume.OpenForWriting] for a handle that bypasses
-// the kernel's pages. It avoids the write lock where it can.
-func (v *Volume) OpenShared(c *Caller, ino format.Ino) error {
-	o := v.start(c)
-	defer o.end()
-	if err := o.call.OpenShared(ino); err != nil {
-		return o.lockError(err)
-	}
-	return nil
-}
+// OpenShared opens an existing file for writing.
+//
+// Deprecated: use [Volume.OpenForWriting].
+func (v *Volume) OpenShared(c *Caller, ino format.Ino) error { return v.OpenForWriting(c, ino, false) }
 
-// IsShared reports whether further readers of a file should bypass the kernel's pages, because of
-// a call of [Volume.OpenShared].
-func (v *Volume) IsShared(ino format.Ino) bool { return v.rules.IsShared(ino) }
+// IsShared is a hint to bypass the kernel's pages, and is always false.
+//
+// Deprecated: a handle uses the pages whether or not another mount uses its file.
+func (v *Volume) IsShared(format.Ino) bool { return false }
 
 // DropKeptPages drops the pages that have outlasted their lock, and keeps no others until
 // [Volume.ResumeWork]. [Volume.PauseWork] does so too, but this can take seconds.

@@ -113,9 +113,7 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		return 0, nil
 	}
 	n := int(min(uint64(len(buf)), in.Size-off))
-	if !o.kernel.Shared || o.c.Lent != nil || !o.readAhead(&s, off, buf[:n]) {
-		err = o.awaitHealing(o.readData(&s, off, buf, n), waitRead)
-	}
+	err = o.awaitHealing(o.readData(&s, off, buf, n), waitRead)
 	if n < len(buf) && err == nil {
 		o.keep()
 	}

@@ -66,10 +66,9 @@ type Volume struct {
 	rules coherence.Rules // decides what the kernel may cache, and when it has to drop that
 	refs  *coherence.Refs // points to rules.Refs, the kernel's references to inodes
 
-	attached   attachments
-	versions   versions
-	readaheads [readaheadFiles]readahead
-	standIns   standIns
+	attached attachments
+	versions versions
+	standIns standIns
 
 	work syncs.Gate // pauses deleteLoop and atimeLoop
 

@@ -35,8 +35,6 @@
 //     After too many of them it shuts and seals the inode, and further requests wait.
 //   - Writable pages (writers.go). While an inode has a writable handle, the kernel has pages of it
 //     only under W. So a revocation of R drops no pages of such an inode.
-//   - Shared files (sharing.go). A handle with O_RDWR bypasses the pages of a file that another
-//     mount uses, so that its reads need only R.
 //   - Kept pages (keptpages.go). A revocation leaves the pages of closed files in the kernel. The
 //     next OPEN drops them if the file has changed.
 //   - Locked pages (offlinewait.go, pagegate.go). An invalidation waits for locked pages, except
@@ -70,6 +68,5 @@
 // check the invariants. See doc/design/testing.md#the-model-of-the-kernels-caches.
 //
 // Lock order: a turn of a revocation's drops or of a group's updates of sizes is held while the
-// kernel blocks. The mutex of a shard of [Refs] precedes that of the writable handles. All other
-// mutexes are leaf mutexes.
+// kernel blocks. All mutexes are leaf mutexes.
 package coherence

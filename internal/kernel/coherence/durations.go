@@ -95,10 +95,6 @@ const (
 	leasePause = time.Minute
 )
 
-// readerTime is how long after an open a mount counts as a reader of the file. It affects only
-// speed.
-const readerTime = time.Minute
-
 var limits []*Limit
 
 func newLimit(name string, d time.Duration) *Limit {

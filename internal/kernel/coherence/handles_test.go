@@ -4,8 +4,6 @@ package coherence
 
 import (
 	"testing"
-
-	"scoutfs/format"
 )
 
 // This file adds stamps and counted handles to the model.
@@ -25,10 +23,10 @@ func (w *world) raiseVersion() {
 }
 
 func (m *mount) hashHandles() (h uint64) {
-	m.rules.Refs.withKept(theFile, func(k *keptGroup, open openFile) {
+	m.rules.Refs.withKept(theFile, func(k *keptGroup, handles int32) {
 		stamp, has := k.stamps[theFile]
-		h = mix(0, stamp.DataVersion, stamp.MetaSeq, k.readable[0], k.stored[0], open.opens)
-		h = mix(h, int(open.handles), flags(has))
+		h = mix(0, stamp.DataVersion, stamp.MetaSeq, k.readable[0], k.stored[0])
+		h = mix(h, int(handles), flags(has))
 	})
 	return h
 }
@@ -46,27 +44,6 @@ func openHandle(th *thread) {
 }
 
 func closeHandle(th *thread) { th.rules.Refs.DropHandle(theFile) }
-
-func openShared(th *thread) {
-	openHandle(th)
-	th.w.note(int(th.hashHandles()))
-	switch c := th.call(Request{}); {
-	case th.w.plant.ignoresHandles:
-		th.cache.InvalidateInode(theFile, true)
-		th.w.step("has dropped the pages")
-		fallthrough
-	case th.w.plant.sharesPages:
-		th.enterLock(format.LockRead, false)
-		defer th.rules.Release(theLock, theFile, format.LockRead, 0)
-		_ = c.OpenForWriting(theFile, true)
-	case th.w.plant.unlockedShare:
-		th.cache.InvalidateInode(theFile, true)
-		_ = c.OpenForWriting(theFile, true)
-	default:
-		_ = c.OpenShared(theFile)
-	}
-	th.cache.OpenWriter(theFile, false)
-}
 
 func hasPage(th *thread) {
 	if !th.pages[0].uptodate {

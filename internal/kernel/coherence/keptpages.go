@@ -40,21 +40,15 @@ func (k *keptGroup) forget(ino format.Ino) {
 	delete(k.stamps, ino)
 }
 
-// withKept calls fn under the mutex of the shard, unless the group of ino has no keptGroup.
-func (r *Refs) withKept(ino format.Ino, fn func(k *keptGroup, open openFile)) {
+// withKept calls fn under the mutex of the shard, unless the group of ino has no keptGroup. fn
+// also gets the number of handles of ino.
+func (r *Refs) withKept(ino format.Ino, fn func(k *keptGroup, handles int32)) {
 	s := r.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if g := s.groups[group(ino)]; g != nil && g.kept != nil {
 		fn(g.kept, s.open[ino])
 	}
-}
-
-// openFile is a file that has handles.
-type openFile struct {
-	handles int32
-	opens   uint64 // counts the handles since the file last had none
-	shared  bool   // see [Call.OpenShared]
 }
 
 // AddHandle precedes the reply that gives the kernel a handle of a file. It reports whether the
@@ -65,12 +59,9 @@ func (r *Refs) AddHandle(ino format.Ino, reads bool) (kept Stamp, hasKept bool) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.open == nil {
-		s.open = make(map[format.Ino]openFile)
+		s.open = make(map[format.Ino]int32)
 	}
-	f := s.open[ino]
-	f.handles++
-	f.opens++
-	s.open[ino] = f
+	s.open[ino]++
 	g := s.groups[group(ino)]
 	if g == nil || g.kept == nil && !reads {
 		return kept, false
@@ -91,9 +82,8 @@ func (r *Refs) DropHandle(ino format.Ino) {
 	s := r.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f := s.open[ino]; f.handles > 1 {
-		f.handles--
-		s.open[ino] = f
+	if s.open[ino] > 1 {
+		s.open[ino]--
 	} else {
 		delete(s.open, ino)
 	}
@@ -103,9 +93,6 @@ func (r *Refs) DropHandle(ino format.Ino) {
 // on drops the pages. It removes the stamp last, so that a concurrent OPEN compares it too.
 func (c *Call) Open(ino format.Ino, reads bool) error {
 	r := c.Rules
-	if reads {
-		r.sharing.noteReader(ino)
-	}
 	kept, hasKept := r.Refs.AddHandle(ino, reads)
 	if !hasKept {
 		return nil
@@ -125,15 +112,15 @@ func (c *Call) Open(ino format.Ino, reads bool) error {
 }
 
 func (r *Refs) dropStamp(ino format.Ino) {
-	r.withKept(ino, func(k *keptGroup, _ openFile) { delete(k.stamps, ino) })
+	r.withKept(ino, func(k *keptGroup, _ int32) { delete(k.stamps, ino) })
 }
 
 // keepPages reports whether the pages of an inode may outlast lk, and records their stamp if so.
 func (r *Rules) keepPages(lk *lock.Lock, ino format.Ino) (keep bool) {
 	f, inMemory := r.volume.CachedInode(lk, ino)
-	r.Refs.withKept(ino, func(k *keptGroup, open openFile) {
+	r.Refs.withKept(ino, func(k *keptGroup, handles int32) {
 		switch old, hasKept := k.stamps[ino]; {
-		case open.handles > 0 || k.inherited.Has(ino) || !k.readable.Has(ino) || r.keepsNoPages.Load():
+		case handles > 0 || k.inherited.Has(ino) || !k.readable.Has(ino) || r.keepsNoPages.Load():
 		case k.stored.Has(ino):
 			k.stored.Clear(ino)
 			k.readable.Clear(ino)
@@ -155,7 +142,7 @@ func (r *Rules) keepPages(lk *lock.Lock, ino format.Ino) (keep bool) {
 
 // hasKeptPages reports whether pruning ino would drop pages that the next OPEN may use.
 func (r *Refs) hasKeptPages(ino format.Ino) (has bool) {
-	r.withKept(ino, func(k *keptGroup, _ openFile) { has = k.stamps[ino] != Stamp{} })
+	r.withKept(ino, func(k *keptGroup, _ int32) { has = k.stamps[ino] != Stamp{} })
 	return has
 }
 
@@ -171,7 +158,7 @@ func (r *Rules) InUse(grp uint64) GroupBits {
 	}
 	var due []format.Ino
 	inos := slices.DeleteFunc(r.Refs.List(grp), func(ino format.Ino) (stays bool) {
-		r.Refs.withKept(ino, func(k *keptGroup, _ openFile) {
+		r.Refs.withKept(ino, func(k *keptGroup, _ int32) {
 			switch {
 			case k.stamps[ino] == Stamp{}:
 			case k.asked.Has(ino):
@@ -196,7 +183,7 @@ func (r *Rules) InUse(grp uint64) GroupBits {
 // in the kernel, so Unlinked also prunes a file that a revocation has left there.
 func (r *Rules) Unlinked(ino format.Ino) (unused bool) {
 	var unpruned bool
-	r.Refs.withKept(ino, func(k *keptGroup, _ openFile) { unpruned = k.unpruned.Has(ino) })
+	r.Refs.withKept(ino, func(k *keptGroup, _ int32) { unpruned = k.unpruned.Has(ino) })
 	if unpruned {
 		r.tasks.Go(func() { r.kernel.Prune([]format.Ino{ino}) })
 	}
@@ -211,7 +198,7 @@ func (r *Rules) DropKeptPages() {
 	}
 	for _, grp := range r.Refs.Groups() {
 		var inos, unpruned []format.Ino
-		r.Refs.withKept(format.Ino(grp*format.LockGroup), func(k *keptGroup, _ openFile) {
+		r.Refs.withKept(format.Ino(grp*format.LockGroup), func(k *keptGroup, _ int32) {
 			unpruned = k.unpruned.list(grp)
 			inos = slices.Collect(maps.Keys(k.stamps))
 		})

@@ -306,15 +306,6 @@ var scenarios = []scenario{
 		before:  []program{onA(openHandle, read(0), closeHandle), onB(openToWrite, truncate(1))},
 		threads: []program{onA(stat, openHandle, read(1)), onB(write(1, 1, 2), touchNeighbour)},
 	},
-	{
-		name: "store through a shared handle", size: 2, keepsPages: true,
-		before:  []program{onA(openHandle, read(0), closeHandle)},
-		threads: []program{onA(openShared, store(2)), onB(read(0), openToWrite, write(1, 1, 3))},
-	},
-	{
-		name: "shared open beside a reader", size: 2, keepsPages: true,
-		threads: []program{onA(openShared, store(2)), onA(openHandle, read(0), closeHandle), onB(read(0))},
-	},
 }
 
 // TestEveryOrder searches all orders of events in each scenario.
@@ -455,9 +446,6 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		{"a change keeps the stamp", "open while another mount overwrites", plant{sameStamp: true}, "stale"},
 		{"open files keep pages", "kept pages are used, and then overwritten", plant{uncountedOpen: true}, "stale"},
 		{"only one open compares", "two opens of a changed file", plant{earlyStampDrop: true}, "stale"},
-		{"a shared handle finds pages", "store through a shared handle", plant{sharesPages: true}, "stale"},
-		{"it ignores a revocation", "store through a shared handle", plant{unlockedShare: true}, "deadlock"},
-		{"a reader brings them back", "shared open beside a reader", plant{ignoresHandles: true}, "stale"},
 		{"a revocation drops no pages", "store while another mount reads", wrapped[keepsPages](), "stale data"},
 		{
 			"a revocation of R drops writable pages", "partial write waits for an upgrade",

@@ -29,10 +29,10 @@ type refShard struct {
 	hasStale atomic.Bool // a group has or had a staleGroup
 
 	mu     sync.Mutex
-	groups map[uint64]*refGroup    // the groups that are not empty, keyed by number; guarded by mu
-	many   map[format.Ino]uint64   // counts that do not fit in a word; guarded by mu
-	lost   map[format.Ino]bool     // inodes in use whose last link another mount has removed; guarded by mu
-	open   map[format.Ino]openFile // guarded by mu
+	groups map[uint64]*refGroup  // the groups that are not empty, keyed by number; guarded by mu
+	many   map[format.Ino]uint64 // counts that do not fit in a word; guarded by mu
+	lost   map[format.Ino]bool   // inodes in use whose last link another mount has removed; guarded by mu
+	open   map[format.Ino]int32  // the number of handles of each open file; guarded by mu
 	// an empty one that is not in groups, so that a use and its end do not allocate; guarded by mu
 	spare *refGroup
 }

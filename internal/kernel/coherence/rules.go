@@ -138,7 +138,6 @@ type Rules struct {
 	keepsNoPages atomic.Bool // see DropKeptPages
 
 	writers     writers
-	sharing     sharing
 	pages       pageGate
 	revocations revocations
 	late, stuck lateReplies

@@ -96,9 +96,6 @@ type plant struct {
 	sameStamp      bool // a change leaves the stamp as it is
 	uncountedOpen  bool // an open file counts as closed
 	earlyStampDrop bool // an OPEN removes the stamp before it has dropped the pages
-	sharesPages    bool // a shared handle neither drops the pages nor takes W
-	ignoresHandles bool // a shared handle drops the pages, whatever other handles do
-	unlockedShare  bool // a shared handle is counted without the lock
 }
 
 // program is the calls of a thread.

@@ -19,7 +19,7 @@ import (
 // pages of it only while this mount holds the lock of its group for writing.
 //
 //   - Reads of its pages take W.
-//   - The first handle is opened under W, or while the kernel has no pages of the inode.
+//   - The first handle is opened under W, unless it has created the file.
 //   - Before W is reduced or taken, the pages are dropped, and dirty ones are
 //     written, under W.
 //
@@ -141,9 +141,8 @@ func (c *Call) AcquireToRead(ino format.Ino, use Use) (*lock.Lock, format.LockMo
 
 // AcquireToWrite is [Call.Acquire] for a write of a file's data.
 func (c *Call) AcquireToWrite(ino format.Ino) (*lock.Lock, error) {
-	c.Rules.sharing.noteWrite(ino)
 	if c.Pages {
-		c.Rules.Refs.withKept(ino, func(k *keptGroup, _ openFile) { k.stored.Set(ino) })
+		c.Rules.Refs.withKept(ino, func(k *keptGroup, _ int32) { k.stored.Set(ino) })
 	}
 	if c.Buffered {
 		return c.Acquire(ino, format.LockWrite, useBuffered)
