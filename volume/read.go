@@ -168,6 +168,10 @@ func (o *op) readBlocks(s *inodeEdit, first, end uint64, buf []byte, isLent bool
 	if err != nil {
 		return err
 	}
+	isFewPages := o.kernel.Pages && end-first < chunkBlocks && s.in.Size > format.ChunkSize
+	if isChecked && isFewPages {
+		return o.readFewPages(s, first, end, buf)
+	}
 	if isChecked {
 		return o.readChecked(s, first, end, buf)
 	}

@@ -293,3 +293,43 @@ func (r *versionRun) overwrite(ino format.Ino, way int) {
 		r.write(root, ino, aligned+blockSize, r.blocks(1), volume.WriteDirect)
 	}
 }
+
+// A database fills the page cache in random order.
+func TestPagesReadTheirChunkOnce(t *testing.T) {
+	withCheckedFile(t, func(t *testing.T, f *versionFile, data []byte) {
+		pages := &volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}
+		buf := block.AlignedBuf(2 * blockSize)
+		defer block.FreeBuf(buf)
+		read := func(off int) (fromDevice int64, _ error) {
+			synctest.Wait()
+			before := f.w.data.Counters().BytesRead
+			n, err := f.m.v().Read(pages, f.ino, int64(off), buf)
+			if err == nil && !bytes.Equal(buf[:n], data[off:min(off+len(buf), len(data))]) {
+				t.Errorf("the read at %d has wrong bytes", off)
+			}
+			return f.w.data.Counters().BytesRead - before, err
+		}
+		for _, c := range []struct{ off, want int }{
+			{blockSize, chunk}, {7 * blockSize, 2 * blockSize}, {chunk - blockSize, blockSize + chunk},
+			{chunk - blockSize, 2 * blockSize},
+		} {
+			if got, err := read(c.off); got != int64(c.want) || err != nil {
+				t.Errorf("the read at %d takes %d bytes from the device, want %d: %v", c.off, got, c.want, err)
+			}
+		}
+		for off := 0; off < len(data); off += blockSize {
+			must[int64](t)(read(off))
+		}
+		for _, rot := range []int{5000, chunk, len(data) - 1} {
+			f.w.data.Corrupt(f.placeOf(int64(rot)), 1)
+			if _, err := read(rot&^(blockSize-1) - blockSize); !errors.Is(err, syscall.EIO) {
+				t.Errorf("a read of the rot at %d gives %v", rot, err)
+			}
+			f.w.data.Corrupt(f.placeOf(int64(rot)), 1)
+		}
+		data[0]++
+		f.m.write(t, f.ino, 0, data[:1])
+		f.m.addSums(t, f.ino, data)
+		must[int64](t)(read(0))
+	})
+}
