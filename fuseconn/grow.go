@@ -74,6 +74,16 @@ func (c *Conn) LookUp(dir int, name string) (st unix.Statx_t, err error) {
 	return st, nil
 }
 
+// Rename makes the kernel rename an entry of this mount, between two directories that are open. It
+// waits for the kernel's lock of all renames, and for those of both directories.
+func (c *Conn) Rename(oldDir int, oldName string, newDir int, newName string) error {
+	defer c.beginOwnCall()()
+	if err := unix.Renameat(oldDir, oldName, newDir, newName); err != nil {
+		return fmt.Errorf("fuse: rename in %s: %w", c.dir, err)
+	}
+	return nil
+}
+
 // beginOwnCall precedes a system call on this mount. Like a notification, that must not run while
 // the connection is frozen.
 func (c *Conn) beginOwnCall() (end func()) {

@@ -31,7 +31,7 @@ var errNotRegular = errors.New("only the kernel can follow a link, or open a dev
 
 // Create makes and opens a file.
 func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, n string, out *fuse.CreateOut) fuse.Status {
-	c := f.changer(&in.InHeader, cancel)
+	c := f.caller(&in.InHeader, cancel)
 	c.Umask = in.Umask
 	names, isRetry := f.names.Begin(Ino(in.NodeId)), f.retries.end(&in.InHeader, n)
 	for range maxCreateAttempts {

@@ -22,6 +22,9 @@ func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fus
 		return fuse.Status(syscall.ESTALE)
 	}
 	c, names, asker := f.caller(h, cancel), f.names.Begin(Ino(h.NodeId)), f.ask(h)
+	if m := ownfile.MoveOf(h.Pid); m != nil {
+		return f.lookupForMove(&c, asker, n, m, out)
+	}
 	a, err := f.vol.Lookup(&c, Ino(h.NodeId), n)
 	if err == syscall.ENOENT {
 		out.SetEntryTimeout(f.names.Missing(names))
@@ -69,17 +72,33 @@ func threadOf(h *fuse.InHeader) int32 {
 	return int32(h.Pid)
 }
 
-// changer is [FS.caller] for a request that changes the entries of its directory.
-func (f *FS) changer(h *fuse.InHeader, cancel <-chan struct{}) volume.Caller {
-	f.names.Changing(Ino(h.NodeId), int32(h.Pid))
-	return f.caller(h, cancel)
+// lookupForMove answers the two lookups of a [ownfile.Move]. The source is the directory, and the
+// target is missing. If the directory has lost that name since, EINTR ends the call: any other
+// error would make the kernel drop what it has there now.
+func (f *FS) lookupForMove(
+	c *volume.Caller, asker coherence.Asker, n string, m *ownfile.Move, out *fuse.EntryOut,
+) fuse.Status {
+	a, err := f.vol.Lookup(c, m.To.Dir, m.To.Name)
+	if err != nil {
+		return fuse.EINTR
+	}
+	if a.Ino == m.Dir && n == m.Source {
+		f.fillEntry(&a, out)
+		f.tellEntry(asker, out)
+		return fuse.OK
+	}
+	f.Forget(NodeID(a.Ino), 1)
+	if a.Ino != m.Dir {
+		return fuse.EINTR
+	}
+	return fuse.ENOENT
 }
 
 func isDirectory(a *volume.Attr) bool { return a.Mode&syscall.S_IFMT == syscall.S_IFDIR }
 
 // Mknod makes files of any type but directories.
 func (f *FS) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.changer(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
+	c, names := f.caller(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
 	c.Umask = in.Umask
 	a, err := f.vol.Mknod(&c, Ino(in.NodeId), name(n), in.Mode, decodeDev(in.Rdev))
 	return f.entry(names, &a, err, out)
@@ -87,7 +106,7 @@ func (f *FS) Mknod(cancel <-chan struct{}, in *fuse.MknodIn, n string, out *fuse
 
 // Mkdir makes a directory.
 func (f *FS) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.changer(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
+	c, names := f.caller(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
 	c.Umask = in.Umask
 	a, err := f.vol.Mkdir(&c, Ino(in.NodeId), name(n), in.Mode)
 	for err == nil { // another mount can rename even a new directory
@@ -102,7 +121,7 @@ func (f *FS) Mkdir(cancel <-chan struct{}, in *fuse.MkdirIn, n string, out *fuse
 
 // Symlink makes a symbolic link.
 func (f *FS) Symlink(cancel <-chan struct{}, h *fuse.InHeader, target, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.changer(h, cancel), f.names.Begin(Ino(h.NodeId))
+	c, names := f.caller(h, cancel), f.names.Begin(Ino(h.NodeId))
 	a, err := f.vol.Symlink(&c, Ino(h.NodeId), name(n), name(target))
 	return f.entry(names, &a, err, out)
 }
@@ -117,20 +136,20 @@ func (f *FS) Readlink(cancel <-chan struct{}, h *fuse.InHeader) ([]byte, fuse.St
 
 // Link gives an inode another name.
 func (f *FS) Link(cancel <-chan struct{}, in *fuse.LinkIn, n string, out *fuse.EntryOut) fuse.Status {
-	c, names := f.changer(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
+	c, names := f.caller(&in.InHeader, cancel), f.names.Begin(Ino(in.NodeId))
 	a, err := f.vol.Link(&c, Ino(in.Oldnodeid), Ino(in.NodeId), name(n))
 	return f.oldEntry(names, &a, err, out)
 }
 
 // Unlink removes a name that is not a directory's.
 func (f *FS) Unlink(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Status {
-	c := f.changer(h, cancel)
+	c := f.caller(h, cancel)
 	return f.errno(f.vol.Unlink(&c, Ino(h.NodeId), n))
 }
 
 // Rmdir removes an empty directory.
 func (f *FS) Rmdir(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Status {
-	c := f.changer(h, cancel)
+	c := f.caller(h, cancel)
 	err := f.vol.Rmdir(&c, Ino(h.NodeId), n)
 	if err == nil {
 		f.names.Removed(coherence.Name{Dir: Ino(h.NodeId), Name: n})
@@ -140,7 +159,10 @@ func (f *FS) Rmdir(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Stat
 
 // Rename moves a name.
 func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) fuse.Status {
-	c := f.changer(&in.InHeader, cancel)
+	if ownfile.MoveOf(in.Pid) != nil { // the volume has the new name already
+		return fuse.OK
+	}
+	c := f.caller(&in.InHeader, cancel)
 	source := coherence.Name{Dir: Ino(in.NodeId), Name: name(from)}
 	target := coherence.Name{Dir: Ino(in.Newdir), Name: name(to)}
 	err := f.vol.Rename(&c, source.Dir, source.Name, target.Dir, target.Name, in.Flags)

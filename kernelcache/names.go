@@ -55,6 +55,10 @@ func (k *connection) ParentOf(dir format.Ino) format.Ino {
 	return k.opener.ParentOf(c, dir, k.nodeID(dir))
 }
 
+func (k *connection) MoveName(dir format.Ino, to coherence.Name) error {
+	return k.opener.MoveName(k.conn.Load(), dir, to, k.nodeID)
+}
+
 func (k *connection) LookUp(n coherence.Name) error {
 	return k.opener.LookUp(k.conn.Load(), n.Dir, k.nodeID(n.Dir), n.Name)
 }

@@ -64,6 +64,7 @@ func TestNamesExpireForAnotherLeader(t *testing.T) {
 
 // These tests do not use the rules for moved directories.
 
-func (*keptNames) InvalInode(format.Ino, int64, int64) bool { return true }
-func (*keptNames) ParentOf(format.Ino) format.Ino           { return 0 }
-func (*keptNames) LookUp(coherence.Name) error              { return nil }
+func (*keptNames) InvalInode(format.Ino, int64, int64) bool  { return true }
+func (*keptNames) ParentOf(format.Ino) format.Ino            { return 0 }
+func (*keptNames) MoveName(format.Ino, coherence.Name) error { return nil }
+func (*keptNames) LookUp(coherence.Name) error               { return nil }

@@ -6,8 +6,10 @@ package tests
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -135,4 +137,56 @@ func TestMovedDirectoriesBesideRenames(t *testing.T) {
 			users.Wait()
 		}
 	})
+}
+
+// TestJobDirectories: workers pass directories from state to state, and make each call on any
+// mount. They also create files in a directory just before they move it, and some hold it open, so
+// that the kernel cannot forget it.
+func TestJobDirectories(t *testing.T) {
+	const workers = 16
+	seed, _ := seeded(t)
+	nodes := newCluster(t, 3)
+	states := []string{"new", "run", "check", "done"}
+	nodes[0].sh("mkdir " + strings.Join(states, " "))
+	var calls atomic.Int64
+	work := func(worker int) {
+		rng := rand.New(rand.NewPCG(seed, uint64(worker)))
+		anyMount := func() *volume {
+			calls.Add(1)
+			return nodes[rng.IntN(len(nodes))]
+		}
+		for nr := 0; calls.Load() < testenv.Size[int64](20_000, 400) && !t.Failed(); nr++ {
+			job := func(state int) string { return fmt.Sprintf("%s/%d.%d", states[state], worker, nr) }
+			noError(t, "mkdir", os.Mkdir(anyMount().on(job(0)), 0o755))
+			held, err := os.Open(nodes[worker%len(nodes)].on(job(0)))
+			noError(t, "open", err)
+			if worker%2 == 0 {
+				held.Close()
+			}
+			for state := 1; state < len(states); state++ {
+				v := anyMount()
+				noError(t, "rename", unix.Rename(v.on(job(state-1)), v.on(job(state))))
+				if rng.IntN(2) == 0 {
+					noError(t, "create", os.WriteFile(anyMount().on(job(state)+"/"+states[state]), nil, 0o644))
+				}
+			}
+			held.Close()
+		}
+	}
+	within(t, nodes, testenv.Size(30*time.Minute, 3*time.Minute), func() {
+		var all sync.WaitGroup
+		for worker := range workers {
+			all.Go(func() { work(worker) })
+		}
+		all.Wait()
+	})
+	expired := 0
+	for _, v := range nodes {
+		expired += v.counter("kernel_moved_directory_expired")
+	}
+	if expired != 0 {
+		t.Errorf("%d calls have waited for moved directories until the limit", expired)
+	}
+	nodes[0].sh(`[ "$(find new run check -mindepth 1)" = "" ]; [ "$(find . -name '.scoutfs-moved-*')" = "" ]`)
+	t.Logf("campaign: job directories: %d calls, %d waits until the limit", calls.Load(), expired)
 }

@@ -387,5 +387,6 @@ func (w *nameWorld) hashNames() uint64 {
 func (*nameWorld) InvalInode(format.Ino, int64, int64) bool { return true }
 func (*nameWorld) ParentOf(format.Ino) format.Ino           { return 0 }
 func (*nameWorld) LookUp(Name) error                        { return nil }
+func (*nameWorld) MoveName(format.Ino, Name) error          { return nil }
 func (*nameWorld) References(format.Ino) uint64             { return 1 }
 func (*nameWorld) PathOf(format.Ino, time.Time) []Name      { return nil }

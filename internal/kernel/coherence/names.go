@@ -40,6 +40,9 @@ type NameConn interface {
 	ParentOf(dir format.Ino) format.Ino
 	// LookUp makes the kernel look a name up, as a program would. It blocks as ExpireName does.
 	LookUp(Name) error
+	// MoveName gives a directory its present name in the kernel, and changes nothing in the volume.
+	// Unlike a lookup, it waits for the kernel's locks.
+	MoveName(dir format.Ino, to Name) error
 }
 
 // NameVolume is the file system whose names the kernel caches.

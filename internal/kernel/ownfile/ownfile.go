@@ -2,7 +2,8 @@
 
 // Package ownfile lets a daemon open the inodes of its own mount, look at the kernel's copy of
 // their attributes, and change that copy. The requests that the kernel sends for these calls are
-// answered here, so they wait for no cluster lock and no device. [Opener.LookUp] is an exception.
+// answered here, so they wait for no cluster lock and no device. [Opener.LookUp] and
+// [Opener.MoveName] are exceptions.
 package ownfile
 
 import (
@@ -23,6 +24,7 @@ type Conn interface {
 	Refresh(fd int) error
 	RefreshLocked(fd int)
 	LookUp(dir int, name string) (unix.Statx_t, error)
+	Rename(oldDir int, oldName string, newDir int, newName string) error
 }
 
 // File implements [coherence.File].
@@ -77,13 +79,17 @@ func (f *File) Close() {
 	}
 }
 
-// call is a system call of this process that sends GETATTR. It has either answer or locked, unless
+// call is a system call of this process that sends GETATTR. It has answer, locked or move, unless
 // it is lookingUp.
 type call struct {
 	fd     int
 	answer func(coherence.Inode) (coherence.Inode, bool)
 	locked func()
+	move   *Move
 }
+
+// asksVolume reports whether the volume answers the requests of a call.
+func (c *call) asksVolume() bool { return c == lookingUp || c.move != nil }
 
 // calls are those that are under way. A request names its thread, and no mount shares one.
 var calls struct {
@@ -114,14 +120,18 @@ func callOf(thread uint32) *call {
 }
 
 // IsOwn reports whether a call of this package has sent a request. Its LOOKUP must get ESTALE: the
-// kernel sends one for an inode of which it has no copy. [Opener.LookUp] does not count.
-func IsOwn(thread uint32) bool { return callOf(thread) != nil && !IsLookingUp(thread) }
+// kernel sends one for an inode of which it has no copy. The calls that the volume answers do not
+// count.
+func IsOwn(thread uint32) bool {
+	c := callOf(thread)
+	return c != nil && !c.asksVolume()
+}
 
 // Getattr answers a GETATTR, unless that is the volume's job. The kernel ignores the reply if the
 // copy changes after the request, so the reply never undoes a change.
 func Getattr(thread uint32, out *fuse.AttrOut) (status fuse.Status, answered bool) {
 	c := callOf(thread)
-	if c == nil || c == lookingUp {
+	if c == nil || c.asksVolume() {
 		return fuse.OK, false
 	}
 	if c.locked != nil {
