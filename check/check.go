@@ -20,8 +20,8 @@
 //	                                         +-> inodes, entries, xattrs, extents, indexes, totals
 //
 // Units: metadata blocks are 64 KiB, data blocks 4 KiB. Memory is bounded by 16 bytes for each
-// directory, two for each metadata block in use, 48 for each free extent, a bit for each data
-// block in parts of the device that are neither empty nor full, and some 50 MiB of read buffers.
+// directory, two for each metadata block in use, 48 for each extent of free metadata, and
+// some 100 MiB for read buffers and for the edges of data extents, whatever the data device's size.
 // Only the second reading needs more: a few words for each inode, entry, data extent and live
 // srch entry. No lock is held during I/O; checker.mu guards findings and ownership and is a leaf.
 package check
@@ -108,6 +108,8 @@ type Options struct {
 	// BeforeLocating is called before the second reading, which needs much memory. An error ends
 	// the check.
 	BeforeLocating func() error
+
+	maxOpenEdges int // tests lower it
 }
 
 func (o Options) withDefaults() Options {
@@ -117,6 +119,7 @@ func (o Options) withDefaults() Options {
 	if o.BeforeLocating == nil {
 		o.BeforeLocating = func() error { return nil }
 	}
+	o.maxOpenEdges = cmp.Or(o.maxOpenEdges, maxOpenEdges)
 	if o.MaxFindings <= 0 {
 		o.MaxFindings = 100
 	}
@@ -212,17 +215,25 @@ func Run(ctx context.Context, meta, data block.Device, o Options) (*Report, erro
 	return r, nil
 }
 
-// runOnce reads the volume once. If exact is false and it finds a contradiction that it cannot
-// locate, it returns no report.
+// runOnce reads the volume once, and again only if it has to find the places of leaked data blocks.
+// If exact is false and it finds a contradiction that it cannot locate, it returns no report.
 func runOnce(ctx context.Context, meta, data block.Device, o Options, exact bool) (*Report, error) {
-	c := newChecker(ctx, meta, data, o)
-	defer c.cancel()
-	c.exact = exact
-	if err := cmp.Or(c.run(), context.Cause(ctx)); err != nil {
-		return nil, err
+	var covered *coverage
+	for {
+		c := newChecker(ctx, meta, data, o)
+		c.exact = exact
+		c.coverage = covered
+		err := cmp.Or(c.run(), context.Cause(ctx))
+		c.cancel()
+		switch {
+		case err != nil:
+			return nil, err
+		case !exact && (c.unequal || c.sum.sum != 0):
+			return nil, nil
+		case !c.needsReading:
+			return c.finish(), nil
+		}
+		o.Log.Info("check: some data blocks have no owner or several, reading all metadata again to find them")
+		covered = c.coverage
 	}
-	if !exact && (c.unequal || c.sum.sum != 0) {
-		return nil, nil
-	}
-	return c.finish(), nil
 }

@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/disk/blockset"
 )
 
 // checker is the state of one run.
@@ -40,15 +39,17 @@ type checker struct {
 	errors   [Rules + 1]int               // findings of severity Error; guarded by mu
 	owners   ownerMap                     // guarded by mu
 
-	dataUsed    *blockset.Set // data blocks that have an owner
-	dataExtents []dataExtent  // the same with their owners; only if exact
-	sum         digest        // compares the sides, unless the run is exact
-	unequal     bool          // this run is not exact, and has found a contradiction that needs an exact run
-	logs        []*logTree
-	merge       mergeState
-	srch        entrySet // entries that the files contain an odd number of times
-	lengths     map[string]length
-	inodeCount  uint64 // the value that the super should have
+	dataEnd      uint64       // data blocks, not more than the device has
+	coverage     *coverage    // finds data blocks without an owner; only if not exact
+	dataExtents  []dataExtent // the data blocks with their owners; only if exact
+	needsReading bool         // coverage needs another run
+	sum          digest       // compares the sides, unless the run is exact
+	unequal      bool         // this run is not exact, and has found a contradiction that needs an exact run
+	logs         []*logTree
+	merge        mergeState
+	srch         entrySet // entries that the files contain an odd number of times
+	lengths      map[string]length
+	inodeCount   uint64 // the value that the super should have
 }
 
 func newChecker(ctx context.Context, meta, data block.Device, o Options) *checker {

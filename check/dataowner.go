@@ -29,12 +29,10 @@ func (c *checker) addData(start, n uint64, by owner, ino format.Ino) {
 	if ino == 0 {
 		c.report.DataFree += n
 	}
-	if c.dataUsed.HasAny(start, n) {
-		c.unequal = true
-	}
-	c.dataUsed.Add(start, n)
 	if c.exact {
 		c.dataExtents = append(c.dataExtents, dataExtent{start: start, n: n | uint64(by)<<lenBits, ino: ino})
+	} else {
+		c.coverage.add(start, n)
 	}
 }
 
@@ -47,6 +45,25 @@ func (c *checker) dataOwner(e *dataExtent) string {
 
 // checkDataOwners finds data blocks with several owners or without one. Rule 21.
 func (c *checker) checkDataOwners() {
+	total := c.super.TotalDataBlocks
+	c.report.DataBlocks = total
+	c.report.DataUsed = total - min(total, c.report.DataFree)
+	if c.exact {
+		c.compareDataExtents()
+		return
+	}
+	if !c.coverage.endReading() {
+		c.needsReading = true
+		return
+	}
+	gaps, hasOverlap := c.coverage.gaps()
+	c.unequal = c.unequal || hasOverlap
+	for _, g := range gaps {
+		c.dataGap(g.start, g.start+g.n)
+	}
+}
+
+func (c *checker) compareDataExtents() {
 	slices.SortFunc(c.dataExtents, func(a, b dataExtent) int {
 		return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(a.len(), b.len()), cmp.Compare(a.ino, b.ino))
 	})
@@ -58,19 +75,21 @@ func (c *checker) checkDataOwners() {
 			c.err(21, place{structure: c.dataOwner(e)}, "data blocks %d to %d also belong to %s", e.start,
 				min(next, e.end())-1, c.dataOwner(last))
 		}
+		c.dataGap(next, e.start)
 		if e.end() > next {
 			next, last = e.end(), e
 		}
 	}
-	total := c.super.TotalDataBlocks
-	for start, n := range c.dataUsed.Runs(uint64(format.FirstDataBlkno), total, false) {
-		c.dataGap(start, n)
-	}
-	c.report.DataBlocks = total
-	c.report.DataUsed = total - min(total, c.report.DataFree)
+	c.dataGap(next, c.dataEnd)
 }
 
-func (c *checker) dataGap(start, n uint64) {
+// dataGap reports the blocks from start to before end, if the device has any of them.
+func (c *checker) dataGap(start, end uint64) {
+	end = min(end, c.dataEnd)
+	if start >= end {
+		return
+	}
+	n := end - start
 	if c.lost.Load() || c.fsLost.Load() {
 		c.doubt()
 		return

@@ -12,3 +12,6 @@ import (
 func RunOnce(ctx context.Context, meta, data block.Device, exact bool) (*Report, error) {
 	return runOnce(ctx, meta, data, Options{}.withDefaults(), exact)
 }
+
+// WithOpenEdges returns options that leave room for only n edges of data extents.
+func WithOpenEdges(n int) Options { return Options{maxOpenEdges: n} }

@@ -11,7 +11,6 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/slotaddr"
-	"scoutfs/internal/disk/blockset"
 	"scoutfs/internal/disk/durable"
 	"scoutfs/internal/disk/farspare"
 )
@@ -43,7 +42,10 @@ func (c *checker) checkSupers() (ok bool, err error) {
 	}
 	c.super = meta
 	c.total = min(meta.TotalMetaBlocks, uint64(c.meta.Size())>>format.LargeShift)
-	c.dataUsed = blockset.New(min(meta.TotalDataBlocks, uint64(c.data.Size())>>format.SmallShift))
+	c.dataEnd = min(meta.TotalDataBlocks, uint64(c.data.Size())>>format.SmallShift)
+	if !c.exact && c.coverage == nil {
+		c.coverage = newCoverage(uint64(format.FirstDataBlkno), c.dataEnd, c.o.maxOpenEdges)
+	}
 	c.report.Fsid, c.report.FmtVers = meta.Hdr.Fsid, meta.FmtVers
 	c.checkSizes(meta)
 	if data != nil {
