@@ -163,7 +163,7 @@ func (r *readiness) done(warning string) bool {
 	return true
 }
 
-func (r *readiness) failed(err error) { r.report(failureLine(errnoOf(err, syscall.EIO), err.Error())) }
+func (r *readiness) failed(err error) { r.report(mountFailureLine(err)) }
 
 func (r *readiness) report(line string) {
 	// Set the flag first: the command may exit as soon as it has the line.

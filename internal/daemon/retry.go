@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"syscall"
 	"time"
 
@@ -62,11 +61,7 @@ func checkPresent(path string) error {
 
 // needsAdministrator reports whether a mount has refused its options or the contents of the
 // devices. Another attempt could succeed in the middle of a repair or a copy on another host.
-// Damage has the error number of a failing device, so the daemon's text has to tell.
-func needsAdministrator(err error) bool {
-	return errors.Is(err, syscall.EINVAL) || strings.Contains(err.Error(), "corrupt") ||
-		strings.Contains(err.Error(), "scoutfs check")
-}
+func needsAdministrator(err error) bool { return errors.Is(err, syscall.EINVAL) || isDamage(err) }
 
 // retry repeats an attempt until it succeeds or ctx is done. It reports each new kind of failure.
 func retry(ctx context.Context, attempt func() error, report func(error)) error {

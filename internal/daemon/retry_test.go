@@ -5,6 +5,7 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -15,10 +16,13 @@ import (
 )
 
 // sent returns an error as the mount command gets it from its daemon.
-func sent(err error) error { return parseFailure(failureLine(errnoOf(err, syscall.EIO), err.Error())) }
+func sent(err error) error { return parseFailure(mountFailureLine(err)) }
 
 func TestRetriesOutlastAnyWait(t *testing.T) {
-	for _, failure := range []error{checkPresent("/dev/null"), checkPresent("/missing"), sent(syscall.EIO)} {
+	misleading := fmt.Errorf("read /dev/corrupt, scoutfs check: %w%s", syscall.EIO, damageMark)
+	for _, failure := range []error{
+		checkPresent("/dev/null"), checkPresent("/missing"), sent(syscall.EIO), sent(misleading),
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			back := time.Now().Add(24 * time.Hour)
 			reports := 0
@@ -37,9 +41,11 @@ func TestRetriesOutlastAnyWait(t *testing.T) {
 
 func TestRetriesStop(t *testing.T) {
 	for failure, want := range map[error]error{
-		sent(&format.CorruptError{}):                       syscall.EIO,
-		sent(block.Refuse(syscall.EINVAL, "a stale copy")): syscall.EINVAL,
-		sent(syscall.ETIMEDOUT):                            syscall.EINTR,
+		sent(&format.CorruptError{}):                              syscall.EIO,
+		sent(block.Refuse(syscall.EINVAL, "a stale copy")):        syscall.EINVAL,
+		sent(&format.StaleError{}):                                syscall.EIO,
+		sent(block.Refuse(&format.CorruptError{}, "other words")): syscall.EIO,
+		sent(syscall.ETIMEDOUT):                                   syscall.EINTR,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())

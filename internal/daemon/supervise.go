@@ -3,6 +3,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -20,7 +21,7 @@ import (
 // systemd restarts neither mount units nor scopes. So the daemon of a mount from fstab starts a
 // service, its supervisor, which waits for the daemon's end. If a dead mount remains, the
 // supervisor mounts again and exits; the new daemon starts its own. systemd repeats a supervisor
-// whose mount has failed.
+// whose mount has failed, unless that needs an administrator.
 
 const (
 	// restartDelay limits the rate of restarts, and lets a forced unmount remove its dead mount.
@@ -52,8 +53,31 @@ func (p *Program) supervise(a *Args) error {
 	}
 	log.Error("the daemon has died, mounting again: restart the programs that had files open",
 		"dir", a.Dir, "log", a.runDir().Log(a.Dir))
+	switch err := p.mountAgain(a); {
+	case err == nil:
+	case !mountpoint.IsMounted(a.Dir):
+		log.Warn("the directory is unmounted, giving up: mount it by hand if it is needed", "dir", a.Dir, "err", err)
+	case needsAdministrator(err):
+		log.Error("another attempt could disturb a repair, giving up: fix the cause, and mount again by hand",
+			"dir", a.Dir, "err", err)
+	default:
+		return err
+	}
+	return nil
+}
+
+// mountAgain replaces the dead mount on a.Dir.
+func (p *Program) mountAgain(a *Args) error {
 	o, err := parseMountOptions(a.Options)
 	if err != nil {
+		return err
+	}
+	opts, err := parseOptions(o.ours)
+	if err != nil {
+		return err
+	}
+	// The daemon would take a device without a medium for a wrong one.
+	if err := cmp.Or(checkPresent(opts.MetadevPath), checkPresent(a.Data)); err != nil {
 		return err
 	}
 	// A remount may have changed the generic options, for example to ro.
@@ -64,12 +88,7 @@ func (p *Program) supervise(a *Args) error {
 	a.Options = slices.Concat([]string{o.ours}, o.security, flags)
 	ctx, stop := p.untilInterrupt()
 	defer stop()
-	if err := p.launch(ctx, a); err != nil && mountpoint.IsMounted(a.Dir) {
-		return err
-	} else if err != nil {
-		log.Warn("the directory is unmounted, giving up: mount it by hand if it is needed", "dir", a.Dir, "err", err)
-	}
-	return nil
+	return p.launch(ctx, a)
 }
 
 // announceDeath spares the other hosts the wait for a reconnection. After a clean unmount the
