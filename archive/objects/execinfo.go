@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/traits"
+	"scoutfs/internal/base/secrets"
 )
 
 // declaration is what a program says about itself in its answer to `info`.
@@ -78,7 +79,7 @@ func parseDeclaration(text string) (declaration, error) {
 
 func badAnswer(got, want string) error {
 	return fmt.Errorf("the program printed %.100q instead of %s: check it with 'scoutfs archive test-destination'",
-		got, want)
+		secrets.Hide(got), want)
 }
 
 // slowReport is the time between two reports of progress after the declared delay. That satisfies

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/traits"
+	"scoutfs/internal/base/secrets"
 	"scoutfs/internal/base/text"
 )
 
@@ -171,9 +172,10 @@ func lastLine(f *os.File) string {
 		if tail = append(tail, buf[:n]...); err != nil {
 			break
 		}
-		tail = tail[max(len(tail)-keep, 0):]
+		tail = tail[max(len(tail)-maxLine, 0):] // more than keep, since a part of a secret cannot be found
 	}
-	message := strings.TrimSpace(string(tail))
+	message := secrets.Hide(strings.TrimSpace(string(tail)))
+	message = message[max(len(message)-keep, 0):]
 	if message == "" {
 		return ""
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"scoutfs/internal/base/secrets"
 	"scoutfs/internal/base/text"
 )
 
@@ -112,6 +113,7 @@ func (k *keys) Retrieve(context.Context) (aws.Credentials, error) {
 	}
 	c.CanExpire, c.Expires = true, time.Now().Add(5*time.Minute)
 	k.last = c
+	noteSecrets(c)
 	return c, err
 }
 
@@ -135,6 +137,11 @@ func (k *keys) read() (c aws.Credentials, err error) {
 			"or put aws_access_key_id and aws_secret_access_key into the profile %q of ~/.aws/credentials", name)
 	}
 	return c, nil
+}
+
+// noteSecrets keeps credentials out of all messages.
+func noteSecrets(c aws.Credentials) {
+	secrets.Add(c.Expires, c.AccessKeyID, c.SecretAccessKey, c.SessionToken)
 }
 
 func environmentKeys() aws.Credentials {

@@ -4,6 +4,7 @@ package objects
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,6 +15,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
+
+	"scoutfs/internal/base/secrets"
 )
 
 // errnos are the codes of S3 that callers handle.
@@ -34,7 +37,8 @@ var errnos = map[string]error{
 	"EntityTooLarge":        syscall.EFBIG,
 }
 
-// cause turns an error of the S3 library into a short one that wraps an errno where one fits.
+// cause turns an error of the S3 library into a short one that wraps an errno where one fits. It
+// has no secret, although a server can repeat all that it was sent.
 func cause(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
@@ -50,6 +54,7 @@ func cause(ctx context.Context, err error) error {
 	var response *smithyhttp.ResponseError
 	var web *url.Error
 	var noKeys *identityError
+	var stranger x509.UnknownAuthorityError
 	switch errors.As(err, &response); {
 	case errors.As(err, &noKeys):
 		return noKeys
@@ -57,10 +62,12 @@ func cause(ctx context.Context, err error) error {
 		return codeError(api, response)
 	case errors.Is(err, errSilent), errors.Is(err, os.ErrDeadlineExceeded):
 		return errSilent
+	case errors.As(err, &stranger):
+		return fmt.Errorf("%w: add the authority to this host, or name its file in AWS_CA_BUNDLE", stranger)
 	case errors.As(err, &web):
-		return web.Err
+		return secrets.HideIn(web.Err)
 	}
-	return err
+	return secrets.HideIn(err)
 }
 
 func codeError(api smithy.APIError, response *smithyhttp.ResponseError) error {
@@ -78,6 +85,7 @@ func codeError(api smithy.APIError, response *smithyhttp.ResponseError) error {
 			errno = syscall.ENOSPC
 		}
 	}
+	text = secrets.Hide(text)
 	switch errno {
 	case nil:
 		return errors.New(text)

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+
+	"scoutfs/internal/base/secrets"
 )
 
 const (
@@ -73,10 +75,12 @@ func (id *identity) Retrieve(ctx context.Context) (aws.Credentials, error) {
 	if err == nil {
 		id.last = c
 	} else if c = id.last; !c.Expires.After(now) {
-		return aws.Credentials{}, &identityError{fmt.Sprintf("no credentials for identity=%s: %v", id.kind, err)}
+		return aws.Credentials{}, &identityError{fmt.Sprintf("no credentials for identity=%s: %v", id.kind,
+			secrets.HideIn(err))}
 	}
 	left := c.Expires.Sub(now)
 	c.CanExpire, c.Expires = true, now.Add(max(left-renewalTime, min(left/2, renewalPause)))
+	noteSecrets(c)
 	return c, nil
 }
 
@@ -153,7 +157,7 @@ func (p profile) ownCredentials(ctx context.Context, name string) (aws.Credentia
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return c, fmt.Errorf("credential_process of the profile %q: %w: %.200q", name, cmp.Or(ctx.Err(), err),
-			strings.TrimSpace(string(said)))
+			secrets.Hide(strings.TrimSpace(string(said))))
 	}
 	c, err := decodeCredentials(out)
 	if err != nil {

@@ -3,6 +3,7 @@
 package objects
 
 import (
+	"crypto/tls"
 	"errors"
 	"math/rand/v2"
 	"time"
@@ -61,6 +62,9 @@ func assembly(o *s3.Options) {
 }
 
 func (r *retryer) IsErrorRetryable(err error) bool {
+	if _, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err); isUntrusted {
+		return false
+	}
 	return r.persists(err) && r.Retryer.IsErrorRetryable(err)
 }
 

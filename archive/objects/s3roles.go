@@ -31,6 +31,7 @@ import (
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
+	"scoutfs/internal/base/secrets"
 	"scoutfs/internal/base/text"
 )
 
@@ -59,7 +60,7 @@ func (c issuerClient) Do(r *http.Request) (*http.Response, error) {
 	}
 	err = fmt.Errorf("%s answers HTTP %d", r.URL.Host, response.StatusCode)
 	if xml.Unmarshal(b, &refusal) == nil && refusal.Error.Code != "" {
-		err = fmt.Errorf("%s answers %.300q", r.URL.Host, refusal.Error.Code+": "+refusal.Error.Message)
+		err = fmt.Errorf("%s answers %.300q", r.URL.Host, secrets.Hide(refusal.Error.Code+": "+refusal.Error.Message))
 	}
 	_, isThrottled := retry.DefaultThrottleErrorCodes[refusal.Error.Code]
 	isBusy := response.StatusCode >= http.StatusInternalServerError || response.StatusCode == http.StatusTooManyRequests
@@ -120,6 +121,7 @@ func (id *identity) stsEndpoint(ctx context.Context, p profile) (string, error) 
 
 // assumeRole asks STS for the role of a profile, with its web identity or otherwise as source.
 func (id *identity) assumeRole(ctx context.Context, p profile, source aws.Credentials) (c aws.Credentials, _ error) {
+	noteSecrets(source)
 	endpoint, err := id.stsEndpoint(ctx, p)
 	if err != nil {
 		return c, err
@@ -161,7 +163,9 @@ type tokenFile string
 
 func (f tokenFile) GetIdentityToken() ([]byte, error) {
 	b, err := text.ReadFile(string(f), text.MaxConfig)
-	return bytes.TrimSpace(b), err
+	b = bytes.TrimSpace(b)
+	secrets.Add(time.Now(), string(b))
+	return b, err
 }
 
 // ofInstance asks the metadata service of EC2, in version 2 of its protocol.

@@ -70,8 +70,12 @@ func Write(w io.Writer, o Options) {
 	for _, path := range append(logs, daemonlog.File()) {
 		list = append(list, section{"log " + path, func() (string, error) { return tail(path) }, true})
 	}
-	results := readAll(append(list, section{read: hostSecrets})) // only the filter sees the secrets
-	for i, r := range results {
+	// Only the filter sees the secrets.
+	results := readAll(append(list, section{read: hostSecrets}, section{read: processSecrets}))
+	for value := range strings.SplitSeq(results[len(list)+1].text, "\x00") {
+		f.secrets.add(value)
+	}
+	for i, r := range results[:len(list)+1] {
 		if i == len(list) || list[i].isLog {
 			f.learn(r.text)
 		}
@@ -192,14 +196,20 @@ func files(dir string, patterns ...string) (text string, failure error) {
 	return text, failure
 }
 
+// isOurs reports whether another process runs this program.
+func isOurs(p procfs.Process) bool {
+	name, _ := p.Name()
+	return slices.Contains([]string{"scoutfs", "scoutfs-fenced"}, name) && int(p) != os.Getpid()
+}
+
 // kernelStacks says where the threads of all daemons wait, also if a daemon does not answer.
 func kernelStacks() (text string, _ error) {
 	all, err := procfs.All()
 	for _, p := range all {
-		name, _ := p.Name()
-		if !slices.Contains([]string{"scoutfs", "scoutfs-fenced"}, name) || int(p) == os.Getpid() {
+		if !isOurs(p) {
 			continue
 		}
+		name, _ := p.Name()
 		counts := make(map[string]int)
 		threads, _ := p.Threads() // it may have exited
 		for _, t := range threads {

@@ -135,3 +135,19 @@ func TestSourceThatHangs(t *testing.T) {
 		}
 	})
 }
+
+// An agent of an earlier release logs the keys that a server repeats.
+func TestSecretsOfTheEnvironmentAreHidden(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	t.Setenv("AWS_SESSION_TOKEN", "Qqtoken")
+	t.Setenv("SCOUTFS_LOG_FILE", dir+"/log")
+	if err := os.WriteFile(dir+"/log", []byte("Qqtoken is wrong\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var b strings.Builder
+	Write(&b, Options{RunDir: dir})
+	if got := b.String(); !strings.Contains(got, "\n[...] is wrong\n") || strings.Contains(got, "Qqtoken") {
+		t.Error(got)
+	}
+}

@@ -9,7 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"scoutfs/internal/base/secrets"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/host/procfs"
 )
 
 const (
@@ -42,8 +44,8 @@ var (
 // secretFiles are the files whose secrets another program may repeat in its output.
 func secretFiles() []string {
 	paths, _ := filepath.Glob("/etc/scoutfs/*.conf") // the pattern is valid
-	return append(paths, "/etc/scoutfs/archive.env", "/root/.aws/credentials", "/root/.config/rclone/rclone.conf",
-		os.Getenv("SCOUTFS_FENCE_HOSTS"), os.Getenv("AWS_SHARED_CREDENTIALS_FILE"))
+	return append(paths, "/etc/scoutfs/archive.env", "/root/.aws/credentials", "/root/.aws/config",
+		"/root/.config/rclone/rclone.conf", os.Getenv("SCOUTFS_FENCE_HOSTS"), os.Getenv("AWS_SHARED_CREDENTIALS_FILE"))
 }
 
 // hostSecrets returns the lines of secretFiles that this user can read.
@@ -57,6 +59,20 @@ func hostSecrets() (lines string, _ error) {
 		}
 	}
 	return lines, nil
+}
+
+// processSecrets returns the secrets in the environments of this process and of our daemons, with
+// zero bytes between them. An agent of an earlier release logs them if a server repeats them.
+func processSecrets() (string, error) {
+	values := secrets.InEnvironment(os.Environ())
+	all, _ := procfs.All()
+	for _, p := range all {
+		if isOurs(p) {
+			b, _ := os.ReadFile(p.Path("environ")) // only root can read those of other users
+			values = append(values, secrets.InEnvironment(strings.Split(string(b), "\x00"))...)
+		}
+	}
+	return strings.Join(values, "\x00"), nil
 }
 
 func (f *filter) learnSecrets(line string) {
