@@ -22,7 +22,6 @@ import (
 	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/listing"
 	"scoutfs/archive/internal/restore"
-	"scoutfs/archive/internal/state"
 	"scoutfs/archive/policy"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
@@ -209,7 +208,7 @@ func (a *Archive) withSource(address string) (string, *policy.Policy, error) {
 			return "", nil, err
 		}
 		if known[name] == "" && last.Address == address {
-			p, err := state.ParsePolicy(a.PolicyFile(), []byte(policy.WithSource(p.Text, name, address)))
+			p, err := a.dir.ParsePolicy(a.PolicyFile(), []byte(policy.WithSource(p.Text, name, address)))
 			return name, p, err
 		}
 	}

@@ -53,7 +53,7 @@ func (a *Archive) readPolicy(path string) (*policy.Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	return state.ParsePolicy(path, text)
+	return a.dir.ParsePolicy(path, text)
 }
 
 // List describes the regular files at and below the paths.

@@ -5,10 +5,8 @@ package policy
 import (
 	"errors"
 	"fmt"
-	"os/user"
 	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -42,6 +40,8 @@ type Rule struct {
 	omitsCheckReads bool // it has copies, and neither it nor [recall] has the setting
 	conditions      []condition
 	stages          []Stage
+	owners          OwnerIDs
+	hasRemoteOwner  bool
 }
 
 // Copy is a copy that a rule requires.
@@ -140,39 +140,6 @@ func (r *Rule) Top() string {
 		names = append(names, name)
 	}
 	return strings.Join(names, "/")
-}
-
-// LookupOwners resolves the users and groups of all rules on this host. A rule with an unknown one
-// matches no file, and is an error. It is apart from Parse, because an account that is removed must
-// not make the last good policy faulty.
-func (p *Policy) LookupOwners() (err error) {
-	for i := range p.Rules {
-		r := &p.Rules[i]
-		uid, gid := r.User.name, r.Group.name
-		if uid != "" {
-			if u, err := user.Lookup(uid); err == nil {
-				uid = u.Uid
-			}
-			err = errors.Join(err, r.whenOwner("user", uid, func(f *File) uint32 { return f.UID }))
-		}
-		if gid != "" {
-			if g, err := user.LookupGroup(gid); err == nil {
-				gid = g.Gid
-			}
-			err = errors.Join(err, r.whenOwner("group", gid, func(f *File) uint32 { return f.GID }))
-		}
-		r.deriveStages()
-	}
-	return err
-}
-
-func (r *Rule) whenOwner(kind, number string, of func(*File) uint32) error {
-	id, err := strconv.ParseUint(number, 10, 32)
-	r.when(kind, number, func(f *File) bool { return err == nil && of(f) == uint32(id) })
-	if err != nil {
-		return invalid{fmt.Errorf("rule %d: this host knows no %s %q: use its number", r.Nr, kind, hideAddress(number))}
-	}
-	return nil
 }
 
 // Match returns the first rule for f, or nil. LookupOwners must have been called.

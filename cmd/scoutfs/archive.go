@@ -78,6 +78,7 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 		defer programOf(c).OnInterrupt(cancel)()
 		call := &archiveCall{c: c, ctx: ctx, args: args, endProgress: func() {}}
 		log := c.ErrOrStderr()
+		useArchiveEnv(log)
 		call.options.KeyFile, _ = c.Flags().GetString("key") // most commands lack the option
 		terminal := isTerminal(log)
 		if c.Name() == "run" { // applications depend on the agent, not on its log
@@ -222,9 +223,10 @@ func failures(r archive.Report, err error) error {
 
 const addressHelp = `An ADDRESS is a directory that exists, or s3://BUCKET/PREFIX. The options endpoint=URL,
 region=, profile=, class= and path-style= follow a question mark and are joined by &. The
-keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from ~/.aws. For cold classes,
-Object Lock and roles, see destinations.md in the manual. The address exec:NAME is the program
-NAME in /etc/scoutfs/destinations.`
+keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, which root's commands also find in
+/etc/scoutfs/archive.env, or from ~/.aws. For cold classes, Object Lock, roles and proxies,
+see destinations.md in the manual. The address exec:NAME is the program NAME in
+/etc/scoutfs/destinations.`
 
 func newArchiveInit() *cobra.Command {
 	c := &cobra.Command{

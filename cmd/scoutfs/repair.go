@@ -112,6 +112,7 @@ func (v *checkedVolume) salvage(ctx context.Context, a *checkArgs) (*check.Repor
 	c.Archive = func(
 		ctx context.Context, addresses []string, fsid uint64, exist []format.Ino, mayExist func(format.Ino) bool,
 	) ([]*container.Entry, error) {
+		useArchiveEnv(a.log)
 		o := archive.Options{Log: slog.New(slog.NewTextHandler(a.log, nil)), KeyFile: a.archiveKey}
 		return archive.LastKnown(ctx, addresses, fsid, exist, mayExist, o)
 	}

@@ -190,6 +190,7 @@ func (o *treeObserver) Recall(paths []string) error {
 	ctx, options := o.c.Context(), archive.Options{Log: slog.New(slog.DiscardHandler)}
 	var files fileCommands
 	if os.Geteuid() == 0 {
+		useArchiveEnv(o.c.ErrOrStderr())
 		a, err := archive.Open(paths[0], options)
 		if err != nil {
 			return err

@@ -3,6 +3,7 @@
 package daemon
 
 import (
+	"encoding/json"
 	"syscall"
 	"time"
 
@@ -14,9 +15,10 @@ import (
 
 // Parts of the state directory. See doc/guide/archive.md#set-up-an-archive.
 const (
-	policyFile = "policy.toml"
-	idXattr    = "trusted.archive.id"
-	goodXattr  = "trusted.archive.policy"
+	policyFile  = "policy.toml"
+	idXattr     = "trusted.archive.id"
+	goodXattr   = "trusted.archive.policy"
+	ownersXattr = "trusted.archive.owners"
 )
 
 // policyLife is how long a policy counts while its file looks unchanged.
@@ -52,7 +54,11 @@ func (s *archiveXattrs) policy(c *volume.Caller) (*policy.Policy, error) {
 	if last := s.parsed.Load(); last != nil && last.stamp == now && time.Since(last.at) < policyLife {
 		return last.Policy, nil
 	}
-	p := s.readPolicy(c, &file)
+	owners, err := s.lastOwners(c, dir)
+	if err != nil {
+		return nil, err
+	}
+	p := s.readPolicy(c, &file, owners)
 	if p == nil {
 		text := make([]byte, format.MaxXattrValue)
 		n, err := s.vol.Getxattr(c, dir, goodXattr, text)
@@ -62,14 +68,28 @@ func (s *archiveXattrs) policy(c *volume.Caller) (*policy.Policy, error) {
 		if p, err = policy.Parse([]byte(policy.Redacted(string(text[:n])))); err != nil {
 			return nil, syscall.ENODATA
 		}
-		_ = p.LookupOwners() // the owners were known when this policy was accepted
+		_ = p.UseOwners(owners) // the owners were known when this policy was accepted
 	}
 	s.parsed.Store(&parsedPolicy{p, now, time.Now()})
 	return p, nil
 }
 
+// lastOwners returns the numbers that the archiver has found for the names in the policy. A request
+// must not wait for a directory of users.
+func (s *archiveXattrs) lastOwners(c *volume.Caller, dir format.Ino) (owners policy.OwnerIDs, _ error) {
+	value := make([]byte, format.MaxXattrValue)
+	n, err := s.vol.Getxattr(c, dir, ownersXattr, value)
+	if err == syscall.ENODATA {
+		return nil, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(value[:n], &owners)
+	}
+	return owners, err
+}
+
 // readPolicy returns nil if the file is missing or faulty.
-func (s *archiveXattrs) readPolicy(c *volume.Caller, file *volume.Attr) *policy.Policy {
+func (s *archiveXattrs) readPolicy(c *volume.Caller, file *volume.Attr, owners policy.OwnerIDs) *policy.Policy {
 	if file.Mode&syscall.S_IFMT != syscall.S_IFREG {
 		return nil
 	}
@@ -79,7 +99,7 @@ func (s *archiveXattrs) readPolicy(c *volume.Caller, file *volume.Attr) *policy.
 		return nil
 	}
 	p, err := policy.Parse(text[:n])
-	if err != nil || p.LookupOwners() != nil {
+	if err != nil || p.UseOwners(owners) != nil {
 		return nil
 	}
 	return p

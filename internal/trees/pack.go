@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/base/pax"
-	"scoutfs/internal/query"
+	"scoutfs/internal/host/owners"
 )
 
 // TarOptions are the options of tar with similar names. Of the options of a copy, [Pack] takes
@@ -160,8 +160,8 @@ func (s *tarSink) header(e *entry) *tar.Header {
 		Devmajor: int64(unix.Major(e.rdev)), Devminor: int64(unix.Minor(e.rdev)), PAXRecords: map[string]string{},
 	}
 	if !s.NumericOwner {
-		h.Uname = query.Users.Name(e.uid)
-		h.Gname = query.Groups.Name(e.gid)
+		h.Uname = owners.Users.Name(e.uid)
+		h.Gname = owners.Groups.Name(e.gid)
 	}
 	if e.isDir() {
 		h.Name += "/"

@@ -19,7 +19,7 @@ import (
 
 	"scoutfs/internal/base/pax"
 	"scoutfs/internal/disk/treecall"
-	"scoutfs/internal/query"
+	"scoutfs/internal/host/owners"
 )
 
 // tarSource reads the members of a stream, whose names it does not trust.
@@ -292,7 +292,7 @@ func (t *tarSource) lookUp(kind, name string) (_ uint32, ok bool) {
 	key := [2]string{kind, name}
 	if _, ok := t.ids[key]; !ok {
 		t.ids[key] = -1
-		if id, ok := map[string]*query.Owners{"user": query.Users, "group": query.Groups}[kind].ID(name); ok {
+		if id, ok := map[string]*owners.List{"user": owners.Users, "group": owners.Groups}[kind].ID(name); ok {
 			t.ids[key] = int64(id)
 		}
 	}

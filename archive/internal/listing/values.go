@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"os/user"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,6 +20,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/source"
+	"scoutfs/internal/host/owners"
 )
 
 // grouped matches a number with separators between its thousands. 1.234 is not among them.
@@ -145,15 +145,11 @@ func (l *Lister) idOf(kind, name string) (uint32, error) {
 	if ok {
 		return o.id, o.err
 	}
-	var number string
+	list := owners.Groups
 	if kind == "user" {
-		if u, err := user.Lookup(name); err == nil {
-			number = u.Uid
-		}
-	} else if g, err := user.LookupGroup(name); err == nil {
-		number = g.Gid
+		list = owners.Users
 	}
-	if _, err := fmt.Sscan(number, &o.id); err != nil {
+	if o.id, ok = list.ID(name); !ok {
 		o.err = fmt.Errorf("this host has no %s %.100q: add it, or use its number", kind, name)
 	}
 	if len(l.owners) < 1<<16 && len(name) < 256 {

@@ -3,6 +3,7 @@
 package state
 
 import (
+	"encoding/json"
 	"scoutfs/archive/container"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
@@ -23,12 +24,17 @@ func PolicyOfView(v *view.View) (_ *policy.Policy, hasArchive bool, _ error) {
 		return nil, false, c.Err()
 	}
 	var text string
+	var last policy.OwnerIDs
 	for name, value := range dir.Xattrs(nil) {
 		switch string(name) {
 		case NotePrefix + "id":
 			hasArchive = true
 		case goodPolicyNote:
 			text = string(value)
+		case NotePrefix + ownersNote:
+			if err := json.Unmarshal(value, &last); err != nil {
+				return nil, true, err
+			}
 		}
 	}
 	if !hasArchive || c.Err() != nil {
@@ -37,6 +43,6 @@ func PolicyOfView(v *view.View) (_ *policy.Policy, hasArchive bool, _ error) {
 	if err := checkOwner(container.Dir, &client.Stat{UID: dir.UID, Mode: dir.Mode}); err != nil {
 		return nil, true, err
 	}
-	p, err := parseGoodPolicy(text)
+	p, err := parseGoodPolicy(text, last)
 	return p, true, err
 }

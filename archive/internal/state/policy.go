@@ -34,10 +34,10 @@ func (d *Dir) PolicyError() error {
 }
 
 // ParsePolicy parses the text of a file, and looks up its users and groups.
-func ParsePolicy(path string, text []byte) (*policy.Policy, error) {
+func (d *Dir) ParsePolicy(path string, text []byte) (*policy.Policy, error) {
 	p, err := policy.Parse(text)
 	if err == nil {
-		err = p.LookupOwners()
+		err = d.lookupOwners(p)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
@@ -62,23 +62,27 @@ func (d *Dir) ReadPolicy() (*policy.Policy, error) {
 	if err != nil {
 		return nil, env.Wrap(err, "read %s", d.Path(PolicyFile))
 	}
-	if last := d.parsed.Load(); last != nil && bytes.Equal(text, last.text) && time.Since(last.at) < ownersLife {
-		return last.policy, nil
+	last := d.parsed.Load()
+	if last == nil || !bytes.Equal(text, last.text) || time.Since(last.at) >= ownersLife {
+		p, err := d.ParsePolicy(d.Path(PolicyFile), text)
+		if err != nil && !errors.Is(err, unix.EINVAL) { // the file itself may be right
+			return nil, err
+		}
+		last = &parsedPolicy{text, p, err, time.Now()}
+		d.parsed.Store(last)
 	}
-	p, err := ParsePolicy(d.Path(PolicyFile), text)
-	if err == nil {
-		d.parsed.Store(&parsedPolicy{text, p, time.Now()})
-	}
-	return p, err
+	return last.policy, last.err
 }
 
 // ownersLife is how long the numbers of the users and groups in an unchanged policy are kept.
 const ownersLife = time.Minute
 
-// parsedPolicy spares an agent the parsing of the same file each second.
+// parsedPolicy spares an agent the parsing of the same file each second, and the wait for a
+// directory of users.
 type parsedPolicy struct {
 	text   []byte
 	policy *policy.Policy
+	err    error
 	at     time.Time
 }
 
@@ -108,11 +112,23 @@ func (d *Dir) loadPolicy(stores bool) error {
 		}
 		d.env.Rare.Error("policy", "the policy file is faulty, the last good one stays in force: correct it", "err",
 			fileErr)
-	} else if stores && !d.isGoodPolicy(p) {
-		_ = d.setGoodPolicy(p.Text) // otherwise the next time, or on a mount that can write
+	} else if stores {
+		_ = d.keepPolicy(p) // otherwise the next time, or on a mount that can write
 	}
 	d.policy.Store(p)
 	return nil
+}
+
+// keepPolicy stores p as the last good policy, with the numbers of its names.
+func (d *Dir) keepPolicy(p *policy.Policy) error {
+	isStored := d.isGoodPolicy(p)
+	if isStored && (p == d.Policy() || len(p.Owners()) == 0) {
+		return nil
+	}
+	if err := d.noteOwners(p); err != nil || isStored {
+		return err
+	}
+	return d.setGoodPolicy(p.Text)
 }
 
 // isGoodPolicy reports whether p is stored as the last good policy.
@@ -127,13 +143,17 @@ func (d *Dir) GoodPolicy() (*policy.Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	return parseGoodPolicy(string(text))
+	last, err := d.lastOwners()
+	if err != nil {
+		return nil, err
+	}
+	return parseGoodPolicy(string(text), last)
 }
 
-func parseGoodPolicy(text string) (*policy.Policy, error) {
+func parseGoodPolicy(text string, last policy.OwnerIDs) (*policy.Policy, error) {
 	p, err := policy.Parse([]byte(policy.Redacted(text)))
 	if err == nil {
-		_ = p.LookupOwners() // they were known when it was good
+		_ = p.UseOwners(last) // they were known when it was good
 	}
 	return p, err
 }
@@ -159,7 +179,14 @@ func (d *Dir) ScannedPolicy() (*policy.Policy, error) {
 	if err != nil {
 		return nil, env.Wrap(env.Ignore(err, unix.ENODATA), "read the former policy of %s", d.Path())
 	}
-	p, _ := ParsePolicy("", text) // one of its users may be gone
+	last, err := d.lastOwners()
+	if err != nil {
+		return nil, err
+	}
+	p, err := policy.Parse(text)
+	if err != nil || p.UseOwners(last) != nil { // one of its users may be gone
+		return nil, nil
+	}
 	return p, nil
 }
 
@@ -216,7 +243,7 @@ func (d *Dir) ReplacePolicy(p *policy.Policy) error {
 		func() error { return d.writeFile(d.ino, next, p.Text) },
 		func() error { return env.IgnoreGone(v.Remove(d.ino, PolicyFile)) },
 		func() error { return v.Rename(d.ino, next, d.ino, PolicyFile) },
-		func() error { return d.setGoodPolicy(p.Text) },
+		func() error { return d.keepPolicy(p) },
 	} {
 		if err := step(); err != nil {
 			return env.Wrap(err, "write %s", d.Path(PolicyFile))

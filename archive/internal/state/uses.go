@@ -52,7 +52,7 @@ const addressNote = "address."
 
 // noteAddresses keeps the addresses of the destinations that the text of the next policy lacks.
 func (d *Dir) noteAddresses(old *policy.Policy, text string) error {
-	next, err := parseGoodPolicy(text)
+	next, err := parseGoodPolicy(text, nil)
 	for name, address := range old.Destinations {
 		if err == nil && next.Destinations[name] == "" {
 			err = d.SetNote(addressNote+name, address)

@@ -130,8 +130,9 @@ func (n *WorkerNote) KnowsSources() bool { return n.Level >= 2 }
 // Announces reports whether a worker enters its objects into the register of their destination.
 func (n *WorkerNote) Announces() bool { return n.Level >= 3 }
 
-// KnowsStreams reports whether a worker can read a policy that has the setting streams.
-func (n *WorkerNote) KnowsStreams() bool { return n.Level >= 4 }
+// ReadsAllPolicies reports whether a worker knows the setting streams, and names from a directory
+// of users.
+func (n *WorkerNote) ReadsAllPolicies() bool { return n.Level >= 4 }
 
 // ReclaimDead takes back the jobs of dead workers.
 func (w *Worker) ReclaimDead() error {

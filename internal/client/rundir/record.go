@@ -182,11 +182,16 @@ func (r *Record) LocalPID() int { return r.daemon().LocalPID() }
 // Process returns a handle on the daemon. It fails with ENOENT if the daemon has exited, or is in
 // a PID namespace that is not visible from here.
 func (r *Record) Process() (*Process, error) {
-	p, err := OpenProcess(r.LocalPID())
+	pid := r.LocalPID()
+	p, err := OpenProcess(pid)
 	if err != nil {
 		return nil, syscall.ENOENT
 	}
-	if zombie, _ := p.Wait(0); zombie || !r.daemon().Lives() {
+	// With the option hidepid, /proc has no state of another user's process, so only the handle
+	// tells.
+	state, err := procfs.Process(pid).State()
+	isLaterProcess := err == nil && state.Start != r.Start
+	if hasExited, _ := p.Wait(0); hasExited || isLaterProcess {
 		p.Close()
 		return nil, syscall.ENOENT
 	}

@@ -6,13 +6,13 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
-	"os/user"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"scoutfs/fuseconn"
 	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/host/owners"
 	"scoutfs/monitor"
 )
 
@@ -42,23 +42,22 @@ func TopReader(runDir rundir.Dir, id string, by Grouping) func() (Totals, error)
 			return *totals, nil
 		}
 	}
-	users := userNames{}
 	return func() (Totals, error) {
 		path := filepath.Join(runDir.DebugTree(id), monitor.CallersFile)
 		callers, err := rundir.ReadStatus[[]fuseconn.CallerUsage](path)
 		if err != nil {
 			return nil, err
 		}
-		return sumCallers(*callers, by, users), nil
+		return sumCallers(*callers, by), nil
 	}
 }
 
-func sumCallers(callers []fuseconn.CallerUsage, by Grouping, users userNames) Totals {
+func sumCallers(callers []fuseconn.CallerUsage, by Grouping) Totals {
 	totals := Totals{}
 	for _, c := range callers {
 		name := c.Program
 		if c.UID >= 0 {
-			if name = users.of(c.UID); by == ByProgram {
+			if name = userName(c.UID); by == ByProgram {
 				name += "/" + c.Program
 			}
 		}
@@ -69,18 +68,8 @@ func sumCallers(callers []fuseconn.CallerUsage, by Grouping, users userNames) To
 	return totals
 }
 
-// userNames remembers the names of users, or their numbers if they have no name.
-type userNames map[int64]string
-
-func (names userNames) of(uid int64) string {
-	if names[uid] == "" {
-		names[uid] = fmt.Sprint(uid)
-		if u, err := user.LookupId(names[uid]); err == nil {
-			names[uid] = u.Username
-		}
-	}
-	return names[uid]
-}
+// userName returns the number of a user who has no name.
+func userName(uid int64) string { return cmp.Or(owners.Users.Name(uint32(uid)), fmt.Sprint(uid)) }
 
 // Frames returns a frame at the end of each interval, until read fails.
 func Frames(read func() (Totals, error), interval time.Duration) iter.Seq2[*Frame, error] {

@@ -13,7 +13,7 @@ import (
 	"syscall"
 
 	"scoutfs/internal/base/text"
-	"scoutfs/internal/query"
+	"scoutfs/internal/host/owners"
 )
 
 // field appends a part of the output of -printf.
@@ -148,9 +148,9 @@ func (p *parser) directive(name string) (field, error) {
 	case "%":
 		return literal("%"), nil
 	case "u":
-		return ownerName(query.Users, uidOf), nil
+		return ownerName(owners.Users, uidOf), nil
 	case "g":
-		return ownerName(query.Groups, gidOf), nil
+		return ownerName(owners.Groups, gidOf), nil
 	case "m":
 		return func(b []byte, s *subject) []byte { return strconv.AppendUint(b, uint64(s.Mode&0o7777), 8) }, nil
 	case "M":
@@ -177,7 +177,7 @@ func appendOrDash(b []byte, text string) []byte {
 	return append(b, text...)
 }
 
-func ownerName(list *query.Owners, of func(*subject) uint64) field {
+func ownerName(list *owners.List, of func(*subject) uint64) field {
 	return func(b []byte, s *subject) []byte {
 		if name := list.Name(uint32(of(s))); name != "" {
 			return append(b, name...)

@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive"
 	"scoutfs/internal/base/glob"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/host/owners"
 	"scoutfs/internal/query"
 )
 
@@ -30,9 +31,9 @@ func (p *parser) plain(word string) test {
 			return s.Size == 0 && (s.Type() == syscall.S_IFREG || s.Type() == syscall.S_IFDIR)
 		}
 	case "-nouser":
-		return func(s *subject) bool { return query.Users.Name(s.UID) == "" }
+		return func(s *subject) bool { return owners.Users.Name(s.UID) == "" }
 	case "-nogroup":
-		return func(s *subject) bool { return query.Groups.Name(s.GID) == "" }
+		return func(s *subject) bool { return owners.Groups.Name(s.GID) == "" }
 	case "-offline":
 		return func(s *subject) bool { return s.OfflineBlocks > 0 }
 	case "-daystart":
@@ -95,9 +96,9 @@ func (p *parser) withArgument(word string) maker {
 	case "-perm":
 		return permTest
 	case "-user":
-		return owner(query.Users, uidOf)
+		return owner(owners.Users, uidOf)
 	case "-group":
-		return owner(query.Groups, gidOf)
+		return owner(owners.Groups, gidOf)
 	case "-uid":
 		return numeric(uidOf)
 	case "-gid":
@@ -192,7 +193,7 @@ func typeTest(arg string) (test, error) {
 	return func(s *subject) bool { return types&(1<<(s.Type()>>12)) != 0 }, nil
 }
 
-func owner(list *query.Owners, of func(*subject) uint64) maker {
+func owner(list *owners.List, of func(*subject) uint64) maker {
 	return func(arg string) (test, error) {
 		id, ok := list.ID(arg)
 		if !ok {

@@ -21,6 +21,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/host/owners"
 	"scoutfs/internal/query"
 	"scoutfs/internal/query/export"
 )
@@ -93,8 +94,8 @@ func WritePage(ctx context.Context, w io.Writer, q *query.Query, o Options) erro
 	if err := p.fillTables(); err != nil {
 		return err
 	}
-	p.learnOwners(User, query.Users)
-	p.learnOwners(Group, query.Groups)
+	p.learnOwners(User, owners.Users)
+	p.learnOwners(Group, owners.Groups)
 	top := p.nodes[0]
 	if len(q.Roots) == 1 && len(p.nodes) > 1 {
 		top = p.nodes[1]
@@ -153,7 +154,7 @@ func (p *page) makeNodes() {
 	}
 }
 
-func (p *page) learnOwners(by By, owners *query.Owners) {
+func (p *page) learnOwners(by By, list *owners.List) {
 	var ids []uint32
 	for _, n := range p.nodes {
 		for _, e := range n.tables[by].list {
@@ -162,7 +163,7 @@ func (p *page) learnOwners(by By, owners *query.Owners) {
 	}
 	slices.Sort(ids)
 	for some := range slices.Chunk(slices.Compact(ids), namesAtOnce) {
-		owners.Learn(some)
+		list.Learn(some)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/host/owners"
 	"scoutfs/internal/query"
 )
 
@@ -74,12 +75,12 @@ func (p *printer) addRow(r *row) error {
 }
 
 func (p *printer) printRows() error {
-	if owners := map[By]*query.Owners{User: query.Users, Group: query.Groups}[p.o.By]; owners != nil {
+	if list := map[By]*owners.List{User: owners.Users, Group: owners.Groups}[p.o.By]; list != nil {
 		ids := make([]uint32, len(p.rows))
 		for i, r := range p.rows {
 			ids[i] = uint32(r.id)
 		}
-		owners.Learn(ids)
+		list.Learn(ids)
 	}
 	for _, r := range p.rows {
 		if err := p.row(r); err != nil {

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"scoutfs/internal/query"
+	"scoutfs/internal/host/owners"
 )
 
 // row is the sum of an owner, a class or a state.
@@ -26,9 +26,9 @@ func (r *row) name() string {
 	number := strconv.FormatUint(r.id, 10)
 	switch r.by {
 	case User:
-		return cmp.Or(query.Users.Name(uint32(r.id)), number)
+		return cmp.Or(owners.Users.Name(uint32(r.id)), number)
 	case Group:
-		return cmp.Or(query.Groups.Name(uint32(r.id)), number)
+		return cmp.Or(owners.Groups.Name(uint32(r.id)), number)
 	case Age:
 		return ages[r.id].name
 	case Size:

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package query
+package owners
 
 import (
 	"os"
@@ -15,7 +15,7 @@ func TestLearnRunsGetentOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir)
-	o := &Owners{database: "passwd", byID: func(id string) (string, error) {
+	o := &List{database: "passwd", byID: func(id string) (string, error) {
 		if id == "5" {
 			return "local", nil
 		}

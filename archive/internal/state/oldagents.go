@@ -15,7 +15,15 @@ import (
 // checkAgents fails for a new policy that a running agent cannot read. That agent goes on with the
 // last good policy, so all others must keep it too.
 func (d *Dir) checkAgents(p *policy.Policy) error {
-	if !slices.ContainsFunc(p.Names(), func(name string) bool { return p.Streams(name) != 0 }) {
+	var novelty, instead string
+	switch {
+	case slices.ContainsFunc(p.Names(), func(name string) bool { return p.Streams(name) != 0 }):
+		novelty = "streams in [limits]"
+		instead = "remove the setting"
+	case p.HasRemoteOwners():
+		novelty = "users and groups that the files in /etc lack"
+		instead = "use their numbers"
+	default:
 		return nil
 	}
 	if good, _ := d.env.Volume.GetXattr(d.ino, goodPolicyNote); policy.ForEarlierAgents(p.Text) == string(good) {
@@ -23,9 +31,9 @@ func (d *Dir) checkAgents(p *policy.Policy) error {
 	}
 	alive, _, err := NewQueue(d.env, d).Workers()
 	for _, n := range alive {
-		if n.Role == AgentRole && !n.KnowsStreams() {
-			return fmt.Errorf("%s: the agent on %s is too old for streams in [limits]: upgrade that agent, or "+
-				"remove the setting: %w", d.Path(PolicyFile), n.Host, text.Explained(unix.EINVAL))
+		if n.Role == AgentRole && !n.ReadsAllPolicies() {
+			return fmt.Errorf("%s: the agent on %s is too old for %s: upgrade that agent, or %s: %w",
+				d.Path(PolicyFile), n.Host, novelty, instead, text.Explained(unix.EINVAL))
 		}
 	}
 	return err

@@ -1,21 +1,24 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package query
+// Package owners looks up the names and numbers of users and groups.
+package owners
 
 import (
+	"context"
 	"maps"
 	"os/exec"
 	"os/user"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 )
 
-// Owners is the host's list of users or of groups. Many goroutines may use it at once.
+// List is the host's list of users or of groups. Many goroutines may use it at once.
 //
-// A static program reads only the files in /etc. So Owners asks getent(1) for the others, such as
+// A static program reads only the files in /etc. So List asks getent(1) for the others, such as
 // those in LDAP: otherwise their files would seem to have no owner.
-type Owners struct {
+type List struct {
 	database string
 	byID     func(id string) (name string, _ error)
 	byName   func(name string) (id string, _ error)
@@ -26,12 +29,12 @@ type Owners struct {
 
 // The users and the groups of the host.
 var (
-	Users = &Owners{
+	Users = &List{
 		database: "passwd",
 		byID:     field(user.LookupId, func(u *user.User) string { return u.Username }),
 		byName:   field(user.Lookup, func(u *user.User) string { return u.Uid }),
 	}
-	Groups = &Owners{
+	Groups = &List{
 		database: "group",
 		byID:     field(user.LookupGroupId, func(g *user.Group) string { return g.Name }),
 		byName:   field(user.LookupGroup, func(g *user.Group) string { return g.Gid }),
@@ -51,7 +54,7 @@ func field[T any](lookup func(string) (T, error), of func(T) string) func(string
 const cachedOwners = 1 << 18
 
 // Name returns the name of a number, or "" if the host knows none.
-func (o *Owners) Name(id uint32) string {
+func (o *List) Name(id uint32) string {
 	o.mu.RLock()
 	name, ok := o.names[id]
 	o.mu.RUnlock()
@@ -61,7 +64,7 @@ func (o *Owners) Name(id uint32) string {
 	number := strconv.FormatUint(uint64(id), 10)
 	name, err := o.byID(number)
 	if err != nil {
-		name, _ = o.getent(number)
+		name, _ = o.getent(context.Background(), number)
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -72,8 +75,8 @@ func (o *Owners) Name(id uint32) string {
 	return name
 }
 
-// Learn makes [Owners.Name] fast for some hundred numbers. It runs getent(1) only once for them.
-func (o *Owners) Learn(ids []uint32) {
+// Learn makes [List.Name] fast for some hundred numbers. It runs getent(1) only once for them.
+func (o *List) Learn(ids []uint32) {
 	names, args := make(map[uint32]string), []string{"--", o.database}
 	for _, id := range ids {
 		number := strconv.FormatUint(uint64(id), 10)
@@ -100,17 +103,32 @@ func (o *Owners) Learn(ids []uint32) {
 }
 
 // ID returns the number of a name, and reports whether the host knows it.
-func (o *Owners) ID(name string) (_ uint32, ok bool) {
-	number, err := o.byName(name)
-	if err != nil {
-		_, number = o.getent(name)
+func (o *List) ID(name string) (_ uint32, ok bool) { return o.IDWithin(context.Background(), name) }
+
+// IDWithin is [List.ID] that waits for a directory only until ctx is done.
+func (o *List) IDWithin(ctx context.Context, name string) (_ uint32, ok bool) {
+	if id, ok := o.LocalID(name); ok {
+		return id, true
 	}
+	_, number := o.getent(ctx, name)
+	return parseID(number)
+}
+
+// LocalID is [List.ID] for the files in /etc. It starts no program.
+func (o *List) LocalID(name string) (_ uint32, ok bool) {
+	number, _ := o.byName(name) // it is empty after an error
+	return parseID(number)
+}
+
+func parseID(number string) (_ uint32, ok bool) {
 	id, err := strconv.ParseUint(number, 10, 32)
 	return uint32(id), err == nil
 }
 
-func (o *Owners) getent(key string) (name, id string) {
-	out, err := exec.Command("getent", "--", o.database, key).Output()
+func (o *List) getent(ctx context.Context, key string) (name, id string) {
+	cmd := exec.CommandContext(ctx, "getent", "--", o.database, key)
+	cmd.WaitDelay = time.Second
+	out, err := cmd.Output()
 	if fields := strings.Split(string(out), ":"); err == nil && len(fields) > 2 {
 		return fields[0], fields[2]
 	}
