@@ -22,14 +22,12 @@ import (
 
 const (
 	manyReaders  = 10_000
-	waitersLimit = 100 << 20        // bytes of memory that they may use in a mount's daemon
-	wakeLimit    = 10 * time.Second // 100 ms on a quiet machine
-	wakePause    = 100 * time.Millisecond
-	wakeStep     = 100 // blocks that are staged at once
+	waitersLimit = 100 << 20 // bytes of memory that they may use in a mount's daemon
+	wakeStep     = 100       // blocks that are staged at once
 )
 
 // serveReaders is the role of a process whose threads read one block each of a file. It reports
-// when each read has ended.
+// the block of each read that has ended.
 func serveReaders(in *gob.Decoder, out *gob.Encoder) error {
 	debug.SetMaxThreads(manyReaders + 1000)
 	// Go takes milliseconds to notice that a thread waits in a system call, and looks at so many at
@@ -46,7 +44,6 @@ func serveReaders(in *gob.Decoder, out *gob.Encoder) error {
 	defer f.Close()
 	type result struct {
 		block int
-		at    time.Time
 		err   error
 	}
 	results := make(chan result, manyReaders)
@@ -57,26 +54,26 @@ func serveReaders(in *gob.Decoder, out *gob.Encoder) error {
 			for err == unix.EINTR { // the Go runtime sends signals to its threads
 				n, err = unix.Pread(int(f.Fd()), b, int64(i)*format.SmallSize)
 			}
-			at := time.Now()
 			if err == nil && (n != len(b) || b[0] != byte(i) || b[1] != byte(i>>8)) {
 				err = fmt.Errorf("block %d: %d bytes that begin with %x", i, n, b[:2])
 			}
-			results <- result{i, at, err}
+			results <- result{i, err}
 		}()
 	}
-	ends := make([]int64, manyReaders)
 	for range manyReaders {
 		r := <-results
 		if r.err != nil {
 			return r.err
 		}
-		ends[r.block] = r.at.UnixNano()
+		if err := out.Encode(r.block); err != nil {
+			return err
+		}
 	}
-	return out.Encode(ends)
+	return nil
 }
 
 // TestManyWaiters has 10,000 programs wait for offline data: the memory of the mount's daemon
-// stays small, and each program continues soon after its part is staged.
+// stays small, and each program continues when its part is staged, without the other parts.
 func TestManyWaiters(t *testing.T) {
 	v := newVolume(t).mount()
 	data := make([]byte, manyReaders*format.SmallSize)
@@ -107,25 +104,24 @@ func TestManyWaiters(t *testing.T) {
 	if noError(t, "threads of the daemon", err) && len(threads) >= manyReaders/10 {
 		t.Errorf("they have left %d threads in the daemon", len(threads))
 	}
-	var staged [manyReaders / wakeStep]int64
-	for i := range staged {
-		off := i * wakeStep * format.SmallSize
-		_, err := client.StageFile(v.on("f"), version, uint64(off), data[off:][:wakeStep*format.SmallSize])
-		noError(t, "stage", err)
-		staged[i] = time.Now().UnixNano()
-		time.Sleep(wakePause) // no archive is faster
-	}
-	var ends []int64
-	if !noError(t, "readers", h.out.Decode(&ends)) {
-		return
-	}
-	var worst time.Duration
-	for i, at := range ends {
-		worst = max(worst, time.Duration(at-staged[i/wakeStep]))
-	}
-	t.Logf("they went on %v after their part was staged, at most", worst)
-	if worst > wakeLimit {
-		t.Errorf("that may take %v", wakeLimit)
+	for first := 0; first < manyReaders; first += wakeStep {
+		part := data[first*format.SmallSize:][:wakeStep*format.SmallSize]
+		if _, err := client.StageFile(v.on("f"), version, uint64(first*format.SmallSize), part); err != nil {
+			t.Fatal("stage:", err)
+		}
+		within(t, []*volume{v}, limit, func() {
+			for range wakeStep {
+				var block int
+				if err := h.out.Decode(&block); err != nil || block < first || block >= first+wakeStep {
+					t.Errorf("after the stage from block %d on, the read of %d has ended: %v; the readers say: %s",
+						first, block, err, h.errs.String())
+					return
+				}
+			}
+		})
+		if t.Failed() {
+			return
+		}
 	}
 	v.umount()
 	v.check()
