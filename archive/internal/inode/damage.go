@@ -120,7 +120,14 @@ func (t *Table) MarkDiffers(f *File, differs bool) error {
 	if !differs {
 		return t.swapDamage(f, format.Damage{})
 	}
-	return t.swapDamage(f, format.Damage{Version: f.DataVersion})
+	err := t.swapDamage(f, format.Damage{Version: f.DataVersion})
+	if err == unix.ESTALE { // another task may have found the same damage
+		if now, _ := t.Nameless(f.Ino); now != nil && now.Differs() && now.DataVersion == f.DataVersion {
+			f.takeMark(format.DamageName, now.damageText)
+			return nil
+		}
+	}
+	return err
 }
 
 // swapDamage fails with ESTALE if the mark is not that of f any more.

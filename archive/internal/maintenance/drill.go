@@ -309,7 +309,9 @@ func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, dir st
 	}
 	err = m.compareOnline(ctx, f, func(int) error { return nil })
 	if errors.Is(err, unix.EIO) {
-		return env.First(m.markDiffers(f, true), inode.ErrDiffers)
+		if err = m.markDiffers(f, true); err == nil {
+			return inode.ErrDiffers
+		}
 	}
 	return env.Ignore(err, unix.ESTALE)
 }
