@@ -3,6 +3,7 @@
 package state
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -22,8 +23,8 @@ const witnessLine = "If this file loses its text, the archiver takes the data de
 var ErrDataLost = fmt.Errorf("the data device was replaced or erased, so nothing is copied until an agent or "+
 	"'scoutfs archive scrub MOUNT' has marked the online files: %w", unix.EIO)
 
-// CheckWitness fails with [ErrDataLost] if not one line of the witness is left. A witness that is
-// missing or unreadable shows nothing.
+// CheckWitness fails with [ErrDataLost] if not one line of the witness is left. A missing witness
+// shows nothing, and neither does one that the device cannot read.
 func (d *Dir) CheckWitness() error {
 	v := d.env.Volume
 	st, err := v.Lookup(d.ino, WitnessFile)
@@ -32,8 +33,13 @@ func (d *Dir) CheckWitness() error {
 	}
 	buf := make([]byte, layout.BlockSize)
 	n, err := v.ReadOnline(st.Ino, 0, 0, buf)
+	if errors.Is(err, unix.EIO) {
+		d.env.Rare.Warn("witness", "the archiver cannot tell whether the data device was erased: check the device, "+
+			"and remove this file to get a new one", "path", d.Path(WitnessFile), "err", err)
+		return nil
+	}
 	if err != nil {
-		return env.Wrap(env.Ignore(env.IgnoreGone(err), unix.EIO), "read %s", d.Path(WitnessFile))
+		return env.Wrap(env.IgnoreGone(err), "read %s", d.Path(WitnessFile))
 	}
 	if n < len(witnessLine) || strings.Contains(string(buf[:n]), witnessLine) {
 		return nil
