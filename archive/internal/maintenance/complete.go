@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
@@ -74,15 +75,16 @@ func LacksDump(dir *state.Dir, name string) (bool, error) {
 }
 
 // dumpBytes returns the size of the parts of a dump that a store has.
-func dumpBytes(ctx context.Context, s destination.Store, id string) (n int64, _ error) {
-	for _, suffix := range []string{catalog.EntriesSuffix, catalog.SummarySuffix} {
-		o, err := s.Stat(ctx, destination.DumpsPrefix+id+suffix)
-		if env.Ignore(err, unix.ENOENT) != nil {
-			return 0, err
-		}
-		n += o.Size
-	}
-	return n, nil
+func dumpBytes(ctx context.Context, s destination.Store, id string) (int64, error) {
+	var entries, summary objects.Info
+	err := s.Both(func() (err error) {
+		entries, err = s.Stat(ctx, destination.DumpsPrefix+id+catalog.EntriesSuffix)
+		return env.Ignore(err, unix.ENOENT)
+	}, func() (err error) {
+		summary, err = s.Stat(ctx, destination.SummaryKey(id))
+		return env.Ignore(err, unix.ENOENT)
+	})
+	return entries.Size + summary.Size, err
 }
 
 // writeReceipt notes a dump that a destination has stored, unless a restore would prefer another.
@@ -208,6 +210,9 @@ func (m *Tasks) replaceDamaged(ctx context.Context, r *env.Report) error {
 }
 
 func (m *Tasks) isComplete(ctx context.Context, name string, projects []quota.Saved) (bool, error) {
+	if d, err := readReceipt(m.dir, name); d == nil { // the first dump makes the same audit
+		return false, err
+	}
 	space := spill.New(m.env.Spill).OrMemory()
 	defer space.Close()
 	s, _, err := m.ownAudited(ctx, name, space)
