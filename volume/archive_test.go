@@ -51,6 +51,25 @@ func (m *mount) create(t testing.TB, name string, data []byte) volume.Attr {
 	return a
 }
 
+// A step of a stage takes 4 MiB, but no more extents than a step of a write.
+func TestStepsOfAStage(t *testing.T) {
+	const blocks = 2048
+	for _, c := range []struct{ run, stride, steps uint64 }{{blocks, blocks, 2}, {1, 2, 8}} {
+		m := one(t)
+		v, data := m.v(), random(testenv.Rand(t), blocks*blockSize)
+		a := m.create(t, "f", data)
+		for b := uint64(0); b < blocks; b += c.stride {
+			ok(t, v.Release(root, a.Ino, b*blockSize, c.run*blockSize, a.DataVersion))
+		}
+		before := must[volume.Attr](t)(v.Getattr(root, a.Ino)).Version
+		must[int](t)(v.Stage(root, a.Ino, a.DataVersion, 0, len(data), from(data)))
+		if steps := must[volume.Attr](t)(v.Getattr(root, a.Ino)).Version - before; steps != c.steps {
+			t.Errorf("%+v: %d steps", c, steps)
+		}
+		m.holds(t, "after the stage", a.Ino, data)
+	}
+}
+
 func TestReleaseAndStage(t *testing.T) {
 	m := one(t)
 	v := m.v()

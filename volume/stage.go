@@ -32,7 +32,7 @@ func (v *Volume) Stage(c *Caller, ino format.Ino, version, off uint64, n int, re
 	}
 	killed := killableContext{c: c} // any other signal must not make the count short: callers take that for an error
 	defer killed.end()
-	buf := block.AlignedBuf(min(n+format.SmallSize-1, maxStep<<format.SmallShift) &^ (format.SmallSize - 1))
+	buf := block.AlignedBuf(min(n+format.SmallSize-1, stageBytes) &^ (format.SmallSize - 1))
 	defer block.FreeBuf(buf)
 	for st.off < st.end {
 		st.data = buf[:min(st.end-st.off, uint64(len(buf)))]
@@ -52,6 +52,10 @@ func (v *Volume) Stage(c *Caller, ino format.Ino, version, off uint64, n int, re
 	}
 	return int(st.off - off), nil
 }
+
+// stageBytes is how much a stage takes at once. Each step waits for the reads of the file that are
+// at the device, so small steps would starve beside a reader.
+const stageBytes = 4 * maxStep << format.SmallShift
 
 // staging is a stage and how far it got.
 type staging struct {

@@ -113,6 +113,9 @@ func (o *op) changeSums(s *inodeEdit, x *xattrChange) error {
 	if format.Sums(x.val).Version() == 0 || len(x.name) > len(format.SumsPrefix)+20 {
 		return syscall.EINVAL
 	}
+	if o.hasSums(s, x.name, x.val) {
+		return nil
+	}
 	for {
 		err := o.changeFull(nil, txn.Allocating, func() error { return o.addSums(s, x.name, x.val) })
 		if err != errAgain {
@@ -122,6 +125,31 @@ func (o *op) changeSums(s *inodeEdit, x *xattrChange) error {
 			return err
 		}
 	}
+}
+
+// hasSums reports whether a table has some checksums already, as in most recalls. Unlike a change,
+// it does not wait for the reads of the file. It leaves all errors to [op.addSums].
+func (o *op) hasSums(s *inodeEdit, name string, wanted format.Sums) bool {
+	if o.v.versions.withoutSums.has(s.ino) {
+		return false
+	}
+	stripe := &o.v.stripes[stripeOf(s.ino)]
+	stripe.RLock()
+	defer stripe.RUnlock()
+	var in format.Inode
+	if o.readInode(s.lk, s.ino, &in) != nil || checkArchived(&in, wanted.Version()) != nil {
+		return false
+	}
+	table, err := o.findSums(s.lk, s.ino, name)
+	if err != nil || table.Version() != wanted.Version() {
+		return false
+	}
+	for off := uint64(0); off < format.TableChunks*format.ChunkSize; off += format.ChunkSize {
+		if sum := wanted.At(off); sum != 0 && sum != table.At(off) {
+			return false
+		}
+	}
+	return true
 }
 
 // addSums adds checksums to a table, since the pieces of a recall arrive in any order. It returns

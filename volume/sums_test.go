@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -17,6 +18,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
@@ -97,6 +99,25 @@ func TestCheckedReads(t *testing.T) {
 			f.w.data.Corrupt(f.placeOf(rot), 1)
 			f.m.holds(t, "without the rot", f.ino, data)
 		}
+	})
+}
+
+// A recall gives a file the checksums that it has already, while an application reads it.
+func TestKnownChecksumsWaitForNoRead(t *testing.T) {
+	withCheckedFile(t, func(t *testing.T, f *versionFile, data []byte) {
+		version := must[volume.Attr](t)(f.m.v().GetVersion(root, f.ino)).DataVersion
+		known := format.NewSums(version).With(chunk, format.ChunkSum(0, data[chunk:2*chunk]))
+		f.w.data.SetFault(func(simdisk.FaultOp) error { time.Sleep(time.Second); return nil })
+		var reading sync.WaitGroup
+		reading.Go(func() { must[[]byte](t)(f.readAt(0, blockSize)) })
+		synctest.Wait()
+		began := time.Now()
+		ok(t, f.m.v().SetHiddenXattr(root, f.ino, format.FirstSums, known, 0))
+		if time.Since(began) > 0 {
+			t.Error("they have waited for the read")
+		}
+		reading.Wait()
+		f.w.data.SetFault(nil)
 	})
 }
 

@@ -296,7 +296,11 @@ func (o *op) mapBlocks(s *inodeEdit, p *piece) error {
 		p.cut(w.to)
 	}
 	online := s.in.OnlineBlocks
-	for b := p.first; b <= p.last; {
+	for b, runs := p.first, 0; b <= p.last; runs++ {
+		if runs == maxStep { // a stage has more blocks than a write, but must not make more extents
+			p.cut(b)
+			break
+		}
 		n, fresh, err := o.mapRun(s, p, pol, b, online)
 		if err != nil {
 			// If space runs out after the first block, the step writes the blocks that it has.
