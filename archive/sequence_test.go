@@ -5,11 +5,13 @@ package archive
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/traits"
+	"scoutfs/internal/test/testvolume"
 )
 
 const sequenceSize = 4 * piece
@@ -69,7 +71,6 @@ func TestSequenceFindsFilesOnTheirWay(t *testing.T) {
 }
 
 func TestLimitsOfSequences(t *testing.T) {
-	tape := simtest.Condition{Traits: traits.Traits{IsSerial: true, Drives: 1}}
 	for name, c := range map[string]struct {
 		use    func(w *world, names []string)
 		online int
@@ -103,14 +104,88 @@ func TestLimitsOfSequences(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSequenceOnTapeEndsWithItsObject(t *testing.T) {
 	withBucket(t, func(t *testing.T, w *world) {
-		w.store1.Set(tape)
-		names := w.releasedSequence(4)
+		w.store1.Set(simtest.Condition{Traits: traits.Traits{IsSerial: true, Drives: 1}})
+		var names []string
+		for i := range 12 {
+			names = append(names, fmt.Sprint("d/f", i))
+			w.Write(names[i], contents(names[i], sequenceSize))
+			if len(names)%4 == 0 { // a limit on files would count the archiver's own files too
+				w.run(runNow)
+			}
+		}
+		w.run(release("."))
 		w.startAgent()
 		w.readThrough(names[4:6]...)
 		time.Sleep(20 * time.Second)
 		if n := w.online(names); n != 4 {
 			t.Errorf("tape: %d files are online, want the 4 of one object", n)
+		}
+	})
+}
+
+// A reader that stops has not caused much more than it has read, and one that goes on waits seldom.
+func TestSequencesGrow(t *testing.T) {
+	const size = 8 << 20
+	simulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *world) {
+		oneCopy(w)
+		var names []string
+		for i := range 13 {
+			names = append(names, fmt.Sprintf("d/f%02d", i))
+			w.Write(names[i], make([]byte, size))
+		}
+		w.run(runNow, release("."))
+		w.store1.Set(simtest.Condition{Bandwidth: size, Traits: bucket.Traits})
+		w.startAgent()
+		for _, c := range []struct{ first, end, online int }{{0, 2, 4}, {2, 4, 4}, {4, 5, 11}} {
+			for _, name := range names[c.first:c.end] {
+				w.ReadAt(name, 0, 100)
+				w.ReadAt(name, size-100, 100)
+			}
+			time.Sleep(10 * time.Second)
+			if n := w.online(names); n != c.online {
+				t.Errorf("%d files are online after %d were read, want %d", n, c.end, c.online)
+			}
+		}
+	})
+}
+
+// Each of four sequences would fit below the low watermark, but not all of them together.
+func TestSequencesShareTheRoom(t *testing.T) {
+	const dirs, asked, fitting = 4, 2, 20
+	simulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *world) {
+		w.site.PieceSize = 64 << 10
+		w.Mount.Tunables.DataPreallocBlocks.Store(1)
+		var names []string
+		for i := range dirs * 10 {
+			names = append(names, fmt.Sprintf("d%d/f%d", i/10, i%10))
+			w.Write(names[i], contents(names[i], 256<<10))
+			if len(names)%10 == 0 { // files of one object would be recalled in turns
+				w.run(runNow)
+			}
+		}
+		w.run(release("."))
+		w.EditPolicy("low = 80", "low = 0.5")
+		w.store1.Set(simtest.Condition{Bandwidth: 16 << 10, Traits: traits.Traits{HasRanges: true}})
+		w.startAgent()
+		var readers sync.WaitGroup
+		for dir := range dirs {
+			readers.Go(func() {
+				for _, name := range names[dir*10:][:asked] {
+					for off := int64(0); off < 256<<10; off += 64 << 10 {
+						w.ReadAt(name, off, 64<<10)
+					}
+				}
+			})
+		}
+		readers.Wait()
+		time.Sleep(time.Minute)
+		// The file that a reader waits for may pass the watermark.
+		if n := w.online(names); n <= dirs*asked || n > fitting+dirs {
+			t.Errorf("%d files are online, and %d fit", n, fitting)
 		}
 	})
 }

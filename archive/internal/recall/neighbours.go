@@ -65,6 +65,7 @@ type missed struct {
 type miss struct {
 	ino, dir format.Ino // dir is 0 for a file without a name
 	offset   int64      // the place of the file's data in the object
+	size     int64      // the bytes in the file
 	at       time.Time
 }
 

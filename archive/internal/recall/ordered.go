@@ -123,7 +123,7 @@ func (j *job) doOrdered(ctx context.Context, files []*inode.File) error {
 	if len(fitting) == 0 {
 		return nil
 	}
-	release, ok := j.room.reserve(policy.Release.High, bytes)
+	release, ok := j.room.reserve(policy.Release.High, bytes, true)
 	if !ok { // other jobs have the space, and may find that their objects are still cold
 		spec := j.JobSpec
 		spec.Due = j.env.Now().Add(restDelay)

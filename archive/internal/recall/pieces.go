@@ -127,8 +127,10 @@ func (p *pieceRecall) follow(s *stretch, i int) {
 		s.window = max(p.behind(i), 1)
 	case i != s.next:
 		s.window = 1
-	case i < s.end:
+	case i < s.end && !p.from.ReadsAhead():
 		return
+	case i < s.end: // ranges can be added to the open ones, so they need not run out
+		s.window = min(s.window+1, maxWindow)
 	default:
 		s.window = min(2*s.window, maxWindow)
 	}

@@ -47,7 +47,7 @@ func (j *job) recallRest(ctx context.Context, f *inode.File) {
 		return
 	}
 	low := j.dir.Policy().Release.Low
-	release, ok := j.room.reserve(low, spaceFor(f, copies[0]))
+	release, ok := j.room.reserve(low, spaceFor(f, copies[0]), true)
 	if !ok {
 		return
 	}

@@ -25,8 +25,12 @@ import (
 // That is a guess, as neighbours are: it stays below the low watermark, releases no file, asks for
 // no cold object, and ends at its first failure. An application that only looks at the start of
 // each file never begins a sequence.
+//
+// A sequence recalls as many bytes as the two files have with which it begins. An application that
+// reads beyond its end begins the next one, which goes twice as far, up to aheadBytes.
 
 const (
+	minAhead    = 16 << 20 // the least bytes that a sequence recalls, if it has the files
 	maxFollower = 64 << 20 // a larger file ends a sequence; its own pieces are read ahead instead
 	maxSkipped  = 1024     // files that need no recall between two files of a sequence
 )
@@ -47,7 +51,7 @@ func (s *sequences) readOn(f *inode.File) {
 	if s.last == nil || len(s.last) >= maxMissed {
 		s.last = make(map[format.Ino]miss)
 	}
-	s.last[f.Links[0].Dir] = miss{ino: f.Ino, dir: f.Links[0].Dir, at: time.Now()}
+	s.last[f.Links[0].Dir] = miss{ino: f.Ino, dir: f.Links[0].Dir, size: f.Size, at: time.Now()}
 }
 
 // takeBefore returns the other file of f's directory in which an application has just read on.
@@ -69,6 +73,7 @@ type sequence struct {
 	user  uint32
 	first destination.Place // the object of that file
 	next  []format.Ino
+	ahead int64 // the bytes to recall
 }
 
 // sequenceOf returns nil unless the wait for f continues a sequence. Programs take the files of a
@@ -97,26 +102,35 @@ func (r *Recaller) sequenceOf(user uint32, at destination.Place, f *inode.File) 
 			inos[i] = e.Ino
 		}
 		from, to := slices.Index(inos, before.ino), slices.Index(inos, f.Ino)
-		if from >= 0 && from < to && r.needNoRecall(inos[from+1:to]) {
-			return &sequence{Recaller: r, user: user, first: at, next: inos[to+1:]}
+		if from < 0 || from >= to {
+			continue
+		}
+		if between, ok := r.sizeOfPresent(inos[from+1 : to]); ok {
+			r.sequences.readOn(f) // it is recalled whole, so the application need not wait in it again
+			ahead := env.SumOf(env.SumOf(before.size, f.Size), 2*between)
+			return &sequence{Recaller: r, user: user, first: at, next: inos[to+1:],
+				ahead: min(max(ahead, minAhead), aheadBytes)}
 		}
 	}
 	return nil
 }
 
-// needNoRecall reports whether all of a few files are online, or on their way.
-func (r *Recaller) needNoRecall(inos []format.Ino) bool {
+// sizeOfPresent returns the bytes in a few files, if all of them are online or on their way.
+func (r *Recaller) sizeOfPresent(inos []format.Ino) (_ int64, ok bool) {
 	if len(inos) > maxSkipped {
-		return false
+		return 0, false
 	}
 	var isMissing atomic.Bool
+	var bytes atomic.Int64
 	env.Together(r.env.Volume, inos, func(v env.Volume, _ int, ino format.Ino) {
 		_, isActive := r.active.Load(ino)
-		if a, err := v.Peek(ino); err == nil && a.Offline > 0 && !isActive {
+		a, err := v.Peek(ino)
+		if err == nil && a.Offline > 0 && !isActive {
 			isMissing.Store(true)
 		}
+		bytes.Add(min(a.Size, maxFollower))
 	})
-	return !isMissing.Load()
+	return bytes.Load(), !isMissing.Load()
 }
 
 // recall recalls the next files in their order. firstDone is closed when the file that the
@@ -133,7 +147,7 @@ func (s *sequence) recall(ctx context.Context, firstDone <-chan struct{}) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	var hasFailed atomic.Bool
-	left, skipped := min(aheadBytes, s.room.left(s.dir.Policy().Release.Low)), 0
+	left, skipped := s.ahead, 0
 	for f, err := range s.inodes.Each(s.next, inode.Brief) {
 		if err != nil || f.Offline == 0 {
 			if skipped++; skipped > maxSkipped {
@@ -143,7 +157,7 @@ func (s *sequence) recall(ctx context.Context, firstDone <-chan struct{}) {
 		}
 		at := BestPlace(s.inodes, f)
 		isNear := at == s.first || !isSerial && at.Destination == s.first.Destination
-		if !isNear || f.Offline > min(maxFollower, left) {
+		if !isNear || f.Offline > maxFollower || left <= 0 {
 			return
 		}
 		left -= int64(client.WholeBlocks(f.Offline))
@@ -160,7 +174,7 @@ func (s *sequence) recall(ctx context.Context, firstDone <-chan struct{}) {
 	}
 }
 
-// recallOne reports false after a failure. While the file counts as active, an application that
+// recallOne reports false after a failure, and if the file does not fit. While the file counts as active, an application that
 // arrives starts no second recall. So this one has the rank of the application's own.
 func (s *sequence) recallOne(ctx context.Context, f *inode.File) (ok bool) {
 	defer s.slotsOf(s.first.Destination).Acquire(s.user)()
@@ -175,6 +189,11 @@ func (s *sequence) recallOne(ctx context.Context, f *inode.File) (ok bool) {
 	if now, err := s.env.Volume.Peek(f.Ino); err != nil || now.Offline != f.Offline {
 		return true // it has changed or arrived since it was examined
 	}
+	release, ok := s.room.reserve(s.dir.Policy().Release.Low, int64(client.WholeBlocks(f.Offline)), false)
+	if !ok {
+		return false
+	}
+	defer release()
 	o := options{pace: func(int) error { return nil }, purpose: unasked, isUrgent: true}
 	s.recallAll(ctx, []*inode.File{f}, o, func(rc *recall) { ok = rc.outcome == staged })
 	return ok
