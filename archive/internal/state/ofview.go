@@ -4,6 +4,7 @@ package state
 
 import (
 	"encoding/json"
+
 	"scoutfs/archive/container"
 	"scoutfs/archive/policy"
 	"scoutfs/format"
