@@ -11,9 +11,9 @@ import (
 )
 
 // readAhead is the size of the kernel's window. A stream has up to two windows in flight, which
-// hides the latency of a disk array. A larger one would cost too much for each page fault of a
-// mapping, since the kernel reads a whole window around that.
-const readAhead = 4 * MaxWrite
+// hides the latency of a disk array. The price is that the kernel reads a whole window around a
+// page fault of a mapping.
+const readAhead = 8 * MaxWrite
 
 // setReadAhead replaces FUSE's default of 128 KiB. The file system is not asked anything, so this
 // may run before requests are served, but not before INIT, whose reply sets the default.

@@ -27,7 +27,7 @@ func testReadAhead(t *testing.T, over fuseconn.Transport) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := strings.TrimSpace(string(b)), fmt.Sprint(4*fuseconn.MaxWrite>>10); got != want {
+	if got, want := strings.TrimSpace(string(b)), fmt.Sprint(8*fuseconn.MaxWrite>>10); got != want {
 		t.Errorf("readahead is %s KiB, want %s", got, want)
 	}
 	if err := c.Unmount(false, false); err != nil {
