@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"syscall"
+	"time"
 
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/systemd"
@@ -18,6 +19,9 @@ import (
 // dead mount from a live one, so the unit scoutfs-alive@.service runs a process that exits with the
 // daemon. systemd then stops the services that are bound to that unit, and each new daemon starts
 // the unit again. This works in the same way for mounts from fstab, by a service and by hand.
+
+// alivePoll is how often the process looks for a daemon that has stopped serving without an exit.
+const alivePoll = 2 * time.Second
 
 // WhileAlive returns when the daemon that serves dir no longer does so. It fails if there is none.
 // It makes no call to the mount, which may hang, and does not keep the mount busy.
@@ -36,7 +40,7 @@ func WhileAlive(run rundir.Dir, dir string) error {
 	systemd.Notify("READY=1")
 	systemd.Notify(fmt.Sprintf("STATUS=process %d serves the mount", r.PID))
 	for serves(r) {
-		if exited, err := proc.Wait(stuckPoll); exited || err != nil {
+		if exited, err := proc.Wait(alivePoll); exited || err != nil {
 			return err
 		}
 	}

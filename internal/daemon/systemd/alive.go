@@ -13,7 +13,7 @@ func AliveUnit(dir string) string {
 // restarts their unit, because a mere start would cancel the stop of a service that still waits
 // for its turn, and would leave that service on the dead mount.
 func RestartFollowers(dir string) error {
-	m, err := openManager(systemdWait)
+	m, err := openManager(followUpWait)
 	if err != nil {
 		return err
 	}

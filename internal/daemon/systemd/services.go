@@ -31,7 +31,7 @@ func StartSupervisor(dir string, args []string, restartDelay time.Duration) erro
 	if err != nil {
 		return err
 	}
-	m, err := openManager(systemdWait)
+	m, err := openManager(followUpWait)
 	if err != nil {
 		return err
 	}

@@ -35,6 +35,10 @@ const (
 	systemdManager = systemdName + ".Manager"
 	systemdWait    = 5 * time.Second // the time limit for each answer
 	scopeStopTime  = 2 * time.Minute // longer than other units take by default
+
+	// followUpWait limits the calls without which a mount is not restarted or not exported. After a
+	// crash, systemd on a busy host has much else to do.
+	followUpWait = 2 * time.Minute
 )
 
 // storageUnits are the units that a mount's devices and its connection to the leader may need.
