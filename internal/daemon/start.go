@@ -193,6 +193,9 @@ func (d *Daemon) publish() {
 		d.startUnits()
 	}
 	d.noteSyncs()
+	if d.m.FileLocks() != nil {
+		go d.expireNFSClients()
+	}
 	d.checks = &online.Periodic{
 		Checks: d.m.Checks(), Meta: d.opts.MetadevPath, Data: d.args.Data, Log: d.log, Work: online.Spawn,
 	}
