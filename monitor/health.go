@@ -129,6 +129,7 @@ var Checks = []Check{
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
 	{"file_locks_local", Warning, "file locks do not hold between all mounts", fileLocksLocal},
+	{"nfs_unsafe", Warning, "an export of NFS has settings that can lose data or hide changes", nfsUnsafe},
 	{"smb_unsafe", Warning, "a share of Samba has settings that can lose data or hide changes", smbUnsafe},
 	{"sync_not_durable", Warning, "the call that the mount option durable names does not commit", syncNotDurable},
 	{"check_overdue", Warning, "no check of the volume has finished for two of its intervals", checkOverdue},

@@ -25,6 +25,7 @@ type Host struct {
 	StartsFenceDaemon bool   // the unit of the fence daemon is enabled
 
 	Switches []proof.Switch // what the fence daemon has found out about the power switches
+	NFS      NFS
 	SMB      SMB
 }
 

@@ -144,6 +144,7 @@ func TestCodes(t *testing.T) {
 		{"slot_unusable", func(_ *Facts, v v) { v.Cluster.SlotError = "taken" }},
 		{"boot_at_risk", onHost(Host{MountsAtBoot: true, MissingDevice: "/dev/a"})},
 		{"boot_at_risk", onHost(Host{MountsAtBoot: true, HasSystemd: true})},
+		{"nfs_unsafe", onHost(Host{NFS: NFS{Exports: []NFSExport{{Path: "/a", Writable: true, Async: true}}}})},
 		{"smb_unsafe", onHost(Host{SMB: SMB{Shares: []SMBShare{{Name: "a", Clustered: true}}}})},
 		{"", onHost(Host{MountsAtBoot: true, HasSystemd: true, StartsFenceDaemon: true})},
 		{"switch_failing", withSwitch("192.0.2.2", proof.SwitchFailing, 0)},

@@ -103,7 +103,9 @@ func (p *bootPlan) hostOf(dir string) *monitor.Host {
 	}
 	records := rundir.Dir(p.runDir).Records()
 	if i := slices.IndexFunc(records, func(r *rundir.Record) bool { return r.Dir == dir && r.Lives() }); i >= 0 {
-		h.SMB = readSMB("", rundir.MountTable(procfs.Current), records[i])
+		table := rundir.MountTable(procfs.Current)
+		h.NFS = readNFS("", table, records[i])
+		h.SMB = readSMB("", table, records[i])
 	}
 	for _, m := range p.volumes {
 		if m.dir != dir {

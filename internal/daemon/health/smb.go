@@ -42,7 +42,7 @@ func readSMB(root string, table []procfs.Mount, r *rundir.Record) (smb monitor.S
 	if !r.Options.Export {
 		lacking = append(lacking, "export")
 	}
-	if !slices.Contains(strings.Split(mountHaving(table, r.Dir).SuperOptions, ","), "dirsync") {
+	if !slices.Contains(strings.Split(mountOf(table, r.Dir).SuperOptions, ","), "dirsync") {
 		lacking = append(lacking, "dirsync")
 	}
 	smb.LacksOptions = strings.Join(lacking, ",")
@@ -68,7 +68,7 @@ func reaches(table []procfs.Mount, dir, dev string) bool {
 		return false
 	}
 	dir = followLocalLinks(table, dir)
-	return mountHaving(table, dir).Dev == dev || slices.ContainsFunc(table, func(m procfs.Mount) bool {
+	return mountOf(table, dir).Dev == dev || slices.ContainsFunc(table, func(m procfs.Mount) bool {
 		return m.Dev == dev && rundir.IsBelow(m.Point, []string{dir})
 	})
 }
@@ -79,7 +79,7 @@ func followLocalLinks(table []procfs.Mount, path string) string {
 	done, names := "/", strings.Split(path, "/")
 	for links := 0; len(names) > 0 && links < maxLinks; {
 		next := filepath.Join(done, names[0])
-		m := mountHaving(table, next)
+		m := mountOf(table, next)
 		isOnDisk := strings.HasPrefix(m.Source, "/dev/") && !strings.HasPrefix(m.Type, "fuse")
 		if m.Point != "/" && !isOnDisk {
 			break
@@ -97,14 +97,4 @@ func followLocalLinks(table []procfs.Mount, path string) string {
 		}
 	}
 	return filepath.Join(done, filepath.Join(names...))
-}
-
-// mountHaving returns the mount that has a path without symbolic links.
-func mountHaving(table []procfs.Mount, path string) (found procfs.Mount) {
-	for _, m := range table {
-		if len(m.Point) >= len(found.Point) && rundir.IsBelow(path, []string{m.Point}) {
-			found = m
-		}
-	}
-	return found
 }

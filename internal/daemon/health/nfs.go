@@ -1,0 +1,51 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"os"
+	"strings"
+
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/host/nfsd"
+	"scoutfs/internal/host/procfs"
+	"scoutfs/monitor"
+)
+
+// firstPIDNamespace has the threads of the kernel. Linux gives it this number on every host.
+const firstPIDNamespace = "pid:[4026531836]"
+
+// readNFS returns how this host exports the mount of a record. root is empty except in tests. It
+// accesses no volume.
+func readNFS(root string, table []procfs.Mount, r *rundir.Record) (n monitor.NFS) {
+	list := nfsd.ExportTable
+	if rundir.IsVolumeType(mountOf(table, list).Type) { // a cluster manager has moved it there
+		list = nfsd.UsedExports
+	}
+	exports, _ := nfsd.ReadExports(root + list) // most hosts have no server
+	for _, e := range exports {
+		m := mountOf(table, e.Path)
+		if r.Dev == "" || m.Dev != r.Dev {
+			continue
+		}
+		lacksGuard := list == nfsd.ExportTable && !e.Has("mountpoint")
+		n.Exports = append(n.Exports, monitor.NFSExport{
+			Path: e.Path, Writable: e.Has("rw"), Async: e.Has("async"), Unguarded: lacksGuard && e.Path == m.Point,
+		})
+	}
+	leases, _ := os.ReadFile(root + nfsd.LeasesSwitch) // a kernel without leases lacks the file
+	n.Delegates = len(leases) > 0 && strings.TrimSpace(string(leases)) != "0"
+	n.NoSync = r.Options.NoNFSSync
+	n.Unseen = r.PIDNS != "" && r.PIDNS != firstPIDNamespace && !r.Options.Export
+	return n
+}
+
+// mountOf returns the mount that has a path without symbolic links.
+func mountOf(table []procfs.Mount, path string) (found procfs.Mount) {
+	for _, m := range table {
+		if len(m.Point) >= len(found.Point) && rundir.IsBelow(path, []string{m.Point}) {
+			found = m
+		}
+	}
+	return found
+}
