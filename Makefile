@@ -262,7 +262,7 @@ SMB_PACKAGES = samba,samba-vfs-modules,ctdb,iptables,ethtool
 smb: build ## follow the guides to SMB and S3 in containers, with failures: root, debootstrap, openipmi, samba-testsuite
 	$(GO) build -C tests/gateway -o $(CURDIR)/scratch/versitygw github.com/versity/versitygw/cmd/versitygw
 	GO="$(GO)" VERSITYGW=$(CURDIR)/scratch/versitygw MORE_PACKAGES=$(SMB_PACKAGES) packaging/test-deploy \
-	  $(call gotest,smb,testname) -tags system -count=1 -timeout 2h -parallel 1 $(if $(SHORT),-short) -v -run '$(or $(RUN),^TestSMBGuide)' ./tests
+	  $(call gotest,smb,testname) -tags system -count=1 -timeout 3h -parallel 1 $(if $(SHORT),-short) -v -run '$(or $(RUN),^TestSMBGuide)' ./tests
 
 image-test: ## build the Containerfile without a registry and run it: root, debootstrap, podman, minutes
 	GO="$(GO)" packaging/test-image

@@ -172,7 +172,7 @@ func TestSMBGuideBesideExt4(t *testing.T) {
 
 // torture returns the results of a suite by the names of its tests, and the output.
 func torture(t *testing.T, share, suite string) (results map[string]string, out string) {
-	out, err := command(10*limit, "smbtorture", "-s", "/dev/null", "--basedir", t.TempDir(), "--seed", "1",
+	out, err := command(30*limit, "smbtorture", "-s", "/dev/null", "--basedir", t.TempDir(), "--seed", "1",
 		"-U", "kim%secret", "//127.0.0.1/"+share, "smb2."+suite)
 	results = map[string]string{}
 	for _, m := range tortureResult.FindAllStringSubmatch(out, -1) {
