@@ -133,7 +133,7 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.LockIdleCount },
 	},
 	{
-		name: "lock_revoke_timeout_ms", help: "until a mount with hanging devices is fenced for its locks",
+		name: "lock_revoke_timeout_ms", help: "until a mount whose devices hang is fenced if others wait",
 		kind: number{20000, 3600000}, def: 25000, file: liveFile,
 		field: func(o *MountOptions) any { return &o.LockRevokeMS },
 	},

@@ -8,6 +8,7 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"scoutfs/format"
 	"scoutfs/internal/base/stats"
@@ -32,7 +33,7 @@ type serverRunner struct {
 	refusal    atomic.Pointer[error]              // see failOpen
 	cancelOpen atomic.Pointer[context.CancelFunc] // ends the opening of the mount; nil once it is open
 
-	resigned [format.QuorumSlots]atomic.Uint64 // the last term whose leadership each slot has given up
+	resigned [format.QuorumSlots]atomic.Pointer[resignation] // the last one of each slot
 
 	elects *format.Super               // has the slots that the agent uses; only for its goroutine
 	slots  atomic.Pointer[serverSlots] // belongs to the last started server
@@ -172,13 +173,22 @@ func (s *serverRunner) startFailed(term format.Term, err error) {
 	s.serverFailed(err)
 }
 
-// noteResignation records that the leader of a term lives, but wants to stop.
-func (s *serverRunner) noteResignation(slot int, term format.Term) {
-	s.resigned[slot].Store(uint64(term))
+// resignation says that the leader of a term has lived at some time, and wanted to stop.
+type resignation struct {
+	term format.Term
+	at   time.Time
 }
 
-func (s *serverRunner) hasResigned(q quorum.Suspect) bool {
-	return s.resigned[q.Slot].Load() == uint64(q.Term)
+func (s *serverRunner) noteResignation(slot int, term format.Term) {
+	s.resigned[slot].Store(&resignation{term, time.Now()})
+}
+
+// resignedAt returns the zero time for a leader that has not resigned.
+func (s *serverRunner) resignedAt(q quorum.Suspect) time.Time {
+	if r := s.resigned[q.Slot].Load(); r != nil && r.term == q.Term {
+		return r.at
+	}
+	return time.Time{}
 }
 
 // serverFailed records the error that ended a server.
@@ -229,7 +239,7 @@ func (s *serverRunner) start(ctx context.Context, term format.Term, stamps *stam
 	return server.Start(ctx, server.Options{
 		Meta: m.dev.meta, Data: asideDevice{m.dev.data}, Super: s.slots.Load().have, Rid: m.rid, Term: term,
 		Listen: m.port.lend, Keys: m.keys, Cache: m.cache, Fences: s.fences, Counters: &s.counts,
-		Resigned: s.hasResigned, Check: lease.check, MergeWait: m.live.mergeWait, LateTimeout: m.live.revokeTimeout,
+		ResignedAt: s.resignedAt, Check: lease.check, MergeWait: m.live.mergeWait, LateTimeout: m.live.revokeTimeout,
 		ForceMerge: m.status.triggers.forceFinalizeOurs.fire, SkipFinalize: m.status.triggers.reclaimSkipFinalize.fire,
 		ForceRotate: m.status.triggers.forceLogRotate.fire, FillFreed: m.status.triggers.fillFreedList.fire,
 		KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), OnError: s.recordOpeningDamage, Log: m.log,

@@ -19,7 +19,8 @@ var (
 	stallPoll   = syncs.Scaled(2 * time.Second)  // releaseLoop looks for killed daemons at this interval too
 	stallReport = syncs.Scaled(15 * time.Second) // a stall of this length is logged and shown in the status
 	// leaderStall is how long the metadata device of a leader may be stalled before another member
-	// should lead. That one waits 10 s more before it has this mount fenced.
+	// should lead. That one waits for the rest of lock_revoke_timeout_ms before it has this mount
+	// fenced.
 	leaderStall = syncs.Scaled(12 * time.Second)
 )
 
@@ -55,6 +56,9 @@ func (m *Mount) stallLoop(ctx context.Context) {
 		}
 		if since := m.dev.meta.Stalled(); since >= leaderStall {
 			m.runner.resign(since)
+		}
+		if a := m.agent.Load(); a != nil && m.dev.stalled() > 0 {
+			a.RepeatResignation()
 		}
 	}
 }

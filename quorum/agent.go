@@ -95,10 +95,13 @@ type Agent struct {
 	buf   [clusterkey.DatagramSize + 1]byte
 	done  chan struct{}
 
+	sending  sync.Mutex    // guards stamp, and changes of addrs
+	stamp    uint64        // the stamp of the last keyed datagram that was sent
+	resigned atomic.Uint64 // the term of the last RESIGNATION, until a STOP is recorded
+
 	// Only the agent's goroutine uses these fields.
 	searched   time.Duration // when findSuccessor was last called
 	unrecorded []Action      // a STOP that could not be recorded: without it a later leader has this mount fenced
-	stamp      uint64        // the stamp of the last keyed datagram that was sent
 	senders    [format.QuorumSlots]sender
 
 	aborted atomic.Bool
@@ -463,7 +466,11 @@ func (a *Agent) record(act Action) error {
 			return err
 		}
 	}
-	return writeEvent(a.o.Dev, a.fsid, a.o.Slot, act.Event, a.o.Rid, act.Term, a.now(), a.o.Keys)
+	err := writeEvent(a.o.Dev, a.fsid, a.o.Slot, act.Event, a.o.Rid, act.Term, a.now(), a.o.Keys)
+	if err == nil && act.Event == format.QuorumStop {
+		a.resigned.Store(0)
+	}
+	return err
 }
 
 // stopServer stops the server in any state and waits until it is down, in an aborted mount

@@ -81,6 +81,23 @@ func (a *Agent) term() format.Term {
 
 // send sends to one slot or to all other slots. It only counts failures.
 func (a *Agent) send(act Action) {
+	if act.Type == format.QuorumMsgResignation {
+		a.resigned.Store(uint64(act.Term))
+	}
+	a.transmit(act)
+}
+
+// RepeatResignation tells the other members that this one still lives, if it has resigned and could
+// not record that its server has stopped. It works while the agent waits for the device.
+func (a *Agent) RepeatResignation() {
+	if term := format.Term(a.resigned.Load()); term != 0 {
+		a.transmit(Action{Kind: ActSend, Type: format.QuorumMsgResignation, To: ToAll, Term: term})
+	}
+}
+
+func (a *Agent) transmit(act Action) {
+	a.sending.Lock()
+	defer a.sending.Unlock()
 	q := format.QuorumMsg{Fsid: a.fsid, Term: act.Term, Type: act.Type, From: uint8(a.o.Slot)}
 	for slot, addr := range a.addrs {
 		if addr == nil || (act.To != ToAll && act.To != slot) {

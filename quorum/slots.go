@@ -50,6 +50,8 @@ func (a *Agent) catchUp(err error) error {
 }
 
 func (a *Agent) setAddrs() {
+	a.sending.Lock()
+	defer a.sending.Unlock()
 	for slot := range a.addrs {
 		a.addrs[slot] = nil
 		if ap, ok := SlotAddr(&a.o.Super.Quorum, slot); ok && slot != a.o.Slot {

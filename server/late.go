@@ -23,7 +23,7 @@ import (
 // under a lock, and keeps the lock for as long as that lasts. So the server looks
 // for locks that were not given back in time, names them in the log and in the status, and
 // asks those mounts whether their devices answer. If they do not, while those of the server
-// do, it has the mount fenced.
+// do, it has the mount fenced. The same holds for [laggards].
 //
 // A lock can be late for good reasons: much is to be written to a slow device, or the mount
 // waits for this server, for an archive or for a program. Such mounts report progress, or
@@ -55,7 +55,8 @@ type LateMount struct {
 	Stalled time.Duration   // how long a device of the mount has not answered; 0 if both work
 }
 
-// lateMounts has the mounts whose locks have been awaited for lateWatch periods or longer.
+// lateMounts has the mounts whose locks have been awaited for lateWatch periods or longer,
+// and the overdue [laggards]. Those may have no late lock.
 type lateMounts struct {
 	s     *Server
 	probe deviceProbe
@@ -66,10 +67,11 @@ type lateMounts struct {
 
 type lateMount struct {
 	LateMount
-	logged   bool
-	asking   bool      // a question about its devices has no answer yet
-	reported time.Time // when it reported Stalled
-	spared   time.Time // there is no new fence request before
+	logged    bool
+	loggedLag bool
+	asking    bool      // a question about its devices has no answer yet
+	reported  time.Time // when it reported Stalled
+	spared    time.Time // there is no new fence request before
 }
 
 func (l *lateMounts) init(s *Server) {
@@ -86,7 +88,7 @@ func (l *lateMounts) watchLoop() {
 		case <-l.s.ctx.Done():
 			return
 		case <-tick.C:
-			l.judge(l.s.locks.late())
+			l.judge(withLaggards(l.s.locks.late(), l.s.logs.laggards.overdue()))
 		}
 	}
 }
@@ -97,6 +99,15 @@ func (k *lockService) late() []lock.Late {
 	defer k.mu.Unlock()
 	k.state.Tick()
 	return k.state.Late(lateWatch)
+}
+
+func withLaggards(list []lock.Late, rids []format.Rid) []lock.Late {
+	for _, rid := range rids {
+		if !slices.ContainsFunc(list, func(x lock.Late) bool { return x.Rid == rid }) {
+			list = append(list, lock.Late{Rid: rid})
+		}
+	}
+	return list
 }
 
 // judge takes over which mounts are late now, and has those fenced whose time is over.
@@ -132,6 +143,11 @@ func (l *lateMounts) judgeLocked(x *lock.Late) {
 			"see scoutfs quorum-status for the reason", "rid", text.Hex16(x.Rid), "address", m.Addr,
 			"lock", m.Lock, "mode", m.Mode, "locks", m.Locks, "waited", m.Waited)
 	}
+	if x.Locks == 0 && m.Stalled >= lateReport && !m.loggedLag {
+		m.loggedLag = true
+		l.s.o.Log.Warn("mount cannot commit, so watches and dumps wait for it, and it will be fenced: "+
+			"check its devices", "rid", text.Hex16(x.Rid), "address", m.Addr, "stalled", m.Stalled.Round(time.Second))
+	}
 	if x.Rid == l.s.o.Rid {
 		l.judgeOwn(m)
 		return
@@ -142,6 +158,10 @@ func (l *lateMounts) judgeLocked(x *lock.Late) {
 	}
 }
 
+// patience is how long the devices of this server must work while those of another mount hang,
+// before that mount is fenced.
+func (s *Server) patience() time.Duration { return max(s.o.LateTimeout()-lateReport, blameTime) }
+
 // judgeOther has a mount fenced whose devices have hung for the whole timeout, if the devices of
 // the server worked for the last part of it. The hang may be older than this server.
 func (l *lateMounts) judgeOther(m *lateMount) {
@@ -150,7 +170,7 @@ func (l *lateMounts) judgeOther(m *lateMount) {
 	if hangs {
 		l.probe.start(l.s)
 	}
-	periods := int(max(limit-lateReport, blameTime) / latePeriod)
+	periods := int(l.s.patience() / latePeriod)
 	if query(l.s.members, m.Rid, (*membership.Table).Fence).Answer != membership.NoRequest {
 		m.spared = time.Now().Add(fenceRetry)
 	}
@@ -185,7 +205,7 @@ func (l *lateMounts) judgeOwn(m *lateMount) {
 	m.Reports, m.Stalled = true, max(meta, data)
 	if (meta >= deviceTimeout || data >= ownStall) && l.s.OtherMembers() > 0 {
 		l.s.fail(fmt.Errorf("server: a device of this host has completed no requests for %v and other mounts wait "+
-			"for the locks of its mount: another member has to serve",
+			"for its mount: another member has to serve",
 			m.Stalled.Round(time.Second)))
 	}
 }

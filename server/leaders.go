@@ -22,7 +22,7 @@ func (s *Server) fenceLeaders(ctx context.Context) error {
 	for {
 		began, changed := time.Now(), s.o.Fences.Changed()
 		wait, err := s.suspects(func(q quorum.Suspect) bool {
-			if waited < blameTime && s.o.Resigned(q) {
+			if s.sparesLeader(q, waited) {
 				limit.Reset(fenceWait) // the agent gets its full time
 				return false
 			}
@@ -46,6 +46,17 @@ func (s *Server) fenceLeaders(ctx context.Context) error {
 		// While the device hangs for this host, it may also hang for an earlier leader.
 		waited += min(time.Since(began), time.Second)
 	}
+}
+
+// sparesLeader reports whether an earlier leader gets more time, as a follower with hanging devices
+// would. Beyond blameTime it has to show that it lives, by repeating its resignation.
+func (s *Server) sparesLeader(q quorum.Suspect, waited time.Duration) bool {
+	heard := s.o.ResignedAt(q)
+	if heard.IsZero() {
+		return false
+	}
+	lives := time.Since(heard) < blameTime
+	return waited < blameTime || lives && waited < s.patience()
 }
 
 // suspects makes fence requests for earlier leaders that may still run, and takes back those of

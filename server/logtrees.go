@@ -41,6 +41,8 @@ type logTrees struct {
 	askCommit    func(rid format.Rid) error // sends SYNC_LOG_TREES
 	reclaims     func() bool                // reports whether blocks of dead mounts will be free soon
 
+	laggards laggards
+
 	reopens sync.Map // the set of rids that greeted with format.NetGreetingReopen
 	early   sync.Map // maps a rid to its *earlyTrans
 
@@ -290,6 +292,7 @@ func (l *logTrees) record(h *store.Hold, rid format.Rid, lt *format.LogTrees, ro
 	// After a failover its items may have the number of a lock of which this server has
 	// not heard yet. What is written after a merge of them has to be newer.
 	l.store.RaiseSeq(lt.MaxItemSeq)
+	l.laggards.committed(lt.Rid)
 	l.reopen(h, lt)
 	return h.StoreLogTrees(lt, nil)
 }
@@ -344,12 +347,17 @@ func (l *logTrees) lastSeq() (last uint64, err error) {
 	defer l.store.Unlock()
 	// The next server goes on from the last super, so all up to that is not enough.
 	last = min(l.store.Seq()-1, l.store.Written().Seq)
+	open, newest := make(map[format.Rid]uint64), uint64(0)
 	err = store.WalkLogTrees(l.store.Cache(), &l.store.Super().LogsRoot, func(lt *format.LogTrees) error {
-		_, mounted := l.mounted[lt.Rid]
-		if mounted && lt.GetTransSeq > lt.CommitTransSeq && lt.GetTransSeq <= last {
-			last = lt.GetTransSeq - 1
+		newest = max(newest, lt.MaxItemSeq)
+		if _, mounted := l.mounted[lt.Rid]; mounted && lt.GetTransSeq > lt.CommitTransSeq {
+			open[lt.Rid] = lt.GetTransSeq
+			last = min(last, lt.GetTransSeq-1)
 		}
 		return nil
 	})
+	if err == nil {
+		l.laggards.update(open, newest)
+	}
 	return last, err
 }

@@ -98,8 +98,13 @@ type Options struct {
 	// quorum's. It is asked again while they are being fenced.
 	Suspects func() (list []quorum.Suspect, greaterTerm bool, err error)
 
-	// Resigned reports whether an earlier leader has said that it resigns. It is alive then, and
-	// gets more time to record that it has stopped. nil: none has.
+	// ResignedAt returns when an earlier leader has last said that it resigns, or the zero time. It
+	// was alive then, and gets more time to record that it has stopped. nil: none has.
+	ResignedAt func(quorum.Suspect) time.Time
+
+	// Resigned reports whether an earlier leader has said that it resigns.
+	//
+	// Deprecated: use ResignedAt.
 	Resigned func(quorum.Suspect) bool
 
 	// Check is asked before the blocks and before the super block of each commit are
@@ -132,7 +137,7 @@ type Options struct {
 	// some; 0: 5 s.
 	ShareWait time.Duration
 
-	// LateTimeout is how long a mount may keep locks that other mounts wait for while its devices
+	// LateTimeout is how long other mounts wait for a mount or an earlier leader whose devices
 	// hang, before it is fenced. It is asked each time; nil: 60 s.
 	LateTimeout func() time.Duration
 
@@ -173,8 +178,14 @@ func (o Options) withDefaults() Options {
 	if o.OnError == nil {
 		o.OnError = func(error) {}
 	}
-	if o.Resigned == nil {
-		o.Resigned = func(quorum.Suspect) bool { return false }
+	if o.ResignedAt == nil {
+		resigned, began := o.Resigned, time.Now()
+		o.ResignedAt = func(q quorum.Suspect) time.Time {
+			if resigned != nil && resigned(q) {
+				return began
+			}
+			return time.Time{}
+		}
 	}
 	never := func() bool { return false }
 	if o.ForceMerge == nil {
