@@ -174,8 +174,9 @@ func (s *sequence) recall(ctx context.Context, firstDone <-chan struct{}) {
 	}
 }
 
-// recallOne reports false after a failure, and if the file does not fit. While the file counts as active, an application that
-// arrives starts no second recall. So this one has the rank of the application's own.
+// recallOne reports false after a failure, and if the file does not fit. While the file counts as
+// active, an application that arrives starts no second recall. So this one has the rank of the
+// application's own.
 func (s *sequence) recallOne(ctx context.Context, f *inode.File) (ok bool) {
 	defer s.slotsOf(s.first.Destination).Acquire(s.user)()
 	if _, was := s.guessed.LoadOrStore(f.Ino, nil); was {
