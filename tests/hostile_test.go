@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 )
 
 // stranger connects to the ports of a mounted node.
@@ -202,7 +203,7 @@ func (v *volume) descriptors() int {
 
 // TestHostilePeers: strangers send every kind of invalid data to the ports of the leader, over
 // many connections at once, while the mounts work. No operation fails, there is no election and
-// no fence request, and the log has a line for each kind.
+// no call of a fence agent, and the log has a line for each kind.
 func TestHostilePeers(t *testing.T) {
 	nodes := newCluster(t, 3)
 	nodes[0].keyIs("off", "off") // with the key, these peers would not get as far as a greeting
@@ -239,9 +240,12 @@ func TestHostilePeers(t *testing.T) {
 	if now := leader(t, nodes); now != l || termOf(l.get("quorum/status")) != termOf(before) {
 		t.Errorf("there was an election:\n%s\nthen\n%s", before, l.get("quorum/status"))
 	}
-	if fences, err := os.ReadDir(l.status("fence")); len(fences) != 0 || err != nil {
-		t.Errorf("requests to fence: %v %v", fences, err)
-	}
+	// The flood ends without a farewell. Its request needs no agent, and is listed until its reclaim.
+	awaitText(t, l.log, fmt.Sprintf("mount is reclaimed.*rid=%016x", uint64(s.rid)))
+	testenv.Await(t, "no request to fence is left", func() bool {
+		fences, err := os.ReadDir(l.status("fence"))
+		return len(fences) == 0 && err == nil
+	})
 	if out := l.debug("connections"); strings.Contains(out, "rid 0000000000000000") {
 		t.Errorf("a connection without a mount is kept:\n%s", out)
 	}
