@@ -73,7 +73,7 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 		s.id, s.names, addresses[m.Destination] = m.Archive, append(s.names, m.Destination), address
 		stores, owners = append(stores, store), append(owners, storedPolicy{o.Policy, o.Since})
 		byName[m.Destination] = store
-		s.adopted = uint64(o.Fsid)
+		s.adopted = uint64(o.Generation)
 	}
 	if s.id == "" {
 		return nil, nil
@@ -113,7 +113,7 @@ func (a *Archive) resume(s *setup) (needsTakeOver bool, _ error) {
 		return true, err
 	}
 	for _, name := range s.policy.Names() {
-		err = env.First(err, a.dir.SetNote(destination.RegisterPrefix+name, true))
+		err = env.First(err, a.destinations.NoteLostRegister(name))
 	}
 	return false, err
 }

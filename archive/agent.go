@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/maintenance"
 	"scoutfs/archive/internal/state"
@@ -30,10 +31,10 @@ var Tasks = slices.Clone(maintenance.Names)
 type agent struct {
 	*Archive
 	*parts
-	loops  sync.WaitGroup
-	leads  atomic.Bool     // this agent is the coordinator
-	isLost atomic.Bool     // the state directory fails [state.Dir.Check]
-	served map[string]bool // destinations that have their loops
+	loops         sync.WaitGroup
+	isCoordinator atomic.Bool
+	isLost        atomic.Bool     // the state directory fails [state.Dir.Check]
+	served        map[string]bool // destinations that have their loops
 }
 
 const readOnlyMount = "no agent can serve a read-only mount, so reads of released files fail there: " +
@@ -45,10 +46,7 @@ func (a *Archive) Run(ctx context.Context) error {
 		return fmt.Errorf("%s: %w", readOnlyMount, unix.EROFS)
 	}
 	// Health must not turn green with this agent if the devices were rolled back.
-	_, errs := quickly(ctx, a.dir.Policy().Names(), a.destinations.Own)
-	for name, err := range errs {
-		a.noteAudit(name, err)
-	}
+	a.askQuickly(ctx, a.dir.Policy().Names(), destination.Question{})
 	return a.as(ctx, state.AgentRole, func(own *parts) error {
 		ctx, stop := context.WithCancel(ctx)
 		g := &agent{Archive: a, parts: own, served: make(map[string]bool)}
@@ -85,7 +83,7 @@ func (g *agent) poll(ctx context.Context, what string, fn func() error) {
 // lead starts work that only the coordinator does.
 func (g *agent) lead(ctx context.Context, what string, pause time.Duration, fn func() error) {
 	g.loop(ctx, what, pause, func() error {
-		if !g.leads.Load() {
+		if !g.isCoordinator.Load() {
 			return nil
 		}
 		return fn()
@@ -101,7 +99,7 @@ func (g *agent) followPolicy(ctx context.Context) error {
 			"err", err)
 		return nil
 	}
-	g.leads.Store(g.queue.Coordinator() == g.worker.Name)
+	g.isCoordinator.Store(g.queue.Coordinator() == g.worker.Name)
 	if g.isLost.Swap(false) {
 		g.env.Log.Info("this agent can use its state directory again")
 	}

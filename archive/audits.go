@@ -11,52 +11,46 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/ownership"
 	"scoutfs/archive/policy"
 )
 
-// quickly calls fn for some destinations at once. It returns the results that come in time, and an
-// error for each other destination.
-func quickly[T any](
-	ctx context.Context, names []string, fn func(context.Context, string) (T, error),
-) (map[string]T, map[string]error) {
-	type result struct {
-		name  string
-		value T
-		err   error
+// askQuickly asks for the verdicts on some destinations at once, and notes their doubts.
+func (a *Archive) askQuickly(ctx context.Context, names []string, q destination.Question) map[string]ownership.Verdict {
+	type answer struct {
+		name string
+		ownership.Verdict
 	}
 	ctx, cancel := context.WithTimeout(ctx, quickProbe)
 	defer cancel()
-	results, values, errs := make(chan result, len(names)), make(map[string]T), make(map[string]error)
+	answers := make(chan answer, len(names))
+	all := make(map[string]ownership.Verdict)
 	for _, name := range names {
-		errs[name] = fmt.Errorf("that takes more than %v", quickProbe)
+		all[name] = ownership.Judge(ownership.Facts{Failure: fmt.Errorf("that takes more than %v", quickProbe)})
 		go func() {
-			value, err := fn(ctx, name)
-			results <- result{name, value, err}
+			_, v := a.destinations.Ask(ctx, name, q)
+			answers <- answer{name, v}
 		}()
 	}
 	for range names {
 		select {
-		case r := <-results:
-			errs[r.name] = r.err
-			if r.err == nil {
-				values[r.name] = r.value
-			}
+		case got := <-answers:
+			all[got.name] = got.Verdict
 		case <-ctx.Done(): // a call to a file server may never return
 		}
 	}
-	return values, errs
+	for name, v := range all {
+		a.noteDoubt(name, v.Doubt())
+	}
+	return all
 }
 
-// unaudited begins the error of an audit that has no result. Workers publish only texts.
-const unaudited = "cannot compare it with the volume"
-
-// noteAudit records whether an audit has had a result.
-func (a *Archive) noteAudit(name string, err error) {
-	if !errors.Is(err, destination.ErrNoOwner) {
-		err = env.Ignore(err, destination.ErrDiverged)
+// noteDoubt records whether an inquiry has had a result.
+func (a *Archive) noteDoubt(name string, doubt error) {
+	if doubt != nil {
+		doubt = fmt.Errorf("%w: %w", destination.ErrUnaudited, doubt)
 	}
-	a.destinations.Get(name).Audits.Note(env.Wrap(err, unaudited))
+	a.destinations.Get(name).Audits.Note(doubt)
 }
 
 // directoriesOf returns the destinations that a survey may look at itself, free of charge.
@@ -65,10 +59,10 @@ func directoriesOf(p *policy.Policy) []string {
 	return slices.DeleteFunc(p.Names(), isBucket)
 }
 
-// auditor keeps the [destination.Divergence] of a destination true while nothing is written there.
+// auditor keeps the [ownership.Divergence] of a destination true while nothing is written there.
 type auditor struct {
 	*agent
-	last destination.Divergence
+	last ownership.Divergence
 	next time.Time
 
 	wasRestoring bool // a trial restore notes no divergence, so only this shows its take-over
@@ -85,24 +79,26 @@ func (u *auditor) auditIfDue(ctx context.Context, name string) error {
 	}
 	// After a take-over by another process, the copies must not wait for the end of their pause.
 	d := u.destinations.Get(name)
-	isRefused := errors.Is(d.Writes.Err(), destination.ErrDiverged)
+	isRefused := errors.Is(d.Writes.Err(), ownership.ErrDiverged)
 	hadFailed := d.Audits.Err() != nil
 	isSame := now == u.last && isRestoring == u.wasRestoring
-	if isSame && !hadFailed && (time.Now().Before(u.next) || !u.leads.Load() && !isRefused) {
+	isDue := !time.Now().Before(u.next) && (u.isCoordinator.Load() || isRefused)
+	if isSame && !hadFailed && !isDue {
 		return nil
 	}
-	_, err = u.destinations.Own(ctx, name)
-	u.last, u.next = now, time.Now().Add(destination.AuditPause)
+	_, v := u.destinations.Ask(ctx, name, destination.Question{})
+	u.last = now
+	u.next = time.Now().Add(destination.AuditPause)
 	u.wasRestoring = isRestoring
-	u.noteAudit(name, err)
-	if err == nil && isRefused {
+	u.noteDoubt(name, v.Doubt())
+	switch isOwn := v.State == ownership.Own; {
+	case isOwn && isRefused:
 		d.Writes.Note(nil)
-	}
-	if err == nil && (isRefused || hadFailed) {
 		return u.worker.Announce()
-	}
-	if errors.Is(err, destination.ErrDiverged) && now != (destination.Divergence{}) {
-		return err
+	case isOwn && hadFailed:
+		return u.worker.Announce()
+	case v.Doubt() == nil && now.Exists():
+		return v.Refusal
 	}
 	return nil // the next heartbeat has the failure
 }
@@ -110,20 +106,16 @@ func (u *auditor) auditIfDue(ctx context.Context, name string) error {
 // diverged reports the destinations whose history has left that of the volume.
 func (s *survey) diverged(ctx context.Context) error {
 	p := s.dir.Policy()
-	var found map[string]destination.Divergence
+	var found map[string]ownership.Verdict
 	if s.queue.Coordinator() == "" { // nothing else may have looked since a rollback
-		var errs map[string]error
-		found, errs = quickly(ctx, directoriesOf(p), s.destinations.Inspect)
-		for name, err := range errs {
-			s.noteAudit(name, err)
-		}
+		found = s.askQuickly(ctx, directoriesOf(p), destination.Question{IsDry: true})
 	}
 	for _, name := range p.Names() {
 		d, err := s.destinations.Divergence(name)
 		if err != nil {
 			return err
 		}
-		if d = cmp.Or(d, found[name]); d != (destination.Divergence{}) {
+		if d = cmp.Or(d, found[name].Divergence); d.Exists() {
 			s.add("archive_diverged", "destination "+name+" has a history that this volume does not know, so it gets "+
 				"no copies, and a restore would give other files: if this is the volume to keep, run 'scoutfs "+
 				"archive init --take-over MOUNT'", "it %v", d)

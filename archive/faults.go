@@ -21,10 +21,8 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/maintenance"
 	"scoutfs/archive/internal/recall"
-	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
 )
 
 // Fault is something that keeps an archive from protecting or recalling files.
@@ -138,7 +136,7 @@ func (s *survey) agents(ctx context.Context) error {
 		}
 		for name, why := range m.Failing {
 			if p.Destinations[name] != "" {
-				failing[name] = fmt.Sprintf("on %s: %s", m.Host, why)
+				failing[name] = state.Failure{Kind: m.Kinds[name], Text: fmt.Sprintf("on %s: %s", m.Host, why)}
 			}
 		}
 	}
@@ -150,7 +148,7 @@ func (s *survey) agents(ctx context.Context) error {
 	}
 	if !isProbed {
 		for _, f := range s.probe(ctx, directoriesOf(p), quickProbe) {
-			failing[f.name] = f.err.Error()
+			failing[f.name] = destination.FailureOf(f.err)
 		}
 	}
 	for name, form := range p.Storage {
@@ -158,28 +156,30 @@ func (s *survey) agents(ctx context.Context) error {
 			continue
 		}
 		if _, err := s.destinations.Keys(); err != nil {
-			failing[name] = err.Error()
+			failing[name] = destination.FailureOf(err)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(failing)) {
-		if strings.Contains(failing[name], text.OfError(sealed.ErrKey)) { // workers publish only texts
-			s.add("archive_key_missing", "the key of destination "+name+" is missing or wrong, so it takes no copies "+
-				"and may serve no recalls: run 'scoutfs archive init --key FILE MOUNT' with the newest saved key",
-				"%s", failing[name])
-			continue
-		}
-		if d, _ := s.destinations.Divergence(name); d != (destination.Divergence{}) { // that has its own code
-			continue
-		}
-		if strings.Contains(failing[name], unaudited) {
-			s.add("archive_unchecked", "it is not known whether a restore from destination "+name+" would give this "+
-				"volume: check that the destination can be listed", "%s", failing[name])
-			continue
-		}
-		s.add("archive_destination_failing", "destination "+name+" fails: check it, and its address in the policy",
-			"%s", failing[name])
+		s.addFailure(name, failing[name])
 	}
 	return nil
+}
+
+func (s *survey) addFailure(name string, f state.Failure) {
+	d, _ := s.destinations.Divergence(name)
+	switch {
+	case f.Kind == state.KeyFailure:
+		s.add("archive_key_missing", "the key of destination "+name+" is missing or wrong, so it takes no copies "+
+			"and may serve no recalls: run 'scoutfs archive init --key FILE MOUNT' with the newest saved key",
+			"%s", f.Text)
+	case d.Exists(): // that has its own code
+	case f.Kind == state.AuditFailure:
+		s.add("archive_unchecked", "it is not known whether a restore from destination "+name+" would give this "+
+			"volume: check that the destination can be listed", "%s", f.Text)
+	default:
+		s.add("archive_destination_failing", "destination "+name+" fails: check it, and its address in the policy",
+			"%s", f.Text)
+	}
 }
 
 func (s *survey) policy(context.Context) error {

@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/simtest"
@@ -269,30 +271,106 @@ func TestUnannouncedDump(t *testing.T) {
 	})
 }
 
+// restoreBeside restores into a new volume, and calls fn before that first writes a key with a
+// prefix.
+func (w *world) restoreBeside(prefix string, fn func()) (*host, error) {
+	heir := w.emptyVolume("heir")
+	p := heir.Process()
+	defer p.Kill()
+	turn, isDone := env.NewLock(1), false
+	p.SetHook(func(c simtest.Call, do func() error) error {
+		if c.Op == "store.Put" && strings.HasPrefix(c.Name, prefix) {
+			release := turn.Acquire()
+			if !isDone {
+				isDone = true
+				fn()
+			}
+			release()
+		}
+		return do()
+	})
+	_, err := restoreVolume(p.Ctx, p.Env, []string{store1, store2}, time.Time{}, true)
+	return heir, err
+}
+
 // The old volume copies a file while a restore writes its dump. It must stay the owner, or the next
-// restore would lack that file.
+// restore would lack that file. The dump of the refused take-over does not disturb it.
 func TestTakeOverIsOvertaken(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		w.writeText("old", "old")
 		w.run(runNow)
-		p := w.emptyVolume("heir").Process()
-		defer p.Kill()
-		turn, isDone := env.NewLock(1), false
-		p.SetHook(func(c simtest.Call, do func() error) error {
-			if c.Op == "store.Put" && strings.HasPrefix(c.Name, destination.DumpsPrefix) {
-				release := turn.Acquire()
-				if !isDone {
-					isDone = true
-					w.writeText("new", "new")
-					w.run(runNow)
-				}
-				release()
-			}
-			return do()
+		_, err := w.restoreBeside(destination.DumpsPrefix, func() {
+			time.Sleep(time.Second)
+			w.writeText("new", "new")
+			w.run(runNow)
 		})
-		_, err := restoreVolume(p.Ctx, p.Env, []string{store1, store2}, time.Time{}, true)
 		expectErrorText(t, err, "nothing is taken over")
-		w.restore(true, store1, store2).expectTexts("old", "old", "new", "new")
+		w.expectFaults("archive_no_agent")
+		w.writeText("later", "later")
+		w.Remove("old")
+		w.run(runNow, release("new"), undelete("old"), runNow, task("drill"))
+		w.restore(true, store1, store2).expectTexts("old", "old", "new", "new", "later", "later")
+	})
+}
+
+// A take-over pauses before its claim. A repack of the old volume must leave its dump alone, and
+// the new owner must notice the dump of that repack.
+func TestRepackBeforeClaim(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.writeText("f", "data")
+		w.keepDeletedFor("0")
+		w.run(runNow)
+		heir, err := w.restoreBeside(destination.OwnersPrefix, func() { w.run(task("repack")) })
+		expectErrorText(t, err, "has not written")
+		heir.restore(false, store1).expectTexts("f", "data")
+	})
+}
+
+// removeFiles is `find DIR -type f -delete` for the files that are chosen by their size.
+func (h *host) removeFiles(dir string, isChosen func(size int64) bool) {
+	for _, name := range h.List(dir) {
+		name = dir + "/" + name
+		if st := h.Stat(name); st.Type() == syscall.S_IFDIR {
+			h.removeFiles(name, isChosen)
+		} else if isChosen(st.Size) {
+			h.Remove(name)
+		}
+	}
+}
+
+// The register survives, so the volume goes on, and still knows the objects of a clone from its own.
+func TestCleanupOfEmptyFiles(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		isEmpty := func(size int64) bool { return size == 0 }
+		w.writeText("f", "data")
+		w.run(runNow)
+		agent := w.startAgent()
+		w.writeText("queued", "waits for its age")
+		time.Sleep(time.Minute)
+		w.removeFiles(".", isEmpty)
+		w.await("the copies", 15*time.Minute, func() bool { return w.ls("queued").State == Releasable.String() })
+		w.awaitFaults(time.Minute)
+		if err := agent.stop(); err != nil {
+			t.Fatal(err)
+		}
+		w.snapshot()().run(task("dump"))
+		w.removeFiles(".", isEmpty)
+		w.expectRefused("has not written", runNow, release("f"))
+	})
+}
+
+// Release 0.5 has left the files of a register empty, so a cleanup takes them all.
+func TestEmptiedRegister(t *testing.T) {
+	simulate(t, func(t *testing.T, w *world) {
+		w.writeText("f", "data")
+		w.run(runNow)
+		w.removeFiles(container.Dir+"/"+destination.RegisterPrefix+"copy1", func(int64) bool { return true })
+		w.expectFaults("archive_no_agent")
+		w.writeText("g", "later")
+		w.run(runNow, release("."))
+		w.restore(false, store1).expectTexts("f", "data", "g", "later")
+		w.snapshot()().run(task("dump"))
+		w.expectFaults("archive_diverged*copy1", "archive_diverged*copy2", "archive_no_agent")
 	})
 }
 

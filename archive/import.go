@@ -216,7 +216,10 @@ func (a *Archive) withSource(address string) (string, *policy.Policy, error) {
 
 // beginImport records a source in the policy, which no earlier release can read from then on.
 func (a *Archive) beginImport(own *parts, address, storage string) (from restore.ImportSource, _ error) {
-	if err := env.First(a.mayImport(own), a.dir.LoadPolicy()); err != nil {
+	if err := a.mayImport(own); err != nil {
+		return from, err
+	}
+	if err := a.dir.LoadPolicy(); err != nil {
 		return from, err
 	}
 	name, p, err := a.withSource(address)

@@ -56,8 +56,8 @@ func lastKnown(
 	for name := range from.Stores {
 		notes[destination.RegisterPrefix+name] = false
 	}
-	if from.Owner.IsVolume(fsid) && uint64(from.Owner.Fsid) != fsid {
-		fsid = uint64(from.Owner.Fsid)
+	if from.Owner.IsVolume(fsid) && uint64(from.Owner.Generation) != fsid {
+		fsid = uint64(from.Owner.Generation)
 		notes[state.GenerationsNote] = []uint64{fsid}
 	}
 	var r env.Report
@@ -72,9 +72,9 @@ func lastKnown(
 	switch {
 	case err != nil:
 		return nil, err
-	case dump == nil && len(list) == 0 && uint64(from.Owner.Fsid) != fsid:
+	case dump == nil && len(list) == 0 && uint64(from.Owner.Generation) != fsid:
 		return nil, fmt.Errorf("the destinations belong to the volume %016x, and know nothing of this one: %w",
-			uint64(from.Owner.Fsid), text.Explained(unix.EINVAL))
+			uint64(from.Owner.Generation), text.Explained(unix.EINVAL))
 	}
 	for _, entry := range list {
 		isOlder, err := s.ChooseVersion(ctx, entry)

@@ -61,7 +61,7 @@ func restoreVolume(
 	if err := a.checkEncrypted(ctx, from.Stores, from.Addresses); err != nil {
 		return r, err
 	}
-	fsid := uint64(from.Owner.Fsid)
+	fsid := uint64(from.Owner.Generation)
 	if !at.IsZero() {
 		if fsid, err = catalog.VolumeAt(ctx, from.Stores, fsid, at); err != nil {
 			return r, err
@@ -121,7 +121,10 @@ func restoreVolume(
 const restoringAt = "restoring_at"
 
 func (a *Archive) noteRestore(at time.Time, heritage *restore.Heritage) error {
-	if err := env.First(a.dir.SetNote(restoringAt, at), heritage.Save(a.dir, a.destinations)); err != nil {
+	if err := a.dir.SetNote(restoringAt, at); err != nil {
+		return err
+	}
+	if err := heritage.Save(a.dir, a.destinations); err != nil {
 		return err
 	}
 	return a.dir.SetNote("restoring", true)

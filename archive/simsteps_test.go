@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/ownership"
 	"scoutfs/archive/internal/simtest"
 )
 
@@ -290,7 +291,7 @@ func (r *simRun) takeOverStep() {
 		p.Kill()
 		r.locked(func() { r.notef("restore: %v", failureOf(report, err)) })
 		// The old agents still run.
-		if errors.Is(err, destination.ErrDiverged) || strings.Contains(fmt.Sprint(err), "archive has changed") {
+		if errors.Is(err, ownership.ErrDiverged) || strings.Contains(fmt.Sprint(err), "archive has changed") {
 			if tries++; tries == 5 { // they have written between the last audit and a claim
 				if r.hasFired() {
 					err = failureOf(heir.try(takingOver(true)))

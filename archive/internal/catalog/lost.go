@@ -49,7 +49,7 @@ func (l *lineage) findLostOwner(ctx context.Context) error {
 		dump.Fsid = writer
 	}
 	l.isLost = true
-	l.last.Fsid = dump.Fsid
+	l.last.Generation = dump.Fsid
 	l.earlier = append(l.earlier, dump.Fsid)
 	return nil
 }
@@ -58,7 +58,7 @@ func (l *lineage) findLostOwner(ctx context.Context) error {
 // A later owner may have written any other one, whatever time its ID shows.
 func (l *lineage) coveredObjects(ctx context.Context) (map[string]bool, error) {
 	h, err := ListHistory(ctx, l.store)
-	dumps := h.Volumes[uint64(l.last.Fsid)]
+	dumps := h.Volumes[uint64(l.last.Generation)]
 	if len(dumps) == 0 {
 		return nil, err
 	}

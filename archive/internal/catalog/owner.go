@@ -45,7 +45,7 @@ func LastOwner(
 			return none, err
 		}
 		switch {
-		case l.last.Fsid == 0:
+		case l.last.Generation == 0:
 		case l.isLost:
 			e.Log.Warn("the last record in "+destination.OwnersPrefix+" is missing or damaged: using the volume that "+
 				"has written last; check the destination", "destination", name)
@@ -59,7 +59,7 @@ func LastOwner(
 		return none, fmt.Errorf("no destination has a record in %s, a dump or an index: name another one, "+
 			"or unpack the objects with tar: %w", destination.OwnersPrefix, unix.ENOENT)
 	}
-	if !slices.ContainsFunc(all, func(l *lineage) bool { return l.last.Fsid != all[0].last.Fsid }) {
+	if !slices.ContainsFunc(all, func(l *lineage) bool { return l.last.Generation != all[0].last.Generation }) {
 		return all[0].last, nil
 	}
 	replaced := make(map[container.Sum]bool)
@@ -69,14 +69,14 @@ func LastOwner(
 			if err != nil {
 				return none, err
 			}
-			replaced[y.last.Fsid] = replaced[y.last.Fsid] || ok
+			replaced[y.last.Generation] = replaced[y.last.Generation] || ok
 		}
 	}
-	left := slices.DeleteFunc(slices.Clone(all), func(l *lineage) bool { return replaced[l.last.Fsid] })
-	if len(left) == 0 || slices.ContainsFunc(left, func(l *lineage) bool { return l.last.Fsid != left[0].last.Fsid }) {
+	left := slices.DeleteFunc(slices.Clone(all), func(l *lineage) bool { return replaced[l.last.Generation] })
+	if len(left) == 0 || slices.ContainsFunc(left, func(l *lineage) bool { return l.last.Generation != left[0].last.Generation }) {
 		reason := ""
 		for _, l := range all {
-			reason += fmt.Sprintf(", %v to %016x", l.store, uint64(l.last.Fsid))
+			reason += fmt.Sprintf(", %v to %016x", l.store, uint64(l.last.Generation))
 		}
 		return none, fmt.Errorf("the destinations belong to volumes of which none has replaced the others%s: "+
 			"name only those of one volume: %w", reason, text.Explained(unix.EINVAL))
@@ -126,19 +126,6 @@ func lastFinished(ctx context.Context, s destination.Store, dumps []*Summary, t 
 	return nil, nil
 }
 
-// Owners returns the records of a store's owners that can be read, the oldest first.
-func Owners(ctx context.Context, s destination.Store) (list []destination.Owner, _ error) {
-	numbers, err := s.Owners(ctx)
-	for _, nr := range numbers {
-		if o, err := s.ReadOwner(ctx, nr); err == nil {
-			list = append(list, o)
-		} else if !env.Is(err, unix.EIO, objects.ErrCold) {
-			return nil, err
-		}
-	}
-	return list, err
-}
-
 // read makes the last record that is whole the last owner.
 func (l *lineage) read(ctx context.Context) error {
 	numbers, err := l.store.Owners(ctx)
@@ -149,11 +136,11 @@ func (l *lineage) read(ctx context.Context) error {
 		l.isLost = err != nil
 		switch {
 		case err == nil:
-			if o.Fsid == l.last.Fsid {
+			if o.Generation == l.last.Generation {
 				repeats++
 			}
 			l.last = o
-			l.earlier = append(l.earlier, o.Fsid)
+			l.earlier = append(l.earlier, o.Generation)
 		case nr == numbers[len(numbers)-1]:
 			if !env.Is(err, container.ErrDamaged) {
 				return err
@@ -169,9 +156,9 @@ func (l *lineage) read(ctx context.Context) error {
 
 // follows reports whether the last owner of l has come after that of other.
 func (l *lineage) follows(ctx context.Context, other *lineage) (bool, error) {
-	took, gave := slices.Contains(l.earlier, other.last.Fsid), slices.Contains(other.earlier, l.last.Fsid)
+	took, gave := slices.Contains(l.earlier, other.last.Generation), slices.Contains(other.earlier, l.last.Generation)
 	switch {
-	case l.last.Fsid == other.last.Fsid:
+	case l.last.Generation == other.last.Generation:
 		return false, nil
 	case took && gave: // a volume has taken its destination back
 		return l.nr > other.nr, nil
@@ -192,7 +179,7 @@ func (l *lineage) follows(ctx context.Context, other *lineage) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	for _, sum := range h.Volumes[uint64(l.last.Fsid)] {
+	for _, sum := range h.Volumes[uint64(l.last.Generation)] {
 		knows := false
 		err := sum.EachLive(ctx, l.store, other.name, func(id string) { knows = knows || list.Has(id) })
 		if knows || err != nil {

@@ -6,10 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -63,25 +60,14 @@ type Summary struct {
 	isNamedOnly bool     // it has only the fields that [summaryInID] sets
 }
 
-// DumpID returns the ID of a new dump. It has all that orders dumps, so a reader finds the newest
-// one in a listing. The IDs of releases up to 0.4 have only the first part.
-func DumpID(id string, generation, seq uint64) string {
-	return fmt.Sprintf("%s-%016x-%d", id, generation, seq)
-}
-
-// summaryInID returns what the ID of a dump says of it, or nil if it is not from [DumpID].
+// summaryInID returns what the ID of a dump says of it, or nil if it says nothing.
 func summaryInID(id string) *Summary {
-	parts := strings.Split(id, "-")
-	if len(parts) != 6 {
-		return nil
-	}
-	generation, _ := strconv.ParseUint(parts[4], 16, 64)
-	seq, _ := strconv.ParseUint(parts[5], 10, 64)
-	if DumpID(strings.Join(parts[:4], "-"), generation, seq) != id {
+	generation, seq := destination.ParseDumpID(id)
+	if generation == 0 {
 		return nil
 	}
 	return &Summary{
-		ID: id, Fsid: container.Sum(generation), Seq: seq, Start: env.TimeOf(id), isBrief: true, isNamedOnly: true,
+		ID: id, Fsid: generation, Seq: seq, Start: env.TimeOf(id), isBrief: true, isNamedOnly: true,
 	}
 }
 

@@ -57,7 +57,7 @@ func (r *round) pack(ctx context.Context, items []*item, written func()) error {
 	if in.dir, err = r.dir.Sub(state.IntentsDir); err != nil {
 		return err
 	}
-	if _, err := v.Mknod(in.dir, in.name(), unix.S_IFREG|0o600, 0); err != nil {
+	if _, err := state.MakeFile(v, in.dir, in.name()); err != nil {
 		return fmt.Errorf("create %s: %w", r.dir.Path(state.IntentsDir, in.name()), err)
 	}
 	// If this attempt fails, the object may be there all the same. Any worker finishes an intent

@@ -13,6 +13,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 )
 
@@ -54,7 +55,7 @@ func (c *Copier) newObjectTree(to string, generation uint64) *objectTree {
 	v := c.env.Volume
 	st, err := v.Lookup(c.dir.Ino(), directoriesFile)
 	if err == unix.ENOENT {
-		if _, err = v.Mknod(c.dir.Ino(), directoriesFile, unix.S_IFREG|0o600, 0); err == nil || err == unix.EEXIST {
+		if _, err = state.MakeFile(v, c.dir.Ino(), directoriesFile); err == nil || err == unix.EEXIST {
 			st, err = v.Lookup(c.dir.Ino(), directoriesFile)
 		}
 	}

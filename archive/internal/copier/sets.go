@@ -10,13 +10,12 @@ import (
 	"strconv"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/state"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
@@ -102,7 +101,7 @@ func (r *round) draftFor(ctx context.Context, s destination.Store, it *item) (*d
 	if d.dir, err = r.dir.Sub(draftsDir); err != nil {
 		return nil, err
 	}
-	d.ino, err = r.env.Volume.Mknod(d.dir, d.name(), unix.S_IFREG|0o600, 0)
+	d.ino, err = state.MakeFile(r.env.Volume, d.dir, d.name())
 	return d, env.Wrap(err, "create %s", r.dir.Path(draftsDir, d.name()))
 }
 

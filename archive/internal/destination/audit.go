@@ -138,7 +138,7 @@ func (a *Audit) sortOut(id, key string) (err error) {
 		record, ok, err = a.Get(id)
 	}
 	switch {
-	case record.Standing == Stranger, !ok && a.WouldKnow(id):
+	case a.isStranger(id, record, ok):
 		a.Strangers.Put(id, key)
 	case !ok:
 		a.Unannounced.Put(id, key)
@@ -203,7 +203,10 @@ func (a *Audit) Rebuild() error {
 	if !a.isLost {
 		return nil
 	}
-	if err := env.First(a.wrap(a.makeDir()), a.EnterUnannounced()); err != nil {
+	if err := a.makeDir(); err != nil {
+		return a.wrap(err)
+	}
+	if err := a.EnterUnannounced(); err != nil {
 		return err
 	}
 	a.isLost = false

@@ -90,8 +90,7 @@ func (set *Set) addCount(key countKey, n uint64) error {
 			if err := v.Rename(dir, name(old), dir, name(old+n)); !env.Is(err, unix.ENOENT, unix.ESTALE, unix.EEXIST) {
 				return err
 			}
-		} else if _, err := v.Mknod(dir, name(0), unix.S_IFREG|0o600, 0); env.Ignore(err, unix.EEXIST,
-			unix.ENOENT) != nil {
+		} else if _, err := state.MakeFile(v, dir, name(0)); env.Ignore(err, unix.EEXIST, unix.ENOENT) != nil {
 			return err
 		}
 	}

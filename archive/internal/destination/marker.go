@@ -110,3 +110,15 @@ func (set *Set) SealedByNames(ctx context.Context, s Store) (Store, error) {
 	}
 	return set.Sealed(s, form), nil
 }
+
+// CheckMarker fails unless a store that has a marker is the wanted one.
+func (s Store) CheckMarker(has, want Marker) error {
+	switch has {
+	case want:
+		return nil
+	case Marker{}:
+		return fmt.Errorf("%v: %w", s, objects.ErrNoMarker)
+	}
+	return fmt.Errorf("%v is destination %s of archive %s, not %s of %s: choose another place, or restore from it: %w",
+		s, has.Destination, has.Archive, want.Destination, want.Archive, unix.EEXIST)
+}

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 	"scoutfs/internal/client"
@@ -21,10 +22,10 @@ import (
 
 const (
 	// RegisterPrefix and the name of a destination are a subdirectory of the state directory. It
-	// has an empty file for each day, with an xattr for each object and dump of that day.
+	// has a file for each day, with an xattr for each object and dump of that day.
 	//
-	// A note of the same name exists once the directory does, and outlasts it if root empties
-	// the state directory. It is true while records are known to be lost.
+	// A note of the same name exists once the directory has a file, and outlasts the files if root
+	// removes them. It is true while records are known to be lost.
 	RegisterPrefix = "register."
 	recordPrefix   = "scoutfs.hide.archive.known."
 )
@@ -71,7 +72,7 @@ func decodeRecord(text string) Record {
 type Register struct {
 	set    *Set
 	name   string
-	dir    format.Ino // 0 until the directory exists
+	dir    format.Ino // 0 until the directory has a file
 	isLost bool       // see [RegisterPrefix]
 	files  map[string]format.Ino
 }
@@ -88,11 +89,16 @@ func (set *Set) Register(name string) (*Register, error) {
 	if env.Ignore(err, unix.ENOENT) != nil {
 		return nil, r.wrap(err)
 	}
-	if err == nil {
+	if hasFiles := err == nil && st.Size > 0; hasFiles {
 		r.dir = st.Ino
 	}
 	r.isLost = isLost != nil && (*isLost || r.dir == 0)
 	return r, nil
+}
+
+// NoteLostRegister makes the next audit take all that a destination has for the volume's own.
+func (set *Set) NoteLostRegister(name string) error {
+	return set.dir.SetNote(RegisterPrefix+name, true)
 }
 
 // wrap hides the errno, which callers would take for an answer of the destination.
@@ -109,11 +115,14 @@ func (r *Register) makeDir() (err error) {
 	}
 	d := r.set.dir
 	if r.isLost { // the new directory hides the loss, so the note comes first
-		if err := d.SetNote(RegisterPrefix+r.name, r.isLost); err != nil {
+		if err := r.set.NoteLostRegister(r.name); err != nil {
 			return err
 		}
 	}
 	if r.dir, err = d.Sub(RegisterPrefix + r.name); err != nil {
+		return err
+	}
+	if _, err := r.makeFile(leadsPart); err != nil {
 		return err
 	}
 	return d.SetNote(RegisterPrefix+r.name, r.isLost)
@@ -139,8 +148,16 @@ func (r *Register) makeFile(part string) (format.Ino, error) {
 	if ino, err := r.file(part); ino != 0 || err != nil {
 		return ino, err
 	}
-	_, err := r.set.env.Volume.Mknod(r.dir, part, unix.S_IFREG|0o600, 0)
-	if env.Ignore(err, unix.EEXIST) != nil {
+	// The files of release 0.5 are empty. If a cleanup took only these, the rest would look whole.
+	v := r.set.env.Volume
+	list, err := env.List(v, r.dir)
+	if err != nil {
+		return 0, err
+	}
+	for _, e := range list {
+		state.Pad(v, e.Ino)
+	}
+	if _, err := state.MakeFile(v, r.dir, part); env.Ignore(err, unix.EEXIST) != nil {
 		return 0, err
 	}
 	return r.file(part)
@@ -156,6 +173,14 @@ func IsID(id string) bool {
 
 // WouldKnow reports whether the register would have an ID if this volume had written it.
 func (r *Register) WouldKnow(id string) bool { return env.IsAnnouncedID(id) && !r.isLost }
+
+// isStranger is for the results of [Register.Get].
+func (r *Register) isStranger(id string, record Record, hasRecord bool) bool {
+	if hasRecord {
+		return record.Standing == Stranger
+	}
+	return r.WouldKnow(id)
+}
 
 // Get returns the record of an ID, and reports whether there is one.
 func (r *Register) Get(id string) (_ Record, ok bool, _ error) {

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -40,6 +41,26 @@ const SummarySuffix = ".json"
 
 // SummaryKey returns the key of a dump's summary.
 func SummaryKey(id string) string { return DumpsPrefix + id + SummarySuffix }
+
+// DumpID returns the ID of a new dump. It has all that orders dumps, so a reader finds the newest
+// one in a listing. The IDs of releases up to 0.4 have only the first part.
+func DumpID(id string, generation, seq uint64) string {
+	return fmt.Sprintf("%s-%016x-%d", id, generation, seq)
+}
+
+// ParseDumpID returns zeros for an ID that is not from [DumpID].
+func ParseDumpID(id string) (_ container.Sum, seq uint64) {
+	parts := strings.Split(id, "-")
+	if len(parts) != 6 {
+		return 0, 0
+	}
+	generation, _ := strconv.ParseUint(parts[4], 16, 64)
+	seq, _ = strconv.ParseUint(parts[5], 10, 64)
+	if DumpID(strings.Join(parts[:4], "-"), generation, seq) != id {
+		return 0, 0
+	}
+	return container.Sum(generation), seq
+}
 
 // ObjectKey returns the key of an object.
 func ObjectKey(id string) string {

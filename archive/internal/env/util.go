@@ -41,7 +41,8 @@ func Wrap(err error, what string, args ...any) error {
 	return fmt.Errorf(what+": %w", append(args, err)...)
 }
 
-// First returns the first error. It is for steps that must all run, and keeps messages to one line.
+// First returns the first error. It keeps messages to one line. All its arguments are evaluated, so
+// a step that may only follow the success of another needs an if.
 func First(errs ...error) error {
 	for _, err := range errs {
 		if err != nil {

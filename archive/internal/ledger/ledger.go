@@ -288,7 +288,7 @@ func (l *Ledger) write(fn func(env.Volume) error) error {
 	}
 	var err error
 	if l.ino == 0 {
-		l.ino, err = l.env.Volume.Mknod(l.dir.Ino(), l.file(), unix.S_IFREG|0o600, 0)
+		l.ino, err = state.MakeFile(l.env.Volume, l.dir.Ino(), l.file())
 	}
 	if err == nil {
 		err = fn(l.env.Volume)
@@ -341,15 +341,22 @@ func (l *Ledger) Save() error {
 			l.log(r.Encode())
 		}
 	}
-	if err := env.First(l.Flush(), l.SaveSummary()); err != nil || l.Stale == l.First {
+	if err := l.Flush(); err != nil {
 		return err
 	}
-	return env.First(l.write(func(v env.Volume) (err error) {
+	if err := l.SaveSummary(); err != nil || l.Stale == l.First {
+		return err
+	}
+	err := l.write(func(v env.Volume) (err error) {
 		for ; l.Stale < l.First && err == nil; l.Stale++ {
 			err = env.Ignore(v.RemoveHidden(l.ino, partName(l.Stale)), unix.ENODATA)
 		}
 		return err
-	}), l.SaveSummary())
+	})
+	if err != nil {
+		return err
+	}
+	return l.SaveSummary()
 }
 
 // Remove deletes a ledger.

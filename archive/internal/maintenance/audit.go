@@ -21,20 +21,32 @@ import (
 func (m *Tasks) ownAudited(
 	ctx context.Context, name string, space *spill.Space,
 ) (destination.Store, *destination.Audit, error) {
-	var a *destination.Audit
-	s, err := m.destinations.OwnIf(ctx, name, func(s destination.Store) (err error) {
-		if a, err = m.destinations.Audit(ctx, name, s, destination.Whole, space); err != nil {
-			return err
-		}
-		if err := m.judgeUnannouncedDumps(ctx, s, a, a.Put); err != nil {
-			return err
-		}
-		return a.Conclude(s)
-	})
+	s, a, err := m.askAudited(ctx, name, space, destination.Question{})
 	if err != nil {
 		return s, nil, err
 	}
-	return s, a, env.First(a.Rebuild(), a.NoteLosses(func() error { return ForgetDump(m.dir, name) }))
+	if err := a.Rebuild(); err != nil {
+		return s, nil, err
+	}
+	return s, a, a.NoteLosses(func() error { return ForgetDump(m.dir, name) })
+}
+
+// askAudited fails unless an audit of all objects shows that the destination is the volume's own.
+func (m *Tasks) askAudited(
+	ctx context.Context, name string, space *spill.Space, q destination.Question,
+) (_ destination.Store, a *destination.Audit, _ error) {
+	q.Audit = func(s destination.Store) (_ *destination.Audit, err error) {
+		if a, err = m.destinations.Audit(ctx, name, s, destination.Whole, space); err != nil {
+			return nil, err
+		}
+		put := a.Put
+		if q.IsDry {
+			put = func(string, destination.Record) error { return nil }
+		}
+		return a, m.judgeUnannouncedDumps(ctx, s, a, put)
+	}
+	s, v := m.destinations.Ask(ctx, name, q)
+	return s, a, v.Refusal
 }
 
 // judgeUnannouncedDumps passes the records of these dumps to put. One that is ahead of the volume

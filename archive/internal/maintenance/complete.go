@@ -152,7 +152,7 @@ func (m *Tasks) owed(ctx context.Context) (names []string, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		if d.has(p) || m.destinations.Failing()[name] != "" {
+		if d.has(p) || m.destinations.Failing()[name].Text != "" {
 			continue
 		}
 		if m.destinations.Probe(ctx, name, destination.ProbeTime) == nil { // a command has not tried it yet

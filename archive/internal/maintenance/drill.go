@@ -172,17 +172,13 @@ func (d *driller) load(ctx context.Context) (*catalog.Tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := d.destinations.Checked(ctx, d.name) // the same store, with its rate limit
+	s, err := d.destinations.Own(ctx, d.name) // the same store, with its rate limit
 	if err != nil {
 		return nil, err
 	}
-	recorded, _, err := s.Owner(ctx)
-	fsid, noteErr := d.dir.Generation()
-	if uint64(recorded.Fsid) != fsid || uint64(from.Owner.Fsid) != fsid {
-		return nil, env.First(err, noteErr, errNotOwner)
-	}
-	if _, err := d.destinations.Own(ctx, d.name); err != nil { // a restore would read the strangers too
-		return nil, err
+	fsid, err := d.dir.Generation()
+	if err != nil || uint64(from.Owner.Generation) != fsid { // a restore also finds an owner whose record is lost
+		return nil, env.First(err, errNotOwner)
 	}
 	scope := catalog.Scope{OnlyFiles: true, TempDir: d.tempDir}
 	c, err := catalog.Load(ctx, d.env, map[string]destination.Store{d.name: s}, fsid, scope, d.report)

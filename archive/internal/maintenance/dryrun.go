@@ -62,10 +62,7 @@ func PreviewRepack(
 
 // listUnrecorded is [Tasks.list] that does not record what its audit finds.
 func (m *Tasks) listUnrecorded(ctx context.Context, t *target) (err error) {
-	judge := func(s destination.Store, a *destination.Audit) error {
-		return m.judgeUnannouncedDumps(ctx, s, a, func(string, destination.Record) error { return nil })
-	}
-	t.store, t.audit, err = m.destinations.WouldOwnAudited(ctx, t.name, destination.Whole, t.shared, judge)
+	t.store, t.audit, err = m.askAudited(ctx, t.name, t.shared, destination.Question{IsDry: true})
 	if err != nil {
 		return err
 	}

@@ -49,8 +49,17 @@ func (p *repacker) readHistoryWith(
 	for fsid, dumps := range all.Volumes {
 		if fsid == uint64(p.now.Fsid) {
 			h.own = dumps
-		} else {
-			h.foreign = append(h.foreign, dumps...)
+			continue
+		}
+		for _, d := range dumps {
+			// A dump without a record is of a take-over that may still succeed. It goes as a leftover.
+			_, hasRecord, err := p.audit.Get(d.ID)
+			if err != nil {
+				return nil, err
+			}
+			if hasRecord || p.audit.Unannounced.Has(d.ID) {
+				h.foreign = append(h.foreign, d)
+			}
 		}
 	}
 	for _, o := range parts {
@@ -218,7 +227,8 @@ func (p *repacker) olderThan(
 	}), nil
 }
 
-// deleteLeftovers deletes the parts of dumps that were interrupted or are damaged.
+// deleteLeftovers deletes the parts of dumps that were interrupted or are damaged, and the
+// dumps of refused take-overs.
 func (p *repacker) deleteLeftovers(ctx context.Context, h *history) error {
 	isKnown := make(map[string]bool)
 	for _, d := range slices.Concat(h.own, h.foreign) {

@@ -14,9 +14,9 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/copier"
-	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/ownership"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 	"scoutfs/internal/client"
@@ -50,7 +50,7 @@ func (t *takeOver) checkNothingIsLost(ctx context.Context) error {
 		return nil
 	}
 	return fmt.Errorf("the destinations have %s: restore them into a new volume, or give them up with "+
-		"'scoutfs archive init --take-over --abandon %s': %w", what, t.env.Volume.Dir(), destination.ErrDiverged)
+		"'scoutfs archive init --take-over --abandon %s': %w", what, t.env.Volume.Dir(), ownership.ErrDiverged)
 }
 
 // hasLaterObjects reports whether a destination of which the volume knows a part has strangers with

@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/ownership"
 	"scoutfs/internal/base/spill"
 )
 
@@ -35,7 +36,7 @@ type takeOver struct {
 
 // TakeOver makes this volume the owner of destinations. They get its dump first, so that a restore
 // finds a whole volume at any time. If they have changes that the volume lacks, it gives these up
-// with mayAbandon, and otherwise names them and fails with [destination.ErrDiverged].
+// with mayAbandon, and otherwise names them and fails with [ownership.ErrDiverged].
 func (m *Tasks) TakeOver(ctx context.Context, taken map[string]destination.Store, mayAbandon bool) (err error) {
 	space := spill.New(m.env.Spill).OrMemory()
 	defer space.Close()
@@ -83,9 +84,11 @@ func (m *Tasks) TakeOver(ctx context.Context, taken map[string]destination.Store
 		}
 	}
 	if r.Time = m.env.Now(); len(names) == len(m.dir.Policy().Destinations) { // the last dump may have been refused
-		err = m.dir.SetNote("dump", r)
+		if err := m.dir.SetNote("dump", r); err != nil {
+			return err
+		}
 	}
-	return env.First(err, m.dir.SetNote("restoring", false))
+	return m.dir.SetNote("restoring", false)
 }
 
 // checkUnchanged fails if another volume has written during the dump, which can take hours. A
@@ -98,7 +101,7 @@ func (t *takeOver) checkUnchanged(ctx context.Context, names []string, space *sp
 		}
 		if _, key := a.FirstStranger(); key != "" {
 			return fmt.Errorf("another volume has just written %s to %v, so nothing is taken over: stop its agents, "+
-				"then restore into a new volume: %w", key, t.stores[name], destination.ErrDiverged)
+				"then restore into a new volume: %w", key, t.stores[name], ownership.ErrDiverged)
 		}
 	}
 	return space.Err()
@@ -118,8 +121,11 @@ func (t *takeOver) examine(ctx context.Context, name string, space *spill.Space)
 		return a.EnterStrangers(destination.Known)
 	case err != nil:
 		return err
-	case slices.Contains(t.own, uint64(last.Fsid)):
-		if err := env.First(t.judgeUnannouncedDumps(ctx, s, a, a.Put), a.EnterUnannounced()); err != nil {
+	case slices.Contains(t.own, uint64(last.Generation)):
+		if err := t.judgeUnannouncedDumps(ctx, s, a, a.Put); err != nil {
+			return err
+		}
+		if err := a.EnterUnannounced(); err != nil {
 			return err
 		}
 	default:
@@ -136,7 +142,7 @@ func (t *takeOver) examine(ctx context.Context, name string, space *spill.Space)
 func (t *takeOver) findBranches(
 	ctx context.Context, s destination.Store, a *destination.Audit, last destination.Owner,
 ) error {
-	owners, err := catalog.Owners(ctx, s)
+	owners, err := s.ReadOwners(ctx)
 	if err != nil {
 		return err
 	}
@@ -146,9 +152,9 @@ func (t *takeOver) findBranches(
 	}
 	owners = append(owners, last)
 	firstRecord := func(generation container.Sum) int {
-		return slices.IndexFunc(owners, func(o destination.Owner) bool { return o.Fsid == generation })
+		return slices.IndexFunc(owners, func(o destination.Owner) bool { return o.Generation == generation })
 	}
-	writers := []container.Sum{last.Fsid}
+	writers := []container.Sum{last.Generation}
 	for generation, dumps := range h.Volumes {
 		if slices.ContainsFunc(dumps, func(d *catalog.Summary) bool { return a.Strangers.Has(d.ID) }) {
 			writers = append(writers, container.Sum(generation))

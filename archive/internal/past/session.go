@@ -139,7 +139,7 @@ func (l *Library) treeAt(s *session, at time.Time) (*tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &tree{at: at, generation: uint64(from.Owner.Fsid)}
+	t := &tree{at: at, generation: uint64(from.Owner.Generation)}
 	if !at.IsZero() {
 		if t.generation, err = catalog.VolumeAt(l.ctx, from.Stores, t.generation, at); err != nil {
 			return nil, err

@@ -138,7 +138,7 @@ func (p *patch) newEvidence(ctx context.Context, room int64) (_ *evidence, err e
 	if err != nil {
 		return nil, err
 	}
-	if e.record, err = v.Mknod(records, recordName(e.kept.ino), unix.S_IFREG|0o600, 0); err != nil {
+	if e.record, err = state.MakeFile(v, records, recordName(e.kept.ino)); err != nil {
 		return nil, err
 	}
 	if err := state.WriteNote(v, e.record, findingNote, &e.found); err != nil {

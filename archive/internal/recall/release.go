@@ -57,11 +57,9 @@ func (r *Releaser) newPass(from *destination.Set) *pass {
 func (p *pass) objectSize(ctx context.Context, at destination.Place) (int64, error) {
 	name := at.Destination
 	if _, ok := p.stores[name]; !ok {
-		own := p.from.Own
-		if p.isDry {
-			own = p.from.WouldOwn
-		}
-		p.stores[name], p.errs[name] = own(ctx, name)
+		s, v := p.from.Ask(ctx, name, destination.Question{IsDry: p.isDry})
+		p.stores[name] = s
+		p.errs[name] = v.Refusal
 	}
 	if size, ok := p.sizes[at]; ok || p.errs[name] != nil {
 		return size, p.errs[name]

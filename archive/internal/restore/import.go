@@ -146,7 +146,10 @@ func (b *importer) openLedger(top format.Ino, form ledger.Form) (_ *ledger.Ledge
 	l.Epoch = ""
 	l.IsGivenUp = false
 	l.Dir = container.Name(b.Dir)
-	return l, wasFinished, env.First(l.SaveSummary(), l.Load(b.ctx, b.Space))
+	if err := l.SaveSummary(); err != nil {
+		return l, wasFinished, err
+	}
+	return l, wasFinished, l.Load(b.ctx, b.Space)
 }
 
 // finish stores that the ledgers describe the source.

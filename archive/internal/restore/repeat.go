@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/ownership"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
@@ -48,10 +49,13 @@ func (from *Destinations) HeritageOf(
 			continue
 		}
 		o, _, err := s.Owner(ctx)
-		if env.Ignore(err, container.ErrDamaged) != nil {
+		switch ownership.Judge(ownership.Facts{
+			Generation: from.Owner.Generation, Owner: o.Generation, Failure: err,
+			IsOwnerDamaged: env.Is(err, container.ErrDamaged),
+		}).State {
+		case ownership.Unknown:
 			return nil, err
-		}
-		if o.Fsid != 0 && o.Fsid != from.Owner.Fsid { // the volume that was replaced may have gone on there
+		case ownership.Foreign: // the volume that was replaced may have gone on there
 			h.ends[name] = from.Owner.Since
 		}
 	}

@@ -49,7 +49,10 @@ func (w *Worker) Exclusively(fn func(isStill func() error) error) error {
 		if m.Role == UserRole && w.role != UserRole {
 			// The flag goes first. An inode that the undelete may still publish is then in its
 			// directory, and goes with that.
-			if err := env.First(env.IgnoreGone(v.Remove(m.home, flag)), w.reclaim(m.Name, m.home)); err != nil {
+			if err := env.IgnoreGone(v.Remove(m.home, flag)); err != nil {
+				return err
+			}
+			if err := w.reclaim(m.Name, m.home); err != nil {
 				return err
 			}
 		} else if _, err := v.Lookup(m.home, flag); m.Name != w.Name && !env.IsGone(err) {

@@ -146,6 +146,21 @@ func MakeDir(v env.Volume, parent format.Ino, name string) (format.Ino, error) {
 	return ino, err
 }
 
+// MakeFile makes a file whose name or xattrs are state that cannot be found again.
+func MakeFile(v env.Volume, parent format.Ino, name string) (format.Ino, error) {
+	ino, err := v.Mknod(parent, name, unix.S_IFREG|0o600, 0)
+	if err == nil {
+		Pad(v, ino)
+	}
+	return ino, err
+}
+
+// Pad gives an empty file a hole of one byte, so that a cleanup of empty files passes over it. The
+// call fails for any other file, and the state is as good without the hole.
+func Pad(v env.Volume, ino format.Ino) {
+	_ = v.SetAttrX(ino, format.IocAttrX{Mask: format.IocAttrSize | format.IocAttrDataVersion, Size: 1, DataVersion: 1})
+}
+
 // Note reads a note of the state directory. It leaves v as it is if there is none.
 func (d *Dir) Note(name string, v any) error {
 	if d.ino == 0 {

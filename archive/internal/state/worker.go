@@ -23,7 +23,7 @@ type Worker struct {
 	Name string
 
 	role    string
-	failing func() map[string]string
+	failing func() map[string]Failure
 	beating env.Lock // keeps an older note from replacing a newer one
 
 	leftovers leftovers
@@ -34,7 +34,9 @@ type Worker struct {
 
 // Join runs fn with this process as a worker. Jobs that it still has afterwards go back to the
 // queue. failing gives the value of [WorkerInfo.Failing].
-func (q *Queue) Join(ctx context.Context, role string, failing func() map[string]string, fn func(*Worker) error) error {
+func (q *Queue) Join(
+	ctx context.Context, role string, failing func() map[string]Failure, fn func(*Worker) error,
+) error {
 	w := &Worker{
 		Queue: q.until(ctx), Name: q.env.NewID(), role: role, failing: failing,
 		beating: env.NewLock(1), flagging: env.NewLock(1),
@@ -63,9 +65,14 @@ func (w *Worker) beat() (home format.Ino, _ error) {
 	if home, err = MakeDir(v, workers, w.Name); err == nil {
 		info := WorkerInfo{
 			Name: w.Name, Role: w.role, Host: self.Host, Mount: v.Dir(), PID: self.PID, PIDs: self.Space,
-			Seen: w.env.Now(), Failing: w.failing(),
+			Seen: w.env.Now(), Failing: make(map[string]string),
 		}
 		note := WorkerNote{WorkerInfo: info, Level: level, MountID: v.MountID(), Rid: v.Rid()}
+		note.Kinds = make(map[string]FailureKind)
+		for name, f := range w.failing() {
+			note.Failing[name] = f.Text
+			note.Kinds[name] = f.Kind
+		}
 		err = WriteNote(v, home, "member", &note)
 	}
 	return home, env.Wrap(err, "write %s", w.dir.Path(WorkersDir, w.Name))

@@ -45,9 +45,26 @@ type WorkerNote struct {
 	Level   int    `json:"level,omitempty"`
 	MountID string `json:"mount_id,omitempty"` // release 0.2 has none
 	Rid     uint64 `json:"rid,omitempty"`      // release 0.3 has none
+	// Kinds has the same keys as Failing. Releases up to 0.5 have none.
+	Kinds map[string]FailureKind `json:"failure_kinds,omitempty"`
 
 	home format.Ino
 }
+
+// Failure is the last error of a destination.
+type Failure struct {
+	Kind FailureKind
+	Text string
+}
+
+// FailureKind is empty, unless a failure has a health code of its own.
+type FailureKind string
+
+// The kinds of failures.
+const (
+	KeyFailure   FailureKind = "key"
+	AuditFailure FailureKind = "audit"
+)
 
 // isAlive reports whether a worker's lease holds. A heartbeat far in the future counts as expired,
 // since a wrong clock must not keep a worker alive forever.
