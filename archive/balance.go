@@ -11,10 +11,10 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/importer"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/listing"
-	"scoutfs/archive/internal/restore"
 	"scoutfs/archive/internal/source"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
@@ -239,7 +239,7 @@ func (b *balance) audit(ctx context.Context, l *ledger.Ledger) error {
 	if l.End > counted && b.isFinished(l) && (b.options.Keep || b.options.GiveUp) {
 		b.settled++ // an interrupted command has settled records, but has not saved their counts
 	}
-	err := restore.New(b.env, b.dir, nil, b.destinations, b.inodes).Audit(ctx, l, dir, func(r ledger.Record) {
+	err := importer.New(b.env, b.dir, nil, b.inodes).Audit(ctx, l, dir, func(r ledger.Record) {
 		if r.Kind == ledger.Deleted {
 			b.counts[r.Kind]++
 		}

@@ -88,7 +88,7 @@ func TestCostsDoNotGrowWithDumps(t *testing.T) {
 				}
 				got = append(got, *n)
 			}
-			if want := []cost{{23, 1, 2}, {15, 1, 2}, {16, 1, 4}}; !slices.Equal(got, want) {
+			if want := []cost{{20, 1, 2}, {15, 1, 2}, {16, 1, 4}}; !slices.Equal(got, want) {
 				t.Errorf("with %d dumps a drill and two restores cost %+v, want %+v", dumpCount(w.store1), got, want)
 			}
 		}

@@ -338,7 +338,7 @@ func (h *host) removeFiles(dir string, isChosen func(size int64) bool) {
 	}
 }
 
-// The register survives, so the volume goes on, and still knows the objects of a clone from its own.
+// The register survives, so the volume goes on, and still notices a clone.
 func TestCleanupOfEmptyFiles(t *testing.T) {
 	simulate(t, func(t *testing.T, w *world) {
 		isEmpty := func(size int64) bool { return size == 0 }

@@ -18,10 +18,10 @@ import (
 
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/importer"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/listing"
-	"scoutfs/archive/internal/restore"
 	"scoutfs/archive/policy"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
@@ -87,7 +87,7 @@ func (a *Archive) Import(ctx context.Context, o ImportOptions) (ImportReport, er
 	return ImportReport(r), err
 }
 
-func (a *Archive) importFiles(ctx context.Context, q listing.Request) (r restore.ImportReport, err error) {
+func (a *Archive) importFiles(ctx context.Context, q listing.Request) (r importer.Report, err error) {
 	q.Address = absolute([]string{q.Address})[0]
 	if err := checkImport(&q); err != nil {
 		return r, err
@@ -114,7 +114,7 @@ func (a *Archive) importFiles(ctx context.Context, q listing.Request) (r restore
 			return r, err
 		}
 		from.Source = opened
-		return restore.New(a.env, a.dir, nil, a.destinations, a.inodes).Import(ctx, from, q)
+		return importer.New(a.env, a.dir, nil, a.inodes).Import(ctx, from, q)
 	}
 	err = a.as(ctx, importRole, func(own *parts) error {
 		from, err := a.beginImport(own, q.Address, storage)
@@ -122,7 +122,7 @@ func (a *Archive) importFiles(ctx context.Context, q listing.Request) (r restore
 			return err
 		}
 		from.Source = opened
-		if r, err = own.restorer.Import(ctx, from, q); err != nil {
+		if r, err = importer.New(a.env, a.dir, own.worker, a.inodes).Import(ctx, from, q); err != nil {
 			return err
 		}
 		// No object has the names of files without copies.
@@ -154,11 +154,11 @@ func checkImport(q *listing.Request) error {
 }
 
 // importSource returns what earlier imports have noted of a source.
-func (a *Archive) importSource(name string) (restore.ImportSource, error) {
+func (a *Archive) importSource(name string) (importer.Source, error) {
 	var last lastImport
 	err := a.dir.Note(importNote(name), &last)
 	isNew := last.Address == "" && a.dir.Policy().Sources()[name] == ""
-	return restore.ImportSource{Name: name, Epoch: cmp.Or(last.Epoch, env.RandomName()), IsNew: isNew}, err
+	return importer.Source{Name: name, Epoch: cmp.Or(last.Epoch, env.RandomName()), IsNew: isNew}, err
 }
 
 // literalPath returns a path from the root of the volume. It resolves no symbolic link in the
@@ -215,7 +215,7 @@ func (a *Archive) withSource(address string) (string, *policy.Policy, error) {
 }
 
 // beginImport records a source in the policy, which no earlier release can read from then on.
-func (a *Archive) beginImport(own *parts, address, storage string) (from restore.ImportSource, _ error) {
+func (a *Archive) beginImport(own *parts, address, storage string) (from importer.Source, _ error) {
 	if err := a.mayImport(own); err != nil {
 		return from, err
 	}

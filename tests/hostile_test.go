@@ -240,7 +240,7 @@ func TestHostilePeers(t *testing.T) {
 	if now := leader(t, nodes); now != l || termOf(l.get("quorum/status")) != termOf(before) {
 		t.Errorf("there was an election:\n%s\nthen\n%s", before, l.get("quorum/status"))
 	}
-	// The flood ends without a farewell. Its request needs no agent, and is listed until its reclaim.
+	// The flood ends without a farewell. Its request needs no agent, and goes with its reclaim.
 	awaitText(t, l.log, fmt.Sprintf("mount is reclaimed.*rid=%016x", uint64(s.rid)))
 	testenv.Await(t, "no request to fence is left", func() bool {
 		fences, err := os.ReadDir(l.status("fence"))

@@ -59,7 +59,7 @@ func LastOwner(
 		return none, fmt.Errorf("no destination has a record in %s, a dump or an index: name another one, "+
 			"or unpack the objects with tar: %w", destination.OwnersPrefix, unix.ENOENT)
 	}
-	if !slices.ContainsFunc(all, func(l *lineage) bool { return l.last.Generation != all[0].last.Generation }) {
+	if haveOneOwner(all) {
 		return all[0].last, nil
 	}
 	replaced := make(map[container.Sum]bool)
@@ -73,7 +73,7 @@ func LastOwner(
 		}
 	}
 	left := slices.DeleteFunc(slices.Clone(all), func(l *lineage) bool { return replaced[l.last.Generation] })
-	if len(left) == 0 || slices.ContainsFunc(left, func(l *lineage) bool { return l.last.Generation != left[0].last.Generation }) {
+	if !haveOneOwner(left) {
 		reason := ""
 		for _, l := range all {
 			reason += fmt.Sprintf(", %v to %016x", l.store, uint64(l.last.Generation))
@@ -82,6 +82,11 @@ func LastOwner(
 			"name only those of one volume: %w", reason, text.Explained(unix.EINVAL))
 	}
 	return left[0].last, nil
+}
+
+func haveOneOwner(list []*lineage) bool {
+	differs := func(l *lineage) bool { return l.last.Generation != list[0].last.Generation }
+	return len(list) > 0 && !slices.ContainsFunc(list, differs)
 }
 
 // VolumeAt returns the volume whose state at a time a restore should make: the last owner, unless

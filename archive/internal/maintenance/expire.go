@@ -52,7 +52,8 @@ func (p *repacker) readHistoryWith(
 			continue
 		}
 		for _, d := range dumps {
-			// A dump without a record is of a take-over that may still succeed. It goes as a leftover.
+			// A dump without a record is of a take-over that may still succeed. It goes later,
+			// as a leftover.
 			_, hasRecord, err := p.audit.Get(d.ID)
 			if err != nil {
 				return nil, err

@@ -54,7 +54,8 @@ func promises(f Facts, v Verdict) map[string]bool {
 	isSeen := f.Failure == nil
 	isNamed := isSeen && f.Owner == self
 	isOfAnother := isSeen && f.Owner > self
-	harmful := slices.DeleteFunc(slices.Clone(f.Strangers), func(s Stranger) bool { return s == bid && f.AllOwners != nil })
+	isHarmless := func(s Stranger) bool { return s == bid && f.AllOwners != nil }
+	harmful := slices.DeleteFunc(slices.Clone(f.Strangers), isHarmless)
 	hasForked := isNamed && len(harmful) > 0
 	isProven := isNamed && f.IsAudited && !hasForked
 	isFree := isSeen && f.Owner == 0

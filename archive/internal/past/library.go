@@ -19,7 +19,7 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/restore"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 )
@@ -210,7 +210,7 @@ func (l *Library) find(beside *File, q catalog.Selection) (list []*File, _ error
 		for _, n := range nodes {
 			_, _ = t.ChooseVersion(l.ctx, n.Entry) // its fate or the tree's error tells a failure
 			for _, link := range n.Links {
-				if name := catalog.NameOf(link); restore.CanBeMade(name) {
+				if name := catalog.NameOf(link); maker.CanBeMade(name.Dir, name.Base) {
 					list = append(list, t.newFile(n, name))
 				}
 			}

@@ -13,6 +13,7 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/format"
 	"scoutfs/internal/client"
 )
@@ -25,7 +26,7 @@ var (
 )
 
 // admit fails unless the user may make an inode at a spot, and returns what that inode gets.
-func (b *builder) admit(old *container.Entry, at spot) (*container.Entry, error) {
+func (b *builder) admit(old *container.Entry, at maker.Spot) (*container.Entry, error) {
 	u, v := b.user, b.env.Volume
 	switch {
 	case u == nil:
@@ -34,16 +35,16 @@ func (b *builder) admit(old *container.Entry, at spot) (*container.Entry, error)
 		return nil, errForeign
 	case old.Type() == unix.S_IFBLK || old.Type() == unix.S_IFCHR:
 		return nil, errDevice
-	case at.dir.ino == 0:
+	case at.Dir.Ino == 0:
 		return old, nil
 	}
-	parent, err := u.writable(v, at.dir.ino)
+	parent, err := u.writable(v, at.Dir.Ino)
 	if err != nil {
 		return nil, err
 	}
 	e, losses := u.limit(old, parent)
 	for _, loss := range losses {
-		b.warn(loss, at.path())
+		b.Warn(loss, at.Path())
 	}
 	_, err = b.charge(e)
 	return e, err
@@ -51,20 +52,20 @@ func (b *builder) admit(old *container.Entry, at spot) (*container.Entry, error)
 
 // admitAll returns the inodes of a batch that an undelete makes without a warning or a refusal,
 // and ties them to its flag.
-func (b *builder) admitAll(list []*queued) []*queued {
+func (b *builder) admitAll(list []*maker.Queued) []*maker.Queued {
 	parents := make(map[format.Ino]*client.Attrs)
 	for _, q := range list {
-		parents[q.at.dir.ino] = nil
-		q.whole.Guard = b.flag
+		parents[q.At.Dir.Ino] = nil
+		q.Whole.Guard = b.flag
 	}
 	env.Together(b.env.Volume, sortedKeys(parents), func(v env.Volume, _ int, dir format.Ino) {
 		if attrs, err := b.user.writable(v, dir); err == nil {
 			parents[dir] = attrs
 		}
 	})
-	return slices.DeleteFunc(slices.Clone(list), func(q *queued) bool {
-		e, parent := &q.entry, parents[q.at.dir.ino]
-		isSetID := !isDir(e) && e.Mode&(unix.S_ISUID|unix.S_ISGID) != 0
+	return slices.DeleteFunc(slices.Clone(list), func(q *maker.Queued) bool {
+		e, parent := &q.Entry, parents[q.At.Dir.Ino]
+		isSetID := !maker.IsDir(e) && e.Mode&(unix.S_ISUID|unix.S_ISGID) != 0
 		if parent == nil || !b.user.owns(e) || isSetID {
 			return true
 		}
@@ -72,11 +73,11 @@ func (b *builder) admitAll(list []*queued) []*queued {
 			return e.Project != 0 && e.Project != parent.Project
 		}
 		e, losses := b.user.limit(e, parent)
-		q.whole.Item.Proj = e.Project
+		q.Whole.Item.Proj = e.Project
 		if losses == nil {
-			q.refund, _ = b.charge(e)
+			q.Refund, _ = b.charge(e)
 		}
-		return q.refund == nil
+		return q.Refund == nil
 	})
 }
 
@@ -91,8 +92,9 @@ func (u *User) limit(old *container.Entry, parent *client.Attrs) (e *container.E
 	e = new(*old)
 	isPrivileged := func(x container.Xattr) bool {
 		name := string(x.Name)
-		return !strings.HasPrefix(name, "user.") && name != accessACL && name != defaultACL && !inode.IsMark(name) &&
-			name != inode.ImportXattr
+		isACL := name == maker.AccessACL || name == maker.DefaultACL
+		isOfArchiver := inode.IsMark(name) || name == inode.ImportXattr
+		return !strings.HasPrefix(name, "user.") && !isACL && !isOfArchiver
 	}
 	e.Xattrs = slices.DeleteFunc(slices.Clone(e.Xattrs), isPrivileged)
 	if len(e.Xattrs) < len(old.Xattrs) || e.Retention {

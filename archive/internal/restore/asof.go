@@ -20,6 +20,7 @@ import (
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/base/text"
@@ -129,7 +130,7 @@ func mayHaveFile(ctx context.Context, s destination.Store, o objects.Info) bool 
 		return false
 	}
 	return s.ReadIndex(ctx, o, func(_ uint64, e *container.Entry) error {
-		if isDir(e) {
+		if maker.IsDir(e) {
 			return nil
 		}
 		return fs.SkipAll

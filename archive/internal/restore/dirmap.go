@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 )
@@ -14,30 +15,19 @@ import (
 // for its parent.
 type dirMap struct{ m *spill.Map }
 
-func (m dirMap) set(old format.Ino, d *dir) {
-	text := ""
-	if d != nil {
-		text = spill.Key(uint64(d.ino), uint64(d.depth)) + d.path
-	}
-	m.m.Put(catalog.InoKey(old), text)
+func (m dirMap) set(old format.Ino, d *maker.Dir) {
+	m.m.Put(catalog.InoKey(old), d.Encode())
 }
 
-func decodeDir(text string) *dir {
-	if text == "" {
-		return nil
-	}
-	return &dir{format.Ino(spill.Number(text, 0)), text[2*8:], int(spill.Number(text, 1))}
-}
-
-func (m dirMap) get(old format.Ino) (_ *dir, isKnown bool) {
+func (m dirMap) get(old format.Ino) (_ *maker.Dir, isKnown bool) {
 	text, ok := m.m.Get(catalog.InoKey(old))
-	return decodeDir(text), ok
+	return maker.DecodeDir(text), ok
 }
 
-func (m dirMap) all() iter.Seq2[format.Ino, *dir] {
-	return func(yield func(format.Ino, *dir) bool) {
+func (m dirMap) all() iter.Seq2[format.Ino, *maker.Dir] {
+	return func(yield func(format.Ino, *maker.Dir) bool) {
 		for key, text := range m.m.Scan("") {
-			if d := decodeDir(text); d != nil && !yield(format.Ino(spill.Number(key, 0)), d) {
+			if d := maker.DecodeDir(text); d != nil && !yield(format.Ino(spill.Number(key, 0)), d) {
 				return
 			}
 		}

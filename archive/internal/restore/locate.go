@@ -12,6 +12,7 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/format"
 	"scoutfs/internal/client"
 )
@@ -113,7 +114,7 @@ func (t *locator) present(old format.Ino) format.Ino {
 }
 
 func (t *locator) step(p position, name string) position {
-	next := position{join(p.path, name), p.depth + 1, p.matched}
+	next := position{maker.Join(p.path, name), p.depth + 1, p.matched}
 	switch {
 	case p.depth == 0 && name == container.Dir:
 		next.matched = -1

@@ -133,7 +133,7 @@ func (b *rebuild) checkCurrent(ino format.Ino, e container.Entry) error {
 	if err != nil {
 		return err
 	}
-	if _, err := b.timeline.ChooseVersion(b.ctx, &e); err != nil {
+	if _, err := b.timeline.ChooseVersion(b.Ctx, &e); err != nil {
 		return err
 	}
 	if e.HasData() && now.Version < e.Version {

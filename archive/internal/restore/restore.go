@@ -12,6 +12,7 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 	"scoutfs/internal/client/quota"
@@ -22,35 +23,35 @@ type rebuild struct {
 	*builder
 	catalog *catalog.Tree
 	dirs    dirMap
-	lostDir *dir // nil until it is needed
+	lostDir *maker.Dir // nil until it is needed
 }
 
 // Rebuild makes all inodes of a catalog. It finishes what an interrupted call has begun.
 func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Tree, r *env.Report) error {
 	b := &rebuild{builder: m.newBuilder(ctx, c.Timeline, r), catalog: c, dirs: dirMap{c.Space.NewMap()}}
-	b.dirs.set(format.RootIno, b.root)
+	b.dirs.set(format.RootIno, b.Root)
 	if root := b.dirEntry(format.RootIno); root != nil {
-		lost, err := b.fill(format.RootIno, root)
-		b.reportXattrs(".", lost)
+		lost, err := b.Fill(format.RootIno, root)
+		b.ReportXattrs(".", lost)
 		if err != nil {
-			b.fail("cannot restore the attributes of the root directory", ".", err)
+			b.Fail("cannot restore the attributes of the root directory", ".", err)
 		}
 	}
 	b.makeDirs()
-	err := c.EachNode(ctx, func(n catalog.Node) error { b.restoreNode(n); return b.stopped() })
-	b.flush()
+	err := c.EachNode(ctx, func(n catalog.Node) error { b.restoreNode(n); return b.Stopped() })
+	b.Flush()
 	if err != nil {
 		return err
 	}
 	for old, d := range b.dirs.all() {
-		if err := b.stopped(); err != nil {
+		if err := b.Stopped(); err != nil {
 			return err
 		}
 		if e := b.dirEntry(old); e != nil {
 			b.setTimes(d, e)
 		}
 	}
-	return env.First(b.restoreLimits(), b.stopped(), m.env.Volume.Commit())
+	return env.First(b.restoreLimits(), b.Stopped(), m.env.Volume.Commit())
 }
 
 // restoreLimits comes last, since a project may have more files than its limit allows.
@@ -59,18 +60,18 @@ func (b *rebuild) restoreLimits() error {
 	if dump == nil || len(dump.Projects) == 0 {
 		return nil
 	}
-	return quota.Restore(b.ctx, b.env.Projects, dump.Projects, func(project uint64, err error) {
+	return quota.Restore(b.Ctx, b.env.Projects, dump.Projects, func(project uint64, err error) {
 		name := fmt.Sprint("project ", project)
 		if env.Is(err, unix.EOPNOTSUPP, unix.ENOTTY) {
-			b.warn("a project has no limits: they need format version 2, and a daemon of release 0.3 or later", name)
+			b.Warn("a project has no limits: they need format version 2, and a daemon of release 0.3 or later", name)
 		} else {
-			b.fail("cannot restore the limits of a project", name, err)
+			b.Fail("cannot restore the limits of a project", name, err)
 		}
 	})
 }
 
 func (b *rebuild) dirEntry(old format.Ino) *container.Entry {
-	if e := b.catalog.Entries.Get(old); e != nil && isDir(e) {
+	if e := b.catalog.Entries.Get(old); e != nil && maker.IsDir(e) {
 		return e
 	}
 	return nil
@@ -83,10 +84,10 @@ func (b *rebuild) makeDirs() {
 	defer children.Clear()
 	defer byLength.Clear()
 	for e := range b.catalog.Entries.All() {
-		if b.stopped() != nil {
+		if b.Stopped() != nil {
 			return
 		}
-		if !isDir(e) || e.Ino == format.RootIno {
+		if !maker.IsDir(e) || e.Ino == format.RootIno {
 			continue
 		}
 		byLength.Put(spill.Key(uint64(len(e.Path())), uint64(e.Ino)), "") // a loop is cut at the same place each time
@@ -101,7 +102,7 @@ func (b *rebuild) makeDirs() {
 				how(e)
 			}
 		}
-		return b.stopped() == nil
+		return b.Stopped() == nil
 	}
 	level := newMap()
 	level.Put(catalog.InoKey(format.RootIno), "")
@@ -117,7 +118,7 @@ func (b *rebuild) makeDirs() {
 				hasMore = true
 			}
 		}
-		b.flush()
+		b.Flush()
 		level.Clear()
 		level = next
 	}
@@ -133,7 +134,7 @@ func (b *rebuild) restoreNode(n catalog.Node) {
 		b.restoreSoon(n.Entry)
 		return
 	}
-	b.flush()
+	b.Flush()
 	switch b.explain(n, b.spotOf); {
 	case n.Fate == catalog.Predecessor:
 		b.restoreFile(n.Entry, n.Links, true)
@@ -141,45 +142,45 @@ func (b *rebuild) restoreNode(n catalog.Node) {
 	case b.catalog.CanRestore(n.Entry):
 		b.restoreFile(n.Entry, nil, false)
 	default:
-		b.fail("cannot restore a file", n.Path(), catalog.ErrNotArchived)
+		b.Fail("cannot restore a file", n.Path(), catalog.ErrNotArchived)
 	}
 }
 
 // explain tells of names that get other contents than they had.
-func (b *builder) explain(n catalog.Node, spotOf func(container.Link) (spot, error)) {
+func (b *builder) explain(n catalog.Node, spotOf func(container.Link) (maker.Spot, error)) {
 	if n.IsElsewhere {
-		b.warn("older contents come from a directory that was replaced: only their owner can use them", n.Path())
+		b.Warn("older contents come from a directory that was replaced: only their owner can use them", n.Path())
 	}
 	if n.Fate != catalog.Outdated {
 		return
 	}
 	for _, l := range n.Links {
 		if at, err := spotOf(l); err == nil {
-			b.warn("a file has older contents: it was replaced by a file that was not copied; tell its owner",
-				at.path())
+			b.Warn("a file has older contents: it was replaced by a file that was not copied; tell its owner",
+				at.Path())
 		}
 	}
 }
 
 func (b *rebuild) restoreSoon(e *container.Entry) {
-	var parent *dir
+	var parent *maker.Dir
 	if len(e.Links) == 1 && !catalog.IsStandIn(e) {
 		parent, _ = b.dirs.get(e.Links[0].Dir)
 	}
-	if !isDir(e) {
-		b.enqueue(b.shortcut(*e, parent), func(q *queued) { b.count(&q.entry) },
+	if !maker.IsDir(e) {
+		b.Enqueue(b.shortcut(*e, parent), func(q *maker.Queued) { b.count(&q.Entry) },
 			func() { b.restoreFile(e, e.Links, false) })
 		return
 	}
-	b.enqueue(b.shortcut(*e, parent), func(q *queued) {
-		b.dirs.set(e.Ino, q.at.holding(q.ino))
+	b.Enqueue(b.shortcut(*e, parent), func(q *maker.Queued) {
+		b.dirs.set(e.Ino, q.At.Holding(q.Ino))
 		b.count(e)
 	}, func() { b.restoreDir(e) })
 }
 
 func (b *rebuild) restoreDir(e *container.Entry) {
 	b.dirs.set(e.Ino, nil)
-	makeAt := func(at spot, err error) (*dir, error) {
+	makeAt := func(at maker.Spot, err error) (*maker.Dir, error) {
 		if err != nil {
 			return nil, err
 		}
@@ -187,26 +188,26 @@ func (b *rebuild) restoreDir(e *container.Entry) {
 			if b.isMadeFrom(o, e) {
 				return nil
 			}
-			return o.mayStandIn(accessOf(e))
+			return o.MayStandIn(maker.AccessOf(e))
 		})
 		return d, err
 	}
-	d, err := (*dir)(nil), errBadName
+	d, err := (*maker.Dir)(nil), maker.ErrBadName
 	if b.catalog.HasName(e) {
 		d, err = makeAt(b.spotOf(e.Links[0]))
 	} else if len(e.Links) > 0 {
-		err = errTaken
+		err = maker.ErrTaken
 	}
-	if why := err; env.Is(why, unix.EEXIST, errBadName, errLoop) {
+	if why := err; env.Is(why, unix.EEXIST, maker.ErrBadName, errLoop) {
 		if d, err = makeAt(b.lostSpot(e)); err == nil {
-			b.warn("a directory cannot have its own path: move it", d.path, "why", why)
+			b.Warn("a directory cannot have its own path: move it", d.Path, "why", why)
 		}
 	}
 	if err != nil {
-		b.fail("cannot restore a directory: its files go to "+inode.LostDir, e.Path(), err)
+		b.Fail("cannot restore a directory: its files go to "+inode.LostDir, e.Path(), err)
 		d, _ = b.lostDirOf(e.Ino)
 	} else if catalog.IsStandIn(e) {
-		b.warn(unknownDir, d.path)
+		b.Warn(unknownDir, d.Path)
 	} else {
 		b.count(e)
 	}
@@ -214,80 +215,80 @@ func (b *rebuild) restoreDir(e *container.Entry) {
 }
 
 // spotOf returns the place of a name.
-func (b *rebuild) spotOf(l container.Link) (spot, error) {
+func (b *rebuild) spotOf(l container.Link) (maker.Spot, error) {
 	d, isKnown := b.dirs.get(l.Dir)
 	if !isKnown {
 		if parent := b.dirEntry(l.Dir); parent != nil {
 			b.restoreDir(parent)
 		} else if made, err := b.lostDirOf(l.Dir); err != nil {
-			return spot{}, err
+			return maker.Spot{}, err
 		} else {
 			b.dirs.set(l.Dir, made)
 		}
 		d, _ = b.dirs.get(l.Dir)
 	}
 	if d == nil {
-		return spot{}, errLoop
+		return maker.Spot{}, errLoop
 	}
-	return spotIn(d, baseOf(l))
+	return maker.SpotIn(d, baseOf(l))
 }
 
 // lostDirOf returns lost+found/INO, which only root can use. If a user has taken the name
 // lost+found, it takes lost+found.1 and so on.
-func (b *rebuild) lostDirOf(old format.Ino) (d *dir, err error) {
+func (b *rebuild) lostDirOf(old format.Ino) (d *maker.Dir, err error) {
 	isRoots := func(o *occupant) error {
-		if o.uid != 0 || o.mode&0o22 != 0 {
-			return errTaken
+		if o.UID != 0 || o.Mode&0o22 != 0 {
+			return maker.ErrTaken
 		}
 		return isAnyDir(o)
 	}
 	for name, n := inode.LostDir, 1; b.lostDir == nil; name, n = fmt.Sprint(inode.LostDir, ".", n), n+1 {
-		if b.lostDir, err = b.rootDir(b.root, name, isRoots); env.Ignore(err, unix.EEXIST) != nil {
+		if b.lostDir, err = b.rootDir(b.Root, name, isRoots); env.Ignore(err, unix.EEXIST) != nil {
 			return nil, err
 		}
 	}
 	return b.rootDir(b.lostDir, fmt.Sprint(old), isPrivate)
 }
 
-func (b *rebuild) lostSpot(e *container.Entry) (spot, error) {
+func (b *rebuild) lostSpot(e *container.Entry) (maker.Spot, error) {
 	d, err := b.lostDirOf(e.Ino)
-	if len(e.Links) > 0 && isValidName(baseOf(e.Links[0])) {
-		return spot{d, baseOf(e.Links[0])}, err
+	if len(e.Links) > 0 && maker.IsValidName(baseOf(e.Links[0])) {
+		return maker.Spot{Dir: d, Name: baseOf(e.Links[0])}, err
 	}
-	return spot{d, "unnamed"}, err
+	return maker.Spot{Dir: d, Name: "unnamed"}, err
 }
 
 // restoreFile makes an inode that is not a directory. One that can have none of its names goes to
 // lost+found: a dump takes time, so two of its files may have one name.
 func (b *rebuild) restoreFile(e *container.Entry, links []container.Link, isPredecessor bool) {
-	var names []spot
+	var names []maker.Spot
 	for _, l := range links {
 		if at, err := b.spotOf(l); err == nil {
 			names = append(names, at)
-		} else if !env.Is(err, errBadName) {
-			b.fail("cannot restore a name of a file", string(l.Path), err)
+		} else if !env.Is(err, maker.ErrBadName) {
+			b.Fail("cannot restore a name of a file", string(l.Path), err)
 		}
 	}
 	ino, free, _ := b.survey(e, names)
 	if ino == 0 && free == nil {
 		at, err := b.lostSpot(e)
 		if err == nil {
-			if ino, free, _ = b.survey(e, []spot{at}); ino == 0 && free == nil {
-				err = errTaken
+			if ino, free, _ = b.survey(e, []maker.Spot{at}); ino == 0 && free == nil {
+				err = maker.ErrTaken
 			}
 		}
 		if err != nil {
-			b.fail("cannot restore a file", e.Path(), err)
+			b.Fail("cannot restore a file", e.Path(), err)
 			return
 		}
-		b.warn("a file cannot have its own path: move it, or remove it", at.path())
+		b.Warn("a file cannot have its own path: move it, or remove it", at.Path())
 	}
 	err := b.makeFile(e, ino, free, isPredecessor)
 	if err == nil && ino != 0 {
 		err = b.checkCurrent(ino, *e)
 	}
 	if err != nil {
-		b.fail("cannot restore a file", e.Path(), err)
+		b.Fail("cannot restore a file", e.Path(), err)
 		return
 	}
 	b.count(e)

@@ -13,6 +13,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/format"
 )
 
@@ -25,7 +26,7 @@ type rewind struct {
 
 	// base is a directory of the volume, and above are the directories that were between it and the
 	// top, from the top down.
-	base  *dir
+	base  *maker.Dir
 	above []*container.Entry
 	top   catalog.Name // the name that the top gets
 	old   catalog.Name // the name that it had; without a base for the root
@@ -33,7 +34,7 @@ type rewind struct {
 	// These are keyed by the inode numbers in entries.
 	dirs   *catalog.Entries
 	places map[format.Ino]outcome
-	copies map[format.Ino]*dir // the directories that this run or an earlier one has made
+	copies map[format.Ino]*maker.Dir // the directories that this run or an earlier one has made
 }
 
 var (
@@ -46,11 +47,11 @@ var (
 
 func (b *builder) rewind(q Request) (err error) {
 	w := &rewind{
-		builder: b, to: q.To, base: b.root, old: catalog.Name{Dir: format.RootIno}, dirs: b.timeline.NewSet(),
-		places: make(map[format.Ino]outcome), copies: make(map[format.Ino]*dir),
+		builder: b, to: q.To, base: b.Root, old: catalog.Name{Dir: format.RootIno}, dirs: b.timeline.NewSet(),
+		places: make(map[format.Ino]outcome), copies: make(map[format.Ino]*maker.Dir),
 	}
 	b.isExact = true
-	if w.tree, err = b.timeline.Browse(b.ctx, q.At); err != nil {
+	if w.tree, err = b.timeline.Browse(b.Ctx, q.At); err != nil {
 		return err
 	}
 	top := catalog.NewSelection()
@@ -59,43 +60,43 @@ func (b *builder) rewind(q Request) (err error) {
 	} else if w.findTop(strings.Split(q.Path, "/")) {
 		top.With(w.old)
 	}
-	nodes, err := w.tree.Below(b.ctx, top)
+	nodes, err := w.tree.Below(b.Ctx, top)
 	if err == nil {
 		err = w.makeAll(nodes, top.Dirs[format.RootIno])
 	}
-	if err = env.First(b.stopped(), err); err != nil || b.planned != nil {
-		return env.Wrap(err, "%s", b.shown(q.Path))
+	if err = env.First(b.Stopped(), err); err != nil || b.planned != nil {
+		return env.Wrap(err, "%s", b.Shown(q.Path))
 	}
 	for _, ino := range sortedKeys(w.copies) {
 		if e := w.dirs.Get(ino); e != nil {
 			b.setTimes(w.copies[ino], e)
 		}
 	}
-	return env.First(b.stopped(), b.env.Volume.Commit())
+	return env.First(b.Stopped(), b.env.Volume.Commit())
 }
 
 // findTop follows the names from the root. If they lead nowhere, the top or a directory above it
 // may have been renamed since, so it starts again from those of today.
 func (w *rewind) findTop(names []string) bool {
-	today := []*dir{w.root}
+	today := []*maker.Dir{w.Root}
 	for i, name := range names {
-		st, err := w.env.Volume.Lookup(today[i].ino, name)
+		st, err := w.env.Volume.Lookup(today[i].Ino, name)
 		if err != nil || w.tree.IsAbandoned() { // the numbers of its inodes mean nothing today
 			break
 		}
-		today = append(today, spot{today[i], name}.holding(st.Ino))
+		today = append(today, maker.Spot{Dir: today[i], Name: name}.Holding(st.Ino))
 	}
 	bases := slices.Clone(today[:min(len(today), len(names))])
 	slices.Reverse(bases[1:])
 	for _, w.base = range bases {
 		w.above = nil
-		for dir, rest := w.base.ino, names[w.base.depth:]; ; rest = rest[1:] {
+		for dir, rest := w.base.Ino, names[w.base.Depth:]; ; rest = rest[1:] {
 			w.top = catalog.Name{Dir: dir, Base: rest[0]}
-			e := w.tree.Lookup(w.ctx, w.top)
+			e := w.tree.Lookup(w.Ctx, w.top)
 			if w.old = w.top; e != nil && len(rest) == 1 {
 				return true
 			}
-			if e == nil || !isDir(e) {
+			if e == nil || !maker.IsDir(e) {
 				break
 			}
 			w.above, dir = append(w.above, e), e.Ino
@@ -105,11 +106,11 @@ func (w *rewind) findTop(names []string) bool {
 		return false
 	}
 	w.base, w.above = today[len(names)-1], nil
-	w.top = catalog.Name{Dir: w.base.ino, Base: names[len(names)-1]}
-	heir := w.tree.Inode(w.ctx, today[len(names)].ino)
+	w.top = catalog.Name{Dir: w.base.Ino, Base: names[len(names)-1]}
+	heir := w.tree.Inode(w.Ctx, today[len(names)].Ino)
 	return heir != nil && slices.ContainsFunc(heir.Links, func(l container.Link) bool {
 		w.old = catalog.NameOf(l)
-		e := w.tree.Lookup(w.ctx, w.old)
+		e := w.tree.Lookup(w.Ctx, w.old)
 		return e != nil && e.Ino == heir.Ino
 	})
 }
@@ -126,11 +127,11 @@ func (w *rewind) makeAll(nodes iter.Seq2[int, catalog.Node], isRoot bool) error 
 		if e := w.dirs.Get(dir); e != nil {
 			return e
 		}
-		return w.tree.Inode(w.ctx, dir)
+		return w.tree.Inode(w.Ctx, dir)
 	}
 	last := 0
 	for round, n := range nodes {
-		if isDir(n.Entry) {
+		if maker.IsDir(n.Entry) {
 			w.dirs.Add(n.Entry)
 		}
 		if w.user != nil && !(s.owns(n.Entry) && s.narrow(n.Entry)) {
@@ -142,14 +143,14 @@ func (w *rewind) makeAll(nodes iter.Seq2[int, catalog.Node], isRoot bool) error 
 			}
 		}
 		if round != last {
-			w.flush()
+			w.Flush()
 		}
-		if last = round; w.stopped() != nil {
+		if last = round; w.Stopped() != nil {
 			break
 		}
 		w.rewindSoon(n)
 	}
-	if w.flush(); last == 0 && (!isRoot || w.user != nil) {
+	if w.Flush(); last == 0 && (!isRoot || w.user != nil) {
 		return errNotThen
 	}
 	return nil
@@ -161,24 +162,24 @@ func (w *rewind) makeParent() (err error) {
 	above := w.above
 	if w.to != "" {
 		// The directories above the top may have kept users out, so new ones admit only the caller.
-		d, above = w.root, nil
+		d, above = w.Root, nil
 		for name := range strings.SplitSeq(w.to, "/") {
 			if name == "." {
 				continue
 			}
 			if d, err = w.rootDir(d, name, isAnyDir); err != nil {
-				return env.Wrap(err, "make the directory %s", w.shown(w.to))
+				return env.Wrap(err, "make the directory %s", w.Shown(w.to))
 			}
 		}
 	}
 	for _, e := range above {
 		w.dirs.Add(e)
-		at, err := spotIn(d, baseOf(e.Links[0]))
+		at, err := maker.SpotIn(d, baseOf(e.Links[0]))
 		if err == nil {
 			d, err = w.rewindDir(e, at)
 		}
 		if err != nil {
-			return env.Wrap(err, "make the directory %s: use --to", w.shown(e.Path()))
+			return env.Wrap(err, "make the directory %s: use --to", w.Shown(e.Path()))
 		}
 	}
 	w.places[w.old.Dir] = outcome{dir: d}
@@ -191,29 +192,29 @@ func (w *rewind) rewindSoon(n catalog.Node) {
 	}
 	e := n.Entry
 	if n.Fate == catalog.Displaced {
-		w.fail("cannot bring back the files of a directory", e.Path(), errNoDirectory)
+		w.Fail("cannot bring back the files of a directory", e.Path(), errNoDirectory)
 		return
 	}
 	dropAnchors(e)
-	var parent *dir
+	var parent *maker.Dir
 	if len(e.Links) == 1 && (w.top == w.old || catalog.NameOf(e.Links[0]) != w.old) && !catalog.IsStandIn(e) {
 		parent = w.places[e.Links[0].Dir].dir
 	}
-	if !isDir(e) {
-		w.enqueue(w.shortcut(*e, parent), w.doneInBatch, func() { w.rewindFile(e) })
+	if !maker.IsDir(e) {
+		w.Enqueue(w.shortcut(*e, parent), w.doneInBatch, func() { w.rewindFile(e) })
 	} else if _, isDone := w.places[e.Ino]; !isDone {
-		w.enqueue(w.shortcut(*e, parent), func(q *queued) {
-			w.copies[e.Ino] = q.at.holding(q.ino)
+		w.Enqueue(w.shortcut(*e, parent), func(q *maker.Queued) {
+			w.copies[e.Ino] = q.At.Holding(q.Ino)
 			w.places[e.Ino] = outcome{dir: w.copies[e.Ino]}
 			w.doneInBatch(q)
 		}, func() { w.placeOf(e.Ino) })
 	}
 }
 
-func (w *rewind) rewindDir(e *container.Entry, at spot) (*dir, error) {
+func (w *rewind) rewindDir(e *container.Entry, at maker.Spot) (*maker.Dir, error) {
 	if w.to != "" && !w.user.owns(e) { // it is on the way to a file of the user
 		d, _, err := w.makeDir(w.privateDir(), at, nil, func(o *occupant) error {
-			return o.mayStandIn(accessOf(w.privateDir()))
+			return o.MayStandIn(maker.AccessOf(w.privateDir()))
 		})
 		return d, err
 	}
@@ -226,7 +227,7 @@ func (w *rewind) rewindDir(e *container.Entry, at spot) (*dir, error) {
 		w.copies[e.Ino] = d
 	}
 	if isNew && catalog.IsStandIn(e) {
-		w.warn(unknownDir, d.path)
+		w.Warn(unknownDir, d.Path)
 	} else if isNew {
 		w.done(e, at)
 	}
@@ -240,7 +241,7 @@ func (w *rewind) placeOf(old format.Ino) outcome {
 	}
 	e := w.dirs.Get(old)
 	if e == nil {
-		return outcome{err: env.First(w.stopped(), errLoop)}
+		return outcome{err: env.First(w.Stopped(), errLoop)}
 	}
 	var o outcome
 	at, err := w.spotOf(e.Links[0])
@@ -248,50 +249,50 @@ func (w *rewind) placeOf(old format.Ino) outcome {
 		o.dir, o.err = w.rewindDir(e, at)
 	}
 	if o.err != nil {
-		w.fail("cannot bring back a directory", e.Path(), o.err)
+		w.Fail("cannot bring back a directory", e.Path(), o.err)
 	}
 	w.places[old] = o
 	return o
 }
 
-func (w *rewind) spotOf(l container.Link) (spot, error) {
+func (w *rewind) spotOf(l container.Link) (maker.Spot, error) {
 	o, name := w.placeOf(l.Dir), catalog.NameOf(l)
 	if o.err != nil {
-		return spot{}, o.err
+		return maker.Spot{}, o.err
 	}
 	if name == w.old {
 		name = w.top
 	}
-	return spotIn(o.dir, name.Base)
+	return maker.SpotIn(o.dir, name.Base)
 }
 
 func (w *rewind) rewindFile(e *container.Entry) {
-	isOlder, lacks := w.tree.ChooseVersion(w.ctx, e)
-	var names []spot
+	isOlder, lacks := w.tree.ChooseVersion(w.Ctx, e)
+	var names []maker.Spot
 	for _, l := range e.Links {
-		at, err := spot{}, lacks
+		at, err := maker.Spot{}, lacks
 		if err == nil {
 			at, err = w.spotOf(l)
 		}
 		if err != nil {
-			w.fail("cannot bring back a file", string(l.Path), err)
+			w.Fail("cannot bring back a file", string(l.Path), err)
 		} else {
 			names = append(names, at)
 		}
 	}
 	ino, free, taken := w.survey(e, names)
 	for _, at := range taken {
-		w.fail("a file is left out", at.path(), errOtherFile)
+		w.Fail("a file is left out", at.Path(), errOtherFile)
 	}
 	if free == nil {
 		return
 	}
 	if err := w.makeFile(e, ino, free, true); err != nil {
-		w.fail("cannot bring back a file", free[0].path(), err)
+		w.Fail("cannot bring back a file", free[0].Path(), err)
 		return
 	}
 	w.done(e, free[0])
 	if isOlder {
-		w.warn("a file has older contents: those that it had at that time were not copied", free[0].path())
+		w.Warn("a file has older contents: those that it had at that time were not copied", free[0].Path())
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/format"
 )
 
@@ -20,13 +21,13 @@ import (
 type revival struct {
 	*builder
 	*locator
-	dirs       map[format.Ino]outcome // keyed by the inode numbers in entries
-	unfinished map[format.Ino]*dir    // the directories that still need their times, keyed likewise
+	dirs       map[format.Ino]outcome    // keyed by the inode numbers in entries
+	unfinished map[format.Ino]*maker.Dir // the directories that still need their times, keyed likewise
 }
 
 // outcome is the directory that takes the files of an old one, or why there is none.
 type outcome struct {
-	dir *dir
+	dir *maker.Dir
 	err error
 }
 
@@ -53,17 +54,19 @@ func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found
 			branches = []catalog.Branch{catalog.BranchAt(branches, q.At)}
 		}
 		b := m.newBuilder(ctx, nil, r)
-		b.prefix = q.User.mountOf(m.env.Volume)
-		b.isStill = isStill
+		b.Prefix = q.User.mountOf(m.env.Volume)
+		b.IsStill = isStill
+		b.Admit = b.admitAll
 		if b.flag, err = m.worker.Flag(); err != nil {
 			return env.First(isStill(), err)
 		}
 		if q.User != nil {
 			b.user = q.User
-			b.voice = &env.Env{Log: q.User.Log}
+			b.IsForUser = true
+			b.Voice = &env.Env{Log: q.User.Log}
 		}
 		if q.DryRun {
-			b.planned = make(map[spotKey]*occupant)
+			b.planned = make(map[maker.SpotKey]*occupant)
 		}
 		for _, branch := range branches {
 			if err == nil {
@@ -72,14 +75,14 @@ func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found
 		}
 		slices.Sort(b.made)
 		for _, path := range b.made {
-			found(b.shown(path))
+			found(b.Shown(path))
 		}
 		return err
 	})
 }
 
 func (b *builder) undeleteFrom(branch catalog.Branch, q Request, failures *env.Report) (err error) {
-	if b.timeline, err = b.openTimeline(b.ctx, branch, failures); err != nil {
+	if b.timeline, err = b.openTimeline(b.Ctx, branch, failures); err != nil {
 		return err
 	}
 	defer b.timeline.Close()
@@ -118,10 +121,10 @@ func (m *Restorer) openTimeline(
 // search returns the newest entry at or below the path of each inode that was deleted.
 func (u *revival) search() *catalog.Entries {
 	// Directories come first, since they say where a file was.
-	u.begin(u.timeline.Directories(u.ctx, u.isGone))
+	u.begin(u.timeline.Directories(u.Ctx, u.isGone))
 	q, isSelective := catalog.NewSelection(), u.timeline.HasGuides()
 	if isSelective {
-		if q, isSelective = u.explore(func() bool { return u.stopped() != nil }); !isSelective && u.stopped() == nil {
+		if q, isSelective = u.explore(func() bool { return u.Stopped() != nil }); !isSelective && u.Stopped() == nil {
 			u.timeline.DropGuides()
 		}
 	}
@@ -132,7 +135,7 @@ func (u *revival) search() *catalog.Entries {
 	}
 	wanted := u.timeline.NewSet()
 	isWanted := func(e *container.Entry) bool { return isInside(e) && u.isDeleted(e.Ino) }
-	u.timeline.Files(u.ctx, q, isWanted, func(e *container.Entry) {
+	u.timeline.Files(u.Ctx, q, isWanted, func(e *container.Entry) {
 		for _, l := range e.Links {
 			u.ofDir(l.Dir)
 		}
@@ -158,41 +161,41 @@ func (b *builder) revive(top string) error {
 	if err != nil {
 		return err
 	}
-	u := &revival{b, t, map[format.Ino]outcome{format.RootIno: {dir: b.root}}, make(map[format.Ino]*dir)}
+	u := &revival{b, t, map[format.Ino]outcome{format.RootIno: {dir: b.Root}}, make(map[format.Ino]*maker.Dir)}
 	var wanted *catalog.Entries
-	if err := u.timeline.Search(u.ctx, func() error { wanted = u.search(); return nil }); err != nil {
+	if err := u.timeline.Search(u.Ctx, func() error { wanted = u.search(); return nil }); err != nil {
 		return err
 	}
 	// Of the inodes that had a name, the last one gets it.
 	for e := range wanted.Sorted(func(e *container.Entry) bool { return !u.timeline.IsShared(e) }) {
-		if err := u.stopped(); err != nil {
+		if err := u.Stopped(); err != nil {
 			return err
 		}
 		if u.isAbandoned {
 			dropAnchors(e)
 		}
-		if isDir(e) {
-			u.flush()
+		if maker.IsDir(e) {
+			u.Flush()
 			u.dirOf(container.Link{Dir: e.Ino})
 		} else {
-			u.enqueue(u.shortcut(*e, u.dirs[e.Links[0].Dir].dir), u.doneInBatch, func() { u.undeleteFile(e) })
+			u.Enqueue(u.shortcut(*e, u.dirs[e.Links[0].Dir].dir), u.doneInBatch, func() { u.undeleteFile(e) })
 		}
 	}
-	u.flush()
-	if u.planned != nil || u.stopped() != nil {
-		return u.stopped()
+	u.Flush()
+	if u.planned != nil || u.Stopped() != nil {
+		return u.Stopped()
 	}
 	for _, old := range sortedKeys(u.unfinished) {
 		d, e := u.unfinished[old], u.deleted.Get(old)
 		if e == nil {
-			return u.stopped()
+			return u.Stopped()
 		}
 		u.setTimes(d, e)
-		if err := env.IgnoreGone(u.mark(remade{d.ino, true}, old)); err != nil {
+		if err := env.IgnoreGone(u.mark(remade{d.Ino, true}, old)); err != nil {
 			return err
 		}
 	}
-	return env.First(u.stopped(), u.volume.Commit())
+	return env.First(u.Stopped(), u.volume.Commit())
 }
 
 // dirOf returns the directory for a link, and makes it and those above if they were deleted.
@@ -204,9 +207,9 @@ func (u *revival) dirOf(l container.Link) outcome {
 	e, ino := u.deleted.Get(l.Dir), u.present(l.Dir)
 	switch {
 	case ino != 0:
-		o = outcome{dir: &dir{ino: ino, path: fmt.Sprint("(inode ", ino, ")")}}
+		o = outcome{dir: &maker.Dir{Ino: ino, Path: fmt.Sprint("(inode ", ino, ")")}}
 		if p := u.ofDir(l.Dir); p != nil {
-			o.dir.path, o.dir.depth = p.path, p.depth
+			o.dir.Path, o.dir.Depth = p.path, p.depth
 		}
 		if e != nil && !u.remade[l.Dir].isFinished && u.user.owns(e) {
 			u.unfinished[l.Dir] = o.dir
@@ -221,19 +224,19 @@ func (u *revival) dirOf(l container.Link) outcome {
 	return o
 }
 
-func (u *revival) spotOf(l container.Link) (spot, error) {
+func (u *revival) spotOf(l container.Link) (maker.Spot, error) {
 	o := u.dirOf(l)
 	if o.err != nil {
-		return spot{}, o.err
+		return maker.Spot{}, o.err
 	}
-	return spotIn(o.dir, baseOf(l))
+	return maker.SpotIn(o.dir, baseOf(l))
 }
 
 func (u *revival) undeleteDir(e *container.Entry) outcome {
 	path := u.of(e.Links[0]).path
 	at, err := u.spotOf(e.Links[0])
 	if err != nil {
-		u.fail("cannot undelete a directory", path, err)
+		u.Fail("cannot undelete a directory", path, err)
 		return outcome{err: err}
 	}
 	d, isNew, err := u.makeDir(e, at,
@@ -241,14 +244,14 @@ func (u *revival) undeleteDir(e *container.Entry) outcome {
 		func(o *occupant) error { return u.mayHold(o, e) })
 	switch {
 	case env.Is(err, unix.EEXIST):
-		u.warn("a directory is left out: to get it, move away what has its name", path, "why", err)
+		u.Warn("a directory is left out: to get it, move away what has its name", path, "why", err)
 	case err != nil:
-		u.fail("cannot undelete a directory", path, err)
+		u.Fail("cannot undelete a directory", path, err)
 	case isNew:
 		u.unfinished[e.Ino] = d
 		u.done(e, at)
 	}
-	return outcome{d, env.Wrap(err, "directory %s", u.shown(path))}
+	return outcome{d, env.Wrap(err, "directory %s", u.Shown(path))}
 }
 
 // isSameDir reports whether a directory of the volume is that of an entry.
@@ -264,7 +267,7 @@ func (b *builder) mayHold(o *occupant, e *container.Entry) error {
 	if b.isSameDir(o, e) {
 		return nil
 	}
-	return o.mayStandIn(accessOf(e))
+	return o.MayStandIn(maker.AccessOf(e))
 }
 
 // dropAnchors is for a version that need not be the last of its inode, to which tar gives the
@@ -280,27 +283,27 @@ func (u *revival) undeleteFile(e *container.Entry) {
 	if !u.timeline.CanRestore(e) {
 		// No directory is made for it, and it is no failure if its name is in use anyway.
 		if path := u.of(links[0]).path; !u.timeline.IsExpired(e) && !u.isInUse(links[0]) {
-			u.fail("cannot undelete a file", path, catalog.ErrNotArchived)
+			u.Fail("cannot undelete a file", path, catalog.ErrNotArchived)
 		}
 		return
 	}
-	var names []spot
+	var names []maker.Spot
 	for _, l := range links {
 		if at, err := u.spotOf(l); err != nil {
-			u.fail("cannot undelete a file", u.of(l).path, err)
+			u.Fail("cannot undelete a file", u.of(l).path, err)
 		} else {
 			names = append(names, at)
 		}
 	}
 	ino, free, taken := u.survey(e, names)
 	for _, at := range taken {
-		u.warn("a file is left out, since its name is taken: to get it, move the other file away", at.path())
+		u.Warn("a file is left out, since its name is taken: to get it, move the other file away", at.Path())
 	}
 	if free == nil {
 		return
 	}
 	if err := u.makeFile(e, ino, free, true); err != nil {
-		u.fail("cannot undelete a file", free[0].path(), err)
+		u.Fail("cannot undelete a file", free[0].Path(), err)
 		return
 	}
 	u.done(e, free[0])
@@ -310,8 +313,8 @@ func (u *revival) undeleteFile(e *container.Entry) {
 func (u *revival) isInUse(l container.Link) bool {
 	d := u.dirs[l.Dir].dir
 	if d == nil {
-		d = &dir{ino: u.present(l.Dir)}
+		d = &maker.Dir{Ino: u.present(l.Dir)}
 	}
-	o, err := u.look(spot{d, baseOf(l)})
+	o, err := u.look(maker.Spot{Dir: d, Name: baseOf(l)})
 	return err == nil && o != nil
 }

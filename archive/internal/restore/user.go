@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/format"
 	"scoutfs/internal/client"
 )
@@ -44,7 +45,7 @@ func (u *User) mountOf(v env.Volume) string {
 // paths now, whatever is behind them.
 func (u *User) Check(v env.Volume, q Request) error {
 	for _, p := range []string{q.Path, cmp.Or(q.To, ".")} {
-		if !filepath.IsLocal(p) || filepath.Clean(p) != p || len(u.Mount)+len(p) >= maxPath {
+		if !filepath.IsLocal(p) || filepath.Clean(p) != p || len(u.Mount)+len(p) >= maker.MaxPath {
 			return fmt.Errorf("%.100q is too long, or no path in the volume: %w", p, unix.EINVAL)
 		}
 		dir := format.RootIno
@@ -75,37 +76,37 @@ func (u *User) mayUse(v env.Volume, dir format.Ino, want uint32) error {
 	if err != nil {
 		return err
 	}
-	acl, err := v.GetXattr(dir, accessACL)
+	acl, err := v.GetXattr(dir, maker.AccessACL)
 	if env.Ignore(err, unix.ENODATA, unix.EOPNOTSUPP) != nil {
 		return err
 	}
-	if !u.isAllowed(access{st.Mode, st.UID, st.GID, acl}, want) {
+	if !u.isAllowed(maker.Access{Mode: st.Mode, UID: st.UID, GID: st.GID, ACL: acl}, want) {
 		return unix.EACCES
 	}
 	return nil
 }
 
 // isAllowed decides as Linux does, but allows all to the owner, which could change the mode.
-func (u *User) isAllowed(a access, want uint32) bool {
+func (u *User) isAllowed(a maker.Access, want uint32) bool {
 	const (
 		header, entry                      = 4, 8    // bytes of an ACL
 		namedUser, owningGroup, namedGroup = 2, 4, 8 // the tags of its entries
 	)
-	if a.uid == u.UID {
+	if a.UID == u.UID {
 		return true
 	}
-	mask := a.mode >> 3 & 7
-	isMember := slices.Contains(u.Groups, a.gid)
+	mask := a.Mode >> 3 & 7
+	isMember := slices.Contains(u.Groups, a.GID)
 	hasGroupRight := mask&want == want
-	if len(a.acl) > header && mask != 0 {
+	if len(a.ACL) > header && mask != 0 {
 		hasGroupRight = false
-		for b := a.acl[header:]; len(b) >= entry; b = b[entry:] {
+		for b := a.ACL[header:]; len(b) >= entry; b = b[entry:] {
 			le := binary.LittleEndian
 			grants := uint32(le.Uint16(b[2:]))&mask&want == want
 			switch tag, id := le.Uint16(b), le.Uint32(b[4:]); {
 			case tag == namedUser && id == u.UID:
 				return grants
-			case tag == owningGroup && slices.Contains(u.Groups, a.gid),
+			case tag == owningGroup && slices.Contains(u.Groups, a.GID),
 				tag == namedGroup && slices.Contains(u.Groups, id):
 				isMember = true
 				hasGroupRight = hasGroupRight || grants
@@ -115,7 +116,7 @@ func (u *User) isAllowed(a access, want uint32) bool {
 	if isMember {
 		return hasGroupRight
 	}
-	return a.mode&want == want
+	return a.Mode&want == want
 }
 
 // sight finds out which directories a user can reach. One that exists counts as it is now, and a
@@ -151,7 +152,7 @@ func (s *sight) reaches(old format.Ino) bool {
 			return false
 		}
 		_ = s.volume.Names(ino, func(n client.Name) bool { parent = n.Dir; return false })
-	} else if e := s.entryOf(old); e != nil && len(e.Links) > 0 && s.isAllowed(accessOf(e), want) {
+	} else if e := s.entryOf(old); e != nil && len(e.Links) > 0 && s.isAllowed(maker.AccessOf(e), want) {
 		parent = e.Links[0].Dir
 	}
 	s.known[old] = old == format.RootIno || parent != 0 && s.reaches(parent)

@@ -29,11 +29,12 @@ var archiverImports = []string{
 
 // pure packages have no clock, socket or file of their own.
 var pure = map[string][]string{
-	"format":                    {"os", "net", "golang.org/x/sys/unix"},
-	"btree":                     {"os", "net", "time", "golang.org/x/sys/unix"},
-	"alloc":                     {"os", "net", "time", "golang.org/x/sys/unix"},
-	"internal/daemon/lifecycle": {"os", "net", "time", "sync", "golang.org/x/sys/unix"},
-	"server/membership":         {"os", "net", "time", "sync", "golang.org/x/sys/unix"},
+	"format":                     {"os", "net", "golang.org/x/sys/unix"},
+	"btree":                      {"os", "net", "time", "golang.org/x/sys/unix"},
+	"alloc":                      {"os", "net", "time", "golang.org/x/sys/unix"},
+	"internal/daemon/lifecycle":  {"os", "net", "time", "sync", "golang.org/x/sys/unix"},
+	"archive/internal/ownership": {"os", "net", "time", "sync", "context"},
+	"server/membership":          {"os", "net", "time", "sync", "golang.org/x/sys/unix"},
 }
 
 // testOnly reports whether only tests may import the package. It may import anything.

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package restore
+package importer
 
 import (
 	"fmt"
@@ -14,23 +14,23 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/listing"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/archive/internal/source"
 	"scoutfs/format"
-	"scoutfs/internal/base/spill"
 	"scoutfs/internal/base/text"
 )
 
 // foundDir is a directory of an import that this run has made or has looked up.
 type foundDir struct {
 	name  string
-	dir   *dir
+	dir   *maker.Dir
 	isNew bool
 }
 
 var errNoDir = fmt.Errorf("it is a file or a symbolic link, and no directory: %w", text.Explained(unix.ENOTDIR))
 
 // findTop finds the project, and opens the ledger if the top directory exists.
-func (b *importer) findTop() error {
+func (b *pass) findTop() error {
 	if inode.IsBelow(b.Dir, container.Dir) {
 		return fmt.Errorf("%s belongs to the archiver: name another directory: %w", b.Dir, text.Explained(unix.EINVAL))
 	}
@@ -51,14 +51,14 @@ func (b *importer) findTop() error {
 	if err != nil || top != b.Dir {
 		return err
 	}
-	return b.openTop(foundDir{name: ".", dir: &dir{ino: st.Ino, path: b.Dir}})
+	return b.openTop(foundDir{name: ".", dir: &maker.Dir{Ino: st.Ino, Path: b.Dir}})
 }
 
 // openTop opens the ledger of the top directory, and completes it if it may lack names.
-func (b *importer) openTop(f foundDir) (err error) {
+func (b *pass) openTop(f foundDir) (err error) {
 	b.remember(f)
 	var wasFinished bool
-	if b.book, wasFinished, err = b.openLedger(f.dir.ino, b.Form()); err != nil || f.isNew || b.from.IsNew {
+	if b.book, wasFinished, err = b.openLedger(f.dir.Ino, b.Form()); err != nil || f.isNew || b.from.IsNew {
 		return err
 	}
 	for range b.book.Scan(ledger.Remarks) {
@@ -66,7 +66,7 @@ func (b *importer) openTop(f foundDir) (err error) {
 		break
 	}
 	if b.book.Began.IsZero() || b.List != nil { // otherwise a run has taken over all of its names
-		b.oldPrints, err = ledger.ReadOld(b.ctx, b.book)
+		b.oldPrints, err = ledger.ReadOld(b.Ctx, b.book)
 	}
 	if err != nil || wasFinished {
 		return err
@@ -75,54 +75,54 @@ func (b *importer) openTop(f foundDir) (err error) {
 }
 
 // existingDir returns a directory of the import, or nil if the volume has none there.
-func (b *importer) existingDir(name string) (*dir, error) {
+func (b *pass) existingDir(name string) (*maker.Dir, error) {
 	if b.lastSeen.name == name {
 		return b.lastSeen.dir, nil
 	}
 	if value, ok := b.foundDirs.Get(name); ok {
 		return decodeFound(name, value).dir, nil
 	}
-	if err := b.stopped(); err != nil { // a failed map may lack the top, where this recursion stops
+	if err := b.Stopped(); err != nil { // a failed map may lack the top, where this recursion stops
 		return nil, err
 	}
 	parent, err := b.existingDir(path.Dir(name))
-	if parent == nil || parent.ino == 0 {
+	if parent == nil || parent.Ino == 0 {
 		return nil, err
 	}
-	at, err := spotIn(parent, path.Base(name))
+	at, err := maker.SpotIn(parent, path.Base(name))
 	if err != nil {
 		return nil, err
 	}
-	st, err := b.env.Volume.Lookup(parent.ino, at.name)
+	st, err := b.env.Volume.Lookup(parent.Ino, at.Name)
 	if err != nil || st.Type() != unix.S_IFDIR {
 		return nil, env.IgnoreGone(err)
 	}
-	b.lastSeen = foundDir{name: name, dir: at.holding(st.Ino)}
+	b.lastSeen = foundDir{name: name, dir: at.Holding(st.Ino)}
 	return b.lastSeen.dir, nil
 }
 
 // spotOf returns the place of a name. It goes down from the top by inodes, one name at a time.
-func (b *importer) spotOf(name container.Name) (spot, error) {
+func (b *pass) spotOf(name container.Name) (maker.Spot, error) {
 	d, err := b.dirOf(path.Dir(string(name)))
 	if err != nil {
-		return spot{}, err
+		return maker.Spot{}, err
 	}
-	return spotIn(d, path.Base(string(name)))
+	return maker.SpotIn(d, path.Base(string(name)))
 }
 
-func (b *importer) remember(f foundDir) {
+func (b *pass) remember(f foundDir) {
 	isNew := map[bool]string{false: "-", true: "+"}[f.isNew]
-	b.foundDirs.Put(f.name, isNew+spill.Key(uint64(f.dir.ino), uint64(f.dir.depth))+f.dir.path)
+	b.foundDirs.Put(f.name, isNew+f.dir.Encode())
 	b.lastDir = f
 }
 
 func decodeFound(name, value string) foundDir {
-	return foundDir{name, decodeDir(value[1:]), value[0] == '+'}
+	return foundDir{name, maker.DecodeDir(value[1:]), value[0] == '+'}
 }
 
 // dirTask describes a directory, which may be implied.
-func (b *importer) dirTask(name string) *task {
-	t := &task{&listing.Item{Entry: *b.privateDir(), Name: container.Name(name)}, ledger.Record{Name: name}}
+func (b *pass) dirTask(name string) *task {
+	t := &task{&listing.Item{Entry: *b.PrivateDir(), Name: container.Name(name)}, ledger.Record{Name: name}}
 	t.Mode |= 0o755
 	t.Class = b.class()
 	if value, ok := b.listedDirs.Get(name); ok {
@@ -134,7 +134,7 @@ func (b *importer) dirTask(name string) *task {
 }
 
 // dirOf returns a directory of the import, and makes it and those above it if they are missing.
-func (b *importer) dirOf(name string) (*dir, error) {
+func (b *pass) dirOf(name string) (*maker.Dir, error) {
 	if b.lastDir.name == name {
 		return b.lastDir.dir, nil
 	}
@@ -142,7 +142,7 @@ func (b *importer) dirOf(name string) (*dir, error) {
 		b.lastDir = decodeFound(name, value)
 		return b.lastDir.dir, nil
 	}
-	if err := b.stopped(); err != nil { // a failed map may lack the top, where this recursion stops
+	if err := b.Stopped(); err != nil { // a failed map may lack the top, where this recursion stops
 		return nil, err
 	}
 	at, err := b.spotOf(container.Name(name))
@@ -151,14 +151,14 @@ func (b *importer) dirOf(name string) (*dir, error) {
 	}
 	f, err := b.enter(b.dirTask(name), at)
 	if err != nil {
-		return nil, env.Wrap(err, "%s", at.path())
+		return nil, env.Wrap(err, "%s", at.Path())
 	}
 	b.remember(f)
 	return f.dir, nil
 }
 
 // makeTop makes the top directory, unless findTop has found it.
-func (b *importer) makeTop() error {
+func (b *pass) makeTop() error {
 	if b.book != nil {
 		return nil
 	}
@@ -168,13 +168,13 @@ func (b *importer) makeTop() error {
 		}
 		break
 	}
-	f, names := foundDir{dir: b.root}, strings.Split(b.Dir, "/")
+	f, names := foundDir{dir: b.Root}, strings.Split(b.Dir, "/")
 	for i, name := range names {
 		t := b.dirTask("..") // no item has this name, so the directories above the top get the defaults
 		if i == len(names)-1 {
 			t = b.dirTask(".")
 		}
-		at, err := spotIn(f.dir, name)
+		at, err := maker.SpotIn(f.dir, name)
 		if err == nil {
 			f, err = b.enter(t, at)
 		}
@@ -186,14 +186,14 @@ func (b *importer) makeTop() error {
 }
 
 // enter makes a directory, or accepts the one that is there. It never accepts a symbolic link.
-func (b *importer) enter(t *task, at spot) (f foundDir, err error) {
-	if err := b.stopped(); err != nil { // after the failure of a map, the task may have a default mode
+func (b *pass) enter(t *task, at maker.Spot) (f foundDir, err error) {
+	if err := b.Stopped(); err != nil { // after the failure of a map, the task may have a default mode
 		return f, err
 	}
 	f.name = string(t.Name)
 	var ino format.Ino
 	if q := b.itemShortcut(t.Item, &t.Entry, at); q != nil && t.known.Kind == "" {
-		ino, _ = b.putOne(q.whole)
+		ino, _ = b.PutOne(q.Whole)
 	}
 	create := func(*holder) (err error) {
 		ino, err = b.makeItem(t.Item, &t.Entry, at)
@@ -205,8 +205,8 @@ func (b *importer) enter(t *task, at spot) (f foundDir, err error) {
 		case err != nil:
 		case old == nil, b.wouldRemove.Has(f.name):
 			err = create(nil)
-		case isDir(&old.Entry):
-			f.dir = at.holding(old.Ino)
+		case maker.IsDir(&old.Entry):
+			f.dir = at.Holding(old.Ino)
 			return f, b.mayEnter(t, old)
 		case t.IsImplied() || !b.mayReplace(t, old):
 			return f, errNoDir
@@ -218,36 +218,36 @@ func (b *importer) enter(t *task, at spot) (f foundDir, err error) {
 		}
 	}
 	b.result.Directories++
-	return foundDir{f.name, at.holding(ino), true}, nil
+	return foundDir{f.name, at.Holding(ino), true}, nil
 }
 
 // mayEnter keeps a user from getting the files of a closed directory by making it first.
-func (b *importer) mayEnter(t *task, old *holder) error {
-	isPublic := t.Mode&0o55 == 0o55 && xattrOf(&t.Entry, accessACL) == nil
+func (b *pass) mayEnter(t *task, old *holder) error {
+	isPublic := t.Mode&0o55 == 0o55 && maker.XattrOf(&t.Entry, maker.AccessACL) == nil
 	if old.hasPlace(placeOf(b.SourceName, t.known.Name)) || isPublic {
 		return nil
 	}
-	return accessOf(&old.Entry).mayStandIn(accessOf(&t.Entry))
+	return maker.AccessOf(&old.Entry).MayStandIn(maker.AccessOf(&t.Entry))
 }
 
 // finishDirs gives the directories their times, which their new entries have changed.
-func (b *importer) finishDirs() {
+func (b *pass) finishDirs() {
 	for name, value := range b.foundDirs.Scan("") {
 		f, t := decodeFound(name, value), b.dirTask(name)
 		switch {
-		case b.DryRun || b.stopped() != nil:
+		case b.DryRun || b.Stopped() != nil:
 			return
 		case t.IsImplied():
 		case f.isNew:
-			b.conclude(t, 0, env.IgnoreGone(b.env.Volume.SetTimes(f.dir.ino, t.Atime, t.Mtime)))
+			b.conclude(t, 0, env.IgnoreGone(b.env.Volume.SetTimes(f.dir.Ino, t.Atime, t.Mtime)))
 		default:
-			b.conclude(t, 0, env.IgnoreGone(b.updateDir(t, f.dir.ino)))
+			b.conclude(t, 0, env.IgnoreGone(b.updateDir(t, f.dir.Ino)))
 		}
 	}
 }
 
 // updateDir gives the attributes of the source to a directory of an earlier run.
-func (b *importer) updateDir(t *task, ino format.Ino) error {
+func (b *pass) updateDir(t *task, ino format.Ino) error {
 	old, err := b.examine(ino)
 	if err != nil || !b.isOwn(t, old) || !old.hasOnlyNewAccess(t.Item) {
 		return err

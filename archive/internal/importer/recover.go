@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package restore
+package importer
 
 import (
 	"path"
@@ -21,7 +21,7 @@ import (
 // finds these names by the receipts of the inodes below the top.
 
 // recoverLedger adds a record for each imported name that the ledger lacks.
-func (b *importer) recoverLedger() error {
+func (b *pass) recoverLedger() error {
 	found := b.Space.NewMap()
 	defer found.Clear()
 	level := b.Space.NewMap()
@@ -49,12 +49,12 @@ func (b *importer) recoverLedger() error {
 		if r != nil && (known.Kind == "" || known.HasArrived() && !r.IsDir && known.Ino != r.Ino) {
 			b.put(*r)
 		}
-		return b.stopped()
+		return b.Stopped()
 	})
 }
 
 // readReceipts adds the imported names of a directory to found, and its directories to below.
-func (b *importer) readReceipts(dir string, ino format.Ino, found, below *spill.Map) error {
+func (b *pass) readReceipts(dir string, ino format.Ino, found, below *spill.Map) error {
 	var batch []client.DirEntry
 	flush := func() (failure error) {
 		values := make([][]byte, len(batch))
@@ -67,7 +67,7 @@ func (b *importer) readReceipts(dir string, ino format.Ino, found, below *spill.
 			b.takeReceipt(path.Join(dir, e.Name), e, decodeReceipt(values[i]), found)
 		}
 		batch = batch[:0]
-		return env.First(failure, b.stopped())
+		return env.First(failure, b.Stopped())
 	}
 	err := b.env.Volume.ReadDir(ino, func(e client.DirEntry) error {
 		b.Progress()
@@ -83,7 +83,7 @@ func (b *importer) readReceipts(dir string, ino format.Ino, found, below *spill.
 	return env.First(env.IgnoreGone(err), flush())
 }
 
-func (b *importer) takeReceipt(name string, e client.DirEntry, r receipt, found *spill.Map) {
+func (b *pass) takeReceipt(name string, e client.DirEntry, r receipt, found *spill.Map) {
 	switch {
 	case r.place == 0:
 	case r.class != 0 && r.class != b.class() && (b.List == nil || r.class != listing.Described):
@@ -99,7 +99,7 @@ func (b *importer) takeReceipt(name string, e client.DirEntry, r receipt, found 
 }
 
 // recoverRecord gives a task without a record what is known of its renamed or removed file.
-func (b *importer) recoverRecord(t *task) {
+func (b *pass) recoverRecord(t *task) {
 	t.known.Ino = inoIn(b.moved, spill.Key(placeOf(b.SourceName, t.known.Name)))
 	t.known.Print = b.oldPrints.Get(t.known.Name)
 	if t.known.Print != 0 {

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package restore
+package importer
 
 import (
 	"errors"
@@ -12,41 +12,42 @@ import (
 
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/internal/client"
 )
 
 // This file has the one way in which an import takes a name from an inode.
 
 // isOwn reports whether an import of this source has given an inode the name of a task.
-func (b *importer) isOwn(t *task, h *holder) bool {
+func (b *pass) isOwn(t *task, h *holder) bool {
 	switch {
 	case h.place == 0:
 		return false
 	case h.Ino == t.known.Ino && t.known.Print != 0:
 		return true
 	case h.hasPlace(placeOf(b.SourceName, t.known.Name)):
-		return h.class == t.Class || h.class == 0 || isDir(&h.Entry)
+		return h.class == t.Class || h.class == 0 || maker.IsDir(&h.Entry)
 	}
 	// A receipt of release 0.4 has only the first name of a file.
 	return t.Group != "" && b.former.Has(t.group()+catalog.InoKey(h.Ino))
 }
 
-func (b *importer) mayReplace(t *task, h *holder) bool {
+func (b *pass) mayReplace(t *task, h *holder) bool {
 	return b.takes(t.known.Name) || b.isOwn(t, h) && h.hasOnlyNewAccess(t.Item)
 }
 
-// asideOf returns the name that a file has while [importer.displace] looks at it.
-func asideOf(at spot) string {
-	return fmt.Sprintf(".scoutfs-import-%016x", xxhash.Sum64String(at.name))
+// asideOf returns the name that a file has while [pass.displace] looks at it.
+func asideOf(at maker.Spot) string {
+	return fmt.Sprintf(".scoutfs-import-%016x", xxhash.Sum64String(at.Name))
 }
 
 // find returns what has the name of a task, or nil. It makes no directory.
-func (b *importer) find(t *task) (spot, *holder, error) {
+func (b *pass) find(t *task) (maker.Spot, *holder, error) {
 	d, err := b.existingDir(path.Dir(t.known.Name))
 	if d == nil {
-		return spot{}, nil, err
+		return maker.Spot{}, nil, err
 	}
-	at, err := spotIn(d, path.Base(t.known.Name))
+	at, err := maker.SpotIn(d, path.Base(t.known.Name))
 	if err != nil {
 		return at, nil, err
 	}
@@ -55,8 +56,8 @@ func (b *importer) find(t *task) (spot, *holder, error) {
 }
 
 // holderOf returns what has the name of a task, or nil.
-func (b *importer) holderOf(t *task, at spot) (*holder, error) {
-	if at.dir.ino == 0 {
+func (b *pass) holderOf(t *task, at maker.Spot) (*holder, error) {
+	if at.Dir.Ino == 0 {
 		return nil, nil
 	}
 	if t.known.Kind != "" && !t.known.HasArrived() && !b.DryRun {
@@ -64,7 +65,7 @@ func (b *importer) holderOf(t *task, at spot) (*holder, error) {
 			return nil, fmt.Errorf("an interrupted import has left the old file as %s: %w", asideOf(at), err)
 		}
 	}
-	st, err := b.env.Volume.Lookup(at.dir.ino, at.name)
+	st, err := b.env.Volume.Lookup(at.Dir.Ino, at.Name)
 	if err != nil {
 		return nil, env.Ignore(err, unix.ENOENT)
 	}
@@ -73,12 +74,12 @@ func (b *importer) holderOf(t *task, at spot) (*holder, error) {
 
 // clearAside puts back a file that a killed import has left aside, or removes it if that import has
 // made its successor.
-func (b *importer) clearAside(t *task, at spot) error {
-	v, in, aside := b.env.Volume, at.dir.ino, asideOf(at)
-	if err := v.Rename(in, aside, in, at.name); !errors.Is(err, unix.EEXIST) {
+func (b *pass) clearAside(t *task, at maker.Spot) error {
+	v, in, aside := b.env.Volume, at.Dir.Ino, asideOf(at)
+	if err := v.Rename(in, aside, in, at.Name); !errors.Is(err, unix.EEXIST) {
 		return env.Ignore(err, unix.ENOENT)
 	}
-	if _, err := b.checkRemoval(t, spot{at.dir, aside}, b.mayReplace); err != nil {
+	if _, err := b.checkRemoval(t, maker.Spot{Dir: at.Dir, Name: aside}, b.mayReplace); err != nil {
 		return env.Ignore(err, unix.ENOENT)
 	}
 	return v.Remove(in, aside)
@@ -87,22 +88,22 @@ func (b *importer) clearAside(t *task, at spot) error {
 // displace removes a name if may allows that, and lets create use the name. A user may open or
 // replace the file at any moment, so the check that counts follows a rename. The old inode stays if
 // create fails.
-func (b *importer) displace(t *task, at spot, may func(*task, *holder) bool, create func(old *holder) error) error {
-	v, in, aside := b.env.Volume, at.dir.ino, asideOf(at)
+func (b *pass) displace(t *task, at maker.Spot, may func(*task, *holder) bool, create func(old *holder) error) error {
+	v, in, aside := b.env.Volume, at.Dir.Ino, asideOf(at)
 	if _, err := b.checkRemoval(t, at, may); err != nil || b.DryRun {
 		return err
 	}
 	if t.known.Kind == "" { // after a crash, holderOf looks aside only for a name with such a record
 		b.put(interrupted(t.known))
-		b.fatal = env.First(b.fatal, b.book.Flush())
+		b.Fatal = env.First(b.Fatal, b.book.Flush())
 	}
-	if err := b.stopped(); err != nil {
+	if err := b.Stopped(); err != nil {
 		return err
 	}
-	if err := v.Rename(in, at.name, in, aside); err != nil {
+	if err := v.Rename(in, at.Name, in, aside); err != nil {
 		return err
 	}
-	old, err := b.checkRemoval(t, spot{at.dir, aside}, may)
+	old, err := b.checkRemoval(t, maker.Spot{Dir: at.Dir, Name: aside}, may)
 	if err == nil {
 		err = create(old)
 	}
@@ -110,16 +111,16 @@ func (b *importer) displace(t *task, at spot, may func(*task, *holder) bool, cre
 		err = v.Remove(in, aside)
 	}
 	if err != nil {
-		return env.First(env.Wrap(v.Rename(in, aside, in, at.name), "the old file stays as %s", aside), err)
+		return env.First(env.Wrap(v.Rename(in, aside, in, at.Name), "the old file stays as %s", aside), err)
 	}
 	return nil
 }
 
 // checkRemoval returns the inode of a name. It fails with errUsers if may refuses that, if it is
 // open for writing, or if it has entries.
-func (b *importer) checkRemoval(t *task, at spot, may func(*task, *holder) bool) (*holder, error) {
+func (b *pass) checkRemoval(t *task, at maker.Spot, may func(*task, *holder) bool) (*holder, error) {
 	v := b.env.Volume
-	st, err := v.Lookup(at.dir.ino, at.name)
+	st, err := v.Lookup(at.Dir.Ino, at.Name)
 	isOpen := false
 	switch {
 	case err != nil:

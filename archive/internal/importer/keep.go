@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package restore
+package importer
 
 import (
 	"cmp"
@@ -15,13 +15,14 @@ import (
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/listing"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/archive/internal/source"
 )
 
 // This file keeps an inode whose entry has changed at the source, if its data has not.
 
 // keep reports whether an inode has the data of an item, and then brings the rest up to date.
-func (b *importer) keep(t *task, h *holder) (bool, error) {
+func (b *pass) keep(t *task, h *holder) (bool, error) {
 	isIntact, isClaimed := h.hasOnlyNewAccess(t.Item), b.isClaimed(t, h.Ino)
 	if h.Type() != t.Type() || isClaimed && (isIntact || t.known.Print != t.Print) {
 		return false, nil
@@ -32,7 +33,7 @@ func (b *importer) keep(t *task, h *holder) (bool, error) {
 	}
 	needsUpdate := isIntact && h.lacks(t, e)
 	// A user could write to the file just before it gets privileges.
-	if needsUpdate && (e.Mode&(unix.S_ISUID|unix.S_ISGID) != 0 || xattrOf(e, capabilities) != nil) {
+	if needsUpdate && (e.Mode&(unix.S_ISUID|unix.S_ISGID) != 0 || maker.XattrOf(e, maker.Capabilities) != nil) {
 		return false, nil
 	}
 	if isSame, err := b.hasSameData(t, h); !isSame || err != nil {
@@ -78,7 +79,7 @@ func hasSameObject(t *task, old *container.Copy) bool {
 
 // hasSameData reports whether an item has the data with which an inode was imported. A program can
 // write and then set the mtime back, so after a new ctime only the bytes can tell.
-func (b *importer) hasSameData(t *task, h *holder) (bool, error) {
+func (b *pass) hasSameData(t *task, h *holder) (bool, error) {
 	isKnown := h.Ino == t.known.Ino
 	hasSamePrint := h.print == t.Print || isKnown && t.known.Print == t.Print
 	origin := h.CopyAt(source.Prefix + b.SourceName)
@@ -104,7 +105,7 @@ func (b *importer) hasSameData(t *task, h *holder) (bool, error) {
 }
 
 // hasSameBytes reads an item, and compares it with the checksum of a file.
-func (b *importer) hasSameBytes(t *task, h *holder) (bool, error) {
+func (b *pass) hasSameBytes(t *task, h *holder) (bool, error) {
 	i := slices.IndexFunc(h.Copies, func(c container.Copy) bool {
 		return c.Version == h.Version && c.Size == t.Size && !source.LacksSum(&c) && !inode.Dissents(&h.Entry, &c)
 	})
@@ -116,12 +117,12 @@ func (b *importer) hasSameBytes(t *task, h *holder) (bool, error) {
 	r, c := source.Reader{Source: b.Source}, t.Copies[0]
 	defer r.Close()
 	c.Sum = h.Copies[i].Sum
-	_, err := r.Read(b.ctx, layout.Discard, &c, destination.NewSum(&h.Copies[i]))
+	_, err := r.Read(b.Ctx, layout.Discard, &c, destination.NewSum(&h.Copies[i]))
 	return err == nil, env.Ignore(err, source.ErrChanged)
 }
 
 // renewOrigin lets the origin of a file name the object of an item as that is now.
-func (b *importer) renewOrigin(t *task, h *holder) error {
+func (b *pass) renewOrigin(t *task, h *holder) error {
 	old := h.CopyAt(source.Prefix + b.SourceName)
 	if old == nil || b.DryRun || !hasSameObject(t, old) {
 		return nil
@@ -138,7 +139,7 @@ func (b *importer) renewOrigin(t *task, h *holder) error {
 
 // updateAttributes gives the attributes of e to an inode that was made from an earlier state of an
 // item.
-func (b *importer) updateAttributes(it *listing.Item, e *container.Entry, h *holder) error {
+func (b *pass) updateAttributes(it *listing.Item, e *container.Entry, h *holder) error {
 	if b.DryRun {
 		return nil
 	}
@@ -151,7 +152,7 @@ func (b *importer) updateAttributes(it *listing.Item, e *container.Entry, h *hol
 	}
 	err := b.setReceipt(h.Ino, r)
 	for _, x := range h.Xattrs {
-		if err == nil && listing.IsPortable(x.Name) && xattrOf(e, x.Name) == nil {
+		if err == nil && listing.IsPortable(x.Name) && maker.XattrOf(e, x.Name) == nil {
 			err = v.RemoveXattr(h.Ino, string(x.Name))
 		}
 	}
@@ -159,7 +160,7 @@ func (b *importer) updateAttributes(it *listing.Item, e *container.Entry, h *hol
 		err = v.Chown(h.Ino, e.UID, e.GID)
 	}
 	if err == nil && e.Type() != unix.S_IFLNK && h.Mode != e.Mode {
-		err = v.Chmod(h.Ino, modeBeforeACL(e))
+		err = v.Chmod(h.Ino, maker.ModeBeforeACL(e))
 	}
 	if err == nil && h.Mtime != e.Mtime {
 		err = v.SetTimes(h.Ino, e.Atime, e.Mtime)
@@ -167,7 +168,7 @@ func (b *importer) updateAttributes(it *listing.Item, e *container.Entry, h *hol
 	if err != nil {
 		return err
 	}
-	lost := b.setXattrs(h.Ino, e)
+	lost := b.SetXattrs(h.Ino, e)
 	if r, err = b.storedReceipt(it, e, h.Ino); err != nil {
 		return err
 	}

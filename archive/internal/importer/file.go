@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package restore
+package importer
 
 import (
 	"cmp"
@@ -13,6 +13,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/listing"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/archive/internal/source"
 	"scoutfs/format"
 )
@@ -25,26 +26,26 @@ var (
 	errOtherTar    = errors.New("the volume has the member of a tar file that the source no longer has")
 )
 
-func (b *importer) countFile(it *listing.Item) {
+func (b *pass) countFile(it *listing.Item) {
 	b.result.Files++
 	b.result.Bytes = env.SumOf(b.result.Bytes, it.Size)
 }
 
 // itemShortcut returns nil for an item that cannot be made with a single call of the volume.
-func (b *importer) itemShortcut(it *listing.Item, e *container.Entry, at spot) *queued {
-	if b.DryRun || !isPlain(e) || b.isFirstWithData(e) {
+func (b *pass) itemShortcut(it *listing.Item, e *container.Entry, at maker.Spot) *maker.Queued {
+	if b.DryRun || !maker.IsPlain(e) || b.IsFirstWithData(e) {
 		return nil
 	}
-	q, r := newQueued(e, at), b.receiptOf(it, &it.Entry)
-	if q == nil || !q.whole.Xattrs.Add(inode.ImportXattr, r.encode()) {
+	q, r := maker.NewQueued(e, at), b.receiptOf(it, &it.Entry)
+	if q == nil || !q.Whole.Xattrs.Add(inode.ImportXattr, r.encode()) {
 		return nil
 	}
 	return q
 }
 
 // importSoon queues a new item for a batch, which makes many inodes with one request. It returns
-// false if the item needs [importer.importAlone].
-func (b *importer) importSoon(t *task) bool {
+// false if the item needs [pass.importAlone].
+func (b *pass) importSoon(t *task) bool {
 	at, err := b.spotOf(t.Name)
 	if err != nil || t.Group != "" && b.inodeOf.Has(t.group()) {
 		return false
@@ -55,26 +56,26 @@ func (b *importer) importSoon(t *task) bool {
 	}
 	claim := func() {
 		if t.Group != "" {
-			b.inodeOf.Put(t.group(), catalog.InoKey(q.ino))
+			b.inodeOf.Put(t.group(), catalog.InoKey(q.Ino))
 		}
 	}
 	claim()
-	b.enqueue(q, func(*queued) {
+	b.Enqueue(q, func(*maker.Queued) {
 		claim()
 		b.countFile(t.Item)
-		b.conclude(t, q.ino, nil)
+		b.conclude(t, q.Ino, nil)
 	}, func() { b.importAlone(t) })
 	return true
 }
 
 // importAlone does a task outside of a batch.
-func (b *importer) importAlone(t *task) {
+func (b *pass) importAlone(t *task) {
 	ino, err := b.settleFile(t)
 	b.conclude(t, ino, err)
 }
 
 // settleFile returns the inode that stands for an item from now on.
-func (b *importer) settleFile(t *task) (format.Ino, error) {
+func (b *pass) settleFile(t *task) (format.Ino, error) {
 	_, old, err := b.find(t)
 	if err != nil {
 		return 0, err
@@ -111,7 +112,7 @@ func (b *importer) settleFile(t *task) (format.Ino, error) {
 
 // staysAway reports whether a user has renamed or removed a file that has no new data at the
 // source.
-func (b *importer) staysAway(t *task) (bool, error) {
+func (b *pass) staysAway(t *task) (bool, error) {
 	mayStay := t.known.HasArrived() && !b.Again && !b.takes(t.known.Name)
 	h, err := b.living(t.known.Ino)
 	switch {
@@ -130,7 +131,7 @@ func (b *importer) staysAway(t *task) (bool, error) {
 
 // bring gives the name of an item to first, or to a new inode if that is nil. old has the name now,
 // and may be nil.
-func (b *importer) bring(t *task, old, first *holder) (ino format.Ino, _ error) {
+func (b *pass) bring(t *task, old, first *holder) (ino format.Ino, _ error) {
 	at, err := b.spotOf(t.Name)
 	if err != nil {
 		return 0, err
@@ -147,7 +148,7 @@ func (b *importer) bring(t *task, old, first *holder) (ino format.Ino, _ error) 
 		}
 		if aspectsOf(e) != aspectsOf(&t.Entry) { // the source's data must not get the privileges of another owner
 			e.Xattrs = slices.Clone(e.Xattrs)
-			dropPrivileges(e)
+			maker.DropPrivileges(e)
 		}
 		ino, err = b.makeItem(t.Item, e, at)
 		return err
@@ -155,7 +156,7 @@ func (b *importer) bring(t *task, old, first *holder) (ino format.Ino, _ error) 
 	switch {
 	case old == nil:
 		err = create(nil)
-	case isDir(&old.Entry) && old.place != 0 && !b.Delete && !isForced:
+	case maker.IsDir(&old.Entry) && old.place != 0 && !b.Delete && !isForced:
 		return 0, errors.New("an imported directory has its name: --delete removes that")
 	case b.Tar && !isForced && b.mayReplace(t, old) && t.Mtime[0] < old.Mtime[0]: // a later tar file is missing or cold
 		return 0, errOlderMember
@@ -176,32 +177,32 @@ func (b *importer) bring(t *task, old, first *holder) (ino format.Ino, _ error) 
 
 // makeItem makes an inode with the attributes of e, and the receipt of an item. It never replaces
 // another.
-func (b *importer) makeItem(it *listing.Item, e *container.Entry, at spot) (format.Ino, error) {
+func (b *pass) makeItem(it *listing.Item, e *container.Entry, at maker.Spot) (format.Ino, error) {
 	if b.DryRun {
 		return 0, nil
 	}
 	if q := b.itemShortcut(it, e, at); q != nil {
-		b.recreate([]*queued{q})
-		if q.ino != 0 {
-			return q.ino, nil
+		b.Recreate([]*maker.Queued{q})
+		if q.Ino != 0 {
+			return q.Ino, nil
 		}
 	}
-	failures := b.report.Failed
-	ino, err := b.create(e, at, func(ino format.Ino) error {
+	failures := b.Report.Failed
+	ino, err := b.Create(e, at, func(ino format.Ino) error {
 		r, err := b.storedReceipt(it, e, ino)
 		if err != nil {
 			return err
 		}
 		return b.setReceipt(ino, r)
 	})
-	if err == nil && b.report.Failed > failures { // create has reported it
+	if err == nil && b.Report.Failed > failures { // create has reported it
 		b.partial.Put(string(it.Name), "")
 	}
 	return ino, err
 }
 
 // adopt gives an origin to an offline file of another archive manager, and changes nothing else.
-func (b *importer) adopt(it *listing.Item, f *inode.File) error {
+func (b *pass) adopt(it *listing.Item, f *inode.File) error {
 	c := it.Copies[0]
 	c.Version = f.DataVersion
 	c.DataSeq = f.DataSeq
@@ -222,7 +223,7 @@ func (b *importer) adopt(it *listing.Item, f *inode.File) error {
 			"data_version %d", f.Size, f.Mtime[0], f.DataVersion)
 	}
 	if !b.DryRun {
-		if err := b.noteRestored(f.Ino); err != nil {
+		if err := b.NoteRestored(f.Ino); err != nil {
 			return err
 		}
 		if err := b.inodes.ReplaceOrigin(f.Ino, &c); err != nil {

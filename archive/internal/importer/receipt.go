@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package restore
+package importer
 
 import (
 	"slices"
@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/listing"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 )
@@ -42,7 +43,7 @@ type aspects struct {
 	rest          uint64 // a checksum of the mtime and the other xattrs
 }
 
-func isACL(x container.Xattr) bool { return x.Name == accessACL || x.Name == defaultACL }
+func isACL(x container.Xattr) bool { return x.Name == maker.AccessACL || x.Name == maker.DefaultACL }
 
 // withRights returns e with the mode and the ACLs of another entry.
 func withRights(e container.Entry, of *container.Entry) container.Entry {
@@ -68,7 +69,7 @@ func aspectsOf(e *container.Entry) aspects {
 // stateOf changes with all that a user can do to an inode, apart from its names and its entries.
 func stateOf(e container.Entry) uint64 {
 	e.Target = "" // it cannot change
-	if isDir(&e) {
+	if maker.IsDir(&e) {
 		e.Mtime = container.Time{}
 	}
 	return listing.Print(&e, spill.Key(e.Version))
@@ -112,21 +113,21 @@ func (r *receipt) hasPlace(place uint64) bool {
 }
 
 // receiptOf returns the receipt of an item, whose attributes the volume stores as those of e.
-func (b *importer) receiptOf(it *listing.Item, e *container.Entry) receipt {
+func (b *pass) receiptOf(it *listing.Item, e *container.Entry) receipt {
 	return receipt{
 		place: placeOf(b.SourceName, string(it.Name)), print: it.Print, state: stateOf(*e), class: it.Class,
 		aspects: aspectsOf(e),
 	}
 }
 
-func (b *importer) setReceipt(ino format.Ino, r receipt) error {
+func (b *pass) setReceipt(ino format.Ino, r receipt) error {
 	return b.env.Volume.SetHidden(ino, inode.ImportXattr, string(r.encode()), 0)
 }
 
 // storedReceipt returns the receipt of an inode that has got the attributes of given. It takes the
 // rights and the xattrs from the volume, which may store them in another form. All else is the
 // item's, so that what a user has chosen or is just writing still counts as a change.
-func (b *importer) storedReceipt(it *listing.Item, given *container.Entry, ino format.Ino) (receipt, error) {
+func (b *pass) storedReceipt(it *listing.Item, given *container.Entry, ino format.Ino) (receipt, error) {
 	h, err := b.examine(ino)
 	if err != nil {
 		return receipt{}, err
@@ -148,12 +149,12 @@ type holder struct {
 	receipt
 }
 
-func (m *Restorer) examine(ino format.Ino) (*holder, error) {
+func (m *Importer) examine(ino format.Ino) (*holder, error) {
 	f, err := m.inodes.WithXattrs(ino)
 	if err != nil {
 		return nil, err
 	}
-	return &holder{f, decodeReceipt(xattrOf(&f.Entry, inode.ImportXattr))}, nil
+	return &holder{f, decodeReceipt(maker.XattrOf(&f.Entry, inode.ImportXattr))}, nil
 }
 
 // checkExists fails with ESTALE for an inode that is deleted, even if it is still open.
@@ -169,7 +170,7 @@ func checkExists(v env.Volume, ino format.Ino) error {
 }
 
 // living is examine that returns nil for a deleted inode.
-func (m *Restorer) living(ino format.Ino) (h *holder, err error) {
+func (m *Importer) living(ino format.Ino) (h *holder, err error) {
 	if err = checkExists(m.env.Volume, ino); err == nil {
 		h, err = m.examine(ino)
 	}

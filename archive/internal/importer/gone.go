@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package restore
+package importer
 
 import (
 	"cmp"
@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/listing"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/internal/base/spill"
 )
 
@@ -30,7 +31,7 @@ import (
 // A source that has lost all of at least manyFiles files may be other storage at the same address.
 const manyFiles = 10
 
-func (b *importer) planRemoval(r ledger.Record) {
+func (b *pass) planRemoval(r ledger.Record) {
 	if b.List != nil && (r.Mount == 0 || b.HasObject(&r)) || b.MayLack(&r) { // a list may be one of many
 		return
 	}
@@ -44,7 +45,7 @@ func (b *importer) planRemoval(r ledger.Record) {
 
 // doubtAbout says why the source may still have the entry of a record, or returns "". It changes
 // the record so that a later run judges alike.
-func (b *importer) doubtAbout(r *ledger.Record) string {
+func (b *pass) doubtAbout(r *ledger.Record) string {
 	now := b.MountOf(r)
 	switch {
 	case r.Kind == ledger.Absent && b.DeleteAbsent:
@@ -64,17 +65,17 @@ func (b *importer) doubtAbout(r *ledger.Record) string {
 }
 
 // mayDelete reports whether the options allow the removal of a name that has surely vanished.
-func (b *importer) mayDelete(r *ledger.Record) bool { return b.Delete && !r.IsSettled }
+func (b *pass) mayDelete(r *ledger.Record) bool { return b.Delete && !r.IsSettled }
 
-func (b *importer) settleVanished() {
+func (b *pass) settleVanished() {
 	for _, value := range b.gone.Scan("") {
 		if r, _ := ledger.Decode(value); b.doubtAbout(&r) == "" && b.mayDelete(&r) || b.takes(r.Name) {
 			b.announce(r)
 		}
 	}
-	b.fatal = env.First(b.fatal, b.book.Flush())
+	b.Fatal = env.First(b.Fatal, b.book.Flush())
 	for _, value := range b.gone.Scan("") {
-		if b.stopped() != nil {
+		if b.Stopped() != nil {
 			return
 		}
 		b.Progress()
@@ -89,7 +90,7 @@ func (b *importer) settleVanished() {
 			b.book.Drop(r)
 		case r.Kind == ledger.Arrived:
 			b.put(r)
-		case b.stopped() == nil:
+		case b.Stopped() == nil:
 			if old.IsSettled && r.Kind == ledger.Vanished { // the decision to keep the file still holds
 				old.Kind = r.Kind
 				old.Why = ""
@@ -101,7 +102,7 @@ func (b *importer) settleVanished() {
 }
 
 // settleGone returns the new record of a name that the listing lacks.
-func (b *importer) settleGone(r ledger.Record) (ledger.Record, error) {
+func (b *pass) settleGone(r ledger.Record) (ledger.Record, error) {
 	t := &task{&listing.Item{Name: container.Name(r.Name), Class: b.class()}, r}
 	doubt, isForced := b.doubtAbout(&r), b.takes(r.Name)
 	isDoubtful := doubt != "" && !isForced
@@ -139,17 +140,17 @@ func (b *importer) settleGone(r ledger.Record) (ledger.Record, error) {
 }
 
 // class returns the class of the items whose absence this run can see.
-func (b *importer) class() uint64 {
+func (b *pass) class() uint64 {
 	if b.Tar {
 		return listing.Member
 	}
 	return listing.WholeObject
 }
 
-func (b *importer) removeGone(t *task, at spot) error {
+func (b *pass) removeGone(t *task, at maker.Spot) error {
 	r := &t.known
 	if !b.Tar && !r.IsDir && !b.behindLinks.Has(r.Name) {
-		if _, err := b.Source.Stat(b.ctx, cmp.Or(r.Object, r.Name)); !errors.Is(err, unix.ENOENT) {
+		if _, err := b.Source.Stat(b.Ctx, cmp.Or(r.Object, r.Name)); !errors.Is(err, unix.ENOENT) {
 			return env.First(err, errors.New("the source has it after all"))
 		}
 	}

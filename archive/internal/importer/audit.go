@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package restore
+package importer
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 // Audit calls fn for each record of a loaded ledger that stands for a difference. These include the
 // files that have arrived, and that were deleted since. dir is the path of the top.
-func (m *Restorer) Audit(ctx context.Context, l *ledger.Ledger, dir string, fn func(ledger.Record)) error {
+func (m *Importer) Audit(ctx context.Context, l *ledger.Ledger, dir string, fn func(ledger.Record)) error {
 	var batch []ledger.Record
 	flush := func() error {
 		errs := make([]error, len(batch))
@@ -47,7 +47,7 @@ func (m *Restorer) Audit(ctx context.Context, l *ledger.Ledger, dir string, fn f
 }
 
 // isBack reports whether an undelete has made the file of a record again.
-func (m *Restorer) isBack(sourceName, dir string, r *ledger.Record) bool {
+func (m *Importer) isBack(sourceName, dir string, r *ledger.Record) bool {
 	st, err := inode.Resolve(m.env.Volume, path.Join(dir, r.Name))
 	if err != nil {
 		return false

@@ -1,6 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package restore
+// Package importer makes offline files for those of a source, and keeps the ledger of that source.
+package importer
 
 import (
 	"context"
@@ -11,17 +12,19 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/listing"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/archive/internal/source"
+	"scoutfs/archive/internal/state"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 )
 
-// ImportReport is the outcome of an import. Its counts of files count each hard link.
-type ImportReport struct {
+// Report is the outcome of an import. Its counts of files count each hard link.
+type Report struct {
 	Time        time.Time `json:"time"` // when the import finished
 	Source      string    `json:"source"`
 	Files       int64     `json:"files"` // files that were added, replaced or marked
@@ -40,21 +43,35 @@ type ImportReport struct {
 	Excluded int64 `json:"excluded"` // the files and directories that options have left out
 }
 
-// ImportSource is the source of an import.
-type ImportSource struct {
+// Source is the source of an import.
+type Source struct {
 	source.Source
 	Name  string
 	Epoch string // see [ledger.Summary]
 	IsNew bool   // no import has used the name yet
 }
 
-// importer is one import. It lists the source, compares the listing with the ledger, deals with the
+// Importer imports files as one worker.
+type Importer struct {
+	env    *env.Env
+	state  *state.Dir
+	worker *state.Worker
+	inodes *inode.Table
+}
+
+// New returns an importer. A dry run and an audit need no worker.
+func New(e *env.Env, dir *state.Dir, w *state.Worker, inodes *inode.Table) *Importer {
+	return &Importer{e, dir, w, inodes}
+}
+
+// pass is one import. It lists the source, compares the listing with the ledger, deals with the
 // names that have vanished, and then with those that are new or have changed.
-type importer struct {
-	*builder
+type pass struct {
+	*Importer
+	*maker.Maker
 	*listing.Lister
-	from    ImportSource
-	result  ImportReport
+	from    Source
+	result  Report
 	project uint64 // the project of the top directory, which all inodes get
 
 	book      *ledger.Ledger // nil until the top exists
@@ -65,25 +82,22 @@ type importer struct {
 	links
 
 	listedDirs *spill.Map // tasks, by name
-	foundDirs  *spill.Map // see [importer.dirOf]
+	foundDirs  *spill.Map // see [pass.dirOf]
 	lastDir    foundDir
-	lastSeen   foundDir // see [importer.existingDir]
+	lastSeen   foundDir // see [pass.existingDir]
 }
 
 // progressPause is the time between two lines of progress in the log.
 const progressPause = 30 * time.Second
 
-// Import makes the files of a source. q.Dir is a path from the root. For a dry run the restorer
-// need not be a worker.
-func (m *Restorer) Import(ctx context.Context, from ImportSource, q listing.Request) (ImportReport, error) {
+// Import makes the files of a source. q.Dir is a path from the root.
+func (m *Importer) Import(ctx context.Context, from Source, q listing.Request) (Report, error) {
 	var r env.Report
-	// The builder is that of a restore, and needs a timeline. An import reads no dump, so its
-	// timeline is empty.
-	none := catalog.NewTimeline(m.env, 0, &r)
-	defer none.Close()
-	space := none.Space
-	b := &importer{
-		builder: m.newBuilder(ctx, none, &r), from: from, result: ImportReport{Source: from.Name},
+	space := spill.New(m.env.Spill)
+	defer space.Close()
+	b := &pass{
+		Importer: m, Maker: maker.New(ctx, m.env, m.state, m.worker, m.inodes, &r, space.Err),
+		from: from, result: Report{Source: from.Name},
 		Lister: &listing.Lister{Request: q, Env: m.env, Source: from.Source, SourceName: from.Name, Space: space},
 		plan:   newPlan(space), links: newLinks(space),
 		moved: space.NewMap(), partial: space.NewMap(), listedDirs: space.NewMap(), foundDirs: space.NewMap(),
@@ -101,12 +115,12 @@ func (m *Restorer) Import(ctx context.Context, from ImportSource, q listing.Requ
 	return b.result, err
 }
 
-func (b *importer) run() error {
+func (b *pass) run() error {
 	began := b.env.Now()
 	if err := b.findTop(); err != nil {
 		return err
 	}
-	if err := b.Run(b.ctx); err != nil {
+	if err := b.Run(b.Ctx); err != nil {
 		return err
 	}
 	if err := b.makeTop(); err != nil {
@@ -123,7 +137,7 @@ func (b *importer) run() error {
 	b.settleVanished()
 	b.doTasks()
 	b.finishDirs()
-	if err := b.stopped(); err != nil || b.DryRun {
+	if err := b.Stopped(); err != nil || b.DryRun {
 		return err
 	}
 	if b.FirstName != "" {
@@ -133,7 +147,7 @@ func (b *importer) run() error {
 }
 
 // openLedger loads a ledger, and stores that a run has begun.
-func (b *importer) openLedger(top format.Ino, form ledger.Form) (_ *ledger.Ledger, wasFinished bool, _ error) {
+func (b *pass) openLedger(top format.Ino, form ledger.Form) (_ *ledger.Ledger, wasFinished bool, _ error) {
 	l, err := ledger.Open(b.env, b.state, ledger.ID{Source: b.SourceName, Top: top, Form: form})
 	if err != nil {
 		return nil, false, err
@@ -149,11 +163,11 @@ func (b *importer) openLedger(top format.Ino, form ledger.Form) (_ *ledger.Ledge
 	if err := l.SaveSummary(); err != nil {
 		return l, wasFinished, err
 	}
-	return l, wasFinished, l.Load(b.ctx, b.Space)
+	return l, wasFinished, l.Load(b.Ctx, b.Space)
 }
 
 // finish stores that the ledgers describe the source.
-func (b *importer) finish(began time.Time) (err error) {
+func (b *pass) finish(began time.Time) (err error) {
 	// A status that finds the summary must also find the files that depend on the source.
 	if err := b.env.Volume.Commit(); err != nil {
 		return err
@@ -163,14 +177,14 @@ func (b *importer) finish(began time.Time) (err error) {
 		if whole, _, err = b.openLedger(0, ledger.Coverage); err != nil {
 			return err
 		}
-		if err := b.Cover(b.ctx, whole); err != nil {
+		if err := b.Cover(b.Ctx, whole); err != nil {
 			return err
 		}
 	}
 	// Only two listings that agree show that the source was at rest.
 	whole.HasChanged = false
 	if b.Digest != whole.Digest && b.Digest.Objects > 0 {
-		if whole.HasChanged, err = listing.HasChanged(b.ctx, b.Source, b.Scope(), b.Digest); err != nil {
+		if whole.HasChanged, err = listing.HasChanged(b.Ctx, b.Source, b.Scope(), b.Digest); err != nil {
 			return env.Wrap(err, "list the source again")
 		}
 	}
@@ -191,7 +205,7 @@ func (b *importer) finish(began time.Time) (err error) {
 
 // dropReplacedLedgers removes the ledgers of earlier imports of the same form into directories that
 // were deleted since. This import has brought the same files again.
-func (b *importer) dropReplacedLedgers() error {
+func (b *pass) dropReplacedLedgers() error {
 	if b.List != nil {
 		return nil
 	}
@@ -206,7 +220,7 @@ func (b *importer) dropReplacedLedgers() error {
 	return err
 }
 
-func (b *importer) logProgress() func() {
+func (b *pass) logProgress() func() {
 	last, entries := time.Now(), 0
 	return func() {
 		entries++
@@ -218,16 +232,16 @@ func (b *importer) logProgress() func() {
 }
 
 // put changes the ledger. Its failure stops the import.
-func (b *importer) put(r ledger.Record) {
+func (b *pass) put(r ledger.Record) {
 	b.book.Put(r)
-	b.fatal = env.First(b.fatal, b.book.Err())
+	b.Fatal = env.First(b.Fatal, b.book.Err())
 }
 
 // note records and reports a difference between the source and the volume. old is the record that
 // the entry had before this run.
-func (b *importer) note(r, old ledger.Record, label string) {
+func (b *pass) note(r, old ledger.Record, label string) {
 	r.IsSettled = old.IsSettled && old.Kind == r.Kind && old.About == r.About
-	if r != old || old.HasArrived() { // see [importer.announce]
+	if r != old || old.HasArrived() { // see [pass.announce]
 		b.put(r)
 	}
 	switch {
@@ -239,7 +253,7 @@ func (b *importer) note(r, old ledger.Record, label string) {
 		b.result.Vanished++
 	case r.Kind == ledger.Failed, r.Kind == ledger.Hidden && !b.Tar && r.Why != hiddenByList:
 		b.env.Log.Error("cannot import a file: fix the cause and repeat the import", "name", label, "err", r.Why)
-		b.env.Add(b.report, env.Report{Failed: 1, Error: fmt.Sprintf("%.1000s: %s", label, r.Why)})
+		b.env.Add(b.Report, env.Report{Failed: 1, Error: fmt.Sprintf("%.1000s: %s", label, r.Why)})
 	default:
 		b.env.Log.Warn("the import skips a file", "name", label, "why", r.Why)
 		b.result.Skipped++
@@ -247,9 +261,9 @@ func (b *importer) note(r, old ledger.Record, label string) {
 }
 
 // arrival returns the record of an item that the volume has.
-func (b *importer) arrival(it *listing.Item, ino format.Ino) ledger.Record {
+func (b *pass) arrival(it *listing.Item, ino format.Ino) ledger.Record {
 	r := ledger.Record{
-		Name: string(it.Name), Kind: ledger.Arrived, Object: it.Key, IsDir: isDir(&it.Entry),
+		Name: string(it.Name), Kind: ledger.Arrived, Object: it.Key, IsDir: maker.IsDir(&it.Entry),
 		Ino: ino, Print: it.Print, Data: it.Data,
 	}
 	// Other names of a list may never have been objects, so they cannot vanish.
@@ -260,7 +274,7 @@ func (b *importer) arrival(it *listing.Item, ino format.Ino) ledger.Record {
 }
 
 // conclude records the inode that has the item of a task now, or why none has.
-func (b *importer) conclude(t *task, ino format.Ino, err error) {
+func (b *pass) conclude(t *task, ino format.Ino, err error) {
 	r := b.arrival(t.Item, ino)
 	if err == nil {
 		if b.partial.Has(r.Name) {
@@ -271,7 +285,7 @@ func (b *importer) conclude(t *task, ino format.Ino, err error) {
 		b.put(r)
 		return
 	}
-	if b.stopped() != nil {
+	if b.Stopped() != nil {
 		return
 	}
 	r.Kind = ledger.Failed
@@ -288,6 +302,6 @@ func (b *importer) conclude(t *task, ino format.Ino, err error) {
 	r.Why = fmt.Sprintf("%.1000s", err)
 	b.note(r, t.known, t.Label())
 	if env.Is(err, unix.ENOSPC, unix.ENOTCONN, unix.EROFS) {
-		b.fatal = err
+		b.Fatal = err
 	}
 }

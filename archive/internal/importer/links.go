@@ -1,9 +1,10 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package restore
+package importer
 
 import (
 	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
 )
@@ -58,7 +59,7 @@ func (l *links) noteUnchanged(t *task) {
 
 // planLinks gives the inodes of unchanged names to their groups. A name becomes a task after all if
 // its inode or its group is taken, or if the origin of its file may name an object that is gone.
-func (b *importer) planLinks() {
+func (b *pass) planLinks() {
 	again := func(t *task) {
 		b.result.Unchanged--
 		b.schedule(t)
@@ -105,7 +106,7 @@ func (l *links) isClaimed(t *task, ino format.Ino) bool {
 }
 
 // firstOf returns the inode that another name of an item has, unless a user has changed its data.
-func (b *importer) firstOf(t *task) (*holder, error) {
+func (b *pass) firstOf(t *task) (*holder, error) {
 	if t.Group == "" {
 		return nil, nil
 	}
@@ -117,7 +118,7 @@ func (b *importer) firstOf(t *task) (*holder, error) {
 }
 
 // link gives the name of an item to an inode. The receipt learns of it first.
-func (b *importer) link(t *task, h *holder, at spot) error {
+func (b *pass) link(t *task, h *holder, at maker.Spot) error {
 	if b.DryRun {
 		return nil
 	}
@@ -127,5 +128,5 @@ func (b *importer) link(t *task, h *holder, at spot) error {
 			return err
 		}
 	}
-	return b.env.Volume.Link(h.Ino, at.dir.ino, at.name)
+	return b.env.Volume.Link(h.Ino, at.Dir.Ino, at.Name)
 }

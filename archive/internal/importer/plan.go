@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package restore
+package importer
 
 import (
 	"path"
@@ -10,6 +10,7 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/ledger"
 	"scoutfs/archive/internal/listing"
+	"scoutfs/archive/internal/maker"
 	"scoutfs/archive/internal/source"
 	"scoutfs/internal/base/spill"
 )
@@ -53,9 +54,9 @@ func newPlan(s *spill.Space) plan {
 const hiddenByList = "a later list has given its name to another object"
 
 // takes reports whether the administrator wants the state of the source at a name.
-func (b *importer) takes(name string) bool { return listing.Match(b.Take, name) != "" }
+func (b *pass) takes(name string) bool { return listing.Match(b.Take, name) != "" }
 
-func (b *importer) compare() error {
+func (b *pass) compare() error {
 	var symlink string // the name of the last symbolic link in the listing
 	err := ledger.Join(b.book, b.Items, func(it *listing.Item, known ledger.Record) error {
 		if it != nil && it.Type() == unix.S_IFLNK && b.IsTree() {
@@ -71,7 +72,7 @@ func (b *importer) compare() error {
 		case b.List == nil && known != b.arrival(it, 0):
 			b.put(b.arrival(it, 0))
 		}
-		return b.stopped()
+		return b.Stopped()
 	})
 	if err != nil {
 		return err
@@ -90,15 +91,15 @@ func (b *importer) compare() error {
 		}
 		b.note(r, b.book.Get(r.Key()), label)
 	}
-	return b.stopped()
+	return b.Stopped()
 }
 
-func (b *importer) planItem(t *task) {
+func (b *pass) planItem(t *task) {
 	lacksRecord := t.known.Kind == ""
 	if lacksRecord {
 		b.recoverRecord(t)
 	}
-	known, isFile := &t.known, !isDir(&t.Entry)
+	known, isFile := &t.known, !maker.IsDir(&t.Entry)
 	if !isFile {
 		b.listedDirs.Put(known.Name, t.encode())
 	} else if known.Print != 0 {
@@ -124,14 +125,14 @@ func (b *importer) planItem(t *task) {
 	}
 }
 
-func (b *importer) schedule(t *task) {
+func (b *pass) schedule(t *task) {
 	b.announce(t.known)
 	b.tasks.Put(b.Place(t.Item)+"\x00"+t.known.Key(), t.encode())
 }
 
 // announce records a name that has arrived as interrupted. That must reach the ledger before the
 // name is removed. Otherwise the run after a crash would take the removal for a user's.
-func (b *importer) announce(r ledger.Record) {
+func (b *pass) announce(r ledger.Record) {
 	if r.HasArrived() {
 		b.put(interrupted(r))
 	}
@@ -146,11 +147,11 @@ func interrupted(r ledger.Record) ledger.Record {
 
 // doTasks makes what is new or has changed. A new name of a file that the volume has comes last, so
 // that it finds the inode.
-func (b *importer) doTasks() {
+func (b *pass) doTasks() {
 	late := b.Space.NewMap()
 	for _, tasks := range []*spill.Map{b.tasks, late} {
 		for key, value := range tasks.Scan("") {
-			if b.stopped() != nil {
+			if b.Stopped() != nil {
 				return
 			}
 			if t := decodeTask(value); tasks != late && b.isNewLink(t) {
@@ -159,24 +160,24 @@ func (b *importer) doTasks() {
 				b.doTask(t)
 			}
 		}
-		b.flush()
+		b.Flush()
 		tasks.Clear()
 	}
 }
 
 // doTask finishes a task at the latest in the next flush.
-func (b *importer) doTask(t *task) {
+func (b *pass) doTask(t *task) {
 	b.Progress()
 	t.Crtime = source.TimeOf(b.env.Now())
 	t.Project = b.project
 	switch {
-	case isDir(&t.Entry):
+	case maker.IsDir(&t.Entry):
 		if _, err := b.dirOf(t.known.Name); err != nil {
 			b.conclude(t, 0, err)
 		}
 	case t.known.Kind != "" || t.known.Ino != 0 || !b.importSoon(t):
 		if t.HasData() || t.Group != "" { // the numbers of the inodes keep the order of the source
-			b.flush()
+			b.Flush()
 		}
 		b.importAlone(t)
 	}
