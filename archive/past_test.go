@@ -30,15 +30,16 @@ import (
 // browsing is a mounted archive without the kernel.
 type browsing struct {
 	*past.Library
-	t    testing.TB
-	cost *cost
+	t       testing.TB
+	cost    *cost
+	process *simtest.Process
 }
 
 func (h *host) browse(keys *sealed.Ring, mayFetch bool, addresses ...string) browsing {
 	h.t.Helper()
 	p := h.withKeys(keys)
 	p.Env.Spill.Memory = 0
-	b := browsing{t: h.t, cost: costOf(p)}
+	b := browsing{t: h.t, cost: costOf(p), process: p}
 	var err error
 	if b.Library, err = openPast(p.Ctx, p.Env, addresses, mayFetch); err != nil {
 		h.t.Fatal(err)
@@ -406,7 +407,7 @@ func TestCostsOfMount(t *testing.T) {
 				new(outline).ofLibrary(b, b.find(at, "a"), "")
 				got = append(got, first, b.cost.requests-first)
 			}
-			if want := []int{17, 0, 19, 0}; !slices.Equal(got, want) {
+			if want := []int{14, 2, 16, 2}; !slices.Equal(got, want) {
 				t.Errorf("with %d dumps the first file and the others take %v requests, want %v", len(times), got, want)
 			}
 		}

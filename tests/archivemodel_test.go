@@ -72,6 +72,7 @@ type modelSite struct {
 	server       string
 	stopServer   func()
 	destinations []string
+	pasts        []string // a mounted archive for each destination, which stays up
 	key          []string // the options that name the saved key
 	users        []modelUser
 	// mayDiverge is set while a destination may have what the live volume has not written.
@@ -110,7 +111,36 @@ func newModelSite(t *testing.T, seed uint64) *modelSite {
 	s.start()
 	s.work()
 	s.backUp()
+	s.mountPasts()
 	return s
+}
+
+func (s *modelSite) mountPasts() {
+	for _, from := range s.destinations {
+		dir := openDir(s.t)
+		server := s.spawn(dir, "mount --foreground --from "+from+" "+strings.Join(s.key, " "))
+		s.t.Cleanup(func() {
+			_ = syscall.Unmount(dir, syscall.MNT_DETACH)
+			signalAndWait(syscall.SIGKILL, server)
+		})
+		testenv.Await(s.t, "the archive is mounted", func() bool {
+			_, err := os.Stat(dir + "/latest")
+			return err == nil
+		})
+		s.pasts = append(s.pasts, dir)
+	}
+}
+
+// judgePasts demands that each mounted archive shows the model for the present time.
+func (s *modelSite) judgePasts() error {
+	now := time.Now().Format(time.RFC3339Nano)
+	for i, dir := range s.pasts {
+		if err := compareWithModel(filepath.Join(dir, now), s.users); err != nil {
+			return fmt.Errorf("health is green, but in the mounted archive of %s: %w", s.destinations[i], err)
+		}
+		s.t.Log("  the mounted archive equals the model:", s.destinations[i])
+	}
+	return nil
 }
 
 func newModelVolume(t *testing.T) []*volume {
@@ -317,5 +347,5 @@ func (s *modelSite) judge() error {
 		}
 		s.spare[0].umount()
 	}
-	return nil
+	return s.judgePasts()
 }

@@ -96,3 +96,22 @@ func TestReleasedArchivesMount(t *testing.T) {
 		}
 	})
 }
+
+// TestMountedArchiveSaysWhatItShows covers what passes through the kernel: the name of a time in
+// which a directory is open, and the line of the log for older contents.
+func TestMountedArchiveSaysWhatItShows(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	a.do(pastShorthands + `
+		echo monday >ledger; A run --now .; ls ../one/objects/*/* >../before
+		scoutfs archive mount --foreground --from ../one $past 2>../past.log & server=$!
+		until test -d $past/latest; do kill -0 $server; sleep 0.1; done
+		exec 3<$past/now; says monday cat $past/now/ledger
+		echo tuesday >ledger; A run --now .; A dump .
+		says tuesday cat $past/$(date +@%s.%N)/ledger
+		sleep 1.1; says monday cat $past/now/ledger; exec 3<&-
+
+		rm $(ls ../one/objects/*/* | grep -vFf ../before)
+		says monday cat $past/$(date +@%s.%N)/ledger
+		umount $past; wait $server
+		says 'older contents.*/ledger' cat ../past.log`)
+}

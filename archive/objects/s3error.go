@@ -16,6 +16,7 @@ import (
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
+	"scoutfs/archive/internal/traits"
 	"scoutfs/internal/base/secrets"
 )
 
@@ -83,6 +84,11 @@ func codeError(api smithy.APIError, response *smithyhttp.ResponseError) error {
 		}
 		if errno == nil && response.HTTPStatusCode() == http.StatusInsufficientStorage {
 			errno = syscall.ENOSPC
+		}
+		status := response.HTTPStatusCode()
+		asksToWait := status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests
+		if errno == nil && asksToWait {
+			errno = traits.ErrBusy
 		}
 	}
 	text = secrets.Hide(text)

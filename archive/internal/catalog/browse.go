@@ -29,8 +29,8 @@ func (tl *Timeline) Browse(ctx context.Context, at time.Time) (*Tree, error) {
 }
 
 // Open is [Timeline.Browse] for a reader that has no volume, and no report in which to say that its
-// result is incomplete. So the tree fails for good when a store does not answer, or has lost
-// something since it was listed. The caller must close the tree.
+// result is incomplete. So the tree fails for good when a store does not answer. The stores must
+// not return ENOENT for what they have lost since it was listed. The caller must close the tree.
 func Open(
 	ctx context.Context, e *env.Env, stores map[string]destination.Store, generation uint64, at time.Time,
 ) (*Tree, error) {
@@ -59,7 +59,7 @@ func (t *Tree) begin(ctx context.Context, at time.Time) error {
 	}
 	t.hasLostGuide = false
 	t.findShelves(ctx)
-	return t.answer(ctx, func() {})
+	return t.answer(ctx, func() {}) // this finds the shelves again if a guide has proved bad
 }
 
 // answer calls fn, which must only read, until it has run without the loss of a guide.
@@ -167,6 +167,17 @@ func (t *Tree) Select(ctx context.Context, q Selection) (nodes []Node, _ error) 
 		nodes = nil
 		t.eachSelected(ctx, q, func(n Node) { nodes = append(nodes, n) })
 	})
+	outdated := NewSelection()
+	for _, n := range nodes {
+		if n.Fate == Outdated {
+			for _, l := range n.Links {
+				outdated.With(NameOf(l))
+			}
+		}
+	}
+	for i, n := range nodes {
+		nodes[i].IsOlder = slices.ContainsFunc(n.Links, outdated.Has)
+	}
 	return slices.DeleteFunc(nodes, func(n Node) bool { return !n.HasNames() }), err
 }
 

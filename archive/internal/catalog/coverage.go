@@ -3,10 +3,12 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -150,4 +152,31 @@ func (tl *Timeline) objectsOf(ctx context.Context, first, last int) places {
 		p := tl.period(at)
 		return first <= p && p <= last && !copier.HasEmptyIndex(at.Object) && tl.belongs(at)
 	})
+}
+
+// WarnOfMissing logs if a later dump has listed objects of the tree's time that are not there. Only
+// their indexes could say which files they have changed.
+func (t *Tree) WarnOfMissing() {
+	if t.until.IsZero() {
+		return
+	}
+	var first destination.Place
+	count := 0
+	for key, rank := range t.coveredBy.Scan("") {
+		if t.Dump != nil && rank <= dumpRank(t.Dump) {
+			continue
+		}
+		name, id, _ := strings.Cut(strings.Clone(key), "\x00")
+		at := destination.Place{Destination: name, Object: id}
+		isNeeded := t.listed[name] != nil && !t.isLateObject(at) && !copier.HasEmptyIndex(id)
+		if isNeeded && !t.exists(at) {
+			first = cmp.Or(first, at)
+			count++
+		}
+	}
+	if count > 0 {
+		t.env.Log.Warn("objects of that time are missing, so files may be absent or have older contents: "+
+			"name a destination that is complete", "at", FormatTime(t.until), "objects", count,
+			"destination", first.Destination, "first", destination.ObjectKey(first.Object))
+	}
 }

@@ -74,6 +74,9 @@ type Node struct {
 	// IsElsewhere says that a predecessor was in another directory. That may have admitted fewer
 	// users, so the node admits only its owner.
 	IsElsewhere bool
+	// IsOlder says that the node stands in for later contents without a copy. Only [Tree.Select]
+	// sets it.
+	IsOlder bool
 }
 
 // HasNames reports whether the node shows in its directories.

@@ -148,10 +148,11 @@ func (tl *Timeline) addDumps(name string, store destination.Store, h History, gu
 	return added
 }
 
-// failsFor reports whether an error ends a strict timeline. That passes over damage, which stays,
-// but not over a store that does not answer now, or from which a repack has deleted something.
+// failsFor reports whether an error ends a strict timeline. That passes over what is damaged or
+// missing, but not over a store that does not answer now.
 func (tl *Timeline) failsFor(err error) bool {
-	if !tl.isStrict || env.Is(err, container.ErrDamaged, spill.ErrDamaged, objects.ErrCold, unix.EOPNOTSUPP) {
+	isLasting := env.Is(err, container.ErrDamaged, spill.ErrDamaged, objects.ErrCold, unix.EOPNOTSUPP, unix.ENOENT)
+	if !tl.isStrict || isLasting {
 		return false
 	}
 	tl.failure = env.First(tl.failure, err)

@@ -1,7 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package catalog reads what destinations know of a volume: its dumps, and the indexes of its
-// objects.
 package catalog
 
 import (

@@ -17,6 +17,7 @@ import (
 	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/internal/traits"
 )
 
 // Set is the destinations of the policy that is in force.
@@ -147,7 +148,7 @@ func (set *Set) sharedStore(ctx context.Context, name string) (Store, error) {
 	if err == nil {
 		err = s.CheckForm(set.dir.Policy(), name)
 	}
-	if env.Is(err, ErrStalled, sealed.ErrKey) {
+	if env.Is(err, ErrStalled, sealed.ErrKey, traits.ErrBusy) {
 		return s, err
 	}
 	if err != nil {

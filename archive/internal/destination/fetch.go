@@ -3,6 +3,7 @@
 package destination
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -123,6 +124,16 @@ func (f *Fetcher) Announce(c *container.Copy) {
 	}
 	f.runs[dataOf(c)] = withRun(f.runs[dataOf(c)], layout.Range{Off: c.Offset, End: endOf(c)})
 	f.tables.announce(c)
+}
+
+// Preload makes the next read of a part of an object take its bytes from b.
+func (f *Fetcher) Preload(at Place, part layout.Range, b []byte) {
+	f.endRequest()
+	f.at = at
+	f.pos = part.Off
+	f.end = part.End
+	f.body = bytes.NewReader(b)
+	f.done = func() {}
 }
 
 // withRun adds a range to some runs, and joins it with those that are near.

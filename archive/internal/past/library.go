@@ -45,73 +45,47 @@ type Options struct {
 // Library is all trees of an archive. Many goroutines may use it. Questions for names take turns,
 // and reads of data wait for none of them.
 type Library struct {
-	ctx    context.Context
-	env    *env.Env
-	o      Options
-	data   atomic.Pointer[destination.Set]
-	absent atomic.Pointer[error] // why data lacks a destination; the error is nil if it has all
-	blocks blockCache
+	ctx     context.Context
+	env     *env.Env
+	o       Options
+	data    atomic.Pointer[destination.Set]
+	absent  atomic.Pointer[error] // why data lacks a destination; the error is nil if it has all
+	extents extentCache
+	visits  visits
 	// readsWholeFiles says that the last file with pieces was read to its end, so that the next one
 	// is fetched ahead from its start.
 	readsWholeFiles atomic.Bool
 
-	turn    env.Lock // guards the following fields
-	session *session // nil until it is needed
-	stores  map[string]readOnly
-	times   map[string]map[string]time.Time // the result of [catalog.DumpTimes] for each destination
+	turn     env.Lock // guards the following fields
+	session  *session // the newest one; nil until it is needed
+	trees    []*tree  // the one that was used last comes last
+	answered []string // the addresses of the last session
+	stores   map[string]readOnly
+	times    map[string]map[string]time.Time // the result of [catalog.DumpTimes] for each destination
 }
 
 // Open fails unless some destination can be read. The library works until ctx ends.
 func Open(ctx context.Context, e *env.Env, o Options) (*Library, error) {
 	l := &Library{
 		ctx: ctx, env: e, o: o, turn: env.NewLock(1), stores: make(map[string]readOnly),
-		times: make(map[string]map[string]time.Time),
+		times:  make(map[string]map[string]time.Time),
+		visits: visits{byTime: make(map[time.Time]*visit), byName: make(map[string]*visit)},
 	}
 	context.AfterFunc(ctx, l.refresh)
+	defer l.turn.Acquire()()
 	return l, l.inSession(func(s *session) error {
 		_, err := l.openAsOf(s, time.Time{})
 		return err
 	})
 }
 
-// refresh makes the next question list the destinations again.
-func (l *Library) refresh() {
-	defer l.turn.Acquire()()
-	l.endSession()
-}
-
-func (l *Library) endSession() {
-	if l.session != nil {
-		l.session.close()
-		l.session = nil
-	}
-}
-
-// inSession calls fn, and after a failure once more in a new session. That knows what a repack has
-// deleted, and does without a destination that has gone.
-func (l *Library) inSession(fn func(*session) error) (err error) {
-	defer l.turn.Acquire()()
-	if l.session != nil && l.session.isOld() {
-		l.endSession()
-	}
-	for {
-		isNew := l.session == nil
-		if isNew {
-			if l.session, err = l.newSession(); err != nil {
-				return err
-			}
-		}
-		if err = fn(l.session); err == nil || env.Is(err, ErrNotFound, ErrStale, unix.ERANGE) {
-			return err
-		}
-		if l.endSession(); isNew {
-			return err
-		}
-	}
-}
-
 // Times returns the times of the dumps, in order.
 func (l *Library) Times() (list []time.Time, _ error) {
+	defer l.turn.Acquire()()
+	hasOtherDumps := func(s *listedOnce) bool { return s.hasOtherDumps(l.ctx) }
+	if l.session != nil && slices.ContainsFunc(l.session.stores, hasOtherDumps) {
+		l.endSession()
+	}
 	err := l.inSession(func(s *session) error {
 		from, err := l.openAsOf(s, time.Time{})
 		if err != nil {
@@ -141,6 +115,7 @@ type File struct {
 
 	at         time.Time
 	generation uint64
+	runs       []*run // nil unless the file is from a listing
 }
 
 func (t *tree) newFile(n catalog.Node, name catalog.Name) *File {
@@ -153,11 +128,7 @@ func (t *tree) newFile(n catalog.Node, name catalog.Name) *File {
 
 // Root returns the root of the tree at a time. The zero time stands for the last state.
 func (l *Library) Root(at time.Time) (root *File, _ error) {
-	err := l.inSession(func(s *session) error {
-		t, err := l.treeAt(s, at)
-		if err != nil {
-			return err
-		}
+	err := l.inTree(at, func(t *tree) error {
 		e := cmp.Or(t.Inode(l.ctx, format.RootIno), &container.Entry{Ino: format.RootIno, Mode: unix.S_IFDIR | 0o700})
 		root = t.newFile(catalog.Node{Entry: e}, catalog.Name{})
 		if t.Dump != nil || at.IsZero() {
@@ -170,7 +141,10 @@ func (l *Library) Root(at time.Time) (root *File, _ error) {
 	})
 	if errors.Is(err, unix.ERANGE) {
 		l.env.Rare.Warn("early", "a time cannot be shown", "err", err)
-		return nil, ErrNotFound
+		err = ErrNotFound
+	}
+	if err == ErrNotFound {
+		l.visits.unname(at)
 	}
 	return root, err
 }
@@ -180,7 +154,11 @@ func allIn(dir *File) catalog.Selection {
 }
 
 // List returns the entries of a directory, in the order of their names.
-func (l *Library) List(dir *File) ([]*File, error) { return l.find(dir, allIn(dir)) }
+func (l *Library) List(dir *File) ([]*File, error) {
+	files, err := l.find(dir, allIn(dir))
+	findRuns(files)
+	return files, err
+}
 
 // Lookup returns an entry of a directory.
 func (l *Library) Lookup(dir *File, name string) (*File, error) {
@@ -197,28 +175,36 @@ func (l *Library) findOne(beside *File, name catalog.Name) (*File, error) {
 
 // find asks the tree that a file is from.
 func (l *Library) find(beside *File, q catalog.Selection) (list []*File, _ error) {
-	err := l.inSession(func(s *session) error {
-		t, err := l.treeAt(s, beside.at)
-		if errors.Is(err, unix.ERANGE) || err == nil && t.generation != beside.generation {
+	err := l.inTree(beside.at, func(t *tree) (err error) {
+		if t.generation != beside.generation {
 			return ErrStale
 		}
-		if err != nil {
-			return err
-		}
-		nodes, err := t.Select(l.ctx, q)
-		list = nil
-		for _, n := range nodes {
-			_, _ = t.ChooseVersion(l.ctx, n.Entry) // its fate or the tree's error tells a failure
-			for _, link := range n.Links {
-				if name := catalog.NameOf(link); maker.CanBeMade(name.Dir, name.Base) {
-					list = append(list, t.newFile(n, name))
-				}
+		list, err = t.files(l.ctx, q)
+		return err
+	})
+	if errors.Is(err, unix.ERANGE) {
+		return nil, ErrStale
+	}
+	return list, err
+}
+
+// files returns the selected names, in their order.
+func (t *tree) files(ctx context.Context, q catalog.Selection) (list []*File, _ error) {
+	nodes, err := t.Select(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range nodes {
+		isOlder, _ := t.ChooseVersion(ctx, n.Entry) // its fate or the tree's error tells a failure
+		n.IsOlder = n.IsOlder || isOlder
+		for _, link := range n.Links {
+			if name := catalog.NameOf(link); maker.CanBeMade(name.Dir, name.Base) {
+				list = append(list, t.newFile(n, name))
 			}
 		}
-		return env.First(err, t.Err())
-	})
+	}
 	slices.SortFunc(list, func(x, y *File) int { return strings.Compare(x.Name.Base, y.Name.Base) })
-	return slices.CompactFunc(list, func(x, y *File) bool { return x.Name == y.Name }), err
+	return slices.CompactFunc(list, func(x, y *File) bool { return x.Name == y.Name }), t.Err()
 }
 
 // DataBytes returns about how many bytes of a file are not in holes.

@@ -3,110 +3,125 @@
 package past
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"io"
 	"slices"
-	"strings"
-	"sync"
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/objects"
 )
 
-// An object has its files in the order of their paths, so the next file is usually close by.
-const (
-	smallRead = 512 << 10 // bytes
-	blockSize = 2 << 20
-	maxBlocks = 12
-)
+// An object has its files in the order of their paths, so one request can serve many small files.
+// This file says which of them belong together, and extents.go keeps their bytes.
 
-// blockCache has the parts of objects that were used last, the newest first.
-type blockCache struct {
-	mu     sync.Mutex
-	blocks []*block // guarded by mu
+// maxRunGap is how many bytes may lie between two copies of a run. Their headers take fewer.
+const maxRunGap = 16 << 10
+
+// run is a part of an object that has only small files of one directory.
+type run struct {
+	at destination.Place
+	layout.Range
 }
 
-type blockID struct {
-	store, key string
-	offset     int64
+// fitsCache reports whether a part of an object is small, and can exist.
+func fitsCache(off, n int64) bool {
+	isValid := n > 0 && off >= 0 && off < 1<<60
+	return isValid && n <= layout.DefaultPieceSize
 }
 
-type block struct {
-	blockID
-	data []byte
+// isSmall reports whether a copy is read through the cache of extents.
+func isSmall(c *container.Copy) bool {
+	isInOnePlace := c.Pieces == container.Span{} && layout.SetOf(c.Object) == ""
+	return isInOnePlace && fitsCache(c.Offset, destination.StoredBytes(c))
 }
 
-func (c *blockCache) get(id blockID) *block {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	i := slices.IndexFunc(c.blocks, func(b *block) bool { return b.blockID == id })
-	if i < 0 {
+func rangeOf(c *container.Copy) layout.Range {
+	return layout.Range{Off: c.Offset, End: c.Offset + destination.StoredBytes(c)}
+}
+
+// findRuns gives the files of a directory their runs.
+func findRuns(files []*File) {
+	type member struct {
+		file *File
+		copy *container.Copy
+	}
+	var members []member
+	for _, f := range files {
+		for i := range f.Copies {
+			if isSmall(&f.Copies[i]) {
+				members = append(members, member{f, &f.Copies[i]})
+			}
+		}
+	}
+	slices.SortFunc(members, func(x, y member) int { return destination.Compare(x.copy, y.copy) })
+	last := new(run)
+	for _, m := range members {
+		at := destination.PlaceOf(m.copy)
+		if at != last.at || m.copy.Offset > last.End+maxRunGap {
+			last = &run{at, rangeOf(m.copy)}
+		}
+		last.End = max(last.End, rangeOf(m.copy).End)
+		m.file.runs = append(m.file.runs, last)
+	}
+}
+
+// Replacing returns f with what a listing has found out for an earlier result, which may be nil.
+func (f *File) Replacing(earlier *File) *File {
+	if f.runs != nil || earlier == nil {
+		return f
+	}
+	both := *f
+	both.runs = earlier.runs
+	return &both
+}
+
+// wishFor returns what the first request for a copy would read, if that is small: all of the copy,
+// or its table of pieces. The tables of an object lie side by side.
+func (f *File) wishFor(c *container.Copy) (w wish, ok bool) {
+	w.at = destination.PlaceOf(c)
+	if !isSmall(c) {
+		w.Range = layout.Range{Off: c.Pieces.Offset, End: c.Pieces.Offset + c.Pieces.Size}
+		w.run = layout.Range{Off: w.Off - maxRunGap, End: w.End + maxRunGap}
+		w.worth = maxRunGap
+		return w, fitsCache(c.Pieces.Offset, c.Pieces.Size)
+	}
+	w.Range = rangeOf(c)
+	w.run = w.Range
+	w.worth = w.End - w.Off + copier.MemberBytes + min(max(c.Overhead, 0), maxRunGap)
+	for _, run := range f.runs {
+		if run.at == w.at {
+			w.run = run.Range
+		}
+	}
+	return w, true
+}
+
+// preload gives a fetcher the bytes of [File.wishFor]. If they are missing or damaged, it leaves the
+// verdict to the fetcher's own request, since a bad sector may be in another file.
+func (r *Reader) preload(ctx context.Context, from *destination.Fetcher, c *container.Copy) error {
+	w, ok := r.file.wishFor(c)
+	if !ok {
 		return nil
 	}
-	b := c.blocks[i]
-	c.blocks = slices.Insert(slices.Delete(c.blocks, i, i+1), 0, b)
-	return b
-}
-
-func (c *blockCache) add(b *block) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.blocks = slices.Insert(c.blocks[:min(len(c.blocks), maxBlocks-1)], 0, b)
-}
-
-func (c *blockCache) clear() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.blocks = nil
-}
-
-// readingAhead is the store for the data. It fetches a whole block for a small read.
-type readingAhead struct {
-	readOnly
-	cache *blockCache
-}
-
-func (s readingAhead) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
-	if off < 0 || n <= 0 || n > smallRead || !strings.HasPrefix(key, destination.ObjectsPrefix) {
-		return s.reading.Open(ctx, key, off, n)
-	}
-	var parts []io.Reader
-	for start := off - off%blockSize; start < off+n; start += blockSize {
-		data, err := s.block(ctx, blockID{s.String(), key, start})
-		if errors.Is(err, unix.EIO) { // a bad sector may be in another file
-			return s.reading.Open(ctx, key, off, n)
-		}
+	b, err := r.library.extents.read(w, func(part layout.Range) ([]byte, error) {
+		s, err := from.Destinations().Store(ctx, c.Destination)
 		if err != nil {
 			return nil, err
 		}
-		parts = append(parts, bytes.NewReader(data[min(max(off-start, 0), int64(len(data))):]))
+		return s.Get(ctx, destination.ObjectKey(c.Object), part.Off, part.End-part.Off)
+	})
+	switch {
+	case err == nil:
+		from.Preload(w.at, w.Range, b)
+	case env.Is(err, unix.EIO, unix.ENOENT):
+		return nil
+	case !env.Is(err, objects.ErrCold):
+		from.Destinations().Get(c.Destination).Reads.Note(err)
 	}
-	return io.NopCloser(io.LimitReader(io.MultiReader(parts...), n)), nil
-}
-
-func (s readingAhead) block(ctx context.Context, id blockID) ([]byte, error) {
-	if b := s.cache.get(id); b != nil {
-		return b.data, nil
-	}
-	body, err := s.reading.Open(ctx, id.key, id.offset, blockSize)
-	if err != nil {
-		return nil, err
-	}
-	defer body.Close()
-	data := make([]byte, 0, blockSize)
-	for err == nil && len(data) < blockSize {
-		var n int
-		n, err = body.Read(data[len(data):blockSize])
-		data = data[:len(data)+n]
-		traits.ReportProgress(ctx)
-	}
-	if err != nil && err != io.EOF {
-		return nil, err
-	}
-	s.cache.add(&block{id, data})
-	return data, nil
+	return err
 }

@@ -22,6 +22,7 @@ import (
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/source"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 	"scoutfs/internal/base/spill"
 )
@@ -40,6 +41,7 @@ const (
 // Reader reads the data of a file. It gives no byte that a checksum has not confirmed.
 type Reader struct {
 	library *Library
+	release func() // ends its hold on the time of the file
 
 	turn   env.Lock // guards the following fields
 	file   *File
@@ -74,6 +76,7 @@ func (l *Library) NewReader(f *File) (*Reader, error) {
 	} else if f.Fate == catalog.Lacking || inode.SoleOrigin(f.Entry) != nil {
 		return nil, l.unlessAbsent(f, ErrNoCopy)
 	}
+	r.release = l.Hold(f.at)
 	return r, nil
 }
 
@@ -91,6 +94,7 @@ func (l *Library) unlessAbsent(f *File, verdict error) error {
 // Close frees the temporary file, and what was fetched ahead.
 func (r *Reader) Close() {
 	defer r.turn.Acquire()()
+	r.release()
 	r.dropAhead()
 	if r.temp != nil {
 		r.temp.Close()
@@ -145,7 +149,8 @@ func (r *Reader) DataAfter(off int64) (layout.Range, error) {
 // load reads the part that has an offset. If all objects are gone, a repack may have moved the
 // data.
 func (r *Reader) load(off int64) error {
-	err := r.tryCopies(off)
+	try := func() error { return r.tryCopies(off) }
+	err := whileBusy(r.library.ctx, longPatience, try)
 	if err != ErrStale {
 		return err
 	}
@@ -155,7 +160,7 @@ func (r *Reader) load(off int64) error {
 		return env.First(env.Ignore(err, ErrNotFound), r.library.unlessAbsent(r.file, ErrStale))
 	}
 	r.file = f
-	return r.tryCopies(off)
+	return whileBusy(r.library.ctx, longPatience, try)
 }
 
 // copies returns those in the destinations that answer, in the order in which to try them.
@@ -180,6 +185,7 @@ func (r *Reader) tryCopies(off int64) (failure error) {
 	l := r.library
 	set := l.data.Load()
 	var cold *container.Copy
+	var busy error
 	for _, c := range r.copies(set) {
 		switch err := r.tryCopy(set, c, off); {
 		case err == nil:
@@ -187,14 +193,19 @@ func (r *Reader) tryCopies(off int64) (failure error) {
 		case errors.Is(err, objects.ErrCold):
 			cold = cmp.Or(cold, c)
 		case destination.IsLost(err) && errors.Is(err, unix.ENOENT):
+		case errors.Is(err, traits.ErrBusy):
+			l.env.Rare.Warn("busy", "a destination is busy: using another copy, or waiting for it", "err", err)
+			busy = err
 		default:
-			l.blocks.clear() // the administrator may put the object right
+			l.extents.forget(destination.PlaceOf(c)) // the administrator may put the object right
 			l.env.Rare.Warn(c.Destination, "cannot read a copy: check its destination", "path", r.file.Path(),
 				"destination", c.Destination, "object", c.Object, "err", err)
 			failure = env.First(failure, err)
 		}
 	}
 	switch {
+	case busy != nil:
+		return busy
 	case cold != nil && l.o.MayFetch:
 		return env.First(set.Warm(l.ctx, destination.PlaceOf(cold)), ErrOrdered)
 	case cold != nil:
@@ -209,6 +220,11 @@ func (r *Reader) tryCopy(set *destination.Set, c *container.Copy, off int64) (er
 	defer from.Close()
 	from.IsHasty = !isSlow(set.Get(c.Destination).Address)
 	table, ok := r.tables[c]
+	if !ok {
+		if err := r.preload(r.library.ctx, from, c); err != nil {
+			return err
+		}
+	}
 	if !ok && c.Pieces != (container.Span{}) {
 		if table, err = from.Pieces(r.library.ctx, c); env.Ignore(err, layout.ErrBadPieces) != nil {
 			return err

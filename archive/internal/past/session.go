@@ -10,7 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/archive/internal/catalog"
+	"golang.org/x/sys/unix"
+
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/restore"
@@ -24,7 +25,11 @@ import (
 const (
 	// Freshness is how long a session lasts at least. One that took long to open lasts longer.
 	Freshness = time.Minute
-	maxTrees  = 4
+	// settleTime is for how long after a time the destinations may still get objects of that time,
+	// because uploads take a while and clocks differ.
+	settleTime = time.Minute
+	// maxSessions is how many new sessions a question may need beside a repack.
+	maxSessions = 3
 )
 
 // session is the destinations as they were at one listing.
@@ -32,25 +37,74 @@ type session struct {
 	env       *env.Env
 	set       *destination.Set
 	space     *spill.Space
-	addresses []string // those that answer
-	trees     []*tree  // the one that was used last comes last
-	began     time.Time
+	addresses []string      // those that answer
+	stores    []*listedOnce // in the same order
+	began     time.Time     // by the clock of the timers
+	listed    time.Time     // the same moment as a time of day
 	cost      time.Duration // the longest time that the opening of a tree has taken
-}
-
-type tree struct {
-	*catalog.Tree
-	at         time.Time
-	generation uint64
+	users     int           // its trees, and the library while it is the newest session
 }
 
 func (s *session) isOld() bool { return time.Since(s.began) > max(Freshness, 100*s.cost) }
 
-func (s *session) close() {
-	for _, t := range s.trees {
-		t.Close()
+// suits reports whether the listings are new enough for a visit.
+func (s *session) suits(v *visit) bool {
+	hasComeSince := v.at.After(s.listed) && !v.at.After(s.env.Now())
+	wasRecent := v.at.After(s.listed.Add(-settleTime))
+	mayLackObjects := hasComeSince || wasRecent && s.began.Before(v.began)
+	return !s.isOld() && !mayLackObjects
+}
+
+func (s *session) release() {
+	s.users--
+	if s.users == 0 {
+		s.space.Close()
 	}
-	s.space.Close()
+}
+
+func (l *Library) endSession() {
+	if l.session != nil {
+		l.session.release()
+		l.session = nil
+	}
+}
+
+// isAnswer reports whether the result of a question is no failure of a destination.
+func isAnswer(err error) bool { return err == nil || env.Is(err, ErrNotFound, ErrStale, unix.ERANGE) }
+
+// inSession calls fn, and after a failure once more in a new session. That knows what a repack has
+// deleted, and does without a destination that has gone. The caller has the turn.
+func (l *Library) inSession(fn func(*session) error) (err error) {
+	if l.session != nil && l.session.isOld() {
+		l.endSession()
+	}
+	for made := 0; made < maxSessions; {
+		if l.session == nil {
+			if l.session, err = l.newSession(); err != nil {
+				return err
+			}
+			made++
+		}
+		if err = fn(l.session); isAnswer(err) {
+			return err
+		}
+		l.endSession()
+		if made > 0 && !errors.Is(err, errGone) {
+			break
+		}
+	}
+	return err
+}
+
+// patienceWith returns how long a question for names waits for a busy destination.
+func (l *Library) patienceWith(address string) time.Duration {
+	switch {
+	case len(l.o.Addresses) == 1:
+		return longPatience
+	case l.answered != nil && !slices.Contains(l.answered, address):
+		return 0 // the others have served since it last failed
+	}
+	return shortPatience
 }
 
 // isSlow reports whether a destination may rightly be silent for more than ten seconds.
@@ -67,7 +121,10 @@ func (l *Library) withStores(stores map[string]objects.Store) *env.Env {
 // newSession fails only if no destination answers, or if a key is missing.
 func (l *Library) newSession() (*session, error) {
 	forNames, forData := make(map[string]objects.Store), make(map[string]objects.Store)
-	s := &session{env: l.withStores(forNames), space: spill.NewShared(l.env.Spill), began: time.Now()}
+	s := &session{
+		env: l.withStores(forNames), space: spill.NewShared(l.env.Spill), began: time.Now(), listed: l.env.Now(),
+		users: 1,
+	}
 	if s.set = destination.NewSet(s.env, new(state.Dir)); !slices.ContainsFunc(l.o.Addresses, isSlow) {
 		s.set = s.set.Hasty()
 	}
@@ -76,9 +133,10 @@ func (l *Library) newSession() (*session, error) {
 	for _, address := range l.o.Addresses {
 		var m destination.Marker
 		raw, err := l.openStore(address)
+		listed := &listedOnce{readOnly: raw, space: s.space, patience: l.patienceWith(address)}
 		if err == nil {
-			forNames[address] = &listedOnce{readOnly: raw, space: s.space}
-			forData[address] = readingAhead{raw, &l.blocks}
+			forNames[address] = listed
+			forData[address] = raw
 			if _, m, err = s.set.Open(l.ctx, address); err == nil && m.Archive == "" {
 				err = fmt.Errorf("%v: %w", raw, objects.ErrNoMarker)
 			}
@@ -90,8 +148,13 @@ func (l *Library) newSession() (*session, error) {
 			failures = append(failures, err)
 			continue
 		}
-		dir.ID, p.Destinations[m.Destination], s.addresses = m.Archive, address, append(s.addresses, address)
+		dir.ID = m.Archive
+		p.Destinations[m.Destination] = address
+		listed.patience = max(listed.patience, shortPatience)
+		s.addresses = append(s.addresses, address)
+		s.stores = append(s.stores, listed)
 	}
+	l.answered = s.addresses
 	if s.addresses == nil {
 		return nil, fmt.Errorf("no destination can be read: %v", env.First(failures...))
 	}
@@ -126,36 +189,4 @@ func (l *Library) openAsOf(s *session, at time.Time) (*restore.AsOf, error) {
 		return nil, err
 	}
 	return from, l.o.Check(l.ctx, from.Stores, from.Addresses)
-}
-
-func (l *Library) treeAt(s *session, at time.Time) (*tree, error) {
-	if i := slices.IndexFunc(s.trees, func(t *tree) bool { return t.at.Equal(at) }); i >= 0 {
-		t := s.trees[i]
-		s.trees = append(slices.Delete(s.trees, i, i+1), t)
-		return t, nil
-	}
-	start := time.Now()
-	from, err := l.openAsOf(s, at)
-	if err != nil {
-		return nil, err
-	}
-	t := &tree{at: at, generation: uint64(from.Owner.Generation)}
-	if !at.IsZero() {
-		if t.generation, err = catalog.VolumeAt(l.ctx, from.Stores, t.generation, at); err != nil {
-			return nil, err
-		}
-	}
-	if t.Tree, err = catalog.Open(l.ctx, s.env, from.Stores, t.generation, at); err != nil {
-		return nil, err
-	}
-	if err := from.CheckReach(l.ctx, t.Tree); err != nil {
-		t.Close()
-		return nil, err
-	}
-	if len(s.trees) == maxTrees {
-		s.trees[0].Close()
-		s.trees = s.trees[1:]
-	}
-	s.trees, s.cost = append(s.trees, t), max(s.cost, time.Since(start))
-	return t, nil
 }

@@ -32,17 +32,21 @@ type openDir struct {
 	dots     []fuse.DirEntry // nil until the directory is listed
 	files    []*past.File
 	position uint64
+	release  func() // ends its hold on the time
 }
 
 var _ interface {
 	fs.FileReaddirenter
 	fs.FileSeekdirer
 	fs.FileLookuper
+	fs.FileReleasedirer
 } = (*openDir)(nil)
 
 func (n *node) OpendirHandle(context.Context, uint32) (fs.FileHandle, uint32, syscall.Errno) {
-	return &openDir{node: n}, 0, 0
+	return &openDir{node: n, release: n.Hold(n.at)}, 0, 0
 }
+
+func (d *openDir) Releasedir(context.Context, uint32) { d.release() }
 
 func (d *openDir) Readdirent(ctx context.Context) (*fuse.DirEntry, syscall.Errno) {
 	if n := d.node; d.dots == nil {
@@ -106,7 +110,12 @@ func (n *node) Open(_ context.Context, flags uint32) (fs.FileHandle, uint32, sys
 	if flags&unix.O_ACCMODE != unix.O_RDONLY { // root can take the flag ro off the mount
 		return nil, 0, syscall.EROFS
 	}
-	r, err := n.NewReader(n.known.Load())
+	f := n.known.Load()
+	if f.IsOlder {
+		n.env.Log.Warn("a file has older contents: these destinations have no copy of those of that time; "+
+			"name another destination, or tell its owner", "path", n.Path(nil))
+	}
+	r, err := n.NewReader(f)
 	return &openFile{n, r}, fuse.FOPEN_KEEP_CACHE | fuse.FOPEN_NOFLUSH, n.errnoOf(&n.Inode, err)
 }
 

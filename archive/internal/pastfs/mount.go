@@ -18,7 +18,6 @@ import (
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/past"
-	"scoutfs/internal/base/text"
 )
 
 // Subtype follows "fuse." in the mount table.
@@ -146,10 +145,14 @@ func (t *top) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.
 		out.Nlink = 1
 		return t.NewInode(ctx, &utcDir{server: t.server}, fs.StableAttr{Mode: unix.S_IFDIR, Ino: utcIno}), 0
 	}
-	at, err := text.ParseMoment(name, t.env.Now())
-	if err != nil && name != latest {
+	if name == latest {
+		return t.rootAt(ctx, &t.Inode, time.Time{}, out), 0
+	}
+	at, err := t.TimeOf(name)
+	if err != nil {
 		return nil, syscall.ENOENT
 	}
+	out.SetEntryTimeout(time.Second) // so the library learns that paths with this name are in use
 	return t.rootAt(ctx, &t.Inode, at, out), 0
 }
 

@@ -25,7 +25,7 @@ type node struct {
 	*server
 	// known is nil for the root of a tree, which each call looks up anew to follow a take-over.
 	known atomic.Pointer[past.File]
-	at    time.Time // the time of that root
+	at    time.Time // the time of the tree
 }
 
 var _ interface {
@@ -89,9 +89,10 @@ func (n *node) child(ctx context.Context, f *past.File, out *fuse.EntryOut) *fs.
 	out.SetAttrTimeout(past.Freshness)
 	child := n.GetChild(f.Name.Base)
 	if child == nil || child.StableAttr().Ino != f.ID {
-		child = n.NewInode(ctx, &node{server: n.server}, fs.StableAttr{Mode: f.Type(), Ino: f.ID})
+		child = n.NewInode(ctx, &node{server: n.server, at: n.at}, fs.StableAttr{Mode: f.Type(), Ino: f.ID})
 	}
-	child.Operations().(*node).known.Store(f) // the last state may have new attributes
+	known := &child.Operations().(*node).known
+	known.Store(f.Replacing(known.Load())) // the last state may have new attributes
 	return child
 }
 

@@ -28,6 +28,7 @@ type Store struct {
 	mu        sync.Mutex
 	objects   map[string]object // guarded by mu
 	condition Condition         // guarded by mu
+	served    int64             // guarded by mu
 	changed   chan struct{}     // closed when the condition changes; guarded by mu
 }
 
@@ -37,6 +38,7 @@ type Condition struct {
 	Bandwidth int64             // bytes a second, for each transfer
 	Cold      time.Duration     // how long Warm takes; with 0 no object is cold
 	Down      bool              // calls fail with ECONNREFUSED
+	Busy      bool              // calls fail with [traits.ErrBusy]
 	Ordered   bool              // its objects are read best in the reverse order of their keys
 	Positions map[string]string // the position of each key, which replaces that order
 	Traits    traits.Traits
@@ -81,6 +83,13 @@ func (s *Store) Bytes(key string) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.objects[key].data)
+}
+
+// Served returns the bytes of all ranges that were opened.
+func (s *Store) Served() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.served
 }
 
 // SetBytes makes or replaces an object.
@@ -142,6 +151,9 @@ func (s *Store) reach(ctx context.Context) (Condition, error) {
 		s.mu.Unlock()
 		if c.Down {
 			return c, syscall.ECONNREFUSED
+		}
+		if c.Busy {
+			return c, traits.ErrBusy
 		}
 		if !c.Hung {
 			return c, nil
@@ -278,6 +290,7 @@ func (c storeClient) Open(ctx context.Context, key string, off, n int64) (io.Rea
 		if data = s.objects[key].data[min(off, info.Size):]; n >= 0 {
 			data = data[:min(n, int64(len(data)))]
 		}
+		s.served += int64(len(data))
 		return err
 	})
 	if err != nil {

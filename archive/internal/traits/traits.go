@@ -76,6 +76,9 @@ func SizeHint(ctx context.Context) int64 {
 // ErrLocked says that Delete has left an object as it was, because its lock is in force.
 var ErrLocked = errors.New("the object is locked")
 
+// ErrBusy says that a server has asked its client to wait, and to repeat the request.
+var ErrBusy = errors.New("the server is busy")
+
 // Of returns the traits of a store.
 func Of(store any) Traits {
 	if s, ok := store.(interface{ Traits() Traits }); ok {
