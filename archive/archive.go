@@ -41,6 +41,10 @@ type Options struct {
 	KeyFile string
 	// Abandon lets a take-over give up the changes that the destinations have and the volume lacks.
 	Abandon bool
+	// Dates says whose dates decide what a bucket had at a time, for [RestoreAt] and [Mount]:
+	// "archive" or "server". By default the server's decide with lock or versions=first, and
+	// otherwise both must give the same files.
+	Dates string
 }
 
 // Archive is the archive of a mounted volume. Its exported methods run one at a time.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/traits"
@@ -66,7 +67,14 @@ func TestRestoreIgnoresWhatWasStoredLater(t *testing.T) {
 					w.writeText("d/added", "bad")
 					w.Remove("d/removed")
 					add(w)
-					restored := w.mustTrialAt(at, keys)
+					choice := env.UsualDates
+					if isBackdated := name != "owner"; isBackdated && dates == traits.ServerDates {
+						_, err := w.trialAt(at, keys)
+						expectErrorText(t, err, "--dates=server")
+						choice = env.ServerDates
+					}
+					restored := w.emptyVolume("trial")
+					restored.mustRestoreBy(choice, at, keys, store2)
 					restored.expectNames("d", "changed removed")
 					restored.expectTexts("d/changed", "good", "d/removed", "good too")
 				})

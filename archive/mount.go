@@ -41,6 +41,9 @@ func Mount(ctx context.Context, dir string, addresses []string, o MountOptions) 
 	}
 	e := env.New(nil, o.Log, nil)
 	e.Keys = keys
+	if e.Dates, err = o.dates(); err != nil {
+		return err
+	}
 	working, stop := context.WithCancel(ctx)
 	defer stop()
 	library, err := openPast(working, e, absolute(addresses), o.Fetch)

@@ -37,7 +37,11 @@ type browsing struct {
 
 func (h *host) browse(keys *sealed.Ring, mayFetch bool, addresses ...string) browsing {
 	h.t.Helper()
-	p := h.withKeys(keys)
+	return h.browseIn(h.withKeys(keys), mayFetch, addresses...)
+}
+
+func (h *host) browseIn(p *simtest.Process, mayFetch bool, addresses ...string) browsing {
+	h.t.Helper()
 	p.Env.Spill.Memory = 0
 	b := browsing{t: h.t, cost: costOf(p), process: p}
 	var err error

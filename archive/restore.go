@@ -36,7 +36,18 @@ func RestoreAt(
 		return r, err
 	}
 	defer close()
+	if e.Dates, err = o.dates(); err != nil {
+		return r, err
+	}
 	return restoreVolume(ctx, e, absolute(addresses), at, takeOver)
+}
+
+func (o Options) dates() (env.Dates, error) {
+	switch d := env.Dates(o.Dates); d {
+	case env.UsualDates, env.ServerDates, env.ArchiveDates:
+		return d, nil
+	}
+	return "", invalidf("there are no dates %q: choose archive or server", o.Dates)
 }
 
 func restoreVolume(
@@ -61,20 +72,11 @@ func restoreVolume(
 	if err := a.checkEncrypted(ctx, from.Stores, from.Addresses); err != nil {
 		return r, err
 	}
-	fsid := uint64(from.Owner.Generation)
-	if !at.IsZero() {
-		if fsid, err = catalog.VolumeAt(ctx, from.Stores, fsid, at); err != nil {
-			return r, err
-		}
-	}
-	c, err := catalog.Load(ctx, e, from.Stores, fsid, catalog.Scope{At: at}, r.counts())
+	c, fsid, err := from.Load(ctx)
 	if err != nil {
 		return r, err
 	}
 	defer c.Close()
-	if err := from.CheckReach(ctx, c); err != nil {
-		return r, err
-	}
 	if !at.IsZero() && c.IsEmpty() { // an empty volume must not take the destinations
 		return r, env.First(c.Err(), fmt.Errorf("the archive knew no file at %s: choose a later time: %w",
 			catalog.FormatTime(at), text.Explained(unix.ENOENT)))
@@ -120,7 +122,17 @@ func restoreVolume(
 // restoringAt is the note with the time whose state a restore makes.
 const restoringAt = "restoring_at"
 
+// restoringByArchive is the note that says whether that restore goes by the archive's dates alone.
+const restoringByArchive = "restoring_by_archive"
+
+func (a *Archive) goesByArchive(at time.Time) bool {
+	return !at.IsZero() && a.env.Dates == env.ArchiveDates
+}
+
 func (a *Archive) noteRestore(at time.Time, heritage *restore.Heritage) error {
+	if err := a.dir.SetNote(restoringByArchive, a.goesByArchive(at)); err != nil {
+		return err
+	}
 	if err := a.dir.SetNote(restoringAt, at); err != nil {
 		return err
 	}
@@ -137,13 +149,23 @@ func (a *Archive) checkEmpty(at time.Time) (isRepeat bool, _ error) {
 	if err := env.First(a.dir.Note("restoring", &restoring), a.dir.Note(restoringAt, &begun)); err != nil {
 		return false, err
 	}
-	if restoring && begun.Equal(at) {
+	var wentByArchive bool
+	if err := a.dir.Note(restoringByArchive, &wentByArchive); err != nil {
+		return false, err
+	}
+	isSameState := begun.Equal(at) && wentByArchive == a.goesByArchive(at)
+	if restoring && isSameState {
 		return true, nil
 	}
 	if restoring {
 		how := "without --at"
 		if !begun.IsZero() {
 			how = "with --at " + begun.Local().Format(time.RFC3339Nano)
+		}
+		if wentByArchive {
+			how += " --dates=archive"
+		} else if a.goesByArchive(at) {
+			how += " and without --dates=archive"
 		}
 		return false, fmt.Errorf("%s has the files of a restore %s: repeat that, or restore into a new volume: %w",
 			a.env.Volume.Dir(), how, text.Explained(unix.ENOTEMPTY))

@@ -28,6 +28,7 @@ func TestMountedArchive(t *testing.T) {
 		sleep 0.01; echo second >t/d/f8; A run --now .; between=$(date +@%s.%N)
 		echo third >t/d/f8; A run --now .; echo uncopied >t/new; A dump .
 		describe '../one ../two' >../stored
+		refuses 'choose archive or server' A mount --dates=mine --from ../one $past
 		refuses 'would hide' A mount --from ../one ..
 		refuses 'no destination can be read' A mount --from ../want $past
 
@@ -49,7 +50,7 @@ func TestMountedArchive(t *testing.T) {
 		umount $past
 
 		ln -s $(command -v scoutfs) ../mount.fuse.scoutfs-archive
-		../mount.fuse.scoutfs-archive ../one $past -o ro,allow_other,_netdev,nofail
+		../mount.fuse.scoutfs-archive ../one $past -o ro,allow_other,dates=archive,_netdev,nofail
 		(cd $past; as 77 cat latest/t/d/f6) | cmp - t/d/f6
 		(cd $past; refuses 'Permission denied' as 78 cat latest/t/d/f6)
 		refuses 'Input/output error' cat $past/latest/t/big

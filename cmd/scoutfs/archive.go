@@ -450,16 +450,32 @@ copies of a file can go, and counts these files, which is 'unchecked' in JSON.`,
 	return withDryRun(c, "would move FILES; would delete OBJECTS, BYTES", preview)
 }
 
+const datesHelp = `A bucket's server has its own date for each object. With lock or versions=first these dates
+decide what belongs to a time. Otherwise they must give the same files as the archive's own
+dates. Use --dates=archive for a copy of a bucket, and --dates=server after an intrusion.`
+
+func addDatesOption(c *cobra.Command) *string {
+	dates := new(string)
+	c.Flags().Func("dates", "`WHOSE` dates count in a bucket: archive or server", func(value string) error {
+		if value != "archive" && value != "server" {
+			return errors.New("choose archive or server")
+		}
+		*dates = value
+		return nil
+	})
+	return dates
+}
+
 func newArchiveRestore() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "restore --from ADDRESS... [--key FILE] [--at TIME] [--read-only] MOUNT",
+		Use:   "restore --from ADDRESS... [--key FILE] [--at TIME [--dates WHOSE]] [--read-only] MOUNT",
 		Short: "rebuild a lost volume", Args: cobra.ExactArgs(1),
 		Long: `Restore all names and attributes into the new, empty volume at MOUNT. The restored files
 are offline. Their data is recalled when an application reads it, or by 'scoutfs archive
 stage'. Name all destinations that you still have. The destinations then belong to the new
 volume, and refuse the old volume. If the command is interrupted, run it again.
 
-` + timeHelp + "\n\n" + addressHelp,
+` + timeHelp + "\n\n" + datesHelp + "\n\n" + addressHelp,
 		Example: "  scoutfs archive restore --from /mnt/nas/archive --from s3://bucket/archive /mnt/new",
 	}
 	from := c.Flags().StringArray("from", nil, "read the destination at `ADDRESS`")
@@ -467,10 +483,15 @@ volume, and refuse the old volume. If the command is interrupted, run it again.
 	readOnly := c.Flags().Bool("read-only", false,
 		"leave the destinations to the old volume: the new one can only recall")
 	at := addAtOption(c, "restore the volume as the archive knew it at `TIME`")
+	dates := addDatesOption(c)
 	c.RunE = archiveRun(func(a *archiveCall) error {
 		if len(*from) == 0 {
 			return usagef("--from is missing")
 		}
+		if *dates != "" && at.IsZero() {
+			return usagef("--dates needs --at")
+		}
+		a.options.Dates = *dates
 		r, err := archive.RestoreAt(a.ctx, a.args[0], *from, *at, !*readOnly, a.options)
 		return a.report("restored FILES, BYTES, from OBJECTS")(r, err)
 	})

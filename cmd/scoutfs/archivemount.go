@@ -19,15 +19,15 @@ const archiveHelper = "mount.fuse.scoutfs-archive"
 
 func newArchiveMount() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "mount --from ADDRESS... [--key FILE] [--fetch] [--allow-other] [--foreground] DIR",
+		Use:   "mount --from ADDRESS... [--key FILE] [OPTION...] DIR",
 		Short: "show an archive, at any past time, as a read-only file system", Args: cobra.ExactArgs(1),
 		Long: `Mount the archive at the addresses on DIR. This needs no volume and no right to write to a
 destination. DIR lists 'latest' and the times of the dumps, and any other TIME works as a name
 too. Data comes from the first ADDRESS that has a good copy. To unmount, use umount or
 'fusermount3 -u'. In /etc/fstab the type is fuse.scoutfs-archive, and the options are key=FILE,
-fetch, allow_other and from=ADDRESS.
+dates=WHOSE, fetch, allow_other and from=ADDRESS.
 
-` + timeHelp + "\n\n" + addressHelp,
+` + timeHelp + "\n\n" + datesHelp + "\n\n" + addressHelp,
 		Example: `  scoutfs archive mount --from /mnt/nas/archive /mnt/past
   cp '/mnt/past/1d ago/home/kim/thesis.tex' .`,
 	}
@@ -36,6 +36,7 @@ fetch, allow_other and from=ADDRESS.
 	c.Flags().String("key", "", "decrypt the destinations with the saved key in `FILE`")
 	c.Flags().BoolVar(&o.Fetch, "fetch", false, "let a read order a cold object, and wait for it")
 	c.Flags().BoolVar(&o.AllowOther, "allow-other", false, "admit all users, with their rights of each time")
+	dates := addDatesOption(c)
 	foreground := c.Flags().Bool("foreground", false, "stay until the unmount, and log to standard error")
 	c.RunE = archiveRun(func(a *archiveCall) error {
 		if len(*from) == 0 {
@@ -48,7 +49,9 @@ fetch, allow_other and from=ADDRESS.
 			}
 			return err
 		}
-		if o.Options = a.options; process.IsDetached() {
+		o.Options = a.options
+		o.Dates = *dates
+		if process.IsDetached() {
 			log := newDaemonLog(c.ErrOrStderr(), "archive mount", a.args[0])
 			defer log.Flush()
 			o.Log = slog.New(slog.NewTextHandler(log, nil))

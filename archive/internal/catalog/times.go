@@ -17,7 +17,9 @@ import (
 
 // DumpTimes returns, by the ID of each dump of a store, the earliest time whose tree has that dump.
 // It does not read those again that an earlier result has.
-func DumpTimes(ctx context.Context, s destination.Store, known map[string]time.Time) (map[string]time.Time, error) {
+func DumpTimes(
+	ctx context.Context, s destination.Store, dates env.Dates, known map[string]time.Time,
+) (map[string]time.Time, error) {
 	ids, err := s.Dumps(ctx)
 	if err != nil {
 		return nil, err
@@ -38,7 +40,7 @@ func DumpTimes(ctx context.Context, s destination.Store, known map[string]time.T
 				})
 			}
 			if err == nil {
-				times[id], err = s.ShownFrom(ctx, end, destination.SummaryKey(id), destination.GuidesPrefix+id)
+				times[id], err = s.ShownFrom(ctx, end, dates, destination.SummaryKey(id), destination.GuidesPrefix+id)
 			}
 		}
 		if env.Ignore(err, container.ErrDamaged, unix.ENOENT) != nil {

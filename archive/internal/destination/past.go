@@ -18,6 +18,7 @@ import (
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/base/text"
 )
 
 // This file gives a restore a store without what was added later. The filter lies below owners,
@@ -26,40 +27,59 @@ import (
 // AsOf returns a store for reading that lacks the owners, dumps and guides which its server has
 // stored after a time. With [traits.FixedDates] it lacks all later keys. Otherwise any writer could
 // replace the older objects too, so later ones may still supply copies of older data.
-func (s Store) AsOf(ctx context.Context, e *env.Env, at time.Time) (Store, error) {
-	dates := traits.DatesOf(s.bottom())
-	if at.IsZero() || dates == traits.LooseDates {
+//
+// Any goroutine may tell excluded of a listed dump or object that the server dates after the time,
+// although its name does not.
+func (s Store) AsOf(
+	ctx context.Context, e *env.Env, at time.Time, choice env.Dates, excluded func(objects.Info),
+) (Store, error) {
+	if at.IsZero() || !s.goesByServer(choice) {
 		return s, nil
 	}
-	began, err := s.began(ctx)
-	if err != nil {
+	switch began, err := s.began(ctx); {
+	case err != nil:
 		return s, err
-	}
-	if began.After(at) {
+	case began.After(at) && choice == env.ServerDates:
+		return s, fmt.Errorf("%v was filled only from %s on: choose a later time, or use --dates=archive: %w",
+			s, began.Local().Format(time.RFC3339), text.Explained(unix.ERANGE))
+	case began.After(at):
 		e.Log.Warn("a bucket was filled after that time, so the restore has to trust the dates inside its dumps: "+
 			"after an intrusion, name only an older bucket", "address", s, "filled", began)
 		return s, nil
 	}
 	s.until = at
-	return s.hiding(func(key string) bool {
-		isRecord := strings.HasPrefix(key, objects.Readable) && !strings.HasPrefix(key, IndexesPrefix)
-		return isRecord || dates == traits.FixedDates && key != objects.Marker
-	}, func(o objects.Info) bool {
-		if o.Modified.After(at) && strings.HasPrefix(o.Key, DumpsPrefix) && !isNamedAfter(o.Key, at) {
-			e.Rare.Warn("postdated", "ignoring a dump with an earlier date that was stored after that time: "+
-				"if you trust it, choose a later time", "address", s, "key", o.Key, "stored", o.Modified)
-		}
-		return o.Modified.After(at)
+	isFixed := s.HasFixedDates()
+	return s.hiding(filter{
+		concerns: func(key string) bool {
+			isRecord := strings.HasPrefix(key, objects.Readable) && !strings.HasPrefix(key, IndexesPrefix)
+			return isRecord || isFixed && key != objects.Marker
+		},
+		hides: func(o objects.Info) bool { return o.Modified.After(at) },
+		sees: func(o objects.Info) {
+			hasEntries := strings.HasPrefix(o.Key, DumpsPrefix) || strings.HasPrefix(o.Key, ObjectsPrefix)
+			if hasEntries && o.Modified.After(at) && !isNamedAfter(o.Key, at) {
+				excluded(o)
+			}
+		},
 	}), nil
+}
+
+// HasFixedDates reports whether no writer can change the date of a key.
+func (s Store) HasFixedDates() bool { return traits.DatesOf(s.bottom()) == traits.FixedDates }
+
+func (s Store) goesByServer(choice env.Dates) bool {
+	return choice != env.ArchiveDates && traits.DatesOf(s.bottom()) != traits.LooseDates
 }
 
 // ShownFrom returns the earliest time from t on for which [Store.AsOf] has those of some keys that
 // exist.
-func (s Store) ShownFrom(ctx context.Context, t time.Time, keys ...string) (time.Time, error) {
-	if traits.DatesOf(s.bottom()) == traits.LooseDates {
+func (s Store) ShownFrom(ctx context.Context, t time.Time, choice env.Dates, keys ...string) (time.Time, error) {
+	if !s.goesByServer(choice) {
 		return t, nil
 	}
-	if began, err := s.began(ctx); err != nil || began.After(t) {
+	began, err := s.began(ctx)
+	isMirrored := began.After(t) && choice == env.UsualDates
+	if err != nil || isMirrored {
 		return t, err
 	}
 	for _, key := range keys {
@@ -126,7 +146,7 @@ func (s Store) WithKnownKeys(
 	}
 	last := s.seal.Name(ownerKey(nr))
 	isOwner := func(key string) bool { return strings.HasPrefix(key, OwnersPrefix) }
-	s = s.hiding(isOwner, func(o objects.Info) bool { return o.Key > last })
+	s = s.hiding(filter{concerns: isOwner, hides: func(o objects.Info) bool { return o.Key > last }})
 	s.seal.Unopened = func(ctx context.Context, key, id string, err error) error {
 		switch {
 		case !at.IsZero() && isNamedAfter(key, at):
@@ -148,8 +168,9 @@ func (s Store) bottom() objects.Store {
 	return s.raw
 }
 
-func (s Store) hiding(concerns func(key string) bool, hides func(objects.Info) bool) Store {
-	s.raw = filter{s.bottom(), concerns, hides}
+func (s Store) hiding(f filter) Store {
+	f.Store = s.bottom()
+	s.raw = f
 	if s.seal != nil {
 		s.seal = sealed.New(s.raw, s.seal.Options)
 		s.raw = s.seal
@@ -158,11 +179,12 @@ func (s Store) hiding(concerns func(key string) bool, hides func(objects.Info) b
 	return s
 }
 
-// filter is a store without the objects that both functions accept.
+// filter is a store without the objects that both concerns and hides accept.
 type filter struct {
 	objects.Store
 	concerns func(key string) bool
 	hides    func(objects.Info) bool
+	sees     func(objects.Info) // is told of all that the store below lists; may be nil
 }
 
 // Traits is for [traits.Of].
@@ -191,6 +213,9 @@ func (f filter) Open(ctx context.Context, key string, off, n int64) (io.ReadClos
 func (f filter) List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		for o, err := range f.Store.List(ctx, prefix) {
+			if err == nil && f.sees != nil {
+				f.sees(o)
+			}
 			isHidden := err == nil && f.concerns(o.Key) && f.hides(o)
 			if !isHidden && !yield(o, err) {
 				return

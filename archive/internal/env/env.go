@@ -52,6 +52,8 @@ type Env struct {
 	PieceSize int64
 	// Keys are those that the administrator has named. They replace those of the state directory.
 	Keys *sealed.Ring
+	// Dates is the administrator's choice for a restore or a mount of a past time.
+	Dates Dates
 
 	Log      *slog.Logger
 	Rare     *stats.RateLog    // the log for messages that may repeat without end
@@ -60,6 +62,18 @@ type Env struct {
 	reports   sync.Mutex
 	hasNoView atomic.Bool // the last view has failed, and the log says so
 }
+
+// Dates says whose dates decide what a bucket had at a time.
+type Dates string
+
+// The choices.
+const (
+	// UsualDates are those of the server. Unless the bucket protects them, those of the archive
+	// must give the same files.
+	UsualDates   Dates = ""
+	ServerDates  Dates = "server"  // when the server has stored each key
+	ArchiveDates Dates = "archive" // when the agents have written it, by their own word
+)
 
 // Process identifies a process to other archivers.
 type Process struct {

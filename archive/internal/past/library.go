@@ -95,7 +95,7 @@ func (l *Library) Times() (list []time.Time, _ error) {
 		for _, name := range slices.Sorted(maps.Keys(from.Stores)) {
 			known := maps.Clone(first)
 			maps.Copy(known, l.times[name])
-			if l.times[name], err = catalog.DumpTimes(l.ctx, from.Stores[name], known); err != nil {
+			if l.times[name], err = catalog.DumpTimes(l.ctx, from.Stores[name], l.env.Dates, known); err != nil {
 				return err
 			}
 			maps.Copy(first, l.times[name])
@@ -119,22 +119,29 @@ type File struct {
 }
 
 func (t *tree) newFile(n catalog.Node, name catalog.Name) *File {
-	key := spill.Key(uint64(t.at.UnixNano()), t.generation, uint64(n.Ino), uint64(n.Fate))
+	key := spill.Key(uint64(t.at.UnixNano()), t.Generation, uint64(n.Ino), uint64(n.Fate))
 	if n.Type() == unix.S_IFREG {
 		key += spill.Key(n.Version, uint64(n.Size))
 	}
-	return &File{Node: n, Name: name, ID: xxhash.Sum64String(key)>>2 | 1<<61, at: t.at, generation: t.generation}
+	return &File{Node: n, Name: name, ID: xxhash.Sum64String(key)>>2 | 1<<61, at: t.at, generation: t.Generation}
 }
 
 // Root returns the root of the tree at a time. The zero time stands for the last state.
 func (l *Library) Root(at time.Time) (root *File, _ error) {
 	err := l.inTree(at, func(t *tree) error {
-		e := cmp.Or(t.Inode(l.ctx, format.RootIno), &container.Entry{Ino: format.RootIno, Mode: unix.S_IFDIR | 0o700})
-		root = t.newFile(catalog.Node{Entry: e}, catalog.Name{})
-		if t.Dump != nil || at.IsZero() {
-			return t.Err()
+		nodes, err := t.agreed(func(c *catalog.Tree) ([]catalog.Node, error) {
+			unknown := &container.Entry{Ino: format.RootIno, Mode: unix.S_IFDIR | 0o700}
+			e := cmp.Or(c.Inode(l.ctx, format.RootIno), unknown)
+			return []catalog.Node{{Entry: e}}, c.Err()
+		})
+		if err != nil {
+			return err
 		}
-		if nodes, err := t.Select(l.ctx, allIn(root)); err != nil || len(nodes) > 0 {
+		root = t.newFile(nodes[0], catalog.Name{})
+		if t.Dump != nil || at.IsZero() {
+			return nil
+		}
+		if files, err := t.files(l.ctx, allIn(root)); err != nil || len(files) > 0 {
 			return err
 		}
 		return ErrNotFound
@@ -176,7 +183,7 @@ func (l *Library) findOne(beside *File, name catalog.Name) (*File, error) {
 // find asks the tree that a file is from.
 func (l *Library) find(beside *File, q catalog.Selection) (list []*File, _ error) {
 	err := l.inTree(beside.at, func(t *tree) (err error) {
-		if t.generation != beside.generation {
+		if t.Generation != beside.generation {
 			return ErrStale
 		}
 		list, err = t.files(l.ctx, q)
@@ -190,7 +197,7 @@ func (l *Library) find(beside *File, q catalog.Selection) (list []*File, _ error
 
 // files returns the selected names, in their order.
 func (t *tree) files(ctx context.Context, q catalog.Selection) (list []*File, _ error) {
-	nodes, err := t.Select(ctx, q)
+	nodes, err := t.agreed(func(c *catalog.Tree) ([]catalog.Node, error) { return c.Select(ctx, q) })
 	if err != nil {
 		return nil, err
 	}

@@ -101,8 +101,8 @@ func (f *File) wishFor(c *container.Copy) (w wish, ok bool) {
 	return w, true
 }
 
-// preload gives a fetcher the bytes of [File.wishFor]. If they are missing or damaged, it leaves the
-// verdict to the fetcher's own request, since a bad sector may be in another file.
+// preload gives a fetcher the bytes of [File.wishFor]. If they are missing or damaged, it leaves
+// the verdict to the fetcher's own request, since a bad sector may be in another file.
 func (r *Reader) preload(ctx context.Context, from *destination.Fetcher, c *container.Copy) error {
 	w, ok := r.file.wishFor(c)
 	if !ok {

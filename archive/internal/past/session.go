@@ -70,7 +70,9 @@ func (l *Library) endSession() {
 }
 
 // isAnswer reports whether the result of a question is no failure of a destination.
-func isAnswer(err error) bool { return err == nil || env.Is(err, ErrNotFound, ErrStale, unix.ERANGE) }
+func isAnswer(err error) bool {
+	return err == nil || env.Is(err, ErrNotFound, ErrStale, unix.ERANGE, restore.ErrDispute)
+}
 
 // inSession calls fn, and after a failure once more in a new session. That knows what a repack has
 // deleted, and does without a destination that has gone. The caller has the turn.
@@ -114,6 +116,7 @@ func isSlow(address string) bool { return strings.HasPrefix(address, "exec:") }
 func (l *Library) withStores(stores map[string]objects.Store) *env.Env {
 	e := env.New(nil, l.env.Log, nil)
 	e.Keys, e.Spill, e.Now, e.Rare = l.env.Keys, l.env.Spill, l.env.Now, l.env.Rare
+	e.Dates = l.env.Dates
 	e.OpenStore = func(_ context.Context, address string) (objects.Store, error) { return stores[address], nil }
 	return e
 }

@@ -45,8 +45,8 @@ func (s readOnly) Traits() traits.Traits { return traits.Of(s.reading) }
 // Dates is for [traits.DatesOf].
 func (s readOnly) Dates() traits.Dates { return traits.DatesOf(s.reading) }
 
-// errGone replaces ENOENT for a key that was listed. A tree passes over what a destination lacks, as
-// a restore does, but it must not mix a listing with what a later repack has left.
+// errGone replaces ENOENT for a key that was listed. A tree passes over what a destination lacks,
+// as a restore does, but it must not mix a listing with what a later repack has left.
 var errGone = errors.New("it was deleted since it was listed: try again after the repack")
 
 // maxRecord is how many bytes a reader asks for if it wants all of a marker or of an owner.

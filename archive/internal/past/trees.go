@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/restore"
 )
 
 // maxTrees is how many trees stay open.
@@ -14,16 +15,32 @@ const maxTrees = 4
 
 // tree is the names of one time, as one session shows them.
 type tree struct {
-	*catalog.Tree
-	at         time.Time
-	generation uint64
-	session    *session
-	visit      *visit // the last one that it has served
+	restore.State
+	at      time.Time
+	dispute error // the answer to a question on which the rival differs
+	session *session
+	visit   *visit // the last one that it has served
 }
 
 func (t *tree) close() {
 	t.Close()
 	t.session.release()
+}
+
+// agreed returns the answer to a question, unless the rival has another one.
+func (t *tree) agreed(ask func(*catalog.Tree) ([]catalog.Node, error)) ([]catalog.Node, error) {
+	nodes, err := ask(t.Tree)
+	if err != nil || t.Rival == nil {
+		return nodes, err
+	}
+	others, err := ask(t.Rival)
+	if err != nil {
+		return nil, err
+	}
+	if t.DigestOf(nodes...) != t.Rival.DigestOf(others...) {
+		return nil, t.dispute
+	}
+	return nodes, nil
 }
 
 // serves reports whether a tree may answer for a visit. The tree of a past time stays for a whole
@@ -112,20 +129,11 @@ func (l *Library) openTree(s *session, at time.Time) (*tree, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &tree{at: at, generation: uint64(from.Owner.Generation), session: s}
-	if !at.IsZero() {
-		if t.generation, err = catalog.VolumeAt(l.ctx, from.Stores, t.generation, at); err != nil {
-			return nil, err
-		}
-	}
-	if t.Tree, err = catalog.Open(l.ctx, s.env, from.Stores, t.generation, at); err != nil {
+	state, err := from.Browse(l.ctx)
+	if err != nil {
 		return nil, err
 	}
-	if err := from.CheckReach(l.ctx, t.Tree); err != nil {
-		t.Close()
-		return nil, err
-	}
-	t.WarnOfMissing()
+	t := &tree{State: state, at: at, session: s, dispute: from.Dispute()}
 	s.users++
 	s.cost = max(s.cost, time.Since(start))
 	return t, nil

@@ -35,6 +35,8 @@ type AsOf struct {
 	At     time.Time // zero for the last state
 	Env    *env.Env
 	Report *env.Report
+
+	excluded map[string]*exclusion // keyed by destination
 }
 
 // Open sets the destinations. It is otherwise like [OpenDestinations].
@@ -43,8 +45,19 @@ func (p *AsOf) Open(ctx context.Context, set *destination.Set, id string, addres
 		return err
 	}
 	p.Whole = maps.Clone(p.Stores)
+	err = p.hide(ctx, func(destination.Store) env.Dates { return p.Env.Dates })
+	if env.Is(err, unix.ENOENT) && p.isDisputed() { // a mirror had only its marker at that time
+		return p.Dispute()
+	}
+	return err
+}
+
+// hide sets the stores and their owner.
+func (p *AsOf) hide(ctx context.Context, datesOf func(destination.Store) env.Dates) (err error) {
+	p.excluded = make(map[string]*exclusion)
 	for name, s := range p.Whole {
-		if s, err = s.AsOf(ctx, p.Env, p.At); err != nil {
+		p.excluded[name] = &exclusion{stored: make(map[string]time.Time)}
+		if s, err = s.AsOf(ctx, p.Env, p.At, datesOf(s), p.excluded[name].add); err != nil {
 			return err
 		}
 		var once sync.Once
@@ -59,9 +72,9 @@ func (p *AsOf) Open(ctx context.Context, set *destination.Set, id string, addres
 	return err
 }
 
-// CheckReach fails if a catalog has no dump because a repack has deleted those of its time. Only
+// checkReach fails if a catalog has no dump because a repack has deleted those of its time. Only
 // the first dump that is left says so, and the catalog may not have seen that one.
-func (p *AsOf) CheckReach(ctx context.Context, c *catalog.Tree) error {
+func (p *AsOf) checkReach(ctx context.Context, c *catalog.Tree) error {
 	if c.Dump != nil || p.At.IsZero() {
 		return nil
 	}
