@@ -33,6 +33,16 @@ type Status struct {
 	Tasks     []TaskStatus `json:"tasks"`
 
 	Verified []Verifications `json:"verified"` // the counts since the archive began; up to 10 s old
+
+	Destinations []DestinationUse `json:"destinations"`
+}
+
+// DestinationUse is how much a destination had at its last dump or repack, without its dumps.
+type DestinationUse struct {
+	Name        string    `json:"name"`
+	Counted     time.Time `json:"counted,omitzero"` // zero: the figures are not known yet
+	Bytes       int64     `json:"bytes"`
+	NeededBytes int64     `json:"needed_bytes"` // an estimate of the part that the present files need
 }
 
 // Total counts the files in a state.
@@ -67,7 +77,7 @@ func (a *Archive) Status() (*Status, error) {
 	if err := a.dir.PolicyError(); err != nil {
 		s.PolicyError = err.Error()
 	}
-	for _, add := range []func(*Status) error{a.addWork, a.addTasks, a.addTotals} {
+	for _, add := range []func(*Status) error{a.addWork, a.addTasks, a.addTotals, a.addDestinations} {
 		if err := add(s); err != nil {
 			return nil, err
 		}
@@ -120,6 +130,17 @@ func (a *Archive) addTasks(s *Status) error {
 		s.Verified = append(s.Verified, Verifications(c))
 	}
 	return err
+}
+
+func (a *Archive) addDestinations(s *Status) error {
+	for _, name := range a.dir.Policy().Names() {
+		h, err := maintenance.HoldingsOf(a.dir, name)
+		if err != nil {
+			return err
+		}
+		s.Destinations = append(s.Destinations, DestinationUse{name, h.Time, h.Bytes, h.Needed})
+	}
+	return nil
 }
 
 func (a *Archive) addTotals(s *Status) error {

@@ -31,6 +31,7 @@ type TaskOptions struct {
 	Rekey     bool          // repack: also move the files of objects that are encrypted with an older key
 	Fetch     bool          // drill, repack: ask the stores for cold objects, which may cost money
 	AfterLoss bool          // scrub: mark the files that cannot be checked as damaged
+	Purge     bool          // repack: rewrite each object with old data, and count those that stay as failures
 }
 
 // Member describes a worker, which is a process that works on the archive. It has nothing to do

@@ -68,6 +68,9 @@ func TestArchiverSealed(t *testing.T) {
 		A release t`)
 	a.awaitCleared("archive_key_missing|archive_unchecked")
 	a.step("a repack moves only the file with the old key", `says 'moved 1 file' A repack --rekey .`)
+	a.step("a purge names the object that keep_deleted keeps", `
+		refuses 'keep_deleted keeps it' A repack --purge .
+		says 'copy1 holds .* need' A status .`)
 
 	a.replaceVolume()
 	a.step("a restore fails without the keys", `refuses 'the key is missing or wrong' A restore --from ../one .`)

@@ -429,18 +429,23 @@ func newArchiveDump() *cobra.Command {
 
 func newArchiveRepack() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "repack [--dry-run] [--rekey] [--fetch] MOUNT",
+		Use:   "repack [--dry-run] [--purge] [--rekey] [--fetch] MOUNT",
 		Short: "free unused space in the destinations", Args: cobra.ExactArgs(1),
 		Example: "  scoutfs archive repack /mnt/archive",
 		Long: `Delete dumps and objects that no file has needed for the policy's keep_deleted, and move
 the files of objects that are more than half empty into new objects. The files of cold
 objects move only with --fetch or --rekey.
 
+With --purge, move the files of each object that also has data of deleted files or earlier
+versions, and delete these objects as far as keep_deleted allows. The log names each object
+with such data that stays, and the command then exits with 1.
+
 A dry run writes no dump, and orders no cold object. It assumes that the destinations have
 room, and does not count what interrupted copies have left. It also assumes that the expired
 copies of a file can go, and counts these files, which is 'unchecked' in JSON.`,
 	}
 	var o archive.TaskOptions
+	c.Flags().BoolVar(&o.Purge, "purge", false, "rewrite each object with old data, and name those that stay")
 	c.Flags().BoolVar(&o.Rekey, "rekey", false, "also move the files of objects that have an older key")
 	c.Flags().BoolVar(&o.Fetch, "fetch", false, "also move the files of cold objects, which may cost money")
 	c.RunE = onArchive(func(a *archiveCall) error {

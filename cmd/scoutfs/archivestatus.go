@@ -72,6 +72,14 @@ func describeArchive(s *archive.Status, unit string) string {
 	for _, o := range s.Owners {
 		line(fmt.Sprint(o.Kind, " ", o.ID), "%s online of %s", base(uint64(o.OnlineBytes)), base(uint64(o.Bytes)))
 	}
+	for _, d := range s.Destinations {
+		if d.Counted.IsZero() {
+			line("destination", "%s is counted by the next dump", d.Name)
+		} else {
+			line("destination", "%s holds %s, of which the present files need %s, as of %s", d.Name,
+				base(uint64(d.Bytes)), base(uint64(d.NeededBytes)), clock(d.Counted))
+		}
+	}
 	if s.Queued > 0 {
 		line("queue", "%s, the first due at %s", plural(s.Queued, "inode"), clock(s.OldestDue))
 	}

@@ -49,7 +49,7 @@ func PreviewRepack(
 		}
 		for _, t := range targets {
 			space := spill.New(e.Spill).OrMemory()
-			r := &repacker{Tasks: m, target: t, now: now, rekeys: o.Rekey, isDry: true, report: &p.Report, space: space}
+			r := &repacker{Tasks: m, target: t, now: now, options: o, isDry: true, report: &p.Report, space: space}
 			if err := env.First(r.preview(ctx), r.listsErr()); err != nil && ctx.Err() == nil {
 				e.Fail(&p.Report, "cannot repack a destination", t.name, err)
 			}
@@ -119,6 +119,12 @@ func (p *repacker) preview(ctx context.Context) error {
 	moved, err := p.objectsToMove(ctx)
 	if err != nil || moved.IsEmpty() {
 		return err
+	}
+	deletesMoved := p.options.Purge && p.keepDeleted() == 0 && !p.store.Traits().VerifiesLater
+	if deletesMoved {
+		if err := p.countDeleted(ctx, moved); err != nil {
+			return err
+		}
 	}
 	return EachInode(ctx, p.env, p.dir, p.inodes, func(f *inode.File) error {
 		forgetExpired(f)

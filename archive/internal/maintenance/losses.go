@@ -27,11 +27,17 @@ type lossSearch struct {
 	marked  int64 // the number of marked copies
 }
 
-// markLosses marks the copies whose objects are gone or too short, so that agents replace them.
+// markLosses marks the copies whose objects are gone or too short, so that agents replace them. The
+// same listing gives the [Holdings].
 func (m *Tasks) markLosses(ctx context.Context, t *target, s *survey, r *env.Report) {
 	l := &lossSearch{Tasks: m, target: t, sizes: t.shared.NewMap()}
 	defer l.sizes.Clear()
-	err := l.find(ctx, s)
+	segments, err := t.store.CountSegments(ctx, t.covered)
+	if err == nil {
+		holdings := t.countHoldings(s, segments)
+		m.noteHoldings(t, holdings, t.shared.Err())
+		err = l.find(ctx, s, segments)
+	}
 	if l.hasLoss {
 		err = env.First(err, l.mark(ctx))
 	}
@@ -47,11 +53,7 @@ func (m *Tasks) markLosses(ctx context.Context, t *target, s *survey, r *env.Rep
 
 // find asks the store for each needed object that the listing does not show whole. The listing is
 // older than the survey, so it proves no loss.
-func (l *lossSearch) find(ctx context.Context, s *survey) error {
-	segments, err := l.store.CountSegments(ctx, l.covered)
-	if err != nil {
-		return err
-	}
+func (l *lossSearch) find(ctx context.Context, s *survey, segments destination.SegmentCounts) error {
 	for id, need := range s.live.in(l.name) {
 		o, isListed := l.covered.Get(id)
 		record := l.audit.Recorded(id)

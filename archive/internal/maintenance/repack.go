@@ -32,35 +32,59 @@ type repacker struct {
 	*target
 	now      *survey
 	isStored bool // the destination has the survey as a dump
-	rekeys   bool
+	options  Options
 	isDry    bool // this is a dry run, which must record nothing
 	isStill  func() error
 	report   *env.Report
 	space    *spill.Space // holds the lists of this destination alone
 	deleted  *spill.Map   // the objects that this repack has deleted
+	current  *spill.Map   // see [repacker.findCurrent]
+
+	hasChanged bool // it has deleted an object, or moved a file
 }
 
 // repack deletes the dumps and objects that are not needed any more, and copies the files of
 // objects that are more than half empty into new ones. These objects go in a later run, when no
 // dump refers to them. The report has the files that were moved, and the objects that were deleted
 // with their bytes.
-func (m *Tasks) repack(ctx context.Context, rekey bool, isStill func() error, r *env.Report) error {
-	walked, err := m.dumpEach(ctx, m.dir.Policy().Names(), nil, r, func(t *target, d outcome) {
-		space := spill.New(m.env.Spill).OrMemory()
-		defer space.Close()
-		p := &repacker{
-			Tasks: m, target: t, now: d.survey, isStored: d.err == nil, rekeys: rekey, isStill: isStill, report: r,
-			space: space, deleted: space.NewMap(),
-		}
-		if err := env.First(p.run(ctx, d.err), p.listsErr()); err != nil && ctx.Err() == nil {
-			m.env.Fail(r, "cannot repack a destination", t.name, err)
-		}
-	})
-	m.env.Add(r, env.Report{Failed: walked.Failed, Error: walked.Error})
-	return err
+func (m *Tasks) repack(ctx context.Context, o Options, isStill func() error, r *env.Report) error {
+	inEach := func(step func(p *repacker, dumpErr error) error) error {
+		walked, err := m.dumpEach(ctx, m.dir.Policy().Names(), nil, r, func(t *target, d outcome) {
+			space := spill.New(m.env.Spill).OrMemory()
+			defer space.Close()
+			p := &repacker{
+				Tasks: m, target: t, now: d.survey, isStored: d.err == nil, options: o, isStill: isStill, report: r,
+				space: space, deleted: space.NewMap(),
+			}
+			err := step(p, d.err)
+			if err = env.First(err, p.listsErr()); err == nil {
+				p.recountHoldings(ctx)
+			} else if ctx.Err() == nil {
+				m.env.Fail(r, "cannot repack a destination", t.name, err)
+			}
+		})
+		m.env.Add(r, env.Report{Failed: walked.Failed, Error: walked.Error})
+		return err
+	}
+	began := env.IDAt(m.env.Now())
+	err := inEach(func(p *repacker, dumpErr error) error { return p.run(ctx, dumpErr) })
+	if err != nil || !o.Purge {
+		return err
+	}
+	return inEach(func(p *repacker, dumpErr error) error { return p.finishPurge(ctx, dumpErr, began) })
 }
 
 func (p *repacker) run(ctx context.Context, dumpErr error) error {
+	if err := p.deleteUnneeded(ctx, dumpErr); err != nil {
+		return err
+	}
+	if err := p.evacuate(ctx); err != nil {
+		return err
+	}
+	return p.catchUpTree(ctx)
+}
+
+func (p *repacker) deleteUnneeded(ctx context.Context, dumpErr error) error {
 	if p.now == nil || dumpErr != nil && !isFull(dumpErr) {
 		return dumpErr
 	}
@@ -90,13 +114,7 @@ func (p *repacker) run(ctx context.Context, dumpErr error) error {
 			return err
 		}
 	}
-	if err := p.deleteStrayIndexes(ctx); err != nil {
-		return err
-	}
-	if err := p.evacuate(ctx); err != nil {
-		return err
-	}
-	return p.catchUpTree(ctx)
+	return p.deleteStrayIndexes(ctx)
 }
 
 // isHalfEmpty reports whether an object is in use, but more than half empty.
@@ -109,17 +127,28 @@ func (p *repacker) shouldMove(ctx context.Context, o objects.Info) (bool, error)
 	if live == 0 || copier.IsTree(id) {
 		return false, nil
 	}
-	if p.rekeys {
+	if p.options.Rekey {
 		if isOld, err := p.store.HasOldKey(ctx, o); isOld || err != nil {
 			return isOld, err
 		}
 	}
-	// A new cold object is billed for months, and has to be fetched if its upload is not trusted.
-	if t := p.store.Traits(); !p.destinations.MayFetch() && (o.Cold || t.WarmIndexes && !t.TrustsUploads) {
+	if !p.destinations.MayFetch() && p.costsToMove(o) {
 		return false, nil
+	}
+	if p.options.Purge {
+		if has, err := p.hasOldData(ctx, o); has || err != nil {
+			return has, err
+		}
 	}
 	size, err := p.plainSize(ctx, o)
 	return err == nil && size != destination.UnknownSize && isHalfEmpty(live, size), err
+}
+
+// costsToMove reports whether an object or its successor is cold. A new cold object is billed for
+// months, and has to be fetched if its upload is not trusted.
+func (p *repacker) costsToMove(o objects.Info) bool {
+	t := p.store.Traits()
+	return o.Cold || t.WarmIndexes && !t.TrustsUploads
 }
 
 // plainSize reads a compressed object only if the volume has not recorded its size: an earlier
@@ -168,9 +197,15 @@ func (p *repacker) findMoves(ctx context.Context, batch []objects.Info, moved de
 	return context.Cause(ctx)
 }
 
-// objectsToMove returns the objects that are more than half empty, or have an old key.
+// objectsToMove returns the objects that are more than half empty, and those that the options add.
 func (p *repacker) objectsToMove(ctx context.Context) (destination.ObjectSet, error) {
 	moved := destination.NewObjectSet(p.space)
+	if p.options.Purge {
+		if err := p.findCurrent(ctx); err != nil {
+			return moved, err
+		}
+		defer p.current.Clear()
+	}
 	for batch := range env.Batches(p.covered.All(), askBatch) {
 		if err := p.findMoves(ctx, batch, moved); err != nil {
 			return moved, err
@@ -185,6 +220,7 @@ func (p *repacker) evacuate(ctx context.Context) error {
 	if err != nil || moved.IsEmpty() {
 		return err
 	}
+	p.hasChanged = true
 	byObject, n := make(map[string][]format.Ino), 0
 	// The dump has reported the same failures, and a move examines each file again.
 	err = EachInode(ctx, p.env, p.dir, p.inodes, func(f *inode.File) error {

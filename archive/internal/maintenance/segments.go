@@ -43,6 +43,7 @@ func (p *repacker) sweepSegments(ctx context.Context) error {
 func (p *repacker) noteDeleted(o objects.Info) {
 	id := destination.ObjectID(o.Key)
 	p.deleted.Put(id, "")
+	p.hasChanged = true
 	record := p.audit.Recorded(id)
 	record.Listed, record.IsGone = o.Size, true
 	_ = p.audit.Put(id, record) // otherwise that audit asks for a dump

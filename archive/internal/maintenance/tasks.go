@@ -37,6 +37,7 @@ type Options struct {
 	Rekey     bool          // repack: also move the files of objects that are encrypted with an older key
 	Fetch     bool          // drill, repack: ask the stores for cold objects, which may cost money
 	AfterLoss bool          // scrub: mark the files that cannot be checked as damaged
+	Purge     bool          // repack: rewrite each object with old data, and count those that stay as failures
 }
 
 // Tasks does the maintenance as one worker.
@@ -150,7 +151,7 @@ func (m *Tasks) run(ctx context.Context, task string, o Options, resume bool) (r
 		m.fetchingIf(o.Fetch).dropExpired(ctx, &r)
 		err = m.worker.Exclusively(func(isStill func() error) error {
 			// An old key is needed until the files of cold objects have moved too.
-			return m.fetchingIf(o.Fetch || o.Rekey).repack(ctx, o.Rekey, isStill, &r)
+			return m.fetchingIf(o.Fetch || o.Rekey).repack(ctx, o, isStill, &r)
 		})
 	}
 	if r.Time = m.env.Now(); ctx.Err() != nil || len(o.Paths) > 0 {
