@@ -312,9 +312,14 @@ func (c *Copier) adopt(ctx context.Context, in intent) error {
 	if err := c.record(ctx, s, in, items, new(env.Report)); err != nil {
 		return err
 	}
-	// The read checksums have died with the writer.
 	for f, err := range c.inodes.Each(inos, inode.Brief) {
-		if err == nil && f.Rule.ChecksReads() && f.Offline == 0 && len(c.inodes.ComparableCopies(f)) > 0 {
+		if err != nil {
+			continue
+		}
+		// This drops the copy that the new one replaces. Otherwise the next scan does that.
+		_ = c.inodes.Settle(f)
+		// The read checksums have died with the writer.
+		if f.Rule.ChecksReads() && f.Offline == 0 && len(c.inodes.ComparableCopies(f)) > 0 {
 			if c.inodes.Compare(ctx, f, func(int) error { return nil }) == inode.ErrDiffers {
 				_ = c.inodes.MarkDiffers(f, true) // otherwise the next scrub finds it
 			}
