@@ -327,6 +327,9 @@ func (s *modelSite) restore(args ...string) error {
 // judge demands that each destination alone gives the model, once health is green.
 func (s *modelSite) judge() error {
 	s.backUp()
+	if err := s.judgePasts(); err != nil { // the second comparison must not use these listings
+		return err
+	}
 	mnt := s.anyMount()
 	for _, u := range s.users { // only the objects will know these files
 		s.require(u.write(mnt, u.freshName(), 0))

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"scoutfs/archive/internal/traits"
 )
 
 // times lets f handle the first n requests of an operation.
@@ -164,7 +166,7 @@ func TestS3GivesUp(t *testing.T) {
 		want  error
 		text  string
 	}{
-		{busy, nil, "SlowDown: no (HTTP 503) (after 10 attempts)"},
+		{busy, traits.ErrBusy, "SlowDown: no (HTTP 503) (after 10 attempts)"},
 		{full, syscall.ENOSPC, "no space left on device: InsufficientStorage"},
 		{refused, syscall.EACCES, "permission denied: AccessDenied"},
 	} {

@@ -460,15 +460,7 @@ decide what belongs to a time. Otherwise they must give the same files as the ar
 dates. Use --dates=archive for a copy of a bucket, and --dates=server after an intrusion.`
 
 func addDatesOption(c *cobra.Command) *string {
-	dates := new(string)
-	c.Flags().Func("dates", "`WHOSE` dates count in a bucket: archive or server", func(value string) error {
-		if value != "archive" && value != "server" {
-			return errors.New("choose archive or server")
-		}
-		*dates = value
-		return nil
-	})
-	return dates
+	return c.Flags().String("dates", "", "`WHOSE` dates count in a bucket: archive or server")
 }
 
 func newArchiveRestore() *cobra.Command {
