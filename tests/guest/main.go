@@ -40,6 +40,7 @@ type options struct {
 	boot    string // more parameters of the kernel
 	qemu    string // more arguments of the emulator, separated by spaces
 	memory  int    // MiB
+	steady  bool   // the clock counts instructions
 	limit   time.Duration
 	command []string // a static program of the host, and its arguments
 }
@@ -55,6 +56,7 @@ func main() {
 	flag.StringVar(&o.with, "with", "", "more `programs` for the guest")
 	flag.StringVar(&o.boot, "boot", "", "more `parameters` for the kernel")
 	flag.StringVar(&o.qemu, "qemu", "", "more `arguments` for the emulator, separated by spaces")
+	flag.BoolVar(&o.steady, "steady", false, "use one processor, whose clock counts instructions and skips idle time")
 	flag.IntVar(&o.memory, "memory", 2048, "`MiB` of the guest")
 	flag.DurationVar(&o.limit, "limit", 15*time.Minute, "`time` after which the guest is ended")
 	flag.Parse()
@@ -106,13 +108,16 @@ const powerCut = 75
 
 func boot(o *options, k *kernel, initrd, disk, console string) (status int, err error) {
 	// Emulation does the instruction cmpxchg16b wrong in QEMU 7.2, so that Linux 6.12 panics.
+	processors := "-accel tcg,thread=multi -cpu max,-cx16 -smp 2"
+	if o.steady {
+		processors = "-accel tcg -cpu Westmere,-cx16 -icount shift=0,sleep=off"
+	}
 	// Without no_timer_check a kernel panics on a busy host.
-	qemu := exec.Command("qemu-system-x86_64",
-		"-accel", "tcg,thread=multi", "-cpu", "max,-cx16", "-smp", "2", "-m", strconv.Itoa(o.memory),
+	qemu := exec.Command("qemu-system-x86_64", "-m", strconv.Itoa(o.memory),
 		"-nodefaults", "-display", "none", "-no-reboot", "-kernel", k.image, "-initrd", initrd,
 		"-append", "console=ttyS0 loglevel=5 panic=-1 mitigations=off random.trust_cpu=on no_timer_check "+o.boot,
 		"-drive", "if=virtio,format=raw,cache=unsafe,file="+disk, "-serial", "file:"+console, "-serial", "stdio")
-	qemu.Args = append(qemu.Args, strings.Fields(o.qemu)...)
+	qemu.Args = append(qemu.Args, strings.Fields(processors+" "+o.qemu)...)
 	status, err = relay(qemu, o.limit)
 	if err != nil || status != 0 && status != powerCut {
 		fmt.Fprintf(os.Stderr, "the last messages of kernel %s:\n%s\n", k.release, tail(console, 8192))
