@@ -163,7 +163,7 @@ UBLK_KERNELS ?= 6.12 6.18
 ublk: ## tests of block devices with UBLK_KERNELS of Debian, in emulated machines: root, minutes for each
 	@GO="$(GO)" scripts/ublk $(UBLK_KERNELS)
 
-reservations: ## fencing by the SCSI and NVMe targets of Linux, in two emulated machines: root, minutes
+reservations: ## fencing by the SCSI and NVMe targets of Linux, in emulated machines: root, minutes
 	@GO="$(GO)" scripts/reservations
 
 gateway: ## the S3 gateway of the original on a mount: root, the module proxy, minutes to build it

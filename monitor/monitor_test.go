@@ -164,6 +164,7 @@ func TestCodes(t *testing.T) {
 		{"", func(_ *Facts, v v) { reserveAll(v); *v.Mounts[1].FenceAgent = false }},
 		{"reservation_faulty", func(_ *Facts, v v) { reserveAll(v); v.Mounts[2].Rid = "00000000000000c1" }},
 		{"reservation_faulty", func(_ *Facts, v v) { reserveAll(v); v.Reservation.PathRefused = true }},
+		{"reservation_faulty", func(_ *Facts, v v) { reserveAll(v); v.Reservation.MultipathWarning = "no key" }},
 		{"reservation_faulty", func(_ *Facts, v v) { v.Reservation = &reserve.Status{Unreserved: []string{"/d"}} }},
 		{"clocks_apart", func(_ *Facts, v v) { *v.Mounts[1].Clock = -2.1 }},
 		{"", func(_ *Facts, v v) { *v.Mounts[1].Clock, *v.Mounts[1].Lag = 2.1, 1 }},

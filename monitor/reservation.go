@@ -18,6 +18,9 @@ func reservationFaulty(f *Facts, found report) {
 		found("multipath -ll", "a device refuses writes on a path that has not registered the key of this mount: "+
 			"mount again, which registers all paths")
 	}
+	if r.MultipathWarning != "" {
+		found("multipathd show config", "%s", r.MultipathWarning)
+	}
 	if !r.Enforced {
 		found(f.onDevices("reserve"), "%s has no reservation, so the disks cannot fence a lost host: "+
 			"unmount on all hosts, and reserve the volume again", strings.Join(r.Unreserved, " and "))

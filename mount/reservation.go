@@ -84,7 +84,7 @@ func (m *Mount) joinReservation() error {
 	err := m.dev.disks.Join(reserve.Key(m.rid), func(k reserve.Key) bool { return m.provenDead(format.Rid(k)) })
 	if err != nil {
 		return block.Refuse(err, "the volume is reserved, and this host cannot register: %v "+
-			"(check that all paths to the devices work)", err)
+			"(check the paths to the devices)", err)
 	}
 	// A confirmation has to work when the disks cannot fence, so the mount continues.
 	if err := m.evictAnnounced(); err != nil {

@@ -23,14 +23,18 @@ registers a key, and the leader fences a lost host by removing its key. Run the 
 once, on one host. On a volume that is reserved already, it only lists the keys.
 
 Each device must be a whole disk, or a multipath device of one. Each host can then have
-one mount of the volume, and the original and earlier releases are locked out.
+one mount of the volume, and the original and earlier releases are locked out. With
+multipath, each host needs "reservation_key file" in /etc/multipath.conf.
 
 Afterwards run the command with --test on two hosts at once: they fence each other.
 Before --clear, switch off or reboot all hosts that were fenced and may still run.`,
 		Example: "  scoutfs reserve /dev/mapper/meta /dev/mapper/data",
 		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
-			r := devices.Reservation{RunDir: mount.DefaultRunDir, Meta: args[0], Data: args[1], Out: c.OutOrStdout()}
+			r := devices.Reservation{
+				RunDir: mount.DefaultRunDir, Meta: args[0], Data: args[1],
+				Out: c.OutOrStdout(), Warnings: c.ErrOrStderr(),
+			}
 			switch {
 			case test && off, force && !off, c.Flags().Changed("timeout") && !test:
 				return usagef("use either --test, with --timeout, or --clear, with --force")

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -276,12 +277,21 @@ func TestChangingPaths(t *testing.T) {
 	run(t, a.offline("check")...)
 }
 
-func TestMultipath(t *testing.T) {
-	disks := newSCSIDisks(t)
-	a, _ := disks.multipath(t, "c")
-	b, _ := disks.multipath(t, "d")
-	fenceEachOther(t, a, b)
-	b.umount()
-	a.umount()
-	run(t, a.offline("check")...)
+// TestUnnoticedLoss has no multipathd, so the map still takes its lost paths for good ones.
+func TestUnnoticedLoss(t *testing.T) {
+	h, paths := newSCSIDisks(t).multipath(t, "c")
+	h.mkfs(local)
+	run(t, h.offline("reserve")...)
+	var device string
+	for _, path := range paths {
+		device = configure(t, "/sys/block/"+filepath.Base(path)+"/device", "state=offline\n")
+		run(t, h.offline("reserve")...) // it only reads the keys
+		configure(t, device, "state=running\n")
+	}
+	configure(t, device, "delete=1")
+	h.mount(0)
+	must(t, h.appendLine("line"))
+	await(t, "health to miss multipathd", func() bool { return strings.Contains(h.health(), "that multipathd runs") })
+	h.umount()
+	run(t, h.offline("check")...)
 }

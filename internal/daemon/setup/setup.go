@@ -98,6 +98,7 @@ func (h *Host) Add(v Volume) error {
 	if err := h.describe(want, slots); err != nil {
 		return err
 	}
+	h.adviseOnMultipath(v, want.Options)
 	return h.apply(
 		func() error { return h.makeDir(v.Dir) },
 		func() error { return h.writeLine(tab, old, want) },

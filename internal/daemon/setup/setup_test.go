@@ -356,6 +356,23 @@ func TestStableNames(t *testing.T) {
 	}
 }
 
+func TestPatienceForMultipath(t *testing.T) {
+	testenv.NeedRoot(t)
+	r := newRig(t, "")
+	advise := func(h *Host, v Volume) error {
+		h.adviseOnMultipath(v, v.Options)
+		return nil
+	}
+	r.v.Data = r.path("dev/dm-1")
+	r.must(unix.Mknod(r.v.Data, unix.S_IFBLK, int(unix.Mkdev(60, 1)))) // no driver has that number
+	r.write("sys/dev/block/60:1/dm/uuid", "LVM-1")
+	r.run(advise, "^ok$")
+	r.write("sys/dev/block/60:1/slaves/dm-0/dm/uuid", "mpath-1")
+	r.run(advise, "add the option lock_revoke_timeout_ms=135000 on all hosts\nok$")
+	r.v.Options = "nofail,lock_revoke_timeout_ms=60000"
+	r.run(advise, "^ok$")
+}
+
 // A mount keeps its slot, or its lack of one, when the slots of the volume change.
 func TestMountWithAnotherSlot(t *testing.T) {
 	for slot, want := range map[int]string{2: `volume\nmade`, mount.NoSlot: "running mount does not match"} {

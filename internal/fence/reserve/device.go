@@ -3,15 +3,12 @@
 package reserve
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -20,11 +17,10 @@ import (
 
 // device is a block device of this host.
 type device struct {
-	name      string
-	file      *os.File // nil if unfit is set
-	unfit     error    // why the device cannot be reserved
-	mapDir    string   // the directory in sysfs, if the device belongs to the device mapper
-	multipath string   // the name of its map, if it has one
+	name   string
+	file   *os.File // nil if unfit is set
+	unfit  error    // why the device cannot be reserved
+	mapDir string   // the directory in sysfs, if the device belongs to the device mapper
 }
 
 // Open returns the disk of a block device. name is for messages. If the device is not fit for a
@@ -47,9 +43,6 @@ func Open(path, name string) Disk {
 	}
 	if isMapped(dir) {
 		d.mapDir = dir
-	}
-	if isMultipath(dir) {
-		d.multipath = attribute(dir, "dm/name")
 	}
 	d.file, d.unfit = openNode(path)
 	return d
@@ -134,18 +127,15 @@ func (d *device) use(fn func(fd uintptr) error) error {
 	return err
 }
 
-// State implements [Disk]. It sends the commands of NVMe and SCSI itself. Only new kernels have
-// ioctls that read the keys, and those report a SCSI disk without reservations as an I/O error.
+// State implements [Disk].
 func (d *device) State() (s State, err error) {
 	err = d.use(func(fd uintptr) (err error) {
-		for _, read := range []func(uintptr) (State, error){readNVMe, readSCSI} {
-			for range attempts {
-				if s, err = read(fd); !errors.Is(err, errStatus) {
-					break
-				}
-			}
-			if !isUnknownCommand(err) {
-				break
+		s, err = readState(fd)
+		if err != nil && d.mapDir != "" {
+			// A map sends the command to one path, and may not know yet that this one is lost.
+			if below, ok := pathsOf(d.mapDir).state(); ok {
+				s = below
+				return nil
 			}
 		}
 		switch {
@@ -164,6 +154,22 @@ func (d *device) State() (s State, err error) {
 	return s, nil
 }
 
+// readState sends the commands of NVMe and SCSI itself. Only new kernels have ioctls that read the
+// keys, and those report a SCSI disk without reservations as an I/O error.
+func readState(fd uintptr) (s State, err error) {
+	for _, read := range []func(uintptr) (State, error){readNVMe, readSCSI} {
+		for range attempts {
+			if s, err = read(fd); !errors.Is(err, errStatus) {
+				break
+			}
+		}
+		if !isUnknownCommand(err) {
+			break
+		}
+	}
+	return s, err
+}
+
 func isUnknownCommand(err error) bool {
 	return errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOTTY) || errors.Is(err, unix.EOPNOTSUPP) ||
 		errors.Is(err, unix.ENOSYS)
@@ -172,26 +178,19 @@ func isUnknownCommand(err error) bool {
 // Do implements [Disk].
 func (d *device) Do(c Command) (status int, err error) {
 	err = d.use(func(fd uintptr) (err error) {
-		if c.Op == PreemptAbort && d.mapDir != "" {
-			status, err = tryPaths(d.mapDir, func(dir string) (int, error) { return sendToPath(dir, c) })
-		} else {
+		if d.mapDir == "" {
+			status, err = send(fd, c)
+			return err
+		}
+		status, err = pathsOf(d.mapDir).do(c)
+		if errors.Is(err, errHiddenPath) && c.Op != PreemptAbort {
 			status, err = send(fd, c)
 		}
 		return err
 	})
-	if err == nil && status == 0 && c.Op == Register && c.Other.IsMount() && d.multipath != "" {
-		tellMultipathd(d.multipath, c.Other)
+	hasRegistered := c.Op == Register && err == nil && status == 0
+	if hasRegistered && c.Other.IsMount() {
+		d.tellMultipathd(c.Other)
 	}
 	return status, err
-}
-
-// tellMultipathd lets multipathd register the key on paths that appear later. That has an effect
-// only with its setting "reservation_key file", so errors are expected.
-func tellMultipathd(name string, key Key) {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	set := exec.CommandContext(ctx, "multipathd", "setprkey", "map", name, "key", "0x"+key.String()+":aptpl")
-	if set.Run() == nil {
-		_ = exec.CommandContext(ctx, "multipathd", "setprstatus", "map", name).Run()
-	}
 }

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 // fakeSysfs returns a directory with the files of a list of NAME=TEXT.
@@ -58,35 +60,90 @@ func TestKeysAreNeverCutOff(t *testing.T) {
 	}
 }
 
-// The name of a path says how it answers.
-func TestCommandFindsAPath(t *testing.T) {
+func TestWorkingPaths(t *testing.T) {
+	for below, want := range map[string]string{
+		"a/device/state=running b/size=1":            "a b",
+		"a/device/state=blocked b/device/state=live": "b",
+		"dm-0/dm/name=lower dm-0/slaves/a/size=1":    "a",
+		"dm-0/dm/name=empty":                         "",
+		"a/device/state=offline":                     "",
+	} {
+		top := fakeSysfs(t, strings.ReplaceAll("dm/name=top "+below, " ", " slaves/"))
+		if err := os.Symlink("../nothing", top+"/slaves/removed"); err != nil {
+			t.Fatal(err)
+		}
+		var names []string
+		for _, dir := range workingPaths(top) {
+			names = append(names, filepath.Base(dir))
+		}
+		if strings.Join(names, " ") != want {
+			t.Errorf("%s: the paths are %v, want %s", below, names, want)
+		}
+	}
+}
+
+// fakePath answers as its kind says, and adds that to a list for each command.
+type fakePath struct {
+	kind  string
+	tried *[]string
+}
+
+func (p fakePath) State() (State, error) {
+	return State{}, map[string]error{"down": errStatus, "hidden": errHiddenPath}[p.kind]
+}
+
+func (p fakePath) Do(Command) (status int, err error) {
+	*p.tried = append(*p.tried, p.kind)
+	if p.kind == "hidden" {
+		return 0, errHiddenPath
+	}
+	return map[string]int{"down": 0x10000, "bad": 2, "conflict": StatusConflict}[p.kind], nil
+}
+
+func TestCommandFindsItsPaths(t *testing.T) {
 	for _, c := range []struct {
-		below, tried string
+		op           Op
+		kinds, tried string
 		status       int
 		err          error
 	}{
-		{"1ok/device/state=running 2ok/size=1", "1ok", 0, nil},
-		{"1ok/device/state=blocked 2ok/device/state=live", "2ok", 0, nil},
-		{"1gone/size=1 2bad/size=1 3conflict/size=1 4ok/size=1", "1gone 2bad 3conflict 4ok", 0, nil},
-		{"1conflict/size=1 2gone/size=1", "1conflict 2gone", StatusConflict, nil},
-		{"1bad/size=1", "1bad", 2, nil},
-		{"1gone/size=1", "1gone", 0, os.ErrNotExist},
-		{"dm-0/dm/name=lower dm-0/slaves/1ok/size=1", "1ok", 0, nil},
-		{"dm-0/dm/name=empty", "", 0, errNoPath},
-		{"1ok/device/state=offline", "", 0, errNoPath},
+		{Register, "ok ok", "ok ok", 0, nil},
+		{Register, "down ok down ok down", "ok ok", 0, nil},
+		{Register, "down down", "", 0, errNoPath},
+		{Register, "ok bad ok", "ok bad", 2, nil},
+		{Register, "conflict ok", "conflict", StatusConflict, nil},
+		{Register, "ok hidden", "ok", 0, errHiddenPath},
+		{Preempt, "down ok ok", "down ok", 0, nil},
+		{PreemptAbort, "hidden bad conflict ok", "hidden bad conflict ok", 0, nil},
+		{PreemptAbort, "conflict hidden", "conflict hidden", StatusConflict, nil},
+		{PreemptAbort, "bad", "bad", 2, nil},
+		{PreemptAbort, "hidden", "hidden", 0, errHiddenPath},
+		{PreemptAbort, "", "", 0, errNoPath},
 	} {
 		var tried []string
-		top := fakeSysfs(t, strings.ReplaceAll("dm/name=top "+c.below, " ", " slaves/"))
-		status, err := tryPaths(top, func(dir string) (int, error) {
-			name := filepath.Base(dir)
-			tried = append(tried, name)
-			if name[1:] == "gone" {
-				return 0, os.ErrNotExist
-			}
-			return map[string]int{"bad": 2, "conflict": StatusConflict}[name[1:]], nil
-		})
+		var paths pathSet
+		for _, kind := range strings.Fields(c.kinds) {
+			paths = append(paths, fakePath{kind, &tried})
+		}
+		status, err := paths.do(Command{Op: c.op})
 		if strings.Join(tried, " ") != c.tried || status != c.status || !errors.Is(err, c.err) {
-			t.Errorf("%s: status %#x and %v after %v", c.below, status, err, tried)
+			t.Errorf("%s on %s: status %#x and %v after %v", c.op, c.kinds, status, err, tried)
+		}
+	}
+}
+
+// A plain file stands for the map, and fails each command that reaches it with ENOTTY.
+func TestMapServesForHiddenPaths(t *testing.T) {
+	dir := fakeSysfs(t, "dm/name=top slaves/no-such-disk/size=1")
+	f, err := os.Open(dir + "/dm/name")
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := &device{file: f, mapDir: dir}
+	defer d.Close()
+	for op, want := range map[Op]error{Register: unix.ENOTTY, Preempt: unix.ENOTTY, PreemptAbort: errHiddenPath} {
+		if _, err := d.Do(Command{Op: op}); !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", op, err, want)
 		}
 	}
 }

@@ -69,8 +69,8 @@ type Op uint8
 
 // The operations, with the meanings of the fields of a [Command].
 const (
-	// Register gives all paths of the host the key Other, whatever key they have. NVMe adds a
-	// registration if Own is 0, and otherwise replaces one.
+	// Register gives all working paths of the host the key Other, whatever key they have. NVMe adds
+	// a registration if Own is 0, and otherwise replaces one.
 	Register     Op = iota
 	Reserve         // reserves the disk with the key Own
 	Preempt         // removes the key Other

@@ -23,9 +23,10 @@ var (
 )
 
 const (
-	watchPause  = 100 * time.Millisecond // the least time between two checks that refused writes cause
-	readWait    = 2 * time.Second        // a read does not wait longer for the list of keys
-	refusalTime = time.Minute            // how long the status reports a refused write
+	watchPause    = 100 * time.Millisecond // the least time between two checks that refused writes cause
+	readWait      = 2 * time.Second        // a read does not wait longer for the list of keys
+	refusalTime   = time.Minute            // how long the status reports a refused write
+	multipathPoll = time.Minute            // how often multipathd is asked for its key
 )
 
 // Status is the state of a volume's reservations as a mount has last seen it. Commands of other
@@ -37,6 +38,8 @@ type Status struct {
 	Unreserved []string `json:"unreserved,omitempty"`
 	// PathRefused says that a device has just refused a write although it lists the mount's key.
 	PathRefused bool `json:"path_refused,omitempty"`
+	// MultipathWarning is empty unless a new path might not get the mount's key. It has the advice.
+	MultipathWarning string `json:"multipath_warning,omitempty"`
 }
 
 // Covers reports whether the disks can fence the mount with this rid, and whether that mount can
@@ -60,11 +63,12 @@ type KeeperOptions struct {
 type Keeper struct {
 	o       KeeperOptions
 	fencing chan struct{} // a semaphore that is held while a key is removed
-	wake    chan struct{} // signals that a write was refused; capacity 1
+	wake    chan struct{} // signals that the status may have changed; capacity 1
 
 	status    atomic.Pointer[Status]
-	refused   atomic.Int64 // the value of Now at the last refused write; 0: never
-	readUntil atomic.Int64 // the value of Now at which the read lease ends
+	multipath atomic.Pointer[string] // the last result of [Pair.checkKey]
+	refused   atomic.Int64           // the value of Now at the last refused write; 0: never
+	readUntil atomic.Int64           // the value of Now at which the read lease ends
 	fenced    atomic.Bool
 
 	mu   sync.Mutex
@@ -85,8 +89,8 @@ func NewKeeper(o KeeperOptions) *Keeper {
 // Join registers the key of a new mount on the disks that are reserved. No other mount of this host
 // may be able to write. dead reports whether a key is that of an earlier mount of this host.
 //
-// A path that is absent now keeps the key that it has, and could write with it later. So Join
-// removes all keys that this host may have left behind.
+// A path that is down or absent now keeps the key that it has, and could write with it later. So
+// Join removes all keys that this host may have left behind.
 func (p Pair) Join(key Key, dead func(Key) bool) error {
 	for _, d := range p {
 		s, err := d.State()
@@ -207,6 +211,10 @@ func (k *Keeper) NoteError(err error) {
 // Watch reads the keys periodically and after refused writes, until ctx ends or the mount's key is
 // gone. It never registers the key again: the disk would accept that from a fenced host too.
 func (k *Keeper) Watch(ctx context.Context) {
+	hasMultipath := scsiMapOf(k.o.Disks[0]) != "" || scsiMapOf(k.o.Disks[1]) != ""
+	if hasMultipath {
+		go k.watchMultipathd(ctx) // a slow answer must not delay the notice of a fence
+	}
 	for {
 		if err := k.refresh(); err != nil && ctx.Err() == nil {
 			k.o.Log.Debug("cannot read the keys of the reservations", "err", err)
@@ -228,6 +236,24 @@ func (k *Keeper) Watch(ctx context.Context) {
 	}
 }
 
+// watchMultipathd keeps asking, because its configuration can change while the volume is mounted.
+func (k *Keeper) watchMultipathd(ctx context.Context) {
+	for {
+		warning := k.o.Disks.checkKey(k.o.Key)
+		before := k.multipath.Swap(&warning)
+		isNew := before == nil || *before != warning
+		if isNew && warning != "" {
+			k.o.Log.Warn(warning)
+		}
+		syncs.Wake(k.wake)
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(multipathPoll):
+		}
+	}
+}
+
 func (k *Keeper) refresh() error {
 	// This is loaded before the keys are read, because a later refusal may be a fence.
 	refused := time.Duration(k.refused.Load())
@@ -245,6 +271,9 @@ func (k *Keeper) refresh() error {
 		}
 	}
 	now.Enforced = len(now.Unreserved) == 0
+	if warning := k.multipath.Load(); warning != nil {
+		now.MultipathWarning = *warning
+	}
 	before := k.status.Swap(now)
 	if !now.Enforced && (before == nil || !slices.Equal(before.Unreserved, now.Unreserved)) {
 		k.o.Log.Warn("a device has no reservation, so the disks cannot fence a lost host: "+

@@ -52,7 +52,7 @@ func (p Pair) Enable() error {
 
 func enable(d Disk) error {
 	if err := register(d, commandKey); err != nil {
-		return fmt.Errorf("%w (all paths must work, and the disk must keep keys over a power cut)", err)
+		return fmt.Errorf("%w (the disk must keep keys over a power cut)", err)
 	}
 	// NVMe reports a conflict if the disk is reserved already.
 	if err := run(d, Command{Op: Reserve, Own: commandKey}); err != nil && !errors.Is(err, errConflict) {
@@ -90,17 +90,10 @@ func (p Pair) Disable() error {
 		if len(states[i].Keys) == 0 {
 			continue
 		}
-		// A multipath device cannot register while a path is down, but its old key may still do.
-		failed := register(d, commandKey)
-		for _, key := range append([]Key{commandKey}, states[i].distinct()...) {
-			if err = run(d, Command{Op: Clear, Own: key}); !errors.Is(err, errConflict) {
-				break
-			}
+		if err := register(d, commandKey); err != nil {
+			return err
 		}
-		if err != nil && failed != nil {
-			return failed
-		}
-		if err != nil {
+		if err := run(d, Command{Op: Clear, Own: commandKey}); err != nil {
 			return err
 		}
 	}

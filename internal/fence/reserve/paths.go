@@ -12,17 +12,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The device mapper turns "preempt and abort" into a plain "preempt", after which the disk still
-// carries out the writes that it has queued. So that command goes to the paths below a map. The map
-// is no fallback, because no command can abort the writes of a key that is gone.
+// Commands go to the paths below a map, because the device mapper fails them while one path is
+// down. The map serves only if this process cannot open the paths, and never for "preempt and
+// abort". The device mapper turns that into a plain "preempt", after which the disk still carries
+// out the writes that it has queued, and no command can abort the writes of a key that is gone.
 
-var errNoPath = errors.New("no path to the disk works (see multipath -ll)")
+var (
+	errNoPath     = errors.New("no path to the disk works (see multipath -ll)")
+	errHiddenPath = errors.New("the command needs a path below the map")
+)
 
 func isMapped(dir string) bool { return attribute(dir, "dm/name") != "" }
 
 // workingPaths returns the directories in sysfs of the disks below all layers of maps. It leaves
 // out the paths that have lost their connection, where a command would wait.
 func workingPaths(dir string) (paths []string) {
+	if _, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
+		return nil // a map keeps its link to a disk that was removed
+	}
 	if !isMapped(dir) {
 		switch attribute(dir, "device/state") {
 		case "running", "live", "": // SCSI, an NVMe controller, and NVMe with its own multipathing
@@ -37,14 +44,65 @@ func workingPaths(dir string) (paths []string) {
 	return paths
 }
 
-// tryPaths sends a command to the present paths of a map until it succeeds on one. A conflict may
-// only mean that one path has no key. But it is an answer of the disk, so it outranks the failures
-// of other paths.
-func tryPaths(mapDir string, send func(dir string) (int, error)) (status int, err error) {
+// path is one connection to the disk below a map.
+type path interface {
+	State() (State, error)
+	Do(c Command) (status int, err error)
+}
+
+// pathSet has the paths that a map has at one moment.
+type pathSet []path
+
+func pathsOf(mapDir string) (paths pathSet) {
+	for _, dir := range workingPaths(mapDir) {
+		paths = append(paths, sysfsPath(dir))
+	}
+	return paths
+}
+
+// state asks the paths until one answers.
+func (paths pathSet) state() (s State, ok bool) {
+	for _, p := range paths {
+		if s, err := p.State(); err == nil {
+			return s, true
+		}
+	}
+	return State{}, false
+}
+
+func (paths pathSet) do(c Command) (status int, err error) {
+	if c.Op == Register {
+		return paths.doOnAll(c)
+	}
+	return paths.doOnAny(c)
+}
+
+// doOnAll sends a command to each path on which the disk lists its keys. The other paths are down.
+// A path that answers must also take the command, because the map sends writes there.
+func (paths pathSet) doOnAll(c Command) (status int, err error) {
+	err = errNoPath
+	for _, p := range paths {
+		_, silence := p.State()
+		if errors.Is(silence, errHiddenPath) {
+			return 0, silence
+		}
+		if silence != nil {
+			continue
+		}
+		if status, err = p.Do(c); err != nil || status != 0 {
+			break
+		}
+	}
+	return status, err
+}
+
+// doOnAny sends a command to the paths until it succeeds on one. A conflict may only mean that one
+// path has no key. But it is an answer of the disk, so it outranks the failures of other paths.
+func (paths pathSet) doOnAny(c Command) (status int, err error) {
 	err = errNoPath
 	conflict := false
-	for _, dir := range workingPaths(mapDir) {
-		status, err = send(dir)
+	for _, p := range paths {
+		status, err = p.Do(c)
 		if err == nil && status == 0 {
 			return 0, nil
 		}
@@ -56,20 +114,44 @@ func tryPaths(mapDir string, send func(dir string) (int, error)) (status int, er
 	return status, err
 }
 
-// sendToPath sends a command to the disk with this directory in sysfs.
-func sendToPath(dir string, c Command) (status int, err error) {
-	f, err := openNode("/dev/" + strings.ReplaceAll(filepath.Base(dir), "!", "/"))
+// sysfsPath is the directory of a path in sysfs.
+type sysfsPath string
+
+// State implements [path].
+func (p sysfsPath) State() (State, error) {
+	f, err := p.open()
 	if err != nil {
-		return 0, fmt.Errorf("the command needs a path below the map: %w", err)
+		return State{}, err
 	}
 	defer f.Close()
-	var st unix.Stat_t
-	if err := unix.Fstat(int(f.Fd()), &st); err != nil {
-		return 0, fmt.Errorf("%s: %w", f.Name(), err)
+	return readState(f.Fd())
+}
+
+// Do implements [path].
+func (p sysfsPath) Do(c Command) (status int, err error) {
+	f, err := p.open()
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	return send(f.Fd(), c)
+}
+
+func (p sysfsPath) open() (*os.File, error) {
+	dir := string(p)
+	f, err := openNode("/dev/" + strings.ReplaceAll(filepath.Base(dir), "!", "/"))
+	if errors.Is(err, unix.ENXIO) { // the path has just gone down
+		return nil, err
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errHiddenPath, err)
 	}
 	// A container may have another disk under this name.
-	if st.Mode&unix.S_IFMT != unix.S_IFBLK || deviceNumber(&st) != attribute(dir, "dev") {
-		return 0, fmt.Errorf("%s is not the path that sysfs shows below the map", f.Name())
+	var st unix.Stat_t
+	isBlockDevice := unix.Fstat(int(f.Fd()), &st) == nil && st.Mode&unix.S_IFMT == unix.S_IFBLK
+	if !isBlockDevice || deviceNumber(&st) != attribute(dir, "dev") {
+		_ = f.Close() // nothing was written through it
+		return nil, fmt.Errorf("%w: %s is not the one that sysfs shows", errHiddenPath, f.Name())
 	}
-	return send(f.Fd(), c)
+	return f, nil
 }

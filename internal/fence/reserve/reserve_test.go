@@ -226,7 +226,7 @@ func TestPathThatComesLater(t *testing.T) {
 	})
 }
 
-// A path that is absent during a mount must not bring an older key back.
+// A path that is down during a mount must not bring an older key back.
 func TestPathWithAnOldKey(t *testing.T) {
 	for _, byCommand := range []bool{false, true} {
 		inWorld(t, simdisk.SCSI, func(w *world) {
@@ -237,11 +237,9 @@ func TestPathWithAnOldKey(t *testing.T) {
 				w.must(reserve.Admit(b.ports[1]))
 			}
 			b.ports[1].SetDown(path, true)
-			w.fails(b.mount(), "register on data: status 0x10000")
-			b.ports[1].SetDown(path, false)
-			b.ports[1].SetAbsent(path, true)
 			w.must(b.mount())
-			b.ports[1].SetAbsent(path, false)
+			b.expectWrites(4, 4)
+			b.ports[1].SetDown(path, false)
 			w.must(a.fence(b))
 			b.expectWrites(0, 0)
 		})

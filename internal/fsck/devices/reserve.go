@@ -32,7 +32,7 @@ func admit(dev *block.File) error {
 		return err
 	}
 	if err := reserve.Admit(disk); err != nil {
-		return fmt.Errorf("'%s' is reserved, and this host cannot register (check that all its paths work): %w",
+		return fmt.Errorf("'%s' is reserved, and this host cannot register (check its paths): %w",
 			dev.Name(), err)
 	}
 	return nil
@@ -65,6 +65,7 @@ type Reservation struct {
 	RunDir     rundir.Dir
 	Meta, Data string
 	Out        io.Writer
+	Warnings   io.Writer
 }
 
 // withDisks calls fn if both devices can be reserved.
@@ -103,11 +104,32 @@ func (r Reservation) whileAlone(proof mkfs.Proof, fn func(devs []*block.File) er
 }
 
 func (r Reservation) print(disks reserve.Pair) error {
-	text, _, err := disks.Describe()
+	text, reserved, err := disks.Describe()
 	if err == nil {
 		_, err = io.WriteString(r.Out, text)
 	}
+	if reserved {
+		r.warnOfMultipath(disks)
+	}
 	return err
+}
+
+func (r Reservation) warnOfMultipath(disks reserve.Pair) {
+	if warning := disks.CheckMultipath(); warning != "" {
+		fmt.Fprintln(r.Warnings, "warning:", warning)
+	}
+}
+
+// CheckMultipath is [reserve.Pair.CheckMultipath] for devices that are reserved or may be.
+func CheckMultipath(meta, data string) (warning string) {
+	disks := reserve.Pair{openDisk(meta, meta), openDisk(data, data)}
+	defer disks.Close()
+	_, reserved, err := disks.Describe()
+	isUnknown := err != nil && !errors.Is(err, reserve.ErrUnsupported)
+	if !reserved && !isUnknown {
+		return ""
+	}
+	return disks.CheckMultipath()
 }
 
 // Enable reserves the devices of an unmounted volume, and prints their keys. If they are reserved
@@ -152,6 +174,7 @@ const unusedOff = format.SmallSize
 func (r Reservation) Test(ctx context.Context) error {
 	return r.withDisks(func(disks reserve.Pair, _ bool) error {
 		return r.whileAlone(mkfs.ByVolume, func(devs []*block.File) error {
+			r.warnOfMultipath(disks)
 			buf := block.AlignedBuf(format.SmallSize)
 			defer block.FreeBuf(buf)
 			rewrite := func(disk int) error {

@@ -30,8 +30,7 @@ type reservation struct {
 
 // Path is a connection from a host to a disk. Its fields are guarded by the disk's reservation.
 type Path struct {
-	absent    bool // it is not in the host's multipath device
-	down      bool // it is there, and fails
+	down      bool // it fails, or is not in the host's multipath device
 	attention bool // SCSI has yet to report that its key was removed
 	aborts    int  // how often its queued commands were ended
 }
@@ -78,10 +77,7 @@ func (p *Port) AddPath() *Path {
 	return path
 }
 
-// SetAbsent takes a path out of the device, or puts it back. The disk keeps its key.
-func (p *Port) SetAbsent(path *Path, absent bool) { p.locked(func() { path.absent = absent }) }
-
-// SetDown makes a path fail while it stays in the device, or work again.
+// SetDown makes a path fail, or work again. The disk keeps its key.
 func (p *Port) SetDown(path *Path, down bool) { p.locked(func() { path.down = down }) }
 
 // SetFault makes fn be asked before each command, and with nil before the state is read. It may
@@ -97,16 +93,12 @@ func (p *Port) ask(c *reserve.Command) error {
 	return fault(c)
 }
 
-// presentLocked returns the paths that register.
-func (p *Port) presentLocked() []*Path {
+// workingLocked returns the paths that register and write.
+func (p *Port) workingLocked() []*Path {
 	if p.protocol == NVMe {
 		return p.paths[:1]
 	}
-	return slices.DeleteFunc(slices.Clone(p.paths), func(path *Path) bool { return path.absent })
-}
-
-func (p *Port) workingLocked() []*Path {
-	return slices.DeleteFunc(slices.Clone(p.presentLocked()), func(path *Path) bool { return path.down })
+	return slices.DeleteFunc(slices.Clone(p.paths), func(path *Path) bool { return path.down })
 }
 
 // queued is a write or flush that the disk has accepted.
@@ -171,11 +163,8 @@ func (p *Port) State() (s reserve.State, err error) {
 	return s, nil
 }
 
-// The other positive results of the ioctls.
-const (
-	statusIOError    = 0x2
-	statusPathFailed = 0x10000
-)
+// statusIOError is the result of a command that the disk has failed.
+const statusIOError = 0x2
 
 // Do implements [reserve.Disk].
 func (p *Port) Do(c reserve.Command) (status int, err error) {
@@ -197,32 +186,23 @@ func (p *Port) Do(c reserve.Command) (status int, err error) {
 	return status, nil
 }
 
-// registerLocked registers all paths. If one fails, the others lose their keys, as with
-// dm-multipath.
+// registerLocked registers the working paths. The others keep the keys that they have.
 func (r *reservation) registerLocked(p *Port, c reserve.Command) (status int) {
 	if r.keys == nil {
 		r.keys = make(map[*Path]reserve.Key)
 	}
-	paths := p.presentLocked()
-	for i, path := range paths {
+	for _, path := range p.workingLocked() {
 		old := r.keys[path]
 		switch {
-		case path.down:
-			status = statusPathFailed
 		case path.attention:
-			path.attention, status = false, statusIOError
+			path.attention = false
+			return statusIOError
 		case p.protocol == NVMe && (c.Own == 0 && old != 0 && old != c.Other || c.Own != 0 && old == 0):
-			status = reserve.StatusConflict
-		default:
-			r.keys[path] = c.Other
-			continue
+			return reserve.StatusConflict
 		}
-		for _, done := range paths[:i] {
-			delete(r.keys, done)
-		}
-		break
+		r.keys[path] = c.Other
 	}
-	return status
+	return 0
 }
 
 func (r *reservation) doLocked(p *Port, from *Path, c reserve.Command) (status int) {
