@@ -102,7 +102,7 @@ func TestFirstSyncsOfNFSFail(t *testing.T) {
 			return send(f, opFsyncDir, thread, make([]byte, fsyncInSize))
 		}
 		for range 2 {
-			if errno := sync(f, unreadable); errno != syscall.ETIMEDOUT {
+			if errno := sync(f, unreadable); errno != 0 {
 				t.Errorf("an unknown thread: %v", errno)
 			}
 		}

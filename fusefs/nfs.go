@@ -21,7 +21,7 @@ type threadKind int
 const (
 	otherThread   threadKind = iota
 	nfsThread                // it belongs to the server
-	unknownThread            // /proc cannot be read just now, so it gets the answers that lose no data
+	unknownThread            // /proc cannot be read just now, so its changes are committed too
 )
 
 // threadKinds recognizes the threads of the NFS server.
@@ -66,13 +66,11 @@ type newVerifier struct {
 	refused map[int32]bool // guarded by mu
 }
 
-// refuses reports whether an fsync by a thread has to fail.
+// refuses reports whether an fsync by a thread has to fail. An unknown thread may belong to a local
+// program, which would take the error for a loss of data.
 func (v *newVerifier) refuses(thread int32, kindOf func(int32) threadKind) bool {
-	if v.isChanged.Load() {
+	if v.isChanged.Load() || kindOf(thread) != nfsThread {
 		return false
-	}
-	if kind := kindOf(thread); kind != nfsThread {
-		return kind == unknownThread
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
