@@ -10,7 +10,7 @@ TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := help
-.PHONY: help build program up cluster down release-data quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test smb image-test
+.PHONY: help build program up cluster down release-data quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test smb nfs image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -263,6 +263,11 @@ smb: build ## follow the guides to SMB and S3 in containers, with failures: root
 	$(GO) build -C tests/gateway -o $(CURDIR)/scratch/versitygw github.com/versity/versitygw/cmd/versitygw
 	GO="$(GO)" VERSITYGW=$(CURDIR)/scratch/versitygw MORE_PACKAGES=$(SMB_PACKAGES) packaging/test-deploy \
 	  $(call gotest,smb,testname) -tags system -count=1 -timeout 3h -parallel 1 $(if $(SHORT),-short) -v -run '$(or $(RUN),^TestSMBGuide)' ./tests
+
+NFS_PACKAGES = nfs-kernel-server,pacemaker,pacemaker-cli-utils,corosync,crmsh,resource-agents
+GUEST_PACKAGES = systemd-container,openipmi,procps,iproute2,busybox
+nfs: build ## the kernel's NFS server beside ext4, with failures, in an emulated machine: root, debootstrap
+	GO="$(GO)" MORE_PACKAGES=$(NFS_PACKAGES),$(GUEST_PACKAGES) packaging/test-deploy scripts/nfs
 
 image-test: ## build the Containerfile without a registry and run it: root, debootstrap, podman, minutes
 	GO="$(GO)" packaging/test-image

@@ -21,6 +21,7 @@ const roleEnv = "SCOUTFS_TEST_ROLE"
 
 // roles are the possible roles of such a process. It ends when its function returns.
 var roles = map[string]func(in *gob.Decoder, out *gob.Encoder) error{
+	"changer":     serveChanger,
 	"greedy":      serveGreedy,
 	"hand":        serveHand,
 	"lister":      serveLister,

@@ -33,8 +33,16 @@ func serveGuest() {
 	select {}
 }
 
-// prepare mounts the file systems that programs expect and loads the modules.
+// prepare loads the modules, and mounts the file systems that programs expect.
 func prepare() error {
+	if err := loadModules(); err != nil {
+		return err
+	}
+	if _, err := os.Stat(newRoot); err == nil {
+		if err := switchRoot(); err != nil {
+			return fmt.Errorf("switch to the image of -root: %w", err)
+		}
+	}
 	for _, m := range []struct{ typ, dir string }{
 		{"devtmpfs", "/dev"}, {"proc", "/proc"}, {"sysfs", "/sys"}, {"tmpfs", "/run"}, {"tmpfs", "/dev/shm"},
 	} {
@@ -45,10 +53,20 @@ func prepare() error {
 	if err := os.Symlink("/proc/self/fd", "/dev/fd"); err != nil {
 		return err
 	}
+	if err := mountDisk("/dev/vda", "/tmp"); err != nil {
+		return err
+	}
+	if err := os.Chmod("/tmp", 0o1777); err != nil {
+		return err
+	}
+	return loopbackUp()
+}
+
+func loadModules() error {
 	for n := 0; ; n++ {
 		b, err := os.ReadFile(filepath.Join("/modules", strconv.Itoa(n)))
 		if errors.Is(err, os.ErrNotExist) {
-			break
+			return nil
 		}
 		if err == nil {
 			err = unix.InitModule(b, "")
@@ -57,20 +75,46 @@ func prepare() error {
 			return fmt.Errorf("load module %d: %w", n, err)
 		}
 	}
-	for i := 0; ; i++ { // the kernel finds the disk in the background
-		err := mount("/dev/vda", "/tmp", "ext4")
+}
+
+// newRoot is a directory that the initial file system has only with the option -root.
+const newRoot = "/newroot"
+
+// switchRoot makes the second disk the root, and takes the test and the program along.
+func switchRoot() error {
+	if err := mount("devtmpfs", "/dev", "devtmpfs"); err != nil {
+		return err
+	}
+	if err := mountDisk("/dev/vdb", newRoot); err != nil {
+		return err
+	}
+	for _, name := range []string{"/test", "/arguments", "/bin/scoutfs"} {
+		b, err := os.ReadFile(name)
 		if err == nil {
-			break
+			err = os.WriteFile(newRoot+name, b, 0o755)
 		}
-		if i == 100 {
+		if err != nil {
 			return err
+		}
+	}
+	if err := os.Chdir(newRoot); err != nil {
+		return err
+	}
+	if err := unix.Mount(".", "/", "", unix.MS_MOVE, ""); err != nil {
+		return err
+	}
+	return unix.Chroot(".")
+}
+
+// mountDisk waits for a disk, which the kernel finds in the background.
+func mountDisk(device, dir string) (err error) {
+	for range 100 {
+		if err = mount(device, dir, "ext4"); err == nil {
+			break
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	if err := os.Chmod("/tmp", 0o1777); err != nil {
-		return err
-	}
-	return loopbackUp()
+	return err
 }
 
 func mount(source, dir, typ string) error {
@@ -130,7 +174,7 @@ func runTest(out *os.File) (status int, err error) {
 		return 1, err
 	}
 	p, err := os.StartProcess(args[0], args, &os.ProcAttr{Dir: "/tmp", Files: []*os.File{null, out, out},
-		Env: []string{"PATH=/bin", "HOME=/tmp", "SCOUTFS=/bin/scoutfs", "SCOUTFS_TEST_GUEST=1"}})
+		Env: []string{"PATH=/bin:/sbin", "HOME=/tmp", "SCOUTFS=/bin/scoutfs", "SCOUTFS_TEST_GUEST=1"}})
 	if err != nil {
 		return 1, err
 	}

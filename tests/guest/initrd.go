@@ -16,6 +16,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // kernel is a kernel that scripts/fetch-kernel has fetched.
@@ -93,6 +94,9 @@ func makeInitrd(path, tmp string, k *kernel, o *options) error {
 		a.program(name)
 	}
 	a.add("arguments", 0o600, []byte(strings.Join(o.command[1:], "\x00")))
+	if o.root != "" {
+		a.add(newRoot[1:], syscall.S_IFDIR|0o755, nil)
+	}
 	names := append([]string{"virtio_pci", "virtio_blk"}, strings.FieldsFunc(o.modules, isComma)...)
 	if err := a.kernelModules(k, names); err != nil {
 		return err

@@ -39,6 +39,7 @@ type options struct {
 	with    string // more programs of the host, separated by commas
 	boot    string // more parameters of the kernel
 	qemu    string // more arguments of the emulator, separated by spaces
+	root    string // an image of ext4 with a whole system, if any
 	memory  int    // MiB
 	steady  bool   // the clock counts instructions
 	limit   time.Duration
@@ -56,6 +57,7 @@ func main() {
 	flag.StringVar(&o.with, "with", "", "more `programs` for the guest")
 	flag.StringVar(&o.boot, "boot", "", "more `parameters` for the kernel")
 	flag.StringVar(&o.qemu, "qemu", "", "more `arguments` for the emulator, separated by spaces")
+	flag.StringVar(&o.root, "root", "", "`image` of ext4 that becomes the root, and stays unchanged")
 	flag.BoolVar(&o.steady, "steady", false, "use one processor, whose clock counts instructions and skips idle time")
 	flag.IntVar(&o.memory, "memory", 2048, "`MiB` of the guest")
 	flag.DurationVar(&o.limit, "limit", 15*time.Minute, "`time` after which the guest is ended")
@@ -117,6 +119,9 @@ func boot(o *options, k *kernel, initrd, disk, console string) (status int, err 
 		"-nodefaults", "-display", "none", "-no-reboot", "-kernel", k.image, "-initrd", initrd,
 		"-append", "console=ttyS0 loglevel=5 panic=-1 mitigations=off random.trust_cpu=on no_timer_check "+o.boot,
 		"-drive", "if=virtio,format=raw,cache=unsafe,file="+disk, "-serial", "file:"+console, "-serial", "stdio")
+	if o.root != "" {
+		qemu.Args = append(qemu.Args, "-drive", "if=virtio,format=raw,snapshot=on,file="+o.root)
+	}
 	qemu.Args = append(qemu.Args, strings.Fields(processors+" "+o.qemu)...)
 	status, err = relay(qemu, o.limit)
 	if err != nil || status != 0 && status != powerCut {
