@@ -4,6 +4,7 @@ package volume
 
 import (
 	"iter"
+	"syscall"
 
 	"scoutfs/format"
 	"scoutfs/internal/disk/treecall"
@@ -35,7 +36,39 @@ func (v *Volume) Recreate(c *Caller, dir format.Ino, name string, in *format.Ino
 func (v *Volume) recreate(c *Caller, w *format.WholeInode, xattrs xattrsFunc) (format.Ino, error) {
 	e := treecall.Entry{Name: w.Name, Item: w.Item, Parent: w.Dir, MaxIno: w.MaxIno, Guard: w.Guard}
 	p := putting{TreeCall: &TreeCall{Volume: v, Caller: c, Options: treecall.ByNumber}}
-	return p.put(&e, xattrs)
+	return p.restore(&e, xattrs)
+}
+
+// restore is the put of archive software. It names the directory by its number, and makes the inode
+// as it was.
+func (p *putting) restore(e *treecall.Entry, xattrs xattrsFunc) (format.Ino, error) {
+	if !p.Caller.Has(CapSysAdmin) {
+		return 0, syscall.EPERM
+	}
+	if err := checkEntry(e); err != nil {
+		return 0, err
+	}
+	if !mayRecreate(&e.Item) {
+		return 0, syscall.EINVAL
+	}
+	p.dir = e.Parent
+	o := p.Volume.start(p.Caller)
+	dir, s, guard, err := p.lockNew(o, e, e.MaxIno, false)
+	if err != nil {
+		return p.end(o, s, e.Name, err)
+	}
+	s.named = e.Item.DataVersion != 0 // the archive knows this version, so a write must not keep it
+	o.projects.prepareRecreate(&e.Item)
+	err = o.putWhole(dir, s, e.Name, func() error {
+		if guard != nil && guard.old.Nlink == 0 {
+			return syscall.ESTALE
+		}
+		if err := o.expectNone(dir, e.Name); err != nil {
+			return err
+		}
+		return o.fillAsItWas(dir, s, &e.Item, xattrs)
+	})
+	return p.end(o, s, e.Name, err)
 }
 
 func mayRecreate(in *format.Inode) bool {

@@ -33,8 +33,12 @@ func (t *TreeCall) Put(list []treecall.Entry) int {
 	defer block.FreeBuf(p.window)
 	for i := range list {
 		e := &list[i]
-		ino, err := p.put(e, e.XattrsFor)
-		e.Ino = ino
+		var err error
+		if t.isByNumber() {
+			e.Ino, err = p.restore(e, e.XattrsFor)
+		} else {
+			e.Ino, err = p.put(e)
+		}
 		e.Err = t.Errno(err)
 		if err != nil && t.Options&treecall.StopAtError != 0 {
 			return i + 1
@@ -43,57 +47,71 @@ func (t *TreeCall) Put(list []treecall.Entry) int {
 	return len(list)
 }
 
-func (p *putting) put(e *treecall.Entry, xattrs xattrsFunc) (ino format.Ino, err error) {
-	if err := p.check(e); err != nil {
+// put makes what the caller's ordinary calls would make at a path.
+func (p *putting) put(e *treecall.Entry) (_ format.Ino, err error) {
+	if err := p.checkOrdinary(e); err != nil {
 		return 0, err
+	}
+	if e.Flags&treecall.Existing != 0 {
+		return p.finish(e)
+	}
+	if p.dir == 0 || e.Dir != p.path {
+		p.path = e.Dir
+		if p.dir, err = p.walk(e.Dir); err != nil {
+			return 0, err
+		}
 	}
 	var data []byte
-	switch {
-	case p.isByNumber():
-		p.dir = e.Parent
-	case e.Flags&treecall.Existing != 0:
-		return p.finish(e)
-	case p.dir == 0 || e.Dir != p.path:
-		p.path = e.Dir
-		p.dir, err = p.walk(e.Dir)
+	if isReg(&e.Item) && e.Item.Size > 0 {
+		if data, err = p.load(e.Off, e.Item.Size); err != nil {
+			return 0, err
+		}
 	}
-	if err == nil && !p.isByNumber() && isReg(&e.Item) && e.Item.Size > 0 {
-		data, err = p.load(e.Off, e.Item.Size)
-	}
+	o := p.Volume.start(p.Caller)
+	dir, s, _, err := p.lockNew(o, e, math.MaxUint64, data != nil)
 	if err == nil {
-		ino, err = p.create(e, data, xattrs)
+		err = o.putWhole(dir, s, e.Name, func() error { return o.fillNew(dir, s, e, data) })
 	}
-	if err != nil {
-		return 0, err
-	}
-	if v := p.Volume; v.kernelHas(p.dir) {
-		v.rules.DropNames(p.dir) // the kernel may remember that the name is free
-		v.names.Made(coherence.Name{Dir: p.dir, Name: e.Name})
-		v.rules.DropAttributes(p.dir)
-	}
-	return ino, nil
+	return p.end(o, s, e.Name, err)
 }
 
-// check refuses an entry for what it is, wherever it goes.
-func (p *putting) check(e *treecall.Entry) error {
-	in, kind := &e.Item, e.Item.Mode&modeType
-	if p.isByNumber() && !p.Caller.Has(CapSysAdmin) {
-		return syscall.EPERM
-	}
+// checkEntry refuses an entry that makes no sense, wherever it goes.
+func checkEntry(e *treecall.Entry) error {
 	if err := checkName(e.Name); err != nil {
 		return err
 	}
-	switch {
-	case in.Mode&^(modeType|modePerm) != 0, max(in.UID, in.GID) == math.MaxUint32, !e.Xattrs.IsValid(),
-		max(in.Atime.Nsec, in.Mtime.Nsec, in.Crtime.Nsec) >= 1e9, p.isByNumber() && !mayRecreate(in),
-		(kind == modeLnk) != (e.Target != ""), len(e.Target) >= format.MaxSymlink, strings.Contains(e.Target, "\x00"),
-		e.Flags >= treecall.HasData, e.Guard != 0 && !p.isByNumber():
+	const flagsOfPuts = treecall.HasData - 1
+	in := &e.Item
+	hasUnknownBits := in.Mode&^(modeType|modePerm) != 0 || e.Flags&^flagsOfPuts != 0
+	hasBadOwner := max(in.UID, in.GID) == math.MaxUint32
+	hasBadTime := max(in.Atime.Nsec, in.Mtime.Nsec, in.Crtime.Nsec) >= 1e9
+	if hasUnknownBits || hasBadOwner || hasBadTime || !e.Xattrs.IsValid() {
 		return syscall.EINVAL
-	case p.isByNumber(), kind == modeDir, kind == modeLnk:
+	}
+	needsTarget := in.Mode&modeType == modeLnk
+	hasBadTarget := len(e.Target) >= format.MaxSymlink || strings.Contains(e.Target, "\x00")
+	if needsTarget != (e.Target != "") || hasBadTarget {
+		return syscall.EINVAL
+	}
+	return nil
+}
+
+// checkOrdinary also refuses what only the kernel's checks or a restore may make.
+func (p *putting) checkOrdinary(e *treecall.Entry) error {
+	if err := checkEntry(e); err != nil {
+		return err
+	}
+	kind := e.Item.Mode & modeType
+	isPlainKind := kind == modeReg || kind == modeFifo || kind == modeSock
+	isSetID := e.Item.Mode&(modeSUID|modeSGID) != 0
+	switch {
+	case e.Guard != 0:
+		return syscall.EINVAL
+	case kind == modeDir, kind == modeLnk:
 		return nil
-	case kind != modeReg && kind != modeFifo && kind != modeSock, in.Mode&(modeSUID|modeSGID) != 0:
+	case !isPlainKind, isSetID:
 		return syscall.EOPNOTSUPP
-	case kind == modeReg && in.Size > min(p.MaxSize, treecall.MaxFile):
+	case kind == modeReg && e.Item.Size > min(p.MaxSize, treecall.MaxFile):
 		return syscall.EFBIG
 	}
 	return nil
@@ -118,55 +136,64 @@ func (p *putting) load(off, size uint64) ([]byte, error) {
 	return data, nil
 }
 
-// create makes an entry in p.dir. Its inode gets no reference.
-func (p *putting) create(e *treecall.Entry, data []byte, xattrs xattrsFunc) (format.Ino, error) {
-	o := p.Volume.start(p.Caller)
-	defer o.end()
+// lockNew chooses the number of a new inode in p.dir, and takes all locks. The inode gets no
+// reference. guard is nil unless the entry has one.
+func (p *putting) lockNew(
+	o *op, e *treecall.Entry, maxIno format.Ino, hasData bool,
+) (dir, s, guard *inodeEdit, _ error) {
 	ino, err := o.v.newIno(&o.wait, isDir(&e.Item))
 	switch {
 	case err != nil:
-		return 0, err
-	case p.isByNumber() && ino > e.MaxIno:
-		return 0, syscall.ERANGE
+		return nil, nil, nil, err
+	case ino > maxIno:
+		return nil, nil, nil, syscall.ERANGE
 	case ino == p.dir: // the directory cannot exist
-		return 0, syscall.ESTALE
+		return nil, nil, nil, syscall.ESTALE
 	}
-	dir, s := &o.inodes[o.addInode(p.dir)], &o.inodes[o.addInode(ino)]
-	s.fresh, s.data, s.named = true, isReg(&e.Item), p.isByNumber() && e.Item.DataVersion != 0
-	var guard *inodeEdit
+	dir = &o.inodes[o.addInode(p.dir)]
+	s = &o.inodes[o.addInode(ino)]
+	s.fresh = true
+	s.data = isReg(&e.Item)
 	if e.Guard != 0 {
 		guard = &o.inodes[o.addInode(e.Guard)]
 	}
 	if err := o.lockInodes(); err != nil {
-		return 0, err
+		return nil, nil, nil, err
 	}
-	if err := o.mayCreate(dir, data != nil); err != nil {
-		return 0, err
-	}
-	if p.isByNumber() {
-		o.projects.prepareRecreate(&e.Item)
-	}
-	step := func() (err error) {
-		if guard != nil && guard.old.Nlink == 0 {
-			return syscall.ESTALE
-		}
-		if !p.isByNumber() {
-			err = o.fillNew(dir, s, e, data)
-		} else if err = o.expectNone(dir, e.Name); err == nil {
-			err = o.fillAsItWas(dir, s, &e.Item, xattrs)
-		}
-		if err != nil {
+	return dir, s, guard, o.mayCreate(dir, hasData)
+}
+
+// putWhole fills a new inode and gives it its name, in one step.
+func (o *op) putWhole(dir, s *inodeEdit, name string, fill func() error) error {
+	step := func() error {
+		if err := fill(); err != nil {
 			return err
 		}
-		return o.publish(dir, s, e.Name)
+		return o.publish(dir, s, name)
 	}
 	// If a new transaction has too few blocks as well, only a write in several steps can succeed.
 	for range 2 {
 		if err := o.change(txn.Allocating, step); !errors.Is(err, syscall.ENOBUFS) {
-			return ino, err
+			return err
 		}
 	}
-	return 0, syscall.ENOSPC
+	return syscall.ENOSPC
+}
+
+// end ends the operation of a put, and then corrects the kernel's caches.
+func (p *putting) end(o *op, s *inodeEdit, name string, err error) (format.Ino, error) {
+	if err != nil {
+		o.end()
+		return 0, err
+	}
+	ino := s.ino
+	o.end()
+	if v := p.Volume; v.kernelHas(p.dir) {
+		v.rules.DropNames(p.dir) // the kernel may remember that the name is free
+		v.names.Made(coherence.Name{Dir: p.dir, Name: name})
+		v.rules.DropAttributes(p.dir)
+	}
+	return ino, nil
 }
 
 // publish gives a new inode its name, and stores it.
