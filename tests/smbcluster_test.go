@@ -63,7 +63,7 @@ func TestSMBGuide(t *testing.T) {
 			s.failUnderWriters("a killed daemon of "+r.name, publicAddresses, h.killDaemon)
 		} else {
 			s.failUnderWriters("a lost host of "+r.name, publicAddresses, h.vanish)
-			h.comeBack()
+			s.comeBack(h)
 		}
 		s.awaitCTDB()
 		s.checkExclusion()
@@ -174,9 +174,18 @@ func (h *siteHost) vanish() {
 	h.awaitOff()
 }
 
-// comeBack boots a host once it has been fenced. Its network namespace has outlived the power cut.
-func (h *siteHost) comeBack() {
-	h.local("until [ -e " + h.own + "/on ]; do sleep 1; done")
+// comeBack boots a host once it has been fenced. After its third failure, the cluster leaves that
+// to the administrator. The host's network namespace has outlived the power cut.
+func (s *smbSite) comeBack(h *siteHost) {
+	testenv.Await(s.t, "the end of the fence", func() bool {
+		if _, err := os.Stat(h.own + "/on"); err == nil {
+			return true
+		}
+		return slices.ContainsFunc(s.cluster, func(other *siteHost) bool {
+			health, _ := other.try("scoutfs health")
+			return strings.Contains(health, "host_stays_off")
+		})
+	})
 	h.local(fmt.Sprintf("nsenter -n -t %d ip address flush dev eth0 to 192.168.1.8/29", h.net.pid))
 	h.local("ip link set " + h.name + " up")
 	h.boot()
