@@ -45,8 +45,12 @@ down: ## end the agent and the mounts of `make up` and `make cluster`; their fil
 	@MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up down
 	@CLUSTER="$(CLUSTER)" scripts/cluster down
 
+# The packages whose tests run the whole archiver.
+ARCHIVER = $(addprefix ./archive/internal/,simulation maintenance copier recall restore importer catalog past \
+	destination state) ./archive
+
 # The longest come first, so that all processors have work until the end.
-PACKAGES = ./archive ./mount ./server ./volume ./txn ./check ./btree ./internal/test/sim ./...
+PACKAGES = ./archive/internal/simulation ./mount ./server ./volume ./txn ./check ./btree ./internal/test/sim ./...
 
 # Some test programs mostly wait, so more of them run at once than there are processors.
 PROGRAMS = $(shell expr $$(nproc) + 2)
@@ -68,7 +72,7 @@ test: ## unit tests: no root needed
 
 # Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
 # one context of the race detector, which then crashes. The detector goes by the order of events, not by their overlap.
-CLUSTERS = ./volume ./server ./archive ./txn ./internal/test/sim ./internal/disk/view ./internal/test/testvolume \
+CLUSTERS = ./volume ./server ./txn ./internal/test/sim ./internal/disk/view ./internal/test/testvolume \
 	./archive/internal/simtest
 
 # The largest libraries compile in half the time without optimization.
@@ -93,19 +97,14 @@ race: race-clusters race-archive race-others ## the same with the race detector 
 race-short race-clusters race-archive race-others: export CGO_ENABLED = 1
 race-short race-clusters race-archive race-others: export GORACE += atexit_sleep_ms=0
 race-clusters:
-	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -cpu 1 $(filter-out ./archive,$(CLUSTERS))
+	$(call gotest,race-clusters) $(RACE) $(PLAIN_CHECKER) -cpu 1 $(CLUSTERS)
 
-# The race detector's own memory grows from test to test, to more than 16 GB for this package. So its
-# tests run in several processes, by the first letters of their names.
-INITIALS = A-H I-Q R-S T ^A-T
+# The race detector's own memory grows from test to test, so the parts take turns.
 race-archive:
-	status=0; for initials in $(INITIALS); do \
-	  $(call gotest,race-archive-$$initials) $(RACE) $(PLAIN_CHECKER) -cpu 1 \
-	    -run "^(Test|Fuzz|Example)[$$initials]" ./archive || status=1; \
-	done; exit $$status
+	$(call gotest,race-archive) $(RACE) $(PLAIN_CHECKER) -cpu 1 -p 1 $(ARCHIVER)
 
 race-others:
-	$(call gotest,race) $(RACE) $$($(GO) list ./... | grep -vxF $(patsubst ./%,-e scoutfs/%,$(CLUSTERS) $(SEQUENTIAL) $(SWEEPERS)))
+	$(call gotest,race) $(RACE) $$($(GO) list ./... | grep -vxF $(patsubst ./%,-e scoutfs/%,$(CLUSTERS) $(ARCHIVER) $(SEQUENTIAL) $(SWEEPERS)))
 	$(call gotest,race-sweepers) $(RACE) -skip '$(SWEEPS)' $(SWEEPERS)
 	CGO_ENABLED=0 $(call gotest,invariants) -tags invariants -gcflags=scoutfs/...=-d=checkptr -run '$(SWEEPS)' ./btree ./srch
 
@@ -119,7 +118,8 @@ ONLY = %
 # race-short-of is the command for one run with a name, flags and packages, or nothing without packages.
 race-short-of = $(if $(strip $(3)),$(call gotest,$(1)) $(RACE) $(PLAIN_CHECKER) -short $(2) $(3))
 
-race-short: ## the short tests with the race detector, for the packages that serve a mount, or ONLY= some
+race-short: ## the short tests with the race detector, for the packages that serve a mount, or ONLY= some, and PARTS= of the archiver
+	$(call race-short-of,race-parts,-cpu 1,$(PARTS))
 	$(call race-short-of,race-clusters,-cpu 1,$(filter $(RACE_SHORT),$(CLUSTERS)))
 	$(call race-short-of,race,-p $(PROGRAMS),$(filter-out $(CLUSTERS) $(SWEEPERS),$(RACE_SHORT)))
 	$(call race-short-of,race-sweepers,-skip '$(SWEEPS)',$(filter $(RACE_SHORT),$(SWEEPERS)))
@@ -235,7 +235,7 @@ cover: ## coverage of the unit tests
 	$(GO) test -coverprofile=coverage.out ./... && $(GO) tool cover -func=coverage.out | tail -1
 
 cover-archive: ## coverage of the archiver by its own unit tests
-	$(GO) test -coverprofile=coverage.out -coverpkg=$$($(GO) list ./archive/... | grep -v /simtest | paste -sd,) ./archive/... >/dev/null
+	$(GO) test -coverprofile=coverage.out -coverpkg=$$($(GO) list ./archive/... | grep -vE '/(simtest|rig)$$' | paste -sd,) ./archive/... >/dev/null
 	@$(GO) tool cover -func=coverage.out | tail -1
 
 install: program ## install programs, mount helpers, units and manual pages under PREFIX

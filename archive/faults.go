@@ -58,11 +58,7 @@ func FaultsAndNotices(ctx context.Context, path string) (faults, notices []Fault
 		return nil, nil, err
 	}
 	defer close()
-	s := new(survey)
-	if s.faults, err = s.run(ctx, e); err != nil {
-		return nil, nil, err
-	}
-	return s.faults, s.notices, nil
+	return Seam{Env: e}.Faults(ctx)
 }
 
 func (s *survey) run(ctx context.Context, e *env.Env) ([]Fault, error) {

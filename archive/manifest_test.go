@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package archive
+package archive_test
 
 import (
 	"context"
@@ -8,41 +8,44 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	. "scoutfs/archive"
+	. "scoutfs/archive/internal/rig"
 )
 
-func (h *host) manifest(name string) (text string, r Report) {
-	h.t.Helper()
-	r, err := h.try(func(ctx context.Context, a *Archive) (Report, error) {
-		return a.Manifest(ctx, []string{mounted(name)}, func(e ManifestEntry) error {
+func manifest(h *Node, name string) (text string, r Report) {
+	h.T.Helper()
+	r, err := h.Attempt(func(ctx context.Context, a *Archive) (Report, error) {
+		return a.Manifest(ctx, []string{Mounted(name)}, func(e ManifestEntry) error {
 			text += e.String() + "\n"
 			return nil
 		})
 	})
 	if err != nil {
-		h.t.Fatal(err)
+		h.T.Fatal(err)
 	}
 	return text, r
 }
 
-func (h *host) expectManifest(want string, missing int64) {
-	h.t.Helper()
-	if got, r := h.manifest("d"); got != want || r.Failed != missing {
-		h.t.Fatalf("got\n%swant\n%sand %d files are missing instead of %d: %s", got, want, r.Failed, missing, r.Error)
+func expectManifest(h *Node, want string, missing int64) {
+	h.T.Helper()
+	if got, r := manifest(h, "d"); got != want || r.Failed != missing {
+		h.T.Fatalf("got\n%swant\n%sand %d files are missing instead of %d: %s", got, want, r.Failed, missing, r.Error)
 	}
 }
 
-func (h *host) askForFixity() { h.EditPolicy("\ncopies = ", "\nfixity = \"sha256\"\ncopies = ") }
+func askForFixity(h *Node) { h.EditPolicy("\ncopies = ", "\nfixity = \"sha256\"\ncopies = ") }
 
 // writeManifestFiles returns the manifest of the files that it makes in "d".
-func (h *host) writeManifestFiles() (want string) {
+func writeManifestFiles(h *Node) (want string) {
 	for _, name := range []string{"a\\b\nc\r", "empty", "large", "link", "sparse", "zeros"} {
-		path, data := "d/"+name, contents(name, 100)
+		path, data := "d/"+name, Contents(name, 100)
 		switch name {
 		case "empty":
 			data = nil
 			h.Write(path, data)
 		case "large":
-			data = contents(name, 300_000) // the size of its object is announced
+			data = Contents(name, 300_000) // the size of its object is announced
 			h.Write(path, data)
 		case "link":
 			data = h.Read("d/large")
@@ -58,67 +61,68 @@ func (h *host) writeManifestFiles() (want string) {
 			h.Write(path, data)
 			want, path = `\`, `d/a\\b\nc\r`
 		}
-		want += fmt.Sprintf("%x  %s\n", sha256.Sum256(data), mounted(path))
+		want += fmt.Sprintf("%x  %s\n", sha256.Sum256(data), Mounted(path))
 	}
 	return want
 }
 
 func TestManifest(t *testing.T) {
-	for name, prepare := range map[string]func(w *world){
-		"with the copy":       func(w *world) { w.askForFixity(); w.run(runNow, release("d")) },
-		"later, while online": func(w *world) { w.run(runNow); w.askForFixity(); w.run(runNow, release("d")) },
-		"later, from a copy":  func(w *world) { w.run(runNow, release("d")); w.askForFixity(); w.run(runNow) },
+	for name, prepare := range map[string]func(w *World){
+		"with the copy":       func(w *World) { askForFixity(w.Node); w.Run(RunNow, Release("d")) },
+		"later, while online": func(w *World) { w.Run(RunNow); askForFixity(w.Node); w.Run(RunNow, Release("d")) },
+		"later, from a copy":  func(w *World) { w.Run(RunNow, Release("d")); askForFixity(w.Node); w.Run(RunNow) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulate(t, func(t *testing.T, w *world) {
-				w.site.PieceSize = piece
+			Simulate(t, func(t *testing.T, w *World) {
+				w.Site.PieceSize = Piece
 				w.EditPolicy(`size = "256M"`, `size = "100K"`)
-				want := w.writeManifestFiles()
+				want := writeManifestFiles(w.Node)
 				prepare(w)
-				w.expectManifest(want, 0)
-				w.expectState(Released, "d/large", "d/sparse")
-				if r := w.run(runNow); r.Objects != 0 {
+				expectManifest(w.Node, want, 0)
+				w.ExpectState(Released, "d/large", "d/sparse")
+				if r := w.Run(RunNow); r.Objects != 0 {
 					t.Errorf("%d more objects", r.Objects)
 				}
-				w.restore(false, store2).expectManifest(want, 0) // from the indexes
-				w.run(task("dump"))
+				expectManifest(w.Restore(false, Store2), want, 0) // from the indexes
+				w.Run(Task("dump"))
 				w.Remove("d")
-				w.run(undelete("d"))
-				w.expectManifest(want, 0)
+				w.Run(Undelete("d"))
+				expectManifest(w.Node, want, 0)
 			})
 		})
 	}
 }
 
 func TestManifestNamesWhatItLacks(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	Simulate(t, func(t *testing.T, w *World) {
 		expectMissing := func(why error) {
 			t.Helper()
-			if text, r := w.manifest("d"); text != "" || r.Failed != 1 || !strings.Contains(r.Error, why.Error()) {
+			if text, r := manifest(w.Node, "d"); text != "" || r.Failed != 1 ||
+				!strings.Contains(r.Error, why.Error()) {
 				t.Fatalf("%q, %+v, want %v", text, r, why)
 			}
 		}
 		w.Write("d/f", []byte("old"))
-		w.run(runNow)
-		expectMissing(errNoFixity)
-		w.askForFixity()
-		w.run(runNow)
+		w.Run(RunNow)
+		expectMissing(ErrNoFixity)
+		askForFixity(w.Node)
+		w.Run(RunNow)
 		w.WriteAt("d/f", []byte("new"), 0)
-		expectMissing(errNoDigest)
+		expectMissing(ErrNoDigest)
 		w.Truncate("d/f", 1<<50)
-		w.run(runNow)
-		expectMissing(errManyHoles)
+		w.Run(RunNow)
+		expectMissing(ErrManyHoles)
 	})
 }
 
 func TestDigestIsNotOfRottenData(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
-		data := contents("f", 5000)
+	Simulate(t, func(t *testing.T, w *World) {
+		data := Contents("f", 5000)
 		w.Write("d/f", data)
-		w.run(runNow)
+		w.Run(RunNow)
 		w.Rot("d/f", 10)
-		w.askForFixity()
-		w.expectFailure(runNow, "differs")
-		w.expectManifest(fmt.Sprintf("%x  %s\n", sha256.Sum256(data), mounted("d/f")), 0)
+		askForFixity(w.Node)
+		w.ExpectFailure(RunNow, "differs")
+		expectManifest(w.Node, fmt.Sprintf("%x  %s\n", sha256.Sum256(data), Mounted("d/f")), 0)
 	})
 }

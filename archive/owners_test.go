@@ -1,12 +1,15 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package archive
+package archive_test
 
 import (
 	"os"
 	"path/filepath"
 	"testing"
 	"time"
+
+	. "scoutfs/archive"
+	. "scoutfs/archive/internal/rig"
 )
 
 // fakeDirectory installs a getent that knows the group lab under the number of the last call of
@@ -27,37 +30,37 @@ func fakeDirectory(t *testing.T) (set func(number string)) {
 
 func TestRulesOutlastAnOutageOfTheDirectory(t *testing.T) {
 	setGroup := fakeDirectory(t)
-	simulate(t, func(t *testing.T, w *world) {
+	Simulate(t, func(t *testing.T, w *World) {
 		setGroup("7001")
 		w.EditPolicy("\n[[rule]]", "\n[[rule]]\ngroup = 'lab'\nno_archive = true\n[[rule]]")
-		w.As(1000, 7001).Write("old", contents("old", 100))
-		w.As(1000, 7002).Write("new", contents("new", 100))
-		expectRule := func(h *host, name string) {
+		w.As(1000, 7001).Write("old", Contents("old", 100))
+		w.As(1000, 7002).Write("new", Contents("new", 100))
+		expectRule := func(h *Node, name string) {
 			t.Helper()
 			for _, file := range []string{"old", "new"} {
-				if got := h.ls(file).State; (got == Pending.String()) == (file == name) {
+				if got := h.Ls(file).State; (got == Pending.String()) == (file == name) {
 					t.Errorf("%s is %v while the rule is for %s", file, got, name)
 				}
 			}
 		}
-		w.run(task("dump"))
-		expectRule(w.host, "old")
+		w.Run(Task("dump"))
+		expectRule(w.Node, "old")
 
 		setGroup("")
-		expectRule(w.another("second"), "old")
+		expectRule(w.Another("second"), "old")
 		good := w.Read(policyPath)
 		w.Write(policyPath, []byte("faulty"))
-		expectRule(w.host, "old")
+		expectRule(w.Node, "old")
 		w.Write(policyPath, good)
 
 		setGroup("7002")
-		w.run(task("dump"))
+		w.Run(Task("dump"))
 		setGroup("")
-		expectRule(w.host, "new")
+		expectRule(w.Node, "new")
 
-		agent := w.startAgent()
-		w.awaitLog(agent, "keep their last numbers")
+		agent := w.StartAgent()
+		awaitLog(w.Node, agent, "keep their last numbers")
 		time.Sleep(2 * time.Minute)
-		expectRule(w.host, "new")
+		expectRule(w.Node, "new")
 	})
 }

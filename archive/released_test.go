@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package archive
+package archive_test
 
 import (
 	"crypto/sha256"
@@ -12,7 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "scoutfs/archive"
 	"scoutfs/archive/internal/env"
+	. "scoutfs/archive/internal/rig"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/internal/test/released"
 	"scoutfs/internal/test/testenv"
@@ -48,7 +50,7 @@ func expectContents(t *testing.T, manifest []string, read func(name string) []by
 func expectOnVolume(t *testing.T, dir, top string, manifest []string) {
 	synctest.Test(t, func(t *testing.T) {
 		vol := testvolume.Open(t, released.Disk(t, dir+"/meta"), released.Disk(t, dir+"/data"))
-		h := newHost(t, simtest.NewSite(t), "first", vol)
+		h := NewNode(t, simtest.NewSite(t), "first", vol)
 		expectContents(t, manifest, func(name string) []byte { return h.Read(top + name) })
 	})
 }
@@ -81,16 +83,16 @@ func TestReleasedDestinations(t *testing.T) {
 func expectInDestination(t *testing.T, s released.Set, address, keyFile string) {
 	var err error
 	e := env.New(nil, slog.New(slog.DiscardHandler), nil)
-	if e.Keys, err = readKeyFile(keyFile); err != nil {
+	if e.Keys, err = ReadKeyFile(keyFile); err != nil {
 		t.Fatal(err)
 	}
-	b := browsing{t: t}
-	if b.Library, err = openPast(t.Context(), e, []string{address}, false); err != nil {
+	b := Browsing{T: t}
+	if b.Library, err = (Seam{Env: e}).OpenPast(t.Context(), []string{address}, false); err != nil {
 		t.Fatal(err)
 	}
 	for tree, manifest := range s.Manifest(t) {
 		expectContents(t, manifest, func(name string) []byte {
-			data, err := b.read(b.find(time.Time{}, tree+"/"+name))
+			data, err := b.Read(b.Find(time.Time{}, tree+"/"+name))
 			if err != nil {
 				t.Errorf("%s/%s in %s: %v", tree, name, address, err)
 			}

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package archive
+package archive_test
 
 import (
 	"bytes"
@@ -9,7 +9,9 @@ import (
 	"slices"
 	"testing"
 
+	. "scoutfs/archive"
 	"scoutfs/archive/container"
+	. "scoutfs/archive/internal/rig"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/block"
 	"scoutfs/btree"
@@ -23,7 +25,7 @@ import (
 // TestSalvage loses each leaf of a volume in turn. Files come back from a dump and from the index
 // of a later object with their inode numbers, and an agent recalls them.
 func TestSalvage(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	Simulate(t, func(t *testing.T, w *World) {
 		contents, inos := make(map[string][]byte), make(map[string]format.Ino)
 		write := func(name string) {
 			contents[name] = bytes.Repeat([]byte(name), 700)
@@ -35,44 +37,44 @@ func TestSalvage(t *testing.T) {
 			write(fmt.Sprintf("d%d/f%d", i%2, i))
 		}
 		w.Write("d0/deleted", []byte("deleted before the dump"))
-		w.run(backUpOnly)
+		w.Run(BackUpOnly)
 		w.Remove("d0/deleted")
-		w.run(release("d0"))
-		w.run(task("dump"))
+		w.Run(Release("d0"))
+		w.Run(Task("dump"))
 		write("d1/later")
-		w.run(backUpOnly)
-		w.vol.Close()
+		w.Run(BackUpOnly)
+		w.Vol.Close()
 
 		process := w.Process()
 		o := salvage.Options{Archive: func(
 			ctx context.Context, addresses []string, fsid uint64, exist []format.Ino, mayExist func(format.Ino) bool,
 		) ([]*container.Entry, error) {
-			return lastKnown(ctx, process.Env, addresses, fsid, exist, mayExist)
+			return LastKnownIn(ctx, process.Env, addresses, fsid, exist, mayExist)
 		}}
-		p, err := salvage.Prepare(t.Context(), w.vol.Meta, w.vol.Data, o) // it merges the log trees
+		p, err := salvage.Prepare(t.Context(), w.Vol.Meta, w.Vol.Data, o) // it merges the log trees
 		if err == nil {
 			err = p.Apply(mkfs.ByVolume)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		leaves := leavesOf(t, w.vol.Meta)
-		stored := map[*simtest.Store][]string{w.store1: w.store1.Keys(""), w.store2: w.store2.Keys("")}
+		leaves := leavesOf(t, w.Vol.Meta)
+		stored := map[*simtest.Store][]string{w.Store1: w.Store1.Keys(""), w.Store2: w.Store2.Keys("")}
 		for i, leaf := range leaves[:testenv.Bulk(len(leaves))] {
-			meta := w.vol.Meta.Clone()
+			meta := w.Vol.Meta.Clone()
 			meta.Corrupt(int64(leaf)<<format.LargeShift, format.LargeSize)
-			p, err := salvage.Prepare(t.Context(), meta, w.vol.Data, o)
+			p, err := salvage.Prepare(t.Context(), meta, w.Vol.Data, o)
 			if err == nil {
 				err = p.Apply(mkfs.ByVolume)
 			}
 			if err != nil {
 				t.Fatalf("leaf %d: %v", i, err)
 			}
-			h := newHost(t, w.site, fmt.Sprint("host", i), testvolume.Open(t, meta, w.vol.Data.Clone()))
+			h := NewNode(t, w.Site, fmt.Sprint("host", i), testvolume.Open(t, meta, w.Vol.Data.Clone()))
 			if h.Exists(container.Dir + "/queue/intact") {
 				t.Errorf("leaf %d: the agents would trust their queue", i)
 			}
-			agent := h.startAgent()
+			agent := h.StartAgent()
 			for name, want := range contents {
 				if got := h.Within(simtest.Patience).Read(name); !bytes.Equal(got, want) ||
 					h.Stat(name).Ino != inos[name] || h.Xattrs(name)["user.name"] != name {
@@ -82,12 +84,12 @@ func TestSalvage(t *testing.T) {
 			if slices.Contains(h.List("d0"), "deleted") {
 				t.Errorf("leaf %d: a deleted file is back", i)
 			}
-			if err := agent.stop(); err != nil {
+			if err := agent.Stop(); err != nil {
 				t.Error(err)
 			}
-			h.run(backUpOnly)
-			h.run(task("dump"))
-			h.vol.Close()
+			h.Run(BackUpOnly)
+			h.Run(Task("dump"))
+			h.Vol.Close()
 			for s, keys := range stored { // the next volume would see the work of a clone
 				for _, key := range s.Keys("") {
 					if !slices.Contains(keys, key) {

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package archive
+package archive_test
 
 import (
 	"bytes"
@@ -17,7 +17,9 @@ import (
 	"testing"
 	"time"
 
+	. "scoutfs/archive"
 	"scoutfs/archive/internal/env"
+	. "scoutfs/archive/internal/rig"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/format"
@@ -29,7 +31,7 @@ import (
 // office is a world whose agent serves users through pipes. A user may read the files that it
 // owns, and those whose mode lets all read.
 type office struct {
-	*world
+	*World
 	calls chan caller
 }
 
@@ -67,7 +69,7 @@ func (v provingVolume) GetXattr(ino format.Ino, name string) ([]byte, error) {
 }
 
 func inOffice(t *testing.T, test func(t *testing.T, o office)) {
-	simulate(t, func(t *testing.T, w *world) { test(t, office{w, make(chan caller)}) })
+	Simulate(t, func(t *testing.T, w *World) { test(t, office{w, make(chan caller)}) })
 }
 
 // serve starts a worker that serves only users, so that requests stay in the queue.
@@ -76,17 +78,13 @@ func (o office) serve(maxFiles int64) (p *simtest.Process, stop func()) {
 	p.Env.Volume = provingVolume{p.Env.Volume}
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		_, _ = runIn(p, func(ctx context.Context, a *Archive) (Report, error) {
-			return Report{}, a.as(ctx, "test", func(own *parts) error {
-				s := (&agent{Archive: a, parts: own}).newUserServer()
-				s.maxFiles = maxFiles
-				closed, close := context.WithCancel(ctx)
-				return s.serve(ctx, pipeListener{o.calls, closed, close})
-			})
+		_, _ = RunIn(p, func(ctx context.Context, a *Archive) (Report, error) {
+			closed, close := context.WithCancel(ctx)
+			return Report{}, a.ServeOnlyUsers(ctx, pipeListener{o.calls, closed, close}, maxFiles)
 		})
 	})
 	stop = func() { p.Kill(); wg.Wait() }
-	o.t.Cleanup(stop)
+	o.T.Cleanup(stop)
 	return p, stop
 }
 
@@ -109,7 +107,7 @@ func (d desk) Dial() (net.Conn, error) {
 
 func (d desk) Walk(_ context.Context, paths []string, _ func(string, error), fn func(users.File) error) error {
 	for _, name := range paths {
-		if err := fn(users.File{Path: mounted(name), Ino: d.Stat(name).Ino}); err != nil {
+		if err := fn(users.File{Path: Mounted(name), Ino: d.Stat(name).Ino}); err != nil {
 			return err
 		}
 	}
@@ -127,12 +125,12 @@ func (d desk) Prove(f users.File, challenge string) (string, error) {
 }
 
 func (d desk) open() *User {
-	d.t.Helper()
-	u, err := openAsUser(d.t.Context(), d, env.New(nil, nil, nil))
+	d.T.Helper()
+	u, err := OpenAsUserIn(d.T.Context(), d, env.New(nil, nil, nil))
 	if err != nil {
-		d.t.Fatal(err)
+		d.T.Fatal(err)
 	}
-	d.t.Cleanup(u.Close)
+	d.T.Cleanup(u.Close)
 	return u
 }
 
@@ -140,36 +138,24 @@ func (o office) user(uid uint32) *User { return desk{office: o, uid: uid}.open()
 
 func (o office) submit(uid uint32, names ...string) (*User, *Plan, error) {
 	u := o.user(uid)
-	p, err := u.PlanStage(o.t.Context(), names)
+	p, err := u.PlanStage(o.T.Context(), names)
 	if err == nil {
-		err = u.Submit(o.t.Context(), p)
+		err = u.Submit(o.T.Context(), p)
 	}
 	return u, p, err
-}
-
-// released makes a released file, in an object of its own, for each name. The first letter of a
-// name is the user: a is 1, and b is 2.
-func (o office) released(names ...string) {
-	o.EditPolicy("files = 50000", "files = 1")
-	for _, name := range names {
-		o.Write(name, contents(name, 1000))
-		o.Chown(name, uint32(name[0]-'a'+1), 100)
-		o.Chmod(name, 0o600)
-	}
-	o.run(runNow, release("."))
 }
 
 func TestUserSeesAndChangesOnlyWhatItMay(t *testing.T) {
 	inOffice(t, func(t *testing.T, o office) {
 		all := []string{"a1", "b-open", "b-secret"}
-		o.released(all...)
+		o.Released(all...)
 		o.Chmod("b-open", 0o644)
-		o.serve(maxUserFiles)
+		o.serve(MaxUserFiles)
 		for _, forge := range []bool{false, true} {
 			var got []*FileStatus
 			r, err := desk{o, 1, forge}.open().List(t.Context(), all,
 				func(s *FileStatus) error { got = append(got, s); return nil })
-			want := []*FileStatus{o.ls("a1"), o.ls("b-open")}
+			want := []*FileStatus{o.Ls("a1"), o.Ls("b-open")}
 			want[0].Rule, want[1].Rule = "rule 1", "rule 1"
 			gotText, _ := json.Marshal(got)
 			wantText, _ := json.Marshal(want)
@@ -185,19 +171,19 @@ func TestUserSeesAndChangesOnlyWhatItMay(t *testing.T) {
 		if err != nil || p.Files != 2 || p.Failed != 1 {
 			t.Fatalf("stage: %+v, %v", p, err)
 		}
-		o.run(runOnce)
+		o.Run(RunOnce)
 		if r, err := u.Await(t.Context(), p, func(int64) {}); err != nil || r.Files != 2 || r.Bytes != 2000 {
 			t.Errorf("await: %+v, %v", r, err)
 		}
-		o.expectState(Releasable, "a1", "b-open")
-		o.Write("a-new", contents("a-new", 10))
+		o.ExpectState(Releasable, "a1", "b-open")
+		o.Write("a-new", Contents("a-new", 10))
 		o.Chown("a-new", 1, 100)
 		if r, err := u.Release(t.Context(), append(all, "a-new")); err != nil || r.Files != 1 || r.Failed != 3 {
 			t.Errorf("release: %+v, %v", r, err)
 		}
-		o.expectState(Released, "a1", "b-secret")
-		o.expectState(Releasable, "b-open")
-		o.expectState(Pending, "a-new")
+		o.ExpectState(Released, "a1", "b-secret")
+		o.ExpectState(Releasable, "b-open")
+		o.ExpectState(Pending, "a-new")
 	})
 }
 
@@ -205,7 +191,7 @@ func TestUserSeesAndChangesOnlyWhatItMay(t *testing.T) {
 func TestUserStagesWithinQuota(t *testing.T) {
 	inOffice(t, func(t *testing.T, o office) {
 		o.EditPolicy("by = []", `by = ["user"]`)
-		o.released("a1", "a2", "b1")
+		o.Released("a1", "a2", "b1")
 		o.Chmod("b1", 0o644)
 		o.Do(".", func(v *volume.Volume, c *volume.Caller, _ format.Ino) error {
 			return v.AddQuotaRule(c, format.QuotaRule{
@@ -214,13 +200,13 @@ func TestUserStagesWithinQuota(t *testing.T) {
 			})
 		})
 		time.Sleep(30 * time.Second) // until the totals show the release
-		o.serve(maxUserFiles)
+		o.serve(MaxUserFiles)
 		stageAs := func(uid uint32, names ...string) Report {
 			u, p, err := o.submit(uid, names...)
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, _ = o.try(runOnce) // Await tells the failures
+			_, _ = o.Attempt(RunOnce) // Await tells the failures
 			r, err := u.Await(t.Context(), p, func(int64) {})
 			if err != nil {
 				t.Fatal(err)
@@ -234,7 +220,7 @@ func TestUserStagesWithinQuota(t *testing.T) {
 		if r := stageAs(1, "a2"); r.Files != 0 || r.Failed != 1 || !strings.Contains(r.Error, "release other files") {
 			t.Errorf("beyond the quota: %+v", r)
 		}
-		o.expectState(Released, "a2")
+		o.ExpectState(Released, "a2")
 		if r, err := o.user(1).Release(t.Context(), []string{"a1"}); err != nil || r.Files != 1 {
 			t.Fatalf("release: %+v, %v", r, err)
 		}
@@ -247,7 +233,7 @@ func TestUserStagesWithinQuota(t *testing.T) {
 
 func TestUserQueueIsBounded(t *testing.T) {
 	inOffice(t, func(t *testing.T, o office) {
-		o.released("a1", "a2", "a3", "b1")
+		o.Released("a1", "a2", "a3", "b1")
 		o.serve(2)
 		if _, p, err := o.submit(1, "a1", "a2", "a3"); err == nil || p.Files != 3 {
 			t.Errorf("a request beyond the limit: %+v, %v", p, err)
@@ -266,18 +252,18 @@ func TestUserQueueIsBounded(t *testing.T) {
 		if r, err := a.Cancel("all"); err != nil || r.Files != 2 {
 			t.Errorf("cancel all: %+v, %v", r, err)
 		}
-		o.run(runOnce)
-		o.expectState(Released, "a1", "a2", "a3")
-		o.expectState(Releasable, "b1")
+		o.Run(RunOnce)
+		o.ExpectState(Released, "a1", "a2", "a3")
+		o.ExpectState(Releasable, "b1")
 	})
 }
 
 func TestUsersTakeTurns(t *testing.T) {
 	inOffice(t, func(t *testing.T, o office) {
 		names := []string{"a1", "a2", "a3", "b1", "b2"}
-		o.released(names...)
-		o.store1.Set(simtest.Condition{Traits: traits.Traits{IsSerial: true}})
-		o.serve(maxUserFiles)
+		o.Released(names...)
+		o.Store1.Set(simtest.Condition{Traits: traits.Traits{IsSerial: true}})
+		o.serve(MaxUserFiles)
 		owners := make(map[format.Ino]string)
 		for _, name := range names {
 			owners[o.Stat(name).Ino] = name[:1]
@@ -293,7 +279,7 @@ func TestUsersTakeTurns(t *testing.T) {
 			}
 			return do()
 		})
-		if _, err := runIn(p, runOnce); err != nil || order != "ababa" {
+		if _, err := RunIn(p, RunOnce); err != nil || order != "ababa" {
 			t.Errorf("the order is %q: %v", order, err)
 		}
 	})
@@ -301,17 +287,17 @@ func TestUsersTakeTurns(t *testing.T) {
 
 func TestUserRequestSurvivesItsAgent(t *testing.T) {
 	inOffice(t, func(t *testing.T, o office) {
-		o.released("a1")
-		_, stop := o.serve(maxUserFiles)
+		o.Released("a1")
+		_, stop := o.serve(MaxUserFiles)
 		u, p, err := o.submit(1, "a1")
 		if err != nil {
 			t.Fatal(err)
 		}
 		stop()
-		o.vol.PowerCut()
-		o.host = o.another("rebooted")
-		o.serve(maxUserFiles)
-		r, err := u.Await(t.Context(), p, func(int64) { o.run(runOnce) })
+		o.Vol.PowerCut()
+		o.Node = o.Another("rebooted")
+		o.serve(MaxUserFiles)
+		r, err := u.Await(t.Context(), p, func(int64) { o.Run(RunOnce) })
 		if err != nil || r.Files != 1 || r.Failed != 0 {
 			t.Errorf("await: %+v, %v", r, err)
 		}
@@ -320,20 +306,20 @@ func TestUserRequestSurvivesItsAgent(t *testing.T) {
 
 func TestUserBesideBadClients(t *testing.T) {
 	inOffice(t, func(t *testing.T, o office) {
-		o.released("a1", "b1")
-		o.run(stage("b1"))
-		p, _ := o.serve(maxUserFiles)
+		o.Released("a1", "b1")
+		o.Run(Stage("b1"))
+		p, _ := o.serve(MaxUserFiles)
 		for _, text := range []string{"", "{", "junk\n", `{"Op":"list"}` + "\n", strings.Repeat("x", 1<<17)} {
 			u := o.user(2) // it takes no reply
-			go func() { _, _ = io.WriteString(u.conn, text) }()
+			go func() { _, _ = io.WriteString(u.Conn(), text) }()
 		}
-		for _, q := range []userRequest{{Op: "unknown"}, {Op: opList, Files: slices.Repeat([]userFile{{}}, 257)}} {
-			if _, err := o.user(2).call(t.Context(), &q); err == nil {
+		for _, q := range []UserRequest{{Op: "unknown"}, {Op: OpList, Files: slices.Repeat([]UserFile{{}}, 257)}} {
+			if _, err := o.user(2).Call(t.Context(), &q); err == nil {
 				t.Errorf("the agent accepts %s", q.Op)
 			}
 		}
 		var hanging []*User
-		for range 2 * userSlots {
+		for range 2 * UserSlots {
 			hanging = append(hanging, o.user(2))
 		}
 		p.SetHook(func(c simtest.Call, do func() error) error {
@@ -342,9 +328,9 @@ func TestUserBesideBadClients(t *testing.T) {
 			}
 			return do()
 		})
-		q := userRequest{Op: opRelease, Files: []userFile{{Ino: o.Stat("b1").Ino}}}
+		q := UserRequest{Op: OpRelease, Files: []UserFile{{Ino: o.Stat("b1").Ino}}}
 		for _, u := range hanging {
-			go func() { _, _ = u.call(t.Context(), &q) }()
+			go func() { _, _ = u.Call(t.Context(), &q) }()
 		}
 		time.Sleep(time.Second)
 		if _, plan, err := o.submit(1, "a1"); err != nil || plan.Files != 1 {

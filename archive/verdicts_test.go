@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package archive
+package archive_test
 
 import (
 	"context"
@@ -10,12 +10,14 @@ import (
 	"testing"
 	"time"
 
+	. "scoutfs/archive"
 	"scoutfs/archive/internal/ledger"
+	. "scoutfs/archive/internal/rig"
 	"scoutfs/archive/internal/simtest"
 )
 
 // failing returns a process in which the chosen calls fail while a flag is set.
-func (h *host) failing(flag *atomic.Bool, isChosen func(simtest.Call) bool) *simtest.Process {
+func failing(h *Node, flag *atomic.Bool, isChosen func(simtest.Call) bool) *simtest.Process {
 	p := h.Process()
 	p.SetHook(func(c simtest.Call, do func() error) error {
 		if flag.Load() && isChosen(c) {
@@ -27,55 +29,55 @@ func (h *host) failing(flag *atomic.Bool, isChosen func(simtest.Call) bool) *sim
 }
 
 func TestAuditThatCannotList(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	Simulate(t, func(t *testing.T, w *World) {
 		const unchecked = "archive_unchecked*copy1*permission denied"
-		w.run(runNow)
+		w.Run(RunNow)
 		var fails atomic.Bool
 		fails.Store(true)
-		isListing := func(c simtest.Call) bool { return c.Store == store1 && c.Op == "store.List" }
-		faults, err := new(survey).run(t.Context(), w.failing(&fails, isListing).Env)
+		isListing := func(c simtest.Call) bool { return c.Store == Store1 && c.Op == "store.List" }
+		faults, _, err := SeamIn(failing(w.Node, &fails, isListing)).Faults(t.Context())
 		if err != nil || len(faults) != 2 || faults[1].Code != "archive_unchecked" {
 			t.Errorf("without an agent: %v, %v", faults, err)
 		}
-		w.startAgentIn(w.failing(&fails, isListing))
-		w.awaitFaults(time.Second, unchecked)
+		w.StartAgentIn(failing(w.Node, &fails, isListing))
+		w.AwaitFaults(time.Second, unchecked)
 		fails.Store(false)
-		w.awaitFaults(7 * time.Second)
+		w.AwaitFaults(7 * time.Second)
 		fails.Store(true)
-		w.awaitFaults(80*time.Second, unchecked)
+		w.AwaitFaults(80*time.Second, unchecked)
 	})
 }
 
 func TestOutageBetweenProbes(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	Simulate(t, func(t *testing.T, w *World) {
 		for _, name := range []string{"f", "g"} {
-			w.Write(name, contents(name, 100))
-			w.run(runNow, release(name))
+			w.Write(name, Contents(name, 100))
+			w.Run(RunNow, Release(name))
 		}
 		var fails atomic.Bool
-		w.startAgentIn(w.failing(&fails, func(c simtest.Call) bool {
-			return c.Store == store1 && strings.Contains(c.Name, "objects/") && c.Op == "store.Open"
+		w.StartAgentIn(failing(w.Node, &fails, func(c simtest.Call) bool {
+			return c.Store == Store1 && strings.Contains(c.Name, "objects/") && c.Op == "store.Open"
 		}))
 		time.Sleep(11 * time.Second)
-		w.store1.Set(simtest.Condition{Down: true})
+		w.Store1.Set(simtest.Condition{Down: true})
 		w.Read("f")
 		time.Sleep(time.Second)
-		w.store1.Set(simtest.Condition{})
+		w.Store1.Set(simtest.Condition{})
 		time.Sleep(20 * time.Second)
-		w.expectFaults()
+		w.ExpectFaults()
 
 		fails.Store(true) // a marker that can be read does not disprove this failure
 		w.Read("g")
 		time.Sleep(20 * time.Second)
-		w.expectFaults("archive_destination_failing*copy1")
+		w.ExpectFaults("archive_destination_failing*copy1")
 	})
 }
 
 func TestSourceThatWasNotListed(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
-		nas := w.fillNAS(100, "a")
-		w.run(importing(ImportOptions{}, nil), runNow)
-		a, err := open(w.Process().Env)
+	Simulate(t, func(t *testing.T, w *World) {
+		nas := w.FillNAS(100, "a")
+		w.Run(Importing(ImportOptions{}, nil), RunNow)
+		a, err := SeamIn(w.Process()).Open()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,7 +87,7 @@ func TestSourceThatWasNotListed(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s, r := w.sources()[0], list[0]
+			s, r := w.Sources()[0], list[0]
 			if s.CanSwitchOff != byStatus || s.IsUnchecked == byStatus ||
 				r.CanSwitchOff != byReconcile || r.IsUnchecked == byReconcile {
 				t.Errorf("the status is %+v, and the reconciliation %+v", s, r)
@@ -93,13 +95,13 @@ func TestSourceThatWasNotListed(t *testing.T) {
 		}
 		nas.Set(simtest.Condition{Down: true})
 		expect(false, false)
-		w.expectFaults("archive_no_agent")
+		w.ExpectFaults("archive_no_agent")
 		nas.Set(simtest.Condition{})
 		expect(true, true)
 
-		all, err := ledger.OfSource(a.env, a.dir, "nas")
+		all, err := ledger.OfSource(SeamOf(a).Env, SeamOf(a).Dir, "nas")
 		if err == nil {
-			all[0].Files = maxQuickEntries + 1
+			all[0].Files = MaxQuickEntries + 1
 			err = all[0].SaveSummary()
 		}
 		if err != nil {
@@ -110,60 +112,60 @@ func TestSourceThatWasNotListed(t *testing.T) {
 }
 
 // interruptImport leaves an unfinished ledger, by an import that cannot list its source.
-func (h *host) interruptImport(q ImportOptions) {
-	h.t.Helper()
+func interruptImport(h *Node, q ImportOptions) {
+	h.T.Helper()
 	var fails atomic.Bool
 	fails.Store(true)
-	p := h.failing(&fails, func(c simtest.Call) bool { return c.Store == oldNAS && c.Op == "store.List" })
-	if _, err := runIn(p, importing(q, nil)); err == nil {
-		h.t.Fatal("the import has not noticed that its listing failed")
+	p := failing(h, &fails, func(c simtest.Call) bool { return c.Store == OldNAS && c.Op == "store.List" })
+	if _, err := RunIn(p, Importing(q, nil)); err == nil {
+		h.T.Fatal("the import has not noticed that its listing failed")
 	}
 }
 
 // An import that has never finished has no time. That must not pass for a comparison of just now.
 func TestGivenUpImportDoesNotVouchForSource(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
-		nas := w.fillNAS(100, "a")
-		w.run(importing(ImportOptions{}, nil), runNow)
-		w.interruptImport(ImportOptions{Tar: true})
-		w.reconcile(ReconcileOptions{GiveUp: true, Kind: "incomplete"})
-		w.expectVerdict(true, "settled /mnt/old")
+	Simulate(t, func(t *testing.T, w *World) {
+		nas := w.FillNAS(100, "a")
+		w.Run(Importing(ImportOptions{}, nil), RunNow)
+		interruptImport(w.Node, ImportOptions{Tar: true})
+		w.Reconcile(ReconcileOptions{GiveUp: true, Kind: "incomplete"})
+		w.ExpectVerdict(true, "settled /mnt/old")
 
-		w.fillNAS(100, "new")
+		w.FillNAS(100, "new")
 		nas.Set(simtest.Condition{Down: true})
-		if s := w.sources()[0]; s.CanSwitchOff || !s.IsUnchecked || s.AsOf.IsZero() {
+		if s := w.Sources()[0]; s.CanSwitchOff || !s.IsUnchecked || s.AsOf.IsZero() {
 			t.Errorf("the status is %+v", s)
 		}
 	})
 }
 
 func TestGivenUpImportDoesNotCoverList(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
-		w.fillNAS(100, "a", "b")
-		w.run(importing(listOf("path\na\n"), nil), runNow)
-		w.interruptImport(ImportOptions{})
-		w.run(func(ctx context.Context, a *Archive) (Report, error) {
+	Simulate(t, func(t *testing.T, w *World) {
+		w.FillNAS(100, "a", "b")
+		w.Run(Importing(ListOf("path\na\n"), nil), RunNow)
+		interruptImport(w.Node, ImportOptions{})
+		w.Run(func(ctx context.Context, a *Archive) (Report, error) {
 			list, err := a.Reconcile(ctx, ReconcileOptions{GiveUp: true, Kind: "incomplete"}, func(Difference) {})
 			if len(list) != 1 || list[0].CanSwitchOff || list[0].Differences.Unlisted != 1 {
 				t.Errorf("the reconciliation gives %+v", list)
 			}
 			return Report{}, err
 		})
-		w.expectVerdict(false, "settled /mnt/old", "unlisted b")
+		w.ExpectVerdict(false, "settled /mnt/old", "unlisted b")
 	})
 }
 
 func TestCopyWithinCountsFromTheChange(t *testing.T) {
-	simulate(t, func(t *testing.T, w *world) {
+	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy(`copy_within = "1d"`, `copy_within = "1m"`, `wait = "5m"`, `wait = "1s"`)
-		w.Write("log", contents("log", 100))
-		w.run(runNow)
-		w.startAgent()
+		w.Write("log", Contents("log", 100))
+		w.Run(RunNow)
+		w.StartAgent()
 		for range 2 {
 			time.Sleep(150 * time.Second)
-			w.expectState(Releasable, "log")
-			start, old := time.Now(), w.ls("log").Copies[0].Object
-			for w.ls("log").Copies[0].Object == old && time.Since(start) < 5*time.Minute {
+			w.ExpectState(Releasable, "log")
+			start, old := time.Now(), w.Ls("log").Copies[0].Object
+			for w.Ls("log").Copies[0].Object == old && time.Since(start) < 5*time.Minute {
 				w.Append("log", []byte("line\n"))
 				time.Sleep(15 * time.Second)
 			}

@@ -55,6 +55,15 @@ func TestPlanOfCI(t *testing.T) {
 	}
 }
 
+func TestPlanNamesChangedParts(t *testing.T) {
+	testenv.Slow(t)
+	cmd := exec.Command(filepath.Join(root, ".ci/plan"))
+	cmd.Stdin = strings.NewReader("archive/internal/recall/heal.go\narchive/internal/gone/gone.go\nbtree/new.go\n")
+	if out, err := cmd.Output(); !strings.Contains(string(out), "parts='./archive/internal/recall'\n") {
+		t.Errorf("the plan is %q: %v", out, err)
+	}
+}
+
 func TestAPIFailsWithoutRelease(t *testing.T) {
 	cmd := exec.Command(filepath.Join(root, "scripts/api"))
 	cmd.Env = append(os.Environ(), "CI=true", "GIT_DIR="+t.TempDir())

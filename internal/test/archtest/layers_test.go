@@ -39,7 +39,10 @@ var pure = map[string][]string{
 
 // testOnly reports whether only tests may import the package. It may import anything.
 func testOnly(dir string) bool {
-	others := []string{"archive/internal/simtest", "block/blocktest", "check/checktest", "tests", "tests/guest"}
+	others := []string{
+		"archive/internal/simtest", "archive/internal/rig",
+		"block/blocktest", "check/checktest", "tests", "tests/guest",
+	}
 	return strings.HasPrefix(dir, "internal/test/") || slices.Contains(others, dir)
 }
 
