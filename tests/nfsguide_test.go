@@ -134,7 +134,7 @@ func (s *nfsSite) failOver(t *testing.T) {
 	wantMoved()
 
 	wantOnlyRepeats(t, all.during("a lost host", h.vanish))
-	h.comeBack()
+	s.comeBack(h)
 	wantMoved()
 
 	wantOnlyRepeats(t, all.during("a standby", func() {

@@ -176,12 +176,12 @@ func (h *siteHost) vanish() {
 
 // comeBack boots a host once it has been fenced. After its third failure, the cluster leaves that
 // to the administrator. The host's network namespace has outlived the power cut.
-func (s *smbSite) comeBack(h *siteHost) {
-	testenv.Await(s.t, "the end of the fence", func() bool {
+func (d *deployment) comeBack(h *siteHost) {
+	testenv.Await(d.t, "the end of the fence", func() bool {
 		if _, err := os.Stat(h.own + "/on"); err == nil {
 			return true
 		}
-		return slices.ContainsFunc(s.cluster, func(other *siteHost) bool {
+		return slices.ContainsFunc(d.cluster, func(other *siteHost) bool {
 			health, _ := other.try("scoutfs health")
 			return strings.Contains(health, "host_stays_off")
 		})
