@@ -3,6 +3,7 @@
 package recall_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -40,6 +41,18 @@ func giveUp(h *Node, name string) {
 	time.Sleep(5 * time.Second)
 }
 
+// awaitRecallJobs waits until no job is left. A status could miss one that is just being renewed.
+func awaitRecallJobs(h *Node, limit time.Duration) {
+	h.T.Helper()
+	h.Await("the jobs", limit, func() bool {
+		left := h.Run(func(ctx context.Context, a *Archive) (Report, error) {
+			jobs, err := SeamOf(a).Queue.Snapshot(ctx, state.RecallJob)
+			return Report{Objects: int64(len(jobs))}, err
+		})
+		return left.Objects == 0
+	})
+}
+
 func expectRecallJobs(h *Node, want int) {
 	h.T.Helper()
 	jobs := 0
@@ -68,7 +81,7 @@ func TestColdRecallOutlastsItsReader(t *testing.T) {
 		}
 		time.Sleep(fetchTime)
 		w.Another("second").StartAgent()
-		w.Await("the job", 5*time.Minute, func() bool { return len(w.Status().Requests) == 0 })
+		awaitRecallJobs(w.Node, 5*time.Minute)
 		w.ExpectState(Releasable, "a", "b", "c")
 		w.ExpectState(Released, "unread")
 		w.ExpectData("c", Contents("c", 3*Piece))
@@ -103,7 +116,7 @@ func TestAbandonedRecallStaysBelowHighWatermark(t *testing.T) {
 		w.StartAgent()
 		giveUp(w.Node, "a")
 		giveUp(w.Node, "b")
-		w.Await("the job", 10*time.Minute, func() bool { return len(w.Status().Requests) == 0 })
+		awaitRecallJobs(w.Node, 10*time.Minute)
 		w.ExpectState(Releasable, "a")
 		w.ExpectState(Released, "b")
 		if w.Stat("online").Offline > 0 {

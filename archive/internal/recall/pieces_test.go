@@ -271,7 +271,7 @@ func TestRestIsNotStagedAfterARelease(t *testing.T) {
 		w.ExpectRange(data, 0, Piece+10)
 		w.Await("the job", 3*time.Second, func() bool { return len(w.Status().Requests) == 1 })
 		w.Run(Release("f"))
-		w.Await("the job", time.Minute, func() bool { return len(w.Status().Requests) == 0 })
+		awaitRecallJobs(w.Node, time.Minute)
 		w.ExpectState(Released, "f")
 	})
 }

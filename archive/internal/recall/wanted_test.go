@@ -123,7 +123,7 @@ func TestReadMoreThanTheVolumeHolds(t *testing.T) {
 		w.ExpectState(Releasable, "new")
 
 		w.Run(Release("d"), queueAs("large", "d"))
-		w.Await("the request", time.Minute, func() bool { return len(w.Status().Requests) == 0 })
+		awaitRecallJobs(w.Node, time.Minute)
 		if why := w.Ls("d/6").Error; online(w.Node, names[:2]) != 2 || !strings.Contains(why, "no space") {
 			t.Errorf("a request has pushed out its own files: %q", why)
 		}
