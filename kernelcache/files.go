@@ -197,7 +197,7 @@ func (f *Files) followReadahead(c *volume.Caller, t *transfer, n int, err error)
 	case n > pageSize && isAhead:
 		t.FailedOffline()
 	case n == pageSize && err == nil && !c.Kept():
-		f.cache.inodes.DropFailedPages(&t.Transfer, offline)
+		f.cache.inodes.DropFailedPages(&t.Transfer, c.OnlineFrom(), offline)
 	}
 }
 

@@ -30,10 +30,15 @@ func TestRecalledDataIsReadInLargeRequests(t *testing.T) {
 	noError(t, "open", err)
 	defer root.Close()
 	trace.follow(v.mnt)
+	// The direction of memcpy depends on the processor, so the script touches the pages first.
+	mapped := func(touch string) string {
+		return `python3 -c 'import mmap, os; m = mmap.mmap(os.open("f", 0), 0, prot=1); ` + touch + `; os.write(1, m)'`
+	}
 	for name, reader := range map[string]string{
-		"large reads": "cat f",
-		"small reads": "dd if=f bs=1000 status=none",
-		"a mapping":   `python3 -c 'import mmap, os; os.write(1, mmap.mmap(os.open("f", 0), 0, prot=1)[:])'`,
+		"large reads":         "cat f",
+		"small reads":         "dd if=f bs=1000 status=none",
+		"a mapping":           mapped("m[::4096]"),
+		"a mapping backwards": mapped("m[::-4096]"),
 	} {
 		noError(t, "release", client.ReleaseFile(v.on("f"), version))
 		requests := trace.count(func() {

@@ -36,6 +36,7 @@ type Caller struct {
 	kept    held           // see [KernelRequest.SizeReply]
 
 	nextOffline uint64 // one more than the block that [Caller.NextOffline] reports; 0: none
+	onlineFrom  uint64 // the block that [Caller.OnlineFrom] reports
 
 	// Lent has the pages for which the buffer of a Read or Write stands. It may be nil.
 	Lent *zerocopy.Pages

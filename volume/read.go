@@ -42,6 +42,7 @@ func (v *Volume) Read(c *Caller, ino format.Ino, off int64, buf []byte) (n int, 
 	defer o.end()
 	if o.kernel.Pages {
 		c.nextOffline = 0
+		c.onlineFrom = 0
 	}
 	for {
 		err = o.await(func() error {
@@ -105,6 +106,7 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 		}
 		if o.kernel.Pages && len(buf) <= format.SmallSize {
 			o.noteNextOffline(&s, blocksOf(end))
+			o.noteOnlineFrom(&s, off>>format.SmallShift)
 		}
 	}
 	o.v.accessed(o.c, ino, in)
@@ -120,7 +122,7 @@ func (o *op) read(ino format.Ino, off uint64, buf []byte) (int, error) {
 	return n, err
 }
 
-// lookAhead is how many blocks after a page are searched for offline data.
+// lookAhead is how many blocks beside a page are searched for offline data.
 const lookAhead = 64 << 20 >> format.SmallShift
 
 // noteNextOffline needs no result: a later read of the extents reports their error.
@@ -129,6 +131,21 @@ func (o *op) noteNextOffline(s *inodeEdit, from uint64) {
 		o.c.nextOffline = b + 1
 	}
 }
+
+// noteOnlineFrom finds at least half of the online blocks that come just before a block.
+func (o *op) noteOnlineFrom(s *inodeEdit, to uint64) {
+	n := min(to, lookAhead)
+	for ; n > 0; n /= 2 {
+		if _, isOffline, _ := o.firstOffline(s, to-n, to); !isOffline {
+			break
+		}
+	}
+	o.c.onlineFrom = to - n
+}
+
+// OnlineFrom returns an offset from which all data is online, up to a single page that the caller
+// has read.
+func (c *Caller) OnlineFrom() int64 { return int64(c.onlineFrom) << format.SmallShift }
 
 // NextOffline returns the offset of the offline data that has made the caller's readahead fail, or
 // that follows closely on a single page which it has read. ok is false if there is none.

@@ -54,17 +54,20 @@ func (s *transferShard) addFailedLocked(added failedPages) {
 }
 
 // DropFailedPages precedes the reply to t, a READ of one page that has its data. If the readahead
-// of that page has failed, it drops the pages that follow, up to the next offline data. The caller
-// must not use a cluster lock.
-func (k *Cache) DropFailedPages(t *Transfer, offline int64) {
-	if next := t.takeFailed(offline); next.to-next.from >= minFailedDrop {
-		k.tryInvalidate(t.ino, next)
+// of that page has failed, it drops the failed pages among the online bytes around it. Those before
+// it count too, since memcpy may read a mapping backwards. The caller must not use a cluster lock.
+func (k *Cache) DropFailedPages(t *Transfer, onlineFrom, onlineTo int64) {
+	before, after := t.takeFailed(byteRange{onlineFrom, onlineTo})
+	for _, x := range []byteRange{before, after} {
+		if x.to-x.from >= minFailedDrop {
+			k.tryInvalidate(t.ino, x)
+		}
 	}
 }
 
-// takeFailed removes the page of t from its range, and the pages after it that lie before end. It
-// returns the latter.
-func (t *Transfer) takeFailed(end int64) (next byteRange) {
+// takeFailed removes the page of t from its range, and the online pages around it. It returns the
+// latter.
+func (t *Transfer) takeFailed(online byteRange) (before, after byteRange) {
 	s := t.shard
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,12 +75,13 @@ func (t *Transfer) takeFailed(end int64) (next byteRange) {
 		return f.ino == t.ino && f.from <= t.from && t.from < f.to
 	})
 	if i < 0 {
-		return next
+		return before, after
 	}
 	all := s.failed[i]
-	next = byteRange{t.to, min(all.to, end)}
+	before = byteRange{max(all.from, online.from), t.from}
+	after = byteRange{t.to, min(all.to, online.to)}
 	s.failed = slices.Delete(s.failed, i, i+1)
-	s.addFailedLocked(failedPages{t.ino, byteRange{all.from, t.from}})
-	s.addFailedLocked(failedPages{t.ino, byteRange{next.to, all.to}})
-	return next
+	s.addFailedLocked(failedPages{t.ino, byteRange{all.from, before.from}})
+	s.addFailedLocked(failedPages{t.ino, byteRange{after.to, all.to}})
+	return before, after
 }

@@ -25,7 +25,7 @@ func (w *failedWorld) arrive(ino format.Ino, page, wantDropped int64) {
 	w.t.Helper()
 	read := w.begin(&Transfer{ino: ino}, page*pageSize, pageSize)
 	defer read.End()
-	rest := read.takeFailed(w.offline * pageSize)
+	_, rest := read.takeFailed(byteRange{read.from, w.offline * pageSize})
 	if rest.to-rest.from != wantDropped*pageSize || wantDropped > 0 && rest.from != read.to {
 		w.t.Errorf("page %d of inode %d drops %v, want the %d pages after it", page, ino, rest, wantDropped)
 	}
@@ -58,6 +58,18 @@ func TestFailedPagesStayWhileOffline(t *testing.T) {
 	w.arrive(5, 10, 0)
 	w.offline = 50
 	w.arrive(5, 11, 18)
+}
+
+func TestEarlierFailedPagesAreDropped(t *testing.T) {
+	w := failedWorld{t: t, offline: 1 << 20}
+	w.fail(5, 0, 30)
+	read := w.begin(&Transfer{ino: 5}, 29*pageSize, pageSize)
+	defer read.End()
+	before, _ := read.takeFailed(byteRange{10 * pageSize, 30 * pageSize})
+	if before != (byteRange{10 * pageSize, 29 * pageSize}) {
+		t.Errorf("the last page drops %v", before)
+	}
+	w.arrive(5, 0, 9)
 }
 
 func TestOldestFailedPagesAreForgotten(t *testing.T) {
