@@ -293,7 +293,8 @@ func TestCleanupOfEmptyFiles(t *testing.T) {
 		w.Run(RunNow)
 		agent := w.StartAgent()
 		w.WriteText("queued", "waits for its age")
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute + 437*time.Millisecond) // the agent moves its jobs at whole seconds
+		synctest.Wait()
 		removeFiles(w.Node, ".", isEmpty)
 		w.Await("the copies", 15*time.Minute, func() bool { return w.Ls("queued").State == Releasable.String() })
 		w.AwaitFaults(time.Minute)
