@@ -378,3 +378,27 @@ func takeOverPartly(w *World, t *testing.T) (heir *Node) {
 	ExpectErrorText(t, err, "has not written")
 	return heir
 }
+
+func TestEachFileOfRegisterIsPaddedOnce(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		const days = 50
+		pads := 0
+		p := w.Hooked(func(c simtest.Call, do func() error) error {
+			if strings.HasSuffix(c.Op, "SetAttrX") {
+				pads++
+			}
+			return do()
+		})
+		_, err := RunIn(p, func(_ context.Context, a *Archive) (Report, error) {
+			r, err := SeamOf(a).Destinations.Register("new")
+			for day := 0; day < days && err == nil; day++ {
+				date := time.Now().AddDate(0, 0, day).Format("20060102")
+				err = r.Put(date+"-000000-000000-aaaaaaaaaa", destination.Record{})
+			}
+			return Report{}, err
+		})
+		if want := days + 1; err != nil || pads != want { // the leads have a file too
+			t.Errorf("%d files take %d calls: %v", want, pads, err)
+		}
+	})
+}

@@ -75,6 +75,8 @@ type Register struct {
 	dir    format.Ino // 0 until the directory has a file
 	isLost bool       // see [RegisterPrefix]
 	files  map[string]format.Ino
+
+	isPadded bool // see [Register.padOldFiles]
 }
 
 // Register opens the register of a destination. It writes nothing.
@@ -148,19 +150,30 @@ func (r *Register) makeFile(part string) (format.Ino, error) {
 	if ino, err := r.file(part); ino != 0 || err != nil {
 		return ino, err
 	}
-	// The files of release 0.5 are empty. If a cleanup took only these, the rest would look whole.
-	v := r.set.env.Volume
-	list, err := env.List(v, r.dir)
-	if err != nil {
+	if err := r.padOldFiles(); err != nil {
 		return 0, err
 	}
-	for _, e := range list {
-		state.Pad(v, e.Ino)
-	}
-	if _, err := state.MakeFile(v, r.dir, part); env.Ignore(err, unix.EEXIST) != nil {
+	if _, err := state.MakeFile(r.set.env.Volume, r.dir, part); env.Ignore(err, unix.EEXIST) != nil {
 		return 0, err
 	}
 	return r.file(part)
+}
+
+// padOldFiles precedes a new file. The files of release 0.5 are empty, and if a cleanup took only
+// these, the rest would look whole. It works once, since a restore makes a file for each day.
+func (r *Register) padOldFiles() error {
+	if r.isPadded {
+		return nil
+	}
+	list, err := env.List(r.set.env.Volume, r.dir)
+	if err != nil {
+		return err
+	}
+	for _, e := range list {
+		state.Pad(r.set.env.Volume, e.Ino)
+	}
+	r.isPadded = true
+	return nil
 }
 
 func dayOf(id string) string { return id[:min(len(id), len("20060102"))] }
