@@ -23,7 +23,7 @@ import (
 	"scoutfs/format"
 )
 
-// intent is an empty file WORKER.DESTINATION.OBJECT in [state.IntentsDir]. It protects an object
+// intent is a file WORKER.DESTINATION.OBJECT in [state.IntentsDir]. It protects an object
 // from a repack until the files have recorded their copies.
 type intent struct {
 	destination.Place

@@ -31,7 +31,7 @@ import (
 // draftsDir in the state directory has the drafts.
 const draftsDir = "segments"
 
-// draft is an empty file DESTINATION.INODE.VERSION.SET. It lets any worker continue a segmented
+// draft is a file DESTINATION.INODE.VERSION.SET. It lets any worker continue a segmented
 // copy, and has an xattr for each segment that was begun.
 type draft struct {
 	to      string

@@ -15,7 +15,7 @@ import (
 	"scoutfs/archive/objects"
 )
 
-// Each counter of verifications is an empty file DESTINATION.RESULT.COUNT in [state.CountsDir]. A
+// Each counter of verifications is a file DESTINATION.RESULT.COUNT in [state.CountsDir]. A
 // rename changes it, and fails if another process was first. So processes on all hosts count
 // without a lock, and a late one cannot lower a count. If a counter has several files, the greatest
 // is valid.

@@ -81,8 +81,8 @@ const (
 	stallTime = 5 * time.Minute
 	// hastyStallTime replaces stallTime for a caller that has another destination to turn to.
 	hastyStallTime = 10 * time.Second
-	// maxRecord bounds what is read of a marker or an owner, in bytes.
-	maxRecord = 4 << 20
+	// MaxRecord bounds what is read of a marker or an owner, in bytes.
+	MaxRecord = 4 << 20
 )
 
 // ErrStalled says that a call to a store was given up.
@@ -264,7 +264,7 @@ func (s Store) Get(ctx context.Context, key string, off, n int64) ([]byte, error
 
 // GetJSON decodes an object. The error matches [container.ErrDamaged] if that is not possible.
 func (s Store) GetJSON(ctx context.Context, key string, v any) error {
-	b, err := s.get(ctx, key, 0, maxRecord, 0)
+	b, err := s.get(ctx, key, 0, MaxRecord, 0)
 	if err != nil {
 		return err
 	}

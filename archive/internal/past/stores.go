@@ -49,9 +49,6 @@ func (s readOnly) Dates() traits.Dates { return traits.DatesOf(s.reading) }
 // as a restore does, but it must not mix a listing with what a later repack has left.
 var errGone = errors.New("it was deleted since it was listed: try again after the repack")
 
-// maxRecord is how many bytes a reader asks for if it wants all of a marker or of an owner.
-const maxRecord = 4 << 20
-
 // listedOnce is the store for the names. It caches its listings for all trees of a session.
 type listedOnce struct {
 	readOnly
@@ -165,7 +162,7 @@ func (s *listedOnce) Stat(ctx context.Context, key string) (o objects.Info, _ er
 // Open reads the marker and each owner only once, although each tree needs them.
 func (s *listedOnce) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
 	isRecord := key == objects.Marker || strings.HasPrefix(key, destination.OwnersPrefix)
-	isWhole := off == 0 && n >= maxRecord
+	isWhole := off == 0 && n >= destination.MaxRecord
 	if !isRecord || !isWhole {
 		return s.open(ctx, key, off, n)
 	}

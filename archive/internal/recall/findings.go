@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// findingsDir in the state directory has an empty file with a note for each finding. Its name
+	// findingsDir in the state directory has a file with a note for each finding. Its name
 	// is the inode number of the kept bytes.
 	findingsDir = "healed"
 	findingNote = "finding"
