@@ -62,7 +62,9 @@ func OwnBranch(dir *state.Dir, set *destination.Set) (Branch, error) {
 
 // Beside returns an abandoned branch of the same volume.
 func (b Branch) Beside(a Abandonment, destinations ...string) Branch {
-	b.Abandoned, b.Destinations, b.generations = &a, destinations, []uint64{uint64(a.Generation)}
+	b.Abandoned = &a
+	b.Destinations = destinations
+	b.generations = []uint64{uint64(a.Generation)}
 	return b
 }
 
@@ -102,6 +104,9 @@ func BranchAt(branches []Branch, t time.Time) Branch {
 	return branches[0]
 }
 
+// hasRegisters reports whether the branch is of a mounted volume, which knows what it has written.
+func (b Branch) hasRegisters() bool { return b.set != nil }
+
 func (b Branch) register(name string) (_ *destination.Register, err error) {
 	if b.registers[name] == nil {
 		b.registers[name], err = b.set.Register(name)
@@ -117,7 +122,7 @@ func (tl *Timeline) hasGeneration(generation uint64) bool {
 }
 
 func (tl *Timeline) hasDump(name string, sum *Summary) bool {
-	return tl.hasGeneration(uint64(sum.Fsid)) && tl.belongs(destination.Place{Destination: name, Object: sum.ID})
+	return tl.hasGeneration(uint64(sum.Generation)) && tl.belongs(destination.Place{Destination: name, Object: sum.ID})
 }
 
 // belongs reports whether an object or a dump is in the branch, provided that its generation is.
@@ -125,7 +130,7 @@ func (tl *Timeline) belongs(at destination.Place) bool {
 	if tl.IsAbandoned() {
 		return at.Object <= tl.branch.Abandoned.Fork || !tl.isKnown(at)
 	}
-	return tl.branch.set == nil || tl.isKnown(at)
+	return !tl.branch.hasRegisters() || tl.isKnown(at)
 }
 
 // isKnown reports whether an object or a dump is a part of the volume's own past.

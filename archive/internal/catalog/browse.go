@@ -21,7 +21,7 @@ import (
 // Browse returns the tree of a search at a time. ctx must last as long as the tree is used.
 func (tl *Timeline) Browse(ctx context.Context, at time.Time) (*Tree, error) {
 	// The leads leave out the objects of an old guide, of which a tree has to read some.
-	if tl.leads == nil || slices.ContainsFunc(tl.guides, func(g *guide) bool { return g.isOld }) {
+	if !tl.followsLeads() || slices.ContainsFunc(tl.guides, func(g *guide) bool { return g.isOld }) {
 		tl.listAll(ctx)
 	}
 	t := &Tree{Timeline: tl, browser: &browser{all: slices.Clone(tl.dumps)}}
@@ -59,19 +59,31 @@ func (t *Tree) begin(ctx context.Context, at time.Time) error {
 	}
 	t.hasLostGuide = false
 	t.findShelves(ctx)
-	return t.answer(ctx, func() {}) // this finds the shelves again if a guide has proved bad
+	t.replaceLostGuides(ctx)
+	return env.First(ctx.Err(), t.Err())
 }
 
 // answer calls fn, which must only read, until it has run without the loss of a guide.
 func (t *Tree) answer(ctx context.Context, fn func()) error {
-	for fn(); t.hasLostGuide && env.First(ctx.Err(), t.failure) == nil; fn() {
-		if t.leads != nil {
+	fn()
+	for t.replaceLostGuides(ctx) {
+		fn()
+	}
+	return env.First(ctx.Err(), t.Err())
+}
+
+// replaceLostGuides finds the shelves again, without the guides that have proved bad. It reports
+// whether there were any.
+func (t *Tree) replaceLostGuides(ctx context.Context) (hasReplaced bool) {
+	for t.hasLostGuide && env.First(ctx.Err(), t.failure) == nil {
+		if t.followsLeads() {
 			t.listAll(ctx)
 		}
 		t.hasLostGuide = false
 		t.findShelves(ctx)
+		hasReplaced = true
 	}
-	return env.First(ctx.Err(), t.Err())
+	return hasReplaced
 }
 
 // subdirs returns the directories that may have a selected name.

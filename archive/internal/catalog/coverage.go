@@ -59,7 +59,7 @@ func (tl *Timeline) readSummary(ctx context.Context, store destination.Store, id
 			candidates.Put(key, "")
 		}
 	}})
-	if err != nil || !tl.hasGeneration(uint64(sum.Fsid)) {
+	if err != nil || !tl.hasGeneration(uint64(sum.Generation)) {
 		return sum, err
 	}
 	if sum.covers == nil {
@@ -157,7 +157,7 @@ func (tl *Timeline) objectsOf(ctx context.Context, first, last int) places {
 // WarnOfMissing logs if a later dump has listed objects of the tree's time that are not there. Only
 // their indexes could say which files they have changed.
 func (t *Tree) WarnOfMissing() {
-	if t.until.IsZero() {
+	if !t.hasEnd() {
 		return
 	}
 	var first destination.Place

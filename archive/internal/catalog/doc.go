@@ -25,8 +25,8 @@
 //   - The period of an object is the number of the first dump that covers it (coverage.go).
 //   - The base is the dump of a tree. An entry or an object is late if it was made after the time
 //     of the tree (tree.go, times.go).
-//   - A generation is a volume as the owner of a destination, and the field Fsid holds it. A branch
-//     is one line of the history, which a take-over can abandon (owner.go, branch.go).
+//   - A generation is a volume as the owner of a destination, and is stored under the key fsid. A
+//     branch is one line of the history, which a take-over can abandon (owner.go, branch.go).
 //   - A guide says which pieces have a name or an inode. A piece is a frame of a dump or a part of
 //     an index, and has nothing to do with the pieces of a large copy (guide.go, pieces.go).
 //   - A shelf is the part of a guide that counts for one tree. What has no guide is read whole, and

@@ -115,7 +115,7 @@ func (m *Entries) open(text string) *container.Entry {
 	if !m.timeline.decode(text, &r) || slices.ContainsFunc(m.whole, wouldHave) {
 		return nil
 	}
-	if !m.timeline.until.IsZero() {
+	if m.timeline.hasEnd() {
 		r.Copies = slices.DeleteFunc(r.Copies, func(c container.Copy) bool { return c.Version > r.Version })
 	}
 	return r.Entry

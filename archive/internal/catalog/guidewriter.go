@@ -215,7 +215,8 @@ func (w *guideWriter) addObject(tl *Timeline, x *rawIndex) (err error) {
 		return x.err
 	}
 	o, index, offset := x.object, x.lines, x.offset
-	w.First, w.lastDir = destination.ObjectID(o.Key), 0
+	w.First = destination.ObjectID(o.Key)
+	w.lastDir = 0
 	for len(index) > 0 {
 		size := 0
 		for line := range bytes.Lines(index) {

@@ -27,7 +27,7 @@ func (tl *Timeline) eachLead(name string, fn func(id string, kind destination.Le
 
 // readLeads notes the leads that are objects, and returns the IDs of those that are guides.
 func (tl *Timeline) readLeads(name string) (guides []string) {
-	if tl.leads == nil {
+	if !tl.followsLeads() {
 		return nil
 	}
 	tl.eachLead(name, func(id string, kind destination.Lead) {
@@ -55,7 +55,7 @@ func leadsSuffice(reliedOn []string, guides map[string]*guide, dumps []*Summary)
 
 // candidates is the [places] that a search may have to read without a guide.
 func (tl *Timeline) candidates(yield func(destination.Place) bool) {
-	if tl.leads == nil {
+	if !tl.followsLeads() {
 		tl.allObjects(yield)
 		return
 	}

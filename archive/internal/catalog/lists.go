@@ -150,7 +150,7 @@ func decodeSummary(in io.Reader, id string, v visitor) (*Summary, error) {
 	if !sum.IsValid() {
 		r.refuse("it is not the summary of a dump")
 	}
-	if named := summaryInID(id); named != nil && (named.Fsid != sum.Fsid || named.Seq != sum.Seq) {
+	if named := summaryInID(id); named != nil && (named.Generation != sum.Generation || named.Seq != sum.Seq) {
 		r.refuse("it is the summary of another dump")
 	}
 	if err := r.end(); err != nil {

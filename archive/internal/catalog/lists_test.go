@@ -54,7 +54,7 @@ func streamedLines(r io.Reader) (sum *Summary, list []string, err error) {
 // Each text differs from a good summary in one byte, or is cut off.
 func TestSummaryAgreesWithPackageJSON(t *testing.T) {
 	var ours bytes.Buffer
-	err := EncodeSummary(&ours, &Summary{Fsid: 1, Policy: "a = \"}\\\"\n", Unreadable: []Range{{2, 3}}}, Lists{
+	err := EncodeSummary(&ours, &Summary{Generation: 1, Policy: "a = \"}\\\"\n", Unreadable: []Range{{2, 3}}}, Lists{
 		Live: map[string]iter.Seq2[string, int64]{
 			"a+segments": maps.All(map[string]int64{"x": 120, "ü\"<": 0}), "bb": maps.All(map[string]int64{}),
 		},

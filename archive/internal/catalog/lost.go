@@ -29,10 +29,10 @@ func (l *lineage) findLostOwner(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !l.isLost && (dump.Fsid == 0 || slices.Contains(l.earlier, dump.Fsid)) {
+	if !l.isLost && (dump.Generation == 0 || slices.Contains(l.earlier, dump.Generation)) {
 		return nil
 	}
-	if dump.Fsid == 0 || !l.isLost {
+	if dump.Generation == 0 || !l.isLost {
 		// A take-over that was interrupted leaves a dump too, but only an owner writes objects.
 		older, err := l.coveredObjects(ctx)
 		if err != nil {
@@ -41,16 +41,16 @@ func (l *lineage) findLostOwner(ctx context.Context) error {
 		var writer container.Sum
 		err = searchObjects(ctx, l.store, older, func(_ string, fsid uint64, _ *container.Entry) bool {
 			writer = container.Sum(fsid)
-			return dump.Fsid == 0 || writer == dump.Fsid
+			return dump.Generation == 0 || writer == dump.Generation
 		})
-		if err != nil || writer == 0 || dump.Fsid != 0 && writer != dump.Fsid {
+		if err != nil || writer == 0 || dump.Generation != 0 && writer != dump.Generation {
 			return err
 		}
-		dump.Fsid = writer
+		dump.Generation = writer
 	}
 	l.isLost = true
-	l.last.Generation = dump.Fsid
-	l.earlier = append(l.earlier, dump.Fsid)
+	l.last.Generation = dump.Generation
+	l.earlier = append(l.earlier, dump.Generation)
 	return nil
 }
 
@@ -99,7 +99,7 @@ func byGeneration(ids []string) map[container.Sum][]*Summary {
 	all := make(map[container.Sum][]*Summary)
 	for _, id := range ids {
 		if sum := cmp.Or(summaryInID(id), &Summary{ID: id}); !env.TimeOf(id).IsZero() {
-			all[sum.Fsid] = append(all[sum.Fsid], sum)
+			all[sum.Generation] = append(all[sum.Generation], sum)
 		}
 	}
 	for _, dumps := range all {
@@ -112,7 +112,7 @@ func byGeneration(ids []string) map[container.Sum][]*Summary {
 func (s *Summary) Follow(ids []string) {
 	for generation, dumps := range byGeneration(ids) {
 		for _, d := range dumps {
-			if generation != s.Fsid && d.ID > s.ID {
+			if generation != s.Generation && d.ID > s.ID {
 				s.Follows = append(s.Follows, d.ID)
 			}
 		}

@@ -113,7 +113,7 @@ func VolumeAt(ctx context.Context, stores map[string]destination.Store, owner ui
 	if last == nil {
 		return owner, nil
 	}
-	return uint64(last.Fsid), nil
+	return uint64(last.Generation), nil
 }
 
 // lastFinished returns the newest of some listed dumps that had finished at a time, or nil.

@@ -120,7 +120,7 @@ var errAgain = fmt.Errorf("a guide has failed during the command: run it again: 
 // Search calls fn, which must only read, until it has run without the loss of a guide.
 func (tl *Timeline) Search(ctx context.Context, fn func() error) error {
 	for {
-		if tl.leads == nil || tl.hasLostGuide {
+		if !tl.followsLeads() || tl.hasLostGuide {
 			tl.listAll(ctx)
 		}
 		tl.hasLostGuide = false
@@ -135,7 +135,8 @@ func (tl *Timeline) HasGuides() bool { return len(tl.guides) > 0 }
 
 // DropGuides makes the search read everything. That is faster for a large part of the volume.
 func (tl *Timeline) DropGuides() {
-	tl.guides, tl.hasLostGuide = nil, tl.hasLostGuide || tl.HasGuides()
+	tl.hasLostGuide = tl.hasLostGuide || tl.HasGuides()
+	tl.guides = nil
 }
 
 // ask calls fn for a guide, and stops using that guide if fn fails.

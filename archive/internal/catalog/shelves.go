@@ -53,7 +53,7 @@ func (t *Tree) findShelves(ctx context.Context) {
 	}
 	follows := func(sum *Summary) bool { return first < 0 || OldestFirst(sum, t.dumps[first].Summary) > 0 }
 	after := places(t.candidates)
-	if t.leads == nil {
+	if !t.followsLeads() {
 		after = t.objectsOf(ctx, first+1, uncovered)
 	}
 	isTimely := func(at destination.Place) bool { return !t.isLateObject(at) }
@@ -61,7 +61,7 @@ func (t *Tree) findShelves(ctx context.Context) {
 		return g.First != "" && isTimely(destination.Place{Object: g.First})
 	})
 	b.later = sync.OnceValue(func() []shelf {
-		if t.until.IsZero() {
+		if !t.hasEnd() {
 			return nil
 		}
 		return t.objectShelves(ctx, after, follows, t.isLateObject, func(*guide) bool { return true })
@@ -92,7 +92,7 @@ func (t *Tree) dumpShelf(ctx context.Context, i int) (_ shelf, ok bool) {
 	}
 	d, local := t.dumps[i], t.browser.local
 	t.openGuidesOf(ctx, func(sum *Summary) bool { return sum.ID == d.ID })
-	if g := t.guideOf(d.ID); g != nil && (t.until.IsZero() || !g.Summary.End.IsZero()) {
+	if g := t.guideOf(d.ID); g != nil && (!t.hasEnd() || !g.Summary.End.IsZero()) {
 		if d.isNamedOnly {
 			d.Summary = g.Summary
 		}
@@ -128,11 +128,11 @@ func (t *Tree) objectShelves(ctx context.Context, list places, ofDump func(*Summ
 	}
 	if !env.IsEmpty(env.Filter(list, has)) {
 		t.openGuidesOf(ctx, ofDump)
-	} else if t.leads == nil { // the list is complete
+	} else if !t.followsLeads() { // the list is complete
 		return nil
 	}
 	for _, g := range t.guides {
-		if ofDump(g.Summary) && isUsable(g) && (t.leads != nil || t.readGuidedObjects(ctx, g)) {
+		if ofDump(g.Summary) && isUsable(g) && (t.followsLeads() || t.readGuidedObjects(ctx, g)) {
 			shelves = append(shelves, shelf{guide: g, hasObject: has})
 		}
 	}
@@ -160,7 +160,7 @@ func (t *Tree) objectsAfter(ctx context.Context, i int) []shelf {
 		}
 	}
 	// Once earlier dumps have expired, the oldest one covers too many objects to read them all.
-	if b.earlier[i] == nil && t.leads == nil && (i >= 0 || !t.dumps[0].HasEarlier) {
+	if b.earlier[i] == nil && !t.followsLeads() && (i >= 0 || !t.dumps[0].HasEarlier) {
 		t.readBackTo(ctx, i+1)
 		list := t.withoutOldCold(ctx, t.objectsOf(ctx, i+1, i+1))
 		b.earlier[i] = []shelf{t.localShelf(func(add func(*container.Entry)) { t.readIndexes(ctx, list, add) })}

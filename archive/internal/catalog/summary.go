@@ -21,13 +21,13 @@ import (
 // Summary describes a dump. Its object also has [Lists], which are too long for memory. Release 0.2
 // neither writes nor reads the fields after Policy.
 type Summary struct {
-	ID      string        `json:"id"`
-	Fsid    container.Sum `json:"fsid"`  // the generation of the volume
-	Seq     uint64        `json:"seq"`   // stable at its start
-	Start   time.Time     `json:"start"` // the clock may be wrong, so this time orders nothing
-	Entries int64         `json:"entries"`
-	Missing int64         `json:"missing"` // failures to read an inode or a range of inodes
-	Policy  string        `json:"policy"`
+	ID         string        `json:"id"`
+	Generation container.Sum `json:"fsid"`
+	Seq        uint64        `json:"seq"`   // stable at its start
+	Start      time.Time     `json:"start"` // the clock may be wrong, so this time orders nothing
+	Entries    int64         `json:"entries"`
+	Missing    int64         `json:"missing"` // failures to read an inode or a range of inodes
+	Policy     string        `json:"policy"`
 
 	// Uptime is of the writer's host at the end of the dump. It tells a repack the age of the dump
 	// even if the time of day has jumped. Release 0.2 does not write it.
@@ -67,7 +67,7 @@ func summaryInID(id string) *Summary {
 		return nil
 	}
 	return &Summary{
-		ID: id, Fsid: generation, Seq: seq, Start: env.TimeOf(id), isBrief: true, isNamedOnly: true,
+		ID: id, Generation: generation, Seq: seq, Start: env.TimeOf(id), isBrief: true, isNamedOnly: true,
 	}
 }
 
@@ -117,7 +117,7 @@ func (s *Summary) IsValid() bool {
 			return false
 		}
 	}
-	return s.Fsid != 0 && s.Entries >= 0 && s.Missing >= 0
+	return s.Generation != 0 && s.Entries >= 0 && s.Missing >= 0
 }
 
 // OldestFirst orders the dumps of one volume. Dumps with the same Seq began with the same inodes,
@@ -166,7 +166,7 @@ func readHistory(ctx context.Context, s destination.Store, read func(id string) 
 	for _, id := range ids {
 		switch sum, err := read(id); {
 		case err == nil:
-			h.Volumes[uint64(sum.Fsid)] = append(h.Volumes[uint64(sum.Fsid)], sum)
+			h.Volumes[uint64(sum.Generation)] = append(h.Volumes[uint64(sum.Generation)], sum)
 		case errors.Is(err, container.ErrDamaged):
 			h.Damaged[id] = err
 		case !errors.Is(err, unix.ENOENT): // a repack has deleted it since the listing

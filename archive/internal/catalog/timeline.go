@@ -25,6 +25,12 @@ import (
 // Dumps are numbered from 0 in the order of their sequence numbers. The period of an object is
 // the number of the first dump that covers it, so its entries lie between that dump and the one
 // before. No time of day has a part in this.
+//
+// A timeline has three modes, each of which is on or off whatever the others are:
+//
+//   - It is strict if a store that does not answer ends it. See [Timeline.failsFor].
+//   - It has an end if it shows a past time. See [Timeline.hasEnd].
+//   - It follows the leads if it does not list the objects. See [Timeline.followsLeads].
 type Timeline struct {
 	Space *spill.Space // holds all that grows with the number of inodes or objects
 	// DatesByObjects gives each entry of an index the time from which a tree has it.
@@ -48,16 +54,23 @@ type Timeline struct {
 	beforeFork Inodes                     // see [Timeline.IsShared]
 	forgotten  map[destination.Place]bool // see [Timeline.Forget]
 
-	until    time.Time // the end of the timeline, or zero
-	isStrict bool      // see [Open]
+	isStrict bool       // only [Open] sets it
+	until    time.Time  // only [Timeline.endAt] sets it
+	leads    *spill.Map // keyed by place: the objects that no guide knows
 
 	guides       []*guide
 	guided       *spill.Map // keyed by place: the ID of the dump whose guide knows the object
 	hasLostGuide bool
-	leads        *spill.Map // keyed by place: the objects that no guide knows; nil once the objects are listed
 	pieces       pieceCache
 	decoder      frameDecoder
 }
+
+// hasEnd reports whether the timeline stops at a time, after which entries and objects are late.
+func (tl *Timeline) hasEnd() bool { return !tl.until.IsZero() }
+
+// followsLeads reports whether the timeline takes its objects from the leads in the volume. Only a
+// timeline from [NewSearch] begins in that way, and it lists the objects once the leads fall short.
+func (tl *Timeline) followsLeads() bool { return tl.leads != nil }
 
 // dump is a dump and the stores in which it has not turned out to be unreadable.
 type dump struct {
@@ -164,7 +177,7 @@ func (tl *Timeline) noteDamage(id string, err error) {
 		return
 	}
 	tl.hasDamage = true
-	tl.hasLostGuide = tl.hasLostGuide || tl.leads != nil // the leads leave out what the oldest dump covers
+	tl.hasLostGuide = tl.hasLostGuide || tl.followsLeads() // the leads leave out what the oldest dump covers
 	tl.env.Log.Warn("cannot read a dump: using another one, or the objects; check the destination, "+
 		"and run 'scoutfs archive dump'", "dump", id, "err", err)
 }
@@ -216,7 +229,7 @@ func (tl *Timeline) readIndexBatch(ctx context.Context, list []destination.Place
 
 // failObject reports an object whose index cannot be read, unless a repack has deleted it.
 func (tl *Timeline) failObject(at destination.Place, err error) {
-	if errors.Is(err, destination.ErrKeyGivenUp) && tl.branch.set != nil { // it must not fail each undelete
+	if errors.Is(err, destination.ErrKeyGivenUp) && tl.branch.hasRegisters() { // it must not fail each undelete
 		tl.failed.Put(placeKey(at), "")
 		tl.env.Rare.Warn("given up", "objects whose key is lost are not searched", "err", err)
 	} else if !tl.failsFor(err) && !errors.Is(err, unix.ENOENT) {

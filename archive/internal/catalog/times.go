@@ -93,7 +93,8 @@ func (tl *Timeline) endAt(ctx context.Context, t time.Time) error {
 	if since := tl.since(); t.Before(since) {
 		return tooEarly(since)
 	}
-	tl.dumps, tl.until = tl.dumps[:n], t
+	tl.dumps = tl.dumps[:n]
+	tl.until = t
 	return nil
 }
 
@@ -113,17 +114,17 @@ const maxDelay = 24 * time.Hour
 // isNeedless reports whether a late object is not worth a fetch, although it may have a copy of
 // older data.
 func (tl *Timeline) isNeedless(at destination.Place) bool {
-	return !tl.until.IsZero() && env.TimeOf(at.Object).Sub(tl.until) > maxDelay && tl.hasColdIndex(at)
+	return tl.hasEnd() && env.TimeOf(at.Object).Sub(tl.until) > maxDelay && tl.hasColdIndex(at)
 }
 
 // IsLate reports whether an entry was made after the end of the timeline.
 func (tl *Timeline) IsLate(e *container.Entry) bool {
-	return !tl.until.IsZero() && time.Unix(0, e.Seen).After(tl.until)
+	return tl.hasEnd() && time.Unix(0, e.Seen).After(tl.until)
 }
 
 // isLateObject reports whether an object was begun after the end of the timeline.
 func (tl *Timeline) isLateObject(at destination.Place) bool {
-	return !tl.until.IsZero() && env.TimeOf(at.Object).After(tl.until)
+	return tl.hasEnd() && env.TimeOf(at.Object).After(tl.until)
 }
 
 // dated returns an entry of an object's index. The archive knows it only from the time of that

@@ -65,7 +65,7 @@ func (m *Tasks) judgeUnannouncedDumps(
 			return err
 		}
 		var record destination.Record
-		if uint64(sum.Fsid) == generation && sum.Seq > seq {
+		if uint64(sum.Generation) == generation && sum.Seq > seq {
 			record.Standing = destination.Stranger
 			a.Strangers.Put(id, destination.SummaryKey(id))
 		}

@@ -200,7 +200,7 @@ func (m *Tasks) newSurvey(targets []*target) (*survey, error) {
 		return nil, err
 	}
 	s := &survey{uncopied: make(map[string]map[uint64]bool), Summary: &catalog.Summary{
-		ID: destination.DumpID(m.env.NewID(), generation, seq), Fsid: container.Sum(generation), Seq: seq,
+		ID: destination.DumpID(m.env.NewID(), generation, seq), Generation: container.Sum(generation), Seq: seq,
 		Start: m.env.Now(), Policy: m.dir.Policy().Text,
 	}}
 	s.Archive = m.dir.ID

@@ -47,7 +47,7 @@ func (p *repacker) readHistoryWith(
 	}
 	h := &history{parts: make(map[string]objects.Info)}
 	for fsid, dumps := range all.Volumes {
-		if fsid == uint64(p.now.Fsid) {
+		if fsid == uint64(p.now.Generation) {
 			h.own = dumps
 			continue
 		}
@@ -221,7 +221,7 @@ func (p *repacker) olderThan(
 			return isOlder
 		}
 		err := p.store.ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
-			isOlder = isOlder && (fsid != uint64(d.Fsid) || e.Seq <= d.Seq)
+			isOlder = isOlder && (fsid != uint64(d.Generation) || e.Seq <= d.Seq)
 			return nil
 		})
 		return isOlder && env.Ignore(err, container.ErrDamaged) == nil

@@ -152,7 +152,7 @@ func (p *repacker) lossOf(ctx context.Context, o objects.Info) (l loss) {
 		return losesFiles
 	}
 	err := p.store.ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
-		if fsid == uint64(p.now.Fsid) {
+		if fsid == uint64(p.now.Generation) {
 			l = max(l, p.lossOfEntry(e))
 		}
 		return nil

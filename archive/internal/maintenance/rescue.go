@@ -101,7 +101,7 @@ func (r *rescuer) seeIndex(ctx context.Context, o objects.Info) error {
 		return objects.ErrCold
 	}
 	return r.store.ReadIndex(ctx, o, func(fsid uint64, e *container.Entry) error {
-		if fsid == uint64(r.now.Fsid) {
+		if fsid == uint64(r.now.Generation) {
 			r.see(e, "", destination.ObjectID(o.Key))
 		}
 		return nil
