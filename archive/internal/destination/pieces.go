@@ -105,7 +105,8 @@ func (f *Fetcher) ReadPiece(ctx context.Context, c *container.Copy, t *layout.Pi
 	at, r := dataOf(c), t.Stored(i)
 	until, gap := c.Offset+t.Stored(min(end, t.Len())-1).End, int64(0)
 	if end > t.Len() {
-		until, gap = max(until, f.endOfRun(c)), maxGap
+		until = max(until, f.endOfRun(c))
+		gap = maxGap
 	}
 	if err := f.seekTo(ctx, at, layout.Range{Off: c.Offset + r.Off, End: c.Offset + r.End}, until, gap); err != nil {
 		return nil, err

@@ -58,7 +58,8 @@ func (m *Maker) Enqueue(q *Queued, made func(*Queued), alone func()) {
 	if m.batch.names[name] || len(m.batch.inodes) == env.MaxTogether {
 		m.Flush()
 	}
-	m.batch.inodes, m.batch.names[name] = append(m.batch.inodes, q), true
+	m.batch.inodes = append(m.batch.inodes, q)
+	m.batch.names[name] = true
 }
 
 // IsFirstWithData reports whether e is the first file with data. That one takes the long way, since

@@ -69,7 +69,8 @@ func (p *patch) keep(ctx context.Context) error {
 	default:
 		err = unix.ENOSPC
 	}
-	if d.isOverBounds = env.Is(err, unix.ENOSPC, unix.EDQUOT); !d.isOverBounds {
+	d.isOverBounds = env.Is(err, unix.ENOSPC, unix.EDQUOT)
+	if !d.isOverBounds {
 		return err
 	}
 	if d.evidence == nil {
@@ -145,7 +146,8 @@ func (p *patch) newEvidence(ctx context.Context, room int64) (_ *evidence, err e
 		return nil, err
 	}
 	ranges := p.nonZero
-	if e.hasAll = f.damage.keepsAll && p.online.Bytes() <= room; e.hasAll {
+	e.hasAll = f.damage.keepsAll && p.online.Bytes() <= room
+	if e.hasAll {
 		ranges = p.online
 	}
 	if ranges.Bytes() <= room {

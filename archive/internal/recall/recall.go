@@ -174,7 +174,9 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, o options
 		rc.isUnasked = o.purpose == unasked
 		copies := r.inodes.CopiesToTry(f)
 		if o.damage != nil {
-			rc.damage, rc.err, copies = o.damage, ErrNoGoodCopy, r.inodes.Healing(f).Copies
+			rc.damage = o.damage
+			rc.err = ErrNoGoodCopy
+			copies = r.inodes.Healing(f).Copies
 		}
 		for _, c := range copies {
 			rc.untried = append(rc.untried, copyToTry{Copy: c})

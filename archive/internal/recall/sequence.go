@@ -150,7 +150,8 @@ func (s *sequence) recall(ctx context.Context, firstDone <-chan struct{}) {
 	left, skipped := s.ahead, 0
 	for f, err := range s.inodes.Each(s.next, inode.Brief) {
 		if err != nil || f.Offline == 0 {
-			if skipped++; skipped > maxSkipped {
+			skipped++
+			if skipped > maxSkipped {
 				return
 			}
 			continue

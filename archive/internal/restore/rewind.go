@@ -150,7 +150,8 @@ func (w *rewind) makeAll(nodes iter.Seq2[int, catalog.Node], isRoot bool) error 
 		}
 		w.rewindSoon(n)
 	}
-	if w.Flush(); last == 0 && (!isRoot || w.user != nil) {
+	w.Flush()
+	if last == 0 && (!isRoot || w.user != nil) {
 		return errNotThen
 	}
 	return nil
@@ -162,7 +163,8 @@ func (w *rewind) makeParent() (err error) {
 	above := w.above
 	if w.to != "" {
 		// The directories above the top may have kept users out, so new ones admit only the caller.
-		d, above = w.Root, nil
+		d = w.Root
+		above = nil
 		for name := range strings.SplitSeq(w.to, "/") {
 			if name == "." {
 				continue

@@ -209,7 +209,8 @@ func (u *revival) dirOf(l container.Link) outcome {
 	case ino != 0:
 		o = outcome{dir: &maker.Dir{Ino: ino, Path: fmt.Sprint("(inode ", ino, ")")}}
 		if p := u.ofDir(l.Dir); p != nil {
-			o.dir.Path, o.dir.Depth = p.path, p.depth
+			o.dir.Path = p.path
+			o.dir.Depth = p.depth
 		}
 		if e != nil && !u.remade[l.Dir].isFinished && u.user.owns(e) {
 			u.unfinished[l.Dir] = o.dir

@@ -356,7 +356,8 @@ func UnpackAll(t *testing.T, s *simtest.Store, check func(program, out string)) 
 		out := t.TempDir()
 		for _, key := range keys {
 			c := exec.Command(recipe[0], append(slices.Clone(recipe[1:]), filepath.Join(in, path.Base(key)))...)
-			c.Dir, c.Env = out, []string{"LC_ALL=C.UTF-8"}
+			c.Dir = out
+			c.Env = []string{"LC_ALL=C.UTF-8"}
 			if text, err := c.CombinedOutput(); err != nil {
 				t.Fatalf("%s of %s: %v: %s", recipe[0], key, err, text)
 			}

@@ -88,7 +88,8 @@ func CostOf(p *simtest.Process) *Cost {
 	p.SetHook(func(c simtest.Call, do func() error) error {
 		if c.Store == Store1 && c.Op != "store.Read" {
 			mu.Lock()
-			if n.Requests++; c.Name == destination.ObjectsPrefix {
+			n.Requests++
+			if c.Name == destination.ObjectsPrefix {
 				n.Listings++
 			}
 			if c.Op == "store.Open" && strings.HasSuffix(PlainKey(c.Name), destination.SummarySuffix) {
@@ -167,7 +168,8 @@ func (w *World) RollBack(withDump bool) (*Node, time.Time) {
 		w.WriteText("ransom", "pay")
 		w.Sync()
 	}
-	if w.Run(RunNow); withDump {
+	w.Run(RunNow)
+	if withDump {
 		w.Run(Task("dump"))
 	}
 	w.Vol.Close()
@@ -290,7 +292,8 @@ func Watched(h *Node, hook BeforeCall, fn func(*simtest.Process) (archive.Report
 	})
 	run.Report, run.Err = fn(p)
 	slices.Sort(run.Indexes)
-	run.Log, run.Indexes = p.Log(), slices.Compact(run.Indexes)
+	run.Indexes = slices.Compact(run.Indexes)
+	run.Log = p.Log()
 	return run
 }
 

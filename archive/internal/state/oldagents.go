@@ -26,7 +26,7 @@ func (d *Dir) checkAgents(p *policy.Policy) error {
 	default:
 		return nil
 	}
-	if good, _ := d.env.Volume.GetXattr(d.ino, goodPolicyNote); policy.ForEarlierAgents(p.Text) == string(good) {
+	if d.isGoodPolicy(p) {
 		return nil
 	}
 	alive, _, err := NewQueue(d.env, d).Workers()
