@@ -82,7 +82,8 @@ func (o *op) setAttrX(s *inodeEdit, a *format.IocAttrX) error {
 	}
 	has := func(bit uint64) bool { return a.Mask&bit != 0 }
 	if has(format.IocAttrDataVersion) {
-		in.DataVersion, s.named = a.DataVersion, true
+		in.DataVersion = a.DataVersion
+		s.isVersionKnown = true
 	}
 	if has(format.IocAttrSize) {
 		in.Size = a.Size

@@ -71,7 +71,8 @@ func (o *op) skipPartlyOffline(s *inodeEdit, first, end uint64) error {
 // last chunks into other memory, in one batch.
 func (o *op) compareChunks(s *inodeEdit, first, end uint64, buf []byte, sums []uint32) error {
 	from := first - first%chunkBlocks
-	to := min(end+-end%chunkBlocks, blocksOf(s.in.Size))
+	chunksEnd := (end + chunkBlocks - 1) / chunkBlocks * chunkBlocks
+	to := min(chunksEnd, blocksOf(s.in.Size))
 	parts := [3][]byte{1: buf}
 	if from < first || end < to {
 		rest := block.AlignedBuf(2 * format.ChunkSize)

@@ -50,7 +50,8 @@ type inodeEdit struct {
 	in    format.Inode // what it becomes
 	fresh bool         // created by this operation
 	data  bool         // data_seq is set to the transaction's
-	named bool         // the caller has named its data version, and so knows it
+
+	isVersionKnown bool // the caller has named its data version
 
 	log *changeLog // see prepareChange
 

@@ -57,7 +57,7 @@ func (p *putting) restore(e *treecall.Entry, xattrs xattrsFunc) (format.Ino, err
 	if err != nil {
 		return p.end(o, s, e.Name, err)
 	}
-	s.named = e.Item.DataVersion != 0 // the archive knows this version, so a write must not keep it
+	s.isVersionKnown = e.Item.DataVersion != 0 // the archive knows this version, so a write must not keep it
 	o.projects.prepareRecreate(&e.Item)
 	err = o.putWhole(dir, s, e.Name, func() error {
 		if guard != nil && guard.old.Nlink == 0 {

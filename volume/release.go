@@ -109,7 +109,7 @@ func (o *op) releaseStep(s *inodeEdit, r *releasing) error {
 	if err := o.marks.check(s); err != nil {
 		return err
 	}
-	s.named = true
+	s.isVersionKnown = true
 	w := &o.win
 	if err := o.load(w, o.v.engine, s.lk, s.ino, r.next, r.end, extentsPerStep+2); err != nil {
 		return err

@@ -158,7 +158,7 @@ func (o *op) addSums(s *inodeEdit, name string, added format.Sums) error {
 	if err := cmp.Or(o.checkAlive(s), checkArchived(&s.in, added.Version())); err != nil {
 		return err
 	}
-	s.named = true
+	s.isVersionKnown = true
 	o.v.versions.withoutSums.remove(s.ino)
 	table := format.NewSums(added.Version())
 	switch first, err := o.findSums(s.lk, s.ino, format.FirstSums); {

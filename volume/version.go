@@ -72,7 +72,7 @@ func (o *op) noteVersions() {
 		case s.in.DataVersion != s.old.DataVersion:
 			t.raise(s, seq)
 		}
-		if s.named {
+		if s.isVersionKnown {
 			t.see(s.ino, &s.in, seq)
 		}
 	}
