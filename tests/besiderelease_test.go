@@ -123,6 +123,22 @@ func TestUpgradeBesideRelease(t *testing.T) {
 	v.sh("test $(wc -l < f) = 3")
 }
 
+// TestUpgradeClusterOfRelease upgrades three mounts of the last release one after the other.
+// Programs notice nothing but a pause, also while the cluster runs both releases.
+func TestUpgradeClusterOfRelease(t *testing.T) {
+	nodes := formatCluster(t, 3, "127.0.0")
+	old := releaseProgram(t)
+	mountAllWith(old, nodes)
+	expectProgram := func(program string) {
+		for _, v := range nodes {
+			v.sh(fmt.Sprintf("test /proc/%d/exe -ef %s", v.pid(), program))
+		}
+	}
+	expectProgram(old)
+	upgradeUnderLoad(t, nodes, len(nodes))
+	expectProgram(bin)
+}
+
 // TestTurnsBesideRelease: our mount takes turns with one that knows none. The other one makes
 // progress however busy ours is, and both see all names at the end.
 func TestTurnsBesideRelease(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -56,11 +57,17 @@ func formatCluster(t *testing.T, n int, network string) []*volume {
 // mountAll mounts in parallel, since a majority must be there.
 func mountAll(nodes []*volume) {
 	nodes[0].t.Helper()
+	mountAllWith(bin, nodes)
+}
+
+func mountAllWith(program string, nodes []*volume) {
+	nodes[0].t.Helper()
 	outs := make([]error, len(nodes))
 	var wg sync.WaitGroup
 	for i, v := range nodes {
 		wg.Go(func() {
-			if out, err := v.scoutfs(v.mountArgs()...); err != nil {
+			args := slices.Concat(v.enter, []string{program}, v.mountArgs())
+			if out, err := command(limit, args[0], args[1:]...); err != nil {
 				outs[i] = fmt.Errorf("mount %s: %w %s", v.mnt, err, out)
 			}
 		})
