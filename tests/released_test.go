@@ -64,6 +64,7 @@ func TestReleasedRecall(t *testing.T)   { released.Each(t, released.Archive, rec
 func TestReleasedUndelete(t *testing.T) { released.Each(t, released.Archive, undeleteReleased) }
 func TestReleasedRestore(t *testing.T)  { released.Each(t, released.Archive, restoreReleased) }
 func TestReleasedHealing(t *testing.T)  { released.Each(t, released.Checksums, healReleased) }
+func TestReleasedChanges(t *testing.T)  { released.Each(t, released.Changes, healReleasedChanges) }
 func TestReleasedTapes(t *testing.T)    { released.Each(t, released.Tapes, restoreReleasedTapes) }
 
 func unpackReleased(t *testing.T, s released.Set) *volume {
@@ -130,6 +131,26 @@ func healReleased(t *testing.T, s released.Set) {
 	a.do(`refuses Input/output head -1 online/checked`)
 	a.agent()
 	a.do(`soon says '^this block will rot$' head -1 online/checked`)
+}
+
+// healReleasedChanges deals with the files that have changed since their last copy.
+func healReleasedChanges(t *testing.T, s released.Set) {
+	a := openArchive(unpackReleased(t, s))
+	a.step("known damage stays known, and the witness is recognized", `
+		all damaged changed/doubted
+		refuses 'no copy can heal' scoutfs health .
+		lacks 'replaced or erased' sh -c 'scoutfs health . || true'`)
+	a.rot("changed/log", 0)
+	a.step("an unchanged chunk has kept its checksum", `refuses Input/output head -1 changed/log`)
+	a.agent()
+	a.step("the earlier copy heals it, and the change stays", `
+		soon says '^this block will rot$' head -1 changed/log
+		says '^appended after its copy$' tail -1 changed/log`)
+	a.step("only the administrator ends the doubt", `
+		refuses 'archive accept' A run --now .
+		says 'accepted 1 file' A accept changed/doubted
+		A run --now .
+		all releasable changed`)
 }
 
 // restoreReleasedTapes restores from the cartridges and appends to them, with their catalogue and

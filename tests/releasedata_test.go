@@ -25,11 +25,20 @@ func TestWriteReleaseData(t *testing.T) {
 		t.Fatalf("%s exists or is no release: write the new release's number into cmd/scoutfs/VERSION", keep)
 	}
 	s := released.Set(t.TempDir())
-	for _, step := range []func(*testing.T, released.Set){
-		writeReleaseVolume, writeReleaseTapes,
-		recallReleased, undeleteReleased, restoreReleased, healReleased, restoreReleasedTapes,
+	for _, step := range []struct {
+		name string
+		run  func(*testing.T, released.Set)
+	}{
+		{"write the volume", writeReleaseVolume},
+		{"write the tapes", writeReleaseTapes},
+		{"recall", recallReleased},
+		{"undelete", undeleteReleased},
+		{"restore", restoreReleased},
+		{"heal", healReleased},
+		{"heal changed files", healReleasedChanges},
+		{"restore the tapes", restoreReleasedTapes},
 	} {
-		if !t.Run("step", func(t *testing.T) { step(t, s) }) {
+		if !t.Run(step.name, func(t *testing.T) { step.run(t, s) }) {
 			return
 		}
 	}
@@ -74,6 +83,8 @@ func writeReleaseVolume(t *testing.T, s released.Set) {
 		sed -i '/^\[storage\]/a copy2 = { encrypt = false }' $policy
 		setting copies '[{ to = "copy1", age = "4m" }, { to = "copy2", age = "4m" }]'
 		A init .
+		printf '%s\n' '[limits]' 'copy2 = { streams = 3 }' >>$policy
+		test -s .scoutfs-archive/witness
 		cut_into 4200K`)
 	a.step("the first state", releaseTrees+`
 		variety released
@@ -81,6 +92,8 @@ func writeReleaseVolume(t *testing.T, s released.Set) {
 		scoutfs project set online --limit 1G
 		fill released/segmented 9000001
 		{ echo this block will rot; seq 30000; } >online/checked
+		mkdir changed
+		{ echo this block will rot; seq 60000; } >changed/log
 		echo first version >released/twice
 		mkdir gone
 		echo deleted after its copy >gone/file
@@ -104,12 +117,18 @@ func writeReleaseVolume(t *testing.T, s released.Set) {
 		}
 	}
 	noError(t, "write", os.WriteFile(s.Path("manifest.txt"), manifest, 0o644))
+	// tar keeps neither the ctime of the source nor the fraction of its mtime.
 	a.step("two files depend on their source", releaseTrees+`
 		A release released
 		fill ../source/bundle 79000
+		touch -d 2020-02-02 ../source/bundle
 		printf '%s\n' path,key,offset,size one,bundle,0,70000 two,bundle,70000,9000 |
-			A import --list - ../source waiting
+			A import --ignore-ctime --list - ../source waiting
 		A dump .`)
+	a.step("two files have changes that no copy has", `
+		echo appended after its copy >>changed/log
+		echo no checksum covers this >changed/doubted
+		refuses '^1 failure' A scrub --after-loss . changed/doubted`)
 	a.umount()
 	a.step("pack", `
 		zstd -19 --rm `+s.Path("manifest.txt")+`

@@ -32,6 +32,7 @@ const (
 	Imports   Feature = 4
 	Tapes     Feature = 4
 	Checksums Feature = 5
+	Changes   Feature = 6 // checksums that outlast a change, undecided damage, the witness and streams
 )
 
 // CartridgeRecords is the capacity of the stored cartridges.
