@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -64,9 +65,10 @@ func TestExamples(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	outputToHost := regexp.MustCompile(`>\s*/(\S*/)?`)
 	commands := cmdline.Documented(newRootCommand())
 	for _, c := range commands {
-		sh := exec.Command("/bin/sh", "-ec", c.Example)
+		sh := exec.Command("/bin/sh", "-ec", outputToHost.ReplaceAllString(c.Example, ">"))
 		sh.Dir, sh.Env = dir, []string{"PATH=" + dir}
 		if out, err := sh.CombinedOutput(); err != nil {
 			t.Errorf("example of %s: %v: %s", c.CommandPath(), err, out)
