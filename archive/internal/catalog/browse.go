@@ -59,31 +59,35 @@ func (t *Tree) begin(ctx context.Context, at time.Time) error {
 	}
 	t.hasLostGuide = false
 	t.findShelves(ctx)
-	t.replaceLostGuides(ctx)
+	for t.needsNewShelves(ctx) {
+		t.replaceLostGuides(ctx)
+	}
 	return env.First(ctx.Err(), t.Err())
 }
 
 // answer calls fn, which must only read, until it has run without the loss of a guide.
 func (t *Tree) answer(ctx context.Context, fn func()) error {
 	fn()
-	for t.replaceLostGuides(ctx) {
+	for t.needsNewShelves(ctx) {
+		t.replaceLostGuides(ctx)
 		fn()
 	}
 	return env.First(ctx.Err(), t.Err())
 }
 
-// replaceLostGuides finds the shelves again, without the guides that have proved bad. It reports
-// whether there were any.
-func (t *Tree) replaceLostGuides(ctx context.Context) (hasReplaced bool) {
-	for t.hasLostGuide && env.First(ctx.Err(), t.failure) == nil {
-		if t.followsLeads() {
-			t.listAll(ctx)
-		}
-		t.hasLostGuide = false
-		t.findShelves(ctx)
-		hasReplaced = true
+// needsNewShelves reports whether a guide has proved bad, and the tree can still do without it.
+func (t *Tree) needsNewShelves(ctx context.Context) bool {
+	return t.hasLostGuide && ctx.Err() == nil && t.failure == nil
+}
+
+// replaceLostGuides finds the shelves again, without the guides that have proved bad. A further
+// guide may prove bad meanwhile.
+func (t *Tree) replaceLostGuides(ctx context.Context) {
+	if t.followsLeads() {
+		t.listAll(ctx)
 	}
-	return hasReplaced
+	t.hasLostGuide = false
+	t.findShelves(ctx)
 }
 
 // subdirs returns the directories that may have a selected name.

@@ -26,7 +26,7 @@ import (
 // the number of the first dump that covers it, so its entries lie between that dump and the one
 // before. No time of day has a part in this.
 //
-// A timeline has three modes, each of which is on or off whatever the others are:
+// A timeline has three modes. It can be in several at once, but a strict one never follows leads.
 //
 //   - It is strict if a store that does not answer ends it. See [Timeline.failsFor].
 //   - It has an end if it shows a past time. See [Timeline.hasEnd].
