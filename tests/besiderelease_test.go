@@ -65,8 +65,8 @@ func mountBeside(t *testing.T, old string, leader *volume, releaseLeads bool) (o
 	for _, v := range []*volume{leader, member} {
 		if v == ours {
 			v.mount()
-		} else if out, err := command(limit, old, v.mountArgs()...); err != nil {
-			t.Fatalf("mount: %v\n%s", err, out)
+		} else {
+			v.mountWith(old)
 		}
 	}
 	return ours, theirs
@@ -220,9 +220,7 @@ func archiveBeside(t *testing.T, old string) {
 	})
 	t.Run("daemon", func(t *testing.T) {
 		v := newVolume(t)
-		if out, err := command(limit, old, v.mountArgs()...); err != nil {
-			t.Fatalf("mount: %v\n%s", err, out)
-		}
+		v.mountWith(old)
 		newArchiver(v).do(prelude + sampleTree + `
 			A run --now .; A release t; agent scoutfs; diff -r ../want t
 			A run --now .; A release t; rm $(object copy1 t/big); echo more >> t/big; A verify . || test $? = 1; A run --now .
@@ -235,9 +233,7 @@ func archiveBeside(t *testing.T, old string) {
 // upgradedVolume returns a mount that release 0.2 has started, and that runs this program.
 func upgradedVolume(t *testing.T) *volume {
 	old, v := release02(t), newKeylessVolume(t)
-	if out, err := command(limit, old, v.mountArgs()...); err != nil {
-		t.Fatalf("mount: %v\n%s", err, out)
-	}
+	v.mountWith(old)
 	if out, err := v.upgrade(); err != nil {
 		t.Fatalf("upgrade: %v\n%s", err, out)
 	}

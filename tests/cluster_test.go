@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
-	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -66,8 +65,7 @@ func mountAllWith(program string, nodes []*volume) {
 	var wg sync.WaitGroup
 	for i, v := range nodes {
 		wg.Go(func() {
-			args := slices.Concat(v.enter, []string{program}, v.mountArgs())
-			if out, err := command(limit, args[0], args[1:]...); err != nil {
+			if out, err := v.scoutfsOf(program, v.mountArgs()...); err != nil {
 				outs[i] = fmt.Errorf("mount %s: %w %s", v.mnt, err, out)
 			}
 		})

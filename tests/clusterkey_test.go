@@ -42,13 +42,6 @@ func (v *volume) mustUpgrade() {
 	}
 }
 
-func (v *volume) mountWith(program string) {
-	v.t.Helper()
-	if out, err := command(limit, program, v.mountArgs()...); err != nil {
-		v.t.Fatalf("mount: %v\n%s", err, out)
-	}
-}
-
 // TestClusterKey changes the key through both kinds of mounts, and upgrades them during a change
 // that a stopped mount holds up.
 func TestClusterKey(t *testing.T) {

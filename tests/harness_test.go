@@ -107,8 +107,11 @@ func command(limit time.Duration, name string, args ...string) (string, error) {
 
 const limit = 2 * time.Minute
 
-func (v *volume) scoutfs(args ...string) (string, error) {
-	args = slices.Concat(v.enter, []string{bin}, args)
+func (v *volume) scoutfs(args ...string) (string, error) { return v.scoutfsOf(bin, args...) }
+
+// scoutfsOf runs a program, which may be that of a release, on the host of the mount.
+func (v *volume) scoutfsOf(program string, args ...string) (string, error) {
+	args = slices.Concat(v.enter, []string{program}, args)
 	return command(limit, args[0], args[1:]...)
 }
 
@@ -134,8 +137,15 @@ func (v *volume) mountArgs() []string {
 
 func (v *volume) mount() *volume {
 	v.t.Helper()
-	v.must(v.mountArgs()...)
+	v.mountWith(bin)
 	return v
+}
+
+func (v *volume) mountWith(program string) {
+	v.t.Helper()
+	if out, err := v.scoutfsOf(program, v.mountArgs()...); err != nil {
+		v.t.Fatalf("%s %s: %v\n%s", program, strings.Join(v.mountArgs(), " "), err, out)
+	}
 }
 
 func (v *volume) umount() {

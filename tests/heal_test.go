@@ -121,9 +121,7 @@ func TestChecksumsBesideRelease(t *testing.T) {
 	a.rot("t/rotten", 7)
 	a.do(prelude + `says 'healed 1 file' O scrub .; cmp -i 8 lost+found/scrub-* ../want/rotten; rm lost+found/*`)
 	v.umount()
-	if out, err := command(limit, old, v.mountArgs()...); err != nil {
-		t.Fatalf("mount: %v\n%s", err, out)
-	}
+	v.mountWith(old)
 	a.do(prelude + old + ` archive run . 2> ../agent.log & agent=$!; trap 'kill $agent' EXIT
 		for d in t ../want; do echo new | dd of=$d/written conv=notrunc status=none; done; sync .
 		soon all releasable t; O release t/released; diff -r t ../want; kill $agent; wait $agent; trap - EXIT

@@ -146,9 +146,7 @@ func TestChangesBesideRelease(t *testing.T) {
 			noError(t, "unmount", syscall.Unmount(v.mnt, syscall.MNT_DETACH))
 		}
 		ours.mount()
-		if out, err := command(limit, old, theirs.mountArgs()...); err != nil {
-			t.Fatalf("mount: %v\n%s", err, out)
-		}
+		theirs.mountWith(old)
 		a.do(`for f in [0-9]; do A read-unchecked $f > ../raw$f; done; says 'healed 0 files' A scrub --rate 10G .
 			for f in [0-9]; do cmp $f ../raw$f; done; lacks '^damaged' A ls .`)
 	}

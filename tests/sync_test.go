@@ -188,9 +188,7 @@ func TestSync(t *testing.T) {
 // upgrade makes a new one. That also covers mappings of files that the release has opened.
 func TestSyncBesideRelease(t *testing.T) {
 	old, v := release02(t), newKeylessVolume(t)
-	if out, err := command(limit, old, v.mountArgs()...); err != nil {
-		t.Fatalf("mount: %v\n%s", err, out)
-	}
+	v.mountWith(old)
 	upgrade := func(program string) {
 		if out, err := v.upgrade("--program", program); err != nil {
 			t.Fatalf("upgrade to %s: %v %s", program, err, out)

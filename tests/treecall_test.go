@@ -205,9 +205,7 @@ func TestTreeCallsByNumber(t *testing.T) {
 	}
 	for round, program := range []string{bin, releaseProgram(t), release04(t)} {
 		v.umount()
-		if out, err := command(limit, program, v.mountArgs()...); err != nil {
-			t.Fatalf("mount: %v\n%s", err, out)
-		}
+		v.mountWith(program)
 		m, err := client.Open(v.mnt)
 		noError(t, "open", err)
 		inos := []format.Ino{7: format.RootIno, 8: 1 << 40}
