@@ -25,7 +25,7 @@ type draft struct {
 	*entry
 	inode
 	own       inodeID    // the inode of fd, if it is known
-	hasLooked bool       // the sink has dealt with what had its name
+	hasLooked bool       // the sink has seen what had its name
 	replaces  bool       // its name is known to be taken
 	temporary string     // its present name, if it has one
 	first     *firstCopy // nil for a file without hard links
@@ -175,13 +175,8 @@ func (s *treeSink) name(d *draft) (err error) {
 		case err != nil:
 		case s.NoClobber || old.id == own:
 			return errDeclined
-		case old.isDir() && s.isTar:
-			defer s.cursor.closeFrom(0) // it may have passed through this name
-			if err := unix.Unlinkat(dir, name, unix.AT_REMOVEDIR); err != nil {
-				return err
-			}
 		case old.isSymlink():
-			defer s.cursor.closeFrom(0)
+			defer s.cursor.closeFrom(0) // it may have passed through this name
 		}
 	}
 	if d.temporary == "" {
@@ -191,12 +186,25 @@ func (s *treeSink) name(d *draft) (err error) {
 		err = errors.New("another command is writing the same file")
 	}
 	if err == nil {
-		err = unix.Renameat(dir, d.temporary, dir, name)
+		err = s.rename(dir, d.temporary, name)
 	}
 	if err == nil {
 		d.temporary = ""
 	}
 	return err
+}
+
+// rename moves a whole draft to its name. A member of a stream also replaces an empty directory.
+func (s *treeSink) rename(dir int, temporary, name string) error {
+	err := unix.Renameat(dir, temporary, dir, name)
+	if err != unix.EISDIR || !s.isTar {
+		return err
+	}
+	if err := unix.Unlinkat(dir, name, unix.AT_REMOVEDIR); err != nil {
+		return err
+	}
+	defer s.cursor.closeFrom(0) // it may have passed through this name
+	return unix.Renameat(dir, temporary, dir, name)
 }
 
 // discard closes a draft, and removes its temporary name. err is why it has not got its name.

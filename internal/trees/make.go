@@ -63,17 +63,15 @@ func (s *treeSink) makeDraft(d *draft) error {
 	case old.id == d.id || d.isLinkTo(&old):
 		err = errSame
 	case old.isDir() && s.isTar:
-		s.settle()
-		dir, _, _ = s.cursor.parent(d.path) // after an error, the next call fails too
-		err = unix.Unlinkat(dir, name, unix.AT_REMOVEDIR)
-		d.replaces = false
+		s.settle() // drafts that wait could belong into the directory
+		dir, _, err = s.cursor.parent(d.path)
 	case old.isDir():
 		err = unix.EISDIR
 	case s.RemoveDestination && d.linkTo != d.path:
 		err = unix.Unlinkat(dir, name, 0)
 		d.replaces = false
 	}
-	if old.isDir() || old.isSymlink() {
+	if old.isSymlink() {
 		defer s.cursor.closeFrom(0) // it may have passed through this name
 	}
 	switch {

@@ -111,6 +111,35 @@ func TestCutStreamLeavesWholeFiles(t *testing.T) {
 	}
 }
 
+func TestOnlyWholeMemberReplacesDirectory(t *testing.T) {
+	cut := streamOf(t, tar.Header{Name: "a", Size: 3 << 20})
+	cut.Truncate(cut.Len() - 3000)
+	for name, c := range map[string]struct {
+		stream  *bytes.Buffer
+		isWhole bool
+	}{
+		"file":               {streamOf(t, tar.Header{Name: "a", Size: 3 << 20}), true},
+		"pipe":               {streamOf(t, tar.Header{Name: "a", Typeflag: tar.TypeFifo}), true},
+		"cut file":           {cut, false},
+		"link without first": {streamOf(t, tar.Header{Name: "a", Typeflag: tar.TypeLink, Linkname: "b"}), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			must(t, os.Mkdir(dir+"/a", 0o700))
+			var r recorder
+			err := errors.Join(Unpack(c.stream, nil, into(dir), &r), errors.Join(r.failures...))
+			if (err == nil) != c.isWhole {
+				t.Errorf("the errors are: %v", err)
+			}
+			names, err := os.ReadDir(dir)
+			must(t, err)
+			if len(names) != 1 || names[0].IsDir() == c.isWhole {
+				t.Errorf("the target has %v", names)
+			}
+		})
+	}
+}
+
 // TestLargeTree passes the limits of paths, of batches, of drafts and of waiting directories.
 func TestLargeTree(t *testing.T) {
 	var members []tar.Header
