@@ -34,6 +34,7 @@ type grower struct {
 	user     int  // owns most entries
 	isSource bool // only a source has hard links and special files, and old times of directories
 	script   string
+	repeats  bool // see [treeScript]
 	files    []string
 }
 
@@ -63,12 +64,35 @@ func (g *grower) dir(path string, depth int) {
 		case n == 5 && g.isSource:
 			g.ok(unix.Mknod(path, oneOf[uint32](g.rng, unix.S_IFIFO, unix.S_IFCHR)|0o640, int(unix.Mkdev(1, 3))))
 			g.age(path)
-		case n == 6 && g.isSource && len(g.files) > 0:
-			g.ok(os.Link(oneOf(g.rng, g.files...), path+"-link"))
+		case n == 6 && g.isSource && len(g.linkTargets(path)) > 0:
+			g.ok(os.Link(oneOf(g.rng, g.linkTargets(path)...), path+"-link"))
 		default:
 			g.file(path)
 		}
 	}
+}
+
+// linkTargets returns the files of which a path may become a further name. A repeated copy meets
+// both old and new directories, so its result depends on which one the walk enters first. GNU's cp
+// goes by their inode numbers, and ours by the listing.
+func (g *grower) linkTargets(path string) []string {
+	return slices.DeleteFunc(slices.Clone(g.files), func(file string) bool {
+		return g.repeats && filepath.Dir(file) != filepath.Dir(path)
+	})
+}
+
+// differsInUserXattrs reports whether GNU's programs and ours treat the user xattrs of a source
+// directory differently. That is so only if the target has the directory already. GNU's programs
+// lose them if they make it read-only. GNU tar also gives them to the directory of another user,
+// which ours reports and leaves alone.
+func (g *grower) differsInUserXattrs(path string, mode uint32) bool {
+	var old unix.Stat_t
+	err := unix.Lstat(strings.Replace(path, "/top/src/", "/top/dst/", 1), &old)
+	if !g.isSource || err != nil || old.Mode&unix.S_IFMT != unix.S_IFDIR {
+		return false
+	}
+	isForeign := g.user != 0 && int(old.Uid) != g.user
+	return mode&0o200 == 0 || isForeign && strings.Contains(g.script, "tar -x")
 }
 
 func (g *grower) file(path string) {
@@ -96,7 +120,8 @@ func (g *grower) decorate(path string, isDir bool, mode uint32) {
 		// A file that is replaced loses the xattrs that the user cannot see. GNU's programs fail to
 		// give xattrs to a read-only file.
 		fits := isDir || mode != 0o444 && !strings.HasSuffix(name, "default") && (g.isSource || name != "trusted.b")
-		if g.rng.IntN(6) == 0 && fits {
+		differs := name == "user.a" && isDir && g.differsInUserXattrs(path, mode)
+		if g.rng.IntN(6) == 0 && fits && !differs {
 			value, err := pax.ParseACL("u::rwx,g::rx,m::rwx,o::rwx,u:some:"+oneOf(g.rng, "rwx", "rx", "-"),
 				func(_, _ string) (uint32, error) { return 1000 + g.rng.Uint32N(2), nil })
 			g.ok(errors.Join(err, unix.Setxattr(path, name, value, 0)))
@@ -161,6 +186,8 @@ func expectSameLines(t *testing.T, what string, want, got []string) {
 
 var (
 	failedPath = regexp.MustCompile(`\b(src|dst)[a-z/-]*`)
+	// strippedPath finds the path in a message of tar, if that has stripped "dst" from it.
+	strippedPath = regexp.MustCompile(`(?m)^(tar: (?:cannot [a-z ]+ ')?)([a-g][-/:'])`)
 	// gnuCauses translates the messages in which GNU's programs name no errno.
 	gnuCauses = map[string]string{
 		"overwrite directory": "is a directory", "overwrite non-directory": "not a directory",
@@ -264,7 +291,7 @@ func compareWithGNU(v, other *volume, seed, number uint64, s treeScript) {
 	var before []string
 	for side, variables := range []string{"S= X='" + keepAll + "'", "X= S=" + bin} {
 		top := fmt.Sprintf("%d-%d-%d/top", seed, number, side)
-		g := grower{t: t, rng: rand.New(rand.NewPCG(treeSeed, 0)), user: user, script: script}
+		g := grower{t: t, rng: rand.New(rand.NewPCG(treeSeed, 0)), user: user, script: script, repeats: s.repeats}
 		g.ok(os.MkdirAll(other.on(top), 0o755))
 		g.dir(other.on(top+"/dst"), 0)
 		g.decorate(other.on(top+"/dst"), true, oneOf[uint32](g.rng, 0o777, 0o2777, 0o1777))
@@ -299,6 +326,9 @@ func compareWithGNU(v, other *volume, seed, number uint64, s treeScript) {
 			}
 		}
 		results[side] = lines
+		if strings.Contains(script, "--strip-components") {
+			out = strippedPath.ReplaceAllString(out, "${1}dst/$2")
+		}
 		failures[side] = append(failuresIn(out), fmt.Sprint(err))
 		if s.quirk != "" {
 			failures[side] = slices.DeleteFunc(failuresIn(out),

@@ -32,6 +32,8 @@ func TestTreeCommandsOptions(t *testing.T) {
 		$S cp -a f d/g; ln e/f e/x; $S cp -d f e/x; ln -s e/f y; ln e/f z; $S cp -a f y; ln -P link l; $S cp -a e/f l
 		$S cp -aL d e f empty; mkdir x; $S cp -aH f link x; $S cp -in f e; echo y | $S cp -ni f d/h
 		mkdir -p x/d/sub; echo x > x/d/g; echo y > x/d/sub/y; $S cp -r x/. d empty; $S cp --arch --no-t e x/e
+		cp -a d/h empty; ln empty/h snapshot; $S cp -au d/g d/h empty
+		cp -a d/h empty; ln empty/h snapshot; $S cp -au d/h d/g empty
 		mkdir x y; seq 300000 >x/f; echo small >y/f; $S cp -r x/. y/. empty
 		$S rm -rv e; $S rm -d empty; $S rm -r dirlink; $S rm -f missing f/x; $S rm -f; echo n | $S rm -i f; $S rm -d d
 		$S rm -r . || $S rm -r d/sub/.. || $S rm d || $S rm '' || $S rm -r dirlink/
