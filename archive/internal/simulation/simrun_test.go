@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -40,8 +41,10 @@ func (c simCase) command() string {
 	for _, f := range c.faults {
 		faults = append(faults, f.String())
 	}
-	return fmt.Sprintf("SEED=%d PLAY='%s' FAULTS='%s;' go test ./archive -run TestSimStorm",
-		c.seed, c.steps, strings.Join(faults, ";"))
+	// In another package, go test would find no such test and report success.
+	pkg := strings.TrimSuffix(reflect.TypeFor[simCase]().PkgPath(), "_test")
+	return fmt.Sprintf("SEED=%d PLAY='%s' FAULTS='%s;' go test %s -run TestSimStorm",
+		c.seed, c.steps, strings.Join(faults, ";"), pkg)
 }
 
 // simMachine is a host that mounts the volume again after a crash.
