@@ -82,17 +82,21 @@ func (g *grower) linkTargets(path string) []string {
 }
 
 // differsInUserXattrs reports whether GNU's programs and ours treat the user xattrs of a source
-// directory differently. That is so only if the target has the directory already. GNU's programs
-// lose them if they make it read-only. GNU tar also gives them to the directory of another user,
-// which ours reports and leaves alone.
+// directory differently. GNU's cp loses them if it makes an existing directory read-only, and its
+// tar on each read-only directory. That tar also gives them to the directory of another user, which
+// ours reports and leaves alone.
 func (g *grower) differsInUserXattrs(path string, mode uint32) bool {
-	var old unix.Stat_t
-	err := unix.Lstat(strings.Replace(path, "/top/src/", "/top/dst/", 1), &old)
-	if !g.isSource || err != nil || old.Mode&unix.S_IFMT != unix.S_IFDIR {
+	if !g.isSource || g.user == 0 {
 		return false
 	}
-	isForeign := g.user != 0 && int(old.Uid) != g.user
-	return mode&0o200 == 0 || isForeign && strings.Contains(g.script, "tar -x")
+	var old unix.Stat_t
+	err := unix.Lstat(strings.Replace(path, "/top/src/", "/top/dst/", 1), &old)
+	exists := err == nil && old.Mode&unix.S_IFMT == unix.S_IFDIR
+	isReadOnly := mode&0o200 == 0
+	if strings.Contains(g.script, "tar -x") {
+		return isReadOnly || exists && int(old.Uid) != g.user
+	}
+	return isReadOnly && exists
 }
 
 func (g *grower) file(path string) {
@@ -129,6 +133,9 @@ func (g *grower) decorate(path string, isDir bool, mode uint32) {
 	}
 	if mode == 0o700 && g.isSource && strings.Contains(g.script, "tar -x") {
 		mode = 0o710 // GNU tar leaves an inherited set-group-id on private directories, and only on these
+	}
+	if mode == 0o555 && g.isSource && strings.Contains(g.script, "tar -xf") {
+		mode = 0o550 // only for a read-only directory does GNU tar prefer the umask to a default ACL
 	}
 	if !isDir && !g.isSource {
 		mode &= 0o777 // GNU cp can leave the other bits on a file that it overwrites
