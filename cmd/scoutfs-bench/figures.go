@@ -24,8 +24,8 @@ func newFiguresCommand() *cobra.Command {
 promises: the ring against fio, the file system without FUSE, metadata and data
 through FUSE against a file system that answers from memory and against ext4,
 memory, and growth to 10 million files.
-It takes half an hour, and needs root, fio, losetup, mkfs.ext4, tar, taskset,
-ip and nsenter.`,
+It takes about 90 minutes, and needs root, fio, losetup, mkfs.ext4, tar,
+taskset, ip and nsenter.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if !(o.Scale > 0 && o.Scale <= 100) {
