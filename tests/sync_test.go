@@ -252,6 +252,7 @@ func TestSyncOnHungDevice(t *testing.T) {
 	}
 	pid := v.pid()
 	noError(t, "kill", unix.Kill(pid, unix.SIGKILL))
+	noError(t, "sync ends with the daemon", until(func() bool { return len(waiting.ended) > 0 }))
 	noError(t, "sync", <-waiting.ended)
 	r.release()
 	noError(t, "exit", until(func() bool { return unix.Kill(pid, 0) != nil }))

@@ -4,9 +4,7 @@ package mountpoint
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -152,20 +150,4 @@ func (s *Spec) detached(typ string, fd int) (mnt int, err error) {
 		return -1, fmt.Errorf("fsmount: %w", err)
 	}
 	return mnt, nil
-}
-
-// GoOnOwnThread runs fn on a thread that exits afterwards, so fn may change the thread's state.
-func GoOnOwnThread(fn func()) {
-	go func() {
-		runtime.LockOSThread()
-		if unix.Gettid() != os.Getpid() {
-			fn()
-			return
-		}
-		// The first thread never exits, and /proc/self shows its state.
-		started := make(chan struct{})
-		GoOnOwnThread(func() { close(started); fn() })
-		<-started
-		runtime.UnlockOSThread()
-	}()
 }
