@@ -9,14 +9,19 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // The runtime hands out its idle threads first, and here these have all made a ring. The exit of
 // such a thread could wait for a device that hangs.
 func TestOwnThreadHasUsedNoRing(t *testing.T) {
 	registersRings, err := makeRing()
-	if err != nil || !registersRings {
-		t.Skipf("the test needs io_uring and Linux 6.3: %v", err)
+	if err != nil {
+		testenv.Missing(t, "needs io_uring: %v", err)
+	}
+	if !registersRings {
+		t.Skip("a thread cannot tell whether it has used a ring before Linux 6.3")
 	}
 	const threads = 32
 	ids := make(chan int, threads)
@@ -42,6 +47,8 @@ func TestOwnThreadHasUsedNoRing(t *testing.T) {
 
 	for range threads {
 		GoOnOwnThread(func() { ids <- unix.Gettid() })
+	}
+	for range threads {
 		if id := <-ids; hasUsedRing[id] {
 			t.Fatalf("the function ran on thread %d, which has made a ring", id)
 		}
