@@ -45,6 +45,43 @@ func TestLogEmptiedElsewhere(t *testing.T) {
 	})
 }
 
+// An append and a read begin after another mount has cut their log, and before the daemon runs. The
+// append may then wait for the pages of the read, and set a size that is too great afterwards.
+func TestAppendWaitsForReadOfCutLog(t *testing.T) {
+	const oldSize, cut = 8*pageSize + 100, 100
+	nodes := newCluster(t, 2, "noatime")
+	log, fill := newLog(t, nodes[0].on("log")), bytes.Repeat([]byte{'x'}, oldSize)
+	pid := nodes[0].pid()
+	read := func(round int) {
+		got := make([]byte, oldSize)
+		n, err := unix.Pread(int(log.reader.Fd()), got, 0)
+		// Zeros inside the last page can have another cause, which TestExactBytes counts.
+		if zeros := bytes.Count(got[:max(n, 0)], []byte{0}); err != nil || zeros >= pageSize {
+			t.Errorf("round %d: %d zeros in %d bytes: %v", round, zeros, n, err)
+		}
+	}
+	add := func(n int) {
+		_, err := log.writer.Write(fill[:n])
+		noError(t, "append", err)
+	}
+	within(t, nodes, limit, func() {
+		for round := range 2 * rounds(t) {
+			noError(t, "empty", log.writer.Truncate(0))
+			add(oldSize)
+			noError(t, "cut", unix.Truncate(nodes[1].on("log"), cut))
+			noError(t, "stop", unix.Kill(pid, unix.SIGSTOP))
+			var wg sync.WaitGroup
+			wg.Go(func() { add(cut) })
+			time.Sleep(10 * time.Millisecond)
+			wg.Go(func() { read(round) })
+			time.Sleep(10 * time.Millisecond)
+			noError(t, "continue", unix.Kill(pid, unix.SIGCONT))
+			wg.Wait()
+			read(round)
+		}
+	})
+}
+
 // keepAppending writes lines without a pause until stop is called.
 func keepAppending(t *testing.T, log *os.File) (stop func()) {
 	var stopped atomic.Bool

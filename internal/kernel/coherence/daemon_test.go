@@ -263,9 +263,14 @@ func (m *mount) serveRead(q *request) {
 	c := m.call(Request{Thread: q.thread, Pages: true, Readahead: true, SizeReply: true})
 	mode := m.fill(c, q, &t)
 	unlock := func() { m.rules.Release(theLock, theFile, mode, 0) }
-	for mode != format.LockNull && !m.w.plant.readsOnce && m.cache.AwaitTrueSize(&t, unlock) {
-		clear(q.cells[:])
-		mode = m.fill(c, q, &t)
+	for again := !m.w.plant.readsOnce; again && mode != format.LockNull; {
+		var err error
+		if again, err = m.cache.AwaitTrueSize(&t, unlock); err != nil {
+			q.failed, mode = true, format.LockNull
+		} else if again {
+			clear(q.cells[:])
+			mode = m.fill(c, q, &t)
+		}
 	}
 	if !t.End() {
 		m.replyAndFollow(q, mode, nil)
@@ -559,7 +564,7 @@ func (m *mount) hashCache() uint64 {
 	}
 	for _, t := range s.list {
 		h += mix(0, int64(t.tid), t.off, t.n, int64(flags(t.write, t.bypass, t.waiting, t.waited, t.sawOverlong)),
-			t.readDuring.from, t.readDuring.to, t.readBefore.from, t.readBefore.to)
+			t.readDuring.from, t.readDuring.to, t.readBefore.from, t.readBefore.to, t.blocksEnd)
 	}
 	return h
 }

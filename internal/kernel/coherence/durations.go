@@ -28,7 +28,8 @@ var (
 	clearWait = newLimit("clear", 100*time.Millisecond)
 	// The notification that waits for a page goes on in the background, and the reply overtakes it.
 	pageWait = newLimit("page", time.Second)
-	// The writes to an overlong file count as returned, and the daemon tries a plain stat again.
+	// A write to an overlong file is taken to wait for the pages of a READ. Readahead then fails,
+	// and the READ of one page goes on with a plain stat.
 	appendPause = newLimit("append_pause", 100*time.Millisecond)
 	// Other mounts get no sizes until the leader answers, so their mappings can give SIGBUS.
 	announceWait = newLimit("announcement", format.SizeNewsWait+time.Second)

@@ -215,14 +215,15 @@ func (m *mount) invalidate(from, to int) {
 	}
 }
 
-// truncatePages is truncate_pagecache.
-func (m *mount) truncatePages(size int) {
+// truncatePages is truncate_pagecache. lowered says that a reply to stat has lowered the size.
+func (m *mount) truncatePages(size int, lowered bool) {
 	for i := size / pageCells; i < maxPages; i++ {
 		if p := m.lockPage(i); p != nil && i*pageCells >= size {
 			m.removePage(i)
 		} else if p != nil {
 			m.w.logf("clears the end of page %d", i)
 			clear(p.cells[size%pageCells:])
+			m.w.clearedLate = m.w.clearedLate || lowered && (m.locked || m.w.file.size > size)
 			if q := m.writeIn(i); q != nil {
 				clear(q.cells[size:])
 			}
@@ -248,8 +249,7 @@ func (m *mount) changeAttributes(q *request) {
 		if m.w.preemptedStats {
 			m.w.step("goes on to the last page")
 		}
-		m.truncatePages(q.size)
-		m.w.clearedLate = m.w.clearedLate || q.size < old && (m.locked || m.w.file.size > q.size)
+		m.truncatePages(q.size, q.size < old)
 	}
 }
 
@@ -393,6 +393,9 @@ func (m *mount) writePast(q *request, value uint8) {
 	q.cells[q.off%maxCells] = value
 	m.invalidate(q.off/pageCells, pagesFor(q.off+q.n))
 	m.ask(q)
+	if m.w.dropsAfterWrites {
+		m.invalidate(q.off/pageCells, pagesFor(q.off+q.n))
+	}
 	m.written(q.off + q.n)
 }
 
@@ -408,7 +411,7 @@ func (m *mount) truncate(thread int32, size int) {
 	m.mode = q.mode
 	m.noSec = false
 	if m.size, m.valid, m.noWrite = size, !q.overtaken, false; old != size {
-		m.truncatePages(size)
+		m.truncatePages(size, false)
 		m.invalidate(0, maxPages)
 	}
 }

@@ -4,6 +4,7 @@ package coherence
 
 import (
 	"sync"
+	"syscall"
 	"time"
 
 	"scoutfs/format"
@@ -15,33 +16,39 @@ import (
 // write that returns after such a truncation also brings its own end back.
 //
 // A READ that ends early would show zeros up to that size. So it steps aside for the writes, has
-// the kernel ask for the size between two of them, and reads again. See
-// doc/design/locking.md#sizes-modes-and-owners.
+// the kernel ask for the size between two of them, and reads again.
+//
+// A write may itself be waiting for the pages of that READ: the kernel drops the pages of a write
+// before the WRITE, and newer kernels do so again between the reply and setting the size. So a READ
+// never takes a pause for the return of a write. It gives its pages up, and the size stays in
+// doubt. See doc/design/locking.md#writes-after-a-truncation-elsewhere.
 
 func (k *Cache) markOverlong(ino format.Ino)    { k.overlong.set(ino, true) }
 func (k *Cache) isOverlong(ino format.Ino) bool { return k.overlong.get(ino) }
 
-// AwaitTrueSize follows a READ of pages that has ended early. If it returns true, it has called
-// unlock to release the READ's cluster lock, and the caller has to read again.
-func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
-	if !t.takeSawOverlong() && !k.isOverlong(t.ino) {
-		return false
+// AwaitTrueSize follows a READ of pages that has ended early. If it returns true, the caller has to
+// read again. If it returns an error, the READ fails with that. In both cases it has called unlock
+// to release the READ's cluster lock.
+func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool, err error) {
+	mayWait := t.takeSawOverlong() && !k.blocksLastWrite(t)
+	if !mayWait && !k.isOverlong(t.ino) {
+		return false, nil
 	}
 	if t.sizeAsked.IsZero() {
 		t.sizeAsked = time.Now()
 	} else if correctWait.IsOver(t.sizeAsked) {
-		return false
+		return false, nil
 	}
 	file, ok := k.conn.Open(t.ino, t.tid)
 	if !ok {
-		return false
+		return false, nil
 	}
 	unlock()
 	t.Asleep(true)
 	defer t.startAnew()
 	if !k.awaitProgress(t) {
 		file.Close()
-		return true
+		return true, nil
 	}
 	// The call itself may wait for the pages of t, so t only waits until no write is under way.
 	ino, between := t.ino, make(chan struct{})
@@ -56,8 +63,16 @@ func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
 		k.InvalidateInode(ino, false)
 		file.StatLocked(locked)
 	})
-	k.awaitPause(t, between)
-	return true
+	// Only readahead has several pages. It may fail, and the kernel then asks for one page alone.
+	if paused := k.awaitPause(t, between); paused && t.n > pageSize {
+		return false, syscall.EAGAIN
+	}
+	return true, nil
+}
+
+// blocksLastWrite reports whether t has already waited in vain for the last write of its file.
+func (k *Cache) blocksLastWrite(t *Transfer) bool {
+	return t.blocksEnd > 0 && t.blocksEnd == k.transfers.lastEnd(t.ino)
 }
 
 // noteOverlong makes the READs of a thread start again. The mark of the file would not suffice,
@@ -84,24 +99,24 @@ func (t *Transfer) takeSawOverlong() bool {
 
 // awaitPause waits until between is closed, or until no write has been served for a while. The call
 // that has the inode's lock may then be waiting for the pages of t. It does not keep stat from
-// lowering the size, and if it is an append, its WRITE makes the file overlong again.
-func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) {
+// lowering the size, but it may raise the size again when it continues.
+func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) (paused bool) {
 	for time.Since(t.sizeAsked) < correctWait.Duration {
 		reach := k.transfers.reach(t.ino)
 		if appendPause.await(k.tasks, between) {
-			return
+			return false
 		}
-		paused := false
 		k.overlong.update(t.ino, func(is bool) bool { // a later WRITE cannot set its mark in between
 			_, writing := k.transfers.droppingWrite(t.ino)
 			paused = !writing && k.transfers.reach(t.ino) == reach
 			return is && !paused
 		})
 		if paused {
-			k.transfers.noteReturn(t.ino)
-			return
+			t.blocksEnd = int64(reach)
+			return true
 		}
 	}
+	return false
 }
 
 // awaitProgress reports whether the writes of the file move on in time. Nothing could interrupt a

@@ -34,6 +34,9 @@ var generators = []struct {
 		before:  []program{onA(openToWrite), onB(openToWrite, truncate(1))},
 		threads: []program{onA(appendCells(1, 2)), onA(stat), onA(read(0), askSize, read(1))},
 	})},
+	{"append waits for readahead", blockedAppend(3, 0, 1, onA(read(1)))},
+	{"append waits for the last page", blockedAppend(2, 1, 2, onA(read(2), read(3), read(3)), onA(stat, read(3)))},
+	{"append waits for two readers", blockedAppend(3, 1, 2, onA(read(2), read(3), read(4)), onA(read(0), read(3)))},
 	{"two reads of a log that another mount has cut", always(scenario{
 		size:    4,
 		before:  []program{onA(openToWrite), onB(openToWrite, truncate(0)), onA(appendCells(1, 2))},
@@ -59,11 +62,22 @@ func lateWrite(write call) generator {
 	})
 }
 
+// blockedAppend appends n cells to a file that another mount has cut, on a kernel in which the
+// append can wait for the pages of the readers before it sets the size.
+func blockedAppend(size, cut, n int, readers ...program) generator {
+	return always(scenario{
+		size: size, dropsAfterWrites: true,
+		before:  []program{onA(openToWrite), onB(openToWrite, truncate(cut))},
+		threads: append([]program{onA(appendCells(n, 2))}, readers...),
+	})
+}
+
 // changingFile has one thread that cuts and extends a file, and three that read it. The arguments
 // say how many mounts they use.
 func changingFile(reading, changing int) generator {
 	return func(r *rand.Rand) *scenario {
 		sc := &scenario{size: 1 + r.IntN(maxCells), before: []program{onA(openToWrite), onB(openToWrite)}[:changing]}
+		sc.dropsAfterWrites = r.IntN(2) == 0
 		var changes []call
 		size := sc.size
 		for i := range uint8(2 + r.IntN(3)) {

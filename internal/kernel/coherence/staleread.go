@@ -43,7 +43,8 @@ type Transfer struct {
 	waiting bool // it waits for offline data now
 	waited  bool // it waits or has waited for offline data
 
-	sawOverlong bool // a read has found that the size is too great, or may become so
+	sawOverlong bool  // a read has found that the size is too great, or may become so
+	blocksEnd   int64 // the end of a write for whose return a read has waited in vain, or 0
 
 	readDuring, readBefore byteRange // what was read since a write began, and just before
 }

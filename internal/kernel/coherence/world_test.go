@@ -80,6 +80,8 @@ type scenario struct {
 	racingWrites    bool // a write that runs during a truncation elsewhere may fail
 	preemptedDaemon bool // the daemon can lose its CPU in more places
 	plant           plant
+
+	dropsAfterWrites bool // the kernel drops the pages of a write that bypasses them after the reply too
 }
 
 // plant is a fault.
