@@ -150,7 +150,8 @@ func testHostIsShutDownWhileItLeaves(t *testing.T) {
 	}
 	c.Close()
 	waitFor(t, func() bool {
-		return s.Metrics().Mounts == 1 || len(s.Fences().List()) > 0 && !s.Fences().List()[0].Fenced
+		requests := s.Fences().List()
+		return s.Metrics().Mounts == 1 || len(requests) > 0 && !requests[0].Fenced
 	})
 	if l := s.Fences().List(); s.Metrics().Mounts != 1 {
 		t.Errorf("requests %+v", l)
