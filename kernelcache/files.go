@@ -205,12 +205,12 @@ func (f *Files) followReadahead(c *volume.Caller, t *transfer, n int, err error)
 func (f *Files) read(c *volume.Caller, r *Read, t *transfer, buf []byte) (int, error) {
 	for {
 		n, err := f.vol.Read(c, r.Ino, r.Off, buf)
-		if err != nil || t == nil || n == len(buf) {
+		if err != nil || t == nil || n == len(buf) ||
+			!f.cache.inodes.AwaitTrueSize(&t.Transfer, func() { f.vol.Answered(c) }) {
 			return n, err
 		}
-		again, err := f.cache.inodes.AwaitTrueSize(&t.Transfer, func() { f.vol.Answered(c) })
-		if !again {
-			return n, err
+		if t.MustFail() {
+			return 0, syscall.EAGAIN
 		}
 	}
 }

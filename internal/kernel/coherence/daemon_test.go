@@ -263,14 +263,13 @@ func (m *mount) serveRead(q *request) {
 	c := m.call(Request{Thread: q.thread, Pages: true, Readahead: true, SizeReply: true})
 	mode := m.fill(c, q, &t)
 	unlock := func() { m.rules.Release(theLock, theFile, mode, 0) }
-	for again := !m.w.plant.readsOnce; again && mode != format.LockNull; {
-		var err error
-		if again, err = m.cache.AwaitTrueSize(&t, unlock); err != nil {
+	for mode != format.LockNull && !m.w.plant.readsOnce && m.cache.AwaitTrueSize(&t, unlock) {
+		if t.MustFail() {
 			q.failed, mode = true, format.LockNull
-		} else if again {
-			clear(q.cells[:])
-			mode = m.fill(c, q, &t)
+			break
 		}
+		clear(q.cells[:])
+		mode = m.fill(c, q, &t)
 	}
 	if !t.End() {
 		m.replyAndFollow(q, mode, nil)

@@ -4,7 +4,6 @@ package coherence
 
 import (
 	"sync"
-	"syscall"
 	"time"
 
 	"scoutfs/format"
@@ -26,29 +25,29 @@ import (
 func (k *Cache) markOverlong(ino format.Ino)    { k.overlong.set(ino, true) }
 func (k *Cache) isOverlong(ino format.Ino) bool { return k.overlong.get(ino) }
 
-// AwaitTrueSize follows a READ of pages that has ended early. If it returns true, the caller has to
-// read again. If it returns an error, the READ fails with that. In both cases it has called unlock
-// to release the READ's cluster lock.
-func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool, err error) {
+// AwaitTrueSize follows a READ of pages that has ended early. If it returns true, it has called
+// unlock to release the READ's cluster lock, and the caller has to read again, unless
+// [Transfer.MustFail] says otherwise.
+func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool) {
 	mayWait := t.takeSawOverlong() && !k.blocksLastWrite(t)
 	if !mayWait && !k.isOverlong(t.ino) {
-		return false, nil
+		return false
 	}
 	if t.sizeAsked.IsZero() {
 		t.sizeAsked = time.Now()
 	} else if correctWait.IsOver(t.sizeAsked) {
-		return false, nil
+		return false
 	}
 	file, ok := k.conn.Open(t.ino, t.tid)
 	if !ok {
-		return false, nil
+		return false
 	}
 	unlock()
 	t.Asleep(true)
 	defer t.startAnew()
 	if !k.awaitProgress(t) {
 		file.Close()
-		return true, nil
+		return true
 	}
 	// The call itself may wait for the pages of t, so t only waits until no write is under way.
 	ino, between := t.ino, make(chan struct{})
@@ -63,12 +62,13 @@ func (k *Cache) AwaitTrueSize(t *Transfer, unlock func()) (again bool, err error
 		k.InvalidateInode(ino, false)
 		file.StatLocked(locked)
 	})
-	// Only readahead has several pages. It may fail, and the kernel then asks for one page alone.
-	if paused := k.awaitPause(t, between); paused && t.n > pageSize {
-		return false, syscall.EAGAIN
-	}
-	return true, nil
+	k.awaitPause(t, between)
+	return true
 }
+
+// MustFail reports whether t is readahead for whose pages a write may be waiting. Only readahead
+// has several pages. If it fails, the kernel asks for the one page that a program needs.
+func (t *Transfer) MustFail() bool { return t.blocksEnd > 0 && t.n > pageSize }
 
 // blocksLastWrite reports whether t has already waited in vain for the last write of its file.
 func (k *Cache) blocksLastWrite(t *Transfer) bool {
@@ -100,12 +100,13 @@ func (t *Transfer) takeSawOverlong() bool {
 // awaitPause waits until between is closed, or until no write has been served for a while. The call
 // that has the inode's lock may then be waiting for the pages of t. It does not keep stat from
 // lowering the size, but it may raise the size again when it continues.
-func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) (paused bool) {
+func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) {
 	for time.Since(t.sizeAsked) < correctWait.Duration {
 		reach := k.transfers.reach(t.ino)
 		if appendPause.await(k.tasks, between) {
-			return false
+			return
 		}
+		paused := false
 		k.overlong.update(t.ino, func(is bool) bool { // a later WRITE cannot set its mark in between
 			_, writing := k.transfers.droppingWrite(t.ino)
 			paused = !writing && k.transfers.reach(t.ino) == reach
@@ -113,10 +114,9 @@ func (k *Cache) awaitPause(t *Transfer, between <-chan struct{}) (paused bool) {
 		})
 		if paused {
 			t.blocksEnd = int64(reach)
-			return true
+			return
 		}
 	}
-	return false
 }
 
 // awaitProgress reports whether the writes of the file move on in time. Nothing could interrupt a
