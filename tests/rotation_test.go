@@ -29,20 +29,26 @@ func TestLogEmptiedElsewhere(t *testing.T) {
 	nodes := newCluster(t, 2, "noatime")
 	here, there := filepath.Join(nodes[0].mnt, "log"), filepath.Join(nodes[1].mnt, "log")
 	log := newLog(t, here)
-	w, r := log.writer, int(log.reader.Fd())
+	w := log.writer
 	defer keepAppending(t, w)()
 	buf := make([]byte, 1<<20)
 	within(t, nodes, limit, func() {
 		for round := range 5 * rounds(t) {
 			noError(t, "extend", unix.Ftruncate(int(w.Fd()), oldSize))
 			noError(t, "empty", unix.Truncate(there, 0))
-			// Zeros inside the last page can have another cause, which TestExactBytes counts.
-			n, err := unix.Pread(r, buf, 0)
-			if zeros := bytes.Count(buf[:max(n, 0)], []byte{0}); err != nil || zeros >= pageSize {
-				t.Errorf("round %d: %d zeros in %d bytes: %v", round, zeros, n, err)
-			}
+			log.wantNoPageOfZeros(t, round, buf)
 		}
 	})
+}
+
+// wantNoPageOfZeros reads the start of the log into buf. Zeros inside the last page can have
+// another cause, which TestExactBytes counts.
+func (l *slowLog) wantNoPageOfZeros(t *testing.T, round int, buf []byte) {
+	t.Helper()
+	n, err := unix.Pread(int(l.reader.Fd()), buf, 0)
+	if zeros := bytes.Count(buf[:max(n, 0)], []byte{0}); err != nil || zeros >= pageSize {
+		t.Errorf("round %d: %d zeros in %d bytes: %v", round, zeros, n, err)
+	}
 }
 
 // An append and a read begin after another mount has cut their log, and before the daemon runs. The
@@ -51,15 +57,7 @@ func TestAppendWaitsForReadOfCutLog(t *testing.T) {
 	const oldSize, cut = 8*pageSize + 100, 100
 	nodes := newCluster(t, 2, "noatime")
 	log, fill := newLog(t, nodes[0].on("log")), bytes.Repeat([]byte{'x'}, oldSize)
-	pid := nodes[0].pid()
-	read := func(round int) {
-		got := make([]byte, oldSize)
-		n, err := unix.Pread(int(log.reader.Fd()), got, 0)
-		// Zeros inside the last page can have another cause, which TestExactBytes counts.
-		if zeros := bytes.Count(got[:max(n, 0)], []byte{0}); err != nil || zeros >= pageSize {
-			t.Errorf("round %d: %d zeros in %d bytes: %v", round, zeros, n, err)
-		}
-	}
+	pid, buf := nodes[0].pid(), make([]byte, oldSize)
 	add := func(n int) {
 		_, err := log.writer.Write(fill[:n])
 		noError(t, "append", err)
@@ -73,11 +71,11 @@ func TestAppendWaitsForReadOfCutLog(t *testing.T) {
 			var wg sync.WaitGroup
 			wg.Go(func() { add(cut) })
 			time.Sleep(10 * time.Millisecond)
-			wg.Go(func() { read(round) })
+			wg.Go(func() { log.wantNoPageOfZeros(t, round, buf) })
 			time.Sleep(10 * time.Millisecond)
 			noError(t, "continue", unix.Kill(pid, unix.SIGCONT))
 			wg.Wait()
-			read(round)
+			log.wantNoPageOfZeros(t, round, buf)
 		}
 	})
 }
