@@ -150,8 +150,7 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 		Writable: uint32(in.Fh)&syscall.O_ACCMODE == syscall.O_RDWR,
 		Mapped:   pages && in.Fh&syscall.O_RDWR != 0 && caching(in.Fh)&directOffline != 0,
 	}, buf)
-	if wait, ok := err.(*volume.Deferred); ok {
-		f.failUnserved(cancel, Ino(in.NodeId), wait)
+	if _, ok := err.(*volume.Deferred); ok {
 		// Linux never gets this status. fuseconn finds the wait, and keeps the request unanswered.
 		return nil, fuse.EAGAIN
 	}

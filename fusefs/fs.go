@@ -103,7 +103,8 @@ type FS struct {
 	sticky             func(*volume.Caller, format.Ino, uint32, uint32) bool // passesSticky, allocated once
 
 	kindOf   func(thread int32) threadKind
-	repeats  func(*volume.Caller) bool // tells the callers that are known to be the NFS server
+	repeats  func(*volume.Caller) bool             // tells the callers that are known to be the NFS server
+	unserved func(*volume.Caller, format.Ino) bool // isUnserved, allocated once
 	verifier newVerifier
 
 	mu           sync.Mutex
@@ -139,6 +140,7 @@ func New(v *volume.Volume, o Options) *FS {
 	f.copier.Waits = f.waits
 	f.treeTurns.Waits = f.waits
 	f.sticky = f.passesSticky
+	f.unserved = f.isUnserved
 	f.kindOf = newThreadKinds().of
 	f.repeats = func(c *volume.Caller) bool { return f.kindOf(c.PID) == nfsThread }
 	return f
@@ -240,7 +242,7 @@ func (f *FS) complain(err error) {
 func (f *FS) caller(h *fuse.InHeader, cancel <-chan struct{}) volume.Caller {
 	return volume.Caller{
 		UID: h.Uid, GID: h.Gid, PID: int32(h.Pid), Cancel: cancel, Dying: f.dying, Capable: capable, Member: member,
-		Waits: f.waits, Sticky: f.sticky, Repeats: f.repeats, HasGroup: hasGroup,
+		Waits: f.waits, Sticky: f.sticky, Repeats: f.repeats, Unserved: f.unserved, HasGroup: hasGroup,
 	}
 }
 

@@ -3,8 +3,6 @@
 package fusefs
 
 import (
-	"math"
-
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
@@ -16,17 +14,18 @@ import (
 // doc/reference/interfaces.md#computed-xattrs.
 const stateXattr = "user.scoutfs.state"
 
-// failUnserved fails a read of offline data with ENODATA if no agent can run on this mount. Without
-// our archive the read goes on waiting, since other software may stage through another mount.
-func (f *FS) failUnserved(cancel <-chan struct{}, ino format.Ino, wait *volume.Deferred) {
-	if wait.IsBrief() || wait.IsForHealing() || f.kernel == nil || f.opts.Getxattr == nil ||
-		f.kernel.MountFlags()&unix.MS_RDONLY == 0 || !procfs.IsReadOnly(f.kernel.Device()) {
-		return
+// isUnserved is [volume.Caller.Unserved]: no agent can run on a read-only mount. Without our
+// archive a read does wait, since other software may stage through another mount.
+func (f *FS) isUnserved(c *volume.Caller, ino format.Ino) bool {
+	if f.opts.Getxattr == nil || !f.isReadOnly() {
+		return false
 	}
-	root := &volume.Caller{Cancel: cancel}
-	if _, err := f.opts.Getxattr(root, ino, stateXattr, nil); err != nil {
-		return
-	}
-	wait.List()
-	_, _ = f.vol.FailWaiting(root, ino, 0, math.MaxUint64, format.IocDataWaitRead, unix.ENODATA)
+	_, err := f.opts.Getxattr(&volume.Caller{Cancel: c.Cancel}, ino, stateXattr, nil)
+	return err == nil
+}
+
+// isReadOnly reports whether the file system is read-only as a whole. The flags follow a remount
+// late, and only spare a writable mount the look at the mount table.
+func (f *FS) isReadOnly() bool {
+	return f.mountFlags()&unix.MS_RDONLY != 0 && procfs.IsReadOnly(f.kernel.Device())
 }

@@ -24,6 +24,7 @@ import (
 // served, so their callers must not hold anything that such a request needs.
 type Cache struct {
 	conn   atomic.Pointer[fuseconn.Conn]
+	vol    atomic.Pointer[volume.Volume] // nil before NewFiles
 	log    *slog.Logger
 	nodeID func(format.Ino) uint64
 
@@ -65,7 +66,14 @@ func (k *Cache) Attach(c *fuseconn.Conn) {
 	k.conn.Store(c)
 }
 
-func (k *Cache) setMountFlags(flags uintptr) { k.mountFlags.Store(uint64(flags)) }
+// setMountFlags is called some time after one or several remounts. If the mount is read-only, the
+// reads that began to wait until then look again, because their data may never come now.
+func (k *Cache) setMountFlags(flags uintptr) {
+	k.mountFlags.Store(uint64(flags))
+	if v := k.vol.Load(); v != nil && flags&unix.MS_RDONLY != 0 {
+		v.WakeWaiters()
+	}
+}
 
 // MountFlags returns the generic options that the mount has now, as flags of mount(2).
 func (k *Cache) MountFlags() uint64 { return k.mountFlags.Load() }

@@ -22,7 +22,12 @@ type Files struct {
 }
 
 // NewFiles returns the files of v as the kernel behind k sees them. k may be nil.
-func NewFiles(v *volume.Volume, k *Cache) *Files { return &Files{vol: v, cache: k} }
+func NewFiles(v *volume.Volume, k *Cache) *Files {
+	if k != nil {
+		k.vol.Store(v)
+	}
+	return &Files{vol: v, cache: k}
+}
 
 // Rules returns the rules for cached listings and writable handles. It returns nil if the kernel
 // caches nothing.

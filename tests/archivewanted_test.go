@@ -31,6 +31,22 @@ func TestArchiverReadOnlyMount(t *testing.T) {
 	a.do(`mkdir ../view; unshare -m sh -c 'mount --bind -o ro . ../view; cmp ../view/f ../want'`)
 }
 
+// The daemon learns of a remount late, and even later if the mount table has just changed.
+func TestArchiverReadWaitsAtRemount(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	a.do(`random 100000 f; cp f g; A run --now .; A release f g
+		refuses 'No data available' timeout 60 cat f & cached=$!
+		refuses 'No data available' timeout 60 dd if=g iflag=direct bs=4k & direct=$!
+		both_wait() { [ $(scoutfs data-waiting -I 0 -B 0 -p . | wc -l) = 2 ]; }
+		soon both_wait; mount -i -o remount,ro $PWD
+		wait $cached; wait $direct
+		for _ in {1..20}; do
+			mount -i -o remount,rw $PWD; mount -i -o remount,ro $PWD
+			refuses 'No data available' timeout 60 cat f
+		done
+		mount -i -o remount,rw $PWD`)
+}
+
 // A waiting writer gets the space of a young file, but not that of its own, larger one.
 func TestArchiverReleasesYoungFilesForWriter(t *testing.T) {
 	v := newVolume(t, 32<<30, 64<<20)

@@ -245,6 +245,19 @@ func TestNFSOfflineFiles(t *testing.T) {
 	})
 }
 
+// No agent can run on a read-only mount, so a client must not repeat its read for ever.
+func TestNFSReadOnlyMount(t *testing.T) {
+	a := newArchiveExport(t)
+	a.do(`seq 100000 | tee share/{a,b} >share/online; A run --now .; A release share/{a,b}
+		mount -i -o remount,ro $PWD`)
+	forVersions(t, func(t *testing.T, c *nfsClient) {
+		c.sh(`refuses 'Input/output error' timeout 60 cat a
+			refuses 'Input/output error' timeout 60 dd if=b iflag=direct count=1
+			seq 100000 | cmp - online`)
+	})
+	a.do("mount -i -o remount,rw $PWD")
+}
+
 func TestNFSWaitForSpace(t *testing.T) {
 	needNFS(t)
 	for _, version := range nfsVersions {

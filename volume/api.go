@@ -60,6 +60,11 @@ type Caller struct {
 	// EAGAIN. Such a call waits neither for offline data nor for space. nil: it is none.
 	Repeats func(c *Caller) bool
 
+	// Unserved says whether nothing will recall a file, so that a read of its offline data fails
+	// with ENODATA instead of waiting. It is asked without a lock, before each wait. After a change
+	// of its answer, call [Volume.WakeWaiters]. nil: each read may wait.
+	Unserved func(c *Caller, ino format.Ino) bool
+
 	// Member says whether a group is one of the caller's supplementary ones. nil: none is.
 	Member func(c *Caller, gid uint32) bool
 

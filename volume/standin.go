@@ -74,10 +74,16 @@ func (o *op) leaveStandIn(w *waiter, deadline *time.Time) error {
 		return syscall.EAGAIN
 	}
 	all.forget(in)
-	if errors.Is(in.err, syscall.ENODATA) { // NFS has no such error for a read or a write
+	return o.recallError(in.err)
+}
+
+// recallError returns the result of a call whose recall has ended with err. NFS has no ENODATA for
+// a read or a write.
+func (o *op) recallError(err error) error {
+	if errors.Is(err, syscall.ENODATA) && o.repeats() {
 		return syscall.EIO
 	}
-	return in.err
+	return err
 }
 
 // standFor returns the stand-in for the place of w, or nil if there are too many. It takes w out of

@@ -236,6 +236,10 @@ func (o *op) await(attempt func() error) (err error) {
 		if off, ok := err.(*offlineError); ok {
 			// The stage that ends this wait needs the inode's lock, perhaps on another mount.
 			o.unlock()
+			if o.isUnserved(off.w) {
+				o.v.waits.remove(off.w)
+				return o.recallError(syscall.ENODATA)
+			}
 			if off.w.op != waitPages && o.repeats() {
 				if err = o.leaveStandIn(off.w, &patientUntil); err != nil {
 					return err
@@ -267,6 +271,20 @@ func (o *op) await(attempt func() error) (err error) {
 			return err
 		}
 	}
+}
+
+// isUnserved reports whether a read would wait for a recall that cannot come. The waiter is
+// registered already, so it misses no call of [Volume.WakeWaiters].
+func (o *op) isUnserved(w *waiter) bool {
+	if w.op != waitRead || w.isForHealing || o.c.Unserved == nil {
+		return false
+	}
+	// The answer may need a lock whose revocation would wait for the pages of this read.
+	if s := o.kernel.Sleeper; s != nil {
+		s.Asleep(true)
+		defer s.Asleep(false)
+	}
+	return o.c.Unserved(o.c, w.ino)
 }
 
 // admitWait reports whether the caller's share has room for this call. It sets *w the first time.
@@ -410,6 +428,15 @@ func (v *Volume) DataWaiting(ino format.Ino, iblock uint64, limit int) []Waiting
 		}
 	}
 	return first
+}
+
+// WakeWaiters makes all calls look again that wait for offline data.
+func (v *Volume) WakeWaiters() {
+	v.waits.mu.Lock()
+	defer v.waits.mu.Unlock()
+	for ino := range v.waits.m {
+		v.waits.wakeLocked(ino)
+	}
 }
 
 // FailWaiting makes the programs of this mount fail with err that wait for the given blocks of ino
