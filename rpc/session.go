@@ -100,7 +100,7 @@ type session struct {
 	id      uint64     // last one used; guarded by mu
 	recvSeq uint64     // greatest one received; guarded by mu
 	acked   uint64     // greatest own one that the peer received; guarded by mu
-	lacks   uint64     // the flags that the last greeting of a server lacked; guarded by mu
+	lacks   uint64     // the flags that the connected server did not offer; guarded by mu
 
 	queue     msgList           // not sent yet, seqs ascending; guarded by mu
 	requests  msgList           // sent, without response, seqs ascending; guarded by mu
@@ -350,6 +350,7 @@ func (s *session) detach(l *link) bool {
 		return false
 	}
 	s.link = nil
+	s.lacks = 0 // the next server may be of a later release
 	s.wake.Broadcast()
 	return true
 }

@@ -21,9 +21,8 @@ func TestTrimNeedsOffer(t *testing.T) {
 		defer c.Close()
 		for term, offered := range []bool{false, true, false} {
 			early := make(chan error, 1)
-			if !offered { // it waits for a server
-				c.Send(format.CmdTrim, nil, func(_ []byte, err error) { early <- err })
-			}
+			// It waits for a server, whatever the last one has offered.
+			c.Send(format.CmdTrim, nil, func(_ []byte, err error) { early <- err })
 			o := e.options(n.listen(), uint64(term+1))
 			o.Handle[format.CmdStatfs] = echo
 			if offered {
@@ -33,6 +32,9 @@ func TestTrimNeedsOffer(t *testing.T) {
 			want(t, "another command", call(t, c, format.CmdStatfs, "a"), "re:a")
 			if offered {
 				want(t, "trim", call(t, c, format.CmdTrim, "b"), "re:b")
+				if err := <-early; err != nil {
+					t.Errorf("trim before the greeting: %v", err)
+				}
 			} else {
 				_, late := c.Call(t.Context(), format.CmdTrim, nil)
 				if early := <-early; !errors.Is(early, syscall.EOPNOTSUPP) || !errors.Is(late, syscall.EOPNOTSUPP) {

@@ -174,6 +174,7 @@ func TestSlotsBesideRelease(t *testing.T) {
 			if out, err := theirs.upgrade("--program", bin); err != nil {
 				t.Fatalf("upgrade: %v\n%s", err, out)
 			}
+			ours.sh("echo new > upgraded; sync upgraded") // it has noticed that the old leader is gone
 			ours.must(ours.changeSlots("127.0.0.", 0, 1)...)
 		})
 	}
