@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	. "scoutfs/archive"
@@ -78,6 +79,7 @@ func TestDryReleaseOfUser(t *testing.T) {
 		o.Released("a1", "b1")
 		o.Run(Stage("."))
 		p, _ := o.serve(MaxUserFiles)
+		synctest.Wait() // the worker writes while it starts
 		u := o.user(1)
 		o.AllowOnlyReads(p)
 		preview, err := u.PreviewRelease(t.Context(), []string{"a1", "b1", "a1"})
