@@ -177,10 +177,8 @@ func (o *op) endSpaceWait(w *spaceWaiter, err error) {
 // sleepForSpace returns nil when it is time for the next attempt of a call that writes to ino.
 func (o *op) sleepForSpace(w *spaceWaiter, ino format.Ino, abandoned <-chan struct{}) error {
 	v := o.v
-	if s := o.kernel.Sleeper; s != nil {
-		s.Asleep(true)
-		defer s.Asleep(false)
-	}
+	o.setAsleep(true)
+	defer o.setAsleep(false)
 	found, tick := v.space.onFound(), time.NewTicker(spacePause)
 	defer tick.Stop()
 	for {

@@ -144,10 +144,8 @@ func (o *op) waitBriefly(ended <-chan struct{}, deadline time.Time) {
 	if patient.Add(1) > maxPatient {
 		return
 	}
-	if s := o.kernel.Sleeper; s != nil {
-		s.Asleep(true)
-		defer s.Asleep(false)
-	}
+	o.setAsleep(true)
+	defer o.setAsleep(false)
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 	select {

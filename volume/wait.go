@@ -280,10 +280,8 @@ func (o *op) isUnserved(w *waiter) bool {
 		return false
 	}
 	// The answer may need a lock whose revocation would wait for the pages of this read.
-	if s := o.kernel.Sleeper; s != nil {
-		s.Asleep(true)
-		defer s.Asleep(false)
-	}
+	o.setAsleep(true)
+	defer o.setAsleep(false)
 	return o.c.Unserved(o.c, w.ino)
 }
 
@@ -300,15 +298,20 @@ func (o *op) admitWait(w **callers.Wait) bool {
 	return err == nil
 }
 
+// setAsleep tells the [Sleeper] of the call, if it has one.
+func (o *op) setAsleep(is bool) {
+	if s := o.kernel.Sleeper; s != nil {
+		s.Asleep(is)
+	}
+}
+
 // sleep waits until a waiter is woken, its process has abandoned the call, or the call is late.
 func (o *op) sleep(w *waiter, abandoned <-chan struct{}, late <-chan time.Time) error {
 	if o.kernel.Defer && w.op != waitPages {
 		return &Deferred{&o.v.waits, w}
 	}
-	if s := o.kernel.Sleeper; s != nil {
-		s.Asleep(true)
-		defer s.Asleep(false)
-	}
+	o.setAsleep(true)
+	defer o.setAsleep(false)
 	// A wait for pages is like one for a lock: a signal that the program handles does not end it.
 	interrupted := o.c.Done()
 	if w.op == waitPages {
