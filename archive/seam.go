@@ -18,7 +18,7 @@ import (
 )
 
 // Seam lets the tests of this module run the archiver on simulated disks and stores. Other
-// modules cannot make its environment.
+// modules cannot make its environment, and the internal types in it can change in any release.
 type Seam struct {
 	Env *env.Env
 

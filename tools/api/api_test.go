@@ -34,6 +34,17 @@ func Total() count.Sum { return 0 }
 == m/q
 package q
 func Run() {}
+== m/archive
+package archive
+import "m/internal/engine"
+type Seam struct{ Engine *engine.Engine }
+func SeamOf() Seam { return Seam{} }
+func (Seam) Part() engine.Part { return engine.Part{} }
+== m/internal/engine
+package engine
+type Engine struct{ Speed int }
+func (*Engine) Start(Part) {}
+type Part struct{ Weight int }
 == m/internal/count
 package count
 type Counts struct{ Hits int }
@@ -110,6 +121,9 @@ func TestBreaks(t *testing.T) {
 		{"Half()", "half()", "Total.Half: removed"},
 		{"Half() int", "Half() uint", "Total.Half: changed from"},
 		{"Total() count.Sum", "Total() int", "Total: changed from"},
+		{"func SeamOf() Seam { return Seam{} }", "", "SeamOf: removed"},
+		{"Engine *engine.Engine", "", "Seam.Engine: removed"},
+		{"(Seam) Part()", "(Seam) part()", "Part: removed"},
 	} {
 		f := compareChanged(t, c.from, c.to)
 		if !strings.Contains(strings.Join(f.broken, "\n"), c.want) {
@@ -153,8 +167,47 @@ func TestAdditions(t *testing.T) {
 		{"Next *List[T]", "Next, Prev *List[T]", ""},
 	} {
 		f := compareChanged(t, c.from, c.to)
-		if strings.Join(f.added, " ") != c.want || len(f.broken) > 0 {
+		if strings.Join(f.added, " ") != c.want || len(f.broken)+len(f.exposed) > 0 {
 			t.Errorf("%q in place of %q: %+v, want the new packages %q", c.to, c.from, f, c.want)
+		}
+	}
+}
+
+// The internal types behind the seam may change in any way.
+func TestSeamEndsThePromise(t *testing.T) {
+	for _, c := range []struct{ from, to string }{
+		{"Speed int", ""},
+		{"Start(Part)", "Start(Part, int)"},
+		{"Weight int", "Weight string"},
+		{"type Part struct{ Weight int }", "type Part struct{ Weight Mass }; type Mass int"},
+	} {
+		if f := compareChanged(t, c.from, c.to); len(f.broken)+len(f.exposed) > 0 {
+			t.Errorf("%q in place of %q: %+v", c.to, c.from, f)
+		}
+	}
+}
+
+// No change may lead programs to another internal type, also if the seam leads there already.
+func TestExposedTypes(t *testing.T) {
+	const (
+		seamOf = "func SeamOf()"
+		part   = "m/internal/engine.Part, through m/archive."
+	)
+	for _, c := range []struct{ from, to, want string }{
+		{seamOf, "func New() (p engine.Part) { return }; " + seamOf, part + "New"},
+		{seamOf, "func Use(func([]*engine.Part)) {}; " + seamOf, part + "Use"},
+		{seamOf, "var Known map[engine.Part]bool; " + seamOf, part + "Known"},
+		{seamOf, "type Alias = engine.Part; " + seamOf, part + "Alias"},
+		{seamOf, "type inner = engine.Part; type Outer struct{ inner }; " + seamOf, part + "Outer"},
+		{seamOf, "type Seq[T any] func(T); var All Seq[engine.Part]; " + seamOf, part + "All"},
+		{seamOf, "type Seams struct{ First engine.Part }; " + seamOf, part + "Seams.First"},
+		{seamOf, "var last engine.Part; " + seamOf, ""},
+		{"type Sum int", "type Sum int; type Unit int; func (Sum) In(Unit) {}",
+			"m/internal/count.Unit, through m/p.Total.In"},
+	} {
+		f := compareChanged(t, c.from, c.to)
+		if strings.Join(f.exposed, "; ") != c.want || len(f.broken) > 0 {
+			t.Errorf("%q in place of %q: %+v, want the exposed types %q", c.to, c.from, f, c.want)
 		}
 	}
 }

@@ -13,14 +13,17 @@ import (
 
 // findings are the reasons for which a check fails.
 type findings struct {
-	broken []string // changes that break programs
-	added  []string // new public packages
+	broken  []string // changes that break programs
+	added   []string // new public packages
+	exposed []string // internal types that programs could not reach in the release
 }
 
 // compare compares a module with its release.
 func compare(release, now module) (f findings) {
 	f.broken = breaks(release, now)
-	f.broken = append(f.broken, changedMembers(release, now)...)
+	released := surfaceOf(release, isHidden)
+	f.broken = append(f.broken, changedMembers(released.names, now)...)
+	f.exposed = exposedTypes(released, surfaceOf(now, isHidden))
 	for _, p := range now.public {
 		if release.find(p.Path()) == nil {
 			f.added = append(f.added, p.Path())
@@ -64,11 +67,10 @@ func isInternalMove(message string) bool {
 
 // changedMembers returns the methods and fields of internal types that a program could select in
 // the release, and that are gone or have another type.
-func changedMembers(release, now module) (list []string) {
-	released := names(release, isHidden)
+func changedMembers(released map[string]types.Object, now module) (list []string) {
 	// A type that was internal may be public now. Programs for the release still do not name it.
 	isUnnamed := func(name string) bool { return strings.HasPrefix(name, now.path+"/") && released[name] == nil }
-	current := names(now, func(o types.Object) bool { return isUnnamed(o.Pkg().Path() + "." + o.Name()) })
+	current := surfaceOf(now, func(o types.Object) bool { return isUnnamed(fullName(o)) }).names
 	for name, old := range released {
 		if old.Pkg() == nil || !isInternal(old.Pkg().Path()) {
 			continue
@@ -77,6 +79,26 @@ func changedMembers(release, now module) (list []string) {
 			list = append(list, name+": removed")
 		} else if shape(o.Type(), isUnnamed) != shape(old.Type(), isUnnamed) {
 			list = append(list, name+": changed from "+old.Type().String())
+		}
+	}
+	slices.Sort(list)
+	return list
+}
+
+// exposedTypes returns the internal types that programs can reach now, but could not in the release.
+// A type is not new if it stands in the place of one that is gone, since it was only renamed.
+func exposedTypes(release, now surface) (list []string) {
+	vacated := map[string]bool{}
+	for name, routes := range release.routes {
+		for _, route := range routes {
+			vacated[route] = vacated[route] || now.routes[name] == nil
+		}
+	}
+	for name, routes := range now.routes {
+		isRenamed := slices.ContainsFunc(routes, func(route string) bool { return vacated[route] })
+		if release.routes[name] == nil && !isRenamed {
+			shortest := slices.MinFunc(routes, func(a, b string) int { return len(a) - len(b) })
+			list = append(list, name+", through "+shortest)
 		}
 	}
 	slices.Sort(list)

@@ -5,8 +5,9 @@
 //	api RELEASE SOURCE
 //
 // It compares the module in the directory SOURCE with that in RELEASE. It fails if a program that
-// was written for the release would no longer build, or if there is a new public package. Methods
-// and fields also count if a program reaches them through an embedded, aliased or unexported type.
+// was written for the release would no longer build. Methods and fields also count if a program
+// reaches them through an embedded, aliased, unexported or internal type. So it fails too if there
+// is a new public package, or if programs can reach another internal type.
 package main
 
 import (
@@ -44,7 +45,9 @@ func check(releaseDir, sourceDir string) error {
 		explain("These changes break programs that were written for the release:", f.broken,
 			`Keep the old name as a thin wrapper, and end its comment with "Deprecated: use NEW."`),
 		explain("These public packages are new:", f.added,
-			"Every later release would have to keep them: move them to the folder of their layer in internal."))
+			"Every later release would have to keep them: move them to the folder of their layer in internal."),
+		explain("Programs can now reach these internal types:", f.exposed,
+			"Every later release would have to keep their members: unexport the name, or give it a public type."))
 }
 
 // explain returns nil if there are no findings.

@@ -2,22 +2,44 @@
 
 package main
 
-import "go/types"
+import (
+	"go/types"
+	"strings"
+)
 
-// unpromised is an internal type that public packages pass to each other. The method that returns
-// it tells other programs not to use it.
-const unpromised = "scoutfs/internal/kernel/coherence.Parts"
+// The promise ends at these two types, whose comments tell other programs not to use them. Their
+// names lack the path of the module.
+const (
+	// parts is an internal type that public packages pass to each other.
+	parts = "/internal/kernel/coherence.Parts"
+	// seam is for the tests of the module. It keeps its own fields and methods, but the internal
+	// types in them may change.
+	seam = "/archive.Seam"
+)
+
+func fullName(o types.Object) string { return o.Pkg().Path() + "." + o.Name() }
 
 // isHidden reports whether programs can use the members of a type although they cannot name it.
 func isHidden(o types.Object) bool {
-	return !o.Exported() || isInternal(o.Pkg().Path()) && o.Type().String() != unpromised
+	isPromised := isInternal(o.Pkg().Path()) && !strings.HasSuffix(fullName(o), parts)
+	return !o.Exported() || isPromised
 }
 
-// names returns all exported names of a module: "scoutfs/rpc" for a package that exports something,
-// "scoutfs/rpc.Client" for a declaration, and "scoutfs/rpc.Client.Call" for a method or a field.
-// It includes the members of those types of the module that follow chooses.
-func names(m module, follow func(types.Object) bool) map[string]types.Object {
-	n := namer{module: m.path, follow: follow, found: map[string]types.Object{}, open: map[types.Type]bool{}}
+// surface is what the programs of other modules can use.
+type surface struct {
+	// names has "scoutfs/rpc" for a package that exports something, "scoutfs/rpc.Client" for a
+	// declaration, and "scoutfs/rpc.Client.Call" for a method or a field.
+	names map[string]types.Object
+	// routes has the full name of each internal type, with the names that lead to it.
+	routes map[string][]string
+}
+
+// surfaceOf returns all exported names of a module, and the members of those of its types that
+// follow chooses.
+func surfaceOf(m module, follow func(types.Object) bool) surface {
+	n := namer{module: m.path, follow: follow, open: map[types.Type]bool{}}
+	n.names = map[string]types.Object{}
+	n.routes = map[string][]string{}
 	for _, p := range m.public {
 		for _, name := range p.Scope().Names() {
 			o := p.Scope().Lookup(name)
@@ -25,8 +47,8 @@ func names(m module, follow func(types.Object) bool) map[string]types.Object {
 				continue
 			}
 			name = p.Path() + "." + name
-			n.found[p.Path()] = o
-			n.found[name] = o
+			n.names[p.Path()] = o
+			n.names[name] = o
 			if _, ok := o.(*types.TypeName); ok {
 				n.members(name, o.Type())
 			} else {
@@ -34,14 +56,14 @@ func names(m module, follow func(types.Object) bool) map[string]types.Object {
 			}
 		}
 	}
-	return n.found
+	return n.surface
 }
 
 // namer collects the methods and fields that programs can select.
 type namer struct {
+	surface
 	module string
 	follow func(types.Object) bool
-	found  map[string]types.Object
 	open   map[types.Type]bool // types whose members are being collected: a type may refer to itself
 }
 
@@ -56,6 +78,8 @@ func (n *namer) collect(prefix string, t types.Type, isEmbedded bool) {
 		t = types.Unalias(p.Elem())
 	}
 	if named, ok := t.(*types.Named); ok {
+		n.noteRoute(prefix, named.Obj())
+		n.reachArguments(prefix, named)
 		t = named.Origin()
 	}
 	if n.open[t] {
@@ -65,7 +89,7 @@ func (n *namer) collect(prefix string, t types.Type, isEmbedded bool) {
 	defer delete(n.open, t)
 	member := func(o types.Object) {
 		if o.Exported() {
-			n.found[prefix+"."+o.Name()] = o
+			n.names[prefix+"."+o.Name()] = o
 			n.reach(prefix+"."+o.Name(), o.Type())
 		}
 	}
@@ -95,10 +119,15 @@ func (n *namer) collect(prefix string, t types.Type, isEmbedded bool) {
 // reach adds the members of the types in t that have no exported name, such as the unexported type
 // that a function returns. They are named after the declaration that leads to them.
 func (n *namer) reach(prefix string, t types.Type) {
+	if strings.HasPrefix(prefix, n.module+seam+".") {
+		return
+	}
 	switch t := types.Unalias(t).(type) {
 	case *types.Named:
 		if inModule(n.module, t.Obj()) && n.follow(t.Obj()) {
 			n.members(prefix, t)
+		} else {
+			n.reachArguments(prefix, t)
 		}
 	case *types.Struct, *types.Interface:
 		n.members(prefix, t)
@@ -108,7 +137,23 @@ func (n *namer) reach(prefix string, t types.Type) {
 				n.reach(prefix, v.Type())
 			}
 		}
-	case interface{ Elem() types.Type }: // pointers, slices, arrays, maps, channels
+	case *types.Map:
+		n.reach(prefix, t.Key())
 		n.reach(prefix, t.Elem())
+	case interface{ Elem() types.Type }: // pointers, slices, arrays, channels
+		n.reach(prefix, t.Elem())
+	}
+}
+
+// reachArguments is reach for the arguments of a generic type, such as the T of iter.Seq[T].
+func (n *namer) reachArguments(prefix string, t *types.Named) {
+	for argument := range t.TypeArgs().Types() {
+		n.reach(prefix, argument)
+	}
+}
+
+func (n *namer) noteRoute(route string, o *types.TypeName) {
+	if inModule(n.module, o) && isInternal(o.Pkg().Path()) {
+		n.routes[fullName(o)] = append(n.routes[fullName(o)], route)
 	}
 }
