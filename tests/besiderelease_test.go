@@ -20,6 +20,10 @@ import (
 // releaseProgram is the path of scoutfs of the last release.
 func releaseProgram(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE") }
 
+// release05 is the path of scoutfs of release 0.5. It does not record which ranges of a file a
+// change has touched.
+func release05(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE_0_5") }
+
 // release04 is the path of scoutfs of release 0.4. It has no tree calls, read checksums or ledgers,
 // and keeps no pages across a revocation.
 func release04(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE_0_4") }

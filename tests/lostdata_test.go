@@ -121,11 +121,14 @@ func TestNoChangeArchivesRot(t *testing.T) {
 		soon A run --now .; A release t; A stage t; diff -r t ../want`)
 }
 
-// TestChangesBesideRelease changes archived files on a mount of this program and on one of the last
-// release, and kills both daemons. Nothing rots, so a scrub must heal nothing.
-func TestChangesBesideRelease(t *testing.T) {
+func TestChangesBesideRelease(t *testing.T)   { changesBeside(t, releaseProgram(t)) }
+func TestChangesBesideRelease05(t *testing.T) { changesBeside(t, release05(t)) }
+
+// changesBeside changes archived files on a mount of this program and on one of an old program, and
+// kills both daemons. Nothing rots, so a scrub must heal nothing.
+func changesBeside(t *testing.T, old string) {
 	const files, size, changesPerRound = 8, 4 << 20, 200
-	old, rng := releaseProgram(t), testenv.Rand(t)
+	rng := testenv.Rand(t)
 	ours, theirs := mountBeside(t, old, newVolume(t), false)
 	a := newArchiver(ours)
 	a.do(fmt.Sprintf(`for f in $(seq 0 %d); do random %d $f; done`, files-1, size))
