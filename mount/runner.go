@@ -125,7 +125,9 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	stamps := s.m.newStampWriter(term)
 	srv, err := s.start(ctx, term, stamps)
 	if err != nil {
-		if ctx.Err() == nil {
+		if ctx.Err() != nil || errors.Is(err, quorum.ErrSuperseded) {
+			s.reportLaterTerm(term, err)
+		} else {
 			s.startFailed(term, err)
 		}
 		return
@@ -144,6 +146,7 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 			s.serverFailed(err)
 		}
 	}
+	s.reportLaterTerm(term, srv.Err())
 	s.mu.Lock()
 	if s.st != quorum.Stuck {
 		s.st = quorum.Stopping
@@ -161,13 +164,20 @@ func (s *serverRunner) serveLoop(ctx context.Context, term format.Term) {
 	s.m.lease.expire()
 }
 
-// startFailed reports why a server did not start. Two members can be elected within milliseconds of
-// each other, and it is no fault of the one with the lower term that it has to give way.
-func (s *serverRunner) startFailed(term format.Term, err error) {
-	if errors.Is(err, quorum.ErrSuperseded) {
-		s.rare.Info("superseded", "server does not start because another member has a later term", "term", term)
-		return
+// reportLaterTerm logs if a later term has ended the leadership of term. Either the server has
+// found that term on the device and failed with err, or the agent has learnt of it first and
+// stopped the server. It is no fault, since two members can be elected within milliseconds.
+func (s *serverRunner) reportLaterTerm(term format.Term, err error) {
+	agent := s.m.agent.Load()
+	agentKnows := agent != nil && agent.Status().Term > term
+	if agentKnows || errors.Is(err, quorum.ErrSuperseded) {
+		s.rare.Warn("superseded", "server stops because another member has a later term: "+
+			"if that repeats, check the load and the network of this host", "term", term)
 	}
+}
+
+// startFailed reports why a server did not start.
+func (s *serverRunner) startFailed(term format.Term, err error) {
 	s.rare.Error("start", "server did not start: another member may lead, and this one tries again later; "+
 		"check the address and the devices of this host", "term", term, "err", err)
 	s.serverFailed(err)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 )
 
@@ -69,11 +70,13 @@ func TestServerThatNeverStarts(t *testing.T) {
 }
 
 // TestLaterLeaderIsNoError: two members can be elected within milliseconds of each other. The one
-// with the lower term gives way, while its server starts or at the first commit. Nothing is wrong
-// with its host, so it logs no error.
+// with the lower term gives way, while its server starts or at the first commit. If the mount is
+// idle, its agent finds the later term before the server does. Nothing is wrong with the host, so
+// it logs no error.
 func TestLaterLeaderIsNoError(t *testing.T) {
 	t.Parallel()
-	for _, moment := range []string{"elected leader", "server is up"} {
+	const idle = "when the mount is idle"
+	for _, moment := range []string{"elected leader", "server is up", idle} {
 		t.Run(moment, func(t *testing.T) {
 			t.Parallel()
 			v := newVol(t, 2)
@@ -86,6 +89,10 @@ func TestLaterLeaderIsNoError(t *testing.T) {
 			o := v.options(0)
 			o.Log = slog.New(slog.NewTextHandler(&text, nil))
 			m := v.open(o)
+			if moment == idle {
+				overtake()
+				testenv.Await(t, "the mount gives way", func() bool { return clusterStatus(t, m).Term > 2 })
+			}
 			mkfile(t, m, "f")
 			if term := clusterStatus(t, m).Term; term <= 2 {
 				t.Errorf("the mount has term %d, which the other member has overtaken", term)

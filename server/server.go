@@ -320,10 +320,7 @@ func (s *Server) fail(err error) {
 	if !s.failed.CompareAndSwap(nil, &err) {
 		return
 	}
-	if errors.Is(err, quorum.ErrSuperseded) {
-		s.o.Log.Warn("server stops because another member has a later term: "+
-			"if that repeats, check the load and the network of this host", "term", s.o.Term)
-	} else {
+	if !errors.Is(err, quorum.ErrSuperseded) { // the mount reports a later term, however it learns of it
 		s.o.Log.Error("server fails and a new leader is elected: fix the cause, and see scoutfs quorum-status",
 			"err", err)
 	}
