@@ -64,7 +64,7 @@ else
 gotest = $(GO) test -vet=off
 endif
 
-quick: format ## before a commit: format, vet, arch rules, short tests of what a change can break
+quick: format ## before a commit: format, vet, arch rules, short tests of what a change can break, new tests under stalls
 	@GO="$(GO)" scripts/quick
 
 test: ## unit tests: no root needed
