@@ -67,6 +67,9 @@ func (o *op) fallocate(ino format.Ino, f *fallocating) error {
 		if err := o.finishTruncate(s); err != nil {
 			return err
 		}
+		if !f.keep && isReg(&s.in) {
+			o.call.CoverData(ino, min(s.in.Size, f.end))
+		}
 		kind, step := txn.Freeing, o.holeStep
 		if !f.punch {
 			if err := o.mayWrite(&s.in); err != nil {

@@ -161,3 +161,8 @@ func (a *kernelAdapter) GrowPending(p *coherence.PendingSize) {
 }
 
 func (a *kernelAdapter) GrowUnlocked(ino format.Ino, size uint64) { a.sizing.GrowUnlocked(ino, size) }
+
+func (a *kernelAdapter) Cover(ino format.Ino, _ int32, end uint64) (least uint64) {
+	a.GrowUnlocked(ino, end)
+	return end
+}

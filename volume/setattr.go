@@ -65,6 +65,7 @@ func (o *op) setattr(ino format.Ino, set *SetAttr) (Attr, error) {
 	}
 	rest := set.Valid
 	if set.Valid&SetSize != 0 {
+		o.call.CoverData(ino, min(s.in.Size, set.Size))
 		if err := o.setSize(s, set.Size); err != nil {
 			return Attr{}, err
 		}

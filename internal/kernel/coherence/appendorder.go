@@ -84,7 +84,7 @@ func (k *Cache) orderWait(t *Transfer, size int64, last appendEnd) *Limit {
 	if t.off == size && !k.WasInvalidated(t.ino) {
 		return nil
 	}
-	known, ok := k.kernelSize(t)
+	known, ok := k.kernelSize(t.ino, t.tid)
 	switch {
 	case !ok && t.off <= size, ok && t.off < known:
 		return firstPartWait
@@ -96,17 +96,6 @@ func (k *Cache) orderWait(t *Transfer, size int64, last appendEnd) *Limit {
 		return firstPartWait
 	}
 	return doubtfulPartWait
-}
-
-// kernelSize returns the size that the kernel has of the file of t.
-func (k *Cache) kernelSize(t *Transfer) (size int64, ok bool) {
-	file, ok := k.conn.Open(t.ino, t.tid)
-	if !ok {
-		return 0, false
-	}
-	defer file.Close()
-	have, err := file.Cached()
-	return int64(have.Size), err == nil
 }
 
 // precedes reports whether t and x, which are both being served, are parts of one append, and t is

@@ -47,6 +47,7 @@
 //   - Greater sizes (announce.go, growth.go, sizes.go). The kernel may ignore the size in a reply,
 //     and asks for none before a page fault. So a notification raises its size before a call that
 //     adds a page returns on another mount, and before a reply on which a read or a mapping relies.
+//     That includes each READ with data behind that size, which the kernel would clear.
 //   - Smaller sizes, modes and owners (doubt.go, ownstat.go). Only a reply can bring them. So
 //     before it answers about an inode whose copy in the kernel may be wrong, the daemon calls stat
 //     itself.

@@ -121,6 +121,19 @@ func (r *Refs) noteAnnounced(ino format.Ino, size uint64) {
 	})
 }
 
+// noteLeast records a size that the kernel's copy has reached. The caller holds the lock.
+func (r *Refs) noteLeast(ino format.Ino, size uint64) {
+	r.withDoubts(ino, func(d *doubts) {
+		x := d.copyOf(ino)
+		x.least = size
+		x.most = max(x.most, size)
+		if d.known == nil {
+			d.known = make(map[format.Ino]kernelCopy)
+		}
+		d.known[ino] = x
+	})
+}
+
 // cachedInodes returns the inodes of a lock that are in use here, as far as they are in memory.
 func (r *Rules) cachedInodes(lk *lock.Lock) map[format.Ino]Inode {
 	files := make(map[format.Ino]Inode)

@@ -287,6 +287,36 @@ var scenarios = []scenario{
 		threads: []program{onA(store(2)), onA(writeNew(1, 1, 3))},
 	},
 	{
+		name: "stores after another mount's append inside of the page", size: 1,
+		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(1, 2))},
+		threads: []program{onA(store(3), syncMapping, stat, store(4), syncMapping), onB(touchNeighbour)},
+	},
+	{
+		name: "fallocate after such an append", size: 1,
+		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(1, 2))},
+		threads: []program{onA(read(0), allocate(3), read(1)), onA(read(0))},
+	},
+	{
+		name: "ftruncate after such an append", size: 1,
+		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(1, 2))},
+		threads: []program{onA(store(3), truncate(3)), onA(read(0))},
+	},
+	{
+		name: "read of such an append beside fallocate", size: 1,
+		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(1, 2))},
+		threads: []program{onA(allocate(3), read(1)), onA(read(0))},
+	},
+	{
+		name: "store beside an ftruncate that keeps such bytes", size: 1, noAnnouncements: true,
+		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(2, 2))},
+		threads: []program{onA(truncate(2)), onA(store(3))},
+	},
+	{
+		name: "read of such an append beside a truncation", size: 1,
+		before:  []program{onA(openToWrite), onB(openToWrite, appendCells(1, 2))},
+		threads: []program{onA(read(0), read(1)), onA(truncate(1), read(1))},
+	},
+	{
 		name: "open while another mount overwrites", size: 2, keepsPages: true,
 		before:  []program{onB(openToWrite), onA(openHandle, read(0), closeHandle)},
 		threads: []program{onA(openHandle, read(0), closeHandle, openHandle, read(0)), onB(write(0, 2, 2))},
@@ -356,6 +386,7 @@ func wantViolation(t *testing.T, sc scenario, want string) {
 type (
 	neverCorrects   struct{ Kernel }
 	neverGrows      struct{ Kernel }
+	neverCovers     struct{ Kernel }
 	keepsPages      struct{ Kernel }
 	trustsWrites    struct{ Kernel }
 	dropsAllPages   struct{ Kernel }
@@ -367,6 +398,8 @@ func (neverCorrects) Correct(Correction) Corrected { return Corrected{} }
 
 func (neverGrows) GrowPending(*PendingSize)        {}
 func (neverGrows) GrowUnlocked(format.Ino, uint64) {}
+
+func (neverCovers) Cover(format.Ino, int32, uint64) uint64 { return 0 }
 
 func (trustsWrites) AskBeforeWrite(format.Ino) {}
 
@@ -418,6 +451,14 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 			"a revocation overtakes the daemon's stat", "slow stat of the daemon while another mount appends",
 			wrapped[overtakesStats](), "zeros",
 		},
+		{
+			"writeback clears what a READ has brought", "stores after another mount's append inside of the page",
+			wrapped[neverCovers](), "zeros",
+		},
+		{"so does fallocate", "fallocate after such an append", wrapped[neverCovers](), "zeros"},
+		{"so does ftruncate", "ftruncate after such an append", wrapped[neverCovers](), "zeros"},
+		{"fallocate waits for it", "read of such an append beside fallocate", plant{coversOnlyReads: true}, "zeros"},
+		{"ftruncate too", "store beside an ftruncate that keeps such bytes", plant{coversOnlyReads: true}, "zeros"},
 		{"a write does not ask first", "slow stat beside the write of a page", wrapped[trustsWrites](), "refused"},
 		{"a cleared WRITE is stored", "write during another mount's truncation", plant{unseenData: true}, "lost"},
 		{"writeback undoes a write", "store beside a write past the pages", plant{unseenData: true}, "stale"},

@@ -14,6 +14,30 @@ import (
 // An empty last page stays behind, and costs a READ of its own.
 func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) { k.growOrBlock(pageWait, ino, size) }
 
+// Cover implements [Kernel]. A notification would wait for the page of a READ, which costs more
+// than a look at the kernel's copy.
+func (k *Cache) Cover(ino format.Ino, thread int32, end uint64) (least uint64) {
+	p := k.pending.begin(ino).lower(end)
+	defer p.end()
+	if known, ok := k.kernelSize(ino, thread); ok && known >= int64(end) {
+		return uint64(known)
+	}
+	least = p.Take()
+	k.GrowUnlocked(ino, least)
+	return least
+}
+
+// kernelSize returns the size that the kernel has of a file that a thread uses.
+func (k *Cache) kernelSize(ino format.Ino, thread int32) (size int64, ok bool) {
+	file, ok := k.conn.Open(ino, thread)
+	if !ok {
+		return 0, false
+	}
+	defer file.Close()
+	have, err := file.Cached()
+	return int64(have.Size), err == nil
+}
+
 // growOrBlock is [Conn].Grow, but does not wait for a request that has locked the last page: that
 // may wait for a truncation or a revocation, and these for the caller. The kernel has set the size
 // by then.

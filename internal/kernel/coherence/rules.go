@@ -46,6 +46,9 @@ type Kernel interface {
 	GrowPending(p *PendingSize)
 	// GrowUnlocked does so for a mount without the write lock. It does not wait for requests.
 	GrowUnlocked(ino format.Ino, size uint64)
+	// Cover is GrowUnlocked for a request of a thread, if the kernel's size is less than end. It
+	// returns a size that the kernel has at least.
+	Cover(ino format.Ino, thread int32, end uint64) (least uint64)
 }
 
 // Parts are the rules for the caches of one FUSE connection. kernelcache.Cache makes them, and the

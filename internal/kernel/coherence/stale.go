@@ -80,6 +80,12 @@ func (r *Refs) hasStaleSize(ino format.Ino) (has bool) {
 	return has
 }
 
+// mayEndBefore reports whether the kernel's size may be less than end, because of another mount.
+func (r *Refs) mayEndBefore(ino format.Ino, end uint64) (may bool) {
+	r.withStale(ino, func(s *staleGroup) { may = s.sizes.Has(ino) && s.doubts.copyOf(ino).least < end })
+	return may
+}
+
 func (r *Refs) clearStaleSize(ino format.Ino) {
 	r.withStale(ino, func(s *staleGroup) {
 		s.sizes.Clear(ino)
