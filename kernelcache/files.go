@@ -3,6 +3,7 @@
 package kernelcache
 
 import (
+	"fmt"
 	"math"
 	"sync"
 	"syscall"
@@ -206,6 +207,9 @@ func (f *Files) followReadahead(c *volume.Caller, t *transfer, n int, err error)
 	}
 }
 
+var errOverlong = fmt.Errorf("a read fails instead of giving zeros, because another mount has truncated the file "+
+	"and a write on this host does not return: check the load of this host: %w", syscall.EIO)
+
 // read reads until the kernel will not take the rest of a short result for zeros. t may be nil.
 func (f *Files) read(c *volume.Caller, r *Read, t *transfer, buf []byte) (int, error) {
 	for {
@@ -215,7 +219,7 @@ func (f *Files) read(c *volume.Caller, r *Read, t *transfer, buf []byte) (int, e
 			return n, err
 		}
 		if t.MustFail() {
-			return 0, syscall.EAGAIN
+			return 0, errOverlong
 		}
 	}
 }

@@ -51,19 +51,21 @@ func (l *slowLog) wantNoPageOfZeros(t *testing.T, round int, buf []byte) {
 	}
 }
 
-// An append and a read begin after another mount has cut their log, and before the daemon runs. The
-// append may then wait for the pages of the read, and set a size that is too great afterwards.
+// An append and 16 reads begin after another mount has cut their log, and before the daemon runs.
+// The append may then wait for the pages of a read, and set a size that is too great afterwards.
 func TestAppendWaitsForReadOfCutLog(t *testing.T) {
 	const oldSize, cut = 8*pageSize + 100, 100
-	nodes := newCluster(t, 2, "noatime")
+	nodes := newSlowPair(t, 30*time.Millisecond)
 	log, fill := newLog(t, nodes[0].on("log")), bytes.Repeat([]byte{'x'}, oldSize)
-	pid, buf := nodes[0].pid(), make([]byte, oldSize)
+	pid := nodes[0].pid()
+	var reads logReads
+	read := func() { reads.read(t, log.reader, make([]byte, oldSize)) }
 	add := func(n int) {
 		_, err := log.writer.Write(fill[:n])
 		noError(t, "append", err)
 	}
-	within(t, nodes, limit, func() {
-		for round := range 2 * rounds(t) {
+	within(t, nodes, limit+time.Duration(rounds(t))*10*time.Second, func() {
+		for range 4 * rounds(t) {
 			noError(t, "empty", log.writer.Truncate(0))
 			add(oldSize)
 			noError(t, "cut", unix.Truncate(nodes[1].on("log"), cut))
@@ -71,13 +73,19 @@ func TestAppendWaitsForReadOfCutLog(t *testing.T) {
 			var wg sync.WaitGroup
 			wg.Go(func() { add(cut) })
 			time.Sleep(10 * time.Millisecond)
-			wg.Go(func() { log.wantNoPageOfZeros(t, round, buf) })
+			for range 16 {
+				wg.Go(read)
+			}
 			time.Sleep(10 * time.Millisecond)
 			noError(t, "continue", unix.Kill(pid, unix.SIGCONT))
 			wg.Wait()
-			log.wantNoPageOfZeros(t, round, buf)
+			read()
 		}
 	})
+	t.Logf("campaign: forced order: %d of %d reads get zeros", reads.wrong.Load(), reads.all.Load())
+	if reads.wrong.Load() > 0 || reads.all.Load() == 0 {
+		t.Error("want reads without zeros")
+	}
 }
 
 // keepAppending writes lines without a pause until stop is called.

@@ -266,25 +266,27 @@ func TestSequences(t *testing.T) {
 	}
 }
 
-// Host 1 appends inside of the last page, which host 0 is not told. Its kernel then clears that page
-// behind the size that it knows, for one of several reasons.
+// Host 1 appends inside of the last page, which host 0 is not told. Its kernel then clears that
+// page behind the size that it knows, or writes it back only up to that size.
 func TestAppendInsideLastPage(t *testing.T) {
-	start := []fileCall{
-		{0, "write", creator, 0, 64}, {0, "open", directly, 0, 0}, {0, "open", rdonly, 0, 0}, {0, "load", rdwr, 0, 1},
-		{1, "write", appender, 0, 700}, {1, "fsync", appender, 0, 0},
-	}
+	appended := []fileCall{{1, "write", appender, 0, 700}, {1, "fsync", appender, 0, 0}}
+	created := []fileCall{{0, "write", creator, 0, 64}, {0, "open", rdonly, 0, 0}}
+	mapped := slices.Concat(created, []fileCall{{0, "open", directly, 0, 0}, {0, "load", rdwr, 0, 1}}, appended)
 	store := fileCall{0, "store", rdwr, 0, 1}
 	msync := fileCall{0, "msync", rdwr, 0, 0}
+	read := fileCall{0, "read", rdonly, 0, 10}
 	for _, option := range []string{"pagecache", "nopagecache"} {
 		t.Run(option, func(t *testing.T) {
 			s := newSequences(t, option)
-			for name, calls := range map[string][]fileCall{
-				"writeback": {store, msync, {0, "stat", rdwr, 0, 0}, store, msync},
-				"fallocate": {store, {0, "allocate", directly, 0, 2000}, store, msync},
-				"ftruncate": {store, {0, "truncate", directly, 2000, 0}, store, msync},
-				"readers":   {{0, "read", rdonly, 0, 10}, {0, "allocate", creator, 0, 2000}},
+			for name, parts := range map[string][][]fileCall{
+				"writeback":  {mapped, {store, msync, {0, "stat", rdwr, 0, 0}, store, msync}},
+				"fallocate":  {mapped, {store, {0, "allocate", directly, 0, 2000}, store, msync}},
+				"ftruncate":  {mapped, {store, {0, "truncate", directly, 2000, 0}, store, msync}},
+				"same size":  {mapped, {store, {0, "truncate", directly, 764, 0}, store, msync}},
+				"lost store": {mapped, {{0, "store", rdwr, 100, 1}, msync}},
+				"readers":    {created, appended, {read, {0, "allocate", creator, 0, 2000}}},
 			} {
-				calls = slices.Concat(start, calls)
+				calls := slices.Concat(parts...)
 				within(t, s.nodes, limit, func() {
 					noError(t, name, s.play(name, len(calls), func(i, _ int) fileCall { return calls[i] }))
 				})

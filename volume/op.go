@@ -351,6 +351,14 @@ func (o *op) lockIndexes(seq uint64) error {
 	return nil
 }
 
+// firstLock returns nil if the operation has no lock, as after a wait that has failed.
+func (o *op) firstLock() *lock.Lock {
+	if o.nlocks == 0 {
+		return nil
+	}
+	return o.locks[0].lk
+}
+
 // indexLock returns the lock that covers an index item, nil if it was not predicted.
 func (o *op) indexLock(key *format.Key) *lock.Lock {
 	for i := o.nindex; i < o.nlocks; i++ {

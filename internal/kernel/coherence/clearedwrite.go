@@ -88,7 +88,7 @@ func (k *Cache) BeforeWrite(ino format.Ino, thread int32, read func(), confirm f
 }
 
 func (s *transferShard) isClearingLocked(ino format.Ino) bool {
-	return slices.ContainsFunc(s.stats, func(x *ownStat) bool { return x.ino == ino && x.clears.to > 0 })
+	return slices.ContainsFunc(s.stats, func(x *ownStat) bool { return x.ino == ino && isClearing(x) })
 }
 
 // mayBeCleared reports whether a buffered write has a zero where a stat has cleared the page after

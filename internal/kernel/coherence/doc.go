@@ -54,8 +54,8 @@
 //   - Cleared pages (clearedwrite.go). That stat clears the end of a page, so writes wait for it.
 //   - Appends (appendorder.go). The WRITEs of one append go to the end that the file has in the
 //     cluster, in the order of their offsets.
-//   - Overlong files (overlong.go). If appends keep the kernel's size too great, a READ that ends
-//     early steps aside until the kernel has asked for the size between two of them.
+//   - Overlong files (overlong.go). A write can bring back a size that another mount has cut. So a
+//     READ that ends early waits until the kernel's copy shows that the write has returned.
 //   - Hidden changes (askers.go). A reply with attributes from before a change of the same mount is
 //     not cached, or the change makes the kernel ignore it.
 //   - Names (names.go, nameexpiry.go). The kernel keeps names only while the volume has one mount.

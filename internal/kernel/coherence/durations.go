@@ -19,7 +19,8 @@ type Limit struct {
 
 // These are all time limits of the rules. Each comment says what happens when the limit expires.
 var (
-	// The request is answered although the kernel's size is too great, so a read can see zeros.
+	// The request is answered although the kernel's size is too great, so a read can see zeros. A
+	// READ that has waited for a write to return fails.
 	correctWait = newLimit("correction", 3*time.Second)
 	// OwnCallWait is for a call of the daemon on its own mount. The request goes on without it.
 	OwnCallWait = newLimit("own_call", time.Second)
@@ -28,8 +29,8 @@ var (
 	clearWait = newLimit("clear", 100*time.Millisecond)
 	// The notification that waits for a page goes on in the background, and the reply overtakes it.
 	pageWait = newLimit("page", time.Second)
-	// A write to an overlong file is taken to wait for the pages of a READ. Readahead then fails,
-	// and the READ of one page goes on with a plain stat.
+	// A write to an overlong file is taken to wait for the pages of a READ, which is then answered.
+	// The write raises the size afterwards, so the read can see zeros.
 	appendPause = newLimit("append_pause", 100*time.Millisecond)
 	// Other mounts get no sizes until the leader answers, so their mappings can give SIGBUS.
 	announceWait = newLimit("announcement", format.SizeNewsWait+time.Second)

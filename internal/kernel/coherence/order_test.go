@@ -466,7 +466,6 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		{"so does a late append", "late append on a busy host", plant{neverRead: true}, "zeros"},
 		{"a short READ does not lower the size", "read during truncate and write", wrapped[neverCorrects](), "zeros"},
 		{"nor after a revocation", "read while another mount truncates and writes", wrapped[neverCorrects](), "zeros"},
-		{"nor beside an append", "append after another mount has truncated", plant{readsOnce: true}, "zeros"},
 		{"a WRITE overtakes the reply to a READ", "read during truncate and write", plant{forgetsReads: true}, "zeros"},
 		{
 			"stat does not raise the size", "stat and mmap while an earlier release appends",
