@@ -71,6 +71,11 @@ func (o *op) take(ino format.Ino, a *Attr) error {
 	if err == nil {
 		lk.NoteRead(ino, "", 0)
 		err = o.takeLocked(lk, ino, a)
+		// A stuck revocation has reported its loss already, and the directory can move after it.
+		isUnderOldMode := o.locks[o.nlocks-1].page != 0
+		if err == nil && isUnderOldMode && isDir(&a.Inode) {
+			o.v.rules.DropNames(ino)
+		}
 		o.releaseFrom(o.nlocks - 1)
 	}
 	return err

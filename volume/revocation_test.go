@@ -219,8 +219,12 @@ func TestListingEndsForRevocation(t *testing.T) {
 
 // The thread that reads a list waits for a lookup of one of its names. So that lookup does not wait
 // for the revocation that waits for the list, whether it needs that lock for the name or the inode.
+// It reports the loss of the lock again if that covers the name, or a directory that can then move.
 func TestLookupBesideListing(t *testing.T) {
-	for _, sharesLock := range []bool{false, true} {
+	for _, c := range []struct {
+		changed, name string
+		wantDrops     int32
+	}{{"f", "f", 0}, {"d", "f", 1}, {"sub", "sub", 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			w, k := newWorld(t, 2), &repliedKernel{}
 			m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}), w.mount(mountOptions{})
@@ -228,10 +232,9 @@ func TestLookupBesideListing(t *testing.T) {
 			ok(t, err)
 			file, err := other.v().Create(root, dir.Ino, "f", 0o644)
 			ok(t, err)
-			changed, wantDrops := file.Ino, int32(0)
-			if sharesLock {
-				changed, wantDrops = dir.Ino, 1
-			}
+			sub, err := m.v().Mkdir(root, dir.Ino, "sub", 0o755) // in a group of this mount
+			ok(t, err)
+			changed := map[string]format.Ino{"d": dir.Ino, "f": file.Ino, "sub": sub.Ino}[c.changed]
 			for _, listed := range []format.Ino{rootIno, dir.Ino} {
 				ok(t, m.v().ReadDirPlus(root, listed, 0, func(*volume.DirEntry, *volume.Attr) bool { return true }))
 			}
@@ -244,12 +247,13 @@ func TestLookupBesideListing(t *testing.T) {
 			})
 			time.Sleep(15 * time.Millisecond)
 			k.nameDrops.Store(0)
-			_, err = m.v().Lookup(root, dir.Ino, "f")
+			_, err = m.v().Lookup(root, dir.Ino, c.name)
 			ok(t, err)
 			k.replied.Store(true)
 			wg.Wait()
-			if took, drops := time.Since(began), k.nameDrops.Load(); took > 100*time.Millisecond || drops != wantDrops {
-				t.Errorf("the revocation took %v; the lookup dropped names %d times, not %d", took, drops, wantDrops)
+			took, drops := time.Since(began), k.nameDrops.Load()
+			if took > 100*time.Millisecond || drops != c.wantDrops {
+				t.Errorf("the revocation took %v; the lookup dropped names %d times, not %d", took, drops, c.wantDrops)
 			}
 			m.close()
 			other.close()
