@@ -28,7 +28,7 @@ const unknownThread = 0
 // place is where the kernel has a directory.
 type place struct {
 	name   Name
-	losses uint64 // how often the parent's lock had been lost when the name was last verified
+	losses uint64 // the locks that the mount had lost before the name was last verified
 	unsure bool   // a reply may have moved the directory from there
 }
 
@@ -43,6 +43,7 @@ type checkpoint struct {
 // places is guarded by the mutex of the names.
 type places struct {
 	of          map[format.Ino]place                // the directories that the kernel refers to
+	suspects    map[format.Ino]bool                 // those whose own lock may have been away
 	checkpoints map[format.Ino]map[int32]checkpoint // by directory and thread
 	isMoving    bool                                // a task runs the rounds
 	next        *round                              // the round that has not begun yet, if any
@@ -50,7 +51,29 @@ type places struct {
 
 func (p *places) init() {
 	p.of = make(map[format.Ino]place)
+	p.suspects = make(map[format.Ino]bool)
 	p.checkpoints = make(map[format.Ino]map[int32]checkpoint)
+}
+
+// suspectGroup follows the loss of a lock. Another mount needs it to move a directory of the group.
+func (p *places) suspectGroup(grp uint64) {
+	for nr := range uint64(format.LockGroup) {
+		ino := format.Ino(grp*format.LockGroup + nr)
+		if _, ok := p.of[ino]; ok {
+			p.suspects[ino] = true
+		}
+	}
+}
+
+// placeLocked records a name that the caller has read after the count was at losses. The caller has
+// held the locks of the parent and of the directory since, but perhaps one after the other. A move
+// between the two has then taken only the parent's lock from this mount.
+func (n *NameRules) placeLocked(ino format.Ino, name Name, losses uint64) {
+	n.places.of[ino] = place{name: name, losses: losses}
+	delete(n.places.suspects, ino)
+	if n.leases.isLostSince(name.Dir, losses) || n.leases.isLostSince(ino, losses) {
+		n.places.suspects[ino] = true
+	}
 }
 
 // hasCheckpoints also forgets the checkpoints of threads that have not come back.
@@ -93,7 +116,7 @@ func (n *NameRules) Place(q Naming, entry string, ino format.Ino) bool {
 	if old := n.places.of[ino]; (old.name.Dir != q.dir || old.unsure) && n.volume.References(ino) > 1 {
 		return false
 	}
-	n.places.of[ino] = place{name: Name{q.dir, entry}, losses: q.losses}
+	n.placeLocked(ino, Name{q.dir, entry}, q.losses)
 	return true
 }
 
@@ -105,10 +128,11 @@ func (n *NameRules) Move(q Naming, entry string, ino format.Ino, thread int32) {
 	p := &n.places
 	p.dropCheckpoints(ino, q.dir)
 	if !isElsewhere {
-		p.of[ino] = place{name: Name{q.dir, entry}, losses: q.losses}
+		n.placeLocked(ino, Name{q.dir, entry}, q.losses)
 		return
 	}
 	p.of[ino] = place{name: p.of[ino].name, unsure: true}
+	p.suspects[ino] = true
 	// The kernel looks a name up for one thread at a time, so the earlier threads have failed.
 	for other, c := range p.checkpoints[q.dir] {
 		if c.ino == ino {
@@ -138,7 +162,7 @@ func (n *NameRules) RenamedDirectory(ino format.Ino, to Name) {
 	defer n.mu.Unlock()
 	n.places.dropCheckpoints(ino, to.Dir)
 	if _, ok := n.places.of[ino]; ok {
-		n.places.of[ino] = place{name: to, losses: *n.leases.lossesOf(to.Dir)}
+		n.placeLocked(ino, to, n.leases.losses)
 	}
 }
 

@@ -69,8 +69,8 @@ func (n *NameRules) moveAll(failed []format.Ino) {
 	m := mover{names: n, deadline: time.Now().Add(moveWait.Duration), holders: make(map[Name]format.Ino)}
 	doubted := make(map[format.Ino]place)
 	n.mu.Lock()
-	for ino, p := range n.places.of {
-		if p.unsure || p.losses != *n.leases.lossesOf(p.name.Dir) {
+	for ino := range n.places.suspects {
+		if p := n.places.of[ino]; p.unsure || n.leases.isLostSince(p.name.Dir, p.losses) {
 			doubted[ino] = p
 			m.holders[p.name] = ino
 		}
@@ -118,17 +118,15 @@ func (n *NameRules) eachAtOnce(count int, fn func(int)) {
 // verify moves a directory if it has left the parent of p, and otherwise ends the doubt.
 func (m *mover) verify(ino format.Ino, p place) error {
 	n := m.names
-	n.mu.Lock()
-	losses := *n.leases.lossesOf(p.name.Dir)
-	n.mu.Unlock()
-	if !n.volume.LeadsTo(p.name, ino, m.deadline) {
+	q := n.Begin(p.name.Dir)
+	// IsRemoved takes the directory's own lock back, so that the mount notices the next move.
+	if !n.volume.IsRemoved(ino, m.deadline) && !n.volume.LeadsTo(p.name, ino, m.deadline) {
 		return m.move(ino, p.name.Dir)
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.places.of[ino] == p {
-		p.losses = losses
-		n.places.of[ino] = p
+	if n.places.of[ino] == p && time.Now().Before(m.deadline) {
+		n.placeLocked(ino, p.name, q.losses)
 	}
 	return nil
 }

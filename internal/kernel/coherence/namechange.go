@@ -41,7 +41,7 @@ func (n *NameRules) ConfirmNameOf(ino format.Ino) {
 // compareLocked reports whether a name is still right. If its directory is removed, the name is
 // dropped. That of a renamed directory has to run out, because a drop would unmount all below it.
 func (n *NameRules) compareLocked(l *lease) (right bool) {
-	losses, end, removed := *n.leases.lossesOf(l.name.Dir), l.end, false
+	losses, end, removed := n.leases.losses, l.end, false
 	n.unlocked(func() {
 		right = n.volume.LeadsTo(l.name, l.ino, end)
 		removed = !right && n.volume.IsRemoved(l.ino, end)
@@ -127,12 +127,12 @@ func (n *NameRules) Renamed(from, to Name, exchange bool) {
 // moveLocked copies a lease to a new name. If it would be wrong there, it has to run out first.
 func (n *NameRules) moveLocked(l *lease, to Name) {
 	for t := &n.leases; l.isLive(); {
-		losses, end, right := *t.lossesOf(to.Dir), l.end, false
+		losses, end, right := t.losses, l.end, false
 		n.unlocked(func() { right = n.volume.LeadsTo(to, l.ino, end) })
 		if !right {
 			l.wrong = true
 			n.awaitLocked(l)
-		} else if losses == *t.lossesOf(to.Dir) {
+		} else if !t.isLostSince(to.Dir, losses) {
 			t.add(to, l.ino, end)
 			return
 		}

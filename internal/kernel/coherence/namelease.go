@@ -27,7 +27,7 @@ type lease struct {
 	name   Name
 	ino    format.Ino
 	end    time.Time
-	losses uint64        // how often the parent's lock had been lost when the name was last verified
+	losses uint64        // the locks that the mount had lost when the name was last verified
 	wrong  bool          // another mount has changed the name
 	left   bool          // the kernel is about to remove the name itself
 	over   chan struct{} // closed when the lease leaves the table
@@ -48,8 +48,9 @@ type leases struct {
 	paused map[format.Ino]time.Time
 	swept  time.Time
 
-	losses  [1 << stripeBits]uint64    // how often the lock of each group was lost
-	removed [1 << stripeBits]time.Time // the last rename or rmdir of this mount, by directory
+	losses   uint64                     // how often the mount has lost the lock of any group
+	lastLoss [1 << stripeBits]uint64    // that count after the last loss, by group
+	removed  [1 << stripeBits]time.Time // the last rename or rmdir of this mount, by directory
 }
 
 func (t *leases) init() {
@@ -59,14 +60,17 @@ func (t *leases) init() {
 	t.paused = make(map[format.Ino]time.Time)
 }
 
-func (t *leases) lossesOf(dir format.Ino) *uint64 { return &t.losses[groupStripeOf(dir)] }
+// isLostSince reports whether the mount has lost the lock of dir since the count was at losses.
+func (t *leases) isLostSince(dir format.Ino, losses uint64) bool {
+	return t.lastLoss[groupStripeOf(dir)] > losses
+}
 
 func groupStripeOf(dir format.Ino) uint64 { return stripeOf(format.Ino(group(dir))) }
 
 func (l *lease) isLive() bool { return l != nil && !isClosed(l.over) && time.Now().Before(l.end) }
 
 func (t *leases) isDoubted(l *lease) bool {
-	return (l.wrong || l.losses != *t.lossesOf(l.name.Dir)) && l.isLive()
+	return (l.wrong || t.isLostSince(l.name.Dir, l.losses)) && l.isLive()
 }
 
 func (t *leases) find(name Name) *lease {
@@ -87,7 +91,7 @@ func (t *leases) add(name Name, ino format.Ino, end time.Time) {
 		t.byDir[name.Dir] = append(t.byDir[name.Dir], l)
 	}
 	l.end = end
-	l.losses = *t.lossesOf(name.Dir)
+	l.losses = t.losses
 }
 
 func (t *leases) remove(l *lease) {
@@ -134,9 +138,8 @@ func (t *leases) mayLend(q Naming, name Name, ino format.Ino) bool {
 	if _, paused := t.paused[q.dir]; paused || t.stops > 0 || len(t.paused) >= maxPaused {
 		return false
 	}
-	hasLostLock := q.losses != *t.lossesOf(q.dir)
 	followsRemoval := q.began.Sub(t.removed[stripeOf(q.dir)]) < lateTime.Duration
-	if hasLostLock || followsRemoval {
+	if t.isLostSince(q.dir, q.losses) || followsRemoval {
 		return false
 	}
 	if l := t.find(name); l != nil {
@@ -186,6 +189,7 @@ func (n *NameRules) Forgotten(ino format.Ino) {
 	}
 	if _, ok := n.places.of[ino]; ok && !n.volume.IsUsed(ino) {
 		delete(n.places.of, ino)
+		delete(n.places.suspects, ino)
 		delete(n.places.checkpoints, ino)
 	}
 }

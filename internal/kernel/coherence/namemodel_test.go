@@ -12,7 +12,8 @@ import (
 
 // This is a model of the kernel's names. Two directories, each with its own cluster lock, have at
 // most one entry each, which is a directory too. The inodes of the entries are small numbers, and
-// always in use. The other mount is only its revocations and changes.
+// always in use. The other mount is only its revocations and changes. The entries share a third
+// cluster lock, which only the scenarios of moves use (movemodel_test.go).
 
 type nameDentry struct {
 	ino   int // 0: the name is missing
@@ -23,6 +24,7 @@ type nameDir struct {
 	truth    int
 	possible int // for a call that starts now, as bits
 	revoking bool
+	away     bool // the mount does not have the cluster lock
 
 	dentry  *nameDentry
 	valid   bool // the attributes
@@ -38,6 +40,7 @@ type nameWorld struct {
 	dirs    [2]nameDir
 	aliases [4]*nameDentry    // by inode, also if they have no name
 	allowed map[*task]*[2]int // for the present walks
+	moves   *moveWorld        // nil unless the scenario is one of moves
 }
 
 type nameCall func(*nameWorld)
@@ -51,6 +54,9 @@ func (w *nameWorld) After(time.Duration, func()) { panic("the names have no time
 // Wait waits in pieces, since the scheduler takes an idle second for a deadlock.
 func (w *nameWorld) Wait(limit time.Duration, a, b <-chan struct{}) {
 	ready := func() bool { return isClosed(a) || isClosed(b) }
+	if limit == noLimit {
+		limit = JoinLimits.Expire.Duration
+	}
 	if limit == lookupPause {
 		limit = leaseTime * 4 // fewer rounds
 	}
@@ -101,7 +107,7 @@ func (w *nameWorld) notify(d *nameDir, drop bool) {
 	if d.dentry != nil {
 		d.dentry.until = time.Time{}
 	}
-	if drop && d == &w.dirs[0] && d.dentry == w.aliases[1] && !w.IsRemoved(1, time.Time{}) {
+	if drop && d == &w.dirs[0] && d.dentry == w.aliases[1] && !w.isRemoved(1) {
 		w.failf("a directory that still exists loses its mounts")
 	}
 	if drop {
@@ -123,6 +129,13 @@ func (w *nameWorld) LeadsTo(n Name, ino format.Ino, _ time.Time) bool {
 }
 
 func (w *nameWorld) IsRemoved(ino format.Ino, _ time.Time) bool {
+	if w.fault != "a round leaves the directory's lock away" {
+		w.takeOwnLock()
+	}
+	return w.isRemoved(ino)
+}
+
+func (w *nameWorld) isRemoved(ino format.Ino) bool {
 	return w.dirs[0].truth != int(ino) && w.dirs[1].truth != int(ino)
 }
 
@@ -130,6 +143,7 @@ func (w *nameWorld) IsRemoved(ino format.Ino, _ time.Time) bool {
 func (w *nameWorld) read(d *nameDir) int {
 	w.note(int(w.hashNames()))
 	w.await("the lock", func() bool { return !d.revoking })
+	d.away = false
 	ino := d.truth
 	w.note(ino)
 	w.happen("has read an entry")
@@ -153,6 +167,7 @@ func (w *nameWorld) refresh(dir int, isGetattr bool) {
 		w.names.Confirm(nameIn(dir).Dir)
 	}
 	w.await("the lock", func() bool { return !d.revoking })
+	d.away = false
 	keep := w.names.MayKeepAttributes(nameIn(dir).Dir) || w.fault == "any reply has valid attributes"
 	w.note(flags(keep))
 	w.happen("takes attributes")
@@ -180,6 +195,8 @@ func (w *nameWorld) ask(dir int, isLookup bool) (ino int, timeout time.Duration)
 	}
 	if ino == 0 {
 		timeout = w.names.Missing(q)
+	} else if !w.place(q, ino, isLookup) {
+		return 0, 0
 	} else {
 		timeout, ok = w.names.FoundDirectory(q, "x", format.Ino(ino), isLookup)
 	}
@@ -203,6 +220,7 @@ func (w *nameWorld) splice(dir, ino int, timeout time.Duration) *nameDentry {
 		other.dentry = nil
 	}
 	w.dirs[dir].dentry = e
+	w.setParent(e, dir)
 	w.happen("sets the timeout")
 	e.until = time.Now().Add(timeout)
 	return e
@@ -278,6 +296,8 @@ func changeHere(how string) nameCall {
 		w.note(source.ino)
 		w.happen("sends " + how)
 		w.await("the locks", func() bool { return !from.revoking && !to.revoking })
+		from.away = false
+		to.away = false
 		moved, back := from.truth, 0
 		if source.ino == 0 || moved == 0 {
 			return
@@ -288,6 +308,7 @@ func changeHere(how string) nameCall {
 		w.set(0, back)
 		if how != "rmdir" {
 			w.set(1, moved)
+			w.showRename(moved, back)
 		}
 		w.happen("replies")
 		if how == "rmdir" {
@@ -299,9 +320,11 @@ func changeHere(how string) nameCall {
 		from.dentry = nil
 		if how == "exchange" {
 			from.dentry = target
+			w.setParent(target, 0)
 		}
 		if how != "rmdir" {
 			to.dentry = source
+			w.setParent(source, 1)
 		}
 		from.possible = 1 << from.truth
 		to.possible = 1 << to.truth
@@ -311,8 +334,11 @@ func changeHere(how string) nameCall {
 // changeThere is a change of the other mount.
 func (w *nameWorld) changeThere(change func(), dirs ...int) {
 	for _, dir := range dirs {
-		w.dirs[dir].revoking = true
-		w.names.LoseLock(nameIn(dir).Dir)
+		w.revoke(&w.dirs[dir], nameIn(dir).Dir)
+	}
+	if w.moves != nil {
+		w.revoke(&w.moves.own, 1)
+		defer func() { w.moves.own.revoking = false }()
 	}
 	w.happen("invalidates")
 	change()
@@ -323,6 +349,15 @@ func (w *nameWorld) changeThere(change func(), dirs ...int) {
 		d.revoking = false
 		d.possible = 1 << d.truth
 	}
+}
+
+// revoke tells the rules nothing of a lock that the mount does not have.
+func (w *nameWorld) revoke(d *nameDir, ino format.Ino) {
+	if !d.away {
+		w.names.LoseLock(ino)
+	}
+	d.revoking = true
+	d.away = true
 }
 
 func replaceThere(dir, ino int) nameCall {
@@ -349,7 +384,7 @@ func outlastReplies(*nameWorld) { time.Sleep(lateTime.Duration) }
 func (w *nameWorld) hash() uint64 {
 	h := mix(w.scheduler.hash(), w.hashNames())
 	for _, d := range w.dirs {
-		h = mix(h, d.truth, d.possible, d.version, flags(w.alone, d.revoking, d.valid, d.locked))
+		h = mix(h, d.truth, d.possible, d.version, flags(w.alone, d.revoking, d.away, d.valid, d.locked))
 		if e := d.dentry; e != nil {
 			h = mix(h, int64(e.ino), w.since(e.until))
 		}
@@ -365,10 +400,10 @@ func (w *nameWorld) hash() uint64 {
 
 func (w *nameWorld) hashNames() uint64 {
 	n, t := &w.names, &w.names.leases
-	h := mix(n.shares, t.stops, flags(n.keeping, n.state.Kept), int(w.since(n.last)))
+	h := mix(w.hashMoves(), int(n.shares), int(t.losses), t.stops, flags(n.keeping, n.state.Kept), int(w.since(n.last)))
 	for i := range w.dirs {
 		dir := nameIn(i).Dir
-		h = mix(h, int64(*t.lossesOf(dir)), w.since(t.removed[stripeOf(dir)]), w.since(t.paused[dir]))
+		h = mix(h, int64(t.lastLoss[groupStripeOf(dir)]), w.since(t.removed[stripeOf(dir)]), w.since(t.paused[dir]))
 		for _, l := range t.byDir[dir] {
 			h = mix(h, int(l.ino), int(l.losses), int(w.since(l.end)), flags(l.wrong, l.left))
 		}
@@ -381,12 +416,3 @@ func (w *nameWorld) hashNames() uint64 {
 	}
 	return h
 }
-
-// These tests do not use the rules for moved directories.
-
-func (*nameWorld) InvalInode(format.Ino, int64, int64) bool { return true }
-func (*nameWorld) ParentOf(format.Ino) format.Ino           { return 0 }
-func (*nameWorld) LookUp(Name) error                        { return nil }
-func (*nameWorld) MoveName(format.Ino, Name) error          { return nil }
-func (*nameWorld) References(format.Ino) uint64             { return 1 }
-func (*nameWorld) PathOf(format.Ino, time.Time) []Name      { return nil }

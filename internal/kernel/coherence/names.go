@@ -114,7 +114,7 @@ type Naming struct {
 	keeping bool
 	shares  uint64
 	dir     format.Ino
-	losses  uint64
+	losses  uint64 // the locks that the mount had lost before the request
 	began   time.Time
 }
 
@@ -123,7 +123,7 @@ func (n *NameRules) Begin(dir format.Ino) Naming {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.startKeepingLocked()
-	return Naming{keeping: n.keeping, shares: n.shares, dir: dir, losses: *n.leases.lossesOf(dir), began: time.Now()}
+	return Naming{keeping: n.keeping, shares: n.shares, dir: dir, losses: n.leases.losses, began: time.Now()}
 }
 
 func (n *NameRules) startKeepingLocked() {
@@ -163,7 +163,9 @@ func (n *NameRules) LoseLock(ino format.Ino) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.state.Unlocked = n.state.Kept
-	*n.leases.lossesOf(ino)++
+	n.leases.losses++
+	n.leases.lastLoss[groupStripeOf(ino)] = n.leases.losses
+	n.places.suspectGroup(group(ino))
 }
 
 // State returns the state of a mount that serves no request.

@@ -3,6 +3,7 @@
 package coherence
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -18,6 +19,7 @@ type nameScenario struct {
 	threads []nameCalls
 	faults  []string // with each of which a path finds an old name
 	long    bool     // only a campaign searches it
+	moves   bool     // it finishes with a round, which the faults make miss a directory instead
 }
 
 var (
@@ -96,7 +98,7 @@ var nameScenarios = []nameScenario{
 
 // TestNamesInEveryOrder searches each scenario with the rules, and then with each of its faults.
 func TestNamesInEveryOrder(t *testing.T) {
-	for _, sc := range nameScenarios {
+	for _, sc := range slices.Concat(nameScenarios, moveScenarios) {
 		if sc.long && !*campaign {
 			continue
 		}
@@ -107,8 +109,12 @@ func TestNamesInEveryOrder(t *testing.T) {
 					t.Fatalf("%s:\n%s", r.wrong, r.trace)
 				}
 				t.Logf("%d states", r.states)
+				want := "old name"
+				if sc.moves {
+					want = "old parent"
+				}
 				for _, fault := range sc.faults {
-					if r := searchNames(&sc, fault); !strings.Contains(r.wrong, "old name") {
+					if r := searchNames(&sc, fault); !strings.Contains(r.wrong, want) {
 						t.Errorf("if %s, the search finds %q", fault, r.wrong)
 					}
 				}
@@ -136,6 +142,9 @@ func (w *nameWorld) begin(sc *nameScenario, fault string, trace *strings.Builder
 		dirs:    [2]nameDir{{truth: 1, possible: 1 << 1}, {possible: 1}},
 		aliases: [4]*nameDentry{nil, {ino: 1}, {ino: 2}, {ino: 3}},
 	}
+	if sc.moves {
+		w.moves = &moveWorld{own: nameDir{away: true}}
+	}
 	w.names.Init(w, w, noLog)
 	w.names.SetVolume(w)
 	w.names.Serve(func() bool { return w.alone })
@@ -147,6 +156,10 @@ func (w *nameWorld) begin(sc *nameScenario, fault string, trace *strings.Builder
 }
 
 func (w *nameWorld) finish() {
+	if w.moves != nil {
+		w.run(0, nameCalls{runRound, checkParents})
+		w.settle()
+	}
 	w.run(0, nameCalls{walkIn(0)})
 	w.run(1, nameCalls{walkIn(1)})
 	w.settle()
