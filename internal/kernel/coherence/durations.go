@@ -56,7 +56,9 @@ var (
 	// thread takes its reply, and is rounded up by two ticks. A later thread can leave an old name.
 	leaseLife = newLimit("name_lease", lateTime.Duration+leaseTime+20*time.Millisecond)
 	// A call goes on with a moved directory still in its old parent, and can fail with ESTALE.
-	moveWait = newLimit("moved_directory", syncs.Scaled(5*time.Second))
+	// Each rename between directories restarts the call's wait, up to longestMoveWait in all.
+	moveWait        = newLimit("moved_directory", syncs.Scaled(5*time.Second))
+	longestMoveWait = 12 * moveWait.Duration
 	// JoinLimits end the wait of a new mount for the names of a lone one, which can then show old
 	// names. The new mount has no lock yet, so no thread can be waiting for it.
 	JoinLimits = ShareLimits{newLimit("join_names", 30*time.Second), newLimit("join_directories", 10*time.Second)}

@@ -47,6 +47,7 @@ type places struct {
 	checkpoints map[format.Ino]map[int32]checkpoint // by directory and thread
 	isMoving    bool                                // a task runs the rounds
 	next        *round                              // the round that has not begun yet, if any
+	renamed     time.Time                           // this mount's last rename between directories
 }
 
 func (p *places) init() {
@@ -177,14 +178,28 @@ func (n *NameRules) AwaitMoves(dir format.Ino, thread int32) {
 	}
 	isElsewhere := n.isElsewhere(c.ino, dir)
 	n.mu.Lock()
+	defer n.mu.Unlock()
 	c, ok = n.places.checkpoints[dir][thread] // another thread may just have moved the directory
 	delete(n.places.checkpoints[dir], thread)
-	var r *round
-	if hasFailed := isElsewhere || c.failed; ok && hasFailed {
-		r = n.joinRoundLocked(c.ino)
+	if hasFailed := isElsewhere || c.failed; !ok || !hasFailed {
+		return
 	}
-	n.mu.Unlock()
-	if r != nil && thread != unknownThread { // otherwise the GETATTR may come from any thread
-		moveWait.await(n.tasks, r.done)
+	r := n.joinRoundLocked(c.ino)
+	if thread != unknownThread { // otherwise the GETATTR may come from any thread
+		n.awaitRoundLocked(r)
 	}
+}
+
+// awaitRoundLocked waits as long as renames finish. A round queues behind them for the kernel's
+// lock of all renames, and each of them may wait for cluster locks.
+func (n *NameRules) awaitRoundLocked(r *round) {
+	end := time.Now().Add(longestMoveWait)
+	for left := moveWait.Duration; left > 0; {
+		n.unlocked(func() { n.tasks.Wait(left, r.done, nil) })
+		if isClosed(r.done) {
+			return
+		}
+		left = min(moveWait.Duration-time.Since(n.places.renamed), time.Until(end))
+	}
+	moveWait.Expire()
 }

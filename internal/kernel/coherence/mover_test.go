@@ -5,7 +5,9 @@ package coherence
 import (
 	"fmt"
 	"sync/atomic"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"scoutfs/format"
@@ -81,5 +83,67 @@ func TestRoundDoubtsOnlyWhatCanHaveMoved(t *testing.T) {
 			t.Errorf("after %s a round compares %d names and looks up %d, want %d and %d",
 				step.what, compared, lookups, step.compared, step.lookups)
 		}
+	}
+}
+
+// queuedTree is a jobTree whose kernel refuses to move the directory until free is closed.
+type queuedTree struct {
+	*jobTree
+	free chan struct{}
+}
+
+func (queuedTree) ParentOf(format.Ino) format.Ino           { return oldParent }
+func (queuedTree) InvalInode(format.Ino, int64, int64) bool { return true }
+
+func (q queuedTree) MoveName(format.Ino, Name) error {
+	<-q.free
+	return nil
+}
+
+func (q queuedTree) LookUp(Name) error {
+	if !isClosed(q.free) {
+		return syscall.ESTALE
+	}
+	return nil
+}
+
+// TestCallWaitsWhileRenamesFinish: a round queues behind renames that take a second each. The call
+// that needs the round gives up only if that queue stands still, or after the longest wait.
+func TestCallWaitsWhileRenamesFinish(t *testing.T) {
+	const thread = 7
+	for _, c := range []struct {
+		what         string
+		renames      int
+		to           format.Ino
+		stall, waits time.Duration
+		expired      uint64
+	}{
+		{"a long queue", 20, newParent, 0, 20 * time.Second, 0},
+		{"a queue that stops", 3, newParent, time.Hour, 8 * time.Second, 1},
+		{"renames outside the queue", 20, oldParent, 0, 5 * time.Second, 1},
+		{"an endless queue", 100, newParent, 0, time.Minute, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			q := queuedTree{newJobTree(0), make(chan struct{})}
+			n := &q.names
+			n.conn = q
+			n.Move(n.Begin(newParent), "moved", movedDir, thread)
+			go func() {
+				for range c.renames {
+					time.Sleep(time.Second)
+					n.Renamed(Name{oldParent, "a"}, Name{c.to, "b"}, false)
+				}
+				time.Sleep(c.stall)
+				close(q.free)
+			}()
+			began, before := time.Now(), moveWait.expired.Load()
+			n.AwaitMoves(newParent, thread)
+			waits, expired := time.Since(began), moveWait.expired.Load()-before
+			if waits != c.waits || expired != c.expired {
+				t.Errorf("beside %s the call waits %v and expires %d times, want %v and %d",
+					c.what, waits, expired, c.waits, c.expired)
+			}
+			<-q.free
+		})
 	}
 }

@@ -119,6 +119,9 @@ func (n *NameRules) Renamed(from, to Name, exchange bool) {
 	t.stops--
 	t.removed[stripeOf(from.Dir)] = time.Now()
 	t.removed[stripeOf(to.Dir)] = time.Now()
+	if from.Dir != to.Dir {
+		n.places.renamed = time.Now()
+	}
 	if x := n.expiry; x != nil {
 		x.followLocked(from, to, exchange)
 	}
