@@ -45,8 +45,8 @@ func chooseCaching(o opening) (mode caching, reason string) {
 		return direct, "Linux appends at the size that it has cached, which another mount may have changed"
 	case writes && o.flags&syscall.O_DIRECT != 0:
 		return direct, "after a failed direct write, Linux would cut the file to the size that it has cached"
-	case !writes && o.isLog && o.minor < kernelcache.RelookupMinor:
-		return direct, "Linux before 5.14 reads zeros from a page that an append has dropped"
+	case !writes && o.isLog && o.minor <= kernelcache.RelookupMinor:
+		return direct, "Linux before 5.14 reads zeros from a dropped page, and Red Hat 8 reports the FUSE of 5.14"
 	}
 	// The remaining reasons do not justify a failure of mmap.
 	switch {

@@ -10,12 +10,12 @@ import (
 
 func TestChooseCaching(t *testing.T) {
 	const r, w, rw = syscall.O_RDONLY, syscall.O_WRONLY, syscall.O_RDWR
-	minors := [...]uint32{32, 34, 38, 39} // Linux 5.10, 5.14, 6.5 and 6.6
+	minors := [...]uint32{32, 34, 35, 38, 39} // Linux 5.10, Red Hat 8, and Linux 5.16, 6.5 and 6.6
 	type modes [len(minors)]caching
-	never := modes{cached, cached, cached, cached}
-	always := modes{direct, direct, direct, direct}
-	from66 := modes{cached, cached, cached, direct}
-	offline := modes{directOffline, directOffline, directOffline, directOffline}
+	never := modes{cached, cached, cached, cached, cached}
+	always := modes{direct, direct, direct, direct, direct}
+	from66 := modes{cached, cached, cached, cached, direct}
+	offline := modes{directOffline, directOffline, directOffline, directOffline, directOffline}
 	for _, c := range []struct {
 		opening
 		want   modes
@@ -34,7 +34,7 @@ func TestChooseCaching(t *testing.T) {
 		{opening{flags: rw, noPageCache: true}, from66, "nopagecache"},
 		{opening{flags: r | syscall.O_DIRECT}, from66, "O_DIRECT"},
 		{opening{flags: r | syscall.O_APPEND}, from66, "O_APPEND"},
-		{opening{flags: r, isLog: true}, modes{direct, cached, cached, direct}, "overtake"},
+		{opening{flags: r, isLog: true}, modes{direct, direct, cached, cached, direct}, "overtake"},
 		{opening{flags: w | syscall.O_APPEND}, always, "appends"},
 		{opening{flags: rw | syscall.O_DIRECT}, always, "failed direct write"},
 		{opening{flags: rw, isOffline: true}, offline, "recall"},

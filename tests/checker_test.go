@@ -130,7 +130,7 @@ func (c *checker) open(m, flags int) int {
 	case fd > 0 && flags == unix.O_RDONLY:
 		c.early[m] = 0
 		return fd
-	case flags&unix.O_APPEND != 0 && !kernelBefore(5, 14):
+	case flags&unix.O_APPEND != 0 && !kernelBefore(5, 16):
 		c.early[m] = c.open(m, unix.O_RDONLY)
 	}
 	var st unix.Stat_t

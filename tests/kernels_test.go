@@ -142,7 +142,7 @@ func TestPastThePages(t *testing.T) {
 			refused          bool
 		}{
 			{os.O_RDWR, unix.PROT_READ | unix.PROT_WRITE, kernelBefore(6, 6)},
-			{os.O_RDONLY, unix.PROT_READ, flags == unix.O_APPEND && kernelBefore(5, 14)},
+			{os.O_RDONLY, unix.PROT_READ, flags == unix.O_APPEND && kernelBefore(5, 16)},
 		} {
 			fd, err := unix.Open(path, m.open|flags, 0)
 			if err != nil {
