@@ -92,6 +92,12 @@ func (u *fileUser) do(c fileCall, value byte) ([]byte, error) {
 		_, err = unix.Pwrite(fd, data, off)
 		return nil, err
 	case "read":
+		// Before Linux 5.16, the reader of a log does not see what a mapping has in the page cache.
+		if c.handle == rdonly && u.mapped != nil && kernelBefore(5, 16) {
+			if err := unix.Msync(u.mapped, unix.MS_SYNC); err != nil {
+				return nil, err
+			}
+		}
 		n, err := unix.Pread(fd, data, off)
 		return data[:max(n, 0)], err
 	case "load", "store", "msync":
@@ -167,6 +173,9 @@ func randomFileCall(r *rand.Rand, host, size int) fileCall {
 	case dice < 84:
 		c.verb = []string{"truncate", "truncate", "allocate", "allocate", "zero", "punch"}[r.IntN(6)]
 		c.handle = anyOf(rdwr, creator, directly, appender)
+		if c.verb == "zero" && kernelBefore(5, 13) { // FUSE lacks it there
+			c.verb = "allocate"
+		}
 	default:
 		c.verb = []string{"msync", "msync", "msync", "fsync", "stat", "stat", "size", "close"}[r.IntN(8)]
 	}
