@@ -91,3 +91,21 @@ func TestHostIsReadOnly(t *testing.T) {
 		}
 	}
 }
+
+// A test that starts an emulated machine asks scripts/fetch-kernel for a kernel that its make
+// target has fetched before.
+func TestKernelOnReadOnlyHost(t *testing.T) {
+	out, err := bashIn("..", `
+clone=`+t.TempDir()+`
+mkdir -p $clone/{programs,scratch/kernels/6.12}
+cp -r scripts $clone
+for program in qemu-system-x86_64 mkfs.ext4 xz; do ln -s /bin/false $clone/programs/$program; done
+PATH=$clone/programs:$PATH
+mount --bind -o ro $clone $clone
+trap 'umount $clone' EXIT
+says "^$clone/scratch/kernels/6.12$" $clone/scripts/fetch-kernel 6.12
+refuses 'cannot write to .*/scratch/kernels: run ' $clone/scripts/fetch-kernel 6.1`)
+	if err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

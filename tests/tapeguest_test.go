@@ -22,6 +22,7 @@ func TestTapeBySGIO(t *testing.T) {
 	} else if !simtape.UsesTgt() {
 		t.Skip("make tape runs this test")
 	}
+	allowGoCache(t) // bin/guest builds the program for the machine
 	simtape.StartTgt(t, 1, 4, 1000)
 	devices := "-device virtio-scsi-pci"
 	for lun := 1; lun <= 2; lun++ {
