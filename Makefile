@@ -1,4 +1,4 @@
-# Targets: plain `make` lists them.
+# Plain `make` lists the targets for a newcomer, and `make help` lists all.
 GO        ?= go
 TOOL       = $(GO) tool -modfile=tools/go.mod
 PREFIX    ?= /usr/local
@@ -9,8 +9,8 @@ FUZZTIME  ?= 30s
 TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
-.DEFAULT_GOAL := help
-.PHONY: help build program up cluster down release-data quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test smb nfs image-test
+.DEFAULT_GOAL := welcome
+.PHONY: welcome help build program up cluster down release-data quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test smb nfs image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -24,8 +24,21 @@ build quick test race-short race-clusters race-archive race-others lint api syst
 # The daemons of tests stay out of the host's journal and /var/log.
 gateway: export SCOUTFS_LOG_FILE = /dev/null
 
-help: ## list the targets
-	@awk -F':.*## ' '/^[a-z0-9-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+FIRST_TARGETS = up cluster down test build install uninstall
+DESCRIBED = $(shell sed -n 's/^\([a-z0-9-]*\):.*\x23\x23 .*/\1/p' $(MAKEFILE_LIST))
+
+# describe is the command that prints some targets, each with the comment behind its name.
+describe = for target in $(1); do \
+	  printf '  make %-13s %s\n' $$target "$$(sed -n "s/^$$target:.*\x23\x23 //p" $(MAKEFILE_LIST))"; done
+
+welcome:
+	@$(call describe,$(FIRST_TARGETS))
+	@printf '\n`make help` also lists the other targets, for packages and for developers.\n'
+
+help: ## list all targets
+	@$(call describe,$(FIRST_TARGETS))
+	@echo
+	@$(call describe,$(filter-out $(FIRST_TARGETS),$(DESCRIBED)))
 
 build: ## build static programs to bin/
 	@GO="$(GO)" scripts/build
@@ -67,7 +80,7 @@ endif
 quick: format ## before a commit: format, vet, arch rules, short tests of what a change can break, new tests under stalls
 	@GO="$(GO)" scripts/quick
 
-test: ## unit tests: no root needed
+test: ## run the unit tests, which need no root
 	$(call gotest,test) -p $(PROGRAMS) -timeout $(TEST_TIME) $(PACKAGES)
 
 # Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
