@@ -74,8 +74,11 @@ ifdef REPORTS
 gotest = $(TOOL) gotestsum --jsonfile $(REPORTS)/$(1).json --format $(or $(2),pkgname) \
 	--format-hide-empty-pkg --format-icons text --hide-summary skipped -- -vet=off
 else
-gotest = $(GO) test -vet=off
+gotest = $(progress) $(GO) test -vet=off
 endif
+
+# go test prints its results in the order of the packages, so it is silent until the longest is done.
+test system race-short race-clusters race-archive race-others: progress = scripts/progress 15 $@
 
 quick: format ## before a commit: format, vet, arch rules, short tests of what a change can break, new tests under stalls
 	@GO="$(GO)" scripts/quick
