@@ -11,6 +11,13 @@ import (
 	"testing"
 )
 
+// recordingAgent notes its process and its caller for each attempt to switch a host off. The fence
+// daemons also call it, to ask for the power state, and they do not exit.
+const recordingAgent = `#!/bin/bash
+options=$(cat)
+[[ $options != *action=off ]] || echo $$ $PPID >>DIR/pids
+exec /usr/sbin/fence_ipmilan <<<"$options"`
+
 // TestFenceByIPMISparesBootedHost lets a lost host mount again while fence_ipmilan waits, on the
 // leader's host and on a host to which the request was relayed.
 func TestFenceByIPMISparesBootedHost(t *testing.T) {
@@ -19,7 +26,7 @@ func TestFenceByIPMISparesBootedHost(t *testing.T) {
 	rest := others(r.nodes, x)
 	r.startControllers(rest)
 	r.write("power", "#!/bin/sh\ncase $* in *get*) echo power:1;; *) echo $* >>DIR/off;; esac", 0o755)
-	r.write("fence_ipmilan", "#!/bin/sh\necho $$ $PPID >>DIR/pids\nexec /usr/sbin/fence_ipmilan", 0o755)
+	r.write("fence_ipmilan", recordingAgent, 0o755)
 	r.write("no-answer", "#!/bin/sh\nuntil [ -s DIR/back ]; do sleep 0.1; done; exit 1", 0o755)
 	read := func(name string) string {
 		b, _ := os.ReadFile(r.dir + "/" + name)
