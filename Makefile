@@ -47,16 +47,15 @@ build: ## build static programs to bin/
 program:
 	@[ -n "$(PROGRAM)" ] || GO="$(GO)" scripts/build if-possible
 
-up: program ## mount a volume on two sparse files, then archive, release and recall a file: root
+up: program ## mount a trial volume, then archive, release and recall a file (uses sudo)
 	@MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up
 
-cluster: program ## mount another volume three times, share a file, and kill the leader: root
+cluster: program ## mount another one three times, share a file, and kill the leader (uses sudo)
 	@CLUSTER="$(CLUSTER)" scripts/cluster
 
-down: ## end the agent and the mounts of `make up` and `make cluster`; their files stay: root
-	@[ -n "$(PROGRAM)" ] || GO="$(GO)" scripts/build if-possible || echo "unmounting with the old program"
-	@MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up down
-	@CLUSTER="$(CLUSTER)" scripts/cluster down
+down: ## unmount both trial volumes, and keep their files (uses sudo)
+	@GO="$(GO)" MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up down
+	@GO="$(GO)" CLUSTER="$(CLUSTER)" scripts/cluster down
 
 # The packages whose tests run the whole archiver.
 ARCHIVER = $(addprefix ./archive/internal/,simulation maintenance copier recall restore importer catalog past \
@@ -108,7 +107,7 @@ SWEEPERS = ./btree ./quorum ./srch
 BTREE_SWEEPS = Faults|FaultsTall|Model|MergeModel|Mutations|NodeExercise|Subtree|SpliceRejects
 SWEEPS = ^Test($(BTREE_SWEEPS)|EveryState|BrokenRules|Wander|Shrink|Compaction|Height3)$$
 
-race: race-clusters race-archive race-others ## the same with the race detector and invariants: a C compiler
+race: race-clusters race-archive race-others ## the unit tests with the race detector and invariants: a C compiler
 
 race-short race-clusters race-archive race-others: export CGO_ENABLED = 1
 race-short race-clusters race-archive race-others: export GORACE += atexit_sleep_ms=0
@@ -257,7 +256,7 @@ cover-archive: ## coverage of the archiver by its own unit tests
 install: program ## install programs, mount helpers, units and manual pages under PREFIX
 	DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" packaging/install
 
-uninstall: ## remove what `make install` made under PREFIX; configuration, state and volumes stay
+uninstall: ## remove what `make install` made; configuration, state and volumes stay
 	@DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" packaging/uninstall
 
 release-data: build ## write the volume, archive and cartridges that later releases must open: root

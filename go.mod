@@ -2,7 +2,7 @@ module scoutfs
 
 go 1.26.0
 
-// It has the trial volumes of `sudo make up`, which other users cannot read.
+// It has the trial volumes of `make up`, which other users cannot read.
 ignore ./scratch
 
 require (

@@ -7,10 +7,13 @@ package tests
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // inUsersClone runs a script as root in a copy of the project, which a user owns and has built.
@@ -35,11 +38,9 @@ export GO=no-such-go`+script)
 	}
 }
 
-// TestMakeUnderSudo follows the README without Go in the PATH of root.
+// TestMakeUnderSudo runs make itself as root, without Go in the PATH.
 func TestMakeUnderSudo(t *testing.T) {
 	inUsersClone(t, `
-refuses 'run this with sudo' user make up
-test ! -e scratch
 make install DESTDIR=$prefix
 cmp bin/scoutfs $prefix/usr/local/sbin/scoutfs
 says '^100000 ' make up
@@ -59,6 +60,79 @@ rm cmd/scoutfs/root.go
 refuses 'older than cmd/scoutfs,' make up
 rm bin/scoutfs
 refuses 'not built yet' make up`)
+}
+
+// withSudo begins a script for [inUsersClone]. The function "allow" gives the user a rule for the
+// host's sudo, which holds only in the namespace of the test.
+const withSudo = `
+etc=$(mktemp -d)
+printf '%s\n' root:x:0:0::/root:/bin/sh user:x:1000:1000::/:/bin/sh >$etc/passwd
+install -m 440 /dev/null $etc/sudoers
+for file in passwd sudoers; do mount --bind $etc/$file /etc/$file; done
+allow() {
+  echo 'Defaults env_reset, secure_path="/usr/sbin:/usr/bin:/sbin:/bin"' >/etc/sudoers
+  echo 'Defaults !fqdn, !syslog, !pam_acct_mgmt, !pam_session, !pam_setcred, !authenticate' >>/etc/sudoers
+  echo "user ALL=$1" >>/etc/sudoers
+}`
+
+func needSudo(t *testing.T) {
+	t.Helper()
+	if _, err := exec.LookPath("sudo"); err != nil {
+		testenv.Missing(t, "needs the package sudo")
+	}
+}
+
+// TestMakeAsUser follows the README in a clone that is not built yet. A script stands in for Go.
+func TestMakeAsUser(t *testing.T) {
+	needSudo(t)
+	inUsersClone(t, withSudo+`
+allow ALL
+rm -r bin
+export GO=$home/go
+printf '%s\n' '#!/bin/sh' '[ $1 != build ] || install -D `+bin+` bin/scoutfs' >$GO
+chmod 755 $GO
+lacks sudo user make down
+test ! -e bin
+
+out=$(user make up 2>&1)
+has 'Only root can mount a volume, so sudo now runs scripts/up.*Created scoutfs' "${out//$'\n'/ }"
+has '^100000 ' "$out"
+has '^  sudo bin/scoutfs health' "$out"
+test -z "$(find . -path './scratch/*' -prune -o ! -uid 1000 -print)"
+says 'is the new leader' user make cluster
+out=$(user make down 2>&1)
+has 'Only root can stop the agent.*scripts/up down' "$out"
+has 'Only root can unmount the cluster.*scripts/cluster down' "$out"
+lacks "$home" cat /proc/mounts
+lacks sudo user make down
+for volume in volume cluster; do bin/scoutfs check scratch/$volume/{meta,data}; done
+
+mv bin/scoutfs $home/program
+settings=(PROGRAM=$home/program "VOLUME=$home/a volume" "MNT=$home/a mount" CLUSTER=$home/nodes)
+says "^100000 $home/a mount/" user make up "${settings[@]}"
+test -e "$home/a volume/meta"
+says "cat $home/nodes/node1/" user make cluster "${settings[@]}"
+user make down "${settings[@]}"
+lacks "$home" cat /proc/mounts`)
+}
+
+// A user learns why a trial cannot run, and sudo is not blamed for a trial that fails.
+func TestMakeWithoutSudo(t *testing.T) {
+	needSudo(t)
+	inUsersClone(t, withSudo+`
+mkdir $home/programs
+ln -s -t $home/programs $(type -P bash dirname env find id make)
+allow /bin/true
+for target in up cluster; do
+  refuses "^Only root can mount a volume, and sudo is not installed: run make $target as root$" \
+    user env PATH=$home/programs make $target
+  refuses "^sudo has refused to run scripts/$target: run make $target as root" user make $target
+done
+test ! -e scratch
+
+allow ALL
+refuses 'Error 2' user make up PROGRAM=/bin/false
+lacks refused user sh -c 'make up PROGRAM=/bin/false || true'`)
 }
 
 // Root builds in a user's repository, which git refuses to read, and leaves bin/ to that user.
