@@ -67,15 +67,16 @@ func TestArchiverBucket(t *testing.T) {
 		touch ../full; refuses 'no space' A run --now .; all pending t/d; rm ../full
 		touch ../cold; A run --now .; says unverified A ls t/big; refuses pending A release t; rm ../cold
 		touch ../shaky; random 40M t/parts; cp t/parts ../want; A run --now .; A release t; A dump .; A drill --sample 5 .; rm ../shaky`)
-	// One read for each object, one for each table of pieces, and one to go on after a table.
+	// The objects of t/sparse, t/big and t/parts take one, two and ten ranges of about 4 MiB. The
+	// last two also have a table of pieces.
 	reads.Store(0)
 	a.do(`A stage t; diff -r ../want t`)
-	if reads.Load() != 6 {
+	if reads.Load() != 1+2+10+2 {
 		t.Errorf("the recall of three objects took %d reads", reads.Load())
 	}
 	a.do(
 		`rm ../s3/bucket/objects/*/$(copy copy1 t/big | cut -d' ' -f1).tar; refuses '32 failures' A verify --rate 1G .; A run --now .
-		touch ../lying; echo new > new; refuses 'read back' A run --now .; all pending new; refuses 'read meta/dumps/' A dump .; rm ../lying; touch ../shaky`)
+		touch ../lying; echo new > new; refuses 'read back' A run --now .; all pending new; refuses 'dump .*: the checksum is wrong' A dump .; rm ../lying; touch ../shaky`)
 	a.replaceVolume()
 	a.do(`A restore --from ` + address + ` .; A stage t; diff -r ../want t`)
 
