@@ -47,6 +47,9 @@ type KeptRequest struct {
 	CPU                     int
 	HeaderAddr, PayloadAddr uint64
 	Header                  []byte
+	// HasRoom says that the addresses of a huge page belong to the payload. A program that does not
+	// know the field leaves those behind the payload unused.
+	HasRoom bool
 
 	Ring int // the descriptor of the ring that has the pages of the request, 0 if it has none
 }
@@ -111,7 +114,7 @@ func (c *Conn) state() *State {
 func (e *entry) place() KeptRequest {
 	return KeptRequest{
 		FD: -1, CPU: e.queue.cpu, HeaderAddr: process.Address(e.short), PayloadAddr: process.Address(e.payload.b),
-		Header: e.short[:ringHeaderSize],
+		Header: e.short[:ringHeaderSize], HasRoom: e.payload.room != nil,
 	}
 }
 
@@ -199,11 +202,11 @@ func (u *uring) adoptEntry(r *KeptRequest, pages map[uint64][]byte) (err error) 
 // keptEntry makes the entry of r, with its payload and its pages. short has the header.
 func (q *queue) keptEntry(r *KeptRequest, short []byte) (e *entry, err error) {
 	if q.u.pools == nil {
-		payload, err := process.MapFixedAt(r.PayloadAddr, MaxWrite, unix.MAP_NORESERVE)
+		payload, err := r.mapPayload()
 		if err != nil {
 			return nil, err
 		}
-		return entryAt(q, short, memory{b: payload}), nil
+		return entryAt(q, short, payload), nil
 	}
 	e = q.pooledEntry(short)
 	if len(r.Head) > 0 {
@@ -213,6 +216,18 @@ func (q *queue) keptEntry(r *KeptRequest, short []byte) (e *entry, err error) {
 		e.ring, err = iouring.AdoptCommands(r.Ring, zerocopy.MaxOps)
 	}
 	return e, err
+}
+
+func (r *KeptRequest) mapPayload() (memory, error) {
+	if !r.HasRoom {
+		b, err := process.MapFixedAt(r.PayloadAddr, MaxWrite, unix.MAP_NORESERVE)
+		return memory{b: b}, err
+	}
+	room, err := process.MapFixedAt(r.PayloadAddr, process.HugePage, unix.MAP_NORESERVE)
+	if err != nil {
+		return memory{}, err
+	}
+	return growableIn(room), nil
 }
 
 // takeOver starts an adopted connection, and handles the requests again that the last program has

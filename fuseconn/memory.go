@@ -17,6 +17,9 @@ import (
 type memory struct {
 	b     []byte
 	given bool // b came from Options.Buffer
+
+	room   []byte // the mapping that begins with b, if that can become a huge page: see streams.go
+	isHuge bool
 }
 
 // arena hands out memory: some that was given, which is probably pinned, and any
@@ -51,7 +54,7 @@ func (a *arena) takeGiven() (m memory, ok bool) {
 		a.left.Add(1)
 		return m, false
 	}
-	return memory{a.buffer(MaxWrite), true}, true
+	return memory{b: a.buffer(MaxWrite), given: true}, true
 }
 
 func (a *arena) giveBack(m memory) {

@@ -57,6 +57,8 @@ func (e *entry) discardPayload() {
 		if e.header.offset >= hotBuffers*MaxWrite {
 			_ = unix.Madvise(e.buffer(), unix.MADV_DONTNEED)
 		}
+	case e.payload.isHuge:
+		e.giveHugePageBack()
 	case !e.payload.given:
 		_ = unix.Madvise(e.payload.b, unix.MADV_DONTNEED)
 	}

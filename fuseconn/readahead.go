@@ -12,7 +12,7 @@ import (
 
 // readAhead is the size of the kernel's window. A stream has up to two windows in flight, which
 // hides the latency of a disk array. The price is that the kernel reads a whole window around a
-// page fault of a mapping, and that a stream from a fast local disk can be slower.
+// page fault of a mapping.
 const readAhead = 8 * MaxWrite
 
 // setReadAhead replaces FUSE's default of 128 KiB. The file system is not asked anything, so this

@@ -41,6 +41,8 @@ type uring struct {
 	single  ringPool     // rings of workers, for one entry
 	batches ringPool     // rings for up to returnBatch entries
 
+	hugePages atomic.Int32 // entries that have taken one: see streams.go
+
 	hasPoolOffer bool   // the kernel has offered pools of buffers
 	pools        *pools // nil without zero copy
 
@@ -166,7 +168,7 @@ func (u *uring) idleLoop() {
 	for i := range u.queues {
 		q := &u.queues[i]
 		q.idle.Store(1)
-		entries[i] = newEntry(q, memory{b: entryMemory(MaxWrite)})
+		entries[i] = newEntry(q, growableMemory())
 		entries[i].passing = true
 		ring.Push(&entries[i].next)
 	}
@@ -280,7 +282,7 @@ func (q *queue) spare() *entry {
 		q.given++
 		e = newEntry(q, m)
 	default:
-		e = newEntry(q, memory{b: entryMemory(MaxWrite)})
+		e = newEntry(q, growableMemory())
 	}
 	e.follow = wakeToken
 	return e
@@ -308,13 +310,17 @@ func (q *queue) park(e *entry) bool {
 // back is called.
 func (q *queue) here() (back func()) {
 	runtime.LockOSThread()
-	var one unix.CPUSet
-	one.Set(q.cpu)
-	_ = unix.SchedSetaffinity(0, &one) // fails if the CPU was taken offline
+	q.pinThread()
 	return func() {
 		_ = unix.SchedSetaffinity(0, &q.u.cpus)
 		runtime.UnlockOSThread()
 	}
+}
+
+func (q *queue) pinThread() {
+	var one unix.CPUSet
+	one.Set(q.cpu)
+	_ = unix.SchedSetaffinity(0, &one) // fails if the CPU was taken offline
 }
 
 // send sends a token to the queue. The caller is on its CPU. watchLoop

@@ -30,6 +30,8 @@ type worker struct {
 	a    *activity
 	free bool   // the worker never gets a thread of its own
 	back func() // gives up the thread; nil while the worker has none, and runs on any CPU
+
+	roams bool // the thread may run on any CPU: see [worker.chooseCPUs]
 }
 
 // startWorker starts the worker of an entry that has a request.
@@ -64,6 +66,7 @@ func (q *queue) work(e *entry) {
 		e.full = false
 		switch id := token(e.unique()); {
 		case id&(wakeToken|retireToken) == 0:
+			w.chooseCPUs()
 			if w.joinPipeline() {
 				return
 			}
@@ -109,7 +112,7 @@ func (w *worker) fetch() bool {
 	if kind := w.e.follow; kind != 0 {
 		w.e.follow = 0
 		_ = w.ring.Enter(0) // what is not taken now is taken in result
-		if w.back == nil {
+		if w.back == nil || w.roams {
 			w.q.sendFromAnywhere(kind)
 		} else {
 			w.q.send(kind)
@@ -133,6 +136,7 @@ func (w *worker) fetch() bool {
 func (w *worker) handle() Wait {
 	q, e := w.q, w.e
 	q.take()
+	e.takeHugePage()
 	if !e.finishTransfer(w.a) && !q.u.anchor.answer(e) {
 		if wait := e.handle(w.a, e.request()); wait != nil {
 			return wait

@@ -36,6 +36,16 @@ func MapFixed(n, flags int) ([]byte, error) {
 	return mapLocked(all.next, n, flags)
 }
 
+// HugePage is the size of a transparent huge page on a host with pages of 4 KiB.
+const HugePage = 2 << 20
+
+// MapFixedHuge is [MapFixed] for memory with the size and the alignment of a [HugePage].
+func MapFixedHuge() ([]byte, error) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return mapLocked((all.next+HugePage-1)&^(HugePage-1), HugePage, unix.MAP_NORESERVE)
+}
+
 // MapFixedAt is [MapFixed] at an address from before an exec. It has to precede MapFixed.
 func MapFixedAt(addr uint64, n, flags int) ([]byte, error) {
 	all.mu.Lock()
