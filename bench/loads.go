@@ -422,9 +422,11 @@ func dropPagesOf(fd int) error {
 	return errors.Join(unix.Fsync(fd), unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED))
 }
 
+const dataName = "data"
+
 // dataFile returns a written file without cached pages, the same one for all loads.
 func (l *loads) dataFile(root string) (string, error) {
-	path := filepath.Join(root, "data")
+	path := filepath.Join(root, dataName)
 	if err := l.writeStream(path, noise(1<<20)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return "", err
 	}
@@ -437,14 +439,17 @@ func (l *loads) coldRead(_ context.Context, root string) (float64, error) {
 		return 0, err
 	}
 	buf := make([]byte, 1<<20)
-	return measureRate(func() (int, error) {
-		return l.mib, withFile(path, unix.O_RDONLY, func(fd int) error {
-			for {
-				if n, err := unix.Read(fd, buf); n <= 0 {
-					return err
-				}
+	return measureRate(func() (int, error) { return l.mib, readThrough(path, buf) })
+}
+
+// readThrough reads a whole file, and keeps nothing.
+func readThrough(path string, buf []byte) error {
+	return withFile(path, unix.O_RDONLY, func(fd int) error {
+		for {
+			if n, err := unix.Read(fd, buf); n <= 0 {
+				return err
 			}
-		})
+		}
 	})
 }
 

@@ -34,6 +34,7 @@ type programLoad struct {
 const (
 	databaseRows = 4000 // each row has 1,000 bytes
 	rereadBytes  = 4 << 20
+	streamMiB    = 128
 )
 
 // script returns a step that runs shell commands. $0 is the directory with their inputs.
@@ -71,6 +72,8 @@ func (f *figures) programLoads(ctx context.Context) ([]programLoad, error) {
 		{what: "SQLite, 5 scans of 4 MB",
 			run: f.script("sqlite3 db '" + strings.Repeat("select length(max(b)) from t;", 5) + "'")},
 		{what: "10 reads of 4 MiB beside a file that changes", run: rereadBesideLog()},
+		{what: fmt.Sprintf("a stream of %d MiB that is not cached", streamMiB), run: readStream,
+			prepare: uncacheStream},
 		{what: "appends of 4 KiB, open elsewhere", run: appendToLog(calls), prepare: f.script(": >log")},
 		{what: "`tar -x`", run: f.script(extract), prepare: f.script(`[ ! -d new ] || mv new "$(mktemp -u oldXXXXXX)"`)},
 		{what: "`rm -rf`", run: f.script("rm -rf new"),
@@ -94,6 +97,16 @@ func (w *workplace) withLog(name string, fn func(log, file int) error) error {
 	return withFile(filepath.Join(w.elsewhere, "log"), unix.O_WRONLY|unix.O_APPEND, func(log int) error {
 		return withFile(filepath.Join(w.dir, name), unix.O_RDONLY, func(file int) error { return fn(log, file) })
 	})
+}
+
+// uncacheStream writes the file of the stream at its first call.
+func uncacheStream(_ context.Context, w *workplace) error {
+	_, err := (&loads{mib: streamMiB}).dataFile(filepath.Dir(w.dir))
+	return err
+}
+
+func readStream(_ context.Context, w *workplace) error {
+	return readThrough(filepath.Join(filepath.Dir(w.dir), dataName), make([]byte, 1<<20))
 }
 
 func appendToLog(calls int) programStep {
