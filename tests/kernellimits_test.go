@@ -93,15 +93,18 @@ func testSendfileEnd(t *testing.T, here, there int) {
 	}
 	defer r.Close()
 	defer w.Close()
-	send := func(when string, want int) {
-		if n, err := unix.Sendfile(int(w.Fd()), here, new(int64), 20); n != want || err != nil {
-			t.Errorf("%s fstat: %d bytes, %v, want %d", when, n, err, want)
+	send := func(when string, from int64, want int) {
+		if n, err := unix.Sendfile(int(w.Fd()), here, &from, 20); n != want || err != nil {
+			t.Errorf("%s: %d bytes, %v, want %d", when, n, err, want)
 		}
 	}
 	growThere(t, there)
-	send("before", 5)
+	send("at the old end", 5, 0)
 	noError(t, "stat", unix.Fstat(here, new(unix.Stat_t)))
-	send("after", 10)
+	send("after fstat", 5, 5)
+	_, err = unix.Pwrite(there, []byte("again"), 10)
+	noError(t, "write", err)
+	send("from the start", 0, 15) // its READ brings the size
 }
 
 func testNoExtentCalls(t *testing.T, here, _ int) {
