@@ -20,8 +20,7 @@ import (
 // The layout of the pools outlives an upgrade.
 const (
 	poolSpace   = 1 << 32 // addresses for each queue; the length of a pool has 32 bits
-	hugePage    = 2 << 20
-	poolBuffers = (poolSpace - hugePage) / MaxWrite
+	poolBuffers = (poolSpace - process.HugePage) / MaxWrite
 
 	hotBuffers = 8 // so many buffers keep their memory at the start of a pool, where the kernel looks first
 )
@@ -63,7 +62,7 @@ func mapPools(n int, addr uint64) (p *pools, err error) {
 
 // of returns the pool of a queue.
 func (p *pools) of(cpu int) []byte {
-	skip := int(-process.Address(p.buffers) % hugePage)
+	skip := int(-process.Address(p.buffers) % process.HugePage)
 	return p.buffers[cpu*poolSpace+skip:][:poolBuffers*MaxWrite]
 }
 
