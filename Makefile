@@ -47,13 +47,13 @@ build: ## build static programs to bin/
 program:
 	@[ -n "$(PROGRAM)" ] || GO="$(GO)" scripts/build if-possible
 
-up: program ## mount a trial volume, then archive, release and recall a file (uses sudo)
+up: program ## mount a trial volume, archive and recall a file (uses sudo)
 	@MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up
 
-cluster: program ## mount another one three times, share a file, and kill the leader (uses sudo)
+cluster: program ## mount another one three times, kill the leader (uses sudo)
 	@CLUSTER="$(CLUSTER)" scripts/cluster
 
-down: ## unmount both trial volumes, and keep their files (uses sudo)
+down: ## unmount both trial volumes, keep their files (uses sudo)
 	@GO="$(GO)" MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up down
 	@GO="$(GO)" CLUSTER="$(CLUSTER)" scripts/cluster down
 
@@ -253,10 +253,10 @@ cover-archive: ## coverage of the archiver by its own unit tests
 	$(GO) test -coverprofile=coverage.out -coverpkg=$$($(GO) list ./archive/... | grep -vE '/(simtest|rig)$$' | paste -sd,) ./archive/... >/dev/null
 	@$(GO) tool cover -func=coverage.out | tail -1
 
-install: program ## install programs, mount helpers, units and manual pages under PREFIX
+install: program ## install programs, units and manual pages under PREFIX
 	DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" packaging/install
 
-uninstall: ## remove what `make install` made; configuration, state and volumes stay
+uninstall: ## remove them again; configuration, state and volumes stay
 	@DESTDIR="$(DESTDIR)" PREFIX="$(PREFIX)" packaging/uninstall
 
 release-data: build ## write the volume, archive and cartridges that later releases must open: root
