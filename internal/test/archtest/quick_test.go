@@ -106,6 +106,11 @@ func TestTimer(t *testing.T) {
 	if out := p.must("REPEAT_SECONDS=0 scripts/repeat-tests p TestKept TestShort"); !strings.HasPrefix(out, "ok") {
 		t.Errorf("sound tests give %q", out)
 	}
+	const partly = "NOT REPEATED, because a build without tags lacks them: TestTagged in p\n" +
+		"ok, 1 times with stalls: TestKept in p\n"
+	if out := p.must("REPEAT_SECONDS=0 scripts/repeat-tests p TestKept TestTagged"); out != partly {
+		t.Errorf("beside a test that is not built, the script says %q", out)
+	}
 	for _, name := range []string{"TestThreads", "TestTimer"} {
 		out, err := p.run("scripts/repeat-tests p TestKept " + name)
 		if err == nil || !strings.Contains(out, "--- FAIL: "+name) {
