@@ -14,7 +14,7 @@ import (
 )
 
 // streamWorker replaces each operation as soon as it is complete, so the device never runs empty.
-// It uses the ring as the pipelines of a mount do for direct I/O.
+// It uses the same kind of ring as the pipelines of a mount do for direct I/O.
 type streamWorker struct {
 	*deviceWorker
 	memory  []byte // holds the buffers of all operations
@@ -22,7 +22,6 @@ type streamWorker struct {
 	ring    *iouring.Commands
 	idle    []int       // the operations that are not under way
 	began   []time.Time // the start of each operation
-	unsent  int         // operations that the kernel may not have yet
 }
 
 // canStream reports whether a job needs no batches. A flush needs a moment without operations.
@@ -44,10 +43,7 @@ func canStream(j *Job, f *block.File) bool {
 	return ok
 }
 
-const (
-	maxStream   = 32768 // the greatest size of a ring
-	unsentShare = 16    // this part of the depth shares a system call
-)
+const maxStream = 32768 // the greatest size of a ring
 
 func newStreamWorker(w *deviceWorker) *streamWorker {
 	memory := block.AlignedBuf(w.j.Depth * w.j.BlockSize)
@@ -107,15 +103,12 @@ func (w *streamWorker) step() (step, error) {
 		} else {
 			w.ring.PushOp(fd, &w.ops[i], uint64(i))
 		}
-		w.unsent++
 	}
 	if len(w.idle) == len(w.ops) {
 		return step{}, io.EOF
 	}
-	if w.unsent >= len(w.ops)/unsentShare {
-		w.unsent = 0
-		_ = w.ring.Enter(0) // reap submits what the kernel does not take now
-	}
+	// An operation that waited for others to share its system call would leave the device idle.
+	_ = w.ring.Enter(0) // reap submits what the kernel does not take now
 	return w.reap()
 }
 
