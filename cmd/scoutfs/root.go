@@ -61,6 +61,7 @@ var commands = []struct {
 	{groupCore, newQuotaRestoreCommand},
 	{groupCore, newCheckCommand},
 	{groupCore, newHealthCommand},
+	{groupCore, newNotifyCommand},
 	{groupCore, newMountsCommand},
 	{groupCore, newTopCommand},
 	{groupCore, newQuorumStatusCommand},
