@@ -64,6 +64,11 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.ZeroCopy },
 	},
 	{
+		name: "idlesched", help: "keep applications on their CPUs while the host has idle ones",
+		kind: flag{sets: "noidlesched", clears: "idlesched"}, def: "idlesched",
+		field: func(o *MountOptions) any { return &o.NoIdleSched },
+	},
+	{
 		name: "hostchanges", help: "change FUSE settings of the host while the mount starts",
 		kind: flag{sets: "nohostchanges", clears: "hostchanges"}, def: "hostchanges",
 		field: func(o *MountOptions) any { return &o.NoHostChanges },

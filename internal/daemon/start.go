@@ -91,7 +91,8 @@ func (d *Daemon) showStatus(id string, root *mount.Node) {
 	if d.rec, err = d.args.runDir().Add(id, d.args.Data, d.args.Dir, d.opts); err != nil {
 		d.log.Warn("scoutfs umount will not find this mount: check the run directory", "err", err)
 	}
-	status, err := d.mountStatus(id, d.withSyncStatus(d.withArchiveHealth(monitor.WithRequests(root, &d.stats))))
+	tree := d.withArchiveHealth(monitor.WithRequests(root, &d.stats))
+	status, err := d.mountStatus(id, d.withSchedulingStatus(d.withSyncStatus(tree)))
 	if err != nil {
 		d.log.Error("cannot mount the status tree: check the run directory, then unmount and mount again", "err", err)
 		return
@@ -193,6 +194,7 @@ func (d *Daemon) publish() {
 		d.startUnits()
 	}
 	d.noteSyncs()
+	d.keepCallersInPlace()
 	if d.m.FileLocks() != nil {
 		go d.expireNFSClients()
 	}

@@ -20,6 +20,7 @@ import (
 	"scoutfs/fuseconn"
 	"scoutfs/fusefs"
 	"scoutfs/internal/base/syncs"
+	"scoutfs/internal/host/process"
 	"scoutfs/internal/host/procfs"
 	"scoutfs/mount"
 )
@@ -74,8 +75,10 @@ func (p *Program) exec(fd int, n *succession) error {
 		name = "scoutfs" // other names select other commands
 	}
 	env, failed := append(os.Environ(), successionEnv+"="+string(text)), make(chan error)
-	p.firstThread <- func() { failed <- syscall.Exec(path, append([]string{name}, n.Args...), env) }
-	return <-failed
+	return process.WithNormalPolicy(func() error { // an earlier release would keep SCHED_IDLE for good
+		p.firstThread <- func() { failed <- syscall.Exec(path, append([]string{name}, n.Args...), env) }
+		return <-failed
+	})
 }
 
 // giveBack runs the previous program again if this one has failed before it changed anything.

@@ -41,13 +41,13 @@ func ProtectFromOOM() error {
 	return setOOMScore(oomDaemon)
 }
 
-// Unprotected calls start, which starts a program, with the default score, so that the program
-// does not inherit the low one.
+// Unprotected calls start, which starts a program, with the default score and the normal scheduling
+// policy, so that the program inherits neither the low score nor SCHED_IDLE.
 func Unprotected(start func() error) error {
 	oomMu.Lock()
 	defer oomMu.Unlock()
 	if score, err := oomScore(); err == nil && score < oomDefault && setOOMScore(oomDefault) == nil {
 		defer func() { _ = setOOMScore(score) }()
 	}
-	return start()
+	return WithNormalPolicy(start)
 }
