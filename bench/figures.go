@@ -132,7 +132,7 @@ func FigureNames() (names []string) {
 	for _, row := range contentionRows {
 		names = append(names, "contention/"+row.name)
 	}
-	for _, row := range programRivals {
+	for _, row := range programRows {
 		names = append(names, "programs/"+row)
 	}
 	for _, row := range treeRows {

@@ -18,8 +18,8 @@ const (
 	maxSeries     = 5
 )
 
-// programRivals are the rows that select what the part programs compares with.
-var programRivals = []string{"release", "ext4", "moosefs"}
+// programRows are the rows of the part programs. All but the last select what it compares with.
+var programRows = []string{"release", "ext4", "moosefs", "moves"}
 
 // rival is a file system that a mount of this build is compared with.
 type rival struct {
@@ -37,6 +37,9 @@ func (f *figures) programs(ctx context.Context) error {
 	}
 	if err == nil {
 		err = f.programsOn(ctx, loads, true)
+	}
+	if err == nil && f.wantsRow("moves") {
+		err = f.moves(ctx)
 	}
 	return err
 }
