@@ -159,7 +159,8 @@ func (f *FS) Rmdir(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Stat
 
 // Rename moves a name.
 func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) fuse.Status {
-	if ownfile.MoveOf(in.Pid) != nil { // the volume has the new name already
+	if m := ownfile.MoveOf(in.Pid); m != nil { // the volume has the new name already
+		f.names.MovesName(m.Dir, m.To.Dir)
 		return fuse.OK
 	}
 	c := f.caller(&in.InHeader, cancel)

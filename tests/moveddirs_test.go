@@ -134,6 +134,12 @@ func TestMovedDirectoriesBesideRenames(t *testing.T) {
 					t.Errorf("rmdir of a directory with entries: %v", err)
 				}
 			})
+			for late := range testenv.Size(8, 0) { // these may begin while the daemon renames outer
+				users.Go(func() {
+					time.Sleep(time.Duration(late) * 300 * time.Microsecond)
+					noError(t, "late chmod", os.Chmod(here.on(inner), 0o755))
+				})
+			}
 			users.Wait()
 		}
 	})

@@ -36,7 +36,7 @@ type place struct {
 // that directory meanwhile, so each path through it sends a GETATTR before it takes any lock.
 type checkpoint struct {
 	ino    format.Ino // the subdirectory that the thread has to move
-	failed bool       // a later LOOKUP has found that subdirectory still in its old parent
+	failed bool       // a later request has found that subdirectory still in its old parent
 	end    time.Time
 }
 
@@ -135,14 +135,27 @@ func (n *NameRules) Move(q Naming, entry string, ino format.Ino, thread int32) {
 	p.of[ino] = place{name: p.of[ino].name, unsure: true}
 	p.suspects[ino] = true
 	// The kernel looks a name up for one thread at a time, so the earlier threads have failed.
-	for other, c := range p.checkpoints[q.dir] {
-		if c.ino == ino {
-			c.failed = true
-			p.checkpoints[q.dir][other] = c
-		}
-	}
+	p.failCheckpoints(ino, q.dir)
 	if thread != OwnThread {
 		n.addCheckpointLocked(q.dir, thread, ino)
+	}
+}
+
+// MovesName precedes the reply to the RENAME of [NameConn.MoveName]. The kernel has had the directory
+// in its old parent until now, so each thread that has looked it up in dir has failed. After the
+// reply, such a thread could not tell that from a success.
+func (n *NameRules) MovesName(ino, dir format.Ino) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.places.failCheckpoints(ino, dir)
+}
+
+func (p *places) failCheckpoints(ino, dir format.Ino) {
+	for thread, c := range p.checkpoints[dir] {
+		if c.ino == ino {
+			c.failed = true
+			p.checkpoints[dir][thread] = c
+		}
 	}
 }
 

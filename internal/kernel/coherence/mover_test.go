@@ -147,3 +147,34 @@ func TestCallWaitsWhileRenamesFinish(t *testing.T) {
 		})
 	}
 }
+
+// renamedTree is a jobTree whose kernel has the directory in a parent that the test sets.
+type renamedTree struct {
+	*jobTree
+	parent format.Ino
+}
+
+func (r *renamedTree) ParentOf(format.Ino) format.Ino         { return r.parent }
+func (*renamedTree) InvalInode(format.Ino, int64, int64) bool { return true }
+
+// A lookup that the daemon's own rename has made fail must wait for a round. The kernel repeats the
+// call only once, and its path may have a second directory that has moved.
+func TestCallBesideOwnRenameWaits(t *testing.T) {
+	const thread = 7
+	for renames, lookups := range map[bool]int64{false: 0, true: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &renamedTree{newJobTree(0), oldParent}
+			n := &r.names
+			n.conn = r
+			n.Move(n.Begin(newParent), "moved", movedDir, thread)
+			if renames {
+				n.MovesName(movedDir, newParent)
+			}
+			r.parent = newParent
+			n.AwaitMoves(newParent, thread)
+			if got := r.lookups.Load(); got != lookups {
+				t.Errorf("with the daemon's rename %v, the call has waited for %d lookups", renames, got)
+			}
+		})
+	}
+}
