@@ -12,6 +12,10 @@ import (
 // ChangesName is the xattr that has the [Changes] of a file. It is removed with the tables.
 const ChangesName = SumsPrefix + "changed"
 
+// WatchNames are the xattrs in which a mount records the [Changes] during up to four copies of a
+// file. Setting one to the empty value begins its record, which is called a watch.
+var WatchNames = [...]string{ChangesName + ".0", ChangesName + ".1", ChangesName + ".2", ChangesName + ".3"}
+
 const (
 	// ExactChanges is how often [Changes.Add] adds no more than the chunks that a change touches.
 	// Each addition must be committed before these chunks are overwritten in place. So the later
@@ -47,6 +51,9 @@ func (c Changes) Reaches(version uint64) bool {
 
 // Base returns the data version of the tables.
 func (c Changes) Base() uint64 { return binary.LittleEndian.Uint64(c) }
+
+// Rebase says that c is for the tables of a later data version.
+func (c Changes) Rebase(version uint64) { binary.LittleEndian.PutUint64(c, version) }
 
 // Reach says that c has all changes up to a data version.
 func (c Changes) Reach(version uint64) { binary.LittleEndian.PutUint64(c[8:], version) }

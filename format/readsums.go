@@ -28,7 +28,8 @@ func AppendSumsName(b []byte, off uint64) []byte {
 	return strconv.AppendUint(append(b, SumsPrefix...), off/ChunkSize/TableChunks, 10)
 }
 
-// IsLaterSums reports whether an xattr is a table other than the first. A file can have millions.
+// IsLaterSums reports whether an xattr is a table other than the first, of which a file can have
+// millions, or one of [WatchNames].
 func IsLaterSums[S string | []byte](name S) bool {
 	hasPrefix := len(name) > len(SumsPrefix) && string(name[:len(SumsPrefix)]) == SumsPrefix
 	return hasPrefix && string(name) != FirstSums && string(name) != ChangesName

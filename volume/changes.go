@@ -4,6 +4,7 @@ package volume
 
 import (
 	"math"
+	"slices"
 	"sync/atomic"
 
 	"scoutfs/format"
@@ -23,14 +24,21 @@ import (
 // toTheEnd is the end of a range that has the rest of a file, however that grows.
 const toTheEnd = math.MaxUint64
 
+// changeRecord is an xattr with changes, as a step has it.
+type changeRecord struct {
+	name     string
+	changes  format.Changes // nil if the file has no valid record
+	key      format.Key     // the item of the record, if isStored
+	isStored bool
+	hasGrown bool
+}
+
 // changeLog is what a step knows of the checksums and the damage of a file that it changes.
 type changeLog struct {
 	off, end uint64 // the bytes that the call changes
 
-	changes  format.Changes // in room; nil if the file has no valid checksums
-	key      format.Key     // the item of the record, if isStored
-	isStored bool
-	hasGrown bool
+	changeRecord                // the record for the checksums, in room
+	watches      []changeRecord // see watches.go
 
 	damage, storedDamage format.Damage
 
@@ -39,7 +47,9 @@ type changeLog struct {
 
 // keepsOnlyVersion reports whether recordChange stores nothing but the new data version.
 func (l *changeLog) keepsOnlyVersion() bool {
-	return l.isStored && !l.hasGrown && l.damage.Version == 0
+	isNew := l.changes != nil && !l.isStored
+	hasGrown := l.hasGrown || slices.ContainsFunc(l.watches, func(w changeRecord) bool { return w.hasGrown })
+	return !isNew && !hasGrown && l.damage.Version == 0
 }
 
 // absences spares repeated changes of a file the search for something that it lacks. It has one
@@ -58,10 +68,10 @@ func (a *absences) dropGroup(grp uint64) {
 	}
 }
 
-// findChanges copies the record of a file to room, or returns nil if the file has no valid one.
+// findChanges copies a record of a file to room, or returns nil if the file has no valid one.
 // Without mayWait it fails unless the items are cached.
-func (o *op) findChanges(s *inodeEdit, room []byte, mayWait bool) (format.Changes, xattr, error) {
-	x, val, err := o.seekXattr(s.lk, s.ino, format.ChangesName, mayWait)
+func (o *op) findChanges(s *inodeEdit, name string, room []byte, mayWait bool) (format.Changes, xattr, error) {
+	x, val, err := o.seekXattr(s.lk, s.ino, name, mayWait)
 	if err == errNoAttr {
 		return nil, x, nil
 	}
@@ -71,22 +81,22 @@ func (o *op) findChanges(s *inodeEdit, room []byte, mayWait bool) (format.Change
 	return append(room[:0], val...), x, nil
 }
 
-// loadChangeLog sets s.log, which is nil for a file with neither valid checksums nor damage.
+// loadChangeLog sets s.log, which is nil for a file without valid checksums, watches or damage.
 func (o *op) loadChangeLog(s *inodeEdit, mayWait bool) error {
 	s.log = nil
 	known := &o.v.versions
 	lacksSums := s.in.NextXattrID == 0 || known.withoutSums.has(s.ino)
 	lacksDamage := s.in.NextXattrID == 0 || known.withoutDamage.has(s.ino)
-	if lacksSums && lacksDamage {
+	lacksWatches := !mayHaveWatches(&s.in) || known.withoutWatches.has(s.ino)
+	if lacksSums && lacksDamage && lacksWatches {
 		return nil
 	}
 	l := &o.logs[0]
 	if s != &o.inodes[0] { // only a move of blocks changes the data of two files
 		l = &o.logs[1]
 	}
-	l.changes = nil
-	l.isStored = false
-	l.hasGrown = false
+	l.changeRecord = changeRecord{name: format.ChangesName}
+	l.watches = nil
 	l.damage = format.Damage{}
 	if !lacksSums {
 		if err := o.loadChanges(s, l, mayWait); err != nil {
@@ -98,18 +108,41 @@ func (o *op) loadChangeLog(s *inodeEdit, mayWait bool) error {
 			return err
 		}
 	}
+	if !lacksWatches {
+		if err := o.loadWatches(s, l, mayWait); err != nil {
+			return err
+		}
+	}
+	if err := o.ignoreIfAttached(s, l, mayWait); err != nil {
+		return err
+	}
 	l.storedDamage = l.damage
-	if l.changes != nil || l.damage.Version != 0 {
+	if l.changes != nil || l.watches != nil || l.damage.Version != 0 {
 		s.log = l
 	}
 	return nil
+}
+
+// ignoreIfAttached drops the records of a block device, which overwrites its file without a new
+// version.
+func (o *op) ignoreIfAttached(s *inodeEdit, l *changeLog, mayWait bool) error {
+	if s.in.NextXattrID < markedIDs || l.changes == nil && l.watches == nil {
+		return nil
+	}
+	_, _, err := o.seekXattr(s.lk, s.ino, markName, mayWait)
+	if err == errNoAttr {
+		return nil
+	}
+	l.changes = nil
+	l.watches = nil
+	return err
 }
 
 var changesHash = format.XattrNameHash(format.ChangesName)
 
 // loadChanges reads the record of a file, or begins one if the tables have the present version.
 func (o *op) loadChanges(s *inodeEdit, l *changeLog, mayWait bool) error {
-	changes, x, err := o.findChanges(s, l.room[:], mayWait)
+	changes, x, err := o.findChanges(s, format.ChangesName, l.room[:], mayWait)
 	if err != nil {
 		return err
 	}
@@ -125,12 +158,6 @@ func (o *op) loadChanges(s *inodeEdit, l *changeLog, mayWait bool) error {
 			return nil
 		}
 		changes = format.AppendChanges(l.room[:0], s.in.DataVersion)
-	}
-	// A block device overwrites its file without a new version.
-	if s.in.NextXattrID >= markedIDs {
-		if _, _, err := o.seekXattr(s.lk, s.ino, markName, mayWait); err != errNoAttr {
-			return err
-		}
 	}
 	l.changes = changes
 	return nil
@@ -153,7 +180,11 @@ func (o *op) prepareOverwrite(s *inodeEdit, off, end uint64) bool {
 		return false
 	}
 	l := s.log
-	return l == nil || l.keepsOnlyVersion() && l.changes.Covers(off, end)
+	if l == nil {
+		return true
+	}
+	lacks := func(r changeRecord) bool { return r.changes != nil && !r.changes.Covers(off, end) }
+	return l.keepsOnlyVersion() && !lacks(l.changeRecord) && !slices.ContainsFunc(l.watches, lacks)
 }
 
 // prepareChange takes the checksums from the chunks with the bytes [off, end) of a file, and from
@@ -169,13 +200,18 @@ func (o *op) prepareChange(s *inodeEdit, off, end uint64, waits uint8) error {
 	if off >= end {
 		return nil
 	}
-	if l.changes == nil {
-		l.damage.NeedsDecision = true
-		return nil
-	}
 	if end >= s.in.Size {
 		off = min(off, s.in.Size)
 		end = toTheEnd
+	}
+	for i := range l.watches {
+		if w := &l.watches[i]; !w.changes.Covers(off, end) {
+			o.addChange(s, w, off, end)
+		}
+	}
+	if l.changes == nil {
+		l.damage.NeedsDecision = l.damage.Version != 0
+		return nil
 	}
 	if l.changes.Covers(off, end) {
 		return nil
@@ -183,14 +219,19 @@ func (o *op) prepareChange(s *inodeEdit, off, end uint64, waits uint8) error {
 	if err := o.checkEdges(s, off, end, waits); err != nil {
 		return err
 	}
-	var isExact bool
-	l.changes, isExact = l.changes.Add(off, end)
-	l.hasGrown = true
-	o.v.versions.expose(s.ino, o.tx.Seq())
+	isExact := o.addChange(s, &l.changeRecord, off, end)
 	if !isExact && (l.damage.Version != 0 || o.v.bad.hasAny(s.ino, l.changes.Touches)) {
 		l.loseSightOfDamage(&s.in)
 	}
 	return nil
+}
+
+// addChange is [format.Changes.Add] for a record that has to be committed first.
+func (o *op) addChange(s *inodeEdit, r *changeRecord, off, end uint64) (isExact bool) {
+	r.changes, isExact = r.changes.Add(off, end)
+	r.hasGrown = true
+	o.v.versions.expose(s.ino, o.tx.Seq())
+	return isExact
 }
 
 // loseSightOfDamage notes that wrong bytes may stay in a chunk that loses its checksum.
@@ -239,19 +280,28 @@ func (o *op) recordChange(s *inodeEdit, done uint64) error {
 			return err
 		}
 	}
-	if l.changes == nil || !l.hasGrown && l.changes.Base() == s.in.DataVersion {
+	for i := range l.watches {
+		if err := o.storeRecord(s, &l.watches[i]); err != nil {
+			return err
+		}
+	}
+	return o.storeRecord(s, &l.changeRecord)
+}
+
+func (o *op) storeRecord(s *inodeEdit, r *changeRecord) error {
+	if r.changes == nil || !r.hasGrown && r.changes.Base() == s.in.DataVersion {
 		return nil
 	}
-	l.changes.Reach(s.in.DataVersion)
-	if l.isStored && !l.hasGrown {
-		item := appendXattrHead(o.val[:0], format.ChangesName, len(l.changes))
-		return o.tx.Update(s.lk, &l.key, append(item, l.changes...))
+	r.changes.Reach(s.in.DataVersion)
+	if r.isStored && !r.hasGrown {
+		item := appendXattrHead(o.val[:0], r.name, len(r.changes))
+		return o.tx.Update(s.lk, &r.key, append(item, r.changes...))
 	}
 	// Without checksums the next writes cost less. A damaged file needs the record to be healed.
-	if l.changes.Covers(0, max(s.in.Size, 1)) && l.damage.Version == 0 {
-		l.changes = nil
+	if r.changes.Covers(0, max(s.in.Size, 1)) && s.log.damage.Version == 0 {
+		r.changes = nil
 	}
-	return o.storeHidden(s, format.ChangesName, l.changes)
+	return o.storeHidden(s, r.name, r.changes)
 }
 
 func (o *op) recordDamage(s *inodeEdit, done uint64) error {
@@ -260,7 +310,8 @@ func (o *op) recordDamage(s *inodeEdit, done uint64) error {
 	if l.off <= d.Replaced {
 		d.Replaced = max(d.Replaced, done)
 	}
-	if done < l.end { // the call may end here, and leave old bytes that count as changed
+	// The call may end here, and leave old bytes that count as changed. An append has none.
+	if max(done, l.off) < min(l.end, s.old.Size) {
 		d.NeedsDecision = true
 	}
 	switch {
@@ -289,7 +340,11 @@ func (o *op) isHealable(s *inodeEdit, version, off, end uint64) (bool, error) {
 		return false, err
 	}
 	l := s.log
+	return o.isDamaged(s) && l.changes.Base() == version && !l.changes.Touches(off, end), nil
+}
+
+// isDamaged reports whether a file with a log has known damage or a bad chunk.
+func (o *op) isDamaged(s *inodeEdit) bool {
 	anywhere := func(_, _ uint64) bool { return true }
-	isDamaged := l.damage.Version != 0 || o.v.bad.hasAny(s.ino, anywhere)
-	return isDamaged && l.changes.Base() == version && !l.changes.Touches(off, end), nil
+	return s.log.damage.Version != 0 || o.v.bad.hasAny(s.ino, anywhere)
 }

@@ -11,4 +11,5 @@ func (v *Volume) OverwriteInPlace(ino format.Ino) { v.versions.create(ino, v.eng
 func (v *Volume) IgnoreChecksums(ino format.Ino) {
 	v.versions.withoutSums.add(ino)
 	v.versions.withoutDamage.add(ino)
+	v.versions.withoutWatches.add(ino)
 }

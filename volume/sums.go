@@ -53,7 +53,7 @@ func (o *op) lacksSums(s *inodeEdit, off, end uint64) bool {
 	if !hasEarlierTable {
 		return true
 	}
-	changes, _, err := o.findChanges(s, o.changes[:], false)
+	changes, _, err := o.findChanges(s, format.ChangesName, o.changes[:], false)
 	return err == nil && (changes == nil || changes.Covers(off, end))
 }
 
@@ -76,7 +76,7 @@ func (o *op) loadSums(s *inodeEdit, off, end uint64) (found bool, _ error) {
 	if _, isAttached, err := o.marks.read(s); isAttached || err != nil {
 		return false, err
 	}
-	changes, _, err := o.findChanges(s, o.changes[:], true)
+	changes, _, err := o.findChanges(s, format.ChangesName, o.changes[:], true)
 	if err != nil {
 		return false, err
 	}
@@ -105,12 +105,15 @@ func (o *op) loadSums(s *inodeEdit, off, end uint64) (found bool, _ error) {
 	return found, nil
 }
 
-// changeSums is setXattr for a table.
+// changeSums is setXattr for a table or a watch.
 func (o *op) changeSums(s *inodeEdit, x *xattrChange) error {
 	if x.val == nil {
 		return o.removeSums(s)
 	}
-	if format.Sums(x.val).Version() == 0 || len(x.name) > len(format.SumsPrefix)+20 {
+	if isWatch(x.name) && len(x.val) == 0 {
+		return o.beginWatch(s, x.name)
+	}
+	if format.Sums(x.val).Version() == 0 || isWatch(x.name) || len(x.name) > len(format.SumsPrefix)+20 {
 		return syscall.EINVAL
 	}
 	if o.hasSums(s, x.name, x.val) {
@@ -121,7 +124,7 @@ func (o *op) changeSums(s *inodeEdit, x *xattrChange) error {
 		if err != errAgain {
 			return err
 		}
-		if err := o.removeSums(s); err != nil {
+		if err := o.removeTables(s, format.Sums(x.val).Version()); err != nil && err != errAgain {
 			return err
 		}
 	}
@@ -155,7 +158,8 @@ func (o *op) hasSums(s *inodeEdit, name string, wanted format.Sums) bool {
 // addSums adds checksums to a table, since the pieces of a recall arrive in any order. It returns
 // errAgain if the file still has the tables of an earlier version.
 func (o *op) addSums(s *inodeEdit, name string, added format.Sums) error {
-	if err := cmp.Or(o.checkAlive(s), checkArchived(&s.in, added.Version())); err != nil {
+	changes, err := o.admitSums(s, added.Version())
+	if err := cmp.Or(o.checkAlive(s), err); err != nil {
 		return err
 	}
 	s.isVersionKnown = true
@@ -166,10 +170,12 @@ func (o *op) addSums(s *inodeEdit, name string, added format.Sums) error {
 		return err
 	case first != nil && first.Version() != added.Version():
 		return errAgain
-	case first == nil && name != format.FirstSums:
-		if _, err := o.storeXattr(s, sumsChange(format.FirstSums, table)); err != nil {
+	case first == nil:
+		if err := o.beginSums(s, name, table, changes); err != nil {
 			return err
 		}
+	case changes != nil: // the tables have lost their record
+		return errAgain
 	}
 	old, err := o.findSums(s.lk, s.ino, name)
 	if err != nil {
@@ -193,6 +199,23 @@ func (o *op) addSums(s *inodeEdit, name string, added format.Sums) error {
 	return o.writeInode(s)
 }
 
+// beginSums prepares a file without tables for the one with a name. It stores the changes since
+// that table's version if there are any.
+func (o *op) beginSums(s *inodeEdit, name string, first format.Sums, changes format.Changes) error {
+	if err := o.endWatches(s, first.Version()); err != nil {
+		return err
+	}
+	if changes != nil {
+		if err := o.storeHidden(s, format.ChangesName, changes); err != nil {
+			return err
+		}
+	}
+	if name == format.FirstSums {
+		return nil
+	}
+	return o.storeHidden(s, format.FirstSums, first)
+}
+
 func sumsChange(name string, table []byte) *xattrChange {
 	x := &xattrChange{name: name, val: table, tags: tagged{set: format.TagHide}}
 	if table == nil {
@@ -201,9 +224,27 @@ func sumsChange(name string, table []byte) *xattrChange {
 	return x
 }
 
-// removeSums removes all tables of a file, and its record of changes. The first table goes last, so
-// that after a crash it shows that some are left.
-func (o *op) removeSums(s *inodeEdit) error {
+// removeSums removes all tables of a file, and all its records of changes.
+func (o *op) removeSums(s *inodeEdit) error { return o.removeTables(s, 0) }
+
+// checkReplaceable fails unless the tables of a file are still in the way of those of a version.
+// Another copy may have stored its tables meanwhile, and ended the watch of this one.
+func (o *op) checkReplaceable(s *inodeEdit, version uint64) error {
+	changes, err := o.admitSums(s, version)
+	if err != nil || changes != nil {
+		return err
+	}
+	first, err := o.findSums(s.lk, s.ino, format.FirstSums)
+	if err == nil && first.Version() == version {
+		return errAgain
+	}
+	return err
+}
+
+// removeTables makes room for the tables of the version next, and keeps the watches for them. With
+// 0 it removes those too. The first table goes last, so that after a crash it shows that some are
+// left.
+func (o *op) removeTables(s *inodeEdit, next uint64) error {
 	if first, err := o.findSums(s.lk, s.ino, format.FirstSums); first == nil {
 		return err
 	}
@@ -215,7 +256,8 @@ func (o *op) removeSums(s *inodeEdit) error {
 			if err != nil && !notFound(err) {
 				return err
 			}
-			if format.IsLaterSums(name) || string(name) == format.ChangesName {
+			stays := next != 0 && isWatch(string(name))
+			if format.IsLaterSums(name) && !stays || string(name) == format.ChangesName {
 				names = append(names, string(name))
 			}
 			if key, more = afterXattr(key); err != nil || !more {
@@ -226,6 +268,12 @@ func (o *op) removeSums(s *inodeEdit) error {
 			if err := o.checkAlive(s); err != nil {
 				return err
 			}
+			if next != 0 {
+				if err := o.checkReplaceable(s, next); err != nil {
+					return err
+				}
+			}
+			o.v.versions.expose(s.ino, o.tx.Seq()) // a crash brings the tables back
 			for _, name := range names {
 				if err := o.storeHidden(s, name, nil); err != nil {
 					return err

@@ -25,7 +25,7 @@ type versions struct {
 	// changes under the mutex of the file's shard.
 	lastUnseen [1 << stripeBits]atomic.Uint64
 
-	withoutSums, withoutDamage absences
+	withoutSums, withoutDamage, withoutWatches absences
 }
 
 type versionShard struct {
@@ -220,6 +220,7 @@ func (t *versions) see(ino format.Ino, in *format.Inode, seq uint64) (durable bo
 func (t *versions) dropGroup(grp uint64) {
 	t.withoutSums.dropGroup(grp)
 	t.withoutDamage.dropGroup(grp)
+	t.withoutWatches.dropGroup(grp)
 	h := t.lock(grp, 0)
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.changes, func(ino format.Ino, _ fileChange) bool { return group(ino) == grp })
