@@ -36,7 +36,7 @@ const (
 	quickProbe = 2 * time.Second
 	// silentAgent is how old the heartbeat of an agent may be.
 	silentAgent = 3 * state.Heartbeat
-	// maxNamed is how many damaged files are named.
+	// maxNamed is how many damaged or healed files are named.
 	maxNamed = 20
 	// A dump is overdue after one more of its intervals, within these limits.
 	minDumpDelay, maxDumpDelay = 30 * time.Second, 6 * time.Hour
@@ -201,10 +201,12 @@ func (s *survey) policy(context.Context) error {
 	return err
 }
 
+const afterLoss = "release the archived files and scrub the rest, as doc/guide/repair.md says"
+
 func (s *survey) witness(context.Context) error {
 	err := s.dir.CheckWitness()
 	if err == state.ErrDataLost {
-		s.add("archive_damaged", "the data device was replaced or erased, so nothing is copied: scrub the volume", "")
+		s.add("archive_damaged", "the data device was replaced or erased, so nothing is copied: "+afterLoss, "")
 		return nil
 	}
 	return err
@@ -235,6 +237,9 @@ func (s *survey) damage(context.Context) error {
 		case f.Origin() != nil && f.Origin().Damaged:
 			s.add(code, "an imported file has changed, has vanished or cannot be read at its source: import it again, "+
 				"or remove it", "%q", s.hostPath(f.Path()))
+		case f.IsForeign():
+			s.add(code, "an offline file has no copy in this archive: keep it, and say where its data is with "+
+				"'scoutfs archive import --list'", "%q", s.hostPath(f.Path()))
 		case f.Offline > 0 && !slices.ContainsFunc(f.Copies, isGood):
 			s.add(code, "a released file has no good copy: repair its destination and verify it", "%q",
 				s.hostPath(f.Path()))
@@ -243,10 +248,18 @@ func (s *survey) damage(context.Context) error {
 				s.hostPath(f.Path()))
 		}
 	}
-	if more := len(inos) - len(named); more > 0 {
-		s.add(code, "more files are damaged than are named here: list them", "at least %d more", more)
+	if len(inos) == len(named) {
+		return nil
 	}
-	return nil
+	count := uint64(len(inos))
+	name := [3]uint64{inode.StateTotal, uint64(inode.Damaged)}
+	totals, err := s.env.Volume.Totals(name, 1)
+	if len(totals) > 0 && totals[0].Name == name {
+		count = max(count, uint64(totals[0].Count))
+	}
+	s.add(code, "more files are damaged than are named here: list them; if the data device was lost, "+afterLoss,
+		"%d in all", count)
+	return err
 }
 
 const badPlace = ", at byte %d of the file and byte %d of the data device"
@@ -271,7 +284,11 @@ func (s *survey) hostPath(path string) string { return filepath.Join(s.env.Volum
 
 func (s *survey) healed(context.Context) error {
 	list, err := recall.Findings(s.env, s.dir)
-	for _, f := range list {
+	// An unfinished attempt needs more than a removal, so these are named first.
+	named := slices.Concat(
+		slices.DeleteFunc(slices.Clone(list), func(f recall.Finding) bool { return !f.IsUnfinished }),
+		slices.DeleteFunc(slices.Clone(list), func(f recall.Finding) bool { return f.IsUnfinished }))
+	for _, f := range named[:min(len(named), maxNamed)] {
 		place := ""
 		if f.DeviceOffset != 0 {
 			place = fmt.Sprintf(badPlace, f.Offset, f.DeviceOffset)
@@ -283,8 +300,9 @@ func (s *survey) healed(context.Context) error {
 		s.add("archive_file_healed", what+" check the data device, then remove the bytes that were kept",
 			"%q, kept in %q%s", s.hostPath(f.Path), s.hostPath(f.Kept), place)
 	}
-	if len(list) == recall.MaxFindings {
-		s.add("archive_file_healed", "more files may be healed than are named here: see lost+found", "")
+	if len(list) > maxNamed { // beyond recall.MaxFindings, files are healed without a record
+		s.add("archive_file_healed", "more files were healed than are named here: check the data device, then remove "+
+			"the files scrub-* in lost+found", "at least %d in all", len(list))
 	}
 	return err
 }

@@ -28,6 +28,9 @@ type FileStatus struct {
 	Error    string           `json:"recall_error,omitempty"`
 	Rule     string           `json:"rule"`
 	Next     []string         `json:"next"` // what agents will do
+
+	// IsUnchecked says that the file has a copy and online data, but no read checksums.
+	IsUnchecked bool `json:"reads_unchecked,omitempty"`
 }
 
 // UsePolicy lets List explain another policy file, or the volume's if path is "". It fails if that
@@ -93,7 +96,7 @@ func (a *Archive) describe(f *inode.File, positions map[format.Ino]int) *FileSta
 	s := &FileStatus{
 		Size: f.Size, State: f.State().String(), Offline: f.Offline > 0, Version: f.Version,
 		Copies: append([]container.Copy{}, f.Copies...), Rule: f.RuleName(),
-		Next: copier.Explain(a.env, a.dir.Policy(), f),
+		Next: copier.Explain(a.env, a.dir.Policy(), f), IsUnchecked: f.IsUnchecked(),
 	}
 	for i := range s.Copies {
 		s.Copies[i].Damaged = f.Trust(&f.Copies[i]) == inode.Bad

@@ -35,6 +35,10 @@ type Status struct {
 	Verified []Verifications `json:"verified"` // the counts since the archive began; up to 10 s old
 
 	Destinations []DestinationUse `json:"destinations"`
+
+	// These count the files with copies that lack the read checksums which their rules ask for.
+	UncheckedFiles int64 `json:"reads_unchecked_files"`
+	UncheckedBytes int64 `json:"reads_unchecked_bytes"`
 }
 
 // DestinationUse is how much a destination had at its last dump or repack, without its dumps.
@@ -151,7 +155,7 @@ func (a *Archive) addTotals(s *Status) error {
 	s.UsedBytes, s.TotalBytes = space.Used, space.Total
 	totals := make(map[[3]uint64]format.IocXattrTotal)
 	bytesOf := func(name [3]uint64) int64 { return int64(min(totals[name].Total, math.MaxInt64)) }
-	for _, first := range []uint64{inode.StateTotal, inode.OnlineTotal, inode.SizeTotal} {
+	for _, first := range []uint64{inode.StateTotal, inode.OnlineTotal, inode.SizeTotal, inode.UncheckedTotal} {
 		list, err := a.env.Volume.Totals([3]uint64{first}, maxOwners)
 		if err != nil {
 			return err
@@ -170,5 +174,8 @@ func (a *Archive) addTotals(s *Status) error {
 		name := [3]uint64{inode.StateTotal, uint64(state)}
 		s.States = append(s.States, Total{state.String(), int64(totals[name].Count), bytesOf(name)})
 	}
+	unchecked := [3]uint64{inode.UncheckedTotal}
+	s.UncheckedFiles = int64(totals[unchecked].Count)
+	s.UncheckedBytes = bytesOf(unchecked)
 	return nil
 }

@@ -163,6 +163,16 @@ func (l *objectTree) sizeOf(at destination.Place, it *item) (int64, error) {
 	return w.Size(), err
 }
 
+// planOnline prepares an item whose online data is read.
+func (r *round) planOnline(it *item) (err error) {
+	// The copy of a file that may change must have a version from after the start of its watch.
+	if r.inodes.Watch(it.File, r.to, it.anyVersion) && it.anyVersion {
+		r.inodes.RefreshWithSums(it.File)
+	}
+	it.layout, err = r.inodes.Layout(it.File)
+	return err
+}
+
 // add adds an item, and computes its digest and its read checksums in the same pass.
 func add(w *container.Writer, it *item, contents func(io.WriterAt) error) (*container.Copy, error) {
 	read := contents
@@ -267,6 +277,6 @@ func (r *round) read(ctx context.Context, t *inode.Table, from *destination.Fetc
 		return t.ReadOnline(ctx, w, it.File, it.layout, it.anyVersion)
 	}
 	from.IsHasty = it.input.Destination != r.to // another destination must not hold this one up
-	_, err := from.Read(ctx, inode.Padded(w, it.Size), it.input)
+	_, err := t.Fetch(ctx, from, inode.Padded(w, it.Size), it.File, it.input)
 	return err
 }

@@ -154,6 +154,9 @@ func horizon(p *policy.Policy) time.Duration {
 // Explain says what agents will do with a file.
 func Explain(e *env.Env, p *policy.Policy, f *inode.File) (next []string) {
 	wanted := WantedCopies(p, f)
+	if f.IsForeign() {
+		return []string{"wait until 'scoutfs archive import' says where its data is"}
+	}
 	if f.NeedsDecision() {
 		next = append(next, "wait until the file is written again, removed or accepted")
 	} else if f.Differs() {

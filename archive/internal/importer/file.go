@@ -6,15 +6,19 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/catalog"
+	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/listing"
 	"scoutfs/archive/internal/maker"
 	"scoutfs/archive/internal/source"
+	"scoutfs/archive/objects"
 	"scoutfs/format"
 )
 
@@ -222,6 +226,9 @@ func (b *pass) adopt(it *listing.Item, f *inode.File) error {
 		return fmt.Errorf("the offline file there may have other contents: it has size %d, mtime @%d and "+
 			"data_version %d", f.Size, f.Mtime[0], f.DataVersion)
 	}
+	if err := b.matchOnlinePart(f, c); err != nil {
+		return err
+	}
 	if !b.DryRun {
 		if err := b.NoteRestored(f.Ino); err != nil {
 			return err
@@ -233,4 +240,25 @@ func (b *pass) adopt(it *listing.Item, f *inode.File) error {
 	b.result.Marked++
 	b.countFile(it)
 	return nil
+}
+
+// matchOnlinePart compares an origin with its file, and reads no further than the online data
+// reaches. The first full read compares again, so a cold object need not be fetched now.
+func (b *pass) matchOnlinePart(f *inode.File, c container.Copy) error {
+	m, err := b.inodes.NewOnlineMatcher(f, &c)
+	if err != nil || m.IsDone() {
+		return err
+	}
+	r := source.Reader{Source: b.Source}
+	defer r.Close()
+	stopWhenDone := layout.WriterFunc(func([]byte, int64) error {
+		if m.IsDone() {
+			return fs.SkipAll
+		}
+		return nil
+	})
+	if _, err := r.Read(b.Ctx, layout.Tee(m, stopWhenDone), &c, destination.NewSum(&c)); err != nil {
+		return env.Ignore(err, fs.SkipAll, objects.ErrCold)
+	}
+	return m.Finish()
 }

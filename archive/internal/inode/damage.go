@@ -40,6 +40,16 @@ func (f *File) NeedsDecision() bool {
 	return f.Differs() && (f.damage.NeedsDecision || !isUnchanged && !hasKnownChanges)
 }
 
+// StateOfCopies is [File.State] without damage of the online data that a copy can heal.
+func (f *File) StateOfCopies() State {
+	if !f.Differs() || f.NeedsDecision() {
+		return f.State()
+	}
+	healed := *f
+	healed.damage = format.Damage{}
+	return healed.State()
+}
+
 // DamageError says what to do about a file for which [File.Differs] holds.
 func (f *File) DamageError() error {
 	if f.NeedsDecision() {
@@ -157,11 +167,13 @@ func (t *Table) Distrust(f *File) error {
 	return t.Settle(f)
 }
 
-// Accept takes the online data of a damaged file for its contents. The checksums go first, because
-// a bad chunk would make the file damaged again.
-func (t *Table) Accept(f *File) error {
-	if err := t.remove(f.Ino, format.FirstSums); err != nil {
-		return err
+// Accept takes the online data of a damaged file for its contents. Unless the data has its
+// checksums, these go first, because a bad chunk would make the file damaged again.
+func (t *Table) Accept(f *File, hasRightSums bool) error {
+	if !hasRightSums {
+		if err := t.remove(f.Ino, format.FirstSums); err != nil {
+			return err
+		}
 	}
 	if err := t.remove(f.Ino, format.DamageName); err != nil {
 		return err

@@ -32,6 +32,9 @@ var (
 	ErrDiffers = fmt.Errorf("its online data differs from its copies, 'scoutfs archive scrub' heals it: %w", unix.EIO)
 	// ErrNoCopy says that data is needed that only a copy can have.
 	ErrNoCopy = fmt.Errorf("the file is released and has no good copy: %w", unix.EIO)
+	// ErrForeign is the error for a file for which [File.IsForeign] holds.
+	ErrForeign = fmt.Errorf("other archive software has its data, and 'scoutfs archive import --list' "+
+		"can take it over: %w", unix.EIO)
 )
 
 // EachExtent calls fn for the extents of a file, cut at its size.

@@ -58,6 +58,8 @@ const (
 	OnlineTotal = 7701 // .KIND.OWNER
 	SizeTotal   = 7702 // the same
 	SourceTotal = 7704 // .HASH.0
+
+	UncheckedTotal = 7705 // .0.0; see [File.LacksSums]
 )
 
 // maxCountedHoles is how many bytes of a file's holes the totals count. Any user can make files of
@@ -262,6 +264,9 @@ func (t *Table) wantedTotals(f *File, want []total) []total {
 	}
 	size := strconv.FormatInt(min(f.Size, env.SumOf(min(f.Online+f.Offline, 1<<50), maxCountedHoles)), 10)
 	want = append(want, total{StateMark(f.State()), size})
+	if f.LacksSums() {
+		want = append(want, total{uncheckedMark, size})
+	}
 	for i := range f.Copies {
 		if c := &f.Copies[i]; source.Is(c.Destination) && !f.isObsolete(c) {
 			name := fmt.Sprintf("%s%d.%d.0", usageMark, SourceTotal, SourceTotalOf(c.Destination)[1])
@@ -280,8 +285,10 @@ func (t *Table) wantedTotals(f *File, want []total) []total {
 
 var onlineMark, sizeMark = fmt.Sprint(usageMark, OnlineTotal), fmt.Sprint(usageMark, SizeTotal)
 
+var uncheckedMark = fmt.Sprint(usageMark, UncheckedTotal, ".0.0")
+
 func (t *Table) hasWantedTotals(f *File) bool {
-	var room [7]total
+	var room [8]total
 	want := t.wantedTotals(f, room[:0])
 	return len(want) == len(f.totals) &&
 		!slices.ContainsFunc(want, func(w total) bool { return !slices.Contains(f.totals, w) })

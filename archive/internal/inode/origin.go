@@ -66,6 +66,10 @@ func (f *File) Origin() *container.Copy {
 	return SoleOrigin(&f.Entry)
 }
 
+// IsForeign reports whether a file is offline without any copy or origin. Other archive software
+// has released it, and an import has yet to say where its data is.
+func (f *File) IsForeign() bool { return f.Offline > 0 && len(f.Copies) == 0 }
+
 // isIndependent reports whether a file is as safe without a source as its rule asks.
 func (f *File) isIndependent() bool {
 	s := f.State()

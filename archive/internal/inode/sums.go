@@ -9,6 +9,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/source"
 	"scoutfs/format"
 )
 
@@ -23,6 +24,49 @@ func (f *File) IsAttached() bool {
 
 // HasSums reports whether the file has read checksums for its present data, or for a part of it.
 func (f *File) HasSums() bool { return f.sums != 0 && f.sums == f.DataVersion }
+
+// IsUnchecked reports whether a file has a copy and online data, but no read checksums.
+func (f *File) IsUnchecked() bool {
+	isOwn := func(c container.Copy) bool { return !source.Is(c.Destination) }
+	hasAny := f.sums >= f.DataVersion || f.KeepsSums() // the marks may be newer than the attributes
+	return f.Online > 0 && !hasAny && slices.ContainsFunc(f.Copies, isOwn)
+}
+
+// LacksSums reports whether a file is unchecked although it should have read checksums.
+func (f *File) LacksSums() bool { return f.Rule.ChecksReads() && f.IsUnchecked() && !f.IsAttached() }
+
+// Watch has the volume record the changes of a file from now on, so that its copy for a destination
+// gives checksums to all other chunks. That holds for a copy of the version that the file has now,
+// or of a later one. Watch reports whether the file is watched.
+//
+// A copy that accepts any version has the watch of its destination. All others share one, so that
+// their vain attempts at a file that never rests do not spoil that watch.
+func (t *Table) Watch(f *File, destination string, anyVersion bool) bool {
+	if f.Size <= format.ChunkSize || f.HasSums() || NewSums(f) == nil || t.volume.MayWait() {
+		return false
+	}
+	name := format.WatchNames[0]
+	if own := format.WatchNames[1:]; anyVersion {
+		name = own[max(f.Rule.Rank(destination), 0)%len(own)]
+	}
+	err := t.volume.SetHidden(f.Ino, name, "", 0)
+	if env.Ignore(err, unix.ESTALE, unix.EINVAL) != nil { // the daemons up to release 0.6 give EINVAL
+		t.env.Rare.Warn("watch", "a file gets no read checksums if it changes during its copy: see 'scoutfs health'",
+			"path", f.Path(), "err", err)
+	}
+	return err == nil
+}
+
+// RefreshWithSums is [Table.Refresh] that also finds out which checksums the file has now.
+func (t *Table) RefreshWithSums(f *File) {
+	if !t.Refresh(f) {
+		return
+	}
+	if now, err := t.Marked(f.Ino); err == nil { // otherwise a bad chunk counts as any failed read
+		f.sums = now.sums
+		f.changes = now.changes
+	}
+}
 
 // Sums computes the read checksums of a file from its contents, which it gets as package layout
 // describes. A chunk that is all a hole gets none. A nil *Sums drops what it gets.
@@ -99,8 +143,9 @@ func (s *Sums) add(b []byte) {
 	}
 }
 
-// Store gives the file the checksums of the chunks up to an offset, unless it has another version
-// by now. The caller must know that the bytes were those of a copy.
+// Store gives the file the checksums of the chunks up to an offset. The caller must know that the
+// bytes were those of a copy. The volume refuses if it does not know all changes since their
+// version. Unless the file has other checksums, it then counts as one that [File.LacksSums].
 func (s *Sums) Store(v env.Volume, end int64) error {
 	if s == nil {
 		return nil

@@ -34,8 +34,8 @@ func (m *Tasks) NoticeLoss(ctx context.Context) error {
 func mayBeLost(f *inode.File) bool { return f.Online > 0 && !recall.IsKept(f) }
 
 func (m *Tasks) distrustAll(ctx context.Context) error {
-	m.env.Log.Error("the data device was replaced or erased, so all online files count as damaged until a scrub has "+
-		"healed them: see doc/guide/repair.md", "witness", m.dir.Path(state.WitnessFile))
+	m.env.Log.Error("the data device was replaced or erased, so all online files count as damaged until they are "+
+		"released or healed: see doc/guide/repair.md", "witness", m.dir.Path(state.WitnessFile))
 	if err := m.env.Volume.Commit(); err != nil { // the walk may miss new inodes otherwise
 		return err
 	}
@@ -86,5 +86,13 @@ func (m *Tasks) acceptFile(ctx context.Context, f *inode.File) error {
 			return err
 		}
 	}
-	return m.inodes.Accept(f)
+	if !f.HasSums() && !f.KeepsSums() {
+		return m.inodes.Accept(f, false)
+	}
+	// The checksums stay unless a chunk is still bad.
+	err := m.compareOnline(ctx, f, pacer(ctx, 0))
+	if err != nil && !errors.Is(err, unix.EIO) {
+		return err
+	}
+	return m.inodes.Accept(f, err == nil)
 }

@@ -128,6 +128,8 @@ func (m *Tasks) healFile(ctx context.Context, f *inode.File, pace func(int) erro
 		return err
 	case f.NeedsDecision():
 		return inode.ErrUndecided
+	case f.LacksSums() && !f.Differs(): // the comparison has added them
+		return m.inodes.Settle(f)
 	}
 	return m.markDiffers(f, false)
 }

@@ -125,8 +125,9 @@ func (p *pass) release(ctx context.Context, files []*inode.File, failed func(i i
 }
 
 func (p *pass) releaseOne(ctx context.Context, t *inode.Table, f *inode.File) error {
-	if s := f.State(); s != inode.Releasable {
-		return fmt.Errorf("it is %v, see 'scoutfs archive check': %w", s, unix.EBUSY)
+	// Damaged online data is no reason to keep a file, since a recall brings the right data.
+	if f.StateOfCopies() != inode.Releasable {
+		return fmt.Errorf("it is %v, see 'scoutfs archive check': %w", f.State(), unix.EBUSY)
 	}
 	if err := p.checkCopies(ctx, f); err != nil {
 		return err
