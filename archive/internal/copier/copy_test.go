@@ -54,7 +54,6 @@ func TestRottenDataGetsNoCopy(t *testing.T) {
 				w.ExpectFailure(BackUpOnly, "differs from its copies")
 				w.ExpectFailure(BackUpOnly, "differs from its copies")
 				w.ExpectState(Damaged, "f")
-				w.ExpectFailure(Release("f"), "it is damaged")
 				if c := w.Ls("f").Copies; len(c) != 2 || c[0].Sum != c[1].Sum {
 					t.Fatalf("copies: %+v", c)
 				}

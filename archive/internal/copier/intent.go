@@ -142,12 +142,11 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 				return
 			}
 		}
-		if it.err = it.sums.Store(t.Volume(), it.Size); it.err != nil {
-			return
-		}
 		known.Metadata, known.DataSeq, known.Mtime = inode.MetadataSum(v.Fsid(), &it.Entry), it.DataSeq, it.Mtime
 		if it.err = store(it.Ino, known); it.err == nil && it.copy != nil {
 			c.env.Count(r, it.Size)
+			// The checksums come last, since no earlier copy can heal a chunk by them.
+			it.err = it.sums.Store(t.Volume(), it.Size)
 		}
 	})
 	c.env.Add(r, env.Report{Objects: 1})

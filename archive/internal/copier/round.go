@@ -184,8 +184,7 @@ func (r *round) chooseInput(ctx context.Context, from *destination.Fetcher, it *
 		// Only a rule with copy_within accepts the copy of a file that changes while it is read.
 		deadline, ok := latestCopy(it.File, r.to)
 		it.anyVersion = ok && (how.isOverdue || r.env.Since(deadline) >= 0)
-		it.layout, err = r.inodes.Layout(it.File)
-		return err
+		return r.planOnline(it)
 	}
 	needsProbe := false
 	if origin := it.Origin(); origin != nil && how.prefersOrigin {
@@ -361,6 +360,8 @@ func (r *round) handleDataFault(it *item) bool {
 		r.env.Fail(r.report,
 			"a file differs from its copies, and none of these is good: put an object back, or write the file again",
 			it.Path(), inode.ErrDiffers)
+	case it.err == inode.ErrNoCopy && it.IsForeign():
+		r.env.Fail(r.report, "an offline file has no copy in this archive", it.Path(), inode.ErrForeign)
 	case it.err == inode.ErrNoCopy:
 		r.env.Fail(r.report,
 			"the data of a file is lost: put its object back and run 'scoutfs archive verify', or remove the file",

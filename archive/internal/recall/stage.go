@@ -78,7 +78,7 @@ func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *
 	}
 	defer buffer.drop()
 	sums := inode.NewSums(f)
-	has, err := from.Read(ctx, inode.Padded(layout.Tee(sums, buffer), f.Size), c)
+	has, err := r.inodes.Fetch(ctx, from, inode.Padded(layout.Tee(sums, buffer), f.Size), f, c)
 	if err != nil {
 		return err
 	}

@@ -79,7 +79,7 @@ func (p *pass) releaseOf(ctx context.Context, uid uint32, ino format.Ino) error 
 		return errNotOwner
 	case f.Online == 0 || f.State() == inode.NoArchive || f.State() == inode.Pinned:
 		return nil
-	case f.State() != inode.Releasable:
+	case f.StateOfCopies() != inode.Releasable:
 		return fmt.Errorf("it is %v, see 'scoutfs archive ls': %w", f.State(), unix.EBUSY)
 	case p.isWaitedFor(f):
 		return fmt.Errorf("an application waits for its data, try again later: %w", unix.EBUSY)

@@ -32,6 +32,7 @@ type versionlessRecord struct{ env.Volume }
 func (v versionlessRecord) SetHidden(ino format.Ino, name, value string, flags int) error {
 	const mark = "scoutfs.hide.archive.copy."
 	rest, isCopy := strings.CutPrefix(name, mark)
+	isCopy = isCopy && !strings.HasPrefix(name, format.SumsPrefix)
 	if err := v.Volume.SetHidden(ino, name, value, flags); err != nil || !isCopy || flags != 0 {
 		return err
 	}
@@ -158,7 +159,7 @@ func TestSimFindsPlantedFaults(t *testing.T) {
 		}, {
 			name: "a record lacks its version", steps: "copy backup repack",
 			finding: "taken for damaged|wrong bytes|lacks its acknowledged",
-			faults:  "outrun,copy,1,agent SetHidden scoutfs.hide.archive.copy.",
+			faults:  "outrun,copy,1,agent SetHidden scoutfs.hide.archive.copy. ", // no checksums
 			plant:   func(e *env.Env) { e.Volume = versionlessRecord{e.Volume} },
 		}, {
 			name: "a release ignores the version", steps: "copy backup release",
