@@ -26,6 +26,7 @@ var modelAccidents = map[string]func(*modelSite){
 	"lost-volume":     (*modelSite).loseVolume,
 	"stale-take-over": (*modelSite).takeOverLate,
 	"rot":             (*modelSite).rotAndWrite,
+	"restless":        (*modelSite).rotWithoutRest,
 	"zeroed-device":   (*modelSite).zeroDataDevice,
 }
 

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // overwrite changes bytes of a file in place, or appends them.
@@ -56,6 +58,48 @@ func (s *modelSite) rotAndWrite() {
 	s.work()
 }
 
+// rotWithoutRest damages files that have had all their copies while a user appended to them.
+func (s *modelSite) rotWithoutRest() {
+	const size = 2 << 20
+	u, mnt := s.users[0], s.anyMount()
+	names := []string{u.freshName(), u.freshName()}
+	for _, name := range names {
+		s.require(u.write(mnt, name, 0))
+	}
+	stop, done := make(chan struct{}), make(chan error, 1)
+	appendToAll := func(data string) (err error) {
+		for _, name := range names {
+			err = errors.Join(err, u.overwrite(mnt, name, len(u.names[name].data), data))
+		}
+		return err
+	}
+	s.require(appendToAll(strings.Repeat("a record", size/8)))
+	go func() {
+		for {
+			select {
+			case <-stop:
+				done <- nil
+				return
+			case <-time.After(5 * time.Millisecond):
+				if err := appendToAll("one more"); err != nil {
+					done <- err
+					return
+				}
+			}
+		}
+	}()
+	defer func() {
+		close(stop)
+		s.require(<-done)
+	}()
+	testenv.Await(s.t, "a backup succeeds", func() bool { return s.try(s.anyMount(), "run --now") })
+	s.mayHeal = true
+	for _, name := range names {
+		s.live[0].rot(name, s.rng.Int64N(size/2))
+	}
+	s.try(s.anyMount(), "run --now", "scrub", "run --now")
+}
+
 // zeroDataDevice replaces the data device, and follows the guide to repairs. The users write again
 // what is named as damaged, so any other wrong file differs from the model.
 func (s *modelSite) zeroDataDevice() {
@@ -73,7 +117,7 @@ func (s *modelSite) zeroDataDevice() {
 	s.start()
 	v.sh("rm -rf .scoutfs-archive/policy.toml .scoutfs-archive/keys")
 	s.require(s.archive(v.mnt, append([]string{"init"}, s.key...)...))
-	s.try(v.mnt, "scrub --rate 1G")
+	s.try(v.mnt, "release", "scrub --after-loss --rate 1G")
 	for path := range strings.Lines(v.must("find", v.mnt, "-state", "damaged", "-printf", `%P\n`)) {
 		name := strings.TrimSuffix(path, "\n")
 		for _, u := range s.users {
