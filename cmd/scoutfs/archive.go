@@ -35,6 +35,9 @@ data when the volume fills, recall it when applications read it, and rebuild a l
 from the copies. While an agent runs, all users can use ls, stage, cancel, release, versions
 and undelete. Any user who can read a destination can use mount. The others need root.
 
+MOUNT is a mount point. For a path below it, cancel and repack fail, and the other commands
+that work only on the whole volume print a warning.
+
 If a file or an object fails, a command does the rest of its work and then exits with 1.`,
 		Example: `  scoutfs archive init --to /mnt/nas/archive --to s3://bucket/archive /mnt/archive
   scoutfs archive run /mnt/archive`,
@@ -258,6 +261,12 @@ that file apart from the volume and the destinations: a lost key is a lost archi
 		if a.options.Abandon = *abandon; *abandon && !*takeOver {
 			return usagef("--abandon needs --take-over")
 		}
+		if a.isInVolume() {
+			if err := a.refusePart(); err != nil && *abandon {
+				return err
+			}
+			a.warnOfPart()
+		}
 		path, err := archive.InitWith(a.ctx, a.args[0], *to, *takeOver, s, a.options)
 		if err == nil {
 			advice := "Start an agent on each mount: scoutfs archive run " + text.SafeName(a.args[0])
@@ -285,7 +294,7 @@ needs one. The unit scoutfs-archive@.service runs this command.`,
 	once := c.Flags().Bool("once", false, "do the work that is due, then exit")
 	now := c.Flags().Bool("now", false, "like --once, but ignore the minimum ages of the policy")
 	c.Flags().Bool("wait", false, "if the volume has no archive yet, wait until it has one")
-	c.RunE = onArchive(func(a *archiveCall) error {
+	c.RunE = onWholeVolume(func(a *archiveCall) error {
 		debug.SetGCPercent(50) // the files of a whole object are in memory
 		if *once || *now {
 			return a.report("copied FILES, BYTES, into OBJECTS")(a.RunOnce(a.ctx, *now))
@@ -352,6 +361,9 @@ func newArchiveCancel() *cobra.Command {
 		Use: "cancel MOUNT {REQUEST|all}", Short: "cancel a recall that 'stage' has queued", Args: cobra.ExactArgs(2),
 		Example: "  scoutfs archive cancel /mnt/archive all",
 		RunE: onFiles(func(a *archiveCall) error {
+			if err := a.refusePart(); err != nil {
+				return err
+			}
 			return a.report("cancelled FILES in OBJECTS")(a.files.Cancel(a.args[1]))
 		}),
 	}
@@ -362,8 +374,9 @@ func newArchiveRelease() *cobra.Command {
 		Use: "release [--dry-run] PATH...", Short: "free the space of files and trees now", Args: cobra.MinimumNArgs(1),
 		Example: "  scoutfs archive release /mnt/archive/projects/2019",
 		Long: `Take the data of the files at and below each PATH offline. A file is released only if all
-the copies that it requires are verified and still exist. Files that match no_archive or
-no_release are left out. Users other than root can release only their own files.
+the copies that it requires are verified and still exist, even if its online data is damaged.
+Files that match no_archive or no_release are left out. Users other than root can release only
+their own files.
 
 A dry run checks that the copies exist, but reads none, and asks for no read-back of a tape.
 It says for how many files the real command would do that, which is 'unchecked' in JSON. It
@@ -377,7 +390,7 @@ cannot tell that a file is a running program or has a lease.`,
 
 func newArchiveVerify() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "verify [--rate SIZE] [--older-than TIME] MOUNT [PATH...]",
+		Use:   "verify [--rate SIZE] [--older-than TIME] {MOUNT [PATH...] | PATH...}",
 		Short: "read copies and compare their checksums", Args: cobra.MinimumNArgs(1),
 		Long: `Read the copies of all files, or of those at and below each PATH. Agents replace copies
 that are damaged or missing.`,
@@ -391,7 +404,7 @@ that are damaged or missing.`,
 		if err = cmp.Or(err, ageErr); err != nil {
 			return usagef("%v", err)
 		}
-		o := archive.TaskOptions{Paths: a.args[1:], Rate: int64(min(n, math.MaxInt64)), OlderThan: d}
+		o := archive.TaskOptions{Paths: a.paths(), Rate: int64(min(n, math.MaxInt64)), OlderThan: d}
 		return a.report("verified copies of FILES, BYTES, in OBJECTS")(a.Task(a.ctx, "verify", o))
 	})
 	return c
@@ -410,7 +423,7 @@ that is online. 'scoutfs archive status' shows the result.`,
 	dir := c.Flags().String("dir", "", "restore into `DIR`, instead of the temporary directory")
 	c.Flags().String("key", "", "use only the saved key in `FILE`, to prove that it suffices")
 	fetch := c.Flags().Bool("fetch", false, "order cold objects for the next drill, which may cost money")
-	c.RunE = onArchive(func(a *archiveCall) error {
+	c.RunE = onWholeVolume(func(a *archiveCall) error {
 		o := archive.TaskOptions{Sample: int(*n), Dir: *dir, Fetch: *fetch}
 		return a.report("restored and compared FILES, BYTES, from OBJECTS")(a.Task(a.ctx, "drill", o))
 	})
@@ -421,7 +434,7 @@ func newArchiveDump() *cobra.Command {
 	return &cobra.Command{
 		Use: "dump MOUNT", Short: "write all names and attributes to the destinations now", Args: cobra.ExactArgs(1),
 		Example: "  scoutfs archive dump /mnt/archive",
-		RunE: onArchive(func(a *archiveCall) error {
+		RunE: onWholeVolume(func(a *archiveCall) error {
 			return a.report("dumped FILES")(a.Task(a.ctx, "dump", archive.TaskOptions{}))
 		}),
 	}
@@ -449,6 +462,9 @@ copies of a file can go, and counts these files, which is 'unchecked' in JSON.`,
 	c.Flags().BoolVar(&o.Rekey, "rekey", false, "also move the files of objects that have an older key")
 	c.Flags().BoolVar(&o.Fetch, "fetch", false, "also move the files of cold objects, which may cost money")
 	c.RunE = onArchive(func(a *archiveCall) error {
+		if err := a.refusePart(); err != nil {
+			return err
+		}
 		return a.report("moved FILES; deleted OBJECTS, BYTES")(a.Task(a.ctx, "repack", o))
 	})
 	preview := func(a *archiveCall) (archive.Preview, error) { return a.previewRepack(o) }
@@ -487,6 +503,9 @@ volume, and refuse the old volume. If the command is interrupted, run it again.
 		}
 		if *dates != "" && at.IsZero() {
 			return usagef("--dates needs --at")
+		}
+		if a.isInVolume() {
+			a.warnOfPart()
 		}
 		a.options.Dates = *dates
 		r, err := archive.RestoreAt(a.ctx, a.args[0], *from, *at, !*readOnly, a.options)

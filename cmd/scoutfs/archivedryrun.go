@@ -63,5 +63,8 @@ func (a *archiveCall) previewRepack(o archive.TaskOptions) (archive.Preview, err
 		return archive.Preview{}, err
 	}
 	defer d.Close()
+	if err := a.refusePart(); err != nil {
+		return archive.Preview{}, err
+	}
 	return d.Repack(a.ctx, o)
 }

@@ -13,7 +13,7 @@ import (
 
 func newArchiveScrub() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "scrub [--rate SIZE] [--after-loss] MOUNT [PATH...]",
+		Use:   "scrub [--rate SIZE] [--after-loss] {MOUNT [PATH...] | PATH...}",
 		Short: "compare online files with their copies, and heal them",
 		Long: `Read all online files, or those at and below each PATH, and compare them with the
 checksums of their copies. A file that differs or cannot be read is healed in place from a
@@ -23,6 +23,7 @@ health' names the file until you remove them.
 A file that has changed since its last copy cannot be checked in full. With --after-loss,
 the scrub names each such file and marks it as damaged, so that it gets no new copy until
 it is written again or accepted. Use that when the data device has lost much of its data.
+Run 'scoutfs archive release' first, because a scrub fetches one file at a time.
 
 If the policy has check_reads, a scrub also gives read checksums to files that lack them.`,
 		Example: "  scoutfs archive scrub --rate 200M /mnt/archive",
@@ -35,7 +36,7 @@ If the policy has check_reads, a scrub also gives read checksums to files that l
 		if err != nil {
 			return usagef("%v", err)
 		}
-		o := archive.TaskOptions{Paths: a.args[1:], Rate: int64(min(n, math.MaxInt64)), AfterLoss: *afterLoss}
+		o := archive.TaskOptions{Paths: a.paths(), Rate: int64(min(n, math.MaxInt64)), AfterLoss: *afterLoss}
 		r, err := a.Task(a.ctx, "scrub", o)
 		return a.report("compared FILES, BYTES; healed "+plural(r.Objects, "file"))(r, err)
 	})

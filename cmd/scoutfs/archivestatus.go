@@ -27,7 +27,7 @@ func newArchiveStatus() *cobra.Command {
 		if *faults && len(args) == 1 {
 			return printJSON(c.OutOrStdout(), health.SurveyArchive(args[0]))
 		}
-		return onArchive(func(a *archiveCall) error {
+		return onWholeVolume(func(a *archiveCall) error {
 			s, err := a.Status()
 			if err != nil {
 				return err
@@ -68,6 +68,10 @@ func describeArchive(s *archive.Status, unit string) string {
 		base(uint64(s.TotalBytes)), 100*float64(s.UsedBytes)/float64(s.TotalBytes), s.High, s.Low)
 	for _, t := range s.States {
 		line(t.State, "%s, %s", plural(t.Files, "file"), base(uint64(t.Bytes)))
+	}
+	if s.UncheckedFiles > 0 {
+		line("unchecked", "%s, %s, without read checksums: see 'scoutfs archive ls --unchecked', and scrub them",
+			plural(s.UncheckedFiles, "file"), base(uint64(s.UncheckedBytes)))
 	}
 	for _, o := range s.Owners {
 		line(fmt.Sprint(o.Kind, " ", o.ID), "%s online of %s", base(uint64(o.OnlineBytes)), base(uint64(o.Bytes)))
@@ -119,7 +123,11 @@ func isMistake(f policyFinding) bool { return f.Severity == "mistake" }
 
 // list prints a line for each file of the arguments.
 func (a *archiveCall) list(findings []policyFinding, describe func(*archive.FileStatus) string) error {
+	onlyUnchecked, _ := a.c.Flags().GetBool("unchecked") // only ls has the option
 	err := failures(a.files.List(a.ctx, a.args, func(s *archive.FileStatus) error {
+		if onlyUnchecked && !s.IsUnchecked {
+			return nil
+		}
 		a.print(listedFile{s, notText([]byte(s.Path)), findings}, "%s", text.SafeLine(describe(s)))
 		findings = nil
 		return nil
@@ -131,14 +139,16 @@ func (a *archiveCall) list(findings []policyFinding, describe func(*archive.File
 }
 
 func newArchiveLs() *cobra.Command {
-	return &cobra.Command{
-		Use: "ls [PATH...]", Short: "show the state and the copies of files",
+	c := &cobra.Command{
+		Use: "ls [--unchecked] [PATH...]", Short: "show the state and the copies of files",
 		Example: "  scoutfs archive ls /mnt/archive/projects",
 		Long: `Print the state, the size, the copies and the path of the files at and below each PATH,
 and their position in the queue of recalls. The option --json adds the object, offset and
 checksum of each copy.`,
 		RunE: onFiles(func(a *archiveCall) error { return a.list(nil, describeFile) }),
 	}
+	c.Flags().Bool("unchecked", false, "list only online files that have a copy but no read checksums")
+	return c
 }
 
 func describeFile(s *archive.FileStatus) string {
