@@ -32,14 +32,15 @@ func guideToLostData(v *volume) (commands []string) {
 	noError(v.t, "read the guide", err)
 	_, section, _ := strings.Cut(string(page), "## Recover from lost file data")
 	section, _, _ = strings.Cut(section, "\n## ")
-	paths := strings.NewReplacer("/mnt/archive", v.mnt, "META", v.meta, "DATA", v.data,
+	paths := strings.NewReplacer("/mnt/archive/projects", v.on("t"), "/mnt/archive", v.mnt,
+		"META", v.meta, "DATA", v.data,
 		"/media/stick/archive.key", v.on("../key"))
 	for line := range strings.Lines(section) {
 		if command, ok := strings.CutPrefix(line, "       "); ok && !strings.HasPrefix(command, "systemctl") {
 			commands = append(commands, paths.Replace(strings.TrimSpace(command)))
 		}
 	}
-	if len(commands) != 6 {
+	if len(commands) != 8 {
 		v.t.Fatalf("the guide has the commands %q", commands)
 	}
 	return commands
@@ -61,8 +62,10 @@ func TestGuideToLostData(t *testing.T) {
 	v.mount()
 	a.do(`refuses 'archive_damaged .*replaced or erased' scoutfs health .
 		` + strings.Join(guide[1:4], "\n") + `; cmp $policy ../policy
-		refuses '^4 failures' ` + guide[4] + `
-		alike <(` + guide[5] + ` | sed 's|.*/||' | sort) <(printf '%s\n' log new replaced reverted)
+		refuses '^4 failures' ` + guide[4] + `; all released t/current t/large
+		refuses '^4 failures' ` + guide[5] + `
+		` + guide[6] + `; A stage t
+		alike <(` + guide[7] + ` | sed 's|.*/||' | sort) <(printf '%s\n' log new replaced reverted)
 		refuses 'archive accept' A run --now .
 		cmp t/current ../want/current; cmp t/large ../want/large; cmp -n 896K t/log ../want/log`)
 	a.agent()
