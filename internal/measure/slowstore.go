@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"scoutfs/internal/base/shaper"
 )
 
 // SlowStore is an S3 server with the latency and the connections of a cloud. It has one bucket in
@@ -23,6 +25,8 @@ import (
 type SlowStore struct {
 	Delay time.Duration // before each request is served
 	Rate  int64         // bytes a second for each request
+	// Shaper has the link and the limits of the server.
+	Shaper shaper.Shaper
 
 	objects sync.Map // a *slowObject for each key
 	uploads sync.Map // the same for unfinished uploads
@@ -63,6 +67,10 @@ func (s *SlowStore) Clear() { s.objects.Clear() }
 // ServeHTTP implements [http.Handler].
 func (s *SlowStore) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	time.Sleep(s.Delay)
+	s.Shaper.Serve(w, r, s.serve)
+}
+
+func (s *SlowStore) serve(w http.ResponseWriter, r *http.Request) {
 	_, key, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	query := r.URL.Query()
 	w.Header().Set("ETag", `"same"`)
