@@ -37,7 +37,8 @@ func (f *fakeS3) serveVersioned(w http.ResponseWriter, r *http.Request, key stri
 		fmt.Fprint(w, "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>",
 			"</ObjectLockConfiguration>")
 	case q.Has("versions"):
-		f.listVersions(w, q.Get("prefix"), q.Get("version-id-marker"))
+		f.listVersions(w, q.Get("prefix"), q.Get("version-id-marker"),
+			r.Header.Get("X-Amz-Optional-Object-Attributes") == "RestoreStatus")
 	case i >= 0:
 		f.serveVersion(w, r, key, i, body)
 	case q.Has("versionId"):
@@ -94,7 +95,7 @@ func (f *fakeS3) serveVersion(w http.ResponseWriter, r *http.Request, key string
 
 // listVersions answers with pages of two versions.
 // The caller holds f.mu.
-func (f *fakeS3) listVersions(w http.ResponseWriter, prefix, after string) {
+func (f *fakeS3) listVersions(w http.ResponseWriter, prefix, after string, withStatus bool) {
 	fmt.Fprint(w, "<ListVersionsResult>")
 	defer fmt.Fprint(w, "</ListVersionsResult>")
 	n := 0
@@ -111,6 +112,11 @@ func (f *fakeS3) listVersions(w http.ResponseWriter, prefix, after string) {
 			if v.fakeObject == nil {
 				fmt.Fprintf(w, "<DeleteMarker>%s</DeleteMarker>", text)
 			} else {
+				text += "<StorageClass>" + v.class + "</StorageClass>"
+				if withStatus && v.restore != "" {
+					text += fmt.Sprintf("<RestoreStatus><IsRestoreInProgress>%t</IsRestoreInProgress></RestoreStatus>",
+						strings.Contains(v.restore, "true"))
+				}
 				fmt.Fprintf(w, "<Version>%s<Size>%d</Size><LastModified>%s</LastModified></Version>", text, len(v.data),
 					v.modified.UTC().Format(time.RFC3339))
 			}

@@ -13,19 +13,21 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"scoutfs/archive/internal/source"
-	"scoutfs/archive/internal/traits"
-
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
+
+	"scoutfs/archive/internal/pipeline"
+	"scoutfs/archive/internal/source"
+	"scoutfs/archive/internal/traits"
 )
 
 // bucket is a Store in an S3 bucket, below a prefix.
 type bucket struct {
 	s3Address
 	client   *s3.Client
+	throttle pipeline.Throttle
 	pageSize *int32       // the keys in one page of a listing; nil leaves it to the server
 	marked   atomic.Bool  // the marker was there; looked for again when an object is missing
 	swept    atomic.Int64 // when leftovers were last looked for, Unix seconds
@@ -163,10 +165,9 @@ func (b *bucket) list(ctx context.Context, prefix string, add func(Info)) error 
 		if checkKey(key) != nil {
 			return nil // made by another program, as are the names of folders
 		}
-		warm := o.RestoreStatus != nil && !aws.ToBool(o.RestoreStatus.IsRestoreInProgress)
 		add(Info{
 			Key: key, Size: aws.ToInt64(o.Size), Modified: aws.ToTime(o.LastModified),
-			Cold: b.isColdClass(string(o.StorageClass)) && !warm,
+			Cold: b.isListedAsCold(string(o.StorageClass), o.RestoreStatus),
 		})
 		return nil
 	})
@@ -177,7 +178,7 @@ func (b *bucket) eachKey(
 ) error {
 	pages := s3.NewListObjectsV2Paginator(b.client, &s3.ListObjectsV2Input{
 		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix), MaxKeys: b.pageSize, EncodingType: encoding,
-		OptionalObjectAttributes: []types.OptionalObjectAttributes{types.OptionalObjectAttributesRestoreStatus},
+		OptionalObjectAttributes: withRestoreStatus,
 	})
 	seen := pageCheck{}
 	for pages.HasMorePages() {

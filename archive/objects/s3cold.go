@@ -24,6 +24,15 @@ func (b *bucket) cold(out *s3.HeadObjectOutput) bool {
 	return (b.isColdClass(string(out.StorageClass)) || out.ArchiveStatus != "") && !isFetched(out)
 }
 
+// withRestoreStatus makes a listing say which cold objects were fetched.
+var withRestoreStatus = []types.OptionalObjectAttributes{types.OptionalObjectAttributesRestoreStatus}
+
+// isListedAsCold is [bucket.cold] for an entry of a listing.
+func (b *bucket) isListedAsCold(class string, status *types.RestoreStatus) bool {
+	isFetched := status != nil && !aws.ToBool(status.IsRestoreInProgress)
+	return b.isColdClass(class) && !isFetched
+}
+
 func isFetched(out *s3.HeadObjectOutput) bool {
 	return strings.Contains(aws.ToString(out.Restore), `ongoing-request="false"`)
 }

@@ -198,7 +198,7 @@ func (b *bucket) connect(ctx context.Context) error {
 		ResponseChecksumValidation: aws.ResponseChecksumValidationWhenRequired,
 		Retryer:                    standardRetryer, // each request has an option that replaces it
 	}
-	o.APIOptions = append(o.APIOptions, plainRequests)
+	o.APIOptions = append(o.APIOptions, plainRequests, b.throttleRequests)
 	if a.endpoint != "" {
 		o.BaseEndpoint = &a.endpoint
 	}

@@ -85,9 +85,7 @@ func codeError(api smithy.APIError, response *smithyhttp.ResponseError) error {
 		if errno == nil && response.HTTPStatusCode() == http.StatusInsufficientStorage {
 			errno = syscall.ENOSPC
 		}
-		status := response.HTTPStatusCode()
-		asksToWait := status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests
-		if errno == nil && asksToWait {
+		if errno == nil && asksToWait(response) {
 			errno = traits.ErrBusy
 		}
 	}

@@ -177,7 +177,7 @@ func TestS3GivesUp(t *testing.T) {
 			if op == "PUT" {
 				size = 5
 			}
-			err := s.Put(t.Context(), "a", bytes.NewReader(content(1, int(size))), size)
+			err := s.Put(traits.Hasty(t.Context()), "a", bytes.NewReader(content(1, int(size))), size)
 			if err == nil || c.want != nil && !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) ||
 				!strings.Contains(err.Error(), "a/prefix") {
 				t.Errorf("%s: %v, want %q", op, err, c.text)

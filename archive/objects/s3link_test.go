@@ -192,6 +192,9 @@ func TestS3Down(t *testing.T) {
 	for _, o := range outages {
 		o.run(t, func(t *testing.T, f *fakeS3, s Store, down *atomic.Bool) {
 			ctx := t.Context()
+			if o.name == "busy" { // see TestS3WaitsForBusyServer for other callers
+				ctx = traits.Hasty(ctx)
+			}
 			for name, call := range map[string]func() error{
 				"connect": func() error { _, err := Open(ctx, s.String()); return err },
 				"open":    func() error { _, err := s.Open(ctx, "a", 0, -1); return err },

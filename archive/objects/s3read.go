@@ -27,6 +27,7 @@ type objectReader struct {
 	etag     *string
 	version  *string
 	body     io.ReadCloser
+	answered time.Time // when body began
 	next     int64
 	left     int64
 	requests int
@@ -101,25 +102,52 @@ func (r *objectReader) request() (*s3.GetObjectOutput, error) {
 	case r.next > 0:
 		in.Range = aws.String(fmt.Sprintf("bytes=%d-", r.next))
 	}
-	out, err := r.b.client.GetObject(r.ctx, in, withoutData)
+	retries := withoutData
+	if r.etag != nil && traits.Patience(r.ctx) > 0 { // a failure would waste the bytes that have arrived
+		retries = onePart
+	}
+	out, err := r.b.client.GetObject(r.ctx, in, retries)
 	if hasCode(err, "PreconditionFailed") {
 		return nil, errReplaced
 	}
 	if err != nil {
 		return nil, err
 	}
-	if in.Range != nil && !strings.HasPrefix(aws.ToString(out.ContentRange), fmt.Sprintf("bytes %d-", r.next)) {
+	if in.Range != nil && !r.isAnsweredBy(out) {
 		out.Body.Close()
 		return nil, fmt.Errorf("the server ignores the range of a request: %w", syscall.EOPNOTSUPP)
 	}
 	r.body = out.Body
+	r.answered = time.Now()
 	r.requests++
 	return out, nil
+}
+
+// isAnsweredBy reports whether a response has the range that is left. A server may send the whole
+// object if the range covers it.
+func (r *objectReader) isAnsweredBy(out *s3.GetObjectOutput) bool {
+	if out.ContentRange != nil {
+		return strings.HasPrefix(*out.ContentRange, fmt.Sprintf("bytes %d-", r.next))
+	}
+	return r.next == 0 && out.ContentLength != nil && *out.ContentLength <= r.left
+}
+
+// yield leaves the link to more urgent downloads, and then asks for the rest.
+func (r *objectReader) yield() error {
+	r.body.Close()
+	traits.AwaitTurn(r.ctx)
+	_, err := r.request()
+	return cause(r.ctx, err)
 }
 
 func (r *objectReader) Read(p []byte) (int, error) {
 	if err := r.ctx.Err(); err != nil { // the connection learns of it only a little later
 		return 0, errorOf(r.b, "read", r.key, cause(r.ctx, err))
+	}
+	if r.left > 0 && r.body != (closedBody{}) && traits.MustYield(r.ctx, r.answered) {
+		if err := r.yield(); err != nil {
+			return 0, errorOf(r.b, "read", r.key, err)
+		}
 	}
 	for {
 		n, err := r.body.Read(p)

@@ -12,9 +12,13 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/ratelimit"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"scoutfs/archive/internal/pipeline"
+	"scoutfs/archive/internal/traits"
 )
 
-// maxAttempts is high enough for a busy server that refuses a good part of all requests.
+// maxAttempts is high enough for a server that fails a good part of all requests. The refusals that
+// the throttle waits out do not count.
 const maxAttempts = 10
 
 // Tests in real time change these.
@@ -36,7 +40,7 @@ var standardRetryer = retry.NewStandard(func(o *retry.StandardOptions) {
 	o.MaxAttempts, o.RateLimiter = maxAttempts, ratelimit.None
 })
 
-// quickRetryer gives up on a server that refuses within three seconds: the caller may have another
+// quickRetryer gives up on a server that fails within three seconds: the caller may have another
 // copy to turn to, and has its own backoff.
 func quickRetryer(within time.Duration) *retryer {
 	return &retryer{
@@ -65,7 +69,10 @@ func (r *retryer) IsErrorRetryable(err error) bool {
 	if _, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err); isUntrusted {
 		return false
 	}
-	return r.persists(err) && r.Retryer.IsErrorRetryable(err)
+	if _, isStarved := errors.AsType[pipeline.Starved](err); isStarved {
+		return false
+	}
+	return r.persists(err) && (errors.Is(err, traits.ErrBusy) || r.Retryer.IsErrorRetryable(err))
 }
 
 // persists counts a failure, and reports whether there is time for another attempt.

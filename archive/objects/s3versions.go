@@ -42,6 +42,7 @@ func (a *s3Address) Dates() traits.Dates {
 func (b *bucket) eachVersion(ctx context.Context, prefix string, isKey bool, fn func(version)) error {
 	pages := s3.NewListObjectVersionsPaginator(b.client, &s3.ListObjectVersionsInput{
 		Bucket: &b.bucket, Prefix: aws.String(b.base() + prefix), MaxKeys: b.pageSize,
+		OptionalObjectAttributes: withRestoreStatus,
 	})
 	add := func(name *string, v version) {
 		if v.Key = strings.TrimPrefix(aws.ToString(name), b.base()); v.Key == prefix || !isKey {
@@ -61,7 +62,7 @@ func (b *bucket) eachVersion(ctx context.Context, prefix string, isKey bool, fn 
 		for _, v := range page.Versions {
 			add(v.Key, version{id: v.VersionId, isLatest: aws.ToBool(v.IsLatest), Info: Info{
 				Size: aws.ToInt64(v.Size), Modified: aws.ToTime(v.LastModified),
-				Cold: b.isColdClass(string(v.StorageClass)),
+				Cold: b.isListedAsCold(string(v.StorageClass), v.RestoreStatus),
 			}})
 		}
 		for _, m := range page.DeleteMarkers {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 	"scoutfs/internal/base/spill"
@@ -174,7 +175,7 @@ func (p *Process) openStore(_ context.Context, address string) (objects.Store, e
 	if s := p.Host.site.Real[address]; s != nil {
 		return s, p.proceed()
 	}
-	return storeClient{p, address}, p.proceed()
+	return storeClient{p, address, new(pipeline.Throttle)}, p.proceed()
 }
 
 // Callers returns the innermost n lines of the archiver that have led to the call that a hook sees,

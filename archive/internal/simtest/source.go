@@ -6,6 +6,7 @@ import (
 	"context"
 	"strings"
 
+	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/source"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/format"
@@ -21,7 +22,7 @@ func (p *Process) openSource(ctx context.Context, address string) (source.Source
 	if strings.HasSuffix(address, HostSuffix) {
 		return source.OpenDir(ctx, address)
 	}
-	c := storeClient{p, address}
+	c := storeClient{p, address, new(pipeline.Throttle)}
 	return sourceClient{c}, c.locked(traits.Unmarked(ctx), "Stat", "", func(s *Store) error {
 		if len(s.objects) == 0 {
 			return source.ErrEmpty

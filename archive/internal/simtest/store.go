@@ -18,8 +18,10 @@ import (
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
+	"scoutfs/internal/base/shaper"
 )
 
 // Store is the contents and the condition of a destination. Its methods are for the test: they take
@@ -30,6 +32,7 @@ type Store struct {
 	condition Condition         // guarded by mu
 	served    int64             // guarded by mu
 	changed   chan struct{}     // closed when the condition changes; guarded by mu
+	shaper    shaper.Shaper
 }
 
 // Condition says how a store behaves. The zero value is a healthy one without limits.
@@ -38,7 +41,8 @@ type Condition struct {
 	Bandwidth int64             // bytes a second, for each transfer
 	Cold      time.Duration     // how long Warm takes; with 0 no object is cold
 	Down      bool              // calls fail with ECONNREFUSED
-	Busy      bool              // calls fail with [traits.ErrBusy]
+	Busy      bool              // the server refuses all calls, and asks to wait
+	Limits    shaper.Limits     // the link and the limits of the server
 	Ordered   bool              // its objects are read best in the reverse order of their keys
 	Positions map[string]string // the position of each key, which replaces that order
 	Traits    traits.Traits
@@ -62,6 +66,7 @@ func (s *Store) Set(c Condition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.condition = c
+	s.shaper.Set(c.Limits)
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
@@ -91,6 +96,9 @@ func (s *Store) Served() int64 {
 	defer s.mu.Unlock()
 	return s.served
 }
+
+// Counts says what the server has done since its condition was set.
+func (s *Store) Counts() shaper.Counts { return s.shaper.Counts() }
 
 // SetBytes makes or replaces an object.
 func (s *Store) SetBytes(key string, data []byte) {
@@ -152,9 +160,6 @@ func (s *Store) reach(ctx context.Context) (Condition, error) {
 		if c.Down {
 			return c, syscall.ECONNREFUSED
 		}
-		if c.Busy {
-			return c, traits.ErrBusy
-		}
 		if !c.Hung {
 			return c, nil
 		}
@@ -167,7 +172,7 @@ func (s *Store) reach(ctx context.Context) (Condition, error) {
 }
 
 // transfer reads from r at the speed of the store.
-func (s *Store) transfer(ctx context.Context, r io.Reader, b []byte) (int, error) {
+func (s *Store) transfer(ctx context.Context, d shaper.Direction, r io.Reader, b []byte) (int, error) {
 	c, err := s.reach(ctx)
 	if err != nil {
 		return 0, err
@@ -175,7 +180,8 @@ func (s *Store) transfer(ctx context.Context, r io.Reader, b []byte) (int, error
 	if c.Bandwidth > 0 {
 		b = b[:min(int64(len(b)), c.Bandwidth)]
 	}
-	n, err := r.Read(b)
+	n, err := r.Read(b[:s.shaper.Chunk(len(b))])
+	err = env.First(s.shaper.Move(ctx, d, n), err)
 	if c.Bandwidth > 0 {
 		err = env.First(env.Sleep(ctx, time.Duration(n)*time.Second/time.Duration(c.Bandwidth)), err)
 	}
@@ -225,8 +231,9 @@ func (s *Store) putLocked(key string, data []byte) error {
 
 // storeClient is the [objects.Store] of a process.
 type storeClient struct {
-	p       *Process
-	address string
+	p        *Process
+	address  string
+	throttle *pipeline.Throttle
 }
 
 func (c storeClient) String() string { return c.address }
@@ -258,6 +265,52 @@ func (c storeClient) call(op, key string, fn func() error) error {
 }
 
 func (c storeClient) locked(ctx context.Context, op, key string, fn func(s *Store) error) error {
+	_, done, err := c.admit(ctx)
+	if err != nil {
+		return c.call(op, key, func() error { return err })
+	}
+	defer done()
+	return c.admitted(ctx, op, key, fn)
+}
+
+// admit waits as the client of a bucket does, until the server takes another request. That must use
+// the returned context, and lasts until done is called.
+func (c storeClient) admit(ctx context.Context) (request context.Context, done func(), _ error) {
+	s := c.store()
+	var leave func()
+	refusesAll := false
+	attempt := func(ctx context.Context) error {
+		request = ctx
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		refusesAll = s.condition.Busy
+		isServed := false
+		if !refusesAll {
+			leave, isServed = s.shaper.Admit()
+		}
+		if !isServed {
+			return traits.ErrBusy
+		}
+		return nil
+	}
+	for attempts := 1; ; attempts++ {
+		finish, err := c.throttle.Do(ctx, attempt)
+		if err == nil {
+			return request, sync.OnceFunc(func() { leave(); finish() }), nil
+		}
+		if refusesAll || attempts == sdkAttempts || env.Sleep(ctx, sdkPause) != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+// The library of S3 repeats what the throttle has given up, for about three seconds.
+const (
+	sdkAttempts = 10
+	sdkPause    = 300 * time.Millisecond
+)
+
+func (c storeClient) admitted(ctx context.Context, op, key string, fn func(s *Store) error) error {
 	return c.call(op, key, func() error {
 		s := c.store()
 		return s.locked(ctx, key, func() error { return fn(s) })
@@ -267,7 +320,9 @@ func (c storeClient) locked(ctx context.Context, op, key string, fn func(s *Stor
 // Put is one call for the hook, after the body was read: the call that makes the object appear.
 func (c storeClient) Put(ctx context.Context, key string, body io.Reader, size int64) error {
 	s := c.store()
-	data, err := io.ReadAll(layout.ReaderFunc(func(b []byte) (int, error) { return s.transfer(ctx, body, b) }))
+	data, err := io.ReadAll(layout.ReaderFunc(func(b []byte) (int, error) {
+		return s.transfer(ctx, shaper.Up, body, b)
+	}))
 	if err == nil && size >= 0 && int64(len(data)) != size {
 		err = errors.New("the body does not have the size that was announced")
 	}
@@ -279,7 +334,11 @@ func (c storeClient) Put(ctx context.Context, key string, body io.Reader, size i
 
 func (c storeClient) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
 	var data []byte
-	err := c.locked(ctx, "Open", key, func(s *Store) error {
+	request, done, err := c.admit(ctx)
+	if err != nil {
+		return nil, c.call("Open", key, func() error { return err })
+	}
+	err = c.admitted(ctx, "Open", key, func(s *Store) error {
 		info, err := s.infoLocked(key)
 		switch {
 		case off < 0 || n < -1:
@@ -294,13 +353,46 @@ func (c storeClient) Open(ctx context.Context, key string, off, n int64) (io.Rea
 		return err
 	})
 	if err != nil {
+		done()
 		return nil, err
 	}
-	s, r := c.store(), bytes.NewReader(data)
-	return io.NopCloser(layout.ReaderFunc(func(b []byte) (n int, _ error) {
-		err := c.call("Read", key, func() (err error) { n, err = s.transfer(ctx, r, b); return err })
-		return n, err
-	})), nil
+	return &download{c, ctx, key, bytes.NewReader(data), request, done, time.Now()}, nil
+}
+
+// download is the body of an object. It yields the link as that of a bucket does.
+type download struct {
+	storeClient
+	ctx  context.Context
+	key  string
+	data *bytes.Reader
+
+	request  context.Context
+	done     func()
+	answered time.Time
+}
+
+func (d *download) Read(b []byte) (n int, _ error) {
+	if d.data.Len() > 0 && traits.MustYield(d.ctx, d.answered) {
+		d.done()
+		traits.AwaitTurn(d.ctx)
+		request, done, err := d.admit(d.ctx)
+		if err != nil {
+			return 0, err
+		}
+		d.request = request
+		d.done = done
+		d.answered = time.Now()
+	}
+	err := d.call("Read", d.key, func() (err error) {
+		n, err = d.store().transfer(d.request, shaper.Down, d.data, b)
+		return err
+	})
+	return n, err
+}
+
+func (d *download) Close() error {
+	d.done()
+	return nil
 }
 
 func (c storeClient) Stat(ctx context.Context, key string) (info objects.Info, _ error) {

@@ -8,7 +8,16 @@ import (
 	. "scoutfs/archive/internal/rig"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/traits"
+	"scoutfs/internal/base/shaper"
 )
+
+// simLimits are those of the first destination if it is a bucket.
+var simLimits = []shaper.Limits{
+	{Link: 1 << 20, Bytes: 256 << 10, Period: time.Second},
+	{Link: 1 << 20, Connections: 4},
+	{Link: 1 << 20, Requests: 100, Period: time.Second},
+	{},
+}
 
 // setSecondKind lets the seed choose what the second destination is. The first one is a directory,
 // or for some seeds a bucket.
@@ -19,7 +28,7 @@ func (r *simRun) setSecondKind() {
 		return
 	}
 	if r.seed%3 == 0 {
-		w.Store1.Set(Bucket)
+		w.Store1.Set(simtest.Condition{Traits: Bucket.Traits, Limits: simLimits[r.seed/3%uint64(len(simLimits))]})
 	}
 	switch r.seed % 4 {
 	case 0: // a bucket whose objects have not become cold yet
