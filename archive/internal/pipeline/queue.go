@@ -15,6 +15,9 @@ package pipeline
 
 import (
 	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -27,6 +30,54 @@ type Streams struct {
 	host   *Host
 	budget int64
 	taken  chan struct{}
+
+	// Sharing says how transfers share the streams. It must be set before the first one begins.
+	Sharing Sharing
+
+	mu     sync.Mutex
+	queues []*Queue // the open ones, the oldest first; guarded by mu
+}
+
+// Sharing says which of several transfers may work ahead.
+type Sharing int
+
+const (
+	// FirstCome gives a free stream to any transfer.
+	FirstCome Sharing = iota
+	// OldestFirst lets a transfer work ahead only while no older one waits for room. So transfers
+	// finish one after the other, and not all together at the end.
+	OldestFirst
+	// HalfEach gives a transfer at most half as many steps as there are streams while it is not
+	// alone. It is for steps whose results wait in memory for a slower consumer.
+	HalfEach
+)
+
+// mayWorkAhead reports whether a transfer may have another step, if a stream and memory are free.
+func (s *Streams) mayWorkAhead(q *Queue) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case len(q.steps) >= s.Width():
+		return false
+	case s.Sharing == OldestFirst:
+		older := s.queues[:slices.Index(s.queues, q)]
+		return !slices.ContainsFunc(older, func(other *Queue) bool { return other.isFull.Load() })
+	case s.Sharing == HalfEach:
+		return len(s.queues) == 1 || len(q.steps) < s.Width()/2
+	}
+	return true
+}
+
+// setOpen enters a queue into the list, or removes it.
+func (s *Streams) setOpen(q *Queue, isOpen bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.Index(s.queues, q)
+	if isOpen && i < 0 {
+		s.queues = append(s.queues, q)
+	} else if !isOpen && i >= 0 {
+		s.queues = slices.Delete(s.queues, i, i+1)
+	}
 }
 
 // NewStreams returns a number of streams. Their transfers work ahead while all steps of the host
@@ -70,8 +121,9 @@ func (s *Streams) await(ctx context.Context) bool {
 // Queue is the steps of one transfer. One goroutine uses it.
 type Queue struct {
 	streams *Streams
-	steps   []*Step // the oldest comes first
-	last    *Step   // the step whose result the caller has
+	steps   []*Step     // the oldest comes first
+	last    *Step       // the step whose result the caller has
+	isFull  atomic.Bool // the last call of Add has returned nil
 }
 
 // NewQueue starts a transfer. The caller must close the queue.
@@ -111,14 +163,21 @@ func (q *Queue) IsReady() bool {
 // [Step.Finish]. It returns nil if the transfer cannot work further ahead, but never for an empty
 // queue.
 func (q *Queue) Add(ctx context.Context, size int) *Step {
+	step := q.add(ctx, size)
+	q.isFull.Store(step == nil)
+	return step
+}
+
+func (q *Queue) add(ctx context.Context, size int) *Step {
 	q.dropLast()
 	s, charge := q.streams, int64(roundUp(size))
 	hasStream := true
 	switch {
 	case len(q.steps) == 0:
+		s.setOpen(q, true)
 		hasStream = s.await(ctx)
 		s.host.used.Add(charge)
-	case len(q.steps) >= s.Width() || !s.host.tryCharge(charge, s.budget):
+	case !s.mayWorkAhead(q) || !s.host.tryCharge(charge, s.budget):
 		return nil
 	case !s.tryTake():
 		s.host.used.Add(-charge)
@@ -175,6 +234,7 @@ func (q *Queue) dropLast() {
 
 // Close waits for all steps, and frees their memory.
 func (q *Queue) Close() {
+	q.streams.setOpen(q, false)
 	for len(q.steps) > 0 {
 		_, _ = q.Next()
 	}
