@@ -50,7 +50,7 @@ func NewSet(e *env.Env, dir *state.Dir) *Set {
 }
 
 // Hasty returns the same destinations for a caller that has another one to turn to. Calls to their
-// stores fail after 10 s without progress.
+// stores fail after 10 s without progress, and by default have no [traits.Patience].
 func (set *Set) Hasty() *Set {
 	hasty := *set
 	hasty.isHasty = true
@@ -79,6 +79,7 @@ type Destination struct {
 
 	audited atomic.Pointer[time.Time] // when this process last found no stranger
 	flights flights
+	urgent  urgency
 	store   Store // zero until it was reached; guarded by shared.mu
 }
 

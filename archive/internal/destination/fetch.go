@@ -25,9 +25,11 @@ import (
 const (
 	// maxGap is how many bytes between two copies are read and dropped, rather than starting
 	// another request.
-	maxGap    = 16 << 20
-	pieceSize = 1 << 20
-	toTheEnd  = math.MaxInt64
+	maxGap = 16 << 20
+	// maxRangeGap is the same for a store with ranges, whose next request costs no wait.
+	maxRangeGap = 64 << 10
+	pieceSize   = 1 << 20
+	toTheEnd    = math.MaxInt64
 )
 
 // Place is an object in a destination.
@@ -87,7 +89,9 @@ type Fetcher struct {
 
 	set  *Set
 	runs map[Place]layout.Map // the announced copies of each object, joined across gaps up to maxGap
-	errs map[Place]error      // an object that has failed is not tried for each of its files
+	// wanted has those copies and all else that is read, joined across gaps up to maxRangeGap.
+	wanted map[Place]layout.Map
+	errs   map[Place]error // an object that has failed is not tried for each of its files
 
 	origins map[string]*originReader // keyed by destination
 
@@ -105,7 +109,7 @@ type Fetcher struct {
 func (set *Set) NewFetcher() *Fetcher {
 	return &Fetcher{
 		IsHasty: set.isHasty, set: set, runs: make(map[Place]layout.Map), errs: make(map[Place]error),
-		origins: make(map[string]*originReader),
+		wanted: make(map[Place]layout.Map), origins: make(map[string]*originReader),
 	}
 }
 
@@ -122,8 +126,14 @@ func (f *Fetcher) Announce(c *container.Copy) {
 		f.readerOf(c).Announce(c)
 		return
 	}
-	f.runs[dataOf(c)] = withRun(f.runs[dataOf(c)], layout.Range{Off: c.Offset, End: endOf(c)})
+	f.runs[dataOf(c)] = withRun(f.runs[dataOf(c)], rangeOf(c), maxGap)
+	f.want(dataOf(c), rangeOf(c))
 	f.tables.announce(c)
+}
+
+// want lets requests with ranges fetch a part of an object.
+func (f *Fetcher) want(at Place, r layout.Range) {
+	f.wanted[at] = withRun(f.wanted[at], r, maxRangeGap)
 }
 
 // Preload makes the next read of a part of an object take its bytes from b.
@@ -136,11 +146,11 @@ func (f *Fetcher) Preload(at Place, part layout.Range, b []byte) {
 	f.done = func() {}
 }
 
-// withRun adds a range to some runs, and joins it with those that are near.
-func withRun(runs layout.Map, r layout.Range) layout.Map {
-	first := sort.Search(len(runs), func(i int) bool { return env.SumOf(runs[i].End, maxGap) >= r.Off })
+// withRun adds a range to some runs, and joins it with those that are up to a gap away.
+func withRun(runs layout.Map, r layout.Range, gap int64) layout.Map {
+	first := sort.Search(len(runs), func(i int) bool { return env.SumOf(runs[i].End, gap) >= r.Off })
 	end := first
-	for ; end < len(runs) && runs[end].Off <= env.SumOf(r.End, maxGap); end++ {
+	for ; end < len(runs) && runs[end].Off <= env.SumOf(r.End, gap); end++ {
 		r = layout.Range{Off: min(r.Off, runs[end].Off), End: max(r.End, runs[end].End)}
 	}
 	return slices.Replace(runs, first, end, r)
@@ -157,7 +167,9 @@ func (f *Fetcher) endOfRun(c *container.Copy) int64 {
 	return c.Offset
 }
 
-func endOf(c *container.Copy) int64 { return env.SumOf(c.Offset, cmp.Or(StoredBytes(c), toTheEnd)) }
+func rangeOf(c *container.Copy) layout.Range {
+	return layout.Range{Off: c.Offset, End: env.SumOf(c.Offset, cmp.Or(StoredBytes(c), toTheEnd))}
+}
 
 // Close ends the request that is open. The fetcher can still be used.
 func (f *Fetcher) Close() {
@@ -255,7 +267,7 @@ func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (layout.Map, er
 // seek makes the next byte the first of a copy.
 func (f *Fetcher) seek(ctx context.Context, c *container.Copy) error {
 	f.Announce(c)
-	return f.seekTo(ctx, dataOf(c), layout.Range{Off: c.Offset, End: endOf(c)}, f.endOfRun(c), maxGap)
+	return f.seekTo(ctx, dataOf(c), rangeOf(c), f.endOfRun(c), maxGap)
 }
 
 // seekTo makes the next bytes those of a range of an object. It drops up to gap bytes of the open
@@ -264,7 +276,11 @@ func (f *Fetcher) seekTo(ctx context.Context, at Place, r layout.Range, until, g
 	if err := f.errs[at]; err != nil {
 		return err
 	}
+	f.want(at, r)
 	if f.body != nil && f.at == at && f.continuesTo(r, until, gap) {
+		if f.ranges != nil {
+			f.pos = f.ranges.skipTowards(r.Off)
+		}
 		var err error
 		for err == nil && f.pos < r.Off {
 			_, err = f.next(ctx, min(r.Off-f.pos, pieceSize))
@@ -290,7 +306,7 @@ func (f *Fetcher) continuesTo(r layout.Range, until, gap int64) bool {
 	}
 	isRequested := r.Off >= f.pos && r.Off <= f.ranges.requested
 	leadsThere := isRequested || isNear && r.Off <= f.end
-	if !leadsThere || until == toTheEnd {
+	if !leadsThere || until == toTheEnd || f.ranges.hasLeftOut(r) {
 		return false
 	}
 	f.end = until

@@ -7,6 +7,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/pipeline"
@@ -30,14 +31,17 @@ type flight struct {
 	object  string
 	step    *pipeline.Step
 	lenders []*flight // the earlier flights that overlap this one, by their offsets
+	// isUrgent says that an application waits for the flight, or for one that borrows from it.
+	isUrgent atomic.Bool
 
 	done chan struct{}
 	n    int // the bytes that have arrived; valid when done is closed
 }
 
 // add returns a new flight. If all is nil, the flight neither lends nor borrows.
-func (all *flights) add(object string, part layout.Range, step *pipeline.Step) *flight {
+func (all *flights) add(object string, part layout.Range, step *pipeline.Step, isUrgent bool) *flight {
 	f := &flight{Range: part, object: object, step: step, done: make(chan struct{})}
+	f.isUrgent.Store(isUrgent)
 	if all == nil {
 		return f
 	}
@@ -46,6 +50,7 @@ func (all *flights) add(object string, part layout.Range, step *pipeline.Step) *
 	for _, other := range all.list {
 		if other.object == object && other.Off < f.End && f.Off < other.End {
 			other.step.Keep()
+			other.isUrgent.CompareAndSwap(false, isUrgent)
 			f.lenders = append(f.lenders, other)
 		}
 	}

@@ -103,6 +103,7 @@ func (f *Fetcher) Pieces(ctx context.Context, c *container.Copy) (*layout.Pieces
 // announced copies too.
 func (f *Fetcher) ReadPiece(ctx context.Context, c *container.Copy, t *layout.Pieces, i, end int) ([]byte, error) {
 	at, r := dataOf(c), t.Stored(i)
+	f.want(at, layout.Range{Off: c.Offset, End: c.Offset + t.Stored(t.Len()-1).End})
 	until, gap := c.Offset+t.Stored(min(end, t.Len())-1).End, int64(0)
 	if end > t.Len() {
 		until = max(until, f.endOfRun(c))

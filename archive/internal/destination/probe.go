@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/internal/base/text"
 )
 
@@ -52,7 +53,7 @@ func (set *Set) silent(name string, limit time.Duration) error {
 // Probe fails unless a destination answers within a limit, has its marker, and is outside of the
 // volume.
 func (set *Set) Probe(ctx context.Context, name string, limit time.Duration) error {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(traits.Hasty(ctx))
 	defer cancel()
 	select {
 	case err := <-set.startProbe(ctx, name):
@@ -101,14 +102,16 @@ func (set *Set) Watch(ctx context.Context, name string, changed func(error)) {
 			next = time.Now().Add(bucketPause)
 		}
 		// A probe that hangs keeps a thread, so the next one waits for it.
-		result, late := set.startProbe(ctx, name), time.After(ProbeTime)
+		late := time.NewTimer(ProbeTime)
+		// A server that asks the probe to wait has answered.
+		result := set.startProbe(traits.WithProgress(ctx, func() { late.Reset(ProbeTime) }), name)
 		for result != nil && ctx.Err() == nil {
 			select {
 			case err := <-result:
 				if result = nil; ctx.Err() == nil {
 					note(err)
 				}
-			case <-late:
+			case <-late.C:
 				note(set.silent(name, ProbeTime))
 			case <-ctx.Done():
 			}

@@ -6,7 +6,9 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"sort"
 
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/sealed"
@@ -23,19 +25,23 @@ type reading struct {
 	err      error // the failure of the first request; valid when answered is closed
 }
 
-// rangeReader reads a part of an object with many requests at once. It lies above compression and
-// encryption, so each range is also decoded on its own goroutine.
+// rangeReader reads the wanted parts of an object with many requests at once. It lies above
+// compression and encryption, so each range is also decoded on its own goroutine.
 type rangeReader struct {
-	ctx     context.Context
-	cancel  context.CancelFunc
-	store   Store
-	object  *reading
-	queue   *pipeline.Queue
-	flights *flights // nil unless the reader shares its ranges
+	ctx      context.Context
+	cancel   context.CancelFunc
+	store    Store
+	object   *reading
+	queue    *pipeline.Queue
+	flights  *flights // nil unless the reader shares its ranges
+	urgent   *urgency
+	isUrgent bool
 
-	size      int64 // the bytes in a range
-	requested int64 // the end of the last range
-	end       int64 // the end of what is wanted, which the fetcher may move
+	wanted    map[Place]layout.Map // that of the fetcher, which may add to it
+	size      int64                // the bytes in a range
+	pos       int64                // the offset of the next byte that is returned
+	requested int64                // the end of the last range
+	end       int64                // the end of what is read, which the fetcher may move
 
 	mine    []*flight // the ranges in the queue
 	current *flight   // the range that has data
@@ -51,39 +57,65 @@ func (f *Fetcher) openRanges(ctx context.Context, s Store, at Place, part layout
 	kind := downloads
 	if f.IsUrgent {
 		kind = urgentDownloads
+		ctx = traits.Urgent(ctx)
 	}
+	d := f.set.Get(at.Destination)
 	r := &rangeReader{
 		store: s, object: f.object, queue: f.set.streamsFor(at.Destination, kind).NewQueue(),
-		size: cmp.Or(f.set.env.PieceSize, layout.DefaultPieceSize), requested: part.Off, end: part.End,
+		urgent: &d.urgent, isUrgent: f.IsUrgent, wanted: f.wanted,
+		size: cmp.Or(f.set.env.PieceSize, layout.DefaultPieceSize), pos: part.Off, requested: part.Off, end: part.End,
 	}
 	if f.SharesRanges {
-		r.flights = &f.set.Get(at.Destination).flights
+		r.flights = &d.flights
 	}
 	r.ctx, r.cancel = context.WithCancel(traits.WithVersions(ctx, &f.object.versions))
 	return r
 }
 
+// nextWanted returns the first wanted bytes that were not requested, as far as one range can reach.
+func (r *rangeReader) nextWanted() (part layout.Range, ok bool) {
+	list := r.wanted[r.object.at]
+	list = list[sort.Search(len(list), func(i int) bool { return list[i].End > r.requested }):]
+	if len(list) == 0 {
+		return part, false
+	}
+	part = layout.Range{Off: max(list[0].Off, r.requested), End: list[0].End}
+	for _, next := range list[1:] {
+		mayShareFrame := r.store.Form().Compress && next.Off-part.End < r.size
+		if !mayShareFrame || next.Off >= r.end || part.End-part.Off >= 2*r.size {
+			break
+		}
+		part.End = next.End
+	}
+	part.End = min(part.End, r.end)
+	return part, part.Off < part.End
+}
+
 // nextRange returns the range that follows the last one.
-func (r *rangeReader) nextRange() layout.Range {
-	end := r.requested + r.size
+func (r *rangeReader) nextRange() (part layout.Range, ok bool) {
+	part, ok = r.nextWanted()
+	end := env.SumOf(part.Off, r.size)
 	if r.store.Form() != (sealed.Form{}) { // two ranges must not need the same frame
 		end -= end % r.size
 	}
-	if r.end-end < r.size/4 { // such a rest is not worth a request
-		end = r.end
+	if part.End-end >= r.size/4 { // a smaller rest is not worth a request
+		part.End = end
 	}
-	return layout.Range{Off: r.requested, End: end}
+	return part, ok
 }
 
 // request starts as many ranges as the queue takes.
 func (r *rangeReader) request() {
-	for r.requested < r.end {
-		part := r.nextRange()
+	for {
+		part, ok := r.nextRange()
+		if !ok {
+			return
+		}
 		step := r.queue.Add(r.ctx, int(part.End-part.Off))
 		if step == nil {
 			return
 		}
-		own := r.flights.add(r.object.at.Object, part, step)
+		own := r.flights.add(r.object.at.Object, part, step, r.isUrgent)
 		r.mine = append(r.mine, own)
 		r.requested = part.End
 		isFirst := r.object.answered == nil && len(own.lenders) == 0
@@ -92,8 +124,12 @@ func (r *rangeReader) request() {
 		}
 		answered := r.object.answered
 		step.Go(func() ([]byte, error) {
-			n, err := own.fill(r.ctx, func(b []byte, off int64) (int, error) {
-				return r.fetch(b, off, isFirst, answered)
+			if r.isUrgent {
+				defer r.urgent.begin()()
+			}
+			ctx := traits.WithYield(r.ctx, func() bool { return !own.isUrgent.Load() && r.urgent.needsLink() })
+			n, err := own.fill(ctx, func(b []byte, off int64) (int, error) {
+				return r.fetch(ctx, b, off, isFirst, answered)
 			})
 			return step.Buffer[:n], err
 		})
@@ -102,14 +138,16 @@ func (r *rangeReader) request() {
 
 // fetch fills b with one request, or with one for each segment. answered is that of the object, and
 // nil if no request has been the first yet.
-func (r *rangeReader) fetch(b []byte, off int64, isFirst bool, answered chan struct{}) (n int, err error) {
+func (r *rangeReader) fetch(
+	ctx context.Context, b []byte, off int64, isFirst bool, answered chan struct{},
+) (n int, err error) {
 	if !isFirst && answered != nil {
 		<-answered
 		if r.object.err != nil {
 			return 0, r.object.err
 		}
 	}
-	body, done, err := r.store.openAt(r.ctx, r.object.at, off, int64(len(b)))
+	body, done, err := r.store.openAt(ctx, r.object.at, off, int64(len(b)))
 	if err != nil {
 		err = openError{err}
 	} else {
@@ -133,22 +171,68 @@ func (r *rangeReader) fetch(b []byte, off int64, isFirst bool, answered chan str
 	return n, err
 }
 
-// advance makes the next range the present one, if that is used up.
+// advance makes the next range the present one, if that is used up. A gap counts as the end, so a
+// caller that reads too far never gets the bytes of another offset.
 func (r *rangeReader) advance() error {
 	for len(r.data) == 0 {
 		if r.err != nil {
 			return r.err
 		}
-		r.flights.remove(r.current)
+		r.dropCurrent()
 		r.request()
-		if r.queue.Len() == 0 {
+		if len(r.mine) == 0 || r.mine[0].Off != r.pos {
 			return io.EOF
 		}
-		r.current = r.mine[0]
-		r.mine = r.mine[1:]
-		r.data, r.err = r.queue.Next()
+		r.takeNext()
 	}
 	return nil
+}
+
+func (r *rangeReader) dropCurrent() {
+	r.flights.remove(r.current)
+	r.current = nil
+	r.data = nil
+	r.err = nil
+}
+
+func (r *rangeReader) takeNext() {
+	r.current = r.mine[0]
+	r.mine = r.mine[1:]
+	r.data, r.err = r.queue.Next()
+}
+
+// hasLeftOut reports whether the requested ranges lack some bytes of a part that lies ahead.
+func (r *rangeReader) hasLeftOut(part layout.Range) bool {
+	next := part.Off
+	if r.current != nil && r.current.Off <= next {
+		next = max(next, r.current.End)
+	}
+	for _, f := range r.mine {
+		if f.Off <= next {
+			next = max(next, f.End)
+		}
+	}
+	return next < min(part.End, r.requested)
+}
+
+// skipTowards drops the ranges that end before a wanted offset, which must not have been left out.
+// It returns the offset of the next byte, from which on no gap precedes the wanted one.
+func (r *rangeReader) skipTowards(off int64) int64 {
+	if r.current != nil && r.current.End > off {
+		return r.pos
+	}
+	r.dropCurrent()
+	for len(r.mine) > 0 && r.mine[0].End <= off {
+		r.takeNext()
+		r.dropCurrent()
+	}
+	if len(r.mine) > 0 {
+		r.pos = r.mine[0].Off
+	} else {
+		r.pos = off
+		r.requested = off
+	}
+	return r.pos
 }
 
 // Read implements [io.Reader]. The failure of a range comes after all bytes that precede it.
@@ -158,6 +242,7 @@ func (r *rangeReader) Read(b []byte) (int, error) {
 	}
 	n := copy(b, r.data)
 	r.data = r.data[n:]
+	r.pos += int64(n)
 	return n, nil
 }
 
@@ -169,6 +254,7 @@ func (r *rangeReader) view(n int64) []byte {
 	}
 	b := r.data[:n:n]
 	r.data = r.data[n:]
+	r.pos += n
 	return b
 }
 

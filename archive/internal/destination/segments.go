@@ -161,7 +161,9 @@ func (set *Set) SumOfSegment(ctx context.Context, s Store, name string, of layou
 	var body io.Reader
 	if s.Traits().HasRanges {
 		part := layout.Range{Off: i * of.Size(), End: i*of.Size() + size}
-		ranges := set.NewFetcher().openRanges(ctx, s, Place{name, of.Prefix()}, part)
+		from, at := set.NewFetcher(), Place{name, of.Prefix()}
+		from.want(at, part)
+		ranges := from.openRanges(ctx, s, at, part)
 		defer ranges.close()
 		body = ranges
 	} else {

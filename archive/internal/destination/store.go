@@ -103,6 +103,7 @@ func (s Store) newWatchdog(ctx context.Context) *watchdog {
 	limit := stallTime
 	if s.isHasty {
 		limit = hastyStallTime
+		ctx = traits.Hasty(ctx)
 	}
 	w := &watchdog{limit: limit, allowed: limit}
 	ctx, w.cancel = context.WithCancelCause(ctx)

@@ -33,6 +33,10 @@ const (
 	deviceReads     // of no particular destination
 )
 
+// sharing lets the first object be read back while the next ones are still written. These need
+// little of the data device meanwhile.
+var sharing = map[traffic]pipeline.Sharing{uploads: pipeline.OldestFirst, deviceReads: pipeline.HalfEach}
+
 type streamsKey struct {
 	destination string
 	traffic     traffic
@@ -91,11 +95,15 @@ func (set *Set) streamsFor(name string, kind traffic) *pipeline.Streams {
 	if kind != urgentDownloads { // recalls for applications always find some memory
 		budget -= budget / 4
 	}
+	if kind == uploads { // their large parts would leave no memory for the read-backs
+		budget -= budget / 24
+	}
 	key := streamsKey{name, kind}
 	set.mu.Lock()
 	defer set.mu.Unlock()
 	if s := set.streams[key]; s == nil || s.Width() != width || s.Budget() != budget {
 		set.streams[key] = set.host.NewStreams(width, budget)
+		set.streams[key].Sharing = sharing[kind]
 	}
 	return set.streams[key]
 }

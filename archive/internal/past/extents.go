@@ -44,7 +44,7 @@ type extentCache struct {
 type extent struct {
 	at destination.Place
 	layout.Range
-	used int64 // the worth of the wishes that it has served; guarded by extentCache.mu
+	used int64 // the bytes of the files that were read from it; guarded by extentCache.mu
 
 	// get makes the request, or waits for it. The bytes are fewer at the end of the object.
 	get func() ([]byte, error)

@@ -70,7 +70,8 @@ func findRuns(files []*File) {
 	}
 }
 
-// Replacing returns f with what a listing has found out for an earlier result, which may be nil.
+// Replacing returns f for use in place of an earlier result for the same file, which may be nil.
+// Only a listing finds the runs of a file, so f takes over those of the earlier result.
 func (f *File) Replacing(earlier *File) *File {
 	if f.runs != nil || earlier == nil {
 		return f

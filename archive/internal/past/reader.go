@@ -5,6 +5,7 @@ package past
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"math"
@@ -149,8 +150,7 @@ func (r *Reader) DataAfter(off int64) (layout.Range, error) {
 // load reads the part that has an offset. If all objects are gone, a repack may have moved the
 // data.
 func (r *Reader) load(off int64) error {
-	try := func() error { return r.tryCopies(off) }
-	err := whileBusy(r.library.ctx, longPatience, try)
+	err := r.awaitCopies(off)
 	if err != ErrStale {
 		return err
 	}
@@ -160,7 +160,18 @@ func (r *Reader) load(off int64) error {
 		return env.First(env.Ignore(err, ErrNotFound), r.library.unlessAbsent(r.file, ErrStale))
 	}
 	r.file = f
-	return whileBusy(r.library.ctx, longPatience, try)
+	return r.awaitCopies(off)
+}
+
+// awaitCopies waits for a busy destination only if no other one has the data.
+func (r *Reader) awaitCopies(off int64) error {
+	ctx := r.library.ctx
+	if len(r.copies(r.library.data.Load())) > 1 {
+		if err := r.tryCopies(traits.Hasty(ctx), off); !errors.Is(err, traits.ErrBusy) {
+			return err
+		}
+	}
+	return r.tryCopies(traits.WithPatience(ctx, traits.LongPatience), off)
 }
 
 // copies returns those in the destinations that answer, in the order in which to try them.
@@ -181,13 +192,13 @@ func (r *Reader) copies(set *destination.Set) (list []*container.Copy) {
 	return list
 }
 
-func (r *Reader) tryCopies(off int64) (failure error) {
+func (r *Reader) tryCopies(ctx context.Context, off int64) (failure error) {
 	l := r.library
 	set := l.data.Load()
 	var cold *container.Copy
 	var busy error
 	for _, c := range r.copies(set) {
-		switch err := r.tryCopy(set, c, off); {
+		switch err := r.tryCopy(ctx, set, c, off); {
 		case err == nil:
 			return nil
 		case errors.Is(err, objects.ErrCold):
@@ -207,7 +218,7 @@ func (r *Reader) tryCopies(off int64) (failure error) {
 	case busy != nil:
 		return busy
 	case cold != nil && l.o.MayFetch:
-		return env.First(set.Warm(l.ctx, destination.PlaceOf(cold)), ErrOrdered)
+		return env.First(set.Warm(ctx, destination.PlaceOf(cold)), ErrOrdered)
 	case cold != nil:
 		return ErrCold
 	}
@@ -215,34 +226,36 @@ func (r *Reader) tryCopies(off int64) (failure error) {
 }
 
 // tryCopy leaves no connection in use, since a destination may allow only one at a time.
-func (r *Reader) tryCopy(set *destination.Set, c *container.Copy, off int64) (err error) {
+func (r *Reader) tryCopy(ctx context.Context, set *destination.Set, c *container.Copy, off int64) (err error) {
 	from := set.WithoutFetches().NewFetcher()
 	defer from.Close()
 	from.IsHasty = !isSlow(set.Get(c.Destination).Address)
 	table, ok := r.tables[c]
 	if !ok {
-		if err := r.preload(r.library.ctx, from, c); err != nil {
+		if err := r.preload(ctx, from, c); err != nil {
 			return err
 		}
 	}
 	if !ok && c.Pieces != (container.Span{}) {
-		if table, err = from.Pieces(r.library.ctx, c); env.Ignore(err, layout.ErrBadPieces) != nil {
+		if table, err = from.Pieces(ctx, c); env.Ignore(err, layout.ErrBadPieces) != nil {
 			return err
 		}
 		r.tables[c] = table
 	}
 	if table == nil {
-		return r.readWhole(from, c)
+		return r.readWhole(ctx, from, c)
 	}
 	if set.Traits(c.Destination).HasRanges {
-		return r.readAhead(from, c, table, off)
+		return r.readAhead(ctx, from, c, table, off)
 	}
-	return r.readPieces(from, c, table, off)
+	return r.readPieces(ctx, from, c, table, off)
 }
 
 // readAhead reads one piece from a store with ranges. The further a program reads on, the more of
 // the following pieces are fetched while it uses this one.
-func (r *Reader) readAhead(like *destination.Fetcher, c *container.Copy, table *layout.Pieces, off int64) error {
+func (r *Reader) readAhead(
+	ctx context.Context, like *destination.Fetcher, c *container.Copy, table *layout.Pieces, off int64,
+) error {
 	i := min(table.At(off), table.Len()-1)
 	readsOn := r.ahead != nil && r.ahead.copy == c && off == r.part.End
 	if readsOn {
@@ -259,11 +272,11 @@ func (r *Reader) readAhead(like *destination.Fetcher, c *container.Copy, table *
 			r.dropAhead()
 		})}
 	}
-	b, err := r.ahead.from.ReadPiece(r.library.ctx, c, table, i, min(i+r.ahead.window, table.Len()))
+	b, err := r.ahead.from.ReadPiece(ctx, c, table, i, min(i+r.ahead.window, table.Len()))
 	if err != nil {
 		r.dropAhead()
 		if readsOn { // the failure may be a minute old
-			return r.readAhead(like, c, table, off)
+			return r.readAhead(ctx, like, c, table, off)
 		}
 		return err
 	}
@@ -283,7 +296,9 @@ func (r *Reader) dropAhead() {
 	}
 }
 
-func (r *Reader) readPieces(from *destination.Fetcher, c *container.Copy, table *layout.Pieces, off int64) error {
+func (r *Reader) readPieces(
+	ctx context.Context, from *destination.Fetcher, c *container.Copy, table *layout.Pieces, off int64,
+) error {
 	first := min(table.At(off), table.Len()-1)
 	end := first + 1
 	if off > 0 && off == r.part.End {
@@ -292,7 +307,7 @@ func (r *Reader) readPieces(from *destination.Fetcher, c *container.Copy, table 
 	span, packed := table.Span(first), make([]byte, 0, table.Stored(end-1).End-table.Stored(first).Off)
 	var data layout.Map
 	for i := first; i < end; i++ {
-		b, err := from.ReadPiece(r.library.ctx, c, table, i, end)
+		b, err := from.ReadPiece(ctx, c, table, i, end)
 		if err != nil && i == first {
 			return err
 		}
@@ -313,7 +328,7 @@ func (r *Reader) usePieces(c *container.Copy, table *layout.Pieces, span layout.
 	r.part, r.ranges = newPart(span, data, bytes.NewReader(packed)), table.Ranges()
 }
 
-func (r *Reader) readWhole(from *destination.Fetcher, c *container.Copy) (err error) {
+func (r *Reader) readWhole(ctx context.Context, from *destination.Fetcher, c *container.Copy) (err error) {
 	var memory bytes.Buffer
 	out, isLarge := io.Writer(&memory), cmp.Or(destination.StoredBytes(c), c.Size) > maxInMemory
 	if isLarge {
@@ -322,7 +337,7 @@ func (r *Reader) readWhole(from *destination.Fetcher, c *container.Copy) (err er
 		}
 		out = io.NewOffsetWriter(r.temp, 0)
 	}
-	data, err := from.Read(r.library.ctx, layout.WriterFunc(func(b []byte, _ int64) error {
+	data, err := from.Read(ctx, layout.WriterFunc(func(b []byte, _ int64) error {
 		_, err := out.Write(b)
 		return err
 	}), c)

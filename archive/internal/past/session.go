@@ -17,6 +17,7 @@ import (
 	"scoutfs/archive/internal/restore"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/internal/base/spill"
@@ -30,6 +31,8 @@ const (
 	settleTime = time.Minute
 	// maxSessions is how many new sessions a question may need beside a repack.
 	maxSessions = 3
+	// shortPatience is how long a question for names waits for one of several busy destinations.
+	shortPatience = 30 * time.Second
 )
 
 // session is the destinations as they were at one listing.
@@ -102,7 +105,7 @@ func (l *Library) inSession(fn func(*session) error) (err error) {
 func (l *Library) patienceWith(address string) time.Duration {
 	switch {
 	case len(l.o.Addresses) == 1:
-		return longPatience
+		return traits.LongPatience
 	case l.answered != nil && !slices.Contains(l.answered, address):
 		return 0 // the others have served since it last failed
 	}

@@ -64,17 +64,14 @@ func (*listedOnce) Warm(context.Context, string) error { return nil }
 
 func (s *listedOnce) listAnew(ctx context.Context, prefix string) (*spill.Map, error) {
 	list := s.space.NewMap()
-	return list, whileBusy(ctx, s.patience, func() error {
-		list.Clear()
-		for o, err := range s.reading.List(ctx, prefix) {
-			if err != nil {
-				return err
-			}
-			list.Put(o.Key, destination.EncodeInfo(o))
-			traits.ReportProgress(ctx)
+	for o, err := range s.reading.List(traits.WithPatience(ctx, s.patience), prefix) {
+		if err != nil {
+			return list, err
 		}
-		return nil
-	})
+		list.Put(o.Key, destination.EncodeInfo(o))
+		traits.ReportProgress(ctx)
+	}
+	return list, nil
 }
 
 func (s *listedOnce) listing(ctx context.Context, prefix string) (*spill.Map, error) {
@@ -125,9 +122,8 @@ func (s *listedOnce) List(ctx context.Context, prefix string) iter.Seq2[objects.
 	}
 }
 
-// ask makes a request for a key.
-func (s *listedOnce) ask(ctx context.Context, key string, request func() error) error {
-	err := whileBusy(ctx, s.patience, request)
+// explain returns errGone if a key that was listed is missing, and otherwise err.
+func (s *listedOnce) explain(key string, err error) error {
 	if !errors.Is(err, unix.ENOENT) {
 		return err
 	}
@@ -140,7 +136,7 @@ func (s *listedOnce) ask(ctx context.Context, key string, request func() error) 
 }
 
 // Stat saves the requests with which [destination.Store.AsOf] precedes each read of a dump.
-func (s *listedOnce) Stat(ctx context.Context, key string) (o objects.Info, _ error) {
+func (s *listedOnce) Stat(ctx context.Context, key string) (objects.Info, error) {
 	if list, ok := s.lists.Load(path.Dir(key) + "/"); ok {
 		if value, ok := list.(*spill.Map).Get(key); ok {
 			return destination.DecodeInfo(key, value), nil
@@ -149,14 +145,11 @@ func (s *listedOnce) Stat(ctx context.Context, key string) (o objects.Info, _ er
 	if o, ok := s.stats.Load(key); ok {
 		return o.(objects.Info), nil
 	}
-	err := s.ask(ctx, key, func() (err error) {
-		o, err = s.reading.Stat(ctx, key)
-		return err
-	})
+	o, err := s.reading.Stat(traits.WithPatience(ctx, s.patience), key)
 	if err == nil && key == objects.Marker {
 		s.stats.Store(key, o)
 	}
-	return o, err
+	return o, s.explain(key, err)
 }
 
 // Open reads the marker and each owner only once, although each tree needs them.
@@ -181,10 +174,7 @@ func (s *listedOnce) Open(ctx context.Context, key string, off, n int64) (io.Rea
 	return io.NopCloser(bytes.NewReader(b.([]byte))), nil
 }
 
-func (s *listedOnce) open(ctx context.Context, key string, off, n int64) (body io.ReadCloser, _ error) {
-	err := s.ask(ctx, key, func() (err error) {
-		body, err = s.reading.Open(ctx, key, off, n)
-		return err
-	})
-	return body, err
+func (s *listedOnce) open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+	body, err := s.reading.Open(traits.WithPatience(ctx, s.patience), key, off, n)
+	return body, s.explain(key, err)
 }
