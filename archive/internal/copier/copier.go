@@ -46,7 +46,7 @@ type Copier struct {
 	destinations *destination.Set
 	inodes       *inode.Table
 
-	uploads sync.Map // the locks of [round.create]
+	locks sync.Map // see [Copier.sharedLock]
 
 	scanning env.Lock
 	scanned  uint64 // the checksum of the policy that [state.Dir.ScannedPolicy] has; guarded by scanning
@@ -255,7 +255,7 @@ func groupOf(jobs []*state.Job) string {
 // queued.
 func (c *Copier) CopyDue(ctx context.Context, to string) error {
 	var busy busyInodes
-	return c.overlap(ctx, to, func() (bool, error) {
+	return c.overlap(ctx, to, func(startNext func()) (bool, error) {
 		if c.destinations.Get(to).Writes.Pause() != 0 {
 			return false, nil
 		}
@@ -280,6 +280,9 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 				spec := state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: jobs[0].Due, Destination: to}
 				if err := c.worker.Add(spec, rest); err != nil {
 					return err
+				}
+				if len(rest) > 0 || len(inos) >= files {
+					r.startNext = startNext
 				}
 				return r.run(ctx) // a file that has changed comes again through the index
 			})
@@ -310,13 +313,16 @@ func (c *Copier) copyNow(ctx context.Context, to string, inos []format.Ino, repo
 	for try := 1; len(inos) > 0 && try <= maxTries; try++ {
 		var again []format.Ino
 		lists := env.NewLock(1) // guards inos and again
-		err := c.overlap(ctx, to, func() (bool, error) {
+		err := c.overlap(ctx, to, func(startNext func()) (bool, error) {
 			if err := c.dir.CheckWitness(); err != nil {
 				return false, err
 			}
 			r := c.newRound(purposeOf(try), to, report)
 			release := lists.Acquire()
 			inos = r.gather(ctx, inos)
+			if len(inos) > 0 {
+				r.startNext = startNext
+			}
 			release()
 			err := r.run(ctx)
 			defer lists.Acquire()()

@@ -179,6 +179,11 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 	if err := checkIndex(); err != nil {
 		return err
 	}
+	if traits.HasRanges { // a program may have to load a medium for a read
+		if err := s.CheckReadable(ctx, info); err != nil {
+			return err
+		}
+	}
 	if layout.SetOf(at.Object) != "" {
 		if info, err = s.StatData(ctx, at.Object); err != nil {
 			return err

@@ -17,6 +17,7 @@ type limits struct {
 	width   int   // the objects that are written at once
 	atOnce  int   // the objects that are written or read back at once
 	objects int   // a round takes data for so many objects, and leaves the rest to other agents
+	rounds  int   // the rounds that run at once
 }
 
 // limitsFor raises all limits of the policy in proportion if a destination asks for larger objects.
@@ -28,14 +29,20 @@ func (c *Copier) limitsFor(to string) limits {
 	l.width = c.destinations.Objects(to)
 	l.objects = roundWaves * l.width
 	l.atOnce = l.objects
+	l.rounds = 2
 	if c.destinations.Traits(to).HasDrives() || l.width == 1 {
 		l.atOnce = l.width
+		l.rounds = 1
 	}
-	if c.destinations.Traits(to).Writers > 0 { // its rounds overlap instead
+	if writers := c.destinations.Traits(to).Writers; writers > 0 {
 		l.objects = spoolObjects
+		l.rounds = 1 + 2*writers
 	}
 	return l
 }
+
+// readsBeside reports whether objects are read back while others are written.
+func (l limits) readsBeside() bool { return l.atOnce > l.width }
 
 // batch is how many inodes are worked on at once.
 func (l limits) batch() int { return max(l.files, minBatch) }

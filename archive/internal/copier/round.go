@@ -7,6 +7,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -16,6 +17,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/internal/traits"
 	"scoutfs/format"
 )
 
@@ -70,6 +72,7 @@ type round struct {
 	// awaitsFull postpones the items that do not fill an object, so that later files can join them.
 	awaitsFull bool
 	began      time.Time
+	startNext  func() // see [roundFunc]; nil if no work is left for another round
 
 	files  []*inode.File // the files whose states are recorded at the end
 	items  []*item
@@ -86,10 +89,15 @@ type round struct {
 
 func (c *Copier) newRound(p purpose, to string, report *env.Report) *round {
 	l := c.limitsFor(to)
-	return &round{
+	r := &round{
 		Copier: c, purpose: p, to: to, report: report, limits: l, later: agenda{},
 		segments: env.NewLock(l.width), writing: env.NewLock(l.width), began: c.env.Now(),
 	}
+	if l.readsBeside() { // a second round must not double what is written at once
+		r.segments = c.sharedLock("segments", to, l.width)
+		r.writing = c.sharedLock("objects", to, l.width)
+	}
+	return r
 }
 
 // postpone asks for another look at an inode after a pause.
@@ -243,16 +251,25 @@ func (r *round) isBesideOldAgent() (bool, error) {
 // run verifies the copies and writes the objects that the round has planned, and then records the
 // states of the files.
 func (r *round) run(ctx context.Context) error {
+	// If the data comes from a busy destination, giving up would waste all that was copied.
+	ctx = traits.WithPatience(ctx, traits.LongPatience)
 	r.verify(ctx)
 	r.addDigests(ctx)
 	batches := r.split()
 	errs := make([]error, len(batches))
 	if r.purpose.reading().inOrder {
 		for i, items := range batches {
-			errs[i] = r.write(ctx, items)
+			errs[i] = r.write(ctx, items, func() {})
 		}
 	} else {
-		env.SideBySide(r.limits.atOnce, batches, func(i int, items []*item) { errs[i] = r.write(ctx, items) })
+		var begun atomic.Int64
+		onBegun := func() {
+			isLast := int(begun.Add(1)) == len(batches)
+			if isLast && r.startNext != nil && r.limits.readsBeside() {
+				r.startNext()
+			}
+		}
+		env.SideBySide(r.limits.atOnce, batches, func(i int, items []*item) { errs[i] = r.write(ctx, items, onBegun) })
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -323,10 +340,12 @@ func inReadingOrder(x, y *item) int {
 
 var noCopy container.Copy
 
-// write makes one object, unless the destination has just failed.
-func (r *round) write(ctx context.Context, items []*item) error {
+// write makes one object, unless the destination has just failed. It calls onBegun when it is the
+// object's turn.
+func (r *round) write(ctx context.Context, items []*item, onBegun func()) error {
 	written := sync.OnceFunc(r.writing.Acquire())
 	defer written()
+	onBegun()
 	health := &r.destinations.Get(r.to).Writes
 	err := health.Err()
 	if health.Pause() == 0 || err == nil {
