@@ -62,13 +62,8 @@ func (j *job) do(ctx context.Context) error {
 	}
 	files := j.examine(inos)
 	if j.Group == restGroup {
-		for _, f := range files {
-			j.recallRest(ctx, f)
-		}
+		j.recallRest(ctx, files)
 		return ctx.Err()
-	}
-	if j.Group == orderedGroup {
-		return j.doOrdered(ctx, files)
 	}
 	return j.recallFiles(ctx, files)
 }
@@ -128,10 +123,9 @@ func (j *job) read(ctx context.Context, p *part) {
 	if time.Since(p.examined) > freshFor {
 		p.files = j.examine(numbersOf(p.files))
 	}
-	o := options{pace: j.yielding(ctx, j.Job, j.slotsOf(p.Destination)), batchesSmall: true, asked: j.Due}
-	o.releasesNothing = j.Group == orderedGroup
+	o := options{kind: forRequest, pace: j.yielding(ctx, j.Job, j.slotsOf(p.Destination)), asked: j.Due}
 	var done env.Report
-	j.recallAll(ctx, p.files, o, func(rc *recall) {
+	note := func(rc *recall) {
 		if rc.outcome == staged {
 			done.Objects = 1
 			j.env.Count(&done, rc.Size)
@@ -139,7 +133,12 @@ func (j *job) read(ctx context.Context, p *part) {
 			p.again = append(p.again, rc.Ino)
 			p.pause = max(p.pause, rc.outcome.pause())
 		}
-	})
+	}
+	if j.Group == orderedGroup {
+		j.recallOrdered(ctx, p, o, note)
+	} else {
+		j.recallAll(ctx, p.files, o, note)
+	}
 	j.env.Add(&j.done, done)
 	j.speed.cost.Add(int64(Cost(&done)))
 }

@@ -22,8 +22,7 @@ import (
 )
 
 // An application that has waited for two files of an object probably wants its other small files
-// too. These neighbours are a guess, so their recall takes nothing from others: it uses no slot of
-// the waiters, releases no file, and records no failure and no use.
+// too. The recall of these neighbours uses no slot of the waiters.
 
 const (
 	missMemory  = 5 * time.Minute // how long a miss counts
@@ -153,8 +152,7 @@ type readAhead struct {
 	*Recaller
 	*missed
 	searched map[format.Ino]bool
-	left     []neighbour  // the remaining neighbours, sorted by offset
-	claimed  []format.Ino // the files of the current batch, which no sequence recalls meanwhile
+	left     []neighbour // the remaining neighbours, sorted by offset
 }
 
 // recallNeighbours stages files in the order of the object, from the last miss on.
@@ -162,7 +160,7 @@ func (r *Recaller) recallNeighbours(ctx context.Context, o *missed) {
 	defer r.neighbours.finish(o)
 	a := readAhead{Recaller: r, missed: o, searched: make(map[format.Ino]bool)}
 	var last miss
-	for bytes := int64(0); bytes < aheadBytes && a.pause(ctx) && r.dir.Policy().Recall.OnAccess; {
+	for bytes := int64(0); bytes < aheadBytes && a.pause(ctx); {
 		if now := r.neighbours.lastMiss(o); now != last {
 			last, bytes = now, 0
 			a.search(ctx, last)
@@ -238,7 +236,7 @@ func (a *readAhead) consider(ctx context.Context, inos []format.Ino) (hasCopy bo
 func (a *readAhead) isHere(c container.Copy) bool { return destination.PlaceOf(&c) == a.Place }
 
 // errNoMore ends the recall of neighbours.
-var errNoMore = errors.New("no neighbour is left, or none fits")
+var errNoMore = errors.New("no neighbour is left, or none can be staged")
 
 // stageNext stages a batch of the files from an offset on, or else from the start of the object. It
 // returns how many bytes it has fetched.
@@ -249,68 +247,47 @@ func (a *readAhead) stageNext(ctx context.Context, offset int64) (int64, error) 
 	if first == len(a.left) {
 		first = 0
 	}
-	var inos []format.Ino
-	room, bytes := a.room.left(a.dir.Policy().Release.Low), int64(0)
-	for _, n := range a.left[first:] {
-		blocks := int64(client.WholeBlocks(n.size))
-		if len(inos) >= env.MaxTogether || bytes >= smallFile || bytes+blocks > room {
-			break
-		}
-		inos, bytes = append(inos, n.ino), bytes+blocks
-	}
-	if len(inos) == 0 {
+	files, n := a.batchAt(first)
+	if n == 0 {
 		return 0, errNoMore
 	}
-	var b smallBatch
-	defer func() {
-		for _, ino := range a.claimed {
-			a.guessed.Delete(ino)
+	var bytes int64
+	isDone := make(map[format.Ino]bool)
+	o := options{kind: forNeighbours, pace: unpaced, object: a.Place}
+	err := a.prefetch(ctx, files, o, func(rc *recall) {
+		isDone[rc.Ino] = true
+		if rc.outcome == staged {
+			bytes += rc.Size
 		}
-		a.claimed = a.claimed[:0]
-	}()
-	n, err := a.fetch(ctx, &b, inos)
+	})
+	if err == errGivesWay { // the other files of the batch follow after the pause
+		a.left = slices.DeleteFunc(a.left, func(n neighbour) bool { return isDone[n.ino] })
+		return bytes, nil
+	}
 	a.left = slices.Delete(a.left, first, first+n)
-	b.files = slices.DeleteFunc(b.files, func(f fetched) bool { _, is := a.active.Load(f.Ino); return is })
-	bytes = b.bytes
-	done, failed := a.stageSmall(&b, unasked)
-	if len(done) == 0 && len(failed) > 1 {
+	wasTried := len(isDone) > 0 || len(files) > 1 // a single file may have been left to another recall
+	if err == nil && bytes == 0 && wasTried {
 		err = errNoMore
 	}
 	return bytes, err
 }
 
-// fetch reads files until another application waits, and returns how many of the inodes it has
-// dealt with.
-func (a *readAhead) fetch(ctx context.Context, b *smallBatch, inos []format.Ino) (int, error) {
-	from := a.destinations.Hasty().NewFetcher()
-	defer from.Close()
-	from.LeavesCold = true
-	from.Pace = func(n int) error { a.env.Progress(int64(n)); return nil }
-	wanted := make(map[format.Ino]*recall)
+// batchAt returns those of the next n neighbours from an index on that are still worth a recall.
+func (a *readAhead) batchAt(first int) (files []*inode.File, n int) {
+	var inos []format.Ino
+	bytes := int64(0)
+	for _, next := range a.left[first:] {
+		if len(inos) >= env.MaxTogether || bytes >= smallFile {
+			break
+		}
+		inos = append(inos, next.ino)
+		bytes += int64(client.WholeBlocks(next.size))
+	}
 	for f, err := range a.inodes.Each(inos, inode.Brief) {
-		if err != nil {
-			continue
-		}
-		if _, was := a.guessed.LoadOrStore(f.Ino, nil); was {
-			continue
-		}
-		a.claimed = append(a.claimed, f.Ino)
-		for _, c := range a.inodes.CopiesToTry(f) {
-			if a.isHere(*c) && !c.Damaged && isSmall(f, c) {
-				wanted[f.Ino] = &recall{File: f, untried: []copyToTry{{Copy: c}}}
-				from.Announce(c)
-			}
+		isGood := func(c *container.Copy) bool { return a.isHere(*c) && !c.Damaged && isSmall(f, c) }
+		if err == nil && slices.ContainsFunc(a.inodes.CopiesToTry(f), isGood) {
+			files = append(files, f)
 		}
 	}
-	for i, ino := range inos {
-		if a.neighbours.mustPause(a.Destination) || ctx.Err() != nil {
-			return i, ctx.Err()
-		}
-		if rc := wanted[ino]; rc != nil {
-			if err := b.fetch(ctx, from, rc); err != nil && !destination.IsLost(err) {
-				return i, err
-			}
-		}
-	}
-	return len(inos), nil
+	return files, len(inos)
 }

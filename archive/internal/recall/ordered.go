@@ -17,8 +17,7 @@ import (
 )
 
 // The client of a file server gives up long before a cold object arrives, and its user tries again
-// later. The object has been ordered anyway, so a job finishes the recall. No application waits for
-// that job, so it stays below the high watermark and releases no file.
+// later. The object has been ordered anyway, so a job finishes the recall.
 
 // orderedGroup has these jobs, one for each object. A job has the hash of its object as its medium.
 const orderedGroup = "ordered"
@@ -106,31 +105,14 @@ func (r *Recaller) joinJob(spec state.JobSpec, inos []format.Ino) error {
 	return r.worker.Add(spec, inos)
 }
 
-// doOrdered does a job of orderedGroup. It drops the files that do not fit.
-func (j *job) doOrdered(ctx context.Context, files []*inode.File) error {
-	if err := j.room.refresh(true); err != nil {
-		return err
+// recallOrdered does a part of a job of orderedGroup. It drops the files that do not fit.
+func (j *job) recallOrdered(ctx context.Context, p *part, o options, done func(*recall)) {
+	o.kind = forOrdered
+	// The jobs that have reserved the space may find that their objects are still cold.
+	if err := j.prefetch(ctx, p.files, o, done); err != nil && err != errWatermark {
+		p.again = numbersOf(p.files)
+		p.pause = restDelay
 	}
-	policy := j.dir.Policy()
-	room, bytes := j.room.left(policy.Release.High), int64(0)
-	var fitting []*inode.File
-	for _, f := range files {
-		if policy.Recall.OnAccess && bytes+f.Offline <= room {
-			fitting = append(fitting, f)
-			bytes += f.Offline
-		}
-	}
-	if len(fitting) == 0 {
-		return nil
-	}
-	release, ok := j.room.reserve(policy.Release.High, bytes, true)
-	if !ok { // other jobs have the space, and may find that their objects are still cold
-		spec := j.JobSpec
-		spec.Due = j.env.Now().Add(restDelay)
-		return j.worker.Renew(j.Job, spec, numbersOf(fitting))
-	}
-	defer release()
-	return j.recallFiles(ctx, fitting)
 }
 
 func numbersOf(files []*inode.File) (inos []format.Ino) {

@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -16,15 +14,6 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
-)
-
-const (
-	// maxWindow is how many pieces one request fetches for an application that reads on.
-	maxWindow = 64
-	// linger is how long a recall waits for an application to need another piece.
-	linger     = 100 * time.Millisecond
-	openLinger = time.Second // the same while its request has more pieces
-	lingerPoll = 2 * time.Millisecond
 )
 
 // attempt is what the reading of one copy has achieved, beside its error.
@@ -112,134 +101,6 @@ func (p *pieceRecall) stageRange(ctx context.Context, first, end, until int) (lo
 			return err
 		}
 	}
-}
-
-// stretch is the pieces of one request, from next up to end.
-type stretch struct{ next, end, window int }
-
-// follow moves a stretch to piece i, for which an application waits. A request for an application
-// that reads on goes twice as far as the last one.
-func (p *pieceRecall) follow(s *stretch, i int) {
-	switch {
-	case s.window == 0 && i == 0 && p.readsThrough:
-		s.window = maxWindow
-	case s.window == 0:
-		s.window = max(p.behind(i), 1)
-	case i != s.next:
-		s.window = 1
-	case i < s.end && !p.from.ReadsAhead():
-		return
-	case i < s.end: // ranges can be added to the open ones, so they need not run out
-		s.window = min(s.window+1, maxWindow)
-	default:
-		s.window = min(2*s.window, maxWindow)
-	}
-	s.next = i
-	s.end = min(i+s.window, p.table.Len())
-}
-
-// followWaiters stages the pieces that applications wait for, in turns, and those that follow in
-// the same request. Above the low watermark it leaves these in the request until an application
-// waits for them, unless that would stop a tape, or they are fetched already.
-func (p *pieceRecall) followWaiters(ctx context.Context) error {
-	var s stretch
-	isSlow := p.isSlow(ctx)
-	readsOn := false
-	takesAll := isSlow || p.hasRanges
-	for idle := time.Now(); ctx.Err() == nil; {
-		i, isWaitedFor, err := p.nextWaiter(s.next, s.window == 0)
-		if err != nil {
-			return err
-		}
-		room := int64(0)
-		if isWaitedFor && p.interrupts(s, i) {
-			if err := p.stageAside(ctx, i); err != nil {
-				return err
-			}
-			isWaitedFor = false
-		} else if isWaitedFor {
-			p.follow(&s, i)
-			if !readsOn && p.behind(i) > 0 {
-				readsOn = true
-				p.sequences.readOn(p.file.File)
-			}
-			room = p.storedIn(s.next, s.end)
-		} else if s.next >= s.end || !takesAll && p.lacksRoomFor(s.next) {
-			attrs, err := p.env.Volume.Peek(p.file.Ino)
-			if err != nil || attrs.Offline == 0 {
-				return err
-			}
-			if waited := time.Since(idle); waited >= openLinger || waited >= linger && s.next >= s.end {
-				break
-			}
-			_ = env.Sleep(ctx, lingerPoll)
-			continue
-		}
-		staged := p.file.last.staged
-		err = p.stagePiece(ctx, s.next, s.end, room)
-		if errors.Is(err, unix.ENOSPC) && !isWaitedFor {
-			s.end = s.next
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		s.next++
-		idle = time.Now()
-		if p.file.last.staged == staged {
-			if isWaitedFor && len(p.badRanges(p.file.Ino)) > 0 {
-				return unix.ESTALE // the next attempt heals them
-			}
-			_ = env.Sleep(ctx, lingerPoll) // there was only a hole, or another worker was faster
-		}
-	}
-	if (isSlow || readsOn) && ctx.Err() == nil {
-		p.queueRest()
-	}
-	return ctx.Err()
-}
-
-func (p *pieceRecall) lacksRoomFor(i int) bool {
-	return p.room.left(p.dir.Policy().Release.Low) < p.storedIn(i, i+1)
-}
-
-// interrupts reports whether a move to piece i would drop ranges that were fetched for a stretch.
-func (p *pieceRecall) interrupts(s stretch, i int) bool {
-	return p.from.ReadsAhead() && s.next < s.end && i != s.next
-}
-
-// stageAside stages piece i with a request of its own, and leaves the open one as it is.
-func (p *pieceRecall) stageAside(ctx context.Context, i int) error {
-	open := p.from
-	p.from = open.Beside()
-	defer func() {
-		p.from.Close()
-		p.from = open
-	}()
-	return p.stagePiece(ctx, i, i+1, p.storedIn(i, i+1))
-}
-
-// storedIn returns the bytes of the pieces from first up to, and without, end.
-func (p *pieceRecall) storedIn(first, end int) int64 {
-	return p.table.Stored(end-1).End - p.table.Stored(first).Off
-}
-
-// nextWaiter returns the first piece after next for which an application waits, going round. So
-// next itself comes last, and an application that reads on holds up no other.
-func (p *pieceRecall) nextWaiter(next int, isFirst bool) (i int, ok bool, _ error) {
-	offsets, err := p.env.Volume.WaitingAt(p.file.Ino)
-	if err != nil || len(offsets) == 0 {
-		return 0, false, err
-	}
-	if offsets[len(offsets)-1] >= p.file.Size {
-		return 0, false, unix.ESTALE
-	}
-	n := 0
-	// Each copy starts at the lowest waiter. So that one gets its data, or fails with all copies.
-	if !isFirst && next < p.table.Len() {
-		n, _ = slices.BinarySearch(offsets, p.table.Span(next).End)
-	}
-	return p.table.At(offsets[n%len(offsets)]), true, nil
 }
 
 // offlineIn returns the offline ranges within a part of the file, and stops after at least limit.

@@ -61,7 +61,7 @@ type Recaller struct {
 	slots map[slotsKey]*syncs.FairSlots // guarded by mu
 
 	active  sync.Map // inodes that are recalled for waiters
-	guessed sync.Map // inodes that are recalled as neighbours or in a sequence
+	guessed sync.Map // inodes that a prefetch has claimed
 	marking sync.Map // inodes whose marks wait for the kernel's lock
 	queued  sync.Map // inodes that have got a job in restGroup lately
 }
@@ -152,19 +152,6 @@ func (r *Recaller) slotsOf(name string) *syncs.FairSlots {
 	return r.slots[key]
 }
 
-// options say how files are recalled.
-type options struct {
-	pace            func(int) error // see [destination.Fetcher.Pace]; its error stops the recall
-	batchesSmall    bool            // small files wait for each other, and are staged together
-	followsWaiters  bool            // the recall goes where applications wait, and leaves the rest to a job
-	readsThrough    bool            // the application probably reads the file from its start to its end
-	isUrgent        bool            // the recall goes before jobs; followsWaiters implies that
-	releasesNothing bool            // the recall fails if the volume is full
-	purpose         purpose
-	damage          *damage   // what to heal in the only file
-	asked           time.Time // when the request of a job was made
-}
-
 // recallAll stages files in the order of their objects, then those whose copy failed from their
 // next one. It calls done for each file that needs no further try.
 func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, o options, done func(*recall)) {
@@ -179,7 +166,9 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, o options
 			copies = r.inodes.Healing(f).Copies
 		}
 		for _, c := range copies {
-			rc.untried = append(rc.untried, copyToTry{Copy: c})
+			if !o.staysInObject || destination.PlaceOf(c) == o.object {
+				rc.untried = append(rc.untried, copyToTry{Copy: c})
+			}
 		}
 		if len(rc.untried) > 0 {
 			list = append(list, rc)
@@ -190,6 +179,9 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, o options
 	}
 	for len(list) > 0 {
 		list = r.tryFirst(ctx, list, o, done)
+		if o.staysInObject {
+			return
+		}
 		o.batchesSmall = false // only a file that is staged alone can make room or report its failure
 	}
 }
@@ -238,7 +230,9 @@ func (rc *recall) tried(err error) {
 	default:
 		// A destination that has only missed the short time limit gets a last try with the long
 		// one.
-		if rc.outcome, rc.err = unreachable, err; wasHasty && errors.Is(err, destination.ErrStalled) {
+		rc.outcome = unreachable
+		rc.err = err
+		if wasHasty && env.Is(err, destination.ErrStalled, traits.ErrBusy) {
 			rc.untried = append(rc.untried, copyToTry{first.Copy, true})
 		}
 	}

@@ -4,7 +4,6 @@ package recall
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"scoutfs/archive/internal/destination"
@@ -14,8 +13,7 @@ import (
 )
 
 // An application that reads on probably wants the rest of its file, and the rest of a copy that is
-// slow to reach is cheaper now than later. That is a guess, as neighbours are, so it stays below
-// the low watermark, releases no file, asks for no cold object, and is not tried again.
+// slow to reach is cheaper now than later.
 
 const (
 	// restGroup has the jobs that finish the files of which applications have needed only a part.
@@ -38,29 +36,16 @@ func (p *pieceRecall) queueRest() {
 	_ = p.worker.Add(spec, []format.Ino{ino})
 }
 
-var errWatermark = errors.New("the volume has reached its low watermark")
-
-// recallRest does a job of restGroup for one file, if all of the file fits.
-func (j *job) recallRest(ctx context.Context, f *inode.File) {
-	copies := j.inodes.CopiesToTry(f)
-	if f.Online == 0 || len(copies) == 0 { // it was released again
-		return
-	}
-	low := j.dir.Policy().Release.Low
-	release, ok := j.room.reserve(low, spaceFor(f, copies[0]), true)
-	if !ok {
-		return
-	}
-	defer release()
+// recallRest does a job of restGroup.
+func (j *job) recallRest(ctx context.Context, files []*inode.File) {
 	defer j.acquire()()
-	yield := j.yielding(ctx, j.Job, j.slotsOf(copies[0].Destination))
-	pace := func(n int) error {
-		if n > 0 && j.room.left(low) <= 0 { // applications have taken the space meanwhile
-			return errWatermark
+	for _, f := range files {
+		if f.Online == 0 { // it was released again
+			continue
 		}
-		return yield(n)
+		pace := j.yielding(ctx, j.Job, j.slotsOf(BestPlace(j.inodes, f).Destination))
+		_ = j.prefetch(ctx, []*inode.File{f}, options{kind: forRest, pace: pace}, func(*recall) {})
 	}
-	j.recallAll(ctx, []*inode.File{f}, options{pace: pace, purpose: unasked}, func(*recall) {})
 }
 
 // isSlow reports whether a later read of the copy may have to wait for a fetch or a tape again.

@@ -27,7 +27,7 @@ func (r *Recaller) withRoom(ctx context.Context, o options, n int64, step func()
 	for {
 		seen := r.freed.Load()
 		err := step()
-		mayRelease := n > 0 && o.purpose != unasked && !o.releasesNothing
+		mayRelease := n > 0 && !o.isPrefetch()
 		if !errors.Is(err, unix.ENOSPC) || !mayRelease || !r.makeRoom(ctx, o, n, seen) {
 			return err
 		}

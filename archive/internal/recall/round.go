@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/traits"
 )
 
 // round tries one copy of each of some files.
@@ -23,11 +24,14 @@ type round struct {
 // tryFirst tries the first untried copy of each file, and returns the files that need another try.
 // It returns none if the recall was stopped.
 func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done func(*recall)) []*recall {
+	if o.purpose == requested && !o.followsWaiters { // the next copy may be slow or cost money
+		ctx = traits.WithPatience(ctx, traits.LongPatience)
+	}
 	from := r.destinations.NewFetcher()
 	defer from.Close()
 	from.LeavesCold = true // another copy may be readable without a fetch, see cold.go
 	from.SharesRanges = true
-	from.IsUrgent = o.followsWaiters || o.isUrgent
+	from.IsUrgent = o.isUrgent
 	from.Pace = func(n int) error {
 		r.env.Progress(int64(n))
 		return o.pace(n)
@@ -84,27 +88,40 @@ func (r *round) stageEach(ctx context.Context, files []*recall) error {
 func (r *round) stageBatches(ctx context.Context, files []*recall) error {
 	var batch smallBatch
 	for i, rc := range files {
-		if err := r.fetchInto(ctx, &batch, rc); err != nil {
-			return err
-		}
-		if !batch.isFull() && i < len(files)-1 {
+		stop := r.fetchInto(ctx, &batch, rc)
+		if stop == nil && !batch.isFull() && i < len(files)-1 {
 			continue
 		}
-		if err := r.yield(ctx); err != nil {
-			return err
+		if stop == nil {
+			stop = r.yield(ctx)
 		}
-		staged, failed := r.stageSmall(&batch, r.purpose)
-		for _, rc := range staged {
-			r.done(rc)
+		if stop == nil || stop == errGivesWay { // staging needs nothing of the destination
+			r.stageBatch(&batch)
 		}
-		r.next = append(r.next, failed...)
+		if stop != nil {
+			return stop
+		}
 	}
 	return nil
 }
 
+func (r *round) stageBatch(batch *smallBatch) {
+	if r.purpose == unasked { // an application has come to these files, and has its own recall
+		batch.files = slices.DeleteFunc(batch.files, func(f fetched) bool {
+			_, isActive := r.active.Load(f.Ino)
+			return isActive
+		})
+	}
+	staged, failed := r.stageSmall(batch, r.purpose)
+	for _, rc := range staged {
+		r.done(rc)
+	}
+	r.next = append(r.next, failed...)
+}
+
 // fetchInto adds a file to a batch, or records the failure of its copy.
 func (r *round) fetchInto(ctx context.Context, batch *smallBatch, rc *recall) error {
-	r.from.IsHasty = rc.isHasty()
+	r.from.IsHasty = rc.isHasty() || r.staysInObject
 	if result := batch.fetch(ctx, r.from, rc); result != nil {
 		return r.record(ctx, rc, result)
 	}

@@ -22,9 +22,8 @@ import (
 
 // An application that has read on within one file, and then waits for the next released file of the
 // directory, probably reads one file after the other. So the files that follow are recalled too.
-// That is a guess, as neighbours are: it stays below the low watermark, releases no file, asks for
-// no cold object, and ends at its first failure. An application that only looks at the start of
-// each file never begins a sequence.
+// A sequence ends at its first failure. An application that only looks at the start of each file
+// never begins one.
 //
 // A sequence recalls as many bytes as the two files have with which it begins. An application that
 // reads beyond its end begins the next one, which goes twice as far, up to aheadBytes.
@@ -175,28 +174,13 @@ func (s *sequence) recall(ctx context.Context, firstDone <-chan struct{}) {
 	}
 }
 
-// recallOne reports false after a failure, and if the file does not fit. While the file counts as
-// active, an application that arrives starts no second recall. So this one has the rank of the
-// application's own.
-func (s *sequence) recallOne(ctx context.Context, f *inode.File) (ok bool) {
+// recallOne reports false after a failure, and if the file does not fit. It takes a slot of the
+// waiters, since an application that arrives relies on it.
+func (s *sequence) recallOne(ctx context.Context, f *inode.File) bool {
 	defer s.slotsOf(s.first.Destination).Acquire(s.user)()
-	if _, was := s.guessed.LoadOrStore(f.Ino, nil); was {
-		return true
-	}
-	defer s.guessed.Delete(f.Ino)
-	if _, was := s.active.LoadOrStore(f.Ino, nil); was {
-		return true
-	}
-	defer s.active.Delete(f.Ino)
-	if now, err := s.env.Volume.Peek(f.Ino); err != nil || now.Offline != f.Offline {
-		return true // it has changed or arrived since it was examined
-	}
-	release, ok := s.room.reserve(s.dir.Policy().Release.Low, int64(client.WholeBlocks(f.Offline)), false)
-	if !ok {
-		return false
-	}
-	defer release()
-	o := options{pace: func(int) error { return nil }, purpose: unasked, isUrgent: true}
-	s.recallAll(ctx, []*inode.File{f}, o, func(rc *recall) { ok = rc.outcome == staged })
-	return ok
+	hasFailed := false
+	err := s.prefetch(ctx, []*inode.File{f}, options{kind: forSequence, pace: unpaced}, func(rc *recall) {
+		hasFailed = rc.outcome != staged
+	})
+	return err == nil && !hasFailed
 }

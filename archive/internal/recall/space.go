@@ -74,12 +74,8 @@ func (l *spaceLedger) left(percent float64) int64 {
 	return l.leftLocked(percent)
 }
 
-// reserve keeps bytes below a percentage from other reservations, if they fit. isExact is for
-// [spaceLedger.refresh].
-func (l *spaceLedger) reserve(percent float64, bytes int64, isExact bool) (release func(), ok bool) {
-	if l.refresh(isExact) != nil {
-		return nil, false
-	}
+// reserve keeps bytes below a percentage from other reservations, if they fit.
+func (l *spaceLedger) reserve(percent float64, bytes int64) (release func(), ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if bytes > l.leftLocked(percent)-l.reserved {

@@ -106,9 +106,11 @@ func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, a
 	files []*inode.File) {
 	defer r.neighbours.giveWay(at, files)()
 	defer r.slotsOf(at.Destination).Acquire(user)()
-	o := options{pace: func(int) error { return nil }, followsWaiters: true}
+	o := options{kind: forWaiters, pace: unpaced}
 	if s := r.sequenceOf(user, at, files[0]); s != nil {
-		o.readsThrough = len(files) == 1
+		if len(files) == 1 {
+			o.kind = forReader
+		}
 		done := make(chan struct{})
 		defer close(done)
 		wg.Go(func() { s.recall(ctx, done) })
@@ -134,7 +136,7 @@ func (r *Recaller) serveDamaged(ctx context.Context, wg *sync.WaitGroup, f *inod
 	d := &damage{suspects: bad}
 	defer r.publish(d)
 	defer r.slotsOf(BestPlace(r.inodes, f).Destination).Acquire(r.userOf(f))()
-	o := options{pace: func(int) error { return nil }, followsWaiters: true, damage: d}
+	o := options{kind: forWaiters, pace: unpaced, damage: d}
 	r.recallAll(ctx, []*inode.File{f}, o, func(rc *recall) {
 		r.fetches.afterPause(ctx, wg, rc, func() { r.active.Delete(rc.Ino) })
 	})
