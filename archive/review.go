@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"net/url"
 	"path"
 	"path/filepath"
 	"slices"
@@ -59,6 +60,43 @@ func (a *Archive) Review(ctx context.Context) ([]policy.Finding, error) {
 		}
 	}
 	return list, err
+}
+
+// Downloads is about how many bytes the policy reads from a bucket in a year, by task. Recalls,
+// repacks and the read-back of new copies come on top.
+type Downloads struct {
+	Destination string `json:"destination"`
+	Verify      int64  `json:"verify_bytes"`
+	Drill       int64  `json:"drill_bytes"`
+	Dump        int64  `json:"dump_bytes"`
+	ReadsBack   bool   `json:"reads_back"` // each new copy is read once
+}
+
+// YearlyDownloads returns an estimate for each bucket, with the copies that the last dump has found.
+func (a *Archive) YearlyDownloads() (list []Downloads, _ error) {
+	var s Status
+	if err := a.addTotals(&s); err != nil {
+		return nil, err
+	}
+	var files, bytes int64
+	for _, t := range s.States {
+		files += t.Files
+		bytes = env.SumOf(bytes, t.Bytes)
+	}
+	p := a.dir.Policy()
+	for _, name := range p.Names() {
+		u, err := url.Parse(p.Destinations[name])
+		if err != nil || u.Scheme != "s3" {
+			continue
+		}
+		d, err := maintenance.YearlyDownloads(a.dir, name, bytes/max(files, 1))
+		if err != nil {
+			return nil, err
+		}
+		readsBack := !strings.EqualFold(u.Query().Get("verify"), "upload")
+		list = append(list, Downloads{name, d.Verify, d.Drill, d.Dump, readsBack})
+	}
+	return list, nil
 }
 
 // reviewRules is the part of a review that asks no destination, and takes the same time in any

@@ -58,16 +58,25 @@ type document struct {
 type limitsText struct {
 	Read, Write Size
 	Streams     *int
+	downloadLimits
 }
 
-// copyLimits divides [limits] between two fields, since the type of Policy.Limits must stay.
+// downloadLimits bound what the maintenance reads from a destination. Each is nil unless it is set.
+type downloadLimits struct {
+	VerifyEvery *Duration `toml:"verify_every"`
+	DrillBytes  *Size     `toml:"drill_bytes"`
+}
+
+// copyLimits divides [limits] between several fields, since the type of Policy.Limits must stay.
 func (d *document) copyLimits(p *Policy) {
 	for name, l := range d.Limits {
 		if p.Limits == nil {
 			p.Limits = make(map[string]struct{ Read, Write Size })
 			p.streams = make(map[string]int)
+			p.downloads = make(map[string]downloadLimits)
 		}
 		p.Limits[name] = struct{ Read, Write Size }{l.Read, l.Write}
+		p.downloads[name] = l.downloadLimits
 		if l.Streams != nil {
 			p.streams[name] = *l.Streams
 		}

@@ -83,8 +83,30 @@ type Policy struct {
 
 	releasesBeforeReadBack bool
 	requiresCopy           *bool
-	sources                map[string]string // addresses by name
-	streams                map[string]int    // keyed by destination
+	sources                map[string]string         // addresses by name
+	streams                map[string]int            // keyed by destination
+	downloads              map[string]downloadLimits // keyed by destination
+}
+
+// VerifyEvery returns how often agents verify the copies in a destination, or 0 for never.
+func (p *Policy) VerifyEvery(destination string) time.Duration {
+	if own := p.downloads[destination].VerifyEvery; own != nil {
+		return own.Duration
+	}
+	return p.Maintenance.VerifyEvery.Duration
+}
+
+// DrillBytes returns how many bytes of files a drill may restore from a destination.
+func (p *Policy) DrillBytes(destination string) int64 {
+	if own := p.downloads[destination].DrillBytes; own != nil && own.Bytes > 0 {
+		return own.Bytes
+	}
+	return math.MaxInt64
+}
+
+// LimitsDownloads reports whether [limits] has verify_every or drill_bytes for a destination.
+func (p *Policy) LimitsDownloads(destination string) bool {
+	return p.downloads[destination] != downloadLimits{}
 }
 
 // Streams returns streams of a destination in [limits], or 0 if the policy leaves it to the host.

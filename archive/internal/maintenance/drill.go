@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -28,6 +29,9 @@ import (
 	"scoutfs/internal/base/spill"
 )
 
+// defaultSample is how many files a drill restores from each destination.
+const defaultSample = 100
+
 // drill restores a sample of files from each destination alone, as after the loss of the volume.
 func (m *Tasks) drill(ctx context.Context, o Options, r *env.Report) error {
 	var probe *os.File
@@ -42,7 +46,8 @@ func (m *Tasks) drill(ctx context.Context, o Options, r *env.Report) error {
 	ctx = sealed.Fresh(ctx)
 	var hasCold atomic.Bool
 	m.eachDestination(func(_ int, name string) {
-		d := &driller{Tasks: m, name: name, tempDir: dir, size: cmp.Or(o.Sample, 100), report: r}
+		d := &driller{Tasks: m, name: name, tempDir: dir, size: cmp.Or(o.Sample, defaultSample), report: r}
+		d.maxBytes = m.dir.Policy().DrillBytes(name)
 		if err := d.run(ctx); err == errAllCold {
 			hasCold.Store(true)
 			m.env.Log.Warn("the drill has compared no file of a destination", "destination", name, "err", err)
@@ -69,6 +74,7 @@ var (
 	errLostDump = errors.New("its last dump is missing or damaged: run 'scoutfs archive dump'")
 	errNotOwner = errors.New("it does not name this volume as its owner: drill on the volume that owns it, " +
 		"or run 'scoutfs archive init --take-over'")
+	errTooLarge = errors.New("each file is larger than drill_bytes: raise that in [limits] of the policy")
 	errLostCopy = errors.New("its object, or a segment of it, is gone")
 )
 
@@ -76,7 +82,9 @@ var (
 type driller struct {
 	*Tasks
 	name, tempDir string
-	size          int // the greatest number of files in each sample
+	size          int   // the greatest number of files in each sample
+	maxBytes      int64 // of all files that are restored
+	hasTooLarge   bool  // a file has more than that alone
 	report        *env.Report
 
 	readable, cold, lost, imported sample
@@ -112,20 +120,39 @@ func (d *driller) run(ctx context.Context) error {
 		return err
 	}
 	d.compareImported(ctx)
-	list := slices.Concat(d.readable.list, d.lost.list)
+	list := d.readable.list
 	if d.destinations.MayFetch() {
 		list = append(list, d.cold.list...)
 	}
+	list = append(withinBytes(list, d.maxBytes), d.lost.list...)
 	switch {
 	case len(list) > 0:
 		return d.compare(ctx, list)
 	case d.cold.seen > 0:
 		return errAllCold
+	case d.hasTooLarge:
+		return errTooLarge
 	case isUsed:
 		return errNoFiles
 	}
 	return nil
 }
+
+// withinBytes returns a random choice of files whose copies have at most some bytes together.
+func withinBytes(list []*container.Entry, left int64) (chosen []*container.Entry) {
+	if left == math.MaxInt64 {
+		return list
+	}
+	for _, i := range rand.Perm(len(list)) {
+		if n := bytesOf(&list[i].Copies[0]); n <= left {
+			chosen = append(chosen, list[i])
+			left -= n
+		}
+	}
+	return chosen
+}
+
+func bytesOf(c *container.Copy) int64 { return cmp.Or(destination.StoredBytes(c), c.Size) }
 
 // compareImported reads files that a restore would find only in a source. The source may be
 // switched off once the files of the dump are deleted or have copies.
@@ -207,6 +234,10 @@ func (d *driller) offer(c *catalog.Tree, e *container.Entry) {
 	e.Copies = slices.DeleteFunc(slices.Clone(e.Copies), func(x container.Copy) bool { return !c.Has(&x) })
 	to := &d.lost
 	if present := inode.CopyAt(e, d.name); present != nil {
+		if bytesOf(present) > d.maxBytes {
+			d.hasTooLarge = true
+			return
+		}
 		best = present
 		to = &d.readable
 		if c.IsCold(destination.PlaceOf(best)) {

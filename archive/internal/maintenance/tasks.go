@@ -85,7 +85,7 @@ func (m *Tasks) fetchingIf(mayFetch bool) *Tasks {
 func interval(p *policy.Policy, task string) time.Duration {
 	m := p.Maintenance
 	return map[string]time.Duration{
-		"dump": m.DumpEvery.Duration, "verify": m.VerifyEvery.Duration, "drill": m.DrillEvery.Duration,
+		"dump": m.DumpEvery.Duration, "verify": shortestVerifyEvery(p), "drill": m.DrillEvery.Duration,
 		"repack": m.RepackEvery.Duration, "scrub": p.ScrubEvery.Duration,
 	}[task]
 }
@@ -123,8 +123,7 @@ func (m *Tasks) RunIfDue(ctx context.Context, task string) error {
 		}
 		return nil
 	}
-	o := Options{OlderThan: interval(m.dir.Policy(), "verify") / 2} // so that a verification resumes
-	r, err := m.run(ctx, task, o, true)
+	r, err := m.run(ctx, task, Options{}, true)
 	m.env.Log.Info(task+" has ended", "files", r.Files, "bytes", r.Bytes, "objects", r.Objects, "failed", r.Failed)
 	return err
 }
@@ -134,17 +133,17 @@ func (m *Tasks) Run(ctx context.Context, task string, o Options) (env.Report, er
 	return m.run(ctx, task, o, false)
 }
 
-func (m *Tasks) run(ctx context.Context, task string, o Options, resume bool) (r env.Report, err error) {
+func (m *Tasks) run(ctx context.Context, task string, o Options, isScheduled bool) (r env.Report, err error) {
 	note := new(result)
 	m.running.Store(&r, note)
 	defer m.running.Delete(&r)
 	switch task {
 	case "scrub":
-		err = m.scrub(ctx, o, resume, &r)
+		err = m.scrub(ctx, o, isScheduled, &r)
 	case "dump":
 		err = m.dump(ctx, &r)
 	case "verify":
-		err = m.verify(ctx, o, &r)
+		err = m.verify(ctx, o, isScheduled, &r)
 	case "drill":
 		err = m.fetchingIf(o.Fetch).drill(ctx, o, &r)
 	case "repack":

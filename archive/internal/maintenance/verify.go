@@ -38,15 +38,23 @@ func (m *Tasks) eachDestination(fn func(i int, name string)) {
 }
 
 // verify reads the copies that files record, so it also finds objects that are gone. Each
-// destination has a walk of its own, and all share the rate.
-func (m *Tasks) verify(ctx context.Context, o Options, r *env.Report) (err error) {
+// destination has a walk of its own, and all share the rate. A scheduled run reads only the copies
+// that are due.
+func (m *Tasks) verify(ctx context.Context, o Options, isScheduled bool, r *env.Report) (err error) {
 	pace := pacer(ctx, cmp.Or(o.Rate, m.dir.Policy().Maintenance.VerifyRate.Bytes))
 	var cold atomic.Int64
 	var once sync.Once
 	m.eachDestination(func(_ int, name string) {
+		olderThan, isWanted := o.OlderThan, true
+		if isScheduled {
+			olderThan, isWanted = dueAge(m.dir.Policy(), name)
+		}
+		if !isWanted {
+			return
+		}
 		space := spill.New(m.env.Spill).OrMemory()
 		defer space.Close()
-		v := &verifier{Tasks: m, name: name, olderThan: o.OlderThan, report: r, seen: space.NewMap()}
+		v := &verifier{Tasks: m, name: name, olderThan: olderThan, report: r, seen: space.NewMap()}
 		v.pace = func(n int) error {
 			m.env.Progress(int64(n))
 			return pace(n)

@@ -5,10 +5,36 @@ package maintenance
 import (
 	"fmt"
 	"math"
+	"time"
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/policy"
 )
+
+// shortestVerifyEvery returns the time between two scheduled verifications, or 0 if no destination
+// wants any.
+func shortestVerifyEvery(p *policy.Policy) (shortest time.Duration) {
+	for name := range p.Destinations {
+		if every := p.VerifyEvery(name); every > 0 && (shortest == 0 || every < shortest) {
+			shortest = every
+		}
+	}
+	return shortest
+}
+
+// verifyPeriod returns how often a copy in a destination is read, or 0 for never. That happens in
+// the last scheduled verification within its interval.
+func verifyPeriod(p *policy.Policy, name string) time.Duration {
+	return p.VerifyEvery(name).Truncate(shortestVerifyEvery(p))
+}
+
+// dueAge returns from which age on a scheduled verification reads a copy in a destination. Younger
+// copies are left out, so a verification that was interrupted resumes.
+func dueAge(p *policy.Policy, name string) (age time.Duration, isWanted bool) {
+	period := verifyPeriod(p, name)
+	return period - shortestVerifyEvery(p)/2, period > 0
+}
 
 // verifyLoadNote and the name of a destination are the note with the bytes that a verification
 // reads there, as the last dump has found them.
@@ -30,20 +56,22 @@ func (m *Tasks) noteVerifyLoad(t *target, s *survey, r *env.Report) {
 // with the value that it needs at least.
 func SlowRates(dir *state.Dir) (list []string, _ error) {
 	p := dir.Policy()
-	every := interval(p, "verify").Seconds()
-	compare := func(setting string, rate, bytes int64) {
-		if need := float64(bytes) / every; every > 0 && rate > 0 && need > float64(rate) {
+	compare := func(setting string, rate int64, need float64) {
+		if rate > 0 && need > float64(rate) {
 			list = append(list, fmt.Sprintf(`%s to at least "%.0fM"`, setting, math.Ceil(need/(1<<20))))
 		}
 	}
-	var all int64
+	all := 0.0
 	for _, name := range p.Names() {
 		var bytes int64
 		if err := dir.Note(verifyLoadNote+name, &bytes); err != nil {
 			return nil, err
 		}
-		compare("limits."+name+".read", p.Limits[name].Read.Bytes, bytes)
-		all = env.SumOf(all, bytes)
+		if every := p.VerifyEvery(name); every > 0 {
+			need := float64(bytes) / every.Seconds()
+			compare("limits."+name+".read", p.Limits[name].Read.Bytes, need)
+			all += need
+		}
 	}
 	compare("verify_rate", p.Maintenance.VerifyRate.Bytes, all)
 	return list, nil
