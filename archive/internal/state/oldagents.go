@@ -16,7 +16,12 @@ import (
 // last good policy, so all others must keep it too.
 func (d *Dir) checkAgents(p *policy.Policy) error {
 	var novelty, instead string
+	needed := 4 // the level of release 0.6
 	switch {
+	case slices.ContainsFunc(p.Names(), p.LimitsDownloads):
+		novelty = "verify_every and drill_bytes in [limits]"
+		instead = "remove these settings"
+		needed = 5
 	case slices.ContainsFunc(p.Names(), func(name string) bool { return p.Streams(name) != 0 }):
 		novelty = "streams in [limits]"
 		instead = "remove the setting"
@@ -31,7 +36,7 @@ func (d *Dir) checkAgents(p *policy.Policy) error {
 	}
 	alive, _, err := NewQueue(d.env, d).Workers()
 	for _, n := range alive {
-		if n.Role == AgentRole && !n.ReadsAllPolicies() {
+		if n.Role == AgentRole && n.Level < needed {
 			return fmt.Errorf("%s: the agent on %s is too old for %s: upgrade that agent, or %s: %w",
 				d.Path(PolicyFile), n.Host, novelty, instead, text.Explained(unix.EINVAL))
 		}

@@ -30,3 +30,22 @@ func TestStreamsWaitForOldAgents(t *testing.T) {
 		}
 	})
 }
+
+func TestDownloadLimitsWaitForOldAgents(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		const home = container.Dir + "/" + state.WorkersDir + "/old"
+		w.Run(RunNow)
+		w.Mkdir(home)
+		w.SetXattr(home, state.NotePrefix+"member",
+			`{"role":"agent","level":4,"host":"elder","seen":"`+w.Mount.Now().Format(time.RFC3339)+`"}`)
+		w.EditPolicy("[destinations]", "[limits]\ncopy1 = { verify_every = \"0\" }\n[destinations]")
+		if w.PolicyInForce().VerifyEvery("copy1") == 0 {
+			t.Error("the setting is in force beside an agent of release 0.6")
+		}
+		w.ExpectFault("elder")
+		w.Remove(home)
+		if every := w.PolicyInForce().VerifyEvery("copy1"); every != 0 {
+			t.Errorf("the interval is %v", every)
+		}
+	})
+}

@@ -23,8 +23,8 @@ const (
 	// UserRole is the role of an undelete that an agent does for an ordinary user.
 	UserRole = "user undelete"
 
-	// level says what this program can do. Workers of the releases 0.2 to 0.5 have 0 to 3.
-	level = 4
+	// level says what this program can do. Workers of the releases 0.2 to 0.6 have 0 to 4.
+	level = 5
 )
 
 // WorkerInfo describes a process that works on the archive.
@@ -146,10 +146,6 @@ func (n *WorkerNote) KnowsSources() bool { return n.Level >= 2 }
 
 // Announces reports whether a worker enters its objects into the register of their destination.
 func (n *WorkerNote) Announces() bool { return n.Level >= 3 }
-
-// ReadsAllPolicies reports whether a worker knows the setting streams, and names from a directory
-// of users.
-func (n *WorkerNote) ReadsAllPolicies() bool { return n.Level >= 4 }
 
 // ReclaimDead takes back the jobs of dead workers.
 func (w *Worker) ReclaimDead() error {
