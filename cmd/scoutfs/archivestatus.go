@@ -110,8 +110,9 @@ func describeArchive(s *archive.Status, unit string) string {
 // are a field of the first one.
 type listedFile struct {
 	*archive.FileStatus
-	Raw      []byte          `json:"path_base64,omitempty"`
-	Findings []policyFinding `json:"findings,omitempty"`
+	Raw       []byte              `json:"path_base64,omitempty"`
+	Findings  []policyFinding     `json:"findings,omitempty"`
+	Downloads []archive.Downloads `json:"yearly_downloads,omitempty"`
 }
 
 type policyFinding struct {
@@ -122,18 +123,19 @@ type policyFinding struct {
 func isMistake(f policyFinding) bool { return f.Severity == "mistake" }
 
 // list prints a line for each file of the arguments.
-func (a *archiveCall) list(findings []policyFinding, describe func(*archive.FileStatus) string) error {
+func (a *archiveCall) list(first listedFile, describe func(*archive.FileStatus) string) error {
 	onlyUnchecked, _ := a.c.Flags().GetBool("unchecked") // only ls has the option
 	err := failures(a.files.List(a.ctx, a.args, func(s *archive.FileStatus) error {
 		if onlyUnchecked && !s.IsUnchecked {
 			return nil
 		}
-		a.print(listedFile{s, notText([]byte(s.Path)), findings}, "%s", text.SafeLine(describe(s)))
-		findings = nil
+		line := listedFile{s, notText([]byte(s.Path)), first.Findings, first.Downloads}
+		a.print(line, "%s", text.SafeLine(describe(s)))
+		first = listedFile{}
 		return nil
 	}))
-	if wantsJSON(a.c) && slices.ContainsFunc(findings, isMistake) { // there is no file, and the command fails anyway
-		a.print(listedFile{Findings: findings}, "")
+	if wantsJSON(a.c) && slices.ContainsFunc(first.Findings, isMistake) { // there is no file, and the command fails
+		a.print(first, "")
 	}
 	return err
 }
@@ -145,7 +147,7 @@ func newArchiveLs() *cobra.Command {
 		Long: `Print the state, the size, the copies and the path of the files at and below each PATH,
 and their position in the queue of recalls. The option --json adds the object, offset and
 checksum of each copy.`,
-		RunE: onFiles(func(a *archiveCall) error { return a.list(nil, describeFile) }),
+		RunE: onFiles(func(a *archiveCall) error { return a.list(listedFile{}, describeFile) }),
 	}
 	c.Flags().Bool("unchecked", false, "list only online files that have a copy but no read checksums")
 	return c
@@ -183,7 +185,8 @@ each PATH. Nothing is copied or released.
 
 Warnings, and mistakes that leave files unprotected, are printed on standard error. With
 --json the first object also has them, as 'findings' with severity and message. The
-command exits with 1 if there is a mistake.`,
+command exits with 1 if there is a mistake. A note for each bucket says how many bytes a
+year the policy reads from it, which --json has as 'yearly_downloads'.`,
 		Example: "  scoutfs archive check --policy new.toml /mnt/archive/projects",
 	}
 	file := c.Flags().String("policy", "", "try `FILE` instead of the volume's policy")
@@ -208,7 +211,9 @@ func (a *archiveCall) checkPolicy() error {
 		findings = append(findings, f)
 		fmt.Fprintf(a.c.ErrOrStderr(), "%s: %s\n", f.Severity, text.SafeName(f.Message))
 	}
-	err := a.list(findings, func(s *archive.FileStatus) string {
+	downloads, err := a.reportDownloads()
+	reviewErr = cmp.Or(reviewErr, err)
+	err = a.list(listedFile{Findings: findings, Downloads: downloads}, func(s *archive.FileStatus) string {
 		return fmt.Sprintf("%s: %s by %s: %s", text.SafeName(s.Path), s.State, s.Rule, strings.Join(s.Next, "; "))
 	})
 	switch {
