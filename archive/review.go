@@ -72,7 +72,7 @@ type Downloads struct {
 	ReadsBack   bool   `json:"reads_back"` // each new copy is read once
 }
 
-// YearlyDownloads returns an estimate for each bucket, with the copies that the last dump has found.
+// YearlyDownloads returns an estimate for each bucket, by the copies of the last dump.
 func (a *Archive) YearlyDownloads() (list []Downloads, _ error) {
 	var s Status
 	if err := a.addTotals(&s); err != nil {

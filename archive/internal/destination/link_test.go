@@ -52,19 +52,30 @@ func TestLimitsCostNoBytes(t *testing.T) {
 	}
 }
 
-// The link moves a piece in two seconds. Without a pause the stage would get 16 for each of the reader.
+// The link moves a piece in two seconds. The stage has 16 requests, and the reader has one.
 func TestWaitingApplicationGetsTheLink(t *testing.T) {
+	t.Run("job of the agent", func(t *testing.T) { testApplicationGetsTheLink(t, true) })
+	t.Run("job of the command", func(t *testing.T) { testApplicationGetsTheLink(t, false) })
+}
+
+func testApplicationGetsTheLink(t *testing.T, isAgentFirst bool) {
 	WithBucket(t, func(t *testing.T, w *World) {
 		bulk, film := w.ArchiveAlone("bulk", 20*Piece), w.ArchiveAlone("film", 3*Piece)
 		w.Run(Release("."))
-		w.StartAgent()
-		time.Sleep(time.Second) // otherwise the command would do its job by itself
+		if isAgentFirst {
+			w.StartAgent()
+			time.Sleep(time.Second)
+		}
 		w.Store1.Set(limited(shaper.Limits{Link: Piece / 2}))
 		moved := func() int64 { return w.Store1.Counts().Bytes[shaper.Down] }
 		served := w.Store1.Served()
 		done := make(chan error)
 		go func() { done <- FailureOf(w.Attempt(Stage("bulk"))) }()
 		w.Await("the stage", time.Minute, func() bool { return moved() > Piece })
+		if !isAgentFirst {
+			w.StartAgent()
+			time.Sleep(15 * time.Second) // it reads some records when it starts
+		}
 
 		before := moved()
 		if !bytes.Equal(w.ReadAt("film", 0, 100), film[:100]) {
@@ -77,7 +88,7 @@ func TestWaitingApplicationGetsTheLink(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.ExpectData("bulk", bulk)
-		if n := w.Store1.Served() - served; n >= 22*Piece {
+		if n := w.Store1.Served() - served; isAgentFirst && n >= 22*Piece {
 			t.Errorf("%d bytes were fetched for 21 pieces", n)
 		}
 	})

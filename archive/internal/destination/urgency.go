@@ -26,6 +26,9 @@ type urgency struct {
 	ended  time.Time // when the last one ended; guarded by mu
 }
 
+// PauseDownloads leaves the link to the recall of another process, until resume is called.
+func (d *Destination) PauseDownloads() (resume func()) { return d.urgent.begin() }
+
 // begin counts a range until end is called.
 func (u *urgency) begin() (end func()) {
 	u.mu.Lock()

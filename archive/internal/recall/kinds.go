@@ -13,8 +13,8 @@ import (
 // The zero value is that of a scrub, which heals a file.
 type kind struct {
 	purpose purpose
-	// watermark returns the percentage of the volume that a prefetch may fill. A prefetch is a recall
-	// for which no application waits, and that no user has requested. It never releases a file.
+	// watermark returns the percentage of the volume that a prefetch may fill. It is nil for the
+	// other kinds.
 	watermark func(*policy.Policy) float64
 
 	followsWaiters bool // it goes where applications wait, and leaves the rest to a job

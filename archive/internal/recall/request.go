@@ -166,11 +166,35 @@ func (r *Recaller) recallAlone(ctx context.Context, request string, progress fun
 				progress(left)
 			}
 		}
-		if err := s.run(ctx); err != nil {
+		watching, stop := context.WithCancel(ctx)
+		var watcher sync.WaitGroup
+		watcher.Go(func() { r.giveWayToAgent(watching, name) })
+		err := s.run(ctx)
+		stop()
+		watcher.Wait()
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// giveWayToAgent pauses the downloads from a bucket while applications wait for an agent that has
+// started after this command. Without an agent they may be waiting for these very downloads.
+func (r *Recaller) giveWayToAgent(ctx context.Context, name string) {
+	resume := func() {}
+	for env.Sleep(ctx, 2*waiterPoll) == nil {
+		resume()
+		resume = func() {}
+		if !r.destinations.Traits(name).HasRanges {
+			continue
+		}
+		waited, _ := r.env.Volume.Waiting() // after an error the downloads go on
+		if len(waited) > 0 && r.worker.Coordinator() != "" {
+			resume = r.destinations.Get(name).PauseDownloads()
+		}
+	}
+	resume()
 }
 
 // countOnline counts the files whose attributes alone show that they are back, and returns the

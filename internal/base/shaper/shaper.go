@@ -18,8 +18,8 @@ type Limits struct {
 	Link        int64 // bytes a second in each direction, for all requests together
 	Connections int   // requests that are served at once
 
-	// These two are counted as Ceph does. Tokens come steadily, up to those of one period. A request
-	// is refused unless there are tokens, and its bytes may then exceed them.
+	// These two are counted as Ceph does. Tokens come steadily, up to those of one period. A
+	// request is refused unless there are tokens, and its bytes may then exceed them.
 	Requests int
 	Bytes    int64
 	Period   time.Duration
