@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -58,7 +57,8 @@ type moving struct {
 	*figures
 	fileSet
 	store    *measure.SlowStore
-	endpoint string
+	bucket   *watchedBucket
+	slowdown int
 	environ  []string
 	rates    map[string][]sample // MiB/s in each round, by step
 }
@@ -70,23 +70,46 @@ func (f *figures) mover(ctx context.Context) error {
 		f.part.Partial = true
 		return nil
 	}
-	f.sizes("128 or 256 MiB of files")
-	store := &measure.SlowStore{Delay: bucketDelay, Rate: bucketRate}
-	server := httptest.NewTLSServer(store)
-	defer server.Close()
-	authority := filepath.Join(f.dir, "store.pem")
-	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
-	if err := os.WriteFile(authority, text, 0o600); err != nil {
+	f.sizes("128 MiB to 4 GiB of files")
+	if err := f.moverCommands(ctx); err != nil {
 		return err
 	}
+	return f.moverOnLink(ctx)
+}
+
+// newMoving starts a bucket, and slows it and the data device down by a factor. The caller must
+// close the bucket.
+func (f *figures) newMoving(set fileSet, slowdown int) (*moving, error) {
+	store := &measure.SlowStore{Delay: bucketDelay * time.Duration(slowdown), Rate: bucketRate / int64(slowdown)}
+	m := &moving{
+		figures: f, fileSet: set, store: store, bucket: startBucket(store), slowdown: slowdown,
+		rates: make(map[string][]sample),
+	}
+	authority := filepath.Join(f.dir, "store.pem")
+	m.environ = []string{
+		"PATH=" + os.Getenv("PATH"), "SCOUTFS_LOG_FILE=/dev/null", "SCOUTFS=" + f.Scoutfs,
+		"AWS_ACCESS_KEY_ID=figures", "AWS_SECRET_ACCESS_KEY=figures", "AWS_REGION=us-east-1",
+		"AWS_CONFIG_FILE=/dev/null", "AWS_SHARED_CREDENTIALS_FILE=/dev/null", "AWS_EC2_METADATA_DISABLED=true",
+		"AWS_CA_BUNDLE=" + authority, "S3_ENDPOINT_URL=" + m.bucket.URL,
+	}
+	text := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: m.bucket.Certificate().Raw})
+	if err := os.WriteFile(authority, text, 0o600); err != nil {
+		m.bucket.Close()
+		return nil, err
+	}
+	return m, nil
+}
+
+func (m *moving) address() string { return "s3://bucket/a?endpoint=" + m.bucket.URL }
+
+// moverCommands times single commands, with a link that has no limit.
+func (f *figures) moverCommands(ctx context.Context) error {
 	for _, set := range fileSets {
-		m := &moving{figures: f, fileSet: set, store: store, endpoint: server.URL, rates: make(map[string][]sample)}
-		m.environ = []string{
-			"PATH=" + os.Getenv("PATH"), "SCOUTFS_LOG_FILE=/dev/null", "SCOUTFS=" + f.Scoutfs,
-			"AWS_ACCESS_KEY_ID=figures", "AWS_SECRET_ACCESS_KEY=figures", "AWS_REGION=us-east-1",
-			"AWS_CONFIG_FILE=/dev/null", "AWS_SHARED_CREDENTIALS_FILE=/dev/null", "AWS_EC2_METADATA_DISABLED=true",
-			"AWS_CA_BUNDLE=" + authority, "S3_ENDPOINT_URL=" + server.URL,
+		m, err := f.newMoving(set, 1)
+		if err != nil {
+			return err
 		}
+		defer m.bucket.Close()
 		if _, err := f.interleave(ctx, "mover, "+set.name, 1, m.byArchiver, m.byPeers); err != nil {
 			return err
 		}
@@ -99,8 +122,9 @@ func (f *figures) mover(ctx context.Context) error {
 
 func (m *moving) rowsOfSet() []moverRow {
 	return []moverRow{
-		{"archive and read back", putByPeer, 0.6},
-		{"archive with `verify=upload`", putByPeer, 0.9},
+		// These two mostly time the start of a command, so they have no goal. See moverOnLink.
+		{"archive and read back", putByPeer, 0},
+		{"archive with `verify=upload`", putByPeer, 0},
 		{"stage", getByPeer, m.stageGoal},
 		{"verify", getByPeer, 1},
 		{"read the mounted archive", getByPeer, 0.3},
@@ -157,7 +181,8 @@ func (m *moving) writeFiles(dir string) error {
 
 // slowed returns an image as a file with the latency of a RAID.
 func (m *moving) slowed(undo *cleanups, image string) (string, error) {
-	disks, err := m.serve(image+".slow", "slowdisk", "--delay="+raidDelay.String(), image)
+	delay := raidDelay * time.Duration(m.slowdown)
+	disks, err := m.serve(image+".slow", "slowdisk", "--delay="+delay.String(), image)
 	if err != nil {
 		return "", err
 	}
@@ -166,7 +191,12 @@ func (m *moving) slowed(undo *cleanups, image string) (string, error) {
 }
 
 // inArchive runs steps beside mnt, a new volume with the files in d and an archive at an address.
-func (m *moving) inArchive(ctx context.Context, address string, steps ...scriptStep) (err error) {
+func (m *moving) inArchive(ctx context.Context, address string, steps ...scriptStep) error {
+	return m.withArchive(ctx, address, func(home string) error { return m.runSteps(ctx, home, steps...) })
+}
+
+// withArchive is [moving.inArchive] for a function that gets the directory of mnt.
+func (m *moving) withArchive(ctx context.Context, address string, use func(home string) error) (err error) {
 	var undo cleanups
 	defer func() { err = errors.Join(err, undo.run()) }()
 	defer m.store.Clear()
@@ -193,13 +223,16 @@ func (m *moving) inArchive(ctx context.Context, address string, steps ...scriptS
 		sed -i -E 's/^size = .*/size = "` + m.objectSize + `"/; s/^(# )?(\w+_every) = .*/\2 = "0"/' \
 			mnt/.scoutfs-archive/policy.toml
 		cat mnt/d/* | cksum >sum; sync -f mnt`}
-	return m.runSteps(ctx, home, append([]scriptStep{prepare}, steps...)...)
+	if err := m.runSteps(ctx, home, prepare); err != nil {
+		return err
+	}
+	return use(home)
 }
 
 func (m *moving) byArchiver(ctx context.Context) (sample, error) {
 	const archive = `"$SCOUTFS" archive `
 	const run = archive + "run --now mnt"
-	bucket := "s3://bucket/a?endpoint=" + m.endpoint
+	bucket := m.address()
 	err := m.inArchive(ctx, bucket,
 		scriptStep{"archive and read back", run},
 		scriptStep{"scrub", archive + "scrub --rate 100G mnt"},
