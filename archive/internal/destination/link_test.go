@@ -7,6 +7,8 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,14 +63,20 @@ func TestWaitingApplicationGetsTheLink(t *testing.T) {
 func testApplicationGetsTheLink(t *testing.T, isAgentFirst bool) {
 	WithBucket(t, func(t *testing.T, w *World) {
 		bulk, film := w.ArchiveAlone("bulk", 20*Piece), w.ArchiveAlone("film", 3*Piece)
-		w.Run(Release("."))
+		w.Run(RunNow, DumpLater, Release(".")) // a dump by the agent would read the objects too
+		var requests atomic.Int32
+		object := w.Ls("bulk").Copies[0].Object
 		if isAgentFirst {
-			w.StartAgent()
+			w.StartAgentIn(w.Hooked(func(c simtest.Call, do func() error) error {
+				if c.Op == "store.Open" && strings.Contains(c.Name, object) {
+					requests.Add(1)
+				}
+				return do()
+			}))
 			time.Sleep(time.Second)
 		}
 		w.Store1.Set(limited(shaper.Limits{Link: Piece / 2}))
 		moved := func() int64 { return w.Store1.Counts().Bytes[shaper.Down] }
-		served := w.Store1.Served()
 		done := make(chan error)
 		go func() { done <- FailureOf(w.Attempt(Stage("bulk"))) }()
 		w.Await("the stage", time.Minute, func() bool { return moved() > Piece })
@@ -88,8 +96,8 @@ func testApplicationGetsTheLink(t *testing.T, isAgentFirst bool) {
 			t.Fatal(err)
 		}
 		w.ExpectData("bulk", bulk)
-		if n := w.Store1.Served() - served; isAgentFirst && n >= 22*Piece {
-			t.Errorf("%d bytes were fetched for 21 pieces", n)
+		if n := requests.Load(); isAgentFirst && n != 1+20 {
+			t.Errorf("the stage has made %d requests for a table and 20 pieces", n)
 		}
 	})
 }
