@@ -13,6 +13,8 @@ func TestMoment(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.FixedZone("", 3600))
 	for text, want := range map[string]string{
 		"now":                           "2026-03-01T11:00:00Z",
+		"Yesterday":                     "2026-02-28T11:00:00Z",
+		"yesterday 14:30":               "2026-02-28T13:30:00Z",
 		"2h ago":                        "2026-03-01T09:00:00Z",
 		"1d":                            "2026-02-28T11:00:00Z",
 		"09:30":                         "2026-03-01T08:30:00Z",
