@@ -99,6 +99,7 @@ func (g *agent) followPolicy(ctx context.Context) error {
 			"err", err)
 		return nil
 	}
+	err = env.First(err, g.dir.ObeyPauses())
 	g.isCoordinator.Store(g.queue.Coordinator() == g.worker.Name)
 	if g.isLost.Swap(false) {
 		g.env.Log.Info("this agent can use its state directory again")
@@ -113,7 +114,9 @@ func (g *agent) followPolicy(ctx context.Context) error {
 		if !g.served[name] {
 			g.served[name] = true
 			drain := g.copier.NewDrain(name)
-			g.loop(ctx, "copying from "+name, taskPoll, func() error { return drain.RunIfDue(ctx) })
+			g.loop(ctx, "copying from "+name, taskPoll, func() error {
+				return g.dir.UnlessPaused(ctx, g.dir.Policy().Names(), drain.RunIfDue)
+			})
 		}
 	}
 	return err
@@ -142,6 +145,7 @@ func (g *agent) start(ctx context.Context) {
 		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.tasks.HealMarked(ctx) })
 	})
 	g.loop(ctx, "healing what reads have found", healPoll, func() error { return g.recaller.HealFound(ctx) })
+	g.loop(ctx, "pruning the audit log", time.Hour, g.log.Prune)
 	for _, name := range maintenance.Names {
 		g.lead(ctx, name, taskPoll, func() error { return g.tasks.RunIfDue(ctx, name) })
 	}
@@ -157,6 +161,11 @@ func (g *agent) serve(ctx context.Context, name string) {
 			return fn(ctx, name)
 		}
 	}
+	unlessPaused := func(fn func(context.Context, string) error) func() error {
+		return whileListed(func(ctx context.Context, name string) error {
+			return g.dir.UnlessPaused(ctx, []string{name}, func(ctx context.Context) error { return fn(ctx, name) })
+		})
+	}
 	g.loops.Go(func() {
 		g.destinations.Watch(ctx, name, func(err error) {
 			if err != nil {
@@ -169,8 +178,8 @@ func (g *agent) serve(ctx context.Context, name string) {
 		})
 	})
 	g.loop(ctx, "auditing "+name, taskPoll, whileListed((&auditor{agent: g}).auditIfDue))
-	g.lead(ctx, "finishing objects in "+name, state.QueuePoll, whileListed(g.copier.AdoptOrphans))
-	g.poll(ctx, "copying to "+name, whileListed(g.copier.CopyDue))
+	g.lead(ctx, "finishing objects in "+name, state.QueuePoll, unlessPaused(g.copier.AdoptOrphans))
+	g.poll(ctx, "copying to "+name, unlessPaused(g.copier.CopyDue))
 	g.poll(ctx, "staging from "+name, whileListed(g.recaller.RecallDue))
 }
 
@@ -188,7 +197,7 @@ func sparingly(ctx context.Context, search func(context.Context) (enough bool, _
 // reports the copies. With anyAge it also copies files that are younger than the policy says. If
 // the report then has no failure, each file that was written before the call has its copies, and
 // each destination has a dump with the policy in force. It leaves the periodic [Tasks] to an agent
-// if one runs.
+// if one runs. Without anyAge it obeys a [Pause].
 func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) {
 	err := a.as(ctx, "run --once", func(own *parts) error {
 		ctx, stop := context.WithCancel(ctx)
@@ -198,6 +207,14 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 		wg.Go(func() { _ = own.recaller.ServeWaiters(ctx) }) // the calls below fail too if the mount does
 		if err := own.worker.ReclaimDead(); err != nil {
 			return err
+		}
+		if !anyAge {
+			if err := a.dir.ObeyPauses(); err != nil {
+				return err
+			}
+		}
+		if err := a.log.Prune(); err != nil {
+			a.env.Log.Warn("cannot remove the old files of the audit log", "err", err)
 		}
 		if err := a.dir.RestorePolicyFile(ctx); err != nil {
 			a.env.Log.Warn("cannot write the policy file again: the last good policy stays in force", "err", err)
@@ -232,6 +249,9 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 func (a *Archive) Task(ctx context.Context, task string, o TaskOptions) (r Report, err error) {
 	err = a.as(ctx, task, func(own *parts) error {
 		r, err = reported(own.tasks.Run(ctx, task, maintenance.Options(o)))
+		if task == "repack" && o.Purge {
+			err = env.First(err, a.log.ErasePaths(ctx))
+		}
 		return err
 	})
 	return r, err

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/auditlog"
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
@@ -32,10 +33,14 @@ import (
 var ErrNoArchive = fmt.Errorf("the volume has no archive, 'scoutfs archive init --to DIR MOUNT' makes one: %w",
 	unix.ENOENT)
 
+// FailureAdvice ends the message of each record in the log that a [Report] counts as a failure.
+const FailureAdvice = env.FailureAdvice
+
 // Options of [Open], [Init] and [Restore].
 type Options struct {
 	Log      *slog.Logger      // default: discards
 	Progress func(bytes int64) // is told of file data that was processed, by any goroutine; may be nil
+	Meter    *Meter            // follows the progress of the commands; may be nil
 	// KeyFile is the saved key of encrypted destinations. Init and Restore give it to the volume.
 	// An archive that is opened with it uses no other key.
 	KeyFile string
@@ -55,6 +60,7 @@ type Archive struct {
 	destinations *destination.Set
 	inodes       *inode.Table
 	releaser     *recall.Releaser
+	log          *auditlog.Log
 	listen       func() (users.Listener, error) // nil: an agent serves no commands of users
 	close        func()
 }
@@ -77,7 +83,7 @@ func onHost(path string, o Options) (_ *env.Env, close func(), _ error) {
 		m.Close()
 		return nil, nil, invalidf("%s is in the volume, and would be lost with it: name a copy elsewhere", o.KeyFile)
 	}
-	e := env.New(m, o.Log, o.Progress)
+	e := newEnv(m, o)
 	e.Keys = keys
 	e.Projects = quota.OfMount(m)
 	e.OpenView = func(kind env.ViewKind) (*view.View, func(), error) { return openView(m, kind) }
@@ -112,6 +118,7 @@ func newArchive(e *env.Env) (*Archive, error) {
 	a := &Archive{
 		env: e, dir: dir, queue: state.NewQueue(e, dir), destinations: destination.NewSet(e, dir), close: func() {},
 	}
+	a.log = auditlog.New(e, dir)
 	a.inodes = inode.NewTable(e, dir, a.destinations)
 	a.releaser = recall.NewReleaser(e, dir, a.destinations, a.inodes)
 	return a, nil
@@ -181,13 +188,20 @@ func (a *Archive) as(ctx context.Context, role string, fn func(*parts) error) er
 		ctx, stop := context.WithCancel(ctx)
 		var wg sync.WaitGroup
 		wg.Go(func() { a.env.Repeat(ctx, "saving counts", state.Heartbeat, a.destinations.SaveCounts) })
-		err := fn(&parts{
+		own := &parts{
 			worker:   w,
 			copier:   copier.New(a.env, a.dir, w, a.destinations, a.inodes),
 			recaller: recall.New(a.env, a.dir, w, a.destinations, a.inodes),
 			tasks:    maintenance.New(a.env, a.dir, w, a.destinations, a.inodes),
 			restorer: restore.New(a.env, a.dir, w, a.destinations, a.inodes),
-		})
+		}
+		var err error
+		if role == state.UserRole { // the agent in this process reports for it
+			err = fn(own)
+		} else {
+			wg.Go(func() { a.env.Repeat(ctx, "showing the transfers", reportInterval, w.ShowTransfers) })
+			err = a.logging(ctx, func() error { return fn(own) })
+		}
 		stop()
 		wg.Wait()
 		if err := a.destinations.SaveCounts(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"io"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/internal/client/users"
 )
 
@@ -40,6 +41,8 @@ var (
 func (u *User) Conn() io.Writer { return u.conn }
 
 func (u *User) Call(ctx context.Context, q *UserRequest) (any, error) { return u.call(ctx, q) }
+
+func (m *Meter) Inner() *activity.Meter { return &m.meter }
 
 // ServeOnlyUsers is an agent that does no jobs.
 func (a *Archive) ServeOnlyUsers(ctx context.Context, l users.Listener, maxFiles int64) error {

@@ -85,7 +85,7 @@ func (s *survey) run(ctx context.Context, e *env.Env) ([]Fault, error) {
 	s.Archive = a
 	looks := []func(context.Context) error{
 		s.diverged, s.agents, s.policy, s.witness, s.damage, s.badChunks, s.healed, s.dumps, s.tasks, s.late,
-		s.rates, s.sourceFaults,
+		s.rates, s.sourceFaults, s.pauses,
 	}
 	for _, look := range looks {
 		if err := look(ctx); err != nil {

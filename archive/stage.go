@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/recall"
 	"scoutfs/internal/client/users"
@@ -54,6 +55,12 @@ func (a *Archive) Submit(ctx context.Context, p *Plan) error {
 // agent runs it does the work itself. It tells progress how many files are left.
 func (a *Archive) Await(ctx context.Context, p *Plan, progress func(left int64)) (Report, error) {
 	r := Report{Objects: p.Objects, Failed: p.Failed, Error: p.Error}
+	progress = follower(a.env, p, func() map[string]activity.Amount {
+		if !a.env.Meter.WantsTotal() {
+			return nil
+		}
+		return a.progressOf(p.Request)
+	}, progress)
 	err := a.as(ctx, "stage", func(own *parts) error {
 		return own.recaller.Await(ctx, p.Request, p.inodes, r.counts(), progress)
 	})
@@ -68,6 +75,10 @@ func (a *Archive) Cancel(request string) (Report, error) {
 
 // Release frees the space of the files at and below the paths. Those that their rule keeps online
 // are left out; those that lack a verified copy count as failed.
-func (a *Archive) Release(ctx context.Context, paths []string) (Report, error) {
-	return reported(a.releaser.Release(ctx, paths))
+func (a *Archive) Release(ctx context.Context, paths []string) (r Report, _ error) {
+	err := a.logging(ctx, func() (err error) {
+		r, err = reported(a.releaser.Release(ctx, paths))
+		return err
+	})
+	return r, err
 }

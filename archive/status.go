@@ -3,9 +3,12 @@
 package archive
 
 import (
+	"context"
 	"math"
+	"slices"
 	"time"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/maintenance"
 	"scoutfs/archive/internal/recall"
@@ -35,6 +38,10 @@ type Status struct {
 	Verified []Verifications `json:"verified"` // the counts since the archive began; up to 10 s old
 
 	Destinations []DestinationUse `json:"destinations"`
+
+	Transfers     []Transfer `json:"transfers"`      // the first ones of [Archive.Top]
+	MoreTransfers int        `json:"more_transfers"` // the number of the others
+	Pauses        []Pause    `json:"pauses,omitempty"`
 
 	// These count the files with copies that lack the read checksums which their rules ask for.
 	UncheckedFiles int64 `json:"reads_unchecked_files"`
@@ -81,7 +88,7 @@ func (a *Archive) Status() (*Status, error) {
 	if err := a.dir.PolicyError(); err != nil {
 		s.PolicyError = err.Error()
 	}
-	for _, add := range []func(*Status) error{a.addWork, a.addTasks, a.addTotals, a.addDestinations} {
+	for _, add := range []func(*Status) error{a.addWork, a.addActivity, a.addTasks, a.addTotals, a.addDestinations} {
 		if err := add(s); err != nil {
 			return nil, err
 		}
@@ -118,6 +125,21 @@ func (a *Archive) addWork(s *Status) error {
 	}
 	waiting, err := a.env.Volume.Waiting()
 	s.Waiting = len(waiting)
+	return err
+}
+
+// statusTransfers is how many transfers a status names.
+const statusTransfers = 3
+
+func (a *Archive) addActivity(s *Status) (err error) {
+	now, err := a.Top(context.Background())
+	if err != nil {
+		return err
+	}
+	list := slices.DeleteFunc(now.Transfers, func(t Transfer) bool { return t.WaitsFor == activity.ForResume })
+	s.Transfers = list[:min(len(list), statusTransfers)]
+	s.MoreTransfers = len(list) - len(s.Transfers) + now.More
+	s.Pauses, err = a.Pauses()
 	return err
 }
 

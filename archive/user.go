@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
@@ -41,7 +42,7 @@ func OpenAsUser(ctx context.Context, path string, o Options) (*User, error) {
 	if err != nil {
 		return nil, err
 	}
-	return openAsUser(ctx, h, env.New(nil, o.Log, o.Progress))
+	return openAsUser(ctx, h, newEnv(nil, o))
 }
 
 func openAsUser(ctx context.Context, h users.Host, e *env.Env) (*User, error) {
@@ -212,19 +213,27 @@ func (u *User) Submit(ctx context.Context, p *Plan) error {
 // Await waits for a plan that was submitted, also while the agent restarts.
 func (u *User) Await(ctx context.Context, p *Plan, progress func(left int64)) (Report, error) {
 	report := Report{Objects: p.Objects, Failed: p.Failed, Error: p.Error}
-	for pause := state.QueuePoll / 4; ; pause = min(pause+pause/8, maxAwaitPause) {
-		r, err := u.call(ctx, &userRequest{Op: opLeft, Request: p.Request})
+	question := &userRequest{Op: opLeft, Request: p.Request, WantsProgress: u.env.Meter.WantsTotal()}
+	longest := maxAwaitPause
+	if question.WantsProgress {
+		longest = reportInterval / 2
+	}
+	var reports map[string]activity.Amount
+	progress = follower(u.env, p, func() map[string]activity.Amount { return reports }, progress)
+	for pause := state.QueuePoll / 4; ; pause = min(pause+pause/8, longest) {
+		r, err := u.call(ctx, question)
 		if err != nil {
 			if u.reconnect(ctx) != nil {
 				return report, err
 			}
-			if r, err = u.call(ctx, &userRequest{Op: opLeft, Request: p.Request}); err != nil {
+			if r, err = u.call(ctx, question); err != nil {
 				return report, err
 			}
 		}
 		if r.Report.Files == 0 {
 			break
 		}
+		reports = r.Progress
 		progress(r.Report.Files)
 		_ = env.Sleep(ctx, pause+r.Backoff)
 	}

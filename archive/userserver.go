@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/recall"
@@ -41,6 +42,7 @@ const (
 	opSubmit  = "submit"
 	opLeft    = "left"
 	opCancel  = "cancel"
+	opTop     = "top"
 	opRelease = "release"
 	// A dry run is an operation of its own, since an older agent would ignore a field and release.
 	opPreview = "preview-release"
@@ -54,6 +56,8 @@ type userRequest struct {
 	Files   []userFile    `json:",omitempty"`
 	Request string        `json:",omitempty"`
 	Search  *users.Search `json:",omitempty"`
+
+	WantsProgress bool `json:",omitempty"`
 }
 
 type userFile struct {
@@ -71,6 +75,8 @@ type userReply struct {
 	Report    Report                     `json:",omitzero"`
 	Unchecked int64                      `json:",omitempty"` // see [Preview]
 	Backoff   time.Duration              `json:",omitempty"` // see [state.Queue.Backoff]
+	Progress  map[string]activity.Amount `json:",omitempty"` // keyed by worker
+	Activity  *Activity                  `json:",omitempty"`
 }
 
 // userServer is the part of an agent that serves the commands of ordinary users.
@@ -189,7 +195,12 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 		if recall.IsRequestOf(u.uid, q.Request) {
 			r.Report.Files, err = u.recaller.FilesLeft(ctx, q.Request)
 			r.Backoff = u.queue.Backoff()
+			if q.WantsProgress {
+				r.Progress = u.progressOf(q.Request)
+			}
 		}
+	case opTop:
+		r.Activity, err = u.topOf(ctx, u.uid)
 	case opCancel:
 		defer u.forgetPositions()
 		r.Report, err = reported(recall.CancelOf(u.env, u.queue, u.inodes, u.uid, q.Request))

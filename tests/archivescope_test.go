@@ -14,9 +14,9 @@ import (
 // has one file, b has two, and c has four. Each command must keep to its paths, refuse them, or say
 // that it works on the whole volume.
 var scopeChecks = map[string]string{
-	"verify": `says 'of 2 files' A verify a; says 'of 6 files' A verify a b; says 'of 4 files' A verify . b
-		says 'of 14 files' A verify .; says 'of 14 files' A verify -p a; says 'of 4 files' A verify -p a b
-		(cd a; says 'of 2 files' A verify .); refuses missing A verify missing a`,
+	"verify": `says 'of 1 file' A verify a; says 'of 3 files' A verify a b; says 'of 2 files' A verify . b
+		says 'of 7 files' A verify .; says 'of 7 files' A verify -p a; says 'of 2 files' A verify -p a b
+		(cd a; says 'of 1 file' A verify .); refuses missing A verify missing a`,
 	"scrub": `A stage .; says 'compared 1 file' A scrub a; says 'compared 3 files' A scrub a b
 		says 'compared 2 files' A scrub . b; says 'compared 7 files' A scrub .; says 'compared 7 files' A scrub -p a`,
 	"repack": `declined A repack --purge a; declined A repack -n a; A repack -n -p a; A repack -n .`,
@@ -28,6 +28,10 @@ var scopeChecks = map[string]string{
 	"dump":           `warns A dump`,
 	"drill":          `warns A drill --sample 1`,
 	"status":         `warns A status; (cd a; lacks warning A status)`,
+	"top":            `warns A top`,
+	"pause":          `declined A pause a; A pause -p a; A resume .`,
+	"resume":         `warns A resume`,
+	"log":            `A release a b; soon says b/2 A log .; says a/1 A log a; lacks b/2 A log a`,
 	"ls":             `both A ls; A stage .; lacks . A ls --unchecked .`,
 	"check":          `both A check`,
 	"manifest":       `both A manifest`,

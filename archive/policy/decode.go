@@ -23,6 +23,7 @@ import (
 type document struct {
 	Policy
 	Sources map[string]string
+	Log     *logLimits
 	Limits  map[string]limitsText
 	Rules   []ruleText `toml:"rule"`
 	Objects struct {
@@ -54,10 +55,16 @@ type document struct {
 	}
 }
 
+// logLimits is [log]. Each is nil unless it is set.
+type logLimits struct {
+	Keep *keepTime
+	Size *Size
+}
+
 // limitsText is the entry of a destination in [limits].
 type limitsText struct {
-	Read, Write Size
-	Streams     *int
+	rates
+	Streams *int
 	downloadLimits
 }
 
@@ -73,9 +80,11 @@ func (d *document) copyLimits(p *Policy) {
 		if p.Limits == nil {
 			p.Limits = make(map[string]struct{ Read, Write Size })
 			p.streams = make(map[string]int)
+			p.rates = make(map[string]rates)
 			p.downloads = make(map[string]downloadLimits)
 		}
-		p.Limits[name] = struct{ Read, Write Size }{l.Read, l.Write}
+		p.Limits[name] = struct{ Read, Write Size }{l.Read.mean(), l.Write.mean()}
+		p.rates[name] = l.rates
 		p.downloads[name] = l.downloadLimits
 		if l.Streams != nil {
 			p.streams[name] = *l.Streams
@@ -98,6 +107,7 @@ func (d *document) policy() *Policy {
 	to.VerifyEvery, to.VerifyRate = m.VerifyEvery, m.VerifyRate
 	p.ScrubEvery, p.ScrubRate = m.ScrubEvery, m.ScrubRate
 	p.sources = d.Sources
+	p.log = d.Log
 	d.copyLimits(p)
 	o := &d.Objects
 	p.Objects.Size, p.Objects.Files, p.Objects.Wait, p.SegmentSize = o.Size, o.Files, o.Wait, o.SegmentSize
@@ -217,6 +227,7 @@ var valueForms = map[string]string{
 	"[]string":          `a list such as ["user"]`,
 	"[]policy.copyText": `a list such as [{ to = "copy1", age = "4m" }]`,
 	"policy.Size":       `a size such as "256M"`,
+	"policy.rate":       `a rate such as "50M", or a timetable such as "08:00,10M 18:00,off"`,
 	"policy.Duration":   `a time such as "10m"`,
 	"policy.keepTime":   `a time such as "30d", or "forever"`,
 }

@@ -49,7 +49,7 @@ type Policy struct {
 	// without the credentials that its comments may have
 	Text         string                                      `toml:"-"`
 	Destinations map[string]string                           // addresses by name
-	Limits       map[string]struct{ Read, Write Size }       // bytes a second by destination; 0 for no limit
+	Limits       map[string]struct{ Read, Write Size }       // the means of [Policy.RatesAt]; 0 for no limit
 	Storage      map[string]struct{ Compress, Encrypt bool } // keyed by destination; its marker must agree
 	Rules        []Rule                                      `toml:"rule"`
 	Objects      struct {
@@ -82,6 +82,8 @@ type Policy struct {
 	SegmentSize Size `toml:"-"`
 
 	releasesBeforeReadBack bool
+	log                    *logLimits
+	rates                  map[string]rates // keyed by destination
 	requiresCopy           *bool
 	sources                map[string]string         // addresses by name
 	streams                map[string]int            // keyed by destination
@@ -111,6 +113,23 @@ func (p *Policy) LimitsDownloads(destination string) bool {
 
 // Streams returns streams of a destination in [limits], or 0 if the policy leaves it to the host.
 func (p *Policy) Streams(destination string) int { return p.streams[destination] }
+
+// LogLimits returns how long the audit log keeps an event, and its greatest size in bytes. With a
+// time of 0 there is no log.
+func (p *Policy) LogLimits() (keep time.Duration, size int64) {
+	keep = 400 * 24 * time.Hour
+	size = 1 << 30
+	if p.log != nil && p.log.Keep != nil {
+		keep = p.log.Keep.Duration
+	}
+	if p.log != nil && p.log.Size != nil {
+		size = p.log.Size.Bytes
+	}
+	return keep, size
+}
+
+// LimitsLog reports whether the file has the table [log].
+func (p *Policy) LimitsLog() bool { return p.log != nil }
 
 // ReleasesBeforeReadBack returns before_read_back of [release], which lets a copy count before its
 // store has read it back from tape.
@@ -238,6 +257,8 @@ func (p *Policy) validate() error {
 	case p.SegmentSize.Bytes < 1 || p.SegmentSize.Bytes > 4<<40 ||
 		p.SegmentSize.Bytes%4096 != 0:
 		return errors.New("objects.segment_size must be a multiple of 4K, from 4K to 4T")
+	case p.log != nil && p.log.Size != nil && p.log.Size.Bytes < 1<<20:
+		return errors.New(`log.size must be at least "1M"; keep = "0" switches the log off`)
 	case p.Objects.Files < 1 || p.Objects.Files > 1_000_000:
 		return errors.New("objects.files must be from 1 to 1000000")
 	case !(0 <= r.Low && r.Low <= r.High && r.High <= 100):
@@ -257,10 +278,8 @@ func (p *Policy) validate() error {
 			return fmt.Errorf("limits.%s: streams must be from 1 to %d; leave it out for the host's default", name,
 				maxStreams)
 		}
-		for _, rate := range []Size{p.Limits[name].Read, p.Limits[name].Write} {
-			if rate.Bytes != 0 && rate.Bytes < minRate {
-				return fmt.Errorf(`limits.%s: a rate must be at least "1K" bytes a second, or "0" for no limit`, name)
-			}
+		if r := p.rates[name]; r.Read.isTooLow() || r.Write.isTooLow() {
+			return fmt.Errorf(`limits.%s: a rate must be at least "1K" bytes a second, or "0" for no limit`, name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Storage)) {

@@ -63,6 +63,7 @@ func (p *Policy) Review(mountPoint string) []Finding {
 			`of attributes: set a time such as "1d"`)
 	}
 	f.reviewTimes(p)
+	f.reviewRates(p)
 	return f
 }
 

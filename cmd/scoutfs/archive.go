@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"math"
 	"os"
@@ -14,7 +15,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,8 +32,8 @@ func newArchiveCommand() *cobra.Command {
 		Short: "copy files to other storage, free their space, and bring them back",
 		Long: `Keep copies of the volume's files in other directories or in S3 buckets, release their
 data when the volume fills, recall it when applications read it, and rebuild a lost volume
-from the copies. While an agent runs, all users can use ls, stage, cancel, release, versions
-and undelete. Any user who can read a destination can use mount. The others need root.
+from the copies. While an agent runs, all users can use ls, top, stage, cancel, release,
+versions and undelete. Any user who can read a destination can use mount. The others need root.
 
 MOUNT is a mount point. For a path below it, cancel and repack fail, and the other commands
 that work only on the whole volume print a warning.
@@ -48,7 +48,8 @@ If a file or an object fails, a command does the rest of its work and then exits
 		newArchiveStage(), newArchiveCancel(), newArchiveRelease(), newArchiveVerify(), newArchiveDrill(),
 		newArchiveDump(), newArchiveRepack(), newArchiveRestore(), newArchiveUndelete(), newArchiveScrub(),
 		newArchiveVersions(), newArchiveManifest(), newArchiveTestDestination(), newArchiveImport(),
-		newArchiveReconcile(), newArchiveMount(), newArchiveAccept(),
+		newArchiveReconcile(), newArchiveMount(), newArchiveAccept(), newArchiveTop(), newArchiveLog(),
+		newArchivePause(), newArchiveResume(),
 	} {
 		addJSONOption(sub, "JSON, an object on each line")
 		prepare(sub)
@@ -69,7 +70,8 @@ type archiveCall struct {
 	ctx              context.Context
 	args             []string
 	options          archive.Options
-	endProgress      func()
+	console          *console // nil unless a person watches
+	request          string   // the recall that the command has queued
 }
 
 // archiveRun returns the RunE of a command. It ends fn at SIGINT and SIGTERM, and shows progress on
@@ -79,29 +81,48 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		defer programOf(c).OnInterrupt(cancel)()
-		call := &archiveCall{c: c, ctx: ctx, args: args, endProgress: func() {}}
+		call := &archiveCall{c: c, ctx: ctx, args: args}
 		log := c.ErrOrStderr()
 		useArchiveEnv(log)
 		call.options.KeyFile, _ = c.Flags().GetString("key") // most commands lack the option
-		terminal := isTerminal(log)
-		if c.Name() == "run" { // applications depend on the agent, not on its log
-			log = newDaemonLog(log, "archive", args[0])
-			if !terminal {
-				c.Root().SetErr(log)
-			}
-		}
-		call.options.Log = slog.New(slog.NewTextHandler(log, nil))
-		countsBytes := !slices.Contains([]string{"stage", "import", "reconcile", "mount"}, c.Name())
-		if terminal && countsBytes {
-			bar := newByteBar(c.ErrOrStderr(), -1, c.Name())
-			call.options.Progress, call.endProgress = func(n int64) { _ = bar.Add64(n) }, func() { _ = bar.Clear() }
-		}
+		defer call.startLog(log)()
 		err := fn(call)
 		if err != nil && ctx.Err() != nil {
-			err = fmt.Errorf("stopped; what is done stays, and queued work goes on: %w", syscall.EINTR)
+			return call.interrupted()
 		}
-		return err
+		return call.console.summarize(err)
 	}
+}
+
+// withoutProgress has the commands that print their results as they find them, or that never finish.
+var withoutProgress = []string{"ls", "check", "status", "top", "log", "manifest", "reconcile", "read-unchecked"}
+
+// startLog chooses the form of the command's log, and shows its progress on a terminal.
+func (a *archiveCall) startLog(w io.Writer) (stop func()) {
+	flags := a.c.Flags()
+	isAgent := a.c.Name() == "run" && !flags.Changed("once") && !flags.Changed("now")
+	isService := isAgent || a.c.Name() == "mount"
+	isWatched := isTerminal(w) && !isService
+	if !isAgent {
+		a.options.Meter = archive.NewMeter(isWatched)
+	}
+	if isWatched {
+		a.console = &console{w: w, printed: make(map[string]bool)}
+		a.options.Log = slog.New(a.console)
+		if slices.Contains(withoutProgress, a.c.Name()) {
+			return func() {}
+		}
+		return a.console.follow(a.c.Name(), a.options.Meter)
+	}
+	if a.c.Name() == "run" { // applications depend on the agent, not on its log
+		log := newDaemonLog(w, "archive", a.args[0])
+		if !isTerminal(w) {
+			a.c.Root().SetErr(log)
+		}
+		w = log
+	}
+	a.options.Log = slog.New(slog.NewTextHandler(w, nil))
+	return func() {}
 }
 
 // onArchive is archiveRun for the archive that has the first argument.
@@ -168,6 +189,7 @@ type fileCommands interface {
 	Submit(context.Context, *archive.Plan) error
 	Await(context.Context, *archive.Plan, func(int64)) (archive.Report, error)
 	Cancel(string) (archive.Report, error)
+	Top(context.Context) (*archive.Activity, error)
 	Release(context.Context, []string) (archive.Report, error)
 }
 
@@ -192,11 +214,29 @@ func onFiles(fn func(*archiveCall) error) func(*cobra.Command, []string) error {
 
 // print prints v if JSON is wanted, otherwise a line of text.
 func (a *archiveCall) print(v any, text string, args ...any) {
-	a.endProgress()
-	if wantsJSON(a.c) {
-		_ = printJSON(a.c.OutOrStdout(), v) // the output keeps the error
-	} else {
-		fmt.Fprintf(a.c.OutOrStdout(), text+"\n", args...)
+	a.console.above(func() {
+		if wantsJSON(a.c) {
+			_ = printJSON(a.c.OutOrStdout(), v) // the output keeps the error
+		} else {
+			fmt.Fprintf(a.c.OutOrStdout(), text+"\n", args...)
+		}
+	})
+}
+
+// reportCopies is [archiveCall.report] for a report that counts a file once for each destination. The
+// text counts it once, and JSON has both figures.
+func (a *archiveCall) reportCopies(text string) func(archive.Report, error) error {
+	return func(r archive.Report, err error) error {
+		if err == nil {
+			once := r
+			once.Files, once.Bytes = a.options.Meter.Distinct()
+			a.print(struct {
+				archive.Report
+				Files int64 `json:"distinct_files"`
+				Bytes int64 `json:"distinct_bytes"`
+			}{r, once.Files, once.Bytes}, "%s", fillReport(text, once))
+		}
+		return failures(r, err)
 	}
 }
 
@@ -219,7 +259,7 @@ func plural(n int64, noun string) string { return text.Counted(int(n), noun, nou
 
 func failures(r archive.Report, err error) error {
 	if err == nil && r.Failed > 0 {
-		err = fmt.Errorf("%s, the first: %s", plural(r.Failed, "failure"), text.SafeName(r.Error))
+		err = &failuresError{r.Failed, r.Error}
 	}
 	return err
 }
@@ -297,7 +337,7 @@ needs one. The unit scoutfs-archive@.service runs this command.`,
 	c.RunE = onWholeVolume(func(a *archiveCall) error {
 		debug.SetGCPercent(50) // the files of a whole object are in memory
 		if *once || *now {
-			return a.report("copied FILES, BYTES, into OBJECTS")(a.RunOnce(a.ctx, *now))
+			return a.reportCopies("copied FILES, BYTES, into OBJECTS")(a.RunOnce(a.ctx, *now))
 		}
 		return a.Run(a.ctx)
 	})
@@ -330,13 +370,8 @@ interrupted or an agent restarts. Use 'scoutfs archive cancel' to remove it.`,
 		if p.Request == "" || *noWait {
 			return failures(p.Report, nil)
 		}
-		progress := func(int64) {}
-		if isTerminal(c.ErrOrStderr()) {
-			bar := newByteBar(c.ErrOrStderr(), p.Bytes, "stage")
-			progress = func(left int64) { _ = bar.Set64(p.Bytes / p.Files * (p.Files - left)) }
-			a.endProgress = func() { _ = bar.Clear() }
-		}
-		return a.report("staged FILES, BYTES")(a.files.Await(a.ctx, p, progress))
+		a.request = p.Request
+		return a.report("staged FILES, BYTES")(a.files.Await(a.ctx, p, func(int64) {}))
 	})
 	return c
 }
@@ -405,7 +440,7 @@ that are damaged or missing.`,
 			return usagef("%v", err)
 		}
 		o := archive.TaskOptions{Paths: a.paths(), Rate: int64(min(n, math.MaxInt64)), OlderThan: d}
-		return a.report("verified copies of FILES, BYTES, in OBJECTS")(a.Task(a.ctx, "verify", o))
+		return a.reportCopies("verified copies of FILES, BYTES, in OBJECTS")(a.Task(a.ctx, "verify", o))
 	})
 	return c
 }
@@ -495,7 +530,7 @@ volume, and refuse the old volume. If the command is interrupted, run it again.
 	c.Flags().String("key", "", "decrypt the destinations with the saved key in `FILE`")
 	readOnly := c.Flags().Bool("read-only", false,
 		"leave the destinations to the old volume: the new one can only recall")
-	at := addAtOption(c, "restore the volume as the archive knew it at `TIME`")
+	at := addTimeOption(c, "at", "restore the volume as the archive knew it at `TIME`")
 	dates := addDatesOption(c)
 	c.RunE = archiveRun(func(a *archiveCall) error {
 		if len(*from) == 0 {
@@ -538,7 +573,7 @@ Users other than root get only their own files, in directories to which they may
   scoutfs archive undelete --at '2h ago' --to /mnt/archive/old /mnt/archive/home/kim`,
 	}
 	dryRun := c.Flags().BoolP("dry-run", "n", false, "only list the files")
-	at := addAtOption(c, "bring back the state that the archive knew at `TIME`")
+	at := addTimeOption(c, "at", "bring back the state that the archive knew at `TIME`")
 	to := c.Flags().String("to", "", "with --at: put the files into `DIR` of the same volume")
 	c.RunE = onPast(func(a *archiveCall) error {
 		found := func(path string) {
@@ -559,12 +594,12 @@ Users other than root get only their own files, in directories to which they may
 }
 
 const timeHelp = `A TIME is a local time such as '2026-03-01 14:30', one with a zone such as
-2026-03-01T14:30:00Z, or an age such as '2h ago'.`
+2026-03-01T14:30:00Z, an age such as '2h ago', or 'yesterday' for this time of that day.`
 
-// addAtOption returns a time that stays zero without the option.
-func addAtOption(c *cobra.Command, usage string) *time.Time {
+// addTimeOption returns a time that stays zero without the option.
+func addTimeOption(c *cobra.Command, name, usage string) *time.Time {
 	at := new(time.Time)
-	c.Flags().Func("at", usage, func(value string) (err error) {
+	c.Flags().Func(name, usage, func(value string) (err error) {
 		*at, err = text.ParseMoment(value, time.Now())
 		return err
 	})

@@ -7,7 +7,6 @@ import (
 	"os"
 	"runtime/debug"
 
-	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
@@ -76,10 +75,8 @@ func (a *archiveCall) importFiles(q archive.ImportOptions) (err error) {
 		return err
 	}
 	defer a.Close()
-	if w := a.c.ErrOrStderr(); isTerminal(w) {
-		bar := newByteBar(w, -1, "import", progressbar.OptionShowBytes(false), progressbar.OptionShowCount())
-		q.Progress = func() { _ = bar.Add(1) }
-		a.endProgress = func() { _ = bar.Clear() }
+	if a.console != nil {
+		q.Progress = func() {} // the line of progress replaces the lines in the log
 	}
 	debug.SetGCPercent(400) // the heap is small, and does not grow with the files
 	r, err := a.Import(a.ctx, q)

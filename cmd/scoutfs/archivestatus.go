@@ -88,6 +88,15 @@ func describeArchive(s *archive.Status, unit string) string {
 		line("queue", "%s, the first due at %s", plural(s.Queued, "inode"), clock(s.OldestDue))
 	}
 	line("waiting", "programs of this mount wait for %s", plural(int64(s.Waiting), "file"))
+	for _, t := range s.Transfers {
+		line("transfer", "%s", describeTransfer(&t))
+	}
+	if s.MoreTransfers > 0 {
+		line("", "and %d more: see 'scoutfs archive top'", s.MoreTransfers)
+	}
+	for _, p := range s.Pauses {
+		line("paused", "%v", p)
+	}
 	for _, q := range s.Requests {
 		line("request", "%s: %s left, position %d", q.ID, plural(q.Files, "file"), q.Position)
 	}
@@ -96,7 +105,11 @@ func describeArchive(s *archive.Status, unit string) string {
 		if r := t.Last; r.Error != "" {
 			last = fmt.Sprintf("FAILED at %s: %s", clock(r.Time), text.SafeName(r.Error))
 		} else if !r.Time.IsZero() {
-			last = fmt.Sprintf("%s at %s", plural(r.Files, "file"), clock(r.Time))
+			done := plural(r.Files, "file")
+			if t.Name == "verify" || t.Name == "drill" { // they read each destination
+				done = text.Counted(int(r.Files), "copy", "copies")
+			}
+			last = fmt.Sprintf("%s at %s", done, clock(r.Time))
 		}
 		if !t.Due.IsZero() {
 			next = "next at " + clock(t.Due)
@@ -145,8 +158,8 @@ func newArchiveLs() *cobra.Command {
 		Use: "ls [--unchecked] [PATH...]", Short: "show the state and the copies of files",
 		Example: "  scoutfs archive ls /mnt/archive/projects",
 		Long: `Print the state, the size, the copies and the path of the files at and below each PATH,
-and their position in the queue of recalls. The option --json adds the object, offset and
-checksum of each copy.`,
+their position in the queue of recalls, and when a pending file gets its copies. The option
+--json adds the object, offset and checksum of each copy.`,
 		RunE: onFiles(func(a *archiveCall) error { return a.list(listedFile{}, describeFile) }),
 	}
 	c.Flags().Bool("unchecked", false, "list only online files that have a copy but no read checksums")
@@ -171,10 +184,21 @@ func describeFile(s *archive.FileStatus) string {
 	if s.Position > 0 {
 		line += fmt.Sprintf("  (position %d in the queue)", s.Position)
 	}
+	if steps := pendingSteps(s); len(steps) > 0 {
+		line += "  (next: " + strings.Join(steps, "; ") + ")"
+	}
 	if s.Error != "" {
 		line += "  (last recall: " + s.Error + ")"
 	}
 	return line
+}
+
+// pendingSteps returns what keeps a file pending. The last step is always about its release or recall.
+func pendingSteps(s *archive.FileStatus) []string {
+	if s.State != archive.Pending.String() || len(s.Next) == 0 {
+		return nil
+	}
+	return s.Next[:len(s.Next)-1]
 }
 
 func newArchiveCheck() *cobra.Command {

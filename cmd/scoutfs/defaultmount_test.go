@@ -15,6 +15,7 @@ func TestEachCommandWithMountDecides(t *testing.T) {
 	changes := []string{
 		"archive cancel", "archive drill", "archive dump", "archive init", "archive repack", "archive restore",
 		"archive run", "archive scrub", "archive verify", "change-quorum-config", "data-wait-err", "free-prealloc",
+		"archive pause", "archive resume",
 		"quota-add", "quota-del", "quota-restore", "quota-wipe", "resize-devices", "umount", "upgrade",
 	}
 	// These take all mounts, or need a file.

@@ -48,6 +48,7 @@ Notices follow the findings, and do not change the result:
   boot_needs_help              the next boot may not bring the mount or its agent back
   fencing_unchecked            a host is fenced in a way that cannot be probed
   archive_reads_unchecked      the archive's policy does not mention check_reads
+  archive_paused               the copies and the maintenance of the archive are paused
   no_cluster_key               any process that reaches the leader's port can join
   cluster_key_changing         the leader is turning the key on or off, or rotating it
   mount_without_key            the leader refuses a mount that has no key

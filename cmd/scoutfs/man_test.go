@@ -60,7 +60,7 @@ func TestExamples(t *testing.T) {
 	dir := t.TempDir()
 	for name, script := range map[string]string{"scoutfs": `printf '%s\t' "$@" >>calls; echo >>calls; echo 1`,
 		"blockdev": "echo 1", "cp": "", "jq": "", "lvextend": "", "mkfs.xfs": "", "rules": "", "ssh": `shift; "$@"`,
-		"sync": "", "tee": "", "touch": "", "truncate": ""} {
+		"sync": "", "systemctl": "", "tee": "", "touch": "", "truncate": ""} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755); err != nil {
 			t.Fatal(err)
 		}

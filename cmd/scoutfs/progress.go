@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"io"
 	"time"
 
@@ -28,4 +29,20 @@ func isTerminal(w io.Writer) bool {
 	}
 	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
 	return err == nil
+}
+
+// windowOf returns the size of a terminal, or zeros if w is none or does not know it.
+func windowOf(w io.Writer) (rows, columns int) {
+	if f, ok := fileOf(w); ok {
+		if size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil && size.Col > 0 {
+			return int(size.Row), int(size.Col)
+		}
+	}
+	return 0, 0
+}
+
+// columnsOf returns the width of a terminal, or the usual one.
+func columnsOf(w io.Writer) int {
+	_, columns := windowOf(w)
+	return cmp.Or(columns, tableWidth)
 }

@@ -175,7 +175,8 @@ func prepare(c *cobra.Command) {
 var mountFirst = []string{
 	"umount", "upgrade", "check", "counters", "du", "export", "archive init", "archive run", "archive status",
 	"archive cancel", "archive verify", "archive scrub", "archive drill", "archive dump", "archive repack",
-	"archive restore", "archive read-unchecked", "archive accept", "free-prealloc",
+	"archive restore", "archive read-unchecked", "archive accept", "archive top", "archive pause", "archive resume",
+	"free-prealloc",
 }
 
 // findsMount has the commands that take the only mount of the host. They only report, since a wrong
@@ -184,7 +185,7 @@ var findsMount = []string{
 	"archive check", "archive ls", "archive manifest", "archive reconcile", "archive status", "check", "cluster-key",
 	"counters", "data-waiting", "df", "du", "export", "find", "get-allocated-inos", "get-referring-entries",
 	"ino-path", "mounts", "project list", "quorum-status", "quota-list", "read-xattr-index", "read-xattr-totals",
-	"search-xattrs", "statfs", "top", "walk-inodes", "watch",
+	"search-xattrs", "statfs", "top", "walk-inodes", "watch", "archive top", "archive log",
 }
 
 // defaultMountHelp completes the help of the commands in findsMount.

@@ -36,7 +36,8 @@ func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 	if err := c.env.FlushPages(); err != nil {
 		return err
 	}
-	if err := c.drainAll(ctx, anyAge, r); err != nil {
+	drain := func(ctx context.Context) error { return c.drainAll(ctx, anyAge, r) }
+	if err := c.dir.UnlessPaused(ctx, c.dir.Policy().Names(), drain); err != nil {
 		return err
 	}
 	if err := c.worker.CatchUp(ctx); err != nil {
@@ -58,6 +59,7 @@ func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 	if err != nil {
 		return err
 	}
+	c.env.Meter.Counted()
 	var wg sync.WaitGroup
 	names := c.dir.Policy().Names()
 	errs := make([]error, len(names))
@@ -73,6 +75,9 @@ func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 
 // backUpTo does the jobs of one destination, which this worker has.
 func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*state.Job, anyAge bool, report *env.Report) error {
+	if c.dir.IsPaused(to) { // the jobs return to the queue
+		return nil
+	}
 	if err := c.AdoptOrphans(ctx, to); err != nil {
 		return err
 	}

@@ -109,6 +109,9 @@ func (d *dispatch) plan(f *inode.File) (hasWork bool) {
 			d.later.postpone(p, want.To, until, f.Ino)
 		default:
 			d.now[want.To], hasWork = append(d.now[want.To], f.Ino), true
+			if action == writeData && d.backup != nil {
+				d.env.Meter.Expect(f.Ino, f.Size)
+			}
 		}
 	}
 	if at, ok := nextRule(d.env, p, f); ok {

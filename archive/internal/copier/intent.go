@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
@@ -70,15 +71,17 @@ func (r *round) pack(ctx context.Context, items []*item, written func()) error {
 		return err
 	}
 	l := r.newObjectTree(r.to, in.generation)
+	upload, live := r.show(ctx, items)
+	defer live.End()
 	for err = errLeftOut; err == errLeftOut; {
 		if items = slices.DeleteFunc(slices.Clone(items),
 			func(it *item) bool { return it.err != nil }); len(items) == 0 {
 			return env.IgnoreGone(v.Remove(in.dir, in.name()))
 		}
 		if d != nil {
-			err = r.writeSegmented(ctx, s, l, in.Place, items[0], d)
+			err = r.writeSegmented(upload, s, l, in.Place, items[0], d)
 		} else {
-			err = r.writeObject(ctx, s, l, in.Place, items)
+			err = r.writeObject(upload, s, l, in.Place, items)
 		}
 	}
 	isHuge := d != nil || items[0].weight() >= r.limits.size
@@ -94,6 +97,8 @@ func (r *round) pack(ctx context.Context, items []*item, written func()) error {
 		return err
 	}
 	written()
+	live.End()
+	r.env.Record(ctx, eventOf(activity.Copy, in.Place, items))
 	if err := r.record(ctx, s, in, items, r.report); err != nil {
 		return err
 	}
@@ -144,7 +149,7 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 		}
 		known.Metadata, known.DataSeq, known.Mtime = inode.MetadataSum(v.Fsid(), &it.Entry), it.DataSeq, it.Mtime
 		if it.err = store(it.Ino, known); it.err == nil && it.copy != nil {
-			c.env.Count(r, it.Size)
+			c.env.Done(ctx, r, it.Ino, it.Size)
 			// The checksums come last, since no earlier copy can heal a chunk by them.
 			it.err = it.sums.Store(t.Volume(), it.Size)
 		}
@@ -199,7 +204,14 @@ func (c *Copier) readCopies(ctx context.Context, at destination.Place, items []*
 	for _, it := range items {
 		from.Announce(it.copy)
 	}
+	ctx, live := c.env.Show(ctx, activity.Verify, 0, dataOf(items))
+	defer live.End()
+	from.Pace = func(n int) error {
+		live.Advance(n)
+		return nil
+	}
 	for _, it := range items {
+		live.Reach(it.Path(), it.UID, at.Destination)
 		err := from.CheckPieces(ctx, it.copy)
 		if errors.Is(err, layout.ErrBadPieces) {
 			err = fmt.Errorf("%w: %w", err, container.ErrDamaged)
@@ -214,6 +226,12 @@ func (c *Copier) readCopies(ctx context.Context, at destination.Place, items []*
 			return err
 		}
 		it.copy.Verified = c.env.Now().Unix()
+		live.Finish(it.Size)
+	}
+	if len(items) > 0 {
+		event := eventOf(activity.Verify, at, items)
+		event.Cause = "read-back"
+		c.env.Record(ctx, event)
 	}
 	return nil
 }
@@ -280,7 +298,7 @@ func (c *Copier) AdoptOrphans(ctx context.Context, to string) error {
 		if err == nil || env.Is(err, unix.ENOENT, container.ErrDamaged, objects.ErrCold, errOldGeneration) ||
 			destination.IsLost(err) || d.Address == "" {
 			_ = c.env.Volume.Remove(in.dir, in.name()) // the job is done again, and a repack deletes what is of no use
-		} else {
+		} else if ctx.Err() == nil {
 			d.Writes.Note(err)
 		}
 	}
@@ -288,6 +306,7 @@ func (c *Copier) AdoptOrphans(ctx context.Context, to string) error {
 }
 
 func (c *Copier) adopt(ctx context.Context, in intent) error {
+	ctx = activity.WithCause(ctx, activity.Cause{IsAside: true})
 	s, err := c.destinations.Own(ctx, in.Destination)
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
@@ -70,6 +71,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 			if it.err != nil {
 				continue
 			}
+			activity.Of(ctx).Reach(it.Path(), it.UID, r.to)
 			it.copy, err = add(w, it, func(w io.WriterAt) error { return r.read(ctx, r.inodes, from, it, w) })
 			if it.data = nil; storeErr != nil || ctx.Err() != nil {
 				return env.First(ctx.Err(), storeErr)

@@ -350,7 +350,9 @@ func (r *round) write(ctx context.Context, items []*item, onBegun func()) error 
 	err := health.Err()
 	if health.Pause() == 0 || err == nil {
 		err = r.pack(ctx, items, written)
-		health.Note(err)
+		if ctx.Err() == nil { // a pause says nothing about the destination
+			health.Note(err)
+		}
 	}
 	if err != nil && ctx.Err() == nil {
 		r.purpose.writeFailed(r, err)

@@ -26,7 +26,8 @@ const spoolObjects = 4
 func (r *round) create(ctx context.Context, s destination.Store, key string,
 	size int64) (io.Writer, func(error) error) {
 	if s.Traits().Writers == 0 {
-		return s.Create(ctx, key, size)
+		w, end := s.Create(ctx, key, size)
+		return counted(ctx, w), end
 	}
 	kind, limit := destination.ObjectsPrefix, spoolObjects
 	if !strings.HasPrefix(key, kind) { // a segment has the size of two objects
@@ -35,7 +36,7 @@ func (r *round) create(ctx context.Context, s destination.Store, key string,
 	}
 	release := sync.OnceFunc(r.sharedLock("spool "+kind, r.to, limit).Acquire())
 	w, end := s.Create(ctx, key, size)
-	return w, func(err error) error {
+	return counted(ctx, w), func(err error) error {
 		release()
 		return end(err)
 	}

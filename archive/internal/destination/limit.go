@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/pipeline"
@@ -42,6 +43,7 @@ func (l *limiter) reader(ctx context.Context, key string, r io.Reader) io.Reader
 		// Short steps let transfers take turns, and keep their connections alive.
 		n, err := r.Read(b[:min(int64(len(b)), rate/16+1)])
 		if delay := l.charge(n, rate); delay > 0 {
+			activity.Of(ctx).WaitBriefly(activity.ForRateLimit)
 			if err := env.Sleep(ctx, delay); err != nil {
 				return 0, err
 			}
@@ -63,10 +65,24 @@ func (l *limiter) charge(n int, rate int64) time.Duration {
 	return l.paid.Sub(now)
 }
 
+// rates are in bytes a second. 0 is no limit.
+type rates struct{ read, write int64 }
+
+// ratesOf returns the present limits of a destination. A timetable goes by this host's time zone.
+func (set *Set) ratesOf(name string) (r rates) {
+	p := set.dir.Policy()
+	var now time.Time
+	if p.HasTimetable(name) {
+		now = set.env.Now().Local()
+	}
+	r.read, r.write = p.RatesAt(name, now)
+	return r
+}
+
 // limited returns s with the limits that the policy has for a destination.
 func (set *Set) limited(s Store, name string) Store {
-	s.reads = &limiter{rate: func() int64 { return set.dir.Policy().Limits[name].Read.Bytes }}
-	s.writes = &limiter{rate: func() int64 { return set.dir.Policy().Limits[name].Write.Bytes }}
+	s.reads = &limiter{rate: func() int64 { return set.ratesOf(name).read }}
+	s.writes = &limiter{rate: func() int64 { return set.ratesOf(name).write }}
 	s.streams = func(kind traffic) *pipeline.Streams { return set.streamsFor(name, kind) }
 	if s.seal != nil { // the limits are for the bytes that are stored
 		s.seal.Reads, s.seal.Writes = s.reads.reader, s.writes.reader

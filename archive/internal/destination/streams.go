@@ -84,7 +84,7 @@ func (set *Set) streamsFor(name string, kind traffic) *pipeline.Streams {
 		widest = max(widest, set.Streams(other))
 	}
 	width, budget := set.Streams(name), set.host.Budget(all)
-	switch rate := p.Limits[name].Read.Bytes; {
+	switch rate := set.ratesOf(name).read; {
 	case kind == deviceReads:
 		width = widest
 	case kind == compression:

@@ -22,6 +22,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/source"
@@ -58,6 +59,9 @@ type Env struct {
 	Log      *slog.Logger
 	Rare     *stats.RateLog    // the log for messages that may repeat without end
 	Progress func(bytes int64) // is told of file data that was processed
+	Meter    *activity.Meter   // the progress of the command; nil in an agent
+	Board    activity.Board    // see [Env.Show]
+	Events   activity.Events   // see [Env.Record]
 
 	reports   sync.Mutex
 	hasNoView atomic.Bool // the last view has failed, and the log says so
@@ -204,9 +208,12 @@ func (e *Env) Add(r *Report, part Report) {
 // Count adds one file to a report.
 func (e *Env) Count(r *Report, size int64) { e.Add(r, Report{Files: 1, Bytes: size}) }
 
+// FailureAdvice ends the message of each failure in the log.
+const FailureAdvice = "; fix the cause and repeat the command, or let an agent repeat it"
+
 // Fail counts and logs the failure of one entry, after which the task goes on.
 func (e *Env) Fail(r *Report, msg, what string, err error) {
-	e.Log.Error(msg+"; fix the cause and repeat the command, or let an agent repeat it", "name", what, "err", err)
+	e.Log.Error(msg+FailureAdvice, "name", what, "err", err)
 	e.Add(r, Report{Failed: 1, Error: fmt.Sprintf("%.1000s: %.1000s", what, err)})
 }
 

@@ -127,6 +127,9 @@ func (b *pass) planItem(t *task) {
 
 func (b *pass) schedule(t *task) {
 	b.announce(t.known)
+	if !maker.IsDir(&t.Entry) {
+		b.env.Meter.Expect(0, t.Size)
+	}
 	b.tasks.Put(b.Place(t.Item)+"\x00"+t.known.Key(), t.encode())
 }
 
@@ -148,6 +151,7 @@ func interrupted(r ledger.Record) ledger.Record {
 // doTasks makes what is new or has changed. A new name of a file that the volume has comes last, so
 // that it finds the inode.
 func (b *pass) doTasks() {
+	b.env.Meter.Counted()
 	late := b.Space.NewMap()
 	for _, tasks := range []*spill.Map{b.tasks, late} {
 		for key, value := range tasks.Scan("") {
@@ -168,6 +172,9 @@ func (b *pass) doTasks() {
 // doTask finishes a task at the latest in the next flush.
 func (b *pass) doTask(t *task) {
 	b.Progress()
+	if !maker.IsDir(&t.Entry) {
+		b.env.Meter.Finish(0, t.Size)
+	}
 	t.Crtime = source.TimeOf(b.env.Now())
 	t.Project = b.project
 	switch {

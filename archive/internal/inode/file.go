@@ -15,6 +15,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/source"
 	"scoutfs/archive/policy"
 )
@@ -60,6 +61,11 @@ type File struct {
 
 // Weight is about how many bytes the names and xattrs take in memory.
 func (f *File) Weight() int { return f.weight }
+
+// Event returns a line of the audit log about the file.
+func (f *File) Event(kind string, bytes int64) activity.Event {
+	return activity.Event{Kind: kind, Owner: new(f.UID), Ino: f.Ino, Path: f.Path(), Files: 1, Bytes: bytes}
+}
 
 // RuleAt returns the rule that the file has at a time, if it does not change. It is that of the
 // first name that gets copies: a link in a scratch directory must not exclude a file.

@@ -8,10 +8,12 @@ import (
 	"slices"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/sealed"
+	"scoutfs/archive/objects"
 )
 
 // Check is one of the copies of a file.
@@ -71,20 +73,54 @@ func (v *verification) verifyObjects(ctx context.Context, name string, objects [
 func (v *verification) verify(ctx context.Context, list []Check) {
 	from := v.set.NewFetcher()
 	defer from.Close()
-	from.Pace = v.pace
 	for _, c := range list {
 		from.Announce(c.Copy)
 	}
+	var total activity.Amount
+	for _, c := range list {
+		total.Add(c.File.Size)
+	}
+	ctx, live := v.env.Show(ctx, activity.Verify, 0, total)
+	defer live.End()
+	from.Pace = func(n int) error {
+		live.Advance(n)
+		if v.pace == nil {
+			return nil
+		}
+		return v.pace(n)
+	}
+	for len(list) > 0 && ctx.Err() == nil {
+		n := leadingObject(list)
+		v.verifyObject(ctx, from, list[:n])
+		list = list[n:]
+	}
+}
+
+// verifyObject reads copies of one object, and tells the audit log.
+func (v *verification) verifyObject(ctx context.Context, from *destination.Fetcher, list []Check) {
+	event := activity.Event{Kind: activity.Verify, Destination: list[0].Copy.Destination, Object: list[0].Copy.Object}
+	live := activity.Of(ctx)
 	for _, c := range list {
 		if ctx.Err() != nil {
-			return
+			break
 		}
+		live.Reach(c.File.Path(), c.File.UID, event.Destination)
 		err := from.CheckPieces(ctx, c.Copy)
 		hasBadTable := errors.Is(err, layout.ErrBadPieces)
 		if err == nil || hasBadTable {
 			_, err = from.Read(ctx, layout.Discard, c.Copy)
 		}
+		live.Finish(c.File.Size)
+		if err == nil {
+			event.Files++
+			event.Bytes = env.SumOf(event.Bytes, destination.StoredBytes(c.Copy))
+		} else if ctx.Err() == nil && !errors.Is(err, objects.ErrCold) {
+			event.Failed++
+		}
 		v.record(ctx, c, hasBadTable, err)
+	}
+	if event.Files+event.Failed > 0 {
+		v.env.Record(ctx, event)
 	}
 }
 

@@ -34,6 +34,8 @@ type receipt struct {
 	Bytes    int64  `json:"bytes"`    // the size of the dump's entries and summary
 	Policy   uint64 `json:"policy"`   // a checksum of the policy
 	Projects uint64 `json:"projects"` // a checksum of the projects
+	// Essence is a checksum of [policy.Policy.Essence]. Releases up to 0.6 have none.
+	Essence uint64 `json:"essence,omitempty"`
 	// IsEarly says that it names files that had no copy yet. A restore misses those that are
 	// deleted before they get one.
 	IsEarly bool `json:"is_early"`
@@ -50,7 +52,30 @@ func readReceipt(dir *state.Dir, name string) (d *receipt, _ error) {
 
 func checksum(v any) uint64 { return xxhash.Sum64String(fmt.Sprint(v)) }
 
-func (d *receipt) has(p *policy.Policy) bool { return d != nil && d.Policy == checksum(p.Text) }
+// has reports whether the dump has a policy, apart from its rates and comments.
+func (d *receipt) has(p *policy.Policy) bool {
+	return d != nil && (d.Policy == checksum(p.Text) || d.Essence == checksum(p.Essence()))
+}
+
+// essenceOf returns 0 for the text of no valid policy.
+func essenceOf(text string) uint64 {
+	p, err := policy.Parse([]byte(text))
+	if err != nil {
+		return 0
+	}
+	return checksum(p.Essence())
+}
+
+// oweDump makes agents write a dump to a destination as soon as they can.
+func (m *Tasks) oweDump(name string) error {
+	d, err := readReceipt(m.dir, name)
+	if d == nil {
+		return err
+	}
+	d.Policy = 0
+	d.Essence = 0
+	return m.dir.SetNote(receiptNote+name, d)
+}
 
 // ForgetDump notes that a destination has no dump to rely on.
 func ForgetDump(dir *state.Dir, name string) error { return dir.SetNote(receiptNote+name, receipt{}) }
@@ -98,7 +123,7 @@ func (m *Tasks) writeReceipt(ctx context.Context, t *target, s *survey) error {
 	}
 	err = m.dir.SetNote(receiptNote+t.name, receipt{
 		ID: s.ID, Seq: s.Seq, Bytes: n, Policy: checksum(s.Policy), Projects: checksum(s.Projects),
-		IsEarly: len(s.uncopied[t.name]) > 0 && !m.isAfterBackup,
+		Essence: essenceOf(s.Policy), IsEarly: len(s.uncopied[t.name]) > 0 && !m.isAfterBackup,
 	})
 	if err != nil {
 		return fmt.Errorf("%v", err) // for ENOSPC a repack would make room in the destination
@@ -147,7 +172,7 @@ func (m *Tasks) owed(ctx context.Context) (names []string, _ error) {
 		return nil, err
 	}
 	p := m.dir.Policy()
-	for _, name := range p.Names() {
+	for _, name := range m.unpaused() {
 		d, err := readReceipt(m.dir, name)
 		if err != nil {
 			return nil, err

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/traits"
@@ -99,6 +100,7 @@ func (p *repacker) deleteObjects(ctx context.Context, list []objects.Info) error
 		}
 		isOwn[id] = true
 		p.noteDeleted(o)
+		p.env.Record(ctx, activity.Event{Kind: activity.Delete, Destination: p.name, Object: id, Bytes: leastSize(o)})
 		p.env.Add(p.report, env.Report{Objects: 1, Bytes: o.Size})
 	}
 	return nil

@@ -155,9 +155,18 @@ func overhead(e *container.Entry) int64 {
 	return int64(n)
 }
 
-// dump writes all names and attributes to each destination that works.
+// dump writes all names and attributes to each destination that works. A paused one is owed a dump
+// afterwards.
 func (m *Tasks) dump(ctx context.Context, r *env.Report) error {
-	return m.dumpTo(ctx, m.dir.Policy().Names(), nil, r)
+	names := m.unpaused()
+	for _, name := range m.dir.Policy().Names() {
+		if !slices.Contains(names, name) {
+			if err := m.oweDump(name); err != nil {
+				return err
+			}
+		}
+	}
+	return m.dumpTo(ctx, names, nil, r)
 }
 
 func (m *Tasks) dumpTo(ctx context.Context, names []string, taken stores, r *env.Report) error {

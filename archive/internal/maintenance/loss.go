@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/recall"
@@ -60,6 +61,7 @@ var errSameVersion = fmt.Errorf("it has not changed since its copies were made, 
 // Accept heals what it can of the damaged files at and below paths of the host, and takes the rest
 // of their data for right. The report has the files that it has accepted.
 func (m *Tasks) Accept(ctx context.Context, paths []string, r *env.Report) error {
+	ctx = activity.WithCause(ctx, activity.Command(0))
 	err := m.eachFile(ctx, paths, r, func(f *inode.File) error {
 		if !f.Differs() {
 			return nil
@@ -70,6 +72,7 @@ func (m *Tasks) Accept(ctx context.Context, paths []string, r *env.Report) error
 		}
 		m.env.Log.Warn("a damaged file is accepted as it is, and gets new copies", "path", f.Path())
 		m.env.Count(r, f.Size)
+		m.env.Record(ctx, f.Event(activity.Accept, f.Size))
 		return nil
 	})
 	return env.First(err, m.env.Volume.Commit())

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 	"golang.org/x/time/rate"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/objects"
@@ -45,6 +46,11 @@ func (m *Tasks) scrub(ctx context.Context, o Options, resume bool, r *env.Report
 		return err
 	}
 	pace := pacer(ctx, cmp.Or(o.Rate, m.dir.Policy().ScrubRate.Bytes))
+	defer m.countBeside(ctx, o.Paths, func(meter *activity.Meter, f *inode.File) {
+		if m.canScrub(f) {
+			meter.Expect(f.Ino, min(f.Online, f.Size))
+		}
+	})()
 	unchecked := 0
 	defer func() { m.warnOfUnchecked(unchecked, r) }()
 	visit := func(f *inode.File) error {
@@ -147,9 +153,9 @@ func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) err
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case err == nil && f.Offline > 0:
-		m.env.Count(r, min(f.Online, f.Size))
+		m.env.Done(ctx, r, f.Ino, min(f.Online, f.Size))
 	case err == nil:
-		m.env.Count(r, f.Size)
+		m.env.Done(ctx, r, f.Ino, f.Size)
 	case err == unix.ESTALE: // the file has another version by now, or is released or deleted
 	case err == inode.ErrUndecided:
 		m.env.Fail(r, "a file cannot be checked", f.Path(), err)
@@ -205,6 +211,7 @@ func (m *Tasks) HealMarked(ctx context.Context) error {
 	if err := m.recaller.ForgetFindings(); err != nil || interval(m.dir.Policy(), "scrub") == 0 {
 		return err
 	}
+	ctx = activity.WithCause(ctx, activity.Cause{Name: "scrub", IsAside: true})
 	pace, retries := pacer(ctx, m.dir.Policy().ScrubRate.Bytes), make(map[format.Ino]time.Time)
 	defer func() { m.retries = retries }()
 	return m.env.Volume.Search(inode.StateMark(inode.Damaged), func(inos []format.Ino) error {

@@ -6,9 +6,11 @@ package maintenance
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/copier"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
@@ -111,8 +113,19 @@ func LastRun(dir *state.Dir, task string) (last env.Report, due time.Time, _ err
 }
 
 // RunIfDue does a task if the policy wants it now, or if a wrong clock has put it further off than
-// the policy can.
+// the policy can. A pause stops it.
 func (m *Tasks) RunIfDue(ctx context.Context, task string) error {
+	needs := m.dir.Policy().Names()
+	if task == "scrub" || task == "dump" && len(m.unpaused()) > 0 {
+		needs = nil
+	}
+	return m.dir.UnlessPaused(ctx, needs, func(ctx context.Context) error { return m.runIfDue(ctx, task) })
+}
+
+// unpaused returns the destinations that no pause covers.
+func (m *Tasks) unpaused() []string { return slices.DeleteFunc(m.dir.Policy().Names(), m.dir.IsPaused) }
+
+func (m *Tasks) runIfDue(ctx context.Context, task string) error {
 	_, due, err := LastRun(m.dir, task)
 	if err != nil || due.IsZero() {
 		return err
@@ -134,6 +147,7 @@ func (m *Tasks) Run(ctx context.Context, task string, o Options) (env.Report, er
 }
 
 func (m *Tasks) run(ctx context.Context, task string, o Options, isScheduled bool) (r env.Report, err error) {
+	ctx = activity.WithCause(ctx, activity.Cause{Name: task, IsAside: isScheduled})
 	note := new(result)
 	m.running.Store(&r, note)
 	defer m.running.Delete(&r)
@@ -162,4 +176,34 @@ func (m *Tasks) run(ctx context.Context, task string, o Options, isScheduled boo
 	note.Report = r
 	note.IsSettled = err == nil && note.settled.Load() == r.Failed
 	return r, env.First(err, m.dir.SetNote(task, note))
+}
+
+// countBeside finds the total of a task for a person who watches it, until the returned function is
+// called. expect tells the meter of the steps of a file.
+func (m *Tasks) countBeside(ctx context.Context, paths []string, expect func(*activity.Meter, *inode.File)) func() {
+	meter := m.env.MeterFor(ctx)
+	if !meter.WantsTotal() {
+		return func() {}
+	}
+	visit := func(f *inode.File) error {
+		expect(meter, f)
+		return nil
+	}
+	ctx, stop := context.WithCancel(ctx)
+	var counting sync.WaitGroup
+	counting.Go(func() {
+		var err error
+		if len(paths) == 0 {
+			err = EachInode(ctx, m.env, m.dir, m.inodes, visit)
+		} else {
+			err = m.eachFile(ctx, paths, new(env.Report), visit)
+		}
+		if err == nil { // the task reports an error itself
+			meter.Counted()
+		}
+	})
+	return func() {
+		stop()
+		counting.Wait()
+	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
@@ -65,8 +66,16 @@ func (d *dropper) drop(ctx context.Context, files []*inode.File) error {
 	}
 	files = slices.DeleteFunc(files, func(f *inode.File) bool { return d.confirmed[f] < len(f.Rule.Copies) })
 	d.inodes.Settling(files, func(t *inode.Table, _ int, f *inode.File) {
+		expired := slices.Clone(f.Expired())
 		if err := t.DropExpired(f); err == nil {
 			d.dropped++
+			for _, c := range expired {
+				event := f.Event(activity.Delete, 0) // the bytes count when their object is deleted
+				event.Cause = "expiry"
+				event.Destination = c.Destination
+				event.Object = c.Object
+				d.env.Record(ctx, event)
+			}
 		} else if !env.IsGone(err) {
 			d.env.Fail(d.report, "cannot drop an expired copy", f.Path(), err)
 		}

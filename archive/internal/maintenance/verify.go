@@ -13,6 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
@@ -42,6 +44,15 @@ func (m *Tasks) eachDestination(fn func(i int, name string)) {
 // that are due.
 func (m *Tasks) verify(ctx context.Context, o Options, isScheduled bool, r *env.Report) (err error) {
 	pace := pacer(ctx, cmp.Or(o.Rate, m.dir.Policy().Maintenance.VerifyRate.Bytes))
+	began := m.env.Now().Unix()
+	defer m.countBeside(ctx, o.Paths, func(meter *activity.Meter, f *inode.File) {
+		for _, c := range m.inodes.CopiesToTry(f) {
+			isDue := m.needsReading(c, o.OlderThan) || c.Verified >= began
+			if isDue && m.dir.Policy().Destinations[c.Destination] != "" {
+				meter.Expect(f.Ino, f.Size)
+			}
+		}
+	})()
 	var cold atomic.Int64
 	var once sync.Once
 	m.eachDestination(func(_ int, name string) {
@@ -114,10 +125,14 @@ func (v *verifier) add(f *inode.File) {
 		}
 	}
 	for _, c := range v.inodes.CopiesToTry(f) {
-		if c.Destination == v.name && (c.Damaged || v.env.Since(time.Unix(c.Verified, 0)).Abs() >= v.olderThan) {
+		if c.Destination == v.name && v.needsReading(c, v.olderThan) {
 			v.checks, v.memory = append(v.checks, inode.Check{File: f, Copy: c}), v.memory+f.Weight()
 		}
 	}
+}
+
+func (m *Tasks) needsReading(c *container.Copy, olderThan time.Duration) bool {
+	return c.Damaged || m.env.Since(time.Unix(c.Verified, 0)).Abs() >= olderThan
 }
 
 // reportDissent counts a dissenting copy as a failure until the destination has a good one beside
@@ -145,7 +160,7 @@ func (v *verifier) flush(ctx context.Context) error {
 		v.seen.Put(c.Copy.Object, "")
 		switch {
 		case err == nil:
-			v.env.Count(v.report, c.File.Size)
+			v.env.Done(ctx, v.report, c.File.Ino, c.File.Size)
 		case errors.Is(err, objects.ErrCold):
 			v.cold++
 		case errors.Is(err, destination.ErrStalled):

@@ -50,6 +50,7 @@ type damage struct {
 	evidence     *evidence // nil until bytes are kept
 	isOverBounds bool      // no further bytes are kept
 	hasReplaced  bool
+	replaced     int64 // the bytes of which the audit log does not know yet
 }
 
 // badRanges returns the chunks of a file that reads of this mount have found bad. After an error it
@@ -290,6 +291,7 @@ func (p *patch) apply(ctx context.Context) error {
 			return err
 		}
 	}
+	f.damage.replaced += p.differs.Bytes()
 	p.differs = nil
 	p.nonZero = nil
 	clear(p.good)

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
@@ -60,6 +61,7 @@ func (j *job) do(ctx context.Context) error {
 	if err != nil {
 		return env.IgnoreGone(err)
 	}
+	ctx = activity.WithCause(ctx, CauseOf(j.Job))
 	files := j.examine(inos)
 	if j.Group == restGroup {
 		j.recallRest(ctx, files)

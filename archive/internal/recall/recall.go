@@ -113,7 +113,8 @@ type recall struct {
 
 	damage *damage // nil unless the recall heals online data
 
-	isUnasked bool // no application has asked for it, so its recall is no use of it
+	isUnasked  bool // no application has asked for it, so its recall is no use of it
+	isReported bool // the audit log has counted the file
 }
 
 // BestPlace returns the object that a recall tries first, which is zero if there is none.

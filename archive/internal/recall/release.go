@@ -11,11 +11,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
 	"scoutfs/format"
+	"scoutfs/internal/base/text"
 )
 
 // Releaser frees the space of files whose copies are all there.
@@ -127,7 +129,7 @@ func (p *pass) release(ctx context.Context, files []*inode.File, failed func(i i
 func (p *pass) releaseOne(ctx context.Context, t *inode.Table, f *inode.File) error {
 	// Damaged online data is no reason to keep a file, since a recall brings the right data.
 	if f.StateOfCopies() != inode.Releasable {
-		return fmt.Errorf("it is %v, see 'scoutfs archive check': %w", f.State(), unix.EBUSY)
+		return fmt.Errorf("it is %v, see 'scoutfs archive check': %w", f.State(), text.Explained(unix.EBUSY))
 	}
 	if err := p.checkCopies(ctx, f); err != nil {
 		return err
@@ -144,6 +146,7 @@ func (p *pass) releaseOne(ctx context.Context, t *inode.Table, f *inode.File) er
 	}
 	p.env.Count(&p.report, f.Online)
 	p.env.Progress(f.Online)
+	p.env.Record(ctx, f.Event(activity.Release, min(f.Online, f.Size)))
 	f.Online, f.Offline = 0, f.Offline+f.Online
 	return t.Update(f)
 }
@@ -152,7 +155,7 @@ func (p *pass) releaseOne(ctx context.Context, t *inode.Table, f *inode.File) er
 // are left out; those that lack a verified copy count as failed.
 func (r *Releaser) Release(ctx context.Context, paths []string) (env.Report, error) {
 	p := r.newPass(r.destinations)
-	err := p.releaseTrees(ctx, paths)
+	err := p.releaseTrees(activity.WithCause(ctx, activity.Command(0)), paths)
 	return p.report, env.First(err, r.env.Volume.Commit())
 }
 
@@ -209,15 +212,21 @@ func (r *Releaser) ToWatermark(ctx context.Context) (enough bool, _ error) {
 		now, err := r.env.Volume.Space()
 		return err != nil || float64(now.Used) >= (marks.High+100)/200*float64(now.Total)
 	}
+	ctx = activity.WithCause(ctx, activity.Cause{Name: "watermark"})
 	return r.freeAll(ctx, space.Used-int64(marks.Low/100*float64(space.Total)), nil, isNearlyFull)
 }
 
 // ForWriters releases a hundredth of the volume if programs of this mount wait for space, whatever
 // the watermarks say, and if necessary before min_age. It reports whether there were enough files.
 func (r *Releaser) ForWriters(ctx context.Context) (enough bool, _ error) {
-	if n, err := r.env.Volume.SpaceWaiters(); n == 0 {
+	writers, err := r.env.Volume.SpaceWaiters()
+	if writers == 0 {
 		return true, err
 	}
+	ctx = activity.WithCause(ctx, activity.Cause{Name: "space"})
+	_, live := r.env.Show(ctx, activity.Write, format.RootIno, activity.Amount{Files: int64(writers)})
+	live.Wait(activity.ForSpace)
+	defer live.Postpone(activity.ForSpace, state.QueuePoll)
 	space, err := r.env.Volume.Space()
 	if err != nil {
 		return true, err

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/format"
 )
@@ -37,6 +38,9 @@ func (r *Recaller) withRoom(ctx context.Context, o options, n int64, step func()
 // makeRoom reports whether any recall has released files since r.freed was seen. Recalls take
 // turns, since each would otherwise find the same files, or find them gone and give up.
 func (r *Recaller) makeRoom(ctx context.Context, o options, n, seen int64) bool {
+	activity.Of(ctx).Wait(activity.ForSpace)
+	defer activity.Of(ctx).Wait("")
+	ctx = activity.WithCause(ctx, activity.Cause{Name: "space"})
 	defer r.freeing.Acquire()()
 	if r.freed.Load() != seen {
 		return true

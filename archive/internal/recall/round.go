@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/traits"
 )
@@ -32,11 +33,14 @@ func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done
 	from.LeavesCold = true // another copy may be readable without a fetch, see cold.go
 	from.SharesRanges = true
 	from.IsUrgent = o.isUrgent
+	slices.SortFunc(list, func(x, y *recall) int { return destination.Compare(x.untried[0].Copy, y.untried[0].Copy) })
+	ctx, live := r.show(ctx, list, o)
+	defer live.End()
 	from.Pace = func(n int) error {
 		r.env.Progress(int64(n))
+		live.Advance(n)
 		return o.pace(n)
 	}
-	slices.SortFunc(list, func(x, y *recall) int { return destination.Compare(x.untried[0].Copy, y.untried[0].Copy) })
 	for _, rc := range list {
 		from.Announce(rc.untried[0].Copy)
 	}
@@ -76,6 +80,7 @@ func splitBySize(list []*recall) (runs []run) {
 func (r *round) stageEach(ctx context.Context, files []*recall) error {
 	for _, rc := range files {
 		r.from.IsHasty = rc.isHasty()
+		rc.reach(activity.Of(ctx))
 		result := r.stage(ctx, rc)
 		if err := r.record(ctx, rc, result); err != nil {
 			return err
@@ -96,7 +101,7 @@ func (r *round) stageBatches(ctx context.Context, files []*recall) error {
 			stop = r.yield(ctx)
 		}
 		if stop == nil || stop == errGivesWay { // staging needs nothing of the destination
-			r.stageBatch(&batch)
+			r.stageBatch(ctx, &batch)
 		}
 		if stop != nil {
 			return stop
@@ -105,14 +110,14 @@ func (r *round) stageBatches(ctx context.Context, files []*recall) error {
 	return nil
 }
 
-func (r *round) stageBatch(batch *smallBatch) {
+func (r *round) stageBatch(ctx context.Context, batch *smallBatch) {
 	if r.purpose == unasked { // an application has come to these files, and has its own recall
 		batch.files = slices.DeleteFunc(batch.files, func(f fetched) bool {
 			_, isActive := r.active.Load(f.Ino)
 			return isActive
 		})
 	}
-	staged, failed := r.stageSmall(batch, r.purpose)
+	staged, failed := r.stageSmall(ctx, batch, r.purpose)
 	for _, rc := range staged {
 		r.done(rc)
 	}
@@ -122,6 +127,7 @@ func (r *round) stageBatch(batch *smallBatch) {
 // fetchInto adds a file to a batch, or records the failure of its copy.
 func (r *round) fetchInto(ctx context.Context, batch *smallBatch, rc *recall) error {
 	r.from.IsHasty = rc.isHasty() || r.staysInObject
+	rc.reach(activity.Of(ctx))
 	if result := batch.fetch(ctx, r.from, rc); result != nil {
 		return r.record(ctx, rc, result)
 	}
@@ -131,6 +137,7 @@ func (r *round) fetchInto(ctx context.Context, batch *smallBatch, rc *recall) er
 // record finishes a file, or keeps it for the next round. If the recall was stopped it fails
 // instead, because the result then says nothing about the copy.
 func (r *round) record(ctx context.Context, rc *recall, result error) error {
+	r.report(ctx, rc, result == nil)
 	if err := r.yield(ctx); err != nil {
 		return err
 	}
@@ -146,6 +153,7 @@ func (r *round) record(ctx context.Context, rc *recall, result error) error {
 		r.warm(ctx, rc)
 	}
 	r.finish(rc)
+	r.showPause(ctx, rc)
 	r.done(rc)
 	return nil
 }

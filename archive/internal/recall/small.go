@@ -48,7 +48,7 @@ func (b *smallBatch) isFull() bool { return len(b.files) >= env.MaxTogether || b
 
 // stageSmall stages and marks the files of a batch, and empties it. It leaves no trace of a failure
 // in a file: the caller may try such a file alone.
-func (r *Recaller) stageSmall(b *smallBatch, purpose purpose) (done, failed []*recall) {
+func (r *Recaller) stageSmall(ctx context.Context, b *smallBatch, purpose purpose) (done, failed []*recall) {
 	charge := r.quota.chargeMany(purpose)
 	errs := make([]error, len(b.files))
 	env.Together(r.env.Volume, b.files, func(v env.Volume, i int, f fetched) {
@@ -70,9 +70,10 @@ func (r *Recaller) stageSmall(b *smallBatch, purpose purpose) (done, failed []*r
 			continue
 		}
 		r.fetches.arrive(destination.PlaceOf(f.untried[0].Copy))
+		f.isUnasked = purpose == unasked
+		r.report(ctx, f.recall, true)
 		f.tried(nil)
 		r.room.take(f.Offline)
-		f.isUnasked = purpose == unasked
 		done, files = append(done, f.recall), append(files, f.File)
 	}
 	r.inodes.Settling(files, func(t *inode.Table, i int, _ *inode.File) { done[i].mark(t) })

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
@@ -39,7 +40,7 @@ func askerOf(j *state.Job) string {
 func (r *Releaser) ReleaseOf(ctx context.Context, uid uint32, inos []format.Ino) (env.Report, map[format.Ino]error,
 	error) {
 	p := r.newPass(r.destinations.Hasty())
-	failures := p.releaseAllOf(ctx, uid, inos)
+	failures := p.releaseAllOf(activity.WithCause(ctx, activity.Command(uid)), uid, inos)
 	if p.report.Files == 0 {
 		return p.report, failures, nil
 	}

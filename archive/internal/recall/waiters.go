@@ -3,6 +3,7 @@
 package recall
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
@@ -65,7 +67,7 @@ func (r *Recaller) ServeWaiters(ctx context.Context) error {
 
 // serveNew starts a recall for each user and object.
 func (r *Recaller) serveNew(ctx context.Context, wg *sync.WaitGroup, inos []format.Ino) {
-	byUser := make(map[uint32][]*inode.File)
+	byUser := make(map[waiter][]*inode.File)
 	for _, ino := range inos {
 		f := r.examineWaited(ino)
 		var bad layout.Map
@@ -81,31 +83,48 @@ func (r *Recaller) serveNew(ctx context.Context, wg *sync.WaitGroup, inos []form
 			r.failWaiters(ino, unix.ENODATA)
 			r.active.Delete(ino)
 		default:
-			user := r.userOf(f)
+			user := r.waiterOf(f)
 			byUser[user] = append(byUser[user], f)
 		}
 	}
 	for user, files := range byUser {
 		for at, group := range r.byObject(files) {
-			wg.Go(func() { r.serve(ctx, wg, user, at, group) })
+			wg.Go(func() { r.serve(user.in(ctx), wg, user.turn, at, group) })
 		}
 	}
 }
 
-// userOf returns whose turn the recall of a file is. A process of root, such as a file server,
-// usually works for the owner.
-func (r *Recaller) userOf(f *inode.File) uint32 {
-	if user, err := r.env.Volume.WaitingUser(f.Ino); err == nil && user != 0 {
-		return user
+// waiter is the user of an application that waits for a file.
+type waiter struct {
+	uid     uint32
+	isKnown bool
+	// turn says whose turn the recall is. A process of root, such as a file server, usually works for
+	// the owner.
+	turn uint32
+}
+
+func (r *Recaller) waiterOf(f *inode.File) waiter {
+	uid, err := r.env.Volume.WaitingUser(f.Ino)
+	if err != nil {
+		return waiter{turn: f.UID}
 	}
-	return f.UID
+	return waiter{uid, true, cmp.Or(uid, f.UID)}
+}
+
+// in returns the context for the recalls of a waiter, and for the prefetches that follow.
+func (w waiter) in(ctx context.Context) context.Context {
+	cause := activity.Cause{Name: "access"}
+	if w.isKnown {
+		cause.User = &w.uid
+	}
+	return activity.WithCause(ctx, cause)
 }
 
 // serve recalls files of one object when it is the user's turn at the destination.
 func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, at destination.Place,
 	files []*inode.File) {
 	defer r.neighbours.giveWay(at, files)()
-	defer r.slotsOf(at.Destination).Acquire(user)()
+	defer r.takeTurn(ctx, user, at.Destination, files)()
 	o := options{kind: forWaiters, pace: unpaced}
 	if s := r.sequenceOf(user, at, files[0]); s != nil {
 		if len(files) == 1 {
@@ -135,7 +154,9 @@ func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, a
 func (r *Recaller) serveDamaged(ctx context.Context, wg *sync.WaitGroup, f *inode.File, bad layout.Map) {
 	d := &damage{suspects: bad}
 	defer r.publish(d)
-	defer r.slotsOf(BestPlace(r.inodes, f).Destination).Acquire(r.userOf(f))()
+	user := r.waiterOf(f)
+	ctx = user.in(ctx)
+	defer r.slotsOf(BestPlace(r.inodes, f).Destination).Acquire(user.turn)()
 	o := options{kind: forWaiters, pace: unpaced, damage: d}
 	r.recallAll(ctx, []*inode.File{f}, o, func(rc *recall) {
 		r.fetches.afterPause(ctx, wg, rc, func() { r.active.Delete(rc.Ino) })

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/catalog"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
@@ -63,14 +64,35 @@ func (m *Restorer) newBuilder(ctx context.Context, tl *catalog.Timeline, r *env.
 func (b *builder) count(e *container.Entry) {
 	b.env.Count(b.Report, e.Size)
 	b.env.Progress(e.Size)
+	b.env.Meter.Finish(0, e.Size)
 }
 
 func (b *builder) done(e *container.Entry, at maker.Spot) {
-	b.count(e)
-	b.made = append(b.made, at.Path())
+	var ino format.Ino
+	if b.planned == nil && !maker.IsDir(e) {
+		st, _ := b.env.Volume.Lookup(at.Dir.Ino, at.Name) // the user may have moved it already
+		ino = st.Ino
+	}
+	b.undeleted(e, at, ino)
 }
 
-func (b *builder) doneInBatch(q *maker.Queued) { b.done(&q.Entry, q.At) }
+func (b *builder) doneInBatch(q *maker.Queued) { b.undeleted(&q.Entry, q.At, q.Ino) }
+
+// undeleted tells the report, the caller and the audit log of an inode that is back.
+func (b *builder) undeleted(e *container.Entry, at maker.Spot, ino format.Ino) {
+	b.count(e)
+	b.made = append(b.made, at.Path())
+	if b.planned != nil || maker.IsDir(e) {
+		return
+	}
+	cause := activity.Command(0)
+	if b.user != nil {
+		cause = activity.Command(b.user.UID)
+	}
+	b.env.Record(activity.WithCause(b.Ctx, cause), activity.Event{
+		Kind: activity.Undelete, Owner: new(e.UID), Ino: ino, Path: at.Path(), Files: 1, Bytes: e.Size,
+	})
+}
 
 // isMadeFrom reports whether an earlier run has made an inode from e. Only root can set crtime.
 func (b *builder) isMadeFrom(o *occupant, e *container.Entry) bool {

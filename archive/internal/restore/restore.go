@@ -87,6 +87,9 @@ func (b *rebuild) makeDirs() {
 		if b.Stopped() != nil {
 			return
 		}
+		if e.Ino != format.RootIno {
+			b.env.Meter.Expect(0, e.Size)
+		}
 		if !maker.IsDir(e) || e.Ino == format.RootIno {
 			continue
 		}
@@ -95,6 +98,7 @@ func (b *rebuild) makeDirs() {
 			children.Put(spill.Key(uint64(e.Links[0].Dir), uint64(e.Ino)), "")
 		}
 	}
+	b.env.Meter.Counted()
 	restore := func(key string, how func(*container.Entry)) bool {
 		old := format.Ino(spill.Number(key, 1))
 		if _, isDone := b.dirs.get(old); !isDone {

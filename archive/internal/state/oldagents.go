@@ -18,6 +18,14 @@ func (d *Dir) checkAgents(p *policy.Policy) error {
 	var novelty, instead string
 	needed := 4 // the level of release 0.6
 	switch {
+	case slices.ContainsFunc(p.Names(), p.HasTimetable):
+		novelty = "a timetable in [limits]"
+		instead = "give one rate"
+		needed = 5
+	case p.LimitsLog():
+		novelty = "the settings in [log]"
+		instead = "remove them"
+		needed = 5
 	case slices.ContainsFunc(p.Names(), p.LimitsDownloads):
 		novelty = "verify_every and drill_bytes in [limits]"
 		instead = "remove these settings"

@@ -52,6 +52,7 @@ type Dir struct {
 	parsed atomic.Pointer[parsedPolicy]
 
 	loading env.Lock // keeps an older policy from replacing a newer one
+	pausing pausing
 
 	mu        sync.Mutex
 	policyErr error // what is wrong with the policy file; guarded by mu

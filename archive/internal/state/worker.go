@@ -27,6 +27,7 @@ type Worker struct {
 	beating env.Lock // keeps an older note from replacing a newer one
 
 	leftovers leftovers
+	shown     []byte // the last note of [Worker.ShowTransfers]
 
 	flagging  env.Lock
 	staleFlag format.Ino // the directory with a flag that no call needs, or 0; guarded by flagging

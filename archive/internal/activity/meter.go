@@ -1,0 +1,182 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+// Package activity keeps in memory what an archiver does: the progress of its command, its running
+// transfers, and the events for the audit log. No call here waits for the volume, so none can hold
+// up a recall. Package state writes the transfers and the events to the volume.
+package activity
+
+import (
+	"maps"
+	"math"
+	"sync"
+
+	"scoutfs/format"
+)
+
+// Amount is some files and their bytes.
+type Amount struct {
+	Files int64 `json:"files"`
+	Bytes int64 `json:"bytes"`
+}
+
+// Add adds a file. The bytes stop at the greatest number, since a few sparse files can have more.
+func (a *Amount) Add(size int64) {
+	a.Files++
+	a.Bytes += min(size, math.MaxInt64/2-a.Bytes)
+}
+
+// counter adds the bytes of unfinished files to the sizes of the finished ones. A sparse file moves
+// fewer bytes than its size, and so jumps when it is finished.
+type counter struct {
+	finished Amount
+	partial  int64
+}
+
+func (c *counter) advance(n int64) { c.partial += min(n, math.MaxInt64/2-c.partial) }
+
+func (c *counter) finish(size int64) {
+	c.finished.Add(size)
+	c.partial = max(c.partial-size, 0)
+}
+
+func (c *counter) done() Amount { return Amount{c.finished.Files, c.finished.Bytes + c.partial} }
+
+// fileSet counts each inode once. It takes little more than a bit for each.
+type fileSet struct {
+	Amount
+	groups map[format.Ino]*[format.LockGroup / 64]uint64
+}
+
+// add always counts the number 0, which stands for a file that has no inode yet.
+func (s *fileSet) add(ino format.Ino, size int64) {
+	if ino != 0 {
+		if s.groups == nil {
+			s.groups = make(map[format.Ino]*[format.LockGroup / 64]uint64)
+		}
+		group := s.groups[ino/format.LockGroup]
+		if group == nil {
+			group = new([format.LockGroup / 64]uint64)
+			s.groups[ino/format.LockGroup] = group
+		}
+		word, bit := &group[ino%format.LockGroup/64], uint64(1)<<(ino%64)
+		if *word&bit != 0 {
+			return
+		}
+		*word |= bit
+	}
+	s.Add(size)
+}
+
+// Meter is the progress of a command. A file is one step for each destination that it concerns. The
+// methods do nothing for a nil meter, which an agent has.
+type Meter struct {
+	// IsShown says that a person watches, so that a command may spend time on finding its total.
+	IsShown bool
+
+	mu        sync.Mutex
+	steps     counter
+	expected  Amount // steps
+	isCounted bool   // all steps are expected
+	isRemote  bool   // other processes do the steps
+
+	finishedFiles, expectedFiles fileSet
+}
+
+// WantsTotal reports whether a command should count its work beforehand.
+func (m *Meter) WantsTotal() bool { return m != nil && m.IsShown }
+
+func (m *Meter) change(fn func()) {
+	if m != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		fn()
+	}
+}
+
+// Expect adds a step to the total.
+func (m *Meter) Expect(ino format.Ino, size int64) {
+	m.change(func() {
+		m.expected.Add(size)
+		m.expectedFiles.add(ino, size)
+	})
+}
+
+// Counted says that the total is complete.
+func (m *Meter) Counted() { m.change(func() { m.isCounted = true }) }
+
+// Advance counts bytes of a step that is not finished.
+func (m *Meter) Advance(n int64) {
+	m.change(func() {
+		if !m.isRemote {
+			m.steps.advance(n)
+		}
+	})
+}
+
+// Finish counts a step.
+func (m *Meter) Finish(ino format.Ino, size int64) {
+	m.change(func() {
+		m.steps.finish(size)
+		m.finishedFiles.add(ino, size)
+	})
+}
+
+// Set is for a command whose work other processes do.
+func (m *Meter) Set(done, total Amount) {
+	m.change(func() {
+		m.steps = counter{finished: done}
+		m.expected = total
+		m.expectedFiles.Amount = total
+		m.isCounted = true
+		m.isRemote = true
+	})
+}
+
+// Read returns the progress. The total is zero while it is unknown. The bytes are those of all steps.
+func (m *Meter) Read() (done, total Amount) {
+	m.change(func() {
+		done = m.steps.done()
+		if !m.isCounted || m.expected.Files == 0 {
+			done.Files = m.finishedFiles.Files
+			return
+		}
+		total = Amount{m.expectedFiles.Files, m.expected.Bytes}
+		stepsOfFile := float64(m.expected.Files) / float64(total.Files)
+		done = Amount{min(int64(float64(done.Files)/stepsOfFile), total.Files), min(done.Bytes, total.Bytes)}
+	})
+	return done, total
+}
+
+// Distinct returns the files that have a finished step, each of them once.
+func (m *Meter) Distinct() (files Amount) {
+	m.change(func() { files = m.finishedFiles.Amount })
+	return files
+}
+
+// Request follows a recall that several workers share.
+type Request struct {
+	Total Amount
+
+	byWorker map[string]Amount
+	done     Amount
+}
+
+// Update takes what workers report of the request, and how many of its files are still in jobs. A
+// worker of release 0.6 reports nothing, so the files of its finished jobs count with an average
+// size.
+func (r *Request) Update(reports map[string]Amount, queued int64) (done Amount) {
+	if r.byWorker == nil {
+		r.byWorker = make(map[string]Amount)
+	}
+	maps.Copy(r.byWorker, reports)
+	for _, a := range r.byWorker {
+		done.Files += a.Files
+		done.Bytes += min(a.Bytes, r.Total.Bytes-done.Bytes)
+	}
+	if unreported := r.Total.Files - queued - done.Files; unreported > 0 {
+		done.Bytes += (r.Total.Bytes - done.Bytes) / (r.Total.Files - done.Files) * unreported
+		done.Files += unreported
+	}
+	r.done = Amount{min(max(r.done.Files, done.Files), r.Total.Files), max(r.done.Bytes, done.Bytes)}
+	return r.done
+}

@@ -1,0 +1,146 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"scoutfs/archive/internal/activity"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/inode"
+	"scoutfs/format"
+)
+
+// Event is a line of the audit log. See doc/reference/audit.md.
+type Event struct {
+	Time        time.Time  `json:"time"`
+	Kind        string     `json:"kind"` // one of [EventKinds]
+	Host        string     `json:"host,omitempty"`
+	Cause       string     `json:"cause,omitempty"`
+	User        *uint32    `json:"user,omitempty"`  // the user who has asked for it
+	Owner       *uint32    `json:"owner,omitempty"` // the owner of the file
+	Request     string     `json:"request,omitempty"`
+	Ino         format.Ino `json:"ino,omitempty"`
+	Path        string     `json:"path,omitempty"`        // the path that the file had then
+	RawPath     []byte     `json:"path_base64,omitempty"` // the same, if it is not UTF-8
+	Destination string     `json:"destination,omitempty"`
+	Object      string     `json:"object,omitempty"`
+	Files       int64      `json:"files"` // 0 for the later parts of a file's recall
+	Bytes       int64      `json:"bytes"`
+	Failed      int64      `json:"failed,omitempty"` // the copies that a verification could not confirm
+}
+
+// Account returns the user who has asked for the event, or else the owner of its file, or nil.
+func (e *Event) Account() *uint32 { return cmp.Or(e.User, e.Owner) }
+
+// EventKinds are the kinds of events.
+var EventKinds = []string{
+	activity.Recall, activity.Release, activity.Heal, activity.Accept, activity.Undelete, activity.Copy,
+	activity.Verify, activity.Delete,
+}
+
+// LogQuery selects events. The zero value selects all.
+type LogQuery struct {
+	Path         string    // the files at and below this path of the host, which need not exist any more
+	Since, Until time.Time // Until is not included
+	Kinds        []string
+	User         *uint32 // compared with [Event.Account]
+	Destination  string
+}
+
+// Log calls fn for the events of all hosts, the oldest first. It returns how many events are known
+// to be missing from the time of the query, of whatever kind.
+func (a *Archive) Log(ctx context.Context, q LogQuery, fn func(*Event) error) (lost int64, err error) {
+	top := "."
+	if q.Path != "" {
+		if top, err = a.env.Volume.Relative(q.Path); err != nil {
+			return 0, err
+		}
+	}
+	return a.log.Read(ctx, q.Since, q.Until, func(found *activity.Event) error {
+		e := (*Event)(found)
+		if !q.selects(e) || !inode.IsBelow(e.Path, top) {
+			return nil
+		}
+		if e.Path != "" {
+			e.Path = filepath.Join(a.env.Volume.Dir(), e.Path)
+		}
+		e.RawPath = activity.Raw(e.Path)
+		return fn(e)
+	})
+}
+
+func (q *LogQuery) selects(e *Event) bool {
+	hasKind := len(q.Kinds) == 0 || slices.Contains(q.Kinds, e.Kind)
+	hasUser := q.User == nil || e.Account() != nil && *e.Account() == *q.User
+	return hasKind && hasUser && (q.Destination == "" || e.Destination == q.Destination)
+}
+
+// LogSum is the sum of the events of one kind that agree in the fields of a grouping.
+type LogSum struct {
+	Month       string  `json:"month,omitempty"` // such as 2027-01, in local time
+	User        *uint32 `json:"user,omitempty"`  // see [Event.Account]
+	Destination string  `json:"destination,omitempty"`
+	Kind        string  `json:"kind"`
+	Files       int64   `json:"files"`
+	Bytes       int64   `json:"bytes"`
+}
+
+// SumLog adds up the events of a query. by has some of month, user and destination.
+func (a *Archive) SumLog(ctx context.Context, q LogQuery, by []string) (_ []LogSum, lost int64, _ error) {
+	type group struct {
+		month, destination, kind string
+		user                     int64 // -1 for none
+	}
+	sums := make(map[group]*LogSum)
+	lost, err := a.Log(ctx, q, func(e *Event) error {
+		g := group{kind: e.Kind, user: -1}
+		var user *uint32
+		if slices.Contains(by, "month") {
+			g.month = e.Time.Local().Format("2006-01")
+		}
+		if slices.Contains(by, "user") && e.Account() != nil {
+			user = e.Account()
+			g.user = int64(*user)
+		}
+		if slices.Contains(by, "destination") {
+			g.destination = e.Destination
+		}
+		if sums[g] == nil {
+			sums[g] = &LogSum{Month: g.month, User: user, Destination: g.destination, Kind: g.kind}
+		}
+		sums[g].Files += e.Files
+		sums[g].Bytes = env.SumOf(sums[g].Bytes, e.Bytes)
+		return nil
+	})
+	var list []LogSum
+	for _, g := range slices.SortedFunc(maps.Keys(sums), func(x, y group) int {
+		return cmp.Or(strings.Compare(x.month, y.month), cmp.Compare(x.user, y.user),
+			strings.Compare(x.destination, y.destination), strings.Compare(x.kind, y.kind))
+	}) {
+		list = append(list, *sums[g])
+	}
+	return list, lost, err
+}
+
+// reportInterval is how often a process writes its transfers and its events to the volume.
+const reportInterval = time.Second
+
+// logging runs fn, and meanwhile writes the events of this process to the audit log.
+func (a *Archive) logging(ctx context.Context, fn func() error) error {
+	ctx, stop := context.WithCancel(ctx)
+	var writer sync.WaitGroup
+	writer.Go(func() { a.env.Repeat(ctx, "writing the audit log", reportInterval, a.log.Flush) })
+	err := fn()
+	stop()
+	writer.Wait()
+	a.log.Close()
+	return err
+}

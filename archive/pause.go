@@ -1,0 +1,96 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"scoutfs/archive/internal/state"
+)
+
+// Pause stops the copies and the maintenance that agents do by themselves. Recalls go on.
+type Pause struct {
+	Destination string    `json:"destination,omitempty"` // empty for all
+	Until       time.Time `json:"until,omitzero"`        // zero: until it is resumed
+}
+
+// String describes the pause in a sentence.
+func (p Pause) String() string {
+	what, end := "copies and maintenance", "'scoutfs archive resume'"
+	if p.Destination != "" {
+		what += " of " + p.Destination
+	}
+	if !p.Until.IsZero() {
+		end = p.Until.Local().Format(time.DateTime)
+	}
+	return fmt.Sprintf("%s are paused until %s", what, end)
+}
+
+// Pauses returns the pauses that have not ended.
+func (a *Archive) Pauses() (list []Pause, _ error) {
+	pauses, err := a.dir.ReadPauses()
+	for _, name := range slices.Sorted(maps.Keys(pauses)) {
+		list = append(list, Pause{strings.TrimPrefix(name, state.AllDestinations), pauses[name]})
+	}
+	return list, err
+}
+
+// Pause makes the agents of all hosts stop within seconds, also in the middle of an object. It
+// replaces an earlier pause of the same destination.
+func (a *Archive) Pause(p Pause) error {
+	key, pauses, err := a.pausesFor(p.Destination)
+	if err != nil {
+		return err
+	}
+	if err := a.queue.CheckPausable(); err != nil {
+		return err
+	}
+	pauses[key] = p.Until
+	return a.dir.WritePauses(pauses)
+}
+
+// Resume ends the pause of a destination, or all pauses for "". After a pause of everything, the
+// other destinations stay paused.
+func (a *Archive) Resume(destination string) error {
+	key, pauses, err := a.pausesFor(destination)
+	if err != nil {
+		return err
+	}
+	if key == state.AllDestinations {
+		return a.dir.WritePauses(state.Pauses{})
+	}
+	if end, isAll := pauses[state.AllDestinations]; isAll {
+		delete(pauses, state.AllDestinations)
+		for _, name := range a.dir.Policy().Names() {
+			if _, hasOwn := pauses[name]; !hasOwn {
+				pauses[name] = end
+			}
+		}
+	}
+	delete(pauses, key)
+	return a.dir.WritePauses(pauses)
+}
+
+func (a *Archive) pausesFor(destination string) (key string, _ state.Pauses, _ error) {
+	key = destination
+	if p := a.dir.Policy(); destination == "" {
+		key = state.AllDestinations
+	} else if p.Destinations[destination] == "" {
+		return "", nil, invalidf("the policy has no such destination: name one of %s", strings.Join(p.Names(), ", "))
+	}
+	pauses, err := a.dir.ReadPauses()
+	return key, pauses, err
+}
+
+func (s *survey) pauses(context.Context) error {
+	list, err := s.Pauses()
+	for _, p := range list {
+		s.notices = append(s.notices, Fault{Code: "archive_paused", Message: p.String()})
+	}
+	return err
+}

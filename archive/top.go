@@ -1,0 +1,231 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive
+
+import (
+	"context"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"scoutfs/archive/internal/activity"
+	"scoutfs/archive/internal/env"
+	"scoutfs/archive/internal/recall"
+	"scoutfs/archive/internal/state"
+)
+
+// Transfer is work on the files of about one object that is running, or that waits.
+type Transfer struct {
+	Kind        string    `json:"kind"` // recall, heal, copy, repack, verify, or write for an application
+	Host        string    `json:"host,omitempty"`
+	Destination string    `json:"destination,omitempty"`
+	User        *uint32   `json:"user,omitempty"`  // the user who has asked for it
+	Owner       *uint32   `json:"owner,omitempty"` // the owner of Path
+	Request     string    `json:"request,omitempty"`
+	Path        string    `json:"path,omitempty"`        // the file that is in work
+	RawPath     []byte    `json:"path_base64,omitempty"` // the same, if it is not UTF-8
+	Since       time.Time `json:"since,omitzero"`
+	Files       int64     `json:"files"`
+	FilesDone   int64     `json:"files_done"`
+	Bytes       int64     `json:"bytes"`
+	BytesDone   int64     `json:"bytes_done"`
+	Rate        int64     `json:"bytes_per_sec"`
+	SecondsLeft int64     `json:"secs_left,omitempty"` // 0 if that is unknown
+	WaitsFor    string    `json:"waits_for,omitempty"`
+}
+
+// Activity is what all hosts do with an archive, as of the last second.
+type Activity struct {
+	Time      time.Time  `json:"time"`
+	Transfers []Transfer `json:"transfers"` // those for which users wait come first
+	More      int        `json:"more"`      // further transfers, which are left out
+}
+
+// maxUnserved is how many files are named for which applications wait in vain.
+const maxUnserved = 20
+
+// Top returns the present activity. It asks no destination.
+func (a *Archive) Top(context.Context) (*Activity, error) {
+	workers, _, err := a.queue.Workers()
+	if err != nil {
+		return nil, err
+	}
+	shown, _, err := a.queue.TransfersOf(workers, "")
+	if err != nil {
+		return nil, err
+	}
+	for _, find := range []func([]state.WorkerNote) ([]activity.Transfer, error){a.unserved, a.queued, a.paused} {
+		rows, err := find(workers)
+		if err != nil {
+			return nil, err
+		}
+		shown.Rows = append(shown.Rows, rows...)
+	}
+	slices.SortStableFunc(shown.Rows, activity.Compare)
+	now := &Activity{Time: a.env.Now(), Transfers: []Transfer{}, More: shown.More}
+	for _, row := range shown.Rows {
+		if row.Path != "" {
+			row.Path = filepath.Join(a.env.Volume.Dir(), row.Path)
+		}
+		row.RawPath = activity.Raw(row.Path)
+		now.Transfers = append(now.Transfers, Transfer(row))
+	}
+	return now, nil
+}
+
+// unserved returns the files for which applications of this mount wait while it has no agent.
+func (a *Archive) unserved(workers []state.WorkerNote) (rows []activity.Transfer, _ error) {
+	isAgentHere := func(w state.WorkerNote) bool { return w.Role == state.AgentRole && a.queue.IsHere(&w) }
+	if slices.ContainsFunc(workers, isAgentHere) {
+		return nil, nil
+	}
+	v := a.env.Volume
+	inos, err := v.Waiting()
+	for _, ino := range inos[:min(len(inos), maxUnserved)] {
+		row := activity.Transfer{Kind: activity.Recall, Host: a.env.Process.Host, Files: 1, WaitsFor: activity.ForAgent}
+		row.Path, _ = v.Path(ino) // the file may have no name
+		if user, err := v.WaitingUser(ino); err == nil {
+			row.User = &user
+		}
+		if st, err := v.Stat(ino); err == nil {
+			row.Owner = &st.UID
+			row.Bytes = int64(st.Size)
+		}
+		rows = append(rows, row)
+	}
+	return rows, err
+}
+
+// queued returns a row for each request of which no worker has claimed all jobs.
+func (a *Archive) queued(workers []state.WorkerNote) (rows []activity.Transfer, _ error) {
+	waitsFor := activity.ForTurn
+	if len(workers) == 0 {
+		waitsFor = activity.ForAgent
+	}
+	jobs, err := a.queue.Queued(state.RecallJob)
+	indexes := make(map[string]int)
+	for _, j := range jobs {
+		if a.env.Since(j.Due) < 0 { // the worker that has postponed it shows why
+			continue
+		}
+		if _, ok := indexes[j.Group]; !ok {
+			indexes[j.Group] = len(rows)
+			rows = append(rows, activity.Transfer{
+				Kind: activity.Recall, Destination: j.Destination, User: recall.CauseOf(j).User, Request: j.Group,
+				Since: j.Due, WaitsFor: waitsFor,
+			})
+		}
+		rows[indexes[j.Group]].Files += j.Files
+	}
+	return rows, err
+}
+
+func (a *Archive) paused([]state.WorkerNote) (rows []activity.Transfer, _ error) {
+	pauses, err := a.dir.ReadPauses()
+	for _, name := range slices.Sorted(maps.Keys(pauses)) {
+		if name == state.AllDestinations {
+			name = ""
+		}
+		rows = append(rows, activity.Transfer{Kind: activity.Copy, Destination: name, WaitsFor: activity.ForResume})
+	}
+	return rows, err
+}
+
+// topOf returns the transfers of a user's files, and those that the user has asked for. It leaves out
+// the paths of other owners, which may have more names than the user knows.
+func (a *Archive) topOf(ctx context.Context, uid uint32) (*Activity, error) {
+	now, err := a.Top(ctx)
+	if err != nil {
+		return nil, err
+	}
+	isUser := func(id *uint32) bool { return id != nil && *id == uid }
+	own := &Activity{Time: now.Time, Transfers: []Transfer{}}
+	for _, t := range now.Transfers {
+		if !isUser(t.Owner) && !isUser(t.User) && t.WaitsFor != activity.ForResume {
+			continue
+		}
+		if !isUser(t.Owner) {
+			t.Path = ""
+			t.RawPath = nil
+			t.Owner = nil
+		}
+		if !isUser(t.User) {
+			t.User = nil
+			t.Request = ""
+		}
+		own.Transfers = append(own.Transfers, t)
+	}
+	return own, nil
+}
+
+// Top is [Archive.Top] for the files and the requests of the user.
+func (u *User) Top(ctx context.Context) (*Activity, error) {
+	r, err := u.call(ctx, &userRequest{Op: opTop})
+	if err != nil {
+		return nil, err
+	}
+	for i, t := range r.Activity.Transfers {
+		if t.RawPath != nil {
+			r.Activity.Transfers[i].Path = string(t.RawPath)
+		}
+	}
+	return r.Activity, nil
+}
+
+// Meter tells how far a command has come. Any goroutine may read it while the command runs.
+type Meter struct{ meter activity.Meter }
+
+// NewMeter returns a meter for [Options]. With wantsTotal, verify and scrub also count their files,
+// beside their work, and the wait for a recall asks the workers for their bytes.
+func NewMeter(wantsTotal bool) *Meter { return &Meter{activity.Meter{IsShown: wantsTotal}} }
+
+// Progress is the reading of a [Meter]. The totals are 0 while they are unknown. Bytes count once
+// for each destination, and files only once.
+type Progress struct{ Files, Bytes, TotalFiles, TotalBytes int64 }
+
+// Read returns the present progress.
+func (m *Meter) Read() Progress {
+	done, total := m.meter.Read()
+	return Progress{done.Files, done.Bytes, total.Files, total.Bytes}
+}
+
+// Distinct returns the files of which a copy was written or verified. Unlike a [Report], it counts a
+// file once, however many destinations it has.
+func (m *Meter) Distinct() (files, bytes int64) {
+	a := m.meter.Distinct()
+	return a.Files, a.Bytes
+}
+
+// newEnv returns the surroundings of a command. v may be nil.
+func newEnv(v env.Volume, o Options) *env.Env {
+	e := env.New(v, o.Log, o.Progress)
+	if o.Meter != nil {
+		e.Meter = &o.Meter.meter
+		report := e.Progress
+		e.Progress = func(n int64) {
+			e.Meter.Advance(n)
+			report(n)
+		}
+	}
+	return e
+}
+
+// follower returns the progress function of [Archive.Await] that also feeds the meter. reports
+// returns what the workers have done for the request.
+func follower(e *env.Env, p *Plan, reports func() map[string]activity.Amount, progress func(int64)) func(int64) {
+	request := activity.Request{Total: activity.Amount{Files: p.Files, Bytes: p.Bytes}}
+	e.Meter.Set(activity.Amount{}, request.Total)
+	return func(queued int64) {
+		done := request.Update(reports(), queued)
+		e.Meter.Set(done, request.Total)
+		progress(max(p.Files-done.Files, 1)) // the request is not finished
+	}
+}
+
+// progressOf returns what each worker has done for a request. A failure only hides that.
+func (a *Archive) progressOf(request string) map[string]activity.Amount {
+	workers, _, _ := a.queue.Workers()
+	_, done, _ := a.queue.TransfersOf(workers, request)
+	return done
+}

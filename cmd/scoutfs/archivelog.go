@@ -1,0 +1,169 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/rivo/uniseg"
+	"github.com/spf13/cobra"
+
+	"scoutfs/archive"
+	"scoutfs/internal/base/text"
+	"scoutfs/internal/host/owners"
+)
+
+var logGroupings = []string{"month", "user", "destination"}
+
+func newArchiveLog() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "log [--since TIME] [--until TIME] [--user USER] [--kind KIND] [--by FIELD] [PATH]",
+		Short: "show what the archiver has done, and for whom", Args: cobra.MaximumNArgs(1),
+		Long: `Print the audit log of all hosts, the oldest event first: the time, the kind, the user, the
+cause, the bytes, and the file or the destination. The user is the one who has asked for the
+event, or else the owner of its file. With a PATH below the mount point, print only the
+events of the files that were at or below it.
+
+The kinds are ` + strings.Join(archive.EventKinds, ", ") + `.
+
+With --by, print the sums for each month, user or destination instead, or for several of them.
+
+` + timeHelp,
+		Example: `  scoutfs archive log --since yesterday --kind recall /mnt/archive/projects
+  scoutfs archive log --by month,user /mnt/archive`,
+	}
+	var q archive.LogQuery
+	since := addTimeOption(c, "since", "leave out the events before `TIME`")
+	until := addTimeOption(c, "until", "leave out the events from `TIME` on")
+	user := c.Flags().String("user", "", "only the events of `USER`, a name or a number")
+	c.Flags().StringSliceVar(&q.Kinds, "kind", nil, "only the events of `KIND`, or of several with commas")
+	c.Flags().StringVar(&q.Destination, "destination", "", "only the events of the destination `NAME`")
+	by := c.Flags().StringSlice("by", nil, "add the events up by `FIELD`: "+strings.Join(logGroupings, ", "))
+	c.RunE = onArchive(func(a *archiveCall) (err error) {
+		if err := cmp.Or(checkWords("kind", q.Kinds, archive.EventKinds), checkWords("by", *by, logGroupings)); err != nil {
+			return err
+		}
+		if c.Flags().Changed("user") {
+			if q.User, err = parseUser(*user); err != nil {
+				return err
+			}
+		}
+		q.Since = *since
+		q.Until = *until
+		if paths := a.paths(); len(paths) > 0 && len(c.Flags().Args()) > 0 {
+			q.Path = paths[0]
+		}
+		return a.printLog(q, *by)
+	})
+	return c
+}
+
+func checkWords(option string, given, known []string) error {
+	for _, word := range given {
+		if !slices.Contains(known, word) {
+			return usagef("option '--%s' takes %s, and not '%s'", option, strings.Join(known, ", "), word)
+		}
+	}
+	return nil
+}
+
+func parseUser(name string) (*uint32, error) {
+	if n, err := strconv.ParseUint(name, 10, 32); err == nil {
+		return new(uint32(n)), nil
+	}
+	if uid, ok := owners.Users.ID(name); ok {
+		return &uid, nil
+	}
+	return nil, usagef("this host knows no user '%s': give the user's number", name)
+}
+
+func (a *archiveCall) printLog(q archive.LogQuery, by []string) (err error) {
+	out := bufio.NewWriterSize(a.c.OutOrStdout(), 256<<10)
+	var lost int64
+	if len(by) > 0 {
+		var sums []archive.LogSum
+		if sums, lost, err = a.SumLog(a.ctx, q, by); err == nil {
+			err = printSums(out, sums, by, wantsJSON(a.c))
+		}
+	} else {
+		width := columnsOf(a.c.OutOrStdout())
+		if !isTerminal(a.c.OutOrStdout()) {
+			width = math.MaxInt
+		}
+		lost, err = a.Log(a.ctx, q, func(e *archive.Event) error {
+			// The writer below checks each write for whole characters.
+			if out.Available() < 64<<10 {
+				if err := out.Flush(); err != nil {
+					return err
+				}
+			}
+			if wantsJSON(a.c) {
+				return printJSON(out, e)
+			}
+			_, err := io.WriteString(out, describeEvent(e, width))
+			return err
+		})
+	}
+	err = cmp.Or(err, out.Flush())
+	if lost > 0 {
+		fmt.Fprintf(a.c.ErrOrStderr(), "warning: the log lacks %s of this time, which were damaged or could not be "+
+			"written\n", plural(lost, "line"))
+	}
+	return err
+}
+
+// describeEvent puts a path that does not fit into the width on a line of its own.
+func describeEvent(e *archive.Event, width int) string {
+	line := fmt.Sprintf("%s  %-8s %-8s %-9s %9s", e.Time.Local().Format(time.DateTime), e.Kind,
+		text.SafeName(userName(e.Account())), cmp.Or(e.Cause, "-"), base(uint64(e.Bytes)))
+	subject := text.SafeName(e.Path)
+	switch {
+	case e.Path != "":
+	case e.Ino != 0:
+		subject = fmt.Sprint("inode ", e.Ino)
+	case e.Failed > 0:
+		subject = fmt.Sprintf("%s, %d FAILED", e.Destination, e.Failed)
+	case e.Files > 0:
+		subject = e.Destination + ", " + plural(e.Files, "file")
+	default:
+		subject = e.Destination
+	}
+	if len(line)+2+uniseg.StringWidth(subject) > width {
+		line += "\n"
+	}
+	return line + "  " + subject + "\n"
+}
+
+func printSums(w io.Writer, sums []archive.LogSum, by []string, asJSON bool) error {
+	if asJSON {
+		for _, s := range sums {
+			if err := printJSON(w, s); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	printRow := func(groups []string, rest ...any) {
+		for i, name := range logGroupings {
+			if slices.Contains(by, name) {
+				fmt.Fprint(table, text.SafeName(cmp.Or(groups[i], "-")), "\t")
+			}
+		}
+		fmt.Fprintf(table, "%s\t%9v\t%9s\n", rest...)
+	}
+	printRow([]string{"MONTH", "USER", "DESTINATION"}, "KIND", "FILES", "BYTES")
+	for _, s := range sums {
+		printRow([]string{s.Month, userName(s.User), s.Destination}, s.Kind, s.Files, base(uint64(s.Bytes)))
+	}
+	return table.Flush()
+}

@@ -1,0 +1,47 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import "testing"
+
+// An administrator and a user watch a recall that a rate limit holds up, and find it in the log.
+func TestArchiveSight(t *testing.T) {
+	a := newArchiver(newVolume(t).mount())
+	const helpers = `
+		U() { setpriv --reuid 47113 --regid 47113 --clear-groups "$@"; }
+		shows() { soon says "$@"; }
+	`
+	a.do(helpers + `
+		mkdir -m 755 set; random 3000000 set/ocean; random 3000000 set/sea; chown 47113 set/*
+		says 'copy to copy1 in ' A ls set/ocean
+		says 'copied 2 files' A run --now .; A release set
+		printf '[limits]\ncopy1 = { read = "00:00,4K" }\ncopy2 = { read = "4K" }\n' >> $policy`)
+	a.agent()
+	a.do(helpers + `
+		U cat set/ocean > ../got & reader=$!
+		shows 'ocean.*waits for the rate limit' A top .
+		shows '^transfer .*for user 47113.*ocean' A status .
+		shows '"path":"[^"]*ocean"' U scoutfs archive top --json .
+		lacks ocean setpriv --reuid 47114 --regid 47114 --clear-groups scoutfs archive top .
+		script -qfec 'scoutfs archive stage set/sea' ../screen < /dev/null > /dev/null & stage=$!
+		soon grep -aq 'stage: 0 of 1 file, .*%.* left' ../screen
+		says 'paused until' A pause --for 1h .; says '^paused' A status .
+		sed -i '/^\[limits\]/,$d' $policy; wait $reader; wait $stage; cmp ../got set/ocean
+		says 'nothing is paused' A resume .
+		shows 'recall +47113 +access .*ocean' A log --kind recall set/ocean
+		shows 'recall +root +stage .*sea' A log --since yesterday --user root .
+		says '^47113 +recall +1 ' A log --by user .
+		refuses 'as root' U scoutfs archive log .; refuses 'Permission denied' U ls .scoutfs-archive/log`)
+}
+
+func TestNotify(t *testing.T) {
+	v := newVolume(t).mount()
+	newArchiver(v).do(`
+		cd ..; printf '#!/bin/sh\n{ echo "$1"; cat; } > "$0.out"\n' > tell; chmod 700 tell .
+		says '^sent: Test: ScoutFS' scoutfs notify --test --program tell
+		says '^Test: ScoutFS (WARNING|CRITICAL) on ' cat tell.out; says '^  run: ' cat tell.out
+		printf '#!/bin/sh\necho no route; exit 1\n' > tell
+		refuses 'no route' scoutfs notify --test --program tell`)
+}
