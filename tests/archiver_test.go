@@ -129,7 +129,7 @@ func TestArchiverRoundTrip(t *testing.T) {
 	a := newArchiver(newVolume(t).mount())
 	a.do(sampleTree + `
 		refuses 'it is pending' A release t
-		says 'copied 66 files.* 4 objects' A run --once .
+		says 'copied 33 files.* 4 objects' A run --once .
 		says 'copied 0 files.* 0 objects' A run --once .
 		mkdir ../plain; cat ../one/objects/*/*.tar | tar -C ../plain --xattrs --xattrs-include='*' --acls --delay-directory-restore -ixp
 		(cd ../plain; grep -hav '^\\' .scoutfs-archive/*.xxh64 | xxhsum -c --quiet; rm -r .scoutfs-archive)
@@ -165,7 +165,7 @@ func TestArchiverRestore(t *testing.T) {
 				A run --once .
 				` + dump + `
 				mv t/d t/e; mv t/e/f11 t/moved; chmod 600 t/e/f12; echo changed > t/e/f13; echo new > t/new; mv t/new t/e/f14
-				says 'copied 4 files' A run --once .
+				says 'copied 2 files' A run --once .
 				describe t > ../described; rm -r ../want; cp -a t ../want
 				refuses 'has files' A restore --from ../one .
 				mv ../two ../moved; rm -r ../one`)
@@ -188,7 +188,7 @@ func TestArchiverRestore(t *testing.T) {
 func TestArchiverDamage(t *testing.T) {
 	a := newArchiver(newVolume(t).mount())
 	a.do(sampleTree + `
-		A run --once .; says 'compared 66 files' A drill .; A release t
+		A run --once .; says 'compared 33 files' A drill .; A release t
 		damage copy1 t/big; damage copy1 t/d/f2; damage copy2 t/d/f3; damage copy1 t/d/f4; damage copy2 t/d/f4
 		refuses '5 failures' A drill .; says 'drill +FAILED' A status
 		A stage t/big t/d/f2; cmp t/big ../want/big; cmp t/d/f2 ../want/d/f2; says 'damaged .*copy1\(damaged\),copy2' A ls t/big
@@ -282,7 +282,7 @@ func TestArchiverOddFiles(t *testing.T) {
 	noError(t, "write", errors.Join(dir.WriteFile("deep", []byte("deep\n"), 0o644), dir.Close()))
 
 	// A dump takes time, so two of its files may have one name.
-	a.do(`rm ../one/meta/dumps/*; says 'copied 2 files' A run --once .; A dump .`)
+	a.do(`rm ../one/meta/dumps/*; says 'copied 1 file,' A run --once .; A dump .`)
 	dumps, _ := filepath.Glob(a.mnt + "/../one/meta/dumps/*.zst")
 	packed, err := os.ReadFile(dumps[0])
 	noError(t, "read the dump", err)

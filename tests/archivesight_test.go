@@ -15,7 +15,7 @@ func TestArchiveSight(t *testing.T) {
 	`
 	a.do(helpers + `
 		mkdir -m 755 set; random 3000000 set/ocean; random 3000000 set/sea; chown 47113 set/*
-		says 'copy to copy1 in ' A ls set/ocean
+		says 'next: copy to copy1 now' A ls set/ocean
 		says 'copied 2 files' A run --now .; A release set
 		printf '[limits]\ncopy1 = { read = "00:00,4K" }\ncopy2 = { read = "4K" }\n' >> $policy`)
 	a.agent()

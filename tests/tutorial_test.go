@@ -37,6 +37,7 @@ var varying = []*regexp.Regexp{
 	regexp.MustCompile(`(uuid: +)[0-9a-f-]{36}`),
 	regexp.MustCompile(`(objects/)\d{8}/[\w-]+`),
 	regexp.MustCompile(`(?m)^(request )\w+`),
+	regexp.MustCompile(`(next: copy to \w+ in )\w+`),
 	// What the checker counts depends on when the mount has committed and merged.
 	regexp.MustCompile(`(: clean), (?:\d+ known oddit\w+, )?\d+ inodes, \d+ of 1048576 metadata blocks used, \d+`),
 }

@@ -13,6 +13,9 @@ import (
 	"scoutfs/archive/internal/state"
 )
 
+// accessCause names the recalls for which an application waits.
+const accessCause = "access"
+
 // This file tells `archive top` and the audit log about recalls.
 
 // CauseOf returns why a recall job exists.
@@ -21,7 +24,7 @@ func CauseOf(j *state.Job) activity.Cause {
 	case restGroup:
 		return activity.Cause{Name: "prefetch"}
 	case orderedGroup:
-		return activity.Cause{Name: "access"}
+		return activity.Cause{Name: accessCause}
 	case state.GatewayGroup:
 		return activity.Cause{Name: "gateway"}
 	}
@@ -102,8 +105,10 @@ func (r *Recaller) report(ctx context.Context, rc *recall, isStaged bool) {
 		event.Cause = "prefetch"
 	}
 	r.env.Record(ctx, event)
-	if user := activity.CauseOf(ctx).User; user != nil && !rc.isUnasked && rc.damage == nil {
-		r.env.Rare.Info("recall of "+strconv.FormatUint(uint64(*user), 10),
-			"a user has recalled data: 'scoutfs archive log' names the files", "uid", *user)
+	cause := activity.CauseOf(ctx)
+	isForApplication := cause.Name == accessCause && !rc.isUnasked && rc.damage == nil
+	if isForApplication && cause.User != nil {
+		r.env.Rare.Info("recall of "+strconv.FormatUint(uint64(*cause.User), 10),
+			"an application has recalled data: 'scoutfs archive log' names the files", "uid", *cause.User)
 	}
 }

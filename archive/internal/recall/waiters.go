@@ -113,7 +113,7 @@ func (r *Recaller) waiterOf(f *inode.File) waiter {
 
 // in returns the context for the recalls of a waiter, and for the prefetches that follow.
 func (w waiter) in(ctx context.Context) context.Context {
-	cause := activity.Cause{Name: "access"}
+	cause := activity.Cause{Name: accessCause}
 	if w.isKnown {
 		cause.User = &w.uid
 	}
