@@ -132,8 +132,8 @@ func (a *Archive) paused([]state.WorkerNote) (rows []activity.Transfer, _ error)
 	return rows, err
 }
 
-// topOf returns the transfers of a user's files, and those that the user has asked for. It leaves out
-// the paths of other owners, which may have more names than the user knows.
+// topOf returns the transfers of a user's files, and those that the user has asked for. It leaves
+// out the paths of other owners, which may have more names than the user knows.
 func (a *Archive) topOf(ctx context.Context, uid uint32) (*Activity, error) {
 	now, err := a.Top(ctx)
 	if err != nil {
@@ -190,8 +190,8 @@ func (m *Meter) Read() Progress {
 	return Progress{done.Files, done.Bytes, total.Files, total.Bytes}
 }
 
-// Distinct returns the files of which a copy was written or verified. Unlike a [Report], it counts a
-// file once, however many destinations it has.
+// Distinct returns the files of which a copy was written or verified. Unlike a [Report], it counts
+// a file once, however many destinations it has.
 func (m *Meter) Distinct() (files, bytes int64) {
 	a := m.meter.Distinct()
 	return a.Files, a.Bytes

@@ -94,7 +94,8 @@ func archiveRun(fn func(*archiveCall) error) func(*cobra.Command, []string) erro
 	}
 }
 
-// withoutProgress has the commands that print their results as they find them, or that never finish.
+// withoutProgress has the commands that print their results as they find them, or that never
+// finish.
 var withoutProgress = []string{"ls", "check", "status", "top", "log", "manifest", "reconcile", "read-unchecked"}
 
 // startLog chooses the form of the command's log, and shows its progress on a terminal.
@@ -223,8 +224,8 @@ func (a *archiveCall) print(v any, text string, args ...any) {
 	})
 }
 
-// reportCopies is [archiveCall.report] for a report that counts a file once for each destination. The
-// text counts it once, and JSON has both figures.
+// reportCopies is [archiveCall.report] for a report that counts a file once for each destination.
+// The text counts it once, and JSON has both figures.
 func (a *archiveCall) reportCopies(text string) func(archive.Report, error) error {
 	return func(r archive.Report, err error) error {
 		if err == nil {

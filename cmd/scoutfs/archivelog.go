@@ -49,7 +49,10 @@ With --by, print the sums for each month, user or destination instead, or for se
 	c.Flags().StringVar(&q.Destination, "destination", "", "only the events of the destination `NAME`")
 	by := c.Flags().StringSlice("by", nil, "add the events up by `FIELD`: "+strings.Join(logGroupings, ", "))
 	c.RunE = onArchive(func(a *archiveCall) (err error) {
-		if err := cmp.Or(checkWords("kind", q.Kinds, archive.EventKinds), checkWords("by", *by, logGroupings)); err != nil {
+		if err := checkWords("kind", q.Kinds, archive.EventKinds); err != nil {
+			return err
+		}
+		if err := checkWords("by", *by, logGroupings); err != nil {
 			return err
 		}
 		if c.Flags().Changed("user") {
@@ -113,7 +116,8 @@ func (a *archiveCall) printLog(q archive.LogQuery, by []string) (err error) {
 			return err
 		})
 	}
-	err = cmp.Or(err, out.Flush())
+	flushErr := out.Flush() // the events before a failure are printed too
+	err = cmp.Or(err, flushErr)
 	if lost > 0 {
 		fmt.Fprintf(a.c.ErrOrStderr(), "warning: the log lacks %s of this time, which were damaged or could not be "+
 			"written\n", plural(lost, "line"))

@@ -100,8 +100,8 @@ func describeProgress(readings []archive.Progress, passed time.Duration) string 
 	return line
 }
 
-// shareDone returns the share of the totals of another reading that p has done. Besides its bytes, a
-// file costs about as much time as fileCost more of them.
+// shareDone returns the share of the totals of another reading that p has done. Besides its bytes,
+// a file costs about as much time as fileCost more of them.
 func shareDone(p, totals archive.Progress) float64 {
 	const fileCost = 64 << 10
 	if totals.TotalFiles == 0 {

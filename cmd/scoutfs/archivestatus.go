@@ -193,7 +193,8 @@ func describeFile(s *archive.FileStatus) string {
 	return line
 }
 
-// pendingSteps returns what keeps a file pending. The last step is always about its release or recall.
+// pendingSteps returns what keeps a file pending. The last step is always about its release or
+// recall.
 func pendingSteps(s *archive.FileStatus) []string {
 	if s.State != archive.Pending.String() || len(s.Next) == 0 {
 		return nil

@@ -101,7 +101,8 @@ func describeActivity(now *archive.Activity, width int) string {
 			left = shortDuration(float64(t.SecondsLeft - 1))
 		}
 		host, _, _ := strings.Cut(t.Host, ".")
-		fmt.Fprintf(&page, row, t.Kind, cell(host, 11), cell(t.Destination, 12), cell(userName(cmp.Or(t.User, t.Owner)), 10),
+		user := userName(cmp.Or(t.User, t.Owner))
+		fmt.Fprintf(&page, row, t.Kind, cell(host, 11), cell(t.Destination, 12), cell(user, 10),
 			base(uint64(t.BytesDone)), base(uint64(t.Bytes)), base(uint64(t.Rate)), left)
 		fmt.Fprintf(&page, "  %s\n", describeSubject(&t, width-2))
 	}

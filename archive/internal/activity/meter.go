@@ -132,7 +132,8 @@ func (m *Meter) Set(done, total Amount) {
 	})
 }
 
-// Read returns the progress. The total is zero while it is unknown. The bytes are those of all steps.
+// Read returns the progress. The total is zero while it is unknown. The bytes are those of all
+// steps.
 func (m *Meter) Read() (done, total Amount) {
 	m.change(func() {
 		done = m.steps.done()

@@ -1,8 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package auditlog keeps the events of all archivers of a volume as files of JSON lines in the state
-// directory. Each process appends to a file of its own, so no writer waits for another one. The name
-// of a file begins with a time that is not later than that of its first line.
+// Package auditlog keeps the events of all archivers of a volume as files of JSON lines in the
+// state directory. Each process appends to a file of its own, so no writer waits for another one.
+// The name of a file begins with a time that is not later than that of its first line.
 package auditlog
 
 import (
@@ -35,8 +35,8 @@ const (
 	fileCost = 64 << 10
 	// deviceShare says that the log takes at most a hundredth of the data device.
 	deviceShare = 100
-	// spareSpace is how many free bytes the log leaves to recalls. Its writes then need not wait for
-	// space either.
+	// spareSpace is how many free bytes the log leaves to recalls. Its writes then need not wait
+	// for space either.
 	spareSpace = 8 << 20
 )
 

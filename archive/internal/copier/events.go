@@ -29,7 +29,9 @@ func dataOf(items []*item) (a activity.Amount) {
 
 func eventOf(kind string, at destination.Place, items []*item) activity.Event {
 	data := dataOf(items)
-	return activity.Event{Kind: kind, Destination: at.Destination, Object: at.Object, Files: data.Files, Bytes: data.Bytes}
+	return activity.Event{
+		Kind: kind, Destination: at.Destination, Object: at.Object, Files: data.Files, Bytes: data.Bytes,
+	}
 }
 
 // show puts the upload of an object on the board.

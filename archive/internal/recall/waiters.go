@@ -98,8 +98,8 @@ func (r *Recaller) serveNew(ctx context.Context, wg *sync.WaitGroup, inos []form
 type waiter struct {
 	uid     uint32
 	isKnown bool
-	// turn says whose turn the recall is. A process of root, such as a file server, usually works for
-	// the owner.
+	// turn says whose turn the recall is. A process of root, such as a file server, usually works
+	// for the owner.
 	turn uint32
 }
 

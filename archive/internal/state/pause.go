@@ -70,8 +70,8 @@ func (q *Queue) CheckPausable() error {
 	return err
 }
 
-// ObeyPauses puts the stored pauses in force for this process, and stops the work that they cover. A
-// command that an administrator gives does not call it.
+// ObeyPauses puts the stored pauses in force for this process, and stops the work that they cover.
+// A command that an administrator gives does not call it.
 func (d *Dir) ObeyPauses() error {
 	pauses, err := d.ReadPauses()
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 var epochSyntax = regexp.MustCompile(`^(?:@(\d{1,11})|(\d{9,11}))(?:\.(\d{1,9}))?$`)
 
 // ParseMoment decodes a point in time: 2026-03-01, "2026-03-01 14:30", RFC 3339, 14:30 for today, @
-// and the seconds since 1970, "2h ago", "now", "yesterday 14:30", or "yesterday" for the present time
-// of that day, as in date(1). The default zone is that of now. Errors match EINVAL.
+// and the seconds since 1970, "2h ago", "now", "yesterday 14:30", or "yesterday" for the present
+// time of that day, as in date(1). The default zone is that of now. Errors match EINVAL.
 func ParseMoment(s string, now time.Time) (time.Time, error) {
 	text := strings.TrimSpace(s)
 	if m := epochSyntax.FindStringSubmatch(text); m != nil {

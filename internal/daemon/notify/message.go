@@ -49,7 +49,8 @@ func (f Finding) hides(other Finding) bool {
 func (r Report) findings(known []Finding) []Finding {
 	seen := slices.Clone(r.Findings)
 	if r.Error != "" {
-		seen = append(seen, Finding{Code: unknownCode, Severity: "critical", Message: r.Error, Command: "scoutfs health"})
+		unknown := Finding{Code: unknownCode, Severity: "critical", Message: r.Error, Command: "scoutfs health"}
+		seen = append(seen, unknown)
 	}
 	all := seen
 	for _, old := range known {
@@ -99,7 +100,8 @@ func compose(host string, known, now []Finding) Message {
 		var codes []string
 		for _, f := range part.findings {
 			codes = append(codes, f.Code)
-			heading := strings.TrimSpace(fmt.Sprintf("%s: %s %s %s", part.title, f.Severity, f.Code, text.SafeName(f.Dir)))
+			dir := text.SafeName(f.Dir)
+			heading := strings.TrimSpace(fmt.Sprintf("%s: %s %s %s", part.title, f.Severity, f.Code, dir))
 			fmt.Fprintf(&body, "\n%s\n  %s\n", heading, text.SafeLine(f.Message))
 			if part.title != "gone" {
 				fmt.Fprintf(&body, "  run: %s\n", text.SafeLine(f.Command))

@@ -43,8 +43,8 @@ type state struct {
 	Unsent []Message `json:"unsent"`
 }
 
-// Run checks the health, and sends the messages that are due. A message that fails is sent by a later
-// run. If the state cannot be stored, messages are repeated, and none is lost.
+// Run checks the health, and sends the messages that are due. A message that fails is sent by a
+// later run. If the state cannot be stored, messages are repeated, and none is lost.
 func (n *Notifier) Run(ctx context.Context) error {
 	s, loadErr := n.load()
 	now := n.Check(ctx).findings(s.Known)

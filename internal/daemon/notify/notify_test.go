@@ -98,7 +98,8 @@ func TestHiddenFindingHasNotGone(t *testing.T) {
 		s.expect(steady("archive_unchecked"), "CRITICAL on node1: new archive_unchecked; still archive_damaged")
 		s.expect(steady("archive_damaged"), "CRITICAL on node1: gone archive_unchecked; still archive_damaged")
 		s.expect(steady("dead_mount"), "CRITICAL on node1: new dead_mount; still archive_damaged")
-		s.expect([]Report{{Error: "no answer"}}, "CRITICAL on node1: new health_unknown; still dead_mount, archive_damaged")
+		s.expect([]Report{{Error: "no answer"}},
+			"CRITICAL on node1: new health_unknown; still dead_mount, archive_damaged")
 		s.expect(steady(), "OK on node1: gone health_unknown, dead_mount, archive_damaged")
 	})
 }

@@ -141,9 +141,9 @@ func (n *NameRules) Move(q Naming, entry string, ino format.Ino, thread int32) {
 	}
 }
 
-// MovesName precedes the reply to the RENAME of [NameConn.MoveName]. The kernel has had the directory
-// in its old parent until now, so each thread that has looked it up in dir has failed. After the
-// reply, such a thread could not tell that from a success.
+// MovesName precedes the reply to the RENAME of [NameConn.MoveName]. The kernel has had the
+// directory in its old parent until now, so each thread that has looked it up in dir has failed.
+// After the reply, such a thread could not tell that from a success.
 func (n *NameRules) MovesName(ino, dir format.Ino) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
