@@ -42,8 +42,10 @@ func (tl *Timeline) LastKnown(
 		}
 		return mayExist(e.Ino) && !slices.ContainsFunc(later, func(d *dump) bool { return !d.mayLack(e.Ino) })
 	}
-	for i, last := len(tl.dumps)-1, uncovered; ctx.Err() == nil; i, last = i-1, i {
+	last := uncovered // the first round also takes the objects that no dump covers
+	for i := len(tl.dumps) - 1; ctx.Err() == nil; i-- {
 		objects := tl.objectsOf(ctx, i+1, last)
+		last = i
 		if i < 0 {
 			objects = tl.withoutOldCold(ctx, objects)
 		}
@@ -63,7 +65,8 @@ func (tl *Timeline) LastKnown(
 		for _, e := range entries {
 			found.add(e)
 		}
-		if later = append(later, d); newest == nil {
+		later = append(later, d)
+		if newest == nil {
 			newest = d.Summary
 		}
 		if !d.isPartial() && !slices.ContainsFunc(exist, func(ino format.Ino) bool { return found[ino] == nil }) {

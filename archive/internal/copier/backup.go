@@ -117,7 +117,9 @@ func (c *Copier) takeJobs(ctx context.Context, anyAge bool) (own []*state.Job, _
 		return nil, err
 	}
 	for _, j := range jobs {
-		if !anyAge && !c.isDue(j) && -c.env.Since(j.Due) > c.dir.Policy().Objects.Wait.Duration {
+		untilDue := j.Due.Sub(c.env.Now())
+		isDueSoon := c.isDue(j) || untilDue <= c.dir.Policy().Objects.Wait.Duration
+		if !anyAge && !isDueSoon {
 			continue
 		}
 		isOwn, err := c.worker.Claim(j)

@@ -84,12 +84,19 @@ func (t *Table) Healing(f *File) Healing {
 		}
 	}
 	slices.Sort(versions)
-	then := *f
-	then.Size = math.MaxInt64
-	for _, then.Version = range slices.Compact(versions) {
-		h.Copies = append(h.Copies, slices.DeleteFunc(t.CopiesToTry(&then), source.LacksSum)...)
+	for _, version := range slices.Compact(versions) {
+		h.Copies = append(h.Copies, t.earlierCopies(f, version)...)
 	}
 	return h
+}
+
+// earlierCopies returns the copies with a checksum that a recall would have tried when the file had
+// a data version. The size of that time is unknown, so no copy is left out for being too long.
+func (t *Table) earlierCopies(f *File, version uint64) []*container.Copy {
+	earlier := *f
+	earlier.Version = version
+	earlier.Size = math.MaxInt64
+	return slices.DeleteFunc(t.CopiesToTry(&earlier), source.LacksSum)
 }
 
 // versionToRead lets the unchanged chunks of a file be read while an application changes others.

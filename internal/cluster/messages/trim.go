@@ -91,7 +91,8 @@ func RunTrim(ctx context.Context, r TrimRange, call func(context.Context, []byte
 		if a.Unsupported {
 			return bytes, syscall.EOPNOTSUPP
 		}
-		if bytes += a.Blocks << format.SmallShift; a.Next <= req.Start {
+		bytes += a.Blocks << format.SmallShift
+		if a.Next <= req.Start {
 			return bytes, nil
 		}
 		req.Continues = req.Continues || a.Next < req.End
