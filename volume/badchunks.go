@@ -105,26 +105,25 @@ func (o *op) foundBad(s *inodeEdit, iblock uint64, why error) error {
 	return bad
 }
 
-// awaitHealing turns the error of a bad chunk into a wait as for offline data, if an agent runs.
+// awaitHealing turns the error of a bad chunk into a waitError, as for offline data.
 func (o *op) awaitHealing(err error, waits uint8) error {
 	bad, isBad := err.(badChunkError)
 	if !isBad {
 		return err
 	}
-	left := agentSilence - time.Since(*o.v.bad.agentSeen.Load())
-	switch {
-	case o.kernel.Readahead && o.kernel.Pages:
-		return syscall.EAGAIN
-	case o.kernel.Readahead || o.v.readOnly || left <= 0:
-		return err
-	}
-	w := o.newWaiter(bad.Ino, bad.Offset>>format.SmallShift, waits)
-	w.isForHealing = true
-	all := &o.v.waits
-	all.add(w)
-	// The call then looks again, and fails if the agent has died.
-	time.AfterFunc(left, func() { all.wakeHealing(w.ino, w) })
-	return &offlineError{w}
+	e := o.needs(&waiter{ino: bad.Ino, iblock: bad.Offset >> format.SmallShift, op: waits, isForHealing: true})
+	e.cause = err
+	return e
+}
+
+// agentTimeLeft returns for how long the last sign of an agent still counts.
+func (b *badChunks) agentTimeLeft() time.Duration {
+	return agentSilence - time.Since(*b.agentSeen.Load())
+}
+
+// watchAgent makes the call of w look again later, so that it fails if the agent has died.
+func (v *Volume) watchAgent(w *waiter) {
+	time.AfterFunc(v.bad.agentTimeLeft(), func() { v.waits.wakeHealing(w.ino, w) })
 }
 
 // wakeHealing makes the calls look again that wait for bad chunks of a file, or only one of them.

@@ -128,9 +128,13 @@ func (v *Volume) readOnline(c *Caller, ino format.Ino, version uint64, off int64
 	reader.Atime, reader.Kernel = AtimeNever, &KernelRequest{Readahead: true}
 	o := v.start(&reader)
 	o.unchecked = unchecked
-	n, err := o.read(ino, uint64(off), buf)
+	var n int
+	err := o.await(func() (err error) {
+		n, err = o.read(ino, uint64(off), buf)
+		return err
+	})
 	o.end()
-	if err == syscall.EAGAIN {
+	if err == errReadahead {
 		return 0, syscall.ESTALE
 	}
 	if err != nil || version == 0 {

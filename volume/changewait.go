@@ -27,17 +27,9 @@ type changeWait struct {
 // anyBlock is the place under which [waitStarts] has the changes of a file.
 const anyBlock = math.MaxUint64
 
-// locksInode reports whether Linux holds the lock of the inode while the call waits as w.
-func (o *op) locksInode(w *waiter) bool {
-	return w.op&(waitWrite|waitChangeSize) != 0 && !o.kernel.Pages && !o.kernel.Defer && o.c.attachment == nil
-}
-
 // limitChange sets the time limit for the wait of w. Many writers may be queued at the lock of the
 // inode, so a call continues the time of one that has just given up.
 func (o *op) limitChange(c *changeWait, w *waiter) {
-	if !o.v.IsExport() || !o.locksInode(w) {
-		return
-	}
 	if c.late == nil {
 		waits := &o.v.waits
 		waits.mu.Lock()
@@ -65,7 +57,7 @@ func (o *op) endChange(c *changeWait, err error) {
 func (o *op) timeOut(w *waiter) error {
 	now := time.Now()
 	err := o.leaveStandIn(w, &now)
-	if err == syscall.EAGAIN {
+	if err == errJukebox {
 		return syscall.ETIMEDOUT
 	}
 	return err

@@ -101,11 +101,9 @@ func (o *op) Inode(lk *lock.Lock, ino format.Ino) (coherence.Inode, error) {
 
 // WaitForPages implements [coherence.Operation]. See [op.await].
 func (o *op) WaitForPages(ino format.Ino, crowded bool) error {
-	w := o.v.waits.add(&waiter{ino: ino, op: waitPages})
-	if o.kernel.Defer && crowded {
-		return &Deferred{&o.v.waits, w}
-	}
-	return &offlineError{w}
+	e := o.needs(&waiter{ino: ino, op: waitPages})
+	e.isCrowded = crowded
+	return e
 }
 
 // OpenForWriting must be called before the kernel gets a handle that it can write to ino through,

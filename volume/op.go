@@ -208,7 +208,7 @@ func (o *op) pushPage(lk *lock.Lock, ino format.Ino, mode format.LockMode, err e
 		o.push(lk, mode)
 		o.locks[o.nlocks-1].page = ino
 		return nil
-	case *offlineError, *Deferred: // a waiter is registered
+	case *waitError: // a waiter is registered
 		return err
 	}
 	return o.lockError(err)

@@ -21,11 +21,9 @@ func (v *Volume) mayLock(mode format.LockMode) error {
 	return nil
 }
 
-// cannotRecall is the result of a read of offline data on a read-only volume, where a wait would
-// never finish.
-func (v *Volume) cannotRecall(ino format.Ino, iblock uint64) error {
+// logNoRecall explains [ErrNoRecall], of which a program sees only EIO.
+func (v *Volume) logNoRecall(ino format.Ino, iblock uint64) {
 	v.rare.Error("offline", "a read of offline data fails, since nothing can be recalled to read-only devices: "+
 		"read the file on the live volume, or restore it from the archive",
 		"ino", ino, "offset", iblock<<format.SmallShift)
-	return ErrNoRecall
 }

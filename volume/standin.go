@@ -11,8 +11,9 @@ import (
 )
 
 // A file server has few threads for all its clients, so none of them may wait for the archive. Its
-// call fails with EAGAIN instead, and the client repeats it. Meanwhile the waiter stays listed as a
-// stand-in, so that the recall goes on. See doc/reference/semantics.md#calls-of-the-nfs-server.
+// call fails with EAGAIN instead, which the server sends as JUKEBOX, and the client repeats it.
+// Meanwhile the waiter stays listed as a stand-in, so that the recall goes on.
+// See doc/reference/semantics.md#calls-of-the-nfs-server.
 
 const (
 	// standInTime is how long a stand-in outlasts the last try of its call. Clients pause for up to
@@ -51,8 +52,8 @@ type spaceStandIn struct {
 
 func (s spaceStandIn) isWaiting() bool { return time.Since(s.lastTry) < standInTime }
 
-// repeats reports whether the call must fail with EAGAIN instead of waiting.
-func (o *op) repeats() bool { return o.c.Repeats != nil && o.c.Repeats(o.c) }
+// isNFS asks [Caller.Repeats].
+func (o *op) isNFS() bool { return o.c.Repeats != nil && o.c.Repeats(o.c) }
 
 // leaveStandIn takes the place of a wait for w. It returns nil if the data has come before the
 // deadline, which it sets at the first wait of a call.
@@ -60,7 +61,7 @@ func (o *op) leaveStandIn(w *waiter, deadline *time.Time) error {
 	all := &o.v.standIns
 	in, isNew := all.standFor(&o.v.waits, w)
 	if in == nil {
-		return syscall.EAGAIN
+		return errJukebox
 	}
 	if deadline.IsZero() {
 		*deadline = time.Now().Add(patience)
@@ -71,16 +72,16 @@ func (o *op) leaveStandIn(w *waiter, deadline *time.Time) error {
 	select {
 	case <-in.ended:
 	default:
-		return syscall.EAGAIN
+		return errJukebox
 	}
 	all.forget(in)
-	return o.recallError(in.err)
+	return recallError(in.err, o.isNFS)
 }
 
 // recallError returns the result of a call whose recall has ended with err. NFS has no ENODATA for
 // a read or a write.
-func (o *op) recallError(err error) error {
-	if errors.Is(err, syscall.ENODATA) && o.repeats() {
+func recallError(err error, isNFS func() bool) error {
+	if errors.Is(err, syscall.ENODATA) && isNFS() {
 		return syscall.EIO
 	}
 	return err
@@ -109,7 +110,7 @@ func (s *standIns) standFor(waits *waiters, w *waiter) (in *standIn, isNew bool)
 		in.err = err
 		close(in.ended)
 	})
-	(&Deferred{waits, w}).List()
+	waits.list(w)
 	return in, true
 }
 
@@ -155,8 +156,8 @@ func (o *op) waitBriefly(ended <-chan struct{}, deadline time.Time) {
 	}
 }
 
-// lackSpace takes the place of a wait for data blocks. It returns EAGAIN, or ENOSPC if calls have
-// tried for the limit and no file was released meanwhile.
+// lackSpace takes the place of a wait for data blocks. It returns errJukebox, or ENOSPC if calls
+// have tried for the limit and no file was released meanwhile.
 func (s *standIns) lackSpace(limit time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,7 +169,7 @@ func (s *standIns) lackSpace(limit time.Duration) error {
 	if now.Sub(s.space.since) >= limit {
 		return syscall.ENOSPC
 	}
-	return syscall.EAGAIN
+	return errJukebox
 }
 
 // released notes that a file was released. Only the next try can tell whether that was enough, and

@@ -42,6 +42,16 @@ type waiter struct {
 	then   func(error) // is called with err at the end, and does not block; nil: the call does not wait yet
 }
 
+func (t *waiter) need() need {
+	switch {
+	case t.op == waitPages:
+		return needsPages
+	case t.isForHealing:
+		return needsHealing
+	}
+	return needsRecall
+}
+
 // end ends the wait. The caller holds the mutex of the [waiters].
 func (t *waiter) end() {
 	t.ended = true
@@ -76,10 +86,17 @@ func (w *waiters) add(t *waiter) *waiter {
 	}
 	t.since = w.woken.startAt(t.place())
 	w.m[t.ino] = append(w.m[t.ino], t)
-	if t.isListed() {
+	return t
+}
+
+// list shows a waiter to the archiver.
+func (w *waiters) list(t *waiter) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if t.hidden {
+		t.hidden = false
 		w.arrivals.add()
 	}
-	return t
 }
 
 // close ends all waits, also later ones, with an error.
@@ -199,71 +216,47 @@ func (d *Deferred) Then(done func(error)) { d.all.onEnd(d.w, done) }
 func (d *Deferred) IsBrief() bool { return d.w.op == waitPages }
 
 // List has [Volume.DataWaiting] show the wait, which it does not before.
-func (d *Deferred) List() {
-	d.all.mu.Lock()
-	defer d.all.mu.Unlock()
-	if d.w.hidden {
-		d.w.hidden = false
-		d.all.arrivals.add()
-	}
-}
+func (d *Deferred) List() { d.all.list(d.w) }
 
 // Cancel ends the wait without a call of what Then was given. It is false if the wait has ended
 // already.
 func (d *Deferred) Cancel() bool { return d.all.remove(d.w) }
 
-// offlineError is what an attempt returns that met offline data.
-type offlineError struct{ w *waiter }
+// waitError is what an attempt returns that has registered a waiter. [op.await] decides whether the
+// call really waits.
+type waitError struct {
+	w         *waiter
+	cause     error // the error of a bad chunk
+	isCrowded bool  // many reads wait for pages
+}
 
-func (e *offlineError) Error() string { return "volume: data is offline" }
+func (e *waitError) Error() string { return "volume: the call has to wait" }
+
+// callWait is what a call keeps between its attempts.
+type callWait struct {
+	share        *callers.Wait // nil until the call sleeps
+	patientUntil time.Time     // see [op.leaveStandIn]
+	change       changeWait
+	space        spaceWaiter
+}
 
 // await repeats a call's attempts until one neither meets offline data nor may wait for data
-// blocks. Between attempts it holds nothing and waits, until the caller is interrupted, which gives
-// EINTR.
+// blocks. Between attempts it holds nothing and waits as [chooseWait] says, until the caller is
+// interrupted, which gives EINTR.
 func (o *op) await(attempt func() error) (err error) {
-	var space spaceWaiter
-	var admitted *callers.Wait
-	var patientUntil time.Time
-	var change changeWait
+	var c callWait
 	defer func() {
-		o.endChange(&change, err)
-		o.endSpaceWait(&space, err)
-		admitted.End()
+		o.endChange(&c.change, err)
+		o.endSpaceWait(&c.space, err)
+		c.share.End()
 	}()
 	for {
 		o.noData = false
 		err = attempt()
-		if off, ok := err.(*offlineError); ok {
-			// The stage that ends this wait needs the inode's lock, perhaps on another mount.
-			o.unlock()
-			if o.isUnserved(off.w) {
-				o.v.waits.remove(off.w)
-				return o.recallError(syscall.ENODATA)
-			}
-			if off.w.op != waitPages && o.repeats() {
-				if err = o.leaveStandIn(off.w, &patientUntil); err != nil {
-					return err
-				}
-				continue
-			}
-			// A call that sleeps keeps its goroutine and its buffers, so it counts against its
-			// caller's share. A deferred read keeps neither, and a wait for pages is brief.
-			if off.w.op != waitPages && !o.kernel.Defer && !o.admitWait(&admitted) {
-				o.v.waits.remove(off.w)
-				return syscall.EAGAIN
-			}
-			o.limitChange(&change, off.w)
-			err = o.sleep(off.w, admitted.Context().Done(), change.late)
-		} else if o.mayWaitForSpace(&space, err) {
-			ino := o.inodes[0].ino
-			o.unlock()
-			if o.repeats() {
-				return o.v.standIns.lackSpace(time.Duration(o.v.tun.SpaceWait.Load()))
-			}
-			if !o.admitWait(&admitted) {
-				return err
-			}
-			err = o.sleepForSpace(&space, ino, admitted.Context().Done())
+		if e, ok := err.(*waitError); ok {
+			err = o.awaitData(&c, e)
+		} else if o.mayWaitForSpace(&c.space, err) {
+			err = o.awaitSpace(&c, err)
 		} else {
 			return err
 		}
@@ -273,20 +266,81 @@ func (o *op) await(attempt func() error) (err error) {
 	}
 }
 
-// isUnserved reports whether a read would wait for a recall that cannot come. The waiter is
-// registered already, so it misses no call of [Volume.WakeWaiters].
-func (o *op) isUnserved(w *waiter) bool {
-	if w.op != waitRead || w.isForHealing || o.c.Unserved == nil {
+// awaitData returns nil when it is time for the next attempt. The waiter is registered before the
+// decision, so it misses no call of [Volume.WakeWaiters]. It is hidden until then, so a call that
+// fails causes no recall.
+func (o *op) awaitData(c *callWait, e *waitError) error {
+	o.unlock() // the stage that ends this wait needs the inode's lock, perhaps on another mount
+	w := e.w
+	mode, err := o.chooseWait(c, w.ino, waitFacts{
+		need: w.need(), cause: e.cause, onlyReads: w.op == waitRead, isCrowded: e.isCrowded,
+	})
+	if mode == fails {
+		o.v.waits.remove(w)
+		if err == ErrNoRecall {
+			o.v.logNoRecall(w.ino, w.iblock)
+		}
+		return err
+	}
+	if w.isForHealing {
+		o.v.watchAgent(w)
+	}
+	switch mode {
+	case isDeferred: // it may be mere readahead, so it stays hidden until Deferred.List
+		return &Deferred{&o.v.waits, w}
+	case jukebox:
+		return o.leaveStandIn(w, &c.patientUntil)
+	case sleepsWithLimit:
+		o.limitChange(&c.change, w)
+	}
+	o.v.waits.list(w)
+	return o.sleep(w, c.share.Context().Done(), c.change.late)
+}
+
+// awaitSpace is awaitData for an attempt that has found no data blocks.
+func (o *op) awaitSpace(c *callWait, cause error) error {
+	ino := o.inodes[0].ino
+	o.unlock()
+	mode, err := o.chooseWait(c, ino, waitFacts{need: needsSpace, cause: cause})
+	switch mode {
+	case fails:
+		return err
+	case jukebox:
+		return o.v.standIns.lackSpace(time.Duration(o.v.tun.SpaceWait.Load()))
+	}
+	return o.sleepForSpace(&c.space, ino, c.share.Context().Done())
+}
+
+// chooseWait adds the facts of the caller and of the mount to those of an attempt, and decides.
+func (o *op) chooseWait(c *callWait, ino format.Ino, f waitFacts) (waitMode, error) {
+	f.isReadahead = o.kernel.Readahead
+	f.hasPages = o.kernel.Pages
+	f.canDefer = o.kernel.Defer
+	f.isAttached = o.c.attachment != nil
+	f.isExport = o.v.IsExport()
+	f.isSnapshot = o.v.readOnly
+	f.hasAgent = o.v.bad.agentTimeLeft() > 0
+	return chooseWait(f, waitQuestions{
+		mayRecall:  func() bool { return o.v.MayRecall(o.c) },
+		isUnserved: func() bool { return o.isUnserved(ino) },
+		isNFS:      o.isNFS,
+		takeShare:  func() bool { return o.takeShare(&c.share) },
+	})
+}
+
+// isUnserved asks [Caller.Unserved].
+func (o *op) isUnserved(ino format.Ino) bool {
+	if o.c.Unserved == nil {
 		return false
 	}
 	// The answer may need a lock whose revocation would wait for the pages of this read.
 	o.setAsleep(true)
 	defer o.setAsleep(false)
-	return o.c.Unserved(o.c, w.ino)
+	return o.c.Unserved(o.c, ino)
 }
 
-// admitWait reports whether the caller's share has room for this call. It sets *w the first time.
-func (o *op) admitWait(w **callers.Wait) bool {
+// takeShare reports whether the caller's share has room for this call. It sets *w the first time.
+func (o *op) takeShare(w **callers.Wait) bool {
 	var err error
 	switch {
 	case *w != nil:
@@ -307,9 +361,6 @@ func (o *op) setAsleep(is bool) {
 
 // sleep waits until a waiter is woken, its process has abandoned the call, or the call is late.
 func (o *op) sleep(w *waiter, abandoned <-chan struct{}, late <-chan time.Time) error {
-	if o.kernel.Defer && w.op != waitPages {
-		return &Deferred{&o.v.waits, w}
-	}
 	o.setAsleep(true)
 	defer o.setAsleep(false)
 	// A wait for pages is like one for a lock: a signal that the program handles does not end it.
@@ -337,34 +388,25 @@ func (o *op) sleep(w *waiter, abandoned <-chan struct{}, late <-chan time.Time) 
 	return syscall.EINTR
 }
 
-// offline registers the call as a waiter and returns the error that says so.
-func (o *op) offline(ino format.Ino, iblock uint64, op uint8) error {
-	return &offlineError{o.v.waits.add(o.newWaiter(ino, iblock, op))}
+// needs registers the call as a waiter, and returns the error that ends its attempt.
+func (o *op) needs(w *waiter) *waitError {
+	w.uid = o.c.UID
+	w.thread = o.c.PID
+	w.hidden = w.op != waitPages
+	return &waitError{w: o.v.waits.add(w)}
 }
 
-func (o *op) newWaiter(ino format.Ino, iblock uint64, op uint8) *waiter {
-	// A deferred read may be mere readahead, so it is hidden from the archiver until Deferred.List.
-	return &waiter{
-		ino: ino, iblock: iblock, op: op, uid: o.c.UID, thread: o.c.PID, hidden: o.kernel.Defer && op != waitPages,
-	}
-}
-
-// checkOnline returns an offlineError if an extent of ino that intersects the
-// blocks [from, to) is offline.
+// checkOnline returns a waitError if an extent of ino that intersects the blocks [from, to) is
+// offline.
 func (o *op) checkOnline(s *inodeEdit, from, to uint64, op uint8) error {
 	b, isOffline, err := o.firstOffline(s, from, to)
-	switch {
-	case !isOffline:
+	if !isOffline {
 		return err
-	case o.kernel.Readahead: // perhaps no program needs this data, so it must not cause a recall
-		o.c.nextOffline = b + 1
-		return syscall.EAGAIN
-	case o.v.readOnly:
-		return o.v.cannotRecall(s.ino, b)
-	case !o.v.MayRecall(o.c):
-		return syscall.EACCES
 	}
-	return o.offline(s.ino, b, op)
+	if o.kernel.Readahead {
+		o.c.nextOffline = b + 1
+	}
+	return o.needs(&waiter{ino: s.ino, iblock: b, op: op})
 }
 
 // firstOffline returns the first of the blocks [from, to) that is offline.
