@@ -5,7 +5,7 @@
 // unmounts. What a request means is the handler's business.
 //
 // Requests come over io_uring where the kernel can do that, otherwise through loops
-// over cloned /dev/fuse descriptors. Either way the loop that gets a request handles it and
+// over /dev/fuse. Either way the loop that gets a request handles it and
 // sends the reply, so the common case wakes no other thread. A handler may
 // block: whenever the last idle one takes a request another one is started, so
 // a request that waits for a lock, a commit or offline data never keeps other requests
@@ -20,6 +20,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -120,7 +121,8 @@ type Conn struct {
 
 	syncs syncState
 
-	onFlags func(flags uintptr) // see OnFlags
+	onFlags     func(flags uintptr) // see OnFlags
+	beforeReply func()              // see BeforeReply; may be nil
 
 	idle    atomic.Int32   // loops that wait for a request on /dev/fuse
 	started atomic.Uint64  // workers of io_uring, for tests
@@ -383,3 +385,19 @@ func (c *Conn) MountID() uint64 { return c.id }
 
 // Dev is the number, MAJOR:MINOR, of the device that stat shows for the files of the mount.
 func (c *Conn) Dev() string { return c.dev }
+
+// SendDescriptor sends one byte and a copy of the connection's /dev/fuse. If this process dies, the
+// calls to the mount wait until that copy is closed.
+func (c *Conn) SendDescriptor(to *net.UnixConn) error {
+	c.fdOpen.mu.RLock()
+	defer c.fdOpen.mu.RUnlock()
+	if c.fdOpen.closed {
+		return ErrNotServed
+	}
+	_, _, err := to.WriteMsgUnix([]byte{0}, unix.UnixRights(c.fd), nil)
+	return err
+}
+
+// BeforeReply has fn called whenever the handler has returned. The reply waits for fn. BeforeReply
+// is called before Serve.
+func (c *Conn) BeforeReply(fn func()) { c.beforeReply = fn }

@@ -44,18 +44,17 @@ func isForget(header []byte) bool {
 	return op == opForget || op == opBatchForget
 }
 
-// loop reads and handles requests with a descriptor of its own until the
-// connection ends or there are enough idle loops.
+// loop reads and handles requests until the connection ends or there are enough idle loops. All
+// loops share the mount's descriptor. The kernel would fail the requests of a cloned one as soon as
+// this process dies, even if another process keeps the connection.
 func (c *Conn) loop(h Handler) {
 	defer c.loops.Done()
 	defer c.readers.Add(-1)
-	d := c.clone()
-	defer d.release()
+	d := &descriptor{c: c, fd: c.fd}
 	b := newBuffers(c.memory)
 	defer b.free(c.memory)
 	a := c.enter(nil)
 	defer c.leave(a)
-	a.device.Store(d)
 	for {
 		in, done := c.readNoted(d.fd, b, a)
 		if in == nil && !done { // frozen
@@ -86,47 +85,20 @@ func (c *Conn) loop(h Handler) {
 }
 
 // descriptor is an open /dev/fuse. The kernel takes a reply only through the one that the request
-// came through.
+// came through. Only the requests that an upgrade inherits from release 0.6 or earlier have another
+// one than the mount's own.
 type descriptor struct {
-	c      *Conn
-	fd     int
-	shared bool // it is the mount's own
-	uses   atomic.Int32
+	c    *Conn
+	fd   int
+	uses atomic.Int32
 }
 
 func (d *descriptor) hold() { d.uses.Add(1) }
 
 func (d *descriptor) release() {
-	if d.uses.Add(-1) == 0 && !d.shared {
+	if d.uses.Add(-1) == 0 && d.fd != d.c.fd {
 		unix.Close(d.fd)
 	}
-}
-
-// clone opens another descriptor of the connection, so that loops do not
-// contend for one queue. Where that fails the loop shares the first.
-func (c *Conn) clone() *descriptor {
-	d := &descriptor{c: c}
-	d.hold()
-	fd, err := c.openClone()
-	if err != nil {
-		d.fd, d.shared = c.fd, true
-		return d
-	}
-	d.fd = fd
-	return d
-}
-
-func (c *Conn) openClone() (fd int, err error) {
-	const fuseDevIocClone = 0x8004e500
-	n, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return -1, err
-	}
-	if err := unix.IoctlSetPointerInt(n, fuseDevIocClone, c.fd); err != nil {
-		unix.Close(n)
-		return -1, err
-	}
-	return n, nil
 }
 
 // handle handles the request that was read last and writes the
@@ -160,8 +132,10 @@ func (c *Conn) read(fd int, b *buffers) (n int, done bool) {
 		switch {
 		case err == nil && n > 0:
 			return n, false
-		case err == unix.EAGAIN:
-			_ = unix.SetNonblock(fd, false) // see stopReaders
+		case err == unix.EAGAIN: // see stopReaders
+			if !c.pause.frozen.Load() {
+				_ = unix.SetNonblock(fd, false)
+			}
 		case err == unix.EINTR || err == unix.ENOENT:
 			// ENOENT: the request was interrupted before it was read.
 			continue

@@ -253,7 +253,7 @@ func (c *Conn) takeOver(h Handler) {
 			continue
 		}
 		if descriptors[r.FD] == nil {
-			descriptors[r.FD] = &descriptor{c: c, fd: r.FD, shared: r.FD == c.fd}
+			descriptors[r.FD] = &descriptor{c: c, fd: r.FD}
 		}
 		a := new(activity)
 		a.begin(r.Head)

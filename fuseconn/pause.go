@@ -146,6 +146,9 @@ func (c *Conn) dispatch(h Handler, in, out [][]byte, unique uint64) (int, Wait) 
 		return 0, c.pause.newHeld(in[0])
 	}
 	n, _ := h.HandleRequest(in, out)
+	if c.beforeReply != nil {
+		c.beforeReply()
+	}
 	if n >= outHeaderSize && int32(binary.LittleEndian.Uint32(out[0][4:])) == -int32(Restart) {
 		return 0, c.pause.newHeld(in[0])
 	}
@@ -271,7 +274,7 @@ func (c *Conn) Freeze(ctx context.Context) (*State, error) {
 }
 
 // stopReaders reports whether all loops over /dev/fuse have ended. To wake them, it makes their
-// descriptors nonblocking, and has their reads restarted by the signal that the Go runtime uses for
+// descriptor nonblocking, and has their reads restarted by the signal that the Go runtime uses for
 // preemption.
 func (c *Conn) stopReaders(wake bool) bool {
 	if c.readers.Load() == 0 {
@@ -280,13 +283,7 @@ func (c *Conn) stopReaders(wake bool) bool {
 	if !wake {
 		return false
 	}
-	c.mu.Lock()
-	for a := range c.active {
-		if d := a.device.Load(); d != nil {
-			_ = unix.SetNonblock(d.fd, true) // else the pause times out
-		}
-	}
-	c.mu.Unlock()
+	_ = unix.SetNonblock(c.fd, true) // else the pause times out
 	threads, _ := procfs.Current.Threads()
 	for _, tid := range threads {
 		_ = unix.Tgkill(os.Getpid(), int(tid), unix.SIGURG) // it may have exited

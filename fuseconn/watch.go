@@ -18,16 +18,15 @@ const (
 
 // activity is what one loop is doing.
 type activity struct {
-	unique atomic.Uint64              // the id of the request that is being handled, 0 if none
-	thread atomic.Uint32              // the requesting thread, 0 if this process cannot see it
-	page   atomic.Uint64              // the node of which it writes a page back, 0 if it does not
-	queue  *queue                     // nil: /dev/fuse
-	wait   Wait                       // nil unless the request is deferred
-	kept   func() KeptRequest         // describes that request
-	device atomic.Pointer[descriptor] // nil unless the loop reads /dev/fuse
-	seen   uint64                     // unique when watchLoop last looked
-	looks  int                        // how often it has seen that
-	span   span                       // times a request over /dev/fuse
+	unique atomic.Uint64      // the id of the request that is being handled, 0 if none
+	thread atomic.Uint32      // the requesting thread, 0 if this process cannot see it
+	page   atomic.Uint64      // the node of which it writes a page back, 0 if it does not
+	queue  *queue             // nil: /dev/fuse
+	wait   Wait               // nil unless the request is deferred
+	kept   func() KeptRequest // describes that request
+	seen   uint64             // unique when watchLoop last looked
+	looks  int                // how often it has seen that
+	span   span               // times a request over /dev/fuse
 }
 
 // isDue counts a look at the request unique and reports whether its thread is to be inspected. An
