@@ -16,9 +16,11 @@ type NFS struct {
 	Delegates bool // the kernel grants leases
 	NoSync    bool // the mount has the option nonfs_sync
 	Unseen    bool // the daemon is in a PID namespace, and the mount lacks the option export
+
+	StaysConnected bool // the kernel cannot close the server's sockets when the daemon dies
 }
 
-// nfsUnsafe reports the settings with which clients lose data or miss changes.
+// nfsUnsafe reports the settings with which clients lose data, miss changes or get needless errors.
 func nfsUnsafe(f *Facts, found report) {
 	const loses = "so a crash loses changes that NFS has acknowledged"
 	n := f.host().NFS
@@ -47,5 +49,9 @@ func nfsUnsafe(f *Facts, found report) {
 	if len(n.Exports) > 0 && n.Delegates {
 		found("sysctl -w fs.leases-enable=0", "the NFS server delegates files to its clients, which then miss the "+
 			"changes and locks of other hosts: switch leases off, also in /etc/sysctl.d")
+	}
+	if n.StaysConnected {
+		found("grep INET_DIAG /boot/config-*", "this kernel cannot end the connections of the NFS server, so clients "+
+			"get errors if the daemon dies: use a kernel with CONFIG_INET_DIAG_DESTROY and the module tcp_diag")
 	}
 }

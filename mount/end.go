@@ -125,6 +125,10 @@ func (m *Mount) shutOff() {
 	m.cancel()
 }
 
+// IsShutOff reports whether the mount was fenced or aborted. It is true before the first call fails
+// for that reason.
+func (m *Mount) IsShutOff() bool { return m.dev.meta.shut.Load() || m.keeper.IsFenced() }
+
 // ending says how a mount is taken down.
 type ending uint8
 

@@ -108,7 +108,7 @@ func checkControlSockets(t *testing.T, v *volume) {
 		}))
 		return reply
 	}
-	for _, service := range []rundir.Service{rundir.Blocks, rundir.Upgrades} {
+	for _, service := range []rundir.Service{rundir.Blocks, rundir.Upgrades, rundir.Connection} {
 		if user, root := ask(service, someUser), ask(service, 0); len(user) > 0 || len(root) == 0 {
 			t.Errorf("the socket %s answers %q to a user and %q to root", service, user, root)
 		}

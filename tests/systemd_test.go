@@ -393,6 +393,30 @@ umount -l $dir; stopped server
 // started on the new mount, with each kind of mount. An upgrade leaves it alone.
 func TestSystemdFollowers(t *testing.T) { runUnderSystemd(t, followerScript) }
 
+// No NFS server runs, so the unit only says whether it would have closed the server's sockets.
+const nfsFollowerScript = `
+alive=scoutfs-alive@mnt-archive.service
+server() {
+  printf '%s\n' '[Unit]' "$@" '[Service]' 'ExecStart=sleep infinity' >/etc/systemd/system/nfs-server.service
+  systemctl daemon-reload; systemctl restart nfs-server
+}
+logged() { journalctl --sync; journalctl -qb -t scoutfs --grep "$1"; }
+systemctl start mnt-archive.mount
+echo kept >$dir/file; sync $dir/file
+server; systemctl start $alive
+crash; await "[ \$(systemctl show -P ActiveState $alive) = inactive ]"; works 'daemon .* runs'
+refuses '' logged 'NFS'
+
+systemctl start $alive; server BindsTo=$alive After=$alive
+crash; await "logged 'the NFS server takes no calls'"; works 'daemon .* runs'
+refuses '' logged 'clients of NFS'
+systemctl stop mnt-archive.mount
+`
+
+// Only a server that systemd is going to stop may lose its sockets. The unit's restrictions must
+// let it hold the connection.
+func TestSystemdDisconnectsOnlyFollower(t *testing.T) { runUnderSystemd(t, nfsFollowerScript) }
+
 // runUnderSystemd runs a script on a host with the installed units, and with a volume in fstab.
 func runUnderSystemd(t *testing.T, script string) {
 	v := newVolume(t)

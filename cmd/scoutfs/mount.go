@@ -3,6 +3,7 @@
 package main
 
 import (
+	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -73,7 +74,9 @@ func newWhileAliveCommand() *cobra.Command {
 		Short:  "run until the daemon of a mount no longer serves it",
 		Hidden: true,
 		Args:   cobra.ExactArgs(1),
-		RunE:   func(_ *cobra.Command, args []string) error { return daemon.WhileAlive(rundir.Dir(runDir), args[0]) },
+		RunE: func(c *cobra.Command, args []string) error {
+			return daemon.WhileAlive(rundir.Dir(runDir), args[0], slog.New(slog.NewTextHandler(c.ErrOrStderr(), nil)))
+		},
 	}
 	addRunDirOption(c, &runDir)
 	return c

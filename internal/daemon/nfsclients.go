@@ -4,8 +4,13 @@ package daemon
 
 import (
 	"fmt"
+	"log/slog"
+	"os"
 	"time"
 
+	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/daemon/health"
+	"scoutfs/internal/daemon/systemd"
 	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/host/nfsd"
 )
@@ -41,4 +46,38 @@ func (d *Daemon) expireNFSClients() {
 			}
 		}
 	}
+}
+
+// disconnectNFSClients keeps the errors of a dead mount from the clients of a server that is about
+// to be stopped. It returns within holdLimit.
+func disconnectNFSClients(r *rundir.Record, log *slog.Logger) {
+	result := make(chan error, 1)
+	go func() {
+		follows, err := nfsServerFollows(r)
+		if follows {
+			err = nfsd.Disconnect()
+		}
+		if follows && err == nil {
+			log.Info("the mount has ended, so the NFS server takes no calls until it is restarted", "dir", r.Dir)
+		}
+		result <- err
+	}()
+	err := os.ErrDeadlineExceeded
+	select {
+	case err = <-result:
+	case <-time.After(holdLimit):
+	}
+	if err != nil {
+		log.Warn("cannot disconnect the clients of NFS, which may get errors: see scoutfs health", "err", err)
+	}
+}
+
+// nfsServerFollows reports whether the NFS server will be stopped when [WhileAlive] returns. Any
+// other server must keep its sockets, since it may have further exports. Without systemd, the
+// caller of the command has to stop a server that exports the mount.
+func nfsServerFollows(r *rundir.Record) (bool, error) {
+	if systemd.Running() {
+		return systemd.Follows(systemd.NFSUnit, r.Dir)
+	}
+	return health.IsExported(r), nil
 }

@@ -165,6 +165,7 @@ func (d *Daemon) serve() {
 	}
 	d.atExit = append(d.atExit, d.startMetrics())
 	d.use.Handler = d.fs.Handler()
+	d.delayFailures()
 	go func() {
 		d.serveErr = d.conn.Serve(&d.use)
 		close(d.unserved)
@@ -181,7 +182,7 @@ func (d *Daemon) serve() {
 
 // publish lets commands, libmount and systemd find the mount.
 func (d *Daemon) publish() {
-	d.atExit = append(d.atExit, d.serveBlocks())
+	d.atExit = append(d.atExit, d.serveBlocks(), d.offerConnection())
 	if d.rec != nil {
 		d.rec.Snapshot = d.m.IsSnapshot()
 	}

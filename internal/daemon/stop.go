@@ -53,7 +53,7 @@ func (d *Daemon) takeBack(ctx context.Context) error {
 func (d *Daemon) forceOff() error {
 	d.log.Warn("forced unmount: uncommitted changes are lost; check the files that were written last",
 		"dir", d.args.Dir)
-	d.m.Abort()
+	d.abort()
 	switch {
 	case d.conn == nil:
 		return nil
@@ -67,14 +67,20 @@ func (d *Daemon) forceOff() error {
 // applications do not write to the directory below it by mistake.
 func (d *Daemon) cutOff() error {
 	if d.m.IsSnapshot() {
-		d.m.Abort()
+		d.abort()
 		err := fmt.Errorf("the read-only devices of %s have changed: %w", d.args.Dir, syscall.ESTALE)
 		return errors.Join(err, d.conn.Abort(), d.lastRequests())
 	}
 	d.log.Error("this mount was fenced and ends: uncommitted changes are lost; "+
 		"the leader's log has the reason; mount again", "dir", d.args.Dir)
-	d.m.Abort()
+	d.abort()
 	return errors.Join(fmt.Errorf("%s was fenced: %w", d.args.Dir, syscall.ENOLINK), d.conn.Abort(), d.lastRequests())
+}
+
+// abort stops all I/O. When it returns, the connection to the kernel may be closed.
+func (d *Daemon) abort() {
+	d.m.Abort()
+	d.announceFailure()
 }
 
 // lastRequests waits for the requests of a mount that was aborted. It does not wait for requests

@@ -39,6 +39,8 @@ func (p *Program) supervise(a *Args) error {
 	}
 	died := time.Now()
 	announceDeath(a, log)
+	// This call waits while WhileAlive holds the connection. A silent mount would count as alive.
+	_ = syscall.Statfs(a.Dir, new(syscall.Statfs_t))
 	if !rundir.IsDeadVolume(a.Dir) {
 		return nil
 	}

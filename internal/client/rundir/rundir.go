@@ -34,7 +34,7 @@ type Dir string
 // Check fails if another user than root can change the directory or one of its parts.
 func (d Dir) Check() error {
 	return hostdir.Check(string(d), recordsWaiting, recordsMounted, "log", Upgrades.dir(), Blocks.dir(),
-		"sysfs", "debugfs", "block")
+		Connection.dir(), Alive.dir(), "sysfs", "debugfs", "block")
 }
 
 // StatusTrees is the directory with the status trees of all mounts, named by their IDs.

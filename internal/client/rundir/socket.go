@@ -18,7 +18,13 @@ type Service string
 const (
 	Upgrades Service = "upgrade"
 	Blocks   Service = "attach"
+	// Connection sends each peer a copy of the daemon's descriptor of /dev/fuse.
+	Connection Service = "connection"
 )
+
+// Alive is the socket of `scoutfs while-alive`. The daemon connects to it when its mount is about
+// to fail, and the command closes the connection when it is ready for that.
+const Alive Service = "alive"
 
 // dir lies two levels down, since scripts take RUNDIR/*/ID for status trees.
 func (s Service) dir() string { return "sockets/" + string(s) }

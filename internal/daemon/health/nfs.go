@@ -15,6 +15,14 @@ import (
 // firstPIDNamespace has the threads of the kernel. Linux gives it this number on every host.
 const firstPIDNamespace = "pid:[4026531836]"
 
+// cannotDisconnect is replaced by tests.
+var cannotDisconnect = nfsd.CannotDisconnect
+
+// IsExported reports whether the NFS server exports a part of the mount of a record.
+func IsExported(r *rundir.Record) bool {
+	return len(readNFS("", rundir.MountTable(procfs.Current), r).Exports) > 0
+}
+
 // readNFS returns how this host exports the mount of a record. root is empty except in tests. It
 // accesses no volume.
 func readNFS(root string, table []procfs.Mount, r *rundir.Record) (n monitor.NFS) {
@@ -37,6 +45,7 @@ func readNFS(root string, table []procfs.Mount, r *rundir.Record) (n monitor.NFS
 	n.Delegates = len(leases) > 0 && strings.TrimSpace(string(leases)) != "0"
 	n.NoSync = r.Options.NoNFSSync
 	n.Unseen = r.PIDNS != "" && r.PIDNS != firstPIDNamespace && !r.Options.Export
+	n.StaysConnected = len(n.Exports) > 0 && cannotDisconnect()
 	return n
 }
 

@@ -18,6 +18,7 @@ import (
 )
 
 func TestUnsafeExports(t *testing.T) {
+	t.Cleanup(func() { cannotDisconnect = nfsd.CannotDisconnect })
 	const safe = "/v/share\t*(rw,sync,fsid=1)\n"
 	volumeOn := func(dir string) procfs.Mount { return procfs.Mount{Point: dir, Dev: "0:300", Type: "fuse.scoutfs"} }
 	table := []procfs.Mount{{Point: "/", Dev: "8:1"}, volumeOn("/v"), volumeOn("/bound"), {Point: "/v/tmp", Dev: "0:9"}}
@@ -25,6 +26,7 @@ func TestUnsafeExports(t *testing.T) {
 		exports, used, leases, pids string
 		options                     mount.MountOptions
 		more                        procfs.Mount
+		lacksDestroy                bool
 		want                        string // a part of the only warning
 	}{
 		"as in the guide":     {exports: safe, leases: "0\n"},
@@ -39,8 +41,11 @@ func TestUnsafeExports(t *testing.T) {
 		"no commits":          {exports: safe, options: mount.MountOptions{NoNFSSync: true}, want: "nonfs_sync"},
 		"a container":         {exports: safe, pids: "pid:[7]", want: "PID namespace"},
 		"a prepared one":      {exports: safe, pids: "pid:[7]", options: mount.MountOptions{Export: true}},
+		"no SOCK_DESTROY":     {exports: safe, lacksDestroy: true, want: "cannot end the connections"},
+		"the same, no export": {lacksDestroy: true},
 		"a table on a volume": {used: "/v\t*(rw,async)\n", more: volumeOn("/var/lib/nfs"), want: "async"},
 	} {
+		cannotDisconnect = func() bool { return c.lacksDestroy }
 		root := t.TempDir()
 		for path, text := range map[string]string{
 			nfsd.ExportTable: c.exports, nfsd.UsedExports: c.used, nfsd.LeasesSwitch: c.leases,

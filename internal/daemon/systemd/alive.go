@@ -2,7 +2,13 @@
 
 package systemd
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
+
+// NFSUnit runs the kernel's NFS server.
+const NFSUnit = "nfs-server.service"
 
 // AliveUnit names the service that is active while a daemon serves the mount on dir.
 func AliveUnit(dir string) string {
@@ -24,4 +30,16 @@ func RestartFollowers(dir string) error {
 		return err
 	}
 	return m.call("RestartUnit", unit, "replace").Err
+}
+
+// Follows reports whether systemd stops a unit when the daemon of dir dies.
+func Follows(unit, dir string) (bool, error) {
+	m, err := openManager(followUpWait)
+	if err != nil {
+		return false, err
+	}
+	defer m.close()
+	var bound []string
+	err = m.unitProperty(AliveUnit(dir), "BoundBy", &bound)
+	return slices.Contains(bound, unit), err
 }

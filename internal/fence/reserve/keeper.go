@@ -294,6 +294,9 @@ func (k *Keeper) Status() *Status {
 	return k.status.Load()
 }
 
+// IsFenced reports whether the mount's key is known to be gone. k may be nil.
+func (k *Keeper) IsFenced() bool { return k != nil && k.fenced.Load() }
+
 // HasReadLease reports whether [Keeper.ConfirmRead] would succeed at once.
 func (k *Keeper) HasReadLease() bool { return int64(k.o.Now()) < k.readUntil.Load() }
 

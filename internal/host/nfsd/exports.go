@@ -1,6 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package nfsd reads the state of the kernel's NFS server, and ends its dead clients.
+// Package nfsd reads the state of the kernel's NFS server, drops its dead clients, and closes its
+// sockets.
 package nfsd
 
 import (
