@@ -231,6 +231,7 @@ func (f *FS) Lseek(cancel <-chan struct{}, in *fuse.LseekIn, out *fuse.LseekOut)
 // Fallocate gives blocks to a file, or takes them away.
 func (f *FS) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
+	c.Capable = capableProcess // unlike a write, this request does not say whether it clears set-user-id
 	if err := f.killPriv(&c, Ino(in.NodeId)); err != nil {
 		return f.errno(err)
 	}
