@@ -279,7 +279,7 @@ smb: build ## follow the guides to SMB and S3 in containers, with failures: root
 	GO="$(GO)" VERSITYGW=$(CURDIR)/scratch/versitygw MORE_PACKAGES=$(SMB_PACKAGES) packaging/test-deploy \
 	  $(call gotest,smb,testname) -tags system -count=1 -timeout 3h -parallel 1 $(if $(SHORT),-short) -v -run '$(or $(RUN),^TestSMBGuide)' ./tests
 
-NFS_PACKAGES = nfs-kernel-server,pacemaker,pacemaker-cli-utils,corosync,crmsh,resource-agents
+NFS_PACKAGES = nfs-kernel-server,pacemaker,pacemaker-cli-utils,corosync,crmsh,resource-agents,iptables
 GUEST_PACKAGES = systemd-container,openipmi,procps,iproute2,busybox
 nfs: build ## the kernel's NFS server beside ext4, with failures, in an emulated machine: root, debootstrap
 	GO="$(GO)" MORE_PACKAGES=$(NFS_PACKAGES),$(GUEST_PACKAGES) packaging/test-deploy scripts/nfs

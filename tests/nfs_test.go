@@ -134,26 +134,39 @@ func TestNFSKillsAndFailovers(t *testing.T) {
 	t.Run("ext4", func(t *testing.T) { killAndFailOver(t, newExportedExt4(t)) })
 }
 
-// killAndFailOver alternates between two failures. In a kill, the clients reach the dead mount
-// until the server stops. In a failover, the network goes first, and the next mount takes over.
-// Calls may fail in both, since the closed sockets of the old server still deliver their replies.
+// killAndFailOver makes two kinds of failure. After a kill, the same mount comes back. In a
+// failover, the network goes first, and the next mount takes over. The clients of ext4 get errors,
+// because its server outlives the shutdown of the file system.
 func killAndFailOver(t *testing.T, mounts ...exportedFS) {
 	s := newNFSServer(t, mounts[0])
+	s.useTimesOfGuide()
 	all := newChangers(t, nfsAddress)
 	release := newNFSClient(t, nfsAddress, "4.2").holdLock("locked")
+	rounds := testenv.Size(15, 2)
+	crash := func() {
+		wait := s.fs.whileAlive()
+		s.fs.crash()
+		wait()
+		s.stop()
+		s.fs.remount()
+	}
+	kill := func() {
+		crash()
+		s.start()
+	}
+	if _, isExt4 := s.fs.(exportedExt4); isExt4 {
+		for range rounds {
+			all.during("a kill", kill)
+		}
+	} else {
+		all.duringCrashes("a kill", rounds, kill, func() {})
+	}
 	rng := testenv.Rand(t)
-	awaitRandomCall := func() { time.Sleep(time.Duration(rng.Int64N(int64(100 * time.Millisecond)))) }
-	for round := range testenv.Size(15, 2) {
-		all.during("a kill", func() {
-			awaitRandomCall()
-			s.crash()
-		})
+	for round := range rounds {
 		all.during("a failover", func() {
-			awaitRandomCall()
+			time.Sleep(time.Duration(rng.Int64N(int64(100 * time.Millisecond))))
 			mustBash(t, "ip link set switch down")
-			s.fs.crash()
-			s.stop()
-			s.fs.remount()
+			crash()
 			s.fs = mounts[(round+1)%len(mounts)]
 			s.start()
 			mustBash(t, "ip link set switch up")
@@ -242,6 +255,26 @@ func TestNFSOfflineFiles(t *testing.T) {
 		defer stopAgent()
 		c.sh(stage)
 		c.sh("for f in run17/{a,b}; do says '^1152$' stat --cached=never -c %b $f; cmp want $f; done")
+
+		// The client now has the files in its cache, so that an ordinary read recalls nothing.
+		a.do("A release share/run17")
+		c.sh("cmp want run17/a; cmp want run17/b")
+		a.do("all released share/run17")
+		c.sh(stage)
+		a.do("soon all releasable share/run17")
+	})
+}
+
+func TestNFSChangesClearSetuid(t *testing.T) {
+	forExports(t, "export", func(t *testing.T, _ *nfsServer) {
+		c := newNFSClient(t, nfsAddress, "4.2")
+		for i, change := range []string{
+			"fallocate -l 1M $f", "fallocate -p -l 4096 $f", "dd if=/dev/zero count=1 conv=notrunc of=$f",
+		} {
+			c.sh(fmt.Sprintf(`f=%d; seq 9999 >%s/$f; chmod 6777 %[2]s/$f
+				setpriv --reuid 4001 --regid 4001 --clear-groups %s
+				says '^777$' stat -c %%a %[2]s/$f`, i, nfsShare, change))
+		}
 	})
 }
 

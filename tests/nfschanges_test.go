@@ -12,6 +12,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -112,6 +113,7 @@ type changer struct {
 	results      []syscall.Errno
 	acknowledged atomic.Int64
 	longest      time.Duration // of one change
+	resumed      time.Time     // the end of that change
 }
 
 func newChanger(c *nfsClient) *changer {
@@ -123,7 +125,10 @@ func (c *changer) step() (errno syscall.Errno) {
 	began := time.Now()
 	noError(c.t, "ask for a change", c.process.in.Encode(filepath.Join(c.mnt, c.name)))
 	noError(c.t, "read its result", c.process.out.Decode(&errno))
-	c.longest = max(c.longest, time.Since(began))
+	if took := time.Since(began); took > c.longest {
+		c.longest = took
+		c.resumed = time.Now()
+	}
 	c.results = append(c.results, errno)
 	if errno == 0 {
 		c.acknowledged.Add(1)
@@ -179,6 +184,40 @@ func (all changers) during(what string, fail func()) (errnos []syscall.Errno) {
 	}
 	return errnos
 }
+
+// nfsLease is that of the guide.
+const nfsLease = 20 * time.Second
+
+// duringCrashes repeats a crash of the daemon. A request on its way into a dying process can fail,
+// so one crash in ten may give errors.
+func (all changers) duringCrashes(what string, rounds int, crash, settle func()) {
+	t := all[0].t
+	rng := testenv.Rand(t)
+	withErrors, withRepeats := 0, 0
+	for range rounds {
+		// The pause depends on when an idle client renews its lease, after two thirds of it.
+		time.Sleep(time.Duration(rng.Int64N(int64(nfsLease * 2 / 3))))
+		errnos := all.during(what, func() {
+			time.Sleep(time.Duration(rng.Int64N(int64(100 * time.Millisecond))))
+			crash()
+		})
+		if slices.ContainsFunc(errnos, isFailure) {
+			withErrors++
+		} else if len(errnos) > 0 {
+			withRepeats++
+		}
+		settle()
+	}
+	t.Logf("%s: of %d rounds, %d give errors, and %d only those of a repeated call",
+		what, rounds, withErrors, withRepeats)
+	if withErrors > (rounds+9)/10 {
+		t.Error("clients get too many errors")
+	}
+}
+
+// isFailure is false for the errors of a call that the old server has made but not answered. The
+// server's cache of replies does not survive a restart, whatever the file system is.
+func isFailure(errno syscall.Errno) bool { return errno != syscall.EEXIST && errno != syscall.ENOENT }
 
 func (c *changer) work(hasFailed *atomic.Bool) (errnos []syscall.Errno) {
 	const maxErrors = 5000

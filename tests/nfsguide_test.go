@@ -5,9 +5,14 @@
 package tests
 
 import (
+	"net"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
+
+	"scoutfs/internal/test/testenv"
 )
 
 // nfsSite is a deployment whose administrator goes on with the page on NFS.
@@ -20,7 +25,7 @@ type nfsSite struct {
 func TestNFSGuide(t *testing.T) {
 	s := newNFSSite(t)
 	s.followPage("Export a directory", s.cluster...)
-	s.each(func(h *siteHost) { h.await("lacks nfs_unsafe scoutfs health") })
+	s.each(func(h *siteHost) { h.await("lacks nfs_unsafe scoutfs health; grep -x 20 /proc/fs/nfsd/nfsv4leasetime") })
 	t.Run("systemd", s.killBelowOneServer)
 
 	first := s.cluster[0]
@@ -80,16 +85,24 @@ func (s *nfsSite) followPage(title string, hosts ...*siteHost) {
 
 func (h *siteHost) share() string { return "/proc/" + h.init + "/root" + nfsShare }
 
+// fenceDaemon sends the signal of `scoutfs fence`, and waits until the daemon has exited.
+func (h *siteHost) fenceDaemon() {
+	h.run(findDaemon + "kill -USR2 $pid; while [ -e /proc/$pid ]; do sleep 0.2; done")
+}
+
 // killBelowOneServer leaves the recovery to systemd.
 func (s *nfsSite) killBelowOneServer(t *testing.T) {
 	const address = "192.168.1.1"
 	h := s.cluster[0]
 	all := newChangers(t, address)
 	release := newNFSClient(t, address, "4.2").holdLock("restarts")
-	all.during("a killed daemon without Pacemaker", h.killDaemon)
+	all.duringCrashes("a killed daemon without Pacemaker", testenv.Size(15, 2), h.killDaemon, func() {})
+	wantOnlyRepeats(t, all.during("a fenced daemon without Pacemaker", h.fenceDaemon))
+	began := time.Now()
+	all[1].wantLocked("restarts")
+	t.Logf("a request for a lock waits for a further %.1f s", time.Since(began).Seconds())
 	h.await("scoutfs health")
 	all.wantNoLoss(h.share())
-	all[1].wantLocked("restarts")
 	noError(t, "write under the lock", release())
 }
 
@@ -130,12 +143,16 @@ func (s *nfsSite) failOver(t *testing.T) {
 		all[1].wantLocked("moves")
 	}
 
-	all.during("a killed daemon", h.killDaemon)
+	all.duringCrashes("a killed daemon", 2, func() { h.killDaemon() }, wantMoved)
+
+	wantOnlyRepeats(t, all.during("a fenced daemon", h.fenceDaemon))
 	wantMoved()
 
-	wantOnlyRepeats(t, all.during("a lost host", h.vanish))
-	s.comeBack(h)
-	wantMoved()
+	for range testenv.Size(2, 1) {
+		loseHost(all, h)
+		s.comeBack(h)
+		wantMoved()
+	}
 
 	wantOnlyRepeats(t, all.during("a standby", func() {
 		h.run("crm node standby")
@@ -148,13 +165,32 @@ func (s *nfsSite) failOver(t *testing.T) {
 	noError(t, "write under the lock", release())
 }
 
-// wantOnlyRepeats allows the errors of a call that the old server has made but not answered. The
-// server's cache of replies does not survive a restart, whatever the file system is.
+// loseHost logs how much longer the clients pause than the server's address is away.
+func loseHost(all changers, h *siteHost) {
+	t := all[0].t
+	h.await("[ $(wc -l </mnt/archive/.nfsdcld/" + nfsAddress + ") -ge 3 ]") // portblock knows all clients
+	var lost, back time.Time
+	wantOnlyRepeats(t, all.during("a lost host", func() {
+		lost = time.Now()
+		h.vanish()
+		testenv.Await(t, "the return of the address", func() bool {
+			c, err := net.DialTimeout("tcp", nfsAddress+":2049", 200*time.Millisecond)
+			if err != nil {
+				time.Sleep(100 * time.Millisecond)
+			}
+			return err == nil && c.Close() == nil
+		})
+		back = time.Now()
+	}))
+	for i, c := range all {
+		t.Logf("a lost host: the address is back after %.1f s, and version %s continues %.1f s later",
+			back.Sub(lost).Seconds(), nfsVersions[i], c.resumed.Sub(back).Seconds())
+	}
+}
+
 func wantOnlyRepeats(t *testing.T, errnos []syscall.Errno) {
 	t.Helper()
-	for _, errno := range errnos {
-		if errno != syscall.EEXIST && errno != syscall.ENOENT {
-			t.Errorf("a client has got an error: %v", errno)
-		}
+	if i := slices.IndexFunc(errnos, isFailure); i >= 0 {
+		t.Errorf("a client has got an error: %v", errnos[i])
 	}
 }

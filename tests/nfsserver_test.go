@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -42,6 +43,7 @@ type exportedFS interface {
 	crash() // loses what is not committed, and leaves a dead mount
 	remount()
 	commits() int
+	whileAlive() (wait func()) // wait returns when the server is to be stopped
 }
 
 type exportedVolume struct{ *volume }
@@ -72,6 +74,8 @@ func newExportedExt4(t *testing.T) exportedExt4 {
 
 func (e exportedExt4) dir() string { return e.mnt }
 
+func (e exportedExt4) whileAlive() func() { return func() {} }
+
 func (e exportedExt4) crash() {
 	const shutdown, withoutFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH
 	f, err := os.Open(e.mnt)
@@ -98,11 +102,12 @@ func forExports(t *testing.T, options string, test func(*testing.T, *nfsServer))
 	t.Run("ext4", func(t *testing.T) { test(t, newNFSServer(t, newExportedExt4(t))) })
 }
 
-// nfsServer is the kernel's server with 8 threads and a lease of 10 s. The test takes the place of
-// systemd. Each file system appears at the same path, as it would on several hosts.
+// nfsServer is the kernel's server with 8 threads. The test takes the place of systemd. Each file
+// system appears at the same path, as it would on several hosts.
 type nfsServer struct {
-	t  *testing.T
-	fs exportedFS
+	t     *testing.T
+	fs    exportedFS
+	times string // the options of rpc.nfsd for the lease and the grace period
 }
 
 const (
@@ -112,7 +117,7 @@ const (
 )
 
 func newNFSServer(t *testing.T, fs exportedFS) *nfsServer {
-	s := &nfsServer{t: t, fs: fs}
+	s := &nfsServer{t: t, fs: fs, times: "--lease-time 10 --grace-time 10"}
 	mustBash(t, `mkdir -p /run/rpcbind /run/rpc_pipefs `+nfsMount+` `+fs.dir()+`/share
 		sync `+fs.dir()+`
 		ip link add switch address 02:00:00:00:00:01 up type bridge
@@ -149,12 +154,24 @@ func (s *nfsServer) runDaemon(program, isReady string) {
 func (s *nfsServer) start() {
 	mustBash(s.t, `mount --bind `+s.fs.dir()+` `+nfsMount+`
 		exportfs -i -o rw,fsid=1,no_subtree_check,no_root_squash '*:`+nfsShare+`'
-		rpc.nfsd --lease-time 10 --grace-time 10 8`)
+		rpc.nfsd `+s.times+` 8`)
 }
 
 func (s *nfsServer) stop() { mustBash(s.t, "rpc.nfsd 0; exportfs -f; umount -l "+nfsMount) }
 
-// crash brings the file system and the server back as systemd would.
+// useTimesOfGuide restarts the server with the guide's lease and grace period.
+func (s *nfsServer) useTimesOfGuide() {
+	s.stop()
+	s.times = ""
+	for _, b := range readBlocks(s.t, nfsPage)["Export a directory"] {
+		for _, setting := range regexp.MustCompile(`\w+-time=\d+`).FindAllString(b.text, -1) {
+			s.times += " --" + setting
+		}
+	}
+	s.start()
+}
+
+// crash brings the file system and the server back.
 func (s *nfsServer) crash() {
 	s.fs.crash()
 	s.stop()

@@ -163,9 +163,9 @@ func (s *smbSite) hostWithRole(r role) *siteHost {
 	return chosen
 }
 
-func (h *siteHost) killDaemon() {
-	h.run(`pid=$(grep -oP '"pid": *\K\d+' /run/scoutfs/mounts/mnt_archive.json); kill -9 $pid`)
-}
+const findDaemon = `pid=$(grep -oP '"pid": *\K\d+' /run/scoutfs/mounts/mnt_archive.json); `
+
+func (h *siteHost) killDaemon() { h.run(findDaemon + "kill -9 $pid") }
 
 // vanish cuts the network first, since the kernel would close the connections of killed processes.
 func (h *siteHost) vanish() {
