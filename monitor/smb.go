@@ -10,6 +10,8 @@ type SMBShare struct {
 	IgnoresSyncs bool
 	Clustered    bool // CTDB joins the server with those of other hosts
 	HasFileIDs   bool // they are the same on all hosts
+
+	LeasesDirectories bool // Samba 4.22 and later let clients cache directories
 }
 
 // SMB is how a host shares a mount.
@@ -32,9 +34,14 @@ func smbUnsafe(f *Facts, found report) {
 			found(show, "the share %s ignores the syncs of its clients, so a crash loses their data: "+
 				"remove 'strict sync = no' from smb.conf", s.Name)
 		}
-		if s.Oplocks && len(f.Vitals.Mounts) > 1 {
+		missesChanges := (s.Oplocks || s.LeasesDirectories) && len(f.Vitals.Mounts) > 1
+		switch {
+		case missesChanges && s.Oplocks:
 			found(show, "clients of the share %s cache files, and miss the changes of other mounts: "+
-				"set 'oplocks = no' in smb.conf", s.Name)
+				"set 'oplocks = no' in [global] of smb.conf, and no other value in the share", s.Name)
+		case missesChanges:
+			found(show, "from Samba 4.22 on, clients of the share %s cache directories, and miss the changes of "+
+				"other mounts: set 'oplocks = no' in [global] of smb.conf", s.Name)
 		}
 		if s.Clustered && !s.HasFileIDs {
 			found(show, "two hosts can grant a file of the share %s exclusively: add fileid to its 'vfs objects' "+

@@ -5,6 +5,8 @@
 package tests
 
 import (
+	"encoding/binary"
+	"fmt"
 	"maps"
 	"os"
 	"os/exec"
@@ -112,6 +114,7 @@ func TestSambaServesArchive(t *testing.T) {
 		refuses ACCESS_DENIED smb archive "get $version/private ../private"`)
 	stopAgent := a.agent()
 	a.do(smbShorthands + `
+		says '^No$' testparm -s --section-name=global --parameter-name=oplocks
 		health() { scoutfs health || true; }; lacks smb_unsafe health
 		echo 'strict sync = no' >>/etc/samba/smb.conf; says 'smb_unsafe.* share archive ' health
 		sed -i '$d' /etc/samba/smb.conf
@@ -131,6 +134,53 @@ func TestSambaServesArchive(t *testing.T) {
 		a.kill()
 		a.mount().sh(check)
 	}
+}
+
+// appleDouble is a file ._NAME with 32 bytes for the Finder, and a resource fork of 5000 bytes.
+func appleDouble() []byte {
+	const magic, version, finderInfo, resourceFork, headerSize = 0x51607, 0x20000, 9, 2, 50
+	be := binary.BigEndian
+	file, _ := binary.Append(nil, be, [6]uint32{magic, version})
+	file = be.AppendUint16(file, 2)
+	file, _ = binary.Append(file, be, [6]uint32{finderInfo, headerSize, 32, resourceFork, headerSize + 32, 5000})
+	return append(file, make([]byte, 32+5000)...)
+}
+
+// smbclient lacks the extension with which a Mac's listing asks for the sizes of resource forks, so
+// it asks for each one. The share "browse" cannot recall, and so gets no size from an offline file.
+func TestSambaKeepsResourceForksOnline(t *testing.T) {
+	a := newSambaHost(t)
+	page, err := os.ReadFile(smbPage)
+	noError(t, "read the guide", err)
+	rule := regexp.MustCompile("(?s)```toml\n(.*?)```").FindSubmatch(page)[1]
+	noError(t, "write", os.WriteFile("/mnt/rule", rule, 0o644))
+	noError(t, "write", os.WriteFile("/mnt/fork", appleDouble(), 0o644))
+	a.startSamba()
+	a.do(smbShorthands + `
+		photo() { seq 999 >share/$1; cp ../fork share/._$1; A run --now .; A release share; all released share/$1; }
+		photo before; lacks AFP_Resource smb browse 'allinfo before'
+		sed -i '/^# no_archive = true/r ../rule' $policy
+		photo after; says 'AFP_Resource.* 5000 bytes' smb browse 'allinfo after'`)
+}
+
+func TestSambaCommitsOfSmallFiles(t *testing.T) {
+	a := newSambaHost(t)
+	files := testenv.Size(200, 20)
+	a.startSamba()
+	a.do(fmt.Sprintf("mkdir ../small; for i in {1..%d}; do random 3500 ../small/$i; done; sync .", files))
+	written := func() (n int) {
+		_, err := fmt.Sscan(a.do(fmt.Sprintf("sed -n 's/^write_bytes: //p' /proc/%d/io", a.pid())), &n)
+		noError(t, "count the daemon's writes", err)
+		return n
+	}
+	commitsBefore, writtenBefore := a.counter("txn_commits"), written()
+	a.do(smbShorthands + "smb archive 'lcd ../small; prompt; mput *'")
+	commits := a.counter("txn_commits") - commitsBefore
+	t.Logf("%d files cost %d commits, and %d KiB of writes each", files, commits, (written()-writtenBefore)/files>>10)
+	if commits < 2*files || commits >= 3*files { // the periodic commits count too
+		t.Error("want two commits for each file")
+	}
+	a.do("diff -r ../small share")
 }
 
 // tortureSuites are the tests of smbtorture whose results depend on the file system.

@@ -36,6 +36,8 @@ func readSMB(root string, table []procfs.Mount, r *rundir.Record) (smb monitor.S
 			Name: s.Name, Writable: s.IsWritable(), Oplocks: s.Is("oplocks", true),
 			IgnoresSyncs: !s.Is("strict sync", true), Clustered: s.Is("clustering", false),
 			HasFileIDs: s.HasModule("fileid") && cmp.Or(s.Get("fileid:algorithm"), "fsname") == "fsname",
+
+			LeasesDirectories: s.LeasesDirectories(),
 		})
 	}
 	var lacking []string

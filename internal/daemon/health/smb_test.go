@@ -58,8 +58,10 @@ func (h smbHost) findings(t *testing.T) (list []string) {
 }
 
 func TestUnsafeShares(t *testing.T) {
-	const safe = "[s]\npath = /mnt/v/s\nread only = no\noplocks = no\n"
+	const share = "[s]\npath = /mnt/v/s\nread only = no\noplocks = no\n"
+	const safe = "[global]\noplocks = no\n" + share
 	const clustered = "[global]\nclustering = yes\n" + safe
+	const withCTDB = share + "vfs objects = fileid\n[global]\nclustering = yes\n"
 	exported := func(conf string) smbHost {
 		return smbHost{conf: conf, options: mount.MountOptions{Export: true}, flags: "rw,dirsync"}
 	}
@@ -86,6 +88,14 @@ func TestUnsafeShares(t *testing.T) {
 		{exported(safe + "include = /etc/samba/more"), "cache files"},
 		{exported(safe + "[t]\ncopy = S\noplocks = true"), "the share t cache files"},
 		{exported("[global]\noplocks = no\n[s]\npath = /mnt/v"), ""},
+		{exported(share), "cache directories"},
+		{exported(share + "[Global]\noplocks = no"), ""},
+		{exported(share + "smb3 directory leases = no"), "cache directories"},
+		{exported(share + "[global]\nsmb3 directory leases = no"), ""},
+		{exported(share + "[global]\nsmb2 leases = no"), ""},
+		{exported(share + "[global]\nkernel oplocks = yes"), ""},
+		{exported(withCTDB + "smb3 directory leases = auto"), ""},
+		{exported(withCTDB + "smb3 directory leases = yes"), "cache directories"},
 		{exported(clustered), "exclusively"},
 		{exported(clustered + "vfs objects = fruit,fileid"), ""},
 		{exported(clustered + "vfs objects = fileid\nfileid : algorithm = hostname"), "exclusively"},

@@ -24,6 +24,7 @@ const (
 type Share struct {
 	Name     string
 	settings map[string]string // keyed by the result of keyOf
+	global   map[string]string // the settings of the section [global] alone
 }
 
 // synonyms has the other names of the settings that concern a file system.
@@ -47,6 +48,14 @@ func (s Share) Is(name string, byDefault bool) bool {
 		return false
 	}
 	return byDefault
+}
+
+// LeasesDirectories reports whether Samba 4.22 and later let clients cache directories. The
+// settings of the share have no effect on that.
+func (s Share) LeasesDirectories() bool {
+	server := Share{settings: s.global}
+	hasLeases := server.Is("oplocks", true) && server.Is("smb2 leases", true) && !server.Is("kernel oplocks", false)
+	return hasLeases && server.Is("smb3 directory leases", !server.Is("clustering", false))
 }
 
 // HasModule reports whether the share loads a module.
@@ -75,6 +84,7 @@ func Read(root string) (shares []Share) {
 		settings := maps.Clone(p.sections[0].settings)
 		maps.Copy(settings, s.settings)
 		s.settings = settings
+		s.global = p.sections[0].settings
 		if s.Is("available", true) && !s.Is("printable", false) {
 			shares = append(shares, s)
 		}
@@ -90,7 +100,7 @@ func (p *parser) enter(name string) {
 	i := p.find(name)
 	if i < 0 {
 		i = len(p.sections)
-		p.sections = append(p.sections, Share{name, make(map[string]string)})
+		p.sections = append(p.sections, Share{Name: name, settings: make(map[string]string)})
 	}
 	p.current = p.sections[i]
 }
