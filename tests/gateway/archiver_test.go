@@ -65,4 +65,40 @@ func (g *gateway) archiver() {
 		}
 		g.same(key, bytes.Join(parts, nil))
 	}
+	g.copyReleased(key, bytes.Join(parts, nil))
+}
+
+// copyReleased copies a released object in both ways, without RestoreObject.
+func (g *gateway) copyReleased(key string, want []byte) {
+	must := func(_ any, err error) {
+		if err != nil {
+			g.Fatal("copy a released object: ", err)
+		}
+	}
+	release := func() {
+		path := filepath.Join(g.root, bucket, key)
+		g.must("archive", "release", path)
+		if state := g.must("archive", "ls", path); !strings.HasPrefix(state, "released") {
+			g.Fatal("the source is not released: ", state)
+		}
+	}
+	in, source, target := aws.String(bucket), aws.String(bucket+"/"+key), aws.String("copy")
+	release()
+	must(g.s3.CopyObject(g.Context(), &s3.CopyObjectInput{Bucket: in, Key: target, CopySource: source}))
+	g.same(*target, want)
+
+	release()
+	target = aws.String("copy of a part")
+	upload, err := g.s3.CreateMultipartUpload(g.Context(), &s3.CreateMultipartUploadInput{Bucket: in, Key: target})
+	must(upload, err)
+	part, err := g.s3.UploadPartCopy(g.Context(), &s3.UploadPartCopyInput{
+		Bucket: in, Key: target, CopySource: source, UploadId: upload.UploadId, PartNumber: aws.Int32(1),
+	})
+	must(part, err)
+	parts := []types.CompletedPart{{ETag: part.CopyPartResult.ETag, PartNumber: aws.Int32(1)}}
+	must(g.s3.CompleteMultipartUpload(g.Context(), &s3.CompleteMultipartUploadInput{
+		Bucket: in, Key: target, UploadId: upload.UploadId,
+		MultipartUpload: &types.CompletedMultipartUpload{Parts: parts},
+	}))
+	g.same(*target, want)
 }
