@@ -60,11 +60,10 @@ func isServed(c net.Conn) (replies, listens bool) {
 }
 
 // The test plays the NFS server in its own namespaces. Its read of an offline file is under way
-// when the daemon ends, and must not fail while a client could get the error.
+// when the daemon ends, and must not fail while a client could get the error. The sockets must
+// stay exactly on those kernels of which health warns.
 func TestServerIsDisconnectedBeforeItsCallsFail(t *testing.T) {
-	if nfsd.CannotDisconnect() {
-		testenv.Missing(t, "a kernel with CONFIG_INET_DIAG_DESTROY")
-	}
+	canDisconnect := !nfsd.CannotDisconnect()
 	mustBash(t, `mount -t tmpfs none /proc/fs; mkdir /proc/fs/nfsd
 		mount -t tmpfs none /mnt; mkdir /mnt/nfs; mount --bind /mnt /var/lib`)
 	for i, c := range []struct {
@@ -86,9 +85,10 @@ func TestServerIsDisconnectedBeforeItsCallsFail(t *testing.T) {
 			export := map[bool]string{true: v.mnt, false: "/srv"}[c.isExported]
 			mustBash(t, fmt.Sprintf(`printf 'udp 111\ntcp %d\n' >/proc/fs/nfsd/portlist
 				echo '%s *(rw)' >/var/lib/nfs/etab`, port, export))
+			isClosed := c.isExported && canDisconnect
 			sockets := map[net.Conn]bool{ // whether each is to stay
-				connectTo(t, fmt.Sprint("127.0.0.1:", port)): !c.isExported,
-				connectTo(t, fmt.Sprint("[::1]:", port)):     !c.isExported,
+				connectTo(t, fmt.Sprint("127.0.0.1:", port)): !isClosed,
+				connectTo(t, fmt.Sprint("[::1]:", port)):     !isClosed,
 				connectTo(t, "127.0.0.1:111"):                true,
 			}
 			wait := v.whileAlive()
