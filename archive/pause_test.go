@@ -32,8 +32,9 @@ func TestPauseStopsCopiesButNoRecall(t *testing.T) {
 		}
 		data := Contents("f", 600<<10)
 		w.Write("f", data)
-		w.Await("the upload", time.Minute, func() bool { return len(top(w.Node)) == 2 })
+		w.Await("the upload", time.Minute, func() bool { return len(top(w.Node)) >= 2 }) // both agents may copy
 		w.Run(pause(Pause{}))
+		time.Sleep(5 * time.Second) // a small object may still finish, but the upload of f takes 30 s
 		before := objects()
 		time.Sleep(time.Minute)
 		w.Run(RunOnce)
