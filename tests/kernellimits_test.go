@@ -104,7 +104,8 @@ func testSendfileEnd(t *testing.T, here, there int) {
 	send("after fstat", 5, 5)
 	_, err = unix.Pwrite(there, []byte("again"), 10)
 	noError(t, "write", err)
-	// The READ of this call brings the size. Linux 6.18 uses it at once, and 7.3 only in the next call.
+	// The READ of this call brings the size. Linux 6.18 uses it at once, and 7.3 only in the next
+	// call.
 	from := int64(0)
 	n, err := unix.Sendfile(int(w.Fd()), here, &from, 20)
 	if err != nil || n != 10 && n != 15 {
