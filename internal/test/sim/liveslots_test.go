@@ -22,6 +22,7 @@ import (
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/cluster/slotchange"
 	"scoutfs/internal/disk/durable"
+	"scoutfs/internal/disk/farspare"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/simnet"
 	"scoutfs/mount"
@@ -355,6 +356,7 @@ func TestLiveSlotsDamagedBlock(t *testing.T) {
 // TestLiveSlotsTornCommit leaves the spare of a change, and some sectors of its super block.
 func TestLiveSlotsTornCommit(t *testing.T) {
 	const sector = 512
+	const farSpareOff = int64(farspare.Blkno) << format.SmallShift
 	for lost := 1; lost < 4; lost++ {
 		testMoving(t, 1, asItIs, func(v *moving) {
 			read := func() []byte {
@@ -366,6 +368,8 @@ func TestLiveSlotsTornCommit(t *testing.T) {
 			v.must("sync", vol.Fsync(root, v.put(vol, 1, "kept")))
 			v.put(v.hosts[0].mounted().Volume(), 1, "takes a sequence number")
 			old := read()
+			oldFarSpare := block.AlignedBuf(2 * format.SmallSize)
+			v.must("read", block.ReadAt(v.disks[dataDisk].Disk, oldFarSpare, farSpareOff))
 			v.reach(v.table(0, 1), nil)
 			v.killAll(v.mounts())
 			torn := read()
@@ -380,6 +384,13 @@ func TestLiveSlotsTornCommit(t *testing.T) {
 				}
 			}
 			v.must("tear", block.WriteAt(v.disks[metaDisk].Disk, torn, block.SuperOff))
+			// A dying server may still mark its commit as finished, which it cannot do for a torn
+			// one.
+			far, err := farspare.Read(v.disks[dataDisk].Disk, after.Hdr.Fsid)
+			v.must("read", err)
+			if far != nil && far.Finished {
+				v.must("undo", block.WriteAt(v.disks[dataDisk].Disk, oldFarSpare, farSpareOff))
+			}
 			v.start(v.hosts[0], v.admin)
 			v.expect(v.admin.mounted().Volume(), 1, "kept")
 			v.reach(v.table(0, 1), nil)
