@@ -285,10 +285,18 @@ func (h *host) use(p *process, m *mount.Mount, rng *rand.Rand) {
 	}
 }
 
-// kill ends a process: nothing of it reaches a disk or a peer any more.
+// kill ends a process: nothing of it reaches a disk or a peer any more. Its disks wait meanwhile,
+// because a member that sees its socket fail would still record its end.
 func (p *process) kill() {
+	for _, d := range p.devs {
+		d.life.Lock()
+	}
 	p.net.KillWith(p.cancel)
 	for _, d := range p.devs {
-		d.kill()
+		d.Kill()
+		d.life.Unlock()
+	}
+	for _, d := range p.devs {
+		d.unlock()
 	}
 }

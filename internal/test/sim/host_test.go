@@ -189,14 +189,6 @@ func (o *opener) TestRid(rid format.Rid) (held bool, err error) {
 	return h != nil && h != o, nil
 }
 
-// kill ends the opener after what it has under way.
-func (o *opener) kill() {
-	o.life.Lock()
-	o.Kill()
-	o.life.Unlock()
-	o.unlock()
-}
-
 func (o *opener) unlock() {
 	o.s.mu.Lock()
 	defer o.s.mu.Unlock()
