@@ -32,7 +32,10 @@ func newRequestCounts() *requestCounts {
 	return &requestCounts{of: map[string]int{}, batches: map[int64]bool{}}
 }
 
+// count lets each call take a moment. Otherwise a whole command takes no time, and the scheduler
+// decides whether its periodic work, such as the audit log, has a first round before or after it.
 func (r *requestCounts) count(_ *simtest.Process, c simtest.Call) error {
+	time.Sleep(time.Microsecond)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if c.Op != "Batch" && !strings.Contains(c.Op, ".") && !(c.IsBatched && r.batches[c.Request]) {
