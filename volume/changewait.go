@@ -52,11 +52,11 @@ func (o *op) endChange(c *changeWait, err error) {
 	waits.woken.keepAt(waitPlace{uint64(c.ino), anyBlock}, c.since)
 }
 
-// timeOut leaves w as a stand-in, so that its recall goes on. It returns nil if the data has just
-// come.
+// timeOut leaves w as a placeholder, so that its recall goes on. It returns nil if the data has
+// just come.
 func (o *op) timeOut(w *waiter) error {
 	now := time.Now()
-	err := o.leaveStandIn(w, &now)
+	err := o.leavePlaceholder(w, &now)
 	if err == errJukebox {
 		return syscall.ETIMEDOUT
 	}

@@ -71,7 +71,7 @@ func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) erro
 			return syscall.EINTR
 		}
 	}
-	v.standIns.released()
+	v.placeholders.released()
 	if s.in.OnlineBlocks == 0 && s.in.NextXattrID > 0 { // a recall brings the checksums back
 		if err := o.removeSums(s); err != nil {
 			return err

@@ -52,7 +52,7 @@ func inodesOfGroup(grp uint64) inoRange {
 // server repeats count as one.
 func (v *Volume) SpaceWaiters() int {
 	n := int(v.space.calls.Load())
-	if _, isWaiting := v.standIns.spaceWait(); isWaiting {
+	if _, isWaiting := v.placeholders.spaceWait(); isWaiting {
 		n++
 	}
 	return n

@@ -66,10 +66,10 @@ type Volume struct {
 	rules coherence.Rules // decides what the kernel may cache, and when it has to drop that
 	refs  *coherence.Refs // points to rules.Refs, the kernel's references to inodes
 
-	attached  attachments
-	versions  versions
-	standIns  standIns
-	blockSums blockSumCache
+	attached     attachments
+	versions     versions
+	placeholders placeholders
+	blockSums    blockSumCache
 
 	work syncs.Gate // pauses deleteLoop and atimeLoop
 

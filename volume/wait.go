@@ -235,7 +235,7 @@ func (e *waitError) Error() string { return "volume: the call has to wait" }
 // callWait is what a call keeps between its attempts.
 type callWait struct {
 	share        *callers.Wait // nil until the call sleeps
-	patientUntil time.Time     // see [op.leaveStandIn]
+	patientUntil time.Time     // see [op.leavePlaceholder]
 	change       changeWait
 	space        spaceWaiter
 }
@@ -289,7 +289,7 @@ func (o *op) awaitData(c *callWait, e *waitError) error {
 	case isDeferred: // it may be mere readahead, so it stays hidden until Deferred.List
 		return &Deferred{&o.v.waits, w}
 	case jukebox:
-		return o.leaveStandIn(w, &c.patientUntil)
+		return o.leavePlaceholder(w, &c.patientUntil)
 	case sleepsWithLimit:
 		o.limitChange(&c.change, w)
 	}
@@ -306,7 +306,7 @@ func (o *op) awaitSpace(c *callWait, cause error) error {
 	case fails:
 		return err
 	case jukebox:
-		return o.v.standIns.lackSpace(time.Duration(o.v.tun.SpaceWait.Load()))
+		return o.v.placeholders.lackSpace(time.Duration(o.v.tun.SpaceWait.Load()))
 	}
 	return o.sleepForSpace(&c.space, ino, c.share.Context().Done())
 }

@@ -22,7 +22,7 @@ const (
 	sleeps                          // it keeps its goroutine
 	sleepsWithLimit                 // the same, for at most changeLimit
 	isDeferred                      // it returns a [Deferred]
-	jukebox                         // it leaves a stand-in, and a client of NFS repeats it
+	jukebox                         // it leaves a placeholder, and a client of NFS repeats it
 )
 
 // EAGAIN has three meanings as the result of a call that does not wait.

@@ -90,6 +90,6 @@ func (w *spaceWaits) longest() (d time.Duration) {
 // LongestWaits returns how long the calls of this mount that have waited longest have done so by
 // now, for offline data and for free data blocks. A time is 0 if no call waits.
 func (v *Volume) LongestWaits() (data, space time.Duration) {
-	repeated, _ := v.standIns.spaceWait()
+	repeated, _ := v.placeholders.spaceWait()
 	return v.waits.longest(), max(v.space.longest(), repeated)
 }

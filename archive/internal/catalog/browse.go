@@ -58,8 +58,8 @@ func (t *Tree) begin(ctx context.Context, at time.Time) error {
 		}
 	}
 	t.hasLostGuide = false
-	t.findShelves(ctx)
-	for t.needsNewShelves(ctx) {
+	t.findSections(ctx)
+	for t.needsNewSections(ctx) {
 		t.replaceLostGuides(ctx)
 	}
 	return env.First(ctx.Err(), t.Err())
@@ -68,26 +68,26 @@ func (t *Tree) begin(ctx context.Context, at time.Time) error {
 // answer calls fn, which must only read, until it has run without the loss of a guide.
 func (t *Tree) answer(ctx context.Context, fn func()) error {
 	fn()
-	for t.needsNewShelves(ctx) {
+	for t.needsNewSections(ctx) {
 		t.replaceLostGuides(ctx)
 		fn()
 	}
 	return env.First(ctx.Err(), t.Err())
 }
 
-// needsNewShelves reports whether a guide has proved bad, and the tree can still do without it.
-func (t *Tree) needsNewShelves(ctx context.Context) bool {
+// needsNewSections reports whether a guide has proved bad, and the tree can still do without it.
+func (t *Tree) needsNewSections(ctx context.Context) bool {
 	return t.hasLostGuide && ctx.Err() == nil && t.failure == nil
 }
 
-// replaceLostGuides finds the shelves again, without the guides that have proved bad. A further
+// replaceLostGuides finds the sections again, without the guides that have proved bad. A further
 // guide may prove bad meanwhile.
 func (t *Tree) replaceLostGuides(ctx context.Context) {
 	if t.followsLeads() {
 		t.listAll(ctx)
 	}
 	t.hasLostGuide = false
-	t.findShelves(ctx)
+	t.findSections(ctx)
 }
 
 // subdirs returns the directories that may have a selected name.
@@ -109,19 +109,19 @@ func (t *Tree) gather(ctx context.Context, q Selection, inos ...format.Ino) *Ent
 	set.whole = b.whole
 	note := func(e *container.Entry) { inos = append(inos, e.Ino) }
 	sorted := func() []format.Ino { return slices.Compact(slices.Sorted(slices.Values(inos))) }
-	// A newer entry may give a file another name, so each shelf is asked first by name and then by
-	// inode. The tree's dump has one entry of each inode, so one question in between is enough.
+	// A newer entry may give a file another name, so each section is asked first by name and then
+	// by inode. The tree's dump has one entry of each inode, so one question in between is enough.
 	n := min(len(b.dumps), 1)
 	others := slices.Concat(b.dumps[n:], b.objects)
 	for _, s := range others {
-		t.readShelf(ctx, s, question{names: q}, note)
+		t.readSection(ctx, s, question{names: q}, note)
 	}
 	for _, s := range b.dumps[:n] {
-		t.readShelf(ctx, s, question{q, sorted()}, func(e *container.Entry) { note(e); set.Add(e) })
+		t.readSection(ctx, s, question{q, sorted()}, func(e *container.Entry) { note(e); set.Add(e) })
 	}
 	inos = sorted()
 	for _, s := range others {
-		t.readShelf(ctx, s, question{inodes: inos}, set.Add)
+		t.readSection(ctx, s, question{inodes: inos}, set.Add)
 	}
 	for _, e := range b.adopted {
 		if _, ok := slices.BinarySearch(inos, e.Ino); ok {
@@ -138,7 +138,7 @@ func (t *Tree) askLater(ctx context.Context, set *Entries, inos []format.Ino, is
 		if len(inos) == 0 || i == len(t.browser.later()) {
 			return
 		}
-		t.readShelf(ctx, t.browser.later()[i], question{inodes: inos}, set.Add)
+		t.readSection(ctx, t.browser.later()[i], question{inodes: inos}, set.Add)
 	}
 }
 

@@ -102,7 +102,7 @@ func (d *Directories) scan(prefixes []string) []format.Ino {
 		}
 	}
 	for _, g := range d.timeline.guides {
-		for _, dir := range d.timeline.scan(d.ctx, shelf{guide: g}, prefixes...) {
+		for _, dir := range d.timeline.scan(d.ctx, section{guide: g}, prefixes...) {
 			found[dir] = true
 		}
 	}

@@ -29,8 +29,8 @@
 //     branch is one line of the history, which a take-over can abandon (owner.go, branch.go).
 //   - A guide says which pieces have a name or an inode. A piece is a frame of a dump or a part of
 //     an index, and has nothing to do with the pieces of a large copy (guide.go, pieces.go).
-//   - A shelf is the part of a guide that counts for one tree. What has no guide is read whole, and
-//     gets a local one in a temporary file (shelves.go).
+//   - A section is the part of a guide that counts for one tree. What has no guide is read whole,
+//     and gets a local one in a temporary file (sections.go).
 //   - The leads are the guides, and the objects that none of them knows. The volume records them,
 //     so that a search need not list a destination (leads.go).
 //   - A node is an inode with its fate, which says whether it has its names in the tree (names.go).

@@ -324,8 +324,8 @@ func (w *guideWriter) writeTo(out io.Writer) (err error) {
 	return err
 }
 
-// localShelf makes a guide in the temporary files, for entries that no stored guide knows.
-func (tl *Timeline) localShelf(fill func(add func(*container.Entry))) shelf {
+// localSection makes a guide in the temporary files, for entries that no stored guide knows.
+func (tl *Timeline) localSection(fill func(add func(*container.Entry))) section {
 	const pieceBytes = 16 << 10
 	w, pieces := tl.newGuideWriter(nil), tl.Space.NewMap()
 	var lines []byte
@@ -348,7 +348,7 @@ func (tl *Timeline) localShelf(fill func(add func(*container.Entry))) shelf {
 	w.addOrphans(missingRecord)
 	w.Frames = w.pieces
 	g := &guide{guideHeader: w.guideHeader, table: localTable{w.records}, lines: pieces}
-	return shelf{guide: g, hasFrames: true}
+	return section{guide: g, hasFrames: true}
 }
 
 type localTable struct{ records *spill.Map }

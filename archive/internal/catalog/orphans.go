@@ -16,14 +16,14 @@ import (
 )
 
 // A file may be copied before its directory. Such a directory gets its first later entry. Without
-// any, a stand-in takes the path that the file recalls. Both give way to any other inode.
+// any, a placeholder takes the path that the file recalls. Both give way to any other inode.
 
-// standInSeen marks a stand-in.
-const standInSeen = -1
+// placeholderSeen marks a placeholder.
+const placeholderSeen = -1
 
-// IsStandIn reports whether a tree has made a directory up. Its old permissions are not known, so
-// only root can use it.
-func IsStandIn(e *container.Entry) bool { return e.Seen == standInSeen }
+// IsPlaceholder reports whether a tree has made a directory up. Its old permissions are not known,
+// so only root can use it.
+func IsPlaceholder(e *container.Entry) bool { return e.Seen == placeholderSeen }
 
 func isAdopted(e *container.Entry) bool { return isDir(e) && e.Seen <= 0 }
 
@@ -69,13 +69,13 @@ func (t *Tree) adopt(ctx context.Context, p *parents) {
 	}
 	for key := range unknown.Scan("") {
 		if dir := format.Ino(lastNumber(key)); t.firstEntry(ctx, dir) == nil {
-			t.addStandIn(ctx, dir, strings.TrimSuffix(key[:len(key)-9], "/"))
+			t.addPlaceholder(ctx, dir, strings.TrimSuffix(key[:len(key)-9], "/"))
 		}
 	}
 }
 
-// addStandIn makes up a directory at a path, and those of its ancestors that are missing.
-func (t *Tree) addStandIn(ctx context.Context, dir format.Ino, path string) {
+// addPlaceholder makes up a directory at a path, and those of its ancestors that are missing.
+func (t *Tree) addPlaceholder(ctx context.Context, dir format.Ino, path string) {
 	if path == "" || len(path) > unix.PathMax {
 		return
 	}
@@ -89,7 +89,7 @@ func (t *Tree) addStandIn(ctx context.Context, dir format.Ino, path string) {
 			ino = format.Ino(xxhash.Sum64String(name.key()) | 1<<63)
 		}
 		t.insert(&container.Entry{
-			Ino: ino, Seen: standInSeen, Mode: unix.S_IFDIR | 0o700,
+			Ino: ino, Seen: placeholderSeen, Mode: unix.S_IFDIR | 0o700,
 			Links: []container.Link{{Dir: name.Dir, Path: container.Name(path[:end])}},
 		})
 		parent = ino

@@ -103,8 +103,8 @@ func (q question) matches(h *head) bool {
 	})
 }
 
-// shelf is the part of a guide that concerns a search or a tree.
-type shelf struct {
+// section is the part of a guide that concerns a search or a tree.
+type section struct {
 	*guide
 	hasFrames bool
 	hasObject func(destination.Place) bool // nil if no object counts
@@ -113,16 +113,16 @@ type shelf struct {
 // readGuided asks all guides of a search.
 func (tl *Timeline) readGuided(ctx context.Context, q question, fn func(*container.Entry)) {
 	for _, g := range tl.guides {
-		s := shelf{guide: g, hasFrames: tl.guideOf(g.Summary.ID) == g}
+		s := section{guide: g, hasFrames: tl.guideOf(g.Summary.ID) == g}
 		if !tl.skipsCovered() || OldestFirst(g.Summary, tl.dumps[0].Summary) > 0 {
 			s.hasObject = tl.isSearched
 		}
-		tl.readShelf(ctx, s, q, fn)
+		tl.readSection(ctx, s, q, fn)
 	}
 }
 
 // piecesFor returns the pieces that may have an answer, in their order.
-func (s shelf) piecesFor(q question) (list []piece, _ error) {
+func (s section) piecesFor(q question) (list []piece, _ error) {
 	if !s.hasFrames && s.hasObject == nil {
 		return nil, nil
 	}
@@ -146,7 +146,7 @@ func (s shelf) piecesFor(q question) (list []piece, _ error) {
 	return list, nil
 }
 
-func (tl *Timeline) readShelf(ctx context.Context, s shelf, q question, fn func(*container.Entry)) {
+func (tl *Timeline) readSection(ctx context.Context, s section, q question, fn func(*container.Entry)) {
 	tl.ask(ctx, s.guide, func(g *guide) error {
 		pieces, err := s.piecesFor(q)
 		for i, p := range pieces {

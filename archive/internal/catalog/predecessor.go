@@ -122,7 +122,7 @@ func (s *predecessors) read(ctx context.Context, i, last int) bool {
 // browse is [predecessors.read] through the guides.
 func (s *predecessors) browse(ctx context.Context, i int) bool {
 	t := s.tree
-	ask := func(from shelf) {
+	ask := func(from section) {
 		q := NewSelection()
 		for _, text := range s.byPath.Scan("") {
 			var l container.Link
@@ -134,12 +134,12 @@ func (s *predecessors) browse(ctx context.Context, i int) bool {
 				q.With(Name{dir, NameOf(l).Base})
 			}
 		}
-		t.readShelf(ctx, from, question{names: q}, s.offer)
+		t.readSection(ctx, from, question{names: q}, s.offer)
 	}
 	for _, from := range t.objectsAfter(ctx, i) {
 		ask(from)
 	}
-	from, ok := t.dumpShelf(ctx, i)
+	from, ok := t.dumpSection(ctx, i)
 	if ok {
 		s.isHeld.Clear()
 		ask(from)

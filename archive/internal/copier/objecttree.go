@@ -101,12 +101,12 @@ func (l *objectTree) Directory(ino format.Ino, path string) (e *container.Entry)
 	if e, ok := l.dirs[path]; ok {
 		return e
 	}
-	if !isStandIn(path, ino) {
+	if !isPlaceholder(path, ino) {
 		e = l.examine(ino)
 	} else if f, err := l.table.Nameless(ino); err == nil { // its real path is long, and of no use
 		e = &f.Entry
 	}
-	isTracked := e != nil && !isStandIn(path, ino)
+	isTracked := e != nil && !isPlaceholder(path, ino)
 	last := ""
 	if isTracked {
 		last = l.lastPath(ino, path)
@@ -129,8 +129,8 @@ func (l *objectTree) Directory(ino format.Ino, path string) (e *container.Entry)
 	return e
 }
 
-// isStandIn reports whether a path stands for a directory that is too deep to have its own.
-func isStandIn(path string, dir format.Ino) bool {
+// isPlaceholder reports whether a path stands for a directory that is too deep to have its own.
+func isPlaceholder(path string, dir format.Ino) bool {
 	return path == fmt.Sprintf("%s/%d", inode.LostDir, dir)
 }
 
@@ -138,7 +138,7 @@ func isStandIn(path string, dir format.Ino) bool {
 func (l *objectTree) noticeMoves(items []*item) {
 	dirs := slices.DeleteFunc(slices.Clone(items), func(it *item) bool {
 		return it.err != nil || it.Type() != unix.S_IFDIR || len(it.Links) == 0 ||
-			isStandIn(filepath.Dir(it.Path()), it.Links[0].Dir)
+			isPlaceholder(filepath.Dir(it.Path()), it.Links[0].Dir)
 	})
 	together(l, dirs, func(l *objectTree, it *item) { l.lastPath(it.Ino, it.Path()) })
 }

@@ -77,10 +77,10 @@ type Destination struct {
 	Reads, Writes Health
 	Audits        Health // a destination may serve its objects, and yet fail to list them
 
-	audited atomic.Pointer[time.Time] // when this process last found no stranger
-	flights flights
-	urgent  urgency
-	store   Store // zero until it was reached; guarded by shared.mu
+	audited      atomic.Pointer[time.Time] // when this process last found no stranger
+	pendingReads pendingReads
+	urgent       urgency
+	store        Store // zero until it was reached; guarded by shared.mu
 }
 
 // Get returns a destination by its name.

@@ -28,14 +28,14 @@ type reading struct {
 // rangeReader reads the wanted parts of an object with many requests at once. It lies above
 // compression and encryption, so each range is also decoded on its own goroutine.
 type rangeReader struct {
-	ctx      context.Context
-	cancel   context.CancelFunc
-	store    Store
-	object   *reading
-	queue    *pipeline.Queue
-	flights  *flights // nil unless the reader shares its ranges
-	urgent   *urgency
-	isUrgent bool
+	ctx          context.Context
+	cancel       context.CancelFunc
+	store        Store
+	object       *reading
+	queue        *pipeline.Queue
+	pendingReads *pendingReads // nil unless the reader shares its ranges
+	urgent       *urgency
+	isUrgent     bool
 
 	wanted    map[Place]layout.Map // that of the fetcher, which may add to it
 	size      int64                // the bytes in a range
@@ -43,10 +43,10 @@ type rangeReader struct {
 	requested int64                // the end of the last range
 	end       int64                // the end of what is read, which the fetcher may move
 
-	mine    []*flight // the ranges in the queue
-	current *flight   // the range that has data
-	data    []byte    // the bytes that were not returned yet
-	err     error     // follows data
+	mine    []*pendingRead // the ranges in the queue
+	current *pendingRead   // the range that has data
+	data    []byte         // the bytes that were not returned yet
+	err     error          // follows data
 }
 
 // openRanges returns a reader for a part of an object in a store with [traits.Traits.HasRanges].
@@ -66,7 +66,7 @@ func (f *Fetcher) openRanges(ctx context.Context, s Store, at Place, part layout
 		size: cmp.Or(f.set.env.PieceSize, layout.DefaultPieceSize), pos: part.Off, requested: part.Off, end: part.End,
 	}
 	if f.SharesRanges {
-		r.flights = &d.flights
+		r.pendingReads = &d.pendingReads
 	}
 	r.ctx, r.cancel = context.WithCancel(traits.WithVersions(ctx, &f.object.versions))
 	return r
@@ -115,7 +115,7 @@ func (r *rangeReader) request() {
 		if step == nil {
 			return
 		}
-		own := r.flights.add(r.object.at.Object, part, step, r.isUrgent)
+		own := r.pendingReads.add(r.object.at.Object, part, step, r.isUrgent)
 		r.mine = append(r.mine, own)
 		r.requested = part.End
 		isFirst := r.object.answered == nil && len(own.lenders) == 0
@@ -189,7 +189,7 @@ func (r *rangeReader) advance() error {
 }
 
 func (r *rangeReader) dropCurrent() {
-	r.flights.remove(r.current)
+	r.pendingReads.remove(r.current)
 	r.current = nil
 	r.data = nil
 	r.err = nil
@@ -260,7 +260,7 @@ func (r *rangeReader) view(n int64) []byte {
 
 func (r *rangeReader) close() {
 	r.cancel()
-	r.flights.remove(append(r.mine, r.current)...)
+	r.pendingReads.remove(append(r.mine, r.current)...)
 	r.queue.Close()
 	if r.object.err != nil { // the cause may be the end of this reader
 		r.object.answered = nil

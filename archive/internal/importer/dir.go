@@ -227,7 +227,7 @@ func (b *pass) mayEnter(t *task, old *holder) error {
 	if old.hasPlace(placeOf(b.SourceName, t.known.Name)) || isPublic {
 		return nil
 	}
-	return maker.AccessOf(&old.Entry).MayStandIn(maker.AccessOf(&t.Entry))
+	return maker.AccessOf(&old.Entry).MayReplace(maker.AccessOf(&t.Entry))
 }
 
 // finishDirs gives the directories their times, which their new entries have changed.

@@ -95,9 +95,9 @@ type Access struct {
 // AccessOf returns the owners, the mode and the ACL of an entry.
 func AccessOf(e *container.Entry) Access { return Access{e.Mode, e.UID, e.GID, XattrOf(e, AccessACL)} }
 
-// MayStandIn fails unless a directory has the owner of an earlier one, and admits no other user
+// MayReplace fails unless a directory has the owner of an earlier one, and admits no other user
 // that the earlier one kept out.
-func (now Access) MayStandIn(old Access) error {
+func (now Access) MayReplace(old Access) error {
 	const others = 0o77
 	isLessSticky := old.Mode&^now.Mode&unix.S_ISVTX != 0 && now.Mode&0o22 != 0
 	switch {

@@ -19,7 +19,7 @@
 //   - A session is one listing of the destinations, which several trees can share. A failure, its
 //     age, or a question for a time that it may not know ends it (session.go, stores.go).
 //   - A run is a part of an object with the small files of one directory (readahead.go).
-//   - An extent is a part of an object that is cached in memory. The debt is the bytes that were
+//   - An extent is a part of an object that is cached in memory. Overfetch is the bytes that were
 //     fetched and not read, and limits the size of new extents (extents.go).
 //   - A piece is a part of a large copy that has its own checksum (reader.go). The pieces of
 //     package catalog are something else.

@@ -14,14 +14,14 @@ import (
 
 // Limits in bytes.
 const (
-	maxCached = 64 << 20
-	minCost   = 16 << 10 // an extent counts as at least this, so that the list stays short
-	maxDebt   = 32 << 20
+	maxCached    = 64 << 20
+	minCost      = 16 << 10 // an extent counts as at least this, so that the list stays short
+	maxOverfetch = 32 << 20
 )
 
 const (
-	// debtShares is the part of the room below maxDebt that one request may take.
-	debtShares = 8
+	// overfetchShares is the part of the room below maxOverfetch that one request may take.
+	overfetchShares = 8
 	// wasteShares is for how many bytes that programs read one more byte may be fetched in vain.
 	wasteShares = 4
 	// marginGrowth is how far a request reaches beyond its run, for each byte that programs have
@@ -31,13 +31,13 @@ const (
 
 // extentCache has the parts of objects that were used last. No two of them overlap.
 //
-// Each byte that is fetched adds to a debt, and each byte that is read pays off a little more than
-// one. Requests shrink as the debt grows, so no order of reads can multiply the fetched bytes.
+// Each byte that is fetched adds one to overfetch, and each byte that is read takes off a little
+// more than one. Requests shrink as it grows, so no order of reads can multiply the fetched bytes.
 type extentCache struct {
-	mu      sync.Mutex
-	extents []*extent // the one that was used last comes last; guarded by mu
-	debt    int64     // guarded by mu
-	lastUse time.Time // guarded by mu
+	mu        sync.Mutex
+	extents   []*extent // the one that was used last comes last; guarded by mu
+	overfetch int64     // guarded by mu
+	lastUse   time.Time // guarded by mu
 }
 
 // extent is the result of one request.
@@ -50,16 +50,16 @@ type extent struct {
 	get func() ([]byte, error)
 }
 
-// wish is a part of an object that a program needs.
-type wish struct {
+// demand is a part of an object that a program needs.
+type demand struct {
 	at destination.Place
 	layout.Range
 	run   layout.Range // the program will probably need this too
 	worth int64        // about what the file takes in its object, with its headers
 }
 
-// read returns the bytes of a wish, or fewer if the object is too short.
-func (c *extentCache) read(w wish, fetch func(layout.Range) ([]byte, error)) ([]byte, error) {
+// read returns the bytes of a demand, or fewer if the object is too short.
+func (c *extentCache) read(w demand, fetch func(layout.Range) ([]byte, error)) ([]byte, error) {
 	b := make([]byte, 0, w.End-w.Off)
 	for w.Off < w.End {
 		e := c.extentFor(w, fetch)
@@ -78,12 +78,12 @@ func (c *extentCache) read(w wish, fetch func(layout.Range) ([]byte, error)) ([]
 	return b, nil
 }
 
-// extentFor returns the extent with the first byte of a wish, which may be a new one.
-func (c *extentCache) extentFor(w wish, fetch func(layout.Range) ([]byte, error)) (e *extent) {
+// extentFor returns the extent with the first byte of a demand, which may be a new one.
+func (c *extentCache) extentFor(w demand, fetch func(layout.Range) ([]byte, error)) (e *extent) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Since(c.lastUse) > VisitPause { // the next program should not pay for the last one
-		c.debt = 0
+		c.overfetch = 0
 	}
 	c.lastUse = time.Now()
 	hasStart := func(e *extent) bool { return e.Off <= w.Off && w.Off < e.End && e.at == w.at }
@@ -96,20 +96,20 @@ func (c *extentCache) extentFor(w wish, fetch func(layout.Range) ([]byte, error)
 			data, err := fetch(e.Range)
 			return c.settle(e, data), err
 		})
-		c.debt += e.End - e.Off
+		c.overfetch += e.End - e.Off
 		c.extents = append(c.extents, e)
 		c.evictLocked()
 	}
 	if w.End <= e.End {
 		e.used += w.worth
-		c.debt = max(c.debt-w.worth-w.worth/wasteShares, 0)
+		c.overfetch = max(c.overfetch-w.worth-w.worth/wasteShares, 0)
 	}
 	return e
 }
 
-// planLocked returns what to fetch for a wish whose first byte is not cached.
-func (c *extentCache) planLocked(w wish) layout.Range {
-	free := layout.Range{End: w.End + maxDebt} // the gap between the cached parts
+// planLocked returns what to fetch for a demand whose first byte is not cached.
+func (c *extentCache) planLocked(w demand) layout.Range {
+	free := layout.Range{End: w.End + maxOverfetch} // the gap between the cached parts
 	margin := int64(0)
 	for _, e := range c.extents {
 		if e.at != w.at {
@@ -122,14 +122,14 @@ func (c *extentCache) planLocked(w wish) layout.Range {
 			free.End = min(free.End, e.Off)
 		}
 	}
-	allowed := max(maxDebt-c.debt, 0) / debtShares
+	allowed := max(maxOverfetch-c.overfetch, 0) / overfetchShares
 	end := min(max(w.run.End, w.End)+margin, w.End+allowed, free.End)
 	allowed -= max(end-w.End, 0)
 	start := max(min(w.run.Off, w.Off)-margin, w.Off-allowed, free.Off)
 	return layout.Range{Off: start, End: end}
 }
 
-// settle takes back the debt and the memory for what a request has not brought.
+// settle takes back the overfetch and the memory for what a request has not brought.
 func (c *extentCache) settle(e *extent, data []byte) []byte {
 	lacking := e.End - e.Off - int64(len(data))
 	if lacking == 0 {
@@ -137,7 +137,7 @@ func (c *extentCache) settle(e *extent, data []byte) []byte {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.debt = max(c.debt-lacking, 0)
+	c.overfetch = max(c.overfetch-lacking, 0)
 	return bytes.Clone(data)
 }
 

@@ -36,17 +36,17 @@ func newBucket() *bucket {
 	return b
 }
 
-func wishFor(file int) wish {
+func demandFor(file int) demand {
 	off := int64(file%perObject) * memberSize
 	start := off - off%(perRun*memberSize)
-	return wish{
+	return demand{
 		at: destination.Place{Object: fmt.Sprint(file / perObject)}, Range: layout.Range{Off: off, End: off + fileSize},
 		run: layout.Range{Off: start, End: start + perRun*memberSize}, worth: memberSize,
 	}
 }
 
 func (b *bucket) read(t *testing.T, file int) {
-	w := wishFor(file)
+	w := demandFor(file)
 	got, err := b.cache.read(w, func(r layout.Range) ([]byte, error) {
 		data := b.object[r.Off:min(r.End, int64(len(b.object)))]
 		b.requests.Add(1)
@@ -101,7 +101,7 @@ func TestReadersShareRequest(t *testing.T) {
 
 func TestFailureIsNotCached(t *testing.T) {
 	b := newBucket()
-	_, err := b.cache.read(wishFor(0), func(layout.Range) ([]byte, error) { return nil, syscall.EIO })
+	_, err := b.cache.read(demandFor(0), func(layout.Range) ([]byte, error) { return nil, syscall.EIO })
 	if err != syscall.EIO {
 		t.Errorf("the error is %v", err)
 	}

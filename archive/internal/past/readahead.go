@@ -81,9 +81,9 @@ func (f *File) Replacing(earlier *File) *File {
 	return &both
 }
 
-// wishFor returns what the first request for a copy would read, if that is small: all of the copy,
-// or its table of pieces. The tables of an object lie side by side.
-func (f *File) wishFor(c *container.Copy) (w wish, ok bool) {
+// demandFor returns what the first request for a copy would read, if that is small: all of the
+// copy, or its table of pieces. The tables of an object lie side by side.
+func (f *File) demandFor(c *container.Copy) (w demand, ok bool) {
 	w.at = destination.PlaceOf(c)
 	if !isSmall(c) {
 		w.Range = layout.Range{Off: c.Pieces.Offset, End: c.Pieces.Offset + c.Pieces.Size}
@@ -102,10 +102,10 @@ func (f *File) wishFor(c *container.Copy) (w wish, ok bool) {
 	return w, true
 }
 
-// preload gives a fetcher the bytes of [File.wishFor]. If they are missing or damaged, it leaves
+// preload gives a fetcher the bytes of [File.demandFor]. If they are missing or damaged, it leaves
 // the verdict to the fetcher's own request, since a bad sector may be in another file.
 func (r *Reader) preload(ctx context.Context, from *destination.Fetcher, c *container.Copy) error {
-	w, ok := r.file.wishFor(c)
+	w, ok := r.file.demandFor(c)
 	if !ok {
 		return nil
 	}

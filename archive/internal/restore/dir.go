@@ -97,7 +97,7 @@ func (b *builder) privateDir() *container.Entry {
 	return e
 }
 
-func isPrivate(o *occupant) error { return o.MayStandIn(maker.Access{Mode: unix.S_IFDIR | 0o700}) }
+func isPrivate(o *occupant) error { return o.MayReplace(maker.Access{Mode: unix.S_IFDIR | 0o700}) }
 
 func isAnyDir(o *occupant) error {
 	if o.Mode&unix.S_IFMT != unix.S_IFDIR {
@@ -114,9 +114,9 @@ func dirNames(l container.Link) []string {
 
 const unknownDir = "the archive does not know the owner and the mode of a directory: it belongs to root; change that"
 
-// standIn returns a directory for a link whose own directory has no entry, at the path that the
+// placeholder returns a directory for a link whose own directory has no entry, at the path that the
 // link recalls. The old permissions are not known, so only root can use this one.
-func (b *builder) standIn(l container.Link) (d *maker.Dir, err error) {
+func (b *builder) placeholder(l container.Link) (d *maker.Dir, err error) {
 	names := dirNames(l)
 	if len(names) == 0 || len(l.Path) > 1<<20 {
 		return nil, maker.ErrBadName

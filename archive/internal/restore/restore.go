@@ -168,7 +168,7 @@ func (b *builder) explain(n catalog.Node, spotOf func(container.Link) (maker.Spo
 
 func (b *rebuild) restoreSoon(e *container.Entry) {
 	var parent *maker.Dir
-	if len(e.Links) == 1 && !catalog.IsStandIn(e) {
+	if len(e.Links) == 1 && !catalog.IsPlaceholder(e) {
 		parent, _ = b.dirs.get(e.Links[0].Dir)
 	}
 	if !maker.IsDir(e) {
@@ -192,7 +192,7 @@ func (b *rebuild) restoreDir(e *container.Entry) {
 			if b.isMadeFrom(o, e) {
 				return nil
 			}
-			return o.MayStandIn(maker.AccessOf(e))
+			return o.MayReplace(maker.AccessOf(e))
 		})
 		return d, err
 	}
@@ -210,7 +210,7 @@ func (b *rebuild) restoreDir(e *container.Entry) {
 	if err != nil {
 		b.Fail("cannot restore a directory: its files go to "+inode.LostDir, e.Path(), err)
 		d, _ = b.lostDirOf(e.Ino)
-	} else if catalog.IsStandIn(e) {
+	} else if catalog.IsPlaceholder(e) {
 		b.Warn(unknownDir, d.Path)
 	} else {
 		b.count(e)

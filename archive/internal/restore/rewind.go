@@ -199,7 +199,7 @@ func (w *rewind) rewindSoon(n catalog.Node) {
 	}
 	dropAnchors(e)
 	var parent *maker.Dir
-	if len(e.Links) == 1 && (w.top == w.old || catalog.NameOf(e.Links[0]) != w.old) && !catalog.IsStandIn(e) {
+	if len(e.Links) == 1 && (w.top == w.old || catalog.NameOf(e.Links[0]) != w.old) && !catalog.IsPlaceholder(e) {
 		parent = w.places[e.Links[0].Dir].dir
 	}
 	if !maker.IsDir(e) {
@@ -216,7 +216,7 @@ func (w *rewind) rewindSoon(n catalog.Node) {
 func (w *rewind) rewindDir(e *container.Entry, at maker.Spot) (*maker.Dir, error) {
 	if w.to != "" && !w.user.owns(e) { // it is on the way to a file of the user
 		d, _, err := w.makeDir(w.privateDir(), at, nil, func(o *occupant) error {
-			return o.MayStandIn(maker.AccessOf(w.privateDir()))
+			return o.MayReplace(maker.AccessOf(w.privateDir()))
 		})
 		return d, err
 	}
@@ -228,7 +228,7 @@ func (w *rewind) rewindDir(e *container.Entry, at maker.Spot) (*maker.Dir, error
 	if err == nil && (isNew || isCopy) {
 		w.copies[e.Ino] = d
 	}
-	if isNew && catalog.IsStandIn(e) {
+	if isNew && catalog.IsPlaceholder(e) {
 		w.Warn(unknownDir, d.Path)
 	} else if isNew {
 		w.done(e, at)

@@ -216,7 +216,7 @@ func (u *revival) dirOf(l container.Link) outcome {
 			u.unfinished[l.Dir] = o.dir
 		}
 	case isKnown || e == nil || len(e.Links) == 0:
-		o.dir, o.err = u.standIn(l)
+		o.dir, o.err = u.placeholder(l)
 	default:
 		u.dirs[l.Dir] = outcome{err: errLoop}
 		o = u.undeleteDir(e)
@@ -268,7 +268,7 @@ func (b *builder) mayHold(o *occupant, e *container.Entry) error {
 	if b.isSameDir(o, e) {
 		return nil
 	}
-	return o.MayStandIn(maker.AccessOf(e))
+	return o.MayReplace(maker.AccessOf(e))
 }
 
 // dropAnchors is for a version that need not be the last of its inode, to which tar gives the

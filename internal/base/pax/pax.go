@@ -102,10 +102,10 @@ const BlockSize = 512
 // WriteSparseHeader writes the header of GNU tar's sparse format 1.0. archive/tar drops the records
 // of that format, so they get their names afterwards. They sort before all others.
 func WriteSparseHeader(w io.Writer, h tar.Header, ino uint64, size int64) error {
-	const standIn, prefix = "GNU_sparse.", "GNU.sparse."
+	const placeholder, prefix = "GNU_sparse.", "GNU.sparse."
 	records := map[string]string{"major": "1", "minor": "0", "name": h.Name, "realsize": strconv.FormatInt(size, 10)}
 	for key, value := range records {
-		h.PAXRecords[standIn+key] = value
+		h.PAXRecords[placeholder+key] = value
 	}
 	declareCharset(&h)
 	h.Name = fmt.Sprint("GNUSparseFile.0/", ino)
@@ -117,7 +117,7 @@ func WriteSparseHeader(w io.Writer, h tar.Header, ino uint64, size int64) error 
 	for range records {
 		digits, record, _ := bytes.Cut(rest, []byte{' '})
 		n, err := strconv.Atoi(string(digits))
-		if err != nil || !bytes.HasPrefix(record, []byte(standIn)) {
+		if err != nil || !bytes.HasPrefix(record, []byte(placeholder)) {
 			return fmt.Errorf("archive/tar has written the records of %s in an unknown order", records["name"])
 		}
 		copy(record, prefix)

@@ -104,7 +104,8 @@ func (k *Call) submit() {
 	case !k.c.isFree(l):
 		k.c.giveBack(l.file())
 		k.sent = true
-		k.c.send(message{verb: k.verb(), ticket: k.ticket, locks: []Lock{*l}, delegation: k.c.wish(l)}, k.answered)
+		request := message{verb: k.verb(), ticket: k.ticket, locks: []Lock{*l}, delegation: k.c.wantedDelegation(l)}
+		k.c.send(request, k.answered)
 	case k.isTest:
 		k.finish(nil)
 	default:

@@ -27,10 +27,11 @@ func (c *Client) isFree(l *Lock) bool {
 	return true
 }
 
-// wish returns the delegation to ask for with a request for l. The first request in a file asks
-// for none: a lock that is taken once gains nothing, and other mounts would depend on this one for
-// their answers. Neither does a file whose locks would need many messages at each recall.
-func (c *Client) wish(l *Lock) Mode {
+// wantedDelegation returns the delegation to ask for with a request for l. The first request in a
+// file asks for none: a lock that is taken once gains nothing, and other mounts would depend on
+// this one for their answers. Neither does a file whose locks would need many messages at each
+// recall.
+func (c *Client) wantedDelegation(l *Lock) Mode {
 	if _, isRecent := c.recent[l.file()]; !isRecent {
 		c.remember(l.file(), Unlocked)
 		return Unlocked

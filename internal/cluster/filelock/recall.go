@@ -48,17 +48,17 @@ func (f *serverFile) recall(r *request) (found bool) {
 	return found
 }
 
-// delegate gives the file to the mount of a request that has succeeded, if the mount wishes that
+// delegate gives the file to the mount of a request that has succeeded, if the mount wants that
 // and no other one needs the file. It returns the mode of the delegation.
 func (s *Server) delegate(r *request) Mode {
-	if r.wish == Unlocked {
+	if r.wanted == Unlocked {
 		return Unlocked
 	}
 	f := s.file(r.file())
 	if len(f.waiters)+len(f.postponed) > 0 {
 		return Unlocked
 	}
-	mode := r.wish
+	mode := r.wanted
 	hasOthers := len(f.delegations) > 0
 	for _, h := range f.holders {
 		hasOthers = hasOthers || h.owner.rid != r.rid

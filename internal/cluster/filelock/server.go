@@ -71,9 +71,9 @@ type serverHolder struct {
 type request struct {
 	ticketKey
 	Lock
-	verb  verb
-	wish  Mode // the delegation that it asks for
-	reply func([]byte)
+	verb   verb
+	wanted Mode // the delegation that it asks for
+	reply  func([]byte)
 }
 
 func (l *Lock) file() fileKey      { return fileKey{l.Ino, l.Flock} }
@@ -107,7 +107,7 @@ func (s *Server) Handle(rid format.Rid, payload []byte, reply func([]byte)) erro
 		return fmt.Errorf("filelock: the mount counts %d grants after %d: %w", m.grants, from.seen, syscall.EINVAL)
 	}
 	from.seen, from.unseen = m.grants, shrink(slices.Delete(from.unseen, 0, int(m.grants-from.seen)))
-	r := &request{ticketKey: ticketKey{rid, m.ticket}, verb: m.verb, wish: m.delegation, reply: reply}
+	r := &request{ticketKey: ticketKey{rid, m.ticket}, verb: m.verb, wanted: m.delegation, reply: reply}
 	switch {
 	case m.verb == set:
 		r.answer(s.set(rid, m.locks))

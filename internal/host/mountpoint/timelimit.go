@@ -12,7 +12,7 @@ import (
 // lock or a leader. The kernel reads two sysctls when the reply to INIT arrives, and they then hold
 // for as long as the connection does.
 //
-// The default is for daemons without a wish of their own, so it is switched off for that moment.
+// The default is for daemons without a limit of their own, so it is switched off for that moment.
 // The maximum is the administrator's limit for all daemons, and is never changed.
 var (
 	defaultTimeLimit = "/proc/sys/fs/fuse/default_request_timeout"

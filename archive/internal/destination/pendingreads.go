@@ -19,28 +19,28 @@ import (
 // maxLoanWait is how long a range waits for the requests of others, which may be more patient.
 const maxLoanWait = hastyStallTime / 2
 
-// flights is the ranges of a destination that recalls have requested and not used up.
-type flights struct {
+// pendingReads is the ranges of a destination that recalls have requested and not used up.
+type pendingReads struct {
 	mu   sync.Mutex
-	list []*flight // guarded by mu
+	list []*pendingRead // guarded by mu
 }
 
-// flight is a range of an object on its way into the buffer of a step.
-type flight struct {
+// pendingRead is a range of an object on its way into the buffer of a step.
+type pendingRead struct {
 	layout.Range
 	object  string
 	step    *pipeline.Step
-	lenders []*flight // the earlier flights that overlap this one, by their offsets
-	// isUrgent says that an application waits for the flight, or for one that borrows from it.
+	lenders []*pendingRead // the earlier reads that overlap this one, by their offsets
+	// isUrgent says that an application waits for the read, or for one that borrows from it.
 	isUrgent atomic.Bool
 
 	done chan struct{}
 	n    int // the bytes that have arrived; valid when done is closed
 }
 
-// add returns a new flight. If all is nil, the flight neither lends nor borrows.
-func (all *flights) add(object string, part layout.Range, step *pipeline.Step, isUrgent bool) *flight {
-	f := &flight{Range: part, object: object, step: step, done: make(chan struct{})}
+// add returns a new read. If all is nil, the read neither lends nor borrows.
+func (all *pendingReads) add(object string, part layout.Range, step *pipeline.Step, isUrgent bool) *pendingRead {
+	f := &pendingRead{Range: part, object: object, step: step, done: make(chan struct{})}
 	f.isUrgent.Store(isUrgent)
 	if all == nil {
 		return f
@@ -54,27 +54,27 @@ func (all *flights) add(object string, part layout.Range, step *pipeline.Step, i
 			f.lenders = append(f.lenders, other)
 		}
 	}
-	slices.SortFunc(f.lenders, func(x, y *flight) int { return cmp.Compare(x.Off, y.Off) })
+	slices.SortFunc(f.lenders, func(x, y *pendingRead) int { return cmp.Compare(x.Off, y.Off) })
 	all.list = append(all.list, f)
 	return f
 }
 
-// remove must be called before the queue frees the steps of the flights.
-func (all *flights) remove(gone ...*flight) {
+// remove must be called before the queue frees the steps of the reads.
+func (all *pendingReads) remove(gone ...*pendingRead) {
 	if all == nil {
 		return
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	all.list = slices.DeleteFunc(all.list, func(f *flight) bool { return slices.Contains(gone, f) })
+	all.list = slices.DeleteFunc(all.list, func(f *pendingRead) bool { return slices.Contains(gone, f) })
 }
 
 // fill fills the buffer from the lenders, and calls fetch for what they do not give. It returns how
 // many bytes from the start are there.
-func (f *flight) fill(ctx context.Context, fetch func(b []byte, off int64) (int, error)) (int, error) {
+func (f *pendingRead) fill(ctx context.Context, fetch func(b []byte, off int64) (int, error)) (int, error) {
 	defer close(f.done)
 	lenders, b := f.lenders, f.step.Buffer
-	f.lenders = nil // otherwise a chain of flights would keep all their buffers
+	f.lenders = nil // otherwise a chain of reads would keep all their buffers
 	fetchUpTo := func(end int64) error {
 		if pos := f.Off + int64(f.n); pos < end {
 			n, err := fetch(b[f.n:end-f.Off], pos)
@@ -98,8 +98,8 @@ func (f *flight) fill(ctx context.Context, fetch func(b []byte, off int64) (int,
 	return f.n, err
 }
 
-// await returns the bytes that have arrived, or none if ctx ends before the flight.
-func (f *flight) await(ctx context.Context) []byte {
+// await returns the bytes that have arrived, or none if ctx ends before the read.
+func (f *pendingRead) await(ctx context.Context) []byte {
 	select {
 	case <-f.done:
 	case <-ctx.Done():

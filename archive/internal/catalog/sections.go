@@ -23,23 +23,23 @@ type browser struct {
 	unopened map[string]bool
 
 	// The following fields are found anew after the loss of a guide.
-	whole   []*dump            // see [Entries]
-	dumps   []shelf            // those of whole: the tree's dump, and older ones if that is partial
-	objects []shelf            // the objects between these and the time of the tree
-	later   func() []shelf     // the objects after that time
-	local   map[string]*shelf  // the shelves of dumps without a guide, by ID; nil for one of no use
-	earlier map[int][]shelf    // see [Tree.objectsAfter]
-	adopted []*container.Entry // see orphans.go
+	whole   []*dump             // see [Entries]
+	dumps   []section           // those of whole: the tree's dump, and older ones if that is partial
+	objects []section           // the objects between these and the time of the tree
+	later   func() []section    // the objects after that time
+	local   map[string]*section // the sections of dumps without a guide, by ID; nil for one of no use
+	earlier map[int][]section   // see [Tree.objectsAfter]
+	adopted []*container.Entry  // see orphans.go
 }
 
-// findShelves chooses the dump of the tree, and reads the objects after it that no guide knows.
-func (t *Tree) findShelves(ctx context.Context) {
+// findSections chooses the dump of the tree, and reads the objects after it that no guide knows.
+func (t *Tree) findSections(ctx context.Context) {
 	b := t.browser
-	*b = browser{all: b.all, unopened: b.unopened, local: make(map[string]*shelf), earlier: make(map[int][]shelf)}
+	*b = browser{all: b.all, unopened: b.unopened, local: make(map[string]*section), earlier: make(map[int][]section)}
 	t.Dump, t.base = nil, -1
 	first := len(t.dumps) - 1 // the dump that lacks no inode
 	for ; first >= 0; first-- {
-		s, ok := t.dumpShelf(ctx, first)
+		s, ok := t.dumpSection(ctx, first)
 		if !ok {
 			continue
 		}
@@ -57,14 +57,14 @@ func (t *Tree) findShelves(ctx context.Context) {
 		after = t.objectsOf(ctx, first+1, uncovered)
 	}
 	isTimely := func(at destination.Place) bool { return !t.isLateObject(at) }
-	b.objects = t.objectShelves(ctx, after, follows, isTimely, func(g *guide) bool {
+	b.objects = t.objectSections(ctx, after, follows, isTimely, func(g *guide) bool {
 		return g.First != "" && isTimely(destination.Place{Object: g.First})
 	})
-	b.later = sync.OnceValue(func() []shelf {
+	b.later = sync.OnceValue(func() []section {
 		if !t.hasEnd() {
 			return nil
 		}
-		return t.objectShelves(ctx, after, follows, t.isLateObject, func(*guide) bool { return true })
+		return t.objectSections(ctx, after, follows, t.isLateObject, func(*guide) bool { return true })
 	})
 	t.adopt(ctx, t.orphans(ctx))
 }
@@ -85,10 +85,10 @@ func (t *Tree) openGuidesOf(ctx context.Context, wants func(*Summary) bool) {
 	}
 }
 
-// dumpShelf returns dump i, unless that is damaged, has late entries, or does not exist.
-func (t *Tree) dumpShelf(ctx context.Context, i int) (_ shelf, ok bool) {
+// dumpSection returns dump i, unless that is damaged, has late entries, or does not exist.
+func (t *Tree) dumpSection(ctx context.Context, i int) (_ section, ok bool) {
 	if i < 0 {
-		return shelf{}, false
+		return section{}, false
 	}
 	d, local := t.dumps[i], t.browser.local
 	t.openGuidesOf(ctx, func(sum *Summary) bool { return sum.ID == d.ID })
@@ -96,11 +96,11 @@ func (t *Tree) dumpShelf(ctx context.Context, i int) (_ shelf, ok bool) {
 		if d.isNamedOnly {
 			d.Summary = g.Summary
 		}
-		return shelf{guide: g, hasFrames: true}, true
+		return section{guide: g, hasFrames: true}, true
 	}
 	if _, isKnown := local[d.ID]; !isKnown {
 		var last container.Entry
-		s := t.localShelf(func(add func(*container.Entry)) {
+		s := t.localSection(func(add func(*container.Entry)) {
 			ok = (!d.isNamedOnly || t.readLists(ctx, d)) && t.collect(ctx, d, func(e *container.Entry) bool {
 				last.Seen = max(last.Seen, e.Seen)
 				return true
@@ -113,15 +113,15 @@ func (t *Tree) dumpShelf(ctx context.Context, i int) (_ shelf, ok bool) {
 		}
 	}
 	if local[d.ID] == nil {
-		return shelf{}, false
+		return section{}, false
 	}
 	return *local[d.ID], true
 }
 
-// objectShelves returns the objects that counts accepts. They come from the usable guides of some
+// objectSections returns the objects that counts accepts. They come from the usable guides of some
 // dumps, the oldest first, and then from those of a list that these guides do not know.
-func (t *Tree) objectShelves(ctx context.Context, list places, ofDump func(*Summary) bool,
-	counts func(destination.Place) bool, isUsable func(*guide) bool) (shelves []shelf) {
+func (t *Tree) objectSections(ctx context.Context, list places, ofDump func(*Summary) bool,
+	counts func(destination.Place) bool, isUsable func(*guide) bool) (sections []section) {
 	has := func(at destination.Place) bool {
 		return counts(at) && !copier.HasEmptyIndex(at.Object) && !t.failed.Has(placeKey(at)) && t.belongs(at) &&
 			t.exists(at) && !t.isNeedless(at)
@@ -133,20 +133,20 @@ func (t *Tree) objectShelves(ctx context.Context, list places, ofDump func(*Summ
 	}
 	for _, g := range t.guides {
 		if ofDump(g.Summary) && isUsable(g) && (t.followsLeads() || t.readGuidedObjects(ctx, g)) {
-			shelves = append(shelves, shelf{guide: g, hasObject: has})
+			sections = append(sections, section{guide: g, hasObject: has})
 		}
 	}
-	slices.SortStableFunc(shelves, func(x, y shelf) int { return OldestFirst(x.Summary, y.Summary) })
+	slices.SortStableFunc(sections, func(x, y section) int { return OldestFirst(x.Summary, y.Summary) })
 	rest := env.Filter(list, func(at destination.Place) bool {
 		id, _ := t.guided.Get(placeKey(at))
-		knows := func(s shelf) bool { return s.destination == at.Destination && s.Summary.ID == id }
-		return !slices.ContainsFunc(shelves, knows) && has(at)
+		knows := func(s section) bool { return s.destination == at.Destination && s.Summary.ID == id }
+		return !slices.ContainsFunc(sections, knows) && has(at)
 	})
-	return append(shelves, t.localShelf(func(add func(*container.Entry)) { t.readIndexes(ctx, rest, add) }))
+	return append(sections, t.localSection(func(add func(*container.Entry)) { t.readIndexes(ctx, rest, add) }))
 }
 
 // objectsAfter returns the objects between dump i and the next one, or the time of the tree.
-func (t *Tree) objectsAfter(ctx context.Context, i int) []shelf {
+func (t *Tree) objectsAfter(ctx context.Context, i int) []section {
 	b := t.browser
 	if i == t.base {
 		return b.objects
@@ -156,20 +156,20 @@ func (t *Tree) objectsAfter(ctx context.Context, i int) []shelf {
 	}
 	for _, g := range t.guides {
 		if g.Summary.ID == t.dumps[i+1].ID {
-			b.earlier[i] = append(b.earlier[i], shelf{guide: g, hasObject: t.exists})
+			b.earlier[i] = append(b.earlier[i], section{guide: g, hasObject: t.exists})
 		}
 	}
 	// Once earlier dumps have expired, the oldest one covers too many objects to read them all.
 	if b.earlier[i] == nil && !t.followsLeads() && (i >= 0 || !t.dumps[0].HasEarlier) {
 		t.readBackTo(ctx, i+1)
 		list := t.withoutOldCold(ctx, t.objectsOf(ctx, i+1, i+1))
-		b.earlier[i] = []shelf{t.localShelf(func(add func(*container.Entry)) { t.readIndexes(ctx, list, add) })}
+		b.earlier[i] = []section{t.localSection(func(add func(*container.Entry)) { t.readIndexes(ctx, list, add) })}
 	}
 	return b.earlier[i]
 }
 
-// scan returns the directories at the ends of a shelf's records that have some prefixes.
-func (tl *Timeline) scan(ctx context.Context, s shelf, prefixes ...string) (dirs []format.Ino) {
+// scan returns the directories at the ends of a section's records that have some prefixes.
+func (tl *Timeline) scan(ctx context.Context, s section, prefixes ...string) (dirs []format.Ino) {
 	for _, prefix := range prefixes {
 		tl.ask(ctx, s.guide, func(g *guide) error {
 			return g.table.Scan(prefix, func(key, _ string) error {

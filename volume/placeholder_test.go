@@ -103,7 +103,7 @@ func TestServerThreadGetsQuickRecall(t *testing.T) {
 	})
 }
 
-func TestStandInLastsWhileClientTries(t *testing.T) {
+func TestPlaceholderLastsWhileClientTries(t *testing.T) {
 	withOfflineFile(t, 1, func(t *testing.T, f *offlineFile) {
 		for range 8 {
 			_, _, err := f.v.Write(serverThread(), f.Ino, 0, []byte("x"), 0)
@@ -133,7 +133,7 @@ func TestFailedRecallReachesNextTry(t *testing.T) {
 	}
 }
 
-func TestStandInsAreBounded(t *testing.T) {
+func TestPlaceholdersAreBounded(t *testing.T) {
 	const limit = 8192
 	withOfflineFile(t, 1, func(t *testing.T, f *offlineFile) {
 		a := must[volume.Attr](t)(f.v.Create(root, rootIno, "large", 0o644))

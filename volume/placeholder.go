@@ -12,15 +12,15 @@ import (
 
 // A file server has few threads for all its clients, so none of them may wait for the archive. Its
 // call fails with EAGAIN instead, which the server sends as JUKEBOX, and the client repeats it.
-// Meanwhile the waiter stays listed as a stand-in, so that the recall goes on.
+// Meanwhile the waiter stays listed as a placeholder, so that the recall goes on.
 // See doc/reference/semantics.md#calls-of-the-nfs-server.
 
 const (
-	// standInTime is how long a stand-in outlasts the last try of its call. Clients pause for up to
-	// 15 s between their tries.
-	standInTime = time.Minute
-	// maxStandIns bounds the memory. A further call causes its recall at a later try.
-	maxStandIns = 8192
+	// placeholderTime is how long a placeholder outlasts the last try of its call. Clients pause
+	// for up to 15 s between their tries.
+	placeholderTime = time.Minute
+	// maxPlaceholders bounds the memory. A further call causes its recall at a later try.
+	maxPlaceholders = 8192
 
 	// A few calls at a time do wait for a moment, so that a recall from a disk does not cost the
 	// pause of a client.
@@ -28,38 +28,38 @@ const (
 	maxPatient = 2
 )
 
-// standIns are the waits whose calls have failed with EAGAIN.
-type standIns struct {
+// placeholders are the waits whose calls have failed with EAGAIN.
+type placeholders struct {
 	patient atomic.Int32 // the calls that wait for patience
 
-	mu    sync.Mutex           // follows the mutex of the waiters
-	data  map[Waiting]*standIn // guarded by mu
-	space spaceStandIn         // guarded by mu
+	mu    sync.Mutex               // follows the mutex of the waiters
+	data  map[Waiting]*placeholder // guarded by mu
+	space spacePlaceholder         // guarded by mu
 }
 
-// standIn is a waiter without a call. After a failure it is kept until a try has got the error.
-type standIn struct {
+// placeholder is a waiter without a call. After a failure it is kept until a try has got the error.
+type placeholder struct {
 	w      *waiter
 	expiry *time.Timer
 	ended  chan struct{}
 	err    error // valid once ended is closed
 }
 
-// spaceStandIn stands for all calls that have found no data blocks.
-type spaceStandIn struct {
+// spacePlaceholder stands for all calls that have found no data blocks.
+type spacePlaceholder struct {
 	since, lastTry time.Time // both are zero after a release
 }
 
-func (s spaceStandIn) isWaiting() bool { return time.Since(s.lastTry) < standInTime }
+func (s spacePlaceholder) isWaiting() bool { return time.Since(s.lastTry) < placeholderTime }
 
 // isNFS asks [Caller.Repeats].
 func (o *op) isNFS() bool { return o.c.Repeats != nil && o.c.Repeats(o.c) }
 
-// leaveStandIn takes the place of a wait for w. It returns nil if the data has come before the
+// leavePlaceholder takes the place of a wait for w. It returns nil if the data has come before the
 // deadline, which it sets at the first wait of a call.
-func (o *op) leaveStandIn(w *waiter, deadline *time.Time) error {
-	all := &o.v.standIns
-	in, isNew := all.standFor(&o.v.waits, w)
+func (o *op) leavePlaceholder(w *waiter, deadline *time.Time) error {
+	all := &o.v.placeholders
+	in, isNew := all.placeholderFor(&o.v.waits, w)
 	if in == nil {
 		return errJukebox
 	}
@@ -87,16 +87,16 @@ func recallError(err error, isNFS func() bool) error {
 	return err
 }
 
-// standFor returns the stand-in for the place of w, or nil if there are too many. It takes w out of
-// the waiters unless w becomes that stand-in.
-func (s *standIns) standFor(waits *waiters, w *waiter) (in *standIn, isNew bool) {
+// placeholderFor returns the placeholder for the place of w, or nil if there are too many. It takes
+// w out of the waiters unless w becomes that placeholder.
+func (s *placeholders) placeholderFor(waits *waiters, w *waiter) (in *placeholder, isNew bool) {
 	s.mu.Lock()
 	in = s.data[w.waiting()]
-	isNew = in == nil && len(s.data) < maxStandIns
+	isNew = in == nil && len(s.data) < maxPlaceholders
 	if isNew {
 		in = s.addLocked(waits, w)
 	} else if in != nil {
-		in.expiry.Reset(standInTime)
+		in.expiry.Reset(placeholderTime)
 	}
 	s.mu.Unlock()
 	if !isNew {
@@ -114,20 +114,20 @@ func (s *standIns) standFor(waits *waiters, w *waiter) (in *standIn, isNew bool)
 	return in, true
 }
 
-func (s *standIns) addLocked(waits *waiters, w *waiter) *standIn {
-	in := &standIn{w: w, ended: make(chan struct{})}
-	in.expiry = time.AfterFunc(standInTime, func() {
+func (s *placeholders) addLocked(waits *waiters, w *waiter) *placeholder {
+	in := &placeholder{w: w, ended: make(chan struct{})}
+	in.expiry = time.AfterFunc(placeholderTime, func() {
 		s.forget(in)
 		waits.remove(w)
 	})
 	if s.data == nil {
-		s.data = make(map[Waiting]*standIn)
+		s.data = make(map[Waiting]*placeholder)
 	}
 	s.data[w.waiting()] = in
 	return in
 }
 
-func (s *standIns) forget(in *standIn) {
+func (s *placeholders) forget(in *placeholder) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	in.expiry.Stop()
@@ -140,7 +140,7 @@ func (t *waiter) waiting() Waiting { return Waiting{Ino: t.ino, Iblock: t.iblock
 
 // waitBriefly waits for ended until a deadline, unless enough other calls do that.
 func (o *op) waitBriefly(ended <-chan struct{}, deadline time.Time) {
-	patient := &o.v.standIns.patient
+	patient := &o.v.placeholders.patient
 	defer patient.Add(-1)
 	if patient.Add(1) > maxPatient {
 		return
@@ -158,7 +158,7 @@ func (o *op) waitBriefly(ended <-chan struct{}, deadline time.Time) {
 
 // lackSpace takes the place of a wait for data blocks. It returns errJukebox, or ENOSPC if calls
 // have tried for the limit and no file was released meanwhile.
-func (s *standIns) lackSpace(limit time.Duration) error {
+func (s *placeholders) lackSpace(limit time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
@@ -174,14 +174,14 @@ func (s *standIns) lackSpace(limit time.Duration) error {
 
 // released notes that a file was released. Only the next try can tell whether that was enough, and
 // until then the archive need not release more.
-func (s *standIns) released() {
+func (s *placeholders) released() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.space = spaceStandIn{}
+	s.space = spacePlaceholder{}
 }
 
 // spaceWait returns for how long calls have tried in vain to get data blocks, if they still do.
-func (s *standIns) spaceWait() (d time.Duration, isWaiting bool) {
+func (s *placeholders) spaceWait() (d time.Duration, isWaiting bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.space.isWaiting() {
