@@ -107,12 +107,8 @@ func (a *Attachment) edit(c *Caller, kind txn.Kind, fn func(*op, *inodeEdit) err
 	if err != nil {
 		return err
 	}
-	s.data = true // makes the change lock the index of data_seq too
-	return o.changeTruncated(kind, func() error {
-		defer func() { s.data = true }()
-		s.data = false
-		return fn(o, s)
-	})
+	s.maySetData = true
+	return o.changeTruncated(kind, func() error { return fn(o, s) })
 }
 
 // Detach removes the mark and commits. It reports data that was lost at any time.

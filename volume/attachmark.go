@@ -61,9 +61,9 @@ func (m *markOp) attach(s *inodeEdit, a *Attachment, resume bool) error {
 			return err
 		}
 	}
-	if marked && s.in.OfflineBlocks == 0 && s.in.Flags&format.InodeRetention == 0 {
-		// The last overwrites of the dead owner are in the file, but not in its version.
-		s.data = true
+	// The last overwrites of a dead owner are in the file, but not in its version.
+	s.data = marked && s.in.OfflineBlocks == 0 && s.in.Flags&format.InodeRetention == 0
+	if s.data {
 		s.in.DataVersion++
 	}
 	s.in.NextXattrID = max(s.in.NextXattrID, markedIDs)

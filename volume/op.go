@@ -51,6 +51,7 @@ type inodeEdit struct {
 	fresh bool         // created by this operation
 	data  bool         // data_seq is set to the transaction's
 
+	maySetData     bool // the step decides on data, so the index of data_seq is locked in any case
 	isVersionKnown bool // the caller has named its data version
 
 	log *changeLog // see prepareChange
@@ -327,7 +328,8 @@ func (o *op) indexes(set []indexRange, seq uint64) []indexRange {
 		if !s.fresh && s.old.MetaSeq != seq {
 			add(indexOf(format.TypeMetaSeq, s.old.MetaSeq))
 		}
-		if !s.data || (!s.fresh && s.old.DataSeq == seq) {
+		isIndexed := !s.fresh && s.old.DataSeq == seq
+		if isIndexed || !(s.data || s.maySetData) {
 			continue
 		}
 		add(indexOf(format.TypeDataSeq, seq))
