@@ -137,12 +137,9 @@ func replaceFile(path string, value any) error {
 	if err := hostdir.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	f, err := hostdir.OpenFile(path+".new", os.O_WRONLY|os.O_TRUNC, 0o600)
+	text, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(json.NewEncoder(f).Encode(value), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+	return hostdir.WriteDurable(path, text, 0o600)
 }

@@ -16,6 +16,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/base/text"
+	"scoutfs/internal/host/hostdir"
 	"scoutfs/internal/host/procfs"
 )
 
@@ -148,7 +149,7 @@ func Confirm(dir string, rid format.Rid) error {
 		}
 		// An id belongs to one mount of one volume: servers of other volumes never look it up.
 		e := Entry{Host: r.host, BootID: confirmed, PID: 1}
-		if err := writeDurable(r.path(rid), e.text()); err != nil {
+		if err := hostdir.WriteDurable(r.path(rid), e.text(), 0o644); err != nil {
 			return fmt.Errorf("mount: registry: %w", err)
 		}
 	}

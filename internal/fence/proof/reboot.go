@@ -14,6 +14,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/fence/stamp"
+	"scoutfs/internal/host/hostdir"
 )
 
 // An entry of another boot comes from this host before a reboot, or from the host of which this one
@@ -137,7 +138,7 @@ func (r *Registry) Listen(ctx context.Context, data DataDevice, fsid uint64) err
 		if e.pulse = pulseStopped; aliveBoots[e.BootID] {
 			e.pulse = pulseHeard
 		}
-		if err := writeDurable(r.path(rid), e.text()); err != nil {
+		if err := hostdir.WriteDurable(r.path(rid), e.text(), 0o644); err != nil {
 			return fmt.Errorf("mount: registry: %w", err)
 		}
 	}

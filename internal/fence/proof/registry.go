@@ -90,35 +90,10 @@ func (r *Registry) Add(rid format.Rid, e Entry) error {
 	}
 	e.Host, e.BootID, e.PID, e.PIDNS, e.StartTime = r.host, r.boot, p.PID, p.Namespace, p.Start
 	e.machine = strings.Fields(r.machine)
-	if err := writeDurable(r.path(rid), e.text()); err != nil {
+	if err := hostdir.WriteDurable(r.path(rid), e.text(), 0o644); err != nil {
 		return fmt.Errorf("mount: registry: %w", err)
 	}
 	return nil
-}
-
-// writeDurable creates a file atomically: after a crash it is complete or does not exist.
-func writeDurable(path string, text []byte) (err error) {
-	tmp := path + ".tmp"
-	f, err := hostdir.OpenFile(tmp, os.O_WRONLY|os.O_TRUNC, 0o644)
-	if err != nil {
-		return err
-	}
-	_, werr := f.Write(text)
-	if err := errors.Join(werr, f.Sync(), f.Close()); err != nil {
-		return errors.Join(err, os.Remove(tmp))
-	}
-	if err := os.Rename(tmp, path); err != nil {
-		return err
-	}
-	return syncDir(filepath.Dir(path))
-}
-
-func syncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 // Remove removes a mount from the registry. A missing entry is no error.

@@ -135,3 +135,24 @@ func WriteFile(path string, data []byte, mode fs.FileMode) error {
 	_, err = f.Write(data)
 	return errors.Join(err, f.Close())
 }
+
+// WriteDurable is an atomic [WriteFile]: after a power cut the file has its old or new contents.
+func WriteDurable(path string, data []byte, mode fs.FileMode) error {
+	tmp := path + ".tmp"
+	f, err := OpenFile(tmp, os.O_WRONLY|os.O_TRUNC, mode)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(tmp))
+	}
+	if err := os.Rename(tmp, path); err != nil {
+		return err
+	}
+	dir, err := os.Open(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}
