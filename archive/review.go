@@ -43,7 +43,7 @@ func (a *Archive) Review(ctx context.Context) ([]policy.Finding, error) {
 	}
 	if _, isSet := p.RequiresCopy(); !isSet {
 		list = append(list, policy.Finding{Warning: true, Text: "'scoutfs release' destroys the data of a file that " +
-			"has no copy: add require_copy = true to [release], once no agent of release 0.4 or earlier is left"})
+			"has no copy: add require_copy = true to [release]"})
 	}
 	if p.OmitsCheckReads() {
 		list = append(list, policy.Finding{Warning: true, Text: uncheckedReads})
