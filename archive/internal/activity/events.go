@@ -117,7 +117,10 @@ func (q *Events) Pending() (lines []byte, since time.Time) {
 func (q *Events) Discard(n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.lines = append([]byte(nil), q.lines[n:]...)
+	q.lines = q.lines[n:]
+	if len(q.lines) == 0 {
+		q.lines = nil // frees the buffer
+	}
 }
 
 // TakeLost returns how many events were dropped since the last call.
