@@ -51,10 +51,10 @@ func (s scrape) check(c *messages.CheckStatus) {
 		return
 	}
 	s.timestamp("check_last", "When the last check of the mounted volume finished.", time.Unix(c.Last.Time, 0))
-	s.gauge("check_duration_seconds", "How long that check took.", float64(c.Last.Secs))
+	s.gauge("check_duration_seconds", "How long the last check took.", float64(c.Last.Secs))
 	for severity, n := range map[string]uint32{
 		"error": max(c.Last.Errors, uint32(number(c.Last.Unlocated))), "warning": c.Last.Warnings, "leak": c.Last.Leaks,
 	} {
-		s.gauge("check_findings", "Findings of that check.", float64(n), "severity", severity)
+		s.gauge("check_findings", "Findings of the last check.", float64(n), "severity", severity)
 	}
 }

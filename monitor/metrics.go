@@ -150,7 +150,7 @@ func (s scrape) space(space *mount.Space) {
 		return
 	}
 	for name, d := range map[string]mount.DeviceSpace{"meta": space.Meta, "data": space.Data} {
-		s.gauge("device_size_bytes", "Size of a device.", float64(d.Size), "device", name)
+		s.gauge("device_size_bytes", "Size of the device meta or data.", float64(d.Size), "device", name)
 		s.gauge("device_free_bytes", "Free space of a device, without reserved blocks.",
 			float64(d.Free), "device", name)
 	}
@@ -162,11 +162,12 @@ func (s scrape) work(f *Figures) {
 	for op, u := range f.Requests {
 		all.Add(u)
 		s.counter("fuse_requests_total", "Requests of the kernel that were answered.", u.Count(), "op", op)
-		s.histogram("fuse_request_duration_seconds", "Time of requests in the daemon.", u.Counts, "op", op)
+		s.histogram("fuse_request_duration_seconds", "Time of requests in the daemon, from 1 µs to 67 s.",
+			u.Counts, "op", op)
 	}
-	s.gauge("fuse_requests_waiting", "Requests that wait for offline data.", float64(f.Waiting))
+	s.gauge("fuse_requests_waiting", "Requests that are waiting for offline data.", float64(f.Waiting))
 	for _, what := range []string{"data", "space"} {
-		s.gauge("longest_wait_seconds", "How long a program has waited by now for offline data or for free space.",
+		s.gauge("longest_wait_seconds", "The longest current wait for the resource data or space, or 0.",
 			f.Vitals.LongestWait[what], "resource", what)
 	}
 	s.counter("read_bytes_total", "File data that the kernel has read from the daemon.", all.Read)
@@ -179,13 +180,13 @@ func (s scrape) work(f *Figures) {
 	s.counter("bad_chunks_total", "Chunks of archived files that reads have found bad on the data device.",
 		c["data_bad_chunk"])
 	if bad := f.Vitals.LastBadChunk; bad != nil {
-		s.gauge("last_bad_chunk_info", "The file and the place of the last such chunk.", 1, "ino", fmt.Sprint(bad.Ino),
+		s.gauge("last_bad_chunk_info", "The file and the place of the last bad chunk.", 1, "ino", fmt.Sprint(bad.Ino),
 			"offset", fmt.Sprint(bad.Offset), "device_offset", fmt.Sprint(bad.DeviceOffset))
 	}
 	s.counter("cache_hits_total", "Reads of metadata blocks from memory.", c["block_cache_hits"])
 	s.counter("cache_misses_total", "Reads of metadata blocks from the device.", c["block_cache_misses"])
 	s.counter("server_commits_total", "Commits of the servers of this mount.", c["server_commit_worker"])
-	s.counter("server_commit_waits_total", "Requests that have waited for a commit of these servers.",
+	s.counter("server_commit_waits_total", "Requests that have waited for a commit of this mount's servers.",
 		c["server_commit_queue"])
 	for name, v := range c {
 		desc := s.desc("internal", "A value of scoutfs counters; some are levels.", []string{"name", name})
@@ -200,24 +201,24 @@ func (s scrape) archive(a *archive.Status) {
 	s.gauge("archive_agents", "Agents that run, on all hosts.", float64(a.Agents))
 	s.gauge("archive_policy_valid", "Whether the policy file is free of errors.", number(a.PolicyError == ""))
 	for level, percent := range map[string]float64{"high": a.High, "low": a.Low} {
-		s.gauge("archive_watermark_ratio", "Use of the data device at which release begins and ends.",
+		s.gauge("archive_watermark_ratio", "Use of the data device at which releases start (high) and stop (low).",
 			percent/100, "level", level)
 	}
 	for _, t := range a.States {
-		s.gauge("archive_files", "Files by state.", float64(t.Files), "state", t.State)
+		s.gauge("archive_files", "Files by state, as an agent last saw them.", float64(t.Files), "state", t.State)
 		s.gauge("archive_bytes", "Size of the files by state.", float64(t.Bytes), "state", t.State)
 	}
 	owners := slices.Clone(a.Owners)
 	slices.SortStableFunc(owners, func(a, b archive.OwnerUse) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	for _, o := range owners[:min(len(owners), maxOwners)] {
-		s.gauge("archive_owner_bytes", "Size of the files of an owner.", float64(o.Bytes), "kind", o.Kind,
-			"id", fmt.Sprint(o.ID))
-		s.gauge("archive_owner_online_bytes", "Online data of an owner.", float64(o.OnlineBytes), "kind", o.Kind,
-			"id", fmt.Sprint(o.ID))
+		s.gauge("archive_owner_bytes", "Size of the files of one of the 100 largest owners.", float64(o.Bytes),
+			"kind", o.Kind, "id", fmt.Sprint(o.ID))
+		s.gauge("archive_owner_online_bytes", "Online data of one of the 100 largest owners.", float64(o.OnlineBytes),
+			"kind", o.Kind, "id", fmt.Sprint(o.ID))
 	}
 	for _, v := range a.Verified {
-		s.counter("archive_copies_verified_total", "Copies that were read back or verified, on all hosts.", v.Copies,
-			"destination", v.Destination, "result", v.Result)
+		s.counter("archive_copies_verified_total", "Copies that all hosts have found ok, damaged or unreadable.",
+			v.Copies, "destination", v.Destination, "result", v.Result)
 	}
 	s.gauge("archive_queued_inodes", "Inodes that agents have to look at.", float64(a.Queued))
 	s.timestamp("archive_oldest_pending", "When the first of the queued inodes is or was due.", a.OldestDue)
@@ -242,10 +243,10 @@ func (s scrape) archive(a *archive.Status) {
 func (s scrape) archiveTasks(tasks []archive.TaskStatus) {
 	for _, t := range tasks {
 		s.timestamp("archive_task_due", "When a task of the maintenance has to run next.", t.Due, "task", t.Name)
-		s.timestamp("archive_task_last", "When its last run ended.", t.Last.Time, "task", t.Name)
-		s.gauge("archive_task_failed", "Whether that run had an error.", number(t.Last.Error != ""), "task", t.Name)
-		s.gauge("archive_task_files", "Files of that run.", float64(t.Last.Files), "task", t.Name)
-		s.gauge("archive_task_failures", "Files or objects that failed in that run.",
+		s.timestamp("archive_task_last", "When a task last finished.", t.Last.Time, "task", t.Name)
+		s.gauge("archive_task_failed", "Whether a task's last run failed.", number(t.Last.Error != ""), "task", t.Name)
+		s.gauge("archive_task_files", "Files of a task's last run.", float64(t.Last.Files), "task", t.Name)
+		s.gauge("archive_task_failures", "Files or objects that failed in a task's last run.",
 			float64(t.Last.Failed), "task", t.Name)
 		if t.Name == "dump" && t.Last.Error == "" {
 			s.timestamp("last_metadata_dump", "When the last dump ended; absent if it failed.", t.Last.Time)

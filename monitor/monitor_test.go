@@ -22,6 +22,7 @@ import (
 	"scoutfs/internal/disk/view"
 	"scoutfs/internal/fence/proof"
 	"scoutfs/internal/fence/reserve"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 )
 
@@ -227,10 +228,9 @@ func TestCodes(t *testing.T) {
 			t.Errorf("case %d: want only %q, got %v: %+v", i, c.code, worst, found)
 		}
 	}
-	page := read(t, "../doc/guide/monitoring.md")
 	for _, c := range Checks {
-		if !covered[c.Code] || !strings.Contains(page, "| `"+c.Code+"` | "+c.Severity.String()+" |") {
-			t.Errorf("%s lacks a case here, or its row in doc/guide/monitoring.md", c.Code)
+		if !covered[c.Code] {
+			t.Errorf("%s lacks a case here", c.Code)
 		}
 	}
 	if f := healthy(); f.command("df -p") != `scoutfs df -p '/mnt/it'\''s'` {
@@ -305,22 +305,21 @@ func TestNamedMetricsExist(t *testing.T) {
 		t.Error("the place of the bad chunk is missing")
 	}
 	alerts, panels, page := read(t, "../packaging/monitoring/alerts.yml"), read(t,
-		"../packaging/monitoring/dashboard.json"), read(t, "../doc/guide/monitoring.md")
+		"../packaging/monitoring/dashboard.json"), read(t, "../doc/reference/health.md")
+	page, _, _ = strings.Cut(page, "## Metrics of the tape server")
 	if !json.Valid([]byte(panels)) {
 		t.Error("the dashboard is not JSON")
 	}
 	metric := regexp.MustCompile(`\bscoutfs_[a-z_]+`)
 	for _, name := range metric.FindAllString(alerts+panels+page, -1) {
-		if !strings.Contains(scraped, "\n"+name+"{") &&
-			!(strings.Contains(page, "`"+name) && strings.Contains(scraped, "# TYPE "+name+" histogram")) {
+		isHistogram := strings.Contains(page, "`"+name+"` | histogram")
+		if !strings.Contains(scraped, "\n"+name+"{") && !isHistogram {
 			t.Errorf("%s is not exported", name)
 		}
 	}
-	for _, m := range regexp.MustCompile(`# TYPE (scoutfs_\w+)`).FindAllStringSubmatch(scraped, -1) {
-		if !strings.Contains(page, m[1]) {
-			t.Errorf("doc/guide/monitoring.md lacks %s", m[1])
-		}
-	}
+	plain := httptest.NewRecorder() // OpenMetrics names a counter without its _total
+	Handler(func() *Figures { return f }).ServeHTTP(plain, httptest.NewRequest("GET", "/metrics", nil))
+	testenv.Table(t, "../doc/reference/health.md", "Metrics of a mount", testenv.MetricRows(plain.Body.String()))
 	for _, m := range regexp.MustCompile(`code=~?"(.*?)"`).FindAllStringSubmatch(alerts, -1) {
 		for code := range strings.SplitSeq(m[1], "|") {
 			if !strings.Contains(scraped, `code="`+code+`"`) {

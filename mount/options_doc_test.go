@@ -5,23 +5,24 @@ package mount
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"reflect"
 	"strings"
 	"testing"
+
+	"scoutfs/internal/test/testenv"
 )
 
-// docRow is the option's row in the manual, without the last column, which explains it.
-func docRow(opt *option) string {
+// docRow is the option's row in the manual.
+func docRow(opt *option) []string {
 	quoted := func(words ...string) string { return "`" + strings.Join(words, "`, `") + "`" }
 	values, def := "", opt.shownDefault()
 	switch k := opt.kind.(type) {
 	case number:
-		values = k.String() + " "
+		values = k.String()
 	case freeText:
-		values = quoted(k.placeholder) + " "
+		values = quoted(k.placeholder)
 	case choice:
-		values = quoted(k...) + " "
+		values = quoted(k...)
 	}
 	if _, isNumber := opt.kind.(number); !isNumber && def != "" {
 		def = quoted(def)
@@ -29,28 +30,16 @@ func docRow(opt *option) string {
 	if opt.required {
 		def = "required"
 	}
-	file := map[optionFile]string{fileIfGiven: "read-only ", slotFile: "read-only ", liveFile: "yes "}[opt.file]
-	return fmt.Sprintf("| %s | %s| %s | %s|", quoted(opt.words()...), values, cmp.Or(def, "none"), file)
+	file := map[optionFile]string{fileIfGiven: "read-only", slotFile: "read-only", liveFile: "yes"}[opt.file]
+	return []string{quoted(opt.words()...), values, cmp.Or(def, "none"), file, opt.help}
 }
 
-// The table of mount options in the manual has the rows of the code, and no others.
 func TestOptionsDoc(t *testing.T) {
-	page, err := os.ReadFile("../doc/reference/interfaces.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), "\n## Mount options\n")
-	_, table, _ := strings.Cut(section, "---|\n")
-	table, _, _ = strings.Cut(table, "\n\n")
-	rows := strings.Split(table, "\n")
-	if len(rows) != len(optionTable) {
-		t.Errorf("doc/reference/interfaces.md has %d mount options, and the code has %d", len(rows), len(optionTable))
-	}
+	var rows [][]string
 	for i := range optionTable {
-		if want := docRow(&optionTable[i]); i >= len(rows) || !strings.HasPrefix(rows[i], want) {
-			t.Fatalf("row %d of the mount options in doc/reference/interfaces.md must begin with\n%s", i+1, want)
-		}
+		rows = append(rows, docRow(&optionTable[i]))
 	}
+	testenv.Table(t, "../doc/reference/interfaces.md", "Mount options", rows)
 }
 
 // Each field has one row, and each row fits its kind.

@@ -143,7 +143,7 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.LockRevokeMS },
 	},
 	{
-		name: "lock_turn_ms", help: "time to keep a busy lock that another mount wants",
+		name: "lock_turn_ms", help: "time to keep a busy lock that another mount wants, 0: none",
 		kind: number{0, 1000}, def: 100, file: liveFile,
 		field: func(o *MountOptions) any { return &o.LockTurnMS },
 	},

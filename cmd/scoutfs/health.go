@@ -25,9 +25,23 @@ import (
 // healthLimit is how long the command may take: Nagios gives a plugin 10 seconds.
 const healthLimit = 9 * time.Second
 
+// healthNotices are the codes of [monitor.Notices].
+var healthNotices = []monitor.Check{
+	{Code: "boot_needs_help", Summary: "the next boot may not bring the mount or its agent back"},
+	{Code: "fencing_unchecked", Summary: "a host is fenced in a way that cannot be probed"},
+	{Code: "archive_reads_unchecked", Summary: "the archive's policy does not mention check_reads"},
+	{Code: "archive_paused", Summary: "the copies and the maintenance of the archive are paused"},
+	{Code: "no_cluster_key", Summary: "any process that reaches the leader's port can join"},
+	{Code: "cluster_key_changing", Summary: "the leader is turning the key on or off, or rotating it"},
+	{Code: "mount_without_key", Summary: "the leader has refused a mount without the key in the last minute"},
+}
+
 func newHealthCommand() *cobra.Command {
 	var runDir string
-	var codes strings.Builder
+	var codes, notices strings.Builder
+	for _, c := range healthNotices {
+		fmt.Fprintf(&notices, "  %-27s  %s\n", c.Code, c.Summary)
+	}
 	for _, c := range slices.Concat(monitor.Checks, service.Checks) {
 		fmt.Fprintf(&codes, "  %-27s  %-8s  %s\n", c.Code, c.Severity, c.Summary)
 	}
@@ -45,14 +59,7 @@ Codes:
 ` + codes.String() + `
 Notices follow the findings, and do not change the result:
 
-  boot_needs_help              the next boot may not bring the mount or its agent back
-  fencing_unchecked            a host is fenced in a way that cannot be probed
-  archive_reads_unchecked      the archive's policy does not mention check_reads
-  archive_paused               the copies and the maintenance of the archive are paused
-  no_cluster_key               any process that reaches the leader's port can join
-  cluster_key_changing         the leader is turning the key on or off, or rotating it
-  mount_without_key            the leader refuses a mount that has no key
-
+` + notices.String() + `
 With --json one object is printed:
 
   status    ok, warning, critical or unknown

@@ -18,14 +18,14 @@ var Checks = []monitor.Check{
 	{Code: "tape_catalog_incomplete", Severity: monitor.Critical, Summary: "a cartridge must be scanned"},
 	{Code: "tape_catalog_empty", Severity: monitor.Critical, Summary: "the catalogue knows none of the cartridges"},
 	{Code: "tape_cartridge_wanted", Severity: monitor.Critical, Summary: "work waits until a cartridge is inserted"},
-	{Code: "tape_spool_full", Severity: monitor.Warning, Summary: "copies wait for room in the spool"},
+	{Code: "tape_spool_full", Severity: monitor.Warning, Summary: "a copy has lacked room in the last 10 minutes"},
 	{Code: "tape_blanks_low", Severity: monitor.Warning, Summary: "a pool has fewer blank cartridges than min_blank"},
 	{Code: "tape_cleaning_needed", Severity: monitor.Warning, Summary: "a drive asks to be cleaned"},
 	{Code: "tape_drive_failing", Severity: monitor.Warning, Summary: "the last use of a drive or the changer failed"},
 	{Code: "tape_cartridge_faulty", Severity: monitor.Warning, Summary: "a cartridge that is still in use has failed"},
 	{Code: "tape_cartridge_resting", Severity: monitor.Warning, Summary: "the drives cannot use a cartridge for now"},
 	{Code: "tape_not_ready", Severity: monitor.Warning, Summary: "work waits for a drive or the changer"},
-	{Code: "tape_alert", Severity: monitor.Warning, Summary: "a drive warns of itself or of a cartridge"},
+	{Code: "tape_alert", Severity: monitor.Warning, Summary: "TapeAlert warns of a drive or of a cartridge"},
 }
 
 func finding(code, command, message string, args ...any) monitor.Finding {

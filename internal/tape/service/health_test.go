@@ -3,8 +3,7 @@
 package service
 
 import (
-	"bytes"
-	"fmt"
+	"net/http/httptest"
 	"os"
 	"slices"
 	"testing"
@@ -12,14 +11,14 @@ import (
 	"scoutfs/internal/tape"
 	"scoutfs/internal/tape/library"
 	"scoutfs/internal/tape/scsi"
+	"scoutfs/internal/test/testenv"
 	"scoutfs/monitor"
 )
 
 func TestEachCode(t *testing.T) {
-	page, err := os.ReadFile("../../../doc/guide/tape.md")
 	dir := Dir(t.TempDir())
-	if _, hasServer := dir.Health(); err != nil || hasServer {
-		t.Fatalf("a host without a server: %t, %v", hasServer, err)
+	if _, hasServer := dir.Health(); hasServer {
+		t.Fatal("a host without a server seems to have one")
 	}
 	if err := os.Mkdir(dir.path(""), 0o755); err != nil {
 		t.Fatal(err)
@@ -38,8 +37,17 @@ func TestEachCode(t *testing.T) {
 			!slices.ContainsFunc(found, func(f monitor.Finding) bool { return f.Code == c.Code }) {
 			t.Errorf("%s is not once among %v", c.Code, found)
 		}
-		if !bytes.Contains(page, fmt.Appendf(nil, "`%s` | %s", c.Code, c.Severity)) {
-			t.Errorf("the manual lacks %s", c.Code)
-		}
 	}
+}
+
+func TestManualHasMetrics(t *testing.T) {
+	alerts := []scsi.Alert{{Flag: 36}}
+	status := &tape.Status{
+		Pools: []tape.Pool{{Name: "p"}}, Devices: []library.Device{{Alerts: alerts}},
+		Cartridges: []tape.Cartridge{{Pool: "p", Room: new(int64), Alerts: alerts}},
+	}
+	scrape := httptest.NewRecorder()
+	collector(func() *tape.Status { return status }).handler().ServeHTTP(scrape, httptest.NewRequest("GET", "/", nil))
+	testenv.Table(t, "../../../doc/reference/health.md", "Metrics of the tape server",
+		testenv.MetricRows(scrape.Body.String()))
 }

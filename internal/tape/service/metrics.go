@@ -14,18 +14,20 @@ import (
 )
 
 // Metrics returns the handler that Prometheus scrapes.
-func Metrics(s *tape.Server) http.Handler {
+func Metrics(s *tape.Server) http.Handler { return collector(s.Status).handler() }
+
+type collector func() *tape.Status
+
+func (c collector) handler() http.Handler {
 	r := prometheus.NewRegistry()
-	r.MustRegister(collector{s})
+	r.MustRegister(c)
 	return promhttp.HandlerFor(r, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
 }
-
-type collector struct{ server *tape.Server }
 
 func (collector) Describe(chan<- *prometheus.Desc) {}
 
 func (c collector) Collect(out chan<- prometheus.Metric) {
-	st := c.server.Status()
+	st := c()
 	// labels are the names of the labels, and then their values.
 	add := func(name, help string, value int64, labels ...string) {
 		kind, n := prometheus.GaugeValue, len(labels)/2
@@ -68,7 +70,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 			add("cartridge_room_bytes", "Room on a cartridge, without compression.", *c.Room, "cartridge", c.Name)
 		}
 		for _, a := range c.Alerts {
-			add("cartridge_alert", "A flag of TapeAlert.", 1, "cartridge", "flag", c.Name, fmt.Sprint(a.Flag))
+			add("cartridge_alert", "A flag of TapeAlert since the last verification.", 1, "cartridge", "flag",
+				c.Name, fmt.Sprint(a.Flag))
 		}
 	}
 	found := make(map[string]int64)
