@@ -26,7 +26,7 @@ grep ^SCOUTFS_FENCED_RUN=/opt/libexec/scoutfs/scoutfs-fence-hosts opt/share/doc/
 grep '^exec /opt/sbin/scoutfs fence' opt/libexec/scoutfs/scoutfs-fence-hosts
 test -x opt/libexec/scoutfs/scoutfs-ipmitool
 test $(stat -c %a etc/scoutfs/fence-hosts.conf) = 600
-ls $conf opt/share/man/man8/scoutfs-mount.8 opt/share/man/man8/mount.scoutfs.8 opt/share/man/man5/scoutfs.5 opt/share/doc/scoutfs/{CHANGELOG,doc/start/install}.md
+ls $conf opt/share/man/man8/scoutfs-mount.8 opt/share/man/man8/mount.scoutfs.8 opt/share/man/man5/scoutfs{,-policy}.5 opt/share/doc/scoutfs/{CHANGELOG,doc/start/install}.md
 for unit in @ -archive@ -fenced; do grep ^ExecStart=/opt/sbin/scoutfs opt/lib/systemd/system/scoutfs$unit.service; done
 `+c.after+`
 test -x umount.fuse.scoutfs

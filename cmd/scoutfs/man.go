@@ -4,6 +4,7 @@ package main
 
 import (
 	"embed"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -25,12 +26,31 @@ const exitHelp = `  0  success
 // newManCommand makes the manual pages that `make install` installs.
 func newManCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:    "man DIR",
-		Short:  "write the manual pages to a directory",
+		Use:    "man DIR [POLICY.md]",
+		Short:  "write the manual pages to a directory, and one from doc/reference/policy.md if that is named",
 		Hidden: true,
-		Args:   cobra.ExactArgs(1),
-		RunE:   func(c *cobra.Command, args []string) error { return writeManual(c.Root(), args[0]) },
+		Args:   cobra.RangeArgs(1, 2),
+		RunE: func(c *cobra.Command, args []string) error {
+			if err := writeManual(c.Root(), args[0]); err != nil || len(args) == 1 {
+				return err
+			}
+			return writePolicyPage(args[0], args[1])
+		},
 	}
+}
+
+func writePolicyPage(dir, source string) error {
+	const name = "scoutfs-policy.5"
+	frame, err := pages.ReadFile("man/" + name + ".md")
+	if err != nil {
+		return err
+	}
+	reference, err := os.ReadFile(source)
+	if err != nil {
+		return err
+	}
+	text := strings.Replace(string(frame), "@POLICY@", cmdline.FromReference(string(reference)), 1)
+	return cmdline.WriteMarkdown(dir, name, text)
 }
 
 func writeManual(root *cobra.Command, dir string) error {

@@ -18,7 +18,7 @@ import (
 // TestMan: each command and subcommand has a complete page, with an example of itself.
 func TestMan(t *testing.T) {
 	dir := t.TempDir()
-	scoutfs("man", dir).check(t, 0, "", "")
+	scoutfs("man", dir, "../../doc/reference/policy.md").check(t, 0, "", "")
 	has := func(name string, words ...string) {
 		t.Helper()
 		page, err := os.ReadFile(filepath.Join(dir, name))
@@ -42,6 +42,7 @@ func TestMan(t *testing.T) {
 	has("scoutfs.8", sections...)
 	has("mount.scoutfs.8", sections...)
 	has("scoutfs-archive-run.8", "--once")
+	has("scoutfs-policy.5", ".SH RULES\n", ".SS Tiering\n", ".TP\n\\fB[release]\\fR \\fBmin_age\\fR\ndefault: ")
 	has("scoutfs-mount.8", `\fIauto|`, `\fIDIR\fP`)
 	if page, _ := os.ReadFile(filepath.Join(dir, "scoutfs-quota-del.8")); !strings.Contains(string(page),
 		`\-r \(aq1 7,L,\- `) {
