@@ -153,6 +153,15 @@ func healReleasedChanges(t *testing.T, s released.Set) {
 		all releasable changed`)
 }
 
+func TestReleasedLog(t *testing.T) { released.Each(t, released.AuditLog, readReleasedLog) }
+
+func readReleasedLog(t *testing.T, s released.Set) {
+	openArchive(unpackReleased(t, s)).do(`
+		says ' release +root +command .*/released/segmented$' A log released
+		says ' recall +root +stage .*/released/imported/d0/f60$' A log --kind recall .
+		says '^copy2 +copy ' A log --by destination .`)
+}
+
 // restoreReleasedTapes restores from the cartridges and appends to them, with their catalogue and
 // with a rebuilt one.
 func restoreReleasedTapes(t *testing.T, s released.Set) {

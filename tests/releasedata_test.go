@@ -36,6 +36,7 @@ func TestWriteReleaseData(t *testing.T) {
 		{"restore", restoreReleased},
 		{"heal", healReleased},
 		{"heal changed files", healReleasedChanges},
+		{"read the log", readReleasedLog},
 		{"restore the tapes", restoreReleasedTapes},
 	} {
 		if !t.Run(step.name, func(t *testing.T) { step.run(t, s) }) {
@@ -83,7 +84,8 @@ func writeReleaseVolume(t *testing.T, s released.Set) {
 		sed -i '/^\[storage\]/a copy2 = { encrypt = false }' $policy
 		setting copies '[{ to = "copy1", age = "4m" }, { to = "copy2", age = "4m" }]'
 		A init .
-		printf '%s\n' '[limits]' 'copy2 = { streams = 3 }' >>$policy
+		printf '%s\n' '[log]' 'keep = "36500d"' '[limits]' \
+			'copy2 = { streams = 3, write = "08:00,1G 18:00,off", drill_bytes = "1G" }' >>$policy
 		test -s .scoutfs-archive/witness
 		cut_into 4200K`)
 	a.step("the first state", releaseTrees+`

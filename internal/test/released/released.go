@@ -33,6 +33,7 @@ const (
 	Tapes     Feature = 4
 	Checksums Feature = 5
 	Changes   Feature = 6 // checksums that outlast a change, undecided damage, the witness and streams
+	AuditLog  Feature = 7 // also a timetable, and the limits of downloads
 )
 
 // CartridgeRecords is the capacity of the stored cartridges.
