@@ -27,7 +27,7 @@ import (
 
 // Fault is something that keeps an archive from protecting or recalling files.
 type Fault struct {
-	Code    string `json:"code"`             // of `scoutfs health`, see doc/guide/monitoring.md#check-the-health
+	Code    string `json:"code"`             // of `scoutfs health`, see doc/reference/health.md#codes
 	Message string `json:"message"`          // says what to do; any user may see it
 	Detail  string `json:"detail,omitempty"` // may have paths and addresses, so it is only for root
 }

@@ -290,3 +290,7 @@ func TestBlockRates(t *testing.T) {
 		t.Logf("%s: ublk %.0f, loop %.0f a second: the medians are as %.2f to 1", job, ours, loop, ours[1]/loop[1])
 	}
 }
+
+func TestBlockGuide(t *testing.T) {
+	runPage(t, "../doc/guide/block.md", "/mnt/archive", blockVolume(t).mnt)
+}

@@ -27,7 +27,7 @@ var logGroupings = []string{"month", "user", "destination"}
 func newArchiveLog() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "log [--since TIME] [--until TIME] [--user USER] [--kind KIND] [--by FIELD] [PATH]",
-		Short: "show what the archiver has done, and for whom", Args: cobra.MaximumNArgs(1),
+		Short: "show the audit log of recalls, releases and copies", Args: cobra.MaximumNArgs(1),
 		Long: `Print the audit log of all hosts, the oldest event first: the time, the kind, the user, the
 cause, the bytes, and the file or the destination. The user is the one who has asked for the
 event, or else the owner of its file. With a PATH below the mount point, print only the

@@ -93,6 +93,9 @@ func makeInitrd(path, tmp string, k *kernel, o *options) error {
 	for _, name := range strings.FieldsFunc(o.with, isComma) {
 		a.program(name)
 	}
+	for _, name := range strings.FieldsFunc(o.files, isComma) {
+		a.copy(filepath.Join("tmp", name), name) // the test runs in /tmp
+	}
 	a.add("arguments", 0o600, []byte(strings.Join(o.command[1:], "\x00")))
 	if o.root != "" {
 		a.add(newRoot[1:], syscall.S_IFDIR|0o755, nil)

@@ -83,3 +83,17 @@ func typeName(e ast.Expr) string {
 	}
 	return ""
 }
+
+// TestPagesDescribeThisRelease: only a few pages say what a certain release does.
+func TestPagesDescribeThisRelease(t *testing.T) {
+	release := regexp.MustCompile(`(?i)releases?\s+(up\s+to\s+|before\s+)?0\.\d`)
+	mayName := map[string]bool{
+		"CHANGELOG.md": true, "doc/reference/compatibility.md": true, "tests/testdata/releases/README.md": true,
+		"doc/design/testing.md": true, // for the results of outside suites
+	}
+	for page, text := range markdownPages(t) {
+		if found := release.FindString(text); found != "" && !mayName[page] {
+			t.Errorf("%s names %s: move that to doc/reference/compatibility.md", page, found)
+		}
+	}
+}

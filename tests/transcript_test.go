@@ -1,0 +1,160 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// pageStep is a command of a page, and the output that the page shows for it.
+type pageStep struct {
+	command, output string
+	at              int // the offset of the output in the page
+}
+
+// consoleSteps returns the commands in the console blocks of a page.
+func consoleSteps(page string) (steps []pageStep) {
+	inside, end := false, 0
+	for line := range strings.Lines(page) {
+		end += len(line)
+		switch {
+		case strings.HasPrefix(line, "```"):
+			inside = line == "```console\n"
+		case inside && strings.HasPrefix(line, "$ "):
+			steps = append(steps, pageStep{command: strings.TrimSpace(line[2:]), at: end})
+		case inside:
+			steps[len(steps)-1].output += line
+		}
+	}
+	return steps
+}
+
+// varying matches the parts of the output that differ between runs. Its first group stays.
+var varying = []*regexp.Regexp{
+	regexp.MustCompile(`(fsid: +|volume )[0-9a-f]{8,}`), // without leading zeros
+	regexp.MustCompile(`(uuid: +)[0-9a-f-]{36}`),
+	regexp.MustCompile(`(objects/)\d{8}/[\w-]+`),
+	regexp.MustCompile(`(?m)^(request )\w+`),
+	regexp.MustCompile(`(copy to \w+ in )\w+`),
+	regexp.MustCompile(`()\b[0-9a-f]{16}\b`),                  // a rid
+	regexp.MustCompile(`()\d{4}-\d\d(-\d\d[ T][\d:.]+Z?|\b)`), // a time, or a month
+	// What the checker counts depends on when the mount has committed and merged.
+	regexp.MustCompile(`(: clean), (?:\d+ known oddit\w+, )?\d+ inodes, \d+ of 1048576 metadata blocks used, \d+`),
+}
+
+// slowNotice is what mount and umount print on a busy machine after some seconds.
+var slowNotice = regexp.MustCompile(`(?m)^\S*(mnt|archive): .*waiting .*\n`)
+
+// figures matches numbers with their units.
+var figures = regexp.MustCompile(`[+-]?\d[\d.]*(?:[a-zA-Z]{1,2}\d*s?\b)?`)
+
+// cue says what a test does about one command of a page.
+type cue struct {
+	command   string // a part of the command; the cue is for the first such command after the last cue
+	before    string // a script whose output does not count
+	until     string // the command is repeated until its whole output matches this expression of bash
+	exit      int
+	anyNumber bool   // the figures in the output differ between runs
+	ignore    string // a regular expression for further parts that differ
+}
+
+// wrap returns the script that runs a command, and fails unless that has the right exit code.
+func (c cue) wrap(command string) string {
+	switch {
+	case c.until != "":
+		return fmt.Sprintf(`wanted=$'%s'
+			for _ in {1..1200}; do
+				code=0; output=$(%s 2>&1) || code=$?
+				if [[ $output =~ $wanted ]]; then break; fi
+				sleep 0.1
+			done
+			echo "$output"; test $code = %d`, c.until, command, c.exit)
+	case c.exit != 0:
+		return fmt.Sprintf("code=0; %s || code=$?; test $code = %d", command, c.exit)
+	}
+	return command
+}
+
+func (c cue) comparable(output string) string {
+	output = slowNotice.ReplaceAllString(output, "")
+	if c.ignore != "" {
+		output = regexp.MustCompile(c.ignore).ReplaceAllString(output, "")
+	}
+	for _, re := range varying {
+		output = re.ReplaceAllString(output, "$1*")
+	}
+	if c.anyNumber {
+		output = strings.Join(strings.Fields(figures.ReplaceAllString(output, " ")), " ")
+	}
+	return output
+}
+
+// transcript runs the console blocks of a page in one shell, and compares the output with the page.
+// With REWRITE=1, it puts the output that differs into the page.
+type transcript struct {
+	page        string
+	oldNew      []string // paths of the page, each with its replacement
+	first, last string   // scripts whose output does not count
+	cues        []cue
+}
+
+// runPage runs a page with some of its paths replaced.
+func runPage(t *testing.T, name string, oldNew ...string) {
+	transcript{page: name, oldNew: oldNew}.run(t)
+}
+
+// separator stands before and after the output of each command.
+const separator = "--- next command\n"
+
+// script returns the script for some steps, and the cue of each.
+func (tr transcript) script(t *testing.T, steps []pageStep) (string, []cue) {
+	script := fmt.Sprintf("%sexport LC_ALL=C PATH=%s:$PATH\n%s\n", strictBash, filepath.Dir(bin), tr.first)
+	cues, left := make([]cue, len(steps)), tr.cues
+	for i, step := range steps {
+		if len(left) > 0 && strings.Contains(step.command, left[0].command) {
+			cues[i], left = left[0], left[1:]
+		}
+		script += fmt.Sprintf("%s\nprintf -- '%s'\n%s\nprintf -- '%[2]s'\n", cues[i].before, separator,
+			cues[i].wrap(step.command))
+	}
+	if len(steps) == 0 || len(left) > 0 {
+		t.Fatalf("the page has no commands, or none for the cues %v", left)
+	}
+	return script + tr.last, cues
+}
+
+func (tr transcript) run(t *testing.T) {
+	text, err := os.ReadFile(tr.page)
+	noError(t, "read the page", err)
+	page := strings.NewReplacer(tr.oldNew...).Replace(string(text))
+	steps := consoleSteps(page)
+	script, cues := tr.script(t, steps)
+	out, err := command(5*limit*slowness, "bash", "-c", script)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	outputs, rewritten := strings.Split(out, separator), page
+	for i := len(steps) - 1; i >= 0; i-- { // backwards, so that the offsets stay right
+		step, got := steps[i], outputs[2*i+1]
+		switch {
+		case cues[i].comparable(got) == cues[i].comparable(step.output):
+		case testenv.Rewrites() && tr.oldNew == nil:
+			rewritten = rewritten[:step.at] + got + rewritten[step.at+len(step.output):]
+		default:
+			t.Errorf("%s prints\n%sbut the page shows\n%s", step.command, got, step.output)
+		}
+	}
+	if rewritten != page {
+		noError(t, "allow writes", allowWrites(filepath.Dir(tr.page)))
+		noError(t, "rewrite the page", os.WriteFile(tr.page, []byte(rewritten), 0o644))
+	}
+}
