@@ -110,7 +110,7 @@ func TestMemoryDoesNotGrowWithDumps(t *testing.T) {
 // TestMemoryOfManyObjects measures the tasks in TASKS with each number of objects in OBJECTS.
 func TestMemoryOfManyObjects(t *testing.T) {
 	if os.Getenv("OBJECTS") == "" {
-		t.Skip("see doc/reference/performance.md#memory")
+		t.Skip("see doc/design/trials.md#memory")
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
 	first := make(map[string]int)
