@@ -166,7 +166,7 @@ func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 			return a, err
 		}
 	}
-	o.call.ConfirmSize(lk, ino, forRules(&a.Inode))
+	o.call.ConfirmSize(lk, ino, a.Size)
 	a.Atime = v.atimes.get(ino, a.Atime)
 	if a.Nlink == 0 {
 		v.refs.FoundUnlinked(ino)

@@ -54,7 +54,7 @@ func (v *Volume) Link(c *Caller, ino, dir format.Ino, name string) (Attr, error)
 	if err := o.changeVisibly(ds, txn.Allocating, func() error { return o.linkIn(ds, s, name, orphans) }); err != nil {
 		return Attr{}, err
 	}
-	o.call.GuardEntry(s.lk, ino, forRules(&s.in))
+	o.call.GuardEntry(s.lk, ino, s.in.Size, isReg(&s.in))
 	return o.attrOf(s), nil
 }
 

@@ -98,7 +98,7 @@ func (o *op) takeLocked(lk *lock.Lock, ino format.Ino, a *Attr) error {
 	}
 	st.RUnlock()
 	if err == nil {
-		o.call.GuardEntry(lk, ino, forRules(&a.Inode))
+		o.call.GuardEntry(lk, ino, a.Size, isReg(&a.Inode))
 	}
 	return err
 }

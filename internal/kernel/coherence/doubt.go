@@ -188,12 +188,12 @@ func (c *Call) correct(lk *lock.Lock, ino format.Ino, cutHere bool) {
 
 // GuardEntry precedes a reply that gives the kernel a name with the attributes f. If that could
 // raise the kernel's size, it makes the kernel ignore them. The next GETATTR then tells the size.
-func (c *Call) GuardEntry(lk *lock.Lock, ino format.Ino, f Inode) {
+func (c *Call) GuardEntry(lk *lock.Lock, ino format.Ino, size uint64, isRegular bool) {
 	c.correct(lk, ino, false)
-	if c.Rules.sizing != AllSizes || !f.Regular {
+	if c.Rules.sizing != AllSizes || !isRegular {
 		return
 	}
-	if bypassed, _ := c.untoldGrowth(ino, f.Size); bypassed || c.Rules.Refs.hasUntoldSize(ino) {
+	if bypassed, _ := c.untoldGrowth(ino, size); bypassed || c.Rules.Refs.hasUntoldSize(ino) {
 		c.Rules.DropAttributes(ino)
 	}
 }

@@ -61,7 +61,7 @@ func TestDoubts(t *testing.T) {
 		r.Refs.Add(theFile, 1, false)
 		f := &k.inode
 		do := map[string]func(){
-			"reply":    func() { (&Call{Rules: r, Operation: k}).GuardEntry(nil, theFile, *f) },
+			"reply":    func() { (&Call{Rules: r, Operation: k}).GuardEntry(nil, theFile, f.Size, f.Regular) },
 			"lose":     func() { r.Refs.markStale(0, true, map[format.Ino]Inode{theFile: *f}) },
 			"evict":    func() { r.Refs.markStale(0, true, nil) },
 			"use":      func() { r.Refs.MarkCached(theFile) },

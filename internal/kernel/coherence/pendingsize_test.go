@@ -38,7 +38,7 @@ func (k *slowGrowth) appended(t *testing.T) (writer *Call, getattr func()) {
 	}
 	writer.Resizing(theFile, 0, 100)
 	reader := Call{Request: Request{Thread: 2, SizeReply: true}, Rules: r, Operation: k}
-	return writer, func() { reader.ConfirmSize(nil, theFile, Inode{Size: 100, Regular: true}) }
+	return writer, func() { reader.ConfirmSize(nil, theFile, 100) }
 }
 
 // A truncation lowers a size that is held up for any time, and waits for one that is being sent.

@@ -40,7 +40,7 @@ func TestResizesOfManyFiles(t *testing.T) {
 					writer.Resizing(theFile+i, c.from, 100)
 				}
 				for i := range format.Ino(busyFiles) {
-					reader.GuardEntry(nil, theFile+i, Inode{Size: 100, Regular: true})
+					reader.GuardEntry(nil, theFile+i, 100, true)
 					reader.ConfirmEnd(nil, theFile+i)
 				}
 				if k.drops != c.drops || k.corrections != c.shrinks {
