@@ -250,8 +250,11 @@ func (f *fakeS3) serveUpload(w http.ResponseWriter, r *http.Request, key string,
 	case op == "GET uploads":
 		fmt.Fprint(w, "<ListMultipartUploadsResult>")
 		for id, u := range f.uploads {
-			fmt.Fprintf(w, "<Upload><Key>%s</Key><UploadId>%s</UploadId><Initiated>%s</Initiated></Upload>", u.key, id,
-				u.initiated.UTC().Format(time.RFC3339))
+			fmt.Fprintf(w, "<Upload><Key>%s</Key><UploadId>%s</UploadId>", u.key, id)
+			if !u.initiated.IsZero() {
+				fmt.Fprintf(w, "<Initiated>%s</Initiated>", u.initiated.UTC().Format(time.RFC3339))
+			}
+			fmt.Fprint(w, "</Upload>")
 		}
 		fmt.Fprint(w, "</ListMultipartUploadsResult>")
 	case op == "POST uploads":

@@ -9,6 +9,7 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -321,11 +322,12 @@ func TestS3Leftovers(t *testing.T) {
 	old := time.Now().Add(-2 * idleTime)
 	f.uploads["old"] = &fakeUpload{key: "a/prefix/objects/x", initiated: old}
 	f.uploads["new"] = &fakeUpload{key: "a/prefix/objects/x", initiated: time.Now()}
+	f.uploads["undated"] = &fakeUpload{key: "a/prefix/objects/x"} // as SeaweedFS lists it
 	put(t, f.open(t, ""), Marker, nil)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.uploads["old"] != nil || f.uploads["new"] == nil {
-		t.Errorf("%v are left", maps.Keys(f.uploads))
+	if f.uploads["old"] != nil || f.uploads["new"] == nil || f.uploads["undated"] == nil {
+		t.Errorf("%v are left", slices.Sorted(maps.Keys(f.uploads)))
 	}
 }
 

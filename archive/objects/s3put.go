@@ -310,7 +310,8 @@ func (b *bucket) sweep(ctx context.Context) {
 	}
 }
 
-// idle says if an upload got no part for long.
+// idle reports whether an upload is known to have got no part for long. SeaweedFS does not say when
+// an upload began, so one without parts may be new.
 func (b *bucket) idle(ctx context.Context, u types.MultipartUpload) bool {
 	newest := aws.ToTime(u.Initiated)
 	pages := s3.NewListPartsPaginator(b.client, &s3.ListPartsInput{Bucket: &b.bucket, Key: u.Key, UploadId: u.UploadId})
@@ -325,5 +326,5 @@ func (b *bucket) idle(ctx context.Context, u types.MultipartUpload) bool {
 			}
 		}
 	}
-	return time.Since(newest) > idleTime
+	return !newest.IsZero() && time.Since(newest) > idleTime
 }
