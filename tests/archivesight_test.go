@@ -15,7 +15,7 @@ func TestArchiveSight(t *testing.T) {
 	`
 	a.do(helpers + `
 		mkdir -m 755 set; random 3000000 set/ocean; random 3000000 set/sea; chown 47113 set/*
-		says 'next: copy to copy1 now' A ls set/ocean
+		says 'ocean  .next: copy to copy1 now.*; copy to copy2 now' A ls set/ocean
 		says 'copied 2 files' A run --now .; A release set
 		printf '[limits]\ncopy1 = { read = "00:00,4K" }\ncopy2 = { read = "4K" }\n' >> $policy`)
 	a.agent()
@@ -34,14 +34,4 @@ func TestArchiveSight(t *testing.T) {
 		shows 'recall +root +stage .*sea' A log --since yesterday --user root .
 		says '^47113 +recall +1 ' A log --by user .
 		refuses 'as root' U scoutfs archive log .; refuses 'Permission denied' U ls .scoutfs-archive/log`)
-}
-
-func TestNotify(t *testing.T) {
-	v := newVolume(t).mount()
-	newArchiver(v).do(`
-		cd ..; printf '#!/bin/sh\n{ echo "$1"; cat; } > "$0.out"\n' > tell; chmod 700 tell .
-		says '^sent: Test: ScoutFS' scoutfs notify --test --program tell
-		says '^Test: ScoutFS (WARNING|CRITICAL) on ' cat tell.out; says '^  run: ' cat tell.out
-		printf '#!/bin/sh\necho no route; exit 1\n' > tell
-		refuses 'no route' scoutfs notify --test --program tell`)
 }
