@@ -190,8 +190,8 @@ func (m *Meter) Read() Progress {
 	return Progress{done.Files, done.Bytes, total.Files, total.Bytes}
 }
 
-// Distinct returns the files of which a copy was written or verified. Unlike a [Report], it counts
-// a file once, however many destinations it has.
+// Distinct returns the files of which a copy was written, verified or restored by a drill. Unlike a
+// [Report], it counts a file once, however many destinations it has.
 func (m *Meter) Distinct() (files, bytes int64) {
 	a := m.meter.Distinct()
 	return a.Files, a.Bytes

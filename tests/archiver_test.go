@@ -188,7 +188,8 @@ func TestArchiverRestore(t *testing.T) {
 func TestArchiverDamage(t *testing.T) {
 	a := newArchiver(newVolume(t).mount())
 	a.do(sampleTree + `
-		A run --once .; says 'compared 66 files' A drill .; A release t
+		A run --once .; says 'compared 33 files' A drill .
+		says '"files":66,.*"distinct_files":33' A drill --json .; A release t
 		damage copy1 t/big; damage copy1 t/d/f2; damage copy2 t/d/f3; damage copy1 t/d/f4; damage copy2 t/d/f4
 		refuses '5 failures' A drill .; says 'drill +FAILED' A status
 		A stage t/big t/d/f2; cmp t/big ../want/big; cmp t/d/f2 ../want/d/f2; says 'damaged .*copy1\(damaged\),copy2' A ls t/big

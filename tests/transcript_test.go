@@ -67,8 +67,17 @@ type cue struct {
 	ignore    string // a regular expression for further parts that differ
 }
 
+// watched matches the commands that print another form on a terminal. The pages show that form.
+var watched = regexp.MustCompile(`^scoutfs archive (ls|init) [^'|>$]*$`)
+
+// erased matches the carriage returns of a terminal, and the progress that it shows no longer.
+var erased = regexp.MustCompile(`(?m)^.*\r\x1b\[K|\r$`)
+
 // wrap returns the script that runs a command, and fails unless that has the right exit code.
 func (c cue) wrap(command string) string {
+	if watched.MatchString(command) {
+		command = fmt.Sprintf("script -qec '%s' /dev/null </dev/null", command)
+	}
 	switch {
 	case c.until != "":
 		return fmt.Sprintf(`wanted=$'%s'
@@ -144,7 +153,7 @@ func (tr transcript) run(t *testing.T) {
 	}
 	outputs, rewritten := strings.Split(out, separator), page
 	for i := len(steps) - 1; i >= 0; i-- { // backwards, so that the offsets stay right
-		step, got := steps[i], outputs[2*i+1]
+		step, got := steps[i], erased.ReplaceAllString(outputs[2*i+1], "")
 		switch {
 		case cues[i].comparable(got) == cues[i].comparable(step.output):
 		case testenv.Rewrites() && tr.oldNew == nil:

@@ -461,7 +461,7 @@ that is online. 'scoutfs archive status' shows the result.`,
 	fetch := c.Flags().Bool("fetch", false, "order cold objects for the next drill, which may cost money")
 	c.RunE = onWholeVolume(func(a *archiveCall) error {
 		o := archive.TaskOptions{Sample: int(*n), Dir: *dir, Fetch: *fetch}
-		return a.report("restored and compared FILES, BYTES, from OBJECTS")(a.Task(a.ctx, "drill", o))
+		return a.reportCopies("restored and compared FILES, BYTES, from OBJECTS")(a.Task(a.ctx, "drill", o))
 	})
 	return c
 }

@@ -135,15 +135,19 @@ type policyFinding struct {
 
 func isMistake(f policyFinding) bool { return f.Severity == "mistake" }
 
-// list prints a line for each file of the arguments.
-func (a *archiveCall) list(first listedFile, describe func(*archive.FileStatus) string) error {
+// list prints each file of the arguments, in the lines that describe returns.
+func (a *archiveCall) list(first listedFile, describe func(*archive.FileStatus) []string) error {
 	onlyUnchecked, _ := a.c.Flags().GetBool("unchecked") // only ls has the option
 	err := failures(a.files.List(a.ctx, a.args, func(s *archive.FileStatus) error {
 		if onlyUnchecked && !s.IsUnchecked {
 			return nil
 		}
-		line := listedFile{s, notText([]byte(s.Path)), first.Findings, first.Downloads}
-		a.print(line, "%s", text.SafeLine(describe(s)))
+		lines := describe(s)
+		for i, line := range lines {
+			lines[i] = text.SafeLine(line)
+		}
+		file := listedFile{s, notText([]byte(s.Path)), first.Findings, first.Downloads}
+		a.print(file, "%s", strings.Join(lines, "\n"))
 		first = listedFile{}
 		return nil
 	}))
@@ -160,13 +164,17 @@ func newArchiveLs() *cobra.Command {
 		Long: `Print the state, the size, the copies and the path of the files at and below each PATH,
 their position in the queue of recalls, and when a pending file gets its copies. The option
 --json adds the object, offset and checksum of each copy.`,
-		RunE: onFiles(func(a *archiveCall) error { return a.list(listedFile{}, describeFile) }),
+		RunE: onFiles(func(a *archiveCall) error {
+			isWatched := isTerminal(a.c.OutOrStdout())
+			return a.list(listedFile{}, func(s *archive.FileStatus) []string { return describeFile(s, isWatched) })
+		}),
 	}
 	c.Flags().Bool("unchecked", false, "list only online files that have a copy but no read checksums")
 	return c
 }
 
-func describeFile(s *archive.FileStatus) string {
+// describeFile returns one line for a pipe. A terminal gets each next step in a line of its own.
+func describeFile(s *archive.FileStatus, isWatched bool) []string {
 	var copies []string
 	for _, c := range s.Copies {
 		switch {
@@ -184,13 +192,18 @@ func describeFile(s *archive.FileStatus) string {
 	if s.Position > 0 {
 		line += fmt.Sprintf("  (position %d in the queue)", s.Position)
 	}
-	if steps := pendingSteps(s); len(steps) > 0 {
+	var below []string
+	if steps := pendingSteps(s); isWatched {
+		for _, step := range steps {
+			below = append(below, "  next: "+step)
+		}
+	} else if len(steps) > 0 {
 		line += "  (next: " + strings.Join(steps, "; ") + ")"
 	}
 	if s.Error != "" {
 		line += "  (last recall: " + s.Error + ")"
 	}
-	return line
+	return append([]string{line}, below...)
 }
 
 // pendingSteps returns what keeps a file pending. The last step is always about its release or
@@ -238,8 +251,9 @@ func (a *archiveCall) checkPolicy() error {
 	}
 	downloads, err := a.reportDownloads()
 	reviewErr = cmp.Or(reviewErr, err)
-	err = a.list(listedFile{Findings: findings, Downloads: downloads}, func(s *archive.FileStatus) string {
-		return fmt.Sprintf("%s: %s by %s: %s", text.SafeName(s.Path), s.State, s.Rule, strings.Join(s.Next, "; "))
+	err = a.list(listedFile{Findings: findings, Downloads: downloads}, func(s *archive.FileStatus) []string {
+		steps := strings.Join(s.Next, "; ")
+		return []string{fmt.Sprintf("%s: %s by %s: %s", text.SafeName(s.Path), s.State, s.Rule, steps)}
 	})
 	switch {
 	case err != nil:

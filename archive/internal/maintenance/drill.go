@@ -263,7 +263,7 @@ func (d *driller) compare(ctx context.Context, list []*container.Entry) (why err
 		}
 		switch {
 		case err == nil:
-			d.env.Count(d.report, e.Size)
+			d.env.Done(ctx, d.report, e.Ino, e.Size)
 		case errors.Is(err, objects.ErrCold):
 			why = env.First(why, errAllCold)
 			continue
