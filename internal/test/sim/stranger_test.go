@@ -205,11 +205,16 @@ func TestReplayedDatagrams(t *testing.T) {
 				t.Fatal(err)
 			}
 			q, _ := format.Load[format.QuorumMsg](b)
-			if isBeat := q.Type == format.QuorumMsgHeartbeat; n != clusterkey.DatagramSize {
-				if plain = true; !isBeat {
+			isBeat := q.Type == format.QuorumMsgHeartbeat
+			if n != clusterkey.DatagramSize {
+				plain = true
+				if !isBeat {
 					t.Errorf("a plain datagram of type %d", q.Type)
 				}
-			} else if types[q.Type] = true; isBeat {
+				continue
+			}
+			types[q.Type] = true
+			if isBeat && int(q.From) == leader.h.slot { // the other member may have led for a moment
 				beat = b[:n]
 			}
 		}
