@@ -39,7 +39,9 @@ func (v *volume) whileAlive() (wait func()) {
 
 // connectTo listens on an address, and returns the server's end of one connection to it.
 func connectTo(t *testing.T, address string) net.Conn {
-	l, err := net.Listen("tcp", address)
+	var plain net.ListenConfig
+	plain.SetMultipathTCP(false) // like the NFS server; Linux refuses to destroy a listener of MPTCP
+	l, err := plain.Listen(t.Context(), "tcp", address)
 	noError(t, "listen", err)
 	client, err := net.Dial("tcp", address)
 	noError(t, "connect", err)
