@@ -68,27 +68,24 @@ func (g *gateway) archiver() {
 	g.copyReleased(key, bytes.Join(parts, nil))
 }
 
-// copyReleased copies a released object in both ways, without RestoreObject.
+// copyReleased copies a released object without RestoreObject, which works only in parts.
 func (g *gateway) copyReleased(key string, want []byte) {
 	must := func(_ any, err error) {
 		if err != nil {
 			g.Fatal("copy a released object: ", err)
 		}
 	}
-	release := func() {
-		path := filepath.Join(g.root, bucket, key)
-		g.must("archive", "release", path)
-		if state := g.must("archive", "ls", path); !strings.HasPrefix(state, "released") {
-			g.Fatal("the source is not released: ", state)
-		}
+	path := filepath.Join(g.root, bucket, key)
+	g.must("archive", "release", path)
+	if state := g.must("archive", "ls", path); !strings.HasPrefix(state, "released") {
+		g.Fatal("the source is not released: ", state)
 	}
 	in, source, target := aws.String(bucket), aws.String(bucket+"/"+key), aws.String("copy")
-	release()
-	must(g.s3.CopyObject(g.Context(), &s3.CopyObjectInput{Bucket: in, Key: target, CopySource: source}))
-	g.same(*target, want)
+	_, err := g.s3.CopyObject(g.Context(), &s3.CopyObjectInput{Bucket: in, Key: target, CopySource: source})
+	if code(err) != "InvalidObjectState" {
+		g.Errorf("CopyObject of a released object gives %v", err)
+	}
 
-	release()
-	target = aws.String("copy of a part")
 	upload, err := g.s3.CreateMultipartUpload(g.Context(), &s3.CreateMultipartUploadInput{Bucket: in, Key: target})
 	must(upload, err)
 	part, err := g.s3.UploadPartCopy(g.Context(), &s3.UploadPartCopyInput{

@@ -151,7 +151,7 @@ func (g *gateway) serve() {
 	args := append([]string{
 		"sysfs-bind", g.program, "--port", addr, "--access", rootUser, "--secret", rootSecret, "--iam-dir", g.users,
 		"--iam-cache-disable", // it forgets the projects of users
-		"--quiet", "scoutfs",
+		"--quiet", "scoutfs", "--object-lock-mode", "local",
 	}, g.options...)
 	c := exec.Command(g.scoutfs, append(args, g.root)...)
 	c.Env = plainEnv(g.users)
