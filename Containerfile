@@ -1,5 +1,5 @@
 # An image with the package installed. doc/start/install.md says how to run it.
-FROM docker.io/library/golang:1.26-bookworm AS build
+FROM docker.io/library/golang:1.27-bookworm AS build
 ARG VERSION
 WORKDIR /src
 COPY . .

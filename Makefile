@@ -85,8 +85,8 @@ quick: format ## before a commit: format, vet, arch rules, short tests of what a
 test: ## run the unit tests, which need no root
 	$(call gotest,test) -p $(PROGRAMS) -timeout $(TEST_TIME) $(PACKAGES)
 
-# Whole clusters in fake time get one processor: Go 1.26 runs due timers of a synctest bubble on several threads with
-# one context of the race detector, which then crashes. The detector goes by the order of events, not by their overlap.
+# Whole clusters in fake time get one processor, which leaves the others to the system tests. The race detector goes
+# by the order of events, not by their overlap.
 CLUSTERS = ./volume ./server ./txn ./internal/test/sim ./internal/disk/view ./internal/test/testvolume \
 	./archive/internal/simtest
 

@@ -454,8 +454,7 @@ func TestListCorruption(t *testing.T) {
 			w.reopenQuietly()
 			var root format.AllocRoot
 			_, err := alloc.DrainList(w.tx, &root, &head, 1000)
-			var ce *format.CorruptError
-			if !errors.As(err, &ce) {
+			if _, ok := errors.AsType[*format.CorruptError](err); !ok {
 				t.Errorf("drain: %v", err)
 			}
 		})

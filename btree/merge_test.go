@@ -150,8 +150,7 @@ func TestSubtree(t *testing.T) {
 		t.Fatalf("last item %v, bound %v", it.Key, end)
 	}
 	_, err = btree.Lookup(e.cache, &sub, key(n), nil)
-	var ce *format.CorruptError
-	if !errors.As(err, &ce) {
+	if _, ok := errors.AsType[*format.CorruptError](err); !ok {
 		t.Fatalf("lookup beyond a subtree: %v", err)
 	}
 

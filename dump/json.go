@@ -105,9 +105,8 @@ func (p *printer) fault(err error) {
 	if p.json == nil || p.broken {
 		return
 	}
-	var c *format.CorruptError
 	var blkno format.Blkno
-	if errors.As(err, &c) {
+	if c, ok := errors.AsType[*format.CorruptError](err); ok {
 		blkno = c.Blkno
 	}
 	b := append(p.json.line[:0], `{"structure":"fault","of":`...)

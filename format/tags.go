@@ -104,34 +104,29 @@ func digit(c byte) uint64 {
 // See doc/reference/interfaces.md#xattr-tags.
 func ParseTotlName(name string) (abc [3]uint64, ok bool) {
 	for i := 2; i >= 0; i-- {
-		dot := strings.LastIndexByte(name, '.')
-		if dot < 0 {
+		if name, abc[i], ok = cutNumber(name); !ok {
 			return abc, false
 		}
-		if abc[i], ok = ParseNumber(name[dot+1:]); !ok {
-			return abc, false
-		}
-		name = name[:dot]
 	}
 	return abc, true
+}
+
+// cutNumber takes a dot and a number from the end of a name.
+func cutNumber(name string) (rest string, n uint64, ok bool) {
+	rest, last, ok := strings.CutLast(name, ".")
+	if ok {
+		n, ok = ParseNumber(last)
+	}
+	return rest, n, ok
 }
 
 // ParseIndxName returns the position major.minor that an indx tagged name ends
 // with. See doc/reference/interfaces.md#xattr-tags.
 func ParseIndxName(name string) (major uint8, minor uint64, ok bool) {
-	dot := strings.LastIndexByte(name, '.')
-	if dot < 0 {
+	if name, minor, ok = cutNumber(name); !ok {
 		return 0, 0, false
 	}
-	if minor, ok = ParseNumber(name[dot+1:]); !ok {
-		return 0, 0, false
-	}
-	name = name[:dot]
-	dot = strings.LastIndexByte(name, '.')
-	if dot < 0 {
-		return 0, 0, false
-	}
-	m, ok := ParseNumber(name[dot+1:])
+	_, m, ok := cutNumber(name)
 	if !ok || m > 255 {
 		return 0, 0, false
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"uuid"
 )
 
 // FillHeader writes the header of the whole block b, with its checksum, after
@@ -175,9 +176,7 @@ func verifyZoneBlocks(zone, least, most uint64) error {
 func (s *Super) IsMeta() bool { return s.Flags&SuperFlagMeta != 0 }
 
 // UUIDString is the usual text of a uuid.
-func UUIDString(u [16]byte) string {
-	return fmt.Sprintf("%x-%x-%x-%x-%x", u[0:4], u[4:6], u[6:8], u[8:10], u[10:16])
-}
+func UUIDString(u [16]byte) string { return uuid.UUID(u).String() }
 
 // VerifyQuorumBlock decodes and checks the whole 4 KiB quorum block of a slot.
 // The error is a *[CorruptError]. See doc/reference/format.md#quorum-blocks.

@@ -26,6 +26,7 @@ import (
 	"net/netip"
 	"strings"
 	"time"
+	"uuid"
 
 	"scoutfs/block"
 	"scoutfs/format"
@@ -112,9 +113,7 @@ func (o Options) withDefaults() Options {
 		o.Fsid = binary.LittleEndian.Uint64(random(8))
 	}
 	if o.UUID == [16]byte{} {
-		copy(o.UUID[:], random(16))
-		o.UUID[6] = o.UUID[6]&0x0f | 0x40
-		o.UUID[8] = o.UUID[8]&0x3f | 0x80
+		o.UUID = uuid.NewV4()
 	}
 	if o.Time.IsZero() {
 		o.Time = time.Now().Truncate(time.Microsecond)

@@ -355,8 +355,7 @@ func TestCorruptFiles(t *testing.T) {
 		g := f
 		damage(&g)
 		err := srch.Walk(v.c, &g, func(*format.SrchEntry) error { return nil })
-		var ce *format.CorruptError
-		if !errors.As(err, &ce) {
+		if _, ok := errors.AsType[*format.CorruptError](err); !ok {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

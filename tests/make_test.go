@@ -142,7 +142,7 @@ func TestBuildInUsersClone(t *testing.T) {
 rm -r bin cmd/*
 mkdir cmd/scoutfs
 echo 'package main; func main() { println("built") }' >cmd/scoutfs/main.go
-printf 'module scoutfs\ngo 1.26\n' >go.mod
+printf 'module scoutfs\ngo 1.27\n' >go.mod
 user env HOME=$home git init -q
 GIT_CONFIG_GLOBAL=/dev/null GIT_CONFIG_NOSYSTEM=1 make program GO=go
 says built bin/scoutfs

@@ -59,9 +59,8 @@ func askQuorum(t *testing.T, path string) (s quorumStatus) {
 	c := exec.Command(bin, "quorum-status", "--json", "-p", path)
 	c.Stdout, c.Stderr = &out, &errOut
 	err := c.Run()
-	var exit *exec.ExitError
 	code := 0
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		code = exit.ExitCode()
 	}
 	if err := json.Unmarshal(out.Bytes(), &s); err != nil {

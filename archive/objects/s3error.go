@@ -47,8 +47,7 @@ func cause(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return ended(ctx)
 	}
-	var tries *retry.MaxAttemptsError
-	if errors.As(err, &tries) {
+	if tries, ok := errors.AsType[*retry.MaxAttemptsError](err); ok {
 		return fmt.Errorf("%w (after %d attempts)", cause(ctx, tries.Err), tries.Attempt)
 	}
 	var api smithy.APIError

@@ -71,10 +71,10 @@ func TestReview(t *testing.T) {
 
 		at("/a", "s3://b?lock=9d") + "[maintenance]\ndump_every = '0'": {"warning: dump_every", "warning: no regular"},
 
-		at("/a", "//a/."):                         {"mistake: destinations a and b have the same"},
-		at("/a/b", "/a/"):                         {"mistake: destination a is inside destination b"},
-		at("s3://b/p/?class=GLACIER", "s3://b/p"): {"mistake: destinations a and b have the same"},
-		at("s3://b", "s3://b/p"):                  {"mistake: destination b is inside destination a"},
+		at("/a", "//a/."):                                          {"mistake: destinations a and b have the same"},
+		at("/a/b", "/a/"):                                          {"mistake: destination a is inside destination b"},
+		at("s3://b/p/?class=GLACIER", "s3://b/p"):                  {"mistake: destinations a and b have the same"},
+		at("s3://b", "s3://b/p"):                                   {"mistake: destination b is inside destination a"},
 		at("s3://b?endpoint=http://x", "s3://b?endpoint=http://y"): nil,
 	}
 	for _, condition := range []string{`path = ""`, `path = "/"`, `path = "."`, `path = "*"`, `path = "**"`,

@@ -38,8 +38,7 @@ func main() {
 	}
 	fmt.Fprintln(os.Stderr, "scoutfs-bench:", err)
 	stop()
-	var u usageError
-	if errors.As(err, &u) {
+	if _, ok := errors.AsType[usageError](err); ok {
 		os.Exit(exitUsage)
 	}
 	os.Exit(1)

@@ -14,10 +14,7 @@ import (
 	"scoutfs/internal/client"
 )
 
-// memory is n bytes at the address that an ioctl's argument carries. Inlined,
-// it breaks the compiler of Go 1.26.
-//
-//go:noinline
+// memory is n bytes at the address that an ioctl's argument carries.
 func memory(ptr uint64, n int) []byte {
 	return unsafe.Slice(*(**byte)(unsafe.Pointer(&ptr)), n)
 }
@@ -228,7 +225,7 @@ func TestReferringEntries(t *testing.T) {
 	scoutfs("get-referring-entries", "-p", dir, "10").check(t, 0, "", "")
 	all = []format.ReferringEntry{{DirIno: 1028, DirPos: 3, Ino: 9, DType: 8, Name: []byte("\xff"), Last: true}}
 	scoutfs("get-referring-entries", "-p", dir, "--json", "0x9").check(t, 0,
-		`{"dir_ino":1028,"dir_pos":3,"type":8,"name":"\ufffd","name_base64":"/w=="}`+"\n", "")
+		`{"dir_ino":1028,"dir_pos":3,"type":8,"name":"�","name_base64":"/w=="}`+"\n", "")
 }
 
 func TestAllocatedInos(t *testing.T) {

@@ -71,6 +71,6 @@ func TestListHidden(t *testing.T) {
 	scoutfs("list-hidden-xattrs", dir).check(t, 0, "scoutfs.hide.a\nscoutfs.hide.?? b\nscoutfs.hide.c\n", "")
 	all = []string{"scoutfs.hide.\xff\x00scoutfs.hide.\x01é b\x00"}
 	scoutfs("list-hidden-xattrs", "--json", dir).check(t, 0,
-		`{"name":"scoutfs.hide.\ufffd","name_base64":"c2NvdXRmcy5oaWRlLv8="}`+"\n"+
+		`{"name":"scoutfs.hide.�","name_base64":"c2NvdXRmcy5oaWRlLv8="}`+"\n"+
 			`{"name":"scoutfs.hide.\u0001é b"}`+"\n", "")
 }

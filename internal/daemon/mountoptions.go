@@ -151,8 +151,7 @@ func checkRemount(dir string, r *rundir.Record, ours string) error {
 		sets = append(sets, given)
 	}
 	err = mount.CheckRemount(ours, sets...)
-	var wrong *mount.OptionError
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[*mount.OptionError](err); ok {
 		name, _, _ := strings.Cut(wrong.Option, "=")
 		file := filepath.Join(dir, filepath.Base(name))
 		if value, rerr := os.ReadFile(file); rerr == nil {

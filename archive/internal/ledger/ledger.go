@@ -306,6 +306,7 @@ func (l *Ledger) Flush() error {
 	l.unsent = b[:0]
 	return l.write(func(v env.Volume) error {
 		l.End++
+		//lint:ignore SA1019 S2 is the stored format, which earlier releases must read.
 		return v.SetHidden(l.ino, partName(l.End-1), string(s2.Encode(nil, b)), unix.XATTR_CREATE)
 	})
 }

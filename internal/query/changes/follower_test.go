@@ -191,7 +191,7 @@ func TestDeletionsAndRenames(t *testing.T) {
 			}},
 			{"mv x t; mv t x; touch brief; rm brief; ln y z", nil},
 			{"mv \xff s", []string{
-				"renamed,type:symlink,size:6,path:s,old_path:\\ufffd,old_path_base64:/w==,batch_end:true",
+				"renamed,type:symlink,size:6,path:s,old_path:\ufffd,old_path_base64:/w==,batch_end:true",
 			}},
 			{"rm e/b; rmdir e", []string{
 				"deleted,type:dir,size:1,path:e,links:0", "deleted,path:e/b,links:0,batch_end:true",

@@ -40,7 +40,7 @@ func newProject(t *testing.T) project {
 	if err := os.CopyFS(filepath.Join(p.dir, "scripts"), os.DirFS(filepath.Join(root, "scripts"))); err != nil {
 		t.Fatal(err)
 	}
-	p.write("go.mod", "module m\n\ngo 1.26\n")
+	p.write("go.mod", "module m\n\ngo 1.27\n")
 	p.write("p/a_test.go", committedTests)
 	p.must("git init -q; git add .; git -c user.name=test -c user.email=test@example.org commit -qm first")
 	return p

@@ -72,18 +72,7 @@ func (c *Conn) sendLocked(p packet) {
 	}
 	c.last = at
 	c.flight = append(c.flight, p)
-	after(at.Sub(now), c.arrive)
-}
-
-// after calls fn in a goroutine of its own after d. It starts no timer that is due at once: in fake
-// time Go 1.26 runs such timers on several threads with one context of the race detector, which
-// then crashes.
-func after(d time.Duration, fn func()) {
-	if d <= 0 {
-		go fn()
-		return
-	}
-	time.AfterFunc(d, fn)
+	time.AfterFunc(at.Sub(now), c.arrive)
 }
 
 // arrive brings the oldest of what is on its way to the peer, or tries it later.
@@ -216,10 +205,10 @@ func (s *Socket) WriteTo(b []byte, addr net.Addr) (int, error) {
 		return len(b), nil
 	}
 	p := packet{data: slices.Clone(b), from: s.addr}
-	after(l.delay(), func() { n.deliver(to, p) })
+	time.AfterFunc(l.delay(), func() { n.deliver(to, p) })
 	if l.Twice > 0 && l.rng.IntN(100) < l.Twice {
 		n.count.Twice++
-		after(l.delay(), func() { n.deliver(to, p) })
+		time.AfterFunc(l.delay(), func() { n.deliver(to, p) })
 	}
 	return len(b), nil
 }
