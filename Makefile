@@ -127,7 +127,8 @@ race-others:
 LINK_S3 = $(shell $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | sed -n 's,^scoutfs\([^ ]*\)\.test .*/service/s3.*,.\1,p')
 TESTED = $(patsubst scoutfs%,.%,$(shell $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
 OFFLINE = ./check ./dump ./repair ./mkfs ./internal/fsck/salvage ./internal/fsck/devices
-RACE_SHORT = $(filter-out $(LINK_S3) $(SEQUENTIAL) $(OFFLINE) ./internal/test/%,$(filter $(ONLY:scoutfs%=.%),$(TESTED)))
+# The root package has only an example that does not run, and a run without tests fails in CI.
+RACE_SHORT = $(filter-out . $(LINK_S3) $(SEQUENTIAL) $(OFFLINE) ./internal/test/%,$(filter $(ONLY:scoutfs%=.%),$(TESTED)))
 ONLY = %
 
 # race-short-of is the command for one run with a name, flags and packages, or nothing without packages.
