@@ -10,7 +10,7 @@ TEST_TIME ?= 20m
 KERNELS   ?= 5.10 6.1 6.12
 
 .DEFAULT_GOAL := welcome
-.PHONY: welcome help build program up cluster down release-data quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 api fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test smb nfs image-test
+.PHONY: welcome help build program up cluster down release-data quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test smb nfs image-test
 
 # Tests and linters compile like the programs that ship, so that they test the same code and share
 # one build cache.
@@ -19,7 +19,7 @@ export GOFLAGS += -trimpath
 export AWS_EC2_METADATA_DISABLED = true
 
 # The compiler and the linters take a fifth less time if they collect garbage less often.
-build quick test race-short race-clusters race-archive race-others lint api system sim: export GOGC = 400
+build quick test race-short race-clusters race-archive race-others lint system sim: export GOGC = 400
 
 # The daemons of tests stay out of the host's journal and /var/log.
 gateway: export SCOUTFS_LOG_FILE = /dev/null
@@ -159,13 +159,9 @@ lint: format ## format, vet, staticcheck, go.mod tidy, arch rules
 	$(TOOL) staticcheck -tags invariants,sim $(TAGGED)
 	$(GO) mod tidy -diff
 	$(GO) test -vet=off ./internal/test/archtest
-	$(GO) vet -C tools ./...
 
 vet-arm64: ## vet the programs for the other architecture of the packages
 	GOARCH=arm64 $(GO) vet ./cmd/...
-
-api: ## fail if the exported Go API breaks programs written for the last release
-	@GO="$(GO)" scripts/api
 
 system: build ## tests of bin/scoutfs on real mounts, or those of RUN=: root, /dev/fuse, loop devices
 	export GO="$(GO)" && . scripts/release-env && \

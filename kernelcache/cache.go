@@ -37,13 +37,7 @@ type Cache struct {
 	opener ownfile.Opener
 }
 
-var (
-	_ coherence.Provider   = (*Cache)(nil)
-	_ volume.SizingKernel  = (*Cache)(nil)
-	_ volume.SyncingKernel = (*Cache)(nil)
-	_ volume.RangeKernel   = (*Cache)(nil)
-	_ volume.PausingKernel = (*Cache)(nil)
-)
+var _ coherence.Provider = (*Cache)(nil)
 
 // New returns an empty cache. nodeID returns the FUSE node id of an inode.
 func New(log *slog.Logger, nodeID func(format.Ino) uint64) *Cache {
@@ -104,20 +98,12 @@ func (k *Cache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 	return k.inodes.InvalidateInode(ino, pages)
 }
 
-// InvalidateRange implements [volume.RangeKernel].
-func (k *Cache) InvalidateRange(ino format.Ino, from, to int64) {
-	k.inodes.InvalidateRange(ino, from, to)
-}
 
 // WasInvalidated reports whether the kernel may have attributes of an inode from an earlier time,
 // since they were invalidated at least once. It may be true for other inodes too.
 func (k *Cache) WasInvalidated(ino format.Ino) bool { return k.inodes.WasInvalidated(ino) }
 
-// Grow tells the kernel that an inode has at least size bytes.
-func (k *Cache) Grow(ino format.Ino, size uint64) { k.inodes.Grow(ino, size) }
 
-// GrowUnlocked implements [volume.SizingKernel].
-func (k *Cache) GrowUnlocked(ino format.Ino, size uint64) { k.inodes.GrowUnlocked(ino, size) }
 
 // SyncPages waits until the kernel has written pages of open files that it dropped while they were
 // dirty.

@@ -30,17 +30,6 @@ func NewFiles(v *volume.Volume, k *Cache) *Files {
 	return &Files{vol: v, cache: k}
 }
 
-// Rules returns the rules for cached listings and writable handles. It returns nil if the kernel
-// caches nothing.
-//
-// Deprecated: package fusefs applies these rules itself.
-func (f *Files) Rules() *coherence.ReleasedCache {
-	if f.cache == nil {
-		return nil
-	}
-	return &coherence.ReleasedCache{Cache: &f.cache.inodes}
-}
-
 // Requests that need no memory of their own.
 var (
 	sizeRequest = volume.KernelRequest{SizeReply: true}
@@ -127,9 +116,6 @@ type Read struct {
 	Pages    bool // it fills pages; otherwise the program gets the data directly
 	Writable bool // the file is open for reading and writing
 	Mapped   bool // it is for a mapping that programs can store to
-
-	// Deprecated: Shared has no effect.
-	Shared bool
 }
 
 // Read reads into buf and returns how many bytes there were. If the error is a [*volume.Deferred],

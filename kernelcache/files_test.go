@@ -109,7 +109,7 @@ func TestLockLastsUntilReply(t *testing.T) {
 // it.
 func TestWriteWaitsForReplyToRead(t *testing.T) {
 	withFile(t, func(t *testing.T, f *Files, ino format.Ino, _ func() func() bool) {
-		f.Rules().OpenWriter(ino)
+		f.cache.inodes.OpenWriter(ino, true)
 		f.cache.InvalidateInode(ino, true)
 		r := &Read{Unique: 10, Ino: ino, Pages: true}
 		if _, err := f.Read(&volume.Caller{}, r, make([]byte, pageSize)); err != nil {

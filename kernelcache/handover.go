@@ -20,7 +20,7 @@ type State struct {
 // IsPinning reports whether the names of a mount that was alone are being expired.
 func (k *Cache) IsPinning() bool { return k.names.IsExpiring() }
 
-// BeginRevocation implements [volume.PausingKernel].
+// BeginRevocation implements [coherence.Kernel].
 func (k *Cache) BeginRevocation() (end func()) {
 	if c := k.conn.Load(); c != nil {
 		return c.Expedite()

@@ -75,12 +75,6 @@ type Caller struct {
 	// Sticky says whether the caller may take a name of an inode out of a sticky directory. It gets
 	// the present owners of both. nil: it may.
 	Sticky func(c *Caller, ino format.Ino, owner, dirOwner uint32) bool
-
-	// Deprecated: use Kernel. These are its Pages, Readahead, Mapped, Sleeper and SizeReply, and
-	// count if Kernel is nil.
-	Pages, Ahead, Mapped bool
-	Sleeper              Sleeper // Deprecated: use Kernel.
-	Sized                bool    // Deprecated: use Kernel.
 }
 
 // KernelRequest says how a Read, Write, Getattr or Setattr takes part in the kernel's caches. Calls
@@ -111,18 +105,6 @@ type KernelRequest struct {
 	Stat bool
 
 	Sleeper Sleeper // is told of waits for offline data or space; may be nil
-
-	// Deprecated: Shared has no effect.
-	Shared bool
-}
-
-// describe sets k, which is zero, to c.Kernel or to what the deprecated fields say.
-func (c *Caller) describe(k *KernelRequest) {
-	if c.Kernel != nil {
-		*k = *c.Kernel
-		return
-	}
-	k.Pages, k.Readahead, k.Mapped, k.SizeReply, k.Sleeper = c.Pages, c.Ahead, c.Mapped, c.Sized, c.Sleeper
 }
 
 // Listing is an open directory that a program reads. It ends where the directory ended when the

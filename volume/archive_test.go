@@ -582,7 +582,7 @@ func TestWrittenOfflineExtent(t *testing.T) {
 	m.edit(t, f, func(in *format.Inode) { in.Size = 2 * 4096 },
 		volume.Extent{Iblock: 1, Blocks: 1, Flags: format.ExtentOffline})
 	buf := make([]byte, 4096)
-	ahead := &volume.Caller{Ahead: true} // EAGAIN instead of waiting
+	ahead := &volume.Caller{Kernel: &volume.KernelRequest{Readahead: true}} // EAGAIN instead of waiting
 	must[int](t)(v.Read(ahead, f, 0, buf))
 	if !bytes.Equal(buf, pattern(4096, 1)) {
 		t.Error("wrong data")

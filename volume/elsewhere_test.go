@@ -93,7 +93,7 @@ func TestCapabilitiesGo(t *testing.T) {
 		"fallocate": func() error { return v.Fallocate(root, f, 0, 0, 10) },
 	} {
 		ok(t, v.Setxattr(root, f, "security.capability", []byte("any"), 0))
-		_, _, err := v.Write(&volume.Caller{Pages: true}, f, 0, []byte("x"), 0)
+		_, _, err := v.Write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, f, 0, []byte("x"), 0)
 		ok(t, err)
 		must[int](t)(v.Getxattr(root, f, "security.capability", nil))
 		ok(t, change())
@@ -110,7 +110,7 @@ func TestPagesDoNotGrowFiles(t *testing.T) {
 	must[volume.Attr](t)(v.Setattr(root, f, &volume.SetAttr{Valid: volume.SetSize, Size: 5000}))
 	page := bytes.Repeat([]byte("x"), 2*4096)
 	for _, off := range []int64{4096, 8192} {
-		if n, a, err := v.Write(&volume.Caller{Pages: true}, f, off, page, 0); n != len(page) ||
+		if n, a, err := v.Write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, f, off, page, 0); n != len(page) ||
 			a.Size != 5000 || err != nil {
 			t.Errorf("page at %d: %d bytes written, size %d, %v", off, n, a.Size, err)
 		}

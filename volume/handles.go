@@ -25,21 +25,6 @@ func (v *Volume) OpenUncached(ino format.Ino, reads bool) { v.refs.AddHandle(ino
 // CloseFile undoes [Volume.OpenFile] or [Volume.OpenUncached].
 func (v *Volume) CloseFile(ino format.Ino) { v.refs.DropHandle(ino) }
 
-// IsUsedElsewhere is a hint to bypass the kernel's pages, and is always false.
-//
-// Deprecated: a handle uses the pages whether or not another mount uses its file.
-func (v *Volume) IsUsedElsewhere(*Caller, format.Ino) bool { return false }
-
-// OpenShared opens an existing file for writing.
-//
-// Deprecated: use [Volume.OpenForWriting].
-func (v *Volume) OpenShared(c *Caller, ino format.Ino) error { return v.OpenForWriting(c, ino, false) }
-
-// IsShared is a hint to bypass the kernel's pages, and is always false.
-//
-// Deprecated: a handle uses the pages whether or not another mount uses its file.
-func (v *Volume) IsShared(format.Ino) bool { return false }
-
 // DropKeptPages drops the pages that have outlasted their lock, and keeps no others until
 // [Volume.ResumeWork]. [Volume.PauseWork] does so too, but this can take seconds.
 func (v *Volume) DropKeptPages() { v.rules.DropKeptPages() }

@@ -118,15 +118,6 @@ func (v *Volume) OpenForWriting(c *Caller, ino format.Ino, fresh bool) error {
 	return nil
 }
 
-// OpenToWrite is OpenForWriting for a caller that nothing interrupts.
-//
-// Deprecated: use OpenForWriting, which can fail.
-func (v *Volume) OpenToWrite(ino format.Ino, fresh bool) {
-	if v.OpenForWriting(&Caller{}, ino, fresh) != nil { // the mount ends
-		_ = v.OpenForWriting(&Caller{}, ino, true) // takes no lock, and so cannot fail
-	}
-}
-
 // CloseWritable undoes [Volume.OpenForWriting].
 func (v *Volume) CloseWritable(ino format.Ino) {
 	v.rules.CloseWritable(ino)

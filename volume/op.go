@@ -126,7 +126,9 @@ func (v *Volume) start(c *Caller) *op {
 	o.call.Rules = &v.rules
 	// The fields are set in place: the CPU stalls when it copies bytes that it has just stored.
 	k, r := &o.kernel, &o.call.Request
-	c.describe(k)
+	if c.Kernel != nil {
+		*k = *c.Kernel
+	}
 	r.Thread, r.Pages, r.Readahead = c.PID, k.Pages, k.Readahead
 	r.Buffered, r.Stat, r.SizeReply = k.Buffered, k.Stat, k.SizeReply
 	return o

@@ -145,7 +145,7 @@ func TestQuota(t *testing.T) {
 		_, _, err = a.v().Write(root, f, 0, []byte("data"), 0)
 		check("write", err, c.wri)
 		check("preallocate", a.v().Fallocate(root, f, 0, 0, 8192), c.wri)
-		_, _, err = a.v().Write(&volume.Caller{Pages: true}, f, 0, []byte("data"), 0)
+		_, _, err = a.v().Write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, f, 0, []byte("data"), 0)
 		check("write mapped pages back", err, nil)
 		for _, r := range c.rules {
 			ok(t, b.v().DeleteQuotaRule(root, r))

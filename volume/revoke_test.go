@@ -84,7 +84,7 @@ func TestRevocationWithPages(t *testing.T) {
 	m2 := w.mount(mountOptions{})
 	f := must[volume.Attr](t)(m1.v().Create(root, rootIno, "f", 0o600)).Ino
 	k.m, k.ino = m1, f
-	m1.v().OpenToWrite(f, false)
+	ok(t, m1.v().OpenForWriting(root, f, false))
 	defer m1.v().CloseWritable(f)
 	m1.write(t, f, 0, make([]byte, 4096))
 
@@ -220,7 +220,7 @@ func testRevocationWaitsForAnswers(t *testing.T) {
 	} {
 		for _, writable := range []bool{false, true} {
 			if writable {
-				m1.v().OpenToWrite(f, false)
+				ok(t, m1.v().OpenForWriting(root, f, false))
 			}
 			m2.write(t, f, 0, []byte("abc"))
 			c := &volume.Caller{Kernel: &volume.KernelRequest{Pages: true, SizeReply: true}}

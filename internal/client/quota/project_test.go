@@ -221,7 +221,7 @@ func TestLimitHolds(t *testing.T) {
 			return a.DataVersion
 		}
 		version := resize(128 * kib)
-		_, err = n.write(&volume.Caller{Pages: true}, f, 64*kib, 4*kib)
+		_, err = n.write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, f, 64*kib, 4*kib)
 		n.want("write a mapped page back", err, syscall.EDQUOT)
 		stage := func(c *volume.Caller, off uint64) error {
 			_, err := v.Stage(c, f, version, off, 8*kib, func([]byte) error { return nil })

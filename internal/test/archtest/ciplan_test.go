@@ -3,7 +3,6 @@
 package archtest
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -26,7 +25,7 @@ func planFor(files string) (packages []string, system *regexp.Regexp, ok bool) {
 
 func TestPlanOfCI(t *testing.T) {
 	testenv.Slow(t)
-	for _, files := range []string{"", "go.mod", "README.md Makefile", "scripts/api", "tools/api/main.go", "new"} {
+	for _, files := range []string{"", "go.mod", "README.md Makefile", "scripts/build", "tools/go.mod", "new"} {
 		if _, _, ok := planFor(files); ok {
 			t.Errorf("a change of %q does not run everything", files)
 		}
@@ -61,13 +60,5 @@ func TestPlanNamesChangedParts(t *testing.T) {
 	cmd.Stdin = strings.NewReader("archive/internal/recall/heal.go\narchive/internal/gone/gone.go\nbtree/new.go\n")
 	if out, err := cmd.Output(); !strings.Contains(string(out), "parts='./archive/internal/recall'\n") {
 		t.Errorf("the plan is %q: %v", out, err)
-	}
-}
-
-func TestAPIFailsWithoutRelease(t *testing.T) {
-	cmd := exec.Command(filepath.Join(root, "scripts/api"))
-	cmd.Env = append(os.Environ(), "CI=true", "GIT_DIR="+t.TempDir())
-	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "NOT COMPARED") {
-		t.Errorf("without the history, the script says %q: %v", out, err)
 	}
 }
