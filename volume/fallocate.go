@@ -251,11 +251,27 @@ func (o *op) growTo(s *inodeEdit, f *fallocating, size uint64) error {
 		return err
 	}
 	s.in.Size = size
-	if !f.zero { // else it counts with the rest
-		s.in.DataVersion++
-		s.in.Version++
+	if f.zero { // the version changes with the zeroing
+		return nil
 	}
-	return nil
+	err := o.recordGrowth(s)
+	s.in.DataVersion++
+	s.in.Version++
+	return err
+}
+
+// recordGrowth precedes the only new data version that does not wait for offline data. It proves to
+// the archiver that the copies of the file still have all of its data. Copies are noted in xattrs.
+func (o *op) recordGrowth(s *inodeEdit) error {
+	if s.in.OfflineBlocks == 0 || s.in.NextXattrID == 0 {
+		return nil
+	}
+	_, val, err := o.findXattr(s.lk, s.ino, format.GrowthName)
+	if err != nil && err != errNoAttr {
+		return err
+	}
+	growth := format.ParseGrowth(string(val)).Then(s.in.DataVersion)
+	return o.storeHidden(s, format.GrowthName, []byte(growth.String()))
 }
 
 // holeStep frees the blocks of up to extentsPerStep extents. The last step zeroes the range's

@@ -18,6 +18,7 @@ import (
 	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/source"
 	"scoutfs/archive/policy"
+	"scoutfs/format"
 )
 
 // State is what the archive has done with a file that has data.
@@ -88,20 +89,29 @@ func (f *File) RuleAt(p *policy.Policy, t time.Time) (first *policy.Rule) {
 }
 
 // adoptGrowth keeps the copies of a released file valid that fallocate has made longer. That is the
-// only call which changes the data version without waiting for the data. It adds zeros, and leaves
-// data_seq alone. A truncate to the present size moves data_seq, so the state that an agent has
-// last seen counts too, and so does a recall in pieces that has not finished. A copy that was made
-// since has the zeros.
+// only call which changes the data version without waiting for the data, and it only adds zeros.
 func (f *File) adoptGrowth() {
 	if f.Offline == 0 || len(f.Copies) == 0 {
 		return
 	}
 	c := slices.MaxFunc(f.Copies, func(x, y container.Copy) int { return cmp.Compare(x.Version, y.Version) })
-	untouched := c.DataSeq == f.DataSeq || f.Online == 0 && hasTotal(f.totals, StateMark(Released)) ||
-		f.staging == c.Version
-	if c.Version < f.Version && c.Size <= f.Size && untouched {
+	if c.Version < f.Version && c.Size <= f.Size && f.hasOnlyGrown(&c) {
 		f.Version = c.Version
 	}
+}
+
+// hasOnlyGrown reports whether a file is proven to have the data of an earlier copy.
+func (f *File) hasOnlyGrown(c *container.Copy) bool {
+	// Each other change of the data moves data_seq. So do a restore and a truncation to the same size.
+	if c.DataSeq == f.DataSeq || f.growth.Covers(c.Version, f.DataVersion) {
+		return true
+	}
+	// Releases up to 0.7 and the kernel module keep no record. Their file must be longer than a copy,
+	// and still have exactly the offline data that an agent has seen with all its copies.
+	isUntouched := f.Online == 0 && slices.ContainsFunc(f.Copies, func(x container.Copy) bool {
+		return x.Version == c.Version && x.Size < f.Size && f.Offline < x.Size+format.SmallSize
+	})
+	return f.growth == format.Growth{} && isUntouched && hasTotal(f.totals, StateMark(Released))
 }
 
 // Changed is when the contents last changed. Programs set mtime to any time, so it counts only

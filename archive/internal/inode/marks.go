@@ -27,7 +27,7 @@ const (
 	damagedMark = "scoutfs.hide.archive.damaged."
 	errorMark   = "scoutfs.hide.archive.error"    // why the last recall failed
 	recallMark  = "scoutfs.hide.archive.recalled" // when the last recall succeeded
-	// the version that is being staged in pieces; release 0.2 takes it for a faulty copy
+	// releases up to 0.7 leave it on a file that is partly online
 	stagingMark = copyMark + "staging"
 	stateMark   = "scoutfs.hide.srch.totl.archive."
 	usageMark   = "scoutfs.hide.totl.archive."
@@ -76,7 +76,9 @@ type Marks struct {
 	damageText string // the value of the mark
 	changes    format.Changes
 
-	staging uint64
+	growth         format.Growth
+	hasStagingMark bool
+
 	sums    uint64   // the version that has read checksums
 	leaving []string // the names of copies
 	totals  []total
@@ -121,7 +123,9 @@ func IsMark(name string) bool { return new(File).takeMark(name, "") }
 func (f *File) takeMark(name, value string) bool {
 	switch {
 	case name == stagingMark:
-		f.staging, _ = strconv.ParseUint(value, 10, 64)
+		f.hasStagingMark = true
+	case name == format.GrowthName:
+		f.growth = format.ParseGrowth(value)
 	case name == format.FirstSums:
 		f.sums = format.Sums(value).Version()
 	case name == format.ChangesName:
@@ -216,13 +220,13 @@ func (t *Table) MarkDamaged(f *File, c *container.Copy, why error) {
 		"path", f.Path(), "destination", c.Destination, "object", c.Object, "err", errors.Join(why, err))
 }
 
-// MarkStaging must precede the first piece of a file that stays partly online for some time. See
-// adoptGrowth.
-func (t *Table) MarkStaging(f *File) error {
-	if f.staging == f.DataVersion {
+// KeepGrowth must precede the first piece of a file that stays partly online for some time. It
+// stores the proof of [File.hasOnlyGrown] if the mount that has extended the file has not done so.
+func (t *Table) KeepGrowth(f *File) error {
+	if f.Version == f.DataVersion || f.growth.Covers(f.Version, f.DataVersion) {
 		return nil
 	}
-	return t.set(f.Ino, stagingMark, fmt.Sprint(f.DataVersion), 0)
+	return t.set(f.Ino, format.GrowthName, format.Growth{From: f.Version, To: f.DataVersion}.String(), 0)
 }
 
 // MarkRecall records the outcome of a recall.
@@ -326,8 +330,11 @@ func (f *File) obsoleteMarks() (names []string) {
 	if f.RecallError != "" && f.Offline == 0 {
 		names = append(names, errorMark)
 	}
-	if f.staging != 0 && f.Offline == 0 {
+	if f.hasStagingMark && f.Offline == 0 {
 		names = append(names, stagingMark)
+	}
+	if f.growth != (format.Growth{}) && f.Offline == 0 {
+		names = append(names, format.GrowthName)
 	}
 	// The checksums of an earlier version stay until the next copy replaces them.
 	if f.sums != 0 && (!f.HasData() || !f.Rule.ChecksReads()) {

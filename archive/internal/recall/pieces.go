@@ -57,7 +57,7 @@ func (r *round) stageCopy(ctx context.Context, rc *recall, c *container.Copy) er
 	if err != nil {
 		return err
 	}
-	if err := r.inodes.MarkStaging(rc.File); err != nil { // a full metadata device must not stop a recall
+	if err := r.inodes.KeepGrowth(rc.File); err != nil { // a full metadata device must not stop a recall
 		return r.stageWhole(ctx, rc.File, c)
 	}
 	if r.purpose == requested && !r.followsWaiters {

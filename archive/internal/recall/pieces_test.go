@@ -244,6 +244,17 @@ func TestPartlyOnlineFile(t *testing.T) {
 			w.Run(Task("dump"))
 			return w.Restore(false, Store1), data
 		},
+		"restore and fallocate": func(w *World, data []byte) (*Node, []byte) {
+			w.Run(Task("dump"))
+			h := w.Restore(false, Store1)
+			stageUntilKilled(h, 2)
+			for _, size := range []int64{3000, 5000} {
+				h.Do("f", func(v *volume.Volume, c *volume.Caller, ino format.Ino) error {
+					return v.Fallocate(c, ino, 0, int64(len(data)), size)
+				})
+			}
+			return h, append(data, make([]byte, 5000)...)
+		},
 		"truncate and fallocate": func(w *World, data []byte) (*Node, []byte) {
 			w.Truncate("f", int64(len(data)))
 			w.Do("f", func(v *volume.Volume, c *volume.Caller, ino format.Ino) error {
