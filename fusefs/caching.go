@@ -30,8 +30,11 @@ type opening struct {
 	noPageCache bool   // the mount has that option
 	creates     bool   // the call has created the file
 	isOffline   bool   // the file has offline data
+	hasHoles    bool   // the file has holes
+	isMappable  bool   // this handle or another one on this mount is open with O_RDWR
 	isExport    bool   // the mount has the option export
 	isLog       bool   // a program on this mount has the file open with O_APPEND
+	isSharedLog bool   // another mount may be appending records to it
 }
 
 // chooseCaching returns the mode of a new handle, and the reason for it.
@@ -54,11 +57,13 @@ func chooseCaching(o opening) (mode caching, reason string) {
 		return cached, "Linux before 6.6 refuses shared mappings of a file that bypasses the page cache"
 	case o.noPageCache:
 		return direct, "the mount has the option nopagecache"
+	case o.isMappable && (o.isOffline || o.hasHoles):
+		return direct, "a cached page could be mapped, so it would need the whole file online, and a block for a hole"
 	case o.isExport && o.isOffline:
 		return direct, "a writer would wait without a limit for the page that a waiting reader keeps locked"
 	case o.flags&(syscall.O_APPEND|syscall.O_DIRECT) != 0:
 		return direct, "the reader has O_DIRECT or O_APPEND"
-	case !writes && o.isLog:
+	case !writes && (o.isLog || o.isSharedLog):
 		return direct, "an append can overtake a cached read"
 	case o.creates && o.flags&syscall.O_ACCMODE == syscall.O_WRONLY:
 		return direct, "Linux then neither asks for the new file's capabilities nor splits a write inside of a page"

@@ -31,7 +31,8 @@ func (f *FS) Open(cancel <-chan struct{}, in *fuse.OpenIn, out *fuse.OpenOut) fu
 		return f.errno(err)
 	}
 	mayWaitOnExport := f.vol.IsExport() && !f.repeats(&c)
-	if writable(in.Flags) || mayWaitOnExport {
+	modeNeedsAttributes := writable(in.Flags) || mayWaitOnExport || !f.vol.IsAlone() || f.vol.IsMappable(a.Ino)
+	if modeNeedsAttributes {
 		var err error
 		if a, err = f.vol.Getattr(&c, a.Ino); err != nil {
 			return f.errno(err)
@@ -57,9 +58,12 @@ func (f *FS) enteredAndOpened(c *volume.Caller, a *volume.Attr, flags uint32, fr
 // opened describes a new handle to the kernel, and closes it in the volume if that fails. fresh
 // says that the request has created the file.
 func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, out *fuse.OpenOut) error {
+	allowsMapping := isMappable(flags) && !f.repeats(c) // the NFS server maps nothing
 	mode, _ := chooseCaching(opening{
 		flags: flags, minor: f.kernel.Minor(), noPageCache: f.opts.NoPageCache, creates: fresh && f.handleRules,
 		isOffline: a.OfflineBlocks > 0, isLog: f.inodes != nil && f.inodes.IsLog(a.Ino), isExport: f.vol.IsExport(),
+		hasHoles: a.HasHoles(), isMappable: allowsMapping || f.vol.IsMappable(a.Ino),
+		isSharedLog: !writable(flags) && f.vol.MayBeSharedLog(a),
 	})
 	flags = mode.storeIn(flags)
 	out.Fh = f.handle(flags)
@@ -78,15 +82,20 @@ func (f *FS) opened(c *volume.Caller, a *volume.Attr, flags uint32, fresh bool, 
 		f.opens.of(a.Ino).Add(1)
 		return nil
 	}
-	if err := f.vol.OpenForWriting(c, a.Ino, fresh); err != nil {
-		f.vol.CloseFile(a.Ino)
-		return err
-	}
-	f.opens.of(a.Ino).Add(1)
-	f.mappable.add(out.Fh, a.Ino)
 	if f.inodes != nil {
 		f.inodes.OpenWriter(a.Ino, !bypass(flags))
 	}
+	if err := f.vol.OpenForWriting(c, a.Ino, fresh); err != nil {
+		if f.inodes != nil {
+			f.inodes.CloseWriter(a.Ino)
+		}
+		f.vol.CloseFile(a.Ino)
+		return err
+	}
+	if allowsMapping {
+		f.vol.OpenMappable(c, a.Ino, fresh)
+	}
+	f.opens.of(a.Ino).Add(1)
 	f.noteLog(a.Ino, flags)
 	return nil
 }
@@ -103,6 +112,9 @@ func writable(flags uint32) bool { return flags&syscall.O_ACCMODE != syscall.O_R
 
 func readable(flags uint32) bool { return flags&syscall.O_ACCMODE != syscall.O_WRONLY }
 
+// isMappable reports whether a handle allows a mapping that changes the file.
+func isMappable(flags uint32) bool { return flags&syscall.O_ACCMODE == syscall.O_RDWR }
+
 // handle is what the kernel sends with requests on an open file or directory:
 // its flags, and above them its number.
 func (f *FS) handle(flags uint32) uint64 { return uint64(f.vol.Opened())<<32 | uint64(flags) }
@@ -114,7 +126,6 @@ func (f *FS) Release(_ <-chan struct{}, in *fuse.ReleaseIn) {
 		locks.Released(Ino(in.NodeId), in.Fh)
 	}
 	if writable(uint32(in.Fh)) {
-		f.mappable.remove(in.Fh)
 		if f.inodes != nil {
 			f.inodes.CloseWriter(Ino(in.NodeId))
 		}
@@ -147,8 +158,6 @@ func (f *FS) Read(cancel <-chan struct{}, in *fuse.ReadIn, buf []byte) (fuse.Rea
 	pages := in.ReadFlags&fuse.READ_LOCKOWNER == 0 // else the program gets the data directly
 	n, err := f.files.Read(&c, &kernelcache.Read{
 		Unique: in.Unique, Ino: Ino(in.NodeId), Off: int64(in.Offset), Pages: pages,
-		Writable: uint32(in.Fh)&syscall.O_ACCMODE == syscall.O_RDWR,
-		Mapped:   pages && in.Fh&syscall.O_RDWR != 0 && caching(in.Fh)&directOffline != 0,
 	}, buf)
 	if _, ok := err.(*volume.Deferred); ok {
 		// Linux never gets this status. fuseconn finds the wait, and keeps the request unanswered.
@@ -235,7 +244,7 @@ func (f *FS) Fallocate(cancel <-chan struct{}, in *fuse.FallocateIn) fuse.Status
 	if err := f.killPriv(&c, Ino(in.NodeId)); err != nil {
 		return f.errno(err)
 	}
-	err := f.vol.Fallocate(&c, Ino(in.NodeId), in.Mode, int64(in.Offset), int64(in.Length))
+	err := f.files.Fallocate(&c, Ino(in.NodeId), in.Mode, int64(in.Offset), int64(in.Length))
 	if err != nil && err != volume.ErrRestart && f.kernel != nil { // the kernel does not know that a part was done
 		f.kernel.InvalidateInode(Ino(in.NodeId), in.Mode&^volume.FallocKeepSize != 0)
 	}

@@ -96,7 +96,6 @@ type FS struct {
 	lockers            [256]atomic.Pointer[locker] // indexed by the number of the handle
 	lockWaits          sync.Map                    // *callers.Wait by request, see setLockWithinShare
 	retries            retries
-	mappable           mappable
 	opens              openFiles
 	waits              *callers.Waits
 	copier             callers.Copier

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 
-	"scoutfs/format"
 	"scoutfs/fuseconn"
 	"scoutfs/mount"
 )
@@ -17,9 +16,6 @@ import (
 type State struct {
 	Listings map[uint64]uint64 // the end of each listing, keyed by handle
 	Asked    []uint64
-
-	Mappable    map[uint64]format.Ino // files that are open for reading and writing, by handle
-	AllMappable bool                  // Mappable is complete
 
 	Opens []int32 // counts of open files by a hash of their inodes; nil if they are unknown
 
@@ -34,7 +30,6 @@ type State struct {
 func (f *FS) State() State {
 	s := State{Listings: map[uint64]uint64{}, Opens: f.opens.state(), HandleRules: f.handleRules}
 	s.HasNewVerifier = f.verifier.isChanged.Load()
-	s.Mappable, s.AllMappable = f.mappable.state()
 	f.listings.mu.Lock()
 	for handle, l := range f.listings.open {
 		s.Listings[handle] = l.End()
@@ -51,7 +46,6 @@ func (f *FS) Restore(s *State) {
 	f.handleRules = f.handleRules && s.HandleRules
 	f.verifier.isChanged.Store(s.HasNewVerifier)
 	f.opens.restore(s.Opens)
-	f.mappable.restore(s.Mappable, s.AllMappable)
 	for handle, end := range s.Listings {
 		f.listings.of(handle).SetEnd(end)
 	}

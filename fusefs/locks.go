@@ -213,6 +213,9 @@ func sleepingCall(thread int32) (call procfs.SystemCall, err error) {
 // report that. On most mounts a close promises no durability, so without file locks the answer
 // makes the kernel ask no more.
 func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
+	if isMappable(uint32(in.Fh)) {
+		f.vol.ReturnBlocks(Ino(in.NodeId)) // RELEASE follows only after the close has returned
+	}
 	if f.opts.FileLocks != nil {
 		f.unlockAtClose(cancel, in)
 	} else if !f.commitsAtClose() {

@@ -4,14 +4,10 @@ package fusefs
 
 import (
 	"encoding/binary"
-	"maps"
-	"sync"
-	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/format"
 	"scoutfs/internal/host/procfs"
 )
 
@@ -37,64 +33,11 @@ func translateSyncfs(in [][]byte) [][]byte {
 func (f *FS) syncAll(cancel <-chan struct{}, h *fuse.InHeader) fuse.Status {
 	c := f.caller(h, cancel)
 	isRelayed := h.NodeId == 0
-	return f.errno(f.vol.SyncAll(&c, f.mappable.test(), !isRelayed && !callsSync(h.Pid)))
+	return f.errno(f.vol.SyncAll(&c, !isRelayed && !callsSync(h.Pid)))
 }
 
 // callsSync reports whether a thread is known to wait in sync(2).
 func callsSync(thread uint32) bool {
 	call, err := procfs.CurrentCall(int32(thread))
 	return err == nil && call.Nr == unix.SYS_SYNC
-}
-
-// mappable has the handles that are open for reading and writing. Only these allow a mapping that
-// changes the file, and the kernel does not say whether there is one.
-type mappable struct {
-	mu      sync.Mutex
-	files   map[uint64]format.Ino // keyed by handle; guarded by mu
-	partial bool                  // an earlier program has opened files that it did not list; guarded by mu
-}
-
-func isMappable(handle uint64) bool { return handle&syscall.O_ACCMODE == syscall.O_RDWR }
-
-func (m *mappable) add(handle uint64, ino format.Ino) {
-	if !isMappable(handle) {
-		return
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.files == nil {
-		m.files = make(map[uint64]format.Ino)
-	}
-	m.files[handle] = ino
-}
-
-func (m *mappable) remove(handle uint64) {
-	if !isMappable(handle) {
-		return
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	delete(m.files, handle)
-}
-
-// test returns a function that reports whether a file may have had such a handle at this call.
-func (m *mappable) test() func(format.Ino) bool {
-	files, complete := m.state()
-	open := make(map[format.Ino]bool, len(files))
-	for _, ino := range files {
-		open[ino] = true
-	}
-	return func(ino format.Ino) bool { return !complete || open[ino] }
-}
-
-func (m *mappable) state() (files map[uint64]format.Ino, complete bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return maps.Clone(m.files), !m.partial
-}
-
-func (m *mappable) restore(files map[uint64]format.Ino, complete bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.files, m.partial = files, !complete
 }

@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/dosattr"
+	"scoutfs/internal/kernel/ownfile"
 	"scoutfs/volume"
 )
 
@@ -71,6 +72,9 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, attr string, 
 
 // RemoveXAttr removes an xattr.
 func (f *FS) RemoveXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string) fuse.Status {
+	if status, answered := ownfile.Removexattr(h.Pid); answered {
+		return status
+	}
 	if f.aclOff(attr) {
 		return fuse.ENOTSUP
 	}

@@ -98,12 +98,9 @@ func (k *Cache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 	return k.inodes.InvalidateInode(ino, pages)
 }
 
-
 // WasInvalidated reports whether the kernel may have attributes of an inode from an earlier time,
 // since they were invalidated at least once. It may be true for other inodes too.
 func (k *Cache) WasInvalidated(ino format.Ino) bool { return k.inodes.WasInvalidated(ino) }
-
-
 
 // SyncPages waits until the kernel has written pages of open files that it dropped while they were
 // dirty.

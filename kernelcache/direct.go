@@ -29,7 +29,7 @@ var directPool = sync.Pool{New: func() any { return new(direct) }}
 // if that would wait, or is more than one operation of the device.
 func (f *Files) StartDirect(c volume.Caller, ino format.Ino, off int64, buf []byte, write bool) fuseconn.Transfer {
 	k := f.cache
-	if k == nil || write && k.inodes.MayHavePages(ino) {
+	if k == nil || write && (k.inodes.MayHavePages(ino) || k.inodes.MayBeOldEnd(ino, off)) {
 		return nil
 	}
 	d := directPool.Get().(*direct)

@@ -90,6 +90,7 @@ func (f *Files) Setattr(c *volume.Caller, unique uint64, ino format.Ino, s *volu
 type transfer struct {
 	coherence.Transfer
 	request volume.KernelRequest
+	writer  writer
 }
 
 var transferPool = sync.Pool{New: func() any { return new(transfer) }}
@@ -110,12 +111,10 @@ func (t *transfer) free() {
 
 // Read is a READ request.
 type Read struct {
-	Unique   uint64
-	Ino      format.Ino
-	Off      int64
-	Pages    bool // it fills pages; otherwise the program gets the data directly
-	Writable bool // the file is open for reading and writing
-	Mapped   bool // it is for a mapping that programs can store to
+	Unique uint64
+	Ino    format.Ino
+	Off    int64
+	Pages  bool // it fills pages; otherwise the program gets the data directly
 }
 
 // Read reads into buf and returns how many bytes there were. If the error is a [*volume.Deferred],
@@ -196,15 +195,21 @@ func (f *Files) followReadahead(c *volume.Caller, t *transfer, n int, err error)
 var errOverlong = fmt.Errorf("a read fails instead of giving zeros, because another mount has truncated the file "+
 	"and a write on this host does not return: check the load of this host: %w", syscall.EIO)
 
+var errCleared = fmt.Errorf("a read fails instead of giving zeros, because another mount has truncated and "+
+	"extended the file while the read waited: repeat it: %w", syscall.EIO)
+
 // read reads until the kernel will not take the rest of a short result for zeros. t may be nil.
 func (f *Files) read(c *volume.Caller, r *Read, t *transfer, buf []byte) (int, error) {
 	for {
 		n, err := f.vol.Read(c, r.Ino, r.Off, buf)
-		if err != nil || t == nil || n == len(buf) ||
-			!f.cache.inodes.AwaitTrueSize(&t.Transfer, func() { f.vol.Answered(c) }) {
+		switch {
+		case err != nil || t == nil:
 			return n, err
-		}
-		if t.MustFail() {
+		case f.cache.inodes.WouldBeCleared(&t.Transfer, r.Off+int64(n)):
+			return 0, errCleared
+		case n == len(buf) || !f.cache.inodes.AwaitTrueSize(&t.Transfer, func() { f.vol.Answered(c) }):
+			return n, nil
+		case t.MustFail():
 			return 0, errOverlong
 		}
 	}
@@ -229,10 +234,7 @@ func (r *Read) request(t *transfer) *volume.KernelRequest {
 	} else {
 		k = new(volume.KernelRequest)
 	}
-	*k = volume.KernelRequest{Pages: true, Defer: true, Mapped: r.Mapped}
-	if r.Writable {
-		k.IsFault = isPageFault
-	}
+	*k = volume.KernelRequest{Pages: true, Defer: true}
 	if t != nil {
 		k.Readahead, k.SizeReply, k.Sleeper = true, true, t
 	}
@@ -253,8 +255,13 @@ type Write struct {
 // no size that the write has made wrong. In writeback it corrects bytes of data that another write
 // has outdated.
 func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
-	store := func() coherence.Stored {
-		n, a, err := f.vol.Write(c, w.Ino, w.Off, data, w.Flags)
+	appends := w.Flags&volume.WriteAppend != 0
+	store := func(appends bool) coherence.Stored {
+		flags := w.Flags &^ volume.WriteAppend
+		if appends {
+			flags |= volume.WriteAppend
+		}
+		n, a, err := f.vol.Write(c, w.Ino, w.Off, data, flags)
 		return coherence.Stored{N: n, Size: a.Size, Err: err, Repeats: err == volume.ErrRestart}
 	}
 	if w.Pages {
@@ -265,21 +272,36 @@ func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
 	}
 	// Writeback comes from the kernel's pages, so it cannot make them stale.
 	if f.cache == nil || w.Pages {
-		s := store()
+		s := store(appends)
 		return s.N, s.Err
 	}
 	t := transferPool.Get().(*transfer)
 	defer t.free()
-	t.request = volume.KernelRequest{Sleeper: t, Buffered: !w.Bypass && !w.Direct}
+	t.request = volume.KernelRequest{Sleeper: t, Placer: t, Buffered: !w.Bypass && !w.Direct}
 	c.Kernel = &t.request
 	defer func() { c.Kernel = nil }()
 	size := func() (uint64, error) {
 		a, err := f.vol.Getattr(c, w.Ino)
 		return a.Size, err
 	}
-	s := f.cache.inodes.Write(&t.Transfer, coherence.Write{
+	t.writer = writer{thread: c.PID, isDirect: w.Direct, appends: appends, off: w.Off}
+	write := coherence.Write{
 		Ino: w.Ino, Thread: c.PID, Off: w.Off, N: int64(len(data)),
-		Bypass: w.Bypass, Append: w.Flags&volume.WriteAppend != 0, Direct: w.Direct, Lent: c.Lent != nil,
-	}, data, size, store)
+		Bypass: w.Bypass, Append: appends, Direct: w.Direct, Lent: c.Lent != nil, Caller: &t.writer,
+	}
+	if !w.Bypass {
+		f.vol.ExposeTail(&write, size)
+	}
+	s := f.cache.inodes.Write(&t.Transfer, write, data, size, store)
 	return s.N, s.Err
+}
+
+// Fallocate is [volume.Volume.Fallocate]. No mapping undoes the zeros of a mode that makes some.
+func (f *Files) Fallocate(c *volume.Caller, ino format.Ino, mode uint32, off, n int64) error {
+	change := func() error { return f.vol.Fallocate(c, ino, mode, off, n) }
+	zeroes := mode&(volume.FallocPunchHole|volume.FallocZeroRange) != 0
+	if f.cache == nil || !zeroes || off+n <= off {
+		return change()
+	}
+	return f.cache.inodes.Zero(ino, off, off+n, change)
 }

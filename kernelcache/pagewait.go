@@ -11,7 +11,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/host/procfs"
 	"scoutfs/internal/kernel/coherence"
-	"scoutfs/volume"
 )
 
 // The kernel reads a page of offline data ahead, or because a thread needs it, and the request does
@@ -124,11 +123,4 @@ func readRange(s *procfs.SystemCall, tid int32) (ino format.Ino, x byteRange, ok
 		return format.Ino(f.Ino), byteRange{from, from + n}, true
 	}
 	return 0, x, false
-}
-
-// isPageFault reports whether the caller's read of a page may be for a mapping: it does not wait in
-// a system call that reads a file.
-func isPageFault(c *volume.Caller) bool {
-	s, err := procfs.CurrentCall(c.PID)
-	return err == nil && !readsFile(&s)
 }

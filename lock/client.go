@@ -66,6 +66,10 @@ type ClientOptions struct {
 	Respond func(id uint64, l format.NetLock)
 	// Revoker must be set.
 	Revoker Revoker
+	// Yield is called before a lock in mode W is reduced, while it still serves all users. It must
+	// not block. The revocation begins when wait, which may be nil, has returned. over is closed
+	// after the revocation. Default: nothing is called.
+	Yield func(lk *Lock, over <-chan struct{}) (wait func())
 	// IdleCount is the number of locks above which idle ones are given back.
 	// Default: that of the mount option lock_idle_count.
 	IdleCount func() int

@@ -623,3 +623,38 @@ func BenchmarkAcquire(b *testing.B) {
 		})
 	}
 }
+
+// TestYield: the lock serves all users until the wait has returned, and only W is yielded.
+func TestYield(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, mayGo := &wire{}, make(chan struct{})
+		var yields []<-chan struct{}
+		yield := func(_ *lock.Lock, over <-chan struct{}) func() {
+			yields = append(yields, over)
+			return func() { <-mayGo }
+		}
+		w.cl = lock.NewClient(lock.ClientOptions{Send: w.send, Respond: w.respond, Revoker: w, Yield: yield})
+		defer w.cl.Close()
+		w.generous()
+		r := group(1)
+		w.cl.Release(get(t, w, r, write), write, 0)
+		w.cl.HandleInvalidate(1, msg(r, write, read))
+		w.cl.HandleInvalidate(2, msg(r, read, null))
+		time.Sleep(time.Minute)
+		w.cl.Release(get(t, w, r, write), write, 0)
+		if sent, answers, revoked := w.take(); len(sent) != 1 || len(answers) > 0 || len(revoked) > 0 {
+			t.Fatalf("during the wait, the client has sent %v, answered %v and revoked %v", sent, answers, revoked)
+		}
+		select {
+		case <-yields[0]:
+			t.Error("the revocation is over before it has begun")
+		default:
+		}
+		close(mayGo)
+		<-yields[0]
+		synctest.Wait()
+		_, answers, _ := w.take()
+		equal(t, "answers", answers, []uint64{1, 2})
+		equal(t, "calls of Yield", len(yields), 1)
+	})
+}

@@ -43,6 +43,9 @@ type Lock struct {
 	cleanSeq uint64          // lastDirty when the mount got a mode that can read, or of IgnoreChanges; guarded by mu
 	drained  chan struct{}   // non-nil: closed when all users fit the mode; guarded by mu
 
+	yielded  chan struct{} // see [ClientOptions.Yield]; nil unless W is about to go; guarded by mu
+	yielding bool          // the wait of Yield runs; guarded by mu
+
 	asked    time.Time // when the pending or last request was made; guarded by mu
 	turn     turn      // guarded by mu
 	fullTurn bool      // the mount has changed items until the end of its last turn; guarded by mu

@@ -34,7 +34,7 @@ func (c *Client) HandleInvalidate(id uint64, l format.NetLock) {
 // advanceLocked starts the next revocation if the users allow it, and admits waiters.
 func (c *Client) advanceLocked(lk *Lock, a *actions) {
 	// An invalidation that needs no work is answered at once, and the next one follows.
-	for !lk.revoking && len(lk.invs) > 0 && !c.keepsLocked(lk) && c.startLocked(lk, a) {
+	for !lk.revoking && len(lk.invs) > 0 && !c.keepsLocked(lk) && !c.yieldsLocked(lk) && c.startLocked(lk, a) {
 	}
 	if lk.drained != nil && word(lk.state.Load()).fits(lk.mode()) {
 		close(lk.drained)
@@ -43,6 +43,28 @@ func (c *Client) advanceLocked(lk *Lock, a *actions) {
 	c.serveLocked(lk, false)
 	c.requestLocked(lk, a)
 	c.forgetLocked(lk)
+}
+
+// yieldsLocked reports whether the first invalidation has to wait for [ClientOptions.Yield].
+func (c *Client) yieldsLocked(lk *Lock) bool {
+	losesWrite := lk.mode() == format.LockWrite && !canWrite(lk.invs[0].net.NewMode)
+	if !losesWrite || lk.yielded != nil || c.o.Yield == nil {
+		return lk.yielding
+	}
+	lk.yielded = make(chan struct{})
+	wait := c.o.Yield(lk, lk.yielded)
+	if wait == nil {
+		return false
+	}
+	lk.yielding = true
+	go func() {
+		wait()
+		c.with(lk, func(a *actions) {
+			lk.yielding = false
+			c.advanceLocked(lk, a)
+		})
+	}()
+	return true
 }
 
 // startLocked starts the first invalidation of the queue, or responds to it at once. If
@@ -120,6 +142,10 @@ func (c *Client) revoke(lk *Lock, r Revoker) {
 			c.turns.noteHandover(time.Since(began))
 		}
 		lk.revoking, lk.fullTurn = false, false
+		if lk.yielded != nil {
+			close(lk.yielded)
+			lk.yielded = nil
+		}
 		a.respond = append(a.respond, lk.current)
 		// HandleGrant has put this grant aside until the revocation is over.
 		if lk.grant != nil {

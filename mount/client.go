@@ -150,7 +150,7 @@ func (m *Mount) startClient() {
 	m.locks.Store(lock.NewClient(lock.ClientOptions{
 		Send:    m.sendLock,
 		Respond: m.respondLock,
-		Revoker: &m.revoker, IdleCount: m.live.idleLocks, Turn: m.live.lockTurn, Log: m.log,
+		Revoker: &m.revoker, Yield: m.revoker.yield, IdleCount: m.live.idleLocks, Turn: m.live.lockTurn, Log: m.log,
 	}))
 	var session *rpc.Session
 	if s := m.o.Inherit; s != nil {
@@ -300,6 +300,14 @@ func (r *revoker) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint
 	}
 	if e := r.engine.Load(); e != nil {
 		return e.Revoke(lk, old, new, lastDirty)
+	}
+	return nil
+}
+
+// yield is [lock.ClientOptions.Yield].
+func (r *revoker) yield(lk *lock.Lock, over <-chan struct{}) (wait func()) {
+	if v := r.vol.Load(); v != nil {
+		return v.Yield(lk, over)
 	}
 	return nil
 }

@@ -87,14 +87,8 @@ type KernelRequest struct {
 	// offline data
 	Readahead bool
 	Defer     bool // a Read that would wait for offline data fails with [*Deferred] instead
-	Mapped    bool // a Read is for a mapping that programs can store to: it waits for all of the file's offline data
 	Buffered  bool // the data of a Write is also in the kernel's pages
 	Partial   bool // ReadDirPlus may fail with EINTR after some entries, if a revocation waits for the reply
-
-	// IsFault is Mapped for a Read of pages that may be for a mapping or not: it reports what the
-	// state of the caller says. It is called only if the file has offline data. nil: Mapped alone
-	// decides.
-	IsFault func(c *Caller) bool
 
 	// SizeReply says that the kernel will use the size in the reply. Getattr, a truncation, and a
 	// Read that reaches the end of the file, then leave the inode's lock in use until
@@ -105,6 +99,14 @@ type KernelRequest struct {
 	Stat bool
 
 	Sleeper Sleeper // is told of waits for offline data or space; may be nil
+	Placer  Placer  // is asked before a Write; may be nil
+}
+
+// Placer knows whether the flags of a write may differ from those of its open file.
+type Placer interface {
+	// IsPlaceInDoubt is called under the lock of a file with size bytes. If it returns true, the
+	// write fails with [coherence.ErrPlace].
+	IsPlaceInDoubt(size uint64, appends bool) bool
 }
 
 // Listing is an open directory that a program reads. It ends where the directory ended when the
@@ -180,6 +182,11 @@ type Attr struct {
 	// Preallocated is how many blocks inside of the file are allocated but were never written.
 	// The inode does not count them.
 	Preallocated uint64
+}
+
+// HasHoles reports whether a regular file may have blocks that are neither allocated nor offline.
+func (a *Attr) HasHoles() bool {
+	return isReg(&a.Inode) && a.OnlineBlocks+a.OfflineBlocks+a.Preallocated < blocksOf(a.Size)
 }
 
 // Blocks512 is st_blocks: allocated and offline blocks, in 512 byte units.

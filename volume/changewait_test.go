@@ -93,7 +93,7 @@ func TestOnlyChangesOfExportsGiveUp(t *testing.T) {
 		withOfflineFile(t, 1, func(t *testing.T, f *offlineFile) {
 			f.tun.Export.Store(isExport)
 			var calls sync.WaitGroup
-			for _, k := range []*volume.KernelRequest{nil, {Pages: true, Mapped: true}} {
+			for _, k := range []*volume.KernelRequest{nil, {Pages: true}} {
 				calls.Go(func() {
 					_, err := f.v.Read(&volume.Caller{Kernel: k}, f.Ino, 0, make([]byte, 1))
 					wantErr(t, "a read", err, nil)

@@ -134,6 +134,9 @@ func (o *op) fallocateIn(
 	if err := o.dropCapabilities(s); err != nil {
 		return err
 	}
+	if !f.punch {
+		o.v.loans.keep(s.ino, span{f.off >> format.SmallShift, blocksOf(f.end)})
+	}
 	online := s.in.OnlineBlocks
 	zeroed, err := step(s, f)
 	if err != nil {

@@ -102,11 +102,11 @@ func (a *kernelAdapter) Changed(c coherence.Change) {
 	}
 }
 
-func (a *kernelAdapter) AskBeforeWrite(ino format.Ino) {
-	if a.wrapped != nil {
-		a.wrapped.AskBeforeWrite(ino)
-	}
-}
+func (a *kernelAdapter) LoseLock(format.Ino, uint64) {}
+func (a *kernelAdapter) DoubtEnd(format.Ino, uint64) {}
+func (a *kernelAdapter) IsLowering(format.Ino) bool  { return false }
+
+func (a *kernelAdapter) FinishAppends(format.Ino, <-chan struct{}) (wait func()) { return nil }
 
 func (a *kernelAdapter) Correct(c coherence.Correction) coherence.Corrected {
 	if a.wrapped != nil {

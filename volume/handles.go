@@ -3,6 +3,8 @@
 package volume
 
 import (
+	"time"
+
 	"scoutfs/format"
 	"scoutfs/internal/kernel/coherence"
 )
@@ -36,4 +38,22 @@ func stampOf(in *format.Inode) coherence.Stamp {
 		return coherence.Stamp{}
 	}
 	return coherence.Stamp{DataVersion: in.DataVersion, MetaSeq: in.MetaSeq}
+}
+
+// IsAlone reports whether the volume is known to have no other mount.
+func (v *Volume) IsAlone() bool { return (*cachedVolume)(v).IsAlone() }
+
+const (
+	logQuiet  = 10 * time.Minute     // after this time without a change, a file is not taken for a log
+	logRecord = format.SmallSize / 2 // the writes to a log are shorter on average
+)
+
+// MayBeSharedLog reports whether a program of another mount may be appending records to a file. No
+// mount knows how the others have opened a file, so this goes by its last changes.
+func (v *Volume) MayBeSharedLog(a *Attr) bool {
+	hasRecords := a.DataVersion > 1 && a.Size%format.SmallSize != 0 && a.Size/a.DataVersion < logRecord
+	if !isReg(&a.Inode) || a.Size > 0 && !hasRecords || v.IsAlone() {
+		return false
+	}
+	return v.now().Sub(time.Unix(int64(a.Mtime.Sec), 0)).Abs() < logQuiet
 }

@@ -54,6 +54,7 @@ func (l *Listing) SetEnd(end uint64) { l.end.Store(end) }
 // ResumeWork, and reports whether none runs. It includes [Volume.DropKeptPages].
 func (v *Volume) PauseWork() (idle bool) {
 	v.DropKeptPages()
+	v.returnAllBlocks() // the next program does not know of them
 	return v.work.Pause()
 }
 

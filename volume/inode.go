@@ -150,29 +150,40 @@ func (s *inodeEdit) attr() Attr { return Attr{Ino: s.ino, Inode: s.in} }
 func (v *Volume) Getattr(c *Caller, ino format.Ino) (a Attr, err error) {
 	o := v.start(c)
 	defer o.end()
-	// Like a page request, so that the answer does not come after the invalidation of a
-	// revocation: the kernel would not take over the size, and read too little.
-	lk, err := o.acquireToRead(ino, coherence.UseInode)
-	if err != nil {
-		return a, err
-	}
-	lk.NoteRead(ino, "", 0)
-	a.Ino = ino
-	if err = o.readInode(lk, ino, &a.Inode); err != nil {
-		return a, err
-	}
-	if hasGaps(&a.Inode) {
-		if err = o.readWithExtents(lk, &a); err != nil {
+	for done := false; !done; {
+		o.releaseFrom(0)
+		if done, err = o.tryGetattr(ino, &a); err != nil {
 			return a, err
 		}
 	}
-	o.call.ConfirmSize(lk, ino, a.Size)
 	a.Atime = v.atimes.get(ino, a.Atime)
 	if a.Nlink == 0 {
 		v.refs.FoundUnlinked(ino)
 	}
 	o.keep()
 	return a, nil
+}
+
+// tryGetattr reads an inode, and gives the kernel its size. That may need an attempt with the write
+// lock.
+func (o *op) tryGetattr(ino format.Ino, a *Attr) (done bool, _ error) {
+	// Like a page request, so that the answer does not come after the invalidation of a
+	// revocation: the kernel would not take over the size, and read too little.
+	lk, err := o.acquireToRead(ino, coherence.UseInode)
+	if err != nil {
+		return false, err
+	}
+	lk.NoteRead(ino, "", 0)
+	*a = Attr{Ino: ino}
+	if err := o.readInode(lk, ino, &a.Inode); err != nil {
+		return false, err
+	}
+	if hasGaps(&a.Inode) {
+		if err := o.readWithExtents(lk, a); err != nil {
+			return false, err
+		}
+	}
+	return o.call.ConfirmSize(lk, ino, a.Size), nil
 }
 
 // Fsync makes durable everything that calls have changed until now, on any

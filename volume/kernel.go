@@ -74,8 +74,10 @@ func (o *op) changeVisibly(s *inodeEdit, kind txn.Kind, fn func() error) error {
 
 func (v *cachedVolume) Mode(lk *lock.Lock) format.LockMode { return lk.Mode() }
 
-func (v *cachedVolume) NeedPages(first, last format.Ino) (done func()) {
-	return v.space.needPages(inoRange{first, last})
+func (v *cachedVolume) ReturnBlocks(inos []format.Ino) {
+	for _, ino := range inos {
+		(*Volume)(v).ReturnBlocks(ino)
+	}
 }
 
 func (v *cachedVolume) WakePages(ino format.Ino) {
@@ -120,8 +122,26 @@ func (v *Volume) OpenForWriting(c *Caller, ino format.Ino, fresh bool) error {
 
 // CloseWritable undoes [Volume.OpenForWriting].
 func (v *Volume) CloseWritable(ino format.Ino) {
+	v.ReturnBlocks(ino)
+	wasMappable := v.rules.IsMappable(ino)
 	v.rules.CloseWritable(ino)
+	if wasMappable && !v.rules.IsMappable(ino) {
+		v.waits.wakeAll(ino) // a read of pages no longer needs the whole file
+	}
 	v.engine.FinishFile(ino)
+}
+
+// ExposeTail is [coherence.Rules.ExposeTail].
+func (v *Volume) ExposeTail(w *coherence.Write, size func() (uint64, error)) {
+	v.rules.ExposeTail(w, size)
+}
+
+// Yield is [lock.ClientOptions.Yield].
+func (v *Volume) Yield(lk *lock.Lock, over <-chan struct{}) (wait func()) {
+	if lk.Start.Zone != format.ZoneFS {
+		return nil
+	}
+	return v.rules.Yield(lk, over)
 }
 
 // keep leaves the last lock of the operation to the caller if it asked for it: see
@@ -153,6 +173,7 @@ func (o *op) closePages() (open func()) {
 	o.eachInode(o.v.rules.ClosePages)
 	o.unlockStripes()
 	o.eachInode(o.v.rules.FlushPages)
+	o.eachInode(o.v.ReturnBlocks)
 	return func() {
 		o.lockStripes()
 		defer o.unlockStripes()

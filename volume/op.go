@@ -80,7 +80,8 @@ type op struct {
 	reply   replyContext // the context of the waits in lockUntil
 	hasRefs bool         // a listing has taken references for its reply
 
-	noData bool // the last allocation of this attempt has found no data blocks
+	noData      bool // the last allocation of this attempt has found no data blocks
+	isWriteback bool // the call writes pages back, and so must wait for nothing
 
 	unchecked bool     // reads ignore the checksums
 	sums      []uint32 // see loadSums
@@ -140,6 +141,7 @@ func (o *op) end() {
 	o.wait.end()
 	o.v, o.c, o.hasRefs, o.unchecked = nil, nil, false, false
 	o.kernel = KernelRequest{}
+	o.isWriteback = false
 	o.call.Rules = nil
 	opPool.Put(o)
 }
@@ -560,7 +562,9 @@ func (o *op) full(n counter, tries int, err error) bool {
 		}
 		return true
 	case errors.Is(err, syscall.ENOSPC):
-		return (o.v.orphans.awaitDeletions(&o.wait) || tries == 0) && o.v.engine.Commit(&o.wait) == nil
+		// A deletion may wait for a revocation, and that for the pages of this call.
+		hasFreed := !o.kernel.Pages && o.v.orphans.awaitDeletions(&o.wait)
+		return (hasFreed || tries == 0) && o.v.engine.Commit(&o.wait) == nil
 	}
 	return false
 }

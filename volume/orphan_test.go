@@ -224,7 +224,8 @@ func testWaitForArchivedData(t *testing.T) {
 			return err
 		},
 		"mapping": func(c *volume.Caller, ino format.Ino) error {
-			c = &volume.Caller{Cancel: c.Cancel, Kernel: &volume.KernelRequest{Pages: true, Mapped: true}}
+			defer openToMap(t, v, ino)()
+			c = &volume.Caller{Cancel: c.Cancel, Kernel: &volume.KernelRequest{Pages: true}}
 			_, err := v.Read(c, ino, 0, make([]byte, 4096))
 			return err
 		},

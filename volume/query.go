@@ -315,6 +315,7 @@ func (v *Volume) AllocatedInos(c *Caller, ino format.Ino, limit int) (inos []for
 // Extents returns up to limit extents of a file that end after block iblock,
 // as they are stored, also behind the end of the file.
 func (v *Volume) Extents(c *Caller, ino format.Ino, iblock uint64, limit int) ([]Extent, error) {
+	v.ReturnBlocks(ino) // what a mapping has stored to a hole is data
 	o := v.start(c)
 	defer o.end()
 	lk, err := o.lockRead(ino)

@@ -11,7 +11,6 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
 )
 
 // A call that finds no data blocks may wait for an archive to release some. The server does not
@@ -19,33 +18,17 @@ import (
 // the waiting calls tries again after each pause, and the others follow when it has found blocks.
 // See doc/reference/semantics.md#waiting-for-space.
 
-const (
-	// spacePause is the time between two attempts of a mount's waiting calls.
-	spacePause = 250 * time.Millisecond
-	// maxWaitingWritebacks is how many write-backs of pages may wait. Each keeps a handler. The
-	// files of one owner get half of them.
-	maxWaitingWritebacks = 384
-)
+// spacePause is the time between two attempts of a mount's waiting calls.
+const spacePause = 250 * time.Millisecond
 
 // spaceWaits is what the calls share that wait for data blocks.
 type spaceWaits struct {
-	calls      atomic.Int64   // counts each call from its first wait until it returns
-	writebacks syncs.FairPool // the waiting calls that write pages back, counted for each file owner
+	calls atomic.Int64 // counts each call from its first wait until it returns
 
 	mu      sync.Mutex
 	starts  map[time.Time]int // how many of the calls have waited since each time; guarded by mu
 	nextTry time.Time         // guarded by mu
 	found   chan struct{}     // closed when a call has found blocks; may be nil; guarded by mu
-	needed  map[inoRange]int  // see needPages; guarded by mu
-	urged   chan struct{}     // closed when needed grows; may be nil; guarded by mu
-}
-
-// inoRange is the inodes from first to last.
-type inoRange struct{ first, last format.Ino }
-
-func inodesOfGroup(grp uint64) inoRange {
-	first := format.Ino(grp * format.LockGroup)
-	return inoRange{first, first + format.LockGroup - 1}
 }
 
 // SpaceWaiters returns how many calls of this mount wait for free data blocks. Those that a file
@@ -71,33 +54,6 @@ func broadcast(ch *chan struct{}) {
 		close(*ch)
 		*ch = nil
 	}
-}
-
-// needPages keeps write-backs of an inode or a group from waiting, until done is called. The kernel
-// cannot drop a page before it is written, and the archive may need the lock to free space.
-func (w *spaceWaits) needPages(r inoRange) (done func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.needed == nil {
-		w.needed = make(map[inoRange]int)
-	}
-	w.needed[r]++
-	broadcast(&w.urged)
-	return func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if w.needed[r]--; w.needed[r] == 0 {
-			delete(w.needed, r)
-		}
-	}
-}
-
-// arePagesNeeded reports whether needPages applies to ino. The channel is closed when it may begin
-// to.
-func (w *spaceWaits) arePagesNeeded(ino format.Ino) (bool, <-chan struct{}) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.needed[inoRange{ino, ino}] > 0 || w.needed[inodesOfGroup(group(ino))] > 0, subscribe(&w.urged)
 }
 
 func (w *spaceWaits) onFound() <-chan struct{} {
@@ -135,23 +91,19 @@ func (o *op) allocData(at alloc.Place, want uint64) (format.Blkno, uint64, error
 // spaceWaiter is one call's wait for data blocks. The zero value has not begun.
 type spaceWaiter struct {
 	since time.Time
-	owner uint32 // the uid of the file's owner
-	last  bool   // the wait is over, and the result of the next attempt counts
+	last  bool // the wait is over, and the result of the next attempt counts
 }
 
 // mayWaitForSpace reports whether a call whose attempt has failed with err waits for data blocks.
 // The first time it counts the call, and endSpaceWait has to follow.
 func (o *op) mayWaitForSpace(w *spaceWaiter, err error) bool {
-	if !o.noData || !errors.Is(err, syscall.ENOSPC) || w.last || o.v.tun.SpaceWait.Load() == 0 {
+	if !o.noData || !errors.Is(err, syscall.ENOSPC) || w.last || o.isWriteback || o.v.tun.SpaceWait.Load() == 0 {
 		return false
 	}
 	if !w.since.IsZero() {
 		return true
 	}
 	all := &o.v.space
-	if w.owner = o.inodes[0].in.UID; o.kernel.Pages && !all.writebacks.Take(w.owner, 1) {
-		return false
-	}
 	all.calls.Add(1)
 	w.since = time.Now()
 	all.countStart(w.since, 1)
@@ -166,28 +118,21 @@ func (o *op) endSpaceWait(w *spaceWaiter, err error) {
 	all := &o.v.space
 	all.calls.Add(-1)
 	all.countStart(w.since, -1)
-	if o.kernel.Pages {
-		all.writebacks.Give(w.owner, 1)
-	}
 	if err == nil {
 		all.announceFound()
 	}
 }
 
-// sleepForSpace returns nil when it is time for the next attempt of a call that writes to ino.
-func (o *op) sleepForSpace(w *spaceWaiter, ino format.Ino, abandoned <-chan struct{}) error {
+// sleepForSpace returns nil when it is time for the next attempt of a call.
+func (o *op) sleepForSpace(w *spaceWaiter, abandoned <-chan struct{}) error {
 	v := o.v
 	o.setAsleep(true)
 	defer o.setAsleep(false)
 	found, tick := v.space.onFound(), time.NewTicker(spacePause)
 	defer tick.Stop()
 	for {
-		var urged <-chan struct{}
-		if o.kernel.Pages {
-			w.last, urged = v.space.arePagesNeeded(ino)
-		}
 		left := time.Duration(v.tun.SpaceWait.Load()) - time.Since(w.since) // the option may change
-		if w.last = w.last || left <= 0; w.last {
+		if w.last = left <= 0; w.last {
 			return nil
 		}
 		select {
@@ -198,7 +143,6 @@ func (o *op) sleepForSpace(w *spaceWaiter, ino format.Ino, abandoned <-chan stru
 		case <-found:
 			return nil
 		case <-time.After(left):
-		case <-urged:
 		case <-v.waits.onRestart():
 			return ErrRestart
 		case <-v.stopped:

@@ -26,7 +26,7 @@ const spaceWait = 10 * time.Second
 type fullVolume struct {
 	t       *testing.T
 	a, b    *mount
-	kernel  *lockedPage // of a
+	pages   *mappedFile // of a
 	file    format.Ino  // a hole of 1 MiB
 	small   format.Ino  // one block
 	ballast format.Ino  // 16 MiB, in the same lock group
@@ -35,13 +35,13 @@ type fullVolume struct {
 func withFullVolume(t *testing.T, fn func(t *testing.T, f *fullVolume)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSized(t, 2, diskSize, 256<<20)
-		f := &fullVolume{t: t, kernel: &lockedPage{t: t, lock: make(chan struct{}, 1)}}
+		f := &fullVolume{t: t, pages: &mappedFile{t: t}}
 		onDemand := func(o *txn.Options) { o.CommitInterval = time.Hour }
-		f.a = w.mount(mountOptions{txn: onDemand, vol: func(o *volume.Options) { o.Kernel = f.kernel }})
+		f.a = w.mount(mountOptions{txn: onDemand, vol: func(o *volume.Options) { o.Kernel = f.pages }})
 		v := f.a.v()
 		f.file, f.ballast = f.a.create(t, "file", nil).Ino, f.a.create(t, "ballast", nil).Ino
 		f.small = f.a.create(t, "small", pattern(4096, 1)).Ino
-		f.kernel.ino = f.file
+		f.pages.v, f.pages.ino = v, f.file
 		must[volume.Attr](t)(v.Setattr(root, f.file, &volume.SetAttr{Valid: volume.SetSize, Size: 1 << 20}))
 		ok(t, v.Fallocate(root, f.ballast, 0, 0, 16<<20))
 		f.a.fill(t, "rest", 1<<30)
@@ -157,37 +157,6 @@ func TestSpaceWaitEnds(t *testing.T) {
 	})
 }
 
-// TestWritebackYieldsItsPage: a revocation and a release need the page, and must not wait for
-// space.
-func TestWritebackYieldsItsPage(t *testing.T) {
-	withFullVolume(t, func(t *testing.T, f *fullVolume) {
-		v := f.a.v()
-		ok(t, v.OpenForWriting(root, f.file, false))
-		defer v.CloseWritable(f.file)
-		locked := func() error {
-			f.kernel.lock <- struct{}{}
-			defer func() { <-f.kernel.lock }()
-			return f.write(writeback(), 0)()
-		}
-		release := func(ino format.Ino) {
-			ok(t, v.Release(root, ino, 0, 4096, must[volume.Attr](t)(v.Getattr(root, ino)).DataVersion))
-		}
-		for _, need := range []func(){
-			func() { must[volume.Attr](t)(f.b.v().Getattr(root, f.ballast)) },
-			func() { release(f.file) },
-		} {
-			done := f.start(locked)
-			var wg sync.WaitGroup
-			wg.Go(need)
-			f.ends(done, syscall.ENOSPC)
-			wg.Wait()
-		}
-		done := f.start(locked)
-		release(f.small) // of the same group
-		f.ends(done, nil)
-	})
-}
-
 // TestAppendAfterSpaceWait: the rest of an append must not overwrite what another mount has put
 // there.
 func TestAppendAfterSpaceWait(t *testing.T) {
@@ -229,7 +198,7 @@ func TestStageDoesNotWaitForSpace(t *testing.T) {
 	})
 }
 
-// TestWaitersShareAttempts: many waiting calls take turns, and only so many write-backs wait.
+// TestWaitersShareAttempts: many waiting calls take turns, and writeback does not wait.
 func TestWaitersShareAttempts(t *testing.T) {
 	withFullVolume(t, func(t *testing.T, f *fullVolume) {
 		const limit = 192
@@ -238,15 +207,15 @@ func TestWaitersShareAttempts(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range int64(limit) {
 			wg.Go(func() {
-				if err := f.write(writeback(), i)(); err != nil {
-					t.Errorf("write-back %d: %v", i, err)
+				if err := f.write(root, i)(); err != nil {
+					t.Errorf("write %d: %v", i, err)
 				}
 			})
 			time.Sleep(10 * time.Millisecond)
 		}
 		time.Sleep(time.Second)
 		f.wantWaiters(limit)
-		wantErr(t, "one more write-back", f.write(writeback(), limit)(), syscall.ENOSPC)
+		wantErr(t, "writeback", f.write(writeback(), limit)(), syscall.ENOSPC)
 		before := f.a.Engine.Metrics().Commits
 		time.Sleep(5 * time.Second)
 		if n := f.a.Engine.Metrics().Commits - before; n > 2*21 { // an attempt commits twice at most
@@ -257,36 +226,6 @@ func TestWaitersShareAttempts(t *testing.T) {
 		f.free(f.a, f.ballast)
 		wg.Wait()
 		f.b = f.a.w.mount(mountOptions{})
-	})
-}
-
-// TestWritebacksOfOneOwnerLeaveRoom: a page that may not wait for space loses what was stored
-// there.
-func TestWritebacksOfOneOwnerLeaveRoom(t *testing.T) {
-	withFullVolume(t, func(t *testing.T, f *fullVolume) {
-		v := f.a.v()
-		must[volume.Attr](t)(v.Setattr(root, f.small, &volume.SetAttr{
-			Valid: volume.SetUID | volume.SetSize, UID: 7, Size: 1 << 20,
-		}))
-		for _, ino := range []format.Ino{f.file, f.small} {
-			ok(t, v.OpenForWriting(root, ino, false))
-			defer v.CloseWritable(ino)
-		}
-		const share = 192
-		var wg sync.WaitGroup
-		for range share {
-			wg.Go(func() { _ = f.write(writeback(), 0)() })
-			synctest.Wait()
-		}
-		wg.Go(func() { _, _, _ = v.Write(writeback(), f.small, 8192, pattern(4096, 2), 0) })
-		synctest.Wait()
-		start := time.Now()
-		if err := f.write(writeback(), 0)(); !errors.Is(err, syscall.ENOSPC) || time.Since(start) >= spaceWait {
-			t.Errorf("a writeback beyond the share: %v after %v", err, time.Since(start))
-		}
-		f.wantWaiters(share + 1)
-		f.free(f.a, f.ballast)
-		wg.Wait()
 	})
 }
 

@@ -5,7 +5,6 @@ package volume
 import (
 	"context"
 	"math"
-	"slices"
 	"syscall"
 
 	"scoutfs/format"
@@ -15,14 +14,14 @@ import (
 const noFile format.Ino = math.MaxUint64
 
 // SyncAll is sync(2) and syncfs(2): it commits all changes, including what programs have stored
-// through mappings of the files for which mayBeMapped is true. Data that an earlier commit has lost
-// is reported only once, so a caller that cannot pass the error on sets reportLost to false.
-func (v *Volume) SyncAll(c *Caller, mayBeMapped func(format.Ino) bool, reportLost bool) error {
+// through mappings. Data that an earlier commit has lost is reported only once, so a caller that
+// cannot pass the error on sets reportLost to false.
+func (v *Volume) SyncAll(c *Caller, reportLost bool) error {
 	v.m.TransCommitSyncFs.Add(1)
 	v.StoreAtimes(&Caller{Cancel: c.Cancel})
 	o := v.start(c)
 	defer o.end()
-	if err := v.writeMappedPages(&o.wait, mayBeMapped); err != nil {
+	if err := v.writeMappedPages(&o.wait); err != nil {
 		return err
 	}
 	if reportLost {
@@ -32,9 +31,9 @@ func (v *Volume) SyncAll(c *Caller, mayBeMapped func(format.Ino) bool, reportLos
 }
 
 // writeMappedPages makes the kernel hand dirty pages over. It has at most begun to write them back,
-// and the only way to wait for them is to drop them. Pages that wait for free space go on waiting.
-func (v *Volume) writeMappedPages(ctx context.Context, mayBeMapped func(format.Ino) bool) error {
-	inos := slices.DeleteFunc(v.rules.Writable(), func(ino format.Ino) bool { return !mayBeMapped(ino) })
+// and the only way to wait for them is to drop them.
+func (v *Volume) writeMappedPages(ctx context.Context) error {
+	inos := v.rules.Mappable()
 	if !v.rules.HasKernel() || len(inos) == 0 {
 		return nil
 	}

@@ -59,6 +59,7 @@ type Volume struct {
 	waits   waiters
 	bad     badChunks
 	space   spaceWaits
+	loans   loans
 	atimes  atimes
 	orphans orphanWork
 	m       liveCounters
@@ -90,7 +91,6 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 		vers: o.Super.FmtVers, rid: o.Rid, tun: o.Tunables, acls: !o.NoACL,
 		clients: o.ServerClients, now: o.Now, log: o.Log, deleteWait: cmp.Or(o.DeleteWait, 3*time.Second),
 	}
-	v.space.writebacks.Size = maxWaitingWritebacks
 	if v.tun == nil {
 		v.tun = new(Tunables)
 	}
@@ -114,6 +114,9 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	} else if err := v.readRoot(ctx); err != nil {
 		stop()
 		return nil, fmt.Errorf("volume: open: read the root directory: %w", err)
+	}
+	if o.Inherit != nil {
+		v.adoptMappable()
 	}
 	v.bg.Go(func() { v.deleteLoop(bg) })
 	v.bg.Go(func() { v.atimeLoop(bg) })

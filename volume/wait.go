@@ -238,6 +238,7 @@ type callWait struct {
 	patientUntil time.Time     // see [op.leavePlaceholder]
 	change       changeWait
 	space        spaceWaiter
+	hasRecycled  bool // see [op.recycle]
 }
 
 // await repeats a call's attempts until one neither meets offline data nor may wait for data
@@ -253,11 +254,20 @@ func (o *op) await(attempt func() error) (err error) {
 	for {
 		o.noData = false
 		err = attempt()
-		if e, ok := err.(*waitError); ok {
+		e, needsData := err.(*waitError)
+		switch {
+		case needsData:
 			err = o.awaitData(&c, e)
-		} else if o.mayWaitForSpace(&c.space, err) {
+		case err == nil || !isSpace(err):
+			return err
+		case !c.hasRecycled && o.recycle():
+			c.hasRecycled = true
+			continue
+		case o.kernel.Readahead:
+			return errReadahead
+		case o.mayWaitForSpace(&c.space, err):
 			err = o.awaitSpace(&c, err)
-		} else {
+		default:
 			return err
 		}
 		if err != nil {
@@ -308,7 +318,7 @@ func (o *op) awaitSpace(c *callWait, cause error) error {
 	case jukebox:
 		return o.v.placeholders.lackSpace(time.Duration(o.v.tun.SpaceWait.Load()))
 	}
-	return o.sleepForSpace(&c.space, ino, c.share.Context().Done())
+	return o.sleepForSpace(&c.space, c.share.Context().Done())
 }
 
 // chooseWait adds the facts of the caller and of the mount to those of an attempt, and decides.
@@ -342,11 +352,7 @@ func (o *op) isUnserved(ino format.Ino) bool {
 // takeShare reports whether the caller's share has room for this call. It sets *w the first time.
 func (o *op) takeShare(w **callers.Wait) bool {
 	var err error
-	switch {
-	case *w != nil:
-	case o.kernel.Pages:
-		*w = o.c.Waits.BeginWriteback()
-	default:
+	if *w == nil {
 		*w, err = o.c.Waits.Begin(o.c.PID, callers.HandlerBytes)
 	}
 	return err == nil

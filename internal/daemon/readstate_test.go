@@ -28,7 +28,7 @@ func sampleState() *handoverState {
 		Reply: 3, Program: 4, Meta: "/dev/meta", Conn: conn(5),
 		Kernel: kernelcache.State{Pinned: true, Invalidated: []uint64{7}},
 		FS: fusefs.State{
-			Listings: map[uint64]uint64{1: 2}, Asked: []uint64{8}, Mappable: map[uint64]format.Ino{3: 4},
+			Listings: map[uint64]uint64{1: 2}, Asked: []uint64{8},
 		},
 		Status: []fusefs.StatusState{{Name: "sysfs", Conn: conn(7), Lock: 9}},
 		Mount:  &mount.State{Rid: 1, Meta: 10, Data: 11, Locks: []format.NetLock{{}}},

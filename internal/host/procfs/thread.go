@@ -102,12 +102,19 @@ func parseCall(text string) (s SystemCall, err error) {
 
 var errRunning = fmt.Errorf("the thread runs: %w", syscall.ESRCH)
 
+// SleepWait is how long a thread that is about to sleep may need to get a CPU for that.
+const SleepWait = 10 * time.Second
+
 // AwaitCall is [CurrentCall] for a thread that is about to sleep, such as one that has just sent a
-// FUSE request. It gives the thread about ten seconds to get a CPU for that.
-func AwaitCall(tid int32) (SystemCall, error) {
+// FUSE request.
+func AwaitCall(tid int32) (SystemCall, error) { return AwaitCallWithin(tid, SleepWait) }
+
+// AwaitCallWithin is [AwaitCall] with another limit than [SleepWait].
+func AwaitCallWithin(tid int32, limit time.Duration) (SystemCall, error) {
+	began := time.Now()
 	for pause := 10 * time.Microsecond; ; pause += pause / 2 {
 		s, err := CurrentCall(tid)
-		if err != errRunning || pause > 4*time.Second {
+		if err != errRunning || time.Since(began) > limit {
 			return s, err
 		}
 		time.Sleep(pause)

@@ -102,16 +102,6 @@ func (t *Waits) Begin(thread int32, bytes int) (*Wait, error) {
 	return w, nil
 }
 
-// BeginWriteback admits a wait that no thread has asked for. The caller limits these. t may be nil.
-func (t *Waits) BeginWriteback() *Wait {
-	if t == nil {
-		return nil
-	}
-	w := &Wait{table: t}
-	t.add(w)
-	return w
-}
-
 func (t *Waits) add(w *Wait) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

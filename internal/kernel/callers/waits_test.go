@@ -100,8 +100,7 @@ func TestWaitsLeaveRoom(t *testing.T) {
 		if k.sets != 0 {
 			t.Error("a few waits have changed the limit")
 		}
-		many, _ := begin(table, 1, 0, 1000-slack-1)
-		many = append(many, table.BeginWriteback())
+		many, _ := begin(table, 1, 0, 1000-slack)
 		if k.limit != 1512 || k.congestion != 1384 || k.sets != len(many) {
 			t.Errorf("after %d changes the limits for 1000 waits are %d and %d", k.sets, k.limit, k.congestion)
 		}

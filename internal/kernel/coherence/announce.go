@@ -90,6 +90,7 @@ func (c *Call) Unlocking() {
 	}
 	c.grown = 0
 	c.shut = nil
+	c.mode = format.LockNull
 }
 
 // announce tells the mounts that use a file its new size. The caller holds the write lock, so no

@@ -3,7 +3,6 @@
 package coherence
 
 import (
-	"bytes"
 	"slices"
 
 	"scoutfs/format"
@@ -26,10 +25,14 @@ type clearedPages struct {
 	askers []int32 // threads whose next write begins after that
 }
 
-func (a *transfers) noteClear(own *ownStat, tail byteRange) {
+// noteClear precedes the reply by which a stat lowers the kernel's size.
+func (a *transfers) noteClear(own *ownStat, size int64) {
+	tail := tailOf(size)
 	s := a.shard(own.ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	own.lowers = true
+	own.size = size
 	own.clears = tail
 	if f, ok := s.written[own.ino]; ok && tail.to > 0 {
 		f.cleared.tails.extend(tail)
@@ -45,8 +48,9 @@ func (a *transfers) isBuffered(ino format.Ino) bool {
 	return s.written[ino].buffered
 }
 
-// AskBeforeWrite implements [Kernel]. Its reply repeats the kernel's copy, and so clears nothing.
-func (k *Cache) AskBeforeWrite(ino format.Ino) {
+// askBeforeWrite makes the next buffered write to a file call [Cache.BeforeWrite]. Its reply
+// repeats the kernel's copy, and so clears nothing.
+func (k *Cache) askBeforeWrite(ino format.Ino) {
 	if !k.transfers.isBuffered(ino) {
 		return
 	}
@@ -91,16 +95,17 @@ func (s *transferShard) isClearingLocked(ino format.Ino) bool {
 	return slices.ContainsFunc(s.stats, func(x *ownStat) bool { return x.ino == ino && isClearing(x) })
 }
 
-// mayBeCleared reports whether a buffered write has a zero where a stat has cleared the page after
-// the call began. The kernel makes one such write at a time, so the next one begins after this one.
-func (a *transfers) mayBeCleared(w Write, data []byte) (may bool) {
+// clearedBytes returns the bytes that a stat has cleared after a buffered write began. The kernel
+// makes one such write at a time, so the next one begins after this one.
+func (a *transfers) clearedBytes(w Write) (x byteRange) {
 	s := a.shard(w.Ino)
 	a.updateWritten(w.Ino, func(f *writtenFile) {
-		suspect, _ := w.part(data, f.cleared.tails)
-		may = bytes.IndexByte(suspect, 0) >= 0 && !slices.Contains(f.cleared.askers, w.Thread)
+		if !slices.Contains(f.cleared.askers, w.Thread) {
+			x = f.cleared.tails
+		}
 		if !s.isClearingLocked(w.Ino) {
 			f.cleared = clearedPages{}
 		}
 	})
-	return may
+	return x
 }

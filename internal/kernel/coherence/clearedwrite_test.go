@@ -25,14 +25,14 @@ func TestClearedWrite(t *testing.T) {
 				switch thread := int32(strings.ToLower(step)[0]); step {
 				case "s":
 					own = k.transfers.beginStat(theFile)
-					k.transfers.noteClear(own, tailOf(2))
+					k.transfers.noteClear(own, 2)
 				case "r":
 					k.transfers.endStat(own)
 				case "a", "b":
 					_ = k.BeforeWrite(theFile, thread, func() {}, func() error { return nil })
 				default:
 					data := []byte(strings.ReplaceAll(step[1:5], "0", "\x00"))
-					store := func() Stored { return Stored{N: 4, Size: 4} }
+					store := func(bool) Stored { return Stored{N: 4, Size: 4} }
 					s := k.Write(new(Transfer), Write{Ino: theFile, Thread: thread, N: 4}, data, nil, store)
 					if (s.Err == syscall.EINTR) != strings.HasSuffix(step, "!") {
 						t.Errorf("%s: step %d: %+v", steps, i, s)

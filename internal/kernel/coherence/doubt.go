@@ -186,9 +186,36 @@ func (c *Call) correct(lk *lock.Lock, ino format.Ino, cutHere bool) {
 	})
 }
 
-// GuardEntry precedes a reply that gives the kernel a name with the attributes f. If that could
-// raise the kernel's size, it makes the kernel ignore them. The next GETATTR then tells the size.
+// lowersOnlyUnderW reports whether the kernel may have a greater size of a file than size, and R
+// does not suffice to correct that. The stat would wait for the last page, whose READ needs W.
+// Another mount could get the lock first and append, and the stat would clear those bytes.
+func (r *Rules) lowersOnlyUnderW(ino format.Ino, size uint64) (only bool) {
+	r.Refs.withDoubts(ino, func(d *doubts) { only = d.open.Has(ino) && d.copyOf(ino).most > size })
+	return only && r.IsWritable(ino)
+}
+
+// mayHaveWrongSize reports whether another mount may have changed a size unknown to the kernel.
+func (r *Refs) mayHaveWrongSize(ino format.Ino) (may bool) {
+	r.withStale(ino, func(s *staleGroup) { may = s.sizes.Has(ino) || s.doubts.open.Has(ino) })
+	return may
+}
+
+// leastSize returns a size that the kernel has at least of a file with size bytes.
+func (r *Refs) leastSize(ino format.Ino, size uint64) uint64 {
+	if r.hasStaleSize(ino) {
+		r.withDoubts(ino, func(d *doubts) { size = min(size, d.copyOf(ino).least) })
+	}
+	return size
+}
+
+// GuardEntry precedes a reply that gives the kernel a name with its attributes. If that could
+// raise the kernel's size, or lower it without the write lock, it makes the kernel ignore them. The
+// next GETATTR then corrects the copy.
 func (c *Call) GuardEntry(lk *lock.Lock, ino format.Ino, size uint64, isRegular bool) {
+	if c.Rules.lowersOnlyUnderW(ino, size) {
+		c.Rules.DropAttributes(ino)
+		return
+	}
 	c.correct(lk, ino, false)
 	if c.Rules.sizing != AllSizes || !isRegular {
 		return

@@ -24,8 +24,8 @@ var (
 	correctWait = newLimit("correction", 3*time.Second)
 	// OwnCallWait is for a call of the daemon on its own mount. The request goes on without it.
 	OwnCallWait = newLimit("own_call", time.Second)
-	// The file may grow while a stat of the daemon is still to clear its last page. A read can then
-	// see zeros until the daemon has dropped that page.
+	// The cluster lock goes while a stat of the daemon is still to clear the last page. A READ of
+	// bytes that are appended meanwhile waits as long again, and then fails.
 	clearWait = newLimit("clear", 100*time.Millisecond)
 	// The notification that waits for a page goes on in the background, and the reply overtakes it.
 	pageWait = newLimit("page", time.Second)
@@ -34,6 +34,14 @@ var (
 	appendPause = newLimit("append_pause", 100*time.Millisecond)
 	// Other mounts get no sizes until the leader answers, so their mappings can give SIGBUS.
 	announceWait = newLimit("announcement", format.SizeNewsWait+time.Second)
+
+	// The last page is taken to be locked for the write that wants it dropped, which then returns.
+	lastPageWait = newLimit("last_page", 20*time.Millisecond)
+
+	// The write lock goes although a call that appends may have more to write, so another mount can
+	// append inside of its record. Only the time between its WRITEs counts. A new call that has
+	// waited as long for the revocation goes on too.
+	appendCallWait = newLimit("append_call", 10*time.Second)
 
 	// A WRITE that is probably the first part of its append is stored without an earlier one.
 	firstPartWait = newLimit("first_part", 5*time.Millisecond)
@@ -81,6 +89,7 @@ const (
 	kernelPoll = 50 * time.Microsecond // applies to the kernel's copy of an inode, and to writes
 	firstPoll  = 20 * time.Microsecond // the first of pauses that grow
 	lastPoll   = 16 * time.Millisecond // the last of them
+	appendPoll = 50 * time.Millisecond // for an append that a revocation waits for
 	// PagePoll is for a notification or a reader that may be about to wait for a page.
 	PagePoll = time.Millisecond
 	// FirstReaderPoll and LastReaderPoll bound the growing pauses for a reader of offline data.

@@ -67,6 +67,7 @@ func (s *refShard) restore(from *GroupState, many map[format.Ino]uint64) {
 	for _, x := range from.Words {
 		g.set(x>>refNrShift, refWord(x))
 		g.kept.inherited.Set(format.Ino(x >> refNrShift))
+		g.kept.tails.Set(format.Ino(x >> refNrShift))
 		if ino := format.Ino(from.Nr*format.LockGroup + uint64(x>>refNrShift)); refWord(x)>>refShift == refMany {
 			s.many[ino] = many[ino]
 		}
@@ -89,13 +90,12 @@ func (r *Rules) Restore(s *State) {
 	}
 	for ino, n := range s.Writers {
 		r.writers.shard(ino).add(ino, n)
+		r.writers.shard(ino).setMappable(ino, mapping{}) // the state does not say which handles can read
 	}
 }
 
 // CacheState is what a new daemon needs of a [Cache].
 type CacheState struct {
-	DropNames   bool  // unused, and kept for programs of release 0.3
-	Listed      int64 // the same
 	Invalidated []uint64
 	Listings    map[format.Ino]uint64 // the handles that use the pages of directories
 }
@@ -123,6 +123,8 @@ func (k *Cache) Restore(s CacheState) {
 func (k *Cache) RestoreWriters(handles map[format.Ino]int) {
 	for ino, n := range handles {
 		k.transfers.addWriters(ino, n, true)
+		k.DoubtEnd(ino, 0)
+		k.appends.open(ino, 0)
 		s, all := k.transfers.shard(ino), &Transfer{ino: ino, to: maxOffset}
 		s.mu.Lock()
 		r := s.rereads[ino]

@@ -25,6 +25,7 @@ type Stamp struct {
 type keptGroup struct {
 	readable  GroupBits // an application has opened them for reading
 	stored    GroupBits // writeback may have failed, so their pages may differ from the file
+	tails     GroupBits // the kernel may have a valid last page of them; see lastpage.go
 	inherited GroupBits // they may have handles that an earlier daemon has opened
 	unpruned  GroupBits // the kernel may have names of them that another mount has removed
 	asked     GroupBits // another mount has asked for the inodes in use since they were last opened
@@ -34,7 +35,7 @@ type keptGroup struct {
 
 // forget follows the last reference of the kernel to ino.
 func (k *keptGroup) forget(ino format.Ino) {
-	for _, bits := range [...]*GroupBits{&k.readable, &k.stored, &k.inherited, &k.unpruned, &k.asked} {
+	for _, bits := range [...]*GroupBits{&k.readable, &k.stored, &k.tails, &k.inherited, &k.unpruned, &k.asked} {
 		bits.Clear(ino)
 	}
 	delete(k.stamps, ino)
@@ -105,7 +106,7 @@ func (c *Call) Open(ino format.Ino, reads bool) error {
 	f, err := c.Operation.Inode(lk, ino)
 	r.Release(lk, ino, format.LockRead, 0)
 	if err != nil || kept == (Stamp{}) || kept != f.Stamp {
-		r.kernel.InvalidateInode(ino, true)
+		r.dropPages(ino)
 	}
 	r.Refs.dropStamp(ino)
 	return nil
@@ -203,7 +204,7 @@ func (r *Rules) DropKeptPages() {
 			inos = slices.Collect(maps.Keys(k.stamps))
 		})
 		for _, ino := range inos {
-			r.kernel.InvalidateInode(ino, true)
+			r.dropPages(ino)
 			r.Refs.dropStamp(ino)
 		}
 		if len(unpruned) > 0 {

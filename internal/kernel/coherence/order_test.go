@@ -317,6 +317,41 @@ var scenarios = []scenario{
 		threads: []program{onA(read(0), read(1)), onA(truncate(1), read(1))},
 	},
 	{
+		name: "stat beside a mapping while another mount cuts and appends", size: 2,
+		before:  []program{onA(openToMap), onB(openToWrite, truncate(1))},
+		threads: []program{onA(askSize), onA(store(3)), onB(appendCells(1, 2))},
+	},
+	{
+		name: "lookup beside a mapping while another mount cuts and appends", size: 2, hasNames: true,
+		before:  []program{onA(openToMap), onB(openToWrite, truncate(1))},
+		threads: []program{onA(lookUp), onA(store(3)), onB(appendCells(1, 2))},
+	},
+	{
+		name: "store beside a punch", size: 2,
+		before:  []program{onA(openToMap)},
+		threads: []program{onA(punch(1), read(1)), onA(store(2)), onB(askSize)},
+	},
+	{
+		name: "msync beside an extending write", size: 1,
+		before:  []program{onA(openToMap, store(2))},
+		threads: []program{onA(write(1, 1, 3), read(1)), onA(syncMapping, store(4), syncMapping)},
+	},
+	{
+		name: "first store beside an extending write", size: 1, preemptedWrites: true,
+		before:  []program{onA(openToMap)},
+		threads: []program{onA(write(1, 1, 3), read(1)), onA(store(4), syncMapping, store(5))},
+	},
+	{
+		name: "records of both mounts", size: 1, yields: true,
+		before:  []program{onA(openToWrite), onB(openToWrite)},
+		threads: []program{onA(appendRecord(2)), onB(appendRecord(3))},
+	},
+	{
+		name: "records beside a stat of another mount", size: 1, yields: true,
+		before:  []program{onB(openToWrite), onA(openToWrite)},
+		threads: []program{onA(appendRecord(2), appendRecord(3)), onB(stat, appendCells(1, 4))},
+	},
+	{
 		name: "open while another mount overwrites", size: 2, keepsPages: true,
 		before:  []program{onB(openToWrite), onA(openHandle, read(0), closeHandle)},
 		threads: []program{onA(openHandle, read(0), closeHandle, openHandle, read(0)), onB(write(0, 2, 2))},
@@ -392,6 +427,7 @@ type (
 	dropsAllPages   struct{ Kernel }
 	claimsAllInodes struct{ Kernel }
 	overtakesStats  struct{ Kernel }
+	ignoresAppends  struct{ Kernel }
 )
 
 func (neverCorrects) Correct(Correction) Corrected { return Corrected{} }
@@ -401,7 +437,9 @@ func (neverGrows) GrowUnlocked(format.Ino, uint64) {}
 
 func (neverCovers) Cover(format.Ino, int32, uint64) uint64 { return 0 }
 
-func (trustsWrites) AskBeforeWrite(format.Ino) {}
+func (trustsWrites) LoseLock(format.Ino, uint64) {}
+
+func (ignoresAppends) FinishAppends(format.Ino, <-chan struct{}) func() { return nil }
 
 func (k keepsPages) InvalidateInode(ino format.Ino, _ bool) bool {
 	return k.Kernel.InvalidateInode(ino, false)
@@ -449,7 +487,7 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		{"a program brings the mode", "new mode and size, while the lock moves", wrapped[neverCorrects](), "mode"},
 		{
 			"a revocation overtakes the daemon's stat", "slow stat of the daemon while another mount appends",
-			wrapped[overtakesStats](), "zeros",
+			plant{deliversCleared: true, options: wrapped[overtakesStats]().options}, "zeros",
 		},
 		{
 			"writeback clears what a READ has brought", "stores after another mount's append inside of the page",
@@ -459,7 +497,19 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		{"so does ftruncate", "ftruncate after such an append", wrapped[neverCovers](), "zeros"},
 		{"fallocate waits for it", "read of such an append beside fallocate", plant{coversOnlyReads: true}, "zeros"},
 		{"ftruncate too", "store beside an ftruncate that keeps such bytes", plant{coversOnlyReads: true}, "zeros"},
-		{"a write does not ask first", "slow stat beside the write of a page", wrapped[trustsWrites](), "refused"},
+		{
+			"a write does not ask first", "slow stat beside the write of a page",
+			plant{hiddenCallers: true, options: wrapped[trustsWrites]().options}, "refused",
+		},
+		{
+			"a stat lowers the size under R", "stat beside a mapping while another mount cuts and appends",
+			plant{lowersUnderR: true, deliversCleared: true}, "zeros",
+		},
+		{"writeback undoes a punch", "store beside a punch", plant{unprotectedPunch: true}, "stale"},
+		{"writeback clears a write", "msync beside an extending write", plant{trustsLastPage: true}, "lost"},
+		{"a caller is hidden", "msync beside an extending write", plant{hiddenCallers: true}, "refused"},
+		{"a fault overtakes a write", "first store beside an extending write", plant{coversOnlyOthers: true}, "zeros"},
+		{"the lock goes inside of an append", "records of both mounts", wrapped[ignoresAppends](), "torn"},
 		{"a cleared WRITE is stored", "write during another mount's truncation", plant{unseenData: true}, "lost"},
 		{"writeback undoes a write", "store beside a write past the pages", plant{unseenData: true}, "stale"},
 		{"a new file keeps its pages", "read while a new file is overwritten", plant{neverRead: true}, "stale"},

@@ -59,7 +59,6 @@ func (r *Rules) FlushPages(ino format.Ino) {
 	if r.kernel == nil {
 		return
 	}
-	defer r.volume.NeedPages(ino, ino)()
-	r.kernel.InvalidateInode(ino, true)
+	r.dropPages(ino)
 	r.syncPages([]format.Ino{ino})
 }

@@ -71,6 +71,15 @@ type revocation struct {
 	changed               chan struct{} // closed by wakeLocked; nil if no request waits
 }
 
+// Yield is called when another mount has asked for a write lock, which still serves all users. The
+// revocation begins when wait, which may be nil, has returned. over is closed after the revocation.
+func (r *Rules) Yield(lk *lock.Lock, over <-chan struct{}) (wait func()) {
+	if r.kernel == nil {
+		return nil
+	}
+	return r.kernel.FinishAppends(format.Ino(lk.Start.First), over)
+}
+
 // Revoke is called before the lock of a group goes from mode old to mode new, and before the
 // commit.
 func (r *Rules) Revoke(lk *lock.Lock, old, new format.LockMode) {
@@ -98,8 +107,6 @@ func (r *Rules) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 	defer r.kernel.BeginRevocation()()
 	grp := group(format.Ino(lk.Start.First))
 	first := format.Ino(grp * format.LockGroup)
-	// Dropping a dirty page waits for its writeback, which therefore must not wait for free space.
-	defer r.volume.NeedPages(first, first+format.LockGroup-1)()
 	if new == format.LockNull && r.Refs.hasDirs(grp) {
 		r.kernel.InvalidateGroupNames(first)
 	}
@@ -114,7 +121,8 @@ func (r *Rules) revokeKernel(lk *lock.Lock, old, new format.LockMode) {
 	rev.end()
 	if new == format.LockNull && len(all) > 0 {
 		for _, ino := range r.Refs.cached(all) {
-			r.kernel.AskBeforeWrite(ino)
+			f, _ := r.volume.CachedInode(lk, ino)
+			r.kernel.LoseLock(ino, r.Refs.leastSize(ino, f.Size))
 		}
 		r.kernel.Prune(slices.DeleteFunc(all, r.Refs.hasKeptPages))
 	}
@@ -178,6 +186,7 @@ func (c *Call) Acquire(ino format.Ino, mode format.LockMode, use Use) (*lock.Loc
 	if err != nil {
 		return nil, err
 	}
+	c.mode = mode
 	if shut != nil && shut.entered(ino, mode) {
 		c.shut = shut
 	}
@@ -218,7 +227,10 @@ func (c *Call) tryAdmit(ino format.Ino, mode format.LockMode, use Use) (*revocat
 	}
 	if !r.shut.Has(ino) {
 		n := &r.requests[ino%format.LockGroup]
-		if *n++; *n < c.Rules.lateRequests && !openTime.IsOver(r.began) {
+		*n = min(*n, c.Rules.lateRequests-1) + 1
+		// A READ that waits would keep a page locked that the stat has to clear under this grant.
+		staysOpen := *n < c.Rules.lateRequests || c.Rules.kernel.IsLowering(ino)
+		if staysOpen && !openTime.IsOver(r.began) {
 			return nil, nil, nil
 		}
 		r.shut.Set(ino)
@@ -290,6 +302,7 @@ func (r *revocation) drop(inos []format.Ino) {
 	// The commit that follows has to include the data of the pages that were dropped.
 	if r.old == format.LockWrite {
 		r.rules.syncPages(inos)
+		r.rules.volume.ReturnBlocks(inos)
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()

@@ -37,8 +37,15 @@ type Kernel interface {
 	// Correct gives the kernel the mode and the owner of an inode, and lowers its size if that is
 	// too great. The caller holds the cluster lock.
 	Correct(c Correction) Corrected
-	// AskBeforeWrite makes the next buffered write to a file call [Cache.BeforeWrite].
-	AskBeforeWrite(ino format.Ino)
+	// IsLowering reports whether a stat of the daemon has still to clear pages of a file.
+	IsLowering(ino format.Ino) bool
+	// FinishAppends is [Cache.FinishAppends].
+	FinishAppends(first format.Ino, over <-chan struct{}) (wait func())
+	// LoseLock is the last step for each inode in use, before other mounts may change it. The
+	// kernel's size of a file is at least least.
+	LoseLock(ino format.Ino, least uint64)
+	// DoubtEnd says that the kernel may have a wrong size of a file, which is at least least.
+	DoubtEnd(ino format.Ino, least uint64)
 
 	// Sizing says which of the following methods have an effect. The result never changes.
 	Sizing() Sizing
@@ -98,9 +105,9 @@ type Volume interface {
 	CachedInode(lk *lock.Lock, ino format.Ino) (Inode, bool)
 	// Mode returns the mode in which the mount has a lock now.
 	Mode(lk *lock.Lock) format.LockMode
-	// NeedPages keeps writeback of the inodes from first to last from waiting for free space, until
-	// done is called.
-	NeedPages(first, last format.Ino) (done func())
+	// ReturnBlocks follows a drop of pages by a revocation of W. It frees the blocks that these
+	// files have got for pages to which no program has stored.
+	ReturnBlocks(inos []format.Ino)
 	// WakePages ends the waits that [Operation].WaitForPages has begun.
 	WakePages(ino format.Ino)
 	// CountRevoked counts inodes that a revocation invalidates.
@@ -199,7 +206,7 @@ func (r *Rules) DropNames(dir format.Ino) {
 // DropPages makes the kernel drop the pages of ino, after a write that it does not know of.
 func (r *Rules) DropPages(ino format.Ino) {
 	if r.kernel != nil {
-		r.kernel.InvalidateInode(ino, true)
+		r.dropPages(ino)
 	}
 }
 
@@ -230,8 +237,10 @@ type Call struct {
 	Context   context.Context // ends the waits of the call
 	Operation Operation
 
-	shut      *revocation // the call uses the lock of an inode that this revocation has shut
-	grown     format.Ino  // a file that has got a page of which other mounts do not know yet, or 0
+	mode      format.LockMode // of the last lock that [Call.Acquire] has returned, while it is in use
+	mustLower bool            // see [Call.ConfirmSize]
+	shut      *revocation     // the call uses the lock of an inode that this revocation has shut
+	grown     format.Ino      // a file that has got a page of which other mounts do not know yet, or 0
 	grownSize uint64
 	cut       format.Ino // a file that the call has made shorter, or 0
 	cutSize   uint64

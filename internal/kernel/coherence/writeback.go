@@ -8,10 +8,29 @@ import (
 	"scoutfs/format"
 )
 
-// A mapping can read a page and make it dirty while a WRITE that bypasses the page is under way.
-// Writeback sends the whole page, and would undo that WRITE. So until the WRITE has dropped its
+// A mapping can read a page and make it dirty while a change that bypasses the page is under way.
+// Writeback sends the whole page, and would undo that change. So until the change has dropped its
 // pages, its bytes replace those of each writeback. See
 // doc/design/locking.md#writes-beside-a-mapping.
+
+// patch is the bytes of a change that the kernel's pages may lack.
+type patch struct {
+	ino format.Ino
+	byteRange
+	data []byte // nil stands for zeros
+
+	endsWithRead bool // the change has returned, so a page that is read again has these bytes
+}
+
+// applyTo corrects data, which the kernel writes back at off.
+func (p *patch) applyTo(off int64, data []byte) {
+	stale, at := Write{Off: off, N: int64(len(data))}.part(data, p.byteRange)
+	if p.data == nil {
+		clear(stale)
+	} else if stale != nil {
+		copy(stale, p.data[at-p.from:])
+	}
+}
 
 // writeback is a WRITE of dirty pages that is being served.
 type writeback struct {
@@ -23,8 +42,7 @@ type writeback struct {
 // BeginWriteback puts the bytes of the protected writes into data, which the kernel writes back at
 // off. end follows when data is in the file.
 func (k *Cache) BeginWriteback(ino format.Ino, off int64, data []byte) (end func()) {
-	w := Write{Off: off, N: int64(len(data))}
-	own := writeback{ino, byteRange{off, off + w.N}, make(chan struct{})}
+	own := writeback{ino, byteRange{off, off + int64(len(data))}, make(chan struct{})}
 	s := k.transfers.shard(ino)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -32,12 +50,9 @@ func (k *Cache) BeginWriteback(ino format.Ino, off int64, data []byte) (end func
 		f.mapped = true
 		s.written[ino] = f
 	}
-	for _, t := range s.list {
-		if t.ino != ino {
-			continue
-		}
-		if stale, at := w.part(data, byteRange{t.dataOff, t.dataOff + int64(len(t.data))}); stale != nil {
-			copy(stale, t.data[at-t.dataOff:])
+	for _, p := range s.patches {
+		if p.ino == ino {
+			p.applyTo(off, data)
 		}
 	}
 	s.writebacks = append(s.writebacks, own)
@@ -49,15 +64,20 @@ func (k *Cache) BeginWriteback(ino format.Ino, off int64, data []byte) (end func
 	}
 }
 
-// protect keeps writeback from undoing a write of data at off, until [Transfer.End]. It waits for
-// writeback of these bytes that has begun.
+// protect keeps writeback from undoing a write of data at off, until [Transfer.End].
 func (k *Cache) protect(t *Transfer, off int64, data []byte) {
+	t.patch = patch{ino: t.ino, byteRange: byteRange{off, off + int64(len(data))}, data: data}
+	k.addPatch(&t.patch)
+}
+
+// addPatch also waits for writeback of these bytes that has begun.
+func (k *Cache) addPatch(p *patch) {
 	var earlier []chan struct{}
-	s := t.shard
+	s := k.transfers.shard(p.ino)
 	s.mu.Lock()
-	t.dataOff, t.data = off, data
+	s.patches = append(s.patches, p)
 	for _, w := range s.writebacks {
-		if w.ino == t.ino && w.bytes.to > off && w.bytes.from < off+int64(len(data)) {
+		if w.ino == p.ino && w.bytes.overlaps(p.byteRange) {
 			earlier = append(earlier, w.served)
 		}
 	}
@@ -67,6 +87,56 @@ func (k *Cache) protect(t *Transfer, off int64, data []byte) {
 	}
 }
 
+func (a *transfers) removePatch(p *patch) {
+	s := a.shard(p.ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.removePatchLocked(p)
+}
+
+func (s *transferShard) removePatchLocked(p *patch) {
+	s.patches = slices.DeleteFunc(s.patches, func(x *patch) bool { return x == p })
+}
+
+func (s *transferShard) endOutdatedPatchesLocked(read *Transfer) {
+	s.patches = slices.DeleteFunc(s.patches, func(p *patch) bool {
+		return p.endsWithRead && p.ino == read.ino && p.overlaps(byteRange{read.from, read.to})
+	})
+}
+
+// Zero serves a request that makes zeros of the bytes [from, to) of a mappable file, which change
+// does. The kernel clears its pages only after the reply, and may write them back before.
+func (k *Cache) Zero(ino format.Ino, from, to int64, change func() error) error {
+	p := &patch{ino: ino, byteRange: byteRange{from, to}}
+	k.addPatch(p)
+	defer k.transfers.removePatch(p)
+	err := change()
+	if err == nil {
+		k.flush(ino, p.byteRange)
+	}
+	return err
+}
+
+// flush drops the pages in x, and waits until the dirty ones among them are written.
+func (k *Cache) flush(ino format.Ino, x byteRange) {
+	k.invalidatePages(ino, x)
+	k.conn.SyncPages([]format.Ino{ino})
+}
+
+// isMapped reports whether the kernel has written pages of a file back since it was opened.
+func (a *transfers) isMapped(ino format.Ino) (is bool) {
+	a.updateWritten(ino, func(f *writtenFile) { is = f.mapped })
+	return is
+}
+
+// isWritingBack reports whether a writeback of a file is being served.
+func (a *transfers) isWritingBack(ino format.Ino) bool {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.writebacks, func(w writeback) bool { return w.ino == ino })
+}
+
 // settle follows [Cache.written] for a protected write, after which the file has size bytes. It
 // reports whether mappings store to the file. The caller then waits for the writeback of the
 // dropped pages.
@@ -74,12 +144,10 @@ func (k *Cache) protect(t *Transfer, off int64, data []byte) {
 // Writeback also clears a page behind the kernel's size, which grows only when the writing thread
 // continues. So the kernel gets the new size now, and the page is dropped once more.
 func (k *Cache) settle(t *Transfer, size uint64) (mapped bool) {
-	t.shard.mu.Lock()
-	mapped = t.shard.written[t.ino].mapped
-	t.shard.mu.Unlock()
-	if end := t.dataOff + int64(len(t.data)); mapped && t.dataOff%pageSize != 0 && uint64(end) == size {
+	mapped = k.transfers.isMapped(t.ino)
+	if x := t.patch.byteRange; mapped && x.from%pageSize != 0 && uint64(x.to) == size {
 		k.Grow(t.ino, size)
-		k.invalidatePages(t.ino, tailOf(t.dataOff))
+		k.invalidatePages(t.ino, tailOf(x.from))
 	}
 	return mapped
 }

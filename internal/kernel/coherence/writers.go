@@ -3,8 +3,6 @@
 package coherence
 
 import (
-	"maps"
-	"slices"
 	"sync"
 
 	"scoutfs/format"
@@ -33,8 +31,9 @@ type writers struct {
 const writerShards = 64
 
 type writerShard struct {
-	mu sync.Mutex
-	n  map[format.Ino]int // handles; guarded by mu
+	mu       sync.Mutex
+	n        map[format.Ino]int     // handles; guarded by mu
+	mappable map[format.Ino]mapping // see mappable.go; guarded by mu
 }
 
 func (w *writers) shard(ino format.Ino) *writerShard {
@@ -57,6 +56,7 @@ func (s *writerShard) addLocked(ino format.Ino, n int) {
 		s.n[ino] = n
 	} else {
 		delete(s.n, ino)
+		delete(s.mappable, ino)
 	}
 }
 
@@ -75,17 +75,6 @@ func (s *writerShard) has(ino format.Ino) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.n[ino] > 0
-}
-
-// list returns the inodes that have a writable handle.
-func (w *writers) list() (inos []format.Ino) {
-	for i := range w.shards {
-		s := &w.shards[i]
-		s.mu.Lock()
-		inos = slices.AppendSeq(inos, maps.Keys(s.n))
-		s.mu.Unlock()
-	}
-	return inos
 }
 
 // OpenForWriting must be called before the kernel gets a handle through which it can write to ino.
@@ -108,6 +97,9 @@ func (c *Call) OpenForWriting(ino format.Ino, fresh bool) error {
 	defer r.locks.Release(lk, format.LockWrite, 0)
 	r.Refs.MarkCached(ino)
 	s.add(ino, 1)
+	if r.Refs.mayHaveWrongSize(ino) {
+		r.kernel.DoubtEnd(ino, 0)
+	}
 	return nil
 }
 
@@ -117,9 +109,6 @@ func (r *Rules) CloseWritable(ino format.Ino) { r.writers.shard(ino).add(ino, -1
 // IsWritable reports whether an inode has a writable handle.
 func (r *Rules) IsWritable(ino format.Ino) bool { return r.writers.shard(ino).has(ino) }
 
-// Writable returns the inodes that have a writable handle.
-func (r *Rules) Writable() []format.Ino { return r.writers.list() }
-
 // AcquireToRead is [Call.Acquire] for a read of a file's data, or of the size that the kernel goes
 // by. It returns the mode that it has chosen. A read that needs W counts as a writable handle until
 // it has the lock. Otherwise the last handle could be closed meanwhile, and a revocation of R would
@@ -127,11 +116,13 @@ func (r *Rules) Writable() []format.Ino { return r.writers.list() }
 func (c *Call) AcquireToRead(ino format.Ino, use Use) (*lock.Lock, format.LockMode, error) {
 	if c.Pages {
 		use = useFill
-	} else if c.SizeReply {
+	} else if c.SizeReply || c.mustLower {
 		use = useSize
 	}
+	c.mustLower = false
 	mode := format.LockRead
-	if s := c.Rules.writers.shard(ino); (c.Pages || c.SizeReply) && s.another(ino) {
+	s := c.Rules.writers.shard(ino)
+	if (use == useFill || use == useSize) && s.another(ino) {
 		defer s.add(ino, -1)
 		mode = format.LockWrite
 	}
@@ -174,7 +165,7 @@ func (r *Rules) syncPages(inos []format.Ino) {
 func (r *Rules) dropWritten(inos []format.Ino) {
 	for _, ino := range inos {
 		if r.IsWritable(ino) {
-			r.kernel.InvalidateInode(ino, true)
+			r.dropPages(ino)
 		}
 	}
 }
@@ -184,9 +175,16 @@ func (r *Rules) dropWritten(inos []format.Ino) {
 func (r *Rules) dropInodes(lk *lock.Lock, inos []format.Ino, old format.LockMode) {
 	r.volume.CountRevoked(len(inos))
 	r.dropKnown(inos, func(ino format.Ino) bool {
-		if r.IsWritable(ino) {
-			return r.kernel.InvalidateInode(ino, old != format.LockRead)
+		switch isWritable := r.IsWritable(ino); {
+		case isWritable && old == format.LockRead, !isWritable && r.keepPages(lk, ino):
+			return r.dropAttributes(ino)
 		}
-		return r.kernel.InvalidateInode(ino, !r.keepPages(lk, ino))
+		return r.dropPages(ino)
 	})
+}
+
+// dropPages drops the attributes and all pages of an inode.
+func (r *Rules) dropPages(ino format.Ino) (known bool) {
+	r.Refs.takeTail(ino)
+	return r.kernel.InvalidateInode(ino, true)
 }

@@ -1,0 +1,188 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"scoutfs/format"
+)
+
+// The kernel splits a call that appends into several WRITEs if it is long or has many pieces, and
+// no WRITE says whether it is the last. But the call holds the kernel's lock of the inode. So before
+// the write lock goes, the daemon takes the inode's lock once, and from then on new appends wait.
+// The cluster lock serves all requests until then. See doc/design/locking.md#appends.
+
+// appendCalls are the appends that may have further WRITEs.
+type appendCalls struct {
+	mu      sync.Mutex
+	calls   map[uint64]map[format.Ino]appendCall // keyed by group; guarded by mu
+	leaving map[uint64]<-chan struct{}           // closed when the group's lock has gone; guarded by mu
+}
+
+// appendCall is the last append to a file.
+type appendCall struct {
+	thread int32
+	writes uint32 // counts the WRITEs
+}
+
+// open notes a WRITE of an append.
+func (a *appendCalls) open(ino format.Ino, thread int32) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.openLocked(ino, thread)
+}
+
+func (a *appendCalls) openLocked(ino format.Ino, thread int32) {
+	if a.calls == nil {
+		a.calls = make(map[uint64]map[format.Ino]appendCall)
+	}
+	if a.calls[group(ino)] == nil {
+		a.calls[group(ino)] = make(map[format.Ino]appendCall)
+	}
+	a.calls[group(ino)][ino] = appendCall{thread, a.calls[group(ino)][ino].writes + 1}
+}
+
+// tryOpen is open, unless the WRITE begins a call while the lock is about to go. Then it returns
+// what to wait for.
+func (a *appendCalls) tryOpen(ino format.Ino, thread int32) (over <-chan struct{}) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	_, continues := a.calls[group(ino)][ino]
+	if over = a.leaving[group(ino)]; over != nil && !continues && !isClosed(over) {
+		return over
+	}
+	a.openLocked(ino, thread)
+	return nil
+}
+
+// close notes that no call is appending to a file.
+func (a *appendCalls) close(ino format.Ino) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.closeLocked(ino)
+}
+
+func (a *appendCalls) closeLocked(ino format.Ino) {
+	delete(a.calls[group(ino)], ino)
+	if len(a.calls[group(ino)]) == 0 {
+		delete(a.calls, group(ino))
+	}
+}
+
+func (a *appendCalls) find(ino format.Ino) (call appendCall, isOpen bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	call, isOpen = a.calls[group(ino)][ino]
+	return call, isOpen
+}
+
+// leave keeps new calls out of a group until over is closed, and returns the files with a call.
+func (a *appendCalls) leave(grp uint64, over <-chan struct{}) (inos []format.Ino) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.leaving == nil {
+		a.leaving = make(map[uint64]<-chan struct{})
+	}
+	maps.DeleteFunc(a.leaving, func(_ uint64, over <-chan struct{}) bool { return isClosed(over) })
+	a.leaving[grp] = over
+	for ino := range a.calls[grp] {
+		inos = append(inos, ino)
+	}
+	return inos
+}
+
+// admitAppend precedes a WRITE that appends.
+func (k *Cache) admitAppend(t *Transfer) {
+	for over := k.appends.tryOpen(t.ino, t.tid); over != nil; over = k.appends.tryOpen(t.ino, t.tid) {
+		t.Asleep(true)
+		isOver := appendCallWait.await(k.tasks, over)
+		t.Asleep(false)
+		if !isOver { // thousands of parts of one append could keep writeback from the revocation
+			k.appends.open(t.ino, t.tid)
+		}
+	}
+}
+
+// FinishAppends keeps new appends out of the group of first until over is closed. It does not
+// block. wait returns when the present ones have ended, and is nil if there are none.
+func (k *Cache) FinishAppends(first format.Ino, over <-chan struct{}) (wait func()) {
+	inos := k.appends.leave(group(first), over)
+	if len(inos) == 0 {
+		return nil
+	}
+	return func() {
+		for _, ino := range inos {
+			k.finishAppend(ino)
+		}
+	}
+}
+
+// finishAppend waits for a moment in which no call writes to a file. It cannot wait for a write
+// that needs offline data or space, since the archiver may need the lock to provide these.
+func (k *Cache) finishAppend(ino format.Ino) {
+	call, isOpen := k.appends.find(ino)
+	if _, waits := k.transfers.writeState(ino); !isOpen || waits {
+		return
+	}
+	file, ok := k.conn.Open(ino, call.thread)
+	if !ok {
+		return
+	}
+	passed := make(chan struct{})
+	k.tasks.Go(func() {
+		defer file.Close()
+		file.StatLocked(func() {
+			k.appends.close(ino)
+			close(passed)
+		})
+	})
+	for idle := time.Duration(0); idle < appendCallWait.Duration; {
+		began := time.Now()
+		k.tasks.Wait(appendPoll, passed, nil)
+		isServed, waits := k.transfers.writeState(ino)
+		switch {
+		case isClosed(passed) || waits:
+			return
+		case !isServed && k.closeIfLeft(ino):
+			return // another call has the inode, such as a rename, and may be waiting for the other mount
+		case !isServed:
+			idle += time.Since(began)
+		}
+	}
+	appendCallWait.Expire()
+	k.appends.close(ino)
+}
+
+// closeIfLeft closes the last append to a file if its thread is known to have returned.
+func (k *Cache) closeIfLeft(ino format.Ino) (closed bool) {
+	a := &k.appends
+	call, _ := a.find(ino)
+	if k.conn.MayBeWriting(call.thread) {
+		return false
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	closed = a.calls[group(ino)][ino] == call
+	if closed {
+		a.closeLocked(ino)
+	}
+	return closed
+}
+
+// writeState reports whether a write to a file is being served, and whether one waits for offline
+// data or space.
+func (a *transfers) writeState(ino format.Ino) (isServed, waits bool) {
+	s := a.shard(ino)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, t := range s.writes {
+		if t.ino == ino {
+			isServed = true
+			waits = waits || t.waiting
+		}
+	}
+	return isServed, waits
+}

@@ -1,0 +1,98 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package coherence
+
+import (
+	"bytes"
+	"time"
+
+	"scoutfs/format"
+)
+
+// A buffered WRITE has its data in the kernel's page, and a valid page is not locked meanwhile. The
+// kernel clears the last page behind its size, which grows only when the writing thread continues.
+// A stat that lowers the size does that (clearedwrite.go), and so does the writeback of a mapping in
+// Linux 6.17 and 6.18. That can hit the data on its way to the daemon, or the page afterwards.
+//
+// So zeros in those bytes are read again from the buffer of the caller, and the page is dropped
+// before the reply. See doc/design/locking.md#writes-beside-a-mapping.
+
+// noteTail records a READ that has brought the last page of a file. Only a READ makes that page
+// valid, since a write of a part of a page does not.
+func (r *Refs) noteTail(ino format.Ino) {
+	r.withKept(ino, func(k *keptGroup, _ int32) { k.tails.Set(ino) })
+}
+
+// takeTail precedes a drop of the last page, and reports whether that page may be valid.
+func (r *Refs) takeTail(ino format.Ino) (mayBeValid bool) {
+	r.withKept(ino, func(k *keptGroup, _ int32) {
+		mayBeValid = k.tails.Has(ino)
+		k.tails.Clear(ino)
+	})
+	return mayBeValid
+}
+
+// ExposeTail sets w.Tail for a buffered write. size reads the size of the file.
+func (r *Rules) ExposeTail(w *Write, size func() (uint64, error)) {
+	var mayBeValid bool
+	r.Refs.withKept(w.Ino, func(k *keptGroup, _ int32) { mayBeValid = k.tails.Has(w.Ino) })
+	if !mayBeValid || !r.IsMappable(w.Ino) {
+		return
+	}
+	end, err := size()
+	if err == nil && tailOf(int64(end)).overlaps(w.bytes()) {
+		r.Refs.takeTail(w.Ino)
+		w.Tail = int64(end)
+	}
+}
+
+// restoreZeros makes sure that the zeros of a buffered write are the program's own, and reports
+// whether it could. It also returns the bytes that the kernel may clear in its page.
+func (k *Cache) restoreZeros(w Write, data []byte) (exposed byteRange, ok bool) {
+	hasZero := func(x byteRange) bool {
+		suspect, _ := w.part(data, x)
+		return bytes.IndexByte(suspect, 0) >= 0
+	}
+	exposed = tailOf(w.Tail)
+	cleared := k.transfers.clearedBytes(w)
+	switch {
+	case hasZero(cleared):
+		cleared.extend(exposed)
+		exposed = cleared
+	case !hasZero(exposed):
+		return exposed, true
+	case !k.transfers.isMapped(w.Ino) && k.flushTail(w.Ino, exposed, func() {}) && !k.transfers.isMapped(w.Ino):
+		return exposed, true // no writeback has begun
+	}
+	suspect, at := w.part(data, exposed)
+	return exposed, w.Caller != nil && w.Caller.Restore(suspect, at)
+}
+
+// protectTail precedes the store of a buffered write whose bytes in x are exposed. settle follows
+// the store, and ends the protection when the page has gone.
+func (k *Cache) protectTail(w Write, data []byte, x byteRange) (settle func()) {
+	exposed, at := w.part(data, x)
+	p := &patch{ino: w.Ino, byteRange: byteRange{at, at + int64(len(exposed))}, data: bytes.Clone(exposed)}
+	k.addPatch(p)
+	return func() {
+		if !k.flushTail(w.Ino, p.byteRange, func() { k.transfers.removePatch(p) }) {
+			k.transfers.updateWritten(w.Ino, func(*writtenFile) { p.endsWithRead = true })
+		}
+	}
+}
+
+// flushTail is [Cache.flush] for a page of a buffered write, after which it calls then. It reports
+// whether that has happened. If the page was not valid after all, the kernel keeps it locked until
+// the reply to the write.
+func (k *Cache) flushTail(ino format.Ino, x byteRange, then func()) (done bool) {
+	k.awaitReplies(ino, x)
+	flushed, began := make(chan struct{}), time.Now()
+	flush := func() {
+		defer close(flushed)
+		k.sendDrop(ino, x)
+		k.conn.SyncPages([]format.Ino{ino})
+		then()
+	}
+	k.conn.Notify(nil, flush, func() bool { return !k.transfers.isWritingBack(ino) && lastPageWait.IsOver(began) })
+	return isClosed(flushed)
+}
