@@ -1,0 +1,239 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// A journal has a counter in its mapped header, and records behind that. Nothing but the mapping
+// touches the header, so each result has one right answer although the calls overlap.
+
+const journalHeader = 8
+
+// keepCounting raises the counter of a journal. stop checks that the last value is stored.
+func keepCounting(t *testing.T, p hostPair, name string, pause time.Duration) (stop func()) {
+	m := mapShared(t, p.here+"/"+name, unix.O_RDWR, readWrite, pageSize)
+	want, got := make([]byte, journalHeader), make([]byte, journalHeader)
+	mustSucceed(t, "store", m.store(0, want))
+	end := keepDoing(func() bool {
+		pauseUpTo(pause)
+		if !noError(t, "the counter", errors.Join(touch(got, m.bytes), difference(got, want))) {
+			return false
+		}
+		binary.LittleEndian.PutUint64(want, binary.LittleEndian.Uint64(want)+1)
+		return noError(t, "store", m.store(0, want))
+	})
+	return func() {
+		end()
+		noError(t, "msync", m.sync())
+		m.unmap()
+		stored, err := storedBytes(p.there + "/" + name)
+		noError(t, "the stored counter", errors.Join(err, difference(stored[:min(len(stored), journalHeader)], want)))
+	}
+}
+
+// sizeLookers make a kernel ask for the size of a file.
+var sizeLookers = map[string]func(path string, fd int) error{
+	"fstat": func(_ string, fd int) error { return unix.Fstat(fd, new(unix.Stat_t)) },
+	"stat":  func(path string, _ int) error { return unix.Stat(path, new(unix.Stat_t)) },
+	"listing": func(path string, _ int) error {
+		_, err := os.ReadDir(filepath.Dir(path))
+		return errors.Join(err, unix.Stat(path, new(unix.Stat_t))) // so the next listing asks for attributes too
+	},
+	"read": func(_ string, fd int) error {
+		_, err := unix.Pread(fd, make([]byte, pageSize), 0)
+		return err
+	},
+}
+
+func keepLooking(t *testing.T, path, how string, pause time.Duration) (stop func()) {
+	fd := openFD(t, path, os.O_RDONLY)
+	return keepDoing(func() bool {
+		pauseUpTo(pause)
+		return noError(t, how, sizeLookers[how](path, fd))
+	})
+}
+
+// recordsAre compares all of a small journal but its header.
+func recordsAre(fd int, buffer, want []byte) error {
+	n, err := unix.Pread(fd, buffer, 0)
+	if err != nil {
+		return err
+	}
+	copy(buffer, want[:journalHeader])
+	return difference(buffer[:n], want)
+}
+
+// TestCutBesideMapping: another host cuts a journal inside of its first page, appends a record and
+// syncs it. The kernel here learns of the cut meanwhile, and clears its page behind that size.
+func TestCutBesideMapping(t *testing.T) {
+	forHostPairs(t, func(t *testing.T, p hostPair) {
+		var lost tally
+		for how := range sizeLookers {
+			p.run(t, how, func(t *testing.T, p hostPair) { cutBesideMapping(t, p, how, &lost) })
+		}
+		lost.report(t, "truncations beside a mapping lose another host's record")
+	}, "pagecache", "nopagecache")
+}
+
+func cutBesideMapping(t *testing.T, p hostPair, how string, lost *tally) {
+	want := bytes.Repeat([]byte{'x'}, 1000)
+	mustSucceed(t, "create", os.WriteFile(p.here+"/journal", want, 0o644))
+	log := openFD(t, p.there+"/journal", appender)
+	disk, buffer := openFD(t, p.there+"/journal", rdonly|unix.O_DIRECT), alignedBytes(t, pageSize)
+	defer keepCounting(t, p, "journal", 500*time.Microsecond)()
+	for range 2 {
+		defer keepLooking(t, p.here+"/journal", how, 1500*time.Microsecond)()
+	}
+	for round := range raceRounds(t, 50) {
+		cut, record := 50+rand.N(500), bytes.Repeat([]byte{byte(1 + round%255)}, 600+rand.N(1400))
+		want = append(want[:cut], record...)
+		mustSucceed(t, "truncate", unix.Ftruncate(log, int64(cut)))
+		pauseUpTo(2 * time.Millisecond)
+		mustSucceed(t, "append", errors.Join(pwrite(log, record, 0), unix.Fsync(log)))
+		pauseUpTo(6 * time.Millisecond)
+		err := recordsAre(disk, buffer, want)
+		lost.add(t, err)
+		if err != nil { // each loss counts once
+			copy(want, buffer)
+		}
+	}
+}
+
+// TestPunchBesideMapping erases a record in the mapped page, while the other host takes the lock.
+// That writes the page back, perhaps before the kernel has erased the record there.
+func TestPunchBesideMapping(t *testing.T) {
+	forHostPairs(t, func(t *testing.T, p hostPair) {
+		var back tally
+		for name, mode := range map[string]uint32{
+			"PUNCH_HOLE": unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE,
+			"ZERO_RANGE": unix.FALLOC_FL_ZERO_RANGE,
+		} {
+			if name == "ZERO_RANGE" && kernelBefore(5, 13) { // FUSE lacks it there
+				continue
+			}
+			p.run(t, name, func(t *testing.T, p hostPair) { punchBesideMapping(t, p, mode, &back) })
+		}
+		back.report(t, "erased records beside a mapping come back")
+	}, "pagecache", "nopagecache")
+}
+
+func punchBesideMapping(t *testing.T, p hostPair, mode uint32, back *tally) {
+	const start = 2000
+	full, path := bytes.Repeat([]byte{'x'}, 3*pageSize), p.here+"/journal"
+	mustSucceed(t, "create", os.WriteFile(path, full, 0o644))
+	fd, disk := openFD(t, path, rdwr), openFD(t, p.there+"/journal", rdonly|unix.O_DIRECT)
+	buffer := alignedBytes(t, len(full))
+	defer keepCounting(t, p, "journal", 100*time.Microsecond)()
+	defer keepLooking(t, p.there+"/journal", "fstat", time.Millisecond)()
+	for round := range raceRounds(t, 150) {
+		n := []int{1000, 1000, 2 * pageSize}[round%3]
+		mustSucceed(t, "write", pwrite(fd, full[:n], start))
+		pauseUpTo(300 * time.Microsecond)
+		mustSucceed(t, "erase", unix.Fallocate(fd, mode, start, int64(n)))
+		want := bytes.Clone(full)
+		clear(want[start : start+n])
+		back.add(t, errors.Join(recordsAre(fd, buffer, want), recordsAre(disk, buffer, want)))
+		mustSucceed(t, "write", pwrite(fd, full[:n], start))
+	}
+}
+
+// lastPageRecord is long enough for each of [writeCalls], and has a true zero.
+var lastPageRecord = append(bytes.Repeat([]byte{'r'}, 501), 0, 'r')
+
+// TestWriteBesideMapping extends the mapped page with each kind of write. Linux 6.17 and 6.18 clear
+// that page behind the old size when they write it back, also while the write is on its way.
+func TestWriteBesideMapping(t *testing.T) {
+	forHostPairs(t, func(t *testing.T, p hostPair) {
+		var lost tally
+		for _, c := range writeCalls {
+			p.run(t, c.name, func(t *testing.T, p hostPair) {
+				for round := range raceRounds(t, 5) {
+					writeBesideMapping(t, p, fmt.Sprint(round), c.write, &lost)
+				}
+			})
+		}
+		lost.report(t, "writes beside a mapping are stored as zeros")
+	}, "pagecache")
+}
+
+func writeBesideMapping(t *testing.T, p hostPair, name string, write func(int, []byte, int64) (int, error),
+	lost *tally,
+) {
+	const records = 8
+	path, size := p.here+"/"+name, len(lastPageRecord)
+	fd := openFD(t, path, rdwr|unix.O_CREAT)
+	_, err := unix.Write(fd, make([]byte, journalHeader))
+	mustSucceed(t, "create", err)
+	stopCounting := keepCounting(t, p, name, 100*time.Microsecond)
+	stopClosing := keepDoing(func() bool { // each close begins a writeback
+		pauseUpTo(100 * time.Microsecond)
+		return noError(t, "open and close", withFile(path, rdonly, func(int) error { return nil }))
+	})
+	for i := range records {
+		pauseUpTo(500 * time.Microsecond)
+		if n, err := write(fd, lastPageRecord, int64(journalHeader+i*size)); n != size {
+			t.Errorf("wrote %d of %d bytes: %v", n, size, err)
+		}
+	}
+	stopClosing()
+	stopCounting()
+	got, err := storedBytes(path)
+	if err != nil || len(got) != journalHeader+records*size {
+		t.Fatalf("%d bytes are stored: %v", len(got), err)
+	}
+	for record := range slices.Chunk(got[journalHeader:], size) {
+		lost.add(t, difference(record, lastPageRecord))
+	}
+}
+
+// TestWritebackOvertakesWrite forces that order: the daemon stands still while first the write and
+// then the writeback begin.
+func TestWritebackOvertakesWrite(t *testing.T) {
+	allowWaitingFaults(t)
+	v := newVolume(t).mount()
+	for _, c := range writeCalls {
+		t.Run(c.name, func(t *testing.T) {
+			fd := openFD(t, v.on(c.name), rdwr|unix.O_CREAT)
+			want := bytes.Repeat([]byte{'x'}, 64)
+			_, err := unix.Write(fd, want[:32])
+			m := mapShared(t, v.on(c.name), rdwr, readWrite, pageSize)
+			noError(t, "create", errors.Join(err, m.store(0, want[:1])))
+			_, err = unix.Write(fd, want[32:])
+			noError(t, "prepare", errors.Join(err, m.store(0, want[:1])))
+			daemon := v.pid()
+			mustSucceed(t, "stop the daemon", unix.Kill(daemon, unix.SIGSTOP))
+			var calls sync.WaitGroup
+			for _, call := range []func() error{
+				func() error { return nil }, // the daemon's threads need a moment to stop
+				func() error {
+					_, err := c.write(fd, lastPageRecord, int64(len(want)))
+					return err
+				},
+				func() error { return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE) },
+			} {
+				calls.Go(func() { noError(t, "call", call()) })
+				time.Sleep(30 * time.Millisecond * slowness) // any other order must work too
+			}
+			noError(t, "continue the daemon", unix.Kill(daemon, unix.SIGCONT))
+			within(t, []*volume{v}, limit, calls.Wait)
+			noError(t, "store", errors.Join(m.store(0, want[:1]), m.sync()))
+			expectStored(t, v.on(c.name), append(want, lastPageRecord...))
+		})
+	}
+}

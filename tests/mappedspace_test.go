@@ -1,0 +1,361 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package tests
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/test/testenv"
+)
+
+// tightSize is the size of a small data device, and four times the limit of a project.
+const tightSize = 256 << 20
+
+// tightPlace is a directory on two mounts whose space the test can take away.
+type tightPlace struct {
+	hostPair
+	project bool
+}
+
+// forTightPlaces runs a test on a small volume, and in a project of a large one.
+func forTightPlaces(t *testing.T, test func(*testing.T, tightPlace)) {
+	allowWaitingFaults(t)
+	t.Run("volume", func(t *testing.T) { test(t, newTightPlace(t, false)) })
+	t.Run("project", func(t *testing.T) { test(t, newTightPlace(t, true)) })
+}
+
+func newTightPlace(t *testing.T, project bool) tightPlace {
+	size := int64(tightSize)
+	if project {
+		size = 16 << 30
+	}
+	a := newVolume(t, 32<<30, size).mount()
+	b := a.furtherMount().mount()
+	mustSucceed(t, "mkdir", os.Mkdir(a.on("d"), 0o755))
+	if project {
+		a.must("project", "set", a.on("d"), "--limit", fmt.Sprint(tightSize/4))
+	}
+	p := tightPlace{hostPair{a.on("d"), b.on("d"), []*volume{a, b}}, project}
+	for host := range p.nodes {
+		mustSucceed(t, "create", createEmpty(p.filler(host)))
+	}
+	return p
+}
+
+func (p tightPlace) filler(host int) string { return p.nodes[host].on(fmt.Sprint("d/filler", host)) }
+
+func isShortage(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
+
+// fill takes all the space that a host can get.
+func (p tightPlace) fill(host int) error {
+	return withFile(p.filler(host), unix.O_WRONLY, func(fd int) error {
+		for _, step := range []int64{tightSize, 64 * pageSize, pageSize} {
+			var err error
+			for err == nil {
+				var st unix.Stat_t
+				if err = unix.Fstat(fd, &st); err == nil {
+					err = unix.Fallocate(fd, 0, st.Size, step)
+				}
+			}
+			if !isShortage(err) {
+				return err
+			}
+		}
+		return unix.Fsync(fd)
+	})
+}
+
+// free gives back up to n bytes that a host has taken.
+func (p tightPlace) free(host, n int) error {
+	return withFile(p.filler(host), unix.O_WRONLY, func(fd int) error {
+		return errors.Join(unix.Ftruncate(fd, int64(max(0, learn(fd)-n))), unix.Fsync(fd))
+	})
+}
+
+// empty gives all space back, and waits until the first host can use it.
+func (p tightPlace) empty(t *testing.T) {
+	mustSucceed(t, "free", errors.Join(p.free(0, tightSize), p.free(1, tightSize)))
+	testenv.Await(t, "the space is back", func() bool {
+		err := withFile(p.filler(0), unix.O_WRONLY, func(fd int) error { return unix.Fallocate(fd, 0, 0, 2*arraySize) })
+		return errors.Join(err, p.free(0, tightSize), p.free(1, tightSize)) == nil
+	})
+}
+
+// arraySize is the size of a file that a program fills through a mapping.
+const arraySize = 8<<20 + 100
+
+// mappedArray is such a file. It begins as one hole.
+type mappedArray struct {
+	t           *testing.T
+	place       tightPlace
+	here, there string
+	want        []byte
+	mapped      *sharedMap
+	stored      map[int]bool // by offset
+	refused     int
+}
+
+func (a *mappedArray) step(verb string) (err error) {
+	const punch = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
+	verb, elsewhere := strings.CutSuffix(verb, "-elsewhere")
+	path, host := a.here, 0
+	if elsewhere {
+		path, host = a.there, 1
+	}
+	change := func(call func(fd int) error) error {
+		return withFile(path, unix.O_WRONLY, func(fd int) error { return errors.Join(call(fd), unix.Fsync(fd)) })
+	}
+	switch verb {
+	case "fill":
+		return a.place.fill(host)
+	case "free":
+		return a.place.free(host, arraySize/2)
+	case "read", "pread":
+		flags := map[string]int{"read": os.O_RDONLY, "pread": os.O_RDWR}[verb]
+		_, err = openLog(a.t, path, flags).ReadAt(make([]byte, arraySize), 0)
+		return err
+	case "map":
+		a.mapped = mapShared(a.t, path, unix.O_RDWR, readWrite, arraySize)
+		return nil
+	case "load":
+		return touch(make([]byte, arraySize), a.mapped.bytes)
+	case "store":
+		a.store()
+		return nil
+	case "msync":
+		return a.mapped.sync()
+	case "write":
+		a.want = bytes.Repeat([]byte{'w'}, arraySize)
+		err = change(func(fd int) error { return pwrite(fd, a.want, 0) })
+		dataVersion(a.t, a.place.nodes[0], "d/array") // from now on, an overwrite wants new blocks
+		return err
+	case "allocate":
+		return change(func(fd int) error { return unix.Fallocate(fd, 0, 0, arraySize) })
+	case "punch":
+		a.forget()
+		return change(func(fd int) error { return unix.Fallocate(fd, punch, 0, 2*arraySize) })
+	case "cut":
+		a.forget()
+		return change(func(fd int) error { return errors.Join(unix.Ftruncate(fd, 0), unix.Ftruncate(fd, arraySize)) })
+	}
+	panic("unknown verb " + verb)
+}
+
+func (a *mappedArray) forget() {
+	clear(a.want)
+	clear(a.stored)
+}
+
+// store stores one word to each page, and goes on after SIGBUS.
+func (a *mappedArray) store() {
+	for off := 8; off < arraySize; off += pageSize {
+		word := binary.LittleEndian.AppendUint64(nil, uint64(off))
+		if a.mapped.store(off, word) == nil {
+			copy(a.want[off:], word)
+			a.stored[off] = true
+			continue
+		}
+		a.refused++
+		if a.refused > 8 { // each signal can take a commit
+			off += 100 * pageSize
+		}
+	}
+}
+
+// TestStoresWithoutSpace: a store gets SIGBUS, or it is in the file. The program does not ask with
+// msync, and the space does not come back before the pages are written.
+func TestStoresWithoutSpace(t *testing.T) {
+	orders := []struct {
+		steps string
+		fits  bool // the stores need no more space than they had
+	}{
+		{"fill free map store", false},
+		{"read fill map store", false},
+		{"map fill pread store", false},
+		{"map store fill-elsewhere fill", true},
+		{"map load fill-elsewhere fill store", false},
+		{"allocate fill map store", true},
+		{"write fill map store", true},
+		{"write map load punch fill store", false},
+		{"fill map read store", false},
+		{"map read fill store", false},
+		{"map store fill", true},
+		{"map store msync fill store", true},
+		{"write map load punch-elsewhere fill-elsewhere fill store", false},
+		{"map store cut fill store", false},
+		{"map store cut-elsewhere fill-elsewhere fill store", false},
+	}
+	if testing.Short() || emulated {
+		orders = orders[:8]
+	}
+	var lost tally
+	forTightPlaces(t, func(t *testing.T, p tightPlace) {
+		for _, order := range orders {
+			t.Run(order.steps, func(t *testing.T) {
+				a := storeInOrder(t, p, order.steps, &lost)
+				mustFitSome := strings.Contains(order.steps, "free")
+				if order.fits && a.refused > 0 || mustFitSome && len(a.stored) == 0 {
+					t.Errorf("%d stores get SIGBUS, and %d do not", a.refused, len(a.stored))
+				}
+			})
+		}
+	})
+	lost.report(t, "pages have lost a store that got no SIGBUS")
+}
+
+func storeInOrder(t *testing.T, p tightPlace, steps string, lost *tally) *mappedArray {
+	a := &mappedArray{
+		t: t, place: p, here: p.here + "/array", there: p.there + "/array",
+		want: make([]byte, arraySize), stored: map[int]bool{},
+	}
+	p.empty(t)
+	mustSucceed(t, "create", errors.Join(createEmpty(a.here), os.Truncate(a.here, arraySize)))
+	t.Cleanup(func() { noError(t, "remove", os.Remove(a.here)) })
+	within(t, p.nodes, limit, func() {
+		for verb := range strings.FieldsSeq(steps) {
+			mustSucceed(t, verb, a.step(verb))
+		}
+		a.mapped.unmap()
+		got, err := storedBytes(a.there)
+		if err != nil || len(got) != arraySize {
+			t.Fatalf("%d bytes are read: %v", len(got), err)
+		}
+		for off := range a.stored {
+			lost.add(t, difference(got[off:off+8], a.want[off:off+8]))
+		}
+		noError(t, "the stored file", difference(got, a.want))
+	})
+	return a
+}
+
+// sparseReaders copy a file of a size. A load through a writable mapping is not among them, since
+// the kernel lets a store follow it without a request. So it may need space.
+var sparseReaders = map[string]func(t *testing.T, path string, size int, to io.Writer) error{
+	"O_RDONLY": func(t *testing.T, path string, size int, to io.Writer) error {
+		return readInto(to, openLog(t, path, os.O_RDONLY), size)
+	},
+	"O_RDWR": func(t *testing.T, path string, size int, to io.Writer) error {
+		return readInto(to, openLog(t, path, os.O_RDWR), size)
+	},
+	"beside O_RDWR": func(t *testing.T, path string, size int, to io.Writer) error {
+		openLog(t, path, os.O_RDWR)
+		return readInto(to, openLog(t, path, os.O_RDONLY), size)
+	},
+	"sendfile": func(t *testing.T, path string, size int, to io.Writer) error {
+		return sendInto(to, openFD(t, path, os.O_RDWR))
+	},
+	"mapping": func(t *testing.T, path string, size int, to io.Writer) error {
+		return loadInto(to, mapShared(t, path, unix.O_RDONLY, unix.PROT_READ, size))
+	},
+}
+
+func readInto(to io.Writer, f *os.File, size int) error {
+	_, err := io.CopyBuffer(to, io.LimitReader(f, int64(size)+1), make([]byte, 256<<10))
+	return err
+}
+
+func sendInto(to io.Writer, fd int) error {
+	r, w, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	defer w.Close()
+	for part := make([]byte, 64<<10); ; {
+		n, err := unix.Sendfile(int(w.Fd()), fd, nil, len(part))
+		if n <= 0 {
+			return err
+		}
+		if _, err := io.ReadFull(r, part[:n]); err != nil {
+			return err
+		}
+		_, _ = to.Write(part[:n]) // it cannot fail
+	}
+}
+
+func loadInto(to io.Writer, m *sharedMap) error {
+	part := make([]byte, pageSize)
+	for page := range slices.Chunk(m.bytes, pageSize) {
+		if err := touch(part, page); err != nil {
+			return err
+		}
+		_, _ = to.Write(part[:len(page)]) // it cannot fail
+	}
+	return nil
+}
+
+// byteCounter counts what is written to it.
+type byteCounter struct{ all, zeros int }
+
+func (c *byteCounter) Write(b []byte) (int, error) {
+	c.all += len(b)
+	c.zeros += bytes.Count(b, []byte{0})
+	return len(b), nil
+}
+
+// TestReadingKeepsHoles reads a sparse file that is larger than its place, with and without space.
+func TestReadingKeepsHoles(t *testing.T) {
+	forTightPlaces(t, func(t *testing.T, p tightPlace) {
+		large := tightSize + 1<<20
+		if p.project {
+			large = tightSize/4 + 1<<20
+		}
+		run := func(name string, size int, read func(*testing.T, string, int, io.Writer) error, full bool) {
+			t.Run(name, func(t *testing.T) { readSparseFile(t, p, size, read, full) })
+		}
+		run("writable mapping", arraySize, func(t *testing.T, path string, size int, to io.Writer) error {
+			return loadInto(to, mapShared(t, path, unix.O_RDWR, readWrite, size))
+		}, false)
+		for name, read := range sparseReaders {
+			if name == "O_RDWR" || !testing.Short() && !emulated {
+				run("large, "+name, large, read, false)
+			}
+			run("full, "+name, arraySize, read, true)
+		}
+	})
+}
+
+func readSparseFile(t *testing.T, p tightPlace, size int, read func(*testing.T, string, int, io.Writer) error,
+	full bool,
+) {
+	p.empty(t)
+	path := p.here + "/sparse"
+	mustSucceed(t, "create", errors.Join(os.WriteFile(path, []byte("head"), 0o644), os.Truncate(path, int64(size))))
+	defer os.Remove(path)
+	var before, after unix.Stat_t
+	mustSucceed(t, "stat", unix.Stat(path, &before))
+	if full {
+		mustSucceed(t, "fill", errors.Join(p.fill(1), p.fill(0)))
+	}
+	t.Run("read", func(t *testing.T) { // its end closes the file
+		var got byteCounter
+		within(t, p.nodes, limit, func() { noError(t, "read", read(t, path, size, &got)) })
+		if want := (byteCounter{size, size - len("head")}); got != want {
+			t.Errorf("read %+v, want %+v", got, want)
+		}
+	})
+	p.nodes[0].in(t).awaitCloses()
+	for _, dir := range []string{p.here, p.there} {
+		fd := openFD(t, dir+"/sparse", os.O_RDONLY)
+		noError(t, "stat", unix.Fstat(fd, &after))
+		if after.Blocks != before.Blocks || after.Mtim != before.Mtim {
+			t.Errorf("%d blocks and the time %v have become %d and %v",
+				before.Blocks, before.Mtim, after.Blocks, after.Mtim)
+		}
+		if at, err := unix.Seek(fd, pageSize, unix.SEEK_DATA); err != unix.ENXIO {
+			t.Errorf("SEEK_DATA finds byte %d: %v", at, err)
+		}
+	}
+}
