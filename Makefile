@@ -7,7 +7,7 @@ MNT       ?= scratch/mnt
 CLUSTER   ?= scratch/cluster
 FUZZTIME  ?= 30s
 TEST_TIME ?= 20m
-KERNELS   ?= 5.10 6.1 6.12
+KERNELS   ?= 5.10 6.1 6.12 6.18
 
 .DEFAULT_GOAL := welcome
 .PHONY: welcome help build program up cluster down release-data quick test nightly race race-short race-clusters race-archive race-others check format lint vet-arm64 fuzz system kernels ublk reservations gateway bucket archive-model rclone tape ipmi sim campaign bench figures peers perf-ci perf-times perf-programs perf-counts cover cover-archive clean install uninstall packages packages-test deploy-test smb nfs image-test

@@ -30,6 +30,7 @@ var roles = map[string]func(in *gob.Decoder, out *gob.Encoder) error{
 	"readers":     serveReaders,
 	"recaller":    serveRecaller,
 	"stage":       serveStage,
+	"stager":      serveStager,
 }
 
 func init() {

@@ -58,22 +58,25 @@ func (p tightPlace) filler(host int) string { return p.nodes[host].on(fmt.Sprint
 
 func isShortage(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
-// fill takes all the space that a host can get.
+// fill takes all the space that a host can get. A commit can bring it more.
 func (p tightPlace) fill(host int) error {
 	return withFile(p.filler(host), unix.O_WRONLY, func(fd int) error {
-		for _, step := range []int64{tightSize, 64 * pageSize, pageSize} {
-			var err error
-			for err == nil {
-				var st unix.Stat_t
-				if err = unix.Fstat(fd, &st); err == nil {
-					err = unix.Fallocate(fd, 0, st.Size, step)
+		for size := -1; size != learn(fd); {
+			size = learn(fd)
+			for _, step := range []int64{tightSize, 64 * pageSize, pageSize} {
+				var err error
+				for err == nil {
+					err = unix.Fallocate(fd, 0, int64(learn(fd)), step)
+				}
+				if !isShortage(err) {
+					return err
 				}
 			}
-			if !isShortage(err) {
+			if err := unix.Fsync(fd); err != nil {
 				return err
 			}
 		}
-		return unix.Fsync(fd)
+		return nil
 	})
 }
 

@@ -12,14 +12,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 )
 
-// Two hosts make calls on one small file, one after the other, and two programs on ext4 make the
-// same calls. Each host keeps its handles and its mapping, and seldom asks for the size. So its
+// Programs on two hosts make calls on one small file, and as many programs on ext4 make the same
+// calls. Each program keeps its handles and its mapping, and seldom asks for the size. So its
 // kernel goes by a size that the other host has changed.
 
 // mappedBytes is the length of each mapping, and so the greatest size of the file.
@@ -34,24 +33,24 @@ const (
 	directly = unix.O_RDWR | unix.O_DIRECT
 )
 
-// fileCall is a call of a sequence. A host opens the handle or the mapping at its first use.
+// fileCall is a call of a sequence. A program opens the handle or the mapping at its first use.
 type fileCall struct {
-	host   int
+	user   int // the program, which runs on host user%2
 	verb   string
 	handle int
 	off, n int
 }
 
 func (c fileCall) String() string {
-	return fmt.Sprintf("{%d, %q, %#x, %d, %d}", c.host, c.verb, c.handle, c.off, c.n)
+	return fmt.Sprintf("{%d, %q, %#x, %d, %d}", c.user, c.verb, c.handle, c.off, c.n)
 }
 
-// fileUser is one host's use of the file.
+// fileUser is one program's use of the file.
 type fileUser struct {
 	path    string
 	handles map[int]int
 	mapped  []byte
-	carrier *os.File // system calls copy through it to and from the mapping: see mapping
+	carrier memory // system calls copy through it to and from the mapping
 }
 
 func (u *fileUser) fd(flags int) (fd int, err error) {
@@ -76,77 +75,129 @@ func (u *fileUser) close() (err error) {
 	return err
 }
 
-// do returns what the call has read. It writes value, which is not zero.
-func (u *fileUser) do(c fileCall, value byte) ([]byte, error) {
+// outcome is what a call has done.
+type outcome struct {
+	read []byte
+	done int // how many bytes a write, a store or a load has copied
+	size int // for the calls that ask for it
+	err  error
+}
+
+// do makes a call. It writes value, which is not zero.
+func (u *fileUser) do(c fileCall, value byte) (o outcome) {
+	if c.verb == "close" {
+		return outcome{err: u.close()}
+	}
 	fd, err := u.fd(c.handle)
 	if err != nil {
-		return nil, err
+		return outcome{err: err}
 	}
 	data, off := bytes.Repeat([]byte{value}, c.n), int64(c.off)
 	switch c.verb {
 	case "open":
-		return nil, nil
-	case "close":
-		return nil, u.close()
 	case "write":
-		_, err = unix.Pwrite(fd, data, off)
-		return nil, err
-	case "read":
-		// Before Linux 5.16, the reader of a log does not see what a mapping has in the page cache.
-		if c.handle == rdonly && u.mapped != nil && kernelBefore(5, 16) {
-			if err := unix.Msync(u.mapped, unix.MS_SYNC); err != nil {
-				return nil, err
-			}
-		}
-		n, err := unix.Pread(fd, data, off)
-		return data[:max(n, 0)], err
-	case "load", "store", "msync":
+		o.done, o.err = unix.Pwrite(fd, data, off)
+		o.done = max(o.done, 0)
+	case "read", "skim":
+		return u.read(fd, c, data)
+	case "load", "store", "peek", "poke", "msync":
 		return u.useMapping(fd, c, data)
 	case "truncate":
-		return nil, unix.Ftruncate(fd, off)
+		o.err = unix.Ftruncate(fd, off)
 	case "allocate":
-		return nil, unix.Fallocate(fd, 0, off, int64(c.n))
+		o.err = unix.Fallocate(fd, 0, off, int64(c.n))
 	case "zero":
-		return nil, unix.Fallocate(fd, unix.FALLOC_FL_ZERO_RANGE, off, int64(c.n))
+		o.err = unix.Fallocate(fd, unix.FALLOC_FL_ZERO_RANGE, off, int64(c.n))
 	case "punch":
-		return nil, unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, int64(c.n))
+		o.err = unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, off, int64(c.n))
 	case "fsync":
-		return nil, unix.Fsync(fd)
-	case "size":
-		size, err := unix.Seek(fd, 0, unix.SEEK_END)
-		return fmt.Append(nil, size), err
-	case "stat":
-		var st unix.Stat_t
-		err = unix.Fstat(fd, &st)
-		return fmt.Append(nil, st.Size), err
+		o.err = unix.Fsync(fd)
+	case "flush":
+		o.err = unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE)
+	case "evict":
+		o.err = unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED)
+	default:
+		o.size, o.err = u.size(fd, c.verb)
 	}
-	panic("unknown verb " + c.verb)
+	return o
 }
 
-func (u *fileUser) useMapping(fd int, c fileCall, data []byte) (_ []byte, err error) {
+// sizeVerbs are the calls that ask for the size.
+var sizeVerbs = []string{"size", "stat", "lookup", "list"}
+
+func (u *fileUser) size(fd int, verb string) (_ int, err error) {
+	var st unix.Stat_t
+	switch verb {
+	case "size":
+		st.Size, err = unix.Seek(fd, 0, unix.SEEK_END)
+	case "stat":
+		err = unix.Fstat(fd, &st)
+	case "lookup":
+		err = unix.Stat(u.path, &st)
+	case "list":
+		_, err = os.ReadDir(filepath.Dir(u.path))
+		err = errors.Join(err, unix.Stat(u.path, &st))
+	default:
+		panic("unknown verb " + verb)
+	}
+	return int(st.Size), err
+}
+
+// read reads a range. The verb "skim" takes zeros for what SEEK_DATA skips, as cp does.
+func (u *fileUser) read(fd int, c fileCall, data []byte) outcome {
+	// Before Linux 5.16, the reader of a log does not see what a mapping has in the page cache.
+	if c.handle == rdonly && u.mapped != nil && kernelBefore(5, 16) {
+		if err := unix.Msync(u.mapped, unix.MS_SYNC); err != nil {
+			return outcome{err: err}
+		}
+	}
+	skipped := 0
+	if c.verb == "skim" {
+		at, err := unix.Seek(fd, int64(c.off), unix.SEEK_DATA)
+		if err == unix.ENXIO {
+			at = int64(c.off + c.n)
+		} else if err != nil {
+			return outcome{err: err}
+		}
+		skipped = min(int(at)-c.off, c.n)
+	}
+	n, err := unix.Pread(fd, data, int64(c.off))
+	clear(data[:skipped])
+	return outcome{read: data[:max(n, 0)], err: err}
+}
+
+// useMapping copies page by page. The verbs "load" and "store" have their faults in a system call,
+// and "peek" and "poke" outside of one.
+func (u *fileUser) useMapping(fd int, c fileCall, data []byte) (o outcome) {
 	if u.mapped == nil {
-		if u.mapped, err = unix.Mmap(fd, 0, mappedBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED); err != nil {
-			return nil, err
+		if u.mapped, o.err = unix.Mmap(fd, 0, mappedBytes, readWrite, unix.MAP_SHARED); o.err != nil {
+			return o
 		}
 	}
 	if c.verb == "msync" {
-		return nil, unix.Msync(u.mapped, unix.MS_SYNC)
+		return outcome{err: unix.Msync(u.mapped, unix.MS_SYNC)}
 	}
 	// Before Linux 6.18, a mapping gets a page that another host has added only after fstat.
 	if c.off+c.n > pageSize && kernelBefore(6, 18) {
-		if err := unix.Fstat(fd, new(unix.Stat_t)); err != nil {
-			return nil, err
+		o.err = unix.Fstat(fd, new(unix.Stat_t))
+	}
+	move := u.carrier.copy
+	if c.verb == "peek" || c.verb == "poke" {
+		move = touch
+	}
+	for o.err == nil && o.done < c.n {
+		at := c.off + o.done
+		n := min(c.n-o.done, pageSize-at%pageSize)
+		from, to := u.mapped[at:at+n], data[o.done:o.done+n]
+		if c.verb == "store" || c.verb == "poke" {
+			from, to = to, from
+		}
+		if o.err = move(to, from); o.err == nil {
+			o.done += n
 		}
 	}
-	from, to := u.mapped[c.off:c.off+c.n], data
-	if c.verb == "store" {
-		from, to = to, from
-	}
-	if _, err := u.carrier.WriteAt(from, 0); err != nil {
-		return nil, err
-	}
-	_, err = u.carrier.ReadAt(to, 0)
-	return data, err
+	o.read = data[:o.done]
+	return o
 }
 
 // randomFileCall returns a call that is valid for a file of a size.
@@ -155,7 +206,7 @@ func randomFileCall(r *rand.Rand, host, size int) fileCall {
 	// Most ranges are short and near the end, so that they stay inside of the last page.
 	reach := anyOf(8, 100, 100, 2*pageSize)
 	off := min(max(0, size-reach+r.IntN(2*reach)), mappedBytes-1)
-	c := fileCall{host: host, handle: rdwr, off: off, n: min(1+r.IntN(reach), mappedBytes-off)}
+	c := fileCall{user: host, handle: rdwr, off: off, n: min(1+r.IntN(reach), mappedBytes-off)}
 	switch dice := r.IntN(100); {
 	case dice < 20 && size < mappedBytes:
 		return fileCall{host, "write", appender, 0, min(c.n, mappedBytes-size)}
@@ -182,95 +233,19 @@ func randomFileCall(r *rand.Rand, host, size int) fileCall {
 	return c
 }
 
-// sequences plays calls on two mounts and on ext4.
-type sequences struct {
-	t       *testing.T
-	nodes   []*volume
-	local   string
-	carrier *os.File
-}
-
-func newSequences(t *testing.T, options string) *sequences {
-	fd, err := unix.MemfdCreate("carrier", unix.MFD_CLOEXEC)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &sequences{t, newCluster(t, 2, options), localFS(t), os.NewFile(uintptr(fd), "carrier")}
-	t.Cleanup(func() { s.carrier.Close() })
-	return s
-}
-
-// play makes the calls that next returns for the size of the file, and then compares the files.
-func (s *sequences) play(name string, calls int, next func(i, size int) fileCall) (err error) {
-	user := func(dir string) *fileUser {
-		return &fileUser{path: filepath.Join(dir, name), handles: map[int]int{}, carrier: s.carrier}
-	}
-	ours := []*fileUser{user(s.nodes[0].mnt), user(s.nodes[1].mnt)}
-	local := []*fileUser{user(s.local), user(s.local)}
-	var script []string
-	both := func(c fileCall) error {
-		script = append(script, c.String())
-		value := byte(1 + len(script)%255)
-		want, err := local[c.host].do(c, value)
-		if err != nil {
-			return fmt.Errorf("on ext4: %w", err)
-		}
-		got, err := ours[c.host].do(c, value)
-		if err == nil && !bytes.Equal(got, want) {
-			at := differ(got, want)
-			err = fmt.Errorf("%d bytes, and %d on ext4; from byte %d on, %.8x is %.8x there",
-				len(got), len(want), at, got[at:], want[at:])
-		}
-		return err
-	}
-	for i := 0; i < calls && err == nil; i++ {
-		var st unix.Stat_t
-		_ = unix.Stat(local[0].path, &st) // the first call creates the file
-		err = both(next(i, int(st.Size)))
-	}
-	// Each host reads what it has cached, and after its close what is stored.
-	for _, verb := range []string{"read", "close", "read"} {
-		for host := 0; host < 2 && err == nil; host++ {
-			err = both(fileCall{host, verb, rdonly, 0, mappedBytes})
-		}
-	}
-	for _, u := range slices.Concat(ours, local) {
-		noError(s.t, "close", u.close())
-	}
-	noError(s.t, "remove", errors.Join(os.Remove(ours[0].path), os.Remove(local[0].path)))
-	if err != nil {
-		return fmt.Errorf("%w, after:\n%s", err, strings.Join(script, ",\n"))
-	}
-	return nil
-}
-
 // TestSequences compares random sequences, in which no two calls overlap.
 func TestSequences(t *testing.T) {
-	const calls = 16
 	for _, option := range []string{"pagecache", "nopagecache"} {
 		t.Run(option, func(t *testing.T) {
-			s := newSequences(t, option)
-			first, _ := seeded(t)
-			count, wrong := 100*rounds(t)/int(slowness), 0
-			for i := range uint64(count) {
-				r, host := rand.New(rand.NewPCG(first+i, 0)), 0
-				next := func(i, size int) fileCall {
-					if i == 0 {
-						return fileCall{0, "write", creator, 0, 1 + r.IntN(2*pageSize)}
-					}
+			newSequences(t, option).compare(100, 16, func(r *rand.Rand) func(size int) step {
+				host := 0
+				return func(size int) step {
 					if r.IntN(3) == 0 {
 						host = 1 - host
 					}
-					return randomFileCall(r, host, size)
+					return alone(randomFileCall(r, host, size))
 				}
-				within(t, s.nodes, limit, func() {
-					if err := s.play(fmt.Sprint(i), calls, next); err != nil {
-						wrong++
-						t.Errorf("SEED=%d: %v", first+i, err)
-					}
-				})
-			}
-			t.Logf("campaign: %s: %d of %d sequences of %d calls differ from ext4", option, wrong, count, calls)
+			})
 		})
 	}
 }
@@ -297,7 +272,8 @@ func TestAppendInsideLastPage(t *testing.T) {
 			} {
 				calls := slices.Concat(parts...)
 				within(t, s.nodes, limit, func() {
-					noError(t, name, s.play(name, len(calls), func(i, _ int) fileCall { return calls[i] }))
+					_, err := s.play(len(calls), func(i, _ int) step { return alone(calls[i]) })
+					noError(t, name, err)
 				})
 			}
 		})
