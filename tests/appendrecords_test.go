@@ -252,7 +252,7 @@ func TestAppendFlags(t *testing.T) {
 				}
 			})
 		}
-	}, "pagecache", "nopagecache")
+	}, "pagecache", "nopagecache", loneMount)
 }
 
 func (c flagCall) try(p hostPair, first, end, off, n int) error {

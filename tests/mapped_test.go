@@ -167,12 +167,29 @@ type hostPair struct {
 	nodes       []*volume
 }
 
+// loneMount stands for an option, and makes both hosts the only mount of a volume.
+const loneMount = "alone"
+
+// openStored opens a file on the other host, so that reads show what is stored. On ext4 it uses the
+// page cache, because a direct read beside a store to a mapping can fail there.
+func (p hostPair) openStored(t *testing.T, name string) int {
+	if p.nodes == nil {
+		return openFD(t, p.there+"/"+name, rdonly)
+	}
+	return openFD(t, p.there+"/"+name, rdonly|unix.O_DIRECT)
+}
+
 // forHostPairs runs a test on two mounts with each of some options. Its long form also runs on
 // ext4, which shows that the test demands nothing else than that does.
 func forHostPairs(t *testing.T, test func(*testing.T, hostPair), options ...string) {
 	allowWaitingFaults(t)
 	for _, option := range options {
 		t.Run(option, func(t *testing.T) {
+			if option == loneMount {
+				v := newVolume(t).mount()
+				test(t, hostPair{v.mnt, v.mnt, []*volume{v}})
+				return
+			}
 			nodes := newCluster(t, 2, option)
 			test(t, hostPair{nodes[0].mnt, nodes[1].mnt, nodes})
 		})

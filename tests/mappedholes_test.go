@@ -101,7 +101,7 @@ func TestStoredPageIsNoHole(t *testing.T) {
 				}
 			})
 		}
-	}, "pagecache", "nopagecache")
+	}, "pagecache", "nopagecache", loneMount)
 }
 
 // TestCopyOfMappedFile: programs that skip holes copy what a running program has stored.

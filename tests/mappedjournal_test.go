@@ -95,7 +95,7 @@ func cutBesideMapping(t *testing.T, p hostPair, how string, lost *tally) {
 	want := bytes.Repeat([]byte{'x'}, 1000)
 	mustSucceed(t, "create", os.WriteFile(p.here+"/journal", want, 0o644))
 	log := openFD(t, p.there+"/journal", appender)
-	disk, buffer := openFD(t, p.there+"/journal", rdonly|unix.O_DIRECT), alignedBytes(t, pageSize)
+	disk, buffer := p.openStored(t, "journal"), alignedBytes(t, pageSize)
 	defer keepCounting(t, p, "journal", 500*time.Microsecond)()
 	for range 2 {
 		defer keepLooking(t, p.here+"/journal", how, 1500*time.Microsecond)()
@@ -137,7 +137,7 @@ func punchBesideMapping(t *testing.T, p hostPair, mode uint32, back *tally) {
 	const start = 2000
 	full, path := bytes.Repeat([]byte{'x'}, 3*pageSize), p.here+"/journal"
 	mustSucceed(t, "create", os.WriteFile(path, full, 0o644))
-	fd, disk := openFD(t, path, rdwr), openFD(t, p.there+"/journal", rdonly|unix.O_DIRECT)
+	fd, disk := openFD(t, path, rdwr), p.openStored(t, "journal")
 	buffer := alignedBytes(t, len(full))
 	defer keepCounting(t, p, "journal", 100*time.Microsecond)()
 	defer keepLooking(t, p.there+"/journal", "fstat", time.Millisecond)()
@@ -169,7 +169,7 @@ func TestWriteBesideMapping(t *testing.T) {
 			})
 		}
 		lost.report(t, "writes beside a mapping are stored as zeros")
-	}, "pagecache")
+	}, "pagecache", loneMount)
 }
 
 func writeBesideMapping(t *testing.T, p hostPair, name string, write func(int, []byte, int64) (int, error),

@@ -63,6 +63,8 @@ func (f *releasedFile) step(verb string) {
 		} else if out, err := f.releaser.scoutfs("archive", "release", f.releaser.on(f.name)); err != nil {
 			t.Logf("a release may refuse a file that is open for writing: %s", out)
 		}
+	case "upgrade":
+		f.here.mustUpgrade()
 	case "archive":
 		f.releaser.do("A run --now .")
 	case "read":
@@ -162,6 +164,8 @@ func TestStoreAfterRelease(t *testing.T) {
 		"release read open read map store",
 		"read map release read store",
 		"map store release store",
+		"map upgrade release read store",
+		"release read upgrade map store",
 	}
 	if testing.Short() || emulated {
 		orders = orders[:4]

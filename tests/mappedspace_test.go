@@ -32,17 +32,21 @@ type tightPlace struct {
 // forTightPlaces runs a test on a small volume, and in a project of a large one.
 func forTightPlaces(t *testing.T, test func(*testing.T, tightPlace)) {
 	allowWaitingFaults(t)
-	t.Run("volume", func(t *testing.T) { test(t, newTightPlace(t, false)) })
-	t.Run("project", func(t *testing.T) { test(t, newTightPlace(t, true)) })
+	t.Run("volume", func(t *testing.T) { test(t, newTightPlace(t, false, "")) })
+	t.Run("project", func(t *testing.T) { test(t, newTightPlace(t, true, "")) })
+	if !testing.Short() && !emulated {
+		t.Run("nopagecache", func(t *testing.T) { test(t, newTightPlace(t, true, "nopagecache")) })
+	}
 }
 
-func newTightPlace(t *testing.T, project bool) tightPlace {
+func newTightPlace(t *testing.T, project bool, options string) tightPlace {
 	size := int64(tightSize)
 	if project {
 		size = 16 << 30
 	}
-	a := newVolume(t, 32<<30, size).mount()
-	b := a.furtherMount().mount()
+	a := newVolume(t, 32<<30, size)
+	a.options = options
+	b := a.mount().newPeer(options).mount()
 	mustSucceed(t, "mkdir", os.Mkdir(a.on("d"), 0o755))
 	if project {
 		a.must("project", "set", a.on("d"), "--limit", fmt.Sprint(tightSize/4))
@@ -78,6 +82,17 @@ func (p tightPlace) fill(host int) error {
 		}
 		return nil
 	})
+}
+
+// withoutRoom lowers the limit of a project until the end of a test, or fills a volume.
+func (p tightPlace) withoutRoom(t *testing.T) error {
+	if !p.project {
+		return errors.Join(p.fill(1), p.fill(0))
+	}
+	v := p.nodes[1].in(t)
+	v.must("project", "set", p.there, "--limit", "4K")
+	t.Cleanup(func() { v.must("project", "set", p.there, "--limit", fmt.Sprint(tightSize/4)) })
+	return nil
 }
 
 // free gives back up to n bytes that a host has taken.
@@ -123,6 +138,11 @@ func (a *mappedArray) step(verb string) (err error) {
 	switch verb {
 	case "fill":
 		return a.place.fill(host)
+	case "limit":
+		return a.place.withoutRoom(a.t)
+	case "upgrade":
+		a.place.nodes[0].in(a.t).mustUpgrade()
+		return nil
 	case "free":
 		return a.place.free(host, arraySize/2)
 	case "read", "pread":
@@ -198,6 +218,11 @@ func TestStoresWithoutSpace(t *testing.T) {
 		{"map store msync fill store", true},
 		{"write map load punch-elsewhere fill-elsewhere fill store", false},
 		{"map store cut fill store", false},
+		{"map store limit", true},
+		{"map load limit store", false},
+		{"map store upgrade fill-elsewhere fill", true},
+		{"map load upgrade fill store", false},
+		{"read upgrade fill map store", false},
 		{"map store cut-elsewhere fill-elsewhere fill store", false},
 	}
 	if testing.Short() || emulated {

@@ -178,7 +178,7 @@ func (p stepPicker) with(r *rand.Rand) func(size int) step {
 func TestSequencesOverlap(t *testing.T) {
 	forHostPairs(t, func(t *testing.T, p hostPair) {
 		sequencesIn(t, p).compare(10, 16, stepPicker{overlaps: true}.with)
-	}, "pagecache", "nopagecache", noTurns)
+	}, "pagecache", "nopagecache", noTurns, loneMount)
 }
 
 // TestSequencesWithReleases has both mounts release the file, and recall it block by block.
@@ -210,7 +210,7 @@ func TestSequencesWithoutSpace(t *testing.T) {
 // TestSequencesOfAllKinds has all of that at once. It fills a project, in which a recall has room.
 func TestSequencesOfAllKinds(t *testing.T) {
 	allowWaitingFaults(t)
-	p := newTightPlace(t, true)
+	p := newTightPlace(t, true, "")
 	s := sequencesIn(t, p.hostPair)
 	s.tight = &p
 	s.stager = newStager(t, s.nodes)
