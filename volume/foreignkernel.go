@@ -104,7 +104,6 @@ func (a *kernelAdapter) Changed(c coherence.Change) {
 
 func (a *kernelAdapter) LoseLock(format.Ino, uint64) {}
 func (a *kernelAdapter) DoubtEnd(format.Ino, uint64) {}
-func (a *kernelAdapter) IsLowering(format.Ino) bool  { return false }
 
 func (a *kernelAdapter) FinishAppends(format.Ino, <-chan struct{}) (wait func()) { return nil }
 

@@ -170,7 +170,8 @@ func (c *Call) correct(lk *lock.Lock, ino format.Ino, cutHere bool) {
 		r.growth.pending.awaitSent(r.tasks, ino) // they may be from before a truncation
 		got = r.kernel.Correct(Correction{
 			Ino: ino, Thread: c.Thread, ForRead: c.Pages,
-			Inode: func() (Inode, error) { return c.Operation.Inode(lk, ino) },
+			Inode:    func() (Inode, error) { return c.Operation.Inode(lk, ino) },
+			KeepOpen: func() (end func()) { return r.keepOpen(ino) },
 		})
 	}
 	if got.Size >= f.Size || !f.Regular {

@@ -51,6 +51,8 @@ type revocations struct {
 	mu     sync.Mutex
 	groups map[uint64]*revocation // guarded by mu
 	reads  int                    // the sum of their reads; guarded by mu
+
+	keptOpen []format.Ino // see [Rules.keepOpen]; guarded by mu
 }
 
 // revocation takes the kernel's caches of one group from mode old to mode new.
@@ -65,6 +67,7 @@ type revocation struct {
 	// The mutex of the revocations guards the rest.
 	requests              [format.LockGroup]uint8
 	shut, sealing, sealed GroupBits
+	reopened              GroupBits     // since the present drop began
 	drops                 int           // tasks that wait for the kernel to drop pages
 	reads                 int           // reads of pages that were made to wait
 	ended                 bool          // the lock admits no more requests under the old mode
@@ -166,6 +169,30 @@ func (r *revocation) wakeLocked() {
 	}
 }
 
+// keepOpen opens an inode again, and keeps it open until end is called. The daemon's stat has to
+// clear pages under this grant, and a READ that waits for the next one would keep them locked.
+func (r *Rules) keepOpen(ino format.Ino) (end func()) {
+	all := &r.revocations
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	all.keptOpen = append(all.keptOpen, ino)
+	rev := all.groups[group(ino)]
+	if rev != nil && rev.shut.Has(ino) && time.Since(rev.began) < openTime.Duration {
+		rev.shut.Clear(ino)
+		rev.sealing.Clear(ino)
+		rev.sealed.Clear(ino)
+		rev.reopened.Set(ino)
+		rev.wakeLocked()
+		r.volume.WakePages(ino)
+	}
+	return func() {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		i := slices.Index(all.keptOpen, ino)
+		all.keptOpen = slices.Delete(all.keptOpen, i, i+1)
+	}
+}
+
 // needsOld reports whether the old mode serves a request and the new one does not.
 func (r *revocation) needsOld(mode format.LockMode) bool {
 	if mode == format.LockWrite {
@@ -228,8 +255,7 @@ func (c *Call) tryAdmit(ino format.Ino, mode format.LockMode, use Use) (*revocat
 	if !r.shut.Has(ino) {
 		n := &r.requests[ino%format.LockGroup]
 		*n = min(*n, c.Rules.lateRequests-1) + 1
-		// A READ that waits would keep a page locked that the stat has to clear under this grant.
-		staysOpen := *n < c.Rules.lateRequests || c.Rules.kernel.IsLowering(ino)
+		staysOpen := *n < c.Rules.lateRequests || slices.Contains(all.keptOpen, ino)
 		if staysOpen && !openTime.IsOver(r.began) {
 			return nil, nil, nil
 		}
@@ -268,7 +294,7 @@ func (r *revocation) entered(ino format.Ino, mode format.LockMode) bool {
 	all := &r.rules.revocations
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if !r.ended && !r.sealing.Has(ino) {
+	if !r.ended && r.shut.Has(ino) && !r.sealing.Has(ino) {
 		r.sealing.Set(ino)
 		r.rules.locks.Again(r.lk, mode) // writeback is admitted while the lock has a user
 		r.rules.tasks.Go(func() {
@@ -286,6 +312,7 @@ func (r *revocation) drop(inos []format.Ino) {
 	all := &r.rules.revocations
 	all.mu.Lock()
 	shut, sealed := r.shut, r.sealed
+	r.reopened = GroupBits{}
 	all.mu.Unlock()
 	if r.new == format.LockNull { // a request that waits may have locked a page of a sealed inode
 		r.rules.dropKnown(inos, func(ino format.Ino) bool { return !sealed.Has(ino) || r.rules.dropAttributes(ino) })
@@ -307,7 +334,7 @@ func (r *revocation) drop(inos []format.Ino) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for _, ino := range inos {
-		if shut.Has(ino) {
+		if shut.Has(ino) && !r.reopened.Has(ino) {
 			r.sealed.Set(ino)
 		}
 	}

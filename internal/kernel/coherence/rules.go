@@ -37,8 +37,6 @@ type Kernel interface {
 	// Correct gives the kernel the mode and the owner of an inode, and lowers its size if that is
 	// too great. The caller holds the cluster lock.
 	Correct(c Correction) Corrected
-	// IsLowering reports whether a stat of the daemon has still to clear pages of a file.
-	IsLowering(ino format.Ino) bool
 	// FinishAppends is [Cache.FinishAppends].
 	FinishAppends(first format.Ino, over <-chan struct{}) (wait func())
 	// LoseLock is the last step for each inode in use, before other mounts may change it. The
