@@ -4,9 +4,11 @@ package kernelcache
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -119,6 +121,7 @@ const (
 	KillPrivMinor = 33 // Linux 5.11: it leaves set-user-id to the file system when a file is written
 	RelookupMinor = 34 // Linux 5.14: a reader that has waited for a page does not use it if it was dropped
 	BypassMinor   = 39 // Linux 6.6: it drops pages that a write past them changes, and maps files of such handles
+	iomapMinor    = 44 // Linux 6.17, and 6.16: writeback clears the last page behind the end
 	namesMinor    = 44 // Linux 6.16: release 0.3 can drop the names that it inherits in a downgrade
 )
 
@@ -133,6 +136,18 @@ func (k *Cache) Minor() uint32 {
 
 // IsOlder reports whether the kernel's protocol is older than a minor version. k may be nil.
 func (k *Cache) IsOlder(minor uint32) bool { return k.Minor() < minor }
+
+// clearsWrites reports whether writeback can clear the bytes of a buffered write in the last page.
+// Linux 6.17 began that, and 7.3 no longer does it. No version of the protocol came with the fix.
+func (k *Cache) clearsWrites() bool { return !k.IsOlder(iomapMinor) && !isAtLeast73() }
+
+var isAtLeast73 = sync.OnceValue(func() bool {
+	var name unix.Utsname
+	var major, minor int
+	_ = unix.Uname(&name) // an unknown release counts as an old one
+	_, _ = fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &major, &minor)
+	return major > 7 || major == 7 && minor >= 3
+})
 
 // MapsBypassing reports whether the kernel can map files whose handles bypass its pages. k may be
 // nil.

@@ -234,7 +234,7 @@ func (r *Read) request(t *transfer) *volume.KernelRequest {
 	} else {
 		k = new(volume.KernelRequest)
 	}
-	*k = volume.KernelRequest{Pages: true, Defer: true}
+	*k = volume.KernelRequest{Pages: true, Defer: true, IsCopied: isInRead}
 	if t != nil {
 		k.Readahead, k.SizeReply, k.Sleeper = true, true, t
 	}
@@ -289,7 +289,7 @@ func (f *Files) Write(c *volume.Caller, w *Write, data []byte) (int, error) {
 		Ino: w.Ino, Thread: c.PID, Off: w.Off, N: int64(len(data)),
 		Bypass: w.Bypass, Append: appends, Direct: w.Direct, Lent: c.Lent != nil, Caller: &t.writer,
 	}
-	if !w.Bypass {
+	if !w.Bypass && f.cache.clearsWrites() {
 		f.vol.ExposeTail(&write, size)
 	}
 	s := f.cache.inodes.Write(&t.Transfer, write, data, size, store)

@@ -11,6 +11,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/host/procfs"
 	"scoutfs/internal/kernel/coherence"
+	"scoutfs/volume"
 )
 
 // The kernel reads a page of offline data ahead, or because a thread needs it, and the request does
@@ -123,4 +124,15 @@ func readRange(s *procfs.SystemCall, tid int32) (ino format.Ino, x byteRange, ok
 		return format.Ino(f.Ino), byteRange{from, from + n}, true
 	}
 	return 0, x, false
+}
+
+// isInRead reports whether the thread of a READ waits in a system call that reads a file. After its
+// readahead, a thread may never go to sleep.
+func isInRead(c *volume.Caller) bool {
+	limit := procfs.SleepWait
+	if c.Kernel.Readahead {
+		limit = coherence.PagePoll
+	}
+	s, err := procfs.AwaitCallWithin(c.PID, limit)
+	return err == nil && readsFile(&s)
 }

@@ -99,7 +99,10 @@ type KernelRequest struct {
 	Stat bool
 
 	Sleeper Sleeper // is told of waits for offline data or space; may be nil
-	Placer  Placer  // is asked before a Write; may be nil
+	// IsCopied reports whether the caller of a Read of pages copies them, and does not map them. It
+	// is asked only at the limit of a project. nil: that is unknown.
+	IsCopied func(c *Caller) bool
+	Placer   Placer // is asked before a Write; may be nil
 }
 
 // Placer knows whether the flags of a write may differ from those of its open file.

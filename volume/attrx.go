@@ -36,6 +36,10 @@ func (v *Volume) SetAttrX(c *Caller, ino format.Ino, a *format.IocAttrX) error {
 			return err
 		}
 	}
+	retains := a.Mask&format.IocAttrBits != 0 && a.Bits&format.IocAttrRetention != 0
+	if retains && v.rules.IsMappable(ino) { // earlier stores belong to the file that is retained
+		defer o.closePages()()
+	}
 	if err := o.changeTruncated(txn.Allocating, func() error { return o.setAttrX(s, a) }); err != nil {
 		return err
 	}

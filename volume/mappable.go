@@ -151,3 +151,14 @@ func (o *op) recycle() bool {
 	hasFreed := o.kernel.Pages && o.v.orphans.awaitDeletions(&o.wait)
 	return o.v.returnAllBlocks() || hasFreed
 }
+
+// mayOverdraw reports whether a READ may borrow blocks beyond the limit of its project. A project
+// can stay at its limit for long, and programs must still be able to read its holes. A store to
+// such a page is kept, so the excess has a bound (projectledger.go).
+func (o *op) mayOverdraw() bool {
+	if o.kernel.IsCopied == nil {
+		return false
+	}
+	o.unlock()
+	return o.kernel.IsCopied(o.c)
+}

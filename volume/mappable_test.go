@@ -131,6 +131,9 @@ func TestHolesComeBack(t *testing.T) {
 			a.v().PauseWork()
 			a.v().ResumeWork()
 		},
+		"the file is retained": func(t *testing.T, a, _ *mount, k *mappedFile) {
+			ok(t, a.v().SetAttrX(root, k.ino, &format.IocAttrX{Mask: format.IocAttrBits, Bits: format.IocAttrRetention}))
+		},
 		"a program seeks": func(t *testing.T, a, _ *mount, k *mappedFile) {
 			if off := must[int64](t)(a.v().Seek(root, k.ino, 0, volume.SeekData)); off != 5*blockSize {
 				t.Errorf("the data begins at %d", off)

@@ -81,6 +81,7 @@ type op struct {
 	hasRefs bool         // a listing has taken references for its reply
 
 	noData      bool // the last allocation of this attempt has found no data blocks
+	overdraws   bool // see [op.mayOverdraw]
 	isWriteback bool // the call writes pages back, and so must wait for nothing
 
 	unchecked bool     // reads ignore the checksums
@@ -142,6 +143,7 @@ func (o *op) end() {
 	o.v, o.c, o.hasRefs, o.unchecked = nil, nil, false, false
 	o.kernel = KernelRequest{}
 	o.isWriteback = false
+	o.overdraws = false
 	o.call.Rules = nil
 	opPool.Put(o)
 }
@@ -561,7 +563,7 @@ func (o *op) full(n counter, tries int, err error) bool {
 			n.Add(1)
 		}
 		return true
-	case errors.Is(err, syscall.ENOSPC):
+	case errors.Is(err, syscall.ENOSPC) && !o.kernel.Readahead:
 		// A deletion may wait for a revocation, and that for the pages of this call.
 		hasFreed := !o.kernel.Pages && o.v.orphans.awaitDeletions(&o.wait)
 		return (hasFreed || tries == 0) && o.v.engine.Commit(&o.wait) == nil

@@ -25,6 +25,7 @@ const (
 	ledgerFresh = time.Second // how long a total is used
 	roomShares  = 16
 	maxAccounts = 4096        // beyond these, accounts without open changes are dropped
+	overdraft   = 16 << 20    // bytes; see [op.mayOverdraw]
 	freeingWait = time.Second // how long a call at a limit waits for this mount's deletions
 )
 
@@ -58,6 +59,15 @@ type account struct {
 	open      int64 // the changes of transaction seq
 	reserved  int64 // the amount that running changes have reserved
 	taken     int64 // how much of its share this mount has used
+	ceiling   int64 // the limit of the calls that overdraw; 0 until one has found no room
+}
+
+// raise returns the limit for a call that overdraws. It stays the same until there is room again.
+func (a *account) raise(limit int64) int64 {
+	if a.ceiling == 0 {
+		a.ceiling = a.used() + overdraft
+	}
+	return max(a.ceiling, limit+overdraft)
 }
 
 func (a *account) used() int64 { return a.committed + a.open + a.reserved }
@@ -145,6 +155,9 @@ func (p *projectOp) reserve(key accountKey, least, most int64) (int64, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a := l.account(key, p.op.tx.Seq())
+	if p.op.overdraws {
+		limit = a.raise(limit)
+	}
 	room := func() int64 { return limit - a.used() }
 	share := func() int64 { return max((limit-a.committed)/roomShares, leastShare[key.of]) - a.taken }
 	if share() < least && c.reserved > 0 && least < most {
@@ -161,6 +174,9 @@ func (p *projectOp) reserve(key accountKey, least, most int64) (int64, error) {
 		if (isSpent || share() < unit) && a.open > 0 && c.reserved == 0 {
 			return 0, errShareSpent
 		}
+	}
+	if !p.op.overdraws {
+		a.ceiling = 0
 	}
 	n := max(least, min(most, room(), share())/unit*unit)
 	a.reserved, a.taken, c.reserved = a.reserved+n, a.taken+n, c.reserved+n

@@ -260,11 +260,14 @@ func (o *op) await(attempt func() error) (err error) {
 			err = o.awaitData(&c, e)
 		case err == nil || !isSpace(err):
 			return err
+		case err == syscall.EDQUOT && !o.overdraws && o.mayOverdraw():
+			o.overdraws = true
+			continue
+		case o.kernel.Readahead: // it must not take the blocks of pages that programs need
+			return errReadahead
 		case !c.hasRecycled && o.recycle():
 			c.hasRecycled = true
 			continue
-		case o.kernel.Readahead:
-			return errReadahead
 		case o.mayWaitForSpace(&c.space, err):
 			err = o.awaitSpace(&c, err)
 		default:

@@ -73,7 +73,7 @@ func runRelease(c *cobra.Command, path string) error {
 	if err != nil {
 		return err
 	}
-	t, err := openTarget(path, unix.O_RDWR)
+	t, err := openTarget(path, unix.O_WRONLY)
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func runStage(c *cobra.Command, archive, path string) error {
 		}
 		n = uint64(info.Size())
 	}
-	t, err := openTarget(path, unix.O_RDWR)
+	t, err := openTarget(path, unix.O_WRONLY)
 	if err != nil {
 		return err
 	}
@@ -231,7 +231,7 @@ func runMoveBlocks(c *cobra.Command, from, to string) (err error) {
 		return err
 	}
 	defer src.close()
-	dst, err := openTarget(to, unix.O_RDWR)
+	dst, err := openTarget(to, unix.O_WRONLY)
 	if err != nil {
 		return err
 	}
@@ -266,7 +266,7 @@ func runPunchOffline(c *cobra.Command, path string) error {
 	if err != nil {
 		return err
 	}
-	t, err := openTarget(path, unix.O_RDWR)
+	t, err := openTarget(path, unix.O_WRONLY)
 	if err != nil {
 		return err
 	}

@@ -482,3 +482,35 @@ func TestPreallocation(t *testing.T) {
 		n.uses("filled with data", dir, 100*mib, 4)
 	})
 }
+
+// TestHolesAreReadAtTheLimit has a full project with a sparse file that is open with O_RDWR.
+func TestHolesAreReadAtTheLimit(t *testing.T) {
+	run(t, func(t *testing.T, _ *testvolume.Volume, n *node) {
+		v, dir := n.v, n.limited("p", 64*kib)
+		f := n.file(dir, "f", 64*kib)
+		_, err := v.Setattr(user, f, &volume.SetAttr{Valid: volume.SetSize, Size: 64 * mib})
+		n.ok(err)
+		n.ok(v.OpenForWriting(user, f, false))
+		v.OpenMappable(user, f, false)
+		defer v.CloseWritable(f)
+		buf := make([]byte, mib)
+		readPages := func(off int64, isCopied bool) error {
+			k := &volume.KernelRequest{Pages: true, IsCopied: func(*volume.Caller) bool { return isCopied }}
+			_, err := v.Read(&volume.Caller{Kernel: k}, f, off, buf)
+			return err
+		}
+		n.want("page fault", readPages(mib, false), syscall.EDQUOT)
+		for off := int64(0); off < 64*mib; off += mib {
+			n.want("read", readPages(off, true), nil)
+		}
+		// A program that stores to the pages which it has read cannot go on for ever.
+		off := int64(mib)
+		for ; readPages(off, true) == nil && off < 64*mib; off += mib {
+			_, _, err := v.Write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, f, off, buf, 0)
+			n.want("writeback", err, nil)
+		}
+		if off != 17*mib {
+			t.Errorf("the stores have ended at %d", off)
+		}
+	})
+}

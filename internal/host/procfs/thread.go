@@ -88,7 +88,8 @@ func parseCall(text string) (s SystemCall, err error) {
 		return s, errRunning
 	}
 	f := strings.Fields(text) // number, arguments, stack pointer, program counter
-	if len(f) < 7 {
+	// A worker of io_uring has no program counter, and shows the call that has created it.
+	if len(f) < 7 || f[len(f)-1] == "0x0" {
 		return s, syscall.ESRCH
 	}
 	s.Nr, err = strconv.Atoi(f[0])

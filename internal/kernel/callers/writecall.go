@@ -4,6 +4,8 @@ package callers
 
 import (
 	"encoding/binary"
+	"errors"
+	"io/fs"
 	"strings"
 	"time"
 
@@ -46,11 +48,13 @@ func MayBeWriting(thread int32) bool {
 	}
 	call, err := procfs.CurrentCall(thread)
 	if err != nil {
-		return procfs.IsRunnable(thread)
+		return !errors.Is(err, fs.ErrNotExist)
 	}
+	// The wait channel leaves out the functions of the lock, and so names the one that takes it.
 	where, _ := procfs.WaitChannel(thread)
+	awaitsInode := strings.Contains(where, "_write_iter") || strings.HasPrefix(where, "fuse_dio_lock")
 	mayWrite := isWrite(call.Nr) || call.Nr == unix.SYS_IO_SUBMIT || call.Nr == unix.SYS_IO_URING_ENTER
-	return mayWrite && !strings.Contains(where, "rwsem_down_write")
+	return mayWrite && !awaitsInode
 }
 
 // Flags returns the flags of a pwritev2, and 0 for other calls.

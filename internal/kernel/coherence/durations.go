@@ -35,7 +35,7 @@ var (
 	// Other mounts get no sizes until the leader answers, so their mappings can give SIGBUS.
 	announceWait = newLimit("announcement", format.SizeNewsWait+time.Second)
 
-	// The last page is taken to be locked for the write that wants it dropped, which then returns.
+	// A page is taken to be locked for the write that wants it dropped, which then returns.
 	lastPageWait = newLimit("last_page", 20*time.Millisecond)
 
 	// The write lock goes although a call that appends may have more to write, so another mount can
@@ -89,7 +89,7 @@ const (
 	kernelPoll = 50 * time.Microsecond // applies to the kernel's copy of an inode, and to writes
 	firstPoll  = 20 * time.Microsecond // the first of pauses that grow
 	lastPoll   = 16 * time.Millisecond // the last of them
-	appendPoll = 50 * time.Millisecond // for an append that a revocation waits for
+	appendPoll = 5 * time.Millisecond  // for an append that a revocation waits for
 	// PagePoll is for a notification or a reader that may be about to wait for a page.
 	PagePoll = time.Millisecond
 	// FirstReaderPoll and LastReaderPoll bound the growing pauses for a reader of offline data.

@@ -4,7 +4,6 @@ package coherence
 
 import (
 	"bytes"
-	"time"
 
 	"scoutfs/format"
 )
@@ -61,38 +60,18 @@ func (k *Cache) restoreZeros(w Write, data []byte) (exposed byteRange, ok bool) 
 		exposed = cleared
 	case !hasZero(exposed):
 		return exposed, true
-	case !k.transfers.isMapped(w.Ino) && k.flushTail(w.Ino, exposed, func() {}) && !k.transfers.isMapped(w.Ino):
-		return exposed, true // no writeback has begun
+	case k.isNeverWrittenBack(w.Ino, exposed):
+		return exposed, true
 	}
 	suspect, at := w.part(data, exposed)
 	return exposed, w.Caller != nil && w.Caller.Restore(suspect, at)
 }
 
-// protectTail precedes the store of a buffered write whose bytes in x are exposed. settle follows
-// the store, and ends the protection when the page has gone.
-func (k *Cache) protectTail(w Write, data []byte, x byteRange) (settle func()) {
-	exposed, at := w.part(data, x)
-	p := &patch{ino: w.Ino, byteRange: byteRange{at, at + int64(len(exposed))}, data: bytes.Clone(exposed)}
-	k.addPatch(p)
-	return func() {
-		if !k.flushTail(w.Ino, p.byteRange, func() { k.transfers.removePatch(p) }) {
-			k.transfers.updateWritten(w.Ino, func(*writtenFile) { p.endsWithRead = true })
-		}
+// isNeverWrittenBack reports whether no writeback of the pages in x has begun since their file was
+// opened. The request of one may still be on its way.
+func (k *Cache) isNeverWrittenBack(ino format.Ino, x byteRange) bool {
+	if k.transfers.isMapped(ino) {
+		return false
 	}
-}
-
-// flushTail is [Cache.flush] for a page of a buffered write, after which it calls then. It reports
-// whether that has happened. If the page was not valid after all, the kernel keeps it locked until
-// the reply to the write.
-func (k *Cache) flushTail(ino format.Ino, x byteRange, then func()) (done bool) {
-	k.awaitReplies(ino, x)
-	flushed, began := make(chan struct{}), time.Now()
-	flush := func() {
-		defer close(flushed)
-		k.sendDrop(ino, x)
-		k.conn.SyncPages([]format.Ino{ino})
-		then()
-	}
-	k.conn.Notify(nil, flush, func() bool { return !k.transfers.isWritingBack(ino) && lastPageWait.IsOver(began) })
-	return isClosed(flushed)
+	return k.tryFlush(ino, x, lastPageWait.IsOver, func() {}) && !k.transfers.isMapped(ino)
 }

@@ -327,6 +327,16 @@ var scenarios = []scenario{
 		threads: []program{onA(lookUp), onA(store(3)), onB(appendCells(1, 2))},
 	},
 	{
+		name: "store beside a write whose page is dropped", size: 2,
+		before:  []program{onA(openToMap, read(0))},
+		threads: []program{onA(write(1, 1, 3)), onA(dropFirstPage, store(2))},
+	},
+	{
+		name: "store beside a write during a revocation", size: 2, long: true,
+		before:  []program{onA(openToMap, read(0))},
+		threads: []program{onA(write(1, 1, 3)), onA(store(2)), onB(askSize)},
+	},
+	{
 		name: "store beside a punch", size: 2,
 		before:  []program{onA(openToMap)},
 		threads: []program{onA(punch(1), read(1)), onA(store(2)), onB(askSize)},
@@ -505,6 +515,7 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 			"a stat lowers the size under R", "stat beside a mapping while another mount cuts and appends",
 			plant{lowersUnderR: true, deliversCleared: true}, "zeros",
 		},
+		{"it undoes a buffered write", "store beside a write whose page is dropped", plant{unseenData: true}, "stale"},
 		{"writeback undoes a punch", "store beside a punch", plant{unprotectedPunch: true}, "stale"},
 		{"writeback clears a write", "msync beside an extending write", plant{trustsLastPage: true}, "lost"},
 		{"a caller is hidden", "msync beside an extending write", plant{hiddenCallers: true}, "refused"},

@@ -3,14 +3,17 @@
 package coherence
 
 import (
+	"bytes"
 	"slices"
+	"time"
 
 	"scoutfs/format"
 )
 
 // A mapping can read a page and make it dirty while a change that bypasses the page is under way.
 // Writeback sends the whole page, and would undo that change. So until the change has dropped its
-// pages, its bytes replace those of each writeback. See
+// pages, its bytes replace those of each writeback. A buffered write counts as such a change where
+// its page was dropped and read again. See
 // doc/design/locking.md#writes-beside-a-mapping.
 
 // patch is the bytes of a change that the kernel's pages may lack.
@@ -19,12 +22,23 @@ type patch struct {
 	byteRange
 	data []byte // nil stands for zeros
 
-	endsWithRead bool // the change has returned, so a page that is read again has these bytes
+	of           *Transfer // a buffered write, which lacks only in the pages that it finds stale; or nil
+	endsWithRead bool      // the change has returned, so a page that is read again has these bytes
 }
 
 // applyTo corrects data, which the kernel writes back at off.
 func (p *patch) applyTo(off int64, data []byte) {
-	stale, at := Write{Off: off, N: int64(len(data))}.part(data, p.byteRange)
+	if p.of == nil {
+		p.applyWithin(p.byteRange, off, data)
+		return
+	}
+	p.applyWithin(p.of.readBefore, off, data)
+	p.applyWithin(p.of.readDuring, off, data)
+}
+
+func (p *patch) applyWithin(x byteRange, off int64, data []byte) {
+	x = byteRange{max(x.from, p.from), min(x.to, p.to)}
+	stale, at := Write{Off: off, N: int64(len(data))}.part(data, x)
 	if p.data == nil {
 		clear(stale)
 	} else if stale != nil {
@@ -67,6 +81,9 @@ func (k *Cache) BeginWriteback(ino format.Ino, off int64, data []byte) (end func
 // protect keeps writeback from undoing a write of data at off, until [Transfer.End].
 func (k *Cache) protect(t *Transfer, off int64, data []byte) {
 	t.patch = patch{ino: t.ino, byteRange: byteRange{off, off + int64(len(data))}, data: data}
+	if !t.bypass {
+		t.patch.of = t
+	}
 	k.addPatch(&t.patch)
 }
 
@@ -145,9 +162,55 @@ func (a *transfers) isWritingBack(ino format.Ino) bool {
 // continues. So the kernel gets the new size now, and the page is dropped once more.
 func (k *Cache) settle(t *Transfer, size uint64) (mapped bool) {
 	mapped = k.transfers.isMapped(t.ino)
-	if x := t.patch.byteRange; mapped && x.from%pageSize != 0 && uint64(x.to) == size {
+	if x := t.patch.byteRange; mapped && t.bypass && x.from%pageSize != 0 && uint64(x.to) == size {
 		k.Grow(t.ino, size)
 		k.invalidatePages(t.ino, tailOf(x.from))
 	}
 	return mapped
+}
+
+// keepPatch protects those bytes of a buffered write at off that lie in x, if need be beyond its
+// reply. [Cache.flushPatched] has to follow.
+func (k *Cache) keepPatch(ino format.Ino, off int64, data []byte, x byteRange) *patch {
+	part, at := Write{Off: off, N: int64(len(data))}.part(data, x)
+	p := &patch{ino: ino, byteRange: byteRange{at, at + int64(len(part))}, data: bytes.Clone(part)}
+	if part != nil {
+		k.addPatch(p)
+	}
+	return p
+}
+
+// flushPatched ends the protection of [Cache.keepPatch] when the pages have gone.
+func (k *Cache) flushPatched(p *patch, isOver func(began time.Time) bool) {
+	if p.data != nil && !k.tryFlush(p.ino, p.byteRange, isOver, func() { k.transfers.removePatch(p) }) {
+		k.transfers.updateWritten(p.ino, func(*writtenFile) { p.endsWithRead = true })
+	}
+}
+
+// dropReread drops the pages x of a protected write, which were read before it arrived.
+func (k *Cache) dropReread(t *Transfer, x byteRange) {
+	isOver := func(time.Time) bool { return true }
+	if k.transfers.isMapped(t.ino) {
+		isOver = lastPageWait.IsOver
+	}
+	k.flushPatched(k.keepPatch(t.ino, t.patch.from, t.patch.data, x), isOver)
+}
+
+// tryFlush is [Cache.flush] for the pages of a buffered write, after which it calls then. It
+// reports whether that has happened. The kernel keeps a page that is not valid locked until the
+// reply to the write, and that wait looks like one for a writeback which is on its way.
+func (k *Cache) tryFlush(ino format.Ino, x byteRange, isOver func(began time.Time) bool, then func()) (done bool) {
+	k.awaitReplies(ino, x)
+	free, _, _ := k.transfers.unlocked(ino, []byteRange{x})
+	flushed, began := make(chan struct{}), time.Now()
+	flush := func() {
+		defer close(flushed)
+		for _, x := range free {
+			k.sendDrop(ino, x)
+		}
+		k.conn.SyncPages([]format.Ino{ino})
+		then()
+	}
+	k.conn.Notify(nil, flush, func() bool { return !k.transfers.isWritingBack(ino) && isOver(began) })
+	return isClosed(flushed)
 }
