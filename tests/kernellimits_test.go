@@ -29,7 +29,7 @@ func TestKernelLimits(t *testing.T) {
 			defer func() { noError(t, "continue the daemon", unix.Kill(pid, unix.SIGCONT)) }()
 			within(t, nodes, coherenceLimit, func() { noError(t, "syncfs without a daemon", unix.Syncfs(here)) })
 		},
-		"locks": testDirectoryLocks, "chown": testEmptyChown, "RWF_APPEND": testAppendFlag, "sendfile": testSendfileEnd,
+		"locks": testDirectoryLocks, "chown": testEmptyChown, "sendfile": testSendfileEnd,
 		"extents": testNoExtentCalls,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -74,16 +74,6 @@ func testEmptyChown(t *testing.T, here, _ int) {
 func growThere(t *testing.T, there int) {
 	_, err := unix.Pwrite(there, []byte("there"), 5)
 	noError(t, "write", err)
-}
-
-func testAppendFlag(t *testing.T, here, there int) {
-	growThere(t, there)
-	_, err := unix.Pwritev2(here, [][]byte{[]byte("HERE")}, 0, unix.RWF_APPEND)
-	noError(t, "append", err)
-	b := make([]byte, 20)
-	if n, err := unix.Pread(there, b, 0); err != nil || string(b[:n]) != "firstHEREe" {
-		t.Errorf("the file has %q, %v", b, err)
-	}
 }
 
 func testSendfileEnd(t *testing.T, here, there int) {

@@ -5,8 +5,6 @@
 package tests
 
 import (
-	"errors"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -38,22 +36,9 @@ func TestProjectLimit(t *testing.T) {
 		t.Errorf("write beyond the limit: %q, %v", out, err)
 	}
 	b.sh("truncate -s 4096 p/mapped")
-	f, err := os.OpenFile(filepath.Join(b.mnt, "p/mapped"), os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	page, err := unix.Mmap(int(f.Fd()), 0, 4096, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	if err != nil {
-		t.Fatal(err)
-	}
-	page[0] = 1
-	if err := unix.Msync(page, unix.MS_SYNC); !errors.Is(err, unix.EDQUOT) && !errors.Is(err, unix.EIO) {
-		t.Errorf("msync in a full project: %v", err)
-	}
-	if err := unix.Munmap(page); err != nil {
-		t.Fatal(err)
-	}
-	f.Close()
+	page := mapShared(t, b.on("p/mapped"), unix.O_RDWR, readWrite, pageSize)
+	wantErr(t, "store in a full project", page.store(0, []byte{1}), errBus)
+	page.unmap()
 	df("1024 1024 0")
 	a.must("project", "set", dir, "--limit", "2M")
 	b.sh("head -c 4096 /dev/zero >>p/big")
