@@ -115,25 +115,33 @@ func cutBesideMapping(t *testing.T, p hostPair, how string, lost *tally) {
 	}
 }
 
+// erasers make zeros of a range.
+var erasers = map[string]func(fd, off, n int) error{
+	"PUNCH_HOLE": func(fd, off, n int) error {
+		return unix.Fallocate(fd, unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, int64(off), int64(n))
+	},
+	"ZERO_RANGE": func(fd, off, n int) error {
+		return unix.Fallocate(fd, unix.FALLOC_FL_ZERO_RANGE, int64(off), int64(n))
+	},
+	"pwrite": func(fd, off, n int) error { return pwrite(fd, make([]byte, n), off) },
+}
+
 // TestPunchBesideMapping erases a record in the mapped page, while the other host takes the lock.
 // That writes the page back, perhaps before the kernel has erased the record there.
 func TestPunchBesideMapping(t *testing.T) {
 	forHostPairs(t, func(t *testing.T, p hostPair) {
 		var back tally
-		for name, mode := range map[string]uint32{
-			"PUNCH_HOLE": unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE,
-			"ZERO_RANGE": unix.FALLOC_FL_ZERO_RANGE,
-		} {
+		for name, erase := range erasers {
 			if name == "ZERO_RANGE" && kernelBefore(5, 13) { // FUSE lacks it there
 				continue
 			}
-			p.run(t, name, func(t *testing.T, p hostPair) { punchBesideMapping(t, p, mode, &back) })
+			p.run(t, name, func(t *testing.T, p hostPair) { punchBesideMapping(t, p, erase, &back) })
 		}
-		back.report(t, "erased records beside a mapping come back")
+		back.report(t, "changes of a record beside a mapping are undone")
 	}, "pagecache", "nopagecache")
 }
 
-func punchBesideMapping(t *testing.T, p hostPair, mode uint32, back *tally) {
+func punchBesideMapping(t *testing.T, p hostPair, erase func(fd, off, n int) error, back *tally) {
 	const start = 2000
 	full, path := bytes.Repeat([]byte{'x'}, 3*pageSize), p.here+"/journal"
 	mustSucceed(t, "create", os.WriteFile(path, full, 0o644))
@@ -143,13 +151,16 @@ func punchBesideMapping(t *testing.T, p hostPair, mode uint32, back *tally) {
 	defer keepLooking(t, p.there+"/journal", "fstat", time.Millisecond)()
 	for round := range raceRounds(t, 150) {
 		n := []int{1000, 1000, 2 * pageSize}[round%3]
-		mustSucceed(t, "write", pwrite(fd, full[:n], start))
 		pauseUpTo(300 * time.Microsecond)
-		mustSucceed(t, "erase", unix.Fallocate(fd, mode, start, int64(n)))
+		mustSucceed(t, "erase", erase(fd, start, n))
 		want := bytes.Clone(full)
 		clear(want[start : start+n])
 		back.add(t, errors.Join(recordsAre(fd, buffer, want), recordsAre(disk, buffer, want)))
 		mustSucceed(t, "write", pwrite(fd, full[:n], start))
+		if err := recordsAre(fd, buffer, full); err != nil {
+			back.add(t, fmt.Errorf("after a write of %d bytes: %w", n, err))
+			mustSucceed(t, "write", pwrite(fd, full[:n], start))
+		}
 	}
 }
 
