@@ -268,8 +268,8 @@ func storeInOrder(t *testing.T, p tightPlace, steps string, lost *tally) *mapped
 	return a
 }
 
-// sparseReaders copy a file of a size. A load through a writable mapping is not among them, since
-// the kernel lets a store follow it without a request. So it may need space.
+// sparseReaders copy a file of a size. None of them caches a page of a file that is open with
+// O_RDWR. A mapping could store to such a page without a request, so it needs a block.
 var sparseReaders = map[string]func(t *testing.T, path string, size int, to io.Writer) error{
 	"O_RDONLY": func(t *testing.T, path string, size int, to io.Writer) error {
 		return readInto(to, openLog(t, path, os.O_RDONLY), size)
@@ -282,7 +282,7 @@ var sparseReaders = map[string]func(t *testing.T, path string, size int, to io.W
 		return readInto(to, openLog(t, path, os.O_RDONLY), size)
 	},
 	"sendfile": func(t *testing.T, path string, size int, to io.Writer) error {
-		return sendInto(to, openFD(t, path, os.O_RDWR))
+		return sendInto(to, openFD(t, path, os.O_RDONLY))
 	},
 	"mapping": func(t *testing.T, path string, size int, to io.Writer) error {
 		return loadInto(to, mapShared(t, path, unix.O_RDONLY, unix.PROT_READ, size))
@@ -345,6 +345,9 @@ func TestReadingKeepsHoles(t *testing.T) {
 		}
 		run("writable mapping", arraySize, func(t *testing.T, path string, size int, to io.Writer) error {
 			return loadInto(to, mapShared(t, path, unix.O_RDWR, readWrite, size))
+		}, false)
+		run("large, sendfile from O_RDWR", large, func(t *testing.T, path string, _ int, to io.Writer) error {
+			return sendInto(to, openFD(t, path, os.O_RDWR))
 		}, false)
 		for name, read := range sparseReaders {
 			if name == "O_RDWR" || !testing.Short() && !emulated {

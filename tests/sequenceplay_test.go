@@ -69,7 +69,7 @@ type sequences struct {
 	files    int
 
 	// These count for the report.
-	overlapping, repeated, refused atomic.Int64
+	overlapping, repeated, refused, unread atomic.Int64
 }
 
 func newSequences(t *testing.T, options string) *sequences {
@@ -114,8 +114,9 @@ func (s *sequences) compare(count, steps int, picker func(*rand.Rand) func(size 
 		})
 	}
 	t.Logf("campaign: %s: %d of %d sequences of %d steps differ from ext4; "+
-		"%d calls overlapped, %d lacked space, %d were repeated after EINTR%s",
-		t.Name(), wrong, count, steps, s.overlapping.Load(), s.refused.Load(), s.repeated.Load(), s.stager.summary())
+		"%d calls overlapped, %d lacked space, %d reads too, %d were repeated after EINTR%s",
+		t.Name(), wrong, count, steps, s.overlapping.Load(), s.refused.Load(), s.unread.Load(), s.repeated.Load(),
+		s.stager.summary())
 }
 
 // shorten leaves out each step and each lane without which the sequence still fails.
@@ -211,7 +212,7 @@ func (g *game) compareFiles() error {
 // step makes the calls on the volume, and then on ext4.
 func (g *game) step(s step) error {
 	g.before, _ = os.ReadFile(g.local[0].path) // the first call creates the file
-	g.erases = s.has("punch") || s.has("zero")
+	g.erases = s.has("punch") || s.has("zero") || s.has("truncate")
 	sizes := []int{len(g.before)}
 	if sizes[0] < s.least {
 		return errInvalid
@@ -319,6 +320,11 @@ func (g *game) judge(r callResult, sizes []int) error {
 		c.n, got.err = got.done, nil
 	}
 	want := g.local[c.user].do(c, r.value)
+	if g.readLacksSpace(c, got, want) {
+		g.unread.Add(1)
+		got.err = nil
+		want.read = want.read[:len(got.read)]
+	}
 	switch {
 	case want.err != nil:
 		return fmt.Errorf("%w: %w", errInvalid, want.err)
@@ -349,7 +355,18 @@ func (g *game) lacksSpace(c fileCall, got outcome) bool {
 	if got.err != errBus && got.err != unix.EFAULT {
 		return false
 	}
-	start := (c.off + got.done) / pageSize * pageSize
+	return c.off+c.n <= len(g.before) && g.canBeHole(c.off+got.done)
+}
+
+// readLacksSpace reports whether a read has stopped at a hole. A mapping could store to the cached
+// page, which therefore needs a block: see doc/reference/limits.md.
+func (g *game) readLacksSpace(c fileCall, got, want outcome) bool {
+	stopped := isShortage(got.err) || got.err == nil && len(got.read) > 0 && len(got.read) < len(want.read)
+	return g.tight != nil && (c.verb == "read" || c.verb == "skim") && stopped && g.canBeHole(c.off+len(got.read))
+}
+
+func (g *game) canBeHole(off int) bool {
+	start := off / pageSize * pageSize
 	page := g.before[min(start, len(g.before)):min(start+pageSize, len(g.before))]
-	return c.off+c.n <= len(g.before) && (g.erases || bytes.Count(page, []byte{0}) == len(page))
+	return g.erases || bytes.Count(page, []byte{0}) == len(page)
 }
