@@ -20,6 +20,7 @@ type Files struct {
 	cache    *Cache // nil: the kernel caches nothing
 	sizes    sizeReplies
 	deferred deferredReads
+	refusals refusals
 }
 
 // NewFiles returns the files of v as the kernel behind k sees them. k may be nil.
@@ -124,6 +125,10 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	// A request that was deferred arrives here again, and continues with what it had.
 	t, admitted, err := f.deferred.take(r.Unique)
 	defer func() { admitted.End() }()
+	page, isFault := fault{c.PID, r.Ino, r.Off}, r.Pages && len(buf) <= pageSize
+	if err == nil && isFault {
+		err = f.refusals.repeat(page)
+	}
 	isSignaled := err == errSignaled
 	if err != nil && !isSignaled {
 		f.endRead(c, r, t)
@@ -154,6 +159,7 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 		}
 		t.request.Readahead = false
 		n, err = f.read(c, r, t, buf)
+		f.refusals.note(page, err)
 	}
 	if wait, ok := err.(*volume.Deferred); ok {
 		if admitted == nil && !wait.IsBrief() {
