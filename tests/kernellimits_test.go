@@ -30,7 +30,7 @@ func TestKernelLimits(t *testing.T) {
 			within(t, nodes, coherenceLimit, func() { noError(t, "syncfs without a daemon", unix.Syncfs(here)) })
 		},
 		"locks": testDirectoryLocks, "chown": testEmptyChown, "sendfile": testSendfileEnd,
-		"extents": testNoExtentCalls,
+		"extents": testNoExtentCalls, "RWF_APPEND by libaio": testHiddenAppendFlag,
 	} {
 		t.Run(name, func(t *testing.T) {
 			write(t, nodes[0].on(name), "first")
@@ -74,6 +74,17 @@ func testEmptyChown(t *testing.T, here, _ int) {
 func growThere(t *testing.T, there int) {
 	_, err := unix.Pwrite(there, []byte("there"), 5)
 	noError(t, "write", err)
+}
+
+// The daemon sees the flags of pwritev2, but not those of an asynchronous write.
+func testHiddenAppendFlag(t *testing.T, here, there int) {
+	growThere(t, there)
+	_, err := asyncWriteWith(t, here, []byte("HERE"), 0, unix.RWF_APPEND)
+	noError(t, "append", err)
+	b := make([]byte, 20)
+	if n, err := unix.Pread(there, b, 0); err != nil || string(b[:n]) != "firstHEREe" {
+		t.Errorf("the file has %q, %v", b, err)
+	}
 }
 
 func testSendfileEnd(t *testing.T, here, there int) {

@@ -167,6 +167,24 @@ func punchBesideMapping(t *testing.T, p hostPair, erase func(fd, off, n int) err
 // lastPageRecord is long enough for each of [writeCalls], and has a true zero.
 var lastPageRecord = append(bytes.Repeat([]byte{'r'}, 501), 0, 'r')
 
+type writeCall = func(fd int, b []byte, off int64) (int, error)
+
+// repeatingSplice repeats a splice after EINTR, on the kernels that can clear its bytes. The daemon
+// cannot tell that from true zeros, since it does not see the pipe: see doc/reference/limits.md.
+func repeatingSplice(name string, write writeCall) writeCall {
+	if name != "splice" || kernelBefore(6, 17) || !kernelBefore(7, 3) {
+		return write
+	}
+	return func(fd int, b []byte, off int64) (n int, err error) {
+		for range 1000 {
+			if n, err = write(fd, b, off); err != unix.EINTR {
+				break
+			}
+		}
+		return n, err
+	}
+}
+
 // TestWriteBesideMapping extends the mapped page with each kind of write. Linux 6.17 and 6.18 clear
 // that page behind the old size when they write it back, also while the write is on its way.
 func TestWriteBesideMapping(t *testing.T) {
@@ -175,7 +193,7 @@ func TestWriteBesideMapping(t *testing.T) {
 		for _, c := range writeCalls {
 			p.run(t, c.name, func(t *testing.T, p hostPair) {
 				for round := range raceRounds(t, 5) {
-					writeBesideMapping(t, p, fmt.Sprint(round), c.write, &lost)
+					writeBesideMapping(t, p, fmt.Sprint(round), repeatingSplice(c.name, c.write), &lost)
 				}
 			})
 		}
@@ -183,9 +201,7 @@ func TestWriteBesideMapping(t *testing.T) {
 	}, "pagecache", loneMount)
 }
 
-func writeBesideMapping(t *testing.T, p hostPair, name string, write func(int, []byte, int64) (int, error),
-	lost *tally,
-) {
+func writeBesideMapping(t *testing.T, p hostPair, name string, write writeCall, lost *tally) {
 	const records = 8
 	path, size := p.here+"/"+name, len(lastPageRecord)
 	fd := openFD(t, path, rdwr|unix.O_CREAT)
@@ -233,7 +249,7 @@ func TestWritebackOvertakesWrite(t *testing.T) {
 			for _, call := range []func() error{
 				func() error { return nil }, // the daemon's threads need a moment to stop
 				func() error {
-					_, err := c.write(fd, lastPageRecord, int64(len(want)))
+					_, err := repeatingSplice(c.name, c.write)(fd, lastPageRecord, int64(len(want)))
 					return err
 				},
 				func() error { return unix.SyncFileRange(fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE) },

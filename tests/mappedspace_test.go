@@ -346,9 +346,13 @@ func TestReadingKeepsHoles(t *testing.T) {
 		run("writable mapping", arraySize, func(t *testing.T, path string, size int, to io.Writer) error {
 			return loadInto(to, mapShared(t, path, unix.O_RDWR, readWrite, size))
 		}, false)
-		run("large, sendfile from O_RDWR", large, func(t *testing.T, path string, _ int, to io.Writer) error {
+		send := func(t *testing.T, path string, _ int, to io.Writer) error {
 			return sendInto(to, openFD(t, path, os.O_RDWR))
-		}, false)
+		}
+		run("large, sendfile from O_RDWR", large, send, false)
+		if p.project {
+			run("full, sendfile from O_RDWR", arraySize, send, true)
+		}
 		for name, read := range sparseReaders {
 			if name == "O_RDWR" || !testing.Short() && !emulated {
 				run("large, "+name, large, read, false)

@@ -359,10 +359,12 @@ func (g *game) lacksSpace(c fileCall, got outcome) bool {
 }
 
 // readLacksSpace reports whether a read has stopped at a hole. A mapping could store to the cached
-// page, which therefore needs a block: see doc/reference/limits.md.
+// page, which therefore needs a block. Only a full volume can refuse that: see
+// doc/reference/limits.md.
 func (g *game) readLacksSpace(c fileCall, got, want outcome) bool {
 	stopped := isShortage(got.err) || got.err == nil && len(got.read) > 0 && len(got.read) < len(want.read)
-	return g.tight != nil && (c.verb == "read" || c.verb == "skim") && stopped && g.canBeHole(c.off+len(got.read))
+	mayStop := g.tight != nil && !g.tight.project && (c.verb == "read" || c.verb == "skim")
+	return mayStop && stopped && g.canBeHole(c.off+len(got.read))
 }
 
 func (g *game) canBeHole(off int) bool {

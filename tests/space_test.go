@@ -133,6 +133,12 @@ func TestPreallocatedInPart(t *testing.T) {
 // asyncWrite writes like libaio, and returns the length or the error.
 func asyncWrite(t *testing.T, f *os.File, data []byte, off int64) (int64, error) {
 	t.Helper()
+	return asyncWriteWith(t, int(f.Fd()), data, off, 0)
+}
+
+// asyncWriteWith takes the flags of pwritev2.
+func asyncWriteWith(t *testing.T, fd int, data []byte, off int64, flags uint32) (int64, error) {
+	t.Helper()
 	var ctx uintptr
 	if _, _, errno := unix.Syscall(unix.SYS_IO_SETUP, 1, uintptr(unsafe.Pointer(&ctx)), 0); errno != 0 {
 		t.Fatalf("io_setup: %v", errno)
@@ -148,8 +154,8 @@ func asyncWrite(t *testing.T, f *os.File, data []byte, off int64) (int64, error)
 		reserved      uint64
 		flags, events uint32
 	}{
-		opcode: 1 /* IOCB_CMD_PWRITE */, fd: uint32(f.Fd()), buf: uint64(uintptr(unsafe.Pointer(&data[0]))),
-		n: uint64(len(data)), off: off,
+		opcode: 1 /* IOCB_CMD_PWRITE */, fd: uint32(fd), buf: uint64(uintptr(unsafe.Pointer(&data[0]))),
+		n: uint64(len(data)), off: off, rwFlags: flags,
 	}
 	list := [1]unsafe.Pointer{unsafe.Pointer(&cb)}
 	if _, _, errno := unix.Syscall(unix.SYS_IO_SUBMIT, ctx, 1, uintptr(unsafe.Pointer(&list))); errno != 0 {
