@@ -125,7 +125,7 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	// A request that was deferred arrives here again, and continues with what it had.
 	t, admitted, err := f.deferred.take(r.Unique)
 	defer func() { admitted.End() }()
-	page, isFault := fault{c.PID, r.Ino, r.Off}, r.Pages && len(buf) <= pageSize
+	page, isFault := fault{r.Ino, r.Off}, r.Pages && len(buf) <= pageSize
 	if err == nil && isFault {
 		err = f.refusals.repeat(page)
 	}

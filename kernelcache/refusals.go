@@ -15,7 +15,8 @@ import (
 
 // A page fault gets SIGBUS only when its READ has failed twice, and a signal makes it begin again.
 // It takes commits to find out that there is no space, so a program with a timer would fault for
-// ever. Therefore the next two READs of that page by that thread fail at once.
+// ever. Therefore the next two READs of that page fail at once. They may come from another thread,
+// since the runtime of Go moves a goroutine after its signal.
 
 const (
 	repeatedRefusals = 2
@@ -24,9 +25,8 @@ const (
 
 // fault is a READ of one page.
 type fault struct {
-	thread int32
-	ino    format.Ino
-	off    int64
+	ino format.Ino
+	off int64
 }
 
 // refusal is the result of a fault that has found no space.

@@ -12,7 +12,7 @@ import (
 func TestRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r refusals
-		page, otherPage := fault{1, 2, 0}, fault{1, 2, pageSize}
+		page, otherPage := fault{2, 0}, fault{2, pageSize}
 		want := func(f fault, want error) {
 			t.Helper()
 			if err := r.repeat(f); err != want {
