@@ -54,8 +54,9 @@ func (k *Cache) restoreZeros(w Write, data []byte) (exposed byteRange, ok bool) 
 	}
 	exposed = tailOf(w.Tail)
 	cleared := k.transfers.clearedBytes(w)
+	isCleared := hasZero(cleared)
 	switch {
-	case hasZero(cleared):
+	case isCleared:
 		cleared.extend(exposed)
 		exposed = cleared
 	case !hasZero(exposed):
@@ -64,7 +65,9 @@ func (k *Cache) restoreZeros(w Write, data []byte) (exposed byteRange, ok bool) 
 		return exposed, true
 	}
 	suspect, at := w.part(data, exposed)
-	return exposed, w.Caller != nil && w.Caller.Restore(suspect, at)
+	isRestored := w.Caller != nil && w.Caller.Restore(suspect, at)
+	// Without any writeback, the page was most likely locked for this write, and so not dirty.
+	return exposed, isRestored || !isCleared && !k.transfers.isMapped(w.Ino)
 }
 
 // isNeverWrittenBack reports whether no writeback of the pages in x has begun since their file was
