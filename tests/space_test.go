@@ -5,6 +5,7 @@
 package tests
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -221,19 +222,26 @@ func TestFullVolumeLosesNothing(t *testing.T) {
 		}
 	}
 
-	noError(t, "truncate", fill.Truncate(size-160<<10))
+	noError(t, "truncate", fill.Truncate(size-8<<20))
 	noError(t, "sync", fill.Sync())
 	f, err := os.Create(b.on("mapped"))
 	noError(t, "create", err)
 	defer f.Close()
-	noError(t, "truncate", f.Truncate(1<<20))
-	pages, err := unix.Mmap(int(f.Fd()), 0, 1<<20, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	noError(t, "truncate", f.Truncate(16<<20))
+	pages, err := unix.Mmap(int(f.Fd()), 0, 16<<20, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	noError(t, "mmap", err)
 	defer unix.Munmap(pages)
-	for i := range pages {
-		pages[i] = 1
+	allowWaitingFaults(t)
+	stored := 0
+	for stored < len(pages) && touch(pages[stored:], []byte{1}) == nil {
+		stored += pageSize
 	}
-	if err := unix.Msync(pages, unix.MS_SYNC); !errors.Is(err, syscall.ENOSPC) {
-		t.Errorf("1 MiB stored through a mapping with space for 160 KiB: %v, want ENOSPC", err)
+	if stored < 4<<20 || stored > 8<<20 { // the other mount keeps a few blocks
+		t.Errorf("with space for 8 MiB, a mapping has taken %d bytes before SIGBUS", stored)
+	}
+	noError(t, "msync", unix.Msync(pages, unix.MS_SYNC))
+	got, err := os.ReadFile(a.on("mapped"))
+	if n := bytes.Count(got, []byte{1}); n != stored/pageSize {
+		t.Errorf("the file has %d of %d stores: %v", n, stored/pageSize, err)
 	}
 }

@@ -110,8 +110,6 @@ func TestSpaceWaitOfMapping(t *testing.T) {
 		synced <- err
 	}()
 	awaitCount(t, waiters, 1, len(data)/4096)
-	// No child process may start now: it would close the mapped file, which waits for the
-	// write-back.
 	noError(t, "truncate", os.Truncate(v.on("ballast"), 0))
 	noError(t, "store and msync", <-synced)
 	v.sh("dd if=mapped iflag=direct bs=1M status=none | cmp - " + source.Name())

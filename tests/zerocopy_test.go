@@ -125,6 +125,8 @@ func TestZeroCopyCounts(t *testing.T) {
 	if _, err := unix.Pread(fd, mem[:m], 0); err != nil || !bytes.Equal(mem[:m], file[:m]) {
 		t.Errorf("a block that is dirty in the daemon has wrong bytes: %v", err)
 	}
+	// Beside this descriptor, the reader of a file with holes would bypass the page cache.
+	noError(t, "fallocate", unix.Fallocate(fd, 0, 0, int64(len(file))))
 	noError(t, "fsync", unix.Fsync(fd))
 	if count("read", func() { expectMapped(t, v.on("f"), file) }) == 0 {
 		t.Error("all pages were copied")
