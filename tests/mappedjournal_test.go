@@ -192,7 +192,7 @@ func TestWriteBesideMapping(t *testing.T) {
 		var lost tally
 		for _, c := range writeCalls {
 			p.run(t, c.name, func(t *testing.T, p hostPair) {
-				for round := range raceRounds(t, 5) {
+				for round := range number(t, "SCOUTFS_ROUNDS", 8) { // also in a guest, which has such a kernel
 					writeBesideMapping(t, p, fmt.Sprint(round), repeatingSplice(c.name, c.write), &lost)
 				}
 			})
