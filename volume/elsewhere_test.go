@@ -110,7 +110,8 @@ func TestPagesDoNotGrowFiles(t *testing.T) {
 	must[volume.Attr](t)(v.Setattr(root, f, &volume.SetAttr{Valid: volume.SetSize, Size: 5000}))
 	page := bytes.Repeat([]byte("x"), 2*4096)
 	for _, off := range []int64{4096, 8192} {
-		if n, a, err := v.Write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, f, off, page, 0); n != len(page) ||
+		writeback := &volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}
+		if n, a, err := v.Write(writeback, f, off, page, 0); n != len(page) ||
 			a.Size != 5000 || err != nil {
 			t.Errorf("page at %d: %d bytes written, size %d, %v", off, n, a.Size, err)
 		}

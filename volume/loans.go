@@ -191,7 +191,8 @@ func (o *op) takeBack(s *inodeEdit, l *loan, due spans) (hasFreed bool, _ error)
 	}
 	var ranges [][2]int64
 	for _, x := range unwritten {
-		ranges = append(ranges, [2]int64{int64(x.from) << format.SmallShift, int64(min(x.to<<format.SmallShift, maxFileSize))})
+		end := min(x.to<<format.SmallShift, maxFileSize)
+		ranges = append(ranges, [2]int64{int64(x.from) << format.SmallShift, int64(end)})
 	}
 	o.v.rules.FlushRanges(s.ino, ranges)
 	for _, x := range unwritten {

@@ -132,7 +132,8 @@ func TestHolesComeBack(t *testing.T) {
 			a.v().ResumeWork()
 		},
 		"the file is retained": func(t *testing.T, a, _ *mount, k *mappedFile) {
-			ok(t, a.v().SetAttrX(root, k.ino, &format.IocAttrX{Mask: format.IocAttrBits, Bits: format.IocAttrRetention}))
+			retention := &format.IocAttrX{Mask: format.IocAttrBits, Bits: format.IocAttrRetention}
+			ok(t, a.v().SetAttrX(root, k.ino, retention))
 		},
 		"a program seeks": func(t *testing.T, a, _ *mount, k *mappedFile) {
 			if off := must[int64](t)(a.v().Seek(root, k.ino, 0, volume.SeekData)); off != 5*blockSize {

@@ -205,7 +205,8 @@ func testMetadataFull(t *testing.T) {
 	}
 	must[volume.Attr](t)(v.Setattr(root, file, &volume.SetAttr{Valid: volume.SetMode, Mode: 0o640}))
 	must[volume.Attr](t)(v.Setattr(root, file, &volume.SetAttr{Valid: volume.SetSize, Size: 4096}))
-	_, _, err := v.Write(&volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}, file, 0, []byte("stored through a mapping"), 0)
+	writeback := &volume.Caller{Kernel: &volume.KernelRequest{Pages: true}}
+	_, _, err := v.Write(writeback, file, 0, []byte("stored through a mapping"), 0)
 	ok(t, err)
 	ok(t, v.Fsync(root, file))
 	m.kill()

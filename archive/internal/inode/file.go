@@ -102,12 +102,13 @@ func (f *File) adoptGrowth() {
 
 // hasOnlyGrown reports whether a file is proven to have the data of an earlier copy.
 func (f *File) hasOnlyGrown(c *container.Copy) bool {
-	// Each other change of the data moves data_seq. So do a restore and a truncation to the same size.
+	// Each other change of the data moves data_seq. So do a restore and a truncation that keeps
+	// the size.
 	if c.DataSeq == f.DataSeq || f.growth.Covers(c.Version, f.DataVersion) {
 		return true
 	}
-	// Releases up to 0.7 and the kernel module keep no record. Their file must be longer than a copy,
-	// and still have exactly the offline data that an agent has seen with all its copies.
+	// Releases up to 0.7 and the kernel module keep no record. Their file must be longer than a
+	// copy, and still have exactly the offline data that an agent has seen with all its copies.
 	isUntouched := f.Online == 0 && slices.ContainsFunc(f.Copies, func(x container.Copy) bool {
 		return x.Version == c.Version && x.Size < f.Size && f.Offline < x.Size+format.SmallSize
 	})

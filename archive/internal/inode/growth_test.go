@@ -23,9 +23,9 @@ func TestOldCopyNeedsProof(t *testing.T) {
 		counts bool
 	}{
 		{"data_seq has not moved", []func(*File){grown, partlyOnline, sameSeq}, true},
-		{"the mount has recorded the growth", []func(*File){grown, partlyOnline, marked(format.GrowthName, "5 7")}, true},
+		{"the mount has a record", []func(*File){grown, partlyOnline, marked(format.GrowthName, "5 7")}, true},
 		{"an earlier release has extended it", []func(*File){grown, seenReleased}, true},
-		{"a mapping has stored to a recalled piece", []func(*File){partlyOnline, marked(stagingMark, "5")}, false},
+		{"a mapping has changed a piece", []func(*File){partlyOnline, marked(stagingMark, "5")}, false},
 		{"the same in a longer file", []func(*File){grown, partlyOnline, marked(stagingMark, "5"), seenReleased}, false},
 		{"other software has changed and released it", []func(*File){seenReleased}, false},
 		{"it has also appended", []func(*File){grown, seenReleased, func(f *File) { f.Offline = 3 * block }}, false},

@@ -11,9 +11,9 @@ import (
 )
 
 // The kernel splits a call that appends into several WRITEs if it is long or has many pieces, and
-// no WRITE says whether it is the last. But the call holds the kernel's lock of the inode. So before
-// the write lock goes, the daemon takes the inode's lock once, and from then on new appends wait.
-// The cluster lock serves all requests until then. See doc/design/locking.md#appends.
+// no WRITE says whether it is the last. But the call holds the kernel's lock of the inode. So
+// before the write lock goes, the daemon takes the inode's lock once, and from then on new appends
+// wait. The cluster lock serves all requests until then. See doc/design/locking.md#appends.
 
 // appendCalls are the appends that may have further WRITEs.
 type appendCalls struct {

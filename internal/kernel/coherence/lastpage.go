@@ -10,8 +10,8 @@ import (
 
 // A buffered WRITE has its data in the kernel's page, and a valid page is not locked meanwhile. The
 // kernel clears the last page behind its size, which grows only when the writing thread continues.
-// A stat that lowers the size does that (clearedwrite.go), and so does the writeback of a mapping in
-// Linux 6.17 and 6.18. That can hit the data on its way to the daemon, or the page afterwards.
+// A stat that lowers the size does that (clearedwrite.go), and so does the writeback of a mapping
+// in Linux 6.17 and 6.18. That can hit the data on its way to the daemon, or the page afterwards.
 //
 // So zeros in those bytes are read again from the buffer of the caller, and the page is dropped
 // before the reply. See doc/design/locking.md#writes-beside-a-mapping.

@@ -96,8 +96,8 @@ func (k *Cache) place(t *Transfer, w Write) (appends bool, err error) {
 	case call.N == w.N:
 		return true, nil
 	}
-	// The call has several WRITEs, and others may be in the file. It ends here, with a short count or
-	// an error, and finds the right size when it is repeated.
+	// The call has several WRITEs, and others may be in the file. It ends here, with a short count
+	// or an error, and finds the right size when it is repeated.
 	return false, errOldEnd
 }
 
