@@ -132,7 +132,7 @@ func (g *agent) start(ctx context.Context) {
 	g.loop(ctx, "reviewing the policy", state.QueuePoll, func() error { return g.review(ctx, &last) })
 	g.lead(ctx, "finding changed files", state.QueuePoll,
 		func() error { return env.First(g.worker.ReclaimDead(), g.copier.Scan(ctx)) })
-	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.copier.FindRestless(ctx) })
+	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.copier.ScanAll(ctx) })
 	g.lead(ctx, "finding files that are long without a copy", healPoll, func() error {
 		return sparingly(ctx, func(context.Context) (bool, error) { return false, g.copier.FindLate() })
 	})

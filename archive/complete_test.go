@@ -236,11 +236,11 @@ func TestFilesLongWithoutCopy(t *testing.T) {
 		w.EditPolicy(`copy_within = "1d"`, "")
 		w.WriteText("log", "first")
 		w.Run(RunNow)
-		for _, want := range [][]string{nil, {`archive_copies_late*"/mnt/log"`}} {
+		for range 2 {
 			w.Mount.JumpClock(25 * time.Hour)
 			w.Append("log", []byte("line"))
 			w.Run(RunOnce)
-			w.ExpectFaults(append([]string{"archive_no_agent"}, want...)...)
+			w.ExpectFaults("archive_no_agent")
 		}
 		w.Run(BackUpOnly)
 		w.ExpectFaults("archive_no_agent")

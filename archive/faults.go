@@ -189,9 +189,6 @@ func (s *survey) policy(context.Context) error {
 			s.add(code, mistake, "%s", f.Text)
 		}
 	}
-	if p.OmitsCheckReads() {
-		s.notices = append(s.notices, Fault{Code: "archive_reads_unchecked", Message: uncheckedReads})
-	}
 	uses, err := s.dir.Uses()
 	for _, name := range slices.Sorted(maps.Keys(uses)) {
 		if uses[name] == state.Needed && p.Destinations[name] == "" {
@@ -363,8 +360,8 @@ func (s *survey) tasks(context.Context) error {
 func (s *survey) late(context.Context) error {
 	paths, err := copier.Late(s.env, s.dir, s.inodes)
 	if len(paths) > 0 {
-		s.add("archive_copies_late", "files have long been without a copy: read the log of the agents, and give the "+
-			"rules of files that never rest copy_within", "at least %d, such as %q", len(paths), s.hostPath(paths[0]))
+		s.add("archive_copies_late", "files have long been without a copy: read the log of the agents",
+			"at least %d, such as %q", len(paths), s.hostPath(paths[0]))
 	}
 	return err
 }

@@ -88,7 +88,7 @@ func TestEditOfRateWritesNoDump(t *testing.T) {
 		time.Sleep(time.Second)
 		for _, edit := range [][]string{
 			{"[destinations]", "# a remark\n[limits]\ncopy1 = { write = \"5M\" }\n[destinations]"},
-			{`"5M"`, `"08:00,1M 18:00,off"`, `verify_rate = "20M"`, `verify_rate = "1G"`},
+			{`"5M"`, `"08:00,1M 18:00,off"`, `# verify_rate = "20M"`, `verify_rate = "1G"`},
 		} {
 			w.EditPolicy(edit...)
 			w.ExpectFaults()

@@ -29,9 +29,6 @@ import (
 	"scoutfs/internal/client"
 )
 
-const uncheckedReads = "reads return damaged data unnoticed, because the policy does not mention check_reads: " +
-	"add check_reads = true to [recall] and run a scrub, or add check_reads = false"
-
 // Review returns what leaves files with less protection than the author of the policy probably
 // meant. It compares the policy, which may be that of [Archive.UsePolicy], with the volume and the
 // destinations.
@@ -40,13 +37,6 @@ func (a *Archive) Review(ctx context.Context) ([]policy.Finding, error) {
 	list, err := a.reviewRules(p)
 	if err != nil {
 		return nil, err
-	}
-	if _, isSet := p.RequiresCopy(); !isSet {
-		list = append(list, policy.Finding{Warning: true, Text: "'scoutfs release' destroys the data of a file that " +
-			"has no copy: add require_copy = true to [release]"})
-	}
-	if p.OmitsCheckReads() {
-		list = append(list, policy.Finding{Warning: true, Text: uncheckedReads})
 	}
 	for _, f := range a.probe(ctx, p.Names(), destination.ProbeTime) {
 		list = append(list, policy.Finding{Text: fmt.Sprintf("destination %s cannot be used, so it gets no copies and "+

@@ -192,13 +192,3 @@ func changeAnyhow(rng *rand.Rand, path string, size int64) error {
 	}
 	return err
 }
-
-func TestPolicyWithoutCheckReads(t *testing.T) {
-	a := newArchiver(newVolume(t).mount())
-	a.agent()
-	a.do(`sed -i '/^check_reads/d' $policy; says check_reads A check .
-		soon says '^notice archive_reads_unchecked' scoutfs health .
-		soon says '^notice archive_reads_unchecked' setpriv --reuid 1000 --regid 1000 --clear-groups scoutfs health .
-		sed -i 's/^on_access.*/&\ncheck_reads = false/' $policy
-		lacks check_reads A check .; soon lacks archive_reads_unchecked scoutfs health .`)
-}

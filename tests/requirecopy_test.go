@@ -28,5 +28,5 @@ func TestReleaseRequiresCopy(t *testing.T) {
 
 		sed -i 's/copy\([12]\)/other\1/g' $policy; refuses 'no copy' release orphan
 		setting require_copy false; release orphan
-		sed -i /^require_copy/d $policy; release excluded`)
+		sed -i /^require_copy/d $policy; refuses 'no copy' release excluded`)
 }

@@ -36,12 +36,12 @@ type document struct {
 		High, Low      float64
 		MinAge         Duration `toml:"min_age"`
 		Small          Size
-		BeforeReadBack bool  `toml:"before_read_back"`
-		RequireCopy    *bool `toml:"require_copy"`
+		BeforeReadBack bool `toml:"before_read_back"`
+		RequireCopy    bool `toml:"require_copy"`
 	}
 	Recall struct {
-		OnAccess   bool  `toml:"on_access"`
-		CheckReads *bool `toml:"check_reads"`
+		OnAccess   bool `toml:"on_access"`
+		CheckReads bool `toml:"check_reads"`
 	}
 	Maintenance struct {
 		KeepDeleted keepTime `toml:"keep_deleted"`
@@ -49,9 +49,9 @@ type document struct {
 		RepackEvery Duration `toml:"repack_every"`
 		DrillEvery  Duration `toml:"drill_every"`
 		VerifyEvery Duration `toml:"verify_every"`
-		VerifyRate  Size     `toml:"verify_rate"`
+		VerifyRate  *Size    `toml:"verify_rate"`
 		ScrubEvery  Duration `toml:"scrub_every"`
-		ScrubRate   Size     `toml:"scrub_rate"`
+		ScrubRate   *Size    `toml:"scrub_rate"`
 	}
 }
 
@@ -105,7 +105,7 @@ func (d *document) policy() *Policy {
 	to.KeepDeleted = Duration(m.KeepDeleted)
 	to.DumpEvery, to.RepackEvery, to.DrillEvery = m.DumpEvery, m.RepackEvery, m.DrillEvery
 	to.VerifyEvery, to.VerifyRate = m.VerifyEvery, m.VerifyRate
-	p.ScrubEvery, p.ScrubRate = m.ScrubEvery, m.ScrubRate
+	to.ScrubEvery, to.ScrubRate = m.ScrubEvery, m.ScrubRate
 	p.sources = d.Sources
 	p.log = d.Log
 	d.copyLimits(p)
@@ -114,6 +114,7 @@ func (d *document) policy() *Policy {
 	for i := range d.Rules {
 		p.Rules = append(p.Rules, d.Rules[i].rule(d.Recall.CheckReads))
 	}
+	p.defaultRule = Rule{Copies: p.defaultCopies(), checksReads: d.Recall.CheckReads}
 	return p
 }
 

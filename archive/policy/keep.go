@@ -34,11 +34,9 @@ type copyText struct {
 	Keep *keepTime
 }
 
-func (t *ruleText) rule(checksReads *bool) Rule {
+func (t *ruleText) rule(checksReads bool) Rule {
 	r := t.Rule
-	checksReads = cmp.Or(t.CheckReads, checksReads)
-	r.checksReads = checksReads != nil && *checksReads && !r.NoArchive
-	r.omitsCheckReads = checksReads == nil && len(t.Copies) > 0
+	r.checksReads = *cmp.Or(t.CheckReads, &checksReads) && !r.NoArchive
 	for _, c := range t.Copies {
 		r.Copies = append(r.Copies, c.Copy)
 		if c.Keep != nil && c.Keep.Duration < forever {

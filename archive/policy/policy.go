@@ -32,7 +32,6 @@ segment_size = "16G"
 
 [maintenance]
 scrub_every = "180d"
-scrub_rate = "20M"
 `
 
 // MaxSize is the length of the longest policy file: the last good one is kept in an xattr.
@@ -72,19 +71,19 @@ type Policy struct {
 		RepackEvery Duration `toml:"repack_every"`
 		DrillEvery  Duration `toml:"drill_every"`
 		VerifyEvery Duration `toml:"verify_every"`
-		VerifyRate  Size     `toml:"verify_rate"`
+		ScrubEvery  Duration `toml:"scrub_every"`
+		// A rate is nil if it follows from the bytes and the interval of its task.
+		VerifyRate *Size `toml:"verify_rate"`
+		ScrubRate  *Size `toml:"scrub_rate"`
 	}
-	// These are scrub_every and scrub_rate of [maintenance]. A new field in Maintenance would
-	// change its unnamed type, and break programs that spell the type out.
-	ScrubEvery Duration `toml:"-"`
-	ScrubRate  Size     `toml:"-"`
-	// SegmentSize is segment_size of [objects], for the same reason. A file with more data is cut.
+	// SegmentSize is segment_size of [objects]. A file with more data is cut.
 	SegmentSize Size `toml:"-"`
 
+	defaultRule            Rule // for the files that match none of Rules
 	releasesBeforeReadBack bool
 	log                    *logLimits
 	rates                  map[string]rates // keyed by destination
-	requiresCopy           *bool
+	requiresCopy           bool
 	sources                map[string]string         // addresses by name
 	streams                map[string]int            // keyed by destination
 	downloads              map[string]downloadLimits // keyed by destination
@@ -136,10 +135,8 @@ func (p *Policy) LimitsLog() bool { return p.log != nil }
 func (p *Policy) ReleasesBeforeReadBack() bool { return p.releasesBeforeReadBack }
 
 // RequiresCopy returns require_copy of [release], with which `scoutfs release` refuses a file that
-// has no copy, and whether the policy has that setting.
-func (p *Policy) RequiresCopy() (value, isSet bool) {
-	return p.requiresCopy != nil && *p.requiresCopy, p.requiresCopy != nil
-}
+// has no copy.
+func (p *Policy) RequiresCopy() bool { return p.requiresCopy }
 
 // Owners are the values of Quota.By, in the order of the sources of a quota rule.
 var Owners = []string{"project", "user", "group"}
@@ -176,7 +173,8 @@ func New(addresses []string) string {
 	}
 	fmt.Fprintf(&text, `
 # The first rule whose conditions all hold applies: path, name, min_size, max_size, user, group, min_age, max_age.
-# It has copies, or no_archive = true. With no_release = true its files stay online.
+# A file that matches no rule gets a copy in each destination that the rules use.
+# A rule has copies, or no_archive = true. With no_release = true its files stay online.
 # With fixity = "sha256" the copies record that digest, which 'scoutfs archive manifest' prints.
 # With verify_before_release = "30d" a release first reads the copies again, unless they were
 # verified in the last 30 days; "0" means always.
@@ -186,7 +184,7 @@ func New(addresses []string) string {
 # no_archive = true
 
 # A copy is made when the file has not changed for its age, but at most copy_within after its first
-# change, even if it never rests.
+# change, even if it never rests. Without copy_within, that limit is a day more than the age.
 [[rule]]
 copies = [%s]
 copy_within = "1d"
@@ -218,8 +216,6 @@ func parse(content []byte) (*Policy, error) {
 			return nil, err
 		}
 	}
-	d.Release.RequireCopy = nil // a site with an older file may release files by its own scripts
-	d.Recall.CheckReads = nil
 	if err := d.decode(content); err != nil {
 		return nil, err
 	}
@@ -250,7 +246,7 @@ func (p *Policy) validate() error {
 	switch r := &p.Release; {
 	case len(p.Destinations) == 0:
 		return errors.New("[destinations] is missing or empty")
-	case len(p.Rules) == 0:
+	case len(p.Rules) == 0: // an editor may have written only the start of the file
 		return errors.New("there is no [[rule]]")
 	case p.Objects.Size.Bytes < 1 || p.Objects.Size.Bytes > 100<<30:
 		return errors.New("objects.size must be from 1 to 100G")

@@ -4,6 +4,7 @@ package policy
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -32,9 +33,9 @@ func TestFirstMatch(t *testing.T) {
 	}
 	for f, want := range map[File]string{
 		{Path: "home/a/tmp/b/c.o"}: "rule 1 (path = /home/*/tmp/)", {Path: "home/a/tmp2/c.o"}: "rule 2",
-		{Path: "c.o/d"}: "no rule",
-		{Size: 1536}:    "rule 3", {Size: 1535}: "no rule", {Size: 2001}: "no rule", {GID: 7}: "rule 4",
-		{UID: 1, GID: 7}: "no rule", {Age: 48 * time.Hour}: "rule 5", {Age: 200 * time.Hour}: "no rule",
+		{Path: "c.o/d"}: "the default",
+		{Size: 1536}:    "rule 3", {Size: 1535}: "the default", {Size: 2001}: "the default", {GID: 7}: "rule 4",
+		{UID: 1, GID: 7}: "the default", {Age: 48 * time.Hour}: "rule 5", {Age: 200 * time.Hour}: "the default",
 	} {
 		if got := p.Match(&f).String(); !strings.HasPrefix(got, want) {
 			t.Errorf("%+v gets %s, want %s", f, got, want)
@@ -83,7 +84,7 @@ func TestLaterSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := p.Rules[0]
-	if p.ScrubEvery.Duration != 180*day || p.ScrubRate.Bytes != 20<<20 ||
+	if p.Maintenance.ScrubEvery.Duration != 180*day || p.Maintenance.ScrubRate != nil ||
 		r.CopyWithin.Duration != day || r.VerifyBeforeRelease != nil {
 		t.Errorf("the defaults are %+v", p)
 	}
@@ -93,7 +94,7 @@ func TestLaterSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	r = p.Rules[0]
-	if p.ScrubEvery.Duration != 0 || p.ScrubRate.Bytes != 5 ||
+	if p.Maintenance.ScrubEvery.Duration != 0 || p.Maintenance.ScrubRate.Bytes != 5 ||
 		r.CopyWithin.Duration != day || r.VerifyBeforeRelease.Duration != 0 {
 		t.Errorf("the settings are %+v", p)
 	}
@@ -125,6 +126,45 @@ func TestFixity(t *testing.T) {
 	for _, rule := range []string{"copies = [{ to = 'a' }]\nfixity = 'md5'", "no_archive = true\nfixity = 'sha256'"} {
 		if _, err := load(start + rule); !errors.Is(err, syscall.EINVAL) {
 			t.Errorf("%q: %v", rule, err)
+		}
+	}
+}
+
+func TestAbsentKeysHaveTheValuesOfInit(t *testing.T) {
+	short, err := load("[destinations]\ncopy1 = '/a'\n[[rule]]\npath = 'a'\ncopies = [{ to = 'copy1', age = '7d' }]")
+	if err != nil {
+		t.Fatal(err)
+	}
+	full, _ := load(New([]string{"/a"}))
+	if short.Release != full.Release || short.Recall != full.Recall || short.Maintenance != full.Maintenance ||
+		short.Objects != full.Objects || !short.RequiresCopy() {
+		t.Errorf("a short policy has %+v, and that of init %+v", short, full)
+	}
+	own, other := short.Match(&File{Path: "a/f"}), short.Match(&File{Path: "b"})
+	if !own.ChecksReads() || own.Within("copy1") != 8*24*time.Hour {
+		t.Errorf("the rule is %+v", *own)
+	}
+	if !other.ChecksReads() || !slices.Equal(other.Copies, full.Rules[0].Copies) {
+		t.Errorf("the default rule is %+v", *other)
+	}
+}
+
+func TestDestinationsOfTheDefaultRule(t *testing.T) {
+	for rule, want := range map[string]string{
+		"no_archive = true":                                 "abc",
+		"copies = [{ to = 'c' }, { to = 'a' }]":             "ca",
+		"copies = [{ to = 'b', keep = '0' }, { to = 'a' }]": "a",
+	} {
+		p, err := load("[destinations]\na = '/a'\nb = '/b'\nc = '/c'\n[[rule]]\npath = 'x'\n" + rule)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for _, c := range p.Match(&File{Path: "y"}).Copies {
+			got += c.To
+		}
+		if got != want {
+			t.Errorf("beside %s, other files go to %q, want %q", rule, got, want)
 		}
 	}
 }

@@ -38,26 +38,27 @@ func (f *findings) warn(format string, args ...any)    { f.add(true, format, arg
 func (p *Policy) Review(mountPoint string) []Finding {
 	var f findings
 	scopes := p.scopes()
-	copied := false
+	var used []*Rule // the rules that can apply, and have copies
 	for i, s := range scopes {
 		f.reviewMountPoint(s.Rule, mountPoint)
 		f.reviewExclusion(s)
 		if f.reviewReach(s, scopes[:i]) && len(s.Copies) > 0 {
-			copied = true
-			if len(s.lasting()) == 1 && !s.NoRelease {
-				f.warn("rule %d has a single copy, so its released files are lost if %s fails: "+
-					"add a copy in another destination, or no_release = true", s.Nr, s.lasting()[0].To)
-			}
+			used = append(used, s.Rule)
 		}
 	}
-	if !copied {
+	if !slices.ContainsFunc(scopes, scope.takesAll) {
+		used = append(used, &p.defaultRule)
+	}
+	if used == nil {
 		f.mistake("no rule that can apply asks for a copy, so nothing is archived: add a rule with copies")
 	}
-	if !slices.ContainsFunc(scopes, scope.takesAll) {
-		f.warn("no rule takes all remaining files, so files that match no rule get no copy: " +
-			"add a last rule without conditions")
+	for _, r := range used {
+		if len(r.lasting()) == 1 && !r.NoRelease {
+			f.warn("%s has a single copy, so its released files are lost if %s fails: "+
+				"add a copy in another destination, or no_release = true", r.title(), r.lasting()[0].To)
+		}
 	}
-	f.reviewDestinations(p)
+	f.reviewDestinations(p, used)
 	if p.Maintenance.DumpEvery.Duration == 0 {
 		f.warn(`dump_every = "0" switches dumps off, so a restore misses renames, deletions and changes ` +
 			`of attributes: set a time such as "1d"`)
@@ -209,7 +210,7 @@ func (f *findings) reviewReach(s scope, earlier []scope) bool {
 	return false
 }
 
-func (f *findings) reviewDestinations(p *Policy) {
+func (f *findings) reviewDestinations(p *Policy, used []*Rule) {
 	names := p.Names()
 	places := make([]string, len(names))
 	for i, name := range names {
@@ -228,7 +229,7 @@ func (f *findings) reviewDestinations(p *Policy) {
 				break
 			}
 		}
-		if !slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.Rank(name) >= 0 }) {
+		if used != nil && !slices.ContainsFunc(used, func(r *Rule) bool { return r.Rank(name) >= 0 }) {
 			f.warn("no rule uses destination %s, so it gets no new copies: add it to the copies of a rule, "+
 				"unless it only keeps old ones", name)
 		}

@@ -55,10 +55,12 @@ func TestReview(t *testing.T) {
 		two("path = 'a'; user = 7", "path = 'a/b'"):       nil,
 		two("max_size = 5", "min_size = 5; max_size = 6"): nil,
 
-		places + rules(none): {"mistake: no rule that can apply", "warning: no rule uses destination a",
-			"warning: no rule uses destination b"},
-		places +
-			rules("path = 'a'; "+both): {"warning: no rule takes all remaining files"},
+		places + rules(none):                {"mistake: no rule that can apply"},
+		places + rules("path = 'a'; "+both): nil,
+		places + rules("path = 'a'; "+none): nil,
+		places + rules("path = 'a'; no_release = true; copies = [{ to = 'b' }]"): {
+			"warning: the default rule has a single copy", "warning: no rule uses destination a"},
+
 		before("path = 'a'; copies = [{ to = 'b' }]"):                    {"warning: rule 1 has a single copy"},
 		before("path = 'a'; no_release = true; copies = [{ to = 'b' }]"): nil,
 		before() + "[maintenance]\ndump_every = '0'":                     {"warning: dump_every"},
@@ -119,7 +121,7 @@ func TestDeepPaths(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, deep := range []string{strings.Repeat("aaaaa/", 10_000), strings.Repeat(strings.Repeat("a", 255)+"/", 256)} {
-		if p.Match(&File{Path: deep + "other"}) != nil || p.Match(&File{Path: deep + "end/f"}) == nil {
+		if p.Match(&File{Path: deep + "other"}).Nr != 0 || p.Match(&File{Path: deep + "end/f"}).Nr == 0 {
 			t.Errorf("the wrong rule applies below %.20s", deep)
 		}
 	}

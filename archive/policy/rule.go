@@ -15,7 +15,7 @@ import (
 
 // Rule says what happens to the files that meet all of its conditions.
 type Rule struct {
-	Nr          int `toml:"-"` // the place of the rule in the file, from 1
+	Nr          int `toml:"-"` // the place of the rule in the file, from 1; 0 for the default rule
 	Path, Name  string
 	User, Group Owner
 	MinSize     *Size     `toml:"min_size"`
@@ -27,8 +27,7 @@ type Rule struct {
 	NoArchive bool   `toml:"no_archive"`
 	NoRelease bool   `toml:"no_release"`
 
-	// CopyWithin is how long a file that never rests for the age of a copy may lack a current copy.
-	// If it is nil, such a file gets no copy.
+	// CopyWithin is nil unless the rule has the setting: see [Rule.Within].
 	CopyWithin *Duration `toml:"copy_within"`
 	// VerifyBeforeRelease makes a release read the copies again, unless they were verified within
 	// this time. Zero means always, and nil never.
@@ -36,12 +35,11 @@ type Rule struct {
 	// Fixity is "sha256" if the copies record that digest, and otherwise empty.
 	Fixity string
 
-	checksReads     bool
-	omitsCheckReads bool // it has copies, and neither it nor [recall] has the setting
-	conditions      []condition
-	stages          []Stage
-	owners          OwnerIDs
-	hasRemoteOwner  bool
+	checksReads    bool
+	conditions     []condition
+	stages         []Stage
+	owners         OwnerIDs
+	hasRemoteOwner bool
 }
 
 // Copy is a copy that a rule requires.
@@ -142,14 +140,51 @@ func (r *Rule) Top() string {
 	return strings.Join(names, "/")
 }
 
-// Match returns the first rule for f, or nil. LookupOwners must have been called.
+// Match returns the first rule for f, or the default rule. LookupOwners must have been called.
 func (p *Policy) Match(f *File) *Rule {
 	for i := range p.Rules {
 		if r := &p.Rules[i]; !slices.ContainsFunc(r.conditions, func(c condition) bool { return !c.holds(f) }) {
 			return r
 		}
 	}
-	return nil
+	return &p.defaultRule
+}
+
+// defaultAge is the age of the copies of the default rule, and of the rule that [New] writes.
+const defaultAge = 4 * time.Minute
+
+// defaultCopies returns a copy for each destination that the rules ask for, in their order. A
+// destination that no rule uses may be on its way out, so it counts only if the rules use none.
+func (p *Policy) defaultCopies() (list []Copy) {
+	var names []string
+	for _, r := range p.Rules {
+		for _, c := range r.Copies {
+			isUnwanted := func(s Stage) bool { return s.Age == 0 && slices.Contains(s.Expired, c.To) }
+			if !slices.Contains(names, c.To) && !slices.ContainsFunc(r.stages, isUnwanted) {
+				names = append(names, c.To)
+			}
+		}
+	}
+	if names == nil {
+		names = p.Names()
+	}
+	for _, name := range names {
+		list = append(list, Copy{name, Duration{defaultAge}})
+	}
+	return list
+}
+
+// Within returns how long a file that never rests may lack a current copy in a destination. The
+// default is a day more than the age of the copy, so that it shortens no age. The rule may be nil.
+func (r *Rule) Within(destination string) time.Duration {
+	if r != nil && r.CopyWithin != nil {
+		return r.CopyWithin.Duration
+	}
+	within := 24 * time.Hour
+	if i := r.Rank(destination); i >= 0 {
+		within += min(r.Copies[i].Age.Duration, forever)
+	}
+	return within
 }
 
 // Rank is the position of a destination among the rule's copies, or -1. The rule may be nil.
@@ -165,6 +200,9 @@ func (r *Rule) String() string {
 	if r == nil {
 		return "no rule"
 	}
+	if r.Nr == 0 {
+		return r.title()
+	}
 	var list []string
 	for _, c := range r.conditions {
 		list = append(list, c.text)
@@ -175,12 +213,14 @@ func (r *Rule) String() string {
 	return fmt.Sprintf("rule %d (%s)", r.Nr, strings.Join(list, ", "))
 }
 
+// title names the rule without its conditions.
+func (r *Rule) title() string {
+	if r.Nr == 0 {
+		return "the default rule"
+	}
+	return fmt.Sprint("rule ", r.Nr)
+}
+
 // ChecksReads reports whether the files of a rule, which may be nil, get read checksums. That is
 // check_reads of the rule, or else of [recall].
 func (r *Rule) ChecksReads() bool { return r != nil && r.checksReads }
-
-// OmitsCheckReads reports whether some files with copies get no read checksums only because the
-// policy does not mention check_reads.
-func (p *Policy) OmitsCheckReads() bool {
-	return slices.ContainsFunc(p.Rules, func(r Rule) bool { return r.omitsCheckReads })
-}

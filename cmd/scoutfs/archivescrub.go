@@ -25,7 +25,7 @@ the scrub names each such file and marks it as damaged, so that it gets no new c
 it is written again or accepted. Use that when the data device has lost much of its data.
 Run 'scoutfs archive release' first, because a scrub fetches one file at a time.
 
-If the policy has check_reads, a scrub also gives read checksums to files that lack them.`,
+Unless check_reads is off, a scrub also gives read checksums to files that lack them.`,
 		Example: "  scoutfs archive scrub --rate 200M /mnt/archive",
 		Args:    cobra.MinimumNArgs(1),
 	}

@@ -55,8 +55,8 @@ The command fails and changes nothing if FILE no longer has the data version VER
 offset and the length must be multiples of 4096. The default length, 0, stands for the
 size of FILE.
 
-If the policy of 'scoutfs archive' has require_copy, the command refuses a file of which
-that archive has no copy. Use 'scoutfs archive release' on such a volume.`,
+Unless the policy of 'scoutfs archive' switches require_copy off, the command refuses a file
+of which that archive has no copy. Use 'scoutfs archive release' on such a volume.`,
 		Example: `  v=$(scoutfs stat -s data_version FILE) &&
     cp FILE /archive/ && sync /archive/FILE /archive &&
     scoutfs release -V $v FILE`,

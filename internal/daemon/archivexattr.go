@@ -94,7 +94,7 @@ func (s *archiveXattrs) compute(c *volume.Caller, ino format.Ino, xattr string) 
 	if err != nil {
 		return "", err
 	}
-	if isRequired, _ := p.RequiresCopy(); xattr == client.ReleaseXattr && !isRequired {
+	if xattr == client.ReleaseXattr && !p.RequiresCopy() {
 		return "", syscall.ENODATA
 	}
 	judge := archive.JudgeBy(p, time.Now())

@@ -138,8 +138,13 @@ func (c *Copier) takeJobs(ctx context.Context, anyAge bool) (own []*state.Job, _
 			}
 		}
 	}
-	if anyAge { // a file that no agent can help is in no job
-		err = c.env.Volume.Search(inode.StateMark(inode.Damaged), hold)
+	if !anyAge {
+		return own, nil
+	}
+	// A file that no agent can help is in no job, and neither is one that has had no rule.
+	err = c.env.Volume.Search(inode.StateMark(inode.Damaged), hold)
+	if err == nil {
+		err = c.env.Volume.Search(inode.StateMark(inode.Unmatched), hold)
 	}
 	return own, err
 }

@@ -22,7 +22,6 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
-	"scoutfs/archive/policy"
 	"scoutfs/format"
 )
 
@@ -146,14 +145,6 @@ func (c *Copier) ScanAll(ctx context.Context) error {
 		}
 	}
 	return env.First(c.Queue(slices.Sorted(maps.Keys(found))), ctx.Err())
-}
-
-// FindRestless is ScanAll if a rule asks for copies of files that never rest.
-func (c *Copier) FindRestless(ctx context.Context) error {
-	if !slices.ContainsFunc(c.dir.Policy().Rules, func(r policy.Rule) bool { return r.CopyWithin != nil }) {
-		return nil
-	}
-	return c.ScanAll(ctx)
 }
 
 // startOfScan returns a cursor that needs no full pass.
@@ -304,8 +295,7 @@ func (c *Copier) Rewrite(ctx context.Context, to string, inos []format.Ino, want
 // maxTries is how often a command reads a file that changes, or whose copy is found damaged.
 const maxTries = 3
 
-var errBusy = fmt.Errorf("it changes while it is read; with copy_within its rule allows a copy all the same: %w",
-	unix.EBUSY)
+var errBusy = fmt.Errorf("it has changed during each attempt: try again when it rests: %w", unix.EBUSY)
 
 // copyNow does all work that inodes need in one destination, without waiting for objects to fill.
 func (c *Copier) copyNow(ctx context.Context, to string, inos []format.Ino, report *env.Report,

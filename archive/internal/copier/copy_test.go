@@ -42,7 +42,7 @@ func TestRottenDataGetsNoCopy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				if name == "small" {
-					w.EditPolicy("check_reads = true", "")
+					w.EditPolicy("check_reads = true", "check_reads = false")
 				}
 				data := Contents("f", int(min(size, 400_000)))
 				w.Write("f", data)
@@ -73,7 +73,7 @@ func TestRottenDataGetsNoCopy(t *testing.T) {
 // TestOldestCopyWins has a second copy as release 0.2 made it from rotten data.
 func TestOldestCopyWins(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.EditPolicy("check_reads = true", "")
+		w.EditPolicy("check_reads = true", "check_reads = false")
 		data := Contents("f", 1000)
 		w.Write("f", data)
 		w.Store2.Set(simtest.Condition{Down: true})
@@ -263,7 +263,6 @@ func TestBackupReportsLostData(t *testing.T) {
 // TestFileThatNeverRests has a writer that appends before each read of the archiver.
 func TestFileThatNeverRests(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.EditPolicy(`copy_within = "1d"`, "")
 		first := Contents("log", 300_000)
 		w.Write("log", first)
 		beside := func(c Command) error {
@@ -275,9 +274,6 @@ func TestFileThatNeverRests(t *testing.T) {
 				return do()
 			})
 			return FailureOf(RunIn(p, c))
-		}
-		if err := beside(RunNow); err == nil || !strings.Contains(err.Error(), "copy_within") {
-			t.Fatalf("a backup without the file gives %v", err)
 		}
 		w.AddRule("copy_within = \"1d\"\ncopies = [{ to = \"copy1\", age = \"30d\" }]")
 		for day, want := range []int{0, 1, 1, 1} {

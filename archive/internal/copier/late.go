@@ -21,8 +21,6 @@ import (
 const (
 	lateNote = "late"
 	maxLate  = 50
-	// lateAfter is how long a copy may be due if the rule has no copy_within.
-	lateAfter = 24 * time.Hour
 )
 
 // waiting has the times from which files are known to have lacked a copy, in Unix seconds. The
@@ -38,11 +36,7 @@ func (w waiting) lack(e *env.Env, p *policy.Policy, f *inode.File) (since, late 
 	for _, want := range f.Rule.Copies {
 		last := lastCopy(f, want.To)
 		limit := func(from time.Time) time.Time {
-			from = from.Add(2 * p.Objects.Wait.Duration)
-			if f.Rule.CopyWithin != nil {
-				return from.Add(f.Rule.CopyWithin.Duration)
-			}
-			return from.Add(want.Age.Duration).Add(lateAfter)
+			return from.Add(2 * p.Objects.Wait.Duration).Add(f.Rule.Within(want.To))
 		}
 		if f.CopyAt(want.To) != nil || e.Since(limit(last)) < 0 {
 			continue

@@ -134,7 +134,7 @@ func TestObjectIsReadInRanges(t *testing.T) {
 			}
 		}
 		// The first wait is for the table of pieces.
-		w.EditPolicy(`verify_rate = "20M"`, `verify_rate = "0"`)
+		w.EditPolicy(`# verify_rate = "20M"`, `verify_rate = "0"`)
 		check("verify", w.Mover(2).Run(t, Task("verify")), Waves{Calls: 1 + pieces, Waits: 1 + 8, Widest: 16})
 		check("stage", w.Mover(2).Run(t, Stage("f")), Waves{Calls: 1 + pieces, Waits: 1 + 8, Widest: 16})
 		w.ExpectData("f", data)

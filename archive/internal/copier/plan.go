@@ -53,7 +53,7 @@ func actionFor(e *env.Env, f *inode.File, want policy.Copy, anyAge bool) (action
 	}
 	if c == nil && !anyAge && want.Age.Duration > 0 && f.Origin() == nil {
 		until := f.Changed().Add(want.Age.Duration)
-		if latest, ok := latestCopy(f, want.To); ok && latest.Before(until) {
+		if latest := latestCopy(f, want.To); latest.Before(until) {
 			until = latest
 		}
 		// A change that lies in the future is from a wrong clock, and would hold the copy up as
@@ -90,15 +90,12 @@ func entryAction(e *env.Env, f *inode.File, c *container.Copy) action {
 const maxSkew = time.Hour
 
 // latestCopy returns when a file gets a copy in a destination even if it does not rest.
-func latestCopy(f *inode.File, to string) (_ time.Time, ok bool) {
-	if f.Rule == nil || f.Rule.CopyWithin == nil {
-		return time.Time{}, false
-	}
+func latestCopy(f *inode.File, to string) time.Time {
 	since := lastCopy(f, to)
 	if f.Outdated().After(since) {
 		since = f.Outdated()
 	}
-	return since.Add(f.Rule.CopyWithin.Duration), true
+	return since.Add(f.Rule.Within(to))
 }
 
 // lastCopy returns when a file was last copied to a destination, or else when it was created.

@@ -189,9 +189,7 @@ func (r *round) planData(ctx context.Context, from *destination.Fetcher, it *ite
 func (r *round) chooseInput(ctx context.Context, from *destination.Fetcher, it *item) (err error) {
 	how := r.purpose.reading()
 	if it.Offline == 0 && !it.Differs() {
-		// Only a rule with copy_within accepts the copy of a file that changes while it is read.
-		deadline, ok := latestCopy(it.File, r.to)
-		it.anyVersion = ok && (how.isOverdue || r.env.Since(deadline) >= 0)
+		it.anyVersion = how.isOverdue || r.env.Since(latestCopy(it.File, r.to)) >= 0
 		return r.planOnline(it)
 	}
 	needsProbe := false

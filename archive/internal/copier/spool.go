@@ -57,8 +57,8 @@ func (r *round) sparesLoad(jobs []*state.Job) bool {
 	last := r.began.Truncate(wait)
 	isUrgent := func(it *item) bool {
 		// If no agent has seen the change, the time of copy_within may have been over before it.
-		latest, ok := latestCopy(it.File, r.to)
-		return ok && it.withData && latest.Before(r.began) && (latest.After(last) || it.Rule.CopyWithin.Duration < wait)
+		latest := latestCopy(it.File, r.to)
+		return it.withData && latest.Before(r.began) && (latest.After(last) || it.Rule.Within(r.to) < wait)
 	}
 	hasWaited := func(j *state.Job) bool { return !j.Due.After(last) }
 	if slices.ContainsFunc(jobs, hasWaited) || slices.ContainsFunc(r.items, isUrgent) {

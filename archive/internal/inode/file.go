@@ -31,7 +31,7 @@ const (
 	Pinned                      // like Releasable, but its rule keeps it online
 	Released                    // offline, with all copies
 	NoArchive                   // its rule excludes it
-	Unmatched                   // there is no rule for it
+	Unmatched                   // it has no path, or an agent of release 0.7 has found no rule for it
 	Damaged                     // its online data or a required copy is damaged, or it is offline without a good copy
 )
 

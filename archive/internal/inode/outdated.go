@@ -15,7 +15,7 @@ import (
 func (t *Table) MarkOutdated(f *File) {
 	isCurrent := func(c container.Copy) bool { return c.Version == f.Version }
 	if f.outdated != 0 || !slices.ContainsFunc([]State{Releasable, Pinned, Released}, f.IsMarked) ||
-		slices.ContainsFunc(f.Copies, isCurrent) || f.State() != Pending || f.Rule.CopyWithin == nil {
+		slices.ContainsFunc(f.Copies, isCurrent) || f.State() != Pending {
 		return
 	}
 	at := f.Changed().Unix()

@@ -17,7 +17,6 @@ import (
 	. "scoutfs/archive"
 	. "scoutfs/archive/internal/rig"
 	"scoutfs/archive/internal/simtest"
-	"scoutfs/archive/policy"
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/test/testvolume"
@@ -377,31 +376,5 @@ func TestKeptBytesAreBounded(t *testing.T) {
 		if len(list) != count || total == 0 || total > limit {
 			t.Errorf("%d files have %d findings with %d bytes, and the limit is %d", count, len(list), total, limit)
 		}
-	})
-}
-
-func TestPolicyWithoutCheckReads(t *testing.T) {
-	Simulate(t, func(t *testing.T, w *World) {
-		expect := func(want bool) {
-			t.Helper()
-			w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-				list, reviewErr := a.Review(ctx)
-				isWarned := slices.ContainsFunc(list, func(f policy.Finding) bool {
-					return f.Warning && strings.Contains(f.Text, "check_reads")
-				})
-				_, notices, err := SeamOf(a).Faults(ctx)
-				if isWarned != want || len(notices) > 0 != want {
-					t.Errorf("the review has %v, and health has the notices %v", list, notices)
-				}
-				return Report{}, errors.Join(reviewErr, err)
-			})
-		}
-		expect(false)
-		w.EditPolicy("check_reads = true", "check_reads = false")
-		expect(false)
-		w.EditPolicy("check_reads = false", "")
-		expect(true)
-		w.EditPolicy(`copy_within = "1d"`, "check_reads = false")
-		expect(false)
 	})
 }

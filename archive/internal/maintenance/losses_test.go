@@ -3,8 +3,10 @@
 package maintenance_test
 
 import (
+	"bytes"
 	"syscall"
 	"testing"
+	"time"
 
 	. "scoutfs/archive"
 	"scoutfs/archive/internal/destination"
@@ -87,7 +89,7 @@ func TestHealthKnowsThatVerifyCannotFinish(t *testing.T) {
 		}
 		w.ArchiveAlone("f", 100<<10)
 		expect()
-		w.EditPolicy(`verify_every = "180d"`, `verify_every = "75s"`, `verify_rate = "20M"`, `verify_rate = "2K"`)
+		w.EditPolicy(`verify_every = "180d"`, `verify_every = "75s"`, `# verify_rate = "20M"`, `verify_rate = "2K"`)
 		expect(`archive_verify_slow *verify_rate to at least "1M"`)
 		w.Store2.Set(ColdBucket) // its copies are not read
 		expect()
@@ -95,5 +97,34 @@ func TestHealthKnowsThatVerifyCannotFinish(t *testing.T) {
 		expect("archive_verify_slow *limits.copy1.read")
 		w.EditPolicy(`verify_every = "75s"`, `verify_every = "0"`)
 		expect()
+	})
+}
+
+// At 20M a second, each task would take 6.4 s. Time is fake, so only the rate makes it pass.
+func TestRatesFollowFromBytesAndInterval(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		OneCopy(w)
+		w.Write("f", bytes.Repeat(Contents("f", 1<<20), 128))
+		w.Run(RunNow)
+		expect := func(setting string, least, most time.Duration) {
+			t.Helper()
+			for _, task := range []string{"verify", "scrub"} {
+				began := time.Now()
+				w.Run(Task(task))
+				if took := time.Since(began); took < least || took > most {
+					t.Errorf("with %s, %s takes %v", setting, task, took)
+				}
+			}
+		}
+		expect("the defaults", 6*time.Second, 7*time.Second)
+		w.EditPolicy(`verify_every = "180d"`, `verify_every = "4s"`, `# scrub_every = "180d"`, `scrub_every = "4s"`)
+		expect("short intervals", 1500*time.Millisecond, 2500*time.Millisecond)
+		if w.HasFault("archive_verify_slow") {
+			t.Errorf("health says %q", w.Faults())
+		}
+		w.EditPolicy(`dump_every = "1d"`, `dump_every = "0"`)
+		expect("no dumps", 500*time.Millisecond, 2500*time.Millisecond)
+		w.EditPolicy(`# verify_rate = "20M"`, `verify_rate = "8M"`, `# scrub_rate = "20M"`, `scrub_rate = "8M"`)
+		expect("rates", 15*time.Second, 17*time.Second)
 	})
 }

@@ -45,7 +45,7 @@ func (m *Tasks) scrub(ctx context.Context, o Options, resume bool, r *env.Report
 	if err := m.NoticeLoss(ctx); err != nil {
 		return err
 	}
-	pace := pacer(ctx, cmp.Or(o.Rate, m.dir.Policy().ScrubRate.Bytes))
+	pace := pacer(ctx, cmp.Or(o.Rate, m.scrubRate()))
 	defer m.countBeside(ctx, o.Paths, func(meter *activity.Meter, f *inode.File) {
 		if m.canScrub(f) {
 			meter.Expect(f.Ino, min(f.Online, f.Size))
@@ -212,7 +212,7 @@ func (m *Tasks) HealMarked(ctx context.Context) error {
 		return err
 	}
 	ctx = activity.WithCause(ctx, activity.Cause{Name: "scrub", IsAside: true})
-	pace, retries := pacer(ctx, m.dir.Policy().ScrubRate.Bytes), make(map[format.Ino]time.Time)
+	pace, retries := pacer(ctx, m.scrubRate()), make(map[format.Ino]time.Time)
 	defer func() { m.retries = retries }()
 	return m.env.Volume.Search(inode.StateMark(inode.Damaged), func(inos []format.Ino) error {
 		for f, err := range m.inodes.Each(inos, inode.Brief) {

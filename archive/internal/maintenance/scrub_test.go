@@ -108,7 +108,7 @@ func TestScrubWithoutGoodCopy(t *testing.T) {
 
 func TestScrubLeavesOtherWritersAlone(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.EditPolicy("check_reads = true", "") // otherwise the write would wait for the scrub
+		w.EditPolicy("check_reads = true", "check_reads = false") // otherwise the write would wait for the scrub
 		attached := w.ArchiveAndRot("attached", 9000, 100)
 		data := w.ArchiveAndRot("f", 9000, 100)
 		p, ino := w.Process(), w.Stat("f").Ino

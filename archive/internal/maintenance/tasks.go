@@ -88,7 +88,7 @@ func interval(p *policy.Policy, task string) time.Duration {
 	m := p.Maintenance
 	return map[string]time.Duration{
 		"dump": m.DumpEvery.Duration, "verify": shortestVerifyEvery(p), "drill": m.DrillEvery.Duration,
-		"repack": m.RepackEvery.Duration, "scrub": p.ScrubEvery.Duration,
+		"repack": m.RepackEvery.Duration, "scrub": m.ScrubEvery.Duration,
 	}[task]
 }
 

@@ -43,7 +43,7 @@ func (m *Tasks) eachDestination(fn func(i int, name string)) {
 // destination has a walk of its own, and all share the rate. A scheduled run reads only the copies
 // that are due.
 func (m *Tasks) verify(ctx context.Context, o Options, isScheduled bool, r *env.Report) (err error) {
-	pace := pacer(ctx, cmp.Or(o.Rate, m.dir.Policy().Maintenance.VerifyRate.Bytes))
+	pace := pacer(ctx, cmp.Or(o.Rate, m.verifyRate()))
 	began := m.env.Now().Unix()
 	defer m.countBeside(ctx, o.Paths, func(meter *activity.Meter, f *inode.File) {
 		for _, c := range m.inodes.CopiesToTry(f) {

@@ -73,6 +73,8 @@ func SlowRates(dir *state.Dir) (list []string, _ error) {
 			all += need
 		}
 	}
-	compare("verify_rate", p.Maintenance.VerifyRate.Bytes, all)
+	if given := p.Maintenance.VerifyRate; given != nil {
+		compare("verify_rate", given.Bytes, all)
+	}
 	return list, nil
 }

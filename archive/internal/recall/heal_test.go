@@ -109,10 +109,10 @@ func TestChecksumsFollowTheData(t *testing.T) {
 				expectChecked(h, want, name, offsets...)
 			}
 		}
-		w.EditPolicy("check_reads = true", "")
+		w.EditPolicy("check_reads = true", "check_reads = false")
 		w.Run(RunNow, Task("scrub"))
 		expect(w.Node, false)
-		w.EditPolicy("on_access = true", "check_reads = true")
+		w.EditPolicy("check_reads = false", "")
 		w.Run(RunNow, Task("scrub"))
 		expect(w.Node, true)
 		if r := w.Run(RunNow); r.Objects != 0 {

@@ -1,0 +1,60 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package archive_test
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	. "scoutfs/archive/internal/rig"
+	"scoutfs/archive/internal/simtest"
+)
+
+const shortPolicy = `[destinations]
+copy1 = "/store1"
+copy2 = "/store2"
+
+[[rule]]
+path = "logs"
+copies = [{ to = "copy1", age = "1h" }, { to = "copy2", age = "7d" }]
+`
+
+func TestFileWithoutRuleGetsCopies(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		w.WriteText(simtest.PolicyFile, shortPolicy)
+		data := Contents("other", 5000)
+		w.Write("other", data)
+		w.Run(RunNow)
+		for _, store := range []string{Store1, Store2} {
+			restored := w.Restore(true, store)
+			restored.Run(Stage("other"))
+			if !bytes.Equal(restored.Read("other"), data) {
+				t.Errorf("%s restores other data", store)
+			}
+		}
+	})
+}
+
+func TestRuleWithoutCopyWithinCopiesGrowingFile(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		w.WriteText(simtest.PolicyFile, shortPolicy)
+		w.WriteText("logs/log", "first")
+		hour := 0
+		// Each copy comes a day after its age.
+		for _, step := range []struct{ hours, copies int }{{24, 0}, {26, 1}, {191, 1}, {194, 2}} {
+			for ; hour < step.hours; hour++ {
+				w.Mount.JumpClock(time.Hour)
+				w.Append("logs/log", []byte("line"))
+				w.Run(RunOnce)
+			}
+			places := map[string]bool{}
+			for _, c := range w.Ls("logs/log").Copies {
+				places[c.Destination] = true
+			}
+			if len(places) != step.copies {
+				t.Fatalf("after %d hours the file has copies in %v", hour, places)
+			}
+		}
+	})
+}
