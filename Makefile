@@ -183,12 +183,15 @@ gateway: ## the S3 gateway of the original on a mount: root, the module proxy, m
 
 # SeaweedFS turns a backslash in a key into a slash. The archiver has no such keys.
 WEED ?= $(shell command -v weed)
-bucket: ## archives in real S3 servers on loopback: root, SeaweedFS as WEED=, minutes to build the gateway
+MINIO ?= $(shell command -v minio)
+bucket: ## archives in real S3 servers on loopback: root, WEED=, MINIO=, minutes to build the gateway
 	@test -x "$(WEED)" || { echo "install seaweedfs from conda-forge, and set WEED to its program weed"; exit 1; }
+	@test -x "$(MINIO)" || { echo "install minio-server from conda-forge, and set MINIO to its program"; exit 1; }
 	$(GO) build -C tests/gateway -o $(CURDIR)/scratch/versitygw github.com/versity/versitygw/cmd/versitygw
 	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -count=1 -v -run '^TestServer$$' ./archive/objects
 	$(GO) test -c -tags bucket -o scratch/objects.test ./archive/objects
-	VERSITYGW=$(CURDIR)/scratch/versitygw WEED=$(abspath $(WEED)) unshare -n sh -c 'ip link set lo up && \
+	VERSITYGW=$(CURDIR)/scratch/versitygw WEED=$(abspath $(WEED)) MINIO=$(abspath $(MINIO)) \
+	  unshare -n sh -c 'ip link set lo up && \
 	  scratch/objects.test -test.v -test.run ^TestReal -test.skip TestRealSeaweedFS/plain/backslash'
 	VERSITYGW=$(CURDIR)/scratch/versitygw $(GO) test -tags system -count=1 -v -run '^Test(Archiver|Import)Bucket$$' ./tests
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/archive/internal/inode"
 	. "scoutfs/archive/internal/rig"
 	"scoutfs/archive/internal/simtest"
 )
@@ -55,6 +56,26 @@ func TestRuleWithoutCopyWithinCopiesGrowingFile(t *testing.T) {
 			if len(places) != step.copies {
 				t.Fatalf("after %d hours the file has copies in %v", hour, places)
 			}
+		}
+	})
+}
+
+// The policy has the same text after an upgrade, so no full pass finds such a file.
+func TestBackupCopiesFileThatHadNoRule(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		w.Run(RunNow)
+		w.Write("f", Contents("f", 5000))
+		w.SetXattr("f", inode.StateMark(inode.Unmatched), "5000")
+		w.Sync()
+		p := w.Process()
+		p.SetHook(func(c simtest.Call, do func() error) error {
+			if c.Op == "Changed" || c.Op == "Unstable" { // the older agent has passed it in the index
+				return nil
+			}
+			return do()
+		})
+		if r, err := RunIn(p, BackUpOnly); err != nil || w.GoodCopies("f") != "copy1 copy2" {
+			t.Errorf("the file has the copies %q after %+v, %v", w.GoodCopies("f"), r, err)
 		}
 	})
 }

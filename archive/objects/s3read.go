@@ -32,6 +32,7 @@ type objectReader struct {
 	left     int64
 	requests int
 	attempts int      // the attempts since the last byte arrived
+	cuts     int      // how many of those the server has ended itself
 	retryer  *retryer // decides whether another attempt follows
 }
 
@@ -176,13 +177,28 @@ func (r *objectReader) Read(p []byte) (int, error) {
 	}
 }
 
+// minCuts is from how many answers on that end at the same byte a slow server counts as damaged. A
+// quick one gets maxAttempts. A server that checks its data, as MinIO does, has sent its status
+// when it finds damage, and can then only close the connection.
+const minCuts = 3
+
 // resume replaces a broken connection, unless the error is about the content.
 func (r *objectReader) resume(err error) error {
 	if r.attempts++; r.attempts == 1 {
 		r.retryer = quickRetryer(retryTime)
+		r.cuts = 0
 	}
-	if r.ctx.Err() != nil || r.left <= 0 || r.attempts >= maxAttempts || errors.Is(err, fs.ErrClosed) ||
-		!r.retryer.persists(err) {
+	if r.ctx.Err() != nil || r.left <= 0 || errors.Is(err, fs.ErrClosed) {
+		return cause(r.ctx, err)
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) {
+		r.cuts++
+	}
+	if r.attempts >= maxAttempts || !r.retryer.persists(err) {
+		if r.cuts == r.attempts && r.cuts >= minCuts {
+			return fmt.Errorf("the server has ended %d answers in a row at byte %d, so its data is damaged: %w",
+				r.cuts, r.next, syscall.EIO)
+		}
 		return cause(r.ctx, err)
 	}
 	r.body.Close()

@@ -13,6 +13,7 @@ import (
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
+	"scoutfs/archive/internal/pipeline"
 	"scoutfs/archive/internal/traits"
 )
 
@@ -25,7 +26,11 @@ func (b *bucket) throttleRequests(stack *middleware.Stack) error {
 func (b *bucket) throttled(ctx context.Context, in middleware.FinalizeInput, next middleware.FinalizeHandler) (
 	out middleware.FinalizeOutput, metadata middleware.Metadata, _ error) {
 	request := in.Request.(*smithyhttp.Request)
-	done, err := b.throttle.Do(ctx, func(ctx context.Context) error {
+	direction := pipeline.Write
+	if request.Method == http.MethodGet || request.Method == http.MethodHead {
+		direction = pipeline.Read
+	}
+	done, err := b.throttle.Do(ctx, direction, func(ctx context.Context) error {
 		err := request.RewindStream()
 		if err != nil {
 			return err
@@ -53,11 +58,22 @@ func asksToWait(err error) bool {
 	if !ok || hasCode(err, "GlacierExpeditedRetrievalNotAvailable") { // a slower tier takes its place
 		return false
 	}
+	if isUnreadable(err) {
+		return false
+	}
 	if api, ok := errors.AsType[smithy.APIError](err); ok && errnos[api.ErrorCode()] != nil {
 		return false
 	}
 	status := response.HTTPStatusCode()
 	return status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests
+}
+
+// isUnreadable reports whether MinIO has too few good shards of an object. It says so with the status
+// 503 for as long as that lasts, and serves all other objects. The answer to HEAD has no body.
+func isUnreadable(err error) bool {
+	const code = "SlowDownRead"
+	response, ok := errors.AsType[*smithyhttp.ResponseError](err)
+	return ok && (hasCode(err, code) || response.Response.Header.Get("X-Minio-Error-Code") == code)
 }
 
 // busyError makes an error of the SDK match [traits.ErrBusy].

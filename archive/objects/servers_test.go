@@ -6,14 +6,19 @@ package objects
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"scoutfs/archive/internal/traits"
 )
 
 // realServer is an S3 server on a fixed port. `make bucket` gives the tests a network namespace
@@ -31,6 +36,9 @@ func startServer(t *testing.T, port int, variable string, args ...string) *realS
 		"PATH=" + os.Getenv("PATH"), "HOME=" + c.Dir, "AWS_EC2_METADATA_DISABLED=true",
 		"AWS_ACCESS_KEY_ID=" + os.Getenv("AWS_ACCESS_KEY_ID"),
 		"AWS_SECRET_ACCESS_KEY=" + os.Getenv("AWS_SECRET_ACCESS_KEY"),
+		"MINIO_ROOT_USER=" + os.Getenv("AWS_ACCESS_KEY_ID"),
+		"MINIO_ROOT_PASSWORD=" + os.Getenv("AWS_SECRET_ACCESS_KEY"),
+		"MINIO_UPDATE=off", "MINIO_BROWSER=off", "MINIO_CI_CD=on", // the last one allows drives on the root disk
 	}
 	c.Stdout, c.Stderr = &log, &log
 	if err := c.Start(); err != nil {
@@ -111,4 +119,70 @@ func TestRealSeaweedFS(t *testing.T) {
 		"-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=200", "-volume.minFreeSpace=0",
 		"-s3.port.iceberg=0", "-filer.localSocket="+filepath.Join(dir, "filer.sock"),
 		"-s3.localSocket="+filepath.Join(dir, "s3.sock")).test(t)
+}
+
+// startMinIO returns a server with four drives, of which it needs two, and their directory.
+func startMinIO(t *testing.T) (_ *realServer, drives string) {
+	drives = t.TempDir()
+	return startServer(t, 9000, "MINIO", "server", "--address", "127.0.0.1:9000", drives+"/{1...4}"), drives
+}
+
+func TestRealMinIO(t *testing.T) {
+	server, _ := startMinIO(t)
+	server.test(t)
+}
+
+// spoil overwrites four bytes in the files of three drives, at some percent of their size.
+func spoil(t *testing.T, drives, pattern string, percent int) {
+	files, _ := filepath.Glob(filepath.Join(drives, "[1-3]/bucket1/a/prefix", pattern))
+	if len(files) != 3 {
+		t.Fatalf("%s matches %q", pattern, files)
+	}
+	for _, name := range files {
+		b, err := os.ReadFile(name)
+		mustDo(t, err)
+		copy(b[len(b)*percent/100:], "rot!")
+		mustDo(t, os.WriteFile(name, b, 0o600))
+	}
+}
+
+func TestRealMinIOWithDamagedShards(t *testing.T) {
+	defer func(old int64) { partSize = old }(partSize)
+	partSize = 5 << 20
+	server, drives := startMinIO(t)
+	s, data := server.newBucket(t, false)(""), content(1, 4<<20)
+	put(t, s, Marker, nil)
+	for _, key := range []string{"good", "middle", "start", "record"} {
+		put(t, s, key, data)
+	}
+	spoil(t, drives, "middle/*/part.1", 60)
+	spoil(t, drives, "start/*/part.1", 1)
+	spoil(t, drives, "record/xl.meta", 50)
+	read := func(key string, off int64) error {
+		r, err := s.Open(t.Context(), key, off, int64(len(data))-off)
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		_, err = io.Copy(io.Discard, r)
+		return err
+	}
+	for _, c := range []struct {
+		key string
+		off int64
+	}{{"middle", 0}, {"middle", 2 << 20}, {"start", 0}} {
+		if err := read(c.key, c.off); !errors.Is(err, syscall.EIO) {
+			t.Errorf("a read of %s from byte %d gives %v", c.key, c.off, err)
+		}
+	}
+	_, statErr := s.Stat(t.Context(), "record")
+	for _, err := range []error{statErr, read("record", 0)} {
+		t.Log(err)
+		if err == nil || errors.Is(err, traits.ErrBusy) {
+			t.Errorf("an object without a good record gives %v", err)
+		}
+	}
+	if !bytes.Equal(get(t, s, "good", 0, -1), data) {
+		t.Error("other bytes came back")
+	}
 }

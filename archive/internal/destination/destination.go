@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,6 +79,7 @@ type Destination struct {
 	Audits        Health // a destination may serve its objects, and yet fail to list them
 
 	audited      atomic.Pointer[time.Time] // when this process last found no stranger
+	arrived      atomic.Pointer[time.Time] // when the last range was complete
 	pendingReads pendingReads
 	urgent       urgency
 	store        Store // zero until it was reached; guarded by shared.mu
@@ -93,6 +95,15 @@ func (set *Set) Get(name string) *Destination {
 		set.known[key] = &Destination{Address: key[1], Reads: Health{failed: failed}, Writes: Health{failed: failed}}
 	}
 	return set.known[key]
+}
+
+// IsDirectory reports whether the address of a destination is a path.
+func (set *Set) IsDirectory(name string) bool { return strings.HasPrefix(set.Get(name).Address, "/") }
+
+// StandsStill reports whether a destination is a bucket from which no range has arrived lately.
+func (set *Set) StandsStill(name string) bool {
+	arrived := set.Get(name).arrived.Load()
+	return set.Traits(name).HasRanges && (arrived == nil || time.Since(*arrived) >= traits.HasteTime)
 }
 
 // Failing returns the last failure of each destination or source that fails.

@@ -7,6 +7,8 @@ import (
 	"context"
 	"io"
 	"sort"
+	"sync/atomic"
+	"time"
 
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
@@ -35,6 +37,7 @@ type rangeReader struct {
 	queue        *pipeline.Queue
 	pendingReads *pendingReads // nil unless the reader shares its ranges
 	urgent       *urgency
+	arrived      *atomic.Pointer[time.Time] // that of the destination
 	isUrgent     bool
 
 	wanted    map[Place]layout.Map // that of the fetcher, which may add to it
@@ -62,7 +65,7 @@ func (f *Fetcher) openRanges(ctx context.Context, s Store, at Place, part layout
 	d := f.set.Get(at.Destination)
 	r := &rangeReader{
 		store: s, object: f.object, queue: f.set.streamsFor(at.Destination, kind).NewQueue(),
-		urgent: &d.urgent, isUrgent: f.IsUrgent, wanted: f.wanted,
+		urgent: &d.urgent, arrived: &d.arrived, isUrgent: f.IsUrgent, wanted: f.wanted,
 		size: cmp.Or(f.set.env.PieceSize, layout.DefaultPieceSize), pos: part.Off, requested: part.Off, end: part.End,
 	}
 	if f.SharesRanges {
@@ -166,6 +169,7 @@ func (r *rangeReader) fetch(
 		n += more
 	}
 	if n == len(b) {
+		r.arrived.Store(new(time.Now()))
 		return n, nil
 	}
 	return n, err

@@ -167,11 +167,13 @@ func (r *Reader) load(off int64) error {
 func (r *Reader) awaitCopies(off int64) error {
 	ctx := r.library.ctx
 	if len(r.copies(r.library.data.Load())) > 1 {
-		if err := r.tryCopies(traits.Hasty(ctx), off); !errors.Is(err, traits.ErrBusy) {
+		if err := r.tryCopies(ctx, off, traits.WithOtherCopy); !errors.Is(err, traits.ErrBusy) {
 			return err
 		}
 	}
-	return r.tryCopies(traits.WithPatience(ctx, traits.LongPatience), off)
+	return r.tryCopies(ctx, off, func(ctx context.Context) context.Context {
+		return traits.WithPatience(ctx, traits.LongPatience)
+	})
 }
 
 // copies returns those in the destinations that answer, in the order in which to try them.
@@ -192,13 +194,15 @@ func (r *Reader) copies(set *destination.Set) (list []*container.Copy) {
 	return list
 }
 
-func (r *Reader) tryCopies(ctx context.Context, off int64) (failure error) {
+// tryCopies reads each copy with a context of its own, which says how long it waits.
+func (r *Reader) tryCopies(ctx context.Context, off int64, forCopy func(context.Context) context.Context) error {
+	var failure error
 	l := r.library
 	set := l.data.Load()
 	var cold *container.Copy
 	var busy error
 	for _, c := range r.copies(set) {
-		switch err := r.tryCopy(ctx, set, c, off); {
+		switch err := r.tryCopy(forCopy(ctx), set, c, off); {
 		case err == nil:
 			return nil
 		case errors.Is(err, objects.ErrCold):

@@ -5,8 +5,8 @@ package pipeline
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -23,32 +23,33 @@ const (
 	// answerTime is how long a server may take to refuse a request. Only the bytes that follow show
 	// that the request is being served.
 	answerTime = time.Second
-	// calmTime is how long after its last refusal a server gets any number of requests again.
-	calmTime = time.Minute
 	// maxRefusedTime ends the wait for a server that serves other requests, but never this one.
 	maxRefusedTime = 15 * time.Minute
 )
 
+// Direction is a kind of requests for which a server may have a limit of its own.
+type Direction int
+
+// The directions of requests.
+const (
+	Read Direction = iota
+	Write
+)
+
 // Throttle adapts the requests of a process to a server with limits. It repeats a request that the
-// server refuses, lets only as many run at once as the server was serving then, and raises that
-// width again while they succeed. The zero value is ready for use.
+// server refuses, lets only as many of its direction run at once as the server was serving then,
+// and raises that width again while they succeed. The zero value is ready for use.
 type Throttle struct {
-	mu        sync.Mutex
-	width     int        // 0 for no limit; guarded by mu
-	successes int        // since the width has changed; guarded by mu
-	running   []*request // guarded by mu
-	waiting   []*request // the urgent ones come first; guarded by mu
-	admitted  time.Time  // when the last request began; guarded by mu
-	served    time.Time  // when the server last accepted or finished a request; guarded by mu
-	refused   time.Time  // when it last refused one; guarded by mu
-	busySince time.Time  // its first refusal after served; guarded by mu
+	mu    sync.Mutex
+	lanes [2]lane // by direction; guarded by mu
 }
 
 // request is one attempt.
 type request struct {
-	isUrgent bool
-	admitted chan struct{}
-	moved    atomic.Pointer[time.Time] // nil until bytes move after answerTime
+	direction Direction
+	isUrgent  bool
+	admitted  chan struct{}
+	moved     atomic.Pointer[time.Time] // nil until bytes move after answerTime
 }
 
 // Starved is the error for a request that was refused for so long that no caller should repeat it.
@@ -57,20 +58,25 @@ type Starved struct{ error }
 // Unwrap returns the last refusal.
 func (s Starved) Unwrap() error { return s.error }
 
+var errNoTurn = Starved{fmt.Errorf("%w with other requests", traits.ErrBusy)}
+
 // Do calls attempt until the server does not refuse it, with [traits.ErrBusy] or ECONNREFUSED. It
 // waits for as long as other requests move, and for a busy server also for the [traits.Patience] of
-// ctx. After a success the request counts as running until the caller calls done.
-func (t *Throttle) Do(ctx context.Context, attempt func(context.Context) error) (done func(), _ error) {
+// ctx. A caller [traits.WithOtherCopy] waits only for as long as its own requests move. After a
+// success the request counts as running until the caller calls done.
+func (t *Throttle) Do(ctx context.Context, d Direction, attempt func(context.Context) error) (done func(), _ error) {
 	began := time.Now()
 	lastRefusal := began
+	haste := traits.HasteOf(ctx)
 	for pause := firstPause; ; pause = min(2*pause, maxPause) {
-		r, err := t.admit(ctx)
+		r, err := t.admit(ctx, d)
 		if err != nil {
 			return nil, err
 		}
 		err = attempt(r.watch(ctx))
 		if err == nil {
-			t.accept()
+			haste.NoteProgress()
+			t.accept(d)
 			return sync.OnceFunc(func() { t.leave(r, true) }), nil
 		}
 		isBusy := errors.Is(err, traits.ErrBusy)
@@ -79,18 +85,23 @@ func (t *Throttle) Do(ctx context.Context, attempt func(context.Context) error) 
 			return nil, err
 		}
 
-		busyFor := t.refuse(r)
-		isPatient := isBusy && busyFor < traits.Patience(ctx)
-		if !isPatient && !t.hasMovedAfter(lastRefusal) {
+		busyFor, gap := t.refuse(r)
+		if haste.IsOver() || time.Since(began) >= maxRefusedTime {
+			return nil, Starved{err}
+		}
+		mayRunItself := haste != nil && t.hasRunning(d) // its own requests may have the places
+		isPatient := isBusy && (mayRunItself || busyFor < traits.Patience(ctx))
+		if !isPatient && !t.hasMovedAfter(lastRefusal, Read, Write) {
 			return nil, err
 		}
 		lastRefusal = time.Now()
-		if time.Since(began) >= maxRefusedTime {
-			return nil, Starved{err}
+		if haste != nil {
+			pause = min(pause, answerTime/2)
 		}
 		traits.ReportProgress(ctx)
 		select {
 		case <-time.After(pause - rand.N(pause/4)): // requests that were refused together spread out
+		case <-gap:
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -100,17 +111,19 @@ func (t *Throttle) Do(ctx context.Context, attempt func(context.Context) error) 
 // watch returns a context that notes the progress of the request.
 func (r *request) watch(ctx context.Context) context.Context {
 	began := time.Now()
+	haste := traits.HasteOf(ctx)
 	return traits.WithProgress(ctx, func() {
 		if now := time.Now(); now.Sub(began) >= answerTime {
 			r.moved.Store(&now)
+			haste.NoteProgress()
 		}
 	})
 }
 
 // admit waits until another request may run.
-func (t *Throttle) admit(ctx context.Context) (*request, error) {
-	r := &request{isUrgent: traits.IsUrgent(ctx), admitted: make(chan struct{})}
-	t.enqueue(r)
+func (t *Throttle) admit(ctx context.Context, d Direction) (*request, error) {
+	r := &request{direction: d, isUrgent: traits.IsUrgent(ctx), admitted: make(chan struct{})}
+	t.inLane(d, func(l *lane) { l.enqueue(r) })
 	for {
 		since := time.Now()
 		select {
@@ -121,106 +134,78 @@ func (t *Throttle) admit(ctx context.Context) (*request, error) {
 			return nil, ctx.Err()
 		case <-time.After(answerTime):
 		}
-		if t.hasMovedAfter(since) {
+		switch {
+		case r.isUrgent && traits.HasteOf(ctx).IsOver(): // a job loses nothing in a line that moves
+			t.leave(r, false)
+			return nil, errNoTurn
+		case t.hasMovedAfter(since, d):
 			traits.ReportProgress(ctx)
-		} else {
-			t.admitExtra()
+		default:
+			t.inLane(d, (*lane).admitExtra)
 		}
 	}
 }
 
-func (t *Throttle) enqueue(r *request) {
+func (t *Throttle) inLane(d Direction, fn func(*lane)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if time.Since(t.refused) >= calmTime {
-		t.width = 0
-		t.busySince = time.Time{}
-	}
-	place := len(t.waiting)
-	for r.isUrgent && place > 0 && !t.waiting[place-1].isUrgent {
-		place--
-	}
-	t.waiting = slices.Insert(t.waiting, place, r)
-	t.admitAllLocked()
+	fn(&t.lanes[d])
 }
 
-func (t *Throttle) admitAllLocked() {
-	for len(t.waiting) > 0 && (t.width == 0 || len(t.running) < t.width) {
-		t.admitFirstLocked()
-	}
-}
+func (t *Throttle) accept(d Direction) { t.inLane(d, (*lane).accept) }
 
-func (t *Throttle) admitFirstLocked() {
-	r := t.waiting[0]
-	t.waiting = t.waiting[1:]
-	t.running = append(t.running, r)
-	t.admitted = time.Now()
-	close(r.admitted)
-}
-
-// admitExtra exceeds the width while all running requests stand still. Their callers may be waiting
-// for another request before they read on.
-func (t *Throttle) admitExtra() {
+// refuse returns for how long the server has accepted no request of that direction, and a channel
+// that is closed when the other direction leaves a gap.
+func (t *Throttle) refuse(r *request) (busyFor time.Duration, gap <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.waiting) > 0 && time.Since(t.admitted) >= answerTime {
-		t.admitFirstLocked()
+	l := &t.lanes[r.direction]
+	l.refuse(r)
+	if l.gap == nil {
+		l.gap = make(chan struct{})
 	}
-}
-
-// accept widens by a quarter when as many requests have succeeded as may run at once.
-func (t *Throttle) accept() {
-	const widest = 1 << 12 // more than the streams of any policy
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.served = time.Now()
-	t.busySince = time.Time{}
-	t.successes++
-	if t.width > 0 && t.successes >= t.width {
-		t.width = min(t.width+t.width/4+1, widest)
-		t.successes = 0
-		t.admitAllLocked()
-	}
-}
-
-// refuse narrows the width, and returns for how long the server has accepted no request.
-func (t *Throttle) refuse(r *request) time.Duration {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.removeLocked(r)
-	if others := max(len(t.running), 1); t.width == 0 || others < t.width {
-		t.width = others
-	}
-	t.successes = 0
-	t.refused = time.Now()
-	if t.busySince.IsZero() {
-		t.busySince = t.refused
-	}
-	t.admitAllLocked()
-	return time.Since(t.busySince)
+	return time.Since(l.busySince), l.gap
 }
 
 func (t *Throttle) leave(r *request, wasServed bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	l := &t.lanes[r.direction]
+	l.remove(r)
 	if wasServed {
-		t.served = time.Now()
+		l.served = time.Now()
+		t.leaveGapLocked(r.direction)
 	}
-	t.removeLocked(r)
-	t.admitAllLocked()
+	l.admitAll()
 }
 
-func (t *Throttle) removeLocked(r *request) {
-	isIt := func(other *request) bool { return other == r }
-	t.running = slices.DeleteFunc(t.running, isIt)
-	t.waiting = slices.DeleteFunc(t.waiting, isIt)
+// leaveGapLocked offers the place of a finished request to the other direction, if that is shut
+// out. The server may have one limit for both, and a direction that always has a next request
+// would keep all connections.
+func (t *Throttle) leaveGapLocked(d Direction) {
+	own, other := &t.lanes[d], &t.lanes[1-d]
+	if !other.isShutOut() || time.Since(own.yielded) < answerTime {
+		return
+	}
+	close(other.gap)
+	other.gap = nil
+	own.yielded = time.Now()
+	time.AfterFunc(gapTime, func() { t.inLane(d, (*lane).admitAll) })
 }
 
-func (t *Throttle) hasMovedAfter(since time.Time) bool {
+func (t *Throttle) hasRunning(d Direction) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.served.After(since) || slices.ContainsFunc(t.running, func(r *request) bool {
-		moved := r.moved.Load()
-		return moved != nil && moved.After(since)
-	})
+	return len(t.lanes[d].running) > 0
+}
+
+func (t *Throttle) hasMovedAfter(since time.Time, directions ...Direction) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, d := range directions {
+		if t.lanes[d].hasMovedAfter(since) {
+			return true
+		}
+	}
+	return false
 }

@@ -42,7 +42,7 @@ func (s *limitedServer) load(t *testing.T, requests int) {
 	for range 16 {
 		wg.Go(func() {
 			for range requests {
-				done, err := s.Do(t.Context(), s.serve)
+				done, err := s.Do(t.Context(), Read, s.serve)
 				if err != nil {
 					t.Error(err)
 					return
@@ -73,8 +73,8 @@ func TestThrottleNarrowsAndWidens(t *testing.T) {
 // narrow returns a throttle whose only place is taken until done is called.
 func narrow(t *testing.T) (_ *Throttle, done func()) {
 	throttle := new(Throttle)
-	done, _ = throttle.Do(t.Context(), func(context.Context) error { return nil })
-	_, err := throttle.Do(traits.Hasty(t.Context()), func(context.Context) error { return traits.ErrBusy })
+	done, _ = throttle.Do(t.Context(), Read, func(context.Context) error { return nil })
+	_, err := throttle.Do(traits.Hasty(t.Context()), Read, func(context.Context) error { return traits.ErrBusy })
 	if !errors.Is(err, traits.ErrBusy) {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func TestUrgentRequestGoesFirst(t *testing.T) {
 		throttle, done := narrow(t)
 		isUrgent := make(chan bool, 3)
 		for _, ctx := range []context.Context{t.Context(), t.Context(), traits.Urgent(t.Context())} {
-			go throttle.Do(ctx, func(context.Context) error {
+			go throttle.Do(ctx, Read, func(context.Context) error {
 				isUrgent <- traits.IsUrgent(ctx)
 				return syscall.ENOENT
 			})
@@ -105,7 +105,7 @@ func TestIdleRequestStopsNoOther(t *testing.T) {
 		throttle, _ := narrow(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if _, err := throttle.Do(ctx, func(context.Context) error { return nil }); err != nil {
+		if _, err := throttle.Do(ctx, Read, func(context.Context) error { return nil }); err != nil {
 			t.Error(err)
 		}
 	})
@@ -114,13 +114,127 @@ func TestIdleRequestStopsNoOther(t *testing.T) {
 func TestRequestThatIsAlwaysRefusedFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var throttle Throttle
-		_, err := throttle.Do(t.Context(), func(ctx context.Context) error {
-			done, _ := throttle.Do(ctx, func(context.Context) error { return nil })
+		_, err := throttle.Do(t.Context(), Read, func(ctx context.Context) error {
+			done, _ := throttle.Do(ctx, Read, func(context.Context) error { return nil })
 			done()
 			return traits.ErrBusy
 		})
 		if _, isStarved := errors.AsType[Starved](err); !isStarved || !errors.Is(err, traits.ErrBusy) {
 			t.Error(err)
 		}
+	})
+}
+
+// flow keeps requests of a direction running, each for a time, until the test ends. It returns the
+// number of those that have finished.
+func flow(t *testing.T, throttle *Throttle, d Direction, callers int, lasts time.Duration,
+	accepts func() (leave func(), ok bool)) *atomic.Int32 {
+	finished := new(atomic.Int32)
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	for range callers {
+		wg.Go(func() {
+			for t.Context().Err() == nil {
+				done, err := throttle.Do(t.Context(), d, func(ctx context.Context) error {
+					leave, ok := accepts()
+					if !ok {
+						return traits.ErrBusy
+					}
+					defer leave()
+					for range 10 {
+						time.Sleep(lasts / 10)
+						traits.ReportProgress(ctx)
+					}
+					return nil
+				})
+				if err == nil {
+					finished.Add(1)
+					done()
+				}
+			}
+		})
+	}
+	return finished
+}
+
+func always() (func(), bool) { return func() {}, true }
+func never() (func(), bool)  { return nil, false }
+
+func TestSpentLimitLeavesTheOtherDirectionAlone(t *testing.T) {
+	for _, spent := range []Direction{Read, Write} {
+		synctest.Test(t, func(t *testing.T) {
+			var throttle Throttle
+			flow(t, &throttle, spent, 8, time.Second, never)
+			finished := flow(t, &throttle, 1-spent, 8, 100*time.Millisecond, always)
+			time.Sleep(time.Minute)
+			if n := finished.Load(); n < 8*600*95/100 {
+				t.Errorf("beside a spent limit %d, %d of %d requests have finished", spent, n, 8*600)
+			}
+		})
+	}
+}
+
+func TestDirectionsShareOneLimit(t *testing.T) {
+	for _, first := range []Direction{Read, Write} {
+		synctest.Test(t, func(t *testing.T) {
+			var throttle Throttle
+			connection := make(chan struct{}, 1)
+			accepts := func() (func(), bool) {
+				select {
+				case connection <- struct{}{}:
+					return func() { <-connection }, true
+				default:
+					return nil, false
+				}
+			}
+			early := flow(t, &throttle, first, 4, 2*time.Second, accepts)
+			time.Sleep(5 * time.Second)
+			late := flow(t, &throttle, 1-first, 4, 2*time.Second, accepts)
+			time.Sleep(2 * time.Minute)
+			if early.Load() < 15 || late.Load() < 15 {
+				t.Errorf("direction %d has had %d turns, and the other one %d", first, early.Load(), late.Load())
+			}
+		})
+	}
+}
+
+func TestReaderWithOtherCopyLeaves(t *testing.T) {
+	for _, moving := range []Direction{Read, Write} {
+		synctest.Test(t, func(t *testing.T) {
+			var throttle Throttle
+			flow(t, &throttle, moving, 3, 9*time.Second, always)
+			time.Sleep(2 * time.Second)
+			began := time.Now()
+			ctx := traits.Urgent(traits.WithOtherCopy(t.Context()))
+			var err error
+			isStarved := false
+			for ; !isStarved && time.Since(began) < time.Minute; time.Sleep(100 * time.Millisecond) { // as the SDK
+				_, err = throttle.Do(ctx, Read, func(context.Context) error { return traits.ErrBusy })
+				_, isStarved = errors.AsType[Starved](err)
+			}
+			if took := time.Since(began); !isStarved || !errors.Is(err, traits.ErrBusy) || took > 4*time.Second {
+				t.Errorf("beside direction %d, the reader gets %v after %v", moving, err, took)
+			}
+		})
+	}
+}
+
+func TestReaderWaitsBehindItsOwnRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s limitedServer
+		s.limit.Store(1)
+		ctx := traits.Urgent(traits.WithOtherCopy(t.Context()))
+		var wg sync.WaitGroup
+		for range 100 {
+			wg.Go(func() {
+				done, err := s.Do(ctx, Read, s.serve)
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				done()
+			})
+		}
+		wg.Wait()
 	})
 }

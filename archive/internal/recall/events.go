@@ -11,6 +11,7 @@ import (
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/internal/traits"
 )
 
 // accessCause names the recalls for which an application waits.
@@ -32,8 +33,10 @@ func CauseOf(j *state.Job) activity.Cause {
 	return activity.Cause{Name: "stage", User: new(uint32(uid)), Request: j.Group}
 }
 
-// takeTurn waits for a slot of a destination, and shows that wait.
-func (r *Recaller) takeTurn(ctx context.Context, user uint32, from string, files []*inode.File) (release func()) {
+// takeTurn waits for a slot of a destination, and shows that wait. It returns the destination whose
+// slot it has got: recalls that wait for a bucket must not hold up a reader who has another copy.
+func (r *Recaller) takeTurn(ctx context.Context, user uint32, from string,
+	files []*inode.File) (_ string, release func()) {
 	var total activity.Amount
 	for _, f := range files {
 		total.Add(f.Size)
@@ -42,7 +45,27 @@ func (r *Recaller) takeTurn(ctx context.Context, user uint32, from string, files
 	defer live.End()
 	live.Reach(files[0].Path(), files[0].UID, from)
 	live.Wait(activity.ForTurn)
-	return r.slotsOf(from).Acquire(user)
+	other := r.otherDestination(files, from)
+	release = r.slotsOf(from).AcquireUnless(user, traits.HasteTime, func() bool {
+		return other != "" && r.destinations.StandsStill(from)
+	})
+	if release != nil {
+		return from, release
+	}
+	live.Reach(files[0].Path(), files[0].UID, other)
+	return other, r.slotsOf(other).Acquire(user)
+}
+
+// otherDestination returns the next destination that has a good copy of one of the files, or "".
+func (r *Recaller) otherDestination(files []*inode.File, first string) string {
+	for _, f := range files {
+		for _, c := range r.inodes.CopiesToTry(f) {
+			if c.Destination != first && !c.Damaged {
+				return c.Destination
+			}
+		}
+	}
+	return ""
 }
 
 // show puts a round on the board.

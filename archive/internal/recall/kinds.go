@@ -46,10 +46,11 @@ func (k kind) isPrefetch() bool { return k.watermark != nil }
 // options say how files are recalled.
 type options struct {
 	kind
-	pace   func(int) error   // see [destination.Fetcher.Pace]; its error stops the recall
-	object destination.Place // the only one that is read, if staysInObject is set
-	damage *damage           // what to heal in the only file
-	asked  time.Time         // when the request of a job was made
+	pace    func(int) error   // see [destination.Fetcher.Pace]; its error stops the recall
+	object  destination.Place // the only one that is read, if staysInObject is set
+	damage  *damage           // what to heal in the only file
+	prefers string            // a destination that is tried before the best one, or empty
+	asked   time.Time         // when the request of a job was made
 }
 
 func unpaced(int) error { return nil }

@@ -167,7 +167,9 @@ func (r *Recaller) recallAll(ctx context.Context, files []*inode.File, o options
 			copies = r.inodes.Healing(f).Copies
 		}
 		for _, c := range copies {
-			if !o.staysInObject || destination.PlaceOf(c) == o.object {
+			if c.Destination == o.prefers && !c.Damaged {
+				rc.untried = slices.Insert(rc.untried, 0, copyToTry{Copy: c})
+			} else if !o.staysInObject || destination.PlaceOf(c) == o.object {
 				rc.untried = append(rc.untried, copyToTry{Copy: c})
 			}
 		}

@@ -76,12 +76,24 @@ func splitBySize(list []*recall) (runs []run) {
 	return runs
 }
 
+// inHaste returns the context for the first untried copy of a file. An application leaves a busy
+// bucket for any other good copy, and a request only for one that costs neither money nor a tape.
+func (r *round) inHaste(ctx context.Context, rc *recall) context.Context {
+	isAtHand := func(c copyToTry) bool {
+		return c.Destination != rc.untried[0].Destination && !c.Damaged && r.destinations.IsDirectory(c.Destination)
+	}
+	if rc.isHasty() && (r.isUrgent || slices.ContainsFunc(rc.untried, isAtHand)) {
+		return traits.WithOtherCopy(ctx)
+	}
+	return ctx
+}
+
 // stageEach stages one file at a time. It fails only if the recall was stopped.
 func (r *round) stageEach(ctx context.Context, files []*recall) error {
 	for _, rc := range files {
 		r.from.IsHasty = rc.isHasty()
 		rc.reach(activity.Of(ctx))
-		result := r.stage(ctx, rc)
+		result := r.stage(r.inHaste(ctx, rc), rc)
 		if err := r.record(ctx, rc, result); err != nil {
 			return err
 		}
@@ -128,7 +140,7 @@ func (r *round) stageBatch(ctx context.Context, batch *smallBatch) {
 func (r *round) fetchInto(ctx context.Context, batch *smallBatch, rc *recall) error {
 	r.from.IsHasty = rc.isHasty() || r.staysInObject
 	rc.reach(activity.Of(ctx))
-	if result := batch.fetch(ctx, r.from, rc); result != nil {
+	if result := batch.fetch(r.inHaste(ctx, rc), r.from, rc); result != nil {
 		return r.record(ctx, rc, result)
 	}
 	return ctx.Err()

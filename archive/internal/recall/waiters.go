@@ -124,8 +124,12 @@ func (w waiter) in(ctx context.Context) context.Context {
 func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, at destination.Place,
 	files []*inode.File) {
 	defer r.neighbours.giveWay(at, files)()
-	defer r.takeTurn(ctx, user, at.Destination, files)()
+	from, release := r.takeTurn(ctx, user, at.Destination, files)
+	defer release()
 	o := options{kind: forWaiters, pace: unpaced}
+	if from != at.Destination {
+		o.prefers = from
+	}
 	if s := r.sequenceOf(user, at, files[0]); s != nil {
 		if len(files) == 1 {
 			o.kind = forReader
@@ -156,8 +160,13 @@ func (r *Recaller) serveDamaged(ctx context.Context, wg *sync.WaitGroup, f *inod
 	defer r.publish(d)
 	user := r.waiterOf(f)
 	ctx = user.in(ctx)
-	defer r.slotsOf(BestPlace(r.inodes, f).Destination).Acquire(user.turn)()
+	best := BestPlace(r.inodes, f).Destination
+	from, release := r.takeTurn(ctx, user.turn, best, []*inode.File{f})
+	defer release()
 	o := options{kind: forWaiters, pace: unpaced, damage: d}
+	if from != best {
+		o.prefers = from
+	}
 	r.recallAll(ctx, []*inode.File{f}, o, func(rc *recall) {
 		r.fetches.afterPause(ctx, wg, rc, func() { r.active.Delete(rc.Ino) })
 	})

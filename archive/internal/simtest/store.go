@@ -42,6 +42,7 @@ type Condition struct {
 	Cold      time.Duration     // how long Warm takes; with 0 no object is cold
 	Down      bool              // calls fail with ECONNREFUSED
 	Busy      bool              // the server refuses all calls, and asks to wait
+	BusyReads bool              // it does so only with reads
 	Limits    shaper.Limits     // the link and the limits of the server
 	Ordered   bool              // its objects are read best in the reverse order of their keys
 	Positions map[string]string // the position of each key, which replaces that order
@@ -265,7 +266,11 @@ func (c storeClient) call(op, key string, fn func() error) error {
 }
 
 func (c storeClient) locked(ctx context.Context, op, key string, fn func(s *Store) error) error {
-	_, done, err := c.admit(ctx)
+	direction := pipeline.Write
+	if op == "Stat" || op == "List" {
+		direction = pipeline.Read
+	}
+	_, done, err := c.admit(ctx, direction)
 	if err != nil {
 		return c.call(op, key, func() error { return err })
 	}
@@ -275,7 +280,7 @@ func (c storeClient) locked(ctx context.Context, op, key string, fn func(s *Stor
 
 // admit waits as the client of a bucket does, until the server takes another request. That must use
 // the returned context, and lasts until done is called.
-func (c storeClient) admit(ctx context.Context) (request context.Context, done func(), _ error) {
+func (c storeClient) admit(ctx context.Context, d pipeline.Direction) (request context.Context, done func(), _ error) {
 	s := c.store()
 	var leave func()
 	refusesAll := false
@@ -283,7 +288,7 @@ func (c storeClient) admit(ctx context.Context) (request context.Context, done f
 		request = ctx
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		refusesAll = s.condition.Busy
+		refusesAll = s.condition.Busy || s.condition.BusyReads && d == pipeline.Read
 		isServed := false
 		if !refusesAll {
 			leave, isServed = s.shaper.Admit()
@@ -294,11 +299,12 @@ func (c storeClient) admit(ctx context.Context) (request context.Context, done f
 		return nil
 	}
 	for attempts := 1; ; attempts++ {
-		finish, err := c.throttle.Do(ctx, attempt)
+		finish, err := c.throttle.Do(ctx, d, attempt)
 		if err == nil {
 			return request, sync.OnceFunc(func() { leave(); finish() }), nil
 		}
-		if refusesAll || attempts == sdkAttempts || env.Sleep(ctx, sdkPause) != nil {
+		_, isStarved := errors.AsType[pipeline.Starved](err)
+		if isStarved || refusesAll || attempts == sdkAttempts || env.Sleep(ctx, sdkPause) != nil {
 			return nil, nil, err
 		}
 	}
@@ -334,7 +340,7 @@ func (c storeClient) Put(ctx context.Context, key string, body io.Reader, size i
 
 func (c storeClient) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
 	var data []byte
-	request, done, err := c.admit(ctx)
+	request, done, err := c.admit(ctx, pipeline.Read)
 	if err != nil {
 		return nil, c.call("Open", key, func() error { return err })
 	}
@@ -375,7 +381,7 @@ func (d *download) Read(b []byte) (n int, _ error) {
 	if d.data.Len() > 0 && traits.MustYield(d.ctx, d.answered) {
 		d.done()
 		traits.AwaitTurn(d.ctx)
-		request, done, err := d.admit(d.ctx)
+		request, done, err := d.admit(d.ctx, pipeline.Read)
 		if err != nil {
 			return 0, err
 		}

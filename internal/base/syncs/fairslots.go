@@ -5,6 +5,7 @@ package syncs
 import (
 	"slices"
 	"sync"
+	"time"
 )
 
 // FairSlots limits how many tasks run at once. One user can have all ordinary slots. A user that
@@ -32,8 +33,33 @@ func NewFairSlots(ordinary, spare int) *FairSlots {
 
 // Acquire waits for a slot, and returns the function that gives it back.
 func (s *FairSlots) Acquire(user uint32) (release func()) {
+	granted := s.enqueue(user)
+	<-granted
+	return func() { s.leave(user, granted) }
+}
+
+// AcquireUnless is Acquire that calls givesUp at intervals while it waits. If that returns true, the
+// result is nil.
+func (s *FairSlots) AcquireUnless(user uint32, interval time.Duration, givesUp func() bool) (release func()) {
+	granted := s.enqueue(user)
+	for {
+		select {
+		case <-granted:
+			return func() { s.leave(user, granted) }
+		case <-time.After(interval):
+		}
+		if givesUp() {
+			s.leave(user, granted)
+			return nil
+		}
+	}
+}
+
+// enqueue returns a channel that is closed when the task has a slot.
+func (s *FairSlots) enqueue(user uint32) chan struct{} {
 	granted := make(chan struct{})
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	u := s.users[user]
 	if u == nil {
 		u = new(slotUser)
@@ -43,17 +69,27 @@ func (s *FairSlots) Acquire(user uint32) (release func()) {
 		s.waiting = append(s.waiting, u)
 	}
 	s.grantLocked()
-	s.mu.Unlock()
-	<-granted
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
+	return granted
+}
+
+// leave gives up the slot of a task, or its place in the line.
+func (s *FairSlots) leave(user uint32, task chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	u := s.users[user]
+	if i := slices.Index(u.tasks, task); i >= 0 {
+		u.tasks = slices.Delete(u.tasks, i, i+1)
+	} else {
 		s.running--
-		if u.running--; u.running == 0 && len(u.tasks) == 0 {
-			delete(s.users, user)
-		}
-		s.grantLocked()
+		u.running--
 	}
+	if len(u.tasks) == 0 {
+		s.waiting = slices.DeleteFunc(s.waiting, func(other *slotUser) bool { return other == u })
+	}
+	if u.running == 0 && len(u.tasks) == 0 {
+		delete(s.users, user)
+	}
+	s.grantLocked()
 }
 
 // The caller holds s.mu.
