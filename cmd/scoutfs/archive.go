@@ -565,7 +565,8 @@ each file that is left out.
 With --at, make PATH as the archive knew it at TIME, including files that were overwritten
 or renamed since. The new files share the copies of the old ones, so no data is moved. With
 --to they go to DIR/NAME, where NAME is the last part of PATH. If DIR is missing, it is
-made so that only the caller can enter it.
+made so that only the caller can enter it. If DIR is more open than the directories above
+PATH, only the owner can use DIR/NAME.
 
 Users other than root get only their own files, in directories to which they may write.
 

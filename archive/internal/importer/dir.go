@@ -128,6 +128,8 @@ func (b *pass) dirTask(name string) *task {
 	if value, ok := b.listedDirs.Get(name); ok {
 		t = decodeTask(value)
 		t.Crtime = source.TimeOf(b.env.Now())
+	} else if name != ".." {
+		b.protect(t.Item)
 	}
 	t.Project = b.project
 	return t
@@ -157,16 +159,36 @@ func (b *pass) dirOf(name string) (*maker.Dir, error) {
 	return f.dir, nil
 }
 
-// makeTop makes the top directory, unless findTop has found it.
-func (b *pass) makeTop() error {
-	if b.book != nil {
+// makeTop decides what the run makes private, and makes the top unless findTop has found it.
+func (b *pass) makeTop() (err error) {
+	isDecided := b.book != nil && (b.book.Closes != ledger.Closes{} || !b.book.Began.IsZero())
+	if isDecided {
+		b.closes = b.book.Closes
 		return nil
 	}
-	for _, top := range b.Items {
-		if !top.IsImplied() {
-			b.listedDirs.Put(".", (&task{top, ledger.Record{Name: "."}}).encode())
+	var top *listing.Item
+	for _, first := range b.Items {
+		if !first.IsImplied() {
+			top = first
 		}
 		break
+	}
+	if b.closes, err = b.chooseCloses(top); err != nil {
+		return err
+	}
+	if b.book == nil {
+		if err := b.createTop(top); err != nil {
+			return err
+		}
+	}
+	b.book.Closes = b.closes
+	return b.book.SaveSummary()
+}
+
+func (b *pass) createTop(top *listing.Item) error {
+	if top != nil {
+		b.protect(top)
+		b.listedDirs.Put(".", (&task{top, ledger.Record{Name: "."}}).encode())
 	}
 	f, names := foundDir{dir: b.Root}, strings.Split(b.Dir, "/")
 	for i, name := range names {
@@ -223,8 +245,7 @@ func (b *pass) enter(t *task, at maker.Spot) (f foundDir, err error) {
 
 // mayEnter keeps a user from getting the files of a closed directory by making it first.
 func (b *pass) mayEnter(t *task, old *holder) error {
-	isPublic := t.Mode&0o55 == 0o55 && maker.XattrOf(&t.Entry, maker.AccessACL) == nil
-	if old.hasPlace(placeOf(b.SourceName, t.known.Name)) || isPublic {
+	if old.hasPlace(placeOf(b.SourceName, t.known.Name)) || maker.AccessOf(&t.Entry).IsPublic() {
 		return nil
 	}
 	return maker.AccessOf(&old.Entry).MayReplace(maker.AccessOf(&t.Entry))

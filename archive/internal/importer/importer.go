@@ -85,6 +85,8 @@ type pass struct {
 	foundDirs  *spill.Map // see [pass.dirOf]
 	lastDir    foundDir
 	lastSeen   foundDir // see [pass.existingDir]
+	lastParent parentNote
+	closes     ledger.Closes
 }
 
 // progressPause is the time between two lines of progress in the log.

@@ -68,6 +68,7 @@ func (b *pass) compare() error {
 		case it == nil, it.IsImplied() && known.Kind != "" && !known.IsDir:
 			b.planRemoval(known)
 		case !it.IsImplied():
+			b.protect(it)
 			b.planItem(&task{it, known})
 		case b.List == nil && known != b.arrival(it, 0):
 			b.put(b.arrival(it, 0))

@@ -77,6 +77,7 @@ type Summary struct {
 	Digest      Digest    `json:"digest"`   // zero if the source cannot be listed
 	IsGivenUp   bool      `json:"given_up"` // the run need not be repeated
 	HasMetadata bool      `json:"metadata"`
+	Closes      Closes    `json:"closes,omitzero"`
 
 	Counts map[Kind]int64 `json:"counts"`
 	Files  int64          `json:"files"` // the names other than directories that have ever arrived
@@ -85,6 +86,14 @@ type Summary struct {
 	Stale int `json:"stale"`
 	First int `json:"first"`
 	End   int `json:"end"`
+}
+
+// Closes says what the runs make private. The first one decides that for all.
+type Closes struct {
+	Top bool `json:"top"`
+	// These are for a top that all users can enter.
+	Unknown bool `json:"unknown"` // the topmost entries whose modes the source does not have
+	Entries bool `json:"entries"` // all entries of the top
 }
 
 // Ledger is the ledger of one source, one directory and one form.

@@ -29,13 +29,18 @@ func (c *codec) item(it *Item) {
 	if it.HasMtime {
 		hasMtime = 1
 	}
-	numbers(c, &xattrs, &copies, &hasMtime, &it.Line)
+	lacksMode := 0
+	if it.LacksMode {
+		lacksMode = 1
+	}
+	numbers(c, &xattrs, &copies, &hasMtime, &lacksMode, &it.Line)
 	numbers(c, &it.Mode, &it.UID, &it.GID)
 	numbers(c, &it.Size, &it.Atime[0], &it.Atime[1], &it.Mtime[0], &it.Mtime[1])
 	numbers(c, &it.Rdev, &it.Version, &it.Print, &it.DataVersion, &it.Data, &it.Class)
 	texts(c, &it.Key)
 	texts(c, &it.Name, &it.Group, &it.Target)
 	it.HasMtime = hasMtime == 1
+	it.LacksMode = lacksMode == 1
 	it.Xattrs = slices.Grow(it.Xattrs[:0], xattrs)[:xattrs]
 	it.Copies = slices.Grow(it.Copies[:0], copies)[:copies]
 	for i := range it.Xattrs {

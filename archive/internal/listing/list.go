@@ -210,6 +210,7 @@ func (r *listReader) takeAttributes(f *fields, it *Item, isDir bool) {
 		kind = cmp.Or(it.Type(), unix.S_IFLNK)
 	}
 	take(f, "type", &kind, parseType)
+	it.LacksMode = !hasMode
 	if !hasMode {
 		it.Mode = cmp.Or(map[uint32]uint32{unix.S_IFDIR: 0o755}[kind], 0o644)
 	}

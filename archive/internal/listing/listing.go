@@ -81,6 +81,8 @@ type Item struct {
 	Key   string         // the object that has the item, unless its key is the name
 	Class uint64
 	Line  int // the number of the line, if the item is from a list
+	// LacksMode says that the mode is only a default, since the source has none.
+	LacksMode bool
 
 	// These come from a list, and must fit an offline file that exists.
 	HasMtime    bool

@@ -62,6 +62,7 @@ func (l *Lister) nameOf(o *source.Object) string {
 
 func (l *Lister) addObject(o *source.Object) {
 	it, name, file := &Item{Entry: o.Entry, Class: WholeObject}, l.nameOf(o), o.Key
+	it.LacksMode = !l.IsTree() && o.Metadata["mode"] == ""
 	if dir, ok := strings.CutSuffix(name, folderSuffix); ok && l.mayBeMarker(it) {
 		name = dir
 		it.becomeDir()

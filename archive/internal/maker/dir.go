@@ -95,6 +95,9 @@ type Access struct {
 // AccessOf returns the owners, the mode and the ACL of an entry.
 func AccessOf(e *container.Entry) Access { return Access{e.Mode, e.UID, e.GID, XattrOf(e, AccessACL)} }
 
+// IsPublic reports whether a directory lets all users in, and shows them its names.
+func (a Access) IsPublic() bool { return a.Mode&0o55 == 0o55 && len(a.ACL) == 0 }
+
 // MayReplace fails unless a directory has the owner of an earlier one, and admits no other user
 // that the earlier one kept out.
 func (now Access) MayReplace(old Access) error {

@@ -31,6 +31,10 @@ type rewind struct {
 	top   catalog.Name // the name that the top gets
 	old   catalog.Name // the name that it had; without a base for the root
 
+	parentsToday []maker.Spot // the directories that are on the path to the top now
+	way          []*occupant  // the directories on the path of to
+	privateTop   format.Ino   // the top, if it takes the place of its shields
+
 	// These are keyed by the inode numbers in entries.
 	dirs   *catalog.Entries
 	places map[format.Ino]outcome
@@ -81,10 +85,17 @@ func (w *rewind) findTop(names []string) bool {
 	today := []*maker.Dir{w.Root}
 	for i, name := range names {
 		st, err := w.env.Volume.Lookup(today[i].Ino, name)
-		if err != nil || w.tree.IsAbandoned() { // the numbers of its inodes mean nothing today
+		if err != nil {
 			break
 		}
-		today = append(today, maker.Spot{Dir: today[i], Name: name}.Holding(st.Ino))
+		at := maker.Spot{Dir: today[i], Name: name}
+		if i < len(names)-1 {
+			w.parentsToday = append(w.parentsToday, at)
+		}
+		today = append(today, at.Holding(st.Ino))
+	}
+	if w.tree.IsAbandoned() { // the numbers of its inodes mean nothing today
+		today = today[:1]
 	}
 	bases := slices.Clone(today[:min(len(today), len(names))])
 	slices.Reverse(bases[1:])
@@ -142,6 +153,11 @@ func (w *rewind) makeAll(nodes iter.Seq2[int, catalog.Node], isRoot bool) error 
 				return err
 			}
 		}
+		if w.isMovedTop(n.Entry) && n.Fate != catalog.Outdated && n.Fate != catalog.Displaced {
+			if err := w.shieldTop(n.Entry); err != nil {
+				return err
+			}
+		}
 		if round != last {
 			w.Flush()
 		}
@@ -169,9 +185,15 @@ func (w *rewind) makeParent() (err error) {
 			if name == "." {
 				continue
 			}
-			if d, err = w.rootDir(d, name, isAnyDir); err != nil {
+			found := &occupant{Access: maker.AccessOf(w.privateDir())}
+			d, err = w.rootDir(d, name, func(o *occupant) error {
+				found = o
+				return isAnyDir(o)
+			})
+			if err != nil {
 				return env.Wrap(err, "make the directory %s", w.Shown(w.to))
 			}
+			w.way = append(w.way, found)
 		}
 	}
 	for _, e := range above {
@@ -219,6 +241,11 @@ func (w *rewind) rewindDir(e *container.Entry, at maker.Spot) (*maker.Dir, error
 			return o.MayReplace(maker.AccessOf(w.privateDir()))
 		})
 		return d, err
+	}
+	if e.Ino == w.privateTop {
+		e = new(*e)
+		e.Xattrs = slices.Clone(e.Xattrs)
+		catalog.MakePrivate(e)
 	}
 	isCopy := false
 	d, isNew, err := w.makeDir(e, at, nil, func(o *occupant) error {

@@ -411,3 +411,19 @@ func (h *Node) RestoreAt(at time.Time, takeOver bool) (archive.Report, error) {
 	defer p.Kill()
 	return SeamIn(p).Restore(p.Ctx, []string{Store1, Store2}, at, takeOver)
 }
+
+// MayRead reports whether the modes on a path let a user without groups read a file. The simulated
+// mount checks no permissions.
+func (h *Node) MayRead(uid uint32, name string) bool {
+	h.T.Helper()
+	for want := uint32(4); name != "."; name, want = path.Dir(name), 1 {
+		st := h.Stat(name)
+		if st.UID == uid {
+			want <<= 6
+		}
+		if st.Mode&want == 0 {
+			return false
+		}
+	}
+	return true
+}

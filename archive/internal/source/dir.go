@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -133,6 +134,23 @@ func (d directory) Lineage(ctx context.Context) ([]string, error) {
 			list = append(list, fmt.Sprint(st.Ino, st.Btime, "@", st.Ctime, st.Mtime))
 		}
 		return list, nil
+	})
+}
+
+func (d directory) IsShielded(ctx context.Context, beside string) (bool, error) {
+	return Detached(ctx, func() (bool, error) {
+		at := filepath.Dir(filepath.Join(d.path, d.only))
+		for ; at != "/" && !strings.HasPrefix(beside+"/", at+"/"); at = filepath.Dir(at) {
+			st, err := statx(unix.AT_FDCWD, at, 0)
+			if err != nil {
+				return false, err
+			}
+			aclSize, _ := unix.Lgetxattr(at, "system.posix_acl_access", nil)
+			if st.Mode&0o55 != 0o55 || aclSize > 0 {
+				return true, nil
+			}
+		}
+		return false, nil
 	})
 }
 

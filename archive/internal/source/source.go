@@ -40,6 +40,9 @@ type Tree interface {
 	// Lineage identifies the top and then each directory above it, wherever they are mounted. What
 	// follows an @ changes with the directory, and what precedes it may not be unique.
 	Lineage(ctx context.Context) ([]string, error)
+	// IsShielded reports whether a directory above the top keeps some users out. One that is also
+	// above the path beside does not count.
+	IsShielded(ctx context.Context, beside string) (bool, error)
 }
 
 // Self is the key of the one object of a bucket whose address names that object.
