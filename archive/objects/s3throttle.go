@@ -68,8 +68,8 @@ func asksToWait(err error) bool {
 	return status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests
 }
 
-// isUnreadable reports whether MinIO has too few good shards of an object. It says so with the status
-// 503 for as long as that lasts, and serves all other objects. The answer to HEAD has no body.
+// isUnreadable reports whether MinIO has too few good shards of an object. It answers 503 for as
+// long as that lasts, and serves all other objects. The answer to HEAD has no body.
 func isUnreadable(err error) bool {
 	const code = "SlowDownRead"
 	response, ok := errors.AsType[*smithyhttp.ResponseError](err)

@@ -29,12 +29,12 @@ func (b *pass) chooseCloses(top *listing.Item) (c ledger.Closes, _ error) {
 		}
 	}
 	hasMode := top != nil && !top.LacksMode
-	c.Top = isShielded || !hasMode
-	keepsOut := isShielded || hasMode && top.Mode&0o1 == 0
-	if b.book == nil { // this run makes the top
-		c.Unknown = !c.Top && !keepsOut
+	c.Top = isShielded || !hasMode || b.Tar // the members say nothing of who may read the tar file
+	if b.book == nil {                      // this run makes the top
+		c.Unknown = !c.Top && top.Mode&0o1 != 0
 		return c, nil
 	}
+	keepsOut := isShielded || hasMode && !maker.AccessOf(&top.Entry).IsPublic()
 	isExposed, err := b.isTopExposed()
 	c.Unknown = isExposed
 	c.Entries = isExposed && keepsOut

@@ -75,6 +75,7 @@ func TestImportOfTarWithoutDirectoriesIsPrivate(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		var b bytes.Buffer
 		out := tar.NewWriter(&b)
+		out.WriteHeader(&tar.Header{Name: "./", Mode: 0o755, Typeflag: tar.TypeDir})
 		out.WriteHeader(&tar.Header{Name: "home/kim/letter", Mode: 0o644, Size: 1})
 		out.Write([]byte("a"))
 		out.Close()

@@ -240,6 +240,7 @@ func (l *Lister) complete(it *Item, name, identity, lasting string) error {
 		return errors.New("a symbolic link has no target")
 	}
 	it.Name = container.Name(name)
+	limit := nfs4Limit(it.Xattrs)
 	it.Xattrs = slices.DeleteFunc(it.Xattrs, func(x container.Xattr) bool {
 		if !IsPortable(x.Name) {
 			l.Env.Rare.Warn("xattr", "the import leaves out an xattr that belongs to another file system",
@@ -249,6 +250,7 @@ func (l *Lister) complete(it *Item, name, identity, lasting string) error {
 	})
 	it.Print = Print(&it.Entry, identity)
 	it.Data = Print(&container.Entry{Mode: it.Type(), Size: it.Size, Rdev: it.Rdev, Target: it.Target}, lasting)
+	it.Mode &= limit
 	it.followACL()
 	return nil
 }

@@ -38,8 +38,8 @@ func (s *FairSlots) Acquire(user uint32) (release func()) {
 	return func() { s.leave(user, granted) }
 }
 
-// AcquireUnless is Acquire that calls givesUp at intervals while it waits. If that returns true, the
-// result is nil.
+// AcquireUnless is Acquire that calls givesUp at intervals while it waits. If that returns true,
+// the result is nil.
 func (s *FairSlots) AcquireUnless(user uint32, interval time.Duration, givesUp func() bool) (release func()) {
 	granted := s.enqueue(user)
 	for {
