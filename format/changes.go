@@ -16,6 +16,10 @@ const ChangesName = SumsPrefix + "changed"
 // file. Setting one to the empty value begins its record, which is called a watch.
 var WatchNames = [...]string{ChangesName + ".0", ChangesName + ".1", ChangesName + ".2", ChangesName + ".3"}
 
+// AppendsName is the xattr of a watch that passes over appends, and ends at any other change.
+// Setting it to the empty value begins such a watch, unless the file has one.
+const AppendsName = SumsPrefix + "appended"
+
 const (
 	// ExactChanges is how often [Changes.Add] adds no more than the chunks that a change touches.
 	// Each addition must be committed before these chunks are overwritten in place. So the later
@@ -51,6 +55,9 @@ func (c Changes) Reaches(version uint64) bool {
 
 // Base returns the data version of the tables.
 func (c Changes) Base() uint64 { return binary.LittleEndian.Uint64(c) }
+
+// IsEmpty reports whether no chunk counts as changed.
+func (c Changes) IsEmpty() bool { return len(c) == changesHead }
 
 // Rebase says that c is for the tables of a later data version.
 func (c Changes) Rebase(version uint64) { binary.LittleEndian.PutUint64(c, version) }

@@ -32,7 +32,7 @@ func AppendSumsName(b []byte, off uint64) []byte {
 // millions, or one of [WatchNames].
 func IsLaterSums[S string | []byte](name S) bool {
 	hasPrefix := len(name) > len(SumsPrefix) && string(name[:len(SumsPrefix)]) == SumsPrefix
-	return hasPrefix && string(name) != FirstSums && string(name) != ChangesName
+	return hasPrefix && string(name) != FirstSums && string(name) != ChangesName && string(name) != AppendsName
 }
 
 // ChunkSum adds the next bytes of a chunk to its checksum, which begins as 0.

@@ -87,7 +87,7 @@ func (o *op) loadChangeLog(s *inodeEdit, mayWait bool) error {
 	known := &o.v.versions
 	lacksSums := s.in.NextXattrID == 0 || known.withoutSums.has(s.ino)
 	lacksDamage := s.in.NextXattrID == 0 || known.withoutDamage.has(s.ino)
-	lacksWatches := !mayHaveWatches(&s.in) || known.withoutWatches.has(s.ino)
+	lacksWatches := s.in.NextXattrID == 0 || known.withoutWatches.has(s.ino)
 	if lacksSums && lacksDamage && lacksWatches {
 		return nil
 	}
@@ -200,15 +200,12 @@ func (o *op) prepareChange(s *inodeEdit, off, end uint64, waits uint8) error {
 	if off >= end {
 		return nil
 	}
+	isAppend := off >= s.in.Size
 	if end >= s.in.Size {
 		off = min(off, s.in.Size)
 		end = toTheEnd
 	}
-	for i := range l.watches {
-		if w := &l.watches[i]; !w.changes.Covers(off, end) {
-			o.addChange(s, w, off, end)
-		}
-	}
+	o.addToWatches(s, off, end, isAppend)
 	if l.changes == nil {
 		l.damage.NeedsDecision = l.damage.Version != 0
 		return nil

@@ -110,10 +110,11 @@ func (o *op) changeSums(s *inodeEdit, x *xattrChange) error {
 	if x.val == nil {
 		return o.removeSums(s)
 	}
-	if isWatch(x.name) && len(x.val) == 0 {
+	isAnyWatch := slices.Contains(allWatches, x.name)
+	if isAnyWatch && len(x.val) == 0 {
 		return o.beginWatch(s, x.name)
 	}
-	if format.Sums(x.val).Version() == 0 || isWatch(x.name) || len(x.name) > len(format.SumsPrefix)+20 {
+	if format.Sums(x.val).Version() == 0 || isAnyWatch || len(x.name) > len(format.SumsPrefix)+20 {
 		return syscall.EINVAL
 	}
 	if o.hasSums(s, x.name, x.val) {

@@ -15,15 +15,26 @@ import (
 // the file, it begins a watch, which is a further record of changes. The earlier checksums stay in
 // force meanwhile, so they still check what the copy reads. When the archiver brings the new
 // tables, the watch becomes their record. A watch obeys the rules of changes.go.
+//
+// The watch of appends tells the archiver that a copy is exact although its file has grown. It
+// gives no checksums, since it does not record the chunks that an append fills.
 
-// mayHaveWatches is false for a file of one chunk, of which any change leaves nothing to check.
-func mayHaveWatches(in *format.Inode) bool { return in.NextXattrID > 0 && in.Size > format.ChunkSize }
+var allWatches = append([]string{format.AppendsName}, format.WatchNames[:]...)
+
+// watchesOf returns the watches that a file may have. Any change leaves nothing to check in a file
+// of one chunk.
+func watchesOf(in *format.Inode) []string {
+	if in.Size <= format.ChunkSize {
+		return allWatches[:1]
+	}
+	return allWatches
+}
 
 func isWatch(name string) bool { return slices.Contains(format.WatchNames[:], name) }
 
 // loadWatches sets l.watches to the valid watches of a file.
 func (o *op) loadWatches(s *inodeEdit, l *changeLog, mayWait bool) error {
-	for _, name := range format.WatchNames {
+	for _, name := range watchesOf(&s.in) {
 		changes, x, err := o.findChanges(s, name, nil, mayWait)
 		if err != nil {
 			return err
@@ -39,15 +50,38 @@ func (o *op) loadWatches(s *inodeEdit, l *changeLog, mayWait bool) error {
 	return nil
 }
 
-// beginWatch begins a watch anew, unless the file has checksums of its present version. It leaves
-// the file's place in the index alone, since another agent would otherwise copy the file too.
+// addToWatches records that the bytes [off, end) of a file are about to change.
+func (o *op) addToWatches(s *inodeEdit, off, end uint64, isAppend bool) {
+	for i := range s.log.watches {
+		w := &s.log.watches[i]
+		switch {
+		case w.name != format.AppendsName && !w.changes.Covers(off, end):
+			o.addChange(s, w, off, end)
+		case w.name == format.AppendsName && !isAppend && w.changes.IsEmpty():
+			o.addChange(s, w, 0, toTheEnd)
+		}
+	}
+}
+
+// needsWatch is false for a file that has checksums of its present version. All copies share the
+// watch of appends, so one that is running goes on.
+func (o *op) needsWatch(s *inodeEdit, name string) (bool, error) {
+	if name == format.AppendsName {
+		running, _, err := o.findChanges(s, name, nil, true)
+		return running == nil || !running.IsEmpty(), err
+	}
+	first, err := o.findSums(s.lk, s.ino, format.FirstSums)
+	return first.Version() != s.in.DataVersion && s.in.Size > format.ChunkSize, err
+}
+
+// beginWatch begins a watch anew if the file needs it. It leaves the file's place in the index
+// alone, since another agent would otherwise copy the file too.
 func (o *op) beginWatch(s *inodeEdit, name string) error {
 	return o.changeFull(nil, txn.Allocating, func() error {
 		if err := cmp.Or(o.checkAlive(s), checkArchived(&s.in, s.in.DataVersion)); err != nil {
 			return err
 		}
-		first, err := o.findSums(s.lk, s.ino, format.FirstSums)
-		if err != nil || first.Version() == s.in.DataVersion || s.in.Size <= format.ChunkSize {
+		if isNeeded, err := o.needsWatch(s, name); err != nil || !isNeeded {
 			return err
 		}
 		o.v.versions.withoutWatches.remove(s.ino)
@@ -80,7 +114,7 @@ func (o *op) admitSums(s *inodeEdit, version uint64) (format.Changes, error) {
 	}
 	var best format.Changes
 	for _, w := range l.watches {
-		if base := w.changes.Base(); base <= version && (best == nil || base > best.Base()) {
+		if base := w.changes.Base(); isWatch(w.name) && base <= version && (best == nil || base > best.Base()) {
 			best = w.changes
 		}
 	}
@@ -93,10 +127,7 @@ func (o *op) admitSums(s *inodeEdit, version uint64) (format.Changes, error) {
 
 // endWatches removes the watches that the tables of a data version have made useless.
 func (o *op) endWatches(s *inodeEdit, version uint64) error {
-	if !mayHaveWatches(&s.in) {
-		return nil
-	}
-	for _, name := range format.WatchNames {
+	for _, name := range watchesOf(&s.in)[1:] {
 		changes, x, err := o.findChanges(s, name, nil, true)
 		if err == nil && x.parts > 0 && (changes == nil || changes.Base() <= version) {
 			err = o.storeHidden(s, name, nil)

@@ -207,7 +207,8 @@ func (v *Volume) setXattr(c *Caller, ino format.Ino, x *xattrChange) error {
 	if err != nil {
 		return err
 	}
-	if x.name == format.FirstSums || x.val != nil && format.IsLaterSums(x.name) {
+	isOfSums := format.IsLaterSums(x.name) || x.name == format.AppendsName
+	if x.name == format.FirstSums || x.val != nil && isOfSums {
 		return o.changeSums(s, x)
 	}
 	if err := o.lockTags(x); err != nil {
