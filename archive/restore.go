@@ -5,6 +5,7 @@ package archive
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -101,22 +102,35 @@ func restoreVolume(
 	if err := a.noteRestore(at, heritage); err != nil {
 		return r, err
 	}
-	err = a.as(ctx, "restore", func(own *parts) error {
-		if err := own.restorer.Rebuild(ctx, c, r.counts()); err != nil {
-			return err
-		}
-		if err := from.CheckHasFiles(ctx, c); err != nil || !takeOver {
-			return err
-		}
-		if r.Failed > 0 { // a repack would delete what is missing here
-			e.Log.Warn("this volume only recalls until it owns the destinations: repeat the restore, " +
-				"or accept it with 'scoutfs archive init --take-over'")
-			return nil
-		}
-		return own.tasks.TakeOver(ctx, from.Whole, !at.IsZero()) // the time says what to give up
-	})
+	err = a.as(ctx, "restore", func(own *parts) error { return a.rebuild(ctx, own, from, c, takeOver, &r) })
 	r.Time, r.Objects = e.Now(), c.CountObjects()
 	return r, err
+}
+
+// rebuild makes the files of a restore. Without takeOver the volume becomes a rehearsal.
+func (a *Archive) rebuild(
+	ctx context.Context, own *parts, from *restore.AsOf, c *catalog.Tree, takeOver bool, r *Report,
+) error {
+	var rehearsed []string
+	if !takeOver {
+		rehearsed = slices.Sorted(maps.Keys(from.Stores))
+	}
+	if err := a.dir.SetRehearsal(rehearsed); err != nil {
+		return err
+	}
+	mixed, err := own.restorer.Rebuild(ctx, c, r.counts())
+	if err != nil {
+		return err
+	}
+	if err := from.CheckHasFiles(ctx, c); err != nil || !takeOver {
+		return err
+	}
+	if r.Failed > mixed { // a repack would delete what is missing here
+		a.env.Log.Warn("this volume only recalls until it owns the destinations: repeat the restore, " +
+			"or accept it with 'scoutfs archive init --take-over'")
+		return nil
+	}
+	return own.tasks.TakeOver(ctx, from.Whole, !from.At.IsZero()) // the time says what to give up
 }
 
 // restoringAt is the note with the time whose state a restore makes.

@@ -26,6 +26,8 @@ type Version struct {
 	DataVersion  uint64    `json:"data_version"`
 	Destinations []string  `json:"destinations"` // the destinations with a copy; none for an empty file
 	IsCurrent    bool      `json:"current"`      // the file at the path has the contents now
+	// IsMixed says that the file was overwritten while these contents were copied.
+	IsMixed bool `json:"mixed,omitempty"`
 }
 
 // String returns the line that `scoutfs archive versions` prints.
@@ -34,8 +36,12 @@ func (v *Version) String() string {
 	if v.IsCurrent {
 		state = "current"
 	}
-	return fmt.Sprintf("%s  %s  %12d bytes  modified %s  %s", catalog.FormatTime(v.Time), state, v.Size,
+	line := fmt.Sprintf("%s  %s  %12d bytes  modified %s  %s", catalog.FormatTime(v.Time), state, v.Size,
 		v.Modified.Local().Format(time.DateTime), text.SafeName(v.Path))
+	if v.IsMixed {
+		line += "  (mixed)"
+	}
+	return line
 }
 
 // Versions tells found of the contents of the regular files that have had a path, from the oldest
@@ -60,6 +66,7 @@ func (a *Archive) versions(
 			Time: x.Time.Add(time.Microsecond - 1).Truncate(time.Microsecond), // all that some programs keep
 			Path: x.Path, Size: x.Size, Modified: x.Modified, Ino: uint64(x.Ino),
 			DataVersion: x.DataVersion, Destinations: append([]string{}, x.Destinations...), IsCurrent: x.IsCurrent,
+			IsMixed: x.IsMixed,
 		}
 		if !utf8.ValidString(v.Path) {
 			v.RawPath = []byte(v.Path)

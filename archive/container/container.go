@@ -60,6 +60,7 @@ type Writer struct {
 	files           []addedFile
 	pieceSize       int64
 	cut             *cut // nil unless the object is a head
+	mayMix          bool // see [Writer.AllowMixed]
 
 	tree         Tree
 	open         []openDir              // the outermost directory comes first
@@ -101,6 +102,12 @@ func NewWriter(w io.Writer, fsid uint64, destination, id string) *Writer {
 
 // Size returns how many bytes were written.
 func (w *Writer) Size() int64 { return w.out.n }
+
+// AllowMixed gives the object the same size whether or not its copies turn out to be mixed.
+func (w *Writer) AllowMixed() { w.mayMix = true }
+
+// mixedRoom pads the line of an exact copy in the index.
+var mixedRoom = strings.Repeat(" ", len(`,"mixed":true`))
 
 // SizeOf returns the size of an object with one file. A store must know it in advance if that is
 // huge.
@@ -229,7 +236,8 @@ func (w *Writer) writeSums(out io.Writer) error {
 }
 
 func (w *Writer) writeIndex(out io.Writer) error {
-	lines := fastjson.NewEncoder(out)
+	var line bytes.Buffer
+	lines := fastjson.NewEncoder(&line)
 	var e Entry
 	var copies []Copy
 	for _, m := range w.files {
@@ -238,7 +246,15 @@ func (w *Writer) writeIndex(out io.Writer) error {
 			copies = append(append(copies[:0], e.Copies...), *m.copy)
 			e.Copies = copies
 		}
+		line.Reset()
 		if err := lines.Encode(&e); err != nil {
+			return err
+		}
+		if w.mayMix && m.copy != nil && !m.copy.IsMixed {
+			line.Truncate(line.Len() - 1)
+			line.WriteString(mixedRoom + "\n")
+		}
+		if _, err := out.Write(line.Bytes()); err != nil {
 			return err
 		}
 	}

@@ -185,3 +185,31 @@ func TestLinksHaveTheAttributesOfTheirFile(t *testing.T) {
 		t.Errorf("%d links, want the second name and the anchor", links)
 	}
 }
+
+// A store is told the size of a large object before its file is read.
+func TestMixedCopyKeepsTheSize(t *testing.T) {
+	for length := 1; length <= blockSize; length += 7 {
+		var sizes []int
+		for _, isMixed := range []bool{false, true} {
+			var out bytes.Buffer
+			w := NewWriter(&out, 9, strings.Repeat("d", length), "id")
+			w.AllowMixed()
+			e := &Entry{Ino: 5, Mode: syscall.S_IFREG, Size: 5, Version: 3, Links: []Link{{1, "f"}}}
+			c, err := w.Add(e, func(w io.Writer) error { _, err := io.WriteString(w, "hello"); return err })
+			if err != nil {
+				t.Fatal(err)
+			}
+			c.IsMixed = isMixed
+			if err := w.Close(); err != nil {
+				t.Fatal(err)
+			}
+			if list, err := readIndex(out.Bytes()); err != nil || list[0].Copies[0].IsMixed != isMixed {
+				t.Fatalf("the index has %+v, %v", list, err)
+			}
+			sizes = append(sizes, out.Len())
+		}
+		if sizes[0] != sizes[1] {
+			t.Fatalf("the sizes are %v", sizes)
+		}
+	}
+}

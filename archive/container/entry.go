@@ -77,6 +77,9 @@ type Copy struct {
 	Pieces Span `json:"pieces,omitzero"`
 	// SHA256 is the digest of the contents as sha256sum prints it, if a rule has asked for it.
 	SHA256 string `json:"sha256,omitempty"`
+	// IsMixed says that the file was overwritten while it was read, so the copy may have parts of
+	// later versions. A copy without that mark is exact.
+	IsMixed bool `json:"mixed,omitempty"`
 
 	// These have a meaning only in the volume that the file is in.
 	Metadata Sum    `json:"-"` // a checksum of the names and attributes that the destination knows

@@ -530,7 +530,7 @@ volume, and refuse the old volume. If the command is interrupted, run it again.
 	from := c.Flags().StringArray("from", nil, "read the destination at `ADDRESS`")
 	c.Flags().String("key", "", "decrypt the destinations with the saved key in `FILE`")
 	readOnly := c.Flags().Bool("read-only", false,
-		"leave the destinations to the old volume: the new one can only recall")
+		"leave the destinations to the old volume: the new one only recalls, and only from these")
 	at := addTimeOption(c, "at", "restore the volume as the archive knew it at `TIME`")
 	dates := addDatesOption(c)
 	c.RunE = archiveRun(func(a *archiveCall) error {

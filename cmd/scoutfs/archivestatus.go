@@ -177,12 +177,16 @@ their position in the queue of recalls, and when a pending file gets its copies.
 func describeFile(s *archive.FileStatus, isWatched bool) []string {
 	var copies []string
 	for _, c := range s.Copies {
-		switch {
-		case c.Version != s.Version:
+		isStale := c.Version != s.Version
+		if isStale {
 			c.Destination += "(stale)"
-		case c.Damaged:
+		}
+		if c.IsMixed {
+			c.Destination += "(mixed)"
+		}
+		if c.Damaged {
 			c.Destination += "(damaged)"
-		case c.Verified == 0 && !strings.HasPrefix(c.Destination, "source:"):
+		} else if c.Verified == 0 && !isStale && !strings.HasPrefix(c.Destination, "source:") {
 			c.Destination += "(unverified)"
 		}
 		copies = append(copies, c.Destination)

@@ -104,6 +104,7 @@ func addCopies(e, other *container.Entry) {
 		} else {
 			e.Copies[i].Mtime = cmp.Or(e.Copies[i].Mtime, x.Mtime)
 			e.Copies[i].SHA256 = cmp.Or(e.Copies[i].SHA256, x.SHA256)
+			e.Copies[i].IsMixed = e.Copies[i].IsMixed || x.IsMixed
 		}
 	}
 }

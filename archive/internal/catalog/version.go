@@ -33,12 +33,37 @@ func withMtimes(e *container.Entry) *container.Entry {
 // bestCopy returns a copy of the newest version that the stores or a source have, or nil.
 func (tl *Timeline) bestCopy(e *container.Entry) (best *container.Copy) {
 	for i := range e.Copies {
-		if c := &e.Copies[i]; (best == nil || c.Version > best.Version) && !inode.Dissents(e, c) &&
-			(source.Is(c.Destination) || tl.Has(c)) {
+		c := &e.Copies[i]
+		isBetter := best == nil || inode.CompareCopies(e, c, best) > 0
+		if isBetter && !inode.Dissents(e, c) && (source.Is(c.Destination) || tl.Has(c)) {
 			best = c
 		}
 	}
 	return best
+}
+
+// hasOtherBytes reports whether two copies of one version may differ because one is mixed.
+func hasOtherBytes(x, y *container.Copy) bool {
+	return (x.IsMixed || y.IsMixed) && (x.Sum != y.Sum || x.IsSparse() != y.IsSparse())
+}
+
+// LastExact returns the file with its newest exact contents, or nil if the stores have none.
+func (tl *Timeline) LastExact(ctx context.Context, e *container.Entry) (*container.Entry, error) {
+	exact := *e
+	exact.Copies = slices.DeleteFunc(slices.Clone(e.Copies), func(c container.Copy) bool { return c.IsMixed })
+	if _, err := tl.ChooseVersion(ctx, &exact); err != nil {
+		return nil, env.Ignore(err, ErrNotArchived)
+	}
+	return &exact, nil
+}
+
+// IsMixed reports whether [Timeline.ChooseVersion] gives a file the contents of a mixed copy.
+func (tl *Timeline) IsMixed(e *container.Entry) bool {
+	if !e.HasData() || !slices.ContainsFunc(e.Copies, func(c container.Copy) bool { return c.IsMixed }) {
+		return false
+	}
+	best := tl.bestCopy(e)
+	return best != nil && best.IsMixed
 }
 
 // CanRestore reports whether the stores have some version of an inode's data, or it needs none.
@@ -67,8 +92,11 @@ func (tl *Timeline) ChooseVersion(ctx context.Context, e *container.Entry) (isOl
 	e.Copies = slices.DeleteFunc(slices.Clone(e.Copies), func(c container.Copy) bool {
 		_, isListed := tl.stores[c.Destination]
 		return c.Version != e.Version || isListed && !tl.Has(&c) || inode.Dissents(e, &c) ||
-			isArchived && isOrigin(c)
+			isArchived && isOrigin(c) || hasOtherBytes(&c, best)
 	})
+	for i := range e.Copies { // the same bytes as those of an exact copy are exact
+		e.Copies[i].IsMixed = best.IsMixed
+	}
 	withMtimes(e)
 	return isOlder, env.First(tl.failure, tl.Space.Err()) // after such a failure, objects seem to be gone
 }

@@ -323,6 +323,9 @@ func (c *Copier) adopt(ctx context.Context, in intent) error {
 		if n < 0 || destination.PlaceOf(&e.Copies[n]) != in.Place {
 			return nil
 		}
+		if e.Copies[n].IsMixed { // a crash may have taken its file back to that version
+			return nil
+		}
 		if attrs, err := c.env.Volume.Attrs(e.Ino); err == nil && attrs.Version == e.Version {
 			items = append(items, &item{File: &inode.File{Entry: *e, DataSeq: attrs.DataSeq}, copy: &e.Copies[n]})
 			inos = append(inos, e.Ino)

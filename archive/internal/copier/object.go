@@ -52,6 +52,9 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 		n, storeErr = out.Write(b)
 		return n, storeErr
 	}), at)
+	if size >= 0 {
+		w.AllowMixed()
+	}
 	from := r.destinations.NewFetcher()
 	defer from.Close()
 	for _, it := range items {
@@ -72,7 +75,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 				continue
 			}
 			activity.Of(ctx).Reach(it.Path(), it.UID, r.to)
-			it.copy, err = add(w, it, func(w io.WriterAt) error { return r.read(ctx, r.inodes, from, it, w) })
+			it.copy, err = r.add(ctx, w, from, it)
 			if it.data = nil; storeErr != nil || ctx.Err() != nil {
 				return env.First(ctx.Err(), storeErr)
 			}
@@ -148,6 +151,7 @@ func (l *objectTree) sizeOf(at destination.Place, it *item) (int64, error) {
 		return 0, unix.EFBIG
 	}
 	w := l.newWriter(io.Discard, at)
+	w.AllowMixed()
 	var c *container.Copy
 	var err error
 	if it.isSparse {
@@ -165,18 +169,19 @@ func (l *objectTree) sizeOf(at destination.Place, it *item) (int64, error) {
 	return w.Size(), err
 }
 
-// planOnline prepares an item whose online data is read.
-func (r *round) planOnline(it *item) (err error) {
-	// The copy of a file that may change must have a version from after the start of its watch.
-	if r.inodes.Watch(it.File, r.to, it.anyVersion) && it.anyVersion {
-		r.inodes.RefreshWithSums(it.File)
+// add adds an item to an object, and marks its copy if that is mixed.
+func (r *round) add(ctx context.Context, w *container.Writer, from *destination.Fetcher,
+	it *item) (*container.Copy, error) {
+	c, err := addWithSums(w, it, func(w io.WriterAt) error { return r.read(ctx, r.inodes, from, it, w) })
+	if err != nil || c == nil {
+		return c, err
 	}
-	it.layout, err = r.inodes.Layout(it.File)
-	return err
+	c.IsMixed, err = r.isMixed(it)
+	return c, err
 }
 
-// add adds an item, and computes its digest and its read checksums in the same pass.
-func add(w *container.Writer, it *item, contents func(io.WriterAt) error) (*container.Copy, error) {
+// addWithSums adds an item, and computes its digest and its read checksums in the same pass.
+func addWithSums(w *container.Writer, it *item, contents func(io.WriterAt) error) (*container.Copy, error) {
 	read := contents
 	if it.withData && it.input == nil && !it.HasSums() {
 		it.sums = inode.NewSums(it.File)
@@ -251,6 +256,12 @@ func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group 
 				return
 			}
 			it.layout = layout.Whole(it.Size)
+			read(t, it, make([]byte, it.Size))
+		}
+	})
+	busy := slices.DeleteFunc(online, func(it *item) bool { return it.err != unix.ESTALE || !it.isOverdue })
+	inode.Together(r.inodes, busy, func(t *inode.Table, _ int, it *item) {
+		if r.planBusy(t, it) == nil && isSmall(it) {
 			read(t, it, make([]byte, it.Size))
 		}
 	})

@@ -91,6 +91,9 @@ const maxSkew = time.Hour
 
 // latestCopy returns when a file gets a copy in a destination even if it does not rest.
 func latestCopy(f *inode.File, to string) time.Time {
+	if f.Trust(inode.NewestCopyAt(&f.Entry, to)) == inode.Bad {
+		return time.Unix(0, 0) // a restore would have no data, or older data than the rule allows
+	}
 	since := lastCopy(f, to)
 	if f.Outdated().After(since) {
 		since = f.Outdated()

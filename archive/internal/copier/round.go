@@ -36,6 +36,7 @@ const (
 type item struct {
 	*inode.File
 	withData    bool
+	isOverdue   bool                // a mixed copy is better than none
 	anyVersion  bool                // the file may change while it is read
 	input       *container.Copy     // the copy or origin that is read; nil for the online data
 	layout      layout.Map          // the ranges that have data
@@ -189,7 +190,7 @@ func (r *round) planData(ctx context.Context, from *destination.Fetcher, it *ite
 func (r *round) chooseInput(ctx context.Context, from *destination.Fetcher, it *item) (err error) {
 	how := r.purpose.reading()
 	if it.Offline == 0 && !it.Differs() {
-		it.anyVersion = how.isOverdue || r.env.Since(latestCopy(it.File, r.to)) >= 0
+		it.isOverdue = how.isOverdue || r.env.Since(latestCopy(it.File, r.to)) >= 0
 		return r.planOnline(it)
 	}
 	needsProbe := false

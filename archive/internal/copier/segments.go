@@ -83,7 +83,7 @@ func (r *round) writeSegmented(ctx context.Context, s destination.Store, l *obje
 	from := r.destinations.NewFetcher()
 	defer from.Close()
 	var err error
-	it.copy, err = add(w, it, func(w io.WriterAt) error { return r.read(c.ctx, r.inodes, from, it, w) })
+	it.copy, err = r.add(c.ctx, w, from, it)
 	from.Close()
 	if err != nil {
 		c.fail(fileError{err})

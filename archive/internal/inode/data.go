@@ -130,7 +130,7 @@ func (t *Table) CopiesToTry(f *File) (list []*container.Copy) {
 	costs := make(map[*container.Copy]int)
 	for i := range f.Copies {
 		c := &f.Copies[i]
-		if c.Version != f.Version || c.Size > f.Size || Dissents(&f.Entry, c) {
+		if c.Version != f.Version || c.Size > f.Size || Dissents(&f.Entry, c) || !t.mayRead(c) {
 			continue
 		}
 		list, costs[c] = append(list, c), int(uint8(f.Rule.Rank(c.Destination))) // -1 is last
@@ -143,6 +143,21 @@ func (t *Table) CopiesToTry(f *File) (list []*container.Copy) {
 	}
 	slices.SortStableFunc(list, func(x, y *container.Copy) int { return cmp.Compare(costs[x], costs[y]) })
 	return list
+}
+
+// CopiesInUse returns all copies of a file that a recall, a restore or a healing may read.
+func (t *Table) CopiesInUse(f *File) []*container.Copy {
+	list := t.CopiesToTry(f)
+	for i := range f.Copies {
+		if c := &f.Copies[i]; f.StandsIn(c) && t.mayRead(c) {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+func (t *Table) mayRead(c *container.Copy) bool {
+	return source.Is(c.Destination) || !t.dir.IsLeftOut(c.Destination)
 }
 
 // Padded adds zeros to the last block of a copy, as far as a file of the given size reaches. The

@@ -147,16 +147,17 @@ func TrustIn(e *container.Entry, c *container.Copy) Trust {
 }
 
 // Dissents reports whether a copy has other contents than the oldest copy of its version. Release
-// 0.2 made such copies from online data that had rotted. They are kept, and never used.
+// 0.2 made such copies from online data that had rotted. They are kept, and never used. A mixed
+// copy is compared with no other one.
 func Dissents(e *container.Entry, c *container.Copy) bool {
-	if source.LacksSum(c) {
+	if source.LacksSum(c) || c.IsMixed {
 		return false
 	}
 	oldest := c
 	for i := range e.Copies {
 		o := &e.Copies[i]
 		isComparable := o.Version == c.Version && o.Size == c.Size && o.IsSparse() == c.IsSparse() &&
-			!source.LacksSum(o)
+			!source.LacksSum(o) && !o.IsMixed
 		if isComparable && o.Object < oldest.Object && !isRejected(e, o) {
 			oldest = o
 		}
@@ -169,13 +170,34 @@ func Dissents(e *container.Entry, c *container.Copy) bool {
 func CopyAt(e *container.Entry, destination string) (best *container.Copy) {
 	for i := range e.Copies {
 		c := &e.Copies[i]
-		if c.Destination == destination && c.Version == e.Version &&
-			(best == nil || cmp.Or(cmp.Compare(TrustIn(e, c), TrustIn(e, best)),
-				cmp.Compare(c.Object, best.Object)) > 0) {
+		if c.Destination == destination && c.Version == e.Version && (best == nil || CompareCopies(e, c, best) > 0) {
 			best = c
 		}
 	}
 	return best
+}
+
+// NewestCopyAt is [CopyAt] for the newest version that a destination has of a file with data.
+func NewestCopyAt(e *container.Entry, destination string) (best *container.Copy) {
+	for i := range e.Copies {
+		c := &e.Copies[i]
+		if c.Destination == destination && e.HasData() && (best == nil || CompareCopies(e, c, best) > 0) {
+			best = c
+		}
+	}
+	return best
+}
+
+// CompareCopies orders copies of e from the worst to the best.
+func CompareCopies(e *container.Entry, x, y *container.Copy) int {
+	if x.Version != y.Version {
+		return cmp.Compare(x.Version, y.Version)
+	}
+	trustX, trustY := TrustIn(e, x), TrustIn(e, y)
+	if x.IsMixed != y.IsMixed && min(trustX, trustY) > Bad {
+		return cmp.Compare(exactness(x), exactness(y))
+	}
+	return cmp.Or(cmp.Compare(trustX, trustY), cmp.Compare(x.Object, y.Object))
 }
 
 // CopyAt is the function [CopyAt].
@@ -228,15 +250,26 @@ func (f *File) isObsolete(c *container.Copy) bool {
 	case source.Is(c.Destination):
 		return f.isIndependent()
 	case c.Version == f.Version:
-		isReplaced := f.Trust(best) == Verified && c.Object != best.Object && (c.Damaged || c.Object < best.Object)
-		return isReplaced && !Dissents(&f.Entry, c)
+		isWorse := c.Damaged || c.Object < best.Object || exactness(c) < exactness(best)
+		return isWorse && f.mayReplace(best, c) && !Dissents(&f.Entry, c)
 	case f.Offline == 0 && (!f.HasData() || f.Rule.Rank(c.Destination) < 0 && !f.isExpired(c)):
 		return true
 	}
 	return slices.ContainsFunc(f.Copies, func(o container.Copy) bool {
-		return o.Destination == c.Destination && c.Version < o.Version && o.Version <= f.Version &&
-			f.Trust(&o) == Verified
+		isNewer := o.Destination == c.Destination && c.Version < o.Version && o.Version <= f.Version
+		return isNewer && f.mayReplace(&o, c)
 	})
+}
+
+// mayReplace reports whether a copy is good enough to take the place of an old one. So the last
+// exact copy stays beside the mixed ones for as long as it is good.
+func (f *File) mayReplace(c, old *container.Copy) bool {
+	return f.Trust(c) == Verified && (exactness(c) >= exactness(old) || f.Trust(old) == Bad)
+}
+
+// StandsIn reports whether c has an earlier version that a restore or a healing may still need.
+func (f *File) StandsIn(c *container.Copy) bool {
+	return c.Version < f.Version && !f.isObsolete(c) && !Dissents(&f.Entry, c)
 }
 
 // Owners returns the file's values for [policy.Owners].

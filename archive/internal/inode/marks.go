@@ -75,6 +75,7 @@ type Marks struct {
 	damage     format.Damage
 	damageText string // the value of the mark
 	changes    format.Changes
+	appends    format.Changes // the watch of appends
 
 	growth         format.Growth
 	hasStagingMark bool
@@ -130,6 +131,8 @@ func (f *File) takeMark(name, value string) bool {
 		f.sums = format.Sums(value).Version()
 	case name == format.ChangesName:
 		f.changes = format.Changes(value)
+	case name == format.AppendsName:
+		f.appends = format.Changes(value)
 	case strings.HasPrefix(name, copyMark):
 		if c, ok := decodeCopy(name[len(copyMark):], value); ok {
 			f.Copies = append(f.Copies, c)
@@ -326,6 +329,9 @@ func (f *File) obsoleteMarks() (names []string) {
 	}
 	if f.outdated != 0 && f.State() != Pending {
 		names = append(names, outdatedMark)
+	}
+	if f.appends != nil && f.State() != Pending {
+		names = append(names, format.AppendsName)
 	}
 	if f.RecallError != "" && f.Offline == 0 {
 		names = append(names, errorMark)

@@ -43,8 +43,13 @@ func copyValue(c *container.Copy, dataSeq string) []byte {
 	if isDigest(c.SHA256) {
 		b = b.text(" sha256=", c.SHA256)
 	}
+	if c.IsMixed {
+		b = b.text(" ", mixedField)
+	}
 	return b
 }
+
+const mixedField = "mixed=1"
 
 // record builds a text faster than package fmt.
 type record []byte
@@ -94,6 +99,7 @@ func decodeCopy(name, value string) (c container.Copy, ok bool) {
 			c.Pieces = p
 		}
 	}
+	c.IsMixed = strings.Contains(v.rest, mixedField)
 	if digest := v.text("sha256=", " "); !v.failed && isDigest(digest) {
 		c.SHA256 = digest
 	}

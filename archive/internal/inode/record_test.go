@@ -33,4 +33,8 @@ func TestStoredTexts(t *testing.T) {
 	if got := encodeCopy(c); got != want {
 		t.Errorf("the mark is %q", got)
 	}
+	c.IsMixed = true // earlier releases stop reading at the first field that they do not know
+	if got := encodeCopy(c); got != want+" mixed=1" {
+		t.Errorf("the mark of a mixed copy is %q", got)
+	}
 }

@@ -42,17 +42,24 @@ func (f *File) LacksSums() bool { return f.Rule.ChecksReads() && f.IsUnchecked()
 // A copy that accepts any version has the watch of its destination. All others share one, so that
 // their vain attempts at a file that never rests do not spoil that watch.
 func (t *Table) Watch(f *File, destination string, anyVersion bool) bool {
-	if f.Size <= format.ChunkSize || f.HasSums() || NewSums(f) == nil || t.volume.MayWait() {
+	if f.Size <= format.ChunkSize || f.HasSums() || NewSums(f) == nil {
 		return false
 	}
 	name := format.WatchNames[0]
 	if own := format.WatchNames[1:]; anyVersion {
 		name = own[max(f.Rule.Rank(destination), 0)%len(own)]
 	}
+	return t.watch(f, name, "a file gets no read checksums if it changes during its copy")
+}
+
+// watch begins a watch, and reports whether it has. It logs the consequence of a failure.
+func (t *Table) watch(f *File, name, consequence string) bool {
+	if t.volume.MayWait() {
+		return false
+	}
 	err := t.volume.SetHidden(f.Ino, name, "", 0)
-	if env.Ignore(err, unix.ESTALE, unix.EINVAL) != nil { // the daemons up to release 0.6 give EINVAL
-		t.env.Rare.Warn("watch", "a file gets no read checksums if it changes during its copy: see 'scoutfs health'",
-			"path", f.Path(), "err", err)
+	if env.Ignore(err, unix.ESTALE, unix.EINVAL) != nil { // a daemon that lacks the watch gives EINVAL
+		t.env.Rare.Warn("watch", consequence+": see 'scoutfs health'", "path", f.Path(), "err", err)
 	}
 	return err == nil
 }

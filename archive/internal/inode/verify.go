@@ -78,7 +78,7 @@ func (v *verification) verify(ctx context.Context, list []Check) {
 	}
 	var total activity.Amount
 	for _, c := range list {
-		total.Add(c.File.Size)
+		total.Add(c.Copy.Size)
 	}
 	ctx, live := v.env.Show(ctx, activity.Verify, 0, total)
 	defer live.End()
@@ -110,7 +110,7 @@ func (v *verification) verifyObject(ctx context.Context, from *destination.Fetch
 		if err == nil || hasBadTable {
 			_, err = from.Read(ctx, layout.Discard, c.Copy)
 		}
-		live.Finish(c.File.Size)
+		live.Finish(c.Copy.Size)
 		if err == nil {
 			event.Files++
 			event.Bytes = env.SumOf(event.Bytes, destination.StoredBytes(c.Copy))

@@ -224,12 +224,16 @@ func (d *driller) load(ctx context.Context) (*catalog.Tree, error) {
 // offer gives a file to the sample of its kind. The listing shows each lost object, so finding one
 // is not left to chance.
 func (d *driller) offer(c *catalog.Tree, e *container.Entry) {
-	best := inode.CopyAt(e, d.name)
+	best := inode.NewestCopyAt(e, d.name)
 	if origin := inode.SoleOrigin(e); origin != nil {
 		d.imported.offer(&container.Entry{Ino: e.Ino, Copies: []container.Copy{*origin}}, d.size)
 	}
 	if best == nil {
 		return
+	}
+	if best.Version != e.Version { // the file has changed since, and a restore gives these contents
+		e.Version = best.Version
+		e.Size = best.Size
 	}
 	e.Copies = slices.DeleteFunc(slices.Clone(e.Copies), func(x container.Copy) bool { return !c.Has(&x) })
 	to := &d.lost
@@ -297,8 +301,9 @@ func (d *driller) markLost(e *container.Entry, why error) {
 	if f == nil || !destination.IsLost(why) {
 		return
 	}
-	if c := f.CopyAt(e.Copies[0].Destination); c != nil && destination.Compare(c, &e.Copies[0]) == 0 {
-		d.inodes.MarkDamaged(f, c, why)
+	isLost := func(c container.Copy) bool { return destination.Compare(&c, &e.Copies[0]) == 0 }
+	if i := slices.IndexFunc(f.Copies, isLost); i >= 0 {
+		d.inodes.MarkDamaged(f, &f.Copies[i], why)
 		_ = d.inodes.Settle(f) // otherwise an agent does it
 	}
 }

@@ -131,7 +131,7 @@ func (s *survey) miss(first, last format.Ino) {
 // neededSize returns the size that the data of an object must have for a copy. It is 0 if the copy
 // has to be replaced anyway.
 func neededSize(f *inode.File, c *container.Copy) int64 {
-	if c.Damaged || c.Version != f.Version {
+	if c.Damaged || c.Version != f.Version && !f.StandsIn(c) {
 		return 0
 	}
 	return env.SumOf(c.Offset, max(destination.StoredBytes(c), 1))

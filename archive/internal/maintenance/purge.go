@@ -130,11 +130,12 @@ func (p *repacker) nameRemain(key string, why error) {
 var (
 	errUnfinished = errors.New("its writer has not finished: run 'scoutfs archive run --now', and repeat the purge")
 	errCold       = errors.New("it is cold: repeat the purge with --fetch until the store has fetched it")
-	errInUse      = errors.New("a file has no newer copy: run 'scoutfs archive run --now', and repeat the purge")
-	errLocked     = errors.New("the destination has a lock: repeat the purge after that time and keep_deleted")
-	errKept       = errors.New("keep_deleted keeps it: repeat the purge after that time, or lower it")
-	errUnproven   = errors.New("new copies may await their read-back: repeat the purge after that")
-	errRescued    = errors.New("it is locked, or a restore needs it for a file that is unreadable or has no copy: " +
+	errInUse      = errors.New("a file has no newer copy that is exact: run 'scoutfs archive run --now' while " +
+		"the file rests, and repeat the purge")
+	errLocked   = errors.New("the destination has a lock: repeat the purge after that time and keep_deleted")
+	errKept     = errors.New("keep_deleted keeps it: repeat the purge after that time, or lower it")
+	errUnproven = errors.New("new copies may await their read-back: repeat the purge after that")
+	errRescued  = errors.New("it is locked, or a restore needs it for a file that is unreadable or has no copy: " +
 		"run 'scoutfs archive run --now', and repeat the purge")
 )
 

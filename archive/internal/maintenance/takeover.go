@@ -88,6 +88,9 @@ func (m *Tasks) TakeOver(ctx context.Context, taken map[string]destination.Store
 			return err
 		}
 	}
+	if err := m.dir.SetRehearsal(nil); err != nil {
+		return err
+	}
 	return m.dir.SetNote("restoring", false)
 }
 

@@ -46,10 +46,10 @@ func (m *Tasks) verify(ctx context.Context, o Options, isScheduled bool, r *env.
 	pace := pacer(ctx, cmp.Or(o.Rate, m.verifyRate()))
 	began := m.env.Now().Unix()
 	defer m.countBeside(ctx, o.Paths, func(meter *activity.Meter, f *inode.File) {
-		for _, c := range m.inodes.CopiesToTry(f) {
+		for _, c := range m.inodes.CopiesInUse(f) {
 			isDue := m.needsReading(c, o.OlderThan) || c.Verified >= began
 			if isDue && m.dir.Policy().Destinations[c.Destination] != "" {
-				meter.Expect(f.Ino, f.Size)
+				meter.Expect(f.Ino, c.Size)
 			}
 		}
 	})()
@@ -124,7 +124,7 @@ func (v *verifier) add(f *inode.File) {
 			v.reportDissent(f, c.Object)
 		}
 	}
-	for _, c := range v.inodes.CopiesToTry(f) {
+	for _, c := range v.inodes.CopiesInUse(f) {
 		if c.Destination == v.name && v.needsReading(c, v.olderThan) {
 			v.checks, v.memory = append(v.checks, inode.Check{File: f, Copy: c}), v.memory+f.Weight()
 		}
@@ -160,7 +160,7 @@ func (v *verifier) flush(ctx context.Context) error {
 		v.seen.Put(c.Copy.Object, "")
 		switch {
 		case err == nil:
-			v.env.Done(ctx, v.report, c.File.Ino, c.File.Size)
+			v.env.Done(ctx, v.report, c.File.Ino, c.Copy.Size)
 		case errors.Is(err, objects.ErrCold):
 			v.cold++
 		case errors.Is(err, destination.ErrStalled):

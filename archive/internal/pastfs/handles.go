@@ -13,6 +13,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/past"
 )
@@ -114,6 +115,10 @@ func (n *node) Open(_ context.Context, flags uint32) (fs.FileHandle, uint32, sys
 	if f.IsOlder {
 		n.env.Log.Warn("a file has older contents: these destinations have no copy of those of that time; "+
 			"name another destination, or tell its owner", "path", n.Path(nil))
+	}
+	if inode.IsMixed(f.Entry) {
+		n.env.Log.Warn("a file was overwritten while it was copied, so it may mix two states: check it, "+
+			"or choose an earlier time", "path", n.Path(nil))
 	}
 	r, err := n.NewReader(f)
 	return &openFile{n, r}, fuse.FOPEN_KEEP_CACHE | fuse.FOPEN_NOFLUSH, n.errnoOf(&n.Inode, err)

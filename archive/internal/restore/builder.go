@@ -52,6 +52,7 @@ type builder struct {
 	planned map[maker.SpotKey]*occupant // nil except in a dry run
 	isExact bool                        // another version of a file is another file
 	made    []string                    // the paths of what an undelete has made
+	mixed   int64                       // the failures that only name a mixed file
 }
 
 func (m *Restorer) newBuilder(ctx context.Context, tl *catalog.Timeline, r *env.Report) *builder {
@@ -205,7 +206,7 @@ func (b *builder) shortcut(e container.Entry, parent *maker.Dir) *maker.Queued {
 	if err != nil {
 		return nil
 	}
-	if isOlder, err := b.timeline.ChooseVersion(b.Ctx, &e); isOlder || err != nil {
+	if isOlder, err := b.timeline.ChooseVersion(b.Ctx, &e); isOlder || err != nil || inode.IsMixed(&e) {
 		return nil
 	}
 	return maker.NewQueued(&e, at)

@@ -26,9 +26,15 @@ type rebuild struct {
 	lostDir *maker.Dir // nil until it is needed
 }
 
-// Rebuild makes all inodes of a catalog. It finishes what an interrupted call has begun.
-func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Tree, r *env.Report) error {
+// Rebuild makes all inodes of a catalog. It finishes what an interrupted call has begun. It returns
+// how many of the failures only name a mixed file, of which nothing is missing.
+func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Tree, r *env.Report) (mixed int64, _ error) {
 	b := &rebuild{builder: m.newBuilder(ctx, c.Timeline, r), catalog: c, dirs: dirMap{c.Space.NewMap()}}
+	err := b.run()
+	return b.mixed, err
+}
+
+func (b *rebuild) run() error {
 	b.dirs.set(format.RootIno, b.Root)
 	if root := b.dirEntry(format.RootIno); root != nil {
 		lost, err := b.Fill(format.RootIno, root)
@@ -38,7 +44,7 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Tree, r *env.Report) 
 		}
 	}
 	b.makeDirs()
-	err := c.EachNode(ctx, func(n catalog.Node) error { b.restoreNode(n); return b.Stopped() })
+	err := b.catalog.EachNode(b.Ctx, func(n catalog.Node) error { b.restoreNode(n); return b.Stopped() })
 	b.Flush()
 	if err != nil {
 		return err
@@ -51,7 +57,7 @@ func (m *Restorer) Rebuild(ctx context.Context, c *catalog.Tree, r *env.Report) 
 			b.setTimes(d, e)
 		}
 	}
-	return env.First(b.restoreLimits(), b.Stopped(), m.env.Volume.Commit())
+	return env.First(b.restoreLimits(), b.Stopped(), b.env.Volume.Commit())
 }
 
 // restoreLimits comes last, since a project may have more files than its limit allows.
@@ -286,7 +292,12 @@ func (b *rebuild) restoreFile(e *container.Entry, links []container.Link, isPred
 			return
 		}
 		b.Warn("a file cannot have its own path: move it, or remove it", at.Path())
+		names = []maker.Spot{at}
 	}
+	if ino == 0 {
+		names = free
+	}
+	reportMixed := b.offerExact(e, names[0])
 	err := b.makeFile(e, ino, free, isPredecessor)
 	if err == nil && ino != 0 {
 		err = b.checkCurrent(ino, *e)
@@ -296,4 +307,5 @@ func (b *rebuild) restoreFile(e *container.Entry, links []container.Link, isPred
 		return
 	}
 	b.count(e)
+	reportMixed()
 }

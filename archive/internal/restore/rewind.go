@@ -296,6 +296,7 @@ func (w *rewind) spotOf(l container.Link) (maker.Spot, error) {
 }
 
 func (w *rewind) rewindFile(e *container.Entry) {
+	known := *e
 	isOlder, lacks := w.tree.ChooseVersion(w.Ctx, e)
 	var names []maker.Spot
 	for _, l := range e.Links {
@@ -316,11 +317,13 @@ func (w *rewind) rewindFile(e *container.Entry) {
 	if free == nil {
 		return
 	}
+	reportMixed := w.offerExact(&known, free[0])
 	if err := w.makeFile(e, ino, free, true); err != nil {
 		w.Fail("cannot bring back a file", free[0].Path(), err)
 		return
 	}
 	w.done(e, free[0])
+	reportMixed()
 	if isOlder {
 		w.Warn("a file has older contents: those that it had at that time were not copied", free[0].Path())
 	}

@@ -303,11 +303,13 @@ func (u *revival) undeleteFile(e *container.Entry) {
 	if free == nil {
 		return
 	}
+	reportMixed := u.offerExact(e, free[0])
 	if err := u.makeFile(e, ino, free, true); err != nil {
 		u.Fail("cannot undelete a file", free[0].Path(), err)
 		return
 	}
 	u.done(e, free[0])
+	reportMixed()
 }
 
 // isInUse reports whether a name exists, without making its directory.

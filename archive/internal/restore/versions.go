@@ -30,6 +30,7 @@ type Version struct {
 	DataVersion  uint64
 	Destinations []string // the destinations that have a copy
 	IsCurrent    bool     // the file at the path has them now
+	IsMixed      bool     // they come from a mixed copy
 }
 
 type versionID struct {
@@ -180,6 +181,7 @@ func (s sighting) describe(mount string, from time.Time) Version {
 	x := Version{
 		Time: from, Path: filepath.Join(mount, string(s.link.Path)), Size: s.Size,
 		Modified: time.Unix(s.Mtime[0], s.Mtime[1]), Ino: s.Ino, DataVersion: s.Version,
+		IsMixed: inode.IsMixed(s.Entry),
 	}
 	for _, c := range s.Copies {
 		x.Destinations = append(x.Destinations, c.Destination)

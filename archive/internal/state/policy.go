@@ -98,6 +98,9 @@ func (d *Dir) loadPolicy(stores bool) error {
 	if err := d.Check(); err != nil {
 		return err
 	}
+	if err := d.loadRehearsal(); err != nil {
+		return err
+	}
 	p, fileErr := d.ReadPolicy()
 	if fileErr == nil {
 		fileErr = d.checkAgents(p)

@@ -51,6 +51,8 @@ type Dir struct {
 	policy atomic.Pointer[policy.Policy]
 	parsed atomic.Pointer[parsedPolicy]
 
+	rehearsal atomic.Pointer[[]string] // the note of that name; nil until it is read
+
 	loading env.Lock // keeps an older policy from replacing a newer one
 	pausing pausing
 
