@@ -337,7 +337,7 @@ func (s *modelSite) judge() error {
 	s.require(s.archive(mnt, "run", "--now"))
 	for i, from := range s.destinations {
 		err := s.restore("--read-only", "--from", from)
-		if err == nil { // no recall may turn to the other destination
+		if err == nil { // the judge does not rely on the rule that a rehearsal reads no other destination
 			archiver{s.spare[0]}.do(fmt.Sprintf(`sed -i 's|^\(copy%d = \)".*|\1"%s"|' $policy
 				refuses 'copy%[1]d cannot be used' A check .`, 2-i, s.dir+"/absent"))
 			err = s.archive(s.spare[0].mnt, "stage")

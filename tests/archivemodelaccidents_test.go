@@ -28,6 +28,9 @@ var modelAccidents = map[string]func(*modelSite){
 	"rot":             (*modelSite).rotAndWrite,
 	"restless":        (*modelSite).rotWithoutRest,
 	"zeroed-device":   (*modelSite).zeroDataDevice,
+	"busy-file":       (*modelSite).copyBusyFiles,
+	"rot-and-change":  (*modelSite).rotCopyOfChangedFile,
+	"rehearsal":       (*modelSite).rehearseWithRot,
 }
 
 func (s *modelSite) maintain() {

@@ -66,7 +66,6 @@ func (s *modelSite) rotWithoutRest() {
 	for _, name := range names {
 		s.require(u.write(mnt, name, 0))
 	}
-	stop, done := make(chan struct{}), make(chan error, 1)
 	appendToAll := func(data string) (err error) {
 		for _, name := range names {
 			err = errors.Join(err, u.overwrite(mnt, name, len(u.names[name].data), data))
@@ -74,24 +73,7 @@ func (s *modelSite) rotWithoutRest() {
 		return err
 	}
 	s.require(appendToAll(strings.Repeat("a record", size/8)))
-	go func() {
-		for {
-			select {
-			case <-stop:
-				done <- nil
-				return
-			case <-time.After(5 * time.Millisecond):
-				if err := appendToAll("one more"); err != nil {
-					done <- err
-					return
-				}
-			}
-		}
-	}()
-	defer func() {
-		close(stop)
-		s.require(<-done)
-	}()
+	defer s.repeatChange(5*time.Millisecond, func(int) error { return appendToAll("one more") })()
 	testenv.Await(s.t, "a backup succeeds", func() bool { return s.try(s.anyMount(), "run --now") })
 	s.mayHeal = true
 	for _, name := range names {
