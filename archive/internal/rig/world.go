@@ -31,6 +31,7 @@ import (
 //	simusers_test.go   the writers, and the model of their files
 //	simfaults_test.go  what happens at a call, and the rules that each call must keep
 //	simcheck_test.go   recall and restore from the snapshot after a step
+//	simbusy_test.go    a file that is overwritten during its copies
 //	simrewind_test.go  the old contents of a file, which must outlast the repacks
 //	simrefill_test.go  a lost destination, which must restore alone once it is called complete
 //	simimport_test.go  a source, which is switched off as soon as the status allows that

@@ -148,6 +148,10 @@ var simSample = []struct {
 		"crash,tier,2,repack RemoveHidden scoutfs.hide.archive.copy.",
 	},
 }, {
+	"copy busy", []string{
+		"kill-before,busy,1,busy SetHidden scoutfs.hide.archive.copy.crc.appended",
+	},
+}, {
 	"copy refill", []string{
 		"kill-after,refill,1,init store.Put meta/owners/",
 		"kill-before,refill,1,agent SetXattr trusted.archive.dumped.",

@@ -4,9 +4,11 @@ package simulation_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"path"
 	"slices"
+	"strings"
 	"syscall"
 	"testing/synctest"
 
@@ -15,6 +17,7 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/inode"
 	. "scoutfs/archive/internal/rig"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/format"
@@ -99,13 +102,18 @@ type simFound struct {
 	names     []string
 	data      []byte
 	isOffline bool
+	isMixed   bool // the archiver says that it may mix two versions
 }
+
+// isBeside reports whether the file has the last exact contents of a mixed one.
+func (g *simFound) isBeside() bool { return strings.Contains(g.names[0], ".exact-") }
 
 // stageAll recalls all files of a volume, and returns them by their owners.
 func (s *simSnapshot) stageAll(h *Node) map[uint32][]*simFound {
 	if _, err := h.Attempt(Stage(".")); err != nil {
 		s.problem("stage on %s: %v", h.Name, err)
 	}
+	mixed := s.mixedFiles(h)
 	owners, inodes := make(map[uint32][]*simFound), make(map[format.Ino]*simFound)
 	var walk func(name string)
 	walk = func(name string) {
@@ -118,7 +126,7 @@ func (s *simSnapshot) stageAll(h *Node) map[uint32][]*simFound {
 		case inodes[a.Ino] != nil:
 			inodes[a.Ino].names = append(inodes[a.Ino].names, name)
 		default:
-			f := &simFound{names: []string{name}, isOffline: a.Offline > 0}
+			f := &simFound{names: []string{name}, isOffline: a.Offline > 0, isMixed: mixed[Mounted(name)]}
 			if !f.isOffline {
 				f.data = s.read(h, name, a.UID)
 			}
@@ -128,6 +136,21 @@ func (s *simSnapshot) stageAll(h *Node) map[uint32][]*simFound {
 	walk(".")
 	s.checkImported(h)
 	return owners
+}
+
+// mixedFiles returns the paths for which `ls` shows mixed contents.
+func (s *simSnapshot) mixedFiles(h *Node) map[string]bool {
+	paths := make(map[string]bool)
+	_, err := h.Attempt(func(ctx context.Context, a *Archive) (Report, error) {
+		return a.List(ctx, []string{Mounted(".")}, func(f *FileStatus) error {
+			paths[f.Path] = inode.IsMixed(&container.Entry{Version: f.Version, Copies: f.Copies})
+			return nil
+		})
+	})
+	if err != nil {
+		s.problem("ls on %s: %v", h.Name, err)
+	}
+	return paths
 }
 
 // read returns nil for a rotten file that the mount refuses to read, since no agent heals it here.
@@ -175,14 +198,17 @@ func (s *simSnapshot) checkRecall(h *Node) {
 }
 
 // checkCopies checks what has come back of a file. That must be one of its versions. If the file is
-// required, it must be the acknowledged version or a newer one.
+// required, it must be the acknowledged version or a newer one. Only a file that has changed since
+// that version may be marked as mixed instead.
 func (s *simSnapshot) checkCopies(after string, f *simFile, list []*simFound, isRequired bool) (best *simFound) {
 	for _, g := range list {
 		sum := xxhash.Sum64(g.data)
 		switch {
 		case g.isOffline:
 			s.problem("after %s, %v cannot be recalled as %v", after, f, g.names)
-		case slices.Contains(f.versions[f.acked:], sum):
+		case g.isMixed && f.acked < len(f.versions)-1:
+			best = g
+		case slices.Contains(f.versions[f.acked:], sum) && !g.isBeside():
 			best = g
 		case !slices.Contains(f.versions, sum) && !f.isRotten: // a scrub keeps the rotten bytes in another file
 			s.problem("after %s, %v has bytes that it never had, as %v", after, f, g.names)

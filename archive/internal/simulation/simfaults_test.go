@@ -75,6 +75,9 @@ func (w *simWatch) hook(c simtest.Call, do func() error) error {
 	if slices.Contains(slowCalls, c.Op) {
 		time.Sleep(30 * time.Millisecond)
 	}
+	if c.Op == "ReadOnline" {
+		w.disturb(c.Ino)
+	}
 	checked := func() error { return w.checkRules(c, do) }
 	switch w.blowAt(w.role, c) {
 	case KillBefore:

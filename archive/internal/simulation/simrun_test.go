@@ -74,9 +74,10 @@ type simRun struct {
 	fired        int
 	paused       map[*simtest.Process]int // until the start of a step
 	pausedAt     time.Time
-	keepsDeleted bool // no repack can have deleted the copies of a deleted file
-	owesCopies   bool // this step has asked for more copies, and no backup has succeeded since
-	isDisowned   bool // another volume has the destinations
+	keepsDeleted bool     // no repack can have deleted the copies of a deleted file
+	owesCopies   bool     // this step has asked for more copies, and no backup has succeeded since
+	isDisowned   bool     // another volume has the destinations
+	busy         *simFile // changes before each read of the archiver; may be nil
 	past         simPast
 	imported     map[string][]byte // nil until their source is switched off
 	story        []string
@@ -177,9 +178,6 @@ func newSimRun(t *testing.T, c simCase) *simRun {
 	r.world.EditPolicy(`size = "256M"`, `size = "100K"`, `wait = "5m"`, `wait = "2s"`, `age = "4m"`, `age = "1s"`,
 		`# segment_size = "16G"`, `segment_size = "16K"`,
 		`min_age = "10m"`, `min_age = "3s"`, "\ncopies = ", "\nfixity = \"sha256\"\ncopies = ")
-	// The model knows only whole versions. This setting allows a copy that mixes two, and a clock
-	// that jumps ahead would bring it into force.
-	r.world.EditPolicy("\ncopy_within = ", "\n# copy_within = ")
 	for i, m := range []*simMachine{r.a, r.b, r.b} {
 		dir := fmt.Sprint("w", i)
 		r.world.Mkdir(dir + "/d0")

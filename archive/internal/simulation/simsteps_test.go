@@ -43,6 +43,7 @@ func init() { // the steps refer to the list
 		{"clone", (*simRun).cloneStep},
 		{"rollback", (*simRun).rollbackStep},
 		{"expire", (*simRun).expireStep},
+		{"busy", (*simRun).busyStep},
 		{"rot", (*simRun).rotStep},
 		{"repack", (*simRun).repackStep},
 		{"lose", (*simRun).loseStep},
