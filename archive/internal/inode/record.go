@@ -31,7 +31,11 @@ func copyValue(c *container.Copy, dataSeq string) []byte {
 	if source.Is(c.Destination) {
 		b = b.uint("version=", c.Version).text(" at=", c.Object+" ")
 	}
-	b = b.int("offset=", c.Offset).int(" size=", c.Size).sum(" xxh64=", c.Sum).int(" verified=", c.Verified)
+	verified := c.Verified
+	if c.IsMixed { // an agent that does not know the last field must not let this copy replace an exact one
+		verified = 0
+	}
+	b = b.int("offset=", c.Offset).int(" size=", c.Size).sum(" xxh64=", c.Sum).int(" verified=", verified)
 	b = b.sum(" metadata=", c.Metadata).text(" data_seq=", dataSeq)
 	b = b.int(" mtime=", c.Mtime[0]).int(".", c.Mtime[1]).int(" stored=", c.Stored)
 	if c.Anchor != "" {
@@ -44,12 +48,13 @@ func copyValue(c *container.Copy, dataSeq string) []byte {
 		b = b.text(" sha256=", c.SHA256)
 	}
 	if c.IsMixed {
-		b = b.text(" ", mixedField)
+		b = b.int(" "+mixedField, c.Verified)
 	}
 	return b
 }
 
-const mixedField = "mixed=1"
+// mixedField marks a mixed copy, and has the time of its verification.
+const mixedField = "mixed_verified="
 
 // record builds a text faster than package fmt.
 type record []byte
@@ -99,7 +104,10 @@ func decodeCopy(name, value string) (c container.Copy, ok bool) {
 			c.Pieces = p
 		}
 	}
-	c.IsMixed = strings.Contains(v.rest, mixedField)
+	if _, rest, isMixed := strings.Cut(v.rest, mixedField); isMixed {
+		c.IsMixed = true
+		c.Verified = (&fields{rest: rest}).int("", " ")
+	}
 	if digest := v.text("sha256=", " "); !v.failed && isDigest(digest) {
 		c.SHA256 = digest
 	}

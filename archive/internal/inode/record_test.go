@@ -4,6 +4,7 @@ package inode
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/cespare/xxhash/v2"
@@ -33,8 +34,12 @@ func TestStoredTexts(t *testing.T) {
 	if got := encodeCopy(c); got != want {
 		t.Errorf("the mark is %q", got)
 	}
-	c.IsMixed = true // earlier releases stop reading at the first field that they do not know
-	if got := encodeCopy(c); got != want+" mixed=1" {
+	c.IsMixed = true // earlier releases take it for a copy that is not verified
+	got := encodeCopy(c)
+	if got != strings.Replace(want, "verified=4", "verified=0", 1)+" mixed_verified=4" {
 		t.Errorf("the mark of a mixed copy is %q", got)
+	}
+	if back, ok := decodeCopy("1.d.o", got); !ok || !back.IsMixed || back.Verified != 4 || back.Pieces != c.Pieces {
+		t.Errorf("the mark of a mixed copy gives %+v", back)
 	}
 }
