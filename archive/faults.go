@@ -85,7 +85,7 @@ func (s *survey) run(ctx context.Context, e *env.Env) ([]Fault, error) {
 	s.Archive = a
 	looks := []func(context.Context) error{
 		s.diverged, s.agents, s.policy, s.witness, s.damage, s.badChunks, s.healed, s.dumps, s.tasks, s.late,
-		s.rates, s.sourceFaults, s.pauses,
+		s.rates, s.sourceFaults, s.pauses, s.places,
 	}
 	for _, look := range looks {
 		if err := look(ctx); err != nil {
@@ -194,6 +194,14 @@ func (s *survey) policy(context.Context) error {
 		if uses[name] == state.Needed && p.Destinations[name] == "" {
 			s.add(code, mistake, "destination %s was renamed or removed, but files have their only copy there", name)
 		}
+	}
+	return err
+}
+
+func (s *survey) places(context.Context) error {
+	messages, err := s.sharedPlaces()
+	for _, message := range messages {
+		s.notices = append(s.notices, Fault{Code: "archive_copies_together", Message: message})
 	}
 	return err
 }

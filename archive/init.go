@@ -110,7 +110,28 @@ func (q initRequest) run(ctx context.Context, e *env.Env) (string, error) {
 	if q.takeOver {
 		err = a.as(ctx, "init", func(own *parts) error { return own.tasks.TakeOver(ctx, stores, q.abandon) })
 	}
+	shared, _ := a.sharedPlaces() // health repeats them
+	for _, message := range shared {
+		a.env.Log.Warn(message)
+	}
 	return a.PolicyFile(), err
+}
+
+// sharedPlaces has a message for each group of destinations whose copies count as one.
+func (a *Archive) sharedPlaces() (messages []string, _ error) {
+	media, err := a.destinations.Media()
+	p := a.dir.Policy()
+	for _, names := range media.Shared(p) {
+		place, advice := "bucket", "move one elsewhere"
+		if address := p.Destinations[names[0]]; destination.IsDirectory(address) {
+			place, advice = "file system", "mount their disks, or move one elsewhere"
+		} else if strings.HasPrefix(address, "exec:") {
+			place = "program"
+		}
+		messages = append(messages, fmt.Sprintf("the destinations %s have the same %s, so their copies are lost "+
+			"together and count as one: %s", strings.Join(names, " and "), place, advice))
+	}
+	return messages, err
 }
 
 // forgetLostDumps notes the empty destinations that an existing archive gets.
@@ -229,7 +250,7 @@ func (a *Archive) checkAddress(ctx context.Context, want *setup, name string) (d
 	if err != nil {
 		return s, err
 	}
-	if err := destination.CheckOutside(a.env, address); err != nil {
+	if _, err := destination.CheckPlace(a.env, address); err != nil {
 		return s, err
 	}
 	err = s.CheckMarker(has, destination.Marker{Archive: want.id, Destination: name})

@@ -282,8 +282,8 @@ func TestReview(t *testing.T) {
 		w.Site.Store("/foreign").SetBytes(objects.Marker, []byte(`{"archive":"other","destination":"copy2"}`))
 		for _, c := range []struct{ edit, want []string }{
 			{nil, nil},
-			{[]string{"require_copy = true", ""}, nil},
-			{[]string{"require_copy = true", "require_copy = false"}, nil},
+			{[]string{"[release]", "[release]\nrequire_copy = true"}, nil},
+			{[]string{"[release]", "[release]\nrequire_copy = false"}, nil},
 			{rule("home/kim", copies), nil},
 			{rule("/home/*/tmp", copies), nil},
 			{rule("**/tmp", copies), nil},

@@ -176,6 +176,9 @@ func (a *Archive) saveKeys(ring *sealed.Ring, path string, p *policy.Policy) err
 	if a.env.Volume.Contains(dir) {
 		return invalidf("%s is in the volume, and would be lost with it: save the key on another disk", path)
 	}
+	if a.env.FileSystemOf(dir).IsInMemory {
+		return invalidf("%s is in memory, and would be lost at a reboot: save the key on a disk", path)
+	}
 	for _, address := range p.Destinations {
 		if rel, err := filepath.Rel(resolved(address), dir); err == nil && filepath.IsLocal(rel) {
 			return invalidf("%s is in the destination %s, whose readers must not have it: save the key elsewhere",

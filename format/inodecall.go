@@ -71,6 +71,10 @@ const (
 // calls. The daemon of release 0.3 ignores it, and copies each buffer alone.
 const BatchPacked = 1
 
+// ReleaseOpened says that the caller of [OpRelease] has the file open for writing, so the kernel
+// has found no lease and no running program.
+const ReleaseOpened = 1
+
 // SetHiddenSwap makes [OpSetHidden] compare first. The buffer has the name, then Offset bytes of
 // the value that is expected, then the new value.
 const SetHiddenSwap = 1 << 16

@@ -35,7 +35,18 @@ func (r *request) release() (int, error) {
 	if err := r.mayExchange(); err != nil {
 		return 0, err
 	}
-	return 0, r.f.vol.Release(&r.caller, r.ino, a.Offset, a.Length, a.DataVersion)
+	return 0, r.releaseChecked(a.Offset, a.Length, a.DataVersion, false)
+}
+
+// releaseChecked is the only way to [volume.Volume.Release]. A write after the check changes the
+// data version, so the volume then refuses the call.
+func (r *request) releaseChecked(off, n, version uint64, isArchiver bool) error {
+	if check := r.f.opts.CheckRelease; check != nil && n > 0 {
+		if err := check(&volume.Caller{Cancel: r.caller.Cancel}, r.ino, version, isArchiver); err != nil {
+			return err
+		}
+	}
+	return r.f.vol.Release(&r.caller, r.ino, off, n, version)
 }
 
 // stage reads the caller's buffer piece by piece: it can have 2 GiB.

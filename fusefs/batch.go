@@ -74,17 +74,17 @@ func (r *request) batched(a *format.InodeArgs) int64 {
 	return int64(n)
 }
 
-// releaseClosed releases a file that no application of this mount has open. Only the kernel knows
-// whether an open file has a lease or is a running program.
-func (r *request) releaseClosed(a *format.InodeArgs) error {
-	if r.f.opens.mayHave(a.Ino) {
+// releaseForArchiver releases a file that no application of this mount has open, or that the caller
+// has opened too. Only the kernel knows whether an open file has a lease or is a running program.
+func (r *request) releaseForArchiver(a *format.InodeArgs) error {
+	if a.Flags&format.ReleaseOpened == 0 && r.f.opens.mayHave(a.Ino) {
 		return syscall.EBUSY
 	}
 	// Another mount may still have a file without names open.
 	if now, err := r.f.vol.Getattr(&r.caller, a.Ino); err != nil || now.Nlink == 0 {
 		return cmp.Or(err, error(syscall.ESTALE))
 	}
-	return r.f.vol.Release(&r.caller, a.Ino, a.Offset, a.Length, a.Version)
+	return r.releaseChecked(a.Offset, a.Length, a.Version, true)
 }
 
 // openFiles counts the handles of files. Inodes share counters, so that an open takes no lock and

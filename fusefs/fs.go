@@ -77,6 +77,10 @@ type Options struct {
 	// Getxattr takes the place of the volume's method for names that start with user.scoutfs. It
 	// may be nil.
 	Getxattr func(c *volume.Caller, ino format.Ino, name string, buf []byte) (int, error)
+
+	// CheckRelease fails if the data of a version must stay online. c has the rights of root.
+	// isArchiver says that the caller has checked the copies itself. It may be nil.
+	CheckRelease func(c *volume.Caller, ino format.Ino, version uint64, isArchiver bool) error
 }
 
 // FS answers FUSE requests from a volume.

@@ -212,7 +212,7 @@ func (r *request) changeInode(a *format.InodeArgs) (int, error) {
 	case format.OpFreePrealloc:
 		return 0, vol.FreePreallocated(&r.caller, a.Ino, a.Offset, a.Length)
 	case format.OpRelease:
-		return 0, r.releaseClosed(a)
+		return 0, r.releaseForArchiver(a)
 	case format.OpStageHole:
 		return 0, vol.StageHole(&r.caller, a.Ino, a.Offset, a.Length, a.Version)
 	}

@@ -23,11 +23,11 @@ func Notices(mounts ...Facts) (list []Finding) {
 		bootNotices(&f, as("boot_needs_help"))
 		switchNotices(&f, as("fencing_unchecked"))
 		for _, notice := range f.archiveHealth().Notices {
-			command := "archive check"
+			command := ""
 			if notice.Code == "archive_paused" {
-				command = "archive resume"
+				command = f.command("archive resume")
 			}
-			as(notice.Code)(f.command(command), "%s", notice.Message)
+			as(notice.Code)(command, "%s", notice.Message)
 		}
 		if f.Vitals.ClusterKey == nil {
 			continue

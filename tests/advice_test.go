@@ -268,12 +268,12 @@ echo kept > f; A run --now .; A release f
 soon advises "run: scoutfs archive run $PWD"
 scoutfs archive run $PWD &>/dev/null & trap "kill $!; wait" EXIT
 grep kept f
-soon lacks archive_ health
+soon lacks '(warning|critical) archive_' health
 cp $policy ../policy; echo nonsense >> $policy
 soon advises "run: scoutfs archive check $PWD"
 refuses policy.toml A check $PWD
 cp ../policy $policy
-soon lacks archive_ health`)
+soon lacks '(warning|critical) archive_' health`)
 }
 
 // A program waits first for an agent, and then for one that is stopped.
@@ -287,7 +287,7 @@ grep kept f & reader=$!
 soon advises archive_not_serving "run: scoutfs archive run $PWD"
 scoutfs archive run $PWD &>/dev/null & agent=$!
 wait $reader
-soon lacks archive_ impatient_health
+soon lacks '(warning|critical) archive_' impatient_health
 kill -STOP $agent
 grep kept g & reader=$!
 sleep 5
@@ -295,7 +295,7 @@ soon advises archive_wait_long "run: scoutfs archive status $PWD"
 has "\b$agent\b" "$(A status $PWD)"
 kill -CONT $agent
 wait $reader
-soon lacks archive_ impatient_health`)
+soon lacks '(warning|critical) archive_' impatient_health`)
 }
 
 // Release 0.2 does not tell users about the archive.

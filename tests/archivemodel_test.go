@@ -275,7 +275,7 @@ func (s *modelSite) findings() (text string) {
 	for _, v := range s.live {
 		out, err := v.scoutfs("health", v.mnt)
 		exit, _ := errors.AsType[*exec.ExitError](err)
-		if err != nil && (exit == nil || exit.ExitCode() != 1 || strings.Contains(out, " archive_")) {
+		if err != nil && (exit == nil || exit.ExitCode() != 1 || strings.Contains(out, "warning archive_")) {
 			text += fmt.Sprintln(err, out)
 		}
 	}

@@ -170,7 +170,9 @@ func TestDeployGuide(t *testing.T) {
 	d.each(func(h *siteHost) {
 		d.wants(h.run("cat /etc/fstab"), fstab)
 		d.wants(h.run(d.setupCommand()), "nothing to change")
-		h.await("lacks ^notice setpriv --reuid=1 --regid=1 --clear-groups env -C / PATH=/usr/bin scoutfs health")
+		// Both destinations are on one disk here, which is the notice archive_copies_together.
+		h.await("lacks '^notice ([^a]|archive_paused)' " +
+			"setpriv --reuid=1 --regid=1 --clear-groups env -C / PATH=/usr/bin scoutfs health")
 		curl := fmt.Sprintf("curl --noproxy '*' -s http://192.168.1.%d:9469/metrics", h.nr)
 		d.local("says ^scoutfs_health_status " + curl)
 		d.local("refuses '' " + curl + " --connect-timeout 1 --interface 192.168.1.101")

@@ -51,8 +51,9 @@ func runGuide(t *testing.T, name, first string, cues ...cue) {
 	t.Setenv("TZ", "UTC")
 	host := fmt.Sprintf(`cd %s
 		ip address add 10.0.0.1/32 dev lo
-		mkdir -p mnt/{archive,past,stick,data,{nas,offsite}/archive}
+		mkdir -p mnt/{archive,past,stick,data,offsite,nas/archive}
 		mount --bind mnt /mnt
+		mount -t tmpfs -o mode=755 offsite /mnt/offsite; mkdir /mnt/offsite/archive
 		printf '%%s\n' root:x:0:0::/root:/bin/sh kim:x:4001:4001::/:/bin/sh >passwd
 		printf '%%s\n' root:x:0: kim:x:4001: >group
 		touch fstab

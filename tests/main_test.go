@@ -51,6 +51,7 @@ func runTests(m *testing.M) (passed bool, err error) {
 	os.Setenv("SCOUTFS_LOG_FILE", os.DevNull) // not the host's journal or /var/log
 	os.Unsetenv("GOGC")                       // which make sets for the compiler
 	os.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	os.Setenv("SCOUTFS_ALLOW_TMPFS", "1") // the temporary directory may be in memory
 	switch {
 	case emulated:
 		slowness = 10

@@ -169,7 +169,8 @@ func TestMetricsAndTop(t *testing.T) {
 	awaitText(t, v.outputOf("health"), `^critical archive_damaged .*/f"\)$`, `^warning archive_no_agent `, `exit 2`)
 	public := func() string { return v.sh("cat " + v.run + "/sysfs/*/archive_health.json") }
 	awaitText(t, public, `\A\{"has_archive":true,"faults":\[\{"code":"archive_no_agent","message":"[^"]*"\},`+
-		`\{"code":"archive_damaged","message":"[^"]*"\}\]\}$`)
+		`\{"code":"archive_damaged","message":"[^"]*"\}\],`+
+		`"notices":\[\{"code":"archive_copies_together","message":"[^"/]*"\}\]\}$`)
 	defer archiver{v}.agent()()
 	awaitText(t, v.outputOf("health"), `\ASCOUTFS OK`)
 }

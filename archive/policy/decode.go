@@ -37,7 +37,7 @@ type document struct {
 		MinAge         Duration `toml:"min_age"`
 		Small          Size
 		BeforeReadBack bool `toml:"before_read_back"`
-		RequireCopy    bool `toml:"require_copy"`
+		RequireCopy    bool `toml:"require_copy"` // older files have it; every release needs a copy
 	}
 	Recall struct {
 		OnAccess   bool `toml:"on_access"`
@@ -99,7 +99,6 @@ func (d *document) policy() *Policy {
 	p.Release.MinAge = d.Release.MinAge
 	p.Release.Small = d.Release.Small
 	p.releasesBeforeReadBack = d.Release.BeforeReadBack
-	p.requiresCopy = d.Release.RequireCopy
 	p.Recall.OnAccess = d.Recall.OnAccess
 	to := &p.Maintenance
 	to.KeepDeleted = Duration(m.KeepDeleted)

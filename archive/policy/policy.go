@@ -82,8 +82,7 @@ type Policy struct {
 	defaultRule            Rule // for the files that match none of Rules
 	releasesBeforeReadBack bool
 	log                    *logLimits
-	rates                  map[string]rates // keyed by destination
-	requiresCopy           bool
+	rates                  map[string]rates          // keyed by destination
 	sources                map[string]string         // addresses by name
 	streams                map[string]int            // keyed by destination
 	downloads              map[string]downloadLimits // keyed by destination
@@ -133,10 +132,6 @@ func (p *Policy) LimitsLog() bool { return p.log != nil }
 // ReleasesBeforeReadBack returns before_read_back of [release], which lets a copy count before its
 // store has read it back from tape.
 func (p *Policy) ReleasesBeforeReadBack() bool { return p.releasesBeforeReadBack }
-
-// RequiresCopy returns require_copy of [release], with which `scoutfs release` refuses a file that
-// has no copy.
-func (p *Policy) RequiresCopy() bool { return p.requiresCopy }
 
 // Owners are the values of Quota.By, in the order of the sources of a quota rule.
 var Owners = []string{"project", "user", "group"}

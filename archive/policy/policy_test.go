@@ -54,10 +54,10 @@ func TestErrors(t *testing.T) {
 	for _, c := range [][3]string{
 		{"files =", "fils =", "line 7: there is no setting objects.fils"},
 		{`"256M"`, "256M", "line 6: "},
-		{`"30d"`, "30", "line 34: '30' is not a time"},
-		{`"30d"`, "[1]", "line 34: the value must be a time"},
+		{`"30d"`, "30", "line 32: '30' is not a time"},
+		{`"30d"`, "[1]", "line 32: the value must be a time"},
 		{"high = 85", `high = "85%"`, "line 15: the value must be a number"},
-		{"by = []", `by = "user"`, "line 30: the value must be a list"},
+		{"by = []", `by = "user"`, "line 28: the value must be a list"},
 		{`"/a"`, "5", "must be text in quotes"},
 		{`"1M"`, "-1", "'-1' is not a size"},
 		{"low = 80", "low = 90", "low not above high"},
@@ -137,7 +137,7 @@ func TestAbsentKeysHaveTheValuesOfInit(t *testing.T) {
 	}
 	full, _ := load(New([]string{"/a"}))
 	if short.Release != full.Release || short.Recall != full.Recall || short.Maintenance != full.Maintenance ||
-		short.Objects != full.Objects || !short.RequiresCopy() {
+		short.Objects != full.Objects {
 		t.Errorf("a short policy has %+v, and that of init %+v", short, full)
 	}
 	own, other := short.Match(&File{Path: "a/f"}), short.Match(&File{Path: "b"})

@@ -242,7 +242,12 @@ func place(address string) string {
 	if err != nil || u.Scheme != "s3" {
 		return strings.TrimSuffix(path.Clean(address), "/") + "/"
 	}
-	// Without an endpoint in the address, a profile may name one.
-	server := cmp.Or(strings.ToLower(strings.TrimRight(u.Query().Get("endpoint"), "/")), u.Query().Get("profile"))
-	return fmt.Sprintf("%q %s/", server, path.Join(u.Host, u.Path))
+	return fmt.Sprintf("%q %s/", ServerOf(u), path.Join(u.Host, u.Path))
+}
+
+// ServerOf spells the server of a bucket in one way. Without an endpoint in the address, a profile
+// may name one.
+func ServerOf(address *url.URL) string {
+	options := address.Query()
+	return cmp.Or(strings.ToLower(strings.TrimRight(options.Get("endpoint"), "/")), options.Get("profile"))
 }

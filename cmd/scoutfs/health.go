@@ -29,6 +29,7 @@ const healthLimit = 9 * time.Second
 var healthNotices = []monitor.Check{
 	{Code: "boot_needs_help", Summary: "the next boot may not bring the mount or its agent back"},
 	{Code: "fencing_unchecked", Summary: "a host is fenced in a way that cannot be probed"},
+	{Code: "archive_copies_together", Summary: "destinations of one rule have the same file system, bucket or program"},
 	{Code: "archive_paused", Summary: "the copies and the maintenance of the archive are paused"},
 	{Code: "no_cluster_key", Summary: "any process that reaches the leader's port can join"},
 	{Code: "cluster_key_changing", Summary: "the leader is turning the key on or off, or rotating it"},

@@ -45,7 +45,7 @@ func archivedRange(c *cobra.Command) (version, off, n uint64, err error) {
 
 func newReleaseCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "release -V VERSION [-o SIZE] [-l SIZE] [--force] FILE",
+		Use:   "release -V VERSION [-o SIZE] [-l SIZE] FILE",
 		Short: "mark file region offline and free extents",
 		Long: `Take the data of FILE offline and free its space. Make sure first that an archive has a
 copy. The size and the times of FILE do not change. Applications that read offline data
@@ -55,8 +55,9 @@ The command fails and changes nothing if FILE no longer has the data version VER
 offset and the length must be multiples of 4096. The default length, 0, stands for the
 size of FILE.
 
-Unless the policy of 'scoutfs archive' switches require_copy off, the command refuses a file
-of which that archive has no copy. Use 'scoutfs archive release' on such a volume.`,
+On a volume with an archive of 'scoutfs archive', the command refuses a file unless that
+archive has all its copies, and none of them has to be read first. Use 'scoutfs archive
+release' on such a volume.`,
 		Example: `  v=$(scoutfs stat -s data_version FILE) &&
     cp FILE /archive/ && sync /archive/FILE /archive &&
     scoutfs release -V $v FILE`,
@@ -64,7 +65,8 @@ of which that archive has no copy. Use 'scoutfs archive release' on such a volum
 		RunE: func(c *cobra.Command, args []string) error { return runRelease(c, args[0]) },
 	}
 	rangeOptions(c, "; default: all of FILE")
-	c.Flags().Bool("force", false, "release FILE even if the volume's archive has no copy of it")
+	c.Flags().Bool("force", false, "") // it has no effect, and scripts may still give it
+	_ = c.Flags().MarkHidden("force")
 	return withAttrsJSON(c)
 }
 
@@ -78,10 +80,8 @@ func runRelease(c *cobra.Command, path string) error {
 		return err
 	}
 	defer t.close()
-	if force, _ := c.Flags().GetBool("force"); !force {
-		if err := t.checkHasCopy(); err != nil {
-			return err
-		}
+	if err := t.checkHasCopy(); err != nil {
+		return err
 	}
 	if n == 0 {
 		var st unix.Stat_t
@@ -97,18 +97,17 @@ func runRelease(c *cobra.Command, path string) error {
 	return t.failedOn("release", explainVersion(err, version))
 }
 
-// checkHasCopy applies require_copy. It asks the daemon, since only root can read the policy.
+// checkHasCopy explains the refusal that the ioctl would give as a bare EPERM.
 func (t *target) checkHasCopy() error {
 	value := make([]byte, len(client.ReleaseRefused))
 	n, err := unix.Fgetxattr(t.Fd, client.ReleaseXattr, value)
 	switch {
 	case err == unix.ENODATA || err == unix.EOPNOTSUPP:
 	case err != nil:
-		return fmt.Errorf("cannot tell whether '%s' is archived: see 'scoutfs health', or add --force: %w",
-			t.path, err)
+		return fmt.Errorf("cannot tell whether '%s' is archived: see 'scoutfs health': %w", t.path, err)
 	case string(value[:n]) == client.ReleaseRefused:
-		return fmt.Errorf("the archive has no copy of '%s', so its data would be lost: "+
-			"run 'scoutfs archive run --now' first, or add --force if you have a copy: %w", t.path, unix.EPERM)
+		return fmt.Errorf("the archive has no copy of '%s' that a release can rely on: use 'scoutfs archive release', "+
+			"which checks the copies and says what is missing: %w", t.path, unix.EPERM)
 	}
 	return nil
 }

@@ -6,8 +6,7 @@ package client
 const (
 	// StateXattr has the word that `archive ls` prints for a file.
 	StateXattr = "user.scoutfs.state"
-	// ReleaseXattr exists if the policy has require_copy. Its value is ReleaseRefused for a file
-	// whose data has no copy, and otherwise ReleaseAllowed.
+	// ReleaseXattr says whether the archive lets the ioctl RELEASE free the data of a file.
 	ReleaseXattr   = "user.scoutfs.release"
 	ReleaseRefused = "refused"
 	ReleaseAllowed = "allowed"

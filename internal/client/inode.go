@@ -35,6 +35,10 @@ func (m *Mount) inodeCall(a *format.InodeArgs, buf []byte) (int, error) {
 	if m.batch != nil {
 		return m.batch.call(*a, nil)
 	}
+	return m.callAlone(a)
+}
+
+func (m *Mount) callAlone(a *format.InodeArgs) (int, error) {
 	n, err := m.root.ioctl(format.IocInodeCall, a.Append(make([]byte, 0, format.InodeArgsSize)))
 	m.oldDaemon.Store(err == unix.ENOTTY)
 	return n, err
@@ -281,6 +285,14 @@ func (m *Mount) Release(ino format.Ino, version uint64, size int64) error {
 	}
 	// Without O_DIRECT the open waits for direct writes, and these may wait for the space.
 	return m.withFile(ino, unix.O_WRONLY|unix.O_NONBLOCK|unix.O_DIRECT, func(f File) error {
+		if err == unix.EBUSY {
+			a.Flags = format.ReleaseOpened
+			// The call may wait for the file's pages, so it gets a request of its own.
+			_, err := m.callAlone(&a)
+			if err != unix.EBUSY { // a daemon of release 0.7 ignores the flag
+				return err
+			}
+		}
 		return f.Release(version, 0, WholeBlocks(size))
 	})
 }

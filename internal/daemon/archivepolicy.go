@@ -18,6 +18,7 @@ const (
 	policyFile  = "policy.toml"
 	idXattr     = "trusted.archive.id"
 	goodXattr   = "trusted.archive.policy"
+	mediaXattr  = "trusted.archive.media"
 	ownersXattr = "trusted.archive.owners"
 )
 
@@ -77,15 +78,28 @@ func (s *archiveXattrs) policy(c *volume.Caller) (*policy.Policy, error) {
 // lastOwners returns the numbers that the archiver has found for the names in the policy. A request
 // must not wait for a directory of users.
 func (s *archiveXattrs) lastOwners(c *volume.Caller, dir format.Ino) (owners policy.OwnerIDs, _ error) {
-	value := make([]byte, format.MaxXattrValue)
-	n, err := s.vol.Getxattr(c, dir, ownersXattr, value)
-	if err == syscall.ENODATA {
-		return nil, nil
-	}
-	if err == nil {
-		err = json.Unmarshal(value[:n], &owners)
+	value, err := s.note(c, dir, ownersXattr)
+	if len(value) > 0 {
+		err = json.Unmarshal(value, &owners)
 	}
 	return owners, err
+}
+
+// note returns an xattr of the state directory, or nil if there is none.
+func (s *archiveXattrs) note(c *volume.Caller, dir format.Ino, name string) ([]byte, error) {
+	value := make([]byte, 1<<10)
+	n, err := s.vol.Getxattr(c, dir, name, value)
+	if err == syscall.ERANGE {
+		value = make([]byte, format.MaxXattrValue)
+		n, err = s.vol.Getxattr(c, dir, name, value)
+	}
+	switch err {
+	case nil:
+		return value[:n], nil
+	case syscall.ENODATA:
+		return nil, nil
+	}
+	return nil, err
 }
 
 // readPolicy returns nil if the file is missing or faulty.

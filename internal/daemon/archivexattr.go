@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -94,36 +95,48 @@ func (s *archiveXattrs) compute(c *volume.Caller, ino format.Ino, xattr string) 
 	if err != nil {
 		return "", err
 	}
-	if xattr == client.ReleaseXattr && !p.RequiresCopy() {
-		return "", syscall.ENODATA
+	if xattr == client.ReleaseXattr {
+		mayRelease, err := s.mayRelease(c, &a, p)
+		if mayRelease {
+			return client.ReleaseAllowed, err
+		}
+		return client.ReleaseRefused, err
 	}
 	judge := archive.JudgeBy(p, time.Now())
-	var marks []client.Xattr
-	_, _, _, err = s.vol.ReadXattrs(c, ino, 0, 0, func(name string) bool { return judge.Wants([]byte(name)) },
-		func(name string, value []byte) bool {
-			marks = append(marks, client.Xattr{Name: name, Value: slices.Clone(value)})
-			return true
-		})
+	marks, err := s.marks(c, ino, judge.Wants)
 	if err != nil {
 		return "", err
 	}
-	state, copies := judge.Of(&view.Inode{Ino: ino, Inode: a.Inode}, marks, func(yield func(string) bool) {
+	state, _ := judge.Of(&view.Inode{Ino: ino, Inode: a.Inode}, marks, s.paths(c, ino, &err))
+	if err == nil && state == "" {
+		err = syscall.ENODATA
+	}
+	return state, err
+}
+
+// marks returns some xattrs of an inode.
+func (s *archiveXattrs) marks(c *volume.Caller, ino format.Ino, wants func([]byte) bool) ([]client.Xattr, error) {
+	var list []client.Xattr
+	_, _, _, err := s.vol.ReadXattrs(c, ino, 0, 0, func(name string) bool { return wants([]byte(name)) },
+		func(name string, value []byte) bool {
+			list = append(list, client.Xattr{Name: name, Value: slices.Clone(value)})
+			return true
+		})
+	return list, err
+}
+
+// paths yields the paths of an inode. It sets failure if it cannot find them all.
+func (s *archiveXattrs) paths(c *volume.Caller, ino format.Ino, failure *error) iter.Seq[string] {
+	return func(yield func(string) bool) {
 		for at := (volume.Path{}); ; at.DirPos++ {
-			if at, err = s.vol.InoPath(c, ino, at.DirIno, at.DirPos, maxPath); err != nil || !yield(string(at.Path)) {
+			var err error
+			at, err = s.vol.InoPath(c, ino, at.DirIno, at.DirPos, maxPath)
+			if err != nil && err != syscall.ENOENT {
+				*failure = err
+			}
+			if err != nil || !yield(string(at.Path)) {
 				return
 			}
 		}
-	})
-	hasCopy := slices.ContainsFunc(copies, func(name string) bool { return p.Destinations[name] != "" })
-	switch {
-	case err != nil && err != syscall.ENOENT:
-		return "", err
-	case xattr == client.ReleaseXattr && (hasCopy || a.Size == 0):
-		return client.ReleaseAllowed, nil
-	case xattr == client.ReleaseXattr:
-		return client.ReleaseRefused, nil
-	case state == "":
-		return "", syscall.ENODATA
 	}
-	return state, nil
 }

@@ -150,11 +150,12 @@ func (d *Daemon) minor() uint32 {
 // dropped the mount.
 func (d *Daemon) serve() {
 	super := d.m.Super()
+	archive := newArchiveXattrs(d.m.Volume())
 	d.fs = fusefs.New(d.m.Volume(), fusefs.Options{
 		Log: d.log, NoACL: !d.opts.ACL, FormatVersion: super.FmtVers, Kernel: d.kernel, Resize: d.m.Resize,
 		FileLocks: d.m.FileLocks(), NoPageCache: d.opts.NoPageCache, MetaPath: d.opts.MetadevPath,
 		NoTreeCalls: d.opts.NoTreeCalls, NoNFSSync: d.opts.NoNFSSync,
-		Checks: d.m.Checks(), Getxattr: newArchiveXattrs(d.m.Volume()).Getxattr, ZeroCopy: &d.lent,
+		Checks: d.m.Checks(), Getxattr: archive.Getxattr, CheckRelease: archive.CheckRelease, ZeroCopy: &d.lent,
 	})
 	d.blocks = &ublk.Server{
 		Volume: d.m.Volume(), Fsid: super.Hdr.Fsid, Mount: d.m.ID(), RunDir: d.args.RunDir, Log: d.log,

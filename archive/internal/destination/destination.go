@@ -36,6 +36,9 @@ type shared struct {
 	ring    atomic.Pointer[sealed.Ring] // all keys that this process has seen
 	sources sync.Map                    // the open sources, keyed by address
 
+	noting env.Lock // guards noted
+	noted  Media    // what this process had seen when it last stored the note
+
 	mu      sync.Mutex
 	known   map[[2]string]*Destination       // keyed by name and address; guarded by mu
 	unsaved map[countKey]uint64              // verifications that the volume lacks; guarded by mu
@@ -47,6 +50,7 @@ func NewSet(e *env.Env, dir *state.Dir) *Set {
 	return &Set{shared: &shared{
 		env: e, dir: dir, known: make(map[[2]string]*Destination), unsaved: make(map[countKey]uint64),
 		host: cmp.Or(e.Host, new(pipeline.Host)), streams: make(map[streamsKey]*pipeline.Streams),
+		noting: env.NewLock(1),
 	}}
 }
 
@@ -82,7 +86,8 @@ type Destination struct {
 	arrived      atomic.Pointer[time.Time] // when the last range was complete
 	pendingReads pendingReads
 	urgent       urgency
-	store        Store // zero until it was reached; guarded by shared.mu
+	store        Store    // zero until it was reached; guarded by shared.mu
+	seen         sighting // zero until an inquiry has had an answer; guarded by shared.mu
 }
 
 // Get returns a destination by its name.

@@ -39,6 +39,7 @@ type inquiry struct {
 	set   *Set
 	name  string
 	store Store
+	place string // see [CheckPlace]
 	last  Owner
 	nr    int          // the number of the last record
 	ring  *sealed.Ring // nil unless the store is encrypted
@@ -70,9 +71,11 @@ func (set *Set) Ask(ctx context.Context, name string, how Question) (Store, owne
 		q.Failure = q.makeAudit(ctx, how, space)
 	}
 	v := ownership.Judge(q.Facts)
+	q.see(v)
 	if how.IsDry {
 		return q.store, v
 	}
+	_ = set.noteMedia() // otherwise the next time, or on a mount that can write
 	// A refusal holds without its note, since each process finds the same.
 	if q.Failure = q.record(v); v.Refusal != nil {
 		return q.store, v
@@ -95,11 +98,12 @@ func (set *Set) Ask(ctx context.Context, name string, how Question) (Store, owne
 
 func (q *inquiry) needsAudit() bool { return ownership.Judge(q.Facts).State == ownership.Unaudited }
 
-func (q *inquiry) checkPlace(ctx context.Context) error {
+func (q *inquiry) checkPlace(ctx context.Context) (err error) {
 	if _, err := q.set.marked(ctx, q.name); err != nil {
 		return err
 	}
-	return CheckOutside(q.set.env, q.store.String())
+	q.place, err = CheckPlace(q.set.env, q.set.Get(q.name).Address)
+	return err
 }
 
 // readOwner reads in the reverse of the order in which a take-over writes.

@@ -5,14 +5,11 @@ package destination
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/traits"
-	"scoutfs/internal/base/text"
 )
 
 const (
@@ -22,22 +19,11 @@ const (
 	ProbeTime = 10 * time.Second
 )
 
-// IsDirectory reports whether an address of a policy is that of a directory.
-func IsDirectory(address string) bool { return filepath.IsAbs(address) }
-
-// CheckOutside fails for an address in the volume, whose copies would be lost with the files.
-func CheckOutside(e *env.Env, address string) error {
-	if IsDirectory(address) && e.Volume.Contains(address) {
-		return fmt.Errorf("%s is in the volume itself: choose another disk: %w", address, text.Explained(unix.EINVAL))
-	}
-	return nil
-}
-
 // startProbe looks at a destination in the background: a call to a file server may never return.
 func (set *Set) startProbe(ctx context.Context, name string) <-chan error {
 	result := make(chan error, 1)
 	go func() {
-		err := CheckOutside(set.env, set.Get(name).Address)
+		_, err := CheckPlace(set.env, set.Get(name).Address)
 		if err == nil {
 			_, err = set.Checked(ctx, name)
 		}
@@ -50,8 +36,8 @@ func (set *Set) silent(name string, limit time.Duration) error {
 	return fmt.Errorf("%s does not answer within %v: %w", set.Get(name).Address, limit, unix.ETIMEDOUT)
 }
 
-// Probe fails unless a destination answers within a limit, has its marker, and is outside of the
-// volume.
+// Probe fails unless a destination answers within a limit, has its marker, and passes
+// [CheckPlace].
 func (set *Set) Probe(ctx context.Context, name string, limit time.Duration) error {
 	ctx, cancel := context.WithCancel(traits.Hasty(ctx))
 	defer cancel()

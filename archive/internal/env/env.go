@@ -41,6 +41,8 @@ type Env struct {
 	OpenView   func(ViewKind) (v *view.View, close func(), _ error) // callers use [Env.View]
 	OpenStore  func(ctx context.Context, address string) (objects.Store, error)
 	OpenSource func(ctx context.Context, address string) (source.Source, error)
+	// FileSystemOf describes a directory of the host. It waits as long as that directory does.
+	FileSystemOf func(dir string) FileSystem
 	// Now is the time of day, which may jump and differ between hosts. Pauses and time limits use
 	// the timers of package time, which do not.
 	Now     func() time.Time
@@ -122,7 +124,7 @@ func New(v Volume, log *slog.Logger, progress func(int64)) *Env {
 		temp.Avoid = v.Contains
 	}
 	return &Env{
-		Uptime: uptime, Host: thisHost(), Spill: temp, OpenSource: openSource,
+		Uptime: uptime, Host: thisHost(), Spill: temp, OpenSource: openSource, FileSystemOf: fileSystemOf,
 		Volume: v, OpenStore: objects.Open, Now: time.Now, Process: self, Log: log, Rare: stats.NewRateLog(log),
 		Progress: progress,
 	}

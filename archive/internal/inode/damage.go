@@ -40,8 +40,8 @@ func (f *File) NeedsDecision() bool {
 	return f.Differs() && (f.damage.NeedsDecision || !isUnchanged && !hasKnownChanges)
 }
 
-// StateOfCopies is [File.State] without damage of the online data that a copy can heal.
-func (f *File) StateOfCopies() State {
+// stateOfCopies is [File.State] without damage of the online data that a copy can heal.
+func (f *File) stateOfCopies() State {
 	if !f.Differs() || f.NeedsDecision() {
 		return f.State()
 	}
@@ -167,6 +167,7 @@ func (t *Table) swapDamage(f *File, d format.Damage) error {
 // copy of its present data.
 func (t *Table) Distrust(f *File) error {
 	d := format.Damage{Version: f.DataVersion, NeedsDecision: f.NeedsDecision() || len(t.ComparableCopies(f)) == 0}
+	d.IsLost = true
 	if err := t.set(f.Ino, format.DamageName, d.String(), 0); err != nil {
 		return err
 	}

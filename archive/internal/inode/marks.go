@@ -35,6 +35,9 @@ const (
 	// leavingMark + the name of a copy: see [Table.DropExpired]. Earlier releases ignore it.
 	leavingMark = damagedMark + "leaving."
 
+	// unreadableMark + the name of a copy: see [File.IsUnreadable]. Earlier releases ignore it.
+	unreadableMark = damagedMark + "unreadable."
+
 	// outdatedMark has the time of [File.Outdated], in seconds. Earlier releases ignore it.
 	outdatedMark = damagedMark + "outdated"
 
@@ -84,6 +87,7 @@ type Marks struct {
 	leaving []string // the names of copies
 	totals  []total
 
+	unreadable     []string // the names of copies
 	outdated       int64
 	damagedOrigins []string // marks, which sort before those of their origins
 }
@@ -143,6 +147,8 @@ func (f *File) takeMark(name, value string) bool {
 		f.damagedOrigins = append(f.damagedOrigins, name)
 	case strings.HasPrefix(name, leavingMark):
 		f.leaving = append(f.leaving, name[len(leavingMark):])
+	case strings.HasPrefix(name, unreadableMark):
+		f.unreadable = append(f.unreadable, name[len(unreadableMark):])
 	case name == outdatedMark:
 		f.outdated, _ = strconv.ParseInt(value, 10, 64)
 	case name == format.DamageName:
@@ -199,7 +205,10 @@ func (t *Table) ChangeCopy(ino format.Ino, c *container.Copy) error {
 // MarkVerified records that one of f.Copies was read and is right.
 func (t *Table) MarkVerified(f *File, c *container.Copy) error {
 	c.Verified = t.env.Now().Unix()
-	if err := t.ChangeCopy(f.Ino, c); err != nil || !c.Damaged {
+	if err := t.ChangeCopy(f.Ino, c); err != nil {
+		return err
+	}
+	if err := t.ClearUnreadable(f, c); err != nil || !c.Damaged {
 		return err
 	}
 	c.Damaged = false
@@ -325,6 +334,11 @@ func (f *File) obsoleteMarks() (names []string) {
 	for _, name := range f.leaving {
 		if !slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return copyName(&c) == name }) {
 			names = append(names, damagedMark+name, leavingMark+name)
+		}
+	}
+	for _, name := range f.unreadable {
+		if !slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return copyName(&c) == name }) {
+			names = append(names, unreadableMark+name)
 		}
 	}
 	if f.outdated != 0 && f.State() != Pending {

@@ -5,6 +5,7 @@ package inode
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"scoutfs/archive/container"
@@ -13,6 +14,7 @@ import (
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	"scoutfs/archive/internal/sealed"
+	"scoutfs/archive/internal/source"
 	"scoutfs/archive/objects"
 )
 
@@ -140,6 +142,36 @@ func (v *verification) record(ctx context.Context, c Check, hasBadTable bool, er
 		v.MarkDamaged(c.File, c.Copy, err)
 	} else if err == nil {
 		err = v.MarkVerified(c.File, c.Copy)
+	} else if !errors.Is(err, objects.ErrCold) {
+		v.markUnreadable(c.File, c.Copy, err)
 	}
 	v.done(c, err)
+}
+
+// IsUnreadable reports whether the last verification of a copy has failed without showing that the
+// copy is lost. Its destination may only have been down, so the copy is not replaced. But a server
+// can also refuse one object for ever, so no release relies on the copy until it was read again.
+func (f *File) IsUnreadable(c *container.Copy) bool {
+	return len(f.unreadable) > 0 && slices.Contains(f.unreadable, copyName(c))
+}
+
+func (t *Table) markUnreadable(f *File, c *container.Copy, why error) {
+	if f.Trust(c) != Verified || f.IsUnreadable(c) || source.Is(c.Destination) {
+		return
+	}
+	if err := t.set(f.Ino, unreadableMark+copyName(c), fmt.Sprintf("%.200s", why), 0); err != nil {
+		t.env.Rare.Error("unreadable", "cannot note that a copy is unreadable: see 'scoutfs health', and verify again",
+			"path", f.Path(), "err", err)
+		return
+	}
+	f.unreadable = append(slices.Clip(f.unreadable), copyName(c))
+}
+
+// ClearUnreadable records that a copy has passed a verification.
+func (t *Table) ClearUnreadable(f *File, c *container.Copy) error {
+	if !f.IsUnreadable(c) {
+		return nil
+	}
+	f.unreadable = slices.DeleteFunc(slices.Clone(f.unreadable), func(name string) bool { return name == copyName(c) })
+	return t.remove(f.Ino, unreadableMark+copyName(c))
 }

@@ -65,6 +65,9 @@ func (v *verifier) skipCold(ctx context.Context) error {
 			return false
 		default:
 			v.unread++
+			if err := v.inodes.ClearUnreadable(c.File, c.Copy); err != nil {
+				v.fail(c.File, err)
+			}
 		}
 		v.seen.Put(c.Copy.Object, "")
 		return true

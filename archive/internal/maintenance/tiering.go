@@ -110,6 +110,8 @@ func (d *dropper) confirm(ctx context.Context, name string, list []inode.Check) 
 		case c.File.IsLeaving(c.Copy):
 			leaving = append(leaving, c.File.Ino)
 		case !isRead && o.Cold: // a later repack drops the expired copy
+		case o.Cold && c.File.IsUnreadable(c.Copy):
+			reads = append(reads, c)
 		case o.Cold && !d.destinations.MayFetch() && o.Size >= neededSize(c.File, c.Copy):
 			d.confirmed[c.File]++
 		default:

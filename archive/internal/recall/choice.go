@@ -239,8 +239,8 @@ func (c *choice) confirm(n int) (files []*inode.File) {
 // mayTake leaves out a partly offline file that an application waits for, since its release would
 // wait too.
 func (c *choice) mayTake(f *inode.File) bool {
-	isChosen := c.early == nil || c.early(f)
-	return isChosen && f.State() == inode.Releasable && !c.isWaitedFor(f)
+	// early comes last, since it may open the file.
+	return f.State() == inode.Releasable && !c.isWaitedFor(f) && (c.early == nil || c.early(f))
 }
 
 func (c *choice) failed(ino format.Ino, err error) {

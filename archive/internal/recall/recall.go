@@ -311,7 +311,7 @@ func (rc *recall) mark(t *inode.Table) {
 		_ = t.MarkRecall(&f, rc.err)
 	}
 	if rc.outcome == staged {
-		if rc.used != nil && f.Trust(rc.used) != inode.Verified {
+		if rc.used != nil && (f.Trust(rc.used) != inode.Verified || f.IsUnreadable(rc.used)) {
 			_ = t.MarkVerified(&f, rc.used)
 		}
 		if !t.Refresh(&f) {

@@ -277,6 +277,66 @@ func TestFullVolume(t *testing.T) {
 	})
 }
 
+// TestRecallTakesYoungFiles: min_age does not hold while a recall waits for space. But a request
+// does not push out its own files.
+func TestRecallTakesYoungFiles(t *testing.T) {
+	for _, way := range []string{"read", "stage"} {
+		SimulateWith(t, testvolume.Options{DataSize: 64 << 20}, func(t *testing.T, w *World) {
+			data := Contents("data", 1<<20)
+			w.Mount.Tunables.DataPreallocBlocks.Store(1)
+			w.EditPolicy("high = 85", "high = 100", "low = 80", "low = 100")
+			for _, name := range []string{"f", "d/a", "d/b", "d/c"} {
+				w.Write(name, data)
+			}
+			w.Write("young", append(data, data[:1<<19]...))
+			w.Run(RunNow, Release("f"), Release("d"))
+			w.Write("filler", nil)
+			fill := func(v *volume.Volume, c *volume.Caller, ino format.Ino) error {
+				return v.Fallocate(c, ino, 1, 0, 64<<20)
+			}
+			if err := w.Try(func(u simtest.User) { u.Do("filler", fill) }); !errors.Is(err, syscall.ENOSPC) {
+				t.Fatalf("the volume is not full: %v", err)
+			}
+			if way == "read" {
+				w.StartAgent()
+			} else {
+				w.Run(Stage("f"))
+			}
+			w.ExpectData("f", data)
+			w.ExpectState(Released, "young")
+			if way == "stage" {
+				time.Sleep(2 * time.Second)
+				w.ExpectFailure(Stage("d"), "no space")
+			}
+		})
+	}
+}
+
+// TestRecallReadsACopyForRoom: that read must not wait for the stream of the recall.
+func TestRecallReadsACopyForRoom(t *testing.T) {
+	SimulateWith(t, testvolume.Options{DataSize: 64 << 20}, func(t *testing.T, w *World) {
+		OneCopy(w)
+		w.Store1.Set(Bucket)
+		w.SetStreams(1)
+		w.Mount.Tunables.DataPreallocBlocks.Store(1)
+		w.EditPolicy("high = 85", "high = 100", "low = 80", "low = 100")
+		data := Contents("f", 9<<20)
+		w.Write("f", data)
+		w.Write("old", Contents("old", 12<<20))
+		w.Run(RunNow, Release("f"))
+		w.Write("filler", nil)
+		_ = w.Try(func(u simtest.User) {
+			u.Do("filler", func(v *volume.Volume, c *volume.Caller, ino format.Ino) error {
+				return v.Fallocate(c, ino, 1, 0, 64<<20)
+			})
+		})
+		w.Mount.JumpClock(48 * time.Hour)
+		w.Run(Stage("f"))
+		w.ExpectData("f", data)
+		w.ExpectState(Released, "old")
+	})
+}
+
 func TestRequests(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		w.AddRule("name = \"far\"\ncopies = [{ to = \"copy2\" }]")

@@ -4,20 +4,17 @@ package recall
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/destination"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
 	"scoutfs/archive/internal/state"
+	"scoutfs/archive/objects"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
 )
 
 // Releaser frees the space of files whose copies are all there.
@@ -42,9 +39,10 @@ type pass struct {
 	report env.Report
 	stores map[string]destination.Store
 	errs   map[string]error // why a destination cannot be used, keyed by its name
-	sizes  map[destination.Place]int64
 
-	readBacks destination.ReadBacks
+	objects       map[destination.Place]objects.Info
+	readBacks     destination.ReadBacks
+	hasLostDevice *bool // nil until it matters
 
 	isDry     bool  // the pass only reports what it would release, and records nothing
 	unchecked int64 // see [env.Preview]
@@ -52,65 +50,7 @@ type pass struct {
 
 func (r *Releaser) newPass(from *destination.Set) *pass {
 	return &pass{Releaser: r, from: from, stores: map[string]destination.Store{}, errs: map[string]error{},
-		sizes: map[destination.Place]int64{}, readBacks: destination.ReadBacks{}}
-}
-
-// objectSize returns 0 for an object that is gone.
-func (p *pass) objectSize(ctx context.Context, at destination.Place) (int64, error) {
-	name := at.Destination
-	if _, ok := p.stores[name]; !ok {
-		s, v := p.from.Ask(ctx, name, destination.Question{IsDry: p.isDry})
-		p.stores[name] = s
-		p.errs[name] = v.Refusal
-	}
-	if size, ok := p.sizes[at]; ok || p.errs[name] != nil {
-		return size, p.errs[name]
-	}
-	info, err := p.stores[name].StatData(ctx, at.Object)
-	if env.Is(err, destination.ErrStalled) {
-		p.errs[name] = err
-	}
-	if err = env.Ignore(err, unix.ENOENT); err == nil {
-		p.sizes[at] = info.Size
-	}
-	return info.Size, err
-}
-
-// checkCopies fails unless the required copies are there, and were verified as recently as the rule
-// asks.
-func (p *pass) checkCopies(ctx context.Context, f *inode.File) error {
-	var stale []inode.Check
-	for _, want := range f.Rule.Copies {
-		c := f.CopyAt(want.To)
-		size, err := p.objectSize(ctx, destination.PlaceOf(c))
-		if err == nil && size-c.Offset < max(destination.StoredBytes(c), 1) {
-			err = fmt.Errorf("its object in %s is gone or too short: %w", want.To, unix.EIO)
-			if !p.isDry {
-				p.inodes.MarkDamaged(f, c, err)
-			}
-		}
-		if err != nil {
-			return err
-		}
-		if limit := f.Rule.VerifyBeforeRelease; limit != nil &&
-			p.env.Since(time.Unix(c.Verified, 0)).Abs() >= limit.Duration {
-			stale = append(stale, inode.Check{File: f, Copy: c})
-		}
-	}
-	if p.isDry { // a read may order a fetch, and the question for a read-back starts one
-		if len(stale) > 0 || p.needsReadBack(f) {
-			p.unchecked++
-		}
-		return nil
-	}
-	if err := p.checkReadBack(ctx, f); err != nil {
-		return err
-	}
-	var failure error
-	p.inodes.Verify(ctx, p.from, stale, nil, func(c inode.Check, err error) {
-		failure = env.First(failure, env.Wrap(err, "verify its copy in %s", c.Copy.Destination))
-	})
-	return env.First(ctx.Err(), failure)
+		objects: map[destination.Place]objects.Info{}, readBacks: destination.ReadBacks{}}
 }
 
 // releaseBytes is how many bytes of files are released together at most, unless one file has more.
@@ -119,21 +59,20 @@ const releaseBytes = 64 << 20
 
 // release releases files with few requests, and tells failed about those that it cannot release.
 func (p *pass) release(ctx context.Context, files []*inode.File, failed func(i int, _ error)) {
+	refusals := p.check(ctx, files)
 	inode.Together(p.inodes, files, func(t *inode.Table, i int, f *inode.File) {
-		if err := p.releaseOne(ctx, t, f); err != nil {
+		err := refusals[i]
+		if err == nil {
+			err = p.freeChecked(ctx, t, f)
+		}
+		if err != nil {
 			failed(i, err)
 		}
 	})
 }
 
-func (p *pass) releaseOne(ctx context.Context, t *inode.Table, f *inode.File) error {
-	// Damaged online data is no reason to keep a file, since a recall brings the right data.
-	if f.StateOfCopies() != inode.Releasable {
-		return fmt.Errorf("it is %v, see 'scoutfs archive check': %w", f.State(), text.Explained(unix.EBUSY))
-	}
-	if err := p.checkCopies(ctx, f); err != nil {
-		return err
-	}
+// freeChecked frees the data of a file that has passed [pass.check].
+func (p *pass) freeChecked(ctx context.Context, t *inode.Table, f *inode.File) error {
 	if p.isDry {
 		p.env.Count(&p.report, f.Online)
 		return nil
@@ -231,15 +170,17 @@ func (r *Releaser) ForWriters(ctx context.Context) (enough bool, _ error) {
 	if err != nil {
 		return true, err
 	}
-	// The writer would have to recall its own file, and then lack space again.
-	isNotWritten := func(f *inode.File) bool {
-		isOpen, err := r.env.Volume.IsOpenForWriting(f.Ino)
-		return err == nil && !isOpen
-	}
-	return r.freeAll(ctx, space.Total/100, isNotWritten, func() bool {
+	return r.freeAll(ctx, space.Total/100, r.isNotWritten, func() bool {
 		n, err := r.env.Volume.SpaceWaiters()
 		return err != nil || n > 0
 	})
+}
+
+// isNotWritten reports whether no program of this mount has a file open for writing. Such a program
+// would have to recall the file, and then lack space again.
+func (r *Releaser) isNotWritten(f *inode.File) bool {
+	isOpen, err := r.env.Volume.IsOpenForWriting(f.Ino)
+	return err == nil && !isOpen
 }
 
 // freeAll releases excess bytes. If no file is as old as min_age and the space is still urgent, it

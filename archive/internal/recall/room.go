@@ -45,17 +45,22 @@ func (r *Recaller) makeRoom(ctx context.Context, o options, n, seen int64) bool 
 	if r.freed.Load() != seen {
 		return true
 	}
-	// A request that is too large for the volume must not push out its own files.
+	// A request that is too large for the volume must not push out its own files. The time of a
+	// recall has whole seconds.
+	isOfOthers := func(f *inode.File) bool { return o.followsWaiters || f.Recalled.Unix() < o.asked.Unix() }
 	wasRecalled := func(f *inode.File) bool {
-		return (f.Offline > 0 || !f.Recalled.Before(f.Changed())) && (o.followsWaiters || f.Recalled.Before(o.asked))
+		return (f.Offline > 0 || !f.Recalled.Before(f.Changed())) && isOfOthers(f)
 	}
+	isAtRest := func(f *inode.File) bool { return isOfOthers(f) && r.releaser.isNotWritten(f) }
 	_ = r.env.Volume.Commit() // a search finds only what is committed
 	released, _ := r.releaser.Free(ctx, n)
-	if released.Files == 0 {
-		// The first search has examined all files in vain, which must not happen for each small
-		// one.
+	for _, early := range []func(*inode.File) bool{wasRecalled, isAtRest} {
+		if released.Files > 0 {
+			break
+		}
+		// The last search has examined all files in vain, which must not recur for each small one.
 		space, _ := r.env.Volume.Space()
-		released, _ = r.releaser.free(ctx, max(n, space.Total/100), wasRecalled, func() bool { return true })
+		released, _ = r.releaser.free(ctx, max(n, space.Total/100), early, func() bool { return true })
 	}
 	if released.Files == 0 && (!o.followsWaiters || !r.releaseBehind(ctx)) {
 		return false
@@ -82,8 +87,12 @@ func (r *Recaller) releaseBehind(ctx context.Context) bool {
 		if needsAll, err := v.HasWaitingWriter(f.Ino); err != nil || needsAll {
 			continue
 		}
+		p := r.releaser.newPass(r.destinations.Hasty())
+		if p.check(ctx, []*inode.File{f})[0] != nil { // it may have to read a large copy, without a time limit
+			continue
+		}
 		result := make(chan error, 1)
-		go func() { result <- r.releaser.newPass(r.destinations.Hasty()).releaseOne(ctx, r.inodes, f) }()
+		go func() { result <- p.freeChecked(ctx, r.inodes, f) }()
 		select {
 		case err := <-result:
 			if err == nil {

@@ -5,6 +5,7 @@ package recall
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -57,33 +58,40 @@ func (r *Releaser) PreviewOf(ctx context.Context, uid uint32, inos []format.Ino)
 
 func (p *pass) releaseAllOf(ctx context.Context, uid uint32, inos []format.Ino) map[format.Ino]error {
 	failures := make(map[format.Ino]error)
-	for _, ino := range inos {
-		if err := p.releaseOf(ctx, uid, ino); err != nil {
-			failures[ino] = err
+	for part := range slices.Chunk(inos, env.MaxTogether) {
+		var files []*inode.File
+		for _, ino := range part {
+			f, err := p.fileOf(uid, ino)
+			isListed := slices.ContainsFunc(files, func(other *inode.File) bool { return other.Ino == ino })
+			if err != nil {
+				failures[ino] = err
+			} else if f != nil && !isListed {
+				files = append(files, f)
+			}
 		}
+		p.release(ctx, files, func(i int, err error) { failures[files[i].Ino] = err })
 	}
 	return failures
 }
 
 var errNotOwner = fmt.Errorf("only its owner and root can release it: %w", unix.EPERM)
 
-func (p *pass) releaseOf(ctx context.Context, uid uint32, ino format.Ino) error {
+// fileOf returns a file that a user may ask to release, or nil if it has nothing to release.
+func (p *pass) fileOf(uid uint32, ino format.Ino) (*inode.File, error) {
 	// The answer must not tell whether another user has an inode with this number.
 	if st, err := p.env.Volume.Stat(ino); err != nil || st.UID != uid {
-		return env.First(env.IgnoreGone(err), errNotOwner)
+		return nil, env.First(env.IgnoreGone(err), errNotOwner)
 	}
 	f, err := p.inodes.Examine(ino, inode.Brief)
 	switch {
 	case f == nil:
-		return err
+		return nil, err
 	case f.UID != uid:
-		return errNotOwner
+		return nil, errNotOwner
 	case f.Online == 0 || f.State() == inode.NoArchive || f.State() == inode.Pinned:
-		return nil
-	case f.StateOfCopies() != inode.Releasable:
-		return fmt.Errorf("it is %v, see 'scoutfs archive ls': %w", f.State(), unix.EBUSY)
+		return nil, nil
 	case p.isWaitedFor(f):
-		return fmt.Errorf("an application waits for its data, try again later: %w", unix.EBUSY)
+		return nil, fmt.Errorf("an application waits for its data, try again later: %w", unix.EBUSY)
 	}
-	return p.releaseOne(ctx, p.inodes, f)
+	return f, nil
 }

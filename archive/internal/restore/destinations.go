@@ -83,7 +83,6 @@ func (from *Destinations) Policy(e *env.Env, dump *catalog.Summary) (string, err
 			name, form.Compress, form.Encrypt)
 		copies = append(copies, fmt.Sprintf(`{ to = %q, age = "4m" }`, name))
 	}
-	text.WriteString("release.require_copy = true\nrecall.check_reads = true\n")
 	fmt.Fprintf(&text, "maintenance.keep_deleted = \"forever\"\n\n[[rule]]\ncopies = [%s]\n",
 		strings.Join(copies, ", "))
 	return policy.WithAddresses(text.String(), from.Addresses)

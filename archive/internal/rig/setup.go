@@ -26,7 +26,7 @@ import (
 // readingCalls are the only calls that a dry run may make. A view begins with a commit, which
 // only writes what other programs have changed.
 var readingCalls = strings.Fields(`Keep Batch Commit OpenView StableSeq Changed Allocated Search Waiting QuotaRules
-	Stat Peek Attrs Names Path Xattrs Extents Lookup ReadDir Readlink GetXattr ReadFile
+	Stat Peek Attrs Names Path Xattrs Extents Lookup ReadDir Readlink GetXattr ReadFile ReadOnline
 	store.Open store.Read store.Stat store.List temp.Create`)
 
 // AllowOnlyReads makes the test fail if a process calls anything else.

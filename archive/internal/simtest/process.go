@@ -74,8 +74,8 @@ func (h *Host) Process() *Process {
 	log := slog.New(slog.NewTextHandler(env.WriterFunc(p.writeLog), nil))
 	p.Env = &env.Env{
 		Volume: mount{p: p}, Projects: mount{p: p}, OpenView: p.openView, OpenStore: p.openStore,
-		OpenSource: p.openSource,
-		Log:        log, Rare: stats.NewRateLog(log), Progress: func(int64) {},
+		OpenSource: p.openSource, FileSystemOf: s.fileSystemOf,
+		Log: log, Rare: stats.NewRateLog(log), Progress: func(int64) {},
 		Now: func() time.Time { return h.Mount.Now().Add(time.Duration(p.offset.Load()) + s.tick()) },
 		Uptime: func() env.Uptime {
 			return env.Uptime{Boot: fmt.Sprint(h.Mount.Rid), Elapsed: time.Duration(time.Now().UnixNano())}

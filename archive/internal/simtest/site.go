@@ -9,6 +9,7 @@
 package simtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/objects"
 	"scoutfs/block"
 	"scoutfs/format"
@@ -33,8 +35,9 @@ type Site struct {
 	t testing.TB
 
 	mu     sync.Mutex
-	stores map[string]*Store // guarded by mu
-	pids   int               // guarded by mu
+	stores map[string]*Store         // guarded by mu
+	disks  map[string]env.FileSystem // keyed by directory; guarded by mu
+	pids   int                       // guarded by mu
 
 	instant time.Time     // the time of the last tick; guarded by mu
 	ticks   time.Duration // what the ticks have added to that instant; guarded by mu
@@ -55,7 +58,7 @@ func (s *Site) tick() time.Duration {
 func NewSite(t testing.TB) *Site {
 	// No process waits for its probes, and one that sleeps in a hook must finish before time stops.
 	t.Cleanup(func() { time.Sleep(10 * time.Second) })
-	return &Site{t: t, stores: make(map[string]*Store)}
+	return &Site{t: t, stores: make(map[string]*Store), disks: make(map[string]env.FileSystem)}
 }
 
 // Store returns the store at an address. Each address has one, which is empty at first.
@@ -73,6 +76,21 @@ func (s *Site) SetStore(address string, store *Store) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stores[address] = store
+}
+
+// SetFileSystem puts directories on a file system. At first each has a disk of its own.
+func (s *Site) SetFileSystem(fs env.FileSystem, dirs ...string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, dir := range dirs {
+		s.disks[dir] = fs
+	}
+}
+
+func (s *Site) fileSystemOf(dir string) env.FileSystem {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return cmp.Or(s.disks[dir], env.FileSystem{ID: dir})
 }
 
 // MountPoint is where each host has its volume.
