@@ -127,6 +127,7 @@ func (g *agent) start(ctx context.Context) {
 		g.env.Repeat(ctx, "reading the policy", state.QueuePoll, func() error { return g.followPolicy(ctx) })
 	})
 	g.loop(ctx, "writing the policy file again", state.QueuePoll, func() error { return g.dir.RestorePolicyFile(ctx) })
+	g.loop(ctx, "storing the keys twice", time.Minute, g.dir.KeepKeys)
 	g.serveUsers(ctx)
 	var last reviewed
 	g.loop(ctx, "reviewing the policy", state.QueuePoll, func() error { return g.review(ctx, &last) })
@@ -218,6 +219,9 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 		}
 		if err := a.dir.RestorePolicyFile(ctx); err != nil {
 			a.env.Log.Warn("cannot write the policy file again: the last good policy stays in force", "err", err)
+		}
+		if err := a.dir.KeepKeys(); err != nil {
+			a.env.Log.Warn("cannot store the keys twice: see 'scoutfs health'", "err", err)
 		}
 		if err := own.tasks.NoticeLoss(ctx); err != nil {
 			return err

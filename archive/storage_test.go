@@ -8,21 +8,26 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/klauspost/compress/zstd"
+
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/destination"
+	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/layout"
 	. "scoutfs/archive/internal/rig"
 	"scoutfs/archive/internal/sealed"
 	"scoutfs/archive/internal/simtest"
 	"scoutfs/archive/internal/traits"
 	"scoutfs/archive/objects"
+	"scoutfs/format"
 	"scoutfs/internal/test/testvolume"
 )
 
@@ -50,8 +55,9 @@ func TestSealedKeepsSecrets(t *testing.T) {
 				t.Errorf("%s is not encrypted", key)
 			}
 		}
-		shown := fmt.Sprint(p.Log(), w.Status(), w.Faults(), string(w.Read(simtest.PolicyFile)),
-			w.Xattrs(container.Dir))
+		xattrs := w.Xattrs(container.Dir)
+		delete(xattrs, format.KeyPrefix+"000001-"+keys.Newest()) // no listing shows it
+		shown := fmt.Sprint(p.Log(), w.Status(), w.Faults(), string(w.Read(simtest.PolicyFile)), xattrs)
 		for _, key := range w.Store1.Keys("") {
 			shown += string(w.Store1.Bytes(key))
 		}
@@ -73,7 +79,9 @@ func TestSealedInit(t *testing.T) {
 		if err := os.WriteFile(taken, []byte("other"), 0o600); err != nil {
 			t.Fatal(err)
 		}
+		w.Site.SetFileSystem(env.FileSystem{IsInMemory: true}, "/memory")
 		for want, s := range map[string]Storage{
+			"is in memory":                 {Encrypt: true, SaveKey: "/memory/key"},
 			"a lost key is a lost archive": {Encrypt: true},
 			"is in the volume":             {Encrypt: true, SaveKey: Mounted("key")},
 			"is in the destination":        {Encrypt: true, SaveKey: Store1 + "/key"},
@@ -152,6 +160,7 @@ func TestSealedWithoutKey(t *testing.T) {
 		w.Run(Task("dump"), Release("offline"))
 		stored, name := fmt.Sprint(w.Store2.Keys("")), keysPath+"/"+w.List(keysPath)[0]
 		wrong, _ := new(sealed.Ring).WithNew()
+		removeKeyXattrs(w)
 		for _, text := range []string{wrong.Encode(), "rubbish", ""} {
 			w.Write(name, []byte(text))
 			if text == "" {
@@ -184,6 +193,53 @@ func TestSealedWithoutKey(t *testing.T) {
 	})
 }
 
+// removeKeyXattrs leaves the keys as release 0.7 has stored them.
+func removeKeyXattrs(w *World) {
+	for name := range w.Xattrs(container.Dir) {
+		if strings.HasPrefix(name, format.KeyPrefix) {
+			w.RemoveXattr(container.Dir, name)
+		}
+	}
+}
+
+// TestKeysOutlastTheirFiles: the first key is of an earlier release, so an agent has to keep it.
+func TestKeysOutlastTheirFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _ := NewSealedWorld(t, sealed.Form{}, Encrypted)
+		w.SetCopies(`{ to = "copy2" }`)
+		files := map[string][]byte{"old": w.ArchiveAlone("old", 100)}
+		removeKeyXattrs(w)
+		agent := w.StartAgent()
+		time.Sleep(time.Second)
+		_ = agent.Stop()
+		for _, name := range w.List(container.Dir) {
+			w.Remove(container.Dir + "/" + name)
+		}
+		keys := w.InitSaving(Storage{RotateKey: true})
+		files["new"] = w.ArchiveAlone("new", 100)
+		w.Run(Release("."), Task("dump"))
+		names := w.List(keysPath)
+		w.Write(keysPath+"/"+names[0], make([]byte, 100)) // as after the loss of the data device
+		w.Remove(keysPath + "/" + names[1])
+		w.Run(Stage("."), RunOnce)
+		for name, data := range files {
+			w.ExpectData(name, data)
+		}
+		if again := w.InitSaving(Storage{}); !slices.Equal(again.IDs(), keys.IDs()) || len(w.List(keysPath)) != 2 {
+			t.Errorf("the keys %q have become %q, in %q", keys.IDs(), again.IDs(), w.List(keysPath))
+		}
+		for _, key := range w.Store1.Keys("") { // the plain destination has dumps
+			b := w.Store1.Bytes(key)
+			if plain, err := zstd.DecodeTo(nil, b); err == nil {
+				b = plain
+			}
+			if bytes.Contains(b, []byte("AGE-SECRET")) || bytes.Contains(b, []byte(format.KeyPrefix)) {
+				t.Errorf("%s has a key", key)
+			}
+		}
+	})
+}
+
 // TestSealedKeyVanishes: a process that knows the key may recall, but not release.
 func TestSealedKeyVanishes(t *testing.T) {
 	SimulateSealed(t, func(t *testing.T, w *World, _ *sealed.Ring) {
@@ -193,6 +249,7 @@ func TestSealedKeyVanishes(t *testing.T) {
 				return r, err
 			}
 			w.Remove(keysPath + "/" + w.List(keysPath)[0])
+			removeKeyXattrs(w)
 			r, err := Stage("a")(ctx, a)
 			ExpectErrorText(t, FailureOf(Release("a")(ctx, a)), "the key is missing or wrong")
 			return r, err

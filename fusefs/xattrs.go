@@ -4,6 +4,7 @@ package fusefs
 
 import (
 	"strings"
+	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
@@ -95,6 +96,9 @@ func (f *FS) checkXattrChange(c *volume.Caller, ino format.Ino, attr string) err
 
 // checkXattr is [FS.checkAccess] for the xattrs that the mode of their file protects.
 func (f *FS) checkXattr(c *volume.Caller, ino format.Ino, attr string, want uint16) error {
+	if strings.HasPrefix(attr, format.KeyPrefix) && !c.Has(volume.CapSysAdmin) {
+		return syscall.EPERM
+	}
 	if !strings.HasPrefix(attr, "user.") && !strings.HasPrefix(attr, "scoutfs.") {
 		return nil
 	}

@@ -49,7 +49,21 @@ func TestArchiverSealed(t *testing.T) {
 		cp -a t ../want`)
 	a.step("the destination shows no file name", `refuses '^$' grep -rl hush-name ../one`)
 	a.step("a user cannot read the keys", `
-		refuses 'Permission denied' setpriv --reuid 1234 --regid 1234 --clear-groups cat .scoutfs-archive/keys/*`)
+		refuses 'Permission denied' setpriv --reuid 1234 --regid 1234 --clear-groups cat .scoutfs-archive/keys/*
+		name=$(scoutfs list-hidden-xattrs .scoutfs-archive | grep -m1 archive.key)
+		chmod 755 .scoutfs-archive
+		refuses 'not permitted' setpriv --reuid 1234 --regid 1234 --clear-groups getfattr -n $name .scoutfs-archive
+		chmod 700 .scoutfs-archive`)
+	a.step("no listing of the metadata shows the keys", `
+		sync .
+		lacks AGE-SECRET getfattr -d -m - .scoutfs-archive
+		lacks AGE-SECRET scoutfs print `+a.meta)
+	a.step("the keys outlast an emptied state directory", `
+		A release t
+		find .scoutfs-archive -mindepth 1 -delete
+		A stage t
+		diff -r t ../want
+		A run --now .`)
 	a.step("the recipe of the manual recovers the files", `
 		mkdir ../plain
 		cd ../plain
@@ -61,6 +75,9 @@ func TestArchiverSealed(t *testing.T) {
 	a.step("the new key file has both keys", `says 'compared 2 files' A drill --key ../key2 .`)
 	a.step("no file is released without the keys", `
 		rm .scoutfs-archive/keys/*
+		for name in $(scoutfs list-hidden-xattrs .scoutfs-archive | grep archive.key); do
+			setfattr -x $name .scoutfs-archive
+		done
 		refuses 'the key is missing or wrong' A release t`)
 	a.step("health reports the missing keys", `refuses 'archive_key_missing' scoutfs health`)
 	a.step("init puts the keys back", `

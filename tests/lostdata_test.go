@@ -33,14 +33,13 @@ func guideToLostData(v *volume) (commands []string) {
 	_, section, _ := strings.Cut(string(page), "## Recover from lost file data")
 	section, _, _ = strings.Cut(section, "\n## ")
 	paths := strings.NewReplacer("/mnt/archive/projects", v.on("t"), "/mnt/archive", v.mnt,
-		"META", v.meta, "DATA", v.data,
-		"/media/stick/archive.key", v.on("../key"))
+		"META", v.meta, "DATA", v.data)
 	for line := range strings.Lines(section) {
 		if command, ok := strings.CutPrefix(line, "       "); ok && !strings.HasPrefix(command, "systemctl") {
 			commands = append(commands, paths.Replace(strings.TrimSpace(command)))
 		}
 	}
-	if len(commands) != 8 {
+	if len(commands) != 7 {
 		v.t.Fatalf("the guide has the commands %q", commands)
 	}
 	return commands
@@ -61,11 +60,11 @@ func TestGuideToLostData(t *testing.T) {
 	}
 	v.mount()
 	a.do(`refuses 'archive_damaged .*replaced or erased' scoutfs health .
-		` + strings.Join(guide[1:4], "\n") + `; cmp $policy ../policy
-		refuses '^4 failures' ` + guide[4] + `; all released t/current t/large
-		refuses '^4 failures' ` + guide[5] + `
-		` + guide[6] + `; A stage t
-		alike <(` + guide[7] + ` | sed 's|.*/||' | sort) <(printf '%s\n' log new replaced reverted)
+		` + strings.Join(guide[1:3], "\n") + `; cmp $policy ../policy
+		refuses '^4 failures' ` + guide[3] + `; all released t/current t/large
+		refuses '^4 failures' ` + guide[4] + `
+		` + guide[5] + `; A stage t
+		alike <(` + guide[6] + ` | sed 's|.*/||' | sort) <(printf '%s\n' log new replaced reverted)
 		refuses 'archive accept' A run --now .
 		cmp t/current ../want/current; cmp t/large ../want/large; cmp -n 896K t/log ../want/log`)
 	a.agent()
@@ -73,7 +72,7 @@ func TestGuideToLostData(t *testing.T) {
 		A undelete --at "$(cat ../then)" --to old t/reverted; mv old/reverted t/reverted; rm -r old
 		cmp t/reverted ../want/reverted; echo again > t/replaced; rm t/new; says 'accepted 1 file' A accept t/log
 		test "$(du -sk lost+found | cut -f1)" -lt 100; rm -r lost+found
-		A run --now .; all releasable t/log t/replaced; soon lacks archive_ scoutfs health .`)
+		A run --now .; all releasable t/log t/replaced; soon lacks '(warning|critical) archive_' scoutfs health .`)
 }
 
 // waysToChange change the file $f, but not its second MiB.

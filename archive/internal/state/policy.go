@@ -231,8 +231,7 @@ func (d *Dir) RestorePolicyFile(ctx context.Context) error {
 	if err := d.writePolicyFile(p.Text); err != nil {
 		return env.Ignore(err, unix.EEXIST) // the editor or another agent was first
 	}
-	d.env.Log.Warn("the policy file was removed, and is back as it last was: keep rsync --delete away from it",
-		"path", d.Path(PolicyFile))
+	d.env.Log.Warn("the policy file was removed, and is back as it last was", "path", d.Path(PolicyFile))
 	return nil
 }
 

@@ -4,8 +4,8 @@
 // its notes, its policy and its subdirectories.
 //
 // The directory is found once, and used by its inode number afterwards, so the owner of the root
-// directory cannot put another one in its place. All state but the policy, the keys and the
-// witness is in names and xattrs. These need no data blocks, so agents work on a full volume.
+// directory cannot put another one in its place. All state but the witness is
+// also in names and xattrs. These need no data blocks, so agents work on a full volume.
 package state
 
 import (
