@@ -30,6 +30,8 @@ var modelAccidents = map[string]func(*modelSite){
 	"zeroed-device":   (*modelSite).zeroDataDevice,
 	"busy-file":       (*modelSite).copyBusyFiles,
 	"rot-and-change":  (*modelSite).rotCopyOfChangedFile,
+	"other-release":   (*modelSite).releaseByScript,
+	"emptied-state":   (*modelSite).emptyStateDirectory,
 	"rehearsal":       (*modelSite).rehearseWithRot,
 }
 

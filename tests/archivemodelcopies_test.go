@@ -169,3 +169,23 @@ func (s *modelSite) rehearseWithRot() {
 	s.spare[0].umount()
 	s.try(s.anyMount(), "verify --rate 1G")
 }
+
+// releaseByScript lets other software try to release a version that has no copy.
+func (s *modelSite) releaseByScript() {
+	name, _ := s.archiveAlone()
+	defer s.startAgents()
+	v := s.live[0]
+	s.require(s.users[0].overwrite(v.mnt, name, 0, "newer bytes"))
+	version := strings.TrimSpace(v.must("stat", "-s", "data_version", v.on(name)))
+	if _, err := v.scoutfs("release", "--force", "-V", version, v.on(name)); err == nil {
+		s.t.Log("  the release succeeds")
+	}
+}
+
+// emptyStateDirectory does what rsync --delete does to the root of the volume.
+func (s *modelSite) emptyStateDirectory() {
+	s.backUp()
+	s.killAgents()
+	defer s.startAgents()
+	s.live[0].sh("find .scoutfs-archive -mindepth 1 -delete")
+}
