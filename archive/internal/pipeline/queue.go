@@ -19,6 +19,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"scoutfs/archive/internal/traits"
 )
 
 // patience is how long the only step of a transfer waits for a stream. It then runs without one,
@@ -107,7 +109,11 @@ func (s *Streams) await(ctx context.Context) bool {
 	if s.tryTake() {
 		return true
 	}
-	timer := time.NewTimer(patience)
+	limit := patience
+	if traits.HasteOf(ctx) != nil { // further waits may follow before the reader turns to its other copy
+		limit = traits.HasteTime
+	}
+	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {
 	case s.taken <- struct{}{}:

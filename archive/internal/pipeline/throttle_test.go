@@ -238,3 +238,15 @@ func TestReaderWaitsBehindItsOwnRequests(t *testing.T) {
 		wg.Wait()
 	})
 }
+
+func TestReaderWithOtherCopyWaitsBrieflyForStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		streams := new(Host).NewStreams(1, 1<<20)
+		streams.NewQueue().Add(t.Context(), 1)
+		began := time.Now()
+		streams.NewQueue().Add(traits.WithOtherCopy(t.Context()), 1)
+		if took := time.Since(began); took != traits.HasteTime {
+			t.Errorf("the reader waits for %v", took)
+		}
+	})
+}
