@@ -357,6 +357,7 @@ func TestFaultsOfAgentsAndDestinations(t *testing.T) {
 		w.AwaitFaults(7 * time.Second)
 		w.Another(w.Name).ExpectFaults("archive_no_agent") // the same host and mount point
 
+		time.Sleep(time.Second) // the agent may be writing its first dump
 		w.Site.SetStore(Store2, w.Store1)
 		w.AwaitFaults(7*time.Second, "archive_destination_failing*copy2*is destination copy1")
 		w.Site.SetStore(Store2, w.Store2)
