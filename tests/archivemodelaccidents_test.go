@@ -33,6 +33,9 @@ var modelAccidents = map[string]func(*modelSite){
 	"other-release":   (*modelSite).releaseByScript,
 	"emptied-state":   (*modelSite).emptyStateDirectory,
 	"rehearsal":       (*modelSite).rehearseWithRot,
+	"sole-copy":       (*modelSite).rotSoleCopy,
+	"bare-policy":     (*modelSite).useBarePolicy,
+	"open-undelete":   (*modelSite).undeleteIntoOpenDirectory,
 }
 
 func (s *modelSite) maintain() {

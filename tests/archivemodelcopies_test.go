@@ -19,13 +19,13 @@ import (
 
 // The accidents in this file hit the copies of files, and not their online data.
 
-// writeRandom gives the first user a file of a size, and returns its name.
-func (s *modelSite) writeRandom(size int) string {
+// writeRandom gives the first user a file of a size, and returns its name, which has a suffix.
+func (s *modelSite) writeRandom(suffix string, size int) string {
 	u, data := s.users[0], make([]byte, size)
 	for i := range data {
 		data[i] = byte(s.rng.Uint32())
 	}
-	name := u.freshName()
+	name := u.freshName() + suffix
 	u.names[name] = &modelInode{mode: 0o600}
 	s.require(os.WriteFile(filepath.Join(s.live[0].mnt, name), nil, 0o600))
 	s.require(u.overwrite(s.live[0].mnt, name, 0, string(data)))
@@ -60,7 +60,7 @@ func (s *modelSite) repeatChange(pause time.Duration, change func(n int) error) 
 func (s *modelSite) copyBusyFiles() {
 	const size = 1 << 20
 	u, mnt := s.users[0], s.live[0].mnt
-	db, log := s.writeRandom(size), s.writeRandom(size)
+	db, log := s.writeRandom(".db", size), s.writeRandom(".log", size)
 	s.backUp()
 	first := u.names[db].data
 	hasHad := map[[2]string]bool{{first[:9], first[size-9:]}: true} // keyed by the ends of the database
@@ -106,13 +106,13 @@ func (s *modelSite) copyBusyFiles() {
 
 // archiveAlone gives a new file objects of its own, and stops the agents. It returns the name, and
 // a function that changes one byte of the copy in a destination.
-func (s *modelSite) archiveAlone() (name string, rot func(destination int)) {
+func (s *modelSite) archiveAlone(suffix string) (name string, rot func(destination int)) {
 	const size = 200_000
 	tops := []string{s.dir + "/nas/objects", s.dir + "/s3/bucket/objects"}
 	s.backUp()
 	s.killAgents()
 	old := s.filesBelow(tops...)
-	name = s.writeRandom(size)
+	name = s.writeRandom(suffix, size)
 	s.require(s.archive(s.live[0].mnt, "run", "--now"))
 	s.require(s.archive(s.live[0].mnt, "dump")) // the rot may also spoil the index of a compressed object
 	return name, func(destination int) {
@@ -146,7 +146,7 @@ func (s *modelSite) filesBelow(tops ...string) map[string]int64 {
 
 // rotCopyOfChangedFile damages the copy that a restore would use for a file that has grown since.
 func (s *modelSite) rotCopyOfChangedFile() {
-	name, rot := s.archiveAlone()
+	name, rot := s.archiveAlone("")
 	defer s.startAgents()
 	u := s.users[0]
 	s.require(u.overwrite(s.anyMount(), name, len(u.names[name].data), "one more line"))
@@ -158,7 +158,7 @@ func (s *modelSite) rotCopyOfChangedFile() {
 
 // rehearseWithRot restores from a destination with a rotten copy, while the other one is at hand.
 func (s *modelSite) rehearseWithRot() {
-	_, rot := s.archiveAlone()
+	_, rot := s.archiveAlone("")
 	defer s.startAgents()
 	rotten := s.rng.IntN(2)
 	rot(rotten)
@@ -172,7 +172,7 @@ func (s *modelSite) rehearseWithRot() {
 
 // releaseByScript lets other software try to release a version that has no copy.
 func (s *modelSite) releaseByScript() {
-	name, _ := s.archiveAlone()
+	name, _ := s.archiveAlone("")
 	defer s.startAgents()
 	v := s.live[0]
 	s.require(s.users[0].overwrite(v.mnt, name, 0, "newer bytes"))
