@@ -26,7 +26,7 @@ func TestOldCopyNeedsProof(t *testing.T) {
 		{"the mount has a record", []func(*File){grown, partlyOnline, marked(format.GrowthName, "5 7")}, true},
 		{"an earlier release has extended it", []func(*File){grown, seenReleased}, true},
 		{"a mapping has changed a piece", []func(*File){partlyOnline, marked(stagingMark, "5")}, false},
-		{"the same in a longer file", []func(*File){grown, partlyOnline, marked(stagingMark, "5"), seenReleased}, false},
+		{"the same, and longer", []func(*File){grown, partlyOnline, marked(stagingMark, "5"), seenReleased}, false},
 		{"other software has changed and released it", []func(*File){seenReleased}, false},
 		{"it has also appended", []func(*File){grown, seenReleased, func(f *File) { f.Offline = 3 * block }}, false},
 		{"a change precedes the growth", []func(*File){grown, seenReleased, marked(format.GrowthName, "6 7")}, false},
