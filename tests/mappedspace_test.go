@@ -394,3 +394,27 @@ func readSparseFile(t *testing.T, p tightPlace, size int, read func(*testing.T, 
 		}
 	}
 }
+
+// TestRefusedWriteBesideMapping: a write finds no space for a hole, and ends in a page that a
+// mapping has made dirty. The stores to that page stay.
+func TestRefusedWriteBesideMapping(t *testing.T) {
+	const hole, counter = 1 << 19, pageSize / 2
+	forTightPlaces(t, func(t *testing.T, p tightPlace) {
+		path, want := p.here+"/journal", bytes.Repeat([]byte{'x'}, pageSize)
+		writer := openFD(t, path, rdwr|unix.O_CREAT) // without holes, so its writes use the pages
+		mustSucceed(t, "create", pwrite(writer, want, hole))
+		m := mapShared(t, path, rdwr, readWrite, hole+pageSize)
+		mustSucceed(t, "madvise", unix.Madvise(m.bytes, unix.MADV_RANDOM)) // no READ of the hole
+		mustSucceed(t, "fill", p.withoutRoom(t))
+		copy(want[counter:], "counter!")
+		mustSucceed(t, "store", m.store(hole+counter, want[counter:counter+8]))
+		if _, err := unix.Pwrite(writer, bytes.Repeat([]byte{'x'}, hole+100), 0); !isShortage(err) {
+			t.Fatalf("the write: %v", err)
+		}
+		got := make([]byte, pageSize)
+		mustSucceed(t, "madvise", unix.Madvise(m.bytes, unix.MADV_DONTNEED)) // the next load is a fault
+		noError(t, "the page", errors.Join(touch(got, m.bytes[hole:]), difference(got, want), m.sync()))
+		stored, err := storedBytes(p.there + "/journal")
+		noError(t, "the stored page", errors.Join(err, difference(stored[min(len(stored), hole):], want)))
+	})
+}

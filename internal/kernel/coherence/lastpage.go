@@ -33,16 +33,23 @@ func (r *Refs) takeTail(ino format.Ino) (mayBeValid bool) {
 
 // ExposeTail sets w.Tail for a buffered write. size reads the size of the file.
 func (r *Rules) ExposeTail(w *Write, size func() (uint64, error)) {
-	var mayBeValid bool
-	r.Refs.withKept(w.Ino, func(k *keptGroup, _ int32) { mayBeValid = k.tails.Has(w.Ino) })
-	if !mayBeValid || !r.IsMappable(w.Ino) {
+	if !r.IsMappable(w.Ino) {
 		return
 	}
-	end, err := size()
+	end, err := size() // it waits for the end of a revocation, which may write the page back
 	if err == nil && tailOf(int64(end)).overlaps(w.bytes()) {
-		r.Refs.takeTail(w.Ino)
-		w.Tail = int64(end)
+		w.Tail, w.isTailRead = int64(end), r.Refs.takeTail(w.Ino)
 	}
+}
+
+// mayHaveMetWriteback reports whether a write may have gone into a valid last page although a drop
+// of that page had begun. The drop has then written the page back, or has not ended yet.
+func (a *transfers) mayHaveMetWriteback(ino format.Ino) (may bool) {
+	a.updateWritten(ino, func(f *writtenFile) {
+		may = f.isTailWritten || f.mapped && f.lateDrops > 0
+		f.isTailWritten = false
+	})
+	return may
 }
 
 // restoreZeros makes sure that the zeros of a buffered write are the program's own, and reports
@@ -52,7 +59,9 @@ func (k *Cache) restoreZeros(w Write, data []byte) (exposed byteRange, ok bool) 
 		suspect, _ := w.part(data, x)
 		return bytes.IndexByte(suspect, 0) >= 0
 	}
-	exposed = tailOf(w.Tail)
+	if w.Tail > 0 && (k.transfers.mayHaveMetWriteback(w.Ino) || w.isTailRead) {
+		exposed = tailOf(w.Tail)
+	}
 	cleared := k.transfers.clearedBytes(w)
 	isCleared := hasZero(cleared)
 	switch {

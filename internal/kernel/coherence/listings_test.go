@@ -20,6 +20,8 @@ func (*pageDrops) DropsBypassed() bool                         { return true }
 func (*pageDrops) Grow(format.Ino, uint64)                     {}
 func (*pageDrops) Notify(_ *Limit, send func(), _ func() bool) { send() }
 
+func (*pageDrops) SyncPages([]format.Ino) {}
+
 func (p *pageDrops) InvalInode(_ format.Ino, off, _ int64) bool {
 	if off >= 0 {
 		p.n++

@@ -62,6 +62,7 @@ func (k *Cache) BeginWriteback(ino format.Ino, off int64, data []byte) (end func
 	defer s.mu.Unlock()
 	if f, ok := s.written[ino]; ok {
 		f.mapped = true
+		f.isTailWritten = f.isTailWritten || own.bytes.to%pageSize != 0
 		s.written[ino] = f
 	}
 	for _, p := range s.patches {
@@ -202,6 +203,7 @@ func (k *Cache) dropReread(t *Transfer, x byteRange) {
 func (k *Cache) tryFlush(ino format.Ino, x byteRange, isOver func(began time.Time) bool, then func()) (done bool) {
 	k.awaitReplies(ino, x)
 	free, _, _ := k.transfers.unlocked(ino, []byteRange{x})
+	k.transfers.updateWritten(ino, func(f *writtenFile) { f.lateDrops++ })
 	flushed, began := make(chan struct{}), time.Now()
 	flush := func() {
 		defer close(flushed)
@@ -210,7 +212,12 @@ func (k *Cache) tryFlush(ino format.Ino, x byteRange, isOver func(began time.Tim
 		}
 		k.conn.SyncPages([]format.Ino{ino})
 		then()
+		k.transfers.updateWritten(ino, func(f *writtenFile) { f.lateDrops = max(f.lateDrops-1, 0) })
 	}
 	k.conn.Notify(nil, flush, func() bool { return !k.transfers.isWritingBack(ino) && isOver(began) })
-	return isClosed(flushed)
+	if !isClosed(flushed) {
+		return false
+	}
+	k.transfers.updateWritten(ino, func(f *writtenFile) { f.isTailWritten = false }) // no later write has begun
+	return true
 }
