@@ -127,7 +127,9 @@ func (f *Files) Read(c *volume.Caller, r *Read, buf []byte) (int, error) {
 	defer func() { admitted.End() }()
 	page, isFault := fault{r.Ino, r.Off}, r.Pages && len(buf) <= pageSize
 	if err == nil && isFault {
-		err = f.refusals.repeat(page)
+		if err = f.refusals.repeat(page); err != nil && isInRead(c) {
+			err = nil // no signal makes a read begin again, and it may overdraw its project
+		}
 	}
 	isSignaled := err == errSignaled
 	if err != nil && !isSignaled {

@@ -130,7 +130,7 @@ func readRange(s *procfs.SystemCall, tid int32) (ino format.Ino, x byteRange, ok
 // readahead, a thread may never go to sleep.
 func isInRead(c *volume.Caller) bool {
 	limit := procfs.SleepWait
-	if c.Kernel.Readahead {
+	if c.Kernel != nil && c.Kernel.Readahead {
 		limit = coherence.PagePoll
 	}
 	s, err := procfs.AwaitCallWithin(c.PID, limit)
