@@ -80,9 +80,15 @@ func (h *heldRequest) Then(resume func()) {
 // after the pause.
 func (h *heldRequest) Interrupt() {}
 
-// isAwaited reports whether a revocation or a handler may wait for the request.
+// isAwaited reports whether a revocation or a handler may wait for the request. The xattrs are
+// among them, since a revocation waits for an append with [Conn.RefreshLocked].
 func (h *heldRequest) isAwaited() bool {
-	return asksSize(h.opcode) || h.opcode == opWrite || h.opcode == opSetAttr
+	const opGetXattr, opRemoveXattr = 22, 24
+	switch h.opcode {
+	case opWrite, opSetAttr, opGetXattr, opRemoveXattr:
+		return true
+	}
+	return asksSize(h.opcode)
 }
 
 // asksSize reports whether a read of a program may end at the size in the reply.

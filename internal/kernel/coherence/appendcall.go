@@ -24,8 +24,9 @@ type appendCalls struct {
 
 // appendCall is the last append to a file.
 type appendCall struct {
-	thread int32
-	writes uint32 // counts the WRITEs
+	thread    int32
+	writes    uint32 // counts the WRITEs
+	hasServed bool   // one of them has ended
 }
 
 // open notes a WRITE of an append.
@@ -42,7 +43,20 @@ func (a *appendCalls) openLocked(ino format.Ino, thread int32) {
 	if a.calls[group(ino)] == nil {
 		a.calls[group(ino)] = make(map[format.Ino]appendCall)
 	}
-	a.calls[group(ino)][ino] = appendCall{thread, a.calls[group(ino)][ino].writes + 1}
+	call := a.calls[group(ino)][ino]
+	call.thread = thread
+	call.writes++
+	a.calls[group(ino)][ino] = call
+}
+
+// noteServed precedes the reply to a WRITE of an append.
+func (a *appendCalls) noteServed(ino format.Ino) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if call, isOpen := a.calls[group(ino)][ino]; isOpen {
+		call.hasServed = true
+		a.calls[group(ino)][ino] = call
+	}
 }
 
 // tryOpen is open, unless the WRITE begins a call while the lock is about to go. Then it returns
@@ -123,8 +137,8 @@ func (k *Cache) FinishAppends(first format.Ino, over <-chan struct{}) (wait func
 // finishAppend waits for a moment in which no call writes to a file. It cannot wait for a write
 // that needs offline data or space, since the archiver may need the lock to provide these.
 func (k *Cache) finishAppend(ino format.Ino) {
-	call, isOpen := k.appends.find(ino)
-	if _, waits := k.transfers.writeState(ino); !isOpen || waits {
+	call, isOpen := k.awaitFirstWrite(ino)
+	if !isOpen {
 		return
 	}
 	file, ok := k.conn.Open(ino, call.thread)
@@ -154,6 +168,19 @@ func (k *Cache) finishAppend(ino format.Ino) {
 	}
 	appendCallWait.Expire()
 	k.appends.close(ino)
+}
+
+// awaitFirstWrite returns the open call of a file once a WRITE of it has ended, unless one waits.
+// Behind a call that waits for offline data, the daemon's own call would hold up an upgrade.
+func (k *Cache) awaitFirstWrite(ino format.Ino) (_ appendCall, ok bool) {
+	for {
+		isServed, waits := k.transfers.writeState(ino)
+		call, isOpen := k.appends.find(ino)
+		if !isOpen || waits || call.hasServed || !isServed {
+			return call, isOpen && !waits
+		}
+		k.tasks.Wait(appendPoll, nil, nil)
+	}
 }
 
 // closeIfLeft closes the last append to a file if its thread is known to have returned.
