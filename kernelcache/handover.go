@@ -15,6 +15,7 @@ type State struct {
 	Listed           int64
 	Invalidated      []uint64
 	Listings         map[format.Ino]uint64 // the handles that use the pages of directories
+	Appends          map[format.Ino]int32  // the threads whose append may have further WRITEs
 }
 
 // IsPinning reports whether the names of a mount that was alone are being expired.
@@ -34,7 +35,7 @@ func (k *Cache) State() State {
 	names := k.names.State()
 	return State{
 		NoPrune: k.noPrune.Load(), Pinned: !names.Kept, DropNames: names.Unlocked,
-		Invalidated: s.Invalidated, Listings: s.Listings,
+		Invalidated: s.Invalidated, Listings: s.Listings, Appends: s.Appends,
 	}
 }
 
@@ -44,7 +45,7 @@ func (k *Cache) Restore(s *State) {
 	if !s.Pinned && !k.IsOlder(namesMinor) {
 		k.names.Restore(coherence.NameState{Kept: true, Unlocked: s.DropNames})
 	}
-	k.inodes.Restore(coherence.CacheState{Invalidated: s.Invalidated, Listings: s.Listings})
+	k.inodes.Restore(coherence.CacheState{Invalidated: s.Invalidated, Listings: s.Listings, Appends: s.Appends})
 }
 
 // RestoreWriters follows [Cache.Restore] with the number of writable handles of each file.

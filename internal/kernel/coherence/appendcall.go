@@ -93,6 +93,19 @@ func (a *appendCalls) find(ino format.Ino) (call appendCall, isOpen bool) {
 	return call, isOpen
 }
 
+// threads returns the thread of each open call.
+func (a *appendCalls) threads() map[format.Ino]int32 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	threads := make(map[format.Ino]int32)
+	for _, calls := range a.calls {
+		for ino, call := range calls {
+			threads[ino] = call.thread
+		}
+	}
+	return threads
+}
+
 // leave keeps new calls out of a group until over is closed, and returns the files with a call.
 func (a *appendCalls) leave(grp uint64, over <-chan struct{}) (inos []format.Ino) {
 	a.mu.Lock()

@@ -98,11 +98,12 @@ func (r *Rules) Restore(s *State) {
 type CacheState struct {
 	Invalidated []uint64
 	Listings    map[format.Ino]uint64 // the handles that use the pages of directories
+	Appends     map[format.Ino]int32  // the threads whose append may have further WRITEs
 }
 
 // State returns the state of a cache whose connection is frozen.
 func (k *Cache) State() CacheState {
-	s := CacheState{Listings: k.listings.handles()}
+	s := CacheState{Listings: k.listings.handles(), Appends: k.appends.threads()}
 	for i := range k.invalidated {
 		s.Invalidated = append(s.Invalidated, k.invalidated[i].Load())
 	}
@@ -113,6 +114,9 @@ func (k *Cache) State() CacheState {
 func (k *Cache) Restore(s CacheState) {
 	k.listings.reset(s.Listings)
 	k.askers.inherit()
+	for ino, thread := range s.Appends {
+		k.appends.open(ino, thread)
+	}
 	for i := range k.invalidated {
 		k.invalidated[i].Store(s.Invalidated[i])
 	}
@@ -124,7 +128,6 @@ func (k *Cache) RestoreWriters(handles map[format.Ino]int) {
 	for ino, n := range handles {
 		k.transfers.addWriters(ino, n, true)
 		k.DoubtEnd(ino, 0)
-		k.appends.open(ino, 0)
 		s, all := k.transfers.shard(ino), &Transfer{ino: ino, to: maxOffset}
 		s.mu.Lock()
 		r := s.rereads[ino]
