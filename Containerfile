@@ -9,5 +9,6 @@ FROM docker.io/library/debian:bookworm-slim
 # For archives in S3.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 RUN --mount=from=build,source=/src/dist,target=/dist dpkg -i /dist/*.deb
-ENTRYPOINT ["/usr/sbin/scoutfs"]
+COPY packaging/entrypoint /usr/local/bin/
+ENTRYPOINT ["/usr/local/bin/entrypoint"]
 CMD ["--help"]

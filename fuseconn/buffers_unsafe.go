@@ -17,11 +17,17 @@ const (
 	opForget      = 2
 	opGetAttr     = 3
 	opSetAttr     = 4
+	opOpen        = 14
 	opRead        = 15
 	opWrite       = 16
+	opGetXattr    = 22
+	opRemoveXattr = 24
+	opInit        = 26
 	opInterrupt   = 36
+	opDestroy     = 38
 	opNotifyReply = 41
 	opBatchForget = 42
+	opSyncfs      = 50
 )
 
 const (

@@ -14,6 +14,16 @@ func SetOwnPagesMinor(n uint32) (old uint32) {
 	return old
 }
 
+// UseBell makes later mounts act as on a kernel that sends no SYNCFS, until undo is called.
+func UseBell() (undo func()) {
+	old := sendsSyncfs
+	sendsSyncfs = func() bool { return false }
+	return func() { sendsSyncfs = old }
+}
+
+// IsRing reports whether a request comes from a bell.
+func IsRing(unique uint64) bool { return unique == ringUnique }
+
 // Busy is how many requests are being handled.
 func (c *Conn) Busy() int { return len(c.busy()) }
 

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/host/process"
 	"scoutfs/internal/kernel/zerocopy"
 	"scoutfs/iouring"
@@ -23,11 +24,10 @@ type State struct {
 	Dir, Real, Dev string
 	MountID        uint64
 	FD             int
-	Init           []byte // the INIT request, with only the flags that its reply had
-	Tokens         uint64 // how many tokens SyncPages has sent
-	// Syncfs says that the kernel sends SYNCFS to the mount. A program that does not know the field
-	// drops it, and its answer ENOSYS makes the kernel stop sending.
-	Syncfs bool
+	Init           []byte     // the INIT request, with only the flags that its reply had
+	Tokens         uint64     // how many tokens SyncPages has sent
+	Syncfs         bool       // the kernel sends SYNCFS to the mount
+	Bell           *BellState // nil unless the mount's loop device has one behind it
 
 	Queues       int // 0 over /dev/fuse
 	Marks        int // the descriptor that holds the anchor
@@ -60,6 +60,9 @@ func (s *State) Descriptors() []int {
 	if s.Queues > 0 {
 		fds = append(fds, s.Marks)
 	}
+	if s.Bell != nil {
+		fds = append(fds, s.Bell.FD, s.Bell.Loop)
+	}
 	for i := range s.Requests {
 		if fd := s.Requests[i].FD; fd >= 0 && fd != fds[len(fds)-1] {
 			fds = append(fds, fd)
@@ -87,7 +90,10 @@ func (c *Conn) state() *State {
 	s := &State{
 		Dir: c.dir, Real: c.real, Dev: c.dev, MountID: c.id, FD: c.fd, Init: c.initRequest, Tokens: c.count.Load(),
 	}
-	s.Syncfs = c.syncs.direct.Load()
+	s.Syncfs = c.syncs.isDirect
+	if b := c.syncs.bell; c.HasBellBelow() {
+		s.Bell = &BellState{FD: b.fd, Loop: b.loop, Ring: b.ring}
+	}
 	c.mu.Lock()
 	for _, a := range c.waiting {
 		s.Requests = append(s.Requests, a.kept())
@@ -129,16 +135,18 @@ func (e *entry) kept() KeptRequest {
 
 // Adopt continues a connection that this process has frozen before an exec. It has to be called
 // before anything else maps memory through process.MapFixed. It changes nothing in the kernel, so
-// after an error another program can adopt the same state. Of o only MinIdle, Log, Sync, Buffer,
+// after an error another program can adopt the same state. Of o only MinIdle, Log, Syncs, Buffer,
 // Free and ZeroCopy count.
 func Adopt(s *State, o Options) (*Conn, error) {
 	c := &Conn{dir: s.Dir, real: s.Real, dev: s.Dev, id: s.MountID, fd: s.FD, minIdle: int32(cmp.Or(o.MinIdle, 2)),
 		log:    cmp.Or(o.Log, slog.Default()),
 		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{},
-		stopped: make(chan struct{}), initRequest: s.Init, adopted: s, lent: o.ZeroCopy}
+		begun: make(chan struct{}), stopped: make(chan struct{}), initRequest: s.Init, adopted: s, lent: o.ZeroCopy}
 	c.count.Store(s.Tokens)
-	c.syncs.direct.Store(s.Syncfs)
-	c.syncs.prepare(o.Sync)
+	c.syncs.isWanted, c.syncs.isDirect = o.Syncs, s.Syncfs
+	if err := mountpoint.KeepNamespace(); err != nil {
+		return nil, err
+	}
 	c.setMinor(binary.LittleEndian.Uint32(s.Init[inHeaderSize+4:]))
 	if s.Queues == 0 {
 		return c, nil
@@ -235,7 +243,7 @@ func (r *KeptRequest) mapPayload() (memory, error) {
 func (c *Conn) takeOver(h Handler) {
 	h.HandleRequest([][]byte{c.initRequest}, [][]byte{make([]byte, page)})
 	c.pause.holding.Store(true)
-	c.serveRelay()
+	c.adoptSyncs(c.adopted)
 	if u := c.uring; u != nil {
 		u.setHandler(h)
 		for _, e := range u.adopted {

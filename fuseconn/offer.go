@@ -56,6 +56,7 @@ func (o *offer) withdraw() {
 // that it can express, 18 hours. The kernel still applies the maximum of the host.
 func askLongestTimeout(reply []byte) {
 	const outFlags, outFlags2, outTimeout = 12, 32, 40
+	const initExtended = 1 << 30 // in the first word of flags
 	const initRequestTimeout = 1 << (42 - 32)
 	le := binary.LittleEndian
 	le.PutUint32(reply[outFlags:], le.Uint32(reply[outFlags:])|initExtended)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"scoutfs/internal/host/mountpoint"
 )
@@ -19,7 +20,7 @@ const readAhead = 8 * MaxWrite
 // may run before requests are served, but not before INIT, whose reply sets the default.
 func (c *Conn) setReadAhead() {
 	m, err := mountpoint.Top(c.real)
-	if c.syncs.mode == BlockSync {
+	if strings.HasPrefix(m.Type, "fuseblk") {
 		m.Dev += "-fuseblk"
 	}
 	if err == nil {

@@ -6,210 +6,205 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"log/slog"
 	"sync/atomic"
 	"time"
 
+	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/host/mountpoint"
+	"scoutfs/internal/host/process"
 )
 
-// SyncMode says which system calls a mount wants to get as the request SYNCFS. A kernel that offers
-// FUSE_HAS_SYNCFS sends both in each mode but NoSync. See doc/reference/limits.md#sync-and-syncfs.
-type SyncMode int
+// A mount with [Options.Syncs] has the type fuseblk, whose unmount waits for the reply to DESTROY.
+// From Linux 6.18 on, the kernel also sends it SYNCFS for sync(2) and syncfs(2). On older kernels
+// the handler gets that request from a [bell]. See doc/design/transport.md#sync.
 
 const (
-	// NoSync asks for none.
-	NoSync SyncMode = iota
-	// RelaySync asks for sync(2). A request that comes through the relay has the node 0.
-	RelaySync
-	// BlockSync asks for sync(2) and syncfs(2). The mount has the type fuseblk.SUBTYPE.
-	BlockSync
+	blockSyncsMinor = 45 // Linux 6.18
+
+	// RelayNode is the node of a SYNCFS before which the kernel has not waited for dirty pages.
+	RelayNode = 0
+	// ringUnique identifies a SYNCFS that comes from a bell.
+	ringUnique = 1 << 60
+
+	// lastRingWait limits the wait for the ring that follows DESTROY at once.
+	lastRingWait = time.Second
 )
 
-const (
-	opSyncfs = 50
-
-	initExtended    = 1 << 30        // FUSE_INIT_EXT, in the first word of flags
-	initSyncfs      = 1 << (44 - 32) // FUSE_HAS_SYNCFS, in the second
-	blockSyncsMinor = 45             // Linux 6.18: fuseblk gets SYNCFS
-
-	// relayed marks the identity of a request of the relay, which counts its requests by itself.
-	relayed = 1 << 60
-)
+// ErrNoSyncs says that this host does not let a mount have [Options.Syncs].
+var ErrNoSyncs = errors.New("sync and an unmount cannot commit here")
 
 var (
 	errSyncUnwanted = errors.New("the mount has not asked for it")
-	errSyncStarting = errors.New("the mount is starting")
-	errSyncOld      = errors.New("it needs Linux 6.18")
-	errSyncEnded    = errors.New("the kernel has ended the connection that receives it")
+	errOldMount     = errors.New("release 0.7 has made this mount")
 )
+
+// sendsSyncfs reports whether the kernel sends SYNCFS to the type fuseblk. That must be known before
+// the mount, and so before the version of the protocol. Tests replace it.
+var sendsSyncfs = func() bool { return process.IsKernelAtLeast(6, 18) }
 
 // syncState is how a connection learns of sync and syncfs.
 type syncState struct {
-	mode   SyncMode
-	relay  *relay                // nil if there is none
-	direct atomic.Bool           // the kernel sends SYNCFS to the mount itself
-	absent atomic.Pointer[error] // why no relay is served; nil if one is
+	isWanted bool
+	isDirect bool  // the kernel sends SYNCFS to the mount itself
+	bell     *bell // nil if there is none
+
+	isDestroyed atomic.Bool // the kernel has sent DESTROY
 }
 
-// Syncs reports whether the handler gets syncfs(2), and why it does not get sync(2), or nil.
-func (c *Conn) Syncs() (syncfs bool, noSync error) {
-	if c.syncs.direct.Load() {
-		return true, nil
-	}
-	if err := c.syncs.absent.Load(); err != nil {
-		return false, *err
-	}
-	return false, nil
-}
-
-func (s *syncState) lack(err error) { s.absent.Store(&err) }
-
-// prepare is called before programs can use the mount, so that none of their calls is missed.
-func (s *syncState) prepare(mode SyncMode) {
-	s.mode = mode
-	switch {
-	case mode == NoSync:
-		s.lack(errSyncUnwanted)
-	case mode == BlockSync:
-		s.lack(errSyncOld) // the kernel counts as too old until negotiate has seen its version
-	case !s.direct.Load():
-		s.lack(errSyncStarting)
-		var err error
-		if s.relay, err = startRelay(); err != nil {
-			s.lack(err)
-		}
-	}
-}
-
-// negotiate adds FUSE_HAS_SYNCFS to the reply to INIT if the kernel offers it.
-func (s *syncState) negotiate(request, reply []byte) {
-	const inFlags2, outFlags, outFlags2 = inHeaderSize + 16, 12, 32
-	le := binary.LittleEndian
-	offered := len(request) >= inFlags2+4 && le.Uint32(request[inFlags2:])&initSyncfs != 0
-	if offered && s.mode != NoSync {
-		le.PutUint32(reply[outFlags:], le.Uint32(reply[outFlags:])|initExtended)
-		le.PutUint32(reply[outFlags2:], le.Uint32(reply[outFlags2:])|initSyncfs)
-		s.direct.Store(true)
-	}
-	if s.mode == BlockSync && le.Uint32(request[inHeaderSize+4:]) >= blockSyncsMinor {
-		s.direct.Store(true)
-	}
-}
-
-// EndSyncs must be called after [Conn.Serve] if the mode is [RelaySync], as soon as the last
-// changes are durable or lost. From the unmount until then, sync(2) waits.
-func (c *Conn) EndSyncs() { c.syncs.close() }
-
-func (s *syncState) close() {
-	if s.relay != nil {
-		s.relay.close()
-	}
-}
-
-// serveRelay starts to answer the relay's requests, or closes a relay that is of no use.
-func (c *Conn) serveRelay() {
-	s := &c.syncs
-	switch {
-	case s.relay == nil:
-	case s.direct.Load():
-		s.close()
-	case c.Minor() < blockSyncsMinor:
-		s.lack(errSyncOld)
-		s.close()
+// Syncs reports whether the handler gets sync(2) and syncfs(2), and why it does not get both.
+func (c *Conn) Syncs() (sync, syncfs bool, why error) {
+	switch s := &c.syncs; {
+	case !s.isWanted:
+		return false, false, errSyncUnwanted
+	case s.isDirect || c.HasBellBelow():
+		return true, true, nil
 	default:
-		if err := s.relay.init(c.log); err != nil {
-			s.lack(err)
-			s.close()
-			return
-		}
-		s.absent.Store(nil)
-		go func() {
-			<-c.stopped
-			_ = s.relay.socket.SetReadDeadline(time.Now()) // fails only if it is closed
-		}()
-		c.loops.Go(c.relayLoop)
+		return s.bell != nil, false, errOldMount
 	}
 }
 
-// init waits for the relay and answers its first request.
-func (r *relay) init(log *slog.Logger) error {
-	if err := <-r.ready; err != nil {
+// HasBellBelow reports whether calls of sync would hang after an exec of a program that does not
+// know [State.Bell].
+func (c *Conn) HasBellBelow() bool { return c.syncs.bell != nil && c.syncs.bell.loop != 0 }
+
+// attachLoop attaches the first free loop device from a number on. The caller closes it.
+func (c *Conn) attachLoop(first uint32) (loop int, err error) {
+	if err := mountpoint.KeepNamespace(); err != nil {
+		return -1, err
+	}
+	if sendsSyncfs() {
+		c.syncs.isDirect = true
+		return mountpoint.AttachEmptyLoop(first)
+	}
+	b, mnt, err := mountBell(0, c.log)
+	if err != nil {
+		return -1, err
+	}
+	defer unix.Close(mnt)
+	c.startBell(b)
+	loop, err = mountpoint.AttachLoop(first, mnt)
+	if err != nil {
+		return -1, err
+	}
+	b.turn.Lock()
+	defer b.turn.Unlock()
+	b.loop, err = unix.FcntlInt(uintptr(loop), unix.F_DUPFD_CLOEXEC, 0)
+	return loop, err
+}
+
+func (c *Conn) startBell(b *bell) {
+	c.syncs.bell, b.commit = b, c.commitForRing
+	go b.serve()
+}
+
+// adoptSyncs continues the bell of the previous program, or starts one for a mount of release 0.7.
+func (c *Conn) adoptSyncs(s *State) {
+	if s.Bell != nil {
+		b := newBell(s.Bell.FD, c.log)
+		b.loop, b.ring = s.Bell.Loop, s.Bell.Ring
+		c.startBell(b)
+		return
+	}
+	if !c.syncs.isWanted || c.syncs.isDirect || c.Minor() < blockSyncsMinor {
+		return
+	}
+	if err := c.startRelay(); err != nil {
+		c.log.Info("fuse: sync does not commit", "dir", c.dir, "because", err)
+	}
+}
+
+// startRelay starts a bell of the type fuseblk. An exec ends it.
+func (c *Conn) startRelay() error {
+	loop, err := mountpoint.AttachEmptyLoop(mountpoint.RelayLoops)
+	if err != nil {
 		return err
 	}
-	in := make([]byte, relayBuffer)
-	if _, err := r.socket.Read(in); err != nil {
-		return fmt.Errorf("read INIT: %w", err)
+	defer unix.Close(loop)
+	b, mnt, err := mountBell(loop, c.log)
+	if err != nil {
+		return err
 	}
-	version := make([]byte, 64) // a fuse_init_out that asks for nothing
-	binary.LittleEndian.PutUint32(version, 7)
-	binary.LittleEndian.PutUint32(version[4:], blockSyncsMinor)
-	restore, err := mountpoint.LiftTimeLimit(log)
-	defer restore()
-	if err != nil { // the mount's own INIT has warned of it
-		askLongestTimeout(version)
-	}
-	r.reply(in, 0, version)
-	<-r.answered // the kernel has read the limits
+	b.mnt = mnt
+	c.startBell(b)
 	return nil
 }
 
-// reply answers a request. If that fails, the relay has ended and nothing waits for the answer.
-func (r *relay) reply(request []byte, errno unix.Errno, body []byte) {
-	out := binary.LittleEndian.AppendUint32(nil, uint32(outHeaderSize+len(body)))
-	out = binary.LittleEndian.AppendUint32(out, -uint32(errno))
-	_, _ = r.socket.Write(append(append(out, request[8:16]...), body...))
-}
-
-// relayLoop reads the relay's requests until it ends.
-func (c *Conn) relayLoop() {
-	r, le := c.syncs.relay, binary.LittleEndian
-	for {
-		in := make([]byte, relayBuffer)
-		n, err := r.socket.Read(in)
-		if err != nil {
-			c.syncs.lack(errSyncEnded)
-			if !c.ended.Load() {
-				c.log.Warn("fuse: sync no longer commits: run scoutfs upgrade, or mount again", "dir", c.dir,
-					"because", errSyncEnded)
-			}
-			return
-		}
-		switch le.Uint32(in[4:]) {
-		case opSyncfs:
-			c.loops.Go(func() {
-				c.handleRelayed(in[:n])
-				if !c.ended.Load() { // else it was interrupted, and waits for EndSyncs
-					r.reply(in, 0, nil) // sync(2) reports no error
-				}
-			})
-		case opInterrupt:
-			c.handler.HandleRequest([][]byte{interrupt(le.Uint64(in[inHeaderSize:]) | relayed)},
-				[][]byte{make([]byte, page)})
-		default:
-			r.reply(in, unix.ENOSYS, nil)
-		}
+// arm makes the page of the loop device dirty. That must precede the commit for a ring, since a
+// call of sync that finds the page clean only waits until that ring is answered.
+func (c *Conn) arm() {
+	if !c.HasBellBelow() {
+		return
+	}
+	if _, err := unix.Pwrite(c.syncs.bell.loop, make([]byte, page), 0); err != nil {
+		c.log.Error("fuse: sync would no longer commit, so the mount ends: mount again", "dir", c.dir, "err", err)
+		_ = c.Abort() // it fails if the mount is gone or covered
 	}
 }
 
-// handleRelayed gives a SYNCFS of the relay to the handler, after the pause if there is one.
-func (c *Conn) handleRelayed(request []byte) {
-	in := append([]byte(nil), request...)
-	binary.LittleEndian.PutUint64(in[8:], binary.LittleEndian.Uint64(in[8:])|relayed)
-	binary.LittleEndian.PutUint64(in[16:], 0)
-	a := c.enter(nil)
+// commitForRing gives a SYNCFS to the handler, after the pause if there is one.
+func (c *Conn) commitForRing() (errno unix.Errno, isLast bool) {
+	select {
+	case <-c.begun:
+	case <-c.stopped:
+	}
+	header := fuse.InHeader{Length: inHeaderSize, Opcode: opSyncfs, Unique: ringUnique, NodeId: fuse.FUSE_ROOT_ID}
+	switch {
+	case !c.HasBellBelow(): // after the unmount, its ring waits for EndSyncs
+		header.NodeId = RelayNode
+		return c.handleOwn(header), c.ended.Load()
+	case c.syncs.isDestroyed.Load():
+		return 0, true
+	case c.ended.Load():
+		return unix.EIO, false
+	}
+	c.arm()
+	return c.handleOwn(header), false
+}
+
+// handleOwn gives the handler a request that the kernel has not sent, and returns its error.
+func (c *Conn) handleOwn(header fuse.InHeader) unix.Errno {
+	in, _ := binary.Append(nil, binary.LittleEndian, header)
+	a, out := c.enter(nil), make([]byte, page)
 	defer c.leave(a)
 	for {
 		a.begin(in)
-		_, wait := c.dispatch(c.handler, [][]byte{in}, [][]byte{make([]byte, page)}, a.unique.Load())
+		_, wait := c.dispatch(c.handler, [][]byte{in}, [][]byte{out}, a.unique.Load())
 		a.end()
 		if wait == nil {
-			return
+			return unix.Errno(-int32(binary.LittleEndian.Uint32(out[4:])))
 		}
 		resumed := make(chan struct{})
 		wait.Then(func() { close(resumed) })
 		<-resumed
 	}
+}
+
+// noteDestroy is called for each request. The kernel lets no sync run during DESTROY.
+func (s *syncState) noteDestroy(request []byte) {
+	if s.bell != nil && binary.LittleEndian.Uint32(request[4:]) == opDestroy {
+		s.isDestroyed.Store(true)
+	}
+}
+
+// EndSyncs must be called after [Conn.Serve] if the mount has [Options.Syncs], as soon as the last
+// changes are durable or lost.
+func (c *Conn) EndSyncs() {
+	b := c.syncs.bell
+	if b == nil {
+		return
+	}
+	if c.syncs.isDestroyed.Load() { // the kernel would log a failed write
+		select {
+		case <-b.ended:
+		case <-time.After(lastRingWait):
+		}
+	}
+	b.close()
+}
+
+// noSyncs explains why a mount cannot have [Options.Syncs].
+func noSyncs(dir string, err error) error {
+	return fmt.Errorf("mount %s: %w without a loop device (%w)", dir, ErrNoSyncs, err)
 }

@@ -40,6 +40,7 @@ const (
 	opRemovexattr = 24
 	opFsyncDir    = 30
 	opCreate      = 35
+	opDestroy     = 38
 	opFallocate   = 43
 	opRename2     = 45
 	opSyncfs      = 50

@@ -26,7 +26,7 @@ type MountOptions struct {
 	CheckRateMB            uint64
 	DataPreallocBlocks     uint64 // 4 KiB blocks
 	DataPreallocContigOnly bool
-	Durable                string // see doc/reference/limits.md#sync-and-syncfs; empty: sync where the host allows it
+	Durable                string // "fsync": sync, syncfs and an unmount need not commit
 	ENOSPCWaitMS           uint64
 	InoAllocPerLock        uint64
 	LockIdleCount          uint64

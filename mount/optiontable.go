@@ -33,8 +33,8 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.Locks },
 	},
 	{
-		name: "durable", help: "the calls that commit, up to this one; syncfs changes the mount's type",
-		kind: choice{"fsync", "sync", "syncfs"}, implied: "sync",
+		name: "durable", help: "fsync: mount without a loop device, so that sync does not commit",
+		kind: choice{"fsync", "sync", "syncfs"}, implied: "syncfs",
 		field: func(o *MountOptions) any { return &o.Durable },
 	},
 	{

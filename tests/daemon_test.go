@@ -38,7 +38,7 @@ func TestCommandLine(t *testing.T) {
 		t.Errorf("%d processes with the mount's command line, want 1", n)
 	}
 	out, err := command(limit, "findmnt", "-n", "-o", "FSTYPE,SOURCE", "--mountpoint", v.mnt)
-	if f := strings.Fields(out); err != nil || len(f) != 2 || f[0] != "fuse.scoutfs" || f[1] != v.data {
+	if f := strings.Fields(out); err != nil || len(f) != 2 || f[0] != "fuseblk.scoutfs" || f[1] != v.data {
 		t.Errorf("mount table: %q %v", out, err)
 	}
 	v.umount()

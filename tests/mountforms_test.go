@@ -59,8 +59,8 @@ func TestMountForms(t *testing.T) {
 
 func testMountForms(t *testing.T, v *volume) {
 	own := "metadev_path=" + v.meta + ",quorum_slot_nr=0"
-	state := "findmnt -n -t fuse.scoutfs -o SOURCE,VFS-OPTIONS " + v.mnt + " | tr -s ' '"
-	for _, typ := range []string{"scoutfs", "fuse.scoutfs"} {
+	state := "findmnt -n -t fuseblk.scoutfs -o SOURCE,VFS-OPTIONS " + v.mnt + " | tr -s ' '"
+	for _, typ := range []string{"scoutfs", "fuse.scoutfs", "fuseblk.scoutfs"} {
 		mount := fmt.Sprintf("mount -t %s -o 'users,exec,noatime,%s' %s %s", typ, own, v.data, v.mnt)
 		v.prints("", strings.Replace(mount, "mount", "mount --fake", 1)+"; lacks "+v.mnt+" cat /proc/mounts")
 		v.prints("", mount)
@@ -106,9 +106,9 @@ func TestFstab(t *testing.T) {
 	byHand := fmt.Sprintf("%s mount -o metadev_path=%s,quorum_slot_nr=0,data_prealloc_blocks=8 %s %s && ", bin,
 		v.meta, link, v.mnt)
 	for _, first := range []string{"", "mount -T " + fstab + " " + v.mnt + " && ", byHand} {
-		v.prints("fuse.scoutfs", first+once)
+		v.prints("fuseblk.scoutfs", first+once)
 		v.prints("", "echo 16 > $(echo /run/scoutfs/sysfs/*/mount_options/data_prealloc_blocks)")
-		v.prints("", fmt.Sprintf("mount -T %s -o remount,ro %s && umount -a -t fuse.scoutfs", fstab, v.mnt))
+		v.prints("", fmt.Sprintf("mount -T %s -o remount,ro %s && umount -a -t fuseblk.scoutfs", fstab, v.mnt))
 		if v.pid() != 0 {
 			t.Error("umount(8) returned before the daemon had exited")
 		}

@@ -37,7 +37,7 @@ ln -s "$BIN" "$DIR/sbin/mount.fuseblk.scoutfs"
 ln -s "$UMOUNT" "$DIR/sbin/umount.fuseblk.scoutfs"
 for f; do ln -s "$f" "$DIR/sbin/${f##*/}"; done
 mount --bind "$DIR/sbin" "$sbin"
-umount -i -l -a -t fuse.scoutfs,fuse.scoutfs-status # these copies would keep them in use
+umount -i -l -a -t fuse.scoutfs,fuseblk.scoutfs,fuse.scoutfs-status # these copies would keep them in use
 echo ready; exec cat`
 
 // newMountNamespace returns a command that runs other commands in a new mount namespace, where

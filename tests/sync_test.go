@@ -63,20 +63,6 @@ func isStopped(pid int) bool {
 	return len(threads) > 0
 }
 
-// loopsOf returns the directories in sysfs that exist while the loop devices of a daemon's relay
-// are attached. It finds them by the mounts that the daemon's threads have open.
-func loopsOf(pid int) (dirs []string) {
-	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/fd/*", pid))
-	for _, f := range files {
-		var st unix.Statx_t
-		if to, _ := os.Readlink(f); to == "/" && unix.Statx(0, f, unix.AT_STATX_DONT_SYNC, 0, &st) == nil &&
-			st.Dev_major == 7 {
-			dirs = append(dirs, fmt.Sprintf("/sys/dev/block/7:%d", st.Dev_minor))
-		}
-	}
-	return dirs
-}
-
 // detached returns a test for the end of a loop device's present use. Another daemon may attach
 // the device again at once, which gives it another sequence number.
 func detached(dir string) func() bool {
@@ -103,91 +89,175 @@ func storeMapped(t *testing.T, path, text string) (end func()) {
 	return func() { noError(t, "munmap", unix.Munmap(m)) }
 }
 
-// survives writes files, calls commit and kills the daemons. The files must be there afterwards.
-func survives(t *testing.T, commit func(), volumes ...*volume) {
-	t.Helper()
+// survives writes files, calls commit and kills the daemon. The files must be there afterwards.
+func (v *volume) survives(commit func()) {
+	v.t.Helper()
 	text := strings.Repeat("mapped", 1<<18)
-	var ends []func()
-	for _, v := range volumes {
-		v.sh("rm -f written mapped; sync .; echo written >written")
-		ends = append(ends, storeMapped(t, v.on("mapped"), text))
-	}
+	v.sh("rm -f written* mapped; sync .; for i in $(seq 20); do echo $i >written$i; done")
+	end := storeMapped(v.t, v.on("mapped"), text)
 	commit()
-	for _, v := range volumes {
-		v.kill()
-	}
-	for i, v := range volumes {
-		ends[i]()
-		v.mount().sh("[ $(cat written) = written ]")
-		if got, err := os.ReadFile(v.on("mapped")); string(got) != text {
-			t.Errorf("%s has lost stores to a mapping (%v)", v.mnt, err)
-		}
+	v.kill()
+	end()
+	v.mount().sh("cat written* | sort -n | cmp - <(seq 20)")
+	if got, err := os.ReadFile(v.on("mapped")); string(got) != text {
+		v.t.Errorf("%s has lost stores to a mapping (%v)", v.mnt, err)
 	}
 }
 
-// wantSyncStatus checks the status file, and reports whether this kernel lets sync commit.
-func (v *volume) wantSyncStatus(want string) bool {
+func (v *volume) wantSyncStatus(want string) {
 	v.t.Helper()
-	old := kernelBefore(6, 18)
-	if old {
-		want = "it needs Linux 6.18"
-	}
 	if got := v.sh("cat " + v.status("sync.json")); !strings.Contains(got, want) {
 		v.t.Errorf("sync.json is %s, want %s", got, want)
 	}
-	return !old
+}
+
+// loopDir returns the directory in sysfs of the mount's loop device.
+func (v *volume) loopDir() string {
+	var st unix.Stat_t
+	noError(v.t, "stat", unix.Stat(v.mnt, &st))
+	return fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev))
+}
+
+// overBothWays runs a test with the program, and with one that takes the kernel for an old one, and
+// so gives its mounts a bell.
+func overBothWays(t *testing.T, test func(t *testing.T, program string)) {
+	t.Run("kernel", func(t *testing.T) { test(t, bin) })
+	if kernelBefore(6, 18) {
+		return
+	}
+	t.Run("bell", func(t *testing.T) {
+		program := filepath.Join(t.TempDir(), "scoutfs")
+		script := fmt.Sprintf("#!/bin/sh\nexec setarch --uname-2.6 %s \"$@\"\n", bin)
+		noError(t, "write", os.WriteFile(program, []byte(script), 0o755))
+		test(t, program)
+	})
 }
 
 // TestSync calls sync(2), which commits all mounts of the host and waits for stopped daemons.
 func TestSync(t *testing.T) {
-	v, other := newVolume(t).mount(), newVolume(t).mount()
-	if !v.wantSyncStatus(`"sync":true`) {
-		return
-	}
-	v.sh(fmt.Sprintf("touch one; sync; %s walk-inodes meta_seq 0 -1 %s | grep -w $(stat -c %%i one)", bin, v.mnt))
+	overBothWays(t, func(t *testing.T, program string) {
+		v := newVolume(t)
+		v.mountWith(program)
+		v.wantSyncStatus(`{"sync":true,"syncfs":true}`)
+		v.prints(v.data, "findmnt -n -t fuseblk.scoutfs -o SOURCE "+v.mnt)
+		v.sh(fmt.Sprintf("touch one; sync; %s walk-inodes meta_seq 0 -1 %s | grep -w $(stat -c %%i one)", bin, v.mnt))
 
-	before := v.counters("trans_commit_sync_fs", "txn_commits", "trans_commit_timer")
-	unix.Sync()
-	after := v.counters("trans_commit_sync_fs", "txn_commits", "trans_commit_timer")
-	if after[0] <= before[0] || after[1] > before[1] && after[2] == 0 {
-		t.Errorf("a sync without changes takes calls, commits and timers from %v to %v", before, after)
-	}
+		before := v.counters("trans_commit_sync_fs", "txn_commits", "trans_commit_timer")
+		unix.Sync()
+		after := v.counters("trans_commit_sync_fs", "txn_commits", "trans_commit_timer")
+		if after[0] <= before[0] || after[1] > before[1] && after[2] == 0 {
+			t.Errorf("a sync without changes takes calls, commits and timers from %v to %v", before, after)
+		}
 
-	loops := loopsOf(v.pid())
-	if out, err := v.upgrade(); err != nil {
-		t.Fatalf("upgrade: %v %s", err, out)
-	}
-	if now := loopsOf(v.pid()); len(now) != len(loops) || len(now) > 1 {
-		t.Errorf("an upgrade changes the loop devices from %v to %v", loops, now)
-	}
-	survives(t, unix.Sync, v, other)
-
-	// A sync waits for a stopped daemon, but not for a killed one, which leaves no loop device.
-	pid := v.pid()
-	var gone []func() bool
-	for _, dir := range loopsOf(pid) {
-		gone = append(gone, detached(dir))
-	}
-	if len(gone) == 0 && !strings.Contains(v.sh("cat "+v.status("sync.json")), `"syncfs":true`) {
-		t.Error("the daemon has no relay")
-	}
-	suspend(t, pid)
-	ended := startSync(t).ended
-	if len(ended) > 0 {
-		t.Error("sync has not waited for a stopped daemon")
-	}
-	v.kill()
-	noError(t, "sync", <-ended)
-	for _, isGone := range gone {
-		noError(t, "detach", until(isGone))
-	}
-	v.mount()
+		// A sync waits for a stopped daemon, but not for a killed one.
+		suspend(t, v.pid())
+		ended := startSync(t).ended
+		if len(ended) > 0 {
+			t.Error("sync has not waited for a stopped daemon")
+		}
+		v.kill()
+		noError(t, "sync", <-ended)
+		v.mountWith(program)
+		v.survives(unix.Sync)
+	})
 }
 
-// TestSyncBesideRelease: release 0.2 leaves no relay that sync would wait for, and the next
-// upgrade makes a new one. That also covers mappings of files that the release has opened.
+// TestSyncfs also upgrades the daemon while programs call syncfs.
+func TestSyncfs(t *testing.T) {
+	overBothWays(t, func(t *testing.T, program string) {
+		v := newVolume(t)
+		v.mountWith(program)
+		load := &upgradeLoad{t: t}
+		for range 2 {
+			load.repeat("syncfs", false, func(uint64) error { return exec.Command("sync", "-f", v.mnt).Run() })
+		}
+		for range 2 {
+			if out, err := v.upgrade(); err != nil {
+				t.Errorf("upgrade: %v %s", err, out)
+			}
+		}
+		load.stop.Store(true)
+		load.wg.Wait()
+		v.survives(func() { v.sh("sync -f .") })
+
+		v.umount()
+		v.mountWith(program)
+		isGone := detached(v.loopDir())
+		v.must("mount", "--run-dir="+v.run, "-o", "remount,ro", v.data, v.mnt)
+		v.sh("sync -f .")
+		v.umount()
+		noError(t, "detach", until(isGone))
+	})
+}
+
+// TestSyncKeepsPages: a database that is open for writing stays cached.
+func TestSyncKeepsPages(t *testing.T) {
+	overBothWays(t, func(t *testing.T, program string) {
+		v := newVolume(t)
+		v.mountWith(program)
+		v.sh("head -c 1M /dev/urandom >f; exec 3<>f; cat f >/dev/null; sync -f .;" +
+			"[ $(fincore -nbo RES f) = 1048576 ]")
+	})
+}
+
+// TestUnmountCallCommits uses umount2(2), as systemd does at the end of a shutdown.
+func TestUnmountCallCommits(t *testing.T) {
+	overBothWays(t, func(t *testing.T, program string) {
+		v := newVolume(t)
+		v.mountWith(program)
+		for _, flags := range []int{0, unix.MNT_DETACH} {
+			v.sh("rm -f f*; sync .; for i in $(seq 20); do echo $i >f$i; done")
+			pid := v.pid()
+			noError(t, "unmount", until(func() bool { return unix.Unmount(v.mnt, flags) == nil }))
+			_ = unix.Kill(pid, unix.SIGKILL) // it may have exited
+			noError(t, "exit", until(func() bool { return unix.Kill(pid, 0) != nil }))
+			v.mountWith(program)
+			v.sh("cat f* | sort -n | cmp - <(seq 20)")
+		}
+	})
+}
+
+// TestKillOfLastProcess kills a daemon whose mount ends with it, since no other process has its
+// mount namespace.
+func TestKillOfLastProcess(t *testing.T) {
+	overBothWays(t, func(t *testing.T, program string) {
+		v := newVolume(t)
+		if out, err := v.scoutfsOf("unshare", append([]string{"-m", program}, v.mountArgs()...)...); err != nil {
+			t.Fatalf("mount: %v %s", err, out)
+		}
+		pid := v.pid()
+		noError(t, "anchor", until(func() bool { return !lacksAnchor(pid) }))
+		noError(t, "kill", unix.Kill(pid, unix.SIGKILL))
+		noError(t, "exit", until(func() bool { return unix.Kill(pid, 0) != nil }))
+		v.mount()
+	})
+}
+
+// TestTreeCommandsCommit: our cp, tar and rm commit before they exit, also where sync does not.
+func TestTreeCommandsCommit(t *testing.T) {
+	v := newVolume(t)
+	v.options = "durable=fsync"
+	v.mount()
+	source := t.TempDir()
+	mustBash(t, fmt.Sprintf("cd %s; mkdir -p %[2]s/d; echo text >%[2]s/d/f; tar -cf t.tar %[2]s",
+		source, filepath.Base(v.mnt)))
+	for _, c := range []struct{ command, result string }{
+		{"cp -r %[1]s copy", "cmp %[1]s/t.tar copy/t.tar"},
+		{"tar -xf %[1]s/t.tar -C ..", "grep text d/f; : %[1]s"}, // it enters the volume from outside
+		{"tar -cf out.tar -C %[1]s t.tar", "tar -xOf out.tar | cmp - %[1]s/t.tar"},
+		{"rm -r copy; : %[1]s", "test ! -e copy; : %[1]s"},
+		{"rm d/f; : %[1]s", "test ! -e d/f; : %[1]s"},
+	} {
+		v.sh(bin + " " + fmt.Sprintf(c.command, source))
+		v.kill()
+		v.mount().sh(fmt.Sprintf(c.result, source))
+	}
+}
+
+// TestSyncBesideRelease: a mount that the last release has made keeps its type in an upgrade, so
+// only sync can commit there. That also covers mappings of files that the release has opened.
 func TestSyncBesideRelease(t *testing.T) {
-	old, v := release02(t), newKeylessVolume(t)
+	old, v := builtRelease(t, "SCOUTFS_RELEASE"), newVolume(t)
 	v.mountWith(old)
 	upgrade := func(program string) {
 		if out, err := v.upgrade("--program", program); err != nil {
@@ -195,16 +265,21 @@ func TestSyncBesideRelease(t *testing.T) {
 		}
 	}
 	upgrade(bin)
-	if !v.wantSyncStatus(`"sync":true`) {
-		return
+	v.wantSyncStatus(`"sync":true,"syncfs":false`)
+	if out, _ := v.scoutfs("health", "-p", v.mnt); !strings.Contains(out, "sync_not_durable") {
+		t.Errorf("health: %s", out)
 	}
 	upgrade(old)
 	v.sh("sync")
-	survives(t, func() {
+	v.survives(func() {
 		upgrade(bin)
 		v.sh("touch after; sync")
-	}, v)
+	})
 	v.sh("test -e after")
+	v.wantSyncStatus(`{"sync":true,"syncfs":true}`)
+	upgrade(old)
+	upgrade(bin)
+	v.survives(func() { v.sh("sync -f .") })
 }
 
 type syncProcess struct {
@@ -224,12 +299,9 @@ func startSync(t *testing.T) syncProcess {
 }
 
 // TestSyncOnHungDevice: sync waits for a commit that hangs, and can be killed. It ends with the
-// daemon, although that process cannot exit while it waits for the device.
+// mount, although the killed daemon cannot exit while it waits for the device.
 func TestSyncOnHungDevice(t *testing.T) {
 	v, r := mountOverRoute(t)
-	if !v.wantSyncStatus(`"sync":true`) {
-		return
-	}
 	counter := v.status("counters/trans_commit_sync_fs") // finding it needs the device
 	start := func() syncProcess {
 		calls, err := os.ReadFile(counter)
@@ -252,43 +324,16 @@ func TestSyncOnHungDevice(t *testing.T) {
 	}
 	pid := v.pid()
 	noError(t, "kill", unix.Kill(pid, unix.SIGKILL))
-	noError(t, "sync ends with the daemon", until(func() bool { return len(waiting.ended) > 0 }))
-	noError(t, "sync", <-waiting.ended)
+	noError(t, "unmount", unix.Unmount(v.mnt, unix.MNT_FORCE|unix.MNT_DETACH))
+	err := until(func() bool { return len(waiting.ended) > 0 })
 	r.release()
+	noError(t, "sync ends with the mount", err)
+	noError(t, "sync", <-waiting.ended)
 	noError(t, "exit", until(func() bool { return unix.Kill(pid, 0) != nil }))
 	v.mount()
 }
 
-// TestSyncfs has the option durable=syncfs, with which the mount has another type.
-func TestSyncfs(t *testing.T) {
-	v := newVolume(t)
-	v.options = "durable=syncfs"
-	v.mount()
-	if got := v.sh("findmnt -n -t fuseblk.scoutfs -o SOURCE " + v.mnt); strings.TrimSpace(got) != v.data {
-		t.Errorf("the source is %q", got)
-	}
-	works := v.wantSyncStatus(`{"sync":true,"syncfs":true}`)
-	if out, _ := v.scoutfs("health", "-p", v.mnt); strings.Contains(out, "sync_not_durable") == works {
-		t.Errorf("health: %s", out)
-	}
-	if !works {
-		return
-	}
-	if out, err := v.upgrade(); err != nil {
-		t.Fatalf("upgrade: %v %s", err, out)
-	}
-	survives(t, func() { v.sh("sync -f .") }, v)
-
-	var st unix.Stat_t
-	noError(t, "stat", unix.Stat(v.mnt, &st))
-	isGone := detached(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Dev), unix.Minor(st.Dev)))
-	v.must("mount", "--run-dir="+v.run, "-o", "remount,ro,durable=syncfs", v.data, v.mnt)
-	v.sh("sync -f .")
-	v.umount()
-	noError(t, "detach", until(isGone))
-}
-
-// TestSyncfsHelpers uses mount(8) and umount(8) with the option durable=syncfs.
+// TestSyncfsHelpers uses mount(8) and umount(8), with an option of release 0.7.
 func TestSyncfsHelpers(t *testing.T) {
 	v := newHost(t, false)
 	v.prints("fuseblk.scoutfs",
@@ -300,29 +345,20 @@ func TestSyncfsHelpers(t *testing.T) {
 	}
 }
 
-// TestSyncWithoutLoopDevices: the default takes what the host allows, and an option that cannot be
-// met is reported.
+// TestSyncWithoutLoopDevices: a mount on which sync would commit nothing needs an option.
 func TestSyncWithoutLoopDevices(t *testing.T) {
 	noError(t, "hide", unix.Mount("/dev/null", "/dev/loop-control", "", unix.MS_BIND, ""))
 	v := newVolume(t)
-	for _, v.options = range []string{"", "durable=sync", "durable=fsync"} {
-		status := v.mount().sh("cat " + v.status("sync.json"))
-		direct := strings.Contains(status, `"syncfs":true`) // the kernel offers FUSE_HAS_SYNCFS
-		out, _ := v.scoutfs("health", "-p", v.mnt)
-		warned := strings.Contains(out, "sync_not_durable")
-		if !direct && !strings.Contains(status, `"sync":false`) || warned != (!direct && v.options == "durable=sync") {
-			t.Errorf("with %q: %s%s", v.options, status, out)
+	for _, v.options = range []string{"", "durable=sync", "durable=syncfs"} {
+		out, err := v.scoutfs(v.mountArgs()...)
+		if err == nil || !strings.Contains(out, "mount with durable=fsync") || strings.Count(out, "\n") != 1 {
+			t.Errorf("mount with %q: %v %s", v.options, err, out)
 		}
-		if warned {
-			v.sh("echo kept > f")
-			v.runAdvised("sync_not_durable")
-			v.kill()
-			v.mount().sh("grep kept f")
-		}
-		v.umount()
 	}
-	v.options = "durable=syncfs"
-	if out, err := v.scoutfs(v.mountArgs()...); err == nil || !strings.Contains(out, "no loop device") {
-		t.Errorf("mount: %v %s", err, out)
+	v.options = "durable=fsync"
+	v.mount().wantSyncStatus(`"sync":false,"syncfs":false`)
+	v.prints("fuse.scoutfs", "findmnt -n -o FSTYPE "+v.mnt)
+	if out, _ := v.scoutfs("health", "-p", v.mnt); strings.Contains(out, "sync_not_durable") {
+		t.Errorf("health: %s", out)
 	}
 }

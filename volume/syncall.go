@@ -15,13 +15,14 @@ const noFile format.Ino = math.MaxUint64
 
 // SyncAll is sync(2) and syncfs(2): it commits all changes, including what programs have stored
 // through mappings. Data that an earlier commit has lost is reported only once, so a caller that
-// cannot pass the error on sets reportLost to false.
-func (v *Volume) SyncAll(c *Caller, reportLost bool) error {
+// cannot pass the error on sets reportLost to false. dropsPages is for a kernel that has not sent
+// its dirty pages yet.
+func (v *Volume) SyncAll(c *Caller, dropsPages, reportLost bool) error {
 	v.m.TransCommitSyncFs.Add(1)
 	v.StoreAtimes(&Caller{Cancel: c.Cancel})
 	o := v.start(c)
 	defer o.end()
-	if err := v.writeMappedPages(&o.wait); err != nil {
+	if err := v.awaitMappedPages(&o.wait, dropsPages); err != nil {
 		return err
 	}
 	if reportLost {
@@ -30,9 +31,8 @@ func (v *Volume) SyncAll(c *Caller, reportLost bool) error {
 	return v.engine.SyncFile(&o.wait, noFile, 0)
 }
 
-// writeMappedPages makes the kernel hand dirty pages over. It has at most begun to write them back,
-// and the only way to wait for them is to drop them.
-func (v *Volume) writeMappedPages(ctx context.Context) error {
+// awaitMappedPages waits for the pages that the kernel has begun to write back.
+func (v *Volume) awaitMappedPages(ctx context.Context, dropsPages bool) error {
 	inos := v.rules.Mappable()
 	if !v.rules.HasKernel() || len(inos) == 0 {
 		return nil
@@ -40,7 +40,11 @@ func (v *Volume) writeMappedPages(ctx context.Context) error {
 	done := make(chan struct{})
 	go func() { // a notification cannot be interrupted
 		defer close(done)
-		v.rules.WriteMapped(inos)
+		if dropsPages {
+			v.rules.WriteMapped(inos)
+		} else {
+			v.rules.AwaitMapped(inos)
+		}
 	}()
 	select {
 	case <-done:

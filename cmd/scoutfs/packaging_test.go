@@ -27,12 +27,13 @@ func TestPruneFS(t *testing.T) {
 	for old, want := range map[string]string{
 		// plocate on Debian
 		"PRUNEPATHS=\"/tmp\"\nPRUNEFS=\"NFS afs fuse.sshfs\"\n": "PRUNEPATHS=\"/tmp\"\n" +
-			"PRUNEFS=\"NFS afs fuse.sshfs fuse.scoutfs\"\n",
+			"PRUNEFS=\"NFS afs fuse.sshfs fuse.scoutfs fuseblk.scoutfs\"\n",
 		// mlocate on Fedora
-		"PRUNEFS = \"9p afs\"\nPRUNENAMES = \".git\"\n": "PRUNEFS = \"9p afs fuse.scoutfs\"\nPRUNENAMES = \".git\"\n",
-		"# PRUNEFS=\"\"\n":         "# PRUNEFS=\"\"\nPRUNEFS=\"fuse.scoutfs\"\n",
-		"PRUNEFS=\"\" # none\n":    "PRUNEFS=\" fuse.scoutfs\" # none\n",
-		"PRUNEFS=\"FUSE.scoutfs\"": "PRUNEFS=\"FUSE.scoutfs\"",
+		"PRUNEFS = \"9p afs\"\nPRUNENAMES = \".git\"\n": "PRUNEFS = \"9p afs fuse.scoutfs fuseblk.scoutfs\"\n" +
+			"PRUNENAMES = \".git\"\n",
+		"# PRUNEFS=\"\"\n":         "# PRUNEFS=\"\"\nPRUNEFS=\"fuse.scoutfs fuseblk.scoutfs\"\n",
+		"PRUNEFS=\"\" # none\n":    "PRUNEFS=\" fuse.scoutfs fuseblk.scoutfs\" # none\n",
+		"PRUNEFS=\"FUSE.scoutfs\"": "PRUNEFS=\"FUSE.scoutfs fuseblk.scoutfs\"",
 	} {
 		if err := os.WriteFile(file, []byte(old), 0o644); err != nil {
 			t.Fatal(err)

@@ -86,6 +86,7 @@ func (d *Daemon) abort() {
 // lastRequests waits for the requests of a mount that was aborted. It does not wait for requests
 // to a device that hangs: they finish with the process, when the device answers.
 func (d *Daemon) lastRequests() error {
+	d.conn.EndSyncs()
 	select {
 	case <-d.unserved:
 		return d.serveErr

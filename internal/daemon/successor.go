@@ -108,8 +108,10 @@ func (d *Daemon) inherit(n *succession) (err error) {
 		return fmt.Errorf("read the state of the previous program: %w", err)
 	}
 	n.state, d.opts.MetadevPath = h, h.Meta
-	o := fuseconn.Options{Log: d.log, Sync: syncMode(d.opts.Durable), Buffer: block.AlignedBuf, Free: block.FreeBuf}
-	o.ZeroCopy = &d.lent
+	o := fuseconn.Options{
+		Log: d.log, Syncs: d.wantsSyncs(h.Mount.Snapshot), Buffer: block.AlignedBuf, Free: block.FreeBuf,
+		ZeroCopy: &d.lent,
+	}
 	if d.conn, err = fuseconn.Adopt(h.Conn, o); err != nil {
 		return err
 	}

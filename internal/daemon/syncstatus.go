@@ -4,6 +4,8 @@ package daemon
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"scoutfs/fuseconn"
 	"scoutfs/internal/base/syncs"
@@ -11,15 +13,15 @@ import (
 	"scoutfs/mount"
 )
 
-// syncMode converts the value of the mount option durable.
-func syncMode(durable string) fuseconn.SyncMode {
-	switch durable {
-	case "fsync":
-		return fuseconn.NoSync
-	case "syncfs":
-		return fuseconn.BlockSync
+// wantsSyncs reports whether sync, syncfs and an unmount have to commit.
+func (d *Daemon) wantsSyncs(isSnapshot bool) bool { return d.opts.Durable != "fsync" && !isSnapshot }
+
+// adviseOnSyncs adds what to do to the error of a mount that cannot have these calls commit.
+func adviseOnSyncs(err error) error {
+	if errors.Is(err, fuseconn.ErrNoSyncs) {
+		return fmt.Errorf("%w: allow loop devices, or mount with durable=fsync if only fsync has to commit", err)
 	}
-	return fuseconn.RelaySync
+	return err
 }
 
 // withSyncStatus returns a status tree with health.SyncFile added.
@@ -32,19 +34,17 @@ func (d *Daemon) syncStatus() health.Sync {
 	if conn == nil {
 		return health.Sync{Reason: health.SyncStarting}
 	}
-	syncfs, err := conn.Syncs()
-	if err != nil {
-		return health.Sync{Reason: err.Error()}
+	var status health.Sync
+	var why error
+	status.Sync, status.Syncfs, why = conn.Syncs()
+	if why != nil {
+		status.Reason = why.Error()
 	}
-	return health.Sync{Sync: true, Syncfs: syncfs}
+	return status
 }
 
 // noteSyncs waits until the connection knows which calls commit, and publishes that.
 func (d *Daemon) noteSyncs() {
 	syncs.Await(context.Background(), d.conn.IsServed)
 	d.served.Store(d.conn)
-	if status := d.syncStatus(); !status.Sync && d.opts.Durable != "fsync" {
-		d.log.Info("sync does not commit on this host: call fsync, or sync with a path",
-			"dir", d.args.Dir, "because", status.Reason)
-	}
 }

@@ -113,9 +113,8 @@ func (s *treeSink) settle() {
 	isSynced := map[uint64]bool{}
 	for _, d := range s.drafts.list {
 		if _, tried := isSynced[d.own.dev]; !tried && d.fd >= 0 {
-			var st unix.Statfs_t // syncfs does not reach a FUSE daemon
-			isSynced[d.own.dev] = len(s.drafts.list) > fewDrafts && unix.Fstatfs(d.fd, &st) == nil &&
-				st.Type != unix.FUSE_SUPER_MAGIC && unix.Syncfs(d.fd) == nil
+			paysOff := len(s.drafts.list) > fewDrafts && !isOnFUSE(d.fd) // syncfs reaches few FUSE daemons
+			isSynced[d.own.dev] = paysOff && unix.Syncfs(d.fd) == nil
 		}
 		var err error
 		if d.fd >= 0 && !isSynced[d.own.dev] {

@@ -61,10 +61,14 @@ func Pack(w io.Writer, paths []string, options TarOptions, o Observer) error {
 	}
 	err = s.run()
 	err = cmp.Or(finish(), err)
-	if err == nil && all.output != (inodeID{}) {
-		err = flush(int(file.Fd()))
+	switch {
+	case err != nil || all.output == inodeID{}:
+		return err
+	case isOnVolume(int(file.Fd())):
+		defer holdSignals()()
+		return commit(int(file.Fd()))
 	}
-	return err
+	return flush(int(file.Fd()))
 }
 
 func (s *tarSink) run() error {

@@ -3,7 +3,9 @@
 package trees
 
 import (
+	"cmp"
 	"errors"
+	"path"
 	"strconv"
 	"strings"
 	"sync"
@@ -27,6 +29,12 @@ func split(path string) (dir, name string) {
 	return path[:max(i, 0)], path[i+1:]
 }
 
+// parentOf returns the directory that has the last name of any path.
+func parentOf(name string) string {
+	dir, _ := path.Split(strings.TrimRight(name, "/"))
+	return cmp.Or(dir, ".")
+}
+
 func isWithin(path, dir string) bool {
 	rest, ok := strings.CutPrefix(path, dir)
 	return dir == "." || ok && (rest == "" || rest[0] == '/')
@@ -41,12 +49,16 @@ func procPath(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
 // isOnVolume reports whether an open file or directory belongs to a ScoutFS mount.
 func isOnVolume(fd int) bool {
-	var st unix.Statfs_t
-	if unix.Fstatfs(fd, &st) != nil || st.Type != unix.FUSE_SUPER_MAGIC {
+	if !isOnFUSE(fd) {
 		return false
 	}
 	_, err := client.File{Fd: fd}.StatMore()
 	return err == nil
+}
+
+func isOnFUSE(fd int) bool {
+	var st unix.Statfs_t
+	return unix.Fstatfs(fd, &st) == nil && st.Type == unix.FUSE_SUPER_MAGIC
 }
 
 // volumes is what a command knows of the mounts that it uses. Several goroutines may use it.
@@ -82,7 +94,8 @@ func (v *volumes) refuses(err error, fd int, o Observer) bool {
 type cursor struct {
 	top           int
 	followsAll    bool
-	followsInside bool // it follows the links that stay below the top
+	followsInside bool     // it follows the links that stay below the top
+	commits       *commits // it gets each directory; nil for a cursor that only reads
 	names         []string
 	fds           []int
 }
@@ -109,6 +122,9 @@ func (c *cursor) at(dir string) (fd int, err error) {
 		}
 		if err != nil {
 			return -1, err
+		}
+		if c.commits != nil {
+			c.commits.note(fd)
 		}
 		c.names = append(c.names, name)
 		c.fds = append(c.fds, fd)

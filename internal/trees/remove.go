@@ -26,16 +26,18 @@ type remover struct {
 	RemoveOptions
 	dev     uint64 // the file system of the operand
 	volumes *volumes
+	commits *commits
 }
 
 // Remove removes files and trees as rm does.
 func Remove(paths []string, options RemoveOptions, o Observer) {
 	defer holdSignals()()
 	root, _ := statAt(unix.AT_FDCWD, "/", 0)
-	var known volumes
+	changed := &commits{volumes: new(volumes)}
+	defer changed.finish(o)
 	for _, p := range paths {
 		a, err := statAt(unix.AT_FDCWD, p, unix.AT_SYMLINK_NOFOLLOW)
-		r := remover{o, options, a.id.dev, &known}
+		r := remover{o, options, a.id.dev, changed.volumes, changed}
 		switch base := path.Base(p); {
 		case err != nil:
 			r.check(p, err)
@@ -44,6 +46,7 @@ func Remove(paths []string, options RemoveOptions, o Observer) {
 		case base == "." || base == ".." || a.id == root.id:
 			r.check(p, errors.New("the command refuses '.', '..' and the root directory"))
 		default:
+			changed.noteParent(p)
 			r.remove(unix.AT_FDCWD, p, p, a.isDir())
 		}
 	}
@@ -100,6 +103,7 @@ func (r *remover) empty(fd int, path string, isOperand bool) bool {
 			return r.check(path, cmp.Or(err, errors.New("it is on another file system")))
 		}
 	}
+	r.commits.note(fd)
 	if isOperand && !r.Verbose && !r.Interactive && r.volumes.has(r.dev, fd) {
 		var options treecall.Options
 		if r.AskIfProtected {

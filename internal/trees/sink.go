@@ -73,6 +73,8 @@ func openSink(dir string, options CopyOptions, o Observer) (*treeSink, error) {
 	if s.isVolume {
 		s.volumes.isVolume.Store(a.id.dev, true)
 	}
+	s.cursor.commits = &commits{volumes: s.volumes}
+	s.cursor.commits.note(top)
 	s.special = map[string]uint32{"": a.mode & 0o7000}
 	s.umask = uint32(unix.Umask(0o077))
 	unix.Umask(int(s.umask))
@@ -84,7 +86,7 @@ func openSink(dir string, options CopyOptions, o Observer) (*treeSink, error) {
 	return s, nil
 }
 
-// close completes the tree.
+// close completes the tree, and commits it.
 func (s *treeSink) close() {
 	s.finishDirs(s.dirs)
 	s.lost.warn(s)
@@ -94,6 +96,7 @@ func (s *treeSink) close() {
 		s.present.cursor.closeFrom(0)
 	}
 	unix.Close(s.cursor.top)
+	s.cursor.commits.finish(s)
 }
 
 func (s *treeSink) cannot(verb, path string, err error) error {

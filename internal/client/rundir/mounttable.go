@@ -10,8 +10,8 @@ import (
 	"scoutfs/internal/host/procfs"
 )
 
-// IsVolumeType reports whether a type of the mount table is that of a volume. The second one is
-// that of the option durable=syncfs.
+// IsVolumeType reports whether a type of the mount table is that of a volume. The first one is
+// that of snapshots, of the option durable=fsync, and of mounts that release 0.7 has made.
 func IsVolumeType(typ string) bool { return typ == "fuse.scoutfs" || typ == "fuseblk.scoutfs" }
 
 // MountTable is the mount table of a process, nil if it has ended.

@@ -3,7 +3,6 @@
 package health
 
 import (
-	"fmt"
 	"path/filepath"
 
 	"scoutfs/internal/client/rundir"
@@ -16,21 +15,24 @@ const SyncFile = "sync.json"
 type Sync struct {
 	Sync   bool   `json:"sync"`
 	Syncfs bool   `json:"syncfs"`
-	Reason string `json:"reason,omitempty"` // why sync does not commit
+	Reason string `json:"reason,omitempty"` // why a call does not commit
 }
 
 // SyncStarting is the reason until the daemon knows which calls commit.
 const SyncStarting = "the mount is starting"
 
-// askSyncProblem returns why a call does not commit that the mount's options ask for, or "".
-// Without the option a mount takes what the host allows.
+// askSyncProblem returns which calls do not commit although the mount's options ask for that, or "".
+// That happens only after an upgrade, since a new mount would be refused.
 func askSyncProblem(runDir string, r *rundir.Record) string {
-	if r.Options.Durable == "" || r.Options.Durable == "fsync" {
+	if r.Options.Durable == "fsync" || r.Snapshot {
 		return ""
 	}
 	s, err := rundir.ReadStatus[Sync](filepath.Join(rundir.Dir(runDir).StatusTree(r.ID), SyncFile))
-	if err != nil || s.Sync || s.Reason == SyncStarting {
+	switch {
+	case err != nil || s.Syncfs || s.Reason == SyncStarting:
 		return ""
+	case s.Sync:
+		return "syncfs does not commit"
 	}
-	return fmt.Sprintf("%s does not commit (%s)", r.Options.Durable, s.Reason)
+	return "sync and syncfs do not commit"
 }

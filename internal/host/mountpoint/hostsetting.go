@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// hostChangesForbidden holds for the whole process, because the status trees and the relay of a
+// hostChangesForbidden holds for the whole process, because the status trees and the bell of a
 // mount are FUSE connections too.
 var hostChangesForbidden atomic.Bool
 

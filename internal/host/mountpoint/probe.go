@@ -87,27 +87,3 @@ func probe(dir string, limit time.Duration) error {
 		return errSilent
 	}
 }
-
-// Unmount unmounts whatever is mounted on dir.
-func Unmount(dir string, force, lazy bool) error {
-	flags := 0
-	if force {
-		flags |= unix.MNT_FORCE
-	}
-	if lazy {
-		flags |= unix.MNT_DETACH
-	}
-	for range 50 {
-		err := unix.Unmount(dir, flags)
-		if err == nil {
-			return nil
-		}
-		// The kernel itself may still hold a file for a moment.
-		if !errors.Is(err, unix.EBUSY) || force || lazy {
-			return fmt.Errorf("unmount %s: %w", dir, err)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
-	return fmt.Errorf("unmount %s: %w (a file on it is open, or a process has its working directory there)",
-		dir, unix.EBUSY)
-}

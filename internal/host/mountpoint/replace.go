@@ -22,8 +22,8 @@ type Spec struct {
 	Source, Subtype string
 	Flags           uintptr // the flags of mount(2)
 	Options         []string
-	// Unless Loop is 0, the type is fuseblk, on the first free loop device from that number on.
-	Loop uint32
+	// Unless Loop is 0, it is the descriptor of a loop device, and the type is fuseblk.
+	Loop int
 }
 
 // OwnerOptions are the options that the kernel demands of each mount.
@@ -40,7 +40,7 @@ func (s *Spec) Mount(dir string, fd int) error {
 
 // ReplaceDead replaces the only mount on dir, if it is dead, by another dead one, and reports
 // whether it did. That frees the device number for the successor, and proves that
-// [Spec.Replace] works here.
+// [Spec.Replace] works here. It is called before s.Loop is set.
 func (s *Spec) ReplaceDead(dir string) bool {
 	abs, _ := filepath.Abs(dir)
 	if mounts, _ := mountsOn(abs); len(mounts) != 1 || !IsDead(dir) {
@@ -51,9 +51,7 @@ func (s *Spec) ReplaceDead(dir string) bool {
 		return false
 	}
 	defer unix.Close(fd)
-	plain := *s
-	plain.Loop = 0
-	return plain.Replace(dir, fd) == nil
+	return s.Replace(dir, fd) == nil
 }
 
 // Replace mounts in the place of the top mount on dir. The directory below stays covered.
@@ -68,18 +66,8 @@ func (s *Spec) Replace(dir string, fd int) error {
 }
 
 // attach makes a mount and moves it to dir, with flags of move_mount(2).
-func (s *Spec) attach(dir string, fd, flags int) (err error) {
-	var mnt int
-	if s.Loop == 0 {
-		mnt, err = s.detached("fuse", fd)
-	} else {
-		done := make(chan struct{})
-		GoOnOwnThread(func() {
-			defer close(done)
-			mnt, err = s.DetachedOnLoop(fd)
-		})
-		<-done
-	}
+func (s *Spec) attach(dir string, fd, flags int) error {
+	mnt, err := s.Detached(fd)
 	if err != nil {
 		return err
 	}
@@ -87,10 +75,13 @@ func (s *Spec) attach(dir string, fd, flags int) (err error) {
 	return unix.MoveMount(mnt, "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH|flags)
 }
 
-// DetachedOnLoop is detached for the type fuseblk. The mount table shows s.Source, not the loop
-// device: mount(8) compares the source with /etc/fstab. See [withLoopDevice] for the thread.
-func (s *Spec) DetachedOnLoop(fd int) (mnt int, err error) {
-	err = withLoopDevice(s.Loop, s.Source, func() error {
+// Detached returns the descriptor of a mount that is attached nowhere. Its source is s.Source also
+// on a loop device, since mount(8) compares the source with /etc/fstab.
+func (s *Spec) Detached(fd int) (mnt int, err error) {
+	if s.Loop == 0 {
+		return s.detached("fuse", fd)
+	}
+	err = withDeviceAt(s.Source, s.Loop, func() error {
 		mnt, err = s.detached("fuseblk", fd)
 		return err
 	})
@@ -111,7 +102,6 @@ var mountAttrs = map[uintptr]int{
 	unix.MS_NOSYMFOLLOW: unix.MOUNT_ATTR_NOSYMFOLLOW,
 }
 
-// detached returns the descriptor of a mount that is attached nowhere.
 func (s *Spec) detached(typ string, fd int) (mnt int, err error) {
 	ctx, err := unix.Fsopen(typ, unix.FSOPEN_CLOEXEC)
 	if err != nil {

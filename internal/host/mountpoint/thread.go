@@ -3,11 +3,45 @@
 package mountpoint
 
 import (
+	"fmt"
 	"os"
 	"runtime"
+	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/host/procfs"
 )
+
+// onOwnThread is [GoOnOwnThread] for a caller that waits.
+func onOwnThread(fn func() error) error {
+	result := make(chan error)
+	GoOnOwnThread(func() { result <- fn() })
+	return <-result
+}
+
+// withOnlyDescriptors calls fn on a thread that shares no descriptors with the others. A killed
+// process keeps its descriptors until its last thread has exited, so any other thread would wait
+// for ever for a file system that the process serves. This one has only keep, standard error and
+// the descriptors of the runtime's poller, which any thread may have to use.
+func withOnlyDescriptors(keep []int, fn func() error) error {
+	return onOwnThread(func() error {
+		if err := unix.Unshare(unix.CLONE_FILES); err != nil {
+			return fmt.Errorf("unshare: %w", err)
+		}
+		open, err := procfs.ThreadDescriptors()
+		if err != nil {
+			return err
+		}
+		for _, d := range open {
+			isOfPoller := d.Target == "anon_inode:[eventpoll]" || d.Target == "anon_inode:[eventfd]"
+			if !slices.Contains(keep, d.FD) && d.FD != unix.Stderr && !isOfPoller {
+				unix.Close(d.FD)
+			}
+		}
+		return fn()
+	})
+}
 
 // GoOnOwnThread runs fn on a thread that exits afterwards, so fn may change the thread's state.
 // From Linux 6.3 on, it is a thread whose exit waits for no io_uring.

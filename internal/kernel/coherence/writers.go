@@ -148,6 +148,9 @@ func (r *Rules) WriteMapped(inos []format.Ino) {
 	r.syncPages(inos)
 }
 
+// AwaitMapped is [Rules.WriteMapped] for pages whose writeback the kernel has begun. They stay.
+func (r *Rules) AwaitMapped(inos []format.Ino) { r.syncPages(inos) }
+
 // syncPages waits for what applications have stored through mappings.
 func (r *Rules) syncPages(inos []format.Ino) {
 	var open []format.Ino
