@@ -51,6 +51,10 @@ func AttachLoop(first uint32, mnt int) (device int, err error) {
 				return err
 			}
 			defer unix.Close(file)
+			// Old kernels take the size from their copy of the inode, which this brings up to date.
+			if err := unix.Fstat(file, new(unix.Stat_t)); err != nil {
+				return err
+			}
 			return configureLoop(device, file)
 		})
 	})
