@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/host/process"
 	"scoutfs/internal/host/procfs"
 	"scoutfs/monitor"
 )
@@ -60,7 +61,7 @@ func (p *Program) launch(ctx context.Context, a *Args) error {
 		closeOnExec()
 	}
 	defer context.AfterFunc(ctx, func() { _ = ours.SetReadDeadline(time.Now()) })()
-	if err := cmd.Start(); err != nil {
+	if err := process.Start(cmd); err != nil {
 		return fmt.Errorf("start the daemon: %w", err)
 	}
 	theirs.Close()

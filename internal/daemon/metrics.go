@@ -21,6 +21,7 @@ import (
 	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/health"
+	"scoutfs/internal/host/process"
 	"scoutfs/monitor"
 )
 
@@ -131,7 +132,7 @@ func (d *Daemon) archiveStatus(ctx context.Context, flag string, v any) error {
 	barred := d.args.runDir().Look(ctx, d.args.Dir, func(ctx context.Context) {
 		cmd := exec.CommandContext(ctx, "/proc/self/exe", "archive", "status", flag, d.args.Dir)
 		cmd.Args[0], cmd.Env, cmd.WaitDelay = "scoutfs", []string{}, time.Second
-		out, err = cmd.Output()
+		out, err = process.Output(cmd)
 	})
 	if barred != nil {
 		return barred

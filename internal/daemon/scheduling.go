@@ -3,7 +3,6 @@
 package daemon
 
 import (
-	"scoutfs/internal/daemon/systemd"
 	"scoutfs/internal/host/process"
 	"scoutfs/mount"
 )
@@ -29,18 +28,6 @@ func (d *Daemon) withSchedulingStatus(root *mount.Node) *mount.Node {
 // keepCallersInPlace keeps Linux from moving applications to other CPUs after their requests.
 func (d *Daemon) keepCallersInPlace() {
 	if !d.opts.NoIdleSched {
-		go process.KeepCallersInPlace(d.askForCPUGroup)
-	}
-}
-
-// askForCPUGroup has systemd give the daemon's unit a scheduling group. That also gives one to each
-// other unit of its slice, so it is a change of the host.
-func (d *Daemon) askForCPUGroup(cgroup string) {
-	if d.opts.NoHostChanges {
-		return
-	}
-	if err := systemd.EnableCPUGroup(cgroup); err != nil {
-		d.log.Info("small calls may be slower, because the daemon has no scheduling group: give its unit CPUWeight=100",
-			"unit", cgroup, "err", err)
+		go process.KeepCallersInPlace()
 	}
 }

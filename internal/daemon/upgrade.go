@@ -22,6 +22,7 @@ import (
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon/lifecycle"
 	"scoutfs/internal/host/hostdir"
+	"scoutfs/internal/host/process"
 	"scoutfs/mount"
 )
 
@@ -223,7 +224,7 @@ func (d *Daemon) runCheck(ctx context.Context, program *os.File, version int) er
 		d.successorArgs(d.opts.QuorumSlot)[1:]...)
 	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", args...)
 	cmd.Args[0], cmd.ExtraFiles, cmd.WaitDelay = "scoutfs", []*os.File{program}, time.Second
-	out, err := cmd.CombinedOutput()
+	out, err := process.CombinedOutput(cmd)
 	if err == nil && string(out) == fitAnswer {
 		return nil
 	}

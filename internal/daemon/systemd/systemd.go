@@ -17,6 +17,7 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"scoutfs/internal/host/mountpoint"
+	"scoutfs/internal/host/process"
 )
 
 // systemd ends the processes of a login session or service with it, and at shutdown it stops all
@@ -195,7 +196,7 @@ func libmount(name string, args ...string) error {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, append([]string{"-i", "--fake", "--no-canonicalize"}, args...)...)
 	cmd.WaitDelay = time.Second
-	if out, err := cmd.CombinedOutput(); err != nil {
+	if out, err := process.CombinedOutput(cmd); err != nil {
 		return fmt.Errorf("%s: %w: %s", name, err, strings.TrimSpace(string(out)))
 	}
 	return nil

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"scoutfs/internal/host/process"
 )
 
 // A SCSI path that was down or absent when a mount registered has no key, and refuses writes. The
@@ -31,7 +33,7 @@ var multipathd = func(args ...string) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), multipathdTimeout)
 	defer cancel()
-	out, err := exec.CommandContext(ctx, program, args...).Output()
+	out, err := process.Output(exec.CommandContext(ctx, program, args...))
 	if err != nil {
 		return "", fmt.Errorf("multipathd %s: %w", strings.Join(args, " "), cmp.Or(ctx.Err(), err))
 	}

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/host/process"
 )
 
 // hostChangesForbidden holds for the whole process, because the status trees and the relay of a
@@ -89,7 +91,7 @@ func (s *HostSetting) startGuard() error {
 		Stdin: input, ExtraFiles: []*os.File{s.file},
 		SysProcAttr: &syscall.SysProcAttr{Setsid: true}, // a signal to our process group must not reach it
 	}
-	if err := guard.Start(); err != nil {
+	if err := process.Start(guard); err != nil {
 		lifeline.Close()
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+
+	"scoutfs/internal/host/process"
 )
 
 // Clients has a directory for each client of version 4.
@@ -60,7 +62,7 @@ func (c Client) Address() string { return c.find("info", addressLine) }
 // client's files. That is left to a child process, because a daemon that waits for its own mount
 // can neither exit nor be upgraded.
 func (c Client) Expire() error {
-	out, err := exec.Command("/bin/sh", "-c", `echo expire >"$0"/ctl`, string(c)).CombinedOutput()
+	out, err := process.CombinedOutput(exec.Command("/bin/sh", "-c", `echo expire >"$0"/ctl`, string(c)))
 	if err != nil {
 		return fmt.Errorf("%w: %s", err, bytes.TrimSpace(out))
 	}

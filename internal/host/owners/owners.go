@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"scoutfs/internal/host/process"
 )
 
 // List is the host's list of users or of groups. Many goroutines may use it at once.
@@ -85,7 +87,8 @@ func (o *List) Learn(ids []uint32) {
 		}
 	}
 	if len(args) > 2 {
-		out, _ := exec.Command("getent", args...).Output() // it fails if it does not know one of them
+		// getent fails if it does not know one of them.
+		out, _ := process.Output(exec.Command("getent", args...))
 		for line := range strings.Lines(string(out)) {
 			if fields := strings.Split(line, ":"); len(fields) > 2 {
 				if id, err := strconv.ParseUint(fields[2], 10, 32); err == nil {
@@ -128,7 +131,7 @@ func parseID(number string) (_ uint32, ok bool) {
 func (o *List) getent(ctx context.Context, key string) (name, id string) {
 	cmd := exec.CommandContext(ctx, "getent", "--", o.database, key)
 	cmd.WaitDelay = time.Second
-	out, err := cmd.Output()
+	out, err := process.Output(cmd)
 	if fields := strings.Split(string(out), ":"); err == nil && len(fields) > 2 {
 		return fields[0], fields[2]
 	}

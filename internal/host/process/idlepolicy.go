@@ -47,6 +47,7 @@ var policy struct {
 	mu      sync.Mutex
 	threads *threadList // nil until the watcher runs
 	isIdle  bool
+	holds   int // the running calls of WithNormalPolicy
 	// unsettled says that the last call has changed the policy. A thread that was being created at
 	// that moment may have the earlier one.
 	unsettled bool
@@ -62,11 +63,10 @@ func IdlePolicy() (on bool, reason string) {
 }
 
 // KeepCallersInPlace gives this process the policy SCHED_IDLE whenever that is useful and safe. It
-// returns only if the policy can never be used. If the process is in a cgroup of version 2 without
-// the CPU controller, askForGroup is called once with the name of that group, on a new goroutine.
-func KeepCallersInPlace(askForGroup func(cgroup string)) {
+// returns only if the policy can never be used.
+func KeepCallersInPlace() {
 	runtime.LockOSThread() // the thread exits with the goroutine, whatever its policy is then
-	w, reason := newWatcher(askForGroup)
+	w, reason := newWatcher()
 	if w == nil {
 		policy.reason.Store(&reason)
 		return
@@ -81,14 +81,20 @@ func KeepCallersInPlace(askForGroup func(cgroup string)) {
 }
 
 // WithNormalPolicy calls start, which starts or executes a program, so that the program does not
-// inherit SCHED_IDLE.
+// inherit SCHED_IDLE. start may take any time.
 func WithNormalPolicy(start func() error) error {
+	addHolds(1)
+	defer addHolds(-1)
+	return start()
+}
+
+func addHolds(n int) {
 	policy.mu.Lock()
 	defer policy.mu.Unlock()
-	if policy.threads != nil && (policy.isIdle || policy.unsettled) {
+	policy.holds += n
+	for n > 0 && (policy.isIdle || policy.unsettled) { // a second pass finds the newest threads
 		setPolicyLocked(&reasons.child)
 	}
-	return start()
 }
 
 // reasons has the values of policy.reason, so that a decision allocates nothing.
@@ -112,14 +118,12 @@ func setPolicyLocked(reason *string) {
 // other threads, including those of the garbage collector. So the watcher allocates nothing on its
 // way from a busy host to the normal policy.
 type watcher struct {
-	load        *hostLoad
-	groups      *procfs.CPUGroups
-	askForGroup func(cgroup string)
-	askedFor    string
+	load   *hostLoad
+	groups *procfs.CPUGroups
 }
 
 // newWatcher runs on the watcher's thread. It returns nil and the reason if there can be none.
-func newWatcher(askForGroup func(string)) (*watcher, string) {
+func newWatcher() (*watcher, string) {
 	if policyOf(0) != unix.SCHED_NORMAL {
 		return nil, reasonForeign
 	}
@@ -135,7 +139,7 @@ func newWatcher(askForGroup func(string)) (*watcher, string) {
 	policy.mu.Lock()
 	defer policy.mu.Unlock()
 	policy.threads = threads
-	return &watcher{load: load, groups: procfs.NewCPUGroups(), askForGroup: askForGroup}, ""
+	return &watcher{load: load, groups: procfs.NewCPUGroups()}, ""
 }
 
 func (w *watcher) decide() {
@@ -148,7 +152,7 @@ func (w *watcher) decide() {
 		setPolicyLocked(&reasons.foreign)
 	case !hasIdleCPUs:
 		setPolicyLocked(&reasons.busy)
-	case hasChildren():
+	case policy.holds > 0 || hasChildren():
 		setPolicyLocked(&reasons.child)
 	case !isExclusive:
 		setPolicyLocked(&reasons.shared)
@@ -159,12 +163,7 @@ func (w *watcher) decide() {
 
 func (w *watcher) hasExclusiveGroup() bool {
 	session, _ := unix.Getsid(0) // it cannot fail for this process
-	group := w.groups.Current(session == os.Getpid())
-	if !group.Exclusive && group.Lacking != "" && group.Lacking != w.askedFor {
-		w.askedFor = group.Lacking
-		go w.askForGroup(group.Lacking)
-	}
-	return group.Exclusive
+	return w.groups.IsExclusive(session == os.Getpid())
 }
 
 // hasForeignPolicyLocked reports whether an administrator has changed the policy of the first

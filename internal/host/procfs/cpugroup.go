@@ -10,16 +10,8 @@ import (
 	"strings"
 )
 
-// CPUGroup describes the group within which the scheduler weighs the threads of this process.
-type CPUGroup struct {
-	// Exclusive says that the group has no process except this one, and perhaps its children.
-	Exclusive bool
-	// Lacking names the cgroup of version 2 that has this process, if it lacks the CPU controller.
-	Lacking string
-}
-
-// CPUGroups finds the [CPUGroup] of this process, which systemd or an administrator can change at
-// any time.
+// CPUGroups finds the group within which the scheduler weighs the threads of this process. systemd
+// or an administrator can change that group at any time.
 type CPUGroups struct {
 	mounts []Mount // of cgroups
 	pid    int
@@ -32,35 +24,36 @@ func NewCPUGroups() *CPUGroups {
 	return &CPUGroups{mounts: slices.Clone(slices.DeleteFunc(table, isOther)), pid: os.Getpid()}
 }
 
-// Current returns the present group. leadsSession says that the session was made for this process,
-// so that its autogroup is exclusive.
-func (c *CPUGroups) Current(leadsSession bool) CPUGroup {
+// IsExclusive reports whether the present group has no process except this one, and perhaps its
+// children. leadsSession says that the session was made for this process, so that its autogroup is
+// exclusive.
+func (c *CPUGroups) IsExclusive(leadsSession bool) bool {
 	hasAutogroup := leadsSession && trimmedFile("/proc/sys/kernel/sched_autogroup_enabled") == "1"
-	return c.find(trimmedFile(Current.Path("cgroup")), hasAutogroup)
+	return c.isExclusive(trimmedFile(Current.Path("cgroup")), hasAutogroup)
 }
 
-// find takes the text of the file cgroup. An autogroup counts only while the process is in the
-// host's topmost group of the CPU controller, which is not the top that a container sees.
-func (c *CPUGroups) find(groups string, hasAutogroup bool) CPUGroup {
+// isExclusive takes the text of the file cgroup. An autogroup counts only while the process is in
+// the host's topmost group of the CPU controller, which is not the top that a container sees.
+func (c *CPUGroups) isExclusive(groups string, hasAutogroup bool) bool {
 	path, isVersion1 := cpuGroupPath(groups)
 	top, below, ok := c.locate(path, isVersion1)
 	if !ok {
-		return CPUGroup{}
+		return false
 	}
 	dir := filepath.Join(top, below)
 	if isVersion1 {
 		if hasFile(dir, "release_agent") { // only the topmost group has it
-			return CPUGroup{Exclusive: hasAutogroup}
+			return hasAutogroup
 		}
-		return CPUGroup{Exclusive: c.isAloneIn(dir)}
+		return c.isAloneIn(dir)
 	}
 	if hasFile(dir, "cpu.weight") {
-		return CPUGroup{Exclusive: c.isAloneIn(dir)}
+		return c.isAloneIn(dir)
 	}
 	first, _, _ := strings.Cut(below, "/")
 	seesTopmost := !hasFile(top, "cgroup.type") // only the topmost group lacks it
 	isInTopmost := seesTopmost && !hasFile(filepath.Join(top, first), "cpu.weight")
-	return CPUGroup{Exclusive: isInTopmost && hasAutogroup, Lacking: filepath.Base(path)}
+	return isInTopmost && hasAutogroup
 }
 
 // cpuGroupPath returns the cgroup of the hierarchy that has the CPU controller.

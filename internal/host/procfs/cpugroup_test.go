@@ -45,27 +45,26 @@ func TestCPUGroup(t *testing.T) {
 		groups    string
 		mounts    []Mount
 		exclusive int
-		lacking   string
 	}{
-		{"0::/plain.slice/a.scope", host, withAutogroup, "a.scope"},
-		{"0::/system.slice/a.scope", host, never, "a.scope"}, // the group is the slice
-		{"0::/user.slice/alone", host, always, ""},
-		{"0::/user.slice/shared", host, never, ""},
-		{"0::/user.slice", host, never, ""}, // it has groups below it
-		{"0::/../outside", host, never, ""},
-		{"0::/", container, never, "/"},
-		{"0::/user.slice/alone", nil, never, ""},
-		{"0::/user.slice/alone\n3:cpu,cpuacct:/", host, withAutogroup, ""},
-		{"3:cpu:/alone\n2:cpuset:/\n0::/", host, always, ""},
-		{"3:cpu:/shared", host, never, ""},
-		{"3:cpu:/missing", host, never, ""},
-		{"", host, never, ""},
+		{"0::/plain.slice/a.scope", host, withAutogroup},
+		{"0::/system.slice/a.scope", host, never}, // the group is the slice
+		{"0::/user.slice/alone", host, always},
+		{"0::/user.slice/shared", host, never},
+		{"0::/user.slice", host, never}, // it has groups below it
+		{"0::/../outside", host, never},
+		{"0::/", container, never},
+		{"0::/user.slice/alone", nil, never},
+		{"0::/user.slice/alone\n3:cpu,cpuacct:/", host, withAutogroup},
+		{"3:cpu:/alone\n2:cpuset:/\n0::/", host, always},
+		{"3:cpu:/shared", host, never},
+		{"3:cpu:/missing", host, never},
+		{"", host, never},
 	} {
 		for _, hasAutogroup := range []bool{false, true} {
-			want := CPUGroup{c.exclusive == always || c.exclusive == withAutogroup && hasAutogroup, c.lacking}
+			want := c.exclusive == always || c.exclusive == withAutogroup && hasAutogroup
 			groups := CPUGroups{mounts: c.mounts, pid: 7}
-			if got := groups.find(c.groups, hasAutogroup); got != want {
-				t.Errorf("%q, autogroup %v: %+v, want %+v", c.groups, hasAutogroup, got, want)
+			if got := groups.isExclusive(c.groups, hasAutogroup); got != want {
+				t.Errorf("%q, autogroup %v: %v, want %v", c.groups, hasAutogroup, got, want)
 			}
 		}
 	}

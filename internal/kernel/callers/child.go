@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"syscall"
 
+	"scoutfs/internal/host/process"
 	"scoutfs/internal/host/procfs"
 )
 
@@ -65,7 +66,7 @@ func (x Copy) inChild(ctx context.Context, exited func()) error {
 	}
 	runtime.LockOSThread() // the child is killed when this thread exits
 	defer runtime.UnlockOSThread()
-	if err := cmd.Start(); err != nil {
+	if err := process.Start(cmd); err != nil {
 		exited()
 		return fmt.Errorf("start a process that copies the buffer of an ioctl: %w", err)
 	}

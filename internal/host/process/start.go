@@ -1,0 +1,28 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package process
+
+import "os/exec"
+
+// All code that can run in a daemon starts its programs through this file, so that they have the
+// normal scheduling policy. A test of the architecture checks that.
+
+// Start is cmd.Start with the normal scheduling policy.
+func Start(cmd *exec.Cmd) error { return WithNormalPolicy(cmd.Start) }
+
+// Run is cmd.Run with the normal scheduling policy.
+func Run(cmd *exec.Cmd) error { return WithNormalPolicy(cmd.Run) }
+
+// Output is cmd.Output with the normal scheduling policy.
+func Output(cmd *exec.Cmd) ([]byte, error) { return collect(cmd.Output) }
+
+// CombinedOutput is cmd.CombinedOutput with the normal scheduling policy.
+func CombinedOutput(cmd *exec.Cmd) ([]byte, error) { return collect(cmd.CombinedOutput) }
+
+func collect(run func() ([]byte, error)) (out []byte, err error) {
+	err = WithNormalPolicy(func() error {
+		out, err = run()
+		return err
+	})
+	return out, err
+}
