@@ -26,14 +26,17 @@ func capableProcess(c *volume.Caller, capability int) bool {
 	return capable(c, capability) && procfs.AccountOf(c.PID).Process != 0
 }
 
-// capabilitiesOf returns a bit for each capability of the thread that asks.
-func capabilitiesOf(c *volume.Caller) uint64 {
-	head, sets := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3, Pid: c.PID}, [2]unix.CapUserData{}
-	if c.PID == 0 || unix.Capget(&head, &sets[0]) != nil || !sameUserNamespace(c) {
-		return 0
+// mayBeCapable is capable, except that a caller outside of the daemon's PID namespace has all
+// capabilities unless it is known to be an ordinary user.
+func mayBeCapable(c *volume.Caller, capability int) bool {
+	if c.PID == 0 {
+		return !isOrdinary(c)
 	}
-	return uint64(sets[1].Effective)<<32 | uint64(sets[0].Effective)
+	return capable(c, capability)
 }
+
+// capabilitiesOf returns a bit for each capability of the thread that asks.
+func capabilitiesOf(c *volume.Caller) uint64 { return procfs.Capabilities(c.PID) }
 
 // isOrdinary identifies a caller, and reports whether it is a known user other than root. Only for
 // those does the daemon repeat the kernel's checks.

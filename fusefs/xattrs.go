@@ -48,6 +48,7 @@ func (f *FS) GetXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string, des
 // ListXAttr lists names; an empty dest asks for their size.
 func (f *FS) ListXAttr(cancel <-chan struct{}, h *fuse.InHeader, dest []byte) (uint32, fuse.Status) {
 	c := f.caller(h, cancel)
+	c.Capable = mayBeCapable // a backup by root must not lose the trusted xattrs
 	n, err := f.vol.Listxattr(&c, Ino(h.NodeId), dest)
 	return uint32(n), f.errno(err)
 }

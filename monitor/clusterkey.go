@@ -58,10 +58,3 @@ func clusterKeyDamaged(f *Facts, found report) {
 			"can start: write a new key, and find out what has written to the metadata device")
 	}
 }
-
-func clusterKeyExposed(f *Facts, found report) {
-	if k := f.Vitals.ClusterKey; k != nil && k.Exposed {
-		found("chmod o-rwx "+shellQuoted(cmp.Or(f.Meta, "META")), "every user of this host can read the metadata "+
-			"device, which has the cluster key: change its mode, then run scoutfs cluster-key rotate")
-	}
-}

@@ -134,7 +134,6 @@ var Checks = []Check{
 	{"sync_not_durable", Warning, "the call that the mount option durable names does not commit", syncNotDurable},
 	{"check_overdue", Warning, "no check of the volume has finished for two of its intervals", checkOverdue},
 	{"cluster_key_damaged", Warning, "both blocks of the cluster key are damaged", clusterKeyDamaged},
-	{"cluster_key_exposed", Warning, "every user can read the metadata device, and so its key", clusterKeyExposed},
 	{"archive_no_agent", Warning, "this mount has no archive agent, or that is silent for 30 s", archiveNoAgent},
 	{"archive_destination_failing", Warning, "a destination, or a needed source, cannot be used",
 		archiveFault("archive_destination_failing", "archive status")},
@@ -157,9 +156,7 @@ var Checks = []Check{
 
 // snapshotCodes are the checks of a mount with read-only devices, which has no cluster and needs no
 // free space.
-var snapshotCodes = []string{
-	"device_stalled", "damage_seen", "block_damaged", "check_found_damage", "cluster_key_exposed",
-}
+var snapshotCodes = []string{"device_stalled", "damage_seen", "block_damaged", "check_found_damage"}
 
 // Judge returns what is wrong with some mounts, the gravest first, and the severity of that.
 func Judge(mounts ...Facts) (Severity, []Finding) {

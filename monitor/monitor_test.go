@@ -172,7 +172,6 @@ func TestCodes(t *testing.T) {
 		{"mixed_versions", func(_ *Facts, v v) { v.Mounts[2].Version = mount.UnknownVersion }},
 		{"mixed_versions", func(f *Facts, v v) { f.Older, f.Vitals = true, &mount.Vitals{Cluster: v.Cluster} }},
 		{"cluster_key_damaged", func(_ *Facts, v v) { v.ClusterKey = &clusterkey.Status{Damaged: true} }},
-		{"cluster_key_exposed", func(_ *Facts, v v) { v.ClusterKey = &clusterkey.Status{Exposed: true} }},
 		{"sync_not_durable", func(f *Facts, _ v) { f.SyncProblem = "sync does not commit" }},
 		{"file_locks_local", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[1].FileLocks = true, "limited" }},
 		{"file_locks_local", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[2].FileLocks = true, "unsupported" }},

@@ -45,10 +45,6 @@ func (m *Mount) openKeys() error {
 	if state.Number() == 0 {
 		return nil
 	}
-	if clusterkey.IsExposed(name) {
-		m.log.Warn("every user of this host can read the cluster key: run chmod o-rwx on the metadata device, "+
-			"then scoutfs cluster-key rotate", "device", name)
-	}
 	if m.o.Inherit == nil {
 		return m.checkKeySupport(func(slot int) bool { return slot != m.Slot() })
 	}
@@ -224,15 +220,7 @@ func (t *statusTree) keyStatus(ask bool) *clusterkey.Status {
 		}
 	}
 	s.Refusals, s.Damaged = keys.Refusals(), keys.IsDamaged()
-	s.Exposed = s.Number != 0 && t.isExposed()
 	return s
-}
-
-// isExposed does not wait for long: the path of the device may lead through a file system that
-// hangs.
-func (t *statusTree) isExposed() bool {
-	exposed, _ := t.exposed.Get(0, sampleAge, func() bool { return clusterkey.IsExposed(t.m.dev.metaFile.Name()) })
-	return exposed
 }
 
 // keyVitals also reads the key blocks, so that damage is reported before the next mount fails.

@@ -231,6 +231,7 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 	}
 	d.inheritReservation(s)
 	m.dev, m.rid, m.continued = d, s.Rid, make(chan struct{})
+	m.concealInherited(s)
 	if d.readOnly = s.Snapshot; d.readOnly {
 		return m.readSnapshot()
 	}

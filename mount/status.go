@@ -47,7 +47,6 @@ type statusTree struct {
 	key           syncs.Sample[keyAnswer]
 	keyRead       syncs.Sample[error]
 	damagedSupers syncs.Sample[uint64]
-	exposed       syncs.Sample[bool]
 	exchange      syncs.Sample[struct{}] // limits how often the results of checks are exchanged
 }
 

@@ -136,10 +136,6 @@ func TestAdviceOfHealth(t *testing.T) {
 	v.mount().runAdvised("no_cluster_key")
 	v.awaitHealthy()
 
-	noError(t, "chmod", os.Chmod(v.meta, 0o644))
-	v.runAdvised("cluster_key_exposed")
-	v.awaitHealthy()
-
 	poke(t, v.meta, int64(clusterkey.FirstBlkno)<<format.SmallShift, make([]byte, 2*format.SmallSize))
 	v.runAdvised("cluster_key_damaged")
 	v.awaitHealthy()

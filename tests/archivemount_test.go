@@ -24,6 +24,7 @@ func TestMountedArchive(t *testing.T) {
 	a := newArchiver(newVolume(t).mount())
 	a.do(pastShorthands + sampleTree + `
 		mkfifo t/fifo; mknod t/device c 300 70000; chmod 600 t/d/f6; setfacl -m u:77:r t/d/f6
+		setfattr -n trusted.a -v 1 t/d/f6
 		A run --now .; describe t >../described; damage copy1 t/big; damage copy1 t/d/f7
 		sleep 0.01; echo second >t/d/f8; A run --now .; between=$(date +@%s.%N)
 		echo third >t/d/f8; A run --now .; echo uncopied >t/new; A dump .
@@ -53,6 +54,8 @@ func TestMountedArchive(t *testing.T) {
 		../mount.fuse.scoutfs-archive ../one $past -o ro,allow_other,dates=archive,_netdev,nofail
 		(cd $past; as 77 cat latest/t/d/f6) | cmp - t/d/f6
 		(cd $past; refuses 'Permission denied' as 78 cat latest/t/d/f6)
+		says trusted.a getfattr -m - $past/latest/t/d/f6
+		lacks trusted.a setpriv --bounding-set=-sys_admin getfattr -m - $past/latest/t/d/f6
 		refuses 'Input/output error' cat $past/latest/t/big
 		cmp -i 5M t/big $past/latest/t/big
 		umount $past

@@ -65,8 +65,6 @@ func TestClusterKey(t *testing.T) {
 	client.keyIs("on", "on")
 	leader.sh("grep -q one f")
 
-	noError(t, "chmod", os.Chmod(leader.meta, 0o644))
-	awaitText(t, leader.outputOf("health"), `^warning cluster_key_exposed `, `run: chmod o-rwx`)
 	refused(t, []string{"in use"}, "cluster-key", "off", "--offline", leader.meta)
 }
 

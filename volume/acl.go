@@ -271,7 +271,7 @@ func (o *op) chmodACL(s *inodeEdit) error {
 	return err
 }
 
-// setACL sets an ACL, or removes it if the value has no entries.
+// setACL sets an ACL, or removes it if the value has no entries. EPERM under retention.
 func (v *Volume) setACL(c *Caller, ino format.Ino, name string, val []byte, flags uint32) error {
 	if !v.acls {
 		return syscall.EOPNOTSUPP
@@ -304,6 +304,9 @@ func (o *op) setACLIn(s *inodeEdit, name string, a acl, flags uint32) error {
 			return syscall.EINVAL
 		}
 		return nil
+	}
+	if in.Flags&format.InodeRetention != 0 {
+		return syscall.EPERM
 	}
 	if name == accessACL && a != nil {
 		mode, equivalent := a.mode()

@@ -80,7 +80,7 @@ func (o *op) mayUseXattr(s *inodeEdit, name string, want uint16) bool {
 	switch {
 	case isACLName(name):
 		return o.v.acls && s.in.Mode&modeType != modeLnk
-	case strings.HasPrefix(name, "trusted."):
+	case strings.HasPrefix(name, trustedPrefix):
 		return o.c.Has(CapSysAdmin)
 	case name == "security.selinux", name == "security.NTACL": // whole trees of servers have these
 		return want == mayRead || o.c.Has(CapSysAdmin)

@@ -5,6 +5,7 @@ package volume
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"syscall"
 
 	"scoutfs/format"
@@ -154,6 +155,8 @@ func (t *TreeCall) getXattrs(o *op, s *inodeEdit, e *treecall.Entry) error {
 		name := string(stored)
 		switch tags, ok := format.ParseTags(name); {
 		case format.IsLaterSums(name), !t.isByNumber() && ok && tags&format.TagHide != 0:
+			continue
+		case !t.isByNumber() && strings.HasPrefix(name, trustedPrefix) && !o.c.Has(CapSysAdmin):
 			continue
 		case (!t.isByNumber() || isACLName(name)) && !o.mayUseXattr(s, name, mayRead):
 			return syscall.EOPNOTSUPP

@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"bytes"
 	"errors"
 	"strings"
 	"syscall"
@@ -19,7 +20,7 @@ func checkXattrName(name string) error {
 	if isACLName(name) {
 		return nil
 	}
-	for _, prefix := range [...]string{"user.", "trusted.", "security.", "scoutfs."} {
+	for _, prefix := range [...]string{"user.", trustedPrefix, "security.", "scoutfs."} {
 		if strings.HasPrefix(name, prefix) {
 			if len(name) == len(prefix) {
 				return syscall.EINVAL
@@ -359,13 +360,22 @@ func (o *op) storeParts(s *inodeEdit, x *xattrChange, id uint64, oldParts int) e
 	return nil
 }
 
-// Listxattr copies the names of all xattrs but those with the tag hide to buf,
-// each with a NUL, and returns how many bytes they need; with an empty buf only
-// that. ERANGE if buf is too small. See doc/reference/semantics.md#xattrs.
+// trustedPrefix begins the names of the xattrs that need CAP_SYS_ADMIN.
+const trustedPrefix = "trusted."
+
+// Listxattr copies the names of xattrs to buf, each with a NUL, and returns how many bytes they
+// need; with an empty buf only that. It leaves out those with the tag hide, and the trusted ones
+// unless the caller has CAP_SYS_ADMIN. ERANGE if buf is too small. See
+// doc/reference/semantics.md#xattrs.
 func (v *Volume) Listxattr(c *Caller, ino format.Ino, buf []byte) (int, error) {
 	n := 0
+	var isAsked, isAdmin bool // the question costs system calls
 	err := v.walkXattrs(c, ino, 0, 0, func(_ uint32, _ uint64, name []byte, hidden bool) error {
-		if hidden {
+		isTrusted := bytes.HasPrefix(name, []byte(trustedPrefix))
+		if isTrusted && !isAsked {
+			isAsked, isAdmin = true, c.Has(CapSysAdmin)
+		}
+		if hidden || isTrusted && !isAdmin {
 			return nil
 		}
 		if len(buf) > 0 {

@@ -225,6 +225,10 @@ func TestRetention(t *testing.T) {
 	wantErr(t, "rename", v.Rename(root, rootIno, "f", rootIno, "h", 0), syscall.EPERM)
 	wantErr(t, "rename over", v.Rename(root, rootIno, "g", rootIno, "f", 0), syscall.EPERM)
 	wantErr(t, "user xattr", v.Setxattr(root, f, "user.x", nil, 0), syscall.EPERM)
+	const access = "system.posix_acl_access"
+	forAll := rawACL(1, 7, noID, 4, 7, noID, 32, 7, noID)
+	wantErr(t, "set an ACL", v.Setxattr(root, f, access, forAll, 0), syscall.EPERM)
+	wantErr(t, "remove an ACL", v.Removexattr(root, f, access), syscall.EPERM)
 	ok(t, v.Setxattr(root, f, "trusted.x", nil, 0))
 	ok(t, v.Fallocate(root, f, 0, 0, 100000))
 	must[volume.Attr](t)(v.Link(root, f, rootIno, "l"))

@@ -169,7 +169,6 @@ func printKey(w io.Writer, s clusterkey.Status) error {
 	add(s.Refusals > 0, "refusals:", fmt.Sprint(s.Refusals))
 	add(s.Refused != "", "refused mount:", s.Refused+"; if it is yours, upgrade it or run scoutfs cluster-key off")
 	add(s.Damaged, "warning:", "both key blocks are damaged; run scoutfs cluster-key rotate")
-	add(s.Exposed, "warning:", "every user can read the metadata device; run chmod o-rwx on it, then rotate the key")
 	_, err := io.WriteString(w, mkfs.Text("Cluster key", 16, lines))
 	return err
 }

@@ -13,10 +13,10 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/cluster/slotaddr"
 	"scoutfs/internal/cmdline"
 	"scoutfs/internal/fsck/devices"
+	"scoutfs/internal/host/hostdir"
 	"scoutfs/mkfs"
 )
 
@@ -38,9 +38,9 @@ name, which is resolved once. All slots must have the same address family.
 Sizes are bytes or have a unit, as in 1.5T. The metadata device should have about 5 GiB
 for one mount and 4.3 GiB for each further one.
 
-The volume gets a cluster key, which keeps out every process that cannot read META. If
-META is a plain file, other users lose their rights to it. The original and earlier
-releases cannot mount the volume beside this program unless it has no key: see
+Groups and other users lose their rights to devices that are plain files. The volume gets
+a cluster key, which keeps out every process that cannot read META. The original and
+earlier releases cannot mount the volume beside this program unless it has no key: see
 scoutfs cluster-key.`,
 		Example: "  scoutfs mkfs -Q 0,10.0.0.1,12345 -Q 1,10.0.0.2,12345 -Q 2,10.0.0.3,12345 /dev/vg/meta /dev/vg/data",
 		Args:    cobra.ExactArgs(2),
@@ -71,9 +71,9 @@ func runMkfs(c *cobra.Command, metaPath, dataPath string) error {
 			return err
 		}
 		devices.UpdateFarSpare(c.ErrOrStderr(), devs[0], devs[1])
-		if o.ClusterKey {
-			if err := clusterkey.Conceal(metaPath); err != nil {
-				o.Note(fmt.Sprintf("note: other users may be able to read the cluster key: %v", err))
+		for _, path := range []string{metaPath, dataPath} {
+			if _, err := hostdir.Conceal(path); err != nil {
+				return err
 			}
 		}
 		if wantsJSON(c) {

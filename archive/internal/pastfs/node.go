@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/internal/past"
+	"scoutfs/internal/host/procfs"
 )
 
 // node is an inode of a tree.
@@ -110,8 +111,16 @@ func (n *node) xattrs(ctx context.Context) (list []container.Xattr, _ syscall.Er
 	return slices.DeleteFunc(slices.Clone(f.Xattrs), func(x container.Xattr) bool {
 		name := string(x.Name)
 		return strings.HasPrefix(name, "scoutfs.") && strings.Contains(name, ".hide.") ||
-			strings.HasPrefix(name, "trusted.") && caller.Uid != 0
+			strings.HasPrefix(name, "trusted.") && !isAdministrator(caller)
 	}), 0
+}
+
+// isAdministrator goes by the user for a caller outside of this PID namespace.
+func isAdministrator(caller *fuse.Caller) bool {
+	if caller.Pid == 0 {
+		return caller.Uid == 0
+	}
+	return procfs.Capabilities(int32(caller.Pid))>>unix.CAP_SYS_ADMIN&1 != 0
 }
 
 func deliver(dest, value []byte) (uint32, syscall.Errno) {

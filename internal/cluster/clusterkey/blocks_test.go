@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -135,27 +134,6 @@ func TestSecretStaysHidden(t *testing.T) {
 			t.Errorf("%s has left the secret, or failed: %v", op, err)
 		}
 		block.FreeBuf(buf)
-	}
-}
-
-func TestConceal(t *testing.T) {
-	dir, err := os.MkdirTemp("/tmp", "key") // others cannot enter t.TempDir
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
-	path := filepath.Join(dir, "meta")
-	if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Chmod(path, 0o664)); err != nil || IsExposed(path) {
-		t.Fatalf("exposed in a closed directory, or %v", err)
-	}
-	if err := os.Chmod(dir, 0o711); err != nil || !IsExposed(path) {
-		t.Fatalf("not exposed in an open directory, or %v", err)
-	}
-	if err := Conceal(path); err != nil {
-		t.Fatal(err)
-	}
-	if st, err := os.Stat(path); err != nil || st.Mode() != 0o660 || IsExposed(path) {
-		t.Errorf("after Conceal: %v, %v", st, err)
 	}
 }
 

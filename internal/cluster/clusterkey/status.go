@@ -6,8 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -32,7 +30,6 @@ type Status struct {
 	Source   string `json:"source"`
 	Refusals uint64 `json:"refusals"`          // how often this mount has refused a peer
 	Damaged  bool   `json:"damaged,omitempty"` // both key blocks are damaged
-	Exposed  bool   `json:"exposed,omitempty"` // see [IsExposed]
 }
 
 // String is the text that [ParseText] reads.
@@ -102,34 +99,6 @@ func Drive(ctx context.Context, c Cluster, op Op, progress func(Status)) (Status
 		case <-time.After(drivePoll):
 		}
 	}
-}
-
-// IsExposed reports whether every user of this host can read a metadata device, and so its key.
-func IsExposed(path string) bool {
-	path, err := filepath.EvalSymlinks(path)
-	if err == nil {
-		path, err = filepath.Abs(path)
-	}
-	if err != nil {
-		return false
-	}
-	for need := os.FileMode(0o004); ; path, need = filepath.Dir(path), 0o001 {
-		if st, err := os.Stat(path); err != nil || st.Mode()&need == 0 {
-			return false
-		}
-		if path == "/" {
-			return true
-		}
-	}
-}
-
-// Conceal takes all rights of other users away from a metadata device that is a plain file.
-func Conceal(path string) error {
-	st, err := os.Stat(path)
-	if err != nil || !st.Mode().IsRegular() || st.Mode()&0o007 == 0 {
-		return err
-	}
-	return os.Chmod(path, st.Mode()&^0o007)
 }
 
 // Handover is the part of a mount's state that an upgrade needs for the key. A program without key

@@ -29,7 +29,6 @@ func KeyStatus(path string) (clusterkey.Status, error) {
 	if errors.Is(err, clusterkey.ErrDamaged) {
 		s.Mode, s.Damaged, err = clusterkey.On, true, nil
 	}
-	s.Exposed = s.Number != 0 && clusterkey.IsExposed(path)
 	return s, err
 }
 

@@ -6,6 +6,7 @@
 // doc/guide/security.md#prepare-a-host-for-untrusted-users.
 //
 // The package also has the sockets in these directories, which check the users of their peers.
+// [Conceal] closes the devices of a volume to other users.
 package hostdir
 
 import (

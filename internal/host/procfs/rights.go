@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // Rights is what decides about a thread's access to files, beside its capabilities.
@@ -37,6 +39,20 @@ func readRights(dir string) (Rights, error) {
 		r.Confinement = "the flag no_new_privs"
 	}
 	return r, cmp.Or(err, uidErr, gidErr, umaskErr)
+}
+
+// Capabilities returns a bit for each capability that a thread has in the user namespace of this
+// process. A thread that cannot be looked at has none.
+func Capabilities(tid int32) uint64 {
+	head, sets := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3, Pid: tid}, [2]unix.CapUserData{}
+	if tid == 0 || unix.Capget(&head, &sets[0]) != nil {
+		return 0
+	}
+	effective := uint64(sets[1].Effective)<<32 | uint64(sets[0].Effective)
+	if ours := ownUserNamespace(); effective == 0 || ours == "" || Process(tid).Namespace("user") != ours {
+		return 0
+	}
+	return effective
 }
 
 // readLabel returns a label of SELinux, Smack or AppArmor.
