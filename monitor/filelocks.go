@@ -9,16 +9,12 @@ import (
 	"scoutfs/mount"
 )
 
-// fileLocksLocal leaves out mounts with locks=local, which an administrator has chosen.
+// fileLocksLocal reports the mounts whose programs never ask the leader for a file lock, so that it
+// cannot refuse them. It is silent if this mount has locks=local, or grants no locks.
 func fileLocksLocal(f *Facts, found report) {
 	mounts := f.Vitals.Mounts
 	i := slices.IndexFunc(mounts, func(p mount.Peer) bool { return p.Self })
-	if i < 0 || len(mounts) == 1 || mounts[i].FileLocks == "local" {
-		return
-	}
-	if mounts[i].FileLocks == "limited" {
-		found(f.command("mounts -p"), "the leader has no file locks, so flock and fcntl exclude only programs of "+
-			"this mount, or fail with locks=cluster: upgrade all quorum members")
+	if i < 0 || len(mounts) == 1 || mounts[i].FileLocks == "local" || mounts[i].FileLocks == "limited" {
 		return
 	}
 	var lacking []string

@@ -128,7 +128,7 @@ var Checks = []Check{
 	{"host_stays_off", Warning, "a fenced host with power_on=yes is not switched on again", hostStaysOff},
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
-	{"file_locks_local", Warning, "file locks do not hold between all mounts", fileLocksLocal},
+	{"file_locks_local", Warning, "the mount of an older program keeps its file locks to itself", fileLocksLocal},
 	{"nfs_unsafe", Warning, "an export of NFS has settings that can lose data or hide changes", nfsUnsafe},
 	{"smb_unsafe", Warning, "a share of Samba has settings that can lose data or hide changes", smbUnsafe},
 	{"sync_not_durable", Warning, "the call that the mount option durable names does not commit", syncNotDurable},

@@ -173,7 +173,6 @@ func TestCodes(t *testing.T) {
 		{"mixed_versions", func(f *Facts, v v) { f.Older, f.Vitals = true, &mount.Vitals{Cluster: v.Cluster} }},
 		{"cluster_key_damaged", func(_ *Facts, v v) { v.ClusterKey = &clusterkey.Status{Damaged: true} }},
 		{"sync_not_durable", func(f *Facts, _ v) { f.SyncProblem = "sync does not commit" }},
-		{"file_locks_local", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[1].FileLocks = true, "limited" }},
 		{"file_locks_local", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[2].FileLocks = true, "unsupported" }},
 		{"", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[2].FileLocks = true, "local" }},
 		{"", func(_ *Facts, v v) {

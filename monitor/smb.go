@@ -49,7 +49,7 @@ func smbUnsafe(f *Facts, found report) {
 		}
 		if s.Clustered && smb.LocalLocks {
 			found(manual, "the share %s is clustered, but locks on the volume hold only on this host: "+
-				"mount again with locks=cluster", s.Name)
+				"mount again without locks=local", s.Name)
 		}
 	}
 }

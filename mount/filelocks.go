@@ -12,7 +12,7 @@ import (
 
 // The values of the option locks.
 const (
-	locksAuto    = "auto"
+	locksAuto    = "auto" // the same as locksCluster
 	locksCluster = "cluster"
 	locksLocal   = "local"
 )
@@ -38,7 +38,7 @@ func (m *Mount) newFileLocks() *filelock.Client {
 	if m.o.Locks == locksLocal || inherited != nil && inherited.FileLocks == nil {
 		return nil
 	}
-	c := filelock.NewClient(fileLockLink{m}, m.o.Locks == locksCluster)
+	c := filelock.NewClient(fileLockLink{m})
 	if inherited != nil {
 		c.Restore(inherited.FileLocks)
 		inherited.FileLocks = nil // it may be large
@@ -53,8 +53,8 @@ func (m *Mount) onFileLocks() func(offered bool) {
 	}
 	return func(offered bool) {
 		if !offered {
-			m.log.Warn("the leader has no file locks, so they do not exclude other mounts: upgrade all quorum members",
-				"locks", m.o.Locks)
+			m.log.Warn("the leader has no file locks, so flock and fcntl fail with ENOLCK: upgrade all quorum " +
+				"members, or mount with locks=local if locks need not exclude other mounts")
 		}
 		m.fileLocks.NewLeader(offered)
 	}

@@ -28,7 +28,7 @@ var optionTable = []option{
 		field: func(o *MountOptions) any { return &o.ACL },
 	},
 	{
-		name: "locks", help: "flock and fcntl on all mounts: if possible, always, never",
+		name: "locks", help: "flock and fcntl hold on all mounts, unless it is local",
 		kind: choice{locksAuto, locksCluster, locksLocal}, def: locksAuto, file: fileIfGiven,
 		field: func(o *MountOptions) any { return &o.Locks },
 	},

@@ -32,7 +32,7 @@ func (m *lockingMount) Send(request []byte, reply func([]byte)) {
 
 func (v *volume) lockingMount(rid format.Rid) *lockingMount {
 	m, ready := new(lockingMount), make(chan struct{})
-	m.locks = filelock.NewClient(m, true)
+	m.locks = filelock.NewClient(m)
 	m.conn = v.cluster.Dial(testcluster.ClientOptions{Rid: rid, OnFileLocks: func(offered bool) {
 		<-ready
 		m.locks.NewLeader(offered)

@@ -167,7 +167,8 @@ func TestAdviceAboutVersions(t *testing.T) {
 // An upgrade gives the leader file locks, but only a new mount gives them to its programs.
 func TestAdviceAboutFileLocks(t *testing.T) {
 	ours, theirs := mountBeside02(t, true)
-	wantText(t, ours.runAdvised("file_locks_local"), "upgrade all quorum members")
+	ours.sh("refuses 'No locks available' flock f true")
+	wantText(t, ours.log(), "upgrade all quorum members")
 	theirs.mustUpgrade()
 	awaitText(t, ours.outputOf("health"), `^warning file_locks_local .*unmount there, and mount again`)
 	endAll([]*volume{ours, theirs}) // the only member cannot leave before the other mount

@@ -89,6 +89,10 @@ func TestClusterBesideRelease(t *testing.T) {
 
 			a := newLocker(t, ours)
 			b := newLocker(t, theirs)
+			if releaseLeads {
+				a.do(flockCall(a.open("f"), tryExclusive), unix.ENOLCK)
+				return
+			}
 			a.do(flockCall(a.open("f"), tryExclusive), 0)
 			b.do(flockCall(b.open("f"), tryExclusive), unix.EAGAIN)
 			for _, pair := range [][2]*locker{{a, b}, {b, a}} {
@@ -177,7 +181,7 @@ func TestTurnsBesideRelease(t *testing.T) {
 }
 
 // TestFileLocksBesideRelease: file locks exclude programs of our mount from each other, but not
-// those of a mount of 0.2, and health says so.
+// those of a mount of 0.2, and health says so. Under a leader of 0.2, our mount grants none.
 func TestFileLocksBesideRelease(t *testing.T) {
 	for _, releaseLeads := range []bool{false, true} {
 		t.Run(fmt.Sprint("release leads=", releaseLeads), func(t *testing.T) {

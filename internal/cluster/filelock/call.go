@@ -49,7 +49,7 @@ type Call struct {
 // Set takes, changes or releases a lock.
 func (c *Client) Set(r Request) *Call {
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
 	full, held := c.isFull(&r), c.held(r.Ino, r.Owner)
 	k := c.newCall(r)
 	switch {
@@ -68,7 +68,7 @@ func (c *Client) Set(r Request) *Call {
 // Test looks for a lock that would be in the way of r.
 func (c *Client) Test(r Request) *Call {
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
 	k := c.newCall(r)
 	if k.isTest = true; !r.isValid() || r.Mode == Unlocked {
 		k.finish(syscall.EINVAL)
@@ -86,7 +86,7 @@ func (c *Client) newCall(r Request) *Call {
 	return k
 }
 
-func (c *Client) refuses() bool { return c.closed || c.strict && c.own != nil }
+func (c *Client) refuses() bool { return c.closed || !c.isShared }
 
 // converts reports whether the call wants to make a shared lock of flock exclusive.
 func (k *Call) converts() bool { return k.req.Flock && len(k.c.held(k.req.Ino, k.req.Owner)) > 0 }
@@ -164,7 +164,7 @@ func (k *Call) conflicts(obstacle Lock) {
 	case obstacle.closing && !r.Wait && k.retries < maxRetries:
 		time.AfterFunc(time.Millisecond<<k.retries, func() {
 			c.mu.Lock()
-			defer c.unlock()
+			defer c.mu.Unlock()
 			k.submit()
 		})
 		k.retries++
@@ -219,12 +219,12 @@ func (k *Call) settle(locks []Lock, err error) {
 
 // limitWait lets the caller go if the server does not answer in time.
 func (k *Call) limitWait() {
-	if k.limit != nil {
+	if k.limit != nil || k.ended {
 		return
 	}
 	k.limit = time.AfterFunc(patience, func() {
 		k.c.mu.Lock()
-		defer k.c.unlock()
+		defer k.c.mu.Unlock()
 		switch {
 		case k.settling:
 			k.end(k.err)
@@ -264,7 +264,7 @@ func (k *Call) finish(err error) {
 // already. Other calls fail only if the server does not answer in time.
 func (k *Call) Interrupt() {
 	k.c.mu.Lock()
-	defer k.c.unlock()
+	defer k.c.mu.Unlock()
 	if k.interrupted || k.ended || k.settling {
 		return
 	}
@@ -286,7 +286,7 @@ func (k *Call) Done() <-chan struct{} { return k.done }
 // the client.
 func (k *Call) Then(resume func()) {
 	k.c.mu.Lock()
-	defer k.c.unlock()
+	defer k.c.mu.Unlock()
 	if k.resume = resume; k.ended {
 		resume()
 	}

@@ -34,23 +34,21 @@ type Link interface {
 
 // Client has the file locks of one mount. Its methods may be called from any goroutine.
 type Client struct {
-	link   Link
-	strict bool
-	inUse  atomic.Int32 // len(files), so that a close needs no mutex while there are no locks
+	link  Link
+	inUse atomic.Int32 // len(files), so that a close needs no mutex while there are no locks
 
-	mu     sync.Mutex
-	files  map[format.Ino]holders // guarded by mu
-	recent map[fileKey]Mode       // files with earlier requests, and their delegations; guarded by mu
-	calls  map[uint64]*Call       // the unanswered calls, keyed by ticket; guarded by mu
-	ticket uint64                 // the last one; guarded by mu
-	used   map[uint32]int         // what the limits count, by user; guarded by mu
-	total  int                    // the sum of used; guarded by mu
-	own    *Server                // nil while the leader has file locks; guarded by mu
-	inbox  []func()               // passes the answers of own on; guarded by mu
-	era    int                    // counts servers; guarded by mu
-	grants uint64                 // counts the grants of the present server; guarded by mu
-	paused bool                   // guarded by mu
-	closed bool                   // guarded by mu
+	mu       sync.Mutex
+	files    map[format.Ino]holders // guarded by mu
+	recent   map[fileKey]Mode       // files with earlier requests, and their delegations; guarded by mu
+	calls    map[uint64]*Call       // the unanswered calls, keyed by ticket; guarded by mu
+	ticket   uint64                 // the last one; guarded by mu
+	used     map[uint32]int         // what the limits count, by user; guarded by mu
+	total    int                    // the sum of used; guarded by mu
+	isShared bool                   // the leader has file locks; guarded by mu
+	era      int                    // counts servers; guarded by mu
+	grants   uint64                 // counts the grants of the present server; guarded by mu
+	paused   bool                   // guarded by mu
+	closed   bool                   // guarded by mu
 }
 
 // holders has the locks of a mount in one file.
@@ -66,50 +64,37 @@ type holder struct {
 }
 
 // NewClient returns the client of a mount that knows no leader yet. While the leader has no file
-// locks, a strict client refuses new locks with ENOLCK, and another one grants them by itself.
-func NewClient(link Link, strict bool) *Client {
+// locks, the client refuses new locks with ENOLCK.
+func NewClient(link Link) *Client {
 	return &Client{
-		link: link, strict: strict, own: NewServer(), recent: map[fileKey]Mode{},
+		link: link, recent: map[fileKey]Mode{},
 		files: map[format.Ino]holders{}, calls: map[uint64]*Call{}, used: map[uint32]int{},
 	}
 }
 
-// unlock releases the mutex. Before that it takes the answers of the client's own server, which
-// must not be called from its replies.
-func (c *Client) unlock() {
-	for i := 0; i < len(c.inbox); i++ {
-		c.inbox[i]()
-	}
-	c.inbox = nil
-	c.mu.Unlock()
-}
-
 // send sends a request to the present server. then runs under the mutex, unless that server was
-// replaced meanwhile.
+// replaced meanwhile. A leader without file locks gets nothing, and then runs at once.
 func (c *Client) send(m message, then func(message)) {
+	if then == nil {
+		then = func(message) {}
+	}
+	if !c.isShared {
+		then(message{verb: refused})
+		return
+	}
 	era := c.era
 	m.grants = c.grants
-	take := func(b []byte) {
+	c.link.Send(m.encode(), func(b []byte) {
 		answer, err := decode(b)
 		if err != nil {
 			answer = message{verb: refused}
 		}
-		if era == c.era && then != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if era == c.era {
 			then(answer)
 		}
-	}
-	if c.own == nil {
-		c.link.Send(m.encode(), func(b []byte) {
-			c.mu.Lock()
-			defer c.unlock()
-			take(b)
-		})
-		return
-	}
-	queue := func(b []byte) { c.inbox = append(c.inbox, func() { take(b) }) }
-	if c.own.Handle(0, m.encode(), queue) != nil {
-		queue(nil)
-	}
+	})
 }
 
 // report has the server record locks. then runs when it has recorded all; it may be nil.
@@ -129,14 +114,11 @@ func (c *Client) sendLocks(v verb, locks []Lock, then func(message)) {
 // before that leader gets any message of the mount. offers says whether it has file locks.
 func (c *Client) NewLeader(offers bool) {
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
 	c.link.Withdraw()
 	c.era++
 	clear(c.recent)
-	c.own, c.grants = nil, 0
-	if !offers {
-		c.own = NewServer()
-	}
+	c.isShared, c.grants = offers, 0
 	c.report(c.locks(), nil)
 	for _, k := range c.callsInOrder() {
 		if k.sent = false; k.ended || k.settling {
@@ -175,15 +157,15 @@ func (c *Client) callsInOrder() []*Call {
 // IsClusterWide reports whether the last leader that the mount met has file locks.
 func (c *Client) IsClusterWide() bool {
 	c.mu.Lock()
-	defer c.unlock()
-	return c.own == nil
+	defer c.mu.Unlock()
+	return c.isShared
 }
 
 // Close ends all calls with ENOLCK. It sends nothing: the server releases the locks when the mount
 // has left or is fenced.
 func (c *Client) Close() {
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
 	c.closed = true
 	c.era++
 	for _, k := range c.calls {

@@ -63,7 +63,7 @@ func (c *Client) eachHolder(ino format.Ino, fn func(Owner, *holder) []Lock) *Cal
 		return nil
 	}
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
 	var locks []Lock
 	var uid uint32
 	for owner, h := range c.files[ino] {

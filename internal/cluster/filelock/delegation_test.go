@@ -217,7 +217,7 @@ func TestDelegationAndHandOver(t *testing.T) {
 		w.want(k, nil)
 		state := a.State()
 		a.Close()
-		a.Client = NewClient(a, false)
+		a.Client = NewClient(a)
 		a.Restore(state)
 		w.want(b.Set(whole(2, Shared)), syscall.EAGAIN)
 		w.want(b.Set(flock(2, Shared)), syscall.EAGAIN)
@@ -243,7 +243,7 @@ func TestRepeatedReturn(t *testing.T) {
 
 // A return that never ends cannot fill the server with owners that have no locks.
 func TestReturnWithoutMark(t *testing.T) {
-	w := newWorld(t, 1, false)
+	w := newWorld(t, 1)
 	a := w.mounts[0]
 	a.hold(whole(1, Exclusive))
 	a.sendLocks(giveBack, []Lock{whole(2, Unlocked).Lock}, nil)
@@ -257,7 +257,7 @@ var manyFiles = flag.Int("files", 3*maxRecent, "that TestManyFiles locks")
 
 // Neither side remembers more than maxRecent files, and a file that is forgotten keeps its locks.
 func TestManyFiles(t *testing.T) {
-	w := newWorld(t, 2, false)
+	w := newWorld(t, 2)
 	a := w.mounts[0]
 	const held = 100
 	for ino := range *manyFiles {

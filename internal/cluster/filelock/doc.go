@@ -13,7 +13,7 @@
 // a message. The delegation replaces the server's record of these locks. The mount returns it
 // before any conflict is decided, so only the server has waiting requests and looks for deadlocks.
 //
-// Under a leader without file locks, a client runs a Server of its own.
+// Under a leader without file locks, a client refuses new locks.
 //
 // Lock order: Client.mu, then the mutexes of the [Link] and of the functions given to [Call.Then].
 //

@@ -28,7 +28,7 @@ func (c *Client) Dump(w io.Writer) error {
 			add("waits", k.req.Lock)
 		}
 	}
-	c.unlock()
+	c.mu.Unlock()
 	for _, l := range held {
 		add("holds", l)
 	}

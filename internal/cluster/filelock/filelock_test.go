@@ -18,7 +18,7 @@ import (
 // twoMounts runs a test in fake time.
 func twoMounts(t *testing.T, test func(w *world, a, b *testMount)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2, false)
+		w := newWorld(t, 2)
 		test(w, w.mounts[0], w.mounts[1])
 	})
 }
@@ -72,7 +72,7 @@ func TestMessageCounts(t *testing.T) {
 }
 
 func TestCloseWithoutLocksAllocatesNothing(t *testing.T) {
-	c := newWorld(t, 1, false).mounts[0]
+	c := newWorld(t, 1).mounts[0]
 	if n := testing.AllocsPerRun(10, func() { c.Closed(1, 1, Owner{}, anyCaller); c.Released(1, 1) }); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
@@ -80,7 +80,7 @@ func TestCloseWithoutLocksAllocatesNothing(t *testing.T) {
 
 // A close that follows a grant at once must not take the mount for one without locks.
 func TestLockCountsBeforeItsCallEnds(t *testing.T) {
-	w := newWorld(t, 1, false)
+	w := newWorld(t, 1)
 	a, files := w.mounts[0], int32(0)
 	k := a.Set(flock(1, Exclusive))
 	k.Then(func() { files = a.inUse.Load() })
@@ -222,31 +222,17 @@ func TestRecovery(t *testing.T) {
 }
 
 func TestLeaderWithoutFileLocks(t *testing.T) {
-	twoMounts(t, func(w *world, a, b *testMount) {
-		w.want(a.Set(flock(1, Exclusive)), nil)
-		near, far := a.Set(waiting(flock(2, Exclusive))), b.Set(waiting(flock(3, Exclusive)))
-		w.failOver(false)
-		w.want(near, errWaits)
-		w.want(far, nil)
-		w.want(b.Set(flock(4, Shared)), syscall.EAGAIN)
-		if a.IsClusterWide() {
-			w.t.Error("the locks count as cluster-wide")
-		}
-		w.failOver(true) // both holders keep their locks
-		a.Released(1, 1)
-		w.want(near, errWaits)
-		b.Released(1, 3)
-		w.want(near, nil)
-	})
-}
-
-func TestStrict(t *testing.T) {
-	w := newWorld(t, 2, true)
+	w := newWorld(t, 2)
 	a, b := w.mounts[0], w.mounts[1]
 	w.want(a.Set(record(1, Exclusive, 0, 9)), nil)
 	waiter := b.Set(waiting(whole(2, Shared)))
 	w.failOver(false)
 	w.want(waiter, syscall.ENOLCK)
+	w.want(b.Set(flock(3, Exclusive)), syscall.ENOLCK)
+	a.restart()
+	if a.IsClusterWide() {
+		t.Error("the locks count as cluster-wide")
+	}
 	w.want(a.Set(record(1, Exclusive, 0, 9)), syscall.ENOLCK)
 	w.want(a.Test(whole(1, Shared)), syscall.ENOLCK)
 	w.want(a.Set(record(1, Unlocked, 0, 4)), nil)
@@ -255,35 +241,37 @@ func TestStrict(t *testing.T) {
 	w.want(b.Set(record(2, Shared, 5, 5)), syscall.EAGAIN)
 }
 
-func TestHandOver(t *testing.T) {
-	for _, offers := range []bool{true, false} {
-		twoMounts(t, func(w *world, a, _ *testMount) {
-			w.failOver(offers)
-			w.want(a.Set(flock(1, Exclusive)), nil)
-			k := w.want(a.Set(waiting(flock(2, Shared))), errWaits)
-			a.Pause()
-			w.want(k, errWaits)
-			if k.sent {
-				w.t.Fatal("the server still has the call")
-			}
-			var b bytes.Buffer
-			var s State
-			if err := errors.Join(gob.NewEncoder(&b).Encode(a.State()), gob.NewDecoder(&b).Decode(&s)); err != nil {
-				w.t.Fatal(err)
-			}
-			a.Client = NewClient(a, false)
-			a.Restore(&s)
-			k = w.want(a.Set(waiting(flock(2, Shared))), errWaits)
-			var text strings.Builder
-			want := "ino 1 holds flock write start 0 end 9223372036854775807 pid 1\n" +
-				"ino 1 waits flock read start 0 end 9223372036854775807 pid 2\n"
-			if err := a.Dump(&text); err != nil || text.String() != want || a.IsClusterWide() != offers {
-				w.t.Errorf("dump %q: %v", text.String(), err)
-			}
-			a.Released(1, 1)
-			w.want(k, nil)
-		})
+// restart replaces the client as an upgrade does.
+func (m *testMount) restart() {
+	var b bytes.Buffer
+	var s State
+	if err := errors.Join(gob.NewEncoder(&b).Encode(m.State()), gob.NewDecoder(&b).Decode(&s)); err != nil {
+		m.w.t.Fatal(err)
 	}
+	m.Client = NewClient(m)
+	m.Restore(&s)
+}
+
+func TestHandOver(t *testing.T) {
+	twoMounts(t, func(w *world, a, _ *testMount) {
+		w.want(a.Set(flock(1, Exclusive)), nil)
+		k := w.want(a.Set(waiting(flock(2, Shared))), errWaits)
+		a.Pause()
+		w.want(k, errWaits)
+		if k.sent {
+			w.t.Fatal("the server still has the call")
+		}
+		a.restart()
+		k = w.want(a.Set(waiting(flock(2, Shared))), errWaits)
+		var text strings.Builder
+		want := "ino 1 holds flock write start 0 end 9223372036854775807 pid 1\n" +
+			"ino 1 waits flock read start 0 end 9223372036854775807 pid 2\n"
+		if err := a.Dump(&text); err != nil || text.String() != want || !a.IsClusterWide() {
+			w.t.Errorf("dump %q: %v", text.String(), err)
+		}
+		a.Released(1, 1)
+		w.want(k, nil)
+	})
 }
 
 func TestLimits(t *testing.T) {

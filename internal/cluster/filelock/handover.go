@@ -27,7 +27,7 @@ type HolderState struct {
 // returns all delegations, so the next program need not know of them.
 func (c *Client) Pause() {
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
 	c.paused = true
 	for key := range c.recent {
 		c.giveBack(key)
@@ -42,7 +42,7 @@ func (c *Client) Pause() {
 // Resume undoes Pause.
 func (c *Client) Resume() {
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
 	c.paused = false
 	for _, k := range c.callsInOrder() {
 		k.submit()
@@ -52,8 +52,8 @@ func (c *Client) Resume() {
 // State returns the state of a paused client whose requests all have their answers.
 func (c *Client) State() *State {
 	c.mu.Lock()
-	defer c.unlock()
-	s := &State{ClusterWide: c.own == nil, Grants: c.grants}
+	defer c.mu.Unlock()
+	s := &State{ClusterWide: c.isShared, Grants: c.grants}
 	for ino, f := range c.files {
 		for owner, h := range f {
 			copied := *h
@@ -67,15 +67,11 @@ func (c *Client) State() *State {
 // Restore gives a new client the state of the last program. The leader still has its locks.
 func (c *Client) Restore(s *State) {
 	c.mu.Lock()
-	defer c.unlock()
+	defer c.mu.Unlock()
 	for _, x := range s.Holders {
 		h := x.Holder
 		h.Spans = nil
 		c.replace(x.Ino, x.Owner, &h, func(spans) spans { return x.Holder.Spans })
 	}
-	if s.ClusterWide {
-		c.own, c.grants = nil, s.Grants
-	} else {
-		c.report(c.locks(), nil)
-	}
+	c.isShared, c.grants = s.ClusterWide, s.Grants
 }

@@ -86,7 +86,7 @@ func randomRequest(rng *rand.Rand) Request {
 func TestModel(t *testing.T) {
 	rng := testenv.Rand(t)
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t, 2, false)
+		w := newWorld(t, 2)
 		var want model
 		for range testenv.Bulk(10000) {
 			r := randomRequest(rng)
@@ -122,7 +122,7 @@ func TestModel(t *testing.T) {
 func TestStorm(t *testing.T) {
 	rng := testenv.Rand(t)
 	for range testenv.Bulk(100) {
-		synctest.Test(t, func(t *testing.T) { storm(newWorld(t, 2, false), rng) })
+		synctest.Test(t, func(t *testing.T) { storm(newWorld(t, 2), rng) })
 	}
 }
 

@@ -33,11 +33,11 @@ type testMount struct {
 	lostLease bool
 }
 
-func newWorld(t *testing.T, mounts int, strict bool) *world {
+func newWorld(t *testing.T, mounts int) *world {
 	w := &world{t: t, server: NewServer()}
 	for i := range mounts {
 		m := &testMount{w: w, rid: format.Rid(i + 1)}
-		m.Client = NewClient(m, strict)
+		m.Client = NewClient(m)
 		m.NewLeader(true)
 		w.mounts = append(w.mounts, m)
 	}

@@ -99,7 +99,7 @@ func TestUnsafeShares(t *testing.T) {
 		{exported(clustered), "exclusively"},
 		{exported(clustered + "vfs objects = fruit,fileid"), ""},
 		{exported(clustered + "vfs objects = fileid\nfileid : algorithm = hostname"), "exclusively"},
-		{localLocks, "locks=cluster"},
+		{localLocks, "without locks=local"},
 	} {
 		got := c.host.findings(t)
 		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) {
