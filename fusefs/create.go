@@ -33,6 +33,9 @@ var errNotRegular = errors.New("only the kernel can follow a link, or open a dev
 func (f *FS) Create(cancel <-chan struct{}, in *fuse.CreateIn, n string, out *fuse.CreateOut) fuse.Status {
 	c := f.caller(&in.InHeader, cancel)
 	c.Umask = in.Umask
+	if err := f.checkDelegations(c.PID); err != nil {
+		return f.errno(err)
+	}
 	names, isRetry := f.names.Begin(Ino(in.NodeId)), f.retries.end(&in.InHeader, n)
 	for range maxCreateAttempts {
 		a, err := f.vol.Create(&c, Ino(in.NodeId), name(n), in.Mode)

@@ -83,9 +83,7 @@ func (f *FS) isPromised(c change, thread int32) bool {
 	if flags&unix.MS_SYNCHRONOUS != 0 || flags&unix.MS_DIRSYNC != 0 && c == changeOfNames {
 		return true
 	}
-	// A daemon in a PID namespace sees no thread of the kernel, and gets the number 0 for it.
-	mayBeNFS := thread == 0 && f.vol.IsExport()
-	return !f.opts.NoNFSSync && (mayBeNFS || f.kindOf(thread) != otherThread)
+	return !f.opts.NoNFSSync && f.mayBeNFS(thread)
 }
 
 // handleDurably passes a request to next, and commits its change if that is promised.

@@ -4,6 +4,7 @@ package fusefs
 
 import (
 	"encoding/binary"
+	"fmt"
 	"os"
 	"slices"
 	"syscall"
@@ -24,6 +25,11 @@ const (
 	firstNFS
 )
 
+type fakeNFSHost struct{ serves, delegates bool }
+
+func (h fakeNFSHost) MayServe() bool  { return h.serves }
+func (h fakeNFSHost) Delegates() bool { return h.delegates }
+
 func withNFS(t *testing.T, o Options, isExport bool, test func(f *FS, flushes func() int64)) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := testvolume.New(t, testvolume.Options{})
@@ -40,6 +46,7 @@ func withNFS(t *testing.T, o Options, isExport bool, test func(f *FS, flushes fu
 				}
 				return otherThread
 			}
+			f.nfsHost.kernel = fakeNFSHost{}
 			test(f, func() int64 { return disks.Data.Counters().Flushes })
 			return nil
 		}))
@@ -90,6 +97,50 @@ func TestChangesOfNFSAreCommittedBeforeReply(t *testing.T) {
 				if errno := send(f, r.opcode, c.thread, r.body); errno != r.errno || flushes()-before != want {
 					t.Errorf("%s, opcode %d: %v and %d commits, want %d", name, r.opcode, errno, flushes()-before, want)
 				}
+			}
+		})
+	}
+}
+
+// A daemon in a PID namespace cannot tell the server from other programs outside of it.
+func TestUnseenThreadsAreCommittedBesideServer(t *testing.T) {
+	withNFS(t, Options{}, false, func(f *FS, flushes func() int64) {
+		f.nfsHost.kernel = fakeNFSHost{serves: true}
+		for thread, want := range map[int32]int64{0: 1, noThread: 0} {
+			before := flushes()
+			errno := send(f, opMkdir, thread, fmt.Appendf(make([]byte, 8), "%d\x00", thread))
+			if errno != 0 || flushes()-before != want {
+				t.Errorf("thread %d: %v and %d commits, want %d", thread, errno, flushes()-before, want)
+			}
+		}
+	})
+}
+
+func TestNFSOpensNothingWhileLeasesAreOn(t *testing.T) {
+	unsafe := fakeNFSHost{serves: true, delegates: true}
+	for name, c := range map[string]struct {
+		host     fakeNFSHost
+		isExport bool
+		thread   int32
+		want     fuse.Status
+	}{
+		"NFS":                          {unsafe, false, firstNFS, fuse.EACCES},
+		"no leases":                    {fakeNFSHost{serves: true}, false, firstNFS, fuse.OK},
+		"a local program":              {unsafe, true, noThread, fuse.OK},
+		"an unseen thread":             {unsafe, false, 0, fuse.OK},
+		"an unseen thread of export":   {unsafe, true, 0, fuse.EACCES},
+		"the same, and no server runs": {fakeNFSHost{delegates: true}, true, 0, fuse.OK},
+	} {
+		withNFS(t, Options{}, c.isExport, func(f *FS, _ func() int64) {
+			f.nfsHost.kernel = c.host
+			old, err := f.vol.Create(&volume.Caller{}, format.RootIno, "old", 0o644)
+			must(t, err)
+			h := fuse.InHeader{NodeId: NodeID(format.RootIno), Pid: uint32(c.thread)}
+			created := f.Create(nil, &fuse.CreateIn{InHeader: h, Mode: 0o644}, "new", new(fuse.CreateOut))
+			h.NodeId = NodeID(old.Ino)
+			opened := f.Open(nil, &fuse.OpenIn{InHeader: h}, new(fuse.OpenOut))
+			if created != c.want || opened != c.want {
+				t.Errorf("%s: create %v, open %v, want %v", name, created, opened, c.want)
 			}
 		})
 	}

@@ -5,6 +5,7 @@ package fusefs
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -53,6 +54,39 @@ func (k *threadKinds) of(thread int32) threadKind {
 		return nfsThread
 	}
 	return otherThread
+}
+
+// nfsHost is what the host shows of its NFS server.
+type nfsHost struct {
+	kernel interface {
+		MayServe() bool
+		Delegates() bool
+	}
+	loggedAt atomic.Int64 // the minute in which a refusal was last logged
+}
+
+// mayBeNFS reports whether a thread can belong to the NFS server. A daemon in a PID namespace gets
+// the number 0 for the threads of the kernel, and for all programs outside of that namespace.
+func (f *FS) mayBeNFS(thread int32) bool {
+	if thread == 0 {
+		return f.vol.IsExport() || f.nfsHost.kernel.MayServe()
+	}
+	return f.kindOf(thread) != otherThread
+}
+
+// checkDelegations refuses an open by the NFS server while that may delegate the file to a client,
+// which would then miss the changes and locks of other hosts. Linux has no switch for one mount.
+func (f *FS) checkDelegations(thread int32) error {
+	host := &f.nfsHost
+	isNFS := f.kindOf(thread) == nfsThread || thread == 0 && f.vol.IsExport() && host.kernel.MayServe()
+	if !isNFS || !host.kernel.Delegates() {
+		return nil
+	}
+	if minute := time.Now().Unix() / 60; host.loggedAt.Swap(minute) != minute {
+		f.log.Error("the NFS server may not open files while leases are on, because its clients would miss the " +
+			"changes and locks of other hosts: run sysctl -w fs.leases-enable=0, and set that in /etc/sysctl.d")
+	}
+	return unix.EACCES
 }
 
 // newVerifier makes the NFS server change its write verifier, so that its clients send again what

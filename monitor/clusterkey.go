@@ -36,11 +36,7 @@ func Notices(mounts ...Facts) (list []Finding) {
 			as(code)(f.command(command+" -p"), message, args...)
 		}
 		k := f.Vitals.ClusterKey
-		switch {
-		case k.Mode.IsOff():
-			add("no_cluster_key", "cluster-key on", "the volume has no cluster key, so any process that reaches "+
-				"the leader's port can join it: turn the key on once all mounts support it")
-		case k.Mode.IsChanging():
+		if k.Mode.IsChanging() {
 			add("cluster_key_changing", "cluster-key status", "the cluster key is %s, and the leader waits for %s",
 				strings.ReplaceAll(string(k.Mode), "_", " "), cmp.Or(strings.Join(k.Waiting, ", "), "no mount"))
 		}

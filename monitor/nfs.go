@@ -12,10 +12,15 @@ type NFSExport struct {
 
 // NFS is how a host exports a mount.
 type NFS struct {
-	Exports   []NFSExport
-	Delegates bool // the kernel grants leases
-	NoSync    bool // the mount has the option nonfs_sync
-	Unseen    bool // the daemon is in a PID namespace, and the mount lacks the option export
+	Exports []NFSExport
+	NoSync  bool // the mount has the option nonfs_sync
+	// Delegates says that the kernel grants leases, and that the daemon cannot refuse the server for
+	// that, because it runs in a PID namespace and the mount lacks the option export.
+	Delegates bool
+	// Unseen is never set.
+	//
+	// Deprecated: a daemon in a PID namespace commits for the server too.
+	Unseen bool
 
 	StaysConnected bool // the kernel cannot close the server's sockets when the daemon dies
 }
@@ -40,15 +45,12 @@ func nfsUnsafe(f *Facts, found report) {
 				"mounted: add the option mountpoint in /etc/exports", e.Path)
 		}
 	}
-	switch {
-	case isWritable && n.NoSync:
+	if isWritable && n.NoSync {
 		found("man 5 scoutfs", "the mount has the option nonfs_sync, "+loses+": mount again without it")
-	case isWritable && n.Unseen:
-		found("man 5 scoutfs", "the daemon runs in a PID namespace, "+loses+": mount again with the option export")
 	}
 	if len(n.Exports) > 0 && n.Delegates {
-		found("sysctl -w fs.leases-enable=0", "the NFS server delegates files to its clients, which then miss the "+
-			"changes and locks of other hosts: switch leases off, also in /etc/sysctl.d")
+		found("sysctl -w fs.leases-enable=0", "the daemon runs in a PID namespace, so the NFS server delegates files "+
+			"to clients, which miss the changes and locks of other hosts: switch leases off, also in /etc/sysctl.d")
 	}
 	if n.StaysConnected {
 		found("grep INET_DIAG /boot/config-*", "this kernel cannot end the connections of the NFS server, so clients "+

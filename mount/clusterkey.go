@@ -43,6 +43,8 @@ func (m *Mount) openKeys() error {
 	m.port.listen = m.listen
 	m.port.wanted = func() bool { return m.HasClusterKey() && m.Slot() != NoSlot }
 	if state.Number() == 0 {
+		m.log.Info("the volume has no cluster key, so any process that reaches its port can join: " +
+			"see scoutfs cluster-key")
 		return nil
 	}
 	if m.o.Inherit == nil {

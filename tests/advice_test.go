@@ -132,9 +132,8 @@ func TestAdviceWithoutAddress(t *testing.T) {
 
 func TestAdviceOfHealth(t *testing.T) {
 	v := unformatted(t, 32<<30, 256<<20)
-	v.must("mkfs", "-A", "--no-cluster-key", "-Q", fmt.Sprint("0,127.0.0.1,", v.port), v.meta, v.data)
-	v.mount().runAdvised("no_cluster_key")
-	v.awaitHealthy()
+	v.must("mkfs", "-A", "-Q", fmt.Sprint("0,127.0.0.1,", v.port), v.meta, v.data)
+	v.mount().awaitHealthy()
 
 	poke(t, v.meta, int64(clusterkey.FirstBlkno)<<format.SmallShift, make([]byte, 2*format.SmallSize))
 	v.runAdvised("cluster_key_damaged")

@@ -49,8 +49,7 @@ func TestClusterKey(t *testing.T) {
 	client := leader.furtherMount().mount()
 	client.keyIs("status", "on")
 	client.keyIs("off", "off")
-	awaitText(t, leader.outputOf("health"), `^SCOUTFS OK`, `^notice no_cluster_key `, `run: scoutfs cluster-key on`,
-		`exit <nil>`)
+	awaitText(t, leader.outputOf("health"), `^SCOUTFS OK`, `exit <nil>`)
 	leader.keyIs("on", "on")
 	client.sh("echo one > f")
 

@@ -31,7 +31,6 @@ var healthNotices = []monitor.Check{
 	{Code: "fencing_unchecked", Summary: "a host is fenced in a way that cannot be probed"},
 	{Code: "archive_copies_together", Summary: "destinations of one rule have the same file system, bucket or program"},
 	{Code: "archive_paused", Summary: "the copies and the maintenance of the archive are paused"},
-	{Code: "no_cluster_key", Summary: "any process that reaches the leader's port can join"},
 	{Code: "cluster_key_changing", Summary: "the leader is turning the key on or off, or rotating it"},
 	{Code: "mount_without_key", Summary: "the leader has refused a mount without the key in the last minute"},
 }

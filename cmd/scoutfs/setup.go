@@ -11,10 +11,10 @@ import (
 )
 
 func newSetupCommand() *cobra.Command {
-	var dryRun, remove bool
+	var dryRun, remove, mayLackKey bool
 	var options []string
 	c := &cobra.Command{
-		Use:   "setup [--dry-run] [-o OPTIONS | --remove] META DATA DIR",
+		Use:   "setup [--dry-run] [--no-cluster-key] [-o OPTIONS | --remove] META DATA DIR",
 		Short: "mount a volume on this host, now and at each boot",
 		Long: `Make this host a part of the volume on the devices META and DATA. The command finds the
 host's quorum slot by its addresses, and adds a line with stable device names to /etc/fstab.
@@ -24,6 +24,9 @@ hosts after 15 s, the command says so and succeeds. The host keeps trying withou
 
 Run the same command on each host. It can be repeated, and -o then replaces the options of
 the earlier run. It never changes or removes a line that you have written or edited.
+
+A volume without a cluster key is refused unless you give --no-cluster-key. On multipath
+devices the line gets lock_revoke_timeout_ms=135000, unless -o has another value.
 
 With --remove it unmounts DIR, removes its line and disables the services. META and DATA
 can be left out then. The volume and its quorum slots stay as they are.`,
@@ -42,7 +45,7 @@ can be left out then. The volume and its quorum slots stay as they are.`,
 			if err != nil {
 				return err
 			}
-			v := setup.Volume{Dir: args[len(args)-1], Options: strings.Join(options, ",")}
+			v := setup.Volume{Dir: args[len(args)-1], Options: strings.Join(options, ","), MayLackKey: mayLackKey}
 			if len(args) == 3 {
 				v.Meta = args[0]
 				v.Data = args[1]
@@ -55,6 +58,7 @@ can be left out then. The volume and its quorum slots stay as they are.`,
 	}
 	c.Flags().BoolVarP(&dryRun, "dry-run", "n", false, "only print what would change")
 	c.Flags().BoolVar(&remove, "remove", false, "undo the setup of this host")
+	c.Flags().BoolVar(&mayLackKey, "no-cluster-key", false, "accept a volume that has no cluster key")
 	c.Flags().StringArrayVarP(&options, "options", "o", nil, "further mount options, separated by commas")
 	return c
 }

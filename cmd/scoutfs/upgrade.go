@@ -10,6 +10,7 @@ import (
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/daemon"
+	"scoutfs/internal/daemon/health"
 )
 
 func newUpgradeCommand() *cobra.Command {
@@ -60,5 +61,9 @@ func checkSuccession(out io.Writer, version int, args []string) error {
 		return err
 	}
 	options, _ := c.Flags().GetStringArray("options")
+	runDir, _ := c.Flags().GetString("run-dir")
+	if err := health.CheckLeases(rundir.Dir(runDir), c.Flags().Arg(1)); err != nil {
+		return err
+	}
 	return daemon.CheckSuccession(out, version, options)
 }

@@ -146,7 +146,9 @@ func (h *pathHost) expectPathWrites(want error) {
 	}
 }
 
-func (h *pathHost) setupArgs() []string { return append(h.offline("setup", "--dry-run"), h.dir) }
+func (h *pathHost) setupArgs() []string {
+	return append(h.offline("setup", "--dry-run", "--no-cluster-key"), h.dir)
+}
 
 // expectAdvice checks whether reserve, setup and health name the setting for new paths.
 func (h *pathHost) expectAdvice(want bool) {
@@ -194,7 +196,7 @@ func TestMultipathNewPath(t *testing.T) {
 	h.mount(0)
 	h.expectAdvice(true)
 	if out := run(t, h.setupArgs()...); !strings.Contains(out, "lock_revoke_timeout_ms=") {
-		t.Errorf("setup proposes no time for a failover:\n%s", out)
+		t.Errorf("setup sets no time for a failover:\n%s", out)
 	}
 
 	configureMultipathd(t, keySetting)

@@ -3,8 +3,8 @@
 package health
 
 import (
-	"os"
-	"strings"
+	"errors"
+	"slices"
 
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/host/nfsd"
@@ -21,6 +21,17 @@ var cannotDisconnect = nfsd.CannotDisconnect
 // IsExported reports whether the NFS server exports a part of the mount of a record.
 func IsExported(r *rundir.Record) bool {
 	return len(readNFS("", rundir.MountTable(procfs.Current), r).Exports) > 0
+}
+
+// CheckLeases fails if the mount on dir is exported while leases are on. A daemon of this release
+// would refuse the opens of the clients that an earlier one is serving.
+func CheckLeases(runDir rundir.Dir, dir string) error {
+	isExported := func(r *rundir.Record) bool { return r.Dir == dir && r.Lives() && IsExported(r) }
+	if nfsd.Host("").Delegates() && slices.ContainsFunc(runDir.Records(), isExported) {
+		return errors.New("it serves NFS only without leases: run sysctl -w fs.leases-enable=0, and set that in " +
+			"/etc/sysctl.d")
+	}
+	return nil
 }
 
 // readNFS returns how this host exports the mount of a record. root is empty except in tests. It
@@ -41,10 +52,9 @@ func readNFS(root string, table []procfs.Mount, r *rundir.Record) (n monitor.NFS
 			Path: e.Path, Writable: e.Has("rw"), Async: e.Has("async"), Unguarded: lacksGuard && e.Path == m.Point,
 		})
 	}
-	leases, _ := os.ReadFile(root + nfsd.LeasesSwitch) // a kernel without leases lacks the file
-	n.Delegates = len(leases) > 0 && strings.TrimSpace(string(leases)) != "0"
+	missesServer := r.PIDNS != "" && r.PIDNS != firstPIDNamespace && !r.Options.Export
+	n.Delegates = missesServer && nfsd.Host(root).Delegates()
 	n.NoSync = r.Options.NoNFSSync
-	n.Unseen = r.PIDNS != "" && r.PIDNS != firstPIDNamespace && !r.Options.Export
 	n.StaysConnected = len(n.Exports) > 0 && cannotDisconnect()
 	return n
 }

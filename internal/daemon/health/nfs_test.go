@@ -29,21 +29,22 @@ func TestUnsafeExports(t *testing.T) {
 		lacksDestroy                bool
 		want                        string // a part of the only warning
 	}{
-		"as in the guide":     {exports: safe, leases: "0\n"},
-		"no export":           {leases: "1\n", options: mount.MountOptions{NoNFSSync: true}},
-		"other file systems":  {exports: "/vv\t*(rw,async)\n/v/tmp/a\t*(rw,async)\n", leases: "1\n"},
-		"only for reading":    {exports: "/v\t*(ro,async)\n", options: mount.MountOptions{NoNFSSync: true}},
-		"async":               {exports: "/v/a\th(rw,async)\n/v/a\ti(rw,async)\n", want: "/v/a has the option async"},
-		"a bind mount":        {exports: "/bound/a\t*(rw,async)\n", want: "/bound/a has the option async"},
-		"the root":            {exports: "/v\t*(rw,sync)\n", want: "add the option mountpoint"},
-		"the guarded root":    {exports: "/v\t*(rw,sync,mountpoint)\n"},
-		"leases":              {exports: "/v/a\t*(ro)\n", leases: "1\n", want: "delegates"},
-		"no commits":          {exports: safe, options: mount.MountOptions{NoNFSSync: true}, want: "nonfs_sync"},
-		"a container":         {exports: safe, pids: "pid:[7]", want: "PID namespace"},
-		"a prepared one":      {exports: safe, pids: "pid:[7]", options: mount.MountOptions{Export: true}},
-		"no SOCK_DESTROY":     {exports: safe, lacksDestroy: true, want: "cannot end the connections"},
-		"the same, no export": {lacksDestroy: true},
-		"a table on a volume": {used: "/v\t*(rw,async)\n", more: volumeOn("/var/lib/nfs"), want: "async"},
+		"as in the guide":       {exports: safe, leases: "0\n"},
+		"no export":             {leases: "1\n", options: mount.MountOptions{NoNFSSync: true}},
+		"other file systems":    {exports: "/vv\t*(rw,async)\n/v/tmp/a\t*(rw,async)\n", leases: "1\n"},
+		"only for reading":      {exports: "/v\t*(ro,async)\n", options: mount.MountOptions{NoNFSSync: true}},
+		"async":                 {exports: "/v/a\th(rw,async)\n/v/a\ti(rw,async)\n", want: "/v/a has the option async"},
+		"a bind mount":          {exports: "/bound/a\t*(rw,async)\n", want: "/bound/a has the option async"},
+		"the root":              {exports: "/v\t*(rw,sync)\n", want: "add the option mountpoint"},
+		"the guarded root":      {exports: "/v\t*(rw,sync,mountpoint)\n"},
+		"leases":                {exports: "/v/a\t*(ro)\n", leases: "1\n"}, // the daemon refuses the server
+		"no commits":            {exports: safe, options: mount.MountOptions{NoNFSSync: true}, want: "nonfs_sync"},
+		"a container":           {exports: safe, pids: "pid:[7]", leases: "0\n"},
+		"leases in a container": {exports: safe, pids: "pid:[7]", leases: "1\n", want: "delegates"},
+		"a prepared one":        {exports: safe, pids: "pid:[7]", options: mount.MountOptions{Export: true}},
+		"no SOCK_DESTROY":       {exports: safe, lacksDestroy: true, want: "cannot end the connections"},
+		"the same, no export":   {lacksDestroy: true},
+		"a table on a volume":   {used: "/v\t*(rw,async)\n", more: volumeOn("/var/lib/nfs"), want: "async"},
 	} {
 		cannotDisconnect = func() bool { return c.lacksDestroy }
 		root := t.TempDir()

@@ -31,13 +31,22 @@ func (h *Host) wanted(v Volume, tab *fstab.Table, old *fstab.Entry) (*fstab.Entr
 			return nil, err
 		}
 	case given == nil && old.IsOurs:
-		return h.updated(old), nil
+		e := *h.updated(old)
+		for _, option := range h.patienceFor(v, e.Options) {
+			others, checksum, _ := strings.CutLast(e.Options, ",")
+			e.Options = others + "," + option + "," + checksum
+		}
+		return &e, nil
 	case !old.IsOurs:
 		for _, o := range given {
 			if !strings.Contains(","+old.Options+",", ","+o+",") {
 				return nil, refuse("line %d of %s was written or edited by hand, and lacks %s: add the option there, "+
 					"or leave it out here", old.Nr, tab.Path, o)
 			}
+		}
+		if h.patienceFor(v, old.Options) != nil {
+			return nil, refuse("line %d of %s was written or edited by hand, and a slow failover of multipath would "+
+				"have this host fenced: add %s there", old.Nr, tab.Path, multipathPatience)
 		}
 		return old, nil
 	}
@@ -114,7 +123,7 @@ func (h *Host) newEntry(v Volume, given []string) (*fstab.Entry, error) {
 			options = append(options, usual)
 		}
 	}
-	options = slices.Concat(options, h.waitOptions(meta, data), given)
+	options = slices.Concat(options, h.waitOptions(meta, data), given, h.patienceFor(v, v.Options))
 	return &fstab.Entry{Source: data, Dir: v.Dir, Kind: "scoutfs", Options: strings.Join(options, ",")}, nil
 }
 

@@ -8,22 +8,33 @@ import (
 	"scoutfs/internal/fsck/devices"
 )
 
-// multipathPatience allows two minutes for a failover of paths, as the deployment guide does.
-const multipathPatience = "lock_revoke_timeout_ms=135000"
+// The option that allows two minutes for a failover of paths.
+const (
+	revokeTimeout     = "lock_revoke_timeout_ms"
+	multipathPatience = revokeTimeout + "=135000"
+)
 
-// adviseOnMultipath names the settings that a volume on multipath devices lacks. It changes none,
-// because all hosts should have the same. options are those of the line in fstab.
-func (h *Host) adviseOnMultipath(v Volume, options string) {
-	if !h.isOnMultipath(v.Meta) && !h.isOnMultipath(v.Data) {
-		return
+// patienceFor returns the option that a line with some options lacks for a volume on multipath
+// devices, or nil. Without it, a slow failover of paths would have the host fenced.
+func (h *Host) patienceFor(v Volume, options string) []string {
+	if _, isChosen := fstab.Option(options, revokeTimeout); isChosen || !h.usesMultipath(v) {
+		return nil
 	}
-	if _, isChosen := fstab.Option(options, "lock_revoke_timeout_ms"); !isChosen {
-		h.say("warning: a slow failover of multipath would have this host fenced: add the option %s on all hosts",
-			multipathPatience)
+	return []string{multipathPatience}
+}
+
+// adviseOnMultipath names the setting that multipathd lacks for a reserved volume.
+func (h *Host) adviseOnMultipath(v Volume) {
+	if !h.usesMultipath(v) {
+		return
 	}
 	if warning := devices.CheckMultipath(v.Meta, v.Data); warning != "" {
 		h.say("warning: %s", warning)
 	}
+}
+
+func (h *Host) usesMultipath(v Volume) bool {
+	return h.isOnMultipath(v.Meta) || h.isOnMultipath(v.Data)
 }
 
 func (h *Host) isOnMultipath(device string) bool {

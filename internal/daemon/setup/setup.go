@@ -24,7 +24,10 @@ import (
 )
 
 // Volume has the arguments of the command.
-type Volume struct{ Meta, Data, Dir, Options string }
+type Volume struct {
+	Meta, Data, Dir, Options string
+	MayLackKey               bool // the administrator accepts a volume without a cluster key
+}
 
 // Host is one run of the command.
 type Host struct {
@@ -91,6 +94,9 @@ func (h *Host) Add(v Volume) error {
 	if state := h.ask("is-enabled", fenceUnit); h.hasSystemd && (state == "" || state == "not-found") {
 		return refuse("%s is not installed: install the package, or run make install", fenceUnit)
 	}
+	if err := checkKey(v); err != nil {
+		return err
+	}
 	want, err := h.wanted(v, tab, old)
 	if err != nil {
 		return err
@@ -98,7 +104,7 @@ func (h *Host) Add(v Volume) error {
 	if err := h.describe(want, slots); err != nil {
 		return err
 	}
-	h.adviseOnMultipath(v, want.Options)
+	h.adviseOnMultipath(v)
 	return h.apply(
 		func() error { return h.makeDir(v.Dir) },
 		func() error { return h.writeLine(tab, old, want) },
@@ -107,6 +113,20 @@ func (h *Host) Add(v Volume) error {
 		func() error { return h.startMount(v.Dir) },
 		func() error { return h.enable(systemd.AgentUnit(v.Dir)) },
 	)
+}
+
+// checkKey demands a choice for a volume without a cluster key, such as one of the kernel module.
+func checkKey(v Volume) error {
+	if v.MayLackKey {
+		return nil
+	}
+	key, err := devices.KeyStatus(v.Meta)
+	if err == nil && key.Mode.IsOff() {
+		return refuse("the volume has no cluster key, so any process that reaches its port can destroy it: run "+
+			"scoutfs cluster-key on --offline %s (or on a mount), or give --no-cluster-key if the kernel module or "+
+			"a release before 0.3 must mount it too", v.Meta)
+	}
+	return err
 }
 
 // Remove undoes Add. The devices need not be given, and need not exist any more.

@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 
@@ -20,8 +21,10 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/internal/client/rundir"
+	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/daemon/fstab"
 	"scoutfs/internal/daemon/systemd"
+	"scoutfs/internal/fsck/devices"
 	"scoutfs/internal/host/procfs"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/mkfs"
@@ -54,7 +57,7 @@ func newRig(t *testing.T, table string) *rig {
 		devs = append(devs, f)
 	}
 	slots := map[int]netip.AddrPort{2: netip.MustParseAddrPort("127.0.0.1:777")}
-	_, err := mkfs.Format(devs[0], devs[1], mkfs.Options{Slots: slots, AllowSmall: true, Force: true})
+	_, err := mkfs.Format(devs[0], devs[1], mkfs.Options{Slots: slots, AllowSmall: true, Force: true, ClusterKey: true})
 	r.must(err)
 	return r
 }
@@ -359,18 +362,46 @@ func TestStableNames(t *testing.T) {
 func TestPatienceForMultipath(t *testing.T) {
 	testenv.NeedRoot(t)
 	r := newRig(t, "")
-	advise := func(h *Host, v Volume) error {
-		h.adviseOnMultipath(v, v.Options)
-		return nil
+	write := func(h *Host, v Volume) error { // Add would read the devices
+		tab, old, err := h.find(&v)
+		r.must(err)
+		want, err := h.wanted(v, tab, old)
+		if err != nil {
+			return err
+		}
+		return h.writeLine(tab, old, want)
 	}
-	r.v.Data = r.path("dev/dm-1")
+	expect := func(timeouts ...string) {
+		t.Helper()
+		r.run(write, "ok$")
+		got := regexp.MustCompile(`lock_revoke_timeout_ms=\d+`).FindAllString(r.fstab(), -1)
+		if !slices.Equal(got, timeouts) {
+			t.Fatalf("want %v in %s", timeouts, r.fstab())
+		}
+	}
+	r.v.Data = r.path("dev/mapper/hdd")
 	r.must(unix.Mknod(r.v.Data, unix.S_IFBLK, int(unix.Mkdev(60, 1)))) // no driver has that number
 	r.write("sys/dev/block/60:1/dm/uuid", "LVM-1")
-	r.run(advise, "^ok$")
+	expect()
+	byHand := strings.Replace(r.fstab(), "nofail", "nofail,acl", 1)
 	r.write("sys/dev/block/60:1/slaves/dm-0/dm/uuid", "mpath-1")
-	r.run(advise, "add the option lock_revoke_timeout_ms=135000 on all hosts\nok$")
-	r.v.Options = "nofail,lock_revoke_timeout_ms=60000"
-	r.run(advise, "^ok$")
+	expect(multipathPatience) // in the line of an earlier run
+	expect(multipathPatience)
+	r.v.Options = "lock_revoke_timeout_ms=60000"
+	expect(r.v.Options)
+	r.v.Options = "acl"
+	expect(multipathPatience)
+	r.write("etc/fstab", byHand)
+	r.run(write, "edited by hand, .* add "+multipathPatience+" there")
+}
+
+func TestVolumeWithoutKeyNeedsChoice(t *testing.T) {
+	r := newRig(t, "")
+	r.must(devices.ChangeKey(rundir.Dir(r.path("run")), r.v.Meta, clusterkey.OpOff))
+	r.run(add, "^the volume has no cluster key.*cluster-key on --offline .*--no-cluster-key")
+	r.want("", 0)
+	r.v.MayLackKey = true
+	r.run(add, "wrote.*ok$")
 }
 
 // A mount keeps its slot, or its lack of one, when the slots of the volume change.

@@ -48,6 +48,3 @@ func ReadExports(path string) (exports []Export, err error) {
 	}
 	return exports, err
 }
-
-// LeasesSwitch is 0 if the kernel grants no leases, and so the server no delegations.
-const LeasesSwitch = "/proc/sys/fs/leases-enable"
