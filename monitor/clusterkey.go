@@ -36,11 +36,7 @@ func Notices(mounts ...Facts) (list []Finding) {
 			as(code)(f.command(command+" -p"), message, args...)
 		}
 		k := f.Vitals.ClusterKey
-		switch {
-		case k.Mode.IsOff():
-			add("no_cluster_key", "cluster-key on", "the volume has no cluster key, so any process that reaches "+
-				"the leader's port can join it: turn the key on once all mounts support it")
-		case k.Mode.IsChanging():
+		if k.Mode.IsChanging() {
 			add("cluster_key_changing", "cluster-key status", "the cluster key is %s, and the leader waits for %s",
 				strings.ReplaceAll(string(k.Mode), "_", " "), cmp.Or(strings.Join(k.Waiting, ", "), "no mount"))
 		}
@@ -56,12 +52,5 @@ func clusterKeyDamaged(f *Facts, found report) {
 	if k := f.Vitals.ClusterKey; k != nil && k.Damaged {
 		found(f.command("cluster-key rotate -p"), "both blocks of the cluster key are damaged, so no further mount "+
 			"can start: write a new key, and find out what has written to the metadata device")
-	}
-}
-
-func clusterKeyExposed(f *Facts, found report) {
-	if k := f.Vitals.ClusterKey; k != nil && k.Exposed {
-		found("chmod o-rwx "+shellQuoted(cmp.Or(f.Meta, "META")), "every user of this host can read the metadata "+
-			"device, which has the cluster key: change its mode, then run scoutfs cluster-key rotate")
 	}
 }

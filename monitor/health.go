@@ -128,13 +128,12 @@ var Checks = []Check{
 	{"host_stays_off", Warning, "a fenced host with power_on=yes is not switched on again", hostStaysOff},
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
-	{"file_locks_local", Warning, "file locks do not hold between all mounts", fileLocksLocal},
+	{"file_locks_local", Warning, "the mount of an older program keeps its file locks to itself", fileLocksLocal},
 	{"nfs_unsafe", Warning, "an export of NFS has settings that can lose data or hide changes", nfsUnsafe},
 	{"smb_unsafe", Warning, "a share of Samba has settings that can lose data or hide changes", smbUnsafe},
 	{"sync_not_durable", Warning, "the call that the mount option durable names does not commit", syncNotDurable},
 	{"check_overdue", Warning, "no check of the volume has finished for two of its intervals", checkOverdue},
 	{"cluster_key_damaged", Warning, "both blocks of the cluster key are damaged", clusterKeyDamaged},
-	{"cluster_key_exposed", Warning, "every user can read the metadata device, and so its key", clusterKeyExposed},
 	{"archive_no_agent", Warning, "this mount has no archive agent, or that is silent for 30 s", archiveNoAgent},
 	{"archive_destination_failing", Warning, "a destination, or a needed source, cannot be used",
 		archiveFault("archive_destination_failing", "archive status")},
@@ -157,9 +156,7 @@ var Checks = []Check{
 
 // snapshotCodes are the checks of a mount with read-only devices, which has no cluster and needs no
 // free space.
-var snapshotCodes = []string{
-	"device_stalled", "damage_seen", "block_damaged", "check_found_damage", "cluster_key_exposed",
-}
+var snapshotCodes = []string{"device_stalled", "damage_seen", "block_damaged", "check_found_damage"}
 
 // Judge returns what is wrong with some mounts, the gravest first, and the severity of that.
 func Judge(mounts ...Facts) (Severity, []Finding) {

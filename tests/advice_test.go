@@ -132,13 +132,8 @@ func TestAdviceWithoutAddress(t *testing.T) {
 
 func TestAdviceOfHealth(t *testing.T) {
 	v := unformatted(t, 32<<30, 256<<20)
-	v.must("mkfs", "-A", "--no-cluster-key", "-Q", fmt.Sprint("0,127.0.0.1,", v.port), v.meta, v.data)
-	v.mount().runAdvised("no_cluster_key")
-	v.awaitHealthy()
-
-	noError(t, "chmod", os.Chmod(v.meta, 0o644))
-	v.runAdvised("cluster_key_exposed")
-	v.awaitHealthy()
+	v.must("mkfs", "-A", "-Q", fmt.Sprint("0,127.0.0.1,", v.port), v.meta, v.data)
+	v.mount().awaitHealthy()
 
 	poke(t, v.meta, int64(clusterkey.FirstBlkno)<<format.SmallShift, make([]byte, 2*format.SmallSize))
 	v.runAdvised("cluster_key_damaged")
@@ -171,7 +166,8 @@ func TestAdviceAboutVersions(t *testing.T) {
 // An upgrade gives the leader file locks, but only a new mount gives them to its programs.
 func TestAdviceAboutFileLocks(t *testing.T) {
 	ours, theirs := mountBeside02(t, true)
-	wantText(t, ours.runAdvised("file_locks_local"), "upgrade all quorum members")
+	ours.sh("refuses 'No locks available' flock f true")
+	wantText(t, ours.log(), "upgrade all quorum members")
 	theirs.mustUpgrade()
 	awaitText(t, ours.outputOf("health"), `^warning file_locks_local .*unmount there, and mount again`)
 	endAll([]*volume{ours, theirs}) // the only member cannot leave before the other mount

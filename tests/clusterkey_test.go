@@ -49,8 +49,7 @@ func TestClusterKey(t *testing.T) {
 	client := leader.furtherMount().mount()
 	client.keyIs("status", "on")
 	client.keyIs("off", "off")
-	awaitText(t, leader.outputOf("health"), `^SCOUTFS OK`, `^notice no_cluster_key `, `run: scoutfs cluster-key on`,
-		`exit <nil>`)
+	awaitText(t, leader.outputOf("health"), `^SCOUTFS OK`, `exit <nil>`)
 	leader.keyIs("on", "on")
 	client.sh("echo one > f")
 
@@ -65,8 +64,6 @@ func TestClusterKey(t *testing.T) {
 	client.keyIs("on", "on")
 	leader.sh("grep -q one f")
 
-	noError(t, "chmod", os.Chmod(leader.meta, 0o644))
-	awaitText(t, leader.outputOf("health"), `^warning cluster_key_exposed `, `run: chmod o-rwx`)
 	refused(t, []string{"in use"}, "cluster-key", "off", "--offline", leader.meta)
 }
 
