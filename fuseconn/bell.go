@@ -51,11 +51,17 @@ type BellState struct {
 // bellBuffer is the least that the kernel accepts for the read of a request.
 const bellBuffer = 8192
 
-// mountBell makes the file system of a bell, on a loop device unless that is 0.
-func mountBell(loop int, log *slog.Logger) (b *bell, mnt int, err error) {
-	fd, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+// mountBell makes the file system of a bell, on a loop device unless that is 0. Its descriptor of
+// /dev/fuse gets a number from lowest on.
+func mountBell(loop, lowest int, log *slog.Logger) (b *bell, mnt int, err error) {
+	device, err := unix.Open("/dev/fuse", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, -1, fmt.Errorf("open /dev/fuse: %w", err)
+	}
+	defer unix.Close(device)
+	fd, err := unix.FcntlInt(uintptr(device), unix.F_DUPFD_CLOEXEC, lowest)
+	if err != nil {
+		return nil, -1, fmt.Errorf("copy the descriptor of /dev/fuse: %w", err)
 	}
 	spec := mountpoint.Spec{
 		Source: "/scoutfs-sync", Subtype: "scoutfs-sync", Loop: loop,

@@ -40,8 +40,8 @@ var (
 	errOldMount     = errors.New("release 0.7 has made this mount")
 )
 
-// sendsSyncfs reports whether the kernel sends SYNCFS to the type fuseblk. That must be known before
-// the mount, and so before the version of the protocol. Tests replace it.
+// sendsSyncfs reports whether the kernel sends SYNCFS to the type fuseblk. That must be known
+// before the mount, and so before the version of the protocol. Tests replace it.
 var sendsSyncfs = func() bool { return process.IsKernelAtLeast(6, 18) }
 
 // syncState is how a connection learns of sync and syncfs.
@@ -50,7 +50,7 @@ type syncState struct {
 	isDirect bool  // the kernel sends SYNCFS to the mount itself
 	bell     *bell // nil if there is none
 
-	isDestroyed atomic.Bool // the kernel has sent DESTROY
+	isDestroyed atomic.Bool // the handler has had DESTROY
 }
 
 // Syncs reports whether the handler gets sync(2) and syncfs(2), and why it does not get both.
@@ -78,20 +78,25 @@ func (c *Conn) attachLoop(first uint32) (loop int, err error) {
 		c.syncs.isDirect = true
 		return mountpoint.AttachEmptyLoop(first)
 	}
-	b, mnt, err := mountBell(0, c.log)
+	// The close of the loop device can wait for a ring, so a killed daemon must close the bell
+	// first. The kernel closes the descriptors of a process from the highest one down.
+	kept, err := unix.FcntlInt(uintptr(c.fd), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		return -1, err
 	}
+	b, mnt, err := mountBell(0, kept+1, c.log)
+	if err != nil {
+		unix.Close(kept)
+		return -1, err
+	}
 	defer unix.Close(mnt)
+	b.loop = kept
 	c.startBell(b)
 	loop, err = mountpoint.AttachLoop(first, mnt)
 	if err != nil {
 		return -1, err
 	}
-	b.turn.Lock()
-	defer b.turn.Unlock()
-	b.loop, err = unix.FcntlInt(uintptr(loop), unix.F_DUPFD_CLOEXEC, 0)
-	return loop, err
+	return loop, unix.Dup3(loop, kept, unix.O_CLOEXEC)
 }
 
 func (c *Conn) startBell(b *bell) {
@@ -122,7 +127,7 @@ func (c *Conn) startRelay() error {
 		return err
 	}
 	defer unix.Close(loop)
-	b, mnt, err := mountBell(loop, c.log)
+	b, mnt, err := mountBell(loop, 0, c.log)
 	if err != nil {
 		return err
 	}
@@ -181,11 +186,10 @@ func (c *Conn) handleOwn(header fuse.InHeader) unix.Errno {
 	}
 }
 
-// noteDestroy is called for each request. The kernel lets no sync run during DESTROY.
-func (s *syncState) noteDestroy(request []byte) {
-	if s.bell != nil && binary.LittleEndian.Uint32(request[4:]) == opDestroy {
-		s.isDestroyed.Store(true)
-	}
+// succeed writes a reply without a result, and returns its length.
+func succeed(out []byte, unique uint64) int {
+	n, _ := binary.Encode(out, binary.LittleEndian, fuse.OutHeader{Length: outHeaderSize, Unique: unique})
+	return n
 }
 
 // EndSyncs must be called after [Conn.Serve] if the mount has [Options.Syncs], as soon as the last

@@ -8,6 +8,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/format"
 	"scoutfs/fuseconn"
 )
 
@@ -49,6 +50,7 @@ const (
 // Offsets and sizes in a request and in a reply.
 const (
 	opcodeOff     = 4
+	nodeOff       = 16
 	threadOff     = 32
 	inHeaderSize  = 40
 	validOff      = inHeaderSize // the attributes that a SETATTR sets
@@ -75,14 +77,18 @@ func changeOf(request []byte) change {
 	return noChange
 }
 
-// isPromised reports whether a change by a thread must be durable before its reply.
-func (f *FS) isPromised(c change, thread int32) bool {
+// isPromised reports whether a change of an inode by a thread must be durable before its reply.
+func (f *FS) isPromised(c change, ino format.Ino, thread int32) bool {
 	if c == noChange {
 		return false
 	}
 	flags := f.mountFlags()
 	if flags&unix.MS_SYNCHRONOUS != 0 || flags&unix.MS_DIRSYNC != 0 && c == changeOfNames {
 		return true
+	}
+	if f.isFileServer(thread) {
+		closeFollows := c != changeOfNames && f.hearsOfCloses() && f.vol.IsWritable(ino)
+		return !closeFollows
 	}
 	return !f.opts.NoNFSSync && f.mayBeNFS(thread)
 }
@@ -95,7 +101,7 @@ func (f *FS) handleDurably(next fuseconn.Handler, in, out [][]byte) (int, fuse.S
 	}
 	// The reply may overwrite the request.
 	c := changeOf(in[0])
-	isPromised := f.isPromised(c, int32(le.Uint32(in[0][threadOff:])))
+	isPromised := f.isPromised(c, Ino(le.Uint64(in[0][nodeOff:])), int32(le.Uint32(in[0][threadOff:])))
 	n, status := next.HandleRequest(in, out)
 	if !isPromised || !status.Ok() || n < outHeaderSize || le.Uint32(out[0][errorOff:]) != 0 {
 		return n, status

@@ -3,6 +3,7 @@
 package fusefs
 
 import (
+	"math"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -14,6 +15,7 @@ import (
 	"scoutfs/fuseconn"
 	"scoutfs/internal/cluster/filelock"
 	"scoutfs/internal/host/procfs"
+	"scoutfs/internal/kernel/jobs"
 )
 
 // deferAfter is how long a request about a file lock keeps its loop. That suffices for an answer of
@@ -182,6 +184,9 @@ func (f *FS) setLock(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Stat
 	if status == fuse.Status(syscall.EDEADLK) && waitsForOpenFile(int32(in.Pid)) {
 		_, status = f.lockCalls.await(cancel, in.Unique, start(false))
 	}
+	if status.Ok() {
+		f.noteLock(in)
+	}
 	if status.Ok() && in.Lk.Typ != syscall.F_UNLCK && f.inodes != nil {
 		// Some calls go by the kernel's copy without asking, and must see what the last holder did.
 		// The lock is granted in any case: the next call on the file meets the same error.
@@ -189,6 +194,17 @@ func (f *FS) setLock(cancel <-chan struct{}, in *fuse.LkIn, wait bool) fuse.Stat
 		f.inodes.AwaitStats(Ino(in.NodeId))
 	}
 	return status
+}
+
+// noteLock notes that a job has a lock, until it unlocks the whole file or closes it.
+func (f *FS) noteLock(in *fuse.LkIn) {
+	hold := jobs.Hold{Handle: in.Fh, IsLock: true}
+	isWholeFile := in.Lk.Start == 0 && in.Lk.End == math.MaxInt64
+	if in.Lk.Typ != syscall.F_UNLCK {
+		f.vol.Jobs().Hold(int32(in.Pid), hold)
+	} else if isWholeFile {
+		f.vol.Jobs().Release(hold)
+	}
 }
 
 // waitsForOpenFile reports whether a thread is in F_OFD_SETLKW, which FUSE does not tell from
@@ -218,7 +234,7 @@ func (f *FS) Flush(cancel <-chan struct{}, in *fuse.FlushIn) fuse.Status {
 	}
 	if f.opts.FileLocks != nil {
 		f.unlockAtClose(cancel, in)
-	} else if !f.commitsAtClose() {
+	} else if !f.hearsOfCloses() {
 		return fuse.ENOSYS
 	}
 	return f.errno(f.commitAtClose(in))

@@ -54,7 +54,8 @@ type Facts struct {
 	Older      bool          // the daemon is of a release without vitals: only Vitals.Cluster is set
 	Vitals     *mount.Vitals // nil if Dead or Silent
 
-	SyncProblem string // why the call that the option durable names does not commit; otherwise ""
+	SyncProblem string   // which calls do not commit although the options ask for that; otherwise ""
+	LostJobs    []string // the jobs that get EIO since a crash
 
 	ArchiveHealth *ArchiveHealth // nil if the archive was not looked at
 	Host          *Host          // nil if the host was not looked at
@@ -131,7 +132,8 @@ var Checks = []Check{
 	{"file_locks_local", Warning, "the mount of an older program keeps its file locks to itself", fileLocksLocal},
 	{"nfs_unsafe", Warning, "an export of NFS has settings that can lose data or hide changes", nfsUnsafe},
 	{"smb_unsafe", Warning, "a share of Samba has settings that can lose data or hide changes", smbUnsafe},
-	{"sync_not_durable", Warning, "the call that the mount option durable names does not commit", syncNotDurable},
+	{"sync_not_durable", Warning, "sync or syncfs does not commit, because release 0.7 has made the mount", syncNotDurable},
+	{"jobs_lost", Warning, "jobs have lost changes or locks in a crash, and get EIO", jobsLost},
 	{"check_overdue", Warning, "no check of the volume has finished for two of its intervals", checkOverdue},
 	{"cluster_key_damaged", Warning, "both blocks of the cluster key are damaged", clusterKeyDamaged},
 	{"archive_no_agent", Warning, "this mount has no archive agent, or that is silent for 30 s", archiveNoAgent},
@@ -464,7 +466,20 @@ func mixedVersions(f *Facts, found report) {
 
 func syncNotDurable(f *Facts, found report) {
 	if f.SyncProblem != "" {
-		found("sync "+shellQuoted(f.Dir), "%s: until the mount is made on a host that allows it, "+
+		found("sync "+shellQuoted(f.Dir), "%s: unmount and mount again; until then, "+
 			"programs have to call fsync, as this command does", f.SyncProblem)
 	}
+}
+
+func jobsLost(f *Facts, found report) {
+	const named = 5
+	if len(f.LostJobs) == 0 {
+		return
+	}
+	names := strings.Join(f.LostJobs[:min(len(f.LostJobs), named)], ", ")
+	if more := len(f.LostJobs) - named; more > 0 {
+		names += fmt.Sprintf(" and %d more", more)
+	}
+	found(f.command("lost-jobs -p"), "these jobs have lost changes or locks in a crash, and get EIO: %s: "+
+		"start them again, or check their files and let them go on", names)
 }

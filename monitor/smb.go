@@ -16,9 +16,8 @@ type SMBShare struct {
 
 // SMB is how a host shares a mount.
 type SMB struct {
-	Shares       []SMBShare
-	LacksOptions string // those of export and dirsync that the mount lacks, separated by commas
-	LocalLocks   bool   // the mount has the option locks=local
+	Shares     []SMBShare
+	LocalLocks bool // the mount has the option locks=local
 }
 
 // smbUnsafe reports the settings with which clients lose data or miss changes.
@@ -26,10 +25,6 @@ func smbUnsafe(f *Facts, found report) {
 	const show, manual = "testparm -s", "man mount.scoutfs"
 	smb := f.host().SMB
 	for _, s := range smb.Shares {
-		if s.Writable && smb.LacksOptions != "" {
-			found(manual, "a crash loses files that clients of the share %s have closed: add %s to the options of "+
-				"the mount, and mount it again", s.Name, smb.LacksOptions)
-		}
 		if s.Writable && s.IgnoresSyncs {
 			found(show, "the share %s ignores the syncs of its clients, so a crash loses their data: "+
 				"remove 'strict sync = no' from smb.conf", s.Name)

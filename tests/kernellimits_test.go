@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"unsafe"
 
@@ -20,15 +19,6 @@ import (
 func TestKernelLimits(t *testing.T) {
 	nodes := newCluster(t, 2)
 	for name, test := range map[string]func(t *testing.T, here, there int){
-		"syncfs": func(t *testing.T, here, _ int) {
-			if strings.Contains(nodes[0].sh("cat "+nodes[0].status("sync.json")), `"syncfs":true`) {
-				return // the kernel offers FUSE_HAS_SYNCFS
-			}
-			pid := nodes[0].pid()
-			noError(t, "stop the daemon", unix.Kill(pid, unix.SIGSTOP))
-			defer func() { noError(t, "continue the daemon", unix.Kill(pid, unix.SIGCONT)) }()
-			within(t, nodes, coherenceLimit, func() { noError(t, "syncfs without a daemon", unix.Syncfs(here)) })
-		},
 		"locks": testDirectoryLocks, "chown": testEmptyChown, "sendfile": testSendfileEnd,
 		"extents": testNoExtentCalls, "RWF_APPEND by libaio": testHiddenAppendFlag,
 	} {

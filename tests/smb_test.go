@@ -86,7 +86,7 @@ func newSambaHost(t *testing.T) archiver {
 // startSamba runs smbd until the test ends.
 func (a archiver) startSamba() {
 	c := exec.Command("smbd", "--foreground", "--no-process-group")
-	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	noError(a.t, "start smbd", c.Start())
 	a.t.Cleanup(func() {
 		_ = syscall.Kill(-c.Process.Pid, syscall.SIGKILL)

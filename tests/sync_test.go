@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -317,6 +318,8 @@ func TestSyncOnHungDevice(t *testing.T) {
 	}
 	v.sh("touch first; sync .; touch first")
 	r.hang()
+	release := sync.OnceFunc(r.release)
+	defer release() // each sync of the host would hang
 	killed, waiting := start(), start()
 	_ = killed.Kill() // it may have ended
 	if err := <-killed.ended; (err == nil || len(waiting.ended) > 0) && !timerFired() {
@@ -325,10 +328,9 @@ func TestSyncOnHungDevice(t *testing.T) {
 	pid := v.pid()
 	noError(t, "kill", unix.Kill(pid, unix.SIGKILL))
 	noError(t, "unmount", unix.Unmount(v.mnt, unix.MNT_FORCE|unix.MNT_DETACH))
-	err := until(func() bool { return len(waiting.ended) > 0 })
-	r.release()
-	noError(t, "sync ends with the mount", err)
+	noError(t, "sync ends with the mount", until(func() bool { return len(waiting.ended) > 0 }))
 	noError(t, "sync", <-waiting.ended)
+	release()
 	noError(t, "exit", until(func() bool { return unix.Kill(pid, 0) != nil }))
 	v.mount()
 }

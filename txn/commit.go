@@ -152,6 +152,9 @@ func (e *Engine) commit(flushErr error) error {
 	if err := e.repeat("commit", func() error { return e.write(&a) }); err != nil {
 		return err
 	}
+	if durable := e.onDurable.Load(); durable != nil {
+		(*durable)(e.Seq())
+	}
 	e.cache.clean()
 	e.stats.committed(time.Since(start))
 	e.admission.committed()

@@ -87,6 +87,8 @@ func (o Options) withDefaults() Options {
 // Engine is the transactions and the item cache of one mount. All its methods
 // may be called by many goroutines.
 type Engine struct {
+	onDurable atomic.Pointer[func(seq uint64)] // see OnDurable
+
 	o         Options
 	rare      *stats.RateLog // logs errors that repeat until their cause is gone
 	cache     *itemCache
@@ -280,3 +282,7 @@ func (e *Engine) over(ctx context.Context) error {
 	}
 	return nil
 }
+
+// OnDurable has fn called with the number of each transaction that has become durable, before any
+// caller learns of that. It must not block.
+func (e *Engine) OnDurable(fn func(seq uint64)) { e.onDurable.Store(&fn) }

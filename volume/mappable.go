@@ -32,6 +32,9 @@ func (v *Volume) OpenMappable(c *Caller, ino format.Ino, fresh bool) {
 // IsMappable reports whether programs of this mount may store to the pages of a file.
 func (v *Volume) IsMappable(ino format.Ino) bool { return v.rules.IsMappable(ino) }
 
+// IsWritable reports whether a file is open for writing on this mount.
+func (v *Volume) IsWritable(ino format.Ino) bool { return v.rules.IsWritable(ino) }
+
 // adoptMappable drops the pages of incomplete files that an earlier program has given the kernel.
 func (v *Volume) adoptMappable() {
 	inos := v.rules.Mappable()

@@ -126,7 +126,7 @@ func (o *op) finishOverwrite(s *inodeEdit, w *writing) (done bool, err error) {
 		o.hold.Undo() // undone here, before another overwrite can change the inode
 		return false, err
 	}
-	o.dirty = o.hold.Seq()
+	o.noteDirty()
 	o.hold.Done()
 	w.done, w.attr = len(w.data), s.attr()
 	return true, nil

@@ -19,6 +19,7 @@ import (
 	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/kernel/coherence"
+	"scoutfs/internal/kernel/jobs"
 	"scoutfs/lock"
 	"scoutfs/txn"
 )
@@ -26,6 +27,8 @@ import (
 // Volume is one mount's view of the file system. All methods may be called by
 // many goroutines at once, Close last.
 type Volume struct {
+	jobs atomic.Pointer[jobs.Table] // see WatchJobs
+
 	engine  *txn.Engine
 	locks   *lock.Client
 	service Service

@@ -61,6 +61,7 @@ var commands = []struct {
 	{groupCore, newQuotaRestoreCommand},
 	{groupCore, newCheckCommand},
 	{groupCore, newHealthCommand},
+	{groupCore, newLostJobsCommand},
 	{groupCore, newNotifyCommand},
 	{groupCore, newMountsCommand},
 	{groupCore, newTopCommand},
@@ -185,7 +186,7 @@ var findsMount = []string{
 	"archive check", "archive ls", "archive manifest", "archive reconcile", "archive status", "check", "cluster-key",
 	"counters", "data-waiting", "df", "du", "export", "find", "get-allocated-inos", "get-referring-entries",
 	"ino-path", "mounts", "project list", "quorum-status", "quota-list", "read-xattr-index", "read-xattr-totals",
-	"search-xattrs", "statfs", "top", "walk-inodes", "watch", "archive top", "archive log",
+	"search-xattrs", "statfs", "top", "walk-inodes", "watch", "archive top", "archive log", "lost-jobs",
 }
 
 // defaultMountHelp completes the help of the commands in findsMount.

@@ -22,6 +22,9 @@ import (
 func (d *Daemon) close(ctx context.Context) error {
 	if d.conn != nil {
 		<-d.unserved
+		if mountpoint.Dev(d.args.Dir) != d.conn.Dev() { // otherwise the connection was aborted
+			d.jobs.Load().Unmounted()
+		}
 		systemd.ForgetNetwork(d.args.Dir, d.log)
 		go func() { // sync waits for the last commit, but not for other members to leave
 			_ = d.m.Commit(ctx) // Close reports its error

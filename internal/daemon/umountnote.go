@@ -12,8 +12,8 @@ import (
 	"scoutfs/internal/host/procfs"
 )
 
-// The kernel does not let a FUSE daemon delay an unmount, so umount(8) waits for the last commit
-// only if it runs our helper. It finds the helper by the type in the mount table, but it reads that
+// umount(8) waits for the daemon, and with durable=fsync also for the last commit, only if it runs
+// our helper. It finds the helper by the type in the mount table, but it reads that
 // table only for a directory for which libmount has a note. Otherwise it asks statfs, which says
 // just "fuse". The daemon leaves such a note for its own directory: see [systemd.NoteNetwork].
 

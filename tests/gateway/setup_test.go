@@ -93,9 +93,8 @@ func start(t *testing.T, options ...string) *gateway {
 	return g
 }
 
-// mount has the option that doc/guide/s3.md asks for.
 func (g *gateway) mount() {
-	g.must("mount", "-o", "dirsync,quorum_slot_nr=0,metadev_path="+g.meta, g.data, g.mnt)
+	g.must("mount", "-o", "quorum_slot_nr=0,metadev_path="+g.meta, g.data, g.mnt)
 }
 
 // killDaemon returns when the daemon that has the record of this mount has exited.

@@ -7,6 +7,7 @@
 //	mounts/DIR.json      the record of a daemon that serves its directory
 //	retrying/DIR.json    the record of a mount helper that repeats failed attempts
 //	looks/DIR.lock       locked while a process looks at the archive of a mount, see [Dir.Look]
+//	jobs/DIR             the jobs that a crash of the daemon would harm, which package jobs writes
 //	log/DIR.log          the output of a daemon in the background
 //	sockets/SERVICE/ID   the socket of a [Service]
 //	sysfs/ID, debugfs/ID the status tree, which package fusefs mounts
@@ -34,7 +35,7 @@ type Dir string
 // Check fails if another user than root can change the directory or one of its parts.
 func (d Dir) Check() error {
 	return hostdir.Check(string(d), recordsWaiting, recordsMounted, "log", Upgrades.dir(), Blocks.dir(),
-		Connection.dir(), Alive.dir(), "sysfs", "debugfs", "block")
+		Connection.dir(), Alive.dir(), "sysfs", "debugfs", "block", "jobs")
 }
 
 // StatusTrees is the directory with the status trees of all mounts, named by their IDs.
@@ -49,6 +50,11 @@ func (d Dir) OpenLog(dir string) (*os.File, error) {
 		return nil, err
 	}
 	return hostdir.OpenFile(d.Log(dir), os.O_WRONLY|os.O_APPEND, 0o644)
+}
+
+// MakeJobs returns the path of the file with the jobs of the mount on dir, and makes its directory.
+func (d Dir) MakeJobs(dir string) (string, error) {
+	return filepath.Join(string(d), "jobs", escapePath(dir)), hostdir.Make(string(d), "jobs", 0o755)
 }
 
 // CallFenced makes the fence daemon of this host, if there is one, check for requests now. It

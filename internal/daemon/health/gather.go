@@ -153,6 +153,7 @@ func AskDaemon(runDir string, r *rundir.Record) monitor.Facts {
 	switch {
 	case err == nil:
 		f.SyncProblem = askSyncProblem(runDir, r)
+		f.LostJobs = askLostJobs(r)
 		return f
 	case errors.Is(err, syscall.ETIMEDOUT):
 		err = fmt.Errorf("no answer within %v", rundir.StatusWait)

@@ -51,11 +51,11 @@ func TestAskDaemon(t *testing.T) { synctest.Test(t, testAskDaemon) }
 func testAskDaemon(t *testing.T) {
 	h := host{t, t.TempDir()}
 	cluster := mount.ClusterStatus{Term: 7}
-	f := AskDaemon(h.runDir, h.mount("f.1.r.1", mount.MountOptions{Durable: "syncfs"}, map[string]any{
+	f := AskDaemon(h.runDir, h.mount("f.1.r.1", mount.MountOptions{}, map[string]any{
 		mount.VitalsFile: mount.Vitals{Cluster: cluster}, "sync.json": map[string]any{"reason": "no driver"},
 	}))
 	if f.Older || f.Vitals == nil || f.Vitals.Cluster.Term != 7 ||
-		f.SyncProblem != "syncfs does not commit (no driver)" {
+		f.SyncProblem != "sync and syncfs do not commit" {
 		t.Errorf("a daemon of this release: %+v", f)
 	}
 	f = AskDaemon(h.runDir, h.mount("f.1.r.2", mount.MountOptions{}, map[string]any{"quorum_status.json": cluster}))

@@ -40,14 +40,6 @@ func readSMB(root string, table []procfs.Mount, r *rundir.Record) (smb monitor.S
 			LeasesDirectories: s.LeasesDirectories(),
 		})
 	}
-	var lacking []string
-	if !r.Options.Export {
-		lacking = append(lacking, "export")
-	}
-	if !slices.Contains(strings.Split(mountOf(table, r.Dir).SuperOptions, ","), "dirsync") {
-		lacking = append(lacking, "dirsync")
-	}
-	smb.LacksOptions = strings.Join(lacking, ",")
 	smb.LocalLocks = r.Options.Locks == "local"
 	return smb
 }

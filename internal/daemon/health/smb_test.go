@@ -19,7 +19,6 @@ import (
 type smbHost struct {
 	conf       string
 	options    mount.MountOptions
-	flags      string
 	lacksSamba bool
 }
 
@@ -42,7 +41,7 @@ func (h smbHost) findings(t *testing.T) (list []string) {
 		t.Fatal(err)
 	}
 	table := []procfs.Mount{
-		{Dev: "8:1", Point: "/"}, {Dev: "0:9", Point: "/mnt/v", SuperOptions: h.flags},
+		{Dev: "8:1", Point: "/"}, {Dev: "0:9", Point: "/mnt/v"},
 		{Dev: "0:9", Point: "/srv/bound"}, {Dev: "0:10", Point: "/mnt/v/other"},
 	}
 	smb := readSMB(root, table, &rundir.Record{Dir: "/mnt/v", Dev: "0:9", Options: h.options})
@@ -62,9 +61,8 @@ func TestUnsafeShares(t *testing.T) {
 	const safe = "[global]\noplocks = no\n" + share
 	const clustered = "[global]\nclustering = yes\n" + safe
 	const withCTDB = share + "vfs objects = fileid\n[global]\nclustering = yes\n"
-	exported := func(conf string) smbHost {
-		return smbHost{conf: conf, options: mount.MountOptions{Export: true}, flags: "rw,dirsync"}
-	}
+	const unsafe = safe + "strict sync = no\n"
+	exported := func(conf string) smbHost { return smbHost{conf: conf} }
 	localLocks := exported(clustered + "vfs objects = fileid")
 	localLocks.options.Locks = "local"
 	for _, c := range []struct {
@@ -72,17 +70,15 @@ func TestUnsafeShares(t *testing.T) {
 		want string // a part of the only finding
 	}{
 		{exported(safe), ""},
-		{smbHost{conf: safe}, "add export,dirsync to"},
-		{smbHost{conf: safe, flags: "rw,dirsync"}, "add export to"},
-		{smbHost{conf: safe, lacksSamba: true}, ""},
-		{smbHost{conf: safe + "Write Able = No"}, ""},
-		{smbHost{conf: safe + "read only = yes\nwrite list = kim"}, "have closed"},
-		{smbHost{conf: safe + "available = no"}, ""},
-		{smbHost{conf: safe + "path = /mnt/volume"}, ""},
-		{smbHost{conf: safe + "path = /mnt/v/other/s"}, ""},
-		{smbHost{conf: safe + "path = /mnt"}, "have closed"},
-		{smbHost{conf: safe + `directory = "/srv/bound/%U"`}, "have closed"},
-		{smbHost{conf: safe + "path = ROOT/link"}, "have closed"},
+		{smbHost{conf: unsafe, lacksSamba: true}, ""},
+		{smbHost{conf: unsafe + "Write Able = No"}, ""},
+		{smbHost{conf: unsafe + "read only = yes\nwrite list = kim"}, "ignores the syncs"},
+		{smbHost{conf: unsafe + "available = no"}, ""},
+		{smbHost{conf: unsafe + "path = /mnt/volume"}, ""},
+		{smbHost{conf: unsafe + "path = /mnt/v/other/s"}, ""},
+		{smbHost{conf: unsafe + "path = /mnt"}, "ignores the syncs"},
+		{smbHost{conf: unsafe + `directory = "/srv/bound/%U"`}, "ignores the syncs"},
+		{smbHost{conf: unsafe + "path = ROOT/link"}, "ignores the syncs"},
 		{exported(safe + "strict \\\n sync = off"), "ignores the syncs"},
 		{exported(safe + "; strict sync = no"), ""},
 		{exported(safe + "include = /etc/samba/more"), "cache files"},

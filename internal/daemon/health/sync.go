@@ -21,8 +21,8 @@ type Sync struct {
 // SyncStarting is the reason until the daemon knows which calls commit.
 const SyncStarting = "the mount is starting"
 
-// askSyncProblem returns which calls do not commit although the mount's options ask for that, or "".
-// That happens only after an upgrade, since a new mount would be refused.
+// askSyncProblem returns which calls do not commit although the mount's options ask for that, or
+// "". That happens only after an upgrade, since a new mount would be refused.
 func askSyncProblem(runDir string, r *rundir.Record) string {
 	if r.Options.Durable == "fsync" || r.Snapshot {
 		return ""

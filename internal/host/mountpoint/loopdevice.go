@@ -22,8 +22,8 @@ const (
 	loopTries   = 1000
 )
 
-// LoopBlock is the size of a block of these loop devices.
-const LoopBlock = 4096
+// loopBlock is the size of a block of these loop devices.
+const loopBlock = 4096
 
 // AttachEmptyLoop attaches the first free loop device from a number on to an empty file in memory.
 // The descriptor is for reading, since some kernels mount no device that is open for writing.
@@ -66,7 +66,7 @@ func reopen(fd, mode int) (int, error) {
 
 func configureLoop(device, file int) error {
 	return unix.IoctlLoopConfigure(device, &unix.LoopConfig{
-		Fd: uint32(file), Size: LoopBlock, Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR},
+		Fd: uint32(file), Size: loopBlock, Info: unix.LoopInfo64{Flags: unix.LO_FLAGS_AUTOCLEAR},
 	})
 }
 

@@ -112,6 +112,9 @@ func (s *Spec) detached(typ string, fd int) (mnt int, err error) {
 	for _, o := range s.Options {
 		options = append(options, strings.ReplaceAll(o, `"`, "")) // quotes only protect commas from mount(2)
 	}
+	if s.Loop != 0 {
+		options = append(options, fmt.Sprint("blksize=", loopBlock))
+	}
 	for flag, name := range superFlags {
 		if s.Flags&flag != 0 {
 			options = append(options, name)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
@@ -56,6 +57,12 @@ func read[T any](p Process, reader func(procfs.Proc) (T, error)) (value T, err e
 
 // Name returns the short name of the process, as ps shows it.
 func (p Process) Name() (string, error) { return read(p, procfs.Proc.Comm) }
+
+// Program returns the path of the file that the process runs, also if that has been replaced.
+func (p Process) Program() (string, error) {
+	path, err := os.Readlink(p.Path("exe"))
+	return strings.TrimSuffix(path, " (deleted)"), err
+}
 
 // KernelName returns the name of a thread of the kernel, and "" for any other process. Unlike
 // [Process.Name], no program can choose it.
