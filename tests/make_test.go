@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"scoutfs/internal/test/testenv"
@@ -234,6 +235,12 @@ func TestMakeUp(t *testing.T) {
 	if v.pid() != 0 {
 		t.Error("the daemon runs after make down")
 	}
+
+	noError(t, "hide", syscall.Mount("/dev/null", "/dev/loop-control", "", syscall.MS_BIND, ""))
+	if out := run("up", 1); !recalled.MatchString(out) || !strings.Contains(out, "gets the option durable=fsync") {
+		t.Errorf("make up without loop devices:\n%s", out)
+	}
+	run("down", 0)
 }
 
 // agentsOf counts the processes that run an archive agent for a mount point.

@@ -5,7 +5,6 @@ package jobs
 import (
 	"log/slog"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"testing"
 )
@@ -116,13 +115,8 @@ func TestFileOfAnotherVolume(t *testing.T) {
 	o := Options{Path: filepath.Join(t.TempDir(), "jobs")}
 	open(t, o).NoteChange(firstThread, 1)
 	o.Fsid++
-	table := open(t, o)
-	if table.HasLost() {
+	if open(t, o).HasLost() {
 		t.Error("a job is refused for what it has lost on another volume")
-	}
-	table.Close()
-	if _, err := os.Stat(o.Path); err == nil {
-		t.Error("a file without jobs has stayed")
 	}
 }
 

@@ -254,13 +254,10 @@ func (t *Table) Unmounted() {
 	}
 }
 
-// Close leaves the file to the next daemon, or removes it if it names no job.
+// Close leaves the file to the next daemon.
 func (t *Table) Close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.entries)+len(t.lost) == 0 {
-		_ = os.Remove(t.file.Name()) // it would do no harm
-	}
 	t.file.Close()
 	t.file = nil
 }
