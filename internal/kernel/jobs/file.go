@@ -91,12 +91,17 @@ func (t *Table) storeLocked(e *entry) {
 }
 
 func (t *Table) writeLocked(b []byte, at int64) {
-	if t.file == nil {
-		return
+	if t.file != nil {
+		_, err := t.file.WriteAt(b, at)
+		t.report(err)
 	}
-	if _, err := t.file.WriteAt(b, at); err != nil && !t.hasFailed {
+}
+
+// report logs the first error of the file.
+func (t *Table) report(err error) {
+	if err != nil && !t.hasFailed {
 		t.hasFailed = true
 		t.log.Error("cannot note which jobs a crash would harm, so they could go on without an error: "+
-			"make room in the run directory", "err", err)
+			"make room in the run directory, and run scoutfs upgrade", "err", err)
 	}
 }

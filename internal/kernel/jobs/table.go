@@ -51,7 +51,7 @@ type Table struct {
 	hasLost atomic.Bool   // lost is not empty
 
 	mu        sync.Mutex
-	file      *os.File // nil after Close
+	file      *os.File // nil after Close, or if it could not be made
 	buffer    [recordSize]byte
 	hasFailed bool
 	committed uint64
@@ -106,7 +106,8 @@ func Open(o Options) (*Table, error) {
 		records[e.slot] = record{e.job, held}
 	}
 	t.file, err = create(o.Path, h, records)
-	return t, err
+	t.report(err) // the lost jobs are refused all the same
+	return t, nil
 }
 
 func (t *Table) newEntryLocked(job Job) *entry {
