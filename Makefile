@@ -152,11 +152,12 @@ format:
 # The tag system only adds files. The other tags replace files, so their packages are read twice.
 TAGGED = $(sort $(dir $(shell grep -rlE '^//go:build .*\b(invariants|sim)\b' --include='*.go' --exclude-dir=scratch .)))
 
-lint: format ## format, vet, staticcheck, go.mod tidy, arch rules
+lint: format ## format, vet, staticcheck, dead code, go.mod tidy, arch rules
 	$(GO) vet -tags system ./...
 	$(GO) vet -tags invariants,sim $(TAGGED)
 	$(TOOL) staticcheck -tags system ./...
 	$(TOOL) staticcheck -tags invariants,sim $(TAGGED)
+	GO="$(GO)" scripts/unreached
 	$(GO) mod tidy -diff
 	$(GO) test -vet=off ./internal/test/archtest
 

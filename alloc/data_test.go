@@ -137,11 +137,6 @@ func TestDataModel(t *testing.T) {
 					must(t, d.Free(w.tx, format.Blkno(b), 1))
 					delete(used, b)
 					freed[b] = true
-					if r.IntN(2) == 0 {
-						must(t, d.Unfree(w.tx, format.Blkno(b), 1))
-						delete(freed, b)
-						used[b] = true
-					}
 					break
 				}
 			case 4:

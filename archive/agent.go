@@ -227,7 +227,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 			return err
 		}
 		healErr := env.First(own.recaller.HealFound(ctx), own.tasks.HealMarked(ctx))
-		if err := own.copier.Backup(ctx, anyAge, r.counts()); err != nil {
+		if err := own.copier.Backup(ctx, anyAge, &r); err != nil {
 			return err
 		}
 		_, err := a.releaser.ToWatermark(ctx)
@@ -235,7 +235,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 			err = env.First(err, own.recaller.RecallDue(ctx, name))
 		}
 		if anyAge {
-			err = env.First(err, own.tasks.Complete(ctx, r.counts()))
+			err = env.First(err, own.tasks.Complete(ctx, &r))
 		}
 		for _, name := range maintenance.Names {
 			// A task stays due while an agent works on it, which for a verify can be months.
@@ -252,7 +252,7 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 // Task does one of [Tasks] now.
 func (a *Archive) Task(ctx context.Context, task string, o TaskOptions) (r Report, err error) {
 	err = a.as(ctx, task, func(own *parts) error {
-		r, err = reported(own.tasks.Run(ctx, task, maintenance.Options(o)))
+		r, err = own.tasks.Run(ctx, task, o)
 		if task == "repack" && o.Purge {
 			err = env.First(err, a.log.ErasePaths(ctx))
 		}

@@ -21,12 +21,15 @@ import (
 	"scoutfs/archive/internal/recall"
 	"scoutfs/archive/internal/restore"
 	"scoutfs/archive/internal/state"
+	"scoutfs/format"
 	"scoutfs/internal/base/text"
 	"scoutfs/internal/client"
 	"scoutfs/internal/client/quota"
+	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/client/scan"
 	"scoutfs/internal/client/users"
 	"scoutfs/internal/disk/view"
+	"scoutfs/mount"
 )
 
 // ErrNoArchive is the error for a volume without an archive.
@@ -79,6 +82,10 @@ func onHost(path string, o Options) (_ *env.Env, close func(), _ error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	if err := checkDaemon(m); err != nil {
+		m.Close()
+		return nil, nil, err
+	}
 	if dir, _ := filepath.Abs(filepath.Dir(o.KeyFile)); keys != nil && m.Contains(dir) {
 		m.Close()
 		return nil, nil, invalidf("%s is in the volume, and would be lost with it: name a copy elsewhere", o.KeyFile)
@@ -88,6 +95,18 @@ func onHost(path string, o Options) (_ *env.Env, close func(), _ error) {
 	e.Projects = quota.OfMount(m)
 	e.OpenView = func(kind env.ViewKind) (*view.View, func(), error) { return openView(m, kind) }
 	return e, m.Close, nil
+}
+
+// checkDaemon fails unless a mount serves all calls of the archiver.
+func checkDaemon(m *client.Mount) error {
+	if r := rundir.Longest(rundir.Dir(mount.DefaultRunDir).Records(), m.Dir()); r != nil {
+		return r.CheckRelease()
+	}
+	if _, err := m.Stat(format.RootIno); err == unix.ENOTTY {
+		return fmt.Errorf("%s is a mount of the kernel module, on which the archiver does not work: mount it with "+
+			"this program: %w", m.Dir(), text.Explained(unix.EOPNOTSUPP))
+	}
+	return nil
 }
 
 // openView opens the device anew for each view, since the device may have grown.

@@ -19,7 +19,7 @@ type Preview struct {
 }
 
 func previewed(p env.Preview, err error) (Preview, error) {
-	return Preview{Report(p.Report), p.Unchecked}, err
+	return Preview{p.Report, p.Unchecked}, err
 }
 
 // DryRun says what commands would do. It changes nothing in the volume or in a destination, and
@@ -58,5 +58,5 @@ func (d *DryRun) Release(ctx context.Context, paths []string) (Preview, error) {
 // Repack reports what the task repack would move and delete, if all destinations have room.
 func (d *DryRun) Repack(ctx context.Context, o TaskOptions) (Preview, error) {
 	a := d.archive
-	return previewed(maintenance.PreviewRepack(ctx, a.env, a.dir, a.destinations, a.inodes, maintenance.Options(o)))
+	return previewed(maintenance.PreviewRepack(ctx, a.env, a.dir, a.destinations, a.inodes, o))
 }

@@ -65,7 +65,7 @@ func (a *Archive) List(ctx context.Context, paths []string, fn func(*FileStatus)
 	if err != nil {
 		return r, err
 	}
-	err = a.inodes.Walk(ctx, paths, inode.Whole, r.counts(), func(path string, f *inode.File) error {
+	err = a.inodes.Walk(ctx, paths, inode.Whole, &r, func(path string, f *inode.File) error {
 		s := a.describe(f, positions)
 		s.Path = path
 		return fn(s)

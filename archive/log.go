@@ -15,30 +15,10 @@ import (
 	"scoutfs/archive/internal/activity"
 	"scoutfs/archive/internal/env"
 	"scoutfs/archive/internal/inode"
-	"scoutfs/format"
 )
 
 // Event is a line of the audit log. See doc/reference/audit.md.
-type Event struct {
-	Time        time.Time  `json:"time"`
-	Kind        string     `json:"kind"` // one of [EventKinds]
-	Host        string     `json:"host,omitempty"`
-	Cause       string     `json:"cause,omitempty"`
-	User        *uint32    `json:"user,omitempty"`  // the user who has asked for it
-	Owner       *uint32    `json:"owner,omitempty"` // the owner of the file
-	Request     string     `json:"request,omitempty"`
-	Ino         format.Ino `json:"ino,omitempty"`
-	Path        string     `json:"path,omitempty"`        // the path that the file had then
-	RawPath     []byte     `json:"path_base64,omitempty"` // the same, if it is not UTF-8
-	Destination string     `json:"destination,omitempty"`
-	Object      string     `json:"object,omitempty"`
-	Files       int64      `json:"files"` // 0 for the later parts of a file's recall
-	Bytes       int64      `json:"bytes"`
-	Failed      int64      `json:"failed,omitempty"` // the copies that a verification could not confirm
-}
-
-// Account returns the user who has asked for the event, or else the owner of its file, or nil.
-func (e *Event) Account() *uint32 { return cmp.Or(e.User, e.Owner) }
+type Event = activity.Event
 
 // EventKinds are the kinds of events.
 var EventKinds = []string{
@@ -64,8 +44,7 @@ func (a *Archive) Log(ctx context.Context, q LogQuery, fn func(*Event) error) (l
 			return 0, err
 		}
 	}
-	return a.log.Read(ctx, q.Since, q.Until, func(found *activity.Event) error {
-		e := (*Event)(found)
+	return a.log.Read(ctx, q.Since, q.Until, func(e *Event) error {
 		if !q.selects(e) || !inode.IsBelow(e.Path, top) {
 			return nil
 		}

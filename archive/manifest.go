@@ -51,17 +51,17 @@ func (a *Archive) Manifest(ctx context.Context, paths []string, fn func(Manifest
 			return r, err
 		}
 		walked := filepath.Join(a.env.Volume.Dir(), rel)
-		err = a.inodes.WalkNames(ctx, top, r.counts(), func(path string, f *inode.File) error {
+		err = a.inodes.WalkNames(ctx, top, &r, func(path string, f *inode.File) error {
 			e := ManifestEntry{Path: pathBelow(top, strings.TrimPrefix(path, walked))}
 			if !utf8.ValidString(e.Path) {
 				e.RawPath = []byte(e.Path)
 			}
 			var why error
 			if e.SHA256, why = digestOf(f); why != nil {
-				a.env.Fail(r.counts(), "a file is not in the manifest", e.Path, why)
+				a.env.Fail(&r, "a file is not in the manifest", e.Path, why)
 				return nil
 			}
-			a.env.Count(r.counts(), f.Size)
+			a.env.Count(&r, f.Size)
 			return fn(e)
 		})
 		if err != nil {

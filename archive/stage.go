@@ -30,7 +30,7 @@ const guessedRate = 100e6
 // PlanStage finds the released files at and below the paths. It changes nothing.
 func (a *Archive) PlanStage(ctx context.Context, paths []string) (_ *Plan, err error) {
 	p := new(Plan)
-	if p.inodes, err = recall.Find(ctx, a.env, a.inodes, paths, p.counts()); err != nil {
+	if p.inodes, err = recall.Find(ctx, a.env, a.inodes, paths, &p.Report); err != nil {
 		return p, err
 	}
 	return p, a.estimate(ctx, p)
@@ -41,7 +41,7 @@ func (a *Archive) estimate(ctx context.Context, p *Plan) error {
 	rate := 0.0
 	err := a.dir.Note(recall.RateNote, &rate)
 	p.Time, p.Cold, p.Measured = a.env.Now(), p.inodes.Cold(ctx, a.destinations), rate > 0
-	p.Seconds = recall.Cost(p.counts()) / cmp.Or(rate, guessedRate)
+	p.Seconds = recall.Cost(&p.Report) / cmp.Or(rate, guessedRate)
 	return err
 }
 
@@ -62,7 +62,7 @@ func (a *Archive) Await(ctx context.Context, p *Plan, progress func(left int64))
 		return a.progressOf(p.Request)
 	}, progress)
 	err := a.as(ctx, "stage", func(own *parts) error {
-		return own.recaller.Await(ctx, p.Request, p.inodes, r.counts(), progress)
+		return own.recaller.Await(ctx, p.Request, p.inodes, &r, progress)
 	})
 	r.Time = a.env.Now()
 	return r, err
@@ -70,14 +70,14 @@ func (a *Archive) Await(ctx context.Context, p *Plan, progress func(left int64))
 
 // Cancel ends a bulk recall, or each if request is "all". Files that are back stay.
 func (a *Archive) Cancel(request string) (Report, error) {
-	return reported(recall.Cancel(a.env, a.queue, a.inodes, request))
+	return recall.Cancel(a.env, a.queue, a.inodes, request)
 }
 
 // Release frees the space of the files at and below the paths. Those that their rule keeps online
 // are left out; those that lack a verified copy count as failed.
 func (a *Archive) Release(ctx context.Context, paths []string) (r Report, _ error) {
 	err := a.logging(ctx, func() (err error) {
-		r, err = reported(a.releaser.Release(ctx, paths))
+		r, err = a.releaser.Release(ctx, paths)
 		return err
 	})
 	return r, err

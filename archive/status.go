@@ -101,16 +101,13 @@ func (a *Archive) addWork(s *Status) error {
 	if err != nil {
 		return err
 	}
-	s.Requests = make([]Request, len(requests))
-	for i, r := range requests {
-		s.Requests[i] = Request(r)
-	}
+	s.Requests = append([]Request{}, requests...) // JSON has no null for it
 	workers, _, err := a.queue.Workers()
 	if err != nil {
 		return err
 	}
 	for _, m := range workers {
-		if s.Members = append(s.Members, Member(m.WorkerInfo)); m.Role == state.AgentRole {
+		if s.Members = append(s.Members, m.WorkerInfo); m.Role == state.AgentRole {
 			s.Agents++
 		}
 	}
@@ -149,11 +146,11 @@ func (a *Archive) addTasks(s *Status) error {
 		if err != nil {
 			return err
 		}
-		s.Tasks = append(s.Tasks, TaskStatus{name, Report(last), due})
+		s.Tasks = append(s.Tasks, TaskStatus{name, last, due})
 	}
 	counts, err := a.destinations.Verifications()
 	for _, c := range counts {
-		s.Verified = append(s.Verified, Verifications(c))
+		s.Verified = append(s.Verified, c)
 	}
 	return err
 }

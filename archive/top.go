@@ -16,24 +16,7 @@ import (
 )
 
 // Transfer is work on the files of about one object that is running, or that waits.
-type Transfer struct {
-	Kind        string    `json:"kind"` // recall, heal, copy, repack, verify, or write for an application
-	Host        string    `json:"host,omitempty"`
-	Destination string    `json:"destination,omitempty"`
-	User        *uint32   `json:"user,omitempty"`  // the user who has asked for it
-	Owner       *uint32   `json:"owner,omitempty"` // the owner of Path
-	Request     string    `json:"request,omitempty"`
-	Path        string    `json:"path,omitempty"`        // the file that is in work
-	RawPath     []byte    `json:"path_base64,omitempty"` // the same, if it is not UTF-8
-	Since       time.Time `json:"since,omitzero"`
-	Files       int64     `json:"files"`
-	FilesDone   int64     `json:"files_done"`
-	Bytes       int64     `json:"bytes"`
-	BytesDone   int64     `json:"bytes_done"`
-	Rate        int64     `json:"bytes_per_sec"`
-	SecondsLeft int64     `json:"secs_left,omitempty"` // 0 if that is unknown
-	WaitsFor    string    `json:"waits_for,omitempty"`
-}
+type Transfer = activity.Transfer
 
 // Activity is what all hosts do with an archive, as of the last second.
 type Activity struct {
@@ -69,7 +52,7 @@ func (a *Archive) Top(context.Context) (*Activity, error) {
 			row.Path = filepath.Join(a.env.Volume.Dir(), row.Path)
 		}
 		row.RawPath = activity.Raw(row.Path)
-		now.Transfers = append(now.Transfers, Transfer(row))
+		now.Transfers = append(now.Transfers, row)
 	}
 	return now, nil
 }

@@ -64,7 +64,7 @@ func (a *Archive) Accept(ctx context.Context, paths []string) (r Report, err err
 	if len(paths) == 0 {
 		return r, fmt.Errorf("no file is named: %w", unix.EINVAL)
 	}
-	err = a.as(ctx, "accept", func(own *parts) error { return own.tasks.Accept(ctx, paths, r.counts()) })
+	err = a.as(ctx, "accept", func(own *parts) error { return own.tasks.Accept(ctx, paths, &r) })
 	r.Time = a.env.Now()
 	return r, err
 }

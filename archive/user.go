@@ -114,19 +114,19 @@ func (u *User) send(ctx context.Context, op string, files []users.File, report *
 		if err == nil {
 			q.Files, sent = append(q.Files, userFile{f.Ino, proof}), append(sent, f)
 		} else if !env.IsGone(err) {
-			u.env.Fail(report.counts(), failure, f.Path, err)
+			u.env.Fail(report, failure, f.Path, err)
 		}
 	}
 	r, err := u.call(ctx, q)
 	if err != nil {
 		return err
 	}
-	u.env.Add(report.counts(), env.Report(r.Report))
+	u.env.Add(report, r.Report)
 	u.env.Progress(r.Report.Bytes)
 	u.unchecked += r.Unchecked
 	for _, f := range sent {
 		if why, ok := r.Failures[f.Ino]; ok {
-			u.env.Fail(report.counts(), failure, f.Path, errors.New(why))
+			u.env.Fail(report, failure, f.Path, errors.New(why))
 		} else if s := r.Files[f.Ino]; s != nil && fn != nil {
 			own := *s
 			own.Path = f.Path
@@ -145,7 +145,7 @@ func (u *User) walk(ctx context.Context, op string, paths []string, r *Report,
 	counted := make(map[format.Ino]bool)
 	mayRepeat := op == opPreview && len(paths) > 1
 	var batch []users.File
-	failed := func(path string, err error) { u.env.Fail(r.counts(), "cannot read a file", path, err) }
+	failed := func(path string, err error) { u.env.Fail(r, "cannot read a file", path, err) }
 	err := u.host.Walk(ctx, paths, failed, func(f users.File) (err error) {
 		if counted[f.Ino] {
 			return nil
@@ -241,9 +241,9 @@ func (u *User) Await(ctx context.Context, p *Plan, progress func(left int64)) (R
 		err := u.send(ctx, opList, batch, &report, func(_ users.File, s *FileStatus) error {
 			if s.Offline {
 				why := cmp.Or(s.Error, "the request was cancelled, or the file released again")
-				u.env.Fail(report.counts(), "a file is still released", s.Path, errors.New(why))
+				u.env.Fail(&report, "a file is still released", s.Path, errors.New(why))
 			} else {
-				u.env.Count(report.counts(), s.Size)
+				u.env.Count(&report, s.Size)
 			}
 			return nil
 		})

@@ -70,7 +70,7 @@ func (a *Archive) searchAs(
 	}
 	// As a worker of its own it excludes the repacks of this agent too.
 	err = a.as(ctx, state.UserRole, func(own *parts) error {
-		return own.restorer.Undelete(ctx, q, f.Report.counts(),
+		return own.restorer.Undelete(ctx, q, &f.Report,
 			func(path string) { f.Made = append(f.Made, []byte(path)) })
 	})
 	f.Log = log.String()

@@ -203,7 +203,7 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 		r.Activity, err = u.topOf(ctx, u.uid)
 	case opCancel:
 		defer u.forgetPositions()
-		r.Report, err = reported(recall.CancelOf(u.env, u.queue, u.inodes, u.uid, q.Request))
+		r.Report, err = recall.CancelOf(u.env, u.queue, u.inodes, u.uid, q.Request)
 	case opRelease, opPreview:
 		return u.release(ctx, q, r)
 	default:
@@ -281,7 +281,7 @@ func (u *userSession) add(q *userRequest, r *userReply) {
 			u.taken++
 		}
 		p.inodes[at], r.Files[f.Ino] = list, &FileStatus{Offline: true}
-		u.env.Count(p.counts(), f.Size)
+		u.env.Count(&p.Report, f.Size)
 	})
 	p.Objects = int64(len(p.inodes))
 }
@@ -336,7 +336,7 @@ func (u *userSession) release(ctx context.Context, q *userRequest, r *userReply)
 	for ino, err := range failures {
 		r.Failures[ino] = err.Error()
 	}
-	r.Report = Report(result.Report)
+	r.Report = result.Report
 	r.Unchecked = result.Unchecked
 	return err
 }

@@ -57,7 +57,7 @@ func (a *Archive) Versions(ctx context.Context, path string, found func(*Version
 func (a *Archive) versions(
 	ctx context.Context, path string, q restore.Request, found func(*Version),
 ) (r Report, _ error) {
-	list, err := restore.New(a.env, a.dir, nil, a.destinations, a.inodes).Versions(ctx, q, r.counts())
+	list, err := restore.New(a.env, a.dir, nil, a.destinations, a.inodes).Versions(ctx, q, &r)
 	if err != nil {
 		return r, err
 	}
@@ -74,7 +74,7 @@ func (a *Archive) versions(
 		if year := v.Modified.Year(); year < 1 || year > 9999 { // JSON cannot have it
 			v.Modified = time.Time{}
 		}
-		a.env.Count(r.counts(), v.Size)
+		a.env.Count(&r, v.Size)
 		found(v)
 	}
 	if r.Time = a.env.Now(); r.Files+r.Failed == 0 {
@@ -102,7 +102,7 @@ func (a *Archive) UndeleteAt(
 			return r, fmt.Errorf("the files share their copies, so they must go into the same volume: %w", err)
 		}
 	}
-	err = a.as(ctx, "undelete", func(own *parts) error { return own.restorer.Undelete(ctx, q, r.counts(), found) })
+	err = a.as(ctx, "undelete", func(own *parts) error { return own.restorer.Undelete(ctx, q, &r, found) })
 	r.Time = a.env.Now()
 	return r, err
 }

@@ -72,7 +72,7 @@ func TestEngines(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				results, err := bench.Run(context.Background(), &jobs[0])
+				results, err := bench.Run(context.Background(), &jobs[0], nil)
 				if err != nil {
 					t.Fatal(err)
 				}

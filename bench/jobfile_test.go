@@ -91,7 +91,7 @@ func TestVerify(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return bench.Run(context.Background(), &jobs[0])
+		return bench.Run(context.Background(), &jobs[0], nil)
 	}
 	begin := time.Now()
 	results, err := run("--rw=write --fsync=4 --rate_iops=100")

@@ -94,15 +94,12 @@ var openers = map[string]func(ctx context.Context, j *Job) (*engine, error){
 	"archive": openArchive,
 }
 
-// Run does a job. It blocks until the job has ended or ctx is done. There is
-// one result, or with Job.Each as many as NumJobs.
-func Run(ctx context.Context, j *Job) ([]*Result, error) { return RunWithProgress(ctx, j, nil) }
-
 // Progress is told every [RateStep] how many operations were done so far.
 type Progress func(ops uint64, took time.Duration)
 
-// RunWithProgress is Run; show may be nil.
-func RunWithProgress(ctx context.Context, j *Job, show Progress) ([]*Result, error) {
+// Run does a job. It blocks until the job has ended or ctx is done. There is one result, or with
+// Job.Each as many as NumJobs. show may be nil.
+func Run(ctx context.Context, j *Job, show Progress) ([]*Result, error) {
 	e, err := openers[j.Engine](ctx, j)
 	if err != nil {
 		return nil, fmt.Errorf("bench: %s: %w", j.Name, err)

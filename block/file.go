@@ -37,7 +37,7 @@ type File struct {
 	direct bool // the file is open with O_DIRECT
 	how    engine
 	file   *iouring.File // nil without a ring
-	kernel *kernelStats  // immutable; a pointer, so that a File can be compared as in release 0.1
+	kernel *kernelStats  // immutable
 
 	// flushing is held during a flush, after mu. Otherwise a flush could succeed while the failure
 	// of another one, which has lost its writes, is not counted yet.

@@ -46,7 +46,6 @@ func of[T format.Fixed]() fixed {
 			return testing.AllocsPerRun(10, func() {
 				v, _ = format.Load[T](b)
 				sink += format.Bytes(&v)[0] + format.Bytes(format.Overlay[T](b))[0]
-				sink += format.Bytes(&format.OverlaySlice[T](b, 1)[0])[0]
 			})
 		},
 		tooLong: func() bool { _, ok := format.Load[T](make([]byte, format.Size[T]()-1)); return ok },
@@ -240,12 +239,12 @@ func TestOverlayPanicsWhenShort(t *testing.T) {
 
 func TestOverlaySharesMemory(t *testing.T) {
 	b := alignedBytes(3 * 56)
-	items := format.OverlaySlice[format.BtreeItem](b, 3)
-	items[2].Key.Zone = 16
+	item := format.Overlay[format.BtreeItem](b[112:])
+	item.Key.Zone = 16
 	if b[2*56+8+25] != 16 || format.Overlay[format.BtreeItem](b[112:]).Key.Zone != 16 {
 		t.Error("a store through the overlay is not in the slice")
 	}
-	if !slices.Equal(format.Bytes(&items[2]), b[112:]) {
+	if !slices.Equal(format.Bytes(item), b[112:]) {
 		t.Error("Bytes does not share memory")
 	}
 }

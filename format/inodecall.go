@@ -61,14 +61,14 @@ const (
 	XattrsSmall  = 2 // the buffer may be too small for the next xattr
 )
 
-// Flags of [OpRead] and [OpAwaitWaiters], which daemons up to release 0.4 ignore.
+// Flags of [OpRead] and [OpAwaitWaiters].
 const (
 	ReadChecked = 1 // a bad chunk gives EIO
 	AwaitHeals  = 1 // the caller heals bad chunks, so reads of these may wait
 )
 
 // BatchPacked says that the Offset bytes before the buffer of an [OpBatch] have only buffers of its
-// calls. The daemon of release 0.3 ignores it, and copies each buffer alone.
+// calls.
 const BatchPacked = 1
 
 // ReleaseOpened says that the caller of [OpRelease] has the file open for writing, so the kernel

@@ -13,6 +13,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/fuseconn"
+	"scoutfs/internal/host/mountpoint"
 	"scoutfs/internal/test/testenv"
 )
 
@@ -70,7 +71,7 @@ func TestBell(t *testing.T) {
 		t.Error("syncfs has succeeded although the commit has failed")
 	}
 	h.failure.Store(0)
-	if err := errors.Join(fuseconn.Unmount(dir, false, false), <-served); err != nil {
+	if err := errors.Join(mountpoint.Unmount(dir, false, false), <-served); err != nil {
 		t.Error(err)
 	}
 }

@@ -163,9 +163,8 @@ func (q *queue) returnAnswered() {
 	}
 }
 
-// suspend keeps a copy of a request that came over /dev/fuse. Its reply has to go through the
-// descriptor that it came through.
-func (d *descriptor) suspend(in [][]byte, h Handler, a *activity, unique uint64, wait Wait) {
+// suspendCopy keeps a copy of a request that came over /dev/fuse.
+func (c *Conn) suspendCopy(in [][]byte, h Handler, a *activity, unique uint64, wait Wait) {
 	// The loop reuses its buffers for the next request.
 	var request []byte
 	for _, piece := range in {
@@ -173,20 +172,18 @@ func (d *descriptor) suspend(in [][]byte, h Handler, a *activity, unique uint64,
 	}
 	sp := a.span
 	a.span, sp.deferred = span{}, !isHeld(wait) || sp.deferred
-	d.hold()
-	kept := func() KeptRequest { return KeptRequest{Head: request, FD: d.fd} }
-	d.c.suspend(a, unique, wait, kept, func() {
-		defer d.release()
-		b := newBuffers(d.c.memory)
-		defer b.free(d.c.memory)
+	kept := func() KeptRequest { return KeptRequest{Head: request, FD: c.fd} }
+	c.suspend(a, unique, wait, kept, func() {
+		b := newBuffers(c.memory)
+		defer b.free(c.memory)
 		b.fill(request)
-		a := d.c.enter(nil)
-		defer d.c.leave(a)
+		a := c.enter(nil)
+		defer c.leave(a)
 		in := b.request(len(request))
 		a.begin(in[0])
 		a.span = sp
-		if d.handle(in, h, b, a) {
-			d.c.stop()
+		if c.handle(in, h, b, a) {
+			c.stop()
 		}
 	})
 }

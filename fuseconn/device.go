@@ -5,7 +5,6 @@ package fuseconn
 import (
 	"encoding/binary"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -50,19 +49,18 @@ func isForget(header []byte) bool {
 func (c *Conn) loop(h Handler) {
 	defer c.loops.Done()
 	defer c.readers.Add(-1)
-	d := &descriptor{c: c, fd: c.fd}
 	b := newBuffers(c.memory)
 	defer b.free(c.memory)
 	a := c.enter(nil)
 	defer c.leave(a)
 	for {
-		in, done := c.readNoted(d.fd, b, a)
+		in, done := c.readNoted(c.fd, b, a)
 		if in == nil && !done { // frozen
 			c.idle.Add(-1)
 			return
 		}
 		if !done && c.uring != nil && isForget(in[0]) { // it does not block, so this loop stays the idle one
-			if done = d.handle(in, h, b, a); !done {
+			if done = c.handle(in, h, b, a); !done {
 				time.Sleep(forgetPause)
 				continue
 			}
@@ -71,7 +69,7 @@ func (c *Conn) loop(h Handler) {
 			if c.idle.Add(-1) < 1 {
 				c.start(h)
 			}
-			done = d.handle(in, h, b, a)
+			done = c.handle(in, h, b, a)
 		}
 		if done {
 			c.stop()
@@ -84,41 +82,24 @@ func (c *Conn) loop(h Handler) {
 	}
 }
 
-// descriptor is an open /dev/fuse. The kernel takes a reply only through the one that the request
-// came through. Only the requests that an upgrade inherits from release 0.6 or earlier have another
-// one than the mount's own.
-type descriptor struct {
-	c    *Conn
-	fd   int
-	uses atomic.Int32
-}
-
-func (d *descriptor) hold() { d.uses.Add(1) }
-
-func (d *descriptor) release() {
-	if d.uses.Add(-1) == 0 && d.fd != d.c.fd {
-		unix.Close(d.fd)
-	}
-}
-
 // handle handles the request that was read last and writes the
 // reply. It reports whether the connection has ended.
-func (d *descriptor) handle(in [][]byte, h Handler, b *buffers, a *activity) (done bool) {
-	if d.c.isToken(in[0]) || d.c.interrupts(in[0]) {
+func (c *Conn) handle(in [][]byte, h Handler, b *buffers, a *activity) (done bool) {
+	if c.isToken(in[0]) || c.interrupts(in[0]) {
 		a.end()
 		return false
 	}
-	d.c.stats.begin(&a.span, in[0])
-	d.c.dropIdle(&a.span, in)
-	n, wait := d.c.dispatch(h, in, b.outs[:], a.unique.Load())
+	c.stats.begin(&a.span, in[0])
+	c.dropIdle(&a.span, in)
+	n, wait := c.dispatch(h, in, b.outs[:], a.unique.Load())
 	unique := a.end()
 	if wait != nil {
-		d.suspend(in, h, a, unique, wait)
+		c.suspendCopy(in, h, a, unique, wait)
 		return false
 	}
-	d.c.stats.end(&a.span, a.span.thread, n, b.outs[1])
+	c.stats.end(&a.span, a.span.thread, n, b.outs[1])
 	then := follow(h, unique)
-	done = n != 0 && d.c.write(d.fd, b, n)
+	done = n != 0 && c.write(c.fd, b, n)
 	if then != nil {
 		then.Replied()
 	}

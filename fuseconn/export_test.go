@@ -61,3 +61,10 @@ func (c *Conn) MostEntries() (n int32) {
 	}
 	return n
 }
+
+// Loops is how many loops exist, idle or handling a request.
+func (c *Conn) Loops() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.active)
+}

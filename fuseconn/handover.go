@@ -6,9 +6,11 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -41,7 +43,7 @@ type State struct {
 type KeptRequest struct {
 	Head, Data []byte // the pieces of the request; empty for a token
 
-	FD int // the descriptor that the request came through, -1 for an entry
+	FD int // the descriptor of the connection, or -1 for an entry
 
 	// The kernel takes the reply from the addresses that the entry was registered with.
 	CPU                     int
@@ -54,7 +56,7 @@ type KeptRequest struct {
 	Ring int // the descriptor of the ring that has the pages of the request, 0 if it has none
 }
 
-// Descriptors returns the descriptors that have to stay open, some more than once.
+// Descriptors returns the descriptors that have to stay open.
 func (s *State) Descriptors() []int {
 	fds := []int{s.FD}
 	if s.Queues > 0 {
@@ -64,9 +66,6 @@ func (s *State) Descriptors() []int {
 		fds = append(fds, s.Bell.FD, s.Bell.Loop)
 	}
 	for i := range s.Requests {
-		if fd := s.Requests[i].FD; fd >= 0 && fd != fds[len(fds)-1] {
-			fds = append(fds, fd)
-		}
 		if fd := s.Requests[i].Ring; fd != 0 {
 			fds = append(fds, fd)
 		}
@@ -142,6 +141,9 @@ func Adopt(s *State, o Options) (*Conn, error) {
 		log:    cmp.Or(o.Log, slog.Default()),
 		memory: newArena(o.Buffer, o.Free), active: map[*activity]struct{}{}, waiting: map[uint64]*activity{},
 		begun: make(chan struct{}), stopped: make(chan struct{}), initRequest: s.Init, adopted: s, lent: o.ZeroCopy}
+	if slices.ContainsFunc(s.Requests, func(r KeptRequest) bool { return r.FD >= 0 && r.FD != s.FD }) {
+		return nil, errors.New("fuse: a request from a release before 0.7 still waits: try again when it has ended")
+	}
 	c.count.Store(s.Tokens)
 	c.syncs.isWanted, c.syncs.isDirect = o.Syncs, s.Syncfs
 	if err := mountpoint.KeepNamespace(); err != nil {
@@ -255,17 +257,13 @@ func (c *Conn) takeOver(h Handler) {
 		}
 		u.adopted = nil
 	}
-	descriptors := map[int]*descriptor{}
 	for _, r := range c.adopted.Requests {
 		if r.FD < 0 {
 			continue
 		}
-		if descriptors[r.FD] == nil {
-			descriptors[r.FD] = &descriptor{c: c, fd: r.FD}
-		}
 		a := new(activity)
 		a.begin(r.Head)
-		descriptors[r.FD].suspend([][]byte{r.Head}, h, a, a.end(), c.pause.newHeld(r.Head))
+		c.suspendCopy([][]byte{r.Head}, h, a, a.end(), c.pause.newHeld(r.Head))
 	}
 	c.adopted = nil
 	c.pause.release(true)

@@ -17,7 +17,6 @@ const (
 	notifyInvalEntry = 3
 	notifyStore      = 4
 	notifyRetrieve   = 5
-	notifyIncEpoch   = 8
 	notifyPrune      = 9
 )
 

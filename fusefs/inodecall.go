@@ -177,7 +177,6 @@ func (r *request) readOnline(a *format.InodeArgs) (int, error) {
 	}
 	buf := block.AlignedBuf(int(a.Length+format.SmallSize-1) &^ (format.SmallSize - 1))
 	defer block.FreeBuf(buf)
-	// The scrub of release 0.4 sets no flag, and must be able to keep the bytes that it replaces.
 	read := r.f.vol.ReadUnchecked
 	if a.Flags&format.ReadChecked != 0 {
 		read = r.f.vol.ReadOnline

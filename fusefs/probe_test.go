@@ -11,12 +11,13 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fuseconn"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
 // knowingKernel has each inode that is invalidated.
-type knowingKernel struct{ *Kernel }
+type knowingKernel struct{ coherence.Kernel }
 
 func (knowingKernel) InvalidateInode(format.Ino, bool) (known bool) { return true }
 
@@ -29,7 +30,9 @@ func TestProbeTellsKernelNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks, k := testvolume.New(t, testvolume.Options{}), NewKernel(slog.New(slog.DiscardHandler))
 		other := disks.Mount()
-		must(t, disks.MountWithKernel(knowingKernel{k}).Use(func(v *volume.Volume) error {
+		parts := k.Coherence()
+		parts.Kernel = knowingKernel{parts.Kernel}
+		must(t, disks.MountWithKernel(parts).Use(func(v *volume.Volume) error {
 			f := New(v, Options{Kernel: k})
 			corrects := func(unique uint64) bool {
 				in := &fuse.GetAttrIn{InHeader: fuse.InHeader{Unique: unique, NodeId: fuse.FUSE_ROOT_ID}}

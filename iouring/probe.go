@@ -11,11 +11,6 @@ type Features struct {
 	CloneBuffers bool // rings can share a registration of buffers
 }
 
-// String names the features for a log line.
-func (f Features) String() string {
-	return fmt.Sprintf("coop_taskrun=%t tables=%t clone_buffers=%t", f.CoopTaskrun, f.Tables, f.CloneBuffers)
-}
-
 // Probe tests the features of the kernel. The error matches ErrUnsupported if there is
 // no usable io_uring, and has the reason.
 func Probe() (Features, error) {

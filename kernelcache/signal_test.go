@@ -11,15 +11,16 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
 // slowKernel takes a minute for each invalidation while isSlow is set.
-type slowKernel struct{ isSlow atomic.Bool }
-
-func (*slowKernel) InvalidateNames()   {}
-func (*slowKernel) Prune([]format.Ino) {}
+type slowKernel struct {
+	testvolume.IdleKernel
+	isSlow atomic.Bool
+}
 
 func (k *slowKernel) InvalidateInode(format.Ino, bool) (known bool) {
 	if k.isSlow.Load() {
@@ -52,7 +53,7 @@ func signaledRead(f *Files, r *Read, isKilled bool) (wasDeferred bool, err error
 func TestSignalDuringRevocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		vol, k := testvolume.New(t, testvolume.Options{}), new(slowKernel)
-		m, other := vol.MountWithKernel(k), vol.Mount()
+		m, other := vol.MountWithKernel(coherence.Parts{Kernel: k}), vol.Mount()
 		err := m.Use(func(v *volume.Volume) error {
 			a, err := v.Create(&volume.Caller{}, format.RootIno, "f", 0o600)
 			if err != nil {

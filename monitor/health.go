@@ -51,7 +51,6 @@ type Facts struct {
 	Dead       bool          // the directory has a mount without a daemon
 	Restarting bool          // a Dead mount is being mounted again, which an unmount would cancel
 	Silent     error         // why a daemon that lives has not reported; otherwise nil
-	Older      bool          // the daemon is of a release without vitals: only Vitals.Cluster is set
 	Vitals     *mount.Vitals // nil if Dead or Silent
 
 	SyncProblem string   // which calls do not commit although the options ask for that; otherwise ""
@@ -351,7 +350,7 @@ func serverNotReady(f *Facts, found report) {
 		found(f.command("quorum-status -p"), "the server is %s: ask on the leader's host what it waits for", s.State)
 	case len(s.Missing) > 0:
 		found(f.command("quorum-status -p"), "mounts that the new server waits for: %d", len(s.Missing))
-	case f.Vitals.Space == nil && !f.Older:
+	case f.Vitals.Space == nil:
 		found(f.command("quorum-status -p"), "the server does not answer: check the host of slot %d, which leads, "+
 			"and the network%s", *f.Vitals.Cluster.LeaderSlot, portHint(&f.Vitals.Cluster))
 	}
@@ -454,10 +453,7 @@ func mixedVersions(f *Facts, found report) {
 			versions[p.Version] = true
 		}
 	}
-	if f.Older {
-		found(f.command("umount"), "the daemon is older than this command, and reports only the quorum: "+
-			"unmount and mount again, one host at a time")
-	} else if len(versions) > 1 {
+	if len(versions) > 1 {
 		found(f.command("mounts -p"), "the mounts run the versions %s: run scoutfs upgrade on the older ones, "+
 			"one at a time; unmount and mount again where it refuses",
 			strings.Join(slices.Sorted(maps.Keys(versions)), ", "))

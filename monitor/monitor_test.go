@@ -116,9 +116,6 @@ func TestCodes(t *testing.T) {
 		{"space_full", metaBlocks(5 * 4092)},
 		{"host_stays_off", hostOff("192.0.2.9", proof.PowerKeptOff, 0)},
 		{"host_stays_off", hostOff("192.0.2.9", proof.PowerDue, time.Hour)},
-		{"host_stays_off", func(_ *Facts, v *mount.Vitals) { // as a daemon of release 0.4 reports it
-			v.Check.HostsOff = []proof.Event{{Host: netip.MustParseAddr("192.0.2.9"), Power: proof.PowerKeptOff}}
-		}},
 		{"", hostOff("192.0.2.9", proof.PowerDue, 0)},
 		{"", hostOff("192.0.2.3", proof.PowerKeptOff, 0)}, // it has mounted again
 		{"data_write_failed", func(_ *Facts, v v) { v.DataErrors = 1 }},
@@ -170,7 +167,6 @@ func TestCodes(t *testing.T) {
 		{"clocks_apart", func(_ *Facts, v v) { *v.Mounts[1].Clock = -2.1 }},
 		{"", func(_ *Facts, v v) { *v.Mounts[1].Clock, *v.Mounts[1].Lag = 2.1, 1 }},
 		{"mixed_versions", func(_ *Facts, v v) { v.Mounts[2].Version = mount.UnknownVersion }},
-		{"mixed_versions", func(f *Facts, v v) { f.Older, f.Vitals = true, &mount.Vitals{Cluster: v.Cluster} }},
 		{"cluster_key_damaged", func(_ *Facts, v v) { v.ClusterKey = &clusterkey.Status{Damaged: true} }},
 		{"sync_not_durable", func(f *Facts, _ v) { f.SyncProblem = "sync does not commit" }},
 		{"file_locks_local", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[2].FileLocks = true, "unsupported" }},

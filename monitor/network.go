@@ -63,7 +63,7 @@ func memberUnreachable(f *Facts, found report) {
 func noMajority(f *Facts, found report) {
 	v := f.Vitals
 	c := &v.Cluster
-	if c.Slot == nil || c.LeaderSlot == nil || *c.Slot != *c.LeaderSlot || f.Older {
+	if c.Slot == nil || c.LeaderSlot == nil || *c.Slot != *c.LeaderSlot {
 		return
 	}
 	up := 0

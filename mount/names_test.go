@@ -11,6 +11,7 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/kernel/coherence"
 	"scoutfs/internal/test/testenv"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/mount"
 	"scoutfs/volume"
 )
@@ -22,12 +23,7 @@ type keptNames struct {
 	expired atomic.Int32
 }
 
-func (*keptNames) InvalidateInode(format.Ino, bool) bool { return true }
-func (*keptNames) InvalidateNames()                      {}
-func (*keptNames) Prune([]format.Ino)                    {}
-func (*keptNames) DropUnusedNames() error                { return nil }
-
-func (k *keptNames) Coherence() coherence.Parts { return coherence.Parts{Names: &k.names} }
+func (*keptNames) DropUnusedNames() error { return nil }
 
 func (k *keptNames) ExpireName(coherence.Name) error {
 	k.expired.Add(1)
@@ -41,7 +37,7 @@ func TestNamesExpireForAnotherLeader(t *testing.T) {
 	members := v.openMembers(3)
 	k := new(keptNames)
 	o := v.options(mount.NoSlot)
-	o.Kernel = k
+	o.Kernel = coherence.Parts{Kernel: testvolume.IdleKernel{}, Names: &k.names}
 	k.names.Init(k, coherence.Goroutines{}, o.Log)
 	m := v.open(o)
 	if _, err := m.Volume().Create(new(volume.Caller), format.RootIno, "kept", 0o644); err != nil {

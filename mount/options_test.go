@@ -93,16 +93,3 @@ func TestParseOptionsErrors(t *testing.T) {
 		}
 	}
 }
-
-func TestTableText(t *testing.T) {
-	o, err := mount.ParseOptions("metadev_path=/dev/m,quorum_slot_nr=2,noacl")
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := ",data_prealloc_blocks=2048,data_prealloc_contig_only=1,ino_alloc_per_lock=1024," +
-		"metadev_path=/dev/m,noacl," +
-		"orphan_scan_delay_ms=10000,quorum_slot_nr=2,tcp_keepalive_timeout_ms=24000"
-	if got := o.TableText(); got != want {
-		t.Errorf("got  %s\nwant %s", got, want)
-	}
-}

@@ -40,7 +40,7 @@ func (m *Mount) Resize(ctx context.Context, r format.NetResize) error {
 	return m.client.Load().ResizeDevices(ctx, r)
 }
 
-// surveySizes asks all mounts. The server does that too, but it may be of an earlier release, and
+// surveySizes asks all mounts. The server does that too, but it may be the original, and
 // its response can name no mount.
 func (m *Mount) surveySizes(ctx context.Context, r format.NetResize, trusting bool) error {
 	c := m.client.Load()

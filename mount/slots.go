@@ -171,7 +171,7 @@ func slotsResult(resp []byte, err error) *slotchange.Result {
 		r, err = slotchange.DecodeResult(resp)
 	}
 	if errors.Is(err, syscall.EOPNOTSUPP) {
-		r.Obstacle = slotchange.Obstaclef(syscall.EOPNOTSUPP, "the leader runs an earlier release or the original, "+
+		r.Obstacle = slotchange.Obstaclef(syscall.EOPNOTSUPP, "the leader runs the original or a release before 0.4, "+
 			"which cannot change the slots: upgrade or unmount it")
 	} else if err != nil {
 		r.Obstacle = slotchange.Obstaclef(syscall.EIO, "the change has not finished (%v): see scoutfs health, and "+

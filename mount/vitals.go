@@ -96,7 +96,6 @@ func (t *statusTree) vitals() *Vitals {
 		}
 	})
 	wg.Wait()
-	v.Check.HostsOff = v.HostsOff
 	if n := space; n != nil {
 		free := n.FreeMeta - min(n.FreeMeta, volume.ReservedMetaBlocks(len(v.Mounts)))
 		v.Space = &Space{

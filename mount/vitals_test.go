@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/internal/fence/proof"
 	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
 )
@@ -28,7 +29,7 @@ func TestPeers(t *testing.T) {
 	v := newVol(t, 1)
 	lo, co := v.options(0), v.options(mount.NoSlot)
 	lo.Version, lo.RunDir, co.Version, co.RunDir = "v1", t.TempDir(), "v2", t.TempDir()
-	fenced, err := mount.AnnounceFenceDaemon(lo.RunDir)
+	fenced, err := proof.DaemonRuns.Set(lo.RunDir)
 	must(t, err)
 	leader := v.open(lo)
 	client := v.open(co)

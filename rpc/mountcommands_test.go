@@ -3,7 +3,10 @@
 package rpc_test
 
 import (
+	"context"
 	"errors"
+	"net"
+	"net/netip"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -16,7 +19,10 @@ import (
 func attached(t *testing.T, handle map[format.NetCmd]rpc.Handler) *rpc.Server {
 	s := rpc.NewServer(rpc.ServerOptions{Fsid: fsid, FmtVers: vers, Term: 1})
 	t.Cleanup(s.Close)
-	c, _ := s.Pipe(rpc.PipeOptions{Rid: 1, Handle: handle})
+	c := rpc.NewClient(rpc.ClientOptions{
+		Fsid: fsid, FmtVers: vers, Rid: 1, Handle: handle,
+		Dial: func(context.Context) (net.Conn, error) { return s.Pipe(netip.AddrPort{}), nil },
+	})
 	t.Cleanup(c.Close)
 	synctest.Wait()
 	return s

@@ -5,12 +5,15 @@ package server
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"slices"
 
 	"scoutfs/btree"
 	"scoutfs/format"
+	"scoutfs/lock"
 	"scoutfs/rpc"
 	"scoutfs/server/internal/store"
+	"scoutfs/server/membership"
 	"scoutfs/txn"
 )
 
@@ -38,7 +41,7 @@ func (s *Server) DropMerge(ctx context.Context) error {
 // Lose drops a mount's connection as if its time to reconnect had passed.
 func (s *Server) Lose(rid format.Rid) {
 	s.disconnect(rid)
-	s.requestFence(rid, localAddr)
+	s.requestFence(rid, netip.MustParseAddrPort("127.0.0.1:1"))
 }
 
 // HasSession reports whether package rpc still keeps the session of a mount.
@@ -101,4 +104,17 @@ func (s *Server) PutFS(ctx context.Context, next func() (*btree.Item, bool)) err
 func (s *Server) LackMeta(ctx context.Context, rid format.Rid) error {
 	_, err := s.space.beginRequest(ctx, rid, true)
 	return err
+}
+
+// requestFence has a mount fenced whose connection is gone for good.
+func (s *Server) requestFence(rid format.Rid, addr netip.AddrPort) {
+	s.linkChanged(rid, addr, false)
+	s.carryOut(s.members.event(func(t *membership.Table) []membership.Action { return t.Lost(rid, false) }))
+}
+
+// LockStats returns what the lock service has done.
+func (s *Server) LockStats() lock.ServerStats {
+	s.locks.mu.Lock()
+	defer s.locks.mu.Unlock()
+	return s.locks.state.Stats()
 }

@@ -30,12 +30,6 @@ func (s *Server) linkChanged(rid format.Rid, addr netip.AddrPort, up bool) {
 	}
 }
 
-// requestFence has a mount fenced whose connection is gone for good.
-func (s *Server) requestFence(rid format.Rid, addr netip.AddrPort) {
-	s.linkChanged(rid, addr, false)
-	s.carryOut(s.members.event(func(t *membership.Table) []membership.Action { return t.Lost(rid, false) }))
-}
-
 // reconnectExpired is called when a mount did not connect again in time.
 func (s *Server) reconnectExpired(rid format.Rid, _ netip.AddrPort) {
 	harmless := !s.hadTransaction(rid)

@@ -98,7 +98,7 @@ func (s *Server) surveySlots() (mounts messages.Mounts, c slotchange.Cluster, er
 		a, follows := slotchange.ParseAnswer(resp)
 		switch {
 		case responded && !follows:
-			return nil, c, slotchange.Obstaclef(syscall.EOPNOTSUPP, "%s runs an earlier release or the original, "+
+			return nil, c, slotchange.Obstaclef(syscall.EOPNOTSUPP, "%s runs the original or a release before 0.4, "+
 				"which cannot follow a change of the slots: upgrade or unmount it", messages.NameMount(mounts, rid))
 		case !responded || a.Version != table.Version:
 			err = slotchange.Obstaclef(syscall.EAGAIN, "%s does not answer, or cannot read the slots: it has to "+

@@ -293,16 +293,15 @@ func TestAgeingBesideExt4(t *testing.T) {
 	}
 }
 
-// The files of release 0.3 give their spare blocks back after an upgrade, and stay archived.
+// The files of the original or of an old release give their spare blocks back, and stay archived.
 func TestFreePrealloc(t *testing.T) {
-	v := newVolume(t)
-	v.mountWith(release03(t))
+	v := newKeylessVolume(t)
+	v.mountWith(release02(t))
 	fs := measuredFS{t: t, dir: v.mnt}
 	v.sh(`mkdir t; for size in 9000 300000 4200000; do head -c $size /dev/urandom | tee ../$size > t/$size; done
 		ln t/9000 t/link; echo data > t/asked; fallocate --keep-size -l 1M t/asked`)
 	const data, asked = (3 + 74 + 1026 + 1) << 12, 255 << 12
-	wantText(t, v.refusal("free-prealloc", v.mnt), "run scoutfs upgrade")
-	v.mustUpgrade()
+	v.remount()
 	a := newArchiver(v)
 	const describe = `stat -c '%n %s %y %z' t/*; for f in t/*; do scoutfs stat -s data_version $f; done`
 	a.do("A run --now .; (" + describe + ") > ../before")

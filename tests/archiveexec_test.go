@@ -83,16 +83,3 @@ func TestArchiverProgram(t *testing.T) {
 	a.agent()
 	a.do(`diff -r t ../want`)
 }
-
-// TestReleaseRefusesProgram also has a directory whose name is the address.
-func TestReleaseRefusesProgram(t *testing.T) {
-	old := release02(t)
-	a := newTapeArchiver(newVolume(t).mount())
-	a.do(policyFor02)
-	a.do(`random 5000 a; A run --now .; random 5000 b; cp -a ../tape ../before
-		mnt=$PWD; mkdir ../exec:tape; cd ..
-		for command in 'run --once' repack init; do
-			refuses 'must start with / or s3://' ` + old + ` archive $command $mnt
-		done
-		rmdir exec:tape; diff -r tape before; all releasable $mnt/a`)
-}

@@ -40,24 +40,3 @@ func TestImportTwoDevices(t *testing.T) {
 		for _ in 1 2; do A import --ignore-ctime ../nas old; done
 		test "$(stat -c %h old/?/? | uniq)" = 2; A stage old; diff -r ../nas old`)
 }
-
-// TestImportAfterRelease continues an import of release 0.4.
-func TestImportAfterRelease(t *testing.T) {
-	old := release04(t)
-	a := newArchiver(newVolume(t).mount())
-	a.do(`O() { ` + old + ` archive import ../nas old; }
-		sed -i '/^require_copy/d; /^check_reads/d' $policy # release 0.4 does not know them
-		mkdir -p ../nas/{m,n,sub}
-		for f in same owned gone removed moved m/link sub/f; do echo $f > ../nas/$f; done
-		ln ../nas/m/link ../nas/n/link; O; mv ../nas/n ../nas/a; O; A run --now .
-		says 'still needed; an import is not complete' A status .
-		chgrp 50 old/owned; rm old/removed; mv old/moved old/elsewhere
-		echo more >> ../nas/owned; rm ../nas/gone ../nas/sub/f
-		says ' 2 replaced, 4 unchanged, 0 skipped, 3 vanished, 1 removed' A import --delete ../nas old
-		says ' 3 removed' A import --delete-absent ../nas old
-		test old/a/link -ef old/m/link; test $(stat -c %g.%s old/owned) = 50.11
-		test "$(cd old; echo *)" = 'a elsewhere m owned same sub'
-		A run --now .; says 'switched off; 1 deleted' A status .
-		echo new > ../nas/new; O; rm ../nas/new; says 'not complete' A status .
-		says ' 1 removed' A import --delete ../nas old; says 'switched off' A status .`)
-}

@@ -38,19 +38,3 @@ func TestArchiverSegments(t *testing.T) {
 	a.agent()
 	a.do(`diff -r t ../want`)
 }
-
-// TestReleaseLeavesSegmentsAlone downgrades an archive that has segmented copies, and upgrades it.
-func TestReleaseLeavesSegmentsAlone(t *testing.T) {
-	old := release02(t)
-	a := newArchiver(newVolume(t).mount())
-	a.do(policyFor02)
-	a.do(cutInto + `O() { ` + old + ` archive "$@"; }
-		cut_into 8K; random 30000 kept; random 30000 gone; cp kept gone ..; A run --now .; A release .
-		sed -i /^segment_size/d $policy; setting keep_deleted '"0"'; A run --now .
-		stored() { (cd ../one; ls segments/* objects/*/*.head); }; stored >../before
-		O run --now . || :; O verify .; O repack .; O repack .
-		says '^pending.*copy1[+]segments' O ls kept; all released kept gone
-		rm gone; stored | diff ../before -
-		setting keep_deleted '"30d"'; A repack .; A undelete gone; A stage .; cmp kept ../kept; cmp gone ../gone
-		O run --now .; O release .; O stage .; cmp kept ../kept; A verify .; O dump .`)
-}

@@ -12,28 +12,14 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
-
 	"golang.org/x/sys/unix"
 )
 
 // releaseProgram is the path of scoutfs of the last release.
 func releaseProgram(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE") }
 
-// release05 is the path of scoutfs of release 0.5. It does not record which ranges of a file a
-// change has touched.
-func release05(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE_0_5") }
-
-// release04 is the path of scoutfs of release 0.4. It has no tree calls, read checksums or ledgers,
-// and keeps no pages across a revocation.
-func release04(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE_0_4") }
-
-// release03 is the path of scoutfs of release 0.3. It keeps names in a cluster, and can neither
-// follow a change of the slots nor report the sizes of its devices.
-func release03(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE_0_3") }
-
 // release02 is the path of scoutfs of release 0.2. Like the original, it lacks the cluster key,
-// file locks across mounts, pins and trims. Its archiver knows neither segments nor encryption.
+// file locks across mounts, pins and trims. So it stands in for the kernel module.
 func release02(t *testing.T) string { return builtRelease(t, "SCOUTFS_RELEASE_0_2") }
 
 func builtRelease(t *testing.T, variable string) string {
@@ -195,26 +181,16 @@ func TestFileLocksBesideRelease(t *testing.T) {
 	}
 }
 
-// policyFor02 removes the settings of a new policy that release 0.2 refuses.
-const policyFor02 = "sed -i '/^copy_within/d; /^require_copy/d; /^check_reads/d' $policy"
-
-// TestArchiverBesideRelease mixes our commands with the agents, commands and daemons of releases.
+// TestArchiverBesideRelease mixes our commands with the agents, commands and daemons of the last
+// release.
 func TestArchiverBesideRelease(t *testing.T) {
-	t.Run("last", func(t *testing.T) { archiveBeside(t, releaseProgram(t)) })
-	t.Run("0.2", func(t *testing.T) {
-		testenv.Slow(t)
-		archiveBeside(t, release02(t))
-	})
-}
-
-func archiveBeside(t *testing.T, old string) {
+	old := releaseProgram(t)
 	prelude := "O() { " + old + ` archive "$@"; }
 		agent() { "$@" archive run . 2>> ../agent.log & agent=$!; trap 'kill $agent' EXIT; soon says '^agent .*process' A status; }
 		stop() { kill $agent; wait $agent; trap - EXIT; }
 	`
 	t.Run("agent", func(t *testing.T) {
 		a := newArchiver(newVolume(t).mount())
-		a.do(old + ` archive check . || ` + policyFor02)
 		a.do(prelude + "agent " + old + sampleTree + `
 			A run --now .; A release t; diff -r ../want t
 			echo later > t/later; soon all releasable t/later; A release t/later; A stage t/later; cp -a t/later ../want
@@ -238,19 +214,22 @@ func archiveBeside(t *testing.T, old string) {
 	})
 }
 
-// upgradedVolume returns a mount that release 0.2 has started, and that runs this program.
-func upgradedVolume(t *testing.T) *volume {
+// TestOlderReleaseIsRefused: the archiver and an upgrade say what to do about an older program.
+func TestOlderReleaseIsRefused(t *testing.T) {
 	old, v := release02(t), newKeylessVolume(t)
 	v.mountWith(old)
-	if out, err := v.upgrade(); err != nil {
-		t.Fatalf("upgrade: %v\n%s", err, out)
+	for _, command := range []string{"upgrade " + v.mnt, "archive status ."} {
+		v.refuses(bin+" "+command, "older than release 0.7: upgrade it to 0.7 first")
 	}
-	return v
+	v.umount()
+	v.mount().sh("mkdir ../one; " + old + " archive init --to ../one .")
+	archiver{v}.do(old + ` archive run . 2> ../agent.log & trap "kill $!; wait" EXIT
+		soon says '^agent .*process' A status
+		refuses 'older than release 0.7: stop it' A run --now .`)
 }
 
-// TestRulesBesideRelease: such a mount lacks some fast paths, but no rule for the kernel's caches.
-func TestRulesBesideRelease(t *testing.T) {
-	release02(t)
-	t.Run("changes", func(t *testing.T) { changeBesideListing(t, upgradedVolume(t)) })
-	t.Run("zeros", func(t *testing.T) { copyZerosAfterCut(t, upgradedVolume(t)) })
+// remount replaces the daemon of a mount by this program.
+func (v *volume) remount() {
+	v.umount()
+	v.mount()
 }

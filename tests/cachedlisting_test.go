@@ -19,7 +19,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/client"
 	"scoutfs/internal/test/testenv"
 )
 
@@ -125,7 +124,7 @@ var cachedListingCases = []struct {
 		}
 	}},
 	{"ioctl", func(d listedDir, v *volume, _ string) {
-		m, w := v.client(), client.WholeInode{Dir: format.Ino(d.ino(".")), Name: "c", MaxIno: math.MaxUint64}
+		m, w := v.client(), format.WholeInode{Dir: format.Ino(d.ino(".")), Name: "c", MaxIno: math.MaxUint64}
 		w.Item.Mode = unix.S_IFDIR | 0o700
 		fd := d.cached()
 		_, err := m.Recreate(&w)
@@ -224,28 +223,4 @@ func TestCachedListings(t *testing.T) {
 		write(t, v.on(c.name+"/b"), "")
 		within(t, nodes, limit, func() { c.run(listedDir{t, trace, v.on(c.name)}, v, nodes[1].on(c.name)) })
 	}
-}
-
-// TestListingsBesideRelease: no handle with a cached listing reaches release 0.2. A mount that
-// it has started caches none, and another mount cannot go back to it.
-func TestListingsBesideRelease(t *testing.T) {
-	old, trace, v := release02(t), newRequestTrace(t), upgradedVolume(t)
-	v.sh("mkdir d; echo > d/a")
-	trace.follow(v.mnt)
-	d := listedDir{t, trace, v.on("d")}
-	fd := d.open()
-	d.names(fd, 0)
-	if trace.count(func() { d.names(fd, 0) })["READDIRPLUS"] == 0 {
-		t.Error("the listing is cached")
-	}
-	_, err := v.upgrade("--program", old)
-	noError(t, "go back", err)
-	d.expect(fd, 0, "a")
-	v.umount()
-
-	v.options = "locks=local" // file locks would refuse the release anyway
-	if out, err := v.mount().upgrade("--program", old); err == nil {
-		t.Errorf("the release has taken over: %s", out)
-	}
-	d.expect(d.open(), 0, "a")
 }

@@ -114,12 +114,6 @@ func TestKeyBesideRelease(t *testing.T) {
 	leader.mountWith(old)
 	leader.sh("echo one > f")
 	refused(t, []string{"without key support", "cluster-key off --offline " + leader.meta}, client.mountArgs()...)
-	client.mountWith(old)
-	if out, err := client.upgrade(); err == nil || !strings.Contains(client.log(), "cluster-key off --offline") {
-		t.Errorf("upgrade of one of two mounts: %v: %s", err, out)
-	}
-	client.sh("grep -q one f")
-	client.umount()
 	leader.umount()
 
 	leader.mount().keyIs("status", "on")
@@ -133,9 +127,9 @@ func TestKeyBesideRelease(t *testing.T) {
 	noError(t, "mount", joining.Wait())
 	leader.awaitCleared("mount_without_key")
 	refused(t, []string{"no key support"}, "cluster-key", "on", "-p", leader.mnt)
-	client.mustUpgrade()
+	client.remount()
 	client.keyIs("on", "on")
-	if out, err := client.upgrade("--program", old); err == nil || !strings.Contains(out, "cluster-key off") {
+	if out, err := client.upgrade("--program", old); err == nil {
 		t.Errorf("downgrade: %v: %s", err, out)
 	}
 	client.sh("grep -q one f")

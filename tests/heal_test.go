@@ -111,26 +111,3 @@ func TestEachReadHeals(t *testing.T) {
 		says 'healed 1 file' A scrub .; cmp f ../want; all releasable f`, at))
 	wantText(t, a.log(), fmt.Sprint(" offset=1048576 device_offset=", at))
 }
-
-// Release 0.4 changes, releases, recalls and heals files that have read checksums.
-func TestChecksumsBesideRelease(t *testing.T) {
-	old, v := release04(t), newVolume(t).mount()
-	a := newArchiver(v)
-	prelude := "O() { " + old + ` archive "$@"; }; `
-	a.do(`mkdir t; for f in written released rotten; do random 300000 t/$f; done; A run --now .; cp -a t ../want`)
-	a.rot("t/rotten", 7)
-	a.do(prelude + `says 'healed 1 file' O scrub .; cmp -i 8 lost+found/scrub-* ../want/rotten; rm lost+found/*`)
-	v.umount()
-	v.mountWith(old)
-	a.do(prelude + old + ` archive run . 2> ../agent.log & agent=$!; trap 'kill $agent' EXIT
-		for d in t ../want; do echo new | dd of=$d/written conv=notrunc status=none; done; sync .
-		soon all releasable t; O release t/released; diff -r t ../want; kill $agent; wait $agent; trap - EXIT
-		refuses '' grep -rq copy.crc ../one`)
-	v.umount()
-	v.mount()
-	a.do(`diff -r t ../want; says 'healed 0 files' A scrub .`)
-	a.agent()
-	a.rot("t/written", 1)
-	a.rot("t/released", 1)
-	a.do(`diff -r t ../want`)
-}

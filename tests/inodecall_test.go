@@ -20,61 +20,53 @@ import (
 	"scoutfs/internal/client"
 )
 
-// TestCallsByNumber takes a file offline and back by its number: with INODE_CALL, and as the client
-// does it for a daemon that lacks the ioctl.
+// TestCallsByNumber takes a file offline and back by its number.
 func TestCallsByNumber(t *testing.T) {
 	v := newVolume(t).mount()
-	for _, opens := range []bool{false, true} {
-		m, err := client.Open(v.mnt)
-		if !noError(t, "open the mount", err) {
-			return
-		}
-		m.OpenInodes = opens
-		data := bytes.Repeat([]byte("data"), 3*1024)
-		inoOf := func(name string) format.Ino {
-			name = fmt.Sprint(name, opens)
-			noError(t, "write", os.WriteFile(v.on(name), data, 0o600))
-			st, err := m.Lookup(format.RootIno, name)
-			noError(t, "look up", err)
-			return st.Ino
-		}
-		ino, from := inoOf("file"), inoOf("from")
-		if opens {
-			noError(t, "commit", m.Commit()) // such a daemon shows only what is stable
-		}
-		recent, err := m.Unstable(format.IocWalkEntry{}, 100)
-		if !slices.ContainsFunc(recent, func(e format.IocWalkEntry) bool { return e.Ino == from }) {
-			t.Errorf("the index lacks the new inode %d: %v, %v", from, recent, err)
-		}
-		checkXattrsByNumber(t, m, ino)
-
-		a, err := m.Attrs(ino)
-		st, statErr := m.Stat(ino)
-		if err != nil || statErr != nil || st != a.Stat || a.Size != 3*4096 || a.Online != a.Size || a.Version == 0 {
-			t.Fatalf("attributes %+v and %+v: %v, %v", a, st, err, statErr)
-		}
-		got := make([]byte, 4*4096)
-		read := func(version uint64) error { _, err := m.ReadOnline(ino, version, 0, got); return err }
-		noError(t, "read", read(a.Version))
-		otherVersion := read(a.Version + 1)
-		noError(t, "release", m.Release(ino, a.Version, a.Size))
-		extents, err := m.Extents(ino, 0)
-		if offline := read(0); otherVersion != unix.ESTALE || offline != unix.ESTALE ||
-			fmt.Sprint(extents, err) != "[{0 12288 0 true false}] <nil>" {
-			t.Errorf("reads return %v and %v; extents %v, %v", otherVersion, offline, extents, err)
-		}
-		noError(t, "stage", m.Stage(ino, a.Version, 0, data[:4096]))
-		noError(t, "stage a hole", m.StageHole(ino, a.Version, 4096, 4096))
-		noError(t, "stage from a file", m.StageFrom(ino, from, a.Version, 8192, 4096))
-		clear(data[4096:8192])
-		if n, err := m.ReadOnline(ino, a.Version, 0, got); err != nil || !bytes.Equal(got[:n], data) {
-			t.Errorf("the staged file has %d other bytes: %v", n, err)
-		}
-		if _, err := m.Attrs(1 << 40); err != unix.ESTALE {
-			t.Errorf("an inode that is not there: %v", err)
-		}
-		m.Close()
+	m, err := client.Open(v.mnt)
+	if !noError(t, "open the mount", err) {
+		return
 	}
+	data := bytes.Repeat([]byte("data"), 3*1024)
+	inoOf := func(name string) format.Ino {
+		noError(t, "write", os.WriteFile(v.on(name), data, 0o600))
+		st, err := m.Lookup(format.RootIno, name)
+		noError(t, "look up", err)
+		return st.Ino
+	}
+	ino, from := inoOf("file"), inoOf("from")
+	recent, err := m.Unstable(format.IocWalkEntry{}, 100)
+	if !slices.ContainsFunc(recent, func(e format.IocWalkEntry) bool { return e.Ino == from }) {
+		t.Errorf("the index lacks the new inode %d: %v, %v", from, recent, err)
+	}
+	checkXattrsByNumber(t, m, ino)
+
+	a, err := m.Attrs(ino)
+	st, statErr := m.Stat(ino)
+	if err != nil || statErr != nil || st != a.Stat || a.Size != 3*4096 || a.Online != a.Size || a.Version == 0 {
+		t.Fatalf("attributes %+v and %+v: %v, %v", a, st, err, statErr)
+	}
+	got := make([]byte, 4*4096)
+	read := func(version uint64) error { _, err := m.ReadOnline(ino, version, 0, got); return err }
+	noError(t, "read", read(a.Version))
+	otherVersion := read(a.Version + 1)
+	noError(t, "release", m.Release(ino, a.Version, a.Size))
+	extents, err := m.Extents(ino, 0)
+	if offline := read(0); otherVersion != unix.ESTALE || offline != unix.ESTALE ||
+		fmt.Sprint(extents, err) != "[{0 12288 0 true false}] <nil>" {
+		t.Errorf("reads return %v and %v; extents %v, %v", otherVersion, offline, extents, err)
+	}
+	noError(t, "stage", m.Stage(ino, a.Version, 0, data[:4096]))
+	noError(t, "stage a hole", m.StageHole(ino, a.Version, 4096, 4096))
+	noError(t, "stage from a file", m.StageFrom(ino, from, a.Version, 8192, 4096))
+	clear(data[4096:8192])
+	if n, err := m.ReadOnline(ino, a.Version, 0, got); err != nil || !bytes.Equal(got[:n], data) {
+		t.Errorf("the staged file has %d other bytes: %v", n, err)
+	}
+	if _, err := m.Attrs(1 << 40); err != unix.ESTALE {
+		t.Errorf("an inode that is not there: %v", err)
+	}
+	m.Close()
 }
 
 // checkXattrsByNumber uses more bytes than one call can return.

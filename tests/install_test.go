@@ -74,17 +74,14 @@ rmdir "$root"/opt/sbin
 diff <(echo "$before") <(tree)`)
 }
 
-// An installation removes the umount.fuse of an earlier release. It leaves the files of other
-// packages alone, and so does an uninstallation.
+// An installation leaves the files of other packages alone, and so does an uninstallation.
 func TestInstallBesideOtherPackages(t *testing.T) {
 	installScript(t, `
 export DESTDIR=$root
 mkdir "$root"/{sbin,etc}
 echo 'PRUNEFS="nfs"' >"$root"/etc/updatedb.conf
-echo '# subtype. This script unmounts ScoutFS by' >"$root"/sbin/umount.fuse
-ln -s umount.fuse "$root"/sbin/umount.fuse.scoutfs
+echo other >"$root"/sbin/umount.fuse
 $make install PREFIX=/usr
-test ! -e "$root"/sbin/umount.fuse
 test -x "$root"/sbin/umount.fuse.scoutfs
 grep -x 'options fuse enable_uring=1' "$root"/usr/lib/modprobe.d/scoutfs.conf
 mkdir -p "$root"/sys/module/fuse/parameters
@@ -92,8 +89,6 @@ echo N >"$root"/sys/module/fuse/parameters/enable_uring
 systemd-tmpfiles --root="$root" --create
 grep -x Y "$root"/sys/module/fuse/parameters/enable_uring
 
-echo other >"$root"/sbin/umount.fuse
-../packaging/remove-old-helper "$root"/sbin
 $make uninstall PREFIX=/usr
 test "$(ls "$root"/sbin)" = umount.fuse
 test "$(cat "$root"/etc/updatedb.conf)" = 'PRUNEFS="nfs"'`)

@@ -148,7 +148,7 @@ func TestKeptPagesAndUpgrade(t *testing.T) {
 
 	a.keepPages(b)
 	b.sh(overwriteKept)
-	if out, err := a.upgrade("--program=" + release04(t)); err != nil {
+	if out, err := a.upgrade("--program=" + releaseProgram(t)); err != nil {
 		t.Fatalf("downgrade: %v: %s", err, out)
 	}
 	a.readsLike(b, "a downgrade")

@@ -123,15 +123,19 @@ func TestNoChangeArchivesRot(t *testing.T) {
 		soon A run --now .; A release t; A stage t; diff -r t ../want`)
 }
 
-func TestChangesBesideRelease(t *testing.T)   { changesBeside(t, releaseProgram(t)) }
-func TestChangesBesideRelease05(t *testing.T) { changesBeside(t, release05(t)) }
+// Release 0.2 keeps no record of changes, like the original.
+func TestChangesBesideRelease(t *testing.T) {
+	t.Run("last", func(t *testing.T) { changesBeside(t, releaseProgram(t), false) })
+	t.Run("0.2", func(t *testing.T) { changesBeside(t, release02(t), true) })
+}
 
 // changesBeside changes archived files on a mount of this program and on one of an old program, and
-// kills both daemons. Nothing rots, so a scrub must heal nothing.
-func changesBeside(t *testing.T, old string) {
+// kills both daemons. Nothing rots, so a scrub must heal nothing. A program that overwrites in place
+// commits first, since its crash would look like rot.
+func changesBeside(t *testing.T, old string, overwritesInPlace bool) {
 	const files, size, changesPerRound = 8, 4 << 20, 200
 	rng := testenv.Rand(t)
-	ours, theirs := mountBeside(t, old, newVolume(t), false)
+	ours, theirs := mountBeside(t, old, newKeylessVolume(t), false)
 	a := newArchiver(ours)
 	a.do(fmt.Sprintf(`for f in $(seq 0 %d); do random %d $f; done`, files-1, size))
 	for range testenv.Size(10, 2) {
@@ -142,6 +146,9 @@ func changesBeside(t *testing.T, old string) {
 				v = theirs
 			}
 			noError(t, "change", changeAnyhow(rng, v.on(name), size))
+		}
+		if overwritesInPlace {
+			theirs.sh("sync .")
 		}
 		for _, v := range []*volume{theirs, ours} {
 			noError(t, "kill", syscall.Kill(v.pid(), syscall.SIGKILL))

@@ -135,19 +135,13 @@ func TestJoinBesideRenames(t *testing.T) {
 	}
 }
 
-// TestNamesBesideRelease: the names of a lone mount expire for a mount of release 0.3, and
-// those that this release has kept in a cluster expire in an upgrade.
+// TestNamesBesideRelease: the names of a lone mount expire for a mount like that of the original.
 func TestNamesBesideRelease(t *testing.T) {
-	old := release03(t)
-	v := newVolume(t).mount()
+	old, v := release02(t), newKeylessVolume(t).mount()
 	other := v.newPeer("")
 	check := cacheNames(v, "joined")
 	other.mountWith(old)
 	check(other)
-	check = cacheNames(other, "upgraded")
-	out, err := other.upgrade("--program", bin)
-	noError(t, out, err)
-	check(v)
 }
 
 // TestContainerKeepsItsMounts runs a container with a second volume, a read-only directory and a

@@ -31,7 +31,7 @@ func TestRecreateTogether(t *testing.T) {
 		v.prints(fmt.Sprint(2+round), in+"[ ! -e $dir ]; [ ! -e $file ]; stat -c %h .")
 		inos, before := make([]format.Ino, 100), requestsServed(t, "ioctl")
 		m.Together(len(inos), func(m *client.Mount, i int) {
-			w := client.WholeInode{Dir: dir.Ino, Name: fmt.Sprint(round, "-", i), MaxIno: math.MaxUint64}
+			w := format.WholeInode{Dir: dir.Ino, Name: fmt.Sprint(round, "-", i), MaxIno: math.MaxUint64}
 			if w.Item.Mode = unix.S_IFDIR | 0o700; i > 0 {
 				w.Item = format.Inode{Mode: unix.S_IFREG | 0o640, UID: 5, Size: 10, DataVersion: 3, OfflineBlocks: 1}
 			}
@@ -63,7 +63,7 @@ func TestRecreateNeedsItsGuard(t *testing.T) {
 	guard, err := m.Lookup(format.RootIno, "guard")
 	noError(t, "look up", err)
 	for i, want := range []error{nil, unix.ESTALE} {
-		w := client.WholeInode{Dir: format.RootIno, Name: fmt.Sprint(i), MaxIno: math.MaxUint64}
+		w := format.WholeInode{Dir: format.RootIno, Name: fmt.Sprint(i), MaxIno: math.MaxUint64}
 		w.Item.Mode = unix.S_IFREG | 0o640
 		w.Guard = guard.Ino
 		if _, err := m.Recreate(&w); err != want {

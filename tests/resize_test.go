@@ -12,7 +12,7 @@ import (
 
 // TestResizeBesideRelease gives each mount loop devices of its own, as if it were on another host.
 func TestResizeBesideRelease(t *testing.T) {
-	v := newVolume(t)
+	v := newKeylessVolume(t)
 	add := func(name string) *volume {
 		x := &volume{t: t, meta: v.meta, data: v.data, mnt: v.mnt + name, slot: -1, run: runDir}
 		noError(t, "mkdir", os.Mkdir(x.mnt, 0o755))
@@ -32,7 +32,7 @@ func TestResizeBesideRelease(t *testing.T) {
 	resize := func(on *volume) []string { return []string{"resize-devices", "-p", on.mnt, "-d", "17G"} }
 	refused(t, []string{ours.total("rid"), "17179869184 bytes of the data device", "rescan"}, resize(v)...)
 
-	must(release03(t), older.mountArgs()...)
+	must(release02(t), older.mountArgs()...)
 	must("losetup", "-c", older.data)
 	wantText(t, v.refusal(resize(older)...), "too old", "grow it there") // only the leader knows
 	ours.umount()
@@ -48,7 +48,7 @@ func TestResizeBesideRelease(t *testing.T) {
 
 // An older leader on the same device nodes sees the same sizes, and needs no option.
 func TestResizeUnderRelease(t *testing.T) {
-	for _, old := range []string{releaseProgram(t), release03(t), release02(t)} {
+	for _, old := range []string{releaseProgram(t), release02(t)} {
 		ours, theirs := mountBeside(t, old, newKeylessVolume(t), true)
 		grow(t, ours.meta, 33<<30)
 		ours.must("resize-devices", "-p", ours.mnt, "-m", "33G")

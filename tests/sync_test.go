@@ -258,7 +258,7 @@ func TestTreeCommandsCommit(t *testing.T) {
 // TestSyncBesideRelease: a mount that the last release has made keeps its type in an upgrade, so
 // only sync can commit there. That also covers mappings of files that the release has opened.
 func TestSyncBesideRelease(t *testing.T) {
-	old, v := builtRelease(t, "SCOUTFS_RELEASE"), newVolume(t)
+	old, v := releaseProgram(t), newVolume(t)
 	v.mountWith(old)
 	upgrade := func(program string) {
 		if out, err := v.upgrade("--program", program); err != nil {

@@ -203,7 +203,7 @@ func TestTreeCallsByNumber(t *testing.T) {
 			m.Xattrs(ino, true, func(x client.Xattr) bool { s += fmt.Sprint(x); return true }))
 		return fmt.Sprint(s, err)
 	}
-	for round, program := range []string{bin, releaseProgram(t), release04(t)} {
+	for round, program := range []string{bin, releaseProgram(t)} {
 		v.umount()
 		v.mountWith(program)
 		m, err := client.Open(v.mnt)

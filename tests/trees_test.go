@@ -53,10 +53,8 @@ const treeRoundTrip = sampleTree + `
 func TestTreeCommandsKeepAll(t *testing.T) { newVolume(t).mount().trees(treeRoundTrip) }
 
 func TestTreeCommandsOnRelease(t *testing.T) {
-	for _, program := range []string{releaseProgram(t), release04(t)} {
-		_, old := mountBeside(t, program, newVolume(t), true)
-		old.trees(treeRoundTrip)
-	}
+	_, old := mountBeside(t, releaseProgram(t), newVolume(t), true)
+	old.trees(treeRoundTrip)
 }
 
 // TestTreeCommandsGainNoRight has the obstacles that the random trees lack.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/volume"
 )
 
@@ -22,20 +23,27 @@ type sizingKernel struct {
 
 func (k *sizingKernel) GrowUnlocked(_ format.Ino, size uint64) { k.unlocked.Store(size) }
 
-func (k *sizingKernel) Shrink(format.Ino, int32, func() uint64, func()) bool {
-	k.shrinks.Add(1)
-	return true
+func (k *sizingKernel) Cover(ino format.Ino, _ int32, end uint64) (least uint64) {
+	k.GrowUnlocked(ino, end)
+	return end
+}
+
+func (k *sizingKernel) Correct(c coherence.Correction) coherence.Corrected {
+	if c.ForRead {
+		k.shrinks.Add(1)
+	}
+	return k.growingKernel.Correct(c)
 }
 
 // TestAnnouncedSizes counts the requests by which a writer tells another mount of new pages.
 func TestAnnouncedSizes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, k := newWorld(t, 2), &sizingKernel{growingKernel: newGrowingKernel()}
-		reader := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
+		reader := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }})
 		var sent atomic.Int32
 		var hangs atomic.Bool
 		m := w.mount(mountOptions{vol: func(o *volume.Options) {
-			o.Kernel = newGrowingKernel()
+			o.Kernel.Kernel = newGrowingKernel()
 			o.AnnounceSize = func(ctx context.Context, ino format.Ino, size uint64, _ bool) ([16]uint64, error) {
 				sent.Add(1)
 				if hangs.Load() {
@@ -91,7 +99,7 @@ func TestAnnouncedSizes(t *testing.T) {
 func TestSizesThatTheKernelMayIgnore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, k := newWorld(t, 2), &sizingKernel{growingKernel: newGrowingKernel()}
-		m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}), w.mount(mountOptions{})
+		m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }}), w.mount(mountOptions{})
 		v, f := m.v(), m.create(t, "f", nil).Ino
 		ok(t, v.OpenForWriting(root, f, true))
 		const writer, reader = 10, 11

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )
@@ -109,6 +110,7 @@ func TestMoveMeetsRelease(t *testing.T) {
 
 // lateKernel writes a page back only when it is waited for, as old kernels may.
 type lateKernel struct {
+	testvolume.IdleKernel
 	write       func()
 	invalidated atomic.Int32
 }
@@ -117,10 +119,6 @@ func (k *lateKernel) InvalidateInode(format.Ino, bool) bool {
 	k.invalidated.Add(1)
 	return true
 }
-
-func (*lateKernel) InvalidateNames()   {}
-func (*lateKernel) Prune([]format.Ino) {}
-func (*lateKernel) Prunes() bool       { return false }
 
 func (k *lateKernel) SyncPages([]format.Ino) {
 	if write := k.write; write != nil {
@@ -131,7 +129,7 @@ func (k *lateKernel) SyncPages([]format.Ino) {
 
 func TestReleaseWaitsForDroppedPages(t *testing.T) {
 	w, k := newWorld(t, 2), &lateKernel{}
-	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
+	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }})
 	v := m.v()
 	a := m.create(t, "f", pattern(blockSize, 1))
 	ok(t, v.OpenForWriting(root, a.Ino, true))
@@ -150,7 +148,7 @@ func TestReleaseWaitsForDroppedPages(t *testing.T) {
 // have another sum.
 func TestReleaseNotifications(t *testing.T) {
 	w, k := newWorld(t, 2), &lateKernel{}
-	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
+	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }})
 	v := m.v()
 	written, preallocated := m.create(t, "written", pattern(blockSize, 1)), m.create(t, "preallocated", nil)
 	ok(t, v.Fallocate(root, preallocated.Ino, 0, 0, blockSize))

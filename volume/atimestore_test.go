@@ -240,7 +240,7 @@ func TestAtimesBehindBusyLock(t *testing.T) {
 // for a revocation, which must not wait for the kernel to learn those inodes.
 func TestAtimesAfterKernelHasLeft(t *testing.T) {
 	withReaders(t, 2, func(t *testing.T, r *readers) {
-		m := r.w.mount(mountOptions{vol: func(o *volume.Options) { o.Now, o.Kernel = r.now, &repliedKernel{} }})
+		m := r.w.mount(mountOptions{vol: func(o *volume.Options) { o.Now, o.Kernel.Kernel = r.now, &repliedKernel{} }})
 		must[volume.Attr](t)(m.v().Lookup(root, rootIno, "0"))
 		at, began := r.read(m), time.Now()
 		var wg sync.WaitGroup

@@ -9,11 +9,14 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/kernel/coherence"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
 // growingKernel remembers the sizes that it was told.
 type growingKernel struct {
+	testvolume.IdleKernel
 	mu    sync.Mutex
 	sizes map[format.Ino]uint64
 
@@ -33,10 +36,21 @@ func (k *growingKernel) InvalidateInode(ino format.Ino, _ bool) (known bool) {
 	return true
 }
 
-func (k *growingKernel) InvalidateNames()   {}
-func (k *growingKernel) Prune([]format.Ino) {}
-func (k *growingKernel) Prunes() bool       { return true }
-func (k *growingKernel) Grow(ino format.Ino, size uint64) {
+func (k *growingKernel) Prunes() bool { return true }
+
+func (k *growingKernel) GrowPending(p *coherence.PendingSize)     { k.grow(p.Ino, p.Take()) }
+func (k *growingKernel) GrowUnlocked(ino format.Ino, size uint64) { k.grow(ino, size) }
+
+func (k *growingKernel) Cover(ino format.Ino, _ int32, end uint64) (least uint64) {
+	k.grow(ino, end)
+	return end
+}
+
+func (*growingKernel) Correct(c coherence.Correction) coherence.Corrected {
+	return coherence.Corrected{Lasts: c.ForRead}
+}
+
+func (k *growingKernel) grow(ino format.Ino, size uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.sizes[ino] = size
@@ -58,20 +72,14 @@ func (k *growingKernel) told(ino format.Ino) uint64 {
 	return k.sizes[ino]
 }
 
-// announcedKernel also takes the sizes that other mounts announce.
-type announcedKernel struct{ *growingKernel }
-
-func (k announcedKernel) GrowUnlocked(ino format.Ino, size uint64)           { k.Grow(ino, size) }
-func (announcedKernel) Shrink(format.Ino, int32, func() uint64, func()) bool { return true }
-
 // TestKernelHearsOfGrowth: a mount tells its kernel how long files have become on another mount, if
 // they are in use.
 func TestKernelHearsOfGrowth(t *testing.T) {
 	w := newWorld(t, 2)
 	k := newGrowingKernel()
-	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = announcedKernel{k} }})
+	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }})
 	other := w.mount(mountOptions{vol: func(o *volume.Options) {
-		o.Kernel = newGrowingKernel()
+		o.Kernel.Kernel = newGrowingKernel()
 		o.AnnounceSize = func(_ context.Context, ino format.Ino, size uint64, _ bool) ([16]uint64, error) {
 			return m.v().Grown(ino, size), nil
 		}
@@ -110,7 +118,7 @@ func TestKernelHearsOfGrowth(t *testing.T) {
 func TestNotificationsAfterRevocations(t *testing.T) {
 	w := newWorld(t, 2)
 	k := newGrowingKernel()
-	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
+	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }})
 	other := w.mount(mountOptions{})
 	file := must[volume.Attr](t)(other.v().Create(root, rootIno, "file", 0o600)).Ino
 	near := must[volume.Attr](t)(other.v().Create(root, rootIno, "near", 0o600)).Ino

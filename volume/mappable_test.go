@@ -14,11 +14,13 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
 // mappedFile is the pages that a kernel has of one file, and a program that maps it.
 type mappedFile struct {
+	testvolume.IdleKernel
 	t   *testing.T
 	v   *volume.Volume
 	ino format.Ino
@@ -27,9 +29,6 @@ type mappedFile struct {
 	pages map[int64][]byte // by number; guarded by mu
 	dirty map[int64]bool   // guarded by mu
 }
-
-func (*mappedFile) InvalidateNames()   {}
-func (*mappedFile) Prune([]format.Ino) {}
 
 func (k *mappedFile) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 	if pages {
@@ -107,7 +106,7 @@ func openToMap(t *testing.T, v *volume.Volume, ino format.Ino) (closeFile func()
 func withSparseFile(t *testing.T, blocks uint64, fn func(t *testing.T, a, b *mount, k *mappedFile)) {
 	synctest.Test(t, func(t *testing.T) {
 		w, k := newWorld(t, 2), &mappedFile{t: t}
-		a, b := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}), w.mount(mountOptions{})
+		a, b := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }}), w.mount(mountOptions{})
 		k.v, k.ino = a.v(), a.create(t, "sparse", nil).Ino
 		must[volume.Attr](t)(k.v.Setattr(root, k.ino, &volume.SetAttr{Valid: volume.SetSize, Size: blocks * blockSize}))
 		fn(t, a, b, k)
@@ -255,7 +254,7 @@ func TestKilledWithLentBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, k := newWorld(t, 2), &mappedFile{t: t}
 		defer w.confirmDeath()()
-		m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
+		m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }})
 		k.v, k.ino = m.v(), m.create(t, "f", pattern(64*blockSize, 1)).Ino
 		ok(t, k.v.Fallocate(root, k.ino, volume.FallocPunchHole|volume.FallocKeepSize, 0, 64*blockSize))
 		ok(t, k.v.Fsync(root, k.ino))

@@ -9,14 +9,16 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/test/testenv"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
 // forgetfulKernel forgets inodes while the revocation that asks for it still waits.
-type forgetfulKernel struct{ m *mount }
+type forgetfulKernel struct {
+	testvolume.IdleKernel
+	m *mount
+}
 
-func (k *forgetfulKernel) InvalidateNames()                              {}
-func (k *forgetfulKernel) InvalidateInode(format.Ino, bool) (known bool) { return true }
 func (k *forgetfulKernel) Prune(inos []format.Ino) {
 	done := make(chan struct{})
 	go func() {
@@ -39,7 +41,7 @@ func (k *forgetfulKernel) Prune(inos []format.Ino) {
 func TestProperty29_RevocationDoesNotWaitForEviction(t *testing.T) {
 	w := newWorld(t, 2)
 	k := &forgetfulKernel{}
-	m1 := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
+	m1 := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }})
 	k.m = m1
 	m2 := w.mount(mountOptions{})
 	var inos []format.Ino

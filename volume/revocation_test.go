@@ -12,18 +12,17 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
 // busyKernel takes a millisecond for each invalidation, in which programs send more requests. It
 // has a page of its file from a request that brings one until the next invalidation of pages.
 type busyKernel struct {
+	testvolume.IdleKernel
 	ino     atomic.Uint64
 	hasPage atomic.Bool
 }
-
-func (*busyKernel) InvalidateNames()   {}
-func (*busyKernel) Prune([]format.Ino) {}
 
 func (k *busyKernel) InvalidateRange(format.Ino, int64, int64) { k.hasPage.Store(false) }
 
@@ -91,7 +90,7 @@ func TestEveryRevocationEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w, k := newWorld(t, 2), &busyKernel{}
-				m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}),
+				m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }}),
 					w.mount(mountOptions{})
 				f, near := m.create(t, "f", pattern(blockSize, 1)).Ino, m.create(t, "near", nil).Ino
 				k.ino.Store(uint64(f))
@@ -146,7 +145,7 @@ func (k *writingKernel) InvalidateInode(ino format.Ino, pages bool) (known bool)
 func TestLateWriteLeavesNoPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, k := newWorld(t, 2), &writingKernel{}
-		m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}), w.mount(mountOptions{})
+		m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }}), w.mount(mountOptions{})
 		f := m.create(t, "f", nil).Ino
 		ok(t, m.v().OpenForWriting(root, f, false))
 		var last atomic.Int32
@@ -174,12 +173,12 @@ func TestLateWriteLeavesNoPages(t *testing.T) {
 
 // repliedKernel knows no inode until it has the reply to a listing.
 type repliedKernel struct {
+	testvolume.IdleKernel
 	replied   atomic.Bool
 	nameDrops atomic.Int32
 }
 
-func (k *repliedKernel) InvalidateNames() { k.nameDrops.Add(1) }
-func (*repliedKernel) Prune([]format.Ino) {}
+func (k *repliedKernel) InvalidateGroupNames(format.Ino) { k.nameDrops.Add(1) }
 
 func (k *repliedKernel) InvalidateInode(format.Ino, bool) bool { return k.replied.Load() }
 
@@ -188,7 +187,7 @@ func (k *repliedKernel) InvalidateInode(format.Ino, bool) bool { return k.replie
 func TestListingEndsForRevocation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, k := newWorld(t, 2), &repliedKernel{}
-		m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}), w.mount(mountOptions{})
+		m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }}), w.mount(mountOptions{})
 		var first format.Ino
 		for i := range 40 {
 			if ino := other.create(t, fmt.Sprint("f", i), nil).Ino; i == 0 {
@@ -227,7 +226,7 @@ func TestLookupBesideListing(t *testing.T) {
 	}{{"f", "f", 0}, {"d", "f", 1}, {"sub", "sub", 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			w, k := newWorld(t, 2), &repliedKernel{}
-			m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}), w.mount(mountOptions{})
+			m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }}), w.mount(mountOptions{})
 			dir, err := other.v().Mkdir(root, rootIno, "d", 0o755)
 			ok(t, err)
 			file, err := other.v().Create(root, dir.Ino, "f", 0o644)

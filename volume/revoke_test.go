@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
@@ -19,6 +20,7 @@ import (
 // is locked while a read or write of it runs, an invalidation waits for the
 // lock, and first writes back what a mapping has stored.
 type pageCache struct {
+	testvolume.IdleKernel
 	m   *mount
 	ino format.Ino
 
@@ -30,9 +32,7 @@ type pageCache struct {
 	names, pages, writes atomic.Int64
 }
 
-func (k *pageCache) InvalidateNames() { k.names.Add(1) }
-
-func (k *pageCache) Prune([]format.Ino) {}
+func (k *pageCache) InvalidateGroupNames(format.Ino) { k.names.Add(1) }
 
 func (k *pageCache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 	if ino != k.ino || !pages {
@@ -80,7 +80,7 @@ func (k *pageCache) read() {
 func TestRevocationWithPages(t *testing.T) {
 	w := newWorld(t, 2)
 	k := &pageCache{}
-	m1 := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
+	m1 := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }})
 	m2 := w.mount(mountOptions{})
 	f := must[volume.Attr](t)(m1.v().Create(root, rootIno, "f", 0o600)).Ino
 	k.m, k.ino = m1, f
@@ -173,7 +173,7 @@ func (k *linkCache) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 func TestRevocationWithReadlink(t *testing.T) {
 	w := newWorld(t, 2)
 	k := &linkCache{}
-	m1 := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
+	m1 := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }})
 	m2 := w.mount(mountOptions{})
 	k.m, k.ino = m1, must[volume.Attr](t)(m1.v().Symlink(root, rootIno, "l", "target")).Ino
 	ok(t, m2.v().Unlink(root, rootIno, "l"))
@@ -187,11 +187,10 @@ func TestRevocationWithReadlink(t *testing.T) {
 
 // sizeCache notes invalidations that come before the kernel has an answer.
 type sizeCache struct {
+	testvolume.IdleKernel
 	waiting, early, all atomic.Int64
 }
 
-func (k *sizeCache) InvalidateNames()   {}
-func (k *sizeCache) Prune([]format.Ino) {}
 func (k *sizeCache) InvalidateInode(format.Ino, bool) (known bool) {
 	k.all.Add(1)
 	if k.waiting.Load() != 0 {
@@ -207,7 +206,7 @@ func TestRevocationWaitsForAnswers(t *testing.T) { synctest.Test(t, testRevocati
 func testRevocationWaitsForAnswers(t *testing.T) {
 	w := newWorld(t, 2)
 	k := &sizeCache{}
-	m1, m2 := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}), w.mount(mountOptions{})
+	m1, m2 := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }}), w.mount(mountOptions{})
 	f := must[volume.Attr](t)(m1.v().Create(root, rootIno, "f", 0o600)).Ino
 	for what, ask := range map[string]func(c *volume.Caller) error{
 		"attributes": func(c *volume.Caller) error { _, err := m1.v().Getattr(c, f); return err },

@@ -37,7 +37,7 @@ func withFullVolume(t *testing.T, fn func(t *testing.T, f *fullVolume)) {
 		w := newSized(t, 2, diskSize, 256<<20)
 		f := &fullVolume{t: t, pages: &mappedFile{t: t}}
 		onDemand := func(o *txn.Options) { o.CommitInterval = time.Hour }
-		f.a = w.mount(mountOptions{txn: onDemand, vol: func(o *volume.Options) { o.Kernel = f.pages }})
+		f.a = w.mount(mountOptions{txn: onDemand, vol: func(o *volume.Options) { o.Kernel.Kernel = f.pages }})
 		v := f.a.v()
 		f.file, f.ballast = f.a.create(t, "file", nil).Ino, f.a.create(t, "ballast", nil).Ino
 		f.small = f.a.create(t, "small", pattern(4096, 1)).Ino

@@ -9,18 +9,17 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
 // lockedPage is a kernel with one page, which is locked while a request for it is served.
 type lockedPage struct {
+	testvolume.IdleKernel
 	t    *testing.T
 	ino  format.Ino
 	lock chan struct{} // of capacity 1; full while the page is locked
 }
-
-func (*lockedPage) InvalidateNames()   {}
-func (*lockedPage) Prune([]format.Ino) {}
 
 func (k *lockedPage) InvalidateInode(ino format.Ino, pages bool) (known bool) {
 	if ino == k.ino && pages {
@@ -41,7 +40,7 @@ func TestReadOutlastsWritableHandle(t *testing.T) { synctest.Test(t, testReadOut
 func testReadOutlastsWritableHandle(t *testing.T) {
 	w := newWorld(t, 2)
 	k := &lockedPage{t: t, lock: make(chan struct{}, 1)}
-	m1, m2 := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }}), w.mount(mountOptions{})
+	m1, m2 := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }}), w.mount(mountOptions{})
 	v := m1.v()
 	f, neighbour := m1.create(t, "f", []byte("old")).Ino, m1.create(t, "neighbour", nil).Ino
 	k.ino = f

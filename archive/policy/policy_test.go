@@ -14,7 +14,7 @@ import (
 func load(text string) (*Policy, error) {
 	p, err := Parse([]byte(text))
 	if err == nil {
-		err = p.LookupOwners()
+		_, err = p.LookupOwnersOr(nil)
 	}
 	return p, err
 }

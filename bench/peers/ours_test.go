@@ -110,7 +110,7 @@ func TestCreates(t *testing.T) {
 	})
 	must(t, err)
 	compare(t, []peer[*bench.Job]{{"scoutfs", &jobs[0]}}, func(j *bench.Job) cost {
-		results, err := bench.Run(t.Context(), j)
+		results, err := bench.Run(t.Context(), j, nil)
 		must(t, err)
 		r, n := results[0], float64(results[0].Ops())
 		return cost{r.Elapsed.Seconds() / n, (r.User + r.System).Seconds() / n, float64(r.Allocs) / n}

@@ -53,7 +53,7 @@ func runGroup(ctx context.Context, jobs []bench.Job) (all []*bench.Result, err e
 			done[i].Store(ops)
 			line(progressText(jobs, done, took))
 		}
-		wg.Go(func() { results[i], errs[i] = bench.RunWithProgress(ctx, j, show) })
+		wg.Go(func() { results[i], errs[i] = bench.Run(ctx, j, show) })
 	}
 	wg.Wait()
 	for _, r := range results {

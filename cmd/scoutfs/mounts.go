@@ -81,8 +81,6 @@ func runMounts(c *cobra.Command, runDir string) error {
 		return deadDaemon(r)
 	case f.Silent != nil:
 		return fmt.Errorf("%s: %w: try another host", r.Dir, f.Silent)
-	case f.Older:
-		return olderDaemon(r)
 	case f.Vitals.Mounts == nil:
 		return fmt.Errorf("%s: cannot read the list of mounts from %s: see scoutfs health: %w",
 			r.Dir, r.Meta, syscall.EIO)
@@ -118,11 +116,6 @@ func liveRecordOf(c *cobra.Command) (*rundir.Record, error) {
 
 func deadDaemon(r *rundir.Record) error {
 	return fmt.Errorf("the daemon of %s is dead: unmount and mount again: %w", r.Dir, syscall.ENOTCONN)
-}
-
-func olderDaemon(r *rundir.Record) error {
-	return fmt.Errorf("the daemon of %s is of a release without this command: unmount and mount again: %w",
-		r.Dir, syscall.EOPNOTSUPP)
 }
 
 func printMounts(w io.Writer, peers []mount.Peer) error {

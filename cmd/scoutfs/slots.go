@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -61,8 +62,7 @@ func slotsFileOf(c *cobra.Command) (rundir.SlotsFile, error) {
 	case os.Geteuid() != 0:
 		return "", fmt.Errorf("only root can change the quorum slots: %w", syscall.EPERM)
 	case errors.Is(err, fs.ErrNotExist):
-		return "", fmt.Errorf("the daemon of %s runs an earlier release, which cannot change the slots: "+
-			"run scoutfs upgrade first: %w", r.Dir, syscall.EOPNOTSUPP)
+		return "", cmp.Or(r.CheckRelease(), err)
 	case r.Snapshot:
 		return "", fmt.Errorf("%s has read-only devices: change the slots on the live volume: %w", r.Dir, syscall.EROFS)
 	}

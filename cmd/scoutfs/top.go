@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -108,7 +109,7 @@ func (t *topCall) explain(err error) error {
 		return fmt.Errorf("only root can see requests by %s: run the command as root: %w",
 			t.by, text.Explained(syscall.EPERM))
 	case errors.Is(err, fs.ErrNotExist):
-		return olderDaemon(t.r)
+		return cmp.Or(t.r.CheckRelease(), err)
 	}
 	return fmt.Errorf("the daemon of %s (process %d) does not report its requests, see scoutfs health: %w", t.r.Dir,
 		t.r.PID, err)

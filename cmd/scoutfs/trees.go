@@ -53,7 +53,7 @@ func onFlag(c *cobra.Command, name, letter, usage string, set func()) {
 	})
 }
 
-// addedLater marks options that release 0.5 lacks, so that its abbreviations keep their meaning.
+// addedLater marks options that must not change the meaning of abbreviations in existing scripts.
 func addedLater(f *pflag.FlagSet, names ...string) {
 	for _, name := range names {
 		_ = f.SetAnnotation(name, cmdline.Later, nil) // the option exists

@@ -8,8 +8,8 @@ import (
 	"scoutfs/format"
 )
 
-// MetaPath returns the path by which the daemon has opened the metadata device. A daemon of an
-// earlier release answers ENOTTY.
+// MetaPath returns the path by which the daemon has opened the metadata device. The original
+// answers ENOTTY.
 func (f File) MetaPath() (string, error) {
 	buf := make([]byte, unix.PathMax)
 	n, err := f.ioctl(format.IocMetaPath, buf)

@@ -74,9 +74,9 @@ func (p *Pin) take() error {
 	switch err {
 	case nil:
 	case unix.ENOTTY:
-		err = fmt.Errorf("%w: the daemon of this mount is of an earlier release (run scoutfs upgrade)", ErrCannotPin)
+		err = fmt.Errorf("%w: this is a mount of the original", ErrCannotPin)
 	case unix.EOPNOTSUPP:
-		err = fmt.Errorf("%w: the leader is the original or of an earlier release (upgrade all quorum members)",
+		err = fmt.Errorf("%w: the leader is the original (mount all quorum members with this program)",
 			ErrCannotPin)
 	case unix.EUSERS:
 		err = fmt.Errorf("%w: the volume has too many pins (try again when other scans have finished)", ErrCannotPin)

@@ -5,6 +5,7 @@ package daemon
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -75,7 +76,7 @@ func (p *Program) exec(fd int, n *succession) error {
 		name = "scoutfs" // other names select other commands
 	}
 	env, failed := append(os.Environ(), successionEnv+"="+string(text)), make(chan error)
-	return process.WithNormalPolicy(func() error { // an earlier release would keep SCHED_IDLE for good
+	return process.WithNormalPolicy(func() error { // it would take SCHED_IDLE for the choice of the administrator
 		p.firstThread <- func() { failed <- syscall.Exec(path, append([]string{name}, n.Args...), env) }
 		return <-failed
 	})
@@ -106,6 +107,9 @@ func (d *Daemon) inherit(n *succession) (err error) {
 	h, err := readState(io.NewSectionReader(descriptorReader(n.State), 0, math.MaxInt64))
 	if err != nil {
 		return fmt.Errorf("read the state of the previous program: %w", err)
+	}
+	if !h.FS.IsComplete() {
+		return errors.New("a release before 0.5 has made this mount: unmount it, and mount it again")
 	}
 	n.state, d.opts.MetadevPath = h, h.Meta
 	o := fuseconn.Options{

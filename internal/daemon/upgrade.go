@@ -69,6 +69,9 @@ func askUpgrade(run rundir.Dir, dir, program string, out, say io.Writer) error {
 	if r.Waiting() {
 		return fmt.Errorf("%s is not mounted yet, its daemon waits for the volume: %w", dir, syscall.EAGAIN)
 	}
+	if err := r.CheckRelease(); err != nil {
+		return err
+	}
 	file, err := openProgram(program, r)
 	if err != nil {
 		return err

@@ -13,23 +13,23 @@ import (
 	"scoutfs/format"
 )
 
-// Transfer is a row of `scoutfs archive top`. Package archive describes the fields.
+// Transfer is a row of `scoutfs archive top`.
 type Transfer struct {
-	Kind        string    `json:"kind"`
+	Kind        string    `json:"kind"` // recall, heal, copy, repack, verify, or write for an application
 	Host        string    `json:"host,omitempty"`
 	Destination string    `json:"destination,omitempty"`
-	User        *uint32   `json:"user,omitempty"`
-	Owner       *uint32   `json:"owner,omitempty"`
+	User        *uint32   `json:"user,omitempty"`  // the user who has asked for it
+	Owner       *uint32   `json:"owner,omitempty"` // the owner of Path
 	Request     string    `json:"request,omitempty"`
-	Path        string    `json:"path,omitempty"`
-	RawPath     []byte    `json:"path_base64,omitempty"`
+	Path        string    `json:"path,omitempty"`        // the file that is in work
+	RawPath     []byte    `json:"path_base64,omitempty"` // the same, if it is not UTF-8
 	Since       time.Time `json:"since,omitzero"`
 	Files       int64     `json:"files"`
 	FilesDone   int64     `json:"files_done"`
 	Bytes       int64     `json:"bytes"`
 	BytesDone   int64     `json:"bytes_done"`
 	Rate        int64     `json:"bytes_per_sec"`
-	SecondsLeft int64     `json:"secs_left,omitempty"`
+	SecondsLeft int64     `json:"secs_left,omitempty"` // 0 if that is unknown
 	WaitsFor    string    `json:"waits_for,omitempty"`
 }
 

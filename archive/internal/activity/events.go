@@ -3,6 +3,7 @@
 package activity
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -13,23 +14,23 @@ import (
 	"scoutfs/format"
 )
 
-// Event is a line of the audit log. Package archive describes the fields.
+// Event is a line of the audit log.
 type Event struct {
 	Time        time.Time  `json:"time"`
 	Kind        string     `json:"kind"`
 	Host        string     `json:"host,omitempty"`
 	Cause       string     `json:"cause,omitempty"`
-	User        *uint32    `json:"user,omitempty"`
-	Owner       *uint32    `json:"owner,omitempty"`
+	User        *uint32    `json:"user,omitempty"`  // the user who has asked for it
+	Owner       *uint32    `json:"owner,omitempty"` // the owner of the file
 	Request     string     `json:"request,omitempty"`
 	Ino         format.Ino `json:"ino,omitempty"`
-	Path        string     `json:"path,omitempty"`
-	RawPath     []byte     `json:"path_base64,omitempty"`
+	Path        string     `json:"path,omitempty"`        // the path that the file had then
+	RawPath     []byte     `json:"path_base64,omitempty"` // the same, if it is not UTF-8
 	Destination string     `json:"destination,omitempty"`
 	Object      string     `json:"object,omitempty"`
-	Files       int64      `json:"files"`
+	Files       int64      `json:"files"` // 0 for the later parts of a file's recall
 	Bytes       int64      `json:"bytes"`
-	Failed      int64      `json:"failed,omitempty"`
+	Failed      int64      `json:"failed,omitempty"` // the copies that a verification could not confirm
 }
 
 // The kinds of events and of transfers.
@@ -131,3 +132,6 @@ func (q *Events) TakeLost() int64 {
 	q.lost = 0
 	return n
 }
+
+// Account returns the user who has asked for the event, or else the owner of its file, or nil.
+func (e *Event) Account() *uint32 { return cmp.Or(e.User, e.Owner) }

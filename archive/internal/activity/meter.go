@@ -163,8 +163,7 @@ type Request struct {
 }
 
 // Update takes what workers report of the request, and how many of its files are still in jobs. A
-// worker of release 0.6 reports nothing, so the files of its finished jobs count with an average
-// size.
+// worker may end before it has reported, so the files of such jobs count with an average size.
 func (r *Request) Update(reports map[string]Amount, queued int64) (done Amount) {
 	if r.byWorker == nil {
 		r.byWorker = make(map[string]Amount)

@@ -29,9 +29,9 @@ const (
 
 // Verifications counts the copies that were read back or verified.
 type Verifications struct {
-	Destination string
-	Result      string // ok, damaged or unreadable
-	Copies      uint64
+	Destination string `json:"destination"`
+	Result      string `json:"result"` // ok, damaged or unreadable
+	Copies      uint64 `json:"copies"`
 }
 
 type countKey struct{ destination, result string }

@@ -16,7 +16,7 @@ import (
 
 // Ordinary files and directories are made in batches, each inode in one step of the volume.
 // That is only a shortcut. An inode that it fails for, whatever the reason, takes the long way,
-// which knows about names that are taken, earlier runs and older daemons, and reports errors.
+// which knows about names that are taken and earlier runs, and reports errors.
 
 // batch has the inodes that the next request makes.
 type batch struct {

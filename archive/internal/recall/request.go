@@ -229,10 +229,10 @@ func (r *Recaller) FilesLeft(ctx context.Context, request string) (left int64, _
 
 // Request is what is left of a bulk recall.
 type Request struct {
-	ID       string
-	Files    int64
-	Position int // the place of the request's first object in the queue, from 1
-	Due      time.Time
+	ID       string    `json:"id"`
+	Files    int64     `json:"files"`
+	Position int       `json:"position"` // the place of the request's first object in the queue, from 1
+	Due      time.Time `json:"due"`
 }
 
 // Requests returns the bulk recalls that are not done.

@@ -66,7 +66,7 @@ func (w *Worker) ShowTransfers() error {
 }
 
 // TransfersOf returns the transfers of some workers, and what each has done for a request, keyed by
-// its name. Workers of release 0.6 show none.
+// its name.
 func (q *Queue) TransfersOf(workers []WorkerNote, request string) (all Transfers, done map[string]activity.Amount,
 	_ error) {
 	done = make(map[string]activity.Amount)

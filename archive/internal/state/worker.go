@@ -42,6 +42,9 @@ func (q *Queue) Join(
 		Queue: q.until(ctx), Name: q.env.NewID(), role: role, failing: failing,
 		beating: env.NewLock(1), flagging: env.NewLock(1),
 	}
+	if err := q.checkOthers(); err != nil {
+		return err
+	}
 	if _, err := w.beat(); err != nil {
 		return err
 	}

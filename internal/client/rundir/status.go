@@ -158,3 +158,17 @@ func deviceStatus(path string) (*mount.ClusterStatus, error) {
 	s, err := mount.DeviceStatus(context.Background(), path)
 	return &s, err
 }
+
+// CheckRelease fails if the daemon is of a release before 0.7. That one has added the status file
+// scheduling.json.
+func (r *Record) CheckRelease() error {
+	lacks := func(name string) bool {
+		_, err := ReadStatus[any](filepath.Join(r.StatusTree(), name))
+		return errors.Is(err, fs.ErrNotExist)
+	}
+	if lacks("scheduling.json") && !lacks("fsid") {
+		return fmt.Errorf("the daemon of %s is older than release 0.7: upgrade it to 0.7 first, or unmount it and "+
+			"mount it again: %w", r.Dir, text.Explained(syscall.EOPNOTSUPP))
+	}
+	return nil
+}

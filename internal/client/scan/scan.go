@@ -107,7 +107,7 @@ func metaPath(m *client.Mount, ids *format.IocStatfsMoreResult) (string, error) 
 		return path, nil
 	case unix.EPERM:
 		return "", errNotRoot
-	case unix.ENOTTY: // the status files of an earlier release, or of the original, have it too
+	case unix.ENOTTY: // the status files of the original have it too
 		for _, trees := range []string{mount.DefaultRunDir + "/sysfs", "/sys/fs/scoutfs"} {
 			file := filepath.Join(trees, mount.StatusID(ids.Fsid, ids.Rid), "mount_options/metadev_path")
 			if b, err := os.ReadFile(file); err == nil {

@@ -63,7 +63,7 @@ type message struct {
 	grants uint64 // a request says here how many grants the mount has got from this server
 	locks  []Lock
 
-	// delegation is what a request asks for, or what an answer gives. Release 0.3 ignores it.
+	// delegation is what a request asks for, or what an answer gives.
 	delegation Mode
 }
 

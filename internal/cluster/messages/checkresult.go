@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"scoutfs/internal/fence/proof"
 	"scoutfs/internal/host/hostdir"
 )
 
@@ -75,9 +74,6 @@ type CheckStatus struct {
 	IntervalSecs uint32      `json:"interval_secs"`
 	Overdue      bool        `json:"overdue"`
 	Last         CheckResult `json:"last,omitzero"`
-
-	// HostsOff repeats the field of mount.Vitals, because release 0.4 has it only here.
-	HostsOff []proof.Event `json:"hosts_off,omitempty"`
 }
 
 // CheckFile has the last result of a volume that this host has heard of.

@@ -6,6 +6,7 @@
 package health
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -102,8 +103,7 @@ func resolveOutside(path string, dead []procfs.Mount, all []*rundir.Record) (str
 func unservedMounts(all []*rundir.Record) []procfs.Mount {
 	return slices.DeleteFunc(rundir.MountTable(procfs.Current), func(m procfs.Mount) bool {
 		return !rundir.IsVolumeType(m.Type) || slices.ContainsFunc(all, func(r *rundir.Record) bool {
-			// earlier releases record no device
-			return (r.Dev == m.Dev || r.Dev == "" && r.Dir == m.Point && !r.Waiting()) && r.Lives()
+			return r.Dev == m.Dev && r.Lives()
 		})
 	})
 }
@@ -144,11 +144,7 @@ func AskDaemon(runDir string, r *rundir.Record) monitor.Facts {
 	f.Vitals, err = rundir.ReadStatus[mount.Vitals](filepath.Join(rundir.Dir(runDir).StatusTree(r.ID),
 		mount.VitalsFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		f.Vitals, f.Older = &mount.Vitals{}, true
-		var s *mount.ClusterStatus
-		if s, err = rundir.Dir(runDir).Cluster(r.ID); err == nil {
-			f.Vitals.Cluster = *s
-		}
+		err = cmp.Or(r.CheckRelease(), err)
 	}
 	switch {
 	case err == nil:

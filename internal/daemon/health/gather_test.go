@@ -4,6 +4,7 @@ package health
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -54,12 +55,12 @@ func testAskDaemon(t *testing.T) {
 	f := AskDaemon(h.runDir, h.mount("f.1.r.1", mount.MountOptions{}, map[string]any{
 		mount.VitalsFile: mount.Vitals{Cluster: cluster}, "sync.json": map[string]any{"reason": "no driver"},
 	}))
-	if f.Older || f.Vitals == nil || f.Vitals.Cluster.Term != 7 ||
+	if f.Vitals == nil || f.Vitals.Cluster.Term != 7 ||
 		f.SyncProblem != "sync and syncfs do not commit" {
 		t.Errorf("a daemon of this release: %+v", f)
 	}
-	f = AskDaemon(h.runDir, h.mount("f.1.r.2", mount.MountOptions{}, map[string]any{"quorum_status.json": cluster}))
-	if !f.Older || f.Vitals == nil || f.Vitals.Cluster.Term != 7 {
+	f = AskDaemon(h.runDir, h.mount("f.1.r.2", mount.MountOptions{}, map[string]any{"fsid": 1}))
+	if f.Vitals != nil || !strings.Contains(fmt.Sprint(f.Silent), "older than release 0.7") {
 		t.Errorf("a daemon without vitals: %+v", f)
 	}
 	f = AskDaemon(h.runDir, h.mount("f.1.r.3", mount.MountOptions{}, nil))

@@ -18,7 +18,7 @@ func isRestarting(all []*rundir.Record, dir string) bool {
 	return slices.ContainsFunc(all, waits) || hasSupervisor(dir) || systemd.Restarts(dir)
 }
 
-// hasSupervisor also finds the supervisors of earlier releases, which leave no record.
+// hasSupervisor finds a supervisor by its arguments, since it leaves no record.
 func hasSupervisor(dir string) bool {
 	all, _ := procfs.All()
 	return slices.ContainsFunc(all, func(p procfs.Process) bool {

@@ -10,9 +10,6 @@ import "os/exec"
 // Start is cmd.Start with the normal scheduling policy.
 func Start(cmd *exec.Cmd) error { return WithNormalPolicy(cmd.Start) }
 
-// Run is cmd.Run with the normal scheduling policy.
-func Run(cmd *exec.Cmd) error { return WithNormalPolicy(cmd.Run) }
-
 // Output is cmd.Output with the normal scheduling policy.
 func Output(cmd *exec.Cmd) ([]byte, error) { return collect(cmd.Output) }
 

@@ -39,7 +39,6 @@ func TestChildrenHaveNormalPolicy(t *testing.T) {
 		want string
 	}{
 		"Start":          {streamed(Start), normal},
-		"Run":            {streamed(Run), normal},
 		"Output":         {Output, normal},
 		"CombinedOutput": {CombinedOutput, normal},
 		"package exec":   {(*exec.Cmd).Output, idle},

@@ -19,7 +19,6 @@ type callLog struct {
 	drops, corrections int
 }
 
-func (*callLog) Sizing() Sizing { return AllSizes }
 func (*callLog) Changed(Change) {}
 
 func (k *callLog) Inode(*lock.Lock, format.Ino) (Inode, error) { return k.inode, nil }

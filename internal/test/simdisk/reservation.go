@@ -77,11 +77,6 @@ func (p *Port) AddPath() *Path {
 	return path
 }
 
-// SetAbsent takes a path out of the device, or puts it back.
-//
-// Deprecated: use [Port.SetDown].
-func (p *Port) SetAbsent(path *Path, absent bool) { p.SetDown(path, absent) }
-
 // SetDown makes a path fail, or work again. The disk keeps its key.
 func (p *Port) SetDown(path *Path, down bool) { p.locked(func() { path.down = down }) }
 

@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/kernel/coherence"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testcluster"
 	"scoutfs/txn"
@@ -43,16 +44,16 @@ func (v *Volume) Mount() *Mount {
 // MountWithCaches adds a mount that caches so many bytes of blocks and of items.
 func (v *Volume) MountWithCaches(blocks, items int64) *Mount {
 	v.t.Helper()
-	return v.mount(nil, blocks, items)
+	return v.mount(coherence.Parts{}, blocks, items)
 }
 
 // MountWithKernel adds a mount that keeps the caches of a kernel coherent.
-func (v *Volume) MountWithKernel(k volume.KernelCache) *Mount {
+func (v *Volume) MountWithKernel(k coherence.Parts) *Mount {
 	v.t.Helper()
 	return v.mount(k, cacheSize, 0)
 }
 
-func (v *Volume) mount(k volume.KernelCache, blocks, items int64) *Mount {
+func (v *Volume) mount(k coherence.Parts, blocks, items int64) *Mount {
 	v.t.Helper()
 	v.rids++
 	m := &Mount{Of: v, Rid: format.Rid(rand.NewPCG(v.rids, 0).Uint64() | 1)}
@@ -64,7 +65,7 @@ func (v *Volume) mount(k volume.KernelCache, blocks, items int64) *Mount {
 	return m
 }
 
-func (m *Mount) open(k volume.KernelCache, blocks, items int64) error {
+func (m *Mount) open(k coherence.Parts, blocks, items int64) error {
 	v := m.Of
 	if err := m.stack.Connect(v.net, v.server, testcluster.ClientOptions{Rid: m.Rid}, v.log); err != nil {
 		return err

@@ -6,8 +6,6 @@ import "scoutfs/iouring"
 
 // RingMetrics returns what the process's rings have done; zero if there are
 // none.
-//
-// Deprecated: Use [iouring.Pool.Metrics] of a pool of your own.
 func RingMetrics() iouring.Metrics {
 	p, err := sharedPool()
 	if err != nil {
