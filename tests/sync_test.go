@@ -70,7 +70,8 @@ func detached(dir string) func() bool {
 	before, _ := os.ReadFile(dir + "/diskseq")
 	return func() bool {
 		now, _ := os.ReadFile(dir + "/diskseq")
-		return string(now) != string(before)
+		_, isFree := os.Stat(dir + "/loop") // there are no such numbers before Linux 5.15
+		return string(now) != string(before) || isFree != nil
 	}
 }
 
