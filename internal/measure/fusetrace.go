@@ -51,7 +51,8 @@ func (t *Trace) Follow(path string) error {
 	if err := unix.Stat(path, &st); err != nil {
 		return fmt.Errorf("stat %s: %w", path, err)
 	}
-	return errors.Join(t.set(event+"filter", fmt.Sprint("connection == ", unix.Minor(st.Dev))),
+	connection := unix.Major(st.Dev)<<20 | unix.Minor(st.Dev) // the kernel's own form of the number
+	return errors.Join(t.set(event+"filter", fmt.Sprint("connection == ", connection)),
 		t.set(event+"enable", "1"))
 }
 
