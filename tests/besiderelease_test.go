@@ -89,10 +89,6 @@ func TestClusterBesideRelease(t *testing.T) {
 
 			a := newLocker(t, ours)
 			b := newLocker(t, theirs)
-			if releaseLeads {
-				a.do(flockCall(a.open("f"), tryExclusive), unix.ENOLCK)
-				return
-			}
 			a.do(flockCall(a.open("f"), tryExclusive), 0)
 			b.do(flockCall(b.open("f"), tryExclusive), unix.EAGAIN)
 			for _, pair := range [][2]*locker{{a, b}, {b, a}} {
@@ -187,6 +183,10 @@ func TestFileLocksBesideRelease(t *testing.T) {
 		t.Run(fmt.Sprint("release leads=", releaseLeads), func(t *testing.T) {
 			ours, theirs := mountBeside02(t, releaseLeads)
 			a, b := newLocker(t, ours), newLocker(t, theirs)
+			if releaseLeads {
+				a.do(flockCall(a.open("f"), tryExclusive), unix.ENOLCK)
+				return
+			}
 			a.do(flockCall(a.open("f"), tryExclusive), 0)
 			a.do(flockCall(a.open("f"), tryExclusive), unix.EAGAIN)
 			b.do(flockCall(b.open("f"), tryExclusive), 0)
