@@ -14,8 +14,8 @@ type NFSExport struct {
 type NFS struct {
 	Exports []NFSExport
 	NoSync  bool // the mount has the option nonfs_sync
-	// Delegates says that the kernel grants leases, and that the daemon cannot refuse the server for
-	// that, because it runs in a PID namespace and the mount lacks the option export.
+	// Delegates says that the kernel grants leases, and that the daemon cannot refuse the server
+	// for that, because it runs in a PID namespace and the mount lacks the option export.
 	Delegates bool
 	// Unseen is never set.
 	//

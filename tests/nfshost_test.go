@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/host/nfsd"
 )
 
 // An upgrade must not cut off the clients of a server that has leases on.
@@ -27,10 +29,17 @@ func TestUpgradeOfExportNeedsLeasesOff(t *testing.T) {
 	v.mustUpgrade()
 }
 
-func TestNFSNeedsLeasesOff(t *testing.T) {
+// TestNFSHostSettings compares what the daemon reads of the host with a real server.
+func TestNFSHostSettings(t *testing.T) {
 	needNFS(t)
+	if nfsd.Host("").MayServe() {
+		t.Error("a module without threads counts as a server")
+	}
 	v := newExportedVolume(t, "")
 	newNFSServer(t, v)
+	if !nfsd.Host("").MayServe() {
+		t.Error("the server is not seen")
+	}
 	c := newNFSClient(t, nfsAddress, "4.2")
 	v.sh("echo a >share/old; echo 1 >/proc/sys/fs/leases-enable; says a cat share/old")
 	c.sh("refuses 'Permission denied' cat old; refuses 'Permission denied' touch new")
@@ -40,7 +49,7 @@ func TestNFSNeedsLeasesOff(t *testing.T) {
 }
 
 // TestNFSPortblock runs the agent as Pacemaker does, with the parameters of the guide.
-// SCOUTFS_RESOURCE_AGENTS can name a directory into which another version of the package is unpacked.
+// SCOUTFS_RESOURCE_AGENTS can name a directory with another version of the package.
 func TestNFSPortblock(t *testing.T) {
 	root := os.Getenv("SCOUTFS_RESOURCE_AGENTS")
 	agent := root + "/usr/lib/ocf/resource.d/heartbeat/portblock"

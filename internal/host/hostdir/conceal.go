@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -18,20 +17,15 @@ import (
 // on a loop device. It returns those that other users could open until now. It fails if one of them
 // stays open, such as a file on a read-only mount.
 func Conceal(device string) (wereOpen []string, _ error) {
-	path, err := filepath.Abs(device)
-	if err == nil {
-		path, err = filepath.EvalSymlinks(path)
-	}
 	var st unix.Stat_t
-	if err == nil {
-		err = unix.Stat(path, &st)
-	}
+	err := unix.Stat(device, &st)
 	if err != nil {
 		return nil, fmt.Errorf("find out which users can open %s: %w", device, err)
 	}
+	path := realName(device, &st)
 	wasOpen := isOpenToOthers(path)
 	if unwanted := rightsOfOthers(&st); st.Mode&unwanted != 0 {
-		err = unix.Chmod(path, st.Mode&0o7777&^unwanted)
+		err = unix.Chmod(device, st.Mode&0o7777&^unwanted)
 	}
 	if isOpenToOthers(path) { // some file systems ignore chmod
 		return nil, fmt.Errorf("other users can open %s, and so get at all files of the volume, and its mode cannot "+
@@ -52,6 +46,18 @@ func Conceal(device string) (wereOpen []string, _ error) {
 	return wereOpen, nil
 }
 
+// realName returns the absolute name of a file without symbolic links. It keeps a link of /proc
+// whose text does not lead to the file.
+func realName(name string, st *unix.Stat_t) string {
+	name, _ = filepath.Abs(name) // it fails only if the working directory is gone, and the file with it
+	var found unix.Stat_t
+	resolved, err := filepath.EvalSymlinks(name)
+	if err != nil || unix.Stat(resolved, &found) != nil || found.Dev != st.Dev || found.Ino != st.Ino {
+		return name
+	}
+	return resolved
+}
+
 // rightsOfOthers returns the bits that the mode of a device must not have. Those of the group also
 // limit all entries of an ACL. A block device keeps them, since its group is one of administrators.
 func rightsOfOthers(st *unix.Stat_t) uint32 {
@@ -61,11 +67,11 @@ func rightsOfOthers(st *unix.Stat_t) uint32 {
 	return 0o077
 }
 
-// isOpenToOthers takes an absolute path without symbolic links.
+// isOpenToOthers takes a result of realName.
 func isOpenToOthers(path string) bool {
 	const readOrWrite, search = 0o066, 0o011
 	for wanted := uint32(readOrWrite); grantsOthers(path, wanted); path, wanted = filepath.Dir(path), search {
-		if path == "/" {
+		if path == filepath.Dir(path) {
 			return true
 		}
 	}
@@ -91,7 +97,7 @@ func backingFiles(dir string) (files []string) {
 	if strings.HasPrefix(firstLine(dir+"/dm/uuid"), "CRYPT-") {
 		return nil
 	}
-	if _, err := strconv.Atoi(firstLine(dir + "/partition")); err == nil {
+	if firstLine(dir+"/partition") != "" {
 		dir += "/.."
 	}
 	if file := firstLine(dir + "/loop/backing_file"); file != "" && isBackingFile(file, dir) {
