@@ -83,7 +83,7 @@ func TestWipedKey(t *testing.T) {
 	v := unformatted(t)
 	noError(t, "chmod", os.Chmod(v.meta, 0o644))
 	v.must("mkfs", "-A", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
-	if st, err := os.Stat(v.meta); err != nil || st.Mode() != 0o640 {
+	if st, err := os.Stat(v.meta); err != nil || st.Mode() != 0o600 {
 		t.Errorf("the metadata device after mkfs: %v, %v", st, err)
 	}
 	v.mount().umount()

@@ -42,7 +42,7 @@ func TestNFSHostSettings(t *testing.T) {
 	}
 	c := newNFSClient(t, nfsAddress, "4.2")
 	v.sh("echo a >share/old; echo 1 >/proc/sys/fs/leases-enable; says a cat share/old")
-	c.sh("refuses 'Permission denied' cat old; refuses 'Permission denied' touch new")
+	c.sh("refuses 'Permission denied' cat old; refuses 'Permission denied' tee new </dev/null")
 	wantText(t, v.log(), "fs.leases-enable=0")
 	mustBash(t, "echo 0 >/proc/sys/fs/leases-enable")
 	c.sh("says a cat old; touch new")
