@@ -73,6 +73,8 @@ func checkHostModes(t *testing.T, top string) {
 			return fs.SkipDir // the daemon serves these modes
 		case d.Type() == fs.ModeSocket, parent == "looks": // a user's lock there would hold an unmount up
 			want = 0o600
+		case parent == "jobs":
+			want = 0o600
 		case strings.Contains(path, "/run/sockets"), d.Name() == "looks":
 			want = 0o700
 		case d.IsDir():

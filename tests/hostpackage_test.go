@@ -20,9 +20,10 @@ import (
 func TestUmountWaitsWithoutFuseHelper(t *testing.T) {
 	v := newHost(t, false)
 	// The helper announces itself, or a fast daemon would hide that umount did not wait.
-	v.prints("", `cd /sbin; test ! -e umount.fuse; real=$(readlink umount.fuse.scoutfs); rm umount.fuse.scoutfs
-printf '#!/bin/sh\n[ "$2" = -l ] || echo the helper runs\nexec "%s" "$@"\n' "$real" >umount.fuse.scoutfs
-chmod +x umount.fuse.scoutfs`)
+	v.prints("", `cd /sbin; test ! -e umount.fuse; helper=umount.fuseblk.scoutfs
+real=$(readlink $helper); rm $helper
+printf '#!/bin/sh\n[ "$2" = -l ] || echo the helper runs\nexec "%s" "$@"\n' "$real" >$helper
+chmod +x $helper`)
 	bound, fstab := openDir(t), filepath.Join(openDir(t), "fstab")
 	own := "metadev_path=" + v.meta + ",quorum_slot_nr=0"
 	noError(t, "fstab", os.WriteFile(fstab, fmt.Appendf(nil, "%s %s scoutfs %s 0 0\n", v.data, v.mnt, own), 0o644))
