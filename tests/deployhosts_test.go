@@ -127,7 +127,7 @@ func (h *siteHost) boot() {
 		"--keep-unit", "--link-journal=no", "--resolv-conf=off", "--console=passive",
 		"--capability=CAP_IPC_LOCK,CAP_NET_ADMIN",
 		"--system-call-filter=open_by_handle_at", fmt.Sprintf("--network-namespace-path=/proc/%d/ns/net", h.net.pid),
-		"--bind=/dev/fuse", "--bind="+h.own+"/disks:/disks",
+		"--bind=/dev/fuse", "--bind=/dev/loop-control", "--bind="+h.own+"/disks:/disks",
 		"--bind="+h.dir+"/nas1:/mnt/nas1", "--bind="+h.dir+"/nas2:/mnt/nas2")
 	c.Stderr = os.Stderr
 	noError(h.t, "boot", c.Start())

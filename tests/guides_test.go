@@ -124,8 +124,8 @@ func TestGuideMonitoring(t *testing.T) {
 
 func TestGuideMounts(t *testing.T) {
 	const harmJob = `
-		setsid bash -c 'exec 3>$0/lock; flock 3; sleep 60; true' $M &>/dev/null & job=$!
-		soon pgrep -s $job sleep
+		setsid bash -c 'exec 3>$0/lock; flock 3; sleep 60 & echo >locked; wait' $M &>/dev/null &
+		soon test -e locked
 		daemon=$(jq .pid /run/scoutfs/mounts/*.json); kill -9 $daemon; soon test ! -e /proc/$daemon
 		scoutfs mount -o metadev_path=META,quorum_slot_nr=0 DATA $M`
 	runGuide(t, "mounts.md", "truncate -s 64G META; truncate -s 100G DATA", cue{command: "health", until: "OK"},
@@ -181,7 +181,7 @@ func TestGuideNFSHealth(t *testing.T) {
 // TestGuideSMBHealth gives health the file of a server. TestSMBGuide follows the rest of the page.
 func TestGuideSMBHealth(t *testing.T) {
 	runGuide(t, "smb.md", mounted+`mkdir $M/share samba; mount --bind samba /etc/samba
-		printf '%s\n' '[archive]' "path = $M/share" 'read only = no' >/etc/samba/smb.conf`,
+		printf '%s\n' '[archive]' "path = $M/share" 'read only = no' 'strict sync = no' >/etc/samba/smb.conf`,
 		cue{command: "health", until: `WARNING: smb_unsafe\n`, exit: 1})
 }
 

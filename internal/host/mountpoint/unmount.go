@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/internal/host/process"
 )
 
 // The thread that drops the last use of a file system of the type fuseblk waits for the daemon's
@@ -78,7 +80,7 @@ func closeInChild(file *os.File) {
 		Path: "/bin/sh", Args: []string{"scoutfs-unmount", "-c", "read -r _"}, Env: []string{}, Dir: "/",
 		Stdin: input, ExtraFiles: []*os.File{file}, SysProcAttr: &syscall.SysProcAttr{Setsid: true},
 	}
-	if child.Start() != nil {
+	if process.Start(child) != nil {
 		return
 	}
 	file.Close()
