@@ -249,7 +249,12 @@ func (w *simWatch) checkDrop(ino format.Ino, name string) {
 	if err != nil || a.Size == 0 || p.Env.Volume.Xattrs(ino, false, note) != nil || !has[SimCopyMark+name] {
 		return
 	}
-	destinationOf := func(name string) string { return layout.Unalias(strings.Split(name+".", ".")[1]) }
+	destinationOf := func(name string) string {
+		if strings.HasPrefix(SimCopyMark+name, format.SumsPrefix) { // checksums and watches are no copies
+			return ""
+		}
+		return layout.Unalias(strings.Split(name+".", ".")[1])
+	}
 	to := destinationOf(name)
 	for mark := range has {
 		other, ok := strings.CutPrefix(mark, SimCopyMark)
