@@ -20,6 +20,7 @@ var modelAccidents = map[string]func(*modelSite){
 	"crash":           (*modelSite).crash,
 	"lost-objects":    (*modelSite).loseObjects,
 	"absent-server":   (*modelSite).loseServer,
+	"refusing-bucket": (*modelSite).readBesideRefusals,
 	"rollback":        (*modelSite).rollBack,
 	"stale-clone":     (*modelSite).runStaleClone,
 	"fresh-clone":     (*modelSite).runFreshClone,

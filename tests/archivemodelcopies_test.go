@@ -87,6 +87,7 @@ func (s *modelSite) copyBusyFiles() {
 				s.t.Fatalf("a restore from %s offers %q: %v", from, beside, err)
 			}
 			exact = beside[0]
+			archiver{s.spare[0]}.do(`says '\(mixed\)' A ls ` + db + "; lacks mixed A ls " + log)
 			s.t.Log("  the restore offers the exact contents:", from)
 		}
 		s.require(s.archive(spare, "stage"))
