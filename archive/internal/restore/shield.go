@@ -54,8 +54,8 @@ func (w *rewind) shields() (list []shield, _ error) {
 	return slices.DeleteFunc(list, shield.IsPublic), nil
 }
 
-// isReplacedBy reports whether a directory keeps out all whom the shield has kept out, apart from
-// the caller.
+// isReplacedBy reports whether a directory keeps out each user that the shield has kept out, apart
+// from the caller.
 func (s shield) isReplacedBy(o *occupant, caller uint32) bool {
 	isCallers := (o.UID == 0 || o.UID == caller) && o.Mode&0o77 == 0
 	return isCallers || o.ino != 0 && o.ino == s.ino || o.MayReplace(s.Access) == nil
