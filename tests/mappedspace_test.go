@@ -418,3 +418,30 @@ func TestRefusedWriteBesideMapping(t *testing.T) {
 		noError(t, "the stored page", errors.Join(err, difference(stored[min(len(stored), hole):], want)))
 	})
 }
+
+// TestRefusedWriteIsNotCached: the bytes of a write that finds no space do not show in the pages of
+// a file that cannot be mapped.
+func TestRefusedWriteIsNotCached(t *testing.T) {
+	const size = 1 << 19
+	forTightPlaces(t, func(t *testing.T, p tightPlace) {
+		path := p.here + "/sparse"
+		write := func(n int, off int64) error {
+			return withFile(path, unix.O_WRONLY, func(fd int) error {
+				_, err := unix.Pwrite(fd, bytes.Repeat([]byte{'x'}, n), off)
+				return err
+			})
+		}
+		mustSucceed(t, "create", errors.Join(createEmpty(path), write(pageSize, size)))
+		mustSucceed(t, "fill", p.withoutRoom(t))
+		reader, got := openLog(t, path, os.O_RDONLY), make([]byte, size)
+		for _, n := range []int{100, pageSize, 2*pageSize + 100} {
+			_, err := reader.ReadAt(got, 0)
+			mustSucceed(t, "read", err)
+			if err := write(n, 0); !isShortage(err) {
+				t.Fatalf("the write of %d bytes: %v", n, err)
+			}
+			_, err = reader.ReadAt(got, 0)
+			noError(t, fmt.Sprint("after ", n, " refused bytes"), errors.Join(err, difference(got, make([]byte, size))))
+		}
+	})
+}

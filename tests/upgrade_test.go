@@ -253,6 +253,13 @@ func keptState(l *upgradeLoad, v, peer *volume) (check func()) {
 	}
 }
 
+// expectNoStalledAppend fails if a revocation or an append has waited until its time limit.
+func expectNoStalledAppend(t *testing.T, v *volume) {
+	if n := v.counter("kernel_append_call_expired"); n != 0 {
+		t.Errorf("%s has waited %d times in vain for an append", filepath.Base(v.mnt), n)
+	}
+}
+
 // upgradeUnderLoad upgrades the mounts in turn, while programs work on the first two.
 func upgradeUnderLoad(t *testing.T, nodes []*volume, times int) {
 	v, peer := nodes[0], nodes[min(1, len(nodes)-1)]
@@ -264,6 +271,7 @@ func upgradeUnderLoad(t *testing.T, nodes []*volume, times int) {
 		for i := 0; i < times && !t.Failed(); i++ {
 			l.advance()
 			l.longest.Store(0)
+			expectNoStalledAppend(t, nodes[i%len(nodes)]) // the upgrade resets the counter
 			if out, err := nodes[i%len(nodes)].upgrade(); err != nil {
 				t.Errorf("upgrade %d: %v: %s", i, err, out)
 			}
@@ -281,6 +289,7 @@ func upgradeUnderLoad(t *testing.T, nodes []*volume, times int) {
 		t.Errorf("the daemon was %d and is %d", pid, v.pid())
 	}
 	for _, x := range nodes {
+		expectNoStalledAppend(t, x)
 		for line := range strings.Lines(x.log()) {
 			if strings.Contains(line, "level=ERROR") || strings.Contains(line, "fenc") {
 				t.Errorf("%s logs an error or a fence: %s", filepath.Base(x.mnt), line)

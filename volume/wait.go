@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -69,6 +70,8 @@ type waiters struct {
 	woken   waitStarts               // guarded by mu
 
 	arrivals arrivals // guarded by mu
+
+	isRestarting atomic.Bool // restart is closed; changes under mu
 }
 
 // add registers a waiter. The caller still holds the locks under which it saw

@@ -133,6 +133,12 @@ func (k *Cache) admitAppend(t *Transfer) {
 	}
 }
 
+// MayBeAppending reports whether the next WRITE that appends to a file may continue a call.
+func (k *Cache) MayBeAppending(ino format.Ino) bool {
+	_, isOpen := k.appends.find(ino)
+	return isOpen
+}
+
 // FinishAppends keeps new appends out of the group of first until over is closed. It does not
 // block. wait returns when the present ones have ended, and is nil if there are none.
 func (k *Cache) FinishAppends(first format.Ino, over <-chan struct{}) (wait func()) {
@@ -176,6 +182,7 @@ func (k *Cache) finishAppend(ino format.Ino) {
 		case !isServed && k.closeIfLeft(ino):
 			return // another call has the inode, such as a rename, and may be waiting for the other mount
 		case !isServed:
+			k.conn.PassHeld()
 			idle += time.Since(began)
 		}
 	}
@@ -184,12 +191,13 @@ func (k *Cache) finishAppend(ino format.Ino) {
 }
 
 // awaitFirstWrite returns the open call of a file once a WRITE of it has ended, unless one waits.
-// Behind a call that waits for offline data, the daemon's own call would hold up an upgrade.
+// Behind a call that waits for offline data, the daemon's own call would hold up an upgrade. The
+// wait lasts as long as that one WRITE, for which the revocation would have to wait anyway.
 func (k *Cache) awaitFirstWrite(ino format.Ino) (_ appendCall, ok bool) {
 	for {
-		isServed, waits := k.transfers.writeState(ino)
+		_, waits := k.transfers.writeState(ino)
 		call, isOpen := k.appends.find(ino)
-		if !isOpen || waits || call.hasServed || !isServed {
+		if !isOpen || waits || call.hasServed {
 			return call, isOpen && !waits
 		}
 		k.tasks.Wait(appendPoll, nil, nil)

@@ -31,11 +31,8 @@ func (r *Refs) takeTail(ino format.Ino) (mayBeValid bool) {
 	return mayBeValid
 }
 
-// ExposeTail sets w.Tail for a buffered write. size reads the size of the file.
+// ExposeTail sets w.Tail if w.Mappable is true. size reads the size of the file.
 func (r *Rules) ExposeTail(w *Write, size func() (uint64, error)) {
-	if !r.IsMappable(w.Ino) {
-		return
-	}
 	end, err := size() // it waits for the end of a revocation, which may write the page back
 	if err == nil && tailOf(int64(end)).overlaps(w.bytes()) {
 		w.Tail, w.isTailRead = int64(end), r.Refs.takeTail(w.Ino)

@@ -10,9 +10,9 @@ import (
 )
 
 // A file is mappable while it has a handle that is open for reading and writing. The daemon never
-// learns of mmap, so a program may store to each page of such a file, whoever has read that page.
-// Writeback can neither wait nor tell that program of an error. So these conditions hold for each
-// page that the kernel has of a mappable file:
+// learns of mmap, so a program may store to each page of such a file, also to one that another
+// program has read. Writeback can neither wait nor tell that program of an error. So these
+// conditions hold for each page that the kernel has of a mappable file:
 //
 //  1. The whole file is online.
 //  2. The page has its block on the device.

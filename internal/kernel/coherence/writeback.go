@@ -130,15 +130,10 @@ func (k *Cache) Zero(ino format.Ino, from, to int64, change func() error) error 
 	defer k.transfers.removePatch(p)
 	err := change()
 	if err == nil {
-		k.flush(ino, p.byteRange)
+		k.invalidatePages(ino, p.byteRange)
+		k.conn.SyncPages([]format.Ino{ino})
 	}
 	return err
-}
-
-// flush drops the pages in x, and waits until the dirty ones among them are written.
-func (k *Cache) flush(ino format.Ino, x byteRange) {
-	k.invalidatePages(ino, x)
-	k.conn.SyncPages([]format.Ino{ino})
 }
 
 // isMapped reports whether the kernel has written pages of a file back since it was opened.
@@ -197,12 +192,11 @@ func (k *Cache) dropReread(t *Transfer, x byteRange) {
 	k.flushPatched(k.keepPatch(t.ino, t.patch.from, t.patch.data, x), isOver)
 }
 
-// tryFlush is [Cache.flush] for the pages of a buffered write, after which it calls then. It
-// reports whether that has happened. The kernel keeps a page that is not valid locked until the
-// reply to the write, and that wait looks like one for a writeback which is on its way.
+// tryFlush drops the pages of a buffered write, waits until the dirty ones are written, and calls
+// then. It reports whether that has happened. The kernel keeps a page that is not valid locked
+// until the reply to the write, and that wait looks like one for a writeback which is on its way.
 func (k *Cache) tryFlush(ino format.Ino, x byteRange, isOver func(began time.Time) bool, then func()) (done bool) {
-	k.awaitReplies(ino, x)
-	free, _, _ := k.transfers.unlocked(ino, []byteRange{x})
+	free := k.awaitUnlocked(ino, x)
 	k.transfers.updateWritten(ino, func(f *writtenFile) { f.lateDrops++ })
 	flushed, began := make(chan struct{}), time.Now()
 	flush := func() {
