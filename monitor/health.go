@@ -109,7 +109,6 @@ var Checks = []Check{
 		archiveFault("archive_key_missing", "archive status")},
 	{"space_low", Warning, "a device is 90% full", spaceBetween(lowPercent, fullPercent)},
 	{"no_room_for_mount", Warning, "another mount would fill the metadata device", noRoomForMount},
-	{"data_write_failed", Warning, "file data could not be written since this mount began", dataWriteFailed},
 	{"server_not_ready", Warning, "the server starts, stops, waits for mounts to come back, or does not answer",
 		serverNotReady},
 	{"no_majority", Warning, "this mount leads, but hears too few members to fence a host", noMajority},
@@ -335,13 +334,6 @@ func spaceBetween(from, to float64) func(*Facts, report) {
 				"unmount a host, which frees 1.37 GiB, remove files")
 			check("data", s.Data, ": remove or release files")
 		}
-	}
-}
-
-func dataWriteFailed(f *Facts, found report) {
-	if n := f.Vitals.DataErrors; n > 0 {
-		found("dmesg",
-			"commits that could not write or flush file data: %d; files may have lost writes: check the data device", n)
 	}
 }
 

@@ -121,7 +121,6 @@ func TestCodes(t *testing.T) {
 		}},
 		{"", hostOff("192.0.2.9", proof.PowerDue, 0)},
 		{"", hostOff("192.0.2.3", proof.PowerKeptOff, 0)}, // it has mounted again
-		{"data_write_failed", func(_ *Facts, v v) { v.DataErrors = 1 }},
 		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.State = "starting" }},
 		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.Missing = []mount.MissingState{{}} }},
 		{"server_not_ready", func(_ *Facts, v v) { v.Space = nil }},

@@ -39,7 +39,7 @@ groups:
           summary: "volume {{ $labels.fsid }} on {{ $labels.instance }} has read damaged metadata"
           description: "Unmount everywhere, then run scoutfs check --repair."
       - alert: ScoutFSWritesFailing
-        expr: scoutfs_health_detail{code=~"commits_failing|data_write_failed|device_stalled"} == 1
+        expr: scoutfs_health_detail{code=~"commits_failing|device_stalled"} == 1
         for: 1m
         labels: {severity: critical}
         annotations:
