@@ -24,6 +24,5 @@ func (f *FS) commitAtClose(in *fuse.FlushIn) error {
 	if f.repeats(&c) {
 		return nil
 	}
-	c.Open = uint32(in.Fh >> 32)
 	return f.vol.Fdatasync(&c, Ino(in.NodeId))
 }

@@ -258,9 +258,9 @@ func dirEntry(e *volume.DirEntry, next uint64) fuse.DirEntry {
 	return fuse.DirEntry{Ino: uint64(e.Ino), Off: next, Mode: uint32(e.Type) << 12, Name: shared(e.Name)}
 }
 
-// FsyncDir commits. It stands for syncfs where the kernel does not hand that on, so it
-// reports lost data of all files. For the root it also stores times of last access, which the
-// programs that sync their own directories should not wait for.
+// FsyncDir commits. It stands for syncfs where the kernel does not hand that on. For the root it
+// also stores times of last access, which the programs that sync their own directories should not
+// wait for.
 func (f *FS) FsyncDir(cancel <-chan struct{}, in *fuse.FsyncIn) fuse.Status {
 	if in.FsyncFlags == wholeMount {
 		return f.syncAll(cancel, &in.InHeader)

@@ -4,26 +4,22 @@ package fusefs
 
 import (
 	"encoding/binary"
-	"slices"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testvolume"
 	"scoutfs/volume"
 )
 
-// SYNCFS touches no device without changes. Lost data is reported once, to a caller that sees
-// errors.
+// SYNCFS touches no device without changes.
 func TestSyncfsRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := testvolume.New(t, testvolume.Options{})
 		must(t, disks.Mount().Use(func(v *volume.Volume) error {
 			h, le := New(v, Options{}).Handler(), binary.LittleEndian
-			const relay, mount = 0, 1
+			const relay = 0
 			syncfs := func(node uint64) syscall.Errno {
 				in, out := make([]byte, inHeaderSize+8), make([]byte, 64)
 				le.PutUint32(in, uint32(len(in)))
@@ -35,7 +31,7 @@ func TestSyncfsRequest(t *testing.T) {
 				return syscall.Errno(-int32(le.Uint32(out[4:])))
 			}
 			root := new(volume.Caller)
-			a, err := v.Create(root, format.RootIno, "f", 0o644)
+			_, err := v.Create(root, format.RootIno, "f", 0o644)
 			must(t, err)
 			ops := func() int64 { return disks.Meta.Counters().Ops + disks.Data.Counters().Ops }
 			for _, changed := range []bool{true, false} {
@@ -43,20 +39,6 @@ func TestSyncfsRequest(t *testing.T) {
 				if before, errno := ops(), syncfs(relay); errno != 0 || (ops() > before) != changed {
 					t.Errorf("with changes %v: error %v, %d operations", changed, errno, ops()-before)
 				}
-			}
-
-			_, _, err = v.Write(root, a.Ino, 0, make([]byte, format.SmallSize), 0)
-			must(t, err)
-			var failed atomic.Bool
-			disks.Data.SetFault(func(op simdisk.FaultOp) error {
-				if op.Flush && !failed.Swap(true) {
-					return syscall.EIO
-				}
-				return nil
-			})
-			got := []syscall.Errno{syncfs(relay), syncfs(relay), syncfs(mount), syncfs(mount)}
-			if want := []syscall.Errno{syscall.EIO, 0, syscall.EIO, 0}; !slices.Equal(got, want) {
-				t.Errorf("after a failed flush: %v, want %v", got, want)
 			}
 			return nil
 		}))
