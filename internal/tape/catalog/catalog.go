@@ -75,6 +75,7 @@ type Catalog struct {
 	db      *bolt.DB
 	lookups atomic.Int64
 	writing sync.Mutex
+	broken  error // why no change is made any more; guarded by writing
 
 	mu         sync.Mutex
 	cartridges map[string]Cartridge // guarded by mu

@@ -5,7 +5,9 @@ package catalog
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"syscall"
 
 	bolt "go.etcd.io/bbolt"
 
@@ -21,10 +23,15 @@ type Tx struct {
 	err     error
 }
 
-// Update makes a change, which is durable when it returns.
+// Update makes a change, which is durable when it returns. After the disk has failed a change, all
+// later ones fail: the file may show that change although the disk lacks it, and the next one would
+// overwrite pages that the last durable state needs.
 func (c *Catalog) Update(fn func(*Tx)) error {
 	c.writing.Lock()
 	defer c.writing.Unlock()
+	if c.broken != nil {
+		return c.broken
+	}
 	t := &Tx{catalog: c, changed: make(map[string]*Cartridge), version: c.NewVersion()}
 	err := c.db.Update(func(tx *bolt.Tx) error {
 		t.tx = tx
@@ -41,6 +48,11 @@ func (c *Catalog) Update(fn func(*Tx)) error {
 		t.note(tx.Bucket(entries).SetSequence(uint64(t.version)))
 		return t.err
 	})
+	if errors.Is(err, syscall.EIO) {
+		c.broken = cartridge.Local(
+			fmt.Errorf("change the catalogue: %w: check its disk, and restart the tape server", err))
+		return c.broken
+	}
 	if err != nil {
 		return cartridge.Local(fmt.Errorf("change the catalogue: %w", err))
 	}
