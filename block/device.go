@@ -9,7 +9,6 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/durable"
 	"scoutfs/internal/fence/reserve"
 	"scoutfs/iouring"
 )
@@ -29,7 +28,8 @@ type Device interface {
 	// only after a Flush.
 	Do(ops []Op) error
 	// Flush makes every write that has returned durable, by a real flush of
-	// the device's cache.
+	// the device's cache. After an error any write since the last flush may be lost, also one of
+	// another caller, and a later flush may succeed. So no caller may go on using the device.
 	Flush() error
 	// Size is the number of bytes that can be addressed.
 	Size() int64
@@ -59,16 +59,6 @@ func Reaches(d Device, end int64) bool {
 	return err == nil && end <= size
 }
 
-// FlushCounter is a device that counts its failed flushes. Several users of one device
-// need the count: a failed flush may lose writes of each of them, but only its caller
-// gets the error.
-type FlushCounter interface {
-	FlushFailures() uint64
-}
-
-// FlushFailures is how many flushes of d have failed, 0 if it does not know.
-func FlushFailures(d Device) uint64 { return durable.Failures(d) }
-
 // ErrBusy is the error when another opener holds a conflicting lock on the device. It
 // matches syscall.EBUSY.
 var ErrBusy = fmt.Errorf("block: device is in use: %w", syscall.EBUSY)
@@ -93,6 +83,14 @@ func ReadAt(d Device, buf []byte, off int64) error { return doOne(d, false, buf,
 
 // WriteAt writes buf at offset off. It has the rules of [Device.Do].
 func WriteAt(d Device, buf []byte, off int64) error { return doOne(d, true, buf, off) }
+
+// WriteFlushAt is [WriteAt] with a flush after it.
+func WriteFlushAt(d Device, buf []byte, off int64) error {
+	if err := WriteAt(d, buf, off); err != nil {
+		return err
+	}
+	return d.Flush()
+}
 
 func doOne(d Device, write bool, buf []byte, off int64) error {
 	ops := oneOp.Get().(*[1]Op)

@@ -39,11 +39,6 @@ type File struct {
 	file   *iouring.File // nil without a ring
 	kernel *kernelStats  // immutable; a pointer, so that a File can be compared as in release 0.1
 
-	// flushing is held during a flush, after mu. Otherwise a flush could succeed while the failure
-	// of another one, which has lost its writes, is not counted yet.
-	flushing   sync.Mutex
-	flushFails atomic.Uint64
-
 	// mu is held for reading by everything that uses fd, also over I/O.
 	mu     sync.RWMutex
 	closed bool // guarded by mu
@@ -51,7 +46,6 @@ type File struct {
 
 var (
 	_ Device        = (*File)(nil)
-	_ FlushCounter  = (*File)(nil)
 	_ KernelCounter = (*File)(nil)
 )
 
@@ -237,30 +231,21 @@ func (f *File) performPlain(ops []Op) {
 func (f *File) Flush() error {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	f.flushing.Lock()
-	defer f.flushing.Unlock()
 	err := os.ErrClosed
 	if !f.closed {
 		err = f.fdatasync()
 	}
 	if err != nil {
-		f.flushFails.Add(1)
 		return FlushError(f.path, err)
 	}
 	return nil
 }
 
-// FlushFailures is how many calls of Flush have failed.
-func (f *File) FlushFailures() uint64 { return f.flushFails.Load() }
-
-// sysFdatasync is a variable so that a test can make it fail.
-var sysFdatasync = unix.Fdatasync
-
 // fdatasync flushes a block device's cache too. It is no ring operation because the
 // kernel would only hand it to a worker thread.
 func (f *File) fdatasync() error {
 	for {
-		if err := sysFdatasync(f.fd); err != unix.EINTR {
+		if err := unix.Fdatasync(f.fd); err != unix.EINTR {
 			return err
 		}
 	}

@@ -51,4 +51,9 @@ func (w *Writeback) BeginOp(op *Op) (fd int, ok bool) {
 }
 
 // EndOp implements [Submitter].
-func (w *Writeback) EndOp(op *Op) { EndOp(w.Device, op) }
+func (w *Writeback) EndOp(op *Op) {
+	if hasWritten(*op) {
+		w.written.Add(1)
+	}
+	EndOp(w.Device, op)
+}

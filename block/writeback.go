@@ -28,10 +28,16 @@ const (
 // to them. Flush fails until they are written, and meanwhile Buffer writes through, so that its
 // callers see the device's errors.
 //
+// A failed flush is final, see [Device]. So Flush sends none to the device unless a write needs it,
+// and a mount that has nothing to lose outlasts a device that fails all requests for a while.
+//
 // Callers must order a Buffer and other accesses to the same block.
 type Writeback struct {
 	Device
 	dirty atomic.Bool // a batch has blocks
+
+	written atomic.Uint64 // counts the successful writes to the device
+	flushed atomic.Uint64 // the value of written before a flush that has succeeded
 
 	mu       sync.Mutex
 	changed  sync.Cond // the write of a batch has ended
@@ -51,6 +57,20 @@ func NewWriteback(d Device) *Writeback {
 	w.changed.L = &w.mu
 	return w
 }
+
+// ExpectWrites makes the next Flush reach the device, for the writes of an earlier daemon.
+func (w *Writeback) ExpectWrites() { w.written.Add(1) }
+
+// pass performs operations on the device.
+func (w *Writeback) pass(ops []Op) error {
+	err := w.Device.Do(ops)
+	if slices.ContainsFunc(ops, hasWritten) {
+		w.written.Add(1)
+	}
+	return err
+}
+
+func hasWritten(op Op) bool { return op.Write && op.Err == nil }
 
 // Buffer is Do for writes that need not reach the device before the next Flush. It waits while the
 // cache is full.
@@ -135,7 +155,7 @@ func (w *Writeback) sealLocked() *dirtyBatch {
 
 // write writes a batch that has started, and takes it out of the cache unless that fails.
 func (w *Writeback) write(b *dirtyBatch) error {
-	err := w.Device.Do(b.runs())
+	err := w.pass(b.runs())
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	defer w.changed.Broadcast()
@@ -193,18 +213,26 @@ func (w *Writeback) nextBefore(end uint64) *dirtyBatch {
 	}
 }
 
-// Flush writes all dirty blocks and flushes the device.
+// Flush writes all dirty blocks and flushes the device unless all its writes are durable.
 func (w *Writeback) Flush() error {
 	if err := w.drain(); err != nil {
 		return err
 	}
-	return w.Device.Flush()
+	written := w.written.Load()
+	if w.flushed.Load() == written {
+		return nil
+	}
+	if err := w.Device.Flush(); err != nil {
+		return err
+	}
+	w.flushed.Store(written) // a smaller number than another caller's only costs one more flush
+	return nil
 }
 
 // Do implements [Device].
 func (w *Writeback) Do(ops []Op) error {
 	if !w.Overlaps(ops) {
-		return w.Device.Do(ops)
+		return w.pass(ops)
 	}
 	for i := range ops {
 		switch op := &ops[i]; {
@@ -212,7 +240,7 @@ func (w *Writeback) Do(ops []Op) error {
 			op.Err = w.read(op)
 		default:
 			if op.Err = w.drain(); op.Err == nil { // without the drain, older data would arrive later
-				_ = w.Device.Do(ops[i : i+1]) // the operation keeps its error
+				_ = w.pass(ops[i : i+1]) // the operation keeps its error
 			}
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/block/blocktest"
+	"scoutfs/format"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
 )
@@ -255,4 +256,32 @@ func TestWritebackRepeatsOneOfSeveralBatches(t *testing.T) {
 			wantBlocks(t, after, i*256, byte(i+1))
 		}
 	})
+}
+
+// Flush reaches the device only after a write that has succeeded.
+func TestWritebackFlushesOnlyWrites(t *testing.T) {
+	d := simdisk.New(1<<20, simdisk.Options{})
+	w, buf := block.NewWriteback(d), block.AlignedBuf(format.SmallSize)
+	defer block.FreeBuf(buf)
+	for _, step := range []struct {
+		name    string
+		do      func()
+		flushes int64
+	}{
+		{"nothing", func() {}, 0},
+		{"read", func() { _ = block.ReadAt(w, buf, 0) }, 0},
+		{"write", func() { _ = block.WriteAt(w, buf, 0) }, 1},
+		{"failed write", func() { _ = block.WriteAt(w, buf, d.Size()) }, 0},
+		{"buffered write", func() { _ = w.Buffer([]block.Op{{Write: true, Buf: buf}}) }, 1},
+		{"write of an earlier daemon", w.ExpectWrites, 1},
+	} {
+		before := d.Counters().Flushes
+		step.do()
+		if err := errors.Join(w.Flush(), w.Flush()); err != nil {
+			t.Fatal(err)
+		}
+		if got := d.Counters().Flushes - before; got != step.flushes {
+			t.Errorf("%s: %d flushes, want %d", step.name, got, step.flushes)
+		}
+	}
 }

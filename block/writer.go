@@ -8,7 +8,6 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/disk/durable"
 )
 
 // Writer has the dirty blocks of one transaction. Its methods must not run
@@ -19,6 +18,8 @@ import (
 type Writer struct {
 	c     *Cache
 	dirty map[*Block]*Block // maps each dirty block to the clean one that it replaces, or to nil
+
+	isUnflushed bool // blocks were written since the last flush
 }
 
 // NewWriter returns a writer with no dirty blocks.
@@ -102,8 +103,7 @@ func (w *Writer) Discard() {
 }
 
 // Write writes all dirty blocks, in one batch in the order of their numbers. When it
-// returns they are clean. It does not flush the device, and writes that a later flush
-// loses cannot be repeated: a commit should use [Writer.WriteFlush]. Write returns the
+// returns they are clean. It does not flush the device. Write returns the
 // first error; then all blocks stay dirty, whether they were written or not, and Write may
 // be called again. Dirty blocks must not change meanwhile.
 func (w *Writer) Write() error {
@@ -114,18 +114,22 @@ func (w *Writer) Write() error {
 	return err
 }
 
-// WriteFlush writes all dirty blocks as Write does and flushes the device, also
-// if there are none. After any error all blocks stay dirty, and the next call writes all
-// of them again: after a failed flush a device may drop writes and still report success
-// for the next flush. If the device is a [FlushCounter], a failed flush of another caller
-// meanwhile is an error too. Dirty blocks must not change meanwhile.
+// WriteFlush writes all dirty blocks as Write does and flushes the device, unless it has
+// written nothing since its last flush: a failed flush is final, so a needless one does harm.
+// After an error all blocks stay dirty. Dirty blocks must not change meanwhile.
 func (w *Writer) WriteFlush() error { return w.WriteFlushWith(nil) }
 
 // WriteFlushWith is WriteFlush for the blocks of two writers of one device, in one batch and
 // with one flush. other may be nil.
 func (w *Writer) WriteFlushWith(other *Writer) error {
-	if err := durable.Write(w.c.dev, func() error { return w.write(other) }); err != nil {
+	if err := w.write(other); err != nil {
 		return err
+	}
+	if w.isUnflushed {
+		if err := w.c.dev.Flush(); err != nil {
+			return err
+		}
+		w.isUnflushed = false
 	}
 	w.clean()
 	if other != nil {
@@ -160,7 +164,11 @@ func (w *Writer) write(other *Writer) error {
 		format.Overlay[format.BlockHeader](b.buf).CRC = format.Checksum(b.buf)
 		ops[i] = Op{Write: true, Off: blockOff(b.ref.Blkno), Buf: b.buf}
 	}
-	return w.c.do(ops)
+	if err := w.c.do(ops); err != nil {
+		return err
+	}
+	w.isUnflushed = true
+	return nil
 }
 
 // clean makes all dirty blocks, which have been written, evictable, and drops

@@ -253,47 +253,13 @@ func TestWriteFlush(t *testing.T) {
 		checkBody(t, newCache(d, 10), ref, byte(i))
 	}
 	flushes := d.Counters().Flushes
-	if err := w.WriteFlush(); err != nil || d.Counters().Flushes != flushes+1 {
+	if err := w.WriteFlush(); err != nil || d.Counters().Flushes != flushes {
 		t.Errorf("without dirty blocks: error %v, %d flushes", err, d.Counters().Flushes-flushes)
 	}
-}
-
-// counting is a device with fails failed flushes of other callers.
-type counting struct {
-	block.Device
-	fails uint64
-	onDo  func()
-}
-
-func (c *counting) FlushFailures() uint64 { return c.fails }
-
-func (c *counting) Do(ops []block.Op) error {
-	defer c.onDo()
-	return c.Device.Do(ops)
-}
-
-// TestFlushFailedForAnother lets the flush of another user of the device fail
-// between a write and its flush.
-func TestFlushFailedForAnother(t *testing.T) {
-	d := simdisk.New(diskSize, simdisk.Options{})
-	dev := &counting{Device: d}
-	dev.onDo = func() {
-		if dev.fails < 2 {
-			dev.fails++
-			d.Drop()
-		}
+	put(w, 20, 1)
+	if err := errors.Join(w.Write(), w.WriteFlush()); err != nil || d.Unflushed() != 0 {
+		t.Errorf("after Write: error %v, %d unflushed sectors", err, d.Unflushed())
 	}
-	w := newCache(dev, 10).NewWriter()
-	ref := put(w, 20, 1)
-	for range 2 {
-		if err := w.WriteFlush(); !errors.Is(err, syscall.EIO) || w.DirtyBlocks() != 1 {
-			t.Fatalf("error %v, %d dirty blocks", err, w.DirtyBlocks())
-		}
-	}
-	if err := w.WriteFlush(); err != nil {
-		t.Fatal(err)
-	}
-	checkBody(t, newCache(d, 10), ref, 1)
 }
 
 func TestWriteBeyondTheDevice(t *testing.T) {

@@ -11,7 +11,6 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/disk/durable"
 	"scoutfs/internal/fence/proof"
 	"scoutfs/internal/fence/stamp"
 	"scoutfs/quorum"
@@ -236,5 +235,5 @@ func (c *slotChange) settle(slot int) error {
 	copy(buf, format.Bytes(&qb))
 	format.SetChecksum(buf)
 	off := int64(qb.Hdr.Blkno) << format.SmallShift
-	return durable.Write(c.meta, func() error { return block.WriteAt(c.meta, buf, off) })
+	return block.WriteFlushAt(c.meta, buf, off)
 }

@@ -19,7 +19,7 @@ const streakGap = 10 * time.Second
 // a device may refuse only one kind: a commit then fails for ever, although most of its requests
 // succeed.
 type failures struct {
-	reads, writes, flushes streak
+	reads, writes streak
 	// commits covers a device that fails for some blocks only. It lasts while the mount's commits
 	// fail and the device reports errors.
 	commits streak
@@ -43,12 +43,12 @@ func (f *failures) of(write bool) *streak {
 }
 
 func (f *failures) longest() time.Duration {
-	return max(f.reads.length(), f.writes.length(), f.flushes.length(), f.commits.length())
+	return max(f.reads.length(), f.writes.length(), f.commits.length())
 }
 
 // isRecent reports whether any request failed less than streakGap ago.
 func (f *failures) isRecent() bool {
-	return f.reads.isRecent() || f.writes.isRecent() || f.flushes.isRecent()
+	return f.reads.isRecent() || f.writes.isRecent()
 }
 
 // note records the result of a request.

@@ -20,7 +20,6 @@ func TestFailingDevice(t *testing.T) {
 		fails func(simdisk.FaultOp) bool
 		want  time.Duration
 	}{
-		"flushes":    {func(op simdisk.FaultOp) bool { return op.Flush }, 20 * time.Second},
 		"writes":     {func(op simdisk.FaultOp) bool { return op.Write }, 20 * time.Second},
 		"reads":      {func(op simdisk.FaultOp) bool { return !op.Write && !op.Flush }, 20 * time.Second},
 		"one sector": {func(op simdisk.FaultOp) bool { return !op.Write && op.Off == bad }, 0},

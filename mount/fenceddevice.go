@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/fence/reserve"
 )
 
@@ -22,7 +23,6 @@ type fencedDevice struct {
 	flushes   *block.Progress // tracks flushes alone, since writes may complete while they hang
 	discards  *block.Progress // tracks discards alone, for the same reason
 	failures  failures
-	aside     asideFlushes
 	pipelined atomic.Uint64 // operations that BeginOp has let through
 
 	// beforeWrite is called before a batch that writes. It may block, or refuse the batch. It is
@@ -32,6 +32,12 @@ type fencedDevice struct {
 	// writes.
 	hasLease func() bool
 
+	// flushing is held during a flush and onFailedFlush. Otherwise a flush could succeed before the
+	// failure of another one, which has lost its writes, has shut the device off.
+	flushing syncs.Mutex
+	// onFailedFlush ends the mount. It is nil until the mount is prepared.
+	onFailedFlush func(err error)
+
 	keeper        *reserve.Keeper // nil unless the volume is reserved
 	confirmsReads bool            // the device has file data, and a keeper
 }
@@ -39,7 +45,6 @@ type fencedDevice struct {
 func newFencedDevice(d block.Device) *fencedDevice {
 	return &fencedDevice{
 		Device: d, progress: block.NewProgress(d), flushes: block.NewProgress(d), discards: block.NewProgress(d),
-		aside: asideFlushes{busy: make(chan struct{}, 1)},
 	}
 }
 
@@ -56,9 +61,6 @@ func (g *fencedDevice) Do(ops []block.Op) error {
 	}
 	write := len(ops) > 0 && ops[0].Write
 	g.progress.Begin(write)
-	if write {
-		g.aside.begin(&ops[0])
-	}
 	err := g.Device.Do(ops)
 	g.keeper.NoteError(err)
 	if !write && g.confirmsReads && !g.keeper.ConfirmRead() {
@@ -66,9 +68,6 @@ func (g *fencedDevice) Do(ops []block.Op) error {
 	}
 	g.progress.End(write, err)
 	g.failures.of(write).note(err != nil)
-	if write {
-		g.aside.end(&ops[0])
-	}
 	return err
 }
 
@@ -82,7 +81,6 @@ func (g *fencedDevice) BeginOp(op *block.Op) (fd int, ok bool) {
 	}
 	if fd, ok = block.BeginOp(g.Device, op); ok {
 		g.progress.Begin(op.Write)
-		g.aside.begin(op)
 		g.pipelined.Add(1)
 	}
 	return fd, ok
@@ -97,7 +95,6 @@ func (g *fencedDevice) EndOp(op *block.Op) {
 		g.failures.of(op.Write).note(op.Err != nil)
 	}
 	g.keeper.NoteError(op.Err)
-	g.aside.end(op)
 	block.EndOp(g.Device, op)
 }
 
@@ -123,23 +120,6 @@ func refuse(ops []block.Op, err error) error {
 	return err
 }
 
-// Flush fails once the device is shut off.
-func (g *fencedDevice) Flush() error { return g.aside.ordinary(g.flush) }
-
-func (g *fencedDevice) flush() error {
-	if g.shut.Load() {
-		return block.ErrShut
-	}
-	g.progress.Begin(true)
-	g.flushes.Begin(true)
-	err := g.Device.Flush()
-	g.flushes.End(true, nil) // see failures
-	g.progress.End(true, err)
-	g.failures.flushes.note(err != nil)
-	g.keeper.NoteError(err)
-	return err
-}
-
 // Stalled implements [block.Staller].
 func (g *fencedDevice) Stalled() time.Duration {
 	return max(g.progress.Stalled(), g.flushes.Stalled(), g.discards.Stalled(), g.failures.longest())
@@ -153,6 +133,3 @@ func (g *fencedDevice) Resize() (int64, error) {
 	}
 	return g.Device.Size(), nil
 }
-
-// FlushFailures implements block.FlushCounter for the device's users.
-func (g *fencedDevice) FlushFailures() uint64 { return block.FlushFailures(g.Device) }

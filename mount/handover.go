@@ -16,7 +16,6 @@ import (
 	"scoutfs/internal/cluster/filelock"
 	"scoutfs/internal/fence/proof"
 	"scoutfs/rpc"
-	"scoutfs/txn"
 	"scoutfs/volume"
 )
 
@@ -67,10 +66,6 @@ var errNotQuiet = errors.New("locks or commits are still under way")
 // CanHandOver returns an error that says why a new program could not continue this mount without
 // delay or loss.
 func (m *Mount) CanHandOver() error {
-	if m.engine.Load().HasLostData() {
-		return errors.New("a device has lost written data, which open files still have to report: " +
-			"unmount and mount instead")
-	}
 	if err := differentDevices(m.o.MetadevPath, m.o.Device); err != nil {
 		return err
 	}
@@ -166,17 +161,18 @@ func (m *Mount) Suspend(ctx context.Context) (*State, error) {
 	if err := m.Commit(ctx); err != nil {
 		return nil, err
 	}
-	c, e := m.client.Load(), m.engine.Load()
+	c, v := m.client.Load(), m.vol.Load()
 	if !awaitQuiet(ctx, m.locksRest, m.sessionRests) || !syncs.Await(ctx, c.Suspend) {
 		return nil, errNotQuiet
 	}
-	s := &State{Rid: m.rid, CompactDelayMS: m.live.compactDelayMS.Load(), LastOpened: e.Opened(), Session: c.Session()}
+	s := &State{Rid: m.rid, CompactDelayMS: m.live.compactDelayMS.Load(), LastOpened: v.Opened(), Session: c.Session()}
 	var ok bool
-	if s.Locks, ok = m.locks.Load().Grants(); !ok || s.Session == nil || e.HasLostData() {
+	s.Locks, ok = m.locks.Load().Grants()
+	if !ok || s.Session == nil {
 		return nil, errNotQuiet
 	}
 	s.Key = clusterkey.Handover{Supported: true, InUse: m.HasClusterKey()}
-	s.Volume, s.Snapshot = m.vol.Load().State(), m.IsSnapshot()
+	s.Volume, s.Snapshot = v.State(), m.IsSnapshot()
 	s.AutoSlot = m.o.AutoSlot
 	if m.fileLocks != nil {
 		s.FileLocks = m.fileLocks.State()
@@ -252,12 +248,11 @@ func (m *Mount) inherit(s *State, o block.OpenOptions) error {
 }
 
 // inheritVolume returns the state of the volume, or nil for a new mount.
-func (m *Mount) inheritVolume(e *txn.Engine) *volume.State {
+func (m *Mount) inheritVolume() *volume.State {
 	s := m.o.Inherit
 	if s == nil {
 		return nil
 	}
-	e.ContinueOpened(s.LastOpened)
 	v := s.Volume
 	s.Volume = nil // it may be large
 	return v

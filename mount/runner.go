@@ -247,7 +247,7 @@ func (s *serverRunner) start(ctx context.Context, term format.Term, stamps *stam
 	s.check = lease.check
 	s.mu.Unlock()
 	return server.Start(ctx, server.Options{
-		Meta: m.dev.meta, Data: asideDevice{m.dev.data}, Super: s.slots.Load().have, Rid: m.rid, Term: term,
+		Meta: m.dev.meta, Data: m.dev.data, Super: s.slots.Load().have, Rid: m.rid, Term: term,
 		Listen: m.port.lend, Keys: m.keys, Cache: m.cache, Fences: s.fences, Counters: &s.counts,
 		ResignedAt: s.resignedAt, Check: lease.check, MergeWait: m.live.mergeWait, LateTimeout: m.live.revokeTimeout,
 		ForceMerge: m.status.triggers.forceFinalizeOurs.fire, SkipFinalize: m.status.triggers.reclaimSkipFinalize.fire,

@@ -17,7 +17,7 @@ import (
 
 // stampPair returns the devices for stamps and pulses.
 func (m *Mount) stampPair() *stamp.Pair {
-	return stamp.NewPair(m.dev.meta, asideDevice{m.dev.data}, m.super.Hdr.Fsid)
+	return stamp.NewPair(m.dev.meta, m.dev.data, m.super.Hdr.Fsid)
 }
 
 // checkPair fails if one device is a stale copy or the super block is outdated, before the mount

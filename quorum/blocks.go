@@ -14,7 +14,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/internal/cluster/slotaddr"
-	"scoutfs/internal/disk/durable"
 	"scoutfs/internal/fence/proof"
 	"scoutfs/internal/fence/stamp"
 )
@@ -122,7 +121,7 @@ func writeSlot(dev block.Device, buf []byte, qb *format.QuorumBlock, slot int, k
 	keys.Mark(buf)
 	format.SetChecksum(buf)
 	off := int64(format.QuorumBlkno+format.Blkno(slot)) << format.SmallShift
-	return durable.Write(dev, func() error { return block.WriteAt(dev, buf, off) })
+	return block.WriteFlushAt(dev, buf, off)
 }
 
 // EndSlot records that the last mount of a slot and its server have ended. It is for a mount

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
 	"scoutfs/quorum"
 )
 
@@ -140,11 +139,4 @@ func TestBeginsBeyondOlderMount(t *testing.T) {
 		}
 		mustClose(t, m)
 	})
-}
-
-func TestFlushFailsForAnotherUser(t *testing.T) {
-	dev := &simdisk.Lossy{Disk: simdisk.New(1<<20, simdisk.Options{})}
-	if quorum.ResetSlot(dev, testSuper(2), 0) == nil {
-		t.Error("the block was lost without an error")
-	}
 }

@@ -91,38 +91,6 @@ func TestFailedFlush(t *testing.T) {
 	}
 }
 
-// shared is a device that a mount uses too.
-type shared struct {
-	block.Device
-	failures atomic.Uint64
-}
-
-func (d *shared) FlushFailures() uint64 { return d.failures.Load() }
-
-// TestForeignFlushFails lets a flush of the device's other user fail while the super is
-// written: what the device lost then may be the super.
-func TestForeignFlushFails(t *testing.T) {
-	v := newVolume(t, 1)
-	dev := &shared{Device: v.meta}
-	s := v.start(func(o *server.Options) { o.Meta = dev })
-	m := v.mount(s, 7, 0, nil)
-	v.meta.OnWrite(func(op simdisk.FaultOp) {
-		if op.Off == block.SuperOff {
-			v.meta.OnWrite(nil)
-			v.meta.Drop()
-			dev.failures.Add(1)
-		}
-	})
-	if _, err := m.l.AllocInodes(t.Context(), 1); !errors.Is(err, syscall.EIO) {
-		t.Errorf("commit whose super was lost: %v", err)
-	}
-	r, err := m.l.AllocInodes(t.Context(), 1)
-	must(t, err)
-	if sup := v.readSuper(); sup.NextIno != r.Ino+1 {
-		t.Errorf("next inode on disk %d, handed out %d", sup.NextIno, r.Ino)
-	}
-}
-
 // TestBrokenDeviceDoesNotFillTheLog: each of many mounts repeats what it asks for while the device
 // is broken, perhaps for days.
 func TestBrokenDeviceDoesNotFillTheLog(t *testing.T) {

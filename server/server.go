@@ -282,7 +282,8 @@ func (s *Server) committed(err error) {
 		return
 	}
 	s.count.commitErrors.Add(1)
-	if !errors.Is(err, quorum.ErrSuperseded) {
+	isExplained := errors.Is(err, quorum.ErrSuperseded) || errors.Is(err, block.ErrShut)
+	if !isExplained {
 		s.rare.Error("commit", "server commit failed: check the devices (dmesg, multipath -ll)", "err", err)
 	}
 }

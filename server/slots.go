@@ -16,7 +16,6 @@ import (
 	"scoutfs/format"
 	"scoutfs/internal/cluster/messages"
 	"scoutfs/internal/cluster/slotchange"
-	"scoutfs/internal/disk/durable"
 	"scoutfs/quorum"
 	"scoutfs/server/internal/store"
 	"scoutfs/server/membership"
@@ -216,5 +215,5 @@ func (s *Server) clearSlot(slot int) error {
 		return err
 	}
 	off := int64(qb.Hdr.Blkno) << format.SmallShift
-	return durable.Write(s.o.Meta, func() error { return block.WriteAt(s.o.Meta, buf, off) })
+	return block.WriteFlushAt(s.o.Meta, buf, off)
 }

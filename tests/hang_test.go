@@ -36,10 +36,14 @@ type route struct {
 	hung chan struct{} // closed when the path works again; nil while it does
 	off  bool          // the host was switched off: no request reaches the devices any more
 
-	loseWrite atomic.Bool                // the next write of file data sets failFlush
-	failFlush atomic.Bool                // the next flush of the data device fails
-	fault     atomic.Pointer[routeFault] // nil: a hang hits all requests
+	// losesCache makes the writes of file data leave deletedText, until the next flush after them
+	// has failed.
+	losesCache atomic.Bool
+	hasLost    atomic.Bool
+	fault      atomic.Pointer[routeFault] // nil: a hang hits all requests
 }
+
+const deletedText = "deleted"
 
 // newRoute moves a node to a path of its own.
 func newRoute(t *testing.T, v *volume) *route {
@@ -183,11 +187,13 @@ func (f *routeFile) Write(_ context.Context, _ fs.FileHandle, b []byte, off int6
 	if e := f.pass("writes"); e != 0 {
 		return 0, e
 	}
-	n, err := syscall.Pwrite(int(f.f.Fd()), b, off)
-	isFileData := off >= int64(format.FirstDataBlkno)<<format.SmallShift
-	if name, _ := f.Parent(); name == "data" && isFileData && f.p.loseWrite.Swap(false) {
-		f.p.failFlush.Store(true)
+	name, _ := f.Parent()
+	isFileData := name == "data" && off >= int64(format.FirstDataBlkno)<<format.SmallShift
+	if isFileData && f.p.losesCache.Load() {
+		b = []byte(strings.Repeat(deletedText+"\n", len(b))[:len(b)])
+		f.p.hasLost.Store(true)
 	}
+	n, err := syscall.Pwrite(int(f.f.Fd()), b, off)
 	return uint32(max(n, 0)), fs.ToErrno(err)
 }
 
@@ -195,7 +201,8 @@ func (f *routeFile) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno 
 	if e := f.pass("flushes"); e != 0 {
 		return e
 	}
-	if name, _ := f.Parent(); name == "data" && f.p.failFlush.Swap(false) {
+	if name, _ := f.Parent(); name == "data" && f.p.hasLost.Swap(false) {
+		f.p.losesCache.Store(false)
 		return syscall.EIO
 	}
 	return fs.ToErrno(syscall.Fdatasync(int(f.f.Fd())))

@@ -5,8 +5,6 @@
 package tests
 
 import (
-	"errors"
-	"os"
 	"regexp"
 	"strings"
 	"syscall"
@@ -21,22 +19,6 @@ func (v *volume) refusesUpgrade(reason string) {
 	out, err := v.upgrade()
 	if err == nil || !regexp.MustCompile("is not upgraded and continues: .*("+reason+")").MatchString(out) {
 		v.t.Errorf("upgrade: %v, want a refusal with %q: %s", err, reason, out)
-	}
-}
-
-// A new program would not know which open files have to report that the device lost their data.
-func TestUpgradeRefusedAfterLostData(t *testing.T) {
-	v, r := mountOverRoute(t)
-	f, err := os.Create(v.on("f"))
-	noError(t, "create", err)
-	defer f.Close()
-	r.loseWrite.Store(true) // a flush of a stamp may come before the data, and would lose nothing
-	_, err = f.WriteString("lost")
-	noError(t, "write", err)
-	v.refusesUpgrade("lost written data") // its own commit meets the error
-	v.refusesUpgrade("lost written data")
-	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
-		t.Errorf("fsync after the refusals: %v, want EIO", err)
 	}
 }
 

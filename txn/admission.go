@@ -54,13 +54,11 @@ func (q *opQueue) leaveLocked() {
 
 // run is one commit to wait for.
 type run struct {
-	done        chan struct{}
-	failedTwice chan struct{} // closed when a second flush of the data device fails
-	err         error         // why the engine ended; valid once done is closed
-	lost        bool          // file data may be lost; valid once done or failedTwice is closed
+	done chan struct{}
+	err  error // why the engine ended; valid once done is closed
 }
 
-func newRun() *run { return &run{done: make(chan struct{}), failedTwice: make(chan struct{})} }
+func newRun() *run { return &run{done: make(chan struct{})} }
 
 func (a *admission) init() {
 	a.kick = make(chan struct{}, 1)
@@ -186,26 +184,6 @@ func (a *admission) requestCommit(always bool) *run {
 		a.kickLocked()
 	}
 	return a.next
-}
-
-// dataFlushFailed records that file data of the transaction that is being committed
-// may be lost. Callers that wait for the commit get the error when it ends, or at the
-// second failure. used reports whether the transaction has any such data, first
-// whether this is its first failure.
-func (a *admission) dataFlushFailed() (first, used bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	r := a.next
-	switch {
-	case !a.used:
-		return false, false
-	case !r.lost:
-		r.lost = true
-		return true, true
-	case !isClosed(r.failedTwice):
-		close(r.failedTwice)
-	}
-	return false, true
 }
 
 func isClosed(ch <-chan struct{}) bool {

@@ -4,7 +4,6 @@ package txn
 
 import (
 	"errors"
-	"fmt"
 	"syscall"
 
 	"scoutfs/block"
@@ -22,14 +21,8 @@ const bulkBatch = 128
 // blocks that this host still caches or has failed to write. So all blocks must be
 // durable before the server gets the result.
 type bulk struct {
-	w        *block.Writer
-	dev      block.Device
-	failures uint64 // failed flushes of the device before, by any caller; a later one may have lost written blocks
-	wrote    int    // blocks
-}
-
-func newBulk(c *block.Cache, w *block.Writer) *bulk {
-	return &bulk{w: w, dev: c.Device(), failures: block.FlushFailures(c.Device())}
+	w     *block.Writer
+	wrote int // blocks
 }
 
 // due reports whether there is enough for a batch.
@@ -42,15 +35,7 @@ func (b *bulk) write() error {
 }
 
 // finish writes the rest and makes everything durable.
-func (b *bulk) finish() error {
-	if err := b.w.WriteFlush(); err != nil {
-		return err
-	}
-	if block.FlushFailures(b.dev) != b.failures {
-		return fmt.Errorf("a flush of %s failed meanwhile: %w", b.dev.Name(), syscall.EIO)
-	}
-	return nil
-}
+func (b *bulk) finish() error { return b.w.WriteFlush() }
 
 // giveBack sends the result of a merge or compaction to the server until that accepts or
 // refuses it. After Close it makes only one attempt: the server takes the work back when

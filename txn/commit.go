@@ -18,62 +18,15 @@ import (
 	"scoutfs/internal/base/invariants"
 )
 
-// errLost is the outcome of a Sync whose file data the device may have lost.
-var errLost = fmt.Errorf("txn: file data may be lost, its device could not be written or flushed: %w", syscall.EIO)
-
 // Sync commits everything that operations did before the call and returns when
-// that is durable. Calls at the same time share a commit. It fails with EINTR
-// when ctx is done, and ENOLINK after Abort. See doc/reference/semantics.md#fsync.
-//
-// It fails with EIO if the data device could not be flushed during the commit: the
-// lost data is no longer in memory and cannot be written again. The commit itself is
-// repeated until it succeeds. Each call that waits for that transaction gets the error,
-// after the commit or after a second failed flush. Without such a call the next one gets
-// it. Later calls succeed again.
-func (e *Engine) Sync(ctx context.Context) error { return e.SyncFile(ctx, 0, 0) }
+// that is durable. Calls at the same time share a commit, so the caller must hold no cluster lock.
+// It fails with EINTR when ctx is done, and ENOLINK after Abort. See
+// doc/reference/semantics.md#fsync.
+func (e *Engine) Sync(ctx context.Context) error { return e.awaitCommit(ctx, e.admission.requestSync) }
 
-// SyncFile is Sync for an open file, whose number is from [Engine.Opened] or 0. It
-// also fails with EIO, once for each open file, if an earlier commit may have lost data
-// of ino, whether a call waited for that commit or not. ino 0 stands for all files.
-func (e *Engine) SyncFile(ctx context.Context, ino format.Ino, open uint32) error {
-	if e.dead.Load() {
-		return syscall.ENOLINK
-	}
-	lost := false
-	if r := e.admission.requestSync(); r != nil {
-		select {
-		case <-r.done:
-			if r.err != nil {
-				return r.err
-			}
-			lost = r.lost
-		case <-r.failedTwice:
-			lost = true
-		case <-ctx.Done():
-			return e.over(ctx)
-		case <-e.ctx.Done():
-			return e.over(ctx)
-		}
-	}
-	if e.writeErrs.report(ino, open) || lost {
-		return errLost
-	}
-	return nil
-}
-
-// Opened returns the number of a file that was opened just now.
-func (e *Engine) Opened() uint32 { return e.writeErrs.opens.Add(1) }
-
-// Commit is Sync for callers that need a commit but own no file data: it does not
-// report lost data, and a later call of Sync still does. It never waits for other callers.
+// Commit is Sync, except that it never waits for other callers.
 func (e *Engine) Commit(ctx context.Context) error {
 	return e.awaitCommit(ctx, func() *run { return e.admission.requestCommit(false) })
-}
-
-// CommitShared is Commit for a caller that holds no cluster lock. It waits for other callers as
-// Sync does.
-func (e *Engine) CommitShared(ctx context.Context) error {
-	return e.awaitCommit(ctx, e.admission.requestSync)
 }
 
 func (e *Engine) awaitCommit(ctx context.Context, request func() *run) error {
@@ -99,17 +52,14 @@ func (e *Engine) commitLoop() {
 	timer := time.NewTimer(e.o.CommitInterval)
 	defer timer.Stop()
 	for {
-		var flushErr error
 		select {
 		case <-e.admission.kickFlush:
-			if flushErr = e.flushData(); flushErr == nil {
-				continue
-			}
+			e.flushData()
+			continue
 		case <-e.admission.kick:
 			e.gather()
 		case <-timer.C:
-			var isIdle bool
-			if isIdle, flushErr = e.mayStayOpen(); isIdle {
+			if e.mayStayOpen() {
 				timer.Reset(e.o.CommitInterval / idlePolls)
 				continue
 			}
@@ -126,7 +76,7 @@ func (e *Engine) commitLoop() {
 		if starved && e.pause(e.ctx, e.o.RetryPause) != nil {
 			return
 		}
-		if e.commit(flushErr) != nil {
+		if e.commit() != nil {
 			return
 		}
 		timer.Reset(e.o.CommitInterval)
@@ -135,9 +85,8 @@ func (e *Engine) commitLoop() {
 }
 
 // commit ends the open transaction and opens the next one. It fails only when
-// the engine ends. flushErr is the error of a flush of the data device during this transaction, or
-// nil. See doc/reference/protocol.md#mount-commits.
-func (e *Engine) commit(flushErr error) error {
+// the engine ends. See doc/reference/protocol.md#mount-commits.
+func (e *Engine) commit() error {
 	// The operations that have waited for this transaction enter it before it closes. Otherwise a
 	// stream of commits could starve them.
 	if err := e.wait(e.ctx, e.admission.entered()); err != nil {
@@ -146,7 +95,6 @@ func (e *Engine) commit(flushErr error) error {
 	if err := e.wait(e.ctx, e.admission.close()); err != nil {
 		return err
 	}
-	e.noteLostData(flushErr)
 	start := time.Now()
 	var a attempt
 	if err := e.repeat("commit", func() error { return e.write(&a) }); err != nil {
@@ -452,33 +400,16 @@ func (e *Engine) stepReturn(a *attempt) error {
 	return nil
 }
 
-// stepWrite makes metadata and file data durable, at the same time. After a
-// failure all metadata blocks are written again; file data cannot be.
+// stepWrite makes metadata and file data durable, at the same time. Blocks that could not
+// be written stay in memory for the next attempt.
 func (e *Engine) stepWrite(a *attempt) error {
 	w := e.space.tree.Writer
 	e.stats.CommitBlocks.Add(int64(w.DirtyBlocks()))
 	merr, err := e.writeDevices(a, w)
-	e.noteLostData(err)
+	if err != nil {
+		e.stats.DataFlushFail.Add(1)
+	}
 	return cmp.Or(merr, err)
-}
-
-// noteLostData takes the result of a flush of the data device. After an error, the files that were
-// written in the transaction have to report it. There are no holders.
-func (e *Engine) noteLostData(err error) {
-	if err == nil || e.dead.Load() || errors.Is(err, block.ErrShut) {
-		return
-	}
-	e.stats.DataFlushFail.Add(1)
-	first, used := e.admission.dataFlushFailed()
-	if !used {
-		return
-	}
-	if first {
-		e.writeErrs.add(e.cache.filesWritten(e.Seq()))
-	}
-	e.o.Log.Error("file data may be lost: the data device could not be written or flushed; "+
-		"check the devices (dmesg, multipath -ll), and write the files again whose fsync fails",
-		"seq", e.Seq(), "error", err)
 }
 
 // stepCommit has the server make the transaction durable. If that fails, a server may have made the

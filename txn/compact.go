@@ -101,7 +101,7 @@ func (e *Engine) compact(c *format.SrchCompact, n *srch.CompactCounts) error {
 	w := e.o.Cache.NewWriter()
 	pair := alloc.NewPair(e.o.Cache, w, c.MetaAvail, c.MetaFreed)
 	defer pair.Close()
-	out := newBulk(e.o.Cache, w)
+	out := &bulk{w: w}
 	pause := func() error {
 		runtime.Gosched()
 		if out.due() {

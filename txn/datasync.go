@@ -6,16 +6,12 @@ import (
 	"context"
 	"syscall"
 
-	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
 )
 
 // While the open transaction only records overwrites in place, the committed metadata leads to all
 // data that was written. A flush of the data device then makes that data durable, and a crash loses
 // nothing but times and versions. See doc/reference/semantics.md#fdatasync.
-//
-// The goroutine that commits also makes these flushes. A device reports a lost write to only one
-// flush, so two flushes must not overlap.
 
 // RecordsOverwrite declares that the changes which follow only store the times and versions of a
 // file whose data was overwritten in place. It has no effect if t has changed anything already.
@@ -25,12 +21,12 @@ func (t *Tx) hasChanges() bool {
 	return len(t.log.b) > 0 || len(t.allocs) > 0 || len(t.frees) > 0 || len(t.srch) > 0 || t.inodes != 0
 }
 
-// SyncData is [Engine.SyncFile], except that it need not commit the changes that follow
+// SyncData is [Engine.Sync], except that it need not commit the changes that follow
 // [Tx.RecordsOverwrite]. Calls at the same time share a flush.
-func (e *Engine) SyncData(ctx context.Context, ino format.Ino, open uint32) error {
+func (e *Engine) SyncData(ctx context.Context) error {
 	r := e.admission.requestFlush()
 	if r == nil {
-		return e.SyncFile(ctx, ino, open)
+		return e.Sync(ctx)
 	}
 	if err := e.wait(ctx, r.done); err != nil {
 		return err
@@ -39,9 +35,7 @@ func (e *Engine) SyncData(ctx context.Context, ino format.Ino, open uint32) erro
 	case e.dead.Load():
 		return syscall.ENOLINK
 	case !r.isDurable:
-		return e.SyncFile(ctx, ino, open)
-	case e.writeErrs.report(ino, open):
-		return errLost
+		return e.Sync(ctx)
 	}
 	return nil
 }
@@ -77,15 +71,12 @@ func (a *admission) takeFlush() *flushRun {
 	return r
 }
 
-// flushData makes the flush that is wanted. After an error a commit has to follow at once: only it
-// can find out which files may have lost data.
-func (e *Engine) flushData() error {
+// flushData makes the flush that is wanted. After an error its callers wait for a commit.
+func (e *Engine) flushData() {
 	r := e.admission.takeFlush()
 	if r == nil {
-		return nil
+		return
 	}
 	defer close(r.done)
-	err := e.o.Data.Flush()
-	r.isDurable = err == nil
-	return err
+	r.isDurable = e.o.Data.Flush() == nil
 }

@@ -48,12 +48,11 @@
 //
 // A commit repeats a failed step, with a pause, until it succeeds or [Engine.Abort] is
 // called. It does not repeat earlier steps: writing the items to the log tree again after
-// a failed flush would add differences of totals twice.
+// a failed write would add differences of totals twice.
 //
-// After a failed flush a device may lose writes and still report success for the next
-// flush. The commit therefore writes metadata blocks again. It cannot write file data
-// again, which is no longer in memory: the commit continues, [Engine.Sync] reports the
-// loss, and [Engine.SyncFile] reports it once for each affected open file.
+// After a failed flush a device may have lost writes, and still report success for the next flush.
+// A commit would then give files blocks that have the data of deleted files. So the mount shuts its
+// devices off and calls Abort before such a flush returns.
 //
 // # Log merges
 //
@@ -77,7 +76,7 @@
 //	  itemCache.mu
 //	    page.mu
 //	      itemCache.dirtyMu
-//	admission.mu, writeErrors.mu, counters.mu, Engine.bloomMu: leaves
+//	admission.mu, counters.mu, Engine.bloomMu: leaves
 //	forest.fetch         a token, held during a request for roots
 //	Weak.mu              held over reads of metadata blocks
 //

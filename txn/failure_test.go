@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -122,12 +121,7 @@ func faultyRun(t *testing.T, seed uint64, n int) int {
 	d.data.SetFault(fault)
 	for i := range 120 {
 		if i%30 == 29 {
-			if err := w.m.engine.Sync(ctx); err != nil {
-				if got := w.m.engine.Metrics().DataFlushFail; !errors.Is(err, syscall.EIO) || got != 1 {
-					t.Fatalf("%v; %d flushes of data failed", err, got)
-				}
-				w.m.sync()
-			}
+			w.m.sync()
 			w.expectForest(c.server)
 		}
 		if i%40 == 20 {
@@ -253,23 +247,25 @@ func TestStaleRoots(t *testing.T) {
 	m.close()
 }
 
-// TestMetaFlushFails lets the metadata device lose what a failed flush should
-// have saved: the commit writes it again.
-func TestMetaFlushFails(t *testing.T) {
+// TestMetaWriteFails lets the metadata device refuse writes: the commit repeats them.
+func TestMetaWriteFails(t *testing.T) {
 	d := newDisks(t)
 	c := newCluster(t, d)
 	c.meta = d.meta.Opener("mount")
 	w := newWorld(t, c.mount(options{}), 11)
-	fails := 0
+	var mu sync.Mutex
+	var fails int64
 	d.meta.SetFault(func(f simdisk.FaultOp) error {
-		if !f.Flush || f.Opener != "mount" || fails == 4 {
+		mu.Lock()
+		defer mu.Unlock()
+		isThisAttempt := w.m.engine.Metrics().CommitFailed == fails
+		if !f.Write || f.Opener != "mount" || fails == 4 || !isThisAttempt {
 			return nil
 		}
 		if w.m.engine.IsFailing() != (fails > 0) {
 			t.Errorf("IsFailing is wrong after %d failures", fails)
 		}
 		fails++
-		d.meta.Drop()
 		return simdisk.ErrInjected
 	})
 	for range 100 {
@@ -278,158 +274,10 @@ func TestMetaFlushFails(t *testing.T) {
 	w.m.sync()
 	if got := w.m.engine.Metrics(); fails != 4 || got.CommitFailed != 4 || got.DataFlushFail != 0 ||
 		w.m.engine.IsFailing() {
-		t.Errorf("%d flushes failed, metrics %+v", fails, got)
+		t.Errorf("%d writes failed, metrics %+v", fails, got)
 	}
 	w.m.close()
 	w.expectForest(c.server)
-}
-
-// flushFaults lets flushes of the data device fail while the returned counter
-// is above 0, and counts it down.
-func flushFaults(d *simdisk.Disk) *atomic.Int64 {
-	left := new(atomic.Int64)
-	d.SetFault(func(f simdisk.FaultOp) error {
-		if f.Flush && left.Load() > 0 {
-			left.Add(-1)
-			return simdisk.ErrInjected
-		}
-		return nil
-	})
-	return left
-}
-
-// TestDataFlushFails checks which calls report that file data may be lost.
-func TestDataFlushFails(t *testing.T) { synctest.Test(t, testDataFlushFails) }
-
-func testDataFlushFails(t *testing.T) {
-	d := newDisks(t)
-	left := flushFaults(d.data)
-	m := newMount(t, d, options{})
-	use := func() { m.do(func(*txn.Tx) error { return nil }) }
-	expect := func(what string, want error) {
-		t.Helper()
-		if err := m.engine.Sync(ctx); !errors.Is(err, want) {
-			t.Errorf("%s: %v, want %v", what, err, want)
-		}
-	}
-	use()
-	left.Store(1)
-	expect("caller during the failure", syscall.EIO)
-	expect("after it", nil)
-	use()
-	expect("next transaction", nil)
-
-	use() // all waiting calls report the error
-	open := m.begin()
-	left.Store(1)
-	var waiting sync3
-	for range 5 {
-		waiting.run(func() error { return m.engine.Sync(ctx) })
-	}
-	synctest.Wait()
-	open.Done()
-	for _, err := range waiting.wait() {
-		if !errors.Is(err, syscall.EIO) {
-			t.Errorf("one of many: %v", err)
-		}
-	}
-	use()
-	expect("after many", nil)
-
-	for _, again := range []bool{false, true} { // without a waiting call the next one reports the error
-		use()
-		left.Store(1)
-		if err := m.engine.Commit(ctx); err != nil {
-			t.Errorf("commit: %v", err)
-		}
-		if again {
-			use()
-		}
-		expect("next caller", syscall.EIO)
-		expect("the one after that", nil)
-	}
-	left.Store(1) // an unused transaction has nothing to lose
-	before := m.engine.Metrics().Commits
-	m.engine.SyncAsync()
-	for m.engine.Metrics().Commits == before {
-		time.Sleep(time.Millisecond)
-	}
-	expect("nothing was written", nil)
-	if got := m.engine.Metrics().DataFlushFail; got != 5 {
-		t.Errorf("%d failures counted", got)
-	}
-	m.close()
-}
-
-// TestLostFiles checks which files report lost data after a failed flush.
-func TestLostFiles(t *testing.T) {
-	d := newDisks(t)
-	left := flushFaults(d.data)
-	m := newMount(t, d, options{})
-	lk := m.lock(lock.InodeGroup(0), format.LockWrite)
-	gone := format.KeyExtent(14, 9, 10)
-	m.do(func(tx *txn.Tx) error { return tx.Create(lk, &gone, format.Bytes(&format.Extent{Blkno: 99})) })
-	m.sync()
-	m.do(func(tx *txn.Tx) error {
-		create := func(key format.Key, val []byte) error { return tx.Create(lk, &key, val) }
-		inode := func(ino format.Ino, seq uint64) error {
-			in := format.Inode{MetaSeq: tx.Seq(), DataSeq: seq}
-			return create(format.KeyInode(ino), format.Bytes(&in))
-		}
-		extent := func(ino format.Ino, x format.Extent) error {
-			return create(format.KeyExtent(ino, 9, 10), format.Bytes(&x))
-		}
-		return errors.Join(
-			inode(10, tx.Seq()), inode(11, tx.Seq()-1),
-			extent(12, format.Extent{Blkno: 100}), extent(13, format.Extent{Blkno: 110, Flags: format.ExtentUnwritten}),
-			tx.Delete(lk, &gone))
-	})
-	left.Store(1)
-	if err := m.engine.Commit(ctx); err != nil {
-		t.Fatal(err)
-	}
-	for ino, want := range map[format.Ino]error{
-		10: syscall.EIO, 11: nil, 12: syscall.EIO, 13: nil, 14: nil, 15: nil, 0: syscall.EIO,
-	} {
-		for _, want := range []error{want, nil} { // reported once
-			if err := m.engine.SyncFile(ctx, ino, 0); !errors.Is(err, want) {
-				t.Errorf("inode %d: %v, want %v", ino, err, want)
-			}
-		}
-	}
-	m.closeOnly()
-}
-
-// TestDataFlushNeverWorks checks that callers do not wait for ever for a data
-// device that is broken for good, while the commit goes on.
-func TestDataFlushNeverWorks(t *testing.T) {
-	d := newDisks(t)
-	left := flushFaults(d.data)
-	m := newMount(t, d, options{})
-	lk := m.lock(lock.InodeGroup(0), format.LockWrite)
-	key := format.KeyInode(5)
-	m.do(func(tx *txn.Tx) error { return tx.Create(lk, &key, []byte("five")) })
-	left.Store(1 << 60)
-	for range 3 {
-		if err := m.engine.Sync(ctx); !errors.Is(err, syscall.EIO) {
-			t.Errorf("sync: %v", err)
-		}
-	}
-	if got := m.engine.Metrics(); got.Commits != 0 || got.DataFlushFail < 2 {
-		t.Errorf("%d commits, %d failed flushes", got.Commits, got.DataFlushFail)
-	}
-	left.Store(0)
-	if err := m.engine.Commit(ctx); err != nil {
-		t.Fatal(err)
-	}
-	m.do(func(*txn.Tx) error { return nil })
-	m.sync()
-	m.close()
-	m = newMount(t, d, options{rid: 9})
-	if got := m.get(m.lock(lock.InodeGroup(0), format.LockRead), key); got != "five" {
-		t.Error(got)
-	}
-	m.close()
 }
 
 // TestCommitOrder watches what a commit does: all its writes, then a flush of

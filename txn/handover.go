@@ -15,11 +15,3 @@ func (e *Engine) doPiece(piece func() bool) bool {
 	defer e.work.Leave()
 	return e.working.Err() == nil && piece()
 }
-
-// HasLostData reports whether a failed flush may have lost file data, which open files have to
-// report.
-func (e *Engine) HasLostData() bool { return e.writeErrs.any.Load() }
-
-// ContinueOpened makes [Engine.Opened] return numbers above last, which open files of an earlier
-// program may have.
-func (e *Engine) ContinueOpened(last uint32) { e.writeErrs.opens.Store(last) }

@@ -29,8 +29,7 @@ const (
 // are not atomic.
 type idleState struct {
 	wanted atomic.Bool // see CommitWhenDue
-	seen   volumeState // the volume before the last commit of an unused transaction
-	polls  int
+	seen   volumeState // the volume when the mount last looked
 }
 
 // volumeState is a summary of a super block and its log trees. A commit without changes leaves
@@ -57,30 +56,20 @@ type logState struct {
 func (e *Engine) CommitWhenDue() { e.idle.wanted.Store(true) }
 
 // mayStayOpen reports whether a transaction that is older than CommitInterval needs no commit.
-// flushErr is the error of a flush of the data device, which the commit has to report.
-func (e *Engine) mayStayOpen() (ok bool, flushErr error) {
+func (e *Engine) mayStayOpen() bool {
 	wanted := e.idle.wanted.Swap(false)
 	if _, used, _ := e.admission.state(); used || wanted {
-		return false, nil
+		return false
 	}
 	now, err := e.readVolumeState()
 	if err != nil {
-		return false, nil
+		return false
 	}
-	if now.hasWork || e.MetadataLow() || now.newestSeq > e.Seq()+maxSeqLag ||
-		now.main != e.idle.seen.main || !slices.Equal(now.logs, e.idle.seen.logs) {
-		e.idle.seen = now
-		return false, nil
-	}
-	e.idle.polls++
-	if e.idle.polls%idlePolls != 1 {
-		return true, nil
-	}
-	// A device may fail only its flushes. The commit then repeats them and reports the failure.
-	if err := e.o.Data.Flush(); err != nil {
-		return false, err
-	}
-	return e.o.Cache.Device().Flush() == nil, nil
+	last := e.idle.seen
+	e.idle.seen = now
+	hasChanged := now.main != last.main || !slices.Equal(now.logs, last.logs)
+	isBehind := now.newestSeq > e.Seq()+maxSeqLag
+	return !hasChanged && !isBehind && !now.hasWork && !e.MetadataLow()
 }
 
 // readVolumeState also updates the count of mounts. It does not fall back on a spare of the super

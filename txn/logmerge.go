@@ -151,7 +151,7 @@ func mergeLogs(
 	m := logMerge{
 		ctx: ctx, cache: cache, req: req, one: one, root: req.Root,
 		in:   newLogInputs(cache, inputs, &req.Start, &req.End),
-		pair: alloc.NewPair(cache, w, req.MetaAvail, req.MetaFreed), out: newBulk(cache, w),
+		pair: alloc.NewPair(cache, w, req.MetaAvail, req.MetaFreed), out: &bulk{w: w},
 	}
 	defer m.pair.Close()
 	m.tree = btree.Tx{Cache: cache, Writer: w, Alloc: m.pair}

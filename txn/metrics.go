@@ -102,7 +102,7 @@ type counterTable[N, D any] struct {
 
 	Commits       N
 	CommitFailed  N // attempts, and attempts to open a transaction
-	DataFlushFail N // flushes of the data device that failed
+	DataFlushFail N // attempts that could not write or flush file data
 	CommitBlocks  N // metadata blocks written, 64 KiB each
 	CommitLast    D // the time from the last operation's end until the commit was durable
 	CommitTotal   D

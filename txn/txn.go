@@ -36,7 +36,8 @@ type Service interface {
 	Statfs(ctx context.Context) (format.NetStatfs, error)
 }
 
-// Options configure an [Engine]. Cache, Data and Service are needed.
+// Options configure an [Engine]. Cache, Data and Service are needed. Both devices must refuse all
+// requests once they have failed a flush, since the engine repeats a commit that fails.
 type Options struct {
 	Cache          *block.Cache  // the blocks of the metadata device
 	Data           block.Device  // flushed before each commit
@@ -92,7 +93,6 @@ type Engine struct {
 	cache     *itemCache
 	forest    forest
 	admission admission
-	writeErrs writeErrors
 	ctx       context.Context // ends with Abort; for calls without a context of a caller
 	cancel    context.CancelFunc
 	dead      atomic.Bool

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/txn"
 )
@@ -57,7 +58,6 @@ type Attachment struct {
 	token  uint64
 	caller Caller
 
-	lost     atomic.Bool   // a commit has reported lost data
 	archived atomic.Bool   // blocks may have been staged since the last commit, so that a crash would take them back
 	reads    atomic.Uint64 // requests of the kernel for pages of the file
 	dropped  atomic.Uint64 // how many of them came before the pages were last dropped
@@ -85,8 +85,11 @@ func (v *Volume) Attach(c *Caller, ino format.Ino, token uint64, resume bool) (*
 
 func (v *Volume) newAttachment(c *Caller, ino format.Ino, token uint64) *Attachment {
 	a := &Attachment{v: v, ino: ino, token: token}
-	a.caller = Caller{Cancel: c.Cancel, Open: v.Opened(), attachment: a}
+	a.caller = Caller{Cancel: c.Cancel, attachment: a}
 	a.reads.Store(1) // the kernel may have pages already
+	if cache, ok := v.data.(*block.Writeback); ok {
+		cache.ExpectWrites() // the next Sync also covers what an earlier attachment has written
+	}
 	return a
 }
 
@@ -111,7 +114,7 @@ func (a *Attachment) edit(c *Caller, kind txn.Kind, fn func(*op, *inodeEdit) err
 	return o.changeTruncated(kind, func() error { return fn(o, s) })
 }
 
-// Detach removes the mark and commits. It reports data that was lost at any time.
+// Detach removes the mark and commits.
 func (a *Attachment) Detach(c *Caller) error {
 	defer a.v.attached.byIno.CompareAndDelete(a.ino, a)
 	err := a.edit(c, txn.Freeing, func(o *op, s *inodeEdit) error {
@@ -127,22 +130,14 @@ func (a *Attachment) Detach(c *Caller) error {
 	if errors.Is(err, syscall.ESTALE) { // a mount that knows no marks has removed the file
 		err = nil
 	}
-	return errors.Join(err, a.sync(&Caller{Cancel: c.Cancel, Open: a.caller.Open}))
+	return errors.Join(err, a.sync(&Caller{Cancel: c.Cancel}))
 }
 
-var errLostWrites = fmt.Errorf("the data device has lost writes: %w", syscall.EIO)
-
-// Sync is [Volume.Fsync]. After it has reported lost data, it and all changes fail.
+// Sync is [Volume.Fsync].
 func (a *Attachment) Sync() error { return a.sync(&a.caller) }
 
 func (a *Attachment) sync(c *Caller) error {
 	err := a.v.Fsync(c, a.ino)
-	if errors.Is(err, syscall.EIO) {
-		a.lost.Store(true)
-	}
-	if err == nil && a.lost.Load() {
-		return errLostWrites
-	}
 	a.ShowAttributes()
 	return err
 }
@@ -161,9 +156,6 @@ func (a *Attachment) Read(off int64, buf []byte) error {
 
 // Write writes all of data. It commits unless it has only overwritten blocks in place.
 func (a *Attachment) Write(off int64, data []byte) error {
-	if a.lost.Load() {
-		return errLostWrites
-	}
 	w := writing{off: uint64(off), data: data, direct: true}
 	o := a.v.start(&a.caller)
 	err := o.await(func() error { return o.write(a.ino, &w) })
@@ -191,7 +183,7 @@ func (a *Attachment) Zero(off, n int64, keep bool) error {
 
 // Start is [Volume.StartTransfer]. DropPages has to follow a write.
 func (a *Attachment) Start(t *Transfer, off int64, buf []byte, write bool) bool {
-	return !a.lost.Load() && !(write && a.archived.Load()) && a.v.StartTransfer(t, &a.caller, a.ino, off, buf, write)
+	return !(write && a.archived.Load()) && a.v.StartTransfer(t, &a.caller, a.ino, off, buf, write)
 }
 
 // HasPages reports whether DropPages has anything to do.

@@ -187,25 +187,19 @@ func (o *op) tryGetattr(ino format.Ino, a *Attr) (done bool, _ error) {
 }
 
 // Fsync makes durable everything that calls have changed until now, on any
-// inode. It fails with ENOLINK if the mount is aborted, and with EIO if data of ino
-// may be lost because its device could not be flushed. Each open file, which
-// c.Open names, reports the error once. ino 0 stands for all files.
-func (v *Volume) Fsync(c *Caller, ino format.Ino) error {
+// inode. It fails with ENOLINK if the mount has ended.
+func (v *Volume) Fsync(c *Caller, _ format.Ino) error {
 	v.m.TransCommitFsync.Add(1)
 	o := v.start(c)
 	defer o.end()
-	return v.engine.SyncFile(&o.wait, ino, c.Open)
+	return v.engine.Sync(&o.wait)
 }
 
 // Fdatasync is [Volume.Fsync], except that a crash may take back the times and versions of files
 // that were only overwritten in place. See doc/reference/semantics.md#fdatasync.
-func (v *Volume) Fdatasync(c *Caller, ino format.Ino) error {
+func (v *Volume) Fdatasync(c *Caller, _ format.Ino) error {
 	v.m.TransCommitFsync.Add(1)
 	o := v.start(c)
 	defer o.end()
-	return v.engine.SyncData(&o.wait, ino, c.Open)
+	return v.engine.SyncData(&o.wait)
 }
-
-// Opened returns the number of a file or directory that was opened just now, for
-// [Caller].Open.
-func (v *Volume) Opened() uint32 { return v.engine.Opened() }

@@ -4,19 +4,12 @@ package volume
 
 import (
 	"context"
-	"math"
 	"syscall"
-
-	"scoutfs/format"
 )
 
-// noFile is the number of no inode, so no commit has lost its data.
-const noFile format.Ino = math.MaxUint64
-
 // SyncAll is sync(2) and syncfs(2): it commits all changes, including what programs have stored
-// through mappings. Data that an earlier commit has lost is reported only once, so a caller that
-// cannot pass the error on sets reportLost to false.
-func (v *Volume) SyncAll(c *Caller, reportLost bool) error {
+// through mappings.
+func (v *Volume) SyncAll(c *Caller) error {
 	v.m.TransCommitSyncFs.Add(1)
 	v.StoreAtimes(&Caller{Cancel: c.Cancel})
 	o := v.start(c)
@@ -24,10 +17,7 @@ func (v *Volume) SyncAll(c *Caller, reportLost bool) error {
 	if err := v.writeMappedPages(&o.wait); err != nil {
 		return err
 	}
-	if reportLost {
-		return v.engine.SyncFile(&o.wait, 0, 0)
-	}
-	return v.engine.SyncFile(&o.wait, noFile, 0)
+	return v.engine.Sync(&o.wait)
 }
 
 // writeMappedPages makes the kernel hand dirty pages over. It has at most begun to write them back,
@@ -51,10 +41,10 @@ func (v *Volume) writeMappedPages(ctx context.Context) error {
 }
 
 // Commit makes all changes durable, for a call that has promised that of a name or an attribute.
-// Unlike [Volume.Fsync] it reports no lost data, and fails only if the mount has ended.
+// Unlike [Volume.Fsync] it cannot be interrupted, and fails only if the mount has ended.
 func (v *Volume) Commit() error {
 	v.m.TransCommitFsync.Add(1)
-	return v.engine.CommitShared(context.Background())
+	return v.engine.Sync(context.Background())
 }
 
 // CommitNow is [Volume.Commit] for a call that has kept a lock. It waits for no other caller.

@@ -53,6 +53,7 @@ type Volume struct {
 	// edits are taken last, by tasks that change an inode with its stripe locked for reading
 	edits   [64]syncs.Mutex
 	quota   atomic.Pointer[quotaSet]
+	opens   atomic.Uint32 // see Opened
 	ledger  ledger
 	inos    [2]inoPool // directories, others
 	lanes   lanes

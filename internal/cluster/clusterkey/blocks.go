@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/disk/durable"
 )
 
 // FirstBlkno is the first of the two 4 KiB blocks of the metadata device that each hold the state.
@@ -199,7 +198,7 @@ func (b Blocks) writeOne(s State, i int) error {
 	clear(buf)
 	_, _ = binary.Encode(buf, binary.LittleEndian, &st) // the block is long enough
 	format.SetChecksum(buf)
-	return durable.Write(b.Dev, func() error { return block.WriteAt(b.Dev, buf, offset(i)) })
+	return block.WriteFlushAt(b.Dev, buf, offset(i))
 }
 
 // Change applies op in one step, which is right only while no mount uses the key. It replaces

@@ -194,10 +194,3 @@ func FuzzParsers(f *testing.F) {
 		}
 	})
 }
-
-func TestFlushFailsForAnotherUser(t *testing.T) {
-	next, _ := State{}.Begin(OpOn)
-	if blocksOn(&simdisk.Lossy{Disk: newDisk()}).write(next) == nil {
-		t.Error("the key was lost without an error")
-	}
-}

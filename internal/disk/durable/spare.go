@@ -1,5 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
+// Package durable writes the super block with its spares, and finds the right one among them.
 package durable
 
 import (
@@ -161,11 +162,14 @@ func (s *Supers) Keeper(current *format.Super) SpareKeeper {
 	return k
 }
 
-// Write sets the checksum of a super block, writes it with its copy, and flushes the device. A
-// failed flush of another caller meanwhile is an error too, since it may have lost these writes.
-// After an error the next write replaces the same copy.
+// Write sets the checksum of a super block, writes it with its copy, and flushes the device. After
+// an error the next write replaces the same copy.
 func (k *SpareKeeper) Write(d SpareDevice, buf []byte, s *format.Super) error {
-	if err := Write(d, func() error { return d.Do(k.ops(buf, s)) }); err != nil {
+	err := d.Do(k.ops(buf, s))
+	if err == nil {
+		err = d.Flush()
+	}
+	if err != nil {
 		return fmt.Errorf("write super: %w", err)
 	}
 	k.next, k.copies = k.next+k.copies, min(k.copies, 1)

@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/disk/durable"
 )
 
 // This file reads and writes the two blocks of the metadata device through which hosts
@@ -78,7 +77,7 @@ func write[T any](b Blocks, blkno format.Blkno, seq uint64, list []T) error {
 	_, _ = binary.Encode(buf, binary.LittleEndian, &h) // both fit
 	_, _ = binary.Encode(buf[headSize:], binary.LittleEndian, list)
 	format.SetChecksum(buf)
-	err := durable.Write(b.dev, func() error { return block.WriteAt(b.dev, buf, int64(blkno)<<format.SmallShift) })
+	err := block.WriteFlushAt(b.dev, buf, int64(blkno)<<format.SmallShift)
 	if err != nil {
 		return fmt.Errorf("write fence block %d: %w", blkno, err)
 	}

@@ -106,11 +106,3 @@ func TestRequests(t *testing.T) {
 	}
 	expectDead(t, b)
 }
-
-func TestFlushFailsForAnotherUser(t *testing.T) {
-	d, b := newBlocks()
-	b.dev = &simdisk.Lossy{Disk: d}
-	if write(b, DeadBlkno, 1, []format.Rid{1}) == nil {
-		t.Error("the list was lost without an error")
-	}
-}

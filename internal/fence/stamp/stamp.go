@@ -13,7 +13,6 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/disk/durable"
 )
 
 // Interval is the time between two stamps, and between two pulses of a mount.
@@ -132,7 +131,10 @@ func (p *Pair) Latest() Stamp {
 // Erase removes the stamp of the metadata device of a volume that is not mounted. The seq of its
 // super block then decides whether the device is stale.
 func Erase(meta block.Device, fsid uint64) error {
-	return durable.Write(meta, func() error { return write(meta, stampHeader(fsid, metaStamp), new(Stamp)) })
+	if err := write(meta, stampHeader(fsid, metaStamp), new(Stamp)); err != nil {
+		return err
+	}
+	return meta.Flush()
 }
 
 // dataSide is what a data device says about itself.

@@ -12,7 +12,6 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/disk/durable"
 )
 
 // Leader describes the leadership for which a [Writer] writes.
@@ -212,9 +211,9 @@ func (w *Writer) beat(closed bool) (err error) {
 
 // put writes the pending stamp, and flushes it if it begins a state.
 func (w *Writer) put(d block.Device, b format.Blkno) error {
-	writeStamp := func() error { return write(d, stampHeader(w.pair.Fsid, b), w.pending) }
-	if w.pending.State == w.last.State {
-		return writeStamp()
+	err := write(d, stampHeader(w.pair.Fsid, b), w.pending)
+	if err != nil || w.pending.State == w.last.State {
+		return err
 	}
-	return durable.Write(d, writeStamp)
+	return d.Flush()
 }

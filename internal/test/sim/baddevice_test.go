@@ -246,6 +246,9 @@ func (s *scene) watchHealth(m *mount.Mount, device string) {
 	}
 	for ; time.Since(s.began) < waitLimit; time.Sleep(2 * time.Second) {
 		due := time.Since(s.began) >= namedAfter
+		if m == s.holder && m.IsShutOff() { // its daemon exits, and health reports that
+			return
+		}
 		if !due && m != s.holder { // the holder's own checks use its metadata device
 			continue
 		}
@@ -311,17 +314,22 @@ func TestBadDevice(t *testing.T) {
 }
 
 // TestStorageHiccup spoils a device for all hosts, as the failover of a path does. The holder's
-// path is the last to return. No mount is fenced, and nothing is lost.
+// path is the last to return. No mount is fenced, and nothing is lost. A device that takes writes
+// and fails their flush is no such hiccup, see TestFailedFlush.
 func TestStorageHiccup(t *testing.T) {
 	const last, later = 40 * time.Second, 8 * time.Second
 	const short = `leader/meta/all|member/data/writes_fail`
 	forEachBadDevice(t, []string{"leader", "member"}, short, func(s *scene, disk int, b badness) {
 		t := s.t
+		if b.name == "flushes_fail" {
+			s.closeAll()
+			t.Skip("a failed flush ends the mount")
+		}
 		for _, m := range s.others {
 			s.processOf(m).spoil(disk, b, last)
 		}
 		s.processOf(s.holder).spoil(disk, b, last+later)
-		s.work.Go(func() { _ = s.holder.Volume().Fsync(root, 0) }) // fails with its data device
+		s.work.Go(func() { s.must("sync", s.holder.Volume().Fsync(root, 0)) })
 		for _, m := range s.others {
 			s.work.Go(func() {
 				if _, err := m.Volume().Lookup(root, s.dir, "dirty"); err != nil && (b.hangs || !isIO(err)) {

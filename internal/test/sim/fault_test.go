@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/internal/base/invariants"
+	"scoutfs/internal/base/syncs"
 	"scoutfs/internal/test/fsmodel"
 	"scoutfs/internal/test/simdisk"
 	"scoutfs/internal/test/testenv"
@@ -35,11 +36,13 @@ const (
 
 // injector makes one fault, at I/O number at of both disks.
 type injector struct {
-	at    int64
-	kind  fault
-	n     atomic.Int64
-	fired atomic.Pointer[string] // what was hit
-	lost  atomic.Bool            // file data may be lost
+	at       int64
+	kind     fault
+	n        atomic.Int64
+	fired    atomic.Pointer[string] // what was hit
+	shut     atomic.Bool            // a flush has failed, after which a mount shuts both disks off
+	ended    chan struct{}          // closed then
+	flushing syncs.Mutex
 }
 
 // hit counts an I/O and reports whether it is the one.
@@ -58,8 +61,7 @@ func (f *injector) hit(what func() string) bool {
 // faulty is a disk with a fault.
 type faulty struct {
 	*simdisk.Disk
-	f    *injector
-	disk int
+	f *injector
 }
 
 // Do does one operation after the other.
@@ -76,6 +78,9 @@ func (d *faulty) Do(ops []block.Op) (first error) {
 func (d *faulty) one(op *block.Op) error {
 	what := func() string {
 		return fmt.Sprintf("%s: write %v, %d bytes at %d", d.Name(), op.Write, len(op.Buf), op.Off)
+	}
+	if d.f.shut.Load() {
+		return block.OpError(d.Name(), op, simdisk.ErrInjected)
 	}
 	if !d.f.hit(what) {
 		return d.Disk.Do([]block.Op{*op})
@@ -97,16 +102,22 @@ func (d *faulty) one(op *block.Op) error {
 }
 
 func (d *faulty) Flush() error {
+	d.f.flushing.Lock()
+	defer d.f.flushing.Unlock()
+	if d.f.shut.Load() {
+		return block.FlushError(d.Name(), simdisk.ErrInjected)
+	}
 	if !d.f.hit(func() string { return d.Name() + ": flush" }) {
 		return d.Disk.Flush()
 	}
+	d.f.shut.Store(true)
+	close(d.f.ended)
 	switch d.f.kind {
 	case done:
 		if err := d.Disk.Flush(); err != nil {
 			return err
 		}
 	case dropped:
-		d.f.lost.Store(d.disk == dataDisk)
 		d.Disk.Drop()
 	}
 	return fmt.Errorf("block: flush %s: %w", d.Name(), simdisk.ErrInjected)
@@ -122,7 +133,6 @@ type faultRun struct {
 	states []fsmodel.Snapshot // at the start those that the volume may be in
 	synced int                // the newest state that a sync has made durable
 	errs   int                // operations that failed
-	told   bool               // by a sync or another operation that failed
 	merged uint64
 }
 
@@ -139,10 +149,6 @@ func (r *faultRun) fail(f string, args ...any) {
 	r.t.Errorf("%s: %s\n  hit %s\n  %s", r.what, fmt.Sprintf(f, args...), hit, trace)
 }
 
-// lost reports whether file data may be lost: a flush of the data device
-// failed, and a sync has said so.
-func (r *faultRun) lost() bool { return r.f.lost.Load() && r.told }
-
 // again calls fn once more if the fault hit it.
 func again(fn func() error) error {
 	err := fn()
@@ -156,7 +162,8 @@ func again(fn func() error) error {
 func (r *faultRun) run(base [2]*simdisk.Disk, steps int, seed uint64) int64 {
 	r.d = [2]*simdisk.Disk{base[0].Clone(), base[1].Clone()}
 	rng := rand.New(rand.NewPCG(seed, 7))
-	n, err := startNode(r.t, disks{&faulty{r.d[0], r.f, metaDisk}, &faulty{r.d[1], r.f, dataDisk}}, rng)
+	r.f.ended = make(chan struct{})
+	n, err := startNode(r.t, disks{&faulty{r.d[0], r.f}, &faulty{r.d[1], r.f}}, rng)
 	if err != nil {
 		if !isIO(err) || r.f.fired.Load() == nil {
 			r.fail("start: %v", err)
@@ -164,6 +171,7 @@ func (r *faultRun) run(base [2]*simdisk.Disk, steps int, seed uint64) int64 {
 		r.restart(r.states)
 		return r.f.n.Load()
 	}
+	n.endWith(r.f.ended)
 	if r.work(n, steps, rng) && r.end(n) {
 		r.states, r.synced = r.states[len(r.states)-1:], 0
 		checkDisks(r.t, r.what+": at the end", disks{r.d[0], r.d[1]})
@@ -193,7 +201,7 @@ func (r *faultRun) work(n *node, steps int, rng *rand.Rand) (ok bool) {
 		sync, err := r.w.step()
 		r.states = append(r.states, r.w.between...)
 		if i == steps-1 && err == nil {
-			sync, err = true, r.sync(n)
+			sync, err = true, n.v().Fsync(root, 0)
 		}
 		if !n.alive() {
 			r.states = append(r.states, r.w.m.Snapshot()) // perhaps
@@ -208,26 +216,16 @@ func (r *faultRun) work(n *node, steps int, rng *rand.Rand) (ok bool) {
 		}
 	}
 	time.Sleep(time.Minute) // a merge ends
-	if err := again(r.w.verify); err != nil && n.alive() && !r.lost() {
+	if err := again(r.w.verify); err != nil && n.alive() {
 		r.fail("at the end: %v", err)
 	}
 	return n.alive()
-}
-
-// sync is a sync that is repeated if it fails.
-func (r *faultRun) sync(n *node) error {
-	return again(func() error {
-		err := n.v().Fsync(root, 0)
-		r.told = r.told || isIO(err)
-		return err
-	})
 }
 
 // excuse looks at a failed operation. Only the fault can be the reason, and only data of the
 // file may have changed.
 func (r *faultRun) excuse(err error) bool {
 	r.errs++
-	r.told = true
 	if !isIO(err) || r.f.fired.Load() == nil || r.errs > 2 {
 		r.fail("operation: %v", err)
 		return false
@@ -242,7 +240,7 @@ func (r *faultRun) excuse(err error) bool {
 		r.fail("after the operation failed: %v", err)
 		return false
 	}
-	if err := r.w.verify(); err != nil && !r.lost() {
+	if err := r.w.verify(); err != nil {
 		r.fail("after the operation failed (%v): %v", r.errs, err)
 		return false
 	}
@@ -262,7 +260,7 @@ func (r *faultRun) adopt(n *fileEdit) error {
 	}
 	before := make([]byte, min(n.from, len(s.Data))) // a gap behind the old end has zeros
 	copy(before, n.Data)
-	if !bytes.HasPrefix(s.Data, before) && !r.lost() {
+	if !bytes.HasPrefix(s.Data, before) {
 		return fmt.Errorf("inode %d has changed before byte %d, where the operation began", s.Ino, n.from)
 	}
 	if s.Nlink != n.Nlink || s.Mode != n.Mode || s.UID != n.UID {
@@ -285,7 +283,7 @@ func (r *faultRun) end(n *node) (ok bool) {
 
 // died takes down a node that ended by itself, which it must have a reason for.
 func (r *faultRun) died(n *node) {
-	if n.alive() {
+	if n.alive() || r.f.shut.Load() {
 		n.kill()
 		return
 	}
@@ -312,7 +310,7 @@ func (r *faultRun) restart(states []fsmodel.Snapshot) {
 	got, err := readVolume(n.v())
 	if err != nil {
 		r.fail("read everything after the restart: %v", err)
-	} else if d := match(got, states[r.synced:]); d != "" && !r.lost() {
+	} else if d := match(got, states[r.synced:]); d != "" {
 		r.fail("after the restart: %s", d)
 	}
 	useNode(r.t, n, r.what+": after the restart")

@@ -91,6 +91,8 @@ type node struct {
 	killed atomic.Bool     // its server must not reclaim the guests whose connections break
 	items  int64           // bytes of cached items; half of them may be dirty
 
+	ended <-chan struct{} // see endWith
+
 	leads   bool         // it is no guest
 	commits atomic.Int64 // that could be joint ones
 }
@@ -259,6 +261,18 @@ func (s service) GetLogTrees(ctx context.Context) (format.LogTrees, error) {
 	return lt, err
 }
 
+// endWith stops the node when a channel is closed, as a failed flush stops a daemon.
+func (n *node) endWith(ended <-chan struct{}) {
+	n.ended = ended
+	go func() {
+		select {
+		case <-ended:
+			n.srv.Stop()
+		case <-n.srv.Done():
+		}
+	}()
+}
+
 func (n *node) v() *volume.Volume { return n.Volume() }
 
 // alive reports whether the server runs and has not begun to end.
@@ -268,6 +282,8 @@ func (n *node) alive() bool {
 	}
 	select {
 	case <-n.srv.Done():
+		return false
+	case <-n.ended:
 		return false
 	default:
 		return true

@@ -102,8 +102,6 @@ func (s *Store) commit() error {
 		}
 		return err
 	}
-	// Only a flush that succeeds makes the blocks clean: what a failed one lost
-	// is written again by the next commit.
 	if err := s.writer.WriteFlush(); err != nil {
 		return fmt.Errorf("server: commit: %w", err)
 	}
