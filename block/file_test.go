@@ -381,3 +381,28 @@ func TestReaches(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestHoles(t *testing.T) {
+	const at, size = 1 << 20, 4 << 20
+	f := open(t, plainFile(t, size), block.OpenOptions{NoRing: true})
+	buf := block.AlignedBuf(at)
+	defer block.FreeBuf(buf)
+	expect := func(what string, wantStart, wantEnd int64, isSparse bool) {
+		t.Helper()
+		start, end, err := f.NextData(0)
+		if start != wantStart || end != wantEnd || err != nil || f.IsSparse() != isSparse {
+			t.Errorf("%s: data from %d to %d, sparse %v: %v", what, start, end, f.IsSparse(), err)
+		}
+	}
+	expect("new", 0, 0, true)
+	for off := int64(0); off < size; off += at {
+		if err := block.WriteFlushAt(f, buf, off); err != nil {
+			t.Fatal(err)
+		}
+	}
+	expect("full", 0, size, false)
+	if err := errors.Join(f.Trim(0, at), f.Trim(2*at, at)); err != nil {
+		t.Fatal(err)
+	}
+	expect("with holes", at, 2*at, true)
+}

@@ -253,7 +253,7 @@ func (s *serverRunner) start(ctx context.Context, term format.Term, stamps *stam
 		ForceMerge: m.status.triggers.forceFinalizeOurs.fire, SkipFinalize: m.status.triggers.reclaimSkipFinalize.fire,
 		ForceRotate: m.status.triggers.forceLogRotate.fire, FillFreed: m.status.triggers.fillFreedList.fire,
 		KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), OnError: s.recordOpeningDamage, Log: m.log,
-		OnChange: stamps.NoteChange,
+		OnChange: stamps.NoteChange, SparseMeta: m.dev.sparseMeta(),
 		OnJoin: func() {
 			stamps.NoteJoin()
 			m.shareNamesWithNewMount()

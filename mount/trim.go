@@ -11,6 +11,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/internal/cluster/messages"
+	"scoutfs/server"
 )
 
 var (
@@ -35,6 +36,24 @@ func (g *fencedDevice) Trim(off, n int64) error {
 	g.keeper.NoteError(err)
 	return err
 }
+
+// sparseMeta returns nil unless the metadata device is a file with holes. A file that has all its
+// space keeps it, so that no commit can find the host's disk full.
+func (d *devices) sparseMeta() server.SparseFile {
+	f, ok := d.metaFile.(*block.File)
+	if !ok || !f.IsSparse() {
+		return nil
+	}
+	return sparseFile{d.meta, f}
+}
+
+// sparseFile makes holes only while its device is not shut off.
+type sparseFile struct {
+	messages.TrimDevice
+	file *block.File
+}
+
+func (f sparseFile) NextData(off int64) (start, end int64, err error) { return f.file.NextData(off) }
 
 // trim is [volume.Options].Trim.
 func (m *Mount) trim(ctx context.Context, r messages.TrimRange) (uint64, error) {

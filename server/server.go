@@ -238,6 +238,10 @@ func (s *Server) serve() {
 		s.rare.Warn("far", "the spare super block on the data device lacks commits: check that device "+
 			"(dmesg, multipath -ll)", "err", err)
 	})
+	if s.o.SparseMeta != nil {
+		loaded := s.store.Written()
+		s.wg.Go(func() { s.punchLoop(loaded) })
+	}
 	s.wg.Go(s.store.Run)
 	s.wg.Go(s.reclaimLoop)
 	s.wg.Go(s.departureLoop)

@@ -33,7 +33,7 @@ func PlanTrim(c *block.Cache, roots []format.AllocRoot, r TrimRequest) (w TrimWi
 	}
 	left := min(max(free/2, 1), windowBlocks)
 	align := format.Blkno(min(uint64(1)<<(bits.Len64(left)-1), TrimPieceBlocks))
-	s, err := newScan(c, roots, r.Extent)
+	s, err := newScan(c, format.FirstDataBlkno, roots, r.Extent)
 	if err != nil {
 		return w, err
 	}

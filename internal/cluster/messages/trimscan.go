@@ -14,13 +14,14 @@ import (
 // scan returns the extents of several trees of free blocks, highest first, cut to a range.
 type scan struct {
 	cache *block.Cache
+	least format.Blkno // the first block that can be free
 	start format.Blkno
 	roots []format.AllocRoot
 	heads []Extent // the next extent of each tree; empty at its end
 }
 
-func newScan(c *block.Cache, roots []format.AllocRoot, in Extent) (*scan, error) {
-	s := &scan{cache: c, start: in.Start, roots: roots, heads: make([]Extent, len(roots))}
+func newScan(c *block.Cache, least format.Blkno, roots []format.AllocRoot, in Extent) (*scan, error) {
+	s := &scan{cache: c, least: least, start: in.Start, roots: roots, heads: make([]Extent, len(roots))}
 	for i := range roots {
 		if err := s.seek(i, in.End); err != nil {
 			return nil, err
@@ -63,9 +64,9 @@ func (s *scan) seek(tree int, end format.Blkno) error {
 			return err
 		}
 		start, n := it.Key.FreeExtent()
-		if n == 0 || start < format.FirstDataBlkno || start+format.Blkno(n) < start {
+		if n == 0 || start < s.least || start+format.Blkno(n) < start {
 			return &format.CorruptError{Device: s.cache.Device().Name(), Blkno: root.Ref.Blkno,
-				Reason: fmt.Sprintf("free data extent from %d of %d blocks", start, n)}
+				Reason: fmt.Sprintf("free extent from %d of %d blocks", start, n)}
 		}
 		if x := (Extent{max(start, s.start), min(start+format.Blkno(n), end)}); x.Start < x.End {
 			s.heads[tree] = x
@@ -77,11 +78,22 @@ func (s *scan) seek(tree int, end format.Blkno) error {
 
 // FreeWithin returns the parts of the trees' extents that lie in runs. Both lists have the highest
 // extent first.
-func FreeWithin(c *block.Cache, runs []Extent, roots ...format.AllocRoot) (parts []Extent, err error) {
+func FreeWithin(c *block.Cache, runs []Extent, roots ...format.AllocRoot) ([]Extent, error) {
+	return freeWithin(c, format.FirstDataBlkno, runs, roots)
+}
+
+// FreeMetaWithin is [FreeWithin] for trees of free metadata blocks.
+func FreeMetaWithin(c *block.Cache, runs []Extent, roots ...format.AllocRoot) ([]Extent, error) {
+	return freeWithin(c, format.FirstMetaBlkno, runs, roots)
+}
+
+func freeWithin(c *block.Cache, least format.Blkno, runs []Extent, roots []format.AllocRoot) (
+	parts []Extent, err error,
+) {
 	if len(runs) == 0 {
 		return nil, nil
 	}
-	s, err := newScan(c, roots, Extent{runs[len(runs)-1].Start, runs[0].End})
+	s, err := newScan(c, least, roots, Extent{runs[len(runs)-1].Start, runs[0].End})
 	if err != nil {
 		return nil, err
 	}
