@@ -54,6 +54,9 @@ func (a *Archive) Run(ctx context.Context) error {
 		defer stop()
 		g.start(ctx)
 		a.env.Log.Info("the archive agent runs", "mount", a.env.Volume.Dir(), "policy", a.PolicyFile())
+		if a.env.Volume.IsMetadataFull() {
+			a.env.Log.Error("the agent cannot copy, release or recall files yet, because " + env.FullMetadata)
+		}
 		return own.recaller.ServeWaiters(ctx)
 	})
 }

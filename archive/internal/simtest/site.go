@@ -32,7 +32,8 @@ type Site struct {
 	// Real has stores that later processes get in place of simulated ones, keyed by address.
 	Real map[string]objects.Store
 
-	t testing.TB
+	t      testing.TB
+	gauges sync.Map // has a *gauge for each gaugeKey
 
 	mu     sync.Mutex
 	stores map[string]*Store         // guarded by mu
@@ -102,6 +103,8 @@ type Host struct {
 	User
 	Name  string
 	Mount *testvolume.Mount
+	// HasLocalLocks stands for the mount option locks=local. Set it before the first process.
+	HasLocalLocks bool
 
 	site     *Site
 	super    *format.Super

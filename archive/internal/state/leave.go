@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"scoutfs/archive/internal/env"
 	"scoutfs/format"
 	"scoutfs/internal/client"
@@ -43,8 +45,11 @@ func (q *Queue) list(dir format.Ino) (list []client.DirEntry, _ error) {
 // lease expire, so that the workers of all hosts and releases take over what is left at once.
 func (w *Worker) leave(ctx context.Context) error {
 	home, err := w.Home()
+	release := w.beating.Acquire()
+	w.heart.closeGauge()
+	release()
 	if err != nil {
-		return err
+		return env.Ignore(err, unix.ENOSPC) // it has never had a directory
 	}
 	if err = w.until(ctx).reclaim(w.Name, home); err == nil {
 		return nil

@@ -5,6 +5,7 @@ package state
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -25,6 +26,7 @@ type Worker struct {
 	role    string
 	failing func() map[string]Failure
 	beating env.Lock // keeps an older note from replacing a newer one
+	heart   heart    // guarded by beating
 
 	leftovers leftovers
 	shown     []byte // the last note of [Worker.ShowTransfers]
@@ -42,44 +44,25 @@ func (q *Queue) Join(
 		Queue: q.until(ctx), Name: q.env.NewID(), role: role, failing: failing,
 		beating: env.NewLock(1), flagging: env.NewLock(1),
 	}
-	if _, err := w.beat(); err != nil {
+	// Without a directory an agent still serves the programs that wait, and each heartbeat tries
+	// again.
+	_, err := w.beat()
+	startsWithoutRoom := role == AgentRole && errors.Is(err, unix.ENOSPC)
+	if err != nil && !startsWithoutRoom {
+		w.heart.closeGauge()
 		return err
 	}
 	working, stop := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	heartbeat := func() error { return env.First(w.Announce(), w.removeStaleFlag(), w.Publish(w.leftovers.take()...)) }
 	wg.Go(func() { q.env.Repeat(working, "heartbeat", Heartbeat, heartbeat) })
-	err := fn(w)
+	err = fn(w)
 	stop()
 	wg.Wait()
 	return env.First(err, w.leave(ctx), q.env.Volume.Commit())
 }
 
-// beat renews the worker's note, and makes its directory again if it was taken for dead.
-func (w *Worker) beat() (home format.Ino, _ error) {
-	defer w.beating.Acquire()()
-	workers, err := w.dir.Sub(WorkersDir)
-	if err != nil {
-		return 0, err
-	}
-	v, self := w.env.Volume, &w.env.Process
-	if home, err = MakeDir(v, workers, w.Name); err == nil {
-		info := WorkerInfo{
-			Name: w.Name, Role: w.role, Host: self.Host, Mount: v.Dir(), PID: self.PID, PIDs: self.Space,
-			Seen: w.env.Now(), Failing: make(map[string]string),
-		}
-		note := WorkerNote{WorkerInfo: info, Level: level, MountID: v.MountID(), Rid: v.Rid()}
-		note.Kinds = make(map[string]FailureKind)
-		for name, f := range w.failing() {
-			note.Failing[name] = f.Text
-			note.Kinds[name] = f.Kind
-		}
-		err = WriteNote(v, home, "member", &note)
-	}
-	return home, env.Wrap(err, "write %s", w.dir.Path(WorkersDir, w.Name))
-}
-
-// Announce renews the worker's note before the next heartbeat.
+// Announce renews the worker's note before the next heartbeat, if it has changed.
 func (w *Worker) Announce() error {
 	_, err := w.beat()
 	return err

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"scoutfs/format"
+	"scoutfs/internal/test/simdisk"
 	"scoutfs/volume"
 )
 
@@ -29,15 +30,25 @@ func testIdleCluster(t *testing.T, mounts int) {
 		users = append(users, newUser(t, h))
 	}
 	leader := users[0]
-	rests := func(when string) {
+	rests := func(when string, mounted int) {
 		time.Sleep(40 * time.Second)
 		_, before := c.lastSuper()
+		was := [2]simdisk.Counters{c.disks[metaDisk].Counters(), c.disks[dataDisk].Counters()}
 		time.Sleep(2 * time.Minute)
+		// Each second has a stamp on both devices, and a pulse of each follower on the data device.
+		for disk, writers := range [2]int{metaDisk: 1, dataDisk: mounted} {
+			now := c.disks[disk].Counters()
+			writes, flushes := now.Writes-was[disk].Writes, now.Flushes-was[disk].Flushes
+			if writes != int64(120*writers) || flushes != 0 {
+				t.Errorf("%s: disk %d has %d writes and %d flushes in two idle minutes, want %d and 0",
+					when, disk, writes, flushes, 120*writers)
+			}
+		}
 		if _, after := c.lastSuper(); after != before {
 			t.Errorf("%s: %d writes of the super block in two idle minutes, want 0", when, after-before)
 		}
 	}
-	rests("after mounting")
+	rests("after mounting", mounts)
 	for _, u := range users {
 		ino := u.create("new")
 		time.Sleep(11 * time.Second)
@@ -52,12 +63,12 @@ func testIdleCluster(t *testing.T, mounts int) {
 			t.Errorf("%d free inodes, want %d: %v", s.Ffree, 32*spare, err)
 		}
 	}
-	rests("after changes")
+	rests("after changes", mounts)
 	for _, u := range slices.Backward(users[1:]) {
 		u.ok(u.m.Close(t.Context()))
 	}
 	if mounts > 1 {
-		rests("after unmounts")
+		rests("after unmounts", 1)
 		if leader.m.Counters()["log_merge_complete"] == 0 {
 			t.Error("the log trees of the mounts that have left were not merged")
 		}
