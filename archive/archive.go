@@ -29,7 +29,6 @@ import (
 	"scoutfs/internal/client/scan"
 	"scoutfs/internal/client/users"
 	"scoutfs/internal/disk/view"
-	"scoutfs/mount"
 )
 
 // ErrNoArchive is the error for a volume without an archive.
@@ -99,7 +98,7 @@ func onHost(path string, o Options) (_ *env.Env, close func(), _ error) {
 
 // checkDaemon fails unless a mount serves all calls of the archiver.
 func checkDaemon(m *client.Mount) error {
-	if r := rundir.Longest(rundir.Dir(mount.DefaultRunDir).Records(), m.Dir()); r != nil {
+	if r := rundir.Longest(rundir.Default.Records(), m.Dir()); r != nil {
 		return r.CheckRelease()
 	}
 	if _, err := m.Stat(format.RootIno); err == unix.ENOTTY {

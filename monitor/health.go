@@ -130,7 +130,7 @@ var Checks = []Check{
 	{"file_locks_local", Warning, "the mount of an older program keeps its file locks to itself", fileLocksLocal},
 	{"nfs_unsafe", Warning, "an export of NFS has settings that can lose data or hide changes", nfsUnsafe},
 	{"smb_unsafe", Warning, "a share of Samba has settings that can lose data or hide changes", smbUnsafe},
-	{"sync_not_durable", Warning, "sync or syncfs does not commit, because release 0.7 has made the mount", syncNotDurable},
+	{"sync_not_durable", Warning, "sync or syncfs does not commit, as after an upgrade", syncNotDurable},
 	{"jobs_lost", Warning, "jobs have lost changes or locks in a crash, and get EIO", jobsLost},
 	{"check_overdue", Warning, "no check of the volume has finished for two of its intervals", checkOverdue},
 	{"cluster_key_damaged", Warning, "both blocks of the cluster key are damaged", clusterKeyDamaged},

@@ -130,8 +130,8 @@ func TestChangesBesideRelease(t *testing.T) {
 }
 
 // changesBeside changes archived files on a mount of this program and on one of an old program, and
-// kills both daemons. Nothing rots, so a scrub must heal nothing. A program that overwrites in place
-// commits first, since its crash would look like rot.
+// kills both daemons. Nothing rots, so a scrub must heal nothing. A program that overwrites in
+// place commits first, since its crash would look like rot.
 func changesBeside(t *testing.T, old string, overwritesInPlace bool) {
 	const files, size, changesPerRound = 8, 4 << 20, 200
 	rng := testenv.Rand(t)

@@ -50,7 +50,7 @@ func cutDuringLoans(t *testing.T) (format.Ino, []crashImage) {
 	const garbage = 16 << 20 // bytes of the data device that are not zeros
 	w, k, rng := newWorld(t, 2), &mappedFile{t: t}, testenv.Rand(t)
 	w.data.Corrupt(fileDataOff, garbage)
-	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel = k }})
+	m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }})
 	k.v, k.ino = m.v(), m.create(t, "sparse", nil).Ino
 	size := &volume.SetAttr{Valid: volume.SetSize, Size: loanRounds * loanPages * blockSize}
 	must[volume.Attr](t)(k.v.Setattr(root, k.ino, size))

@@ -226,7 +226,8 @@ func TestLookupBesideListing(t *testing.T) {
 	}{{"f", "f", 0}, {"d", "f", 1}, {"sub", "sub", 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			w, k := newWorld(t, 2), &repliedKernel{}
-			m, other := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }}), w.mount(mountOptions{})
+			m := w.mount(mountOptions{vol: func(o *volume.Options) { o.Kernel.Kernel = k }})
+			other := w.mount(mountOptions{})
 			dir, err := other.v().Mkdir(root, rootIno, "d", 0o755)
 			ok(t, err)
 			file, err := other.v().Create(root, dir.Ino, "f", 0o644)

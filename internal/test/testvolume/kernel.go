@@ -13,18 +13,47 @@ type IdleKernel struct{}
 
 var _ coherence.Kernel = IdleKernel{}
 
-func (IdleKernel) InvalidateInode(format.Ino, bool) (known bool)           { return true }
-func (IdleKernel) InvalidateRange(format.Ino, int64, int64)                {}
-func (IdleKernel) InvalidateGroupNames(format.Ino)                         {}
-func (IdleKernel) Changed(coherence.Change)                                {}
-func (IdleKernel) SyncPages([]format.Ino)                                  {}
-func (IdleKernel) BeginRevocation() (end func())                           { return func() {} }
-func (IdleKernel) Prune([]format.Ino)                                      {}
-func (IdleKernel) Prunes() bool                                            { return false }
-func (IdleKernel) Correct(coherence.Correction) coherence.Corrected        { return coherence.Corrected{} }
+// InvalidateInode implements [coherence.Kernel].
+func (IdleKernel) InvalidateInode(format.Ino, bool) (known bool) { return true }
+
+// InvalidateRange implements [coherence.Kernel].
+func (IdleKernel) InvalidateRange(format.Ino, int64, int64) {}
+
+// InvalidateGroupNames implements [coherence.Kernel].
+func (IdleKernel) InvalidateGroupNames(format.Ino) {}
+
+// Changed implements [coherence.Kernel].
+func (IdleKernel) Changed(coherence.Change) {}
+
+// SyncPages implements [coherence.Kernel].
+func (IdleKernel) SyncPages([]format.Ino) {}
+
+// BeginRevocation implements [coherence.Kernel].
+func (IdleKernel) BeginRevocation() (end func()) { return func() {} }
+
+// Prune implements [coherence.Kernel].
+func (IdleKernel) Prune([]format.Ino) {}
+
+// Prunes implements [coherence.Kernel].
+func (IdleKernel) Prunes() bool { return false }
+
+// Correct implements [coherence.Kernel].
+func (IdleKernel) Correct(coherence.Correction) coherence.Corrected { return coherence.Corrected{} }
+
+// FinishAppends implements [coherence.Kernel].
 func (IdleKernel) FinishAppends(format.Ino, <-chan struct{}) (wait func()) { return nil }
-func (IdleKernel) LoseLock(format.Ino, uint64)                             {}
-func (IdleKernel) DoubtEnd(format.Ino, uint64)                             {}
-func (IdleKernel) GrowPending(p *coherence.PendingSize)                    { p.Take() }
-func (IdleKernel) GrowUnlocked(format.Ino, uint64)                         {}
-func (IdleKernel) Cover(_ format.Ino, _ int32, end uint64) (least uint64)  { return end }
+
+// LoseLock implements [coherence.Kernel].
+func (IdleKernel) LoseLock(format.Ino, uint64) {}
+
+// DoubtEnd implements [coherence.Kernel].
+func (IdleKernel) DoubtEnd(format.Ino, uint64) {}
+
+// GrowPending implements [coherence.Kernel].
+func (IdleKernel) GrowPending(p *coherence.PendingSize) { p.Take() }
+
+// GrowUnlocked implements [coherence.Kernel].
+func (IdleKernel) GrowUnlocked(format.Ino, uint64) {}
+
+// Cover implements [coherence.Kernel].
+func (IdleKernel) Cover(_ format.Ino, _ int32, end uint64) (least uint64) { return end }
