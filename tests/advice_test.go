@@ -163,16 +163,16 @@ func TestAdviceAboutVersions(t *testing.T) {
 	ours.awaitHealthy()
 }
 
-// An upgrade gives the leader file locks, but only a new mount gives them to its programs.
 func TestAdviceAboutFileLocks(t *testing.T) {
 	ours, theirs := mountBeside02(t, true)
 	ours.sh("refuses 'No locks available' flock f true")
 	wantText(t, ours.log(), "upgrade all quorum members")
-	theirs.mustUpgrade()
-	awaitText(t, ours.outputOf("health"), `^warning file_locks_local .*unmount there, and mount again`)
 	endAll([]*volume{ours, theirs}) // the only member cannot leave before the other mount
-	theirs.mount()
-	ours.mount().awaitCleared("file_locks_local")
+
+	ours, theirs = mountBeside02(t, false)
+	awaitText(t, ours.outputOf("health"), `(?m)^warning file_locks_local .*unmount there, and mount again`)
+	theirs.remount()
+	ours.awaitCleared("file_locks_local")
 	ours.sh("flock f flock -n -E 0 " + theirs.on("f") + " false")
 }
 
