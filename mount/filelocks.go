@@ -53,8 +53,8 @@ func (m *Mount) onFileLocks() func(offered bool) {
 	}
 	return func(offered bool) {
 		if !offered {
-			m.log.Warn("the leader has no file locks, so flock and fcntl fail with ENOLCK: upgrade all quorum " +
-				"members, or mount with locks=local if locks need not exclude other mounts")
+			m.log.Warn("the leader has no file locks, so flock and fcntl fail with ENOLCK: mount all quorum " +
+				"members with this program, or mount with locks=local if locks need not exclude other mounts")
 		}
 		m.fileLocks.NewLeader(offered)
 	}

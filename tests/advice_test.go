@@ -166,7 +166,7 @@ func TestAdviceAboutVersions(t *testing.T) {
 func TestAdviceAboutFileLocks(t *testing.T) {
 	ours, theirs := mountBeside02(t, true)
 	ours.sh("refuses 'No locks available' flock f true")
-	wantText(t, ours.log(), "upgrade all quorum members")
+	wantText(t, ours.log(), "mount all quorum members with this program")
 	endAll([]*volume{ours, theirs}) // the only member cannot leave before the other mount
 
 	ours, theirs = mountBeside02(t, false)
@@ -294,16 +294,12 @@ wait $reader
 soon lacks '(warning|critical) archive_' impatient_health`)
 }
 
-// Release 0.2 does not tell users about the archive.
-func TestAdviceAboutUncheckedArchive(t *testing.T) {
-	ours, theirs := mountBeside02(t, false)
-	newArchiver(ours)
-	archiver{theirs}.do(`
+// The daemon tells ordinary users about the archive, which they cannot read.
+func TestAdviceAboutArchiveForUsers(t *testing.T) {
+	newArchiver(newVolume(t).mount()).do(`
 health() { setpriv --reuid $1 scoutfs health || :; }
-has "archive_unchecked .*$PWD:.*ask as root, or run scoutfs upgrade" "$(health 1234)"
 checked() { local out=$(health $1); has "archive_no_agent .*$PWD:" "$out" && lacks archive_unchecked echo "$out"; }
 soon checked 0
-scoutfs upgrade $PWD
 soon checked 1234`)
 }
 

@@ -218,7 +218,7 @@ func TestArchiverBesideRelease(t *testing.T) {
 func TestOlderReleaseIsRefused(t *testing.T) {
 	old, v := release02(t), newKeylessVolume(t)
 	v.mountWith(old)
-	for _, command := range []string{"upgrade " + v.mnt, "archive status ."} {
+	for _, command := range []string{"upgrade " + v.mnt, "archive status " + v.mnt} {
 		v.refuses(bin+" "+command, "older than release 0.7: upgrade it to 0.7 first")
 	}
 	v.umount()

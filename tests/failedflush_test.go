@@ -25,8 +25,8 @@ func TestFailedFlushEndsTheMount(t *testing.T) {
 		t.Errorf("%d lines about the flush, want 1: %s", n, v.log())
 	}
 	v.mount()
-	v.prints("kept", "cat synced")
-	v.prints("0", "cat * | grep -c "+deletedText+" || true")
+	v.prints("kept", "cat "+v.mnt+"/synced")
+	v.prints("0", "cat "+v.mnt+"/* | grep -c "+deletedText+" || true")
 	v.umount()
 	v.check()
 }

@@ -124,13 +124,14 @@ func TestGuideMonitoring(t *testing.T) {
 
 func TestGuideMounts(t *testing.T) {
 	const harmJob = `
-		setsid bash -c 'exec 3>$0/lock; flock 3; sleep 60 & echo >locked; wait' $M &>/dev/null &
-		soon test -e locked
-		daemon=$(jq .pid /run/scoutfs/mounts/*.json); kill -9 $daemon; soon test ! -e /proc/$daemon
+		setsid bash -c 'exec 3>$0/lock; flock 3; sleep 60 & echo $$ >locked; wait' $M &>/dev/null &
+		soon "[0-9]" cat locked
+		daemon=$(jq .pid /run/scoutfs/mounts/*.json); kill -9 $daemon; soon "No such" ls /proc/$daemon
 		scoutfs mount -o metadev_path=META,quorum_slot_nr=0 DATA $M`
-	runGuide(t, "mounts.md", "truncate -s 64G META; truncate -s 100G DATA", cue{command: "health", until: "OK"},
-		cue{command: "quorum-status", until: "up with 1 mount"},
-		cue{command: "lost-jobs", before: harmJob, anyNumber: true, ignore: "rsync|sleep"})
+	runGuide(t, "mounts.md", "truncate -s 64G META; truncate -s 100G DATA",
+		cue{command: "lost-jobs", before: harmJob, anyNumber: true, ignore: "rsync|sleep"},
+		cue{command: "health", before: "scoutfs lost-jobs -p $M --resume $(cat locked)", until: "OK"},
+		cue{command: "quorum-status", until: "up with 1 mount"})
 }
 
 func TestGuideSpace(t *testing.T) {

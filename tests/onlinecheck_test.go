@@ -158,7 +158,7 @@ func TestOnlineCheck(t *testing.T) {
 // A leader of release 0.2 never gets the command, and its volume is not overdue.
 func TestOnlineCheckBesideRelease(t *testing.T) {
 	ours, _ := mountBeside02(t, true)
-	mustMatch(t, ours.checkOnline(), `\A[^\n]*upgrade all quorum members[^\n]*\nexit 8\z`)
+	mustMatch(t, ours.checkOnline(), `\A[^\n]*mount all quorum members with this program[^\n]*\nexit 8\z`)
 	mustMatch(t, ours.get("vitals.json"), `"check": ?\{\s*"interval_secs": ?0,\s*"overdue": ?false`)
 	if log := ours.log(); strings.Contains(log, "connection to the server lost") {
 		t.Errorf("the leader has closed the connection:\n%s", log)

@@ -67,6 +67,7 @@ func newSystemdHost(v *volume) *systemdHost {
 		}
 	}
 	c.symlink("scoutfs", "usr/sbin/mount.scoutfs")
+	c.symlink("umount.fuse.scoutfs", "usr/sbin/umount.fuseblk.scoutfs")
 	c.write("etc/machine-id", strings.Repeat("1", 32)+"\n")
 	c.binds = append(c.binds, "--bind="+filepath.Dir(v.meta)+":/volume", "--bind=/dev/fuse", "--bind=/dev/loop-control")
 	return c

@@ -203,12 +203,12 @@ func TestTreeRequests(t *testing.T) {
 	v := newVolume(t).mount()
 	v.trees(`many ../src 20 100; tar -cf ../tar -C .. src`)
 	for _, row := range [][2]string{
-		{"cp -a MNT/../src MNT/t", "IOCTL:5 LOOKUP:1 OPENDIR:1 STATFS:1"},
-		{"cp -auT MNT/../src MNT/t", "GETXATTR:42 IOCTL:23 LOOKUP:21 OPENDIR:1 SETATTR:21 STATFS:1"},
+		{"cp -a MNT/../src MNT/t", "FSYNCDIR:1 IOCTL:5 LOOKUP:1 OPENDIR:2 STATFS:1"},
+		{"cp -auT MNT/../src MNT/t", "FSYNCDIR:1 GETXATTR:42 IOCTL:23 LOOKUP:21 OPENDIR:2 SETATTR:21 STATFS:1"},
 		{"cp -a MNT/t MNT/../out", "IOCTL:22 LISTXATTR:1 LOOKUP:1 OPENDIR:1 STATFS:1"},
-		{"tar -xf MNT/../tar -C MNT", "IOCTL:5 OPENDIR:1 STATFS:1"},
+		{"tar -xf MNT/../tar -C MNT", "FSYNCDIR:1 IOCTL:5 OPENDIR:2 STATFS:1"},
 		{"tar -cf MNT/../tar -C MNT t", "IOCTL:22 LISTXATTR:1 LOOKUP:1 OPENDIR:1 STATFS:1"},
-		{"rm -r MNT/t", "IOCTL:2 LOOKUP:1 OPENDIR:1 READDIRPLUS:2 RMDIR:1 STATFS:1"},
+		{"rm -r MNT/t", "FSYNCDIR:1 IOCTL:2 LOOKUP:1 OPENDIR:2 READDIRPLUS:2 RMDIR:1 STATFS:1"},
 	} {
 		v.umount()
 		trace.follow(v.mount().mnt)

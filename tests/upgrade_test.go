@@ -255,9 +255,19 @@ func keptState(l *upgradeLoad, v, peer *volume) (check func()) {
 
 // expectNoStalledAppend fails if a revocation or an append has waited until its time limit.
 func expectNoStalledAppend(t *testing.T, v *volume) {
-	if n := v.counter("kernel_append_call_expired"); n != 0 {
+	const counter = "kernel_append_call_expired"
+	if _, err := os.Stat(v.status("counters/" + counter)); errors.Is(err, os.ErrNotExist) && v.runsOtherProgram() {
+		return // the last release does not count them
+	}
+	if n := v.counter(counter); n != 0 {
 		t.Errorf("%s has waited %d times in vain for an append", filepath.Base(v.mnt), n)
 	}
+}
+
+// runsOtherProgram reports whether the daemon is not the program under test.
+func (v *volume) runsOtherProgram() bool {
+	_, err := v.trySh(fmt.Sprintf("test /proc/%d/exe -ef %s", v.pid(), bin))
+	return err != nil
 }
 
 // upgradeUnderLoad upgrades the mounts in turn, while programs work on the first two.

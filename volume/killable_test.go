@@ -27,6 +27,8 @@ func TestSignals(t *testing.T) {
 			return nil
 		})
 		f := must[volume.Attr](t)(m.v().Create(root, rootIno, "f", 0o600)).Ino
+		_, _, err := m.v().Write(root, f, 0, []byte("the commit flushes this"), 0)
+		ok(t, err)
 		var dying atomic.Bool
 		cancel := make(chan struct{})
 		c := &volume.Caller{Cancel: cancel, Dying: func(*volume.Caller) bool { return dying.Load() }}

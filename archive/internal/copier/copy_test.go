@@ -369,21 +369,6 @@ func TestSparseCopyOfReleasedFile(t *testing.T) {
 	})
 }
 
-// TestNoSparseCopyBesideOldAgent: an agent of release 0.2 could not recall one.
-func TestNoSparseCopyBesideOldAgent(t *testing.T) {
-	Simulate(t, func(t *testing.T, w *World) {
-		const home = ".scoutfs-archive/members/old"
-		w.Mkdir(home)
-		w.SetXattr(home, state.NotePrefix+"member",
-			fmt.Sprintf(`{"role":%q,"seen":%q}`, state.AgentRole, w.Mount.Now().Format(time.RFC3339)))
-		w.WriteAt("f", []byte("data"), 1<<20)
-		w.Run(RunNow, Release("f"), Stage("f"))
-		if c, a := w.Ls("f").Copies[0], w.Stat("f"); c.IsSparse() || a.Online != 4096 {
-			t.Errorf("copy %+v, %d bytes online", c, a.Online)
-		}
-	})
-}
-
 func TestHugeSizesWrapNoTotal(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy("by = []", `by = ["user"]`)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"scoutfs/archive"
-	"scoutfs/archive/container"
 	"scoutfs/internal/client/rundir"
 	"scoutfs/internal/host/procfs"
 	"scoutfs/monitor"
@@ -110,14 +109,8 @@ func lookAtArchive(runDir string, r *rundir.Record) Archive {
 	switch {
 	case err == nil:
 		return *h
-	case !errors.Is(err, fs.ErrNotExist):
-		return SilentArchive()
-	case !isVisible:
+	case errors.Is(err, fs.ErrNotExist):
 		return Archive{}
 	}
-	if _, err := os.Lstat(filepath.Join(r.Dir, container.Dir)); err != nil {
-		return Archive{}
-	}
-	unchecked := UncheckedArchive("the daemon is of an earlier release, so ask as root, or run scoutfs upgrade", "")
-	return Archive{HasArchive: true, Faults: unchecked.Faults}
+	return SilentArchive()
 }

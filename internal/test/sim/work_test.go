@@ -548,7 +548,10 @@ func (w *workload) tag() (err error) {
 		err = w.set(n, name, "")
 	}
 	w.logf(", ")
-	return err
+	if err != nil {
+		return err
+	}
+	return w.note() // the node may end in the commit that follows
 }
 
 // forget gives up all references to an inode, which deletes it if it has no name.
