@@ -3,8 +3,8 @@
 package alloc
 
 import (
-"scoutfs/btree"
-"scoutfs/format"
+	"scoutfs/btree"
+	"scoutfs/format"
 )
 
 // WalkExtents calls fn for each free extent in ascending order of position. It

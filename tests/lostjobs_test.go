@@ -137,7 +137,7 @@ func TestLostJobs(t *testing.T) {
 		v.mount()
 		locker.getsEIO("mkdir $V/d")
 		writer.runs("mkdir $V/d")
-		v.must("lost-jobs", "-p", v.mnt, "--resume")
+		v.must("lost-jobs", "-p", v.mnt, "--resume", "all")
 		locker.runs("rmdir $V/d")
 		v.prints("no job has lost anything", bin+" lost-jobs")
 	})

@@ -59,6 +59,7 @@ var ownErrors = []struct {
 	{"reserve PATH PATH", 1, [3]string{"'PATH' is neither a block device nor a plain file", opens[1], opens[2]}},
 	{"health --run-dir RUN -p PATH", 3, same(opens[0])},
 	{"mounts --run-dir RUN -p PATH", 1, opens},
+	{"lost-jobs --run-dir RUN -p PATH", 1, opens},
 	{"cluster-key status --run-dir RUN -p PATH", 1, opens},
 	{"top --run-dir RUN -p PATH", 1, opens},
 	{"quorum-status --run-dir RUN -p PATH", 1, opens},

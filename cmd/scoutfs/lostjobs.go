@@ -20,30 +20,28 @@ import (
 
 func newLostJobsCommand() *cobra.Command {
 	var runDir string
-	var resumes bool
+	var sessions []string
 	c := &cobra.Command{
-		Use:   "lost-jobs [-p PATH] [--json | --resume [SESSION...]]",
+		Use:   "lost-jobs [-p PATH] [--json | --resume SESSION]",
 		Short: "list the jobs that get EIO after a crash, or let them go on",
 		Long: `List the jobs of this host that have lost changes or file locks with a daemon that was
 killed or fenced. Their changes and syncs on this mount fail with EIO, so that they cannot end
 with success. A job is a session, such as a login, a service or a batch job.
 
 Start such a job again in a new session. Or check the files that it has written last, and let it
-go on with --resume. Without a SESSION, that lets all jobs go on. The command needs root.
+go on with --resume. The SESSION "all" lets all jobs go on. The command needs root.
 
 With --json a list of objects is printed. Each has the fields session and processes, and each
 process has pid and name.`,
-		Example: `  scoutfs lost-jobs -p /mnt/archive
-  scoutfs lost-jobs -p /mnt/archive --resume 4211`,
-		RunE: func(c *cobra.Command, sessions []string) error {
-			if len(sessions) > 0 && !resumes {
-				return usagef("a session needs the option --resume")
-			}
+		Example: `  scoutfs lost-jobs /mnt/archive
+  scoutfs lost-jobs /mnt/archive --resume 4211`,
+		Args: cobra.ExactArgs(0),
+		RunE: func(c *cobra.Command, _ []string) error {
 			file, err := lostJobsFile(c)
 			switch {
 			case err != nil:
 				return err
-			case resumes:
+			case c.Flags().Changed("resume"):
 				return resumeJobs(file, sessions)
 			}
 			return listLostJobs(c, file)
@@ -51,7 +49,7 @@ process has pid and name.`,
 	}
 	addPathOption(c)
 	addJSONOption(c, "a JSON list")
-	c.Flags().BoolVar(&resumes, "resume", false, "let the jobs go on")
+	c.Flags().StringArrayVar(&sessions, "resume", nil, "let the job of this `SESSION` go on; may be repeated")
 	c.MarkFlagsMutuallyExclusive("json", "resume")
 	addRunDirOption(c, &runDir)
 	return c
@@ -93,12 +91,10 @@ func listLostJobs(c *cobra.Command, file string) error {
 }
 
 func resumeJobs(file string, sessions []string) error {
-	if len(sessions) == 0 {
-		return explainLostJobs(rundir.WriteStatus(file, "all"))
-	}
 	for _, session := range sessions {
-		if n, err := strconv.ParseUint(session, 10, 31); err != nil || n == 0 {
-			return usagef("'%s' is not the number of a session", session)
+		n, err := strconv.ParseUint(session, 10, 31)
+		if isNumber := err == nil && n > 0; !isNumber && session != "all" {
+			return usagef("'%s' is neither the number of a session nor \"all\"", session)
 		}
 	}
 	for _, session := range sessions {

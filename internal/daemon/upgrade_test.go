@@ -132,7 +132,7 @@ func TestCheckSuccession(t *testing.T) {
 	for version := range stateVersion + 2 {
 		var out strings.Builder
 		err := CheckSuccession(&out, version, options)
-		fits := version >= 1 && version <= stateVersion
+		fits := version >= oldestStateVersion && version <= stateVersion
 		if fits != (err == nil) || fits != (out.String() == fitAnswer) {
 			t.Errorf("version %d: %q, %v", version, out.String(), err)
 		}

@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/internal/layout"
 	. "scoutfs/archive/internal/rig"
 	"scoutfs/archive/internal/simtest"
-	"scoutfs/archive/internal/state"
 	"scoutfs/archive/internal/traits"
 )
 
@@ -308,18 +307,5 @@ func TestEarlierVersionWithSegments(t *testing.T) {
 		p.Kill()
 		h.Run(Stage("f"))
 		h.ExpectData("f", data)
-	})
-}
-
-// TestNoSegmentsBesideOldAgent: an agent of release 0.2 could not recall them.
-func TestNoSegmentsBesideOldAgent(t *testing.T) {
-	Simulate(t, func(t *testing.T, w *World) {
-		const home = ".scoutfs-archive/members/old"
-		w.CutFile(3)
-		w.Mkdir(home)
-		w.SetXattr(home, state.NotePrefix+"member",
-			fmt.Sprintf(`{"role":%q,"seen":%q}`, state.AgentRole, w.Mount.Now().Format(time.RFC3339)))
-		w.Run(RunNow, Release("f"))
-		ExpectSegments(t, w.Store1, 0)
 	})
 }

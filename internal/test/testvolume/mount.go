@@ -156,3 +156,6 @@ func (m *Mount) abort() {
 	m.calls.Wait()
 	_ = m.stack.Volume().Close(context.Background()) // nothing can be written
 }
+
+// Commits counts the commits of the mount.
+func (m *Mount) Commits() int64 { return int64(m.stack.Engine.Metrics().Commits) }
