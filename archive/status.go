@@ -149,9 +149,7 @@ func (a *Archive) addTasks(s *Status) error {
 		s.Tasks = append(s.Tasks, TaskStatus{name, last, due})
 	}
 	counts, err := a.destinations.Verifications()
-	for _, c := range counts {
-		s.Verified = append(s.Verified, c)
-	}
+	s.Verified = append(s.Verified, counts...)
 	return err
 }
 

@@ -167,6 +167,7 @@ func TestCodes(t *testing.T) {
 		{"", func(_ *Facts, v v) { *v.Mounts[1].Clock, *v.Mounts[1].Lag = 2.1, 1 }},
 		{"mixed_versions", func(_ *Facts, v v) { v.Mounts[2].Version = mount.UnknownVersion }},
 		{"cluster_key_damaged", func(_ *Facts, v v) { v.ClusterKey = &clusterkey.Status{Damaged: true} }},
+		{"jobs_lost", func(f *Facts, _ v) { f.LostJobs = []string{"session 4211 (rsync 4250)"} }},
 		{"sync_not_durable", func(f *Facts, _ v) { f.SyncProblem = "sync does not commit" }},
 		{"file_locks_local", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[2].FileLocks = true, "unsupported" }},
 		{"", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[2].FileLocks = true, "local" }},

@@ -11,10 +11,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"scoutfs/internal/test/testenv"
 )
 
-// A thinly provisioned data device runs out of space after a write has returned. The data survives
-// until there is space again.
+// A thinly provisioned data device runs out of space after a write has returned. The data survives,
+// and fsync waits until there is space again.
 func TestWritebackToFullDevice(t *testing.T) {
 	pool := openDir(t)
 	noError(t, "mount the pool", syscall.Mount("tmpfs", pool, "tmpfs", 0, "size=4m"))
@@ -26,13 +28,14 @@ func TestWritebackToFullDevice(t *testing.T) {
 	v.must("mkfs", "-A", "-Q", fmt.Sprintf("0,127.0.0.1,%d", v.port), v.meta, v.data)
 	v.mount()
 	v.sh("cat /dev/zero > " + pool + "/other || true; seq 20000 > ../want; dd if=../want of=f bs=1M status=none")
-	if out, err := v.trySh("sync f"); err == nil || !strings.Contains(out, "Input/output error") {
-		t.Errorf("fsync while the device is full: %v, %q", err, out)
+	synced := make(chan error, 1)
+	go func() { _, err := v.trySh("sync f"); synced <- err }()
+	testenv.Await(t, "the log says why", func() bool { return strings.Contains(v.log(), "no space left on device") })
+	if len(synced) > 0 {
+		t.Fatalf("fsync has ended while the device is full: %v", <-synced)
 	}
-	if log := v.log(); !strings.Contains(log, "no space left on device") {
-		t.Errorf("the log does not say why:\n%s", log)
-	}
-	v.sh("rm " + pool + "/other; touch g; sync g")
+	noError(t, "make room", os.Remove(pool+"/other"))
+	noError(t, "fsync", <-synced)
 	v.kill()
 	v.mount().sh("cmp f ../want")
 }

@@ -42,7 +42,7 @@ func wipe(h *Node, name string, with byte) {
 		extents, err := v.Extents(c, ino, 0, 1000)
 		for _, e := range extents {
 			for n := uint64(0); n < e.Blocks && e.Blkno != 0; n++ {
-				err = errors.Join(err, block.WriteAt(h.Vol.Data, buf, int64(uint64(e.Blkno)+n)<<format.SmallShift))
+				err = errors.Join(err, block.WriteFlushAt(h.Vol.Data, buf, int64(uint64(e.Blkno)+n)<<format.SmallShift))
 			}
 		}
 		return err
