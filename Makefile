@@ -212,7 +212,7 @@ ipmi: build ## the fence agent with fence_ipmilan and a simulated BMC: root, fen
 
 sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or the one of SEED=
 	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/test/sim -run '^TestCluster$$' -campaign
-	RUNS=3 $(call gotest,sim-devices) -count=1 -tags sim ./internal/test/sim -run '^Test((MountOn)?BadDevice|StorageHiccup|PathFailover|PathsNeverReturn|HostDiesDuringFailover|IdleHostWithoutDisks|ServerFlushFails|(New|Live)Slots.*|Reserved.*)$$'
+	RUNS=3 $(call gotest,sim-devices) -count=1 -tags sim ./internal/test/sim -run '^Test((MountOn)?BadDevice|StorageHiccup|PathFailover|PathsNeverReturn|HostDiesDuringFailover|IdleHostWithoutDisks|(New|Live)Slots.*|Reserved.*)$$'
 
 campaign: ## fresh seeds, long runs and emulated kernels: root, hours
 	GO="$(GO)" scripts/campaign

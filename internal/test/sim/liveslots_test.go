@@ -240,11 +240,13 @@ func (v *moving) interrupt(blow string, at int64) {
 	v.put(v.hosts[0].mounted().Volume(), 1, "takes a sequence number")
 	leader, struck := v.leader(), make(chan struct{})
 	var ops atomic.Int64
+	var hitsFlush bool
 	leader.devs[metaDisk].fault.Store(new(func(op simdisk.FaultOp) error {
 		if !op.Write && !op.Flush || ops.Add(1) != at+1 {
 			return nil
 		}
 		defer close(struck)
+		hitsFlush = op.Flush
 		switch blow {
 		case "kill":
 			leader.kill()
@@ -259,6 +261,10 @@ func (v *moving) interrupt(blow string, at int64) {
 	first.Go(func() { _ = v.change(want, nil) })
 	<-struck
 	lost := map[string][]*host{"kill": {leader.h}, "power": {v.hosts[0], v.hosts[1], v.admin}}[blow]
+	if blow == "error" && hitsFlush { // that ends the mount, and its supervisor starts it again
+		time.Sleep(2 * time.Second)
+		lost = []*host{leader.h}
+	}
 	for _, h := range lost {
 		v.crash(h)
 	}
