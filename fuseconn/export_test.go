@@ -68,3 +68,31 @@ func (c *Conn) Loops() int {
 	defer c.mu.Unlock()
 	return len(c.active)
 }
+
+// ParkAll parks every entry of the kernel, as happens while a new one is still on its way there. It
+// reports whether that is done. Its first call follows [Conn.ExpectEntries].
+func (c *Conn) ParkAll() bool {
+	areParked := true
+	for i := range c.uring.queues {
+		if q := &c.uring.queues[i]; q.inUse.Load() > 0 {
+			areParked = false
+			q.sendFromAnywhere(retireToken)
+		}
+	}
+	return areParked
+}
+
+// ExpectEntries counts a new entry in each queue. arrive sends the tokens that follow these.
+func (c *Conn) ExpectEntries() (arrive func()) {
+	for i := range c.uring.queues {
+		c.uring.queues[i].idle.Add(1)
+	}
+	return func() {
+		for i := range c.uring.queues {
+			c.uring.queues[i].sendFromAnywhere(wakeToken)
+		}
+	}
+}
+
+// HoldsAnchor reports whether tokens can be sent.
+func (c *Conn) HoldsAnchor() bool { return c.uring.anchor.held.Load() }

@@ -3,6 +3,7 @@
 package fuseconn
 
 import (
+	"errors"
 	"fmt"
 	"runtime"
 	"sync"
@@ -63,6 +64,8 @@ type queue struct {
 	parked  []*entry // each holds a token; guarded by mu
 	claimed int      // entries that are not parked, or are being made; guarded by mu
 	given   int      // entries with given memory; guarded by mu
+
+	isUnmounting bool // see unpark; guarded by mu
 
 	answered []*entry // entries of answered deferred requests, not given back yet; guarded by mu
 
@@ -289,8 +292,13 @@ func (q *queue) spare() *entry {
 }
 
 // park keeps an entry with the token that it holds, unless it is the only idle
-// one of a connection that is not frozen.
+// one of a connection that is not frozen, or an unmount has begun.
 func (q *queue) park(e *entry) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.isUnmounting {
+		return false
+	}
 	if q.idle.Add(-1) < 1 && !q.u.c.pause.frozen.Load() {
 		q.idle.Add(1)
 		return false
@@ -298,12 +306,28 @@ func (q *queue) park(e *entry) bool {
 	e.passing = false
 	e.replyError(e.unique(), 0)
 	e.discardPayload()
-	q.mu.Lock()
-	defer q.mu.Unlock()
 	q.parked = append(q.parked, e)
 	q.claimed--
 	q.inUse.Add(-1)
 	return true
+}
+
+// unpark answers the token of a parked entry, since the kernel makes no new ones once an unmount
+// has begun. DESTROY may have come while all entries were parked, and would wait for ever.
+func (q *queue) unpark() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.isUnmounting = true
+	n := len(q.parked)
+	if n == 0 || q.u.c.ended.Load() {
+		return
+	}
+	e := q.parked[n-1]
+	q.parked = q.parked[:n-1]
+	q.claimed++
+	q.idle.Add(1)
+	q.inUse.Add(1)
+	q.u.c.loops.Go(func() { q.work(e) })
 }
 
 // here keeps this goroutine on a thread of its own, on the queue's CPU, until
@@ -327,7 +351,9 @@ func (q *queue) pinThread() {
 // repeats lost tokens.
 func (q *queue) send(kind token) {
 	if q.u.anchor.held.Load() {
-		_ = q.u.anchor.send(kind)
+		if err := q.u.anchor.send(kind); errors.Is(err, unix.ENOENT) && kind == wakeToken {
+			q.unpark()
+		}
 	} else if kind == wakeToken {
 		q.u.c.loops.Go(func() {
 			defer q.here()()
