@@ -4,8 +4,6 @@ package health
 
 import (
 	"context"
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -106,11 +104,8 @@ func lookAtArchive(runDir string, r *rundir.Record) Archive {
 		} // root of a container may lack the capabilities
 	}
 	h, err := rundir.ReadStatus[Archive](filepath.Join(rundir.Dir(runDir).StatusTree(r.ID), ArchiveFile))
-	switch {
-	case err == nil:
-		return *h
-	case errors.Is(err, fs.ErrNotExist):
-		return Archive{}
+	if err != nil {
+		return SilentArchive()
 	}
-	return SilentArchive()
+	return *h
 }

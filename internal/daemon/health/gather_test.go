@@ -79,7 +79,7 @@ func testGather(t *testing.T) {
 		t.Fatal(err)
 	}
 	faults := []archive.Fault{{Code: "agent_missing", Message: "no agent runs"}}
-	h.mount("f.1.r.1", mount.MountOptions{}, map[string]any{mount.VitalsFile: vitals})
+	without := h.mount("f.1.r.1", mount.MountOptions{}, map[string]any{mount.VitalsFile: vitals})
 	r := h.mount("f.2.r.2", mount.MountOptions{}, map[string]any{
 		mount.VitalsFile: vitals, "archive_health.json": map[string]any{"has_archive": true, "faults": faults},
 	})
@@ -89,6 +89,9 @@ func testGather(t *testing.T) {
 	}
 	if diff := cmp.Diff(&monitor.ArchiveHealth{HasArchive: true, Faults: faults}, facts[0].ArchiveHealth); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
+	}
+	if got := lookAtArchive(h.runDir, without); len(got.Faults) != 1 || got.Faults[0].Code != "archive_unchecked" {
+		t.Errorf("without the status file: %+v", got)
 	}
 	if _, err := Gather(h.runDir, h.runDir, time.Hour); err == nil || !strings.Contains(err.Error(), r.Dir) {
 		t.Errorf("a path outside of the mounts: %v", err)
