@@ -35,7 +35,7 @@ func (d *Daemon) watchJobs() error {
 	}
 	table, err := jobs.Open(o)
 	if err != nil {
-		return fmt.Errorf("cannot read which jobs a crash has harmed: check the run directory: %w", err)
+		return fmt.Errorf("cannot keep track of the jobs that a crash harms: check the run directory: %w", err)
 	}
 	d.jobs.Store(table)
 	d.m.Volume().WatchJobs(table)

@@ -22,6 +22,9 @@ const (
 	recordsAt   = 32
 	recordSize  = 16
 
+	// leastSize has room for 4,094 jobs, whose records then need no space in the run directory.
+	leastSize = 64 << 10
+
 	// held is the sequence number of a job that loses something whatever has been committed.
 	held = ^uint64(0)
 )
@@ -70,6 +73,7 @@ func create(path string, h header, records []record) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	b = append(b, make([]byte, max(leastSize-len(b), 0))...)
 	if err := hostdir.WriteDurable(path, b, 0o600); err != nil {
 		return nil, err
 	}

@@ -138,3 +138,26 @@ func TestFurtherChangesAreFree(t *testing.T) {
 		t.Errorf("three transactions have taken %d looks", looks)
 	}
 }
+
+// Without its file, a table would let the jobs go on that the next crash harms.
+func TestOpenNeedsItsFile(t *testing.T) {
+	o := Options{Path: filepath.Join(t.TempDir(), "missing", "jobs"), Log: slog.New(slog.DiscardHandler)}
+	if _, err := Open(o); err == nil {
+		t.Error("a new mount starts without the file")
+	}
+	o.IsUpgrade = true
+	if _, err := Open(o); err != nil {
+		t.Errorf("an upgrade fails: %v", err)
+	}
+}
+
+// A run directory that fills up later takes no record away.
+func TestRecordsNeedNoSpace(t *testing.T) {
+	table := open(t, Options{Path: filepath.Join(t.TempDir(), "jobs")})
+	for n := range int32(4094) {
+		table.NoteChange(firstThread+n*100, 1)
+	}
+	if info, err := table.file.Stat(); err != nil || info.Size() != leastSize || table.slots != 4094 {
+		t.Errorf("%d records have changed the size of the file: %v, %v", table.slots, info, err)
+	}
+}

@@ -106,7 +106,10 @@ func Open(o Options) (*Table, error) {
 		records[e.slot] = record{e.job, held}
 	}
 	t.file, err = create(o.Path, h, records)
-	t.report(err) // the lost jobs are refused all the same
+	if err != nil && !o.IsUpgrade {
+		return nil, err
+	}
+	t.report(err) // an upgrade cannot fail any more, and the lost jobs are refused all the same
 	return t, nil
 }
 
@@ -197,12 +200,10 @@ func (t *Table) Hold(thread int32, h Hold) {
 	if t == nil {
 		return
 	}
+	job := t.jobOf(thread)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.holds[h] != nil {
-		return
-	}
-	if job := t.jobOf(thread); job != (Job{}) {
+	if t.holds[h] == nil && job != (Job{}) {
 		t.holdLocked(h, job)
 	}
 }
