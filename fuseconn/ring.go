@@ -222,9 +222,14 @@ func (q *queue) grow() {
 	if q.u.c.ended.Load() || q.u.c.pause.frozen.Load() || !q.claimEntry() {
 		return
 	}
+	q.addWorker(q.spare)
+}
+
+// addWorker counts one more idle entry, and starts a worker that gets it from a function.
+func (q *queue) addWorker(get func() *entry) {
 	q.idle.Add(1)
 	q.inUse.Add(1)
-	q.u.c.loops.Go(func() { q.work(q.spare()) })
+	q.u.c.loops.Go(func() { q.work(get()) })
 }
 
 const (
@@ -272,10 +277,8 @@ func (q *queue) spare() *entry {
 	if q.given < q.u.memory.share && q.u.pools == nil {
 		m, _ = q.u.memory.takeGiven()
 	}
-	if n := len(q.parked); n > 0 && !m.given {
-		e := q.parked[n-1]
-		q.parked = q.parked[:n-1]
-		return e
+	if len(q.parked) > 0 && !m.given {
+		return q.takeParkedLocked()
 	}
 	var e *entry
 	switch {
@@ -318,16 +321,17 @@ func (q *queue) unpark() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.isUnmounting = true
-	n := len(q.parked)
-	if n == 0 || q.u.c.ended.Load() {
-		return
+	if len(q.parked) > 0 && !q.u.c.ended.Load() {
+		e := q.takeParkedLocked()
+		q.claimed++
+		q.addWorker(func() *entry { return e })
 	}
-	e := q.parked[n-1]
-	q.parked = q.parked[:n-1]
-	q.claimed++
-	q.idle.Add(1)
-	q.inUse.Add(1)
-	q.u.c.loops.Go(func() { q.work(e) })
+}
+
+func (q *queue) takeParkedLocked() *entry {
+	e := q.parked[len(q.parked)-1]
+	q.parked = q.parked[:len(q.parked)-1]
+	return e
 }
 
 // here keeps this goroutine on a thread of its own, on the queue's CPU, until
