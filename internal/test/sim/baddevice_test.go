@@ -55,11 +55,13 @@ func badnesses() (list []badness) {
 
 // forEachBadDevice runs a test in fake time for each role, device and badness. Without the campaign
 // it runs only the cases whose names match short.
-func forEachBadDevice(t *testing.T, roles []string, short string, test func(s *scene, disk int, b badness)) {
+func forEachBadDevice(
+	t *testing.T, roles []string, kinds []badness, short string, test func(s *scene, disk int, b badness),
+) {
 	seed, chosen := seeds(t, 1, 1)[0], regexp.MustCompile(short)
 	for _, role := range roles {
 		for disk, device := range []string{metaDisk: "meta", dataDisk: "data"} {
-			for _, b := range badnesses() {
+			for _, b := range kinds {
 				if name := role + "/" + device + "/" + b.name; *campaign || chosen.MatchString(name) {
 					t.Run(name, func(t *testing.T) {
 						synctest.Test(t, func(t *testing.T) { test(newScene(t, seed, role), disk, b) })
@@ -270,7 +272,7 @@ func (s *scene) watchHealth(m *mount.Mount, device string) {
 func TestBadDevice(t *testing.T) {
 	const short = `(leader|member)/.*/(all_hang|writes_fail)|leader/meta/flushes|member/meta/flushes_fail`
 	var longest time.Duration
-	forEachBadDevice(t, []string{"leader", "member", "client"}, short, func(s *scene, disk int, b badness) {
+	forEachBadDevice(t, []string{"leader", "member", "client"}, badnesses(), short, func(s *scene, disk int, b badness) {
 		t := s.t
 		p := s.processOf(s.holder)
 		p.spoil(disk, b, time.Hour)
@@ -319,12 +321,9 @@ func TestBadDevice(t *testing.T) {
 func TestStorageHiccup(t *testing.T) {
 	const last, later = 40 * time.Second, 8 * time.Second
 	const short = `leader/meta/all|member/data/writes_fail`
-	forEachBadDevice(t, []string{"leader", "member"}, short, func(s *scene, disk int, b badness) {
+	kinds := slices.DeleteFunc(badnesses(), func(b badness) bool { return b.name == "flushes_fail" })
+	forEachBadDevice(t, []string{"leader", "member"}, kinds, short, func(s *scene, disk int, b badness) {
 		t := s.t
-		if b.name == "flushes_fail" {
-			s.closeAll()
-			t.Skip("a failed flush ends the mount")
-		}
 		for _, m := range s.others {
 			s.processOf(m).spoil(disk, b, last)
 		}
