@@ -58,11 +58,11 @@ down: ## unmount both trial volumes, keep their files (uses sudo)
 	@GO="$(GO)" CLUSTER="$(CLUSTER)" scripts/cluster down
 
 # The packages whose tests run the whole archiver.
-ARCHIVER = $(addprefix ./archive/internal/,simulation maintenance copier recall restore importer catalog past \
+ARCHIVER = $(addprefix ./archive/,simulation maintenance copier recall restore importer catalog past \
 	destination state) ./archive
 
 # The longest come first, so that all processors have work until the end.
-PACKAGES = ./archive/internal/simulation ./mount ./server ./volume ./txn ./check ./btree ./internal/test/sim ./...
+PACKAGES = ./archive/simulation ./mount ./cluster/server ./volume ./txn ./offline/check ./btree ./tests/sim ./...
 
 # Some test programs mostly wait, so more of them run at once than there are processors.
 PROGRAMS = $(shell expr $$(nproc) + 2)
@@ -87,8 +87,8 @@ test: ## run the unit tests, which need no root
 
 # Whole clusters in fake time get one processor, which leaves the others to the system tests. The race detector goes
 # by the order of events, not by their overlap.
-CLUSTERS = ./volume ./server ./txn ./internal/test/sim ./internal/disk/view ./internal/test/testvolume \
-	./archive/internal/simtest
+CLUSTERS = ./volume ./cluster/server ./txn ./tests/sim ./btree/view ./tests/rig/testvolume \
+	./tests/rig/simtest
 
 # The largest libraries compile in half the time without optimization.
 UNOPTIMIZED = github.com/aws github.com/prometheus google.golang.org/protobuf
@@ -96,10 +96,10 @@ RACE = -race -tags invariants -timeout $(TEST_TIME) $(UNOPTIMIZED:%=-gcflags='%/
 
 # The checker judges each cluster after its test, which would take a third of the time under the race
 # detector. It is instrumented in the second run, which has its own tests.
-PLAIN_CHECKER = -gcflags='scoutfs/check=-race=false -d=checkptr=0'
+PLAIN_CHECKER = -gcflags='scoutfs/offline/check=-race=false -d=checkptr=0'
 
 # These run one goroutine at a time and have no invariants, so the run would repeat that of `make test`.
-SEQUENTIAL = ./server/membership ./internal/kernel/coherence ./internal/test/archtest ./internal/daemon/lifecycle
+SEQUENTIAL = ./cluster/server/membership ./volume/coherence ./tests/archtest ./daemon/lifecycle
 
 # These tests run on one goroutine too, and take several times as long with the race detector. Those
 # that reach invariants get them, and the checks of pointers, in a run without it.
@@ -126,9 +126,9 @@ race-others:
 # Test programs that link the client of S3 take longest to build and to start.
 LINK_S3 = $(shell $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | sed -n 's,^scoutfs\([^ ]*\)\.test .*/service/s3.*,.\1,p')
 TESTED = $(patsubst scoutfs%,.%,$(shell $(GO) list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
-OFFLINE = ./check ./dump ./repair ./mkfs ./internal/fsck/salvage ./internal/fsck/devices
+OFFLINE = ./offline/check ./offline/dump ./offline/repair ./offline/mkfs ./offline/salvage ./offline/devices
 # The root package has only an example that does not run, and a run without tests fails in CI.
-RACE_SHORT = $(filter-out . $(LINK_S3) $(SEQUENTIAL) $(OFFLINE) ./internal/test/%,$(filter $(ONLY:scoutfs%=.%),$(TESTED)))
+RACE_SHORT = $(filter-out . $(LINK_S3) $(SEQUENTIAL) $(OFFLINE) ./tests/rig/%,$(filter $(ONLY:scoutfs%=.%),$(TESTED)))
 ONLY = %
 
 # race-short-of is the command for one run with a name, flags and packages, or nothing without packages.
@@ -159,7 +159,7 @@ lint: format ## format, vet, staticcheck, dead code, go.mod tidy, arch rules
 	$(TOOL) staticcheck -tags invariants,sim $(TAGGED)
 	GO="$(GO)" scripts/unreached
 	$(GO) mod tidy -diff
-	$(GO) test -vet=off ./internal/test/archtest
+	$(GO) test -vet=off ./tests/archtest
 
 vet-arm64: ## vet the programs for the other architecture of the packages
 	GOARCH=arm64 $(GO) vet ./cmd/...
@@ -211,8 +211,8 @@ ipmi: build ## the fence agent with fence_ipmilan and a simulated BMC: root, fen
 	SCOUTFS=$(CURDIR)/bin/scoutfs $(GO) test -tags system,ipmi -count=1 -v -run '^TestFenceByIPMI' ./tests
 
 sim: ## whole clusters on simulated disks and network: RUNS= of them (50), or the one of SEED=
-	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./internal/test/sim -run '^TestCluster$$' -campaign
-	RUNS=3 $(call gotest,sim-devices) -count=1 -tags sim ./internal/test/sim -run '^Test((MountOn)?BadDevice|StorageHiccup|PathFailover|PathsNeverReturn|HostDiesDuringFailover|IdleHostWithoutDisks|(New|Live)Slots.*|Reserved.*)$$'
+	$(call gotest,sim) -count=1 -timeout 0 -v -tags sim ./tests/sim -run '^TestCluster$$' -campaign
+	RUNS=3 $(call gotest,sim-devices) -count=1 -tags sim ./tests/sim -run '^Test((MountOn)?BadDevice|StorageHiccup|PathFailover|PathsNeverReturn|HostDiesDuringFailover|IdleHostWithoutDisks|(New|Live)Slots.*|Reserved.*)$$'
 
 campaign: ## fresh seeds, long runs and emulated kernels: root, hours
 	GO="$(GO)" scripts/campaign
@@ -243,7 +243,7 @@ perf-programs: build
 
 # .ci/run has these among all other tests.
 perf-counts:
-	$(GO) test -vet=off -run '^Test(Counts|ColdCounts|FdatasyncCosts|Pieces)$$' ./internal/test/sim ./volume ./iouring
+	$(GO) test -vet=off -run '^Test(Counts|ColdCounts|FdatasyncCosts|Pieces)$$' ./tests/sim ./volume ./iouring
 	@if [ "$$(id -u)" = 0 ]; then $(MAKE) --no-print-directory system RUN='^Test(Requests|TreeRequests|ZeroCopyCounts)$$$$'; \
 	  else echo "perf-ci: NOT COUNTED: the FUSE requests, which need root"; fi
 

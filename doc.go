@@ -20,10 +20,8 @@
 //
 // # The Go packages
 //
-// The other packages of this module are parts of the program. Their exported names are kept, so
-// that code which was written for a release still builds, but they are not extended for other
-// programs. New code goes into internal packages. The path of the module is "scoutfs", so go get
-// cannot fetch it, and another module needs a replace directive to import it.
+// The other packages of this module are parts of the program, and their names can change in any
+// release.
 //
 // doc/design/architecture.md shows how the packages fit together, and CONTRIBUTING.md says how to
 // change them.

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 
+	"scoutfs/base/invariants"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
 )
 
 // dataChunk is the least request that is served directly from the tree, and

@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 func dataWorld(t *testing.T, xs ...span) (*world, *alloc.Data) {

@@ -7,7 +7,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestEvents(t *testing.T) {

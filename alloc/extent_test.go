@@ -11,7 +11,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // span is an extent in expectations.

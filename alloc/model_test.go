@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"scoutfs/alloc"
+	"scoutfs/base/invariants"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 )
 
 // step does one random thing to the world.

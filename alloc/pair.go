@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
+	"scoutfs/base/invariants"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
 )
 
 // freshFreedBelow is the number of free slots below which the first use in a

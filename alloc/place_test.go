@@ -9,7 +9,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // Whatever the hints say, and although the server takes blocks away between transactions, each

@@ -11,11 +11,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/catalog"
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/catalog"
-	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
 	"scoutfs/archive/policy"
 )
 

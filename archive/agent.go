@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/maintenance"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
+	"scoutfs/archive/maintenance"
+	"scoutfs/archive/state"
 )
 
 const (

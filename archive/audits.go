@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/ownership"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/destination/ownership"
 	"scoutfs/archive/policy"
 )
 

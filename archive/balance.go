@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/importer"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/ledger"
-	"scoutfs/archive/internal/listing"
-	"scoutfs/archive/internal/source"
+	"scoutfs/archive/env"
+	"scoutfs/archive/importer"
+	"scoutfs/archive/importer/ledger"
+	"scoutfs/archive/importer/listing"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/source"
+	"scoutfs/base/spill"
 	"scoutfs/format"
-	"scoutfs/internal/base/spill"
 )
 
 // A status compares a source and the volume anew only within these limits.

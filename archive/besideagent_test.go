@@ -7,8 +7,8 @@ import (
 	"time"
 
 	. "scoutfs/archive"
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/simtest"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/simtest"
 )
 
 func TestBackupLeavesTasksToAgent(t *testing.T) {

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	. "scoutfs/archive"
-	"scoutfs/archive/internal/destination"
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/sealed"
-	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/destination"
 	"scoutfs/archive/objects"
+	"scoutfs/archive/sealed"
+	"scoutfs/client/quota"
 	"scoutfs/format"
-	"scoutfs/internal/client/quota"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/simtest"
 )
 
 func TestBackupCompletesDestinations(t *testing.T) {

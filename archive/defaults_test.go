@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/internal/inode"
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/inode"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/simtest"
 )
 
 const shortPolicy = `[destinations]

@@ -5,9 +5,9 @@ package archive
 import (
 	"context"
 
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/maintenance"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/env"
+	"scoutfs/archive/maintenance"
+	"scoutfs/archive/state"
 )
 
 // Preview is the report that a command would give.

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	. "scoutfs/archive"
-	"scoutfs/archive/internal/destination"
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/sealed"
-	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/sealed"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/simtest"
 )
 
 // releaseAsForeseen makes a dry run and then the real release, which must agree.

@@ -6,8 +6,8 @@ import (
 	"context"
 	"io"
 
-	"scoutfs/archive/internal/activity"
-	"scoutfs/internal/client/users"
+	"scoutfs/archive/activity"
+	"scoutfs/archive/users"
 )
 
 // The tests use the package rig, which imports this one. So they stand outside of it.

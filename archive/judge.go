@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
 	"scoutfs/archive/policy"
-	"scoutfs/internal/client"
-	"scoutfs/internal/disk/view"
+	"scoutfs/archive/state"
+	"scoutfs/btree/view"
+	"scoutfs/client"
 )
 
 // NewJudge returns what tells the states of the files of a view. It is for the commands of this

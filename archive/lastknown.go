@@ -12,14 +12,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/catalog"
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/catalog"
-	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/state"
+	"scoutfs/base/text"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
 )
 
 // LastKnown returns what the destinations at some addresses last knew of inodes of the volume fsid,

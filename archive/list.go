@@ -9,10 +9,10 @@ import (
 	"os"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/copier"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/copier"
+	"scoutfs/archive/inode"
 	"scoutfs/archive/policy"
+	"scoutfs/archive/state"
 	"scoutfs/format"
 )
 

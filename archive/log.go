@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"scoutfs/archive/internal/activity"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/activity"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
 )
 
 // Event is a line of the audit log. See doc/reference/audit.md.

@@ -13,8 +13,8 @@ import (
 
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/simtest"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/simtest"
 )
 
 const logDir = container.Dir + "/log"

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/inode"
 )
 
 // ManifestEntry is a name of a regular file, with the digest of its present contents.

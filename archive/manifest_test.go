@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	. "scoutfs/archive"
-	. "scoutfs/archive/internal/rig"
+	. "scoutfs/tests/rig/archiverig"
 )
 
 func manifest(h *Node, name string) (text string, r Report) {

@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/past"
-	"scoutfs/archive/internal/pastfs"
+	"scoutfs/archive/env"
+	"scoutfs/archive/past"
+	"scoutfs/archive/past/pastfs"
 	"scoutfs/archive/policy"
 )
 

@@ -16,12 +16,12 @@ import (
 
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/simtest"
-	"scoutfs/archive/internal/state"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
+	"scoutfs/archive/state"
 	"scoutfs/format"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/simtest"
 	"scoutfs/volume"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	. "scoutfs/archive"
-	. "scoutfs/archive/internal/rig"
+	. "scoutfs/tests/rig/archiverig"
 )
 
 // fakeDirectory installs a getent that knows the group lab under the number of the last call of

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	. "scoutfs/archive"
-	"scoutfs/archive/internal/destination"
-	. "scoutfs/archive/internal/rig"
+	"scoutfs/archive/destination"
+	. "scoutfs/tests/rig/archiverig"
 )
 
 func pause(p Pause) Command {

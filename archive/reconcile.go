@@ -6,9 +6,9 @@ import (
 	"context"
 	"slices"
 
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/ledger"
-	"scoutfs/archive/internal/source"
+	"scoutfs/archive/env"
+	"scoutfs/archive/importer/ledger"
+	"scoutfs/archive/source"
 )
 
 // DifferenceCounts counts the differences between a source and the volume by their kinds, which

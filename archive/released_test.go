@@ -13,12 +13,12 @@ import (
 	"time"
 
 	. "scoutfs/archive"
-	"scoutfs/archive/internal/env"
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/simtest"
-	"scoutfs/internal/test/released"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/archive/env"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/released"
+	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
+	"scoutfs/tests/rig/testvolume"
 )
 
 // These tests open the data of all releases without root. Those in tests/ do more with it.

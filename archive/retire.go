@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 
+	"scoutfs/archive/catalog"
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/catalog"
-	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
 	"scoutfs/archive/policy"
-	"scoutfs/internal/base/spill"
+	"scoutfs/base/spill"
 )
 
 // reviewHistory warns if a destination that p lacks is the only one with some deleted files or

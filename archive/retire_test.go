@@ -5,8 +5,8 @@ package archive_test
 import (
 	"testing"
 
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/simtest"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/simtest"
 )
 
 func TestReviewOfHistory(t *testing.T) {

@@ -19,14 +19,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/maintenance"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/maintenance"
 	"scoutfs/archive/policy"
+	"scoutfs/archive/state"
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 )
 
 // Review returns what leaves files with less protection than the author of the policy probably

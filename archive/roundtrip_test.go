@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	. "scoutfs/archive"
-	. "scoutfs/archive/internal/rig"
+	. "scoutfs/tests/rig/archiverig"
 )
 
 func TestRoundTrip(t *testing.T) {

@@ -11,15 +11,15 @@ import (
 
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/simtest"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/fsck/salvage"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/test/testvolume"
-	"scoutfs/mkfs"
+	"scoutfs/offline/mkfs"
+	"scoutfs/offline/salvage"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
+	"scoutfs/tests/rig/testvolume"
 )
 
 // TestSalvage loses each leaf of a volume in turn. Files come back from a dump and from the index

@@ -6,15 +6,15 @@ import (
 	"context"
 	"time"
 
-	"scoutfs/archive/internal/copier"
-	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/maintenance"
-	"scoutfs/archive/internal/past"
-	"scoutfs/archive/internal/recall"
-	"scoutfs/archive/internal/state"
-	"scoutfs/internal/client/users"
+	"scoutfs/archive/copier"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/maintenance"
+	"scoutfs/archive/past"
+	"scoutfs/archive/recall"
+	"scoutfs/archive/state"
+	"scoutfs/archive/users"
 )
 
 // Seam lets the tests of this module run the archiver on simulated disks and stores. Other

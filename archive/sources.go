@@ -15,10 +15,10 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/source"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/source"
 	"scoutfs/format"
 )
 

@@ -6,10 +6,10 @@ import (
 	"cmp"
 	"context"
 
-	"scoutfs/archive/internal/activity"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/recall"
-	"scoutfs/internal/client/users"
+	"scoutfs/archive/activity"
+	"scoutfs/archive/env"
+	"scoutfs/archive/recall"
+	"scoutfs/archive/users"
 )
 
 // Plan is what a bulk recall needs.

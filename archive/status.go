@@ -8,12 +8,12 @@ import (
 	"slices"
 	"time"
 
-	"scoutfs/archive/internal/activity"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/maintenance"
-	"scoutfs/archive/internal/recall"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/activity"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/maintenance"
 	"scoutfs/archive/policy"
+	"scoutfs/archive/recall"
+	"scoutfs/archive/state"
 	"scoutfs/format"
 )
 

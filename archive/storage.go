@@ -14,12 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/sealed"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
 	"scoutfs/archive/policy"
-	"scoutfs/internal/base/text"
+	"scoutfs/archive/sealed"
+	"scoutfs/archive/state"
+	"scoutfs/base/text"
 )
 
 // Storage says how [InitWith] makes destinations store their objects. The zero value leaves that to

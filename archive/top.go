@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"scoutfs/archive/internal/activity"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/recall"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/activity"
+	"scoutfs/archive/env"
+	"scoutfs/archive/recall"
+	"scoutfs/archive/state"
 )
 
 // Transfer is work on the files of about one object that is running, or that waits.

@@ -3,12 +3,12 @@
 package archive
 
 import (
-	"scoutfs/archive/internal/destination"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/maintenance"
-	"scoutfs/archive/internal/recall"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/maintenance"
+	"scoutfs/archive/recall"
+	"scoutfs/archive/state"
 )
 
 // The commands know the types of the parts by these names.

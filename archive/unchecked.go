@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/layout"
 )
 
 // ReadUnchecked writes the contents of an online file to w as the data device has them, even if

@@ -12,11 +12,11 @@ import (
 	"slices"
 	"time"
 
-	"scoutfs/archive/internal/activity"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/activity"
+	"scoutfs/archive/env"
+	"scoutfs/archive/state"
+	"scoutfs/archive/users"
 	"scoutfs/format"
-	"scoutfs/internal/client/users"
 )
 
 const maxAwaitPause = 2 * time.Second

@@ -18,13 +18,13 @@ import (
 	"time"
 
 	. "scoutfs/archive"
-	"scoutfs/archive/internal/env"
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/simtest"
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/env"
+	"scoutfs/archive/traits"
+	"scoutfs/archive/users"
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
-	"scoutfs/internal/client/users"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/simtest"
 	"scoutfs/volume"
 )
 

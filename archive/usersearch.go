@@ -11,10 +11,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/restore"
-	"scoutfs/archive/internal/state"
-	"scoutfs/internal/client/users"
+	"scoutfs/archive/env"
+	"scoutfs/archive/restore"
+	"scoutfs/archive/state"
+	"scoutfs/archive/users"
 )
 
 // maxUserLog is how many bytes of warnings and failures a search sends to its command.

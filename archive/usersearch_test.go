@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/users"
 	"scoutfs/format"
-	"scoutfs/internal/client/users"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/simtest"
 	"scoutfs/volume"
 )
 

@@ -14,15 +14,15 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/activity"
-	"scoutfs/archive/internal/env"
-	"scoutfs/archive/internal/inode"
-	"scoutfs/archive/internal/recall"
-	"scoutfs/archive/internal/state"
+	"scoutfs/archive/activity"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/recall"
+	"scoutfs/archive/state"
+	"scoutfs/archive/users"
+	"scoutfs/base/syncs"
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/client"
-	"scoutfs/internal/client/users"
 )
 
 // Limits for ordinary users. See doc/design/security.md#resources.

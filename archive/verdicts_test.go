@@ -11,9 +11,9 @@ import (
 	"time"
 
 	. "scoutfs/archive"
-	"scoutfs/archive/internal/ledger"
-	. "scoutfs/archive/internal/rig"
-	"scoutfs/archive/internal/simtest"
+	"scoutfs/archive/importer/ledger"
+	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/simtest"
 )
 
 // failing returns a process in which the chosen calls fail while a flag is set.

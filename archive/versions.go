@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/catalog"
-	"scoutfs/archive/internal/restore"
-	"scoutfs/internal/base/text"
+	"scoutfs/archive/catalog"
+	"scoutfs/archive/restore"
+	"scoutfs/base/text"
 )
 
 // Version is contents that a file has had, and that [Archive.UndeleteAt] can bring back.

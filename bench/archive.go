@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 )
 
 // archiveWorker does the work of archive software on a mount of a ScoutFS volume: it writes,

@@ -18,7 +18,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"scoutfs/internal/measure"
+	"scoutfs/bench/measure"
 )
 
 // FigureOptions control the measurements. Directory, Self and Scoutfs are required.

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"scoutfs/internal/measure"
+	"scoutfs/bench/measure"
 )
 
 // coldCacheMiB is the size of the caches for random lookups.

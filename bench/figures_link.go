@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"scoutfs/internal/base/shaper"
+	"scoutfs/bench/shaper"
 )
 
 // This file has the rows of the part mover whose bucket has a link or limits.

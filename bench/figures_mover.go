@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/internal/measure"
+	"scoutfs/bench/measure"
 )
 
 // The storage of the part mover: a RAID without a cache, and a bucket as AWS describes it.

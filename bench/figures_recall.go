@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"scoutfs/internal/host/procfs"
+	"scoutfs/host/procfs"
 )
 
 // recall measures an application that reads released small files one after the other.

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/measure"
+	"scoutfs/bench/measure"
 )
 
 // requests compares programs that make many small calls with the last release.

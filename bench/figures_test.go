@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/measure"
+	"scoutfs/bench/measure"
 )
 
 // TestRunPart: the sheet gets the rows of a part that runs to its end, and none of one that fails.

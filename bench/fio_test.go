@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestFioHasHugePages asks the kernel about the buffers of a running fio. TestHugePages of package

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/internal/host/procfs"
+	"scoutfs/host/procfs"
 )
 
 // Job is a measurement. Make jobs with [ParseArgs]; the zero value is not valid. Names and

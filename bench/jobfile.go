@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 // ParseJobFile parses a job file of fio: sections with options, one a line. Options of a section

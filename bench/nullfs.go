@@ -14,7 +14,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/block"
-	"scoutfs/fuseconn"
+	"scoutfs/fusefs/fuseconn"
 )
 
 // NullFS is a FUSE file system that answers from memory: names and attributes are in maps,

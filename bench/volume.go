@@ -18,8 +18,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/mkfs"
 	"scoutfs/mount"
+	"scoutfs/offline/mkfs"
 	"scoutfs/volume"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/base/invariants"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/host/process"
+	"scoutfs/host/process"
 )
 
 const (

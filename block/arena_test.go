@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestAlignedBuf(t *testing.T) {

@@ -5,8 +5,8 @@ package block
 import (
 	"sync/atomic"
 
+	"scoutfs/base/invariants"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
 )
 
 // Block is one version of one metadata block in memory. A [Cache] or [Writer] returns

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"scoutfs/base/invariants"
+	"scoutfs/base/stats"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/base/stats"
 )
 
 // Kind describes one kind of block. There is one Kind without Full for each Magic.

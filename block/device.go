@@ -8,8 +8,8 @@ import (
 	"sync"
 	"syscall"
 
+	"scoutfs/block/reserve"
 	"scoutfs/format"
-	"scoutfs/internal/fence/reserve"
 	"scoutfs/iouring"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
+	"scoutfs/tests/rig/simdisk"
 )
 
 // TestDeviceErrno lets a device fail with every error number. Callers see EIO, except for

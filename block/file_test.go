@@ -13,12 +13,12 @@ import (
 	"strings"
 	"testing"
 
+	"scoutfs/base/invariants"
 	"scoutfs/block"
 	"scoutfs/block/blocktest"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/test/testenv"
 	"scoutfs/iouring"
+	"scoutfs/tests/rig/testenv"
 )
 
 func plainFile(t testing.TB, size int64) string {

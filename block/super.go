@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/block/durable"
 	"scoutfs/format"
-	"scoutfs/internal/disk/durable"
 )
 
 // SuperOff is where the super block of either device lies, in bytes.

@@ -9,11 +9,11 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/base/invariants"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/mkfs"
+	"scoutfs/offline/mkfs"
+	"scoutfs/tests/rig/simdisk"
 )
 
 // newSupers are the devices M and D of an empty volume.

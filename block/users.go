@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/host/procfs"
+	"scoutfs/base/text"
+	"scoutfs/host/procfs"
 )
 
 // kernelUsers names the users in the kernel that have exclusive use of a block device, of one

@@ -16,8 +16,8 @@ import (
 	"scoutfs/block"
 	"scoutfs/block/blocktest"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 )
 
 func newWriteback(t *testing.T) (*block.Writeback, *simdisk.Disk) {

@@ -6,8 +6,8 @@ import (
 	"cmp"
 	"slices"
 
+	"scoutfs/base/invariants"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
 )
 
 // Writer has the dirty blocks of one transaction. Its methods must not run

@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
+	"scoutfs/tests/rig/simdisk"
 )
 
 func TestNewIsZeroed(t *testing.T) {

@@ -5,9 +5,9 @@ package btree
 import (
 	"errors"
 
+	"scoutfs/base/invariants"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
 )
 
 // CheckOptions configure [Check]. All functions may be nil.

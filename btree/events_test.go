@@ -8,7 +8,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // twoLeaves returns a tree that has just had its first split, and the number of its items.

@@ -10,12 +10,12 @@ import (
 	"slices"
 	"testing"
 
+	"scoutfs/base/invariants"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 )
 
 var errAlloc = errors.New("allocator refuses")

@@ -8,7 +8,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // from returns a function that returns the items one by one.

@@ -16,7 +16,7 @@ import (
 
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // model is a second, simple implementation: a sorted slice.

@@ -8,10 +8,10 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"scoutfs/base/invariants"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // newTestNode returns an empty block of its own memory.

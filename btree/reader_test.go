@@ -13,8 +13,8 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 )
 
 const readerKeys = 1000

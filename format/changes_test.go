@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // The model is a set of chunks.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestChecksum compares checksums with known ones, some from doc/reference/format.md#checksums.

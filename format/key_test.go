@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // big35 is the key as one number whose digits are its fields in comparison

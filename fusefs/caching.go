@@ -7,7 +7,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"scoutfs/kernelcache"
+	"scoutfs/fusefs/kernelcache"
 )
 
 // caching says whether the reads and writes of a handle pass through the kernel's page cache. It is

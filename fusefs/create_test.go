@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
 

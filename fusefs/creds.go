@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/host/procfs"
+	"scoutfs/host/procfs"
 	"scoutfs/volume"
 )
 

@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"scoutfs/internal/host/procfs"
+	"scoutfs/host/procfs"
 	"scoutfs/volume"
 )
 

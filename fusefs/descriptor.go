@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"scoutfs/format"
-	"scoutfs/internal/host/procfs"
+	"scoutfs/host/procfs"
 	"scoutfs/volume"
 )
 

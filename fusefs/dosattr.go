@@ -5,8 +5,8 @@ package fusefs
 import (
 	"syscall"
 
+	"scoutfs/base/dosattr"
 	"scoutfs/format"
-	"scoutfs/internal/base/dosattr"
 	"scoutfs/volume"
 )
 

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/fuseconn"
+	"scoutfs/fusefs/fuseconn"
 )
 
 // Linux sends no FSYNC after a change of names or attributes, even where it promises that the

@@ -14,8 +14,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
-	"scoutfs/internal/host/procfs"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/host/procfs"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
 

@@ -3,7 +3,7 @@
 package fusefs
 
 import (
-	"scoutfs/internal/host/procfs"
+	"scoutfs/host/procfs"
 	"scoutfs/volume"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/kernel/jobs"
+	"scoutfs/host/jobs"
 )
 
 // A client of SMB or S3 takes a closed file for stored, and goes on with the next one after a crash

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/treecall"
+	"scoutfs/format/treecall"
 	"scoutfs/volume"
 )
 

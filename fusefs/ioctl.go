@@ -12,7 +12,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/treecall"
+	"scoutfs/format/treecall"
 	"scoutfs/srch"
 	"scoutfs/volume"
 )

@@ -12,10 +12,10 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/fuseconn"
-	"scoutfs/internal/cluster/filelock"
-	"scoutfs/internal/host/procfs"
-	"scoutfs/internal/kernel/jobs"
+	"scoutfs/cluster/filelock"
+	"scoutfs/fusefs/fuseconn"
+	"scoutfs/host/jobs"
+	"scoutfs/host/procfs"
 )
 
 // deferAfter is how long a request about a file lock keeps its loop. That suffices for an answer of

@@ -5,7 +5,7 @@ package fusefs
 import (
 	"context"
 
-	"scoutfs/internal/kernel/callers"
+	"scoutfs/host/callers"
 	"scoutfs/volume"
 )
 

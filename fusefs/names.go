@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/kernel/coherence"
-	"scoutfs/internal/kernel/ownfile"
+	"scoutfs/fusefs/ownfile"
 	"scoutfs/volume"
+	"scoutfs/volume/coherence"
 )
 
 // Lookup finds a name. If it does not exist, the kernel gets an

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/host/procfs"
+	"scoutfs/host/procfs"
 )
 
 // The kernel's NFS server calls a mount from threads of its own, and FUSE does not mark their

@@ -7,8 +7,8 @@ import (
 	"encoding/binary"
 	"syscall"
 
+	"scoutfs/cluster/messages"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/messages"
 )
 
 // pinView serves PIN_VIEW. See doc/reference/interfaces.md#pin_view.

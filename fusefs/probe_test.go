@@ -10,10 +10,10 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
-	"scoutfs/fuseconn"
-	"scoutfs/internal/kernel/coherence"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/fusefs/fuseconn"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
+	"scoutfs/volume/coherence"
 )
 
 // knowingKernel has each inode that is invalidated.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"syscall"
 
-	"scoutfs/internal/host/procfs"
+	"scoutfs/host/procfs"
 	"scoutfs/volume"
 )
 

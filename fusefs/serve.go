@@ -8,9 +8,9 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"scoutfs/fuseconn"
-	"scoutfs/internal/kernel/callers"
-	"scoutfs/kernelcache"
+	"scoutfs/fusefs/fuseconn"
+	"scoutfs/fusefs/kernelcache"
+	"scoutfs/host/callers"
 )
 
 // capabilities are what we ask of the kernel beyond go-fuse's own list:

@@ -11,10 +11,10 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
-	"scoutfs/fuseconn"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/host/procfs"
+	"scoutfs/fusefs/fuseconn"
+	"scoutfs/host/procfs"
 	"scoutfs/mount"
 )
 

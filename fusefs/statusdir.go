@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/fuseconn"
-	"scoutfs/internal/host/hostdir"
-	"scoutfs/internal/host/mountpoint"
+	"scoutfs/fusefs/fuseconn"
+	"scoutfs/host/hostdir"
+	"scoutfs/host/mountpoint"
 )
 
 // statusDir is a directory that a status tree is mounted on. Its daemon holds a lock

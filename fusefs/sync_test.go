@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
 

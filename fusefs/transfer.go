@@ -7,7 +7,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fuse"
 
-	"scoutfs/fuseconn"
+	"scoutfs/fusefs/fuseconn"
 )
 
 var _ fuseconn.Transferrer = handler{}

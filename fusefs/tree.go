@@ -11,8 +11,8 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/treecall"
-	"scoutfs/internal/host/procfs"
+	"scoutfs/format/treecall"
+	"scoutfs/host/procfs"
 	"scoutfs/volume"
 )
 

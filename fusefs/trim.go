@@ -6,8 +6,8 @@ import (
 	"encoding/binary"
 	"syscall"
 
+	"scoutfs/cluster/messages"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/messages"
 	"scoutfs/volume"
 )
 

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/host/procfs"
+	"scoutfs/host/procfs"
 	"scoutfs/volume"
 )
 

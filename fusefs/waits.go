@@ -3,9 +3,9 @@
 package fusefs
 
 import (
-	"scoutfs/internal/host/mountpoint"
-	"scoutfs/internal/host/procfs"
-	"scoutfs/internal/kernel/callers"
+	"scoutfs/host/callers"
+	"scoutfs/host/mountpoint"
+	"scoutfs/host/procfs"
 )
 
 // newWaits returns the table of the requests that wait, or nil if no kernel sends requests.

@@ -9,9 +9,9 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/base/dosattr"
 	"scoutfs/format"
-	"scoutfs/internal/base/dosattr"
-	"scoutfs/internal/kernel/ownfile"
+	"scoutfs/fusefs/ownfile"
 	"scoutfs/volume"
 )
 

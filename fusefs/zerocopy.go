@@ -8,8 +8,8 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
-	"scoutfs/fuseconn"
-	"scoutfs/internal/kernel/callers"
+	"scoutfs/fusefs/fuseconn"
+	"scoutfs/host/callers"
 	"scoutfs/volume"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
 	"scoutfs/iouring"
+	"scoutfs/tests/rig/testenv"
 )
 
 const sector = 4096

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"scoutfs/block"
-	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
+	"scoutfs/tests/rig/testenv"
 )
 
 // hungDevice is a device that does not answer while hang is locked.

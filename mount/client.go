@@ -13,10 +13,10 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/cluster/lock"
+	"scoutfs/cluster/rpc"
 	"scoutfs/format"
-	"scoutfs/lock"
 	"scoutfs/quorum"
-	"scoutfs/rpc"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

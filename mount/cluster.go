@@ -7,11 +7,11 @@ import (
 	"errors"
 	"time"
 
+	"scoutfs/base/text"
 	"scoutfs/block"
+	"scoutfs/cluster/rpc"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
 	"scoutfs/quorum"
-	"scoutfs/rpc"
 )
 
 // ClusterStatus is the state of a volume's cluster as seen from one place: a mount, or a host

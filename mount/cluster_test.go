@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
+	"scoutfs/tests/rig/testenv"
 )
 
 // clusterStatus reads the status that a mount reports of its cluster.

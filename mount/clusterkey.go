@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
+	"scoutfs/cluster/rpc"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/clusterkey"
 	"scoutfs/quorum"
-	"scoutfs/rpc"
+	"scoutfs/quorum/clusterkey"
 )
 
 // doubtPause limits how often refused messages make a mount read the key blocks.

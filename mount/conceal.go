@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"scoutfs/block"
-	"scoutfs/internal/host/hostdir"
+	"scoutfs/host/hostdir"
 )
 
 // concealDevices closes the devices to other users. It runs when they are known to hold a volume,

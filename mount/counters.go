@@ -9,13 +9,13 @@ import (
 	"strings"
 	"unicode"
 
-	"scoutfs/internal/kernel/coherence"
-	"scoutfs/lock"
+	"scoutfs/cluster/lock"
+	"scoutfs/cluster/rpc"
+	"scoutfs/cluster/server"
 	"scoutfs/quorum"
-	"scoutfs/rpc"
-	"scoutfs/server"
 	"scoutfs/txn"
 	"scoutfs/volume"
+	"scoutfs/volume/coherence"
 )
 
 // unusedCounters are counters of the original that stay 0, by prefix. They exist as files.

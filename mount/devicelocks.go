@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"scoutfs/block"
-	"scoutfs/internal/fence/proof"
+	"scoutfs/fence/proof"
 )
 
 // killedWait is how long a mount waits for the kernel to close the devices of a killed daemon. It

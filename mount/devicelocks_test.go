@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"scoutfs/block"
-	"scoutfs/internal/fence/reserve"
-	"scoutfs/internal/test/simdisk"
+	"scoutfs/block/reserve"
 	"scoutfs/mount"
+	"scoutfs/tests/rig/simdisk"
 )
 
 // These tests are not parallel, since they change how long all mounts wait.

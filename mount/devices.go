@@ -13,8 +13,8 @@ import (
 	"syscall"
 
 	"scoutfs/block"
+	"scoutfs/block/reserve"
 	"scoutfs/format"
-	"scoutfs/internal/fence/reserve"
 )
 
 // devices are the two open devices of a mount.

@@ -13,10 +13,10 @@ import (
 	"testing"
 
 	"scoutfs/block"
-	"scoutfs/check/checktest"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/mkfs"
 	"scoutfs/mount"
+	"scoutfs/offline/check/checktest"
+	"scoutfs/offline/mkfs"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/volume"
 )
 

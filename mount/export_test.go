@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/block/reserve"
+	"scoutfs/cluster/lock"
+	"scoutfs/cluster/rpc"
 	"scoutfs/format"
-	"scoutfs/internal/fence/reserve"
-	"scoutfs/lock"
-	"scoutfs/rpc"
 	"scoutfs/txn"
 )
 

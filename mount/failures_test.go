@@ -9,7 +9,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
+	"scoutfs/tests/rig/simdisk"
 )
 
 // A device counts as stalled while one kind of its requests keeps failing, but not for one bad

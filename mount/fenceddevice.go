@@ -8,10 +8,10 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
+	"scoutfs/block/reserve"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/fence/reserve"
 )
 
 // fencedDevice is a device that can be shut off: afterwards no request reaches it. Close waits

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"scoutfs/block"
-	"scoutfs/internal/fence/arbiter"
-	"scoutfs/server"
+	"scoutfs/cluster/server"
+	"scoutfs/fence/arbiter"
 )
 
 // openSubmitter lets every operation through.

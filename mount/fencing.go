@@ -6,12 +6,12 @@ import (
 	"context"
 	"time"
 
+	"scoutfs/base/syncs"
+	"scoutfs/cluster/server"
+	"scoutfs/fence/arbiter"
+	"scoutfs/fence/proof"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/fence/arbiter"
-	"scoutfs/internal/fence/proof"
 	"scoutfs/quorum"
-	"scoutfs/server"
 )
 
 // fencingPoll is how often a mount looks for deaths on its host, and for requests to pass on.

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"syscall"
 
+	"scoutfs/cluster/filelock"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/filelock"
 )
 
 // The values of the option locks.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"scoutfs/block"
-	"scoutfs/internal/fence/reserve"
+	"scoutfs/block/reserve"
 )
 
 // A device that fails a flush may have lost any write since its last flush, and it tells only one

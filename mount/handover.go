@@ -9,13 +9,13 @@ import (
 	"fmt"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
+	"scoutfs/cluster/filelock"
+	"scoutfs/cluster/rpc"
+	"scoutfs/fence/proof"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/cluster/clusterkey"
-	"scoutfs/internal/cluster/filelock"
-	"scoutfs/internal/fence/proof"
-	"scoutfs/rpc"
+	"scoutfs/quorum/clusterkey"
 	"scoutfs/volume"
 )
 

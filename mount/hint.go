@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"scoutfs/internal/host/mountpoint"
+	"scoutfs/host/mountpoint"
 )
 
 // hint returns the known option that is most similar to an unknown one, or "".

@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/text"
+	"scoutfs/cluster/server"
+	"scoutfs/fence/proof"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/fence/proof"
-	"scoutfs/server"
 )
 
 const (

@@ -12,9 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
+	"scoutfs/cluster/rpc"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/slotaddr"
-	"scoutfs/rpc"
+	"scoutfs/quorum/slotaddr"
 )
 
 // Host holds what a mount uses of its host. A nil function stands for the host's real one;

@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"scoutfs/cluster/rpc"
 	"scoutfs/mount"
-	"scoutfs/rpc"
 	"scoutfs/volume"
 )
 

@@ -10,11 +10,11 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
+	"scoutfs/block/farspare"
+	"scoutfs/fence/arbiter"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/disk/farspare"
-	"scoutfs/internal/fence/arbiter"
 	"scoutfs/quorum"
 )
 

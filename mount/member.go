@@ -12,12 +12,12 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/text"
+	"scoutfs/cluster/rpc"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/cluster/slotaddr"
-	"scoutfs/internal/cluster/slotchange"
 	"scoutfs/quorum"
-	"scoutfs/rpc"
+	"scoutfs/quorum/slotaddr"
+	"scoutfs/quorum/slotchange"
 )
 
 // This file decides when a mount is the member of a quorum slot. See

@@ -21,8 +21,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/block"
-	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestMain(m *testing.M) {

@@ -9,11 +9,11 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/kernel/coherence"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/test/testvolume"
 	"scoutfs/mount"
+	"scoutfs/tests/rig/testenv"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
+	"scoutfs/volume/coherence"
 )
 
 // keptNames is a kernel with one name, and without other caches.

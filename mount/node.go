@@ -9,7 +9,7 @@ import (
 	"io/fs"
 	"strings"
 
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 // Node is a file or directory of the status tree. Its functions may be called concurrently, until

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 	"scoutfs/volume"
 )
 

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/text"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
 )
 
 // MountOptions are the options of -o. Get them from [ParseOptions] or

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // docRow is the option's row in the manual.

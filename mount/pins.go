@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/cluster/messages"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/messages"
 )
 
 // Checks returns what keeps the pins of this mount, and the result of the volume's last check.

@@ -3,10 +3,10 @@
 package mount
 
 import (
+	"scoutfs/cluster/messages"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/clusterkey"
-	"scoutfs/internal/cluster/messages"
-	"scoutfs/internal/cluster/slotchange"
+	"scoutfs/quorum/clusterkey"
+	"scoutfs/quorum/slotchange"
 )
 
 // The original closes the connection on a command that it does not know, but answers OPEN_INO_MAP

@@ -14,10 +14,10 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/fence/proof"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/cluster/rpc"
+	"scoutfs/fence/proof"
 	"scoutfs/mount"
-	"scoutfs/rpc"
+	"scoutfs/tests/rig/testenv"
 )
 
 // deafConn drops all datagrams that arrive while deaf is set.

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/mkfs"
 	"scoutfs/mount"
+	"scoutfs/offline/mkfs"
 )
 
 // patchSuper changes a device's super block and its checksum.

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/cluster/server"
+	"scoutfs/fence/arbiter"
+	"scoutfs/fence/proof"
 	"scoutfs/format"
-	"scoutfs/internal/fence/arbiter"
-	"scoutfs/internal/fence/proof"
 	"scoutfs/quorum"
-	"scoutfs/server"
 )
 
 // relay passes failed fence requests from the leader to the followers.

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"scoutfs/cluster/rpc"
 	"scoutfs/mount"
-	"scoutfs/rpc"
 )
 
 // stoppedConn is a connection whose other side is stopped: its kernel accepts all data and sends

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/cluster/rpc"
 	"scoutfs/mount"
-	"scoutfs/rpc"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 )
 

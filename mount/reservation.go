@@ -12,14 +12,14 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
+	"scoutfs/base/text"
 	"scoutfs/block"
+	"scoutfs/block/reserve"
+	"scoutfs/cluster/server"
+	"scoutfs/fence/proof"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/fence/proof"
-	"scoutfs/internal/fence/reserve"
-	"scoutfs/internal/host/procfs"
-	"scoutfs/server"
+	"scoutfs/host/procfs"
 )
 
 // leastSilence is how long a mount of a reserved volume may be silent at least. That is enough for

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/fence/reserve"
-	"scoutfs/internal/test/simdisk"
+	"scoutfs/block/reserve"
+	"scoutfs/cluster/rpc"
 	"scoutfs/mount"
-	"scoutfs/rpc"
+	"scoutfs/tests/rig/simdisk"
 	"scoutfs/volume"
 )
 

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"syscall"
 
+	"scoutfs/cluster/messages"
+	"scoutfs/cluster/rpc"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/messages"
-	"scoutfs/rpc"
 )
 
 // Resize makes the volume use more of its devices, for all mounts. It waits for a server, and fails

@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
 )
 
 // A server whose metadata device fails answers with EIO until another member leads. That is no

@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/base/stats"
+	"scoutfs/cluster/server"
+	"scoutfs/fence/arbiter"
+	"scoutfs/fence/stamp"
 	"scoutfs/format"
-	"scoutfs/internal/base/stats"
-	"scoutfs/internal/fence/arbiter"
-	"scoutfs/internal/fence/stamp"
 	"scoutfs/quorum"
-	"scoutfs/server"
 )
 
 // serverRunner runs the server of this mount while the mount is the elected leader. It implements

@@ -14,8 +14,8 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
+	"scoutfs/tests/rig/testenv"
 )
 
 // logText is what was logged.

@@ -10,11 +10,11 @@ import (
 	"slices"
 	"syscall"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/cluster/slotchange"
 	"scoutfs/quorum"
+	"scoutfs/quorum/slotchange"
 )
 
 // This file follows changes of the quorum slots. See doc/reference/protocol.md#changing-the-slots.

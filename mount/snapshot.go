@@ -10,12 +10,12 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/text"
 	"scoutfs/block"
+	"scoutfs/cluster/messages"
+	"scoutfs/cluster/rpc"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/cluster/clusterkey"
-	"scoutfs/internal/cluster/messages"
-	"scoutfs/rpc"
+	"scoutfs/quorum/clusterkey"
 )
 
 // A mount of read-only devices is a mount of a snapshot. The snapshot has the id, the slots and the

@@ -8,10 +8,10 @@ import (
 	"syscall"
 
 	"scoutfs/block"
+	"scoutfs/cluster/messages"
+	"scoutfs/cluster/rpc"
+	"scoutfs/cluster/server"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/messages"
-	"scoutfs/rpc"
-	"scoutfs/server"
 )
 
 // This file stands in for the server of a volume on read-only devices. It answers one mount

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/internal/base/syncs"
+	"scoutfs/base/syncs"
 	"scoutfs/quorum"
 )
 

@@ -7,12 +7,12 @@ import (
 	"slices"
 
 	"scoutfs/block"
+	"scoutfs/block/durable"
+	"scoutfs/block/farspare"
+	"scoutfs/cluster/server"
+	"scoutfs/fence/stamp"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/clusterkey"
-	"scoutfs/internal/disk/durable"
-	"scoutfs/internal/disk/farspare"
-	"scoutfs/internal/fence/stamp"
-	"scoutfs/server"
+	"scoutfs/quorum/clusterkey"
 )
 
 // stampPair returns the devices for stamps and pulses.

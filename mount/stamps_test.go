@@ -12,8 +12,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/fsck/devices"
 	"scoutfs/mount"
+	"scoutfs/offline/devices"
 )
 
 // snapshotData copies the start of the data device, which is all that a volume without file data

@@ -12,15 +12,15 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
+	"scoutfs/base/text"
+	"scoutfs/cluster/messages"
+	"scoutfs/cluster/rpc"
+	"scoutfs/cluster/server"
+	"scoutfs/fence/proof"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/cluster/messages"
-	"scoutfs/internal/cluster/slotchange"
-	"scoutfs/internal/fence/proof"
 	"scoutfs/quorum"
-	"scoutfs/rpc"
-	"scoutfs/server"
+	"scoutfs/quorum/slotchange"
 )
 
 // StatusID names the directory of a mount in both trees: f.FFFFFF.r.RRRRRR.

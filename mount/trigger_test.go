@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
 	"scoutfs/mount"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestTriggers arms triggers by their files. Each fires once.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/cluster/messages"
+	"scoutfs/cluster/server"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/messages"
-	"scoutfs/server"
 )
 
 var (

@@ -8,9 +8,9 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/fence/proof"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/fence/proof"
 	"scoutfs/mount"
+	"scoutfs/tests/rig/testenv"
 )
 
 // awaitVitals repeats the question: on a busy machine answers come too late.

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/base/text"
+	"scoutfs/cluster/server"
+	"scoutfs/fence/arbiter"
+	"scoutfs/fence/proof"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/cluster/clusterkey"
-	"scoutfs/internal/fence/arbiter"
-	"scoutfs/internal/fence/proof"
 	"scoutfs/quorum"
-	"scoutfs/server"
+	"scoutfs/quorum/clusterkey"
 )
 
 // This file collects the facts by which the arbiter decides which member should lead.

@@ -13,10 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/base/stats"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/base/stats"
-	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/quorum/clusterkey"
 )
 
 // Server is what a leader runs. Its methods return at once and are called by

@@ -22,8 +22,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
 	"scoutfs/quorum"
+	"scoutfs/tests/rig/testenv"
 )
 
 const fsid = 0xa6e3826df4a791e0

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/fence/proof"
+	"scoutfs/fence/stamp"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/clusterkey"
-	"scoutfs/internal/cluster/slotaddr"
-	"scoutfs/internal/fence/proof"
-	"scoutfs/internal/fence/stamp"
+	"scoutfs/quorum/clusterkey"
+	"scoutfs/quorum/slotaddr"
 )
 
 // ErrNoServer is the error if no slot advertises a running server. It matches

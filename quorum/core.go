@@ -8,8 +8,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
 )
 
 // Timers of the election. See doc/reference/protocol.md#constants.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // explore walks through all states, nearest first, and returns a shortest way to a

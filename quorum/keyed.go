@@ -6,9 +6,9 @@ import (
 	"net"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/cluster/clusterkey"
+	"scoutfs/quorum/clusterkey"
 )
 
 // keyedTypes is added to the types of this implementation in keyed datagrams, so that they stay

@@ -17,9 +17,9 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
 	"scoutfs/srch"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 )
 
 func must(t testing.TB, err error) {

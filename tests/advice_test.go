@@ -16,12 +16,12 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/cluster/server"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/cluster/clusterkey"
-	"scoutfs/server"
+	"scoutfs/quorum/clusterkey"
 	"scoutfs/srch"
 )
 

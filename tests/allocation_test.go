@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/client"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/client"
+	"scoutfs/tests/rig/testenv"
 )
 
 // These tests compare the space and the extents of files with those on ext4.

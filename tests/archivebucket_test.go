@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // An archive in a real S3 server, behind a proxy that makes it slow, busy, full or cold, cuts

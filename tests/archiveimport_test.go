@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"scoutfs/internal/test/simtape"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/simtape"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestImportPage(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"scoutfs/internal/base/shaper"
-	"scoutfs/internal/measure"
+	"scoutfs/bench/measure"
+	"scoutfs/bench/shaper"
 )
 
 // The bucket serves one request at a time, and answers "slow down" to the others.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestArchiveLimits exchanges data with an archive under retention and over a quota. Neither may

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestArchiveModel judges the archiver from outside, with only commands and ordinary calls. See

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // modelAccidents begin with a complete backup, and leave the site running.

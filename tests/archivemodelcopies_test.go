@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // The accidents in this file hit the copies of files, and not their online data.

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // overwrite changes bytes of a file in place, or appends them.

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/test/released"
+	"scoutfs/tests/rig/released"
 )
 
 // pastShorthands unmount ../past at the end of a script. "as UID COMMAND..." runs as a user.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // hiddenChange is a call after which the kernel takes the attributes of an older reply. It works in

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestReport plants a name and a password in the health and in the log of an archive.

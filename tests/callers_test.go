@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestCallers32 makes ioctls from a program of 32 bits. Guests have no compiler, but can have the

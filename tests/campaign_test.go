@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // number is an environment variable, or a default: SCOUTFS_ROUNDS is how often random tests

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // systemdCgroups returns the control groups of this process in the hierarchies that systemd uses.

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // checklist is the acceptance checklist of the interfaces that archive software uses, on two mounts

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // overwriters are programs that request exclusive use of a device and then destroy its contents.

@@ -21,7 +21,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	client "github.com/versity/scoutfs-go"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // goClient makes the calls of the original's Go client, unchanged, on one mount.

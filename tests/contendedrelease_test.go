@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 )
 
 // A mount releases a file by its number while another mount wants the same lock. Its kernel does

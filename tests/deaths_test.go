@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // A blow is a failure of one or two of three hosts at the same time. If lasts is set the other

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // theStorage stands for the storage system in an order of hosts.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // The data device loses the blocks of a new file from its cache, and fails one flush. These blocks

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/base/syncs"
+	"scoutfs/base/syncs"
 )
 
 // quickDeath makes servers detect a silent mount within seconds.

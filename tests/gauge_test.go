@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // The gauge for the heartbeats of agents rises and falls on all mounts, until it is closed.

@@ -21,7 +21,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // route is a host's path to the devices, which can hang: a FUSE file system that forwards all

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // volume is a formatted pair of devices and one place to mount it.

@@ -20,7 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/client/rundir"
+	"scoutfs/client/rundir"
 )
 
 // TestHostFiles mounts with two umasks, and with directories that a user controls.

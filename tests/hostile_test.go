@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // stranger connects to the ports of a mounted node.

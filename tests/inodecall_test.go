@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 )
 
 // TestCallsByNumber takes a file offline and back by its number.

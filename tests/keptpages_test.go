@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/fuseconn"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/fusefs/fuseconn"
+	"scoutfs/tests/rig/testenv"
 )
 
 // served returns the mount's requests so far, by operation.

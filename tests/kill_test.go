@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // kill ends the daemon like a crash, and waits until the kernel has closed its devices. On a busy

@@ -24,7 +24,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // archivedFile is a file that programs change and an archive agent releases and stages, with its

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/measure"
+	"scoutfs/bench/measure"
 )
 
 // newSlowPair mounts a volume twice, on a data device that takes a time for each request.

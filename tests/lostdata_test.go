@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // eraseData makes the data device of an unmounted volume a new one.

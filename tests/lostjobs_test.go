@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // job is a shell in a session of its own, which reaches the volume as $V.

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // inUsersClone runs a script as root in a copy of the project, which a user owns and has built.

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // The tools of this file touch mappings as programs do, with ordinary page faults. A daemon can

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // tightSize is the size of a small data device, and four times the limit of a project.

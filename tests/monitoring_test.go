@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // awaitText repeats get until its text has all patterns.

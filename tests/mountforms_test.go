@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // newHost is a mount namespace with or without fuse3, and a volume that is mounted there.

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // pathWeights are the kinds of calls in TestCallsByPath, which keep nothing open.

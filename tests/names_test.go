@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // newPeer returns another mount of the volume, without a quorum slot. It is not mounted yet.

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // helpersOf is a script that replaces the mount helpers for FUSE in /sbin by those of ScoutFS and

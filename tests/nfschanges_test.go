@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // nfsChange is a change that a client makes to a new path. Its last call has the kind of its name.

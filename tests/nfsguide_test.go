@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // nfsSite is a deployment whose administrator goes on with the page on NFS.

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/host/nfsd"
+	"scoutfs/host/nfsd"
 )
 
 // An upgrade must not cut off the clients of a server that has leases on.

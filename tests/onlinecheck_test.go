@@ -16,10 +16,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/client"
+	"scoutfs/cluster/messages"
 	"scoutfs/format"
-	"scoutfs/internal/client"
-	"scoutfs/internal/cluster/messages"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // checkOnline returns the output of the command, and its exit code after that.

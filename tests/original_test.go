@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"scoutfs/block"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/testvolume"
 )
 
 // foreignOddity matches what the checker tolerates only because the original writes it.

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestNestedMounts: file systems that are mounted below a mount stay when another node changes

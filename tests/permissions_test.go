@@ -21,8 +21,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // quorumStatus is the part of `quorum-status --json` that scripts use.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestQuotaOnMounts limits the number of files on one mount. Another mount applies the rule as

@@ -22,7 +22,7 @@ import (
 	client "github.com/versity/scoutfs-go"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // recalled is an archived file that an agent stages on request.

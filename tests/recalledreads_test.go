@@ -11,7 +11,7 @@ import (
 
 	client "github.com/versity/scoutfs-go"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestRecalledDataIsReadInLargeRequests stages each piece only when the reader waits for it, so

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 )
 
 // TestRecreateTogether makes 100 inodes with one request, under names that the kernel has just

@@ -14,8 +14,8 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/test/released"
-	"scoutfs/internal/test/simtape"
+	"scoutfs/tests/rig/released"
+	"scoutfs/tests/rig/simtape"
 )
 
 // These tests open the volumes, archives and cartridges in testdata/releases.

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/test/released"
-	"scoutfs/internal/test/simtape"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/released"
+	"scoutfs/tests/rig/simtape"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestWriteReleaseData writes a set like those of testdata/releases with the program under test,

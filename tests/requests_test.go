@@ -18,12 +18,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/bench/measure"
 	"scoutfs/format"
-	"scoutfs/internal/measure"
 )
 
 // requestsOf has the FUSE requests that common calls wait for. Each costs more than all the work in
-// the daemon, so a change that adds one has to change a row here. TestCounts in internal/test/sim
+// the daemon, so a change that adds one has to change a row here. TestCounts in tests/sim
 // has messages, device I/O and allocations. Requests in brackets are for the directory that the
 // last call changed: Linux 6.18 sends them, 7.3 does not.
 var requestsOf = []requestRow{

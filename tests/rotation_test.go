@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // Another mount empties a log to which a program appends without a pause. The writer's kernel goes

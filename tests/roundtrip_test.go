@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // metadata lists all properties of files, except their contents, that must survive.

@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // feignLoad covers /proc/stat in the test's mount namespace, so that daemons see an idle host until

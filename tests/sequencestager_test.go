@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 )
 
 // stager plays an archive for the file of a sequence. It takes its copy from ext4, once for each

@@ -20,9 +20,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/host/process"
-	"scoutfs/internal/host/procfs"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/host/process"
+	"scoutfs/host/procfs"
+	"scoutfs/tests/rig/testenv"
 )
 
 // asyncCalls is more than the kernel's limit on background requests.

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // guest returns another place to mount the volume, with a slot that the volume may lack.

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // A thread that takes a new size from a reply clears the cached page behind that size. However long

@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // guideBlock is an indented block of a page on a server. It has lines for a file, or else commands.

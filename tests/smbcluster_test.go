@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // smbSite is a deployment whose administrator goes on with the page on SMB.

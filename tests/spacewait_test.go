@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // fillAndWait fills the volume, 1 GiB of it with the file ballast, and lets later writers wait.

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // systemdHost is a container that acts as a separate host with this host's programs: systemd runs

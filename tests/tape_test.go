@@ -16,11 +16,11 @@ import (
 	"testing"
 
 	"scoutfs/archive/policy"
-	"scoutfs/internal/tape"
-	"scoutfs/internal/tape/scsi"
-	"scoutfs/internal/tape/service"
-	"scoutfs/internal/test/simtape"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/archive/tape"
+	"scoutfs/archive/tape/scsi"
+	"scoutfs/daemon/tapeservice"
+	"scoutfs/tests/rig/simtape"
+	"scoutfs/tests/rig/testenv"
 )
 
 // tapeServer runs a tape server in this process, until the result is called.
@@ -31,7 +31,7 @@ func tapeServer(t *testing.T, open func(string) (scsi.Device, error)) (stop func
 func tapeServerWithSpool(t *testing.T, open func(string) (scsi.Device, error), spool string) (stop func()) {
 	c := tape.Config{Changer: simtape.Changer, Drives: []string{simtape.DriveName(0)},
 		Spool: spool, SpoolSize: policy.Size{Bytes: 1 << 30}, MinBlank: 1, Metrics: "127.0.0.1:9474"}
-	dir := service.Dir("/run/scoutfs")
+	dir := tapeservice.Dir("/run/scoutfs")
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- dir.Serve(ctx, c, open, slog.New(slog.NewTextHandler(t.Output(), nil))) }()

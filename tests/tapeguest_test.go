@@ -11,7 +11,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"scoutfs/internal/test/simtape"
+	"scoutfs/tests/rig/simtape"
 )
 
 // TestTapeBySGIO runs itself in an emulated machine, which has the library of tgt as SCSI devices.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/test/simtape"
+	"scoutfs/tests/rig/simtape"
 )
 
 // TestTapeGuide follows the trial without hardware.

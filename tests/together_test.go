@@ -20,8 +20,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 )
 
 const countedAt = "127.0.0.1:9471" // each test has its own network

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 
 	"golang.org/x/sys/unix"
 )

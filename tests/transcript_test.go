@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // pageStep is a command of a page, and the output that the page shows for it.

@@ -16,10 +16,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
-	"scoutfs/internal/disk/treecall"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/format/treecall"
+	"scoutfs/tests/rig/testenv"
 )
 
 func treeCallsAt(t *testing.T, dir string) client.File {

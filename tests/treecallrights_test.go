@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/treecall"
+	"scoutfs/format/treecall"
 )
 
 // randomTreeEntry has owners and groups from 1000 to 1002.

@@ -20,8 +20,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/base/pax"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/base/pax"
+	"scoutfs/tests/rig/testenv"
 )
 
 // treeUsers are the users of the random trees. Each has a group with its number, and the group 50.

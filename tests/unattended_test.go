@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/client/rundir"
+	"scoutfs/client/rundir"
 )
 
 const lateScript = `

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // refusesUpgrade checks that the command fails with a reason that matches a regular expression.

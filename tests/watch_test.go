@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // statMore returns the attributes of a path that only the archive interface has, and its inode

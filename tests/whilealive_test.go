@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/host/nfsd"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/host/nfsd"
+	"scoutfs/tests/rig/testenv"
 )
 
 // whileAlive runs the command of scoutfs-alive@.service. The result waits until it has exited.

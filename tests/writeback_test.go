@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // A thinly provisioned data device runs out of space after a write has returned. The data survives,

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // needZeroCopy skips a test if the mount has not got zero copy from the kernel.

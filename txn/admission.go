@@ -6,8 +6,8 @@ import (
 	"sync"
 	"syscall"
 
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/base/syncs"
+	"scoutfs/base/invariants"
+	"scoutfs/base/syncs"
 )
 
 // admission lets operations into the open transaction and blocks them while it is

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"testing"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 	"scoutfs/txn"
 )
 

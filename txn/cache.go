@@ -7,9 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"scoutfs/base/invariants"
+	"scoutfs/base/stats"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/base/stats"
 )
 
 // itemCache is a set of key ranges with all their items. It does not check cluster

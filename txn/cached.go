@@ -3,8 +3,8 @@
 package txn
 
 import (
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 )
 
 // Cached is [Engine.Lookup] without reading: ok is false if the item does not exist or is not

@@ -2,7 +2,7 @@
 
 package txn
 
-import "scoutfs/internal/base/stats"
+import "scoutfs/base/stats"
 
 // Causes counts why the engine has committed or dropped items. The fields have the names of
 // counters, see doc/reference/interfaces.md#counters.

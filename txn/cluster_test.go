@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/lock"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 )
 

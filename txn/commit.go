@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"scoutfs/alloc"
+	"scoutfs/base/invariants"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
 )
 
 // Sync commits everything that operations did before the call and returns when

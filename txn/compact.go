@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"scoutfs/alloc"
+	"scoutfs/base/syncs"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
 	"scoutfs/srch"
 )
 

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"scoutfs/btree"
+	"scoutfs/btree/view"
 	"scoutfs/format"
-	"scoutfs/internal/disk/view"
 )
 
 // maxDamaged is how many damaged blocks an engine remembers.

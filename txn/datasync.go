@@ -6,7 +6,7 @@ import (
 	"context"
 	"syscall"
 
-	"scoutfs/internal/base/syncs"
+	"scoutfs/base/syncs"
 )
 
 // While the open transaction only records overwrites in place, the committed metadata leads to all

@@ -14,8 +14,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 	"scoutfs/txn"
 )
 

@@ -7,9 +7,9 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/lock"
+	"scoutfs/tests/rig/simdisk"
 	"scoutfs/txn"
 )
 

@@ -5,9 +5,9 @@ package txn_test
 import (
 	"testing"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/lock"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 )
 

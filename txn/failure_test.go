@@ -15,12 +15,12 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"scoutfs/base/invariants"
 	"scoutfs/block"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/lock"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 )
 
 // forest is the state that the server has published: the fs root and all log trees. Reads

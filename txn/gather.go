@@ -5,7 +5,7 @@ package txn
 import (
 	"time"
 
-	"scoutfs/internal/base/syncs"
+	"scoutfs/base/syncs"
 )
 
 // No operation runs during a commit, so commits in a row would stop all other writers. An fsync

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/lock"
+	"scoutfs/tests/rig/simdisk"
 	"scoutfs/txn"
 )
 

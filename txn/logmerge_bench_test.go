@@ -10,9 +10,9 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/lock"
+	"scoutfs/tests/rig/simdisk"
 	"scoutfs/txn"
 )
 

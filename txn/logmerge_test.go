@@ -18,8 +18,8 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"scoutfs/internal/base/stats"
+	"scoutfs/base/stats"
 	"scoutfs/srch"
 )
 

@@ -6,8 +6,8 @@ import (
 	"context"
 	"syscall"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 )
 
 // CachedNext is [Engine.Next] without reading: it fails with EAGAIN if the cache does not have the

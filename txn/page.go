@@ -7,8 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"scoutfs/base/invariants"
 	"scoutfs/block"
-	"scoutfs/internal/base/invariants"
 )
 
 // Flags of a cached item. See doc/reference/semantics.md#item-cache.

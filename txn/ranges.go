@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sort"
 
+	"scoutfs/base/invariants"
 	"scoutfs/block"
-	"scoutfs/internal/base/invariants"
 )
 
 // evictBatch is how many pages the clock looks at while it holds the index.

@@ -6,8 +6,8 @@ import (
 	"context"
 	"syscall"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 )
 
 // Lookup copies the value of an item to buf, as far as it fits, and returns its

@@ -16,8 +16,8 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/mkfs"
+	"scoutfs/offline/mkfs"
+	"scoutfs/tests/rig/simdisk"
 )
 
 const testFsid = 0x5c0075

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/test/freeextents"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/lock"
+	"scoutfs/tests/rig/freeextents"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 )
 

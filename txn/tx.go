@@ -10,9 +10,9 @@ import (
 	"syscall"
 
 	"scoutfs/alloc"
+	"scoutfs/base/invariants"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/lock"
 )
 
 // Kind is the effect of an operation on free space.

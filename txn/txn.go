@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"scoutfs/alloc"
+	"scoutfs/base/stats"
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/base/stats"
-	"scoutfs/internal/base/syncs"
 )
 
 // Service has the requests of a mount to the server. The rpc client implements it;

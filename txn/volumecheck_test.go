@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"scoutfs/check"
+	"scoutfs/offline/check"
 )
 
 // structure is how many of the checker's rules hold for any items.

@@ -10,10 +10,10 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
 )
 
 const (

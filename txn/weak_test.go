@@ -18,7 +18,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 )
 

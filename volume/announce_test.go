@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/kernel/coherence"
 	"scoutfs/volume"
+	"scoutfs/volume/coherence"
 )
 
 // sizingKernel is a growingKernel that counts the corrections of its sizes.

@@ -13,8 +13,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/testenv"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
 

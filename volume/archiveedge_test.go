@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

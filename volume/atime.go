@@ -7,10 +7,10 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"scoutfs/base/syncs"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/kernel/coherence"
-	"scoutfs/lock"
+	"scoutfs/volume/coherence"
 )
 
 // AtimeRule says when a read moves the time of last access.

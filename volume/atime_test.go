@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/base/invariants"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
 	"scoutfs/volume"
 )
 

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 	"scoutfs/txn"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"syscall"
 
+	"scoutfs/base/text"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
 	"scoutfs/txn"
 )
 

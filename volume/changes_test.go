@@ -14,8 +14,8 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/testenv"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
 

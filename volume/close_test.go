@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/volume"
 )
 

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

@@ -12,10 +12,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/base/invariants"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/volume"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"scoutfs/internal/test/simdisk"
+	"scoutfs/tests/rig/simdisk"
 	"scoutfs/volume"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"syscall"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 )
 
 // checkName refuses names that no directory can hold.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/fsmodel"
+	"scoutfs/tests/rig/fsmodel"
 	"scoutfs/volume"
 )
 

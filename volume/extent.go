@@ -8,8 +8,8 @@ import (
 	"sort"
 	"syscall"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 )
 
 // end is the block after e.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/lock"
+	"scoutfs/tests/rig/testenv"
 )
 
 // fakeItems is a sorted list of items.

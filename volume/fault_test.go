@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"scoutfs/internal/test/fsmodel"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/fsmodel"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/volume"
 )
 

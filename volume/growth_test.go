@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/kernel/coherence"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
+	"scoutfs/volume/coherence"
 )
 
 // growingKernel remembers the sizes that it was told.

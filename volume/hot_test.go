@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"scoutfs/base/invariants"
 	"scoutfs/block"
-	"scoutfs/internal/base/invariants"
 	"scoutfs/volume"
 )
 

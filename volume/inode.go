@@ -6,10 +6,10 @@ import (
 	"errors"
 	"syscall"
 
+	"scoutfs/base/invariants"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/kernel/coherence"
-	"scoutfs/lock"
+	"scoutfs/volume/coherence"
 )
 
 // File types of an inode's mode.

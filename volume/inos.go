@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
 )
 
 // inoPool is a batch of inode numbers that the server gave to this mount.

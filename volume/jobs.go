@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"syscall"
 
-	"scoutfs/internal/kernel/jobs"
+	"scoutfs/host/jobs"
 )
 
 // ErrLostJob refuses a change.

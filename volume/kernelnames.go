@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/kernel/coherence"
-	"scoutfs/lock"
+	"scoutfs/volume/coherence"
 )
 
 // namesAtOnce is how many names of an inode [Volume.EachName] reads under its lock.

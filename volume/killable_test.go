@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/internal/test/simdisk"
+	"scoutfs/tests/rig/simdisk"
 	"scoutfs/volume"
 )
 

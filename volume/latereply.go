@@ -5,9 +5,9 @@ package volume
 import (
 	"context"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/kernel/coherence"
-	"scoutfs/lock"
+	"scoutfs/volume/coherence"
 )
 
 // replyContext is the context of a call for which a revocation may be waiting. It is also done when

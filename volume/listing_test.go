@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/volume"
 )
 

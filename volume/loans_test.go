@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/volume"
 )
 

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"syscall"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 )
 
 // errAgain makes an operation start again, because what it found out before it

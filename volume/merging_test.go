@@ -17,11 +17,11 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/cluster/server"
 	"scoutfs/format"
-	"scoutfs/internal/test/freeextents"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/server"
+	"scoutfs/tests/rig/freeextents"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

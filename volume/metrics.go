@@ -5,7 +5,7 @@ package volume
 import (
 	"sync/atomic"
 
-	"scoutfs/internal/base/stats"
+	"scoutfs/base/stats"
 	"scoutfs/srch"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/test/fsmodel"
+	"scoutfs/tests/rig/fsmodel"
 	"scoutfs/volume"
 )
 

@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/lock"
 	"scoutfs/txn"
 )
 

@@ -3,9 +3,9 @@
 package volume
 
 import (
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
 )
 
 // overwrite writes the rest of w in place, if it is a direct write that changes nothing of the file

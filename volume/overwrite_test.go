@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
+	"scoutfs/tests/rig/simdisk"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

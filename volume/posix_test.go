@@ -16,10 +16,10 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"scoutfs/base/invariants"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/lock"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

@@ -5,8 +5,8 @@ package volume
 import (
 	"syscall"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 	"scoutfs/txn"
 )
 

@@ -8,8 +8,8 @@ import (
 	"syscall"
 
 	"scoutfs/alloc"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 )
 
 // An inode counts for its project if it has the project's usage xattr. The xattr changes in the

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
 	"scoutfs/txn"
 )
 

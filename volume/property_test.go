@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/testenv"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
 

@@ -14,11 +14,11 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"scoutfs/base/invariants"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

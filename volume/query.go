@@ -8,8 +8,8 @@ import (
 	"syscall"
 
 	"scoutfs/alloc"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 )
 
 // Statfs returns space and inode counts as last committed by all mounts. Free space

@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 	"scoutfs/txn"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
+	"scoutfs/tests/rig/simdisk"
 	"scoutfs/volume"
 )
 

@@ -6,9 +6,9 @@ import (
 	"flag"
 	"testing"
 
-	"scoutfs/internal/test/fsmodel"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/fsmodel"
+	"scoutfs/tests/rig/testenv"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/volume"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
 

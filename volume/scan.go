@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/btree"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
 )
 
 // scanLoop scans for orphans every orphan_scan_delay_ms, 20 percent more or less.

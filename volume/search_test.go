@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"scoutfs/btree"
+	"scoutfs/cluster/server"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/server"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

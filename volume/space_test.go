@@ -14,10 +14,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/base/invariants"
+	"scoutfs/cluster/server"
 	"scoutfs/format"
-	"scoutfs/internal/base/invariants"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/server"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

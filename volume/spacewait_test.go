@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/host/procfs"
-	"scoutfs/internal/kernel/callers"
+	"scoutfs/host/callers"
+	"scoutfs/host/procfs"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"syscall"
 
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 	"scoutfs/txn"
 )
 

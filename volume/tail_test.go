@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
 

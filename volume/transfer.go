@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
 )
 
 // Transfer is a direct read or overwrite whose one device operation the caller submits itself, so

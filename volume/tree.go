@@ -7,7 +7,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/treecall"
+	"scoutfs/format/treecall"
 )
 
 // TreeCall is one call that puts, gets or removes many entries. The kernel checks nothing for it

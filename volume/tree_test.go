@@ -13,9 +13,9 @@ import (
 	"testing/synctest"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/treecall"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/format/treecall"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/volume"
 )
 

@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/treecall"
+	"scoutfs/format/treecall"
 )
 
 // maxPutItems bounds the items of the xattrs of an entry, so that they need no more of a

@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/treecall"
+	"scoutfs/format/treecall"
 )
 
 // Get returns entries of a directory from a position on, with at most room bytes of them, and

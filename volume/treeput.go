@@ -12,9 +12,9 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/disk/treecall"
-	"scoutfs/internal/kernel/coherence"
+	"scoutfs/format/treecall"
 	"scoutfs/txn"
+	"scoutfs/volume/coherence"
 )
 
 // putting is the state of [TreeCall.Put].

@@ -7,7 +7,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/disk/treecall"
+	"scoutfs/format/treecall"
 )
 
 // maxReadRun is how many files share one batch of the device, and have their stripes locked for it.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 
 	"scoutfs/format"
-	"scoutfs/internal/disk/treecall"
+	"scoutfs/format/treecall"
 )
 
 // removalEntries is how many entries one call looks at, so that signals and upgrades need not wait.

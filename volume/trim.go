@@ -7,7 +7,7 @@ import (
 	"errors"
 	"syscall"
 
-	"scoutfs/internal/cluster/messages"
+	"scoutfs/cluster/messages"
 )
 
 // Trim is FITRIM: it commits what this mount has deleted, has the free data blocks of the volume in

@@ -3,8 +3,8 @@
 package volume
 
 import (
+	"scoutfs/base/syncs"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
 	"scoutfs/txn"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
+	"scoutfs/tests/rig/simdisk"
 	"scoutfs/volume"
 )
 

@@ -14,9 +14,9 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/test/testvolume"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/kernel/coherence"
+	"scoutfs/volume/coherence"
 )
 
 // versions records which files have a committed data version that no program has seen. It knows

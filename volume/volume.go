@@ -13,15 +13,15 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/stats"
+	"scoutfs/base/syncs"
 	"scoutfs/block"
+	"scoutfs/cluster/lock"
+	"scoutfs/cluster/messages"
 	"scoutfs/format"
-	"scoutfs/internal/base/stats"
-	"scoutfs/internal/base/syncs"
-	"scoutfs/internal/cluster/messages"
-	"scoutfs/internal/kernel/coherence"
-	"scoutfs/internal/kernel/jobs"
-	"scoutfs/lock"
+	"scoutfs/host/jobs"
 	"scoutfs/txn"
+	"scoutfs/volume/coherence"
 )
 
 // Volume is one mount's view of the file system. All methods may be called by

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"scoutfs/format"
-	"scoutfs/internal/kernel/callers"
+	"scoutfs/host/callers"
 )
 
 // What a waiter for offline data was doing. See doc/reference/semantics.md#data-waiting.

@@ -12,13 +12,13 @@ import (
 	"time"
 
 	"scoutfs/block"
+	"scoutfs/cluster/server"
 	"scoutfs/format"
-	"scoutfs/internal/test/simdisk"
-	"scoutfs/internal/test/testcluster"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/internal/test/testvolume"
 	"scoutfs/quorum"
-	"scoutfs/server"
+	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testcluster"
+	"scoutfs/tests/rig/testenv"
+	"scoutfs/tests/rig/testvolume"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )

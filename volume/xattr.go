@@ -8,9 +8,9 @@ import (
 	"strings"
 	"syscall"
 
+	"scoutfs/base/dosattr"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/internal/base/dosattr"
-	"scoutfs/lock"
 	"scoutfs/txn"
 )
 

@@ -28,7 +28,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	fastjson "github.com/goccy/go-json"
 
-	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/layout"
 )
 
 // Dir is the directory of the members that describe an object.

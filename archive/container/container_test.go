@@ -18,7 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/layout"
 	"scoutfs/format"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/base/pax"
+	"scoutfs/base/pax"
 )
 
 // maxXattrBytes keeps a header below the 1 MiB that readers accept. Further xattrs are only in the

@@ -16,8 +16,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/base/pax"
 	"scoutfs/format"
-	"scoutfs/internal/base/pax"
 )
 
 // Tree is what a [Writer] must know so that tar can unpack its object on top of all earlier ones.

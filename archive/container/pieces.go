@@ -8,7 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/layout"
 )
 
 // Span is some bytes of an object, with their checksum.

@@ -6,8 +6,8 @@ import (
 	"io"
 	"strings"
 
-	"scoutfs/archive/internal/layout"
-	"scoutfs/internal/base/pax"
+	"scoutfs/archive/layout"
+	"scoutfs/base/pax"
 )
 
 // SparseSuffix ends the names of the objects in which all files are sparse members. The name says

@@ -18,7 +18,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 
 	"golang.org/x/sys/unix"
 )

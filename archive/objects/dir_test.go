@@ -16,8 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/archive/internal/layout"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/archive/layout"
+	"scoutfs/tests/rig/testenv"
 )
 
 func openTemp(t *testing.T) (string, Store) {

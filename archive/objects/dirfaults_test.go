@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/layout"
 )
 
 // withWriteback replaces the wait for the disk.

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/host/procfs"
+	"scoutfs/host/procfs"
 )
 
 func (d *directory) sweepIfDue(root *os.Root) {

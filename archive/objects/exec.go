@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 )
 
 // program is a Store whose calls run a program of the host. doc/reference/exec.md has the

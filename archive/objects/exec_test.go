@@ -23,9 +23,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/layout"
-	"scoutfs/archive/internal/traits"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/archive/layout"
+	"scoutfs/archive/traits"
+	"scoutfs/tests/rig/testenv"
 )
 
 func mustDo(t *testing.T, err error) {

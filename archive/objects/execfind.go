@@ -13,7 +13,7 @@ import (
 	"regexp"
 	"strings"
 
-	"scoutfs/internal/host/hostdir"
+	"scoutfs/host/hostdir"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 )
 
 // askForHints completes the declaration of a program for tape. Hints are no part of `info`, since

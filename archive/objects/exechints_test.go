@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"testing"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 )
 
 func TestProgramHints(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/archive/internal/traits"
-	"scoutfs/internal/base/secrets"
+	"scoutfs/archive/traits"
+	"scoutfs/base/secrets"
 )
 
 // declaration is what a program says about itself in its answer to `info`.

@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/traits"
-	"scoutfs/internal/base/secrets"
-	"scoutfs/internal/base/text"
+	"scoutfs/archive/traits"
+	"scoutfs/base/secrets"
+	"scoutfs/base/text"
 )
 
 // exitErrors are the exit codes with a meaning, by verb. Common tools do not use these numbers, so

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 )
 
 // fakeS3 is an S3 server with one bucket in memory, on loopback, that can be told to misbehave.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/internal/base/spill"
+	"scoutfs/base/spill"
 )
 
 // sorted is the List of a store whose server names objects in any order. It yields nothing of a

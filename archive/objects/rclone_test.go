@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestRclone runs the suite through the shipped adapter against servers of the real rclone.

@@ -18,9 +18,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
 
-	"scoutfs/archive/internal/pipeline"
-	"scoutfs/archive/internal/source"
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/pipeline"
+	"scoutfs/archive/source"
+	"scoutfs/archive/traits"
 )
 
 // bucket is a Store in an S3 bucket, below a prefix.

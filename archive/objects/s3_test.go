@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 )
 
 // TestMain keeps this host's settings for S3 away from the tests, and lets them fail sooner.

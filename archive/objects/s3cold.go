@@ -13,7 +13,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 )
 
 // warmDays is how long an object that Warm asked for stays readable.

@@ -19,8 +19,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"scoutfs/internal/base/secrets"
-	"scoutfs/internal/base/text"
+	"scoutfs/base/secrets"
+	"scoutfs/base/text"
 )
 
 // profile is the settings of one profile in the files of AWS. Those of its section of services have

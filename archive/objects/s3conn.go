@@ -19,8 +19,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/traits"
-	"scoutfs/internal/base/text"
+	"scoutfs/archive/traits"
+	"scoutfs/base/text"
 )
 
 const (

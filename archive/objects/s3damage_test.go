@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 )
 
 func TestS3UnreadableObjectIsNoBusyServer(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 )
 
 // refuseHeaders makes the server refuse requests with a header that has one of the prefixes.

@@ -16,8 +16,8 @@ import (
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"scoutfs/archive/internal/traits"
-	"scoutfs/internal/base/secrets"
+	"scoutfs/archive/traits"
+	"scoutfs/base/secrets"
 )
 
 // errnos are the codes of S3 that callers handle.

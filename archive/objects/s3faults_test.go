@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 )
 
 // times lets f handle the first n requests of an operation.

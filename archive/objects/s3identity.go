@@ -18,7 +18,7 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 
-	"scoutfs/internal/base/secrets"
+	"scoutfs/base/secrets"
 )
 
 const (

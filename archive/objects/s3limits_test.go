@@ -17,9 +17,9 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/internal/pipeline"
-	"scoutfs/archive/internal/traits"
-	"scoutfs/internal/base/shaper"
+	"scoutfs/archive/pipeline"
+	"scoutfs/archive/traits"
+	"scoutfs/bench/shaper"
 )
 
 // shape gives the server a link and limits.

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/internal/layout"
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/layout"
+	"scoutfs/archive/traits"
 )
 
 // TestMain has not changed these yet.

@@ -14,8 +14,8 @@ import (
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"scoutfs/archive/internal/traits"
-	"scoutfs/internal/base/text"
+	"scoutfs/archive/traits"
+	"scoutfs/base/text"
 )
 
 // maxLock bounds the harm of a slip in the address: a retention cannot be shortened.

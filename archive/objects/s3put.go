@@ -19,8 +19,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"scoutfs/archive/internal/pipeline"
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/pipeline"
+	"scoutfs/archive/traits"
 )
 
 const (

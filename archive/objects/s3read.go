@@ -16,7 +16,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 )
 
 // objectReader reads a part of an object, and goes on with a new request when a connection is cut.

@@ -13,8 +13,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"scoutfs/archive/internal/pipeline"
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/pipeline"
+	"scoutfs/archive/traits"
 )
 
 // maxAttempts is high enough for a server that fails a good part of all requests. The refusals that

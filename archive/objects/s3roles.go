@@ -31,8 +31,8 @@ import (
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"scoutfs/internal/base/secrets"
-	"scoutfs/internal/base/text"
+	"scoutfs/base/secrets"
+	"scoutfs/base/text"
 )
 
 // issuerClient carries the requests of the SDK's providers. Alone they would read an answer of any

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/internal/pipeline"
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/pipeline"
+	"scoutfs/archive/traits"
 )
 
 // TestPartsInFlight counts the parts that begin at each moment. With 128 parts of 8 MiB in a wait

@@ -13,8 +13,8 @@ import (
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"scoutfs/archive/internal/pipeline"
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/pipeline"
+	"scoutfs/archive/traits"
 )
 
 // throttleRequests sends each attempt of the SDK through the throttle of the bucket. The SDK's own

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/archive/internal/traits"
-	"scoutfs/internal/base/syncs"
+	"scoutfs/archive/traits"
+	"scoutfs/base/syncs"
 )
 
 // stallTime is how long one operation of a disk or a request to a server may make no progress: more

@@ -14,8 +14,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
-	"scoutfs/archive/internal/source"
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/source"
+	"scoutfs/archive/traits"
 )
 
 // A bucket or a program can be the source of an import. It then needs no marker, and may have keys

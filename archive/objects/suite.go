@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"testing/iotest"
 
-	"scoutfs/archive/internal/layout"
+	"scoutfs/archive/layout"
 )
 
 // suite has the checks that each kind of store passes, in the unit tests and in [Test]. Each check

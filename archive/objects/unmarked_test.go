@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/internal/traits"
+	"scoutfs/archive/traits"
 )
 
 func testUnmarked(t *testing.T, s Store) {

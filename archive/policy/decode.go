@@ -16,7 +16,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 // document is the layout of the file.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2/unstable"
 
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 // WithAddresses returns a policy in which destinations have other addresses, or are added. Comments

@@ -14,7 +14,7 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 // Finding is something in a valid policy that leaves files with less protection than its author

@@ -19,10 +19,10 @@ import (
 
 	"scoutfs/bench"
 	"scoutfs/block"
+	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/lock"
-	"scoutfs/mkfs"
 	"scoutfs/mount"
+	"scoutfs/offline/mkfs"
 	"scoutfs/txn"
 )
 

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"scoutfs/block"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/tests/rig/testenv"
 )
 
 // MinSize is the least size in bytes of the devices that Run is given.

@@ -21,7 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/bench"
-	"scoutfs/fuseconn"
+	"scoutfs/fusefs/fuseconn"
 )
 
 const exitUsage = 64
@@ -138,7 +138,7 @@ func profile() (stop func(), err error) {
 	}, nil
 }
 
-// spareProcs is what a daemon adds to GOMAXPROCS, see internal/daemon/procs.go. Without it the null
+// spareProcs is what a daemon adds to GOMAXPROCS, see daemon/procs.go. Without it the null
 // server would be no ceiling.
 const spareProcs = 16
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/measure"
+	"scoutfs/bench/measure"
 )
 
 func newSlowdiskCommand() *cobra.Command {

@@ -21,9 +21,9 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/archive/container"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client"
-	"scoutfs/internal/daemon/health"
+	"scoutfs/base/text"
+	"scoutfs/client"
+	"scoutfs/daemon/health"
 )
 
 func newArchiveCommand() *cobra.Command {

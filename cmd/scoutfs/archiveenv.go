@@ -10,8 +10,8 @@ import (
 	"os"
 	"sync"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/host/envfile"
+	"scoutfs/base/text"
+	"scoutfs/host/envfile"
 )
 
 // archiveEnv is the environment of scoutfs-archive@.service.

@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/host/owners"
+	"scoutfs/base/text"
+	"scoutfs/host/owners"
 )
 
 var logGroupings = []string{"month", "user", "destination"}

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 func newArchiveManifest() *cobra.Command {

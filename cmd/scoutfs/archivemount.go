@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/host/process"
+	"scoutfs/host/process"
 )
 
 // archiveHelper is the name under which mount(8) runs the program for a mounted archive.

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/client/users"
+	"scoutfs/archive/users"
 )
 
 // pastCommands are the commands about deleted files and earlier versions.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"scoutfs/archive"
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 const (

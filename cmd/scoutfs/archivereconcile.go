@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 // differenceKind has the texts for one kind of difference between a source and the volume.

@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/base/text"
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client"
 )
 
 // This file says what the first argument of an archive command means. A mount point and the value

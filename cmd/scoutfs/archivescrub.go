@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 func newArchiveScrub() *cobra.Command {

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/daemon/health"
+	"scoutfs/base/text"
+	"scoutfs/daemon/health"
 )
 
 func newArchiveStatus() *cobra.Command {

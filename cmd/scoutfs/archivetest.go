@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive/objects"
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 func newArchiveTestDestination() *cobra.Command {

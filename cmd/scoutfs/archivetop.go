@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/host/owners"
+	"scoutfs/base/text"
+	"scoutfs/host/owners"
 )
 
 // tableWidth is the width of the tables of top and log, in columns.

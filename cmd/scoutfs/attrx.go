@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"scoutfs/client"
+	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
-	"scoutfs/internal/client"
-	"scoutfs/internal/cmdline"
 )
 
 // attrX is an attribute of get-attr-x and set-attr-x.

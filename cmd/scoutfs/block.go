@@ -11,11 +11,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/base/text"
+	"scoutfs/cmd/cmdline"
+	"scoutfs/daemon"
+	"scoutfs/daemon/ublk"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/cmdline"
-	"scoutfs/internal/daemon"
-	"scoutfs/ublk"
 )
 
 func newBlockCommand() *cobra.Command {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/daemon/bugreport"
-	"scoutfs/internal/host/process"
+	"scoutfs/daemon/bugreport"
+	"scoutfs/host/process"
 )
 
 const reportLimit = 2 * time.Minute

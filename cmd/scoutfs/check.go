@@ -18,14 +18,14 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"scoutfs/base/text"
 	"scoutfs/block"
-	"scoutfs/check"
+	"scoutfs/fence/stamp"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/fence/stamp"
-	"scoutfs/internal/fsck/devices"
-	"scoutfs/internal/fsck/salvage"
-	"scoutfs/mkfs"
+	"scoutfs/offline/check"
+	"scoutfs/offline/devices"
+	"scoutfs/offline/mkfs"
+	"scoutfs/offline/salvage"
 )
 
 // exitError ends a command with an exit code of its own. err is printed, if any.

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"scoutfs/block"
-	"scoutfs/check"
 	"scoutfs/format"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/offline/check"
+	"scoutfs/tests/rig/testenv"
 )
 
 // newImages makes a small volume in two files.

@@ -10,9 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"scoutfs/check"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/fsck/online"
+	"scoutfs/base/text"
+	"scoutfs/daemon/online"
+	"scoutfs/offline/check"
 )
 
 // withOnline adds --online to the command check.

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
-	"scoutfs/check"
 	"scoutfs/format"
+	"scoutfs/offline/check"
 )
 
 // result is the result of a command line.

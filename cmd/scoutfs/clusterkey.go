@@ -16,10 +16,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/client/rundir"
-	"scoutfs/internal/cluster/clusterkey"
-	"scoutfs/internal/fsck/devices"
-	"scoutfs/mkfs"
+	"scoutfs/client/rundir"
+	"scoutfs/offline/devices"
+	"scoutfs/offline/mkfs"
+	"scoutfs/quorum/clusterkey"
 )
 
 var keyActions = map[string]clusterkey.Op{

@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/rundir"
+	"scoutfs/base/text"
+	"scoutfs/client/rundir"
 	"scoutfs/mount"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/trees"
+	"scoutfs/client/trees"
 )
 
 // preserved has the words of --preserve.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
-	"scoutfs/internal/cmdline"
 )
 
 // waitOps are the names of operations that wait for offline data, by bit.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/cmdline"
+	"scoutfs/cmd/cmdline"
 )
 
 // TestEachCommandWithMountDecides makes the author of a new command decide whether it may guess.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 )
 
 func newDfCommand() *cobra.Command {

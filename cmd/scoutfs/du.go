@@ -5,8 +5,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/query"
-	du "scoutfs/internal/query/usage"
+	"scoutfs/query"
+	du "scoutfs/query/usage"
 )
 
 func newDuCommand() *cobra.Command {

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/cmdline"
-	"scoutfs/internal/daemon/fenced"
+	"scoutfs/cmd/cmdline"
+	"scoutfs/daemon/fenced"
 )
 
 // The causes of errors, for a directory of another file system, a missing path, and a path in a

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/daemon/daemonlog"
-	"scoutfs/internal/daemon/fenced"
+	"scoutfs/daemon/daemonlog"
+	"scoutfs/daemon/fenced"
 )
 
 func newFencedCommand() *cobra.Command {

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/internal/daemon/fenced"
-	"scoutfs/internal/test/testenv"
+	"scoutfs/daemon/fenced"
+	"scoutfs/tests/rig/testenv"
 )
 
 // The agent for ssh ends the mount on its host, or switches that host off.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/query"
-	"scoutfs/internal/query/export"
-	"scoutfs/internal/query/find"
+	"scoutfs/base/text"
+	"scoutfs/query"
+	"scoutfs/query/export"
+	"scoutfs/query/find"
 )
 
 func newFindCommand() *cobra.Command {

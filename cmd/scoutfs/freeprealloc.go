@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/query"
-	"scoutfs/mkfs"
+	"scoutfs/offline/mkfs"
+	"scoutfs/query"
 )
 
 func newFreePreallocCommand() *cobra.Command {

@@ -15,11 +15,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/daemon/health"
-	"scoutfs/internal/host/process"
-	"scoutfs/internal/tape/service"
-	"scoutfs/monitor"
+	"scoutfs/base/text"
+	"scoutfs/daemon/health"
+	"scoutfs/daemon/monitor"
+	"scoutfs/daemon/tapeservice"
+	"scoutfs/host/process"
 )
 
 // healthLimit is how long the command may take: Nagios gives a plugin 10 seconds.
@@ -41,7 +41,7 @@ func newHealthCommand() *cobra.Command {
 	for _, c := range healthNotices {
 		fmt.Fprintf(&notices, "  %-27s  %s\n", c.Code, c.Summary)
 	}
-	for _, c := range slices.Concat(monitor.Checks, service.Checks) {
+	for _, c := range slices.Concat(monitor.Checks, tapeservice.Checks) {
 		fmt.Fprintf(&codes, "  %-27s  %-8s  %s\n", c.Code, c.Severity, c.Summary)
 	}
 	c := &cobra.Command{
@@ -105,7 +105,7 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 	case errors.Is(err, process.ErrNoChild):
 		var asking sync.WaitGroup
 		hasTape := false
-		asking.Go(func() { ofTape, hasTape = service.Dir(runDir).Health() })
+		asking.Go(func() { ofTape, hasTape = tapeservice.Dir(runDir).Health() })
 		facts, err = health.Gather(runDir, path, healthLimit-2*time.Second)
 		asking.Wait()
 		if hasTape && err == health.ErrNoMount {

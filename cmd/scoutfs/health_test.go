@@ -6,15 +6,15 @@ import (
 	"slices"
 	"testing"
 
-	"scoutfs/internal/tape/service"
-	"scoutfs/internal/test/testenv"
-	"scoutfs/monitor"
+	"scoutfs/daemon/monitor"
+	"scoutfs/daemon/tapeservice"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestManualHasHealthCodes(t *testing.T) {
 	const page = "../../doc/reference/health.md"
 	var codes, notices [][]string
-	for _, c := range slices.Concat(monitor.Checks, service.Checks) {
+	for _, c := range slices.Concat(monitor.Checks, tapeservice.Checks) {
 		codes = append(codes, []string{"`" + c.Code + "`", c.Severity.String(), c.Summary})
 	}
 	for _, c := range healthNotices {

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/internal/daemon"
+	"scoutfs/daemon"
 )
 
 func TestHelperArgs(t *testing.T) {

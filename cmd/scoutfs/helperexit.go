@@ -7,7 +7,7 @@ import (
 	"io"
 	"syscall"
 
-	"scoutfs/internal/daemon"
+	"scoutfs/daemon"
 )
 
 // The exit codes of mount(8), which passes on those of its helper.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/client"
+	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
-	"scoutfs/internal/client"
-	"scoutfs/internal/cmdline"
 )
 
 func newInoPathCommand() *cobra.Command {

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"unsafe"
 
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 )
 
 // memory is n bytes at the address that an ioctl's argument carries.

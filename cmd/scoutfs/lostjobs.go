@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/rundir"
-	"scoutfs/internal/daemon/health"
-	"scoutfs/internal/kernel/jobs"
+	"scoutfs/base/text"
+	"scoutfs/client/rundir"
+	"scoutfs/daemon/health"
+	"scoutfs/host/jobs"
 )
 
 func newLostJobsCommand() *cobra.Command {

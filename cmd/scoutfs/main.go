@@ -19,12 +19,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/check"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/cmdline"
-	"scoutfs/internal/daemon"
-	"scoutfs/internal/daemon/daemonlog"
-	"scoutfs/internal/host/process"
+	"scoutfs/base/text"
+	"scoutfs/cmd/cmdline"
+	"scoutfs/daemon"
+	"scoutfs/daemon/daemonlog"
+	"scoutfs/host/process"
+	"scoutfs/offline/check"
 )
 
 func init() { runtime.LockOSThread() } // main stays on the first thread

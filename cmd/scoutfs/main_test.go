@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"scoutfs/internal/daemon"
+	"scoutfs/daemon"
 )
 
 // TestMain exits at once where a test has made the mount command start its daemon: the daemon is

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/cmdline"
+	"scoutfs/cmd/cmdline"
 	"scoutfs/mount"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/cmdline"
+	"scoutfs/cmd/cmdline"
 	"scoutfs/mount"
 )
 

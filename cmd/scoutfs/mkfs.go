@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/block"
+	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/slotaddr"
-	"scoutfs/internal/cmdline"
-	"scoutfs/internal/fsck/devices"
-	"scoutfs/internal/host/hostdir"
-	"scoutfs/mkfs"
+	"scoutfs/host/hostdir"
+	"scoutfs/offline/devices"
+	"scoutfs/offline/mkfs"
+	"scoutfs/quorum/slotaddr"
 )
 
 // firstTestPort is the port of slot 0 of the older form "-Q COUNT".

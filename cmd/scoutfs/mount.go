@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/rundir"
-	"scoutfs/internal/cmdline"
-	"scoutfs/internal/daemon"
+	"scoutfs/base/text"
+	"scoutfs/client/rundir"
+	"scoutfs/cmd/cmdline"
+	"scoutfs/daemon"
 	"scoutfs/mount"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/internal/cmdline"
+	"scoutfs/cmd/cmdline"
 )
 
 // TestBothFormsOfMount gives each command a missing mount, and expects the same error about it for

@@ -14,10 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/rundir"
-	"scoutfs/internal/daemon/health"
-	"scoutfs/internal/host/process"
+	"scoutfs/base/text"
+	"scoutfs/client/rundir"
+	"scoutfs/daemon/health"
+	"scoutfs/host/process"
 	"scoutfs/mount"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 // Both outputs of each command are a [text.SafeWriter]. See doc/design/security.md#names-in-output.

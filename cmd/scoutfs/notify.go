@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/daemon/notify"
+	"scoutfs/daemon/notify"
 )
 
 func newNotifyCommand() *cobra.Command {

@@ -12,11 +12,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/block"
+	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
-	"scoutfs/internal/cmdline"
-	"scoutfs/internal/fsck/devices"
-	"scoutfs/mkfs"
 	"scoutfs/mount"
+	"scoutfs/offline/devices"
+	"scoutfs/offline/mkfs"
 )
 
 // offline opens devices that no mount of this host uses, keeps mounts from opening them, and

@@ -5,8 +5,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"scoutfs/dump"
-	"scoutfs/internal/fsck/devices"
+	"scoutfs/offline/devices"
+	"scoutfs/offline/dump"
 )
 
 func newPrintCommand() *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/base/text"
+	"scoutfs/base/text"
 )
 
 // newByteBar shows how many of size bytes are done, at which rate, and the time left; size is -1

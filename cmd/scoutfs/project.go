@@ -5,8 +5,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/quota"
+	"scoutfs/base/text"
+	"scoutfs/client/quota"
 )
 
 func newProjectCommand() *cobra.Command {

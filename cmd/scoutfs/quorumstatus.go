@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/rundir"
-	"scoutfs/internal/host/process"
+	"scoutfs/base/text"
+	"scoutfs/client/rundir"
+	"scoutfs/host/process"
 	"scoutfs/mount"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/client/quota"
 	"scoutfs/format"
-	"scoutfs/internal/client/quota"
 )
 
 // ruleHelp describes the text of a rule.

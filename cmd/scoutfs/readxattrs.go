@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
-	"scoutfs/internal/cmdline"
 )
 
 func newReadXattrTotalsCommand() *cobra.Command {

@@ -14,13 +14,13 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/archive/container"
-	"scoutfs/check"
+	"scoutfs/base/text"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/fsck/devices"
-	"scoutfs/internal/fsck/salvage"
-	"scoutfs/mkfs"
-	"scoutfs/repair"
+	"scoutfs/offline/check"
+	"scoutfs/offline/devices"
+	"scoutfs/offline/mkfs"
+	"scoutfs/offline/repair"
+	"scoutfs/offline/salvage"
 )
 
 // repairSupers comes before all other repairs. pending is true if these have to wait, because a

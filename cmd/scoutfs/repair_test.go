@@ -10,9 +10,9 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/btree"
-	"scoutfs/check"
+	srv "scoutfs/cluster/server"
 	"scoutfs/format"
-	srv "scoutfs/server"
+	"scoutfs/offline/check"
 )
 
 func changeSuper(t *testing.T, meta string, fn func(s *format.Super)) {

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"syscall"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/cmdline"
+	"scoutfs/base/text"
+	"scoutfs/cmd/cmdline"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"

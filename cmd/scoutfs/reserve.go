@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/fsck/devices"
 	"scoutfs/mount"
+	"scoutfs/offline/devices"
 )
 
 func newReserveCommand() *cobra.Command {

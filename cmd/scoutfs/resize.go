@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/cluster/messages"
+	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
-	"scoutfs/internal/cluster/messages"
-	"scoutfs/internal/cmdline"
 )
 
 func newResizeCommand() *cobra.Command {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/trees"
+	"scoutfs/client/trees"
 )
 
 func newRmCommand() *cobra.Command {

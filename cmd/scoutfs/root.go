@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/cmdline"
+	"scoutfs/cmd/cmdline"
 )
 
 // Groups of the list of commands.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/check"
 	"scoutfs/format"
+	"scoutfs/offline/check"
 )
 
 // TestSalvageCommand damages the only leaf of a new volume.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/daemon/setup"
+	"scoutfs/daemon/setup"
 )
 
 func newSetupCommand() *cobra.Command {

@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/client/rundir"
 	"scoutfs/format"
-	"scoutfs/internal/client/rundir"
-	"scoutfs/internal/cluster/slotchange"
-	"scoutfs/mkfs"
+	"scoutfs/offline/mkfs"
+	"scoutfs/quorum/slotchange"
 )
 
 // changeQuorumOnline is change-quorum-config with -p.

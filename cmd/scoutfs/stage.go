@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/client"
+	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
-	"scoutfs/internal/client"
-	"scoutfs/internal/cmdline"
 )
 
 // rangeOptions adds the options that name a range of a file and its data version.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/internal/client"
 )
 
 // field is a name and its value: a uint64, or a string.

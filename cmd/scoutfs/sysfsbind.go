@@ -5,7 +5,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/client/rundir"
+	"scoutfs/client/rundir"
 )
 
 func newSysfsBindCommand() *cobra.Command {

@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/tape"
-	"scoutfs/internal/tape/service"
+	"scoutfs/archive/tape"
+	"scoutfs/base/text"
+	"scoutfs/daemon/tapeservice"
 	"scoutfs/mount"
 )
 
@@ -50,18 +50,18 @@ No real drive has been tried. Prove yours with 'scoutfs tape test'.`,
 	return c
 }
 
-func tapeDir(c *cobra.Command) service.Dir {
-	return service.Dir(runDirOf(c))
+func tapeDir(c *cobra.Command) tapeservice.Dir {
+	return tapeservice.Dir(runDirOf(c))
 }
 
-func askTape(c *cobra.Command, r service.Request) error {
+func askTape(c *cobra.Command, r tapeservice.Request) error {
 	r.Command = cmp.Or(r.Command, c.Name())
 	r.JSON = wantsJSON(c)
 	return tapeDir(c).Do(r, nil, c.OutOrStdout())
 }
 
 func onCartridges(c *cobra.Command, args []string) error {
-	return askTape(c, service.Request{Args: args})
+	return askTape(c, tapeservice.Request{Args: args})
 }
 
 func newTapeServe() *cobra.Command {
@@ -113,7 +113,7 @@ that pool.`,
 	c.Flags().SetInterspersed(false)
 	isRemote := c.Flags().Bool("ssh", false, "take the verb and its arguments from the lines of $SSH_ORIGINAL_COMMAND")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		r := service.Request{Command: "call", Pool: args[0], Args: args[1:]}
+		r := tapeservice.Request{Command: "call", Pool: args[0], Args: args[1:]}
 		if *isRemote {
 			r.Args = strings.Split(os.Getenv("SSH_ORIGINAL_COMMAND"), "\n")
 		}
@@ -145,7 +145,7 @@ be blank, or have only served for this test. It can be labelled for a pool after
 		if err != nil || n > 1<<40 {
 			return usagef("--size takes a size of up to 1T, such as 16G")
 		}
-		return askTape(c, service.Request{Args: args, Drive: *drive, Size: int64(n)})
+		return askTape(c, tapeservice.Request{Args: args, Drive: *drive, Size: int64(n)})
 	}
 	return c
 }
@@ -167,7 +167,7 @@ the catalogue lacks, or whose start cannot be read.`,
 	erases := c.Flags().Bool("erase", false, "destroy what the cartridges have")
 	isSure := c.Flags().Bool("yes", false, "with --erase: do not ask")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		r := service.Request{Pool: args[0], Args: args[1:]}
+		r := tapeservice.Request{Pool: args[0], Args: args[1:]}
 		if *erases {
 			r.Command = "erase"
 		} else if *isSure {
@@ -202,7 +202,7 @@ a pool for the vault, and waits whenever the mail slots must be emptied.`,
 	c.RunE = func(c *cobra.Command, args []string) error {
 		switch {
 		case *pool != "" && len(args) == 0:
-			return askTape(c, service.Request{Command: "vault", Pool: *pool, Closes: *closes})
+			return askTape(c, tapeservice.Request{Command: "vault", Pool: *pool, Closes: *closes})
 		case *pool != "" || *closes:
 			return usagef("--close needs --pool, and --pool takes no cartridge")
 		case len(args) == 0:
@@ -257,7 +257,7 @@ objects of an absent one count as lost. A rebuild that names the cartridge undoe
 		} else if len(args) == 0 {
 			return usagef("--give-up needs the names of cartridges")
 		}
-		return askTape(c, service.Request{Command: "give-up", Args: args})
+		return askTape(c, tapeservice.Request{Command: "give-up", Args: args})
 	}
 	return c
 }

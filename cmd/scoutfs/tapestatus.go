@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/tape"
-	"scoutfs/internal/tape/library"
-	"scoutfs/internal/tape/scsi"
-	"scoutfs/internal/tape/service"
+	"scoutfs/archive/tape"
+	"scoutfs/archive/tape/library"
+	"scoutfs/archive/tape/scsi"
+	"scoutfs/daemon/tapeservice"
 )
 
 // printRows prints a table, or each row as JSON. cells separates the cells of a row with tabs.
@@ -124,7 +124,7 @@ func newTapeStatus() *cobra.Command {
 			}
 			fmt.Fprintf(out, "\nspool: %s of %s; waiting recalls: %d\n", base(uint64(st.SpoolUsed)),
 				base(uint64(st.SpoolSize)), st.Recalls)
-			for _, f := range service.Judge(st) {
+			for _, f := range tapeservice.Judge(st) {
 				fmt.Fprintf(out, "%s %s: %s\n", f.Severity, f.Code, f.Message)
 			}
 			return nil

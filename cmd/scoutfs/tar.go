@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/cmdline"
-	"scoutfs/internal/query/find"
-	"scoutfs/internal/trees"
+	"scoutfs/base/text"
+	"scoutfs/client/trees"
+	"scoutfs/cmd/cmdline"
+	"scoutfs/query/find"
 )
 
 // exitTar is the exit code of tar(1) after an error.

@@ -18,14 +18,14 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/base/text"
+	"scoutfs/client"
+	"scoutfs/client/rundir"
+	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client"
-	"scoutfs/internal/client/rundir"
-	"scoutfs/internal/cmdline"
-	"scoutfs/internal/host/procfs"
-	"scoutfs/internal/query"
+	"scoutfs/host/procfs"
 	"scoutfs/mount"
+	"scoutfs/query"
 )
 
 // mountPathEnv names a path in the mount that commands use without -p.

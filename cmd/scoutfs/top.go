@@ -18,10 +18,10 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/rundir"
-	"scoutfs/internal/daemon/health"
-	"scoutfs/internal/host/mountpoint"
+	"scoutfs/base/text"
+	"scoutfs/client/rundir"
+	"scoutfs/daemon/health"
+	"scoutfs/host/mountpoint"
 )
 
 // topCall is a run of the command.

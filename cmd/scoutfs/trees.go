@@ -18,8 +18,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"scoutfs/archive"
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/cmdline"
+	"scoutfs/base/text"
+	"scoutfs/cmd/cmdline"
 )
 
 // treeObserver prints what cp, rm and tar do, and connects them with the archiver.

@@ -5,9 +5,9 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/rundir"
-	"scoutfs/internal/daemon"
+	"scoutfs/base/text"
+	"scoutfs/client/rundir"
+	"scoutfs/daemon"
 )
 
 func newUmountCommand() *cobra.Command {

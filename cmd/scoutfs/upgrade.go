@@ -7,10 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/internal/base/text"
-	"scoutfs/internal/client/rundir"
-	"scoutfs/internal/daemon"
-	"scoutfs/internal/daemon/health"
+	"scoutfs/base/text"
+	"scoutfs/client/rundir"
+	"scoutfs/daemon"
+	"scoutfs/daemon/health"
 )
 
 func newUpgradeCommand() *cobra.Command {

@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/client"
+	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
-	"scoutfs/internal/client"
-	"scoutfs/internal/cmdline"
 )
 
 // walkHeader is the number of lines between headers.

@@ -11,9 +11,9 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/internal/client/scan"
-	"scoutfs/internal/cmdline"
-	"scoutfs/internal/query/changes"
+	"scoutfs/client/scan"
+	"scoutfs/cmd/cmdline"
+	"scoutfs/query/changes"
 
 	"github.com/spf13/cobra"
 )

@@ -1,0 +1,48 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package copier
+
+import (
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/inode"
+)
+
+// This file lets a file that never rests get a copy. See doc/design/archive.md#busy-files.
+
+// planOnline prepares an item whose online data is read. Most small files rest, and cost little to
+// read again, so they count as busy only after a read has met a change.
+func (r *round) planOnline(it *item) (err error) {
+	isReadAhead := isSmall(it) && it.Size <= r.dir.Policy().SegmentSize.Bytes
+	if it.isOverdue && !isReadAhead {
+		return r.planBusy(r.inodes, it)
+	}
+	r.inodes.Watch(it.File, r.to, false)
+	it.layout, err = r.inodes.Layout(it.File)
+	return err
+}
+
+// planBusy prepares an item that may change while it is read.
+func (r *round) planBusy(t *inode.Table, it *item) (err error) {
+	it.anyVersion = true
+	hasChanged := it.err == unix.ESTALE
+	watchesAppends := (hasChanged || !isCompared(t, it)) && t.WatchAppends(it.File)
+	watchesChunks := t.Watch(it.File, r.to, true)
+	if watchesAppends || watchesChunks { // the copy must have a version from after their start
+		t.RefreshWithSums(it.File)
+	}
+	it.layout, err = t.Layout(it.File)
+	return err
+}
+
+// isCompared reports whether the online data of an item must have the checksum of a copy. Its read
+// then fails unless it gives the same bytes.
+func isCompared(t *inode.Table, it *item) bool { return len(t.ComparableCopies(it.File)) > 0 }
+
+// isMixed judges the copy of an item whose data was read.
+func (r *round) isMixed(it *item) (bool, error) {
+	if !it.anyVersion || isCompared(r.inodes, it) {
+		return inode.IsMixed(&it.Entry), nil
+	}
+	return r.inodes.HasMixed(it.File)
+}

@@ -1,0 +1,86 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package inode
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/env"
+	"scoutfs/archive/layout"
+	"scoutfs/archive/source"
+	"scoutfs/client"
+)
+
+// This file compares the online data of a file with what its copies have.
+
+// ComparableCopies returns those of [Table.CopiesToTry] whose checksum the online data must have.
+func (t *Table) ComparableCopies(f *File) []*container.Copy {
+	return slices.DeleteFunc(t.CopiesToTry(f), func(c *container.Copy) bool {
+		return c.Size != f.Size || source.LacksSum(c) || f.IsAttached()
+	})
+}
+
+// Compare reads a file that is online and has [Table.ComparableCopies]. It fails with [ErrDiffers]
+// unless the data has their checksum, and otherwise completes the file's read checksums.
+func (t *Table) Compare(ctx context.Context, f *File, pace func(int) error) error {
+	extents, err := t.Layout(f)
+	if err != nil {
+		return err
+	}
+	sums := NewSums(f)
+	if f.HasSums() && !f.Differs() && f.Size <= layout.DefaultPieceSize { // one piece has all checksums or none
+		sums = nil
+	}
+	paced := layout.WriterFunc(func(b []byte, _ int64) error { return pace(len(b)) })
+	if err := t.ReadOnline(ctx, layout.Tee(paced, sums), f, extents, false); err != nil {
+		return err
+	}
+	return sums.Store(t.volume, f.Size)
+}
+
+// OnlineRanges returns the ranges of a file that are on the data device.
+func (t *Table) OnlineRanges(f *File) (m layout.Map, _ error) {
+	err := t.EachExtent(f, func(e client.Extent) error {
+		if !e.Offline && !e.Unwritten {
+			m = m.Add(layout.Range{Off: e.Off, End: e.End}, 0)
+		}
+		return nil
+	})
+	return m, err
+}
+
+// CheckRanges has the volume compare ranges of a file with their read checksums. EIO if they
+// differ.
+func (t *Table) CheckRanges(ctx context.Context, f *File, m layout.Map, pace func(int) error) error {
+	buf := make([]byte, min(m.Bytes(), readSize))
+	for r := range m.Cut(readSize) {
+		n, err := t.volume.ReadOnline(f.Ino, f.versionToRead(), r.Off, buf[:r.End-r.Off])
+		if err := env.First(ctx.Err(), err, pace(max(n, 0))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ReadAround fills buf from a file without checking it, and calls fn for the parts that the device
+// can read.
+func (t *Table) ReadAround(f *File, off int64, buf []byte, fn func(b []byte, off int64) error) error {
+	switch n, err := t.volume.ReadUnchecked(f.Ino, f.versionToRead(), off, buf); {
+	case err == nil && n == len(buf):
+		return fn(buf, off)
+	case err != nil && !errors.Is(err, unix.EIO):
+		return err
+	case len(buf) <= layout.BlockSize:
+		return nil
+	}
+	half := (len(buf)/2 + layout.BlockSize - 1) &^ (layout.BlockSize - 1)
+	if err := t.ReadAround(f, off, buf[:half], fn); err != nil {
+		return err
+	}
+	return t.ReadAround(f, off+int64(half), buf[half:], fn)
+}

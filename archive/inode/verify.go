@@ -1,0 +1,177 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package inode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"scoutfs/archive/activity"
+	"scoutfs/archive/container"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
+	"scoutfs/archive/layout"
+	"scoutfs/archive/objects"
+	"scoutfs/archive/sealed"
+	"scoutfs/archive/source"
+)
+
+// Check is one of the copies of a file.
+type Check struct {
+	File *File
+	Copy *container.Copy
+}
+
+// Verify reads copies, several objects at a time, and records what it finds. pace is
+// [destination.Fetcher.Pace], and many goroutines may call it. The calls of done do not overlap.
+func (t *Table) Verify(ctx context.Context, set *destination.Set, list []Check, pace func(n int) error,
+	done func(Check, error)) {
+	slices.SortFunc(list, func(x, y Check) int { return destination.Compare(x.Copy, y.Copy) })
+	v := verification{Table: t, set: set, pace: pace, done: done, turn: env.NewLock(1)}
+	ctx = sealed.Fresh(ctx)
+	for len(list) > 0 && ctx.Err() == nil {
+		var objects [][]Check
+		name := list[0].Copy.Destination
+		for len(list) > 0 && list[0].Copy.Destination == name {
+			n := leadingObject(list)
+			objects = append(objects, list[:n])
+			list = list[n:]
+		}
+		v.verifyObjects(ctx, name, objects)
+	}
+}
+
+// leadingObject returns how many checks are in the same object as the first one.
+func leadingObject(list []Check) int {
+	at := destination.PlaceOf(list[0].Copy)
+	n := slices.IndexFunc(list, func(c Check) bool { return destination.PlaceOf(c.Copy) != at })
+	if n < 0 {
+		return len(list)
+	}
+	return n
+}
+
+// verification is one call of [Table.Verify].
+type verification struct {
+	*Table
+	set  *destination.Set
+	pace func(n int) error
+	done func(Check, error)
+	turn env.Lock // guards the files, since one may have copies in several objects
+}
+
+// verifyObjects verifies objects of one destination.
+func (v *verification) verifyObjects(ctx context.Context, name string, objects [][]Check) {
+	if len(objects) == 1 || !v.set.ReadsSideBySide(ctx, name) {
+		v.verify(ctx, slices.Concat(objects...))
+		return
+	}
+	env.SideBySide(v.set.Objects(name), objects, func(_ int, list []Check) { v.verify(ctx, list) })
+}
+
+// verify reads copies with one fetcher.
+func (v *verification) verify(ctx context.Context, list []Check) {
+	from := v.set.NewFetcher()
+	defer from.Close()
+	for _, c := range list {
+		from.Announce(c.Copy)
+	}
+	var total activity.Amount
+	for _, c := range list {
+		total.Add(c.Copy.Size)
+	}
+	ctx, live := v.env.Show(ctx, activity.Verify, 0, total)
+	defer live.End()
+	from.Pace = func(n int) error {
+		live.Advance(n)
+		if v.pace == nil {
+			return nil
+		}
+		return v.pace(n)
+	}
+	for len(list) > 0 && ctx.Err() == nil {
+		n := leadingObject(list)
+		v.verifyObject(ctx, from, list[:n])
+		list = list[n:]
+	}
+}
+
+// verifyObject reads copies of one object, and tells the audit log.
+func (v *verification) verifyObject(ctx context.Context, from *destination.Fetcher, list []Check) {
+	event := activity.Event{Kind: activity.Verify, Destination: list[0].Copy.Destination, Object: list[0].Copy.Object}
+	live := activity.Of(ctx)
+	for _, c := range list {
+		if ctx.Err() != nil {
+			break
+		}
+		live.Reach(c.File.Path(), c.File.UID, event.Destination)
+		err := from.CheckPieces(ctx, c.Copy)
+		hasBadTable := errors.Is(err, layout.ErrBadPieces)
+		if err == nil || hasBadTable {
+			_, err = from.Read(ctx, layout.Discard, c.Copy)
+		}
+		live.Finish(c.Copy.Size)
+		if err == nil {
+			event.Files++
+			event.Bytes = env.SumOf(event.Bytes, destination.StoredBytes(c.Copy))
+		} else if ctx.Err() == nil && !errors.Is(err, objects.ErrCold) {
+			event.Failed++
+		}
+		v.record(ctx, c, hasBadTable, err)
+	}
+	if event.Files+event.Failed > 0 {
+		v.env.Record(ctx, event)
+	}
+}
+
+func (v *verification) record(ctx context.Context, c Check, hasBadTable bool, err error) {
+	defer v.turn.Acquire()()
+	if ctx.Err() != nil {
+		return
+	}
+	if hasBadTable {
+		v.env.Log.Warn("the checksums of a copy's pieces are damaged, so a recall reads it whole: "+
+			"check the destination",
+			"path", c.File.Path(), "destination", c.Copy.Destination, "object", c.Copy.Object)
+		c.Copy.Pieces = container.Span{}
+	}
+	v.set.CountVerification(c.Copy.Destination, err)
+	if destination.IsLost(err) {
+		v.MarkDamaged(c.File, c.Copy, err)
+	} else if err == nil {
+		err = v.MarkVerified(c.File, c.Copy)
+	} else if !errors.Is(err, objects.ErrCold) {
+		v.markUnreadable(c.File, c.Copy, err)
+	}
+	v.done(c, err)
+}
+
+// IsUnreadable reports whether the last verification of a copy has failed without showing that the
+// copy is lost. Its destination may only have been down, so the copy is not replaced. But a server
+// can also refuse one object for ever, so no release relies on the copy until it was read again.
+func (f *File) IsUnreadable(c *container.Copy) bool {
+	return len(f.unreadable) > 0 && slices.Contains(f.unreadable, copyName(c))
+}
+
+func (t *Table) markUnreadable(f *File, c *container.Copy, why error) {
+	if f.Trust(c) != Verified || f.IsUnreadable(c) || source.Is(c.Destination) {
+		return
+	}
+	if err := t.set(f.Ino, unreadableMark+copyName(c), fmt.Sprintf("%.200s", why), 0); err != nil {
+		t.env.Rare.Error("unreadable", "cannot note that a copy is unreadable: see 'scoutfs health', and verify again",
+			"path", f.Path(), "err", err)
+		return
+	}
+	f.unreadable = append(slices.Clip(f.unreadable), copyName(c))
+}
+
+// ClearUnreadable records that a copy has passed a verification.
+func (t *Table) ClearUnreadable(f *File, c *container.Copy) error {
+	if !f.IsUnreadable(c) {
+		return nil
+	}
+	f.unreadable = slices.DeleteFunc(slices.Clone(f.unreadable), func(name string) bool { return name == copyName(c) })
+	return t.remove(f.Ino, unreadableMark+copyName(c))
+}

@@ -1,0 +1,228 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/layout"
+)
+
+// attempt is what the reading of one copy has achieved, beside its error.
+type attempt struct {
+	isPartial bool       // not all of the copy was compared
+	staged    int64      // bytes, if isPartial
+	bad       layout.Map // the parts of the file that the copy cannot give; nil after an error: all
+}
+
+// canStagePieces reports whether a file may be partly online. The marks that keep its copies valid
+// meanwhile must not wait for an application, and a file that has grown needs them most.
+func (r *Recaller) canStagePieces(rc *recall, c *container.Copy) bool {
+	return c.Pieces != (container.Span{}) && rc.Version == rc.DataVersion && c.Size == rc.Size
+}
+
+// pieceRecall stages a file piece by piece, each after its checksum was compared. It looks at the
+// extents before each piece, since other workers may stage or release the same file.
+type pieceRecall struct {
+	*Recaller
+	options
+	file      *recall
+	from      *destination.Fetcher
+	copy      *container.Copy
+	table     *layout.Pieces
+	sums      *inode.Sums
+	hasRanges bool // the store is read ahead, see [destination.Fetcher.ReadsAhead]
+
+	inOrder int // so many pieces from the start were found good
+}
+
+// stageCopy stages a file in pieces, or whole if the copy has no table that can be trusted.
+func (r *round) stageCopy(ctx context.Context, rc *recall, c *container.Copy) error {
+	if !r.canStagePieces(rc, c) {
+		return r.stageWhole(ctx, rc.File, c)
+	}
+	table, err := r.from.Pieces(ctx, c)
+	if errors.Is(err, layout.ErrBadPieces) {
+		return r.stageWhole(ctx, rc.File, c)
+	}
+	if err != nil {
+		return err
+	}
+	if err := r.inodes.KeepGrowth(rc.File); err != nil { // a full metadata device must not stop a recall
+		return r.stageWhole(ctx, rc.File, c)
+	}
+	if r.purpose == requested && !r.followsWaiters {
+		// Without this, an agent on another host would release the first pieces as unused.
+		_ = r.inodes.MarkRecall(rc.File, nil)
+	}
+	r.releaser.staging.Store(rc.Ino, nil)
+	defer r.releaser.staging.Delete(rc.Ino)
+	p := &pieceRecall{Recaller: r.Recaller, options: r.options, file: rc, from: r.from, copy: c, table: table,
+		sums: inode.NewSums(rc.File), hasRanges: r.destinations.Traits(c.Destination).HasRanges}
+	defer func() { rc.last.isPartial = p.inOrder < table.Len() }()
+	if r.followsWaiters {
+		return p.followWaiters(ctx)
+	}
+	return p.stageAll(ctx)
+}
+
+func (p *pieceRecall) stageAll(ctx context.Context) error {
+	if set := layout.SetOf(p.copy.Object); set != "" {
+		// The reads report an error.
+		if s, err := p.from.Destinations().Store(ctx, p.copy.Destination); err == nil && !s.Traits().IsSerial {
+			return p.stageSegments(ctx, set.Size())
+		}
+	}
+	return p.stageRange(ctx, 0, p.table.Len(), p.table.Len()+1)
+}
+
+// stageRange stages the pieces from first up to, and without, end. It goes on after a bad piece:
+// the next copy may have its damage elsewhere. until is for [destination.Fetcher.ReadPiece].
+func (p *pieceRecall) stageRange(ctx context.Context, first, end, until int) (lost error) {
+	for i := first; ; i++ {
+		var err error
+		if i, err = p.nextOffline(i, end); err != nil || i == end {
+			return env.First(err, lost)
+		}
+		switch err := p.stagePiece(ctx, i, until, math.MaxInt64); {
+		case destination.IsLost(err) && !errors.Is(err, unix.ENOENT):
+			lost = err
+		case err != nil:
+			p.file.last.bad = nil
+			return err
+		}
+	}
+}
+
+// offlineIn returns the offline ranges within a part of the file, and stops after at least limit.
+func (p *pieceRecall) offlineIn(part layout.Range, limit int) (m layout.Map, _ error) {
+	for part.Off < part.End && len(m) < limit {
+		list, err := p.env.Volume.Extents(p.file.Ino, part.Off)
+		if len(list) == 0 {
+			return m, err
+		}
+		for _, e := range list {
+			r := layout.Range{Off: max(e.Off, part.Off), End: min(e.End, part.End)}
+			if part.Off = e.End; e.Offline && r.Off < r.End {
+				m = m.Add(r, 0)
+			}
+		}
+	}
+	return m, nil
+}
+
+// nextOffline returns the first piece from i on that is needed, or end.
+func (p *pieceRecall) nextOffline(i, end int) (int, error) {
+	if i == end {
+		return i, nil
+	}
+	m, err := p.offlineIn(layout.Range{Off: p.table.Span(i).Off, End: p.table.Span(end - 1).End}, 1)
+	if len(m) == 0 {
+		return end, err
+	}
+	return p.table.At(m[0].Off), err
+}
+
+// endOfOffline lowers the end of a request for piece i to the first piece after it that is not
+// needed, since the request would fetch that piece ahead. It looks no further than any request
+// reads ahead, and otherwise keeps the end.
+func (p *pieceRecall) endOfOffline(i, end int) (int, error) {
+	horizon := min(end, p.table.Len(), i+2+p.destinations.Streams(p.copy.Destination))
+	if i+1 >= horizon {
+		return end, nil
+	}
+	m, err := p.offlineIn(layout.Range{Off: p.table.Span(i + 1).Off, End: p.table.Span(horizon - 1).End}, math.MaxInt)
+	for next := i + 1; next < horizon && err == nil; next++ {
+		if len(m.Within(p.table.Span(next))) == 0 {
+			return next, nil
+		}
+	}
+	return end, err
+}
+
+// stagePiece stages what is offline in the span of piece i. end is for
+// [destination.Fetcher.ReadPiece]. If the volume is full, it releases up to about room bytes.
+func (p *pieceRecall) stagePiece(ctx context.Context, i, end int, room int64) error {
+	v, f := p.env.Volume, p.file
+	offline, err := p.offlineIn(p.table.Span(i), math.MaxInt)
+	if err != nil {
+		return err
+	}
+	ranges := p.table.Data(i)
+	wanted, holes := offline.Split(ranges)
+	if err := stageHoles(v, f.File, holes); err != nil {
+		return err
+	}
+	if len(wanted) == 0 {
+		return nil
+	}
+	if p.hasRanges {
+		if end, err = p.endOfOffline(i, end); err != nil {
+			return err
+		}
+	}
+	b, err := p.from.ReadPiece(ctx, p.copy, p.table, i, end)
+	if destination.IsLost(err) && !errors.Is(err, unix.ENOENT) {
+		f.last.bad = f.last.bad.Add(p.table.Span(i), 0)
+	}
+	if err != nil {
+		return err
+	}
+	if i == p.inOrder {
+		p.inOrder++
+	}
+	p.sums.SkipTo(p.table.Span(i).Off)
+	_ = ranges.Scatter(p.sums, b) // it cannot fail
+	p.storeSums(v, p.sums, p.table.Span(i).End)
+	for _, r := range ranges {
+		for ; len(wanted) > 0 && wanted[0].End <= r.End; wanted = wanted[1:] {
+			part := b[wanted[0].Off-r.Off : wanted[0].End-r.Off]
+			if err := p.stageBytes(ctx, wanted[0].Off, part, room); err != nil {
+				return err
+			}
+		}
+		b = b[r.End-r.Off:]
+	}
+	return nil
+}
+
+func (p *pieceRecall) stageBytes(ctx context.Context, off int64, b []byte, room int64) error {
+	f := p.file
+	n := int64(len(b))
+	need := min(room, max(spaceFor(f.File, p.copy)-f.last.staged, n))
+	err := p.withRoom(ctx, p.options, need, func() error { return p.env.Volume.Stage(f.Ino, f.DataVersion, off, b) })
+	if err == nil {
+		f.last.staged += n
+		p.room.take(n)
+	}
+	return staleIfStaged(err)
+}
+
+// narrow leaves in rc.unreadable what the copy that was just tried cannot give either.
+func (rc *recall) narrow() {
+	if rc.last.bad == nil {
+		return
+	}
+	if rc.unreadable == nil {
+		rc.unreadable = rc.last.bad
+		return
+	}
+	both, _ := rc.unreadable.Split(rc.last.bad)
+	rc.unreadable = append(layout.Map{}, both...)
+}
+
+// failRanges gives an error to the applications that wait for the pieces which no copy has. The
+// others are listed again.
+func (r *Recaller) failRanges(rc *recall, errno unix.Errno) {
+	for _, part := range rc.unreadable {
+		_ = r.env.Volume.FailWaitersIn(rc.Ino, part.Off, part.End-part.Off, errno)
+	}
+}

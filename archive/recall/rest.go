@@ -1,0 +1,68 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"context"
+	"time"
+
+	"scoutfs/archive/destination"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/state"
+	"scoutfs/format"
+)
+
+// An application that reads on probably wants the rest of its file, and the rest of a copy that is
+// slow to reach is cheaper now than later.
+
+const (
+	// restGroup has the jobs that finish the files of which applications have needed only a part.
+	restGroup = "rest"
+	// restDelay keeps such a job out of the way of an application that reads a few more places.
+	restDelay = 5 * time.Second
+	// restRepeat is how long a worker queues no second such job for a file.
+	restRepeat = time.Minute
+)
+
+// queueRest needs no result: without the job, the next access stages what it needs.
+func (p *pieceRecall) queueRest() {
+	ino := p.file.Ino
+	if _, was := p.queued.LoadOrStore(ino, nil); was {
+		return
+	}
+	time.AfterFunc(restRepeat, func() { p.queued.Delete(ino) })
+	spec := state.JobSpec{Kind: state.RecallJob, Group: restGroup, Due: p.env.Now().Add(restDelay),
+		Destination: p.copy.Destination}
+	_ = p.worker.Add(spec, []format.Ino{ino})
+}
+
+// recallRest does a job of restGroup.
+func (j *job) recallRest(ctx context.Context, files []*inode.File) {
+	defer j.acquire()()
+	for _, f := range files {
+		if f.Online == 0 { // it was released again
+			continue
+		}
+		pace := j.yielding(ctx, j.Job, j.slotsOf(BestPlace(j.inodes, f).Destination))
+		_ = j.prefetch(ctx, []*inode.File{f}, options{kind: forRest, pace: pace}, func(*recall) {})
+	}
+}
+
+// isSlow reports whether a later read of the copy may have to wait for a fetch or a tape again.
+func (p *pieceRecall) isSlow(ctx context.Context) bool {
+	s, err := p.from.Destinations().Store(ctx, p.copy.Destination)
+	return err == nil && (s.Traits().IsSlow || s.Traits().IsSerial) || p.fetches.wasCold(destination.PlaceOf(p.copy))
+}
+
+// behind returns about how many pieces an application has read in a row before piece i, up to
+// maxWindow. It goes by the extents, since a slow application outlasts many recalls. One piece in
+// the middle of the file does not count: a single read can touch two.
+func (p *pieceRecall) behind(i int) (n int) {
+	for try := min(i, 2); try > 0 && try <= min(i, maxWindow); try *= 2 {
+		if first, err := p.nextOffline(i-try, i); err != nil || first < i {
+			break
+		}
+		n = try
+	}
+	return n
+}

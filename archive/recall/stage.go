@@ -1,0 +1,214 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package recall
+
+import (
+	"cmp"
+	"context"
+	"io"
+
+	"golang.org/x/sys/unix"
+
+	"scoutfs/archive/container"
+	"scoutfs/archive/destination"
+	"scoutfs/archive/env"
+	"scoutfs/archive/inode"
+	"scoutfs/archive/layout"
+	"scoutfs/client"
+	"scoutfs/format"
+)
+
+// memoryFile is the size up to which a file is compared in memory. A larger one is compared in a
+// temporary file, whose blocks then move.
+const memoryFile = 4 << 20
+
+// stage brings a file back from a copy. If the volume is full it releases other files.
+func (r *round) stage(ctx context.Context, rc *recall) error {
+	f, c := rc.File, rc.untried[0].Copy
+	rc.last = attempt{}
+	if rc.damage != nil {
+		return r.heal(ctx, rc, c)
+	}
+	undo, err := r.quota.chargeMany(r.purpose)(f, spaceFor(f, c))
+	if err != nil {
+		return err
+	}
+	err = r.stageCopy(ctx, rc, c)
+	// The quota was charged for the whole file, and must keep only what was staged.
+	if err != nil || rc.last.isPartial {
+		undo()
+		if rc.last.staged > 0 {
+			_, _ = r.quota.charge(f, rc.last.staged) // these bytes are online already
+		}
+	}
+	return err
+}
+
+// spaceFor returns how many bytes a recall needs. After a restore the holes of a sparse file count
+// as offline.
+func spaceFor(f *inode.File, c *container.Copy) int64 {
+	return min(f.Offline, cmp.Or(destination.StoredBytes(c), f.Offline)+layout.BlockSize)
+}
+
+func (r *round) stageWhole(ctx context.Context, f *inode.File, c *container.Copy) error {
+	need := spaceFor(f, c)
+	err := r.withRoom(ctx, r.options, need, func() error { return r.stageOnce(ctx, r.from, f, c) })
+	if err == nil {
+		r.room.take(need)
+	}
+	return err
+}
+
+// stageOnce lets programs see no byte before the checksum of all was compared. Holes stay holes.
+func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *inode.File, c *container.Copy) error {
+	v := r.env.Volume
+	var offline layout.Map
+	err := r.inodes.EachExtent(f, func(e client.Extent) error {
+		if e.Offline {
+			offline = append(offline, layout.Range{Off: e.Off, End: e.End})
+		}
+		return nil
+	})
+	if err != nil || len(offline) == 0 {
+		return err
+	}
+	buffer, err := r.newBuffer(f, offline)
+	if err != nil {
+		return err
+	}
+	defer buffer.drop()
+	sums := inode.NewSums(f)
+	has, err := r.inodes.Fetch(ctx, from, inode.Padded(layout.Tee(sums, buffer), f.Size), f, c)
+	if err != nil {
+		return err
+	}
+	r.storeSums(v, sums, f.Size)
+	data, holes := offline.Split(inode.PaddedMap(has, f.Size))
+	if err := stageHoles(v, f, holes); err != nil {
+		return err
+	}
+	for _, part := range data {
+		if err := buffer.stage(part); err != nil {
+			return staleIfStaged(err)
+		}
+	}
+	return nil
+}
+
+// storeSums must precede the staging, so that even the first read is checked. A full metadata
+// device must not stop a recall.
+func (r *Recaller) storeSums(v env.Volume, sums *inode.Sums, end int64) {
+	if err := sums.Store(v, end); err != nil {
+		r.env.Rare.Warn("sums", "reads of a recalled file are not checked until the next scrub", "err", err)
+	}
+}
+
+// staleIfStaged converts the errors for a range that is not all offline any more.
+func staleIfStaged(err error) error {
+	if err == unix.EINVAL || err == unix.ENOENT {
+		return unix.ESTALE
+	}
+	return err
+}
+
+// buffer keeps the contents of a file until they are known to be right.
+type buffer interface {
+	io.WriterAt
+	stage(layout.Range) error
+	// read returns a range, for a file that is online and so cannot take the blocks.
+	read(layout.Range) ([]byte, error)
+	drop()
+}
+
+func (r *Recaller) newBuffer(f *inode.File, offline layout.Map) (buffer, error) {
+	v := r.env.Volume
+	if f.Size <= memoryFile {
+		return &memoryBuffer{v, f, make([]byte, f.Size)}, nil
+	}
+	name := "stage-" + env.RandomName()
+	if r.dir.Check() != nil { // programs must get their data without the state directory too
+		return r.newFileBuffer(f, offline, format.RootIno, container.Dir+"-"+name)
+	}
+	home, err := r.worker.Home()
+	if err != nil {
+		return nil, err
+	}
+	return r.newFileBuffer(f, offline, home, name)
+}
+
+func (r *Recaller) newFileBuffer(f *inode.File, wanted layout.Map, dir format.Ino, name string) (*fileBuffer, error) {
+	v := r.env.Volume
+	ino, err := v.Mknod(dir, name, unix.S_IFREG|0o600, 0)
+	if err != nil {
+		return nil, staleIfStaged(err)
+	}
+	b := &fileBuffer{volume: v, file: f, wanted: wanted, dir: dir, ino: ino, name: name}
+	x := format.IocAttrX{Mask: format.IocAttrSize | format.IocAttrDataVersion, Size: uint64(f.Size),
+		DataVersion: bufferVersion}
+	if err := v.SetAttrX(ino, x); err != nil {
+		b.drop()
+		return nil, err
+	}
+	return b, nil
+}
+
+type memoryBuffer struct {
+	volume env.Volume
+	file   *inode.File
+	bytes  []byte
+}
+
+func (b *memoryBuffer) WriteAt(p []byte, off int64) (int, error) { return copy(b.bytes[off:], p), nil }
+
+func (b *memoryBuffer) stage(r layout.Range) error {
+	return b.volume.Stage(b.file.Ino, b.file.DataVersion, r.Off, b.bytes[r.Off:r.End])
+}
+
+func (b *memoryBuffer) read(r layout.Range) ([]byte, error) { return b.bytes[r.Off:r.End], nil }
+
+func (b *memoryBuffer) drop() {}
+
+const bufferVersion = 1
+
+// fileBuffer is a temporary file. It is staged and not written, since a write would count against
+// the quota of root. It takes only the ranges that are offline, so that holes need no space.
+type fileBuffer struct {
+	volume   env.Volume
+	file     *inode.File
+	wanted   layout.Map
+	dir, ino format.Ino
+	name     string
+}
+
+func (b *fileBuffer) WriteAt(p []byte, off int64) (int, error) {
+	for _, r := range b.wanted.Within(layout.Range{Off: off, End: off + int64(len(p))}) {
+		if err := b.volume.Stage(b.ino, bufferVersion, r.Off, p[r.Off-off:r.End-off]); err != nil {
+			return 0, err
+		}
+	}
+	return len(p), nil
+}
+
+func (b *fileBuffer) stage(r layout.Range) error {
+	return b.volume.StageFrom(b.file.Ino, b.ino, b.file.DataVersion, r.Off, r.End-r.Off)
+}
+
+func (b *fileBuffer) read(r layout.Range) ([]byte, error) {
+	p := make([]byte, r.End-r.Off)
+	n, err := b.volume.ReadOnline(b.ino, bufferVersion, r.Off, p)
+	if err == nil && n < len(p) {
+		err = unix.EIO
+	}
+	return p, err
+}
+
+func (b *fileBuffer) drop() { _ = b.volume.Remove(b.dir, b.name) } // otherwise when the worker exits
+
+func stageHoles(v env.Volume, f *inode.File, holes layout.Map) error {
+	for _, part := range holes {
+		if err := v.StageHole(f.Ino, f.DataVersion, part.Off, part.End-part.Off); err != nil {
+			return staleIfStaged(err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,88 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package tape
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pelletier/go-toml/v2"
+
+	"scoutfs/archive/policy"
+	"scoutfs/archive/tape/scsi"
+	"scoutfs/base/text"
+)
+
+// Config is the file /etc/scoutfs/tape.toml.
+type Config struct {
+	Changer   string
+	Drives    []string
+	Spool     string
+	SpoolSize policy.Size `toml:"spool_size"`
+	MinBlank  int         `toml:"min_blank"`
+	Metrics   string
+	Virtual   netip.AddrPort // where tgtd has the devices, for a trial
+
+	WriteDrives int `toml:"write_drives"` // for each pool; 0 is 1
+	Wait        policy.Duration
+	VerifyEvery policy.Duration `toml:"verify_every"` // 0 is never
+}
+
+// ReadConfig reads and checks a configuration.
+func ReadConfig(path string) (Config, error) {
+	c := Config{Spool: "/var/lib/scoutfs-tape", SpoolSize: policy.Size{Bytes: 512 << 30}, MinBlank: 2,
+		WriteDrives: 1, Wait: policy.Duration{Duration: 4 * time.Hour},
+		VerifyEvery: policy.Duration{Duration: 365 * 24 * time.Hour}}
+	b, err := text.ReadFile(path, text.MaxConfig)
+	if err != nil {
+		return c, err
+	}
+	err = toml.NewDecoder(bytes.NewReader(b)).DisallowUnknownFields().Decode(&c)
+	if unknown, ok := errors.AsType[*toml.StrictMissingError](err); ok {
+		err = fmt.Errorf("%s is no setting", strings.Join(unknown.Errors[0].Key(), "."))
+	}
+	if err == nil {
+		err = c.check()
+	}
+	if err != nil {
+		return c, fmt.Errorf("%s: %w: see 'scoutfs tape serve --help'", path, err)
+	}
+	return c, nil
+}
+
+func (c Config) check() error {
+	serials := slices.Sorted(slices.Values(slices.Concat(c.Drives, []string{c.Changer})))
+	switch info, err := os.Stat(c.Spool); {
+	case len(c.Drives) == 0 || slices.Contains(c.Drives, ""):
+		return errors.New("drives lacks a serial number")
+	case len(slices.Compact(serials)) != len(c.Drives)+1:
+		return errors.New("a serial number is given twice")
+	case c.Changer == "" && len(c.Drives) > 1:
+		return errors.New("several drives need a changer")
+	case c.Virtual.IsValid() && !c.Virtual.Addr().IsLoopback():
+		return errors.New("virtual is no loopback address")
+	case c.WriteDrives < 1 || c.WriteDrives > len(c.Drives):
+		return errors.New("write_drives is not between 1 and the number of drives")
+	case c.Wait.Duration > 12*time.Hour:
+		return errors.New("wait is more than 12h")
+	case c.SpoolSize.Bytes < 64<<20:
+		return errors.New("spool_size is less than 64M")
+	case err != nil || !info.IsDir():
+		return fmt.Errorf("the spool %s is no directory", c.Spool)
+	}
+	return nil
+}
+
+// Open opens a device of the library by its serial number.
+func (c Config) Open(serial string) (scsi.Device, error) {
+	if c.Virtual.IsValid() {
+		return scsi.Virtual(c.Virtual.String())(serial)
+	}
+	return scsi.Open(serial)
+}

@@ -1,0 +1,111 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"time"
+
+	"scoutfs/archive"
+	"scoutfs/client/rundir"
+	"scoutfs/daemon/monitor"
+	"scoutfs/host/procfs"
+)
+
+// Only root can read the state of an archive, but `scoutfs health` needs no root. So the daemon
+// runs `archive status --faults` for the readers of a status file, and leaves out what users must
+// not see.
+const (
+	ArchiveFile = "archive_health.json"
+	FaultsFlag  = "faults"
+
+	ArchiveWait = 4 * time.Second // less than rundir.StatusWait
+)
+
+// Archive is the contents of ArchiveFile.
+type Archive struct {
+	HasArchive bool            `json:"has_archive"` // false also if that is not known
+	Faults     []archive.Fault `json:"faults"`
+	Notices    []archive.Fault `json:"notices,omitempty"`
+}
+
+// UncheckedArchive says why an archive was not checked. Only root sees the detail.
+func UncheckedArchive(why, detail string) Archive {
+	message := "the agent, destinations, policy, copies and dumps of an archive were not checked: " + why
+	return Archive{Faults: []archive.Fault{{Code: "archive_unchecked", Message: message, Detail: detail}}}
+}
+
+// SilentArchive stands for the answer of a mount that is late.
+func SilentArchive() Archive {
+	return UncheckedArchive("the mount does not answer in time, try again", "")
+}
+
+// AddTo completes the facts of a mount. If other findings say why the mount does not answer, it
+// adds nothing about an archive that the volume may not even have.
+func (h Archive) AddTo(f *monitor.Facts) {
+	if worst, _ := monitor.Judge(*f); h.HasArchive || worst == monitor.OK {
+		f.ArchiveHealth = &monitor.ArchiveHealth{HasArchive: h.HasArchive, Faults: h.Faults, Notices: h.Notices}
+	}
+}
+
+// SurveyArchive needs root, and waits as long as the mount does.
+func SurveyArchive(dir string) Archive {
+	faults, notices, err := archive.FaultsAndNotices(context.Background(), dir)
+	switch err {
+	case nil:
+		return Archive{HasArchive: true, Faults: faults, Notices: notices}
+	case archive.ErrNoArchive:
+		return Archive{}
+	}
+	return UncheckedArchive("its state cannot be read, see the log of the mount", err.Error())
+}
+
+// askArchive starts to look at the archive of a mount whose daemon answers. The result waits for
+// the answer, but not past the deadline.
+func askArchive(runDir string, r *rundir.Record, f *monitor.Facts, deadline time.Time) func() Archive {
+	// Without a server, calls would wait, and health says so. A snapshot has no archive of its own.
+	if f.Vitals.Space == nil || f.Vitals.Cluster.Snapshot {
+		return func() Archive { return Archive{} }
+	}
+	answer, late := make(chan Archive, 1), time.After(min(ArchiveWait, time.Until(deadline)))
+	go func() { answer <- lookAtArchive(runDir, r) }()
+	return func() Archive {
+		if len(answer) > 0 { // the caller may be late itself
+			return <-answer
+		}
+		select {
+		case h := <-answer:
+			return h
+		case <-late:
+			return SilentArchive()
+		}
+	}
+}
+
+func lookAtArchive(runDir string, r *rundir.Record) Archive {
+	// The daemon may be of another mount namespace, or another mount may cover its directory.
+	var top procfs.Mount
+	for _, m := range rundir.MountTable(procfs.Current) {
+		if m.Point == r.Dir {
+			top = m
+		}
+	}
+	isVisible := rundir.IsVolumeType(top.Type) && (r.Dev == "" || r.Dev == top.Dev)
+	if isVisible && os.Geteuid() == 0 {
+		var h Archive
+		look := func(context.Context) { h = SurveyArchive(r.Dir) }
+		if err := rundir.Dir(runDir).Look(context.Background(), r.Dir, look); err != nil {
+			return UncheckedArchive(err.Error(), "")
+		}
+		if h.HasArchive || h.Faults == nil {
+			return h
+		} // root of a container may lack the capabilities
+	}
+	h, err := rundir.ReadStatus[Archive](filepath.Join(rundir.Dir(runDir).StatusTree(r.ID), ArchiveFile))
+	if err != nil {
+		return SilentArchive()
+	}
+	return *h
+}

@@ -1,0 +1,158 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package health
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"scoutfs/client/rundir"
+	"scoutfs/daemon/fstab"
+	"scoutfs/daemon/monitor"
+	"scoutfs/daemon/systemd"
+	"scoutfs/fence/proof"
+	"scoutfs/host/procfs"
+	"scoutfs/mount"
+)
+
+// bootPlan is what a host does at boot.
+type bootPlan struct {
+	runDir     string
+	hasSystemd bool
+	enabled    []string
+	volumes    []plannedMount
+	err        error // why the plan is incomplete
+}
+
+// plannedMount is a volume of fstab, or of an enabled scoutfs@.service.
+type plannedMount struct {
+	dir, unit string
+	line      *fstab.Entry // nil for a service
+}
+
+// isAutomatic reports whether the volume should be mounted at all times.
+func (m *plannedMount) isAutomatic() bool {
+	return m.line == nil || !m.line.Has("noauto") && !m.line.Has("x-systemd.automount")
+}
+
+var serviceDir = regexp.MustCompile(`(?m)^\s*DIR=["']?(/.*?)["']?\s*$`)
+
+// readPlan reads the plan below root, which is empty except in tests. It accesses no volume.
+func readPlan(root, runDir string) *bootPlan {
+	p := &bootPlan{runDir: runDir, hasSystemd: systemd.Running(), enabled: systemd.EnabledUnits(root)}
+	table, err := fstab.Read(root + fstab.Path)
+	if p.err = err; err != nil {
+		return p
+	}
+	for _, e := range table.Entries {
+		if e.IsVolume() && filepath.IsAbs(e.Dir) {
+			dir := realDir(e.Dir)
+			p.volumes = append(p.volumes, plannedMount{dir, systemd.MountUnit(dir), e})
+		}
+	}
+	for _, unit := range p.enabled {
+		name, isMount := strings.CutPrefix(strings.TrimSuffix(unit, ".service"), "scoutfs@")
+		if !isMount {
+			continue
+		}
+		conf, err := os.ReadFile(root + "/etc/scoutfs/" + name + ".conf")
+		p.err = cmp.Or(p.err, err)
+		if m := serviceDir.FindSubmatch(conf); m != nil {
+			p.volumes = append(p.volumes, plannedMount{dir: realDir(string(m[1])), unit: unit})
+		}
+	}
+	return p
+}
+
+func realDir(dir string) string {
+	if dir = filepath.Clean(dir); isMounted(dir) {
+		return dir
+	}
+	return fstab.RealDir(dir)
+}
+
+func isMounted(dir string) bool {
+	return slices.ContainsFunc(rundir.MountTable(procfs.Current), func(m procfs.Mount) bool {
+		return m.Point == dir && rundir.IsVolumeType(m.Type)
+	})
+}
+
+// HostOf returns what this host knows about the mount on dir without asking its daemon.
+func HostOf(runDir, dir string) *monitor.Host { return readPlan("", runDir).hostOf(dir) }
+
+// AgentUnit returns the enabled unit of the archive agent for a path in a mount, or "".
+func AgentUnit(path string) string {
+	r, _ := rundir.Dir(mount.DefaultRunDir).RecordOf(path) // units know only that run directory
+	if r == nil {
+		return ""
+	}
+	return HostOf(mount.DefaultRunDir, r.Dir).AgentUnit
+}
+
+func (p *bootPlan) hostOf(dir string) *monitor.Host {
+	h := &monitor.Host{HasSystemd: p.hasSystemd, Unreadable: p.err, Switches: proof.ReadSwitches(p.runDir)}
+	h.StartsFenceDaemon = slices.Contains(p.enabled, systemd.FenceUnit)
+	if unit := systemd.AgentUnit(dir); p.hasSystemd && slices.Contains(p.enabled, unit) {
+		h.AgentUnit = unit
+	}
+	records := rundir.Dir(p.runDir).Records()
+	if i := slices.IndexFunc(records, func(r *rundir.Record) bool { return r.Dir == dir && r.Lives() }); i >= 0 {
+		table := rundir.MountTable(procfs.Current)
+		h.NFS = readNFS("", table, records[i])
+		h.SMB = readSMB("", table, records[i])
+	}
+	for _, m := range p.volumes {
+		if m.dir != dir {
+			continue
+		}
+		h.MountUnit = m.unit
+		h.MountsAtBoot = m.isAutomatic()
+		if m.line == nil {
+			continue
+		}
+		h.GivesUp = m.line.GivesUp()
+		h.BlocksLogins = !m.line.Has("nofail")
+		for _, device := range []string{m.line.Meta(), fstab.DevicePath("", m.line.Source)} {
+			if _, err := procfs.RealPath(device); errors.Is(err, fs.ErrNotExist) {
+				h.MissingDevice = cmp.Or(h.MissingDevice, device)
+			}
+		}
+	}
+	return h
+}
+
+// complete adds the host to the facts of mounts, and facts for the planned volumes that are
+// missing. If path is not empty, only a volume that has that path counts.
+func (p *bootPlan) complete(facts []monitor.Facts, path string) []monitor.Facts {
+	for _, m := range p.volumes {
+		isKnown := slices.ContainsFunc(facts, func(f monitor.Facts) bool { return f.Dir == m.dir })
+		if isKnown || !m.isAutomatic() || isMounted(m.dir) || path != "" && !rundir.IsBelow(path, []string{m.dir}) {
+			continue
+		}
+		f := monitor.Facts{Dir: m.dir, Unmounted: true}
+		if r := rundir.Dir(p.runDir).Retrying(m.dir); r != nil {
+			f.WaitsFor = cmp.Or(r.Failure, starting)
+		}
+		facts = append(facts, f)
+	}
+	for i := range facts {
+		facts[i].Host = p.hostOf(facts[i].Dir)
+	}
+	return facts
+}
+
+const starting = "its daemon is starting"
+
+// addWait makes sure that a daemon that has not mounted its volume yet has a critical finding.
+func addWait(r *rundir.Record, f *monitor.Facts) {
+	if worst, _ := monitor.Judge(*f); worst < monitor.Critical && r.Waiting() && !isMounted(r.Dir) {
+		f.Unmounted = true
+		f.WaitsFor = starting
+	}
+}

@@ -1,0 +1,61 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+package daemon
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"time"
+
+	"scoutfs/daemon/health"
+	"scoutfs/daemon/monitor"
+	"scoutfs/mount"
+)
+
+// ages matches the parts of a finding that change while its cause stays.
+var ages = regexp.MustCompile(`\d+ s\b`)
+
+// tellWaits says why a mount waits, after sayAfter and whenever the reason changes.
+func tellWaits(ask func() monitor.Facts, say func(why string)) (stop func()) {
+	ctx, stop := context.WithCancel(context.Background())
+	go func() {
+		for said := ""; ; {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(sayAfter):
+			}
+			why := "the daemon is reading the devices: if that lasts, see multipath -ll and dmesg"
+			if _, found := monitor.Judge(ask()); len(found) > 0 {
+				why = fmt.Sprintf("%s (%s)", found[0].Message, found[0].Command)
+			}
+			if cause := ages.ReplaceAllString(why, ""); cause != said && ctx.Err() == nil {
+				said = cause
+				say(why)
+			}
+		}
+	}()
+	return stop
+}
+
+// askWaiting returns the facts of the daemon that this command has started.
+func askWaiting(a *Args) monitor.Facts {
+	r, proc, err := a.runDir().Find(a.Dir)
+	if err != nil {
+		return monitor.Facts{}
+	}
+	proc.Close()
+	return health.AskDaemon(a.RunDir, r)
+}
+
+// ownFacts reads the daemon's own facts from memory, since a daemon must not use its mounts.
+func (d *Daemon) ownFacts() monitor.Facts {
+	f := monitor.Facts{Dir: d.args.Dir}
+	if root := d.root.Load(); root != nil {
+		b, _ := root.Find("sysfs/" + mount.VitalsFile).Read()
+		_ = json.Unmarshal(b, &f.Vitals) // after an error no reason is known
+	}
+	return f
+}
