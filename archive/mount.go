@@ -13,7 +13,6 @@ import (
 
 	"scoutfs/archive/env"
 	"scoutfs/archive/past"
-	"scoutfs/archive/past/pastfs"
 	"scoutfs/archive/policy"
 )
 
@@ -50,7 +49,7 @@ func Mount(ctx context.Context, dir string, addresses []string, o MountOptions) 
 	if err != nil {
 		return err
 	}
-	server, err := pastfs.Mount(e, library, policy.Redacted(absolute(addresses)[0]), dir, o.AllowOther)
+	server, err := past.Mount(e, library, policy.Redacted(absolute(addresses)[0]), dir, o.AllowOther)
 	if err != nil {
 		return fmt.Errorf("mount on %s, for which users other than root need fusermount3 and their own directory: %w",
 			dir, err)

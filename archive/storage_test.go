@@ -21,7 +21,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/sealed"
 	"scoutfs/archive/traits"
@@ -421,7 +420,7 @@ func TestSealedSegments(t *testing.T) {
 			}
 			w.Run(Release("f"), rekey, Task("repack"))
 			ExpectSegments(t, w.Store1, 6)
-			segments := w.Store1.Keys(layout.SegmentPrefix)
+			segments := w.Store1.Keys(container.SegmentPrefix)
 			for _, key := range segments {
 				if !strings.HasSuffix(key, ".zst.age") || bytes.Contains(w.Store1.Bytes(key), []byte(old.Newest())) {
 					t.Errorf("%s is not compressed, or has the old key", key)

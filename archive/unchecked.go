@@ -9,9 +9,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 )
 
 // ReadUnchecked writes the contents of an online file to w as the data device has them, even if
@@ -37,7 +37,7 @@ func (a *Archive) ReadUnchecked(ctx context.Context, path string, w io.Writer) e
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	out := layout.NewStream(w, layout.Whole(f.Size))
+	out := container.NewStream(w, container.Whole(f.Size))
 	buf := make([]byte, 1<<20)
 	missing := online.Bytes() + f.Offline
 	for r := range online.Cut(int64(len(buf))) {

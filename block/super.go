@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/block/durable"
 	"scoutfs/format"
 )
 
@@ -75,9 +74,9 @@ func ReadSupers(meta, data Device) (m, d *format.Super, err error) {
 
 // checkCurrent fails if a spare beside the super block m proves it to be outdated.
 func checkCurrent(meta Device, m *format.Super) error {
-	buf := AlignedBuf(durable.SupersReadSize)
+	buf := AlignedBuf(SupersReadSize)
 	defer FreeBuf(buf)
-	state, err := durable.ReadSupers(meta, buf)
+	state, err := ReadSpares(meta, buf)
 	if err != nil {
 		return Refuse(err, "metadata device %s: read the spare super blocks: %v", meta.Name(), err)
 	}
@@ -89,7 +88,7 @@ func checkCurrent(meta Device, m *format.Super) error {
 	if err != nil || now.Hdr != m.Hdr { // a leader has committed since m was read
 		return err
 	}
-	return refuseCorrupt("metadata", meta, durable.Outdated(meta.Name(), m, &spare.Super))
+	return refuseCorrupt("metadata", meta, Outdated(meta.Name(), m, &spare.Super))
 }
 
 // ReadSuper reads the super block of a metadata device, which is as long as the volume.
@@ -141,9 +140,9 @@ func loadSuper(d Device, buf []byte) (s *format.Super, err error) {
 // next server has replaced it. For other damage it returns the error.
 // See doc/reference/format.md#spare-super-blocks.
 func untorn(d Device, damage error) (*format.Super, error) {
-	buf := AlignedBuf(durable.SupersReadSize)
+	buf := AlignedBuf(SupersReadSize)
 	defer FreeBuf(buf)
-	if state, err := durable.ReadSupers(d, buf); err == nil {
+	if state, err := ReadSpares(d, buf); err == nil {
 		if s := state.Torn(); s != nil {
 			return s, nil
 		}
@@ -228,11 +227,11 @@ func longEnough(what string, d Device, blocks uint64, shift uint) error {
 // failed flush of another caller meanwhile is an error too: it may have lost the super block,
 // and the flush here would not report that. A metadata device also gets a spare of the block.
 func WriteSuper(d Device, s *format.Super) error {
-	buf := AlignedBuf(durable.SupersReadSize)
+	buf := AlignedBuf(SupersReadSize)
 	defer FreeBuf(buf)
-	var k durable.SpareKeeper
+	var k SpareKeeper
 	if s.IsMeta() && d.Size() >= int64(format.FirstMetaBlkno)<<format.LargeShift {
-		state, err := durable.ReadSupers(d, buf)
+		state, err := ReadSpares(d, buf)
 		if err != nil {
 			return fmt.Errorf("write super: %w", err)
 		}

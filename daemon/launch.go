@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/daemon/monitor"
+	"scoutfs/daemon/health"
 	"scoutfs/daemon/systemd"
 	"scoutfs/host/process"
 	"scoutfs/host/procfs"
@@ -65,7 +65,7 @@ func (p *Program) launch(ctx context.Context, a *Args) error {
 		return fmt.Errorf("start the daemon: %w", err)
 	}
 	theirs.Close()
-	stopTelling := tellWaits(func() monitor.Facts { return askWaiting(a) }, func(why string) {
+	stopTelling := tellWaits(func() health.Facts { return askWaiting(a) }, func(why string) {
 		fmt.Fprintf(a.Say, "%s: still waiting for the volume: %s\n", a.Dir, why)
 	})
 	line, err := bufio.NewReader(ours).ReadString('\n')

@@ -20,7 +20,6 @@ import (
 	"scoutfs/base/syncs"
 	"scoutfs/client/rundir"
 	"scoutfs/daemon/health"
-	"scoutfs/daemon/monitor"
 	"scoutfs/format"
 	"scoutfs/host/process"
 )
@@ -44,7 +43,7 @@ func (d *Daemon) startMetrics() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	e := &exporter{d: d, ctx: ctx, rare: stats.NewRateLog(d.log)}
 	web := &http.Server{
-		Addr: d.opts.MetricsAddr, Handler: monitor.Handler(e.figures),
+		Addr: d.opts.MetricsAddr, Handler: health.Handler(e.figures),
 		ErrorLog:    slog.NewLogLogger(d.log.Handler(), slog.LevelDebug),
 		ReadTimeout: scrapeLimit, WriteTimeout: scrapeLimit, IdleTimeout: 5 * time.Minute, MaxHeaderBytes: 16 << 10,
 	}
@@ -61,7 +60,7 @@ type exporter struct {
 	ctx     context.Context
 	rare    *stats.RateLog
 	archive syncs.Sample[archiveState]
-	host    syncs.Sample[*monitor.Host]
+	host    syncs.Sample[*health.Host]
 }
 
 // listenLoop tries until the address is free: a volume matters more than its metrics, and a killed
@@ -89,15 +88,15 @@ func limitedServe(ctx context.Context, web *http.Server) error {
 	return web.Serve(l)
 }
 
-func (e *exporter) figures() *monitor.Figures {
+func (e *exporter) figures() *health.Figures {
 	d := e.d
-	f := &monitor.Figures{
-		Facts:   monitor.Facts{Dir: d.args.Dir, Vitals: d.m.Vitals()},
+	f := &health.Figures{
+		Facts:   health.Facts{Dir: d.args.Dir, Vitals: d.m.Vitals()},
 		Version: d.args.Version, Format: uint64(d.m.Super().FmtVers),
 		Counters: d.m.LiveCounters(), Requests: d.stats.Operations(), Waiting: d.conn.Waiting(),
 	}
 	f.Commits, f.LockWaits = d.m.Latencies()
-	f.Host, _ = e.host.Get(0, archiveWait, func() *monitor.Host { return health.HostOf(d.args.RunDir, d.args.Dir) })
+	f.Host, _ = e.host.Get(0, archiveWait, func() *health.Host { return health.HostOf(d.args.RunDir, d.args.Dir) })
 	f.DeadMounts = health.DeadOfVolume(d.args.runDir().Records(), d.m.ID())
 	if f.Vitals.Space != nil { // otherwise the command would wait for a server
 		state, _ := e.archive.Get(archiveAge, archiveWait, e.readArchive)

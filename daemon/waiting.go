@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"scoutfs/daemon/health"
-	"scoutfs/daemon/monitor"
 	"scoutfs/mount"
 )
 
@@ -18,7 +17,7 @@ import (
 var ages = regexp.MustCompile(`\d+ s\b`)
 
 // tellWaits says why a mount waits, after sayAfter and whenever the reason changes.
-func tellWaits(ask func() monitor.Facts, say func(why string)) (stop func()) {
+func tellWaits(ask func() health.Facts, say func(why string)) (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		for said := ""; ; {
@@ -28,7 +27,7 @@ func tellWaits(ask func() monitor.Facts, say func(why string)) (stop func()) {
 			case <-time.After(sayAfter):
 			}
 			why := "the daemon is reading the devices: if that lasts, see multipath -ll and dmesg"
-			if _, found := monitor.Judge(ask()); len(found) > 0 {
+			if _, found := health.Judge(ask()); len(found) > 0 {
 				why = fmt.Sprintf("%s (%s)", found[0].Message, found[0].Command)
 			}
 			if cause := ages.ReplaceAllString(why, ""); cause != said && ctx.Err() == nil {
@@ -41,18 +40,18 @@ func tellWaits(ask func() monitor.Facts, say func(why string)) (stop func()) {
 }
 
 // askWaiting returns the facts of the daemon that this command has started.
-func askWaiting(a *Args) monitor.Facts {
+func askWaiting(a *Args) health.Facts {
 	r, proc, err := a.runDir().Find(a.Dir)
 	if err != nil {
-		return monitor.Facts{}
+		return health.Facts{}
 	}
 	proc.Close()
 	return health.AskDaemon(a.RunDir, r)
 }
 
 // ownFacts reads the daemon's own facts from memory, since a daemon must not use its mounts.
-func (d *Daemon) ownFacts() monitor.Facts {
-	f := monitor.Facts{Dir: d.args.Dir}
+func (d *Daemon) ownFacts() health.Facts {
+	f := health.Facts{Dir: d.args.Dir}
 	if root := d.root.Load(); root != nil {
 		b, _ := root.Find("sysfs/" + mount.VitalsFile).Read()
 		_ = json.Unmarshal(b, &f.Vitals) // after an error no reason is known

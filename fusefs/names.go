@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
-	"scoutfs/fusefs/ownfile"
+	"scoutfs/fusefs/kernelcache"
 	"scoutfs/volume"
 	"scoutfs/volume/coherence"
 )
@@ -18,11 +18,11 @@ import (
 // Lookup finds a name. If it does not exist, the kernel gets an
 // entry without inode, which it may cache as well.
 func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fuse.EntryOut) fuse.Status {
-	if ownfile.IsOwn(h.Pid) {
+	if kernelcache.IsOwn(h.Pid) {
 		return fuse.Status(syscall.ESTALE)
 	}
 	c, names, asker := f.caller(h, cancel), f.names.Begin(Ino(h.NodeId)), f.ask(h)
-	if m := ownfile.MoveOf(h.Pid); m != nil {
+	if m := kernelcache.MoveOf(h.Pid); m != nil {
 		return f.lookupForMove(&c, asker, n, m, out)
 	}
 	a, err := f.vol.Lookup(&c, Ino(h.NodeId), n)
@@ -66,17 +66,17 @@ func (f *FS) nameTimeout(q coherence.Naming, n string, a *volume.Attr, lookup *f
 }
 
 func threadOf(h *fuse.InHeader) int32 {
-	if ownfile.IsLookingUp(h.Pid) {
+	if kernelcache.IsLookingUp(h.Pid) {
 		return coherence.OwnThread
 	}
 	return int32(h.Pid)
 }
 
-// lookupForMove answers the two lookups of a [ownfile.Move]. The source is the directory, and the
+// lookupForMove answers the two lookups of a [kernelcache.Move]. The source is the directory, and the
 // target is missing. If the directory has lost that name since, EINTR ends the call: any other
 // error would make the kernel drop what it has there now.
 func (f *FS) lookupForMove(
-	c *volume.Caller, asker coherence.Asker, n string, m *ownfile.Move, out *fuse.EntryOut,
+	c *volume.Caller, asker coherence.Asker, n string, m *kernelcache.Move, out *fuse.EntryOut,
 ) fuse.Status {
 	a, err := f.vol.Lookup(c, m.To.Dir, m.To.Name)
 	if err != nil {
@@ -159,7 +159,7 @@ func (f *FS) Rmdir(cancel <-chan struct{}, h *fuse.InHeader, n string) fuse.Stat
 
 // Rename moves a name.
 func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) fuse.Status {
-	if m := ownfile.MoveOf(in.Pid); m != nil { // the volume has the new name already
+	if m := kernelcache.MoveOf(in.Pid); m != nil { // the volume has the new name already
 		f.names.MovesName(m.Dir, m.To.Dir)
 		return fuse.OK
 	}

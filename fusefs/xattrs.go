@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/base/dosattr"
 	"scoutfs/format"
-	"scoutfs/fusefs/ownfile"
+	"scoutfs/fusefs/kernelcache"
 	"scoutfs/volume"
 )
 
@@ -74,7 +74,7 @@ func (f *FS) SetXAttr(cancel <-chan struct{}, in *fuse.SetXAttrIn, attr string, 
 
 // RemoveXAttr removes an xattr.
 func (f *FS) RemoveXAttr(cancel <-chan struct{}, h *fuse.InHeader, attr string) fuse.Status {
-	if status, answered := ownfile.Removexattr(h.Pid); answered {
+	if status, answered := kernelcache.OwnRemovexattr(h.Pid); answered {
 		return status
 	}
 	if f.aclOff(attr) {

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/block/farspare"
 	"scoutfs/cluster/server"
 	"scoutfs/fence/stamp"
@@ -24,7 +23,7 @@ func (m *Mount) stampPair() *stamp.Pair {
 // has written anything.
 func (m *Mount) checkPair() error {
 	if newer := farspare.Newer(m.dev.meta, m.dev.data, &m.super); newer != nil {
-		err := durable.Outdated(m.dev.meta.Name(), &m.super, newer)
+		err := block.Outdated(m.dev.meta.Name(), &m.super, newer)
 		if !m.o.AcceptStaleDevice {
 			return block.Refuse(err, "%v", err)
 		}

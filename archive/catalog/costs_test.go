@@ -11,8 +11,8 @@ import (
 	"time"
 
 	. "scoutfs/archive"
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
@@ -97,8 +97,8 @@ func TestDumpNoticesShortCompressedObject(t *testing.T) {
 	}{
 		{destination.ObjectsPrefix, 10_000, simtest.Condition{}},
 		{destination.ObjectsPrefix, 10_000, ColdBucket},
-		{layout.SegmentPrefix, 40_000, simtest.Condition{}},
-		{layout.SegmentPrefix, 40_000, ColdBucket},
+		{container.SegmentPrefix, 40_000, simtest.Condition{}},
+		{container.SegmentPrefix, 40_000, ColdBucket},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			w, _ := NewSealedWorld(t, BothForms, Compressed)

@@ -15,7 +15,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/format"
 	"scoutfs/host/procfs"
 )
@@ -59,7 +58,7 @@ func readDump(ctx context.Context, s destination.Store, sum *Summary, wants func
 	}
 	defer done()
 	var stop, readErr error
-	body := layout.ReaderFunc(func(b []byte) (n int, _ error) {
+	body := container.ReaderFunc(func(b []byte) (n int, _ error) {
 		n, readErr = r.Read(b)
 		return n, readErr
 	})
@@ -136,7 +135,7 @@ func readLine(ctx context.Context, r *bufio.Reader, room int) (line []byte, isWh
 func decodeEntry(line []byte, isWhole bool) (*container.Entry, error) {
 	e, err := new(container.Entry), errHugeEntry
 	if isWhole && (len(line) <= maxValues || countValues(line) <= maxValues) {
-		err = layout.DecodeLine(line, e)
+		err = container.DecodeLine(line, e)
 	}
 	switch {
 	case err != nil:
@@ -171,7 +170,7 @@ func countValues(line []byte) (n int) {
 // unalias corrects the destinations of segmented copies in an entry of release 0.2.
 func unalias(e *container.Entry) *container.Entry {
 	for i := range e.Copies {
-		e.Copies[i].Destination = layout.Unalias(e.Copies[i].Destination)
+		e.Copies[i].Destination = container.Unalias(e.Copies[i].Destination)
 	}
 	return e
 }

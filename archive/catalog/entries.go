@@ -11,7 +11,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 	"scoutfs/base/spill"
 	"scoutfs/format"
 )
@@ -62,7 +61,7 @@ func (tl *Timeline) encode(v any) string {
 }
 
 func (tl *Timeline) decode(text string, v any) bool {
-	err := layout.DecodeLine([]byte(text), v)
+	err := container.DecodeLine([]byte(text), v)
 	tl.Space.Fail(err)
 	return err == nil
 }

@@ -14,7 +14,6 @@ import (
 	fastjson "github.com/goccy/go-json"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/layout"
 )
 
 // fill gives a value random contents by reflection, so that a new field of an entry has some too.
@@ -58,7 +57,7 @@ func expectSameJSON[T any](t *testing.T, v *T, rng *rand.Rand) {
 	for range 3 {
 		var got, want T
 		input := bytes.Clone(line)
-		err, wantErr := layout.DecodeLine(input, &got), json.Unmarshal(line, &want)
+		err, wantErr := container.DecodeLine(input, &got), json.Unmarshal(line, &want)
 		clear(input) // readers use their buffers again
 		if (err == nil) != (wantErr == nil) || err == nil && !reflect.DeepEqual(got, want) {
 			t.Fatalf("%q gives %+v, %v; want %+v, %v", line, got, err, want, wantErr)
@@ -81,7 +80,7 @@ func TestLineIsThatOfEncodingJSON(t *testing.T) {
 		fill(reflect.ValueOf(&h).Elem(), rng)
 		expectSameJSON(t, &h, rng)
 	}
-	if layout.DecodeLine([]byte(`{"x":`+strings.Repeat("[", 1e6)), new(container.Entry)) == nil {
+	if container.DecodeLine([]byte(`{"x":`+strings.Repeat("[", 1e6)), new(container.Entry)) == nil {
 		t.Error("a line that never ends is accepted")
 	}
 }

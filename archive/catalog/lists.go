@@ -14,9 +14,9 @@ import (
 	"strconv"
 	"strings"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 )
 
 // Lists are the parts of a summary that grow with the archive, by the names of the destinations.
@@ -139,7 +139,7 @@ func decodeSummary(in io.Reader, id string, v visitor) (*Summary, error) {
 	r.members(func(field string) {
 		switch strings.ToLower(field) {
 		case "live":
-			r.members(func(name string) { v.readLive(r, layout.Unalias(name)) }) // release 0.2 writes aliases
+			r.members(func(name string) { v.readLive(r, container.Unalias(name)) }) // release 0.2 writes aliases
 		case "covered":
 			r.members(func(name string) { v.readCovered(r, name, sum) })
 		default:

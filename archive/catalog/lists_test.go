@@ -17,7 +17,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 )
 
 // wholeSummary is a summary as releases up to 0.3 decode it.
@@ -30,7 +29,7 @@ type wholeSummary struct {
 func (s *wholeSummary) lines() (list []string) {
 	for name, live := range s.Live {
 		for id, bytes := range live {
-			list = append(list, fmt.Sprint(destination.Place{Destination: layout.Unalias(name), Object: id}, bytes))
+			list = append(list, fmt.Sprint(destination.Place{Destination: container.Unalias(name), Object: id}, bytes))
 		}
 	}
 	for name, ids := range s.Covered {

@@ -15,7 +15,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/base/spill"
 )
@@ -78,7 +77,7 @@ func (in *inventory) describe(ctx context.Context, store destination.Store, id s
 		return err
 	}
 	in.objects.Add(o)
-	if set := layout.SetOf(id); set != "" {
+	if set := container.SetOf(id); set != "" {
 		err = in.segments.CountSet(ctx, store, set)
 	}
 	if err != nil || !o.Cold {

@@ -14,6 +14,9 @@
 // So tar gets the files back, and two short reads from the end tell what an object holds. The index
 // also has entries without a member: files of which only names or attributes have changed. See
 // doc/design/archive.md#objects.
+//
+// The package also says where the bytes of a file lie in its copy: the [Map] of its data and holes,
+// the checksums of its [Pieces], and the names of its segments.
 package container
 
 import (
@@ -27,8 +30,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	fastjson "github.com/goccy/go-json"
-
-	"scoutfs/archive/layout"
 )
 
 // Dir is the directory of the members that describe an object.
@@ -97,7 +98,7 @@ func (c *counter) Write(b []byte) (n int, _ error) {
 
 // NewWriter starts the object id of a destination, with inodes of the volume fsid.
 func NewWriter(w io.Writer, fsid uint64, destination, id string) *Writer {
-	return &Writer{out: counter{w: w}, fsid: fsid, destination: destination, id: id, pieceSize: layout.DefaultPieceSize}
+	return &Writer{out: counter{w: w}, fsid: fsid, destination: destination, id: id, pieceSize: DefaultPieceSize}
 }
 
 // Size returns how many bytes were written.
@@ -151,8 +152,6 @@ func (w *Writer) copyOf(e *Entry, off int64, sum Sum) *Copy {
 	return &Copy{Destination: w.destination, Object: w.id, Version: e.Version, Offset: off, Size: e.Size, Sum: sum,
 		Mtime: e.Mtime}
 }
-
-var zeros [2 * blockSize]byte
 
 // writeMember writes a header and its data, and returns their place and checksum.
 func (w *Writer) writeMember(h *tar.Header, data func(io.Writer) error) (off int64, _ Sum, err error) {
@@ -212,7 +211,7 @@ func (w *Writer) Close() error {
 		return err
 	})
 	if err == nil {
-		_, err = w.out.Write(zeros[:])
+		_, err = w.out.Write(zeros[:2*blockSize])
 	}
 	return err
 }
@@ -286,7 +285,7 @@ func ReadIndex(size int64, read func(off, n int64) ([]byte, error), fn func(fsid
 	}
 	for line := range bytes.Lines(b) {
 		e := new(Entry)
-		if err := layout.DecodeLine(line, e); err != nil {
+		if err := DecodeLine(line, e); err != nil {
 			return fmt.Errorf("index: %w", err)
 		}
 		if err := fn(uint64(t.Fsid), e); err != nil {

@@ -18,7 +18,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"scoutfs/archive/layout"
 	"scoutfs/format"
 )
 
@@ -73,7 +72,7 @@ func TestSparseMember(t *testing.T) {
 		Ino: 5, Mode: syscall.S_IFREG | 0o644, Size: 1 << 20, Version: 3,
 		Links: []Link{{2, "d/1 GNU_sparse.x"}, {1, "second"}},
 	}
-	m, want := layout.Map{{Off: 8192, End: 16384}}, make([]byte, e.Size)
+	m, want := Map{{Off: 8192, End: 16384}}, make([]byte, e.Size)
 	copy(want[12288:], "hello")
 	var out bytes.Buffer
 	w, sizer := NewWriter(&out, 9, "tape", "id"+SparseSuffix), NewWriter(io.Discard, 0, "tape", "id"+SparseSuffix)

@@ -7,8 +7,6 @@ import (
 	"io"
 
 	"github.com/cespare/xxhash/v2"
-
-	"scoutfs/archive/layout"
 )
 
 // Span is some bytes of an object, with their checksum.
@@ -24,7 +22,7 @@ func (w *Writer) SetPieceSize(n int64) { w.pieceSize = n }
 
 // pieceTable collects the checksums of a member's pieces. It is zero for a single piece.
 type pieceTable struct {
-	builder *layout.PiecesBuilder
+	builder *PiecesBuilder
 	size    int64 // is known without the data
 }
 
@@ -32,7 +30,7 @@ func (w *Writer) newPieceTable(encodedMap []byte, data int64) pieceTable {
 	if data <= w.pieceSize {
 		return pieceTable{}
 	}
-	return pieceTable{layout.NewPiecesBuilder(w.pieceSize, encodedMap), layout.PiecesSize(w.pieceSize, data)}
+	return pieceTable{NewPiecesBuilder(w.pieceSize, encodedMap), PiecesSize(w.pieceSize, data)}
 }
 
 func (t pieceTable) tee(out io.Writer) io.Writer {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"strings"
 
-	"scoutfs/archive/layout"
 	"scoutfs/base/pax"
 )
 
@@ -24,12 +23,12 @@ const maxHashedHoles = 1 << 30
 
 // AddSparse is [Writer.Add] for an object with [SparseSuffix]. data writes the contents of the
 // file, which lie in the ranges of m. If data is nil, the call only adds to [Writer.Size].
-func (w *Writer) AddSparse(e *Entry, m layout.Map, data func(io.WriterAt) error) (*Copy, error) {
-	text, sum, plain := m.Encode(e.Size), layout.NewBlockSum(e.Size), (*layout.Sum)(nil)
+func (w *Writer) AddSparse(e *Entry, m Map, data func(io.WriterAt) error) (*Copy, error) {
+	text, sum, plain := m.Encode(e.Size), NewBlockHasher(e.Size), (*Hasher)(nil)
 	sums := io.WriterAt(sum)
 	if e.Size-m.Bytes() <= maxHashedHoles {
-		plain = layout.NewPlainSum(e.Size)
-		sums = layout.Tee(sum, plain)
+		plain = NewPlainHasher(e.Size)
+		sums = Tee(sum, plain)
 	}
 	h, err := w.start(e)
 	if err != nil {
@@ -48,8 +47,8 @@ func (w *Writer) AddSparse(e *Entry, m layout.Map, data func(io.WriterAt) error)
 			w.out.n += m.Bytes()
 			return nil
 		}
-		stream := layout.NewStream(table.tee(out), m)
-		if err := data(layout.Tee(sums, stream)); err != nil {
+		stream := NewStream(table.tee(out), m)
+		if err := data(Tee(sums, stream)); err != nil {
 			return err
 		}
 		return stream.Fill(e.Size)

@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	"scoutfs/archive/state"
@@ -189,7 +188,7 @@ func (c *Copier) readBack(ctx context.Context, s destination.Store, at destinati
 			return err
 		}
 	}
-	if layout.SetOf(at.Object) != "" {
+	if container.SetOf(at.Object) != "" {
 		if info, err = s.StatData(ctx, at.Object); err != nil {
 			return err
 		}
@@ -213,11 +212,11 @@ func (c *Copier) readCopies(ctx context.Context, at destination.Place, items []*
 	for _, it := range items {
 		live.Reach(it.Path(), it.UID, at.Destination)
 		err := from.CheckPieces(ctx, it.copy)
-		if errors.Is(err, layout.ErrBadPieces) {
+		if errors.Is(err, container.ErrBadPieces) {
 			err = fmt.Errorf("%w: %w", err, container.ErrDamaged)
 		}
 		if err == nil && !it.isReadBack {
-			_, err = from.Read(ctx, layout.Discard, it.copy)
+			_, err = from.Read(ctx, container.Discard, it.copy)
 		}
 		if ctx.Err() == nil {
 			c.destinations.CountVerification(at.Destination, err)

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/sealed"
 	"scoutfs/archive/traits"
 	. "scoutfs/tests/rig/archiverig"
@@ -125,7 +125,7 @@ func TestObjectIsReadInRanges(t *testing.T) {
 	const pieces = 128
 	WithBucket(t, func(t *testing.T, w *World) {
 		data := w.ReleaseInPieces(pieces)
-		once := layout.PiecesSize(Piece, int64(len(data))) + int64(len(data))
+		once := container.PiecesSize(Piece, int64(len(data))) + int64(len(data))
 		check := func(what string, m *Mover, want Waves) {
 			t.Helper()
 			m.Gets.Expect(t, what, want)
@@ -262,7 +262,7 @@ func TestStageOfMixedObjectFetchesOnce(t *testing.T) {
 func TestMountedArchiveReadsAhead(t *testing.T) {
 	WithBucket(t, func(t *testing.T, w *World) {
 		w.Site.PieceSize = 0 // the mounted archive has ranges of the usual size
-		data := bytes.Repeat(Contents("f", layout.DefaultPieceSize), 7)
+		data := bytes.Repeat(Contents("f", container.DefaultPieceSize), 7)
 		w.Write("f", data)
 		w.Run(RunNow, DumpLater)
 		m := w.Mover(2)

@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/traits"
 	"scoutfs/client"
 )
@@ -185,13 +184,13 @@ func addWithSums(w *container.Writer, it *item, contents func(io.WriterAt) error
 	read := contents
 	if it.withData && it.input == nil && !it.HasSums() {
 		it.sums = inode.NewSums(it.File)
-		read = func(w io.WriterAt) error { return contents(layout.Tee(it.sums, w)) }
+		read = func(w io.WriterAt) error { return contents(container.Tee(it.sums, w)) }
 	}
 	if !it.wantsDigest() {
 		return addMember(w, it, read)
 	}
 	d := inode.NewDigester(it.Size)
-	c, err := addMember(w, it, func(w io.WriterAt) error { return read(layout.Tee(d, w)) })
+	c, err := addMember(w, it, func(w io.WriterAt) error { return read(container.Tee(d, w)) })
 	if err == nil {
 		c.SHA256 = d.Finish()
 	}
@@ -206,7 +205,7 @@ func addMember(w *container.Writer, it *item, read func(io.WriterAt) error) (*co
 		return w.AddSparse(&it.Entry, it.layout, read)
 	}
 	return w.Add(&it.Entry, func(w io.Writer) error {
-		stream := layout.NewStream(w, layout.Whole(it.Size))
+		stream := container.NewStream(w, container.Whole(it.Size))
 		if err := read(stream); err != nil {
 			return err
 		}
@@ -233,7 +232,7 @@ func nextGroup(items []*item) (_ []*item, size int64) {
 // They share room, which has zeros.
 func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group []*item, room []byte) {
 	read := func(t *inode.Table, it *item, b []byte) {
-		it.err = r.read(ctx, t, from, it, layout.Buffer(b))
+		it.err = r.read(ctx, t, from, it, container.Buffer(b))
 		if it.err == nil {
 			it.data = b
 		}
@@ -255,7 +254,7 @@ func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group 
 			if !t.Refresh(it.File) || !isSmall(it) {
 				return
 			}
-			it.layout = layout.Whole(it.Size)
+			it.layout = container.Whole(it.Size)
 			read(t, it, make([]byte, it.Size))
 		}
 	})

@@ -16,7 +16,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/traits"
 	"scoutfs/format"
 )
@@ -36,7 +35,7 @@ type item struct {
 	isOverdue   bool                // a mixed copy is better than none
 	anyVersion  bool                // the file may change while it is read
 	input       *container.Copy     // the copy or origin that is read; nil for the online data
-	layout      layout.Map          // the ranges that have data
+	layout      container.Map       // the ranges that have data
 	isSparse    bool                // the object gets only the ranges of layout
 	segmentSize int64               // 0 unless its data is cut
 	isReadBack  bool                // all its segments are verified
@@ -202,7 +201,7 @@ func (r *round) chooseInput(ctx context.Context, from *destination.Fetcher, it *
 		}
 		it.input = list[0]
 	}
-	it.layout = layout.Whole(it.Size)
+	it.layout = container.Whole(it.Size)
 	if needsProbe || it.input.IsSparse() {
 		it.layout, err = from.Layout(ctx, it.input)
 		it.layout = inode.PaddedMap(it.layout, it.Size)

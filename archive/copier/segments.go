@@ -20,7 +20,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 )
 
@@ -117,8 +116,8 @@ type cutter struct {
 	isParallel bool
 
 	encodedMap []byte
-	ranges     layout.Map // the ranges of the file that are stored
-	starts     []int64    // the offset of each range in the tar member, and then the end of the data
+	ranges     container.Map // the ranges of the file that are stored
+	starts     []int64       // the offset of each range in the tar member, and then the end of the data
 
 	pos int64
 	sum *xxhash.Digest // the checksum of the present segment
@@ -132,7 +131,7 @@ type cutter struct {
 }
 
 func (c *cutter) mapMember() {
-	if c.ranges = layout.Whole(c.item.Size); c.item.isSparse {
+	if c.ranges = container.Whole(c.item.Size); c.item.isSparse {
 		c.ranges, c.encodedMap = c.item.layout, c.item.layout.Encode(c.item.Size)
 	}
 	c.starts = []int64{int64(len(c.encodedMap))}
@@ -165,9 +164,9 @@ func (c *cutter) wait() error {
 }
 
 // span returns the bytes of the member that segment i has.
-func (c *cutter) span(i int64) layout.Range {
+func (c *cutter) span(i int64) container.Range {
 	size := c.draft.set.Size()
-	return layout.Range{Off: i * size, End: min(i*size+size, c.total)}
+	return container.Range{Off: i * size, End: min(i*size+size, c.total)}
 }
 
 // Write implements [io.Writer].
@@ -236,7 +235,7 @@ func (c *cutter) putOnline(i int64, sum uint64) error {
 }
 
 // readMember writes a part of the member of an online file.
-func (c *cutter) readMember(w io.Writer, part layout.Range) error {
+func (c *cutter) readMember(w io.Writer, part container.Range) error {
 	dataStart, dataEnd := c.starts[0], c.starts[len(c.ranges)]
 	if _, err := w.Write(c.encodedMap[min(part.Off, dataStart):min(part.End, dataStart)]); err != nil {
 		return err
@@ -244,11 +243,11 @@ func (c *cutter) readMember(w io.Writer, part layout.Range) error {
 	wanted := c.rangesOf(part)
 	skip := int64(0)
 	if len(wanted) > 0 { // a read starts at a block
-		skip = wanted[0].Off % layout.BlockSize
+		skip = wanted[0].Off % container.BlockSize
 		wanted[0].Off -= skip
 	}
 	var storeErr error
-	err := c.inodes.ReadRanges(c.ctx, layout.WriterFunc(func(b []byte, _ int64) error {
+	err := c.inodes.ReadRanges(c.ctx, container.WriterFunc(func(b []byte, _ int64) error {
 		_, storeErr = w.Write(b[skip:])
 		skip = 0
 		return storeErr
@@ -261,11 +260,11 @@ func (c *cutter) readMember(w io.Writer, part layout.Range) error {
 }
 
 // rangesOf returns the ranges of the file that a part of the member has.
-func (c *cutter) rangesOf(part layout.Range) (m layout.Map) {
+func (c *cutter) rangesOf(part container.Range) (m container.Map) {
 	i := sort.Search(len(c.ranges), func(i int) bool { return c.starts[i+1] > part.Off })
 	for ; i < len(c.ranges) && c.starts[i] < part.End; i++ {
 		shift := c.ranges[i].Off - c.starts[i]
-		m = append(m, layout.Range{Off: max(part.Off, c.starts[i]) + shift, End: min(part.End, c.starts[i+1]) + shift})
+		m = append(m, container.Range{Off: max(part.Off, c.starts[i]) + shift, End: min(part.End, c.starts[i+1]) + shift})
 	}
 	return m
 }

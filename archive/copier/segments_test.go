@@ -13,8 +13,8 @@ import (
 	"time"
 
 	. "scoutfs/archive"
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/traits"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
@@ -106,7 +106,7 @@ func TestAbandonedSegmentsAreDeleted(t *testing.T) {
 				w.Store2.Set(simtest.Condition{Down: true})
 				w.Interrupt("store.Put", RunNow, func(*simtest.Process) {})
 				w.Store2.Set(simtest.Condition{})
-				first := w.Store1.Keys(layout.SegmentPrefix)[0]
+				first := w.Store1.Keys(container.SegmentPrefix)[0]
 				c.change(w)
 				ExpectSegments(t, w.Store1, c.left)
 				if w.Store1.Bytes(first) != nil {
@@ -123,7 +123,7 @@ func TestRepackSparesCopyInProgress(t *testing.T) {
 		w.KeepDeletedFor("0")
 		p := w.Process()
 		p.SetHook(func(c simtest.Call, do func() error) error {
-			if c.Op == "store.Put" && c.Store == Store1 && strings.HasSuffix(c.Name, layout.HeadSuffix) {
+			if c.Op == "store.Put" && c.Store == Store1 && strings.HasSuffix(c.Name, container.HeadSuffix) {
 				if err := FailureOf(w.Attempt(Task("repack"))); err != nil {
 					t.Error(err)
 				}
@@ -189,7 +189,7 @@ func TestCopyCountsOnlyWithAllSegments(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.CutFile(4)
 		w.Run(RunNow)
-		w.Store1.Remove(w.Store1.Keys(layout.SegmentPrefix)[1])
+		w.Store1.Remove(w.Store1.Keys(container.SegmentPrefix)[1])
 		if FailureOf(w.Attempt(Release("f"))) == nil ||
 			FailureOf(w.EmptyVolume("new").TryRestore(false, Store1)) == nil {
 			t.Fatal("a release or a restore accepts a copy that lacks a segment")
@@ -204,8 +204,8 @@ func TestCopyCountsOnlyWithAllSegments(t *testing.T) {
 		w.Run(RunNow, Task("verify"), Task("repack")) // from the other destination
 		ExpectSegments(t, w.Store1, 4)
 
-		w.Store1.Remove(w.Store1.Keys(layout.SegmentPrefix)[0])
-		w.Store2.Remove(w.Store2.Keys(layout.SegmentPrefix)[2])
+		w.Store1.Remove(w.Store1.Keys(container.SegmentPrefix)[0])
+		w.Store2.Remove(w.Store2.Keys(container.SegmentPrefix)[2])
 		w.Run(Stage("f"))
 		w.ExpectData("f", data)
 	})
@@ -269,7 +269,7 @@ func TestVerifyMissesColdSegment(t *testing.T) {
 		w.Store2.Set(ColdBucket)
 		w.CutFile(3)
 		w.Run(RunNow)
-		w.Store2.Remove(w.Store2.Keys(layout.SegmentPrefix)[1])
+		w.Store2.Remove(w.Store2.Keys(container.SegmentPrefix)[1])
 		w.ExpectFailure(Task("verify"), "lacks a segment")
 		w.ExpectState(Damaged, "f")
 		w.RunWithoutFetch(RunNow, Task("verify"))

@@ -14,7 +14,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/archive/state"
@@ -37,7 +36,7 @@ type draft struct {
 	to      string
 	file    format.Ino
 	version uint64
-	set     layout.Set
+	set     container.SegmentSet
 
 	dir, ino format.Ino
 }
@@ -53,7 +52,7 @@ func (c *Copier) listDrafts(to string) (drafts []*draft, _ error) {
 		}
 		file, _ := strconv.ParseUint(parts[1], 10, 64)
 		version, _ := strconv.ParseUint(parts[2], 10, 64)
-		d := &draft{to, format.Ino(file), version, layout.Set(parts[3]), dir, e.Ino}
+		d := &draft{to, format.Ino(file), version, container.SegmentSet(parts[3]), dir, e.Ino}
 		if d.name() == e.Name && d.set.Size() > 0 {
 			drafts = append(drafts, d)
 		}
@@ -68,7 +67,7 @@ func (c *Copier) removeDraft(d *draft) error {
 // isRecorded reports whether a file has a copy with the set of d. If the file needs another copy,
 // the segments must not be used again: they may be the damaged ones.
 func (d *draft) isRecorded(f *inode.File) bool {
-	return slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return layout.SetOf(c.Object) == d.set })
+	return slices.ContainsFunc(f.Copies, func(c container.Copy) bool { return container.SetOf(c.Object) == d.set })
 }
 
 // draftFor returns the draft that an earlier attempt has left for an item, or a new one.
@@ -96,7 +95,7 @@ func (r *round) draftFor(ctx context.Context, s destination.Store, it *item) (*d
 		return nil, err
 	}
 	d := &draft{
-		to: r.to, file: it.Ino, version: it.Version, set: layout.NewSet(env.RandomName()+key, it.segmentSize, suffix),
+		to: r.to, file: it.Ino, version: it.Version, set: container.NewSegmentSet(env.RandomName()+key, it.segmentSize, suffix),
 	}
 	if d.dir, err = r.dir.Sub(draftsDir); err != nil {
 		return nil, err
@@ -107,7 +106,7 @@ func (r *round) draftFor(ctx context.Context, s destination.Store, it *item) (*d
 
 // dropDrafts removes the draft of a head whose copy is recorded. Otherwise a repack does.
 func (c *Copier) dropDrafts(head destination.Place) {
-	set := layout.SetOf(head.Object)
+	set := container.SetOf(head.Object)
 	if set == "" {
 		return
 	}
@@ -141,12 +140,12 @@ func (c *Copier) abandon(ctx context.Context, s destination.Store, d *draft, own
 }
 
 // writtenSets returns the sets whose heads have intents, apart from the head own.
-func (c *Copier) writtenSets(to, own string) (map[layout.Set]bool, error) {
+func (c *Copier) writtenSets(to, own string) (map[container.SegmentSet]bool, error) {
 	intents, err := Unrecorded(c.dir)
-	sets := make(map[layout.Set]bool)
+	sets := make(map[container.SegmentSet]bool)
 	for at := range intents {
 		if at.Destination == to && at.Object != own {
-			sets[layout.SetOf(at.Object)] = true
+			sets[container.SetOf(at.Object)] = true
 		}
 	}
 	return sets, err
@@ -174,7 +173,7 @@ func (c *Copier) SweepSegments(ctx context.Context, s destination.Store, to stri
 			return err
 		}
 	}
-	w := sweep{Copier: c, store: s, to: to, prefix: layout.SegmentPrefix, needed: needed, mayDelete: mayDelete,
+	w := sweep{Copier: c, store: s, to: to, prefix: container.SegmentPrefix, needed: needed, mayDelete: mayDelete,
 		heads: heads, report: r}
 	return w.run(ctx)
 }
@@ -206,12 +205,12 @@ func (w *sweep) run(ctx context.Context) error {
 	sizes, used := space.NewMap(), space.NewMap()
 	if w.heads != nil { // if all segments have their heads, nothing else has to be read
 		for id := range w.heads {
-			used.Put(string(layout.SetOf(id)), "")
+			used.Put(string(container.SetOf(id)), "")
 		}
 	}
 	isEmpty := true
 	err := w.store.Each(ctx, w.prefix, func(o objects.Info) {
-		if set, _ := layout.ParseSegmentKey(o.Key); !used.Has(string(set)) {
+		if set, _ := container.ParseSegmentKey(o.Key); !used.Has(string(set)) {
 			sizes.Put(o.Key, spill.Key(uint64(o.Size)))
 			isEmpty = false
 		}
@@ -222,9 +221,9 @@ func (w *sweep) run(ctx context.Context) error {
 	if err := w.findUsedSets(ctx, used); err != nil {
 		return err
 	}
-	var last layout.Set
+	var last container.SegmentSet
 	for key, size := range sizes.Scan("") {
-		set, _ := layout.ParseSegmentKey(key)
+		set, _ := container.ParseSegmentKey(key)
 		if set == "" || used.Has(string(set)) || space.Err() != nil {
 			continue
 		}
@@ -264,7 +263,7 @@ func (w *sweep) findUsedSets(ctx context.Context, used *spill.Map) error {
 		used.Put(string(set), "")
 	}
 	keep := func(id string) {
-		if set := layout.SetOf(id); set != "" {
+		if set := container.SetOf(id); set != "" {
 			used.Put(string(set), "")
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/state"
 )
 
@@ -31,7 +31,7 @@ func (r *round) create(ctx context.Context, s destination.Store, key string,
 	}
 	kind, limit := destination.ObjectsPrefix, spoolObjects
 	if !strings.HasPrefix(key, kind) { // a segment has the size of two objects
-		kind = layout.SegmentPrefix
+		kind = container.SegmentPrefix
 		limit = 2 * s.Traits().Writers
 	}
 	release := sync.OnceFunc(r.sharedLock("spool "+kind, r.to, limit).Acquire())

@@ -13,7 +13,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	"scoutfs/archive/traits"
@@ -29,12 +28,12 @@ func (s Store) Traits() traits.Traits { return traits.Of(s.raw) }
 // explainCold names the cause if an object is cold that was stored in a readable class.
 func explainCold(key string, err error) error {
 	if !errors.Is(err, objects.ErrCold) || strings.HasPrefix(key, ObjectsPrefix) ||
-		strings.HasPrefix(key, layout.SegmentPrefix) {
+		strings.HasPrefix(key, container.SegmentPrefix) {
 		return err
 	}
 	return fmt.Errorf("%w; a lifecycle rule has moved it there: limit the rule to the prefix %s of this destination, "+
 		"add one for %s, and copy %s and %s back to a readable class",
-		err, ObjectsPrefix, layout.SegmentPrefix, objects.Marker, objects.Readable)
+		err, ObjectsPrefix, container.SegmentPrefix, objects.Marker, objects.Readable)
 }
 
 // Warm asks a store to fetch an object with all its segments. The next read tells if it is gone.
@@ -46,7 +45,7 @@ func (set *Set) Warm(ctx context.Context, at Place) error {
 	if err == nil {
 		err = env.Ignore(s.warm(ctx, ObjectKey(at.Object)), unix.ENOENT)
 	}
-	if segments := layout.SetOf(at.Object); err == nil && segments != "" {
+	if segments := container.SetOf(at.Object); err == nil && segments != "" {
 		err = s.warmAll(ctx, segments)
 	}
 	if err != nil && ctx.Err() == nil {

@@ -17,7 +17,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 )
@@ -88,9 +87,9 @@ type Fetcher struct {
 	SharesRanges bool
 
 	set  *Set
-	runs map[Place]layout.Map // the announced copies of each object, joined across gaps up to maxGap
+	runs map[Place]container.Map // the announced copies of each object, joined across gaps up to maxGap
 	// wanted has those copies and all else that is read, joined across gaps up to maxRangeGap.
-	wanted map[Place]layout.Map
+	wanted map[Place]container.Map
 	errs   map[Place]error // an object that has failed is not tried for each of its files
 
 	origins map[string]*originReader // keyed by destination
@@ -108,8 +107,8 @@ type Fetcher struct {
 // NewFetcher returns a fetcher. The caller must close it.
 func (set *Set) NewFetcher() *Fetcher {
 	return &Fetcher{
-		IsHasty: set.isHasty, set: set, runs: make(map[Place]layout.Map), errs: make(map[Place]error),
-		wanted: make(map[Place]layout.Map), origins: make(map[string]*originReader),
+		IsHasty: set.isHasty, set: set, runs: make(map[Place]container.Map), errs: make(map[Place]error),
+		wanted: make(map[Place]container.Map), origins: make(map[string]*originReader),
 	}
 }
 
@@ -132,12 +131,12 @@ func (f *Fetcher) Announce(c *container.Copy) {
 }
 
 // want lets requests with ranges fetch a part of an object.
-func (f *Fetcher) want(at Place, r layout.Range) {
+func (f *Fetcher) want(at Place, r container.Range) {
 	f.wanted[at] = withRun(f.wanted[at], r, maxRangeGap)
 }
 
 // Preload makes the next read of a part of an object take its bytes from b.
-func (f *Fetcher) Preload(at Place, part layout.Range, b []byte) {
+func (f *Fetcher) Preload(at Place, part container.Range, b []byte) {
 	f.endRequest()
 	f.at = at
 	f.pos = part.Off
@@ -147,11 +146,11 @@ func (f *Fetcher) Preload(at Place, part layout.Range, b []byte) {
 }
 
 // withRun adds a range to some runs, and joins it with those that are up to a gap away.
-func withRun(runs layout.Map, r layout.Range, gap int64) layout.Map {
+func withRun(runs container.Map, r container.Range, gap int64) container.Map {
 	first := sort.Search(len(runs), func(i int) bool { return env.SumOf(runs[i].End, gap) >= r.Off })
 	end := first
 	for ; end < len(runs) && runs[end].Off <= env.SumOf(r.End, gap); end++ {
-		r = layout.Range{Off: min(r.Off, runs[end].Off), End: max(r.End, runs[end].End)}
+		r = container.Range{Off: min(r.Off, runs[end].Off), End: max(r.End, runs[end].End)}
 	}
 	return slices.Replace(runs, first, end, r)
 }
@@ -167,8 +166,8 @@ func (f *Fetcher) endOfRun(c *container.Copy) int64 {
 	return c.Offset
 }
 
-func rangeOf(c *container.Copy) layout.Range {
-	return layout.Range{Off: c.Offset, End: env.SumOf(c.Offset, cmp.Or(StoredBytes(c), toTheEnd))}
+func rangeOf(c *container.Copy) container.Range {
+	return container.Range{Off: c.Offset, End: env.SumOf(c.Offset, cmp.Or(StoredBytes(c), toTheEnd))}
 }
 
 // Close ends the request that is open. The fetcher can still be used.
@@ -205,7 +204,7 @@ func (f *Fetcher) endRequest() {
 
 // Read writes the contents of a copy to w, and returns the ranges that it has written. What w got
 // is right only if the error is nil.
-func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (layout.Map, error) {
+func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (container.Map, error) {
 	if source.Is(c.Destination) {
 		return f.readOrigin(ctx, w, c)
 	}
@@ -220,7 +219,7 @@ func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (l
 			if err != nil {
 				return nil, err
 			}
-			if _, err := layout.Tee(sum, w).WriteAt(piece, off); err != nil {
+			if _, err := container.Tee(sum, w).WriteAt(piece, off); err != nil {
 				return nil, err
 			}
 			off += int64(len(piece))
@@ -234,15 +233,15 @@ func (f *Fetcher) Read(ctx context.Context, w io.WriterAt, c *container.Copy) (l
 }
 
 // NewSum returns the kind of checksum that a copy has.
-func NewSum(c *container.Copy) *layout.Sum {
+func NewSum(c *container.Copy) *container.Hasher {
 	if c.IsSparse() {
-		return layout.NewBlockSum(c.Size)
+		return container.NewBlockHasher(c.Size)
 	}
-	return layout.NewPlainSum(c.Size)
+	return container.NewPlainHasher(c.Size)
 }
 
 // Layout returns the ranges of the file that a copy has, which no checksum has confirmed yet.
-func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (layout.Map, error) {
+func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (container.Map, error) {
 	if source.Is(c.Destination) {
 		return f.originLayout(ctx, c)
 	}
@@ -250,15 +249,15 @@ func (f *Fetcher) Layout(ctx context.Context, c *container.Copy) (layout.Map, er
 		return nil, err
 	}
 	if !c.IsSparse() {
-		return layout.Whole(c.Size), nil
+		return container.Whole(c.Size), nil
 	}
-	m, err := layout.DecodeMap(layout.ReaderFunc(func(b []byte) (int, error) {
+	m, err := container.DecodeMap(container.ReaderFunc(func(b []byte) (int, error) {
 		if err := f.fill(ctx, b); err != nil {
 			return 0, err
 		}
 		return len(b), nil
 	}), c.Size)
-	if err == layout.ErrBadMap {
+	if err == container.ErrBadMap {
 		err = f.lost(ctx, fmt.Errorf("%w: %w", err, unix.EIO))
 	}
 	return m, err
@@ -272,7 +271,7 @@ func (f *Fetcher) seek(ctx context.Context, c *container.Copy) error {
 
 // seekTo makes the next bytes those of a range of an object. It drops up to gap bytes of the open
 // request, or starts one that reaches to until.
-func (f *Fetcher) seekTo(ctx context.Context, at Place, r layout.Range, until, gap int64) error {
+func (f *Fetcher) seekTo(ctx context.Context, at Place, r container.Range, until, gap int64) error {
 	if err := f.errs[at]; err != nil {
 		return err
 	}
@@ -299,7 +298,7 @@ func (f *Fetcher) seekTo(ctx context.Context, at Place, r layout.Range, until, g
 
 // continuesTo reports whether the open request leads to a range of its object. It moves the end of
 // a request with ranges to until.
-func (f *Fetcher) continuesTo(r layout.Range, until, gap int64) bool {
+func (f *Fetcher) continuesTo(r container.Range, until, gap int64) bool {
 	isNear := r.Off >= f.pos && r.Off <= f.pos+gap
 	if f.ranges == nil {
 		return isNear && r.End <= f.end
@@ -328,7 +327,7 @@ func (f *Fetcher) open(ctx context.Context) error {
 		n = -1
 	}
 	if n > 0 && s.Traits().HasRanges {
-		f.ranges = f.openRanges(ctx, s, f.at, layout.Range{Off: f.pos, End: f.end})
+		f.ranges = f.openRanges(ctx, s, f.at, container.Range{Off: f.pos, End: f.end})
 		f.body = f.ranges
 		f.done = f.ranges.close
 		return nil

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"scoutfs/archive/activity"
+	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
 	"scoutfs/archive/traits"
@@ -35,7 +35,7 @@ func (l *limiter) reader(ctx context.Context, key string, r io.Reader) io.Reader
 	if l == nil || key == objects.Marker || strings.HasPrefix(key, OwnersPrefix) {
 		return r
 	}
-	return layout.ReaderFunc(func(b []byte) (int, error) {
+	return container.ReaderFunc(func(b []byte) (int, error) {
 		rate := l.rate()
 		if rate == 0 {
 			return r.Read(b)

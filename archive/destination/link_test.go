@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/sealed"
 	"scoutfs/bench/shaper"
 	. "scoutfs/tests/rig/archiverig"
@@ -178,7 +177,7 @@ func readAtRandom(t *testing.T, random *rand.Rand, from *destination.Fetcher, co
 		c := copies[i]
 		if c.Pieces == (container.Span{}) || random.IntN(2) == 0 {
 			got := make([]byte, c.Size)
-			if _, err := from.Read(t.Context(), layout.Buffer(got), c); err != nil || !bytes.Equal(got, want[i]) {
+			if _, err := from.Read(t.Context(), container.Buffer(got), c); err != nil || !bytes.Equal(got, want[i]) {
 				t.Fatalf("file %d: %v", i, err)
 			}
 			continue

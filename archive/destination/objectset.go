@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/base/spill"
 )
@@ -119,30 +119,30 @@ func NewSegmentCounts(space *spill.Space) SegmentCounts { return SegmentCounts{s
 // CountSegments lists the segments of a store, unless none of its objects is a head.
 func (s Store) CountSegments(ctx context.Context, objs ObjectSet) (SegmentCounts, error) {
 	counts := NewSegmentCounts(objs.space)
-	for range env.Filter(objs.IDs(), func(id string) bool { return layout.SetOf(id) != "" }) {
-		return counts, env.Wrap(s.Each(ctx, layout.SegmentPrefix, counts.add), "list the segments")
+	for range env.Filter(objs.IDs(), func(id string) bool { return container.SetOf(id) != "" }) {
+		return counts, env.Wrap(s.Each(ctx, container.SegmentPrefix, counts.add), "list the segments")
 	}
 	return counts, nil
 }
 
 // CountSet adds the segments of one set.
-func (c SegmentCounts) CountSet(ctx context.Context, s Store, set layout.Set) error {
+func (c SegmentCounts) CountSet(ctx context.Context, s Store, set container.SegmentSet) error {
 	return s.Each(ctx, set.Prefix(), c.add)
 }
 
 // SegmentBytes returns the sum of the listed sizes of a set's segments.
-func (s Store) SegmentBytes(ctx context.Context, set layout.Set) (n int64, _ error) {
+func (s Store) SegmentBytes(ctx context.Context, set container.SegmentSet) (n int64, _ error) {
 	err := s.Each(ctx, set.Prefix(), func(o objects.Info) { n = env.SumOf(n, o.Size) })
 	return n, err
 }
 
 func (c SegmentCounts) add(o objects.Info) {
-	if set, i := layout.ParseSegmentKey(o.Key); i == c.number(set, 0) {
+	if set, i := container.ParseSegmentKey(o.Key); i == c.number(set, 0) {
 		c.records.Put(string(set), spill.Key(uint64(i+1), uint64(env.SumOf(c.Bytes(set), o.Size))))
 	}
 }
 
-func (c SegmentCounts) number(set layout.Set, i int) int64 {
+func (c SegmentCounts) number(set container.SegmentSet, i int) int64 {
 	if value, ok := c.records.Get(string(set)); ok {
 		return int64(spill.Number(value, i))
 	}
@@ -150,10 +150,10 @@ func (c SegmentCounts) number(set layout.Set, i int) int64 {
 }
 
 // Bytes returns the sum of the listed sizes.
-func (c SegmentCounts) Bytes(set layout.Set) int64 { return c.number(set, 1) }
+func (c SegmentCounts) Bytes(set container.SegmentSet) int64 { return c.number(set, 1) }
 
 // Lack reports whether an object is a head that has too few segments for some bytes of data.
 func (c SegmentCounts) Lack(id string, bytes int64) bool {
-	set := layout.SetOf(id)
+	set := container.SetOf(id)
 	return set != "" && c.number(set, 0) < set.Count(bytes)
 }

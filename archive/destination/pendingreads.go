@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"scoutfs/archive/layout"
+	"scoutfs/archive/container"
 	"scoutfs/archive/pipeline"
 )
 
@@ -27,7 +27,7 @@ type pendingReads struct {
 
 // pendingRead is a range of an object on its way into the buffer of a step.
 type pendingRead struct {
-	layout.Range
+	container.Range
 	object  string
 	step    *pipeline.Step
 	lenders []*pendingRead // the earlier reads that overlap this one, by their offsets
@@ -39,7 +39,7 @@ type pendingRead struct {
 }
 
 // add returns a new read. If all is nil, the read neither lends nor borrows.
-func (all *pendingReads) add(object string, part layout.Range, step *pipeline.Step, isUrgent bool) *pendingRead {
+func (all *pendingReads) add(object string, part container.Range, step *pipeline.Step, isUrgent bool) *pendingRead {
 	f := &pendingRead{Range: part, object: object, step: step, done: make(chan struct{})}
 	f.isUrgent.Store(isUrgent)
 	if all == nil {

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/pipeline"
 	"scoutfs/archive/sealed"
 	"scoutfs/archive/traits"
@@ -40,11 +40,11 @@ type rangeReader struct {
 	arrived      *atomic.Pointer[time.Time] // that of the destination
 	isUrgent     bool
 
-	wanted    map[Place]layout.Map // that of the fetcher, which may add to it
-	size      int64                // the bytes in a range
-	pos       int64                // the offset of the next byte that is returned
-	requested int64                // the end of the last range
-	end       int64                // the end of what is read, which the fetcher may move
+	wanted    map[Place]container.Map // that of the fetcher, which may add to it
+	size      int64                   // the bytes in a range
+	pos       int64                   // the offset of the next byte that is returned
+	requested int64                   // the end of the last range
+	end       int64                   // the end of what is read, which the fetcher may move
 
 	mine    []*pendingRead // the ranges in the queue
 	current *pendingRead   // the range that has data
@@ -53,7 +53,7 @@ type rangeReader struct {
 }
 
 // openRanges returns a reader for a part of an object in a store with [traits.Traits.HasRanges].
-func (f *Fetcher) openRanges(ctx context.Context, s Store, at Place, part layout.Range) *rangeReader {
+func (f *Fetcher) openRanges(ctx context.Context, s Store, at Place, part container.Range) *rangeReader {
 	if f.object == nil || f.object.at != at {
 		f.object = &reading{at: at}
 	}
@@ -66,7 +66,7 @@ func (f *Fetcher) openRanges(ctx context.Context, s Store, at Place, part layout
 	r := &rangeReader{
 		store: s, object: f.object, queue: f.set.streamsFor(at.Destination, kind).NewQueue(),
 		urgent: &d.urgent, arrived: &d.arrived, isUrgent: f.IsUrgent, wanted: f.wanted,
-		size: cmp.Or(f.set.env.PieceSize, layout.DefaultPieceSize), pos: part.Off, requested: part.Off, end: part.End,
+		size: cmp.Or(f.set.env.PieceSize, container.DefaultPieceSize), pos: part.Off, requested: part.Off, end: part.End,
 	}
 	if f.SharesRanges {
 		r.pendingReads = &d.pendingReads
@@ -76,13 +76,13 @@ func (f *Fetcher) openRanges(ctx context.Context, s Store, at Place, part layout
 }
 
 // nextWanted returns the first wanted bytes that were not requested, as far as one range can reach.
-func (r *rangeReader) nextWanted() (part layout.Range, ok bool) {
+func (r *rangeReader) nextWanted() (part container.Range, ok bool) {
 	list := r.wanted[r.object.at]
 	list = list[sort.Search(len(list), func(i int) bool { return list[i].End > r.requested }):]
 	if len(list) == 0 {
 		return part, false
 	}
-	part = layout.Range{Off: max(list[0].Off, r.requested), End: list[0].End}
+	part = container.Range{Off: max(list[0].Off, r.requested), End: list[0].End}
 	for _, next := range list[1:] {
 		mayShareFrame := r.store.Form().Compress && next.Off-part.End < r.size
 		if !mayShareFrame || next.Off >= r.end || part.End-part.Off >= 2*r.size {
@@ -95,7 +95,7 @@ func (r *rangeReader) nextWanted() (part layout.Range, ok bool) {
 }
 
 // nextRange returns the range that follows the last one.
-func (r *rangeReader) nextRange() (part layout.Range, ok bool) {
+func (r *rangeReader) nextRange() (part container.Range, ok bool) {
 	part, ok = r.nextWanted()
 	end := env.SumOf(part.Off, r.size)
 	if r.store.Form() != (sealed.Form{}) { // two ranges must not need the same frame
@@ -206,7 +206,7 @@ func (r *rangeReader) takeNext() {
 }
 
 // hasLeftOut reports whether the requested ranges lack some bytes of a part that lies ahead.
-func (r *rangeReader) hasLeftOut(part layout.Range) bool {
+func (r *rangeReader) hasLeftOut(part container.Range) bool {
 	next := part.Off
 	if r.current != nil && r.current.Off <= next {
 		next = max(next, r.current.End)

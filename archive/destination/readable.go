@@ -8,7 +8,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 )
 
@@ -22,13 +21,13 @@ func (s Store) CheckReadable(ctx context.Context, o objects.Info) error {
 	s.leavesCold = true
 	err := s.ReadInnerIndex(ctx, o, func(uint64, *container.Entry) error { return fs.SkipAll })
 	err = env.Ignore(err, fs.SkipAll)
-	if set := layout.SetOf(ObjectID(o.Key)); err == nil && set != "" {
+	if set := container.SetOf(ObjectID(o.Key)); err == nil && set != "" {
 		err = s.checkSegmentsReadable(ctx, set)
 	}
 	return env.Ignore(err, objects.ErrCold)
 }
 
-func (s Store) checkSegmentsReadable(ctx context.Context, set layout.Set) error {
+func (s Store) checkSegmentsReadable(ctx context.Context, set container.SegmentSet) error {
 	list, err := s.List(ctx, set.Prefix())
 	if err != nil {
 		return err

@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/state"
 	"scoutfs/client"
@@ -294,7 +294,7 @@ func (set *Set) RecordSizes(ctx context.Context, s Store, at Place) (objects.Inf
 	if o.Size != UnknownSize {
 		record.Plain = o.Size
 	}
-	if segments := layout.SetOf(at.Object); segments != "" && s.Form().Compress {
+	if segments := container.SetOf(at.Object); segments != "" && s.Form().Compress {
 		if record.Segments, err = s.SegmentBytes(ctx, segments); err != nil {
 			return o, err
 		}

@@ -15,7 +15,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/archive/sealed"
@@ -188,7 +187,7 @@ func (s Store) HasOldKey(ctx context.Context, o objects.Info) (bool, error) {
 	if newest == "" || err != nil {
 		return false, err
 	}
-	if set := layout.SetOf(ObjectID(o.Key)); set != "" { // its name has the key that it began with
+	if set := container.SetOf(ObjectID(o.Key)); set != "" { // its name has the key that it began with
 		return !strings.Contains(string(set), newest), nil
 	}
 	keys := []string{o.Key, IndexesPrefix + ObjectID(o.Key)} // the index is written with its object
@@ -235,7 +234,7 @@ func (s Store) Measure(ctx context.Context, o objects.Info) (_ objects.Info, err
 		return o, nil
 	}
 	if !strings.HasPrefix(o.Key, objects.Readable) && (o.Cold || s.Traits().WarmIndexes) {
-		if strings.HasPrefix(o.Key, layout.SegmentPrefix) {
+		if strings.HasPrefix(o.Key, container.SegmentPrefix) {
 			o.Size = UnknownSize
 			return o, nil
 		}

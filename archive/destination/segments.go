@@ -13,22 +13,21 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 )
 
 // dataOf returns what a [Fetcher] reads the data of a copy from. The segments of a set count as one
 // object, whose name is the start of their keys.
 func dataOf(c *container.Copy) Place {
-	if set := layout.SetOf(c.Object); set != "" {
+	if set := container.SetOf(c.Object); set != "" {
 		return Place{c.Destination, set.Prefix()}
 	}
 	return PlaceOf(c)
 }
 
 // joinedSet returns the set of a place from [dataOf], or "".
-func joinedSet(at Place) layout.Set {
-	set, _ := layout.ParseSegmentKey(at.Object + "000000000000")
+func joinedSet(at Place) container.SegmentSet {
+	set, _ := container.ParseSegmentKey(at.Object + "000000000000")
 	return set
 }
 
@@ -36,7 +35,7 @@ func joinedSet(at Place) layout.Set {
 // first gap, and it is cold if any of them is.
 func (s Store) StatData(ctx context.Context, id string) (objects.Info, error) {
 	info, err := s.Stat(ctx, ObjectKey(id))
-	set := layout.SetOf(id)
+	set := container.SetOf(id)
 	if err != nil || set == "" {
 		return info, err
 	}
@@ -66,14 +65,14 @@ func (s Store) openAt(ctx context.Context, at Place, off, n int64) (_ io.Reader,
 		return j, j.close, nil
 	}
 	body, done, err := s.Open(ctx, ObjectKey(at.Object), off, n)
-	if set := layout.SetOf(at.Object); set != "" && errors.Is(err, objects.ErrCold) {
+	if set := container.SetOf(at.Object); set != "" && errors.Is(err, objects.ErrCold) {
 		err = env.First(s.warmAll(ctx, set), err)
 	}
 	return body, done, err
 }
 
 // warmAll asks for all segments at once, since a store may take a day for each request.
-func (s Store) warmAll(ctx context.Context, set layout.Set) error {
+func (s Store) warmAll(ctx context.Context, set container.SegmentSet) error {
 	if s.leavesCold {
 		return nil
 	}
@@ -96,7 +95,7 @@ func (s Store) warmAll(ctx context.Context, set layout.Set) error {
 type joined struct {
 	ctx      context.Context
 	store    Store
-	set      layout.Set
+	set      container.SegmentSet
 	pos, end int64
 
 	body  io.Reader
@@ -150,17 +149,17 @@ func (j *joined) close() {
 // checkHead fails if the head of a segmented copy is gone. A recall can do without it, but tar and
 // a restore cannot.
 func (f *Fetcher) checkHead(ctx context.Context, c *container.Copy) error {
-	if layout.SetOf(c.Object) == "" {
+	if container.SetOf(c.Object) == "" {
 		return nil
 	}
 	return f.readRange(ctx, PlaceOf(c), 0, make([]byte, 1), 1, 0)
 }
 
 // SumOfSegment reads a segment of a size, and returns the XXH64 of its bytes.
-func (set *Set) SumOfSegment(ctx context.Context, s Store, name string, of layout.Set, i, size int64) (uint64, error) {
+func (set *Set) SumOfSegment(ctx context.Context, s Store, name string, of container.SegmentSet, i, size int64) (uint64, error) {
 	var body io.Reader
 	if s.Traits().HasRanges {
-		part := layout.Range{Off: i * of.Size(), End: i*of.Size() + size}
+		part := container.Range{Off: i * of.Size(), End: i*of.Size() + size}
 		from, at := set.NewFetcher(), Place{name, of.Prefix()}
 		from.want(at, part)
 		ranges := from.openRanges(ctx, s, at, part)

@@ -13,7 +13,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 )
@@ -100,10 +99,10 @@ func (f *Fetcher) readerOf(c *container.Copy) *originReader {
 }
 
 // readOrigin is [Fetcher.Read] for an origin.
-func (f *Fetcher) readOrigin(ctx context.Context, w io.WriterAt, c *container.Copy) (m layout.Map, _ error) {
+func (f *Fetcher) readOrigin(ctx context.Context, w io.WriterAt, c *container.Copy) (m container.Map, _ error) {
 	var own error // says nothing against the source
 	err := f.useOrigin(ctx, c, func(r *originReader) (err error) {
-		m, err = r.Read(r.dog.ctx, layout.WriterFunc(func(b []byte, off int64) error {
+		m, err = r.Read(r.dog.ctx, container.WriterFunc(func(b []byte, off int64) error {
 			r.dog.pause()
 			defer r.dog.restart(0)
 			if _, own = w.WriteAt(b, off); own == nil && f.Pace != nil {
@@ -121,8 +120,8 @@ func (f *Fetcher) readOrigin(ctx context.Context, w io.WriterAt, c *container.Co
 
 // originLayout is [Fetcher.Layout] for an origin. It also fails if the object has changed or is
 // cold.
-func (f *Fetcher) originLayout(ctx context.Context, c *container.Copy) (layout.Map, error) {
-	m := layout.Whole(c.Size)
+func (f *Fetcher) originLayout(ctx context.Context, c *container.Copy) (container.Map, error) {
+	m := container.Whole(c.Size)
 	err := f.useOrigin(ctx, c, func(r *originReader) (err error) {
 		if c.IsSparse() {
 			m, err = r.Layout(r.dog.ctx, c)

@@ -20,7 +20,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
 	"scoutfs/archive/sealed"
@@ -65,15 +64,15 @@ func ParseDumpID(id string) (_ container.Sum, seq uint64) {
 // ObjectKey returns the key of an object.
 func ObjectKey(id string) string {
 	suffix := ".tar"
-	if layout.SetOf(id) != "" {
-		suffix = layout.HeadSuffix
+	if container.SetOf(id) != "" {
+		suffix = container.HeadSuffix
 	}
 	return fmt.Sprintf("%s%.8s/%s%s", ObjectsPrefix, id, id, suffix)
 }
 
 // ObjectID undoes [ObjectKey].
 func ObjectID(key string) string {
-	return strings.TrimSuffix(strings.TrimSuffix(filepath.Base(key), ".tar"), layout.HeadSuffix)
+	return strings.TrimSuffix(strings.TrimSuffix(filepath.Base(key), ".tar"), container.HeadSuffix)
 }
 
 const (
@@ -232,7 +231,7 @@ func (s Store) Open(ctx context.Context, key string, off, n int64) (_ io.Reader,
 		return nil, nil, dog.explain(s, err)
 	}
 	dog.pause()
-	return s.reads.reader(ctx, key, layout.ReaderFunc(func(b []byte) (int, error) {
+	return s.reads.reader(ctx, key, container.ReaderFunc(func(b []byte) (int, error) {
 		dog.restart(0)
 		defer dog.pause()
 		n, err := body.Read(b)
@@ -304,7 +303,7 @@ func (s Store) createUnbuffered(ctx context.Context, key string, size int64) (_ 
 	go func() {
 		defer dog.stop()
 		read, body := int64(0), s.writes.reader(ctx, key, r)
-		err := s.raw.Put(dog.ctx, key, layout.ReaderFunc(func(b []byte) (int, error) {
+		err := s.raw.Put(dog.ctx, key, container.ReaderFunc(func(b []byte) (int, error) {
 			dog.pause()
 			n, err := body.Read(b)
 			read += int64(n)

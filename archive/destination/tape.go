@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/traits"
 )
 
@@ -37,7 +36,7 @@ func (s Store) IsReadBack(ctx context.Context, id string) (bool, error) {
 		return true, nil
 	}
 	keys := []string{ObjectKey(id)}
-	if set := layout.SetOf(id); set != "" {
+	if set := container.SetOf(id); set != "" {
 		list, err := s.List(ctx, set.Prefix())
 		if err != nil {
 			return false, err
@@ -59,7 +58,7 @@ func (s Store) IsReadBack(ctx context.Context, id string) (bool, error) {
 
 // warmUnlisted asks for segments by their numbers, since a tape server lists nothing during a
 // rebuild. It returns the error of the listing unless the first segment is coming.
-func (s Store) warmUnlisted(ctx context.Context, set layout.Set, listErr error) error {
+func (s Store) warmUnlisted(ctx context.Context, set container.SegmentSet, listErr error) error {
 	for i := int64(0); s.Traits().VerifiesLater && s.warm(ctx, set.Key(i)) == nil; i++ {
 		listErr = nil
 	}

@@ -15,7 +15,6 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/importer/listing"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/maker"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
@@ -251,13 +250,13 @@ func (b *pass) matchOnlinePart(f *inode.File, c container.Copy) error {
 	}
 	r := source.Reader{Source: b.Source}
 	defer r.Close()
-	stopWhenDone := layout.WriterFunc(func([]byte, int64) error {
+	stopWhenDone := container.WriterFunc(func([]byte, int64) error {
 		if m.IsDone() {
 			return fs.SkipAll
 		}
 		return nil
 	})
-	if _, err := r.Read(b.Ctx, layout.Tee(m, stopWhenDone), &c, destination.NewSum(&c)); err != nil {
+	if _, err := r.Read(b.Ctx, container.Tee(m, stopWhenDone), &c, destination.NewSum(&c)); err != nil {
 		return env.Ignore(err, fs.SkipAll, objects.ErrCold)
 	}
 	return m.Finish()

@@ -14,7 +14,6 @@ import (
 	"scoutfs/archive/importer/ledger"
 	"scoutfs/archive/importer/listing"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/maker"
 	"scoutfs/archive/source"
 )
@@ -117,7 +116,7 @@ func (b *pass) hasSameBytes(t *task, h *holder) (bool, error) {
 	r, c := source.Reader{Source: b.Source}, t.Copies[0]
 	defer r.Close()
 	c.Sum = h.Copies[i].Sum
-	_, err := r.Read(b.Ctx, layout.Discard, &c, destination.NewSum(&h.Copies[i]))
+	_, err := r.Read(b.Ctx, container.Discard, &c, destination.NewSum(&h.Copies[i]))
 	return err == nil, env.Ignore(err, source.ErrChanged)
 }
 

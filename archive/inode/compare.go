@@ -11,7 +11,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/source"
 	"scoutfs/client"
 )
@@ -33,21 +32,21 @@ func (t *Table) Compare(ctx context.Context, f *File, pace func(int) error) erro
 		return err
 	}
 	sums := NewSums(f)
-	if f.HasSums() && !f.Differs() && f.Size <= layout.DefaultPieceSize { // one piece has all checksums or none
+	if f.HasSums() && !f.Differs() && f.Size <= container.DefaultPieceSize { // one piece has all checksums or none
 		sums = nil
 	}
-	paced := layout.WriterFunc(func(b []byte, _ int64) error { return pace(len(b)) })
-	if err := t.ReadOnline(ctx, layout.Tee(paced, sums), f, extents, false); err != nil {
+	paced := container.WriterFunc(func(b []byte, _ int64) error { return pace(len(b)) })
+	if err := t.ReadOnline(ctx, container.Tee(paced, sums), f, extents, false); err != nil {
 		return err
 	}
 	return sums.Store(t.volume, f.Size)
 }
 
 // OnlineRanges returns the ranges of a file that are on the data device.
-func (t *Table) OnlineRanges(f *File) (m layout.Map, _ error) {
+func (t *Table) OnlineRanges(f *File) (m container.Map, _ error) {
 	err := t.EachExtent(f, func(e client.Extent) error {
 		if !e.Offline && !e.Unwritten {
-			m = m.Add(layout.Range{Off: e.Off, End: e.End}, 0)
+			m = m.Add(container.Range{Off: e.Off, End: e.End}, 0)
 		}
 		return nil
 	})
@@ -56,7 +55,7 @@ func (t *Table) OnlineRanges(f *File) (m layout.Map, _ error) {
 
 // CheckRanges has the volume compare ranges of a file with their read checksums. EIO if they
 // differ.
-func (t *Table) CheckRanges(ctx context.Context, f *File, m layout.Map, pace func(int) error) error {
+func (t *Table) CheckRanges(ctx context.Context, f *File, m container.Map, pace func(int) error) error {
 	buf := make([]byte, min(m.Bytes(), readSize))
 	for r := range m.Cut(readSize) {
 		n, err := t.volume.ReadOnline(f.Ino, f.versionToRead(), r.Off, buf[:r.End-r.Off])
@@ -75,10 +74,10 @@ func (t *Table) ReadAround(f *File, off int64, buf []byte, fn func(b []byte, off
 		return fn(buf, off)
 	case err != nil && !errors.Is(err, unix.EIO):
 		return err
-	case len(buf) <= layout.BlockSize:
+	case len(buf) <= container.BlockSize:
 		return nil
 	}
-	half := (len(buf)/2 + layout.BlockSize - 1) &^ (layout.BlockSize - 1)
+	half := (len(buf)/2 + container.BlockSize - 1) &^ (container.BlockSize - 1)
 	if err := t.ReadAround(f, off, buf[:half], fn); err != nil {
 		return err
 	}

@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/source"
 )
 
@@ -29,7 +28,7 @@ var ErrContradicts error = &destination.FetchError{Lost: true, Err: fmt.Errorf(
 type OnlineMatcher struct {
 	table *Table
 	file  *File
-	rest  layout.Map // the online ranges that are not compared yet
+	rest  container.Map // the online ranges that are not compared yet
 	buf   []byte
 }
 
@@ -68,8 +67,8 @@ func (m *OnlineMatcher) matchUpTo(end int64, isEqual func(online []byte, at int6
 	if m.IsDone() || end <= m.rest[0].Off {
 		return nil
 	}
-	var now layout.Map
-	now, m.rest = m.rest.Split(layout.Whole(end))
+	var now container.Map
+	now, m.rest = m.rest.Split(container.Whole(end))
 	for r := range now.Cut(readSize) {
 		err := m.table.ReadAround(m.file, r.Off, m.buf[:r.End-r.Off], func(online []byte, at int64) error {
 			if !isEqual(online, at) {
@@ -86,7 +85,7 @@ func (m *OnlineMatcher) matchUpTo(end int64, isEqual func(online []byte, at int6
 
 // Fetch is [destination.Fetcher.Read] for a copy or an origin of a file that may be partly online.
 func (t *Table) Fetch(ctx context.Context, from *destination.Fetcher, w io.WriterAt, f *File,
-	c *container.Copy) (layout.Map, error) {
+	c *container.Copy) (container.Map, error) {
 	m, err := t.NewOnlineMatcher(f, c)
 	if err != nil {
 		return nil, err
@@ -94,7 +93,7 @@ func (t *Table) Fetch(ctx context.Context, from *destination.Fetcher, w io.Write
 	if m.IsDone() {
 		return from.Read(ctx, w, c)
 	}
-	has, err := from.Read(ctx, layout.Tee(m, w), c)
+	has, err := from.Read(ctx, container.Tee(m, w), c)
 	if err == nil {
 		err = m.Finish()
 	}

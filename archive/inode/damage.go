@@ -11,7 +11,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/source"
 	"scoutfs/format"
 )
@@ -65,7 +64,7 @@ type Healing struct {
 	// IsPartial says that the file has changed since these copies. They have only the bytes outside
 	// of Changed.
 	IsPartial bool
-	Changed   layout.Map
+	Changed   container.Map
 }
 
 // Healing prefers the copies of the present data, and otherwise takes earlier ones.
@@ -75,7 +74,7 @@ func (t *Table) Healing(f *File) Healing {
 	}
 	h := Healing{Version: f.sums, IsPartial: true}
 	for off, end := range f.changes.Runs() {
-		h.Changed = append(h.Changed, layout.Range{Off: off, End: end})
+		h.Changed = append(h.Changed, container.Range{Off: off, End: end})
 	}
 	var versions []uint64
 	for _, c := range f.Copies {

@@ -15,7 +15,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/source"
 	"scoutfs/client"
 )
@@ -58,19 +57,19 @@ func (t *Table) EachExtent(f *File, fn func(client.Extent) error) error {
 }
 
 // Layout returns ranges that have all data of an online file. Preallocated blocks count as holes.
-func (t *Table) Layout(f *File) (layout.Map, error) {
+func (t *Table) Layout(f *File) (container.Map, error) {
 	if f.Online > f.Size-MinHoles {
-		return layout.Whole(f.Size), nil
+		return container.Whole(f.Size), nil
 	}
-	m, gap := layout.Map{}, int64(0)
+	m, gap := container.Map{}, int64(0)
 	err := t.EachExtent(f, func(e client.Extent) error {
 		if !e.Unwritten {
-			m = m.Add(layout.Range{Off: e.Off, End: e.End}, gap)
+			m = m.Add(container.Range{Off: e.Off, End: e.End}, gap)
 		}
-		for len(m) > layout.MaxRanges {
-			if gap = max(2*gap, layout.BlockSize); gap > maxJoined {
+		for len(m) > container.MaxRanges {
+			if gap = max(2*gap, container.BlockSize); gap > maxJoined {
 				return fmt.Errorf("it has more than %d ranges of data between large holes: %w",
-					layout.MaxRanges, unix.EFBIG)
+					container.MaxRanges, unix.EFBIG)
 			}
 			joined := m[:0]
 			for _, r := range m {
@@ -85,9 +84,9 @@ func (t *Table) Layout(f *File) (layout.Map, error) {
 
 // compareParts writes the parts of a file that read returns, and compares them with its copies.
 func (t *Table) compareParts(ctx context.Context, w io.WriterAt, o *Online,
-	read func(part layout.Range) ([]byte, error)) error {
+	read func(part container.Range) ([]byte, error)) error {
 	f := o.File
-	want, sums, writers := map[bool]container.Sum{}, map[bool]*layout.Sum{}, []io.WriterAt{w} // keyed by IsSparse
+	want, sums, writers := map[bool]container.Sum{}, map[bool]*container.Hasher{}, []io.WriterAt{w} // keyed by IsSparse
 	for i := range f.Copies {
 		if c := &f.Copies[i]; c.Version == f.DataVersion && c.Size == f.Size && sums[c.IsSparse()] == nil &&
 			!Dissents(&f.Entry, c) && !source.LacksSum(c) {
@@ -95,7 +94,7 @@ func (t *Table) compareParts(ctx context.Context, w io.WriterAt, o *Online,
 			writers = append(writers, sums[c.IsSparse()])
 		}
 	}
-	all := layout.Tee(writers...)
+	all := container.Tee(writers...)
 	isChecked := f.HasSums() && len(sums) > 0 || f.KeepsSums()
 	for part := range o.Ranges.Cut(readSize) {
 		b, err := read(part)
@@ -163,17 +162,17 @@ func (t *Table) mayRead(c *container.Copy) bool {
 // Padded adds zeros to the last block of a copy, as far as a file of the given size reaches. The
 // file is longer than its copy if fallocate has extended it: see adoptGrowth.
 func Padded(w io.WriterAt, size int64) io.WriterAt {
-	return layout.WriterFunc(func(b []byte, off int64) error {
+	return container.WriterFunc(func(b []byte, off int64) error {
 		end := off + int64(len(b))
-		_, err := w.WriteAt(append(slices.Clip(b), make([]byte, min(-end&(layout.BlockSize-1), size-end))...), off)
+		_, err := w.WriteAt(append(slices.Clip(b), make([]byte, min(-end&(container.BlockSize-1), size-end))...), off)
 		return err
 	})
 }
 
 // PaddedMap returns the ranges that [Padded] writes.
-func PaddedMap(m layout.Map, size int64) layout.Map {
+func PaddedMap(m container.Map, size int64) container.Map {
 	if n := len(m) - 1; n >= 0 {
-		m[n].End += min(-m[n].End&(layout.BlockSize-1), size-m[n].End)
+		m[n].End += min(-m[n].End&(container.BlockSize-1), size-m[n].End)
 	}
 	return m
 }

@@ -8,7 +8,7 @@ import (
 	"hash"
 	"io"
 
-	"scoutfs/archive/layout"
+	"scoutfs/archive/container"
 )
 
 // MaxDigestHoles is how many bytes of holes a file with a digest may have. SHA-256 must go through
@@ -29,7 +29,7 @@ func (f *File) Digest() string {
 // Digester computes the SHA-256 of the contents of a file.
 type Digester struct {
 	io.WriterAt
-	stream *layout.Stream
+	stream *container.Stream
 	hash   hash.Hash
 	size   int64
 }
@@ -37,7 +37,7 @@ type Digester struct {
 // NewDigester returns a digester for a file of a size.
 func NewDigester(size int64) *Digester {
 	h := sha256.New()
-	stream := layout.NewStream(h, layout.Whole(size))
+	stream := container.NewStream(h, container.Whole(size))
 	return &Digester{stream, stream, h, size}
 }
 

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/pipeline"
 	"scoutfs/format"
 )
@@ -26,7 +26,7 @@ const (
 // Online is some data of a file that is online.
 type Online struct {
 	File       *File
-	Ranges     layout.Map
+	Ranges     container.Map
 	AnyVersion bool // the file may have changed since it was examined
 }
 
@@ -54,7 +54,7 @@ func (t *Table) readAt(o *Online, off int64, b []byte) ([]byte, error) {
 // confirm fails with ESTALE unless all finished reads of a file have met the examined version. It
 // reads beyond the end, so it needs no device.
 func (t *Table) confirm(f *File) error {
-	beyond := env.SumOf(f.Size, layout.BlockSize-1) &^ (layout.BlockSize - 1)
+	beyond := env.SumOf(f.Size, container.BlockSize-1) &^ (container.BlockSize - 1)
 	_, err := t.volume.ReadUnchecked(f.Ino, f.DataVersion, beyond, make([]byte, 1))
 	return err
 }
@@ -65,7 +65,7 @@ func (t *Table) confirm(f *File) error {
 // So the reads of a large file name none, and a confirmation follows them.
 type plannedRead struct {
 	Online
-	part          layout.Range
+	part          container.Range
 	isUnconfirmed bool
 	confirms      bool // the confirmation follows this read even if it succeeds
 }
@@ -148,21 +148,21 @@ func (r *OnlineReader) Read(ctx context.Context, w io.WriterAt, f *File) error {
 	}
 	o := &r.unread[0]
 	r.unread = r.unread[1:]
-	return r.table.compareParts(ctx, w, o, func(layout.Range) ([]byte, error) { return r.nextPart(ctx) })
+	return r.table.compareParts(ctx, w, o, func(container.Range) ([]byte, error) { return r.nextPart(ctx) })
 }
 
 // ReadOnline writes the ranges of an online file to w, past the page cache. It fails with ESTALE if
 // the file is not as it was examined, unless anyVersion is set. It fails with ErrDiffers if the
 // data lacks the checksum of a copy of its version. What w got is right only if the error is nil.
-func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout.Map, anyVersion bool) error {
+func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m container.Map, anyVersion bool) error {
 	o := Online{File: f, Ranges: m, AnyVersion: anyVersion}
-	if whole, ok := w.(layout.Buffer); ok {
-		return t.compareParts(ctx, w, &o, func(part layout.Range) ([]byte, error) {
+	if whole, ok := w.(container.Buffer); ok {
+		return t.compareParts(ctx, w, &o, func(part container.Range) ([]byte, error) {
 			return t.readAt(&o, part.Off, whole[part.Off:part.End])
 		})
 	}
 	if o.isOneRead() { // a single read has nothing to overlap with
-		return t.compareParts(ctx, w, &o, func(part layout.Range) ([]byte, error) {
+		return t.compareParts(ctx, w, &o, func(part container.Range) ([]byte, error) {
 			return t.readAt(&o, part.Off, make([]byte, part.End-part.Off))
 		})
 	}
@@ -173,7 +173,7 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m layout
 
 // ReadRanges writes some ranges of an online file to w. Unlike [Table.ReadOnline], it compares them
 // with no copy.
-func (t *Table) ReadRanges(ctx context.Context, w io.WriterAt, f *File, m layout.Map) error {
+func (t *Table) ReadRanges(ctx context.Context, w io.WriterAt, f *File, m container.Map) error {
 	r := t.NewOnlineReader(Online{File: f, Ranges: m})
 	defer r.Close()
 	for part := range m.Cut(readSize) {

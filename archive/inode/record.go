@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/source"
 )
 
@@ -18,7 +17,7 @@ func copyName(c *container.Copy) string {
 	if source.Is(c.Destination) {
 		return c.Destination
 	}
-	return strconv.FormatUint(c.Version, 10) + "." + layout.Alias(c.Destination, c.Object) + "." + c.Object
+	return strconv.FormatUint(c.Version, 10) + "." + container.Alias(c.Destination, c.Object) + "." + c.Object
 }
 
 func encodeCopy(c *container.Copy) string {
@@ -79,14 +78,14 @@ func decodeCopy(name, value string) (c container.Copy, ok bool) {
 	n := fields{rest: name}
 	c.Version, c.Destination, c.Object = n.uint("", ".", 10), n.text("", "."), n.text("", ".")
 	alias := c.Destination
-	c.Destination = layout.Unalias(alias)
+	c.Destination = container.Unalias(alias)
 	v := fields{rest: value}
 	c.Offset, c.Size, c.Sum = v.int("offset=", " "), v.int("size=", " "), container.Sum(v.uint("xxh64=", " ", 16))
 	c.Verified, c.Metadata = v.int("verified=", " "), container.Sum(v.uint("metadata=", " ", 16))
 	c.DataSeq = v.uint("data_seq=", " ", 10)
 	// The name must be that of copyName, or the mark could not be removed.
 	ok = !n.failed && !v.failed && (name[0] != '0' || name[1] == '.') && strings.Count(name, ".") == 2 &&
-		!strings.Contains(name, " ") && c.Destination != "" && layout.Alias(c.Destination, c.Object) == alias
+		!strings.Contains(name, " ") && c.Destination != "" && container.Alias(c.Destination, c.Object) == alias
 	mtime, stored := container.Time{v.int("mtime=", "."), v.int("", " ")}, v.int("stored=", " ")
 	if !v.failed {
 		c.Mtime, c.Stored = mtime, stored

@@ -12,7 +12,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/sealed"
 	"scoutfs/archive/source"
@@ -108,9 +107,9 @@ func (v *verification) verifyObject(ctx context.Context, from *destination.Fetch
 		}
 		live.Reach(c.File.Path(), c.File.UID, event.Destination)
 		err := from.CheckPieces(ctx, c.Copy)
-		hasBadTable := errors.Is(err, layout.ErrBadPieces)
+		hasBadTable := errors.Is(err, container.ErrBadPieces)
 		if err == nil || hasBadTable {
-			_, err = from.Read(ctx, layout.Discard, c.Copy)
+			_, err = from.Read(ctx, container.Discard, c.Copy)
 		}
 		live.Finish(c.Copy.Size)
 		if err == nil {

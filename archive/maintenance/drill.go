@@ -21,7 +21,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/restore"
 	"scoutfs/archive/sealed"
@@ -325,7 +324,7 @@ func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, dir st
 		return errNoRoom
 	}
 	// The ranges of a sparse file go one after the other: the file system may not allow its size.
-	packed := layout.WriterFunc(func(b []byte, _ int64) error { _, err := out.Write(b); return err })
+	packed := container.WriterFunc(func(b []byte, _ int64) error { _, err := out.Write(b); return err })
 	if _, err := from.Read(ctx, packed, c); err != nil {
 		return err
 	}

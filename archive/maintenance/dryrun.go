@@ -12,7 +12,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/state"
 	"scoutfs/base/spill"
@@ -161,7 +160,7 @@ func (p *repacker) previewExpiry(ctx context.Context) (*doomed, error) {
 func (p *repacker) countDeleted(ctx context.Context, list destination.ObjectSet) error {
 	sets := p.space.NewMap()
 	for o := range list.All() {
-		if set := layout.SetOf(destination.ObjectID(o.Key)); set != "" {
+		if set := container.SetOf(destination.ObjectID(o.Key)); set != "" {
 			sets.Put(string(set), "")
 		}
 		if !isTree(o) {
@@ -170,7 +169,7 @@ func (p *repacker) countDeleted(ctx context.Context, list destination.ObjectSet)
 	}
 	needed := p.space.NewMap()
 	for id := range p.covered.IDs() {
-		if set := string(layout.SetOf(id)); sets.Has(set) && !list.Has(id) {
+		if set := string(container.SetOf(id)); sets.Has(set) && !list.Has(id) {
 			needed.Put(set, "")
 		}
 	}
@@ -178,7 +177,7 @@ func (p *repacker) countDeleted(ctx context.Context, list destination.ObjectSet)
 		if needed.Has(set) {
 			continue
 		}
-		err := p.store.Each(ctx, layout.Set(set).Prefix(), func(o objects.Info) {
+		err := p.store.Each(ctx, container.SegmentSet(set).Prefix(), func(o objects.Info) {
 			p.env.Add(p.report, env.Report{Objects: 1, Bytes: o.Size})
 		})
 		if err != nil {

@@ -6,10 +6,10 @@ import (
 	"context"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/copier"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/state"
 )
@@ -36,7 +36,7 @@ func (t *target) countHoldings(s *survey, segments destination.SegmentCounts) Ho
 	h := Holdings{Time: s.Start}
 	for o := range t.covered.All() {
 		id := destination.ObjectID(o.Key)
-		stored := env.SumOf(o.Size, segments.Bytes(layout.SetOf(id)))
+		stored := env.SumOf(o.Size, segments.Bytes(container.SetOf(id)))
 		h.Bytes = env.SumOf(h.Bytes, stored)
 		if live, isUsed := s.live.bytesIn(t.name, id); isUsed {
 			h.Needed = env.SumOf(h.Needed, t.neededOf(id, stored, live))
@@ -53,7 +53,7 @@ func (t *target) neededOf(id string, stored, live int64) int64 {
 		plain = t.audit.Recorded(id).Plain // 0 if it is unknown
 	}
 	live = env.SumOf(live, 2*copier.MemberBytes) // the end of the object
-	hasOneFile := layout.SetOf(id) != ""
+	hasOneFile := container.SetOf(id) != ""
 	if hasOneFile || live >= plain {
 		return stored
 	}
@@ -79,7 +79,7 @@ func (p *repacker) recountHoldings(ctx context.Context) {
 	}
 	h, err := HoldingsOf(p.dir, p.name)
 	h.Bytes = 0
-	for _, prefix := range []string{destination.ObjectsPrefix, layout.SegmentPrefix} {
+	for _, prefix := range []string{destination.ObjectsPrefix, container.SegmentPrefix} {
 		if err == nil {
 			err = p.store.Each(ctx, prefix, func(o objects.Info) { h.Bytes = env.SumOf(h.Bytes, o.Size) })
 		}

@@ -12,7 +12,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/base/spill"
 )
 
@@ -57,7 +56,7 @@ func (l *lossSearch) find(ctx context.Context, s *survey, segments destination.S
 	for id, need := range s.live.in(l.name) {
 		o, isListed := l.covered.Get(id)
 		record := l.audit.Recorded(id)
-		if set := layout.SetOf(id); set != "" {
+		if set := container.SetOf(id); set != "" {
 			o.Size = segments.Bytes(set)
 			record = destination.Record{Listed: record.Segments}
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	. "scoutfs/archive"
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 )
@@ -27,8 +27,8 @@ func TestDumpNoticesLosses(t *testing.T) {
 		"object":   {task: "dump", prefix: destination.ObjectsPrefix, size: 9000, lose: remove},
 		"cold":     {task: "repack", prefix: destination.ObjectsPrefix, size: 9000, lose: remove, store: ColdBucket},
 		"short":    {task: "dump", prefix: destination.ObjectsPrefix, size: 9000, lose: cut},
-		"segments": {task: "dump", prefix: layout.SegmentPrefix, size: 40_000, lose: remove},
-		"cut set":  {task: "dump", prefix: layout.SegmentPrefix, size: 40_000, lose: cut},
+		"segments": {task: "dump", prefix: container.SegmentPrefix, size: 40_000, lose: remove},
+		"cut set":  {task: "dump", prefix: container.SegmentPrefix, size: 40_000, lose: cut},
 	} {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	. "scoutfs/archive"
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/traits"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
@@ -172,7 +172,7 @@ func TestStatusCountsDestinations(t *testing.T) {
 			t.Helper()
 			for i, s := range []*simtest.Store{w.Store1, w.Store2} {
 				stored := int64(0)
-				for _, key := range append(s.Keys(destination.ObjectsPrefix), s.Keys(layout.SegmentPrefix)...) {
+				for _, key := range append(s.Keys(destination.ObjectsPrefix), s.Keys(container.SegmentPrefix)...) {
 					stored += int64(len(s.Bytes(key)))
 				}
 				d := w.Status().Destinations[i]

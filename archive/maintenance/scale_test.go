@@ -20,8 +20,8 @@ import (
 
 	. "scoutfs/archive"
 	"scoutfs/archive/catalog"
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/base/invariants"
 	"scoutfs/base/spill"
@@ -173,7 +173,7 @@ func TestRepackWithFailingTemporaryFiles(t *testing.T) {
 		w.ArchiveAlone("large", 20_000)
 		w.Run(Task("repack"))
 		needed := func() []string {
-			return slices.Concat(w.Store1.Keys(destination.ObjectsPrefix), w.Store1.Keys(layout.SegmentPrefix),
+			return slices.Concat(w.Store1.Keys(destination.ObjectsPrefix), w.Store1.Keys(container.SegmentPrefix),
 				w.Store2.Keys(destination.IndexesPrefix))
 		}
 		want, failures := needed(), 0

@@ -6,9 +6,9 @@ import (
 	"context"
 	"slices"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 )
 
@@ -20,7 +20,7 @@ func (p *repacker) sweepSegments(ctx context.Context) error {
 			return err
 		}
 		offer := func(id string) {
-			if layout.SetOf(id) != "" && !p.deleted.Has(id) {
+			if container.SetOf(id) != "" && !p.deleted.Has(id) {
 				keep(id)
 			}
 		}
@@ -34,7 +34,7 @@ func (p *repacker) sweepSegments(ctx context.Context) error {
 		}
 		return nil
 	}
-	heads := env.Filter(p.covered.IDs(), func(id string) bool { return layout.SetOf(id) != "" && !p.deleted.Has(id) })
+	heads := env.Filter(p.covered.IDs(), func(id string) bool { return container.SetOf(id) != "" && !p.deleted.Has(id) })
 	return p.copier.SweepSegments(ctx, p.store, p.name, heads, needed, p.mayDelete, p.report)
 }
 
@@ -51,7 +51,7 @@ func (p *repacker) noteDeleted(o objects.Info) {
 
 // leastSize returns how many bytes the deletion of an object frees at least.
 func leastSize(o objects.Info) int64 {
-	return o.Size + layout.SetOf(destination.ObjectID(o.Key)).Size()
+	return o.Size + container.SetOf(destination.ObjectID(o.Key)).Size()
 }
 
 // addSegments gives segments the time of their heads.
@@ -59,7 +59,7 @@ func (n needs) addSegments(ctx context.Context, s destination.Store) error {
 	sets := newNeeds(n.space)
 	hasHeads := false
 	for head := range n.all {
-		if set := layout.SetOf(destination.ObjectID(head.key)); set != "" {
+		if set := container.SetOf(destination.ObjectID(head.key)); set != "" {
 			sets.add(string(set), head.until)
 			hasHeads = true
 		}
@@ -67,8 +67,8 @@ func (n needs) addSegments(ctx context.Context, s destination.Store) error {
 	if !hasHeads {
 		return nil
 	}
-	return s.Each(ctx, layout.SegmentPrefix, func(o objects.Info) {
-		set, _ := layout.ParseSegmentKey(o.Key)
+	return s.Each(ctx, container.SegmentPrefix, func(o objects.Info) {
+		set, _ := container.ParseSegmentKey(o.Key)
 		n.add(o.Key, sets.until(string(set)))
 	})
 }

@@ -16,7 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/archive/layout"
+	"scoutfs/archive/container"
 	"scoutfs/tests/rig/testenv"
 )
 
@@ -55,7 +55,7 @@ func TestDirKilledWriter(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		wait := layout.ReaderFunc(func([]byte) (int, error) { os.Stdout.WriteString("written\n"); select {} })
+		wait := container.ReaderFunc(func([]byte) (int, error) { os.Stdout.WriteString("written\n"); select {} })
 		t.Fatal(s.Put(t.Context(), "a", io.MultiReader(bytes.NewReader(content(1, 3*chunkSize)), wait), -1))
 	}
 	dir, s := openTemp(t)

@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/archive/layout"
+	"scoutfs/archive/container"
 )
 
 // withWriteback replaces the wait for the disk.
@@ -43,7 +43,7 @@ func TestDirSlowBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, chunks := newSession(), 0
 		defer s.end(func() {})
-		body := layout.ReaderFunc(func(b []byte) (int, error) {
+		body := container.ReaderFunc(func(b []byte) (int, error) {
 			time.Sleep(2 * stallTime)
 			if chunks++; chunks == 30 {
 				return 0, io.EOF

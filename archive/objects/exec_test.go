@@ -23,7 +23,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/layout"
+	"scoutfs/archive/container"
 	"scoutfs/archive/traits"
 	"scoutfs/tests/rig/testenv"
 )
@@ -295,7 +295,7 @@ func TestProgramWithOneStream(t *testing.T) {
 	e.seed("objects/a", a)
 	e.hook(`get* | commit*) mkdir $HOOKS/drive || exit 1; trap 'rmdir $HOOKS/drive' EXIT; (real "$@"); exit ;;`)
 	var source io.ReadCloser
-	mustDo(t, e.Put(t.Context(), "objects/b", layout.ReaderFunc(func(b []byte) (n int, err error) {
+	mustDo(t, e.Put(t.Context(), "objects/b", container.ReaderFunc(func(b []byte) (n int, err error) {
 		if source == nil {
 			source, err = e.Open(t.Context(), "objects/a", 0, -1)
 			mustDo(t, err)

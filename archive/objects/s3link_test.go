@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/layout"
+	"scoutfs/archive/container"
 	"scoutfs/archive/traits"
 )
 
@@ -223,7 +223,7 @@ func TestS3Down(t *testing.T) {
 // interrupted returns a body of three parts that calls event after the first one.
 func interrupted(event func()) io.Reader {
 	b := content(1, largeSize)
-	return io.MultiReader(bytes.NewReader(b[:partSize]), layout.ReaderFunc(func([]byte) (int, error) {
+	return io.MultiReader(bytes.NewReader(b[:partSize]), container.ReaderFunc(func([]byte) (int, error) {
 		event()
 		return 0, io.EOF
 	}), bytes.NewReader(b[partSize:]))

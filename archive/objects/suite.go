@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"testing/iotest"
 
-	"scoutfs/archive/layout"
+	"scoutfs/archive/container"
 )
 
 // suite has the checks that each kind of store passes, in the unit tests and in [Test]. Each check
@@ -92,7 +92,7 @@ func tryExists(t *trial, s Store) {
 	t.want(err, syscall.EEXIST)
 	t.want(err, fs.ErrExist)
 	// The other one comes while the body is read.
-	body := io.MultiReader(strings.NewReader("se"), layout.ReaderFunc(func([]byte) (int, error) {
+	body := io.MultiReader(strings.NewReader("se"), container.ReaderFunc(func([]byte) (int, error) {
 		t.want(s.Put(t.ctx, "meta/a/c", strings.NewReader("first"), 5), nil)
 		return 0, io.EOF
 	}))
@@ -276,7 +276,7 @@ func tryCanceled(t *trial, s Store) {
 	t.must(err)
 	defer r.Close()
 	body := io.MultiReader(bytes.NewReader(content(1, chunkSize+1)),
-		layout.ReaderFunc(func([]byte) (int, error) { cancel(); return 0, io.EOF }))
+		container.ReaderFunc(func([]byte) (int, error) { cancel(); return 0, io.EOF }))
 	t.want(s.Put(ctx, "meta/b", body, -1), context.Canceled)
 	_, err = io.Copy(io.Discard, r)
 	t.want(err, context.Canceled)

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 )
 
 // Limits in bytes.
@@ -43,7 +43,7 @@ type extentCache struct {
 // extent is the result of one request.
 type extent struct {
 	at destination.Place
-	layout.Range
+	container.Range
 	used int64 // the bytes of the files that were read from it; guarded by extentCache.mu
 
 	// get makes the request, or waits for it. The bytes are fewer at the end of the object.
@@ -53,13 +53,13 @@ type extent struct {
 // demand is a part of an object that a program needs.
 type demand struct {
 	at destination.Place
-	layout.Range
-	run   layout.Range // the program will probably need this too
-	worth int64        // about what the file takes in its object, with its headers
+	container.Range
+	run   container.Range // the program will probably need this too
+	worth int64           // about what the file takes in its object, with its headers
 }
 
 // read returns the bytes of a demand, or fewer if the object is too short.
-func (c *extentCache) read(w demand, fetch func(layout.Range) ([]byte, error)) ([]byte, error) {
+func (c *extentCache) read(w demand, fetch func(container.Range) ([]byte, error)) ([]byte, error) {
 	b := make([]byte, 0, w.End-w.Off)
 	for w.Off < w.End {
 		e := c.extentFor(w, fetch)
@@ -79,7 +79,7 @@ func (c *extentCache) read(w demand, fetch func(layout.Range) ([]byte, error)) (
 }
 
 // extentFor returns the extent with the first byte of a demand, which may be a new one.
-func (c *extentCache) extentFor(w demand, fetch func(layout.Range) ([]byte, error)) (e *extent) {
+func (c *extentCache) extentFor(w demand, fetch func(container.Range) ([]byte, error)) (e *extent) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Since(c.lastUse) > VisitPause { // the next program should not pay for the last one
@@ -108,8 +108,8 @@ func (c *extentCache) extentFor(w demand, fetch func(layout.Range) ([]byte, erro
 }
 
 // planLocked returns what to fetch for a demand whose first byte is not cached.
-func (c *extentCache) planLocked(w demand) layout.Range {
-	free := layout.Range{End: w.End + maxOverfetch} // the gap between the cached parts
+func (c *extentCache) planLocked(w demand) container.Range {
+	free := container.Range{End: w.End + maxOverfetch} // the gap between the cached parts
 	margin := int64(0)
 	for _, e := range c.extents {
 		if e.at != w.at {
@@ -126,7 +126,7 @@ func (c *extentCache) planLocked(w demand) layout.Range {
 	end := min(max(w.run.End, w.End)+margin, w.End+allowed, free.End)
 	allowed -= max(end-w.End, 0)
 	start := max(min(w.run.Off, w.Off)-margin, w.Off-allowed, free.Off)
-	return layout.Range{Off: start, End: end}
+	return container.Range{Off: start, End: end}
 }
 
 // settle takes back the overfetch and the memory for what a request has not brought.

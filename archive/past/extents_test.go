@@ -12,8 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 )
 
 const (
@@ -40,14 +40,14 @@ func demandFor(file int) demand {
 	off := int64(file%perObject) * memberSize
 	start := off - off%(perRun*memberSize)
 	return demand{
-		at: destination.Place{Object: fmt.Sprint(file / perObject)}, Range: layout.Range{Off: off, End: off + fileSize},
-		run: layout.Range{Off: start, End: start + perRun*memberSize}, worth: memberSize,
+		at: destination.Place{Object: fmt.Sprint(file / perObject)}, Range: container.Range{Off: off, End: off + fileSize},
+		run: container.Range{Off: start, End: start + perRun*memberSize}, worth: memberSize,
 	}
 }
 
 func (b *bucket) read(t *testing.T, file int) {
 	w := demandFor(file)
-	got, err := b.cache.read(w, func(r layout.Range) ([]byte, error) {
+	got, err := b.cache.read(w, func(r container.Range) ([]byte, error) {
 		data := b.object[r.Off:min(r.End, int64(len(b.object)))]
 		b.requests.Add(1)
 		b.bytes.Add(int64(len(data)))
@@ -101,7 +101,7 @@ func TestReadersShareRequest(t *testing.T) {
 
 func TestFailureIsNotCached(t *testing.T) {
 	b := newBucket()
-	_, err := b.cache.read(demandFor(0), func(layout.Range) ([]byte, error) { return nil, syscall.EIO })
+	_, err := b.cache.read(demandFor(0), func(container.Range) ([]byte, error) { return nil, syscall.EIO })
 	if err != syscall.EIO {
 		t.Errorf("the error is %v", err)
 	}

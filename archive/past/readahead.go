@@ -12,7 +12,6 @@ import (
 	"scoutfs/archive/copier"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 )
 
@@ -25,23 +24,23 @@ const maxRunGap = 16 << 10
 // run is a part of an object that has only small files of one directory.
 type run struct {
 	at destination.Place
-	layout.Range
+	container.Range
 }
 
 // fitsCache reports whether a part of an object is small, and can exist.
 func fitsCache(off, n int64) bool {
 	isValid := n > 0 && off >= 0 && off < 1<<60
-	return isValid && n <= layout.DefaultPieceSize
+	return isValid && n <= container.DefaultPieceSize
 }
 
 // isSmall reports whether a copy is read through the cache of extents.
 func isSmall(c *container.Copy) bool {
-	isInOnePlace := c.Pieces == container.Span{} && layout.SetOf(c.Object) == ""
+	isInOnePlace := c.Pieces == container.Span{} && container.SetOf(c.Object) == ""
 	return isInOnePlace && fitsCache(c.Offset, destination.StoredBytes(c))
 }
 
-func rangeOf(c *container.Copy) layout.Range {
-	return layout.Range{Off: c.Offset, End: c.Offset + destination.StoredBytes(c)}
+func rangeOf(c *container.Copy) container.Range {
+	return container.Range{Off: c.Offset, End: c.Offset + destination.StoredBytes(c)}
 }
 
 // findRuns gives the files of a directory their runs.
@@ -86,8 +85,8 @@ func (f *File) Replacing(earlier *File) *File {
 func (f *File) demandFor(c *container.Copy) (w demand, ok bool) {
 	w.at = destination.PlaceOf(c)
 	if !isSmall(c) {
-		w.Range = layout.Range{Off: c.Pieces.Offset, End: c.Pieces.Offset + c.Pieces.Size}
-		w.run = layout.Range{Off: w.Off - maxRunGap, End: w.End + maxRunGap}
+		w.Range = container.Range{Off: c.Pieces.Offset, End: c.Pieces.Offset + c.Pieces.Size}
+		w.run = container.Range{Off: w.Off - maxRunGap, End: w.End + maxRunGap}
 		w.worth = maxRunGap
 		return w, fitsCache(c.Pieces.Offset, c.Pieces.Size)
 	}
@@ -109,7 +108,7 @@ func (r *Reader) preload(ctx context.Context, from *destination.Fetcher, c *cont
 	if !ok {
 		return nil
 	}
-	b, err := r.library.extents.read(w, func(part layout.Range) ([]byte, error) {
+	b, err := r.library.extents.read(w, func(part container.Range) ([]byte, error) {
 		s, err := from.Destinations().Store(ctx, c.Destination)
 		if err != nil {
 			return nil, err

@@ -21,7 +21,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	"scoutfs/archive/traits"
@@ -47,8 +46,8 @@ type Reader struct {
 	turn   env.Lock // guards the following fields
 	file   *File
 	part   part
-	ranges layout.Map                         // the file's ranges with data, once a part was read
-	tables map[*container.Copy]*layout.Pieces // nil for a copy whose table is damaged
+	ranges container.Map                         // the file's ranges with data, once a part was read
+	tables map[*container.Copy]*container.Pieces // nil for a copy whose table is damaged
 	temp   *os.File
 	ahead  *ahead // nil unless the last read has left ranges behind
 }
@@ -63,15 +62,15 @@ type ahead struct {
 
 // part is a range of a file whose checksums are right.
 type part struct {
-	layout.Range
-	data   layout.Map
+	container.Range
+	data   container.Map
 	starts []int64     // where each range of data is in packed
 	packed io.ReaderAt // the ranges, one after the other
 }
 
 // NewReader opens a regular file. The caller must close the reader.
 func (l *Library) NewReader(f *File) (*Reader, error) {
-	r := &Reader{library: l, turn: env.NewLock(1), file: f, tables: make(map[*container.Copy]*layout.Pieces)}
+	r := &Reader{library: l, turn: env.NewLock(1), file: f, tables: make(map[*container.Copy]*container.Pieces)}
 	if !f.HasData() {
 		r.part.End = math.MaxInt64
 	} else if f.Fate == catalog.Lacking || inode.SoleOrigin(f.Entry) != nil {
@@ -124,19 +123,19 @@ func (r *Reader) Read(off, n int64) ([]byte, error) {
 }
 
 // firstAfter returns the index of the first range that ends after an offset.
-func firstAfter(m layout.Map, off int64) int {
+func firstAfter(m container.Map, off int64) int {
 	return sort.Search(len(m), func(i int) bool { return m[i].End > off })
 }
 
 // DataAfter returns the first range with data that ends after an offset. It is empty if there is
 // none.
-func (r *Reader) DataAfter(off int64) (layout.Range, error) {
+func (r *Reader) DataAfter(off int64) (container.Range, error) {
 	defer r.turn.Acquire()()
-	m := layout.Whole(r.file.Size)
+	m := container.Whole(r.file.Size)
 	if r.file.DataBytes() < r.file.Size {
 		if r.part.End == 0 {
 			if err := r.load(off); err != nil {
-				return layout.Range{}, err
+				return container.Range{}, err
 			}
 		}
 		m = r.ranges
@@ -144,7 +143,7 @@ func (r *Reader) DataAfter(off int64) (layout.Range, error) {
 	if i := firstAfter(m, off); i < len(m) {
 		return m[i], nil
 	}
-	return layout.Range{}, nil
+	return container.Range{}, nil
 }
 
 // load reads the part that has an offset. If all objects are gone, a repack may have moved the
@@ -241,7 +240,7 @@ func (r *Reader) tryCopy(ctx context.Context, set *destination.Set, c *container
 		}
 	}
 	if !ok && c.Pieces != (container.Span{}) {
-		if table, err = from.Pieces(ctx, c); env.Ignore(err, layout.ErrBadPieces) != nil {
+		if table, err = from.Pieces(ctx, c); env.Ignore(err, container.ErrBadPieces) != nil {
 			return err
 		}
 		r.tables[c] = table
@@ -258,7 +257,7 @@ func (r *Reader) tryCopy(ctx context.Context, set *destination.Set, c *container
 // readAhead reads one piece from a store with ranges. The further a program reads on, the more of
 // the following pieces are fetched while it uses this one.
 func (r *Reader) readAhead(
-	ctx context.Context, like *destination.Fetcher, c *container.Copy, table *layout.Pieces, off int64,
+	ctx context.Context, like *destination.Fetcher, c *container.Copy, table *container.Pieces, off int64,
 ) error {
 	i := min(table.At(off), table.Len()-1)
 	readsOn := r.ahead != nil && r.ahead.copy == c && off == r.part.End
@@ -301,7 +300,7 @@ func (r *Reader) dropAhead() {
 }
 
 func (r *Reader) readPieces(
-	ctx context.Context, from *destination.Fetcher, c *container.Copy, table *layout.Pieces, off int64,
+	ctx context.Context, from *destination.Fetcher, c *container.Copy, table *container.Pieces, off int64,
 ) error {
 	first := min(table.At(off), table.Len()-1)
 	end := first + 1
@@ -309,7 +308,7 @@ func (r *Reader) readPieces(
 		end = min(first+streamPieces, table.Len())
 	}
 	span, packed := table.Span(first), make([]byte, 0, table.Stored(end-1).End-table.Stored(first).Off)
-	var data layout.Map
+	var data container.Map
 	for i := first; i < end; i++ {
 		b, err := from.ReadPiece(ctx, c, table, i, end)
 		if err != nil && i == first {
@@ -325,7 +324,7 @@ func (r *Reader) readPieces(
 }
 
 // usePieces makes some pieces the present part.
-func (r *Reader) usePieces(c *container.Copy, table *layout.Pieces, span layout.Range, data layout.Map, packed []byte) {
+func (r *Reader) usePieces(c *container.Copy, table *container.Pieces, span container.Range, data container.Map, packed []byte) {
 	if span.End == c.Size { // the file is longer than its copy if fallocate has extended it
 		span.End = math.MaxInt64
 	}
@@ -341,14 +340,14 @@ func (r *Reader) readWhole(ctx context.Context, from *destination.Fetcher, c *co
 		}
 		out = io.NewOffsetWriter(r.temp, 0)
 	}
-	data, err := from.Read(ctx, layout.WriterFunc(func(b []byte, _ int64) error {
+	data, err := from.Read(ctx, container.WriterFunc(func(b []byte, _ int64) error {
 		_, err := out.Write(b)
 		return err
 	}), c)
 	if err != nil {
 		return err
 	}
-	r.part, r.ranges = newPart(layout.Range{End: math.MaxInt64}, data, bytes.NewReader(memory.Bytes())), data
+	r.part, r.ranges = newPart(container.Range{End: math.MaxInt64}, data, bytes.NewReader(memory.Bytes())), data
 	if isLarge {
 		r.part.packed = r.temp
 	}
@@ -366,7 +365,7 @@ func (r *Reader) makeTemp() error {
 	return env.Wrap(err, "make a temporary file: set TMPDIR")
 }
 
-func newPart(span layout.Range, data layout.Map, packed io.ReaderAt) part {
+func newPart(span container.Range, data container.Map, packed io.ReaderAt) part {
 	p := part{Range: span, data: data, packed: packed, starts: []int64{0}}
 	for i, r := range data {
 		p.starts = append(p.starts, p.starts[i]+r.End-r.Off)

@@ -15,7 +15,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 
@@ -44,7 +43,7 @@ var ErrNoGoodCopy = fmt.Errorf(
 
 // damage is what a recall heals.
 type damage struct {
-	suspects layout.Map // the pieces with these ranges are compared
+	suspects container.Map // the pieces with these ranges are compared
 	keepsAll bool
 
 	evidence     *evidence // nil until bytes are kept
@@ -55,11 +54,11 @@ type damage struct {
 
 // badRanges returns the chunks of a file that reads of this mount have found bad. After an error it
 // returns none, and their waiters are listed again.
-func (r *Recaller) badRanges(ino format.Ino) (m layout.Map) {
+func (r *Recaller) badRanges(ino format.Ino) (m container.Map) {
 	list, _ := r.env.Volume.BadChunks(ino)
 	slices.SortFunc(list, func(x, y format.BadChunk) int { return cmp.Compare(x.Offset, y.Offset) })
 	for _, c := range list {
-		m = m.Add(layout.Range{Off: int64(c.Offset), End: env.SumOf(int64(c.Offset), format.ChunkSize)}, 0)
+		m = m.Add(container.Range{Off: int64(c.Offset), End: env.SumOf(int64(c.Offset), format.ChunkSize)}, 0)
 	}
 	return m
 }
@@ -105,10 +104,10 @@ func (r *Recaller) HealFound(ctx context.Context) error {
 type patch struct {
 	*round
 	file    *recall
-	version uint64     // the version that the volume must have for the blocks
-	online  layout.Map // the online ranges that have not changed since the copy
-	differs layout.Map
-	nonZero layout.Map // the blocks of differs that are worth keeping
+	version uint64        // the version that the volume must have for the blocks
+	online  container.Map // the online ranges that have not changed since the copy
+	differs container.Map
+	nonZero container.Map // the blocks of differs that are worth keeping
 	buf     []byte
 
 	// The right bytes of differs are in good, keyed by their offsets, or else in spill.
@@ -150,11 +149,11 @@ func (r *round) heal(ctx context.Context, rc *recall, c *container.Copy) error {
 // compare fetches and applies those pieces with suspects whose online data is wrong, or else the
 // whole copy.
 func (p *patch) compare(ctx context.Context, c *container.Copy) (lost error) {
-	table, err := (*layout.Pieces)(nil), layout.ErrBadPieces
+	table, err := (*container.Pieces)(nil), container.ErrBadPieces
 	if c.Pieces != (container.Span{}) {
 		table, err = p.from.Pieces(ctx, c)
 	}
-	if errors.Is(err, layout.ErrBadPieces) {
+	if errors.Is(err, container.ErrBadPieces) {
 		return p.compareWhole(ctx, c)
 	}
 	if err != nil {
@@ -196,7 +195,7 @@ func (p *patch) compareWhole(ctx context.Context, c *container.Copy) (err error)
 	return p.apply(ctx)
 }
 
-func (p *patch) comparePiece(ctx context.Context, c *container.Copy, table *layout.Pieces, i int) error {
+func (p *patch) comparePiece(ctx context.Context, c *container.Copy, table *container.Pieces, i int) error {
 	if err := p.compareHoles(p.online.Within(table.Span(i)), table.Data(i)); err != nil {
 		return err
 	}
@@ -219,7 +218,7 @@ func (p *patch) comparePiece(ctx context.Context, c *container.Copy, table *layo
 }
 
 // compareHoles expects zeros in those online ranges that the copy has not stored.
-func (p *patch) compareHoles(online, stored layout.Map) error {
+func (p *patch) compareHoles(online, stored container.Map) error {
 	_, holes := online.Split(stored)
 	for r := range holes.Cut(healStep) {
 		if _, err := p.WriteAt(make([]byte, r.End-r.Off), r.Off); err != nil {
@@ -231,11 +230,11 @@ func (p *patch) compareHoles(online, stored layout.Map) error {
 
 // WriteAt takes bytes of the copy.
 func (p *patch) WriteAt(good []byte, off int64) (int, error) {
-	for r := range p.online.Within(layout.Range{Off: off, End: off + int64(len(good))}).Cut(healStep) {
-		var equal, wrong layout.Map
+	for r := range p.online.Within(container.Range{Off: off, End: off + int64(len(good))}).Cut(healStep) {
+		var equal, wrong container.Map
 		err := p.inodes.ReadAround(p.file.File, r.Off, p.buf[:r.End-r.Off], func(online []byte, at int64) error {
-			for block := range slices.Chunk(online, layout.BlockSize) {
-				r := layout.Range{Off: at, End: at + int64(len(block))}
+			for block := range slices.Chunk(online, container.BlockSize) {
+				r := container.Range{Off: at, End: at + int64(len(block))}
 				if bytes.HasPrefix(good[at-off:], block) {
 					equal = equal.Add(r, 0)
 				} else if !isZeros(block) {
@@ -248,7 +247,7 @@ func (p *patch) WriteAt(good []byte, off int64) (int, error) {
 		if err != nil {
 			return 0, err
 		}
-		_, differs := layout.Map{r}.Split(equal)
+		_, differs := container.Map{r}.Split(equal)
 		for _, d := range differs {
 			right := good[d.Off-off : d.End-off]
 			if p.spill == nil {
@@ -275,7 +274,7 @@ func (p *patch) apply(ctx context.Context) error {
 		}
 	}
 	// The holes of a copy are compared apart from its data.
-	slices.SortFunc(p.nonZero, func(x, y layout.Range) int { return cmp.Compare(x.Off, y.Off) })
+	slices.SortFunc(p.nonZero, func(x, y container.Range) int { return cmp.Compare(x.Off, y.Off) })
 	if err := p.keep(ctx); err != nil {
 		return env.Wrap(err, "keep its damaged bytes")
 	}

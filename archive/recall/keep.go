@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/state"
 	"scoutfs/client"
 	"scoutfs/format"
@@ -124,7 +124,7 @@ func (p *patch) newEvidence(ctx context.Context, room int64) (_ *evidence, err e
 	}
 	e := &evidence{found: p.newFinding()}
 	name := fmt.Sprintf("%s%d-%s", keptPrefix, f.Ino, p.env.NewID())
-	if e.kept, err = p.newFileBuffer(f.File, layout.Whole(f.Size), dir, name); err != nil {
+	if e.kept, err = p.newFileBuffer(f.File, container.Whole(f.Size), dir, name); err != nil {
 		return nil, err
 	}
 	defer func() {
@@ -177,7 +177,7 @@ func (p *patch) earlierEvidence() *evidence {
 	if err != nil || attrs.Version != bufferVersion { // the administrator has removed or changed it
 		return nil
 	}
-	kept.wanted = layout.Whole(attrs.Size)
+	kept.wanted = container.Whole(attrs.Size)
 	_ = v.Names(kept.ino, func(n client.Name) bool {
 		kept.dir = n.Dir
 		kept.name = n.Name
@@ -208,21 +208,21 @@ func (p *patch) addEvidence(ctx context.Context, e *evidence, room int64) error 
 	return p.env.Volume.Commit()
 }
 
-var zeroBlock [layout.BlockSize]byte
+var zeroBlock [container.BlockSize]byte
 
 func isZeros(block []byte) bool { return bytes.HasPrefix(zeroBlock[:], block) }
 
 // save copies ranges of the online data to the kept file, as far as that reaches. Blocks of zeros
 // stay holes.
-func (p *patch) save(ctx context.Context, e *evidence, ranges layout.Map) error {
+func (p *patch) save(ctx context.Context, e *evidence, ranges container.Map) error {
 	whole := e.kept.wanted[0]
 	out := inode.Padded(e.kept, whole.End)
 	saveData := func(b []byte, off int64) error {
-		var data layout.Map
+		var data container.Map
 		at := off
-		for block := range slices.Chunk(b, layout.BlockSize) {
+		for block := range slices.Chunk(b, container.BlockSize) {
 			if !isZeros(block) {
-				data = data.Add(layout.Range{Off: at, End: at + int64(len(block))}, 0)
+				data = data.Add(container.Range{Off: at, End: at + int64(len(block))}, 0)
 			}
 			at += int64(len(block))
 		}

@@ -13,14 +13,13 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 )
 
 // attempt is what the reading of one copy has achieved, beside its error.
 type attempt struct {
-	isPartial bool       // not all of the copy was compared
-	staged    int64      // bytes, if isPartial
-	bad       layout.Map // the parts of the file that the copy cannot give; nil after an error: all
+	isPartial bool          // not all of the copy was compared
+	staged    int64         // bytes, if isPartial
+	bad       container.Map // the parts of the file that the copy cannot give; nil after an error: all
 }
 
 // canStagePieces reports whether a file may be partly online. The marks that keep its copies valid
@@ -37,7 +36,7 @@ type pieceRecall struct {
 	file      *recall
 	from      *destination.Fetcher
 	copy      *container.Copy
-	table     *layout.Pieces
+	table     *container.Pieces
 	sums      *inode.Sums
 	hasRanges bool // the store is read ahead, see [destination.Fetcher.ReadsAhead]
 
@@ -50,7 +49,7 @@ func (r *round) stageCopy(ctx context.Context, rc *recall, c *container.Copy) er
 		return r.stageWhole(ctx, rc.File, c)
 	}
 	table, err := r.from.Pieces(ctx, c)
-	if errors.Is(err, layout.ErrBadPieces) {
+	if errors.Is(err, container.ErrBadPieces) {
 		return r.stageWhole(ctx, rc.File, c)
 	}
 	if err != nil {
@@ -75,7 +74,7 @@ func (r *round) stageCopy(ctx context.Context, rc *recall, c *container.Copy) er
 }
 
 func (p *pieceRecall) stageAll(ctx context.Context) error {
-	if set := layout.SetOf(p.copy.Object); set != "" {
+	if set := container.SetOf(p.copy.Object); set != "" {
 		// The reads report an error.
 		if s, err := p.from.Destinations().Store(ctx, p.copy.Destination); err == nil && !s.Traits().IsSerial {
 			return p.stageSegments(ctx, set.Size())
@@ -103,14 +102,14 @@ func (p *pieceRecall) stageRange(ctx context.Context, first, end, until int) (lo
 }
 
 // offlineIn returns the offline ranges within a part of the file, and stops after at least limit.
-func (p *pieceRecall) offlineIn(part layout.Range, limit int) (m layout.Map, _ error) {
+func (p *pieceRecall) offlineIn(part container.Range, limit int) (m container.Map, _ error) {
 	for part.Off < part.End && len(m) < limit {
 		list, err := p.env.Volume.Extents(p.file.Ino, part.Off)
 		if len(list) == 0 {
 			return m, err
 		}
 		for _, e := range list {
-			r := layout.Range{Off: max(e.Off, part.Off), End: min(e.End, part.End)}
+			r := container.Range{Off: max(e.Off, part.Off), End: min(e.End, part.End)}
 			if part.Off = e.End; e.Offline && r.Off < r.End {
 				m = m.Add(r, 0)
 			}
@@ -124,7 +123,7 @@ func (p *pieceRecall) nextOffline(i, end int) (int, error) {
 	if i == end {
 		return i, nil
 	}
-	m, err := p.offlineIn(layout.Range{Off: p.table.Span(i).Off, End: p.table.Span(end - 1).End}, 1)
+	m, err := p.offlineIn(container.Range{Off: p.table.Span(i).Off, End: p.table.Span(end - 1).End}, 1)
 	if len(m) == 0 {
 		return end, err
 	}
@@ -139,7 +138,7 @@ func (p *pieceRecall) endOfOffline(i, end int) (int, error) {
 	if i+1 >= horizon {
 		return end, nil
 	}
-	m, err := p.offlineIn(layout.Range{Off: p.table.Span(i + 1).Off, End: p.table.Span(horizon - 1).End}, math.MaxInt)
+	m, err := p.offlineIn(container.Range{Off: p.table.Span(i + 1).Off, End: p.table.Span(horizon - 1).End}, math.MaxInt)
 	for next := i + 1; next < horizon && err == nil; next++ {
 		if len(m.Within(p.table.Span(next))) == 0 {
 			return next, nil
@@ -216,7 +215,7 @@ func (rc *recall) narrow() {
 		return
 	}
 	both, _ := rc.unreadable.Split(rc.last.bad)
-	rc.unreadable = append(layout.Map{}, both...)
+	rc.unreadable = append(container.Map{}, both...)
 }
 
 // failRanges gives an error to the applications that wait for the pieces which no copy has. The

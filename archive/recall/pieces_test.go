@@ -16,7 +16,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
@@ -60,7 +59,7 @@ func (a *fetched) expect(t *testing.T, requests, bytes int64) {
 func TestRecallStartsWhereTheApplicationWaits(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.ReleaseInPieces(32)
-		table := layout.PiecesSize(Piece, int64(len(data)))
+		table := container.PiecesSize(Piece, int64(len(data)))
 		for _, h := range []*Node{w.Restore(false, Store2), w.Node} {
 			p, fetched := countedProcess(h)
 			h.StartAgentIn(p)
@@ -83,7 +82,7 @@ func TestReadingOnTakesFewRequests(t *testing.T) {
 		p, fetched := countedProcess(w.Node)
 		w.StartAgentIn(p)
 		w.ExpectData("f", data)
-		fetched.expect(t, 1+5, layout.PiecesSize(Piece, int64(len(data)))+int64(len(data))) // 1, 2, 4, 8, 16 pieces
+		fetched.expect(t, 1+5, container.PiecesSize(Piece, int64(len(data)))+int64(len(data))) // 1, 2, 4, 8, 16 pieces
 	})
 }
 
@@ -188,7 +187,7 @@ func TestForgedTable(t *testing.T) {
 		for i, s := range []*simtest.Store{w.Store1, w.Store2} {
 			c := w.Ls("f").Copies[i]
 			b := s.Bytes(destination.ObjectKey(c.Object))
-			table := layout.NewPiecesBuilder(Piece, nil)
+			table := container.NewPiecesBuilder(Piece, nil)
 			b[c.Offset] ^= 1
 			_, _ = table.Write(b[c.Offset:][:c.Size])
 			copy(b[c.Pieces.Offset:], table.Finish())
@@ -302,7 +301,7 @@ func TestSparsePieces(t *testing.T) {
 			p, fetched := countedProcess(h)
 			h.StartAgentIn(p)
 			h.ExpectRange(data, 300<<10, 10)
-			fetched.expect(t, 3, layout.PiecesSize(Piece, 36<<10)+512+Piece)
+			fetched.expect(t, 3, container.PiecesSize(Piece, 36<<10)+512+Piece)
 			h.ExpectData("f", data)
 			if st := h.Stat("f"); st.Online != 36<<10 || st.Offline != 0 {
 				t.Errorf("%d bytes are online and %d offline", st.Online, st.Offline)

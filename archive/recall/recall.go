@@ -25,7 +25,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/state"
 	"scoutfs/archive/traits"
@@ -108,7 +107,7 @@ type recall struct {
 	used    *container.Copy // nil unless all of it was compared
 	last    attempt
 	// unreadable is what none of the tried copies can give. If it is nil, that is the whole file.
-	unreadable layout.Map
+	unreadable container.Map
 
 	damage *damage // nil unless the recall heals online data
 

@@ -9,7 +9,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 )
 
 // smallFile is the size up to which files are staged together, and also how many bytes of them end
@@ -37,7 +36,7 @@ type fetched struct {
 // fetch adds a file, unless its first untried copy fails.
 func (b *smallBatch) fetch(ctx context.Context, from *destination.Fetcher, rc *recall) error {
 	data := make([]byte, rc.Size)
-	_, err := from.Read(ctx, layout.Buffer(data), rc.untried[0].Copy)
+	_, err := from.Read(ctx, container.Buffer(data), rc.untried[0].Copy)
 	if err == nil {
 		b.files, b.bytes = append(b.files, fetched{rc, data}), b.bytes+rc.Size
 	}

@@ -13,7 +13,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/client"
 	"scoutfs/format"
 )
@@ -47,7 +46,7 @@ func (r *round) stage(ctx context.Context, rc *recall) error {
 // spaceFor returns how many bytes a recall needs. After a restore the holes of a sparse file count
 // as offline.
 func spaceFor(f *inode.File, c *container.Copy) int64 {
-	return min(f.Offline, cmp.Or(destination.StoredBytes(c), f.Offline)+layout.BlockSize)
+	return min(f.Offline, cmp.Or(destination.StoredBytes(c), f.Offline)+container.BlockSize)
 }
 
 func (r *round) stageWhole(ctx context.Context, f *inode.File, c *container.Copy) error {
@@ -62,10 +61,10 @@ func (r *round) stageWhole(ctx context.Context, f *inode.File, c *container.Copy
 // stageOnce lets programs see no byte before the checksum of all was compared. Holes stay holes.
 func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *inode.File, c *container.Copy) error {
 	v := r.env.Volume
-	var offline layout.Map
+	var offline container.Map
 	err := r.inodes.EachExtent(f, func(e client.Extent) error {
 		if e.Offline {
-			offline = append(offline, layout.Range{Off: e.Off, End: e.End})
+			offline = append(offline, container.Range{Off: e.Off, End: e.End})
 		}
 		return nil
 	})
@@ -78,7 +77,7 @@ func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *
 	}
 	defer buffer.drop()
 	sums := inode.NewSums(f)
-	has, err := r.inodes.Fetch(ctx, from, inode.Padded(layout.Tee(sums, buffer), f.Size), f, c)
+	has, err := r.inodes.Fetch(ctx, from, inode.Padded(container.Tee(sums, buffer), f.Size), f, c)
 	if err != nil {
 		return err
 	}
@@ -114,13 +113,13 @@ func staleIfStaged(err error) error {
 // buffer keeps the contents of a file until they are known to be right.
 type buffer interface {
 	io.WriterAt
-	stage(layout.Range) error
+	stage(container.Range) error
 	// read returns a range, for a file that is online and so cannot take the blocks.
-	read(layout.Range) ([]byte, error)
+	read(container.Range) ([]byte, error)
 	drop()
 }
 
-func (r *Recaller) newBuffer(f *inode.File, offline layout.Map) (buffer, error) {
+func (r *Recaller) newBuffer(f *inode.File, offline container.Map) (buffer, error) {
 	v := r.env.Volume
 	if f.Size <= memoryFile {
 		return &memoryBuffer{v, f, make([]byte, f.Size)}, nil
@@ -136,7 +135,7 @@ func (r *Recaller) newBuffer(f *inode.File, offline layout.Map) (buffer, error) 
 	return r.newFileBuffer(f, offline, home, name)
 }
 
-func (r *Recaller) newFileBuffer(f *inode.File, wanted layout.Map, dir format.Ino, name string) (*fileBuffer, error) {
+func (r *Recaller) newFileBuffer(f *inode.File, wanted container.Map, dir format.Ino, name string) (*fileBuffer, error) {
 	v := r.env.Volume
 	ino, err := v.Mknod(dir, name, unix.S_IFREG|0o600, 0)
 	if err != nil {
@@ -160,11 +159,11 @@ type memoryBuffer struct {
 
 func (b *memoryBuffer) WriteAt(p []byte, off int64) (int, error) { return copy(b.bytes[off:], p), nil }
 
-func (b *memoryBuffer) stage(r layout.Range) error {
+func (b *memoryBuffer) stage(r container.Range) error {
 	return b.volume.Stage(b.file.Ino, b.file.DataVersion, r.Off, b.bytes[r.Off:r.End])
 }
 
-func (b *memoryBuffer) read(r layout.Range) ([]byte, error) { return b.bytes[r.Off:r.End], nil }
+func (b *memoryBuffer) read(r container.Range) ([]byte, error) { return b.bytes[r.Off:r.End], nil }
 
 func (b *memoryBuffer) drop() {}
 
@@ -175,13 +174,13 @@ const bufferVersion = 1
 type fileBuffer struct {
 	volume   env.Volume
 	file     *inode.File
-	wanted   layout.Map
+	wanted   container.Map
 	dir, ino format.Ino
 	name     string
 }
 
 func (b *fileBuffer) WriteAt(p []byte, off int64) (int, error) {
-	for _, r := range b.wanted.Within(layout.Range{Off: off, End: off + int64(len(p))}) {
+	for _, r := range b.wanted.Within(container.Range{Off: off, End: off + int64(len(p))}) {
 		if err := b.volume.Stage(b.ino, bufferVersion, r.Off, p[r.Off-off:r.End-off]); err != nil {
 			return 0, err
 		}
@@ -189,11 +188,11 @@ func (b *fileBuffer) WriteAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-func (b *fileBuffer) stage(r layout.Range) error {
+func (b *fileBuffer) stage(r container.Range) error {
 	return b.volume.StageFrom(b.file.Ino, b.ino, b.file.DataVersion, r.Off, r.End-r.Off)
 }
 
-func (b *fileBuffer) read(r layout.Range) ([]byte, error) {
+func (b *fileBuffer) read(r container.Range) ([]byte, error) {
 	p := make([]byte, r.End-r.Off)
 	n, err := b.volume.ReadOnline(b.ino, bufferVersion, r.Off, p)
 	if err == nil && n < len(p) {
@@ -204,7 +203,7 @@ func (b *fileBuffer) read(r layout.Range) ([]byte, error) {
 
 func (b *fileBuffer) drop() { _ = b.volume.Remove(b.dir, b.name) } // otherwise when the worker exits
 
-func stageHoles(v env.Volume, f *inode.File, holes layout.Map) error {
+func stageHoles(v env.Volume, f *inode.File, holes container.Map) error {
 	for _, part := range holes {
 		if err := v.StageHole(f.Ino, f.DataVersion, part.Off, part.End-part.Off); err != nil {
 			return staleIfStaged(err)

@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/activity"
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/layout"
 	"scoutfs/format"
 )
 
@@ -70,7 +70,7 @@ func (r *Recaller) serveNew(ctx context.Context, wg *sync.WaitGroup, inos []form
 	byUser := make(map[waiter][]*inode.File)
 	for _, ino := range inos {
 		f := r.examineWaited(ino)
-		var bad layout.Map
+		var bad container.Map
 		if f != nil && f.Online > 0 {
 			bad = r.badRanges(ino)
 		}
@@ -154,7 +154,7 @@ func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, a
 }
 
 // serveDamaged is serve for the bad chunks of a file.
-func (r *Recaller) serveDamaged(ctx context.Context, wg *sync.WaitGroup, f *inode.File, bad layout.Map) {
+func (r *Recaller) serveDamaged(ctx context.Context, wg *sync.WaitGroup, f *inode.File, bad container.Map) {
 	d := &damage{suspects: bad}
 	defer r.publish(d)
 	user := r.waiterOf(f)

@@ -20,7 +20,6 @@ import (
 	"time"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/traits"
 )
@@ -163,7 +162,7 @@ func (s *Store) Put(ctx context.Context, key string, body io.Reader, size int64)
 		}
 	}
 	// No layer may take the failure of the body for its end, and so complete a part of an object.
-	return s.raw.Put(ctx, s.Name(key), s.Writes(ctx, key, layout.ReaderFunc(func(b []byte) (int, error) {
+	return s.raw.Put(ctx, s.Name(key), s.Writes(ctx, key, container.ReaderFunc(func(b []byte) (int, error) {
 		n, err := body.Read(b)
 		if plain.err != nil {
 			return 0, plain.err
@@ -224,7 +223,7 @@ func (s *Store) openRaw(ctx context.Context, key string, off, n int64) (io.ReadC
 		return nil, err
 	}
 	r := s.Reads(ctx, key, body)
-	return readCloser{layout.ReaderFunc(func(b []byte) (int, error) {
+	return readCloser{container.ReaderFunc(func(b []byte) (int, error) {
 		n, err := r.Read(b)
 		traits.ReportProgress(ctx)
 		if errors.Is(err, syscall.EIO) {

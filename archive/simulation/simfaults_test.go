@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/state"
 	"scoutfs/client"
@@ -253,7 +253,7 @@ func (w *simWatch) checkDrop(ino format.Ino, name string) {
 		if strings.HasPrefix(SimCopyMark+name, format.SumsPrefix) { // checksums and watches are no copies
 			return ""
 		}
-		return layout.Unalias(strings.Split(name+".", ".")[1])
+		return container.Unalias(strings.Split(name+".", ".")[1])
 	}
 	to := destinationOf(name)
 	for mark := range has {

@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/layout"
 )
 
 // directory is a [Tree] of the host.
@@ -183,8 +182,8 @@ func (d directory) Stat(ctx context.Context, key string) (*Object, error) {
 
 func (directory) Warm(context.Context, string) error { return nil }
 
-func (d directory) Ranges(ctx context.Context, key string) (layout.Map, string, error) {
-	m := layout.Map{}
+func (d directory) Ranges(ctx context.Context, key string) (container.Map, string, error) {
+	m := container.Map{}
 	o, err := d.inspect(ctx, key, func(f *os.File) error {
 		// The file system of an archive manager may show offline data as a hole until it is read.
 		if _, err := f.Read(make([]byte, 1)); err != nil && err != io.EOF {
@@ -197,13 +196,13 @@ func (d directory) Ranges(ctx context.Context, key string) (layout.Map, string, 
 			} else if err != nil {
 				return err
 			}
-			if end, err = f.Seek(off, unix.SEEK_HOLE); len(m) == layout.MaxRanges-1 {
+			if end, err = f.Seek(off, unix.SEEK_HOLE); len(m) == container.MaxRanges-1 {
 				end, err = f.Seek(0, io.SeekEnd)
 			}
 			if err != nil || end <= off {
 				return cmp.Or(err, ErrChanged)
 			}
-			m = append(m, layout.Range{Off: off, End: end})
+			m = append(m, container.Range{Off: off, End: end})
 		}
 	})
 	if err != nil {

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/layout"
 )
 
 const (
@@ -30,7 +29,7 @@ const (
 type Reader struct {
 	Source Source
 
-	wanted map[string]layout.Map // the announced ranges, keyed by locator
+	wanted map[string]container.Map // the announced ranges, keyed by locator
 
 	object      string // the locator of the open request, or empty
 	body        Body
@@ -44,10 +43,10 @@ type Reader struct {
 // Announce says that an origin will be read.
 func (r *Reader) Announce(c *container.Copy) {
 	if r.wanted == nil {
-		r.wanted = make(map[string]layout.Map)
+		r.wanted = make(map[string]container.Map)
 	}
 	if m := r.wanted[c.Object]; !c.IsSparse() && (m == nil || m[len(m)-1].Off <= c.Offset) {
-		r.wanted[c.Object] = m.Add(layout.Range{Off: c.Offset, End: c.Offset + c.Size}, maxGap)
+		r.wanted[c.Object] = m.Add(container.Range{Off: c.Offset, End: c.Offset + c.Size}, maxGap)
 	}
 }
 
@@ -70,17 +69,17 @@ func CheckStamp(c *container.Copy, stamp string) error {
 
 // Read writes the contents of an origin to w, and returns the ranges that it has written. What w
 // got is right only if the error is nil. The origin then has its checksum.
-func (r *Reader) Read(ctx context.Context, w io.WriterAt, c *container.Copy, sum *layout.Sum) (layout.Map, error) {
+func (r *Reader) Read(ctx context.Context, w io.WriterAt, c *container.Copy, sum *container.Hasher) (container.Map, error) {
 	ranges, err := r.ranges(ctx, c, pieceSize)
 	if err != nil {
 		return nil, err
 	}
 	digest := sha256.New()
-	digested := layout.NewStream(digest, layout.Whole(c.Size))
+	digested := container.NewStream(digest, container.Whole(c.Size))
 	if c.SHA256 != "" {
-		w = layout.Tee(digested, w)
+		w = container.Tee(digested, w)
 	}
-	if err := r.copyRanges(ctx, layout.Tee(sum, w), c, ranges); err != nil {
+	if err := r.copyRanges(ctx, container.Tee(sum, w), c, ranges); err != nil {
 		return nil, err
 	}
 	if err := r.confirm(c); err != nil {
@@ -111,40 +110,40 @@ func (r *Reader) confirm(c *container.Copy) error {
 }
 
 // Layout returns the ranges that [Reader.Read] will write for a sparse origin.
-func (r *Reader) Layout(ctx context.Context, c *container.Copy) (layout.Map, error) {
+func (r *Reader) Layout(ctx context.Context, c *container.Copy) (container.Map, error) {
 	defer r.Close()
 	ranges, err := r.ranges(ctx, c, TarBlock)
 	return wholeBlocks(ranges, c.Size), err
 }
 
-func wholeBlocks(ranges layout.Map, size int64) layout.Map {
-	const mask = layout.BlockSize - 1
-	m := layout.Map{}
+func wholeBlocks(ranges container.Map, size int64) container.Map {
+	const mask = container.BlockSize - 1
+	m := container.Map{}
 	for _, r := range ranges {
-		m = m.Add(layout.Range{Off: r.Off &^ mask, End: r.End + min(-r.End&mask, size-r.End)}, 0)
+		m = m.Add(container.Range{Off: r.Off &^ mask, End: r.End + min(-r.End&mask, size-r.End)}, 0)
 	}
 	return m
 }
 
 // ranges returns the parts of the file that have data. Except for a [SparseFile], their bytes are
 // then the next ones of the request.
-func (r *Reader) ranges(ctx context.Context, c *container.Copy, readahead int64) (layout.Map, error) {
+func (r *Reader) ranges(ctx context.Context, c *container.Copy, readahead int64) (container.Map, error) {
 	l := Locate(c.Object)
 	if tree, ok := r.Source.(Tree); ok && l.Form == SparseFile {
 		m, stamp, err := tree.Ranges(ctx, l.Key)
 		if err != nil {
 			return nil, err
 		}
-		m, _ = m.Split(layout.Whole(c.Size))
+		m, _ = m.Split(container.Whole(c.Size))
 		return m, CheckStamp(c, stamp)
 	}
 	if l.Form != SparseMember {
-		return layout.Whole(c.Size), r.seek(ctx, c, c.Offset, c.Offset+c.Size)
+		return container.Whole(c.Size), r.seek(ctx, c, c.Offset, c.Offset+c.Size)
 	}
 	if err := r.seek(ctx, c, c.Offset, c.Offset+c.Stored); err != nil {
 		return nil, err
 	}
-	m, err := ReadTarHeaders(layout.ReaderFunc(func(b []byte) (int, error) { return r.next(b, readahead) }))
+	m, err := ReadTarHeaders(container.ReaderFunc(func(b []byte) (int, error) { return r.next(b, readahead) }))
 	if err == tar.ErrHeader || err == io.EOF || err == nil && (m.Ranges == nil || m.Size != c.Size) {
 		err = ErrChanged
 	}
@@ -155,7 +154,7 @@ func (r *Reader) ranges(ctx context.Context, c *container.Copy, readahead int64)
 }
 
 // copyRanges writes whole blocks, although the holes of a source may be smaller.
-func (r *Reader) copyRanges(ctx context.Context, w io.WriterAt, c *container.Copy, ranges layout.Map) error {
+func (r *Reader) copyRanges(ctx context.Context, w io.WriterAt, c *container.Copy, ranges container.Map) error {
 	isInPlace := Locate(c.Object).Form == SparseFile
 	for _, blocks := range wholeBlocks(ranges, c.Size) {
 		for off := blocks.Off; off < blocks.End; off += int64(len(r.piece)) {
@@ -164,7 +163,7 @@ func (r *Reader) copyRanges(ctx context.Context, w io.WriterAt, c *container.Cop
 			for ranges[0].End <= off {
 				ranges = ranges[1:]
 			}
-			parts, _ := layout.Map{{Off: off, End: end}}.Split(ranges)
+			parts, _ := container.Map{{Off: off, End: end}}.Split(ranges)
 			for _, part := range parts {
 				if isInPlace {
 					if err := r.seek(ctx, c, part.Off, blocks.End); err != nil {
@@ -206,7 +205,7 @@ func (r *Reader) seek(ctx context.Context, c *container.Copy, off, end int64) (e
 }
 
 func (r *Reader) fill(b []byte) error {
-	_, err := io.ReadFull(layout.ReaderFunc(func(b []byte) (int, error) { return r.next(b, pieceSize) }), b)
+	_, err := io.ReadFull(container.ReaderFunc(func(b []byte) (int, error) { return r.next(b, pieceSize) }), b)
 	return err
 }
 

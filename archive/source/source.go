@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/layout"
 )
 
 // Source is a directory, a bucket or a program. Its methods may be called at the same time. They
@@ -36,7 +35,7 @@ type Source interface {
 type Tree interface {
 	Source
 	// Ranges returns the parts of a file that are no holes, and the stamp that it has afterwards.
-	Ranges(ctx context.Context, key string) (_ layout.Map, stamp string, _ error)
+	Ranges(ctx context.Context, key string) (_ container.Map, stamp string, _ error)
 	// Lineage identifies the top and then each directory above it, wherever they are mounted. What
 	// follows an @ changes with the directory, and what precedes it may not be unique.
 	Lineage(ctx context.Context) ([]string, error)

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"scoutfs/archive/layout"
+	"scoutfs/archive/container"
 )
 
 // TarBlock is the unit of a tar file, in bytes.
@@ -23,9 +23,9 @@ const maxHeaders = 8 << 20
 // TarHeaders is all that precedes the data of one member of a tar file.
 type TarHeaders struct {
 	*tar.Header
-	Length int64      // the bytes of the headers
-	Stored int64      // bytes of data that follow them
-	Ranges layout.Map // where these belong in the file; nil unless the member is sparse
+	Length int64         // the bytes of the headers
+	Stored int64         // bytes of data that follow them
+	Ranges container.Map // where these belong in the file; nil unless the member is sparse
 }
 
 // ReadTarHeaders reads up to the data of the next member.
@@ -73,7 +73,7 @@ func (m *TarHeaders) findRanges(raw []byte) error {
 	case stored == m.Size:
 		return nil
 	}
-	m.Ranges = layout.Map{}
+	m.Ranges = container.Map{}
 	for end := int64(0); len(numbers) >= 2; numbers = numbers[2:] {
 		off, n := numbers[0], numbers[1]
 		if off < end || n < 0 || n > m.Size-off {
@@ -81,7 +81,7 @@ func (m *TarHeaders) findRanges(raw []byte) error {
 		}
 		end = off + n
 		if n > 0 {
-			m.Ranges = append(m.Ranges, layout.Range{Off: off, End: end})
+			m.Ranges = append(m.Ranges, container.Range{Off: off, End: end})
 		}
 	}
 	m.Stored = stored

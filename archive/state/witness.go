@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 )
 
 // WitnessFile has known contents on the data device. The metadata cannot show that this device was
@@ -31,7 +31,7 @@ func (d *Dir) CheckWitness() error {
 	if err != nil {
 		return env.Wrap(env.IgnoreGone(err), "read %s", d.Path(WitnessFile))
 	}
-	buf := make([]byte, layout.BlockSize)
+	buf := make([]byte, container.BlockSize)
 	n, err := v.ReadOnline(st.Ino, 0, 0, buf)
 	if errors.Is(err, unix.EIO) {
 		d.env.Rare.Warn("witness", "the archiver cannot tell whether the data device was erased: check the device, "+
@@ -52,7 +52,7 @@ func (d *Dir) CheckWitness() error {
 func (d *Dir) PlaceWitness() error {
 	_, err := d.env.Volume.Lookup(d.ino, WitnessFile)
 	if err == unix.ENOENT {
-		err = d.writeFile(d.ino, WitnessFile, strings.Repeat(witnessLine, layout.BlockSize/len(witnessLine)))
+		err = d.writeFile(d.ino, WitnessFile, strings.Repeat(witnessLine, container.BlockSize/len(witnessLine)))
 	}
 	return env.Wrap(env.Ignore(err, unix.EEXIST, unix.ENOSPC, unix.EDQUOT), "write %s", d.Path(WitnessFile))
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/format"
 )
 
@@ -81,7 +80,7 @@ func decode(b []byte, fsid uint64, blkno format.Blkno) *Copy {
 		Finished: b[flagsOff]&flagFinished != 0, Keyed: b[flagsOff]&flagKeyed != 0, generation: h.Seq,
 	}
 	c.Super, _ = format.Load[format.Super](b[superOff:])
-	primary := durable.SuperBytes(&c.Super)
+	primary := block.SuperBytes(&c.Super)
 	format.SetChecksum(primary)
 	s, err := format.VerifySuper(primary, "")
 	if err != nil || !s.IsMeta() || s.VerifyRoots("") != nil {

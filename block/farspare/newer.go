@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/format"
 )
 
@@ -15,9 +14,9 @@ import (
 // See doc/reference/format.md#outdated-super-blocks.
 func Newer(meta, data block.Device, s *format.Super) *format.Super {
 	var newer *format.Super
-	buf := block.AlignedBuf(durable.SupersReadSize)
+	buf := block.AlignedBuf(block.SupersReadSize)
 	defer block.FreeBuf(buf)
-	if state, err := durable.ReadSupers(meta, buf); err == nil {
+	if state, err := block.ReadSpares(meta, buf); err == nil {
 		if near, lead := state.Lead(s); lead > 1 {
 			newer = &near.Super
 		}
@@ -38,7 +37,7 @@ func Newer(meta, data block.Device, s *format.Super) *format.Super {
 }
 
 func (c *Copy) outdates(s *format.Super) bool {
-	lead := durable.Lead(&c.Super, s)
+	lead := block.Lead(&c.Super, s)
 	return lead > 1 || lead == 1 && c.Finished
 }
 

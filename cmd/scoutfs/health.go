@@ -17,7 +17,6 @@ import (
 
 	"scoutfs/base/text"
 	"scoutfs/daemon/health"
-	"scoutfs/daemon/monitor"
 	"scoutfs/daemon/tapeservice"
 	"scoutfs/host/process"
 )
@@ -25,8 +24,8 @@ import (
 // healthLimit is how long the command may take: Nagios gives a plugin 10 seconds.
 const healthLimit = 9 * time.Second
 
-// healthNotices are the codes of [monitor.Notices].
-var healthNotices = []monitor.Check{
+// healthNotices are the codes of [health.Notices].
+var healthNotices = []health.Check{
 	{Code: "boot_needs_help", Summary: "the next boot may not bring the mount or its agent back"},
 	{Code: "fencing_unchecked", Summary: "a host is fenced in a way that cannot be probed"},
 	{Code: "archive_copies_together", Summary: "destinations of one rule have the same file system, bucket or program"},
@@ -41,7 +40,7 @@ func newHealthCommand() *cobra.Command {
 	for _, c := range healthNotices {
 		fmt.Fprintf(&notices, "  %-27s  %s\n", c.Code, c.Summary)
 	}
-	for _, c := range slices.Concat(monitor.Checks, tapeservice.Checks) {
+	for _, c := range slices.Concat(health.Checks, tapeservice.Checks) {
 		fmt.Fprintf(&codes, "  %-27s  %-8s  %s\n", c.Code, c.Severity, c.Summary)
 	}
 	c := &cobra.Command{
@@ -82,11 +81,11 @@ Exit codes: 0 ok, 1 warning, 2 critical, 3 unknown, as for a plugin of Nagios;
 
 // healthReport is the output of the command.
 type healthReport struct {
-	Status   monitor.Severity  `json:"status"`
-	Mounts   []string          `json:"mounts"`
-	Findings []monitor.Finding `json:"findings"`
-	Notices  []monitor.Finding `json:"notices,omitempty"`
-	Error    string            `json:"error,omitempty"`
+	Status   health.Severity  `json:"status"`
+	Mounts   []string         `json:"mounts"`
+	Findings []health.Finding `json:"findings"`
+	Notices  []health.Finding `json:"notices,omitempty"`
+	Error    string           `json:"error,omitempty"`
 }
 
 func runHealth(c *cobra.Command, runDir string) (err error) {
@@ -94,8 +93,8 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 	if c.Flags().Changed("path") {
 		path = pathOrWorkDir(c)
 	}
-	var facts []monitor.Facts
-	var ofTape []monitor.Finding
+	var facts []health.Facts
+	var ofTape []health.Finding
 	if err = process.ErrNoChild; !inChild() {
 		err = bounded(c, healthLimit)
 	}
@@ -117,9 +116,9 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 	default:
 		err = fmt.Errorf("the process that asks the mounts has failed, try again: %w", err)
 	}
-	r := healthReport{Mounts: []string{}, Notices: monitor.Notices(facts...)}
-	if r.Status, r.Findings = monitor.Judge(facts...); err != nil {
-		r.Status, r.Error = monitor.Unknown, err.Error()
+	r := healthReport{Mounts: []string{}, Notices: health.Notices(facts...)}
+	if r.Status, r.Findings = health.Judge(facts...); err != nil {
+		r.Status, r.Error = health.Unknown, err.Error()
 	}
 	for _, f := range ofTape {
 		r.Findings = append(r.Findings, f)
@@ -136,9 +135,9 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 		err = r.print(c.OutOrStdout())
 	}
 	if err != nil {
-		return &exitError{int(monitor.Unknown), err}
+		return &exitError{int(health.Unknown), err}
 	}
-	if r.Status != monitor.OK {
+	if r.Status != health.OK {
 		return &exitError{code: int(r.Status)}
 	}
 	return nil
@@ -157,7 +156,7 @@ func (r *healthReport) print(w io.Writer) error {
 			text.SafeLine(f.Message), text.SafeLine(f.Command))
 	}
 	summary := strings.Join(slices.Compact(codes), ", ") + text.SafeLine(r.Error)
-	if r.Status == monitor.OK {
+	if r.Status == health.OK {
 		summary = text.SafeName(cmp.Or(strings.Join(r.Mounts, ", "), "tape"))
 	}
 	_, err := fmt.Fprintf(w, "SCOUTFS %s: %s\n%s", strings.ToUpper(r.Status.String()), summary, details.String())

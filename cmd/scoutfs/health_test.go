@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"scoutfs/daemon/monitor"
+	"scoutfs/daemon/health"
 	"scoutfs/daemon/tapeservice"
 	"scoutfs/tests/rig/testenv"
 )
@@ -14,7 +14,7 @@ import (
 func TestManualHasHealthCodes(t *testing.T) {
 	const page = "../../doc/reference/health.md"
 	var codes, notices [][]string
-	for _, c := range slices.Concat(monitor.Checks, tapeservice.Checks) {
+	for _, c := range slices.Concat(health.Checks, tapeservice.Checks) {
 		codes = append(codes, []string{"`" + c.Code + "`", c.Severity.String(), c.Summary})
 	}
 	for _, c := range healthNotices {

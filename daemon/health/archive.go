@@ -3,14 +3,16 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"scoutfs/archive"
+	"scoutfs/base/syncs"
 	"scoutfs/client/rundir"
-	"scoutfs/daemon/monitor"
 	"scoutfs/host/procfs"
 )
 
@@ -44,9 +46,9 @@ func SilentArchive() Archive {
 
 // AddTo completes the facts of a mount. If other findings say why the mount does not answer, it
 // adds nothing about an archive that the volume may not even have.
-func (h Archive) AddTo(f *monitor.Facts) {
-	if worst, _ := monitor.Judge(*f); h.HasArchive || worst == monitor.OK {
-		f.ArchiveHealth = &monitor.ArchiveHealth{HasArchive: h.HasArchive, Faults: h.Faults, Notices: h.Notices}
+func (h Archive) AddTo(f *Facts) {
+	if worst, _ := Judge(*f); h.HasArchive || worst == OK {
+		f.ArchiveHealth = &h
 	}
 }
 
@@ -64,7 +66,7 @@ func SurveyArchive(dir string) Archive {
 
 // askArchive starts to look at the archive of a mount whose daemon answers. The result waits for
 // the answer, but not past the deadline.
-func askArchive(runDir string, r *rundir.Record, f *monitor.Facts, deadline time.Time) func() Archive {
+func askArchive(runDir string, r *rundir.Record, f *Facts, deadline time.Time) func() Archive {
 	// Without a server, calls would wait, and health says so. A snapshot has no archive of its own.
 	if f.Vitals.Space == nil || f.Vitals.Cluster.Snapshot {
 		return func() Archive { return Archive{} }
@@ -109,3 +111,68 @@ func lookAtArchive(runDir string, r *rundir.Record) Archive {
 	}
 	return *h
 }
+
+// How long a program may wait for the archive.
+var (
+	unservedSecs = 10 * syncs.TimeScale() // an agent's unit needs 5 s to restart
+	longWaitSecs = 60 * syncs.TimeScale()
+)
+
+// waitedFor describes the keys of [mount.Vitals.LongestWait].
+var waitedFor = [][2]string{{"data", "offline data"}, {"space", "free space"}}
+
+// archiveFault reports the faults with a code, which package archive has found.
+func archiveFault(code, command string) func(*Facts, report) {
+	return func(f *Facts, found report) {
+		for _, fault := range f.archiveHealth().Faults {
+			switch {
+			case fault.Code != code:
+			case fault.Detail == "":
+				found(f.command(command), "%s", fault.Message)
+			default:
+				found(f.command(command), "%s (%s)", fault.Message, fault.Detail)
+			}
+		}
+	}
+}
+
+// waitsForFence reports whether programs may wait for a fence. An agent gives no sign of life then.
+func (f *Facts) waitsForFence() (waits bool) {
+	fenceWaiting(f, func(string, string, ...any) { waits = true })
+	return waits
+}
+
+func archiveNoAgent(f *Facts, found report) {
+	if !f.waitsForFence() {
+		archiveFault("archive_no_agent", "")(f, func(_, message string, args ...any) {
+			found(f.agentCommand(), message, args...)
+		})
+	}
+}
+
+func archiveNotServing(f *Facts, found report) {
+	if f.waitsForFence() || !slices.ContainsFunc(f.archiveHealth().Faults, func(x archive.Fault) bool {
+		return x.Code == "archive_no_agent"
+	}) {
+		return
+	}
+	for _, what := range waitedFor {
+		if secs := f.Vitals.LongestWait[what[0]]; secs >= unservedSecs {
+			found(f.agentCommand(), "a program has waited for %s for %.0f s, and goes on waiting until "+
+				"this mount has an agent: start one", what[1], secs)
+		}
+	}
+}
+
+// archiveWaitLong leaves other archive software alone, which may need hours for a tape.
+func archiveWaitLong(f *Facts, found report) {
+	for _, what := range waitedFor {
+		if secs := f.Vitals.LongestWait[what[0]]; f.archiveHealth().HasArchive && secs >= longWaitSecs {
+			found(f.command("archive status"),
+				"a program has waited for %s for %.0f s: check the agent and the destinations",
+				what[1], secs)
+		}
+	}
+}
+
+func (f *Facts) archiveHealth() *Archive { return cmp.Or(f.ArchiveHealth, &Archive{}) }

@@ -1,8 +1,5 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package health asks the mounts of this host for the facts that package monitor judges. It needs
-// no root, and does not wait for a daemon that hangs. It also defines the status files that a
-// daemon writes for this purpose.
 package health
 
 import (
@@ -18,7 +15,6 @@ import (
 	"time"
 
 	"scoutfs/client/rundir"
-	"scoutfs/daemon/monitor"
 	"scoutfs/host/mountpoint"
 	"scoutfs/host/procfs"
 	"scoutfs/mount"
@@ -26,7 +22,7 @@ import (
 
 // Gather asks the mount that has the path, or all mounts if it is "". It waits for their
 // archives until limit has passed.
-func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, err error) {
+func Gather(runDir, path string, limit time.Duration) (facts []Facts, err error) {
 	if err := rundir.Dir(runDir).Check(); err != nil {
 		return nil, err
 	}
@@ -46,7 +42,7 @@ func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, er
 	}
 	var wg sync.WaitGroup
 	deadline := time.Now().Add(limit)
-	found := make([]monitor.Facts, len(asked)+len(dead))
+	found := make([]Facts, len(asked)+len(dead))
 	for i, r := range asked {
 		wg.Go(func() {
 			f := &found[i]
@@ -64,13 +60,13 @@ func Gather(runDir, path string, limit time.Duration) (facts []monitor.Facts, er
 	for i, m := range dead {
 		wg.Go(func() {
 			if hasNoDaemon(all, m) &&
-				!slices.ContainsFunc(facts, func(f monitor.Facts) bool { return f.Dir == m.Point }) {
-				found[len(asked)+i] = monitor.Facts{Dir: m.Point, Dead: true}
+				!slices.ContainsFunc(facts, func(f Facts) bool { return f.Dir == m.Point }) {
+				found[len(asked)+i] = Facts{Dir: m.Point, Dead: true}
 			}
 		})
 	}
 	wg.Wait()
-	facts = append(slices.DeleteFunc(found, func(f monitor.Facts) bool { return f.Dir == "" }), facts...)
+	facts = append(slices.DeleteFunc(found, func(f Facts) bool { return f.Dir == "" }), facts...)
 	for i, f := range facts {
 		facts[i].Restarting = f.Dead && isRestarting(all, f.Dir)
 	}
@@ -122,7 +118,7 @@ func hasNoDaemon(all []*rundir.Record, m procfs.Mount) bool {
 
 // DeadOfVolume returns the mounts that killed daemons have left of the volume of the status tree
 // id. It accesses no mount.
-func DeadOfVolume(all []*rundir.Record, id string) (dead []monitor.Facts) {
+func DeadOfVolume(all []*rundir.Record, id string) (dead []Facts) {
 	if slices.ContainsFunc(all, func(r *rundir.Record) bool { return r.ID == id && r.Snapshot }) {
 		return nil
 	}
@@ -131,15 +127,15 @@ func DeadOfVolume(all []*rundir.Record, id string) (dead []monitor.Facts) {
 		if slices.ContainsFunc(all, func(r *rundir.Record) bool {
 			return r.Dir == m.Point && r.Dev == m.Dev && strings.HasPrefix(r.ID, volume) && !r.Snapshot
 		}) {
-			dead = append(dead, monitor.Facts{Dir: m.Point, Dead: true})
+			dead = append(dead, Facts{Dir: m.Point, Dead: true})
 		}
 	}
 	return dead
 }
 
 // AskDaemon reads the vitals of a live daemon.
-func AskDaemon(runDir string, r *rundir.Record) monitor.Facts {
-	f := monitor.Facts{Dir: r.Dir, Meta: r.Meta, Data: r.Data}
+func AskDaemon(runDir string, r *rundir.Record) Facts {
+	f := Facts{Dir: r.Dir, Meta: r.Meta, Data: r.Data}
 	var err error
 	f.Vitals, err = rundir.ReadStatus[mount.Vitals](filepath.Join(rundir.Dir(runDir).StatusTree(r.ID),
 		mount.VitalsFile))
@@ -154,9 +150,9 @@ func AskDaemon(runDir string, r *rundir.Record) monitor.Facts {
 	case errors.Is(err, syscall.ETIMEDOUT):
 		err = fmt.Errorf("no answer within %v", rundir.StatusWait)
 	case mountpoint.IsDead(r.Dir): // a killed daemon stays a process until its last thread has ended
-		return monitor.Facts{Dir: r.Dir, Dead: true}
+		return Facts{Dir: r.Dir, Dead: true}
 	}
-	f = monitor.Facts{Dir: r.Dir,
+	f = Facts{Dir: r.Dir,
 		Silent: fmt.Errorf("the daemon (process %d) does not report its state (%w)", r.PID, err)}
 	pid := r.LocalPID()
 	if state, err := procfs.Process(pid).State(); err == nil && state.Stopped {

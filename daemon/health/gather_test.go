@@ -14,7 +14,6 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/client/rundir"
-	"scoutfs/daemon/monitor"
 	"scoutfs/mount"
 
 	"github.com/google/go-cmp/cmp"
@@ -87,7 +86,7 @@ func testGather(t *testing.T) {
 	if err != nil || len(facts) != 1 || facts[0].Dir != r.Dir {
 		t.Fatalf("%+v, %v", facts, err)
 	}
-	if diff := cmp.Diff(&monitor.ArchiveHealth{HasArchive: true, Faults: faults}, facts[0].ArchiveHealth); diff != "" {
+	if diff := cmp.Diff(&Archive{HasArchive: true, Faults: faults}, facts[0].ArchiveHealth); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
 	if got := lookAtArchive(h.runDir, without); len(got.Faults) != 1 || got.Faults[0].Code != "archive_unchecked" {

@@ -11,7 +11,6 @@ import (
 
 	"scoutfs/client/rundir"
 	"scoutfs/daemon/fstab"
-	"scoutfs/daemon/monitor"
 )
 
 func TestVolumesOfTheHost(t *testing.T) {
@@ -40,7 +39,7 @@ func TestVolumesOfTheHost(t *testing.T) {
 	p.hasSystemd = true
 	got := ""
 	for _, f := range p.complete(nil, "") {
-		worst, found := monitor.Judge(f)
+		worst, found := Judge(f)
 		got += fmt.Sprintln(worst, f.Dir, f.Host.GivesUp, len(found), found[0].Command)
 	}
 	const want = `critical /v/new one false 1 systemctl start --no-block 'v-new\x20one.mount'

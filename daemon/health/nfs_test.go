@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"scoutfs/client/rundir"
-	"scoutfs/daemon/monitor"
 	"scoutfs/host/nfsd"
 	"scoutfs/host/procfs"
 	"scoutfs/mount"
@@ -57,9 +56,9 @@ func TestUnsafeExports(t *testing.T) {
 			}
 		}
 		r := &rundir.Record{Dev: "0:300", PIDNS: c.pids, Options: c.options}
-		host := &monitor.Host{NFS: readNFS(root, append(slices.Clone(table), c.more), r)}
-		_, findings := monitor.Judge(monitor.Facts{Dir: "/v", Vitals: &mount.Vitals{}, Host: host})
-		findings = slices.DeleteFunc(findings, func(f monitor.Finding) bool { return f.Code != "nfs_unsafe" })
+		host := &Host{NFS: readNFS(root, append(slices.Clone(table), c.more), r)}
+		_, findings := Judge(Facts{Dir: "/v", Vitals: &mount.Vitals{}, Host: host})
+		findings = slices.DeleteFunc(findings, func(f Finding) bool { return f.Code != "nfs_unsafe" })
 		isWarned := len(findings) == 1 && strings.Contains(findings[0].Message, c.want)
 		if c.want == "" && len(findings) > 0 || c.want != "" && !isWarned {
 			t.Errorf("%s: want %q: %+v", name, c.want, findings)

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"scoutfs/client/rundir"
-	"scoutfs/daemon/monitor"
 	"scoutfs/host/procfs"
 	"scoutfs/mount"
 )
@@ -45,8 +44,8 @@ func (h smbHost) findings(t *testing.T) (list []string) {
 		{Dev: "0:9", Point: "/srv/bound"}, {Dev: "0:10", Point: "/mnt/v/other"},
 	}
 	smb := readSMB(root, table, &rundir.Record{Dir: "/mnt/v", Dev: "0:9", Options: h.options})
-	_, found := monitor.Judge(monitor.Facts{
-		Host: &monitor.Host{SMB: smb}, Vitals: &mount.Vitals{Mounts: make([]mount.Peer, 2)},
+	_, found := Judge(Facts{
+		Host: &Host{SMB: smb}, Vitals: &mount.Vitals{Mounts: make([]mount.Peer, 2)},
 	})
 	for _, f := range found {
 		if f.Code == "smb_unsafe" {

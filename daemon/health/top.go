@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"scoutfs/client/rundir"
-	"scoutfs/daemon/monitor"
 	"scoutfs/fusefs/fuseconn"
 	"scoutfs/host/owners"
 )
@@ -35,7 +34,7 @@ type Totals map[string]fuseconn.Usage
 func TopReader(runDir rundir.Dir, id string, by Grouping) func() (Totals, error) {
 	if by == ByOperation {
 		return func() (Totals, error) {
-			totals, err := rundir.ReadStatus[Totals](filepath.Join(runDir.StatusTree(id), monitor.RequestsFile))
+			totals, err := rundir.ReadStatus[Totals](filepath.Join(runDir.StatusTree(id), RequestsFile))
 			if err != nil {
 				return nil, err
 			}
@@ -43,7 +42,7 @@ func TopReader(runDir rundir.Dir, id string, by Grouping) func() (Totals, error)
 		}
 	}
 	return func() (Totals, error) {
-		path := filepath.Join(runDir.DebugTree(id), monitor.CallersFile)
+		path := filepath.Join(runDir.DebugTree(id), CallersFile)
 		callers, err := rundir.ReadStatus[[]fuseconn.CallerUsage](path)
 		if err != nil {
 			return nil, err

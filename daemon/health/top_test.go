@@ -13,7 +13,6 @@ import (
 
 	"scoutfs/base/stats"
 	"scoutfs/client/rundir"
-	"scoutfs/daemon/monitor"
 	"scoutfs/fusefs/fuseconn"
 
 	"github.com/google/go-cmp/cmp"
@@ -87,7 +86,7 @@ func TestReader(t *testing.T) {
 	if err := os.MkdirAll(runDir.DebugTree(id), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(runDir.DebugTree(id), monitor.CallersFile), b, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(runDir.DebugTree(id), CallersFile), b, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for by, want := range map[Grouping]Totals{

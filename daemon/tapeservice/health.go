@@ -9,33 +9,33 @@ import (
 
 	"scoutfs/archive/tape"
 	"scoutfs/base/text"
-	"scoutfs/daemon/monitor"
+	"scoutfs/daemon/health"
 )
 
 // Checks are the health codes of a tape server.
-var Checks = []monitor.Check{
-	{Code: "tape_server_down", Severity: monitor.Critical, Summary: "the tape server of this host does not answer"},
-	{Code: "tape_catalog_incomplete", Severity: monitor.Critical, Summary: "a cartridge must be scanned"},
-	{Code: "tape_catalog_empty", Severity: monitor.Critical, Summary: "the catalogue knows none of the cartridges"},
-	{Code: "tape_cartridge_wanted", Severity: monitor.Critical, Summary: "work waits until a cartridge is inserted"},
-	{Code: "tape_spool_full", Severity: monitor.Warning, Summary: "a copy has lacked room in the last 10 minutes"},
-	{Code: "tape_blanks_low", Severity: monitor.Warning, Summary: "a pool has fewer blank cartridges than min_blank"},
-	{Code: "tape_cleaning_needed", Severity: monitor.Warning, Summary: "a drive asks to be cleaned"},
-	{Code: "tape_drive_failing", Severity: monitor.Warning, Summary: "the last use of a drive or the changer failed"},
-	{Code: "tape_cartridge_faulty", Severity: monitor.Warning, Summary: "a cartridge that is still in use has failed"},
-	{Code: "tape_cartridge_resting", Severity: monitor.Warning, Summary: "the drives cannot use a cartridge for now"},
-	{Code: "tape_not_ready", Severity: monitor.Warning, Summary: "work waits for a drive or the changer"},
-	{Code: "tape_alert", Severity: monitor.Warning, Summary: "TapeAlert warns of a drive or of a cartridge"},
+var Checks = []health.Check{
+	{Code: "tape_server_down", Severity: health.Critical, Summary: "the tape server of this host does not answer"},
+	{Code: "tape_catalog_incomplete", Severity: health.Critical, Summary: "a cartridge must be scanned"},
+	{Code: "tape_catalog_empty", Severity: health.Critical, Summary: "the catalogue knows none of the cartridges"},
+	{Code: "tape_cartridge_wanted", Severity: health.Critical, Summary: "work waits until a cartridge is inserted"},
+	{Code: "tape_spool_full", Severity: health.Warning, Summary: "a copy has lacked room in the last 10 minutes"},
+	{Code: "tape_blanks_low", Severity: health.Warning, Summary: "a pool has fewer blank cartridges than min_blank"},
+	{Code: "tape_cleaning_needed", Severity: health.Warning, Summary: "a drive asks to be cleaned"},
+	{Code: "tape_drive_failing", Severity: health.Warning, Summary: "the last use of a drive or the changer failed"},
+	{Code: "tape_cartridge_faulty", Severity: health.Warning, Summary: "a cartridge that is still in use has failed"},
+	{Code: "tape_cartridge_resting", Severity: health.Warning, Summary: "the drives cannot use a cartridge for now"},
+	{Code: "tape_not_ready", Severity: health.Warning, Summary: "work waits for a drive or the changer"},
+	{Code: "tape_alert", Severity: health.Warning, Summary: "TapeAlert warns of a drive or of a cartridge"},
 }
 
-func finding(code, command, message string, args ...any) monitor.Finding {
-	i := slices.IndexFunc(Checks, func(c monitor.Check) bool { return c.Code == code })
-	return monitor.Finding{Code: code, Severity: Checks[i].Severity, Dir: "tape", Command: command,
+func finding(code, command, message string, args ...any) health.Finding {
+	i := slices.IndexFunc(Checks, func(c health.Check) bool { return c.Code == code })
+	return health.Finding{Code: code, Severity: Checks[i].Severity, Dir: "tape", Command: command,
 		Message: fmt.Sprintf(message, args...)}
 }
 
 // Health judges the tape server of this host, if one has run there since the host booted.
-func (d Dir) Health() (list []monitor.Finding, hasServer bool) {
+func (d Dir) Health() (list []health.Finding, hasServer bool) {
 	if _, err := os.Stat(d.path("")); err != nil {
 		return nil, false
 	}
@@ -47,7 +47,7 @@ func (d Dir) Health() (list []monitor.Finding, hasServer bool) {
 }
 
 // Judge returns what is wrong in a status.
-func Judge(st *tape.Status) (list []monitor.Finding) {
+func Judge(st *tape.Status) (list []health.Finding) {
 	add := func(holds bool, code, command, message string, args ...any) {
 		if holds {
 			list = append(list, finding(code, "scoutfs tape "+command, message, args...))

@@ -11,7 +11,7 @@ import (
 	"scoutfs/archive/tape"
 	"scoutfs/archive/tape/library"
 	"scoutfs/archive/tape/scsi"
-	"scoutfs/daemon/monitor"
+	"scoutfs/daemon/health"
 	"scoutfs/tests/rig/testenv"
 )
 
@@ -34,7 +34,7 @@ func TestEachCode(t *testing.T) {
 	found = append(found, Judge(&tape.Status{Cartridges: []tape.Cartridge{{State: "unknown"}}})...)
 	for _, c := range Checks {
 		if len(found) != len(Checks) ||
-			!slices.ContainsFunc(found, func(f monitor.Finding) bool { return f.Code == c.Code }) {
+			!slices.ContainsFunc(found, func(f health.Finding) bool { return f.Code == c.Code }) {
 			t.Errorf("%s is not once among %v", c.Code, found)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"syscall"
 
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/block/farspare"
 	"scoutfs/format"
 	"scoutfs/quorum/slotaddr"
@@ -37,7 +36,7 @@ func (c *checker) checkSupers() (ok bool, err error) {
 	} else if newer := farspare.Newer(c.meta, c.data, meta); newer != nil {
 		// No repair may be planned from it: that would overwrite blocks of the newer state.
 		c.err(1, place{structure: "metadata super", block: format.SuperBlkno}, "%s",
-			strings.TrimPrefix(durable.Outdated(c.meta.Name(), meta, newer).Reason, "super: "))
+			strings.TrimPrefix(block.Outdated(c.meta.Name(), meta, newer).Reason, "super: "))
 		return false, nil
 	}
 	c.super = meta

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/cluster/server"
 	"scoutfs/format"
 	"scoutfs/offline/check"
@@ -147,7 +146,7 @@ func TestOutdatedSuper(t *testing.T) {
 		old := v.super()
 		c.lost(v)
 		want := v.super()
-		v.write(v.meta, format.SuperBlkno, durable.SuperBytes(old))
+		v.write(v.meta, format.SuperBlkno, block.SuperBytes(old))
 		v.updateFar() // must not destroy the evidence
 		if !v.isCalledOutdated() {
 			t.Errorf("%s: the check accepts the super block", name)
@@ -177,7 +176,7 @@ func TestOutdatedSuperThatWasUsed(t *testing.T) {
 	for range 2 {
 		must(t, server.ChangeSuper(v.meta, func(*format.Super) error { return nil }))
 	}
-	for b := durable.SpareBlkno; b < durable.SpareBlkno+2; b++ {
+	for b := block.SpareBlkno; b < block.SpareBlkno+2; b++ {
 		v.write(other.meta, b, v.read(v.meta, b))
 	}
 	root := other.super().FSRoot

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/block/farspare"
 	"scoutfs/format"
 )
@@ -18,7 +17,7 @@ type finder struct {
 	ctx        context.Context
 	dev        block.Device
 	dataDev    block.Device
-	state      *durable.Supers
+	state      *block.Supers
 	far        *farspare.Copy // nil if the data device has none
 	data       *format.Super  // what the data device has
 	dataWhole  bool
@@ -37,7 +36,7 @@ func (f *finder) find(p *SuperPlan) error {
 		return nil
 	}
 	// mkfs of the original leaves the spares of an earlier volume.
-	copies := slices.DeleteFunc(slices.Clone(f.state.Copies), func(c durable.Spare) bool {
+	copies := slices.DeleteFunc(slices.Clone(f.state.Copies), func(c block.Spare) bool {
 		return !sameVolume(&c.Super, f.data)
 	})
 	guesses := f.likely(f.corrections(), copies)
@@ -70,7 +69,7 @@ func (f *finder) find(p *SuperPlan) error {
 		far = farspare.FindRoots(f.dev, &f.far.Super)
 	}
 	switch {
-	case far.AreUsable() && (!isNearUsable || durable.Lead(&f.far.Super, newest) > 0):
+	case far.AreUsable() && (!isNearUsable || block.Lead(&f.far.Super, newest) > 0):
 		f.useFar(p)
 	case isNearUsable:
 		use(newest, fmt.Sprintf("from a spare with the sequence number %d, and %s", newest.Seq, slotsText(newest)))
@@ -88,13 +87,13 @@ func (f *finder) find(p *SuperPlan) error {
 
 // likely reduces guesses to one that restores the slots and sizes which another super block of the
 // volume has. Damage of these leaves many guesses sound.
-func (f *finder) likely(guesses []*format.Super, copies []durable.Spare) []*format.Super {
+func (f *finder) likely(guesses []*format.Super, copies []block.Spare) []*format.Super {
 	same := func(a, b *format.Super) bool {
 		return a.Quorum == b.Quorum && a.TotalMetaBlocks == b.TotalMetaBlocks && a.TotalDataBlocks == b.TotalDataBlocks
 	}
 	raw, _ := load(f.state.Primary)
 	for _, g := range guesses {
-		known := same(g, f.data) || slices.ContainsFunc(copies, func(c durable.Spare) bool { return same(g, &c.Super) })
+		known := same(g, f.data) || slices.ContainsFunc(copies, func(c block.Spare) bool { return same(g, &c.Super) })
 		if known && !same(g, &raw) {
 			return []*format.Super{g}
 		}
@@ -103,7 +102,7 @@ func (f *finder) likely(guesses []*format.Super, copies []durable.Spare) []*form
 }
 
 // doubt says why the newest copy may lack a commit. It is empty if the copy lacks none.
-func (f *finder) doubt(copies []durable.Spare) string {
+func (f *finder) doubt(copies []block.Spare) string {
 	c := &copies[0]
 	raw, _ := load(f.state.Primary)
 	elections, known := f.state.Elections(c.Super.Hdr.Fsid)

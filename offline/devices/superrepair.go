@@ -9,7 +9,6 @@ import (
 
 	"scoutfs/base/text"
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/block/farspare"
 	"scoutfs/format"
 	"scoutfs/offline/check"
@@ -99,10 +98,10 @@ func PlanSupers(ctx context.Context, meta, data block.Device) (*SuperPlan, error
 	if meta.Size() < int64(format.FirstMetaBlkno)<<format.LargeShift || data.Size() < block.SuperOff+format.SmallSize {
 		return p, nil
 	}
-	buf, onData := block.AlignedBuf(durable.SupersReadSize), block.AlignedBuf(format.SmallSize)
+	buf, onData := block.AlignedBuf(block.SupersReadSize), block.AlignedBuf(format.SmallSize)
 	defer block.FreeBuf(buf)
 	defer block.FreeBuf(onData)
-	state, err := durable.ReadSupers(meta, buf)
+	state, err := block.ReadSpares(meta, buf)
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +187,7 @@ func withSuper(d block.Device, s *format.Super) block.Device {
 	if s == nil {
 		return d
 	}
-	b := durable.SuperBytes(s)
+	b := block.SuperBytes(s)
 	format.SetChecksum(b)
 	return overlay{d, b}
 }

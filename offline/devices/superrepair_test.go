@@ -14,7 +14,6 @@ import (
 	"testing"
 
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/btree"
 	"scoutfs/cluster/server"
 	"scoutfs/format"
@@ -95,10 +94,10 @@ func (v *volume) super() *format.Super {
 
 // withoutSpares runs fn as a program that does not know the spares.
 func (v *volume) withoutSpares(fn func()) {
-	a, b := v.read(v.meta, durable.SpareBlkno), v.read(v.meta, durable.SpareBlkno+1)
+	a, b := v.read(v.meta, block.SpareBlkno), v.read(v.meta, block.SpareBlkno+1)
 	fn()
-	v.write(v.meta, durable.SpareBlkno, a)
-	v.write(v.meta, durable.SpareBlkno+1, b)
+	v.write(v.meta, block.SpareBlkno, a)
+	v.write(v.meta, block.SpareBlkno+1, b)
 }
 
 // otherLeader is elected and commits, as the original would.
@@ -131,7 +130,7 @@ var write = devices.SuperOptions{Write: true}
 func (v *volume) restored(what any, want *format.Super) {
 	v.t.Helper()
 	out, _ := v.repair(write)
-	if got := v.read(v.meta, format.SuperBlkno); !bytes.Equal(got, durable.SuperBytes(want)) {
+	if got := v.read(v.meta, format.SuperBlkno); !bytes.Equal(got, block.SuperBytes(want)) {
 		v.t.Fatalf("%v: another super block is there after:\n%s", what, out)
 	}
 }
@@ -190,7 +189,7 @@ func TestLostSuper(t *testing.T) {
 			must(v.t, err)
 		}},
 		"after another leader": {before: (*volume).otherLeader, risk: "elected later"},
-		"with a spare": {before: func(v *volume) { v.write(v.meta, durable.SpareBlkno+1, nil) },
+		"with a spare": {before: func(v *volume) { v.write(v.meta, block.SpareBlkno+1, nil) },
 			risk: "other spare"},
 		"with a quorum block": {
 			before: func(v *volume) { v.write(v.meta, format.QuorumBlkno+3, nil) }, risk: "quorum",
@@ -267,7 +266,7 @@ func TestPowerCutDuringCommit(t *testing.T) {
 	for mask := range 16 {
 		v := now.clone()
 		for blkno, isNew := range map[format.Blkno]int{
-			format.SuperBlkno: mask, durable.SpareBlkno: mask >> 2, durable.SpareBlkno + 1: mask >> 2,
+			format.SuperBlkno: mask, block.SpareBlkno: mask >> 2, block.SpareBlkno + 1: mask >> 2,
 		} {
 			b := v.read(old.meta, blkno)
 			for sector := range 2 {

@@ -29,7 +29,6 @@ import (
 	"uuid"
 
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/format"
 	"scoutfs/quorum/clusterkey"
 )
@@ -97,7 +96,7 @@ func Format(meta, data block.Device, o Options) (*format.Super, error) {
 	if err := block.WriteSuper(data, &onData); err != nil {
 		return nil, err
 	}
-	buf, spares := block.AlignedBuf(durable.SpareWriteSize), durable.FirstSpareKeeper()
+	buf, spares := block.AlignedBuf(block.SpareWriteSize), block.FirstSpareKeeper()
 	defer block.FreeBuf(buf)
 	if err := spares.Write(meta, buf, s); err != nil {
 		return nil, err

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"scoutfs/base/text"
-	"scoutfs/daemon/monitor"
+	"scoutfs/daemon/health"
 	"scoutfs/fence/proof"
 	"scoutfs/format"
 	"scoutfs/mount"
@@ -24,7 +24,7 @@ func (c *cluster) awaitFenceAdvice(mounts []*mount.Mount, words string) string {
 	for range 60 {
 		time.Sleep(time.Second)
 		for _, m := range mounts {
-			_, found := monitor.Judge(monitor.Facts{Vitals: m.Vitals()})
+			_, found := health.Judge(health.Facts{Vitals: m.Vitals()})
 			for _, f := range found {
 				if f.Code == "fence_waiting" && strings.Contains(f.Message, words) {
 					return f.Command

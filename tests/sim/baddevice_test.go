@@ -17,7 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/daemon/monitor"
+	"scoutfs/daemon/health"
 	"scoutfs/format"
 	"scoutfs/mount"
 	"scoutfs/tests/rig/simdisk"
@@ -254,12 +254,12 @@ func (s *scene) watchHealth(m *mount.Mount, device string) {
 		if !due && m != s.holder { // the holder's own checks use its metadata device
 			continue
 		}
-		_, found := monitor.Judge(monitor.Facts{Vitals: m.Vitals()})
+		_, found := health.Judge(health.Facts{Vitals: m.Vitals()})
 		if s.off.Load() != nil {
 			return
 		}
-		if due && !slices.ContainsFunc(found, func(f monitor.Finding) bool {
-			return f.Severity == monitor.Critical && strings.Contains(f.Message, name)
+		if due && !slices.ContainsFunc(found, func(f health.Finding) bool {
+			return f.Severity == health.Critical && strings.Contains(f.Message, name)
 		}) {
 			s.errorf("after %v health on %016x does not name %s: %+v", time.Since(s.began),
 				uint64(m.Rid()), name, found)

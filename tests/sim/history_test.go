@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/daemon/monitor"
+	"scoutfs/daemon/health"
 	"scoutfs/fence/proof"
 	"scoutfs/mount"
 )
@@ -30,7 +30,7 @@ func (c *cluster) onlyFence(m *mount.Mount) proof.Event {
 }
 
 func healthCodes(m *mount.Mount) (codes []string) {
-	_, found := monitor.Judge(monitor.Facts{Vitals: m.Vitals()})
+	_, found := health.Judge(health.Facts{Vitals: m.Vitals()})
 	for _, f := range found {
 		codes = append(codes, f.Code)
 	}

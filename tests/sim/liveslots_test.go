@@ -19,7 +19,6 @@ import (
 
 	"scoutfs/base/text"
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/block/farspare"
 	"scoutfs/format"
 	"scoutfs/mount"
@@ -415,7 +414,7 @@ func TestLiveSlotsUsedAgain(t *testing.T) {
 		if state := v.statusOf(v.admin.mounted()).Slots[h.slot].State; state != mount.SlotUnmounted {
 			v.errorf("the new slot is %s", state)
 		}
-		supers, err := durable.ReadSupers(v.disks[metaDisk].Disk, block.AlignedBuf(durable.SupersReadSize))
+		supers, err := block.ReadSpares(v.disks[metaDisk].Disk, block.AlignedBuf(block.SupersReadSize))
 		v.must("read", err)
 		spare := supers.Copies[0]
 		if sum, _ := supers.Elections(spare.Super.Hdr.Fsid); sum != spare.Elections {

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"scoutfs/daemon/monitor"
+	"scoutfs/daemon/health"
 	"scoutfs/fence/proof"
 	"scoutfs/mount"
 	"scoutfs/tests/rig/simnet"
@@ -138,7 +138,7 @@ func (o *outage) expectRequests(want int64) {
 
 func (o *outage) expectHealth(i int, code, text string) {
 	o.t.Helper()
-	_, found := monitor.Judge(monitor.Facts{Vitals: o.all[i].Vitals()})
+	_, found := health.Judge(health.Facts{Vitals: o.all[i].Vitals()})
 	for _, f := range found {
 		if f.Code == code && strings.Contains(f.Message, text) {
 			return
@@ -192,7 +192,7 @@ func TestOutageFencesNoHost(t *testing.T) {
 		o.expectHealth(0, "no_majority", "hears 1 of the 3 members")
 		o.expectHealth(0, "fence_waiting", "until a majority of 2 members")
 		o.survive()
-		_, found := monitor.Judge(monitor.Facts{Vitals: o.all[0].Vitals()})
+		_, found := health.Judge(health.Facts{Vitals: o.all[0].Vitals()})
 		for _, f := range found {
 			if f.Code == "no_majority" || f.Code == "fence_waiting" {
 				o.errorf("health after the outage: %+v", f)

@@ -19,7 +19,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
 	"scoutfs/archive/importer/ledger"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/source"
 	"scoutfs/base/spill"
 )
@@ -202,7 +201,7 @@ func (l *Lister) setOrigin(it *Item, o *source.Object, offset int64, isWhole boo
 	c := container.Copy{
 		Destination: source.Prefix + l.SourceName, Version: it.Version, Offset: offset, Size: it.Size, Mtime: it.Mtime,
 	}
-	if isWhole && o.Holes >= layout.BlockSize {
+	if isWhole && o.Holes >= container.BlockSize {
 		at.Form = source.SparseFile
 		c.Stored = max(o.Size-o.Holes, 1)
 	}

@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/source"
 	"scoutfs/base/spill"
 )
@@ -58,8 +58,8 @@ func (f *found) read(it *Item) (data []byte, stored int64, _ error) {
 	r, c := source.Reader{Source: f.Source}, it.Copies[0]
 	defer r.Close()
 	data = make([]byte, it.Size)
-	w := layout.WriterFunc(func(b []byte, off int64) error { copy(data[off:], b); return nil })
-	m, err := r.Read(context.Background(), w, &c, layout.NewBlockSum(c.Size))
+	w := container.WriterFunc(func(b []byte, off int64) error { copy(data[off:], b); return nil })
+	m, err := r.Read(context.Background(), w, &c, container.NewBlockHasher(c.Size))
 	return data, m.Bytes(), err
 }
 

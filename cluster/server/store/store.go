@@ -28,7 +28,6 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/base/syncs"
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/format"
 )
 
@@ -111,15 +110,15 @@ type Store struct {
 	written atomic.Pointer[format.Super] // the last super block that was written; never changed
 
 	mu     syncs.Mutex
-	super  format.Super        // what the next commit writes; guarded by mu
-	writer *block.Writer       // guarded by mu
-	pair   *alloc.Pair         // guarded by mu
-	active int                 // index of the pair's lists in super; guarded by mu
-	source int                 // index in super.MetaAlloc of the tree to allocate from; guarded by mu
-	toFill int                 // lists of freed blocks that Options.FillFreed still fills; guarded by mu
-	spares durable.SpareKeeper // guarded by mu
-	torn   bool                // the device has a torn super block; guarded by mu
-	broken error               // why there are no more commits; guarded by mu
+	super  format.Super      // what the next commit writes; guarded by mu
+	writer *block.Writer     // guarded by mu
+	pair   *alloc.Pair       // guarded by mu
+	active int               // index of the pair's lists in super; guarded by mu
+	source int               // index in super.MetaAlloc of the tree to allocate from; guarded by mu
+	toFill int               // lists of freed blocks that Options.FillFreed still fills; guarded by mu
+	spares block.SpareKeeper // guarded by mu
+	torn   bool              // the device has a torn super block; guarded by mu
+	broken error             // why there are no more commits; guarded by mu
 
 	pins    []*Pin          // guarded by mu
 	drained bool            // the trees may have blocks that written still uses; guarded by mu

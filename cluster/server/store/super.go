@@ -6,16 +6,15 @@ import (
 	"fmt"
 
 	"scoutfs/block"
-	"scoutfs/block/durable"
 	"scoutfs/format"
 )
 
 // loadSparesLocked finds out where the next copy of the super block goes, and whether sup came from
 // a copy. It fails if sup is outdated.
 func (s *Store) loadSparesLocked(sup *format.Super) error {
-	buf := block.AlignedBuf(durable.SupersReadSize)
+	buf := block.AlignedBuf(block.SupersReadSize)
 	defer block.FreeBuf(buf)
-	state, err := durable.ReadSupers(s.o.Meta, buf)
+	state, err := block.ReadSpares(s.o.Meta, buf)
 	if err != nil {
 		return fmt.Errorf("server: read the spare super blocks: %w", err)
 	}
@@ -23,7 +22,7 @@ func (s *Store) loadSparesLocked(sup *format.Super) error {
 	s.torn = state.Torn() != nil
 	switch spare, lead := state.Lead(sup); {
 	case lead > 1:
-		return fmt.Errorf("server: %w", durable.Outdated(s.o.Meta.Name(), sup, &spare.Super))
+		return fmt.Errorf("server: %w", block.Outdated(s.o.Meta.Name(), sup, &spare.Super))
 	case lead == 1:
 		s.o.OnUnfinished()
 	}
@@ -47,7 +46,7 @@ func (s *Store) replaceTornLocked() error {
 
 // putSuperLocked is block.WriteSuper without its read of the copies.
 func (s *Store) putSuperLocked(sup *format.Super) error {
-	buf := block.AlignedBuf(durable.SpareWriteSize)
+	buf := block.AlignedBuf(block.SpareWriteSize)
 	defer block.FreeBuf(buf)
 	s.o.OnSuper(sup)
 	return s.spares.Write(s.o.Meta, buf, sup)

@@ -25,7 +25,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
 	"scoutfs/archive/traits"
@@ -158,7 +157,7 @@ func (v slowVolume) ReadOnline(ino format.Ino, version uint64, off int64, b []by
 }
 
 func hasData(key string) bool {
-	return strings.HasPrefix(key, destination.ObjectsPrefix) || strings.HasPrefix(key, layout.SegmentPrefix)
+	return strings.HasPrefix(key, destination.ObjectsPrefix) || strings.HasPrefix(key, container.SegmentPrefix)
 }
 
 // Traits returns what the tape server has announced.
@@ -240,7 +239,7 @@ func (m *Mover) CountTables(size int64) *atomic.Int64 {
 	n, open := new(atomic.Int64), m.Env.OpenStore
 	m.Env.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
 		s, err := open(ctx, address)
-		return tableCounter{s.(SlowStore), layout.PiecesSize(Piece, size), n}, err
+		return tableCounter{s.(SlowStore), container.PiecesSize(Piece, size), n}, err
 	}
 	return n
 }
@@ -273,14 +272,14 @@ func (w *World) CutFile(n int) []byte {
 // ExpectSegments counts the segments of a store.
 func ExpectSegments(t *testing.T, s *simtest.Store, want int) {
 	t.Helper()
-	if keys := s.Keys(layout.SegmentPrefix); len(keys) != want {
+	if keys := s.Keys(container.SegmentPrefix); len(keys) != want {
 		t.Fatalf("the store has the segments %q, want %d", keys, want)
 	}
 }
 
 // IsOfSegment reports whether a call does op to a segment.
 func IsOfSegment(c simtest.Call, op string) bool {
-	return c.Op == op && c.Store == Store1 && strings.HasPrefix(c.Name, layout.SegmentPrefix)
+	return c.Op == op && c.Store == Store1 && strings.HasPrefix(c.Name, container.SegmentPrefix)
 }
 
 // Counting runs a command that must succeed, and counts one kind of its calls for segments of
@@ -307,7 +306,7 @@ func (h *Node) Interrupt(op string, c Command, blow func(*simtest.Process)) {
 	h.T.Helper()
 	p := h.Process()
 	p.SetHook(func(c simtest.Call, do func() error) error {
-		if _, i := layout.ParseSegmentKey(PlainKey(c.Name)); !IsOfSegment(c, op) || i < 5 {
+		if _, i := container.ParseSegmentKey(PlainKey(c.Name)); !IsOfSegment(c, op) || i < 5 {
 			return do()
 		}
 		time.Sleep(time.Second)

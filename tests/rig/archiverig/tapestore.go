@@ -18,8 +18,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/tape"
 	"scoutfs/archive/traits"
@@ -146,7 +146,7 @@ func (s *TapeStore) IsReadBack(ctx context.Context, key string) (bool, error) {
 // Put stores an object, and commits it.
 func (s *TapeStore) Put(ctx context.Context, key string, body io.Reader, _ int64) error {
 	upload := ".uploads/" + env.RandomName()
-	_, err := s.Call(ctx, layout.ReaderFunc(func(b []byte) (int, error) {
+	_, err := s.Call(ctx, container.ReaderFunc(func(b []byte) (int, error) {
 		n, err := body.Read(b)
 		defer s.w.disk.Acquire()()
 		time.Sleep(time.Duration(float64(n) / s.w.Rate * 1e9))

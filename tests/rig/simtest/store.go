@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/archive/container"
 	"scoutfs/archive/env"
-	"scoutfs/archive/layout"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
 	"scoutfs/archive/traits"
@@ -326,7 +326,7 @@ func (c storeClient) admitted(ctx context.Context, op, key string, fn func(s *St
 // Put is one call for the hook, after the body was read: the call that makes the object appear.
 func (c storeClient) Put(ctx context.Context, key string, body io.Reader, size int64) error {
 	s := c.store()
-	data, err := io.ReadAll(layout.ReaderFunc(func(b []byte) (int, error) {
+	data, err := io.ReadAll(container.ReaderFunc(func(b []byte) (int, error) {
 		return s.transfer(ctx, shaper.Up, body, b)
 	}))
 	if err == nil && size >= 0 && int64(len(data)) != size {
