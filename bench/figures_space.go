@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/mount"
@@ -279,7 +281,7 @@ func (f *figures) afterCrash(ctx context.Context) (err error) {
 	for i := range all {
 		wg.Go(func() {
 			if i > 0 {
-				all[i], errs[i] = v.mountSlot(ctx, &j, meta, data, mount.NoSlot)
+				all[i], errs[i] = v.mountSlot(ctx, &j, meta, data, mountstate.NoSlot)
 			}
 			if errs[i] == nil {
 				errs[i] = litter(all[i].Volume(), "mount"+strconv.Itoa(i), files)

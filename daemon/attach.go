@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"golang.org/x/sys/unix"
 
 	"scoutfs/client"
@@ -17,7 +19,6 @@ import (
 	"scoutfs/daemon/ublk"
 	"scoutfs/format"
 	"scoutfs/host/procfs"
-	"scoutfs/mount"
 )
 
 // AttachBlock makes the file at path a block device.
@@ -63,7 +64,7 @@ func hasRid(path, id string) bool {
 	}
 	defer unix.Close(fd)
 	more, err := client.File{Fd: fd}.StatfsMore()
-	return err == nil && mount.StatusID(more.Fsid, format.Rid(more.Rid)) == id
+	return err == nil && mountstate.ID(more.Fsid, format.Rid(more.Rid)) == id
 }
 
 // DetachBlock removes the block device with a name, or the one of the file with that name.

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/mount"
 	"scoutfs/offline/devices"
 	"scoutfs/quorum/slotaddr"
@@ -34,7 +36,7 @@ func withSlot(options string, slot int) string {
 		return options
 	}
 	list[i] = fmt.Sprint("quorum_slot_nr=", slot)
-	if slot == mount.NoSlot {
+	if slot == mountstate.NoSlot {
 		list = slices.Delete(list, i, i+1)
 	}
 	return strings.Join(list, ",")
@@ -46,8 +48,8 @@ func (d *Daemon) successorArgs(slot int) []string {
 	a := *d.args
 	list, _ := mount.SplitOptions(strings.Join(a.Options, ",")) // the mount has accepted them
 	list = slices.DeleteFunc(list, func(option string) bool {
-		o, _ := mount.DefaultOptions().With(strings.TrimSpace(option)) // other layers have options too
-		return o.QuorumSlot != mount.NoSlot || isAutoSlot(option)
+		o, _ := mount.WithOptions(mount.DefaultOptions(), strings.TrimSpace(option)) // other layers have options too
+		return o.QuorumSlot != mountstate.NoSlot || isAutoSlot(option)
 	})
 	a.Options = []string{withSlot(strings.Join(append(list, AutoSlot), ","), slot)}
 	return a.commandLine()
@@ -60,7 +62,7 @@ func (d *Daemon) findSlot(ctx context.Context) error {
 		return err
 	}
 	d.opts.QuorumSlot, err = slotaddr.Own(slots)
-	if err == nil && d.opts.QuorumSlot == mount.NoSlot {
+	if err == nil && d.opts.QuorumSlot == mountstate.NoSlot {
 		d.log.Info("this host has the address of no quorum slot, so the mount does not vote")
 	}
 	return err

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"strings"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/block"
 	"scoutfs/mount"
 	"scoutfs/quorum/slotaddr"
@@ -15,7 +17,7 @@ import (
 // parseOptions is [mount.ParseOptions], but its error for server_addr, an option of the original's
 // first releases, names the quorum slot that has the address. [AutoSlot] counts as slot 0 until
 // the daemon has read the slots.
-func parseOptions(ours string) (mount.MountOptions, error) {
+func parseOptions(ours string) (mountstate.MountOptions, error) {
 	o, err := mount.ParseOptions(withSlot(ours, 0))
 	var wrong *mount.OptionError
 	if !errors.As(err, &wrong) {

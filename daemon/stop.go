@@ -9,11 +9,12 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/client/rundir"
 	"scoutfs/daemon/systemd"
 	"scoutfs/format"
 	"scoutfs/host/mountpoint"
-	"scoutfs/mount"
 	"scoutfs/quorum"
 )
 
@@ -100,7 +101,7 @@ func (d *Daemon) lastRequests() error {
 
 // recordDeparture notes in a member's record that it has committed and waits to leave.
 func (d *Daemon) recordDeparture() {
-	if d.rec == nil || d.m.Slot() == mount.NoSlot {
+	if d.rec == nil || d.m.Slot() == mountstate.NoSlot {
 		return
 	}
 	super, slots := d.m.Super(), 0

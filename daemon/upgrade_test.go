@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/client/rundir"
 	"scoutfs/fusefs/fuseconn"
 	"scoutfs/mount"
@@ -28,7 +30,7 @@ func recordedDaemon(t *testing.T) *Daemon {
 	d := newDaemon(new(Program), a)
 	d.opts = mount.DefaultOptions()
 	var err error
-	if d.rec, err = a.runDir().Add(testID, a.Data, a.Dir, mount.MountOptions{}); err != nil {
+	if d.rec, err = a.runDir().Add(testID, a.Data, a.Dir, mountstate.MountOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	return d

@@ -72,8 +72,8 @@ func threadOf(h *fuse.InHeader) int32 {
 	return int32(h.Pid)
 }
 
-// lookupForMove answers the two lookups of a [kernelcache.Move]. The source is the directory, and the
-// target is missing. If the directory has lost that name since, EINTR ends the call: any other
+// lookupForMove answers the two lookups of a [kernelcache.Move]. The source is the directory, and
+// the target is missing. If the directory has lost that name since, EINTR ends the call: any other
 // error would make the kernel drop what it has there now.
 func (f *FS) lookupForMove(
 	c *volume.Caller, asker coherence.Asker, n string, m *kernelcache.Move, out *fuse.EntryOut,

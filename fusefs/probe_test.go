@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/fusefs/fuseconn"
+	"scoutfs/fusefs/kernelcache"
 	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 	"scoutfs/volume/coherence"
@@ -28,7 +29,7 @@ func TestProbeTellsKernelNothing(t *testing.T) {
 		t.Fatal("probes have other identities")
 	}
 	synctest.Test(t, func(t *testing.T) {
-		disks, k := testvolume.New(t, testvolume.Options{}), NewKernel(slog.New(slog.DiscardHandler))
+		disks, k := testvolume.New(t, testvolume.Options{}), kernelcache.New(slog.New(slog.DiscardHandler), NodeID)
 		other := disks.Mount()
 		parts := k.Coherence()
 		parts.Kernel = knowingKernel{parts.Kernel}

@@ -14,6 +14,7 @@ import (
 	"scoutfs/base/syncs"
 	"scoutfs/format"
 	"scoutfs/fusefs/fuseconn"
+	"scoutfs/host/mountpoint"
 	"scoutfs/host/procfs"
 	"scoutfs/mount"
 )
@@ -37,7 +38,7 @@ func MountStatus(runDir, id string, root *mount.Node, log *slog.Logger) (s *Stat
 		}
 	}()
 	for _, n := range root.Children() {
-		clearDead(filepath.Join(runDir, n.Name))
+		mountpoint.ClearDead(filepath.Join(runDir, n.Name))
 		dir, err := makeStatusDir(filepath.Join(runDir, n.Name, id))
 		if err != nil {
 			return s, err

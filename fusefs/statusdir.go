@@ -34,7 +34,7 @@ func makeStatusDir(path string) (*statusDir, error) {
 		if err := makeUnmounted(path); err != nil {
 			return nil, err
 		}
-		fd, err := lockDir(path, unix.LOCK_SH)
+		fd, err := mountpoint.LockDir(path, unix.LOCK_SH)
 		if err == nil {
 			return &statusDir{path, fd}, nil
 		}
@@ -62,27 +62,6 @@ func makeUnmounted(path string) error {
 	return err
 }
 
-// lockDir opens and locks a directory, and makes sure that it still has its name.
-func lockDir(path string, how int) (fd int, err error) {
-	fd, err = unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return -1, fmt.Errorf("open %s: %w", path, err)
-	}
-	var locked, named unix.Stat_t
-	err = unix.Flock(fd, how|unix.LOCK_NB)
-	if err == nil {
-		err = errors.Join(unix.Fstat(fd, &locked), unix.Lstat(path, &named))
-	}
-	if err == nil && (locked.Dev != named.Dev || locked.Ino != named.Ino) {
-		err = unix.ENOENT
-	}
-	if err != nil {
-		unix.Close(fd)
-		return -1, fmt.Errorf("lock %s: %w", path, err)
-	}
-	return fd, nil
-}
-
 // remove removes the directory, on which nothing is mounted any more.
 func (d *statusDir) remove() {
 	_ = os.Remove(d.path)
@@ -95,35 +74,4 @@ func mountStatusDir(dir string, log *slog.Logger) (*fuseconn.Conn, error) {
 		Flags: []string{"nosuid", "nodev", "noexec"}, FuseOptions: []string{"default_permissions", "allow_other"},
 		MinIdle: 1,
 	})
-}
-
-// ClearStatus removes the status trees in runDir whose daemons were killed.
-func ClearStatus(runDir string) {
-	for _, name := range []string{"sysfs", "debugfs"} {
-		clearDead(filepath.Join(runDir, name))
-	}
-}
-
-// clearDead removes what daemons that were killed left in dir: mounts that
-// answer ENOTCONN, and empty directories.
-func clearDead(dir string) {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return
-	}
-	for _, e := range entries {
-		p := filepath.Join(dir, e.Name())
-		if mountpoint.IsDead(p) {
-			_ = mountpoint.Unmount(p, false, true)
-		}
-		if mountpoint.IsMounted(p) {
-			continue
-		}
-		fd, err := lockDir(p, unix.LOCK_EX)
-		if err != nil {
-			continue // its daemon lives, and has mounted it in another mount namespace or is about to
-		}
-		_ = os.Remove(p)
-		unix.Close(fd)
-	}
 }

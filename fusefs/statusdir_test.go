@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"scoutfs/host/mountpoint"
 )
 
 // The directory of a daemon that lives stays even if its mount cannot be seen here;
@@ -20,7 +22,7 @@ func TestClearDead(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "dead"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	clearDead(dir)
+	mountpoint.ClearDead(dir)
 	if _, err := os.Stat(living.path); err != nil {
 		t.Errorf("the directory of a living daemon: %v", err)
 	}
@@ -44,7 +46,7 @@ func TestMakeStatusDirWhileCleared(t *testing.T) {
 			case <-stop:
 				return
 			default:
-				clearDead(dir)
+				mountpoint.ClearDead(dir)
 			}
 		}
 	})

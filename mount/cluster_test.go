@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/mount"
@@ -16,7 +18,7 @@ import (
 )
 
 // clusterStatus reads the status that a mount reports of its cluster.
-func clusterStatus(t *testing.T, m *mount.Mount) (s mount.ClusterStatus) {
+func clusterStatus(t *testing.T, m *mount.Mount) (s mountstate.Cluster) {
 	t.Helper()
 	text, err := m.Status().Find("sysfs/quorum_status.json").Read()
 	must(t, err)
@@ -25,7 +27,7 @@ func clusterStatus(t *testing.T, m *mount.Mount) (s mount.ClusterStatus) {
 }
 
 // states are the slots' states, with a * for those with a received heartbeat.
-func states(s *mount.ClusterStatus) string {
+func states(s *mountstate.Cluster) string {
 	var list []string
 	for _, slot := range s.Slots {
 		text := slot.State
@@ -42,7 +44,7 @@ func states(s *mount.ClusterStatus) string {
 func TestClusterStatus(t *testing.T) {
 	t.Parallel()
 	v := newVol(t, 3)
-	device := func() mount.ClusterStatus {
+	device := func() mountstate.Cluster {
 		t.Helper()
 		s, err := mount.DeviceStatus(t.Context(), v.meta)
 		must(t, err)
@@ -57,13 +59,13 @@ func TestClusterStatus(t *testing.T) {
 		t.Errorf("data device: %v", err)
 	}
 	members := v.openMembers(2)
-	client := v.open(v.options(mount.NoSlot))
+	client := v.open(v.options(mountstate.NoSlot))
 
 	leader := *clusterStatus(t, members[0]).LeaderSlot
 	want := []string{"follower*", "follower*", "unmounted"}
 	want[leader] = "leader*"
 	for i, m := range members {
-		var s mount.ClusterStatus
+		var s mountstate.Cluster
 		settled := func() bool { s = clusterStatus(t, m); return states(&s) == strings.Join(want, " ") }
 		if !testenv.Until(waitAll, settled) {
 			t.Fatalf("slot %d tells %q, want %q", i, states(&s), want)
@@ -80,7 +82,7 @@ func TestClusterStatus(t *testing.T) {
 		}
 	}
 	mounted := strings.ReplaceAll(strings.ReplaceAll(strings.Join(want, " "), "*", ""), "follower", "mounted")
-	for _, s := range []mount.ClusterStatus{clusterStatus(t, client), device()} {
+	for _, s := range []mountstate.Cluster{clusterStatus(t, client), device()} {
 		if s.LeaderSlot == nil || *s.LeaderSlot != leader || s.Slot != nil || s.Server.State != "up" ||
 			states(&s) != mounted {
 			t.Errorf("without a slot: %+v %s", s, states(&s))
@@ -106,7 +108,7 @@ func TestLateMember(t *testing.T) {
 	members := v.openMembers(2)
 	opened := time.Now()
 	members = append(members, v.open(v.options(2)))
-	if s := clusterStatus(t, members[2]); strings.Contains(states(&s), mount.SlotSilent) &&
+	if s := clusterStatus(t, members[2]); strings.Contains(states(&s), mountstate.SlotSilent) &&
 		time.Since(opened) < 3*time.Second {
 		t.Errorf("after %v: %s", time.Since(opened), states(&s))
 	}

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
@@ -41,7 +43,7 @@ func (m *Mount) openKeys() error {
 	}
 	m.keys = clusterkey.NewRing(blocks, state, m.log)
 	m.port.listen = m.listen
-	m.port.wanted = func() bool { return m.HasClusterKey() && m.Slot() != NoSlot }
+	m.port.wanted = func() bool { return m.HasClusterKey() && m.Slot() != mountstate.NoSlot }
 	if state.Number() == 0 {
 		m.log.Info("the volume has no cluster key, so any process that reaches its port can join: " +
 			"see scoutfs cluster-key")
@@ -114,7 +116,7 @@ func (m *Mount) keyLoop(ctx context.Context) {
 
 // holdPort reports whether the port is in the state that the key asks for.
 func (m *Mount) holdPort() bool {
-	if m.Slot() == NoSlot {
+	if m.Slot() == mountstate.NoSlot {
 		return true
 	}
 	err := m.port.adjust()

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/block"
 	"scoutfs/block/reserve"
 	"scoutfs/mount"
@@ -60,7 +62,7 @@ func TestSlotOfKilledDaemon(t *testing.T) {
 			defer v.close(m)
 			killed := m
 			if !c.hasSlot {
-				killed = v.open(v.options(mount.NoSlot))
+				killed = v.open(v.options(mountstate.NoSlot))
 				defer v.close(killed)
 			}
 			seemKilled(t, v, killed, c.earlierRelease)
@@ -89,7 +91,7 @@ func TestReservationOfKilledDaemon(t *testing.T) {
 	defer v.close(m)
 	seemKilled(t, v, m, false)
 	began := time.Now()
-	_, err := v.tryOpen(v.options(mount.NoSlot))
+	_, err := v.tryOpen(v.options(mountstate.NoSlot))
 	if err == nil || !strings.Contains(err.Error(), namesKilled) || time.Since(began) < wait {
 		t.Errorf("the mount fails after %v with %v, want %q", time.Since(began), err, namesKilled)
 	}

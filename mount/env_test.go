@@ -86,7 +86,7 @@ func (v *vol) format(meta, data string, o mkfs.Options) {
 	}
 }
 
-// options are those of a mount of v; slot may be mount.NoSlot.
+// options are those of a mount of v; slot may be mountstate.NoSlot.
 func (v *vol) options(slot int) mount.Options {
 	o := mount.DefaultOptions()
 	o.MetadevPath, o.QuorumSlot = v.meta, slot

@@ -6,6 +6,8 @@ import (
 	"context"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/syncs"
 	"scoutfs/cluster/server"
 	"scoutfs/fence/arbiter"
@@ -65,7 +67,7 @@ func (f *fencing) loop(ctx context.Context) {
 	tick := time.NewTicker(fencingPoll)
 	defer tick.Stop()
 	for {
-		isOnlyMember := f.m.Slot() != NoSlot && f.m.slotCount() <= 1 // the slots can change at any time
+		isOnlyMember := f.m.Slot() != mountstate.NoSlot && f.m.slotCount() <= 1 // the slots can change at any time
 		if !isOnlyMember {
 			f.poll(ctx)
 		}

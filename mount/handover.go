@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/cluster/filelock"
@@ -33,7 +35,7 @@ type State struct {
 	Rid            format.Rid
 	Meta, Data     int // descriptors
 	Claims         []block.ClaimState
-	Live           []byte // the present MountOptions as JSON, so that a new option keeps its default
+	Live           []byte // the present mountstate.MountOptions as JSON, so that a new option keeps its default
 	CompactDelayMS uint64
 	LastOpened     uint32
 	Session        *rpc.Session
@@ -80,7 +82,7 @@ func (m *Mount) CanHandOver() error {
 	}
 	s, voters := m.status.clusterStatus(), 0
 	for _, slot := range s.Slots {
-		if slot.State == SlotLeader || slot.State == SlotFollower {
+		if slot.State == mountstate.SlotLeader || slot.State == mountstate.SlotFollower {
 			voters++
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/mount"
@@ -21,7 +23,7 @@ func TestLease(t *testing.T) {
 	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
-	b := v.open(v.options(mount.NoSlot))
+	b := v.open(v.options(mountstate.NoSlot))
 	must(t, b.RewriteData())
 	write := func() chan error {
 		b.ExpireLease()

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/volume"
 )
 
@@ -15,14 +17,14 @@ import (
 // All its methods may be called at any time.
 type liveOptions struct {
 	mu       sync.Mutex // held while an option changes, so that no change undoes another
-	o        atomic.Pointer[MountOptions]
+	o        atomic.Pointer[mountstate.MountOptions]
 	tunables volume.Tunables
 
 	compactDelayMS atomic.Uint64 // a file of its own, no mount option
 }
 
 // store replaces all options. The caller holds mu, or no other goroutine knows the options yet.
-func (l *liveOptions) store(o MountOptions) {
+func (l *liveOptions) store(o mountstate.MountOptions) {
 	l.o.Store(&o)
 	for i := range optionTable {
 		if apply := optionTable[i].apply; apply != nil {
@@ -31,7 +33,7 @@ func (l *liveOptions) store(o MountOptions) {
 	}
 }
 
-func (l *liveOptions) snapshot() *MountOptions { return l.o.Load() }
+func (l *liveOptions) snapshot() *mountstate.MountOptions { return l.o.Load() }
 
 // set parses a write to an option's file. It fails with EINVAL if the text is not a number in
 // range.

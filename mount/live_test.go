@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+
+	"scoutfs/mount/mountstate"
 )
 
 // Writes to the files of different options at the same time all hold, also for the volume.
@@ -20,7 +22,7 @@ func TestLiveOptionsAtOnce(t *testing.T) {
 		"lock_revoke_timeout_ms": func() uint64 { return l.snapshot().LockRevokeMS },
 	} {
 		opt := *findOption(name)
-		opt.field = func(o *MountOptions) any {
+		opt.field = func(o *mountstate.MountOptions) any {
 			runtime.Gosched() // another write begins in the middle of this one, also on one CPU
 			return findOption(name).field(o)
 		}
@@ -45,7 +47,7 @@ func TestPreallocatesOnlyIfAsked(t *testing.T) {
 		"noacl": 0, "data_prealloc_blocks=8": 8, "data_prealloc_blocks=2048": 2048, "data_prealloc_contig_only=1": 2048,
 	} {
 		var l liveOptions
-		o, err := DefaultOptions().With(options)
+		o, err := WithOptions(DefaultOptions(), options)
 		l.store(o)
 		if got := l.tunables.DataPreallocBlocks.Load(); got != want || err != nil {
 			t.Errorf("%s: %d blocks, want %d: %v", options, got, want, err)

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/text"
 	"scoutfs/cluster/rpc"
 	"scoutfs/format"
@@ -57,7 +59,8 @@ type roleNews struct {
 // slotWaitError says that the mount may get its slot later.
 type slotWaitError struct{ error }
 
-// Slot returns the mount's quorum slot, or [NoSlot]. With [Options.AutoSlot] it can change.
+// Slot returns the mount's quorum slot, or [mountstate.NoSlot]. With [Options.AutoSlot] it can
+// change.
 func (m *Mount) Slot() int { return m.ownSlot().nr }
 
 func (m *Mount) ownSlot() ownSlot {
@@ -165,7 +168,7 @@ func (m *Mount) dropLostSlot() {
 // isSlotRemoved reports whether a mount has chosen a slot just when a leader removed it.
 func (m *Mount) isSlotRemoved() bool {
 	s := m.member.chosen.Load()
-	if s == nil || s.nr == NoSlot {
+	if s == nil || s.nr == mountstate.NoSlot {
 		return false
 	}
 	super, err := m.cache.ReadSuper()
@@ -178,7 +181,7 @@ func (m *Mount) chooseSlot() error {
 		return nil
 	}
 	if m.isSlotRemoved() {
-		m.setSlot(ownSlot{nr: NoSlot})
+		m.setSlot(ownSlot{nr: mountstate.NoSlot})
 		_, _ = m.followSlots() // the next connection or change reads them too
 	}
 	addrs, err := m.o.Host.Addresses()
@@ -192,8 +195,8 @@ func (m *Mount) chooseSlot() error {
 	if err != nil || next == m.ownSlot() {
 		return err
 	}
-	m.setSlot(ownSlot{nr: NoSlot})
-	if nr == NoSlot {
+	m.setSlot(ownSlot{nr: mountstate.NoSlot})
+	if nr == mountstate.NoSlot {
 		return nil
 	}
 	if err := m.lockSlot(nr); err != nil {
@@ -206,18 +209,18 @@ func (m *Mount) chooseSlot() error {
 
 func (m *Mount) setSlot(s ownSlot) {
 	m.member.chosen.Store(&s)
-	if s.nr == NoSlot {
+	if s.nr == mountstate.NoSlot {
 		_ = m.port.adjust() // only taking the port can fail
 	}
 	if c := m.client.Load(); c != nil {
-		c.SetQuorum(s.nr != NoSlot)
+		c.SetQuorum(s.nr != mountstate.NoSlot)
 	}
 }
 
 // takeSlot makes one attempt to start the agent, if the mount has a slot.
 func (m *Mount) takeSlot(ctx context.Context) error {
 	s := m.ownSlot()
-	if s.nr == NoSlot {
+	if s.nr == mountstate.NoSlot {
 		return nil
 	}
 	if err := m.confirmSlot(); err != nil { // another host may have the slot by now
@@ -282,7 +285,7 @@ func (m *Mount) showsLife(ctx context.Context, qb *format.QuorumBlock) (bool, er
 // greeting.
 func (m *Mount) tellRole(ctx context.Context) {
 	c := m.client.Load()
-	news := roleNews{c.Term(), m.Slot() != NoSlot}
+	news := roleNews{c.Term(), m.Slot() != mountstate.NoSlot}
 	if !m.o.AutoSlot || news == m.member.told || !c.Connected() {
 		return
 	}
@@ -294,7 +297,7 @@ func (m *Mount) tellRole(ctx context.Context) {
 }
 
 // describeSlot compares the mount's slot with the addresses of the host.
-func (m *Mount) describeSlot(s *ClusterStatus) {
+func (m *Mount) describeSlot(s *mountstate.Cluster) {
 	addrs, err := m.o.Host.Addresses()
 	for _, a := range addrs {
 		if a.IsGlobalUnicast() {
@@ -307,7 +310,8 @@ func (m *Mount) describeSlot(s *ClusterStatus) {
 		s.ServerError = (*obstacle).Error()
 	case obstacle != nil:
 		s.SlotError = (*obstacle).Error()
-	case err == nil && own.nr != NoSlot && !own.addr.Addr().IsLoopback() && !slices.Contains(addrs, own.addr.Addr()):
+	case err == nil && own.nr != mountstate.NoSlot && !own.addr.Addr().IsLoopback() &&
+		!slices.Contains(addrs, own.addr.Addr()):
 		s.SlotError = lacksAddress(own).Error()
 	}
 }

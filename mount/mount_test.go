@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/block"
@@ -103,7 +105,7 @@ func TestTwoMounts(t *testing.T) {
 	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
-	b := v.open(v.options(mount.NoSlot))
+	b := v.open(v.options(mountstate.NoSlot))
 	mkfile(t, a, "from a")
 	mkfile(t, b, "from b")
 	for _, m := range []*mount.Mount{a, b} {
@@ -123,7 +125,7 @@ func TestClientAbort(t *testing.T) {
 	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
-	b := v.open(v.options(mount.NoSlot))
+	b := v.open(v.options(mountstate.NoSlot))
 	mkfile(t, b, "from b")
 	must(t, b.Volume().Fsync(&root, 1))
 	b.Abort()
@@ -154,7 +156,7 @@ func TestProperty17_MountWithoutServerEnds(t *testing.T) {
 	t.Parallel()
 	v := newVol(t, 1)
 	ctx, cancel := context.WithCancel(context.Background())
-	o := v.options(mount.NoSlot)
+	o := v.options(mountstate.NoSlot)
 	o.OnStatus = func(id string, tree *mount.Node) {
 		if !strings.HasPrefix(id, "f.") || tree.Find("sysfs/rid") == nil || tree.Find("sysfs/quorum") != nil {
 			t.Errorf("status of %s has no rid, or a quorum directory", id)

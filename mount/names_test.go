@@ -8,8 +8,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/format"
-	"scoutfs/mount"
 	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
@@ -36,7 +37,7 @@ func TestNamesExpireForAnotherLeader(t *testing.T) {
 	v := newVol(t, 3)
 	members := v.openMembers(3)
 	k := new(keptNames)
-	o := v.options(mount.NoSlot)
+	o := v.options(mountstate.NoSlot)
 	o.Kernel = coherence.Parts{Kernel: testvolume.IdleKernel{}, Names: &k.names}
 	k.names.Init(k, coherence.Goroutines{}, o.Log)
 	m := v.open(o)

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/text"
 	"scoutfs/volume"
 )
@@ -27,10 +29,10 @@ type option struct {
 	preallocates bool // any value of the option switches preallocation on
 
 	// field returns a pointer to the option's field.
-	field func(*MountOptions) any
+	field func(*mountstate.MountOptions) any
 	// apply passes the value to the volume, at the start and after each change. It is nil for an
 	// option that its user reads from [Options] or from [liveOptions].
-	apply func(*volume.Tunables, *MountOptions)
+	apply func(*volume.Tunables, *mountstate.MountOptions)
 	// changed is called after a write to the file, if work that already waits has to notice it.
 	changed func(*volume.Volume)
 }
@@ -79,7 +81,7 @@ func (opt *option) words() []string {
 	return []string{opt.name}
 }
 
-func (opt *option) value(o *MountOptions) string { return opt.kind.format(opt.field(o)) }
+func (opt *option) value(o *mountstate.MountOptions) string { return opt.kind.format(opt.field(o)) }
 
 // shownDefault is the default for the help and the manual, "" if there is none.
 func (opt *option) shownDefault() string {

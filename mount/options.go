@@ -10,65 +10,24 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/text"
 	"scoutfs/format"
 )
 
-// MountOptions are the options of -o. Get them from [ParseOptions] or
-// [DefaultOptions]; the zero value is not valid.
-// See doc/reference/interfaces.md#mount-options.
-type MountOptions struct {
-	ACL                    bool   // POSIX ACLs are on
-	CacheSizeMB            uint64 // the caches of blocks and items share this; 0: their defaults
-	AcceptStaleDevice      bool   // one device may be an older copy than the other
-	CheckIntervalSecs      uint64 // 0: no periodic check
-	CheckMemoryMB          uint64
-	CheckRateMB            uint64
-	DataPreallocBlocks     uint64 // 4 KiB blocks
-	DataPreallocContigOnly bool
-	Durable                string // "fsync": sync, syncfs and an unmount need not commit
-	ENOSPCWaitMS           uint64
-	InoAllocPerLock        uint64
-	LockIdleCount          uint64
-	LockRevokeMS           uint64
-	LockTurnMS             uint64
-	Locks                  string // where file locks hold: auto, cluster or local
-	LogMergeWaitMS         uint64
-	MetadevPath            string
-	MetricsAddr            string // HOST:PORT; empty: no metrics are served
-	MetricsOwners          bool   // the metrics have series for single users, groups and projects
-	NoHostChanges          bool   // the daemon changes no sysctl or module parameter, not even for a moment
-	NoIdleSched            bool   // the daemon never takes the scheduling policy SCHED_IDLE
-	NoNFSSync              bool   // changes by the NFS server are not committed before their replies
-	Export                 bool   // the mount serves a file server
-	NoPageCache            bool   // reads and writes bypass the kernel's page cache
-	NoRecallGID            uint64 // the group whose members cannot cause recalls; 0: none
-	NoTreeCalls            bool   // tree calls with paths are refused
-	OrphanScanDelayMS      uint64
-	QuorumHeartbeatMS      uint64
-	QuorumSlot             int // -1: not a member
-	TCPKeepaliveMS         uint64
-	ZeroCopy               bool // the data device transfers the pages of applications and of the kernel
-
-	// DataPreallocGiven says that a data_prealloc option was given, even if with its default value.
-	DataPreallocGiven bool
-}
-
 // preallocBlocks is how many blocks a write preallocates at most. That is 0 unless the mount was
 // asked for it.
-func (o *MountOptions) preallocBlocks() uint64 {
+func preallocBlocks(o *mountstate.MountOptions) uint64 {
 	if !o.DataPreallocGiven && o.DataPreallocContigOnly && o.DataPreallocBlocks == format.DefaultDataPreallocBlocks {
 		return 0
 	}
 	return o.DataPreallocBlocks
 }
 
-// NoSlot is the QuorumSlot of a mount that neither votes nor runs a server.
-const NoSlot = -1
-
 // DefaultOptions returns the options of a mount that is given none.
-func DefaultOptions() MountOptions {
-	o := MountOptions{QuorumSlot: NoSlot}
+func DefaultOptions() mountstate.MountOptions {
+	o := mountstate.MountOptions{QuorumSlot: mountstate.NoSlot}
 	for i := range optionTable {
 		if opt := &optionTable[i]; opt.def != nil {
 			_ = opt.kind.parse(opt.field(&o), fmt.Sprint(opt.def)) // a test shows that each default is valid
@@ -123,27 +82,27 @@ func (e *OptionError) Is(target error) bool { return target == syscall.EINVAL }
 
 // ParseOptions parses the comma separated ScoutFS options of a mount, without those of the
 // generic layer. Errors are *OptionError.
-func ParseOptions(s string) (MountOptions, error) {
+func ParseOptions(s string) (mountstate.MountOptions, error) {
 	o := DefaultOptions()
-	if err := o.parse(s); err != nil {
-		return MountOptions{}, err
+	if err := parseInto(&o, s); err != nil {
+		return mountstate.MountOptions{}, err
 	}
 	for i := range optionTable {
 		if opt := &optionTable[i]; opt.required && opt.value(&o) == "" {
-			return MountOptions{}, &OptionError{Reason: opt.name + " is required"}
+			return mountstate.MountOptions{}, &OptionError{Reason: opt.name + " is required"}
 		}
 	}
 	return o, nil
 }
 
-// With returns a copy of the options with those changed that s names. Errors are *OptionError.
-func (o MountOptions) With(s string) (MountOptions, error) {
-	err := o.parse(s)
+// WithOptions returns a copy of o with the options changed that s names. Errors are *OptionError.
+func WithOptions(o mountstate.MountOptions, s string) (mountstate.MountOptions, error) {
+	err := parseInto(&o, s)
 	return o, err
 }
 
-// parse changes the options that s names.
-func (o *MountOptions) parse(s string) error {
+// parseInto changes the options that s names.
+func parseInto(o *mountstate.MountOptions, s string) error {
 	list, err := SplitOptions(s)
 	if err != nil {
 		return err
@@ -151,7 +110,7 @@ func (o *MountOptions) parse(s string) error {
 	seen := make(map[*option]bool)
 	for _, tok := range list {
 		tok = strings.ReplaceAll(tok, `"`, "")
-		if err := o.parseOne(tok, seen); err != nil {
+		if err := parseOne(o, tok, seen); err != nil {
 			return &OptionError{Option: tok, Reason: err.Error()}
 		}
 	}
@@ -186,7 +145,7 @@ func SplitOptions(s string) (list []string, err error) {
 // CheckRemount returns an error unless each option in s equals that of one of the sets: options
 // cannot change until the file system is unmounted. mount(8) repeats those of /etc/fstab in each
 // remount. Errors are *OptionError.
-func CheckRemount(s string, sets ...MountOptions) error {
+func CheckRemount(s string, sets ...mountstate.MountOptions) error {
 	list, err := SplitOptions(s)
 	if err != nil {
 		return err
@@ -194,7 +153,7 @@ func CheckRemount(s string, sets ...MountOptions) error {
 	for _, tok := range list {
 		same := false
 		for _, have := range sets {
-			want, err := have.With(tok)
+			want, err := WithOptions(have, tok)
 			if err != nil {
 				return err
 			}
@@ -212,7 +171,7 @@ func CheckRemount(s string, sets ...MountOptions) error {
 }
 
 // parseOne parses one option, and adds it to those that were seen.
-func (o *MountOptions) parseOne(tok string, seen map[*option]bool) error {
+func parseOne(o *mountstate.MountOptions, tok string, seen map[*option]bool) error {
 	name, value, hasValue := strings.Cut(tok, "=")
 	opt := findOption(name)
 	if name == "server_addr" { // the first releases of the original had this option

@@ -42,7 +42,7 @@ func FuzzOptions(f *testing.F) {
 			if opt.isFlag() {
 				word = value
 			}
-			if again, err := o.With(word); err != nil || again != o {
+			if again, err := WithOptions(o, word); err != nil || again != o {
 				t.Fatalf("%s changes %+v to %+v, %v", word, o, again, err)
 			}
 		}

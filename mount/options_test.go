@@ -7,13 +7,15 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/mount"
 )
 
 func TestParseOptions(t *testing.T) {
-	with := func(change func(*mount.MountOptions)) mount.MountOptions {
+	with := func(change func(*mountstate.MountOptions)) mountstate.MountOptions {
 		o := mount.DefaultOptions()
 		o.MetadevPath = "/dev/m"
 		change(&o)
@@ -21,25 +23,25 @@ func TestParseOptions(t *testing.T) {
 	}
 	tests := []struct {
 		in   string
-		want mount.MountOptions
+		want mountstate.MountOptions
 	}{
-		{"metadev_path=/dev/m", with(func(*mount.MountOptions) {})},
-		{"noacl,,metadev_path=/dev/m,", with(func(o *mount.MountOptions) { o.ACL = false })},
-		{"locks=cluster,metadev_path=/dev/m", with(func(o *mount.MountOptions) { o.Locks = "cluster" })},
-		{"noacl,acl,metadev_path=/dev/x,metadev_path=/dev/m", with(func(*mount.MountOptions) {})},
-		{"metadev_path=/dev/m,quorum_slot_nr=0x0e", with(func(o *mount.MountOptions) { o.QuorumSlot = 14 })},
-		{"metadev_path=/dev/m,quorum_slot_nr=07", with(func(o *mount.MountOptions) { o.QuorumSlot = 7 })},
+		{"metadev_path=/dev/m", with(func(*mountstate.MountOptions) {})},
+		{"noacl,,metadev_path=/dev/m,", with(func(o *mountstate.MountOptions) { o.ACL = false })},
+		{"locks=cluster,metadev_path=/dev/m", with(func(o *mountstate.MountOptions) { o.Locks = "cluster" })},
+		{"noacl,acl,metadev_path=/dev/x,metadev_path=/dev/m", with(func(*mountstate.MountOptions) {})},
+		{"metadev_path=/dev/m,quorum_slot_nr=0x0e", with(func(o *mountstate.MountOptions) { o.QuorumSlot = 14 })},
+		{"metadev_path=/dev/m,quorum_slot_nr=07", with(func(o *mountstate.MountOptions) { o.QuorumSlot = 7 })},
 		{"metadev_path=/dev/m,data_prealloc_blocks=4503599627370495,data_prealloc_contig_only=0",
-			with(func(o *mount.MountOptions) {
+			with(func(o *mountstate.MountOptions) {
 				o.DataPreallocBlocks, o.DataPreallocContigOnly = 1<<52-1, false
 				o.DataPreallocGiven = true
 			})},
 		{"metadev_path=/dev/m,ino_alloc_per_lock=1,lock_idle_count=32," +
-			"log_merge_wait_timeout_ms=100,orphan_scan_delay_ms=60000", with(func(o *mount.MountOptions) {
+			"log_merge_wait_timeout_ms=100,orphan_scan_delay_ms=60000", with(func(o *mountstate.MountOptions) {
 			o.InoAllocPerLock, o.LockIdleCount, o.LogMergeWaitMS, o.OrphanScanDelayMS = 1, 32, 100, 60000
 		})},
 		{"metadev_path=/dev/m,quorum_heartbeat_timeout_ms=2000,tcp_keepalive_timeout_ms=3001",
-			with(func(o *mount.MountOptions) {
+			with(func(o *mountstate.MountOptions) {
 				o.QuorumHeartbeatMS, o.TCPKeepaliveMS = 2000, 3001
 			})},
 	}

@@ -63,7 +63,7 @@ func TestCheckRemount(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	now, err := given.With("data_prealloc_blocks=16")
+	now, err := mount.WithOptions(given, "data_prealloc_blocks=16")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"scoutfs/mount/mountstate"
 )
 
 // The server holds back the farewell of a member that a majority needs. A host that shuts down
@@ -92,7 +94,7 @@ func (m *Mount) awaitParting(ctx context.Context) bool {
 
 func (m *Mount) hasFollower() bool {
 	return slices.ContainsFunc(m.status.clusterStatus().Slots,
-		func(s SlotState) bool { return s.State == SlotFollower })
+		func(s mountstate.Slot) bool { return s.State == mountstate.SlotFollower })
 }
 
 // announceOwnEnd follows the last write of a mount that leaves without an answer.

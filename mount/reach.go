@@ -10,17 +10,11 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/format"
 	"scoutfs/quorum"
 )
-
-// Unreachable is a server to which a mount cannot connect by TCP.
-type Unreachable struct {
-	Slot    int    `json:"slot"`
-	Address string `json:"address"` // includes the port
-	Error   string `json:"error"`
-	Secs    int    `json:"secs"` // the time since the first failed attempt
-}
 
 // dialFailure is a series of failed attempts to connect to one server.
 type dialFailure struct {
@@ -48,7 +42,7 @@ func (m *Mount) noteDial(leader quorum.Leader, err error) {
 
 // unreachable returns the failure, unless the quorum blocks explain it: a server listens only from
 // the end of its start until it stops.
-func (v *clusterView) unreachable(f *dialFailure) *Unreachable {
+func (v *clusterView) unreachable(f *dialFailure) *mountstate.Unreachable {
 	if f == nil || v.server != 0 {
 		return nil
 	}
@@ -57,7 +51,7 @@ func (v *clusterView) unreachable(f *dialFailure) *Unreachable {
 		qb.Events[format.QuorumFence].Term != f.leader.Term || qb.Events[format.QuorumStop].Term >= f.leader.Term {
 		return nil
 	}
-	u := &Unreachable{
+	u := &mountstate.Unreachable{
 		Slot: f.leader.Slot, Address: f.leader.Addr.String(), Error: f.err.Error(),
 		Secs: int(time.Since(f.since).Seconds()),
 	}

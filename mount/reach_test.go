@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/cluster/rpc"
 	"scoutfs/fence/proof"
 	"scoutfs/mount"
@@ -78,7 +80,7 @@ func TestUnreachableServer(t *testing.T) {
 	leader := v.open(v.options(0))
 	var failure atomic.Pointer[error]
 	failure.Store(new(error(os.ErrDeadlineExceeded)))
-	o, waiting := v.options(mount.NoSlot), make(chan *mount.Node, 1)
+	o, waiting := v.options(mountstate.NoSlot), make(chan *mount.Node, 1)
 	o.OnStatus = func(_ string, root *mount.Node) { waiting <- root }
 	o.Host.Dial = func(ctx context.Context, addr netip.AddrPort) (net.Conn, error) {
 		if err := failure.Load(); err != nil {
@@ -95,7 +97,7 @@ func TestUnreachableServer(t *testing.T) {
 	}()
 	status := (<-waiting).Find("sysfs/quorum_status.json")
 	await := func(why string) {
-		var s mount.ClusterStatus
+		var s mountstate.Cluster
 		if !testenv.Until(waitAll, func() bool {
 			text, err := status.Read()
 			must(t, err)

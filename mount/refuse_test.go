@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/format"
 	"scoutfs/mount"
 	"scoutfs/offline/mkfs"
@@ -124,7 +126,7 @@ func TestRefused(t *testing.T) {
 			})
 		}, "META: quorum: address 224.0.0.1 of slot 3 is not unicast: invalid argument", syscall.EINVAL},
 		{"slots of two families", func(v *vol, o *mount.Options) {
-			o.QuorumSlot = mount.NoSlot
+			o.QuorumSlot = mountstate.NoSlot
 			v.patchSuper(v.meta, func(s *format.Super) {
 				s.Quorum.Slots[3] = format.InetOf(netip.MustParseAddrPort("[::1]:1"))
 			})
@@ -221,7 +223,7 @@ func TestCopy(t *testing.T) {
 			t.Fatalf("%v %s", err, out)
 		}
 	}
-	_, err := c.tryOpen(c.options(mount.NoSlot))
+	_, err := c.tryOpen(c.options(mountstate.NoSlot))
 	if !errors.Is(err, syscall.EINVAL) ||
 		!strings.HasPrefix(err.Error(), c.meta+" is a copy of a volume that is mounted elsewhere") {
 		t.Errorf("mount of a copy: %v", err)

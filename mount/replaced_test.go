@@ -11,8 +11,9 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/cluster/rpc"
-	"scoutfs/mount"
 )
 
 // stoppedConn is a connection whose other side is stopped: its kernel accepts all data and sends
@@ -51,7 +52,7 @@ func TestStoppedServer(t *testing.T) {
 	v := newVol(t, 3)
 	members := v.openMembers(3)
 	var stopped atomic.Bool
-	o := v.options(mount.NoSlot)
+	o := v.options(mountstate.NoSlot)
 	o.Host.Dial = func(ctx context.Context, addr netip.AddrPort) (net.Conn, error) {
 		conn, err := rpc.DialTCP(ctx, addr)
 		if err != nil || stopped.Load() {

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/block/reserve"
 	"scoutfs/cluster/rpc"
 	"scoutfs/mount"
@@ -49,7 +51,7 @@ func TestUpgradeDoesNotRegister(t *testing.T) {
 		must(t, err)
 		return fd
 	}
-	inherited := v.options(mount.NoSlot)
+	inherited := v.options(mountstate.NoSlot)
 	inherited.Inherit = &mount.State{
 		Rid: m.Rid(), Meta: device(v.meta), Data: device(v.data), Live: []byte("{}"),
 		Session: new(rpc.Session), Volume: new(volume.State),

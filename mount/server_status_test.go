@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/mount"
@@ -17,7 +19,7 @@ func TestServerStatus(t *testing.T) {
 	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
-	b := v.open(v.options(mount.NoSlot))
+	b := v.open(v.options(mountstate.NoSlot))
 	read := func(m *mount.Mount, path string) string {
 		t.Helper()
 		text, err := m.Status().Find(path).Read()
@@ -60,7 +62,7 @@ func TestAllDie(t *testing.T) {
 	t.Parallel()
 	v := newVol(t, 1)
 	a := v.open(v.options(0))
-	b := v.open(v.options(mount.NoSlot))
+	b := v.open(v.options(mountstate.NoSlot))
 	mkfile(t, b, "from b")
 	must(t, b.Volume().Fsync(&root, 1))
 	a.Abort()

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"syscall"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/format"
@@ -54,7 +56,7 @@ func (m *Mount) followSlots() (*format.Super, error) {
 func (m *Mount) mayFollow(super *format.Super) error {
 	own := m.ownSlot()
 	slot := own.nr
-	if slot == NoSlot {
+	if slot == mountstate.NoSlot {
 		return nil
 	}
 	dead, err := m.fencing.blocks().Dead()
@@ -97,7 +99,7 @@ func (m *Mount) confirmSlot() error {
 func (m *Mount) slotsAnswer() [16]uint64 {
 	_, _ = m.followSlots() // the version shows a failure
 	answer := slotchange.Answer{Version: m.current().Quorum.Version}
-	if slot := m.Slot(); slot != NoSlot {
+	if slot := m.Slot(); slot != mountstate.NoSlot {
 		answer.Slot = 1 << slot
 	}
 	if a := m.agent.Load(); a != nil {

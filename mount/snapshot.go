@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/text"
 	"scoutfs/block"
 	"scoutfs/cluster/messages"
@@ -67,7 +69,7 @@ func (m *Mount) readSnapshot() (err error) {
 	if m.rid == 0 { // an upgrade keeps it
 		m.rid = format.Rid(1 + rand.Uint64N(math.MaxUint64-1))
 	}
-	m.o.QuorumSlot, m.o.Locks = NoSlot, locksLocal // lets a snapshot mount with the options of the live volume
+	m.o.QuorumSlot, m.o.Locks = mountstate.NoSlot, locksLocal // lets a snapshot mount with the options of the live volume
 	m.dataMajMin, err = majMin(m.o.Device)
 	return err
 }
@@ -128,9 +130,9 @@ func (m *Mount) watchSnapshot() {
 }
 
 // snapshotStatus is the state of a mount without a cluster.
-func (t *statusTree) snapshotStatus() ClusterStatus {
-	return ClusterStatus{
-		Fsid: text.Hex16(t.m.super.Hdr.Fsid), Rid: text.Hex16(t.m.rid), Snapshot: true, Slots: []SlotState{},
+func (t *statusTree) snapshotStatus() mountstate.Cluster {
+	return mountstate.Cluster{
+		Fsid: text.Hex16(t.m.super.Hdr.Fsid), Rid: text.Hex16(t.m.rid), Snapshot: true, Slots: []mountstate.Slot{},
 		Stalled: t.m.stalledDevices(),
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/syncs"
 	"scoutfs/quorum"
 )
@@ -118,17 +120,11 @@ func (s *serverRunner) replaceable() bool {
 	return heard >= quorum.VotesNeeded(s.m.slotCount())
 }
 
-// DeviceState is a device of a mount that does not answer.
-type DeviceState struct {
-	Device string `json:"device"`
-	Secs   int    `json:"secs"` // the time since the device last completed a request
-}
-
 // stalledDevices lists the devices that have not answered for stallReport.
-func (m *Mount) stalledDevices() (list []DeviceState) {
+func (m *Mount) stalledDevices() (list []mountstate.Device) {
 	for _, d := range []*fencedDevice{m.dev.meta, m.dev.data} {
 		if since := d.Stalled(); since >= stallReport {
-			list = append(list, DeviceState{Device: d.Name(), Secs: int(since.Seconds())})
+			list = append(list, mountstate.Device{Device: d.Name(), Secs: int(since.Seconds())})
 		}
 	}
 	return list

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/mount"
@@ -46,8 +48,8 @@ func TestStaleDataDevice(t *testing.T) {
 			t.Fatalf("a mount with slot %d and the snapshot: %v", slot, err)
 		}
 	}
-	refused(mount.NoSlot)
-	follower := v.open(v.options(mount.NoSlot))
+	refused(mountstate.NoSlot)
+	follower := v.open(v.options(mountstate.NoSlot))
 	mkfile(t, follower, "new")
 	v.close(follower)
 	v.close(leader)

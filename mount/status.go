@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 	"scoutfs/cluster/messages"
@@ -22,11 +24,6 @@ import (
 	"scoutfs/quorum"
 	"scoutfs/quorum/slotchange"
 )
-
-// StatusID names the directory of a mount in both trees: f.FFFFFF.r.RRRRRR.
-func StatusID(fsid uint64, rid format.Rid) string {
-	return fmt.Sprintf("f.%s.r.%s", text.Hex16(fsid)[:6], text.Hex16(rid)[:6])
-}
 
 // statusTree makes what a mount reports of itself: the files of the status tree, the vitals, the
 // state of the cluster and of its peers, and the counters. It only reads the parts of the mount,
@@ -77,7 +74,7 @@ func (t *statusTree) sysfsChildren() []*Node {
 		t.m.fencing.historyNode(),
 		t.slotsNode(),
 	}
-	if t.m.Slot() != NoSlot {
+	if t.m.Slot() != mountstate.NoSlot {
 		nodes = append(nodes, dir("quorum",
 			file("is_leader", func() string { return strconv.FormatUint(boolNumber(t.m.isLeader()), 10) }),
 			file("status", t.quorumStatus)),

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/mount"
 	"scoutfs/tests/rig/testenv"
 )
@@ -20,7 +22,7 @@ func TestTriggers(t *testing.T) {
 	v := newVol(t, 1)
 	m := v.open(v.options(0))
 	defer v.close(m)
-	other := v.open(v.options(mount.NoSlot))
+	other := v.open(v.options(mountstate.NoSlot))
 	defer v.close(other)
 	dir := m.Status().Find("debugfs/trigger")
 	state := func(name string) string {
@@ -182,7 +184,7 @@ func TestTriggersOfSmallVolumes(t *testing.T) {
 func TestRevocationCounters(t *testing.T) {
 	t.Parallel()
 	v := newVol(t, 1)
-	m, other := v.open(v.options(0)), v.open(v.options(mount.NoSlot))
+	m, other := v.open(v.options(0)), v.open(v.options(mountstate.NoSlot))
 	must(t, m.Volume().Setxattr(&root, 1, "user.a", nil, 0))
 	must(t, other.Volume().Setxattr(&root, 1, "user.b", nil, 0))
 	if c := m.Counters(); c["lock_invalidate_sync"]+c["trans_commit_timer"] == 0 || c["lock_invalidate_coverage"] == 0 {

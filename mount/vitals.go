@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/block"
 	"scoutfs/block/reserve"
 	"scoutfs/btree/view"
@@ -34,9 +36,9 @@ const VitalsFile = "vitals.json"
 // Vitals are the facts by which the health of a mount is judged. Commands of other versions read
 // their JSON, so its field names must not change.
 type Vitals struct {
-	Cluster ClusterStatus `json:"cluster"`
-	Mounts  []Peer        `json:"mounts"` // nil if their list cannot be read
-	Space   *Space        `json:"space"`  // nil if no server answers
+	Cluster mountstate.Cluster `json:"cluster"`
+	Mounts  []Peer             `json:"mounts"` // nil if their list cannot be read
+	Space   *Space             `json:"space"`  // nil if no server answers
 	// Lease is how long the mount may write without another answer of a server; nil before the
 	// first one.
 	Lease          *float64 `json:"lease_secs"`
@@ -158,9 +160,9 @@ func (v *Vitals) addSlots() {
 	for i := range v.Mounts {
 		for _, s := range v.Cluster.Slots {
 			if p := &v.Mounts[i]; s.Rid == p.Rid {
-				if p.Slot = &s.Slot; s.State == SlotLeader {
+				if p.Slot = &s.Slot; s.State == mountstate.SlotLeader {
 					p.Role = RoleLeader
-				} else if s.State != SlotUnmounted {
+				} else if s.State != mountstate.SlotUnmounted {
 					p.Role = RoleMember // an older server does not record a slot that was taken late
 				}
 			}

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/fence/proof"
 	"scoutfs/mount"
 	"scoutfs/tests/rig/testenv"
@@ -27,7 +29,7 @@ func awaitVitals(t *testing.T, m *mount.Mount, what string, ok func(*mount.Vital
 func TestPeers(t *testing.T) {
 	t.Parallel()
 	v := newVol(t, 1)
-	lo, co := v.options(0), v.options(mount.NoSlot)
+	lo, co := v.options(0), v.options(mountstate.NoSlot)
 	lo.Version, lo.RunDir, co.Version, co.RunDir = "v1", t.TempDir(), "v2", t.TempDir()
 	fenced, err := proof.DaemonRuns.Set(lo.RunDir)
 	must(t, err)
@@ -63,12 +65,13 @@ func TestPeers(t *testing.T) {
 
 func TestMetricsAddr(t *testing.T) {
 	for _, addr := range strings.Fields(":9469 127.0.0.1:1 [::1]:65535 localhost:80") {
-		if o, err := mount.DefaultOptions().With("metrics_addr=" + addr); err != nil || o.MetricsAddr != addr {
+		if o, err := mount.WithOptions(mount.DefaultOptions(), "metrics_addr="+addr); err != nil ||
+			o.MetricsAddr != addr {
 			t.Errorf("%s: %q, %v", addr, o.MetricsAddr, err)
 		}
 	}
 	for _, addr := range []string{"", "9469", "host", ":0", ":65536", ":-1", "::1:80", "http://host:80"} {
-		if _, err := mount.DefaultOptions().With("metrics_addr=" + addr); !errors.Is(err, syscall.EINVAL) {
+		if _, err := mount.WithOptions(mount.DefaultOptions(), "metrics_addr="+addr); !errors.Is(err, syscall.EINVAL) {
 			t.Errorf("%q: %v", addr, err)
 		}
 	}

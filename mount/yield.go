@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/text"
 	"scoutfs/cluster/server"
 	"scoutfs/fence/arbiter"
@@ -44,7 +46,8 @@ func (f *fencing) stays(r server.FenceStatus) bool {
 	}
 	s := f.m.status.clusterStatus()
 	follows := func(rid string) bool {
-		return slices.ContainsFunc(s.Slots, func(x SlotState) bool { return x.Rid == rid && x.State == SlotFollower })
+		return slices.ContainsFunc(s.Slots,
+			func(x mountstate.Slot) bool { return x.Rid == rid && x.State == mountstate.SlotFollower })
 	}
 	oldMember := slices.ContainsFunc(f.m.keys.Blocks().Members(&f.m.current().Quorum), func(o clusterkey.Member) bool {
 		return !o.KnowsKeys() && o.Addr.Addr() == r.Addr && o.Rid != r.Rid && follows(text.Hex16(o.Rid))

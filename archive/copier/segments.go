@@ -264,7 +264,8 @@ func (c *cutter) rangesOf(part container.Range) (m container.Map) {
 	i := sort.Search(len(c.ranges), func(i int) bool { return c.starts[i+1] > part.Off })
 	for ; i < len(c.ranges) && c.starts[i] < part.End; i++ {
 		shift := c.ranges[i].Off - c.starts[i]
-		m = append(m, container.Range{Off: max(part.Off, c.starts[i]) + shift, End: min(part.End, c.starts[i+1]) + shift})
+		m = append(m, container.Range{Off: max(part.Off, c.starts[i]) + shift,
+			End: min(part.End, c.starts[i+1]) + shift})
 	}
 	return m
 }

@@ -95,7 +95,8 @@ func (r *round) draftFor(ctx context.Context, s destination.Store, it *item) (*d
 		return nil, err
 	}
 	d := &draft{
-		to: r.to, file: it.Ino, version: it.Version, set: container.NewSegmentSet(env.RandomName()+key, it.segmentSize, suffix),
+		to: r.to, file: it.Ino, version: it.Version,
+		set: container.NewSegmentSet(env.RandomName()+key, it.segmentSize, suffix),
 	}
 	if d.dir, err = r.dir.Sub(draftsDir); err != nil {
 		return nil, err

@@ -71,8 +71,8 @@ func (f *Fetcher) table(ctx context.Context, c *container.Copy) ([]byte, error) 
 	return b, nil
 }
 
-// CheckPieces fails with [container.ErrBadPieces] if a copy has a table of pieces that is damaged. It
-// should precede [Fetcher.Read].
+// CheckPieces fails with [container.ErrBadPieces] if a copy has a table of pieces that is damaged.
+// It should precede [Fetcher.Read].
 func (f *Fetcher) CheckPieces(ctx context.Context, c *container.Copy) error {
 	if c.Pieces == (container.Span{}) {
 		return f.checkHead(ctx, c)

@@ -66,7 +66,8 @@ func (f *Fetcher) openRanges(ctx context.Context, s Store, at Place, part contai
 	r := &rangeReader{
 		store: s, object: f.object, queue: f.set.streamsFor(at.Destination, kind).NewQueue(),
 		urgent: &d.urgent, arrived: &d.arrived, isUrgent: f.IsUrgent, wanted: f.wanted,
-		size: cmp.Or(f.set.env.PieceSize, container.DefaultPieceSize), pos: part.Off, requested: part.Off, end: part.End,
+		size: cmp.Or(f.set.env.PieceSize, container.DefaultPieceSize), pos: part.Off, requested: part.Off,
+		end: part.End,
 	}
 	if f.SharesRanges {
 		r.pendingReads = &d.pendingReads

@@ -156,7 +156,9 @@ func (f *Fetcher) checkHead(ctx context.Context, c *container.Copy) error {
 }
 
 // SumOfSegment reads a segment of a size, and returns the XXH64 of its bytes.
-func (set *Set) SumOfSegment(ctx context.Context, s Store, name string, of container.SegmentSet, i, size int64) (uint64, error) {
+func (set *Set) SumOfSegment(
+	ctx context.Context, s Store, name string, of container.SegmentSet, i, size int64,
+) (uint64, error) {
 	var body io.Reader
 	if s.Traits().HasRanges {
 		part := container.Range{Off: i * of.Size(), End: i*of.Size() + size}

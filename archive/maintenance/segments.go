@@ -34,7 +34,10 @@ func (p *repacker) sweepSegments(ctx context.Context) error {
 		}
 		return nil
 	}
-	heads := env.Filter(p.covered.IDs(), func(id string) bool { return container.SetOf(id) != "" && !p.deleted.Has(id) })
+	heads := env.Filter(p.covered.IDs(), func(id string) bool {
+		return container.SetOf(id) != "" &&
+			!p.deleted.Has(id)
+	})
 	return p.copier.SweepSegments(ctx, p.store, p.name, heads, needed, p.mayDelete, p.report)
 }
 

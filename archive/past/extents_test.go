@@ -40,8 +40,9 @@ func demandFor(file int) demand {
 	off := int64(file%perObject) * memberSize
 	start := off - off%(perRun*memberSize)
 	return demand{
-		at: destination.Place{Object: fmt.Sprint(file / perObject)}, Range: container.Range{Off: off, End: off + fileSize},
-		run: container.Range{Off: start, End: start + perRun*memberSize}, worth: memberSize,
+		at:    destination.Place{Object: fmt.Sprint(file / perObject)},
+		Range: container.Range{Off: off, End: off + fileSize},
+		run:   container.Range{Off: start, End: start + perRun*memberSize}, worth: memberSize,
 	}
 }
 

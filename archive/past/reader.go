@@ -324,7 +324,9 @@ func (r *Reader) readPieces(
 }
 
 // usePieces makes some pieces the present part.
-func (r *Reader) usePieces(c *container.Copy, table *container.Pieces, span container.Range, data container.Map, packed []byte) {
+func (r *Reader) usePieces(
+	c *container.Copy, table *container.Pieces, span container.Range, data container.Map, packed []byte,
+) {
 	if span.End == c.Size { // the file is longer than its copy if fallocate has extended it
 		span.End = math.MaxInt64
 	}

@@ -138,7 +138,8 @@ func (p *pieceRecall) endOfOffline(i, end int) (int, error) {
 	if i+1 >= horizon {
 		return end, nil
 	}
-	m, err := p.offlineIn(container.Range{Off: p.table.Span(i + 1).Off, End: p.table.Span(horizon - 1).End}, math.MaxInt)
+	m, err := p.offlineIn(container.Range{Off: p.table.Span(i + 1).Off, End: p.table.Span(horizon - 1).End},
+		math.MaxInt)
 	for next := i + 1; next < horizon && err == nil; next++ {
 		if len(m.Within(p.table.Span(next))) == 0 {
 			return next, nil

@@ -135,7 +135,9 @@ func (r *Recaller) newBuffer(f *inode.File, offline container.Map) (buffer, erro
 	return r.newFileBuffer(f, offline, home, name)
 }
 
-func (r *Recaller) newFileBuffer(f *inode.File, wanted container.Map, dir format.Ino, name string) (*fileBuffer, error) {
+func (r *Recaller) newFileBuffer(
+	f *inode.File, wanted container.Map, dir format.Ino, name string,
+) (*fileBuffer, error) {
 	v := r.env.Volume
 	ino, err := v.Mknod(dir, name, unix.S_IFREG|0o600, 0)
 	if err != nil {

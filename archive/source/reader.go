@@ -69,7 +69,9 @@ func CheckStamp(c *container.Copy, stamp string) error {
 
 // Read writes the contents of an origin to w, and returns the ranges that it has written. What w
 // got is right only if the error is nil. The origin then has its checksum.
-func (r *Reader) Read(ctx context.Context, w io.WriterAt, c *container.Copy, sum *container.Hasher) (container.Map, error) {
+func (r *Reader) Read(
+	ctx context.Context, w io.WriterAt, c *container.Copy, sum *container.Hasher,
+) (container.Map, error) {
 	ranges, err := r.ranges(ctx, c, pieceSize)
 	if err != nil {
 		return nil, err

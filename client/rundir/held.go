@@ -6,9 +6,10 @@ import (
 	"encoding/json"
 	"os"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/host/hostdir"
 	"scoutfs/host/mountpoint"
-	"scoutfs/mount"
 )
 
 // The last majority of quorum members leaves together, after all other mounts. A member that has
@@ -64,7 +65,7 @@ func (r *Record) HeldFor() (dirs []string) {
 	members := 0
 	for _, o := range mounted {
 		dirs = append(dirs, o.Dir)
-		if o.Options.QuorumSlot != mount.NoSlot {
+		if o.Options.QuorumSlot != mountstate.NoSlot {
 			members++
 		}
 	}

@@ -10,13 +10,13 @@ import (
 	"syscall"
 	"testing"
 
-	"scoutfs/mount"
+	"scoutfs/mount/mountstate"
 )
 
 // Mounts of two namespaces on directories of the same name have separate records.
 func TestRecordsOfNamespaces(t *testing.T) {
 	run := Dir(t.TempDir())
-	far, err := run.Add("f.1.r.1", "far", "/mnt/a_b", mount.MountOptions{})
+	far, err := run.Add("f.1.r.1", "far", "/mnt/a_b", mountstate.MountOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func TestRecordsOfNamespaces(t *testing.T) {
 	if r, _, err := run.Find("/mnt/a_b"); !errors.Is(err, syscall.ENOENT) {
 		t.Fatalf("found the mount of another namespace: %+v %v", r, err)
 	}
-	near, err := run.Add("f.1.r.2", "near", "/mnt/a_b", mount.MountOptions{})
+	near, err := run.Add("f.1.r.2", "near", "/mnt/a_b", mountstate.MountOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestRecordsOfAnyDirectory(t *testing.T) {
 			t.Fatal(err)
 		}
 		log.Close()
-		r, err := run.Add(fmt.Sprint("f.1.r.", i), "data", dir, mount.MountOptions{})
+		r, err := run.Add(fmt.Sprint("f.1.r.", i), "data", dir, mountstate.MountOptions{})
 		if err == nil {
 			err = r.MarkMounted()
 		}

@@ -26,15 +26,16 @@ import (
 	"os"
 	"path/filepath"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/host/hostdir"
-	"scoutfs/mount"
 )
 
 // Dir is the path of a run directory.
 type Dir string
 
 // Default is the run directory of all programs that are given no other.
-const Default Dir = mount.DefaultRunDir
+const Default Dir = mountstate.DefaultRunDir
 
 // Check fails if another user than root can change the directory or one of its parts.
 func (d Dir) Check() error {

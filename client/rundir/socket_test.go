@@ -9,15 +9,16 @@ import (
 	"syscall"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/host/hostdir"
-	"scoutfs/mount"
 )
 
 // A daemon takes over the socket of its previous program, and removes those of daemons without a
 // record. The path may be longer than the address of a socket.
 func TestSockets(t *testing.T) {
 	run := Dir(filepath.Join(t.TempDir(), strings.Repeat("long", 30)))
-	if _, err := run.Add("other", "data", "/mnt/other", mount.MountOptions{}); err != nil {
+	if _, err := run.Add("other", "data", "/mnt/other", mountstate.MountOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	var last *hostdir.Listener

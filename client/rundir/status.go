@@ -3,7 +3,6 @@
 package rundir
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,11 +13,11 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/text"
-	"scoutfs/fusefs"
 	"scoutfs/host/mountpoint"
 	"scoutfs/host/procfs"
-	"scoutfs/mount"
 )
 
 // StatusWait is how long a daemon may take to report its state. It reads the quorum blocks for
@@ -85,13 +84,13 @@ func WriteStatusUnbounded(path, value string) error {
 }
 
 // Cluster reads the status from a daemon, within a time limit.
-func (d Dir) Cluster(id string) (*mount.ClusterStatus, error) {
-	return ReadStatus[mount.ClusterStatus](filepath.Join(d.StatusTree(id), "quorum_status.json"))
+func (d Dir) Cluster(id string) (*mountstate.Cluster, error) {
+	return ReadStatus[mountstate.Cluster](filepath.Join(d.StatusTree(id), "quorum_status.json"))
 }
 
 // AskLeader adds the fields that only the leader's mount has, if that is on this host. For a
 // mount that is no member it also copies the leader's view of the slots.
-func (d Dir) AskLeader(s *mount.ClusterStatus) {
+func (d Dir) AskLeader(s *mountstate.Cluster) {
 	if s.LeaderSlot == nil || s.Fencing != nil {
 		return
 	}
@@ -116,7 +115,11 @@ func (r *Record) ClearStatus() {
 }
 
 // ClearStatus removes the status trees that killed daemons have left.
-func (d Dir) ClearStatus() { fusefs.ClearStatus(string(d)) }
+func (d Dir) ClearStatus() {
+	for _, name := range []string{"sysfs", "debugfs"} {
+		mountpoint.ClearDead(filepath.Join(string(d), name))
+	}
+}
 
 // DebugTree is like [Dir.StatusTree], for the files that the original has in debugfs.
 func (d Dir) DebugTree(id string) string { return filepath.Join(d.StatusTree(id), "../../debugfs", id) }
@@ -128,19 +131,21 @@ func (r *Record) StatusTree() string { return r.run.StatusTree(r.ID) }
 const startLimit = 5 * time.Second
 
 // ClusterOf asks the daemon of the mount that has path, or reads the metadata device with that
-// path. If the daemon is dead, it says so and reads the device.
-func (d Dir) ClusterOf(path string, say io.Writer) (*mount.ClusterStatus, error) {
+// path by readDevice. If the daemon is dead, it says so and reads the device.
+func (d Dir) ClusterOf(
+	path string, say io.Writer, readDevice func(path string) (*mountstate.Cluster, error),
+) (*mountstate.Cluster, error) {
 	r, err := d.RecordOf(path)
 	if err != nil {
 		return nil, err
 	}
 	if r == nil {
-		return deviceStatus(path)
+		return readDevice(path)
 	}
 	proc, err := r.Process()
 	if err != nil {
 		fmt.Fprintf(say, "the daemon of %s is dead; this is read from %s\n", r.Dir, r.Meta)
-		return deviceStatus(r.Meta)
+		return readDevice(r.Meta)
 	}
 	proc.Close()
 	s, err := d.Cluster(r.ID)
@@ -152,11 +157,6 @@ func (d Dir) ClusterOf(path string, say io.Writer) (*mount.ClusterStatus, error)
 		return nil, fmt.Errorf("the daemon of %s (process %d) does not report its state: %w", r.Dir, r.PID, err)
 	}
 	return s, nil
-}
-
-func deviceStatus(path string) (*mount.ClusterStatus, error) {
-	s, err := mount.DeviceStatus(context.Background(), path)
-	return &s, err
 }
 
 // CheckRelease fails if the daemon is of a release before 0.7. That one has added the status file

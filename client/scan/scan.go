@@ -12,13 +12,14 @@ import (
 	"path/filepath"
 	"strings"
 
+	"scoutfs/mount/mountstate"
+
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
 	"scoutfs/btree/view"
 	"scoutfs/client"
 	"scoutfs/format"
-	"scoutfs/mount"
 )
 
 // ErrNoDevice says that this process cannot read the metadata device of a mount, as in a container
@@ -108,8 +109,8 @@ func metaPath(m *client.Mount, ids *format.IocStatfsMoreResult) (string, error) 
 	case unix.EPERM:
 		return "", errNotRoot
 	case unix.ENOTTY: // the status files of the original have it too
-		for _, trees := range []string{mount.DefaultRunDir + "/sysfs", "/sys/fs/scoutfs"} {
-			file := filepath.Join(trees, mount.StatusID(ids.Fsid, ids.Rid), "mount_options/metadev_path")
+		for _, trees := range []string{mountstate.DefaultRunDir + "/sysfs", "/sys/fs/scoutfs"} {
+			file := filepath.Join(trees, mountstate.ID(ids.Fsid, ids.Rid), "mount_options/metadev_path")
 			if b, err := os.ReadFile(file); err == nil {
 				return strings.TrimSuffix(string(b), "\n"), nil
 			}

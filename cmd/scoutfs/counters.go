@@ -13,12 +13,13 @@ import (
 	"strings"
 	"syscall"
 
+	"scoutfs/mount/mountstate"
+
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
 	"scoutfs/base/text"
 	"scoutfs/client/rundir"
-	"scoutfs/mount"
 )
 
 func newCountersCommand() *cobra.Command {
@@ -61,7 +62,7 @@ in the status tree, /run/scoutfs/sysfs/f.FSID.r.RID.`,
 // path may lie anywhere in its mount.
 func statusDirOf(path string, isDefault bool) string {
 	dir, _ := rundir.RealDir(path) // readCounters reports a path that is wrong
-	runDir := rundir.Dir(mount.DefaultRunDir)
+	runDir := rundir.Dir(mountstate.DefaultRunDir)
 	r := rundir.Longest(runDir.Records(), dir)
 	isNamed := r != nil && (isDefault || r.Dir == dir)
 	if isNamed && r.Lives() {

@@ -9,12 +9,13 @@ import (
 	"os"
 	"syscall"
 
+	"scoutfs/mount/mountstate"
+
 	"github.com/spf13/cobra"
 
 	"scoutfs/block"
 	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
-	"scoutfs/mount"
 	"scoutfs/offline/devices"
 	"scoutfs/offline/mkfs"
 )
@@ -22,7 +23,7 @@ import (
 // offline opens devices that no mount of this host uses, keeps mounts from opening them, and
 // calls fn.
 func offline(fn func(devs []*block.File) error, paths ...string) error {
-	return devices.WithAlone(mount.DefaultRunDir, fn, paths...)
+	return devices.WithAlone(mountstate.DefaultRunDir, fn, paths...)
 }
 
 // addOfflineOption adds -F, by which the caller states that the volume is not mounted.

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,8 @@ import (
 	"syscall"
 	"text/tabwriter"
 	"time"
+
+	"scoutfs/mount/mountstate"
 
 	"github.com/spf13/cobra"
 
@@ -118,7 +121,7 @@ func runQuorumStatus(c *cobra.Command, runDir string) error {
 	if err != nil {
 		return err
 	}
-	s, err := rundir.Dir(runDir).ClusterOf(path, text.SafeLines(c.ErrOrStderr()))
+	s, err := rundir.Dir(runDir).ClusterOf(path, text.SafeLines(c.ErrOrStderr()), deviceCluster)
 	if err != nil {
 		return err
 	}
@@ -151,7 +154,7 @@ func noStatus(c *cobra.Command, runDir string) error {
 }
 
 // printCluster prints a status for people.
-func printCluster(w io.Writer, s *mount.ClusterStatus) error {
+func printCluster(w io.Writer, s *mountstate.Cluster) error {
 	if s.Snapshot {
 		_, err := fmt.Fprintf(w, "volume %s: this mount has read-only devices, and needs no quorum\n", s.Fsid)
 		return err
@@ -180,7 +183,7 @@ func printCluster(w io.Writer, s *mount.ClusterStatus) error {
 	}
 	if s.Server != nil {
 		for _, m := range s.Server.Missing {
-			if slices.ContainsFunc(s.Fencing, func(f mount.FenceState) bool { return f.Rid == m.Rid }) {
+			if slices.ContainsFunc(s.Fencing, func(f mountstate.Fence) bool { return f.Rid == m.Rid }) {
 				continue // printed below
 			}
 			fmt.Fprintf(&b, "not back yet: mount %s of host %s\n"+
@@ -218,7 +221,7 @@ func printCluster(w io.Writer, s *mount.ClusterStatus) error {
 }
 
 // printDelays prints devices that hang, and locks that other mounts wait for.
-func printDelays(w io.Writer, s *mount.ClusterStatus) {
+func printDelays(w io.Writer, s *mountstate.Cluster) {
 	if s.SlotError != "" {
 		fmt.Fprintf(w, "this mount cannot vote: %s\n", s.SlotError)
 	}
@@ -245,11 +248,11 @@ func printDelays(w io.Writer, s *mount.ClusterStatus) {
 }
 
 // headline names the leader and the state of its server in one phrase.
-func headline(s *mount.ClusterStatus) string {
+func headline(s *mountstate.Cluster) string {
 	if s.LeaderSlot == nil {
 		alive := 0
 		for _, slot := range s.Slots {
-			if slot.State == mount.SlotFollower || slot.State == mount.SlotCandidate {
+			if slot.State == mountstate.SlotFollower || slot.State == mountstate.SlotCandidate {
 				alive++
 			}
 		}
@@ -273,4 +276,9 @@ func headline(s *mount.ClusterStatus) string {
 		line += "; ask on its host what it waits for, if anything"
 	}
 	return line
+}
+
+func deviceCluster(metadev string) (*mountstate.Cluster, error) {
+	s, err := mount.DeviceStatus(context.Background(), metadev)
+	return &s, err
 }

@@ -6,16 +6,16 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/mount"
+	"scoutfs/mount/mountstate"
 )
 
 // TestMissingMounts: quorum-status names the mounts that a new server waits for.
 func TestMissingMounts(t *testing.T) {
 	leader, mounts, missing := 1, 3, 1
-	s := mount.ClusterStatus{Fsid: "7c0b1f6e2a9d4358", Term: 4, LeaderSlot: &leader, Fencing: []mount.FenceState{},
-		Server: &mount.ServerState{
+	s := mountstate.Cluster{Fsid: "7c0b1f6e2a9d4358", Term: 4, LeaderSlot: &leader, Fencing: []mountstate.Fence{},
+		Server: &mountstate.Server{
 			State: "up", Mounts: &mounts, Recovering: &missing,
-			Missing: []mount.MissingState{{Rid: "5f0c1e88a4d97b32", Address: "10.0.0.3", Confirm: "COMMAND"}},
+			Missing: []mountstate.Missing{{Rid: "5f0c1e88a4d97b32", Address: "10.0.0.3", Confirm: "COMMAND"}},
 		}, Damage: "corrupt: block 7"}
 	var out strings.Builder
 	if err := printCluster(&out, &s); err != nil {
@@ -35,9 +35,9 @@ damage ended the server of this mount: corrupt: block 7
 
 // TestServerError: with all votes and no leader quorum-status prints the server's error.
 func TestServerError(t *testing.T) {
-	s := mount.ClusterStatus{Fsid: "7c0b1f6e2a9d4358", Term: 4, Slot: new(int), VotesNeeded: 1,
+	s := mountstate.Cluster{Fsid: "7c0b1f6e2a9d4358", Term: 4, Slot: new(int), VotesNeeded: 1,
 		ServerError: "no such address",
-		Slots:       []mount.SlotState{{Address: "10.0.0.1:53000", State: mount.SlotFollower}}}
+		Slots:       []mountstate.Slot{{Address: "10.0.0.1:53000", State: mountstate.SlotFollower}}}
 	var out strings.Builder
 	if err := printCluster(&out, &s); err != nil {
 		t.Fatal(err)

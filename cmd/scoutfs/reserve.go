@@ -6,9 +6,10 @@ import (
 	"context"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"github.com/spf13/cobra"
 
-	"scoutfs/mount"
 	"scoutfs/offline/devices"
 )
 
@@ -32,7 +33,7 @@ Before --clear, switch off or reboot all hosts that were fenced and may still ru
 		Args:    cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			r := devices.Reservation{
-				RunDir: mount.DefaultRunDir, Meta: args[0], Data: args[1],
+				RunDir: mountstate.DefaultRunDir, Meta: args[0], Data: args[1],
 				Out: c.OutOrStdout(), Warnings: c.ErrOrStderr(),
 			}
 			switch {

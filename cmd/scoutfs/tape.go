@@ -14,12 +14,13 @@ import (
 	"slices"
 	"strings"
 
+	"scoutfs/mount/mountstate"
+
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive/tape"
 	"scoutfs/base/text"
 	"scoutfs/daemon/tapeservice"
-	"scoutfs/mount"
 )
 
 func newTapeCommand() *cobra.Command {
@@ -39,7 +40,7 @@ No real drive has been tried. Prove yours with 'scoutfs tape test'.`,
 		newTapeVerify(), newTapeReclaim(), newTapeRebuild(), newTapeCall(),
 	} {
 		if sub.Name() != "devices" {
-			sub.Flags().String("run-dir", mount.DefaultRunDir, "directory of the server's sockets")
+			sub.Flags().String("run-dir", mountstate.DefaultRunDir, "directory of the server's sockets")
 		}
 		if sub.Name() != "serve" && sub.Name() != "call" {
 			addJSONOption(sub, "JSON, an object on each line")

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"unicode/utf8"
 
+	"scoutfs/mount/mountstate"
+
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
@@ -24,7 +26,6 @@ import (
 	"scoutfs/cmd/cmdline"
 	"scoutfs/format"
 	"scoutfs/host/procfs"
-	"scoutfs/mount"
 	"scoutfs/query"
 )
 
@@ -39,7 +40,7 @@ func addPathOption(c *cobra.Command) {
 }
 
 func addRunDirOption(c *cobra.Command, dir *string) {
-	c.Flags().StringVar(dir, "run-dir", mount.DefaultRunDir, "directory of the status tree")
+	c.Flags().StringVar(dir, "run-dir", mountstate.DefaultRunDir, "directory of the status tree")
 }
 
 func runDirOf(c *cobra.Command) rundir.Dir { return rundir.Dir(c.Flag("run-dir").Value.String()) }
@@ -81,7 +82,7 @@ func targetPath(c *cobra.Command) (string, error) {
 	if namedPath(c) != "" || !slices.Contains(findsMount, commandName(c)) {
 		return pathOrWorkDir(c), nil
 	}
-	runDir := rundir.Dir(mount.DefaultRunDir)
+	runDir := rundir.Dir(mountstate.DefaultRunDir)
 	if c.Flags().Lookup("run-dir") != nil {
 		runDir = runDirOf(c)
 	}

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/client/rundir"
 	"scoutfs/daemon/health"
 	"scoutfs/format"
@@ -64,7 +66,7 @@ func (vs volumes) lost(rid string, host hostEntry, isStuck bool) lostMount {
 func (l lostMount) belongsTo(v *mount.Vitals) bool {
 	return slices.Contains(l.witnesses, v.Cluster.Rid) ||
 		slices.ContainsFunc(v.Mounts, func(p mount.Peer) bool { return p.Rid == l.rid }) ||
-		slices.ContainsFunc(v.Cluster.Fencing, func(f mount.FenceState) bool { return f.Rid == l.rid })
+		slices.ContainsFunc(v.Cluster.Fencing, func(f mountstate.Fence) bool { return f.Rid == l.rid })
 }
 
 // survivor returns another mount of the lost mount's volume that works on its host while the lost
@@ -87,7 +89,7 @@ func (vs volumes) survivor(l lostMount) string {
 // because an agent may have begun.
 func (vs volumes) isBack(rid string) bool {
 	return slices.ContainsFunc(vs, func(v *mount.Vitals) bool {
-		return slices.ContainsFunc(v.Cluster.Fencing, func(f mount.FenceState) bool {
+		return slices.ContainsFunc(v.Cluster.Fencing, func(f mountstate.Fence) bool {
 			return f.Rid == rid && f.Answers
 		})
 	})
@@ -102,7 +104,7 @@ func (vs volumes) mountsOf(host hostEntry) (rids []string) {
 			}
 		}
 		for _, s := range v.Cluster.Slots {
-			if host.has(s.Address) && s.Rid != "" && s.Rid != v.Cluster.Rid && s.State != mount.SlotUnmounted {
+			if host.has(s.Address) && s.Rid != "" && s.Rid != v.Cluster.Rid && s.State != mountstate.SlotUnmounted {
 				rids = append(rids, s.Rid)
 			}
 		}
@@ -119,7 +121,7 @@ func (vs volumes) answering(rids []string) string {
 			}
 		}
 		for _, s := range v.Cluster.Slots {
-			isHeard := s.State == mount.SlotFollower || s.State == mount.SlotLeader
+			isHeard := s.State == mountstate.SlotFollower || s.State == mountstate.SlotLeader
 			if isHeard && s.Seen != nil && *s.Seen < heardSecs && slices.Contains(rids, s.Rid) {
 				return s.Rid
 			}

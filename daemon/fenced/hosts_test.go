@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/fence/proof"
 	"scoutfs/mount"
 )
@@ -81,9 +83,9 @@ func TestHostsAgent(t *testing.T) {
 	}
 	newMember := func(seen float64) func(host, agent, view) {
 		return func(_ host, _ agent, v view) {
-			v.Mounts, v.Cluster.Fencing = nil, []mount.FenceState{{Rid: lostRid}}
-			v.Cluster.Slots = []mount.SlotState{
-				{Address: "192.0.2.1:7", Rid: otherRid, State: mount.SlotFollower, Seen: &seen},
+			v.Mounts, v.Cluster.Fencing = nil, []mountstate.Fence{{Rid: lostRid}}
+			v.Cluster.Slots = []mountstate.Slot{
+				{Address: "192.0.2.1:7", Rid: otherRid, State: mountstate.SlotFollower, Seen: &seen},
 			}
 		}
 	}
@@ -192,7 +194,7 @@ func TestTrial(t *testing.T) {
 
 	h.write("ssh", "#!/bin/sh", 0o755)
 	h.write("table", mockTable+"192.0.2.4 DIR/fence_none ssh=no", 0o600)
-	v.Mounts[0].Answers, v.Cluster.Slots = true, []mount.SlotState{{Address: "[2001:db8::2]:7"}}
+	v.Mounts[0].Answers, v.Cluster.Slots = true, []mountstate.Slot{{Address: "[2001:db8::2]:7"}}
 	v.Mounts = append(v.Mounts, mount.Peer{Address: "192.0.2.3"})
 	if err := os.Chmod(h.path("table"), 0o644); err != nil {
 		t.Fatal(err)

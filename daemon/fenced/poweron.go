@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/syncs"
 	"scoutfs/fence/proof"
 	"scoutfs/mount"
@@ -189,6 +191,6 @@ func (vs volumes) leads() bool {
 
 // awaitsFence reports whether an agent may still switch a host off.
 func (vs volumes) awaitsFence(host hostEntry) bool {
-	isOpen := func(f mount.FenceState) bool { return !f.Fenced && host.has(f.Address) }
+	isOpen := func(f mountstate.Fence) bool { return !f.Fenced && host.has(f.Address) }
 	return slices.ContainsFunc(vs, func(v *mount.Vitals) bool { return slices.ContainsFunc(v.Cluster.Fencing, isOpen) })
 }

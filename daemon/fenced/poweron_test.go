@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/fence/proof"
 	"scoutfs/format"
 	"scoutfs/mount"
@@ -63,7 +65,7 @@ func withSite(t *testing.T, table string, test func(*site)) {
 	h.write("fence_mock", outlet, 0o755)
 	h.write("fence_vmware_rest", outlet, 0o755)
 	h.write("table", "192.0.2.1 DIR/"+table+" ssh=no password=hunter2", 0o600)
-	v.Cluster.Fencing = []mount.FenceState{}
+	v.Cluster.Fencing = []mountstate.Fence{}
 	synctest.Test(t, func(t *testing.T) {
 		h.t = t
 		disk := simdisk.New(1<<20, simdisk.Options{})
@@ -130,7 +132,7 @@ func TestPowerOnWaits(t *testing.T) {
 			s.expect("", "due")
 			*obstacle = false
 		}
-		s.vitals.Cluster.Fencing = []mount.FenceState{{Address: "192.0.2.1"}}
+		s.vitals.Cluster.Fencing = []mountstate.Fence{{Address: "192.0.2.1"}}
 		s.expect("", "due")
 		s.vitals.Cluster.Fencing[0].Fenced = true
 		s.write("fence_mock", "#!/bin/sh\ncat; echo Status: OFF; exit 2", 0o755)

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/client/rundir"
 	"scoutfs/mount"
 )
@@ -120,7 +122,7 @@ func TestHostsAgentChecksAgain(t *testing.T) {
 			newMount(v)
 		}, "ON", "booted since"},
 		{"the mount is back", sshDown, fails, func(v *mount.Vitals) {
-			v.Cluster.Fencing = []mount.FenceState{{Rid: lostRid, Answers: true}}
+			v.Cluster.Fencing = []mountstate.Fence{{Rid: lostRid, Answers: true}}
 		}, "ON", "responds again"},
 	} {
 		h, a, _ := newHostsAgent(t, c.ssh)

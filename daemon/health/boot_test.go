@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/fence/proof"
 	"scoutfs/mount"
 )
@@ -50,7 +52,7 @@ func TestNoAdviceToMountWhatIsMounted(t *testing.T) {
 		return func(v *mount.Vitals) {
 			v.Cluster.Slot = nil
 			v.Cluster.HostAddresses = []string{address}
-			v.Cluster.Slots[2] = mount.SlotState{Slot: 2, Address: "192.0.2.3:702", State: mount.SlotUnmounted}
+			v.Cluster.Slots[2] = mountstate.Slot{Slot: 2, Address: "192.0.2.3:702", State: mountstate.SlotUnmounted}
 			v.Mounts[2].Role = mount.RoleClient
 			v.Mounts[2].Slot = nil
 			v.Mounts[2].Address = address
@@ -61,7 +63,7 @@ func TestNoAdviceToMountWhatIsMounted(t *testing.T) {
 		`quorum_at_risk [^;]*; see [^;]*; .* only 192.0.2.7: .*`:         withoutSlot("192.0.2.7"),
 		`no_leader .* members: see [^;]*; .* only 192.0.2.7: .*`: func(v *mount.Vitals) {
 			withoutSlot("192.0.2.7")(v)
-			loseServer(v, mount.SlotUnmounted, mount.SlotUnmounted)
+			loseServer(v, mountstate.SlotUnmounted, mountstate.SlotUnmounted)
 		},
 	})
 }

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/client/rundir"
 	"scoutfs/host/mountpoint"
 	"scoutfs/host/procfs"
@@ -165,7 +167,7 @@ func AskDaemon(runDir string, r *rundir.Record) Facts {
 const leaderWait = 2 * time.Second
 
 // addLeadersView adds what only the leader's mount knows, if that is on this host.
-func addLeadersView(runDir string, s *mount.ClusterStatus) {
+func addLeadersView(runDir string, s *mountstate.Cluster) {
 	done, view := make(chan struct{}), *s
 	go func() {
 		rundir.Dir(runDir).AskLeader(&view)

@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/archive"
 	"scoutfs/client/rundir"
 	"scoutfs/mount"
@@ -25,7 +27,7 @@ type host struct {
 	runDir string
 }
 
-func (h host) mount(id string, o mount.MountOptions, files map[string]any) *rundir.Record {
+func (h host) mount(id string, o mountstate.MountOptions, files map[string]any) *rundir.Record {
 	h.t.Helper()
 	r, err := rundir.Dir(h.runDir).Add(id, "/dev/data", filepath.Join(h.runDir, "mnt", id), o)
 	if err != nil {
@@ -50,19 +52,19 @@ func TestAskDaemon(t *testing.T) { synctest.Test(t, testAskDaemon) }
 
 func testAskDaemon(t *testing.T) {
 	h := host{t, t.TempDir()}
-	cluster := mount.ClusterStatus{Term: 7}
-	f := AskDaemon(h.runDir, h.mount("f.1.r.1", mount.MountOptions{}, map[string]any{
+	cluster := mountstate.Cluster{Term: 7}
+	f := AskDaemon(h.runDir, h.mount("f.1.r.1", mountstate.MountOptions{}, map[string]any{
 		mount.VitalsFile: mount.Vitals{Cluster: cluster}, "sync.json": map[string]any{"reason": "no driver"},
 	}))
 	if f.Vitals == nil || f.Vitals.Cluster.Term != 7 ||
 		f.SyncProblem != "sync and syncfs do not commit" {
 		t.Errorf("a daemon of this release: %+v", f)
 	}
-	f = AskDaemon(h.runDir, h.mount("f.1.r.2", mount.MountOptions{}, map[string]any{"fsid": 1}))
+	f = AskDaemon(h.runDir, h.mount("f.1.r.2", mountstate.MountOptions{}, map[string]any{"fsid": 1}))
 	if f.Vitals != nil || !strings.Contains(fmt.Sprint(f.Silent), "older than release 0.7") {
 		t.Errorf("a daemon without vitals: %+v", f)
 	}
-	f = AskDaemon(h.runDir, h.mount("f.1.r.3", mount.MountOptions{}, nil))
+	f = AskDaemon(h.runDir, h.mount("f.1.r.3", mountstate.MountOptions{}, nil))
 	if f.Vitals != nil || f.Silent == nil || f.StoppedPID != 0 {
 		t.Errorf("a daemon without status files: %+v", f)
 	}
@@ -78,8 +80,8 @@ func testGather(t *testing.T) {
 		t.Fatal(err)
 	}
 	faults := []archive.Fault{{Code: "agent_missing", Message: "no agent runs"}}
-	without := h.mount("f.1.r.1", mount.MountOptions{}, map[string]any{mount.VitalsFile: vitals})
-	r := h.mount("f.2.r.2", mount.MountOptions{}, map[string]any{
+	without := h.mount("f.1.r.1", mountstate.MountOptions{}, map[string]any{mount.VitalsFile: vitals})
+	r := h.mount("f.2.r.2", mountstate.MountOptions{}, map[string]any{
 		mount.VitalsFile: vitals, "archive_health.json": map[string]any{"has_archive": true, "faults": faults},
 	})
 	facts, err := Gather(h.runDir, r.Dir+"/some/file", time.Hour)

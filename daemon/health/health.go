@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/fence/proof"
 	"scoutfs/mount"
 )
@@ -268,7 +270,7 @@ func fenceWaiting(f *Facts, found report) {
 				r.Address, r.Reason, r.Elapsed)
 		}
 	}
-	var missing []mount.MissingState
+	var missing []mountstate.Missing
 	if s := v.Cluster.Server; s != nil {
 		missing = s.Missing
 	}
@@ -289,7 +291,7 @@ func fenceWaiting(f *Facts, found report) {
 		if !p.Disconnected || known[p.Rid] {
 			continue
 		}
-		if i := slices.IndexFunc(missing, func(m mount.MissingState) bool { return m.Rid == p.Rid }); i >= 0 {
+		if i := slices.IndexFunc(missing, func(m mountstate.Missing) bool { return m.Rid == p.Rid }); i >= 0 {
 			found(missing[i].Confirm, "mount %s of host %s has not come to the new server, and programs wait; "+
 				"if it does not return, "+remedy, p.Rid, p.Address)
 		} else {
@@ -348,9 +350,9 @@ func serverNotReady(f *Facts, found report) {
 
 // isSlotUp reports whether a member lives, as far as the mount can tell. Followers of the original
 // send no heartbeats, but answer through the server.
-func isSlotUp(v *mount.Vitals, s *mount.SlotState) bool {
+func isSlotUp(v *mount.Vitals, s *mountstate.Slot) bool {
 	switch s.State {
-	case mount.SlotLeader, mount.SlotFollower, mount.SlotCandidate:
+	case mountstate.SlotLeader, mountstate.SlotFollower, mountstate.SlotCandidate:
 		return true
 	}
 	return slices.ContainsFunc(v.Mounts, func(p mount.Peer) bool { return p.Rid == s.Rid && p.Answers })
@@ -360,7 +362,8 @@ func memberUnresponsive(f *Facts, found report) {
 	v := f.Vitals
 	for _, s := range v.Cluster.Slots {
 		// Without a server, a mount that hears no heartbeats knows nothing of the members.
-		if (s.State == mount.SlotSilent || s.State == mount.SlotMounted && v.Space != nil && v.Mounts != nil) &&
+		if (s.State == mountstate.SlotSilent || s.State == mountstate.SlotMounted && v.Space != nil &&
+			v.Mounts != nil) &&
 			!isSlotUp(v, &s) {
 			found(f.command("quorum-status -p"),
 				"the member of slot %d at %s does not answer: see scoutfs health on its host; "+

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/archive"
 	"scoutfs/block/reserve"
 	"scoutfs/btree/view"
@@ -34,10 +36,10 @@ func healthy() Facts {
 			Lag: new(0.001), Clock: new(0.1), FenceAgent: new(role != mount.RoleClient)}
 	}
 	return Facts{Dir: "/mnt/it's", Vitals: &mount.Vitals{
-		Cluster: mount.ClusterStatus{Fsid: "f00d", LeaderSlot: new(0), VotesNeeded: 2,
-			Server: &mount.ServerState{State: "up"}, Slots: []mount.SlotState{
-				{Slot: 0, Rid: "1", State: mount.SlotLeader}, {Slot: 1, Rid: "2", State: mount.SlotFollower},
-				{Slot: 2, Rid: "4", State: mount.SlotFollower}}},
+		Cluster: mountstate.Cluster{Fsid: "f00d", LeaderSlot: new(0), VotesNeeded: 2,
+			Server: &mountstate.Server{State: "up"}, Slots: []mountstate.Slot{
+				{Slot: 0, Rid: "1", State: mountstate.SlotLeader}, {Slot: 1, Rid: "2", State: mountstate.SlotFollower},
+				{Slot: 2, Rid: "4", State: mountstate.SlotFollower}}},
 		Mounts: []mount.Peer{peer("1", mount.RoleLeader), peer("2", mount.RoleMember), peer("3", mount.RoleClient)},
 		Space: &mount.Space{
 			Meta: mount.DeviceSpace{Size: 100 << 30, Free: 11 << 30}, Data: mount.DeviceSpace{Size: 100, Free: 50},
@@ -73,14 +75,14 @@ func TestCodes(t *testing.T) {
 		{"", func(*Facts, v) {}},
 		{"dead_mount", func(f *Facts, _ v) { f.Dead, f.Vitals = true, nil }},
 		{"daemon_unresponsive", func(f *Facts, _ v) { f.Silent, f.Vitals = errors.New("stopped"), nil }},
-		{"device_stalled", func(_ *Facts, v v) { v.Cluster.Stalled = []mount.DeviceState{{Device: "d", Secs: 20}} }},
+		{"device_stalled", func(_ *Facts, v v) { v.Cluster.Stalled = []mountstate.Device{{Device: "d", Secs: 20}} }},
 		{"other_mount_stalled", func(_ *Facts, v v) {
-			v.Mounts[1].Stalled = &mount.DeviceState{Device: "data", Secs: 20}
+			v.Mounts[1].Stalled = &mountstate.Device{Device: "data", Secs: 20}
 		}},
-		{"", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[1].Stalled = true, &mount.DeviceState{} }},
+		{"", func(_ *Facts, v v) { v.Mounts[1].Self, v.Mounts[1].Stalled = true, &mountstate.Device{} }},
 		{"fence_waiting", func(_ *Facts, v v) { v.Cluster.Unstopped = []int{1} }},
 		{"fence_waiting", func(_ *Facts, v v) {
-			v.Cluster.Unstopped, v.Cluster.Fencing = []int{1}, []mount.FenceState{{Rid: "2", Confirm: "confirm"}}
+			v.Cluster.Unstopped, v.Cluster.Fencing = []int{1}, []mountstate.Fence{{Rid: "2", Confirm: "confirm"}}
 		}},
 		{"fence_agent_refused", func(_ *Facts, v v) { v.Mounts[1].AgentRefused = true }},
 		{"damage_seen", func(_ *Facts, v v) { v.Corrupt = 1 }},
@@ -89,18 +91,18 @@ func TestCodes(t *testing.T) {
 		{"no_leader", func(_ *Facts, v v) {
 			v.Cluster.LeaderSlot, v.Cluster.Server, v.Space, v.Mounts[2].Answers = nil, nil, nil, false
 		}},
-		{"fence_waiting", func(_ *Facts, v v) { v.Cluster.Fencing = []mount.FenceState{{Confirm: "confirm"}} }},
-		{"fence_waiting", func(_ *Facts, v v) { v.Cluster.Fencing = []mount.FenceState{{File: "f", Confirm: "c"}} }},
+		{"fence_waiting", func(_ *Facts, v v) { v.Cluster.Fencing = []mountstate.Fence{{Confirm: "confirm"}} }},
+		{"fence_waiting", func(_ *Facts, v v) { v.Cluster.Fencing = []mountstate.Fence{{File: "f", Confirm: "c"}} }},
 		{"no_majority", func(_ *Facts, v v) {
 			v.Cluster.Slot = new(0)
-			v.Cluster.Slots[1].State = mount.SlotSilent
-			v.Cluster.Slots[2].State = mount.SlotUnmounted
+			v.Cluster.Slots[1].State = mountstate.SlotSilent
+			v.Cluster.Slots[2].State = mountstate.SlotUnmounted
 			v.Mounts[1].Answers = false
 		}},
-		{"", func(_ *Facts, v v) { v.Cluster.Fencing = []mount.FenceState{{Fenced: true}, {Answers: true}} }},
+		{"", func(_ *Facts, v v) { v.Cluster.Fencing = []mountstate.Fence{{Fenced: true}, {Answers: true}} }},
 		{"fence_waiting", func(_ *Facts, v v) { v.Mounts[1].Disconnected = true }},
 		{"", func(_ *Facts, v v) {
-			v.Mounts[1].Disconnected, v.Cluster.Fencing = true, []mount.FenceState{{Rid: "2", Fenced: true}}
+			v.Mounts[1].Disconnected, v.Cluster.Fencing = true, []mountstate.Fence{{Rid: "2", Fenced: true}}
 		}},
 		{"check_found_damage", func(_ *Facts, v v) { v.Check.Last.Errors = 1 }},
 		{"check_found_damage", func(_ *Facts, v v) { v.Check.Last.Unlocated = true }},
@@ -119,23 +121,23 @@ func TestCodes(t *testing.T) {
 		{"", hostOff("192.0.2.9", proof.PowerDue, 0)},
 		{"", hostOff("192.0.2.3", proof.PowerKeptOff, 0)}, // it has mounted again
 		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.State = "starting" }},
-		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.Missing = []mount.MissingState{{}} }},
+		{"server_not_ready", func(_ *Facts, v v) { v.Cluster.Server.Missing = []mountstate.Missing{{}} }},
 		{"server_not_ready", func(_ *Facts, v v) { v.Space = nil }},
 		{"member_unresponsive", func(_ *Facts, v v) {
-			v.Cluster.Slots[1].State, v.Mounts[1].Answers = mount.SlotSilent, false
+			v.Cluster.Slots[1].State, v.Mounts[1].Answers = mountstate.SlotSilent, false
 		}},
 		{"member_unresponsive", func(_ *Facts, v v) {
-			v.Cluster.Slots[1].State, v.Mounts[1].Answers = mount.SlotMounted, false
+			v.Cluster.Slots[1].State, v.Mounts[1].Answers = mountstate.SlotMounted, false
 		}},
-		{"", func(_ *Facts, v v) { v.Cluster.Slots[1].State = mount.SlotSilent }}, // a follower of the original
+		{"", func(_ *Facts, v v) { v.Cluster.Slots[1].State = mountstate.SlotSilent }}, // a follower of the original
 		{"client_unresponsive", func(_ *Facts, v v) {
 			v.Mounts[2].Answers, v.Mounts[2].Version = false, mount.UnknownVersion
 		}},
-		{"server_unreachable", func(_ *Facts, v v) { v.Cluster.Unreachable = &mount.Unreachable{} }},
+		{"server_unreachable", func(_ *Facts, v v) { v.Cluster.Unreachable = &mountstate.Unreachable{} }},
 		{"member_unreachable", func(_ *Facts, v v) {
 			v.Mounts[0].Slot, v.Mounts[0].Age, v.Mounts[1].Slot, v.Mounts[1].Unheard = new(0), new(9), new(1), 1<<0
 		}},
-		{"quorum_at_risk", func(_ *Facts, v v) { v.Cluster.Slots[2].State = mount.SlotUnmounted }},
+		{"quorum_at_risk", func(_ *Facts, v v) { v.Cluster.Slots[2].State = mountstate.SlotUnmounted }},
 		{"cannot_fence", func(_ *Facts, v v) { v.Mounts[1].AgentReach = &proof.Reach{} }},
 		{"not_mounted", func(f *Facts, _ v) { *f = Facts{Dir: f.Dir, Unmounted: true} }},
 		{"slot_unusable", func(_ *Facts, v v) { v.Cluster.SlotError = "taken" }},
@@ -152,7 +154,7 @@ func TestCodes(t *testing.T) {
 		{"", withSwitch("192.0.2.1", proof.SwitchUnasked, 0)},
 		{"", withSwitch("192.0.2.9", proof.SwitchFailing, 0)},
 		{"fence_waiting", func(f *Facts, v v) { faulty("archive_no_agent")(f, v); v.Mounts[1].Disconnected = true }},
-		{"locks_late", func(_ *Facts, v v) { v.Cluster.Late = []mount.LateState{{}} }},
+		{"locks_late", func(_ *Facts, v v) { v.Cluster.Late = []mountstate.Late{{}} }},
 		{"no_fence_agent", func(_ *Facts, v v) { *v.Mounts[1].FenceAgent = false }},
 		{"", func(_ *Facts, v v) {
 			v.Mounts = v.Mounts[:2]
@@ -246,15 +248,15 @@ func TestAdvice(t *testing.T) {
 		"the leader's host, h1 | scoutfs quorum-status": func(_ *Facts, v v) { v.Mounts[1].Disconnected = true },
 		"only then confirm here | confirm 2": func(_ *Facts, v v) {
 			v.Mounts[1].Disconnected, v.Cluster.Server.Missing = true,
-				[]mount.MissingState{{Rid: "2", Confirm: "confirm 2"}}
+				[]mountstate.Missing{{Rid: "2", Confirm: "confirm 2"}}
 		},
 		"no leader: port in use": func(_ *Facts, v v) {
 			v.Cluster.LeaderSlot, v.Cluster.ServerError = nil, "port in use"
 		},
 		"needs 2 of the 3 members": func(_ *Facts, v v) {
 			v.Cluster.LeaderSlot, v.Cluster.ServerError, v.Cluster.Slots[1].State, v.Mounts[1].Answers = nil,
-				"long ago", mount.SlotSilent, false
-			v.Cluster.Slots[2].State = mount.SlotUnmounted
+				"long ago", mountstate.SlotSilent, false
+			v.Cluster.Slots[2].State = mountstate.SlotUnmounted
 		},
 	} {
 		f := healthy()

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/client/rundir"
 	"scoutfs/daemon/fstab"
 	"scoutfs/daemon/systemd"
@@ -87,11 +89,11 @@ func HostOf(runDir, dir string) *Host { return readPlan("", runDir).hostOf(dir) 
 
 // AgentUnit returns the enabled unit of the archive agent for a path in a mount, or "".
 func AgentUnit(path string) string {
-	r, _ := rundir.Dir(mount.DefaultRunDir).RecordOf(path) // units know only that run directory
+	r, _ := rundir.Dir(mountstate.DefaultRunDir).RecordOf(path) // units know only that run directory
 	if r == nil {
 		return ""
 	}
-	return HostOf(mount.DefaultRunDir, r.Dir).AgentUnit
+	return HostOf(mountstate.DefaultRunDir, r.Dir).AgentUnit
 }
 
 func (p *bootPlan) hostOf(dir string) *Host {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/mount"
 )
 
@@ -14,15 +16,15 @@ import (
 const settleSecs = 5
 
 // slotAddress returns the address and port of a slot.
-func slotAddress(c *mount.ClusterStatus, slot int) string {
-	if i := slices.IndexFunc(c.Slots, func(s mount.SlotState) bool { return s.Slot == slot }); i >= 0 {
+func slotAddress(c *mountstate.Cluster, slot int) string {
+	if i := slices.IndexFunc(c.Slots, func(s mountstate.Slot) bool { return s.Slot == slot }); i >= 0 {
 		return c.Slots[i].Address
 	}
 	return fmt.Sprint("slot ", slot)
 }
 
 // otherSlots lists the addresses of the slots in some states, except for the mount's own slot.
-func otherSlots(c *mount.ClusterStatus, states ...string) string {
+func otherSlots(c *mountstate.Cluster, states ...string) string {
 	var list []string
 	for _, s := range c.Slots {
 		if slices.Contains(states, s.State) && (c.Slot == nil || *c.Slot != s.Slot) {
@@ -71,7 +73,7 @@ func noMajority(f *Facts, found report) {
 	for _, s := range c.Slots {
 		if isSlotUp(v, &s) {
 			up++
-		} else if s.State == mount.SlotSilent {
+		} else if s.State == mountstate.SlotSilent {
 			silent = append(silent, s.Address)
 		}
 	}
@@ -88,11 +90,11 @@ func whyNoLeader(v *mount.Vitals) string {
 	up := 0
 	for _, s := range c.Slots {
 		// An answer through the server is no vote.
-		if isSlotUp(v, &s) && s.State != mount.SlotSilent {
+		if isSlotUp(v, &s) && s.State != mountstate.SlotSilent {
 			up++
 		}
 	}
-	silent := otherSlots(c, mount.SlotSilent)
+	silent := otherSlots(c, mountstate.SlotSilent)
 	switch {
 	case c.Slot == nil && up == 0 && c.ServerError != "": // the mount cannot take its slot yet
 		return c.ServerError
@@ -116,7 +118,7 @@ func whyNoLeader(v *mount.Vitals) string {
 		why = "this member hears enough members for an election: if none wins within a minute, read their logs"
 	}
 	if c.Slot == nil {
-		if mounted := otherSlots(c, mount.SlotMounted); mounted != "" {
+		if mounted := otherSlots(c, mountstate.SlotMounted); mounted != "" {
 			why += "; the members must reach each other by UDP at " + mounted
 		}
 		return why
@@ -124,14 +126,14 @@ func whyNoLeader(v *mount.Vitals) string {
 	if silent != "" {
 		why += fmt.Sprintf("; this member at %s receives nothing by UDP from %s", slotAddress(c, *c.Slot), silent)
 	}
-	if heard := otherSlots(c, mount.SlotFollower); heard != "" {
+	if heard := otherSlots(c, mountstate.SlotFollower); heard != "" {
 		why += "; check that it reaches " + heard + " by UDP"
 	}
 	return why
 }
 
 // portHint completes a message about a mount that does not answer through the server.
-func portHint(c *mount.ClusterStatus) string {
+func portHint(c *mountstate.Cluster) string {
 	if c.LeaderSlot == nil {
 		return ""
 	}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/fence/proof"
 	"scoutfs/mount"
 )
@@ -56,7 +58,7 @@ func judged(t *testing.T, cases map[string]func(*mount.Vitals)) {
 
 func TestFirewall(t *testing.T) {
 	type v = *mount.Vitals
-	const silent, follower, mounted = mount.SlotSilent, mount.SlotFollower, mount.SlotMounted
+	const silent, follower, mounted = mountstate.SlotSilent, mountstate.SlotFollower, mountstate.SlotMounted
 	judged(t, map[string]func(v){
 		`(?:a member that has just started)?`: func(v v) { v.Mounts[0].Unheard, *v.Mounts[1].Age = 1<<1, 1 },
 		`(?:a member of the original)?`:       func(v v) { v.Mounts[0].Unheard, v.Mounts[1].Age = 1<<1, nil },
@@ -70,24 +72,24 @@ func TestFirewall(t *testing.T) {
 			v.Mounts[0].Unheard = 1 << 2
 		},
 		`no_leader .* needs 2 .* at 192.0.2.3:702 .* by UDP from 192.0.2.1:700\nmember_unresp.*`: func(v v) {
-			loseServer(v, silent, mount.SlotUnmounted)
+			loseServer(v, silent, mountstate.SlotUnmounted)
 		},
 		`no_leader .* does not hear the other one, .* by UDP from 192.0.2.2:701\nmember_unresp.*`: func(v v) {
 			loseServer(v, silent, silent)
 			v.Cluster.Slots, v.Cluster.VotesNeeded = v.Cluster.Slots[1:], 1
 		},
 		`no_leader .* hears enough .* reaches 192.0.2.1:700 by UDP`: func(v v) {
-			loseServer(v, follower, mount.SlotUnmounted)
+			loseServer(v, follower, mountstate.SlotUnmounted)
 		},
 		`no_leader .* by UDP at 192.0.2.1:700, 192.0.2.2:701`: func(v v) {
-			loseServer(v, mounted, mounted, mount.SlotUnmounted)
+			loseServer(v, mounted, mounted, mountstate.SlotUnmounted)
 			v.Cluster.Slot = nil
 		},
 		`no_leader no leader: slot 0 was elected, .*\nserver_unreachable .* 192.0.2.1:700 by TCP \(no answer, .*`: func(
 			v v) {
 			loseServer(v, mounted, mounted, mounted)
 			v.Cluster.Slot = nil
-			v.Cluster.Unreachable = &mount.Unreachable{Address: "192.0.2.1:700", Error: "no answer"}
+			v.Cluster.Unreachable = &mountstate.Unreachable{Address: "192.0.2.1:700", Error: "no answer"}
 		},
 		`server_not_ready .* 192.0.2.1:700 by TCP`: func(v v) { v.Space = nil },
 	})
@@ -125,7 +127,7 @@ func TestSurvival(t *testing.T) {
 			v.Mounts[0].Elsewhere, v.Mounts[1].Elsewhere = true, true
 		},
 		`quorum_at_risk .* needs 2 of the 3 members, and has 2; .* 192.0.2.2:701`: func(v v) {
-			v.Cluster.Slots[1].State, v.Mounts = mount.SlotUnmounted, append(v.Mounts[:1], v.Mounts[2])
+			v.Cluster.Slots[1].State, v.Mounts = mountstate.SlotUnmounted, append(v.Mounts[:1], v.Mounts[2])
 		},
 		`quorum_at_risk the loss of host h1 .*`: oneSlot,
 		`quorum_at_risk the loss of host h2 .*`: func(v v) { v.Mounts[2].Host = "h2" },

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/client/rundir"
 	"scoutfs/host/nfsd"
 	"scoutfs/host/procfs"
@@ -23,24 +25,24 @@ func TestUnsafeExports(t *testing.T) {
 	table := []procfs.Mount{{Point: "/", Dev: "8:1"}, volumeOn("/v"), volumeOn("/bound"), {Point: "/v/tmp", Dev: "0:9"}}
 	for name, c := range map[string]struct {
 		exports, used, leases, pids string
-		options                     mount.MountOptions
+		options                     mountstate.MountOptions
 		more                        procfs.Mount
 		lacksDestroy                bool
 		want                        string // a part of the only warning
 	}{
 		"as in the guide":       {exports: safe, leases: "0\n"},
-		"no export":             {leases: "1\n", options: mount.MountOptions{NoNFSSync: true}},
+		"no export":             {leases: "1\n", options: mountstate.MountOptions{NoNFSSync: true}},
 		"other file systems":    {exports: "/vv\t*(rw,async)\n/v/tmp/a\t*(rw,async)\n", leases: "1\n"},
-		"only for reading":      {exports: "/v\t*(ro,async)\n", options: mount.MountOptions{NoNFSSync: true}},
+		"only for reading":      {exports: "/v\t*(ro,async)\n", options: mountstate.MountOptions{NoNFSSync: true}},
 		"async":                 {exports: "/v/a\th(rw,async)\n/v/a\ti(rw,async)\n", want: "/v/a has the option async"},
 		"a bind mount":          {exports: "/bound/a\t*(rw,async)\n", want: "/bound/a has the option async"},
 		"the root":              {exports: "/v\t*(rw,sync)\n", want: "add the option mountpoint"},
 		"the guarded root":      {exports: "/v\t*(rw,sync,mountpoint)\n"},
 		"leases":                {exports: "/v/a\t*(ro)\n", leases: "1\n"}, // the daemon refuses the server
-		"no commits":            {exports: safe, options: mount.MountOptions{NoNFSSync: true}, want: "nonfs_sync"},
+		"no commits":            {exports: safe, options: mountstate.MountOptions{NoNFSSync: true}, want: "nonfs_sync"},
 		"a container":           {exports: safe, pids: "pid:[7]", leases: "0\n"},
 		"leases in a container": {exports: safe, pids: "pid:[7]", leases: "1\n", want: "delegates"},
-		"a prepared one":        {exports: safe, pids: "pid:[7]", options: mount.MountOptions{Export: true}},
+		"a prepared one":        {exports: safe, pids: "pid:[7]", options: mountstate.MountOptions{Export: true}},
 		"no SOCK_DESTROY":       {exports: safe, lacksDestroy: true, want: "cannot end the connections"},
 		"the same, no export":   {lacksDestroy: true},
 		"a table on a volume":   {used: "/v\t*(rw,async)\n", more: volumeOn("/var/lib/nfs"), want: "async"},

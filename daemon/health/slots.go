@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/mount"
 )
 
@@ -19,14 +21,14 @@ func slotUnusable(f *Facts, found report) {
 }
 
 // hostOf returns the address of a slot without its port.
-func hostOf(s mount.SlotState) netip.Addr {
+func hostOf(s mountstate.Slot) netip.Addr {
 	addr, _ := netip.ParseAddrPort(s.Address) // a daemon has printed it
 	return addr.Addr()
 }
 
 // strangeAddresses explains why the mount has no slot, if its host has the address of none.
-func strangeAddresses(c *mount.ClusterStatus) string {
-	isOwn := func(s mount.SlotState) bool {
+func strangeAddresses(c *mountstate.Cluster) string {
+	isOwn := func(s mountstate.Slot) bool {
 		return hostOf(s).IsLoopback() || slices.Contains(c.HostAddresses, hostOf(s).String())
 	}
 	if c.Slot != nil || c.HostAddresses == nil || slices.ContainsFunc(c.Slots, isOwn) {
@@ -56,7 +58,7 @@ func adviseMembers(v *mount.Vitals) string {
 			continue
 		case isThere:
 			advice = "check quorum_slot_nr and scoutfs health on the host that has mounted without the slot of "
-		case s.State != mount.SlotUnmounted:
+		case s.State != mountstate.SlotUnmounted:
 			advice = "check the network and the host of "
 		case hasClient || v.Space == nil: // without a server, the mounts of other hosts are not known
 			advice = "see scoutfs health on the host that should have the address "

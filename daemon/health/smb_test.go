@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/client/rundir"
 	"scoutfs/host/procfs"
 	"scoutfs/mount"
@@ -17,7 +19,7 @@ import (
 // smbHost has Samba, and a volume with two mounts. Its mount /mnt/v is also bound to /srv/bound.
 type smbHost struct {
 	conf       string
-	options    mount.MountOptions
+	options    mountstate.MountOptions
 	lacksSamba bool
 }
 

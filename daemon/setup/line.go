@@ -12,6 +12,8 @@ import (
 	"strings"
 	"unicode"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/client/rundir"
 	"scoutfs/daemon"
 	"scoutfs/daemon/fstab"
@@ -140,7 +142,7 @@ func (h *Host) describe(e *fstab.Entry, slots *format.QuorumConfig) error {
 	if isAuto {
 		o.QuorumSlot = own
 	}
-	if o.QuorumSlot == mount.NoSlot {
+	if o.QuorumSlot == mountstate.NoSlot {
 		h.say("this host has no quorum slot, so its mount does not vote")
 	} else if addr := slots.Slots[o.QuorumSlot].AddrPort(); addr.IsValid() {
 		h.say("this host has quorum slot %d, at %s", o.QuorumSlot, addr)
@@ -148,7 +150,7 @@ func (h *Host) describe(e *fstab.Entry, slots *format.QuorumConfig) error {
 	} else {
 		return refuse("the volume has no quorum slot %d: use %s", o.QuorumSlot, daemon.AutoSlot)
 	}
-	if r, process, err := rundir.Dir(h.root + mount.DefaultRunDir).Find(fstab.RealDir(e.Dir)); err == nil {
+	if r, process, err := rundir.Dir(h.root + mountstate.DefaultRunDir).Find(fstab.RealDir(e.Dir)); err == nil {
 		process.Close()
 		if now, err := rundir.ReadStatus[int](r.StatusTree() + "/mount_options/quorum_slot_nr"); err == nil {
 			r.Options.QuorumSlot = *now

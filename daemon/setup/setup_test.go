@@ -17,6 +17,8 @@ import (
 	"strings"
 	"testing"
 
+	"scoutfs/mount/mountstate"
+
 	"golang.org/x/sys/unix"
 
 	"scoutfs/block"
@@ -406,11 +408,11 @@ func TestVolumeWithoutKeyNeedsChoice(t *testing.T) {
 
 // A mount keeps its slot, or its lack of one, when the slots of the volume change.
 func TestMountWithAnotherSlot(t *testing.T) {
-	for slot, want := range map[int]string{2: `volume\nmade`, mount.NoSlot: "running mount does not match"} {
+	for slot, want := range map[int]string{2: `volume\nmade`, mountstate.NoSlot: "running mount does not match"} {
 		r := newRig(t, "")
 		o := mount.DefaultOptions()
 		o.QuorumSlot = slot
-		_, err := rundir.Dir(r.path(mount.DefaultRunDir)).Add("f.1.r.1", r.v.Data, r.v.Dir, o)
+		_, err := rundir.Dir(r.path(mountstate.DefaultRunDir)).Add("f.1.r.1", r.v.Data, r.v.Dir, o)
 		r.must(err)
 		r.run(add, want)
 	}

@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package tapeservice connects the commands of `scoutfs tape` with the server, and has its health codes
-// and metrics.
+// Package tapeservice connects the commands of `scoutfs tape` with the server, and has its health
+// codes and metrics.
 //
 // A client sends a line of JSON, and then the input of a put. The server answers with frames of
 // output, an empty frame, and the result in JSON. So the death of the server never looks like

@@ -13,9 +13,9 @@
 //     one that a thread waits for must. Only the state of the thread tells them apart.
 //   - Deferred reads (deferredread.go). A READ that waits for offline data keeps no goroutine. It
 //     is served again from its start when the data is there.
-//   - Own calls (ownfile.go). The daemon opens inodes of its own mount, looks at the kernel's copy of
-//     their attributes, and changes that copy. The requests for these calls wait for no cluster lock
-//     and no device, except for [opener.LookUp] and [opener.MoveName].
+//   - Own calls (ownfile.go). The daemon opens inodes of its own mount, looks at the kernel's copy
+//     of their attributes, and changes that copy. The requests for these calls wait for no cluster
+//     lock and no device, except for [opener.LookUp] and [opener.MoveName].
 //
 // Lock order: the methods of Cache that invalidate wait for requests that are being served. Their
 // callers must not hold anything that a request for pages of the inode needs. All mutexes here are

@@ -135,8 +135,8 @@ func IsOwn(thread uint32) bool {
 	return c != nil && !c.asksVolume()
 }
 
-// OwnGetattr answers a GETATTR, unless that is the volume's job. The kernel ignores the reply if the
-// copy changes after the request, so the reply never undoes a change.
+// OwnGetattr answers a GETATTR, unless that is the volume's job. The kernel ignores the reply if
+// the copy changes after the request, so the reply never undoes a change.
 func OwnGetattr(thread uint32, out *fuse.AttrOut) (status fuse.Status, answered bool) {
 	c := callOf(thread)
 	if c == nil || c.asksVolume() {

@@ -11,9 +11,10 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/block"
 	"scoutfs/client/rundir"
-	"scoutfs/mount"
 )
 
 func twoFiles(t *testing.T) (meta, data string) {
@@ -59,7 +60,7 @@ func TestBusyDeviceNamesItsMount(t *testing.T) {
 	if err := WithAlone(runDir, lock, meta, data); err != block.ErrBusy {
 		t.Errorf("without a mount: %v", err)
 	}
-	if _, err := runDir.Add("f.1.r.2", data, "/mnt/a", mount.MountOptions{}); err != nil {
+	if _, err := runDir.Add("f.1.r.2", data, "/mnt/a", mountstate.MountOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	err := WithAlone(runDir, lock, meta, data)

@@ -272,45 +272,46 @@ func (s *scene) watchHealth(m *mount.Mount, device string) {
 func TestBadDevice(t *testing.T) {
 	const short = `(leader|member)/.*/(all_hang|writes_fail)|leader/meta/flushes|member/meta/flushes_fail`
 	var longest time.Duration
-	forEachBadDevice(t, []string{"leader", "member", "client"}, badnesses(), short, func(s *scene, disk int, b badness) {
-		t := s.t
-		p := s.processOf(s.holder)
-		p.spoil(disk, b, time.Hour)
-		var watchers sync.WaitGroup
-		for _, m := range s.mounts() {
-			watchers.Go(func() { s.watchHealth(m, p.devs[disk].Name()) })
-		}
-		if disk == dataDisk && strings.HasPrefix(b.name, "reads") { // a commit reads no data
-			s.work.Go(func() {
-				_, err := s.holder.Volume().Read(root, s.file, 0, make([]byte, 1))
-				if err == nil {
-					t.Error("the holder reads from a bad device")
-				}
-			})
-			time.Sleep(time.Millisecond)
-		}
-		first, last := s.load()
-		t.Logf("%s: the other mounts waited %v", t.Name(), last.Round(100*time.Millisecond))
-		if longest = max(longest, last); last > waitLimit {
-			t.Errorf("the other mounts waited %v", last)
-		}
-		if off := s.off.Load(); off == nil || first < off.Sub(s.began) {
-			s.expect(s.others[0].Volume(), s.dir, "dirty") // the holder must have committed it
-		}
-		watchers.Wait()
-		s.requests.Range(func(rid, _ any) bool {
-			if rid != fmt.Sprintf("%016x", uint64(s.holder.Rid())) {
-				t.Errorf("the healthy mount %s was fenced", rid)
+	forEachBadDevice(t, []string{"leader", "member", "client"}, badnesses(), short,
+		func(s *scene, disk int, b badness) {
+			t := s.t
+			p := s.processOf(s.holder)
+			p.spoil(disk, b, time.Hour)
+			var watchers sync.WaitGroup
+			for _, m := range s.mounts() {
+				watchers.Go(func() { s.watchHealth(m, p.devs[disk].Name()) })
 			}
-			return true
+			if disk == dataDisk && strings.HasPrefix(b.name, "reads") { // a commit reads no data
+				s.work.Go(func() {
+					_, err := s.holder.Volume().Read(root, s.file, 0, make([]byte, 1))
+					if err == nil {
+						t.Error("the holder reads from a bad device")
+					}
+				})
+				time.Sleep(time.Millisecond)
+			}
+			first, last := s.load()
+			t.Logf("%s: the other mounts waited %v", t.Name(), last.Round(100*time.Millisecond))
+			if longest = max(longest, last); last > waitLimit {
+				t.Errorf("the other mounts waited %v", last)
+			}
+			if off := s.off.Load(); off == nil || first < off.Sub(s.began) {
+				s.expect(s.others[0].Volume(), s.dir, "dirty") // the holder must have committed it
+			}
+			watchers.Wait()
+			s.requests.Range(func(rid, _ any) bool {
+				if rid != fmt.Sprintf("%016x", uint64(s.holder.Rid())) {
+					t.Errorf("the healthy mount %s was fenced", rid)
+				}
+				return true
+			})
+			p.kill()
+			s.holder.Abort()
+			if s.off.Load() == nil { // no mount has waited for it
+				time.Sleep(2 * time.Minute)
+			}
+			s.finish()
 		})
-		p.kill()
-		s.holder.Abort()
-		if s.off.Load() == nil { // no mount has waited for it
-			time.Sleep(2 * time.Minute)
-		}
-		s.finish()
-	})
 	t.Logf("campaign: bad device: with an agent of %v, other mounts waited %v at the longest", agentTime,
 		longest.Round(100*time.Millisecond))
 }

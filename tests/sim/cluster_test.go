@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/mount"
@@ -68,7 +70,7 @@ type cluster struct {
 // host is where one mount after the other runs.
 type host struct {
 	c    *cluster
-	slot int // or mount.NoSlot
+	slot int // or mountstate.NoSlot
 	addr netip.Addr
 	run  atomic.Pointer[process]
 	path atomic.Pointer[path]
@@ -120,7 +122,7 @@ func newClusterOf(t *testing.T, seed uint64, members, clients int, data int64) *
 		h.dice.rng = rand.New(rand.NewPCG(seed, 200+uint64(i)))
 		h.path.Store(&path{slow: diskTime})
 		if i >= members {
-			h.slot = mount.NoSlot
+			h.slot = mountstate.NoSlot
 		} else {
 			slots[i] = netip.AddrPortFrom(h.addr, 4000)
 		}

@@ -21,6 +21,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/mount"
@@ -84,7 +86,7 @@ func keyCluster(t *testing.T, seed uint64, members, clients int, hasKey bool) *c
 
 func (c *cluster) leader() *process {
 	for _, m := range c.mounts() {
-		if p := c.processOf(m); p.h.slot != mount.NoSlot && leads(c.t, m) {
+		if p := c.processOf(m); p.h.slot != mountstate.NoSlot && leads(c.t, m) {
 			return p
 		}
 	}

@@ -17,6 +17,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/base/text"
 	"scoutfs/block"
 	"scoutfs/block/farspare"
@@ -411,7 +413,7 @@ func TestLiveSlotsUsedAgain(t *testing.T) {
 		v.crash(h)
 		v.reach(v.table((h.slot+1)%3, (h.slot+2)%3), func(string) {})
 		v.reach(v.table(0, 1, 2), nil)
-		if state := v.statusOf(v.admin.mounted()).Slots[h.slot].State; state != mount.SlotUnmounted {
+		if state := v.statusOf(v.admin.mounted()).Slots[h.slot].State; state != mountstate.SlotUnmounted {
 			v.errorf("the new slot is %s", state)
 		}
 		supers, err := block.ReadSpares(v.disks[metaDisk].Disk, block.AlignedBuf(block.SupersReadSize))

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/mount"
@@ -25,7 +27,7 @@ import (
 
 // findsSlot lets the mounts of a host start without a slot, and take that of the host's address.
 func (h *host) findsSlot() {
-	h.slot = mount.NoSlot
+	h.slot = mountstate.NoSlot
 	h.adjust = func(o *mount.Options) {
 		o.AutoSlot = true
 		o.Host.Addresses = func() ([]netip.Addr, error) { return []netip.Addr{h.addr}, nil }
@@ -170,7 +172,7 @@ func TestLiveSlotsRemovedWhenTaken(t *testing.T) {
 	testMoving(t, 3, asItIs, func(v *moving) {
 		h := v.hosts[3]
 		var hasAddress atomic.Bool
-		h.slot = mount.NoSlot
+		h.slot = mountstate.NoSlot
 		h.adjust = func(o *mount.Options) {
 			o.AutoSlot = true
 			o.Host.Addresses = func() (own []netip.Addr, _ error) {

@@ -16,6 +16,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/mount/mountstate"
+
 	"scoutfs/fence/proof"
 	"scoutfs/format"
 	"scoutfs/mount"
@@ -31,7 +33,7 @@ func (c *cluster) must(err error) {
 	}
 }
 
-func (c *cluster) statusOf(m *mount.Mount) (s mount.ClusterStatus) {
+func (c *cluster) statusOf(m *mount.Mount) (s mountstate.Cluster) {
 	text, err := m.Status().Find("sysfs/quorum_status.json").Read()
 	c.must(err)
 	c.must(json.Unmarshal(text, &s))
@@ -41,7 +43,7 @@ func (c *cluster) statusOf(m *mount.Mount) (s mount.ClusterStatus) {
 // leaderFirst moves the leader to the front.
 func (c *cluster) leaderFirst(all []*mount.Mount) []*mount.Mount {
 	i := slices.IndexFunc(all, func(m *mount.Mount) bool {
-		return c.processOf(m).h.slot != mount.NoSlot && leads(c.t, m)
+		return c.processOf(m).h.slot != mountstate.NoSlot && leads(c.t, m)
 	})
 	all[0], all[i] = all[i], all[0]
 	return all

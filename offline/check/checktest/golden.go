@@ -19,8 +19,8 @@ import (
 	"scoutfs/tests/rig/simdisk"
 )
 
-// GoldenDir, as seen from a package of offline, holds a volume that the original wrote, with the output of
-// its tools.
+// GoldenDir, as seen from a package of offline, holds a volume that the original wrote, with the
+// output of its tools.
 const GoldenDir = "../../../shared/golden"
 
 // Golden is a copy of the original's volume in memory. The test is skipped if the volume is

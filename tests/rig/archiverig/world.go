@@ -1,7 +1,7 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-// Package archiverig runs the commands and agents of the archiver in fake time, for the tests of all its
-// parts. A test begins with [Simulate], and TestRoundTrip in package archive is an example.
+// Package archiverig runs the commands and agents of the archiver in fake time, for the tests of
+// all its parts. A test begins with [Simulate], and TestRoundTrip in package archive is an example.
 package archiverig
 
 import (
