@@ -69,7 +69,8 @@ func (m *Mount) readSnapshot() (err error) {
 	if m.rid == 0 { // an upgrade keeps it
 		m.rid = format.Rid(1 + rand.Uint64N(math.MaxUint64-1))
 	}
-	m.o.QuorumSlot, m.o.Locks = mountstate.NoSlot, locksLocal // lets a snapshot mount with the options of the live volume
+	m.o.QuorumSlot = mountstate.NoSlot
+	m.o.Locks = locksLocal // lets a snapshot mount with the options of the live volume
 	m.dataMajMin, err = majMin(m.o.Device)
 	return err
 }

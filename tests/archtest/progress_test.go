@@ -36,7 +36,7 @@ func TestProgress(t *testing.T) {
 	limit := time.AfterFunc(time.Minute, func() { input.Close(); output.Close() })
 	defer limit.Stop()
 
-	want := regexp.MustCompile(`^test: \d+ s, compiling lock, testing btree archive/tape$`)
+	want := regexp.MustCompile(`^test: \d+ s, compiling lock, testing archive/tape btree$`)
 	lines := bufio.NewScanner(output)
 	for lines.Scan() && !want.MatchString(lines.Text()) {
 		t.Log(lines.Text())
