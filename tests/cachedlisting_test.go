@@ -179,7 +179,7 @@ func listIntoReleasedFile(d listedDir, v *volume, elsewhere string) {
 	defer unix.Close(fd)
 	_, err = unix.FcntlInt(uintptr(fd), unix.F_SETFD, 0)
 	noError(d.t, "pass the descriptor on", err)
-	lister := startHelper(d.t, "lister")
+	lister := startHelper(d.t, listerRole)
 	noError(d.t, "start", errors.Join(lister.in.Encode(fd), lister.in.Encode(v.on("buffer"))))
 	awaitText(d.t, func() string { return v.must("data-waiting", "-I", "0", "-B", "0", "-p", v.mnt) }, `ino \d+`)
 	write(d.t, elsewhere+"/c", "")
@@ -187,6 +187,8 @@ func listIntoReleasedFile(d listedDir, v *volume, elsewhere string) {
 	noError(d.t, "stage", stage())
 	noError(d.t, "list", lister.out.Decode(new(int)))
 }
+
+var listerRole = newRole("lister", serveLister)
 
 // serveLister lists a directory into a mapping of a file. It is a process of its own, because a
 // page fault that waits may block mmap in the other threads.

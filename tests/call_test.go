@@ -139,6 +139,8 @@ func (h *hand) at(c *call) int {
 	return h.fds[c.Dir-1]
 }
 
+var handRole = newRole("hand", serveHand)
+
 // serveHand makes calls until there are no more.
 func serveHand(in *gob.Decoder, out *gob.Encoder) error {
 	runtime.LockOSThread() // file system user and group belong to the thread

@@ -74,6 +74,8 @@ func stageZeros(path string) (int, error) {
 	})
 }
 
+var stageRole = newRole("stage", serveStage)
+
 // serveStage is the role of a process that is killed while it stages.
 func serveStage(*gob.Decoder, *gob.Encoder) error {
 	_, err := stageZeros(os.Getenv(stageEnv))
@@ -99,7 +101,7 @@ func TestLongStage(t *testing.T) {
 		return n
 	}
 	c := exec.Command(os.Args[0])
-	c.Env = append(os.Environ(), roleEnv+"=stage", stageEnv+"="+path)
+	c.Env = append(os.Environ(), stageRole.env(), stageEnv+"="+path)
 	noError(t, "start", c.Start())
 	testenv.Await(t, "staging has begun", func() bool { return online() > 0 })
 	noError(t, "kill", c.Process.Kill())

@@ -345,7 +345,7 @@ func (c *goClient) volume() {
 
 	// The status is in a place that only sysfs-bind makes.
 	h := exec.Command(bin, "sysfs-bind", os.Args[0])
-	h.Env = append(os.Environ(), roleEnv+"=quorum info", "PATH_IN_MOUNT="+c.v.mnt)
+	h.Env = append(os.Environ(), quorumInfoRole.env(), "PATH_IN_MOUNT="+c.v.mnt)
 	var out, errs bytes.Buffer
 	h.Stdout, h.Stderr = &out, &errs
 	if err := h.Run(); err != nil {
@@ -360,6 +360,8 @@ func (c *goClient) volume() {
 		c.Error("other programs see what sysfs-bind mounts")
 	}
 }
+
+var quorumInfoRole = newRole("quorum info", serveQuorumInfo)
 
 // serveQuorumInfo is the role of a process that looks for the status tree in /sys/fs/scoutfs.
 func serveQuorumInfo(_ *gob.Decoder, out *gob.Encoder) error {

@@ -43,8 +43,8 @@ func newDuel(t *testing.T, nodes []*volume) *duel {
 	d := &duel{failed: map[string]int{}, all: map[string]int{}}
 	local := localFS(t)
 	for _, v := range nodes {
-		d.ours.dirs, d.ours.hands = append(d.ours.dirs, v.mnt), append(d.ours.hands, startHelper(t, "hand"))
-		d.local.dirs, d.local.hands = append(d.local.dirs, local), append(d.local.hands, startHelper(t, "hand"))
+		d.ours.dirs, d.ours.hands = append(d.ours.dirs, v.mnt), append(d.ours.hands, startHelper(t, handRole))
+		d.local.dirs, d.local.hands = append(d.local.dirs, local), append(d.local.hands, startHelper(t, handRole))
 	}
 	return d
 }

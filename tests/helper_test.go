@@ -19,31 +19,25 @@ import (
 
 const roleEnv = "SCOUTFS_TEST_ROLE"
 
-// roles are the possible roles of such a process. It ends when its function returns.
-var roles = map[string]func(in *gob.Decoder, out *gob.Encoder) error{
-	"changer":     serveChanger,
-	"greedy":      serveGreedy,
-	"hand":        serveHand,
-	"lister":      serveLister,
-	"locker":      serveLocker,
-	"quorum info": serveQuorumInfo,
-	"readers":     serveReaders,
-	"recaller":    serveRecaller,
-	"stage":       serveStage,
-	"stager":      serveStager,
-}
+// helperRole is the name of what such a process does.
+type helperRole string
 
-func init() {
-	role := os.Getenv(roleEnv)
-	if role == "" {
-		return
+// newRole initializes a variable of a package. In a process that has this role, it calls play and
+// exits.
+func newRole(name helperRole, play func(in *gob.Decoder, out *gob.Encoder) error) helperRole {
+	if helperRole(os.Getenv(roleEnv)) != name {
+		return name
 	}
-	if err := roles[role](gob.NewDecoder(os.Stdin), gob.NewEncoder(os.Stdout)); err != nil {
+	if err := play(gob.NewDecoder(os.Stdin), gob.NewEncoder(os.Stdout)); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 	os.Exit(0)
+	return name
 }
+
+// env is the line of the environment that gives a process the role.
+func (r helperRole) env() string { return roleEnv + "=" + string(r) }
 
 // helper is a process with a role.
 type helper struct {
@@ -54,10 +48,10 @@ type helper struct {
 }
 
 // startHelper starts a process, which ends with the test at the latest.
-func startHelper(t *testing.T, role string) *helper {
+func startHelper(t *testing.T, r helperRole) *helper {
 	t.Helper()
 	h := &helper{cmd: exec.Command(os.Args[0])}
-	h.cmd.Env = append(os.Environ(), roleEnv+"="+role)
+	h.cmd.Env = append(os.Environ(), r.env())
 	h.cmd.Stderr = &h.errs
 	in, err := h.cmd.StdinPipe()
 	if err != nil {
@@ -74,7 +68,7 @@ func startHelper(t *testing.T, role string) *helper {
 	t.Cleanup(func() {
 		in.Close()
 		if err := h.cmd.Wait(); err != nil && !t.Failed() {
-			t.Errorf("%s: %v\n%s", role, err, h.errs.String())
+			t.Errorf("%s: %v\n%s", r, err, h.errs.String())
 		}
 	})
 	return h

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,7 +19,6 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -42,21 +42,20 @@ const testsPerCPU = 3
 // seventh of the processor time in a virtual machine. A busy processor delays a timer far longer.
 const crowdSlack = 500 * time.Microsecond
 
-// longTests start first, so that none of them is left to run alone at the end.
-var longTests = []string{
-	"TestHosts", "TestDifferential", "TestFenceByAgent", "TestDamagedMetadata", "TestPrograms", "TestReleasedRecall",
-	"TestAgeingBesideExt4", "TestReleasedRestore", "TestCallsByPath",
+// Schedule names the tests of a package that do not start in their order.
+type Schedule struct {
+	// Long tests start first, so that none of them is left to run alone at the end.
+	Long []string
+	// Alone are the tests that depend on state of the kernel that no namespace separates. They run
+	// one at a time, while no other test does.
+	Alone []string
 }
-
-// hostTests depend on state of the kernel that no namespace separates. They run one at a time,
-// after all others.
-var hostTests = []string{"TestSync", "TestSyncBesideRelease", "TestSyncOnHungDevice", "TestDeviceNumber"}
 
 // runIsolated runs the tests that the flags select, prints the output of each when it has
 // finished, and reports whether all have passed. The tests get directories in dir.
-func runIsolated(dir string) (passed bool, err error) {
+func runIsolated(dir string, s Schedule) (passed bool, err error) {
 	top, subtests, _ := strings.Cut(flag.Lookup("test.run").Value.String(), "/")
-	names, err := listTests(top)
+	names, err := s.list(top)
 	if err != nil {
 		return false, err
 	}
@@ -65,7 +64,8 @@ func runIsolated(dir string) (passed bool, err error) {
 	}
 	var mu sync.Mutex
 	passed = true
-	run := func(name string) {
+	run := func(name string, t turn) {
+		defer t.end()
 		if len(names) > parallelTests() {
 			runtime.LockOSThread() // a process inherits the slack of the thread that starts it
 			defer runtime.UnlockOSThread()
@@ -81,20 +81,54 @@ func runIsolated(dir string) (passed bool, err error) {
 		}
 	}
 	var wg sync.WaitGroup
-	slots := make(chan struct{}, parallelTests())
+	defer wg.Wait()
 	for _, name := range names {
-		if slices.Contains(hostTests, name) {
-			defer run(name)
-			continue
+		t, err := awaitTurn(slices.Contains(s.Alone, name))
+		if err != nil {
+			return false, err
 		}
-		slots <- struct{}{}
-		wg.Go(func() {
-			run(name)
-			<-slots
-		})
+		wg.Go(func() { run(name, t) })
 	}
 	wg.Wait()
 	return passed, nil
+}
+
+// turn has the file locks of a test that runs. The packages are programs of their own, and share
+// the processors through these locks.
+type turn []*os.File
+
+func (t turn) end() {
+	for _, f := range t {
+		f.Close()
+	}
+}
+
+// awaitTurn takes one of the places for tests, or all of them at once.
+func awaitTurn(isAlone bool) (turn, error) {
+	places, wanted := parallelTests(), 1
+	if isAlone {
+		wanted = places
+	}
+	for {
+		var t turn
+		for n := 0; n < places && len(t) < wanted; n++ {
+			f, err := os.Create(fmt.Sprintf("/run/scoutfs-test-%d.lock", n))
+			if err != nil {
+				t.end()
+				return nil, err
+			}
+			if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
+				t = append(t, f)
+			} else {
+				f.Close()
+			}
+		}
+		if len(t) == wanted {
+			return t, nil
+		}
+		t.end()
+		time.Sleep(20*time.Millisecond + rand.N(60*time.Millisecond))
+	}
 }
 
 func parallelTests() int {
@@ -107,25 +141,38 @@ func parallelTests() int {
 	return max(n, 1)
 }
 
-// listTests returns the top-level tests that match a pattern, in the order in which they start.
+// list returns the top-level tests that match a pattern, in the order in which they start.
+func (s Schedule) list(pattern string) ([]string, error) {
+	all, err := listTests("")
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Concat(s.Long, s.Alone) {
+		if !slices.Contains(all, name) {
+			return nil, fmt.Errorf("the schedule names %s, which is no test of this package", name)
+		}
+	}
+	rank := func(name string) int {
+		switch {
+		case slices.Contains(s.Long, name):
+			return -1
+		case slices.Contains(s.Alone, name):
+			return 1
+		}
+		return 0
+	}
+	names, err := listTests(pattern)
+	slices.SortStableFunc(names, func(a, b string) int { return rank(a) - rank(b) })
+	return names, err
+}
+
 func listTests(pattern string) ([]string, error) {
 	out, err := exec.Command(os.Args[0], "-test.list=(?:"+pattern+")").CombinedOutput()
 	if err != nil {
 		return nil, fmt.Errorf("list the tests: %w: %s", err, out)
 	}
-	var first, rest []string
-	names := strings.Fields(string(out))
-	for _, name := range longTests {
-		if slices.Contains(names, name) {
-			first = append(first, name)
-		}
-	}
-	for _, name := range names {
-		if strings.HasPrefix(name, "Test") && !slices.Contains(first, name) {
-			rest = append(rest, name)
-		}
-	}
-	return append(first, rest...), nil
+	isOther := func(name string) bool { return !strings.HasPrefix(name, "Test") }
+	return slices.DeleteFunc(strings.Fields(string(out)), isOther), nil
 }
 
 // runAlone runs the test that a pattern names in new namespaces, and returns its output.
@@ -187,15 +234,4 @@ func withoutVerdict(out []byte) (rest []byte) {
 		}
 	}
 	return rest
-}
-
-// TestScheduledTestsExist keeps the lists above true when a test is renamed.
-func TestScheduledTestsExist(t *testing.T) {
-	names, err := listTests("")
-	noError(t, "list", err)
-	for _, name := range slices.Concat(longTests, hostTests) {
-		if !slices.Contains(names, name) {
-			t.Errorf("there is no test %s", name)
-		}
-	}
 }

@@ -32,6 +32,8 @@ func (c lockCall) on(fd int) lockCall {
 	return c
 }
 
+var lockerRole = newRole("locker", serveLocker)
+
 // serveLocker makes the calls that it gets, one after the other.
 func serveLocker(in *gob.Decoder, out *gob.Encoder) error {
 	for {
@@ -68,7 +70,7 @@ type locker struct {
 	v *volume
 }
 
-func newLocker(t *testing.T, v *volume) *locker { return &locker{startHelper(t, "locker"), t, v} }
+func newLocker(t *testing.T, v *volume) *locker { return &locker{startHelper(t, lockerRole), t, v} }
 
 // start begins a call, and result waits for its end.
 func (l *locker) start(c lockCall) { noError(l.t, "send to the locker", l.in.Encode(c)) }

@@ -27,9 +27,10 @@ var emulated = os.Getenv("SCOUTFS_TEST_GUEST") != ""
 // slowness is how much longer everything may take, in an emulated machine.
 var slowness time.Duration = 1
 
-func TestMain(m *testing.M) {
+// Main is the TestMain of each package of system tests.
+func Main(m *testing.M, s Schedule) {
 	flag.Parse()
-	passed, err := runTests(m)
+	passed, err := runTests(m, s)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "tests on real mounts:", err)
 	}
@@ -38,7 +39,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-func runTests(m *testing.M) (passed bool, err error) {
+func runTests(m *testing.M, s Schedule) (passed bool, err error) {
 	if flag.Lookup("test.list").Value.String() != "" {
 		return m.Run() == 0, nil
 	}
@@ -60,15 +61,21 @@ func runTests(m *testing.M) (passed bool, err error) {
 			return false, err
 		}
 	default:
-		return runAll()
+		return runAll(s)
 	}
 	return m.Run() == 0, nil
 }
 
 // runAll runs each test in a process of its own.
-func runAll() (passed bool, err error) {
+func runAll(s Schedule) (passed bool, err error) {
 	if signal.Ignored(os.Interrupt) { // in a background job; the programs of the tests would inherit that
 		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
+	}
+	if os.Args[0], err = os.Executable(); err != nil {
+		return false, err
+	}
+	if err := os.Chdir("../../tests"); err != nil { // the tests of all packages name files from there
+		return false, err
 	}
 	dir, err := os.MkdirTemp("", "scoutfs")
 	if err != nil {
@@ -81,7 +88,7 @@ func runAll() (passed bool, err error) {
 	if err := provideProgram(filepath.Join(dir, "bin")); err != nil {
 		return false, err
 	}
-	if passed, err = runIsolated(dir); passed {
+	if passed, err = runIsolated(dir, s); passed {
 		fmt.Println("PASS")
 	} else {
 		fmt.Println("FAIL")

@@ -85,6 +85,8 @@ func numberedChange(dir string, n int) (nfsChange, string) {
 	return c, filepath.Join(dir, fmt.Sprint(c.name, n))
 }
 
+var changerRole = newRole("changer", serveChanger)
+
 // serveChanger makes the next change in each directory that it gets, and sends its error number.
 // The test cannot do that itself, since its children would inherit files of a stopped server.
 func serveChanger(in *gob.Decoder, out *gob.Encoder) error {
@@ -118,7 +120,7 @@ type changer struct {
 
 func newChanger(c *nfsClient) *changer {
 	c.sh("mkdir " + c.name + "; echo synced >" + c.name + "/first")
-	return &changer{nfsClient: c, process: startHelper(c.t, "changer")}
+	return &changer{nfsClient: c, process: startHelper(c.t, changerRole)}
 }
 
 func (c *changer) step() (errno syscall.Errno) {

@@ -51,7 +51,7 @@ func TestRecall(t *testing.T) {
 		files[i], byIno[st.Ino] = f, f
 	}
 	var reads, stages atomic.Int64
-	recallers := []*helper{startHelper(t, "recaller"), startHelper(t, "recaller")}
+	recallers := []*helper{startHelper(t, recallerRole), startHelper(t, recallerRole)}
 	within(t, nodes, limit, func() {
 		var programs, agents sync.WaitGroup
 		stop := make(chan struct{})
@@ -113,6 +113,8 @@ func followRecalls(t *testing.T, agent *helper, o recallOrder, stages *atomic.In
 		}
 	}
 }
+
+var recallerRole = newRole("recaller", serveRecaller)
 
 // serveRecaller is an archive's agent on one mount. It neither shares its memory with the readers
 // nor waits for them, because a page fault that waits for a recall can hold up its whole process.

@@ -45,7 +45,7 @@ type stagerReport struct {
 }
 
 func newStager(t *testing.T, nodes []*volume) *stager {
-	s := &stager{process: startHelper(t, "stager")}
+	s := &stager{process: startHelper(t, stagerRole)}
 	for _, v := range nodes {
 		m, err := client.Open(v.mnt)
 		mustSucceed(t, "open the mount", err)
@@ -137,6 +137,8 @@ func (s *stager) forget() error {
 	s.copy = stagedCopy{}
 	return s.send()
 }
+
+var stagerRole = newRole("stager", serveStager)
 
 // serveStager has a process of its own, because a page fault that waits for a recall can hold up
 // its whole process.

@@ -31,6 +31,8 @@ const asyncCalls = 600
 // greed is what an ordinary user does with a released file.
 type greed struct{ Path, Call string }
 
+var greedyRole = newRole("greedy", serveGreedy)
+
 // serveGreedy is the role of that user. It reports a result, and exits at the next message.
 func serveGreedy(in *gob.Decoder, out *gob.Encoder) error {
 	var g greed
@@ -116,7 +118,7 @@ func (v *volume) startGreedy(call string) *helper {
 	v.t.Helper()
 	v.sh(fmt.Sprintf("fallocate -l %d %s; chown 1000 %[2]s", asyncCalls*format.SmallSize, call))
 	noError(v.t, "release", releaseRange(v.t, v, call, 0, asyncCalls*format.SmallSize))
-	h := startHelper(v.t, "greedy")
+	h := startHelper(v.t, greedyRole)
 	noError(v.t, "start", h.in.Encode(greed{v.on(call), call}))
 	return h
 }

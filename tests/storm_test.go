@@ -91,7 +91,7 @@ type crew struct {
 func newCrew(t *testing.T, nodes []*volume, each int) *crew {
 	c := &crew{nodes: nodes}
 	for range each * len(nodes) {
-		c.hands = append(c.hands, startHelper(t, "hand"))
+		c.hands = append(c.hands, startHelper(t, handRole))
 	}
 	return c
 }

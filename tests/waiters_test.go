@@ -26,6 +26,8 @@ const (
 	wakeStep     = 100       // blocks that are staged at once
 )
 
+var readersRole = newRole("readers", serveReaders)
+
 // serveReaders is the role of a process whose threads read one block each of a file. It reports
 // the block of each read that has ended.
 func serveReaders(in *gob.Decoder, out *gob.Encoder) error {
@@ -84,7 +86,7 @@ func TestManyWaiters(t *testing.T) {
 	version := dataVersion(t, v, "f")
 	noError(t, "release", releaseRange(t, v, "f", 0, uint64(len(data))))
 	before := v.resident()
-	h := startHelper(t, "readers")
+	h := startHelper(t, readersRole)
 	noError(t, "start", h.in.Encode(v.on("f")))
 	began := time.Now()
 	waiting := func() int { return strings.Count(v.must("data-waiting", "-p", v.mnt, "-I", "0", "-B", "0"), "\n") }

@@ -29,7 +29,7 @@ type kernel struct {
 func findKernel(version string) (*kernel, error) {
 	dir := version
 	if !strings.Contains(version, "/") {
-		top, err := output("go", "list", "-m", "-f", "{{.Dir}}")
+		top, err := projectDir()
 		if err != nil {
 			return nil, err
 		}
@@ -43,6 +43,8 @@ func findKernel(version string) (*kernel, error) {
 	}
 	return &kernel{release: filepath.Base(modules[0]), image: filepath.Join(dir, "vmlinuz"), modules: modules[0]}, nil
 }
+
+func projectDir() (string, error) { return output("go", "list", "-m", "-f", "{{.Dir}}") }
 
 func output(name string, args ...string) (string, error) {
 	c := exec.Command(name, args...)
@@ -93,8 +95,12 @@ func makeInitrd(path, tmp string, k *kernel, o *options) error {
 	for _, name := range strings.FieldsFunc(o.with, isComma) {
 		a.program(name)
 	}
+	top, err := projectDir()
+	if err != nil {
+		return err
+	}
 	for _, name := range strings.FieldsFunc(o.files, isComma) {
-		a.copy(filepath.Join("tmp", name), name) // the test runs in /tmp
+		a.copy(name, filepath.Join(top, name)) // the test runs in /tmp, and so finds it as ../name
 	}
 	a.add("arguments", 0o600, []byte(strings.Join(o.command[1:], "\x00")))
 	if o.root != "" {

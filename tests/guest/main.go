@@ -37,7 +37,7 @@ type options struct {
 	kernel  string // a version that scripts/fetch-kernel knows, or the directory of an unpacked package
 	modules string // names, separated by commas
 	with    string // more programs of the host, separated by commas
-	files   string // files of the host, separated by commas, by their paths from the test's directory
+	files   string // files of the host, separated by commas, by their paths in the project
 	boot    string // more parameters of the kernel
 	qemu    string // more arguments of the emulator, separated by spaces
 	root    string // an image of ext4 with a whole system, if any
@@ -56,7 +56,7 @@ func main() {
 		"kernel", "6.1", "`version` of Debian's kernel, or a directory that scripts/fetch-kernel made")
 	flag.StringVar(&o.modules, "modules", "fuse,loop", "kernel `modules` to load")
 	flag.StringVar(&o.with, "with", "", "more `programs` for the guest")
-	flag.StringVar(&o.files, "files", "", "`files` that the test reads, by paths that begin with ../")
+	flag.StringVar(&o.files, "files", "", "`files` that the test reads, by their paths in the project")
 	flag.StringVar(&o.boot, "boot", "", "more `parameters` for the kernel")
 	flag.StringVar(&o.qemu, "qemu", "", "more `arguments` for the emulator, separated by spaces")
 	flag.StringVar(&o.root, "root", "", "`image` of ext4 that becomes the root, and stays unchanged")
