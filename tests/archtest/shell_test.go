@@ -6,13 +6,14 @@ import (
 	"go/ast"
 	"go/token"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 )
 
-// shellMistakes are the forms of a check that strictBash in tests/shell_test.go cannot make sound.
-// The expression matches a mistake in one line, unless the exception matches that text too.
+// shellMistakes are the forms of a check that StrictBash in tests/harness/shell.go cannot make
+// sound. The expression matches a mistake in one line, unless the exception matches that text too.
 var shellMistakes = []struct {
 	expression, exception *regexp.Regexp
 	advice                string
@@ -48,7 +49,7 @@ func shellAdvice(line string) string {
 func TestShellChecks(t *testing.T) {
 	lines := 0
 	for _, f := range files(t) {
-		if f.dir != "tests" {
+		if !isSystemTest(f) {
 			continue
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
@@ -95,4 +96,12 @@ func TestShellAdvice(t *testing.T) {
 			t.Errorf("%s gets the advice %q", line, advice)
 		}
 	}
+}
+
+// isSystemTest reports whether a file is of the harness or of a package that uses it.
+func isSystemTest(f *file) bool {
+	return f.dir == "tests/harness" || slices.ContainsFunc(parsed, func(other *file) bool {
+		return other.dir == f.dir && other.name == "main_test.go" &&
+			slices.Contains(other.imports(), "scoutfs/tests/harness")
+	})
 }

@@ -1,0 +1,41 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package archive
+
+import (
+	"testing"
+
+	. "scoutfs/tests/harness"
+)
+
+// An administrator and a user watch a recall that a rate limit holds up, and find it in the log.
+func TestArchiveSight(t *testing.T) {
+	a := NewArchiver(NewVolume(t).Mount())
+	const helpers = `
+		U() { setpriv --reuid 47113 --regid 47113 --clear-groups "$@"; }
+		shows() { soon says "$@"; }
+	`
+	a.Do(helpers + `
+		mkdir -m 755 set; random 3000000 set/ocean; random 3000000 set/sea; chown 47113 set/*
+		says 'ocean  .next: copy to copy1 now.*; copy to copy2 now' A ls set/ocean
+		says 'copied 2 files' A run --now .; A release set
+		printf '[limits]\ncopy1 = { read = "00:00,4K" }\ncopy2 = { read = "4K" }\n' >> $policy`)
+	a.Agent()
+	a.Do(helpers + `
+		U cat set/ocean > ../got & reader=$!
+		shows 'ocean.*waits for the rate limit' A top .
+		shows '^transfer .*for user 47113.*ocean' A status .
+		shows '"path":"[^"]*ocean"' U scoutfs archive top --json .
+		lacks ocean setpriv --reuid 47114 --regid 47114 --clear-groups scoutfs archive top .
+		script -qfec 'scoutfs archive stage set/sea' ../screen < /dev/null > /dev/null & stage=$!
+		soon grep -aq 'stage: 0 of 1 file, .*%.* left' ../screen
+		says 'paused until' A pause --for 1h .; says '^paused' A status .
+		sed -i '/^\[limits\]/,$d' $policy; wait $reader; wait $stage; cmp ../got set/ocean
+		says 'nothing is paused' A resume .
+		shows 'recall +47113 +access .*ocean' A log --kind recall set/ocean
+		shows 'recall +root +stage .*sea' A log --since yesterday --user root .
+		says '^47113 +recall +1 ' A log --by user .
+		refuses 'as root' U scoutfs archive log .; refuses 'Permission denied' U ls .scoutfs-archive/log`)
+}

@@ -1,0 +1,92 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package archive
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	. "scoutfs/tests/harness"
+)
+
+const healedSize = 6_000_000
+
+// waysToRead copy the file f to ../got. The kernel's NFS server reads as sendfile does.
+var waysToRead = map[string]func(a Archiver) error{
+	"buffered":     byScript(`cat f > ../got`),
+	"by a user":    byScript(`setpriv --reuid 1000 --regid 1000 --clear-groups cat f > ../got`),
+	"direct":       byScript(`dd if=f of=../got iflag=direct bs=1M`),
+	"small direct": byScript(`dd if=f of=../got iflag=direct bs=16k`),
+	"scoutfs cp":   func(a Archiver) error { return byScript(Bin + ` cp f ../got`)(a) },
+	"scoutfs tar":  func(a Archiver) error { return byScript(Bin + ` tar -c f | tar -xO > ../got`)(a) },
+	"sendfile": byCall(func(to, from int) (int, error) {
+		n, err := unix.Sendfile(to, from, nil, healedSize)
+		if err == nil && n < healedSize {
+			_, err = unix.Sendfile(to, from, nil, healedSize)
+		}
+		return n, err
+	}),
+	"mapped": byCall(func(to, from int) (int, error) {
+		b, err := unix.Mmap(from, 0, healedSize, unix.PROT_READ, unix.MAP_SHARED)
+		if err != nil {
+			return 0, err
+		}
+		n, err := unix.Write(to, b)
+		if n < healedSize {
+			err = unix.EIO // the kernel's copy ends where a program would get SIGBUS
+		}
+		return n, errors.Join(err, unix.Munmap(b))
+	}),
+}
+
+func byScript(script string) func(Archiver) error {
+	return func(a Archiver) error { _, err := a.TrySh(script); return err }
+}
+
+func byCall(call func(to, from int) (int, error)) func(Archiver) error {
+	return func(a Archiver) error {
+		from, err := unix.Open(a.On("f"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+		NoError(a.T, "open", err)
+		defer unix.Close(from)
+		to, err := os.Create(a.On("../got"))
+		NoError(a.T, "create", err)
+		defer to.Close()
+		_, err = call(int(to.Fd()), from)
+		return err
+	}
+}
+
+func TestEachReadHeals(t *testing.T) {
+	a := NewArchiver(NewVolume(t).Mount())
+	a.Do(fmt.Sprintf(`random %d f; chmod 644 f; cp f ../want; A run --now .; stat -c '%%y %%z' f > ../times`, healedSize))
+	kill := a.Agent()
+	a.Do(`soon says '^agent .*process' A status`)
+	for way, read := range waysToRead {
+		at := a.Rot("f", 5<<20)
+		NoError(t, way, read(a))
+		a.Do(fmt.Sprintf(`cmp ../got ../want; soon says scrub ls lost+found
+			soon refuses 'archive_file_healed .*/f", kept in .* byte %d of the data device' scoutfs health .
+			rm lost+found/*; stat -c '%%y %%z' f | cmp - ../times`, at))
+	}
+	a.Rot("f", healedSize-1)
+	a.Do(`echo more | tee -a f >> ../want; cmp f ../want; A run --now .`)
+
+	kill()
+	at := a.Rot("f", 1<<20)
+	for way, read := range waysToRead {
+		if read(a) == nil {
+			t.Errorf("%s: the read succeeds without an agent", way)
+		}
+	}
+	a.Do(fmt.Sprintf(`refuses Input/output cmp f ../want; cmp -n 1M f ../want
+		soon refuses 'archive_damaged .*/f", at byte 1048576 .* byte %d of the data device' scoutfs health .
+		A read-unchecked f > ../got; test "$(cmp -l ../got ../want | wc -l || true)" = 1
+		says 'healed 1 file' A scrub .; cmp f ../want; all releasable f`, at))
+	WantText(t, a.Log(), fmt.Sprint(" offset=1048576 device_offset=", at))
+}

@@ -1,0 +1,53 @@
+// Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
+
+//go:build system
+
+package posix
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	. "scoutfs/tests/harness"
+)
+
+// TestProjectLimit limits a tree on one mount, and fills it on another through the kernel.
+func TestProjectLimit(t *testing.T) {
+	nodes := NewCluster(t, 2)
+	a, b := nodes[0], nodes[1]
+	dir := filepath.Join(a.Mnt, "p")
+	a.Sh("mkdir -p p/old outside; head -c 8192 /dev/zero | tee p/old/f >outside/f; ln -s f p/old/link")
+	out := a.Must("project", "set", dir, "--limit", "1M")
+	if !strings.HasSuffix(out, "  8K    1M     4       none   counted  p\n") {
+		t.Errorf("set: %q", out)
+	}
+	df := func(want string) {
+		t.Helper()
+		if got := strings.Fields(b.Sh("df -k --output=size,used,avail p | tail -1")); strings.Join(got, " ") != want {
+			t.Errorf("df: %q, want %q", got, want)
+		}
+	}
+	df("1024 8 1016")
+	b.Sh("mv outside p/") // copies
+	df("1024 16 1008")
+	if out, err := b.TrySh("head -c 2M /dev/zero >p/big"); err == nil ||
+		!strings.Contains(out+err.Error(), "Disk quota exceeded") {
+		t.Errorf("write beyond the limit: %q, %v", out, err)
+	}
+	b.Sh("truncate -s 4096 p/mapped")
+	page := MapShared(t, b.On("p/mapped"), unix.O_RDWR, ReadWrite, PageSize)
+	WantErr(t, "store in a full project", page.Store(0, []byte{1}), ErrBus)
+	page.Unmap()
+	df("1024 1024 0")
+	a.Must("project", "set", dir, "--limit", "2M")
+	b.Sh("head -c 4096 /dev/zero >>p/big")
+	df("2048 1028 1020")
+	a.Must("project", "remove", dir)
+	b.Sh("head -c 2M /dev/zero >>p/big")
+	if out := a.Must("project", "list", "--json", a.Mnt) + a.Must("quota-list", "-p", a.Mnt); out != "" {
+		t.Errorf("left: %q", out)
+	}
+}
