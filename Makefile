@@ -1,6 +1,6 @@
 # Plain `make` lists the targets for a newcomer, and `make help` lists all.
 GO        ?= go
-TOOL       = $(GO) tool -modfile=tools/go.mod
+TOOL       = $(GO) tool -modfile=scripts/tools/go.mod
 PREFIX    ?= /usr/local
 VOLUME    ?= scratch/volume
 MNT       ?= scratch/mnt
@@ -48,14 +48,14 @@ program:
 	@[ -n "$(PROGRAM)" ] || GO="$(GO)" scripts/build if-possible
 
 up: program ## mount a trial volume, archive and recall a file (uses sudo)
-	@MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up
+	@MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/trial/up
 
 cluster: program ## mount another one three times, kill the leader (uses sudo)
-	@CLUSTER="$(CLUSTER)" scripts/cluster
+	@CLUSTER="$(CLUSTER)" scripts/trial/cluster
 
 down: ## unmount both trial volumes, keep their files (uses sudo)
-	@GO="$(GO)" MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/up down
-	@GO="$(GO)" CLUSTER="$(CLUSTER)" scripts/cluster down
+	@GO="$(GO)" MNT="$(MNT)" VOLUME="$(VOLUME)" scripts/trial/up down
+	@GO="$(GO)" CLUSTER="$(CLUSTER)" scripts/trial/cluster down
 
 # The packages whose tests run the whole archiver.
 ARCHIVER = $(addprefix ./archive/,simulation maintenance copier recall restore importer catalog past \
@@ -68,7 +68,7 @@ PACKAGES = ./archive/simulation ./mount ./cluster/server ./volume ./txn ./offlin
 PROGRAMS = $(shell expr $$(nproc) + 2)
 
 # gotest is the command for one run of tests. With REPORTS=DIR the run leaves its events in
-# DIR/NAME.json for scripts/test-report. lint runs vet.
+# DIR/NAME.json for scripts/ci/test-report. lint runs vet.
 ifdef REPORTS
 gotest = $(TOOL) gotestsum --jsonfile $(REPORTS)/$(1).json --format $(or $(2),pkgname) \
 	--format-hide-empty-pkg --format-icons text --hide-summary skipped -- -vet=off
@@ -77,10 +77,10 @@ gotest = $(progress) $(GO) test -vet=off
 endif
 
 # go test prints its results in the order of the packages, so it is silent until the longest is done.
-test system race-short race-clusters race-archive race-others: progress = scripts/progress 15 $@
+test system race-short race-clusters race-archive race-others: progress = scripts/ci/progress 15 $@
 
 quick: format ## before a commit: format, vet, arch rules, short tests of what a change can break, new tests under stalls
-	@GO="$(GO)" scripts/quick
+	@GO="$(GO)" scripts/ci/quick
 
 test: ## run the unit tests, which need no root
 	$(call gotest,test) -p $(PROGRAMS) -timeout $(TEST_TIME) $(PACKAGES)
@@ -157,7 +157,7 @@ lint: format ## format, vet, staticcheck, dead code, go.mod tidy, arch rules
 	$(GO) vet -tags invariants,sim $(TAGGED)
 	$(TOOL) staticcheck -tags system ./...
 	$(TOOL) staticcheck -tags invariants,sim $(TAGGED)
-	GO="$(GO)" scripts/unreached
+	GO="$(GO)" scripts/ci/unreached
 	$(GO) mod tidy -diff
 	$(GO) test -vet=off ./tests/archtest
 
@@ -165,19 +165,19 @@ vet-arm64: ## vet the programs for the other architecture of the packages
 	GOARCH=arm64 $(GO) vet ./cmd/...
 
 system: build ## tests of bin/scoutfs on real mounts, or those of RUN=: root, /dev/fuse, loop devices
-	export GO="$(GO)" && . scripts/release-env && \
+	export GO="$(GO)" && . scripts/ci/release-env && \
 	  SCOUTFS=$(CURDIR)/bin/scoutfs $(call gotest,system,testname) -tags system -count=1 -timeout $(TEST_TIME) \
 	  $(if $(SHORT),-short) $(if $(RUN),-v -run '$(RUN)') ./tests
 
 kernels: ## tests on real mounts with KERNELS of Debian, in emulated machines: root, minutes for each
-	@GO="$(GO)" scripts/kernels $(KERNELS)
+	@GO="$(GO)" scripts/guest/kernels $(KERNELS)
 
 UBLK_KERNELS ?= 6.12 6.18
 ublk: ## tests of block devices with UBLK_KERNELS of Debian, in emulated machines: root, minutes for each
-	@GO="$(GO)" scripts/ublk $(UBLK_KERNELS)
+	@GO="$(GO)" scripts/guest/ublk $(UBLK_KERNELS)
 
 reservations: ## fencing by the SCSI and NVMe targets of Linux, in emulated machines: root, minutes
-	@GO="$(GO)" scripts/reservations
+	@GO="$(GO)" scripts/guest/reservations
 
 gateway: ## the S3 gateway of the original on a mount: root, the module proxy, minutes to build it
 	cd tests/gateway && $(GO) vet . && $(GO) test -count=1 -timeout 60m -v .
@@ -205,7 +205,7 @@ rclone: ## the adapter for rclone against `rclone serve` on loopback: root, rclo
 	unshare -n sh -c 'ip link set lo up && $(GO) test -tags rclone -count=1 -timeout 30m -v -run ^TestRclone ./archive/objects'
 
 tape: build ## the tape server against tgt, also in an emulated machine: root, mt-st, mtx, qemu-block-extra
-	@GO="$(GO)" scripts/tape
+	@GO="$(GO)" scripts/guest/tape
 
 ipmi: build ## the fence agent with fence_ipmilan and a simulated BMC: root, fence-agents, ipmitool, openipmi
 	SCOUTFS=$(CURDIR)/bin/scoutfs $(GO) test -tags system,ipmi -count=1 -v -run '^TestFenceByIPMI' ./tests
@@ -283,7 +283,7 @@ smb: build ## follow the guides to SMB and S3 in containers, with failures: root
 NFS_PACKAGES = nfs-kernel-server,pacemaker,pacemaker-cli-utils,corosync,crmsh,resource-agents,iptables
 GUEST_PACKAGES = systemd-container,openipmi,procps,iproute2,busybox
 nfs: build ## the kernel's NFS server beside ext4, with failures, in an emulated machine: root, debootstrap
-	GO="$(GO)" MORE_PACKAGES=$(NFS_PACKAGES),$(GUEST_PACKAGES) packaging/test-deploy scripts/nfs
+	GO="$(GO)" MORE_PACKAGES=$(NFS_PACKAGES),$(GUEST_PACKAGES) packaging/test-deploy scripts/guest/nfs
 
 image-test: ## build the Containerfile without a registry and run it: root, debootstrap, podman, minutes
 	GO="$(GO)" packaging/test-image

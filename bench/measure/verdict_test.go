@@ -31,7 +31,7 @@ PASS
 		{"no such test", "testing: warning: no tests to run\nPASS\n", "0", notRun},
 		{"no report", "--- PASS: TestA (0.00s)\nPASS\n", "0", notRun},
 	} {
-		cmd := exec.Command("../../scripts/campaign-verdict", c.status, "^storms")
+		cmd := exec.Command("../../scripts/ci/campaign-verdict", c.status, "^storms")
 		cmd.Stdin = strings.NewReader(c.output)
 		got, err := cmd.CombinedOutput()
 		if string(got) != c.want+"\n" || (err == nil) != strings.Contains(c.want, "passed") {

@@ -97,14 +97,14 @@ lacks sudo user make down
 test ! -e bin
 
 out=$(user make up 2>&1)
-has 'Only root can mount a volume, so sudo now runs scripts/up.*Created scoutfs' "${out//$'\n'/ }"
+has 'Only root can mount a volume, so sudo now runs scripts/trial/up.*Created scoutfs' "${out//$'\n'/ }"
 has '^100000 ' "$out"
 has '^  sudo bin/scoutfs health' "$out"
 test -z "$(find . -path './scratch/*' -prune -o ! -uid 1000 -print)"
 says 'is the new leader' user make cluster
 out=$(user make down 2>&1)
-has 'Only root can stop the agent.*scripts/up down' "$out"
-has 'Only root can unmount the cluster.*scripts/cluster down' "$out"
+has 'Only root can stop the agent.*scripts/trial/up down' "$out"
+has 'Only root can unmount the cluster.*scripts/trial/cluster down' "$out"
 lacks "$home" cat /proc/mounts
 lacks sudo user make down
 for volume in volume cluster; do bin/scoutfs check scratch/$volume/{meta,data}; done

@@ -25,7 +25,7 @@ func planFor(files string) (packages []string, system *regexp.Regexp, ok bool) {
 
 func TestPlanOfCI(t *testing.T) {
 	testenv.Slow(t)
-	for _, files := range []string{"", "go.mod", "README.md Makefile", "scripts/build", "tools/go.mod", "new"} {
+	for _, files := range []string{"", "go.mod", "README.md Makefile", "scripts/build", "scripts/tools/go.mod", "new"} {
 		if _, _, ok := planFor(files); ok {
 			t.Errorf("a change of %q does not run everything", files)
 		}

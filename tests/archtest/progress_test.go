@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// TestProgress gives scripts/progress a command with three children that look like those of
+// TestProgress gives scripts/ci/progress a command with three children that look like those of
 // go test. They wait until the test closes their input.
 func TestProgress(t *testing.T) {
-	cmd := exec.Command("scripts/progress", "1", "test", "bash", "-c", `
+	cmd := exec.Command("scripts/ci/progress", "1", "test", "bash", "-c", `
 		exec 3<&0
 		(cd btree; exec -a /tmp/btree.test bash -c read <&3) &
 		(cd archive/tape; exec -a /tmp/tape.test bash -c read <&3) &

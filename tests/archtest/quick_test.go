@@ -74,7 +74,7 @@ func (p project) must(script string) string {
 
 func TestChangedTests(t *testing.T) {
 	p := newProject(t)
-	const list = "scripts/changed-files | scripts/changed-tests"
+	const list = "scripts/ci/changed-files | scripts/ci/changed-tests"
 	if got := p.must("git mv p/a_test.go p/b_test.go; " + list); got != "" {
 		t.Errorf("after a move, the changed tests are %q", got)
 	}
@@ -103,16 +103,16 @@ func TestTimer(t *testing.T) {
 	}
 }
 `)
-	if out := p.must("REPEAT_SECONDS=0 scripts/repeat-tests p TestKept TestShort"); !strings.HasPrefix(out, "ok") {
+	if out := p.must("REPEAT_SECONDS=0 scripts/ci/repeat-tests p TestKept TestShort"); !strings.HasPrefix(out, "ok") {
 		t.Errorf("sound tests give %q", out)
 	}
 	const partly = "NOT REPEATED, because a build without tags lacks them: TestTagged in p\n" +
 		"ok, 1 times with stalls: TestKept in p\n"
-	if out := p.must("REPEAT_SECONDS=0 scripts/repeat-tests p TestKept TestTagged"); out != partly {
+	if out := p.must("REPEAT_SECONDS=0 scripts/ci/repeat-tests p TestKept TestTagged"); out != partly {
 		t.Errorf("beside a test that is not built, the script says %q", out)
 	}
 	for _, name := range []string{"TestThreads", "TestTimer"} {
-		out, err := p.run("scripts/repeat-tests p TestKept " + name)
+		out, err := p.run("scripts/ci/repeat-tests p TestKept " + name)
 		if err == nil || !strings.Contains(out, "--- FAIL: "+name) {
 			t.Errorf("%s gives %q: %v", name, out, err)
 		}

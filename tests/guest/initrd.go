@@ -19,7 +19,7 @@ import (
 	"syscall"
 )
 
-// kernel is a kernel that scripts/fetch-kernel has fetched.
+// kernel is a kernel that scripts/guest/fetch-kernel has fetched.
 type kernel struct {
 	release string // as in uname
 	image   string
@@ -33,7 +33,7 @@ func findKernel(version string) (*kernel, error) {
 		if err != nil {
 			return nil, err
 		}
-		if dir, err = output(filepath.Join(top, "scripts/fetch-kernel"), version); err != nil {
+		if dir, err = output(filepath.Join(top, "scripts/guest/fetch-kernel"), version); err != nil {
 			return nil, err
 		}
 	}

@@ -34,7 +34,7 @@ import (
 
 // options of a run.
 type options struct {
-	kernel  string // a version that scripts/fetch-kernel knows, or the directory of an unpacked package
+	kernel  string // a version that scripts/guest/fetch-kernel knows, or the directory of an unpacked package
 	modules string // names, separated by commas
 	with    string // more programs of the host, separated by commas
 	files   string // files of the host, separated by commas, by their paths in the project
@@ -53,7 +53,7 @@ func main() {
 	}
 	var o options
 	flag.StringVar(&o.kernel,
-		"kernel", "6.1", "`version` of Debian's kernel, or a directory that scripts/fetch-kernel made")
+		"kernel", "6.1", "`version` of Debian's kernel, or a directory that scripts/guest/fetch-kernel made")
 	flag.StringVar(&o.modules, "modules", "fuse,loop", "kernel `modules` to load")
 	flag.StringVar(&o.with, "with", "", "more `programs` for the guest")
 	flag.StringVar(&o.files, "files", "", "`files` that the test reads, by their paths in the project")

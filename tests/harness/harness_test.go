@@ -23,7 +23,7 @@ func TestHostIsReadOnly(t *testing.T) {
 	}
 }
 
-// A test that starts an emulated machine asks scripts/fetch-kernel for a kernel that its make
+// A test that starts an emulated machine asks scripts/guest/fetch-kernel for a kernel that its make
 // target has fetched before.
 func TestKernelOnReadOnlyHost(t *testing.T) {
 	out, err := BashIn("..", `
@@ -34,8 +34,8 @@ for program in qemu-system-x86_64 mkfs.ext4 xz; do ln -s /bin/false $clone/progr
 PATH=$clone/programs:$PATH
 mount --bind -o ro $clone $clone
 trap 'umount $clone' EXIT
-says "^$clone/scratch/kernels/6.12$" $clone/scripts/fetch-kernel 6.12
-refuses 'cannot write to .*/scratch/kernels: run ' $clone/scripts/fetch-kernel 6.1`)
+says "^$clone/scratch/kernels/6.12$" $clone/scripts/guest/fetch-kernel 6.12
+refuses 'cannot write to .*/scratch/kernels: run ' $clone/scripts/guest/fetch-kernel 6.1`)
 	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -3,7 +3,7 @@
 //go:build reservations
 
 // Package reservations_test runs the program on the SCSI and NVMe targets of Linux. It changes the
-// kernel's configuration, so it runs only in the emulated machines of scripts/reservations.
+// kernel's configuration, so it runs only in the emulated machines of scripts/guest/reservations.
 package reservations_test
 
 import (

@@ -1,4 +1,4 @@
-module scoutfs/tools
+module scoutfs/scripts/tools
 
 go 1.27.0
 

@@ -1,4 +1,4 @@
-module scoutfs/tools/nfpm
+module scoutfs/scripts/tools/nfpm
 
 go 1.27.4
 
