@@ -58,7 +58,7 @@ func TestEngines(t *testing.T) {
 				continue // these drop the kernel's caches
 			}
 			if engine == "archive" && op != "write" {
-				continue // these need a mount of a volume: `make figures` runs them
+				continue // these need a mount of a volume: `scripts/figures` runs them
 			}
 			t.Run(engine+"/"+op, func(t *testing.T) {
 				args := "--name=j --ioengine=" + engine +

@@ -21,7 +21,7 @@ func TestTapeBySGIO(t *testing.T) {
 		tapeInGuest(t)
 		return
 	} else if !simtape.UsesTgt() {
-		t.Skip("make tape runs this test")
+		t.Skip("make suite NAME=tape runs this test")
 	}
 	AllowGoCache(t) // bin/guest builds the program for the machine
 	simtape.StartTgt(t, 1, 4, 1000)

@@ -18,7 +18,7 @@ import (
 // TestTapeGuide follows the trial without hardware.
 func TestTapeGuide(t *testing.T) {
 	if _, err := exec.LookPath("tgtd"); err != nil {
-		t.Skip("it needs tgtd, which .ci/run and make tape provide")
+		t.Skip("it needs tgtd, which .ci/run and make suite NAME=tape provide")
 	}
 	const dir = "/run/tape" // the program of a destination needs a trusted directory
 	t.Cleanup((&Volume{T: t, Meta: dir + "/meta", Data: dir + "/data", Mnt: dir + "/mnt", Run: RunDir}).Cleanup)

@@ -36,7 +36,8 @@ func TestPlanOfCI(t *testing.T) {
 		{"archive/archive.go", "TestReleasedRestore TestRecall cmd/scoutfs", "TestHosts volume cluster/server"},
 		{"btree/new_test.go", "btree", "TestHosts volume"},
 		{"archive/archive.go btree/new.go", "TestHosts volume tests/sim", "iouring"},
-		{"tests/harness_test.go", "TestHosts", "volume"},
+		{"tests/harness/volume.go", "TestHosts TestPosix", "volume"},
+		{"tests/posix/find_test.go", "TestPosix", "TestHosts volume"},
 	} {
 		packages, system, ok := planFor(c.files)
 		if !ok {

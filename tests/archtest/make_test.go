@@ -42,7 +42,11 @@ func TestListsOfTargets(t *testing.T) {
 	if !slices.Equal(first, want) || !strings.Contains(text, "`make help`") {
 		t.Errorf("plain make must describe %q and name make help, but prints:\n%s", want, text)
 	}
-	_, all := listedTargets(t, "help")
+	help, all := listedTargets(t, "help")
+	suites, _ := listedTargets(t, "--no-print-directory", "suite")
+	if strings.Count(help, "\n") > 23 || regexp.MustCompile(`.{81}`).MatchString(help+suites) {
+		t.Errorf("a list does not fit on a screen of 80 by 24:\n%s%s", help, suites)
+	}
 	described := firstGroups(`(?m)^([^\s:]+):.*## `, string(makefile))
 	slices.Sort(all)
 	slices.Sort(described)

@@ -95,7 +95,7 @@ func TestWriteToSetuid(t *testing.T) {
 func TestTimeLimitOfHost(t *testing.T) {
 	const limit = "/proc/sys/fs/fuse/default_request_timeout"
 	if _, err := os.Stat(limit); err != nil || !Emulated {
-		t.Skip("no guest with Linux 6.15 or later: make kernels")
+		t.Skip("no guest with Linux 6.15 or later: make suite NAME=kernels")
 	}
 	v := NewVolume(t)
 	if err := os.WriteFile(limit, []byte("15\n"), 0); err != nil {
@@ -169,7 +169,7 @@ func TestPastThePages(t *testing.T) {
 func TestWithoutIOUring(t *testing.T) {
 	const forbid = "/proc/sys/kernel/io_uring_disabled"
 	if _, err := os.Stat(forbid); err != nil || !Emulated {
-		t.Skip("no guest with Linux 6.6 or later: make kernels")
+		t.Skip("no guest with Linux 6.6 or later: make suite NAME=kernels")
 	}
 	if err := os.WriteFile(forbid, []byte("2"), 0); err != nil {
 		t.Fatal(err)

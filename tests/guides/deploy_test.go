@@ -75,7 +75,7 @@ func wants(d *Deployment, out string, parts ...string) {
 // TestDeployGuide follows doc/start/deploy.md, with the commands and files of the page.
 func TestDeployGuide(t *testing.T) {
 	if os.Getenv("SCOUTFS_DEPLOY_ROOT") == "" {
-		t.Skip("needs a Debian root and the deb: make deploy-test")
+		t.Skip("needs a Debian root and the deb: make suite NAME=deploy")
 	}
 	d := &Deployment{Site: NewSite(t), Guide: ReadGuide(t), Unread: ReadGuide(t)}
 	d.Cluster = []*SiteHost{d.NewHost(1), d.NewHost(2), d.NewHost(3)}

@@ -31,7 +31,7 @@ import (
 func GatewayProgram(t *testing.T) string {
 	program := os.Getenv("VERSITYGW")
 	if program == "" {
-		t.Skip("VERSITYGW does not name the program: see make bucket")
+		t.Skip("VERSITYGW does not name the program: see make suite NAME=bucket")
 	}
 	return program
 }

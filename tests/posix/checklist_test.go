@@ -30,7 +30,8 @@ type checklist struct {
 	a, b *Volume
 }
 
-// TestChecklist goes through the checklist. Its last check, the S3 gateway, is `make gateway`.
+// TestChecklist goes through the checklist. Its last check, the S3 gateway, is `make suite
+// NAME=gateway`.
 func TestChecklist(t *testing.T) {
 	nodes := NewCluster(t, 2)
 	for i, check := range []struct {

@@ -18,7 +18,8 @@ import (
 )
 
 // TestWriteReleaseData writes a set like those of testdata/releases with the program under test,
-// and opens it as later releases will. `make release-data` keeps it in the directory RELEASE_DATA.
+// and opens it as later releases will. `make suite NAME=release-data` keeps it in the directory
+// RELEASE_DATA.
 func TestWriteReleaseData(t *testing.T) {
 	testenv.Slow(t)
 	keep := os.Getenv("RELEASE_DATA")

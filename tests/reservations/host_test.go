@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) {
 	if os.Getenv("SCOUTFS_TEST_GUEST") == "" {
-		fmt.Println("these tests need an emulated machine: run make reservations")
+		fmt.Println("these tests need an emulated machine: run make suite NAME=reservations")
 		os.Exit(1)
 	}
 	if err := unix.Mount("configfs", "/sys/kernel/config", "configfs", 0, ""); err != nil {

@@ -385,8 +385,8 @@ func runCluster(t *testing.T, seed uint64, length time.Duration, beside ...func(
 	return c.ops.Load() + n.Datagrams + n.Writes
 }
 
-// TestCluster runs whole clusters while the network fails and, in the long form (make sim),
-// everything else of troubles.
+// TestCluster runs whole clusters while the network fails and, in the long form (make suite
+// NAME=sim), everything else of troubles.
 func TestCluster(t *testing.T) {
 	list, events, begin := seeds(t, 1, 50), int64(0), time.Now()
 	for _, seed := range list {

@@ -8,7 +8,7 @@ import (
 	"scoutfs/base/invariants"
 )
 
-// Slow skips the test under -short, which `make quick` uses. Prefer [Size] where a smaller form of
+// Slow skips the test under -short, which `make test` uses. Prefer [Size] where a smaller form of
 // the test is still useful.
 func Slow(t testing.TB) {
 	t.Helper()
@@ -26,8 +26,8 @@ func Size[T any](full, short T) T {
 }
 
 // Bulk returns how often a test repeats one kind of random case: n, or a fifth of n under -short
-// and in builds with invariants or the race detector, where each repetition is slow. `make test`
-// runs all n.
+// and in builds with invariants or the race detector, where each repetition is slow. With FULL=1,
+// `make test` runs all n.
 func Bulk(n int) int {
 	if invariants.Enabled || testing.Short() {
 		return max(1, n/5)
