@@ -77,7 +77,7 @@ func startsFenceDaemon(n ast.Node) bool {
 		return false
 	}
 	method, ok := call.Fun.(*ast.SelectorExpr)
-	return ok && method.Sel.Name == "fenced"
+	return ok && method.Sel.Name == "Fenced"
 }
 
 func TestShellAdvice(t *testing.T) {

@@ -19,7 +19,8 @@ const (
 	portal = "127.0.0.1:3260"
 )
 
-// UsesTgt reports whether scripts/guest/tape runs the tests, with tgtd in a network namespace of its own.
+// UsesTgt reports whether scripts/guest/tape runs the tests, with tgtd in a network namespace of
+// its own.
 func UsesTgt() bool { return os.Getenv("SCOUTFS_TEST_TGT") != "" }
 
 // TgtURL returns the address of a device for QEMU. The changer is unit 1, and the drives follow.
