@@ -128,7 +128,7 @@ allow /bin/true
 for target in up cluster; do
   refuses "^Only root can mount a volume, and sudo is not installed: run make $target as root$" \
     user env PATH=$home/programs make $target
-  refuses "^sudo has refused to run scripts/$target: run make $target as root" user make $target
+  refuses "^sudo has refused to run scripts/trial/$target: run make $target as root" user make $target
 done
 test ! -e scratch
 
