@@ -4,7 +4,6 @@ package rundir
 
 import (
 	"encoding/json"
-	"os"
 
 	"scoutfs/mount/mountstate"
 
@@ -27,10 +26,7 @@ func (r *Record) MarkHeld(votes int) error {
 	if err != nil {
 		return err
 	}
-	if err := hostdir.WriteFile(now.path+".held", append(b, '\n'), 0o644); err != nil {
-		return err
-	}
-	return os.Rename(now.path+".held", now.path)
+	return hostdir.WriteDurable(now.path, append(b, '\n'), 0o644)
 }
 
 // IsHeld reads the record again, and reports whether the daemon has called [Record.MarkHeld].

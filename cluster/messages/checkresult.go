@@ -5,7 +5,6 @@ package messages
 import (
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -105,16 +104,9 @@ func (f CheckFile) Save(r CheckResult) error {
 	if err := hostdir.Check(f.Registry, f.volume()); err != nil {
 		return err
 	}
-	tmp, err := os.CreateTemp(filepath.Dir(f.path()), "check.*.tmp") // several mounts may save at once
+	b, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	err = errors.Join(json.NewEncoder(tmp).Encode(r), tmp.Chmod(0o644), tmp.Sync(), tmp.Close())
-	if err == nil {
-		err = os.Rename(tmp.Name(), f.path())
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(tmp.Name()))
-	}
-	return nil
+	return hostdir.WriteDurable(f.path(), append(b, '\n'), 0o644)
 }

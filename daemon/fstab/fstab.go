@@ -19,6 +19,7 @@ import (
 
 	"scoutfs/base/text"
 	"scoutfs/client/rundir"
+	"scoutfs/host/hostdir"
 	"scoutfs/host/procfs"
 	"scoutfs/mount"
 )
@@ -158,32 +159,20 @@ func renameOver(old *os.File, text string) error {
 	if err := errors.Join(err, unix.Fstat(int(old.Fd()), &st)); err != nil {
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	f, err := os.CreateTemp(dir.Name(), ".fstab")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	for _, name := range []string{"security.selinux", "system.posix_acl_access"} {
-		value := make([]byte, 4096)
-		if n, absent := unix.Getxattr(path, name, value); absent == nil {
-			err = errors.Join(err, unix.Setxattr(f.Name(), name, value[:n], 0))
+	return hostdir.Replace(path, func(f *os.File) error {
+		_, err := f.WriteString(text)
+		for _, name := range []string{"security.selinux", "system.posix_acl_access"} {
+			value := make([]byte, 4096)
+			if n, absent := unix.Getxattr(path, name, value); absent == nil {
+				err = errors.Join(err, unix.Setxattr(f.Name(), name, value[:n], 0))
+			}
 		}
-	}
-	_, writeErr := f.WriteString(text)
-	err = errors.Join(err, writeErr, f.Chown(int(st.Uid), int(st.Gid)), f.Chmod(fs.FileMode(st.Mode).Perm()),
-		f.Sync(), f.Close())
-	if err != nil {
-		return fmt.Errorf("%s is unchanged: %w", path, err)
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	return dir.Sync()
+		err = errors.Join(err, f.Chown(int(st.Uid), int(st.Gid)), f.Chmod(fs.FileMode(st.Mode).Perm()))
+		if err != nil {
+			return fmt.Errorf("%s is unchanged: %w", path, err)
+		}
+		return nil
+	})
 }
 
 // RealDir resolves the links in an absolute path whose end need not exist. systemd names a mount

@@ -5,7 +5,6 @@ package proof
 import (
 	"encoding/json"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -45,14 +44,10 @@ func publish(runDir, name string, value any) error {
 	if err != nil {
 		return err
 	}
-	path := filepath.Join(runDir, name)
-	if err := hostdir.Check(runDir, name+".tmp"); err != nil {
+	if err := hostdir.Check(runDir); err != nil {
 		return err
 	}
-	if err := hostdir.WriteFile(path+".tmp", b, 0o644); err != nil {
-		return err
-	}
-	return os.Rename(path+".tmp", path)
+	return hostdir.WriteDurable(filepath.Join(runDir, name), b, 0o644)
 }
 
 // ReadReach returns what the fence daemon of this host has published.

@@ -137,19 +137,27 @@ func WriteFile(path string, data []byte, mode fs.FileMode) error {
 	return errors.Join(err, f.Close())
 }
 
-// WriteDurable is an atomic [WriteFile]: after a power cut the file has its old or new contents.
+// WriteDurable is an atomic [WriteFile]; see [Replace].
 func WriteDurable(path string, data []byte, mode fs.FileMode) error {
-	tmp := path + ".tmp"
-	f, err := OpenFile(tmp, os.O_WRONLY|os.O_TRUNC, mode)
+	return Replace(path, func(f *os.File) error {
+		_, err := f.Write(data)
+		return errors.Join(err, f.Chmod(mode))
+	})
+}
+
+// Replace has fill write a new file with the mode 600, and renames that to path. After a power cut
+// path has its old or its new contents. Several processes may replace a file at once.
+func Replace(path string, fill func(*os.File) error) error {
+	f, err := os.CreateTemp(filepath.Dir(path), ".*.tmp")
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(data)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return errors.Join(err, os.Remove(tmp))
+	err = errors.Join(fill(f), f.Sync(), f.Close())
+	if err == nil {
+		err = os.Rename(f.Name(), path)
 	}
-	if err := os.Rename(tmp, path); err != nil {
-		return err
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
 	}
 	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
