@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"scoutfs/base/text"
 	"scoutfs/host/procfs"
 )
 
@@ -327,20 +328,12 @@ func setSize(to *int, val string) error {
 	return err
 }
 
-// parseSize reads a number of bytes with fio's suffixes, powers of 1024.
 func parseSize(s string) (int64, error) {
-	digits := strings.TrimRight(strings.ToLower(s), "kmgtib")
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || n < 0 {
+	n, err := text.ParseSize(s)
+	if err != nil || n > math.MaxInt64 {
 		return 0, errors.New("not a size")
 	}
-	shift, ok := map[string]int{
-		"": 0, "b": 0, "k": 10, "m": 20, "g": 30, "t": 40,
-	}[strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(s)[len(digits):], "ib"), "b")]
-	if !ok || n > math.MaxInt64>>shift {
-		return 0, errors.New("not a size")
-	}
-	return n << shift, nil
+	return int64(n), nil
 }
 
 // parseTime reads a duration: seconds, or with a unit.

@@ -14,3 +14,14 @@ func Counted(n int, one, many string) string {
 	}
 	return fmt.Sprintf("%d %s", n, many)
 }
+
+// InUnits converts bytes into the greatest unit from B, KB and MB to EB of which there is at least
+// one. The units are powers of 1024, as in the output of the original.
+func InUnits(bytes float64) (n float64, unit string) {
+	units := []string{"B", "KB", "MB", "GB", "TB", "PB", "EB"}
+	for bytes >= 1024 && len(units) > 1 {
+		bytes /= 1024
+		units = units[1:]
+	}
+	return bytes, units[0]
+}

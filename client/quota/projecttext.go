@@ -101,9 +101,6 @@ func Print(out io.Writer, list []Status, asJSON bool) error {
 
 // withUnit writes bytes as the option --limit takes them.
 func withUnit(bytes uint64) string {
-	n, unit := float64(bytes), 0
-	for ; n >= 1024; unit++ {
-		n /= 1024
-	}
-	return strings.TrimSuffix(strconv.FormatFloat(n, 'f', 1, 64), ".0") + strings.TrimSpace(" KMGTPE"[unit:unit+1])
+	n, unit := text.InUnits(float64(bytes))
+	return strings.TrimSuffix(strconv.FormatFloat(n, 'f', 1, 64), ".0") + strings.TrimSuffix(unit, "B")
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"scoutfs/base/text"
 	"scoutfs/client"
 	"scoutfs/format"
 )
@@ -100,11 +101,6 @@ func printDf(w io.Writer, lines []usage, human bool) error {
 
 // base formats a number of bytes in the greatest unit that fits.
 func base(bytes uint64) string {
-	units := []string{"B", "KB", "MB", "GB", "TB", "PB", "EB"}
-	v := float64(bytes)
-	i := 0
-	for ; v >= 1024 && i < len(units)-1; i++ {
-		v /= 1024
-	}
-	return fmt.Sprintf("%.2f%s", v, units[i])
+	n, unit := text.InUnits(float64(bytes))
+	return fmt.Sprintf("%.2f%s", n, unit)
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"scoutfs/offline/mkfs"
+	"scoutfs/base/text"
 	"scoutfs/query"
 )
 
@@ -47,7 +47,7 @@ many as the file has data. A smaller rest looks like that of a write, and is fre
 
 func printFreed(w io.Writer, sum query.Freed, isDryRun bool) error {
 	size := func(bytes uint64) string {
-		n, unit := mkfs.Scale(bytes, 1)
+		n, unit := text.InUnits(float64(bytes))
 		return fmt.Sprintf("%.2f %s", n, unit)
 	}
 	verb := "freed"

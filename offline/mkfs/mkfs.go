@@ -28,6 +28,7 @@ import (
 	"time"
 	"uuid"
 
+	"scoutfs/base/text"
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/quorum/clusterkey"
@@ -192,18 +193,6 @@ func QuorumLines(s *format.Super) []Line {
 // SizeText is a count of blocks of size bytes and, in parentheses, what they
 // hold in a unit with a power of 1024. See doc/reference/interfaces.md#scoutfs-mkfs.
 func SizeText(count, size uint64) string {
-	v, unit := Scale(count, size)
+	v, unit := text.InUnits(float64(count) * float64(size))
 	return fmt.Sprintf("%d (%.2f %s)", count, v, unit)
-}
-
-// Scale converts count blocks of size bytes into the greatest unit of B, KB
-// .. EB of which there is at least one.
-func Scale(count, size uint64) (v float64, unit string) {
-	units := []string{"B", "KB", "MB", "GB", "TB", "PB", "EB"}
-	v = float64(count) * float64(size)
-	i := 0
-	for ; v >= 1024 && i < len(units)-1; i++ {
-		v /= 1024
-	}
-	return v, units[i]
 }

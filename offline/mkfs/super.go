@@ -8,6 +8,7 @@ import (
 	"net/netip"
 
 	"scoutfs/alloc"
+	"scoutfs/base/text"
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/quorum"
@@ -99,7 +100,7 @@ func deviceBlocks(d block.Device, what string, limit uint64, shift uint, least u
 		return 0, invalid(d, "%s device of %d bytes is too small, the format needs %d", what, size, least<<shift)
 	}
 	if size < format.MinDeviceBytes {
-		v, unit := Scale(size, 1)
+		v, unit := text.InUnits(float64(size))
 		msg := fmt.Sprintf("%s device of %.2f %s is smaller than the recommended minimum of 64 GB", what, v, unit)
 		if !o.AllowSmall {
 			return 0, invalid(d, "%s", msg+", -A allows it")
@@ -175,7 +176,7 @@ func noteMounts(s *format.Super, o *Options) {
 	switch n := MaxMounts(s); {
 	case n == 0:
 		need := 2*(listBlocks+mountBlocks) + uint64(metaFree)
-		v, unit := Scale(need, format.LargeSize)
+		v, unit := text.InUnits(float64(need) * format.LargeSize)
 		o.Note(fmt.Sprintf("warning: metadata may be low from the start even with one mount, %.2f %s would suffice",
 			v, unit))
 	case n < format.QuorumSlots:
