@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 
 	"scoutfs/bench"
 )
@@ -84,10 +84,7 @@ func progressText(jobs []bench.Job, done []atomic.Uint64, took time.Duration) st
 // text removes it.
 func newProgressLine(w io.Writer) func(string) {
 	f, ok := w.(*os.File)
-	if !ok {
-		return func(string) {}
-	}
-	if _, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS); err != nil {
+	if !ok || !term.IsTerminal(int(f.Fd())) {
 		return func(string) {}
 	}
 	var mu sync.Mutex

@@ -16,7 +16,6 @@ import (
 	"scoutfs/mount/mountstate"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"scoutfs/base/text"
 	"scoutfs/client/rundir"
@@ -48,7 +47,7 @@ in the status tree, /run/scoutfs/sysfs/f.FSID.r.RID.`,
 			}
 			width := 0
 			if table, _ := c.Flags().GetBool("table"); table {
-				width = terminalWidth(c.OutOrStdout())
+				_, width = windowOf(c.OutOrStdout())
 			}
 			return printColumns(c.OutOrStdout(), list, width)
 		},
@@ -97,16 +96,6 @@ func readCounters(dir string) (list []counter, err error) {
 		list = append(list, counter{f.Name(), value})
 	}
 	return list, nil
-}
-
-// terminalWidth returns the width of w, or 0 if it is no terminal.
-func terminalWidth(w io.Writer) int {
-	if f, ok := fileOf(w); ok {
-		if size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil {
-			return int(size.Col)
-		}
-	}
-	return 0
 }
 
 // columnGap is between two columns of a table.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/schollz/progressbar/v3"
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 
 	"scoutfs/base/text"
 )
@@ -24,18 +24,14 @@ func newByteBar(w io.Writer, size int64, what string, more ...progressbar.Option
 
 func isTerminal(w io.Writer) bool {
 	f, ok := fileOf(w)
-	if !ok {
-		return false
-	}
-	_, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS)
-	return err == nil
+	return ok && term.IsTerminal(int(f.Fd()))
 }
 
 // windowOf returns the size of a terminal, or zeros if w is none or does not know it.
 func windowOf(w io.Writer) (rows, columns int) {
 	if f, ok := fileOf(w); ok {
-		if size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil && size.Col > 0 {
-			return int(size.Row), int(size.Col)
+		if columns, rows, err := term.GetSize(int(f.Fd())); err == nil && columns > 0 {
+			return rows, columns
 		}
 	}
 	return 0, 0

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
 	"scoutfs/base/text"
 	"scoutfs/client/rundir"
@@ -132,12 +131,11 @@ func (t *topCall) print(w io.Writer, f *health.Frame) error {
 	}
 	_ = table.Flush() // it writes to memory
 	screen := b.String() + "\n"
-	size, err := unix.IoctlGetWinsize(int(os.Stdout.Fd()), unix.TIOCGWINSZ)
-	if err == nil && isProgram && t.count != 1 && size.Row > 1 && size.Col > 0 {
+	if rows, columns := windowOf(os.Stdout); isProgram && t.count != 1 && rows > 1 {
 		w = text.Unwrap(w)
-		screen = "\x1b[H\x1b[2J" + clip(b.String(), int(size.Row)-1, int(size.Col))
+		screen = "\x1b[H\x1b[2J" + clip(b.String(), rows-1, columns)
 	}
-	_, err = io.WriteString(w, screen)
+	_, err := io.WriteString(w, screen)
 	return err
 }
 
