@@ -117,14 +117,11 @@ func ParseDuration(s string) (time.Duration, error) {
 	return 0, fmt.Errorf("'%s' is not a time such as 90s, 10m, 2h or 30d: %w", s, Explained(syscall.EINVAL))
 }
 
-// Decode returns a text file without a byte order mark and with newlines instead of CRLF or CR.
+// Decode returns a text file without a byte order mark and with newlines instead of CRLF.
 // UTF-16 that has a mark becomes UTF-8; all other bytes stay.
 func Decode(b []byte) []byte {
 	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b); err == nil {
 		b = text
-	}
-	if !bytes.Contains(b, []byte("\n")) {
-		return bytes.ReplaceAll(b, []byte("\r"), []byte("\n"))
 	}
 	return bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n"))
 }

@@ -59,7 +59,7 @@ func TestDuration(t *testing.T) {
 
 func TestText(t *testing.T) {
 	for in, want := range map[string]string{
-		"": "", "a\rb": "a\nb", "\xef\xbb\xbfa\r\n": "a\n", "\xff\xfe\xe4\x00\r\x00\n\x00": "ä\n", "\xfe\xff\x00a": "a",
+		"": "", "a\rb": "a\rb", "\xef\xbb\xbfa\r\n": "a\n", "\xff\xfe\xe4\x00\r\x00\n\x00": "ä\n", "\xfe\xff\x00a": "a",
 		"\xe4\n": "\xe4\n",
 	} {
 		if got := string(Decode([]byte(in))); got != want {

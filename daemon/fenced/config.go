@@ -18,8 +18,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 	"scoutfs/host/process"
@@ -54,8 +52,9 @@ type configuration struct {
 
 // sourceConfig runs a configuration and prints the result: delay, agent and its arguments, an
 // empty string, and the environment; each ends with a zero byte. The last command of a
-// configuration may fail: [ -e FILE ] && . FILE. $2, if given, is a copy to run instead of $1.
-const sourceConfig = `. "${2:-$1}" >&2 </dev/null
+// configuration may fail: [ -e FILE ] && . FILE. $2, if given, is run instead of $1. It names
+// descriptor 3, which has the standard input.
+const sourceConfig = `. "${2:-$1}" 3<&0 >&2 </dev/null
 unset IFS
 set -f
 export ` + trustEnv + `
@@ -64,11 +63,7 @@ exec env -0`
 
 // readConfig runs the configuration in the shell. Errors name the file.
 func readConfig() (*configuration, error) {
-	path := os.Getenv(ConfigEnv)
-	if path == "" {
-		path = configFile
-	}
-	path, err := filepath.Abs(path)
+	path, err := filepath.Abs(cmp.Or(os.Getenv(ConfigEnv), configFile))
 	if err != nil {
 		return nil, err
 	}
@@ -76,17 +71,17 @@ func readConfig() (*configuration, error) {
 	if err != nil {
 		return nil, fmt.Errorf("configuration of the fence daemon: %w", err)
 	}
+	decoded, err := decode(saved)
+	if err != nil {
+		return nil, fmt.Errorf("configuration %s: %w", path, err)
+	}
 	ctx, cancel := context.WithTimeoutCause(context.Background(), configLimit,
 		fmt.Errorf("it did not end within %v", configLimit))
 	defer cancel()
 	sh := exec.CommandContext(ctx, "/bin/sh", "-c", sourceConfig, "sh", path)
-	if decoded := text.Decode(saved); !bytes.Equal(decoded, saved) { // the shell would take CR for a part of each value
-		plain, err := memoryFile(decoded)
-		if err != nil {
-			return nil, fmt.Errorf("configuration %s: %w", path, err)
-		}
-		defer plain.Close()
-		sh.Args, sh.ExtraFiles = append(sh.Args, "/proc/self/fd/3"), []*os.File{plain}
+	if !bytes.Equal(decoded, saved) { // the shell would take CR for a part of each value
+		sh.Args = append(sh.Args, "/proc/self/fd/3")
+		sh.Stdin = bytes.NewReader(decoded)
 	}
 	var complaint bytes.Buffer
 	sh.Stderr, sh.WaitDelay = &complaint, time.Second
@@ -102,28 +97,20 @@ func readConfig() (*configuration, error) {
 	return c, nil
 }
 
-// memoryFile returns a file without a name: a configuration may have passwords.
-func memoryFile(text []byte) (*os.File, error) {
-	fd, err := unix.MemfdCreate("config", unix.MFD_CLOEXEC)
-	if err != nil {
-		return nil, fmt.Errorf("memfd_create: %w", err)
+// decode is [text.Decode] for a file in which one comment would hide all lines that end with CR.
+func decode(saved []byte) ([]byte, error) {
+	b := text.Decode(saved)
+	if bytes.Contains(b, []byte("\r")) && !bytes.Contains(b, []byte("\n")) {
+		return nil, errors.New("its lines end with CR alone: save it with LF or CRLF")
 	}
-	f := os.NewFile(uintptr(fd), "config")
-	if _, err := f.WriteAt(text, 0); err != nil {
-		f.Close()
-		return nil, err
-	}
-	return f, nil
+	return b, nil
 }
 
 func parseConfig(fields []string) (*configuration, error) {
 	if len(fields) < 3 {
 		return nil, errors.New("it ends the shell")
 	}
-	delay, run, rest := fields[0], fields[1], fields[2:]
-	if delay == "" {
-		delay = DefaultDelay
-	}
+	delay, run, rest := cmp.Or(fields[0], DefaultDelay), fields[1], fields[2:]
 	seconds, err := strconv.ParseFloat(delay, 64)
 	if err != nil || !(seconds >= 0.01 && seconds <= 3600) {
 		return nil, fmt.Errorf("SCOUTFS_FENCED_DELAY is %q, not a number of seconds from 0.01 to 3600", delay)

@@ -218,6 +218,7 @@ func TestFencedConfigErrors(t *testing.T) {
 		{"delay", quick + "SCOUTFS_FENCED_DELAY=soon", `SCOUTFS_FENCED_DELAY is "soon", not a number of seconds`},
 		{"no delay", quick + "SCOUTFS_FENCED_DELAY=NaN", `SCOUTFS_FENCED_DELAY is "NaN"`},
 		{"garbage", "\x00\x7fELF((", "conf: the shell says: exit status 2"},
+		{"CR alone", "# agent\rSCOUTFS_FENCED_RUN=/bin/true\r", "conf: its lines end with CR alone"},
 		{"exits", "exit 0", "it ends the shell"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -71,8 +71,12 @@ func readTable(path string) (*hostTable, error) {
 	if err != nil {
 		return nil, err
 	}
+	decoded, err := decode(saved)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
 	t := &hostTable{Path: path}
-	for i, line := range strings.Split(string(text.Decode(saved)), "\n") {
+	for i, line := range strings.Split(string(decoded), "\n") {
 		words, err := split(line)
 		if err == nil && len(words) > 0 {
 			err = t.add(i+1, words)
