@@ -12,7 +12,7 @@ import (
 // [MountInfo]. They contain no inode. See doc/reference/protocol.md#open_ino_map.
 const infoGroups = 0xfe
 
-// InfoGroup is the group that asks the mount rid. A server without this request passes it to all
+// InfoGroup is the group that asks the mount rid. The server of the original passes it to all
 // mounts and combines their maps, which gives the same response: the other mounts answer with
 // zeros.
 func InfoGroup(rid Rid) uint64 { return infoGroups<<56 | uint64(rid)>>8 }
@@ -44,8 +44,7 @@ type MountInfo struct {
 	Unheard        uint16 // a bit for each slot from which this member receives no datagrams
 }
 
-// versionMax leaves room for a zero byte and Unheard after the version. Earlier releases send up to
-// 48 bytes of a version, and read it up to the first zero.
+// versionMax leaves room for a zero byte and Unheard after the version.
 const versionMax = 45
 
 // SetInfo encodes i in a response.
@@ -77,15 +76,13 @@ func (m *NetOpenInoMap) Info() (i MountInfo, ok bool) {
 	if !IsInfoGroup(m.Args.Group) || m.Bits[0] != infoMagic {
 		return i, false
 	}
-	w, unheard := m.Bits[2], uint16(m.Bits[8]>>48)
-	if byte(m.Bits[8]>>40) != 0 {
-		unheard = 0
-	}
+	w := m.Bits[2]
 	return MountInfo{
 		Clock: time.Unix(0, int64(m.Bits[1])), Age: time.Duration(uint32(w)) * time.Second, Slot: int(int8(w >> 32)),
 		FenceAgent: w>>40&1 != 0, Version: printableText(m.Bits[3:9]), Host: printableText(m.Bits[9:]),
 		FileLocks: uint8(w >> 48 & 3), AgentRefused: w>>41&1 != 0, DataStalled: w>>42&1 != 0,
-		Stalled: time.Duration(w>>50) * time.Second, AgentPowerless: w>>47&1 != 0, Unheard: unheard,
+		Stalled: time.Duration(w>>50) * time.Second, AgentPowerless: w>>47&1 != 0,
+		Unheard: uint16(m.Bits[8] >> 48),
 	}, true
 }
 

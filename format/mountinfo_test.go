@@ -29,10 +29,6 @@ func TestMountInfo(t *testing.T) {
 	if got, _ := m.Info(); got.Version != long[:versionMax] || got.Unheard != 2 {
 		t.Errorf("with a long version: %+v", got)
 	}
-	putText(m.Bits[3:9], long)
-	if got, _ := m.Info(); got.Version != long || got.Unheard != 0 {
-		t.Errorf("with a long version of an earlier release: %+v", got)
-	}
 	m.SetAbsent()
 	if _, ok := m.Info(); ok || !m.IsAbsent() {
 		t.Error("an absent mount is taken for one that answers")

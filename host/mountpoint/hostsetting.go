@@ -45,9 +45,13 @@ func OpenHostSetting(path string) *HostSetting {
 	if s.file, s.openErr = os.OpenFile(path, os.O_RDWR, 0); s.openErr == nil {
 		s.openErr = lockFile(s.file)
 	}
-	text, _ := os.ReadFile(path) // older kernels lack the file
-	s.Value = strings.TrimSpace(string(text))
+	s.Value = readSetting(path)
 	return s
+}
+
+func readSetting(path string) string {
+	text, _ := os.ReadFile(path) // older kernels lack the file
+	return strings.TrimSpace(string(text))
 }
 
 // IsContested reports whether another process keeps the setting locked, and so may change it at any

@@ -38,21 +38,16 @@ func CheckTimeLimits() error {
 }
 
 func withoutTimeLimit(switchOff func(*HostSetting) error) (restore func(), err error) {
-	isSet := func(s *HostSetting) bool { return s.Value != "" && s.Value != "0" }
-	// The maximum is locked too, because mounts of earlier releases switch it off for a moment.
-	def, most := OpenHostSetting(defaultTimeLimit), OpenHostSetting(maxTimeLimit)
-	restore = func() {
-		def.Close()
-		most.Close()
+	isSet := func(value string) bool { return value != "" && value != "0" }
+	def := OpenHostSetting(defaultTimeLimit)
+	if most := readSetting(maxTimeLimit); isSet(most) {
+		return def.Close, fmt.Errorf("fs.fuse.max_request_timeout is %s s", most)
 	}
-	if isSet(most) {
-		return restore, fmt.Errorf("fs.fuse.max_request_timeout is %s s", most.Value)
-	}
-	if isSet(def) {
+	if isSet(def.Value) {
 		if err := switchOff(def); err != nil {
-			return restore, fmt.Errorf("fs.fuse.default_request_timeout cannot be switched off for this mount (%w), "+
+			return def.Close, fmt.Errorf("fs.fuse.default_request_timeout cannot be switched off for this mount (%w), "+
 				"which leaves a limit of 18 hours", err)
 		}
 	}
-	return restore, nil
+	return def.Close, nil
 }
