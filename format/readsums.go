@@ -14,8 +14,8 @@ const (
 	ChunkSize   = 128 << 10 // the bytes of a file that one checksum covers
 	TableChunks = 200       // the checksums of one table, which then fits into one item
 
-	// SumsPrefix and a number are the name of a table. The agents of earlier releases take it for
-	// a faulty record of a copy, so they ignore it and leave it out of their objects.
+	// SumsPrefix and a number are the name of a table. The prefix is stored data. It was chosen so
+	// that agents up to release 0.5 take it for a faulty record of a copy, and ignore it.
 	SumsPrefix = "scoutfs.hide.archive.copy.crc."
 	// FirstSums is the table that a file has if it has any. Its removal removes all of them.
 	FirstSums = SumsPrefix + "0"

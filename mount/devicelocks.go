@@ -57,8 +57,8 @@ func (m *Mount) killedDaemon() int {
 	return 0
 }
 
-// killedHolder is killedDaemon for the daemon that has a quorum slot. A daemon of an earlier
-// release may have any slot that no other one has.
+// killedHolder is killedDaemon for the daemon that has a quorum slot. A stored entry from before
+// release 0.7 may name no slot. Its daemon may have any slot that no other one has.
 func (m *Mount) killedHolder(slot int) (pid int) {
 	rids, _ := m.registry.List()
 	for _, rid := range rids {

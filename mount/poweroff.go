@@ -18,7 +18,7 @@ import (
 
 const (
 	partPoll = 100 * time.Millisecond
-	// farewellTime lets a new server receive the farewell. One of an earlier release needs it,
+	// farewellTime lets a new server receive the farewell. That of the original needs it,
 	// since it does not read the list of dead mounts.
 	farewellTime = 500 * time.Millisecond
 	electionWait = 10 * time.Second // the longest wait for a server, whose election may need this member

@@ -43,7 +43,7 @@ var ownQuestions = []question{
 		matches: func(a format.NetOpenInoMapArgs, rid format.Rid) bool { return a.Group == format.InfoGroup(rid) },
 		answer:  func(m *Mount, r *format.NetOpenInoMap) { r.SetInfo(m.status.info()) },
 	}, {
-		// An older server passes such a request to all mounts, and combines their answers.
+		// The original's server passes such a request to all mounts, and combines their answers.
 		name:    "question to another mount",
 		matches: func(a format.NetOpenInoMapArgs, _ format.Rid) bool { return format.IsInfoGroup(a.Group) },
 		answer:  func(*Mount, *format.NetOpenInoMap) {},

@@ -163,7 +163,7 @@ func (v *Vitals) addSlots() {
 				if p.Slot = &s.Slot; s.State == mountstate.SlotLeader {
 					p.Role = RoleLeader
 				} else if s.State != mountstate.SlotUnmounted {
-					p.Role = RoleMember // an older server does not record a slot that was taken late
+					p.Role = RoleMember // the original does not record a slot that was taken late
 				}
 			}
 		}

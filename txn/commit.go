@@ -416,8 +416,8 @@ func (e *Engine) stepWrite(a *attempt) error {
 }
 
 // stepCommit has the server make the transaction durable. If that fails, a server may have made the
-// commit and opened the next transaction, and failed before it responded. An older server refuses
-// to repeat such a commit, but has the open transaction.
+// commit and opened the next transaction, and failed before it responded. The original's server
+// refuses to repeat such a commit, but has the open transaction.
 func (e *Engine) stepCommit(a *attempt) error {
 	invariants.Check(e.space.tree.Writer.DirtyBlocks() == 0, "commit of log trees with dirty blocks")
 	if a.committed {

@@ -35,7 +35,7 @@ func (v *Volume) IsMappable(ino format.Ino) bool { return v.rules.IsMappable(ino
 // IsWritable reports whether a file is open for writing on this mount.
 func (v *Volume) IsWritable(ino format.Ino) bool { return v.rules.IsWritable(ino) }
 
-// adoptMappable drops the pages of incomplete files that an earlier program has given the kernel.
+// adoptMappable drops the pages of incomplete files that release 0.7 has given the kernel.
 func (v *Volume) adoptMappable() {
 	inos := v.rules.Mappable()
 	v.bg.Go(func() {

@@ -142,7 +142,7 @@ func (p *projectOp) chargeBlocks(s *inodeEdit, w *window) error {
 	if !isCounted || err != nil {
 		return err
 	}
-	return p.setUsage(s, max(bytes+added, 0)) // an older program may have added blocks
+	return p.setUsage(s, max(bytes+added, 0)) // the original may have added blocks
 }
 
 func mappedBytes(extents ...Extent) (n int64) {

@@ -109,7 +109,7 @@ func (v *Volume) countEntry(c *Caller, dir, ino format.Ino, name string, id uint
 // prepareRecount comes before a change that calls recount.
 func (p *projectOp) prepareRecount() { p.recounts = true }
 
-// recount makes s count for project id and no other, whatever an older program has done to it.
+// recount makes s count for project id and no other, whatever the original has done to it.
 func (p *projectOp) recount(s *inodeEdit, id uint64) (changed bool, err error) {
 	stale, err := p.otherUsages(s, id)
 	if err != nil {

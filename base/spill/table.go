@@ -84,7 +84,7 @@ func (w *Writer) passUp(height int) {
 
 func (w *Writer) flush(height int) Root {
 	p := w.levels[height]
-	//lint:ignore SA1019 S2 is the stored format, which earlier releases must read.
+	//lint:ignore SA1019 S2 is the stored format, which release 0.7 must read.
 	w.packed = s2.Encode(w.packed[:cap(w.packed)], p.bytes)
 	r := Root{w.size, int64(len(w.packed)), xxhash.Sum64(w.packed), height}
 	if w.err == nil {

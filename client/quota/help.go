@@ -34,7 +34,7 @@ The fields of --json are project, path, bytes, limit, inodes, inode_limit and st
 limit of 0 stands for none.`
 
 	RecountHelp = `Count all files of the project DIR again, while they are in use. That is needed after a
-mount of an older program has changed the tree, and after a salvage.`
+mount of the original has changed the tree, and after a salvage.`
 
 	RemoveHelp = `Delete the limits of the project DIR, and stop counting its files. If DIR is inside another
 project, they count for that one. With --id, delete the limits of a project whose

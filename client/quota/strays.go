@@ -14,7 +14,7 @@ import (
 const maxKnownDirs = 1 << 20
 
 // strays finds the inodes that count for a project but have no name in its tree. They were moved
-// out during a count, or on a mount of an older program.
+// out during a count, or on a mount of the original.
 type strays struct {
 	v      Volume
 	id     uint64

@@ -64,7 +64,7 @@ type SizeSurvey struct {
 }
 
 // Run returns the mounts if all of them see the wanted sizes. Otherwise the error names one of
-// them. It matches EINVAL for a small device, EOPNOTSUPP for an older program, and EAGAIN for
+// them. It matches EINVAL for a small device, EOPNOTSUPP for the original, and EAGAIN for
 // silence.
 func (s SizeSurvey) Run(ctx context.Context) (Mounts, error) {
 	asked := make(map[format.Rid]chan *format.NetOpenInoMap)

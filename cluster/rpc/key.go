@@ -49,8 +49,8 @@ func (s *Server) secure(l *link) error {
 	return err
 }
 
-// refusePlain refuses a connection without the key. A mount of this volume gets a response, for
-// which earlier releases refer their administrator to the log of the leader.
+// refusePlain refuses a connection without the key. A mount of this volume, such as one of the
+// original, gets a response, so that it fails at once.
 func (s *Server) refusePlain(l *link) {
 	h, data, err := l.frames.next()
 	if err == nil && h.Cmd == format.CmdGreeting {

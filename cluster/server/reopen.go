@@ -13,8 +13,8 @@ import (
 
 // COMMIT_LOG_TREES also opens the next transaction if that takes no blocks from the volume and
 // gives it none. Then GET_LOG_TREES changes nothing and needs no commit. Only mounts that said so
-// in their greeting get this: if the server dies before it responds, an older server refuses the
-// repeated commit, and the mount has to find out that it was made.
+// in their greeting get this: if the server dies before it responds, the original's server refuses
+// the repeated commit, and the mount has to find out that it was made.
 // See doc/reference/protocol.md#commit_log_trees.
 
 // reopenFreed is how many blocks of metadata, and how many times 64 KiB of data, a mount may have

@@ -37,7 +37,7 @@ can read that device can join the volume, serve it or vote.
 
   status  show the state of the key; no secret is printed
   on      create a key; refused while a mount has no key support
-  off     remove the key, so that the original and earlier releases can join
+  off     remove the key, so that the original can join
   rotate  replace the key, for example after the device was copied
 
 A change needs root. It works through any mount while the volume is in use, and the

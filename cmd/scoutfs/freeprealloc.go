@@ -16,7 +16,7 @@ func newFreePreallocCommand() *cobra.Command {
 	var o query.FreeOptions
 	c := &cobra.Command{
 		Use:   "free-prealloc [-n] [--all] [--json] [PATH...]",
-		Short: "free the blocks that earlier releases have left behind the ends of files",
+		Short: "free the blocks that preallocation has left behind the ends of files",
 		Long: `The original, releases up to 0.4 and mounts with a data_prealloc option give a growing file
 more blocks than it needs. This command frees them in the files at and below the paths,
 while the volume is in use. It needs root, and changes no data, time or data version. You

@@ -39,8 +39,8 @@ Sizes are bytes or have a unit, as in 1.5T. The metadata device should have abou
 for one mount and 4.3 GiB for each further one.
 
 Groups and other users lose their rights to devices that are plain files. The volume gets
-a cluster key, which keeps out every process that cannot read META. The original and
-earlier releases cannot mount the volume beside this program unless it has no key: see
+a cluster key, which keeps out every process that cannot read META. The original
+cannot mount the volume beside this program unless it has no key: see
 scoutfs cluster-key.`,
 		Example: "  scoutfs mkfs -Q 0,10.0.0.1,12345 -Q 1,10.0.0.2,12345 -Q 2,10.0.0.3,12345 /dev/vg/meta /dev/vg/data",
 		Args:    cobra.ExactArgs(2),
@@ -55,7 +55,7 @@ scoutfs cluster-key.`,
 	f.StringP("data-alloc-zone-blocks", "z", "", "volume option: size of data allocation zones in 4 KiB `BLOCKS`")
 	f.StringP("format-version", "V", "",
 		fmt.Sprintf("format `VERSION` %d or %d, default %[2]d", format.MinVersion, format.MaxVersion))
-	f.Bool("no-cluster-key", false, "create no cluster key, for clusters with the original or an earlier release")
+	f.Bool("no-cluster-key", false, "create no cluster key, for clusters with the original")
 	addJSONOption(c, "the new volume as a JSON object")
 	return c
 }
@@ -123,7 +123,7 @@ func mkfsOptions(c *cobra.Command) (o mkfs.Options, err error) {
 	return o, nil
 }
 
-// mkfsSlots decodes the values of -Q. As in earlier versions, one value may be a count of slots
+// mkfsSlots decodes the values of -Q. One value may be a count of slots
 // on this host.
 func mkfsSlots(given []string, note func(string)) (map[int]netip.AddrPort, error) {
 	if len(given) != 1 || strings.Contains(given[0], ",") {

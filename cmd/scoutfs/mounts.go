@@ -28,7 +28,7 @@ func newMountsCommand() *cobra.Command {
 		Short: "list the mounts of a volume on all hosts",
 		Long: `List all mounts of the volume that has PATH. The list is read from the metadata device,
 and each mount is asked about itself through the server. A mount that does not answer, or
-runs the original or an earlier release, has the version "unknown".
+runs the original, has the version "unknown".
 
 These are the columns, and the fields of --json. A field that is not known is null.
 

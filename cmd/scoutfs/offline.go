@@ -226,7 +226,7 @@ func newPrepareDataCommand() *cobra.Command {
 not needed, but no file may have data on it: remove files, or archive and release them.
 The new device must be at least as large as the old one; resize-devices makes additional
 space usable. The old device looks like the volume's until the new one has been mounted,
-and for earlier releases also after that: wipe it.
+and for the original also after that: wipe it.
 
 No host may have the volume mounted, and all its mounts must have been unmounted cleanly.
 Otherwise the command fails and names the mount. The command refuses a device with other

@@ -24,7 +24,7 @@ registers a key, and the leader fences a lost host by removing its key. Run the 
 once, on one host. On a volume that is reserved already, it only lists the keys.
 
 Each device must be a whole disk, or a multipath device of one. Each host can then have
-one mount of the volume, and the original and earlier releases are locked out. With
+one mount of the volume, and the original is locked out. With
 multipath, each host needs "reservation_key file" in /etc/multipath.conf.
 
 Afterwards run the command with --test on two hosts at once: they fence each other.

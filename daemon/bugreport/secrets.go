@@ -62,7 +62,8 @@ func hostSecrets() (lines string, _ error) {
 }
 
 // processSecrets returns the secrets in the environments of this process and of our daemons, with
-// zero bytes between them. An agent of an earlier release logs them if a server repeats them.
+// zero bytes between them. Stored logs of agents before release 0.7 may have them, if a server has
+// repeated them.
 func processSecrets() (string, error) {
 	values := secrets.InEnvironment(os.Environ())
 	all, _ := procfs.All()

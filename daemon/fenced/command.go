@@ -57,7 +57,7 @@ func confirm(ctx context.Context, registry string, rid format.Rid, say io.Writer
 	const elsewhere = "if `scoutfs quorum-status` shows a leader on another host, confirm there too"
 	switch n, err := announce(ctx, registry, func(_ uint64, r format.Rid) bool { return r == rid }); {
 	case n > 0:
-		fmt.Fprintln(say, here+"the other hosts read it from the metadata device, unless they run an earlier release")
+		fmt.Fprintln(say, here+"the other hosts read it from the metadata device, unless they run the original")
 	case refusal != nil: // it is a mount of this host, and there is no proof that a server needs
 		return refusal
 	case err != nil:

@@ -127,7 +127,7 @@ var Checks = []Check{
 	{"host_stays_off", Warning, "a fenced host with power_on=yes is not switched on again", hostStaysOff},
 	{"clocks_apart", Warning, "the clock of another host differs by more than 2 s", clocksApart},
 	{"mixed_versions", Warning, "the mounts run different versions", mixedVersions},
-	{"file_locks_local", Warning, "the mount of an older program keeps its file locks to itself", fileLocksLocal},
+	{"file_locks_local", Warning, "a mount of the original keeps its file locks to itself", fileLocksLocal},
 	{"nfs_unsafe", Warning, "an export of NFS has settings that can lose data or hide changes", nfsUnsafe},
 	{"smb_unsafe", Warning, "a share of Samba has settings that can lose data or hide changes", smbUnsafe},
 	{"sync_not_durable", Warning, "sync or syncfs does not commit, as after an upgrade", syncNotDurable},

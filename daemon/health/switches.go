@@ -59,6 +59,6 @@ func switchNotices(f *Facts, found report) {
 	}
 	if hosts != nil && f.Host != nil {
 		found("scoutfs fence --test", "it is not checked whether %s can be fenced: test an agent or a command of your "+
-			"own yourself, and restart a fence daemon of an earlier release", strings.Join(slices.Compact(hosts), ", "))
+			"own yourself", strings.Join(slices.Compact(hosts), ", "))
 	}
 }

@@ -25,8 +25,8 @@ import (
 const Help = `With --online the only argument is a mount point, and the volume stays in use on all hosts.
 The command needs root. It checks the metadata as of one commit, which the leader keeps for
 it, and scoutfs health shows the result on all mounts. It starts again if the leader changes
-or metadata space runs low, and exits with 8 after three attempts or if the leader is of an
-earlier release. The leader also makes this check by itself: see check_interval_secs in
+or metadata space runs low, and exits with 8 after three attempts or if the leader runs the
+original. The leader also makes this check by itself: see check_interval_secs in
 scoutfs mount --help.`
 
 // commitWait limits the wait for a commit, which damage can keep from ever succeeding.

@@ -10,7 +10,7 @@ import (
 	"scoutfs/format"
 )
 
-// oldMemberWait is the least age of a request for which a leader gives way to an earlier release.
+// oldMemberWait is the least age of a request for which a leader gives way to the original.
 var oldMemberWait = syncs.Scaled(30 * time.Second)
 
 // LocksOut reports whether a majority follows this leader by datagrams, but cannot connect to it.
@@ -23,8 +23,8 @@ func (m *Machine) LocksOut() bool {
 }
 
 // Stays reports whether a leader keeps leading although a request of some age has failed. oldMember
-// says that a member of an earlier release follows on the host of the lost mount. Such a member
-// uses its proof only when it leads. See doc/design/fencing.md#when-a-fence-fails.
+// says that a member of the original follows on the host of the lost mount. Such a member
+// can fence that mount only when it leads. See doc/design/fencing.md#when-a-fence-fails.
 func Stays(age time.Duration, oldMember bool) bool { return age < oldMemberWait || !oldMember }
 
 type stamp struct {

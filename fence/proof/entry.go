@@ -33,7 +33,7 @@ type Entry struct {
 
 	machine []string // see machineMarks
 	pulse   string   // what is known of the mount's pulses on the data device
-	slot    string   // the mount's quorum slot, negative if it has none; earlier releases leave it empty
+	slot    string   // the mount's quorum slot, negative if it has none; empty in old stored entries
 }
 
 // SetSlot records the mount's quorum slot, which is negative if it has none.
@@ -71,8 +71,8 @@ func (e *Entry) text() []byte {
 	return []byte(b.String())
 }
 
-// readEntry reads an entry's file. Mounts of earlier versions name neither devices
-// nor directory.
+// readEntry reads an entry's file. Stored entries from before release 0.7 may name neither
+// devices nor directory.
 func readEntry(path string) (e Entry, err error) {
 	content, err := text.ReadFile(path, text.MaxConfig)
 	if err != nil {

@@ -55,8 +55,8 @@ func Volumes(dir string, match func(fsid uint64, rid format.Rid) bool) (list []V
 	return list
 }
 
-// EarlierBoots is [Volumes] for the mounts of this host's earlier boots. It leaves out those of
-// earlier releases, for which a reboot cannot be told from a clone.
+// EarlierBoots is [Volumes] for the mounts of this host's earlier boots. It leaves out stored
+// entries without a pulse, from before release 0.7, for which a reboot cannot be told from a clone.
 func EarlierBoots(dir string) (list []Volume) {
 	for _, v := range Volumes(dir, func(uint64, format.Rid) bool { return true }) {
 		v.Rids = slices.DeleteFunc(v.Rids, func(rid format.Rid) bool {

@@ -27,7 +27,7 @@ func (p *Pair) Pulse(ctx context.Context, rid format.Rid, wanted func() bool) {
 	tick := time.NewTicker(Interval)
 	defer tick.Stop()
 	var seen Stamp
-	place := dataPulses + format.Blkno(rid%pulseCount) // a mount of release 0.4 stays in this block
+	place := dataPulses + format.Blkno(rid%pulseCount)
 	for own := (pulse{Rid: rid}); ; {
 		select {
 		case <-ctx.Done():

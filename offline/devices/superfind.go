@@ -48,7 +48,7 @@ func (f *finder) find(p *SuperPlan) error {
 	doubt := ""
 	if len(copies) > 0 {
 		newest, doubt = &copies[0].Super, f.doubt(copies)
-		if f.dataWhole { // an earlier release may have raised it
+		if f.dataWhole { // the original may have raised it
 			newest.FmtVers = max(newest.FmtVers, f.data.FmtVers)
 		}
 	}

@@ -79,8 +79,8 @@ func Question(rid format.Rid) format.NetOpenInoMapArgs {
 	return format.NetOpenInoMapArgs{Group: format.InfoGroup(rid), ReqID: magic}
 }
 
-// Role tells the server whether the mount that sends it has a slot. An older server takes it for
-// the request for that mount's facts.
+// Role tells the server whether the mount that sends it has a slot. The original's server takes it
+// for the request for that mount's facts.
 func Role(rid format.Rid, hasSlot bool) format.NetOpenInoMapArgs {
 	return format.NetOpenInoMapArgs{Group: format.InfoGroup(rid), ReqID: magic + 1 + number(hasSlot)}
 }
@@ -97,7 +97,7 @@ func (a Answer) Bits() [16]uint64 {
 	return [16]uint64{magic, a.Version, uint64(a.Slot), number(a.Votes)}
 }
 
-// ParseAnswer decodes the answer. follows is false for an older program.
+// ParseAnswer decodes the answer. follows is false for the original.
 func ParseAnswer(bits [16]uint64) (a Answer, follows bool) {
 	return Answer{Version: bits[1], Slot: Set(bits[2]), Votes: bits[3] == 1}, bits[0] == magic
 }

@@ -213,7 +213,7 @@ func (t *listings) handles() map[format.Ino]uint64 {
 	return handles
 }
 
-// reset forgets all listings, and takes over the handles of an earlier program.
+// reset forgets all listings, and takes over the handles of the previous program.
 func (t *listings) reset(handles map[format.Ino]uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
