@@ -109,9 +109,11 @@ func TestEngineIsLogged(t *testing.T) {
 }
 
 func TestRingAndRegisteredBuffersAreUsed(t *testing.T) {
-	if _, err := iouring.Probe(); err != nil {
+	pool, err := iouring.NewPool(iouring.Options{})
+	if err != nil {
 		testenv.Missing(t, "needs io_uring: %v", err)
 	}
+	pool.Close()
 	f := open(t, plainFile(t, blocktest.MinSize), block.OpenOptions{})
 	defer f.Close()
 	t.Log(f.Engine())

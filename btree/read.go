@@ -207,37 +207,6 @@ func lastKey(c *block.Cache, root *format.BtreeRoot) (format.Key, error) {
 	return n.item(n.last()).Key, nil
 }
 
-// ReadLeaf calls fn for every item of the leaf that covers key, in ascending
-// order, and returns the range of keys that the leaf covers: nothing else in the
-// tree has a key in it. The Item and its value are only valid in fn, which must
-// not change the tree. An empty tree covers all keys, without a call.
-func ReadLeaf(
-	c *block.Cache, root *format.BtreeRoot, key *format.Key, fn func(*Item),
-) (start, end format.Key, err error) {
-	s := span{hi: format.KeyMax}
-	if empty, err := checkRoot(c, root); empty || err != nil {
-		return s.lo, s.hi, err
-	}
-	b, err := findLeaf(c, root, key, &s)
-	if err != nil {
-		return format.Key{}, format.Key{}, err
-	}
-	if b == nil {
-		return format.Key{}, format.Key{}, noChild(c, root.Ref, *key)
-	}
-	defer b.Release()
-	n := nodeOf(b)
-	if err := n.checkSpan(c, b.Ref(), &s); err != nil {
-		return format.Key{}, format.Key{}, err
-	}
-	var it Item
-	for slot := n.first(); slot != 0; slot = n.next(slot) {
-		n.view(slot, &it)
-		fn(&it)
-	}
-	return s.lo, s.hi, nil
-}
-
 // checkSpan checks that all keys of the block are in s.
 func (n *node) checkSpan(c *block.Cache, ref format.BlockRef, s *span) error {
 	first, last := n.first(), n.last()

@@ -57,8 +57,8 @@ type request struct {
 // item of a tree. The Item and its value are only valid in fn. scan says that the caller lists a
 // directory or walks an index.
 //
-// Read waits for the device at most once for each level. It fails as [ReadLeaf] does, except that
-// it neither uses nor verifies the hash tables of leaves.
+// Read waits for the device at most once for each level. Damage fails it as it fails [Walk], except
+// that it neither uses nor verifies the hash tables of leaves.
 func (r *Reader) Read(
 	roots []format.BtreeRoot, key *format.Key, scan bool, fn func(it *Item, first bool),
 ) (start, end format.Key, err error) {
