@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/base/syncs"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -232,10 +234,7 @@ func (j *Job) pace(ctx context.Context, start time.Time, total *step) {
 		return
 	}
 	if ahead := due - time.Since(start); ahead > 0 {
-		select {
-		case <-ctx.Done():
-		case <-time.After(ahead):
-		}
+		syncs.Sleep(ctx, ahead)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/client/rundir"
 	"scoutfs/daemon/systemd"
 	"scoutfs/host/mountpoint"
@@ -78,10 +79,8 @@ func stopLoneAgent(dir, dev string) (stopped bool) {
 func (d *Daemon) stopAgentLast(ctx context.Context, dev string) {
 	dir := d.args.Dir
 	for stopped := false; systemdSeesMounts() && !systemd.HostStops(); {
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, agentPoll) {
 			return
-		case <-time.After(agentPoll):
 		}
 		hasAgent, others := usersOf(dir, dev)
 		data, space := d.m.Volume().LongestWaits() // the search does not find the kernel's NFS server

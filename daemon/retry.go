@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/base/syncs"
 	"scoutfs/client/rundir"
 	"scoutfs/daemon/fstab"
 	"scoutfs/daemon/systemd"
@@ -77,10 +78,8 @@ func retry(ctx context.Context, attempt func() error, report func(error)) error 
 			reported = err.Error()
 			report(err)
 		}
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, pause) {
 			return fmt.Errorf("%w while waiting: %v", syscall.EINTR, err)
-		case <-time.After(pause):
 		}
 	}
 }

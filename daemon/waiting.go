@@ -7,8 +7,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
-	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/daemon/health"
 	"scoutfs/mount"
 )
@@ -21,10 +21,8 @@ func tellWaits(ask func() health.Facts, say func(why string)) (stop func()) {
 	ctx, stop := context.WithCancel(context.Background())
 	go func() {
 		for said := ""; ; {
-			select {
-			case <-ctx.Done():
+			if !syncs.Sleep(ctx, sayAfter) {
 				return
-			case <-time.After(sayAfter):
 			}
 			why := "the daemon is reading the devices: if that lasts, see multipath -ll and dmesg"
 			if _, found := health.Judge(ask()); len(found) > 0 {

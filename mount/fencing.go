@@ -53,10 +53,8 @@ func (f *fencing) isBacked() bool { return f.arbiter.Standing(f.now()) == arbite
 // awaitBacking returns true when this member may fence, and false when ctx is done.
 func (f *fencing) awaitBacking(ctx context.Context) bool {
 	for !f.isBacked() {
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, fencingPoll) {
 			return false
-		case <-time.After(fencingPoll):
 		}
 	}
 	return ctx.Err() == nil

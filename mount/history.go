@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 	"scoutfs/cluster/server"
 	"scoutfs/fence/proof"
@@ -86,10 +87,8 @@ func (f *fencing) writeHistory(ctx context.Context, events []proof.Event) (err e
 		if err = f.blocks().AddHistory(events...); err == nil {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, fencingPoll) {
 			return err
-		case <-time.After(fencingPoll):
 		}
 	}
 	f.m.runner.rare.Warn("history", "cannot add to the history of fences: check the devices (dmesg, multipath -ll)",

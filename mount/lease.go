@@ -147,10 +147,8 @@ func (m *Mount) mayWrite(dev *fencedDevice, ops []block.Op) error {
 		if meta || isFarSpare {
 			return err
 		}
-		select {
-		case <-m.ctx.Done():
+		if !syncs.Sleep(m.ctx, replacedPoll) {
 			return nil // the device is shut off
-		case <-time.After(replacedPoll):
 		}
 	}
 	if !m.lease.valid() {

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/mount/mountstate"
 
+	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 	"scoutfs/cluster/rpc"
 	"scoutfs/format"
@@ -86,10 +87,8 @@ func (m *Mount) startMember(ctx context.Context) error {
 		if err == nil || m.o.Inherit != nil { // programs wait during an upgrade
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, startPoll) {
 			return err
-		case <-time.After(startPoll):
 		}
 		if err := m.chooseSlot(); err != nil {
 			return err
@@ -120,12 +119,7 @@ func (m *Mount) lastAgent() *quorum.Agent {
 
 // memberLoop makes the mount vote whenever it can.
 func (m *Mount) memberLoop(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(memberPoll):
-		}
+	for syncs.Sleep(ctx, memberPoll) {
 		m.dropLostSlot()
 		if m.agent.Load() == nil && !m.leaving.Load() {
 			err := m.chooseSlot()

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/mount/mountstate"
 )
 
@@ -48,15 +49,7 @@ func (m *Mount) farewell(ctx context.Context) error {
 // awaitParting returns true when the mount is to leave without an answer, and false when ctx is
 // done.
 func (m *Mount) awaitParting(ctx context.Context) bool {
-	sleep := func(d time.Duration) bool {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-time.After(d):
-			return true
-		}
-	}
-	if !sleep(lateFarewell) {
+	if !syncs.Sleep(ctx, lateFarewell) {
 		return false
 	}
 	select {
@@ -85,7 +78,7 @@ func (m *Mount) awaitParting(ctx context.Context) bool {
 		default:
 			follows, lacks = 0, lacks+partPoll
 		}
-		if !sleep(partPoll) {
+		if !syncs.Sleep(ctx, partPoll) {
 			return false
 		}
 	}

@@ -211,10 +211,8 @@ func (f localFencer) fenceByDisks(ctx context.Context, r server.Request, log *sl
 		if s := f.m.keeper.Status(); s != nil && !s.Enforced {
 			return false
 		}
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, time.Second) {
 			return false
-		case <-time.After(time.Second):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/fence/proof"
 	"scoutfs/fence/stamp"
@@ -314,10 +315,8 @@ func MayWrite(ctx context.Context, dev block.Device, super *format.Super, l Lead
 			err != nil && try >= tornReads:
 			return fmt.Errorf("quorum: server of term %d: %w", l.Term, err)
 		}
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, fencePoll) {
 			return fmt.Errorf("quorum: server of term %d waits for its FENCE record: %w", l.Term, ctx.Err())
-		case <-time.After(fencePoll):
 		}
 	}
 }

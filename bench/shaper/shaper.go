@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"scoutfs/base/syncs"
 )
 
 // Limits are those of a server. Each is 0 for no limit.
@@ -114,10 +116,7 @@ func (s *Shaper) Move(ctx context.Context, d Direction, n int) error {
 	if delay <= 0 {
 		return nil
 	}
-	select {
-	case <-time.After(delay):
-	case <-ctx.Done():
-	}
+	syncs.Sleep(ctx, delay)
 	return ctx.Err()
 }
 

@@ -159,12 +159,10 @@ func (k *Keeper) Fence(ctx context.Context, rid Key) error {
 	if err := k.preempt(ctx, rid); err != nil {
 		return err
 	}
-	select {
-	case <-time.After(readLease):
-		return nil
-	case <-ctx.Done():
+	if !syncs.Sleep(ctx, readLease) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 func (k *Keeper) preempt(ctx context.Context, rid Key) error {
@@ -222,10 +220,8 @@ func (k *Keeper) Watch(ctx context.Context) {
 		if k.fenced.Load() {
 			return
 		}
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, watchPause) {
 			return
-		case <-time.After(watchPause):
 		}
 		select {
 		case <-ctx.Done():
@@ -246,10 +242,8 @@ func (k *Keeper) watchMultipathd(ctx context.Context) {
 			k.o.Log.Warn(warning)
 		}
 		syncs.Wake(k.wake)
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, multipathPoll) {
 			return
-		case <-time.After(multipathPoll):
 		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"scoutfs/base/syncs"
 )
 
 const (
@@ -150,10 +152,8 @@ func (t *tester) await(ctx context.Context, failure string, holds func([2]State)
 		if err != nil || holds(s) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, testPoll) {
 			return fmt.Errorf("%s: %w", failure, ctx.Err())
-		case <-time.After(testPoll):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 	"scoutfs/format"
 	"scoutfs/quorum/clusterkey"
@@ -37,10 +38,7 @@ func (s *Server) acceptLoop() {
 			return
 		default: // out of descriptors, or the connection went away
 			s.rare.Warn("accept", "rpc: cannot accept connections: check the limit of open files", "err", err)
-			select {
-			case <-time.After(50 * time.Millisecond):
-			case <-s.ctx.Done():
-			}
+			syncs.Sleep(s.ctx, 50*time.Millisecond)
 		}
 	}
 }

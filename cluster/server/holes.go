@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/cluster/server/store"
 	"scoutfs/format"
@@ -26,10 +27,8 @@ const (
 func (s *Server) punchLoop(loaded *format.Super) {
 	p := store.Puncher{Store: s.store, File: s.o.SparseMeta, Keep: keepFreed}
 	for seen, passes := loaded, 0; ; {
-		select {
-		case <-s.ctx.Done():
+		if !syncs.Sleep(s.ctx, punchPause) {
 			return
-		case <-time.After(punchPause):
 		}
 		if written := s.store.Written(); written != seen {
 			seen, passes = written, 2

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 	"scoutfs/cluster/rpc"
 	"scoutfs/cluster/server/membership"
@@ -104,10 +105,7 @@ func (k *keyChanger) changeLoop() {
 		if synced = err == nil; !synced && k.s.ctx.Err() == nil {
 			k.s.rare.Error("key", "cannot write the cluster key, retrying: check the devices (dmesg, multipath -ll)",
 				"err", err)
-			select {
-			case <-k.s.ctx.Done():
-			case <-time.After(keyRetry):
-			}
+			syncs.Sleep(k.s.ctx, keyRetry)
 		}
 	}
 }

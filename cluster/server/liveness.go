@@ -89,10 +89,8 @@ func (s *Server) halfGreeted(rid format.Rid) {
 
 func (s *Server) watchHalfGreeted(rid format.Rid) {
 	for again := true; again; {
-		select {
-		case <-s.ctx.Done():
+		if !syncs.Sleep(s.ctx, s.o.ReconnectWindow) {
 			return
-		case <-time.After(s.o.ReconnectWindow):
 		}
 		s.carryOut(s.members.event(func(t *membership.Table) (do []membership.Action) {
 			again, do = t.GaveUp(rid)

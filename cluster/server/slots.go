@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/cluster/messages"
 	"scoutfs/cluster/server/membership"
@@ -76,10 +77,8 @@ func (s *Server) changeSlots(r slotchange.Request) error {
 		if !errors.Is(err, syscall.EAGAIN) || time.Since(stepped) >= slotPatience {
 			return err
 		}
-		select {
-		case <-s.ctx.Done():
+		if !syncs.Sleep(s.ctx, slotPoll) {
 			return errStopped
-		case <-time.After(slotPoll):
 		}
 	}
 }

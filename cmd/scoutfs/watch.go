@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/client/scan"
 	"scoutfs/cmd/cmdline"
 	"scoutfs/query/changes"
@@ -107,10 +108,8 @@ func runWatch(c *cobra.Command, _ []string) error {
 			if err != nil || once {
 				return err
 			}
-			select {
-			case <-ctx.Done():
+			if !syncs.Sleep(ctx, interval) {
 				return nil
-			case <-time.After(interval):
 			}
 		}
 	})

@@ -52,12 +52,7 @@ type reviver struct {
 
 func (d *Daemon) powerOnLoop(ctx context.Context) {
 	r := reviver{&HostsAgent{RunDir: d.runDir, Say: d.out}, d.log, make(map[string]time.Time)}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(powerOnPoll):
-		}
+	for syncs.Sleep(ctx, powerOnPoll) {
 		d.mu.Lock()
 		config := d.inspected
 		d.mu.Unlock()

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/base/syncs"
 	"scoutfs/client/rundir"
 	"scoutfs/host/procfs"
 )
@@ -47,12 +48,7 @@ func checkRequest(dir string) error {
 
 // cancelOnError repeats check until ctx is done, and passes its first error to cancel.
 func cancelOnError(ctx context.Context, cancel context.CancelCauseFunc, poll time.Duration, check func() error) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(poll):
-		}
+	for syncs.Sleep(ctx, poll) {
 		if err := check(); err != nil {
 			cancel(err)
 		}

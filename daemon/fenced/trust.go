@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/fence/proof"
 )
 
@@ -83,12 +84,7 @@ func (c *configuration) lastSearch() *scan {
 
 // inspectLoop searches an agent again when it has changed, since the search may hang at a fence.
 func (d *Daemon) inspectLoop(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(agentPoll):
-		}
+	for syncs.Sleep(ctx, agentPoll) {
 		d.mu.Lock()
 		config := d.inspected
 		d.mu.Unlock()

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/host/hostdir"
 )
 
@@ -49,10 +50,8 @@ func (n *Notifier) Run(ctx context.Context) error {
 	s, loadErr := n.load()
 	now := n.Check(ctx).findings(s.Known)
 	if !sameFindings(now, s.Known) {
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, confirmAfter) {
 			return ctx.Err()
-		case <-time.After(confirmAfter):
 		}
 		now = confirmed(s.Known, now, n.Check(ctx).findings(s.Known))
 	}

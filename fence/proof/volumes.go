@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -87,10 +87,8 @@ func (r *Registry) AwaitDead(ctx context.Context, rids []format.Rid, devices ...
 		if len(dead) > 0 || len(dying) == 0 {
 			return dead, dying
 		}
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, endPoll) {
 			return nil, dying
-		case <-time.After(endPoll):
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/format"
 )
@@ -183,10 +184,8 @@ func (r *Reading) Confirm(ctx context.Context) error {
 		if m, err := r.pair.readMeta(); err == nil && m.Beat >= target {
 			return r.confirm(&m)
 		}
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, pause) {
 			return ctx.Err()
-		case <-time.After(pause):
 		}
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/format"
 )
@@ -86,12 +87,10 @@ func Listen(ctx context.Context, data block.Device, fsid uint64, wanted []format
 }
 
 func pause(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
+	if !syncs.Sleep(ctx, watchPoll) {
 		return ctx.Err()
-	case <-time.After(watchPoll):
-		return nil
 	}
+	return nil
 }
 
 // Hears is [Listen] for one mount.

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/base/syncs"
 	"scoutfs/host/procfs"
 )
 
@@ -173,12 +174,7 @@ func (t *Table) forget(matches func(key Job) bool) (hasMatched bool) {
 
 // ForgetEnded forgets the lost jobs that have no process any more, until none is left.
 func (t *Table) ForgetEnded(ctx context.Context) {
-	for t.HasLost() {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(forgetInterval):
-		}
+	for t.HasLost() && syncs.Sleep(ctx, forgetInterval) {
 		if members, err := t.members(); err == nil {
 			t.forget(func(key Job) bool { return members[key] == nil })
 		}

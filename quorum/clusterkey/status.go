@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"scoutfs/base/syncs"
 )
 
 // StatusFile is the file of a mount's status tree that has its [Status] as JSON. Root writes the
@@ -93,10 +95,8 @@ func Drive(ctx context.Context, c Cluster, op Op, progress func(Status)) (Status
 				return s, err
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, drivePoll) {
 			return s, context.Cause(ctx)
-		case <-time.After(drivePoll):
 		}
 	}
 }
