@@ -3,6 +3,7 @@
 package bench
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -285,9 +286,7 @@ func (j *Job) check() error {
 	} else if j.Engine == "path" && j.Op == "" {
 		j.Op = j.RW
 	}
-	if *name == "" {
-		*name = ops[0]
-	}
+	*name = cmp.Or(*name, ops[0])
 	for _, op := range ops {
 		if op == *name {
 			return nil

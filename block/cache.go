@@ -3,6 +3,7 @@
 package block
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -49,9 +50,7 @@ func (o CacheOptions) withDefaults() CacheOptions {
 		o.Budget = DefaultBudget
 	}
 	o.Budget = max(o.Budget, format.LargeSize)
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	if o.Seq == nil {
 		o.Seq = rand.Uint64
 	}

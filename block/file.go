@@ -3,6 +3,7 @@
 package block
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -53,9 +54,7 @@ var (
 // refuses that, without, and says so in the log. Its size is taken now. It measures
 // for some milliseconds which way of I/O is the faster one.
 func Open(path string, o OpenOptions) (*File, error) {
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	fd, direct, err := openDirect(path, o)
 	if err != nil {
 		return nil, fmt.Errorf("block: open %s: %w", path, err)

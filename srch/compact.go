@@ -3,6 +3,7 @@
 package srch
 
 import (
+	"cmp"
 	"errors"
 	"math/bits"
 	"slices"
@@ -89,9 +90,7 @@ func inputs(c *format.SrchCompact) []format.SrchInput { return c.In[:min(int(c.N
 //
 // The output never has both of two equal entries. See doc/reference/format.md#compactions.
 func Compact(t *btree.Tx, c *format.SrchCompact, o CompactOptions) (done bool, err error) {
-	if o.Blocks == 0 {
-		o.Blocks = CompactBlocks
-	}
+	o.Blocks = cmp.Or(o.Blocks, CompactBlocks)
 	if o.Pause == nil {
 		o.Pause = func() error { return nil }
 	}

@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/base/invariants"
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
@@ -181,10 +182,7 @@ func (e *Engine) opened(lt *format.LogTrees) error {
 		return fmt.Errorf("txn: %w: seq %d after %d", err, lt.GetTransSeq, e.seq.Load())
 	}
 	if old := e.treeNr.Swap(lt.Nr); old != 0 && old != lt.Nr {
-		select {
-		case e.mergeDue <- struct{}{}: // the old one is about to be merged
-		default:
-		}
+		syncs.Wake(e.mergeDue) // the old one is about to be merged
 	}
 	e.seq.Store(lt.GetTransSeq)
 	return nil

@@ -101,9 +101,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	if v.now == nil {
 		v.now = time.Now
 	}
-	if v.log == nil {
-		v.log = slog.Default()
-	}
+	v.log = cmp.Or(v.log, slog.Default())
 	v.readOnly, v.rare = o.ReadOnly, stats.NewRateLog(v.log)
 	v.ExpectHealing()
 	bg, stop := context.WithCancel(context.Background())

@@ -28,6 +28,7 @@
 package lock
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -100,9 +101,7 @@ func (o ClientOptions) withDefaults() ClientOptions {
 	if o.GateWait <= 0 {
 		o.GateWait = time.Second
 	}
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return o
 }
 

@@ -71,9 +71,7 @@ type fencing struct {
 
 // NewFenceTable returns an empty table.
 func NewFenceTable(o FenceOptions) *FenceTable {
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	f := &FenceTable{members{o: o, fences: make(map[format.Rid]*fencing), changed: make(chan struct{})}}
 	f.init(0, 0)
 	return f

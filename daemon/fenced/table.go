@@ -3,6 +3,7 @@
 package fenced
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -261,9 +262,7 @@ func (t *hostTable) host(addr netip.Addr) hostEntry {
 		if slices.Contains(h.Addrs, s.Addrs[0]) {
 			levels[s.Level] = append(levels[s.Level], s)
 			h.PowerOn = h.PowerOn || s.PowerOn
-			if h.SSH == "" {
-				h.SSH = s.SSH
-			}
+			h.SSH = cmp.Or(h.SSH, s.SSH)
 		}
 	}
 	h.Levels = slices.DeleteFunc(levels[:], func(l []powerSwitch) bool { return l == nil })

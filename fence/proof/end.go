@@ -3,6 +3,7 @@
 package proof
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -97,9 +98,7 @@ func (r *Registry) End(ctx context.Context, rid format.Rid, o EndOptions, device
 // EndMount is [Registry.End] for a mount of any volume, on the devices that its entry names. dir
 // is the registry of the host, "" for the default.
 func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger) (err error) {
-	if dir == "" {
-		dir = DefaultDir
-	}
+	dir = cmp.Or(dir, DefaultDir)
 	paths, _ := filepath.Glob(filepath.Join(dir, "*", text.Hex16(rid)))
 	if len(paths) == 0 {
 		return fmt.Errorf("%s has no entry of mount %s: run the command on the host of that mount, or switch "+
@@ -132,9 +131,7 @@ func EndMount(ctx context.Context, dir string, rid format.Rid, log *slog.Logger)
 // device any more. All present and later servers of this host rely on it. dir is as in
 // [EndMount]. It fails for a mount of this host, which can be ended instead.
 func Confirm(dir string, rid format.Rid) error {
-	if dir == "" {
-		dir = DefaultDir
-	}
+	dir = cmp.Or(dir, DefaultDir)
 	volumes, _ := filepath.Glob(filepath.Join(dir, "????????????????"))
 	if len(volumes) == 0 {
 		return fmt.Errorf("%s has no volume, so no server of this host can need the confirmation: %w", dir, unix.ENOENT)

@@ -3,6 +3,7 @@
 package check
 
 import (
+	"cmp"
 	"encoding/binary"
 
 	"scoutfs/block"
@@ -53,9 +54,7 @@ func (c *checker) walk(t *tree) {
 	if t.root.Height == 0 {
 		return
 	}
-	if t.batch == 0 {
-		t.batch = batchBlocks
-	}
+	t.batch = cmp.Or(t.batch, batchBlocks)
 	if t.hi == (format.Key{}) {
 		t.hi = format.KeyMax
 	}

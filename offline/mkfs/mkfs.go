@@ -20,6 +20,7 @@
 package mkfs
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
@@ -106,9 +107,7 @@ func Format(meta, data block.Device, o Options) (*format.Super, error) {
 }
 
 func (o Options) withDefaults() Options {
-	if o.Version == 0 {
-		o.Version = format.MaxVersion
-	}
+	o.Version = cmp.Or(o.Version, format.MaxVersion)
 	for o.Fsid == 0 {
 		o.Fsid = binary.LittleEndian.Uint64(random(8))
 	}
