@@ -233,9 +233,10 @@ func (o *op) give(b *batch, part []entry, fn func(e *DirEntry, a *Attr) bool) bo
 	for i := range part {
 		e, a := &part[i], &b.attrs[i]
 		if a.Ino == 0 {
-			if a = nil; e.pos >= format.FirstReaddirPos && !e.unread {
+			if e.pos >= format.FirstReaddirPos && !e.unread {
 				continue // it was removed meanwhile
 			}
+			a = nil // a dot entry or an unreadable inode is listed without attributes
 		}
 		if accepting {
 			o.entry = DirEntry{Ino: e.ino, Pos: e.pos, Type: e.typ, Name: b.names[e.off : e.off+e.size]}

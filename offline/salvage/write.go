@@ -268,16 +268,15 @@ func (w *writer) writeFreeSpace(sup *format.Super) (err error) {
 		extents++
 	}
 	var pool []format.Blkno
-	// Each block of the pool may split an extent. Two items of an extent take 112 bytes, and
-	// parents add less than the leaves take.
-	for len(pool) < serverList+8+2*112*(extents+len(pool))/w.fill[0] {
+	for len(pool) < w.poolSize(extents+len(pool)) { // each block of the pool may split an extent
 		b, err := w.AllocBlock()
 		if err != nil {
 			return err
 		}
 		pool = append(pool, b)
 	}
-	w.pool, sup.TotalMetaBlocks = pool, w.size
+	w.pool = pool
+	sup.TotalMetaBlocks = w.size
 	free, middle := uint64(0), w.size
 	for _, n := range w.inUse.Runs(first, w.size, false) {
 		free += n
@@ -299,6 +298,16 @@ func (w *writer) writeFreeSpace(sup *format.Super) (err error) {
 	return nil
 }
 
+// poolSize returns how many blocks the server's list and the trees of some free extents need.
+func (w *writer) poolSize(extents int) int {
+	const (
+		extentBytes = 112 // the two items of an extent
+		spareBlocks = 8   // for roots, and for leaves that are not full
+	)
+	treeBytes := 2 * extentBytes * extents // parents take less than the leaves
+	return serverList + spareBlocks + treeBytes/w.fill[0]
+}
+
 var listKind = &block.Kind{Magic: format.MagicAllocList, Verify: func([]byte) error { return nil }}
 
 // writeList makes a list of the blocks that are left in the pool.
@@ -310,9 +319,11 @@ func (w *writer) writeList(list *format.AllocList) {
 		for i, blkno := range w.pool[1:][:n] {
 			l.Blknos[i] = uint64(blkno)
 		}
-		l.Next, l.Nr, w.pool = list.Ref, uint32(n), w.pool[1+n:]
+		l.Next = list.Ref
+		l.Nr = uint32(n)
 		copy(b.Bytes(), format.Bytes(&l))
 		*list = format.AllocList{Ref: b.Ref(), TotalNr: list.TotalNr + uint64(n), FirstNr: uint32(n)}
 		b.Release()
+		w.pool = w.pool[1+n:]
 	}
 }
