@@ -233,19 +233,6 @@ func (f *figures) print(w io.Writer) error {
 	return errors.Join(err, t.Flush())
 }
 
-// number prints three significant digits.
-func number(v float64) string {
-	switch {
-	case v >= 1000:
-		return fmt.Sprintf("%.0f", v)
-	case v >= 100:
-		return fmt.Sprintf("%.0f", v)
-	case v >= 10:
-		return fmt.Sprintf("%.1f", v)
-	}
-	return fmt.Sprintf("%.2f", v)
-}
-
 // least adds a row whose value must not be less than limit.
 func (f *figures) least(what, ours, theirs string, value, limit float64, unit string) *figureRow {
 	r := f.most(what, ours, theirs, value, limit, unit)

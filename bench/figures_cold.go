@@ -42,7 +42,7 @@ func (f *figures) mergedVolume(ctx context.Context, undo *cleanups, files, dirFi
 		return nil, err
 	}
 	undo.add(d.remove)
-	if err := populateDirs(ctx, d, files, dirFiles); err != nil {
+	if err := Populate(ctx, d.meta, d.data, files, dirFiles); err != nil {
 		return nil, err
 	}
 	d.run, d.options = filepath.Join(filepath.Dir(d.meta), "run"), ",noatime"

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 )
 
 // withBoth mounts the null file system and a new volume, and runs fn.
@@ -163,23 +162,5 @@ func (f *figures) walk(ctx context.Context, d *daemon, files int, budget float64
 // populate makes files on a volume that is not mounted, where jobs of the path engine expect
 // them.
 func populate(ctx context.Context, d *daemon, files int) error {
-	return populateDirs(ctx, d, files, defaultJob().DirFiles)
-}
-
-// populateDirs is populate with dirFiles in each directory.
-func populateDirs(ctx context.Context, d *daemon, files, dirFiles int) error {
-	j := defaultJob()
-	j.Op, j.Files, j.DirFiles, j.Directory = "create", files, dirFiles, filepath.Dir(d.meta)
-	v := &scratchVolume{dir: j.Directory}
-	if err := v.mount(ctx, &j, d.meta, d.data); err != nil {
-		return err
-	}
-	w := newVolumeWorker(&j, v.m.Volume(), 0)
-	err := w.prepare(0)
-	for i := 0; i < files && err == nil; i++ {
-		err = errors.Join(w.create(i), ctx.Err())
-	}
-	closing, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	return errors.Join(err, v.m.Close(closing))
+	return Populate(ctx, d.meta, d.data, files, defaultJob().DirFiles)
 }

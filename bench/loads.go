@@ -67,18 +67,6 @@ func syncAll(root string) error {
 	return withFile(root, unix.O_RDONLY, func(fd int) error { return errors.Join(unix.Syncfs(fd), unix.Fsync(fd)) })
 }
 
-// withFile avoids package os, whose files cost further system calls and FUSE requests.
-func withFile(path string, flags int, fn func(fd int) error) error {
-	fd, err := unix.Open(path, flags|unix.O_CLOEXEC, 0o644)
-	if err == nil {
-		err = errors.Join(fn(fd), unix.Close(fd))
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w", path, err)
-	}
-	return nil
-}
-
 func writeAll(fd int, b []byte) error {
 	for len(b) > 0 {
 		n, err := unix.Write(fd, b)
@@ -413,13 +401,6 @@ func (l *loads) bufferedWrite(_ context.Context, root string) (float64, error) {
 	path, data := filepath.Join(root, "stream"), noise(1<<20)
 	rate, err := measureRate(func() (int, error) { return l.mib, l.writeStream(path, data) })
 	return rate, errors.Join(err, os.Remove(path))
-}
-
-func dropPages(path string) error { return withFile(path, unix.O_RDONLY, dropPagesOf) }
-
-// dropPagesOf syncs first, because the kernel drops only clean pages.
-func dropPagesOf(fd int) error {
-	return errors.Join(unix.Fsync(fd), unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED))
 }
 
 const dataName = "data"

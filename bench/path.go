@@ -268,3 +268,22 @@ func (w *pathWorker) transfer() (step, error) {
 	}
 	return s, err
 }
+
+// withFile avoids package os, whose files cost further system calls and FUSE requests.
+func withFile(path string, flags int, fn func(fd int) error) error {
+	fd, err := unix.Open(path, flags|unix.O_CLOEXEC, 0o644)
+	if err == nil {
+		err = errors.Join(fn(fd), unix.Close(fd))
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}
+
+func dropPages(path string) error { return withFile(path, unix.O_RDONLY, dropPagesOf) }
+
+// dropPagesOf syncs first, because the kernel drops only clean pages.
+func dropPagesOf(fd int) error {
+	return errors.Join(unix.Fsync(fd), unix.Fadvise(fd, 0, 0, unix.FADV_DONTNEED))
+}

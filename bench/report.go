@@ -227,3 +227,14 @@ func (s *Stats) json(o Output, took time.Duration) jsonDir {
 	}
 	return d
 }
+
+// number prints three significant digits.
+func number(v float64) string {
+	switch {
+	case v >= 100:
+		return fmt.Sprintf("%.0f", v)
+	case v >= 10:
+		return fmt.Sprintf("%.1f", v)
+	}
+	return fmt.Sprintf("%.2f", v)
+}

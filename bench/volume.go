@@ -337,3 +337,22 @@ func (w *volumeWorker) transfer() (step, error) {
 	s.took = time.Since(start)
 	return s, err
 }
+
+// Populate makes files on a volume that is not mounted, where jobs of the path engine expect them.
+// Each directory gets dirFiles of them.
+func Populate(ctx context.Context, meta, data string, files, dirFiles int) error {
+	j := defaultJob()
+	j.Op, j.Files, j.DirFiles, j.Directory = "create", files, dirFiles, filepath.Dir(meta)
+	v := &scratchVolume{dir: j.Directory}
+	if err := v.mount(ctx, &j, meta, data); err != nil {
+		return err
+	}
+	w := newVolumeWorker(&j, v.m.Volume(), 0)
+	err := w.prepare(0)
+	for i := 0; i < files && err == nil; i++ {
+		err = errors.Join(w.create(i), ctx.Err())
+	}
+	closing, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return errors.Join(err, v.m.Close(closing))
+}
