@@ -155,7 +155,7 @@ func (w *archiveWorker) release() (untimed time.Duration, err error) {
 // walk reads the next entries of the index of changed contents, from its start.
 func (w *archiveWorker) walk() (step, error) {
 	start := time.Now()
-	n, err := walkChanged(w.fd, &w.next, w.found)
+	n, err := WalkChanged(w.fd, &w.next, w.found)
 	if err != nil {
 		return step{}, fmt.Errorf("walk the index of %s: %w", w.j.Directory, err)
 	}
@@ -169,9 +169,9 @@ func (w *archiveWorker) walk() (step, error) {
 	return step{ops: n, took: time.Since(start) / time.Duration(n)}, nil
 }
 
-// walkChanged fills found with entries of the index of changed contents, from *next on, and moves
+// WalkChanged fills found with entries of the index of changed contents, from *next on, and moves
 // *next behind them.
-func walkChanged(fd int, next *format.IocWalkEntry, found []format.IocWalkEntry) (int, error) {
+func WalkChanged(fd int, next *format.IocWalkEntry, found []format.IocWalkEntry) (int, error) {
 	found, err := client.File{Fd: fd}.WalkInodes(client.DataSeq, *next, client.EndOfIndex, found)
 	if len(found) > 0 {
 		*next, _ = client.NextWalkEntry(found[len(found)-1]) // no inode has the greatest number

@@ -84,7 +84,7 @@ func openBtree(_ context.Context, j *Job) (_ *engine, err error) {
 
 func (w *btreeWorker) open() (err error) {
 	path := filepath.Join(w.dir, "tree")
-	if err := sparse(path, btreeFile); err != nil {
+	if err := Sparse(path, btreeFile); err != nil {
 		return err
 	}
 	if w.f, err = block.Open(path, block.OpenOptions{NoRing: w.j.NoRing}); err != nil {
@@ -112,7 +112,8 @@ func (w *btreeWorker) close() error {
 	return errors.Join(err, os.RemoveAll(w.dir))
 }
 
-func sparse(path string, size int64) error {
+// Sparse makes a file of a size without writing it.
+func Sparse(path string, size int64) error {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err

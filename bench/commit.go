@@ -28,12 +28,12 @@ func openCommit(ctx context.Context, j *Job) (*engine, error) {
 	if j.NumJobs != 1 {
 		return nil, errors.New("a mount has one open transaction")
 	}
-	sv, err := newScratchVolume(ctx, j)
+	sv, err := NewScratchVolume(ctx, j)
 	if err != nil {
 		return nil, err
 	}
-	w := &commitWorker{j: j, v: sv.m.Volume(), c: &volume.Caller{}}
-	return &engine{workers: []worker{w}, close: sv.close, ownTime: true, extra: func(m map[string]float64) error {
+	w := &commitWorker{j: j, v: sv.Mount.Volume(), c: &volume.Caller{}}
+	return &engine{workers: []worker{w}, close: sv.Close, ownTime: true, extra: func(m map[string]float64) error {
 		m["files/commit"] = float64(j.Files)
 		return nil
 	}}, nil

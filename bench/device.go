@@ -49,7 +49,7 @@ type deviceWorker struct {
 }
 
 func openDevice(_ context.Context, j *Job) (*engine, error) {
-	if err := layout(j); err != nil {
+	if err := Layout(j); err != nil {
 		return nil, err
 	}
 	f, err := block.Open(j.Filename, block.OpenOptions{NoRing: j.NoRing, ReadOnly: j.readsOnly()})
@@ -195,8 +195,8 @@ func (w *deviceWorker) readBack() error {
 	return w.written.readBack(w.j, buf, func(off int64) error { return w.f.Do([]block.Op{{Off: off, Buf: buf}}) })
 }
 
-// layout writes a plain file in full if it is missing or too short, so that reads find data.
-func layout(j *Job) (err error) {
+// Layout writes a plain file in full if it is missing or too short, so that reads find data.
+func Layout(j *Job) (err error) {
 	st, err := os.Stat(j.Filename)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && j.Size == 0:

@@ -1,8 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
 // Package bench measures: jobs in fio's vocabulary over engines from the ring
-// up to a mounted directory, a FUSE file system that answers from memory as the
-// ceiling of the transport, and the ratios that the project promises.
+// up to a mounted directory, and a FUSE file system that answers from memory as the
+// ceiling of the transport. Package figures builds on these jobs.
 //
 //	device   batches of reads and writes on a file or device   package block
 //	btree    one tree on a file                                package btree

@@ -52,7 +52,8 @@ type Job struct {
 	ownFiles bool // data files are named after the job, as fio does
 }
 
-func defaultJob() Job {
+// DefaultJob returns a job without any option.
+func DefaultJob() Job {
 	return Job{
 		Engine: "device", BlockSize: 4096, Depth: 1, NumJobs: 1, MixRead: 50, FixedBufs: true,
 		Files: 10000, DirFiles: 10000, Seed: 1, Each: true,
@@ -107,7 +108,7 @@ func ParseOutput(args []string) (out Output, err error) {
 // job; options of a job called global, or before the first name, apply to all following jobs.
 func ParseArgs(args []string) (jobs []Job, out Output, err error) {
 	out.Format = "normal"
-	global := defaultJob()
+	global := DefaultJob()
 	cur := &global
 	for i := 0; i < len(args); i++ {
 		key, val, has := strings.Cut(strings.TrimPrefix(args[i], "--"), "=")

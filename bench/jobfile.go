@@ -34,7 +34,7 @@ const (
 
 func parseJobs(path string, text []byte) (jobs []Job, err error) {
 	text = bytes.TrimPrefix(text, []byte("\xef\xbb\xbf"))
-	global, cur := defaultJob(), (*Job)(nil)
+	global, cur := DefaultJob(), (*Job)(nil)
 	global.Engine, global.Buffered, global.Directory, global.ownFiles = "path", true, ".", true
 	nr := 0
 	for line := range strings.Lines(string(text)) {

@@ -38,10 +38,10 @@ func Page(w io.Writer, results []*Result) error {
 		data.Rows = append(data.Rows, row{
 			Name: r.Job.Name, What: fmt.Sprintf("%s %s, %d bytes, depth %d, %d jobs", r.Job.Engine, r.Job.operation(),
 				r.Job.BlockSize, r.Job.Depth, r.Job.NumJobs),
-			Rate: number(r.Rate()),
-			BW:   number(float64(r.Dirs[Read].Bytes+r.Dirs[Write].Bytes) / 1e6 / r.Elapsed.Seconds()),
+			Rate: Number(r.Rate()),
+			BW:   Number(float64(r.Dirs[Read].Bytes+r.Dirs[Write].Bytes) / 1e6 / r.Elapsed.Seconds()),
 			Mean: time.Duration(h.Mean()).String(), P50: h.Percentile(50).String(), P99: h.Percentile(99).String(),
-			Max: time.Duration(h.max).String(), CPU: number(r.cpuNanos() / 1e3), Latency: latencyPlot(r),
+			Max: time.Duration(h.max).String(), CPU: Number(r.cpuNanos() / 1e3), Latency: latencyPlot(r),
 			Rates: ratePlot(r.Rates),
 		})
 	}

@@ -56,7 +56,7 @@ func openPath(_ context.Context, j *Job) (*engine, error) {
 		e.workers = append(e.workers, w)
 	}
 	if err == nil && (j.Op == "lookup" || j.Op == "readdir") {
-		err = dropNameCaches(j.Directory)
+		err = DropNameCaches(j.Directory)
 	}
 	if err != nil {
 		return nil, errors.Join(err, p.close())
@@ -73,11 +73,11 @@ func (p *pathJob) data() bool {
 	return false
 }
 
-// dropNameCaches makes the kernel drop all names and inodes that it can, also those of other file
+// DropNameCaches makes the kernel drop all names and inodes that it can, also those of other file
 // systems. It cleans only those of dir first: sync(2) would commit all volumes of the host, and
 // wait for them.
-func dropNameCaches(dir string) error {
-	if err := withFile(dir, unix.O_RDONLY, unix.Syncfs); err != nil {
+func DropNameCaches(dir string) error {
+	if err := WithFile(dir, unix.O_RDONLY, unix.Syncfs); err != nil {
 		return err
 	}
 	if err := os.WriteFile("/proc/sys/vm/drop_caches", []byte("2\n"), 0); err != nil {
@@ -121,7 +121,7 @@ func (w *pathWorker) openData(n int) error {
 	if w.j.Filename == "" && !w.j.ownFiles {
 		file.Size = max(file.Size, bs)
 	}
-	if err := layout(&file); err != nil {
+	if err := Layout(&file); err != nil {
 		return err
 	}
 	flags := unix.O_RDWR
@@ -144,7 +144,7 @@ func (w *pathWorker) openData(n int) error {
 	if w.j.Size = file.Size - file.Size%bs; w.j.Size == 0 {
 		return fmt.Errorf("%s is smaller than one block", file.Filename)
 	}
-	return dropPages(file.Filename)
+	return DropPages(file.Filename)
 }
 
 func (w *pathWorker) step() (step, error) {
@@ -269,8 +269,9 @@ func (w *pathWorker) transfer() (step, error) {
 	return s, err
 }
 
-// withFile avoids package os, whose files cost further system calls and FUSE requests.
-func withFile(path string, flags int, fn func(fd int) error) error {
+// WithFile calls fn with an open file. It avoids package os, whose files cost further system calls
+// and FUSE requests.
+func WithFile(path string, flags int, fn func(fd int) error) error {
 	fd, err := unix.Open(path, flags|unix.O_CLOEXEC, 0o644)
 	if err == nil {
 		err = errors.Join(fn(fd), unix.Close(fd))
@@ -281,7 +282,8 @@ func withFile(path string, flags int, fn func(fd int) error) error {
 	return nil
 }
 
-func dropPages(path string) error { return withFile(path, unix.O_RDONLY, dropPagesOf) }
+// DropPages makes the kernel drop the cached pages of a file.
+func DropPages(path string) error { return WithFile(path, unix.O_RDONLY, dropPagesOf) }
 
 // dropPagesOf syncs first, because the kernel drops only clean pages.
 func dropPagesOf(fd int) error {

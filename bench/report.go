@@ -228,8 +228,8 @@ func (s *Stats) json(o Output, took time.Duration) jsonDir {
 	return d
 }
 
-// number prints three significant digits.
-func number(v float64) string {
+// Number prints three significant digits.
+func Number(v float64) string {
 	switch {
 	case v >= 100:
 		return fmt.Sprintf("%.0f", v)

@@ -23,22 +23,25 @@ import (
 	"scoutfs/volume"
 )
 
+// The sizes of the devices of a [ScratchVolume].
 const (
-	scratchMeta = 24 << 30 // bytes, sparse
-	scratchData = 64 << 30
-	volumeBatch = 1 << 20 // bytes of one write that lays out a file
+	ScratchMeta = 24 << 30 // bytes, sparse
+	ScratchData = 64 << 30
 )
 
-// scratchVolume is a new volume on two sparse files, mounted in this process
+const volumeBatch = 1 << 20 // bytes of one write that lays out a file
+
+// ScratchVolume is a new volume on two sparse files, mounted in this process
 // without a kernel.
-type scratchVolume struct {
-	dir string
-	m   *mount.Mount
+type ScratchVolume struct {
+	Dir   string
+	Mount *mount.Mount // nil while it is not mounted
 }
 
-func newScratchVolume(ctx context.Context, j *Job) (v *scratchVolume, err error) {
-	v = new(scratchVolume)
-	if v.dir, err = os.MkdirTemp(j.Directory, "volume-"); err != nil {
+// NewScratchVolume makes and mounts a volume in the directory of a job.
+func NewScratchVolume(ctx context.Context, j *Job) (v *ScratchVolume, err error) {
+	v = new(ScratchVolume)
+	if v.Dir, err = os.MkdirTemp(j.Directory, "volume-"); err != nil {
 		return nil, err
 	}
 	for range 3 { // another process may take the free port before the mount binds it
@@ -47,36 +50,38 @@ func newScratchVolume(ctx context.Context, j *Job) (v *scratchVolume, err error)
 		}
 	}
 	if err != nil {
-		return nil, errors.Join(err, v.close())
+		return nil, errors.Join(err, v.Close())
 	}
 	return v, nil
 }
 
-func (v *scratchVolume) open(ctx context.Context, j *Job) error {
-	meta, data := filepath.Join(v.dir, "meta"), filepath.Join(v.dir, "data")
-	if err := makeVolume(meta, data, nil, scratchMeta, scratchData); err != nil {
+func (v *ScratchVolume) open(ctx context.Context, j *Job) error {
+	meta, data := filepath.Join(v.Dir, "meta"), filepath.Join(v.Dir, "data")
+	if err := MakeVolume(meta, data, nil, ScratchMeta, ScratchData); err != nil {
 		return err
 	}
-	return v.mount(ctx, j, meta, data)
+	return v.MountLeader(ctx, j, meta, data)
 }
 
-func (v *scratchVolume) mount(ctx context.Context, j *Job, meta, data string) (err error) {
-	v.m, err = v.mountSlot(ctx, j, meta, data, 0)
+// MountLeader sets v.Mount to a mount with the first slot.
+func (v *ScratchVolume) MountLeader(ctx context.Context, j *Job, meta, data string) (err error) {
+	v.Mount, err = v.MountSlot(ctx, j, meta, data, 0)
 	return err
 }
 
-func (v *scratchVolume) mountSlot(ctx context.Context, j *Job, meta, data string, slot int) (*mount.Mount, error) {
+// MountSlot returns one more mount, which the caller closes.
+func (v *ScratchVolume) MountSlot(ctx context.Context, j *Job, meta, data string, slot int) (*mount.Mount, error) {
 	o := mount.DefaultOptions()
 	o.MetadevPath, o.QuorumSlot = meta, slot
 	return mount.Open(ctx, mount.Options{
-		Device: data, MountOptions: o, RegistryDir: filepath.Join(v.dir, "registry"), CacheBudget: j.Budget,
+		Device: data, MountOptions: o, RegistryDir: filepath.Join(v.Dir, "registry"), CacheBudget: j.Budget,
 		ItemBudget: j.Budget, NoRing: j.NoRing, Log: slog.New(slog.DiscardHandler),
 	})
 }
 
-// makeVolume makes an empty volume on two files, which are made sparse unless they
+// MakeVolume makes an empty volume on two files, which are made sparse unless they
 // have their sizes in bytes. If addrs is nil, it has one quorum slot, whose address is free now.
-func makeVolume(meta, data string, addrs map[int]netip.AddrPort, metaSize, dataSize int64) error {
+func MakeVolume(meta, data string, addrs map[int]netip.AddrPort, metaSize, dataSize int64) error {
 	if addrs == nil {
 		addr, err := freeAddr()
 		if err != nil {
@@ -84,7 +89,7 @@ func makeVolume(meta, data string, addrs map[int]netip.AddrPort, metaSize, dataS
 		}
 		addrs = map[int]netip.AddrPort{0: addr}
 	}
-	if err := errors.Join(sparse(meta, metaSize), sparse(data, dataSize)); err != nil {
+	if err := errors.Join(Sparse(meta, metaSize), Sparse(data, dataSize)); err != nil {
 		return err
 	}
 	m, err := block.Open(meta, block.OpenOptions{})
@@ -109,14 +114,14 @@ func freeAddr() (netip.AddrPort, error) {
 }
 
 // close unmounts and removes the volume.
-func (v *scratchVolume) close() error {
+func (v *ScratchVolume) Close() error {
 	var err error
-	if v.m != nil {
+	if v.Mount != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		err = v.m.Close(ctx)
+		err = v.Mount.Close(ctx)
 	}
-	return errors.Join(err, os.RemoveAll(v.dir))
+	return errors.Join(err, os.RemoveAll(v.Dir))
 }
 
 // volumeWorker makes calls of one worker, on files in directories of its own.
@@ -137,18 +142,18 @@ type volumeWorker struct {
 }
 
 func openVolume(ctx context.Context, j *Job) (*engine, error) {
-	sv, err := newScratchVolume(ctx, j)
+	sv, err := NewScratchVolume(ctx, j)
 	if err != nil {
 		return nil, err
 	}
-	e := &engine{close: sv.close}
+	e := &engine{close: sv.Close}
 	for n := range j.NumJobs {
-		w := newVolumeWorker(j, sv.m.Volume(), n)
+		w := newVolumeWorker(j, sv.Mount.Volume(), n)
 		err = errors.Join(err, w.prepare(n))
 		e.workers = append(e.workers, w)
 	}
 	if err != nil {
-		return nil, errors.Join(err, sv.close())
+		return nil, errors.Join(err, sv.Close())
 	}
 	if j.Op == "create" && j.NumJobs == 1 {
 		e.extra = e.workers[0].(*volumeWorker).growth
@@ -341,18 +346,18 @@ func (w *volumeWorker) transfer() (step, error) {
 // Populate makes files on a volume that is not mounted, where jobs of the path engine expect them.
 // Each directory gets dirFiles of them.
 func Populate(ctx context.Context, meta, data string, files, dirFiles int) error {
-	j := defaultJob()
+	j := DefaultJob()
 	j.Op, j.Files, j.DirFiles, j.Directory = "create", files, dirFiles, filepath.Dir(meta)
-	v := &scratchVolume{dir: j.Directory}
-	if err := v.mount(ctx, &j, meta, data); err != nil {
+	v := &ScratchVolume{Dir: j.Directory}
+	if err := v.MountLeader(ctx, &j, meta, data); err != nil {
 		return err
 	}
-	w := newVolumeWorker(&j, v.m.Volume(), 0)
+	w := newVolumeWorker(&j, v.Mount.Volume(), 0)
 	err := w.prepare(0)
 	for i := 0; i < files && err == nil; i++ {
 		err = errors.Join(w.create(i), ctx.Err())
 	}
 	closing, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	return errors.Join(err, v.m.Close(closing))
+	return errors.Join(err, v.Mount.Close(closing))
 }

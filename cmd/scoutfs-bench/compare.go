@@ -7,16 +7,16 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/spf13/cobra"
+	"scoutfs/bench/figures"
 
-	"scoutfs/bench"
+	"github.com/spf13/cobra"
 )
 
 // errSlower is the result of compare --limit.
 var errSlower = fmt.Errorf("slower than the limit allows")
 
 func newCompareCommand() *cobra.Command {
-	o := bench.CompareOptions{}
+	o := figures.CompareOptions{}
 	var asJSON bool
 	c := &cobra.Command{
 		Use:   "compare [--rounds=N] [--limit=PERCENT] [--together] [--json] A B -- JOB OPTIONS",
@@ -44,7 +44,7 @@ in two series of rounds. The rounds end early once B is surely within the limit.
 				return err
 			}
 			o.Progress = newProgressLine(c.ErrOrStderr())
-			all, err := bench.Compare(c.Context(), o)
+			all, err := figures.Compare(c.Context(), o)
 			o.Progress("")
 			if err != nil {
 				return err
@@ -68,7 +68,7 @@ in two series of rounds. The rounds end early once B is surely within the limit.
 	return c
 }
 
-func printComparisons(c *cobra.Command, all []bench.Comparison) error {
+func printComparisons(c *cobra.Command, all []figures.Comparison) error {
 	for _, x := range all {
 		if _, err := fmt.Fprintf(c.OutOrStdout(), "%-20s A %.4g, B %.4g: %s\n", x.What, x.A, x.B,
 			difference(x)); err != nil {
@@ -79,7 +79,7 @@ func printComparisons(c *cobra.Command, all []bench.Comparison) error {
 }
 
 // difference says in words what an interval means.
-func difference(x bench.Comparison) string {
+func difference(x figures.Comparison) string {
 	percent := func(r float64) float64 { return 100 * (r - 1) }
 	text := fmt.Sprintf("B has %+.1f %% (%+.1f to %+.1f, %d rounds)", percent(x.Ratio), percent(x.Low),
 		percent(x.High), x.Rounds)

@@ -9,13 +9,13 @@ import (
 	"os"
 	"strings"
 
-	"github.com/spf13/cobra"
+	"scoutfs/bench/figures"
 
-	"scoutfs/bench"
+	"github.com/spf13/cobra"
 )
 
 func newFiguresCommand() *cobra.Command {
-	var o bench.FigureOptions
+	var o figures.Options
 	var jsonFile string
 	c := &cobra.Command{
 		Use:   "figures --directory=DIR --scoutfs=PROGRAM",
@@ -36,18 +36,18 @@ taskset, ip and nsenter.`,
 			}
 			o.Progress = func(s string) { fmt.Fprintln(c.ErrOrStderr(), s) }
 			if jsonFile == "" {
-				return bench.Figures(c.Context(), c.OutOrStdout(), o)
+				return figures.Run(c.Context(), c.OutOrStdout(), o)
 			}
 			var results bytes.Buffer
 			o.JSON = &results
-			err = bench.Figures(c.Context(), c.OutOrStdout(), o)
+			err = figures.Run(c.Context(), c.OutOrStdout(), o)
 			return errors.Join(err, os.WriteFile(jsonFile, results.Bytes(), 0o644))
 		},
 	}
 	c.Flags().StringVar(&o.Directory, "directory", ".", "for scratch files, on ext4 with 20 GiB free")
 	c.Flags().StringVar(&o.Scoutfs, "scoutfs", "bin/scoutfs", "the scoutfs program")
 	c.Flags().IntVar(&o.Rounds, "rounds", 5, "of each figure")
-	c.Flags().StringVar(&o.Only, "only", "", "comma separated parts or rows: "+strings.Join(bench.FigureNames(), ", "))
+	c.Flags().StringVar(&o.Only, "only", "", "comma separated parts or rows: "+strings.Join(figures.Names(), ", "))
 	c.Flags().BoolVar(&o.Short, "short", false, "small jobs, to see whether everything works")
 	c.Flags().Float64Var(&o.Scale, "scale", 1, "multiplies the numbers of files and the sizes of data")
 	c.Flags().StringVar(&jsonFile, "json-file", "", "also write the results to this file, as JSON")

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"scoutfs/bench"
+	"scoutfs/bench/figures"
 )
 
 // asProgram makes the test binary act as scoutfs-bench, which compare starts for each round.
@@ -40,7 +40,7 @@ func TestCompareDirectories(t *testing.T) {
 	t.Setenv("GORACE", "atexit_sleep_ms=0")
 	a, b := t.TempDir(), t.TempDir()
 	compare := "compare --json --rounds=6 " + a + " " + b + " -- --ioengine=path "
-	var all []bench.Comparison
+	var all []figures.Comparison
 	if err := runJSON(compare+"--op=unlink --nrfiles=20", &all); err != nil || len(all) != 2 || all[1].Rounds != 6 ||
 		all[1].Low <= 0 {
 		t.Errorf("%+v, %v", all, err)
