@@ -8,7 +8,7 @@ import (
 )
 
 // HashKey is the leaf hash.
-func HashKey(key *format.Key) uint32 { return hashKey(key) }
+func HashKey(key *format.Key) uint32 { return key.LeafHash() }
 
 // NewParent makes a block of a level from children and their greatest keys.
 func (t *Tx) NewParent(level int, keys []format.Key, refs []format.BlockRef) (format.BlockRef, error) {

@@ -13,44 +13,8 @@ import (
 // buckets than a leaf can have items, so that probing ends.
 // See doc/reference/format.md#leaf-hash-table.
 
-const (
-	fnvOffset = 0x811c9dc5
-	fnvPrime  = 0x01000193
-)
-
-// primePower[i] is fnvPrime to the power i: what i bytes of zero do to a hash.
-var primePower = func() (p [9]uint32) {
-	p[0] = 1
-	for i := range len(p) - 1 {
-		p[i+1] = p[i] * fnvPrime
-	}
-	return p
-}()
-
-// hashKey is key.Hash32 for a key whose padding is zero. Runs of zero bytes, of
-// which most keys have many, are one multiplication.
-func hashKey(key *format.Key) uint32 {
-	h := hash64(fnvOffset, key.First)
-	h = hash64(h, key.Second)
-	h = hash64(h, key.Third)
-	h = (h ^ uint32(key.Fourth)) * fnvPrime
-	h = (h ^ uint32(key.Zone)) * fnvPrime
-	h = (h ^ uint32(key.Type)) * fnvPrime
-	return h * primePower[keyPad]
-}
-
-// hash64 adds the eight bytes of v to the hash.
-func hash64(h uint32, v uint64) uint32 {
-	zeros := 8
-	for ; v != 0; v >>= 8 {
-		h = (h ^ uint32(v&0xff)) * fnvPrime
-		zeros--
-	}
-	return h * primePower[zeros]
-}
-
 // home is the bucket at which probing for the key starts.
-func home(key *format.Key) int { return int(hashKey(key) % format.BtreeHashNr) }
+func home(key *format.Key) int { return int(key.LeafHash() % format.BtreeHashNr) }
 
 func after(bucket int) int {
 	if bucket++; bucket < format.BtreeHashNr {

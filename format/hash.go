@@ -62,6 +62,14 @@ func (k *Key) Hash32() uint32 {
 	return hashWord(h, binary.LittleEndian.Uint64(Bytes(k)[24:]))
 }
 
+// LeafHash is [Key.Hash32] as if the padding of the key were zero.
+func (k *Key) LeafHash() uint32 {
+	h := hashWord(fnvOffset32, k.First)
+	h = hashWord(h, k.Second)
+	h = hashWord(h, k.Third)
+	return hashWord(h, uint64(k.Fourth)|uint64(k.Zone)<<8|uint64(k.Type)<<16)
+}
+
 // hashWord adds the eight bytes of v to a hash.
 func hashWord(h uint32, v uint64) uint32 {
 	zeros := 8
