@@ -184,7 +184,8 @@ func watch(parts []*Result, workers *sync.WaitGroup, show Progress) (rates []flo
 		for range steps {
 			rates = append(rates, float64(now-last)/RateStep.Seconds()/float64(steps))
 		}
-		if last = now; show != nil {
+		last = now
+		if show != nil {
 			show(now, time.Since(start))
 		}
 	}

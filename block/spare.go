@@ -72,7 +72,8 @@ func readEach(d Device, buf []byte) (some bool) {
 	}
 	_ = d.Do(ops) // each has its own error
 	for i := range ops {
-		if some = some || ops[i].Err == nil; ops[i].Err != nil {
+		some = some || ops[i].Err == nil
+		if ops[i].Err != nil {
 			clear(ops[i].Buf)
 		}
 	}

@@ -86,7 +86,8 @@ func (h *history) getLocked(ref *format.BlockRef) (use leafUse, known bool) {
 }
 
 func (h *history) putLocked(ref *format.BlockRef, use leafUse) {
-	if h.young[*ref] = use; len(h.young) >= h.size {
+	h.young[*ref] = use
+	if len(h.young) >= h.size {
 		h.young, h.old = h.old, h.young
 		clear(h.young)
 	}

@@ -112,7 +112,8 @@ func (t *Tx) Splice(root *format.BtreeRoot, key *format.Key, sub *format.BtreeRo
 		if par != nil {
 			par.Release()
 		}
-		if par = b; err != nil {
+		par = b
+		if err != nil {
 			return err
 		}
 		n := nodeOf(b)

@@ -149,7 +149,8 @@ func (n *node) verifyAvl() error {
 		if !n.isSlot(h.ItemRoot) {
 			return fmt.Errorf("root offset %d is no item", h.ItemRoot)
 		}
-		if height = n.height(h.ItemRoot); n.hasQuirk() {
+		height = n.height(h.ItemRoot)
+		if n.hasQuirk() {
 			height = 2
 		}
 	}

@@ -22,7 +22,8 @@ func (f File) PathsOfAnyLength(ino format.Ino) iter.Seq2[Path, error] {
 				f.climbPaths(ino, last, yield)
 				return
 			}
-			if last = p; !yield(p, err) {
+			last = p
+			if !yield(p, err) {
 				return
 			}
 		}

@@ -24,7 +24,8 @@ func (d *Daemon) readArchiveHealth() (h health.Archive) {
 	}
 	var faults []archive.Fault
 	for _, f := range h.Faults {
-		if f.Detail = ""; !slices.Contains(faults, f) {
+		f.Detail = ""
+		if !slices.Contains(faults, f) {
 			faults = append(faults, f)
 		}
 	}

@@ -160,7 +160,8 @@ func (v *Vitals) addSlots() {
 	for i := range v.Mounts {
 		for _, s := range v.Cluster.Slots {
 			if p := &v.Mounts[i]; s.Rid == p.Rid {
-				if p.Slot = &s.Slot; s.State == mountstate.SlotLeader {
+				p.Slot = &s.Slot
+				if s.State == mountstate.SlotLeader {
 					p.Role = RoleLeader
 				} else if s.State != mountstate.SlotUnmounted {
 					p.Role = RoleMember // the original does not record a slot that was taken late

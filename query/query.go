@@ -137,7 +137,8 @@ func (q *Query) take(path string, args int) error {
 // device.
 func (q *Query) use(m *client.Mount, path string, args int) error {
 	if m == nil {
-		if q.Roots, q.Dev = []*Root{{Path: ".", Ino: format.RootIno}}, 0; args > 1 {
+		q.Roots, q.Dev = []*Root{{Path: ".", Ino: format.RootIno}}, 0
+		if args > 1 {
 			return fmt.Errorf("'%s' is a metadata device: give no other path with it", path)
 		}
 		return nil

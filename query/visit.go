@@ -272,7 +272,8 @@ func (v *visitor) verdict() *facts {
 			}
 		}
 	})
-	if v.facts.isJudged = true; isLost {
+	v.facts.isJudged = true
+	if isLost {
 		v.facts.state = Unknown
 	}
 	return &v.facts

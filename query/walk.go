@@ -93,7 +93,8 @@ func (w *walker) walk(descend bool) error {
 	for _, root := range w.Roots {
 		var top *paths.Dir
 		err := w.step(func(lost map[format.Ino]bool) (err error) {
-			if top = nil; !lost[root.Ino] {
+			top = nil
+			if !lost[root.Ino] {
 				top, err = w.visitRoot(root)
 			}
 			return err
@@ -124,7 +125,8 @@ func (w *walker) descend(root *Root, top *paths.Dir) error {
 		case len(l.subdirs) > 0:
 			d := l.subdirs[0]
 			// It can be open if a newer view has it below one of its former subdirectories.
-			if l.subdirs = l.subdirs[1:]; !open[d.Ino] {
+			l.subdirs = l.subdirs[1:]
+			if !open[d.Ino] {
 				stack, open[d.Ino] = append(stack, level{dir: d}), true
 			}
 		case l.pos != atEnd:
@@ -159,7 +161,8 @@ func (w *walker) visitEntries(f File, l *level) error {
 			if n.Type == format.DirentDir {
 				c = w.dirs
 			}
-			if f.Name, f.pos = n.Name, n.Pos; lost[n.Ino] {
+			f.Name, f.pos = n.Name, n.Pos
+			if lost[n.Ino] {
 				continue
 			}
 			isDir, err := w.visitAt(c, f, n.Ino)

@@ -86,7 +86,8 @@ func (a *Agent) admit(b []byte, from net.Addr) []byte {
 		}
 		return nil
 	}
-	if s.last = m; m.Type >= msgTypes || m.Type >= msgPresent && q.Type < keyedTypes {
+	s.last = m
+	if m.Type >= msgTypes || m.Type >= msgPresent && q.Type < keyedTypes {
 		return nil // the type belongs to a later version of the protocol
 	}
 	isOwner, isKnown := a.isOwner(m.From, t.Rid)

@@ -35,7 +35,8 @@ func (v *Volume) ReadXattrs(c *Caller, ino format.Ino, hash uint32, id uint64, w
 	for err = errStop; err == errStop; {
 		var list []found
 		err = v.walkXattrs(c, ino, hash, id, func(h uint32, i uint64, name []byte, _ bool) error {
-			if hash, id = h, i; len(list) == batch {
+			hash, id = h, i
+			if len(list) == batch {
 				return errStop
 			}
 			if !format.IsLaterSums(name) && want(string(name)) {

@@ -117,7 +117,8 @@ func (o *op) eachRule(
 		if more, err := fn(&key, &r); err != nil || !more {
 			return err
 		}
-		if key.Fourth = 1; !key.Less(&end) {
+		key.Fourth = 1
+		if !key.Less(&end) {
 			return nil
 		}
 	}

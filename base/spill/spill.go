@@ -178,7 +178,8 @@ func (s *Space) newRun(records iter.Seq2[string, string], level int) *run {
 	r, out, isFirst := &run{file: f, level: level}, bufio.NewWriterSize(f, 32<<10), true
 	w := NewWriter(out)
 	for key, value := range records {
-		if r.last = key; isFirst {
+		r.last = key
+		if isFirst {
 			r.first, isFirst = key, false
 		}
 		if w.Add(key, value) != nil {

@@ -206,7 +206,8 @@ func (t *Table) seek(key string) (*cursor, error) {
 
 func (c *cursor) enter(r Root) error {
 	list, err := c.table.page(r)
-	if list = seek(list, c.from); r.Height == 0 {
+	list = seek(list, c.from)
+	if r.Height == 0 {
 		c.leaf = list
 	} else {
 		c.above = append(c.above, list)
@@ -223,7 +224,8 @@ func (c *cursor) settle() error {
 			continue
 		}
 		v := c.above[last][0].value
-		if c.above[last] = c.above[last][1:]; len(v) != 3*8 {
+		c.above[last] = c.above[last][1:]
+		if len(v) != 3*8 {
 			return ErrDamaged
 		}
 		child := Root{int64(Number(v, 0)), int64(Number(v, 1)), Number(v, 2), c.table.root.Height - last - 1}

@@ -291,7 +291,8 @@ func (t *Tree) walk(id uint64) (changed int, _ error) {
 		for _, dir := range slices.Backward(dirs) {
 			stack = append(stack, place{dir: dir})
 		}
-		if changed += n; t.Progress != nil {
+		changed += n
+		if t.Progress != nil {
 			t.Progress(n)
 		}
 	}

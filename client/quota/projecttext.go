@@ -52,7 +52,8 @@ const LeastBytes = format.SmallSize
 func ProgressOn(terminal io.Writer) func(changed int) {
 	total, last := 0, time.Now()
 	return func(changed int) {
-		if total += changed; time.Since(last) >= time.Second {
+		total += changed
+		if time.Since(last) >= time.Second {
 			last = time.Now()
 			fmt.Fprintf(terminal, "%d inodes counted\r", total) // the table is wider, and covers it
 		}

@@ -65,7 +65,8 @@ func names(r *format.QuotaRule, total [3]uint64) bool {
 func totalName(r *format.QuotaRule) string {
 	var parts [3]string
 	for i, val := range r.NameVal {
-		if parts[i] = strconv.FormatUint(val, 10); isVariable(r, i) && r.NameFlags[i]&format.QuotaSelect == 0 {
+		parts[i] = strconv.FormatUint(val, 10)
+		if isVariable(r, i) && r.NameFlags[i]&format.QuotaSelect == 0 {
 			parts[i] = [...]string{
 				format.QuotaProj: "PROJECT", format.QuotaUID: "UID", format.QuotaGID: "GID",
 			}[r.NameSource[i]]

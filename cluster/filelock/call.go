@@ -70,7 +70,8 @@ func (c *Client) Test(r Request) *Call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k := c.newCall(r)
-	if k.isTest = true; !r.isValid() || r.Mode == Unlocked {
+	k.isTest = true
+	if !r.isValid() || r.Mode == Unlocked {
 		k.finish(syscall.EINVAL)
 	} else {
 		k.submit()
@@ -287,7 +288,8 @@ func (k *Call) Done() <-chan struct{} { return k.done }
 func (k *Call) Then(resume func()) {
 	k.c.mu.Lock()
 	defer k.c.mu.Unlock()
-	if k.resume = resume; k.ended {
+	k.resume = resume
+	if k.ended {
 		resume()
 	}
 }

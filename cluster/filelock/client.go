@@ -121,7 +121,8 @@ func (c *Client) NewLeader(offers bool) {
 	c.isShared, c.grants = offers, 0
 	c.report(c.locks(), nil)
 	for _, k := range c.callsInOrder() {
-		if k.sent = false; k.ended || k.settling {
+		k.sent = false
+		if k.ended || k.settling {
 			k.finish(k.err) // the new server knows nothing that the call has given up
 		} else {
 			k.submit()
@@ -200,7 +201,8 @@ func (c *Client) replace(ino format.Ino, owner Owner, h *holder, edit func(spans
 	if c.files[ino] == nil {
 		c.files[ino] = holders{}
 	}
-	if c.files[ino][owner] = h; len(h.Spans) == 0 {
+	c.files[ino][owner] = h
+	if len(h.Spans) == 0 {
 		delete(c.files[ino], owner)
 	}
 	if len(c.files[ino]) == 0 {

@@ -295,7 +295,8 @@ func (s *Server) process(k *serverLock, outs []Out) []Out {
 	// hold this one.
 	for len(k.requested) > 0 && len(k.invalidated) == 0 && len(s.pending) == 0 {
 		r := k.requested[0]
-		if outs = s.invalidate(k, &r, outs); len(k.invalidated) > 0 {
+		outs = s.invalidate(k, &r, outs)
+		if len(k.invalidated) > 0 {
 			break
 		}
 		k.requested = slices.Delete(k.requested, 0, 1)

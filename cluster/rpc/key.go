@@ -17,7 +17,8 @@ func (l *link) use(s *clusterkey.Stream, err error) error {
 		s.Release()
 		return err
 	}
-	if l.stream = s; s.IsKeyed() {
+	l.stream = s
+	if s.IsKeyed() {
 		l.frames = newFrameReader(s.Reader())
 	}
 	return nil

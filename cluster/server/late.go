@@ -187,7 +187,8 @@ func (l *lateMounts) askHealth(m *lateMount) bool {
 	err := rpc.MountOpenInoMap.Send(l.s.net(), m.Rid, args, func(r format.NetOpenInoMap, err error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if m.asking = false; err == nil || malformed(err) {
+		m.asking = false
+		if err == nil || malformed(err) {
 			h, ok := r.Health()
 			m.reported, m.Reports, m.Stalled = time.Now(), ok, h.Stalled
 		}

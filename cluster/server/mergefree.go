@@ -56,7 +56,8 @@ func (m *merger) freeLoop() {
 		case !errors.Is(err, errIdle):
 			pause = time.After(freePause)
 		default:
-			if due = f.due; f.failed {
+			due = f.due
+			if f.failed {
 				pause = time.After(freeRetry)
 			}
 			f.from, f.failed = 0, false

@@ -180,7 +180,8 @@ func (g *mergeReq) suspect(key *format.Key, err error) error {
 // bypass sets aside what damage holds up, so that step can continue.
 func (g *mergeReq) bypass(ctx context.Context) error {
 	changed, err := g.m.bypass(ctx)
-	if g.known = false; changed {
+	g.known = false
+	if changed {
 		g.unread = nil
 	}
 	return err

@@ -102,7 +102,8 @@ func (m *merger) retireCompletion(h *store.Hold, seq uint64, comp *format.MergeC
 		if m.unbalanced++; err != nil && (!unreadable(err) || alloc.IsBroken(err) || m.unbalanced < maxUnbalanced) {
 			return false, fmt.Errorf("server: balance fs_root at %v: %w", comp.Start, err)
 		}
-		if m.unbalanced = 0; err != nil { // another request for the rest might stop at once, again and again
+		m.unbalanced = 0
+		if err != nil { // another request for the rest might stop at once, again and again
 			m.damage.add(seq, suspect{keyRange{comp.Remain, comp.End}, true})
 		}
 		e.insertRange(&h.Super().LogMerge, comp.Remain, comp.End)

@@ -12,7 +12,8 @@ import (
 // that a mount that hangs does not delay the answers of others. It does not block.
 func (s *Server) passInfoRequest(args format.NetOpenInoMapArgs, reply openMapFunc) {
 	answer := func(r format.NetOpenInoMap, err error) {
-		if r.Args = args; err != nil {
+		r.Args = args
+		if err != nil {
 			r.SetAbsent()
 		}
 		reply(r, nil)

@@ -156,7 +156,8 @@ func (w *silenceWatch) probeEnded(rid format.Rid, responded bool) (back bool) {
 	if m == nil {
 		return false
 	}
-	if m.asking = false; responded {
+	m.asking = false
+	if responded {
 		back, *m = m.missed >= lateAnswer, silence{}
 	}
 	return back

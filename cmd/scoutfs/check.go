@@ -156,7 +156,8 @@ func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
 		return &exitError{check.ExitUsage, usagef("--older-super needs --repair and --yes")}
 	}
 	a.w, a.log, a.json = c.OutOrStdout(), c.ErrOrStderr(), wantsJSON(c)
-	if a.notes = a.w; a.json {
+	a.notes = a.w
+	if a.json {
 		a.notes = c.ErrOrStderr()
 	}
 	return withVolume(c.Context(), args[0], args[1], func(ctx context.Context, v *checkedVolume) error {

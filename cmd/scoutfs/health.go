@@ -117,7 +117,8 @@ func runHealth(c *cobra.Command, runDir string) (err error) {
 		err = fmt.Errorf("the process that asks the mounts has failed, try again: %w", err)
 	}
 	r := healthReport{Mounts: []string{}, Notices: health.Notices(facts...)}
-	if r.Status, r.Findings = health.Judge(facts...); err != nil {
+	r.Status, r.Findings = health.Judge(facts...)
+	if err != nil {
 		r.Status, r.Error = health.Unknown, err.Error()
 	}
 	for _, f := range ofTape {

@@ -38,7 +38,8 @@ func Gather(runDir, path string, limit time.Duration) (facts []Facts, err error)
 		}
 		dead = slices.DeleteFunc(dead, func(m procfs.Mount) bool { return !rundir.IsBelow(abs, []string{m.Point}) })
 		r := rundir.Longest(asked, abs)
-		if asked = nil; r != nil {
+		asked = nil
+		if r != nil {
 			asked, facts = []*rundir.Record{r}, DeadOfVolume(all, r.ID)
 		}
 	}
@@ -48,7 +49,8 @@ func Gather(runDir, path string, limit time.Duration) (facts []Facts, err error)
 	for i, r := range asked {
 		wg.Go(func() {
 			f := &found[i]
-			if *f = AskDaemon(runDir, r); f.Vitals == nil {
+			*f = AskDaemon(runDir, r)
+			if f.Vitals == nil {
 				return
 			}
 			answer := askArchive(runDir, r, f, deadline)

@@ -48,7 +48,8 @@ var serviceDir = regexp.MustCompile(`(?m)^\s*DIR=["']?(/.*?)["']?\s*$`)
 func readPlan(root, runDir string) *bootPlan {
 	p := &bootPlan{runDir: runDir, hasSystemd: systemd.Running(), enabled: systemd.EnabledUnits(root)}
 	table, err := fstab.Read(root + fstab.Path)
-	if p.err = err; err != nil {
+	p.err = err
+	if err != nil {
 		return p
 	}
 	for _, e := range table.Entries {

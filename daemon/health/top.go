@@ -56,7 +56,8 @@ func sumCallers(callers []fuseconn.CallerUsage, by Grouping) Totals {
 	for _, c := range callers {
 		name := c.Program
 		if c.UID >= 0 {
-			if name = userName(c.UID); by == ByProgram {
+			name = userName(c.UID)
+			if by == ByProgram {
 				name += "/" + c.Program
 			}
 		}

@@ -135,7 +135,8 @@ func (r *Registry) Listen(ctx context.Context, data DataDevice, fsid uint64) err
 		if err != nil || e.pulse != pulseExpected { // another process has settled it meanwhile
 			continue
 		}
-		if e.pulse = pulseStopped; aliveBoots[e.BootID] {
+		e.pulse = pulseStopped
+		if aliveBoots[e.BootID] {
 			e.pulse = pulseHeard
 		}
 		if err := hostdir.WriteDurable(r.path(rid), e.text(), 0o644); err != nil {

@@ -131,7 +131,8 @@ func (s *Stats) end(sp *span, shard uint32, n int, payload []byte) {
 	if op == opWrite && bytes > 0 {
 		bytes = binary.LittleEndian.Uint32(payload)
 	}
-	if sp.start = 0; sp.deferred {
+	sp.start = 0
+	if sp.deferred {
 		op = opOffline
 	} else if op >= opOffline || opNames[op] == "" {
 		op = 0

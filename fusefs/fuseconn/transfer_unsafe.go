@@ -52,7 +52,8 @@ func (e *entry) startTransfer(h Transferrer) bool {
 		return false
 	}
 	e.queue.u.c.stats.begin(&e.span, in[0])
-	if e.data = e.payload.b[:size]; e.opcode() == opRead {
+	e.data = e.payload.b[:size]
+	if e.opcode() == opRead {
 		e.transfer = h.StartRead((*fuse.ReadIn)(head), e.data)
 	} else if size == e.header.payload {
 		e.transfer = h.StartWrite((*fuse.WriteIn)(head), e.data)

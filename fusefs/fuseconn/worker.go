@@ -123,7 +123,8 @@ func (w *worker) fetch() bool {
 		<-w.q.returning
 	}
 	_, errno := w.q.u.result(w.ring)
-	if w.e.ring = nil; errno == 0 && w.q.u.pools != nil {
+	w.e.ring = nil
+	if errno == 0 && w.q.u.pools != nil {
 		w.e.choosePayload(w.e.opcode())
 		if w.e.hasPages() {
 			w.e.ring = w.ring

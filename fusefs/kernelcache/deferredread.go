@@ -217,7 +217,8 @@ func (r *deferredReads) checkLoop(user uint32) {
 	for {
 		r.mu.Lock()
 		list := r.due[user]
-		if r.due[user] = nil; len(list) == 0 {
+		r.due[user] = nil
+		if len(list) == 0 {
 			delete(r.due, user)
 		}
 		r.mu.Unlock()

@@ -61,7 +61,8 @@ func (x Copy) inChild(ctx context.Context, exited func()) error {
 	cmd.Env = []string{childEnv + "=" + fmt.Sprintln(x.Thread, x.Addr, len(x.Data), x.Write)}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	var out bytes.Buffer
-	if cmd.Stdout = &out; x.Write {
+	cmd.Stdout = &out
+	if x.Write {
 		cmd.Stdin = bytes.NewReader(bytes.Clone(x.Data))
 	}
 	runtime.LockOSThread() // the child is killed when this thread exits

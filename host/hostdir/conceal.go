@@ -39,7 +39,8 @@ func Conceal(device string) (wereOpen []string, _ error) {
 	}
 	for _, file := range backingFiles(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Rdev), unix.Minor(st.Rdev))) {
 		more, err := Conceal(file)
-		if wereOpen = append(wereOpen, more...); err != nil {
+		wereOpen = append(wereOpen, more...)
+		if err != nil {
 			return wereOpen, err
 		}
 	}

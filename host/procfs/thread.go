@@ -41,7 +41,8 @@ func readFileAt(dir int, path string) (text []byte, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if text = append(text, b[:n]...); n < len(b) {
+		text = append(text, b[:n]...)
+		if n < len(b) {
 			return text, nil
 		}
 	}

@@ -181,7 +181,8 @@ func (f *finder) raiseCounters(s *format.Super) error {
 	})
 	for i := 0; i < len(trees) && err == nil; i++ {
 		err = walk(&trees[i], func(it *btree.Item) {
-			if s.Seq = max(s.Seq, it.Seq); it.Key.Zone == format.ZoneFS {
+			s.Seq = max(s.Seq, it.Seq)
+			if it.Key.Zone == format.ZoneFS {
 				s.NextIno = max(s.NextIno, format.Ino(it.Key.First))
 			}
 		})

@@ -71,7 +71,8 @@ func (p *patient) takeAttributes() {
 		in.Mtime = timespecOf(e.Mtime)
 	}
 	if p.inodeLen == format.InodeSizeV2 {
-		if in.Proj, in.Flags = e.Project, in.Flags&^format.InodeRetention; e.Retention {
+		in.Proj, in.Flags = e.Project, in.Flags&^format.InodeRetention
+		if e.Retention {
 			in.Flags |= format.InodeRetention
 		}
 	}

@@ -214,7 +214,8 @@ func (s *survey) readRemains(d *damage) (items []view.Item, isComplete bool, _ e
 		if !fits || !d.branch.has(&it.Key) || !itemKeys.has(&it.Key) {
 			continue
 		}
-		if items = append(items, itemOf(b, &it)); isHashed(table, &it.Key, off) {
+		items = append(items, itemOf(b, &it))
+		if isHashed(table, &it.Key, off) {
 			hashed++
 		}
 	}

@@ -61,7 +61,8 @@ func (r *rebuild) keepFragment(p *patient) {
 	}
 	f := fragment{of: p}
 	f.setExtents(online)
-	if f.in.Size = online[len(online)-1].end() << format.SmallShift; p.hasInode() && !p.hasStaleData {
+	f.in.Size = online[len(online)-1].end() << format.SmallShift
+	if p.hasInode() && !p.hasStaleData {
 		f.in.Size = p.in.Size
 	}
 	r.fragments = append(r.fragments, f)
@@ -88,7 +89,8 @@ func (r *rebuild) place() error {
 		if !p.isGone && !p.isStale && !p.isDir() && nlink < p.in.Nlink && r.lost.meets(inodeSpan(p.ino)) {
 			p.note(Changed, "it has lost "+text.Counted(int(p.in.Nlink-nlink), "name", "names"))
 		}
-		if p.in.Nlink = nlink; p.isChanged {
+		p.in.Nlink = nlink
+		if p.isChanged {
 			p.in.MetaSeq, p.in.Version = r.seq, p.in.Version+1
 		}
 	}
@@ -336,7 +338,8 @@ func (r *rebuild) putAside(p *patient, base string) error {
 			top = r.newFile(unix.S_IFDIR | 0o700)
 			r.attach(top, link{dir: at.dir, name: at.base})
 		}
-		if at = (name{top.ino, fmt.Sprint("salvage-", r.seq)}); !top.isDir() || top.in.UID != 0 {
+		at = (name{top.ino, fmt.Sprint("salvage-", r.seq)})
+		if !top.isDir() || top.in.UID != 0 {
 			at = name{format.RootIno, fmt.Sprint(lostAndFound, "-salvage-", r.seq)}
 		}
 		for {

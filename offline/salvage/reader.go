@@ -136,7 +136,8 @@ func (r *reader) block(ref format.BlockRef, magic format.Magic) (out []byte, _ e
 	}
 	var reason error
 	err := r.batch([]format.Blkno{ref.Blkno}, format.LargeSize, func(_ int, b []byte, err error) {
-		if reason = err; err == nil {
+		reason = err
+		if err == nil {
 			reason, out = r.verify(b, ref, magic), bytes.Clone(b)
 		}
 	})

@@ -310,7 +310,8 @@ func (r *rebuild) edits() (list []view.Item) {
 		if t == r.oldTotals[k] {
 			continue
 		}
-		if changes[k] = nil; t != (format.Totl{}) {
+		changes[k] = nil
+		if t != (format.Totl{}) {
 			changes[k] = format.Bytes(&t)
 		}
 	}

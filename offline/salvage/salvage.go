@@ -64,7 +64,8 @@ func Prepare(ctx context.Context, meta, data block.Device, o Options) (*Plan, er
 }
 
 func prepare(ctx context.Context, meta, data block.Device, o *Options) (*Plan, error) {
-	if o.data = data; o.Now == nil {
+	o.data = data
+	if o.Now == nil {
 		o.Now = time.Now
 	}
 	if o.Progress == nil {

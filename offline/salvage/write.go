@@ -66,7 +66,8 @@ func (w *writer) spareBlocks(yield func(format.Blkno) bool) {
 		}
 	}
 	for b := w.total; b < w.inUse.Size(); b++ {
-		if w.size = w.inUse.Size(); !yield(format.Blkno(b)) {
+		w.size = w.inUse.Size()
+		if !yield(format.Blkno(b)) {
 			return
 		}
 	}
@@ -237,7 +238,8 @@ func (w *writer) writeExtents(inUse *blockset.Set, first, end uint64) (root form
 	root.Root, err = w.writeTree(func(yield func(view.Item) bool) {
 		var orders []uint64
 		for start, n := range inUse.Runs(first, end, false) {
-			if root.TotalLen += n; !slices.Contains(orders, format.FreeOrder(n)) {
+			root.TotalLen += n
+			if !slices.Contains(orders, format.FreeOrder(n)) {
 				orders = append(orders, format.FreeOrder(n))
 			}
 			if !yield(view.Item{Key: format.KeyFreeBlkno(format.Blkno(start), n)}) {

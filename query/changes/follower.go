@@ -161,7 +161,8 @@ func (f *Follower) advance(ctx context.Context, fn func(*Line) error) error {
 		next.Close() // the device shows a super block a moment before the leader pins it
 		return nil
 	}
-	if f.base = next; old == nil {
+	f.base = next
+	if old == nil {
 		return nil
 	}
 	defer old.Close()

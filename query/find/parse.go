@@ -52,7 +52,8 @@ func Parse(args []string, o Options) (*Command, error) {
 	case p.json && p.hasText:
 		return nil, errors.New("--json cannot be combined with -print0 or -printf: leave one out")
 	}
-	if p.test = t; !p.hasAction {
+	p.test = t
+	if !p.hasAction {
 		p.test = and(t, p.print)
 	}
 	return p.Command, nil

@@ -92,7 +92,8 @@ func padded(f field, flags, width, precision, name string) (field, error) {
 	spaces, isLeft := bytes.Repeat([]byte{' '}, int(least)), strings.Contains(flags, "-")
 	return func(b []byte, s *subject) []byte {
 		start := len(b)
-		if b = f(b, s); precision != "" {
+		b = f(b, s)
+		if precision != "" {
 			b = b[:min(len(b), start+int(most))]
 		}
 		fill := spaces[min(len(b)-start, len(spaces)):]

@@ -85,7 +85,8 @@ func (s syntax) translate(p []rune) (string, error) {
 	var out strings.Builder
 	for atStart := true; len(p) > 0; {
 		c, isEscaped := p[0], p[0] == '\\'
-		if p = p[1:]; isEscaped {
+		p = p[1:]
+		if isEscaped {
 			if len(p) == 0 {
 				return "", errors.New("it has a backslash at its end")
 			}

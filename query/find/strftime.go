@@ -48,7 +48,8 @@ func (c *Command) timeField(name string) field {
 			return appendSeconds(b, st)
 		}
 		t := time.Unix(st.sec, st.nsec).In(c.o.Now.Location())
-		if b = t.AppendFormat(b, before); hasFraction {
+		b = t.AppendFormat(b, before)
+		if hasFraction {
 			b = t.AppendFormat(append(b, '0'), after)
 		}
 		return b

@@ -38,7 +38,8 @@ func count(ctx context.Context, q *query.Query, o Options, ways ...By) (*counter
 	}
 	if o.By == State {
 		err := q.UseArchive()
-		if c.hasArchive = err == nil; err != nil && !errors.Is(err, archive.ErrNoArchive) {
+		c.hasArchive = err == nil
+		if err != nil && !errors.Is(err, archive.ErrNoArchive) {
 			q.Report(err)
 		}
 	}

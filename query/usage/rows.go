@@ -56,7 +56,8 @@ func (d *directory) appendPath(b []byte) []byte {
 	if d.parent == nil {
 		return append(b, d.name...)
 	}
-	if b = d.parent.appendPath(b); !strings.HasSuffix(d.parent.name, "/") {
+	b = d.parent.appendPath(b)
+	if !strings.HasSuffix(d.parent.name, "/") {
 		b = append(b, '/')
 	}
 	return append(b, d.name...)

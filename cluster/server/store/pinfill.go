@@ -52,7 +52,8 @@ func (s *Store) findUnheldLocked(want uint64) (root *format.AllocRoot, start for
 		if err == nil && n == 0 && s.cursors[i] > 0 {
 			start, n, err = s.searchLocked(root, 0, want)
 		}
-		if s.cursors[i] = start + format.Blkno(n); err != nil || n > 0 {
+		s.cursors[i] = start + format.Blkno(n)
+		if err != nil || n > 0 {
 			return root, start, n, err
 		}
 		if i == s.source {
