@@ -218,8 +218,7 @@ func (d *Data) clearAt(t *btree.Tx, start format.Blkno) (extent, error) {
 // blocks stays a spare.
 func (d *Data) findSpare(t *btree.Tx, least, most uint64) (extent, error) {
 	ls := &d.runways
-	for i := len(ls.spares) - 1; i >= 0; i-- {
-		spare := ls.spares[i]
+	for i, spare := range slices.Backward(ls.spares) {
 		if spare.n < least {
 			continue
 		}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -288,10 +289,8 @@ func (j *Job) check() error {
 		j.Op = j.RW
 	}
 	*name = cmp.Or(*name, ops[0])
-	for _, op := range ops {
-		if op == *name {
-			return nil
-		}
+	if slices.Contains(ops, *name) {
+		return nil
 	}
 	return bad("operation %q: engine %s has %s", *name, j.Engine, strings.Join(ops, ", "))
 }

@@ -127,10 +127,10 @@ func (t *Tx) Detach(root *format.BtreeRoot, l *Lost) (own format.BtreeRoot, err 
 	}
 	children := []part{{s, l.Ref}}
 	if s.lo != (format.Key{}) {
-		children = append(children, part{span: span{hi: s.lo.Dec()}})
+		children = append(children, part{hi: s.lo.Dec()})
 	}
 	if s.hi != format.KeyMax {
-		children = append(children, part{span: span{lo: s.hi.Inc(), hi: format.KeyMax}})
+		children = append(children, part{lo: s.hi.Inc(), hi: format.KeyMax})
 	}
 	own.Height = uint8(l.Level + 2)
 	own.Ref, err = t.newPart(l.Level+1, children)

@@ -191,7 +191,7 @@ func (t *Tx) MergeItems(
 	if o.Counts == nil {
 		o.Counts = new(MergeCounts)
 	}
-	m := merger{putter: putter{t: t, root: root}, o: o}
+	m := merger{t: t, root: root, o: o}
 	defer m.leave()
 	for it, ok := next(); ok; it, ok = next() {
 		err := m.merge(it)

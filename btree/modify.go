@@ -39,7 +39,7 @@ func (t *Tx) descend(root *format.BtreeRoot, key *format.Key, w intent) (*block.
 	t.freeSpare()
 	t.Cache.Events().BtreeWalk.Add(1)
 	for range maxRestarts {
-		d := descent{t: t, root: root, key: *key, intent: w, span: span{hi: format.KeyMax}}
+		d := descent{t: t, root: root, key: *key, intent: w, hi: format.KeyMax}
 		leaf, err := d.run()
 		if leaf != nil || err != nil {
 			return leaf, d.hi, err

@@ -45,12 +45,10 @@ type Attrs struct {
 func AttrsOf(ino format.Ino, in *format.Inode) Attrs {
 	at := func(t format.Timespec) Time { return Time{int64(t.Sec), int64(t.Nsec)} }
 	return Attrs{
-		Stat: Stat{
-			Ino: ino, Mode: in.Mode, Nlink: in.Nlink, UID: in.UID, GID: in.GID,
-			Rdev: unix.Mkdev(in.Rdev>>20, in.Rdev&0xfffff),
-			Size: int64(in.Size), Allocated: blockBytes(in.OnlineBlocks + in.OfflineBlocks),
-			Atime: at(in.Atime), Mtime: at(in.Mtime), Ctime: at(in.Ctime),
-		},
+		Ino: ino, Mode: in.Mode, Nlink: in.Nlink, UID: in.UID, GID: in.GID,
+		Rdev: unix.Mkdev(in.Rdev>>20, in.Rdev&0xfffff),
+		Size: int64(in.Size), Allocated: blockBytes(in.OnlineBlocks + in.OfflineBlocks),
+		Atime: at(in.Atime), Mtime: at(in.Mtime), Ctime: at(in.Ctime),
 		Crtime: at(in.Crtime), Online: blockBytes(in.OnlineBlocks), Offline: blockBytes(in.OfflineBlocks),
 		MetaSeq: in.MetaSeq, DataSeq: in.DataSeq, Version: in.DataVersion, Project: in.Proj,
 		Retention: in.Flags&format.InodeRetention != 0,

@@ -91,7 +91,7 @@ func limitedServe(ctx context.Context, web *http.Server) error {
 func (e *exporter) figures() *health.Figures {
 	d := e.d
 	f := &health.Figures{
-		Facts:   health.Facts{Dir: d.args.Dir, Vitals: d.m.Vitals()},
+		Dir: d.args.Dir, Vitals: d.m.Vitals(),
 		Version: d.args.Version, Format: uint64(d.m.Super().FmtVers),
 		Counters: d.m.LiveCounters(), Requests: d.stats.Operations(), Waiting: d.conn.Waiting(),
 	}

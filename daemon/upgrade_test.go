@@ -82,8 +82,7 @@ func TestUpgradeSocket(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.upgrades.Close()
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
+	ctx := t.Context()
 	go d.acceptLoop(ctx)
 	var out strings.Builder
 	ask := func(program string, loop func(*upgrade)) error {
@@ -154,7 +153,7 @@ func TestHandoverFormat(t *testing.T) {
 	if again, err := json.Marshal(&n); string(again) != text {
 		t.Errorf("the succession is %s, want %s: %v", again, text, err)
 	}
-	for _, name := range strings.Fields("Began Reply Program Meta Conn Kernel FS Status Mount Blocks") {
+	for name := range strings.FieldsSeq("Began Reply Program Meta Conn Kernel FS Status Mount Blocks") {
 		if _, ok := reflect.TypeFor[handoverState]().FieldByName(name); !ok {
 			t.Errorf("the state lacks the field %s", name)
 		}

@@ -129,8 +129,7 @@ func TestLayout(t *testing.T) {
 	for _, f := range allFixed {
 		fmt.Fprintf(&got, "%s size %d align %d\n", f.name, f.size, f.typ.Align())
 		end := uintptr(0)
-		for i := range f.typ.NumField() {
-			fd := f.typ.Field(i)
+		for fd := range f.typ.Fields() {
 			if fd.Offset != end {
 				t.Errorf("%s.%s: %d bytes of compiler padding before it", f.name, fd.Name, fd.Offset-end)
 			}

@@ -82,8 +82,7 @@ func TestDocumentedIoctls(t *testing.T) {
 type place struct{ offset, size int }
 
 func fieldsOf(typ reflect.Type) (list []place) {
-	for i := range typ.NumField() {
-		f := typ.Field(i)
+	for f := range typ.Fields() {
 		list = append(list, place{int(f.Offset), int(f.Type.Size())})
 	}
 	return list

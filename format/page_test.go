@@ -42,8 +42,8 @@ func TestPage(t *testing.T) {
 			break // this and all that follow are messages
 		}
 		want := strconv.Itoa(f.size) + " bytes\n"
-		for i := range f.typ.NumField() {
-			if fd := f.typ.Field(i); fd.Name != "_" {
+		for fd := range f.typ.Fields() {
+			if fd.Name != "_" {
 				want += fmt.Sprintln(fd.Offset, fd.Type.Size(), snake(fd.Name))
 			}
 		}

@@ -97,7 +97,7 @@ func TestEntriesOfKnownInodes(t *testing.T) {
 	onVolume(t, func(t *testing.T, f *FS) {
 		var made, found fuse.CreateOut
 		var linked fuse.EntryOut
-		in := &fuse.CreateIn{InHeader: fuse.InHeader{NodeId: 1}, Flags: syscall.O_CREAT, Mode: 0o666}
+		in := &fuse.CreateIn{NodeId: 1, Flags: syscall.O_CREAT, Mode: 0o666}
 		in.Pid = noThread
 		f.Create(nil, in, "f", &made)
 		for range 2 { // the first one gets ESTALE

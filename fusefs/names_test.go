@@ -30,7 +30,7 @@ func TestDirectoryOffsets(t *testing.T) {
 		} {
 			for fit := 1; fit <= 6; fit++ {
 				var got []uint64
-				in := &fuse.ReadIn{InHeader: fuse.InHeader{NodeId: 1}}
+				in := &fuse.ReadIn{NodeId: 1}
 				for found := -1; found < len(got); {
 					found = len(got)
 					reply := make([]byte, fit*(prefix+direntSize))

@@ -36,7 +36,7 @@ func TestProbeTellsKernelNothing(t *testing.T) {
 		must(t, disks.MountWithKernel(parts).Use(func(v *volume.Volume) error {
 			f := New(v, Options{Kernel: k})
 			corrects := func(unique uint64) bool {
-				in := &fuse.GetAttrIn{InHeader: fuse.InHeader{Unique: unique, NodeId: fuse.FUSE_ROOT_ID}}
+				in := &fuse.GetAttrIn{Unique: unique, NodeId: fuse.FUSE_ROOT_ID}
 				if st := f.GetAttr(nil, in, new(fuse.AttrOut)); st != fuse.OK {
 					t.Errorf("GETATTR %#x: %v", unique, st)
 				}

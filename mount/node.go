@@ -42,7 +42,7 @@ func (n *Node) Child(name string) *Node {
 
 // Find follows a path of names separated by slashes. It returns nil if there is no such node.
 func (n *Node) Find(path string) *Node {
-	for _, name := range strings.Split(path, "/") {
+	for name := range strings.SplitSeq(path, "/") {
 		if n = n.Child(name); n == nil {
 			return nil
 		}

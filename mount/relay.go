@@ -53,7 +53,7 @@ func (f *fencing) relayed() (list []server.FenceStatus) {
 	now := f.now()
 	for _, q := range f.arbiter.Shown(now) {
 		list = append(list, server.FenceStatus{
-			Request: server.Request{Rid: q.Rid, Addr: q.Addr(), Reason: q.Reason()},
+			Rid: q.Rid, Addr: q.Addr(), Reason: q.Reason(),
 			Created: time.Now().Add(q.Created - now), Error: now < q.Retry,
 		})
 	}

@@ -64,7 +64,7 @@ func TestPeers(t *testing.T) {
 }
 
 func TestMetricsAddr(t *testing.T) {
-	for _, addr := range strings.Fields(":9469 127.0.0.1:1 [::1]:65535 localhost:80") {
+	for addr := range strings.FieldsSeq(":9469 127.0.0.1:1 [::1]:65535 localhost:80") {
 		if o, err := mount.WithOptions(mount.DefaultOptions(), "metrics_addr="+addr); err != nil ||
 			o.MetricsAddr != addr {
 			t.Errorf("%s: %q, %v", addr, o.MetricsAddr, err)

@@ -239,8 +239,8 @@ func NewCore(now time.Duration, cfg Config) *Core {
 		cfg.HeartbeatTimeout = func() time.Duration { return DefaultHeartbeatTimeout }
 	}
 	c := &Core{
-		cfg:    cfg,
-		ballot: ballot{term: cfg.Term, votedIn: cfg.Term, voteFor: -1}, began: now, heard: now - leaderFresh,
+		cfg:  cfg,
+		term: cfg.Term, votedIn: cfg.Term, voteFor: -1, began: now, heard: now - leaderFresh,
 	}
 	present := c.setSlots(cfg.Present)
 	switch {

@@ -433,16 +433,16 @@ func TestCompactFailures(t *testing.T) {
 	c := format.SrchCompact{Flags: format.SrchCompactSorted, Nr: 1}
 	c.In[0].File = f
 	var ce *format.CorruptError
-	if _, err := srch.Compact(v.tx, ptr(c), srch.CompactOptions{}); !errors.As(err, &ce) {
+	if _, err := srch.Compact(v.tx, new(c), srch.CompactOptions{}); !errors.As(err, &ce) {
 		t.Errorf("an unsorted file: %v", err)
 	}
 	c.Flags = format.SrchCompactLog
 	stop := errors.New("stop")
-	if _, err := srch.Compact(v.tx, ptr(c), srch.CompactOptions{Pause: func() error { return stop }}); !errors.Is(err,
+	if _, err := srch.Compact(v.tx, new(c), srch.CompactOptions{Pause: func() error { return stop }}); !errors.Is(err,
 		stop) {
 		t.Errorf("interrupted: %v", err)
 	}
-	if _, err := srch.Compact(v.tx, ptr(format.SrchCompact{ID: 5}), srch.CompactOptions{}); !errors.As(err, &ce) {
+	if _, err := srch.Compact(v.tx, new(format.SrchCompact{ID: 5}), srch.CompactOptions{}); !errors.As(err, &ce) {
 		t.Errorf("without a phase: %v", err)
 	}
 	for avail := 1; avail > 0; {
@@ -450,7 +450,7 @@ func TestCompactFailures(t *testing.T) {
 		must(t, err)
 		avail, _ = v.pair.Room()
 	}
-	if _, err := srch.Compact(v.tx, ptr(c), srch.CompactOptions{}); !errors.Is(err, syscall.ENOSPC) {
+	if _, err := srch.Compact(v.tx, new(c), srch.CompactOptions{}); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("without room: %v", err)
 	}
 }

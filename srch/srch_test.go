@@ -104,7 +104,7 @@ func (v *volume) refill(t testing.TB) {
 	first := uint64(10000)
 	if v.pair != nil {
 		var next uint64
-		must(t, alloc.WalkList(v.c, ptr(v.pair.Avail()), func(_ format.BlockRef, es []uint64) error {
+		must(t, alloc.WalkList(v.c, new(v.pair.Avail()), func(_ format.BlockRef, es []uint64) error {
 			next = es[len(es)-1]
 			return nil
 		}))
@@ -123,8 +123,6 @@ func (v *volume) refill(t testing.TB) {
 	v.pair = alloc.NewPair(v.c, v.w, head, format.AllocList{})
 	v.tx = &btree.Tx{Cache: v.c, Writer: v.w, Alloc: v.pair}
 }
-
-func ptr[T any](v T) *T { return &v }
 
 func entries(t testing.TB, c *block.Cache, f *format.SrchFile) (out []format.SrchEntry) {
 	t.Helper()

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -187,9 +188,7 @@ func merged(fs contents, logs []contents) contents {
 		}
 	}
 	out := contents{}
-	for k, v := range fs {
-		out[k] = v
-	}
+	maps.Copy(out, fs)
 	for k, v := range all {
 		old, ok := out[k]
 		if k.Zone == format.ZoneTotl {

@@ -4,6 +4,7 @@ package txn
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"scoutfs/alloc"
@@ -117,8 +118,8 @@ func (s *space) takeBack(t *Tx) {
 	defer s.mu.Unlock()
 	s.reserved -= len(t.frees)
 	s.undone += len(t.allocs)
-	for i := len(t.allocs) - 1; i >= 0; i-- {
-		s.data.Unalloc(t.allocs[i].start, t.allocs[i].n)
+	for _, x := range slices.Backward(t.allocs) {
+		s.data.Unalloc(x.start, x.n)
 	}
 	s.publishLocked()
 }

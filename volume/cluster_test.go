@@ -144,7 +144,7 @@ func TestRenameIsAtomic(t *testing.T) {
 	var stop atomic.Bool
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		for i := 0; i < 300; i++ {
+		for range 300 {
 			a := must[volume.Attr](t)(v.Create(root, rootIno, "new", 0o600))
 			ok(t, v.Rename(root, rootIno, "new", rootIno, "target", 0))
 			v.Forget(a.Ino, 1)

@@ -77,7 +77,7 @@ func (o *op) fallocate(ino format.Ino, f *fallocating) error {
 			}
 			kind, step = txn.Allocating, o.fallocateStep
 		}
-		for n := 0; n < stepsPerLock; n++ {
+		for range stepsPerLock {
 			s.data = f.zero || f.punch
 			err := o.changeFull(&o.v.m.DataFallocateENOBUFSRetry, kind, func() error {
 				next := *f

@@ -226,8 +226,8 @@ func (o *op) inoPath(ino, dir format.Ino, pos uint64, limit int) (p Path, err er
 		at, dir, pos = parent, 0, 0
 	}
 	p.Path = make([]byte, 0, total)
-	for i := len(names) - 1; i >= 0; i-- {
-		p.Path = append(p.Path, names[i]...)
+	for i, name := range slices.Backward(names) {
+		p.Path = append(p.Path, name...)
 		if i > 0 {
 			p.Path = append(p.Path, '/')
 		}

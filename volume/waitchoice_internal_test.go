@@ -45,7 +45,7 @@ func forWaitCases(fn func(c *waitCase)) {
 	}
 	for _, need := range []need{needsRecall, needsHealing, needsSpace, needsPages} {
 		for bits := range 1 << len(facts) {
-			c = waitCase{waitFacts: waitFacts{need: need, cause: errCause}}
+			c = waitCase{need: need, cause: errCause}
 			for i, fact := range facts {
 				*fact = bits>>i&1 != 0
 			}

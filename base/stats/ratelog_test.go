@@ -18,7 +18,7 @@ func TestWarn(t *testing.T) {
 		l := NewRateLog(slog.New(slog.NewTextHandler(&b, nil)))
 		lines := func() string {
 			var out []string
-			for _, line := range strings.Split(strings.TrimSpace(b.String()), "\n") {
+			for line := range strings.SplitSeq(strings.TrimSpace(b.String()), "\n") {
 				_, text, _ := strings.Cut(line, "level=")
 				out = append(out, text)
 			}

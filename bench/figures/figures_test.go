@@ -15,7 +15,7 @@ import (
 
 // TestRunPart: the sheet gets the rows of a part that runs to its end, and none of one that fails.
 func TestRunPart(t *testing.T) {
-	f := &figures{Options: Options{Rounds: 3}, sheet: &measure.Sheet{Scale: 0.25}}
+	f := &figures{Rounds: 3, sheet: &measure.Sheet{Scale: 0.25}}
 	for _, want := range []error{os.ErrClosed, nil} {
 		err := f.runPart(t.Context(), "part", func(f *figures, _ context.Context) error {
 			f.sizes("%s files", f.size(10000, 1000))
@@ -45,7 +45,7 @@ func TestRunPart(t *testing.T) {
 // A part of which only some rows are measured is marked as partial.
 func TestSomeRows(t *testing.T) {
 	for only, want := range map[string]bool{"": false, "contention": false, "contention/ls": true} {
-		f := &figures{Options: Options{Only: only}, part: newPart("contention", 1)}
+		f := &figures{Only: only, part: newPart("contention", 1)}
 		for _, row := range contentionRows {
 			f.wantsRow(row.name)
 		}
@@ -76,7 +76,7 @@ func TestCompareTimes(t *testing.T) {
 		"burst":  {[]side{takes(1, 7), takes(1, 0)}, 15, true},
 		"slower": {[]side{takes(2, 0), takes(1, 2)}, 25, false},
 	} {
-		f := &figures{Options: Options{Rounds: 5, Progress: func(string) {}}}
+		f := &figures{Rounds: 5, Progress: func(string) {}}
 		if err := f.compareTimes(t.Context(), name, slowdownLimit, []rival{{name: theRelease}}, c.sides); err != nil {
 			t.Fatal(err)
 		}

@@ -15,7 +15,7 @@ import (
 // fakeSysfs returns a directory with the files of a list of NAME=TEXT.
 func fakeSysfs(t *testing.T, files string) string {
 	dir := t.TempDir()
-	for _, file := range strings.Fields(files) {
+	for file := range strings.FieldsSeq(files) {
 		name, text, _ := strings.Cut(file, "=")
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -122,7 +122,7 @@ func TestCommandFindsItsPaths(t *testing.T) {
 	} {
 		var tried []string
 		var paths pathSet
-		for _, kind := range strings.Fields(c.kinds) {
+		for kind := range strings.FieldsSeq(c.kinds) {
 			paths = append(paths, fakePath{kind, &tried})
 		}
 		status, err := paths.do(Command{Op: c.op})

@@ -40,9 +40,8 @@ func (c *Cache) Clear() {
 
 // use returns nil if the cache lacks the block.
 func (c *Cache) use(ref format.BlockRef) *node {
-	for i := len(c.nodes) - 1; i >= 0; i-- {
-		if c.nodes[i].ref == ref {
-			n := c.nodes[i]
+	for i, n := range slices.Backward(c.nodes) {
+		if n.ref == ref {
 			c.nodes = append(slices.Delete(c.nodes, i, i+1), n)
 			return &c.nodes[len(c.nodes)-1]
 		}
@@ -90,7 +89,7 @@ func (c *Cache) Prefetch(cursor *Cursor, names []Name) (n int) {
 			}
 			seen = append(seen, ref)
 			if c.use(ref) == nil {
-				missing = append(missing, node{child: child{ref: ref}})
+				missing = append(missing, node{ref: ref})
 			}
 		}
 	}

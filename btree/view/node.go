@@ -99,7 +99,7 @@ func (n *node) items(level int, out []*format.BtreeItem) ([]*format.BtreeItem, e
 // caller must have verified the block's header.
 func BlockItems(b []byte) ([]*format.BtreeItem, error) {
 	h := format.Overlay[format.BtreeBlock](b)
-	n := node{child: child{Span: everything}, buf: b}
+	n := node{Span: everything, buf: b}
 	return n.items(int(h.Level), make([]*format.BtreeItem, 0, h.NrItems))
 }
 

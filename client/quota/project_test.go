@@ -55,7 +55,7 @@ func run(t *testing.T, fn func(t *testing.T, vol *testvolume.Volume, n *node)) {
 
 func (n *node) Peek(ino format.Ino) (client.Attrs, error) {
 	a, err := n.v.Getattr(root, ino)
-	return client.Attrs{Stat: client.Stat{Nlink: a.Nlink}, Project: a.Proj}, err
+	return client.Attrs{Nlink: a.Nlink, Project: a.Proj}, err
 }
 
 func (n *node) Path(ino format.Ino) (string, error) {

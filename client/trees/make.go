@@ -14,7 +14,7 @@ func (s *treeSink) make(e *entry) error {
 	if s.drafts.paths[e.path] {
 		s.settle()
 	}
-	d := &draft{entry: e, inode: inode{fd: -1}}
+	d := &draft{entry: e, fd: -1}
 	if s.linksTo(e) {
 		if d.first = s.copies[e.id]; d.first != nil && d.first.err == nil {
 			e.linkTo = d.first.path

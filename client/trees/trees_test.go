@@ -62,7 +62,7 @@ func streamOf(t *testing.T, members ...tar.Header) *bytes.Buffer {
 }
 
 func into(dir string) TarOptions {
-	return TarOptions{Dir: dir, CopyOptions: CopyOptions{Keep: KeepMode | KeepTimes}}
+	return TarOptions{Dir: dir, Keep: KeepMode | KeepTimes}
 }
 
 // TestUnpackStaysInside extracts random members whose names and links point at a neighbouring

@@ -118,7 +118,7 @@ func parseMode(t *testing.T, s string) format.LockMode {
 
 func recoveredArg(t *testing.T, d *datadriven.TestData) []format.NetLock {
 	var out []format.NetLock
-	for _, line := range strings.Fields(d.Input) {
+	for line := range strings.FieldsSeq(d.Input) {
 		f := strings.Split(line, ":")
 		ino, _ := strconv.ParseUint(f[0], 0, 64)
 		seq, _ := strconv.ParseUint(f[2], 0, 64)

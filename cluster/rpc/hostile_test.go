@@ -393,7 +393,7 @@ func checkOptions(t *testing.T, conn net.Conn, idle, timeout int) {
 
 // TestProperty16_OtherErrorsArriveAsEINVAL converts all errors to the wire and back.
 func TestProperty16_OtherErrorsArriveAsEINVAL(t *testing.T) {
-	for e := syscall.Errno(0); e < 140; e++ {
+	for e := range syscall.Errno(140) {
 		var err error
 		if e != 0 {
 			err = e

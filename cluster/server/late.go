@@ -132,7 +132,7 @@ func (l *lateMounts) judge(list []lock.Late) {
 func (l *lateMounts) judgeLocked(x *lock.Late) {
 	m := l.mounts[x.Rid]
 	if m == nil {
-		m = &lateMount{LateMount: LateMount{Rid: x.Rid}}
+		m = &lateMount{Rid: x.Rid}
 		l.mounts[x.Rid] = m
 	}
 	m.Addr, m.Locks, m.Lock, m.Mode = l.s.members.addr(x.Rid), x.Locks, lock.Describe(x.Key), x.Mode

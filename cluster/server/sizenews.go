@@ -70,8 +70,8 @@ func (s *Server) AnnounceSize(ctx context.Context, news format.SizeNews) (bits [
 // passSize takes a request. It does not block.
 func (s *Server) passSize(sender format.Rid, news format.SizeNews, reply openMapFunc) {
 	r := &relayed{
-		watchers: watchers{sender: sender, group: uint64(news.Ino) / format.LockGroup},
-		resp:     format.NetOpenInoMap{Args: news.Args()}, waiting: make(map[format.Rid]struct{}), reply: reply,
+		sender: sender, group: uint64(news.Ino) / format.LockGroup,
+		resp: format.NetOpenInoMap{Args: news.Args()}, waiting: make(map[format.Rid]struct{}), reply: reply,
 	}
 	l := &s.sizes
 	l.mu.Lock()

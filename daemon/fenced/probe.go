@@ -74,7 +74,7 @@ func (p *prober) follow(table *hostTable) {
 	old := p.probes
 	p.probes = nil
 	for _, s := range cmp.Or(table, new(hostTable)).Switches {
-		next := &probe{Switch: proof.Switch{State: proof.SwitchUnasked}}
+		next := &probe{State: proof.SwitchUnasked}
 		if i := slices.IndexFunc(old, func(o *probe) bool {
 			return o.line.Agent == s.Agent && slices.Equal(o.line.options, s.options)
 		}); i >= 0 {

@@ -25,7 +25,7 @@ func TestTranscripts(t *testing.T) {
 				d.Fatalf(t, "unknown command %s", d.Cmd)
 			}
 			var b strings.Builder
-			for _, name := range strings.Fields(d.Input) {
+			for name := range strings.FieldsSeq(d.Input) {
 				if events[name] == none {
 					d.Fatalf(t, "unknown event %s", name)
 				}

@@ -78,7 +78,7 @@ func readEntry(path string) (e Entry, err error) {
 	if err != nil {
 		return e, fmt.Errorf("mount: registry: %w", err)
 	}
-	for _, line := range strings.Split(string(content), "\n") {
+	for line := range strings.SplitSeq(string(content), "\n") {
 		name, val, _ := strings.Cut(line, " ")
 		if err := e.set(name, val); err != nil {
 			return Entry{}, fmt.Errorf("mount: registry: %s: %w", path, err)

@@ -78,7 +78,7 @@ func TestEndOfMerge(t *testing.T) {
 		t.Errorf("before the merge: %v", r.Findings)
 	}
 	v.tx(func(tx *btree.Tx, s *format.Super) {
-		must(t, tx.Insert(&s.LogMerge, ptr(format.KeyMergeStatus()), format.Bytes(&format.MergeStatus{Seq: statusSeq})))
+		must(t, tx.Insert(&s.LogMerge, new(format.KeyMergeStatus()), format.Bytes(&format.MergeStatus{Seq: statusSeq})))
 	})
 	checktest.Verify(t, v.meta, v.data)
 }

@@ -4,6 +4,7 @@ package check_test
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 	"testing"
 
@@ -21,9 +22,7 @@ func (v *vol) leak(change func(in *format.Inode), more itemMap) {
 	in := format.Inode{MetaSeq: 50, DataSeq: 50, NextReaddirPos: 2, Version: 7, Nlink: 1, Mode: 0o040777}
 	change(&in)
 	items := itemMap{format.KeyInode(leakIno): bytes.Clone(format.Bytes(&in)[:format.InodeSize(v.super().FmtVers)])}
-	for k, val := range more {
-		items[k] = val
-	}
+	maps.Copy(items, more)
 	v.setFS(items)
 }
 

@@ -68,7 +68,7 @@ func startMerge(v *vol) {
 	v.t.Helper()
 	late := format.KeyInode(3000)
 	v.tx(func(t *btree.Tx, s *format.Super) {
-		must(v.t, t.Insert(&s.LogMerge, ptr(format.KeyMergeStatus()),
+		must(v.t, t.Insert(&s.LogMerge, new(format.KeyMergeStatus()),
 			format.Bytes(&format.MergeStatus{Seq: statusSeq, NrRequests: 1, NrComplete: 8})))
 		c := format.MergeComplete{Start: format.Key{}, End: late.Dec(), Rid: liveRid, Seq: completeSeq, Root: s.FSRoot}
 		must(v.t, alloc.FillList(t, &c.MetaAvail, &s.MetaAlloc[0], 1028, 1028))
@@ -77,17 +77,17 @@ func startMerge(v *vol) {
 			LogsRoot: s.LogsRoot, Root: s.FSRoot,
 		}
 		must(v.t, alloc.FillList(t, &r.MetaAvail, &s.MetaAlloc[0], 1028, 1028))
-		must(v.t, t.Insert(&s.LogMerge, ptr(format.KeyMergeRequest(r.Rid, r.Seq)), format.Bytes(&r)))
-		must(v.t, t.Insert(&s.LogMerge, ptr(format.KeyMergeComplete(c.Seq)), format.Bytes(&c)))
+		must(v.t, t.Insert(&s.LogMerge, new(format.KeyMergeRequest(r.Rid, r.Seq)), format.Bytes(&r)))
+		must(v.t, t.Insert(&s.LogMerge, new(format.KeyMergeComplete(c.Seq)), format.Bytes(&c)))
 		rg := format.MergeRange{Start: format.KeyInode(3400), End: format.KeyMax}
-		must(v.t, t.Insert(&s.LogMerge, ptr(format.KeyMergeRange(rg.Start)), format.Bytes(&rg)))
+		must(v.t, t.Insert(&s.LogMerge, new(format.KeyMergeRange(rg.Start)), format.Bytes(&rg)))
 		f := format.MergeFreeing{Seq: freeingSeq}
 		gone := itemMap{}
 		for i := range 6000 {
 			gone[format.KeyInode(format.Ino(10000+i))] = nil
 		}
 		must(v.t, put(t, &f.Root, gone, 15))
-		must(v.t, t.Insert(&s.LogMerge, ptr(format.KeyMergeFreeing(f.Seq)), format.Bytes(&f)))
+		must(v.t, t.Insert(&s.LogMerge, new(format.KeyMergeFreeing(f.Seq)), format.Bytes(&f)))
 	})
 	v.tx(func(t *btree.Tx, s *format.Super) {
 		k := format.KeyMergeFreeing(freeingSeq)
@@ -110,8 +110,6 @@ func startMerge(v *vol) {
 	})
 	v.tx(func(t *btree.Tx, s *format.Super) { must(v.t, t.Update(&s.LogMerge, &k, format.Bytes(&c))) })
 }
-
-func ptr[T any](v T) *T { return &v }
 
 // TestDeletingCompaction frees an input of a compaction bit by bit.
 func TestDeletingCompaction(t *testing.T) {
@@ -149,7 +147,7 @@ func TestDeletingCompaction(t *testing.T) {
 			}
 			item := format.SrchCompact{ID: uint64(f.Ref.Blkno), Nr: 1, Flags: format.SrchCompactDelete}
 			item.In[0] = format.SrchInput{File: f, Blk: c.blk, Pos: c.pos}
-			must(t, tx.Insert(&s.SrchRoot, ptr(format.KeySrchPending(item.ID)), format.Bytes(&item)))
+			must(t, tx.Insert(&s.SrchRoot, new(format.KeySrchPending(item.ID)), format.Bytes(&item)))
 		})
 		checktest.Verify(t, v.meta, v.data)
 		if t.Failed() {
@@ -170,7 +168,7 @@ func TestManyWarnings(t *testing.T) {
 		}
 		var file format.SrchFile
 		must(t, srch.AppendLog(tx, &file, entries))
-		must(t, tx.Insert(&s.SrchRoot, ptr(format.KeySrchLog(file.Ref.Blkno)), format.Bytes(&file)))
+		must(t, tx.Insert(&s.SrchRoot, new(format.KeySrchLog(file.Ref.Blkno)), format.Bytes(&file)))
 	})
 	r := v.run()
 	if r.Counts.Errors != 0 || r.Counts.Warnings != lost || r.ByRule[37] != lost || r.ExitCode() != check.ExitWarnings {
@@ -218,7 +216,7 @@ func TestSubtreeMerge(t *testing.T) {
 		}))
 	c.Start, c.End = format.KeyTotl(0, 1000, 0), format.KeyTotl(0, 1200, 0)
 	v.tx(func(tx *btree.Tx, s *format.Super) {
-		must(t, tx.Insert(&s.LogMerge, ptr(format.KeyMergeStatus()),
+		must(t, tx.Insert(&s.LogMerge, new(format.KeyMergeStatus()),
 			format.Bytes(&format.MergeStatus{Seq: statusSeq, NrComplete: 1})))
 		must(t, alloc.FillList(tx, &c.MetaAvail, &s.MetaAlloc[0], 500, 500))
 	})
@@ -231,7 +229,7 @@ func TestSubtreeMerge(t *testing.T) {
 
 	c.Root.Ref.Seq++ // the completion's blocks cannot be read
 	v.tx(func(tx *btree.Tx, s *format.Super) {
-		must(t, tx.Update(&s.LogMerge, ptr(format.KeyMergeComplete(c.Seq)), format.Bytes(&c)))
+		must(t, tx.Update(&s.LogMerge, new(format.KeyMergeComplete(c.Seq)), format.Bytes(&c)))
 	})
 	r := v.run()
 	if len(r.Findings) == 0 || r.Findings[0].Rule != 7 || r.Findings[0].Structure != "merge completion 62" ||

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -63,8 +64,8 @@ func sameDevice(a, b string) bool {
 func openAlone(paths ...string) (devs []*block.File, release func(), err error) {
 	var undo []func() error
 	closeAll := func() {
-		for i := len(undo) - 1; i >= 0; i-- {
-			_ = undo[i]()
+		for _, step := range slices.Backward(undo) {
+			_ = step()
 		}
 	}
 	defer func() {

@@ -165,8 +165,8 @@ func (j *jsonWriter) appendStruct(b []byte, v reflect.Value) []byte {
 	t := v.Type()
 	names, ok := j.names[t]
 	if !ok {
-		for i := range t.NumField() {
-			names = append(names, snake(t.Field(i).Name))
+		for field := range t.Fields() {
+			names = append(names, snake(field.Name))
 		}
 		j.names[t] = names
 	}

@@ -26,7 +26,7 @@ type oldItems map[format.Key]view.Item
 
 // fileOf returns what the items make of an inode.
 func (m oldItems) fileOf(ino format.Ino) *patient {
-	p := &patient{file: file{ino: ino}}
+	p := &patient{ino: ino}
 	for _, k := range slices.SortedFunc(maps.Keys(m), func(a, b format.Key) int { return a.Compare(&b) }) {
 		if it := m[k]; it.Value != nil {
 			p.add(&it)

@@ -301,7 +301,7 @@ func (r *rebuild) addFragments() error {
 	var list []extent
 	at := uint64(0)
 	for start, n := range blockset.InNeither(r.usedData, r.freeData, uint64(format.FirstDataBlkno)) {
-		list, at = append(list, extent{start: at, n: n, Extent: format.Extent{Blkno: format.Blkno(start)}}), at+n
+		list, at = append(list, extent{start: at, n: n, Blkno: format.Blkno(start)}), at+n
 	}
 	if len(list) == 0 {
 		return nil
@@ -315,7 +315,7 @@ func (r *rebuild) addFragments() error {
 }
 
 func (r *rebuild) newFile(mode uint32) *patient {
-	p := &patient{file: file{ino: r.nextIno, inodeLen: format.InodeSize(r.super.FmtVers)}, isChanged: true}
+	p := &patient{ino: r.nextIno, inodeLen: format.InodeSize(r.super.FmtVers), isChanged: true}
 	p.in = format.Inode{
 		Mode: mode, DataSeq: r.seq, DataVersion: 1, NextReaddirPos: format.FirstReaddirPos,
 		Atime: r.now, Ctime: r.now, Mtime: r.now, Crtime: r.now,

@@ -120,7 +120,7 @@ func (r *rebuild) load(ino format.Ino) (*patient, error) {
 	if p := r.files[ino]; p != nil {
 		return p, nil
 	}
-	p := &patient{file: file{ino: ino}, old: make(map[format.Key][]byte), deletedXattrs: make(map[uint64]bool)}
+	p := &patient{ino: ino, old: make(map[format.Key][]byte), deletedXattrs: make(map[uint64]bool)}
 	err := r.versions(inodeSpan(ino), func(it *view.Item) error {
 		if it.Value == nil {
 			p.isDeleted = p.isDeleted || it.Key.Type == format.TypeInode

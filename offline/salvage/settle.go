@@ -227,7 +227,7 @@ func (p *patient) fillOffline() {
 	blocks := (p.in.Size + format.SmallSize - 1) >> format.SmallShift
 	for _, e := range append(slices.Clone(p.extents), extent{start: blocks}) {
 		if end := min(e.start, blocks); at < end {
-			list = append(list, extent{start: at, n: end - at, Extent: format.Extent{Flags: format.ExtentOffline}})
+			list = append(list, extent{start: at, n: end - at, Flags: format.ExtentOffline})
 		}
 		at = e.end()
 	}

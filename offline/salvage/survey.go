@@ -58,10 +58,8 @@ type survey struct {
 
 func newSurvey(r *reader, s *format.Super) *survey {
 	return &survey{
-		forest: forest{
-			reader: r, patches: make(map[format.BlockRef][]branch),
-			main: &tree{name: "fs_root", keys: itemKeys, roots: rootOf(s.FSRoot)},
-		},
+		reader: r, patches: make(map[format.BlockRef][]branch),
+		main:  &tree{name: "fs_root", keys: itemKeys, roots: rootOf(s.FSRoot)},
 		super: s, used: blockset.New(r.total), free: blockset.New(r.total), freeData: blockset.New(s.TotalDataBlocks),
 		damageOf: make(map[format.BlockRef]*damage),
 		evidence: blockset.New(r.total), unsureSeqs: make(map[uint64]bool),

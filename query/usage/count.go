@@ -33,8 +33,8 @@ type counter struct {
 // count reads the files. The caller must close the result.
 func count(ctx context.Context, q *query.Query, o Options, ways ...By) (*counter, error) {
 	c := &counter{
-		tally: tally{ctx: ctx, limit: cmp.Or(o.memory, tallyMemory), tempFile: q.Spill.TempFile},
-		q:     q, o: o, ways: ways, now: q.Now.Unix(), tops: make(map[uint64]string),
+		ctx: ctx, limit: cmp.Or(o.memory, tallyMemory), tempFile: q.Spill.TempFile,
+		q: q, o: o, ways: ways, now: q.Now.Unix(), tops: make(map[uint64]string),
 	}
 	if o.By == State {
 		err := q.UseArchive()

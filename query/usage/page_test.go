@@ -209,7 +209,7 @@ func TestPageStaysSmall(t *testing.T) {
 	}
 	for i := range pageDirs {
 		n := &node{name: name, regular: 1}
-		n.files.list = []*bigFile{{dirKey: dirKey{top: top, dir: deep, name: fmt.Sprint(i)}}}
+		n.files.list = []*bigFile{{top: top, dir: deep, name: fmt.Sprint(i)}}
 		p.nodes = append(p.nodes, n)
 	}
 	data, err := p.data()

@@ -59,7 +59,7 @@ func TestParse(t *testing.T) {
 			if asked[name] = true; hosts[name] == "" {
 				return nil, &net.DNSError{Err: "no such host", Name: name}
 			}
-			for _, a := range strings.Fields(hosts[name]) {
+			for a := range strings.FieldsSeq(hosts[name]) {
 				list = append(list, netip.MustParseAddr(a))
 			}
 			return list, nil

@@ -137,8 +137,8 @@ func (w *nameWorld) run(nr int, calls nameCalls) {
 
 func (w *nameWorld) begin(sc *nameScenario, fault string, trace *strings.Builder) {
 	*w = nameWorld{
-		scheduler: scheduler{spare: w.spare, began: time.Now(), trace: trace},
-		fault:     fault, allowed: make(map[*task]*[2]int),
+		spare: w.spare, began: time.Now(), trace: trace,
+		fault: fault, allowed: make(map[*task]*[2]int),
 		dirs:    [2]nameDir{{truth: 1, possible: 1 << 1}, {possible: 1}},
 		aliases: [4]*nameDentry{nil, {ino: 1}, {ino: 2}, {ino: 3}},
 	}

@@ -32,12 +32,12 @@ func (*slowGrowth) Inode(*lock.Lock, format.Ino) (Inode, error) {
 func (k *slowGrowth) appended(t *testing.T) (writer *Call, getattr func()) {
 	r := new(Rules)
 	r.Init(Options{Kernel: k, Tasks: Goroutines{}})
-	writer = &Call{Request: Request{Thread: 1}, Rules: r}
+	writer = &Call{Thread: 1, Rules: r}
 	if err := writer.OpenForWriting(theFile, true); err != nil {
 		t.Fatal(err)
 	}
 	writer.Resizing(theFile, 0, 100)
-	reader := Call{Request: Request{Thread: 2, SizeReply: true}, Rules: r, Operation: k}
+	reader := Call{Thread: 2, SizeReply: true, Rules: r, Operation: k}
 	return writer, func() { reader.ConfirmSize(nil, theFile, 100) }
 }
 

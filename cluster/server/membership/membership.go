@@ -182,7 +182,7 @@ func (t *Table) get(rid format.Rid) *mount {
 // leave makes a mount absent, and forgets it if nothing is left of it.
 func (t *Table) leave(rid format.Rid, m *mount) {
 	*m = mount{
-		said: m.said, replies: m.replies, looked: m.looked, liveness: liveness{watched: m.watched, retried: m.retried},
+		said: m.said, replies: m.replies, looked: m.looked, watched: m.watched, retried: m.retried,
 	}
 	t.tidy(rid, m)
 }
