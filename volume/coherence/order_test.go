@@ -558,6 +558,9 @@ func TestSearchFindsPlantedFaults(t *testing.T) {
 		},
 	} {
 		t.Run(c.fault, func(t *testing.T) {
+			if c.plant.lowersUnderR { // this search takes ten times as long as all others together
+				testenv.Slow(t)
+			}
 			sc := named(t, c.scenario)
 			sc.plant = c.plant
 			wantViolation(t, sc, c.want)
