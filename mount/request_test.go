@@ -71,7 +71,7 @@ func TestOrphanScanDelay(t *testing.T) {
 	if err := file.Write([]byte("100\n")); err != nil {
 		t.Fatal(err)
 	}
-	if !testenv.Until(30*time.Second, func() bool { return m.Volume().Metrics().OrphanScan > 0 }) {
+	if !testenv.Until(waitAll, func() bool { return m.Volume().Metrics().OrphanScan > 0 }) {
 		t.Fatal("the scan goes on waiting")
 	}
 	v.close(m)

@@ -12,6 +12,7 @@ import (
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/tests/rig/simdisk"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
 	"scoutfs/volume"
 )
@@ -57,7 +58,7 @@ func TestDirectWritesRunAtOnce(t *testing.T) {
 		}
 		select {
 		case <-all:
-		case <-time.After(20 * time.Second):
+		case <-time.After(testenv.Patience):
 			t.Error("transfers wait for each other")
 		}
 		return nil

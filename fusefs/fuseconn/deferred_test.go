@@ -219,7 +219,7 @@ func testDeferredEnds(t *testing.T, over fuseconn.Transport) {
 				if err == nil {
 					t.Error("the read succeeded")
 				}
-			case <-time.After(30 * time.Second):
+			case <-time.After(testenv.Patience):
 				t.Fatal("a program does not end")
 			}
 		}

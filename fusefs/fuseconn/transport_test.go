@@ -70,7 +70,7 @@ func unmount(t *testing.T, c *fuseconn.Conn, served chan error, force bool) {
 		if err != nil {
 			t.Errorf("Serve: %v", err)
 		}
-	case <-time.After(30 * time.Second):
+	case <-time.After(testenv.Patience):
 		t.Fatal("Serve does not end")
 	}
 }
@@ -184,7 +184,7 @@ func testKilledProcess(t *testing.T, over fuseconn.Transport) {
 			if err == nil {
 				t.Error("the read succeeded")
 			}
-		case <-time.After(30 * time.Second):
+		case <-time.After(testenv.Patience):
 			t.Fatalf("process %d outlives signal %v", i, sig)
 		}
 	}
@@ -292,7 +292,7 @@ func testKilledServer(t *testing.T, over fuseconn.Transport) {
 			if err == nil {
 				t.Error("a read succeeded without server")
 			}
-		case <-time.After(30 * time.Second):
+		case <-time.After(testenv.Patience):
 			t.Fatal("a read outlives the server")
 		}
 	}
