@@ -3,15 +3,18 @@
 package bench
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"scoutfs/base/text"
 	"scoutfs/host/procfs"
 )
 
@@ -50,7 +53,8 @@ type Job struct {
 	ownFiles bool // data files are named after the job, as fio does
 }
 
-func defaultJob() Job {
+// DefaultJob returns a job without any option.
+func DefaultJob() Job {
 	return Job{
 		Engine: "device", BlockSize: 4096, Depth: 1, NumJobs: 1, MixRead: 50, FixedBufs: true,
 		Files: 10000, DirFiles: 10000, Seed: 1, Each: true,
@@ -105,7 +109,7 @@ func ParseOutput(args []string) (out Output, err error) {
 // job; options of a job called global, or before the first name, apply to all following jobs.
 func ParseArgs(args []string) (jobs []Job, out Output, err error) {
 	out.Format = "normal"
-	global := defaultJob()
+	global := DefaultJob()
 	cur := &global
 	for i := 0; i < len(args); i++ {
 		key, val, has := strings.Cut(strings.TrimPrefix(args[i], "--"), "=")
@@ -284,13 +288,9 @@ func (j *Job) check() error {
 	} else if j.Engine == "path" && j.Op == "" {
 		j.Op = j.RW
 	}
-	if *name == "" {
-		*name = ops[0]
-	}
-	for _, op := range ops {
-		if op == *name {
-			return nil
-		}
+	*name = cmp.Or(*name, ops[0])
+	if slices.Contains(ops, *name) {
+		return nil
 	}
 	return bad("operation %q: engine %s has %s", *name, j.Engine, strings.Join(ops, ", "))
 }
@@ -327,20 +327,12 @@ func setSize(to *int, val string) error {
 	return err
 }
 
-// parseSize reads a number of bytes with fio's suffixes, powers of 1024.
 func parseSize(s string) (int64, error) {
-	digits := strings.TrimRight(strings.ToLower(s), "kmgtib")
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || n < 0 {
+	n, err := text.ParseSize(s)
+	if err != nil || n > math.MaxInt64 {
 		return 0, errors.New("not a size")
 	}
-	shift, ok := map[string]int{
-		"": 0, "b": 0, "k": 10, "m": 20, "g": 30, "t": 40,
-	}[strings.TrimSuffix(strings.TrimSuffix(strings.ToLower(s)[len(digits):], "ib"), "b")]
-	if !ok || n > math.MaxInt64>>shift {
-		return 0, errors.New("not a size")
-	}
-	return n << shift, nil
+	return int64(n), nil
 }
 
 // parseTime reads a duration: seconds, or with a unit.

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/base/syncs"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -182,7 +184,8 @@ func watch(parts []*Result, workers *sync.WaitGroup, show Progress) (rates []flo
 		for range steps {
 			rates = append(rates, float64(now-last)/RateStep.Seconds()/float64(steps))
 		}
-		if last = now; show != nil {
+		last = now
+		if show != nil {
 			show(now, time.Since(start))
 		}
 	}
@@ -232,10 +235,7 @@ func (j *Job) pace(ctx context.Context, start time.Time, total *step) {
 		return
 	}
 	if ahead := due - time.Since(start); ahead > 0 {
-		select {
-		case <-ctx.Done():
-		case <-time.After(ahead):
-		}
+		syncs.Sleep(ctx, ahead)
 	}
 }
 

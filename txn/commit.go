@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/alloc"
 	"scoutfs/base/invariants"
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/btree"
 	"scoutfs/format"
@@ -181,10 +182,7 @@ func (e *Engine) opened(lt *format.LogTrees) error {
 		return fmt.Errorf("txn: %w: seq %d after %d", err, lt.GetTransSeq, e.seq.Load())
 	}
 	if old := e.treeNr.Swap(lt.Nr); old != 0 && old != lt.Nr {
-		select {
-		case e.mergeDue <- struct{}{}: // the old one is about to be merged
-		default:
-		}
+		syncs.Wake(e.mergeDue) // the old one is about to be merged
 	}
 	e.seq.Store(lt.GetTransSeq)
 	return nil
@@ -416,8 +414,8 @@ func (e *Engine) stepWrite(a *attempt) error {
 }
 
 // stepCommit has the server make the transaction durable. If that fails, a server may have made the
-// commit and opened the next transaction, and failed before it responded. An older server refuses
-// to repeat such a commit, but has the open transaction.
+// commit and opened the next transaction, and failed before it responded. The original's server
+// refuses to repeat such a commit, but has the open transaction.
 func (e *Engine) stepCommit(a *attempt) error {
 	invariants.Check(e.space.tree.Writer.DirtyBlocks() == 0, "commit of log trees with dirty blocks")
 	if a.committed {

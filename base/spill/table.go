@@ -84,7 +84,7 @@ func (w *Writer) passUp(height int) {
 
 func (w *Writer) flush(height int) Root {
 	p := w.levels[height]
-	//lint:ignore SA1019 S2 is the stored format, which earlier releases must read.
+	//lint:ignore SA1019 S2 is the stored format, which release 0.7 must read.
 	w.packed = s2.Encode(w.packed[:cap(w.packed)], p.bytes)
 	r := Root{w.size, int64(len(w.packed)), xxhash.Sum64(w.packed), height}
 	if w.err == nil {
@@ -206,7 +206,8 @@ func (t *Table) seek(key string) (*cursor, error) {
 
 func (c *cursor) enter(r Root) error {
 	list, err := c.table.page(r)
-	if list = seek(list, c.from); r.Height == 0 {
+	list = seek(list, c.from)
+	if r.Height == 0 {
 		c.leaf = list
 	} else {
 		c.above = append(c.above, list)
@@ -223,7 +224,8 @@ func (c *cursor) settle() error {
 			continue
 		}
 		v := c.above[last][0].value
-		if c.above[last] = c.above[last][1:]; len(v) != 3*8 {
+		c.above[last] = c.above[last][1:]
+		if len(v) != 3*8 {
 			return ErrDamaged
 		}
 		child := Root{int64(Number(v, 0)), int64(Number(v, 1)), Number(v, 2), c.table.root.Height - last - 1}

@@ -52,7 +52,8 @@ const LeastBytes = format.SmallSize
 func ProgressOn(terminal io.Writer) func(changed int) {
 	total, last := 0, time.Now()
 	return func(changed int) {
-		if total += changed; time.Since(last) >= time.Second {
+		total += changed
+		if time.Since(last) >= time.Second {
 			last = time.Now()
 			fmt.Fprintf(terminal, "%d inodes counted\r", total) // the table is wider, and covers it
 		}
@@ -101,9 +102,6 @@ func Print(out io.Writer, list []Status, asJSON bool) error {
 
 // withUnit writes bytes as the option --limit takes them.
 func withUnit(bytes uint64) string {
-	n, unit := float64(bytes), 0
-	for ; n >= 1024; unit++ {
-		n /= 1024
-	}
-	return strings.TrimSuffix(strconv.FormatFloat(n, 'f', 1, 64), ".0") + strings.TrimSpace(" KMGTPE"[unit:unit+1])
+	n, unit := text.InUnits(float64(bytes))
+	return strings.TrimSuffix(strconv.FormatFloat(n, 'f', 1, 64), ".0") + strings.TrimSuffix(unit, "B")
 }

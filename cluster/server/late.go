@@ -132,7 +132,7 @@ func (l *lateMounts) judge(list []lock.Late) {
 func (l *lateMounts) judgeLocked(x *lock.Late) {
 	m := l.mounts[x.Rid]
 	if m == nil {
-		m = &lateMount{LateMount: LateMount{Rid: x.Rid}}
+		m = &lateMount{Rid: x.Rid}
 		l.mounts[x.Rid] = m
 	}
 	m.Addr, m.Locks, m.Lock, m.Mode = l.s.members.addr(x.Rid), x.Locks, lock.Describe(x.Key), x.Mode
@@ -187,7 +187,8 @@ func (l *lateMounts) askHealth(m *lateMount) bool {
 	err := rpc.MountOpenInoMap.Send(l.s.net(), m.Rid, args, func(r format.NetOpenInoMap, err error) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if m.asking = false; err == nil || malformed(err) {
+		m.asking = false
+		if err == nil || malformed(err) {
 			h, ok := r.Health()
 			m.reported, m.Reports, m.Stalled = time.Now(), ok, h.Stalled
 		}

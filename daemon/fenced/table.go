@@ -3,6 +3,7 @@
 package fenced
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,8 +72,12 @@ func readTable(path string) (*hostTable, error) {
 	if err != nil {
 		return nil, err
 	}
+	decoded, err := decode(saved)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
 	t := &hostTable{Path: path}
-	for i, line := range strings.Split(string(text.Decode(saved)), "\n") {
+	for i, line := range strings.Split(string(decoded), "\n") {
 		words, err := split(line)
 		if err == nil && len(words) > 0 {
 			err = t.add(i+1, words)
@@ -257,9 +262,7 @@ func (t *hostTable) host(addr netip.Addr) hostEntry {
 		if slices.Contains(h.Addrs, s.Addrs[0]) {
 			levels[s.Level] = append(levels[s.Level], s)
 			h.PowerOn = h.PowerOn || s.PowerOn
-			if h.SSH == "" {
-				h.SSH = s.SSH
-			}
+			h.SSH = cmp.Or(h.SSH, s.SSH)
 		}
 	}
 	h.Levels = slices.DeleteFunc(levels[:], func(l []powerSwitch) bool { return l == nil })

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/format"
 )
@@ -27,7 +28,7 @@ func (p *Pair) Pulse(ctx context.Context, rid format.Rid, wanted func() bool) {
 	tick := time.NewTicker(Interval)
 	defer tick.Stop()
 	var seen Stamp
-	place := dataPulses + format.Blkno(rid%pulseCount) // a mount of release 0.4 stays in this block
+	place := dataPulses + format.Blkno(rid%pulseCount)
 	for own := (pulse{Rid: rid}); ; {
 		select {
 		case <-ctx.Done():
@@ -86,12 +87,10 @@ func Listen(ctx context.Context, data block.Device, fsid uint64, wanted []format
 }
 
 func pause(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
+	if !syncs.Sleep(ctx, watchPoll) {
 		return ctx.Err()
-	case <-time.After(watchPoll):
-		return nil
 	}
+	return nil
 }
 
 // Hears is [Listen] for one mount.

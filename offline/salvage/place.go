@@ -61,7 +61,8 @@ func (r *rebuild) keepFragment(p *patient) {
 	}
 	f := fragment{of: p}
 	f.setExtents(online)
-	if f.in.Size = online[len(online)-1].end() << format.SmallShift; p.hasInode() && !p.hasStaleData {
+	f.in.Size = online[len(online)-1].end() << format.SmallShift
+	if p.hasInode() && !p.hasStaleData {
 		f.in.Size = p.in.Size
 	}
 	r.fragments = append(r.fragments, f)
@@ -88,7 +89,8 @@ func (r *rebuild) place() error {
 		if !p.isGone && !p.isStale && !p.isDir() && nlink < p.in.Nlink && r.lost.meets(inodeSpan(p.ino)) {
 			p.note(Changed, "it has lost "+text.Counted(int(p.in.Nlink-nlink), "name", "names"))
 		}
-		if p.in.Nlink = nlink; p.isChanged {
+		p.in.Nlink = nlink
+		if p.isChanged {
 			p.in.MetaSeq, p.in.Version = r.seq, p.in.Version+1
 		}
 	}
@@ -299,7 +301,7 @@ func (r *rebuild) addFragments() error {
 	var list []extent
 	at := uint64(0)
 	for start, n := range blockset.InNeither(r.usedData, r.freeData, uint64(format.FirstDataBlkno)) {
-		list, at = append(list, extent{start: at, n: n, Extent: format.Extent{Blkno: format.Blkno(start)}}), at+n
+		list, at = append(list, extent{start: at, n: n, Blkno: format.Blkno(start)}), at+n
 	}
 	if len(list) == 0 {
 		return nil
@@ -313,7 +315,7 @@ func (r *rebuild) addFragments() error {
 }
 
 func (r *rebuild) newFile(mode uint32) *patient {
-	p := &patient{file: file{ino: r.nextIno, inodeLen: format.InodeSize(r.super.FmtVers)}, isChanged: true}
+	p := &patient{ino: r.nextIno, inodeLen: format.InodeSize(r.super.FmtVers), isChanged: true}
 	p.in = format.Inode{
 		Mode: mode, DataSeq: r.seq, DataVersion: 1, NextReaddirPos: format.FirstReaddirPos,
 		Atime: r.now, Ctime: r.now, Mtime: r.now, Crtime: r.now,
@@ -336,7 +338,8 @@ func (r *rebuild) putAside(p *patient, base string) error {
 			top = r.newFile(unix.S_IFDIR | 0o700)
 			r.attach(top, link{dir: at.dir, name: at.base})
 		}
-		if at = (name{top.ino, fmt.Sprint("salvage-", r.seq)}); !top.isDir() || top.in.UID != 0 {
+		at = (name{top.ino, fmt.Sprint("salvage-", r.seq)})
+		if !top.isDir() || top.in.UID != 0 {
 			at = name{format.RootIno, fmt.Sprint(lostAndFound, "-salvage-", r.seq)}
 		}
 		for {
