@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive/importer/ledger"
 	"scoutfs/archive/importer/listing"
 	"scoutfs/archive/inode"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	"scoutfs/base/spill"
 	"scoutfs/format"
@@ -197,7 +198,7 @@ func (b *balance) relist(ctx context.Context, l *ledger.Ledger) bool {
 	if kind, _ := b.stateOf(l); kind != "" || l.Form == ledger.Lists {
 		return true
 	}
-	from, err := b.env.OpenSource(ctx, b.status.Address)
+	from, err := b.env.OpenSource(ctx, b.status.Address, objects.Options{})
 	if err == nil {
 		l.HasChanged, err = listing.HasChanged(ctx, from, l.Scope, l.Digest)
 	}

@@ -18,6 +18,7 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	"scoutfs/format"
 )
@@ -66,7 +67,7 @@ func (a *Archive) lineage(ctx context.Context, address string) (list []string) {
 	} else if destination.IsDirectory(address) {
 		ctx, cancel := context.WithTimeout(ctx, quickProbe)
 		defer cancel()
-		from, _ := a.env.OpenSource(ctx, address)
+		from, _ := a.env.OpenSource(ctx, address, objects.Options{})
 		if tree, ok := from.(source.Tree); ok {
 			list, _ = tree.Lineage(ctx)
 		}
@@ -166,7 +167,7 @@ func (s *survey) probeSource(ctx context.Context, from string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, quickProbe)
 	defer cancel()
-	_, err := s.env.OpenSource(ctx, address)
+	_, err := s.env.OpenSource(ctx, address, objects.Options{})
 	return env.Wrap(err, "%s", address)
 }
 

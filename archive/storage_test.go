@@ -23,7 +23,6 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
@@ -406,7 +405,7 @@ func TestSealedRepack(t *testing.T) {
 
 // TestSealedSegments resumes a copy across a rotation, so that its segments have different keys.
 func TestSealedSegments(t *testing.T) {
-	for _, traits := range []traits.Traits{{}, ColdBucket.Traits} {
+	for _, traits := range []objects.Traits{{}, ColdBucket.Traits} {
 		synctest.Test(t, func(t *testing.T) {
 			w := BareWorld(t)
 			old := w.InitSaving(Storage{Compress: true, Encrypt: true}, Store1)

@@ -19,7 +19,7 @@ import (
 
 	. "scoutfs/archive"
 	"scoutfs/archive/env"
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/users"
 	"scoutfs/client"
 	"scoutfs/format"
@@ -262,7 +262,7 @@ func TestUsersTakeTurns(t *testing.T) {
 	inOffice(t, func(t *testing.T, o office) {
 		names := []string{"a1", "a2", "a3", "b1", "b2"}
 		o.Released(names...)
-		o.Store1.Set(simtest.Condition{Traits: traits.Traits{IsSerial: true}})
+		o.Store1.Set(simtest.Condition{Traits: objects.Traits{IsSerial: true}})
 		o.serve(MaxUserFiles)
 		owners := make(map[format.Ino]string)
 		for _, name := range names {

@@ -42,7 +42,7 @@ func newArchiveDisk(t *testing.T) *archiveDisk {
 	d.run("mount", "-o", "loop", d.image, d.mnt)
 	t.Cleanup(func() { _, _ = command(limit, "umount", d.mnt) })
 	var err error
-	if d.Store, err = objects.Open(t.Context(), d.mnt); err != nil {
+	if d.Store, err = objects.Open(t.Context(), d.mnt, objects.Options{}); err != nil {
 		t.Fatal(err)
 	}
 	d.put(objects.Marker, 0)
@@ -51,7 +51,7 @@ func newArchiveDisk(t *testing.T) *archiveDisk {
 
 func (d *archiveDisk) put(key string, size int) {
 	d.Helper()
-	if err := d.Put(d.Context(), key, bytes.NewReader(make([]byte, size)), int64(size)); err != nil {
+	if err := d.Put(d.Context(), key, bytes.NewReader(make([]byte, size)), int64(size), objects.Options{}); err != nil {
 		d.Fatal(err)
 	}
 }
@@ -62,7 +62,7 @@ func (d *archiveDisk) has(key string, size int64) bool {
 	if list, err := os.ReadDir(filepath.Join(d.mnt, ".tmp")); err != nil || len(list) != 0 {
 		d.Errorf("unfinished objects: %v, %v", list, err)
 	}
-	info, err := d.Stat(d.Context(), key)
+	info, err := d.Stat(d.Context(), key, objects.Options{})
 	if err != nil && !errors.Is(err, syscall.ENOENT) {
 		d.Error(err)
 	}
@@ -74,7 +74,7 @@ func TestArchiveDiskFull(t *testing.T) {
 	d := newArchiveDisk(t)
 	for _, size := range []int64{1 << 30, -1} {
 		body := &io.LimitedReader{R: zeros{}, N: 1 << 30}
-		err := d.Put(t.Context(), "a", body, size)
+		err := d.Put(t.Context(), "a", body, size, objects.Options{})
 		if !errors.Is(err, syscall.ENOSPC) || d.has("a", size) || size > 0 && body.N != 1<<30 {
 			t.Errorf("size %d: %v after %d bytes", size, err, 1<<30-body.N)
 		}
@@ -91,9 +91,9 @@ func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 func TestArchiveDiskIsRead(t *testing.T) {
 	d := newArchiveDisk(t)
 	const text, off = "the contents of a file", 1536
-	noError(t, "put", d.Put(t.Context(), "a", strings.NewReader(strings.Repeat(" ", off)+text), -1))
+	noError(t, "put", d.Put(t.Context(), "a", strings.NewReader(strings.Repeat(" ", off)+text), -1, objects.Options{}))
 	read := func() string {
-		r, err := d.Open(t.Context(), "a", off, int64(len(text)))
+		r, err := d.Open(t.Context(), "a", off, int64(len(text)), objects.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +125,7 @@ func TestArchiveDiskHangs(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	began := time.Now()
-	err := d.Put(ctx, "a", strings.NewReader("a"), 1)
+	err := d.Put(ctx, "a", strings.NewReader("a"), 1, objects.Options{})
 	if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) > 30*time.Second {
 		t.Errorf("%v after %v", err, time.Since(began))
 	}
@@ -148,10 +148,11 @@ func TestArchiveDiskUnmounted(t *testing.T) {
 	d := newArchiveDisk(t)
 	d.put("a", 5)
 	d.run("umount", d.mnt)
-	if err := d.Put(t.Context(), "b", strings.NewReader("b"), 1); !errors.Is(err, objects.ErrNoMarker) {
+	if err := d.Put(t.Context(), "b", strings.NewReader("b"), 1, objects.Options{}); !errors.Is(err,
+		objects.ErrNoMarker) {
 		t.Error(err)
 	}
-	if _, err := d.Stat(t.Context(), "a"); !errors.Is(err, objects.ErrNoMarker) {
+	if _, err := d.Stat(t.Context(), "a", objects.Options{}); !errors.Is(err, objects.ErrNoMarker) {
 		t.Error(err)
 	}
 	if list, err := os.ReadDir(d.mnt); err != nil || len(list) != 0 {
@@ -169,7 +170,7 @@ func TestArchiveDiskPowerCut(t *testing.T) {
 	d := newArchiveDisk(t)
 	d.put("objects/3f/old", 5)
 	d.run("sync", "-f", d.mnt)
-	if err := d.Delete(t.Context(), "objects/3f/old"); err != nil {
+	if err := d.Delete(t.Context(), "objects/3f/old", objects.Options{}); err != nil {
 		t.Fatal(err)
 	}
 	d.put("objects/4a/b/new", 3<<20)

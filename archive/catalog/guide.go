@@ -18,7 +18,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/traits"
 	"scoutfs/base/spill"
 	"scoutfs/format"
 )
@@ -250,7 +249,7 @@ func DeleteStrayGuides(ctx context.Context, store destination.Store, mayDelete f
 		if err := mayDelete(); err != nil {
 			return err
 		}
-		if err := store.Delete(ctx, o.Key); env.Ignore(err, traits.ErrLocked) != nil {
+		if err := store.Delete(ctx, o.Key); env.Ignore(err, objects.ErrLocked) != nil {
 			return err
 		}
 	}

@@ -82,7 +82,9 @@ type countingStore struct {
 	n  *reads
 }
 
-func (s countingStore) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (s countingStore) Open(
+	ctx context.Context, key string, off, n int64, opts objects.Options,
+) (io.ReadCloser, error) {
 	s.mu.Lock()
 	switch {
 	case s.String() != Store1:
@@ -98,7 +100,7 @@ func (s countingStore) Open(ctx context.Context, key string, off, n int64) (io.R
 		s.n.objects++
 	}
 	s.mu.Unlock()
-	return s.Store.Open(ctx, key, off, n)
+	return s.Store.Open(ctx, key, off, n, opts)
 }
 
 func countReads(h *Node, c Command) (n reads) {
@@ -106,8 +108,8 @@ func countReads(h *Node, c Command) (n reads) {
 	p := h.Process()
 	open, mu := p.Env.OpenStore, new(sync.Mutex)
 	p.Env.Spill.Memory = 0
-	p.Env.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
-		s, err := open(ctx, address)
+	p.Env.OpenStore = func(ctx context.Context, address string, opts objects.Options) (objects.Store, error) {
+		s, err := open(ctx, address, opts)
 		return countingStore{s, mu, &n}, err
 	}
 	if err := FailureOf(RunIn(p, c)); err != nil {

@@ -12,8 +12,8 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 )
@@ -78,12 +78,12 @@ func TestLargeFilesAreCopiedSideBySide(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		cores, streams int
-		traits         traits.Traits
+		traits         objects.Traits
 		puts           Waves
 	}{
-		{"small host", 2, 0, traits.Traits{}, Waves{Calls: 32, Waits: 8, Widest: 4}},
-		{"32 cores", 32, 0, traits.Traits{}, Waves{Calls: 32, Waits: 2, Widest: 16}},
-		{"one stream", 32, 1, traits.Traits{}, Waves{Calls: 32, Waits: 32, Widest: 1}},
+		{"small host", 2, 0, objects.Traits{}, Waves{Calls: 32, Waits: 8, Widest: 4}},
+		{"32 cores", 32, 0, objects.Traits{}, Waves{Calls: 32, Waits: 2, Widest: 16}},
+		{"one stream", 32, 1, objects.Traits{}, Waves{Calls: 32, Waits: 32, Widest: 1}},
 	} {
 		WithBucket(t, func(t *testing.T, w *World) {
 			w.EditPolicy(`size = "256M"`, `size = "8K"`)
@@ -155,7 +155,7 @@ func TestObjectIsReadInRanges(t *testing.T) {
 
 func TestTapeIsReadSerially(t *testing.T) {
 	WithBucket(t, func(t *testing.T, w *World) {
-		w.Store1.Set(simtest.Condition{Traits: traits.Traits{IsSlow: true, IsSerial: true, Drives: 1}})
+		w.Store1.Set(simtest.Condition{Traits: objects.Traits{IsSlow: true, IsSerial: true, Drives: 1}})
 		for _, name := range []string{"a", "b", "c"} {
 			w.ArchiveAlone(name, 20*Piece)
 		}

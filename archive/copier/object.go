@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/traits"
 	"scoutfs/client"
 )
 
@@ -40,11 +39,11 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 			return errLeftOut
 		}
 	}
-	hinted := ctx
+	var hint int64
 	if size < 0 { // a bucket then takes smaller parts
-		hinted = traits.WithSizeHint(ctx, r.mostBytes(items))
+		hint = r.mostBytes(items)
 	}
-	out, end := r.create(hinted, s, destination.ObjectKey(at.Object), size)
+	out, end := r.create(ctx, s.WithSizeHint(hint), destination.ObjectKey(at.Object), size)
 	defer func() { err = end(err) }()
 	var storeErr error
 	w := l.newWriter(env.WriterFunc(func(b []byte) (n int, _ error) {

@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 )
@@ -53,7 +53,7 @@ func TestTrustedUploadMustBeReadable(t *testing.T) {
 		for _, hasWarmIndexes := range []bool{false, true} {
 			WithBucket(t, func(t *testing.T, w *World) {
 				w.Store1.Set(simtest.Condition{
-					Traits: traits.Traits{HasRanges: true, TrustsUploads: true, WarmIndexes: hasWarmIndexes},
+					Traits: objects.Traits{HasRanges: true, TrustsUploads: true, WarmIndexes: hasWarmIndexes},
 				})
 				w.CutFile(2)
 				p := w.Hooked(func(c simtest.Call, do func() error) error {
@@ -73,7 +73,7 @@ func TestTrustedUploadMustBeReadable(t *testing.T) {
 
 func TestTrustedColdUploadIsNotFetched(t *testing.T) {
 	WithBucket(t, func(t *testing.T, w *World) {
-		w.Store1.Set(simtest.Condition{Cold: time.Hour, Traits: traits.Traits{HasRanges: true, TrustsUploads: true}})
+		w.Store1.Set(simtest.Condition{Cold: time.Hour, Traits: objects.Traits{HasRanges: true, TrustsUploads: true}})
 		w.CutFile(2)
 		p := w.Hooked(func(c simtest.Call, do func() error) error {
 			if c.Op == "store.Warm" {

@@ -16,7 +16,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/traits"
 	"scoutfs/format"
 )
 
@@ -62,10 +61,11 @@ func (it *item) weight() int64 {
 // work, and [round.run] does it.
 type round struct {
 	*Copier
-	purpose purpose
-	to      string // the name of the destination
-	limits  limits
-	report  *env.Report
+	destinations *destination.Set
+	purpose      purpose
+	to           string // the name of the destination
+	limits       limits
+	report       *env.Report
 	// awaitsFull postpones the items that do not fill an object, so that later files can join them.
 	awaitsFull bool
 	began      time.Time
@@ -86,7 +86,7 @@ type round struct {
 func (c *Copier) newRound(p purpose, to string, report *env.Report) *round {
 	l := c.limitsFor(to)
 	r := &round{
-		Copier: c, purpose: p, to: to, report: report, limits: l, later: agenda{},
+		Copier: c, destinations: c.destinations, purpose: p, to: to, report: report, limits: l, later: agenda{},
 		segments: env.NewLock(l.width), writing: env.NewLock(l.width), began: c.env.Now(),
 	}
 	if l.readsBeside() { // a second round must not double what is written at once
@@ -229,7 +229,7 @@ func (r *round) inputs(f *inode.File) []*container.Copy {
 // states of the files.
 func (r *round) run(ctx context.Context) error {
 	// If the data comes from a busy destination, giving up would waste all that was copied.
-	ctx = traits.WithPatience(ctx, traits.LongPatience)
+	r.destinations = r.destinations.Patient()
 	r.verify(ctx)
 	r.addDigests(ctx)
 	batches := r.split()

@@ -15,7 +15,7 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 )
@@ -138,13 +138,13 @@ func TestRepackSparesCopyInProgress(t *testing.T) {
 	})
 }
 
-func TestSegmentsMoveInParallel(t *testing.T) { expectSegmentsAtOnce(t, traits.Traits{}, 4) }
+func TestSegmentsMoveInParallel(t *testing.T) { expectSegmentsAtOnce(t, objects.Traits{}, 4) }
 
 func TestSegmentsOfOneDriveMoveInTurn(t *testing.T) {
-	expectSegmentsAtOnce(t, traits.Traits{IsSerial: true}, 1)
+	expectSegmentsAtOnce(t, objects.Traits{IsSerial: true}, 1)
 }
 
-func expectSegmentsAtOnce(t *testing.T, store traits.Traits, want int64) {
+func expectSegmentsAtOnce(t *testing.T, store objects.Traits, want int64) {
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Store1.Set(simtest.Condition{Traits: store})
 		w.CutFile(8)

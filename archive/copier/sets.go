@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
 	"scoutfs/archive/state"
-	"scoutfs/archive/traits"
 	"scoutfs/base/spill"
 	"scoutfs/format"
 )
@@ -241,7 +240,7 @@ func (w *sweep) run(ctx context.Context) error {
 		}
 		if err := w.store.Delete(ctx, key); err == nil {
 			w.env.Add(w.report, env.Report{Objects: 1, Bytes: int64(spill.Number(size, 0))})
-		} else if !env.Is(err, traits.ErrLocked) {
+		} else if !env.Is(err, objects.ErrLocked) {
 			return err
 		}
 	}

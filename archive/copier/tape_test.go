@@ -144,9 +144,9 @@ func TestBackupReplacesImportThatTapeHasLost(t *testing.T) {
 		w.Run(Importing(ImportOptions{}, nil))
 		w.Run(RunNow)
 		w.ExpectState(Pending, "old/a")
-		for o, err := range pool.List(w.T.Context(), "objects/") {
+		for o, err := range pool.List(w.T.Context(), "objects/", objects.Options{}) {
 			if err == nil {
-				err = pool.Delete(w.T.Context(), o.Key)
+				err = pool.Delete(w.T.Context(), o.Key, objects.Options{})
 			}
 			if err != nil {
 				w.T.Fatal(err)

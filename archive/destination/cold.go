@@ -15,15 +15,19 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
-	"scoutfs/archive/traits"
 )
 
 // IndexesPrefix and the ID of an object are the key of its warm index. That is a copy of the last
 // bytes of the object, which stays readable while the object is cold.
 const IndexesPrefix = objects.Readable + "indexes/"
 
-// Traits says how the store should be used.
-func (s Store) Traits() traits.Traits { return traits.Of(s.raw) }
+// Traits says how the store should be used. They are zero until it was opened.
+func (s Store) Traits() objects.Traits {
+	if s.raw == nil {
+		return objects.Traits{}
+	}
+	return s.raw.Traits()
+}
 
 // explainCold names the cause if an object is cold that was stored in a readable class.
 func explainCold(key string, err error) error {

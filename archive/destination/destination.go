@@ -15,20 +15,34 @@ import (
 	"time"
 
 	"scoutfs/archive/env"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
 	"scoutfs/archive/sealed"
 	"scoutfs/archive/state"
-	"scoutfs/archive/traits"
 )
 
 // Set is the destinations of the policy that is in force.
 type Set struct {
 	*shared
-	isHasty    bool // see [Set.Hasty]
-	leavesCold bool // see [Set.WithoutFetches]
+	manner
 }
 
-// shared is what a set has in common with the results of [Set.Hasty] and [Set.WithoutFetches].
+// manner is how one caller uses the stores.
+type manner struct {
+	isHasty    bool // see [Set.Hasty]
+	leavesCold bool // see [Set.WithoutFetches]
+	given      objects.Options
+}
+
+// options returns those of a call to a store.
+func (m manner) options() objects.Options {
+	if m.isHasty {
+		m.given.Patience = cmp.Or(m.given.Patience, objects.NoPatience)
+	}
+	return m.given
+}
+
+// shared is what the sets of all manners have in common.
 type shared struct {
 	env     *env.Env
 	dir     *state.Dir
@@ -55,20 +69,32 @@ func NewSet(e *env.Env, dir *state.Dir) *Set {
 }
 
 // Hasty returns the same destinations for a caller that has another one to turn to. Calls to their
-// stores fail after 10 s without progress, and by default have no [traits.Patience].
-func (set *Set) Hasty() *Set {
-	hasty := *set
-	hasty.isHasty = true
-	return &hasty
+// stores fail after 10 s without progress, and wait for no busy server.
+func (set Set) Hasty() *Set {
+	set.isHasty = true
+	return &set
+}
+
+// Patient returns the same destinations for a caller that waits for a busy server even if it is
+// hasty.
+func (set Set) Patient() *Set {
+	set.given.Patience = objects.LongPatience
+	return &set
+}
+
+// Fresh returns the same destinations for a verification, which must use nothing that a store has
+// cached before.
+func (set Set) Fresh() *Set {
+	set.given.Epoch = sealed.NewEpoch()
+	return &set
 }
 
 // WithoutFetches returns the same destinations for a caller that must not order cold objects, which
 // may cost money. A read of such an object still fails with [objects.ErrCold], but the store or the
 // source is not asked to fetch it.
-func (set *Set) WithoutFetches() *Set {
-	limited := *set
-	limited.leavesCold = true
-	return &limited
+func (set Set) WithoutFetches() *Set {
+	set.leavesCold = true
+	return &set
 }
 
 // MayFetch reports whether a read of a cold object asks its store to fetch that object.
@@ -108,7 +134,7 @@ func (set *Set) IsDirectory(name string) bool { return strings.HasPrefix(set.Get
 // StandsStill reports whether a destination is a bucket from which no range has arrived lately.
 func (set *Set) StandsStill(name string) bool {
 	arrived := set.Get(name).arrived.Load()
-	return set.Traits(name).HasRanges && (arrived == nil || time.Since(*arrived) >= traits.HasteTime)
+	return set.Traits(name).HasRanges && (arrived == nil || time.Since(*arrived) >= objects.HasteTime)
 }
 
 // Failing returns the last failure of each destination or source that fails.
@@ -142,8 +168,7 @@ func FailureOf(err error) state.Failure {
 // copies look lost, so the marker must fit.
 func (set *Set) Store(ctx context.Context, name string) (Store, error) {
 	s, err := set.sharedStore(ctx, name)
-	s.isHasty = set.isHasty
-	s.leavesCold = set.leavesCold
+	s.manner = set.manner
 	return s, err
 }
 
@@ -165,7 +190,7 @@ func (set *Set) sharedStore(ctx context.Context, name string) (Store, error) {
 	if err == nil {
 		err = s.CheckForm(set.dir.Policy(), name)
 	}
-	if env.Is(err, ErrStalled, sealed.ErrKey, traits.ErrBusy) {
+	if env.Is(err, ErrStalled, sealed.ErrKey, objects.ErrBusy) {
 		return s, err
 	}
 	if err != nil {

@@ -79,6 +79,8 @@ type Fetcher struct {
 	Pace func(n int) error
 	// IsHasty gives the requests that start from now on the time limit of [Set.Hasty].
 	IsHasty bool
+	// Haste is for the same requests, if their reader has another copy to turn to. It may be nil.
+	Haste *objects.Haste
 	// LeavesCold keeps a read from asking for a cold object. The caller uses [Set.Warm].
 	LeavesCold bool
 	// IsUrgent is for a recall that an application waits for. It needs no stream of the others.
@@ -112,10 +114,11 @@ func (set *Set) NewFetcher() *Fetcher {
 	}
 }
 
-// Destinations returns the destinations with the time limit that the fetcher has now.
+// Destinations returns the destinations with the time limits that the fetcher has now.
 func (f *Fetcher) Destinations() *Set {
 	set := *f.set
 	set.isHasty = f.IsHasty
+	set.given.Haste = f.Haste
 	return &set
 }
 
@@ -181,6 +184,7 @@ func (f *Fetcher) Beside() *Fetcher {
 	other := f.set.NewFetcher()
 	other.Pace = f.Pace
 	other.IsHasty = f.IsHasty
+	other.Haste = f.Haste
 	other.LeavesCold = f.LeavesCold
 	other.IsUrgent = f.IsUrgent
 	other.SharesRanges = f.SharesRanges

@@ -14,7 +14,6 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
-	"scoutfs/archive/traits"
 )
 
 // credit is how much of a pause a transfer may make up for. Without it the time that the store
@@ -47,7 +46,7 @@ func (l *limiter) reader(ctx context.Context, key string, r io.Reader) io.Reader
 			if err := env.Sleep(ctx, delay); err != nil {
 				return 0, err
 			}
-			traits.ReportProgress(ctx)
+			objects.ReportProgress(ctx)
 		}
 		return n, err
 	})

@@ -39,11 +39,10 @@ const sealedFormat = 1
 // Open returns the store at an address and its marker, which is zero if it has none. The error
 // matches [sealed.ErrKey] unless this process has a key of the store.
 func (set *Set) Open(ctx context.Context, address string) (s Store, _ Marker, err error) {
-	s.isHasty = set.isHasty
-	s.leavesCold = set.leavesCold
+	s.manner = set.manner
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
-	if s.raw, err = set.env.OpenStore(dog.ctx, address); err != nil {
+	if s.raw, err = set.env.OpenStore(dog.ctx, address, s.options()); err != nil {
 		return s, Marker{}, err
 	}
 	m, form, err := s.readMarker(ctx)

@@ -9,8 +9,6 @@ import (
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
-
-	"scoutfs/archive/traits"
 )
 
 // SortForRecall sorts objects by their age, and those of a store with an order of its own by that
@@ -48,14 +46,13 @@ func (set *Set) SortForRecall(ctx context.Context, places []Place) map[Place]uin
 
 func (set *Set) positions(ctx context.Context, name string, keys []string) map[string]string {
 	s, err := set.Hasty().Store(ctx, name)
-	store, ok := s.raw.(traits.Ordered)
-	if err != nil || !ok {
+	if err != nil {
 		return nil
 	}
 	s.isHasty = false // the destination has answered, and may need long to find many objects
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
-	positions, err := store.Positions(dog.ctx, ObjectsPrefix, keys)
+	positions, err := s.raw.Positions(dog.ctx, ObjectsPrefix, keys)
 	if err != nil {
 		set.env.Log.Warn("cannot get the order of a destination, so the recall may be slow", "destination", name,
 			"err", err)

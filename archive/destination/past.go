@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 	"scoutfs/base/text"
 )
 
@@ -25,8 +24,8 @@ import (
 // keys and dumps, so nothing that is stored can have a say in it.
 
 // AsOf returns a store for reading that lacks the owners, dumps and guides which its server has
-// stored after a time. With [traits.FixedDates] it lacks all later keys. Otherwise any writer could
-// replace the older objects too, so later ones may still supply copies of older data.
+// stored after a time. With [objects.FixedDates] it lacks all later keys. Otherwise any writer
+// could replace the older objects too, so later ones may still supply copies of older data.
 //
 // Any goroutine may tell excluded of a listed dump or object that the server dates after the time,
 // although its name does not.
@@ -65,10 +64,10 @@ func (s Store) AsOf(
 }
 
 // HasFixedDates reports whether no writer can change the date of a key.
-func (s Store) HasFixedDates() bool { return traits.DatesOf(s.bottom()) == traits.FixedDates }
+func (s Store) HasFixedDates() bool { return s.Traits().Dates == objects.FixedDates }
 
 func (s Store) goesByServer(choice env.Dates) bool {
-	return choice != env.ArchiveDates && traits.DatesOf(s.bottom()) != traits.LooseDates
+	return choice != env.ArchiveDates && s.Traits().Dates != objects.LooseDates
 }
 
 // ShownFrom returns the earliest time from t on for which [Store.AsOf] has those of some keys that
@@ -147,35 +146,29 @@ func (s Store) WithKnownKeys(
 	last := s.seal.Name(ownerKey(nr))
 	isOwner := func(key string) bool { return strings.HasPrefix(key, OwnersPrefix) }
 	s = s.hiding(filter{concerns: isOwner, hides: func(o objects.Info) bool { return o.Key > last }})
-	s.seal.Unopened = func(ctx context.Context, key, id string, err error) error {
+	s.seal.Unopened = func(ctx context.Context, key, id string, err error, opts objects.Options) error {
 		switch {
 		case !at.IsZero() && isNamedAfter(key, at):
 		case hasNewer && !isOwner(key):
 			missed(key, err)
 		default:
-			return s.judgeMissingKey(ctx, key, id, err)
+			return s.judgeMissingKey(ctx, key, id, err, opts)
 		}
 		return fmt.Errorf("%v: %w", err, unix.ENOENT)
 	}
 	return s, nil
 }
 
-// bottom returns the store below compression and encryption.
-func (s Store) bottom() objects.Store {
-	if s.seal != nil {
-		return s.seal.Raw()
-	}
-	return s.raw
-}
-
 func (s Store) hiding(f filter) Store {
-	f.Store = s.bottom()
-	s.raw = f
-	if s.seal != nil {
-		s.seal = sealed.New(s.raw, s.seal.Options)
-		s.raw = s.seal
-		s.seal.Unopened = s.judgeMissingKey
+	if s.seal == nil {
+		f.Store = s.raw
+		s.raw = f
+		return s
 	}
+	f.Store = s.seal.Raw()
+	s.seal = sealed.New(f, s.seal.Options)
+	s.raw = s.seal
+	s.seal.Unopened = s.judgeMissingKey
 	return s
 }
 
@@ -187,32 +180,26 @@ type filter struct {
 	sees     func(objects.Info) // is told of all that the store below lists; may be nil
 }
 
-// Traits is for [traits.Of].
-func (f filter) Traits() traits.Traits { return traits.Of(f.Store) }
-
-// Dates is for [traits.DatesOf].
-func (f filter) Dates() traits.Dates { return traits.DatesOf(f.Store) }
-
-func (f filter) Stat(ctx context.Context, key string) (objects.Info, error) {
-	o, err := f.Store.Stat(ctx, key)
+func (f filter) Stat(ctx context.Context, key string, opts objects.Options) (objects.Info, error) {
+	o, err := f.Store.Stat(ctx, key, opts)
 	if err == nil && f.concerns(key) && f.hides(o) {
 		return objects.Info{}, fmt.Errorf("%v: %s was stored later: %w", f, key, unix.ENOENT)
 	}
 	return o, err
 }
 
-func (f filter) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (f filter) Open(ctx context.Context, key string, off, n int64, opts objects.Options) (io.ReadCloser, error) {
 	if f.concerns(key) {
-		if _, err := f.Stat(ctx, key); err != nil {
+		if _, err := f.Stat(ctx, key, opts); err != nil {
 			return nil, err
 		}
 	}
-	return f.Store.Open(ctx, key, off, n)
+	return f.Store.Open(ctx, key, off, n, opts)
 }
 
-func (f filter) List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error] {
+func (f filter) List(ctx context.Context, prefix string, opts objects.Options) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
-		for o, err := range f.Store.List(ctx, prefix) {
+		for o, err := range f.Store.List(ctx, prefix, opts) {
 			if err == nil && f.sees != nil {
 				f.sees(o)
 			}

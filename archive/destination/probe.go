@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 )
 
 const (
@@ -39,10 +39,12 @@ func (set *Set) silent(name string, limit time.Duration) error {
 // Probe fails unless a destination answers within a limit, has its marker, and passes
 // [CheckPlace].
 func (set *Set) Probe(ctx context.Context, name string, limit time.Duration) error {
-	ctx, cancel := context.WithCancel(traits.Hasty(ctx))
+	impatient := *set
+	impatient.given.Patience = objects.NoPatience
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	select {
-	case err := <-set.startProbe(ctx, name):
+	case err := <-impatient.startProbe(ctx, name):
 		return err
 	case <-time.After(limit):
 		return set.silent(name, limit)
@@ -90,7 +92,7 @@ func (set *Set) Watch(ctx context.Context, name string, changed func(error)) {
 		// A probe that hangs keeps a thread, so the next one waits for it.
 		late := time.NewTimer(ProbeTime)
 		// A server that asks the probe to wait has answered.
-		result := set.startProbe(traits.WithProgress(ctx, func() { late.Reset(ProbeTime) }), name)
+		result := set.startProbe(objects.WithProgress(ctx, func() { late.Reset(ProbeTime) }), name)
 		for result != nil && ctx.Err() == nil {
 			select {
 			case err := <-result:

@@ -7,20 +7,21 @@ import (
 	"context"
 	"io"
 	"sort"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 )
 
 // reading is what the requests of a [Fetcher] for one object have in common.
 type reading struct {
 	at       Place
-	versions traits.Versions
+	versions sync.Map
 	// answered is closed when the first request has a response, or has failed. The others wait for
 	// that, so they name its version, and an object that is cold or gone costs one request.
 	answered chan struct{}
@@ -52,7 +53,7 @@ type rangeReader struct {
 	err     error          // follows data
 }
 
-// openRanges returns a reader for a part of an object in a store with [traits.Traits.HasRanges].
+// openRanges returns a reader for a part of an object in a store with [objects.Traits.HasRanges].
 func (f *Fetcher) openRanges(ctx context.Context, s Store, at Place, part container.Range) *rangeReader {
 	if f.object == nil || f.object.at != at {
 		f.object = &reading{at: at}
@@ -60,8 +61,9 @@ func (f *Fetcher) openRanges(ctx context.Context, s Store, at Place, part contai
 	kind := downloads
 	if f.IsUrgent {
 		kind = urgentDownloads
-		ctx = traits.Urgent(ctx)
 	}
+	s.given.IsUrgent = f.IsUrgent
+	s.given.Versions = &f.object.versions
 	d := f.set.Get(at.Destination)
 	r := &rangeReader{
 		store: s, object: f.object, queue: f.set.streamsFor(at.Destination, kind).NewQueue(),
@@ -72,7 +74,10 @@ func (f *Fetcher) openRanges(ctx context.Context, s Store, at Place, part contai
 	if f.SharesRanges {
 		r.pendingReads = &d.pendingReads
 	}
-	r.ctx, r.cancel = context.WithCancel(traits.WithVersions(ctx, &f.object.versions))
+	if f.Haste != nil { // further waits may follow before the reader turns to its other copy
+		r.queue.Patience = objects.HasteTime
+	}
+	r.ctx, r.cancel = context.WithCancel(ctx)
 	return r
 }
 
@@ -131,9 +136,10 @@ func (r *rangeReader) request() {
 			if r.isUrgent {
 				defer r.urgent.begin()()
 			}
-			ctx := traits.WithYield(r.ctx, func() bool { return !own.isUrgent.Load() && r.urgent.needsLink() })
-			n, err := own.fill(ctx, func(b []byte, off int64) (int, error) {
-				return r.fetch(ctx, b, off, isFirst, answered)
+			s := r.store
+			s.given.Yields = func() bool { return !own.isUrgent.Load() && r.urgent.needsLink() }
+			n, err := own.fill(r.ctx, func(b []byte, off int64) (int, error) {
+				return r.fetch(s, b, off, isFirst, answered)
 			})
 			return step.Buffer[:n], err
 		})
@@ -142,16 +148,14 @@ func (r *rangeReader) request() {
 
 // fetch fills b with one request, or with one for each segment. answered is that of the object, and
 // nil if no request has been the first yet.
-func (r *rangeReader) fetch(
-	ctx context.Context, b []byte, off int64, isFirst bool, answered chan struct{},
-) (n int, err error) {
+func (r *rangeReader) fetch(s Store, b []byte, off int64, isFirst bool, answered chan struct{}) (n int, err error) {
 	if !isFirst && answered != nil {
 		<-answered
 		if r.object.err != nil {
 			return 0, r.object.err
 		}
 	}
-	body, done, err := r.store.openAt(ctx, r.object.at, off, int64(len(b)))
+	body, done, err := s.openAt(r.ctx, r.object.at, off, int64(len(b)))
 	if err != nil {
 		err = openError{err}
 	} else {

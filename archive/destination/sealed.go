@@ -53,7 +53,8 @@ var ErrKeyGivenUp = fmt.Errorf("a take-over has given up that key%.0w", containe
 
 // judgeMissingKey turns a missing key into damage if the last owner does not list that key. A
 // take-over has then given the key up, and its objects must not stop the tasks of the new owner.
-func (s Store) judgeMissingKey(ctx context.Context, key, id string, missing error) error {
+func (s Store) judgeMissingKey(ctx context.Context, key, id string, missing error, opts objects.Options) error {
+	s.given = opts
 	numbers, err := s.Owners(ctx)
 	if err != nil || len(numbers) == 0 || key == ownerKey(slices.Max(numbers)) {
 		return missing
@@ -198,7 +199,7 @@ func (s Store) HasOldKey(ctx context.Context, o objects.Info) (bool, error) {
 	defer dog.stop()
 	var objectErr error
 	for _, key := range keys {
-		id, err := s.seal.KeyOf(dog.ctx, key)
+		id, err := s.seal.KeyOf(dog.ctx, key, s.options())
 		if !env.Is(err, unix.ENOENT, unix.EIO, objects.ErrCold) {
 			return err == nil && id != newest, dog.explain(s, err)
 		}
@@ -218,7 +219,7 @@ func (s Store) warm(ctx context.Context, key string) error {
 	}
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
-	return dog.explain(s, s.raw.Warm(dog.ctx, key))
+	return dog.explain(s, s.raw.Warm(dog.ctx, key, s.options()))
 }
 
 func (s Store) compresses(key string) bool { return s.seal != nil && s.seal.Compresses(key) }
@@ -248,7 +249,7 @@ func (s Store) Measure(ctx context.Context, o objects.Info) (_ objects.Info, err
 	}
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
-	if o.Size, err = s.seal.Size(dog.ctx, o.Key); errors.Is(err, objects.ErrCold) {
+	if o.Size, err = s.seal.Size(dog.ctx, o.Key, s.options()); errors.Is(err, objects.ErrCold) {
 		o.Size, o.Cold = UnknownSize, true
 	}
 	return o, dog.explain(s, env.Ignore(err, objects.ErrCold, container.ErrDamaged))

@@ -84,7 +84,7 @@ func (s Store) warmAll(ctx context.Context, set container.SegmentSet) error {
 	defer dog.stop()
 	for _, o := range list {
 		dog.restart(0)
-		if err := env.Ignore(s.raw.Warm(dog.ctx, o.Key), unix.ENOENT); err != nil {
+		if err := env.Ignore(s.raw.Warm(dog.ctx, o.Key, s.options()), unix.ENOENT); err != nil {
 			return dog.explain(s, err)
 		}
 	}

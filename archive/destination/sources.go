@@ -45,17 +45,25 @@ func (set *Set) openSource(ctx context.Context, name string, isProbe bool) (sour
 		return nil, fmt.Errorf("%w %s: add it again", ErrNoSource, source.Name(name))
 	}
 	if s, ok := set.sources.Load(address); ok && !isProbe {
-		return s.(source.Source), nil
+		return set.tuned(s.(source.Source)), nil
 	}
-	dog := Store{isHasty: true}.newWatchdog(ctx)
+	hasty := set.Hasty()
+	dog := hasty.newWatchdog(ctx)
 	defer dog.stop()
-	s, err := set.env.OpenSource(dog.ctx, address)
+	s, err := set.env.OpenSource(dog.ctx, address, hasty.options())
 	if err != nil {
 		set.sources.Delete(address)
 		return nil, fmt.Errorf("%w: %s: %w", ErrSourceDown, address, stalled(dog, err))
 	}
 	first, _ := set.sources.LoadOrStore(address, s) // all callers must share the streams of a program
-	return first.(source.Source), nil
+	return set.tuned(first.(source.Source)), nil
+}
+
+func (set *Set) tuned(s source.Source) source.Source {
+	if tunable, ok := s.(objects.Tunable); ok {
+		return tunable.With(set.given)
+	}
+	return s
 }
 
 func stalled(dog *watchdog, err error) error {
@@ -70,7 +78,7 @@ func (set *Set) warmOrigin(ctx context.Context, at Place) error {
 	if err != nil || set.leavesCold {
 		return err
 	}
-	dog := Store{}.newWatchdog(ctx)
+	dog := manner{}.newWatchdog(ctx)
 	defer dog.stop()
 	return stalled(dog, env.Ignore(s.Warm(dog.ctx, source.Locate(at.Object).Key), unix.ENOENT))
 }
@@ -142,11 +150,11 @@ func (f *Fetcher) useOrigin(ctx context.Context, c *container.Copy, fn func(*ori
 	if err := env.First(r.down, f.errs[PlaceOf(c)]); err != nil {
 		return err
 	}
-	if r.Source, err = f.set.openSource(ctx, c.Destination, false); err != nil {
+	if r.Source, err = f.Destinations().openSource(ctx, c.Destination, false); err != nil {
 		return f.originFailed(ctx, c, err)
 	}
 	if r.dog == nil {
-		r.dog = Store{}.newWatchdog(ctx)
+		r.dog = manner{}.newWatchdog(ctx)
 	}
 	r.dog.restart(0)
 	err = stalled(r.dog, fn(r))
@@ -161,11 +169,11 @@ func (f *Fetcher) useOrigin(ctx context.Context, c *container.Copy, fn func(*ori
 
 func (f *Fetcher) originFailed(ctx context.Context, c *container.Copy, err error) error {
 	if errors.Is(err, objects.ErrCold) && !f.LeavesCold {
-		err = env.First(f.set.warmOrigin(ctx, PlaceOf(c)), err)
+		err = env.First(f.Destinations().warmOrigin(ctx, PlaceOf(c)), err)
 	}
 	// Opening the source anew tells the failure of one file from that of the whole source.
 	if !env.Is(err, objects.ErrCold, ErrSourceDown, source.ErrChanged) {
-		_, probeErr := f.set.openSource(ctx, c.Destination, true)
+		_, probeErr := f.Destinations().openSource(ctx, c.Destination, true)
 		err = env.First(probeErr, err)
 	}
 	failure := &FetchError{Err: err}

@@ -23,7 +23,6 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 	"scoutfs/host/procfs"
 )
 
@@ -98,16 +97,15 @@ type watchdog struct {
 	allowed time.Duration // the silence allowed after each report, 0 during a pause; guarded by mu
 }
 
-func (s Store) newWatchdog(ctx context.Context) *watchdog {
+func (m manner) newWatchdog(ctx context.Context) *watchdog {
 	limit := stallTime
-	if s.isHasty {
+	if m.isHasty {
 		limit = hastyStallTime
-		ctx = traits.Hasty(ctx)
 	}
 	w := &watchdog{limit: limit, allowed: limit}
 	ctx, w.cancel = context.WithCancelCause(ctx)
 	w.timer = time.AfterFunc(limit, func() { w.cancel(ErrStalled) })
-	w.ctx = traits.WithProgress(ctx, func() {
+	w.ctx = objects.WithProgress(ctx, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		if w.allowed > 0 {
@@ -148,17 +146,28 @@ func (w *watchdog) explain(s Store, err error) error {
 
 // Store adds time limits to a store, so that one that hangs fails.
 type Store struct {
+	manner
 	raw           objects.Store
 	seal          *sealed.Store                   // the same as raw; nil if the destination is plain
 	reads, writes *limiter                        // nil without a policy
 	streams       func(traffic) *pipeline.Streams // nil without a policy
-	isHasty       bool                            // see [Set.Hasty]
-	leavesCold    bool                            // see [Set.WithoutFetches]
 	until         time.Time                       // see [Store.AsOf]
 }
 
 // String returns the address, without secrets.
 func (s Store) String() string { return s.raw.String() }
+
+// Unmarked returns the same store with [objects.Options.IsUnmarked].
+func (s Store) Unmarked() Store {
+	s.given.IsUnmarked = true
+	return s
+}
+
+// WithSizeHint returns the same store with an [objects.Options.SizeHint].
+func (s Store) WithSizeHint(n int64) Store {
+	s.given.SizeHint = n
+	return s
+}
 
 // List returns the objects whose keys start with prefix, sorted by key. Their sizes are right only
 // after [Store.Measure].
@@ -173,7 +182,7 @@ func (s Store) List(ctx context.Context, prefix string) (list []objects.Info, _ 
 func (s Store) Each(ctx context.Context, prefix string, fn func(objects.Info)) error {
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
-	for info, err := range s.raw.List(dog.ctx, prefix) {
+	for info, err := range s.raw.List(dog.ctx, prefix, s.options()) {
 		if err != nil {
 			return dog.explain(s, err)
 		}
@@ -198,7 +207,7 @@ func (s Store) Dumps(ctx context.Context) (ids []string, _ error) {
 func (s Store) Describe(ctx context.Context, key string) (objects.Info, error) {
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
-	info, err := s.raw.Stat(dog.ctx, key)
+	info, err := s.raw.Stat(dog.ctx, key, s.options())
 	return info, dog.explain(s, err)
 }
 
@@ -215,14 +224,14 @@ func (s Store) Stat(ctx context.Context, key string) (objects.Info, error) {
 func (s Store) Delete(ctx context.Context, key string) error {
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
-	return dog.explain(s, s.raw.Delete(dog.ctx, key))
+	return dog.explain(s, s.raw.Delete(dog.ctx, key, s.options()))
 }
 
 // Open reads n bytes of an object, or up to its end if n is -1. It asks for an object that is cold,
 // unless the store is from [Set.WithoutFetches].
 func (s Store) Open(ctx context.Context, key string, off, n int64) (_ io.Reader, done func(), _ error) {
 	dog := s.newWatchdog(ctx)
-	body, err := s.raw.Open(dog.ctx, key, off, n)
+	body, err := s.raw.Open(dog.ctx, key, off, n, s.options())
 	if errors.Is(err, objects.ErrCold) {
 		err = env.First(s.warm(ctx, key), explainCold(key, err))
 	}
@@ -294,8 +303,8 @@ func (s Store) Create(ctx context.Context, key string, size int64) (_ io.Writer,
 func (s Store) createUnbuffered(ctx context.Context, key string, size int64) (_ io.Writer, end func(error) error) {
 	// A record must not wait behind data, and a dump is written too slowly to occupy a stream.
 	if s.streams != nil && !strings.HasPrefix(key, objects.Readable) {
-		ctx = pipeline.With(ctx, s.streams(uploads))
-		ctx = sealed.WithCompressors(ctx, s.streams(compression))
+		s.given.Streams = s.streams(uploads)
+		s.given.Compressors = s.streams(compression)
 	}
 	dog := s.newWatchdog(ctx)
 	r, w := io.Pipe()
@@ -309,7 +318,7 @@ func (s Store) createUnbuffered(ctx context.Context, key string, size int64) (_ 
 			read += int64(n)
 			dog.restart(time.Duration(read) * 10) // a server may assemble parts at 100 MB/s
 			return n, err
-		}), size)
+		}), size, s.options())
 		err = dog.explain(s, err)
 		r.CloseWithError(err)
 		stored <- err
@@ -324,4 +333,14 @@ func (s Store) createUnbuffered(ctx context.Context, key string, size int64) (_ 
 func (s Store) PutJSON(ctx context.Context, key string, v any) error {
 	w, end := s.createUnbuffered(ctx, key, -1) // the encoder writes once
 	return end(json.NewEncoder(w).Encode(v))
+}
+
+// Retain keeps an object from being deleted before a time, if the store has locks.
+func (s Store) Retain(ctx context.Context, key string, until time.Time) error {
+	if s.Traits().Lock == 0 {
+		return nil
+	}
+	dog := s.newWatchdog(ctx)
+	defer dog.stop()
+	return dog.explain(s, s.raw.Retain(dog.ctx, key, until))
 }

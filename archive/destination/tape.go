@@ -7,11 +7,11 @@ import (
 	"sync"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 )
 
 // Traits returns the traits of a destination, which are zero until it was opened.
-func (set *Set) Traits(name string) traits.Traits {
+func (set *Set) Traits(name string) objects.Traits {
 	d := set.Get(name)
 	set.mu.Lock()
 	defer set.mu.Unlock()
@@ -49,7 +49,7 @@ func (s Store) IsReadBack(ctx context.Context, id string) (bool, error) {
 	defer dog.stop()
 	for _, key := range keys {
 		dog.restart(0)
-		if ok, err := traits.IsReadBack(dog.ctx, s.raw, key); !ok {
+		if ok, err := s.raw.IsReadBack(dog.ctx, key); !ok {
 			return false, dog.explain(s, err)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // On a full link each request gets the same share, so an application would wait for all ranges of
-// a job. These therefore pause while it waits, see [traits.MustYield].
+// a job. These therefore pause while it waits, see [objects.Options.Yields].
 
 const (
 	// urgencyLinger bridges the time between two requests of one recall.

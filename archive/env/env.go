@@ -39,8 +39,8 @@ type Env struct {
 	Volume     Volume
 	Projects   quota.Volume                                         // the same mount as Volume
 	OpenView   func(ViewKind) (v *view.View, close func(), _ error) // callers use [Env.View]
-	OpenStore  func(ctx context.Context, address string) (objects.Store, error)
-	OpenSource func(ctx context.Context, address string) (source.Source, error)
+	OpenStore  func(ctx context.Context, address string, opts objects.Options) (objects.Store, error)
+	OpenSource func(ctx context.Context, address string, opts objects.Options) (source.Source, error)
 	// FileSystemOf describes a directory of the host. It waits as long as that directory does.
 	FileSystemOf func(dir string) FileSystem
 	// Now is the time of day, which may jump and differ between hosts. Pauses and time limits use
@@ -143,11 +143,11 @@ var thisHost = sync.OnceValue(func() *pipeline.Host {
 // roomShare converts [procfs.Room], which is a share of a process's limit, for [pipeline.Host].
 const roomShare = 4
 
-func openSource(ctx context.Context, address string) (source.Source, error) {
+func openSource(ctx context.Context, address string, opts objects.Options) (source.Source, error) {
 	if strings.HasPrefix(address, "/") {
 		return source.OpenDir(ctx, address)
 	}
-	s, err := objects.Open(ctx, address)
+	s, err := objects.Open(ctx, address, opts)
 	if p, ok := s.(source.Provider); ok {
 		return p.AsSource(), nil
 	}

@@ -22,6 +22,7 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	"scoutfs/archive/state"
 	. "scoutfs/tests/rig/archiverig"
@@ -346,9 +347,10 @@ func TestImportReadsSourceOnce(t *testing.T) {
 		for _, h := range []*Node{w.Node, w.Another("second")} {
 			p := h.Process()
 			open := p.Env.OpenSource
-			p.Env.OpenSource = func(ctx context.Context, address string) (_ source.Source, err error) {
+			p.Env.OpenSource = func(ctx context.Context, address string, opts objects.Options) (_ source.Source,
+				err error) {
 				s := meter
-				s.Source, err = open(ctx, address)
+				s.Source, err = open(ctx, address, opts)
 				return s, err
 			}
 			h.StartAgentIn(p)

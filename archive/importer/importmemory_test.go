@@ -13,6 +13,7 @@ import (
 
 	. "scoutfs/archive"
 	"scoutfs/archive/env"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	"scoutfs/base/spill"
 	"scoutfs/client"
@@ -63,7 +64,10 @@ func TestImportMemory(t *testing.T) {
 		ledgerBytes := 0
 		p.Env.Volume = discardingVolume{p.Env.Volume, w.Stat("old").Ino, &ledgerBytes}
 		p.Env.Spill = spill.Options{Dir: t.TempDir()}
-		p.Env.OpenSource = func(context.Context, string) (source.Source, error) { return inventedSource{}, nil }
+		p.Env.OpenSource = func(context.Context, string, objects.Options) (source.Source,
+			error) {
+			return inventedSource{}, nil
+		}
 		var r ImportReport
 		var use syscall.Rusage
 		err := env.First(FailureOf(RunIn(p, Importing(ImportOptions{}, &r))), syscall.Getrusage(0, &use))

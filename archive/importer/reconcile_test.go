@@ -19,6 +19,7 @@ import (
 
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
@@ -218,8 +219,8 @@ func TestImportDeleteSpares(t *testing.T) {
 
 		p := w.Process()
 		open := p.Env.OpenSource
-		p.Env.OpenSource = func(ctx context.Context, address string) (source.Source, error) {
-			s, err := open(ctx, address)
+		p.Env.OpenSource = func(ctx context.Context, address string, opts objects.Options) (source.Source, error) {
+			s, err := open(ctx, address, opts)
 			return forgetfulSource{s, "forgotten"}, err
 		}
 		p.SetHook(func(c simtest.Call, do func() error) error {

@@ -13,7 +13,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/sealed"
 	"scoutfs/archive/source"
 )
 
@@ -28,8 +27,7 @@ type Check struct {
 func (t *Table) Verify(ctx context.Context, set *destination.Set, list []Check, pace func(n int) error,
 	done func(Check, error)) {
 	slices.SortFunc(list, func(x, y Check) int { return destination.Compare(x.Copy, y.Copy) })
-	v := verification{Table: t, set: set, pace: pace, done: done, turn: env.NewLock(1)}
-	ctx = sealed.Fresh(ctx)
+	v := verification{Table: t, set: set.Fresh(), pace: pace, done: done, turn: env.NewLock(1)}
 	for len(list) > 0 && ctx.Err() == nil {
 		var objects [][]Check
 		name := list[0].Copy.Destination

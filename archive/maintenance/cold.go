@@ -16,7 +16,6 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/traits"
 )
 
 var errColdIsShort = fmt.Errorf("its cold object is too short, or lacks a segment: %w", unix.EIO)
@@ -103,7 +102,7 @@ func (p *repacker) deleteStrayIndexes(ctx context.Context) error {
 			return err
 		}
 		for _, id := range batch {
-			if err := p.store.Delete(ctx, destination.IndexesPrefix+id); env.Ignore(err, traits.ErrLocked) != nil {
+			if err := p.store.Delete(ctx, destination.IndexesPrefix+id); env.Ignore(err, objects.ErrLocked) != nil {
 				return err
 			}
 		}

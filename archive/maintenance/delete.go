@@ -14,7 +14,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/traits"
 )
 
 // deleteBatch is how many objects share a commit of their tombstones.
@@ -27,7 +26,7 @@ func (p *repacker) delete(ctx context.Context, d *doomed) error {
 			return err
 		}
 		err := deleteDump(ctx, p.store, id)
-		if env.Is(err, traits.ErrLocked) {
+		if env.Is(err, objects.ErrLocked) {
 			p.env.Log.Warn("an old dump is still locked, so its objects stay until a later repack",
 				"destination", p.name, "err", err)
 			return nil
@@ -91,7 +90,7 @@ func (p *repacker) deleteObjects(ctx context.Context, list []objects.Info) error
 			return err
 		}
 		err := p.store.Delete(ctx, o.Key)
-		if env.Is(err, traits.ErrLocked) { // a later repack deletes it
+		if env.Is(err, objects.ErrLocked) { // a later repack deletes it
 			continue
 		}
 		if err != nil {

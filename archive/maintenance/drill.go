@@ -23,7 +23,6 @@ import (
 	"scoutfs/archive/inode"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/restore"
-	"scoutfs/archive/sealed"
 	"scoutfs/base/spill"
 	"scoutfs/format"
 )
@@ -42,10 +41,11 @@ func (m *Tasks) drill(ctx context.Context, o Options, r *env.Report) error {
 		return fmt.Errorf("make a temporary file: name another directory with --dir: %w", err)
 	}
 	probe.Close()
-	ctx = sealed.Fresh(ctx)
+	fresh := m.destinations.Fresh()
 	var hasCold atomic.Bool
 	m.eachDestination(func(_ int, name string) {
 		d := &driller{Tasks: m, name: name, tempDir: dir, size: cmp.Or(o.Sample, defaultSample), report: r}
+		d.destinations = fresh
 		d.maxBytes = m.dir.Policy().DrillBytes(name)
 		if err := d.run(ctx); err == errAllCold {
 			hasCold.Store(true)
@@ -80,6 +80,7 @@ var (
 // driller is the drill of one destination.
 type driller struct {
 	*Tasks
+	destinations  *destination.Set
 	name, tempDir string
 	size          int   // the greatest number of files in each sample
 	maxBytes      int64 // of all files that are restored

@@ -18,7 +18,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	"scoutfs/base/spill"
 )
 
@@ -271,7 +271,7 @@ func deleteDump(ctx context.Context, s destination.Store, id string) error {
 	if err := s.Delete(ctx, destination.SummaryKey(id)); err != nil {
 		return err
 	}
-	if err := s.Delete(ctx, destination.GuidesPrefix+id); env.Ignore(err, traits.ErrLocked) != nil {
+	if err := s.Delete(ctx, destination.GuidesPrefix+id); env.Ignore(err, objects.ErrLocked) != nil {
 		return err
 	}
 	return s.Delete(ctx, destination.DumpsPrefix+id+catalog.EntriesSuffix)

@@ -75,9 +75,9 @@ func (in *invention) process(h *Node) *simtest.Process {
 	open := p.Env.OpenStore
 	p.Env.Volume = inventedVolume{p.Env.Volume, in}
 	p.Env.OpenView = simtest.NoView
-	p.Env.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
-		s, err := open(ctx, address)
-		disk, diskErr := objects.Open(ctx, in.dir+address)
+	p.Env.OpenStore = func(ctx context.Context, address string, opts objects.Options) (objects.Store, error) {
+		s, err := open(ctx, address, opts)
+		disk, diskErr := objects.Open(ctx, in.dir+address, opts)
 		return inventedStore{s, in, disk}, env.First(err, diskErr)
 	}
 	return p
@@ -171,29 +171,31 @@ func (s inventedStore) holder(key string) objects.Store {
 	return s.Store
 }
 
-func (s inventedStore) Put(ctx context.Context, key string, body io.Reader, size int64) error {
-	return s.holder(key).Put(ctx, key, body, size)
+func (s inventedStore) Put(ctx context.Context, key string, body io.Reader, size int64, opts objects.Options) error {
+	return s.holder(key).Put(ctx, key, body, size, opts)
 }
 
-func (s inventedStore) Stat(ctx context.Context, key string) (objects.Info, error) {
-	return s.holder(key).Stat(ctx, key)
+func (s inventedStore) Stat(ctx context.Context, key string, opts objects.Options) (objects.Info, error) {
+	return s.holder(key).Stat(ctx, key, opts)
 }
 
-func (s inventedStore) Delete(ctx context.Context, key string) error {
-	return s.holder(key).Delete(ctx, key)
+func (s inventedStore) Delete(ctx context.Context, key string, opts objects.Options) error {
+	return s.holder(key).Delete(ctx, key, opts)
 }
 
-func (s inventedStore) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (s inventedStore) Open(
+	ctx context.Context, key string, off, n int64, opts objects.Options,
+) (io.ReadCloser, error) {
 	if strings.HasSuffix(key, fmt.Sprintf("x%d.json", repeatedDumps-1)) {
 		s.sample()
 	}
 	if !strings.HasPrefix(key, destination.ObjectsPrefix+inventedDay) {
-		return s.holder(key).Open(ctx, key, off, n)
+		return s.holder(key).Open(ctx, key, off, n, opts)
 	}
 	return io.NopCloser(io.NewSectionReader(bytes.NewReader(s.objects[s.String()]), off, n)), nil
 }
 
-func (s inventedStore) List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error] {
+func (s inventedStore) List(ctx context.Context, prefix string, opts objects.Options) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		size := int64(len(s.objects[s.String()]))
 		for i := 0; prefix == destination.ObjectsPrefix && i < s.unused+s.files; i++ {
@@ -201,6 +203,6 @@ func (s inventedStore) List(ctx context.Context, prefix string) iter.Seq2[object
 				return
 			}
 		}
-		s.holder(prefix).List(ctx, prefix)(yield)
+		s.holder(prefix).List(ctx, prefix, opts)(yield)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 )
@@ -111,15 +111,15 @@ func extensions(w *World, name string, outcome error) int {
 // TestLocksCostWhatHasChanged: no process remembers objects, and yet each is extended only once in
 // a period.
 func TestLocksCostWhatHasChanged(t *testing.T) {
-	for _, objects := range []int{3, 12} {
+	for _, count := range []int{3, 12} {
 		Simulate(t, func(t *testing.T, w *World) {
 			expect := func(when, task string, want int) {
 				if got := extensions(w, task, nil); got != want {
-					t.Errorf("%d objects, %s: %d extensions, want %d", objects, when, got, want)
+					t.Errorf("%d objects, %s: %d extensions, want %d", count, when, got, want)
 				}
 			}
-			w.Store2.Set(simtest.Condition{Traits: traits.Traits{Lock: time.Hour}})
-			for i := range objects {
+			w.Store2.Set(simtest.Condition{Traits: objects.Traits{Lock: time.Hour}})
+			for i := range count {
 				w.ArchiveAlone(fmt.Sprint(i), 100)
 			}
 			w.Run(Task("dump"))
@@ -130,7 +130,7 @@ func TestLocksCostWhatHasChanged(t *testing.T) {
 			time.Sleep(time.Hour / 4)
 			extensions(w, "dump", simtest.ErrKilled)
 			extensions(w, "dump", syscall.EACCES)
-			expect("in the next period", "dump", objects)
+			expect("in the next period", "dump", count)
 			expect("for the deleted file", "repack", 1)
 			expect("in a second repack", "repack", 0)
 			w.Run(Undelete("new"))

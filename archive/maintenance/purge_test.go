@@ -15,7 +15,7 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testenv"
@@ -98,9 +98,9 @@ func TestPurgeNamesWhatStays(t *testing.T) {
 			w.EditPolicy("\nkeep_deleted = \"0\"", "\nkeep_deleted = \"1d\"")
 			w.Remove("record")
 		},
-		"has a lock":    deleteIn(simtest.Condition{Traits: traits.Traits{Lock: 72 * time.Hour}}),
+		"has a lock":    deleteIn(simtest.Condition{Traits: objects.Traits{Lock: 72 * time.Hour}}),
 		"it is cold":    deleteIn(simtest.Condition{Cold: time.Hour}),
-		"read-back":     deleteIn(simtest.Condition{Traits: traits.Traits{VerifiesLater: true}}),
+		"read-back":     deleteIn(simtest.Condition{Traits: objects.Traits{VerifiesLater: true}}),
 		"no newer copy": func(w *World) { w.WriteText("record", "other") },
 		"a restore needs it": func(w *World) {
 			w.WriteText("new", "other")

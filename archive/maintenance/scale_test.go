@@ -207,8 +207,10 @@ func TestRepackWithFailingTemporaryFiles(t *testing.T) {
 // paddedSummaries lets each summary begin with 1 GiB of other objects.
 type paddedSummaries struct{ objects.Store }
 
-func (s paddedSummaries) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
-	r, err := s.Store.Open(ctx, key, off, n)
+func (s paddedSummaries) Open(
+	ctx context.Context, key string, off, n int64, opts objects.Options,
+) (io.ReadCloser, error) {
+	r, err := s.Store.Open(ctx, key, off, n, opts)
 	if err != nil || !strings.HasSuffix(key, catalog.SummarySuffix) {
 		return r, err
 	}
@@ -235,8 +237,8 @@ func TestSummaryHasNoLimit(t *testing.T) {
 		w.ArchiveAlone("f", 100)
 		p := w.Process()
 		open := p.Env.OpenStore
-		p.Env.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
-			s, err := open(ctx, address)
+		p.Env.OpenStore = func(ctx context.Context, address string, opts objects.Options) (objects.Store, error) {
+			s, err := open(ctx, address, opts)
 			if address == Store1 {
 				s = paddedSummaries{s}
 			}

@@ -10,7 +10,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/traits"
 )
 
 // treeNote is what the volume knows of the tree objects of a destination.
@@ -99,7 +98,7 @@ func (p *repacker) replaceTree(ctx context.Context) error {
 		}
 		if err := p.store.Delete(ctx, o.Key); err == nil {
 			p.noteDeleted(o)
-		} else if !env.Is(err, traits.ErrLocked) {
+		} else if !env.Is(err, objects.ErrLocked) {
 			return err
 		}
 	}

@@ -18,8 +18,6 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"scoutfs/archive/traits"
-
 	"golang.org/x/sys/unix"
 )
 
@@ -27,6 +25,7 @@ import (
 // is unmounted meanwhile is busy or, with a lazy unmount, still the one that gets the object;
 // between calls it can be unmounted.
 type directory struct {
+	Basic
 	path  string
 	swept atomic.Int64 // when leftovers were last looked for, Unix seconds
 }
@@ -37,13 +36,15 @@ func openDir(ctx context.Context, name string) (Store, error) {
 		return nil, err
 	}
 	d := &directory{path: name}
-	if err := d.with(ctx, "open", "", func(*os.Root, steps) error { return nil }); err != nil {
+	if err := d.with(ctx, "open", "", Options{}, func(*os.Root, steps) error { return nil }); err != nil {
 		return nil, err
 	}
 	return d, nil
 }
 
 func (d *directory) String() string { return d.path }
+
+func (d *directory) Traits() Traits { return Traits{} }
 
 // errorOf names the store and the key. Names of files are left out: they repeat both.
 func errorOf(store Store, op, key string, err error) error {
@@ -60,11 +61,12 @@ func errorOf(store Store, op, key string, err error) error {
 }
 
 // with runs one operation in the directory.
-func (d *directory) with(ctx context.Context, name, key string, op func(*os.Root, steps) error) error {
+func (d *directory) with(ctx context.Context, name, key string, opts Options,
+	op func(*os.Root, steps) error) error {
 	s := newSession()
 	defer s.end(func() {})
 	return errorOf(d, name, key, s.do(ctx, func() error {
-		root, err := d.root(key, traits.IsUnmarked(ctx))
+		root, err := d.root(key, opts.IsUnmarked)
 		if err != nil {
 			return err
 		}
@@ -95,12 +97,12 @@ func (d *directory) root(key string, isUnmarked bool) (*os.Root, error) {
 	return nil, err
 }
 
-func (d *directory) Stat(ctx context.Context, key string) (Info, error) {
+func (d *directory) Stat(ctx context.Context, key string, opts Options) (Info, error) {
 	var info Info // an operation that was left behind may still set it
 	if err := checkKey(key); err != nil {
 		return info, errorOf(d, "stat", key, err)
 	}
-	err := d.with(ctx, "stat", key, func(root *os.Root, _ steps) error {
+	err := d.with(ctx, "stat", key, opts, func(root *os.Root, _ steps) error {
 		st, err := statObject(root, key)
 		if err == nil {
 			info = infoOf(key, st)
@@ -126,16 +128,16 @@ func statObject(root *os.Root, key string) (fs.FileInfo, error) {
 	return st, err
 }
 
-func (d *directory) Warm(ctx context.Context, key string) error {
-	_, err := d.Stat(ctx, key)
+func (d *directory) Warm(ctx context.Context, key string, opts Options) error {
+	_, err := d.Stat(ctx, key, opts)
 	return err
 }
 
-func (d *directory) Delete(ctx context.Context, key string) error {
+func (d *directory) Delete(ctx context.Context, key string, opts Options) error {
 	if err := checkKey(key); err != nil {
 		return errorOf(d, "delete", key, err)
 	}
-	return d.with(ctx, "delete", key, func(root *os.Root, _ steps) error {
+	return d.with(ctx, "delete", key, opts, func(root *os.Root, _ steps) error {
 		d.sweepIfDue(root) // a full disk may get no Put
 		if _, err := statObject(root, key); errors.Is(err, fs.ErrNotExist) {
 			return nil
@@ -167,17 +169,18 @@ func syncDirs(root *os.Root, key string) error {
 	return nil
 }
 
-func (d *directory) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
+func (d *directory) List(ctx context.Context, prefix string, opts Options) iter.Seq2[Info, error] {
 	return func(yield func(Info, error) bool) {
-		d.walk(ctx, ".", prefix, yield)
+		d.walk(ctx, ".", prefix, opts, yield)
 	}
 }
 
 // walk yields the objects below the directory name, whose keys sort as if each directory's name
 // ended with a slash. It returns false when the listing is over.
-func (d *directory) walk(ctx context.Context, name, prefix string, yield func(Info, error) bool) bool {
+func (d *directory) walk(ctx context.Context, name, prefix string, opts Options,
+	yield func(Info, error) bool) bool {
 	var list []Info // directories have a key that ends with a slash
-	err := d.with(ctx, "list", path.Join(name, "*"), func(root *os.Root, s steps) (err error) {
+	err := d.with(ctx, "list", path.Join(name, "*"), opts, func(root *os.Root, s steps) (err error) {
 		list, err = readDir(root, name, prefix, s)
 		return err
 	})
@@ -187,7 +190,7 @@ func (d *directory) walk(ctx context.Context, name, prefix string, yield func(In
 	}
 	for _, info := range list {
 		if sub, ok := strings.CutSuffix(info.Key, "/"); ok {
-			if !d.walk(ctx, sub, prefix, yield) {
+			if !d.walk(ctx, sub, prefix, opts, yield) {
 				return false
 			}
 		} else if !yield(info, nil) {
@@ -253,7 +256,7 @@ type fileReader struct {
 	data []byte // the part of buf that was not returned yet
 }
 
-func (d *directory) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (d *directory) Open(ctx context.Context, key string, off, n int64, opts Options) (io.ReadCloser, error) {
 	if err := checkRange(key, off, n); err != nil {
 		return nil, errorOf(d, "open", key, err)
 	}
@@ -263,7 +266,7 @@ func (d *directory) Open(ctx context.Context, key string, off, n int64) (io.Read
 		},
 	}
 	err := r.s.do(ctx, func() error {
-		root, err := d.root(key, traits.IsUnmarked(ctx))
+		root, err := d.root(key, opts.IsUnmarked)
 		if err != nil {
 			return err
 		}

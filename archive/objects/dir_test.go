@@ -22,7 +22,7 @@ import (
 
 func openTemp(t *testing.T) (string, Store) {
 	name := t.TempDir()
-	s, err := Open(t.Context(), name)
+	s, err := Open(t.Context(), name, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,12 +51,12 @@ func unfinished(t *testing.T, dir string) (names []string) {
 // TestDirKilledWriter: what a killed writer leaves is no object, and the next writer removes it.
 func TestDirKilledWriter(t *testing.T) {
 	if dir := os.Getenv("OBJECTS_TEST_WRITE"); dir != "" {
-		s, err := Open(t.Context(), dir)
+		s, err := Open(t.Context(), dir, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		wait := container.ReaderFunc(func([]byte) (int, error) { os.Stdout.WriteString("written\n"); select {} })
-		t.Fatal(s.Put(t.Context(), "a", io.MultiReader(bytes.NewReader(content(1, 3*chunkSize)), wait), -1))
+		t.Fatal(s.Put(t.Context(), "a", io.MultiReader(bytes.NewReader(content(1, 3*chunkSize)), wait), -1, Options{}))
 	}
 	dir, s := openTemp(t)
 	put(t, s, Marker, nil)
@@ -123,9 +123,9 @@ func TestDirVanished(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		_, err := s.Stat(t.Context(), "a")
+		_, err := s.Stat(t.Context(), "a", Options{})
 		wantError(t, err, ErrNoMarker)
-		wantError(t, s.Put(t.Context(), "b", strings.NewReader("b"), 1), ErrNoMarker)
+		wantError(t, s.Put(t.Context(), "b", strings.NewReader("b"), 1, Options{}), ErrNoMarker)
 		if list, err := os.ReadDir(dir); len(list) != 0 {
 			t.Errorf("%v is there, %v", list, err)
 		}
@@ -133,7 +133,7 @@ func TestDirVanished(t *testing.T) {
 		if err := os.Rename(dir+".away", dir); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Stat(t.Context(), "a"); err != nil {
+		if _, err := s.Stat(t.Context(), "a", Options{}); err != nil {
 			t.Error(err)
 		}
 	}

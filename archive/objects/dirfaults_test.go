@@ -31,7 +31,7 @@ func TestDirSlowLink(t *testing.T) {
 		put(t, s, Marker, nil)
 		waits := 0
 		withWriteback(t, func() error { waits++; time.Sleep(stallTime / 2); return nil })
-		err := s.Put(watched(t, stallTime), "a", bytes.NewReader(make([]byte, 3*chunkSize+1)), -1)
+		err := s.Put(watched(t, stallTime), "a", bytes.NewReader(make([]byte, 3*chunkSize+1)), -1, Options{})
 		if err != nil || waits != 4 {
 			t.Errorf("%v after %d waits for 4 chunks", err, waits)
 		}
@@ -88,12 +88,12 @@ func TestDirFull(t *testing.T) {
 		}
 	}
 	leave()
-	wantError(t, s.Put(t.Context(), "a", strings.NewReader(""), 1<<62), syscall.ENOSPC)
+	wantError(t, s.Put(t.Context(), "a", strings.NewReader(""), 1<<62, Options{}), syscall.ENOSPC)
 	wantClean()
 	for _, errno := range []error{syscall.ENOSPC, syscall.EDQUOT} {
 		withWriteback(t, func() error { leave(); return errno }) // a file server refuses this late
-		wantError(t, s.Put(t.Context(), "a", strings.NewReader("a"), -1), errno)
-		if err := s.Delete(t.Context(), "old"); err != nil {
+		wantError(t, s.Put(t.Context(), "a", strings.NewReader("a"), -1, Options{}), errno)
+		if err := s.Delete(t.Context(), "old", Options{}); err != nil {
 			t.Error(err)
 		}
 		wantClean()

@@ -41,7 +41,7 @@ type upload struct {
 	steps     steps
 }
 
-func (d *directory) Put(ctx context.Context, key string, body io.Reader, size int64) error {
+func (d *directory) Put(ctx context.Context, key string, body io.Reader, size int64, opts Options) error {
 	if err := checkKey(key); err != nil {
 		return errorOf(d, "put", key, err)
 	}

@@ -11,13 +11,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
-
-	"scoutfs/archive/traits"
 )
 
 // program is a Store whose calls run a program of the host. doc/reference/exec.md has the
 // protocol. The store checks keys, markers and sizes itself, so that a program can be simple.
 type program struct {
+	Basic
 	name string
 	root string // the prefix of each key; empty except in [Test]
 	declaration
@@ -65,8 +64,8 @@ func (p *program) stat(ctx context.Context, key string) (placed, error) {
 }
 
 // checkMarker fails unless the store is in use, or the key is that of the marker.
-func (p *program) checkMarker(ctx context.Context, key string) error {
-	if key == Marker || traits.IsUnmarked(ctx) {
+func (p *program) checkMarker(ctx context.Context, key string, opts Options) error {
+	if key == Marker || opts.IsUnmarked {
 		return nil
 	}
 	_, err := p.stat(ctx, Marker)
@@ -77,53 +76,52 @@ func (p *program) checkMarker(ctx context.Context, key string) error {
 }
 
 // confirmed lets an object count as missing only if the marker is there.
-func (p *program) confirmed(ctx context.Context, key string, err error) error {
+func (p *program) confirmed(ctx context.Context, key string, err error, opts Options) error {
 	if err == syscall.ENOENT {
-		if err := p.checkMarker(ctx, key); err != nil {
+		if err := p.checkMarker(ctx, key, opts); err != nil {
 			return err
 		}
 	}
 	return err
 }
 
-func (p *program) find(ctx context.Context, key string) (placed, error) {
+func (p *program) find(ctx context.Context, key string, opts Options) (placed, error) {
 	if err := checkKey(key); err != nil {
 		return placed{}, err
 	}
 	o, err := p.stat(ctx, key)
-	return o, p.confirmed(ctx, key, err)
+	return o, p.confirmed(ctx, key, err, opts)
 }
 
-func (p *program) Stat(ctx context.Context, key string) (Info, error) {
-	o, err := p.find(ctx, key)
+func (p *program) Stat(ctx context.Context, key string, opts Options) (Info, error) {
+	o, err := p.find(ctx, key, opts)
 	if err != nil {
 		return Info{}, errorOf(p, "stat", key, err)
 	}
 	return o.Info, nil
 }
 
-func (p *program) Warm(ctx context.Context, key string) error {
-	_, err := p.find(ctx, key)
+func (p *program) Warm(ctx context.Context, key string, opts Options) error {
+	_, err := p.find(ctx, key, opts)
 	if err == nil { // also if it seems ready: get may know better than stat
 		_, err = p.call(ctx, 0, "warm", p.root+key)
-		err = p.confirmed(ctx, key, err)
+		err = p.confirmed(ctx, key, err, opts)
 	}
 	return errorOf(p, "warm", key, err)
 }
 
-// IsReadBack implements [traits.LateVerifier].
 func (p *program) IsReadBack(ctx context.Context, key string) (bool, error) {
 	_, err := p.call(ctx, 0, "verified", p.root+key)
 	if err == ErrCold {
 		return false, nil
 	}
-	return err == nil, errorOf(p, "verified", key, p.confirmed(ctx, key, err))
+	return err == nil, errorOf(p, "verified", key, p.confirmed(ctx, key, err, Options{}))
 }
 
-func (p *program) Delete(ctx context.Context, key string) error {
+func (p *program) Delete(ctx context.Context, key string, opts Options) error {
 	err := checkKey(key)
 	if err == nil {
-		err = p.checkMarker(ctx, key)
+		err = p.checkMarker(ctx, key, opts)
 	}
 	if err == nil {
 		err = p.remove(ctx, key)
@@ -173,7 +171,7 @@ func (p *program) each(ctx context.Context, prefix string, fn func(placed)) erro
 	}
 }
 
-func (p *program) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
+func (p *program) List(ctx context.Context, prefix string, opts Options) iter.Seq2[Info, error] {
 	return sorted(p, prefix, func(add func(Info)) error {
 		if dir := prefix[:max(strings.LastIndexByte(prefix, '/'), 0)]; dir == "" || checkKey(dir) == nil {
 			err := p.each(ctx, prefix, func(o placed) {
@@ -185,15 +183,13 @@ func (p *program) List(ctx context.Context, prefix string) iter.Seq2[Info, error
 				return err
 			}
 		}
-		return p.checkMarker(ctx, "")
+		return p.checkMarker(ctx, "", opts)
 	})
 }
 
 // maxStats is the number of objects beyond which one listing replaces a call for each.
 const maxStats = 16
 
-// Positions returns texts by which the objects with some keys sort in the order in which they are
-// read best. All keys start with prefix. The result is empty if the store has no such order.
 func (p *program) Positions(ctx context.Context, prefix string, keys []string) (map[string]string, error) {
 	if !p.ordered {
 		return nil, nil

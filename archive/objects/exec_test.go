@@ -24,7 +24,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/traits"
 	"scoutfs/tests/rig/testenv"
 )
 
@@ -108,7 +107,7 @@ func wantFailure(t *testing.T, err error, text string) {
 func TestProgramTrust(t *testing.T) {
 	const script = "echo protocol 1"
 	for _, address := range []string{"exec:", "exec:/bin/sh", "exec:../test", "exec:test x", "exec://test", "exec:.."} {
-		_, err := Open(t.Context(), address)
+		_, err := Open(t.Context(), address, Options{})
 		wantFailure(t, err, "only the name of a program")
 	}
 	link := func(mode fs.FileMode) func(string) error {
@@ -141,7 +140,7 @@ func TestProgramTrust(t *testing.T) {
 	}
 	if path := installProgram(t, script); os.Geteuid() == 0 {
 		mustDo(t, os.Chown(path, 1234, 0))
-		_, err := Open(t.Context(), "exec:test")
+		_, err := Open(t.Context(), "exec:test", Options{})
 		wantFailure(t, err, "belongs to user 1234")
 	}
 }
@@ -152,7 +151,7 @@ func TestProgramDeclaration(t *testing.T) {
 		t.Errorf("got %+v, %v", d, err)
 	}
 	d, err = parseDeclaration("protocol 1\nindexes warm\nverify upload")
-	if got := traits.Of(&program{declaration: d}); !got.WarmIndexes || !got.TrustsUploads {
+	if got := d.Traits(); !got.WarmIndexes || !got.TrustsUploads {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	for _, text := range []string{"", "protocol 2", "streams 0", "stream 1", "timeout 1h", "delay 300", "ordered"} {
@@ -182,7 +181,7 @@ func TestProgramFailsToPut(t *testing.T) {
 		`stat*new) echo 1 1 ready - $2; exit ;; commit*) rm -r $STORE ;;`: "file exists",
 	} {
 		e.hook(hook)
-		wantFailure(t, e.Put(t.Context(), "objects/new", bytes.NewReader(content(1, 300_000)), -1), want)
+		wantFailure(t, e.Put(t.Context(), "objects/new", bytes.NewReader(content(1, 300_000)), -1, Options{}), want)
 		tree := treeOf(t, e.dir)
 		maps.DeleteFunc(tree, func(_, text string) bool { return text == "/" })
 		if !maps.Equal(tree, map[string]string{Marker: "", "objects/old": "old"}) {
@@ -205,7 +204,7 @@ func TestProgramFailsToRead(t *testing.T) {
 		`stat*) echo -1 1 ready - $2; exit;;`: "instead of SIZE",
 	} {
 		e.hook(hook)
-		r, err := e.Open(t.Context(), "objects/a", 0, -1)
+		r, err := e.Open(t.Context(), "objects/a", 0, -1, Options{})
 		if err == nil {
 			_, err = io.ReadFull(r, make([]byte, 10))
 			r.Close()
@@ -221,7 +220,7 @@ func TestProgramFailsToRead(t *testing.T) {
 	} {
 		e.hook(hook)
 		var errs []error
-		for _, err := range e.List(t.Context(), "objects/") {
+		for _, err := range e.List(t.Context(), "objects/", Options{}) {
 			errs = append(errs, err)
 			wantFailure(t, err, want)
 		}
@@ -268,9 +267,9 @@ func TestProgramHangs(t *testing.T) {
 	e.hook(`get*) trap '' TERM; sleep 1000 & echo $! >$HOOKS/child; wait ;; put* | list* | warm*) exec sleep 1000 ;;`)
 	ctx, cancel := context.WithCancel(t.Context())
 	result := make(chan error)
-	go func() { _, err := e.Open(ctx, "objects/a", 0, -1); result <- err }()
+	go func() { _, err := e.Open(ctx, "objects/a", 0, -1, Options{}); result <- err }()
 	child := e.pid("child")
-	_, err := e.Stat(t.Context(), "objects/a") // other calls go on
+	_, err := e.Stat(t.Context(), "objects/a", Options{}) // other calls go on
 	mustDo(t, err)
 	cancel()
 	wantError(t, <-result, context.Canceled)
@@ -297,14 +296,14 @@ func TestProgramWithOneStream(t *testing.T) {
 	var source io.ReadCloser
 	mustDo(t, e.Put(t.Context(), "objects/b", container.ReaderFunc(func(b []byte) (n int, err error) {
 		if source == nil {
-			source, err = e.Open(t.Context(), "objects/a", 0, -1)
+			source, err = e.Open(t.Context(), "objects/a", 0, -1, Options{})
 			mustDo(t, err)
 		}
 		return source.Read(b)
-	}), -1))
+	}), -1, Options{}))
 	defer source.Close()
 	e.hook("")
-	first, err := e.Open(t.Context(), "objects/a", 0, -1)
+	first, err := e.Open(t.Context(), "objects/a", 0, -1, Options{})
 	mustDo(t, err)
 	defer first.Close()
 	second := get(t, e, "objects/b", 0, -1)
@@ -341,7 +340,7 @@ func TestStreamsTakeTurns(t *testing.T) {
 func TestKeepWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start, reports := time.Now(), make(chan time.Duration)
-		defer keepWaiting(traits.WithProgress(t.Context(), func() { reports <- time.Since(start) }), 2*time.Second)()
+		defer keepWaiting(WithProgress(t.Context(), func() { reports <- time.Since(start) }), 2*time.Second)()
 		for _, want := range []time.Duration{1, 2, 32, 62} {
 			if got := <-reports; got != want*time.Second {
 				t.Errorf("a report after %v, want %d s", got, want)

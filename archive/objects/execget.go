@@ -19,23 +19,23 @@ const holdTime = time.Second / 2
 
 // Open asks for the size first. So a program that exits with 0 too early has failed, and the
 // object does not count as too short.
-func (p *program) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (p *program) Open(ctx context.Context, key string, off, n int64, opts Options) (io.ReadCloser, error) {
 	var o placed
 	err := checkRange(key, off, n)
 	if err == nil {
-		o, err = p.find(ctx, key)
+		o, err = p.find(ctx, key, opts)
 	}
 	if err != nil {
 		return nil, errorOf(p, "get", key, err)
 	}
-	return p.get(ctx, o, off, n)
+	return p.get(ctx, o, off, n, opts)
 }
 
-func (p *program) get(ctx context.Context, o placed, off, n int64) (io.ReadCloser, error) {
+func (p *program) get(ctx context.Context, o placed, off, n int64, opts Options) (io.ReadCloser, error) {
 	if o.Cold {
 		return nil, p.coldError(o.Key)
 	}
-	r := &programReader{p: p, object: o, off: off, left: max(o.Size-off, 0)}
+	r := &programReader{p: p, opts: opts, object: o, off: off, left: max(o.Size-off, 0)}
 	if n >= 0 {
 		r.left = min(r.left, n)
 	}
@@ -56,6 +56,7 @@ type programReader struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	object placed
+	opts   Options
 
 	mu        sync.Mutex
 	ahead     []byte // was read from the program, and not by the caller
@@ -85,7 +86,7 @@ func (r *programReader) Read(b []byte) (n int, err error) {
 		r.stop()
 	}
 	if r.err != nil {
-		r.err = r.p.confirmed(r.ctx, r.object.Key, r.err)
+		r.err = r.p.confirmed(r.ctx, r.object.Key, r.err, r.opts)
 		return 0, errorOf(r.p, "get", r.object.Key, r.err)
 	}
 	return n, nil

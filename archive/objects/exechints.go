@@ -7,8 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"scoutfs/archive/traits"
 )
 
 // askForHints completes the declaration of a program for tape. Hints are no part of `info`, since
@@ -41,7 +39,7 @@ func (p *program) coldError(key string) error {
 	if !p.awaits {
 		return err
 	}
-	return &traits.Arrival{Err: err, Await: func(ctx context.Context) error {
+	return &Arrival{Err: err, Await: func(ctx context.Context) error {
 		_, err := p.call(ctx, 0, "await", p.root+key)
 		return err
 	}}

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-
-	"scoutfs/archive/traits"
 )
 
 func TestProgramHints(t *testing.T) {
@@ -20,8 +18,8 @@ func TestProgramHints(t *testing.T) {
 		`hints) printf 'await yes\nfuture 1\nwait 60\nwriters 2\n'; exit;;`: "1m0s 2 true",
 	} {
 		e := newExample(t, cold+hook)
-		_, err := e.Open(t.Context(), "objects/a", 0, 1)
-		arrival, awaits := errors.AsType[*traits.Arrival](err)
+		_, err := e.Open(t.Context(), "objects/a", 0, 1, Options{})
+		arrival, awaits := errors.AsType[*Arrival](err)
 		if got := fmt.Sprint(e.Traits().Wait, e.Traits().Writers, awaits); got != want || !errors.Is(err, ErrCold) {
 			t.Errorf("got %s and %v, want %s and a cold object", got, err, want)
 		}

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"scoutfs/archive/traits"
 	"scoutfs/base/secrets"
 )
 
@@ -23,11 +22,10 @@ type declaration struct {
 	delay   time.Duration // the silence that is normal for a transfer, such as the time to load a tape
 	ordered bool          // objects have positions
 	awaits  bool          // the program has the verb await
-	traits  traits.Traits
+	traits  Traits
 }
 
-// Traits is for [traits.Of].
-func (d declaration) Traits() traits.Traits {
+func (d declaration) Traits() Traits {
 	t := d.traits
 	t.IsSlow = d.ordered || d.delay > 0
 	t.IsSerial = d.ordered && d.streams == 1
@@ -100,7 +98,7 @@ func keepWaiting(ctx context.Context, delay time.Duration) (stop func()) {
 			case <-stopped:
 				return
 			case <-time.After(pause):
-				traits.ReportProgress(ctx)
+				ReportProgress(ctx)
 			}
 		}
 	}()

@@ -25,10 +25,10 @@ const (
 
 // Put takes two calls, since a program cannot tell the end of its input from the death of its
 // caller. Only commit makes an object.
-func (p *program) Put(ctx context.Context, key string, body io.Reader, size int64) error {
+func (p *program) Put(ctx context.Context, key string, body io.Reader, size int64, opts Options) error {
 	err := checkKey(key)
 	if err == nil {
-		err = p.checkMarker(ctx, key)
+		err = p.checkMarker(ctx, key, opts)
 	}
 	if err != nil {
 		return errorOf(p, "put", key, err)

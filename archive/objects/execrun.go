@@ -16,7 +16,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/traits"
 	"scoutfs/base/secrets"
 	"scoutfs/base/text"
 )
@@ -193,7 +192,7 @@ func (r *process) waiting() (done func()) {
 	return func() {
 		stop()
 		if timer.Stop() {
-			traits.ReportProgress(r.ctx)
+			ReportProgress(r.ctx)
 		}
 	}
 }

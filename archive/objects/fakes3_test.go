@@ -19,8 +19,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"scoutfs/archive/traits"
 )
 
 // fakeS3 is an S3 server with one bucket in memory, on loopback, that can be told to misbehave.
@@ -72,7 +70,7 @@ func newFakeS3(t *testing.T) *fakeS3 {
 // open returns a store on the server.
 func (f *fakeS3) open(t *testing.T, options string) Store {
 	t.Helper()
-	s, err := Open(t.Context(), "s3://bucket/a/prefix?endpoint="+f.url+options)
+	s, err := Open(t.Context(), "s3://bucket/a/prefix?endpoint="+f.url+options, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -184,7 +182,7 @@ func (f *fakeS3) serve(w http.ResponseWriter, r *http.Request, key string, body 
 	case op == "POST restore":
 		o.restore = `ongoing-request="true"`
 		w.WriteHeader(202)
-	case op == "GET" && traits.IsColdClass(o.class) && !strings.Contains(o.restore, "false"):
+	case op == "GET" && isColdClassOfAWS(o.class) && !strings.Contains(o.restore, "false"):
 		refuse(w, 403, "InvalidObjectState")
 	default:
 		o.header(w.Header())

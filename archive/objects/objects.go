@@ -32,20 +32,31 @@ type Store interface {
 	// returns nil the object is durable and whole. Otherwise no object is there, unless the store
 	// stopped responding in the last step: then a whole one may appear, and the next Put says so.
 	// If there is an object with this key, that one stays and the error is EEXIST.
-	Put(ctx context.Context, key string, body io.Reader, size int64) error
+	Put(ctx context.Context, key string, body io.Reader, size int64, opts Options) error
 	// Open reads n bytes from offset off on; n -1 means to the end. What is past the end is left
 	// out. The context ends the reading too. ENOENT: no such object. ErrCold: call Warm and try
 	// later.
-	Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error)
+	Open(ctx context.Context, key string, off, n int64, opts Options) (io.ReadCloser, error)
 	// Stat describes an object. ENOENT: no such object.
-	Stat(ctx context.Context, key string) (Info, error)
+	Stat(ctx context.Context, key string, opts Options) (Info, error)
 	// List returns the objects whose keys start with prefix, sorted by key. It ends after an error.
-	List(ctx context.Context, prefix string) iter.Seq2[Info, error]
+	List(ctx context.Context, prefix string, opts Options) iter.Seq2[Info, error]
 	// Delete removes an object for good. It returns nil if there is none.
-	Delete(ctx context.Context, key string) error
+	Delete(ctx context.Context, key string, opts Options) error
 	// Warm asks for an object in a cold storage class, from which Open returns ErrCold until the
 	// store has fetched it: minutes to days. It does nothing for other objects, or if asked before.
-	Warm(ctx context.Context, key string) error
+	Warm(ctx context.Context, key string, opts Options) error
+	// Retain keeps an object from being deleted before a time. It never shortens a lock.
+	Retain(ctx context.Context, key string, until time.Time) error
+	// Positions returns texts by which the objects with some keys sort in the order in which their
+	// medium is read best. All keys start with prefix. What precedes the first colon of a text
+	// names the medium. The result is empty if the store has no such order.
+	Positions(ctx context.Context, prefix string, keys []string) (map[string]string, error)
+	// IsReadBack is for a store with [Traits.VerifiesLater]. It reports whether the store has read
+	// an object back, and otherwise has that done soon.
+	IsReadBack(ctx context.Context, key string) (bool, error)
+	// Traits say how the archiver should use the store.
+	Traits() Traits
 	// String returns the address, without secrets.
 	String() string
 }
@@ -95,8 +106,8 @@ var (
 // What is not given comes from the environment variables and files of AWS, credentials always.
 //
 // The address exec:NAME is the program NAME in /etc/scoutfs/destinations: see
-// doc/guide/destinations.md#use-a-program.
-func Open(ctx context.Context, address string) (Store, error) {
+// doc/guide/destinations.md#use-a-program. opts are only for the requests of this call.
+func Open(ctx context.Context, address string, opts Options) (Store, error) {
 	switch scheme, _, ok := strings.Cut(address, "://"); {
 	case strings.HasPrefix(address, execScheme):
 		p, err := openProgram(ctx, address)
@@ -107,7 +118,7 @@ func Open(ctx context.Context, address string) (Store, error) {
 	case !ok:
 		return openDir(ctx, address)
 	case scheme == "s3":
-		return openBucket(ctx, address)
+		return openBucket(ctx, address, opts)
 	}
 	return nil, errors.New("the address of a store must be a directory, s3://BUCKET/PREFIX or exec:NAME")
 }

@@ -11,14 +11,14 @@ import (
 
 func put(t *testing.T, s Store, key string, b []byte) {
 	t.Helper()
-	if err := s.Put(t.Context(), key, bytes.NewReader(b), int64(len(b))); err != nil {
+	if err := s.Put(t.Context(), key, bytes.NewReader(b), int64(len(b)), Options{}); err != nil {
 		t.Fatal(err)
 	}
 }
 
 func get(t *testing.T, s Store, key string, off, n int64) []byte {
 	t.Helper()
-	r, err := s.Open(t.Context(), key, off, n)
+	r, err := s.Open(t.Context(), key, off, n, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func get(t *testing.T, s Store, key string, off, n int64) []byte {
 
 func listed(t *testing.T, s Store, prefix string) (list []string) {
 	t.Helper()
-	for info, err := range s.List(t.Context(), prefix) {
+	for info, err := range s.List(t.Context(), prefix, Options{}) {
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -52,13 +52,13 @@ func TestRclone(t *testing.T) {
 			installProgram(t, fmt.Sprintf("export HOME='%s' PATH='%s':$PATH AWS_EC2_METADATA_DISABLED=true\n"+
 				"export RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=1\nexec '%s' '%s' \"$@\"", home, filepath.Dir(rclone),
 				adapter, strings.Replace(c.remote, "PORT", fmt.Sprint(addr.Port), 1)))
-			s, err := Open(t.Context(), "exec:test")
+			s, err := Open(t.Context(), "exec:test", Options{})
 			mustDo(t, err)
 			put(t, s, Marker, nil)
 			put(t, s, "objects/a", []byte("precious"))
-			stat, err := s.Stat(t.Context(), "objects/a")
+			stat, err := s.Stat(t.Context(), "objects/a", Options{})
 			mustDo(t, err)
-			for info, err := range s.List(t.Context(), "objects/") {
+			for info, err := range s.List(t.Context(), "objects/", Options{}) {
 				if err != nil || info.Modified.Sub(stat.Modified).Abs() > time.Minute || info.Size != stat.Size {
 					t.Errorf("the listing has %+v, %v, and stat has %+v", info, err, stat)
 				}
@@ -71,9 +71,9 @@ func TestRclone(t *testing.T) {
 				}
 			}
 			stop() // a server that is down has not lost the object
-			_, err = s.Stat(t.Context(), "objects/a")
+			_, err = s.Stat(t.Context(), "objects/a", Options{})
 			wantFailure(t, err, "the program failed")
-			for _, err := range s.List(t.Context(), "") {
+			for _, err := range s.List(t.Context(), "", Options{}) {
 				wantFailure(t, err, "the program failed")
 			}
 		})

@@ -18,17 +18,23 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
 
-	"scoutfs/archive/pipeline"
 	"scoutfs/archive/source"
-	"scoutfs/archive/traits"
 )
 
-// bucket is a Store in an S3 bucket, below a prefix.
+// bucket is a Store in an S3 bucket, below a prefix. Each call works on a copy that has its
+// options.
 type bucket struct {
+	Basic
 	s3Address
+	*bucketState
 	client   *s3.Client
-	throttle pipeline.Throttle
-	pageSize *int32       // the keys in one page of a listing; nil leaves it to the server
+	pageSize *int32 // the keys in one page of a listing; nil leaves it to the server
+	opts     Options
+}
+
+// bucketState is what all calls to a bucket share.
+type bucketState struct {
+	throttle Throttle
 	marked   atomic.Bool  // the marker was there; looked for again when an object is missing
 	swept    atomic.Int64 // when leftovers were last looked for, Unix seconds
 
@@ -39,7 +45,12 @@ type bucket struct {
 	canLock           atomic.Bool // the bucket has Object Lock
 }
 
-func openBucket(ctx context.Context, address string) (Store, error) {
+func (b bucket) with(opts Options) *bucket {
+	b.opts = opts
+	return &b
+}
+
+func openBucket(ctx context.Context, address string, opts Options) (Store, error) {
 	a, err := parseAddress(address)
 	if err != nil {
 		return nil, err
@@ -53,7 +64,7 @@ func openBucket(ctx context.Context, address string) (Store, error) {
 	// A listing, since the response to HEAD does not tell a missing bucket from a missing object.
 	out, err := b.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{
 		Bucket: &b.bucket, Prefix: b.name(Marker), MaxKeys: aws.Int32(1),
-	}, withoutData)
+	}, b.with(opts).withoutData)
 	if err != nil {
 		return nil, errorOf(b, "open", "", cause(ctx, err))
 	}
@@ -87,7 +98,7 @@ func (b *bucket) check(ctx context.Context, key string) error {
 }
 
 func (b *bucket) checkMarker(ctx context.Context, key string) error {
-	if key == Marker || b.marked.Load() || traits.IsUnmarked(ctx) {
+	if key == Marker || b.marked.Load() || b.opts.IsUnmarked {
 		return nil
 	}
 	_, err := b.head(ctx, Marker)
@@ -121,7 +132,7 @@ func (b *bucket) head(ctx context.Context, key string) (*s3.HeadObjectOutput, er
 func (b *bucket) headVersion(ctx context.Context, key string, id *string) (*s3.HeadObjectOutput, error) {
 	out, err := b.client.HeadObject(ctx, &s3.HeadObjectInput{
 		Bucket: &b.bucket, Key: b.name(key), VersionId: id,
-	}, withoutData)
+	}, b.withoutData)
 	if err != nil {
 		return nil, cause(ctx, err)
 	}
@@ -130,18 +141,17 @@ func (b *bucket) headVersion(ctx context.Context, key string, id *string) (*s3.H
 	return out, nil
 }
 
-func (b *bucket) Stat(ctx context.Context, key string) (info Info, err error) {
-	if err = b.check(ctx, key); err == nil {
-		var out *s3.HeadObjectOutput
-		if out, err = b.head(ctx, key); err == nil {
-			return Info{
-				Key: key, Size: aws.ToInt64(out.ContentLength), Modified: aws.ToTime(out.LastModified),
-				Cold: b.cold(out),
-			}, nil
-		}
-		err = b.missing(ctx, key, err)
+func (b *bucket) Stat(ctx context.Context, key string, opts Options) (Info, error) {
+	b = b.with(opts)
+	if err := b.check(ctx, key); err != nil {
+		return Info{}, errorOf(b, "stat", key, err)
 	}
-	return info, errorOf(b, "stat", key, err)
+	out, err := b.head(ctx, key)
+	if err != nil {
+		return Info{}, errorOf(b, "stat", key, b.missing(ctx, key, err))
+	}
+	return Info{Key: key, Size: aws.ToInt64(out.ContentLength), Modified: aws.ToTime(out.LastModified),
+		Cold: b.cold(out)}, nil
 }
 
 func hasCode(err error, codes ...string) bool {
@@ -149,9 +159,9 @@ func hasCode(err error, codes ...string) bool {
 	return errors.As(err, &api) && slices.Contains(codes, api.ErrorCode())
 }
 
-func (b *bucket) List(ctx context.Context, prefix string) iter.Seq2[Info, error] {
+func (b *bucket) List(ctx context.Context, prefix string, opts Options) iter.Seq2[Info, error] {
 	// Servers that keep objects in directories, such as SeaweedFS, list a/b before a-b.
-	return sorted(b, prefix, func(add func(Info)) error { return b.list(ctx, prefix, add) })
+	return sorted(b, prefix, func(add func(Info)) error { return b.with(opts).list(ctx, prefix, add) })
 }
 
 func (b *bucket) list(ctx context.Context, prefix string, add func(Info)) error {
@@ -182,7 +192,7 @@ func (b *bucket) eachKey(
 	})
 	seen := pageCheck{}
 	for pages.HasMorePages() {
-		page, err := pages.NextPage(ctx, onePage)
+		page, err := pages.NextPage(ctx, b.onePage)
 		if err == nil {
 			err = seen.next(page.IsTruncated, page.NextContinuationToken, nil)
 		}

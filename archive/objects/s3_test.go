@@ -13,8 +13,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"scoutfs/archive/traits"
 )
 
 // TestMain keeps this host's settings for S3 away from the tests, and lets them fail sooner.
@@ -53,8 +51,8 @@ func TestFakeS3(t *testing.T) {
 func TestS3Huge(t *testing.T) {
 	s := newFakeS3(t).open(t, "")
 	put(t, s, Marker, nil)
-	wantError(t, s.Put(t.Context(), "a", strings.NewReader(""), 1<<59), syscall.EFBIG)
-	wantError(t, s.Put(traits.WithSizeHint(t.Context(), 1<<59), "a", strings.NewReader(""), -1), syscall.EFBIG)
+	wantError(t, s.Put(t.Context(), "a", strings.NewReader(""), 1<<59, Options{}), syscall.EFBIG)
+	wantError(t, s.Put(t.Context(), "a", strings.NewReader(""), -1, Options{SizeHint: 1 << 59}), syscall.EFBIG)
 }
 
 // TestNoDefaultChain: the module whose chain of providers asks a cloud's metadata address unbidden

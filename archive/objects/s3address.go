@@ -15,8 +15,6 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
-
-	"scoutfs/archive/traits"
 )
 
 // s3Address is what an address says, see [Open].
@@ -138,13 +136,17 @@ func (a *s3Address) encryption() (_ types.ServerSideEncryption, kmsKey *string) 
 	return types.ServerSideEncryption(a.sse), nil
 }
 
-// Traits is for [traits.Of].
-func (a *s3Address) Traits() traits.Traits {
-	return traits.Traits{
+func (a *s3Address) Traits() Traits {
+	dates := ServerDates
+	if a.seesThrough() {
+		dates = FixedDates
+	}
+	return Traits{
 		TrustsUploads: a.verify == "upload",
-		WarmIndexes:   a.indexes == "warm" || a.indexes == "" && traits.IsColdClass(string(a.class)),
+		WarmIndexes:   a.indexes == "warm" || a.indexes == "" && isColdClassOfAWS(string(a.class)),
 		HasRanges:     true,
 		Lock:          a.lockTime,
+		Dates:         dates,
 	}
 }
 

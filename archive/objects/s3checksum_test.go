@@ -39,7 +39,7 @@ func TestS3TrustedUploads(t *testing.T) {
 				return false
 			}
 			b := content(1, size)
-			err := s.Put(t.Context(), "objects/a", bytes.NewReader(b), int64(size))
+			err := s.Put(t.Context(), "objects/a", bytes.NewReader(b), int64(size), Options{})
 			if (err == nil) != c.isStored || c.isStored && !bytes.Equal(get(t, s, "objects/a", 0, -1), b) {
 				t.Errorf("%+v, %d bytes: %v", c, size, err)
 			}
@@ -54,7 +54,7 @@ func TestS3ProofOfComparison(t *testing.T) {
 	put(t, s, Marker, nil)
 	refuseOnce := times(1, "PUT uploadId", refused)
 	f.before = func(w http.ResponseWriter, r *http.Request) bool { return r.ContentLength > 1 && refuseOnce(w, r) }
-	wantError(t, s.Put(t.Context(), "a", bytes.NewReader([]byte{1}), 1), syscall.EACCES)
+	wantError(t, s.Put(t.Context(), "a", bytes.NewReader([]byte{1}), 1, Options{}), syscall.EACCES)
 	f.count("")
 	for _, key := range []string{"a", "b", "c"} {
 		put(t, s, key, []byte{1})

@@ -12,8 +12,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 	"github.com/aws/smithy-go"
-
-	"scoutfs/archive/traits"
 )
 
 // warmDays is how long an object that Warm asked for stays readable.
@@ -43,7 +41,7 @@ func isClassOfAWS(class types.StorageClass) bool {
 
 func (b *bucket) isColdClass(class string) bool {
 	_, isKnown := b.coldClasses.Load(class)
-	return isKnown || traits.IsColdClass(class)
+	return isKnown || isColdClassOfAWS(class)
 }
 
 // learnClass finds out whether a class of the server's own is cold. Only a read tells that.
@@ -53,7 +51,7 @@ func (b *bucket) learnClass(ctx context.Context, key string, out *s3.HeadObjectO
 	}
 	got, err := b.client.GetObject(ctx, &s3.GetObjectInput{
 		Bucket: &b.bucket, Key: b.name(key), VersionId: out.VersionId, Range: aws.String("bytes=0-0"),
-	}, withoutData)
+	}, b.withoutData)
 	if err == nil {
 		got.Body.Close()
 	} else if hasCode(err, "InvalidObjectState") {
@@ -61,8 +59,8 @@ func (b *bucket) learnClass(ctx context.Context, key string, out *s3.HeadObjectO
 	}
 }
 
-func (b *bucket) Warm(ctx context.Context, key string) error {
-	return errorOf(b, "warm", key, b.warm(ctx, key))
+func (b *bucket) Warm(ctx context.Context, key string, opts Options) error {
+	return errorOf(b, "warm", key, b.with(opts).warm(ctx, key))
 }
 
 func (b *bucket) warm(ctx context.Context, key string) error {
@@ -100,7 +98,7 @@ func (b *bucket) orderFetch(ctx context.Context, key string, out *s3.HeadObjectO
 	}
 	_, err := b.client.RestoreObject(ctx, &s3.RestoreObjectInput{
 		Bucket: &b.bucket, Key: b.name(key), VersionId: out.VersionId, RestoreRequest: request,
-	}, withoutData)
+	}, b.withoutData)
 	if hasCode(err, "RestoreAlreadyInProgress") {
 		return nil
 	}

@@ -198,7 +198,7 @@ func (b *bucket) connect(ctx context.Context) error {
 		ResponseChecksumValidation: aws.ResponseChecksumValidationWhenRequired,
 		Retryer:                    standardRetryer, // each request has an option that replaces it
 	}
-	o.APIOptions = append(o.APIOptions, plainRequests, b.throttleRequests)
+	o.APIOptions = append(o.APIOptions, plainRequests)
 	if a.endpoint != "" {
 		o.BaseEndpoint = &a.endpoint
 	}
@@ -211,5 +211,6 @@ func (b *bucket) connect(ctx context.Context) error {
 	}
 	o.UsePathStyle, _ = strconv.ParseBool(cmp.Or(a.pathStyle, strconv.FormatBool(a.endpoint != "")))
 	b.client = s3.New(o)
+	b.bucketState = new(bucketState)
 	return nil
 }

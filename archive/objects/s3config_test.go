@@ -53,7 +53,7 @@ func TestS3Settings(t *testing.T) {
 				name, value, _ := strings.Cut(e, "=")
 				t.Setenv(name, value)
 			}
-			_, err := Open(t.Context(), "s3://bucket?path-style=true&"+c.options)
+			_, err := Open(t.Context(), "s3://bucket?path-style=true&"+c.options, Options{})
 			signer := f.signer()
 			if c.key == "" {
 				if err == nil || !strings.Contains(err.Error(), "no credentials") || signer != "" {
@@ -138,7 +138,7 @@ func TestAddresses(t *testing.T) {
 		"s3://bucket:hidden/", "s3://bucket#hidden", "s3://bucket?%hidden", "s3://buck et:hidden@",
 		"gs://hidden", "S3://hidden", "/no/such/directory", "/dev/null",
 	} {
-		s, err := Open(t.Context(), address)
+		s, err := Open(t.Context(), address, Options{})
 		if err == nil || s != nil || strings.Contains(err.Error(), "hidden") {
 			t.Errorf("%s: %v, %v", address, s, err)
 		}

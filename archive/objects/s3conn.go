@@ -19,7 +19,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/traits"
 	"scoutfs/base/text"
 )
 
@@ -206,7 +205,7 @@ func (c *conn) note(sent int, received bool) {
 	e := c.exchange
 	c.mu.Unlock()
 	if e != nil && e.ctx.Err() == nil {
-		traits.ReportProgress(e.ctx)
+		ReportProgress(e.ctx)
 	}
 }
 

@@ -11,8 +11,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"scoutfs/archive/traits"
 )
 
 func TestS3UnreadableObjectIsNoBusyServer(t *testing.T) {
@@ -26,12 +24,12 @@ func TestS3UnreadableObjectIsNoBusyServer(t *testing.T) {
 			return true
 		}
 		f.count("GET")
-		_, statErr := s.Stat(t.Context(), "a")
+		_, statErr := s.Stat(t.Context(), "a", Options{})
 		heads := f.count("HEAD")
-		_, openErr := s.Open(t.Context(), "a", 0, -1)
+		_, openErr := s.Open(t.Context(), "a", 0, -1, Options{})
 		for _, err := range []error{statErr, openErr} {
 			// The drives may come back, so the object is not lost either.
-			if err == nil || errors.Is(err, traits.ErrBusy) || errors.Is(err, syscall.EIO) {
+			if err == nil || errors.Is(err, ErrBusy) || errors.Is(err, syscall.EIO) {
 				t.Errorf("the error is %v", err)
 			}
 		}
@@ -74,7 +72,7 @@ func TestS3AnswersThatEndAtOneByteAreDamage(t *testing.T) {
 				}
 				panic(http.ErrAbortHandler)
 			}
-			r, err := s.Open(t.Context(), "a", 0, size)
+			r, err := s.Open(t.Context(), "a", 0, size, Options{})
 			mustDo(t, err)
 			defer r.Close()
 			if _, err := io.ReadFull(r, make([]byte, size)); !errors.Is(err, c.want) {

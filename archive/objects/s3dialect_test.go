@@ -9,8 +9,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-
-	"scoutfs/archive/traits"
 )
 
 // refuseHeaders makes the server refuse requests with a header that has one of the prefixes.
@@ -68,7 +66,8 @@ func TestS3Dialects(t *testing.T) {
 func TestS3RefusalForAnotherReason(t *testing.T) {
 	f, s := newMarked(t)
 	f.refuseHeaders(t, 400, "InvalidArgument", "X-Amz-Meta-")
-	if err := s.Put(t.Context(), "a", strings.NewReader("a"), 1); err == nil || s.(*bucket).refusesConditions.Load() {
+	if err := s.Put(t.Context(), "a", strings.NewReader("a"), 1, Options{}); err == nil ||
+		s.(*bucket).refusesConditions.Load() {
 		t.Errorf("the upload has succeeded, or conditions were given up: %v", err)
 	}
 }
@@ -103,22 +102,22 @@ func TestS3OwnClass(t *testing.T) {
 	for _, key := range []string{Marker, "warm", "cold"} {
 		put(t, s, key, []byte("a"))
 	}
-	if err := s.Warm(t.Context(), "warm"); err != nil || request.Load() != nil {
+	if err := s.Warm(t.Context(), "warm", Options{}); err != nil || request.Load() != nil {
 		t.Errorf("a readable object was asked for: %v", err)
 	}
-	_, err := s.Open(t.Context(), "cold", 0, -1)
+	_, err := s.Open(t.Context(), "cold", 0, -1, Options{})
 	wantError(t, err, ErrCold)
-	err = s.Warm(t.Context(), "cold")
+	err = s.Warm(t.Context(), "cold", Options{})
 	if got, _ := request.Load().(string); err != nil || !strings.Contains(got, "<Tier>Bulk</Tier>") {
 		t.Errorf("the request was %q: %v", got, err)
 	}
-	if info, err := s.Stat(t.Context(), "cold"); err != nil || !info.Cold {
+	if info, err := s.Stat(t.Context(), "cold", Options{}); err != nil || !info.Cold {
 		t.Errorf("%+v, %v", info, err)
 	}
 }
 
 func TestS3Traits(t *testing.T) {
-	for options, want := range map[string]traits.Traits{
+	for options, want := range map[string]Traits{
 		"class=STANDARD_IA":              {},
 		"class=DEEP_ARCHIVE":             {WarmIndexes: true},
 		"class=GLACIER&verify=upload":    {TrustsUploads: true, WarmIndexes: true},
@@ -129,7 +128,8 @@ func TestS3Traits(t *testing.T) {
 	} {
 		a, err := parseAddress("s3://bucket?" + options)
 		want.HasRanges = true
-		if got := traits.Of(&bucket{s3Address: a}); err != nil || got != want {
+		want.Dates = ServerDates
+		if got := a.Traits(); err != nil || got != want {
 			t.Errorf("%s: %+v, %v", options, got, err)
 		}
 	}
@@ -171,7 +171,7 @@ func TestS3RefusedTier(t *testing.T) {
 		s := f.open(t, "&class=DEEP_ARCHIVE&tier="+c.tier)
 		put(t, s, Marker, nil)
 		put(t, s, "a", nil)
-		if err := s.Warm(t.Context(), "a"); ordered.Load() != c.want || (err == nil) != (c.want == 1) {
+		if err := s.Warm(t.Context(), "a", Options{}); ordered.Load() != c.want || (err == nil) != (c.want == 1) {
 			t.Errorf("%+v: %d standard fetches, %v", c, ordered.Load(), err)
 		}
 	}

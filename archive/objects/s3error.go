@@ -16,7 +16,6 @@ import (
 	"github.com/aws/smithy-go"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"scoutfs/archive/traits"
 	"scoutfs/base/secrets"
 )
 
@@ -85,7 +84,7 @@ func codeError(api smithy.APIError, response *smithyhttp.ResponseError) error {
 			errno = syscall.ENOSPC
 		}
 		if errno == nil && asksToWait(response) {
-			errno = traits.ErrBusy
+			errno = ErrBusy
 		}
 	}
 	text = secrets.Hide(text)

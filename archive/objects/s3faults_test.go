@@ -15,8 +15,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"scoutfs/archive/traits"
 )
 
 // times lets f handle the first n requests of an operation.
@@ -103,7 +101,7 @@ func testRepeats(t *testing.T, f *fakeS3, s Store, fault http.HandlerFunc, repea
 		if got := listed(t, s, "a"); len(got) != 1 {
 			t.Errorf("%q are there", got)
 		}
-		if err := s.Delete(t.Context(), "a"); err != nil {
+		if err := s.Delete(t.Context(), "a", Options{}); err != nil {
 			t.Error(err)
 		}
 		if n := f.count(op); n <= int(repeat) {
@@ -136,7 +134,8 @@ func testS3SlowAssembly(t *testing.T, f *fakeS3, s Store) {
 		t.Errorf("%d requests", n)
 	}
 	f.before = times(1, "POST uploadId", silent)
-	wantError(t, s.Put(t.Context(), "b", bytes.NewReader(content(1, largeSize)), largeSize), syscall.ETIMEDOUT)
+	wantError(t, s.Put(t.Context(), "b", bytes.NewReader(content(1, largeSize)), largeSize, Options{}),
+		syscall.ETIMEDOUT)
 	if got := listed(t, s, "b"); len(got) != 0 || f.openUploads() != 0 {
 		t.Errorf("left behind: %q, %d uploads", got, f.openUploads())
 	}
@@ -154,7 +153,7 @@ func TestS3LostAnswer(t *testing.T) {
 		if !bytes.Equal(get(t, s, "large", 0, -1), b) || !bytes.Equal(get(t, s, "small", 0, -1), b[:5]) {
 			t.Errorf("%s: other content came back", op)
 		}
-		if err := s.Delete(t.Context(), "large"); err != nil || !seen.Load() {
+		if err := s.Delete(t.Context(), "large", Options{}); err != nil || !seen.Load() {
 			t.Errorf("%s: %v", op, err)
 		}
 	}
@@ -167,7 +166,7 @@ func TestS3GivesUp(t *testing.T) {
 		want  error
 		text  string
 	}{
-		{busy, traits.ErrBusy, "SlowDown: no (HTTP 503) (after 10 attempts)"},
+		{busy, ErrBusy, "SlowDown: no (HTTP 503) (after 10 attempts)"},
 		{full, syscall.ENOSPC, "no space left on device: InsufficientStorage"},
 		{refused, syscall.EACCES, "permission denied: AccessDenied"},
 	} {
@@ -178,12 +177,12 @@ func TestS3GivesUp(t *testing.T) {
 			if op == "PUT" {
 				size = 5
 			}
-			err := s.Put(traits.Hasty(t.Context()), "a", bytes.NewReader(content(1, int(size))), size)
+			err := s.Put(t.Context(), "a", bytes.NewReader(content(1, int(size))), size, Options{Patience: NoPatience})
 			if err == nil || c.want != nil && !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.text) ||
 				!strings.Contains(err.Error(), "a/prefix") {
 				t.Errorf("%s: %v, want %q", op, err, c.text)
 			}
-			if _, err := s.Stat(t.Context(), "a"); !errors.Is(err, syscall.ENOENT) || f.openUploads() != 0 {
+			if _, err := s.Stat(t.Context(), "a", Options{}); !errors.Is(err, syscall.ENOENT) || f.openUploads() != 0 {
 				t.Errorf("%s: left behind: %v, %d uploads", op, err, f.openUploads())
 			}
 		}
@@ -199,7 +198,8 @@ func TestS3Deadline(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 			defer cancel()
 			began := time.Now()
-			wantError(t, s.Put(ctx, "a", bytes.NewReader(content(1, largeSize)), largeSize), context.DeadlineExceeded)
+			wantError(t, s.Put(ctx, "a", bytes.NewReader(content(1, largeSize)), largeSize, Options{}),
+				context.DeadlineExceeded)
 			if d := time.Since(began); d > 20*time.Second {
 				t.Errorf("it took %v", d)
 			}
@@ -237,12 +237,12 @@ func TestS3CutRead(t *testing.T) {
 		t.Error("other content came back")
 	}
 	cuts.Store(0)
-	r, err := s.Open(t.Context(), "a", 0, -1)
+	r, err := s.Open(t.Context(), "a", 0, -1, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	if err := s.Delete(t.Context(), "a"); err != nil {
+	if err := s.Delete(t.Context(), "a", Options{}); err != nil {
 		t.Fatal(err)
 	}
 	_, err = io.Copy(io.Discard, r)
@@ -277,7 +277,7 @@ func TestS3Unconditional(t *testing.T) {
 	}
 	put(t, s, "a", []byte("a"))
 	put(t, s, "b", content(1, largeSize))
-	wantError(t, s.Put(t.Context(), "a", strings.NewReader("b"), 1), syscall.EEXIST)
+	wantError(t, s.Put(t.Context(), "a", strings.NewReader("b"), 1, Options{}), syscall.EEXIST)
 }
 
 // TestS3Cold: an object in a cold storage class is asked for, awaited and read.
@@ -288,18 +288,18 @@ func TestS3Cold(t *testing.T) {
 	put(t, s, "a", []byte("a"))
 	check := func(cold bool) {
 		t.Helper()
-		info, err := s.Stat(t.Context(), "a")
+		info, err := s.Stat(t.Context(), "a", Options{})
 		if err != nil || info.Cold != cold {
 			t.Errorf("%+v, %v", info, err)
 		}
-		_, err = s.Open(t.Context(), "a", 0, -1)
+		_, err = s.Open(t.Context(), "a", 0, -1, Options{})
 		if errors.Is(err, ErrCold) != cold || errors.Is(err, syscall.EAGAIN) != cold {
 			t.Error(err)
 		}
 	}
 	check(true)
 	for range 2 {
-		if err := s.Warm(t.Context(), "a"); err != nil {
+		if err := s.Warm(t.Context(), "a", Options{}); err != nil {
 			t.Error(err)
 		}
 	}
@@ -338,9 +338,9 @@ func TestS3Vanished(t *testing.T) {
 	f.mu.Lock()
 	clear(f.objects)
 	f.mu.Unlock()
-	_, err := s.Stat(t.Context(), "a")
+	_, err := s.Stat(t.Context(), "a", Options{})
 	wantError(t, err, ErrNoMarker)
-	_, err = s.Open(t.Context(), "a", 0, -1)
+	_, err = s.Open(t.Context(), "a", 0, -1, Options{})
 	wantError(t, err, ErrNoMarker)
-	wantError(t, s.Put(t.Context(), "b", strings.NewReader("b"), 1), ErrNoMarker)
+	wantError(t, s.Put(t.Context(), "b", strings.NewReader("b"), 1, Options{}), ErrNoMarker)
 }

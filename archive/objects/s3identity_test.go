@@ -171,7 +171,7 @@ func TestS3IdentityBadAnswers(t *testing.T) {
 				return true
 			}
 			for _, kind := range []string{"instance", "container", "web", "profile&profile=role"} {
-				_, err := Open(t.Context(), "s3://bucket?endpoint="+f.url+"&identity="+kind)
+				_, err := Open(t.Context(), "s3://bucket?endpoint="+f.url+"&identity="+kind, Options{})
 				said := fmt.Sprint(err)
 				attempts := int32(1)
 				if c.status == 500 {
@@ -190,7 +190,7 @@ func TestS3IdentityBadAnswers(t *testing.T) {
 func TestS3NoIdentityUnasked(t *testing.T) {
 	withIssuer(t, func(t *testing.T, f *fakeS3, m *issuer) {
 		t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
-		_, err := Open(t.Context(), "s3://bucket?identity=instance&endpoint="+f.url)
+		_, err := Open(t.Context(), "s3://bucket?identity=instance&endpoint="+f.url, Options{})
 		if err == nil || !strings.Contains(err.Error(), "AWS_EC2_METADATA_DISABLED") {
 			t.Error(err)
 		}
@@ -201,7 +201,7 @@ func TestS3NoIdentityUnasked(t *testing.T) {
 			"&identity=profile": "has no role_arn", "&identity=profile&profile=failing": "the vault is sealed",
 			"&identity=profile&profile=garbled": "RFC 3339", "&identity=profile&profile=ping": "more than 5 profiles",
 		} {
-			_, err := Open(t.Context(), "s3://bucket?endpoint="+f.url+options)
+			_, err := Open(t.Context(), "s3://bucket?endpoint="+f.url+options, Options{})
 			if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hidden") {
 				t.Errorf("%s: %v", options, err)
 			}
@@ -223,7 +223,7 @@ func TestS3IdentityRenewal(t *testing.T) {
 		}{{54, false, false, 1}, {2, false, false, 2}, {56, true, false, 5}, {5, true, true, 8}, {1, false, false, 9}} {
 			time.Sleep(c.minutes * time.Minute)
 			m.isDown.Store(c.isDown)
-			_, err := s.Stat(t.Context(), Marker)
+			_, err := s.Stat(t.Context(), Marker, Options{})
 			if (err != nil) != c.fails || m.asked.Load() != c.asked {
 				t.Errorf("step %d: %d requests, %v", i, m.asked.Load(), err)
 			}
@@ -249,7 +249,7 @@ func TestS3InstanceKeysOutlastAnOutage(t *testing.T) {
 		s := f.open(t, "&identity=instance")
 		m.isDown.Store(true)
 		time.Sleep(3 * time.Hour)
-		_, err := s.Stat(t.Context(), Marker)
+		_, err := s.Stat(t.Context(), Marker, Options{})
 		mustDo(t, err)
 		m.isDown.Store(false)
 		f.before = func(w http.ResponseWriter, r *http.Request) bool {
@@ -261,7 +261,7 @@ func TestS3InstanceKeysOutlastAnOutage(t *testing.T) {
 			return true
 		}
 		time.Sleep(2 * renewalTime)
-		_, err = s.Stat(t.Context(), Marker)
+		_, err = s.Stat(t.Context(), Marker, Options{})
 		if signer := f.signer(); err != nil || !strings.Contains(signer, "=EXPIRED/") {
 			t.Errorf("%s: %v", signer, err)
 		}

@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"scoutfs/archive/pipeline"
-	"scoutfs/archive/traits"
 	"scoutfs/bench/shaper"
 )
 
@@ -43,7 +42,7 @@ func getInRanges(t *testing.T, s Store, key string, ranges, size int) []byte {
 	var wg sync.WaitGroup
 	for i := range ranges {
 		wg.Go(func() {
-			r, err := s.Open(t.Context(), key, int64(i*size), int64(size))
+			r, err := s.Open(t.Context(), key, int64(i*size), int64(size), Options{})
 			if err == nil {
 				defer r.Close()
 				_, err = io.ReadFull(r, b[i*size:][:size])
@@ -68,8 +67,8 @@ func TestS3BearsLimits(t *testing.T) {
 	} {
 		inFakeTime(t, func(t *testing.T, f *fakeS3, s Store) {
 			server, b := f.shape(l), content(1, parts*part)
-			ctx := pipeline.With(t.Context(), new(pipeline.Host).NewStreams(16, 1<<20))
-			if err := s.Put(ctx, "a", bytes.NewReader(b), int64(len(b))); err != nil {
+			opts := Options{Streams: new(pipeline.Host).NewStreams(16, 1<<20)}
+			if err := s.Put(t.Context(), "a", bytes.NewReader(b), int64(len(b)), opts); err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
 			if !bytes.Equal(getInRanges(t, s, "a", parts, part), b) {
@@ -111,7 +110,7 @@ func TestS3BearsRefusedConnections(t *testing.T) {
 func TestS3WaitsForBusyServer(t *testing.T) {
 	for _, status := range []int{http.StatusServiceUnavailable, http.StatusTooManyRequests} {
 		inFakeTime(t, func(t *testing.T, f *fakeS3, s Store) {
-			until := time.Now().Add(traits.LongPatience - time.Minute)
+			until := time.Now().Add(LongPatience - time.Minute)
 			var staysBusy atomic.Bool
 			f.before = func(w http.ResponseWriter, _ *http.Request) bool {
 				isBusy := time.Now().Before(until) || staysBusy.Load()
@@ -120,12 +119,12 @@ func TestS3WaitsForBusyServer(t *testing.T) {
 				}
 				return isBusy
 			}
-			if err := s.Put(watched(t, 10*time.Second), "a", strings.NewReader("a"), 1); err != nil {
+			if err := s.Put(watched(t, 10*time.Second), "a", strings.NewReader("a"), 1, Options{}); err != nil {
 				t.Fatal(err)
 			}
 			staysBusy.Store(true)
-			_, err := s.Stat(t.Context(), "a")
-			wantError(t, err, traits.ErrBusy)
+			_, err := s.Stat(t.Context(), "a", Options{})
+			wantError(t, err, ErrBusy)
 		})
 	}
 }
@@ -135,7 +134,7 @@ func TestS3ReaderYields(t *testing.T) {
 		b := content(1, 100_000)
 		put(t, s, "a", b)
 		var mustYield atomic.Bool
-		r, err := s.Open(traits.WithYield(t.Context(), mustYield.Load), "a", 0, -1)
+		r, err := s.Open(t.Context(), "a", 0, -1, Options{Yields: mustYield.Load})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,7 +170,7 @@ func TestS3TakesWholeObjectForItsRange(t *testing.T) {
 			t.Error("other content came back")
 		}
 		for _, part := range [][2]int64{{0, 99}, {1, 1000}, {1, -1}} {
-			_, err := s.Open(t.Context(), "a", part[0], part[1])
+			_, err := s.Open(t.Context(), "a", part[0], part[1], Options{})
 			wantError(t, err, syscall.EOPNOTSUPP)
 		}
 	})
@@ -190,7 +189,7 @@ func TestS3ListsFetchedVersions(t *testing.T) {
 		f.objects["a/prefix/a"].restore = restore
 		f.mu.Unlock()
 		var got []bool
-		for info, err := range s.List(t.Context(), "a") {
+		for info, err := range s.List(t.Context(), "a", Options{}) {
 			wantError(t, err, nil)
 			got = append(got, info.Cold)
 		}

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/traits"
 )
 
 // TestMain has not changed these yet.
@@ -33,7 +32,7 @@ func watched(t *testing.T, limit time.Duration) context.Context {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	timer := time.AfterFunc(limit, func() { cancel(errors.New("no progress")) })
 	t.Cleanup(func() { timer.Stop() })
-	return traits.WithProgress(ctx, func() { timer.Reset(limit) })
+	return WithProgress(ctx, func() { timer.Reset(limit) })
 }
 
 // slowConn is a socket whose kernel takes each write at once, on a link that moves a segment at a
@@ -97,7 +96,7 @@ func TestS3SlowLink(t *testing.T) {
 	overNetwork(t, slowLink, func(t *testing.T, f *fakeS3, s Store) {
 		b := content(1, largeSize)
 		ctx := watched(t, 3*segmentTime)
-		if err := s.Put(ctx, "a", bytes.NewReader(b), largeSize); err != nil {
+		if err := s.Put(ctx, "a", bytes.NewReader(b), largeSize, Options{}); err != nil {
 			t.Fatal(err)
 		}
 		if n := f.count("PUT uploadId"); n != 3 {
@@ -106,7 +105,7 @@ func TestS3SlowLink(t *testing.T) {
 		f.before = times(1, "GET", func(w http.ResponseWriter, r *http.Request) {
 			http.ServeContent(slowWriter{w}, r, "", time.Time{}, bytes.NewReader(b))
 		})
-		r, err := s.Open(ctx, "a", 0, -1)
+		r, err := s.Open(ctx, "a", 0, -1, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -191,19 +190,19 @@ func (o outage) run(t *testing.T, test func(t *testing.T, f *fakeS3, s Store, do
 func TestS3Down(t *testing.T) {
 	for _, o := range outages {
 		o.run(t, func(t *testing.T, f *fakeS3, s Store, down *atomic.Bool) {
-			ctx := t.Context()
+			ctx, opts := t.Context(), Options{}
 			if o.name == "busy" { // see TestS3WaitsForBusyServer for other callers
-				ctx = traits.Hasty(ctx)
+				opts.Patience = NoPatience
 			}
 			for name, call := range map[string]func() error{
-				"connect": func() error { _, err := Open(ctx, s.String()); return err },
-				"open":    func() error { _, err := s.Open(ctx, "a", 0, -1); return err },
-				"stat":    func() error { _, err := s.Stat(ctx, "a"); return err },
-				"put":     func() error { return s.Put(ctx, "a", strings.NewReader("a"), 1) },
-				"delete":  func() error { return s.Delete(ctx, "a") },
-				"warm":    func() error { return s.Warm(ctx, "a") },
+				"connect": func() error { _, err := Open(ctx, s.String(), opts); return err },
+				"open":    func() error { _, err := s.Open(ctx, "a", 0, -1, opts); return err },
+				"stat":    func() error { _, err := s.Stat(ctx, "a", opts); return err },
+				"put":     func() error { return s.Put(ctx, "a", strings.NewReader("a"), 1, opts) },
+				"delete":  func() error { return s.Delete(ctx, "a", opts) },
+				"warm":    func() error { return s.Warm(ctx, "a", opts) },
 				"list": func() (err error) {
-					for _, err = range s.List(ctx, "") {
+					for _, err = range s.List(ctx, "", opts) {
 					}
 					return err
 				},
@@ -238,7 +237,7 @@ func TestS3Outage(t *testing.T) {
 				down.Store(true)
 				time.AfterFunc(85*time.Second, func() { down.Store(false) })
 			})
-			if err := s.Put(t.Context(), "a", body, largeSize); err != nil {
+			if err := s.Put(t.Context(), "a", body, largeSize, Options{}); err != nil {
 				t.Fatal(err)
 			}
 			if !bytes.Equal(get(t, s, "a", 0, -1), content(1, largeSize)) {
@@ -247,7 +246,7 @@ func TestS3Outage(t *testing.T) {
 			ctx, cancel := context.WithTimeoutCause(t.Context(), 5*time.Second, errors.New("the reason"))
 			defer cancel()
 			began := time.Now()
-			err := s.Put(ctx, "b", interrupted(func() { down.Store(true) }), largeSize)
+			err := s.Put(ctx, "b", interrupted(func() { down.Store(true) }), largeSize, Options{})
 			if err == nil || !strings.Contains(err.Error(), "the reason") ||
 				time.Since(began) > 5*time.Second+cleanupTime {
 				t.Errorf("%v after %v", err, time.Since(began))

@@ -14,7 +14,6 @@ import (
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"scoutfs/archive/traits"
 	"scoutfs/base/text"
 )
 
@@ -60,7 +59,7 @@ func (b *bucket) newRetention(ctx context.Context) (retention, error) {
 	}
 	if !b.canLock.Load() {
 		out, err := b.client.GetObjectLockConfiguration(ctx, &s3.GetObjectLockConfigurationInput{Bucket: &b.bucket},
-			withoutData)
+			b.withoutData)
 		if err != nil && !hasCode(err, "ObjectLockConfigurationNotFoundError") {
 			// %v, since ENOENT would seem to be about the object.
 			return retention{}, fmt.Errorf("read the Object Lock configuration of the bucket: %v", cause(ctx, err))
@@ -74,7 +73,6 @@ func (b *bucket) newRetention(ctx context.Context) (retention, error) {
 	return b.retentionFor(time.Now().Add(b.lockTime + b.Traits().Slack())), nil
 }
 
-// Retain implements [traits.Retainer].
 func (b *bucket) Retain(ctx context.Context, key string, until time.Time) error {
 	return errorOf(b, "extend the retention of", key, b.retain(ctx, key, until))
 }
@@ -102,7 +100,7 @@ func (b *bucket) retain(ctx context.Context, key string, until time.Time) error 
 	_, err = b.client.PutObjectRetention(ctx, &s3.PutObjectRetentionInput{
 		Bucket: &b.bucket, Key: b.name(key), VersionId: out.VersionId,
 		Retention: &types.ObjectLockRetention{Mode: types.ObjectLockRetentionMode(r.mode), RetainUntilDate: r.until},
-	}, withoutData, withMD5)
+	}, b.withoutData, withMD5)
 	if err != nil {
 		// Another agent may have set a later time meanwhile.
 		out, headErr := b.headWithLock(ctx, key, id)
@@ -122,7 +120,7 @@ func (b *bucket) headWithLock(ctx context.Context, key string, id *string) (*s3.
 	}
 	got, err := b.client.GetObjectRetention(ctx, &s3.GetObjectRetentionInput{
 		Bucket: &b.bucket, Key: b.name(key), VersionId: id,
-	}, withoutData)
+	}, b.withoutData)
 	if err == nil && got.Retention != nil {
 		out.ObjectLockMode = types.ObjectLockMode(got.Retention.Mode)
 		out.ObjectLockRetainUntilDate = got.Retention.RetainUntilDate
@@ -141,7 +139,7 @@ func withMD5(o *s3.Options) {
 	})
 }
 
-// checkUnlocked fails with [traits.ErrLocked] if a version cannot be deleted yet. Servers have no
+// checkUnlocked fails with [ErrLocked] if a version cannot be deleted yet. Servers have no
 // common code for that.
 func (b *bucket) checkUnlocked(ctx context.Context, key string, id *string) error {
 	out, err := b.headWithLock(ctx, key, id)
@@ -149,9 +147,9 @@ func (b *bucket) checkUnlocked(ctx context.Context, key string, id *string) erro
 	case err != nil:
 		return err
 	case out.ObjectLockLegalHoldStatus == types.ObjectLockLegalHoldStatusOn:
-		return fmt.Errorf("%w by a legal hold", traits.ErrLocked)
+		return fmt.Errorf("%w by a legal hold", ErrLocked)
 	case aws.ToTime(out.ObjectLockRetainUntilDate).After(time.Now()):
-		return fmt.Errorf("%w until %s", traits.ErrLocked, out.ObjectLockRetainUntilDate.Format(time.RFC3339))
+		return fmt.Errorf("%w until %s", ErrLocked, out.ObjectLockRetainUntilDate.Format(time.RFC3339))
 	}
 	return nil
 }

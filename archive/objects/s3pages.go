@@ -33,8 +33,8 @@ func (seen pageCheck) next(isTruncated *bool, marker, second *string) error {
 }
 
 // onePage is the option of a request for a page of a listing.
-func onePage(o *s3.Options) {
-	withoutData(o)
+func (b *bucket) onePage(o *s3.Options) {
+	b.withoutData(o)
 	o.HTTPClient = pageClient{o.HTTPClient}
 }
 

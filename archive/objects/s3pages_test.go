@@ -31,7 +31,7 @@ func TestS3CutOffListing(t *testing.T) {
 		}
 		for _, s := range stores {
 			var last error
-			for _, err := range s.List(t.Context(), "") {
+			for _, err := range s.List(t.Context(), "", Options{}) {
 				last = err
 			}
 			if last == nil {

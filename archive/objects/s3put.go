@@ -20,7 +20,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"scoutfs/archive/pipeline"
-	"scoutfs/archive/traits"
 )
 
 const (
@@ -59,7 +58,8 @@ type s3Upload struct {
 	queue     *pipeline.Queue // has the parts that are in memory
 }
 
-func (b *bucket) Put(ctx context.Context, key string, body io.Reader, size int64) error {
+func (b *bucket) Put(ctx context.Context, key string, body io.Reader, size int64, opts Options) error {
+	b = b.with(opts)
 	err := b.check(ctx, key)
 	if err == nil {
 		err = b.put(ctx, key, withSize(body, size), size)
@@ -68,7 +68,7 @@ func (b *bucket) Put(ctx context.Context, key string, body io.Reader, size int64
 }
 
 func (b *bucket) put(ctx context.Context, key string, body io.Reader, size int64) error {
-	hint := traits.SizeHint(ctx)
+	hint := b.opts.SizeHint
 	if max(size, hint) > maxObject { // its parts would not fit into memory either
 		return fmt.Errorf("an object has at most %d TiB: %w", maxObject>>40, syscall.EFBIG)
 	}
@@ -96,7 +96,7 @@ func (b *bucket) put(ctx context.Context, key string, body io.Reader, size int64
 	if size >= 0 {
 		room = min(room, size+1)
 	}
-	u.queue = pipeline.Of(ctx).NewQueue()
+	u.queue = cmp.Or(b.opts.Streams, pipeline.Loose()).NewQueue()
 	defer u.queue.Close()
 	first := u.queue.Add(ctx, int(room))
 	n, err := readChunk(body, first.Buffer)
@@ -131,7 +131,7 @@ func (u *s3Upload) whole(ctx context.Context, b []byte) error {
 			IfNoneMatch: ifNoneMatch, StorageClass: u.storageClass(), Metadata: map[string]string{idMeta: u.id},
 			ObjectLockMode: u.retention.mode, ObjectLockRetainUntilDate: u.retention.until,
 			ServerSideEncryption: sse, SSEKMSKeyId: kmsKey,
-		}, wholeObject)
+		}, u.wholeObject)
 		return err
 	})
 }
@@ -159,7 +159,7 @@ func (u *s3Upload) create(ctx context.Context) (*string, error) {
 		Metadata:       map[string]string{idMeta: u.id},
 		ObjectLockMode: u.retention.mode, ObjectLockRetainUntilDate: u.retention.until,
 		ServerSideEncryption: sse, SSEKMSKeyId: kmsKey,
-	}, withoutData)
+	}, u.withoutData)
 	if err != nil {
 		return nil, cause(ctx, err)
 	}
@@ -258,7 +258,7 @@ func (u *s3Upload) uploadPart(ctx context.Context, id *string, nr int32, b []byt
 	out, err := u.client.UploadPart(ctx, &s3.UploadPartInput{
 		Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, PartNumber: &nr, Body: body,
 		ContentMD5: sum.header(),
-	}, onePart)
+	}, u.onePart)
 	if err != nil {
 		return nil, err
 	}
@@ -270,7 +270,7 @@ func (u *s3Upload) complete(ctx context.Context, id *string, parts []types.Compl
 		_, err := u.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
 			Bucket: &u.bucket.bucket, Key: u.name(u.key), UploadId: id, IfNoneMatch: ifNoneMatch,
 			MultipartUpload: &types.CompletedMultipartUpload{Parts: parts},
-		}, assembly)
+		}, u.assembly)
 		return err
 	})
 }
@@ -284,7 +284,7 @@ func (b *bucket) abort(caller context.Context, name, id *string) {
 	defer stop()
 	b.client.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{
 		Bucket: &b.bucket, Key: name, UploadId: id,
-	}, withoutData)
+	}, b.withoutData)
 }
 
 // sweep removes uploads that killed writers left. Errors can wait for the next sweep.
@@ -294,7 +294,7 @@ func (b *bucket) sweep(ctx context.Context) {
 		&s3.ListMultipartUploadsInput{Bucket: &b.bucket, Prefix: &prefix})
 	seen := pageCheck{}
 	for pages.HasMorePages() {
-		page, err := pages.NextPage(ctx, withoutData)
+		page, err := pages.NextPage(ctx, b.withoutData)
 		if err != nil {
 			return
 		}
@@ -316,7 +316,7 @@ func (b *bucket) idle(ctx context.Context, u types.MultipartUpload) bool {
 	newest := aws.ToTime(u.Initiated)
 	pages := s3.NewListPartsPaginator(b.client, &s3.ListPartsInput{Bucket: &b.bucket, Key: u.Key, UploadId: u.UploadId})
 	for time.Since(newest) > idleTime && pages.HasMorePages() {
-		page, err := pages.NextPage(ctx, withoutData)
+		page, err := pages.NextPage(ctx, b.withoutData)
 		if err != nil {
 			return false
 		}

@@ -4,19 +4,19 @@ package objects
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-
-	"scoutfs/archive/traits"
 )
 
 // objectReader reads a part of an object, and goes on with a new request when a connection is cut.
@@ -36,13 +36,13 @@ type objectReader struct {
 	retryer  *retryer // decides whether another attempt follows
 }
 
-// objectVersion is what [traits.Versions] keeps of an object.
+// objectVersion is what [Options.Versions] keeps of an object.
 type objectVersion struct{ etag, id *string }
 
 var errReplaced = errors.New("the object was replaced while it was read: find out who writes to the bucket")
 
-func (b *bucket) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
-	r, err := b.open(ctx, key, off, n)
+func (b *bucket) Open(ctx context.Context, key string, off, n int64, opts Options) (io.ReadCloser, error) {
+	r, err := b.with(opts).open(ctx, key, off, n)
 	if err != nil {
 		return nil, errorOf(b, "open", key, err)
 	}
@@ -63,7 +63,7 @@ func (b *bucket) open(ctx context.Context, key string, off, n int64) (io.ReadClo
 		return r, b.missing(ctx, key, err)
 	}
 	var err error
-	versions := traits.VersionsOf(ctx)
+	versions := cmp.Or(b.opts.Versions, new(sync.Map))
 	if first, ok := versions.Load(key); ok {
 		r.etag = first.(objectVersion).etag
 		r.version = first.(objectVersion).id
@@ -103,9 +103,9 @@ func (r *objectReader) request() (*s3.GetObjectOutput, error) {
 	case r.next > 0:
 		in.Range = aws.String(fmt.Sprintf("bytes=%d-", r.next))
 	}
-	retries := withoutData
-	if r.etag != nil && traits.Patience(r.ctx) > 0 { // a failure would waste the bytes that have arrived
-		retries = onePart
+	retries := r.b.withoutData
+	if r.etag != nil && r.b.opts.patience() > 0 { // a failure would waste the bytes that have arrived
+		retries = r.b.onePart
 	}
 	out, err := r.b.client.GetObject(r.ctx, in, retries)
 	if hasCode(err, "PreconditionFailed") {
@@ -136,7 +136,7 @@ func (r *objectReader) isAnsweredBy(out *s3.GetObjectOutput) bool {
 // yield leaves the link to more urgent downloads, and then asks for the rest.
 func (r *objectReader) yield() error {
 	r.body.Close()
-	traits.AwaitTurn(r.ctx)
+	r.b.opts.AwaitTurn(r.ctx)
 	_, err := r.request()
 	return cause(r.ctx, err)
 }
@@ -145,7 +145,7 @@ func (r *objectReader) Read(p []byte) (int, error) {
 	if err := r.ctx.Err(); err != nil { // the connection learns of it only a little later
 		return 0, errorOf(r.b, "read", r.key, cause(r.ctx, err))
 	}
-	if r.left > 0 && r.body != (closedBody{}) && traits.MustYield(r.ctx, r.answered) {
+	if r.left > 0 && r.body != (closedBody{}) && r.b.opts.MustYield(r.answered) {
 		if err := r.yield(); err != nil {
 			return 0, errorOf(r.b, "read", r.key, err)
 		}

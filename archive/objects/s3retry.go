@@ -12,9 +12,6 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws/ratelimit"
 	"github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-
-	"scoutfs/archive/pipeline"
-	"scoutfs/archive/traits"
 )
 
 // maxAttempts is high enough for a server that fails a good part of all requests. The refusals that
@@ -54,25 +51,30 @@ func patientRetryer(silences int) *retryer {
 	return &retryer{Retryer: standardRetryer, first: 2 * time.Second, longest: maxBackoff, silences: silences}
 }
 
-// These options of requests make a new retryer each time that they are applied.
-
-func withoutData(o *s3.Options) { o.Retryer = quickRetryer(retryTime) }
-func wholeObject(o *s3.Options) { o.Retryer = quickRetryer(0) }
-func onePart(o *s3.Options)     { o.Retryer = patientRetryer(3) }
+// Each request has one of these options, which make a new retryer each time that they are applied.
+func (b *bucket) withoutData(o *s3.Options) { b.attempts(o, quickRetryer(retryTime)) }
+func (b *bucket) wholeObject(o *s3.Options) { b.attempts(o, quickRetryer(0)) }
+func (b *bucket) onePart(o *s3.Options)     { b.attempts(o, patientRetryer(3)) }
 
 // assembly does not repeat a request that the server worked on for assemblyTime.
-func assembly(o *s3.Options) {
-	o.Retryer, o.HTTPClient = patientRetryer(1), watchedClient{o.HTTPClient.(watchedClient).client, assemblyTime}
+func (b *bucket) assembly(o *s3.Options) {
+	b.attempts(o, patientRetryer(1))
+	o.HTTPClient = watchedClient{o.HTTPClient.(watchedClient).client, assemblyTime}
+}
+
+func (b *bucket) attempts(o *s3.Options, r *retryer) {
+	o.Retryer = r
+	o.APIOptions = append(o.APIOptions, b.throttleRequests)
 }
 
 func (r *retryer) IsErrorRetryable(err error) bool {
 	if _, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err); isUntrusted {
 		return false
 	}
-	if _, isStarved := errors.AsType[pipeline.Starved](err); isStarved {
+	if _, isStarved := errors.AsType[Starved](err); isStarved {
 		return false
 	}
-	return r.persists(err) && (errors.Is(err, traits.ErrBusy) || r.Retryer.IsErrorRetryable(err))
+	return r.persists(err) && (errors.Is(err, ErrBusy) || r.Retryer.IsErrorRetryable(err))
 }
 
 // persists counts a failure, and reports whether there is time for another attempt.

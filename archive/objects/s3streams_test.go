@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"scoutfs/archive/pipeline"
-	"scoutfs/archive/traits"
 )
 
 // TestPartsInFlight counts the parts that begin at each moment. With 128 parts of 8 MiB in a wait
@@ -39,8 +38,8 @@ func TestPartsInFlight(t *testing.T) {
 				return false
 			}
 			host, b := new(pipeline.Host), content(1, parts*part)
-			ctx := pipeline.With(t.Context(), host.NewStreams(c.streams, c.budget))
-			if err := s.Put(ctx, "a", bytes.NewReader(b), int64(len(b))); err != nil {
+			opts := Options{Streams: host.NewStreams(c.streams, c.budget)}
+			if err := s.Put(t.Context(), "a", bytes.NewReader(b), int64(len(b)), opts); err != nil {
 				t.Fatal(err)
 			}
 			var widths []int
@@ -61,7 +60,7 @@ func TestRangesHaveOneVersion(t *testing.T) {
 	for _, ignoresCondition := range []bool{false, true} {
 		inFakeTime(t, func(t *testing.T, f *fakeS3, s Store) {
 			put(t, s, "a", content(1, 100))
-			ctx := traits.WithVersions(t.Context(), new(traits.Versions))
+			opts := Options{Versions: new(sync.Map)}
 			var conditions []bool
 			f.before = func(_ http.ResponseWriter, r *http.Request) bool {
 				conditions = append(conditions, r.Header.Get("If-Match") != "")
@@ -71,7 +70,7 @@ func TestRangesHaveOneVersion(t *testing.T) {
 				return false
 			}
 			for off := range int64(2) {
-				r, err := s.Open(ctx, "a", off, 1)
+				r, err := s.Open(t.Context(), "a", off, 1, opts)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -80,7 +79,7 @@ func TestRangesHaveOneVersion(t *testing.T) {
 			f.mu.Lock()
 			f.objects["a/prefix/a"].data = content(2, 100)
 			f.mu.Unlock()
-			_, err := s.Open(ctx, "a", 2, 1)
+			_, err := s.Open(t.Context(), "a", 2, 1, opts)
 			if !errors.Is(err, errReplaced) || !slices.Equal(conditions, []bool{false, true, true}) {
 				t.Errorf("the requests have the conditions %v, and the last one says: %v", conditions, err)
 			}

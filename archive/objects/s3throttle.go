@@ -12,9 +12,6 @@ import (
 	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/middleware"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
-
-	"scoutfs/archive/pipeline"
-	"scoutfs/archive/traits"
 )
 
 // throttleRequests sends each attempt of the SDK through the throttle of the bucket. The SDK's own
@@ -26,11 +23,11 @@ func (b *bucket) throttleRequests(stack *middleware.Stack) error {
 func (b *bucket) throttled(ctx context.Context, in middleware.FinalizeInput, next middleware.FinalizeHandler) (
 	out middleware.FinalizeOutput, metadata middleware.Metadata, _ error) {
 	request := in.Request.(*smithyhttp.Request)
-	direction := pipeline.Write
+	direction := Write
 	if request.Method == http.MethodGet || request.Method == http.MethodHead {
-		direction = pipeline.Read
+		direction = Read
 	}
-	done, err := b.throttle.Do(ctx, direction, func(ctx context.Context) error {
+	done, err := b.throttle.Do(ctx, direction, b.opts, func(ctx context.Context) error {
 		err := request.RewindStream()
 		if err != nil {
 			return err
@@ -76,11 +73,11 @@ func isUnreadable(err error) bool {
 	return ok && (hasCode(err, code) || response.Response.Header.Get("X-Minio-Error-Code") == code)
 }
 
-// busyError makes an error of the SDK match [traits.ErrBusy].
+// busyError makes an error of the SDK match [ErrBusy].
 type busyError struct{ error }
 
 func (e busyError) Unwrap() error      { return e.error }
-func (busyError) Is(target error) bool { return target == traits.ErrBusy }
+func (busyError) Is(target error) bool { return target == ErrBusy }
 
 // throttledBody counts as a running request until it is closed.
 type throttledBody struct {

@@ -13,8 +13,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-
-	"scoutfs/archive/traits"
 )
 
 // version is one version of a key in a versioned bucket.
@@ -28,14 +26,6 @@ type version struct {
 // seesThrough reports whether the first version of a key is the object. The archiver writes a key
 // once and deletes by version, so later versions and delete markers are not its own.
 func (a *s3Address) seesThrough() bool { return a.lock != "" || a.versions == "first" }
-
-// Dates is for [traits.DatesOf].
-func (a *s3Address) Dates() traits.Dates {
-	if a.seesThrough() {
-		return traits.FixedDates
-	}
-	return traits.ServerDates
-}
 
 // eachVersion calls fn for the versions of the keys with a prefix, or of one key, in the order of
 // the server.
@@ -52,7 +42,7 @@ func (b *bucket) eachVersion(ctx context.Context, prefix string, isKey bool, fn 
 	}
 	seen := pageCheck{}
 	for pages.HasMorePages() {
-		page, err := pages.NextPage(ctx, onePage)
+		page, err := pages.NextPage(ctx, b.onePage)
 		if err == nil {
 			err = seen.next(page.IsTruncated, page.NextKeyMarker, page.NextVersionIdMarker)
 		}
@@ -129,7 +119,8 @@ func (b *bucket) noteVersion(id *string) {
 	}
 }
 
-func (b *bucket) Delete(ctx context.Context, key string) error {
+func (b *bucket) Delete(ctx context.Context, key string, opts Options) error {
+	b = b.with(opts)
 	err := b.check(ctx, key)
 	if err == nil {
 		err = b.delete(ctx, key)
@@ -148,7 +139,7 @@ func (b *bucket) delete(ctx context.Context, key string) error {
 			return err
 		}
 	}
-	out, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.bucket, Key: b.name(key)}, withoutData)
+	out, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{Bucket: &b.bucket, Key: b.name(key)}, b.withoutData)
 	if err := cause(ctx, err); err != nil {
 		return ignoreMissing(err)
 	}
@@ -163,7 +154,7 @@ func (b *bucket) delete(ctx context.Context, key string) error {
 
 // isForbidden reports whether a bucket keeps versions that were to be deleted.
 func isForbidden(err error) bool {
-	return errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EOPNOTSUPP) || errors.Is(err, traits.ErrLocked)
+	return errors.Is(err, syscall.EACCES) || errors.Is(err, syscall.EOPNOTSUPP) || errors.Is(err, ErrLocked)
 }
 
 func ignoreMissing(err error) error {
@@ -194,7 +185,7 @@ func (b *bucket) deleteVersions(ctx context.Context, key string) error {
 	for _, v := range list {
 		_, err := b.client.DeleteObject(ctx, &s3.DeleteObjectInput{
 			Bucket: &b.bucket, Key: b.name(key), VersionId: v.id,
-		}, withoutData)
+		}, b.withoutData)
 		if err := ignoreMissing(cause(ctx, err)); err != nil {
 			return fmt.Errorf("version %s: %w", *v.id, err)
 		}

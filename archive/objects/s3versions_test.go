@@ -12,8 +12,6 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-
-	"scoutfs/archive/traits"
 )
 
 // overwrite and hide do to a key what another program with the same credentials can do.
@@ -45,7 +43,7 @@ func wantVersions(t *testing.T, s Store, key string, want int) {
 
 func remove(t *testing.T, s Store, key string) {
 	t.Helper()
-	if err := s.Delete(t.Context(), key); err != nil {
+	if err := s.Delete(t.Context(), key, Options{}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -83,9 +81,9 @@ func testVersions(t *testing.T, open func(options string) Store) {
 		t.Errorf("the keys are %v", got)
 	}
 	for key, want := range map[string][]byte{"large": large, "small": []byte("first")} {
-		wantError(t, s.Delete(t.Context(), key), traits.ErrLocked)
-		wantError(t, s.Put(t.Context(), key, strings.NewReader(""), 0), syscall.EEXIST)
-		info, err := s.Stat(t.Context(), key)
+		wantError(t, s.Delete(t.Context(), key, Options{}), ErrLocked)
+		wantError(t, s.Put(t.Context(), key, strings.NewReader(""), 0, Options{}), syscall.EEXIST)
+		info, err := s.Stat(t.Context(), key, Options{})
 		if err != nil || info.Size != int64(len(want)) || !bytes.Equal(get(t, s, key, 0, -1), want) ||
 			!bytes.Equal(get(t, s, key, 1, 2), want[1:3]) {
 			t.Errorf("%s is not its first version: %+v, %v", key, info, err)
@@ -94,7 +92,7 @@ func testVersions(t *testing.T, open func(options string) Store) {
 	until := time.Now().Add(10 * 24 * time.Hour)
 	for _, key := range []string{"ab", "small"} {
 		for _, until := range []time.Time{until, until.Add(-48 * time.Hour)} {
-			if err := open("&lock=1d").(traits.Retainer).Retain(t.Context(), key, until); err != nil {
+			if err := open("&lock=1d").Retain(t.Context(), key, until); err != nil {
 				t.Error(err)
 			}
 		}
@@ -104,7 +102,7 @@ func testVersions(t *testing.T, open func(options string) Store) {
 			t.Errorf("the lock of %s was not extended: %v", key, err)
 		}
 	}
-	wantError(t, s.(traits.Retainer).Retain(t.Context(), "none", until), syscall.ENOENT)
+	wantError(t, s.Retain(t.Context(), "none", until), syscall.ENOENT)
 }
 
 func TestS3Versions(t *testing.T) {
@@ -124,13 +122,13 @@ func TestS3LockRunsOut(t *testing.T) {
 		start := time.Now()
 		for _, c := range []struct{ seconds, want int }{{44, 0}, {50, 0}, {62, 1}, {62, 0}} {
 			time.Sleep(4 * time.Second)
-			err := s.(traits.Retainer).Retain(t.Context(), "a", start.Add(time.Duration(c.seconds)*time.Second))
+			err := s.Retain(t.Context(), "a", start.Add(time.Duration(c.seconds)*time.Second))
 			if n := f.count("PUT"); err != nil || n != c.want {
 				t.Errorf("%d extensions to %d s, want %d: %v", n, c.seconds, c.want, err)
 			}
 		}
 		time.Sleep(45 * time.Second)
-		wantError(t, s.Delete(t.Context(), "a"), traits.ErrLocked)
+		wantError(t, s.Delete(t.Context(), "a", Options{}), ErrLocked)
 		time.Sleep(2 * time.Second)
 		remove(t, s, "a")
 		wantVersions(t, s, "a", 0)
@@ -153,12 +151,12 @@ func TestS3VersionsRefused(t *testing.T) {
 	put(t, s, Marker, nil)
 	put(t, s, "a", []byte("first"))
 	overwrite(t, s, "a")
-	wantError(t, first.Delete(t.Context(), "a"), syscall.EACCES)
+	wantError(t, first.Delete(t.Context(), "a", Options{}), syscall.EACCES)
 	if got := get(t, first, "a", 0, -1); string(got) != "first" {
 		t.Errorf("the object is %q", got)
 	}
 	remove(t, s, "a")
-	_, err := s.Stat(t.Context(), "a")
+	_, err := s.Stat(t.Context(), "a", Options{})
 	wantError(t, err, syscall.ENOENT)
 }
 
@@ -171,7 +169,7 @@ func TestS3LockNeedsBucket(t *testing.T) {
 		}
 		return r.URL.Query().Has("object-lock")
 	}
-	err := f.open(t, "&lock=1d").Put(t.Context(), Marker, strings.NewReader(""), 0)
+	err := f.open(t, "&lock=1d").Put(t.Context(), Marker, strings.NewReader(""), 0, Options{})
 	if err == nil || !strings.Contains(err.Error(), "no Object Lock") || f.count("PUT") > 0 {
 		t.Error(err)
 	}

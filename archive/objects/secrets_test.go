@@ -40,7 +40,7 @@ func TestServerRepeatsSecrets(t *testing.T) {
 		useKeyFile(t, "[role]\nrole_arn = one\nsource_profile = default\n")
 		s := f.open(t, "")
 		f.before = echoRequest
-		_, err := s.Open(t.Context(), Marker, 0, -1)
+		_, err := s.Open(t.Context(), Marker, 0, -1, Options{})
 		wantHidden(t, err)
 		if !errors.Is(err, syscall.EACCES) {
 			t.Errorf("%v has lost its number", err)
@@ -53,7 +53,7 @@ func TestServerRepeatsSecrets(t *testing.T) {
 				strings.Repeat(r.Header.Get("X-Amz-Security-Token")+" ", 100))
 			return true
 		}
-		_, err = Open(t.Context(), "s3://bucket/a?identity=profile&profile=role&endpoint="+f.url)
+		_, err = Open(t.Context(), "s3://bucket/a?identity=profile&profile=role&endpoint="+f.url, Options{})
 		wantHidden(t, err)
 	})
 }
@@ -64,7 +64,7 @@ func TestProgramRepeatsSecrets(t *testing.T) {
 	t.Setenv("VAULT_TOKEN", secret)
 	for _, script := range []string{"echo refused " + secret + " >&2; exit 1", "echo " + secret} {
 		installProgram(t, script)
-		_, err := Open(t.Context(), "exec:test")
+		_, err := Open(t.Context(), "exec:test", Options{})
 		wantHidden(t, err)
 	}
 }
@@ -73,7 +73,7 @@ func TestS3UnknownAuthority(t *testing.T) {
 	f := newFakeS3(t)
 	server := httptest.NewTLSServer(f)
 	defer server.Close()
-	_, err := Open(t.Context(), "s3://bucket/a?endpoint="+server.URL)
+	_, err := Open(t.Context(), "s3://bucket/a?endpoint="+server.URL, Options{})
 	if err == nil || !strings.HasSuffix(err.Error(), "AWS_CA_BUNDLE") { // a repetition would add its count
 		t.Errorf("the error is %v", err)
 	}

@@ -29,7 +29,7 @@ func Test(ctx context.Context, address string, wait time.Duration, report func(c
 
 func runSuite(ctx context.Context, address string, checks []check, wait time.Duration,
 	report func(check, result string, err error)) error {
-	base, err := Open(ctx, address)
+	base, err := Open(ctx, address, Options{})
 	if err != nil {
 		return err
 	}
@@ -121,12 +121,13 @@ func openScratch(ctx context.Context, base Store, address, prefix string) (_ *sc
 		}
 		query.Del("lock") // a locked object could not be removed
 		query.Del("lock-mode")
-		if s.Store, err = Open(ctx, strings.TrimRight(place, "/")+"/"+prefix+"?"+query.Encode()); err != nil {
+		if s.Store, err = Open(ctx, strings.TrimRight(place, "/")+"/"+prefix+"?"+query.Encode(),
+			Options{}); err != nil {
 			return nil, err
 		}
 	}
 	// A store that ignores the prefix would let the checks loose on the archive.
-	if _, err = s.Stat(ctx, Marker); err == nil {
+	if _, err = s.Stat(ctx, Marker, Options{}); err == nil {
 		return nil, fmt.Errorf("%v claims to have %s/%s, which nothing has written: correct it", base, prefix, Marker)
 	} else if !errors.Is(err, syscall.ENOENT) {
 		return nil, err
@@ -134,19 +135,19 @@ func openScratch(ctx context.Context, base Store, address, prefix string) (_ *sc
 	return s, nil
 }
 
-func (s *scratch) Put(ctx context.Context, key string, body io.Reader, size int64) error {
+func (s *scratch) Put(ctx context.Context, key string, body io.Reader, size int64, opts Options) error {
 	if checkKey(key) == nil && key != Marker {
 		s.mu.Lock()
 		s.keys[key] = true
 		s.mu.Unlock()
 	}
-	return s.Store.Put(ctx, key, body, size)
+	return s.Store.Put(ctx, key, body, size, opts)
 }
 
 // lacks reports whether a bucket is known not to have a key. A server that refuses to store a key
 // may also refuse to delete it.
 func (s *scratch) lacks(ctx context.Context, key string) bool {
-	for info, err := range s.List(ctx, "") {
+	for info, err := range s.List(ctx, "", Options{}) {
 		if err != nil || info.Key == key {
 			return false
 		}
@@ -163,7 +164,7 @@ func (s *scratch) remove(ctx context.Context) error {
 	keys := slices.Sorted(maps.Keys(s.keys))
 	s.mu.Unlock()
 	for _, key := range append(keys, Marker) {
-		if err := s.Delete(ctx, key); err != nil && !errors.Is(err, ErrNoMarker) && !s.lacks(ctx, key) {
+		if err := s.Delete(ctx, key, Options{}); err != nil && !errors.Is(err, ErrNoMarker) && !s.lacks(ctx, key) {
 			return err
 		}
 	}

@@ -30,7 +30,7 @@ func TestServer(t *testing.T) {
 		if err := os.Mkdir(filepath.Join(root, bucket), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		s, err := Open(t.Context(), "s3://"+bucket+"/a/prefix?endpoint=http://"+addr)
+		s, err := Open(t.Context(), "s3://"+bucket+"/a/prefix?endpoint=http://"+addr, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -40,22 +40,22 @@ func TestServer(t *testing.T) {
 		if err := os.Mkdir(filepath.Join(root, "parts"), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		s, err := Open(t.Context(), "s3://parts?endpoint=http://"+addr)
+		s, err := Open(t.Context(), "s3://parts?endpoint=http://"+addr, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		put(t, s, Marker, nil)
 		b := content(1, 4*int(partSize)+1)
 		for _, size := range []int64{int64(len(b)), -1} {
-			if err := s.Put(t.Context(), "a/b", bytes.NewReader(b), size); err != nil {
+			if err := s.Put(t.Context(), "a/b", bytes.NewReader(b), size, Options{}); err != nil {
 				t.Fatal(err)
 			}
 			if !bytes.Equal(get(t, s, "a/b", 0, -1), b) || !bytes.Equal(get(t, s, "a/b", partSize-1, 2),
 				b[partSize-1:partSize+1]) {
 				t.Error("other content came back")
 			}
-			wantError(t, s.Put(t.Context(), "a/b", bytes.NewReader(b), size), syscall.EEXIST)
-			if err := s.Delete(t.Context(), "a/b"); err != nil {
+			wantError(t, s.Put(t.Context(), "a/b", bytes.NewReader(b), size, Options{}), syscall.EEXIST)
+			if err := s.Delete(t.Context(), "a/b", Options{}); err != nil {
 				t.Fatal(err)
 			}
 		}

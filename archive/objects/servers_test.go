@@ -17,8 +17,6 @@ import (
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-
-	"scoutfs/archive/traits"
 )
 
 // realServer is an S3 server on a fixed port. `make bucket` gives the tests a network namespace
@@ -75,7 +73,7 @@ func (r *realServer) newBucket(t *testing.T, hasLock bool) func(options string) 
 		}
 	}
 	return func(options string) Store {
-		s, err := Open(t.Context(), address+options)
+		s, err := Open(t.Context(), address+options, Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,7 +99,7 @@ func (r *realServer) test(t *testing.T) {
 		}
 		u := &s3Upload{bucket: open("").(*bucket), key: "a", id: "a"}
 		mustDo(t, u.prove(t.Context(), digest{}, "not an MD5"))
-		if err := open("&lock=1d").Put(t.Context(), "a", bytes.NewReader(nil), 0); err == nil {
+		if err := open("&lock=1d").Put(t.Context(), "a", bytes.NewReader(nil), 0, Options{}); err == nil {
 			t.Error("a bucket without Object Lock has taken an object that should be locked")
 		}
 	})
@@ -159,7 +157,7 @@ func TestRealMinIOWithDamagedShards(t *testing.T) {
 	spoil(t, drives, "start/*/part.1", 1)
 	spoil(t, drives, "record/xl.meta", 50)
 	read := func(key string, off int64) error {
-		r, err := s.Open(t.Context(), key, off, int64(len(data))-off)
+		r, err := s.Open(t.Context(), key, off, int64(len(data))-off, Options{})
 		if err != nil {
 			return err
 		}
@@ -175,10 +173,10 @@ func TestRealMinIOWithDamagedShards(t *testing.T) {
 			t.Errorf("a read of %s from byte %d gives %v", c.key, c.off, err)
 		}
 	}
-	_, statErr := s.Stat(t.Context(), "record")
+	_, statErr := s.Stat(t.Context(), "record", Options{})
 	for _, err := range []error{statErr, read("record", 0)} {
 		t.Log(err)
-		if err == nil || errors.Is(err, traits.ErrBusy) {
+		if err == nil || errors.Is(err, ErrBusy) {
 			t.Errorf("an object without a good record gives %v", err)
 		}
 	}

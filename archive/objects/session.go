@@ -10,7 +10,6 @@ import (
 	"syscall"
 	"time"
 
-	"scoutfs/archive/traits"
 	"scoutfs/base/syncs"
 )
 
@@ -66,10 +65,10 @@ func (s *session) wait(ctx context.Context, done <-chan error) error {
 	for s.err == nil {
 		select {
 		case err := <-done:
-			traits.ReportProgress(ctx)
+			ReportProgress(ctx)
 			return err
 		case <-s.steps:
-			traits.ReportProgress(ctx)
+			ReportProgress(ctx)
 			timer.Reset(stallTime)
 		case <-ctx.Done():
 			s.err = ended(ctx)

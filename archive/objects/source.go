@@ -15,16 +15,24 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/s3/types"
 
 	"scoutfs/archive/source"
-	"scoutfs/archive/traits"
 )
 
 // A bucket or a program can be the source of an import. It then needs no marker, and may have keys
 // that no store accepts.
 
+// Tunable is a source that has a use for options.
+type Tunable interface{ With(Options) source.Source }
+
 type bucketSource struct{ b *bucket }
 
 // AsSource implements [source.Provider].
-func (b *bucket) AsSource() source.Source { return bucketSource{b} }
+func (b *bucket) AsSource() source.Source { return bucketSource{b}.With(Options{}) }
+
+// With implements [Tunable].
+func (s bucketSource) With(opts Options) source.Source {
+	opts.IsUnmarked = true
+	return bucketSource{s.b.with(opts)}
+}
 
 // stampOf prefers the ETag, which stays when an object moves to another class.
 func stampOf(etag *string, modified *time.Time) string {
@@ -98,7 +106,7 @@ func (s bucketSource) Open(ctx context.Context, key string, off, n int64) (sourc
 }
 
 func (s bucketSource) Warm(ctx context.Context, key string) error {
-	return s.b.fetch(traits.Unmarked(ctx), key)
+	return s.b.fetch(ctx, key)
 }
 
 func stampNow(ctx context.Context, s source.Source, key string) (string, error) {
@@ -155,7 +163,7 @@ func (s programSource) Open(ctx context.Context, key string, off, n int64) (sour
 	if err != nil {
 		return source.Body{}, "", err
 	}
-	r, err := s.p.get(traits.Unmarked(ctx), at, off, n)
+	r, err := s.p.get(ctx, at, off, n, Options{IsUnmarked: true})
 	stamp := func() (string, error) { return stampNow(ctx, s, key) }
 	return source.Body{ReadCloser: r, Stamp: stamp}, s.object(at).Stamp, err
 }

@@ -51,15 +51,15 @@ func trySizes(t *trial, s Store) {
 			if known {
 				n = int64(size)
 			}
-			t.must(s.Put(t.ctx, key, iotest.HalfReader(bytes.NewReader(b)), n))
+			t.must(s.Put(t.ctx, key, iotest.HalfReader(bytes.NewReader(b)), n, Options{}))
 			if got := t.get(s, key, 0, -1); !bytes.Equal(got, b) {
 				t.failf("%d bytes were stored, and %d other bytes came back", size, len(got))
 			}
-			info, err := s.Stat(t.ctx, key)
+			info, err := s.Stat(t.ctx, key, Options{})
 			if err != nil || info.Key != key || info.Size != int64(size) || info.Modified.IsZero() || info.Cold {
 				t.failf("an object of %d bytes is described as %+v, %v", size, info, err)
 			}
-			t.must(s.Delete(t.ctx, key))
+			t.must(s.Delete(t.ctx, key, Options{}))
 		}
 	}
 }
@@ -81,23 +81,23 @@ func tryRanges(t *trial, s Store) {
 		}
 	}
 	for _, r := range [][2]int64{{-1, 1}, {0, -2}} {
-		_, err := s.Open(t.ctx, "meta/a", r[0], r[1])
+		_, err := s.Open(t.ctx, "meta/a", r[0], r[1], Options{})
 		t.want(err, syscall.EINVAL)
 	}
 }
 
 func tryExists(t *trial, s Store) {
 	t.put(s, "meta/a/b", []byte("first"))
-	err := s.Put(t.ctx, "meta/a/b", strings.NewReader("second"), 6)
+	err := s.Put(t.ctx, "meta/a/b", strings.NewReader("second"), 6, Options{})
 	t.want(err, syscall.EEXIST)
 	t.want(err, fs.ErrExist)
 	// The other one comes while the body is read.
 	body := io.MultiReader(strings.NewReader("se"), container.ReaderFunc(func([]byte) (int, error) {
-		t.want(s.Put(t.ctx, "meta/a/c", strings.NewReader("first"), 5), nil)
+		t.want(s.Put(t.ctx, "meta/a/c", strings.NewReader("first"), 5, Options{}), nil)
 		return 0, io.EOF
 	}))
 	kept := []string{"meta/a/b"}
-	if t.wantSecond(s, s.Put(t.ctx, "meta/a/c", body, -1)) {
+	if t.wantSecond(s, s.Put(t.ctx, "meta/a/c", body, -1, Options{})) {
 		kept = append(kept, "meta/a/c")
 	}
 	for _, key := range kept {
@@ -126,7 +126,9 @@ func tryRace(t *trial, s Store) {
 	errs := make([]error, 8)
 	var wg sync.WaitGroup
 	for i := range errs {
-		wg.Go(func() { errs[i] = s.Put(t.ctx, "meta/a/b", bytes.NewReader(content(uint64(i), 100_000)), 100_000) })
+		wg.Go(func() {
+			errs[i] = s.Put(t.ctx, "meta/a/b", bytes.NewReader(content(uint64(i), 100_000)), 100_000, Options{})
+		})
 	}
 	wg.Wait()
 	winner := slices.Index(errs, nil)
@@ -149,22 +151,22 @@ func tryRace(t *trial, s Store) {
 func tryMissing(t *trial, s Store) {
 	t.put(s, "meta/a/b", nil)
 	tryKey := func(t *trial, key string) {
-		_, err := s.Stat(t.ctx, key)
+		_, err := s.Stat(t.ctx, key, Options{})
 		t.want(err, syscall.ENOENT)
-		_, err = s.Open(t.ctx, key, 0, -1)
+		_, err = s.Open(t.ctx, key, 0, -1, Options{})
 		t.want(err, syscall.ENOENT)
-		_, err = s.Open(t.ctx, key, 0, 0)
+		_, err = s.Open(t.ctx, key, 0, 0, Options{})
 		t.want(err, syscall.ENOENT)
-		t.want(s.Warm(t.ctx, key), syscall.ENOENT)
-		t.want(s.Delete(t.ctx, key), nil)
+		t.want(s.Warm(t.ctx, key, Options{}), syscall.ENOENT)
+		t.want(s.Delete(t.ctx, key, Options{}), nil)
 	}
 	tryKey(t, "meta/b")
 	tryKey(t, "meta/a/c")
-	t.want(s.Warm(t.ctx, "meta/a/b"), nil)
+	t.want(s.Warm(t.ctx, "meta/a/b", Options{}), nil)
 	t.withOddKeys(s, func(t *trial, _ Store) {
 		tryKey(t, "meta/a")
 		tryKey(t, "meta/a/b/c")
-		t.want(s.Warm(t.ctx, "meta/a/b"), nil)
+		t.want(s.Warm(t.ctx, "meta/a/b", Options{}), nil)
 	})
 }
 
@@ -187,7 +189,7 @@ func tryList(t *trial, s Store) {
 			t.failf("the listing of %q is %q, want %q", prefix, got, want)
 		}
 	}
-	for info, err := range s.List(t.ctx, "meta/a") { // the caller of a listing may stop early
+	for info, err := range s.List(t.ctx, "meta/a", Options{}) { // the caller of a listing may stop early
 		if err != nil || info.Key != all[0] || info.Size != int64(len(all[0])) || info.Modified.IsZero() {
 			t.failf("a listing begins with %+v, %v", info, err)
 		}
@@ -229,14 +231,14 @@ func tryBody(t *trial, s Store) {
 		{cut, -1, io.ErrUnexpectedEOF},
 		{io.MultiReader(strings.NewReader("half"), iotest.ErrReader(broken)), 8, broken},
 	} {
-		err := s.Put(t.ctx, "meta/a", c.body, c.size)
+		err := s.Put(t.ctx, "meta/a", c.body, c.size, Options{})
 		if err == nil {
 			t.failf("no error for a bad body of size %d", c.size)
 		}
 		if c.want != nil {
 			t.want(err, c.want)
 		}
-		_, err = s.Stat(t.ctx, "meta/a")
+		_, err = s.Stat(t.ctx, "meta/a", Options{})
 		t.want(err, syscall.ENOENT)
 	}
 }
@@ -246,12 +248,12 @@ func tryKeys(t *trial, s Store) {
 		"", ".", "/a", "a/", "a//b", "../a", "a/../b", ".a", "a/.b", "a\nb", "a\xff", strings.Repeat("a", 256),
 		strings.Repeat("a/", 451) + "a",
 	} {
-		t.want(s.Put(t.ctx, key, strings.NewReader(""), 0), syscall.EINVAL)
-		t.want(s.Delete(t.ctx, key), syscall.EINVAL)
-		t.want(s.Warm(t.ctx, key), syscall.EINVAL)
-		_, err := s.Stat(t.ctx, key)
+		t.want(s.Put(t.ctx, key, strings.NewReader(""), 0, Options{}), syscall.EINVAL)
+		t.want(s.Delete(t.ctx, key, Options{}), syscall.EINVAL)
+		t.want(s.Warm(t.ctx, key, Options{}), syscall.EINVAL)
+		_, err := s.Stat(t.ctx, key, Options{})
 		t.want(err, syscall.EINVAL)
-		_, err = s.Open(t.ctx, key, 0, -1)
+		_, err = s.Open(t.ctx, key, 0, -1, Options{})
 		t.want(err, syscall.EINVAL)
 	}
 	t.withOddKeys(s, tryOddKeys)
@@ -272,18 +274,18 @@ func tryOddKeys(t *trial, s Store) {
 func tryCanceled(t *trial, s Store) {
 	t.put(s, "meta/a", content(1, 3*chunkSize))
 	ctx, cancel := context.WithCancel(t.ctx)
-	r, err := s.Open(ctx, "meta/a", 0, -1)
+	r, err := s.Open(ctx, "meta/a", 0, -1, Options{})
 	t.must(err)
 	defer r.Close()
 	body := io.MultiReader(bytes.NewReader(content(1, chunkSize+1)),
 		container.ReaderFunc(func([]byte) (int, error) { cancel(); return 0, io.EOF }))
-	t.want(s.Put(ctx, "meta/b", body, -1), context.Canceled)
+	t.want(s.Put(ctx, "meta/b", body, -1, Options{}), context.Canceled)
 	_, err = io.Copy(io.Discard, r)
 	t.want(err, context.Canceled)
-	for _, err := range s.List(ctx, "") {
+	for _, err := range s.List(ctx, "", Options{}) {
 		t.want(err, context.Canceled)
 	}
-	t.want(s.Delete(ctx, "meta/a"), context.Canceled)
+	t.want(s.Delete(ctx, "meta/a", Options{}), context.Canceled)
 	if got := t.listed(s, ""); !slices.Equal(got, []string{"meta/a", Marker}) {
 		t.failf("after calls were cancelled, the objects are %q", got)
 	}
@@ -291,7 +293,7 @@ func tryCanceled(t *trial, s Store) {
 
 func tryClosed(t *trial, s Store) {
 	t.put(s, "meta/a", []byte("content"))
-	r, err := s.Open(t.ctx, "meta/a", 0, -1)
+	r, err := s.Open(t.ctx, "meta/a", 0, -1, Options{})
 	t.must(err)
 	r.Close()
 	if _, err := r.Read(make([]byte, 1)); err == nil || err == io.EOF {
@@ -301,16 +303,16 @@ func tryClosed(t *trial, s Store) {
 }
 
 func tryMarker(t *trial, s Store) {
-	_, err := s.Stat(t.ctx, Marker)
+	_, err := s.Stat(t.ctx, Marker, Options{})
 	t.want(err, syscall.ENOENT)
-	t.want(s.Put(t.ctx, "meta/a", strings.NewReader("1"), 1), ErrNoMarker)
-	_, err = s.Stat(t.ctx, "meta/a")
+	t.want(s.Put(t.ctx, "meta/a", strings.NewReader("1"), 1, Options{}), ErrNoMarker)
+	_, err = s.Stat(t.ctx, "meta/a", Options{})
 	t.want(err, ErrNoMarker)
-	_, err = s.Open(t.ctx, "meta/a", 0, -1)
+	_, err = s.Open(t.ctx, "meta/a", 0, -1, Options{})
 	t.want(err, ErrNoMarker)
-	t.want(s.Delete(t.ctx, "meta/a"), ErrNoMarker)
+	t.want(s.Delete(t.ctx, "meta/a", Options{}), ErrNoMarker)
 	n := 0
-	for _, err := range s.List(t.ctx, "") {
+	for _, err := range s.List(t.ctx, "", Options{}) {
 		t.want(err, ErrNoMarker)
 		n++
 	}
@@ -333,8 +335,8 @@ func tryObjects(t *trial, s Store) {
 	const key = "objects/0/0.tar"
 	b := content(2, 100_000)
 	t.put(s, key, b)
-	t.want(s.Put(t.ctx, key, strings.NewReader("second"), 6), syscall.EEXIST)
-	if info, err := s.Stat(t.ctx, key); err != nil || info.Size != int64(len(b)) || info.Modified.IsZero() {
+	t.want(s.Put(t.ctx, key, strings.NewReader("second"), 6, Options{}), syscall.EEXIST)
+	if info, err := s.Stat(t.ctx, key, Options{}); err != nil || info.Size != int64(len(b)) || info.Modified.IsZero() {
 		t.failf("an object of %d bytes is described as %+v, %v", len(b), info, err)
 	}
 	if got := t.listed(s, "objects/"); !slices.Equal(got, []string{key}) {
@@ -345,7 +347,7 @@ func tryObjects(t *trial, s Store) {
 			t.failf("other bytes came back than were stored")
 		}
 	}
-	t.must(s.Delete(t.ctx, key))
-	_, err := s.Stat(t.ctx, key)
+	t.must(s.Delete(t.ctx, key, Options{}))
+	_, err := s.Stat(t.ctx, key, Options{})
 	t.want(err, syscall.ENOENT)
 }

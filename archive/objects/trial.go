@@ -82,11 +82,11 @@ func (t *trial) want(err, want error) {
 }
 
 func (t *trial) put(s Store, key string, b []byte) {
-	t.must(s.Put(t.ctx, key, bytes.NewReader(b), int64(len(b))))
+	t.must(s.Put(t.ctx, key, bytes.NewReader(b), int64(len(b)), Options{}))
 }
 
 func (t *trial) get(s Store, key string, off, n int64) []byte {
-	r, err := s.Open(t.ctx, key, off, n)
+	r, err := s.Open(t.ctx, key, off, n, Options{})
 	t.must(err)
 	defer r.Close()
 	b, err := io.ReadAll(r)
@@ -95,7 +95,7 @@ func (t *trial) get(s Store, key string, off, n int64) []byte {
 }
 
 func (t *trial) listed(s Store, prefix string) (keys []string) {
-	for info, err := range s.List(t.ctx, prefix) {
+	for info, err := range s.List(t.ctx, prefix, Options{}) {
 		t.must(err)
 		keys = append(keys, info.Key)
 	}
@@ -105,13 +105,13 @@ func (t *trial) listed(s Store, prefix string) (keys []string) {
 // awaitWarm asks for an object if that is cold, and reports whether it can be read in time.
 func (t *trial) awaitWarm(s Store, key string) bool {
 	for start := time.Now(); ; {
-		r, err := s.Open(t.ctx, key, 0, 1)
+		r, err := s.Open(t.ctx, key, 0, 1, Options{})
 		if !errors.Is(err, ErrCold) {
 			t.must(err)
 			r.Close()
 			return true
 		}
-		t.must(s.Warm(t.ctx, key))
+		t.must(s.Warm(t.ctx, key, Options{}))
 		waited := time.Since(start)
 		if waited >= t.wait {
 			t.isUnread = true

@@ -9,21 +9,19 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
-
-	"scoutfs/archive/traits"
 )
 
 func testUnmarked(t *testing.T, s Store) {
 	put(t, s, Marker, nil)
 	put(t, s, "meta/a", []byte("1"))
-	wantError(t, s.Delete(t.Context(), Marker), nil)
-	_, err := s.Stat(t.Context(), "meta/b")
+	wantError(t, s.Delete(t.Context(), Marker, Options{}), nil)
+	_, err := s.Stat(t.Context(), "meta/b", Options{})
 	wantError(t, err, ErrNoMarker)
-	ctx := traits.Unmarked(t.Context())
+	ctx, opts := t.Context(), Options{IsUnmarked: true}
 	opened := 0
-	for o, err := range s.List(ctx, Readable) {
+	for o, err := range s.List(ctx, Readable, opts) {
 		wantError(t, err, nil)
-		r, err := s.Open(ctx, o.Key, 0, -1)
+		r, err := s.Open(ctx, o.Key, 0, -1, opts)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,9 +20,9 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/past"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testenv"
@@ -336,7 +336,7 @@ func TestMountBesideRepack(t *testing.T) {
 
 func TestCostsOfMount(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.Store1.Set(simtest.Condition{Dates: traits.ServerDates})
+		w.Store1.Set(simtest.Condition{Dates: objects.ServerDates})
 		for i := range 100 {
 			w.Write(fmt.Sprint("a/b/c/", i), Contents(fmt.Sprint(i), 1000))
 		}

@@ -10,9 +10,9 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/catalog"
 	"scoutfs/archive/destination"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/past"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 )
@@ -144,7 +144,7 @@ func TestMountMarksOlderContents(t *testing.T) {
 }
 
 func TestMountWithOlderKey(t *testing.T) {
-	for _, dates := range []traits.Dates{traits.LooseDates, traits.ServerDates} {
+	for _, dates := range []objects.Dates{objects.LooseDates, objects.ServerDates} {
 		SimulateSealed(t, func(t *testing.T, w *World, old *sealed.Ring) {
 			w.Store2.Set(simtest.Condition{Dates: dates})
 			w.WriteText("d/f", "old")
@@ -246,7 +246,7 @@ func TestMountWaitsForBusyServer(t *testing.T) {
 		if waited := time.Since(start); waited > 0 {
 			t.Errorf("a read waits for %v beside a good copy", waited)
 		}
-		b.Expect(f, large, traits.ErrBusy) // the patience has an end
+		b.Expect(f, large, objects.ErrBusy) // the patience has an end
 		both.Expect(both.Find(time.Time{}, "small"), small, nil)
 	})
 }

@@ -23,7 +23,6 @@ import (
 	"scoutfs/archive/inode"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
-	"scoutfs/archive/traits"
 	"scoutfs/base/spill"
 )
 
@@ -166,13 +165,11 @@ func (r *Reader) load(off int64) error {
 func (r *Reader) awaitCopies(off int64) error {
 	ctx := r.library.ctx
 	if len(r.copies(r.library.data.Load())) > 1 {
-		if err := r.tryCopies(ctx, off, traits.WithOtherCopy); !errors.Is(err, traits.ErrBusy) {
+		if err := r.tryCopies(ctx, off, true); !errors.Is(err, objects.ErrBusy) {
 			return err
 		}
 	}
-	return r.tryCopies(ctx, off, func(ctx context.Context) context.Context {
-		return traits.WithPatience(ctx, traits.LongPatience)
-	})
+	return r.tryCopies(ctx, off, false)
 }
 
 // copies returns those in the destinations that answer, in the order in which to try them.
@@ -193,21 +190,21 @@ func (r *Reader) copies(set *destination.Set) (list []*container.Copy) {
 	return list
 }
 
-// tryCopies reads each copy with a context of its own, which says how long it waits.
-func (r *Reader) tryCopies(ctx context.Context, off int64, forCopy func(context.Context) context.Context) error {
+// tryCopies waits for a busy server unless isInHaste is set.
+func (r *Reader) tryCopies(ctx context.Context, off int64, isInHaste bool) error {
 	var failure error
 	l := r.library
 	set := l.data.Load()
 	var cold *container.Copy
 	var busy error
 	for _, c := range r.copies(set) {
-		switch err := r.tryCopy(forCopy(ctx), set, c, off); {
+		switch err := r.tryCopy(ctx, set, c, off, isInHaste); {
 		case err == nil:
 			return nil
 		case errors.Is(err, objects.ErrCold):
 			cold = cmp.Or(cold, c)
 		case destination.IsLost(err) && errors.Is(err, unix.ENOENT):
-		case errors.Is(err, traits.ErrBusy):
+		case errors.Is(err, objects.ErrBusy):
 			l.env.Rare.Warn("busy", "a destination is busy: using another copy, or waiting for it", "err", err)
 			busy = err
 		default:
@@ -229,10 +226,14 @@ func (r *Reader) tryCopies(ctx context.Context, off int64, forCopy func(context.
 }
 
 // tryCopy leaves no connection in use, since a destination may allow only one at a time.
-func (r *Reader) tryCopy(ctx context.Context, set *destination.Set, c *container.Copy, off int64) (err error) {
-	from := set.WithoutFetches().NewFetcher()
+func (r *Reader) tryCopy(ctx context.Context, set *destination.Set, c *container.Copy, off int64,
+	isInHaste bool) (err error) {
+	from := set.WithoutFetches().Patient().NewFetcher()
 	defer from.Close()
 	from.IsHasty = !isSlow(set.Get(c.Destination).Address)
+	if isInHaste {
+		from.Haste = objects.NewHaste()
+	}
 	table, ok := r.tables[c]
 	if !ok {
 		if err := r.preload(ctx, from, c); err != nil {
@@ -275,6 +276,7 @@ func (r *Reader) readAhead(
 			r.dropAhead()
 		})}
 	}
+	r.ahead.from.Haste = like.Haste
 	b, err := r.ahead.from.ReadPiece(ctx, c, table, i, min(i+r.ahead.window, table.Len()))
 	if err != nil {
 		r.dropAhead()

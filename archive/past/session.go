@@ -19,7 +19,6 @@ import (
 	"scoutfs/archive/restore"
 	"scoutfs/archive/sealed"
 	"scoutfs/archive/state"
-	"scoutfs/archive/traits"
 	"scoutfs/base/spill"
 )
 
@@ -105,9 +104,9 @@ func (l *Library) inSession(fn func(*session) error) (err error) {
 func (l *Library) patienceWith(address string) time.Duration {
 	switch {
 	case len(l.o.Addresses) == 1:
-		return traits.LongPatience
+		return objects.LongPatience
 	case l.answered != nil && !slices.Contains(l.answered, address):
-		return 0 // the others have served since it last failed
+		return objects.NoPatience // the others have served since it last failed
 	}
 	return shortPatience
 }
@@ -120,7 +119,9 @@ func (l *Library) withStores(stores map[string]objects.Store) *env.Env {
 	e := env.New(nil, l.env.Log, nil)
 	e.Keys, e.Spill, e.Now, e.Rare = l.env.Keys, l.env.Spill, l.env.Now, l.env.Rare
 	e.Dates = l.env.Dates
-	e.OpenStore = func(_ context.Context, address string) (objects.Store, error) { return stores[address], nil }
+	e.OpenStore = func(_ context.Context, address string, _ objects.Options) (objects.Store, error) {
+		return stores[address], nil
+	}
 	return e
 }
 
@@ -181,9 +182,9 @@ func (l *Library) openStore(address string) (readOnly, error) {
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, 3*destination.ProbeTime)
 	defer cancel()
-	s, err := l.env.OpenStore(ctx, address)
+	s, err := l.env.OpenStore(ctx, address, objects.Options{})
 	if err == nil {
-		l.stores[address] = readOnly{s}
+		l.stores[address] = readOnly{reading: s}
 	}
 	return l.stores[address], err
 }

@@ -20,30 +20,29 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/traits"
 	"scoutfs/base/spill"
 )
 
 // reading is the part of a store that this package holds on to. It has no method that writes.
 type reading interface {
-	Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error)
-	Stat(ctx context.Context, key string) (objects.Info, error)
-	List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error]
-	Warm(ctx context.Context, key string) error
+	Open(ctx context.Context, key string, off, n int64, opts objects.Options) (io.ReadCloser, error)
+	Stat(ctx context.Context, key string, opts objects.Options) (objects.Info, error)
+	List(ctx context.Context, prefix string, opts objects.Options) iter.Seq2[objects.Info, error]
+	Warm(ctx context.Context, key string, opts objects.Options) error
+	Traits() objects.Traits
 	String() string
 }
 
 // readOnly makes an [objects.Store] of that part.
-type readOnly struct{ reading }
+type readOnly struct {
+	reading
+	objects.Basic
+}
 
-func (readOnly) Put(context.Context, string, io.Reader, int64) error { return unix.EROFS }
-func (readOnly) Delete(context.Context, string) error                { return unix.EROFS }
-
-// Traits is for [traits.Of].
-func (s readOnly) Traits() traits.Traits { return traits.Of(s.reading) }
-
-// Dates is for [traits.DatesOf].
-func (s readOnly) Dates() traits.Dates { return traits.DatesOf(s.reading) }
+func (readOnly) Put(context.Context, string, io.Reader, int64, objects.Options) error {
+	return unix.EROFS
+}
+func (readOnly) Delete(context.Context, string, objects.Options) error { return unix.EROFS }
 
 // errGone replaces ENOENT for a key that was listed. A tree passes over what a destination lacks,
 // as a restore does, but it must not mix a listing with what a later repack has left.
@@ -60,16 +59,16 @@ type listedOnce struct {
 }
 
 // Warm orders nothing, since a search for names must cost no money.
-func (*listedOnce) Warm(context.Context, string) error { return nil }
+func (*listedOnce) Warm(context.Context, string, objects.Options) error { return nil }
 
 func (s *listedOnce) listAnew(ctx context.Context, prefix string) (*spill.Map, error) {
 	list := s.space.NewMap()
-	for o, err := range s.reading.List(traits.WithPatience(ctx, s.patience), prefix) {
+	for o, err := range s.reading.List(ctx, prefix, objects.Options{Patience: s.patience}) {
 		if err != nil {
 			return list, err
 		}
 		list.Put(o.Key, destination.EncodeInfo(o))
-		traits.ReportProgress(ctx)
+		objects.ReportProgress(ctx)
 	}
 	return list, nil
 }
@@ -106,7 +105,7 @@ func sumOfKeys(list *spill.Map) (sum uint64) {
 	return sum
 }
 
-func (s *listedOnce) List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error] {
+func (s *listedOnce) List(ctx context.Context, prefix string, _ objects.Options) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		list, err := s.listing(ctx, prefix)
 		if err == nil {
@@ -136,7 +135,7 @@ func (s *listedOnce) explain(key string, err error) error {
 }
 
 // Stat saves the requests with which [destination.Store.AsOf] precedes each read of a dump.
-func (s *listedOnce) Stat(ctx context.Context, key string) (objects.Info, error) {
+func (s *listedOnce) Stat(ctx context.Context, key string, _ objects.Options) (objects.Info, error) {
 	if list, ok := s.lists.Load(path.Dir(key) + "/"); ok {
 		if value, ok := list.(*spill.Map).Get(key); ok {
 			return destination.DecodeInfo(key, value), nil
@@ -145,7 +144,7 @@ func (s *listedOnce) Stat(ctx context.Context, key string) (objects.Info, error)
 	if o, ok := s.stats.Load(key); ok {
 		return o.(objects.Info), nil
 	}
-	o, err := s.reading.Stat(traits.WithPatience(ctx, s.patience), key)
+	o, err := s.reading.Stat(ctx, key, objects.Options{Patience: s.patience})
 	if err == nil && key == objects.Marker {
 		s.stats.Store(key, o)
 	}
@@ -153,7 +152,7 @@ func (s *listedOnce) Stat(ctx context.Context, key string) (objects.Info, error)
 }
 
 // Open reads the marker and each owner only once, although each tree needs them.
-func (s *listedOnce) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (s *listedOnce) Open(ctx context.Context, key string, off, n int64, _ objects.Options) (io.ReadCloser, error) {
 	isRecord := key == objects.Marker || strings.HasPrefix(key, destination.OwnersPrefix)
 	isWhole := off == 0 && n >= destination.MaxRecord
 	if !isRecord || !isWhole {
@@ -175,6 +174,6 @@ func (s *listedOnce) Open(ctx context.Context, key string, off, n int64) (io.Rea
 }
 
 func (s *listedOnce) open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
-	body, err := s.reading.Open(traits.WithPatience(ctx, s.patience), key, off, n)
+	body, err := s.reading.Open(ctx, key, off, n, objects.Options{Patience: s.patience})
 	return body, s.explain(key, err)
 }

@@ -19,13 +19,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"scoutfs/archive/traits"
 )
-
-// patience is how long the only step of a transfer waits for a stream. It then runs without one,
-// since the steps that have the streams may hang for minutes.
-const patience = 5 * time.Second
 
 // Streams limits the steps of the transfers that share it.
 type Streams struct {
@@ -105,13 +99,9 @@ func (s *Streams) tryTake() bool {
 
 // await reports whether it has taken a stream. A stream that becomes free goes to a caller that
 // waits here, and not to a transfer that works ahead.
-func (s *Streams) await(ctx context.Context) bool {
+func (s *Streams) await(ctx context.Context, limit time.Duration) bool {
 	if s.tryTake() {
 		return true
-	}
-	limit := patience
-	if traits.HasteOf(ctx) != nil { // further waits may follow before the reader turns to its other copy
-		limit = traits.HasteTime
 	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
@@ -126,6 +116,10 @@ func (s *Streams) await(ctx context.Context) bool {
 
 // Queue is the steps of one transfer. One goroutine uses it.
 type Queue struct {
+	// Patience is how long the only step of the transfer waits for a stream. It then runs without
+	// one, since the steps that have the streams may hang for minutes.
+	Patience time.Duration
+
 	streams *Streams
 	steps   []*Step     // the oldest comes first
 	last    *Step       // the step whose result the caller has
@@ -133,7 +127,7 @@ type Queue struct {
 }
 
 // NewQueue starts a transfer. The caller must close the queue.
-func (s *Streams) NewQueue() *Queue { return &Queue{streams: s} }
+func (s *Streams) NewQueue() *Queue { return &Queue{Patience: 5 * time.Second, streams: s} }
 
 // Step is a piece of work with its memory.
 type Step struct {
@@ -181,7 +175,7 @@ func (q *Queue) add(ctx context.Context, size int) *Step {
 	switch {
 	case len(q.steps) == 0:
 		s.setOpen(q, true)
-		hasStream = s.await(ctx)
+		hasStream = s.await(ctx, q.Patience)
 		s.host.used.Add(charge)
 	case !s.mayWorkAhead(q) || !s.host.tryCharge(charge, s.budget):
 		return nil
@@ -247,20 +241,5 @@ func (q *Queue) Close() {
 	q.dropLast()
 }
 
-type streamsKey struct{}
-
-// With returns a context that tells a store which streams its parts may use.
-func With(ctx context.Context, s *Streams) context.Context {
-	return context.WithValue(ctx, streamsKey{}, s)
-}
-
-// looseStreams is the width of a transfer that belongs to no destination of a policy.
-const looseStreams = 4
-
-// Of returns the streams of [With], or otherwise a few that no other transfer shares.
-func Of(ctx context.Context) *Streams {
-	if s, ok := ctx.Value(streamsKey{}).(*Streams); ok {
-		return s
-	}
-	return new(Host).NewStreams(looseStreams, minBudget)
-}
+// Loose returns a few streams for a transfer that belongs to no destination of a policy.
+func Loose() *Streams { return new(Host).NewStreams(4, minBudget) }

@@ -106,3 +106,17 @@ func TestDefaultsSuitTheHost(t *testing.T) {
 		}
 	}
 }
+
+func TestReaderWithOtherCopyWaitsBrieflyForStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		streams := new(Host).NewStreams(1, 1<<20)
+		streams.NewQueue().Add(t.Context(), 1)
+		began := time.Now()
+		q := streams.NewQueue()
+		q.Patience = 3 * time.Second
+		q.Add(t.Context(), 1)
+		if took := time.Since(began); took != q.Patience {
+			t.Errorf("the reader waits for %v", took)
+		}
+	})
+}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
 	"scoutfs/btree/view"
@@ -66,14 +67,14 @@ type choice struct {
 
 // Free releases about n bytes for a caller that waits for them.
 func (r *Releaser) Free(ctx context.Context, n int64) (env.Report, error) {
-	return r.free(ctx, n, nil, func() bool { return true })
+	return r.free(ctx, r.destinations, n, nil, func() bool { return true })
 }
 
 // free releases about n bytes. It passes over the files of a destination that hangs. It ranks all
 // releasable files first, but while isUrgent holds it takes turns with releasing the best so far.
-func (r *Releaser) free(ctx context.Context, n int64, early func(*inode.File) bool,
+func (r *Releaser) free(ctx context.Context, set *destination.Set, n int64, early func(*inode.File) bool,
 	isUrgent func() bool) (env.Report, error) {
-	c := &choice{pass: r.newPass(r.destinations.Hasty()), want: n, start: r.env.Now().Unix(), early: early}
+	c := &choice{pass: r.newPass(set.Hasty()), want: n, start: r.env.Now().Unix(), early: early}
 	since := time.Now()
 	err := r.env.Volume.Search(inode.StateMark(inode.Releasable), func(inos []format.Ino) error {
 		for step := range slices.Chunk(inos, searchStep) {

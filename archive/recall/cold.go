@@ -11,7 +11,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 )
 
 // The fetch of a cold object costs money or the load of a tape. So a recall first tries all copies
@@ -29,7 +29,7 @@ const (
 // coldCopy is a copy that must be fetched. Its arrival may be nil.
 type coldCopy struct {
 	*container.Copy
-	arrival *traits.Arrival
+	arrival *objects.Arrival
 }
 
 // fetches has the cold objects that a worker has asked for.
@@ -90,7 +90,7 @@ func (r *round) warm(ctx context.Context, rc *recall) {
 			continue
 		}
 		isComing = true
-		limit := traits.FetchTime(r.destinations.Get(at.Destination).Address)
+		limit := objects.FetchTime(r.destinations.Get(at.Destination).Address)
 		if !r.followsWaiters {
 			limit = max(limit, bulkFetchTime)
 		}
@@ -119,7 +119,7 @@ func (r *round) warmOnce(ctx context.Context, at destination.Place, hasOther boo
 // afterPause calls next when another attempt at a recall is due. If the stores can tell, that is as
 // soon as any of the cold objects has arrived.
 func (f *fetches) afterPause(ctx context.Context, wg *sync.WaitGroup, rc *recall, next func()) {
-	var arrivals []*traits.Arrival
+	var arrivals []*objects.Arrival
 	key := ""
 	for _, c := range rc.cold {
 		if c.arrival != nil {

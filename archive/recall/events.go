@@ -10,8 +10,8 @@ import (
 	"scoutfs/archive/activity"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/inode"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/state"
-	"scoutfs/archive/traits"
 )
 
 // accessCause names the recalls for which an application waits.
@@ -46,7 +46,7 @@ func (r *Recaller) takeTurn(ctx context.Context, user uint32, from string,
 	live.Reach(files[0].Path(), files[0].UID, from)
 	live.Wait(activity.ForTurn)
 	other := r.otherDestination(files, from)
-	release = r.slotsOf(from).AcquireUnless(user, traits.HasteTime, func() bool {
+	release = r.slotsOf(from).AcquireUnless(user, objects.HasteTime, func() bool {
 		return other != "" && r.destinations.StandsStill(from)
 	})
 	if release != nil {

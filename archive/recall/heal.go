@@ -119,7 +119,7 @@ type patch struct {
 
 // heal replaces what differs from a copy. It uses the good pieces of a copy that has bad ones.
 func (r *round) heal(ctx context.Context, rc *recall, c *container.Copy) error {
-	return r.withRoom(ctx, r.options, healStep, func() error {
+	return r.withRoom(ctx, r.from, r.options, healStep, func() error {
 		rc.last = attempt{isPartial: true}
 		online, err := r.inodes.OnlineRanges(rc.File)
 		if err != nil {

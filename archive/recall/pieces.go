@@ -198,7 +198,9 @@ func (p *pieceRecall) stageBytes(ctx context.Context, off int64, b []byte, room 
 	f := p.file
 	n := int64(len(b))
 	need := min(room, max(spaceFor(f.File, p.copy)-f.last.staged, n))
-	err := p.withRoom(ctx, p.options, need, func() error { return p.env.Volume.Stage(f.Ino, f.DataVersion, off, b) })
+	err := p.withRoom(ctx, p.from, p.options, need, func() error {
+		return p.env.Volume.Stage(f.Ino, f.DataVersion, off, b)
+	})
 	if err == nil {
 		f.last.staged += n
 		p.room.take(n)

@@ -31,19 +31,19 @@ type fetchedStore struct {
 
 type fetched struct{ requests, bytes atomic.Int64 }
 
-func (s fetchedStore) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (s fetchedStore) Open(ctx context.Context, key string, off, n int64, opts objects.Options) (io.ReadCloser, error) {
 	if strings.HasPrefix(key, destination.ObjectsPrefix) {
 		s.requests.Add(1)
 		s.bytes.Add(n)
 	}
-	return s.Store.Open(ctx, key, off, n)
+	return s.Store.Open(ctx, key, off, n, opts)
 }
 
 func countedProcess(h *Node) (*simtest.Process, *fetched) {
 	p, a := h.Process(), new(fetched)
 	open := p.Env.OpenStore
-	p.Env.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
-		s, err := open(ctx, address)
+	p.Env.OpenStore = func(ctx context.Context, address string, opts objects.Options) (objects.Store, error) {
+		s, err := open(ctx, address, opts)
 		return fetchedStore{s, a}, err
 	}
 	return p, a

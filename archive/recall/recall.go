@@ -27,7 +27,6 @@ import (
 	"scoutfs/archive/inode"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/state"
-	"scoutfs/archive/traits"
 	"scoutfs/base/syncs"
 )
 
@@ -204,7 +203,7 @@ func (rc *recall) tried(err error) {
 	if !isFetch {
 		rc.cold = nil
 	} else if errors.Is(err, objects.ErrCold) {
-		arrival, _ := errors.AsType[*traits.Arrival](err)
+		arrival, _ := errors.AsType[*objects.Arrival](err)
 		rc.cold = append(rc.cold, coldCopy{first.Copy, arrival})
 	}
 	switch {
@@ -233,7 +232,7 @@ func (rc *recall) tried(err error) {
 		// one.
 		rc.outcome = unreachable
 		rc.err = err
-		if wasHasty && env.Is(err, destination.ErrStalled, traits.ErrBusy) {
+		if wasHasty && env.Is(err, destination.ErrStalled, objects.ErrBusy) {
 			rc.untried = append(rc.untried, copyToTry{first.Copy, true})
 		}
 	}

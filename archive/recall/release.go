@@ -188,9 +188,9 @@ func (r *Releaser) isNotWritten(f *inode.File) bool {
 func (r *Releaser) freeAll(ctx context.Context, excess int64, early func(*inode.File) bool,
 	isUrgent func() bool) (enough bool, _ error) {
 	for excess > 0 {
-		report, err := r.free(ctx, excess, nil, isUrgent)
+		report, err := r.free(ctx, r.destinations, excess, nil, isUrgent)
 		if err == nil && report.Files == 0 && early != nil && isUrgent() {
-			report, err = r.free(ctx, excess, early, isUrgent)
+			report, err = r.free(ctx, r.destinations, excess, early, isUrgent)
 		}
 		if err != nil {
 			return false, err

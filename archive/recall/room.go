@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/activity"
+	"scoutfs/archive/destination"
 	"scoutfs/archive/inode"
 	"scoutfs/format"
 )
@@ -24,12 +25,13 @@ const (
 
 // withRoom repeats a step that finds the volume full, as long as it can release about n bytes for
 // it.
-func (r *Recaller) withRoom(ctx context.Context, o options, n int64, step func() error) error {
+func (r *Recaller) withRoom(ctx context.Context, from *destination.Fetcher, o options, n int64,
+	step func() error) error {
 	for {
 		seen := r.freed.Load()
 		err := step()
 		mayRelease := n > 0 && !o.isPrefetch()
-		if !errors.Is(err, unix.ENOSPC) || !mayRelease || !r.makeRoom(ctx, o, n, seen) {
+		if !errors.Is(err, unix.ENOSPC) || !mayRelease || !r.makeRoom(ctx, from.Destinations(), o, n, seen) {
 			return err
 		}
 	}
@@ -37,7 +39,7 @@ func (r *Recaller) withRoom(ctx context.Context, o options, n int64, step func()
 
 // makeRoom reports whether any recall has released files since r.freed was seen. Recalls take
 // turns, since each would otherwise find the same files, or find them gone and give up.
-func (r *Recaller) makeRoom(ctx context.Context, o options, n, seen int64) bool {
+func (r *Recaller) makeRoom(ctx context.Context, set *destination.Set, o options, n, seen int64) bool {
 	activity.Of(ctx).Wait(activity.ForSpace)
 	defer activity.Of(ctx).Wait("")
 	ctx = activity.WithCause(ctx, activity.Cause{Name: "space"})
@@ -53,16 +55,16 @@ func (r *Recaller) makeRoom(ctx context.Context, o options, n, seen int64) bool 
 	}
 	isAtRest := func(f *inode.File) bool { return isOfOthers(f) && r.releaser.isNotWritten(f) }
 	_ = r.env.Volume.Commit() // a search finds only what is committed
-	released, _ := r.releaser.Free(ctx, n)
+	released, _ := r.releaser.free(ctx, set, n, nil, func() bool { return true })
 	for _, early := range []func(*inode.File) bool{wasRecalled, isAtRest} {
 		if released.Files > 0 {
 			break
 		}
 		// The last search has examined all files in vain, which must not recur for each small one.
 		space, _ := r.env.Volume.Space()
-		released, _ = r.releaser.free(ctx, max(n, space.Total/100), early, func() bool { return true })
+		released, _ = r.releaser.free(ctx, set, max(n, space.Total/100), early, func() bool { return true })
 	}
-	if released.Files == 0 && (!o.followsWaiters || !r.releaseBehind(ctx)) {
+	if released.Files == 0 && (!o.followsWaiters || !r.releaseBehind(ctx, set)) {
 		return false
 	}
 	r.freed.Add(1)
@@ -74,7 +76,7 @@ func (r *Recaller) makeRoom(ctx context.Context, o options, n, seen int64) bool 
 //
 // A write that arrives meanwhile can make the release wait. After the time limit the recall fails,
 // and so frees the writer.
-func (r *Recaller) releaseBehind(ctx context.Context) bool {
+func (r *Recaller) releaseBehind(ctx context.Context, set *destination.Set) bool {
 	v := r.env.Volume
 	inos, _ := v.Waiting()
 	for ino := range r.releaser.staging.Range {
@@ -87,7 +89,7 @@ func (r *Recaller) releaseBehind(ctx context.Context) bool {
 		if needsAll, err := v.HasWaitingWriter(f.Ino); err != nil || needsAll {
 			continue
 		}
-		p := r.releaser.newPass(r.destinations.Hasty())
+		p := r.releaser.newPass(set.Hasty())
 		if p.check(ctx, []*inode.File{f})[0] != nil { // it may have to read a large copy, without a time limit
 			continue
 		}

@@ -8,16 +8,17 @@ import (
 
 	"scoutfs/archive/activity"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 )
 
 // round tries one copy of each of some files.
 type round struct {
 	*Recaller
 	options
-	from *destination.Fetcher
-	done func(*recall)
-	next []*recall // the files that need another try
+	destinations *destination.Set
+	from         *destination.Fetcher
+	done         func(*recall)
+	next         []*recall // the files that need another try
 
 	warmed map[destination.Place]error
 }
@@ -25,10 +26,11 @@ type round struct {
 // tryFirst tries the first untried copy of each file, and returns the files that need another try.
 // It returns none if the recall was stopped.
 func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done func(*recall)) []*recall {
+	set := r.destinations
 	if o.purpose == requested && !o.followsWaiters { // the next copy may be slow or cost money
-		ctx = traits.WithPatience(ctx, traits.LongPatience)
+		set = set.Patient()
 	}
-	from := r.destinations.NewFetcher()
+	from := set.NewFetcher()
 	defer from.Close()
 	from.LeavesCold = true // another copy may be readable without a fetch, see cold.go
 	from.SharesRanges = true
@@ -44,7 +46,9 @@ func (r *Recaller) tryFirst(ctx context.Context, list []*recall, o options, done
 	for _, rc := range list {
 		from.Announce(rc.untried[0].Copy)
 	}
-	try := &round{Recaller: r, options: o, from: from, done: done, warmed: make(map[destination.Place]error)}
+	try := &round{
+		Recaller: r, options: o, destinations: set, from: from, done: done, warmed: make(map[destination.Place]error),
+	}
 	for _, run := range splitBySize(list) {
 		stage := try.stageEach
 		if run.isSmall && o.batchesSmall {
@@ -76,24 +80,25 @@ func splitBySize(list []*recall) (runs []run) {
 	return runs
 }
 
-// inHaste returns the context for the first untried copy of a file. An application leaves a busy
+// hasteFor returns the haste for the first untried copy of a file. An application leaves a busy
 // bucket for any other good copy, and a request only for one that costs neither money nor a tape.
-func (r *round) inHaste(ctx context.Context, rc *recall) context.Context {
+func (r *round) hasteFor(rc *recall) *objects.Haste {
 	isAtHand := func(c copyToTry) bool {
 		return c.Destination != rc.untried[0].Destination && !c.Damaged && r.destinations.IsDirectory(c.Destination)
 	}
 	if rc.isHasty() && (r.isUrgent || slices.ContainsFunc(rc.untried, isAtHand)) {
-		return traits.WithOtherCopy(ctx)
+		return objects.NewHaste()
 	}
-	return ctx
+	return nil
 }
 
 // stageEach stages one file at a time. It fails only if the recall was stopped.
 func (r *round) stageEach(ctx context.Context, files []*recall) error {
 	for _, rc := range files {
 		r.from.IsHasty = rc.isHasty()
+		r.from.Haste = r.hasteFor(rc)
 		rc.reach(activity.Of(ctx))
-		result := r.stage(r.inHaste(ctx, rc), rc)
+		result := r.stage(ctx, rc)
 		if err := r.record(ctx, rc, result); err != nil {
 			return err
 		}
@@ -139,8 +144,9 @@ func (r *round) stageBatch(ctx context.Context, batch *smallBatch) {
 // fetchInto adds a file to a batch, or records the failure of its copy.
 func (r *round) fetchInto(ctx context.Context, batch *smallBatch, rc *recall) error {
 	r.from.IsHasty = rc.isHasty() || r.staysInObject
+	r.from.Haste = r.hasteFor(rc)
 	rc.reach(activity.Of(ctx))
-	if result := batch.fetch(r.inHaste(ctx, rc), r.from, rc); result != nil {
+	if result := batch.fetch(ctx, r.from, rc); result != nil {
 		return r.record(ctx, rc, result)
 	}
 	return ctx.Err()

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testvolume"
@@ -109,7 +109,7 @@ func TestLimitsOfSequences(t *testing.T) {
 
 func TestSequenceOnTapeEndsWithItsObject(t *testing.T) {
 	WithBucket(t, func(t *testing.T, w *World) {
-		w.Store1.Set(simtest.Condition{Traits: traits.Traits{IsSerial: true, Drives: 1}})
+		w.Store1.Set(simtest.Condition{Traits: objects.Traits{IsSerial: true, Drives: 1}})
 		var names []string
 		for i := range 12 {
 			names = append(names, fmt.Sprint("d/f", i))
@@ -170,7 +170,7 @@ func TestSequencesShareTheRoom(t *testing.T) {
 		}
 		w.Run(Release("."))
 		w.EditPolicy("low = 80", "low = 0.5")
-		w.Store1.Set(simtest.Condition{Bandwidth: 16 << 10, Traits: traits.Traits{HasRanges: true}})
+		w.Store1.Set(simtest.Condition{Bandwidth: 16 << 10, Traits: objects.Traits{HasRanges: true}})
 		w.StartAgent()
 		var readers sync.WaitGroup
 		for dir := range dirs {

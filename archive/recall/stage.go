@@ -51,7 +51,7 @@ func spaceFor(f *inode.File, c *container.Copy) int64 {
 
 func (r *round) stageWhole(ctx context.Context, f *inode.File, c *container.Copy) error {
 	need := spaceFor(f, c)
-	err := r.withRoom(ctx, r.options, need, func() error { return r.stageOnce(ctx, r.from, f, c) })
+	err := r.withRoom(ctx, r.from, r.options, need, func() error { return r.stageOnce(ctx, r.from, f, c) })
 	if err == nil {
 		r.room.take(need)
 	}

@@ -15,8 +15,8 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/state"
-	"scoutfs/archive/traits"
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
@@ -163,7 +163,7 @@ func TestUsersShareCartridges(t *testing.T) {
 		}
 		second := w.Another("second")
 		for _, drives := range []int{1, 2} {
-			w.Store1.Set(simtest.Condition{Positions: positions, Traits: traits.Traits{Drives: drives}})
+			w.Store1.Set(simtest.Condition{Positions: positions, Traits: objects.Traits{Drives: drives}})
 			r := &slowObjects{op: "store.Open"}
 			agents := []*RunningAgent{w.StartAgentIn(w.Hooked(r.hook)), second.StartAgentIn(second.Hooked(r.hook))}
 			time.Sleep(time.Second / 2)

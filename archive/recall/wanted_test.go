@@ -13,7 +13,7 @@ import (
 	"time"
 
 	. "scoutfs/archive"
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
@@ -25,7 +25,7 @@ func TestWhoGetsTheRest(t *testing.T) {
 	const all = 16
 	cold := simtest.Condition{Cold: time.Second}
 	warm := simtest.Condition{Traits: ColdBucket.Traits}
-	serial := simtest.Condition{Traits: traits.Traits{IsSerial: true}}
+	serial := simtest.Condition{Traits: objects.Traits{IsSerial: true}}
 	for name, c := range map[string]struct {
 		store  simtest.Condition
 		low    string

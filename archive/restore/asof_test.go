@@ -12,8 +12,8 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 )
@@ -54,7 +54,7 @@ func TestRestoreIgnoresWhatWasStoredLater(t *testing.T) {
 			w.Run(BackUpOnly, backdated(Task("dump")))
 		},
 	}
-	for _, dates := range []traits.Dates{traits.ServerDates, traits.FixedDates} {
+	for _, dates := range []objects.Dates{objects.ServerDates, objects.FixedDates} {
 		for name, add := range additions {
 			t.Run(fmt.Sprint(name, dates), func(t *testing.T) {
 				SimulateSealed(t, func(t *testing.T, w *World, keys *sealed.Ring) {
@@ -70,7 +70,7 @@ func TestRestoreIgnoresWhatWasStoredLater(t *testing.T) {
 					w.Remove("d/removed")
 					add(w)
 					choice := env.UsualDates
-					if isBackdated := name != "owner"; isBackdated && dates == traits.ServerDates {
+					if isBackdated := name != "owner"; isBackdated && dates == objects.ServerDates {
 						_, err := trialAt(w.Node, at, keys)
 						ExpectErrorText(t, err, "--dates=server")
 						choice = env.ServerDates
@@ -92,9 +92,9 @@ func TestRestoreWithLaterCopy(t *testing.T) {
 		w.Run(Task("dump"))
 		at := w.Moment()
 		w.Run(RunNow)
-		w.Store2.Set(simtest.Condition{Dates: traits.ServerDates})
+		w.Store2.Set(simtest.Condition{Dates: objects.ServerDates})
 		mustTrialAt(w.Node, at, nil).ExpectTexts("f", "text")
-		w.Store2.Set(simtest.Condition{Dates: traits.FixedDates})
+		w.Store2.Set(simtest.Condition{Dates: objects.FixedDates})
 		_, err := trialAt(w.Node, at, nil)
 		ExpectErrorText(t, err, "no copy of its data")
 	})
@@ -102,7 +102,7 @@ func TestRestoreWithLaterCopy(t *testing.T) {
 
 func TestRestoreFromMirror(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.Store2.Set(simtest.Condition{Dates: traits.FixedDates})
+		w.Store2.Set(simtest.Condition{Dates: objects.FixedDates})
 		w.WriteText("f", "old")
 		w.Run(RunNow)
 		at := w.Moment()
@@ -119,7 +119,7 @@ func TestRestoreFromMirror(t *testing.T) {
 
 func TestRestoreBeforeDumpsOfBucket(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.Store2.Set(simtest.Condition{Dates: traits.FixedDates})
+		w.Store2.Set(simtest.Condition{Dates: objects.FixedDates})
 		w.KeepDeletedFor("0")
 		w.WriteText("f", "text")
 		w.Run(BackUpOnly)
@@ -177,7 +177,7 @@ func TestTakeOverWithoutNewerKey(t *testing.T) {
 	for _, way := range []string{"restore --at", "restore", "rollback", "interrupted"} {
 		t.Run(way, func(t *testing.T) {
 			SimulateSealed(t, func(t *testing.T, w *World, old *sealed.Ring) {
-				w.Store2.Set(simtest.Condition{Dates: traits.FixedDates})
+				w.Store2.Set(simtest.Condition{Dates: objects.FixedDates})
 				w.WriteText("f", "old")
 				w.Run(RunNow)
 				mount, at := w.Snapshot(), w.Moment()

@@ -13,7 +13,6 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/restore"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 )
@@ -22,7 +21,7 @@ import (
 const mirrorAddress = "/mirror"
 
 // mirror copies the new keys with a prefix.
-func mirror(w *World, dates traits.Dates, prefix string) {
+func mirror(w *World, dates objects.Dates, prefix string) {
 	to := w.Site.Store(mirrorAddress)
 	to.Set(simtest.Condition{Dates: dates})
 	time.Sleep(time.Second)
@@ -34,7 +33,7 @@ func mirror(w *World, dates traits.Dates, prefix string) {
 }
 
 // mirrorInTwoPasses returns a time between the passes, which follows a change.
-func mirrorInTwoPasses(w *World, dates traits.Dates, change func(*World)) time.Time {
+func mirrorInTwoPasses(w *World, dates objects.Dates, change func(*World)) time.Time {
 	w.WriteText("d/f", "monday")
 	w.WriteText("d/same", "same")
 	w.Run(RunNow)
@@ -85,7 +84,7 @@ func TestTwoKindsOfDatesMustAgree(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
-				at := mirrorInTwoPasses(w, traits.ServerDates, change)
+				at := mirrorInTwoPasses(w, objects.ServerDates, change)
 				h := w.EmptyVolume("new")
 				_, err := restoreBy(h, env.UsualDates, at, nil, mirrorAddress)
 				ExpectErrorText(t, err, "--dates=archive")
@@ -107,7 +106,7 @@ func TestTwoKindsOfDatesMustAgree(t *testing.T) {
 
 func TestLateKeysThatChangeNothing(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		at := mirrorInTwoPasses(w, traits.ServerDates, func(w *World) { w.Run(DumpLater) })
+		at := mirrorInTwoPasses(w, objects.ServerDates, func(w *World) { w.Run(DumpLater) })
 		h := w.EmptyVolume("new")
 		mustRestoreBy(h, env.UsualDates, at, nil, mirrorAddress)
 		h.ExpectTexts("d/f", "monday")
@@ -121,14 +120,14 @@ func TestLateKeysThatChangeNothing(t *testing.T) {
 
 func TestChosenDates(t *testing.T) {
 	for _, c := range []struct {
-		bucket        traits.Dates
+		bucket        objects.Dates
 		choice, other env.Dates
 		want          string
 	}{
-		{traits.ServerDates, env.ArchiveDates, env.ServerDates, "tuesday"},
-		{traits.ServerDates, env.ServerDates, env.ArchiveDates, "monday"},
-		{traits.FixedDates, env.UsualDates, env.ArchiveDates, "monday"},
-		{traits.FixedDates, env.ArchiveDates, env.UsualDates, "tuesday"},
+		{objects.ServerDates, env.ArchiveDates, env.ServerDates, "tuesday"},
+		{objects.ServerDates, env.ServerDates, env.ArchiveDates, "monday"},
+		{objects.FixedDates, env.UsualDates, env.ArchiveDates, "monday"},
+		{objects.FixedDates, env.ArchiveDates, env.UsualDates, "tuesday"},
 	} {
 		SimulateSealed(t, func(t *testing.T, w *World, keys *sealed.Ring) {
 			at := mirrorInTwoPasses(w, c.bucket, changeContents)
@@ -159,9 +158,9 @@ func TestOnlyDatesOfArchiveReachBack(t *testing.T) {
 			changeContents(w)
 			w.Run(Task("repack"))
 			before := w.Moment()
-			mirror(w, traits.ServerDates, prefix)
+			mirror(w, objects.ServerDates, prefix)
 			at := w.Moment()
-			mirror(w, traits.ServerDates, "")
+			mirror(w, objects.ServerDates, "")
 			h := w.EmptyVolume("new")
 			_, err := restoreBy(h, env.ServerDates, before, nil, mirrorAddress)
 			ExpectErrorText(t, err, "was filled only from")
@@ -179,13 +178,13 @@ func TestOnlyDatesOfArchiveReachBack(t *testing.T) {
 // A dump that cannot be read may be the difference.
 func TestUnreadableRivalIsNoAgreement(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		at := mirrorInTwoPasses(w, traits.ServerDates, func(w *World) { w.Remove("d/f"); w.Run(DumpLater) })
+		at := mirrorInTwoPasses(w, objects.ServerDates, func(w *World) { w.Remove("d/f"); w.Run(DumpLater) })
 		dumps := w.Store2.Keys(destination.DumpsPrefix)
 		for _, key := range dumps[len(dumps)-2:] {
 			p := w.EmptyVolume("new").Process()
 			p.SetHook(func(c simtest.Call, do func() error) error {
 				if c.Op == "store.Open" && c.Name == key {
-					return traits.ErrBusy
+					return objects.ErrBusy
 				}
 				return do()
 			})

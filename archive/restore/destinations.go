@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
-	"scoutfs/archive/traits"
 )
 
 // Destinations are the destinations that a restore or a drill reads. It knows only their addresses.
@@ -99,8 +98,7 @@ func RepairMarkers(ctx context.Context, e *env.Env, set *destination.Set, id str
 			return err
 		}
 		if m.Archive == "" {
-			ctx := traits.Unmarked(ctx)
-			if s, err = set.SealedByNames(ctx, s); err != nil {
+			if s, err = set.SealedByNames(ctx, s.Unmarked()); err != nil {
 				return err
 			}
 			if m, err = catalog.LostMarker(ctx, s); err != nil || m.Destination == "" {

@@ -4,7 +4,6 @@ package sealed
 
 import (
 	"container/list"
-	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,16 +12,10 @@ import (
 // cacheLife is how long an entry is used, so that a store notices an object that was put back.
 const cacheLife = time.Minute
 
-// epoch grows with each call of [Fresh].
 var epoch atomic.Uint64
 
-type epochKey struct{}
-
-// Fresh returns a context whose reads use nothing that a store has cached before. A verification
-// needs it.
-func Fresh(ctx context.Context) context.Context {
-	return context.WithValue(ctx, epochKey{}, epoch.Add(1))
-}
+// NewEpoch returns an [objects.Options.Epoch] that is later than all that a store has cached.
+func NewEpoch() uint64 { return epoch.Add(1) }
 
 // cache drops the entries that were used least recently when their costs exceed a limit.
 type cache[K comparable, V any] struct {
@@ -46,8 +39,7 @@ func newCache[K comparable, V any](limit int) *cache[K, V] {
 	return &cache[K, V]{limit: limit, entries: make(map[K]*list.Element)}
 }
 
-func (c *cache[K, V]) get(ctx context.Context, key K) (none V, _ bool) {
-	oldest, _ := ctx.Value(epochKey{}).(uint64)
+func (c *cache[K, V]) get(key K, oldest uint64) (none V, _ bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := c.entries[key]

@@ -3,6 +3,7 @@
 package sealed
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/klauspost/compress/zstd"
 
+	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
 )
 
@@ -28,13 +30,6 @@ const (
 
 var le = binary.LittleEndian
 
-type compressorsKey struct{}
-
-// WithCompressors returns a context in which [Store.Put] compresses with these streams.
-func WithCompressors(ctx context.Context, s *pipeline.Streams) context.Context {
-	return context.WithValue(ctx, compressorsKey{}, s)
-}
-
 // compressor returns the compressed form of what it reads. It compresses several frames at once.
 type compressor struct {
 	ctx       context.Context
@@ -51,11 +46,8 @@ type compressor struct {
 }
 
 // newCompressor returns a compressor, whose queue the caller must close.
-func (s *Store) newCompressor(ctx context.Context, body io.Reader) *compressor {
-	streams, ok := ctx.Value(compressorsKey{}).(*pipeline.Streams)
-	if !ok {
-		streams = new(pipeline.Host).NewStreams(1, 0)
-	}
+func (s *Store) newCompressor(ctx context.Context, body io.Reader, opts objects.Options) *compressor {
+	streams := cmp.Or(opts.Compressors, new(pipeline.Host).NewStreams(1, 0))
 	return &compressor{
 		ctx: ctx, body: body, frameSize: int(s.FrameSize), encoders: &s.encoders, queue: streams.NewQueue(),
 	}

@@ -14,6 +14,8 @@ import (
 
 	"filippo.io/age"
 	"golang.org/x/crypto/chacha20poly1305"
+
+	"scoutfs/archive/objects"
 )
 
 // The layout of a file of age, in bytes: a header, a nonce, and chunks that each have a tag.
@@ -71,8 +73,8 @@ func (s *Store) readHead(key string, r io.Reader) (head []byte, id string, _ err
 }
 
 // KeyOf returns the ID of the key with which an object is encrypted.
-func (s *Store) KeyOf(ctx context.Context, key string) (string, error) {
-	body, err := s.openRaw(ctx, key, 0, payload)
+func (s *Store) KeyOf(ctx context.Context, key string, opts objects.Options) (string, error) {
+	body, err := s.openRaw(ctx, key, 0, payload, opts)
 	if err != nil {
 		return "", err
 	}
@@ -82,13 +84,13 @@ func (s *Store) KeyOf(ctx context.Context, key string) (string, error) {
 }
 
 // readCipher reads the start of an object, and returns the cipher of its chunks.
-func (s *Store) readCipher(ctx context.Context, key string, r io.Reader) (cipher.AEAD, error) {
+func (s *Store) readCipher(ctx context.Context, key string, r io.Reader, opts objects.Options) (cipher.AEAD, error) {
 	began := epoch.Load()
 	head, id, err := s.readHead(key, r)
 	if err != nil {
 		return nil, err
 	}
-	fileKey, err := s.unwrap(ctx, key, id, head[:headerSize])
+	fileKey, err := s.unwrap(ctx, key, id, head[:headerSize], opts)
 	if err != nil {
 		return nil, err
 	}
@@ -104,7 +106,7 @@ func (s *Store) readCipher(ctx context.Context, key string, r io.Reader) (cipher
 }
 
 // unwrap returns the secret of one object from its header.
-func (s *Store) unwrap(ctx context.Context, key, id string, header []byte) ([]byte, error) {
+func (s *Store) unwrap(ctx context.Context, key, id string, header []byte, opts objects.Options) ([]byte, error) {
 	ring, err := s.Keys(false)
 	if err == nil && ring.Lacks(id) != "" { // another process may have added it
 		ring, err = s.Keys(true)
@@ -127,7 +129,7 @@ func (s *Store) unwrap(ctx context.Context, key, id string, header []byte) ([]by
 	}
 	err = fmt.Errorf("%v needs key %s: %w", s, id, ErrKey)
 	if s.Unopened != nil {
-		err = s.Unopened(ctx, key, id, err)
+		err = s.Unopened(ctx, key, id, err, opts)
 	}
 	return nil, err
 }
@@ -146,9 +148,9 @@ func (p *probe) Unwrap(stanzas []*age.Stanza) ([]byte, error) {
 
 // decrypt reads a range of what was encrypted, with one request for all of its chunks. It does not
 // use [age.DecryptReaderAt], for which a damaged last chunk would spoil the whole object.
-func (s *Store) decrypt(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (s *Store) decrypt(ctx context.Context, key string, off, n int64, opts objects.Options) (io.ReadCloser, error) {
 	if !s.encrypts(key) {
-		return s.openRaw(ctx, key, off, n)
+		return s.openRaw(ctx, key, off, n, opts)
 	}
 	off = min(off, maxSize)
 	r := &chunkReader{s: s, key: key, nr: off / chunkSize, skip: off % chunkSize, left: maxSize}
@@ -158,19 +160,19 @@ func (s *Store) decrypt(ctx context.Context, key string, off, n int64) (io.ReadC
 	}
 	var err error
 	if r.nr > 0 {
-		r.aead, err = s.cipherOf(ctx, key)
+		r.aead, err = s.cipherOf(ctx, key, opts)
 	} else if start = 0; length >= 0 {
 		length += payload
 	}
 	if err != nil {
 		return nil, err
 	}
-	body, err := s.openRaw(ctx, key, start, length)
+	body, err := s.openRaw(ctx, key, start, length, opts)
 	if err != nil {
 		return nil, err
 	}
 	if r.body = body; r.nr == 0 {
-		if r.aead, err = s.readCipher(ctx, key, body); err != nil {
+		if r.aead, err = s.readCipher(ctx, key, body, opts); err != nil {
 			body.Close()
 			return nil, err
 		}
@@ -178,16 +180,16 @@ func (s *Store) decrypt(ctx context.Context, key string, off, n int64) (io.ReadC
 	return readCloser{r, body}, nil
 }
 
-func (s *Store) cipherOf(ctx context.Context, key string) (cipher.AEAD, error) {
-	if aead, ok := s.ciphers.get(ctx, key); ok {
+func (s *Store) cipherOf(ctx context.Context, key string, opts objects.Options) (cipher.AEAD, error) {
+	if aead, ok := s.ciphers.get(key, opts.Epoch); ok {
 		return aead, nil
 	}
-	body, err := s.openRaw(ctx, key, 0, payload)
+	body, err := s.openRaw(ctx, key, 0, payload, opts)
 	if err != nil {
 		return nil, err
 	}
 	defer body.Close()
-	return s.readCipher(ctx, key, body)
+	return s.readCipher(ctx, key, body, opts)
 }
 
 // chunkReader returns the bytes of chunks whose tags are right.

@@ -10,6 +10,8 @@ import (
 	"slices"
 
 	"github.com/klauspost/compress/zstd"
+
+	"scoutfs/archive/objects"
 )
 
 // frameID names a frame by its table, so that a cached frame is never older than that.
@@ -51,8 +53,8 @@ func (s *Store) newDecoding() (*decoding, error) {
 	return &decoding{decoder: decoder}, err
 }
 
-func (s *Store) decompress(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
-	t, err := s.tableOf(ctx, key)
+func (s *Store) decompress(ctx context.Context, key string, off, n int64, opts objects.Options) (io.ReadCloser, error) {
+	t, err := s.tableOf(ctx, key, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +71,7 @@ func (s *Store) decompress(ctx context.Context, key string, off, n int64) (io.Re
 		return r, nil
 	}
 	isCached := func(nr int64) bool {
-		b, ok := s.frames.get(ctx, frameID{t, nr})
+		b, ok := s.frames.get(frameID{t, nr}, opts.Epoch)
 		if ok {
 			r.cached[nr] = b
 		}
@@ -88,7 +90,7 @@ func (s *Store) decompress(ctx context.Context, key string, off, n int64) (io.Re
 	if r.decoding, err = s.newDecoding(); err != nil {
 		return nil, err
 	}
-	if r.body, err = s.decrypt(ctx, key, t.starts[first], t.starts[last+1]-t.starts[first]); err != nil {
+	if r.body, err = s.decrypt(ctx, key, t.starts[first], t.starts[last+1]-t.starts[first], opts); err != nil {
 		return nil, err
 	}
 	return r, nil

@@ -24,7 +24,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/traits"
 )
 
 const testFrame = 24 << 10
@@ -42,18 +41,18 @@ type memory struct {
 
 func (m *memory) String() string { return "memory" }
 
-func (m *memory) Put(ctx context.Context, key string, body io.Reader, size int64) error {
+func (m *memory) Put(ctx context.Context, key string, body io.Reader, size int64, opts objects.Options) error {
 	b, err := io.ReadAll(body)
 	if err == nil && size >= 0 && size != int64(len(b)) {
 		err = fmt.Errorf("%d bytes, not %d", len(b), size)
 	}
-	if m.hint = traits.SizeHint(ctx); err == nil {
+	if m.hint = opts.SizeHint; err == nil {
 		m.data[key] = b
 	}
 	return err
 }
 
-func (m *memory) Stat(_ context.Context, key string) (objects.Info, error) {
+func (m *memory) Stat(_ context.Context, key string, opts objects.Options) (objects.Info, error) {
 	if b, ok := m.data[key]; ok {
 		return objects.Info{Key: key, Size: int64(len(b))}, nil
 	}
@@ -67,8 +66,8 @@ func part(b []byte, off, n int64) []byte {
 	return b
 }
 
-func (m *memory) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
-	if _, err := m.Stat(ctx, key); err != nil {
+func (m *memory) Open(ctx context.Context, key string, off, n int64, opts objects.Options) (io.ReadCloser, error) {
+	if _, err := m.Stat(ctx, key, opts); err != nil {
 		return nil, err
 	}
 	b := part(m.data[key], off, n)
@@ -78,10 +77,10 @@ func (m *memory) Open(ctx context.Context, key string, off, n int64) (io.ReadClo
 	return io.NopCloser(bytes.NewReader(b)), nil
 }
 
-func (m *memory) List(ctx context.Context, _ string) iter.Seq2[objects.Info, error] {
+func (m *memory) List(ctx context.Context, _ string, opts objects.Options) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		for _, key := range slices.Sorted(maps.Keys(m.data)) {
-			yield(m.Stat(ctx, key))
+			yield(m.Stat(ctx, key, opts))
 		}
 	}
 }
@@ -121,14 +120,16 @@ func (f *fixture) put(size int) []byte {
 	f.t.Helper()
 	b := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(b)
-	if err := f.Put(f.t.Context(), "o", bytes.NewReader(b), int64(size)); err != nil {
+	if err := f.Put(f.t.Context(), "o", bytes.NewReader(b), int64(size), objects.Options{}); err != nil {
 		f.t.Fatal(err)
 	}
 	return b
 }
 
-func (f *fixture) get(ctx context.Context, off, n int64) ([]byte, error) {
-	r, err := f.Open(ctx, "o", off, n)
+func fresh() objects.Options { return objects.Options{Epoch: NewEpoch()} }
+
+func (f *fixture) get(opts objects.Options, off, n int64) ([]byte, error) {
+	r, err := f.Open(f.t.Context(), "o", off, n, opts)
 	if err != nil {
 		return nil, fmt.Errorf("open: %v", err)
 	}
@@ -136,18 +137,18 @@ func (f *fixture) get(ctx context.Context, off, n int64) ([]byte, error) {
 	return io.ReadAll(r)
 }
 
-func (f *fixture) expect(ctx context.Context, data []byte, off, n int64) {
+func (f *fixture) expect(opts objects.Options, data []byte, off, n int64) {
 	f.t.Helper()
-	if got, err := f.get(ctx, off, n); err != nil || !bytes.Equal(got, part(data, off, n)) {
+	if got, err := f.get(opts, off, n); err != nil || !bytes.Equal(got, part(data, off, n)) {
 		f.t.Fatalf("%d bytes at %d of %d: got %d bytes, %v", n, off, len(data), len(got), err)
 	}
 }
 
 func (f *fixture) size() (int64, error) {
 	if f.Compress {
-		return f.Size(Fresh(f.t.Context()), "o")
+		return f.Size(f.t.Context(), "o", fresh())
 	}
-	info, err := f.Stat(f.t.Context(), "o")
+	info, err := f.Stat(f.t.Context(), "o", objects.Options{})
 	return info.Size, err
 }
 
@@ -171,7 +172,7 @@ func (f *fixture) standard() (_ []byte, err error) {
 func TestRanges(t *testing.T) {
 	eachForm(t, func(t *testing.T, f *fixture) {
 		for _, size := range []int64{0, 1, testFrame, chunkSize, chunkSize + 1, 2*chunkSize + 5} {
-			data, ctx := f.put(int(size)), Fresh(t.Context())
+			data, opts := f.put(int(size)), fresh()
 			if got, err := f.standard(); err != nil || !bytes.Equal(got, data) {
 				t.Fatalf("the libraries get %d of %d bytes: %v", len(got), size, err)
 			}
@@ -180,7 +181,7 @@ func TestRanges(t *testing.T) {
 			}
 			for _, off := range []int64{0, testFrame - 1, chunkSize - 1, chunkSize, size, 1<<63 - 1} {
 				for _, n := range []int64{0, 2, chunkSize, -1, 1<<63 - 1} {
-					f.expect(ctx, data, off, n)
+					f.expect(opts, data, off, n)
 				}
 			}
 		}
@@ -191,11 +192,12 @@ func TestLongTable(t *testing.T) {
 	f := newFixture(t, Form{true, true})
 	f.FrameSize = 16
 	data := f.put(16 * tailGuess / 2)
-	f.expect(t.Context(), data, 20_000, 100)
+	f.expect(objects.Options{}, data, 20_000, 100)
 	if f.raw.opens != 4 { // the header, the guess, the table and the frames
 		t.Errorf("%d requests", f.raw.opens)
 	}
-	if table, _ := f.readTable(t.Context(), "o", decryptedSize(int64(len(f.raw.data["o.zst.age"])))); table == nil {
+	if table, _ := f.readTable(t.Context(), "o", decryptedSize(int64(len(f.raw.data["o.zst.age"]))),
+		objects.Options{}); table == nil {
 		t.Error("the table cannot be read")
 	}
 }
@@ -203,10 +205,10 @@ func TestLongTable(t *testing.T) {
 func TestRequests(t *testing.T) {
 	eachForm(t, func(t *testing.T, f *fixture) {
 		data := f.put(40 * testFrame)
-		expect := func(ctx context.Context, off, n int64, opens, limit int) {
+		expect := func(opts objects.Options, off, n int64, opens, limit int) {
 			t.Helper()
 			f.raw.opens, f.raw.bytes = 0, 0
-			f.expect(ctx, data, off, n)
+			f.expect(opts, data, off, n)
 			if f.raw.opens != opens || f.raw.bytes > limit {
 				t.Errorf("%d bytes at %d: %d requests for %d bytes", n, off, f.raw.opens, f.raw.bytes)
 			}
@@ -217,10 +219,10 @@ func TestRequests(t *testing.T) {
 		} else if f.Encrypt {
 			neighbour = 1
 		}
-		expect(t.Context(), 20*testFrame+10, 100, first, 4*chunkStep)
-		expect(t.Context(), 20*testFrame+200, 100, neighbour, chunkStep)
-		expect(t.Context(), 20*testFrame+300, -1, 1, 21*testFrame+chunkStep)
-		expect(Fresh(t.Context()), 20*testFrame+10, 100, first, 4*chunkStep)
+		expect(objects.Options{}, 20*testFrame+10, 100, first, 4*chunkStep)
+		expect(objects.Options{}, 20*testFrame+200, 100, neighbour, chunkStep)
+		expect(objects.Options{}, 20*testFrame+300, -1, 1, 21*testFrame+chunkStep)
+		expect(fresh(), 20*testFrame+10, 100, first, 4*chunkStep)
 	})
 }
 
@@ -233,7 +235,7 @@ func TestDamage(t *testing.T) {
 		expectDamage := func(what string, stored []byte) {
 			t.Helper()
 			f.raw.data[name] = stored
-			got, err := f.get(Fresh(t.Context()), 0, -1)
+			got, err := f.get(fresh(), 0, -1)
 			if !errors.Is(err, container.ErrDamaged) || !bytes.HasPrefix(data, got) {
 				t.Fatalf("%s: %d bytes, %v", what, len(got), err)
 			}
@@ -245,15 +247,15 @@ func TestDamage(t *testing.T) {
 		expectDamage("a plain object", data)
 		expectDamage("an empty object", nil)
 		expectDamage("the middle", flipped(len(good)/2+1000))
-		f.expect(t.Context(), data, 0, testFrame)
-		f.expect(t.Context(), data, 4*chunkSize-100, 100)
+		f.expect(objects.Options{}, data, 0, testFrame)
+		f.expect(objects.Options{}, data, 4*chunkSize-100, 100)
 		expectDamage("whole chunks are missing", good[:payload+2*chunkStep])
-		f.expect(t.Context(), data, testFrame, testFrame)
+		f.expect(objects.Options{}, data, testFrame, testFrame)
 		if size, err := f.size(); size > 2*chunkSize+payload || err != nil {
 			t.Errorf("the rest has %d bytes: %v", size, err)
 		}
 		f.raw.data[name] = flipped(len(good) - 1)
-		f.expect(Fresh(t.Context()), data, 2*chunkSize, testFrame)
+		f.expect(fresh(), data, 2*chunkSize, testFrame)
 	})
 }
 
@@ -262,7 +264,7 @@ func TestFailedRead(t *testing.T) {
 	eachForm(t, func(t *testing.T, f *fixture) {
 		data := f.put(3 * chunkSize)
 		for _, f.raw.fault = range []error{syscall.EIO, io.ErrUnexpectedEOF} {
-			if _, err := f.get(Fresh(t.Context()), 0, -1); err == nil || errors.Is(err, container.ErrDamaged) {
+			if _, err := f.get(fresh(), 0, -1); err == nil || errors.Is(err, container.ErrDamaged) {
 				t.Errorf("a read after %v: %v", f.raw.fault, err)
 			}
 			if _, err := f.size(); f.Compress &&
@@ -271,7 +273,7 @@ func TestFailedRead(t *testing.T) {
 			}
 		}
 		f.raw.fault = nil
-		f.expect(Fresh(t.Context()), data, 0, -1)
+		f.expect(fresh(), data, 0, -1)
 	})
 }
 
@@ -280,13 +282,13 @@ func TestFailedBody(t *testing.T) {
 		for _, fault := range []error{io.ErrUnexpectedEOF, fmt.Errorf("abandoned: %w", io.EOF)} {
 			for _, size := range []int{10, testFrame, chunkSize} {
 				body := io.MultiReader(bytes.NewReader(make([]byte, size)), iotest.ErrReader(fault))
-				if err := f.Put(t.Context(), "o", body, -1); !errors.Is(err, fault) {
+				if err := f.Put(t.Context(), "o", body, -1, objects.Options{}); !errors.Is(err, fault) {
 					t.Errorf("%v after %d bytes: %v", fault, size, err)
 				}
 			}
 		}
 		for _, size := range []int64{2, 4} {
-			if f.Put(t.Context(), "o", strings.NewReader("abc"), size) == nil {
+			if f.Put(t.Context(), "o", strings.NewReader("abc"), size, objects.Options{}) == nil {
 				t.Errorf("3 bytes pass for %d", size)
 			}
 		}
@@ -304,14 +306,15 @@ func TestKeys(t *testing.T) {
 	f := newFixture(t, Form{true, true})
 	data, first := f.put(100), f.ring
 	for _, f.ring = range []*Ring{nil, newRing(t)} {
-		if _, err := f.Open(t.Context(), "o", 0, -1); !errors.Is(err, ErrKey) || errors.Is(err, syscall.EIO) {
+		if _, err := f.Open(t.Context(), "o", 0, -1, objects.Options{}); !errors.Is(err, ErrKey) ||
+			errors.Is(err, syscall.EIO) {
 			t.Errorf("without the key: %v", err)
 		}
 	}
 	f.ring = first.With(f.ring.Keys()...)
-	f.expect(t.Context(), data, 0, -1)
+	f.expect(objects.Options{}, data, 0, -1)
 	for _, want := range f.ring.IDs() {
-		if id, err := f.KeyOf(t.Context(), "o"); id != want || err != nil {
+		if id, err := f.KeyOf(t.Context(), "o", objects.Options{}); id != want || err != nil {
 			t.Errorf("the key is %s, want %s: %v", id, want, err)
 		}
 		f.put(100)
@@ -328,10 +331,10 @@ func TestPlainObjectsAreHidden(t *testing.T) {
 	f.put(1)
 	f.raw.data["p"], f.raw.data["q.age"], f.raw.data[objects.Marker] = nil, nil, nil
 	var keys []string
-	for o := range f.List(t.Context(), "") {
+	for o := range f.List(t.Context(), "", objects.Options{}) {
 		keys = append(keys, o.Key)
 	}
-	_, err := f.Open(t.Context(), "p", 0, -1)
+	_, err := f.Open(t.Context(), "p", 0, -1, objects.Options{})
 	if !slices.Equal(keys, []string{"o", objects.Marker}) || !errors.Is(err, syscall.ENOENT) {
 		t.Errorf("%q, %v", keys, err)
 	}
@@ -341,9 +344,9 @@ func TestCacheIsBounded(t *testing.T) {
 	c := newCache[int, int](10)
 	for i := range 100 {
 		c.put(i, i, 3, 0)
-		c.get(t.Context(), 0)
+		c.get(0, 0)
 	}
-	if _, ok := c.get(t.Context(), 0); !ok || len(c.entries) != 3 || c.order.Len() != 3 {
+	if _, ok := c.get(0, 0); !ok || len(c.entries) != 3 || c.order.Len() != 3 {
 		t.Errorf("%d entries, the busy one: %v", len(c.entries), ok)
 	}
 }

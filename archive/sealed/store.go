@@ -21,7 +21,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/traits"
 )
 
 // Form says how a destination stores its objects. The zero value is plain.
@@ -54,7 +53,7 @@ type Options struct {
 	// Keys returns the keys. With reload it must look for keys that were added since.
 	Keys func(reload bool) (*Ring, error)
 	// Unopened may replace the error for an object that needs the missing key id. It may be nil.
-	Unopened  func(ctx context.Context, key, id string, err error) error
+	Unopened  func(ctx context.Context, key, id string, err error, opts objects.Options) error
 	FrameSize int64 // plain bytes in a frame of new objects; 0 is the default
 }
 
@@ -129,23 +128,23 @@ func SplitName(name string) (key string, f Form) {
 // String implements [objects.Store].
 func (s *Store) String() string { return s.raw.String() }
 
-// Traits is for [traits.Of]. A warm index tells the size of a compressed object, so that a release
-// or a repack loads no tape.
-func (s *Store) Traits() traits.Traits {
-	t := traits.Of(s.raw)
+// Traits implements [objects.Store]. A warm index tells the size of a compressed object, so that a
+// release or a repack loads no tape.
+func (s *Store) Traits() objects.Traits {
+	t := s.raw.Traits()
 	t.WarmIndexes = t.WarmIndexes || s.Compress && t.IsSlow
 	return t
 }
 
 // Put implements [objects.Store].
-func (s *Store) Put(ctx context.Context, key string, body io.Reader, size int64) error {
+func (s *Store) Put(ctx context.Context, key string, body io.Reader, size int64, opts objects.Options) error {
 	plain := &checkedBody{r: body, size: size}
 	body = plain
 	if s.Compresses(key) {
-		z := s.newCompressor(ctx, body)
+		z := s.newCompressor(ctx, body, opts)
 		defer z.queue.Close()
 		if size >= 0 {
-			ctx = traits.WithSizeHint(ctx, size+size/128) // data that does not shrink grows by less
+			opts.SizeHint = size + size/128 // data that does not shrink grows by less
 		}
 		body, size = z, -1
 	}
@@ -168,7 +167,7 @@ func (s *Store) Put(ctx context.Context, key string, body io.Reader, size int64)
 			return 0, plain.err
 		}
 		return n, err
-	})), size)
+	})), size, opts)
 }
 
 type readCloser struct {
@@ -195,14 +194,16 @@ func (c *checkedBody) Read(b []byte) (int, error) {
 }
 
 // Open implements [objects.Store].
-func (s *Store) Open(ctx context.Context, key string, off, n int64) (body io.ReadCloser, err error) {
+func (s *Store) Open(
+	ctx context.Context, key string, off, n int64, opts objects.Options,
+) (body io.ReadCloser, err error) {
 	switch {
 	case off < 0 || n < -1:
 		return nil, fmt.Errorf("%v: open %s: no such range: %w", s, key, syscall.EINVAL)
 	case s.Compresses(key):
-		body, err = s.decompress(ctx, key, off, n)
+		body, err = s.decompress(ctx, key, off, n, opts)
 	default:
-		body, err = s.decrypt(ctx, key, off, n)
+		body, err = s.decrypt(ctx, key, off, n, opts)
 	}
 	if isUnreadable(err) { // an error of Open would be about the store
 		return unreadable{err}, nil
@@ -217,15 +218,15 @@ func (u unreadable) Read([]byte) (int, error) { return 0, u.err }
 func (u unreadable) Close() error             { return nil }
 
 // openRaw reads stored bytes. It reports progress, since one plain byte may need many of them.
-func (s *Store) openRaw(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
-	body, err := s.raw.Open(ctx, s.Name(key), off, n)
+func (s *Store) openRaw(ctx context.Context, key string, off, n int64, opts objects.Options) (io.ReadCloser, error) {
+	body, err := s.raw.Open(ctx, s.Name(key), off, n, opts)
 	if err != nil {
 		return nil, err
 	}
 	r := s.Reads(ctx, key, body)
 	return readCloser{container.ReaderFunc(func(b []byte) (int, error) {
 		n, err := r.Read(b)
-		traits.ReportProgress(ctx)
+		objects.ReportProgress(ctx)
 		if errors.Is(err, syscall.EIO) {
 			err = badSector{err}
 		}
@@ -279,8 +280,8 @@ func (s *Store) plainInfo(key string, info objects.Info) objects.Info {
 }
 
 // Stat implements [objects.Store].
-func (s *Store) Stat(ctx context.Context, key string) (objects.Info, error) {
-	info, err := s.raw.Stat(ctx, s.Name(key))
+func (s *Store) Stat(ctx context.Context, key string, opts objects.Options) (objects.Info, error) {
+	info, err := s.raw.Stat(ctx, s.Name(key), opts)
 	if err != nil {
 		return objects.Info{}, err
 	}
@@ -288,9 +289,9 @@ func (s *Store) Stat(ctx context.Context, key string) (objects.Info, error) {
 }
 
 // List implements [objects.Store]. The order is that of the keys with their suffixes.
-func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error] {
+func (s *Store) List(ctx context.Context, prefix string, opts objects.Options) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
-		for info, err := range s.raw.List(ctx, prefix) {
+		for info, err := range s.raw.List(ctx, prefix, opts) {
 			if err != nil {
 				yield(objects.Info{}, err)
 				return
@@ -304,39 +305,34 @@ func (s *Store) List(ctx context.Context, prefix string) iter.Seq2[objects.Info,
 }
 
 // Delete implements [objects.Store].
-func (s *Store) Delete(ctx context.Context, key string) error {
+func (s *Store) Delete(ctx context.Context, key string, opts objects.Options) error {
 	defer s.ciphers.remove(key)
 	defer s.tables.remove(key)
-	return s.raw.Delete(ctx, s.Name(key))
+	return s.raw.Delete(ctx, s.Name(key), opts)
 }
 
 // Warm implements [objects.Store].
-func (s *Store) Warm(ctx context.Context, key string) error { return s.raw.Warm(ctx, s.Name(key)) }
+func (s *Store) Warm(ctx context.Context, key string, opts objects.Options) error {
+	return s.raw.Warm(ctx, s.Name(key), opts)
+}
 
-// IsReadBack implements [traits.LateVerifier].
+// IsReadBack implements [objects.Store].
 func (s *Store) IsReadBack(ctx context.Context, key string) (bool, error) {
-	return traits.IsReadBack(ctx, s.raw, s.Name(key))
+	return s.raw.IsReadBack(ctx, s.Name(key))
 }
 
-// Retain implements [traits.Retainer].
+// Retain implements [objects.Store].
 func (s *Store) Retain(ctx context.Context, key string, until time.Time) error {
-	if r, ok := s.raw.(traits.Retainer); ok {
-		return r.Retain(ctx, s.Name(key), until)
-	}
-	return nil
+	return s.raw.Retain(ctx, s.Name(key), until)
 }
 
-// Positions implements [traits.Ordered].
+// Positions implements [objects.Store].
 func (s *Store) Positions(ctx context.Context, prefix string, keys []string) (map[string]string, error) {
-	raw, ok := s.raw.(traits.Ordered)
-	if !ok {
-		return nil, nil
-	}
 	names := make([]string, len(keys))
 	for i, key := range keys {
 		names[i] = s.Name(key)
 	}
-	found, err := raw.Positions(ctx, prefix, names)
+	found, err := s.raw.Positions(ctx, prefix, names)
 	if len(found) == 0 {
 		return nil, err
 	}

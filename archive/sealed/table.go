@@ -11,6 +11,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"scoutfs/archive/container"
+	"scoutfs/archive/objects"
 )
 
 const (
@@ -40,14 +41,14 @@ func (t *table) add(length uint32) bool {
 
 // Size returns the plain size of a compressed object, or that of its part before any damage that
 // hides the rest. It reads the end of the object.
-func (s *Store) Size(ctx context.Context, key string) (int64, error) {
-	info, err := s.raw.Stat(ctx, s.Name(key))
+func (s *Store) Size(ctx context.Context, key string, opts objects.Options) (int64, error) {
+	info, err := s.raw.Stat(ctx, s.Name(key), opts)
 	if err != nil {
 		return 0, err
 	}
-	t, ok := s.tables.get(ctx, key)
+	t, ok := s.tables.get(key, opts.Epoch)
 	if !ok || t.stored != info.Size {
-		if t, err = s.loadTable(ctx, key, info.Size); err != nil {
+		if t, err = s.loadTable(ctx, key, info.Size, opts); err != nil {
 			return 0, err
 		}
 	}
@@ -57,25 +58,25 @@ func (s *Store) Size(ctx context.Context, key string) (int64, error) {
 	return t.size, nil
 }
 
-func (s *Store) tableOf(ctx context.Context, key string) (*table, error) {
-	if t, ok := s.tables.get(ctx, key); ok {
+func (s *Store) tableOf(ctx context.Context, key string, opts objects.Options) (*table, error) {
+	if t, ok := s.tables.get(key, opts.Epoch); ok {
 		return t, nil
 	}
-	info, err := s.raw.Stat(ctx, s.Name(key))
+	info, err := s.raw.Stat(ctx, s.Name(key), opts)
 	if err != nil {
 		return nil, err
 	}
-	return s.loadTable(ctx, key, info.Size)
+	return s.loadTable(ctx, key, info.Size, opts)
 }
 
-func (s *Store) loadTable(ctx context.Context, key string, stored int64) (*table, error) {
+func (s *Store) loadTable(ctx context.Context, key string, stored int64, opts objects.Options) (*table, error) {
 	began, end := epoch.Load(), stored
 	if s.encrypts(key) {
 		end = decryptedSize(stored)
 	}
-	t, err := s.readTable(ctx, key, end)
+	t, err := s.readTable(ctx, key, end, opts)
 	if isUnreadable(err) {
-		t, err = s.scanLabels(ctx, key)
+		t, err = s.scanLabels(ctx, key, opts)
 	}
 	if err != nil {
 		return nil, err
@@ -86,8 +87,8 @@ func (s *Store) loadTable(ctx context.Context, key string, stored int64) (*table
 }
 
 // readTail returns the last n bytes before end, after decryption.
-func (s *Store) readTail(ctx context.Context, key string, end, n int64) ([]byte, error) {
-	body, err := s.decrypt(ctx, key, end-n, n)
+func (s *Store) readTail(ctx context.Context, key string, end, n int64, opts objects.Options) ([]byte, error) {
+	body, err := s.decrypt(ctx, key, end-n, n, opts)
 	if err != nil {
 		return nil, err
 	}
@@ -96,12 +97,12 @@ func (s *Store) readTail(ctx context.Context, key string, end, n int64) ([]byte,
 	return b, s.readFull(key, body, b)
 }
 
-func (s *Store) readTable(ctx context.Context, key string, end int64) (*table, error) {
+func (s *Store) readTable(ctx context.Context, key string, end int64, opts objects.Options) (*table, error) {
 	bad := s.damaged(key, "its table of frames is wrong")
 	if end < 8+footerSize {
 		return nil, bad
 	}
-	b, err := s.readTail(ctx, key, end, min(end, tailGuess))
+	b, err := s.readTail(ctx, key, end, min(end, tailGuess), opts)
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +112,7 @@ func (s *Store) readTable(ctx context.Context, key string, end int64) (*table, e
 		return nil, bad
 	}
 	if n > int64(len(b)) {
-		if b, err = s.readTail(ctx, key, end, n); err != nil {
+		if b, err = s.readTail(ctx, key, end, n, opts); err != nil {
 			return nil, err
 		}
 	}
@@ -133,8 +134,8 @@ func (s *Store) readTable(ctx context.Context, key string, end int64) (*table, e
 
 // scanLabels makes the table from the labels of the frames, so that damage at the end of an object
 // does not spoil all of its files. It reads the whole object.
-func (s *Store) scanLabels(ctx context.Context, key string) (*table, error) {
-	body, err := s.decrypt(ctx, key, 0, -1)
+func (s *Store) scanLabels(ctx context.Context, key string, opts objects.Options) (*table, error) {
+	body, err := s.decrypt(ctx, key, 0, -1, opts)
 	if err != nil {
 		return nil, err
 	}

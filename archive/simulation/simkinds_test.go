@@ -5,7 +5,7 @@ package simulation_test
 import (
 	"time"
 
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	"scoutfs/bench/shaper"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
@@ -44,6 +44,6 @@ func (r *simRun) setSecondKind() {
 		w.Site.SetStore(SimTape, w.Store2)
 		w.EditPolicy(`"`+Store2+`"`, `"`+SimTape+`"`)
 	case 2: // the locks are so short that some run out between two repacks
-		w.Store2.Set(simtest.Condition{Traits: traits.Traits{Lock: 2 * time.Second, HasRanges: true}})
+		w.Store2.Set(simtest.Condition{Traits: objects.Traits{Lock: 2 * time.Second, HasRanges: true}})
 	}
 }

@@ -139,11 +139,11 @@ func (v credulous) GetXattr(ino format.Ino, name string) ([]byte, error) {
 // firstOwner shows only the first owner of a destination.
 type firstOwner struct{ objects.Store }
 
-func (s firstOwner) List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error] {
+func (s firstOwner) List(ctx context.Context, prefix string, opts objects.Options) iter.Seq2[objects.Info, error] {
 	if prefix == destination.OwnersPrefix {
 		prefix += "000001"
 	}
-	return s.Store.List(ctx, prefix)
+	return s.Store.List(ctx, prefix, opts)
 }
 
 // TestSimFindsPlantedFaults breaks each rule of the package comment at a seam.
@@ -205,8 +205,8 @@ func TestSimFindsPlantedFaults(t *testing.T) {
 			plant: func(e *env.Env) {
 				e.Volume = credulous{e.Volume}
 				open := e.OpenStore
-				e.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
-					s, err := open(ctx, address)
+				e.OpenStore = func(ctx context.Context, address string, opts objects.Options) (objects.Store, error) {
+					s, err := open(ctx, address, opts)
 					return firstOwner{s}, err
 				}
 			},

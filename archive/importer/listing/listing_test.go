@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	"scoutfs/base/spill"
 )
@@ -30,7 +31,7 @@ type found struct {
 
 func list(t *testing.T, q Request) *found {
 	t.Helper()
-	s, err := env.New(nil, nil, nil).OpenSource(t.Context(), q.Address)
+	s, err := env.New(nil, nil, nil).OpenSource(t.Context(), q.Address, objects.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,6 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
-	"scoutfs/archive/traits"
 	"scoutfs/format"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testenv"
@@ -77,7 +76,7 @@ func BackUpOnly(ctx context.Context, a *archive.Archive) (r archive.Report, _ er
 // each other. doc/design/archive.md#the-pipeline turns the counts into rates.
 
 // Bucket makes a store serve ranges in parallel.
-var Bucket = simtest.Condition{Traits: traits.Traits{HasRanges: true}}
+var Bucket = simtest.Condition{Traits: objects.Traits{HasRanges: true}}
 
 // Waves is what calls of equal duration have done.
 type Waves struct{ Calls, Waits, Widest int }
@@ -160,20 +159,17 @@ func hasData(key string) bool {
 	return strings.HasPrefix(key, destination.ObjectsPrefix) || strings.HasPrefix(key, container.SegmentPrefix)
 }
 
-// Traits returns what the tape server has announced.
-func (s SlowStore) Traits() traits.Traits { return traits.Of(s.Store) }
-
 // Open reads a range of an object.
-func (s SlowStore) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (s SlowStore) Open(ctx context.Context, key string, off, n int64, opts objects.Options) (io.ReadCloser, error) {
 	if hasData(key) {
 		s.Fetched.Add(n)
 		s.Gets.wait()
 	}
-	return s.Store.Open(ctx, key, off, n)
+	return s.Store.Open(ctx, key, off, n, opts)
 }
 
 // Put takes no time for an object that has only names.
-func (s SlowStore) Put(ctx context.Context, key string, body io.Reader, size int64) error {
+func (s SlowStore) Put(ctx context.Context, key string, body io.Reader, size int64, opts objects.Options) error {
 	b, err := io.ReadAll(body)
 	if err != nil {
 		return err
@@ -187,7 +183,7 @@ func (s SlowStore) Put(ctx context.Context, key string, body io.Reader, size int
 		defer halfway.Stop()
 		s.Puts.wait()
 	}
-	return s.Store.Put(ctx, key, bytes.NewReader(b), size)
+	return s.Store.Put(ctx, key, bytes.NewReader(b), size, opts)
 }
 
 // Mover starts a process on a host with that many cores.
@@ -198,8 +194,8 @@ func (h *Node) Mover(cores int) *Mover {
 	m.Gets.Duration = 80 * time.Millisecond
 	m.Puts.Duration = time.Second
 	open := m.Env.OpenStore
-	m.Env.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
-		s, err := open(ctx, address)
+	m.Env.OpenStore = func(ctx context.Context, address string, opts objects.Options) (objects.Store, error) {
+		s, err := open(ctx, address, opts)
 		return SlowStore{s, m}, err
 	}
 	m.Env.Volume = slowVolume{m.Env.Volume, m, h.Stat(WitnessPath).Ino}
@@ -237,8 +233,8 @@ func WithBucket(t *testing.T, test func(t *testing.T, w *World)) {
 // CountTables counts the bytes that are fetched for the table of pieces of a file with a size.
 func (m *Mover) CountTables(size int64) *atomic.Int64 {
 	n, open := new(atomic.Int64), m.Env.OpenStore
-	m.Env.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
-		s, err := open(ctx, address)
+	m.Env.OpenStore = func(ctx context.Context, address string, opts objects.Options) (objects.Store, error) {
+		s, err := open(ctx, address, opts)
 		return tableCounter{s.(SlowStore), container.PiecesSize(Piece, size), n}, err
 	}
 	return n
@@ -250,11 +246,11 @@ type tableCounter struct {
 	bytes *atomic.Int64
 }
 
-func (s tableCounter) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (s tableCounter) Open(ctx context.Context, key string, off, n int64, opts objects.Options) (io.ReadCloser, error) {
 	if n == s.size {
 		s.bytes.Add(n)
 	}
-	return s.SlowStore.Open(ctx, key, off, n)
+	return s.SlowStore.Open(ctx, key, off, n, opts)
 }
 
 // SegmentBytes is the size of a segment in tests.

@@ -22,7 +22,6 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/tape"
-	"scoutfs/archive/traits"
 	"scoutfs/tests/rig/simtape"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testvolume"
@@ -84,9 +83,10 @@ func SimulateTape(t *testing.T, drives int, pools []string, test func(*TapeWorld
 
 // TapeStore calls the server as `scoutfs tape call` does, since no process can run in fake time.
 type TapeStore struct {
+	objects.Basic
 	w      *TapeWorld
 	pool   string
-	traits traits.Traits
+	traits objects.Traits
 }
 
 func newTapeStore(w *TapeWorld, pool string) *TapeStore {
@@ -97,7 +97,7 @@ func newTapeStore(w *TapeWorld, pool string) *TapeStore {
 		_, _ = fmt.Sscan(text, &n)
 		return n
 	}
-	s.traits = traits.Traits{TrustsUploads: true, VerifiesLater: true, WarmIndexes: true, IsSlow: true,
+	s.traits = objects.Traits{TrustsUploads: true, VerifiesLater: true, WarmIndexes: true, IsSlow: true,
 		Drives: number("info", "streams"), ObjectSize: int64(number("info", "object-mib")) << 20,
 		Wait: time.Duration(number("hints", "wait")) * time.Second, Writers: number("hints", "writers")}
 	return s
@@ -115,7 +115,7 @@ func (s *TapeStore) Call(ctx context.Context, in io.Reader, args ...string) (str
 			return out.String(), cmp.Or(map[tape.Exit]error{tape.ErrNone: syscall.ENOENT, tape.ErrCold: objects.ErrCold,
 				tape.ErrExists: syscall.EEXIST}[code], err)
 		case <-time.After(30 * time.Second):
-			traits.ReportProgress(ctx)
+			objects.ReportProgress(ctx)
 		}
 	}
 }
@@ -129,13 +129,17 @@ func (s *TapeStore) do(ctx context.Context, args ...string) error {
 func (s *TapeStore) String() string { return "exec:" + s.pool }
 
 // Traits returns what the tape server has announced.
-func (s *TapeStore) Traits() traits.Traits { return s.traits }
+func (s *TapeStore) Traits() objects.Traits { return s.traits }
 
 // Delete removes an object.
-func (s *TapeStore) Delete(ctx context.Context, key string) error { return s.do(ctx, "delete", key) }
+func (s *TapeStore) Delete(ctx context.Context, key string, opts objects.Options) error {
+	return s.do(ctx, "delete", key)
+}
 
 // Warm asks for a cold object.
-func (s *TapeStore) Warm(ctx context.Context, key string) error { return s.do(ctx, "warm", key) }
+func (s *TapeStore) Warm(ctx context.Context, key string, opts objects.Options) error {
+	return s.do(ctx, "warm", key)
+}
 
 // IsReadBack reports whether the server has read an object back from its cartridge.
 func (s *TapeStore) IsReadBack(ctx context.Context, key string) (bool, error) {
@@ -144,7 +148,7 @@ func (s *TapeStore) IsReadBack(ctx context.Context, key string) (bool, error) {
 }
 
 // Put stores an object, and commits it.
-func (s *TapeStore) Put(ctx context.Context, key string, body io.Reader, _ int64) error {
+func (s *TapeStore) Put(ctx context.Context, key string, body io.Reader, _ int64, opts objects.Options) error {
 	upload := ".uploads/" + env.RandomName()
 	_, err := s.Call(ctx, container.ReaderFunc(func(b []byte) (int, error) {
 		n, err := body.Read(b)
@@ -159,12 +163,12 @@ func (s *TapeStore) Put(ctx context.Context, key string, body io.Reader, _ int64
 }
 
 // Open reads a range of an object.
-func (s *TapeStore) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
-	o, err := s.Stat(ctx, key)
+func (s *TapeStore) Open(ctx context.Context, key string, off, n int64, opts objects.Options) (io.ReadCloser, error) {
+	o, err := s.Stat(ctx, key, opts)
 	if err != nil {
 		return nil, err
 	} else if o.Cold {
-		return nil, &traits.Arrival{Err: fmt.Errorf("%v: %s: %w", s, key, objects.ErrCold),
+		return nil, &objects.Arrival{Err: fmt.Errorf("%v: %s: %w", s, key, objects.ErrCold),
 			Await: func(ctx context.Context) error { return s.do(ctx, "await", key) }}
 	}
 	if n < 0 || n > o.Size-off {
@@ -184,13 +188,13 @@ func tapeInfo(line string) (o objects.Info) {
 }
 
 // Stat describes an object.
-func (s *TapeStore) Stat(ctx context.Context, key string) (objects.Info, error) {
+func (s *TapeStore) Stat(ctx context.Context, key string, opts objects.Options) (objects.Info, error) {
 	line, err := s.Call(ctx, nil, "stat", key)
 	return tapeInfo(line), err
 }
 
 // List lists the objects with a prefix.
-func (s *TapeStore) List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error] {
+func (s *TapeStore) List(ctx context.Context, prefix string, opts objects.Options) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		text, err := s.Call(ctx, nil, "list", prefix)
 		if err != nil {

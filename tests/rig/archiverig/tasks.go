@@ -14,14 +14,14 @@ import (
 	"scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/recall"
 	"scoutfs/archive/state"
-	"scoutfs/archive/traits"
 	"scoutfs/tests/rig/simtest"
 )
 
 // ColdBucket is what class=DEEP_ARCHIVE&verify=upload makes of a destination.
-var ColdBucket = simtest.Condition{Cold: time.Minute, Traits: traits.Traits{TrustsUploads: true, WarmIndexes: true}}
+var ColdBucket = simtest.Condition{Cold: time.Minute, Traits: objects.Traits{TrustsUploads: true, WarmIndexes: true}}
 
 // IsOfColdObject reports whether a call does op to an object of the second destination.
 func IsOfColdObject(c simtest.Call, op string) bool {
@@ -59,7 +59,7 @@ const WitnessPath = container.Dir + "/" + state.WitnessFile
 const LockTime = 4 * time.Minute
 
 // LockedBucket gives a store Object Lock.
-var LockedBucket = simtest.Condition{Traits: traits.Traits{Lock: LockTime}}
+var LockedBucket = simtest.Condition{Traits: objects.Traits{Lock: LockTime}}
 
 // HasFault reports whether health shows a code.
 func (h *Node) HasFault(code string) bool {

@@ -16,7 +16,6 @@ import (
 
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/pipeline"
 	"scoutfs/base/spill"
 	"scoutfs/base/stats"
 	"scoutfs/format"
@@ -171,11 +170,11 @@ func (p *Process) call(c Call, fn func() error) error {
 	return env.First(p.proceed(), err)
 }
 
-func (p *Process) openStore(_ context.Context, address string) (objects.Store, error) {
+func (p *Process) openStore(_ context.Context, address string, opts objects.Options) (objects.Store, error) {
 	if s := p.Host.site.Real[address]; s != nil {
 		return s, p.proceed()
 	}
-	return storeClient{p, address, new(pipeline.Throttle)}, p.proceed()
+	return storeClient{p: p, address: address, throttle: new(objects.Throttle)}, p.proceed()
 }
 
 // Callers returns the innermost n lines of the archiver that have led to the call that a hook sees,

@@ -6,9 +6,8 @@ import (
 	"context"
 	"strings"
 
-	"scoutfs/archive/pipeline"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
-	"scoutfs/archive/traits"
 	"scoutfs/format"
 )
 
@@ -18,12 +17,14 @@ const HostSuffix = "-on-host"
 // sourceClient is a store as the source of an import. It needs no marker.
 type sourceClient struct{ c storeClient }
 
-func (p *Process) openSource(ctx context.Context, address string) (source.Source, error) {
+func (p *Process) openSource(ctx context.Context, address string, opts objects.Options) (source.Source, error) {
 	if strings.HasSuffix(address, HostSuffix) {
 		return source.OpenDir(ctx, address)
 	}
-	c := storeClient{p, address, new(pipeline.Throttle)}
-	return sourceClient{c}, c.locked(traits.Unmarked(ctx), "Stat", "", func(s *Store) error {
+	c := storeClient{p: p, address: address, throttle: new(objects.Throttle)}
+	c.opts = opts
+	c.opts.IsUnmarked = true
+	return sourceClient{c}.With(objects.Options{}), c.locked(ctx, "Stat", "", func(s *Store) error {
 		if len(s.objects) == 0 {
 			return source.ErrEmpty
 		}
@@ -42,7 +43,7 @@ func (s *Store) objectLocked(key string) (*source.Object, error) {
 
 func (s sourceClient) List(ctx context.Context, fn func(*source.Object) error) error {
 	var list []*source.Object
-	err := s.c.locked(traits.Unmarked(ctx), "List", "", func(s *Store) error {
+	err := s.c.locked(ctx, "List", "", func(s *Store) error {
 		for _, key := range s.keysLocked("") {
 			o, _ := s.objectLocked(key)
 			list = append(list, o)
@@ -57,7 +58,7 @@ func (s sourceClient) List(ctx context.Context, fn func(*source.Object) error) e
 
 func (s sourceClient) Stat(ctx context.Context, key string) (*source.Object, error) {
 	o := new(source.Object)
-	err := s.c.locked(traits.Unmarked(ctx), "Stat", key, func(s *Store) (err error) {
+	err := s.c.locked(ctx, "Stat", key, func(s *Store) (err error) {
 		o, err = s.objectLocked(key)
 		return err
 	})
@@ -71,16 +72,23 @@ func (s sourceClient) Open(ctx context.Context, key string, off, n int64) (sourc
 	}}
 	stamp, err := body.Stamp()
 	if err == nil {
-		body.ReadCloser, err = s.c.Open(traits.Unmarked(ctx), key, off, n)
+		body.ReadCloser, err = s.c.Open(ctx, key, off, n, s.c.opts)
 	}
 	return body, stamp, err
 }
 
 func (s sourceClient) Warm(ctx context.Context, key string) error {
-	return s.c.Warm(traits.Unmarked(ctx), key)
+	return s.c.Warm(ctx, key, s.c.opts)
 }
 
 // IsOpenForWriting is false, since simulated programs keep no file open between their calls.
 func (v mount) IsOpenForWriting(ino format.Ino) (bool, error) {
 	return false, v.call("IsOpenForWriting", ino, "", func(r *request) error { return r.open(ino) })
+}
+
+// With implements [objects.Tunable].
+func (s sourceClient) With(opts objects.Options) source.Source {
+	s.c.opts = opts
+	s.c.opts.IsUnmarked = true
+	return s
 }

@@ -19,8 +19,6 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/pipeline"
-	"scoutfs/archive/traits"
 	"scoutfs/bench/shaper"
 )
 
@@ -46,8 +44,8 @@ type Condition struct {
 	Limits    shaper.Limits     // the link and the limits of the server
 	Ordered   bool              // its objects are read best in the reverse order of their keys
 	Positions map[string]string // the position of each key, which replaces that order
-	Traits    traits.Traits
-	Dates     traits.Dates
+	Traits    objects.Traits
+	Dates     objects.Dates
 	Hung      bool // calls wait until that changes, or their context is done
 }
 
@@ -186,18 +184,18 @@ func (s *Store) transfer(ctx context.Context, d shaper.Direction, r io.Reader, b
 	if c.Bandwidth > 0 {
 		err = env.First(env.Sleep(ctx, time.Duration(n)*time.Second/time.Duration(c.Bandwidth)), err)
 	}
-	traits.ReportProgress(ctx)
+	objects.ReportProgress(ctx)
 	return n, err
 }
 
 // locked calls fn with the lock, if the store can be reached and is in use.
-func (s *Store) locked(ctx context.Context, key string, fn func() error) error {
+func (s *Store) locked(ctx context.Context, key string, isUnmarked bool, fn func() error) error {
 	if _, err := s.reach(ctx); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, ok := s.objects[objects.Marker]; !ok && key != objects.Marker && !traits.IsUnmarked(ctx) {
+	if _, ok := s.objects[objects.Marker]; !ok && key != objects.Marker && !isUnmarked {
 		return objects.ErrNoMarker
 	}
 	return fn()
@@ -232,27 +230,22 @@ func (s *Store) putLocked(key string, data []byte) error {
 
 // storeClient is the [objects.Store] of a process.
 type storeClient struct {
+	objects.Basic
 	p        *Process
 	address  string
-	throttle *pipeline.Throttle
+	throttle *objects.Throttle
+	opts     objects.Options // those of the present call
 }
 
 func (c storeClient) String() string { return c.address }
 
-// Traits is for [traits.Of].
-func (c storeClient) Traits() traits.Traits {
+func (c storeClient) Traits() objects.Traits {
 	s := c.store()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.condition.Traits
-}
-
-// Dates is for [traits.DatesOf].
-func (c storeClient) Dates() traits.Dates {
-	s := c.store()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.condition.Dates
+	t := s.condition.Traits
+	t.Dates = s.condition.Dates
+	return t
 }
 
 func (c storeClient) store() *Store { return c.p.Host.site.Store(c.address) }
@@ -266,9 +259,9 @@ func (c storeClient) call(op, key string, fn func() error) error {
 }
 
 func (c storeClient) locked(ctx context.Context, op, key string, fn func(s *Store) error) error {
-	direction := pipeline.Write
+	direction := objects.Write
 	if op == "Stat" || op == "List" {
-		direction = pipeline.Read
+		direction = objects.Read
 	}
 	_, done, err := c.admit(ctx, direction)
 	if err != nil {
@@ -280,7 +273,7 @@ func (c storeClient) locked(ctx context.Context, op, key string, fn func(s *Stor
 
 // admit waits as the client of a bucket does, until the server takes another request. That must use
 // the returned context, and lasts until done is called.
-func (c storeClient) admit(ctx context.Context, d pipeline.Direction) (request context.Context, done func(), _ error) {
+func (c storeClient) admit(ctx context.Context, d objects.Direction) (request context.Context, done func(), _ error) {
 	s := c.store()
 	var leave func()
 	refusesAll := false
@@ -288,22 +281,22 @@ func (c storeClient) admit(ctx context.Context, d pipeline.Direction) (request c
 		request = ctx
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		refusesAll = s.condition.Busy || s.condition.BusyReads && d == pipeline.Read
+		refusesAll = s.condition.Busy || s.condition.BusyReads && d == objects.Read
 		isServed := false
 		if !refusesAll {
 			leave, isServed = s.shaper.Admit()
 		}
 		if !isServed {
-			return traits.ErrBusy
+			return objects.ErrBusy
 		}
 		return nil
 	}
 	for attempts := 1; ; attempts++ {
-		finish, err := c.throttle.Do(ctx, d, attempt)
+		finish, err := c.throttle.Do(ctx, d, c.opts, attempt)
 		if err == nil {
 			return request, sync.OnceFunc(func() { leave(); finish() }), nil
 		}
-		_, isStarved := errors.AsType[pipeline.Starved](err)
+		_, isStarved := errors.AsType[objects.Starved](err)
 		if isStarved || refusesAll || attempts == sdkAttempts || env.Sleep(ctx, sdkPause) != nil {
 			return nil, nil, err
 		}
@@ -319,12 +312,13 @@ const (
 func (c storeClient) admitted(ctx context.Context, op, key string, fn func(s *Store) error) error {
 	return c.call(op, key, func() error {
 		s := c.store()
-		return s.locked(ctx, key, func() error { return fn(s) })
+		return s.locked(ctx, key, c.opts.IsUnmarked, func() error { return fn(s) })
 	})
 }
 
 // Put is one call for the hook, after the body was read: the call that makes the object appear.
-func (c storeClient) Put(ctx context.Context, key string, body io.Reader, size int64) error {
+func (c storeClient) Put(ctx context.Context, key string, body io.Reader, size int64, opts objects.Options) error {
+	c.opts = opts
 	s := c.store()
 	data, err := io.ReadAll(container.ReaderFunc(func(b []byte) (int, error) {
 		return s.transfer(ctx, shaper.Up, body, b)
@@ -338,9 +332,10 @@ func (c storeClient) Put(ctx context.Context, key string, body io.Reader, size i
 	return c.locked(ctx, "Put", key, func(s *Store) error { return s.putLocked(key, data) })
 }
 
-func (c storeClient) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (c storeClient) Open(ctx context.Context, key string, off, n int64, opts objects.Options) (io.ReadCloser, error) {
+	c.opts = opts
 	var data []byte
-	request, done, err := c.admit(ctx, pipeline.Read)
+	request, done, err := c.admit(ctx, objects.Read)
 	if err != nil {
 		return nil, c.call("Open", key, func() error { return err })
 	}
@@ -378,10 +373,10 @@ type download struct {
 }
 
 func (d *download) Read(b []byte) (n int, _ error) {
-	if d.data.Len() > 0 && traits.MustYield(d.ctx, d.answered) {
+	if d.data.Len() > 0 && d.opts.MustYield(d.answered) {
 		d.done()
-		traits.AwaitTurn(d.ctx)
-		request, done, err := d.admit(d.ctx, pipeline.Read)
+		d.opts.AwaitTurn(d.ctx)
+		request, done, err := d.admit(d.ctx, objects.Read)
 		if err != nil {
 			return 0, err
 		}
@@ -401,12 +396,14 @@ func (d *download) Close() error {
 	return nil
 }
 
-func (c storeClient) Stat(ctx context.Context, key string) (info objects.Info, _ error) {
+func (c storeClient) Stat(ctx context.Context, key string, opts objects.Options) (info objects.Info, _ error) {
+	c.opts = opts
 	err := c.locked(ctx, "Stat", key, func(s *Store) (err error) { info, err = s.infoLocked(key); return err })
 	return info, err
 }
 
-func (c storeClient) List(ctx context.Context, prefix string) iter.Seq2[objects.Info, error] {
+func (c storeClient) List(ctx context.Context, prefix string, opts objects.Options) iter.Seq2[objects.Info, error] {
+	c.opts = opts
 	return func(yield func(objects.Info, error) bool) {
 		var list []objects.Info
 		err := c.locked(ctx, "List", prefix, func(s *Store) error {
@@ -428,10 +425,11 @@ func (c storeClient) List(ctx context.Context, prefix string) iter.Seq2[objects.
 	}
 }
 
-func (c storeClient) Delete(ctx context.Context, key string) error {
+func (c storeClient) Delete(ctx context.Context, key string, opts objects.Options) error {
+	c.opts = opts
 	return c.locked(ctx, "Delete", key, func(s *Store) error {
 		if time.Now().Before(s.objects[key].locked) {
-			return traits.ErrLocked
+			return objects.ErrLocked
 		}
 		delete(s.objects, key)
 		return nil
@@ -454,7 +452,6 @@ func (c storeClient) Positions(ctx context.Context, prefix string, keys []string
 	return positions, err
 }
 
-// Retain implements [traits.Retainer].
 func (c storeClient) Retain(ctx context.Context, key string, until time.Time) error {
 	return c.locked(ctx, "Retain", key, func(s *Store) error {
 		o, ok := s.objects[key]
@@ -469,7 +466,8 @@ func (c storeClient) Retain(ctx context.Context, key string, until time.Time) er
 	})
 }
 
-func (c storeClient) Warm(ctx context.Context, key string) error {
+func (c storeClient) Warm(ctx context.Context, key string, opts objects.Options) error {
+	c.opts = opts
 	return c.locked(ctx, "Warm", key, func(s *Store) error {
 		info, err := s.infoLocked(key)
 		if o := s.objects[key]; info.Cold && o.asked.IsZero() {

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package pipeline
+package objects
 
 import (
 	"context"
@@ -11,8 +11,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"scoutfs/archive/traits"
 )
 
 // limitedServer serves some requests at once, each in a tenth of a second.
@@ -26,7 +24,7 @@ func (s *limitedServer) serve(context.Context) error {
 	if n > s.limit.Load() {
 		s.open.Add(-1)
 		s.refusals.Add(1)
-		return traits.ErrBusy
+		return ErrBusy
 	}
 	time.Sleep(100 * time.Millisecond)
 	if n == 16 {
@@ -42,7 +40,7 @@ func (s *limitedServer) load(t *testing.T, requests int) {
 	for range 16 {
 		wg.Go(func() {
 			for range requests {
-				done, err := s.Do(t.Context(), Read, s.serve)
+				done, err := s.Do(t.Context(), Read, Options{}, s.serve)
 				if err != nil {
 					t.Error(err)
 					return
@@ -73,9 +71,10 @@ func TestThrottleNarrowsAndWidens(t *testing.T) {
 // narrow returns a throttle whose only place is taken until done is called.
 func narrow(t *testing.T) (_ *Throttle, done func()) {
 	throttle := new(Throttle)
-	done, _ = throttle.Do(t.Context(), Read, func(context.Context) error { return nil })
-	_, err := throttle.Do(traits.Hasty(t.Context()), Read, func(context.Context) error { return traits.ErrBusy })
-	if !errors.Is(err, traits.ErrBusy) {
+	done, _ = throttle.Do(t.Context(), Read, Options{}, func(context.Context) error { return nil })
+	_, err := throttle.Do(t.Context(), Read, Options{Patience: NoPatience},
+		func(context.Context) error { return ErrBusy })
+	if !errors.Is(err, ErrBusy) {
 		t.Fatal(err)
 	}
 	return throttle, done
@@ -85,9 +84,9 @@ func TestUrgentRequestGoesFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		throttle, done := narrow(t)
 		isUrgent := make(chan bool, 3)
-		for _, ctx := range []context.Context{t.Context(), t.Context(), traits.Urgent(t.Context())} {
-			go throttle.Do(ctx, Read, func(context.Context) error {
-				isUrgent <- traits.IsUrgent(ctx)
+		for _, opts := range []Options{{}, {}, {IsUrgent: true}} {
+			go throttle.Do(t.Context(), Read, opts, func(context.Context) error {
+				isUrgent <- opts.IsUrgent
 				return syscall.ENOENT
 			})
 			synctest.Wait()
@@ -105,7 +104,7 @@ func TestIdleRequestStopsNoOther(t *testing.T) {
 		throttle, _ := narrow(t)
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if _, err := throttle.Do(ctx, Read, func(context.Context) error { return nil }); err != nil {
+		if _, err := throttle.Do(ctx, Read, Options{}, func(context.Context) error { return nil }); err != nil {
 			t.Error(err)
 		}
 	})
@@ -114,12 +113,12 @@ func TestIdleRequestStopsNoOther(t *testing.T) {
 func TestRequestThatIsAlwaysRefusedFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var throttle Throttle
-		_, err := throttle.Do(t.Context(), Read, func(ctx context.Context) error {
-			done, _ := throttle.Do(ctx, Read, func(context.Context) error { return nil })
+		_, err := throttle.Do(t.Context(), Read, Options{}, func(ctx context.Context) error {
+			done, _ := throttle.Do(ctx, Read, Options{}, func(context.Context) error { return nil })
 			done()
-			return traits.ErrBusy
+			return ErrBusy
 		})
-		if _, isStarved := errors.AsType[Starved](err); !isStarved || !errors.Is(err, traits.ErrBusy) {
+		if _, isStarved := errors.AsType[Starved](err); !isStarved || !errors.Is(err, ErrBusy) {
 			t.Error(err)
 		}
 	})
@@ -135,15 +134,15 @@ func flow(t *testing.T, throttle *Throttle, d Direction, callers int, lasts time
 	for range callers {
 		wg.Go(func() {
 			for t.Context().Err() == nil {
-				done, err := throttle.Do(t.Context(), d, func(ctx context.Context) error {
+				done, err := throttle.Do(t.Context(), d, Options{}, func(ctx context.Context) error {
 					leave, ok := accepts()
 					if !ok {
-						return traits.ErrBusy
+						return ErrBusy
 					}
 					defer leave()
 					for range 10 {
 						time.Sleep(lasts / 10)
-						traits.ReportProgress(ctx)
+						ReportProgress(ctx)
 					}
 					return nil
 				})
@@ -205,14 +204,14 @@ func TestReaderWithOtherCopyLeaves(t *testing.T) {
 			flow(t, &throttle, moving, 3, 9*time.Second, always)
 			time.Sleep(2 * time.Second)
 			began := time.Now()
-			ctx := traits.Urgent(traits.WithOtherCopy(t.Context()))
+			opts := Options{IsUrgent: true, Haste: NewHaste()}
 			var err error
 			isStarved := false
 			for ; !isStarved && time.Since(began) < time.Minute; time.Sleep(100 * time.Millisecond) { // as the SDK
-				_, err = throttle.Do(ctx, Read, func(context.Context) error { return traits.ErrBusy })
+				_, err = throttle.Do(t.Context(), Read, opts, func(context.Context) error { return ErrBusy })
 				_, isStarved = errors.AsType[Starved](err)
 			}
-			if took := time.Since(began); !isStarved || !errors.Is(err, traits.ErrBusy) || took > 4*time.Second {
+			if took := time.Since(began); !isStarved || !errors.Is(err, ErrBusy) || took > 4*time.Second {
 				t.Errorf("beside direction %d, the reader gets %v after %v", moving, err, took)
 			}
 		})
@@ -223,11 +222,11 @@ func TestReaderWaitsBehindItsOwnRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s limitedServer
 		s.limit.Store(1)
-		ctx := traits.Urgent(traits.WithOtherCopy(t.Context()))
+		opts := Options{IsUrgent: true, Haste: NewHaste()}
 		var wg sync.WaitGroup
 		for range 100 {
 			wg.Go(func() {
-				done, err := s.Do(ctx, Read, s.serve)
+				done, err := s.Do(t.Context(), Read, opts, s.serve)
 				if err != nil {
 					t.Error(err)
 					return
@@ -236,17 +235,5 @@ func TestReaderWaitsBehindItsOwnRequests(t *testing.T) {
 			})
 		}
 		wg.Wait()
-	})
-}
-
-func TestReaderWithOtherCopyWaitsBrieflyForStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		streams := new(Host).NewStreams(1, 1<<20)
-		streams.NewQueue().Add(t.Context(), 1)
-		began := time.Now()
-		streams.NewQueue().Add(traits.WithOtherCopy(t.Context()), 1)
-		if took := time.Since(began); took != traits.HasteTime {
-			t.Errorf("the reader waits for %v", took)
-		}
 	})
 }

@@ -1,6 +1,6 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package pipeline
+package objects
 
 import (
 	"context"
@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"scoutfs/archive/traits"
 )
 
 const (
@@ -58,39 +56,40 @@ type Starved struct{ error }
 // Unwrap returns the last refusal.
 func (s Starved) Unwrap() error { return s.error }
 
-var errNoTurn = Starved{fmt.Errorf("%w with other requests", traits.ErrBusy)}
+var errNoTurn = Starved{fmt.Errorf("%w with other requests", ErrBusy)}
 
-// Do calls attempt until the server does not refuse it, with [traits.ErrBusy] or ECONNREFUSED. It
-// waits for as long as other requests move, and for a busy server also for the [traits.Patience] of
-// ctx. A caller [traits.WithOtherCopy] waits only for as long as its own requests move. After a
-// success the request counts as running until the caller calls done.
-func (t *Throttle) Do(ctx context.Context, d Direction, attempt func(context.Context) error) (done func(), _ error) {
+// Do calls attempt until the server does not refuse it, with [ErrBusy] or ECONNREFUSED. It waits
+// for as long as other requests move, and for a busy server also for [Options.Patience]. A caller
+// with [Options.Haste] waits only for as long as its own requests move. After a success the request
+// counts as running until the caller calls done.
+func (t *Throttle) Do(ctx context.Context, d Direction, opts Options,
+	attempt func(context.Context) error) (done func(), _ error) {
 	began := time.Now()
 	lastRefusal := began
-	haste := traits.HasteOf(ctx)
+	haste := opts.Haste
 	for pause := firstPause; ; pause = min(2*pause, maxPause) {
-		r, err := t.admit(ctx, d)
+		r, err := t.admit(ctx, d, opts)
 		if err != nil {
 			return nil, err
 		}
-		err = attempt(r.watch(ctx))
+		err = attempt(r.watch(ctx, haste))
 		if err == nil {
-			haste.NoteProgress()
+			haste.noteProgress()
 			t.accept(d)
 			return sync.OnceFunc(func() { t.leave(r, true) }), nil
 		}
-		isBusy := errors.Is(err, traits.ErrBusy)
+		isBusy := errors.Is(err, ErrBusy)
 		if !isBusy && !errors.Is(err, syscall.ECONNREFUSED) {
 			t.leave(r, false)
 			return nil, err
 		}
 
 		busyFor, gap := t.refuse(r)
-		if haste.IsOver() || time.Since(began) >= maxRefusedTime {
+		if haste.isOver() || time.Since(began) >= maxRefusedTime {
 			return nil, Starved{err}
 		}
 		mayRunItself := haste != nil && t.hasRunning(d) // its own requests may have the places
-		isPatient := isBusy && (mayRunItself || busyFor < traits.Patience(ctx))
+		isPatient := isBusy && (mayRunItself || busyFor < opts.patience())
 		if !isPatient && !t.hasMovedAfter(lastRefusal, Read, Write) {
 			return nil, err
 		}
@@ -98,7 +97,7 @@ func (t *Throttle) Do(ctx context.Context, d Direction, attempt func(context.Con
 		if haste != nil {
 			pause = min(pause, answerTime/2)
 		}
-		traits.ReportProgress(ctx)
+		ReportProgress(ctx)
 		select {
 		case <-time.After(pause - rand.N(pause/4)): // requests that were refused together spread out
 		case <-gap:
@@ -109,20 +108,19 @@ func (t *Throttle) Do(ctx context.Context, d Direction, attempt func(context.Con
 }
 
 // watch returns a context that notes the progress of the request.
-func (r *request) watch(ctx context.Context) context.Context {
+func (r *request) watch(ctx context.Context, haste *Haste) context.Context {
 	began := time.Now()
-	haste := traits.HasteOf(ctx)
-	return traits.WithProgress(ctx, func() {
+	return WithProgress(ctx, func() {
 		if now := time.Now(); now.Sub(began) >= answerTime {
 			r.moved.Store(&now)
-			haste.NoteProgress()
+			haste.noteProgress()
 		}
 	})
 }
 
 // admit waits until another request may run.
-func (t *Throttle) admit(ctx context.Context, d Direction) (*request, error) {
-	r := &request{direction: d, isUrgent: traits.IsUrgent(ctx), admitted: make(chan struct{})}
+func (t *Throttle) admit(ctx context.Context, d Direction, opts Options) (*request, error) {
+	r := &request{direction: d, isUrgent: opts.IsUrgent, admitted: make(chan struct{})}
 	t.inLane(d, func(l *lane) { l.enqueue(r) })
 	for {
 		since := time.Now()
@@ -135,11 +133,11 @@ func (t *Throttle) admit(ctx context.Context, d Direction) (*request, error) {
 		case <-time.After(answerTime):
 		}
 		switch {
-		case r.isUrgent && traits.HasteOf(ctx).IsOver(): // a job loses nothing in a line that moves
+		case r.isUrgent && opts.Haste.isOver(): // a job loses nothing in a line that moves
 			t.leave(r, false)
 			return nil, errNoTurn
 		case t.hasMovedAfter(since, d):
-			traits.ReportProgress(ctx)
+			ReportProgress(ctx)
 		default:
 			t.inLane(d, (*lane).admitExtra)
 		}
