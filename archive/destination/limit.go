@@ -6,8 +6,10 @@ import (
 	"context"
 	"io"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"scoutfs/archive/activity"
 	"scoutfs/archive/container"
@@ -16,16 +18,10 @@ import (
 	"scoutfs/archive/pipeline"
 )
 
-// credit is how much of a pause a transfer may make up for. Without it the time that the store
-// takes would add to the time of the limit.
-const credit = time.Second / 4
-
 // limiter shares a rate between the transfers of one direction.
 type limiter struct {
-	rate func() int64 // bytes a second by the policy that is in force; 0 for no limit
-
-	mu   sync.Mutex
-	paid time.Time // when the rate will have allowed all bytes so far; guarded by mu
+	rate   func() int64 // bytes a second by the policy that is in force; 0 for no limit
+	bucket atomic.Pointer[rate.Limiter]
 }
 
 // reader slows down the transfer of an object. Markers and owners pass at once, since a probe must
@@ -35,13 +31,13 @@ func (l *limiter) reader(ctx context.Context, key string, r io.Reader) io.Reader
 		return r
 	}
 	return container.ReaderFunc(func(b []byte) (int, error) {
-		rate := l.rate()
-		if rate == 0 {
+		perSecond := l.rate()
+		if perSecond == 0 {
 			return r.Read(b)
 		}
 		// Short steps let transfers take turns, and keep their connections alive.
-		n, err := r.Read(b[:min(int64(len(b)), rate/16+1)])
-		if delay := l.charge(n, rate); delay > 0 {
+		n, err := r.Read(b[:min(int64(len(b)), perSecond/16+1)])
+		if delay := l.charge(n, perSecond); delay > 0 {
 			activity.Of(ctx).WaitBriefly(activity.ForRateLimit)
 			if err := env.Sleep(ctx, delay); err != nil {
 				return 0, err
@@ -53,15 +49,14 @@ func (l *limiter) reader(ctx context.Context, key string, r io.Reader) io.Reader
 }
 
 // charge counts n bytes, and returns how long their transfer must wait.
-func (l *limiter) charge(n int, rate int64) time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := time.Now()
-	if earliest := now.Add(-credit); l.paid.Before(earliest) {
-		l.paid = earliest
+func (l *limiter) charge(n int, perSecond int64) time.Duration {
+	if old := l.bucket.Load(); old == nil || old.Limit() != rate.Limit(perSecond) {
+		// A transfer may make up for a pause of a quarter of a second. Otherwise the time that the
+		// store takes would add to the time of the limit.
+		l.bucket.CompareAndSwap(old, rate.NewLimiter(rate.Limit(perSecond), int(perSecond/4+1)))
 	}
-	l.paid = l.paid.Add(time.Duration(float64(n) / float64(rate) * float64(time.Second)))
-	return l.paid.Sub(now)
+	bucket := l.bucket.Load()
+	return bucket.ReserveN(time.Now(), min(n, bucket.Burst())).Delay()
 }
 
 // rates are in bytes a second. 0 is no limit.
