@@ -52,7 +52,7 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 	var stranger string
 	for _, name := range given.Names() {
 		address := given.Destinations[name]
-		store, m, err := a.destinations.Open(ctx, address)
+		store, m, err := a.Destinations.Open(ctx, address)
 		var o destination.Owner
 		if err == nil && m.Archive != "" {
 			o, _, err = store.Owner(ctx)
@@ -60,7 +60,7 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 		switch {
 		case err != nil:
 			return nil, err
-		case !o.IsVolume(a.env.Volume.Fsid()):
+		case !o.IsVolume(a.Env.Volume.Fsid()):
 			stranger = address
 			continue
 		case s.id != "" && s.id != m.Archive:
@@ -96,7 +96,7 @@ func (a *Archive) adopt(ctx context.Context, given *policy.Policy) (*setup, erro
 	if err != nil {
 		return nil, fmt.Errorf("the policy that the destinations keep cannot be used: %w", err)
 	}
-	a.env.Log.Warn("taking up the archive of this volume with the policy that it has stored: repeat later changes "+
+	a.Env.Log.Warn("taking up the archive of this volume with the policy that it has stored: repeat later changes "+
 		"of the policy, and restart the agents", "stored", stored.time, "policy", a.PolicyFile())
 	return s, nil
 }
@@ -108,12 +108,12 @@ func (a *Archive) resume(s *setup) (needsTakeOver bool, _ error) {
 	if s.adopted == 0 {
 		return false, nil
 	}
-	isMarked, err := inode.AnyMarked(a.env.Volume)
-	if err := env.First(err, a.dir.SetGeneration(s.adopted)); err != nil || !isMarked {
+	isMarked, err := inode.AnyMarked(a.Env.Volume)
+	if err := env.First(err, a.Dir.SetGeneration(s.adopted)); err != nil || !isMarked {
 		return true, err
 	}
 	for _, name := range s.policy.Names() {
-		err = env.First(err, a.destinations.NoteLostRegister(name))
+		err = env.First(err, a.Destinations.NoteLostRegister(name))
 	}
 	return false, err
 }

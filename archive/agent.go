@@ -30,7 +30,7 @@ var Tasks = slices.Clone(maintenance.Names)
 // agent is the loops of [Archive.Run].
 type agent struct {
 	*Archive
-	*parts
+	*Parts
 	loops         sync.WaitGroup
 	isCoordinator atomic.Bool
 	isLost        atomic.Bool     // the state directory fails [state.Dir.Check]
@@ -42,22 +42,22 @@ const readOnlyMount = "no agent can serve a read-only mount, so reads of release
 
 // Run is an agent: it copies, releases, recalls and maintains until ctx ends, or the mount does.
 func (a *Archive) Run(ctx context.Context) error {
-	if a.env.Volume.IsReadOnly() {
+	if a.Env.Volume.IsReadOnly() {
 		return fmt.Errorf("%s: %w", readOnlyMount, unix.EROFS)
 	}
 	// Health must not turn green with this agent if the devices were rolled back.
-	a.askQuickly(ctx, a.dir.Policy().Names(), destination.Question{})
-	return a.as(ctx, state.AgentRole, func(own *parts) error {
+	a.askQuickly(ctx, a.Dir.Policy().Names(), destination.Question{})
+	return a.As(ctx, state.AgentRole, func(own *Parts) error {
 		ctx, stop := context.WithCancel(ctx)
-		g := &agent{Archive: a, parts: own, served: make(map[string]bool)}
+		g := &agent{Archive: a, Parts: own, served: make(map[string]bool)}
 		defer g.loops.Wait()
 		defer stop()
 		g.start(ctx)
-		a.env.Log.Info("the archive agent runs", "mount", a.env.Volume.Dir(), "policy", a.PolicyFile())
-		if a.env.Volume.IsMetadataFull() {
-			a.env.Log.Error("the agent cannot copy, release or recall files yet, because " + env.FullMetadata)
+		a.Env.Log.Info("the archive agent runs", "mount", a.Env.Volume.Dir(), "policy", a.PolicyFile())
+		if a.Env.Volume.IsMetadataFull() {
+			a.Env.Log.Error("the agent cannot copy, release or recall files yet, because " + env.FullMetadata)
 		}
-		return own.recaller.ServeWaiters(ctx)
+		return own.Recaller.ServeWaiters(ctx)
 	})
 }
 
@@ -65,7 +65,7 @@ func (a *Archive) Run(ctx context.Context) error {
 // forge jobs, and a repack would not see the intents of agents that have another directory.
 func (g *agent) loop(ctx context.Context, what string, pause time.Duration, fn func() error) {
 	g.loops.Go(func() {
-		g.env.Repeat(ctx, what, pause, func() error {
+		g.Env.Repeat(ctx, what, pause, func() error {
 			if g.isLost.Load() {
 				return nil
 			}
@@ -78,7 +78,7 @@ func (g *agent) loop(ctx context.Context, what string, pause time.Duration, fn f
 func (g *agent) poll(ctx context.Context, what string, fn func() error) {
 	g.loop(ctx, what, state.QueuePoll, func() error {
 		err := fn()
-		_ = env.Sleep(ctx, g.queue.Backoff())
+		_ = env.Sleep(ctx, g.Queue.Backoff())
 		return err
 	})
 }
@@ -95,30 +95,30 @@ func (g *agent) lead(ctx context.Context, what string, pause time.Duration, fn f
 
 // followPolicy puts the policy file in force, and starts the loops of new destinations.
 func (g *agent) followPolicy(ctx context.Context) error {
-	err := g.dir.LoadPolicy()
-	if err != nil && g.dir.Check() != nil {
+	err := g.Dir.LoadPolicy()
+	if err != nil && g.Dir.Check() != nil {
 		g.isLost.Store(true)
-		g.env.Rare.Error("state", "this agent cannot use its state directory, and only recalls for waiting programs",
+		g.Env.Rare.Error("state", "this agent cannot use its state directory, and only recalls for waiting programs",
 			"err", err)
 		return nil
 	}
-	err = env.First(err, g.dir.ObeyPauses())
-	g.isCoordinator.Store(g.queue.Coordinator() == g.worker.Name)
+	err = env.First(err, g.Dir.ObeyPauses())
+	g.isCoordinator.Store(g.Queue.Coordinator() == g.Worker.Name)
 	if g.isLost.Swap(false) {
-		g.env.Log.Info("this agent can use its state directory again")
+		g.Env.Log.Info("this agent can use its state directory again")
 	}
-	for _, name := range g.dir.Policy().Names() {
+	for _, name := range g.Dir.Policy().Names() {
 		if !g.served[name] {
 			g.served[name] = true
 			g.serve(ctx, name)
 		}
 	}
-	for _, name := range g.destinations.Sources() {
+	for _, name := range g.Destinations.Sources() {
 		if !g.served[name] {
 			g.served[name] = true
-			drain := g.copier.NewDrain(name)
+			drain := g.Copier.NewDrain(name)
 			g.loop(ctx, "copying from "+name, taskPoll, func() error {
-				return g.dir.UnlessPaused(ctx, g.dir.Policy().Names(), drain.RunIfDue)
+				return g.Dir.UnlessPaused(ctx, g.Dir.Policy().Names(), drain.RunIfDue)
 			})
 		}
 	}
@@ -127,31 +127,31 @@ func (g *agent) followPolicy(ctx context.Context) error {
 
 func (g *agent) start(ctx context.Context) {
 	g.loops.Go(func() {
-		g.env.Repeat(ctx, "reading the policy", state.QueuePoll, func() error { return g.followPolicy(ctx) })
+		g.Env.Repeat(ctx, "reading the policy", state.QueuePoll, func() error { return g.followPolicy(ctx) })
 	})
-	g.loop(ctx, "writing the policy file again", state.QueuePoll, func() error { return g.dir.RestorePolicyFile(ctx) })
-	g.loop(ctx, "storing the keys twice", time.Minute, g.dir.KeepKeys)
+	g.loop(ctx, "writing the policy file again", state.QueuePoll, func() error { return g.Dir.RestorePolicyFile(ctx) })
+	g.loop(ctx, "storing the keys twice", time.Minute, g.Dir.KeepKeys)
 	g.serveUsers(ctx)
 	var last reviewed
 	g.loop(ctx, "reviewing the policy", state.QueuePoll, func() error { return g.review(ctx, &last) })
 	g.lead(ctx, "finding changed files", state.QueuePoll,
-		func() error { return env.First(g.worker.ReclaimDead(), g.copier.Scan(ctx)) })
-	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.copier.ScanAll(ctx) })
+		func() error { return env.First(g.Worker.ReclaimDead(), g.Copier.Scan(ctx)) })
+	g.lead(ctx, "finding files that never rest", time.Minute, func() error { return g.Copier.ScanAll(ctx) })
 	g.lead(ctx, "finding files that are long without a copy", healPoll, func() error {
-		return sparingly(ctx, func(context.Context) (bool, error) { return false, g.copier.FindLate() })
+		return sparingly(ctx, func(context.Context) (bool, error) { return false, g.Copier.FindLate() })
 	})
-	g.poll(ctx, "examining files", func() error { return g.copier.DispatchDue(ctx) })
-	g.poll(ctx, "staging", func() error { return g.recaller.RecallDue(ctx, "") })
-	g.lead(ctx, "releasing", releasePoll, func() error { return sparingly(ctx, g.releaser.ToWatermark) })
-	g.loop(ctx, "releasing for writers", state.QueuePoll, func() error { return sparingly(ctx, g.releaser.ForWriters) })
-	g.lead(ctx, "checking the data device", healPoll, func() error { return g.tasks.NoticeLoss(ctx) })
+	g.poll(ctx, "examining files", func() error { return g.Copier.DispatchDue(ctx) })
+	g.poll(ctx, "staging", func() error { return g.Recaller.RecallDue(ctx, "") })
+	g.lead(ctx, "releasing", releasePoll, func() error { return sparingly(ctx, g.Releaser.ToWatermark) })
+	g.loop(ctx, "releasing for writers", state.QueuePoll, func() error { return sparingly(ctx, g.Releaser.ForWriters) })
+	g.lead(ctx, "checking the data device", healPoll, func() error { return g.Tasks.NoticeLoss(ctx) })
 	g.lead(ctx, "healing files", healPoll, func() error {
-		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.tasks.HealMarked(ctx) })
+		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.Tasks.HealMarked(ctx) })
 	})
-	g.loop(ctx, "healing what reads have found", healPoll, func() error { return g.recaller.HealFound(ctx) })
+	g.loop(ctx, "healing what reads have found", healPoll, func() error { return g.Recaller.HealFound(ctx) })
 	g.loop(ctx, "pruning the audit log", time.Hour, g.log.Prune)
 	for _, name := range maintenance.Names {
-		g.lead(ctx, name, taskPoll, func() error { return g.tasks.RunIfDue(ctx, name) })
+		g.lead(ctx, name, taskPoll, func() error { return g.Tasks.RunIfDue(ctx, name) })
 	}
 }
 
@@ -159,7 +159,7 @@ func (g *agent) start(ctx context.Context) {
 func (g *agent) serve(ctx context.Context, name string) {
 	whileListed := func(fn func(context.Context, string) error) func() error {
 		return func() error {
-			if g.dir.Policy().Destinations[name] == "" {
+			if g.Dir.Policy().Destinations[name] == "" {
 				return nil
 			}
 			return fn(ctx, name)
@@ -167,24 +167,24 @@ func (g *agent) serve(ctx context.Context, name string) {
 	}
 	unlessPaused := func(fn func(context.Context, string) error) func() error {
 		return whileListed(func(ctx context.Context, name string) error {
-			return g.dir.UnlessPaused(ctx, []string{name}, func(ctx context.Context) error { return fn(ctx, name) })
+			return g.Dir.UnlessPaused(ctx, []string{name}, func(ctx context.Context) error { return fn(ctx, name) })
 		})
 	}
 	g.loops.Go(func() {
-		g.destinations.Watch(ctx, name, func(err error) {
+		g.Destinations.Watch(ctx, name, func(err error) {
 			if err != nil {
-				g.env.Log.Error("a destination cannot be used: check it, and its name and address in the policy",
+				g.Env.Log.Error("a destination cannot be used: check it, and its name and address in the policy",
 					"destination", name, "err", err)
 			} else {
-				g.env.Log.Info("a destination can be used again", "destination", name)
+				g.Env.Log.Info("a destination can be used again", "destination", name)
 			}
-			_ = g.worker.Announce() // otherwise with the next heartbeat
+			_ = g.Worker.Announce() // otherwise with the next heartbeat
 		})
 	})
 	g.loop(ctx, "auditing "+name, taskPoll, whileListed((&auditor{agent: g}).auditIfDue))
-	g.lead(ctx, "finishing objects in "+name, state.QueuePoll, unlessPaused(g.copier.AdoptOrphans))
-	g.poll(ctx, "copying to "+name, unlessPaused(g.copier.CopyDue))
-	g.poll(ctx, "staging from "+name, whileListed(g.recaller.RecallDue))
+	g.lead(ctx, "finishing objects in "+name, state.QueuePoll, unlessPaused(g.Copier.AdoptOrphans))
+	g.poll(ctx, "copying to "+name, unlessPaused(g.Copier.CopyDue))
+	g.poll(ctx, "staging from "+name, whileListed(g.Recaller.RecallDue))
 }
 
 // sparingly spends at most a tenth of the time on searches that find too little.
@@ -203,59 +203,59 @@ func sparingly(ctx context.Context, search func(context.Context) (enough bool, _
 // each destination has a dump with the policy in force. It leaves the periodic [Tasks] to an agent
 // if one runs. Without anyAge it obeys a [Pause].
 func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) {
-	err := a.as(ctx, "run --once", func(own *parts) error {
+	err := a.As(ctx, "run --once", func(own *Parts) error {
 		ctx, stop := context.WithCancel(ctx)
 		var wg sync.WaitGroup
 		defer wg.Wait()
 		defer stop()
-		wg.Go(func() { _ = own.recaller.ServeWaiters(ctx) }) // the calls below fail too if the mount does
-		if err := own.worker.ReclaimDead(); err != nil {
+		wg.Go(func() { _ = own.Recaller.ServeWaiters(ctx) }) // the calls below fail too if the mount does
+		if err := own.Worker.ReclaimDead(); err != nil {
 			return err
 		}
 		if !anyAge {
-			if err := a.dir.ObeyPauses(); err != nil {
+			if err := a.Dir.ObeyPauses(); err != nil {
 				return err
 			}
 		}
 		if err := a.log.Prune(); err != nil {
-			a.env.Log.Warn("cannot remove the old files of the audit log", "err", err)
+			a.Env.Log.Warn("cannot remove the old files of the audit log", "err", err)
 		}
-		if err := a.dir.RestorePolicyFile(ctx); err != nil {
-			a.env.Log.Warn("cannot write the policy file again: the last good policy stays in force", "err", err)
+		if err := a.Dir.RestorePolicyFile(ctx); err != nil {
+			a.Env.Log.Warn("cannot write the policy file again: the last good policy stays in force", "err", err)
 		}
-		if err := a.dir.KeepKeys(); err != nil {
-			a.env.Log.Warn("cannot store the keys twice: see 'scoutfs health'", "err", err)
+		if err := a.Dir.KeepKeys(); err != nil {
+			a.Env.Log.Warn("cannot store the keys twice: see 'scoutfs health'", "err", err)
 		}
-		if err := own.tasks.NoticeLoss(ctx); err != nil {
+		if err := own.Tasks.NoticeLoss(ctx); err != nil {
 			return err
 		}
-		healErr := env.First(own.recaller.HealFound(ctx), own.tasks.HealMarked(ctx))
-		if err := own.copier.Backup(ctx, anyAge, &r); err != nil {
+		healErr := env.First(own.Recaller.HealFound(ctx), own.Tasks.HealMarked(ctx))
+		if err := own.Copier.Backup(ctx, anyAge, &r); err != nil {
 			return err
 		}
-		_, err := a.releaser.ToWatermark(ctx)
-		for _, name := range append(a.dir.Policy().Names(), "") {
-			err = env.First(err, own.recaller.RecallDue(ctx, name))
+		_, err := a.Releaser.ToWatermark(ctx)
+		for _, name := range append(a.Dir.Policy().Names(), "") {
+			err = env.First(err, own.Recaller.RecallDue(ctx, name))
 		}
 		if anyAge {
-			err = env.First(err, own.tasks.Complete(ctx, &r))
+			err = env.First(err, own.Tasks.Complete(ctx, &r))
 		}
 		for _, name := range maintenance.Names {
 			// A task stays due while an agent works on it, which for a verify can be months.
-			if a.queue.Coordinator() == "" {
-				err = env.First(err, own.tasks.RunIfDue(ctx, name))
+			if a.Queue.Coordinator() == "" {
+				err = env.First(err, own.Tasks.RunIfDue(ctx, name))
 			}
 		}
-		return env.First(err, healErr, own.copier.FindLate())
+		return env.First(err, healErr, own.Copier.FindLate())
 	})
-	r.Time = a.env.Now()
+	r.Time = a.Env.Now()
 	return r, err
 }
 
 // Task does one of [Tasks] now.
 func (a *Archive) Task(ctx context.Context, task string, o TaskOptions) (r Report, err error) {
-	err = a.as(ctx, task, func(own *parts) error {
-		r, err = own.tasks.Run(ctx, task, o)
+	err = a.As(ctx, task, func(own *Parts) error {
+		r, err = own.Tasks.Run(ctx, task, o)
 		if task == "repack" && o.Purge {
 			err = env.First(err, a.log.ErasePaths(ctx))
 		}

@@ -38,7 +38,7 @@ var ErrNoArchive = fmt.Errorf("the volume has no archive, 'scoutfs archive init 
 // FailureAdvice ends the message of each record in the log that a [Report] counts as a failure.
 const FailureAdvice = env.FailureAdvice
 
-// Options of [Open], [Init] and [Restore].
+// Options of [Open], [InitWith] and [RestoreAt].
 type Options struct {
 	Log      *slog.Logger      // default: discards
 	Progress func(bytes int64) // is told of file data that was processed, by any goroutine; may be nil
@@ -56,12 +56,12 @@ type Options struct {
 
 // Archive is the archive of a mounted volume. Its exported methods run one at a time.
 type Archive struct {
-	env          *env.Env
-	dir          *state.Dir
-	queue        *state.Queue
-	destinations *destination.Set
-	inodes       *inode.Table
-	releaser     *recall.Releaser
+	Env          *env.Env
+	Dir          *state.Dir
+	Queue        *state.Queue
+	Destinations *destination.Set
+	Inodes       *inode.Table
+	Releaser     *recall.Releaser
 	log          *auditlog.Log
 	listen       func() (users.Listener, error) // nil: an agent serves no commands of users
 	close        func()
@@ -134,11 +134,11 @@ func newArchive(e *env.Env) (*Archive, error) {
 		return nil, err
 	}
 	a := &Archive{
-		env: e, dir: dir, queue: state.NewQueue(e, dir), destinations: destination.NewSet(e, dir), close: func() {},
+		Env: e, Dir: dir, Queue: state.NewQueue(e, dir), Destinations: destination.NewSet(e, dir), close: func() {},
 	}
 	a.log = auditlog.New(e, dir)
-	a.inodes = inode.NewTable(e, dir, a.destinations)
-	a.releaser = recall.NewReleaser(e, dir, a.destinations, a.inodes)
+	a.Inodes = inode.NewTable(e, dir, a.Destinations)
+	a.Releaser = recall.NewReleaser(e, dir, a.Destinations, a.Inodes)
 	return a, nil
 }
 
@@ -148,7 +148,7 @@ func Open(path string, o Options) (*Archive, error) {
 	if err != nil {
 		return nil, err
 	}
-	a, err := open(e)
+	a, err := OpenIn(e)
 	if err != nil {
 		close()
 		return nil, err
@@ -164,17 +164,18 @@ func Open(path string, o Options) (*Archive, error) {
 	return a, nil
 }
 
-func open(e *env.Env) (*Archive, error) { return openWith(e, (*state.Dir).LoadPolicy) }
+// OpenIn is [Open] in given surroundings.
+func OpenIn(e *env.Env) (*Archive, error) { return openWith(e, (*state.Dir).LoadPolicy) }
 
 func openWith(e *env.Env, loadPolicy func(*state.Dir) error) (*Archive, error) {
 	a, err := newArchive(e)
 	if err != nil {
 		return nil, err
 	}
-	if a.dir.ID == "" {
+	if a.Dir.ID == "" {
 		err = whyNoArchive(e)
 	} else {
-		err = loadPolicy(a.dir)
+		err = loadPolicy(a.Dir)
 	}
 	if err == nil && e.Keys != nil {
 		err = a.checkNamedKeys()
@@ -189,41 +190,41 @@ func openWith(e *env.Env, loadPolicy func(*state.Dir) error) (*Archive, error) {
 func (a *Archive) Close() { a.close() }
 
 // PolicyFile is the path of the file that administrators edit.
-func (a *Archive) PolicyFile() string { return a.dir.Path(state.PolicyFile) }
+func (a *Archive) PolicyFile() string { return a.Dir.Path(state.PolicyFile) }
 
-// parts are those parts of the archiver that need this process to be a worker.
-type parts struct {
-	worker   *state.Worker
-	copier   *copier.Copier
-	recaller *recall.Recaller
-	tasks    *maintenance.Tasks
-	restorer *restore.Restorer
+// Parts are those parts of the archiver that need this process to be a worker.
+type Parts struct {
+	Worker   *state.Worker
+	Copier   *copier.Copier
+	Recaller *recall.Recaller
+	Tasks    *maintenance.Tasks
+	Restorer *restore.Restorer
 }
 
-// as runs fn with this process as a worker.
-func (a *Archive) as(ctx context.Context, role string, fn func(*parts) error) error {
-	return a.queue.Join(ctx, role, a.destinations.Failing, func(w *state.Worker) error {
+// As runs fn with this process as a worker.
+func (a *Archive) As(ctx context.Context, role string, fn func(*Parts) error) error {
+	return a.Queue.Join(ctx, role, a.Destinations.Failing, func(w *state.Worker) error {
 		ctx, stop := context.WithCancel(ctx)
 		var wg sync.WaitGroup
-		wg.Go(func() { a.env.Repeat(ctx, "saving counts", state.Heartbeat, a.destinations.SaveCounts) })
-		own := &parts{
-			worker:   w,
-			copier:   copier.New(a.env, a.dir, w, a.destinations, a.inodes),
-			recaller: recall.New(a.env, a.dir, w, a.destinations, a.inodes),
-			tasks:    maintenance.New(a.env, a.dir, w, a.destinations, a.inodes),
-			restorer: restore.New(a.env, a.dir, w, a.destinations, a.inodes),
+		wg.Go(func() { a.Env.Repeat(ctx, "saving counts", state.Heartbeat, a.Destinations.SaveCounts) })
+		own := &Parts{
+			Worker:   w,
+			Copier:   copier.New(a.Env, a.Dir, w, a.Destinations, a.Inodes),
+			Recaller: recall.New(a.Env, a.Dir, w, a.Destinations, a.Inodes),
+			Tasks:    maintenance.New(a.Env, a.Dir, w, a.Destinations, a.Inodes),
+			Restorer: restore.New(a.Env, a.Dir, w, a.Destinations, a.Inodes),
 		}
 		var err error
 		if role == state.UserRole { // the agent in this process reports for it
 			err = fn(own)
 		} else {
-			wg.Go(func() { a.env.Repeat(ctx, "showing the transfers", reportInterval, w.ShowTransfers) })
+			wg.Go(func() { a.Env.Repeat(ctx, "showing the transfers", reportInterval, w.ShowTransfers) })
 			err = a.logging(ctx, func() error { return fn(own) })
 		}
 		stop()
 		wg.Wait()
-		if err := a.destinations.SaveCounts(); err != nil {
-			a.env.Log.Warn("the metrics lack the last verifications: see 'scoutfs health'", "err", err)
+		if err := a.Destinations.SaveCounts(); err != nil {
+			a.Env.Log.Warn("the metrics lack the last verifications: see 'scoutfs health'", "err", err)
 		}
 		return err
 	})

@@ -28,7 +28,7 @@ func (a *Archive) askQuickly(ctx context.Context, names []string, q destination.
 	for _, name := range names {
 		all[name] = ownership.Judge(ownership.Facts{Failure: fmt.Errorf("that takes more than %v", quickProbe)})
 		go func() {
-			_, v := a.destinations.Ask(ctx, name, q)
+			_, v := a.Destinations.Ask(ctx, name, q)
 			answers <- answer{name, v}
 		}()
 	}
@@ -50,7 +50,7 @@ func (a *Archive) noteDoubt(name string, doubt error) {
 	if doubt != nil {
 		doubt = fmt.Errorf("%w: %w", destination.ErrUnaudited, doubt)
 	}
-	a.destinations.Get(name).Audits.Note(doubt)
+	a.Destinations.Get(name).Audits.Note(doubt)
 }
 
 // directoriesOf returns the destinations that a survey may look at itself, free of charge.
@@ -69,16 +69,16 @@ type auditor struct {
 }
 
 func (u *auditor) auditIfDue(ctx context.Context, name string) error {
-	now, err := u.destinations.Divergence(name)
+	now, err := u.Destinations.Divergence(name)
 	if err != nil {
 		return err
 	}
-	isRestoring, err := u.dir.IsRestoring()
+	isRestoring, err := u.Dir.IsRestoring()
 	if err != nil {
 		return err
 	}
 	// After a take-over by another process, the copies must not wait for the end of their pause.
-	d := u.destinations.Get(name)
+	d := u.Destinations.Get(name)
 	isRefused := errors.Is(d.Writes.Err(), ownership.ErrDiverged)
 	hadFailed := d.Audits.Err() != nil
 	isSame := now == u.last && isRestoring == u.wasRestoring
@@ -86,7 +86,7 @@ func (u *auditor) auditIfDue(ctx context.Context, name string) error {
 	if isSame && !hadFailed && !isDue {
 		return nil
 	}
-	_, v := u.destinations.Ask(ctx, name, destination.Question{})
+	_, v := u.Destinations.Ask(ctx, name, destination.Question{})
 	u.last = now
 	u.next = time.Now().Add(destination.AuditPause)
 	u.wasRestoring = isRestoring
@@ -94,9 +94,9 @@ func (u *auditor) auditIfDue(ctx context.Context, name string) error {
 	switch isOwn := v.State == ownership.Own; {
 	case isOwn && isRefused:
 		d.Writes.Note(nil)
-		return u.worker.Announce()
+		return u.Worker.Announce()
 	case isOwn && hadFailed:
-		return u.worker.Announce()
+		return u.Worker.Announce()
 	case v.Doubt() == nil && now.Exists():
 		return v.Refusal
 	}
@@ -105,13 +105,13 @@ func (u *auditor) auditIfDue(ctx context.Context, name string) error {
 
 // diverged reports the destinations whose history has left that of the volume.
 func (s *survey) diverged(ctx context.Context) error {
-	p := s.dir.Policy()
+	p := s.Dir.Policy()
 	var found map[string]ownership.Verdict
-	if s.queue.Coordinator() == "" { // nothing else may have looked since a rollback
+	if s.Queue.Coordinator() == "" { // nothing else may have looked since a rollback
 		found = s.askQuickly(ctx, directoriesOf(p), destination.Question{IsDry: true})
 	}
 	for _, name := range p.Names() {
-		d, err := s.destinations.Divergence(name)
+		d, err := s.Destinations.Divergence(name)
 		if err != nil {
 			return err
 		}

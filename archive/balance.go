@@ -137,8 +137,8 @@ func (b *balance) judge(ctx context.Context) error {
 // openLedgers finds the ledgers that count.
 func (b *balance) openLedgers() error {
 	var last lastImport
-	all, err := ledger.OfSource(b.env, b.dir, b.status.Name)
-	if err := env.First(err, b.dir.Note(importNote(b.status.Name), &last)); err != nil {
+	all, err := ledger.OfSource(b.Env, b.Dir, b.status.Name)
+	if err := env.First(err, b.Dir.Note(importNote(b.status.Name), &last)); err != nil {
 		return err
 	}
 	b.epoch = last.Epoch
@@ -149,7 +149,7 @@ func (b *balance) openLedgers() error {
 		if l.Top == format.RootIno {
 			l.Dir = "."
 		} else if l.Top != 0 {
-			dir, err := b.env.Volume.Path(l.Top)
+			dir, err := b.Env.Volume.Path(l.Top)
 			isGone = env.IsGone(err)
 			l.Dir = cmp.Or(container.Name(dir), l.Dir)
 		}
@@ -198,7 +198,7 @@ func (b *balance) relist(ctx context.Context, l *ledger.Ledger) bool {
 	if kind, _ := b.stateOf(l); kind != "" || l.Form == ledger.Lists {
 		return true
 	}
-	from, err := b.env.OpenSource(ctx, b.status.Address, objects.Options{})
+	from, err := b.Env.OpenSource(ctx, b.status.Address, objects.Options{})
 	if err == nil {
 		l.HasChanged, err = listing.HasChanged(ctx, from, l.Scope, l.Digest)
 	}
@@ -206,7 +206,7 @@ func (b *balance) relist(ctx context.Context, l *ledger.Ledger) bool {
 		_ = l.SaveChanged() // the mount may be read-only
 	}
 	if err != nil && b.isThorough() {
-		b.env.Log.Warn("cannot list a source, so changes since its last import are unknown: check its address",
+		b.Env.Log.Warn("cannot list a source, so changes since its last import are unknown: check its address",
 			"source", b.status.Name, "err", err)
 	}
 	// If the import of a list could not list the source either, that is a difference of its own.
@@ -229,7 +229,7 @@ func (b *balance) audit(ctx context.Context, l *ledger.Ledger) error {
 	if l.Form == ledger.Old {
 		return nil
 	}
-	space := spill.New(b.env.Spill)
+	space := spill.New(b.Env.Spill)
 	defer space.Close()
 	defer l.Unload()
 	counted := l.End
@@ -240,7 +240,7 @@ func (b *balance) audit(ctx context.Context, l *ledger.Ledger) error {
 	if l.End > counted && b.isFinished(l) && (b.options.Keep || b.options.GiveUp) {
 		b.settled++ // an interrupted command has settled records, but has not saved their counts
 	}
-	err := importer.New(b.env, b.dir, nil, b.inodes).Audit(ctx, l, dir, func(r ledger.Record) {
+	err := importer.New(b.Env, b.Dir, nil, b.Inodes).Audit(ctx, l, dir, func(r ledger.Record) {
 		if r.Kind == ledger.Deleted {
 			b.counts[r.Kind]++
 		}
@@ -264,8 +264,8 @@ func (b *balance) audit(ctx context.Context, l *ledger.Ledger) error {
 // its origin counts for the sources that were imported into its directory.
 func (b *balance) findDamaged() error {
 	from := source.Prefix + b.status.Name
-	return b.env.Volume.Search(inode.StateMark(inode.Damaged), func(inos []format.Ino) error {
-		for f, err := range b.inodes.Each(inos, inode.Brief) {
+	return b.Env.Volume.Search(inode.StateMark(inode.Damaged), func(inos []format.Ino) error {
+		for f, err := range b.Inodes.Each(inos, inode.Brief) {
 			if err != nil {
 				return err
 			}
@@ -303,6 +303,6 @@ func (b *balance) report(kind ledger.Kind, name, why string) (isSettled bool) {
 		why = cmp.Or(why, string(kind))
 		kind = ledger.Settled
 	}
-	b.found(Difference{b.status.Name, string(kind), path.Join(b.env.Volume.Dir(), name), why})
+	b.found(Difference{b.status.Name, string(kind), path.Join(b.Env.Volume.Dir(), name), why})
 	return isSettled
 }

@@ -166,7 +166,7 @@ func TestRestoreBringsBackLimits(t *testing.T) {
 			}
 			return do()
 		})
-		if FailureOf(SeamIn(p).Restore(p.Ctx, []string{Store2}, time.Time{}, true)) == nil {
+		if FailureOf(RestoreIn(p.Ctx, p.Env, []string{Store2}, time.Time{}, true)) == nil {
 			t.Fatal("the killed restore has succeeded")
 		}
 		if err := FailureOf(h.TryRestore(true, Store2)); err != nil {

@@ -32,7 +32,7 @@ func OpenDryRun(path string, o Options) (*DryRun, error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := openDryRun(e)
+	d, err := OpenDryRunIn(e)
 	if err != nil {
 		close()
 		return nil, err
@@ -41,7 +41,8 @@ func OpenDryRun(path string, o Options) (*DryRun, error) {
 	return d, nil
 }
 
-func openDryRun(e *env.Env) (*DryRun, error) {
+// OpenDryRunIn is [OpenDryRun] in given surroundings.
+func OpenDryRunIn(e *env.Env) (*DryRun, error) {
 	a, err := openWith(e, (*state.Dir).PeekPolicy)
 	return &DryRun{a}, err
 }
@@ -52,11 +53,11 @@ func (d *DryRun) Close() { d.archive.Close() }
 // Release reports what [Archive.Release] would release. It cannot tell that a file is a running
 // program or has a lease.
 func (d *DryRun) Release(ctx context.Context, paths []string) (Preview, error) {
-	return previewed(d.archive.releaser.Preview(ctx, paths))
+	return previewed(d.archive.Releaser.Preview(ctx, paths))
 }
 
 // Repack reports what the task repack would move and delete, if all destinations have room.
 func (d *DryRun) Repack(ctx context.Context, o TaskOptions) (Preview, error) {
 	a := d.archive
-	return previewed(maintenance.PreviewRepack(ctx, a.env, a.dir, a.destinations, a.inodes, o))
+	return previewed(maintenance.PreviewRepack(ctx, a.Env, a.Dir, a.Destinations, a.Inodes, o))
 }

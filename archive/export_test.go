@@ -46,8 +46,8 @@ func (m *Meter) Inner() *activity.Meter { return &m.meter }
 
 // ServeOnlyUsers is an agent that does no jobs.
 func (a *Archive) ServeOnlyUsers(ctx context.Context, l users.Listener, maxFiles int64) error {
-	return a.as(ctx, "test", func(own *parts) error {
-		s := (&agent{Archive: a, parts: own}).newUserServer()
+	return a.As(ctx, "test", func(own *Parts) error {
+		s := (&agent{Archive: a, Parts: own}).newUserServer()
 		s.maxFiles = maxFiles
 		return s.serve(ctx, l)
 	})

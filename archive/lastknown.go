@@ -46,8 +46,8 @@ func lastKnown(
 	ctx context.Context, e *env.Env, addresses []string, fsid uint64, exist []format.Ino,
 	mayExist func(format.Ino) bool,
 ) ([]*container.Entry, error) {
-	a := &Archive{env: e, dir: new(state.Dir)}
-	a.destinations = destination.NewSet(e, a.dir)
+	a := &Archive{Env: e, Dir: new(state.Dir)}
+	a.Destinations = destination.NewSet(e, a.Dir)
 	from, err := a.openDestinations(ctx, addresses)
 	if err != nil {
 		return nil, err

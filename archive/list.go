@@ -38,14 +38,14 @@ type FileStatus struct {
 func (a *Archive) UsePolicy(path string) error {
 	p, err := a.readPolicy(path)
 	if err == nil {
-		a.dir.UsePolicy(p)
+		a.Dir.UsePolicy(p)
 	}
 	return err
 }
 
 func (a *Archive) readPolicy(path string) (*policy.Policy, error) {
 	if path == "" {
-		return a.dir.ReadPolicy()
+		return a.Dir.ReadPolicy()
 	}
 	f, err := os.Open(path)
 	if err != nil {
@@ -56,7 +56,7 @@ func (a *Archive) readPolicy(path string) (*policy.Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.dir.ParsePolicy(path, text)
+	return a.Dir.ParsePolicy(path, text)
 }
 
 // List describes the regular files at and below the paths.
@@ -65,7 +65,7 @@ func (a *Archive) List(ctx context.Context, paths []string, fn func(*FileStatus)
 	if err != nil {
 		return r, err
 	}
-	err = a.inodes.Walk(ctx, paths, inode.Whole, &r, func(path string, f *inode.File) error {
+	err = a.Inodes.Walk(ctx, paths, inode.Whole, &r, func(path string, f *inode.File) error {
 		s := a.describe(f, positions)
 		s.Path = path
 		return fn(s)
@@ -75,14 +75,14 @@ func (a *Archive) List(ctx context.Context, paths []string, fn func(*FileStatus)
 
 // queuePositions returns the position of each inode in the queue of recalls.
 func (a *Archive) queuePositions() (map[format.Ino]int, error) {
-	jobs, err := a.queue.All(state.RecallJob)
+	jobs, err := a.Queue.All(state.RecallJob)
 	if err != nil {
 		return nil, err
 	}
 	positions := make(map[format.Ino]int)
 	first := 1
 	for _, j := range jobs {
-		inos, _ := a.queue.Inodes(j) // it is done meanwhile
+		inos, _ := a.Queue.Inodes(j) // it is done meanwhile
 		for i, ino := range inos {   // a job does not say where each of its objects begins
 			positions[ino] = cmp.Or(positions[ino], first+i*int(j.Length())/len(inos))
 		}
@@ -96,7 +96,7 @@ func (a *Archive) describe(f *inode.File, positions map[format.Ino]int) *FileSta
 	s := &FileStatus{
 		Size: f.Size, State: f.State().String(), Offline: f.Offline > 0, Version: f.Version,
 		Copies: append([]container.Copy{}, f.Copies...), Rule: f.RuleName(),
-		Next: copier.Explain(a.env, a.dir.Policy(), f), IsUnchecked: f.IsUnchecked(),
+		Next: copier.Explain(a.Env, a.Dir.Policy(), f), IsUnchecked: f.IsUnchecked(),
 	}
 	for i := range s.Copies {
 		s.Copies[i].Damaged = f.Trust(&f.Copies[i]) == inode.Bad

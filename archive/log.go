@@ -40,7 +40,7 @@ type LogQuery struct {
 func (a *Archive) Log(ctx context.Context, q LogQuery, fn func(*Event) error) (lost int64, err error) {
 	top := "."
 	if q.Path != "" {
-		if top, err = a.env.Volume.Relative(q.Path); err != nil {
+		if top, err = a.Env.Volume.Relative(q.Path); err != nil {
 			return 0, err
 		}
 	}
@@ -49,7 +49,7 @@ func (a *Archive) Log(ctx context.Context, q LogQuery, fn func(*Event) error) (l
 			return nil
 		}
 		if e.Path != "" {
-			e.Path = filepath.Join(a.env.Volume.Dir(), e.Path)
+			e.Path = filepath.Join(a.Env.Volume.Dir(), e.Path)
 		}
 		e.RawPath = activity.Raw(e.Path)
 		return fn(e)
@@ -116,7 +116,7 @@ const reportInterval = time.Second
 func (a *Archive) logging(ctx context.Context, fn func() error) error {
 	ctx, stop := context.WithCancel(ctx)
 	var writer sync.WaitGroup
-	writer.Go(func() { a.env.Repeat(ctx, "writing the audit log", reportInterval, a.log.Flush) })
+	writer.Go(func() { a.Env.Repeat(ctx, "writing the audit log", reportInterval, a.log.Flush) })
 	err := fn()
 	stop()
 	writer.Wait()

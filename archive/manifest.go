@@ -42,33 +42,33 @@ var (
 // Manifest calls fn for each name of the regular files at and below the paths, and reads no data.
 // The names begin with the paths as they are given. A file without a digest counts as failed.
 func (a *Archive) Manifest(ctx context.Context, paths []string, fn func(ManifestEntry) error) (r Report, _ error) {
-	if err := a.env.FlushPages(); err != nil { // stores to a mapping make a new version
+	if err := a.Env.FlushPages(); err != nil { // stores to a mapping make a new version
 		return r, err
 	}
 	for _, top := range paths {
-		rel, err := a.env.Volume.Relative(top)
+		rel, err := a.Env.Volume.Relative(top)
 		if err != nil {
 			return r, err
 		}
-		walked := filepath.Join(a.env.Volume.Dir(), rel)
-		err = a.inodes.WalkNames(ctx, top, &r, func(path string, f *inode.File) error {
+		walked := filepath.Join(a.Env.Volume.Dir(), rel)
+		err = a.Inodes.WalkNames(ctx, top, &r, func(path string, f *inode.File) error {
 			e := ManifestEntry{Path: pathBelow(top, strings.TrimPrefix(path, walked))}
 			if !utf8.ValidString(e.Path) {
 				e.RawPath = []byte(e.Path)
 			}
 			var why error
 			if e.SHA256, why = digestOf(f); why != nil {
-				a.env.Fail(&r, "a file is not in the manifest", e.Path, why)
+				a.Env.Fail(&r, "a file is not in the manifest", e.Path, why)
 				return nil
 			}
-			a.env.Count(&r, f.Size)
+			a.Env.Count(&r, f.Size)
 			return fn(e)
 		})
 		if err != nil {
 			return r, err
 		}
 	}
-	r.Time = a.env.Now()
+	r.Time = a.Env.Now()
 	return r, nil
 }
 

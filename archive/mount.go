@@ -45,7 +45,7 @@ func Mount(ctx context.Context, dir string, addresses []string, o MountOptions) 
 	}
 	working, stop := context.WithCancel(ctx)
 	defer stop()
-	library, err := openPast(working, e, absolute(addresses), o.Fetch)
+	library, err := OpenPast(working, e, absolute(addresses), o.Fetch)
 	if err != nil {
 		return err
 	}
@@ -93,8 +93,9 @@ func checkMountPoint(dir string, addresses []string) (string, error) {
 	return place, nil
 }
 
-func openPast(ctx context.Context, e *env.Env, addresses []string, mayFetch bool) (*past.Library, error) {
+// OpenPast returns what a mounted archive shows.
+func OpenPast(ctx context.Context, e *env.Env, addresses []string, mayFetch bool) (*past.Library, error) {
 	return past.Open(ctx, e, past.Options{
-		Addresses: addresses, MayFetch: mayFetch, Check: (&Archive{env: e}).checkEncrypted,
+		Addresses: addresses, MayFetch: mayFetch, Check: (&Archive{Env: e}).checkEncrypted,
 	})
 }

@@ -253,11 +253,11 @@ func TestAgentWithoutItsDirectory(t *testing.T) {
 func review(h *Node, oldNew ...string) (lines []string) {
 	h.T.Helper()
 	h.Run(func(ctx context.Context, a *Archive) (Report, error) {
-		p, err := policy.Parse([]byte(strings.NewReplacer(oldNew...).Replace(SeamOf(a).Dir.Policy().Text)))
+		p, err := policy.Parse([]byte(strings.NewReplacer(oldNew...).Replace(a.Dir.Policy().Text)))
 		if err != nil {
 			return Report{}, err
 		}
-		SeamOf(a).Dir.UsePolicy(p)
+		a.Dir.UsePolicy(p)
 		list, err := a.Review(ctx)
 		for _, f := range list {
 			lines = append(lines, map[bool]string{true: "warning: ", false: "mistake: "}[f.Warning]+f.Text)

@@ -43,7 +43,7 @@ func TestPauseStopsCopiesButNoRecall(t *testing.T) {
 			t.Fatalf("%d objects were written during the pause", objects()-before)
 		}
 		w.ExpectData("a", Contents("a", 1000))
-		faults, notices, err := SeamIn(w.Process()).Faults(t.Context())
+		faults, notices, err := FaultsIn(t.Context(), w.Process().Env)
 		if err != nil || len(faults) > 0 || len(notices) != 1 || notices[0].Code != "archive_paused" {
 			t.Errorf("health has %v and %v, %v", faults, notices, err)
 		}

@@ -57,7 +57,7 @@ type ReconcileOptions struct {
 func (a *Archive) Reconcile(
 	ctx context.Context, o ReconcileOptions, found func(Difference),
 ) (list []SourceStatus, err error) {
-	if o.Source != "" && a.dir.Policy().Sources()[o.Source] == "" {
+	if o.Source != "" && a.Dir.Policy().Sources()[o.Source] == "" {
 		return nil, invalidf("the policy has no source %q: 'scoutfs archive status' shows the names", o.Source)
 	}
 	c := &reconciliation{Archive: a, options: o, found: found}
@@ -71,7 +71,7 @@ func (a *Archive) Reconcile(
 	if !o.Keep && !o.GiveUp {
 		return c.run(ctx)
 	}
-	err = a.as(ctx, importRole, func(own *parts) error {
+	err = a.As(ctx, importRole, func(own *Parts) error {
 		if err := a.mayImport(own); err != nil {
 			return err
 		}
@@ -81,7 +81,7 @@ func (a *Archive) Reconcile(
 			c.found = func(Difference) {}
 			list, err = c.run(ctx)
 		}
-		return env.First(err, a.env.Volume.Commit())
+		return env.First(err, a.Env.Volume.Commit())
 	})
 	if err == nil && c.settled == 0 {
 		err = invalidf("no difference there can be settled in this way: 'scoutfs archive reconcile' lists them")
@@ -102,11 +102,11 @@ type reconciliation struct {
 
 func (c *reconciliation) run(ctx context.Context) (list []SourceStatus, _ error) {
 	var all []*balance
-	sources := c.destinations.Sources()
+	sources := c.Destinations.Sources()
 	for _, from := range sources {
 		b := &balance{reconciliation: c, counts: make(map[ledger.Kind]int64)}
 		b.status.Name = source.Name(from)
-		b.status.Address = c.dir.Policy().Sources()[b.status.Name]
+		b.status.Address = c.Dir.Policy().Sources()[b.status.Name]
 		if err := b.judge(ctx); err != nil {
 			return nil, env.Wrap(err, "count the files of source %s", b.status.Name)
 		}

@@ -23,7 +23,7 @@ func (a *Archive) reviewHistory(ctx context.Context, p *policy.Policy, name stri
 	warn := func(format string, args ...any) []policy.Finding {
 		return []policy.Finding{{Warning: true, Text: fmt.Sprintf(format, args...)}}
 	}
-	address, isInUse, err := a.dir.LastAddress(name)
+	address, isInUse, err := a.Dir.LastAddress(name)
 	var old destination.Store
 	if err == nil {
 		if old, err = a.openFormer(ctx, name, address); err != nil && !isInUse {
@@ -50,11 +50,11 @@ func (a *Archive) openFormer(ctx context.Context, name, address string) (destina
 	if address == "" {
 		return destination.Store{}, errors.New("its address is unknown")
 	}
-	s, m, err := a.destinations.Hasty().WithoutFetches().Open(ctx, address)
+	s, m, err := a.Destinations.Hasty().WithoutFetches().Open(ctx, address)
 	if err != nil {
 		return s, err
 	}
-	return s, s.CheckMarker(m, destination.Marker{Archive: a.dir.ID, Destination: name})
+	return s, s.CheckMarker(m, destination.Marker{Archive: a.Dir.ID, Destination: name})
 }
 
 // countOnlyIn counts the contents that an undelete finds in a store, but in no destination of p.
@@ -62,18 +62,18 @@ func (a *Archive) openFormer(ctx context.Context, name, address string) (destina
 func (a *Archive) countOnlyIn(
 	ctx context.Context, p *policy.Policy, name string, old destination.Store,
 ) (n int, example string, _ error) {
-	s := &historySearch{env: a.env, leaving: name, stores: map[string]destination.Store{name: old}}
-	own, err := catalog.OwnBranch(a.dir, a.destinations)
-	abandoned, noteErr := catalog.Abandonments(a.dir, name)
+	s := &historySearch{env: a.Env, leaving: name, stores: map[string]destination.Store{name: old}}
+	own, err := catalog.OwnBranch(a.Dir, a.Destinations)
+	abandoned, noteErr := catalog.Abandonments(a.Dir, name)
 	if err := env.First(err, noteErr); err != nil {
 		return 0, "", err
 	}
 	for _, other := range p.Names() {
-		if s.stores[other], err = a.destinations.Hasty().WithoutFetches().Store(ctx, other); err != nil {
+		if s.stores[other], err = a.Destinations.Hasty().WithoutFetches().Store(ctx, other); err != nil {
 			return 0, "", err
 		}
 	}
-	space := spill.New(a.env.Spill)
+	space := spill.New(a.Env.Spill)
 	defer space.Close()
 	s.there = space.NewMap()
 	s.elsewhere = space.NewMap()

@@ -33,7 +33,7 @@ import (
 // meant. It compares the policy, which may be that of [Archive.UsePolicy], with the volume and the
 // destinations.
 func (a *Archive) Review(ctx context.Context) ([]policy.Finding, error) {
-	p := a.dir.Policy()
+	p := a.Dir.Policy()
 	list, err := a.reviewRules(p)
 	if err != nil {
 		return nil, err
@@ -73,13 +73,13 @@ func (a *Archive) YearlyDownloads() (list []Downloads, _ error) {
 		files += t.Files
 		bytes = env.SumOf(bytes, t.Bytes)
 	}
-	p := a.dir.Policy()
+	p := a.Dir.Policy()
 	for _, name := range p.Names() {
 		u, err := url.Parse(p.Destinations[name])
 		if err != nil || u.Scheme != "s3" {
 			continue
 		}
-		d, err := maintenance.YearlyDownloads(a.dir, name, bytes/max(files, 1))
+		d, err := maintenance.YearlyDownloads(a.Dir, name, bytes/max(files, 1))
 		if err != nil {
 			return nil, err
 		}
@@ -92,7 +92,7 @@ func (a *Archive) YearlyDownloads() (list []Downloads, _ error) {
 // reviewRules is the part of a review that asks no destination, and takes the same time in any
 // volume.
 func (a *Archive) reviewRules(p *policy.Policy) ([]policy.Finding, error) {
-	list := append(p.Review(a.env.Volume.Dir()), reviewClearText(p)...)
+	list := append(p.Review(a.Env.Volume.Dir()), reviewClearText(p)...)
 	for i := range p.Rules {
 		r := &p.Rules[i]
 		found, err := a.mayMatch(r)
@@ -112,7 +112,7 @@ const maxSearched = 20_000
 
 // mayMatch reports false if a rule's path surely matches no file or directory.
 func (a *Archive) mayMatch(r *policy.Rule) (bool, error) {
-	v, pattern, top := a.env.Volume, path.Clean("/" + r.Path)[1:], r.Top()
+	v, pattern, top := a.Env.Volume, path.Clean("/" + r.Path)[1:], r.Top()
 	if pattern == "" {
 		return true, nil
 	}
@@ -168,7 +168,7 @@ func (a *Archive) probe(ctx context.Context, names []string, limit time.Duration
 	list := make([]failedProbe, len(names))
 	var wg sync.WaitGroup
 	for i, name := range names {
-		wg.Go(func() { list[i] = failedProbe{name, a.destinations.Probe(ctx, name, limit)} })
+		wg.Go(func() { list[i] = failedProbe{name, a.Destinations.Probe(ctx, name, limit)} })
 	}
 	wg.Wait()
 	return slices.DeleteFunc(list, func(f failedProbe) bool { return f.err == nil })
@@ -197,11 +197,11 @@ func (f *former) findings() []policy.Finding {
 // formerDestinations finds out what files have in the destinations that p has lost. It looks at
 // files only if there are such destinations, and no agent has found that files can do without them.
 func (a *Archive) formerDestinations(ctx context.Context, p *policy.Policy) (list []*former, _ error) {
-	uses, err := a.dir.Uses()
+	uses, err := a.Dir.Uses()
 	if err != nil {
 		return nil, err
 	}
-	counts, err := a.destinations.Verifications() // release 0.2 notes no uses
+	counts, err := a.Destinations.Verifications() // release 0.2 notes no uses
 	if err != nil {
 		return nil, err
 	}
@@ -210,7 +210,7 @@ func (a *Archive) formerDestinations(ctx context.Context, p *policy.Policy) (lis
 			uses[c.Destination] = state.Unknown
 		}
 	}
-	if good, err := a.dir.GoodPolicy(); err == nil {
+	if good, err := a.Dir.GoodPolicy(); err == nil {
 		for name := range good.Destinations {
 			uses[name] = state.Unknown
 		}
@@ -236,7 +236,7 @@ func (a *Archive) findUses(ctx context.Context, p *policy.Policy, open map[strin
 	if len(open) == 0 {
 		return nil
 	}
-	err := maintenance.EachInode(ctx, a.env, a.dir, a.inodes, func(f *inode.File) error {
+	err := maintenance.EachInode(ctx, a.Env, a.Dir, a.Inodes, func(f *inode.File) error {
 		noteUses(p, f, open)
 		if len(open) == 0 {
 			return filepath.SkipAll
@@ -272,7 +272,7 @@ type reviewed struct {
 
 // review logs the findings of a policy that is new. The probes of the agent report destinations.
 func (g *agent) review(ctx context.Context, last *reviewed) error {
-	p := g.dir.Policy()
+	p := g.Dir.Policy()
 	if p.Text == last.text && (last.again.IsZero() || time.Now().Before(last.again)) {
 		return nil
 	}
@@ -286,13 +286,13 @@ func (g *agent) review(ctx context.Context, last *reviewed) error {
 		}
 	}
 	former, err := g.formerDestinations(ctx, p)
-	if err != nil || g.dir.Policy().Text != p.Text {
+	if err != nil || g.Dir.Policy().Text != p.Text {
 		return err
 	}
 	last.again = time.Time{}
 	for _, f := range former {
 		g.logFindings(f.findings())
-		if err = env.First(err, g.dir.SetUses(f.use, f.name)); err != nil || f.use == state.Needed {
+		if err = env.First(err, g.Dir.SetUses(f.use, f.name)); err != nil || f.use == state.Needed {
 			last.again = time.Now().Add(max(reviewPause, 10*time.Since(start)))
 		}
 	}
@@ -302,9 +302,9 @@ func (g *agent) review(ctx context.Context, last *reviewed) error {
 func (a *Archive) logFindings(list []policy.Finding) {
 	for _, f := range list {
 		if f.Warning {
-			a.env.Log.Warn("the policy may protect less than you meant: "+f.Text, "policy", a.PolicyFile())
+			a.Env.Log.Warn("the policy may protect less than you meant: "+f.Text, "policy", a.PolicyFile())
 		} else {
-			a.env.Log.Error("the policy has a mistake: "+f.Text, "policy", a.PolicyFile())
+			a.Env.Log.Error("the policy has a mistake: "+f.Text, "policy", a.PolicyFile())
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (a *Archive) lineage(ctx context.Context, address string) (list []string) {
 	} else if destination.IsDirectory(address) {
 		ctx, cancel := context.WithTimeout(ctx, quickProbe)
 		defer cancel()
-		from, _ := a.env.OpenSource(ctx, address, objects.Options{})
+		from, _ := a.Env.OpenSource(ctx, address, objects.Options{})
 		if tree, ok := from.(source.Tree); ok {
 			list, _ = tree.Lineage(ctx)
 		}
@@ -79,7 +79,7 @@ func (a *Archive) lineage(ctx context.Context, address string) (list []string) {
 // is no longer mounted there. It fails if a new source is one that the policy has under another
 // address.
 func (a *Archive) identify(ctx context.Context, name, address string) (string, error) {
-	known, own := a.dir.Policy().Sources(), a.lineage(ctx, address)
+	known, own := a.Dir.Policy().Sources(), a.lineage(ctx, address)
 	if len(own) == 0 {
 		return "", nil
 	}
@@ -89,7 +89,7 @@ func (a *Archive) identify(ctx context.Context, name, address string) (string, e
 	}
 	for _, other := range slices.Sorted(maps.Keys(known)) {
 		var last lastImport
-		if err := a.dir.Note(importNote(other), &last); err != nil {
+		if err := a.Dir.Note(importNote(other), &last); err != nil {
 			return "", err
 		}
 		switch now := a.lineage(ctx, known[other]); {
@@ -105,8 +105,8 @@ func (a *Archive) identify(ctx context.Context, name, address string) (string, e
 }
 
 func (a *Archive) countDependants(from string, s *SourceStatus) error {
-	err := a.env.Volume.Search(inode.OriginMark(from), func(inos []format.Ino) error {
-		for f, err := range a.inodes.Each(inos, inode.Brief) {
+	err := a.Env.Volume.Search(inode.OriginMark(from), func(inos []format.Ino) error {
+		for f, err := range a.Inodes.Each(inos, inode.Brief) {
 			if err != nil || s.Files == maxDependants {
 				s.IsEstimate = true
 				return fs.SkipAll
@@ -121,7 +121,7 @@ func (a *Archive) countDependants(from string, s *SourceStatus) error {
 	if !errors.Is(err, fs.SkipAll) {
 		return err
 	}
-	totals, err := a.env.Volume.Totals(inode.SourceTotalOf(from), 1)
+	totals, err := a.Env.Volume.Totals(inode.SourceTotalOf(from), 1)
 	if len(totals) > 0 && totals[0].Name == inode.SourceTotalOf(from) {
 		s.Files = max(s.Files, int64(totals[0].Count))
 		s.Bytes = max(s.Bytes, int64(min(totals[0].Total, math.MaxInt64)))
@@ -131,12 +131,12 @@ func (a *Archive) countDependants(from string, s *SourceStatus) error {
 
 // sourceFaults looks for the sources that files depend on, and that fail or are not in the policy.
 func (s *survey) sourceFaults(ctx context.Context) error {
-	workers, _, err := s.queue.Workers()
+	workers, _, err := s.Queue.Workers()
 	if err != nil {
 		return err
 	}
 	listed := make(map[[3]uint64]bool)
-	for _, from := range s.destinations.Sources() {
+	for _, from := range s.Destinations.Sources() {
 		listed[inode.SourceTotalOf(from)] = true
 		why := s.probeSource(ctx, from)
 		for _, m := range workers {
@@ -149,7 +149,7 @@ func (s *survey) sourceFaults(ctx context.Context) error {
 				"check it, and its address in the policy", "%v", why)
 		}
 	}
-	totals, err := s.env.Volume.Totals([3]uint64{inode.SourceTotal}, len(listed)+maxNamed)
+	totals, err := s.Env.Volume.Totals([3]uint64{inode.SourceTotal}, len(listed)+maxNamed)
 	for _, t := range totals {
 		if t.Name[0] == inode.SourceTotal && t.Count > 0 && !listed[t.Name] {
 			s.add("archive_policy_faulty", "files depend on a source that the policy has lost: list it again under "+
@@ -161,20 +161,20 @@ func (s *survey) sourceFaults(ctx context.Context) error {
 
 // probeSource looks only at a directory.
 func (s *survey) probeSource(ctx context.Context, from string) error {
-	address := s.dir.Policy().Sources()[source.Name(from)]
+	address := s.Dir.Policy().Sources()[source.Name(from)]
 	if !destination.IsDirectory(address) || !s.isNeeded(from) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, quickProbe)
 	defer cancel()
-	_, err := s.env.OpenSource(ctx, address, objects.Options{})
+	_, err := s.Env.OpenSource(ctx, address, objects.Options{})
 	return env.Wrap(err, "%s", address)
 }
 
 // isNeeded reports whether a file may depend on a source.
 func (s *survey) isNeeded(from string) bool {
-	return s.env.Volume.Search(inode.OriginMark(from), func(inos []format.Ino) error {
-		for f, err := range s.inodes.Each(inos, inode.Brief) {
+	return s.Env.Volume.Search(inode.OriginMark(from), func(inos []format.Ino) error {
+		for f, err := range s.Inodes.Each(inos, inode.Brief) {
 			if err != nil || f.DependsOn(from) {
 				return fs.SkipAll
 			}

@@ -30,7 +30,7 @@ const guessedRate = 100e6
 // PlanStage finds the released files at and below the paths. It changes nothing.
 func (a *Archive) PlanStage(ctx context.Context, paths []string) (_ *Plan, err error) {
 	p := new(Plan)
-	if p.inodes, err = recall.Find(ctx, a.env, a.inodes, paths, &p.Report); err != nil {
+	if p.inodes, err = recall.Find(ctx, a.Env, a.Inodes, paths, &p.Report); err != nil {
 		return p, err
 	}
 	return p, a.estimate(ctx, p)
@@ -39,8 +39,8 @@ func (a *Archive) PlanStage(ctx context.Context, paths []string) (_ *Plan, err e
 // estimate completes a plan that has its files.
 func (a *Archive) estimate(ctx context.Context, p *Plan) error {
 	rate := 0.0
-	err := a.dir.Note(recall.RateNote, &rate)
-	p.Time, p.Cold, p.Measured = a.env.Now(), p.inodes.Cold(ctx, a.destinations), rate > 0
+	err := a.Dir.Note(recall.RateNote, &rate)
+	p.Time, p.Cold, p.Measured = a.Env.Now(), p.inodes.Cold(ctx, a.Destinations), rate > 0
 	p.Seconds = recall.Cost(&p.Report) / cmp.Or(rate, guessedRate)
 	return err
 }
@@ -48,36 +48,36 @@ func (a *Archive) estimate(ctx context.Context, p *Plan) error {
 // Submit queues a plan, and sets its Request.
 func (a *Archive) Submit(ctx context.Context, p *Plan) error {
 	p.Request = env.RandomName()
-	return a.as(ctx, "stage", func(own *parts) error { return own.recaller.Submit(ctx, p.Request, p.inodes) })
+	return a.As(ctx, "stage", func(own *Parts) error { return own.Recaller.Submit(ctx, p.Request, p.inodes) })
 }
 
 // Await waits for a plan that was submitted, and reports the files that are online then. While no
 // agent runs it does the work itself. It tells progress how many files are left.
 func (a *Archive) Await(ctx context.Context, p *Plan, progress func(left int64)) (Report, error) {
 	r := Report{Objects: p.Objects, Failed: p.Failed, Error: p.Error}
-	progress = follower(a.env, p, func() map[string]activity.Amount {
-		if !a.env.Meter.WantsTotal() {
+	progress = follower(a.Env, p, func() map[string]activity.Amount {
+		if !a.Env.Meter.WantsTotal() {
 			return nil
 		}
 		return a.progressOf(p.Request)
 	}, progress)
-	err := a.as(ctx, "stage", func(own *parts) error {
-		return own.recaller.Await(ctx, p.Request, p.inodes, &r, progress)
+	err := a.As(ctx, "stage", func(own *Parts) error {
+		return own.Recaller.Await(ctx, p.Request, p.inodes, &r, progress)
 	})
-	r.Time = a.env.Now()
+	r.Time = a.Env.Now()
 	return r, err
 }
 
 // Cancel ends a bulk recall, or each if request is "all". Files that are back stay.
 func (a *Archive) Cancel(request string) (Report, error) {
-	return recall.Cancel(a.env, a.queue, a.inodes, request)
+	return recall.Cancel(a.Env, a.Queue, a.Inodes, request)
 }
 
 // Release frees the space of the files at and below the paths. Those that their rule keeps online
 // are left out; those that lack a verified copy count as failed.
 func (a *Archive) Release(ctx context.Context, paths []string) (r Report, _ error) {
 	err := a.logging(ctx, func() (err error) {
-		r, err = a.releaser.Release(ctx, paths)
+		r, err = a.Releaser.Release(ctx, paths)
 		return err
 	})
 	return r, err

@@ -83,9 +83,9 @@ const maxOwners = 10_000
 
 // Status asks no destination, and takes the same time for any number of files.
 func (a *Archive) Status() (*Status, error) {
-	p := a.dir.Policy()
+	p := a.Dir.Policy()
 	s := &Status{High: p.Release.High, Low: p.Release.Low}
-	if err := a.dir.PolicyError(); err != nil {
+	if err := a.Dir.PolicyError(); err != nil {
 		s.PolicyError = err.Error()
 	}
 	for _, add := range []func(*Status) error{a.addWork, a.addActivity, a.addTasks, a.addTotals, a.addDestinations} {
@@ -97,12 +97,12 @@ func (a *Archive) Status() (*Status, error) {
 }
 
 func (a *Archive) addWork(s *Status) error {
-	requests, err := recall.Requests(a.queue)
+	requests, err := recall.Requests(a.Queue)
 	if err != nil {
 		return err
 	}
 	s.Requests = append([]Request{}, requests...) // JSON has no null for it
-	workers, _, err := a.queue.Workers()
+	workers, _, err := a.Queue.Workers()
 	if err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (a *Archive) addWork(s *Status) error {
 			s.Agents++
 		}
 	}
-	jobs, err := a.queue.All(state.CopyJob)
+	jobs, err := a.Queue.All(state.CopyJob)
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func (a *Archive) addWork(s *Status) error {
 			s.OldestDue = j.Due
 		}
 	}
-	waiting, err := a.env.Volume.Waiting()
+	waiting, err := a.Env.Volume.Waiting()
 	s.Waiting = len(waiting)
 	return err
 }
@@ -142,20 +142,20 @@ func (a *Archive) addActivity(s *Status) (err error) {
 
 func (a *Archive) addTasks(s *Status) error {
 	for _, name := range maintenance.Names {
-		last, due, err := maintenance.LastRun(a.dir, name)
+		last, due, err := maintenance.LastRun(a.Dir, name)
 		if err != nil {
 			return err
 		}
 		s.Tasks = append(s.Tasks, TaskStatus{name, last, due})
 	}
-	counts, err := a.destinations.Verifications()
+	counts, err := a.Destinations.Verifications()
 	s.Verified = append(s.Verified, counts...)
 	return err
 }
 
 func (a *Archive) addDestinations(s *Status) error {
-	for _, name := range a.dir.Policy().Names() {
-		h, err := maintenance.HoldingsOf(a.dir, name)
+	for _, name := range a.Dir.Policy().Names() {
+		h, err := maintenance.HoldingsOf(a.Dir, name)
 		if err != nil {
 			return err
 		}
@@ -165,7 +165,7 @@ func (a *Archive) addDestinations(s *Status) error {
 }
 
 func (a *Archive) addTotals(s *Status) error {
-	space, err := a.env.Volume.Space()
+	space, err := a.Env.Volume.Space()
 	if err != nil {
 		return err
 	}
@@ -173,7 +173,7 @@ func (a *Archive) addTotals(s *Status) error {
 	totals := make(map[[3]uint64]format.IocXattrTotal)
 	bytesOf := func(name [3]uint64) int64 { return int64(min(totals[name].Total, math.MaxInt64)) }
 	for _, first := range []uint64{inode.StateTotal, inode.OnlineTotal, inode.SizeTotal, inode.UncheckedTotal} {
-		list, err := a.env.Volume.Totals([3]uint64{first}, maxOwners)
+		list, err := a.Env.Volume.Totals([3]uint64{first}, maxOwners)
 		if err != nil {
 			return err
 		}

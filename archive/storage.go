@@ -83,14 +83,14 @@ func wantsEncryption(p *policy.Policy) bool {
 // checkClearText refuses an empty destination that would get the files of an encrypted archive in
 // clear text only because the policy is silent.
 func (a *Archive) checkClearText(p *policy.Policy, name string) error {
-	if a.dir.ID == "" || namesEncryption(p, name) {
+	if a.Dir.ID == "" || namesEncryption(p, name) {
 		return nil
 	}
-	keys, err := a.dir.Keys()
+	keys, err := a.Dir.Keys()
 	if err != nil || keys == nil && !wantsEncryption(p) {
 		return err
 	}
-	counts, err := a.destinations.Verifications()
+	counts, err := a.Destinations.Verifications()
 	if err != nil {
 		return err
 	}
@@ -126,20 +126,20 @@ func (a *Archive) prepareKeys(s *setup, stores map[string]destination.Store, o S
 		}
 	}
 	if !anyEncrypted(stores) {
-		if a.env.Keys != nil || o.SaveKey != "" || o.RotateKey {
+		if a.Env.Keys != nil || o.SaveKey != "" || o.RotateKey {
 			return nil, invalidf("no destination is encrypted: add --encrypt, or leave out the options for keys")
 		}
 		return nil, nil
 	}
-	ring, err := a.dir.Keys()
+	ring, err := a.Dir.Keys()
 	if err != nil {
 		return nil, err
 	}
-	if a.env.Keys != nil {
+	if a.Env.Keys != nil {
 		if err := a.checkSaved(ring); err != nil {
 			return nil, err
 		}
-		ring = a.env.Keys
+		ring = a.Env.Keys
 	}
 	isNew := ring == nil || o.RotateKey
 	if isNew && o.SaveKey == "" {
@@ -156,7 +156,7 @@ func (a *Archive) prepareKeys(s *setup, stores map[string]destination.Store, o S
 	if err := a.saveKeys(ring, o.SaveKey, s.policy); err != nil {
 		return nil, err
 	}
-	a.env.Log.Warn("a lost key is a lost archive: keep a copy of this file away from this host, and test that copy "+
+	a.Env.Log.Warn("a lost key is a lost archive: keep a copy of this file away from this host, and test that copy "+
 		"with 'scoutfs archive drill --key FILE'", "file", o.SaveKey, "key", ring.Newest())
 	return ring, nil
 }
@@ -173,10 +173,10 @@ func (a *Archive) saveKeys(ring *sealed.Ring, path string, p *policy.Policy) err
 		return err
 	}
 	dir := resolved(filepath.Dir(resolved(path)))
-	if a.env.Volume.Contains(dir) {
+	if a.Env.Volume.Contains(dir) {
 		return invalidf("%s is in the volume, and would be lost with it: save the key on another disk", path)
 	}
-	if a.env.FileSystemOf(dir).IsInMemory {
+	if a.Env.FileSystemOf(dir).IsInMemory {
 		return invalidf("%s is in memory, and would be lost at a reboot: save the key on a disk", path)
 	}
 	for _, address := range p.Destinations {
@@ -193,10 +193,10 @@ func (a *Archive) useKeys(saved *sealed.Ring) error {
 	if saved == nil {
 		return nil
 	}
-	if err := a.dir.AddKeys(saved); err != nil {
+	if err := a.Dir.AddKeys(saved); err != nil {
 		return err
 	}
-	now, err := a.dir.Keys()
+	now, err := a.Dir.Keys()
 	if id := saved.Lacks(now.IDs()...); id != "" {
 		return invalidf("another command has added key %s meanwhile: save all keys with "+
 			"'scoutfs archive init --save-key FILE'", id)
@@ -206,9 +206,9 @@ func (a *Archive) useKeys(saved *sealed.Ring) error {
 
 // checkSaved fails if the volume has a key that the administrator's file lacks.
 func (a *Archive) checkSaved(own *sealed.Ring) error {
-	if id := a.env.Keys.Lacks(own.IDs()...); id != "" {
+	if id := a.Env.Keys.Lacks(own.IDs()...); id != "" {
 		return fmt.Errorf("the file lacks key %s of %s: name the newest saved key of this archive, or save the "+
-			"keys again with 'scoutfs archive init --save-key FILE': %w", id, a.dir.Path(state.KeysDir),
+			"keys again with 'scoutfs archive init --save-key FILE': %w", id, a.Dir.Path(state.KeysDir),
 			text.Explained(unix.ENOKEY))
 	}
 	return nil
@@ -216,11 +216,11 @@ func (a *Archive) checkSaved(own *sealed.Ring) error {
 
 // checkNamedKeys fails unless the administrator's file can stand in for the keys of the volume.
 func (a *Archive) checkNamedKeys() error {
-	own, err := a.dir.Keys()
+	own, err := a.Dir.Keys()
 	if err != nil {
 		return err
 	}
-	if own == nil && !wantsEncryption(a.dir.Policy()) {
+	if own == nil && !wantsEncryption(a.Dir.Policy()) {
 		return invalidf("no destination is encrypted: leave out --key")
 	}
 	return a.checkSaved(own)
@@ -231,7 +231,7 @@ func (a *Archive) checkNamedKeys() error {
 func (a *Archive) checkEncrypted(
 	ctx context.Context, stores map[string]destination.Store, addresses map[string]string,
 ) error {
-	if a.env.Keys != nil && !anyEncrypted(stores) {
+	if a.Env.Keys != nil && !anyEncrypted(stores) {
 		return invalidf("none of the destinations is encrypted: if one should be, do not trust it; " +
 			"otherwise leave out --key")
 	}

@@ -30,11 +30,11 @@ const maxUnserved = 20
 
 // Top returns the present activity. It asks no destination.
 func (a *Archive) Top(context.Context) (*Activity, error) {
-	workers, _, err := a.queue.Workers()
+	workers, _, err := a.Queue.Workers()
 	if err != nil {
 		return nil, err
 	}
-	shown, _, err := a.queue.TransfersOf(workers, "")
+	shown, _, err := a.Queue.TransfersOf(workers, "")
 	if err != nil {
 		return nil, err
 	}
@@ -46,10 +46,10 @@ func (a *Archive) Top(context.Context) (*Activity, error) {
 		shown.Rows = append(shown.Rows, rows...)
 	}
 	slices.SortStableFunc(shown.Rows, activity.Compare)
-	now := &Activity{Time: a.env.Now(), Transfers: []Transfer{}, More: shown.More}
+	now := &Activity{Time: a.Env.Now(), Transfers: []Transfer{}, More: shown.More}
 	for _, row := range shown.Rows {
 		if row.Path != "" {
-			row.Path = filepath.Join(a.env.Volume.Dir(), row.Path)
+			row.Path = filepath.Join(a.Env.Volume.Dir(), row.Path)
 		}
 		row.RawPath = activity.Raw(row.Path)
 		now.Transfers = append(now.Transfers, row)
@@ -59,14 +59,14 @@ func (a *Archive) Top(context.Context) (*Activity, error) {
 
 // unserved returns the files for which applications of this mount wait while it has no agent.
 func (a *Archive) unserved(workers []state.WorkerNote) (rows []activity.Transfer, _ error) {
-	isAgentHere := func(w state.WorkerNote) bool { return w.Role == state.AgentRole && a.queue.IsHere(&w) }
+	isAgentHere := func(w state.WorkerNote) bool { return w.Role == state.AgentRole && a.Queue.IsHere(&w) }
 	if slices.ContainsFunc(workers, isAgentHere) {
 		return nil, nil
 	}
-	v := a.env.Volume
+	v := a.Env.Volume
 	inos, err := v.Waiting()
 	for _, ino := range inos[:min(len(inos), maxUnserved)] {
-		row := activity.Transfer{Kind: activity.Recall, Host: a.env.Process.Host, Files: 1, WaitsFor: activity.ForAgent}
+		row := activity.Transfer{Kind: activity.Recall, Host: a.Env.Process.Host, Files: 1, WaitsFor: activity.ForAgent}
 		row.Path, _ = v.Path(ino) // the file may have no name
 		if user, err := v.WaitingUser(ino); err == nil {
 			row.User = &user
@@ -86,10 +86,10 @@ func (a *Archive) queued(workers []state.WorkerNote) (rows []activity.Transfer, 
 	if len(workers) == 0 {
 		waitsFor = activity.ForAgent
 	}
-	jobs, err := a.queue.Queued(state.RecallJob)
+	jobs, err := a.Queue.Queued(state.RecallJob)
 	indexes := make(map[string]int)
 	for _, j := range jobs {
-		if a.env.Since(j.Due) < 0 { // the worker that has postponed it shows why
+		if a.Env.Since(j.Due) < 0 { // the worker that has postponed it shows why
 			continue
 		}
 		if _, ok := indexes[j.Group]; !ok {
@@ -105,7 +105,7 @@ func (a *Archive) queued(workers []state.WorkerNote) (rows []activity.Transfer, 
 }
 
 func (a *Archive) paused([]state.WorkerNote) (rows []activity.Transfer, _ error) {
-	pauses, err := a.dir.ReadPauses()
+	pauses, err := a.Dir.ReadPauses()
 	for _, name := range slices.Sorted(maps.Keys(pauses)) {
 		if name == state.AllDestinations {
 			name = ""
@@ -208,7 +208,7 @@ func follower(e *env.Env, p *Plan, reports func() map[string]activity.Amount, pr
 
 // progressOf returns what each worker has done for a request. A failure only hides that.
 func (a *Archive) progressOf(request string) map[string]activity.Amount {
-	workers, _, _ := a.queue.Workers()
-	_, done, _ := a.queue.TransfersOf(workers, request)
+	workers, _, _ := a.Queue.Workers()
+	_, done, _ := a.Queue.TransfersOf(workers, request)
 	return done
 }

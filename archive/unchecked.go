@@ -18,22 +18,22 @@ import (
 // they do not have their read checksums. It writes zeros for what the device cannot read, and then
 // fails with EIO.
 func (a *Archive) ReadUnchecked(ctx context.Context, path string, w io.Writer) error {
-	rel, err := a.env.Volume.Relative(path)
+	rel, err := a.Env.Volume.Relative(path)
 	if err != nil {
 		return err
 	}
-	st, err := inode.Resolve(a.env.Volume, rel)
+	st, err := inode.Resolve(a.Env.Volume, rel)
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	f, err := a.inodes.Nameless(st.Ino)
+	f, err := a.Inodes.Nameless(st.Ino)
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	if f.Type() != unix.S_IFREG {
 		return fmt.Errorf("%s is not a regular file: %w", path, unix.EINVAL)
 	}
-	online, err := a.inodes.OnlineRanges(f)
+	online, err := a.Inodes.OnlineRanges(f)
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
@@ -41,7 +41,7 @@ func (a *Archive) ReadUnchecked(ctx context.Context, path string, w io.Writer) e
 	buf := make([]byte, 1<<20)
 	missing := online.Bytes() + f.Offline
 	for r := range online.Cut(int64(len(buf))) {
-		err := a.inodes.ReadAround(f, r.Off, buf[:r.End-r.Off], func(b []byte, off int64) error {
+		err := a.Inodes.ReadAround(f, r.Off, buf[:r.End-r.Off], func(b []byte, off int64) error {
 			n, err := out.WriteAt(b, off)
 			missing -= int64(n)
 			return err
@@ -64,7 +64,7 @@ func (a *Archive) Accept(ctx context.Context, paths []string) (r Report, err err
 	if len(paths) == 0 {
 		return r, fmt.Errorf("no file is named: %w", unix.EINVAL)
 	}
-	err = a.as(ctx, "accept", func(own *parts) error { return own.tasks.Accept(ctx, paths, &r) })
-	r.Time = a.env.Now()
+	err = a.As(ctx, "accept", func(own *Parts) error { return own.Tasks.Accept(ctx, paths, &r) })
+	r.Time = a.Env.Now()
 	return r, err
 }

@@ -38,7 +38,7 @@ func (s *userServer) serveSearch(ctx context.Context, c *users.Conn, q *userRequ
 		err = errAgentLost
 	}
 	if err = env.First(err, ctx.Err()); err == nil {
-		found, err = s.searchAs(ctx, c.UID, groups, q.Op, q.Search)
+		found, err = s.SearchAs(ctx, c.UID, groups, q.Op, q.Search)
 	}
 	release()
 	if err != nil {
@@ -47,8 +47,8 @@ func (s *userServer) serveSearch(ctx context.Context, c *users.Conn, q *userRequ
 	_ = c.Send(&found)
 }
 
-// searchAs does a search with the rights of a user.
-func (a *Archive) searchAs(
+// SearchAs does a search with the rights of a user.
+func (a *Archive) SearchAs(
 	ctx context.Context, uid uint32, groups []uint32, op string, s *users.Search,
 ) (f userFound, err error) {
 	var log strings.Builder
@@ -60,7 +60,7 @@ func (a *Archive) searchAs(
 		return len(line), nil
 	}), nil))
 	q := restore.Request{Path: string(s.Path), At: s.At, To: string(s.To), DryRun: s.DryRun, User: user}
-	if err := user.Check(a.env.Volume, q); err != nil {
+	if err := user.Check(a.Env.Volume, q); err != nil {
 		return f, err
 	}
 	shown := filepath.Join(user.Mount, q.Path)
@@ -69,17 +69,17 @@ func (a *Archive) searchAs(
 		return f, err
 	}
 	// As a worker of its own it excludes the repacks of this agent too.
-	err = a.as(ctx, state.UserRole, func(own *parts) error {
-		return own.restorer.Undelete(ctx, q, &f.Report,
+	err = a.As(ctx, state.UserRole, func(own *Parts) error {
+		return own.Restorer.Undelete(ctx, q, &f.Report,
 			func(path string) { f.Made = append(f.Made, []byte(path)) })
 	})
 	f.Log = log.String()
-	f.Report.Time = a.env.Now()
+	f.Report.Time = a.Env.Now()
 	if err == nil && q.At.IsZero() && f.Report.Files+f.Report.Failed == 0 {
 		err = fmt.Errorf("the archive knows nothing deleted of yours at %s whose name is free: %w", shown, unix.ENOENT)
 	}
 	if f.Report.Files > 0 && !q.DryRun {
-		a.env.Log.Info("a user has undeleted files", "uid", uid, "path", q.Path, "files", f.Report.Files)
+		a.Env.Log.Info("a user has undeleted files", "uid", uid, "path", q.Path, "files", f.Report.Files)
 	}
 	return f, err
 }

@@ -111,7 +111,7 @@ func (g *agent) serveUsers(ctx context.Context) {
 	}
 	s := g.newUserServer()
 	g.loops.Go(func() {
-		g.env.Repeat(ctx, "serving the commands of users", taskPoll, func() error {
+		g.Env.Repeat(ctx, "serving the commands of users", taskPoll, func() error {
 			l, err := g.listen()
 			if err != nil {
 				return err
@@ -172,7 +172,7 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 	case q == nil:
 		// An older daemon would return a stored xattr, which a user can set without reading the
 		// file.
-		if _, err := u.proofOf(u.dir.Ino()); err != nil {
+		if _, err := u.proofOf(u.Dir.Ino()); err != nil {
 			return fmt.Errorf("the mount cannot tell the agent what you may read: ask the administrator "+
 				"to run 'scoutfs upgrade': %w", err)
 		}
@@ -193,8 +193,8 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 		r.Plan.Request, err = u.submit(ctx)
 	case opLeft:
 		if recall.IsRequestOf(u.uid, q.Request) {
-			r.Report.Files, err = u.recaller.FilesLeft(ctx, q.Request)
-			r.Backoff = u.queue.Backoff()
+			r.Report.Files, err = u.Recaller.FilesLeft(ctx, q.Request)
+			r.Backoff = u.Queue.Backoff()
 			if q.WantsProgress {
 				r.Progress = u.progressOf(q.Request)
 			}
@@ -203,7 +203,7 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 		r.Activity, err = u.topOf(ctx, u.uid)
 	case opCancel:
 		defer u.forgetPositions()
-		r.Report, err = recall.CancelOf(u.env, u.queue, u.inodes, u.uid, q.Request)
+		r.Report, err = recall.CancelOf(u.Env, u.Queue, u.Inodes, u.uid, q.Request)
 	case opRelease, opPreview:
 		return u.release(ctx, q, r)
 	default:
@@ -214,7 +214,7 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 }
 
 func (u *userSession) proofOf(ino format.Ino) ([]byte, error) {
-	return u.env.Volume.GetXattr(ino, client.ProofXattr+u.challenge)
+	return u.Env.Volume.GetXattr(ino, client.ProofXattr+u.challenge)
 }
 
 // eachReadable examines the files of a message that the user may read. All others get the same
@@ -228,7 +228,7 @@ func (u *userSession) eachReadable(q *userRequest, d inode.Detail, r *userReply,
 			r.Failures[f.Ino] = "the mount does not confirm that you may read it"
 		}
 	}
-	for f, err := range u.inodes.Each(inos, d) {
+	for f, err := range u.Inodes.Each(inos, d) {
 		if err != nil {
 			r.Failures[f.Ino] = err.Error()
 		} else if f.Type() == unix.S_IFREG {
@@ -274,14 +274,14 @@ func (u *userSession) add(q *userRequest, r *userReply) {
 		if f.Offline == 0 {
 			return
 		}
-		at := recall.BestPlace(u.inodes, f)
+		at := recall.BestPlace(u.Inodes, f)
 		list := p.inodes[at]
 		if p.Files < u.maxFiles && u.planned.Take(u.uid, 1) {
 			list = append(list, f.Ino)
 			u.taken++
 		}
 		p.inodes[at], r.Files[f.Ino] = list, &FileStatus{Offline: true}
-		u.env.Count(&p.Report, f.Size)
+		u.Env.Count(&p.Report, f.Size)
 	})
 	p.Objects = int64(len(p.inodes))
 }
@@ -296,7 +296,7 @@ func (u *userSession) submit(ctx context.Context) (request string, _ error) {
 	defer u.dropPlan()
 	lock, _ := u.submitting.LoadOrStore(u.uid, env.NewLock(1))
 	defer lock.(env.Lock).Acquire()()
-	jobs, err := u.queue.All(state.RecallJob)
+	jobs, err := u.Queue.All(state.RecallJob)
 	if err != nil {
 		return "", err
 	}
@@ -315,10 +315,10 @@ func (u *userSession) submit(ctx context.Context) (request string, _ error) {
 	}
 	defer u.forgetPositions()
 	request = recall.NewRequestOf(u.uid)
-	if err := u.recaller.Submit(ctx, request, u.plan.inodes); err != nil {
+	if err := u.Recaller.Submit(ctx, request, u.plan.inodes); err != nil {
 		return "", err
 	}
-	return request, u.env.Volume.Commit()
+	return request, u.Env.Volume.Commit()
 }
 
 func (u *userSession) release(ctx context.Context, q *userRequest, r *userReply) (err error) {
@@ -329,9 +329,9 @@ func (u *userSession) release(ctx context.Context, q *userRequest, r *userReply)
 	var result env.Preview
 	var failures map[format.Ino]error
 	if q.Op == opPreview {
-		result, failures = u.releaser.PreviewOf(ctx, u.uid, inos)
+		result, failures = u.Releaser.PreviewOf(ctx, u.uid, inos)
 	} else {
-		result.Report, failures, err = u.releaser.ReleaseOf(ctx, u.uid, inos)
+		result.Report, failures, err = u.Releaser.ReleaseOf(ctx, u.uid, inos)
 	}
 	for ino, err := range failures {
 		r.Failures[ino] = err.Error()

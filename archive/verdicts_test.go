@@ -35,7 +35,7 @@ func TestAuditThatCannotList(t *testing.T) {
 		var fails atomic.Bool
 		fails.Store(true)
 		isListing := func(c simtest.Call) bool { return c.Store == Store1 && c.Op == "store.List" }
-		faults, _, err := SeamIn(failing(w.Node, &fails, isListing)).Faults(t.Context())
+		faults, _, err := FaultsIn(t.Context(), failing(w.Node, &fails, isListing).Env)
 		if err != nil || len(faults) != 2 || faults[1].Code != "archive_unchecked" {
 			t.Errorf("without an agent: %v, %v", faults, err)
 		}
@@ -77,7 +77,7 @@ func TestSourceThatWasNotListed(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		nas := w.FillNAS(100, "a")
 		w.Run(Importing(ImportOptions{}, nil), RunNow)
-		a, err := SeamIn(w.Process()).Open()
+		a, err := OpenIn(w.Process().Env)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -99,7 +99,7 @@ func TestSourceThatWasNotListed(t *testing.T) {
 		nas.Set(simtest.Condition{})
 		expect(true, true)
 
-		all, err := ledger.OfSource(SeamOf(a).Env, SeamOf(a).Dir, "nas")
+		all, err := ledger.OfSource(a.Env, a.Dir, "nas")
 		if err == nil {
 			all[0].Files = MaxQuickEntries + 1
 			err = all[0].SaveSummary()

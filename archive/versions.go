@@ -47,7 +47,7 @@ func (v *Version) String() string {
 // Versions tells found of the contents of the regular files that have had a path, from the oldest
 // on. That includes the contents that the file at the path had under other names.
 func (a *Archive) Versions(ctx context.Context, path string, found func(*Version)) (r Report, _ error) {
-	top, err := a.env.Volume.Relative(path)
+	top, err := a.Env.Volume.Relative(path)
 	if err != nil {
 		return r, err
 	}
@@ -57,7 +57,7 @@ func (a *Archive) Versions(ctx context.Context, path string, found func(*Version
 func (a *Archive) versions(
 	ctx context.Context, path string, q restore.Request, found func(*Version),
 ) (r Report, _ error) {
-	list, err := restore.New(a.env, a.dir, nil, a.destinations, a.inodes).Versions(ctx, q, &r)
+	list, err := restore.New(a.Env, a.Dir, nil, a.Destinations, a.Inodes).Versions(ctx, q, &r)
 	if err != nil {
 		return r, err
 	}
@@ -74,10 +74,10 @@ func (a *Archive) versions(
 		if year := v.Modified.Year(); year < 1 || year > 9999 { // JSON cannot have it
 			v.Modified = time.Time{}
 		}
-		a.env.Count(&r, v.Size)
+		a.Env.Count(&r, v.Size)
 		found(v)
 	}
-	if r.Time = a.env.Now(); r.Files+r.Failed == 0 {
+	if r.Time = a.Env.Now(); r.Files+r.Failed == 0 {
 		return r, fmt.Errorf("the archive has no contents of %s: see 'scoutfs archive ls': %w", path,
 			text.Explained(unix.ENOENT))
 	}
@@ -94,15 +94,15 @@ func (a *Archive) UndeleteAt(
 	if at.IsZero() {
 		return r, fmt.Errorf("the time is missing: %w", unix.EINVAL)
 	}
-	if q.Path, err = a.env.Volume.Relative(path); err != nil {
+	if q.Path, err = a.Env.Volume.Relative(path); err != nil {
 		return r, err
 	}
 	if to != "" {
-		if q.To, err = a.env.Volume.Relative(to); err != nil {
+		if q.To, err = a.Env.Volume.Relative(to); err != nil {
 			return r, fmt.Errorf("the files share their copies, so they must go into the same volume: %w", err)
 		}
 	}
-	err = a.as(ctx, "undelete", func(own *parts) error { return own.restorer.Undelete(ctx, q, &r, found) })
-	r.Time = a.env.Now()
+	err = a.As(ctx, "undelete", func(own *Parts) error { return own.Restorer.Undelete(ctx, q, &r, found) })
+	r.Time = a.Env.Now()
 	return r, err
 }

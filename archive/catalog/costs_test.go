@@ -49,7 +49,7 @@ func TestCostsDoNotGrowWithDumps(t *testing.T) {
 			for _, at := range []time.Time{{}, at} {
 				p := w.EmptyVolume("restored").Process()
 				n := CostOf(p)
-				if err := FailureOf(SeamIn(p).Restore(p.Ctx, []string{Store1}, at, false)); err != nil {
+				if err := FailureOf(RestoreIn(p.Ctx, p.Env, []string{Store1}, at, false)); err != nil {
 					t.Fatal(err)
 				}
 				got = append(got, *n)

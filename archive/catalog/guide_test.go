@@ -60,16 +60,16 @@ func inflateDump(w *World, n, perDir int) {
 	w.Store1.SetBytes(destination.DumpsPrefix+sum.ID+catalog.SummarySuffix, text)
 	w.Store1.SetBytes(destination.DumpsPrefix+sum.ID+catalog.EntriesSuffix, packed.Bytes())
 	w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-		s, err := SeamOf(a).Destinations.Store(ctx, "copy1")
+		s, err := a.Destinations.Store(ctx, "copy1")
 		if err != nil {
 			return Report{}, err
 		}
-		space := spill.New(SeamOf(a).Env.Spill)
+		space := spill.New(a.Env.Spill)
 		defer space.Close()
 		covered, listErr := s.Objects(ctx, space)
-		own, err := catalog.OwnBranch(SeamOf(a).Dir, SeamOf(a).Destinations)
+		own, err := catalog.OwnBranch(a.Dir, a.Destinations)
 		return Report{}, env.First(listErr, err,
-			catalog.WriteGuide(ctx, SeamOf(a).Env, own, "copy1", s, &sum.Summary, covered))
+			catalog.WriteGuide(ctx, a.Env, own, "copy1", s, &sum.Summary, covered))
 	})
 }
 
@@ -341,7 +341,7 @@ func TestRestoreKeepsNoDirectoriesInMemory(t *testing.T) {
 				}
 				return do()
 			})
-			_, _ = SeamIn(p).Restore(p.Ctx, []string{Store1}, time.Time{}, false) // it is killed
+			_, _ = RestoreIn(p.Ctx, p.Env, []string{Store1}, time.Time{}, false) // it is killed
 			if held = append(held, during-measure()); files == 0 || during == 0 {
 				t.Errorf("%d temporary files, and %d calls are missing", files, left)
 			}

@@ -110,17 +110,6 @@ func (w *Writer) AllowMixed() { w.mayMix = true }
 // mixedRoom pads the line of an exact copy in the index.
 var mixedRoom = strings.Repeat(" ", len(`,"mixed":true`))
 
-// SizeOf returns the size of an object with one file. A store must know it in advance if that is
-// huge.
-func SizeOf(destination, id string, e *Entry) (int64, error) {
-	w := NewWriter(io.Discard, 0, destination, id)
-	_, err := w.Reserve(e)
-	if err == nil {
-		err = w.Close()
-	}
-	return w.out.n, err
-}
-
 // Reserve is [Writer.Add] for a writer that only finds the size of an object: it writes no data.
 func (w *Writer) Reserve(e *Entry) (*Copy, error) {
 	return w.Add(e, func(io.Writer) error { w.out.n += e.Size; return nil })

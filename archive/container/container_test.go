@@ -38,8 +38,10 @@ func TestObject(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := out.Bytes()
-	if size, err := SizeOf("tape", "id", e); size != int64(len(b)) {
-		t.Errorf("announced %d bytes (%v), wrote %d", size, err, len(b))
+	dry := NewWriter(io.Discard, 0, "tape", "id")
+	_, err = dry.Reserve(e)
+	if err := errors.Join(err, dry.Close()); err != nil || dry.Size() != int64(len(b)) {
+		t.Errorf("announced %d bytes (%v), wrote %d", dry.Size(), err, len(b))
 	}
 	if got := string(b[c.Offset:][:c.Size]); got != "hello" || c.Sum != 0x26c7827d889f6da3 {
 		t.Errorf("the copy is %q with the sum %x", got, c.Sum)

@@ -422,7 +422,7 @@ func TestTooManyXattrs(t *testing.T) {
 		}
 		w.Run(Release("f"), Stage("f"))
 		w.Run(func(_ context.Context, a *Archive) (Report, error) {
-			f, err := SeamOf(a).Inodes.Examine(w.Stat("f").Ino, inode.Whole)
+			f, err := a.Inodes.Examine(w.Stat("f").Ino, inode.Whole)
 			if err == nil && (f.IsPartial != isTooMany || f.Weight() > inode.MaxMetadata+4096 ||
 				f.Xattrs[0].Name != "trusted.kept") {
 				err = fmt.Errorf("%d xattrs take %d bytes", len(f.Xattrs), f.Weight())

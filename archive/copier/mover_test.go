@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/objects"
@@ -267,7 +268,7 @@ func TestMountedArchiveReadsAhead(t *testing.T) {
 		w.Run(RunNow, DumpLater)
 		m := w.Mover(2)
 		m.Env.Spill.Memory = 0
-		library, err := SeamIn(m.Process).OpenPast(m.Ctx, []string{Store1}, false)
+		library, err := OpenPast(m.Ctx, m.Process.Env, []string{Store1}, false)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -301,7 +301,7 @@ func TestEarlierVersionWithSegments(t *testing.T) {
 		w.Run(RunNow, Task("repack"))
 		h := w.EmptyVolume("past")
 		p := h.Process()
-		if err := FailureOf(SeamIn(p).Restore(context.Background(), []string{Store1}, then, false)); err != nil {
+		if err := FailureOf(RestoreIn(context.Background(), p.Env, []string{Store1}, then, false)); err != nil {
 			t.Fatal(err)
 		}
 		p.Kill()

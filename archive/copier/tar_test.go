@@ -279,10 +279,10 @@ func TestTarGetsAnchorForOldCopy(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Write("f", []byte("first"))
 		RunLater(w, RunNow, func(_ context.Context, a *Archive) (Report, error) {
-			f, err := SeamOf(a).Inodes.Examine(w.Stat("f").Ino, inode.Brief)
+			f, err := a.Inodes.Examine(w.Stat("f").Ino, inode.Brief)
 			for i := 0; err == nil && i < len(f.Copies); i++ {
 				f.Copies[i].Anchor = "" // as in the records of release 0.2
-				err = SeamOf(a).Inodes.ChangeCopy(f.Ino, &f.Copies[i])
+				err = a.Inodes.ChangeCopy(f.Ino, &f.Copies[i])
 			}
 			return Report{}, err
 		})

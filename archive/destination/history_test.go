@@ -236,7 +236,7 @@ func restoreBeside(w *World, prefix string, fn func()) (*Node, error) {
 		}
 		return do()
 	})
-	_, err := SeamIn(p).Restore(p.Ctx, []string{Store1, Store2}, time.Time{}, true)
+	_, err := RestoreIn(p.Ctx, p.Env, []string{Store1, Store2}, time.Time{}, true)
 	return heir, err
 }
 
@@ -374,7 +374,7 @@ func takeOverPartly(w *World, t *testing.T) (heir *Node) {
 	})
 	go RunIn(writer, RunNow)
 	time.Sleep(5 * time.Second)
-	_, err := SeamIn(restorer).Restore(restorer.Ctx, []string{Store1, Store2}, time.Time{}, true)
+	_, err := RestoreIn(restorer.Ctx, restorer.Env, []string{Store1, Store2}, time.Time{}, true)
 	ExpectErrorText(t, err, "has not written")
 	return heir
 }
@@ -390,7 +390,7 @@ func TestEachFileOfRegisterIsPaddedOnce(t *testing.T) {
 			return do()
 		})
 		_, err := RunIn(p, func(_ context.Context, a *Archive) (Report, error) {
-			r, err := SeamOf(a).Destinations.Register("new")
+			r, err := a.Destinations.Register("new")
 			for day := 0; day < days && err == nil; day++ {
 				date := time.Now().AddDate(0, 0, day).Format("20060102")
 				err = r.Put(date+"-000000-000000-aaaaaaaaaa", destination.Record{})

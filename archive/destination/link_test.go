@@ -151,14 +151,14 @@ func TestRandomReadsAcrossGaps(t *testing.T) {
 			w.Run(func(ctx context.Context, a *archive.Archive) (archive.Report, error) {
 				var copies []*container.Copy
 				for i := range files {
-					f, err := archive.SeamOf(a).Inodes.Examine(w.Stat(fmt.Sprintf("%02d", i)).Ino, inode.Whole)
+					f, err := a.Inodes.Examine(w.Stat(fmt.Sprintf("%02d", i)).Ino, inode.Whole)
 					if err != nil {
 						return archive.Report{}, err
 					}
 					copies = append(copies, f.CopyAt("copy1"))
 				}
 				for range testenv.Bulk(50) {
-					readAtRandom(t, random, archive.SeamOf(a).Destinations.NewFetcher(), copies, files)
+					readAtRandom(t, random, a.Destinations.NewFetcher(), copies, files)
 				}
 				return archive.Report{}, nil
 			})

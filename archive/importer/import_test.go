@@ -247,8 +247,8 @@ func TestImportInPlace(t *testing.T) {
 		for name, size := range map[string]int{"a": 5000, "longer": 6000} {
 			w.As(7, 8).Write("old/"+name, Contents(name, size))
 			w.Run(func(_ context.Context, a *Archive) (Report, error) {
-				st, err := SeamOf(a).Env.Volume.Attrs(w.Stat("old/" + name).Ino)
-				return Report{}, env.First(err, SeamOf(a).Env.Volume.Release(st.Ino, st.Version, st.Size))
+				st, err := a.Env.Volume.Attrs(w.Stat("old/" + name).Ino)
+				return Report{}, env.First(err, a.Env.Volume.Release(st.Ino, st.Version, st.Size))
 			})
 		}
 		before := w.Stat("old/a")

@@ -32,7 +32,7 @@ func TestEachDestinationHasItsInterval(t *testing.T) {
 			for range 6 {
 				w.Mount.JumpClock(60*day + time.Hour)
 				w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-					return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) error {
+					return Report{}, a.As(ctx, "test", func(own *Parts) error {
 						return own.Tasks.RunIfDue(ctx, "verify")
 					})
 				})

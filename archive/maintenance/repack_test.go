@@ -446,7 +446,7 @@ func TestVerifyReportsDissent(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		w.ArchiveAlone("f", 1000)
 		w.Run(func(_ context.Context, a *Archive) (Report, error) {
-			f, err := SeamOf(a).Inodes.Examine(w.Stat("f").Ino, inode.Brief)
+			f, err := a.Inodes.Examine(w.Stat("f").Ino, inode.Brief)
 			if err != nil {
 				return Report{}, err
 			}
@@ -454,7 +454,7 @@ func TestVerifyReportsDissent(t *testing.T) {
 				return strings.Compare(x.Object, y.Object)
 			})
 			newer.Sum++
-			return Report{}, SeamOf(a).Inodes.ChangeCopy(f.Ino, &newer)
+			return Report{}, a.Inodes.ChangeCopy(f.Ino, &newer)
 		})
 		r, err := w.Attempt(Task("verify"))
 		if err != nil || r.Failed != 1 || !strings.Contains(r.Error, "other contents") {

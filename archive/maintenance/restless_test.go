@@ -190,7 +190,7 @@ func TestReleaseAfterLoss(t *testing.T) {
 		files := loseData(w)
 		wipe(w.Node, WitnessPath, 0)
 		w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-			return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) error { return own.Tasks.NoticeLoss(ctx) })
+			return Report{}, a.As(ctx, "test", func(own *Parts) error { return own.Tasks.NoticeLoss(ctx) })
 		})
 		time.Sleep(30 * time.Second) // the totals lag
 		w.ExpectState(Damaged, "current", "pinned")
@@ -198,7 +198,7 @@ func TestReleaseAfterLoss(t *testing.T) {
 		w.ExpectFault(fmt.Sprintf(" %d in all", count+5))
 
 		w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-			r, err := SeamOf(a).Releaser.Free(ctx, 1<<30)
+			r, err := a.Releaser.Free(ctx, 1<<30)
 			if r.Files > 0 {
 				t.Errorf("an agent releases %d damaged files", r.Files)
 			}

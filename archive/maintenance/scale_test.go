@@ -42,7 +42,7 @@ func newManyObjects(t *testing.T, w *World, n, memory int) *manyObjects {
 	w.EditPolicy(`# verify_rate = "20M"`, `verify_rate = "0"`)
 	w.WriteText("f", "data")
 	w.Run(BackUpOnly, func(_ context.Context, a *Archive) (Report, error) {
-		return Report{}, SeamOf(a).Dir.SetNote("restored", firstInvented+n) // so that walks go that far
+		return Report{}, a.Dir.SetNote("restored", firstInvented+n) // so that walks go that far
 	})
 	if err := m.imitate(w, "f"); err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ func (m *manyObjects) do(name string) {
 	var r Report
 	var err error
 	if name == "restore" {
-		r, err = SeamIn(p).Restore(p.Ctx, []string{Store1, Store2}, time.Time{}, false)
+		r, err = RestoreIn(p.Ctx, p.Env, []string{Store1, Store2}, time.Time{}, false)
 	} else {
 		r, err = RunIn(p, Task(name))
 	}

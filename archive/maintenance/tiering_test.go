@@ -27,7 +27,7 @@ func expectCopiesIn(h *Node, name, want string) {
 	h.T.Helper()
 	var got []string
 	h.Run(func(_ context.Context, a *Archive) (Report, error) {
-		f, err := SeamOf(a).Inodes.Examine(h.Stat(name).Ino, inode.Brief)
+		f, err := a.Inodes.Examine(h.Stat(name).Ino, inode.Brief)
 		if err == nil {
 			for _, c := range f.Copies {
 				got = append(got, c.Destination)
@@ -79,7 +79,7 @@ func TestJobsOfNewerPolicy(t *testing.T) {
 	}
 	take := func(step int) Command {
 		return func(ctx context.Context, a *Archive) (Report, error) {
-			return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) error { return steps[step](own.Copier, ctx) })
+			return Report{}, a.As(ctx, "test", func(own *Parts) error { return steps[step](own.Copier, ctx) })
 		}
 	}
 	for late := 1; late < len(steps); late++ {

@@ -63,7 +63,7 @@ func dumpIn(t *testing.T, p *simtest.Process, h *Node) (sum *WholeSummary, entri
 		t.Fatal(err)
 	}
 	h.Run(func(ctx context.Context, a *Archive) (Report, error) {
-		store, err := SeamOf(a).Destinations.Own(ctx, "copy1")
+		store, err := a.Destinations.Own(ctx, "copy1")
 		if err != nil {
 			return Report{}, err
 		}
@@ -71,7 +71,7 @@ func dumpIn(t *testing.T, p *simtest.Process, h *Node) (sum *WholeSummary, entri
 		if err != nil {
 			return Report{}, err
 		}
-		last := slices.MaxFunc(history.Volumes[SeamOf(a).Env.Volume.Fsid()], catalog.OldestFirst)
+		last := slices.MaxFunc(history.Volumes[a.Env.Volume.Fsid()], catalog.OldestFirst)
 		if err := store.GetJSON(ctx, destination.DumpsPrefix+last.ID+catalog.SummarySuffix, &sum); err != nil {
 			return Report{}, err
 		}
@@ -325,7 +325,7 @@ func TestInterruptedFullPassStartsAgain(t *testing.T) {
 }
 
 func freeOneByte(ctx context.Context, a *Archive) (Report, error) {
-	return AsReport(SeamOf(a).Releaser.Free(ctx, 1))
+	return AsReport(a.Releaser.Free(ctx, 1))
 }
 
 func TestMountConfirmsTheChoiceOfAView(t *testing.T) {
@@ -389,13 +389,13 @@ func TestOnlyAnUrgentSearchReleasesBeforeItsEnd(t *testing.T) {
 			}
 		}
 		slowly(func(ctx context.Context, a *Archive) (Report, error) {
-			space, err := SeamOf(a).Env.Volume.Space()
+			space, err := a.Env.Volume.Space()
 			if err != nil {
 				return Report{}, err
 			}
-			marks := &SeamOf(a).Dir.Policy().Release
+			marks := &a.Dir.Policy().Release
 			marks.High, marks.Low = 0, 100*float64(space.Used-1<<20)/float64(space.Total)
-			_, err = SeamOf(a).Releaser.ToWatermark(ctx)
+			_, err = a.Releaser.ToWatermark(ctx)
 			return Report{}, err
 		})
 		w.ExpectState(Released, "best")

@@ -261,7 +261,7 @@ func TestHealingSurvivesDeaths(t *testing.T) {
 				return do()
 			})
 			_, _ = RunIn(p, func(ctx context.Context, a *Archive) (Report, error) {
-				return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) error { return own.Recaller.HealFound(ctx) })
+				return Report{}, a.As(ctx, "test", func(own *Parts) error { return own.Recaller.HealFound(ctx) })
 			})
 			if wasKilled = calls.Load() >= n/2; n%2 == 1 {
 				w.Vol.PowerCut()

@@ -38,14 +38,14 @@ type heldJob struct {
 func withHeldJob(w *World, fn func(*heldJob)) {
 	w.Write("f", Contents("f", 1000))
 	w.Run(RunNow, Release("f"), func(ctx context.Context, a *Archive) (Report, error) {
-		return Report{}, SeamOf(a).As(ctx, "stage", func(own Seam) error {
-			st, err := SeamOf(a).Env.Volume.Lookup(format.RootIno, "f")
+		return Report{}, a.As(ctx, "stage", func(own *Parts) error {
+			st, err := a.Env.Volume.Lookup(format.RootIno, "f")
 			if err != nil {
 				return err
 			}
 			h := &heldJob{Worker: own.Worker, inos: []format.Ino{st.Ino}}
 			spec := state.JobSpec{Kind: state.RecallJob, Group: state.GatewayGroup,
-				Due: SeamOf(a).Env.Now().Add(time.Minute)}
+				Due: a.Env.Now().Add(time.Minute)}
 			jobs, err := h.Hold(spec, h.inos)
 			if err == nil {
 				h.job = jobs[0]
@@ -155,7 +155,7 @@ func TestJobIsListedOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			p := w.Process()
-			a, err := SeamIn(p).Open()
+			a, err := OpenIn(p.Env)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -167,7 +167,7 @@ func TestJobIsListedOnce(t *testing.T) {
 				}
 				return do()
 			})
-			if jobs, err := SeamOf(a).Queue.All(state.RecallJob); err != nil || len(jobs) != 1 {
+			if jobs, err := a.Queue.All(state.RecallJob); err != nil || len(jobs) != 1 {
 				t.Errorf("%d jobs, %v", len(jobs), err)
 			}
 		})

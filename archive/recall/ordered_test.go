@@ -46,7 +46,7 @@ func awaitRecallJobs(h *Node, limit time.Duration) {
 	h.T.Helper()
 	h.Await("the jobs", limit, func() bool {
 		left := h.Run(func(ctx context.Context, a *Archive) (Report, error) {
-			jobs, err := SeamOf(a).Queue.Snapshot(ctx, state.RecallJob)
+			jobs, err := a.Queue.Snapshot(ctx, state.RecallJob)
 			return Report{Objects: int64(len(jobs))}, err
 		})
 		return left.Objects == 0

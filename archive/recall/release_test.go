@@ -131,7 +131,7 @@ func (x *trial) eraseDevice() {
 func (x *trial) noticeLoss() {
 	x.WriteAt(WitnessPath, make([]byte, 4096), 0)
 	x.Run(func(ctx context.Context, a *Archive) (Report, error) {
-		return Report{}, SeamOf(a).As(ctx, "test", func(s Seam) error { return s.Tasks.NoticeLoss(ctx) })
+		return Report{}, a.As(ctx, "test", func(s *Parts) error { return s.Tasks.NoticeLoss(ctx) })
 	})
 	x.isMarked = true
 }
@@ -180,7 +180,7 @@ func daemonAllows(h *Node, name string) bool {
 func (x *trial) release(way string) string {
 	ino := x.Stat(way).Ino
 	reads := x.countReads(func(ctx context.Context, a *Archive) (_ Report, err error) {
-		switch r := SeamOf(a).Releaser; way {
+		switch r := a.Releaser; way {
 		case "command":
 			return Release(way)(ctx, a)
 		case "user":
@@ -370,7 +370,7 @@ func TestInitJudgesThePlaces(t *testing.T) {
 			if _, err := Initialize(p.Ctx, p.Env, c.addresses, false); err != nil {
 				t.Fatal(err)
 			}
-			_, notices, err := SeamIn(w.Process()).Faults(t.Context())
+			_, notices, err := FaultsIn(t.Context(), w.Process().Env)
 			for _, said := range []string{p.Log(), fmt.Sprint(notices)} {
 				hasWarned := strings.Contains(said, "count as one")
 				if err != nil || !strings.Contains(said, c.want) || hasWarned != (c.want != "") {

@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
+	"scoutfs/archive/recall"
 	"scoutfs/archive/state"
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
@@ -43,8 +44,12 @@ func queueAs(request string, names ...string) Command {
 		if err != nil {
 			return Report{}, err
 		}
-		return p.Report, SeamOf(a).As(ctx, "stage", func(own Seam) error {
-			return own.Submit(ctx, request, p)
+		batch, err := recall.Find(ctx, a.Env, a.Inodes, paths, new(Report))
+		if err != nil {
+			return Report{}, err
+		}
+		return p.Report, a.As(ctx, "stage", func(own *Parts) error {
+			return own.Recaller.Submit(ctx, request, batch)
 		})
 	}
 }
@@ -135,8 +140,8 @@ func TestShortJobsShareAListing(t *testing.T) {
 			return r.hook(c, do)
 		})
 		_, err := RunIn(p, func(ctx context.Context, a *Archive) (Report, error) {
-			return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) (err error) {
-				spec := state.JobSpec{Kind: state.RecallJob, Group: "old", Due: SeamOf(a).Env.Now(),
+			return Report{}, a.As(ctx, "test", func(own *Parts) (err error) {
+				spec := state.JobSpec{Kind: state.RecallJob, Group: "old", Due: a.Env.Now(),
 					Destination: "copy1"}
 				for _, name := range names {
 					err = env.First(err, own.Worker.Add(spec, []format.Ino{w.Stat(name).Ino}))

@@ -188,7 +188,7 @@ func TestOneColdCopyIsFetched(t *testing.T) {
 					return do()
 				})
 				go RunIn(p, func(ctx context.Context, a *Archive) (Report, error) { //nolint:errcheck // it is killed
-					return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) error {
+					return Report{}, a.As(ctx, "test", func(own *Parts) error {
 						return own.Recaller.ServeWaiters(ctx)
 					})
 				})

@@ -23,7 +23,7 @@ func trialAt(h *Node, at time.Time, keys *sealed.Ring) (*Node, error) {
 	restored := h.EmptyVolume("trial")
 	p := restored.WithKeys(keys)
 	defer p.Kill()
-	return restored, FailureOf(SeamIn(p).Restore(p.Ctx, []string{Store2}, at, false))
+	return restored, FailureOf(RestoreIn(p.Ctx, p.Env, []string{Store2}, at, false))
 }
 
 func mustTrialAt(h *Node, at time.Time, keys *sealed.Ring) *Node {
@@ -38,8 +38,8 @@ func mustTrialAt(h *Node, at time.Time, keys *sealed.Ring) *Node {
 // backdated runs a command with a clock that is half an hour late.
 func backdated(c Command) Command {
 	return func(ctx context.Context, a *Archive) (Report, error) {
-		now := SeamOf(a).Env.Now
-		SeamOf(a).Env.Now = func() time.Time { return now().Add(-time.Hour / 2) }
+		now := a.Env.Now
+		a.Env.Now = func() time.Time { return now().Add(-time.Hour / 2) }
 		return c(ctx, a)
 	}
 }
@@ -189,7 +189,7 @@ func TestTakeOverWithoutNewerKey(t *testing.T) {
 				case "restore --at":
 					h = w.EmptyVolume("new")
 					p := h.WithKeys(old)
-					if err := FailureOf(SeamIn(p).Restore(p.Ctx, []string{Store2}, at, true)); err != nil {
+					if err := FailureOf(RestoreIn(p.Ctx, p.Env, []string{Store2}, at, true)); err != nil {
 						t.Fatal(err)
 					}
 				case "restore":

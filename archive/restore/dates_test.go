@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	. "scoutfs/archive"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
@@ -55,7 +56,7 @@ func restoreBy(h *Node, dates env.Dates, at time.Time, keys *sealed.Ring, from .
 	p := h.WithKeys(keys)
 	defer p.Kill()
 	p.Env.Dates = dates
-	err := FailureOf(SeamIn(p).Restore(p.Ctx, from, at, false))
+	err := FailureOf(RestoreIn(p.Ctx, p.Env, from, at, false))
 	return p.Log(), err
 }
 
@@ -188,7 +189,7 @@ func TestUnreadableRivalIsNoAgreement(t *testing.T) {
 				}
 				return do()
 			})
-			if FailureOf(SeamIn(p).Restore(p.Ctx, []string{mirrorAddress}, at, false)) == nil {
+			if FailureOf(RestoreIn(p.Ctx, p.Env, []string{mirrorAddress}, at, false)) == nil {
 				t.Errorf("the restore succeeds without %s", key)
 			}
 			p.Kill()

@@ -70,7 +70,7 @@ func TestMissingExactContentsStopTheTakeOver(t *testing.T) {
 			}
 			return nil
 		}, func(p *simtest.Process) (Report, error) {
-			return SeamIn(p).Restore(p.Ctx, []string{Store1, Store2}, NoTime, true)
+			return RestoreIn(p.Ctx, p.Env, []string{Store1, Store2}, NoTime, true)
 		}).ExpectFailures(1).ExpectLogged("cannot bring back its last exact contents", "home/db")
 		w.Run(Task("dump")) // the old volume still owns the destinations
 	})

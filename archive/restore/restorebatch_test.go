@@ -200,7 +200,7 @@ func TestInterruptedBatch(t *testing.T) {
 				}
 				return err
 			})
-			_, _ = SeamIn(p).Restore(p.Ctx, []string{Store1}, time.Time{}, false) // it may be killed
+			_, _ = RestoreIn(p.Ctx, p.Env, []string{Store1}, time.Time{}, false) // it may be killed
 			p.Kill()
 			if c.name == "power cut" {
 				h = h.Another("rebooted")

@@ -24,7 +24,7 @@ func (r *simRun) refillStep() {
 		r.world.Store1.Remove(key)
 	}
 	prepare := func(ctx context.Context, a *Archive) (Report, error) {
-		_, err := Initialize(ctx, SeamOf(a).Env, nil, false)
+		_, err := Initialize(ctx, a.Env, nil, false)
 		return Report{}, err
 	}
 	markLost := func(ctx context.Context, a *Archive) (Report, error) {

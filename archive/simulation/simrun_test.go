@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "scoutfs/archive"
 	"scoutfs/archive/env"
 	"scoutfs/archive/sealed"
 	. "scoutfs/tests/rig/archiverig"
@@ -239,7 +240,7 @@ func (r *simRun) keepAgent(m *simMachine, isWanted func() bool) {
 	for ; r.ctx.Err() == nil && isWanted(); _ = env.Sleep(r.ctx, 2*time.Second) {
 		p := r.process("agent", m, m.host())
 		stop := context.AfterFunc(r.ctx, p.Kill)
-		a, err := SeamIn(p).Open()
+		a, err := OpenIn(p.Env)
 		if err == nil {
 			err = a.Run(p.Ctx)
 		}

@@ -242,7 +242,7 @@ func (r *simRun) tierStep() {
 // eachCopy calls fn for the copies that files record, unless the host crashes.
 func (r *simRun) eachCopy(fn func(*inode.File, *container.Copy)) {
 	_, _ = r.a.host().Attempt(func(ctx context.Context, a *Archive) (report Report, _ error) {
-		return report, SeamOf(a).Inodes.Walk(ctx, []string{Mounted(".")}, inode.Brief, (*env.Report)(&report),
+		return report, a.Inodes.Walk(ctx, []string{Mounted(".")}, inode.Brief, (*env.Report)(&report),
 			func(_ string, f *inode.File) error {
 				for i := range f.Copies {
 					fn(f, &f.Copies[i])
@@ -291,7 +291,7 @@ func (r *simRun) takeOverStep() {
 	for before, tries := -1, 0; before < r.countFired() && (before < 0 || FailureOf(report, err) != nil); {
 		before = r.countFired()
 		p := r.process("restore", nil, heir)
-		report, err = SeamIn(p).Restore(p.Ctx, []string{Store1, r.second}, time.Time{}, true)
+		report, err = RestoreIn(p.Ctx, p.Env, []string{Store1, r.second}, time.Time{}, true)
 		p.Kill()
 		r.locked(func() { r.notef("restore: %v", FailureOf(report, err)) })
 		// The old agents still run.

@@ -76,7 +76,7 @@ func (o *jobOutage) play(t *testing.T, w *World) {
 	w.Await("the end of all jobs", time.Minute, func() bool {
 		var jobs []*state.Job
 		w.Run(func(ctx context.Context, a *Archive) (_ Report, err error) {
-			jobs, err = SeamOf(a).Queue.Snapshot(ctx, "")
+			jobs, err = a.Queue.Snapshot(ctx, "")
 			return Report{}, err
 		})
 		return len(jobs) == 0

@@ -71,7 +71,7 @@ func queueJobs(w *World, n int) {
 		w.WriteText(fmt.Sprint(i), "text")
 	}
 	w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-		return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) error {
+		return Report{}, a.As(ctx, "test", func(own *Parts) error {
 			if err := own.Worker.CatchUp(ctx); err != nil {
 				return err
 			}

@@ -66,7 +66,7 @@ func (h *Node) ExpectFailure(c Command, text string) {
 
 // BackUpOnly is runNow without the maintenance, which would heal files and write a dump.
 func BackUpOnly(ctx context.Context, a *archive.Archive) (r archive.Report, _ error) {
-	err := archive.SeamOf(a).As(ctx, "test", func(own archive.Seam) error {
+	err := a.As(ctx, "test", func(own *archive.Parts) error {
 		return own.Copier.Backup(ctx, true, (*env.Report)(&r))
 	})
 	return r, err

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"scoutfs/archive"
 	"scoutfs/archive/past"
 	"scoutfs/tests/rig/simtest"
 )
@@ -27,7 +28,7 @@ func (h *Node) BrowseIn(p *simtest.Process, mayFetch bool, addresses ...string) 
 	p.Env.Spill.Memory = 0
 	b := Browsing{T: h.T, Cost: CostOf(p), Process: p}
 	var err error
-	if b.Library, err = SeamIn(p).OpenPast(p.Ctx, addresses, mayFetch); err != nil {
+	if b.Library, err = archive.OpenPast(p.Ctx, p.Env, addresses, mayFetch); err != nil {
 		h.T.Fatal(err)
 	}
 	return b

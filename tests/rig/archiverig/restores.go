@@ -125,7 +125,7 @@ func LiveHeap() int64 {
 // TakingOver is `init --take-over`, with or without --abandon.
 func TakingOver(abandon bool) Command {
 	return func(ctx context.Context, a *archive.Archive) (archive.Report, error) {
-		_, err := archive.SeamOf(a).Init(ctx, nil, archive.Storage{}, true, abandon)
+		_, err := archive.InitIn(ctx, a.Env, nil, archive.Storage{}, true, abandon)
 		return archive.Report{}, err
 	}
 }
@@ -300,7 +300,7 @@ func Watched(h *Node, hook BeforeCall, fn func(*simtest.Process) (archive.Report
 // RestoreInto restores into the volume of a node, and watches the calls.
 func RestoreInto(h *Node, hook BeforeCall, addresses ...string) *RestoreRun {
 	return Watched(h, hook, func(p *simtest.Process) (archive.Report, error) {
-		return SeamIn(p).Restore(p.Ctx, addresses, time.Time{}, false)
+		return archive.RestoreIn(p.Ctx, p.Env, addresses, time.Time{}, false)
 	})
 }
 
@@ -409,7 +409,7 @@ func Versions(name string, list *[]*archive.Version) Command {
 func (h *Node) RestoreAt(at time.Time, takeOver bool) (archive.Report, error) {
 	p := h.Process()
 	defer p.Kill()
-	return SeamIn(p).Restore(p.Ctx, []string{Store1, Store2}, at, takeOver)
+	return archive.RestoreIn(p.Ctx, p.Env, []string{Store1, Store2}, at, takeOver)
 }
 
 // MayRead reports whether the modes on a path let a user without groups read a file. The simulated

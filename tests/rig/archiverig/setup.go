@@ -45,7 +45,7 @@ func (h *Node) DryRun(fn func(context.Context, *archive.DryRun) (archive.Preview
 	p := h.Process()
 	defer p.Kill()
 	h.AllowOnlyReads(p)
-	d, err := SeamIn(p).OpenDryRun()
+	d, err := archive.OpenDryRunIn(p.Env)
 	if err != nil {
 		h.T.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func (h *Node) LoseState() {
 func (h *Node) PolicyInForce() (p *policy.Policy) {
 	h.T.Helper()
 	h.Run(func(_ context.Context, a *archive.Archive) (archive.Report, error) {
-		p = archive.SeamOf(a).Dir.Policy()
+		p = a.Dir.Policy()
 		return archive.Report{}, nil
 	})
 	return p
@@ -115,7 +115,7 @@ func (h *Node) PolicyInForce() (p *policy.Policy) {
 func (h *Node) TryFaults() ([]archive.Fault, error) {
 	p := h.Process()
 	defer p.Kill()
-	faults, _, err := SeamIn(p).Faults(p.Ctx)
+	faults, _, err := archive.FaultsIn(p.Ctx, p.Env)
 	return faults, err
 }
 
@@ -173,7 +173,7 @@ func Initialize(ctx context.Context, e *env.Env, addresses []string, takeOver bo
 func InitializeWith(
 	ctx context.Context, e *env.Env, addresses []string, takeOver bool, s archive.Storage,
 ) (string, error) {
-	return archive.Seam{Env: e}.Init(ctx, addresses, s, takeOver, false)
+	return archive.InitIn(ctx, e, addresses, s, takeOver, false)
 }
 
 // PlainKey returns a key without the suffixes of compression and encryption.
@@ -210,7 +210,7 @@ func (h *Node) InitSaving(s archive.Storage, addresses ...string) *sealed.Ring {
 func (h *Node) RestoreWithKeys(keys *sealed.Ring, takeOver bool, addresses ...string) (archive.Report, error) {
 	p := h.WithKeys(keys)
 	defer p.Kill()
-	return SeamIn(p).Restore(p.Ctx, addresses, time.Time{}, takeOver)
+	return archive.RestoreIn(p.Ctx, p.Env, addresses, time.Time{}, takeOver)
 }
 
 // BareWorld returns a volume without an archive.
@@ -278,7 +278,7 @@ func (w *World) Released(names ...string) {
 func SearchBy(uid uint32, op, path string, at time.Time, to string, found *SearchResult) Command {
 	return func(ctx context.Context, a *archive.Archive) (_ archive.Report, err error) {
 		s := &users.Search{Mount: []byte("/view"), Path: []byte(path), At: at, To: []byte(to)}
-		*found, err = archive.SeamOf(a).SearchAs(ctx, uid, []uint32{uid}, op, s)
+		*found, err = a.SearchAs(ctx, uid, []uint32{uid}, op, s)
 		return found.Report, err
 	}
 }

@@ -104,7 +104,7 @@ func FillUp(s *simtest.Store, free int64) {
 func (h *Node) Findings() (list []recall.Finding) {
 	h.T.Helper()
 	h.Run(func(_ context.Context, a *archive.Archive) (_ archive.Report, err error) {
-		list, err = recall.Findings(archive.SeamOf(a).Env, archive.SeamOf(a).Dir)
+		list, err = recall.Findings(a.Env, a.Dir)
 		return archive.Report{}, err
 	})
 	return list

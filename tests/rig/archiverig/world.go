@@ -180,9 +180,6 @@ func Undelete(name string) Command {
 	}
 }
 
-// SeamIn returns the commands that a process runs without an open archive.
-func SeamIn(p *simtest.Process) archive.Seam { return archive.Seam{Env: p.Env} }
-
 // AsReport turns the results of a part into those of a command.
 func AsReport(r env.Report, err error) (archive.Report, error) { return archive.Report(r), err }
 
@@ -194,7 +191,7 @@ func RunIn(p *simtest.Process, c Command) (archive.Report, error) {
 	ctx, cancel := context.WithTimeout(p.Ctx, CommandLimit)
 	defer cancel()
 	defer p.Kill()
-	a, err := SeamIn(p).Open()
+	a, err := archive.OpenIn(p.Env)
 	if err != nil {
 		return archive.Report{}, err
 	}
@@ -243,7 +240,7 @@ func (h *Node) StartAgentIn(p *simtest.Process) *RunningAgent {
 		defer close(g.done)
 		defer p.Kill()
 		var a *archive.Archive
-		if a, g.err = SeamIn(p).Open(); g.err == nil {
+		if a, g.err = archive.OpenIn(p.Env); g.err == nil {
 			g.err = a.Run(ctx)
 		}
 	}()
@@ -314,7 +311,7 @@ func (h *Node) Await(what string, limit time.Duration, holds func() bool) {
 func (h *Node) TryRestore(takeOver bool, addresses ...string) (archive.Report, error) {
 	p := h.Process()
 	defer p.Kill()
-	return SeamIn(p).Restore(p.Ctx, addresses, time.Time{}, takeOver)
+	return archive.RestoreIn(p.Ctx, p.Env, addresses, time.Time{}, takeOver)
 }
 
 // Restore restores into a new volume, which must succeed, and returns its host.
