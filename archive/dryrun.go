@@ -10,18 +10,6 @@ import (
 	"scoutfs/archive/state"
 )
 
-// Preview is the report that a command would give.
-type Preview struct {
-	Report
-	// Unchecked counts the files for which the real command reads a copy first, which a dry run
-	// does not. The report assumes that these copies are good.
-	Unchecked int64 `json:"unchecked"`
-}
-
-func previewed(p env.Preview, err error) (Preview, error) {
-	return Preview{p.Report, p.Unchecked}, err
-}
-
 // DryRun says what commands would do. It changes nothing in the volume or in a destination, and
 // asks no store to fetch a cold object. Its methods run one at a time.
 type DryRun struct{ archive *Archive }
@@ -53,11 +41,11 @@ func (d *DryRun) Close() { d.archive.Close() }
 // Release reports what [Archive.Release] would release. It cannot tell that a file is a running
 // program or has a lease.
 func (d *DryRun) Release(ctx context.Context, paths []string) (Preview, error) {
-	return previewed(d.archive.Releaser.Preview(ctx, paths))
+	return d.archive.Releaser.Preview(ctx, paths)
 }
 
 // Repack reports what the task repack would move and delete, if all destinations have room.
 func (d *DryRun) Repack(ctx context.Context, o TaskOptions) (Preview, error) {
 	a := d.archive
-	return previewed(maintenance.PreviewRepack(ctx, a.Env, a.Dir, a.Destinations, a.Inodes, o))
+	return maintenance.PreviewRepack(ctx, a.Env, a.Dir, a.Destinations, a.Inodes, o)
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"io"
 
-	"scoutfs/archive/activity"
 	"scoutfs/archive/users"
 )
 
@@ -41,8 +40,6 @@ var (
 func (u *User) Conn() io.Writer { return u.conn }
 
 func (u *User) Call(ctx context.Context, q *UserRequest) (any, error) { return u.call(ctx, q) }
-
-func (m *Meter) Inner() *activity.Meter { return &m.meter }
 
 // ServeOnlyUsers is an agent that does no jobs.
 func (a *Archive) ServeOnlyUsers(ctx context.Context, l users.Listener, maxFiles int64) error {

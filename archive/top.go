@@ -156,35 +156,11 @@ func (u *User) Top(ctx context.Context) (*Activity, error) {
 	return r.Activity, nil
 }
 
-// Meter tells how far a command has come. Any goroutine may read it while the command runs.
-type Meter struct{ meter activity.Meter }
-
-// NewMeter returns a meter for [Options]. With wantsTotal, verify and scrub also count their files,
-// beside their work, and the wait for a recall asks the workers for their bytes.
-func NewMeter(wantsTotal bool) *Meter { return &Meter{activity.Meter{IsShown: wantsTotal}} }
-
-// Progress is the reading of a [Meter]. The totals are 0 while they are unknown. Bytes count once
-// for each destination, and files only once.
-type Progress struct{ Files, Bytes, TotalFiles, TotalBytes int64 }
-
-// Read returns the present progress.
-func (m *Meter) Read() Progress {
-	done, total := m.meter.Read()
-	return Progress{done.Files, done.Bytes, total.Files, total.Bytes}
-}
-
-// Distinct returns the files of which a copy was written, verified or restored by a drill. Unlike a
-// [Report], it counts a file once, however many destinations it has.
-func (m *Meter) Distinct() (files, bytes int64) {
-	a := m.meter.Distinct()
-	return a.Files, a.Bytes
-}
-
 // newEnv returns the surroundings of a command. v may be nil.
 func newEnv(v env.Volume, o Options) *env.Env {
 	e := env.New(v, o.Log, o.Progress)
 	if o.Meter != nil {
-		e.Meter = &o.Meter.meter
+		e.Meter = o.Meter
 		report := e.Progress
 		e.Progress = func(n int64) {
 			e.Meter.Advance(n)

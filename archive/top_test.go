@@ -112,9 +112,9 @@ func TestTopSaysWhatIsWaitedFor(t *testing.T) {
 // readings runs a command, and reads its meter each second.
 func readings(h *Node, c Command) (list []Progress, m *Meter) {
 	h.T.Helper()
-	m = NewMeter(true)
+	m = &Meter{IsShown: true}
 	p := h.Process()
-	p.Env.Meter = m.Inner()
+	p.Env.Meter = m
 	p.Env.Progress = p.Env.Meter.Advance
 	done := make(chan error)
 	go func() { done <- FailureOf(RunIn(p, c)) }()

@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"scoutfs/archive/activity"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
@@ -15,6 +16,15 @@ import (
 
 // Report is the outcome of a task.
 type Report = env.Report
+
+// Preview is the report that a command would give.
+type Preview = env.Preview
+
+// Meter tells how far a command has come. Any goroutine may read it while the command runs.
+type Meter = activity.Meter
+
+// Progress is the reading of a [Meter].
+type Progress = activity.Progress
 
 // TaskOptions are the settings of [Archive.Task]. The zero value is the default.
 type TaskOptions = maintenance.Options

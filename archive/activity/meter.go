@@ -132,9 +132,13 @@ func (m *Meter) Set(done, total Amount) {
 	})
 }
 
-// Read returns the progress. The total is zero while it is unknown. The bytes are those of all
-// steps.
-func (m *Meter) Read() (done, total Amount) {
+// Progress is the reading of a [Meter]. The totals are 0 while they are unknown. Bytes count once
+// for each destination, and files only once.
+type Progress struct{ Files, Bytes, TotalFiles, TotalBytes int64 }
+
+// Read returns the present progress.
+func (m *Meter) Read() Progress {
+	var done, total Amount
 	m.change(func() {
 		done = m.steps.done()
 		if !m.isCounted || m.expected.Files == 0 {
@@ -145,13 +149,14 @@ func (m *Meter) Read() (done, total Amount) {
 		stepsOfFile := float64(m.expected.Files) / float64(total.Files)
 		done = Amount{min(int64(float64(done.Files)/stepsOfFile), total.Files), min(done.Bytes, total.Bytes)}
 	})
-	return done, total
+	return Progress{done.Files, done.Bytes, total.Files, total.Bytes}
 }
 
 // Distinct returns the files that have a finished step, each of them once.
-func (m *Meter) Distinct() (files Amount) {
-	m.change(func() { files = m.finishedFiles.Amount })
-	return files
+func (m *Meter) Distinct() (files, bytes int64) {
+	var a Amount
+	m.change(func() { a = m.finishedFiles.Amount })
+	return a.Files, a.Bytes
 }
 
 // Request follows a recall that several workers share.

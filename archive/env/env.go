@@ -199,6 +199,14 @@ type Report struct {
 	Error   string    `json:"error,omitempty"` // the first failure
 }
 
+// Preview is the report that a command would give.
+type Preview struct {
+	Report
+	// Unchecked counts the files for which the real command reads a copy first, which a dry run
+	// does not. The report assumes that these copies are good.
+	Unchecked int64 `json:"unchecked"`
+}
+
 // Add adds the counts of part to a report. Many goroutines may call it and [Env.Fail] at once.
 func (e *Env) Add(r *Report, part Report) {
 	e.reports.Lock()

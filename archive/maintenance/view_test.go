@@ -325,7 +325,7 @@ func TestInterruptedFullPassStartsAgain(t *testing.T) {
 }
 
 func freeOneByte(ctx context.Context, a *Archive) (Report, error) {
-	return AsReport(a.Releaser.Free(ctx, 1))
+	return a.Releaser.Free(ctx, 1)
 }
 
 func TestMountConfirmsTheChoiceOfAView(t *testing.T) {

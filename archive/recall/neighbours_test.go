@@ -111,7 +111,7 @@ func TestNeighboursAreNotInUse(t *testing.T) {
 		_ = agent.Stop()
 		w.Sync()
 		r := w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-			return AsReport(a.Releaser.Free(ctx, 1<<20))
+			return a.Releaser.Free(ctx, 1<<20)
 		})
 		if r.Files != 3 || online(w.Node, names[:2]) != 2 {
 			t.Errorf("%d files were released", r.Files)
@@ -262,7 +262,7 @@ func TestReadersTakeTurns(t *testing.T) {
 // not grow with the files of a batch.
 func TestRequestsForManyFiles(t *testing.T) {
 	free := func(ctx context.Context, a *Archive) (Report, error) {
-		return AsReport(a.Releaser.Free(ctx, 1<<30))
+		return a.Releaser.Free(ctx, 1<<30)
 	}
 	for _, files := range []int{3, 40} {
 		Simulate(t, func(t *testing.T, w *World) {

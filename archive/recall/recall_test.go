@@ -217,7 +217,7 @@ func TestWatermark(t *testing.T) {
 		})
 		time.Sleep(2 * time.Minute)
 		w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-			return AsReport(a.Releaser.Free(ctx, 1))
+			return a.Releaser.Free(ctx, 1)
 		})
 		w.ExpectState(Released, "idle")
 		w.ExpectState(Releasable, "read", "recalled")
@@ -244,7 +244,7 @@ func TestRecallCountsAsUse(t *testing.T) {
 			w.Run(RunNow, Release("old"), Stage("old"))
 			time.Sleep(pause)
 			w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-				return AsReport(a.Releaser.Free(ctx, 300_000))
+				return a.Releaser.Free(ctx, 300_000)
 			})
 			w.ExpectState(Released, used...)
 			w.ExpectState(Releasable, staged...)

@@ -105,7 +105,7 @@ func (a *archiveCall) startLog(w io.Writer) (stop func()) {
 	isService := isAgent || a.c.Name() == "mount"
 	isWatched := isTerminal(w) && !isService
 	if !isAgent {
-		a.options.Meter = archive.NewMeter(isWatched)
+		a.options.Meter = &archive.Meter{IsShown: isWatched}
 	}
 	if isWatched {
 		a.console = &console{w: w, printed: make(map[string]bool)}

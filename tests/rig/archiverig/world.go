@@ -18,7 +18,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"scoutfs/archive"
-	"scoutfs/archive/env"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testvolume"
 )
@@ -179,9 +178,6 @@ func Undelete(name string) Command {
 		return a.Undelete(ctx, Mounted(name), false, func(string) {})
 	}
 }
-
-// AsReport turns the results of a part into those of a command.
-func AsReport(r env.Report, err error) (archive.Report, error) { return archive.Report(r), err }
 
 // CommandLimit stops a command that would never finish.
 const CommandLimit = 12 * time.Hour
