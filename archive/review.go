@@ -201,7 +201,7 @@ func (a *Archive) formerDestinations(ctx context.Context, p *policy.Policy) (lis
 	if err != nil {
 		return nil, err
 	}
-	counts, err := a.Destinations.Verifications() // release 0.2 notes no uses
+	counts, err := a.Destinations.Verifications() // an archive of release 0.2 has no notes of uses
 	if err != nil {
 		return nil, err
 	}

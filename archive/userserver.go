@@ -44,7 +44,7 @@ const (
 	opCancel  = "cancel"
 	opTop     = "top"
 	opRelease = "release"
-	// A dry run is an operation of its own, since an older agent would ignore a field and release.
+	// A dry run is an operation of its own, so that no agent can take it for a release.
 	opPreview = "preview-release"
 )
 
@@ -170,8 +170,8 @@ func (u *userSession) do(ctx context.Context, q *userRequest, r *userReply) (err
 	case u.isLost.Load():
 		return errAgentLost
 	case q == nil:
-		// An older daemon would return a stored xattr, which a user can set without reading the
-		// file.
+		// Only a mount that computes proofs may be trusted. Any other would return a stored xattr,
+		// which a user can set without reading the file.
 		if _, err := u.proofOf(u.Dir.Ino()); err != nil {
 			return fmt.Errorf("the mount cannot tell the agent what you may read: ask the administrator "+
 				"to run 'scoutfs upgrade': %w", err)

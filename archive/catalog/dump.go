@@ -26,8 +26,8 @@ const (
 	SummarySuffix = destination.SummarySuffix
 )
 
-// A few compressed bytes can stand for any amount of memory, so a reader has limits. Release
-// 0.2 wrote all xattrs of an inode, and 125 MiB of them take 167 MiB in a line.
+// A few compressed bytes can stand for any amount of memory, so a reader has limits. Dumps of
+// release 0.2 have all xattrs of an inode, and 125 MiB of them take 167 MiB in a line.
 const (
 	maxWindow = 32 << 20 // bytes; writers use 1 MiB
 	maxLine   = 256 << 20

@@ -57,11 +57,11 @@ type guideHeader struct {
 	DumpSize int64      `json:"dump_size"` // the size of the object with the dump's entries
 	Frames   uint64     `json:"frames"`    // the first pieces are those of the dump
 	Root     spill.Root `json:"root"`
-	// First is the least ID of those objects that have entries. Releases up to 0.4 write neither
-	// that nor the records of orphans.
+	// First is the least ID of those objects that have entries. Guides of releases up to 0.4 have
+	// neither that nor the records of orphans.
 	First string `json:"first,omitempty"`
 	// List is the place of the IDs of the objects whose entries the guide knows, one on each line.
-	// Releases up to 0.4 have these in Objects instead.
+	// Guides of releases up to 0.4 have these in Objects instead.
 	List    container.Span `json:"list,omitzero"`
 	Objects []string       `json:"objects,omitempty"`
 }
@@ -228,7 +228,8 @@ func (tl *Timeline) warnOfGuide(name, id string, err error) {
 		"destination", name, "dump", id, "err", err)
 }
 
-// DeleteStrayGuides deletes the guides whose dumps are gone. Release 0.2 deletes only dumps.
+// DeleteStrayGuides deletes the guides whose dumps are gone. Repacks of release 0.2 have left such
+// guides.
 func DeleteStrayGuides(ctx context.Context, store destination.Store, mayDelete func() error) error {
 	list, err := store.List(ctx, destination.GuidesPrefix) // first, since a guide is written last
 	if err != nil {

@@ -88,7 +88,7 @@ const headBytes = 16 << 10
 
 // ReadHead is [ReadSummary] that may leave the lists unread, and so does not notice their damage.
 func ReadHead(ctx context.Context, s destination.Store, id string) (*Summary, error) {
-	if summaryInID(id) != nil { // an earlier release may have fields after the lists
+	if summaryInID(id) != nil { // summaries of releases up to 0.4 may have fields after the lists
 		b, err := s.Get(ctx, destination.SummaryKey(id), 0, headBytes)
 		if err != nil {
 			return nil, err
@@ -139,7 +139,7 @@ func decodeSummary(in io.Reader, id string, v visitor) (*Summary, error) {
 	r.members(func(field string) {
 		switch strings.ToLower(field) {
 		case "live":
-			r.members(func(name string) { v.readLive(r, container.Unalias(name)) }) // release 0.2 writes aliases
+			r.members(func(name string) { v.readLive(r, container.Unalias(name)) }) // 0.2 has stored aliases
 		case "covered":
 			r.members(func(name string) { v.readCovered(r, name, sum) })
 		default:

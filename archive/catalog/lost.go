@@ -145,8 +145,8 @@ func searchObjects(
 	return err
 }
 
-// LostMarker returns the names that the marker of a store had. Releases up to 0.3 keep that of the
-// archive nowhere else. Both are empty if the store shows no sign of an archive.
+// LostMarker returns the names that the marker of a store had. Destinations of releases up to 0.3
+// have that of the archive nowhere else. Both are empty if the store shows no sign of an archive.
 func LostMarker(ctx context.Context, s destination.Store) (destination.Marker, error) {
 	l := lineage{store: s}
 	err := l.read(ctx)

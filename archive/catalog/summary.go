@@ -18,8 +18,8 @@ import (
 	"scoutfs/format"
 )
 
-// Summary describes a dump. Its object also has [Lists], which are too long for memory. Release 0.2
-// neither writes nor reads the fields after Policy.
+// Summary describes a dump. Its object also has [Lists], which are too long for memory. Summaries
+// of release 0.2 lack the fields after Policy.
 type Summary struct {
 	ID         string        `json:"id"`
 	Generation container.Sum `json:"fsid"`
@@ -30,7 +30,7 @@ type Summary struct {
 	Policy     string        `json:"policy"`
 
 	// Uptime is of the writer's host at the end of the dump. It tells a repack the age of the dump
-	// even if the time of day has jumped. Release 0.2 does not write it.
+	// even if the time of day has jumped. Summaries of release 0.2 lack it.
 	Uptime env.Uptime `json:"uptime,omitzero"`
 
 	// Unreadable has the numbers of all inodes that the dump may lack because they could not be
@@ -47,7 +47,7 @@ type Summary struct {
 	// may show any change before End.
 	End time.Time `json:"end,omitzero"`
 
-	// Projects has the limits of projects. Releases up to 0.3 do not write it.
+	// Projects has the limits of projects. Summaries of releases up to 0.3 lack it.
 	Projects []quota.Saved `json:"projects,omitempty"`
 	// Archive is the name in the markers. Those releases do not write it either.
 	Archive string `json:"archive,omitempty"`
@@ -55,7 +55,7 @@ type Summary struct {
 	// clock has given them later IDs. A repack can leave any of them as the last of its generation.
 	Follows []string `json:"follows,omitempty"`
 
-	covers      []string // the destinations in [Lists.Covered]; nil for release 0.2
+	covers      []string // the destinations in [Lists.Covered]; nil in a dump of release 0.2
 	isBrief     bool     // the timeline has not read the dump's lists
 	isNamedOnly bool     // it has only the fields that [summaryInID] sets
 }

@@ -33,7 +33,7 @@ func DumpTimes(
 		sum, err := ReadHead(ctx, s, id)
 		if err == nil {
 			end := sum.finished()
-			if sum.End.IsZero() { // release 0.2 tells the end only in the entries
+			if sum.End.IsZero() { // a dump of release 0.2 tells the end only in the entries
 				err = ReadDump(ctx, s, sum, func(e *container.Entry) error {
 					end = time.Unix(0, max(end.UnixNano(), e.Seen))
 					return nil

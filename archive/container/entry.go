@@ -66,7 +66,7 @@ type Copy struct {
 	Verified    int64  `json:"verified,omitempty"` // when it was last read and found right, in seconds
 	Damaged     bool   `json:"damaged,omitempty"`
 
-	// Records of release 0.2 lack these, and its agents drop them.
+	// Records of release 0.2 lack these.
 	Mtime  Time  `json:"mtime,omitzero"`   // the file's mtime at this version
 	Stored int64 `json:"stored,omitempty"` // bytes of a sparse copy in the object
 	// Anchor names a hard link to the data in the object, below .scoutfs-archive/inodes/.

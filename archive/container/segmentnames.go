@@ -13,9 +13,9 @@ import (
 // and the index, and its ID names the set. See doc/design/archive.md#segments.
 
 const (
-	// SegmentPrefix starts the keys of segments. Release 0.2 lists no such key.
+	// SegmentPrefix starts the keys of segments.
 	SegmentPrefix = "segments/"
-	// HeadSuffix replaces .tar in the key of a head. Release 0.2 deletes no such key.
+	// HeadSuffix replaces .tar in the key of a head.
 	HeadSuffix = ".head"
 
 	infix = "-segments-"
@@ -71,8 +71,8 @@ func ParseSegmentKey(key string) (_ SegmentSet, i int64) {
 	return "", 0
 }
 
-// Alias returns the name that the destination of an object has in marks. Release 0.2 finds
-// the alias of a head in no policy, so it takes the copy for a good one that is out of reach.
+// Alias returns the name that the destination of an object has in marks. The stored marks of heads
+// have an alias since release 0.3.
 func Alias(destination, object string) string {
 	if SetOf(object) != "" {
 		return destination + alias
@@ -80,5 +80,5 @@ func Alias(destination, object string) string {
 	return destination
 }
 
-// Unalias undoes [Alias]. Release 0.2 passes aliases on into its dumps and indexes.
+// Unalias undoes [Alias]. Dumps and indexes of release 0.2 may have aliases too.
 func Unalias(destination string) string { return strings.TrimSuffix(destination, alias) }

@@ -9,9 +9,8 @@ import (
 	"scoutfs/base/pax"
 )
 
-// SparseSuffix ends the names of the objects in which all files are sparse members. The name says
-// so because agents of release 0.2 drop unknown fields when they rewrite the record of a
-// copy.
+// SparseSuffix ends the names of the objects in which all files are sparse members. Only the name
+// says so for a copy whose record release 0.2 has rewritten.
 const SparseSuffix = "-sparse"
 
 // IsSparse reports whether the copy is a map and the data without the holes. Its checksum then

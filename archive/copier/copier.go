@@ -63,12 +63,13 @@ type Cursor struct {
 	Ino    format.Ino
 	MaxIno format.Ino // no file with a greater number has a copy
 	Policy uint64     // checksum of its text: another one needs all files again
-	// Watched says that the queue was marked as intact. Agents of release 0.2 drop it.
+	// Watched says that the queue was marked as intact. A new cursor lacks it, as does one that
+	// release 0.2 has stored.
 	Watched bool `json:",omitempty"`
-	// Announces says that the last scan was by a program that announces its objects. Releases up to
-	// 0.4 drop it.
+	// Announces says that the last scan was by a program that announces its objects. Cursors of
+	// releases up to 0.4 lack it.
 	Announces bool `json:",omitempty"`
-	// Pass is set while Policy is 0. Agents of release 0.2 then start from the beginning.
+	// Pass is set while Policy is 0.
 	Pass Pass `json:",omitzero"`
 }
 

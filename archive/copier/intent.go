@@ -87,8 +87,8 @@ func (r *round) pack(ctx context.Context, items []*item, written func()) error {
 	if isHuge && env.Is(err, unix.ENOSPC, unix.EDQUOT, unix.EFBIG) {
 		items[0].err = err // the destination may have room for all others, so it must not count as failing
 		if errors.Is(err, unix.EFBIG) {
-			items[0].err = fmt.Errorf("%w: set segment_size in [objects] of the policy below the destination's "+
-				"limit, and stop any agent of release 0.2", err)
+			items[0].err = fmt.Errorf("%w: set segment_size in [objects] of the policy below the "+
+				"destination's limit", err)
 		}
 		return nil
 	}

@@ -22,7 +22,7 @@ type Marker struct {
 }
 
 // storedMarker is the contents of [objects.Marker]. If the destination is not plain, the outer
-// names fit no archive, so release 0.2 refuses the destination, and shows them in its error.
+// names fit no archive. That is the stored form since release 0.3.
 type storedMarker struct {
 	Marker
 	Sealed *sealedMarker `json:"sealed,omitempty"`

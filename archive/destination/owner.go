@@ -25,9 +25,9 @@ type Owner struct {
 	// Keys are the IDs of all keys that the objects may need. A new key adds a record of the same
 	// volume.
 	Keys []string `json:"keys,omitempty"`
-	// Marker lets a restore replace a lost marker. Releases up to 0.3 do not write it.
+	// Marker lets a restore replace a lost marker. Records of releases up to 0.3 lack it.
 	Marker Marker `json:"marker,omitzero"`
-	// Volume is the fsid of the devices. Releases up to 0.4 do not write it.
+	// Volume is the fsid of the devices. Records of releases up to 0.4 lack it.
 	Volume container.Sum `json:"volume,omitempty"`
 }
 

@@ -159,7 +159,7 @@ func (e *Env) Since(t time.Time) time.Duration { return e.Now().Sub(t) }
 
 const idLayout = "20060102-150405"
 
-// announcedSign starts the random part of an ID. Releases up to 0.4 never have this digit there.
+// announcedSign starts the random part of an ID. No ID of a release up to 0.4 has this digit there.
 const announcedSign = "-8"
 
 // NewID returns a name for an object, a dump or a worker. Names sort by the time of day.

@@ -26,7 +26,7 @@ type receipt struct {
 	print uint64 // the fingerprint of the item, see [listing.Item.Print]
 	state uint64 // a checksum of the inode as the source has it; 0 while an import changes attributes
 
-	// Release 0.4 neither writes nor reads the rest.
+	// Receipts of release 0.4 lack the rest.
 	class uint64 // see [listing.WholeObject]
 	aspects
 	others []uint64 // the places of further hard links
@@ -199,7 +199,7 @@ func (h *holder) imported(it *listing.Item) aspects {
 	case h.isUntouched():
 		return now
 	}
-	// Release 0.4 has left only the state, which can confirm a guess.
+	// A receipt of release 0.4 has only the state, which can confirm a guess.
 	guess := withRights(h.Entry, &it.Entry)
 	guess.UID = it.UID
 	guess.GID = it.GID

@@ -252,9 +252,6 @@ func (t *Table) readXattrs(f *File, limit int) error {
 	var list []client.Xattr
 	size := 0
 	err := t.volume.Xattrs(f.Ino, limit > 0, func(x client.Xattr) bool {
-		if format.IsLaterSums(x.Name) { // a daemon of release 0.4 lists them
-			return true
-		}
 		n := len(x.Name) + len(x.Value) + itemOverhead
 		if client.IsUserXattr(x.Name) {
 			if size += n; size > limit {

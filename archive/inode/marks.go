@@ -27,18 +27,18 @@ const (
 	damagedMark = "scoutfs.hide.archive.damaged."
 	errorMark   = "scoutfs.hide.archive.error"    // why the last recall failed
 	recallMark  = "scoutfs.hide.archive.recalled" // when the last recall succeeded
-	// releases up to 0.7 leave it on a file that is partly online
+	// release 0.7 and earlier ones have left it on a file that is partly online
 	stagingMark = copyMark + "staging"
 	stateMark   = "scoutfs.hide.srch.totl.archive."
 	usageMark   = "scoutfs.hide.totl.archive."
 
-	// leavingMark + the name of a copy: see [Table.DropExpired]. Earlier releases ignore it.
+	// leavingMark + the name of a copy: see [Table.DropExpired].
 	leavingMark = damagedMark + "leaving."
 
-	// unreadableMark + the name of a copy: see [File.IsUnreadable]. Earlier releases ignore it.
+	// unreadableMark + the name of a copy: see [File.IsUnreadable].
 	unreadableMark = damagedMark + "unreadable."
 
-	// outdatedMark has the time of [File.Outdated], in seconds. Earlier releases ignore it.
+	// outdatedMark has the time of [File.Outdated], in seconds.
 	outdatedMark = damagedMark + "outdated"
 
 	// rejectedMark + VERSION.CHECKSUM names contents that a version never had. It counts as an

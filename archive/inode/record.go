@@ -24,7 +24,7 @@ func encodeCopy(c *container.Copy) string {
 	return string(copyValue(c, strconv.FormatUint(c.DataSeq, 10)))
 }
 
-// copyValue returns the value of the mark of a copy. Release 0.2 ignores all that follows data_seq.
+// copyValue returns the value of the mark of a copy. Marks of release 0.2 end with data_seq.
 func copyValue(c *container.Copy, dataSeq string) []byte {
 	b := make(record, 0, 224)
 	if source.Is(c.Destination) {

@@ -34,7 +34,7 @@ type receipt struct {
 	Bytes    int64  `json:"bytes"`    // the size of the dump's entries and summary
 	Policy   uint64 `json:"policy"`   // a checksum of the policy
 	Projects uint64 `json:"projects"` // a checksum of the projects
-	// Essence is a checksum of [policy.Policy.Essence]. Releases up to 0.6 have none.
+	// Essence is a checksum of [policy.Policy.Essence]. Receipts of releases up to 0.6 lack it.
 	Essence uint64 `json:"essence,omitempty"`
 	// IsEarly says that it names files that had no copy yet. A restore misses those that are
 	// deleted before they get one.

@@ -20,7 +20,8 @@ type treeNote struct {
 
 func treeNoteName(destination string) string { return "tree." + destination }
 
-// listTrees puts the tree objects into a summary, so that an agent of release 0.2 keeps them.
+// listTrees puts the tree objects into a summary, so that their locks are extended, and their loss
+// is noticed.
 func (m *Tasks) listTrees(live *usage) error {
 	for _, name := range m.dir.Policy().Names() {
 		var note treeNote

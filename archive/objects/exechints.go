@@ -10,7 +10,7 @@ import (
 )
 
 // askForHints completes the declaration of a program for tape. Hints are no part of `info`, since
-// agents of earlier releases refuse a line there that they do not know. They only save time, so a
+// agents refuse a line there that they do not know. They only save time, so a
 // program may lack the verb, and unknown ones are passed over.
 func (p *program) askForHints(ctx context.Context) {
 	if !p.traits.VerifiesLater {

@@ -68,8 +68,8 @@ func (b *rebuild) restoreLimits() error {
 	}
 	return quota.Restore(b.Ctx, b.env.Projects, dump.Projects, func(project uint64, err error) {
 		name := fmt.Sprint("project ", project)
-		if env.Is(err, unix.EOPNOTSUPP, unix.ENOTTY) {
-			b.Warn("a project has no limits: they need format version 2, and a daemon of release 0.3 or later", name)
+		if env.Is(err, unix.EOPNOTSUPP) {
+			b.Warn("a project has no limits: they need format version 2", name)
 		} else {
 			b.Fail("cannot restore the limits of a project", name, err)
 		}

@@ -145,8 +145,8 @@ func describeRestored(h *Node, name string) string {
 	return fmt.Sprintf("%+v %.300q", a, xattrs)
 }
 
-// asOlderDaemon refuses the call that release 0.2 lacks.
-func asOlderDaemon(_ *simtest.Process, c simtest.Call) error {
+// withoutBatches refuses the shortcut, so that each inode takes the long way.
+func withoutBatches(_ *simtest.Process, c simtest.Call) error {
 	if c.Op == "Recreate" {
 		return syscall.ENOTTY
 	}
@@ -156,7 +156,7 @@ func asOlderDaemon(_ *simtest.Process, c simtest.Call) error {
 func TestBatchesRestoreWhatSingleCallsDo(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		names, counts := writeKinds(w), newRequestCounts()
-		old := RestoreInto(w.EmptyVolume("old"), asOlderDaemon, Store1).ExpectFailures(0)
+		old := RestoreInto(w.EmptyVolume("old"), withoutBatches, Store1).ExpectFailures(0)
 		r := RestoreInto(w.EmptyVolume("restored"), counts.count, Store1).ExpectFailures(0)
 		if counts.of["Recreate"] == 0 || r.Report.Files != old.Report.Files || r.Report.Bytes != old.Report.Bytes {
 			t.Errorf("%v have restored %+v, want %+v", counts.of, r.Report, old.Report)
@@ -179,7 +179,7 @@ func TestInterruptedBatch(t *testing.T) {
 			w.As(1, 2).Write(names[i], []byte(names[i]))
 		}
 		w.Run(RunNow, DumpLater)
-		want := RestoreInto(w.EmptyVolume("old"), asOlderDaemon, Store1).ExpectFailures(0)
+		want := RestoreInto(w.EmptyVolume("old"), withoutBatches, Store1).ExpectFailures(0)
 		for _, c := range []struct {
 			name string
 			blow func(*Node, *simtest.Process) error

@@ -253,7 +253,7 @@ func TestDeepDirectoriesTakeLinearTime(t *testing.T) {
 			t.Errorf("the dry run finds %d inodes", n)
 		}
 		singly := func(p *simtest.Process, c simtest.Call) error {
-			if err := asOlderDaemon(p, c); err != nil {
+			if err := withoutBatches(p, c); err != nil {
 				return err
 			}
 			return count(p, c)

@@ -63,7 +63,7 @@ func TestBatchesUndeleteWhatSingleCallsDo(t *testing.T) {
 		at := w.BackUpAndRemove()
 		for who := range 2 {
 			w.Run(undeletesAt("d", at, "home/new")[who])
-			Watched(w.Node, asOlderDaemon, func(p *simtest.Process) (Report, error) {
+			Watched(w.Node, withoutBatches, func(p *simtest.Process) (Report, error) {
 				return RunIn(p, undeletesAt("d", at, "home/old")[who])
 			}).ExpectFailures(0)
 			describe := func(top, name string) string {

@@ -101,7 +101,7 @@ func (r *Ring) With(keys ...Key) *Ring {
 
 // WithNew returns a ring that also has a new key.
 func (r *Ring) WithNew() (*Ring, error) {
-	//lint:ignore SA1019 Earlier releases and the age of Debian 12 read no post-quantum keys.
+	//lint:ignore SA1019 Release 0.7 and the age of Debian 12 read no post-quantum keys.
 	identity, err := age.GenerateX25519Identity()
 	if err != nil {
 		return nil, err

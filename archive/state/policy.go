@@ -17,8 +17,8 @@ import (
 	"scoutfs/format"
 )
 
-// goodPolicyNote has the text of the last policy that was valid. An agent of an earlier release
-// falls back on it if the file has a setting that it does not know.
+// goodPolicyNote has the text of the last policy that was valid. An agent falls back on it if the
+// file is faulty, and one of release 0.7 also if the file has a newer setting.
 const goodPolicyNote = NotePrefix + "policy"
 
 // Policy returns the policy that is in force.
@@ -234,7 +234,7 @@ func (d *Dir) RestorePolicyFile(ctx context.Context) error {
 }
 
 // ReplacePolicy writes the policy file and puts it in force. The last good policy changes too, so
-// that an earlier release which refuses the file has none to fall back on.
+// that no process falls back on one without the change.
 func (d *Dir) ReplacePolicy(p *policy.Policy) error {
 	const next = PolicyFile + ".import"
 	v := d.env.Volume

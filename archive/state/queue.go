@@ -45,11 +45,10 @@ type JobSpec struct {
 	Kind  string
 	Group string // why it was queued, or the request that it is a part of
 	Due   time.Time
-	// Destination is the only one that the job is about, or empty. It stands last in the name,
-	// where agents of release 0.2 ignore it and do the job for all destinations.
+	// Destination is the only one that the job is about, or empty. It stands last in the name.
 	Destination string
 
-	// These follow the random part of the name, where releases 0.2 and 0.3 ignore them.
+	// These follow the random part of the name.
 	Objects int64  // how many objects a recall reads; 0 if that is not known
 	Medium  uint64 // the hash of the cartridge with these objects, or 0
 }

@@ -34,8 +34,8 @@ func (s *Server) patrol() {
 	}
 }
 
-// readAt returns when a cartridge was last read from its start. Release 0.4 has not recorded that,
-// so the last write stands in for it.
+// readAt returns when a cartridge was last read from its start. Catalogues of release 0.4 lack
+// that, so the last write stands in for it.
 func readAt(c catalog.Cartridge) time.Time {
 	if c.VerifiedAt.IsZero() {
 		return c.WrittenAt

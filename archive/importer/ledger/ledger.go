@@ -70,8 +70,8 @@ type Digest struct {
 type Summary struct {
 	Scope
 	Dir container.Name `json:"dir"` // the path of the top at that time
-	// Epoch is empty until the run has finished. It is then that of the source, which a run of
-	// release 0.4 erases.
+	// Epoch is empty until the run has finished. It is then that of the source, which is missing if
+	// the last run was of release 0.4.
 	Epoch       string    `json:"epoch"`
 	Began       time.Time `json:"began"`    // when the last run that has finished began
 	Digest      Digest    `json:"digest"`   // zero if the source cannot be listed
@@ -315,7 +315,7 @@ func (l *Ledger) Flush() error {
 	l.unsent = b[:0]
 	return l.write(func(v env.Volume) error {
 		l.End++
-		//lint:ignore SA1019 S2 is the stored format, which earlier releases must read.
+		//lint:ignore SA1019 S2 is the stored format, which release 0.7 must read.
 		return v.SetHidden(l.ino, partName(l.End-1), string(s2.Encode(nil, b)), unix.XATTR_CREATE)
 	})
 }

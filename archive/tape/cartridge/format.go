@@ -72,7 +72,7 @@ type TOC struct {
 	Peers    []string  `json:"cartridges"` // the names in the pool, so that a rebuild knows what it lacks
 	IsFull   bool      `json:"full,omitempty"`
 	Objects  []Object  `json:"objects"`
-	Earlier  *Earlier  `json:"earlier,omitempty"` // release 0.4 does not write it
+	Earlier  *Earlier  `json:"earlier,omitempty"` // TOCs of release 0.4 lack it
 	Time     time.Time `json:"-"`                 // when it was written; only set in a TOC that was read
 
 	size int // the bytes of its JSON

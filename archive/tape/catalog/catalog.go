@@ -35,7 +35,7 @@ type Cartridge struct {
 	Written     int64     `json:"written_bytes"` // the bytes of all objects, including deleted ones
 	WrittenAt   time.Time `json:"written_at,omitzero"`
 
-	// Release 0.4 lacks the fields from here on.
+	// Catalogues of release 0.4 lack the fields from here on.
 
 	Barcode    string `json:"barcode,omitempty"`   // "" if the barcode is the name
 	IsReadOnly bool   `json:"read_only,omitempty"` // the drives have refused to write it
