@@ -165,7 +165,7 @@ func TestLists(t *testing.T) {
 	texts := []string{
 		"\ufeffExport\r\n\r\nFile Name;KEY;Offset;Size (bytes);Last Modified;Permissions;\r\n" +
 			"\"/a b\";k;7;1,234;15.03.2024 15:30 +0100;-rw-r-----;\r\n;;;\r\n",
-		strings.NewReplacer(",", "\t", "\n", "\r").Replace(plain),
+		strings.ReplaceAll(plain, ",", "\t"),
 		"\xff\xfe" + strings.Join(strings.Split(plain, ""), "\x00") + "\x00",
 		`{"path":"a b","key":"k","offset":7,"size":"1234","mtime":1710513000000,"mode":416,"sha256":null}`,
 		`{"path_base64":"YSBi","key":"` + dir + `/k","offset":7,"size":1234,"mtime":1710513000.0,"mode":640}`,
@@ -198,4 +198,15 @@ lines",k,,,,
 	if len(f.items) != 3 || f.items["two\nlines"] == nil {
 		t.Errorf("the items are %+v", f.items)
 	}
+}
+
+func TestUnreadableListNamesTheCause(t *testing.T) {
+	for text, cause := range map[string]string{"path,size\ra,1\r": "CR without an LF", "a,b\n1,2\n": "CSV header"} {
+		err := newRowReader(strings.NewReader(text), func(string) {}).start()
+		if err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("%q gives %v, want %q", text, err, cause)
+		}
+	}
+	f := list(t, Request{Address: t.TempDir(), List: strings.NewReader("path,size\na\"b,0\n")})
+	f.expectFailures(t, "line 2: its quotes")
 }

@@ -4,7 +4,6 @@ package listing
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/csv"
 	"encoding/json"
 	"errors"
@@ -45,7 +44,7 @@ var rcloneFields = []string{"Name", "MimeType", "Tier", "ID", "IsBucket"}
 // unknownSize is the size that rclone gives to an object whose storage does not tell it.
 const unknownSize = "-1"
 
-var inNames = strings.NewReplacer("_", "", "-", "", " ", "", "\u00a0", "", "(", "", ")", "", "#", "", "\ufeff", "")
+var inNames = strings.NewReplacer("_", "", "-", "", " ", "", "\u00a0", "", "(", "", ")", "", "#", "")
 
 // fieldsOf returns the field of each column, or "". Of several spellings, the first one in
 // fieldNames counts.
@@ -74,7 +73,6 @@ func fieldsOf(columns []string) (fields []string, _ error) {
 // rowReader reads JSON lines or CSV. A bad line takes no other line with it.
 type rowReader struct {
 	in      *bufio.Reader
-	newline byte
 	ahead   []string // lines that were read
 	nr      int      // the number of the first line in ahead
 	err     error
@@ -86,24 +84,20 @@ type rowReader struct {
 
 func newRowReader(r io.Reader, unknown func(string)) *rowReader {
 	in := bufio.NewReaderSize(transform.NewReader(r, unicode.BOMOverride(transform.Nop)), maxLine)
-	rows := &rowReader{in: in, newline: '\n', nr: 1, unknown: unknown}
-	if start, _ := in.Peek(64 << 10); bytes.Count(start, []byte("\r")) > 2*bytes.Count(start, []byte("\n")) {
-		rows.newline = '\r'
-	}
-	return rows
+	return &rowReader{in: in, nr: 1, unknown: unknown}
 }
 
 // has reports whether ahead has the index i. A line that is too long has maxLine bytes there.
 func (r *rowReader) has(i int) bool {
 	for len(r.ahead) <= i && r.err == nil {
-		b, err := r.in.ReadSlice(r.newline)
+		b, err := r.in.ReadSlice('\n')
 		line := string(b)
 		for err == bufio.ErrBufferFull {
-			_, err = r.in.ReadSlice(r.newline)
+			_, err = r.in.ReadSlice('\n')
 		}
 		r.err = err
 		if err == nil || err == io.EOF && line != "" {
-			r.ahead = append(r.ahead, strings.TrimPrefix(strings.TrimRight(line, "\r\n\x1a"), "\ufeff"))
+			r.ahead = append(r.ahead, strings.TrimRight(line, "\r\n\x1a"))
 		}
 	}
 	return i < len(r.ahead)
@@ -132,6 +126,9 @@ func (r *rowReader) setColumns(columns []string) error {
 // start finds out the format, and reads up to the first row.
 func (r *rowReader) start() error {
 	for i := 0; i < maxTitleLines && r.has(i); i++ {
+		if strings.Contains(r.ahead[i], "\r") {
+			return fmt.Errorf("line %d has a CR without an LF: end all lines with LF or CRLF", i+1)
+		}
 		if strings.HasPrefix(strings.TrimSpace(r.ahead[i]), "{") {
 			return nil
 		}
@@ -189,10 +186,8 @@ func splitCSV(text string, comma rune) ([]string, error) {
 	r := csv.NewReader(strings.NewReader(text))
 	r.Comma = comma
 	values, err := r.Read()
-	if errors.Is(err, csv.ErrBareQuote) { // the exporting program knows no quotes
-		return strings.Split(text, string(comma)), nil
-	} else if err != nil {
-		return nil, errors.New("its quotes do not match")
+	if err != nil {
+		return nil, errors.New("its quotes do not match: put a field with a quote into quotes, and double that quote")
 	}
 	return values, nil
 }
