@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/maintenance"
 	"scoutfs/archive/state"
+	"scoutfs/base/syncs"
 )
 
 const (
@@ -78,7 +79,7 @@ func (g *agent) loop(ctx context.Context, what string, pause time.Duration, fn f
 func (g *agent) poll(ctx context.Context, what string, fn func() error) {
 	g.loop(ctx, what, state.QueuePoll, func() error {
 		err := fn()
-		_ = env.Sleep(ctx, g.Queue.Backoff())
+		syncs.Sleep(ctx, g.Queue.Backoff())
 		return err
 	})
 }
@@ -192,7 +193,7 @@ func sparingly(ctx context.Context, search func(context.Context) (enough bool, _
 	start := time.Now()
 	enough, err := search(ctx)
 	if !enough {
-		_ = env.Sleep(ctx, 10*time.Since(start))
+		syncs.Sleep(ctx, 10*time.Since(start))
 	}
 	return err
 }

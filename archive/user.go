@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/state"
 	"scoutfs/archive/users"
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -235,7 +236,7 @@ func (u *User) Await(ctx context.Context, p *Plan, progress func(left int64)) (R
 		}
 		reports = r.Progress
 		progress(r.Report.Files)
-		_ = env.Sleep(ctx, pause+r.Backoff)
+		syncs.Sleep(ctx, pause+r.Backoff)
 	}
 	for batch := range slices.Chunk(p.files, userBatch) {
 		err := u.send(ctx, opList, batch, &report, func(_ users.File, s *FileStatus) error {
@@ -257,7 +258,7 @@ func (u *User) Await(ctx context.Context, p *Plan, progress func(left int64)) (R
 
 func (u *User) reconnect(ctx context.Context) (err error) {
 	u.Close()
-	for start := time.Now(); env.Sleep(ctx, state.QueuePoll) == nil; {
+	for start := time.Now(); syncs.Sleep(ctx, state.QueuePoll); {
 		if err = u.connect(ctx); err == nil || time.Since(start) > users.Patience {
 			return err
 		}

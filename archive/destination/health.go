@@ -5,6 +5,8 @@ package destination
 import (
 	"sync"
 	"time"
+
+	"scoutfs/base/syncs"
 )
 
 const (
@@ -27,10 +29,7 @@ func (h *Health) Note(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.failure == nil && err != nil {
-		select {
-		case h.failed <- struct{}{}:
-		default:
-		}
+		syncs.Wake(h.failed)
 	}
 	if h.failure = err; err == nil {
 		h.backoff, h.retry = 0, time.Time{}

@@ -13,9 +13,9 @@ import (
 
 	"scoutfs/archive/activity"
 	"scoutfs/archive/container"
-	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
+	"scoutfs/base/syncs"
 )
 
 // limiter shares a rate between the transfers of one direction.
@@ -39,8 +39,8 @@ func (l *limiter) reader(ctx context.Context, key string, r io.Reader) io.Reader
 		n, err := r.Read(b[:min(int64(len(b)), perSecond/16+1)])
 		if delay := l.charge(n, perSecond); delay > 0 {
 			activity.Of(ctx).WaitBriefly(activity.ForRateLimit)
-			if err := env.Sleep(ctx, delay); err != nil {
-				return 0, err
+			if !syncs.Sleep(ctx, delay) {
+				return 0, ctx.Err()
 			}
 			objects.ReportProgress(ctx)
 		}

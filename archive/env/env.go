@@ -29,6 +29,7 @@ import (
 	"scoutfs/archive/source"
 	"scoutfs/base/spill"
 	"scoutfs/base/stats"
+	"scoutfs/base/syncs"
 	"scoutfs/btree/view"
 	"scoutfs/client/quota"
 	"scoutfs/host/procfs"
@@ -229,7 +230,7 @@ func (e *Env) Fail(r *Report, msg, what string, err error) {
 
 // Repeat calls fn with a pause between the calls until ctx ends.
 func (e *Env) Repeat(ctx context.Context, what string, pause time.Duration, fn func() error) {
-	for ; ctx.Err() == nil; _ = Sleep(ctx, pause) {
+	for ; ctx.Err() == nil; syncs.Sleep(ctx, pause) {
 		if err := fn(); err != nil && ctx.Err() == nil {
 			e.Rare.Error(what, what+" failed, trying again: see 'scoutfs archive status'", "err", err)
 		}

@@ -3,7 +3,6 @@
 package env
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -11,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
 )
 
 // Is reports whether err is one of the errors.
@@ -54,15 +52,6 @@ func First(errs ...error) error {
 
 // SumOf adds sizes, and stops at the greatest number: a few sparse files can have more bytes.
 func SumOf(x, y int64) int64 { return x + min(y, math.MaxInt64-x) }
-
-// Sleep pauses, and returns the error of ctx.
-func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err()
-}
 
 // Parallel calls fn for each element, a few at a time: each call mostly waits for the mount.
 func Parallel[T any](list []T, fn func(int, T)) { SideBySide(4, list, fn) }

@@ -17,6 +17,8 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
+
+	"scoutfs/base/syncs"
 )
 
 // objectReader reads a part of an object, and goes on with a new request when a connection is cut.
@@ -203,9 +205,7 @@ func (r *objectReader) resume(err error) error {
 	}
 	r.body.Close()
 	delay, _ := r.retryer.RetryDelay(r.attempts, err)
-	select {
-	case <-time.After(delay):
-	case <-r.ctx.Done():
+	if !syncs.Sleep(r.ctx, delay) {
 		return ended(r.ctx)
 	}
 	_, err = r.request()

@@ -11,6 +11,8 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"scoutfs/base/syncs"
 )
 
 // check is a part of the suite.
@@ -120,9 +122,6 @@ func (t *trial) awaitWarm(s Store, key string) bool {
 			}
 			return false
 		}
-		select {
-		case <-time.After(min(waited/2, time.Minute)):
-		case <-t.ctx.Done():
-		}
+		syncs.Sleep(t.ctx, min(waited/2, time.Minute))
 	}
 }

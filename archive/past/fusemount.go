@@ -16,6 +16,7 @@ import (
 
 	"scoutfs/archive/catalog"
 	"scoutfs/archive/env"
+	"scoutfs/base/syncs"
 )
 
 // Subtype follows "fuse." in the mount table.
@@ -73,7 +74,7 @@ func await[T any](ctx context.Context, s *server, at *fs.Inode, fn func() (T, er
 		if err != ErrOrdered {
 			return value, s.errnoOf(at, err)
 		}
-		if env.Sleep(ctx, pause) != nil {
+		if !syncs.Sleep(ctx, pause) {
 			return none, syscall.EINTR
 		}
 	}

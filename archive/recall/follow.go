@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/archive/env"
+	"scoutfs/base/syncs"
 )
 
 const (
@@ -84,7 +84,8 @@ func (p *pieceRecall) followWaiters(ctx context.Context) error {
 		case readingAhead:
 			err = f.readAhead(ctx)
 		case lingering:
-			err = env.Sleep(ctx, lingerPoll)
+			syncs.Sleep(ctx, lingerPoll)
+			err = ctx.Err()
 		case leaving:
 			if f.isSlowCopy || f.readsOn {
 				f.queueRest()
@@ -145,7 +146,8 @@ func (f *follower) serve(ctx context.Context, piece int) error {
 	if len(f.badRanges(f.file.Ino)) > 0 {
 		return unix.ESTALE // the next attempt heals them
 	}
-	return env.Sleep(ctx, lingerPoll) // there was only a hole, or another worker was faster
+	syncs.Sleep(ctx, lingerPoll) // there was only a hole, or another worker was faster
+	return ctx.Err()
 }
 
 // serveAside gives the open request its turn afterwards.
@@ -171,7 +173,8 @@ func (f *follower) readAhead(ctx context.Context) error {
 	if err != nil || hasStaged {
 		return err
 	}
-	return env.Sleep(ctx, lingerPoll)
+	syncs.Sleep(ctx, lingerPoll)
+	return ctx.Err()
 }
 
 // stageNext stages the next piece of the request. room is for [pieceRecall.stagePiece].

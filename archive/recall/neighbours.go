@@ -178,7 +178,7 @@ func (r *Recaller) recallNeighbours(ctx context.Context, o *missed) {
 // pause waits until no other application waits for the destination, and reports whether ctx lasts.
 func (a *readAhead) pause(ctx context.Context) bool {
 	for d := givingWay; ctx.Err() == nil && a.neighbours.mustPause(a.Destination); d = min(2*d, time.Second) {
-		_ = env.Sleep(ctx, d)
+		syncs.Sleep(ctx, d)
 	}
 	return ctx.Err() == nil
 }

@@ -19,6 +19,7 @@ import (
 	"scoutfs/archive/inode"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/state"
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -135,7 +136,7 @@ func (r *Recaller) Await(ctx context.Context, request string, b Batch, report *e
 			break
 		}
 		progress(left)
-		_ = env.Sleep(ctx, state.QueuePoll/4+r.worker.Backoff())
+		syncs.Sleep(ctx, state.QueuePoll/4+r.worker.Backoff())
 	}
 	for _, inos := range b {
 		for f, err := range r.inodes.Each(r.countOnline(inos, report), inode.Brief) {
@@ -183,7 +184,7 @@ func (r *Recaller) recallAlone(ctx context.Context, request string, progress fun
 // started after this command. Without an agent they may be waiting for these very downloads.
 func (r *Recaller) giveWayToAgent(ctx context.Context, name string) {
 	resume := func() {}
-	for env.Sleep(ctx, 2*waiterPoll) == nil {
+	for syncs.Sleep(ctx, 2*waiterPoll) {
 		resume()
 		resume = func() {}
 		if !r.destinations.Traits(name).HasRanges {

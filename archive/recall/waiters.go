@@ -16,8 +16,8 @@ import (
 	"scoutfs/archive/activity"
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -53,7 +53,7 @@ func (r *Recaller) ServeWaiters(ctx context.Context) error {
 			wg.Go(func() { r.serveNew(ctx, &wg, inos) })
 		}
 		if isCrowded {
-			_ = env.Sleep(ctx, waiterPoll)
+			syncs.Sleep(ctx, waiterPoll)
 		}
 		if err == nil {
 			seen, err = r.env.Volume.AwaitWaiters(ctx, seen, limit)

@@ -18,6 +18,7 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/env"
 	"scoutfs/archive/sealed"
+	"scoutfs/base/syncs"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testvolume"
@@ -237,7 +238,7 @@ func (r *simRun) process(role string, m *simMachine, h *Node) *simtest.Process {
 
 // keepAgent runs an agent while it is wanted, and starts it again as systemd does.
 func (r *simRun) keepAgent(m *simMachine, isWanted func() bool) {
-	for ; r.ctx.Err() == nil && isWanted(); _ = env.Sleep(r.ctx, 2*time.Second) {
+	for ; r.ctx.Err() == nil && isWanted(); syncs.Sleep(r.ctx, 2*time.Second) {
 		p := r.process("agent", m, m.host())
 		stop := context.AfterFunc(r.ctx, p.Kill)
 		a, err := OpenIn(p.Env)
@@ -278,7 +279,7 @@ func (r *simRun) try(role string, m *simMachine, c Command, done func(error)) si
 	return func(leave func()) {
 		p := r.process(role, m, m.host())
 		go func() {
-			for since := time.Now(); env.Sleep(p.Ctx, time.Second) == nil; {
+			for since := time.Now(); syncs.Sleep(p.Ctx, time.Second); {
 				if r.isPaused(p) {
 					since = time.Now()
 					leave()

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/archive/env"
 	"scoutfs/archive/policy"
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -215,8 +216,8 @@ func (d *Dir) RestorePolicyFile(ctx context.Context) error {
 		if time.Since(start) >= editTime {
 			break
 		}
-		if err := env.Sleep(ctx, editTime/10); err != nil {
-			return err
+		if !syncs.Sleep(ctx, editTime/10) {
+			return ctx.Err()
 		}
 	}
 	if err := d.Check(); err != nil {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/env"
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -226,7 +227,7 @@ func (w *Worker) CatchUp(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	for start := time.Now(); ctx.Err() == nil; _ = env.Sleep(ctx, 20*time.Millisecond) {
+	for start := time.Now(); ctx.Err() == nil; syncs.Sleep(ctx, 20*time.Millisecond) {
 		if stable, err := v.StableSeq(); err != nil || stable >= seq {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/archive/tape/catalog"
 	"scoutfs/archive/tape/library"
+	"scoutfs/base/syncs"
 )
 
 // Eject gives a cartridge to the operator, after its new objects were read back and its resident
@@ -71,7 +72,7 @@ func (s *Server) vaultOne(ctx context.Context, c catalog.Cartridge, report func(
 	if errors.Is(err, library.ErrNoMailSlot) {
 		report(c.Name, "waits: empty the mail slots")
 	}
-	for errors.Is(err, library.ErrNoMailSlot) && sleep(ctx, watchTime) {
+	for errors.Is(err, library.ErrNoMailSlot) && syncs.Sleep(ctx, watchTime) {
 		err = s.Eject(ctx, c.Name)
 	}
 	return err

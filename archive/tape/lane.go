@@ -9,6 +9,7 @@ import (
 	"scoutfs/archive/tape/catalog"
 	"scoutfs/archive/tape/library"
 	"scoutfs/archive/tape/scsi"
+	"scoutfs/base/syncs"
 )
 
 // lane appends to one cartridge of a pool at a time. A pool has a lane for each drive that it may
@@ -33,7 +34,7 @@ func (l *lane) run() {
 			l.closeFor(name, err)
 		} else if err != nil {
 			// Server.use has recorded the failure, so the next choice may be another cartridge.
-			sleep(l.ctx, 5*time.Second)
+			syncs.Sleep(l.ctx, 5*time.Second)
 		}
 	}
 }

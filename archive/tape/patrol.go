@@ -7,6 +7,7 @@ import (
 
 	"scoutfs/archive/tape/catalog"
 	"scoutfs/archive/tape/library"
+	"scoutfs/base/syncs"
 )
 
 // patrolTime is how long the patrol waits for an idle drive, before it stands in line for one turn.
@@ -15,7 +16,7 @@ const patrolTime = 6 * time.Hour
 // patrol does the reading for which no caller waits, with one drive that has no other work. It
 // completes what a rebuild has left, and reads cartridges again by their age.
 func (s *Server) patrol() {
-	for last := time.Now(); sleep(s.ctx, watchTime); {
+	for last := time.Now(); syncs.Sleep(s.ctx, watchTime); {
 		c, ok := s.nextToPatrol()
 		if !ok || s.rebuilds.Load() > 0 {
 			last = time.Now()

@@ -112,7 +112,7 @@ func (r *reader) search(file int) (int, bool) {
 func (r *reader) run() {
 	for isDone := false; !isDone; {
 		if err := r.use(r.ctx, r.name, "recall", r.sweep); err != nil {
-			sleep(r.ctx, 5*time.Second)
+			syncs.Sleep(r.ctx, 5*time.Second)
 		}
 		isDone = r.ctx.Err() != nil || !r.has(r.name) || r.available(r.name) != nil
 		r.mu.Lock()
@@ -151,7 +151,7 @@ func (r *reader) sweep(t *library.Turn) error {
 			err = r.fetch(r.ctx, t, e)
 		}
 		if err == errNoRoom {
-			sleep(r.ctx, time.Second)
+			syncs.Sleep(r.ctx, time.Second)
 			continue
 		}
 		if cartridge.IsUnreadable(err) && !t.IsRetry { // the next drive begins with this object

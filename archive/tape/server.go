@@ -31,6 +31,7 @@ import (
 	"scoutfs/archive/tape/catalog"
 	"scoutfs/archive/tape/library"
 	"scoutfs/archive/tape/scsi"
+	"scoutfs/base/syncs"
 )
 
 // Server is a running tape server.
@@ -104,7 +105,7 @@ const (
 
 // watch starts the work that no call asks for.
 func (s *Server) watch() {
-	for ok := true; ok; ok = sleep(s.ctx, watchTime) {
+	for ok := true; ok; ok = syncs.Sleep(s.ctx, watchTime) {
 		s.library.Refresh(s.ctx)
 		pools := make(map[string]bool)
 		for _, c := range s.catalog.Cartridges() {
@@ -122,14 +123,6 @@ func (s *Server) watch() {
 		}
 		s.library.Tidy(s.ctx)
 	}
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }
 
 // lock waits until no other call works on a name.

@@ -13,6 +13,7 @@ import (
 
 	"scoutfs/archive/tape/cartridge"
 	"scoutfs/archive/tape/catalog"
+	"scoutfs/base/syncs"
 )
 
 // put stores an upload in the spool under a temporary name, where it waits for its commit for at
@@ -51,7 +52,7 @@ func (s *Server) awaitRoom(ctx context.Context, f *spooled, n int64) error {
 			return nil
 		case !mayWait:
 			return errors.New("the spool of the tape server is full: raise spool_size, or lower segment_size")
-		case !sleep(ctx, time.Second):
+		case !syncs.Sleep(ctx, time.Second):
 			return ctx.Err()
 		}
 	}

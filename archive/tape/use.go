@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/tape/catalog"
 	"scoutfs/archive/tape/library"
 	"scoutfs/archive/tape/scsi"
+	"scoutfs/base/syncs"
 )
 
 // need fails if a cartridge is absent, and then asks the operator for it.
@@ -131,7 +132,7 @@ func blame(c *catalog.Cartridge, err error) {
 
 // awaitCartridge waits until the operator has brought a cartridge.
 func (s *Server) awaitCartridge(ctx context.Context, name string) error {
-	for s.need(name) != nil && sleep(ctx, watchTime) {
+	for s.need(name) != nil && syncs.Sleep(ctx, watchTime) {
 	}
 	return ctx.Err()
 }

@@ -2,10 +2,25 @@
 
 package syncs
 
+import (
+	"context"
+	"time"
+)
+
 // Wake tells a loop that it has work, and never blocks. The channel must have a capacity of 1.
 func Wake(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
+	}
+}
+
+// Sleep waits for d, and reports whether that time has passed before ctx ended.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
 	}
 }

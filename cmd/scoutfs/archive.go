@@ -21,6 +21,7 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/archive/container"
+	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 	"scoutfs/client"
 	"scoutfs/daemon/health"
@@ -170,10 +171,8 @@ func (a *archiveCall) open() (*archive.Archive, error) {
 	m.Close() // a waiting agent must not keep the mount busy
 	a.options.Log.Info("the volume has no archive yet, so the agent waits for scoutfs archive init")
 	for errors.Is(err, archive.ErrNoArchive) {
-		select {
-		case <-a.ctx.Done():
+		if !syncs.Sleep(a.ctx, archivePoll) {
 			return nil, nil
-		case <-time.After(archivePoll):
 		}
 		// Without the directory, Open would search the whole volume for archived files.
 		if _, absent := os.Lstat(stateDir); absent == nil {

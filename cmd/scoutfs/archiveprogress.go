@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"scoutfs/archive"
+	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 )
 
@@ -46,10 +47,8 @@ func (c *console) follow(name string, meter *archive.Meter) (stop func()) {
 			if len(readings) > 1 {
 				c.draw(name + ": " + describeProgress(readings, time.Since(began)))
 			}
-			select {
-			case <-ctx.Done():
+			if !syncs.Sleep(ctx, redrawInterval) {
 				return
-			case <-time.After(redrawInterval):
 			}
 		}
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 	"scoutfs/host/owners"
 )
@@ -56,10 +57,8 @@ On a terminal the table is renewed until you press Ctrl-C. Otherwise it is print
 			if err != nil || shown == *count {
 				return err
 			}
-			select {
-			case <-a.ctx.Done():
+			if !syncs.Sleep(a.ctx, time.Duration(*delay*float64(time.Second))) {
 				return nil
-			case <-time.After(time.Duration(*delay * float64(time.Second))):
 			}
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"scoutfs/archive/tape/scsi"
+	"scoutfs/base/syncs"
 )
 
 // usualLoad is how long a drive may be loading before its state says that it is not ready.
@@ -34,9 +35,7 @@ func (l *Library) await(ctx context.Context, d *Device, fn func() error) error {
 		if !isDrive || !scsi.IsLoading(err) || waited > usualLoad {
 			l.noteWaiting(d, err)
 		}
-		select {
-		case <-time.After(min(time.Second+waited/60, 10*time.Second)):
-		case <-ctx.Done():
+		if !syncs.Sleep(ctx, min(time.Second+waited/60, 10*time.Second)) {
 			return ctx.Err()
 		}
 	}

@@ -27,6 +27,7 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/pipeline"
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testenv"
@@ -326,7 +327,7 @@ func (w *TapeWorld) StartCalmAgent() {
 	p := w.Process()
 	p.SetHook(func(c simtest.Call, do func() error) error {
 		if c.Op == "StableSeq" {
-			_ = env.Sleep(p.Ctx, 15*time.Second)
+			syncs.Sleep(p.Ctx, 15*time.Second)
 		}
 		return do()
 	})

@@ -18,6 +18,7 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/base/spill"
 	"scoutfs/base/stats"
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -146,7 +147,7 @@ func (p *Process) proceed() error {
 		if left <= 0 {
 			return nil
 		}
-		_ = env.Sleep(p.Ctx, min(left, time.Second))
+		syncs.Sleep(p.Ctx, min(left, time.Second))
 	}
 	return ErrKilled
 }

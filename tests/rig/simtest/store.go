@@ -4,6 +4,7 @@ package simtest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
+	"scoutfs/base/syncs"
 	"scoutfs/bench/shaper"
 )
 
@@ -182,7 +184,8 @@ func (s *Store) transfer(ctx context.Context, d shaper.Direction, r io.Reader, b
 	n, err := r.Read(b[:s.shaper.Chunk(len(b))])
 	err = env.First(s.shaper.Move(ctx, d, n), err)
 	if c.Bandwidth > 0 {
-		err = env.First(env.Sleep(ctx, time.Duration(n)*time.Second/time.Duration(c.Bandwidth)), err)
+		syncs.Sleep(ctx, time.Duration(n)*time.Second/time.Duration(c.Bandwidth))
+		err = cmp.Or(ctx.Err(), err)
 	}
 	objects.ReportProgress(ctx)
 	return n, err
@@ -297,7 +300,7 @@ func (c storeClient) admit(ctx context.Context, d objects.Direction) (request co
 			return request, sync.OnceFunc(func() { leave(); finish() }), nil
 		}
 		_, isStarved := errors.AsType[objects.Starved](err)
-		if isStarved || refusesAll || attempts == sdkAttempts || env.Sleep(ctx, sdkPause) != nil {
+		if isStarved || refusesAll || attempts == sdkAttempts || !syncs.Sleep(ctx, sdkPause) {
 			return nil, nil, err
 		}
 	}
