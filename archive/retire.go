@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,7 +66,7 @@ func (a *Archive) countOnlyIn(
 	s := &historySearch{env: a.Env, leaving: name, stores: map[string]destination.Store{name: old}}
 	own, err := catalog.OwnBranch(a.Dir, a.Destinations)
 	abandoned, noteErr := catalog.Abandonments(a.Dir, name)
-	if err := env.First(err, noteErr); err != nil {
+	if err := cmp.Or(err, noteErr); err != nil {
 		return 0, "", err
 	}
 	for _, other := range p.Names() {
@@ -90,7 +91,7 @@ func (a *Archive) countOnlyIn(
 	if s.failures.Failed > 0 {
 		err = errors.New(s.failures.Error)
 	}
-	return n, example, env.First(err, space.Err())
+	return n, example, cmp.Or(err, space.Err())
 }
 
 // historySearch collects the contents of which destinations have good copies.

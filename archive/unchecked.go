@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -10,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
 )
 
@@ -46,7 +46,7 @@ func (a *Archive) ReadUnchecked(ctx context.Context, path string, w io.Writer) e
 			missing -= int64(n)
 			return err
 		})
-		if err := env.First(ctx.Err(), err); err != nil {
+		if err := cmp.Or(ctx.Err(), err); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
 	}

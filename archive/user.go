@@ -88,7 +88,7 @@ func (u *User) call(ctx context.Context, q *userRequest) (r userReply, err error
 		err = u.replies.Decode(&r)
 	}
 	if err != nil {
-		return r, env.First(ctx.Err(), errAgentGone)
+		return r, cmp.Or(ctx.Err(), errAgentGone)
 	}
 	if r.Error != "" {
 		return r, errors.New(r.Error)

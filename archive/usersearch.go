@@ -3,6 +3,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -37,7 +38,7 @@ func (s *userServer) serveSearch(ctx context.Context, c *users.Conn, q *userRequ
 	if s.isLost.Load() {
 		err = errAgentLost
 	}
-	if err = env.First(err, ctx.Err()); err == nil {
+	if err = cmp.Or(err, ctx.Err()); err == nil {
 		found, err = s.SearchAs(ctx, c.UID, groups, q.Op, q.Search)
 	}
 	release()

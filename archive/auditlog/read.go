@@ -4,6 +4,7 @@ package auditlog
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -152,7 +153,7 @@ func (l *Log) erasePathsIn(ctx context.Context, b []byte) (hasChanged bool, _ er
 		var erased []byte
 		if isValid {
 			exists, err := l.exists(e.Ino)
-			if err := env.First(err, ctx.Err()); err != nil {
+			if err := cmp.Or(err, ctx.Err()); err != nil {
 				return false, err
 			}
 			if exists {

@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"time"
@@ -144,7 +145,7 @@ func (tl *Timeline) isKnown(at destination.Place) bool {
 		return false
 	}
 	record, ok, err := r.Get(at.Object)
-	tl.failure = env.First(tl.failure, err)
+	tl.failure = cmp.Or(tl.failure, err)
 	// A take-over gives a record to all that is the volume's own before it looks at other branches.
 	isKnown := ok && record.Standing == destination.Known || !ok && !tl.IsAbandoned() && !r.WouldKnow(at.Object)
 	tl.known.Put(placeKey(at), strconv.FormatBool(isKnown))

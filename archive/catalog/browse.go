@@ -62,7 +62,7 @@ func (t *Tree) begin(ctx context.Context, at time.Time) error {
 	for t.needsNewSections(ctx) {
 		t.replaceLostGuides(ctx)
 	}
-	return env.First(ctx.Err(), t.Err())
+	return cmp.Or(ctx.Err(), t.Err())
 }
 
 // answer calls fn, which must only read, until it has run without the loss of a guide.
@@ -72,7 +72,7 @@ func (t *Tree) answer(ctx context.Context, fn func()) error {
 		t.replaceLostGuides(ctx)
 		fn()
 	}
-	return env.First(ctx.Err(), t.Err())
+	return cmp.Or(ctx.Err(), t.Err())
 }
 
 // needsNewSections reports whether a guide has proved bad, and the tree can still do without it.

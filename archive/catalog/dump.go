@@ -5,6 +5,7 @@ package catalog
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +70,7 @@ func readDump(ctx context.Context, s destination.Store, sum *Summary, wants func
 	if env.Ignore(err, container.ErrDamaged, procfs.ErrNoRoom, ctx.Err()) != nil && env.Ignore(readErr, io.EOF) == nil {
 		err = fmt.Errorf("%w: %w", err, container.ErrDamaged) // the store has answered, so zstd has refused its bytes
 	}
-	return env.First(stop, env.Wrap(err, "%v: dump %s", s, sum.ID))
+	return cmp.Or(stop, env.Wrap(err, "%v: dump %s", s, sum.ID))
 }
 
 // DecodeDump calls fn for the entries of a dump, of which there must be count. If a line cannot be

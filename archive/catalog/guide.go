@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -212,7 +213,7 @@ func (tl *Timeline) readGuidedObjects(ctx context.Context, g *guide) bool {
 	}
 	b, err := g.store.Get(ctx, destination.GuidesPrefix+g.Summary.ID, g.List.Offset, g.List.Size)
 	if err != nil || container.Sum(xxhash.Sum64(b)) != g.List.Sum {
-		tl.warnOfGuide(g.destination, g.Summary.ID, env.First(err, container.ErrDamaged))
+		tl.warnOfGuide(g.destination, g.Summary.ID, cmp.Or(err, container.ErrDamaged))
 		return false
 	}
 	tl.noteGuided(g, strings.SplitSeq(string(b), "\n"))

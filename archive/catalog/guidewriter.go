@@ -95,7 +95,7 @@ func WriteGuide(ctx context.Context, e *env.Env, own Branch, name string, store 
 		return err
 	}
 	out, end := store.Create(ctx, destination.GuidesPrefix+sum.ID, -1)
-	if err := end(env.First(w.writeTo(out), tl.Err(), covered.Err())); err != nil {
+	if err := end(cmp.Or(w.writeTo(out), tl.Err(), covered.Err())); err != nil {
 		return err
 	}
 	g := &guide{guideHeader: w.guideHeader, destination: name}
@@ -132,7 +132,7 @@ func (w *guideWriter) addDump(ctx context.Context, tl *Timeline, store destinati
 			count++
 			return w.addLine(line, isWhole)
 		})
-		if err := env.First(err, tl.Err()); err != nil {
+		if err := cmp.Or(err, tl.Err()); err != nil {
 			return err
 		}
 		w.endPiece(piece{offset: w.DumpSize, size: int64(len(frame)), sum: xxhash.Sum64(frame)})
@@ -165,7 +165,7 @@ func (w *guideWriter) addObjects(ctx context.Context, tl *Timeline, name string,
 		for i, id := range group {
 			// A search reports an object that cannot be read.
 			err := w.addObject(tl, &indexes[i])
-			if err := env.First(tl.Err(), ctx.Err()); err != nil {
+			if err := cmp.Or(tl.Err(), ctx.Err()); err != nil {
 				return err
 			}
 			if isStalled(err) {

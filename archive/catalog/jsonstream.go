@@ -4,13 +4,13 @@ package catalog
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/env"
 )
 
 // Package json holds a whole value in memory, and its tokens are too slow for lists of millions of
@@ -63,7 +63,7 @@ func newJSONReader(in io.Reader) *jsonReader {
 }
 
 func (r *jsonReader) stop(err error) {
-	r.err = env.First(r.err, err)
+	r.err = cmp.Or(r.err, err)
 	r.rest = nil
 	r.isLast = true
 }

@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -76,7 +77,7 @@ func (tl *Timeline) LastKnown(
 	for _, ino := range slices.Sorted(maps.Keys(found)) {
 		list = append(list, found[ino])
 	}
-	return list, newest, env.First(ctx.Err(), tl.Err())
+	return list, newest, cmp.Or(ctx.Err(), tl.Err())
 }
 
 // entriesIn returns the entries of a dump that keep accepts, from the first store that has it

@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -22,7 +23,7 @@ func (tl *Timeline) eachLead(name string, fn func(id string, kind destination.Le
 	if err == nil {
 		err = r.EachLead(fn)
 	}
-	tl.failure = env.First(tl.failure, err)
+	tl.failure = cmp.Or(tl.failure, err)
 }
 
 // readLeads notes the leads that are objects, and returns the IDs of those that are guides.
@@ -79,7 +80,7 @@ func (tl *Timeline) renewLeads(ctx context.Context, name string, old *spill.Map)
 	covered := tl.listed[name].objects
 	place := func(id string) destination.Place { return destination.Place{Destination: name, Object: id} }
 	isMissed := func(id string) bool { return !old.Has(id) && tl.isUnguided(place(id)) }
-	if err := env.First(r.SetLeads(destination.ObjectLead, env.Filter(covered.IDs(), isMissed)), tl.Err(),
+	if err := cmp.Or(r.SetLeads(destination.ObjectLead, env.Filter(covered.IDs(), isMissed)), tl.Err(),
 		covered.Err()); err != nil {
 		return err
 	}
@@ -101,12 +102,12 @@ func (tl *Timeline) renewLeads(ctx context.Context, name string, old *spill.Map)
 			return false
 		}
 		_, err := tl.stores[name].Describe(ctx, destination.ObjectKey(id)) // its writer may have failed
-		tl.failure = env.First(tl.failure, env.Ignore(err, unix.ENOENT))
+		tl.failure = cmp.Or(tl.failure, env.Ignore(err, unix.ENOENT))
 		return err != nil
 	}
 	return r.SetLeads(destination.NoLead, func(yield func(string) bool) {
 		old.Scan("")(func(id, kind string) bool {
-			return !isNeedless(id, destination.Lead(kind)) || env.First(tl.Err(), covered.Err()) == nil && yield(id)
+			return !isNeedless(id, destination.Lead(kind)) || cmp.Or(tl.Err(), covered.Err()) == nil && yield(id)
 		})
 	})
 }

@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -10,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/env"
 	"scoutfs/base/spill"
 	"scoutfs/format"
 )
@@ -54,7 +54,7 @@ func (t *Tree) adopt(ctx context.Context, p *parents) {
 	defer unknown.Clear()
 	defer p.paths.Clear()
 	for key, path := range p.paths.Scan("") {
-		for dir := format.Ino(lastNumber(key)); dir != format.RootIno && env.First(ctx.Err(), t.Err()) == nil; {
+		for dir := format.Ino(lastNumber(key)); dir != format.RootIno && cmp.Or(ctx.Err(), t.Err()) == nil; {
 			e := t.firstEntry(ctx, dir)
 			if e == nil {
 				unknown.Put(path+"\x00"+InoKey(dir), "")

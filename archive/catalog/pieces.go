@@ -13,7 +13,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/env"
 	"scoutfs/base/spill"
 	"scoutfs/format"
 )
@@ -232,7 +231,7 @@ func (tl *Timeline) fetch(ctx context.Context, g *guide, pieces []piece) ([]byte
 	}
 	all, err := tl.get(ctx, g, run)
 	if err != nil || int64(len(all)) != run.size {
-		return nil, env.First(err, container.ErrDamaged)
+		return nil, cmp.Or(err, container.ErrDamaged)
 	}
 	if tl.pieces.of == nil || tl.pieces.bytes > maxCachedPieces {
 		tl.pieces = pieceCache{of: make(map[uint64][]byte)}

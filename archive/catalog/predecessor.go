@@ -3,12 +3,12 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/env"
 	"scoutfs/base/spill"
 	"scoutfs/format"
 )
@@ -84,7 +84,7 @@ func (s *predecessors) each(ctx context.Context, fn func(Node) error) error {
 				p.IsElsewhere, e.Links = p.IsElsewhere || h.IsElsewhere, append(e.Links, h.Link)
 			}
 		}
-		if err := env.First(ctx.Err(), t.Err()); err != nil {
+		if err := cmp.Or(ctx.Err(), t.Err()); err != nil {
 			return err
 		}
 		if e.Links == nil {
@@ -97,7 +97,7 @@ func (s *predecessors) each(ctx context.Context, fn func(Node) error) error {
 			return err
 		}
 	}
-	return env.First(ctx.Err(), t.Err())
+	return cmp.Or(ctx.Err(), t.Err())
 }
 
 // read reads dump i, unless i is -1, and the objects after it up to a period. It reports

@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -124,8 +125,8 @@ func (tl *Timeline) Search(ctx context.Context, fn func() error) error {
 			tl.listAll(ctx)
 		}
 		tl.hasLostGuide = false
-		if err := env.First(fn(), ctx.Err(), tl.Space.Err()); !tl.hasLostGuide || ctx.Err() != nil {
-			return env.First(tl.failure, err)
+		if err := cmp.Or(fn(), ctx.Err(), tl.Space.Err()); !tl.hasLostGuide || ctx.Err() != nil {
+			return cmp.Or(tl.failure, err)
 		}
 	}
 }
@@ -163,7 +164,7 @@ func (tl *Timeline) readUnguided(
 		if tl.guideOf(d.ID) != nil || len(d.from) == 0 || tl.Err() != nil {
 			continue
 		}
-		if !tl.collect(ctx, d, keep, fn) && env.First(ctx.Err(), tl.Err()) == nil {
+		if !tl.collect(ctx, d, keep, fn) && cmp.Or(ctx.Err(), tl.Err()) == nil {
 			tl.env.Fail(tl.report, "cannot read a dump: files that only it has are left out",
 				d.ID, container.ErrDamaged)
 		}

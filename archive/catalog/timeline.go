@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -109,9 +110,9 @@ func (tl *Timeline) Close() {
 // check it before it acts on what it has found.
 func (tl *Timeline) Err() error {
 	if tl.hasLostGuide {
-		return env.First(tl.failure, tl.Space.Err(), errAgain)
+		return cmp.Or(tl.failure, tl.Space.Err(), errAgain)
 	}
-	return env.First(tl.failure, tl.Space.Err())
+	return cmp.Or(tl.failure, tl.Space.Err())
 }
 
 // AddStore lists a destination. It adds nothing if that does not answer.
@@ -168,7 +169,7 @@ func (tl *Timeline) failsFor(err error) bool {
 	if !tl.isStrict || isLasting {
 		return false
 	}
-	tl.failure = env.First(tl.failure, err)
+	tl.failure = cmp.Or(tl.failure, err)
 	return true
 }
 

@@ -61,7 +61,7 @@ func LoadBranch(
 		t.holders = t.newHolders(t.Entries.All(), parents.add)
 		t.adopt(ctx, parents)
 	}
-	if err := env.First(err, ctx.Err(), t.Err()); err != nil {
+	if err := cmp.Or(err, ctx.Err(), t.Err()); err != nil {
 		t.Close()
 		return nil, err
 	}
@@ -209,7 +209,7 @@ func (t *Tree) eachOfDump(ctx context.Context, wants func(*head) bool, fn func(*
 func (t *Tree) EachFile(ctx context.Context, fn func(*container.Entry) error) error {
 	isFile := func(e *container.Entry) bool { return !isDir(e) }
 	for e := range t.Entries.Sorted(isFile) {
-		if err := env.First(fn(e), ctx.Err()); err != nil {
+		if err := cmp.Or(fn(e), ctx.Err()); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -78,7 +79,7 @@ func (tl *Timeline) ChooseVersion(ctx context.Context, e *container.Entry) (isOl
 	}
 	best := tl.bestCopy(e)
 	if best == nil {
-		return false, env.First(tl.failure, tl.Space.Err(), ErrNotArchived)
+		return false, cmp.Or(tl.failure, tl.Space.Err(), ErrNotArchived)
 	}
 	if isOlder = best.Version < e.Version; best.Version != e.Version {
 		e.Version, e.Size, e.Mtime = best.Version, best.Size, tl.mtimeOf(ctx, e, best)
@@ -98,7 +99,7 @@ func (tl *Timeline) ChooseVersion(ctx context.Context, e *container.Entry) (isOl
 		e.Copies[i].IsMixed = best.IsMixed
 	}
 	withMtimes(e)
-	return isOlder, env.First(tl.failure, tl.Space.Err()) // after such a failure, objects seem to be gone
+	return isOlder, cmp.Or(tl.failure, tl.Space.Err()) // after such a failure, objects seem to be gone
 }
 
 // mtimeCache has the mtimes of the files of some objects, by the offsets of their data.

@@ -3,6 +3,7 @@
 package copier
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -67,7 +68,7 @@ func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 		wg.Go(func() { errs[i] = c.backUpTo(ctx, to, byDestination[to], anyAge, r) })
 	}
 	wg.Wait()
-	if err := env.First(errs...); err != nil {
+	if err := cmp.Or(errs...); err != nil {
 		return err
 	}
 	return c.env.Volume.Commit()

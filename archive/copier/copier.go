@@ -9,6 +9,7 @@
 package copier
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -156,7 +157,7 @@ func (c *Copier) ScanAll(ctx context.Context) error {
 			isFull = len(list) == unstableBatch
 		}
 	}
-	return env.First(c.Queue(slices.Sorted(maps.Keys(found))), ctx.Err())
+	return cmp.Or(c.Queue(slices.Sorted(maps.Keys(found))), ctx.Err())
 }
 
 // startOfScan returns a cursor that needs no full pass.

@@ -3,6 +3,7 @@
 package copier
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -199,7 +200,7 @@ func (p *drainPass) failed(it *item) {
 	case destination.IsLost(it.err):
 		p.inodes.MarkDamaged(it.File, it.input, it.err)
 	case isFetch:
-		p.failure = env.First(p.failure, it.err)
+		p.failure = cmp.Or(p.failure, it.err)
 	}
 	p.env.Fail(p.report, "cannot copy a file from its source", it.Path(), it.err)
 }

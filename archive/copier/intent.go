@@ -3,6 +3,7 @@
 package copier
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -131,7 +132,7 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 		return fmt.Errorf("another process has removed %s: %w", c.dir.Path(state.IntentsDir, in.name()), err)
 	}
 	if now, err := c.dir.Generation(); err != nil || now != in.generation {
-		return env.First(err, errOldGeneration)
+		return cmp.Or(err, errOldGeneration)
 	}
 	inode.Together(c.inodes, items, func(t *inode.Table, _ int, it *item) {
 		known, store := it.copy, t.AddCopy

@@ -75,7 +75,7 @@ func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectT
 			activity.Of(ctx).Reach(it.Path(), it.UID, r.to)
 			it.copy, err = r.add(ctx, w, from, it)
 			if it.data = nil; storeErr != nil || ctx.Err() != nil {
-				return env.First(ctx.Err(), storeErr)
+				return cmp.Or(ctx.Err(), storeErr)
 			}
 			if it.err = err; err != nil {
 				return errLeftOut

@@ -3,6 +3,7 @@
 package copier
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -44,7 +45,7 @@ func (c *Copier) overlap(ctx context.Context, to string, round roundFunc) (failu
 				results <- result{more, err}
 			}()
 		case running == 0:
-			return env.First(failure, ctx.Err())
+			return cmp.Or(failure, ctx.Err())
 		}
 
 		var spaced <-chan time.Time
@@ -54,7 +55,7 @@ func (c *Copier) overlap(ctx context.Context, to string, round roundFunc) (failu
 		select {
 		case r := <-results:
 			running--
-			failure = env.First(failure, r.err)
+			failure = cmp.Or(failure, r.err)
 			isDue = isDue || r.more && running == 0
 		case <-asks:
 			isDue = true

@@ -3,6 +3,7 @@
 package copier
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -103,7 +104,7 @@ func (p backupCopy) finish(r *round, writeErr error) error {
 		return err
 	}
 	for _, it := range r.again {
-		r.env.Fail(r.report, "cannot copy a file", it.Path(), env.First(env.Ignore(it.err, unix.ESTALE), errBusy))
+		r.env.Fail(r.report, "cannot copy a file", it.Path(), cmp.Or(env.Ignore(it.err, unix.ESTALE), errBusy))
 	}
 	return nil
 }

@@ -261,7 +261,7 @@ func (r *round) run(ctx context.Context) error {
 		}
 	}
 	r.settle(r.files, r.report)
-	return r.purpose.finish(r, env.First(errs...))
+	return r.purpose.finish(r, cmp.Or(errs...))
 }
 
 // split sorts the items and divides them into objects. Sparse items and linked items go into
@@ -342,7 +342,7 @@ func (r *round) write(ctx context.Context, items []*item, onBegun func()) error 
 func (r *round) handleDataFault(it *item) bool {
 	switch {
 	case it.err == inode.ErrDiffers: // the next try takes the data from a copy
-		r.env.Fail(r.report, "a file is damaged", it.Path(), env.First(r.inodes.MarkDiffers(it.File, true), it.err))
+		r.env.Fail(r.report, "a file is damaged", it.Path(), cmp.Or(r.inodes.MarkDiffers(it.File, true), it.err))
 		r.again = append(r.again, it)
 	case destination.IsLost(it.err):
 		if it.input != nil {

@@ -3,6 +3,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"sync"
@@ -70,7 +71,7 @@ func (set *Set) Audit(ctx context.Context, name string, s Store, scope Scope, sp
 		}
 	}
 	for id, key := range a.keys {
-		if err := env.First(a.sortOut(id, key), ctx.Err()); err != nil {
+		if err := cmp.Or(a.sortOut(id, key), ctx.Err()); err != nil {
 			return nil, err
 		}
 	}
@@ -179,7 +180,7 @@ func (a *Audit) EnterStrangers(standing Standing) error {
 }
 
 func (a *Audit) enter(ids iter.Seq[string], standing Standing) error {
-	return env.First(a.PutAll(func(yield func(string, Record) bool) {
+	return cmp.Or(a.PutAll(func(yield func(string, Record) bool) {
 		ids(func(id string) bool {
 			o, _ := a.Objects.Get(id)
 			return yield(id, Record{Standing: standing, Listed: o.Size})
@@ -234,5 +235,5 @@ func (a *Audit) NoteLosses(found func() error) (err error) {
 			}
 		}
 	})
-	return env.First(err, putErr, a.Objects.space.Err())
+	return cmp.Or(err, putErr, a.Objects.space.Err())
 }

@@ -3,6 +3,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,7 +104,7 @@ func (s Store) ReadInnerIndex(
 		return err
 	}
 	if o.Size == UnknownSize {
-		return env.First(s.warm(ctx, o.Key), fmt.Errorf("%v: %s: %w", s, o.Key, objects.ErrCold))
+		return cmp.Or(s.warm(ctx, o.Key), fmt.Errorf("%v: %s: %w", s, o.Key, objects.ErrCold))
 	}
 	return container.ReadIndex(o.Size, func(off, n int64) ([]byte, error) { return s.get(ctx, o.Key, off, n, n) }, fn)
 }

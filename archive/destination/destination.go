@@ -142,7 +142,7 @@ func (set *Set) Failing() map[string]state.Failure {
 	all := make(map[string]state.Failure)
 	for _, name := range append(set.dir.Policy().Names(), set.Sources()...) {
 		d := set.Get(name)
-		if err := env.First(d.Writes.Err(), d.Reads.Err(), d.Audits.Err()); err != nil {
+		if err := cmp.Or(d.Writes.Err(), d.Reads.Err(), d.Audits.Err()); err != nil {
 			all[name] = FailureOf(err)
 		}
 	}

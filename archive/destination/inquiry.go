@@ -3,6 +3,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -90,7 +91,7 @@ func (set *Set) Ask(ctx context.Context, name string, how Question) (Store, owne
 		if nr > q.nr { // another process was faster
 			return set.Ask(ctx, name, Question{})
 		}
-		q.Failure = env.First(err,
+		q.Failure = cmp.Or(err,
 			fmt.Errorf("%v does not list its last record in %s: check it", q.store, OwnersPrefix))
 	}
 	return q.store, ownership.Judge(q.Facts)

@@ -3,6 +3,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -237,7 +238,7 @@ func (r *Register) change(all iter.Seq[change]) (failure error) {
 			} else {
 				err = v.SetHidden(r.files[c.part], recordPrefix+c.id, c.value, 0)
 			}
-			failure = env.First(failure, err)
+			failure = cmp.Or(failure, err)
 		})
 		if failure != nil {
 			break

@@ -3,6 +3,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,7 +86,7 @@ func (set *Set) GiveUpKeys(ctx context.Context, s Store) error {
 	}
 	nr, err := s.lastOpenOwner(ctx)
 	if nr == 0 || err != nil {
-		return env.First(err, missing)
+		return cmp.Or(err, missing)
 	}
 	o, err := s.ReadOwner(ctx, nr)
 	if err != nil {
@@ -208,7 +209,7 @@ func (s Store) HasOldKey(ctx context.Context, o objects.Info) (bool, error) {
 		}
 	}
 	if errors.Is(objectErr, objects.ErrCold) {
-		return false, env.First(s.warm(ctx, o.Key), objectErr)
+		return false, cmp.Or(s.warm(ctx, o.Key), objectErr)
 	}
 	return false, objectErr
 }

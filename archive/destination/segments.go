@@ -3,6 +3,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,7 +67,7 @@ func (s Store) openAt(ctx context.Context, at Place, off, n int64) (_ io.Reader,
 	}
 	body, done, err := s.Open(ctx, ObjectKey(at.Object), off, n)
 	if set := container.SetOf(at.Object); set != "" && errors.Is(err, objects.ErrCold) {
-		err = env.First(s.warmAll(ctx, set), err)
+		err = cmp.Or(s.warmAll(ctx, set), err)
 	}
 	return body, done, err
 }
@@ -134,7 +135,7 @@ func (j *joined) open() (err error) {
 	case errors.Is(err, unix.ENOENT): // that error would rule out the other segments too
 		return fmt.Errorf("%v: %s is gone: %w", j.store, j.set.Key(i), unix.EIO)
 	case errors.Is(err, objects.ErrCold):
-		err = env.First(j.store.warmAll(j.ctx, j.set), err)
+		err = cmp.Or(j.store.warmAll(j.ctx, j.set), err)
 	}
 	return openError{err}
 }

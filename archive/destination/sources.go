@@ -3,6 +3,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,7 +124,7 @@ func (f *Fetcher) readOrigin(ctx context.Context, w io.WriterAt, c *container.Co
 		}
 		return err
 	})
-	return m, env.First(own, err)
+	return m, cmp.Or(own, err)
 }
 
 // originLayout is [Fetcher.Layout] for an origin. It also fails if the object has changed or is
@@ -137,7 +138,7 @@ func (f *Fetcher) originLayout(ctx context.Context, c *container.Copy) (containe
 		}
 		o, err := r.Source.Stat(r.dog.ctx, source.Locate(c.Object).Key)
 		if err != nil || o.IsCold {
-			return env.First(err, objects.ErrCold)
+			return cmp.Or(err, objects.ErrCold)
 		}
 		return source.CheckStamp(c, o.Stamp)
 	})
@@ -147,7 +148,7 @@ func (f *Fetcher) originLayout(ctx context.Context, c *container.Copy) (containe
 // useOrigin runs fn under a time limit, and turns its error into a [FetchError].
 func (f *Fetcher) useOrigin(ctx context.Context, c *container.Copy, fn func(*originReader) error) (err error) {
 	r := f.readerOf(c)
-	if err := env.First(r.down, f.errs[PlaceOf(c)]); err != nil {
+	if err := cmp.Or(r.down, f.errs[PlaceOf(c)]); err != nil {
 		return err
 	}
 	if r.Source, err = f.Destinations().openSource(ctx, c.Destination, false); err != nil {
@@ -169,12 +170,12 @@ func (f *Fetcher) useOrigin(ctx context.Context, c *container.Copy, fn func(*ori
 
 func (f *Fetcher) originFailed(ctx context.Context, c *container.Copy, err error) error {
 	if errors.Is(err, objects.ErrCold) && !f.LeavesCold {
-		err = env.First(f.Destinations().warmOrigin(ctx, PlaceOf(c)), err)
+		err = cmp.Or(f.Destinations().warmOrigin(ctx, PlaceOf(c)), err)
 	}
 	// Opening the source anew tells the failure of one file from that of the whole source.
 	if !env.Is(err, objects.ErrCold, ErrSourceDown, source.ErrChanged) {
 		_, probeErr := f.Destinations().openSource(ctx, c.Destination, true)
-		err = env.First(probeErr, err)
+		err = cmp.Or(probeErr, err)
 	}
 	failure := &FetchError{Err: err}
 	switch {

@@ -5,6 +5,7 @@ package destination
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -233,7 +234,7 @@ func (s Store) Open(ctx context.Context, key string, off, n int64) (_ io.Reader,
 	dog := s.newWatchdog(ctx)
 	body, err := s.raw.Open(dog.ctx, key, off, n, s.options())
 	if errors.Is(err, objects.ErrCold) {
-		err = env.First(s.warm(ctx, key), explainCold(key, err))
+		err = cmp.Or(s.warm(ctx, key), explainCold(key, err))
 	}
 	if err != nil {
 		defer dog.stop()

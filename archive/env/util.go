@@ -3,6 +3,7 @@
 package env
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -39,16 +40,8 @@ func Wrap(err error, what string, args ...any) error {
 	return fmt.Errorf(what+": %w", append(args, err)...)
 }
 
-// First returns the first error. It keeps messages to one line. All its arguments are evaluated, so
-// a step that may only follow the success of another needs an if.
-func First(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// First is [cmp.Or] for steps that must all run, even after one of them has failed.
+func First(errs ...error) error { return cmp.Or(errs...) }
 
 // SumOf adds sizes, and stops at the greatest number: a few sparse files can have more bytes.
 func SumOf(x, y int64) int64 { return x + min(y, math.MaxInt64-x) }

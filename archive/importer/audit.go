@@ -3,6 +3,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"path"
 
@@ -21,7 +22,7 @@ func (m *Importer) Audit(ctx context.Context, l *ledger.Ledger, dir string, fn f
 			errs[i] = checkExists(v, r.Ino)
 		})
 		for i, r := range batch {
-			if err := env.First(env.IgnoreGone(errs[i]), ctx.Err()); err != nil {
+			if err := cmp.Or(env.IgnoreGone(errs[i]), ctx.Err()); err != nil {
 				return err
 			}
 			if errs[i] != nil && !m.isBack(l.Source, dir, &r) {

@@ -3,6 +3,7 @@
 package importer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path"
@@ -111,7 +112,7 @@ func (b *pass) displace(t *task, at maker.Spot, may func(*task, *holder) bool, c
 		err = v.Remove(in, aside)
 	}
 	if err != nil {
-		return env.First(env.Wrap(v.Rename(in, aside, in, at.Name), "the old file stays as %s", aside), err)
+		return cmp.Or(env.Wrap(v.Rename(in, aside, in, at.Name), "the old file stays as %s", aside), err)
 	}
 	return nil
 }

@@ -151,7 +151,7 @@ func (b *pass) removeGone(t *task, at maker.Spot) error {
 	r := &t.known
 	if !b.Tar && !r.IsDir && !b.behindLinks.Has(r.Name) {
 		if _, err := b.Source.Stat(b.Ctx, cmp.Or(r.Object, r.Name)); !errors.Is(err, unix.ENOENT) {
-			return env.First(err, errors.New("the source has it after all"))
+			return cmp.Or(err, errors.New("the source has it after all"))
 		}
 	}
 	may := func(t *task, h *holder) bool { return b.isOwn(t, h) && (h.isUntouched() || b.takes(r.Name)) }

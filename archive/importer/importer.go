@@ -4,6 +4,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -236,7 +237,7 @@ func (b *pass) logProgress() func() {
 // put changes the ledger. Its failure stops the import.
 func (b *pass) put(r ledger.Record) {
 	b.book.Put(r)
-	b.Fatal = env.First(b.Fatal, b.book.Err())
+	b.Fatal = cmp.Or(b.Fatal, b.book.Err())
 }
 
 // note records and reports a difference between the source and the volume. old is the record that

@@ -173,5 +173,5 @@ func (b *pass) updateAttributes(it *listing.Item, e *container.Entry, h *holder)
 	}
 	r.place = h.place
 	r.others = h.others
-	return env.First(b.setReceipt(h.Ino, r), lost)
+	return cmp.Or(b.setReceipt(h.Ino, r), lost)
 }

@@ -3,6 +3,7 @@
 package importer
 
 import (
+	"cmp"
 	"path"
 
 	"golang.org/x/sys/unix"
@@ -61,7 +62,7 @@ func (b *pass) readReceipts(dir string, ino format.Ino, found, below *spill.Map)
 		env.Together(b.env.Volume, batch, func(v env.Volume, i int, e client.DirEntry) {
 			var err error
 			values[i], err = v.GetXattr(e.Ino, inode.ImportXattr)
-			failure = env.First(failure, env.Ignore(err, unix.ENODATA, unix.ENOENT, unix.ESTALE))
+			failure = cmp.Or(failure, env.Ignore(err, unix.ENODATA, unix.ENOENT, unix.ESTALE))
 		})
 		for i, e := range batch {
 			b.takeReceipt(path.Join(dir, e.Name), e, decodeReceipt(values[i]), found)

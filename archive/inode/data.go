@@ -14,7 +14,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/env"
 	"scoutfs/archive/source"
 	"scoutfs/client"
 )
@@ -101,7 +100,7 @@ func (t *Table) compareParts(ctx context.Context, w io.WriterAt, o *Online,
 		if errors.Is(err, unix.EIO) && isChecked {
 			err = ErrDiffers
 		}
-		if err := env.First(ctx.Err(), err); err != nil {
+		if err := cmp.Or(ctx.Err(), err); err != nil {
 			return err
 		}
 		if _, err := all.WriteAt(b, part.Off); err != nil {

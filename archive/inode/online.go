@@ -3,6 +3,7 @@
 package inode
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -136,7 +137,7 @@ func (r *OnlineReader) nextPart(ctx context.Context) ([]byte, error) {
 	r.queued = r.queued[1:]
 	b, err := r.queue.Next()
 	if read.isUnconfirmed && (read.confirms || err != nil) {
-		err = env.First(r.table.confirm(read.File), err) // a change explains any other failure
+		err = cmp.Or(r.table.confirm(read.File), err) // a change explains any other failure
 	}
 	return b, err
 }
@@ -178,7 +179,7 @@ func (t *Table) ReadRanges(ctx context.Context, w io.WriterAt, f *File, m contai
 	defer r.Close()
 	for part := range m.Cut(readSize) {
 		b, err := r.nextPart(ctx)
-		if err := env.First(ctx.Err(), err); err != nil {
+		if err := cmp.Or(ctx.Err(), err); err != nil {
 			return err
 		}
 		if _, err := w.WriteAt(b, part.Off); err != nil {

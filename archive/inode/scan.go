@@ -3,6 +3,7 @@
 package inode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -11,7 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/container"
-	"scoutfs/archive/env"
 	"scoutfs/btree/view"
 	viewpaths "scoutfs/btree/view/paths"
 	"scoutfs/client"
@@ -118,7 +118,7 @@ func (t *Table) Scan(ctx context.Context, o Scan) error {
 		s.failure = s.emit(p)
 		return s.failure
 	})
-	if stop := env.First(s.failure, ctx.Err()); stop != nil || err == nil {
+	if stop := cmp.Or(s.failure, ctx.Err()); stop != nil || err == nil {
 		return stop
 	}
 	t.env.Log.Warn("cannot go on reading the metadata device, reading the other inodes through the mount", "err", err)

@@ -122,7 +122,7 @@ func (w *walker) visitEntries(ctx context.Context, dir format.Ino, pathLen int, 
 				err = w.visit(ctx, e.Ino, e.Type)
 			}
 		}
-		if err = env.First(err, ctx.Err()); err != nil {
+		if err = cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
 	}

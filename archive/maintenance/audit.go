@@ -3,6 +3,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -61,7 +62,7 @@ func (m *Tasks) judgeUnannouncedDumps(
 		}
 		generation, noteErr := m.dir.Generation()
 		seq, seqErr := m.env.Volume.StableSeq()
-		if err := env.First(err, noteErr, seqErr); err != nil {
+		if err := cmp.Or(err, noteErr, seqErr); err != nil {
 			return err
 		}
 		var record destination.Record

@@ -3,6 +3,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -47,7 +48,7 @@ func (p *repacker) delete(ctx context.Context, d *doomed) error {
 }
 
 // listsErr fails after a failure of a temporary file, which makes all objects look unused.
-func (p *repacker) listsErr() error { return env.First(p.shared.Err(), p.space.Err()) }
+func (p *repacker) listsErr() error { return cmp.Or(p.shared.Err(), p.space.Err()) }
 
 // mayDelete fails if another volume has taken the destination, or another process the repack, or
 // if a list may be incomplete.

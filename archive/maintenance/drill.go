@@ -205,7 +205,7 @@ func (d *driller) load(ctx context.Context) (*catalog.Tree, error) {
 	}
 	fsid, err := d.dir.Generation()
 	if err != nil || uint64(from.Owner.Generation) != fsid { // a restore also finds an owner whose record is lost
-		return nil, env.First(err, errNotOwner)
+		return nil, cmp.Or(err, errNotOwner)
 	}
 	scope := catalog.Scope{OnlyFiles: true, TempDir: d.tempDir}
 	c, err := catalog.Load(ctx, d.env, map[string]destination.Store{d.name: s}, fsid, scope, d.report)
@@ -213,7 +213,7 @@ func (d *driller) load(ctx context.Context) (*catalog.Tree, error) {
 		return nil, err
 	}
 	if c.HasLostSummary || last != nil && last.ID != "" && (c.Dump == nil || c.Dump.Seq < last.Seq) {
-		d.env.Fail(d.report, "a restore would miss changes", d.name, env.First(ForgetDump(d.dir, d.name), errLostDump))
+		d.env.Fail(d.report, "a restore would miss changes", d.name, cmp.Or(ForgetDump(d.dir, d.name), errLostDump))
 	}
 	if _, err := from.Policy(d.env, c.Dump); err != nil {
 		d.env.Fail(d.report, "a restore would find no policy", d.name, err)
@@ -269,7 +269,7 @@ func (d *driller) compare(ctx context.Context, list []*container.Entry) (why err
 		case err == nil:
 			d.env.Done(ctx, d.report, e.Ino, e.Size)
 		case errors.Is(err, objects.ErrCold):
-			why = env.First(why, errAllCold)
+			why = cmp.Or(why, errAllCold)
 			continue
 		case err == errNoRoom:
 			d.env.Rare.Warn("drill", "the drill leaves out a file: check it with 'scoutfs archive verify'",

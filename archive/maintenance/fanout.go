@@ -3,6 +3,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -230,7 +231,7 @@ func (m *Tasks) receive(ctx context.Context, f *feed) outcome {
 func (t *target) putSummary(ctx context.Context, s *survey) error {
 	w, end := t.store.Create(ctx, destination.SummaryKey(s.ID), -1)
 	err := catalog.EncodeSummary(w, s.Summary, catalog.Lists{Live: s.live.lists(), Covered: s.covered})
-	return end(env.First(t.shared.Err(), err))
+	return end(cmp.Or(t.shared.Err(), err))
 }
 
 // writeGuide only logs a failure, since a dump is whole without its guide.

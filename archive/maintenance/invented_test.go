@@ -4,6 +4,7 @@ package maintenance_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,7 +79,7 @@ func (in *invention) process(h *Node) *simtest.Process {
 	p.Env.OpenStore = func(ctx context.Context, address string, opts objects.Options) (objects.Store, error) {
 		s, err := open(ctx, address, opts)
 		disk, diskErr := objects.Open(ctx, in.dir+address, opts)
-		return inventedStore{s, in, disk}, env.First(err, diskErr)
+		return inventedStore{s, in, disk}, cmp.Or(err, diskErr)
 	}
 	return p
 }

@@ -3,6 +3,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -123,7 +124,7 @@ func (m *Tasks) retainLive(ctx context.Context, t *target, s *survey, r *env.Rep
 	for _, o := range owners {
 		n.add(o.Key, period.Until)
 	}
-	if err = env.First(n.retain(ctx, t.store), err); err != nil {
+	if err = cmp.Or(n.retain(ctx, t.store), err); err != nil {
 		period.History = 0
 	} else if _, err := t.store.Stat(ctx, destination.SummaryKey(s.ID)); err == nil {
 		period.Dump = s.ID
@@ -211,7 +212,7 @@ func (n needs) retain(ctx context.Context, s destination.Store) error {
 	if len(errs) > 0 {
 		return fmt.Errorf("at least %d objects, the first: %w", len(errs), errs[0])
 	}
-	return env.First(ctx.Err(), n.space.Err())
+	return cmp.Or(ctx.Err(), n.space.Err())
 }
 
 // keepDeleted is how old a dump must be before those before it go. With locks it is so old that

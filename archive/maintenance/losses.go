@@ -3,6 +3,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -40,7 +41,7 @@ func (m *Tasks) markLosses(ctx context.Context, t *target, s *survey, r *env.Rep
 	if l.hasLoss {
 		err = env.First(err, l.mark(ctx))
 	}
-	if err = env.First(err, t.shared.Err()); err != nil && ctx.Err() == nil {
+	if err = cmp.Or(err, t.shared.Err()); err != nil && ctx.Err() == nil {
 		m.env.Fail(r, "cannot look for lost objects", t.name, err)
 	}
 	if l.marked > 0 {
@@ -112,7 +113,7 @@ func (l *lossSearch) mark(ctx context.Context) error {
 				l.marked++
 			}
 			settleErr := t.Settle(f) // so that health names the file
-			err = env.First(err, settleErr)
+			err = cmp.Or(err, settleErr)
 		})
 		return err
 	})

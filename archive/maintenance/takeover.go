@@ -3,6 +3,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +55,7 @@ func (m *Tasks) TakeOver(ctx context.Context, taken map[string]destination.Store
 				return err
 			}
 		}
-		if err := env.First(t.examine(ctx, name, space), space.Err()); err != nil {
+		if err := cmp.Or(t.examine(ctx, name, space), space.Err()); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -168,7 +169,7 @@ func (m *Tasks) run(ctx context.Context, task string, o Options, isScheduled boo
 		})
 	}
 	if r.Time = m.env.Now(); ctx.Err() != nil || len(o.Paths) > 0 {
-		return r, env.First(err, ctx.Err())
+		return r, cmp.Or(err, ctx.Err())
 	}
 	if err != nil {
 		r.Error = err.Error()

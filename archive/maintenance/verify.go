@@ -144,7 +144,7 @@ func (v *verifier) reportDissent(f *inode.File, object string) {
 		return
 	}
 	// The change of its marks brings the file to an agent, which makes a good copy.
-	v.env.Fail(v.report, "a copy in "+v.name+" dissents", f.Path(), env.First(v.inodes.Settle(f), err))
+	v.env.Fail(v.report, "a copy in "+v.name+" dissents", f.Path(), cmp.Or(v.inodes.Settle(f), err))
 }
 
 // flush verifies the copies that were added. It fails if the destination hangs, since each further

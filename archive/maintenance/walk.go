@@ -3,6 +3,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -108,7 +109,7 @@ func (w walk) group(ctx context.Context, first, end format.Ino) (found bool, _ e
 		} else if f != nil {
 			found, err = true, w.visit(f)
 		}
-		if err := env.First(err, ctx.Err()); err != nil {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return found, err
 		}
 	}

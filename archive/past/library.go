@@ -175,7 +175,7 @@ func (l *Library) Lookup(dir *File, name string) (*File, error) {
 func (l *Library) findOne(beside *File, name catalog.Name) (*File, error) {
 	list, err := l.find(beside, catalog.NewSelection().With(name))
 	if err != nil || len(list) == 0 {
-		return nil, env.First(err, ErrNotFound)
+		return nil, cmp.Or(err, ErrNotFound)
 	}
 	return list[0], nil
 }

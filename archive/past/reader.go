@@ -84,7 +84,7 @@ func (l *Library) NewReader(f *File) (*Reader, error) {
 func (l *Library) unlessAbsent(f *File, verdict error) error {
 	for _, c := range f.Copies {
 		if !source.Is(c.Destination) && l.data.Load().Get(c.Destination).Address == "" {
-			return env.First(*l.absent.Load(), verdict)
+			return cmp.Or(*l.absent.Load(), verdict)
 		}
 	}
 	return verdict
@@ -211,18 +211,18 @@ func (r *Reader) tryCopies(ctx context.Context, off int64, isInHaste bool) error
 			l.extents.forget(destination.PlaceOf(c)) // the administrator may put the object right
 			l.env.Rare.Warn(c.Destination, "cannot read a copy: check its destination", "path", r.file.Path(),
 				"destination", c.Destination, "object", c.Object, "err", err)
-			failure = env.First(failure, err)
+			failure = cmp.Or(failure, err)
 		}
 	}
 	switch {
 	case busy != nil:
 		return busy
 	case cold != nil && l.o.MayFetch:
-		return env.First(set.Warm(ctx, destination.PlaceOf(cold)), ErrOrdered)
+		return cmp.Or(set.Warm(ctx, destination.PlaceOf(cold)), ErrOrdered)
 	case cold != nil:
 		return ErrCold
 	}
-	return env.First(failure, ErrStale)
+	return cmp.Or(failure, ErrStale)
 }
 
 // tryCopy leaves no connection in use, since a destination may allow only one at a time.

@@ -3,6 +3,7 @@
 package past
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -163,14 +164,14 @@ func (l *Library) newSession() (*session, error) {
 	}
 	l.answered = s.addresses
 	if s.addresses == nil {
-		return nil, fmt.Errorf("no destination can be read: %v", env.First(failures...))
+		return nil, fmt.Errorf("no destination can be read: %v", cmp.Or(failures...))
 	}
 	for _, err := range failures {
 		l.env.Rare.Warn(err.Error(), "a destination cannot be read, so what only it has is left out: check it",
 			"err", err)
 	}
 	dir.UsePolicy(p)
-	l.absent.Store(new(env.First(failures...)))
+	l.absent.Store(new(cmp.Or(failures...)))
 	l.data.Store(destination.NewSet(l.withStores(forData), dir))
 	return s, nil
 }

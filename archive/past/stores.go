@@ -4,6 +4,7 @@ package past
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +19,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/destination"
-	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/base/spill"
 )
@@ -115,7 +115,7 @@ func (s *listedOnce) List(ctx context.Context, prefix string, _ objects.Options)
 				}
 			}
 		}
-		if err = env.First(err, s.space.Err()); err != nil {
+		if err = cmp.Or(err, s.space.Err()); err != nil {
 			yield(objects.Info{}, err)
 		}
 	}

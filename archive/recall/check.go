@@ -3,6 +3,7 @@
 package recall
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -111,13 +112,13 @@ func (p *pass) check(ctx context.Context, files []*inode.File) []error {
 		if reasons[c.Copy] == inode.OnlyCopy {
 			err = env.Ignore(err, objects.ErrCold)
 		}
-		refusals[c.File] = env.First(refusals[c.File], env.Wrap(err, "verify its copy in %s", c.Copy.Destination))
+		refusals[c.File] = cmp.Or(refusals[c.File], env.Wrap(err, "verify its copy in %s", c.Copy.Destination))
 	}
 	p.read(ctx, p.from.WithoutFetches(), plain, done)
 	p.read(ctx, p.from, fetching, done)
 	errs := make([]error, len(files))
 	for i, f := range files {
-		errs[i] = env.First(refusals[f], ctx.Err())
+		errs[i] = cmp.Or(refusals[f], ctx.Err())
 	}
 	return errs
 }

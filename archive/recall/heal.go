@@ -80,7 +80,7 @@ func (r *Recaller) Heal(ctx context.Context, f *inode.File, pace func(int) error
 				rc.cold[0].Destination, objects.ErrCold)
 		}
 	})
-	return d.hasReplaced, env.First(ctx.Err(), err)
+	return d.hasReplaced, cmp.Or(ctx.Err(), err)
 }
 
 // HealFound heals the bad chunks of this mount for which no program waits: readahead has met them,
@@ -138,7 +138,7 @@ func (r *round) heal(ctx context.Context, rc *recall, c *container.Copy) error {
 		if p.hasReplaced {
 			err = p.finish()
 		}
-		if err := env.First(err, lost); err != nil || !r.followsWaiters {
+		if err := cmp.Or(err, lost); err != nil || !r.followsWaiters {
 			return err
 		}
 		suspects, _ := rc.damage.suspects.Split(online)
@@ -165,9 +165,9 @@ func (p *patch) compare(ctx context.Context, c *container.Copy) (lost error) {
 		}
 		err := p.comparePiece(ctx, c, table, i)
 		if err == nil || destination.IsLost(err) { // the holes of a lost piece are known too
-			err = env.First(p.apply(ctx), err)
+			err = cmp.Or(p.apply(ctx), err)
 		}
-		switch err := env.First(err, ctx.Err()); {
+		switch err := cmp.Or(err, ctx.Err()); {
 		case destination.IsLost(err) && !errors.Is(err, unix.ENOENT):
 			lost, p.file.last.bad = err, p.file.last.bad.Add(table.Span(i), 0)
 		case err != nil:
@@ -286,7 +286,7 @@ func (p *patch) apply(ctx context.Context) error {
 		if err == nil {
 			err = staleIfStaged(p.env.Volume.Stage(f.Ino, p.version, r.Off, b))
 		}
-		if err := env.First(err, ctx.Err()); err != nil {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
 	}

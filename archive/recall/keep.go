@@ -4,6 +4,7 @@ package recall
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -235,7 +236,7 @@ func (p *patch) save(ctx context.Context, e *evidence, ranges container.Map) err
 	}
 	for r := range ranges.Within(whole).Cut(healStep) {
 		err := p.inodes.ReadAround(p.file.File, r.Off, p.buf[:r.End-r.Off], saveData)
-		if err := env.First(err, ctx.Err()); err != nil {
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}
 	}
@@ -250,5 +251,5 @@ func (p *patch) finish() error {
 	}
 	e.found.IsUnfinished = false
 	err := state.WriteNote(p.env.Volume, e.record, findingNote, &e.found)
-	return env.First(p.env.Volume.Commit(), env.IgnoreGone(err))
+	return cmp.Or(p.env.Volume.Commit(), env.IgnoreGone(err))
 }

@@ -3,6 +3,7 @@
 package recall
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -11,7 +12,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
 )
 
@@ -89,7 +89,7 @@ func (p *pieceRecall) stageRange(ctx context.Context, first, end, until int) (lo
 	for i := first; ; i++ {
 		var err error
 		if i, err = p.nextOffline(i, end); err != nil || i == end {
-			return env.First(err, lost)
+			return cmp.Or(err, lost)
 		}
 		switch err := p.stagePiece(ctx, i, until, math.MaxInt64); {
 		case destination.IsLost(err) && !errors.Is(err, unix.ENOENT):

@@ -3,10 +3,10 @@
 package recall
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
-	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
 )
 
@@ -64,7 +64,7 @@ func (r *Recaller) prefetch(ctx context.Context, files []*inode.File, o options,
 		return stop
 	}
 	r.recallAll(ctx, files, o, done)
-	return env.First(stop, ctx.Err())
+	return cmp.Or(stop, ctx.Err())
 }
 
 // claim returns the files that no other guess recalls. An urgent prefetch also takes the place of

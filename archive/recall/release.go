@@ -3,6 +3,7 @@
 package recall
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -136,7 +137,7 @@ func (p *pass) releaseTrees(ctx context.Context, paths []string) error {
 		flush()
 	}
 	p.report.Time = p.env.Now()
-	return env.First(err, ctx.Err())
+	return cmp.Or(err, ctx.Err())
 }
 
 // ToWatermark releases down to the low watermark if the high one is reached. It reports whether

@@ -219,7 +219,7 @@ func (r *Recaller) FilesLeft(ctx context.Context, request string) (left int64, _
 				left += j.Files
 			}
 		}
-		return env.First(err, ctx.Err())
+		return cmp.Or(err, ctx.Err())
 	}
 	if err := count(r.worker.All(state.RecallJob)); err != nil || left > 0 {
 		return left, err

@@ -90,7 +90,7 @@ func (s *scheduler) run(ctx context.Context) error {
 			}
 		}
 	}
-	return env.First(s.failure, ctx.Err())
+	return cmp.Or(s.failure, ctx.Err())
 }
 
 // isDue also accepts jobs that a wrong clock has put off.
@@ -207,7 +207,7 @@ func (s *scheduler) start(ctx context.Context, a *asker, claimed *state.Job) {
 			leaveLane()
 			s.running--
 			s.files -= claimed.Files
-			s.failure = env.First(s.failure, err)
+			s.failure = cmp.Or(s.failure, err)
 		}
 	}()
 }

@@ -3,6 +3,7 @@
 package recall
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 
@@ -46,7 +47,7 @@ func (p *pieceRecall) stageSegments(ctx context.Context, size int64) (lost error
 	})
 	last := &p.file.last
 	for _, s := range shares {
-		last.staged, lost = last.staged+s.last.staged, env.First(lost, s.err)
+		last.staged, lost = last.staged+s.last.staged, cmp.Or(lost, s.err)
 		for _, part := range s.last.bad {
 			last.bad = last.bad.Add(part, 0)
 		}

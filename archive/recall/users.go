@@ -3,6 +3,7 @@
 package recall
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -80,7 +81,7 @@ var errNotOwner = fmt.Errorf("only its owner and root can release it: %w", unix.
 func (p *pass) fileOf(uid uint32, ino format.Ino) (*inode.File, error) {
 	// The answer must not tell whether another user has an inode with this number.
 	if st, err := p.env.Volume.Stat(ino); err != nil || st.UID != uid {
-		return nil, env.First(env.IgnoreGone(err), errNotOwner)
+		return nil, cmp.Or(env.IgnoreGone(err), errNotOwner)
 	}
 	f, err := p.inodes.Examine(ino, inode.Brief)
 	switch {

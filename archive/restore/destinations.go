@@ -102,7 +102,7 @@ func RepairMarkers(ctx context.Context, e *env.Env, set *destination.Set, id str
 				return err
 			}
 			if m, err = catalog.LostMarker(ctx, s); err != nil || m.Destination == "" {
-				return env.First(err, fmt.Errorf("%v: %w", s, objects.ErrNoMarker))
+				return cmp.Or(err, fmt.Errorf("%v: %w", s, objects.ErrNoMarker))
 			}
 			stores = append(stores, s)
 			markers = append(markers, m)

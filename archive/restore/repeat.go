@@ -3,6 +3,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,7 +102,7 @@ func (h *Heritage) CheckRepeat(e *env.Env, dir *state.Dir, set *destination.Set)
 				continue
 			}
 			if _, ok, err := r.Get(id); !ok {
-				return env.First(err, changed)
+				return cmp.Or(err, changed)
 			}
 		}
 	}
@@ -115,7 +116,7 @@ func (h *Heritage) Save(dir *state.Dir, set *destination.Set) error {
 		if err != nil {
 			return err
 		}
-		if err := env.First(r.PutAll(h.records(name)), h.catalog.Err()); err != nil {
+		if err := cmp.Or(r.PutAll(h.records(name)), h.catalog.Err()); err != nil {
 			return err
 		}
 		if !slices.Contains(h.Entered, name) {

@@ -3,6 +3,7 @@
 package restore
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -68,7 +69,7 @@ func (b *builder) rewind(q Request) (err error) {
 	if err == nil {
 		err = w.makeAll(nodes, top.Dirs[format.RootIno])
 	}
-	if err = env.First(b.Stopped(), err); err != nil || b.planned != nil {
+	if err = cmp.Or(b.Stopped(), err); err != nil || b.planned != nil {
 		return env.Wrap(err, "%s", b.Shown(q.Path))
 	}
 	for _, ino := range sortedKeys(w.copies) {
@@ -270,7 +271,7 @@ func (w *rewind) placeOf(old format.Ino) outcome {
 	}
 	e := w.dirs.Get(old)
 	if e == nil {
-		return outcome{err: env.First(w.Stopped(), errLoop)}
+		return outcome{err: cmp.Or(w.Stopped(), errLoop)}
 	}
 	var o outcome
 	at, err := w.spotOf(e.Links[0])

@@ -3,6 +3,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -58,7 +59,7 @@ func (m *Restorer) Undelete(ctx context.Context, q Request, r *env.Report, found
 		b.IsStill = isStill
 		b.Admit = b.admitAll
 		if b.flag, err = m.worker.Flag(); err != nil {
-			return env.First(isStill(), err)
+			return cmp.Or(isStill(), err)
 		}
 		if q.User != nil {
 			b.user = q.User

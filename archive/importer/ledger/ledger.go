@@ -8,6 +8,7 @@
 package ledger
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -176,7 +177,7 @@ func (l *Ledger) eachPart(ctx context.Context, fn func([]byte) error) {
 		b, err := l.env.Volume.GetXattr(l.ino, partName(n))
 		switch {
 		case err == nil:
-			err = env.First(fn(b), ctx.Err())
+			err = cmp.Or(fn(b), ctx.Err())
 		case errors.Is(err, unix.ENODATA) && n >= l.End:
 			l.End = n
 			return
@@ -241,7 +242,7 @@ func Join[T any](l *Ledger, entries iter.Seq2[string, *T], fn func(*T, Record) e
 	at, r, ok := next()
 	var err error
 	call := func(entry *T, r Record) {
-		if err = env.First(err, l.Err()); err == nil {
+		if err = cmp.Or(err, l.Err()); err == nil {
 			err = fn(entry, r)
 		}
 	}
@@ -262,7 +263,7 @@ func Join[T any](l *Ledger, entries iter.Seq2[string, *T], fn func(*T, Record) e
 	for ; ok && err == nil; at, r, ok = next() {
 		call(nil, r)
 	}
-	return env.First(err, l.Err())
+	return cmp.Or(err, l.Err())
 }
 
 // Get returns the record that a key had when the last scan began.

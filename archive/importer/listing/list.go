@@ -68,7 +68,7 @@ func (l *Lister) readList(ctx context.Context) error {
 			why := fmt.Sprintf("line %d: %v", line, err)
 			l.Remark(ledger.Record{Name: name, Tag: fmt.Sprint(values), Kind: ledger.Failed, Why: why})
 		}
-		return env.First(ctx.Err(), l.Space.Err())
+		return cmp.Or(ctx.Err(), l.Space.Err())
 	})
 	for _, why := range pathless.Scan("") {
 		l.Remark(l.AboutList(why))
@@ -124,12 +124,12 @@ func (r *listReader) describe(ctx context.Context, it *Item, values row) error {
 		if err == nil && it.Type() != unix.S_IFDIR && (!isPart || it.Class == WholeObject) {
 			err = r.checkEmpty(ctx, it)
 		}
-		return env.First(f.err, err)
+		return cmp.Or(f.err, err)
 	}
 	var digest string
 	take(f, "sha256", &digest, parseDigest)
 	if f.err != nil || isPart && !hasSize {
-		return env.First(f.err, errors.New("it has an offset, but no size"))
+		return cmp.Or(f.err, errors.New("it has an offset, but no size"))
 	}
 	o, err := r.object(ctx, key)
 	if err != nil {

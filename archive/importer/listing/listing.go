@@ -5,6 +5,7 @@
 package listing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -139,7 +140,7 @@ func (l *Lister) Run(ctx context.Context) (err error) {
 	default:
 		err = l.readObjects(ctx)
 	}
-	return env.First(err, l.Space.Err())
+	return cmp.Or(err, l.Space.Err())
 }
 
 // IsTree reports whether the source is a file system.

@@ -4,6 +4,7 @@ package listing
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/csv"
 	"encoding/json"
 	"errors"
@@ -147,7 +148,7 @@ func (r *rowReader) start() error {
 			return env.Wrap(r.setColumns(best), "line %d", i+1)
 		}
 	}
-	return env.First(env.Ignore(r.err, io.EOF),
+	return cmp.Or(env.Ignore(r.err, io.EOF),
 		errors.New("it has neither a JSON object on each line, nor a CSV header such as path,size,key"))
 }
 

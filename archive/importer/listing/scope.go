@@ -86,7 +86,7 @@ func walk(ctx context.Context, from source.Source, s ledger.Scope, found func(*s
 		}
 		if top := Match(s.Exclude, o.Key); top != "" {
 			omitted(top, errPattern)
-			return env.First(ctx.Err(), skip)
+			return cmp.Or(ctx.Err(), skip)
 		}
 		if s.IgnoreCtime && isTree {
 			o.Stamp = source.WithoutCtime(o.Stamp)
@@ -97,7 +97,7 @@ func walk(ctx context.Context, from source.Source, s ledger.Scope, found func(*s
 		}
 		d.Objects++
 		d.Sum += Print(&e, o.Key+"\x00"+o.Stamp)
-		if err := env.First(found(o), ctx.Err()); err != nil || !s.OneFileSystem || skip == nil || o.Device == device {
+		if err := cmp.Or(found(o), ctx.Err()); err != nil || !s.OneFileSystem || skip == nil || o.Device == device {
 			return err
 		}
 		omitted(o.Key, errFileSystem)

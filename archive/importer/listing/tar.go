@@ -63,12 +63,12 @@ func (l *Lister) readTars(ctx context.Context) error {
 		err := t.read(ctx)
 		t.close()
 		switch {
-		case env.First(ctx.Err(), l.Space.Err()) != nil:
+		case cmp.Or(ctx.Err(), l.Space.Err()) != nil:
 			return ctx.Err()
 		case err == errNoTar && !strings.HasSuffix(l.nameOf(o), ".tar"):
 			l.leaveOut(ledger.Skipped, o, err)
 		case errors.Is(err, objects.ErrCold) && !l.DryRun:
-			l.leaveOut(ledger.Failed, o, env.First(l.Source.Warm(ctx, o.Key), fmt.Errorf("it was asked for: %w", err)))
+			l.leaveOut(ledger.Failed, o, cmp.Or(l.Source.Warm(ctx, o.Key), fmt.Errorf("it was asked for: %w", err)))
 		case err != nil:
 			l.leaveOut(ledger.Failed, o, err)
 		}

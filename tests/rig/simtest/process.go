@@ -3,6 +3,7 @@
 package simtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -168,7 +169,7 @@ func (p *Process) call(c Call, fn func() error) error {
 	} else {
 		err = do()
 	}
-	return env.First(p.proceed(), err)
+	return cmp.Or(p.proceed(), err)
 }
 
 func (p *Process) openStore(_ context.Context, address string, opts objects.Options) (objects.Store, error) {

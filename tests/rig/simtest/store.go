@@ -182,7 +182,7 @@ func (s *Store) transfer(ctx context.Context, d shaper.Direction, r io.Reader, b
 		b = b[:min(int64(len(b)), c.Bandwidth)]
 	}
 	n, err := r.Read(b[:s.shaper.Chunk(len(b))])
-	err = env.First(s.shaper.Move(ctx, d, n), err)
+	err = cmp.Or(s.shaper.Move(ctx, d, n), err)
 	if c.Bandwidth > 0 {
 		syncs.Sleep(ctx, time.Duration(n)*time.Second/time.Duration(c.Bandwidth))
 		err = cmp.Or(ctx.Err(), err)

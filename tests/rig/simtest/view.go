@@ -3,6 +3,7 @@
 package simtest
 
 import (
+	"cmp"
 	"syscall"
 
 	"scoutfs/archive/env"
@@ -54,7 +55,7 @@ func (d device) Do(ops []block.Op) (first error) {
 		if d.p.Dead() {
 			op.Err = ErrKilled
 		}
-		first = env.First(first, op.Err)
+		first = cmp.Or(first, op.Err)
 	}
 	return first
 }
