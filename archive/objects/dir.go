@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+	"math"
 	"os"
 	"path"
 	"path/filepath"
@@ -251,7 +252,7 @@ type fileReader struct {
 	what func(error) error
 	file *os.File
 	next int64
-	left int64 // -1: to the end
+	left int64
 	buf  []byte
 	data []byte // the part of buf that was not returned yet
 }
@@ -264,6 +265,9 @@ func (d *directory) Open(ctx context.Context, key string, off, n int64, opts Opt
 		ctx: ctx, s: newSession(), next: off, left: n, what: func(err error) error {
 			return errorOf(d, "read", key, err)
 		},
+	}
+	if n < 0 {
+		r.left = math.MaxInt64
 	}
 	err := r.s.do(ctx, func() error {
 		root, err := d.root(key, opts.IsUnmarked)
@@ -296,37 +300,42 @@ func (d *directory) Open(ctx context.Context, key string, off, n int64, opts Opt
 
 func (r *fileReader) Read(p []byte) (int, error) {
 	if len(r.data) == 0 && len(p) > 0 {
-		if r.buf == nil {
-			r.buf = make([]byte, chunkSize)
-		}
-		b := r.buf
-		if r.left >= 0 {
-			b = b[:min(int64(len(b)), r.left)]
-		}
-		if len(b) == 0 {
-			return 0, io.EOF
-		}
-		n := 0
-		err := r.s.do(r.ctx, func() (err error) {
-			n, err = r.file.ReadAt(b, r.next)
-			return err
-		})
-		if err == io.EOF && r.s.err == nil {
-			if r.left = int64(n); n == 0 {
-				return 0, io.EOF
-			}
-		} else if err != nil && (r.s.err != nil || n == 0) { // the bytes before a bad sector are good
-			return 0, r.what(err)
-		}
-		r.data = b[:n]
-		r.next += int64(n)
-		if r.left >= 0 {
-			r.left -= int64(n)
+		if err := r.fill(); err != nil {
+			return 0, err
 		}
 	}
 	n := copy(p, r.data)
 	r.data = r.data[n:]
 	return n, nil
+}
+
+// fill reads the next chunk. The bytes before a bad sector are good, so only the next call fails.
+func (r *fileReader) fill() error {
+	if r.left == 0 {
+		return io.EOF
+	}
+	if r.buf == nil {
+		r.buf = make([]byte, chunkSize)
+	}
+	b := r.buf[:min(chunkSize, r.left)]
+	var n int
+	var readErr error
+	givenUp := r.s.do(r.ctx, func() error {
+		n, readErr = r.file.ReadAt(b, r.next)
+		return nil
+	})
+	switch {
+	case givenUp != nil: // the read may still be running
+		return r.what(givenUp)
+	case n == 0 && readErr == io.EOF:
+		return io.EOF
+	case n == 0:
+		return r.what(readErr)
+	}
+	r.data = b[:n]
+	r.next += int64(n)
+	r.left -= int64(n)
+	return nil
 }
 
 func (r *fileReader) Close() error {

@@ -137,7 +137,11 @@ func (l *Library) Tidy(ctx context.Context) {
 					t.judge(ctx, err)
 				}
 			}
-			if l.open(d) == nil && scsi.HasKey(t.inspect(), scsi.UnitAttention) {
+			if err := l.open(d); err != nil {
+				return
+			}
+			err := t.inspect()
+			if scsi.HasKey(err, scsi.UnitAttention) { // the drive has reported a change in place of its logs
 				_ = t.inspect() // the next call tries again
 			}
 		})
