@@ -40,7 +40,8 @@ type LogQuery struct {
 func (a *Archive) Log(ctx context.Context, q LogQuery, fn func(*Event) error) (lost int64, err error) {
 	top := "."
 	if q.Path != "" {
-		if top, err = a.Env.Volume.Relative(q.Path); err != nil {
+		top, err = a.Env.Volume.Relative(q.Path)
+		if err != nil {
 			return 0, err
 		}
 	}

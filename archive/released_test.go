@@ -87,7 +87,8 @@ func expectInDestination(t *testing.T, s released.Set, address, keyFile string) 
 		t.Fatal(err)
 	}
 	b := Browsing{T: t}
-	if b.Library, err = OpenPast(t.Context(), e, []string{address}, false); err != nil {
+	b.Library, err = OpenPast(t.Context(), e, []string{address}, false)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for tree, manifest := range s.Manifest(t) {

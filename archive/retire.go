@@ -70,7 +70,8 @@ func (a *Archive) countOnlyIn(
 		return 0, "", err
 	}
 	for _, other := range p.Names() {
-		if s.stores[other], err = a.Destinations.Hasty().WithoutFetches().Store(ctx, other); err != nil {
+		s.stores[other], err = a.Destinations.Hasty().WithoutFetches().Store(ctx, other)
+		if err != nil {
 			return 0, "", err
 		}
 	}

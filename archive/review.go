@@ -292,7 +292,8 @@ func (g *agent) review(ctx context.Context, last *reviewed) error {
 	last.again = time.Time{}
 	for _, f := range former {
 		g.logFindings(f.findings())
-		if err = env.First(err, g.Dir.SetUses(f.use, f.name)); err != nil || f.use == state.Needed {
+		err = env.First(err, g.Dir.SetUses(f.use, f.name))
+		if err != nil || f.use == state.Needed {
 			last.again = time.Now().Add(max(reviewPause, 10*time.Since(start)))
 		}
 	}

@@ -30,7 +30,8 @@ const guessedRate = 100e6
 // PlanStage finds the released files at and below the paths. It changes nothing.
 func (a *Archive) PlanStage(ctx context.Context, paths []string) (_ *Plan, err error) {
 	p := new(Plan)
-	if p.inodes, err = recall.Find(ctx, a.Env, a.Inodes, paths, &p.Report); err != nil {
+	p.inodes, err = recall.Find(ctx, a.Env, a.Inodes, paths, &p.Report)
+	if err != nil {
 		return p, err
 	}
 	return p, a.estimate(ctx, p)
@@ -40,7 +41,9 @@ func (a *Archive) PlanStage(ctx context.Context, paths []string) (_ *Plan, err e
 func (a *Archive) estimate(ctx context.Context, p *Plan) error {
 	rate := 0.0
 	err := a.Dir.Note(recall.RateNote, &rate)
-	p.Time, p.Cold, p.Measured = a.Env.Now(), p.inodes.Cold(ctx, a.Destinations), rate > 0
+	p.Time = a.Env.Now()
+	p.Cold = p.inodes.Cold(ctx, a.Destinations)
+	p.Measured = rate > 0
 	p.Seconds = recall.Cost(&p.Report) / cmp.Or(rate, guessedRate)
 	return err
 }

@@ -38,7 +38,8 @@ func (s *userServer) serveSearch(ctx context.Context, c *users.Conn, q *userRequ
 	if s.isLost.Load() {
 		err = errAgentLost
 	}
-	if err = cmp.Or(err, ctx.Err()); err == nil {
+	err = cmp.Or(err, ctx.Err())
+	if err == nil {
 		found, err = s.SearchAs(ctx, c.UID, groups, q.Op, q.Search)
 	}
 	release()

@@ -77,7 +77,8 @@ func (a *Archive) versions(
 		a.Env.Count(&r, v.Size)
 		found(v)
 	}
-	if r.Time = a.Env.Now(); r.Files+r.Failed == 0 {
+	r.Time = a.Env.Now()
+	if r.Files+r.Failed == 0 {
 		return r, fmt.Errorf("the archive has no contents of %s: see 'scoutfs archive ls': %w", path,
 			text.Explained(unix.ENOENT))
 	}
@@ -94,11 +95,13 @@ func (a *Archive) UndeleteAt(
 	if at.IsZero() {
 		return r, fmt.Errorf("the time is missing: %w", unix.EINVAL)
 	}
-	if q.Path, err = a.Env.Volume.Relative(path); err != nil {
+	q.Path, err = a.Env.Volume.Relative(path)
+	if err != nil {
 		return r, err
 	}
 	if to != "" {
-		if q.To, err = a.Env.Volume.Relative(to); err != nil {
+		q.To, err = a.Env.Volume.Relative(to)
+		if err != nil {
 			return r, fmt.Errorf("the files share their copies, so they must go into the same volume: %w", err)
 		}
 	}

@@ -42,7 +42,8 @@ func newArchiveDisk(t *testing.T) *archiveDisk {
 	d.run("mount", "-o", "loop", d.image, d.mnt)
 	t.Cleanup(func() { _, _ = command(limit, "umount", d.mnt) })
 	var err error
-	if d.Store, err = objects.Open(t.Context(), d.mnt, objects.Options{}); err != nil {
+	d.Store, err = objects.Open(t.Context(), d.mnt, objects.Options{})
+	if err != nil {
 		t.Fatal(err)
 	}
 	d.put(objects.Marker, 0)

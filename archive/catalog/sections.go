@@ -81,7 +81,8 @@ func (t *Tree) openGuidesOf(ctx context.Context, wants func(*Summary) bool) {
 	for _, name := range slices.Sorted(maps.Keys(t.stores)) {
 		if len(ids) > 0 && t.Err() == nil {
 			guides, err := t.openGuides(ctx, name, t.stores[name], func(id string) bool { return ids[id] })
-			t.guides, t.failure = slices.AppendSeq(t.guides, maps.Values(guides)), cmp.Or(t.failure, err)
+			t.guides = slices.AppendSeq(t.guides, maps.Values(guides))
+			t.failure = cmp.Or(t.failure, err)
 		}
 	}
 }

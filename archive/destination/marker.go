@@ -42,7 +42,8 @@ func (set *Set) Open(ctx context.Context, address string) (s Store, _ Marker, er
 	s.manner = set.manner
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
-	if s.raw, err = set.env.OpenStore(dog.ctx, address, s.options()); err != nil {
+	s.raw, err = set.env.OpenStore(dog.ctx, address, s.options())
+	if err != nil {
 		return s, Marker{}, err
 	}
 	m, form, err := s.readMarker(ctx)

@@ -250,7 +250,8 @@ func (s Store) Measure(ctx context.Context, o objects.Info) (_ objects.Info, err
 	}
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
-	if o.Size, err = s.seal.Size(dog.ctx, o.Key, s.options()); errors.Is(err, objects.ErrCold) {
+	o.Size, err = s.seal.Size(dog.ctx, o.Key, s.options())
+	if errors.Is(err, objects.ErrCold) {
 		o.Size, o.Cold = UnknownSize, true
 	}
 	return o, dog.explain(s, env.Ignore(err, objects.ErrCold, container.ErrDamaged))

@@ -151,7 +151,8 @@ func (f *Fetcher) useOrigin(ctx context.Context, c *container.Copy, fn func(*ori
 	if err := cmp.Or(r.down, f.errs[PlaceOf(c)]); err != nil {
 		return err
 	}
-	if r.Source, err = f.Destinations().openSource(ctx, c.Destination, false); err != nil {
+	r.Source, err = f.Destinations().openSource(ctx, c.Destination, false)
+	if err != nil {
 		return f.originFailed(ctx, c, err)
 	}
 	if r.dog == nil {

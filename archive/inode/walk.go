@@ -122,7 +122,8 @@ func (w *walker) visitEntries(ctx context.Context, dir format.Ino, pathLen int, 
 				err = w.visit(ctx, e.Ino, e.Type)
 			}
 		}
-		if err = cmp.Or(err, ctx.Err()); err != nil {
+		err = cmp.Or(err, ctx.Err())
+		if err != nil {
 			return err
 		}
 	}

@@ -124,7 +124,8 @@ func (m *Tasks) retainLive(ctx context.Context, t *target, s *survey, r *env.Rep
 	for _, o := range owners {
 		n.add(o.Key, period.Until)
 	}
-	if err = cmp.Or(n.retain(ctx, t.store), err); err != nil {
+	err = cmp.Or(n.retain(ctx, t.store), err)
+	if err != nil {
 		period.History = 0
 	} else if _, err := t.store.Stat(ctx, destination.SummaryKey(s.ID)); err == nil {
 		period.Dump = s.ID

@@ -41,7 +41,8 @@ func (m *Tasks) markLosses(ctx context.Context, t *target, s *survey, r *env.Rep
 	if l.hasLoss {
 		err = env.First(err, l.mark(ctx))
 	}
-	if err = cmp.Or(err, t.shared.Err()); err != nil && ctx.Err() == nil {
+	err = cmp.Or(err, t.shared.Err())
+	if err != nil && ctx.Err() == nil {
 		m.env.Fail(r, "cannot look for lost objects", t.name, err)
 	}
 	if l.marked > 0 {

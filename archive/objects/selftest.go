@@ -127,7 +127,8 @@ func openScratch(ctx context.Context, base Store, address, prefix string) (_ *sc
 		}
 	}
 	// A store that ignores the prefix would let the checks loose on the archive.
-	if _, err = s.Stat(ctx, Marker, Options{}); err == nil {
+	_, err = s.Stat(ctx, Marker, Options{})
+	if err == nil {
 		return nil, fmt.Errorf("%v claims to have %s/%s, which nothing has written: correct it", base, prefix, Marker)
 	} else if !errors.Is(err, syscall.ENOENT) {
 		return nil, err

@@ -115,7 +115,8 @@ func (s *listedOnce) List(ctx context.Context, prefix string, _ objects.Options)
 				}
 			}
 		}
-		if err = cmp.Or(err, s.space.Err()); err != nil {
+		err = cmp.Or(err, s.space.Err())
+		if err != nil {
 			yield(objects.Info{}, err)
 		}
 	}

@@ -47,7 +47,8 @@ func (p *pieceRecall) stageSegments(ctx context.Context, size int64) (lost error
 	})
 	last := &p.file.last
 	for _, s := range shares {
-		last.staged, lost = last.staged+s.last.staged, cmp.Or(lost, s.err)
+		last.staged += s.last.staged
+		lost = cmp.Or(lost, s.err)
 		for _, part := range s.last.bad {
 			last.bad = last.bad.Add(part, 0)
 		}

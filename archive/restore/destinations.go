@@ -98,7 +98,8 @@ func RepairMarkers(ctx context.Context, e *env.Env, set *destination.Set, id str
 			return err
 		}
 		if m.Archive == "" {
-			if s, err = set.SealedByNames(ctx, s.Unmarked()); err != nil {
+			s, err = set.SealedByNames(ctx, s.Unmarked())
+			if err != nil {
 				return err
 			}
 			if m, err = catalog.LostMarker(ctx, s); err != nil || m.Destination == "" {

@@ -69,7 +69,8 @@ func (b *builder) rewind(q Request) (err error) {
 	if err == nil {
 		err = w.makeAll(nodes, top.Dirs[format.RootIno])
 	}
-	if err = cmp.Or(b.Stopped(), err); err != nil || b.planned != nil {
+	err = cmp.Or(b.Stopped(), err)
+	if err != nil || b.planned != nil {
 		return env.Wrap(err, "%s", b.Shown(q.Path))
 	}
 	for _, ino := range sortedKeys(w.copies) {

@@ -172,7 +172,8 @@ func (s *Store) decrypt(ctx context.Context, key string, off, n int64, opts obje
 		return nil, err
 	}
 	if r.body = body; r.nr == 0 {
-		if r.aead, err = s.readCipher(ctx, key, body, opts); err != nil {
+		r.aead, err = s.readCipher(ctx, key, body, opts)
+		if err != nil {
 			body.Close()
 			return nil, err
 		}

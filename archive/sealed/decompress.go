@@ -90,7 +90,8 @@ func (s *Store) decompress(ctx context.Context, key string, off, n int64, opts o
 	if r.decoding, err = s.newDecoding(); err != nil {
 		return nil, err
 	}
-	if r.body, err = s.decrypt(ctx, key, t.starts[first], t.starts[last+1]-t.starts[first], opts); err != nil {
+	r.body, err = s.decrypt(ctx, key, t.starts[first], t.starts[last+1]-t.starts[first], opts)
+	if err != nil {
 		return nil, err
 	}
 	return r, nil

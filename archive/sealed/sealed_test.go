@@ -46,7 +46,8 @@ func (m *memory) Put(ctx context.Context, key string, body io.Reader, size int64
 	if err == nil && size >= 0 && size != int64(len(b)) {
 		err = fmt.Errorf("%d bytes, not %d", len(b), size)
 	}
-	if m.hint = opts.SizeHint; err == nil {
+	m.hint = opts.SizeHint
+	if err == nil {
 		m.data[key] = b
 	}
 	return err

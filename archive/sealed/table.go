@@ -48,7 +48,8 @@ func (s *Store) Size(ctx context.Context, key string, opts objects.Options) (int
 	}
 	t, ok := s.tables.get(key, opts.Epoch)
 	if !ok || t.stored != info.Size {
-		if t, err = s.loadTable(ctx, key, info.Size, opts); err != nil {
+		t, err = s.loadTable(ctx, key, info.Size, opts)
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -112,7 +113,8 @@ func (s *Store) readTable(ctx context.Context, key string, end int64, opts objec
 		return nil, bad
 	}
 	if n > int64(len(b)) {
-		if b, err = s.readTail(ctx, key, end, n, opts); err != nil {
+		b, err = s.readTail(ctx, key, end, n, opts)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -242,7 +242,8 @@ func Join[T any](l *Ledger, entries iter.Seq2[string, *T], fn func(*T, Record) e
 	at, r, ok := next()
 	var err error
 	call := func(entry *T, r Record) {
-		if err = cmp.Or(err, l.Err()); err == nil {
+		err = cmp.Or(err, l.Err())
+		if err == nil {
 			err = fn(entry, r)
 		}
 	}

@@ -28,7 +28,8 @@ func (h *Node) BrowseIn(p *simtest.Process, mayFetch bool, addresses ...string) 
 	p.Env.Spill.Memory = 0
 	b := Browsing{T: h.T, Cost: CostOf(p), Process: p}
 	var err error
-	if b.Library, err = archive.OpenPast(p.Ctx, p.Env, addresses, mayFetch); err != nil {
+	b.Library, err = archive.OpenPast(p.Ctx, p.Env, addresses, mayFetch)
+	if err != nil {
 		h.T.Fatal(err)
 	}
 	return b

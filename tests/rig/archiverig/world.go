@@ -236,7 +236,8 @@ func (h *Node) StartAgentIn(p *simtest.Process) *RunningAgent {
 		defer close(g.done)
 		defer p.Kill()
 		var a *archive.Archive
-		if a, g.err = archive.OpenIn(p.Env); g.err == nil {
+		a, g.err = archive.OpenIn(p.Env)
+		if g.err == nil {
 			g.err = a.Run(ctx)
 		}
 	}()
