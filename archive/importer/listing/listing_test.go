@@ -207,6 +207,8 @@ func TestUnreadableListNamesTheCause(t *testing.T) {
 			t.Errorf("%q gives %v, want %q", text, err, cause)
 		}
 	}
-	f := list(t, Request{Address: t.TempDir(), List: strings.NewReader("path,size\na\"b,0\n")})
+	dir := t.TempDir()
+	shell(t, dir, "touch k")
+	f := list(t, Request{Address: dir, List: strings.NewReader("path,size\na\"b,0\n")})
 	f.expectFailures(t, "line 2: its quotes")
 }
