@@ -9,9 +9,11 @@ import (
 	. "scoutfs/archive"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestBackupLeavesTasksToAgent(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Write("old", Contents("old", 4000<<10))
 		w.Run(RunNow)

@@ -19,10 +19,11 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestBackupCompletesDestinations(t *testing.T) {
-	for name, mishap := range map[string]func(w *World){
+	for name, mishap := range NamedCases(map[string]func(w *World){
 		"replaced": func(w *World) {
 			RemoveKeys("")(w.Store1)
 			if err := w.TryInit(false); err != nil {
@@ -41,7 +42,7 @@ func TestBackupCompletesDestinations(t *testing.T) {
 			w.Run(Task("dump"))
 			w.Remove("brief")
 		},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.EditPolicy("high = 85", "high = 86")
@@ -184,6 +185,7 @@ func TestRestoreBringsBackLimits(t *testing.T) {
 
 // TestOneErrorStopsNoBackup fails each kind of call for one file and its directory.
 func TestOneErrorStopsNoBackup(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.AddRule("path = 'tmp'\nno_archive = true") // directories then get marks
 		w.Run(RunNow)

@@ -10,6 +10,7 @@ import (
 	"scoutfs/archive/inode"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 const shortPolicy = `[destinations]
@@ -38,6 +39,7 @@ func TestFileWithoutRuleGetsCopies(t *testing.T) {
 }
 
 func TestRuleWithoutCopyWithinCopiesGrowingFile(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.WriteText(simtest.PolicyFile, shortPolicy)
 		w.WriteText("logs/log", "first")

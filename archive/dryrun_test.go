@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/sealed"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // releaseAsForeseen makes a dry run and then the real release, which must agree.
@@ -44,6 +45,7 @@ func TestDryRelease(t *testing.T) {
 }
 
 func TestDryReleaseCountsEachFileOnce(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const n = 300 // more than are released together
 		for i := range n {
@@ -120,6 +122,7 @@ func litter(h *Node) {
 }
 
 func TestDryRepack(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		litter(w.Node)
 		w.KeepDeletedFor("1h")
@@ -135,6 +138,7 @@ func TestDryRepack(t *testing.T) {
 }
 
 func TestDryRepackOfSealedObjects(t *testing.T) {
+	testenv.Slow(t)
 	SimulateSealed(t, func(t *testing.T, w *World, _ *sealed.Ring) {
 		litter(w.Node)
 		w.KeepDeletedFor("0")
@@ -167,6 +171,7 @@ func TestDryRepackOfExpiredCopies(t *testing.T) {
 }
 
 func TestDryRepackOrdersNoColdObject(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Store2.Set(ColdBucket)
 		litter(w.Node)
@@ -178,6 +183,7 @@ func TestDryRepackOrdersNoColdObject(t *testing.T) {
 }
 
 func TestDryRepackBesideFailingDestination(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		litter(w.Node)
 		w.Store2.Set(simtest.Condition{Down: true})

@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive/container"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 const logDir = container.Dir + "/log"
@@ -54,6 +55,7 @@ func purge(ctx context.Context, a *Archive) (Report, error) {
 }
 
 func TestLogHasTheLifeOfAFile(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const name = "dir/odd\n\xff%"
 		data := Contents(name, 5000)
@@ -82,6 +84,7 @@ func TestLogHasTheLifeOfAFile(t *testing.T) {
 
 // The stores and the reader say what the sums must be.
 func TestLogSumsGiveABill(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.ReleaseInPieces(6)
 		agent := w.StartAgent()
@@ -108,6 +111,7 @@ func TestLogSumsGiveABill(t *testing.T) {
 }
 
 func TestFailingLogStopsNoRecall(t *testing.T) {
+	testenv.Slow(t)
 	for _, blow := range []string{"fails", "hangs"} {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.Released("a", "b")
@@ -175,6 +179,7 @@ func TestRepeatedWriteLogsOnce(t *testing.T) {
 }
 
 func TestLogIsBounded(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy("[destinations]", "[log]\nkeep = \"1h\"\nsize = \"1M\"\n[destinations]")
 		w.Released("a")
@@ -199,6 +204,7 @@ func TestLogIsBounded(t *testing.T) {
 }
 
 func TestPurgeErasesPathsInTheLog(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.KeepDeletedFor("0")
 		w.Released("a-secret", "b-stays")

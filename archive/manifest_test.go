@@ -11,6 +11,7 @@ import (
 
 	. "scoutfs/archive"
 	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/testenv"
 )
 
 func manifest(h *Node, name string) (text string, r Report) {
@@ -67,6 +68,7 @@ func writeManifestFiles(h *Node) (want string) {
 }
 
 func TestManifest(t *testing.T) {
+	testenv.Slow(t)
 	for name, prepare := range map[string]func(w *World){
 		"with the copy":       func(w *World) { askForFixity(w.Node); w.Run(RunNow, Release("d")) },
 		"later, while online": func(w *World) { w.Run(RunNow); askForFixity(w.Node); w.Run(RunNow, Release("d")) },

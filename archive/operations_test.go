@@ -22,6 +22,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/volume"
 )
 
@@ -33,6 +34,7 @@ func awaitLog(h *Node, g *RunningAgent, text string) {
 }
 
 func TestPolicyFileComesBack(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy("high = 85", "high = 86")
 		text := w.Read(policyPath)
@@ -84,6 +86,7 @@ func TestPolicyFileComesBack(t *testing.T) {
 }
 
 func TestInitAdopts(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := Contents("f", 5000)
 		w.Write("f", data)
@@ -142,6 +145,7 @@ func TestInitAdoptsAddedDestination(t *testing.T) {
 }
 
 func TestInitRefusesToAdopt(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Write("f", Contents("f", 100))
 		w.Run(RunNow)
@@ -180,6 +184,7 @@ func TestInitRefusesToAdopt(t *testing.T) {
 
 // The index shows no file that changes all the time, and the notes that bound a dump are gone.
 func TestDumpAfterLossOfNotes(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		second := w.Another("second")
 		second.Write("dir/f", Contents("f", 100))
@@ -207,7 +212,7 @@ func TestDumpAfterLossOfNotes(t *testing.T) {
 }
 
 func TestAgentWithoutItsDirectory(t *testing.T) {
-	for name, lose := range map[string]func(*Node){
+	for name, lose := range NamedCases(map[string]func(*Node){
 		"removed": (*Node).LoseState,
 		"writable": func(h *Node) {
 			h.Chmod(container.Dir, 0o777)
@@ -219,7 +224,7 @@ func TestAgentWithoutItsDirectory(t *testing.T) {
 			h.As(1000, 100).Write(policyPath,
 				[]byte(strings.Replace(policy.New([]string{Store1}), "on_access = true", "on_access = false", 1)))
 		},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				data := Contents("f", 100)
@@ -313,6 +318,7 @@ func TestReview(t *testing.T) {
 }
 
 func TestAgentReviewsPolicy(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy(`, { to = "copy2", age = "4m" }`, "", `"4m"`, `"0"`, `wait = "5m"`, `wait = "0"`)
 		w.Write("f", Contents("f", 100))
@@ -436,6 +442,7 @@ func TestFaultsOfFilesAndDumps(t *testing.T) {
 }
 
 func TestFaultClearsWithRepairedDestination(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := Contents("f", 100)
 		w.Write("f", data)

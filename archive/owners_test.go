@@ -10,6 +10,7 @@ import (
 
 	. "scoutfs/archive"
 	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/testenv"
 )
 
 // fakeDirectory installs a getent that knows the group lab under the number of the last call of
@@ -29,6 +30,7 @@ func fakeDirectory(t *testing.T) (set func(number string)) {
 }
 
 func TestRulesOutlastAnOutageOfTheDirectory(t *testing.T) {
+	testenv.Slow(t)
 	setGroup := fakeDirectory(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		setGroup("7001")

@@ -10,6 +10,7 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/destination"
 	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/testenv"
 )
 
 func pause(p Pause) Command {
@@ -21,6 +22,7 @@ func resume(destination string) Command {
 }
 
 func TestPauseStopsCopiesButNoRecall(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.CopyAtOnce()
 		setLimits(w, `copy1 = { write = "20K" }`+"\n"+`copy2 = { write = "20K" }`)
@@ -62,6 +64,7 @@ func TestPauseStopsCopiesButNoRecall(t *testing.T) {
 }
 
 func TestPausedDestinationGetsItsDumpAfterwards(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy(`dump_every = "1d"`, `dump_every = "2m"`)
 		w.Run(RunNow, pause(Pause{Destination: "copy2"}))

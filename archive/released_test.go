@@ -17,7 +17,6 @@ import (
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/released"
 	"scoutfs/tests/rig/simtest"
-	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 )
 
@@ -56,7 +55,6 @@ func expectOnVolume(t *testing.T, dir, top string, manifest []string) {
 }
 
 func TestReleasedVolumes(t *testing.T) {
-	testenv.Slow(t)
 	released.Each(t, released.Volume, func(t *testing.T, s released.Set) {
 		if s.Has(released.Archive) {
 			expectOnVolume(t, s.Unpack(t, "volume.tar.zst", "meta", "data"), "online/", s.Manifest(t)["online"])
@@ -70,7 +68,6 @@ func TestReleasedVolumes(t *testing.T) {
 
 // TestReleasedDestinations reads all files from each destination alone, as a mounted archive does.
 func TestReleasedDestinations(t *testing.T) {
-	testenv.Slow(t)
 	released.Each(t, released.Archive, func(t *testing.T, s released.Set) {
 		dir := s.Unpack(t, "volume.tar.zst")
 		expectInDestination(t, s, dir+"/copies", "")

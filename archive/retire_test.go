@@ -7,6 +7,7 @@ import (
 
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestReviewOfHistory(t *testing.T) {
@@ -45,6 +46,7 @@ func TestReviewOfHistory(t *testing.T) {
 }
 
 func TestReviewOfAbandonedHistory(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.SetCopies(`{ to = "copy1" }`)
 		h, _ := w.RollBack(true)

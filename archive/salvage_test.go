@@ -25,6 +25,7 @@ import (
 // TestSalvage loses each leaf of a volume in turn. Files come back from a dump and from the index
 // of a later object with their inode numbers, and an agent recalls them.
 func TestSalvage(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		contents, inos := make(map[string][]byte), make(map[string]format.Ino)
 		write := func(name string) {

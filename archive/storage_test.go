@@ -26,6 +26,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 )
 
@@ -72,6 +73,7 @@ func TestSealedKeepsSecrets(t *testing.T) {
 }
 
 func TestSealedInit(t *testing.T) {
+	testenv.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		w, taken := BareWorld(t), filepath.Join(t.TempDir(), "taken")
 		if err := os.WriteFile(taken, []byte("other"), 0o600); err != nil {
@@ -150,6 +152,7 @@ func TestSealedInitIsInterrupted(t *testing.T) {
 }
 
 func TestSealedWithoutKey(t *testing.T) {
+	testenv.Slow(t)
 	SimulateSealed(t, func(t *testing.T, w *World, keys *sealed.Ring) {
 		w.KeepDeletedFor("0")
 		files := map[string][]byte{"offline": w.ArchiveAlone("offline", 100), "online": w.ArchiveAlone("online", 100)}
@@ -261,6 +264,7 @@ func rekey(ctx context.Context, a *Archive) (Report, error) {
 }
 
 func TestSealedRotation(t *testing.T) {
+	testenv.Slow(t)
 	SimulateSealed(t, func(t *testing.T, w *World, old *sealed.Ring) {
 		w.KeepDeletedFor("0")
 		files := map[string][]byte{"old": w.ArchiveAlone("old", 30_000), "new": Contents("new", 100)}
@@ -341,6 +345,7 @@ func TestSealedRefusesPlain(t *testing.T) {
 }
 
 func TestSealedColdAndLocked(t *testing.T) {
+	testenv.Slow(t)
 	SimulateSealed(t, func(t *testing.T, w *World, keys *sealed.Ring) {
 		c := ColdBucket
 		c.Cold, c.Traits.Lock = time.Second, time.Hour
@@ -405,6 +410,7 @@ func TestSealedRepack(t *testing.T) {
 
 // TestSealedSegments resumes a copy across a rotation, so that its segments have different keys.
 func TestSealedSegments(t *testing.T) {
+	testenv.Slow(t)
 	for _, traits := range []objects.Traits{{}, ColdBucket.Traits} {
 		synctest.Test(t, func(t *testing.T) {
 			w := BareWorld(t)

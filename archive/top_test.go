@@ -11,6 +11,7 @@ import (
 	. "scoutfs/archive"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func setLimits(w *World, limits string) {
@@ -40,6 +41,7 @@ func expectTransfer(h *Node, want string) Transfer {
 }
 
 func TestTopShowsAnotherHost(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const rate, size = 10 << 10, 300 << 10
 		OneCopy(w)
@@ -132,6 +134,7 @@ func readings(h *Node, c Command) (list []Progress, m *Meter) {
 }
 
 func TestProgressCountsFiles(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const files, size = 10, 300 << 10
 		for i := range files {

@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/importer/ledger"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // failing returns a process in which the chosen calls fail while a flag is set.
@@ -156,6 +157,7 @@ func TestGivenUpImportDoesNotCoverList(t *testing.T) {
 }
 
 func TestCopyWithinCountsFromTheChange(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy(`copy_within = "1d"`, `copy_within = "1m"`, `wait = "5m"`, `wait = "1s"`)
 		w.Write("log", Contents("log", 100))

@@ -15,10 +15,12 @@ import (
 	"scoutfs/archive/sealed"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestControlFiles spoils a destination that has had two owners.
 func TestControlFiles(t *testing.T) {
+	testenv.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		w, keys := NewSealedWorld(t, sealed.Form{}, BothForms)
 		w.WriteText("old", "old")
@@ -60,6 +62,7 @@ func TestControlFiles(t *testing.T) {
 
 // The clock of the first owner was ahead, so its dumps and objects have the last names.
 func TestLostOwnerAfterWrongClock(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Mount.JumpClock(400 * 24 * time.Hour)
 		w.WriteText("old", "old")
@@ -80,6 +83,7 @@ func TestLostOwnerAfterWrongClock(t *testing.T) {
 
 // An interrupted repack has deleted the first owner's last dump, but not one from a wrong clock.
 func TestLostOwnerAfterPartialRepack(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Mount.JumpClock(400 * 24 * time.Hour)
 		w.WriteText("old", "old")
@@ -99,6 +103,7 @@ func TestLostOwnerAfterPartialRepack(t *testing.T) {
 
 // The objects of the last owner have earlier names than its dump and than all other objects.
 func TestLostOwnerWithEarlyObjects(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.WriteText("old", "old")
 		w.Run(RunNow)
@@ -114,6 +119,7 @@ func TestLostOwnerWithEarlyObjects(t *testing.T) {
 }
 
 func TestRestoreFromObjectsAlone(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.WriteText("f", "data")
 		w.Run(RunNow)
@@ -145,6 +151,7 @@ func TestDamagedOwnerStopsWrites(t *testing.T) {
 
 // Such a destination gets no copies, which health must say before a file needs one.
 func TestHealthNamesLostOwner(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const fault = "archive_unchecked*no record of its owner"
 		w.WriteText("f", "data")
@@ -161,6 +168,7 @@ func TestHealthNamesLostOwner(t *testing.T) {
 }
 
 func TestRestoreIsNotRepeatedAfterChanges(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.WriteText("f", "old")
 		w.WriteText("gone", "old")
@@ -185,6 +193,7 @@ func TestRestoreIsNotRepeatedAfterChanges(t *testing.T) {
 }
 
 func TestRepeatedRestoreReportsOlderContents(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Lagging()
 		w.WriteText("f", "old")

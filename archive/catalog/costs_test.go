@@ -16,9 +16,11 @@ import (
 	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestCostsDoNotGrowWithObjects(t *testing.T) {
+	testenv.Slow(t)
 	for _, objects := range []int{5, 25} {
 		synctest.Test(t, func(t *testing.T) {
 			w, _ := NewSealedWorld(t, Compressed, Encrypted)
@@ -90,6 +92,7 @@ func TestUndeleteAfterLossOfDump(t *testing.T) {
 }
 
 func TestDumpNoticesShortCompressedObject(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		prefix    string
 		size      int
@@ -117,6 +120,7 @@ func TestDumpNoticesShortCompressedObject(t *testing.T) {
 }
 
 func TestTreeIsCut(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const limit = 80 << 10
 		w.KeepDeletedFor("0")

@@ -29,6 +29,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // inflateDump gives the last dump of the first store n more inodes, and writes its guide again.
@@ -119,6 +120,7 @@ func countReads(h *Node, c Command) (n reads) {
 }
 
 func TestUndeleteFetchesFewPieces(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const dumps = 3
 		var times []time.Time
@@ -185,6 +187,7 @@ func removeGuides(w *World) {
 }
 
 func TestGuidesChangeNoAnswer(t *testing.T) {
+	testenv.Slow(t)
 	seeds := uint64(1)
 	if *Campaign {
 		seeds = 100
@@ -314,6 +317,7 @@ func TestUndeleteFindsFilesOfUnknownDirectories(t *testing.T) {
 
 // A restore that keeps its directories in memory needs over 500 bytes for each.
 func TestRestoreKeepsNoDirectoriesInMemory(t *testing.T) {
+	testenv.Slow(t)
 	var held []int64
 	sizes := []int{100, 900}
 	for _, n := range sizes {

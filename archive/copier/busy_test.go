@@ -14,6 +14,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // withBusyFiles runs a test for each way in which the copier reads a file.
@@ -39,6 +40,7 @@ func withBusyFiles(t *testing.T, test func(t *testing.T, w *World, f *BusyFile))
 }
 
 func TestGrowingFileGetsExactCopies(t *testing.T) {
+	testenv.Slow(t)
 	withBusyFiles(t, func(t *testing.T, w *World, f *BusyFile) {
 		for range 2 {
 			f.BackUpDuring(f.Log)
@@ -60,6 +62,7 @@ func TestGrowingFileGetsExactCopies(t *testing.T) {
 }
 
 func TestOverwrittenFileKeepsItsLastExactCopy(t *testing.T) {
+	testenv.Slow(t)
 	withBusyFiles(t, func(t *testing.T, w *World, f *BusyFile) {
 		w.KeepDeletedFor("0")
 		w.Run(RunNow)
@@ -87,6 +90,7 @@ func TestOverwrittenFileKeepsItsLastExactCopy(t *testing.T) {
 
 // One overwrite in front of the slower copy gives two copies of one version with different bytes.
 func TestCopiesOfOneVersionMayDiffer(t *testing.T) {
+	testenv.Slow(t)
 	for _, segments := range []string{"16G", "512K"} {
 		for slow, name := range []string{"copy1", "copy2"} {
 			t.Run(fmt.Sprint(name, " ", segments), func(t *testing.T) {
@@ -140,6 +144,7 @@ func overwriteBeforeUpload(f *BusyFile, slow string) {
 }
 
 func TestAgentCopiesBusyFile(t *testing.T) {
+	testenv.Slow(t)
 	withBusyFiles(t, func(t *testing.T, w *World, f *BusyFile) {
 		w.EditPolicy(`copy_within = "1d"`, `copy_within = "10s"`, `wait = "5m"`, `wait = "1s"`)
 		agent := w.StartAgentIn(f.Disturbed(f.Transact))

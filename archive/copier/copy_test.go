@@ -38,7 +38,7 @@ func objectBytes(s *simtest.Store) (n int) {
 // TestRottenDataGetsNoCopy: a second copy, and one that replaces a damaged copy, come from the good
 // copy.
 func TestRottenDataGetsNoCopy(t *testing.T) {
-	for name, size := range map[string]int64{"small": 1000, "large": 400_000, "sparse": 1 << 40} {
+	for name, size := range NamedCases(map[string]int64{"small": 1000, "large": 400_000, "sparse": 1 << 40}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				if name == "small" {
@@ -111,9 +111,9 @@ func TestOldestCopyWins(t *testing.T) {
 }
 
 func TestDestinationDelaysNoOther(t *testing.T) {
-	for name, condition := range map[string]simtest.Condition{
+	for name, condition := range NamedCases(map[string]simtest.Condition{
 		"down": {Down: true}, "hung": {Hung: true}, "slow": {Bandwidth: 100}, "full": {Capacity: 1},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.CopyAtOnce()
@@ -141,6 +141,7 @@ func TestDestinationDelaysNoOther(t *testing.T) {
 
 // TestSlowLink: a transfer that takes longer than the limit for no progress is not given up.
 func TestSlowLink(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Write("f", Contents("f", 1<<20))
 		w.Store1.Set(simtest.Condition{Bandwidth: 2000})
@@ -151,7 +152,7 @@ func TestSlowLink(t *testing.T) {
 
 // TestBackupBesideAgent stops an agent at each kind of call that it makes while it has a job.
 func TestBackupBesideAgent(t *testing.T) {
-	for _, op := range []string{"Names", "ReadOnline", "store.Put", "store.Stat", "SetHidden"} {
+	for _, op := range Cases([]string{"Names", "ReadOnline", "store.Put", "store.Stat", "SetHidden"}) {
 		t.Run(op, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.CopyAtOnce()
@@ -175,6 +176,7 @@ func TestBackupBesideAgent(t *testing.T) {
 }
 
 func TestBackupFollowsMoves(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.AddRule("path = \"scratch\"\nno_archive = true")
 		w.Write("scratch/job/a/b/f", []byte("f"))
@@ -403,6 +405,7 @@ func TestDeepDirectories(t *testing.T) {
 }
 
 func TestTooManyXattrs(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		count := inode.MaxMetadata/format.MaxXattrValue + 10
 		if invariants.Enabled { // each byte is slow

@@ -17,9 +17,11 @@ import (
 	"scoutfs/archive/sealed"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestDeviceReadsOverlap(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		OneCopy(w)
 		w.Write("f", bytes.Repeat(Contents("f", 1<<20), 32))
@@ -76,6 +78,7 @@ func TestWriterOvertakesReadAhead(t *testing.T) {
 }
 
 func TestLargeFilesAreCopiedSideBySide(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		name           string
 		cores, streams int
@@ -198,6 +201,7 @@ var recallCases = map[string]func(w *World, data []byte){
 }
 
 func TestNoByteIsFetchedTwice(t *testing.T) {
+	testenv.Slow(t)
 	for name, use := range recallCases {
 		WithBucket(t, func(t *testing.T, w *World) {
 			data := w.ReleaseInPieces(128)
@@ -215,6 +219,7 @@ func TestNoByteIsFetchedTwice(t *testing.T) {
 
 // An application waits for its own piece alone, wherever a job in the same file is.
 func TestApplicationOvertakesJob(t *testing.T) {
+	testenv.Slow(t)
 	for _, wanted := range []int64{10, 100} { // the job has requested the first one
 		WithBucket(t, func(t *testing.T, w *World) {
 			data := w.ReleaseInPieces(128)
@@ -261,6 +266,7 @@ func TestStageOfMixedObjectFetchesOnce(t *testing.T) {
 }
 
 func TestMountedArchiveReadsAhead(t *testing.T) {
+	testenv.Slow(t)
 	WithBucket(t, func(t *testing.T, w *World) {
 		w.Site.PieceSize = 0 // the mounted archive has ranges of the usual size
 		data := bytes.Repeat(Contents("f", container.DefaultPieceSize), 7)
@@ -290,7 +296,7 @@ func TestMountedArchiveReadsAhead(t *testing.T) {
 
 // The ranges of a sealed object are decoded apart, and damage in one of them spoils no other.
 func TestRangesOfAllForms(t *testing.T) {
-	for _, form := range []sealed.Form{Compressed, Encrypted, BothForms} {
+	for _, form := range Cases([]sealed.Form{Compressed, Encrypted, BothForms}) {
 		synctest.Test(t, func(t *testing.T) {
 			w, _ := NewSealedWorld(t, form, BothForms)
 			w.Store1.Set(Bucket)

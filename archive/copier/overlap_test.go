@@ -49,7 +49,7 @@ func TestUploadsGoOnBetweenRounds(t *testing.T) {
 }
 
 func TestTrustedUploadMustBeReadable(t *testing.T) {
-	for _, prefix := range []string{destination.ObjectsPrefix, container.SegmentPrefix} {
+	for _, prefix := range Cases([]string{destination.ObjectsPrefix, container.SegmentPrefix}) {
 		for _, hasWarmIndexes := range []bool{false, true} {
 			WithBucket(t, func(t *testing.T, w *World) {
 				w.Store1.Set(simtest.Condition{

@@ -18,9 +18,11 @@ import (
 	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestSegmentedCopyServesAllCommands(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.CutFile(6)
 		holes := append(append(Contents("a", 20_000), make([]byte, 200_000)...), Contents("b", 20_000)...)
@@ -54,6 +56,7 @@ func TestSegmentedCopyServesAllCommands(t *testing.T) {
 }
 
 func TestSegmentedCopyResumes(t *testing.T) {
+	testenv.Slow(t)
 	for name, blow := range map[string]func(*simtest.Process){
 		"outage": func(*simtest.Process) {}, "kill": (*simtest.Process).Kill,
 		"power cut": func(p *simtest.Process) { p.Host.Crash() },
@@ -86,7 +89,7 @@ func TestSegmentedCopyResumes(t *testing.T) {
 }
 
 func TestAbandonedSegmentsAreDeleted(t *testing.T) {
-	for name, c := range map[string]struct {
+	for name, c := range NamedCases(map[string]struct {
 		change func(w *World)
 		left   int
 	}{
@@ -99,7 +102,7 @@ func TestAbandonedSegmentsAreDeleted(t *testing.T) {
 			_, _ = w.Attempt(RunNow)
 		}, 8},
 		"full": {func(w *World) { FillUp(w.Store1, SegmentBytes); _, _ = w.Attempt(RunNow) }, 0},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.CutFile(8)
@@ -141,6 +144,7 @@ func TestRepackSparesCopyInProgress(t *testing.T) {
 func TestSegmentsMoveInParallel(t *testing.T) { expectSegmentsAtOnce(t, objects.Traits{}, 4) }
 
 func TestSegmentsOfOneDriveMoveInTurn(t *testing.T) {
+	testenv.Slow(t)
 	expectSegmentsAtOnce(t, objects.Traits{IsSerial: true}, 1)
 }
 
@@ -173,6 +177,7 @@ func expectSegmentsAtOnce(t *testing.T, store objects.Traits, want int64) {
 }
 
 func TestRecallOfSegmentsStartsWhereTheApplicationWaits(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.CutFile(8)
 		w.Run(RunNow, Release("f"))
@@ -186,6 +191,7 @@ func TestRecallOfSegmentsStartsWhereTheApplicationWaits(t *testing.T) {
 }
 
 func TestCopyCountsOnlyWithAllSegments(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.CutFile(4)
 		w.Run(RunNow)

@@ -110,6 +110,7 @@ func TestTapeWaitEndsOnFullVolume(t *testing.T) {
 
 // TestTapeRecallWithDirtyDrive has both copies of a file in a library whose only drive is dirty.
 func TestTapeRecallWithDirtyDrive(t *testing.T) {
+	testenv.Slow(t)
 	SimulateTape(t, 1, []string{"one", "two"}, func(w *TapeWorld) {
 		w.Write("a", Contents("a", 100))
 		w.Run(RunNow)
@@ -139,6 +140,7 @@ func TestTapeRecallWithDirtyDrive(t *testing.T) {
 
 // The backup that learns of a failed read-back must not end with the source as the only copy.
 func TestBackupReplacesImportThatTapeHasLost(t *testing.T) {
+	testenv.Slow(t)
 	SimulateTape(t, 1, []string{"one"}, func(w *TapeWorld) {
 		nas, pool := w.FillNAS(100, "a"), w.Site.Real["exec:one"]
 		w.Run(Importing(ImportOptions{}, nil))

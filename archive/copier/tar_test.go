@@ -74,6 +74,7 @@ func changeAtRandom(w *World, rng *rand.Rand, outside string) string {
 }
 
 func TestTarAfterRandomHistory(t *testing.T) {
+	testenv.Slow(t)
 	for seed := range uint64(testenv.Bulk(3)) {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.Site.PieceSize = Piece
@@ -157,6 +158,7 @@ func TestTarReadsUnusualMembers(t *testing.T) {
 }
 
 func TestTarKeepsModesInDeepTree(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		dir := strings.Repeat("d/", 256) + "d"
 		w.Write(dir+"/f", []byte("deep"))

@@ -17,9 +17,11 @@ import (
 	"scoutfs/archive/env"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestRollback(t *testing.T) {
+	testenv.Slow(t)
 	for _, withDump := range []bool{false, true} {
 		Simulate(t, func(t *testing.T, w *World) {
 			h, at := w.RollBack(withDump)
@@ -89,6 +91,7 @@ func TestRollbackBehindRepack(t *testing.T) {
 
 // An idle agent notices a clone, and goes on by itself once the clone is shut out.
 func TestAgentBesideClone(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.CopyAtOnce()
 		w.WriteText("f", "data")
@@ -151,7 +154,7 @@ func TestStaleTakeOver(t *testing.T) {
 }
 
 func TestTakeOverOfUnreadDestination(t *testing.T) {
-	for _, isAhead := range []bool{false, true} {
+	for _, isAhead := range Cases([]bool{false, true}) {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.WriteText("dir/old", "old")
 			w.Symlink("old", "dir/link")
@@ -287,6 +290,7 @@ func removeFiles(h *Node, dir string, isChosen func(size int64) bool) {
 
 // The register survives, so the volume goes on, and still notices a clone.
 func TestCleanupOfEmptyFiles(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		isEmpty := func(size int64) bool { return size == 0 }
 		w.WriteText("f", "data")
@@ -325,6 +329,7 @@ func TestEmptiedRegister(t *testing.T) {
 // An object of the old volume arrives after the last listing, so a take-over gets only the first
 // destination. The manual names two remedies.
 func TestPartialTakeOver(t *testing.T) {
+	testenv.Slow(t)
 	for name, remedy := range map[string]func(heir *Node) *Node{
 		"restore": func(heir *Node) *Node {
 			h := heir.Restore(true, Store2)

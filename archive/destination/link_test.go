@@ -30,11 +30,11 @@ func limited(l shaper.Limits) simtest.Condition {
 
 func TestLimitsCostNoBytes(t *testing.T) {
 	const size = 48 * Piece
-	for name, l := range map[string]shaper.Limits{
+	for name, l := range NamedCases(map[string]shaper.Limits{
 		"connections": {Link: 8 * Piece, Connections: 2},
 		"requests":    {Requests: 30, Period: 20 * time.Second},
 		"bytes":       {Bytes: size / 2, Period: 20 * time.Second},
-	} {
+	}) {
 		WithBucket(t, func(t *testing.T, w *World) {
 			w.Run(RunNow)
 			data := Contents("f", size)
@@ -55,6 +55,7 @@ func TestLimitsCostNoBytes(t *testing.T) {
 
 // The link moves a piece in two seconds. The stage has 16 requests, and the reader has one.
 func TestWaitingApplicationGetsTheLink(t *testing.T) {
+	testenv.Slow(t)
 	t.Run("job of the agent", func(t *testing.T) { testApplicationGetsTheLink(t, true) })
 	t.Run("job of the command", func(t *testing.T) { testApplicationGetsTheLink(t, false) })
 }
@@ -134,6 +135,7 @@ func TestStageLeavesGapsOut(t *testing.T) {
 // A wrong offset would make a good copy look damaged. The fetcher reads copies that were announced
 // and others, whole and in pieces, mostly in the order of the object.
 func TestRandomReadsAcrossGaps(t *testing.T) {
+	testenv.Slow(t)
 	random := rand.New(rand.NewPCG(testenv.Seed(t), 0))
 	for _, form := range []sealed.Form{{}, Compressed, Encrypted} {
 		synctest.Test(t, func(t *testing.T) {

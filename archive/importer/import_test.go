@@ -27,6 +27,7 @@ import (
 	"scoutfs/archive/state"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // expectImport compares the counts of an import, and returns its log.
@@ -64,6 +65,7 @@ func expectEIO(h *Node, name string) {
 }
 
 func TestImportUntilRetirement(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		names := []string{"a", "d/b c,%-segments-x-4k", "d/gone-sparse"}
 		nas := w.FillNAS(5000, names...)
@@ -101,6 +103,7 @@ func TestImportUntilRetirement(t *testing.T) {
 }
 
 func TestImportNeverGivesOtherBytes(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		nas := w.FillNAS(5000, "changed", "gone", "during", "rotten", "digest", "good")
 		sum := sha256.Sum256(Contents("good", 5000))
@@ -133,7 +136,8 @@ func TestImportNeverGivesOtherBytes(t *testing.T) {
 }
 
 func TestImportSourceFails(t *testing.T) {
-	for name, c := range map[string]simtest.Condition{"down": {Down: true}, "hung": {Hung: true}, "unmounted": {}} {
+	for name, c := range NamedCases(map[string]simtest.Condition{"down": {Down: true}, "hung": {Hung: true},
+		"unmounted": {}}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				nas := w.FillNAS(100, "a", "b")
@@ -322,6 +326,7 @@ func (s meteredSource) Open(ctx context.Context, key string, off, n int64) (sour
 
 // Two agents copy shuffled tar files from three cartridges to two destinations, in many rounds.
 func TestImportReadsSourceOnce(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy(`size = "256M"`, `size = "50K"`, `wait = "5m"`, `wait = "0"`, `age = "4m"`, `age = "0"`)
 		nas, positions, total := w.Site.Store(OldNAS), make(map[string]string), 0

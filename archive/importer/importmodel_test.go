@@ -270,7 +270,7 @@ func (m *migration) round() {
 }
 
 func TestImportModel(t *testing.T) {
-	for _, seed := range testenv.Seeds(t, testenv.Size(20, 3)) {
+	for _, seed := range testenv.Seeds(t, testenv.Size(20, 1)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				m := &migration{
@@ -301,7 +301,7 @@ func TestImportInterrupted(t *testing.T) {
 	writes := []string{"Rename", "Remove", "Mknod", "Recreate", "SetHidden", "RemoveHidden", "SetXattr", "Commit"}
 	for first, blow := range []string{"kill", "device", "power"} {
 		isReached := true
-		for at := 1 + testenv.Size(0, first); isReached; at += testenv.Size(1, 3) {
+		for at := 1 + testenv.Size(0, first); isReached; at += testenv.Size(1, 20) {
 			Simulate(t, func(t *testing.T, w *World) {
 				nas := newHostNAS(t, "changed", "d/gone", "same")
 				run := Importing(ImportOptions{Address: nas.dir, Delete: true}, nil)

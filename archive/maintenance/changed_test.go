@@ -8,10 +8,12 @@ import (
 
 	"scoutfs/archive/destination"
 	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/testenv"
 )
 
 // The copy of a file that has changed since is all that a restore has.
 func TestTasksCoverCopyOfChangedFile(t *testing.T) {
+	testenv.Slow(t)
 	rot := func(w *World, data []byte) { w.Store1.Rot(data[500:600]) }
 	remove := func(w *World, data []byte) {
 		for _, key := range w.Store1.Rot(data[500:600]) {

@@ -17,9 +17,11 @@ import (
 	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestColdDestination(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Store2.Set(ColdBucket)
 		w.WriteText("dir/old", "old")
@@ -39,6 +41,7 @@ func TestColdDestination(t *testing.T) {
 // TestUndeleteFromOldColdObject: no dump has seen the file, and its object has a file that is left.
 // The objects become cold before or after the guide is written.
 func TestUndeleteFromOldColdObject(t *testing.T) {
+	testenv.Slow(t)
 	for _, atFirst := range []simtest.Condition{ColdBucket, {Traits: ColdBucket.Traits}} {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.Store2.Set(atFirst)
@@ -60,6 +63,7 @@ func TestUndeleteFromOldColdObject(t *testing.T) {
 
 // The rule names the cold destination first, so it is also the first source for the other one.
 func TestRepackFetchesOnlyOnRequest(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Store2.Set(ColdBucket)
 		w.SetCopies(`{ to = "copy2" }, { to = "copy1" }`)
@@ -101,6 +105,7 @@ func TestVerifyMissesColdObject(t *testing.T) {
 
 // TestDamagedWarmIndex: the index in the object takes the place of a warm one.
 func TestDamagedWarmIndex(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Store2.Set(ColdBucket)
 		w.ArchiveAlone("a", 100)
@@ -116,6 +121,7 @@ func TestDamagedWarmIndex(t *testing.T) {
 
 // TestColdUploadInterrupted: no object is left without its warm index, and none is fetched.
 func TestColdUploadInterrupted(t *testing.T) {
+	testenv.Slow(t)
 	for _, prefix := range []string{destination.IndexesPrefix, destination.ObjectsPrefix} {
 		for _, isKilled := range []bool{false, true} {
 			Simulate(t, func(t *testing.T, w *World) {
@@ -213,6 +219,7 @@ func TestInitWritesTrustIntoThePolicy(t *testing.T) {
 // A copy in a cold object stays unverified until the store has fetched it. A backup must keep the
 // file's new name both before that and when it can verify the copy at last.
 func TestBackupKeepsNameOfUnverifiedCopy(t *testing.T) {
+	testenv.Slow(t)
 	cold := simtest.Condition{Cold: time.Minute}
 	for _, later := range []simtest.Condition{cold, {}} {
 		Simulate(t, func(t *testing.T, w *World) {

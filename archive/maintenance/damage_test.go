@@ -19,6 +19,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
@@ -86,6 +87,7 @@ var partChanges = map[string]func(w *World, name string, data []byte) []byte{
 }
 
 func TestChangedFilesHealFromEarlierCopies(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		files := map[string][]byte{}
 		for kind, change := range partChanges {
@@ -151,6 +153,7 @@ func markWithoutHealing(w *World) {
 }
 
 func TestKnownDamageHealsAfterWrite(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.ArchiveAndRot("f", 500_000, 5)
 		markWithoutHealing(w)
@@ -166,6 +169,7 @@ func TestKnownDamageHealsAfterWrite(t *testing.T) {
 
 // Without checksums nothing says where the damage is, so a person has to decide.
 func TestKnownDamageAwaitsDecision(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy("check_reads = true", "check_reads = false", `keep_deleted = "30d"`, `keep_deleted = "0"`,
 			`wait = "5m"`, `wait = "0"`, `"4m"`, `"0"`)
@@ -258,6 +262,7 @@ func expectLossHandled(w *World, files map[string][]byte) {
 }
 
 func TestScrubAfterLoss(t *testing.T) {
+	testenv.Slow(t)
 	for _, setting := range []string{"check_reads = true", "check_reads = false"} {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.EditPolicy("check_reads = true", setting)
@@ -274,6 +279,7 @@ func TestScrubAfterLoss(t *testing.T) {
 
 // The process that notices the loss is killed, or the power fails, before each of its changes.
 func TestLostDeviceIsNoticed(t *testing.T) {
+	testenv.Slow(t)
 	for n, wasKilled := int64(2), true; wasKilled && !t.Failed(); n += 3 {
 		Simulate(t, func(t *testing.T, w *World) {
 			files := loseData(w)
@@ -345,6 +351,7 @@ func TestFullVolumeHeals(t *testing.T) {
 }
 
 func TestKeptBytesAreBounded(t *testing.T) {
+	testenv.Slow(t)
 	SimulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *World) {
 		const size = 5 << 20
 		limit := w.Status().TotalBytes / 100

@@ -13,6 +13,7 @@ import (
 	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestLocksFollowDumps: all that a restore needs stays locked, and the rest is deleted in the end.
@@ -111,6 +112,7 @@ func extensions(w *World, name string, outcome error) int {
 // TestLocksCostWhatHasChanged: no process remembers objects, and yet each is extended only once in
 // a period.
 func TestLocksCostWhatHasChanged(t *testing.T) {
+	testenv.Slow(t)
 	for _, count := range []int{3, 12} {
 		Simulate(t, func(t *testing.T, w *World) {
 			expect := func(when, task string, want int) {

@@ -13,12 +13,13 @@ import (
 	"scoutfs/archive/destination"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestDumpNoticesLosses(t *testing.T) {
 	remove := (*simtest.Store).Remove
 	cut := func(s *simtest.Store, key string) { s.SetBytes(key, s.Bytes(key)[:2000]) }
-	for name, c := range map[string]struct {
+	for name, c := range NamedCases(map[string]struct {
 		task, prefix string
 		size         int
 		store        simtest.Condition
@@ -29,7 +30,7 @@ func TestDumpNoticesLosses(t *testing.T) {
 		"short":    {task: "dump", prefix: destination.ObjectsPrefix, size: 9000, lose: cut},
 		"segments": {task: "dump", prefix: container.SegmentPrefix, size: 40_000, lose: remove},
 		"cut set":  {task: "dump", prefix: container.SegmentPrefix, size: 40_000, lose: cut},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.Store2.Set(c.store)
@@ -102,6 +103,7 @@ func TestHealthKnowsThatVerifyCannotFinish(t *testing.T) {
 
 // At 20M a second, each task would take 6.4 s. Time is fake, so only the rate makes it pass.
 func TestRatesFollowFromBytesAndInterval(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		OneCopy(w)
 		w.Write("f", bytes.Repeat(Contents("f", 1<<20), 128))

@@ -51,7 +51,7 @@ func expectKept(w *World) {
 }
 
 func TestPurge(t *testing.T) {
-	for name, lose := range map[string]func(*World){
+	for name, lose := range NamedCases(map[string]func(*World){
 		"deleted":     func(w *World) { w.Remove("record") },
 		"overwritten": func(w *World) { w.WriteText("record", "other"); w.Run(RunNow) },
 		"emptied":     func(w *World) { w.Truncate("record", 0); w.Run(RunNow) },
@@ -64,7 +64,7 @@ func TestPurge(t *testing.T) {
 			w.Node = w.Restore(true, Store1, Store2)
 			w.Remove("record")
 		},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				archiveRecord(w)
@@ -93,7 +93,7 @@ func TestPurgeNamesWhatStays(t *testing.T) {
 			w.Remove("record")
 		}
 	}
-	for why, prepare := range map[string]func(*World){
+	for why, prepare := range NamedCases(map[string]func(*World){
 		"keep_deleted keeps it": func(w *World) {
 			w.EditPolicy("\nkeep_deleted = \"0\"", "\nkeep_deleted = \"1d\"")
 			w.Remove("record")
@@ -106,7 +106,7 @@ func TestPurgeNamesWhatStays(t *testing.T) {
 			w.WriteText("new", "other")
 			w.Rename("new", "record")
 		},
-	} {
+	}) {
 		t.Run(why, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				key := archiveRecord(w)
@@ -127,7 +127,7 @@ func TestPurgeNamesWhatStays(t *testing.T) {
 // A purge is killed after each of its writes and deletions in turn, or that call fails.
 func TestInterruptedPurge(t *testing.T) {
 	for _, kills := range []bool{true, false} {
-		for nr, isReached := 1, true; isReached; nr += testenv.Size(1, 3) {
+		for nr, isReached := 1, true; isReached; nr += testenv.Size(1, 12) {
 			isReached = false
 			Simulate(t, func(t *testing.T, w *World) {
 				archiveRecord(w)

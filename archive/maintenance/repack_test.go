@@ -49,13 +49,13 @@ func failInodes(p *simtest.Process, inos ...format.Ino) *simtest.Process {
 // Without oneBoot each task runs on a host that has just started, so only the times of day tell
 // ages.
 func TestRepackUnderWrongClocks(t *testing.T) {
-	for name, c := range map[string]struct {
+	for name, c := range NamedCases(map[string]struct {
 		dump, repack time.Duration
 		oneBoot      bool
 	}{
 		"dump ahead": {dump: aYear}, "dump behind": {dump: -aYear}, "repack ahead": {repack: aYear},
 		"dump behind, repack ahead": {dump: -aYear, repack: aYear, oneBoot: true},
-	} {
+	}) {
 		if invariants.Enabled && !c.oneBoot { // each case is slow, and runs one command at a time
 			continue
 		}
@@ -145,7 +145,7 @@ func TestRepackKeepsDumpsOfTheFirstRelease(t *testing.T) {
 }
 
 func TestRepackOfAFullDestination(t *testing.T) {
-	for _, keep := range []string{"0", "1m"} {
+	for _, keep := range Cases([]string{"0", "1m"}) {
 		for _, hasDump := range []bool{false, true} {
 			t.Run(fmt.Sprint(keep, " ", hasDump), func(t *testing.T) {
 				Simulate(t, func(t *testing.T, w *World) {
@@ -254,6 +254,7 @@ func TestRepackMovesWhatFits(t *testing.T) {
 }
 
 func TestRepackKeepsThePredecessor(t *testing.T) {
+	testenv.Slow(t)
 	for _, hasDump := range []bool{false, true} {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.KeepDeletedFor("0")
@@ -406,6 +407,7 @@ func TestHungDestinationDelaysNoOther(t *testing.T) {
 }
 
 func TestSlowDestinationGetsItsOwnDump(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Write("f", nil)
 		for i := range 56 {

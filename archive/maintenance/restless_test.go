@@ -55,6 +55,7 @@ func (r *recording) beside(c Command) error {
 }
 
 func TestRotInRestlessFileReachesNoCopy(t *testing.T) {
+	testenv.Slow(t)
 	const rotsPerFile = 4
 	rng := testenv.Rand(t)
 	for range testenv.Bulk(200) / rotsPerFile {
@@ -111,6 +112,7 @@ func TestChangeAfterTheReadKeepsChecksums(t *testing.T) {
 
 // A process that is killed at any mark leaves no checksums by which no copy can heal.
 func TestKilledCopyOfRestlessFile(t *testing.T) {
+	testenv.Slow(t)
 	for n, wasKilled := 1, true; wasKilled && !t.Failed(); n++ {
 		Simulate(t, func(t *testing.T, w *World) {
 			OneCopy(w)

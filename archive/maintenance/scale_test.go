@@ -86,6 +86,7 @@ func (m *manyObjects) do(name string) {
 
 // The lists of 38 summaries would take more than 8000 bytes for each object.
 func TestMemoryDoesNotGrowWithDumps(t *testing.T) {
+	testenv.Slow(t)
 	const n, limit = 2000, 4000 // objects, and bytes for each with all buffers
 	Simulate(t, func(t *testing.T, w *World) {
 		m := newManyObjects(t, w, n, 64<<10)

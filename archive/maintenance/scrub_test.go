@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/recall"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestScrubHealsInPlace(t *testing.T) {
@@ -160,6 +161,7 @@ func TestScrubKeepsBytesFromUsers(t *testing.T) {
 // The process is killed before each call that changes something, and the next scrub finishes the
 // work.
 func TestScrubSurvivesKills(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.ArchiveAndRot("f", 20_000)
 		changes := []string{"SetHidden", "RemoveHidden", "Stage", "Rename", "SetXattr", "Commit"}

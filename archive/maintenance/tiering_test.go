@@ -112,7 +112,7 @@ func TestCopyStaysWithoutKeep(t *testing.T) {
 func TestExpiredCopyStaysUntilTheOtherIsGood(t *testing.T) {
 	data := Contents("f", 5000)
 	object := func(w *World) string { return w.Store2.Keys(destination.ObjectsPrefix)[0] }
-	for name, spoil := range map[string]func(w *World){
+	for name, spoil := range NamedCases(map[string]func(w *World){
 		"rotten": func(w *World) { w.Store2.Rot(data[:32]) },
 		"gone":   func(w *World) { w.Store2.Remove(object(w)) },
 		"down":   func(w *World) { w.Store2.Set(simtest.Condition{Down: true}) },
@@ -125,7 +125,7 @@ func TestExpiredCopyStaysUntilTheOtherIsGood(t *testing.T) {
 			w.Store2.Set(simtest.Condition{Down: true})
 			w.ExpectFailure(RunNow, "refused")
 		},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.KeepDeletedFor("0")
@@ -145,9 +145,9 @@ func TestExpiredCopyStaysUntilTheOtherIsGood(t *testing.T) {
 // A repack stops at each step of a drop. The policy then asks for the opposite, and other repacks
 // run.
 func TestOppositeDrops(t *testing.T) {
-	for _, at := range []string{
+	for _, at := range Cases([]string{
 		"SetHidden scoutfs.hide.archive.damaged.leaving.", "RemoveHidden scoutfs.hide.archive.copy.",
-	} {
+	}) {
 		for _, isKilled := range []bool{false, true} {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.KeepDeletedFor("0")

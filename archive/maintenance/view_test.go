@@ -292,13 +292,13 @@ func TestFirstRuleForAPath(t *testing.T) {
 }
 
 func TestInterruptedFullPassStartsAgain(t *testing.T) {
-	for name, interrupt := range map[string]func(*simtest.Process, *World){
+	for name, interrupt := range NamedCases(map[string]func(*simtest.Process, *World){
 		"killed":    func(p *simtest.Process, _ *World) { p.Kill() },
 		"power cut": func(_ *simtest.Process, w *World) { w.Crash() },
 		"device fails": func(p *simtest.Process, _ *World) {
 			p.SetDeviceFault(func(format.Blkno) error { return syscall.EIO })
 		},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.AddRule("name = \"*.log\"\nno_archive = true")

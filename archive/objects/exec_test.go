@@ -92,6 +92,7 @@ func treeOf(t *testing.T, dir string) map[string]string {
 }
 
 func TestProgram(t *testing.T) {
+	testenv.Slow(t)
 	testStore(t, func(t *testing.T) Store { return newExample(t, "").program })
 }
 
@@ -164,6 +165,7 @@ func TestProgramDeclaration(t *testing.T) {
 }
 
 func TestProgramFailsToPut(t *testing.T) {
+	testenv.Slow(t)
 	e := newExample(t, "")
 	e.seed("objects/old", []byte("old"))
 	for hook, want := range map[string]string{
@@ -262,6 +264,7 @@ func TestProgramLeavesChildren(t *testing.T) {
 }
 
 func TestProgramHangs(t *testing.T) {
+	testenv.Slow(t)
 	e := newExample(t, "")
 	e.seed("objects/a", []byte("data"))
 	e.hook(`get*) trap '' TERM; sleep 1000 & echo $! >$HOOKS/child; wait ;; put* | list* | warm*) exec sleep 1000 ;;`)
@@ -289,6 +292,7 @@ func TestProgramHangs(t *testing.T) {
 
 // TestProgramWithOneStream does what a repack does, and opens a second object beside the first.
 func TestProgramWithOneStream(t *testing.T) {
+	testenv.Slow(t)
 	e := newExample(t, `info) printf 'protocol 1\nstreams 1\n'; exit ;;`)
 	a := content(1, 300_000)
 	e.seed("objects/a", a)
@@ -377,6 +381,7 @@ func TestProgramRemovesOldUploads(t *testing.T) {
 }
 
 func TestSelfTestLeavesAnArchiveAlone(t *testing.T) {
+	testenv.Slow(t)
 	const cold = `stat*objects/*) [ ! -f "$STORE/$2" ] || [ -f $HOOKS/warm ] || { echo "100000 1 cold - $2"; exit; } ;;`
 	e := newExample(t, "")
 	e.seed("objects/0/0.tar", []byte("precious"))

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"scoutfs/tests/rig/testenv"
 )
 
 // times lets f handle the first n requests of an operation.
@@ -76,6 +78,7 @@ const largeSize = 500_001 // three parts
 
 // TestS3Repeats: requests that failed are repeated until they succeed.
 func TestS3Repeats(t *testing.T) {
+	testenv.Slow(t)
 	for name, fault := range map[string]http.HandlerFunc{"busy": busy, "broken": broken, "cut": cut} {
 		t.Run(name, func(t *testing.T) {
 			f, s := newMarked(t)
@@ -161,6 +164,7 @@ func TestS3LostAnswer(t *testing.T) {
 
 // TestS3GivesUp: errors that stay are reported, in words and as an errno, and leave nothing behind.
 func TestS3GivesUp(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		fault func(http.ResponseWriter, *http.Request)
 		want  error

@@ -19,6 +19,7 @@ import (
 
 	"scoutfs/archive/pipeline"
 	"scoutfs/bench/shaper"
+	"scoutfs/tests/rig/testenv"
 )
 
 // shape gives the server a link and limits.
@@ -57,6 +58,7 @@ func getInRanges(t *testing.T, s Store, key string, ranges, size int) []byte {
 }
 
 func TestS3BearsLimits(t *testing.T) {
+	testenv.Slow(t)
 	const part, parts = 4 << 10, 32
 	defer func(old int64) { partSize = old }(partSize)
 	partSize = part

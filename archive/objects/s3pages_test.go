@@ -6,9 +6,12 @@ import (
 	"io"
 	"net/http"
 	"testing"
+
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestS3CutOffListing(t *testing.T) {
+	testenv.Slow(t)
 	const rows = "<Contents><Key>a/prefix/a</Key></Contents><Version><Key>a/prefix/a</Key></Version>"
 	const markers = "<NextContinuationToken>a</NextContinuationToken><NextKeyMarker>a</NextKeyMarker>"
 	for _, page := range []string{

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
+	"scoutfs/tests/rig/testenv"
 )
 
 const (
@@ -61,6 +62,7 @@ func (b *bucket) read(t *testing.T, file int) {
 
 // The objects have 256 MiB, which is four times the cache.
 func TestCostsOfEachOrder(t *testing.T) {
+	testenv.Slow(t)
 	const objects, files = 32, 32 * perObject
 	rng := rand.New(rand.NewPCG(1, 0))
 	runs := rng.Perm(files / perRun)

@@ -146,6 +146,7 @@ func randomHistory(w *World, rng *rand.Rand) (times []time.Time, truth map[time.
 }
 
 func TestOneTreeForEachTime(t *testing.T) {
+	testenv.Slow(t)
 	seeds := []uint64{1, 2}
 	if *Campaign {
 		seeds = testenv.Seeds(t, 100)
@@ -192,7 +193,7 @@ func expectOneTree(w *World, at time.Time, to string, truth *outline) {
 
 // An object may have a file before any has its directory.
 func TestTreeOfOrphans(t *testing.T) {
-	for _, later := range []string{"", "dump", "entry", "entry dump"} {
+	for _, later := range Cases([]string{"", "dump", "entry", "entry dump"}) {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.EditPolicy("files = 50000", "files = 1")
 			w.Run(DumpLater)

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestCostsOfDirectoryInManyObjects(t *testing.T) {
+	testenv.Slow(t)
 	const days, stations, size = 14, 15, 8 << 10
 	Simulate(t, func(t *testing.T, w *World) {
 		for day := range days {

@@ -144,7 +144,7 @@ func TestMountMarksOlderContents(t *testing.T) {
 }
 
 func TestMountWithOlderKey(t *testing.T) {
-	for _, dates := range []objects.Dates{objects.LooseDates, objects.ServerDates} {
+	for _, dates := range Cases([]objects.Dates{objects.LooseDates, objects.ServerDates}) {
 		SimulateSealed(t, func(t *testing.T, w *World, old *sealed.Ring) {
 			w.Store2.Set(simtest.Condition{Dates: dates})
 			w.WriteText("d/f", "old")

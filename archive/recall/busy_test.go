@@ -11,6 +11,7 @@ import (
 	"scoutfs/bench/shaper"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // besideRefusingBucket gives a test a bucket that refuses reads while it takes a long upload, and
@@ -49,6 +50,7 @@ func expectPrompt(t *testing.T, read func()) {
 }
 
 func TestReaderLeavesRefusingBucket(t *testing.T) {
+	testenv.Slow(t)
 	for _, others := range []int{0, 8} { // as many as the bucket has slots
 		besideRefusingBucket(t, func(t *testing.T, w *World, data []byte) {
 			var waiting []<-chan error
@@ -73,6 +75,7 @@ func TestReaderLeavesRefusingBucket(t *testing.T) {
 }
 
 func TestStageLeavesRefusingBucket(t *testing.T) {
+	testenv.Slow(t)
 	besideRefusingBucket(t, func(t *testing.T, w *World, data []byte) {
 		expectPrompt(t, func() { w.Run(Stage("f")) })
 		w.ExpectData("f", data)

@@ -76,7 +76,7 @@ func TestGatewayFlags(t *testing.T) {
 
 // TestGatewayRequestBesideOthers lets something happen just before the archiver clears the flag.
 func TestGatewayRequestBesideOthers(t *testing.T) {
-	for name, c := range map[string]struct {
+	for name, c := range NamedCases(map[string]struct {
 		meanwhile func(w *World, p *simtest.Process)
 		want      string
 	}{
@@ -86,7 +86,7 @@ func TestGatewayRequestBesideOthers(t *testing.T) {
 			w.Run(Release("f"))
 			setFlags(w.Node, "f", "1")
 		}, ""},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.Write("f", Contents("f", 1000))

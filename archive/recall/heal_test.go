@@ -43,6 +43,7 @@ func expectChecked(h *Node, want bool, name string, offsets ...int64) {
 
 // TestReadsHeal damages the device 1,000 times beside an agent.
 func TestReadsHeal(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		rng, rounds := testenv.Rand(t), 1000
 		if testing.Short() {
@@ -92,6 +93,7 @@ func TestReadsHeal(t *testing.T) {
 }
 
 func TestChecksumsFollowTheData(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const far = 1<<63 - 1<<20
 		places := map[string][]int64{
@@ -245,6 +247,7 @@ func TestFileHealsInPart(t *testing.T) {
 
 // The agent dies, or the power fails, before each call that changes something.
 func TestHealingSurvivesDeaths(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.ArchiveAndRot("f", 4000)
 		h := w.Node

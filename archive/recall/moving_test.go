@@ -14,6 +14,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // These tests look at the queue of recalls while another process moves a job in it.
@@ -132,6 +133,7 @@ func forEachMove(t *testing.T, c Command, check func(*testing.T, *World, Report)
 }
 
 func TestGatewayRequestBesideMovingJob(t *testing.T) {
+	testenv.Slow(t)
 	forEachMove(t, RunOnce, func(t *testing.T, w *World, _ Report) {
 		if r := w.Run(cancelRequest(state.GatewayGroup)); r.Files != 1 {
 			t.Errorf("%d recalls were queued", r.Files)
@@ -140,6 +142,7 @@ func TestGatewayRequestBesideMovingJob(t *testing.T) {
 }
 
 func TestCancelBesideMovingJob(t *testing.T) {
+	testenv.Slow(t)
 	forEachMove(t, cancelRequest(state.GatewayGroup), func(t *testing.T, w *World, r Report) {
 		if left := w.Status().Requests; r.Files != 1 || len(left) > 0 {
 			t.Errorf("%d recalls were cancelled, and these are left: %v", r.Files, left)
@@ -215,6 +218,7 @@ func TestGatewayAsksAgainDuringCancel(t *testing.T) {
 
 // The agent has just seen that its job is still there, and then queues the next attempt.
 func TestCancelJustBeforeRetry(t *testing.T) {
+	testenv.Slow(t)
 	for look := range int64(4) {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.Write("f", Contents("f", 1000))

@@ -120,7 +120,7 @@ func TestNeighboursAreNotInUse(t *testing.T) {
 }
 
 func TestLimitsOfNeighbours(t *testing.T) {
-	for name, c := range map[string]struct {
+	for name, c := range NamedCases(map[string]struct {
 		prepare func(w *World, names []string)
 		online  int
 	}{
@@ -134,7 +134,7 @@ func TestLimitsOfNeighbours(t *testing.T) {
 		}, 4},
 		"watermark": {func(w *World, _ []string) { w.EditPolicy("low = 80", "low = 0") }, 2},
 		"rot":       {func(w *World, names []string) { w.Store1.Rot(Contents(names[4], format.SmallSize)) }, 7},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			SimulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *World) {
 				w.EditPolicy("by = []", `by = ["user"]`)
@@ -195,7 +195,7 @@ func TestNeighboursGiveWay(t *testing.T) {
 
 // TestFaultsAmongNeighbours strikes in the middle of a batch.
 func TestFaultsAmongNeighbours(t *testing.T) {
-	for _, blow := range []SimBlow{KillAfter, FailBefore, FailAfter, CrashHost} {
+	for _, blow := range Cases([]SimBlow{KillAfter, FailBefore, FailAfter, CrashHost}) {
 		t.Run(string(blow), func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				names, p, h := releasedFiles(w, 7, "f%d", 6), w.Process(), w.Node

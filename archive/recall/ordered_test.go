@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/state"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 )
 
@@ -68,6 +69,7 @@ func expectRecallJobs(h *Node, want int) {
 
 // The files are in one object, and the agent that has ordered it does not see it arrive.
 func TestColdRecallOutlastsItsReader(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Site.PieceSize = Piece
 		freeze(w, 3*Piece, "a", "b", "c", "unread")
@@ -89,6 +91,7 @@ func TestColdRecallOutlastsItsReader(t *testing.T) {
 }
 
 func TestPatientReaderNeedsNoJob(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		freeze(w, 100, "a")
 		w.Store1.Set(ColdBucket)
@@ -107,6 +110,7 @@ func TestPatientReaderNeedsNoJob(t *testing.T) {
 
 // The volume is above the low watermark, and has room for one file below the high one.
 func TestAbandonedRecallStaysBelowHighWatermark(t *testing.T) {
+	testenv.Slow(t)
 	const volumeSize, size = 1 << 30, 4 << 20
 	SimulateWith(t, testvolume.Options{DataSize: volumeSize}, func(t *testing.T, w *World) {
 		freeze(w, size, "a", "b")

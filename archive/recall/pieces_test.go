@@ -227,7 +227,7 @@ func stageUntilKilled(h *Node, n int) {
 }
 
 func TestPartlyOnlineFile(t *testing.T) {
-	for name, then := range map[string]func(w *World, data []byte) (*Node, []byte){
+	for name, then := range NamedCases(map[string]func(w *World, data []byte) (*Node, []byte){
 		"maintenance": func(w *World, data []byte) (*Node, []byte) {
 			w.Store1.Rot(data[:50])
 			w.ExpectFailure(Task("verify"), "checksum is wrong")
@@ -261,7 +261,7 @@ func TestPartlyOnlineFile(t *testing.T) {
 			})
 			return w.Node, append(data, make([]byte, 5000)...)
 		},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				data := w.ReleaseInPieces(6)

@@ -16,12 +16,14 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
 
 // TestEachWaiterWithEachOutcome: the writers hold the kernel's lock of the inode while they wait.
 func TestEachWaiterWithEachOutcome(t *testing.T) {
+	testenv.Slow(t)
 	waiters := map[string]func(u simtest.User, name string){
 		"read":     func(u simtest.User, name string) { u.Read(name) },
 		"append":   func(u simtest.User, name string) { u.Append(name, []byte("more")) },
@@ -280,7 +282,7 @@ func TestFullVolume(t *testing.T) {
 // TestRecallTakesYoungFiles: min_age does not hold while a recall waits for space. But a request
 // does not push out its own files.
 func TestRecallTakesYoungFiles(t *testing.T) {
-	for _, way := range []string{"read", "stage"} {
+	for _, way := range Cases([]string{"read", "stage"}) {
 		SimulateWith(t, testvolume.Options{DataSize: 64 << 20}, func(t *testing.T, w *World) {
 			data := Contents("data", 1<<20)
 			w.Mount.Tunables.DataPreallocBlocks.Store(1)
@@ -314,6 +316,7 @@ func TestRecallTakesYoungFiles(t *testing.T) {
 
 // TestRecallReadsACopyForRoom: that read must not wait for the stream of the recall.
 func TestRecallReadsACopyForRoom(t *testing.T) {
+	testenv.Slow(t)
 	SimulateWith(t, testvolume.Options{DataSize: 64 << 20}, func(t *testing.T, w *World) {
 		OneCopy(w)
 		w.Store1.Set(Bucket)

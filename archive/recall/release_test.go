@@ -23,6 +23,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/volume"
 )
 
@@ -226,6 +227,7 @@ func (x *trial) expect(want string, isCold bool) {
 
 // TestEachWayToRelease counts the requests that the stores see.
 func TestEachWayToRelease(t *testing.T) {
+	testenv.Slow(t)
 	for _, row := range outcomes {
 		for age, cells := range map[time.Duration]string{0: row.fresh, 48 * time.Hour: row.stale} {
 			if age == 0 && testing.Short() {

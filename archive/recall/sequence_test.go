@@ -12,6 +12,7 @@ import (
 	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 )
 
@@ -72,6 +73,7 @@ func TestSequenceFindsFilesOnTheirWay(t *testing.T) {
 }
 
 func TestLimitsOfSequences(t *testing.T) {
+	testenv.Slow(t)
 	for name, c := range map[string]struct {
 		use    func(w *World, names []string)
 		online int
@@ -130,6 +132,7 @@ func TestSequenceOnTapeEndsWithItsObject(t *testing.T) {
 
 // A reader that stops has not caused much more than it has read, and one that goes on waits seldom.
 func TestSequencesGrow(t *testing.T) {
+	testenv.Slow(t)
 	const size = 8 << 20
 	SimulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *World) {
 		OneCopy(w)
@@ -156,6 +159,7 @@ func TestSequencesGrow(t *testing.T) {
 
 // Each of four sequences would fit below the low watermark, but not all of them together.
 func TestSequencesShareTheRoom(t *testing.T) {
+	testenv.Slow(t)
 	const dirs, asked, fitting = 4, 2, 20
 	SimulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *World) {
 		w.Site.PieceSize = 64 << 10

@@ -21,6 +21,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // releasedObjects makes released files, each in an object of its own.
@@ -158,6 +159,7 @@ func TestShortJobsShareAListing(t *testing.T) {
 
 // TestUsersShareCartridges: two users have half of each of four cartridges, and two agents run.
 func TestUsersShareCartridges(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		names := releasedObjects(w, "a%d", 48)
 		w.Site.SetStore(SimTape, w.Store1)

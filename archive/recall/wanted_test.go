@@ -17,6 +17,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
@@ -26,7 +27,7 @@ func TestWhoGetsTheRest(t *testing.T) {
 	cold := simtest.Condition{Cold: time.Second}
 	warm := simtest.Condition{Traits: ColdBucket.Traits}
 	serial := simtest.Condition{Traits: objects.Traits{IsSerial: true}}
-	for name, c := range map[string]struct {
+	for name, c := range NamedCases(map[string]struct {
 		store  simtest.Condition
 		low    string
 		pause  time.Duration
@@ -41,7 +42,7 @@ func TestWhoGetsTheRest(t *testing.T) {
 		"serial":                {store: serial, low: "80", pieces: []int64{0}, online: all},
 		"serial, no room":       {store: serial, low: "0", pieces: []int64{0}, online: 1},
 		"reads on, but no room": {low: "0", pause: 10 * time.Millisecond, pieces: []int64{0, 1, 2, 3}, online: 4},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				OneCopy(w)
@@ -131,6 +132,7 @@ func TestReadMoreThanTheVolumeHolds(t *testing.T) {
 }
 
 func TestFileIsLargerThanTheRoom(t *testing.T) {
+	testenv.Slow(t)
 	SimulateWith(t, testvolume.Options{DataSize: 64 << 20}, func(t *testing.T, w *World) {
 		w.Mount.Tunables.DataPreallocBlocks.Store(1)
 		OneCopy(w)
@@ -158,7 +160,7 @@ func TestFileIsLargerThanTheRoom(t *testing.T) {
 }
 
 func TestOneColdCopyIsFetched(t *testing.T) {
-	for name, c := range map[string]struct {
+	for name, c := range NamedCases(map[string]struct {
 		first, second time.Duration // to fetch an object
 		refuses       bool          // the first store
 		want          string
@@ -167,7 +169,7 @@ func TestOneColdCopyIsFetched(t *testing.T) {
 		"second is ready": {time.Second, 0, false, ""},
 		"first fails":     {time.Second, time.Second, true, Store2},
 		"first is late":   {100 * time.Hour, time.Second, false, Store1 + Store2},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.EditPolicy(`# segment_size = "16G"`, `segment_size = "16K"`)

@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/sealed"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // trialAt restores store2 into a new volume, which does not take it over.
@@ -45,6 +46,7 @@ func backdated(c Command) Command {
 }
 
 func TestRestoreIgnoresWhatWasStoredLater(t *testing.T) {
+	testenv.Slow(t)
 	additions := map[string]func(*World){
 		"objects": func(w *World) { w.Run(backdated(BackUpOnly)) },
 		"dump":    func(w *World) { w.Run(backdated(BackUpOnly), backdated(Task("dump"))) },
@@ -133,6 +135,7 @@ func TestRestoreBeforeDumpsOfBucket(t *testing.T) {
 }
 
 func TestOldKeyOpensWhatItHasWritten(t *testing.T) {
+	testenv.Slow(t)
 	SimulateSealed(t, func(t *testing.T, w *World, old *sealed.Ring) {
 		w.WriteText("d/f", "old")
 		w.Run(RunNow)
@@ -174,6 +177,7 @@ func TestRestoreWithoutFilesFails(t *testing.T) {
 
 // TestTakeOverWithoutNewerKey: each way back from a lost key ends with an archive that works.
 func TestTakeOverWithoutNewerKey(t *testing.T) {
+	testenv.Slow(t)
 	for _, way := range []string{"restore --at", "restore", "rollback", "interrupted"} {
 		t.Run(way, func(t *testing.T) {
 			SimulateSealed(t, func(t *testing.T, w *World, old *sealed.Ring) {

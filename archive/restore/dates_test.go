@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/sealed"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // mirrorAddress is a bucket into which store2 is copied.
@@ -76,6 +77,7 @@ func browseBy(h *Node, dates env.Dates, keys *sealed.Ring) Browsing {
 }
 
 func TestTwoKindsOfDatesMustAgree(t *testing.T) {
+	testenv.Slow(t)
 	for name, change := range map[string]func(*World){
 		"contents": changeContents,
 		"deletion": func(w *World) { w.Remove("d/f"); w.Run(DumpLater) },
@@ -120,6 +122,7 @@ func TestLateKeysThatChangeNothing(t *testing.T) {
 }
 
 func TestChosenDates(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		bucket        objects.Dates
 		choice, other env.Dates
@@ -153,6 +156,7 @@ func TestChosenDates(t *testing.T) {
 
 // The time lies in the first pass, or a later pass has deleted the dumps of the first one.
 func TestOnlyDatesOfArchiveReachBack(t *testing.T) {
+	testenv.Slow(t)
 	for _, prefix := range []string{objects.Marker, destination.OwnersPrefix} {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.KeepDeletedFor("0")

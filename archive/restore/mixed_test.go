@@ -10,6 +10,7 @@ import (
 	. "scoutfs/archive"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 const exactSuffix = ".exact-20000101T000000Z"
@@ -29,6 +30,7 @@ func mixedFile(w *World, name string) *BusyFile {
 }
 
 func TestRestoreWithMixedFileTakesOver(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		f := mixedFile(w, "home/db")
 		h := w.EmptyVolume("restored")

@@ -17,6 +17,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/volume"
 )
 
@@ -31,7 +32,7 @@ func replaceText(h *Node, name, text string) {
 
 func TestRestoreIgnoresClocks(t *testing.T) {
 	const year = 365 * 24 * time.Hour
-	for _, skew := range []time.Duration{year, -year} {
+	for _, skew := range Cases([]time.Duration{year, -year}) {
 		Simulate(t, func(t *testing.T, w *World) {
 			skewed := func(c Command) {
 				p := w.Process()
@@ -62,6 +63,7 @@ func TestRestoreIgnoresClocks(t *testing.T) {
 }
 
 func TestOnlyUncoveredIndexesAreRead(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy(`keep_deleted = "30d"`, `keep_deleted = "0"`)
 		w.WriteText("old", "old")
@@ -94,6 +96,7 @@ func TestOnlyUncoveredIndexesAreRead(t *testing.T) {
 }
 
 func TestRestoreReadsObjectsThatOldDumpsMayLack(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.WriteText("a", "a")
 		w.WriteText("b", "b")
@@ -119,6 +122,7 @@ func TestRestoreReadsObjectsThatOldDumpsMayLack(t *testing.T) {
 }
 
 func TestRestorePassesOverDamagedDumps(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		for _, name := range []string{"a", "b", "c"} {
 			w.WriteText(name, name)
@@ -150,6 +154,7 @@ func TestRestorePassesOverDamagedDumps(t *testing.T) {
 }
 
 func TestRestoreFindsLastOwner(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.WriteText("old", "old")
 		w.Run(BackUpOnly, DumpLater)
@@ -188,6 +193,7 @@ func TestEntriesOfOneCommitAreOrderedByVersion(t *testing.T) {
 }
 
 func TestRestoreGivesOlderContentsTheirTime(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.WriteText("f", "old")
 		old := w.Stat("f")
@@ -230,6 +236,7 @@ func TestRestoreLeavesOutCopiesThatDissent(t *testing.T) {
 }
 
 func TestRestoreBringsBackPredecessors(t *testing.T) {
+	testenv.Slow(t)
 	for _, dumpsBefore := range []int{0, 1} {
 		Simulate(t, func(t *testing.T, w *World) {
 			for _, name := range []string{"d/twice", "d/linked", "d/pair", "d/program", "d/deleted"} {

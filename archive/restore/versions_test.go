@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/destination"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestEachListedVersionComesBack(t *testing.T) {
@@ -113,6 +114,7 @@ func expectOldTree(h *Node, dir string, withDumps bool) {
 }
 
 func TestTreeComesBackAsItWas(t *testing.T) {
+	testenv.Slow(t)
 	for _, withDumps := range []bool{false, true} {
 		Simulate(t, func(t *testing.T, w *World) {
 			at := ruinTree(w, withDumps)

@@ -176,6 +176,7 @@ var simSample = []struct {
 // TestSimSealed plays a run whose destinations are compressed and encrypted, as are those of half
 // of the seeds of a campaign.
 func TestSimSealed(t *testing.T) {
+	testenv.Slow(t)
 	simCase{seed: 4, steps: "copy recall take-over", faults: parseSimFaults(t,
 		"kill-after,copy,1,agent store.Put objects/;fail-before,recall,3,agent store.Read objects/"),
 	}.expectSound(t, "sample")
@@ -183,6 +184,7 @@ func TestSimSealed(t *testing.T) {
 
 // TestSimUnfinishedStep plays steps whose snapshots come before the copies that they ask for.
 func TestSimUnfinishedStep(t *testing.T) {
+	testenv.Slow(t)
 	simCase{seed: 4, steps: "copy", faults: parseSimFaults(t,
 		strings.Repeat("kill-before,copy,1,agent store.Put;", 20)),
 	}.expectSound(t, "empty destination")
@@ -194,6 +196,7 @@ func TestSimUnfinishedStep(t *testing.T) {
 // TestSimStorm plays runs with several faults: the sample, those of FAULTS, or with -campaign
 // random ones.
 func TestSimStorm(t *testing.T) {
+	testenv.Slow(t)
 	const faultsInRun = 12
 	if text := os.Getenv("FAULTS"); text != "" {
 		c := simCase{seed: testenv.Seed(t), faults: parseSimFaults(t, text), steps: os.Getenv("PLAY")}

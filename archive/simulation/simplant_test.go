@@ -148,6 +148,7 @@ func (s firstOwner) List(ctx context.Context, prefix string, opts objects.Option
 
 // TestSimFindsPlantedFaults breaks each rule of the package comment at a seam.
 func TestSimFindsPlantedFaults(t *testing.T) {
+	testenv.Slow(t)
 	plants := []struct {
 		name, faults, steps, finding string
 		plant                        func(*env.Env)

@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/state"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 )
 
@@ -51,6 +52,7 @@ func expectLiving(h *Node, want int) {
 }
 
 func TestIdleAgentsWriteNothing(t *testing.T) {
+	testenv.Slow(t)
 	for _, agents := range []int{1, 3} {
 		t.Run(fmt.Sprint(agents), func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
@@ -73,6 +75,7 @@ func TestIdleAgentsWriteNothing(t *testing.T) {
 
 // An idle agent that is killed or stopped is missed as soon as a busy one.
 func TestIdleAgentIsMissed(t *testing.T) {
+	testenv.Slow(t)
 	for name, strike := range map[string]func(*RunningAgent){
 		"killed":  (*RunningAgent).Kill,
 		"stopped": func(g *RunningAgent) { g.Pause(time.Hour) },
@@ -95,6 +98,7 @@ func TestIdleAgentIsMissed(t *testing.T) {
 
 // Agents renew their notes while one of them cannot read the gauges, as those of release 0.7.
 func TestAgentWithoutGauges(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		startAgents(w)
 		apart := w.Another("apart")

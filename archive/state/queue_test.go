@@ -15,6 +15,7 @@ import (
 	"scoutfs/archive/state"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // jobOutage fails the calls that move or remove jobs, from one of them on and for some seconds.
@@ -45,7 +46,7 @@ func (o *jobOutage) hook(c simtest.Call, do func() error) error {
 
 // An agent that keeps running must not keep a job that it does not work on.
 func TestJobsSurviveOutage(t *testing.T) {
-	for first, isReached := int64(1), true; isReached; first++ {
+	for first, isReached := int64(1), true; isReached; first += testenv.Size[int64](1, 17) {
 		for _, takesEffect := range []bool{false, true} {
 			o := &jobOutage{first: first, takesEffect: takesEffect}
 			t.Run(fmt.Sprint(first, takesEffect), func(t *testing.T) { Simulate(t, o.play) })

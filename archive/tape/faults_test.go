@@ -234,6 +234,7 @@ func TestUnreportedRewind(t *testing.T) {
 
 // TestFaultAtEachCommand cuts the power of the drive at each step of an append.
 func TestFaultAtEachCommand(t *testing.T) {
+	testenv.Slow(t)
 	for step := range 2 * 11 {
 		simulate(t, twoCartridges, func(r *rig) {
 			r.must(r.store("objects/a", 5))

@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/archive/tape/scsi"
 	"scoutfs/tests/rig/simtape"
+	"scoutfs/tests/rig/testenv"
 )
 
 // This file has the events in the ordinary life of a library.
@@ -214,6 +215,7 @@ func TestDrivesWithoutSerials(t *testing.T) {
 // TestPauseWhileDrivesAreFound lets each drive pause before each command of the search in turn, as
 // one does that is being cleaned. It must neither drop out, nor get the place of the other.
 func TestPauseWhileDrivesAreFound(t *testing.T) {
+	testenv.Slow(t)
 	for step, isOver := 0, false; !isOver && !t.Failed(); step++ {
 		simulate(t, shape{drives: 2, cartridges: 2}, func(r *rig) {
 			r.sim.With(func() { r.sim.HidesSerials = true })
@@ -337,6 +339,7 @@ func TestEraseAfterPowerCut(t *testing.T) {
 }
 
 func TestLogsOfDrive(t *testing.T) {
+	testenv.Slow(t)
 	simulate(t, shape{drives: 1, cartridges: 1, labelled: 1, capacity: 403}, func(r *rig) {
 		r.equal("the room", *r.cartridge(0).Room, int64(100<<20))
 		r.sim.With(func() {
@@ -356,6 +359,7 @@ func TestLogsOfDrive(t *testing.T) {
 }
 
 func TestReadAgainByAge(t *testing.T) {
+	testenv.Slow(t)
 	simulate(t, twoCartridges, func(r *rig) {
 		r.config.VerifyEvery.Duration = 10 * time.Hour
 		r.restart()

@@ -20,6 +20,7 @@ import (
 	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	"scoutfs/base/spill"
+	"scoutfs/tests/rig/testenv"
 )
 
 // found is the outcome of a listing of a source.
@@ -76,6 +77,7 @@ func shell(t *testing.T, dir, script string) {
 }
 
 func TestTarPrograms(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	shell(t, dir, `long=$(printf %0120d 7); mkdir -p d/$long; seq 9999 > d/$long/f; : > empty; echo a > a; ln a hard
 		for i in $(seq 30); do echo $i | dd of=d/$long/sparse bs=1 seek=${i}00700 status=none; done
