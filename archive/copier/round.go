@@ -174,9 +174,7 @@ func (r *round) planData(ctx context.Context, from *destination.Fetcher, it *ite
 	if err := r.chooseInput(ctx, from, it); err != nil {
 		return err
 	}
-	if err := r.chooseSparse(it); err != nil {
-		return err
-	}
+	it.isSparse = it.Size-it.layout.Bytes() >= inode.MinHoles
 	return r.chooseSegments(it)
 }
 
@@ -207,12 +205,6 @@ func (r *round) chooseInput(ctx context.Context, from *destination.Fetcher, it *
 		it.layout = inode.PaddedMap(it.layout, it.Size)
 	}
 	return err
-}
-
-// chooseSparse decides whether the object leaves out the holes of an item.
-func (r *round) chooseSparse(it *item) error {
-	it.isSparse = it.Size-it.layout.Bytes() >= inode.MinHoles
-	return nil
 }
 
 // inputs returns the copies that can give the data of a file. A repack that may not fetch starts
