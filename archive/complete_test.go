@@ -131,6 +131,7 @@ func TestKilledDumpLeavesRefillIncomplete(t *testing.T) {
 }
 
 func TestAgentDumpsNewPolicy(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Run(RunNow)
 		FillUp(w.Store2, 0)

@@ -138,6 +138,7 @@ func TestFailingLogStopsNoRecall(t *testing.T) {
 }
 
 func TestLostLinesAreCounted(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Released("a", "b")
 		_, err := RunIn(w.Hooked(func(c simtest.Call, do func() error) error {

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"log/slog"
+	"math"
 	"strconv"
 	"strings"
 	"testing"
@@ -17,18 +18,27 @@ import (
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/released"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 )
 
 // These tests open the data of all releases without root. Those in tests/ do more with it.
 
 // expectContents compares each regular file of a manifest with the bytes that read returns.
+// Under -short it takes every eighth of the small ones.
 func expectContents(t *testing.T, manifest []string, read func(name string) []byte) {
 	t.Helper()
-	files := 0
+	files, step, maxSize := 0, testenv.Size(1, 8), testenv.Size[int64](math.MaxInt64, 1<<20)
 	for _, line := range manifest {
 		fields := strings.Fields(line)
 		if fields[1][0] != '-' {
+			continue
+		}
+		if size, _ := strconv.ParseInt(fields[6], 10, 64); size > maxSize {
+			continue
+		}
+		files++
+		if (files-1)%step != 0 {
 			continue
 		}
 		name, err := strconv.Unquote(`"` + strings.ReplaceAll(fields[0], `"`, `\"`) + `"`)
@@ -38,7 +48,6 @@ func expectContents(t *testing.T, manifest []string, read func(name string) []by
 		if got := fmt.Sprintf("%x", sha256.Sum256(read(name))); got != fields[8] {
 			t.Errorf("%q has the SHA-256 %s, want %s", name, got, fields[8])
 		}
-		files++
 	}
 	if files == 0 {
 		t.Error("the manifest has no files")
@@ -54,22 +63,18 @@ func expectOnVolume(t *testing.T, dir, top string, manifest []string) {
 	})
 }
 
-func TestReleasedVolumes(t *testing.T) {
+// TestReleasedData reads the files from each volume, and then from each destination alone, as a
+// mounted archive does.
+func TestReleasedData(t *testing.T) {
 	released.Each(t, released.Volume, func(t *testing.T, s released.Set) {
-		if s.Has(released.Archive) {
-			expectOnVolume(t, s.Unpack(t, "volume.tar.zst", "meta", "data"), "online/", s.Manifest(t)["online"])
+		if !s.Has(released.Archive) {
+			dir := s.Unpack(t, "volumes.tar.zst")
+			expectOnVolume(t, dir+"/clean", "", s.Manifest(t)["clean"])
+			testvolume.Check(t, released.Disk(t, dir+"/killed/meta"), released.Disk(t, dir+"/killed/data"))
 			return
 		}
-		dir := s.Unpack(t, "volumes.tar.zst")
-		expectOnVolume(t, dir+"/clean", "", s.Manifest(t)["clean"])
-		testvolume.Check(t, released.Disk(t, dir+"/killed/meta"), released.Disk(t, dir+"/killed/data"))
-	})
-}
-
-// TestReleasedDestinations reads all files from each destination alone, as a mounted archive does.
-func TestReleasedDestinations(t *testing.T) {
-	released.Each(t, released.Archive, func(t *testing.T, s released.Set) {
 		dir := s.Unpack(t, "volume.tar.zst")
+		expectOnVolume(t, dir, "online/", s.Manifest(t)["online"])
 		expectInDestination(t, s, dir+"/copies", "")
 		if s.Has(released.Sealed) {
 			expectInDestination(t, s, dir+"/sealed", dir+"/archive.key")

@@ -77,6 +77,7 @@ func TestTopShowsAnotherHost(t *testing.T) {
 }
 
 func TestTopSaysWhatIsWaitedFor(t *testing.T) {
+	testenv.Slow(t)
 	inOffice(t, func(t *testing.T, o office) {
 		OneCopy(o.World)
 		o.Released("a", "b")

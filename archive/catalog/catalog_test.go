@@ -18,6 +18,7 @@ import (
 	"scoutfs/base/invariants"
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/testenv"
 )
 
 const sampleEntry = `{"ino":2,"seq":3,"links":[{"dir":1,"path":"a%FF"}],"mode":33188,"size":5,"version":1,` +
@@ -35,6 +36,7 @@ func decodedInodes(t *testing.T, packed io.Reader, count int64) (inos []int64, _
 }
 
 func TestDumpReaderHasLimits(t *testing.T) {
+	testenv.Slow(t)
 	// Frames can follow each other, so a long line costs little to make.
 	piece, pieces, want := PackDump(bytes.Repeat([]byte("AAAA"), 1<<18)), 257, []int64{-7, -8, -9, 2}
 	if invariants.Enabled { // the race detector would need gigabytes for a line beyond the limit

@@ -41,6 +41,7 @@ func TestCostsDoNotGrowWithObjects(t *testing.T) {
 }
 
 func TestCostsDoNotGrowWithDumps(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.WriteText("f", "data")
 		w.Run(RunNow, DumpLater)

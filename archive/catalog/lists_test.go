@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
+	"scoutfs/tests/rig/testenv"
 )
 
 // wholeSummary is a summary as releases up to 0.3 decode it.
@@ -52,6 +53,7 @@ func streamedLines(r io.Reader) (sum *Summary, list []string, err error) {
 
 // Each text differs from a good summary in one byte, or is cut off.
 func TestSummaryAgreesWithPackageJSON(t *testing.T) {
+	testenv.Slow(t)
 	var ours bytes.Buffer
 	err := EncodeSummary(&ours, &Summary{Generation: 1, Policy: "a = \"}\\\"\n", Unreadable: []Range{{2, 3}}}, Lists{
 		Live: map[string]iter.Seq2[string, int64]{

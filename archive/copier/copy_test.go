@@ -250,6 +250,7 @@ func TestBackupAfterLossOfQueue(t *testing.T) {
 }
 
 func TestBackupReportsLostData(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Write("f", Contents("f", 100))
 		w.Run(RunNow, Release("f"))

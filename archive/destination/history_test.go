@@ -55,6 +55,7 @@ func TestRollback(t *testing.T) {
 }
 
 func TestAbandonedFilesStayForKeepDeleted(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		h, _ := w.RollBack(true)
 		h.KeepDeletedFor("10m")
@@ -117,6 +118,7 @@ func TestAgentBesideClone(t *testing.T) {
 
 // Health must not go on asking for a take-over that has succeeded.
 func TestAgentOfTrialNoticesTakeOver(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.CopyAtOnce()
 		w.WriteText("f", "data")
@@ -132,6 +134,7 @@ func TestAgentOfTrialNoticesTakeOver(t *testing.T) {
 }
 
 func TestStaleTakeOver(t *testing.T) {
+	testenv.Slow(t)
 	for name, change := range map[string]func(*World){
 		`"dir/new"`:     func(w *World) { w.WriteText("dir/new", "work") },
 		"later changes": func(w *World) { w.Chmod("dir/old", 0o600) },

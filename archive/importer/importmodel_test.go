@@ -298,10 +298,11 @@ func TestImportModel(t *testing.T) {
 // TestImportInterrupted stops a run that adds, replaces and removes at each of its changes. The
 // source then gets its vanished file back, and loses its new one.
 func TestImportInterrupted(t *testing.T) {
+	testenv.Slow(t)
 	writes := []string{"Rename", "Remove", "Mknod", "Recreate", "SetHidden", "RemoveHidden", "SetXattr", "Commit"}
-	for first, blow := range []string{"kill", "device", "power"} {
+	for _, blow := range []string{"kill", "device", "power"} {
 		isReached := true
-		for at := 1 + testenv.Size(0, first); isReached; at += testenv.Size(1, 20) {
+		for at := 1; isReached; at++ {
 			Simulate(t, func(t *testing.T, w *World) {
 				nas := newHostNAS(t, "changed", "d/gone", "same")
 				run := Importing(ImportOptions{Address: nas.dir, Delete: true}, nil)

@@ -338,6 +338,7 @@ func takeAllSpace(h *Node, name string) {
 }
 
 func TestFullVolumeHeals(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy("copies = ", "no_release = true\ncopies = ")
 		data := w.ArchiveAndRot("f", 9<<20)

@@ -12,6 +12,7 @@ import (
 
 	. "scoutfs/archive"
 	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/testenv"
 )
 
 func setLimits(w *World, text string) {
@@ -19,6 +20,7 @@ func setLimits(w *World, text string) {
 }
 
 func TestEachDestinationHasItsInterval(t *testing.T) {
+	testenv.Slow(t)
 	const day = 24 * time.Hour
 	for limits, want := range map[string]string{
 		`copy1 = { verify_every = "60d" }`:  "1 1 12 1 1 12",

@@ -24,6 +24,7 @@ import (
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simdisk"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
@@ -367,6 +368,7 @@ func TestMountConfirmsTheChoiceOfAView(t *testing.T) {
 
 // The first step of each search takes a second, and the best file comes after that step.
 func TestOnlyAnUrgentSearchReleasesBeforeItsEnd(t *testing.T) {
+	testenv.Slow(t)
 	SimulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *World) {
 		w.EditPolicy(`min_age = "10m"`, `min_age = "0"`)
 		w.AddRule("copies = [{ to = \"copy1\" }]")

@@ -7,9 +7,12 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestLongListingIsSortedOutsideOfMemory(t *testing.T) {
+	testenv.Slow(t)
 	const n = 100_000
 	heap := func() int64 {
 		var m runtime.MemStats

@@ -217,6 +217,7 @@ func TestS3Deadline(t *testing.T) {
 // TestS3CutRead: a reader goes on where a connection was cut, and ends if the object is lost
 // meanwhile.
 func TestS3CutRead(t *testing.T) {
+	testenv.Slow(t)
 	f, s := newMarked(t)
 	b := content(1, 3*chunkSize)
 	put(t, s, "a", b)

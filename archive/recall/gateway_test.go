@@ -12,6 +12,7 @@ import (
 	"scoutfs/archive/state"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func setFlags(h *Node, name, value string) {
@@ -27,6 +28,7 @@ func expectFlags(h *Node, name, want string) {
 }
 
 func TestGatewayFlags(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		cases := []struct {
 			name, flags, after string

@@ -147,6 +147,7 @@ func TestChecksumsFollowTheData(t *testing.T) {
 }
 
 func TestBadChunkWithoutAgentOrCopy(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.ArchiveAndRot("f", 200_000, 140_000)
 		time.Sleep(time.Minute)
@@ -212,6 +213,7 @@ func TestUnreadableSectorHeals(t *testing.T) {
 
 // Each piece comes from the copy that has it, also while other pieces are offline.
 func TestPartlyOfflineFileHeals(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.ArchiveAndRot("f", 9<<20, 5, 5<<20)
 		w.Do("f", func(v *volume.Volume, c *volume.Caller, ino format.Ino) error {

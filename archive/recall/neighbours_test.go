@@ -18,6 +18,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
@@ -261,6 +262,7 @@ func TestReadersTakeTurns(t *testing.T) {
 // TestRequestsForManyFiles counts the requests that are about the files and their paths. They do
 // not grow with the files of a batch.
 func TestRequestsForManyFiles(t *testing.T) {
+	testenv.Slow(t)
 	free := func(ctx context.Context, a *Archive) (Report, error) {
 		return a.Releaser.Free(ctx, 1<<30)
 	}

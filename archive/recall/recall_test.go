@@ -148,6 +148,7 @@ func TestCtimeStays(t *testing.T) {
 }
 
 func TestRecallIsChargedToOwner(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const size = 4<<20 + 1 // it needs a temporary file
 		w.EditPolicy("by = []", `by = ["user"]`)

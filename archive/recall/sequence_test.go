@@ -47,6 +47,7 @@ func readThrough(h *Node, names ...string) (waits int) {
 }
 
 func TestSequenceFindsFilesOnTheirWay(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		order     string
 		perObject int
@@ -197,6 +198,7 @@ func TestSequencesShareTheRoom(t *testing.T) {
 
 // A bad copy ends the guess without a trace. The reader then gets the error by its own recall.
 func TestFailureInSequence(t *testing.T) {
+	testenv.Slow(t)
 	WithBucket(t, func(t *testing.T, w *World) {
 		names := releasedSequence(w, 12)
 		w.Store1.Rot(Contents(names[7], sequenceSize))

@@ -89,6 +89,7 @@ func (r *slowObjects) result() (keys []string, most int) {
 }
 
 func TestStageUsesAllStreams(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		names := releasedObjects(w, "a%d", 20)
 		for _, op := range []string{"store.Stat", "store.Open"} {
@@ -104,6 +105,7 @@ func TestStageUsesAllStreams(t *testing.T) {
 
 // TestLongJob: a job of many objects counts as these, lets another user in, and can be cancelled.
 func TestLongJob(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		names := releasedObjects(w, "a%d", 67)
 		w.Run(queueAs("u1-x", names[1:]...))

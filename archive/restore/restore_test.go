@@ -300,6 +300,7 @@ func TestRestoreBringsBackFilesOfReplacedDirectories(t *testing.T) {
 }
 
 func TestRestoreTakesUnreadableInodesFromEarlier(t *testing.T) {
+	testenv.Slow(t)
 	for _, isFirstRelease := range []bool{false, true} {
 		Simulate(t, func(t *testing.T, w *World) {
 			for _, name := range []string{"long gone", "dir/dumped", "deleted"} {

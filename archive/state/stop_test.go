@@ -17,11 +17,13 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestAgentStopsWithManyJobs stops an agent in each of its loops over jobs. Each call for a job
 // takes half a second from then on, and the next process runs on another host.
 func TestAgentStopsWithManyJobs(t *testing.T) {
+	testenv.Slow(t)
 	const jobs = 60
 	for name, c := range map[string]struct {
 		op string
@@ -94,6 +96,7 @@ func queueJobs(w *World, n int) {
 
 // TestFlagOfFailedRepack lets the calls for the flag fail in a worker that goes on running.
 func TestFlagOfFailedRepack(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		op       string
 		failures int64
