@@ -19,10 +19,11 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestBackupCompletesDestinations(t *testing.T) {
-	for name, mishap := range map[string]func(w *World){
+	for name, mishap := range NamedCases(map[string]func(w *World){
 		"replaced": func(w *World) {
 			RemoveKeys("")(w.Store1)
 			if err := w.TryInit(false); err != nil {
@@ -41,7 +42,7 @@ func TestBackupCompletesDestinations(t *testing.T) {
 			w.Run(Task("dump"))
 			w.Remove("brief")
 		},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.EditPolicy("high = 85", "high = 86")
@@ -130,6 +131,7 @@ func TestKilledDumpLeavesRefillIncomplete(t *testing.T) {
 }
 
 func TestAgentDumpsNewPolicy(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Run(RunNow)
 		FillUp(w.Store2, 0)
@@ -166,7 +168,7 @@ func TestRestoreBringsBackLimits(t *testing.T) {
 			}
 			return do()
 		})
-		if FailureOf(SeamIn(p).Restore(p.Ctx, []string{Store2}, time.Time{}, true)) == nil {
+		if FailureOf(RestoreIn(p.Ctx, p.Env, []string{Store2}, time.Time{}, true)) == nil {
 			t.Fatal("the killed restore has succeeded")
 		}
 		if err := FailureOf(h.TryRestore(true, Store2)); err != nil {
@@ -184,6 +186,7 @@ func TestRestoreBringsBackLimits(t *testing.T) {
 
 // TestOneErrorStopsNoBackup fails each kind of call for one file and its directory.
 func TestOneErrorStopsNoBackup(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.AddRule("path = 'tmp'\nno_archive = true") // directories then get marks
 		w.Run(RunNow)

@@ -6,7 +6,6 @@ import (
 	"context"
 	"io"
 
-	"scoutfs/archive/activity"
 	"scoutfs/archive/users"
 )
 
@@ -42,12 +41,10 @@ func (u *User) Conn() io.Writer { return u.conn }
 
 func (u *User) Call(ctx context.Context, q *UserRequest) (any, error) { return u.call(ctx, q) }
 
-func (m *Meter) Inner() *activity.Meter { return &m.meter }
-
 // ServeOnlyUsers is an agent that does no jobs.
 func (a *Archive) ServeOnlyUsers(ctx context.Context, l users.Listener, maxFiles int64) error {
-	return a.as(ctx, "test", func(own *parts) error {
-		s := (&agent{Archive: a, parts: own}).newUserServer()
+	return a.As(ctx, "test", func(own *Parts) error {
+		s := (&agent{Archive: a, Parts: own}).newUserServer()
 		s.maxFiles = maxFiles
 		return s.serve(ctx, l)
 	})

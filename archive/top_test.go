@@ -11,6 +11,7 @@ import (
 	. "scoutfs/archive"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func setLimits(w *World, limits string) {
@@ -40,6 +41,7 @@ func expectTransfer(h *Node, want string) Transfer {
 }
 
 func TestTopShowsAnotherHost(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const rate, size = 10 << 10, 300 << 10
 		OneCopy(w)
@@ -75,6 +77,7 @@ func TestTopShowsAnotherHost(t *testing.T) {
 }
 
 func TestTopSaysWhatIsWaitedFor(t *testing.T) {
+	testenv.Slow(t)
 	inOffice(t, func(t *testing.T, o office) {
 		OneCopy(o.World)
 		o.Released("a", "b")
@@ -112,9 +115,9 @@ func TestTopSaysWhatIsWaitedFor(t *testing.T) {
 // readings runs a command, and reads its meter each second.
 func readings(h *Node, c Command) (list []Progress, m *Meter) {
 	h.T.Helper()
-	m = NewMeter(true)
+	m = &Meter{IsShown: true}
 	p := h.Process()
-	p.Env.Meter = m.Inner()
+	p.Env.Meter = m
 	p.Env.Progress = p.Env.Meter.Advance
 	done := make(chan error)
 	go func() { done <- FailureOf(RunIn(p, c)) }()
@@ -132,6 +135,7 @@ func readings(h *Node, c Command) (list []Progress, m *Meter) {
 }
 
 func TestProgressCountsFiles(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const files, size = 10, 300 << 10
 		for i := range files {

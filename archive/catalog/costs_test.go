@@ -16,9 +16,11 @@ import (
 	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestCostsDoNotGrowWithObjects(t *testing.T) {
+	testenv.Slow(t)
 	for _, objects := range []int{5, 25} {
 		synctest.Test(t, func(t *testing.T) {
 			w, _ := NewSealedWorld(t, Compressed, Encrypted)
@@ -39,6 +41,7 @@ func TestCostsDoNotGrowWithObjects(t *testing.T) {
 }
 
 func TestCostsDoNotGrowWithDumps(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.WriteText("f", "data")
 		w.Run(RunNow, DumpLater)
@@ -49,7 +52,7 @@ func TestCostsDoNotGrowWithDumps(t *testing.T) {
 			for _, at := range []time.Time{{}, at} {
 				p := w.EmptyVolume("restored").Process()
 				n := CostOf(p)
-				if err := FailureOf(SeamIn(p).Restore(p.Ctx, []string{Store1}, at, false)); err != nil {
+				if err := FailureOf(RestoreIn(p.Ctx, p.Env, []string{Store1}, at, false)); err != nil {
 					t.Fatal(err)
 				}
 				got = append(got, *n)
@@ -90,6 +93,7 @@ func TestUndeleteAfterLossOfDump(t *testing.T) {
 }
 
 func TestDumpNoticesShortCompressedObject(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		prefix    string
 		size      int
@@ -117,6 +121,7 @@ func TestDumpNoticesShortCompressedObject(t *testing.T) {
 }
 
 func TestTreeIsCut(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const limit = 80 << 10
 		w.KeepDeletedFor("0")

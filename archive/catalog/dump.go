@@ -5,6 +5,7 @@ package catalog
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,8 +27,8 @@ const (
 	SummarySuffix = destination.SummarySuffix
 )
 
-// A few compressed bytes can stand for any amount of memory, so a reader has limits. Release
-// 0.2 wrote all xattrs of an inode, and 125 MiB of them take 167 MiB in a line.
+// A few compressed bytes can stand for any amount of memory, so a reader has limits. Dumps of
+// release 0.2 have all xattrs of an inode, and 125 MiB of them take 167 MiB in a line.
 const (
 	maxWindow = 32 << 20 // bytes; writers use 1 MiB
 	maxLine   = 256 << 20
@@ -69,7 +70,7 @@ func readDump(ctx context.Context, s destination.Store, sum *Summary, wants func
 	if env.Ignore(err, container.ErrDamaged, procfs.ErrNoRoom, ctx.Err()) != nil && env.Ignore(readErr, io.EOF) == nil {
 		err = fmt.Errorf("%w: %w", err, container.ErrDamaged) // the store has answered, so zstd has refused its bytes
 	}
-	return env.First(stop, env.Wrap(err, "%v: dump %s", s, sum.ID))
+	return cmp.Or(stop, env.Wrap(err, "%v: dump %s", s, sum.ID))
 }
 
 // DecodeDump calls fn for the entries of a dump, of which there must be count. If a line cannot be

@@ -29,6 +29,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // inflateDump gives the last dump of the first store n more inodes, and writes its guide again.
@@ -60,16 +61,16 @@ func inflateDump(w *World, n, perDir int) {
 	w.Store1.SetBytes(destination.DumpsPrefix+sum.ID+catalog.SummarySuffix, text)
 	w.Store1.SetBytes(destination.DumpsPrefix+sum.ID+catalog.EntriesSuffix, packed.Bytes())
 	w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-		s, err := SeamOf(a).Destinations.Store(ctx, "copy1")
+		s, err := a.Destinations.Store(ctx, "copy1")
 		if err != nil {
 			return Report{}, err
 		}
-		space := spill.New(SeamOf(a).Env.Spill)
+		space := spill.New(a.Env.Spill)
 		defer space.Close()
 		covered, listErr := s.Objects(ctx, space)
-		own, err := catalog.OwnBranch(SeamOf(a).Dir, SeamOf(a).Destinations)
+		own, err := catalog.OwnBranch(a.Dir, a.Destinations)
 		return Report{}, env.First(listErr, err,
-			catalog.WriteGuide(ctx, SeamOf(a).Env, own, "copy1", s, &sum.Summary, covered))
+			catalog.WriteGuide(ctx, a.Env, own, "copy1", s, &sum.Summary, covered))
 	})
 }
 
@@ -82,7 +83,9 @@ type countingStore struct {
 	n  *reads
 }
 
-func (s countingStore) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
+func (s countingStore) Open(
+	ctx context.Context, key string, off, n int64, opts objects.Options,
+) (io.ReadCloser, error) {
 	s.mu.Lock()
 	switch {
 	case s.String() != Store1:
@@ -98,7 +101,7 @@ func (s countingStore) Open(ctx context.Context, key string, off, n int64) (io.R
 		s.n.objects++
 	}
 	s.mu.Unlock()
-	return s.Store.Open(ctx, key, off, n)
+	return s.Store.Open(ctx, key, off, n, opts)
 }
 
 func countReads(h *Node, c Command) (n reads) {
@@ -106,8 +109,8 @@ func countReads(h *Node, c Command) (n reads) {
 	p := h.Process()
 	open, mu := p.Env.OpenStore, new(sync.Mutex)
 	p.Env.Spill.Memory = 0
-	p.Env.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
-		s, err := open(ctx, address)
+	p.Env.OpenStore = func(ctx context.Context, address string, opts objects.Options) (objects.Store, error) {
+		s, err := open(ctx, address, opts)
 		return countingStore{s, mu, &n}, err
 	}
 	if err := FailureOf(RunIn(p, c)); err != nil {
@@ -117,6 +120,7 @@ func countReads(h *Node, c Command) (n reads) {
 }
 
 func TestUndeleteFetchesFewPieces(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const dumps = 3
 		var times []time.Time
@@ -183,6 +187,7 @@ func removeGuides(w *World) {
 }
 
 func TestGuidesChangeNoAnswer(t *testing.T) {
+	testenv.Slow(t)
 	seeds := uint64(1)
 	if *Campaign {
 		seeds = 100
@@ -312,6 +317,7 @@ func TestUndeleteFindsFilesOfUnknownDirectories(t *testing.T) {
 
 // A restore that keeps its directories in memory needs over 500 bytes for each.
 func TestRestoreKeepsNoDirectoriesInMemory(t *testing.T) {
+	testenv.Slow(t)
 	var held []int64
 	sizes := []int{100, 900}
 	for _, n := range sizes {
@@ -339,7 +345,7 @@ func TestRestoreKeepsNoDirectoriesInMemory(t *testing.T) {
 				}
 				return do()
 			})
-			_, _ = SeamIn(p).Restore(p.Ctx, []string{Store1}, time.Time{}, false) // it is killed
+			_, _ = RestoreIn(p.Ctx, p.Env, []string{Store1}, time.Time{}, false) // it is killed
 			if held = append(held, during-measure()); files == 0 || during == 0 {
 				t.Errorf("%d temporary files, and %d calls are missing", files, left)
 			}

@@ -3,6 +3,7 @@
 package copier
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -87,8 +88,8 @@ func (r *round) pack(ctx context.Context, items []*item, written func()) error {
 	if isHuge && env.Is(err, unix.ENOSPC, unix.EDQUOT, unix.EFBIG) {
 		items[0].err = err // the destination may have room for all others, so it must not count as failing
 		if errors.Is(err, unix.EFBIG) {
-			items[0].err = fmt.Errorf("%w: set segment_size in [objects] of the policy below the destination's "+
-				"limit, and stop any agent of release 0.2", err)
+			items[0].err = fmt.Errorf("%w: set segment_size in [objects] of the policy below the "+
+				"destination's limit", err)
 		}
 		return nil
 	}
@@ -131,7 +132,7 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 		return fmt.Errorf("another process has removed %s: %w", c.dir.Path(state.IntentsDir, in.name()), err)
 	}
 	if now, err := c.dir.Generation(); err != nil || now != in.generation {
-		return env.First(err, errOldGeneration)
+		return cmp.Or(err, errOldGeneration)
 	}
 	inode.Together(c.inodes, items, func(t *inode.Table, _ int, it *item) {
 		known, store := it.copy, t.AddCopy

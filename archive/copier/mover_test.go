@@ -10,15 +10,18 @@ import (
 	"testing/synctest"
 	"time"
 
+	. "scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestDeviceReadsOverlap(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		OneCopy(w)
 		w.Write("f", bytes.Repeat(Contents("f", 1<<20), 32))
@@ -75,15 +78,16 @@ func TestWriterOvertakesReadAhead(t *testing.T) {
 }
 
 func TestLargeFilesAreCopiedSideBySide(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		name           string
 		cores, streams int
-		traits         traits.Traits
+		traits         objects.Traits
 		puts           Waves
 	}{
-		{"small host", 2, 0, traits.Traits{}, Waves{Calls: 32, Waits: 8, Widest: 4}},
-		{"32 cores", 32, 0, traits.Traits{}, Waves{Calls: 32, Waits: 2, Widest: 16}},
-		{"one stream", 32, 1, traits.Traits{}, Waves{Calls: 32, Waits: 32, Widest: 1}},
+		{"small host", 2, 0, objects.Traits{}, Waves{Calls: 32, Waits: 8, Widest: 4}},
+		{"32 cores", 32, 0, objects.Traits{}, Waves{Calls: 32, Waits: 2, Widest: 16}},
+		{"one stream", 32, 1, objects.Traits{}, Waves{Calls: 32, Waits: 32, Widest: 1}},
 	} {
 		WithBucket(t, func(t *testing.T, w *World) {
 			w.EditPolicy(`size = "256M"`, `size = "8K"`)
@@ -155,7 +159,7 @@ func TestObjectIsReadInRanges(t *testing.T) {
 
 func TestTapeIsReadSerially(t *testing.T) {
 	WithBucket(t, func(t *testing.T, w *World) {
-		w.Store1.Set(simtest.Condition{Traits: traits.Traits{IsSlow: true, IsSerial: true, Drives: 1}})
+		w.Store1.Set(simtest.Condition{Traits: objects.Traits{IsSlow: true, IsSerial: true, Drives: 1}})
 		for _, name := range []string{"a", "b", "c"} {
 			w.ArchiveAlone(name, 20*Piece)
 		}
@@ -197,6 +201,7 @@ var recallCases = map[string]func(w *World, data []byte){
 }
 
 func TestNoByteIsFetchedTwice(t *testing.T) {
+	testenv.Slow(t)
 	for name, use := range recallCases {
 		WithBucket(t, func(t *testing.T, w *World) {
 			data := w.ReleaseInPieces(128)
@@ -214,6 +219,7 @@ func TestNoByteIsFetchedTwice(t *testing.T) {
 
 // An application waits for its own piece alone, wherever a job in the same file is.
 func TestApplicationOvertakesJob(t *testing.T) {
+	testenv.Slow(t)
 	for _, wanted := range []int64{10, 100} { // the job has requested the first one
 		WithBucket(t, func(t *testing.T, w *World) {
 			data := w.ReleaseInPieces(128)
@@ -260,6 +266,7 @@ func TestStageOfMixedObjectFetchesOnce(t *testing.T) {
 }
 
 func TestMountedArchiveReadsAhead(t *testing.T) {
+	testenv.Slow(t)
 	WithBucket(t, func(t *testing.T, w *World) {
 		w.Site.PieceSize = 0 // the mounted archive has ranges of the usual size
 		data := bytes.Repeat(Contents("f", container.DefaultPieceSize), 7)
@@ -267,7 +274,7 @@ func TestMountedArchiveReadsAhead(t *testing.T) {
 		w.Run(RunNow, DumpLater)
 		m := w.Mover(2)
 		m.Env.Spill.Memory = 0
-		library, err := SeamIn(m.Process).OpenPast(m.Ctx, []string{Store1}, false)
+		library, err := OpenPast(m.Ctx, m.Process.Env, []string{Store1}, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -289,7 +296,7 @@ func TestMountedArchiveReadsAhead(t *testing.T) {
 
 // The ranges of a sealed object are decoded apart, and damage in one of them spoils no other.
 func TestRangesOfAllForms(t *testing.T) {
-	for _, form := range []sealed.Form{Compressed, Encrypted, BothForms} {
+	for _, form := range Cases([]sealed.Form{Compressed, Encrypted, BothForms}) {
 		synctest.Test(t, func(t *testing.T) {
 			w, _ := NewSealedWorld(t, form, BothForms)
 			w.Store1.Set(Bucket)

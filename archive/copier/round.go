@@ -16,7 +16,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/traits"
 	"scoutfs/format"
 )
 
@@ -62,10 +61,11 @@ func (it *item) weight() int64 {
 // work, and [round.run] does it.
 type round struct {
 	*Copier
-	purpose purpose
-	to      string // the name of the destination
-	limits  limits
-	report  *env.Report
+	destinations *destination.Set
+	purpose      purpose
+	to           string // the name of the destination
+	limits       limits
+	report       *env.Report
 	// awaitsFull postpones the items that do not fill an object, so that later files can join them.
 	awaitsFull bool
 	began      time.Time
@@ -86,7 +86,7 @@ type round struct {
 func (c *Copier) newRound(p purpose, to string, report *env.Report) *round {
 	l := c.limitsFor(to)
 	r := &round{
-		Copier: c, purpose: p, to: to, report: report, limits: l, later: agenda{},
+		Copier: c, destinations: c.destinations, purpose: p, to: to, report: report, limits: l, later: agenda{},
 		segments: env.NewLock(l.width), writing: env.NewLock(l.width), began: c.env.Now(),
 	}
 	if l.readsBeside() { // a second round must not double what is written at once
@@ -174,9 +174,7 @@ func (r *round) planData(ctx context.Context, from *destination.Fetcher, it *ite
 	if err := r.chooseInput(ctx, from, it); err != nil {
 		return err
 	}
-	if err := r.chooseSparse(it); err != nil {
-		return err
-	}
+	it.isSparse = it.Size-it.layout.Bytes() >= inode.MinHoles
 	return r.chooseSegments(it)
 }
 
@@ -209,12 +207,6 @@ func (r *round) chooseInput(ctx context.Context, from *destination.Fetcher, it *
 	return err
 }
 
-// chooseSparse decides whether the object leaves out the holes of an item.
-func (r *round) chooseSparse(it *item) error {
-	it.isSparse = it.Size-it.layout.Bytes() >= inode.MinHoles
-	return nil
-}
-
 // inputs returns the copies that can give the data of a file. A repack that may not fetch starts
 // with the copy that it replaces, since the first one of the rule may be cold.
 func (r *round) inputs(f *inode.File) []*container.Copy {
@@ -229,7 +221,7 @@ func (r *round) inputs(f *inode.File) []*container.Copy {
 // states of the files.
 func (r *round) run(ctx context.Context) error {
 	// If the data comes from a busy destination, giving up would waste all that was copied.
-	ctx = traits.WithPatience(ctx, traits.LongPatience)
+	r.destinations = r.destinations.Patient()
 	r.verify(ctx)
 	r.addDigests(ctx)
 	batches := r.split()
@@ -261,7 +253,7 @@ func (r *round) run(ctx context.Context) error {
 		}
 	}
 	r.settle(r.files, r.report)
-	return r.purpose.finish(r, env.First(errs...))
+	return r.purpose.finish(r, cmp.Or(errs...))
 }
 
 // split sorts the items and divides them into objects. Sparse items and linked items go into
@@ -342,7 +334,7 @@ func (r *round) write(ctx context.Context, items []*item, onBegun func()) error 
 func (r *round) handleDataFault(it *item) bool {
 	switch {
 	case it.err == inode.ErrDiffers: // the next try takes the data from a copy
-		r.env.Fail(r.report, "a file is damaged", it.Path(), env.First(r.inodes.MarkDiffers(it.File, true), it.err))
+		r.env.Fail(r.report, "a file is damaged", it.Path(), cmp.Or(r.inodes.MarkDiffers(it.File, true), it.err))
 		r.again = append(r.again, it)
 	case destination.IsLost(it.err):
 		if it.input != nil {

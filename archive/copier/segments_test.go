@@ -15,12 +15,14 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestSegmentedCopyServesAllCommands(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.CutFile(6)
 		holes := append(append(Contents("a", 20_000), make([]byte, 200_000)...), Contents("b", 20_000)...)
@@ -54,6 +56,7 @@ func TestSegmentedCopyServesAllCommands(t *testing.T) {
 }
 
 func TestSegmentedCopyResumes(t *testing.T) {
+	testenv.Slow(t)
 	for name, blow := range map[string]func(*simtest.Process){
 		"outage": func(*simtest.Process) {}, "kill": (*simtest.Process).Kill,
 		"power cut": func(p *simtest.Process) { p.Host.Crash() },
@@ -86,7 +89,7 @@ func TestSegmentedCopyResumes(t *testing.T) {
 }
 
 func TestAbandonedSegmentsAreDeleted(t *testing.T) {
-	for name, c := range map[string]struct {
+	for name, c := range NamedCases(map[string]struct {
 		change func(w *World)
 		left   int
 	}{
@@ -99,7 +102,7 @@ func TestAbandonedSegmentsAreDeleted(t *testing.T) {
 			_, _ = w.Attempt(RunNow)
 		}, 8},
 		"full": {func(w *World) { FillUp(w.Store1, SegmentBytes); _, _ = w.Attempt(RunNow) }, 0},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.CutFile(8)
@@ -138,13 +141,14 @@ func TestRepackSparesCopyInProgress(t *testing.T) {
 	})
 }
 
-func TestSegmentsMoveInParallel(t *testing.T) { expectSegmentsAtOnce(t, traits.Traits{}, 4) }
+func TestSegmentsMoveInParallel(t *testing.T) { expectSegmentsAtOnce(t, objects.Traits{}, 4) }
 
 func TestSegmentsOfOneDriveMoveInTurn(t *testing.T) {
-	expectSegmentsAtOnce(t, traits.Traits{IsSerial: true}, 1)
+	testenv.Slow(t)
+	expectSegmentsAtOnce(t, objects.Traits{IsSerial: true}, 1)
 }
 
-func expectSegmentsAtOnce(t *testing.T, store traits.Traits, want int64) {
+func expectSegmentsAtOnce(t *testing.T, store objects.Traits, want int64) {
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Store1.Set(simtest.Condition{Traits: store})
 		w.CutFile(8)
@@ -173,6 +177,7 @@ func expectSegmentsAtOnce(t *testing.T, store traits.Traits, want int64) {
 }
 
 func TestRecallOfSegmentsStartsWhereTheApplicationWaits(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.CutFile(8)
 		w.Run(RunNow, Release("f"))
@@ -186,6 +191,7 @@ func TestRecallOfSegmentsStartsWhereTheApplicationWaits(t *testing.T) {
 }
 
 func TestCopyCountsOnlyWithAllSegments(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.CutFile(4)
 		w.Run(RunNow)
@@ -301,7 +307,7 @@ func TestEarlierVersionWithSegments(t *testing.T) {
 		w.Run(RunNow, Task("repack"))
 		h := w.EmptyVolume("past")
 		p := h.Process()
-		if err := FailureOf(SeamIn(p).Restore(context.Background(), []string{Store1}, then, false)); err != nil {
+		if err := FailureOf(RestoreIn(context.Background(), p.Env, []string{Store1}, then, false)); err != nil {
 			t.Fatal(err)
 		}
 		p.Kill()

@@ -74,6 +74,7 @@ func changeAtRandom(w *World, rng *rand.Rand, outside string) string {
 }
 
 func TestTarAfterRandomHistory(t *testing.T) {
+	testenv.Slow(t)
 	for seed := range uint64(testenv.Bulk(3)) {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.Site.PieceSize = Piece
@@ -157,6 +158,7 @@ func TestTarReadsUnusualMembers(t *testing.T) {
 }
 
 func TestTarKeepsModesInDeepTree(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		dir := strings.Repeat("d/", 256) + "d"
 		w.Write(dir+"/f", []byte("deep"))
@@ -279,10 +281,10 @@ func TestTarGetsAnchorForOldCopy(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Write("f", []byte("first"))
 		RunLater(w, RunNow, func(_ context.Context, a *Archive) (Report, error) {
-			f, err := SeamOf(a).Inodes.Examine(w.Stat("f").Ino, inode.Brief)
+			f, err := a.Inodes.Examine(w.Stat("f").Ino, inode.Brief)
 			for i := 0; err == nil && i < len(f.Copies); i++ {
 				f.Copies[i].Anchor = "" // as in the records of release 0.2
-				err = SeamOf(a).Inodes.ChangeCopy(f.Ino, &f.Copies[i])
+				err = a.Inodes.ChangeCopy(f.Ino, &f.Copies[i])
 			}
 			return Report{}, err
 		})

@@ -17,9 +17,11 @@ import (
 	"scoutfs/archive/env"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func TestRollback(t *testing.T) {
+	testenv.Slow(t)
 	for _, withDump := range []bool{false, true} {
 		Simulate(t, func(t *testing.T, w *World) {
 			h, at := w.RollBack(withDump)
@@ -53,6 +55,7 @@ func TestRollback(t *testing.T) {
 }
 
 func TestAbandonedFilesStayForKeepDeleted(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		h, _ := w.RollBack(true)
 		h.KeepDeletedFor("10m")
@@ -89,6 +92,7 @@ func TestRollbackBehindRepack(t *testing.T) {
 
 // An idle agent notices a clone, and goes on by itself once the clone is shut out.
 func TestAgentBesideClone(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.CopyAtOnce()
 		w.WriteText("f", "data")
@@ -114,6 +118,7 @@ func TestAgentBesideClone(t *testing.T) {
 
 // Health must not go on asking for a take-over that has succeeded.
 func TestAgentOfTrialNoticesTakeOver(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.CopyAtOnce()
 		w.WriteText("f", "data")
@@ -129,6 +134,7 @@ func TestAgentOfTrialNoticesTakeOver(t *testing.T) {
 }
 
 func TestStaleTakeOver(t *testing.T) {
+	testenv.Slow(t)
 	for name, change := range map[string]func(*World){
 		`"dir/new"`:     func(w *World) { w.WriteText("dir/new", "work") },
 		"later changes": func(w *World) { w.Chmod("dir/old", 0o600) },
@@ -151,7 +157,7 @@ func TestStaleTakeOver(t *testing.T) {
 }
 
 func TestTakeOverOfUnreadDestination(t *testing.T) {
-	for _, isAhead := range []bool{false, true} {
+	for _, isAhead := range Cases([]bool{false, true}) {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.WriteText("dir/old", "old")
 			w.Symlink("old", "dir/link")
@@ -236,7 +242,7 @@ func restoreBeside(w *World, prefix string, fn func()) (*Node, error) {
 		}
 		return do()
 	})
-	_, err := SeamIn(p).Restore(p.Ctx, []string{Store1, Store2}, time.Time{}, true)
+	_, err := RestoreIn(p.Ctx, p.Env, []string{Store1, Store2}, time.Time{}, true)
 	return heir, err
 }
 
@@ -287,6 +293,7 @@ func removeFiles(h *Node, dir string, isChosen func(size int64) bool) {
 
 // The register survives, so the volume goes on, and still notices a clone.
 func TestCleanupOfEmptyFiles(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		isEmpty := func(size int64) bool { return size == 0 }
 		w.WriteText("f", "data")
@@ -325,6 +332,7 @@ func TestEmptiedRegister(t *testing.T) {
 // An object of the old volume arrives after the last listing, so a take-over gets only the first
 // destination. The manual names two remedies.
 func TestPartialTakeOver(t *testing.T) {
+	testenv.Slow(t)
 	for name, remedy := range map[string]func(heir *Node) *Node{
 		"restore": func(heir *Node) *Node {
 			h := heir.Restore(true, Store2)
@@ -374,7 +382,7 @@ func takeOverPartly(w *World, t *testing.T) (heir *Node) {
 	})
 	go RunIn(writer, RunNow)
 	time.Sleep(5 * time.Second)
-	_, err := SeamIn(restorer).Restore(restorer.Ctx, []string{Store1, Store2}, time.Time{}, true)
+	_, err := RestoreIn(restorer.Ctx, restorer.Env, []string{Store1, Store2}, time.Time{}, true)
 	ExpectErrorText(t, err, "has not written")
 	return heir
 }
@@ -390,7 +398,7 @@ func TestEachFileOfRegisterIsPaddedOnce(t *testing.T) {
 			return do()
 		})
 		_, err := RunIn(p, func(_ context.Context, a *Archive) (Report, error) {
-			r, err := SeamOf(a).Destinations.Register("new")
+			r, err := a.Destinations.Register("new")
 			for day := 0; day < days && err == nil; day++ {
 				date := time.Now().AddDate(0, 0, day).Format("20060102")
 				err = r.Put(date+"-000000-000000-aaaaaaaaaa", destination.Record{})

@@ -22,7 +22,7 @@ type Marker struct {
 }
 
 // storedMarker is the contents of [objects.Marker]. If the destination is not plain, the outer
-// names fit no archive, so release 0.2 refuses the destination, and shows them in its error.
+// names fit no archive. That is the stored form since release 0.3.
 type storedMarker struct {
 	Marker
 	Sealed *sealedMarker `json:"sealed,omitempty"`
@@ -39,11 +39,11 @@ const sealedFormat = 1
 // Open returns the store at an address and its marker, which is zero if it has none. The error
 // matches [sealed.ErrKey] unless this process has a key of the store.
 func (set *Set) Open(ctx context.Context, address string) (s Store, _ Marker, err error) {
-	s.isHasty = set.isHasty
-	s.leavesCold = set.leavesCold
+	s.manner = set.manner
 	dog := s.newWatchdog(ctx)
 	defer dog.stop()
-	if s.raw, err = set.env.OpenStore(dog.ctx, address); err != nil {
+	s.raw, err = set.env.OpenStore(dog.ctx, address, s.options())
+	if err != nil {
 		return s, Marker{}, err
 	}
 	m, form, err := s.readMarker(ctx)

@@ -3,6 +3,7 @@
 package destination
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,17 +46,25 @@ func (set *Set) openSource(ctx context.Context, name string, isProbe bool) (sour
 		return nil, fmt.Errorf("%w %s: add it again", ErrNoSource, source.Name(name))
 	}
 	if s, ok := set.sources.Load(address); ok && !isProbe {
-		return s.(source.Source), nil
+		return set.tuned(s.(source.Source)), nil
 	}
-	dog := Store{isHasty: true}.newWatchdog(ctx)
+	hasty := set.Hasty()
+	dog := hasty.newWatchdog(ctx)
 	defer dog.stop()
-	s, err := set.env.OpenSource(dog.ctx, address)
+	s, err := set.env.OpenSource(dog.ctx, address, hasty.options())
 	if err != nil {
 		set.sources.Delete(address)
 		return nil, fmt.Errorf("%w: %s: %w", ErrSourceDown, address, stalled(dog, err))
 	}
 	first, _ := set.sources.LoadOrStore(address, s) // all callers must share the streams of a program
-	return first.(source.Source), nil
+	return set.tuned(first.(source.Source)), nil
+}
+
+func (set *Set) tuned(s source.Source) source.Source {
+	if tunable, ok := s.(objects.Tunable); ok {
+		return tunable.With(set.given)
+	}
+	return s
 }
 
 func stalled(dog *watchdog, err error) error {
@@ -70,7 +79,7 @@ func (set *Set) warmOrigin(ctx context.Context, at Place) error {
 	if err != nil || set.leavesCold {
 		return err
 	}
-	dog := Store{}.newWatchdog(ctx)
+	dog := manner{}.newWatchdog(ctx)
 	defer dog.stop()
 	return stalled(dog, env.Ignore(s.Warm(dog.ctx, source.Locate(at.Object).Key), unix.ENOENT))
 }
@@ -115,7 +124,7 @@ func (f *Fetcher) readOrigin(ctx context.Context, w io.WriterAt, c *container.Co
 		}
 		return err
 	})
-	return m, env.First(own, err)
+	return m, cmp.Or(own, err)
 }
 
 // originLayout is [Fetcher.Layout] for an origin. It also fails if the object has changed or is
@@ -129,7 +138,7 @@ func (f *Fetcher) originLayout(ctx context.Context, c *container.Copy) (containe
 		}
 		o, err := r.Source.Stat(r.dog.ctx, source.Locate(c.Object).Key)
 		if err != nil || o.IsCold {
-			return env.First(err, objects.ErrCold)
+			return cmp.Or(err, objects.ErrCold)
 		}
 		return source.CheckStamp(c, o.Stamp)
 	})
@@ -139,14 +148,15 @@ func (f *Fetcher) originLayout(ctx context.Context, c *container.Copy) (containe
 // useOrigin runs fn under a time limit, and turns its error into a [FetchError].
 func (f *Fetcher) useOrigin(ctx context.Context, c *container.Copy, fn func(*originReader) error) (err error) {
 	r := f.readerOf(c)
-	if err := env.First(r.down, f.errs[PlaceOf(c)]); err != nil {
+	if err := cmp.Or(r.down, f.errs[PlaceOf(c)]); err != nil {
 		return err
 	}
-	if r.Source, err = f.set.openSource(ctx, c.Destination, false); err != nil {
+	r.Source, err = f.Destinations().openSource(ctx, c.Destination, false)
+	if err != nil {
 		return f.originFailed(ctx, c, err)
 	}
 	if r.dog == nil {
-		r.dog = Store{}.newWatchdog(ctx)
+		r.dog = manner{}.newWatchdog(ctx)
 	}
 	r.dog.restart(0)
 	err = stalled(r.dog, fn(r))
@@ -161,12 +171,12 @@ func (f *Fetcher) useOrigin(ctx context.Context, c *container.Copy, fn func(*ori
 
 func (f *Fetcher) originFailed(ctx context.Context, c *container.Copy, err error) error {
 	if errors.Is(err, objects.ErrCold) && !f.LeavesCold {
-		err = env.First(f.set.warmOrigin(ctx, PlaceOf(c)), err)
+		err = cmp.Or(f.Destinations().warmOrigin(ctx, PlaceOf(c)), err)
 	}
 	// Opening the source anew tells the failure of one file from that of the whole source.
 	if !env.Is(err, objects.ErrCold, ErrSourceDown, source.ErrChanged) {
-		_, probeErr := f.set.openSource(ctx, c.Destination, true)
-		err = env.First(probeErr, err)
+		_, probeErr := f.Destinations().openSource(ctx, c.Destination, true)
+		err = cmp.Or(probeErr, err)
 	}
 	failure := &FetchError{Err: err}
 	switch {

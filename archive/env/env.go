@@ -29,6 +29,7 @@ import (
 	"scoutfs/archive/source"
 	"scoutfs/base/spill"
 	"scoutfs/base/stats"
+	"scoutfs/base/syncs"
 	"scoutfs/btree/view"
 	"scoutfs/client/quota"
 	"scoutfs/host/procfs"
@@ -39,8 +40,8 @@ type Env struct {
 	Volume     Volume
 	Projects   quota.Volume                                         // the same mount as Volume
 	OpenView   func(ViewKind) (v *view.View, close func(), _ error) // callers use [Env.View]
-	OpenStore  func(ctx context.Context, address string) (objects.Store, error)
-	OpenSource func(ctx context.Context, address string) (source.Source, error)
+	OpenStore  func(ctx context.Context, address string, opts objects.Options) (objects.Store, error)
+	OpenSource func(ctx context.Context, address string, opts objects.Options) (source.Source, error)
 	// FileSystemOf describes a directory of the host. It waits as long as that directory does.
 	FileSystemOf func(dir string) FileSystem
 	// Now is the time of day, which may jump and differ between hosts. Pauses and time limits use
@@ -143,11 +144,11 @@ var thisHost = sync.OnceValue(func() *pipeline.Host {
 // roomShare converts [procfs.Room], which is a share of a process's limit, for [pipeline.Host].
 const roomShare = 4
 
-func openSource(ctx context.Context, address string) (source.Source, error) {
+func openSource(ctx context.Context, address string, opts objects.Options) (source.Source, error) {
 	if strings.HasPrefix(address, "/") {
 		return source.OpenDir(ctx, address)
 	}
-	s, err := objects.Open(ctx, address)
+	s, err := objects.Open(ctx, address, opts)
 	if p, ok := s.(source.Provider); ok {
 		return p.AsSource(), nil
 	}
@@ -159,7 +160,7 @@ func (e *Env) Since(t time.Time) time.Duration { return e.Now().Sub(t) }
 
 const idLayout = "20060102-150405"
 
-// announcedSign starts the random part of an ID. Releases up to 0.4 never have this digit there.
+// announcedSign starts the random part of an ID. No ID of a release up to 0.4 has this digit there.
 const announcedSign = "-8"
 
 // NewID returns a name for an object, a dump or a worker. Names sort by the time of day.
@@ -199,6 +200,14 @@ type Report struct {
 	Error   string    `json:"error,omitempty"` // the first failure
 }
 
+// Preview is the report that a command would give.
+type Preview struct {
+	Report
+	// Unchecked counts the files for which the real command reads a copy first, which a dry run
+	// does not. The report assumes that these copies are good.
+	Unchecked int64 `json:"unchecked"`
+}
+
 // Add adds the counts of part to a report. Many goroutines may call it and [Env.Fail] at once.
 func (e *Env) Add(r *Report, part Report) {
 	e.reports.Lock()
@@ -221,7 +230,7 @@ func (e *Env) Fail(r *Report, msg, what string, err error) {
 
 // Repeat calls fn with a pause between the calls until ctx ends.
 func (e *Env) Repeat(ctx context.Context, what string, pause time.Duration, fn func() error) {
-	for ; ctx.Err() == nil; _ = Sleep(ctx, pause) {
+	for ; ctx.Err() == nil; syncs.Sleep(ctx, pause) {
 		if err := fn(); err != nil && ctx.Err() == nil {
 			e.Rare.Error(what, what+" failed, trying again: see 'scoutfs archive status'", "err", err)
 		}

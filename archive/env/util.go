@@ -3,7 +3,7 @@
 package env
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -11,7 +11,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
 )
 
 // Is reports whether err is one of the errors.
@@ -41,28 +40,11 @@ func Wrap(err error, what string, args ...any) error {
 	return fmt.Errorf(what+": %w", append(args, err)...)
 }
 
-// First returns the first error. It keeps messages to one line. All its arguments are evaluated, so
-// a step that may only follow the success of another needs an if.
-func First(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// First is [cmp.Or] for steps that must all run, even after one of them has failed.
+func First(errs ...error) error { return cmp.Or(errs...) }
 
 // SumOf adds sizes, and stops at the greatest number: a few sparse files can have more bytes.
 func SumOf(x, y int64) int64 { return x + min(y, math.MaxInt64-x) }
-
-// Sleep pauses, and returns the error of ctx.
-func Sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err()
-}
 
 // Parallel calls fn for each element, a few at a time: each call mostly waits for the mount.
 func Parallel[T any](list []T, fn func(int, T)) { SideBySide(4, list, fn) }

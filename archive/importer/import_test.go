@@ -22,10 +22,12 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	"scoutfs/archive/state"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // expectImport compares the counts of an import, and returns its log.
@@ -63,6 +65,7 @@ func expectEIO(h *Node, name string) {
 }
 
 func TestImportUntilRetirement(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		names := []string{"a", "d/b c,%-segments-x-4k", "d/gone-sparse"}
 		nas := w.FillNAS(5000, names...)
@@ -100,6 +103,7 @@ func TestImportUntilRetirement(t *testing.T) {
 }
 
 func TestImportNeverGivesOtherBytes(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		nas := w.FillNAS(5000, "changed", "gone", "during", "rotten", "digest", "good")
 		sum := sha256.Sum256(Contents("good", 5000))
@@ -132,7 +136,8 @@ func TestImportNeverGivesOtherBytes(t *testing.T) {
 }
 
 func TestImportSourceFails(t *testing.T) {
-	for name, c := range map[string]simtest.Condition{"down": {Down: true}, "hung": {Hung: true}, "unmounted": {}} {
+	for name, c := range NamedCases(map[string]simtest.Condition{"down": {Down: true}, "hung": {Hung: true},
+		"unmounted": {}}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				nas := w.FillNAS(100, "a", "b")
@@ -246,8 +251,8 @@ func TestImportInPlace(t *testing.T) {
 		for name, size := range map[string]int{"a": 5000, "longer": 6000} {
 			w.As(7, 8).Write("old/"+name, Contents(name, size))
 			w.Run(func(_ context.Context, a *Archive) (Report, error) {
-				st, err := SeamOf(a).Env.Volume.Attrs(w.Stat("old/" + name).Ino)
-				return Report{}, env.First(err, SeamOf(a).Env.Volume.Release(st.Ino, st.Version, st.Size))
+				st, err := a.Env.Volume.Attrs(w.Stat("old/" + name).Ino)
+				return Report{}, env.First(err, a.Env.Volume.Release(st.Ino, st.Version, st.Size))
 			})
 		}
 		before := w.Stat("old/a")
@@ -321,6 +326,7 @@ func (s meteredSource) Open(ctx context.Context, key string, off, n int64) (sour
 
 // Two agents copy shuffled tar files from three cartridges to two destinations, in many rounds.
 func TestImportReadsSourceOnce(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		w.EditPolicy(`size = "256M"`, `size = "50K"`, `wait = "5m"`, `wait = "0"`, `age = "4m"`, `age = "0"`)
 		nas, positions, total := w.Site.Store(OldNAS), make(map[string]string), 0
@@ -346,9 +352,10 @@ func TestImportReadsSourceOnce(t *testing.T) {
 		for _, h := range []*Node{w.Node, w.Another("second")} {
 			p := h.Process()
 			open := p.Env.OpenSource
-			p.Env.OpenSource = func(ctx context.Context, address string) (_ source.Source, err error) {
+			p.Env.OpenSource = func(ctx context.Context, address string, opts objects.Options) (_ source.Source,
+				err error) {
 				s := meter
-				s.Source, err = open(ctx, address)
+				s.Source, err = open(ctx, address, opts)
 				return s, err
 			}
 			h.StartAgentIn(p)

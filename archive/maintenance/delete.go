@@ -3,6 +3,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -14,7 +15,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/traits"
 )
 
 // deleteBatch is how many objects share a commit of their tombstones.
@@ -27,7 +27,7 @@ func (p *repacker) delete(ctx context.Context, d *doomed) error {
 			return err
 		}
 		err := deleteDump(ctx, p.store, id)
-		if env.Is(err, traits.ErrLocked) {
+		if env.Is(err, objects.ErrLocked) {
 			p.env.Log.Warn("an old dump is still locked, so its objects stay until a later repack",
 				"destination", p.name, "err", err)
 			return nil
@@ -48,7 +48,7 @@ func (p *repacker) delete(ctx context.Context, d *doomed) error {
 }
 
 // listsErr fails after a failure of a temporary file, which makes all objects look unused.
-func (p *repacker) listsErr() error { return env.First(p.shared.Err(), p.space.Err()) }
+func (p *repacker) listsErr() error { return cmp.Or(p.shared.Err(), p.space.Err()) }
 
 // mayDelete fails if another volume has taken the destination, or another process the repack, or
 // if a list may be incomplete.
@@ -91,7 +91,7 @@ func (p *repacker) deleteObjects(ctx context.Context, list []objects.Info) error
 			return err
 		}
 		err := p.store.Delete(ctx, o.Key)
-		if env.Is(err, traits.ErrLocked) { // a later repack deletes it
+		if env.Is(err, objects.ErrLocked) { // a later repack deletes it
 			continue
 		}
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	. "scoutfs/archive"
 	. "scoutfs/tests/rig/archiverig"
+	"scoutfs/tests/rig/testenv"
 )
 
 func setLimits(w *World, text string) {
@@ -19,6 +20,7 @@ func setLimits(w *World, text string) {
 }
 
 func TestEachDestinationHasItsInterval(t *testing.T) {
+	testenv.Slow(t)
 	const day = 24 * time.Hour
 	for limits, want := range map[string]string{
 		`copy1 = { verify_every = "60d" }`:  "1 1 12 1 1 12",
@@ -32,7 +34,7 @@ func TestEachDestinationHasItsInterval(t *testing.T) {
 			for range 6 {
 				w.Mount.JumpClock(60*day + time.Hour)
 				w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-					return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) error {
+					return Report{}, a.As(ctx, "test", func(own *Parts) error {
 						return own.Tasks.RunIfDue(ctx, "verify")
 					})
 				})

@@ -23,7 +23,6 @@ import (
 	"scoutfs/archive/inode"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/restore"
-	"scoutfs/archive/sealed"
 	"scoutfs/base/spill"
 	"scoutfs/format"
 )
@@ -42,10 +41,11 @@ func (m *Tasks) drill(ctx context.Context, o Options, r *env.Report) error {
 		return fmt.Errorf("make a temporary file: name another directory with --dir: %w", err)
 	}
 	probe.Close()
-	ctx = sealed.Fresh(ctx)
+	fresh := m.destinations.Fresh()
 	var hasCold atomic.Bool
 	m.eachDestination(func(_ int, name string) {
 		d := &driller{Tasks: m, name: name, tempDir: dir, size: cmp.Or(o.Sample, defaultSample), report: r}
+		d.destinations = fresh
 		d.maxBytes = m.dir.Policy().DrillBytes(name)
 		if err := d.run(ctx); err == errAllCold {
 			hasCold.Store(true)
@@ -80,6 +80,7 @@ var (
 // driller is the drill of one destination.
 type driller struct {
 	*Tasks
+	destinations  *destination.Set
 	name, tempDir string
 	size          int   // the greatest number of files in each sample
 	maxBytes      int64 // of all files that are restored
@@ -204,7 +205,7 @@ func (d *driller) load(ctx context.Context) (*catalog.Tree, error) {
 	}
 	fsid, err := d.dir.Generation()
 	if err != nil || uint64(from.Owner.Generation) != fsid { // a restore also finds an owner whose record is lost
-		return nil, env.First(err, errNotOwner)
+		return nil, cmp.Or(err, errNotOwner)
 	}
 	scope := catalog.Scope{OnlyFiles: true, TempDir: d.tempDir}
 	c, err := catalog.Load(ctx, d.env, map[string]destination.Store{d.name: s}, fsid, scope, d.report)
@@ -212,7 +213,7 @@ func (d *driller) load(ctx context.Context) (*catalog.Tree, error) {
 		return nil, err
 	}
 	if c.HasLostSummary || last != nil && last.ID != "" && (c.Dump == nil || c.Dump.Seq < last.Seq) {
-		d.env.Fail(d.report, "a restore would miss changes", d.name, env.First(ForgetDump(d.dir, d.name), errLostDump))
+		d.env.Fail(d.report, "a restore would miss changes", d.name, cmp.Or(ForgetDump(d.dir, d.name), errLostDump))
 	}
 	if _, err := from.Policy(d.env, c.Dump); err != nil {
 		d.env.Fail(d.report, "a restore would find no policy", d.name, err)
@@ -268,7 +269,7 @@ func (d *driller) compare(ctx context.Context, list []*container.Entry) (why err
 		case err == nil:
 			d.env.Done(ctx, d.report, e.Ino, e.Size)
 		case errors.Is(err, objects.ErrCold):
-			why = env.First(why, errAllCold)
+			why = cmp.Or(why, errAllCold)
 			continue
 		case err == errNoRoom:
 			d.env.Rare.Warn("drill", "the drill leaves out a file: check it with 'scoutfs archive verify'",

@@ -3,6 +3,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,7 +19,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	"scoutfs/base/spill"
 )
 
@@ -230,7 +231,7 @@ func (m *Tasks) receive(ctx context.Context, f *feed) outcome {
 func (t *target) putSummary(ctx context.Context, s *survey) error {
 	w, end := t.store.Create(ctx, destination.SummaryKey(s.ID), -1)
 	err := catalog.EncodeSummary(w, s.Summary, catalog.Lists{Live: s.live.lists(), Covered: s.covered})
-	return end(env.First(t.shared.Err(), err))
+	return end(cmp.Or(t.shared.Err(), err))
 }
 
 // writeGuide only logs a failure, since a dump is whole without its guide.
@@ -271,7 +272,7 @@ func deleteDump(ctx context.Context, s destination.Store, id string) error {
 	if err := s.Delete(ctx, destination.SummaryKey(id)); err != nil {
 		return err
 	}
-	if err := s.Delete(ctx, destination.GuidesPrefix+id); env.Ignore(err, traits.ErrLocked) != nil {
+	if err := s.Delete(ctx, destination.GuidesPrefix+id); env.Ignore(err, objects.ErrLocked) != nil {
 		return err
 	}
 	return s.Delete(ctx, destination.DumpsPrefix+id+catalog.EntriesSuffix)

@@ -55,6 +55,7 @@ func (r *recording) beside(c Command) error {
 }
 
 func TestRotInRestlessFileReachesNoCopy(t *testing.T) {
+	testenv.Slow(t)
 	const rotsPerFile = 4
 	rng := testenv.Rand(t)
 	for range testenv.Bulk(200) / rotsPerFile {
@@ -111,6 +112,7 @@ func TestChangeAfterTheReadKeepsChecksums(t *testing.T) {
 
 // A process that is killed at any mark leaves no checksums by which no copy can heal.
 func TestKilledCopyOfRestlessFile(t *testing.T) {
+	testenv.Slow(t)
 	for n, wasKilled := 1, true; wasKilled && !t.Failed(); n++ {
 		Simulate(t, func(t *testing.T, w *World) {
 			OneCopy(w)
@@ -190,7 +192,7 @@ func TestReleaseAfterLoss(t *testing.T) {
 		files := loseData(w)
 		wipe(w.Node, WitnessPath, 0)
 		w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-			return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) error { return own.Tasks.NoticeLoss(ctx) })
+			return Report{}, a.As(ctx, "test", func(own *Parts) error { return own.Tasks.NoticeLoss(ctx) })
 		})
 		time.Sleep(30 * time.Second) // the totals lag
 		w.ExpectState(Damaged, "current", "pinned")
@@ -198,7 +200,7 @@ func TestReleaseAfterLoss(t *testing.T) {
 		w.ExpectFault(fmt.Sprintf(" %d in all", count+5))
 
 		w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-			r, err := SeamOf(a).Releaser.Free(ctx, 1<<30)
+			r, err := a.Releaser.Free(ctx, 1<<30)
 			if r.Files > 0 {
 				t.Errorf("an agent releases %d damaged files", r.Files)
 			}

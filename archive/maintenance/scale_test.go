@@ -42,7 +42,7 @@ func newManyObjects(t *testing.T, w *World, n, memory int) *manyObjects {
 	w.EditPolicy(`# verify_rate = "20M"`, `verify_rate = "0"`)
 	w.WriteText("f", "data")
 	w.Run(BackUpOnly, func(_ context.Context, a *Archive) (Report, error) {
-		return Report{}, SeamOf(a).Dir.SetNote("restored", firstInvented+n) // so that walks go that far
+		return Report{}, a.Dir.SetNote("restored", firstInvented+n) // so that walks go that far
 	})
 	if err := m.imitate(w, "f"); err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ func (m *manyObjects) do(name string) {
 	var r Report
 	var err error
 	if name == "restore" {
-		r, err = SeamIn(p).Restore(p.Ctx, []string{Store1, Store2}, time.Time{}, false)
+		r, err = RestoreIn(p.Ctx, p.Env, []string{Store1, Store2}, time.Time{}, false)
 	} else {
 		r, err = RunIn(p, Task(name))
 	}
@@ -86,6 +86,7 @@ func (m *manyObjects) do(name string) {
 
 // The lists of 38 summaries would take more than 8000 bytes for each object.
 func TestMemoryDoesNotGrowWithDumps(t *testing.T) {
+	testenv.Slow(t)
 	const n, limit = 2000, 4000 // objects, and bytes for each with all buffers
 	Simulate(t, func(t *testing.T, w *World) {
 		m := newManyObjects(t, w, n, 64<<10)
@@ -207,8 +208,10 @@ func TestRepackWithFailingTemporaryFiles(t *testing.T) {
 // paddedSummaries lets each summary begin with 1 GiB of other objects.
 type paddedSummaries struct{ objects.Store }
 
-func (s paddedSummaries) Open(ctx context.Context, key string, off, n int64) (io.ReadCloser, error) {
-	r, err := s.Store.Open(ctx, key, off, n)
+func (s paddedSummaries) Open(
+	ctx context.Context, key string, off, n int64, opts objects.Options,
+) (io.ReadCloser, error) {
+	r, err := s.Store.Open(ctx, key, off, n, opts)
 	if err != nil || !strings.HasSuffix(key, catalog.SummarySuffix) {
 		return r, err
 	}
@@ -235,8 +238,8 @@ func TestSummaryHasNoLimit(t *testing.T) {
 		w.ArchiveAlone("f", 100)
 		p := w.Process()
 		open := p.Env.OpenStore
-		p.Env.OpenStore = func(ctx context.Context, address string) (objects.Store, error) {
-			s, err := open(ctx, address)
+		p.Env.OpenStore = func(ctx context.Context, address string, opts objects.Options) (objects.Store, error) {
+			s, err := open(ctx, address, opts)
 			if address == Store1 {
 				s = paddedSummaries{s}
 			}

@@ -10,7 +10,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/traits"
 )
 
 // treeNote is what the volume knows of the tree objects of a destination.
@@ -21,7 +20,8 @@ type treeNote struct {
 
 func treeNoteName(destination string) string { return "tree." + destination }
 
-// listTrees puts the tree objects into a summary, so that an agent of release 0.2 keeps them.
+// listTrees puts the tree objects into a summary, so that their locks are extended, and their loss
+// is noticed.
 func (m *Tasks) listTrees(live *usage) error {
 	for _, name := range m.dir.Policy().Names() {
 		var note treeNote
@@ -99,7 +99,7 @@ func (p *repacker) replaceTree(ctx context.Context) error {
 		}
 		if err := p.store.Delete(ctx, o.Key); err == nil {
 			p.noteDeleted(o)
-		} else if !env.Is(err, traits.ErrLocked) {
+		} else if !env.Is(err, objects.ErrLocked) {
 			return err
 		}
 	}

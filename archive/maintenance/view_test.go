@@ -24,6 +24,7 @@ import (
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simdisk"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
@@ -63,7 +64,7 @@ func dumpIn(t *testing.T, p *simtest.Process, h *Node) (sum *WholeSummary, entri
 		t.Fatal(err)
 	}
 	h.Run(func(ctx context.Context, a *Archive) (Report, error) {
-		store, err := SeamOf(a).Destinations.Own(ctx, "copy1")
+		store, err := a.Destinations.Own(ctx, "copy1")
 		if err != nil {
 			return Report{}, err
 		}
@@ -71,7 +72,7 @@ func dumpIn(t *testing.T, p *simtest.Process, h *Node) (sum *WholeSummary, entri
 		if err != nil {
 			return Report{}, err
 		}
-		last := slices.MaxFunc(history.Volumes[SeamOf(a).Env.Volume.Fsid()], catalog.OldestFirst)
+		last := slices.MaxFunc(history.Volumes[a.Env.Volume.Fsid()], catalog.OldestFirst)
 		if err := store.GetJSON(ctx, destination.DumpsPrefix+last.ID+catalog.SummarySuffix, &sum); err != nil {
 			return Report{}, err
 		}
@@ -292,13 +293,13 @@ func TestFirstRuleForAPath(t *testing.T) {
 }
 
 func TestInterruptedFullPassStartsAgain(t *testing.T) {
-	for name, interrupt := range map[string]func(*simtest.Process, *World){
+	for name, interrupt := range NamedCases(map[string]func(*simtest.Process, *World){
 		"killed":    func(p *simtest.Process, _ *World) { p.Kill() },
 		"power cut": func(_ *simtest.Process, w *World) { w.Crash() },
 		"device fails": func(p *simtest.Process, _ *World) {
 			p.SetDeviceFault(func(format.Blkno) error { return syscall.EIO })
 		},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.AddRule("name = \"*.log\"\nno_archive = true")
@@ -325,7 +326,7 @@ func TestInterruptedFullPassStartsAgain(t *testing.T) {
 }
 
 func freeOneByte(ctx context.Context, a *Archive) (Report, error) {
-	return AsReport(SeamOf(a).Releaser.Free(ctx, 1))
+	return a.Releaser.Free(ctx, 1)
 }
 
 func TestMountConfirmsTheChoiceOfAView(t *testing.T) {
@@ -367,6 +368,7 @@ func TestMountConfirmsTheChoiceOfAView(t *testing.T) {
 
 // The first step of each search takes a second, and the best file comes after that step.
 func TestOnlyAnUrgentSearchReleasesBeforeItsEnd(t *testing.T) {
+	testenv.Slow(t)
 	SimulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *World) {
 		w.EditPolicy(`min_age = "10m"`, `min_age = "0"`)
 		w.AddRule("copies = [{ to = \"copy1\" }]")
@@ -389,13 +391,13 @@ func TestOnlyAnUrgentSearchReleasesBeforeItsEnd(t *testing.T) {
 			}
 		}
 		slowly(func(ctx context.Context, a *Archive) (Report, error) {
-			space, err := SeamOf(a).Env.Volume.Space()
+			space, err := a.Env.Volume.Space()
 			if err != nil {
 				return Report{}, err
 			}
-			marks := &SeamOf(a).Dir.Policy().Release
+			marks := &a.Dir.Policy().Release
 			marks.High, marks.Low = 0, 100*float64(space.Used-1<<20)/float64(space.Total)
-			_, err = SeamOf(a).Releaser.ToWatermark(ctx)
+			_, err = a.Releaser.ToWatermark(ctx)
 			return Report{}, err
 		})
 		w.ExpectState(Released, "best")

@@ -7,12 +7,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"scoutfs/archive/traits"
 )
 
 // askForHints completes the declaration of a program for tape. Hints are no part of `info`, since
-// agents of earlier releases refuse a line there that they do not know. They only save time, so a
+// agents refuse a line there that they do not know. They only save time, so a
 // program may lack the verb, and unknown ones are passed over.
 func (p *program) askForHints(ctx context.Context) {
 	if !p.traits.VerifiesLater {
@@ -41,7 +39,7 @@ func (p *program) coldError(key string) error {
 	if !p.awaits {
 		return err
 	}
-	return &traits.Arrival{Err: err, Await: func(ctx context.Context) error {
+	return &Arrival{Err: err, Await: func(ctx context.Context) error {
 		_, err := p.call(ctx, 0, "await", p.root+key)
 		return err
 	}}

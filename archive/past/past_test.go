@@ -20,9 +20,9 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/past"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testenv"
@@ -146,6 +146,7 @@ func randomHistory(w *World, rng *rand.Rand) (times []time.Time, truth map[time.
 }
 
 func TestOneTreeForEachTime(t *testing.T) {
+	testenv.Slow(t)
 	seeds := []uint64{1, 2}
 	if *Campaign {
 		seeds = testenv.Seeds(t, 100)
@@ -192,7 +193,7 @@ func expectOneTree(w *World, at time.Time, to string, truth *outline) {
 
 // An object may have a file before any has its directory.
 func TestTreeOfOrphans(t *testing.T) {
-	for _, later := range []string{"", "dump", "entry", "entry dump"} {
+	for _, later := range Cases([]string{"", "dump", "entry", "entry dump"}) {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.EditPolicy("files = 50000", "files = 1")
 			w.Run(DumpLater)
@@ -336,7 +337,7 @@ func TestMountBesideRepack(t *testing.T) {
 
 func TestCostsOfMount(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.Store1.Set(simtest.Condition{Dates: traits.ServerDates})
+		w.Store1.Set(simtest.Condition{Dates: objects.ServerDates})
 		for i := range 100 {
 			w.Write(fmt.Sprint("a/b/c/", i), Contents(fmt.Sprint(i), 1000))
 		}

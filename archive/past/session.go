@@ -3,6 +3,7 @@
 package past
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,7 +20,6 @@ import (
 	"scoutfs/archive/restore"
 	"scoutfs/archive/sealed"
 	"scoutfs/archive/state"
-	"scoutfs/archive/traits"
 	"scoutfs/base/spill"
 )
 
@@ -105,9 +105,9 @@ func (l *Library) inSession(fn func(*session) error) (err error) {
 func (l *Library) patienceWith(address string) time.Duration {
 	switch {
 	case len(l.o.Addresses) == 1:
-		return traits.LongPatience
+		return objects.LongPatience
 	case l.answered != nil && !slices.Contains(l.answered, address):
-		return 0 // the others have served since it last failed
+		return objects.NoPatience // the others have served since it last failed
 	}
 	return shortPatience
 }
@@ -120,7 +120,9 @@ func (l *Library) withStores(stores map[string]objects.Store) *env.Env {
 	e := env.New(nil, l.env.Log, nil)
 	e.Keys, e.Spill, e.Now, e.Rare = l.env.Keys, l.env.Spill, l.env.Now, l.env.Rare
 	e.Dates = l.env.Dates
-	e.OpenStore = func(_ context.Context, address string) (objects.Store, error) { return stores[address], nil }
+	e.OpenStore = func(_ context.Context, address string, _ objects.Options) (objects.Store, error) {
+		return stores[address], nil
+	}
 	return e
 }
 
@@ -162,14 +164,14 @@ func (l *Library) newSession() (*session, error) {
 	}
 	l.answered = s.addresses
 	if s.addresses == nil {
-		return nil, fmt.Errorf("no destination can be read: %v", env.First(failures...))
+		return nil, fmt.Errorf("no destination can be read: %v", cmp.Or(failures...))
 	}
 	for _, err := range failures {
 		l.env.Rare.Warn(err.Error(), "a destination cannot be read, so what only it has is left out: check it",
 			"err", err)
 	}
 	dir.UsePolicy(p)
-	l.absent.Store(new(env.First(failures...)))
+	l.absent.Store(new(cmp.Or(failures...)))
 	l.data.Store(destination.NewSet(l.withStores(forData), dir))
 	return s, nil
 }
@@ -181,9 +183,9 @@ func (l *Library) openStore(address string) (readOnly, error) {
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, 3*destination.ProbeTime)
 	defer cancel()
-	s, err := l.env.OpenStore(ctx, address)
+	s, err := l.env.OpenStore(ctx, address, objects.Options{})
 	if err == nil {
-		l.stores[address] = readOnly{s}
+		l.stores[address] = readOnly{reading: s}
 	}
 	return l.stores[address], err
 }

@@ -12,6 +12,7 @@ import (
 	"scoutfs/archive/state"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 func setFlags(h *Node, name, value string) {
@@ -27,6 +28,7 @@ func expectFlags(h *Node, name, want string) {
 }
 
 func TestGatewayFlags(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		cases := []struct {
 			name, flags, after string
@@ -76,7 +78,7 @@ func TestGatewayFlags(t *testing.T) {
 
 // TestGatewayRequestBesideOthers lets something happen just before the archiver clears the flag.
 func TestGatewayRequestBesideOthers(t *testing.T) {
-	for name, c := range map[string]struct {
+	for name, c := range NamedCases(map[string]struct {
 		meanwhile func(w *World, p *simtest.Process)
 		want      string
 	}{
@@ -86,7 +88,7 @@ func TestGatewayRequestBesideOthers(t *testing.T) {
 			w.Run(Release("f"))
 			setFlags(w.Node, "f", "1")
 		}, ""},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				w.Write("f", Contents("f", 1000))

@@ -43,6 +43,7 @@ func expectChecked(h *Node, want bool, name string, offsets ...int64) {
 
 // TestReadsHeal damages the device 1,000 times beside an agent.
 func TestReadsHeal(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		rng, rounds := testenv.Rand(t), 1000
 		if testing.Short() {
@@ -92,6 +93,7 @@ func TestReadsHeal(t *testing.T) {
 }
 
 func TestChecksumsFollowTheData(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const far = 1<<63 - 1<<20
 		places := map[string][]int64{
@@ -145,6 +147,7 @@ func TestChecksumsFollowTheData(t *testing.T) {
 }
 
 func TestBadChunkWithoutAgentOrCopy(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.ArchiveAndRot("f", 200_000, 140_000)
 		time.Sleep(time.Minute)
@@ -210,6 +213,7 @@ func TestUnreadableSectorHeals(t *testing.T) {
 
 // Each piece comes from the copy that has it, also while other pieces are offline.
 func TestPartlyOfflineFileHeals(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.ArchiveAndRot("f", 9<<20, 5, 5<<20)
 		w.Do("f", func(v *volume.Volume, c *volume.Caller, ino format.Ino) error {
@@ -245,6 +249,7 @@ func TestFileHealsInPart(t *testing.T) {
 
 // The agent dies, or the power fails, before each call that changes something.
 func TestHealingSurvivesDeaths(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		data := w.ArchiveAndRot("f", 4000)
 		h := w.Node
@@ -261,7 +266,7 @@ func TestHealingSurvivesDeaths(t *testing.T) {
 				return do()
 			})
 			_, _ = RunIn(p, func(ctx context.Context, a *Archive) (Report, error) {
-				return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) error { return own.Recaller.HealFound(ctx) })
+				return Report{}, a.As(ctx, "test", func(own *Parts) error { return own.Recaller.HealFound(ctx) })
 			})
 			if wasKilled = calls.Load() >= n/2; n%2 == 1 {
 				w.Vol.PowerCut()

@@ -14,6 +14,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // These tests look at the queue of recalls while another process moves a job in it.
@@ -38,14 +39,14 @@ type heldJob struct {
 func withHeldJob(w *World, fn func(*heldJob)) {
 	w.Write("f", Contents("f", 1000))
 	w.Run(RunNow, Release("f"), func(ctx context.Context, a *Archive) (Report, error) {
-		return Report{}, SeamOf(a).As(ctx, "stage", func(own Seam) error {
-			st, err := SeamOf(a).Env.Volume.Lookup(format.RootIno, "f")
+		return Report{}, a.As(ctx, "stage", func(own *Parts) error {
+			st, err := a.Env.Volume.Lookup(format.RootIno, "f")
 			if err != nil {
 				return err
 			}
 			h := &heldJob{Worker: own.Worker, inos: []format.Ino{st.Ino}}
 			spec := state.JobSpec{Kind: state.RecallJob, Group: state.GatewayGroup,
-				Due: SeamOf(a).Env.Now().Add(time.Minute)}
+				Due: a.Env.Now().Add(time.Minute)}
 			jobs, err := h.Hold(spec, h.inos)
 			if err == nil {
 				h.job = jobs[0]
@@ -132,6 +133,7 @@ func forEachMove(t *testing.T, c Command, check func(*testing.T, *World, Report)
 }
 
 func TestGatewayRequestBesideMovingJob(t *testing.T) {
+	testenv.Slow(t)
 	forEachMove(t, RunOnce, func(t *testing.T, w *World, _ Report) {
 		if r := w.Run(cancelRequest(state.GatewayGroup)); r.Files != 1 {
 			t.Errorf("%d recalls were queued", r.Files)
@@ -140,6 +142,7 @@ func TestGatewayRequestBesideMovingJob(t *testing.T) {
 }
 
 func TestCancelBesideMovingJob(t *testing.T) {
+	testenv.Slow(t)
 	forEachMove(t, cancelRequest(state.GatewayGroup), func(t *testing.T, w *World, r Report) {
 		if left := w.Status().Requests; r.Files != 1 || len(left) > 0 {
 			t.Errorf("%d recalls were cancelled, and these are left: %v", r.Files, left)
@@ -155,7 +158,7 @@ func TestJobIsListedOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 			p := w.Process()
-			a, err := SeamIn(p).Open()
+			a, err := OpenIn(p.Env)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -167,7 +170,7 @@ func TestJobIsListedOnce(t *testing.T) {
 				}
 				return do()
 			})
-			if jobs, err := SeamOf(a).Queue.All(state.RecallJob); err != nil || len(jobs) != 1 {
+			if jobs, err := a.Queue.All(state.RecallJob); err != nil || len(jobs) != 1 {
 				t.Errorf("%d jobs, %v", len(jobs), err)
 			}
 		})
@@ -215,6 +218,7 @@ func TestGatewayAsksAgainDuringCancel(t *testing.T) {
 
 // The agent has just seen that its job is still there, and then queues the next attempt.
 func TestCancelJustBeforeRetry(t *testing.T) {
+	testenv.Slow(t)
 	for look := range int64(4) {
 		Simulate(t, func(t *testing.T, w *World) {
 			w.Write("f", Contents("f", 1000))

@@ -18,6 +18,7 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
@@ -111,7 +112,7 @@ func TestNeighboursAreNotInUse(t *testing.T) {
 		_ = agent.Stop()
 		w.Sync()
 		r := w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-			return AsReport(SeamOf(a).Releaser.Free(ctx, 1<<20))
+			return a.Releaser.Free(ctx, 1<<20)
 		})
 		if r.Files != 3 || online(w.Node, names[:2]) != 2 {
 			t.Errorf("%d files were released", r.Files)
@@ -120,7 +121,7 @@ func TestNeighboursAreNotInUse(t *testing.T) {
 }
 
 func TestLimitsOfNeighbours(t *testing.T) {
-	for name, c := range map[string]struct {
+	for name, c := range NamedCases(map[string]struct {
 		prepare func(w *World, names []string)
 		online  int
 	}{
@@ -134,7 +135,7 @@ func TestLimitsOfNeighbours(t *testing.T) {
 		}, 4},
 		"watermark": {func(w *World, _ []string) { w.EditPolicy("low = 80", "low = 0") }, 2},
 		"rot":       {func(w *World, names []string) { w.Store1.Rot(Contents(names[4], format.SmallSize)) }, 7},
-	} {
+	}) {
 		t.Run(name, func(t *testing.T) {
 			SimulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *World) {
 				w.EditPolicy("by = []", `by = ["user"]`)
@@ -195,7 +196,7 @@ func TestNeighboursGiveWay(t *testing.T) {
 
 // TestFaultsAmongNeighbours strikes in the middle of a batch.
 func TestFaultsAmongNeighbours(t *testing.T) {
-	for _, blow := range []SimBlow{KillAfter, FailBefore, FailAfter, CrashHost} {
+	for _, blow := range Cases([]SimBlow{KillAfter, FailBefore, FailAfter, CrashHost}) {
 		t.Run(string(blow), func(t *testing.T) {
 			Simulate(t, func(t *testing.T, w *World) {
 				names, p, h := releasedFiles(w, 7, "f%d", 6), w.Process(), w.Node
@@ -261,8 +262,9 @@ func TestReadersTakeTurns(t *testing.T) {
 // TestRequestsForManyFiles counts the requests that are about the files and their paths. They do
 // not grow with the files of a batch.
 func TestRequestsForManyFiles(t *testing.T) {
+	testenv.Slow(t)
 	free := func(ctx context.Context, a *Archive) (Report, error) {
-		return AsReport(SeamOf(a).Releaser.Free(ctx, 1<<30))
+		return a.Releaser.Free(ctx, 1<<30)
 	}
 	for _, files := range []int{3, 40} {
 		Simulate(t, func(t *testing.T, w *World) {

@@ -3,6 +3,7 @@
 package recall
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -11,7 +12,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
 )
 
@@ -89,7 +89,7 @@ func (p *pieceRecall) stageRange(ctx context.Context, first, end, until int) (lo
 	for i := first; ; i++ {
 		var err error
 		if i, err = p.nextOffline(i, end); err != nil || i == end {
-			return env.First(err, lost)
+			return cmp.Or(err, lost)
 		}
 		switch err := p.stagePiece(ctx, i, until, math.MaxInt64); {
 		case destination.IsLost(err) && !errors.Is(err, unix.ENOENT):
@@ -198,7 +198,9 @@ func (p *pieceRecall) stageBytes(ctx context.Context, off int64, b []byte, room 
 	f := p.file
 	n := int64(len(b))
 	need := min(room, max(spaceFor(f.File, p.copy)-f.last.staged, n))
-	err := p.withRoom(ctx, p.options, need, func() error { return p.env.Volume.Stage(f.Ino, f.DataVersion, off, b) })
+	err := p.withRoom(ctx, p.from, p.options, need, func() error {
+		return p.env.Volume.Stage(f.Ino, f.DataVersion, off, b)
+	})
 	if err == nil {
 		f.last.staged += n
 		p.room.take(n)

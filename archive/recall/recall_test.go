@@ -16,12 +16,14 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
 )
 
 // TestEachWaiterWithEachOutcome: the writers hold the kernel's lock of the inode while they wait.
 func TestEachWaiterWithEachOutcome(t *testing.T) {
+	testenv.Slow(t)
 	waiters := map[string]func(u simtest.User, name string){
 		"read":     func(u simtest.User, name string) { u.Read(name) },
 		"append":   func(u simtest.User, name string) { u.Append(name, []byte("more")) },
@@ -146,6 +148,7 @@ func TestCtimeStays(t *testing.T) {
 }
 
 func TestRecallIsChargedToOwner(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		const size = 4<<20 + 1 // it needs a temporary file
 		w.EditPolicy("by = []", `by = ["user"]`)
@@ -217,7 +220,7 @@ func TestWatermark(t *testing.T) {
 		})
 		time.Sleep(2 * time.Minute)
 		w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-			return AsReport(SeamOf(a).Releaser.Free(ctx, 1))
+			return a.Releaser.Free(ctx, 1)
 		})
 		w.ExpectState(Released, "idle")
 		w.ExpectState(Releasable, "read", "recalled")
@@ -244,7 +247,7 @@ func TestRecallCountsAsUse(t *testing.T) {
 			w.Run(RunNow, Release("old"), Stage("old"))
 			time.Sleep(pause)
 			w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-				return AsReport(SeamOf(a).Releaser.Free(ctx, 300_000))
+				return a.Releaser.Free(ctx, 300_000)
 			})
 			w.ExpectState(Released, used...)
 			w.ExpectState(Releasable, staged...)
@@ -280,7 +283,7 @@ func TestFullVolume(t *testing.T) {
 // TestRecallTakesYoungFiles: min_age does not hold while a recall waits for space. But a request
 // does not push out its own files.
 func TestRecallTakesYoungFiles(t *testing.T) {
-	for _, way := range []string{"read", "stage"} {
+	for _, way := range Cases([]string{"read", "stage"}) {
 		SimulateWith(t, testvolume.Options{DataSize: 64 << 20}, func(t *testing.T, w *World) {
 			data := Contents("data", 1<<20)
 			w.Mount.Tunables.DataPreallocBlocks.Store(1)
@@ -314,6 +317,7 @@ func TestRecallTakesYoungFiles(t *testing.T) {
 
 // TestRecallReadsACopyForRoom: that read must not wait for the stream of the recall.
 func TestRecallReadsACopyForRoom(t *testing.T) {
+	testenv.Slow(t)
 	SimulateWith(t, testvolume.Options{DataSize: 64 << 20}, func(t *testing.T, w *World) {
 		OneCopy(w)
 		w.Store1.Set(Bucket)

@@ -3,6 +3,7 @@
 package recall
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -136,7 +137,7 @@ func (p *pass) releaseTrees(ctx context.Context, paths []string) error {
 		flush()
 	}
 	p.report.Time = p.env.Now()
-	return env.First(err, ctx.Err())
+	return cmp.Or(err, ctx.Err())
 }
 
 // ToWatermark releases down to the low watermark if the high one is reached. It reports whether
@@ -188,9 +189,9 @@ func (r *Releaser) isNotWritten(f *inode.File) bool {
 func (r *Releaser) freeAll(ctx context.Context, excess int64, early func(*inode.File) bool,
 	isUrgent func() bool) (enough bool, _ error) {
 	for excess > 0 {
-		report, err := r.free(ctx, excess, nil, isUrgent)
+		report, err := r.free(ctx, r.destinations, excess, nil, isUrgent)
 		if err == nil && report.Files == 0 && early != nil && isUrgent() {
-			report, err = r.free(ctx, excess, early, isUrgent)
+			report, err = r.free(ctx, r.destinations, excess, early, isUrgent)
 		}
 		if err != nil {
 			return false, err

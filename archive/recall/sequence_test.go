@@ -9,9 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"scoutfs/archive/traits"
+	"scoutfs/archive/objects"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 )
 
@@ -46,6 +47,7 @@ func readThrough(h *Node, names ...string) (waits int) {
 }
 
 func TestSequenceFindsFilesOnTheirWay(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		order     string
 		perObject int
@@ -72,6 +74,7 @@ func TestSequenceFindsFilesOnTheirWay(t *testing.T) {
 }
 
 func TestLimitsOfSequences(t *testing.T) {
+	testenv.Slow(t)
 	for name, c := range map[string]struct {
 		use    func(w *World, names []string)
 		online int
@@ -109,7 +112,7 @@ func TestLimitsOfSequences(t *testing.T) {
 
 func TestSequenceOnTapeEndsWithItsObject(t *testing.T) {
 	WithBucket(t, func(t *testing.T, w *World) {
-		w.Store1.Set(simtest.Condition{Traits: traits.Traits{IsSerial: true, Drives: 1}})
+		w.Store1.Set(simtest.Condition{Traits: objects.Traits{IsSerial: true, Drives: 1}})
 		var names []string
 		for i := range 12 {
 			names = append(names, fmt.Sprint("d/f", i))
@@ -130,6 +133,7 @@ func TestSequenceOnTapeEndsWithItsObject(t *testing.T) {
 
 // A reader that stops has not caused much more than it has read, and one that goes on waits seldom.
 func TestSequencesGrow(t *testing.T) {
+	testenv.Slow(t)
 	const size = 8 << 20
 	SimulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *World) {
 		OneCopy(w)
@@ -156,6 +160,7 @@ func TestSequencesGrow(t *testing.T) {
 
 // Each of four sequences would fit below the low watermark, but not all of them together.
 func TestSequencesShareTheRoom(t *testing.T) {
+	testenv.Slow(t)
 	const dirs, asked, fitting = 4, 2, 20
 	SimulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *World) {
 		w.Site.PieceSize = 64 << 10
@@ -170,7 +175,7 @@ func TestSequencesShareTheRoom(t *testing.T) {
 		}
 		w.Run(Release("."))
 		w.EditPolicy("low = 80", "low = 0.5")
-		w.Store1.Set(simtest.Condition{Bandwidth: 16 << 10, Traits: traits.Traits{HasRanges: true}})
+		w.Store1.Set(simtest.Condition{Bandwidth: 16 << 10, Traits: objects.Traits{HasRanges: true}})
 		w.StartAgent()
 		var readers sync.WaitGroup
 		for dir := range dirs {
@@ -193,6 +198,7 @@ func TestSequencesShareTheRoom(t *testing.T) {
 
 // A bad copy ends the guess without a trace. The reader then gets the error by its own recall.
 func TestFailureInSequence(t *testing.T) {
+	testenv.Slow(t)
 	WithBucket(t, func(t *testing.T, w *World) {
 		names := releasedSequence(w, 12)
 		w.Store1.Rot(Contents(names[7], sequenceSize))

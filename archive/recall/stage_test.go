@@ -15,11 +15,13 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
+	"scoutfs/archive/objects"
+	"scoutfs/archive/recall"
 	"scoutfs/archive/state"
-	"scoutfs/archive/traits"
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // releasedObjects makes released files, each in an object of its own.
@@ -43,8 +45,12 @@ func queueAs(request string, names ...string) Command {
 		if err != nil {
 			return Report{}, err
 		}
-		return p.Report, SeamOf(a).As(ctx, "stage", func(own Seam) error {
-			return own.Submit(ctx, request, p)
+		batch, err := recall.Find(ctx, a.Env, a.Inodes, paths, new(Report))
+		if err != nil {
+			return Report{}, err
+		}
+		return p.Report, a.As(ctx, "stage", func(own *Parts) error {
+			return own.Recaller.Submit(ctx, request, batch)
 		})
 	}
 }
@@ -83,6 +89,7 @@ func (r *slowObjects) result() (keys []string, most int) {
 }
 
 func TestStageUsesAllStreams(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		names := releasedObjects(w, "a%d", 20)
 		for _, op := range []string{"store.Stat", "store.Open"} {
@@ -98,6 +105,7 @@ func TestStageUsesAllStreams(t *testing.T) {
 
 // TestLongJob: a job of many objects counts as these, lets another user in, and can be cancelled.
 func TestLongJob(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		names := releasedObjects(w, "a%d", 67)
 		w.Run(queueAs("u1-x", names[1:]...))
@@ -135,8 +143,8 @@ func TestShortJobsShareAListing(t *testing.T) {
 			return r.hook(c, do)
 		})
 		_, err := RunIn(p, func(ctx context.Context, a *Archive) (Report, error) {
-			return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) (err error) {
-				spec := state.JobSpec{Kind: state.RecallJob, Group: "old", Due: SeamOf(a).Env.Now(),
+			return Report{}, a.As(ctx, "test", func(own *Parts) (err error) {
+				spec := state.JobSpec{Kind: state.RecallJob, Group: "old", Due: a.Env.Now(),
 					Destination: "copy1"}
 				for _, name := range names {
 					err = env.First(err, own.Worker.Add(spec, []format.Ino{w.Stat(name).Ino}))
@@ -153,6 +161,7 @@ func TestShortJobsShareAListing(t *testing.T) {
 
 // TestUsersShareCartridges: two users have half of each of four cartridges, and two agents run.
 func TestUsersShareCartridges(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		names := releasedObjects(w, "a%d", 48)
 		w.Site.SetStore(SimTape, w.Store1)
@@ -163,7 +172,7 @@ func TestUsersShareCartridges(t *testing.T) {
 		}
 		second := w.Another("second")
 		for _, drives := range []int{1, 2} {
-			w.Store1.Set(simtest.Condition{Positions: positions, Traits: traits.Traits{Drives: drives}})
+			w.Store1.Set(simtest.Condition{Positions: positions, Traits: objects.Traits{Drives: drives}})
 			r := &slowObjects{op: "store.Open"}
 			agents := []*RunningAgent{w.StartAgentIn(w.Hooked(r.hook)), second.StartAgentIn(second.Hooked(r.hook))}
 			time.Sleep(time.Second / 2)

@@ -12,10 +12,11 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/sealed"
-	"scoutfs/archive/traits"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // trialAt restores store2 into a new volume, which does not take it over.
@@ -23,7 +24,7 @@ func trialAt(h *Node, at time.Time, keys *sealed.Ring) (*Node, error) {
 	restored := h.EmptyVolume("trial")
 	p := restored.WithKeys(keys)
 	defer p.Kill()
-	return restored, FailureOf(SeamIn(p).Restore(p.Ctx, []string{Store2}, at, false))
+	return restored, FailureOf(RestoreIn(p.Ctx, p.Env, []string{Store2}, at, false))
 }
 
 func mustTrialAt(h *Node, at time.Time, keys *sealed.Ring) *Node {
@@ -38,13 +39,14 @@ func mustTrialAt(h *Node, at time.Time, keys *sealed.Ring) *Node {
 // backdated runs a command with a clock that is half an hour late.
 func backdated(c Command) Command {
 	return func(ctx context.Context, a *Archive) (Report, error) {
-		now := SeamOf(a).Env.Now
-		SeamOf(a).Env.Now = func() time.Time { return now().Add(-time.Hour / 2) }
+		now := a.Env.Now
+		a.Env.Now = func() time.Time { return now().Add(-time.Hour / 2) }
 		return c(ctx, a)
 	}
 }
 
 func TestRestoreIgnoresWhatWasStoredLater(t *testing.T) {
+	testenv.Slow(t)
 	additions := map[string]func(*World){
 		"objects": func(w *World) { w.Run(backdated(BackUpOnly)) },
 		"dump":    func(w *World) { w.Run(backdated(BackUpOnly), backdated(Task("dump"))) },
@@ -54,7 +56,7 @@ func TestRestoreIgnoresWhatWasStoredLater(t *testing.T) {
 			w.Run(BackUpOnly, backdated(Task("dump")))
 		},
 	}
-	for _, dates := range []traits.Dates{traits.ServerDates, traits.FixedDates} {
+	for _, dates := range []objects.Dates{objects.ServerDates, objects.FixedDates} {
 		for name, add := range additions {
 			t.Run(fmt.Sprint(name, dates), func(t *testing.T) {
 				SimulateSealed(t, func(t *testing.T, w *World, keys *sealed.Ring) {
@@ -70,7 +72,7 @@ func TestRestoreIgnoresWhatWasStoredLater(t *testing.T) {
 					w.Remove("d/removed")
 					add(w)
 					choice := env.UsualDates
-					if isBackdated := name != "owner"; isBackdated && dates == traits.ServerDates {
+					if isBackdated := name != "owner"; isBackdated && dates == objects.ServerDates {
 						_, err := trialAt(w.Node, at, keys)
 						ExpectErrorText(t, err, "--dates=server")
 						choice = env.ServerDates
@@ -92,9 +94,9 @@ func TestRestoreWithLaterCopy(t *testing.T) {
 		w.Run(Task("dump"))
 		at := w.Moment()
 		w.Run(RunNow)
-		w.Store2.Set(simtest.Condition{Dates: traits.ServerDates})
+		w.Store2.Set(simtest.Condition{Dates: objects.ServerDates})
 		mustTrialAt(w.Node, at, nil).ExpectTexts("f", "text")
-		w.Store2.Set(simtest.Condition{Dates: traits.FixedDates})
+		w.Store2.Set(simtest.Condition{Dates: objects.FixedDates})
 		_, err := trialAt(w.Node, at, nil)
 		ExpectErrorText(t, err, "no copy of its data")
 	})
@@ -102,7 +104,7 @@ func TestRestoreWithLaterCopy(t *testing.T) {
 
 func TestRestoreFromMirror(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.Store2.Set(simtest.Condition{Dates: traits.FixedDates})
+		w.Store2.Set(simtest.Condition{Dates: objects.FixedDates})
 		w.WriteText("f", "old")
 		w.Run(RunNow)
 		at := w.Moment()
@@ -119,7 +121,7 @@ func TestRestoreFromMirror(t *testing.T) {
 
 func TestRestoreBeforeDumpsOfBucket(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.Store2.Set(simtest.Condition{Dates: traits.FixedDates})
+		w.Store2.Set(simtest.Condition{Dates: objects.FixedDates})
 		w.KeepDeletedFor("0")
 		w.WriteText("f", "text")
 		w.Run(BackUpOnly)
@@ -133,6 +135,7 @@ func TestRestoreBeforeDumpsOfBucket(t *testing.T) {
 }
 
 func TestOldKeyOpensWhatItHasWritten(t *testing.T) {
+	testenv.Slow(t)
 	SimulateSealed(t, func(t *testing.T, w *World, old *sealed.Ring) {
 		w.WriteText("d/f", "old")
 		w.Run(RunNow)
@@ -174,10 +177,11 @@ func TestRestoreWithoutFilesFails(t *testing.T) {
 
 // TestTakeOverWithoutNewerKey: each way back from a lost key ends with an archive that works.
 func TestTakeOverWithoutNewerKey(t *testing.T) {
+	testenv.Slow(t)
 	for _, way := range []string{"restore --at", "restore", "rollback", "interrupted"} {
 		t.Run(way, func(t *testing.T) {
 			SimulateSealed(t, func(t *testing.T, w *World, old *sealed.Ring) {
-				w.Store2.Set(simtest.Condition{Dates: traits.FixedDates})
+				w.Store2.Set(simtest.Condition{Dates: objects.FixedDates})
 				w.WriteText("f", "old")
 				w.Run(RunNow)
 				mount, at := w.Snapshot(), w.Moment()
@@ -189,7 +193,7 @@ func TestTakeOverWithoutNewerKey(t *testing.T) {
 				case "restore --at":
 					h = w.EmptyVolume("new")
 					p := h.WithKeys(old)
-					if err := FailureOf(SeamIn(p).Restore(p.Ctx, []string{Store2}, at, true)); err != nil {
+					if err := FailureOf(RestoreIn(p.Ctx, p.Env, []string{Store2}, at, true)); err != nil {
 						t.Fatal(err)
 					}
 				case "restore":

@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
 	"scoutfs/archive/policy"
-	"scoutfs/archive/traits"
 )
 
 // Destinations are the destinations that a restore or a drill reads. It knows only their addresses.
@@ -99,12 +98,12 @@ func RepairMarkers(ctx context.Context, e *env.Env, set *destination.Set, id str
 			return err
 		}
 		if m.Archive == "" {
-			ctx := traits.Unmarked(ctx)
-			if s, err = set.SealedByNames(ctx, s); err != nil {
+			s, err = set.SealedByNames(ctx, s.Unmarked())
+			if err != nil {
 				return err
 			}
 			if m, err = catalog.LostMarker(ctx, s); err != nil || m.Destination == "" {
-				return env.First(err, fmt.Errorf("%v: %w", s, objects.ErrNoMarker))
+				return cmp.Or(err, fmt.Errorf("%v: %w", s, objects.ErrNoMarker))
 			}
 			stores = append(stores, s)
 			markers = append(markers, m)

@@ -10,6 +10,7 @@ import (
 	. "scoutfs/archive"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 const exactSuffix = ".exact-20000101T000000Z"
@@ -29,6 +30,7 @@ func mixedFile(w *World, name string) *BusyFile {
 }
 
 func TestRestoreWithMixedFileTakesOver(t *testing.T) {
+	testenv.Slow(t)
 	Simulate(t, func(t *testing.T, w *World) {
 		f := mixedFile(w, "home/db")
 		h := w.EmptyVolume("restored")
@@ -70,7 +72,7 @@ func TestMissingExactContentsStopTheTakeOver(t *testing.T) {
 			}
 			return nil
 		}, func(p *simtest.Process) (Report, error) {
-			return SeamIn(p).Restore(p.Ctx, []string{Store1, Store2}, NoTime, true)
+			return RestoreIn(p.Ctx, p.Env, []string{Store1, Store2}, NoTime, true)
 		}).ExpectFailures(1).ExpectLogged("cannot bring back its last exact contents", "home/db")
 		w.Run(Task("dump")) // the old volume still owns the destinations
 	})

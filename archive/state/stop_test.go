@@ -17,11 +17,13 @@ import (
 	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
+	"scoutfs/tests/rig/testenv"
 )
 
 // TestAgentStopsWithManyJobs stops an agent in each of its loops over jobs. Each call for a job
 // takes half a second from then on, and the next process runs on another host.
 func TestAgentStopsWithManyJobs(t *testing.T) {
+	testenv.Slow(t)
 	const jobs = 60
 	for name, c := range map[string]struct {
 		op string
@@ -71,7 +73,7 @@ func queueJobs(w *World, n int) {
 		w.WriteText(fmt.Sprint(i), "text")
 	}
 	w.Run(func(ctx context.Context, a *Archive) (Report, error) {
-		return Report{}, SeamOf(a).As(ctx, "test", func(own Seam) error {
+		return Report{}, a.As(ctx, "test", func(own *Parts) error {
 			if err := own.Worker.CatchUp(ctx); err != nil {
 				return err
 			}
@@ -94,6 +96,7 @@ func queueJobs(w *World, n int) {
 
 // TestFlagOfFailedRepack lets the calls for the flag fail in a worker that goes on running.
 func TestFlagOfFailedRepack(t *testing.T) {
+	testenv.Slow(t)
 	for _, c := range []struct {
 		op       string
 		failures int64

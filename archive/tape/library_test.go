@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// `make tape` runs the tests of this file against tgt too.
+// `make suite NAME=tape` runs the tests of this file against tgt too.
 
 func TestLibraryRoundTrip(t *testing.T) {
 	onAnyLibrary(t, shape{drives: 2, cartridges: 3, labelled: 1}, func(r *rig) {

@@ -66,7 +66,7 @@ func simulate(t *testing.T, sh shape, test func(*rig)) {
 	})
 }
 
-// onAnyLibrary is simulate for a test that `make tape` runs against tgt.
+// onAnyLibrary is simulate for a test that `make suite NAME=tape` runs against tgt.
 func onAnyLibrary(t *testing.T, sh shape, test func(*rig)) {
 	if !simtape.UsesTgt() {
 		simulate(t, sh, test)

@@ -21,6 +21,7 @@ import (
 
 	"scoutfs/archive"
 	"scoutfs/archive/container"
+	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 	"scoutfs/client"
 	"scoutfs/daemon/health"
@@ -105,7 +106,7 @@ func (a *archiveCall) startLog(w io.Writer) (stop func()) {
 	isService := isAgent || a.c.Name() == "mount"
 	isWatched := isTerminal(w) && !isService
 	if !isAgent {
-		a.options.Meter = archive.NewMeter(isWatched)
+		a.options.Meter = &archive.Meter{IsShown: isWatched}
 	}
 	if isWatched {
 		a.console = &console{w: w, printed: make(map[string]bool)}
@@ -170,10 +171,8 @@ func (a *archiveCall) open() (*archive.Archive, error) {
 	m.Close() // a waiting agent must not keep the mount busy
 	a.options.Log.Info("the volume has no archive yet, so the agent waits for scoutfs archive init")
 	for errors.Is(err, archive.ErrNoArchive) {
-		select {
-		case <-a.ctx.Done():
+		if !syncs.Sleep(a.ctx, archivePoll) {
 			return nil, nil
-		case <-time.After(archivePoll):
 		}
 		// Without the directory, Open would search the whole volume for archived files.
 		if _, absent := os.Lstat(stateDir); absent == nil {

@@ -8,6 +8,7 @@
 package ledger
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,8 +71,8 @@ type Digest struct {
 type Summary struct {
 	Scope
 	Dir container.Name `json:"dir"` // the path of the top at that time
-	// Epoch is empty until the run has finished. It is then that of the source, which a run of
-	// release 0.4 erases.
+	// Epoch is empty until the run has finished. It is then that of the source, which is missing if
+	// the last run was of release 0.4.
 	Epoch       string    `json:"epoch"`
 	Began       time.Time `json:"began"`    // when the last run that has finished began
 	Digest      Digest    `json:"digest"`   // zero if the source cannot be listed
@@ -176,7 +177,7 @@ func (l *Ledger) eachPart(ctx context.Context, fn func([]byte) error) {
 		b, err := l.env.Volume.GetXattr(l.ino, partName(n))
 		switch {
 		case err == nil:
-			err = env.First(fn(b), ctx.Err())
+			err = cmp.Or(fn(b), ctx.Err())
 		case errors.Is(err, unix.ENODATA) && n >= l.End:
 			l.End = n
 			return
@@ -241,7 +242,8 @@ func Join[T any](l *Ledger, entries iter.Seq2[string, *T], fn func(*T, Record) e
 	at, r, ok := next()
 	var err error
 	call := func(entry *T, r Record) {
-		if err = env.First(err, l.Err()); err == nil {
+		err = cmp.Or(err, l.Err())
+		if err == nil {
 			err = fn(entry, r)
 		}
 	}
@@ -262,7 +264,7 @@ func Join[T any](l *Ledger, entries iter.Seq2[string, *T], fn func(*T, Record) e
 	for ; ok && err == nil; at, r, ok = next() {
 		call(nil, r)
 	}
-	return env.First(err, l.Err())
+	return cmp.Or(err, l.Err())
 }
 
 // Get returns the record that a key had when the last scan began.
@@ -315,7 +317,7 @@ func (l *Ledger) Flush() error {
 	l.unsent = b[:0]
 	return l.write(func(v env.Volume) error {
 		l.End++
-		//lint:ignore SA1019 S2 is the stored format, which earlier releases must read.
+		//lint:ignore SA1019 S2 is the stored format, which release 0.7 must read.
 		return v.SetHidden(l.ino, partName(l.End-1), string(s2.Encode(nil, b)), unix.XATTR_CREATE)
 	})
 }

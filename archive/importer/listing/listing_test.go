@@ -17,8 +17,10 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/env"
+	"scoutfs/archive/objects"
 	"scoutfs/archive/source"
 	"scoutfs/base/spill"
+	"scoutfs/tests/rig/testenv"
 )
 
 // found is the outcome of a listing of a source.
@@ -30,7 +32,7 @@ type found struct {
 
 func list(t *testing.T, q Request) *found {
 	t.Helper()
-	s, err := env.New(nil, nil, nil).OpenSource(t.Context(), q.Address)
+	s, err := env.New(nil, nil, nil).OpenSource(t.Context(), q.Address, objects.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,6 +77,7 @@ func shell(t *testing.T, dir, script string) {
 }
 
 func TestTarPrograms(t *testing.T) {
+	testenv.Slow(t)
 	dir := t.TempDir()
 	shell(t, dir, `long=$(printf %0120d 7); mkdir -p d/$long; seq 9999 > d/$long/f; : > empty; echo a > a; ln a hard
 		for i in $(seq 30); do echo $i | dd of=d/$long/sparse bs=1 seek=${i}00700 status=none; done
@@ -164,7 +167,7 @@ func TestLists(t *testing.T) {
 	texts := []string{
 		"\ufeffExport\r\n\r\nFile Name;KEY;Offset;Size (bytes);Last Modified;Permissions;\r\n" +
 			"\"/a b\";k;7;1,234;15.03.2024 15:30 +0100;-rw-r-----;\r\n;;;\r\n",
-		strings.NewReplacer(",", "\t", "\n", "\r").Replace(plain),
+		strings.ReplaceAll(plain, ",", "\t"),
 		"\xff\xfe" + strings.Join(strings.Split(plain, ""), "\x00") + "\x00",
 		`{"path":"a b","key":"k","offset":7,"size":"1234","mtime":1710513000000,"mode":416,"sha256":null}`,
 		`{"path_base64":"YSBi","key":"` + dir + `/k","offset":7,"size":1234,"mtime":1710513000.0,"mode":640}`,
@@ -197,4 +200,17 @@ lines",k,,,,
 	if len(f.items) != 3 || f.items["two\nlines"] == nil {
 		t.Errorf("the items are %+v", f.items)
 	}
+}
+
+func TestUnreadableListNamesTheCause(t *testing.T) {
+	for text, cause := range map[string]string{"path,size\ra,1\r": "CR without an LF", "a,b\n1,2\n": "CSV header"} {
+		err := newRowReader(strings.NewReader(text), func(string) {}).start()
+		if err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("%q gives %v, want %q", text, err, cause)
+		}
+	}
+	dir := t.TempDir()
+	shell(t, dir, "touch k")
+	f := list(t, Request{Address: dir, List: strings.NewReader("path,size\na\"b,0\n")})
+	f.expectFailures(t, "line 2: its quotes")
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"scoutfs/archive"
-	"scoutfs/archive/env"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testvolume"
 )
@@ -180,12 +179,6 @@ func Undelete(name string) Command {
 	}
 }
 
-// SeamIn returns the commands that a process runs without an open archive.
-func SeamIn(p *simtest.Process) archive.Seam { return archive.Seam{Env: p.Env} }
-
-// AsReport turns the results of a part into those of a command.
-func AsReport(r env.Report, err error) (archive.Report, error) { return archive.Report(r), err }
-
 // CommandLimit stops a command that would never finish.
 const CommandLimit = 12 * time.Hour
 
@@ -194,7 +187,7 @@ func RunIn(p *simtest.Process, c Command) (archive.Report, error) {
 	ctx, cancel := context.WithTimeout(p.Ctx, CommandLimit)
 	defer cancel()
 	defer p.Kill()
-	a, err := SeamIn(p).Open()
+	a, err := archive.OpenIn(p.Env)
 	if err != nil {
 		return archive.Report{}, err
 	}
@@ -243,7 +236,8 @@ func (h *Node) StartAgentIn(p *simtest.Process) *RunningAgent {
 		defer close(g.done)
 		defer p.Kill()
 		var a *archive.Archive
-		if a, g.err = SeamIn(p).Open(); g.err == nil {
+		a, g.err = archive.OpenIn(p.Env)
+		if g.err == nil {
 			g.err = a.Run(ctx)
 		}
 	}()
@@ -314,7 +308,7 @@ func (h *Node) Await(what string, limit time.Duration, holds func() bool) {
 func (h *Node) TryRestore(takeOver bool, addresses ...string) (archive.Report, error) {
 	p := h.Process()
 	defer p.Kill()
-	return SeamIn(p).Restore(p.Ctx, addresses, time.Time{}, takeOver)
+	return archive.RestoreIn(p.Ctx, p.Env, addresses, time.Time{}, takeOver)
 }
 
 // Restore restores into a new volume, which must succeed, and returns its host.

@@ -3,6 +3,7 @@
 package simtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,9 +17,9 @@ import (
 
 	"scoutfs/archive/env"
 	"scoutfs/archive/objects"
-	"scoutfs/archive/pipeline"
 	"scoutfs/base/spill"
 	"scoutfs/base/stats"
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -147,7 +148,7 @@ func (p *Process) proceed() error {
 		if left <= 0 {
 			return nil
 		}
-		_ = env.Sleep(p.Ctx, min(left, time.Second))
+		syncs.Sleep(p.Ctx, min(left, time.Second))
 	}
 	return ErrKilled
 }
@@ -168,14 +169,14 @@ func (p *Process) call(c Call, fn func() error) error {
 	} else {
 		err = do()
 	}
-	return env.First(p.proceed(), err)
+	return cmp.Or(p.proceed(), err)
 }
 
-func (p *Process) openStore(_ context.Context, address string) (objects.Store, error) {
+func (p *Process) openStore(_ context.Context, address string, opts objects.Options) (objects.Store, error) {
 	if s := p.Host.site.Real[address]; s != nil {
 		return s, p.proceed()
 	}
-	return storeClient{p, address, new(pipeline.Throttle)}, p.proceed()
+	return storeClient{p: p, address: address, throttle: new(objects.Throttle)}, p.proceed()
 }
 
 // Callers returns the innermost n lines of the archiver that have led to the call that a hook sees,
