@@ -11,7 +11,7 @@ import (
 )
 
 // maxAssigningHeads may only fall.
-const maxAssigningHeads = 738
+const maxAssigningHeads = 719
 
 // assigns reports whether a statement changes something other than err that outlives it.
 func assigns(s ast.Stmt) bool {
