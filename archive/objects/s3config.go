@@ -64,8 +64,12 @@ func readSections(path string, set func(key, value string), sections ...string) 
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
+	b, err = text.Decode(b)
+	if err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
 	in := false
-	for line := range strings.Lines(string(text.Decode(b))) {
+	for line := range strings.Lines(string(b)) {
 		line = strings.TrimSpace(line)
 		if name, ok := strings.CutPrefix(line, "["); ok {
 			name, _, _ = strings.Cut(name, "]")

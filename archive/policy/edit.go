@@ -16,7 +16,11 @@ import (
 // WithAddresses returns a policy in which destinations have other addresses, or are added. Comments
 // stay, and credentials are removed as by [Redacted]. Errors match EINVAL.
 func WithAddresses(content string, addresses map[string]string) (string, error) {
-	content = Redacted(string(text.Decode([]byte(content))))
+	decoded, err := text.Decode([]byte(content))
+	if err != nil {
+		return "", invalid{err}
+	}
+	content = Redacted(string(decoded))
 	for _, name := range slices.Sorted(maps.Keys(addresses)) {
 		if !destinationName.MatchString(name) {
 			return "", invalid{fmt.Errorf("%q is not the name of a destination", hideAddress(name))}

@@ -168,3 +168,11 @@ func TestDestinationsOfTheDefaultRule(t *testing.T) {
 		}
 	}
 }
+
+// The first comment of such a file would hide all its settings.
+func TestLinesThatEndWithCR(t *testing.T) {
+	if _, err := load("# the policy\r[destinations]\ra = '/x'\r"); err == nil ||
+		!strings.Contains(err.Error(), "CR alone") {
+		t.Errorf("the error is %v", err)
+	}
+}

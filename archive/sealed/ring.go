@@ -123,8 +123,12 @@ const MaxRingSize = 1 << 20
 
 // ParseRing reads an identity file of age. Its errors repeat nothing of the text.
 func ParseRing(content []byte) (*Ring, error) {
+	content, err := text.Decode(content)
+	if err != nil {
+		return nil, err
+	}
 	var keys []Key
-	for i, line := range strings.Split(string(text.Decode(content)), "\n") {
+	for i, line := range strings.Split(string(content), "\n") {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}

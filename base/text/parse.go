@@ -118,10 +118,17 @@ func ParseDuration(s string) (time.Duration, error) {
 }
 
 // Decode returns a text file without a byte order mark and with newlines instead of CRLF.
-// UTF-16 that has a mark becomes UTF-8; all other bytes stay.
-func Decode(b []byte) []byte {
+// UTF-16 that has a mark becomes UTF-8; all other bytes stay. If the lines end with CR alone, it
+// also returns [ErrOnlyCR], since a first comment would hide them all.
+func Decode(b []byte) ([]byte, error) {
 	if text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), b); err == nil {
 		b = text
 	}
-	return bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n"))
+	if bytes.Contains(b, []byte("\r")) && !bytes.Contains(b, []byte("\n")) {
+		return b, ErrOnlyCR
+	}
+	return bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n")), nil
 }
+
+// ErrOnlyCR is the error for a text file in the form of classic Mac OS.
+var ErrOnlyCR = fmt.Errorf("its lines end with CR alone: save it with LF or CRLF: %w", Explained(syscall.EINVAL))

@@ -62,8 +62,9 @@ func TestText(t *testing.T) {
 		"": "", "a\rb": "a\rb", "\xef\xbb\xbfa\r\n": "a\n", "\xff\xfe\xe4\x00\r\x00\n\x00": "ä\n", "\xfe\xff\x00a": "a",
 		"\xe4\n": "\xe4\n",
 	} {
-		if got := string(Decode([]byte(in))); got != want {
-			t.Errorf("%q is %q, want %q", in, got, want)
+		got, err := Decode([]byte(in))
+		if string(got) != want || (err == ErrOnlyCR) != (in == "a\rb") {
+			t.Errorf("%q is %q, %v, want %q", in, got, err, want)
 		}
 	}
 }

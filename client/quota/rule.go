@@ -119,7 +119,8 @@ func ReadRules(in io.Reader) (rules []format.QuotaRule, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("read rules: %w", err)
 	}
-	content := string(text.Decode(b))
+	b, _ = text.Decode(b) // see below for CR
+	content := string(b)
 	if strings.Contains(content, "\x00") {
 		return nil, fmt.Errorf("the rules have zero bytes, as UTF-16 without a byte order mark has: save them "+
 			"as UTF-8: %w", syscall.EINVAL)

@@ -52,7 +52,8 @@ func secretFiles() []string {
 func hostSecrets() (lines string, _ error) {
 	for _, path := range secretFiles() {
 		b, _ := text.ReadFile(path, text.MaxConfig) // most hosts lack some of them
-		for line := range strings.Lines(string(text.Decode(b)) + "\n") {
+		b, _ = text.Decode(b)                       // also a file that no program accepts has secrets
+		for line := range strings.Lines(strings.ReplaceAll(string(b), "\r", "\n") + "\n") {
 			if !strings.HasPrefix(line, "#") {
 				lines += line
 			}

@@ -71,7 +71,7 @@ func readConfig() (*configuration, error) {
 	if err != nil {
 		return nil, fmt.Errorf("configuration of the fence daemon: %w", err)
 	}
-	decoded, err := decode(saved)
+	decoded, err := text.Decode(saved)
 	if err != nil {
 		return nil, fmt.Errorf("configuration %s: %w", path, err)
 	}
@@ -95,15 +95,6 @@ func readConfig() (*configuration, error) {
 		return nil, fmt.Errorf("configuration %s: %w", path, err)
 	}
 	return c, nil
-}
-
-// decode is [text.Decode] for a file in which one comment would hide all lines that end with CR.
-func decode(saved []byte) ([]byte, error) {
-	b := text.Decode(saved)
-	if bytes.Contains(b, []byte("\r")) && !bytes.Contains(b, []byte("\n")) {
-		return nil, errors.New("its lines end with CR alone: save it with LF or CRLF")
-	}
-	return b, nil
 }
 
 func parseConfig(fields []string) (*configuration, error) {

@@ -72,7 +72,7 @@ func readTable(path string) (*hostTable, error) {
 	if err != nil {
 		return nil, err
 	}
-	decoded, err := decode(saved)
+	decoded, err := text.Decode(saved)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
