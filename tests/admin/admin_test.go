@@ -53,7 +53,8 @@ func TestMountThroughSymlink(t *testing.T) {
 	}
 }
 
-// TestFullRunDirectory: a mount works without room for its record, and can be unmounted.
+// TestFullRunDirectory: a mount works without room for its record, and can be unmounted. It needs
+// room only for its jobs, which could otherwise end with success after a crash.
 func TestFullRunDirectory(t *testing.T) {
 	v := NewVolume(t)
 	v.Run = t.TempDir()
@@ -65,6 +66,8 @@ func TestFullRunDirectory(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(run, "fill"), make([]byte, 64<<10), 0o600); err == nil {
 		t.Fatal("it is not full")
 	}
+	Refused(t, []string{"jobs", "run directory", "no space left"}, v.MountArgs()...)
+	MustSucceed(t, "make room for the jobs", syscall.Mount("tmpfs", run+"/jobs", "tmpfs", 0, "mode=755"))
 	v.Mount()
 	v.Sh("echo x > f")
 	v.Umount()
