@@ -196,7 +196,7 @@ func isProduct(stack []uintptr) (is bool) {
 		switch {
 		case strings.HasPrefix(f.Function, "sync.(*Pool)"), f.Function == "runtime.acquireSudog":
 			return false
-		case strings.HasPrefix(f.Function, "scoutfs/tests/sim"):
+		case strings.HasPrefix(f.Function, "scoutfs/tests/sim"), strings.HasPrefix(f.Function, "scoutfs/tests/rig/sim"):
 			return is
 		case strings.HasPrefix(f.Function, "scoutfs/"):
 			is = true
