@@ -32,9 +32,11 @@ func testIdleCluster(t *testing.T, mounts int) {
 	leader := users[0]
 	rests := func(when string, mounted int) {
 		time.Sleep(40 * time.Second)
+		synctest.Wait() // a stamp can be due at this very time
 		_, before := c.lastSuper()
 		was := [2]simdisk.Counters{c.disks[metaDisk].Counters(), c.disks[dataDisk].Counters()}
 		time.Sleep(2 * time.Minute)
+		synctest.Wait()
 		// Each second has a stamp on both devices, and a pulse of each follower on the data device.
 		for disk, writers := range [2]int{metaDisk: 1, dataDisk: mounted} {
 			now := c.disks[disk].Counters()
