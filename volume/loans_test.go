@@ -26,6 +26,7 @@ const (
 // TestPowerCutsWithLentBlocks cuts the power while blocks are lent, written and taken back. A hole
 // never shows what its block had before, and each store that was synced stays.
 func TestPowerCutsWithLentBlocks(t *testing.T) {
+	testenv.Slow(t)
 	var ino format.Ino
 	var images []crashImage
 	synctest.Test(t, func(t *testing.T) { ino, images = cutDuringLoans(t) })

@@ -1,6 +1,8 @@
 // Copyright 2026 The ScoutFS in Go authors. SPDX-License-Identifier: Apache-2.0
 
-package view_test
+// Package volumetest tests views on whole volumes. Beside the tests of the insides of package view,
+// these would make Go compile the file system once more.
+package volumetest
 
 import (
 	"context"
