@@ -11,6 +11,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 	"scoutfs/tests/rig/simdisk"
 )
@@ -158,7 +159,7 @@ func (w *world) collect(c *block.Cache, s *state, owned owners) {
 			w.t.Fatalf("tree %d: extents have %d blocks, total is %d", i, total, s.meta[i].TotalLen)
 		}
 		w.checkOrders(c, &s.meta[i])
-		must(w.t, btree.Blocks(c, &s.meta[i].Root, func(ref format.BlockRef, _ int) error {
+		must(w.t, btreetest.Blocks(c, &s.meta[i].Root, func(ref format.BlockRef, _ int) error {
 			own(w.t, owned, ref.Blkno, tree)
 			return nil
 		}))

@@ -12,7 +12,7 @@ import (
 	. "scoutfs/archive"
 	"scoutfs/archive/container"
 	"scoutfs/block"
-	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 	"scoutfs/offline/mkfs"
 	"scoutfs/offline/salvage"
@@ -106,7 +106,7 @@ func leavesOf(t *testing.T, meta block.Device) (list []format.Blkno) {
 	s, err := block.ReadSuper(meta)
 	if err == nil {
 		c := block.NewCache(meta, block.CacheOptions{Fsid: s.Hdr.Fsid})
-		err = btree.Check(c, &s.FSRoot, btree.CheckOptions{Block: func(ref format.BlockRef, level int) error {
+		err = btreetest.Check(c, &s.FSRoot, btreetest.CheckOptions{Block: func(ref format.BlockRef, level int) error {
 			if level == 0 {
 				list = append(list, ref.Blkno)
 			}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 )
 
@@ -48,7 +49,7 @@ func TestDetachEachBlock(t *testing.T) {
 		e := newEnv(t)
 		threeLevels(e)
 		var refs []format.BlockRef
-		e.must(btree.Blocks(e.cache, &e.root, func(ref format.BlockRef, _ int) error {
+		e.must(btreetest.Blocks(e.cache, &e.root, func(ref format.BlockRef, _ int) error {
 			refs = append(refs, ref)
 			return nil
 		}))
@@ -73,7 +74,7 @@ func TestDetachEachBlock(t *testing.T) {
 		flip()
 		items, blocks := 0, 0
 		for _, root := range []*format.BtreeRoot{&e.root, &own} {
-			e.must(btree.Check(e.cache, root, btree.CheckOptions{
+			e.must(btreetest.Check(e.cache, root, btreetest.CheckOptions{
 				Block: func(format.BlockRef, int) error { blocks++; return nil },
 				Item:  func(*btree.Item) error { items++; return nil },
 			}))

@@ -10,6 +10,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 	"scoutfs/tests/rig/simdisk"
 )
@@ -126,7 +127,7 @@ func (e *env) checkItems(what string, want []btree.Item) {
 // checkEach verifies the tree and its blocks, and calls fn for each item.
 func (e *env) checkEach(fn func(*btree.Item)) error {
 	blocks := map[format.Blkno]bool{}
-	err := btree.Check(e.cache, &e.root, btree.CheckOptions{
+	err := btreetest.Check(e.cache, &e.root, btreetest.CheckOptions{
 		Block: func(ref format.BlockRef, _ int) error {
 			if blocks[ref.Blkno] {
 				return fmt.Errorf("block %d is used twice", ref.Blkno)

@@ -13,6 +13,7 @@ import (
 	"scoutfs/base/invariants"
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 	"scoutfs/tests/rig/simdisk"
 	"scoutfs/tests/rig/testenv"
@@ -330,7 +331,7 @@ func TestCrash(t *testing.T) {
 			}
 			cache := block.NewCache(e.disk.Crash(rng, 50), block.CacheOptions{Fsid: testFsid, Budget: 1 << 20})
 			var got []btree.Item
-			e.must(btree.Check(cache, &old, btree.CheckOptions{Item: func(it *btree.Item) error {
+			e.must(btreetest.Check(cache, &old, btreetest.CheckOptions{Item: func(it *btree.Item) error {
 				got = append(got, cloneItem(it))
 				return nil
 			}}))
@@ -441,7 +442,7 @@ func allOps(e *env, root format.BtreeRoot) map[string]error {
 	_, errs["prev"] = btree.Prev(c, fresh(), k, nil)
 	_, _, errs["leaf"] = btree.ReadLeaf(c, fresh(), k, func(*btree.Item) {})
 	errs["walk"] = btree.Walk(c, fresh(), k, k, func(*btree.Item) error { return nil })
-	errs["check"] = btree.Check(c, fresh(), btree.CheckOptions{})
+	errs["check"] = btreetest.Check(c, fresh(), btreetest.CheckOptions{})
 	errs["insert"] = e.tx.Insert(fresh(), k, nil)
 	errs["update"] = e.tx.Update(fresh(), k, nil)
 	errs["force"] = e.tx.Force(fresh(), k, nil)
@@ -465,7 +466,7 @@ func TestStaleChild(t *testing.T) {
 	}
 	e.commit()
 	var leaf format.BlockRef
-	e.must(btree.Blocks(e.cache, &e.root, func(ref format.BlockRef, level int) error {
+	e.must(btreetest.Blocks(e.cache, &e.root, func(ref format.BlockRef, level int) error {
 		if level == 0 {
 			leaf = ref
 		}

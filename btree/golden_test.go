@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 )
 
@@ -166,7 +167,7 @@ func TestCheckRejects(t *testing.T) {
 		e.rewrite(root, e.root.Ref.Blkno)
 		e.rewrite(leaf, ref.Blkno)
 		e.reopen()
-		err := btree.Check(e.cache, &e.root, btree.CheckOptions{})
+		err := btreetest.Check(e.cache, &e.root, btreetest.CheckOptions{})
 		var ce *format.CorruptError
 		var se *format.StaleError
 		if !errors.As(err, &ce) && !errors.As(err, &se) {
@@ -187,11 +188,11 @@ func TestCheckWarns(t *testing.T) {
 	e := filled(t, 500, 100)
 	var reasons []string
 	warn := func(_ format.BlockRef, reason string) { reasons = append(reasons, reason) }
-	e.must(btree.Check(e.cache, &e.root, btree.CheckOptions{Warn: warn}))
+	e.must(btreetest.Check(e.cache, &e.root, btreetest.CheckOptions{Warn: warn}))
 	for n := 1; n <= 186; n++ { // the 185th delete goes below the mark, the next one joins
 		e.must(e.tx.Delete(&e.root, key(n)))
 		reasons = nil
-		e.must(btree.Check(e.cache, &e.root, btree.CheckOptions{Warn: warn}))
+		e.must(btreetest.Check(e.cache, &e.root, btreetest.CheckOptions{Warn: warn}))
 		if (len(reasons) > 0) != (n == 185) {
 			t.Fatalf("after delete %d: warnings %v", n, reasons)
 		}
@@ -210,7 +211,7 @@ func TestReadersOfOldRoots(t *testing.T) {
 				_, err = btree.Lookup(e.cache, &old, key(1+(i*17+g)%3000), nil)
 			}
 			if err == nil {
-				err = btree.Check(e.cache, &old, btree.CheckOptions{})
+				err = btreetest.Check(e.cache, &old, btreetest.CheckOptions{})
 			}
 			done <- err
 		}()

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 	"scoutfs/tests/rig/testenv"
 )
@@ -142,7 +143,7 @@ func TestSubtree(t *testing.T) {
 	if !part || sub.Height != 2 || end == format.KeyMax {
 		t.Fatalf("subtree %+v to %v, part %v", sub, end, part)
 	}
-	e.must(btree.Check(e.cache, &sub, btree.CheckOptions{Subtree: true}))
+	e.must(btreetest.Check(e.cache, &sub, btreetest.CheckOptions{Subtree: true}))
 	wantErr(t, lastErr(btree.Next(e.cache, &sub, key(n), nil)), btree.ErrNotFound)
 	it, err := btree.Prev(e.cache, &sub, &format.KeyMax, nil)
 	e.must(err)
@@ -163,7 +164,7 @@ func TestSubtree(t *testing.T) {
 	if done || sub.Height != 2 {
 		t.Fatalf("done %v, height %d", done, sub.Height)
 	}
-	e.must(btree.Check(e.cache, &sub, btree.CheckOptions{Subtree: true}))
+	e.must(btreetest.Check(e.cache, &sub, btreetest.CheckOptions{Subtree: true}))
 	e.must(e.tx.Splice(&e.root, key(0), &sub))
 	got := e.check()
 	if got[0].Key != remain || len(got) != n-int(remain.First) {
@@ -171,7 +172,7 @@ func TestSubtree(t *testing.T) {
 	}
 	e.must(e.tx.Rebalance(&e.root, &remain))
 	e.check()
-	e.must(btree.Check(e.cache, &e.root, btree.CheckOptions{Warn: func(ref format.BlockRef, reason string) {
+	e.must(btreetest.Check(e.cache, &e.root, btreetest.CheckOptions{Warn: func(ref format.BlockRef, reason string) {
 		t.Errorf("after balancing: block %d: %s", ref.Blkno, reason)
 	}}))
 }

@@ -12,6 +12,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 	"scoutfs/tests/rig/simdisk"
 	"scoutfs/tests/rig/testenv"
@@ -26,7 +27,7 @@ func (e *env) spacedTree(step int) (leaves []format.BlockRef) {
 		e.must(e.tx.Insert(&e.root, key(k), value(k, 800)))
 	}
 	e.commit()
-	e.must(btree.Blocks(e.cache, &e.root, func(ref format.BlockRef, level int) error {
+	e.must(btreetest.Blocks(e.cache, &e.root, func(ref format.BlockRef, level int) error {
 		if level == 0 {
 			leaves = append(leaves, ref)
 		}

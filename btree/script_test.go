@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 )
 
@@ -207,7 +208,7 @@ func shortKey(k format.Key) string {
 // dumpTree prints each block of the tree, indented by its depth.
 func (s *script) dumpTree(out *strings.Builder) {
 	fmt.Fprintf(out, "height %d\n", s.root.Height)
-	s.must(btree.Blocks(s.cache, &s.root, func(ref format.BlockRef, level int) error {
+	s.must(btreetest.Blocks(s.cache, &s.root, func(ref format.BlockRef, level int) error {
 		b := s.blockBytes(ref)
 		st := stateOf(b)
 		indent := strings.Repeat("  ", int(s.root.Height)-1-level)

@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 )
 
@@ -164,7 +165,7 @@ func (e *env) treeOf() treeState {
 		e.t.Fatalf("height %d", e.root.Height)
 	}
 	var s treeState
-	e.must(btree.Blocks(e.cache, &e.root, func(ref format.BlockRef, level int) error {
+	e.must(btreetest.Blocks(e.cache, &e.root, func(ref format.BlockRef, level int) error {
 		b := e.blockBytes(ref)
 		if level == 0 {
 			s.Leaves = append(s.Leaves, stateOf(b))

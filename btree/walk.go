@@ -145,31 +145,3 @@ func (w *walker) leaf(b *block.Block, s *span) error {
 	}
 	return nil
 }
-
-// Blocks calls fn for every block of the tree, parents before their children
-// and these in ascending order, until fn returns an error. It reads the parents
-// but not the leaves.
-func Blocks(c *block.Cache, root *format.BtreeRoot, fn func(ref format.BlockRef, level int) error) error {
-	if empty, err := checkRoot(c, root); empty || err != nil {
-		return err
-	}
-	return visitBlocks(c, root.Ref, int(root.Height)-1, fn)
-}
-
-func visitBlocks(c *block.Cache, ref format.BlockRef, level int, fn func(format.BlockRef, int) error) error {
-	if err := fn(ref, level); err != nil || level == 0 {
-		return err
-	}
-	b, err := readNode(c, ref, level)
-	if err != nil {
-		return err
-	}
-	defer b.Release()
-	n := nodeOf(b)
-	for slot := n.first(); slot != 0; slot = n.next(slot) {
-		if err := visitBlocks(c, *n.child(slot), level-1, fn); err != nil {
-			return err
-		}
-	}
-	return nil
-}

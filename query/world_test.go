@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"scoutfs/block"
-	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/btree/view"
 	"scoutfs/format"
 	"scoutfs/tests/rig/simdisk"
@@ -193,7 +193,7 @@ func (w *world) mustEqual(what any, want, got []string) {
 // leaves returns those of the main tree.
 func (w *world) leaves(v *view.View) (refs []format.BlockRef) {
 	cache := block.NewCache(w.disk.Meta, block.CacheOptions{Fsid: v.Super().Hdr.Fsid})
-	w.must(btree.Blocks(cache, &v.Super().FSRoot, func(ref format.BlockRef, level int) error {
+	w.must(btreetest.Blocks(cache, &v.Super().FSRoot, func(ref format.BlockRef, level int) error {
 		if level == 0 {
 			refs = append(refs, ref)
 		}

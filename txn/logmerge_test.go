@@ -18,6 +18,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 	"scoutfs/tests/rig/simdisk"
 	"scoutfs/tests/rig/testenv"
@@ -138,7 +139,7 @@ func (m *mergeWorld) takeBack(lists ...*format.AllocList) {
 func (m *mergeWorld) items(root *format.BtreeRoot) contents {
 	m.t.Helper()
 	all := contents{}
-	m.must(btree.Check(m.cache, root, btree.CheckOptions{Item: func(it *btree.Item) error {
+	m.must(btreetest.Check(m.cache, root, btreetest.CheckOptions{Item: func(it *btree.Item) error {
 		all[it.Key] = version{it.Seq, it.Flags, string(it.Val)}
 		return nil
 	}}))

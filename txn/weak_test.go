@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 	"scoutfs/tests/rig/testenv"
 	"scoutfs/txn"
@@ -449,7 +450,7 @@ func TestWeakStale(t *testing.T) {
 		t.Fatal(n, err)
 	}
 	var leaves []format.Blkno
-	m.must(btree.Blocks(m.s.cache, &m.logs[0].ItemRoot, func(ref format.BlockRef, level int) error {
+	m.must(btreetest.Blocks(m.s.cache, &m.logs[0].ItemRoot, func(ref format.BlockRef, level int) error {
 		if level == 0 {
 			leaves = append(leaves, ref.Blkno)
 		}

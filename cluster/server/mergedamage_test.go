@@ -11,6 +11,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/btree/view"
 	"scoutfs/cluster/server"
 	"scoutfs/format"
@@ -87,7 +88,7 @@ func (v *volume) finalTrees() (list []format.LogTrees) {
 // blocksOf lists the blocks of a tree, each parent before its children.
 func (v *volume) blocksOf(root format.BtreeRoot) (list []format.Blkno) {
 	v.t.Helper()
-	must(v.t, btree.Blocks(v.newCache(), &root, func(ref format.BlockRef, _ int) error {
+	must(v.t, btreetest.Blocks(v.newCache(), &root, func(ref format.BlockRef, _ int) error {
 		list = append(list, ref.Blkno)
 		return nil
 	}))

@@ -8,6 +8,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 	"scoutfs/offline/check"
 	"scoutfs/offline/check/checktest"
@@ -207,7 +208,7 @@ func TestSubtreeMerge(t *testing.T) {
 	}
 	checktest.Verify(t, v.meta, v.data)
 	c := format.MergeComplete{Rid: liveRid, Seq: completeSeq, Root: format.BtreeRoot{Height: 2}}
-	must(t, btree.Blocks(block.NewCache(v.meta, block.CacheOptions{Fsid: s.Hdr.Fsid}), &s.FSRoot,
+	must(t, btreetest.Blocks(block.NewCache(v.meta, block.CacheOptions{Fsid: s.Hdr.Fsid}), &s.FSRoot,
 		func(ref format.BlockRef, level int) error {
 			if level == 1 && c.Root.Ref.IsNull() {
 				c.Root.Ref = ref

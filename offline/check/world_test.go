@@ -14,6 +14,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 	"scoutfs/offline/check"
 	"scoutfs/offline/mkfs"
@@ -126,7 +127,7 @@ func (v *vol) txWith(
 func (v *vol) blocks(root format.BtreeRoot, level int) (list []format.Blkno) {
 	v.t.Helper()
 	c := block.NewCache(v.meta, block.CacheOptions{Fsid: v.super().Hdr.Fsid})
-	must(v.t, btree.Blocks(c, &root, func(ref format.BlockRef, l int) error {
+	must(v.t, btreetest.Blocks(c, &root, func(ref format.BlockRef, l int) error {
 		if l == level {
 			list = append(list, ref.Blkno)
 		}

@@ -13,6 +13,7 @@ import (
 	"scoutfs/alloc"
 	"scoutfs/block"
 	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/format"
 	"scoutfs/offline/check/checktest"
 	"scoutfs/offline/mkfs"
@@ -50,7 +51,7 @@ func targets(t testing.TB, meta block.Device) (list []target) {
 	}
 	tree := func(kind string, root format.BtreeRoot, fn func(*btree.Item)) {
 		hasFiles := kind == "fs_root" || kind == "log tree" || kind == "completion"
-		must(t, btree.Check(c, &root, btree.CheckOptions{
+		must(t, btreetest.Check(c, &root, btreetest.CheckOptions{
 			Subtree: true,
 			Block: func(ref format.BlockRef, level int) error {
 				add(fmt.Sprint(kind, " level ", level), ref.Blkno)

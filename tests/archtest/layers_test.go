@@ -30,7 +30,7 @@ var pure = map[string][]string{
 
 // testOnly reports whether only tests may import the package. It may import anything.
 func testOnly(dir string) bool {
-	return folderOf([]string{"tests", "block/blocktest", "offline/check/checktest"}, dir) >= 0
+	return folderOf([]string{"tests", "block/blocktest", "btree/btreetest", "offline/check/checktest"}, dir) >= 0
 }
 
 // folderOf returns the index of the folder that has the package in dir, or -1.

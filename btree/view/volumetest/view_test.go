@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 
 	"scoutfs/block"
-	"scoutfs/btree"
+	"scoutfs/btree/btreetest"
 	"scoutfs/btree/view"
 	"scoutfs/format"
 	"scoutfs/tests/rig/simdisk"
@@ -145,7 +145,7 @@ func TestCursorInAnyOrder(t *testing.T) {
 // blocks returns the blocks of the main tree at one level, in key order.
 func (w *world) blocks(v *view.View, level int) (refs []format.BlockRef) {
 	cache := block.NewCache(w.Meta, block.CacheOptions{Fsid: v.Super().Hdr.Fsid})
-	w.must(btree.Blocks(cache, &v.Super().FSRoot, func(ref format.BlockRef, l int) error {
+	w.must(btreetest.Blocks(cache, &v.Super().FSRoot, func(ref format.BlockRef, l int) error {
 		if l == level {
 			refs = append(refs, ref)
 		}
