@@ -24,7 +24,7 @@ var ErrContradicts error = &destination.FetchError{Lost: true, Err: fmt.Errorf(
 	"its online part differs from the source: correct its line in the list, and import again: %w", unix.EIO)}
 
 // OnlineMatcher compares the contents that an origin gives with the online part of its file. It
-// gets them as package layout describes, and fails with [ErrContradicts].
+// gets them as package container describes, and fails with [ErrContradicts].
 type OnlineMatcher struct {
 	table *Table
 	file  *File

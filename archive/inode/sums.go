@@ -72,7 +72,7 @@ func (t *Table) RefreshWithSums(f *File) {
 	}
 }
 
-// Sums computes the read checksums of a file from its contents, which it gets as package layout
+// Sums computes the read checksums of a file from its contents, which it gets as package container
 // describes. A chunk that is all a hole gets none. A nil *Sums drops what it gets.
 type Sums struct {
 	ino     format.Ino
