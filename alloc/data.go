@@ -104,6 +104,12 @@ func (d *Data) takeBack(want uint64) (format.Blkno, uint64, error) {
 	return start, n, nil
 }
 
+// Claim allocates the given blocks, which must be free. It is for a transaction that allocates in
+// no other way.
+func (d *Data) Claim(t *btree.Tx, start format.Blkno, n uint64) error {
+	return RemoveExtent(t, &d.avail, start, n)
+}
+
 // Unalloc reverts an unused allocation of this transaction. It needs no room and
 // cannot fail.
 func (d *Data) Unalloc(start format.Blkno, n uint64) {

@@ -26,6 +26,7 @@ type Pair struct {
 	avail, freed format.AllocList
 	ab, fb       *block.Block // the dirty heads, pinned; nil before Prepare
 	entries      []uint64     // a buffer in which Prepare sorts, kept for reuse
+	kept         int          // see Keep
 }
 
 var (
@@ -43,6 +44,24 @@ func NewPair(c *block.Cache, w *block.Writer, avail, freed format.AllocList) *Pa
 func (p *Pair) Reset(w *block.Writer, avail, freed format.AllocList) {
 	p.Close()
 	p.w, p.avail, p.freed = w, whole(avail), whole(freed)
+	p.kept = 0
+}
+
+// Keep sets the n blocks aside that the transaction would allocate last. They stay in the list, and
+// so stay free. The first block of the list must have more than n+2 entries.
+func (p *Pair) Keep(n int) { p.kept = n }
+
+// Kept returns those blocks. They depend only on the list with which the transaction has begun.
+func (p *Pair) Kept() ([]format.Blkno, error) {
+	if err := p.Prepare(); err != nil {
+		return nil, err
+	}
+	entries := live(overlayList(p.ab))
+	blknos := make([]format.Blkno, p.kept)
+	for i, e := range entries[len(entries)-p.kept:] {
+		blknos[i] = format.Blkno(e)
+	}
+	return blknos, nil
 }
 
 // Close releases the list blocks. The pair's lists do not change.
@@ -68,7 +87,7 @@ func (p *Pair) Dirty() bool { return p.ab != nil && p.w.IsDirty(p.ab) }
 // use it subtracts the blocks that [Pair.Prepare] takes.
 // See doc/reference/protocol.md#commit-budget.
 func (p *Pair) Room() (avail, freed int) {
-	avail, freed = int(p.avail.FirstNr), format.AllocListNr-int(p.freed.FirstNr)
+	avail, freed = int(p.avail.FirstNr)-p.kept, format.AllocListNr-int(p.freed.FirstNr)
 	if p.Dirty() {
 		return avail, freed
 	}
@@ -86,7 +105,7 @@ func (p *Pair) AllocBlock() (format.Blkno, error) {
 		return 0, err
 	}
 	l := overlayList(p.ab)
-	if l.Nr == 0 {
+	if int(l.Nr) <= p.kept {
 		return 0, fmt.Errorf("alloc: take block: %w", ErrNoSpace)
 	}
 	e := l.Blknos[l.Start]

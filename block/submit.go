@@ -53,7 +53,8 @@ func (w *Writeback) BeginOp(op *Op) (fd int, ok bool) {
 // EndOp implements [Submitter].
 func (w *Writeback) EndOp(op *Op) {
 	if hasWritten(*op) {
-		w.written.Add(1)
+		w.ExpectWrites()
 	}
+	w.ahead.forget(*op)
 	EndOp(w.Device, op)
 }

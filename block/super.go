@@ -170,8 +170,8 @@ func readSuper(what string, d Device) (*format.Super, error) {
 	case raw.Hdr.Magic != format.MagicSuper:
 		return nil, Refuse(syscall.EINVAL, "%s device %s is not a ScoutFS device: check its name, or run "+
 			"scoutfs check --repair if its start was overwritten", what, d.Name())
-	case raw.Hdr.CRC == format.Checksum(buf) && (raw.FmtVers < format.MinVersion || raw.FmtVers > format.MaxVersion):
-		return &raw, UnknownVersion(what, d, raw.FmtVers)
+	case raw.Hdr.CRC == format.Checksum(buf) && (raw.FmtVers < format.MinVersion || raw.IsNewer()):
+		return &raw, UnknownVersion(what, d, raw.MarkedVersion())
 	}
 	return &raw, refuseCorrupt(what, d, err)
 }

@@ -42,6 +42,9 @@ type Writeback struct {
 	mu       sync.Mutex
 	changed  sync.Cond // the write of a batch has ended
 	*batches           // guarded by mu
+
+	recent recent
+	ahead  ahead
 }
 
 // batches are the blocks of a [Writeback].
@@ -58,8 +61,12 @@ func NewWriteback(d Device) *Writeback {
 	return w
 }
 
-// ExpectWrites makes the next Flush reach the device, for the writes of an earlier daemon.
-func (w *Writeback) ExpectWrites() { w.written.Add(1) }
+// ExpectWrites makes the next Flush reach the device, for writes that have not passed w, such as
+// those of an earlier daemon.
+func (w *Writeback) ExpectWrites() {
+	w.written.Add(1)
+	w.recent.isPartial.Store(true)
+}
 
 // pass performs operations on the device.
 func (w *Writeback) pass(ops []Op) error {
@@ -70,6 +77,7 @@ func (w *Writeback) pass(ops []Op) error {
 	return err
 }
 
+func isWrite(op Op) bool    { return op.Write }
 func hasWritten(op Op) bool { return op.Write && op.Err == nil }
 
 // Buffer is Do for writes that need not reach the device before the next Flush. It waits while the
@@ -97,6 +105,7 @@ func (w *Writeback) Buffer(ops []Op) error {
 		}
 		op.Err = nil
 	}
+	w.ahead.forget(ops...)
 	w.startLocked()
 	return nil
 }
@@ -108,6 +117,7 @@ func (w *Writeback) addLocked(off int64) []byte {
 			b.isRewritten = true
 		}
 	}
+	w.recent.addLocked(off)
 	return w.filling.add(off)
 }
 
@@ -231,6 +241,10 @@ func (w *Writeback) Flush() error {
 
 // Do implements [Device].
 func (w *Writeback) Do(ops []Op) error {
+	if slices.ContainsFunc(ops, isWrite) {
+		defer w.recent.isPartial.Store(true)
+		defer w.ahead.forget(ops...)
+	}
 	if !w.Overlaps(ops) {
 		return w.pass(ops)
 	}

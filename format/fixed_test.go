@@ -64,6 +64,7 @@ var allFixed = []fixed{
 	of[format.SrchCompact](), of[format.LogTrees](), of[format.MergeStatus](), of[format.MergeRange](),
 	of[format.MergeRequest](), of[format.MergeComplete](), of[format.MergeFreeing](), of[format.Totl](),
 	of[format.QuotaRule](), of[format.Extent](), of[format.Inode](), of[format.DirentHdr](), of[format.XattrHdr](),
+	of[format.IntentHeader](),
 	of[format.QuorumMsg](), of[format.NetHeader](), of[format.NetGreeting](), of[format.NetInoRange](),
 	of[format.NetRoots](), of[format.NetLock](), of[format.NetLockRecover](), of[format.NetOpenInoMapArgs](),
 	of[format.NetOpenInoMap](), of[format.NetResize](), of[format.NetStatfs](),

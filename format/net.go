@@ -75,6 +75,7 @@ const (
 	CmdPin
 	CmdTrim
 	CmdChangeSlots
+	CmdIntents
 )
 
 var cmdNames = [CmdNr]string{
@@ -97,6 +98,8 @@ func (c NetCmd) String() string {
 		return "TRIM"
 	case CmdChangeSlots:
 		return "CHANGE_SLOTS"
+	case CmdIntents:
+		return "INTENTS"
 	}
 	return "UNKNOWN"
 }
@@ -135,6 +138,9 @@ const (
 	NetGreetingPins      = 16 // the same for [CmdPin]
 	NetGreetingTrim      = 32 // the same for [CmdTrim]
 	NetGreetingSlots     = 64 // the same for [CmdChangeSlots]
+
+	NetGreetingIntents = 128 // the same for [CmdIntents]
+	NetGreetingReplays = 256 // the mount's program can replay intent records
 )
 
 // NetInoRange is the response to ALLOC_INODES. Nr 0 means that there are no more.

@@ -13,7 +13,7 @@ type Fixed interface {
 		MountedClient | SrchEntry | SrchFile | SrchParent | SrchBlock | SrchInput | SrchCompact |
 		LogTrees | MergeStatus |
 		MergeRange | MergeRequest | MergeComplete | MergeFreeing | Totl | QuotaRule | Extent | Inode |
-		DirentHdr | XattrHdr |
+		DirentHdr | XattrHdr | IntentHeader |
 		QuorumMsg | NetHeader | NetGreeting | NetInoRange | NetRoots | NetLock | NetLockRecover | NetOpenInoMapArgs |
 		NetOpenInoMap | NetResize | NetStatfs | IocWalkEntry | IocWalkInodesArgs | IocInoPathArgs | IocInoPathResult |
 		IocStatMoreResult | IocListxattrHiddenArgs | IocStatfsMoreResult | IocAllocDetailArgs | IocAllocDetailEntry |
@@ -97,6 +97,7 @@ const (
 	_ = -(unsafe.Sizeof(MergeRequest{}) ^ 208)
 	_ = -(unsafe.Sizeof(MergeComplete{}) ^ 208)
 	_ = -(unsafe.Sizeof(MergeFreeing{}) ^ 64)
+	_ = -(unsafe.Sizeof(IntentHeader{}) ^ 48)
 	_ = -(unsafe.Sizeof(Totl{}) ^ 16)
 	_ = -(unsafe.Sizeof(QuotaRule{}) ^ 48)
 	_ = -(unsafe.Sizeof(Extent{}) ^ 16)

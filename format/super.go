@@ -28,6 +28,10 @@ type QuorumConfig struct {
 // Super flags.
 const SuperFlagMeta = 1 // set on the metadata device only
 
+// MarkIntents says that open transactions may have intent records. Programs that cannot replay them
+// refuse the volume, since they see an unknown format version.
+const MarkIntents = 1
+
 // VolOptDataAllocZoneBlocks is the bit and index of the only volume option.
 const VolOptDataAllocZoneBlocks = 0
 
@@ -42,7 +46,8 @@ type VolumeOptions struct {
 type Super struct {
 	Hdr             BlockHeader
 	ID              uint64 // unused, 0
-	FmtVers         uint64 // 1 or 2
+	FmtVers         uint32 // 1 or 2
+	Marks           uint32 // MarkIntents; other programs take it for a part of the version
 	Flags           uint64 // SuperFlagMeta
 	UUID            [16]byte
 	Seq             uint64 // greatest of the volume's sequence numbers handed out

@@ -64,8 +64,8 @@ func verifySuper(b []byte) (*Super, error) {
 	if err := VerifyHeader(b, BlockHeader{Magic: MagicSuper, Fsid: h.Fsid, Seq: h.Seq, Blkno: SuperBlkno}); err != nil {
 		return nil, err
 	}
-	if s.FmtVers < MinVersion || s.FmtVers > MaxVersion {
-		return nil, fmt.Errorf("format version %d is not in the supported range %d-%d", s.FmtVers,
+	if s.FmtVers < MinVersion || s.IsNewer() {
+		return nil, fmt.Errorf("format version %d is not in the supported range %d-%d", s.MarkedVersion(),
 			MinVersion, MaxVersion)
 	}
 	if s.Flags&^SuperFlagMeta != 0 {
@@ -171,6 +171,12 @@ func verifyZoneBlocks(zone, least, most uint64) error {
 	}
 	return nil
 }
+
+// IsNewer reports whether s has a format version or a mark that only a later program knows.
+func (s *Super) IsNewer() bool { return s.FmtVers > MaxVersion || s.Marks&^MarkIntents != 0 }
+
+// MarkedVersion returns the format version as a program without marks reads it.
+func (s *Super) MarkedVersion() uint64 { return uint64(s.Marks)<<32 | uint64(s.FmtVers) }
 
 // IsMeta reports whether s is the metadata device's super.
 func (s *Super) IsMeta() bool { return s.Flags&SuperFlagMeta != 0 }

@@ -14,8 +14,8 @@ import (
 
 // Linux sends no FSYNC after a change of names or attributes, even where it promises that the
 // change is durable: on a mount with the option sync or dirsync, and to a client of the NFS server.
-// So the daemon commits such a change before its reply. Writes need nothing, since Linux passes the
-// promise on in their flags, or with an FSYNC.
+// So the daemon makes such a change durable before its reply. Writes need nothing, since Linux
+// passes the promise on in their flags, or with an FSYNC.
 
 // change is what a request alters.
 type change int
@@ -93,7 +93,7 @@ func (f *FS) isPromised(c change, ino format.Ino, thread int32) bool {
 	return !f.opts.NoNFSSync && f.mayBeNFS(thread)
 }
 
-// handleDurably passes a request to next, and commits its change if that is promised.
+// handleDurably passes a request to next, and makes its change durable if that is promised.
 func (f *FS) handleDurably(next fuseconn.Handler, in, out [][]byte) (int, fuse.Status) {
 	le := binary.LittleEndian
 	if len(in) == 0 || len(in[0]) < inHeaderSize {
@@ -106,12 +106,12 @@ func (f *FS) handleDurably(next fuseconn.Handler, in, out [][]byte) (int, fuse.S
 	if !isPromised || !status.Ok() || n < outHeaderSize || le.Uint32(out[0][errorOff:]) != 0 {
 		return n, status
 	}
-	commit := f.vol.Commit
+	persist := f.vol.Persist
 	if c == changeOfSize {
-		commit = f.vol.CommitNow
+		persist = f.vol.PersistNow
 	}
-	// Only a mount that has ended fails to commit, so the inode or handle of the reply is no loss.
-	if failure := f.errno(commit()); !failure.Ok() {
+	// That fails only if the mount has ended, so the inode or handle of the reply is no loss.
+	if failure := f.errno(persist()); !failure.Ok() {
 		le.PutUint32(out[0], outHeaderSize)
 		le.PutUint32(out[0][errorOff:], uint32(-failure))
 		return outHeaderSize, status

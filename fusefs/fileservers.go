@@ -36,7 +36,7 @@ func (f *FS) commitAtClose(in *fuse.FlushIn) error {
 	case !writable(uint32(in.Fh)):
 		return nil
 	case f.isFileServer(c.PID):
-		return f.vol.Commit()
+		return f.vol.Persist()
 	case !f.commitsEachClose() || f.repeats(&c):
 		return nil
 	}

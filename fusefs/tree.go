@@ -59,7 +59,7 @@ func (r *request) treeCall() (int, error) {
 	reply, err := serveTree(t, &a, list, (*buf)[:0])
 	changesNames := a.Op != treecall.Get && a.Options&treecall.ByNumber == 0
 	if err == nil && changesNames && r.f.isPromised(changeOfNames, r.ino, r.caller.PID) {
-		err = r.f.vol.Commit()
+		err = r.f.vol.Persist()
 	}
 	if err != nil {
 		return 0, err

@@ -161,8 +161,8 @@ func (m *Mount) startClient() {
 		defer m.Reconnect()
 	}
 	m.client.Store(rpc.NewClient(m.forSnapshot(rpc.ClientOptions{
-		Fsid: m.super.Hdr.Fsid, FmtVers: m.super.FmtVers, Rid: m.rid, Quorum: m.Slot() != mountstate.NoSlot,
-		Reopen:  true,
+		Fsid: m.super.Hdr.Fsid, FmtVers: uint64(m.super.FmtVers), Rid: m.rid,
+		Quorum: m.Slot() != mountstate.NoSlot, Reopen: true, Intents: true,
 		Session: session, Dial: m.dial, KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), Log: m.log,
 		OnFileLocks: m.onFileLocks(), OnPins: m.checks.Pins.Greeted, Keys: m.keys, Trim: true,
 		Handle: rpc.Handlers(

@@ -98,13 +98,17 @@ func (m *Mount) CanHandOver() error {
 
 // PauseWork waits for the end of merges, compactions and deletions that run, and starts no others
 // until ResumeWork, which has to follow after an error too. The server would wait for the result of
-// a merge as long as the mount exists.
+// a merge as long as the mount exists. It also ends the intent log on all mounts, since the next
+// program may be one that refuses a volume with records.
 func (m *Mount) PauseWork(ctx context.Context) error {
 	if !syncs.Await(ctx, m.engine.Load().PauseWork) {
 		return errors.New("a merge of logs does not end")
 	}
 	if !syncs.Await(ctx, m.vol.Load().PauseWork) {
 		return errors.New("a deletion does not end")
+	}
+	if m.client.Load().WithdrawIntents(ctx) != nil {
+		return errors.New("a mount does not commit its intent log: see scoutfs quorum-status")
 	}
 	return nil
 }
@@ -113,6 +117,7 @@ func (m *Mount) PauseWork(ctx context.Context) error {
 func (m *Mount) ResumeWork() {
 	m.engine.Load().ResumeWork()
 	m.vol.Load().ResumeWork()
+	m.client.Load().RejoinIntents()
 }
 
 // Commit commits the open transaction.

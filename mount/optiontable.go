@@ -56,9 +56,14 @@ var optionTable = []option{
 		apply: func(t *volume.Tunables, o *mountstate.MountOptions) { t.Export.Store(o.Export) },
 	},
 	{
-		name: "nfs_sync", help: "commit each change by the kernel's NFS server before its reply",
+		name: "nfs_sync", help: "sync each change by the kernel's NFS server before its reply",
 		kind: flag{sets: "nonfs_sync", clears: "nfs_sync"}, def: "nfs_sync",
 		field: func(o *mountstate.MountOptions) any { return &o.NoNFSSync },
+	},
+	{
+		name: "intent_log", help: "let fsync write a record instead of a whole commit",
+		kind: flag{sets: "nointent_log", clears: "intent_log"}, def: "intent_log",
+		field: func(o *mountstate.MountOptions) any { return &o.NoIntentLog },
 	},
 	{
 		name: "zerocopy", help: "move large reads and direct writes without a copy, from Linux 7.3 on",

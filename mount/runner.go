@@ -16,6 +16,7 @@ import (
 	"scoutfs/fence/stamp"
 	"scoutfs/format"
 	"scoutfs/quorum"
+	"scoutfs/txn"
 )
 
 // serverRunner runs the server of this mount while the mount is the elected leader. It implements
@@ -253,7 +254,7 @@ func (s *serverRunner) start(ctx context.Context, term format.Term, stamps *stam
 		ForceMerge: m.status.triggers.forceFinalizeOurs.fire, SkipFinalize: m.status.triggers.reclaimSkipFinalize.fire,
 		ForceRotate: m.status.triggers.forceLogRotate.fire, FillFreed: m.status.triggers.fillFreedList.fire,
 		KeepaliveTimeout: milliseconds(m.o.TCPKeepaliveMS), OnError: s.recordOpeningDamage, Log: m.log,
-		OnChange: stamps.NoteChange, SparseMeta: m.dev.sparseMeta(),
+		OnChange: stamps.NoteChange, SparseMeta: m.dev.sparseMeta(), Replay: txn.Replay,
 		OnJoin: func() {
 			stamps.NoteJoin()
 			m.shareNamesWithNewMount()

@@ -47,7 +47,7 @@ func newSnapshotServer(cache *block.Cache, super *format.Super, term uint64) *sn
 		handle[r.Cmd] = r.Handler
 	}
 	s.rpc = rpc.NewServer(rpc.ServerOptions{
-		Listener: s.pipes, Fsid: super.Hdr.Fsid, FmtVers: super.FmtVers, Term: term, Handle: handle,
+		Listener: s.pipes, Fsid: super.Hdr.Fsid, FmtVers: uint64(super.FmtVers), Term: term, Handle: handle,
 	})
 	return s
 }

@@ -26,7 +26,8 @@ type admission struct {
 	failed  error         // why no operation is admitted any more; guarded by mu
 	next    *run          // the commit that is running, or the next one; guarded by mu
 
-	needsCommit bool      // the transaction has more than records of overwrites; guarded by mu
+	needsRecord bool      // more than overwrites have happened since the last record or commit; guarded by mu
+	isLogAhead  bool      // a replay may write file data, or a record has failed; guarded by mu
 	flush       *flushRun // the next flush without a commit; nil: none is wanted; guarded by mu
 
 	callers callers // guarded by mu
@@ -115,10 +116,10 @@ func (a *admission) entered() <-chan struct{} {
 
 var closedChannel = func() chan struct{} { ch := make(chan struct{}); close(ch); return ch }()
 
-func (a *admission) leave(needsCommit bool) {
+func (a *admission) leave(needsRecord bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.needsCommit = a.needsCommit || needsCommit
+	a.needsRecord = a.needsRecord || needsRecord
 	a.holders--
 	invariants.Check(a.holders >= 0, "more operations left than came in")
 	if a.holders == 0 && a.drained != nil {
@@ -206,7 +207,8 @@ func (a *admission) committed() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.expectCallersLocked()
-	a.used, a.needsCommit, a.starved, a.opening = false, false, false, true
+	a.used, a.starved, a.opening = false, false, true
+	a.needsRecord, a.isLogAhead = false, false
 	a.finishRunLocked(nil)
 }
 

@@ -208,6 +208,20 @@ func (c *itemCache) change(o op, it *item, undo *undoLog) (res outcome) {
 	return res
 }
 
+// changeBlindly is change for an item of [start, end] whose present version does not matter.
+func (c *itemCache) changeBlindly(o op, it *item, start, end pkey, undo *undoLog) outcome {
+	for {
+		switch res := c.change(o, it, undo); res {
+		case missing:
+			c.addEmpty(&it.key, start, end)
+		case full:
+			c.split(&it.key)
+		default:
+			return res
+		}
+	}
+}
+
 // changeIn is change in the page of the key. The caller holds p.mu.
 func (c *itemCache) changeIn(p *page, o op, it *item, undo *undoLog) outcome {
 	pos, found := p.search(&it.key)

@@ -47,15 +47,20 @@ func (e *Engine) awaitCommit(ctx context.Context, request func() *run) error {
 // SyncAsync starts a commit, also of an empty transaction, and does not wait.
 func (e *Engine) SyncAsync() { e.admission.requestCommit(true) }
 
-// commitLoop runs all commits: when one is wanted, and CommitInterval after the last one unless
-// the volume is idle.
+// commitLoop runs all flushes and commits. It commits when that is wanted, recordLife after the
+// first record of a transaction, and CommitInterval after the last commit unless the volume is
+// idle.
 func (e *Engine) commitLoop() {
 	timer := time.NewTimer(e.o.CommitInterval)
 	defer timer.Stop()
 	for {
 		select {
 		case <-e.admission.kickFlush:
-			e.flushData()
+			isFirst := e.recorder.blocks == nil
+			e.flush()
+			if isFirst && e.recorder.blocks != nil {
+				timer.Reset(min(recordLife, e.o.CommitInterval))
+			}
 			continue
 		case <-e.admission.kick:
 			e.gather()
@@ -101,9 +106,7 @@ func (e *Engine) commit() error {
 	if err := e.repeat("commit", func() error { return e.write(&a) }); err != nil {
 		return err
 	}
-	if durable := e.onDurable.Load(); durable != nil {
-		(*durable)(e.Seq())
-	}
+	e.noteDurable(e.intents.epoch.Add(1) - 1)
 	e.cache.clean()
 	e.stats.committed(time.Since(start))
 	e.admission.committed()
@@ -184,6 +187,7 @@ func (e *Engine) opened(lt *format.LogTrees) error {
 	if old := e.treeNr.Swap(lt.Nr); old != 0 && old != lt.Nr {
 		syncs.Wake(e.mergeDue) // the old one is about to be merged
 	}
+	e.openLog(lt)
 	e.seq.Store(lt.GetTransSeq)
 	return nil
 }
@@ -214,6 +218,9 @@ var steps = [...]struct {
 	{"write and flush", (*Engine).stepWrite},
 	{"commit log trees", (*Engine).stepCommit},
 }
+
+// localSteps is how many of the steps change nothing but memory.
+const localSteps = 5
 
 // write makes the open transaction durable. After an error another call continues.
 // There are no holders.

@@ -54,6 +54,13 @@
 // A commit would then give files blocks that have the data of deleted files. So the mount shuts its
 // devices off and calls Abort before such a flush returns.
 //
+// # Intent records
+//
+// [Engine.Persist] leaves the transaction open. It writes the changes of all operations that have
+// ended as one record, with their file data if that is little. Operations go on meanwhile. If the
+// mount dies before its commit, the server calls [Replay], which puts those changes into an engine
+// of its own and runs the same steps.
+//
 // # Log merges
 //
 // Mounts merge final log trees into the filesystem tree for the server, a part at a
@@ -76,7 +83,7 @@
 //	  itemCache.mu
 //	    page.mu
 //	      itemCache.dirtyMu
-//	admission.mu, counters.mu, Engine.bloomMu: leaves
+//	admission.mu, counters.mu, Engine.bloomMu, intentLog.mu: leaves
 //	forest.fetch         a token, held during a request for roots
 //	Weak.mu              held over reads of metadata blocks
 //

@@ -106,6 +106,9 @@ type counterTable[N, D any] struct {
 	CommitBlocks  N // metadata blocks written, 64 KiB each
 	CommitLast    D // the time from the last operation's end until the commit was durable
 	CommitTotal   D
+	Records       N // intent records that have made changes durable without a commit
+	RecordBytes   N
+	RecordFailed  N // records that a device has failed, so that a commit took their place
 	HoldWaits     N // operations that waited for the next transaction
 	Undone        N // operations taken back
 	// freed extents and search entries that had to wait for another transaction; a crash loses them

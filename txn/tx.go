@@ -34,6 +34,7 @@ type Tx struct {
 	seq    uint64
 	open   bool // it holds the transaction
 	log    undoLog
+	redo   []byte // the changes of items for an intent record
 	allocs []extent
 	frees  []extent // freed by Done, so that Undo need not revert them
 	srch   []format.SrchEntry
@@ -168,7 +169,7 @@ func (t *Tx) changeRead(o op, lk *lock.Lock, key *format.Key, val []byte) error 
 		case full:
 			t.e.cache.split(&it.key)
 		default:
-			return t.changed(res)
+			return t.changed(res, o, key, &it)
 		}
 	}
 }
@@ -185,20 +186,12 @@ func (t *Tx) changeBlind(o op, lk *lock.Lock, key *format.Key, val []byte, prima
 	if primary != nil {
 		it.seq = max(it.seq, primary.WriteSeq())
 	}
-	for {
-		switch res := t.e.cache.change(o, &it, &t.log); res {
-		case missing:
-			t.e.cache.addEmpty(&it.key, packKey(&lk.Start), packKey(&lk.End))
-		case full:
-			t.e.cache.split(&it.key)
-		default:
-			return t.changed(res)
-		}
-	}
+	res := t.e.cache.changeBlindly(o, &it, packKey(&lk.Start), packKey(&lk.End), &t.log)
+	return t.changed(res, o, key, &it)
 }
 
-// changed turns the outcome of a change into an error.
-func (t *Tx) changed(res outcome) error {
+// changed turns the outcome of a change into an error, or notes the change.
+func (t *Tx) changed(res outcome, o op, key *format.Key, it *item) error {
 	switch res {
 	case exists:
 		return syscall.EEXIST
@@ -207,6 +200,7 @@ func (t *Tx) changed(res outcome) error {
 	case mixed:
 		return errMixed
 	}
+	t.noteItem(o, key, it)
 	t.e.cache.shrink()
 	return nil
 }
@@ -307,16 +301,19 @@ func (t *Tx) AddSrch(e format.SrchEntry) error {
 	return nil
 }
 
-// Done keeps the changes and ends the hold.
-func (t *Tx) Done() {
+// Done keeps the changes and ends the hold. It returns their epoch, which is a number from 1 on
+// that rises with each record and each commit: see [Engine.OnDurable].
+func (t *Tx) Done() (epoch uint64) {
 	if !t.open {
-		return
+		return 0
 	}
-	needsCommit := !t.isOverwrite && t.hasChanges()
+	needsRecord := !t.isOverwrite && t.hasChanges()
+	epoch = t.e.intents.keep(t)
 	if len(t.frees) > 0 || t.inodes != 0 || len(t.srch) > 0 {
 		t.e.space.keep(t)
 	}
-	t.end(needsCommit)
+	t.end(needsRecord)
+	return epoch
 }
 
 // Undo takes every change back and ends the hold. After Done it does nothing.
@@ -332,11 +329,15 @@ func (t *Tx) Undo() {
 	t.end(false)
 }
 
-func (t *Tx) end(needsCommit bool) {
+func (t *Tx) end(needsRecord bool) {
 	if t.log.b = t.log.b[:0]; cap(t.log.b) > maxUndoKept {
 		t.log.b = nil
 	}
+	t.redo = t.redo[:0]
+	if cap(t.redo) > maxUndoKept {
+		t.redo = nil
+	}
 	t.ctx, t.open, t.inodes, t.isOverwrite = nil, false, 0, false
 	t.allocs, t.frees, t.srch = t.allocs[:0], t.frees[:0], t.srch[:0]
-	t.e.admission.leave(needsCommit)
+	t.e.admission.leave(needsRecord)
 }

@@ -37,6 +37,14 @@ type Service interface {
 	Statfs(ctx context.Context) (format.NetStatfs, error)
 }
 
+// IntentService lets an engine write intent records. See doc/reference/protocol.md#intent-log.
+type IntentService interface {
+	// PermitRecords asks the server whether the open transaction may write records.
+	PermitRecords(ctx context.Context, seq uint64) bool
+	// ConfirmRecord follows the flush of a record. It fails if the mount may have been fenced.
+	ConfirmRecord() error
+}
+
 // Options configure an [Engine]. Cache, Data and Service are needed. Both devices must refuse all
 // requests once they have failed a flush, since the engine repeats a commit that fails.
 type Options struct {
@@ -55,6 +63,10 @@ type Options struct {
 	// CompactDelay is the interval between requests for work on srch files while there is
 	// none. Default: 10 s.
 	CompactDelay func() time.Duration
+
+	// Intents is for an engine whose Data is a [block.Writeback]. Default: only commits are
+	// durable.
+	Intents IntentService
 
 	ReadOnly bool // no transaction is opened, and each operation fails with EROFS
 
@@ -87,7 +99,7 @@ func (o Options) withDefaults() Options {
 // Engine is the transactions and the item cache of one mount. All its methods
 // may be called by many goroutines.
 type Engine struct {
-	onDurable atomic.Pointer[func(seq uint64)] // see OnDurable
+	onDurable atomic.Pointer[func(epoch uint64)] // see OnDurable
 
 	o         Options
 	rare      *stats.RateLog // logs errors that repeat until their cause is gone
@@ -121,6 +133,9 @@ type Engine struct {
 
 	bloomMu sync.Mutex
 	blooms  []format.Key // lock start keys whose bits have yet to be set; guarded by bloomMu
+
+	intents  intentLog
+	recorder recorder
 
 	space space
 	stats liveCounters
@@ -164,21 +179,8 @@ type extent struct {
 // needs, and starts the engine. Errors of the server are retried until ctx is
 // done, except for ENOSPC: the metadata device is too full for another mount.
 func Open(ctx context.Context, o Options) (*Engine, error) {
-	o = o.withDefaults()
-	e := &Engine{o: o, rare: stats.NewRateLog(o.Log), cache: &itemCache{budget: o.ItemBudget}}
+	e := newEngine(o)
 	o.Cache.Events().Items.Store(&e.cache.count)
-	e.ctx, e.cancel = context.WithCancel(context.Background())
-	e.working, e.stopWork = context.WithCancel(e.ctx)
-	e.mergeDue, e.compactDue = make(chan struct{}, 1), make(chan struct{}, 1)
-	e.complained = make(map[string]bool)
-	e.mountsCounted = time.Now()
-	e.forest.init(o.Cache)
-	e.admission.init()
-	w := o.Cache.NewWriter()
-	e.space.pair = alloc.NewPair(o.Cache, w, format.AllocList{}, format.AllocList{})
-	e.space.data = alloc.NewData(format.AllocRoot{}, format.AllocRoot{})
-	e.space.finished = make(chan format.Ino, maxFinished)
-	e.space.tree = btree.Tx{Cache: o.Cache, Writer: w, Alloc: e.space.pair}
 	if o.ReadOnly {
 		return e.openReadOnly(ctx)
 	}
@@ -193,6 +195,29 @@ func Open(ctx context.Context, o Options) (*Engine, error) {
 	e.loop.Go(e.mergeLoop)
 	e.loop.Go(e.compactLoop)
 	return e, nil
+}
+
+// newEngine returns an engine without a transaction.
+func newEngine(o Options) *Engine {
+	o = o.withDefaults()
+	e := &Engine{o: o, rare: stats.NewRateLog(o.Log), cache: &itemCache{budget: o.ItemBudget}}
+	e.ctx, e.cancel = context.WithCancel(context.Background())
+	e.working, e.stopWork = context.WithCancel(e.ctx)
+	e.mergeDue, e.compactDue = make(chan struct{}, 1), make(chan struct{}, 1)
+	e.complained = make(map[string]bool)
+	e.mountsCounted = time.Now()
+	e.forest.init(o.Cache)
+	e.admission.init()
+	e.intents.epoch.Store(1)
+	if o.Intents != nil {
+		e.recorder.data = o.Data.(*block.Writeback)
+	}
+	w := o.Cache.NewWriter()
+	e.space.pair = alloc.NewPair(o.Cache, w, format.AllocList{}, format.AllocList{})
+	e.space.data = alloc.NewData(format.AllocRoot{}, format.AllocRoot{})
+	e.space.finished = make(chan format.Ino, maxFinished)
+	e.space.tree = btree.Tx{Cache: o.Cache, Writer: w, Alloc: e.space.pair}
+	return e
 }
 
 // Close commits the open transaction, returns unfinished merges and compactions to the
@@ -282,6 +307,12 @@ func (e *Engine) over(ctx context.Context) error {
 	return nil
 }
 
-// OnDurable has fn called with the number of each transaction that has become durable, before any
-// caller learns of that. It must not block.
-func (e *Engine) OnDurable(fn func(seq uint64)) { e.onDurable.Store(&fn) }
+// OnDurable has fn called with each epoch whose changes have become durable, before any caller
+// learns of that. Those of all earlier epochs are durable too. fn must not block.
+func (e *Engine) OnDurable(fn func(epoch uint64)) { e.onDurable.Store(&fn) }
+
+func (e *Engine) noteDurable(epoch uint64) {
+	if fn := e.onDurable.Load(); fn != nil {
+		(*fn)(epoch)
+	}
+}

@@ -17,7 +17,9 @@ import (
 )
 
 const (
-	weakLife = 5 * time.Second // how old the state may be that Weak reads
+	// weakLife is how old the state may be that Weak reads. It then has all that was durable 5 s
+	// ago.
+	weakLife = 5*time.Second - recordLife
 
 	// Items that are merged at once, which bounds the memory of a read to about 1
 	// MiB, and the fewest: some of them may cancel each other.
@@ -26,7 +28,7 @@ const (
 
 // Weak reads totals and the xattr index. Mounts write these concurrently, so that no
 // lock allows to read them. It needs neither lock nor server: it reads the trees of one
-// super block and uses them for 5 s. So a result lacks the commits of the last seconds,
+// super block and uses them for 4 s. So a result lacks the commits of the last seconds,
 // and uncommitted changes of this mount. The blocks that it reads stay in the block
 // cache; it caches no items itself.
 //
@@ -87,6 +89,13 @@ func (w *Weak) Drop() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.last = nil
+}
+
+// IsOutdated reports whether the next read takes a new state.
+func (w *Weak) IsOutdated() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.last == nil || time.Since(w.last.read) >= weakLife
 }
 
 // Read stores the items from one key to another, inclusive, in out, in order,

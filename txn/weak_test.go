@@ -427,13 +427,13 @@ func TestWeakAge(t *testing.T) {
 		}
 		m.fill(&m.logs[1].ItemRoot, 20, 10, 1)
 		m.commit()
-		time.Sleep(4 * time.Second)
+		time.Sleep(3 * time.Second)
 		if n := count(); n != 10 {
-			t.Errorf("%d totals after 4 s", n)
+			t.Errorf("%d totals after 3 s", n)
 		}
 		time.Sleep(time.Second)
 		if n := count(); n != 20 || m.weak.Metrics().Views != 2 {
-			t.Errorf("%d totals after 5 s, %+v", n, m.weak.Metrics())
+			t.Errorf("%d totals after 4 s, %+v", n, m.weak.Metrics())
 		}
 	})
 }

@@ -129,7 +129,7 @@ func TestAtimesAreStoredInBatches(t *testing.T) {
 			r.want(r.a, r.files[0].Atime)
 			r.costs("the first reader's sync", lockCost{commits: 1, requests: 1, revocations: 2}, func() {
 				r.b.storeAtimes()
-				ok(t, r.b.v().Fsync(root, 0))
+				ok(t, r.b.v().Commit(root))
 			})
 			r.costs("the second reader, which only needs R", lockCost{requests: 1, revocations: 1}, r.c.storeAtimes)
 			r.want(r.a, at) // takes W, since this mount has written the files

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"syscall"
 
-	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/txn"
 )
@@ -77,7 +76,7 @@ func (v *Volume) Attach(c *Caller, ino format.Ino, token uint64, resume bool) (*
 		v.attached.byIno.CompareAndDelete(ino, a)
 		return nil, err
 	}
-	if err := a.Sync(); err != nil {
+	if err := a.commit(); err != nil {
 		return nil, errors.Join(err, a.Detach(c))
 	}
 	return a, nil
@@ -87,8 +86,8 @@ func (v *Volume) newAttachment(c *Caller, ino format.Ino, token uint64) *Attachm
 	a := &Attachment{v: v, ino: ino, token: token}
 	a.caller = Caller{Cancel: c.Cancel, attachment: a}
 	a.reads.Store(1) // the kernel may have pages already
-	if cache, ok := v.data.(*block.Writeback); ok {
-		cache.ExpectWrites() // the next Sync also covers what an earlier attachment has written
+	if v.writeback != nil {
+		v.writeback.ExpectWrites() // the next Sync also covers what an earlier attachment has written
 	}
 	return a
 }
@@ -142,6 +141,12 @@ func (a *Attachment) sync(c *Caller) error {
 	return err
 }
 
+// commit leaves no data of the file in an intent record.
+func (a *Attachment) commit() error {
+	defer a.ShowAttributes()
+	return a.v.Commit(&a.caller)
+}
+
 // ShowAttributes lets stat show the times and blocks that writes have left.
 func (a *Attachment) ShowAttributes() { a.v.rules.DropAttributes(a.ino) }
 
@@ -154,7 +159,8 @@ func (a *Attachment) Read(off int64, buf []byte) error {
 	return err
 }
 
-// Write writes all of data. It commits unless it has only overwritten blocks in place.
+// Write writes all of data. It syncs unless it has only overwritten blocks in place. Such a write
+// must outlast the daemon, so no replay may write the file's blocks, and they are never buffered.
 func (a *Attachment) Write(off int64, data []byte) error {
 	w := writing{off: uint64(off), data: data, direct: true}
 	o := a.v.start(&a.caller)
@@ -170,7 +176,7 @@ func (a *Attachment) Write(off int64, data []byte) error {
 	return err
 }
 
-// Zero makes n bytes read as zeros, and commits. It frees their blocks unless keep is set.
+// Zero makes n bytes read as zeros, and syncs. It frees their blocks unless keep is set.
 func (a *Attachment) Zero(off, n int64, keep bool) error {
 	mode := uint32(FallocPunchHole | FallocKeepSize)
 	if keep {

@@ -192,6 +192,14 @@ func (v *Volume) Fsync(c *Caller, _ format.Ino) error {
 	v.m.TransCommitFsync.Add(1)
 	o := v.start(c)
 	defer o.end()
+	return v.engine.Persist(&o.wait)
+}
+
+// Commit is [Volume.Fsync] by a commit, so that readers of the metadata device see the changes.
+func (v *Volume) Commit(c *Caller) error {
+	v.m.TransCommitFsync.Add(1)
+	o := v.start(c)
+	defer o.end()
 	return v.engine.Sync(&o.wait)
 }
 
@@ -201,5 +209,5 @@ func (v *Volume) Fdatasync(c *Caller, _ format.Ino) error {
 	v.m.TransCommitFsync.Add(1)
 	o := v.start(c)
 	defer o.end()
-	return v.engine.SyncData(&o.wait)
+	return v.engine.PersistData(&o.wait)
 }

@@ -26,12 +26,13 @@ func (v *Volume) Jobs() *jobs.Table { return v.jobs.Load() }
 // writes pages for all jobs.
 func (o *op) isRefused() bool { return !o.kernel.Pages && o.v.Jobs().Refuses(o.c.PID) }
 
-// noteDirty records that the transaction which the call holds has its change.
-func (o *op) noteDirty() {
+// endHold keeps the changes of the call's hold, and notes whose they are.
+func (o *op) endHold() {
 	o.dirty = o.hold.Seq()
+	epoch := o.hold.Done()
 	if o.isWriteback {
-		o.v.Jobs().NoteStores(o.dirty)
+		o.v.Jobs().NoteStores(epoch)
 	} else if !o.kernel.Pages {
-		o.v.Jobs().NoteChange(o.c.PID, o.dirty)
+		o.v.Jobs().NoteChange(o.c.PID, epoch)
 	}
 }

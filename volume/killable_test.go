@@ -34,7 +34,7 @@ func TestSignals(t *testing.T) {
 		c := &volume.Caller{Cancel: cancel, Dying: func(*volume.Caller) bool { return dying.Load() }}
 		results := make(chan error, 3)
 		calls := []func() error{
-			func() error { return m.v().Fsync(c, f) },
+			func() error { return m.v().Commit(c) },
 			func() error { _, err := m.v().Mkdir(c, rootIno, "d", 0o700); return err },
 			func() error { _, _, err := m.v().Write(c, f, 0, []byte("data"), 0); return err },
 		}

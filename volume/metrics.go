@@ -25,6 +25,8 @@ type counterTable[N any] struct {
 	DataCheckFailed            N // checked reads that had to be repeated; not in the original
 	DataFallocateENOBUFSRetry  N
 	DataWriteBeginENOBUFSRetry N
+	DataReadAround             N // batches of blocks around a partial write; not in the original
+	DataReadNeighbours         N // batches of small files; not in the original
 	DataZeroCopyRead           N // reads into lent pages; not in the original
 	DataZeroCopyWrite          N // writes from lent pages; not in the original
 	DirBackrefExcessiveRetries N

@@ -225,6 +225,7 @@ func (o *op) storeMove(m *moving) error {
 		return err
 	}
 	o.v.versions.borrow(m.to, o.tx.Seq())
+	o.v.dropAhead(group(m.to.ino))
 	now := o.v.timestamp()
 	for _, s := range []*inodeEdit{m.from, m.to} {
 		if err := o.dropPrivileges(s, !s.data); err != nil {

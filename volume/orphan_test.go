@@ -136,7 +136,7 @@ func TestProperty57_OrphansOfADeadMountAreDeleted(t *testing.T) {
 	if got := m2.v().Metrics(); got.InodeDeleted != 5 || got.OrphanScanItem != 5 {
 		t.Errorf("metrics %+v", got)
 	}
-	ok(t, m2.v().Fsync(root, rootIno))
+	ok(t, m2.v().Commit(root))
 	ok(t, m2.v().ScanOrphans(context.Background()))
 	if got := m2.v().Metrics(); got.OrphanScanEmpty != 1 {
 		t.Errorf("metrics %+v", got)

@@ -126,8 +126,7 @@ func (o *op) finishOverwrite(s *inodeEdit, w *writing) (done bool, err error) {
 		o.hold.Undo() // undone here, before another overwrite can change the inode
 		return false, err
 	}
-	o.noteDirty()
-	o.hold.Done()
+	o.endHold()
 	w.done, w.attr = len(w.data), s.attr()
 	return true, nil
 }

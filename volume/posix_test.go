@@ -461,12 +461,12 @@ func TestSequences(t *testing.T) {
 	m := one(t)
 	v := m.v()
 	a := must[volume.Attr](t)(v.Create(root, rootIno, "f", 0o600))
-	ok(t, v.Fsync(root, a.Ino))
+	ok(t, v.Commit(root))
 	b := must[volume.Attr](t)(v.Setattr(root, a.Ino, &volume.SetAttr{Valid: volume.SetMode, Mode: 0o640}))
 	if b.MetaSeq <= a.MetaSeq || b.DataSeq != a.DataSeq || b.Version != a.Version+1 || b.DataVersion != 0 {
 		t.Errorf("chmod: %+v, then %+v", a, b)
 	}
-	ok(t, v.Fsync(root, a.Ino))
+	ok(t, v.Commit(root))
 	m.write(t, a.Ino, 0, []byte("x"))
 	c := must[volume.Attr](t)(v.Getattr(root, a.Ino))
 	if c.DataSeq <= b.MetaSeq || c.MetaSeq != c.DataSeq || c.DataVersion != 1 {

@@ -103,7 +103,7 @@ func TestPunchHole(t *testing.T) {
 	f := must[volume.Attr](t)(v.Create(root, rootIno, "f", 0o600)).Ino
 	m.write(t, f, 0, pattern(40000, 1))
 	ok(t, v.Fallocate(root, f, volume.FallocKeepSize, 0, 1<<20))
-	ok(t, v.Fsync(root, f))
+	ok(t, v.Commit(root))
 	last := must[volume.Attr](t)(v.Getattr(root, f))
 	for _, c := range []struct {
 		name    string
@@ -122,7 +122,7 @@ func TestPunchHole(t *testing.T) {
 		{"all that can be", 0, 1<<63 - 1, 0, true},
 		{"nothing", 0, 1<<63 - 1, 0, false},
 	} {
-		ok(t, v.Fsync(root, f)) // for another sequence number
+		ok(t, v.Commit(root)) // for another sequence number
 		ok(t, v.Fallocate(root, f, punch, c.off, c.n))
 		a := must[volume.Attr](t)(v.Getattr(root, f))
 		moved := a.DataVersion != last.DataVersion && a.DataSeq != last.DataSeq

@@ -58,7 +58,7 @@ func (v *Volume) StatfsMore(c *Caller) (StatfsMore, error) {
 	}
 	o := v.start(c)
 	defer o.end()
-	seq, err := v.service.GetLastSeq(&o.wait)
+	seq, err := o.stableSeq()
 	if err != nil {
 		return StatfsMore{}, err
 	}
@@ -72,6 +72,14 @@ func (v *Volume) StatfsMore(c *Caller) (StatfsMore, error) {
 		}
 	}
 	return s, nil
+}
+
+// stableSeq returns the stable sequence number, which no intent record holds back.
+func (o *op) stableSeq() (uint64, error) {
+	if err := o.v.awaitCommits(&o.wait, false); err != nil {
+		return 0, err
+	}
+	return o.v.service.GetLastSeq(&o.wait)
 }
 
 // WalkInodes returns up to limit items of an index, IndexMetaSeq or
@@ -104,7 +112,7 @@ func (v *Volume) walkIndex(c *Caller, typ uint8, first WalkEntry, until *WalkEnt
 	o := v.start(c)
 	defer o.end()
 	o.wait.scan = true
-	stable, err := v.service.GetLastSeq(&o.wait)
+	stable, err := o.stableSeq()
 	if err != nil {
 		return nil, err
 	}

@@ -193,6 +193,7 @@ func (v *Volume) overQuota(rules []format.QuotaRule, u *quotaUse) (bool, error) 
 	}
 	key := format.KeyTotl(name[0], name[1], name[2])
 	var total [1]txn.WeakItem
+	v.prepareWeakRead()
 	if n, err := v.weak.Read(&key, &key, total[:]); err != nil || n == 0 {
 		return false, err
 	}

@@ -17,7 +17,7 @@ import (
 // ascending order, at most limit. end is true if there are no more; without it a
 // search from behind the last one may find more, unless this one found none.
 //
-// It finds what was committed, and other inodes too: those whose xattr has a name of
+// It finds what is durable, and other inodes too: those whose xattr has a name of
 // the same hash, or was removed since. EINVAL for a name without the tag srch.
 // See doc/reference/semantics.md#srch.
 func (v *Volume) SearchXattrs(
@@ -29,6 +29,9 @@ func (v *Volume) SearchXattrs(
 	v.m.SrchSearchXattrs.Add(1)
 	o := v.start(c)
 	defer o.end()
+	if err := v.awaitCommits(&o.wait, true); err != nil {
+		return nil, false, o.lockError(err)
+	}
 	s := srch.NewSearch(v.cache, format.Hash64(name), first, last, limit)
 	for cut := true; cut && len(inos) == 0; {
 		if err := v.search(&o.wait, s); err != nil {

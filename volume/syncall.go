@@ -43,15 +43,15 @@ func (v *Volume) awaitMappedPages(ctx context.Context, dropsPages bool) error {
 	}
 }
 
-// Commit makes all changes durable, for a call that has promised that of a name or an attribute.
+// Persist makes all changes durable, for a call that has promised that of a name or an attribute.
 // Unlike [Volume.Fsync] it cannot be interrupted, and fails only if the mount has ended.
-func (v *Volume) Commit() error {
+func (v *Volume) Persist() error {
 	v.m.TransCommitFsync.Add(1)
-	return v.engine.Sync(context.Background())
+	return v.engine.Persist(context.Background())
 }
 
-// CommitNow is [Volume.Commit] for a call that has kept a lock. It waits for no other caller.
-func (v *Volume) CommitNow() error {
+// PersistNow is [Volume.Persist] for a call that has kept a lock. It waits for no other caller.
+func (v *Volume) PersistNow() error {
 	v.m.TransCommitFsync.Add(1)
-	return v.engine.Commit(context.Background())
+	return v.engine.PersistNow(context.Background())
 }

@@ -13,6 +13,7 @@ import (
 func (v *Volume) Totals(from [3]uint64, limit int) ([]format.IocXattrTotal, error) {
 	items := make([]txn.WeakItem, limit)
 	first, last := format.KeyTotl(from[0], from[1], from[2]), format.Key{Zone: format.ZoneTotl + 1}.Dec()
+	v.prepareWeakRead()
 	n, err := v.weak.Read(&first, &last, items)
 	out := make([]format.IocXattrTotal, n)
 	for i := range out {
@@ -33,6 +34,7 @@ func (v *Volume) XattrIndex(first, last *format.IocXattrIndexEntry, limit int) (
 	from := format.KeyXattrIndex(first.Major, first.Minor, first.Ino, 0)
 	to := format.KeyXattrIndex(last.Major, last.Minor, last.Ino, format.MaxKeyU64)
 	items := make([]txn.WeakItem, limit)
+	v.prepareWeakRead()
 	n, err := v.weak.Read(&from, &to, items)
 	out := make([]format.IocXattrIndexEntry, 0, n)
 	for i := range items[:n] {
@@ -46,5 +48,8 @@ func (v *Volume) XattrIndex(first, last *format.IocXattrIndexEntry, limit int) (
 }
 
 // DropWeak makes the next reads of totals and the xattr index see all that was
-// committed before.
-func (v *Volume) DropWeak() { v.weak.Drop() }
+// durable before.
+func (v *Volume) DropWeak() {
+	v.tryCommits()
+	v.weak.Drop()
+}

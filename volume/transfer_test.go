@@ -109,7 +109,7 @@ func TestTransferStarts(t *testing.T) {
 		"lock elsewhere": {
 			prepare: func(f *transferFile) error { return f.other.Setxattr(root, f.ino, "user.x", nil, 0) },
 		},
-		"committed":    {read: true, prepare: func(f *transferFile) error { return f.v.Fsync(root, f.ino) }},
+		"committed":    {read: true, prepare: func(f *transferFile) error { return f.v.Commit(root) }},
 		"xattr":        {read: true, write: true, prepare: xattr("user.x")},
 		"capabilities": {read: true, prepare: xattr("security.capability")},
 		"set-user-id": {read: true, prepare: func(f *transferFile) error {
@@ -143,7 +143,7 @@ func TestTransferStarts(t *testing.T) {
 // The test runs in real time: a truncation waits for a mutex, and fake time would stand still.
 func TestTransferHolds(t *testing.T) {
 	for name, call := range map[string]func(f *transferFile) error{
-		"commit": func(f *transferFile) error { return f.v.Fsync(root, f.ino) },
+		"commit": func(f *transferFile) error { return f.v.Commit(root) },
 		"truncate": func(f *transferFile) error {
 			_, err := f.v.Setattr(root, f.ino, &volume.SetAttr{Valid: volume.SetSize, Size: 2 * blockSize})
 			return err

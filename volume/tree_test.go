@@ -139,7 +139,7 @@ func TestTreeCallsOnFailingDevice(t *testing.T) {
 		w := newWorld(t, 2)
 		m := w.mount(mountOptions{})
 		made := m.putFiles(0, 5)
-		ok(t, m.v().Fsync(root, rootIno))
+		ok(t, m.v().Commit(root))
 		w.data.SetFault(func(simdisk.FaultOp) error { return simdisk.ErrInjected })
 		data := make([]byte, 1<<20)
 		list, _, err := m.treeCall(data).Get("", 0, treecall.MaxList)

@@ -56,7 +56,7 @@ func (o *op) showVersion(ino format.Ino) (a Attr, durable bool, err error) {
 	if a.Nlink == 0 {
 		v.refs.FoundUnlinked(ino)
 	}
-	return a, !isReg(&a.Inode) || v.versions.see(ino, &a.Inode, v.engine.Seq()), nil
+	return a, !isReg(&a.Inode) || v.versions.see(ino, &a.Inode, v.engine), nil
 }
 
 // noteVersions records what a step that has succeeded did to data versions, before its hold ends.
@@ -73,7 +73,7 @@ func (o *op) noteVersions() {
 			t.raise(s, seq)
 		}
 		if s.isVersionKnown {
-			t.see(s.ino, &s.in, seq)
+			t.see(s.ino, &s.in, o.v.engine)
 		}
 	}
 }

@@ -21,11 +21,22 @@ import (
 	"scoutfs/volume"
 )
 
-// quietMount returns a mount that commits only when it has a reason, and that can run transfers.
-func (w *world) quietMount() *mount {
+// quietMount returns a mount that commits only when it has a reason, and that can run transfers. It
+// has no intent log, so each fsync is such a reason.
+func (w *world) quietMount() *mount { return w.quietMountWith(false) }
+
+// loggingMount is quietMount with an intent log.
+func (w *world) loggingMount() *mount { return w.quietMountWith(true) }
+
+func (w *world) quietMountWith(hasLog bool) *mount {
 	return w.mount(mountOptions{
 		meta: w.meta, data: submitter{w.data},
-		txn: func(o *txn.Options) { o.CommitInterval = time.Hour },
+		txn: func(o *txn.Options) {
+			o.CommitInterval = time.Hour
+			if !hasLog {
+				o.Intents = nil
+			}
+		},
 		vol: func(o *volume.Options) { o.IsMounted = func(format.Rid) (bool, error) { return false, nil } },
 	})
 }
@@ -73,7 +84,7 @@ func (r *versionRun) live(t *testing.T) {
 		r.w = openWorld(t, r.image.meta, r.image.data)
 	}
 	defer r.w.confirmDeath()()
-	r.m, r.other, r.image, r.files = r.w.quietMount(), r.w.quietMount(), nil, nil
+	r.m, r.other, r.image, r.files = r.w.loggingMount(), r.w.quietMount(), nil, nil
 	for i := range 3 {
 		a, err := r.m.v().Lookup(root, rootIno, fmt.Sprint(i))
 		if err != nil {
@@ -162,12 +173,12 @@ func (r *versionRun) step() {
 	size := int64(must[volume.Attr](t)(v.Getattr(root, ino)).Size)
 	off, n := rng.Int64N(size+1), 1+rng.Int64N(3*blockSize)
 	aligned := off &^ (blockSize - 1)
-	switch rng.IntN(20) {
+	switch rng.IntN(23) {
 	case 0, 1:
 		r.look(r.m, ino)
 	case 2:
 		r.look(r.other, ino)
-	case 3:
+	case 3, 20, 21:
 		ok(t, v.Fsync(root, ino))
 	case 4:
 		r.write(root, ino, off, random(rng, int(n)), 0)
@@ -217,8 +228,28 @@ func (r *versionRun) step() {
 		r.m, r.other = r.other, r.m
 	case 19:
 		r.m.close()
-		r.m = r.w.quietMount()
+		r.m = r.w.loggingMount()
+	case 22:
+		r.replace()
 	}
+}
+
+// replace puts a new file in the place of one, and overwrites it after a program has seen it. A
+// record may come before or after that.
+func (r *versionRun) replace() {
+	v, i := r.m.v(), r.rng.IntN(len(r.files))
+	maybeSync := func() {
+		if r.rng.IntN(2) == 0 {
+			ok(r.t, v.Fsync(root, 0))
+		}
+	}
+	ok(r.t, v.Unlink(root, rootIno, fmt.Sprint(i)))
+	r.files[i] = r.m.create(r.t, fmt.Sprint(i), nil).Ino
+	r.write(root, r.files[i], 0, r.blocks(8), volume.WriteDirect)
+	maybeSync()
+	r.look(r.m, r.files[i])
+	maybeSync()
+	r.write(root, r.files[i], 0, r.blocks(1), volume.WriteDirect)
 }
 
 // transfer overwrites a block as a pipeline does.

@@ -9,6 +9,7 @@ import (
 
 	"scoutfs/base/syncs"
 	"scoutfs/format"
+	"scoutfs/txn"
 	"scoutfs/volume/coherence"
 )
 
@@ -204,7 +205,8 @@ func (t *versions) expose(ino format.Ino, seq uint64) {
 
 // see notes that a program knows the version of a file. It reports whether a crash cannot leave the
 // file with an earlier version.
-func (t *versions) see(ino format.Ino, in *format.Inode, seq uint64) (durable bool) {
+func (t *versions) see(ino format.Ino, in *format.Inode, e *txn.Engine) (durable bool) {
+	seq := e.Seq()
 	h := t.lock(group(ino), seq)
 	defer h.mu.Unlock()
 	t.clearUnseenLocked(h, ino)
@@ -213,7 +215,21 @@ func (t *versions) see(ino format.Ino, in *format.Inode, seq uint64) (durable bo
 		c.isUnseen = false
 		h.changes[ino] = c
 	}
-	return h.isCreatedLocked(ino, seq) || in.DataSeq != seq && !c.isRaised
+	isCreated := h.isCreatedLocked(ino, seq)
+	if !isCreated && in.DataSeq != seq && !c.isRaised {
+		return true
+	}
+	if e.ForgoRecords() {
+		return isCreated
+	}
+	// A record may have this version or an earlier one, with any of the file's blocks.
+	if isCreated {
+		h.groupLocked(ino).created.Clear(ino)
+	}
+	h.storeLocked(ino, fileChange{
+		isRaised: true, isBorrowed: c.isBorrowed, isZeroed: true, size: blocksOf(in.Size) << format.SmallShift,
+	})
+	return false
 }
 
 // dropGroup forgets a group whose changes are committed, since other mounts can now read it.

@@ -33,6 +33,7 @@ type Volume struct {
 	locks   *lock.Client
 	service Service
 	trim    func(context.Context, messages.TrimRange) (uint64, error) // may be nil
+	publish func(context.Context, bool) error                         // may be nil
 	cache   *block.Cache
 	weak    *txn.Weak
 	data    block.Device
@@ -46,6 +47,9 @@ type Volume struct {
 	now     func() time.Time
 	log     *slog.Logger
 	rare    *stats.RateLog
+
+	writeback               *block.Writeback // is data, or nil
+	fileMisses, blockMisses misses
 
 	readOnly   bool
 	deleteWait time.Duration // how long Close waits for deletions
@@ -91,10 +95,11 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	}
 	v := &Volume{
 		engine: o.Engine, locks: o.Locks, service: o.Service, cache: o.Cache, weak: txn.NewWeak(o.Cache), data: o.Data,
-		trim: o.Trim,
-		vers: o.Super.FmtVers, rid: o.Rid, tun: o.Tunables, acls: !o.NoACL,
+		trim: o.Trim, publish: o.Publish,
+		vers: uint64(o.Super.FmtVers), rid: o.Rid, tun: o.Tunables, acls: !o.NoACL,
 		clients: o.ServerClients, now: o.Now, log: o.Log, deleteWait: cmp.Or(o.DeleteWait, 3*time.Second),
 	}
+	v.writeback, _ = o.Data.(*block.Writeback)
 	if v.tun == nil {
 		v.tun = new(Tunables)
 	}
@@ -193,6 +198,7 @@ func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 		// The other mount may stage a file without telling this one. So the waiters for offline
 		// data look again, which makes them ask for the lock.
 		defer v.waits.wakeGroup(grp)
+		defer v.dropAhead(grp)
 		v.orphans.forgetMap(grp)
 		v.lanes.abandon(grp)
 	}

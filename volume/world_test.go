@@ -80,7 +80,7 @@ func (w *world) start() {
 	w.super = readSuper(w.t, w.meta)
 	w.term++
 	o := server.Options{
-		Meta: w.meta, Data: w.data, Super: w.super, Rid: 1, Term: w.term,
+		Meta: w.meta, Data: w.data, Super: w.super, Rid: 1, Term: w.term, Replay: txn.Replay,
 		Suspects: func() ([]quorum.Suspect, bool, error) { return nil, false, nil }, Log: w.log, CacheBudget: testCache,
 		ReconnectWindow: time.Millisecond, KeepaliveTimeout: time.Minute, // only the connections of killed mounts break
 	}

@@ -83,7 +83,7 @@ func (c *Cursor) Inode(ino format.Ino) *Inode {
 }
 
 func (in *Inode) load(it *Item) (ok bool) {
-	in.Inode, ok = format.LoadInode(it.Value, in.c.v.super.FmtVers)
+	in.Inode, ok = format.LoadInode(it.Value, uint64(in.c.v.super.FmtVers))
 	return ok || in.wrong(&it.Key)
 }
 

@@ -88,6 +88,8 @@ type ClientOptions struct {
 	// Trim makes the client ask for TRIM and CHANGE_SLOTS. Those calls fail with EOPNOTSUPP if the
 	// server lacks the command.
 	Trim bool
+	// Intents says that the mount can replay intent records, and makes the client ask for INTENTS.
+	Intents bool
 	// Session, if set, is continued. The client connects after [Client.Resume].
 	Session *Session
 	// Keys, if set, decides whether a connection has TLS, and closes it when the key changes.
@@ -128,6 +130,8 @@ type Client struct {
 	leave   sync.Once
 	abort   sync.Once
 	aborted chan struct{} // closed when all callbacks have been called
+
+	hasWithdrawn bool // see [Client.WithdrawIntents]; guarded by mu
 }
 
 // NewClient returns a client that starts to connect at once. Close ends it.

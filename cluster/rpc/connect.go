@@ -120,6 +120,12 @@ func (c *Client) greet(l *link) error {
 	if c.o.Trim {
 		g.Flags |= format.NetGreetingTrim | format.NetGreetingSlots
 	}
+	if c.o.Intents {
+		g.Flags |= format.NetGreetingIntents
+	}
+	if c.o.Intents && !c.hasWithdrawn {
+		g.Flags |= format.NetGreetingReplays
+	}
 	c.greeted = true
 	c.mu.Unlock()
 	h := c.s.greeting(true)

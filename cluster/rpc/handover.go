@@ -44,6 +44,7 @@ func (c *Client) Session() *Session {
 	for k := range s.pending {
 		switch k.cmd {
 		case format.CmdGetLastSeq, format.CmdGetRoots, format.CmdStatfs, format.CmdOpenInoMap: // they change nothing
+		case format.CmdIntents: // a permit that is not used costs one commit
 		case format.CmdPin: // pins end with the connection
 		default:
 			return nil

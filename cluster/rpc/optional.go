@@ -8,13 +8,15 @@ import (
 	"scoutfs/format"
 )
 
-// flagOf returns the flag by which a server offers a command of administrators, or 0.
+// flagOf returns the flag by which a server offers a command, or 0 if calls need not check that.
 func flagOf(cmd format.NetCmd) uint64 {
 	switch cmd {
 	case format.CmdTrim:
 		return format.NetGreetingTrim
 	case format.CmdChangeSlots:
 		return format.NetGreetingSlots
+	case format.CmdIntents:
+		return format.NetGreetingIntents
 	}
 	return 0
 }

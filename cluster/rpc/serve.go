@@ -308,6 +308,9 @@ func (s *Server) attach(p *peer, l *link, greetID uint64) bool {
 		p.state = attached
 	}
 	err := p.s.attach(l)
+	if err == nil && s.o.OnFlags != nil {
+		s.o.OnFlags(p.rid, p.flags)
+	}
 	if err == nil && s.o.OnLink != nil {
 		s.o.OnLink(p.rid, l.addr, true)
 	}
@@ -389,7 +392,7 @@ func (s *Server) handle(p *peer, l *link, k call, data []byte) {
 		s.o.Handle[k.cmd](s.ctx, p.rid, k.id, data, func(resp []byte, err error) { s.reply(p, l, k, resp, err) })
 	}
 	if k.cmd == format.CmdLock || k.cmd == format.CmdGetRoots || k.cmd == format.CmdFileLock ||
-		k.cmd == format.CmdPin {
+		k.cmd == format.CmdPin || k.cmd == format.CmdIntents {
 		f()
 		return
 	}

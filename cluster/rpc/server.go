@@ -28,8 +28,8 @@ import (
 // when the server closes. The handler owns req.
 //
 // Each request runs once, also if connections break. Handlers run concurrently, except for
-// LOCK, FILE_LOCK and GET_ROOTS, whose handlers run in receive order on the receiving goroutine, as
-// do the callbacks of [Server.Send], and must not block.
+// LOCK, FILE_LOCK, GET_ROOTS, PIN and INTENTS, whose handlers run in receive order on the receiving
+// goroutine, as do the callbacks of [Server.Send], and must not block.
 type ServerHandler func(
 	ctx context.Context, rid format.Rid, reqID uint64, req []byte, reply func(resp []byte, err error),
 )
@@ -56,6 +56,8 @@ type ServerOptions struct {
 	// new connection, before any message from it is processed, and false when it broke. It must
 	// neither block nor call the server.
 	OnLink func(rid format.Rid, addr netip.AddrPort, up bool)
+	// OnFlags gets the flags of the greeting of each new connection. It is called like OnLink.
+	OnFlags func(rid format.Rid, flags uint64)
 	// OnBroken is called when a client's connection broke and its ReconnectWindow begins.
 	// [Server.Waiting] reports whether the client may still reconnect.
 	OnBroken func(rid format.Rid, addr netip.AddrPort)

@@ -44,6 +44,7 @@
 //
 //	lockService  messages of package lock's state machine
 //	openMap      which inodes any mount has open
+//	intentLogs   transactions that may have intent records, and their replay
 //	lateMounts   mounts that keep a lock because their devices hang
 //
 // Package membership has the state of each mount: the server's loops feed it events, and
@@ -59,7 +60,7 @@
 //	volume.changing (held over a commit)
 //	mergeInputs.mu (held over reads of metadata blocks)
 //	the lock of store.Store (see there)
-//	members.mu (last of all: no other one is taken under it)
+//	members.mu, intentLogs.mu (last of all: no other one is taken under them)
 //
 // The store's lock is never held together with lockService.mu or openMap.mu.
 package server

@@ -11,6 +11,7 @@ import (
 	"scoutfs/cluster/lock"
 	"scoutfs/cluster/rpc"
 	"scoutfs/format"
+	"scoutfs/quorum"
 	"scoutfs/quorum/clusterkey"
 	"scoutfs/quorum/slotchange"
 )
@@ -33,12 +34,15 @@ func (s *Server) table() map[format.NetCmd]rpc.ServerHandler {
 		rpc.CmdSetVolopt.Serve(noResponse(s.volume.setOptions)),
 		rpc.CmdClearVolopt.Serve(noResponse(s.volume.clearOptions)),
 		rpc.CmdResizeDevices.Serve(noResponse(s.resize)),
-		rpc.CmdStatfs.Serve(noRequest(s.volume.statfs)),
+		rpc.CmdStatfs.Serve(noRequest(s.statfs)),
 		rpc.CmdFarewell.ServeAsync(s.handleFarewell),
 		{Cmd: format.CmdFileLock, Handler: s.handleFileLock},
 		{Cmd: format.CmdPin, Handler: s.handlePin},
 		{Cmd: format.CmdTrim, Handler: s.handleTrim},
 		{Cmd: format.CmdChangeSlots, Handler: s.handleChangeSlots},
+	}
+	if s.o.Replay != nil {
+		routes = append(routes, rpc.CmdIntents.ServeAsync(s.intents.handle))
 	}
 	t := make(map[format.NetCmd]rpc.ServerHandler)
 	for _, r := range routes {
@@ -49,14 +53,15 @@ func (s *Server) table() map[format.NetCmd]rpc.ServerHandler {
 
 // unlessStopping keeps back errors while the server stops: they are about the
 // server and not about the request, which the mount repeats at the next one. When
-// the server's own mount is ended by force, its devices are shut off first.
+// the server's own mount is ended by force or replaced, its devices refuse writes first.
 func (s *Server) unlessStopping(h rpc.ServerHandler) rpc.ServerHandler {
 	return func(ctx context.Context, rid format.Rid, id uint64, req []byte, reply func([]byte, error)) {
 		h(ctx, rid, id, req, func(resp []byte, err error) {
 			if err != nil && rid == s.o.Rid {
 				s.o.OnError(err)
 			}
-			if err == nil || s.ctx.Err() == nil && s.Err() == nil && !errors.Is(err, block.ErrShut) {
+			isEnding := errors.Is(err, block.ErrShut) || errors.Is(err, quorum.ErrSuperseded)
+			if err == nil || s.ctx.Err() == nil && s.Err() == nil && !isEnding {
 				reply(resp, err)
 			}
 		})
@@ -86,6 +91,14 @@ func (s *Server) handleAllocInodes(ctx context.Context, _ format.Rid, count uint
 
 func (s *Server) handleGetLastSeq(context.Context, format.Rid, rpc.Empty) (uint64, error) {
 	return s.logs.lastSeq()
+}
+
+// statfs counts what mounts have made durable.
+func (s *Server) statfs(ctx context.Context, rid format.Rid) (format.NetStatfs, error) {
+	if err := s.intents.publish(false); err != nil {
+		return format.NetStatfs{}, err
+	}
+	return s.volume.statfs(ctx, rid)
 }
 
 func (s *Server) handleLock(_ context.Context, rid format.Rid, id uint64, l format.NetLock, reply grantFunc) {

@@ -18,15 +18,16 @@ func (s *Server) CommitJointly(lt format.LogTrees, w *block.Writer, ready func()
 	if !l.mayReopen(lt.Rid) { // it has not greeted this server
 		return false
 	}
-	rotated := false
+	seq, rotated := lt.GetTransSeq, false
 	ok = s.store.CommitJointly(w, ready, func(h *store.Hold) error {
-		return l.record(h, lt.Rid, &lt, func() { rotated = true })
+		return l.recordOwn(h, lt.Rid, &lt, func() { rotated = true })
 	})
 	if ok && rotated { // done only now, since a rollback must not change the counter and the trigger
 		l.srchRotated()
 	}
 	if ok {
 		l.confirmReopen(lt.Rid)
+		l.onDurable(lt.Rid, seq)
 	}
 	return ok
 }

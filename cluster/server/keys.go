@@ -149,6 +149,11 @@ func (k *keyChanger) begin(r keyRequest, state clusterkey.State) error {
 // finish waits until all mounts use the new key, and then drops the previous one.
 func (k *keyChanger) finish(state clusterkey.State) error {
 	k.locked(func() { k.busy = state.Mode() })
+	if state.Mode() == clusterkey.TurningOff { // the original may come as soon as the key is off
+		if err := k.s.intents.unmark(); err != nil {
+			return err
+		}
+	}
 	var reversal keyRequest
 	unsupported, ok := k.spread(state, func(r keyRequest) bool {
 		_, applies := state.Begin(r.Op)

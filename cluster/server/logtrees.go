@@ -41,12 +41,15 @@ type logTrees struct {
 	askCommit    func(rid format.Rid) error // sends SYNC_LOG_TREES
 	reclaims     func() bool                // reports whether blocks of dead mounts will be free soon
 
+	onDurable func(rid format.Rid, seq uint64) // is called when the commit of a transaction is durable
+
 	laggards laggards
 
 	reopens sync.Map // the set of rids that greeted with format.NetGreetingReopen
 	early   sync.Map // maps a rid to its *earlyTrans
 
 	mounted     map[format.Rid]format.MountedClient
+	ended       map[format.Rid]bool // mounts whose records are being replayed, and which may not commit
 	quiesce     quiesce
 	forceRotate atomic.Bool // Options.ForceRotate has fired, and no search log was rotated since
 }
@@ -235,11 +238,21 @@ func (op *openTransReq) fill(h *store.Hold, lt *format.LogTrees) error {
 // commit records what a mount's transaction has written. Repeating it
 // does nothing. See doc/reference/protocol.md#commit_log_trees.
 func (l *logTrees) commit(ctx context.Context, rid format.Rid, lt *format.LogTrees) error {
-	err := l.store.Update(ctx, func(h *store.Hold) error { return l.record(h, rid, lt, l.srchRotated) })
+	seq := lt.GetTransSeq
+	err := l.store.Update(ctx, func(h *store.Hold) error { return l.recordOwn(h, rid, lt, l.srchRotated) })
 	if err == nil {
 		l.confirmReopen(rid)
+		l.onDurable(rid, seq)
 	}
 	return err
+}
+
+// recordOwn is record for the mount's own commit, which comes too late once a replay has begun.
+func (l *logTrees) recordOwn(h *store.Hold, rid format.Rid, lt *format.LogTrees, rotated func()) error {
+	if l.ended[rid] {
+		return notMounted(rid)
+	}
+	return l.record(h, rid, lt, rotated)
 }
 
 // record is the change that commit makes. It calls rotated if that rotates the search log.

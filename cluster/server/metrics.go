@@ -52,6 +52,8 @@ type counterTable[N any] struct {
 	ServerCommitQueue  N // handlers that waited for the end of one
 	ServerCommitWorker N // commits that were made, or failed
 
+	ServerReplayedRecords N // intent records of dead mounts
+
 	LogMergeStart       N
 	LogMergeComplete    N // log merges that ended
 	LogMergeNoFinalized N // transactions opened without a reason for a merge

@@ -119,6 +119,7 @@ func (s *Server) putMountedLocked(rid format.Rid, mc format.MountedClient) {
 
 func (s *Server) deleteMountedLocked(rid format.Rid) {
 	delete(s.mounted, rid)
+	delete(s.logs.ended, rid)
 	s.logs.reopens.Delete(rid)
 	s.logs.early.Delete(rid)
 	s.count.mounts.Store(int64(len(s.mounted)))

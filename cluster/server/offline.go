@@ -43,6 +43,58 @@ func (o *Offline) Commit(fn func(t *btree.Tx, super *format.Super) error) error 
 // The next commit makes it durable.
 func (o *Offline) NextSeq() uint64 { return o.store.NextSeq() }
 
+// Replayed is the result of the replay for one mount.
+type Replayed struct {
+	Rid           format.Rid
+	Records, Lost int // see [Replayer]
+	Err           error
+}
+
+// Replay commits the intent records of all mounts, which must be dead, and returns the mounts that
+// have any. It clears the mark unless that has failed for one of them. After an error only Close
+// may be called.
+func (o *Offline) Replay(data block.Device, replay Replayer) (list []Replayed, _ error) {
+	var trees []format.LogTrees
+	err := store.WalkLogTrees(o.store.Cache(), &o.store.Super().LogsRoot, func(lt *format.LogTrees) error {
+		trees = append(trees, *lt)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	hasFailed := false
+	for _, lt := range trees {
+		r := Replayed{Rid: lt.Rid}
+		r.Records, r.Lost, r.Err = replay(o.store.Cache(), data, &lt)
+		if r.Records > 0 {
+			if err := o.store.Commit(func(h *store.Hold) error { return o.commitFor(h, &lt) }); err != nil {
+				return list, err
+			}
+		}
+		if r != (Replayed{Rid: lt.Rid}) {
+			list = append(list, r)
+		}
+		hasFailed = hasFailed || r.Err != nil
+	}
+	if hasFailed {
+		return list, nil
+	}
+	return list, o.store.Commit(func(h *store.Hold) error {
+		h.Super().Marks = 0
+		return nil
+	})
+}
+
+// commitFor ends the open transaction of a dead mount.
+func (o *Offline) commitFor(h *store.Hold, lt *format.LogTrees) error {
+	if err := h.DirtyLogTrees(lt, true); err != nil {
+		return err
+	}
+	lt.CommitTransSeq = lt.GetTransSeq
+	o.store.RaiseSeq(lt.MaxItemSeq)
+	return h.StoreLogTrees(lt, nil)
+}
+
 // Close drops what was not committed.
 func (o *Offline) Close() { o.store.Close() }
 

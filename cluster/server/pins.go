@@ -94,6 +94,9 @@ func (s *Server) handlePin(ctx context.Context, rid format.Rid, _ uint64, req []
 }
 
 func (s *Server) takePin(ctx context.Context, p *store.Pin) messages.PinStatus {
+	if s.intents.publish(true) != nil {
+		return messages.PinUnknown
+	}
 	switch err := s.store.Pin(ctx, p); {
 	case err == nil:
 		return pinStatus(p)

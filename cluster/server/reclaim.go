@@ -104,6 +104,9 @@ func (s *Server) reclaim(ctx context.Context, rids ...format.Rid) error {
 	if s.o.SkipFinalize() {
 		open = rids[1:]
 	}
+	if err := s.intents.replay(ctx, rids); err != nil {
+		return err
+	}
 	err := s.store.UpdateUntil(ctx, func(h *store.Hold) (bool, error) { return s.reclaimLocked(h, open, rids) })
 	if err != nil {
 		return err
@@ -124,6 +127,9 @@ func (s *Server) takeBack(ctx context.Context, rids []format.Rid) error {
 	if len(rids) == 0 {
 		return nil
 	}
+	if err := s.intents.replay(ctx, rids); err != nil {
+		return err
+	}
 	err := s.store.UpdateUntil(ctx, func(h *store.Hold) (bool, error) { return s.takeBackLocked(h, rids, rids) })
 	for _, rid := range rids {
 		s.space.transactionOpened(rid, 0)
@@ -143,6 +149,7 @@ func (s *Server) reclaimLocked(h *store.Hold, open, rids []format.Rid) (done boo
 			return false, fmt.Errorf("server: mounted client %s: %w", text.Hex16(rid), err)
 		}
 		s.deleteMountedLocked(rid)
+		s.intents.forgetLocked(h, rid)
 	}
 	return true, nil
 }

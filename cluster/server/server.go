@@ -62,6 +62,7 @@ type Server struct {
 	logs    logTrees
 	late    lateMounts
 	keys    keyChanger
+	intents intentLogs
 	up      chan struct{} // closed when all loops run and rpc is set
 	rpc     *rpc.Server   // see net
 }
@@ -134,6 +135,7 @@ func newServer(o Options) *Server {
 	s.fileLocks.init()
 	s.opens.init(s)
 	s.late.init(s)
+	s.intents.init(s)
 	return s
 }
 
@@ -163,6 +165,7 @@ func (s *Server) initParts() {
 		store:    s.store, space: &s.space, merge: &s.merge, ctx: s.ctx, log: s.o.Log, rare: s.rare, mounted: s.mounted,
 		counters: s.o.Counters, mergeWait: s.o.MergeWait, mergeForced: s.o.ForceMerge, rotateForced: s.o.ForceRotate,
 		checkMounted: s.checkMountedLocked, askCommit: askCommit,
+		onDurable: s.intents.settle, ended: make(map[format.Rid]bool),
 		away: func(rid format.Rid) bool {
 			return s.members.state(rid) == membership.Returning || query(s.members, rid, (*membership.Table).Reclaiming)
 		},
@@ -207,6 +210,9 @@ func (s *Server) load() error {
 	}
 	s.store.Lock()
 	err := s.loadMountedLocked()
+	if err == nil {
+		err = s.intents.loadLocked()
+	}
 	s.store.Unlock()
 	if err != nil {
 		s.store.Close()
@@ -253,8 +259,8 @@ func (s *Server) serve() {
 	s.wg.Go(s.keys.changeLoop)
 	term := max(uint64(s.o.Term), 1) // in a greeting 0 stands for no server
 	s.rpc = rpc.NewServer(rpc.ServerOptions{
-		Listener: s.o.Listener, Fsid: s.o.Super.Hdr.Fsid, FmtVers: s.o.Super.FmtVers, Term: term,
-		Handle: s.table(), OnGreeting: s.greet, OnAttach: s.attach, OnFail: s.fail,
+		Listener: s.o.Listener, Fsid: s.o.Super.Hdr.Fsid, FmtVers: uint64(s.o.Super.FmtVers), Term: term,
+		Handle: s.table(), OnGreeting: s.greet, OnAttach: s.attach, OnFail: s.fail, OnFlags: s.intents.greeted,
 		OnLink: s.linkChanged, OnLost: s.reconnectExpired, OnBack: s.responded, Keys: s.o.Keys,
 		ReconnectWindow: s.o.ReconnectWindow, KeepaliveTimeout: s.o.KeepaliveTimeout, Log: s.o.Log,
 	})
@@ -274,6 +280,8 @@ var errStopped = store.ErrStopped
 // committed is called after each commit.
 func (s *Server) committed(err error) {
 	switch {
+	case errors.Is(err, quorum.ErrSuperseded): // the device may have found that out before the store
+		s.fail(err)
 	case !deviceFailed(err):
 		s.failing = time.Time{}
 	case s.failing.IsZero():

@@ -36,7 +36,7 @@ func TestTCP(t *testing.T) {
 	var dialer net.Dialer
 	var recovers atomic.Int64
 	c := rpc.NewClient(rpc.ClientOptions{
-		Fsid: v.super.Hdr.Fsid, FmtVers: v.super.FmtVers, Rid: 42, Quorum: true,
+		Fsid: v.super.Hdr.Fsid, FmtVers: uint64(v.super.FmtVers), Rid: 42, Quorum: true,
 		Dial: func(ctx context.Context) (net.Conn, error) {
 			return dialer.DialContext(ctx, "tcp4", addr.Load().(string))
 		},

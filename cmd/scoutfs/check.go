@@ -56,16 +56,11 @@ func (a *checkArgs) unused() mkfs.Proof {
 	return mkfs.ByVolume
 }
 
-func newCheckCommand() *cobra.Command {
-	a := &checkArgs{}
-	c := &cobra.Command{
-		Use: "check [--json] [-q] [-v] [--no-progress] [--repair|--salvage [--yes [--dead] " +
-			"[--data-super] [--older-super]]] META DATA",
-		Short: "check and repair an unmounted volume",
-		Long: `Read all metadata of the volume on META and DATA and print violations of the format, one
+const checkHelp = `Read all metadata of the volume on META and DATA and print violations of the format, one
 line for each finding. Nothing is written. The command refuses a volume that is mounted
 on any host. After a crash it watches the devices for some seconds to find that out. A
-bar shows the progress, the rate, and the time left.
+bar shows the progress, the rate, and the time left. The check includes what dead mounts
+have synced to their intent logs, and a repair or a salvage commits that first.
 
 With --repair the command also prints the repairs that it would make, and what to do about
 the other findings. It writes only with --yes. It repairs only damage with a single
@@ -107,7 +102,15 @@ Exit codes:
    8  the check or the repair could not be made, because a device cannot be read
       or written, or is in use
   16  wrong arguments
-After a repair, the exit code describes the repaired volume.`,
+After a repair, the exit code describes the repaired volume.`
+
+func newCheckCommand() *cobra.Command {
+	a := &checkArgs{}
+	c := &cobra.Command{
+		Use: "check [--json] [-q] [-v] [--no-progress] [--repair|--salvage [--yes [--dead] " +
+			"[--data-super] [--older-super]]] META DATA",
+		Short:      "check and repair an unmounted volume",
+		Long:       checkHelp,
 		SuggestFor: []string{"fsck", "repair", "salvage"},
 		Example: `  scoutfs check /dev/vg/meta /dev/vg/data
   scoutfs check --repair --yes /dev/vg/meta /dev/vg/data
@@ -164,6 +167,9 @@ func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
 		if w := c.ErrOrStderr(); !a.quiet && !a.noProgress && !a.json && isTerminal(w) {
 			v.bar = &checkBar{w: w}
 		}
+		if !a.quiet {
+			v.notes = a.notes
+		}
 		r, err := v.run(ctx, a)
 		if err != nil {
 			return &exitError{check.ExitFailure, interrupted(ctx, err)}
@@ -185,6 +191,10 @@ func runCheck(c *cobra.Command, args []string, a *checkArgs) error {
 type checkedVolume struct {
 	meta, data *block.File
 	bar        *checkBar // nil: no progress is shown
+
+	mayReplay bool      // the command may write, and no mount can
+	notes     io.Writer // gets the lines about intent records
+	noted     []string
 }
 
 // withVolume opens a volume, calls fn, and closes it. The context of fn ends on signals.
@@ -203,16 +213,24 @@ func withVolume(ctx context.Context, metaPath, dataPath string, fn func(context.
 	if err := stamp.CheckIdle(ctx, meta, data); err != nil {
 		return &exitError{check.ExitFailure, interrupted(ctx, err)}
 	}
-	return fn(ctx, &checkedVolume{meta: meta, data: data})
+	return fn(ctx, &checkedVolume{meta: meta, data: data, notes: io.Discard})
 }
 
 func (v *checkedVolume) check(ctx context.Context) (*check.Report, error) {
+	meta, findings := v.replayed()
 	o := check.Options{}
 	if v.bar != nil {
 		o.Progress = v.bar.show
 		defer v.bar.end()
 	}
-	return check.Run(ctx, v.meta, v.data, o)
+	r, err := check.Run(ctx, meta, v.data, o)
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range findings {
+		addFinding(r, f)
+	}
+	return r, nil
 }
 
 // run checks the volume, repairs it if that was requested, and returns the last report.
@@ -244,6 +262,7 @@ func (v *checkedVolume) checkAndRepair(ctx context.Context, a *checkArgs) (*chec
 		return nil, err
 	}
 	stale := v.staleCopy()
+	v.mayReplay = a.yes && !pending && stale == nil && a.unused().Check(v.meta) == nil
 	if stale != nil && (a.repair || a.salvage) { // no repair helps, and the others must not depend on it
 		fmt.Fprintln(a.log, text.SafeLine(fmt.Sprint(*stale)))
 		stale = nil
@@ -253,7 +272,7 @@ func (v *checkedVolume) checkAndRepair(ctx context.Context, a *checkArgs) (*chec
 	}
 	r, err := v.check(ctx)
 	if err == nil && stale != nil {
-		addWarning(r, *stale)
+		addFinding(r, *stale)
 	}
 	if err == nil {
 		err = a.findings(r)
@@ -282,13 +301,17 @@ func (v *checkedVolume) staleCopy() *check.Finding {
 	return nil
 }
 
-// addWarning makes f the first warning of a report.
-func addWarning(r *check.Report, f check.Finding) {
+// addFinding makes f the first error or the first warning of a report.
+func addFinding(r *check.Report, f check.Finding) {
 	at, _ := slices.BinarySearchFunc(r.Findings, f, func(a, b check.Finding) int {
 		return cmp.Compare(a.Severity, b.Severity)
 	})
 	r.Findings = slices.Insert(r.Findings, at, f)
-	r.Counts.Warnings++
+	if f.Severity == check.Error {
+		r.Counts.Errors++
+	} else {
+		r.Counts.Warnings++
+	}
 	r.ByRule[f.Rule]++
 }
 

@@ -185,6 +185,6 @@ func volumeJSON(metaPath, dataPath string, s *format.Super) any {
 		Config     uint64     `json:"quorum_config_version"`
 		Slots      []slotJSON `json:"quorum_slots"`
 		MaxMounts  uint64     `json:"max_mounts"`
-	}{metaPath, dataPath, fmt.Sprintf("%x", s.Hdr.Fsid), format.UUIDString(s.UUID), s.FmtVers, s.TotalMetaBlocks,
-		s.TotalDataBlocks, s.Quorum.Version, slotsJSON(&s.Quorum), mkfs.MaxMounts(s)}
+	}{metaPath, dataPath, fmt.Sprintf("%x", s.Hdr.Fsid), format.UUIDString(s.UUID), uint64(s.FmtVers),
+		s.TotalMetaBlocks, s.TotalDataBlocks, s.Quorum.Version, slotsJSON(&s.Quorum), mkfs.MaxMounts(s)}
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,7 +120,14 @@ func (v *checkedVolume) salvage(ctx context.Context, a *checkArgs) (*check.Repor
 	if v.bar != nil {
 		c.Progress, c.Quiet = func(blocks uint64) { v.bar.show(blocks, 0) }, v.bar.end
 	}
-	r, err := c.Run(ctx, v.meta, v.data)
+	meta, findings := v.replayed()
+	if a.yes && meta != v.meta {
+		return nil, cmp.Or(hintDead(a.unused().Check(v.meta)), errStaleRecords)
+	}
+	for _, f := range findings {
+		v.noteOnce(f.String())
+	}
+	r, err := c.Run(ctx, meta, v.data)
 	if r == nil || err != nil {
 		return nil, err
 	}

@@ -10,7 +10,7 @@
 // A job is a session, since a script keeps its session for all its commands. It would lose
 // something while
 //
-//   - the open transaction has one of its changes,
+//   - one of its changes is not durable,
 //   - it has a file lock, or
 //   - it has a file open with O_RDWR, because stores to a mapping send no request.
 //

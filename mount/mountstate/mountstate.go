@@ -44,6 +44,7 @@ type MountOptions struct {
 	MetricsOwners          bool   // the metrics have series for single users, groups and projects
 	NoHostChanges          bool   // the daemon changes no sysctl or module parameter, not even for a moment
 	NoIdleSched            bool   // the daemon never takes the scheduling policy SCHED_IDLE
+	NoIntentLog            bool   // each fsync is a commit
 	NoNFSSync              bool   // changes by the NFS server are not committed before their replies
 	Export                 bool   // the mount serves a file server
 	NoPageCache            bool   // reads and writes bypass the kernel's page cache

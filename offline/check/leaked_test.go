@@ -21,7 +21,8 @@ func (v *vol) leak(change func(in *format.Inode), more itemMap) {
 	v.t.Helper()
 	in := format.Inode{MetaSeq: 50, DataSeq: 50, NextReaddirPos: 2, Version: 7, Nlink: 1, Mode: 0o040777}
 	change(&in)
-	items := itemMap{format.KeyInode(leakIno): bytes.Clone(format.Bytes(&in)[:format.InodeSize(v.super().FmtVers)])}
+	size := format.InodeSize(uint64(v.super().FmtVers))
+	items := itemMap{format.KeyInode(leakIno): bytes.Clone(format.Bytes(&in)[:size])}
 	maps.Copy(items, more)
 	v.setFS(items)
 }

@@ -45,7 +45,7 @@ func (c *checker) checkSupers() (ok bool, err error) {
 	if !c.exact && c.coverage == nil {
 		c.coverage = newCoverage(uint64(format.FirstDataBlkno), c.dataEnd, c.o.maxOpenEdges)
 	}
-	c.report.Fsid, c.report.FmtVers = meta.Hdr.Fsid, meta.FmtVers
+	c.report.Fsid, c.report.FmtVers = meta.Hdr.Fsid, uint64(meta.FmtVers)
 	c.checkSizes(meta)
 	if data != nil {
 		c.compareSupers(meta, data)
@@ -76,8 +76,8 @@ func (c *checker) readSuper(d block.Device, what string) (*format.Super, error) 
 			return nil, nil
 		}
 	}
-	if s.FmtVers > format.MaxVersion { // the volume of a newer program, which has other rules
-		return nil, block.UnknownVersion(what, d, s.FmtVers)
+	if s.IsNewer() { // the volume of a newer program, which has other rules
+		return nil, block.UnknownVersion(what, d, s.MarkedVersion())
 	}
 	if s.FmtVers < format.MinVersion {
 		c.err(1, p, "format version %d is not in 1 to 2", s.FmtVers)

@@ -346,7 +346,7 @@ func (w *walker) checkShapes(n *node, p *problems) {
 		if n.value(it) == nil {
 			continue
 		}
-		if rule, why := w.t.kind.wrong(it, w.c.super.FmtVers); why != "" {
+		if rule, why := w.t.kind.wrong(it, uint64(w.c.super.FmtVers)); why != "" {
 			p.add(rule, &it.Key, "%s", why)
 		}
 		seqs = seqs || it.Seq != 0 && !w.t.kind.forest()

@@ -67,6 +67,10 @@ func (f *finder) remains(guesses []*format.Super) *format.Super {
 	}
 	s, _ := load(f.state.Primary)
 	s.Hdr, s.ID, s.Flags = f.data.Hdr, 0, format.SuperFlagMeta
+	isMarkLost := s.FmtVers != f.data.FmtVers || s.IsNewer()
+	if isMarkLost { // a replay finds out whether dead mounts have records
+		s.Marks = format.MarkIntents * uint32(min(s.MountedClients.Height, 1))
+	}
 	s.FmtVers, s.UUID = f.data.FmtVers, f.data.UUID
 	b := f.usedPart()
 	copy(b, format.Bytes(&s))

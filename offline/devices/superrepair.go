@@ -126,7 +126,7 @@ func PlanSupers(ctx context.Context, meta, data block.Device) (*SuperPlan, error
 	if p.meta != nil {
 		m = *p.meta
 	}
-	if !m.IsMeta() || !sameVolume(&m, &d) || m.FmtVers > format.MaxVersion {
+	if !m.IsMeta() || !sameVolume(&m, &d) || m.IsNewer() {
 		return p, nil
 	}
 	f.planAround(p, &m)

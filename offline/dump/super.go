@@ -32,6 +32,9 @@ func (p *printer) printSuper() {
 	p.f("super blkno %d\n", format.SuperBlkno)
 	p.header(&s.Hdr)
 	p.f("  fmt_vers %d uuid %s\n", s.FmtVers, format.UUIDString(s.UUID))
+	if s.Marks != 0 {
+		p.f("  marks: 0x%08x\n", s.Marks)
+	}
 	p.f("  flags: 0x%016x\n", s.Flags)
 	p.f("  next_ino %d inode_count %d seq %d\n", s.NextIno, s.InodeCount, s.Seq)
 	p.f("  total_meta_blocks %d total_data_blocks %d\n", s.TotalMetaBlocks, s.TotalDataBlocks)

@@ -28,10 +28,10 @@ func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, chang
 	if err != nil {
 		return nil, false, err
 	}
-	if s.FmtVers == vers && onData.FmtVers == vers {
+	if uint64(s.FmtVers) == vers && uint64(onData.FmtVers) == vers {
 		return s, false, nil
 	}
-	if have := max(s.FmtVers, onData.FmtVers); have > vers {
+	if have := uint64(max(s.FmtVers, onData.FmtVers)); have > vers {
 		return nil, false, fail(meta, syscall.EPERM, "the volume has format version %d, which cannot be lowered to %d",
 			have, vers)
 	}
@@ -46,7 +46,7 @@ func ChangeVersion(meta, data block.Device, vers uint64) (s *format.Super, chang
 	}
 	supers := []*format.Super{s, onData}
 	for i, d := range []block.Device{meta, data} {
-		supers[i].FmtVers, supers[i].Hdr.Seq = vers, 1
+		supers[i].FmtVers, supers[i].Hdr.Seq = uint32(vers), 1
 		if err := block.WriteSuper(d, supers[i]); err != nil {
 			return nil, false, fail(nil, err, "the devices may have different format versions now, run this again")
 		}

@@ -43,7 +43,7 @@ func newSuper(meta, data block.Device, o *Options) (*format.Super, error) {
 	}
 	s := &format.Super{
 		Hdr:             format.BlockHeader{Magic: format.MagicSuper, Fsid: o.Fsid, Seq: 1, Blkno: format.SuperBlkno},
-		FmtVers:         o.Version,
+		FmtVers:         uint32(o.Version),
 		Flags:           format.SuperFlagMeta,
 		UUID:            o.UUID,
 		Seq:             1,

@@ -34,7 +34,7 @@ func writeBlocks(meta block.Device, s *format.Super, now time.Time) error {
 		blkno format.Blkno
 		fill  func(b []byte)
 	}{
-		{fsRootBlkno, func(b []byte) { fillFSRoot(b, s.FmtVers, now) }},
+		{fsRootBlkno, func(b []byte) { fillFSRoot(b, uint64(s.FmtVers), now) }},
 		{availBlkno, fillAvail},
 		{dataAllocBlkno, func(b []byte) { fillExtent(b, format.FirstDataBlkno, s.DataAlloc.TotalLen) }},
 		{metaAllocBlkno, func(b []byte) { fillExtent(b, metaFree, s.MetaAlloc[0].TotalLen) }},

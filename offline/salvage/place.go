@@ -315,7 +315,7 @@ func (r *rebuild) addFragments() error {
 }
 
 func (r *rebuild) newFile(mode uint32) *patient {
-	p := &patient{ino: r.nextIno, inodeLen: format.InodeSize(r.super.FmtVers), isChanged: true}
+	p := &patient{ino: r.nextIno, inodeLen: format.InodeSize(uint64(r.super.FmtVers)), isChanged: true}
 	p.in = format.Inode{
 		Mode: mode, DataSeq: r.seq, DataVersion: 1, NextReaddirPos: format.FirstReaddirPos,
 		Atime: r.now, Ctime: r.now, Mtime: r.now, Crtime: r.now,

@@ -275,7 +275,7 @@ func (r *rebuild) restoreData(p *patient) {
 func (r *rebuild) settleAttributes(p *patient, kind uint32, hadInode bool) {
 	e, shown := p.record, r.remains.files[p.ino]
 	if !hadInode {
-		p.inodeLen, p.isChanged = format.InodeSize(r.super.FmtVers), true
+		p.inodeLen, p.isChanged = format.InodeSize(uint64(r.super.FmtVers)), true
 		p.in.Mode, p.in.NextReaddirPos = kind|0o700, format.FirstReaddirPos
 		p.in.Atime, p.in.Ctime, p.in.Mtime, p.in.Crtime = r.now, r.now, r.now, r.now
 	}

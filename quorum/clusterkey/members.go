@@ -15,13 +15,16 @@ import (
 
 // A member that supports keys marks its quorum block, in the padding that ends its BEGIN event. The
 // mark depends on the write number and the rid of that event, so it is void once another program
-// has recorded BEGIN.
+// has recorded BEGIN. The padding of the next event says in the same way that the member can replay
+// intent records.
 const (
-	beginOff = 40
-	markOff  = beginOff + 36
+	beginOff   = 40
+	markOff    = beginOff + 36
+	replaysOff = markOff + 40
 
-	markPlain = 0x66664f6d
-	markKeyed = 0x79654b6d
+	markPlain   = 0x66664f6d
+	markKeyed   = 0x79654b6d
+	markReplays = 0x676f4c6d
 )
 
 func markBase(quorumBlock []byte) uint32 { return format.CRC32C(quorumBlock[beginOff:][:16]) }
@@ -36,13 +39,16 @@ func (r *Ring) Mark(quorumBlock []byte) {
 		mark = markKeyed
 	}
 	binary.LittleEndian.PutUint32(quorumBlock[markOff:], mark^markBase(quorumBlock))
+	binary.LittleEndian.PutUint32(quorumBlock[replaysOff:], markReplays^markBase(quorumBlock))
 }
 
 // Member is the last mount of a quorum slot.
 type Member struct {
 	Slot int
 	Addr netip.AddrPort
-	Rid  format.Rid
+	Rid  format.Rid // 0 if the slot was never used
+
+	Replays bool // its program can replay intent records
 
 	inUse, knowsKeys, usedKey bool
 	elected                   format.Term
@@ -68,6 +74,7 @@ func (b Blocks) Members(cfg *format.QuorumConfig) (list []Member) {
 			Slot: slot, Addr: cfg.Slots[slot].AddrPort(), Rid: qb.Events[format.QuorumBegin].Rid,
 			inUse: qb.InUse(), knowsKeys: mark == markPlain || mark == markKeyed, usedKey: mark == markKeyed,
 			elected: qb.Events[format.QuorumElect].Term,
+			Replays: binary.LittleEndian.Uint32(buf[replaysOff:])^markBase(buf) == markReplays,
 		})
 	}
 	return list

@@ -164,7 +164,7 @@ func TestSambaKeepsResourceForksOnline(t *testing.T) {
 		photo after; says 'AFP_Resource.* 5000 bytes' smb browse 'allinfo after'`)
 }
 
-func TestSambaCommitsOfSmallFiles(t *testing.T) {
+func TestSambaCostOfSmallFiles(t *testing.T) {
 	a := newSambaHost(t)
 	files := testenv.Size(200, 20)
 	startSamba(a)
@@ -174,12 +174,13 @@ func TestSambaCommitsOfSmallFiles(t *testing.T) {
 		NoError(t, "count the daemon's writes", err)
 		return n
 	}
-	commitsBefore, writtenBefore := a.Counter("txn_commits"), written()
+	syncs := func() int { return a.Counter("txn_records") + a.Counter("txn_commits") }
+	syncsBefore, bytesBefore, writtenBefore := syncs(), a.Counter("txn_record_bytes"), written()
 	a.Do(smbShorthands + "smb archive 'lcd ../small; prompt; mput *'")
-	commits := a.Counter("txn_commits") - commitsBefore
-	t.Logf("%d files cost %d commits, and %d KiB of writes each", files, commits, (written()-writtenBefore)/files>>10)
-	if commits < 2*files || commits >= 3*files { // the periodic commits count too
-		t.Error("want two commits for each file")
+	n, recorded := syncs()-syncsBefore, (a.Counter("txn_record_bytes")-bytesBefore)/files>>10
+	t.Logf("%d files cost %d syncs, and %d KiB of writes each", files, n, (written()-writtenBefore)/files>>10)
+	if n < 2*files || n >= 3*files || recorded == 0 || recorded > 12 { // the commits of each second count too
+		t.Errorf("want two records of 12 KiB in all for each file, not %d KiB", recorded)
 	}
 	a.Do("diff -r ../small share")
 }

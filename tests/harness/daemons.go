@@ -159,3 +159,18 @@ func isStopped(pid int) bool {
 	}
 	return len(threads) > 0
 }
+
+// KillWithRecords runs a script whose last change is synced, and kills the daemon before it commits
+// that. On a slow host that takes several tries, so the script must be repeatable.
+func (v *Volume) KillWithRecords(script string) {
+	v.T.Helper()
+	for range 10 {
+		v.Sh("touch .; sync .; " + script)
+		v.Kill()
+		if strings.Contains(v.Must("check", v.Meta, v.Data), "which the next mount replays") {
+			return
+		}
+		v.Mount()
+	}
+	v.T.Fatal("the killed daemon has left no intent records")
+}

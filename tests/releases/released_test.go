@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -202,16 +201,13 @@ func testReleasedVolume(t *testing.T, name string) {
 	v.Check()
 	m := s.Manifest(t)
 
-	// The killed mounts ran on another host, so an administrator has to confirm their death.
-	registry := v.Beside("registry")
-	v.Flags = []string{"--registry-dir=" + registry}
-	fsid := regexp.MustCompile(`fsid ([0-9a-f]+)`).FindStringSubmatch(v.Must("print", v.Meta))[1]
-	NoError(t, "mkdir", os.MkdirAll(fmt.Sprintf("%s/%016s", registry, fsid), 0o755))
+	var killed []string
 	for _, line := range m["#rid"] {
 		if rid, ok := strings.CutPrefix(line, name+" "); ok {
-			v.Must("fence", "--registry-dir="+registry, "--confirm", rid)
+			killed = append(killed, rid)
 		}
 	}
+	confirmDeaths(v, killed...)
 	v.Mount()
 	expectTree(v, v.Mnt, m[name])
 	expectAnswers(v, m["cmd-"+name])

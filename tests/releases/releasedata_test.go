@@ -33,6 +33,8 @@ func TestWriteReleaseData(t *testing.T) {
 	}{
 		{"write the volume", writeReleaseVolume},
 		{"write the tapes", writeReleaseTapes},
+		{"write the crashed volume", writeCrashedVolume},
+		{"replay", replayStored},
 		{"recall", recallReleased},
 		{"undelete", undeleteReleased},
 		{"restore", restoreReleased},

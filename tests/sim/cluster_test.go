@@ -38,6 +38,8 @@ type cluster struct {
 	hosts []*host
 	files ledger
 
+	synced *sync.Map // see host.serve; nil: no host does that
+
 	slow  atomic.Bool  // little workload
 	quiet atomic.Bool  // none
 	busy  atomic.Int64 // hosts whose workers have not ended
@@ -53,6 +55,9 @@ type cluster struct {
 	writer *opener
 	supers int // writes of it
 
+	isMarked    atomic.Bool   // the super block that was written last has the mark
+	records     atomic.Int64  // writes of intent records
+	replayed    atomic.Uint64 // intent records
 	ops         atomic.Int64  // on the disks
 	merges      atomic.Uint64 // of log trees
 	compactions atomic.Uint64 // pieces of those of search files
@@ -99,6 +104,8 @@ type process struct {
 	cancel context.CancelFunc
 
 	stopping chan struct{} // closed when the host shuts down
+
+	isUpgrading atomic.Bool
 
 	settled atomic.Bool // the ledger has what earlier mounts of the host have left
 }
@@ -254,6 +261,7 @@ func (h *host) use(p *process, m *mount.Mount, rng *rand.Rand) {
 	}
 	defer func() {
 		counters := m.Counters()
+		h.c.replayed.Add(counters["server_replayed_records"])
 		h.c.merges.Add(counters["log_merge_complete"])
 		h.c.compactions.Add(counters["srch_compact_flush"])
 	}()
@@ -261,6 +269,11 @@ func (h *host) use(p *process, m *mount.Mount, rng *rand.Rand) {
 	go func() {
 		defer close(done)
 		defer h.c.busy.Add(-1)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		if h.c.synced != nil {
+			wg.Go(func() { h.serve(p, m.Volume()) })
+		}
 		h.work(p, m.Volume(), rng)
 	}()
 	select {

@@ -30,14 +30,16 @@ var columns = [...]string{
 // upTo is a count that depends on the order in which goroutines run.
 func upTo(n int64) int64 { return -n }
 
-// costs has the common calls. A change that makes one of them more expensive has to change a number
-// here. TestRequests in package tests has their FUSE requests. One data write of each commit is the
-// far spare of the super block, for which nothing waits.
-var costs = []struct {
+type costRow struct {
 	want cost
 	what string
 	call func(p *pair, i int)
-}{
+}
+
+// costs has the common calls. A change that makes one of them more expensive has to change a number
+// here. TestRequests in package tests has their FUSE requests. One data write of each commit is the
+// far spare of the super block, for which nothing waits.
+var costs = []costRow{
 	// messages; metadata reads, writes, flushes; data reads, writes, flushes; allocations
 	{cost{0, 0, 0, 0, 0, 0, 0, 0}, "ls -l of 100 files", (*pair).list},
 	{cost{0, 0, 0, 0, 0, 0, 0, 0}, "create", (*pair).create},
@@ -55,12 +57,25 @@ var costs = []struct {
 	{cost{0, 0, upTo(28), 4, 0, upTo(102), 2, upTo(200)}, "100 appends and fsyncs at once", (*pair).crowd},
 }
 
+// loggedCosts has those that differ on a volume with a cluster key, whose mounts have intent logs.
+var loggedCosts = []costRow{
+	{cost{0, 0, 0, 0, 0, 0, 0, 0}, "a file of tar -x", (*pair).extract},
+	{cost{0, 0, 1, 1, 0, 0, 0, 2}, "append and fsync on the leader", (*pair).leaderSync},
+	{cost{0, 0, 1, 1, 0, 0, 0, 2}, "append and fsync elsewhere", (*pair).otherSync},
+	{cost{0, 0, 1, 1, 0, 0, 0, 2}, "a small file behind a file server", (*pair).serve},
+}
+
 func TestCounts(t *testing.T) {
+	t.Run("commits", func(t *testing.T) { testCounts(t, costs, false) })
+	t.Run("records", func(t *testing.T) { testCounts(t, loggedCosts, true) })
+}
+
+func testCounts(t *testing.T, rows []costRow, hasKey bool) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // each processor has pools of its own
 	defer func(rate int) { runtime.MemProfileRate = rate }(runtime.MemProfileRate)
 	synctest.Test(t, func(t *testing.T) {
-		p := newPair(t)
-		for _, row := range costs {
+		p := newPairWith(t, hasKey)
+		for _, row := range rows {
 			for i, got := range p.least(row.call) {
 				switch want := row.want[i]; {
 				case i == len(columns)-1 && invariants.Enabled: // checks allocate, and pools drop entries
@@ -82,6 +97,8 @@ func (p *pair) stat(i int)     { p.leader.stat(p.leader.files[i]) }
 func (p *pair) idleSync(int)   { p.leader.ok(p.leader.Fsync(root, p.leader.dir)) }
 func (p *pair) leaderSync(int) { p.leader.appendSync(p.leader.files[0]) }
 func (p *pair) otherSync(int)  { p.other.appendSync(p.other.files[0]) }
+
+func (p *pair) serve(i int) { p.other.appendSync(p.other.create(p.names[i])) }
 
 func (p *pair) read(i int) {
 	_, err := p.leader.Read(root, p.leader.files[i], 0, p.leader.page)
@@ -225,8 +242,14 @@ type user struct {
 	page  []byte
 }
 
-func newPair(t *testing.T) *pair {
+func newPair(t *testing.T) *pair { return newPairWith(t, false) }
+
+// newPairWith is newPair for a volume that may have a cluster key, and so intent logs.
+func newPairWith(t *testing.T, hasKey bool) *pair {
 	c := newCluster(t, 1, 1, 1)
+	if hasKey {
+		c.addKey()
+	}
 	return &pair{
 		c: c, leader: newUser(t, c.hosts[0]), other: newUser(t, c.hosts[1]), names: strings.Fields("a b c d e f g h i"),
 		stacks: make(map[[32]uintptr]bool),

@@ -315,10 +315,17 @@ func recoverFrom(t *testing.T, h *history, img [2]*simdisk.Disk, what string, cu
 // find looks for the state that the volume is in, and returns how many inodes that has.
 func (h *history) find(t *testing.T, n *node, what string, cut int) (inodes int) {
 	t.Helper()
+	inodes, err := h.match(n, cut)
+	if err != nil {
+		t.Errorf("%s: %v", what, err)
+	}
+	return inodes
+}
+
+func (h *history) match(n *node, cut int) (inodes int, _ error) {
 	got, err := readVolume(n.v())
 	if err != nil {
-		t.Errorf("%s: read everything: %v", what, err)
-		return 0
+		return 0, fmt.Errorf("read everything: %w", err)
 	}
 	if h.ignoresTimes {
 		got = withoutTimes(got)
@@ -328,15 +335,14 @@ func (h *history) find(t *testing.T, n *node, what string, cut int) (inodes int)
 	for k := last; k >= first; k-- {
 		d := compare(got, h.states, k, last)
 		if d == "" || k > first && h.isWithin(got, k, last) {
-			return len(got)
+			return len(got), nil
 		}
 		if k == last || k == first {
 			diffs += fmt.Sprintf("\n  not as after operation %d: %s", k, d)
 		}
 	}
-	t.Errorf("%s: the volume is in no state between operations %d, which was synced, and %d:%s\noperations:\n  %s",
-		what, first, last, diffs, h.trace.last(last))
-	return len(got)
+	return len(got), fmt.Errorf("the volume is in no state between operations %d, which was synced, and %d:%s\n"+
+		"operations:\n  %s", first, last, diffs, h.trace.last(last))
 }
 
 // isWithin reports whether a volume is as between two calls of operation k.

@@ -107,6 +107,9 @@ func (o *opener) one(op []block.Op) error {
 		return op[0].Err
 	}
 	err := o.watched(op)
+	if err == nil && op[0].Write && o.s.super != nil {
+		o.p.h.c.noteWrite(&op[0])
+	}
 	if err == nil && unheard {
 		op[0].Err = block.OpError(o.Name(), &op[0], simdisk.ErrInjected)
 		err = op[0].Err

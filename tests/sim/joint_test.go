@@ -62,9 +62,9 @@ func TestDataHangsInJointCommit(t *testing.T) {
 	})
 }
 
-// TestOrderOfFsync: all that an fsync writes is flushed before its super block is written, in joint
-// commits and in others. The short form of TestPowerCut rarely cuts at that moment.
-func TestOrderOfFsync(t *testing.T) {
+// TestOrderOfCommit: all that a commit writes is flushed before its super block is written, in
+// joint commits and in others. The short form of TestPowerCut rarely cuts at that moment.
+func TestOrderOfCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tape, d := record(newDisksOf(t, largeMeta, dataSize))
 		n, err := startNode(t, d, rand.New(rand.NewPCG(1, 1)))
@@ -77,7 +77,8 @@ func TestOrderOfFsync(t *testing.T) {
 		for i := range flushes {
 			synctest.Wait()
 			from := tape.pos()
-			u.appendSync(ino)
+			u.append(ino)
+			u.ok(u.Commit(root))
 			synctest.Wait()
 			unflushed := [2]bool{dataDisk: true}
 			for _, e := range tape.events[from:] {
@@ -87,7 +88,7 @@ func TestOrderOfFsync(t *testing.T) {
 				if e.disk == metaDisk && e.flush {
 					flushes[i]++
 				} else if e.disk == metaDisk && e.off == block.SuperOff && unflushed != [2]bool{} {
-					t.Errorf("fsync %d: writes to metadata and data are not flushed before the super block: %v",
+					t.Errorf("commit %d: writes to metadata and data are not flushed before the super block: %v",
 						i, unflushed)
 				}
 				unflushed[e.disk] = !e.flush

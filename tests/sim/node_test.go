@@ -139,7 +139,7 @@ func startServer(t testing.TB, d disks, rng *rand.Rand) (*node, error) {
 		Suspects: func() ([]quorum.Suspect, bool, error) { return nil, false, nil }, Log: n.log,
 		Fences:   server.NewFenceTable(server.FenceOptions{Proof: n.dead}),
 		Counters: &n.count, ForceMerge: func() bool { return n.merge.Swap(false) },
-		ForceRotate: func() bool { return true },
+		ForceRotate: func() bool { return true }, Replay: txn.Replay,
 	})
 	return n, err
 }

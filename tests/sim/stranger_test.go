@@ -36,7 +36,7 @@ func (c *cluster) keylessClient(h *simnet.Host) *rpc.Client {
 	_, super := c.keyBlocks()
 	addr := c.leader().h.slotAddr()
 	return rpc.NewClient(rpc.ClientOptions{
-		Fsid: super.Hdr.Fsid, FmtVers: super.FmtVers, Rid: 0x77,
+		Fsid: super.Hdr.Fsid, FmtVers: uint64(super.FmtVers), Rid: 0x77,
 		Dial: func(ctx context.Context) (net.Conn, error) { return h.Dial(ctx, addr) },
 		Handle: rpc.Handlers(rpc.MountOpenInoMap.Serve(
 			func(_ uint64, a format.NetOpenInoMapArgs, reply func(format.NetOpenInoMap, error)) {
@@ -128,7 +128,7 @@ func TestStrangerAsServer(t *testing.T) {
 		go func() {
 			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 				h := format.NetHeader{Seq: 1, ID: 1, DataLen: 40, Flags: format.NetFlagResponse}
-				g := format.NetGreeting{Fsid: super.Hdr.Fsid, FmtVers: super.FmtVers, ServerTerm: 1000}
+				g := format.NetGreeting{Fsid: super.Hdr.Fsid, FmtVers: uint64(super.FmtVers), ServerTerm: 1000}
 				_, _ = conn.Write(append(format.Bytes(&h), format.Bytes(&g)...))
 				_, _ = io.Copy(io.Discard, conn)
 				_ = conn.Close()

@@ -114,7 +114,7 @@ func (p *player) seek(n int) {
 			p.pending[e.disk] = append(p.pending[e.disk], piece{
 				num: (e.off + int64(at)) / sectorSize, data: e.data[at:][:sectorSize],
 				// The format relies on single 4 KiB blocks of metadata.
-				atomic: e.disk == metaDisk && len(e.data) == sectorSize,
+				atomic: e.disk == metaDisk && len(e.data) == sectorSize && !e.isRecord(),
 			})
 		}
 	}

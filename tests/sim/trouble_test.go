@@ -170,6 +170,7 @@ var troubles = []struct {
 		}
 		h.links(bad, bad, last)
 	}},
+	{2, false, func(_ *cluster, h *host, last time.Duration, _ *rand.Rand) { h.upgrade(last / 8) }},
 }
 
 // trouble makes something go wrong. Without the campaign that is only the network, for less
@@ -343,6 +344,10 @@ func runCluster(t *testing.T, seed uint64, length time.Duration, beside ...func(
 	rng := rand.New(rand.NewPCG(seed, 11))
 	c := newCluster(t, seed, 3, rng.IntN(2))
 	c.kinds, c.files.padded = rng.Uint32(), len(beside) == 0
+	if len(beside) == 0 && seed%4 != 0 { // with a key, the syncs write intent records
+		c.addKey()
+		c.synced = new(sync.Map)
+	}
 	pause := 5 << rng.IntN(5) // between troubles, in steps of about 100 ms
 	var wg sync.WaitGroup
 	for _, fn := range beside {
@@ -366,6 +371,7 @@ func runCluster(t *testing.T, seed uint64, length time.Duration, beside ...func(
 	}
 	if !t.Failed() && c.heal() {
 		c.compare()
+		c.compareSynced()
 	}
 	close(c.leave)
 	time.AfterFunc(healTime, func() { // after a failure an unmount may hang
@@ -379,9 +385,10 @@ func runCluster(t *testing.T, seed uint64, length time.Duration, beside ...func(
 	f, n := &c.files, c.net.Counters()
 	t.Logf("campaign: cluster: seed %d, %d hosts, %v, %d killed, %d fenced, %d power cuts, term %d, %d super blocks, "+
 		"%d log merges, %d compactions, %d locks seen, %d changes, %d looks, %d syncs, after kills %d kept, %d lost, "+
-		"network %+v",
+		"%d writes of records, %d replayed, network %+v",
 		seed, len(c.hosts), time.Since(begin).Round(time.Second), c.killed, c.fenced.Load(), c.cuts, c.term, c.supers,
-		c.merges.Load(), c.compactions.Load(), c.locks, f.ops, f.reads, f.syncs, f.kept, f.lost, n)
+		c.merges.Load(), c.compactions.Load(), c.locks, f.ops, f.reads, f.syncs, f.kept, f.lost,
+		c.records.Load(), c.replayed.Load(), n)
 	return c.ops.Load() + n.Datagrams + n.Writes
 }
 

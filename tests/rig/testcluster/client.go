@@ -20,6 +20,7 @@ type ClientOptions struct {
 	Rid         format.Rid
 	Quorum      bool               // it is a quorum member
 	Reopen      bool               // passed on in rpc.ClientOptions
+	IsOlder     bool               // it knows no intent records
 	OnFileLocks func(offered bool) // passed on in rpc.ClientOptions
 	OnPins      func(offered bool) // passed on in rpc.ClientOptions
 	// Handle has handlers of the server's requests. Where it has none, the mount answers as one
@@ -45,8 +46,8 @@ func (c *Cluster) clientLocked(o ClientOptions, server netip.AddrPort) *Client {
 	m := &Client{c: c, server: server, refused: make(chan error, 1)}
 	m.host, m.Addr = c.hostLocked()
 	m.Client = rpc.NewClient(rpc.ClientOptions{
-		Fsid: c.super.Hdr.Fsid, FmtVers: c.super.FmtVers, Rid: o.Rid, Quorum: o.Quorum, Reopen: o.Reopen,
-		Dial: m.dial, Handle: handle, OnFileLocks: o.OnFileLocks, OnPins: o.OnPins,
+		Fsid: c.super.Hdr.Fsid, FmtVers: uint64(c.super.FmtVers), Rid: o.Rid, Quorum: o.Quorum, Reopen: o.Reopen,
+		Intents: !o.IsOlder, Dial: m.dial, Handle: handle, OnFileLocks: o.OnFileLocks, OnPins: o.OnPins,
 	})
 	c.clients = append(c.clients, m)
 	return m

@@ -63,7 +63,7 @@ func (s *Stack) OpenEngine(
 ) (err error) {
 	s.Cache = cache
 	s.Data = block.NewWriteback(data)
-	o := txn.Options{Cache: cache, Data: s.Data, Service: s.Client, Rid: s.rid, Log: s.log}
+	o := txn.Options{Cache: cache, Data: s.Data, Service: s.Client, Rid: s.rid, Log: s.log, Intents: intents{s.Client}}
 	tune(&o)
 	s.Engine, err = txn.Open(ctx, o)
 	s.hasEngine.Store(err == nil)
@@ -74,7 +74,7 @@ func (s *Stack) OpenEngine(
 func (s *Stack) OpenVolume(ctx context.Context, super *format.Super, tune func(*volume.Options)) error {
 	o := volume.Options{
 		Engine: s.Engine, Locks: s.Locks, Service: s.Client, Cache: s.Cache, Data: s.Data,
-		Super: *super, Rid: s.rid, NoOrphanScan: true, Log: s.log,
+		Super: *super, Rid: s.rid, NoOrphanScan: true, Log: s.log, Publish: s.Client.Publish,
 	}
 	tune(&o)
 	vol, err := volume.Open(ctx, o)
@@ -116,6 +116,11 @@ func (s *Stack) handlers() map[format.NetCmd]rpc.Handler {
 		}),
 	)
 }
+
+// intents is for a mount whose devices are cut off before it is fenced.
+type intents struct{ *testcluster.Client }
+
+func (intents) ConfirmRecord() error { return nil }
 
 // revoker lets the lock client be made before the volume.
 type revoker struct{ s *Stack }

@@ -26,6 +26,7 @@ import (
 	"scoutfs/quorum"
 	"scoutfs/tests/rig/simdisk"
 	"scoutfs/tests/rig/testcluster"
+	"scoutfs/txn"
 )
 
 const (
@@ -129,7 +130,7 @@ func (v *Volume) start() {
 		Suspects: func() ([]quorum.Suspect, bool, error) { return nil, false, nil },
 		// Only the connections of killed mounts break.
 		ReconnectWindow: time.Millisecond, KeepaliveTimeout: time.Hour,
-		ForceMerge: func() bool { return v.merge.Swap(false) },
+		ForceMerge: func() bool { return v.merge.Swap(false) }, Replay: txn.Replay,
 	})
 	v.must("start the server", err)
 }
