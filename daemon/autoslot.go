@@ -49,7 +49,8 @@ func (d *Daemon) successorArgs(slot int) []string {
 	list, _ := mount.SplitOptions(strings.Join(a.Options, ",")) // the mount has accepted them
 	list = slices.DeleteFunc(list, func(option string) bool {
 		o, _ := mount.WithOptions(mount.DefaultOptions(), strings.TrimSpace(option)) // other layers have options too
-		return o.QuorumSlot != mountstate.NoSlot || isAutoSlot(option)
+		isPlainRoot := strings.EqualFold(strings.TrimSpace(option), plainRootOption)
+		return o.QuorumSlot != mountstate.NoSlot || isAutoSlot(option) || isPlainRoot
 	})
 	a.Options = []string{withSlot(strings.Join(append(list, AutoSlot), ","), slot)}
 	return a.commandLine()

@@ -6,9 +6,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 
 	"golang.org/x/sys/unix"
+
+	"scoutfs/client/rundir"
+	"scoutfs/fusefs/fuseconn"
+	"scoutfs/host/mountpoint"
+	"scoutfs/host/procfs"
 )
 
 // IsMountHelper reports whether mount(8) runs the program for the type scoutfs, or for
@@ -18,6 +24,23 @@ func IsMountHelper(argv0 string) bool {
 	names := []string{"mount.scoutfs", "mount.fuse.scoutfs", "mount.fuseblk.scoutfs"}
 	return slices.Contains(names, filepath.Base(argv0))
 }
+
+// isRepeatedByMountAll reports whether mount -a asks for a mount that exists. It skips only those
+// whose root is "/" in the mount table.
+func (p *Program) isRepeatedByMountAll(a *Args) bool {
+	if p.caller == nil {
+		return false
+	}
+	m, _ := mountpoint.Top(a.Dir)
+	if !rundir.IsVolumeType(m.Type) || m.Root != "/"+fuseconn.TopName || m.Source != rundir.SourceName(a.Data) {
+		return false
+	}
+	args, _ := procfs.Process(os.Getppid()).Args()
+	return slices.ContainsFunc(args, allOption.MatchString)
+}
+
+// allOption matches the option of mount(8), also behind other letters that take no value.
+var allOption = regexp.MustCompile(`^(--all$|-[cfFilnrsvw]*a)`)
 
 // EnterNamespace enters a mount namespace and runs the program again there, as the mount command
 // with args. It returns only after an error, and must be called on the first thread.

@@ -96,6 +96,9 @@ func (p *Program) mountInBackground(a *Args) error {
 	if o.remount {
 		return remount(a, o)
 	}
+	if p.isRepeatedByMountAll(a) {
+		return nil
+	}
 	opts, err := parseOptions(o.ours)
 	if err != nil {
 		return err

@@ -237,5 +237,9 @@ func (d *Daemon) runCheck(ctx context.Context, program *os.File, version int) er
 	} else if why == "" && err != nil {
 		why = err.Error()
 	}
-	return fmt.Errorf("the new program cannot take a mount over (it answers %.200q): %w", why, syscall.ENOEXEC)
+	err = fmt.Errorf("the new program cannot take a mount over (it answers %.200q): %w", why, syscall.ENOEXEC)
+	if version > directSyncsVersion && strings.Contains(why, "of a mount's state") {
+		return fmt.Errorf("%w; unmount, and mount with that program", err)
+	}
+	return err
 }

@@ -24,9 +24,9 @@ func TestNodeID(t *testing.T) {
 	}
 	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	inos := []format.Ino{1, 2, 1 << 32, 1<<32 + 1, 1 << 31, ^format.Ino(0)}
+	inos := []format.Ino{1, 2, 1 << 32, 1<<32 + 1, 1 << 31, 1<<63 - 1}
 	for range 10000 {
-		inos = append(inos, format.Ino(rng.Uint64()>>rng.IntN(64)|1))
+		inos = append(inos, format.Ino(rng.Uint64()>>1>>rng.IntN(63)|1))
 	}
 	seen := map[uint64]format.Ino{}
 	for _, ino := range inos {

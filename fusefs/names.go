@@ -19,7 +19,10 @@ import (
 // entry without inode, which it may cache as well.
 func (f *FS) Lookup(cancel <-chan struct{}, h *fuse.InHeader, n string, out *fuse.EntryOut) fuse.Status {
 	if kernelcache.IsOwn(h.Pid) {
-		return fuse.Status(syscall.ESTALE)
+		return errStale
+	}
+	if f.isAlias(h.NodeId) {
+		return f.lookupInAlias(cancel, h, n, out)
 	}
 	c, names, asker := f.caller(h, cancel), f.names.Begin(Ino(h.NodeId)), f.ask(h)
 	if m := kernelcache.MoveOf(h.Pid); m != nil {
@@ -53,14 +56,14 @@ func (f *FS) nameTimeout(q coherence.Naming, n string, a *volume.Attr, lookup *f
 	n = name(n)
 	if !f.names.Place(q, n, a.Ino) {
 		if lookup == nil {
-			f.Forget(NodeID(a.Ino), 1)
+			f.forget(a.Ino, 1)
 			return 0, false
 		}
 		f.names.Move(q, n, a.Ino, threadOf(lookup))
 	}
 	timeout, ok := f.names.FoundDirectory(q, n, a.Ino, lookup != nil)
 	if !ok {
-		f.Forget(NodeID(a.Ino), 1)
+		f.forget(a.Ino, 1)
 	}
 	return timeout, ok
 }
@@ -87,7 +90,7 @@ func (f *FS) lookupForMove(
 		f.tellEntry(asker, out)
 		return fuse.OK
 	}
-	f.Forget(NodeID(a.Ino), 1)
+	f.forget(a.Ino, 1)
 	if a.Ino != m.Dir {
 		return fuse.EINTR
 	}
@@ -163,6 +166,9 @@ func (f *FS) Rename(cancel <-chan struct{}, in *fuse.RenameIn, from, to string) 
 		f.names.MovesName(m.Dir, m.To.Dir)
 		return fuse.OK
 	}
+	if f.isAlias(in.Newdir) {
+		return errStale
+	}
 	c := f.caller(&in.InHeader, cancel)
 	source := coherence.Name{Dir: Ino(in.NodeId), Name: name(from)}
 	target := coherence.Name{Dir: Ino(in.Newdir), Name: name(to)}
@@ -231,7 +237,7 @@ func (f *FS) ReadDirPlus(cancel <-chan struct{}, in *fuse.ReadIn, out *fuse.DirE
 			return false
 		}
 		sent = append(sent, coherence.Entry{NameLen: len(e.Name), Next: e.Pos + 1})
-		if e.Pos < format.FirstReaddirPos || a == nil {
+		if e.Pos < format.FirstReaddirPos || a == nil || f.isAlias(in.NodeId) {
 			return true
 		}
 		if _, ok := f.nameTimeout(names, shared(e.Name), a, nil); ok {

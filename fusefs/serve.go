@@ -32,6 +32,10 @@ var (
 
 // HandleRequest implements [fuseconn.Handler].
 func (h handler) HandleRequest(in, out [][]byte) (int, fuse.Status) {
+	n := h.fs.refuseAlias(in, out)
+	if n > 0 {
+		return n, fuse.OK
+	}
 	return h.fs.handleDurably(h.Handler, translateSyncfs(in), out)
 }
 

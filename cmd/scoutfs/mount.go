@@ -29,7 +29,8 @@ runs the server. With quorum_slot_nr=auto it takes the slot whose address this h
 now or later. With -o ro, a volume that was unmounted cleanly also mounts from
 read-only devices, such as a snapshot, without a quorum and a network. Options:
 
-` + mount.OptionsHelp() + `  ro, nosuid, nodev, noexec, ...  the generic options of mount(8), also with remount
+` + mount.OptionsHelp() + `  plainroot                       show / as the mount's root; paths of users are slower
+  ro, nosuid, nodev, noexec, ...  the generic options of mount(8), also with remount
   context=... and similar         for SELinux
 
 Numbers in parentheses are defaults. Values with commas need double quotes. If this

@@ -125,11 +125,11 @@ func interrupt(unique uint64) []byte {
 	return b
 }
 
-// getRootAttr makes a GETATTR request for the root.
-func getRootAttr(unique uint64) []byte {
+// getAttr makes a GETATTR request.
+func getAttr(node, unique uint64) []byte {
 	b := newRequest(opGetAttr, 16)
 	binary.LittleEndian.PutUint64(b[8:], unique)
-	binary.LittleEndian.PutUint64(b[16:], fuse.FUSE_ROOT_ID)
+	binary.LittleEndian.PutUint64(b[16:], node)
 	return b
 }
 

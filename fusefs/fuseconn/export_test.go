@@ -21,6 +21,9 @@ func UseBell() (undo func()) {
 	return func() { sendsSyncfs = old }
 }
 
+// FeignCachedACL makes a new mount act as on a kernel that caches the root's ACL.
+func (c *Conn) FeignCachedACL() { c.top.aclReads.Store(-100) }
+
 // IsRing reports whether a request comes from a bell.
 func IsRing(unique uint64) bool { return unique == ringUnique }
 

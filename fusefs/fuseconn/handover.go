@@ -30,6 +30,7 @@ type State struct {
 	Tokens         uint64     // how many tokens SyncPages has sent
 	Syncfs         bool       // the kernel sends SYNCFS to the mount
 	Bell           *BellState // nil unless the mount's loop device has one behind it
+	HidesRoot      bool       // the top directory is [TopNode]
 
 	Queues       int // 0 over /dev/fuse
 	Marks        int // the descriptor that holds the anchor
@@ -89,7 +90,7 @@ func (c *Conn) state() *State {
 	s := &State{
 		Dir: c.dir, Real: c.real, Dev: c.dev, MountID: c.id, FD: c.fd, Init: c.initRequest, Tokens: c.count.Load(),
 	}
-	s.Syncfs = c.syncs.isDirect
+	s.Syncfs, s.HidesRoot = c.syncs.isDirect, c.top.hidesRoot.Load()
 	if b := c.syncs.bell; c.HasBellBelow() {
 		s.Bell = &BellState{FD: b.fd, Loop: b.loop, Ring: b.ring}
 	}
@@ -145,6 +146,7 @@ func Adopt(s *State, o Options) (*Conn, error) {
 		return nil, errors.New("fuse: a request from a release before 0.7 still waits: try again when it has ended")
 	}
 	c.count.Store(s.Tokens)
+	c.top.hidesRoot.Store(s.HidesRoot)
 	c.syncs.isWanted, c.syncs.isDirect = o.Syncs, s.Syncfs
 	if err := mountpoint.KeepNamespace(); err != nil {
 		return nil, err

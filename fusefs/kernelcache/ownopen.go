@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"scoutfs/format"
+	"scoutfs/fusefs/fuseconn"
 	"scoutfs/host/procfs"
 	"scoutfs/volume/coherence"
 )
@@ -65,7 +66,8 @@ func (o *opener) openRoot(dev string) (fd int, err error) {
 	}
 	mounts, err := procfs.Current.Mounts()
 	for _, m := range mounts {
-		if m.Dev != dev || m.Root != "/" || strings.Contains(m.Options, "idmapped") {
+		isTop := m.Root == "/" || m.Root == "/"+fuseconn.TopName
+		if m.Dev != dev || !isTop || strings.Contains(m.Options, "idmapped") {
 			continue
 		}
 		if fd, ok := openRootAt(m.Point, dev); ok {

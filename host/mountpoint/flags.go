@@ -58,6 +58,12 @@ func IsSecurityOption(opt string) bool {
 	}, name) || opt == "seclabel"
 }
 
+// LabelsRoot reports whether such an option concerns only the root of the file system.
+func LabelsRoot(opt string) bool {
+	name, _, _ := strings.Cut(opt, "=")
+	return name == "rootcontext" || name == "smackfsroot" || name == "smackfstransmute"
+}
+
 // Explain adds what the kernel does not say: FUSE refuses options that no security
 // module has taken.
 func Explain(err error, options []string) error {

@@ -32,7 +32,7 @@ func OwnerOptions() []string { return []string{"rootmode=40000", "user_id=0", "g
 // Mount mounts on dir, above what is there.
 func (s *Spec) Mount(dir string, fd int) error {
 	if s.Loop != 0 {
-		return s.attach(dir, fd, unix.MOVE_MOUNT_T_SYMLINKS)
+		return s.attach(dir, fd, MoveAbove)
 	}
 	return unix.Mount(s.Source, dir, "fuse."+s.Subtype, s.Flags,
 		fmt.Sprintf("fd=%d,%s", fd, strings.Join(s.Options, ",")))
@@ -55,24 +55,32 @@ func (s *Spec) ReplaceDead(dir string) bool {
 }
 
 // Replace mounts in the place of the top mount on dir. The directory below stays covered.
-func (s *Spec) Replace(dir string, fd int) error {
-	if err := s.attach(dir, fd, moveMountBeneath); err != nil {
+func (s *Spec) Replace(dir string, fd int) error { return s.attach(dir, fd, MoveInPlace) }
+
+// attach makes a mount and moves it to dir.
+func (s *Spec) attach(dir string, fd int, move func(mnt int, dir string) error) error {
+	mnt, err := s.Detached(fd)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(mnt)
+	return move(mnt, dir)
+}
+
+// MoveAbove attaches a detached mount to dir, above what is there.
+func MoveAbove(mnt int, dir string) error {
+	return unix.MoveMount(mnt, "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH|unix.MOVE_MOUNT_T_SYMLINKS)
+}
+
+// MoveInPlace attaches a detached mount in the place of the top mount on dir.
+func MoveInPlace(mnt int, dir string) error {
+	if err := unix.MoveMount(mnt, "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH|moveMountBeneath); err != nil {
 		return fmt.Errorf("attach beneath the dead mount: %w", err)
 	}
 	if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
 		return fmt.Errorf("detach the dead mount: %w", err)
 	}
 	return nil
-}
-
-// attach makes a mount and moves it to dir, with flags of move_mount(2).
-func (s *Spec) attach(dir string, fd, flags int) error {
-	mnt, err := s.Detached(fd)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(mnt)
-	return unix.MoveMount(mnt, "", unix.AT_FDCWD, dir, unix.MOVE_MOUNT_F_EMPTY_PATH|flags)
 }
 
 // Detached returns the descriptor of a mount that is attached nowhere. Its source is s.Source also

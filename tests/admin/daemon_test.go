@@ -39,7 +39,7 @@ func TestCommandLine(t *testing.T) {
 	if n != 1 {
 		t.Errorf("%d processes with the mount's command line, want 1", n)
 	}
-	out, err := Command(Limit, "findmnt", "-n", "-o", "FSTYPE,SOURCE", "--mountpoint", v.Mnt)
+	out, err := Command(Limit, "findmnt", "-nv", "-o", "FSTYPE,SOURCE", "--mountpoint", v.Mnt)
 	if f := strings.Fields(out); err != nil || len(f) != 2 || f[0] != "fuseblk.scoutfs" || f[1] != v.Data {
 		t.Errorf("mount table: %q %v", out, err)
 	}

@@ -25,7 +25,7 @@ func TestMountForms(t *testing.T) {
 
 func testMountForms(t *testing.T, v *Volume) {
 	own := "metadev_path=" + v.Meta + ",quorum_slot_nr=0"
-	state := "findmnt -n -t fuseblk.scoutfs -o SOURCE,VFS-OPTIONS " + v.Mnt + " | tr -s ' '"
+	state := "findmnt -nv -t fuseblk.scoutfs -o SOURCE,VFS-OPTIONS " + v.Mnt + " | tr -s ' '"
 	for _, typ := range []string{"scoutfs", "fuse.scoutfs", "fuseblk.scoutfs"} {
 		mount := fmt.Sprintf("mount -t %s -o 'users,exec,noatime,%s' %s %s", typ, own, v.Data, v.Mnt)
 		v.Prints("", strings.Replace(mount, "mount", "mount --fake", 1)+"; lacks "+v.Mnt+" cat /proc/mounts")
@@ -73,6 +73,7 @@ func TestFstab(t *testing.T) {
 		v.Meta, link, v.Mnt)
 	for _, first := range []string{"", "mount -T " + fstab + " " + v.Mnt + " && ", byHand} {
 		v.Prints("fuseblk.scoutfs", first+once)
+		v.Refuses("mount -T "+fstab+" "+v.Mnt, "already a mount point")
 		v.Prints("", "echo 16 > $(echo /run/scoutfs/sysfs/*/mount_options/data_prealloc_blocks)")
 		v.Prints("", fmt.Sprintf("mount -T %s -o remount,ro %s && umount -a -t fuseblk.scoutfs", fstab, v.Mnt))
 		if v.PID() != 0 {

@@ -152,8 +152,9 @@ func TestIdlePolicyBesideRelease(t *testing.T) {
 	old := ReleaseProgram(t)
 	feignLoad(t)
 	addToGroup := newCPUGroup(t)
-	v := NewVolume(t).Mount()
-	addToGroup(v.PID())
+	v := NewVolume(t)
+	v.Options = "plainroot"
+	addToGroup(v.Mount().PID())
 	awaitPolicy(v, "")
 	out, err := v.Upgrade("--program", old)
 	NoError(t, out, err)

@@ -134,7 +134,7 @@ func TestKeptPagesFreeTheirSpace(t *testing.T) {
 
 func TestKeptPagesAndUpgrade(t *testing.T) {
 	b := NewVolume(t).Mount()
-	a := b.NewPeer("").Mount()
+	a := b.NewPeer("plainroot").Mount()
 	b.Sh("echo old >held")
 	held, err := os.Open(a.On("held"))
 	NoError(t, "open", err)

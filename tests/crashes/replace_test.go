@@ -5,15 +5,19 @@
 package crashes
 
 import (
+	"bufio"
 	"os"
+	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	. "scoutfs/tests/harness"
+	"scoutfs/tests/rig/testenv"
 )
 
 // A program retries its writes while a dead mount is replaced: none reaches the disk below the
@@ -52,5 +56,31 @@ func TestReplaceDeadMount(t *testing.T) {
 		if below, err := os.ReadDir(v.Mnt); err != nil || len(below) > 0 {
 			t.Fatalf("%d files below the mount point, %v", len(below), err)
 		}
+	}
+}
+
+// A daemon that is killed before its mount is attached has to exit by itself, since no directory
+// leads to the mount.
+func TestKillBeforeAttach(t *testing.T) {
+	for i := range 8 {
+		v := NewVolume(t)
+		daemon := exec.Command(Bin, append(v.MountArgs(), "-f")...)
+		log, err := daemon.StderrPipe()
+		MustSucceed(t, "pipe", err)
+		MustSucceed(t, "start", daemon.Start())
+		for lines := bufio.NewScanner(log); lines.Scan() && !strings.Contains(lines.Text(), "requests come over"); {
+		}
+		time.Sleep(time.Duration(i) * 500 * time.Microsecond)
+		NoError(t, "kill", daemon.Process.Kill())
+		ended := EndOf(daemon)
+		testenv.Await(t, "the daemon exits", func() bool {
+			_ = unix.Unmount(v.Mnt, unix.MNT_FORCE|unix.MNT_DETACH) // the mount may have been attached
+			select {
+			case <-ended:
+				return true
+			default:
+				return false
+			}
+		})
 	}
 }

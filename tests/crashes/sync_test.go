@@ -95,7 +95,7 @@ func TestSync(t *testing.T) {
 		v := NewVolume(t)
 		v.MountWith(program)
 		wantSyncStatus(v, `{"sync":true,"syncfs":true}`)
-		v.Prints(v.Data, "findmnt -n -t fuseblk.scoutfs -o SOURCE "+v.Mnt)
+		v.Prints(v.Data, "findmnt -nv -t fuseblk.scoutfs -o SOURCE "+v.Mnt)
 		v.Sh(fmt.Sprintf("touch one; sync; %s walk-inodes meta_seq 0 -1 %s | grep -w $(stat -c %%i one)", Bin, v.Mnt))
 
 		before := v.Counters("trans_commit_sync_fs", "txn_commits", "trans_commit_timer")
@@ -233,6 +233,8 @@ func TestSyncBesideRelease(t *testing.T) {
 	})
 	v.Sh("test -e after")
 	wantSyncStatus(v, `{"sync":true,"syncfs":true}`)
+	v.Options = "plainroot"
+	v.Remount()
 	upgrade(old)
 	upgrade(Bin)
 	survives(v, func() { v.Sh("sync -f .") })
