@@ -35,6 +35,9 @@ func (v *Volume) IsMappable(ino format.Ino) bool { return v.rules.IsMappable(ino
 // IsWritable reports whether a file is open for writing on this mount.
 func (v *Volume) IsWritable(ino format.Ino) bool { return v.rules.IsWritable(ino) }
 
+// SeemsCached reports whether the kernel probably has the pages of a small file.
+func (v *Volume) SeemsCached(ino format.Ino) bool { return v.refs.SeemsCached(ino) }
+
 // adoptMappable drops the pages of incomplete files that release 0.7 has given the kernel.
 func (v *Volume) adoptMappable() {
 	inos := v.rules.Mappable()

@@ -31,6 +31,13 @@ func (r *Refs) takeTail(ino format.Ino) (mayBeValid bool) {
 	return mayBeValid
 }
 
+// SeemsCached reports whether the kernel has read the last page of a file, and was not told to drop
+// it. That is only a hint.
+func (r *Refs) SeemsCached(ino format.Ino) (seems bool) {
+	r.withKept(ino, func(k *keptGroup, _ int32) { seems = k.tails.Has(ino) })
+	return seems
+}
+
 // ExposeTail sets w.Tail if w.Mappable is true. size reads the size of the file.
 func (r *Rules) ExposeTail(w *Write, size func() (uint64, error)) {
 	end, err := size() // it waits for the end of a revocation, which may write the page back
