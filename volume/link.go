@@ -154,7 +154,11 @@ func (o *op) remove(dirIno format.Ino, name string, wantDir bool, check func(dir
 				return err
 			}
 		}
-		return o.removeIn(dir, s, name, wantDir, orphans)
+		if err := o.removeIn(dir, s, name, wantDir, orphans); err != nil {
+			return err
+		}
+		o.unlinked(s)
+		return nil
 	})
 	if err == nil && wantDir { // older kernels raise the version only for a file
 		o.showChange(ino, &s.old, &s.in)
@@ -228,11 +232,7 @@ func (o *op) removeIn(dir, s *inodeEdit, name string, wantDir bool, orphans *loc
 	if err := o.writeInode(s); err != nil {
 		return err
 	}
-	if err := o.writeInode(dir); err != nil {
-		return err
-	}
-	o.unlinked(s)
-	return nil
+	return o.writeInode(dir)
 }
 
 // dropLink takes a name's link away from s, a directory's own one too, and

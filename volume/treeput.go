@@ -31,6 +31,7 @@ type putting struct {
 func (t *TreeCall) Put(list []treecall.Entry) int {
 	p := putting{TreeCall: t, window: block.AlignedBuf(treecall.MaxFile)[:0]}
 	defer block.FreeBuf(p.window)
+	p.evictReplaced(list)
 	for i := range list {
 		e := &list[i]
 		var err error
@@ -49,17 +50,17 @@ func (t *TreeCall) Put(list []treecall.Entry) int {
 
 // put makes what the caller's ordinary calls would make at a path.
 func (p *putting) put(e *treecall.Entry) (_ format.Ino, err error) {
+	if e.Flags == treecall.Link {
+		return p.link(e)
+	}
 	if err := p.checkOrdinary(e); err != nil {
 		return 0, err
 	}
 	if e.Flags&treecall.Existing != 0 {
 		return p.finish(e)
 	}
-	if p.dir == 0 || e.Dir != p.path {
-		p.path = e.Dir
-		if p.dir, err = p.walk(e.Dir); err != nil {
-			return 0, err
-		}
+	if err := p.enter(e.Dir); err != nil {
+		return 0, err
 	}
 	var data []byte
 	if isReg(&e.Item) && e.Item.Size > 0 {
@@ -68,11 +69,53 @@ func (p *putting) put(e *treecall.Entry) (_ format.Ino, err error) {
 		}
 	}
 	o := p.Volume.start(p.Caller)
+	if e.Flags&treecall.Replace != 0 {
+		s, err := p.replace(o, e, data)
+		return p.end(o, s, e.Name, err)
+	}
 	dir, s, _, err := p.lockNew(o, e, math.MaxUint64, data != nil)
 	if err == nil {
-		err = o.putWhole(dir, s, e.Name, func() error { return o.fillNew(dir, s, e, data) })
+		err = o.putWhole(dir, s, e.Name, func() error { return o.fillNew(dir, s, nil, e, data) })
 	}
 	return p.end(o, s, e.Name, err)
+}
+
+// enter makes p.dir the directory with a path.
+func (p *putting) enter(path string) (err error) {
+	if p.dir == 0 || path != p.path {
+		p.path = path
+		p.dir, err = p.walk(path)
+	}
+	return err
+}
+
+// link gives a further name to a regular file of the caller.
+func (p *putting) link(e *treecall.Entry) (format.Ino, error) {
+	v, c := p.Volume, p.Caller
+	if err := p.enter(e.Dir); err != nil {
+		return 0, err
+	}
+	ino, err := p.walk(e.Target)
+	if err != nil {
+		return 0, err
+	}
+	a, err := v.Getattr(c, ino)
+	if err == nil {
+		err = v.Access(c, p.dir, mayWrite|maySearch)
+	}
+	if err != nil {
+		return 0, err
+	}
+	if !isReg(&a.Inode) || !c.owns(&a.Inode) { // the host may protect hard links
+		return 0, syscall.EPERM
+	}
+	if _, err := v.Link(c, ino, p.dir, e.Name); err != nil {
+		return 0, err
+	}
+	v.Forget(ino, 1)
+	v.showAttributes(ino)
+	p.showName(e.Name)
+	return ino, nil
 }
 
 // checkEntry refuses an entry that makes no sense, wherever it goes.
@@ -80,7 +123,7 @@ func checkEntry(e *treecall.Entry) error {
 	if err := checkName(e.Name); err != nil {
 		return err
 	}
-	const flagsOfPuts = treecall.HasData - 1
+	const flagsOfPuts = (treecall.HasData - 1) | treecall.Replace | treecall.KeepNewer
 	in := &e.Item
 	hasUnknownBits := in.Mode&^(modeType|modePerm) != 0 || e.Flags&^flagsOfPuts != 0
 	hasBadOwner := max(in.UID, in.GID) == math.MaxUint32
@@ -104,8 +147,9 @@ func (p *putting) checkOrdinary(e *treecall.Entry) error {
 	kind := e.Item.Mode & modeType
 	isPlainKind := kind == modeReg || kind == modeFifo || kind == modeSock
 	isSetID := e.Item.Mode&(modeSUID|modeSGID) != 0
+	replaces := e.Flags&treecall.Replace != 0
 	switch {
-	case e.Guard != 0:
+	case replaces && kind != modeReg, !replaces && e.Guard != 0:
 		return syscall.EINVAL
 	case kind == modeDir, kind == modeLnk:
 		return nil
@@ -188,12 +232,17 @@ func (p *putting) end(o *op, s *inodeEdit, name string, err error) (format.Ino, 
 	}
 	ino := s.ino
 	o.end()
+	p.showName(name)
+	return ino, nil
+}
+
+// showName follows the creation of a name in p.dir.
+func (p *putting) showName(name string) {
 	if v := p.Volume; v.kernelHas(p.dir) {
 		v.rules.DropNames(p.dir) // the kernel may remember that the name is free
 		v.names.Made(coherence.Name{Dir: p.dir, Name: name})
 		v.rules.DropAttributes(p.dir)
 	}
-	return ino, nil
 }
 
 // publish gives a new inode its name, and stores it.
@@ -208,8 +257,9 @@ func (o *op) publish(dir, s *inodeEdit, name string) error {
 	return o.writeInode(dir)
 }
 
-// fillNew makes s the inode that the caller's ordinary calls would make in dir.
-func (o *op) fillNew(dir, s *inodeEdit, e *treecall.Entry, data []byte) error {
+// fillNew makes s the inode that the caller's ordinary calls would make in dir. Unless was is nil,
+// the inode gets its attributes first.
+func (o *op) fillNew(dir, s *inodeEdit, was, e *treecall.Entry, data []byte) error {
 	if err := o.access(dir, mayWrite|maySearch); err != nil {
 		return err
 	}
@@ -226,6 +276,11 @@ func (o *op) fillNew(dir, s *inodeEdit, e *treecall.Entry, data []byte) error {
 	}
 	if err := o.storeACLs(s, &acls); err != nil {
 		return err
+	}
+	if was != nil {
+		if err := o.putAttributes(s, was); err != nil {
+			return err
+		}
 	}
 	if err := o.putAttributes(s, e); err != nil {
 		return err

@@ -59,14 +59,20 @@ func (r *removal) remove(dir format.Ino, name string, isDir bool) error {
 	defer o.end()
 	o.wait.scan = true
 	return o.remove(dir, name, isDir, func(dir, s *inodeEdit) error {
-		switch {
-		case o.v.kernelHas(s.ino): // it may be open, watched, or a mount point in any namespace
-			return syscall.EBUSY
-		case dir.in.Mode&syscall.S_ISVTX != 0 && !o.c.owns(&s.in) && !o.c.owns(&dir.in):
-			return syscall.EPERM
-		case r.Options&treecall.OnlyWritable != 0 && o.access(s, mayWrite) != nil:
+		if r.Options&treecall.OnlyWritable != 0 && o.access(s, mayWrite) != nil {
 			return syscall.EACCES
 		}
-		return o.access(dir, mayWrite|maySearch)
+		return o.checkUnseenRemoval(dir, s)
 	})
+}
+
+// checkUnseenRemoval makes the checks of the kernel for a removal of which it does not learn.
+func (o *op) checkUnseenRemoval(dir, s *inodeEdit) error {
+	switch {
+	case o.v.kernelHas(s.ino): // it may be open, watched, or a mount point in any namespace
+		return syscall.EBUSY
+	case dir.in.Mode&syscall.S_ISVTX != 0 && !o.c.owns(&s.in) && !o.c.owns(&dir.in):
+		return syscall.EPERM
+	}
+	return o.access(dir, mayWrite|maySearch)
 }

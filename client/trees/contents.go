@@ -15,9 +15,10 @@ import (
 )
 
 const (
-	pieceSize  = 1 << 20 // bytes of one read
-	pieces     = 8       // the reads that can be under way, or ahead of the writes
-	directSize = 8 << 20 // the size from which a file bypasses the page caches
+	pieceSize  = 1 << 20  // bytes of one read
+	pieces     = 8        // the reads that can be under way, or ahead of the writes
+	directSize = 8 << 20  // the size from which a file bypasses the page caches
+	shortHole  = 64 << 10 // reading such a hole costs less than the calls that avoid it
 )
 
 // span is a range of a file that is not a hole.
@@ -36,8 +37,9 @@ func (c *contents) close() {
 	}
 }
 
-// prepare finds the holes of an open file. If that fails, the whole file is read.
-func (c *contents) prepare() {
+// prepare finds the holes of an open file. If that fails, the whole file is read. findsZeros
+// says that the sink leaves out the zeros of a sparse file, so that a span may include holes.
+func (c *contents) prepare(findsZeros bool) {
 	if c.size >= directSize {
 		setDirect(c.fd, unix.O_DIRECT)
 	}
@@ -50,7 +52,10 @@ func (c *contents) prepare() {
 		if err == unix.ENXIO {
 			break
 		}
-		if err == nil {
+		isDense := err == nil && len(spans) > 0 && start-at <= shortHole
+		if isDense && findsZeros && c.isSparse {
+			at = min(start+pieceSize, c.size)
+		} else if err == nil {
 			at, err = unix.Seek(c.fd, start, unix.SEEK_HOLE)
 		}
 		if err != nil || at <= start || at > c.size || at-start == c.size {

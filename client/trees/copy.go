@@ -59,7 +59,7 @@ func Copy(paths []string, target string, options CopyOptions, o Observer) error 
 			all.sources = append(all.sources, from)
 		}
 	}
-	s.opener.selection = all
+	s.opener = opener{selection: all, findsZeros: true}
 	return transfer(all.fill, s.take)
 }
 

@@ -22,6 +22,8 @@ type opener struct {
 	from   *source // the source that the cursor is in
 	cursor cursor
 
+	findsZeros bool // see [contents.prepare]
+
 	// A second walk runs ahead from the first released file on, and yields the released files.
 	ahead     func() (*entry, bool)
 	stopAhead func()
@@ -46,7 +48,7 @@ func (o *opener) open(e *entry) (*contents, error) {
 	switch {
 	case err == nil && a.isRegular():
 		e.attributes = a
-		c.prepare()
+		c.prepare(o.findsZeros)
 	case err != nil || !o.isFlat:
 		c.close()
 		return nil, cannot("open", e.origin(), cmp.Or(err, errors.New("it is no longer a regular file")))

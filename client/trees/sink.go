@@ -124,10 +124,14 @@ func (s *treeSink) done(e *entry) {
 
 // take is the sink of a [transfer].
 func (s *treeSink) take(b batch) error {
-	for i, isMade := range s.put(b, s.firstCreations()) {
+	made := s.put(b, s.firstCreations())
+	s.putLinks(b, made)
+	for i, isMade := range made {
 		switch e := b.entries[i]; {
 		case isMade && e.isDir():
 			s.madeDir(e)
+		case isMade && e.linkTo != "":
+			s.done(e)
 		case isMade:
 			if s.linksTo(e) {
 				s.copies[e.id] = &firstCopy{path: e.path}
@@ -158,18 +162,53 @@ func (s *treeSink) take(b batch) error {
 // earlier entries, so it gets only the first entry of each inode and of each path.
 func (s *treeSink) firstCreations() func(*entry, *treecall.Entry) bool {
 	inodes, paths := map[inodeID]bool{}, map[string]bool{}
-	hasSeveralSources := !s.isTar && len(s.opener.sources) > 1
 	return func(e *entry, t *treecall.Entry) bool {
 		isFirst := true
 		if s.linksTo(e) {
 			isFirst = s.copies[e.id] == nil && !inodes[e.id]
 			inodes[e.id] = true
 		}
-		if hasSeveralSources {
+		if s.hasSeveralSources() {
 			isFirst = isFirst && !paths[e.path]
 			paths[e.path] = true
 		}
 		return isFirst && s.creation(e, t)
+	}
+}
+
+func (s *treeSink) hasSeveralSources() bool { return !s.isTar && len(s.opener.sources) > 1 }
+
+// putLinks offers the daemon the further names of files whose first copy exists, and adds those
+// that it has made to made. Only in a single tree can no other entry replace that copy.
+func (s *treeSink) putLinks(b batch, made []bool) {
+	if !s.hasCalls || s.isTar || s.hasSeveralSources() || len(s.drafts.list) > 0 {
+		return
+	}
+	firsts, links := map[inodeID]string{}, batch{}
+	var places []int
+	for i, e := range b.entries {
+		if !s.linksTo(e) || !e.isRegular() || e.isKept {
+			continue
+		}
+		if made[i] {
+			firsts[e.id] = e.path
+			continue
+		}
+		e.linkTo = firsts[e.id]
+		first := s.copies[e.id]
+		if first != nil && first.err == nil {
+			e.linkTo = first.path
+		}
+		if e.linkTo != "" {
+			links.entries, places = append(links.entries, e), append(places, i)
+		}
+	}
+	link := func(e *entry, t *treecall.Entry) bool {
+		t.Flags, t.Target = treecall.Link, e.linkTo
+		return true
+	}
+	for i, isMade := range s.put(links, link) {
+		made[places[i]] = isMade
 	}
 }
 
@@ -188,17 +227,49 @@ func (s *treeSink) put(b batch, convert func(*entry, *treecall.Entry) bool) []bo
 			places = append(places, i)
 		}
 	}
-	n, err := client.File{Fd: s.cursor.top}.PutTree(s.calls[:len(places)], b.data, 0)
-	s.hasCalls = !s.volumes.refuses(err, s.cursor.top, s)
-	for i := range n {
-		isDone[places[i]] = s.calls[i].Err == 0
-		for _, x := range b.entries[places[i]].xattrs {
-			if isDone[places[i]] && s.leavesOut(x) {
-				s.lost.add(x.name)
+	for len(places) > 0 && s.hasCalls {
+		n, err := client.File{Fd: s.cursor.top}.PutTree(s.calls[:len(places)], b.data, 0)
+		s.hasCalls = !s.volumes.refuses(err, s.cursor.top, s)
+		tried := places[:n]
+		places = places[:0]
+		for i, place := range tried {
+			e, call := b.entries[place], &s.calls[i]
+			if call.Err == unix.EEXIST && s.replacement(e, call) {
+				s.calls[len(places)], places = *call, append(places, place)
+				continue
+			}
+			isDone[place] = call.Err == 0
+			for _, x := range e.xattrs {
+				if isDone[place] && e.linkTo == "" && s.leavesOut(x) {
+					s.lost.add(x.name)
+				}
 			}
 		}
 	}
 	return isDone
+}
+
+// replacement turns a creation whose name is taken into a second attempt, if the entry overwrites
+// that file without a question. The first attempt lacks these flags, which release 0.7 refuses.
+func (s *treeSink) replacement(e *entry, t *treecall.Entry) bool {
+	if s.isTar || s.NoClobber || s.Interactive || s.RemoveDestination || !e.isRegular() ||
+		t.Flags&(treecall.Replace|treecall.Link) != 0 {
+		return false
+	}
+	t.Flags |= treecall.Replace
+	t.Err = 0
+	if s.Update {
+		t.Flags |= treecall.KeepNewer
+		t.Item.Mtime = timeOf(e.mtime)
+	}
+	if e.id.dev == s.device {
+		t.Guard = format.Ino(e.id.ino)
+	}
+	return true
+}
+
+func timeOf(t unix.Timespec) format.Timespec {
+	return format.Timespec{Sec: uint64(t.Sec), Nsec: uint32(t.Nsec)}
 }
 
 // creation converts an entry that is to be made.
@@ -258,10 +329,10 @@ func (s *treeSink) addAttributes(e *entry, t *treecall.Entry) bool {
 		}
 	}
 	if s.Keep&KeepTimes != 0 {
-		t.Item.Mtime = format.Timespec{Sec: uint64(e.mtime.Sec), Nsec: uint32(e.mtime.Nsec)}
+		t.Item.Mtime = timeOf(e.mtime)
 		t.Flags |= treecall.SetMtime
 		if e.atime.Nsec != unix.UTIME_OMIT {
-			t.Item.Atime = format.Timespec{Sec: uint64(e.atime.Sec), Nsec: uint32(e.atime.Nsec)}
+			t.Item.Atime = timeOf(e.atime)
 			t.Flags |= treecall.SetAtime
 		}
 	}

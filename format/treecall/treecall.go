@@ -83,6 +83,12 @@ const (
 	// nothing else. These files must lie side by side in the buffer.
 	HasData
 	ShowVersion // a get by number shows the data version, as [format.StatVersion] does
+
+	// Replace lets a regular file take the place of another one, unless that has the number Guard.
+	// It begins with the owner, the mode and the xattrs of that file, as if it were overwritten.
+	Replace
+	KeepNewer // Replace leaves a file whose mtime is not before Item.Mtime
+	Link      // the entry is a hard link to the path in Target, and has nothing else
 )
 
 // Entry is a name with its inode.

@@ -50,6 +50,12 @@ func putOrdinarily(top string, e *treecall.Entry) (err error) {
 	name, mode := path.Join(top, e.Dir, e.Name), e.Item.Mode&0o7777
 	switch kind := e.Item.Mode & unix.S_IFMT; {
 	case e.Flags&treecall.Existing != 0:
+	case e.Flags&treecall.Link != 0:
+		return unix.Link(path.Join(top, e.Target), name)
+	case e.Flags&treecall.Replace != 0:
+		err = WithFile(name, unix.O_WRONLY|unix.O_TRUNC, func(fd int) error {
+			return Pwrite(fd, treeCallData[:e.Item.Size], 0)
+		})
 	case kind == unix.S_IFDIR:
 		err = unix.Mkdir(name, mode)
 	case kind == unix.S_IFREG:
@@ -87,7 +93,8 @@ func TestTreeCallsGiveNoRight(t *testing.T) {
 	done, data := map[string]int{}, make([]byte, 64<<10)
 	put := func(e treecall.Entry) {
 		if putEntry(f, e) == nil {
-			done[fmt.Sprint("put by ", unix.Getuid(), " ", e.Flags&treecall.Existing)]++
+			kind := e.Flags & (treecall.Existing | treecall.Replace | treecall.Link)
+			done[fmt.Sprint("put by ", unix.Getuid(), " ", kind)]++
 			NoError(t, fmt.Sprintf("%+v", e), putOrdinarily(twin, &e))
 		}
 	}
@@ -125,6 +132,12 @@ func TestTreeCallsGiveNoRight(t *testing.T) {
 				}
 				put(e)
 			}
+			for _, name := range []string{"old", "2"} {
+				e := randomTreeEntry(rng, dir, name, unix.S_IFREG)
+				e.Flags = treecall.Flags(rng.IntN(int(treecall.SetAtime)))&^treecall.Existing | treecall.Replace
+				put(e)
+			}
+			put(treecall.Entry{Dir: dir, Name: "link", Target: dir + "/old", Flags: treecall.Link})
 			if i%2 == 0 {
 				n, _ := removeByCall(f, dir)
 				done["remove"] += n
@@ -137,9 +150,13 @@ func TestTreeCallsGiveNoRight(t *testing.T) {
 			return nil
 		}))
 	}
-	v.Prints("", `show() { cd $1; find . -printf '%p %M %U %G %s %n\n'; getfattr -R -d -m - .; }
+	v.Prints("", `show() { cd $1; find . -printf '%p %M %U %G %s %n\n' | sort; xattrs; }
+		xattrs() { find . | sort | xargs getfattr -d -m -; }
 		diff <(show `+twin+`) <(show `+v.On("calls")+`)`)
-	for _, what := range []string{"put by 1000 0", "put by 1000 1", "read", "getxattr", "remove"} {
+	for _, what := range []string{
+		"put by 1000 0", "put by 1000 1", fmt.Sprint("put by 1000 ", treecall.Replace),
+		fmt.Sprint("put by 1000 ", treecall.Link), "read", "getxattr", "remove",
+	} {
 		if done[what] < 5 {
 			t.Errorf("the calls have done too little of %q: %v", what, done)
 		}

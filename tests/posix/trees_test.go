@@ -12,6 +12,7 @@ import (
 
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+	"golang.org/x/sys/unix"
 
 	. "scoutfs/tests/harness"
 	"scoutfs/tests/rig/testenv"
@@ -127,6 +128,49 @@ func TestTreeCommandsRecall(t *testing.T) {
 		done`)
 }
 
+// TestCopyOverFiles compares with GNU's cp, for files that the kernel has in its cache or does not.
+func TestCopyOverFiles(t *testing.T) {
+	NewVolume(t).Mount().Trees(`mkdir -m 777 ../src ../old; cd ../src
+		for f in plain acl xattr shared foreign locked setid newer open; do echo new $f >$f; echo old >../old/$f; done
+		setfattr -n user.new -v 1 plain xattr; chmod 604 plain; ln plain link; touch -d 2020-01-01 *
+		cd ../old; chown 1000 * ../src/*; chown 1001 foreign; chmod 666 foreign; chmod 444 locked; chmod 4755 setid
+		setfacl -m u:7:r acl; setfattr -n user.old -v 2 xattr; touch -d 2010-01-01 *; touch -d 2021-01-01 newer
+		cd "$OLDPWD/../mnt"
+		state() {
+			cd $1; stat -c '%n %a %u %g %h %s' *; getfattr -dm - *; cat *
+		}
+		for who in '' U; do for flags in -r -rp -ru -rd; do for look in true state; do
+			rm -rf gnu ours; for d in gnu ours; do scoutfs cp -a ../old $d; ln $d/shared $d/shared2; done
+			($look ours) >/dev/null; exec 3<ours/open
+			code=0; $who cp $flags ../src/. gnu || code=$?
+			ours=0; $who scoutfs cp $flags ../src/. ours || ours=$?
+			[ $code = $ours ]; exec 3<&-
+			[[ $flags != -rd ]] || rm gnu/shared* ours/shared* # the other names of ours keep their contents
+			[[ $flags != -rp ]] || rm gnu/setid ours/setid # GNU's cp keeps the old bit
+			alike <(state gnu) <(state ours)
+		done; done; done
+		mkdir self; scoutfs cp -r ../src self/a; refuses 'same file' scoutfs cp self/a/plain self/a/`)
+}
+
+// TestCopyOfManyExtents: short holes stay holes, and cost no requests of their own.
+func TestCopyOfManyExtents(t *testing.T) {
+	v := NewVolume(t).Mount()
+	NoError(t, "write", WithFile(v.On("f"), unix.O_CREAT|unix.O_WRONLY, func(fd int) (err error) {
+		for i := 0; i < 1000 && err == nil; i++ {
+			err = Pwrite(fd, Stamped(uint64(i+1), PageSize), 2*i*PageSize+i/500<<30)
+		}
+		return err
+	}))
+	NoError(t, "truncate", unix.Truncate(v.On("f"), 1<<30+9<<20+1))
+	trace := NewRequestTrace(t)
+	trace.Follow(v.Mnt)
+	got := trace.Count(func() { v.Must("cp", v.On("f"), v.On("copy")) })
+	if got["LSEEK"] != 13 || got["READ"] != 10 || got["WRITE"] != 1000 {
+		t.Errorf("requests: %v", got)
+	}
+	v.Trees("cmp -n 8M f copy; cmp -i 1G f copy; alike <(stat -c '%s %b' f) <(stat -c '%s %b' copy)")
+}
+
 // TestTreeRequests counts the requests for 2,000 files in 20 directories, on a new mount each time.
 func TestTreeRequests(t *testing.T) {
 	if KernelBefore(6, 18) {
@@ -134,10 +178,13 @@ func TestTreeRequests(t *testing.T) {
 	}
 	trace := NewRequestTrace(t)
 	v := NewVolume(t).Mount()
-	v.Trees(`many ../src 20 100; tar -cf ../tar -C .. src`)
+	v.Trees(`many ../src 20 100; tar -cf ../tar -C .. src
+		mkdir ../links; cp -a ../src ../links/a; cp -al ../links/a ../links/b`)
 	for _, row := range [][2]string{
 		{"cp -a MNT/../src MNT/t", "FSYNCDIR:1 IOCTL:5 LOOKUP:1 OPENDIR:2 STATFS:1"},
 		{"cp -auT MNT/../src MNT/t", "FSYNCDIR:1 GETXATTR:42 IOCTL:23 LOOKUP:21 OPENDIR:2 SETATTR:21 STATFS:1"},
+		{"cp -aT MNT/../src MNT/t", "FSYNCDIR:1 GETXATTR:42 IOCTL:7 LOOKUP:21 OPENDIR:2 SETATTR:21 STATFS:1"},
+		{"cp -a MNT/../links MNT/l", "FSYNCDIR:1 IOCTL:12 LOOKUP:1 OPENDIR:2 STATFS:1"},
 		{"cp -a MNT/t MNT/../out", "IOCTL:22 LISTXATTR:1 LOOKUP:1 OPENDIR:1 STATFS:1"},
 		{"tar -xf MNT/../tar -C MNT", "FSYNCDIR:1 IOCTL:5 OPENDIR:2 STATFS:1"},
 		{"tar -cf MNT/../tar -C MNT t", "IOCTL:22 LISTXATTR:1 LOOKUP:1 OPENDIR:1 STATFS:1"},

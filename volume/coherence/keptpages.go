@@ -180,6 +180,14 @@ func (r *Rules) InUse(grp uint64) GroupBits {
 	return r.Refs.Bits(grp)
 }
 
+// Evict makes the kernel forget those of the inodes that it only caches, and waits for that.
+func (r *Rules) Evict(inos []format.Ino) {
+	if len(inos) > 0 && r.kernel != nil && r.kernel.Prunes() {
+		r.kernel.Prune(inos)
+		r.dropFor(lateTime, inos, r.dropAttributes)
+	}
+}
+
 // Unlinked is [Refs.Unlinked]. A name that another mount has removed or renamed would keep the file
 // in the kernel, so Unlinked also prunes a file that a revocation has left there.
 func (r *Rules) Unlinked(ino format.Ino) (unused bool) {
