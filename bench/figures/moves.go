@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
 	"runtime"
 	"slices"
 	"time"
@@ -37,8 +36,8 @@ func (f *figures) moves(ctx context.Context) (err error) {
 	}
 	names := fileNames(0, f.size(5000, 1000))
 	var rounds []float64
-	for range f.Rounds {
-		dir, err := os.MkdirTemp(d.dir, "moves")
+	for round := range f.Rounds {
+		dir, err := makeHome(d.dir, fmt.Sprint("moves", round))
 		if err != nil {
 			return err
 		}
@@ -80,7 +79,7 @@ func countMoves(dir string, names []string) (uint64, error) {
 		return 0, fmt.Errorf("count the moves between CPUs with perf_event_open: %w", err)
 	}
 	defer unix.Close(counter)
-	if err := callEach(dir, names, createAt(noise(4096))); err != nil {
+	if err := callAsUser(func() error { return callEach(dir, names, createAt(noise(4096))) }); err != nil {
 		return 0, err
 	}
 	var count [8]byte

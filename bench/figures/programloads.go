@@ -37,49 +37,61 @@ const (
 	databaseRows = 4000 // each row has 1,000 bytes
 	rereadBytes  = 4 << 20
 	streamMiB    = 128
+	statCalls    = 5000
 )
 
-// script returns a step that runs shell commands. $0 is the directory with their inputs.
+// script returns a step that runs shell commands as the user. $0 is the directory with their
+// inputs, and $1 is the workplace.
 func (f *figures) script(commands string) programStep {
 	return func(ctx context.Context, w *workplace) error {
 		// A hook of git exports variables that would lead git to the caller's repository.
-		return runCommand(ctx, "env", "-i", "-C", w.dir, "PATH="+os.Getenv("PATH"), "sh", "-ec", commands, f.dir)
+		return runCommand(ctx,
+			asUser("env", "-i", "-C", "/", "PATH="+os.Getenv("PATH"), "sh", "-ec", commands, f.dir, w.dir)...)
 	}
+}
+
+// calls returns a step whose system calls are those of the user.
+func calls(fn func(*workplace) error) programStep {
+	return func(_ context.Context, w *workplace) error { return callAsUser(func() error { return fn(w) }) }
 }
 
 // programLoads makes the inputs of the loads, and returns the loads.
 func (f *figures) programLoads(ctx context.Context) ([]programLoad, error) {
 	tree := f.size(3000, 1000)
 	files := f.size(3000, 200)
-	calls := f.size(2000, 200)
-	f.sizes("%s files are read, and %s are extracted and removed; %s selects and appends", tree, files, calls)
+	repeats := f.size(2000, 200)
+	f.sizes("%s files are read, and %s are extracted and removed; %s selects and appends", tree, files, repeats)
 	var selects strings.Builder
-	for i := range calls {
+	for i := range repeats {
 		fmt.Fprintf(&selects, "select length(b) from t where rowid = %d;\n", 1+i*7919%databaseRows)
 	}
-	template := f.script(fmt.Sprintf(`mkdir -p template/tree; cd template/tree; tar -xf "$0/tree.tar"
+	template := f.script(fmt.Sprintf(`mkdir "$1/tree"; cd "$1/tree"; tar -xf "$0/tree.tar"
 		git init -q; git add .; git -c user.name=bench -c user.email= -c gc.auto=0 commit -qm tree; git repack -adq
 		sqlite3 ../db 'create table t as select randomblob(1000) b from generate_series(1, %d)'`, databaseRows))
+	templates := &workplace{dir: filepath.Join(f.dir, "template")}
 	err := errors.Join(
+		os.Mkdir(templates.dir, 0o755), giveToUser(ctx, templates.dir),
 		sourceTar(filepath.Join(f.dir, "tree.tar"), tree), sourceTar(filepath.Join(f.dir, "new.tar"), files),
 		os.WriteFile(filepath.Join(f.dir, "selects"), []byte(selects.String()), 0o644),
-		template(ctx, &workplace{dir: f.dir}))
-	const extract = `mkdir new; tar -xf "$0/new.tar" -C new`
+		template(ctx, templates))
+	const extract = `mkdir "$1/new"; tar -xf "$0/new.tar" -C "$1/new"`
 	return []programLoad{
-		{what: "`git status` again", run: f.script("git -C tree status")},
-		{what: "`ls -lR` again", run: f.script("ls -lR tree >/dev/null")},
+		{what: "`git status` again", run: f.script(`git -C "$1/tree" status`)},
+		{what: "`ls -lR` again", run: f.script(`ls -lR "$1/tree" >/dev/null`)},
+		{what: fmt.Sprintf("%d calls of `stat` on a cached file", statCalls), run: calls(statAgain)},
 		// For /dev/null, tar would read no data.
-		{what: "`tar -c` again", run: f.script("tar -cf /dev/zero tree/package1*")},
-		{what: "SQLite, selects", run: f.script(`sqlite3 -bail db <"$0/selects" >/dev/null`)},
+		{what: "`tar -c` again", run: f.script(`tar -Pcf /dev/zero "$1"/tree/package1*`)},
+		{what: "SQLite, selects", run: f.script(`sqlite3 -bail "$1/db" <"$0/selects" >/dev/null`)},
 		{what: "SQLite, 5 scans of 4 MB",
-			run: f.script("sqlite3 db '" + strings.Repeat("select length(max(b)) from t;", 5) + "'")},
+			run: f.script(`sqlite3 "$1/db" '` + strings.Repeat("select length(max(b)) from t;", 5) + "'")},
 		{what: "10 reads of 4 MiB beside a file that changes", run: rereadBesideLog()},
-		{what: fmt.Sprintf("a stream of %d MiB that is not cached", streamMiB), run: readStream,
+		{what: fmt.Sprintf("a stream of %d MiB that is not cached", streamMiB), run: calls(readStream),
 			prepare: uncacheStream},
-		{what: "appends of 4 KiB, open elsewhere", run: appendToLog(calls), prepare: f.script(": >log")},
-		{what: "`tar -x`", run: f.script(extract), prepare: f.script(`[ ! -d new ] || mv new "$(mktemp -u oldXXXXXX)"`)},
-		{what: "`rm -rf`", run: f.script("rm -rf new"),
-			prepare: f.script(`[ -d new ] || { ` + extract + `; }`)},
+		{what: "appends of 4 KiB, open elsewhere", run: appendToLog(repeats), prepare: f.script(`: >"$1/log"`)},
+		{what: "`tar -x`", run: f.script(extract),
+			prepare: f.script(`cd "$1"; [ ! -d new ] || mv new "$(mktemp -u oldXXXXXX)"`)},
+		{what: "`rm -rf`", run: f.script(`rm -rf "$1/new"`),
+			prepare: f.script(`[ -d "$1/new" ] || { ` + extract + `; }`)},
 	}, err
 }
 
@@ -87,10 +99,11 @@ func (f *figures) programLoads(ctx context.Context) ([]programLoad, error) {
 func (f *figures) furnish(ctx context.Context, root, other string, daemons ...*daemon) (*workplace, error) {
 	const home = "home/user/work" // each component of a path can cost a request
 	w := &workplace{filepath.Join(root, home), filepath.Join(other, home), daemons}
-	return w, errors.Join(os.MkdirAll(w.elsewhere, 0o755),
+	_, err := makeHome(other, home)
+	return w, errors.Join(err,
 		os.WriteFile(filepath.Join(w.elsewhere, "data"), noise(rereadBytes), 0o644),
-		os.WriteFile(filepath.Join(w.elsewhere, "log"), nil, 0o644),
-		f.script(`cp -r --preserve=timestamps "$0"/template/* .`)(ctx, w), syncAll(other), syncAll(root))
+		os.WriteFile(filepath.Join(w.elsewhere, "log"), nil, 0o644), giveToUser(ctx, w.elsewhere),
+		f.script(`cp -r --preserve=timestamps "$0"/template/* "$1"`)(ctx, w), syncAll(other), syncAll(root))
 }
 
 // withLog runs fn while the log is open for appending on the other mount, and a file for reading on
@@ -107,25 +120,34 @@ func uncacheStream(_ context.Context, w *workplace) error {
 	return err
 }
 
-func readStream(_ context.Context, w *workplace) error {
+func statAgain(w *workplace) (err error) {
+	path := filepath.Join(w.dir, "db")
+	var st unix.Stat_t
+	for i := 0; i < statCalls && err == nil; i++ {
+		err = unix.Stat(path, &st)
+	}
+	return err
+}
+
+func readStream(w *workplace) error {
 	return readThrough(filepath.Join(filepath.Dir(w.dir), dataName), make([]byte, 1<<20))
 }
 
-func appendToLog(calls int) programStep {
+func appendToLog(n int) programStep {
 	data := noise(4096)
-	return func(_ context.Context, w *workplace) error {
+	return calls(func(w *workplace) error {
 		return w.withLog("log", func(log, _ int) (err error) {
-			for i := 0; i < calls && err == nil; i++ {
+			for i := 0; i < n && err == nil; i++ {
 				err = writeAll(log, data)
 			}
 			return err
 		})
-	}
+	})
 }
 
 func rereadBesideLog() programStep {
 	buf := noise(rereadBytes)
-	return func(_ context.Context, w *workplace) error {
+	return calls(func(w *workplace) error {
 		return w.withLog("data", func(log, data int) (err error) {
 			for i := 0; i < 10 && err == nil; i++ {
 				if err = writeAll(log, buf[:1]); err == nil {
@@ -134,5 +156,5 @@ func rereadBesideLog() programStep {
 			}
 			return err
 		})
-	}
+	})
 }

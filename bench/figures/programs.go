@@ -32,7 +32,12 @@ type rival struct {
 const theRelease = "the release"
 
 // programs runs ordinary programs on a volume's only mount, and on a mount that does not lead.
-func (f *figures) programs(ctx context.Context) error {
+func (f *figures) programs(ctx context.Context) (err error) {
+	var undo cleanups
+	defer func() { err = errors.Join(err, undo.run()) }()
+	if err := f.openToUser(&undo); err != nil {
+		return err
+	}
 	loads, err := f.programLoads(ctx)
 	if err == nil {
 		err = f.programsOn(ctx, loads, false)

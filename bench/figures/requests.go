@@ -18,12 +18,15 @@ import (
 
 // requests compares programs that make many small calls with the last release.
 func (f *figures) requests(ctx context.Context) (err error) {
+	var undo cleanups
+	defer func() { err = errors.Join(err, undo.run()) }()
+	if err := f.openToUser(&undo); err != nil {
+		return err
+	}
 	old := f.release()
 	if old == nil {
 		return nil
 	}
-	var undo cleanups
-	defer func() { err = errors.Join(err, undo.run()) }()
 	var mounts []*daemon
 	for _, m := range []struct {
 		by      *figures
@@ -60,10 +63,14 @@ const (
 // requestCounts counts the requests of some programs on two mounts.
 func (f *figures) requestCounts(ctx context.Context, ours, release string) (err error) {
 	archive, tracefs := filepath.Join(f.dir, "counted.tar"), filepath.Join(f.dir, "tracefs")
-	if err := errors.Join(sourceTar(archive, countedFiles), os.Mkdir(tracefs, 0o755),
-		runCommand(ctx, "tar", "-xf", archive, "-C", ours),
-		runCommand(ctx, "tar", "-xf", archive, "-C", release)); err != nil {
+	if err := errors.Join(sourceTar(archive, countedFiles), os.Mkdir(tracefs, 0o755)); err != nil {
 		return err
+	}
+	for _, dir := range []*string{&ours, &release} {
+		*dir, err = makeHome(*dir, "home")
+		if err := errors.Join(err, runCommand(ctx, asUser("tar", "-xf", archive, "-C", *dir)...)); err != nil {
+			return err
+		}
 	}
 	trace, err := measure.OpenTrace(tracefs)
 	if err != nil {
@@ -71,7 +78,7 @@ func (f *figures) requestCounts(ctx context.Context, ours, release string) (err 
 	}
 	defer func() { err = errors.Join(err, trace.Close()) }()
 	program := func(argv ...string) func(string) error {
-		return func(root string) error { return runCommand(ctx, append(argv, root)...) }
+		return func(root string) error { return runCommand(ctx, asUser(append(argv, root)...)...) }
 	}
 	for _, r := range []struct {
 		what, unit string

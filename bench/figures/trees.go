@@ -24,7 +24,7 @@ type treePlace struct {
 }
 
 // treeLoad has scripts for sh. $S is the program and $P the place. $T has the originals, and $O
-// gets what is copied out. Both are on another ext4.
+// gets what is copied out. Both are on another ext4. The user runs the measured script.
 type treeLoad struct {
 	what                string
 	goal                float64 // the greatest multiple of the time of ext4
@@ -36,8 +36,8 @@ type treeLoad struct {
 var smallTreeLoads = []treeLoad{
 	{"copy a tree in", 0.6, false, `tar -c -C "$T" src | wc -c`, `$S cp -a "$T/src" "$P/in$N"`, `diff -r "$T/src" "$P/in$N"`},
 	{"copy a cold tree out", 0.7, true, "", `$S cp -a "$P/in$N" "$O/$N"`, `diff -r "$T/src" "$O/$N"`},
-	{"extract a tar file", noGoal, false, `mkdir "$P/x$N"; cksum "$T/tar"`, `$S tar -xf "$T/tar" -C "$P/x$N"`,
-		`diff -r "$T/src" "$P/x$N/src"`},
+	{"extract a tar file", noGoal, false, `mkdir "$P/x$N"; chown --reference="$P" "$P/x$N"; cksum "$T/tar"`,
+		`$S tar -xf "$T/tar" -C "$P/x$N"`, `diff -r "$T/src" "$P/x$N/src"`},
 	{"pack a cold tree", noGoal, true, `rm -f "$O/tar"`, `$S tar -cf "$O/tar" -C "$P/x$N" src`, `tar -df "$O/tar" -C "$P/x$N"`},
 	{"remove a cold tree", 1, true, "", `$S rm -r "$P/in$N"`, `test ! -e "$P/in$N"`},
 }
@@ -64,12 +64,19 @@ func (f *figures) trees(ctx context.Context) (err error) {
 }
 
 func (f *figures) newTreeRun(ctx context.Context, undo *cleanups) (*treeRun, error) {
+	if err := f.openToUser(undo); err != nil {
+		return nil, err
+	}
+	program := f.dir + "/scoutfs" // for the user
+	if err := runCommand(ctx, "install", f.Scoutfs, program); err != nil {
+		return nil, err
+	}
 	d, ext4, err := f.mountPair(ctx, undo, sparseData)
 	if err != nil {
 		return nil, err
 	}
 	outside, err := f.mountExt4(ctx, undo, sparseData)
-	places := []treePlace{{name: "ext4", dir: ext4}, {"one mount", d.dir, f.Scoutfs, []*daemon{d}}}
+	places := []treePlace{{name: "ext4", dir: ext4}, {"one mount", d.dir, program, []*daemon{d}}}
 	return &treeRun{figures: f, outside: outside, places: places}, err
 }
 
@@ -90,7 +97,7 @@ func (f *figures) smallTrees(ctx context.Context, loads []treeLoad) (err error) 
 		return err
 	}
 	r.places = append(r.places,
-		treePlace{"a mount that does not lead", member.dir, f.Scoutfs, []*daemon{member, leader}})
+		treePlace{"a mount that does not lead", member.dir, r.places[1].program, []*daemon{member, leader}})
 	if len(loads) > 1 && f.hasMooseFS() {
 		dir, _, err := f.mountMooseFS(ctx, &undo)
 		if err != nil {
@@ -100,7 +107,8 @@ func (f *figures) smallTrees(ctx context.Context, loads []treeLoad) (err error) 
 	}
 	files, err := copyGoTree(ctx, r.outside+"/src", f.size(12_000, 3000))
 	if err == nil {
-		err = runCommand(ctx, "tar", "-cf", r.outside+"/tar", "-C", r.outside, "src")
+		err = errors.Join(giveToUser(ctx, r.outside+"/src"),
+			runCommand(ctx, "tar", "-cf", r.outside+"/tar", "-C", r.outside, "src"))
 	}
 	f.sizes("%s files of the source tree of Go", files)
 	for i := 0; i < len(loads) && err == nil; i++ {
@@ -169,12 +177,14 @@ func (r *treeRun) compare(ctx context.Context, l treeLoad) error {
 // measure runs a load until all of it is durable. The CPU time is that of the command, and that of
 // our daemons until their background work is done.
 func (r *treeRun) measure(ctx context.Context, l treeLoad, p treePlace, round int) (s sample, _ error) {
+	home, err := makeHome(p.dir, "home")
+	out, outErr := makeHome(r.outside, p.name)
 	sh := func(script string) []string {
-		return []string{"env", "S=" + p.program, "P=" + p.dir, "T=" + r.outside, "O=" + r.outside + "/" + p.name,
+		return []string{"env", "-C", "/", "S=" + p.program, "P=" + home, "T=" + r.outside, "O=" + out,
 			fmt.Sprint("N=", round), "sh", "-ec", script}
 	}
 	commit := func() error { return errors.Join(syncAll(p.dir), syncAll(r.outside)) }
-	err := errors.Join(runCommand(ctx, sh(`mkdir -p "$O"; `+l.prepare)...), commit())
+	err = errors.Join(err, outErr, runCommand(ctx, sh(l.prepare)...), commit())
 	if err == nil && l.isCold {
 		err = p.dropCaches(ctx)
 	}
@@ -183,7 +193,7 @@ func (r *treeRun) measure(ctx context.Context, l treeLoad, p treePlace, round in
 		return s, err
 	}
 	start := time.Now()
-	cpu, err := cpuOfCommands(ctx, nil, sh(l.run))
+	cpu, err := cpuOfCommands(ctx, nil, asUser(sh(l.run)...))
 	err = errors.Join(err, commit())
 	s.rate = 1 / time.Since(start).Seconds()
 	after, timeErr := p.quietTime(ctx)
