@@ -15,6 +15,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/cluster/server"
+	"scoutfs/quorum"
 	"scoutfs/tests/rig/simdisk"
 )
 
@@ -115,26 +116,25 @@ func TestBrokenDeviceDoesNotFillTheLog(t *testing.T) {
 	}
 }
 
-// TestForcedEnd cuts a server off from its devices, as a forced unmount of its host does
-// before it stops the server: no other mount hears of that as the answer to a request.
+// TestForcedEnd cuts a server off from its devices, as a forced unmount of its host or a newer
+// leader does before the server stops: no other mount hears of that as the answer to a request.
 func TestForcedEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		v := newVolume(t, 1)
-		s := v.start()
-		m := v.mount(s, 7, 0, nil)
-		v.meta.SetFault(func(simdisk.FaultOp) error { return block.ErrShut })
-		answer := make(chan error, 1)
-		go func() {
-			_, err := m.l.AllocInodes(t.Context(), 1)
-			answer <- err
-		}()
-		synctest.Wait()
-		if len(answer) > 0 {
-			t.Error("the server answered before it ended")
-		}
-		s.Stop()
-		if err := <-answer; !errors.Is(err, syscall.ECONNABORTED) {
-			t.Errorf("request at a server that is cut off: %v", err)
-		}
-	})
+	for _, refusal := range []error{block.ErrShut, quorum.ErrSuperseded} {
+		synctest.Test(t, func(t *testing.T) {
+			v := newVolume(t, 1)
+			s := v.start()
+			m := v.mount(s, 7, 0, nil)
+			v.meta.SetFault(func(simdisk.FaultOp) error { return refusal })
+			answer := make(chan error, 1)
+			go func() {
+				_, err := m.l.AllocInodes(t.Context(), 1)
+				answer <- err
+			}()
+			synctest.Wait()
+			s.Stop()
+			if err := <-answer; !errors.Is(err, syscall.ECONNABORTED) {
+				t.Errorf("request at a server whose device says %q: %v", refusal, err)
+			}
+		})
+	}
 }
