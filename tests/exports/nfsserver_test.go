@@ -47,7 +47,8 @@ func (v exportedVolume) crash() { v.Kill() }
 
 func (v exportedVolume) remount() { v.Mount() }
 
-func (v exportedVolume) commits() int { return v.Counter("txn_commits") }
+// commits includes the records, which are the commits of the intent log.
+func (v exportedVolume) commits() int { return v.Counter("txn_commits") + v.Counter("txn_records") }
 
 func newExportedVolume(t *testing.T, options string) exportedVolume {
 	v := NewVolume(t)

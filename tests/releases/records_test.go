@@ -65,6 +65,9 @@ func TestReleaseRefusesRecords(t *testing.T) {
 // member of the last release can come back after an unmount.
 func TestRecordsWaitForLastUpgrade(t *testing.T) {
 	old, nodes := ReleaseProgram(t), FormatCluster(t, 3, "127.0.0")
+	for _, v := range nodes {
+		v.Options = "plainroot"
+	}
 	MountAll(nodes)
 	ours := Leader(t, nodes)
 	theirs := Others(nodes, ours)[0]
