@@ -21,8 +21,9 @@ func flagOf(cmd format.NetCmd) uint64 {
 	return 0
 }
 
-// offer records the flags of the server's greeting. Requests that it does not offer fail with
-// EOPNOTSUPP without being sent, since the server would close the connection.
+// offer records the flags of the peer's greeting. The peer would close the connection at a command
+// that they lack. So such requests fail with EOPNOTSUPP without being sent. Such responses are
+// dropped: they are for a program that an older one has replaced.
 func (s *session) offer(flags uint64) {
 	var refused []*message
 	s.mu.Lock()
@@ -34,6 +35,7 @@ func (s *session) offer(flags uint64) {
 			refused = append(refused, m)
 		}
 	}
+	s.dropResponsesLocked(func(m *message) bool { return flagOf(m.hdr.Cmd)&s.lacks != 0 })
 	s.mu.Unlock()
 	fail(refused, syscall.EOPNOTSUPP)
 }

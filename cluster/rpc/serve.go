@@ -307,6 +307,7 @@ func (s *Server) attach(p *peer, l *link, greetID uint64) bool {
 	if old != departed {
 		p.state = attached
 	}
+	p.s.offer(p.flags)
 	err := p.s.attach(l)
 	if err == nil && s.o.OnFlags != nil {
 		s.o.OnFlags(p.rid, p.flags)

@@ -100,7 +100,7 @@ type session struct {
 	id      uint64     // last one used; guarded by mu
 	recvSeq uint64     // greatest one received; guarded by mu
 	acked   uint64     // greatest own one that the peer received; guarded by mu
-	lacks   uint64     // the flags that the connected server did not offer; guarded by mu
+	lacks   uint64     // the flags that the greeting of the connected peer lacks; guarded by mu
 
 	queue     msgList           // not sent yet, seqs ascending; guarded by mu
 	requests  msgList           // sent, without response, seqs ascending; guarded by mu
@@ -232,7 +232,7 @@ func (s *session) respond(k call, data []byte, code format.NetErr) bool {
 	}
 	delete(s.open, k)
 	s.openBytes -= size
-	return s.pushLocked(m) == nil
+	return flagOf(k.cmd)&s.lacks == 0 && s.pushLocked(m) == nil
 }
 
 // greeting makes the header of a greeting: a request takes an id too.
@@ -301,10 +301,14 @@ func (s *session) newServer() {
 	s.recvSeq, s.acked = 0, 0
 	clear(s.open)
 	s.openBytes = 0
+	s.dropResponsesLocked(func(*message) bool { return true })
+}
+
+func (s *session) dropResponsesLocked(isDropped func(*message) bool) {
 	for _, l := range []*msgList{&s.queue, &s.responses} {
 		for m := l.head; m != nil; {
 			next := m.next
-			if isResponse(&m.hdr) {
+			if isResponse(&m.hdr) && isDropped(m) {
 				m.unlink()
 			}
 			m = next

@@ -3,6 +3,7 @@
 package rpc_test
 
 import (
+	"context"
 	"errors"
 	"syscall"
 	"testing"
@@ -43,6 +44,45 @@ func TestTrimNeedsOffer(t *testing.T) {
 			}
 			s.Close()
 			synctest.Wait()
+		}
+	})
+}
+
+// A program without INTENTS that continues a session gets no response to that command, at which it
+// would close each new connection.
+func TestOlderSuccessorGetsNoUnknownResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var e events
+		n := &network{}
+		o := e.options(n.listen(), 1)
+		o.Handle[format.CmdStatfs] = echo
+		replies := make(chan func([]byte, error), 2)
+		o.Handle[format.CmdIntents] = func(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
+			replies <- reply
+		}
+		s := rpc.NewServer(o)
+		defer s.Close()
+		options := rpc.ClientOptions{Fsid: fsid, FmtVers: vers, Rid: 7, Dial: n.dial, Intents: true}
+		newer := rpc.NewClient(options)
+		for range cap(replies) {
+			newer.Send(format.CmdIntents, nil, func([]byte, error) {})
+		}
+		synctest.Wait()
+		for !newer.Suspend() {
+			synctest.Wait()
+		}
+		options.Intents, options.Session = false, newer.Session()
+		newer.Close()
+		(<-replies)(nil, nil)
+
+		older := rpc.NewClient(options)
+		defer older.Close()
+		older.Resume()
+		synctest.Wait()
+		(<-replies)(nil, nil)
+		want(t, "another command", call(t, older, format.CmdStatfs, "a"), "re:a")
+		if got := older.Metrics().DroppedResponse; got != 0 {
+			t.Errorf("%d responses have arrived without a request", got)
 		}
 	})
 }

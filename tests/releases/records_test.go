@@ -77,9 +77,13 @@ func TestRecordsWaitForLastUpgrade(t *testing.T) {
 		t.Fatalf("downgrade: %v\n%s", err, out)
 	}
 	expectNoRecords(ours)
+	if strings.Contains(theirs.Log(), "invalid message") {
+		t.Error("the leader has sent the last release a message that it does not know")
+	}
 	theirs.Umount()
 	expectNoRecords(ours)
 	WantText(t, ours.Log(), "an older program was the last to use quorum slot")
+	theirs.Options = ""
 	theirs.MountWith(old)
 	theirs.MustUpgrade()
 	awaitRecords(ours)
