@@ -16,6 +16,9 @@ const MaxRecent = 64
 type recent struct {
 	offs      []int64     // of buffered blocks; the mutex of the Writeback guards it
 	isPartial atomic.Bool // other blocks were written too
+
+	logged    map[int64]bool // the blocks that TakeRecent has returned; the same mutex guards it
+	hasLogged atomic.Bool
 }
 
 func (r *recent) addLocked(off int64) {
@@ -43,6 +46,8 @@ func (w *Writeback) TakeRecent(blknos []format.Blkno, data []byte) (_ []format.B
 	for _, off := range offs {
 		blknos = append(blknos, format.Blkno(off>>format.SmallShift))
 		data = append(data, w.findLocked(off)...)
+		w.recent.logged[off] = true
+		w.recent.hasLogged.Store(true)
 	}
 	return blknos, data, true
 }
@@ -53,4 +58,33 @@ func (w *Writeback) ForgetRecent() {
 	defer w.mu.Unlock()
 	w.recent.offs = w.recent.offs[:0]
 	w.recent.isPartial.Store(w.written.Load() != w.flushed.Load())
+}
+
+// HasLogged reports whether TakeRecent has returned a block since the last call of ForgetLogged.
+func (w *Writeback) HasLogged() bool { return w.recent.hasLogged.Load() }
+
+// IsLogged reports whether one of the operations writes such a block. A replay of the log would
+// take that write back.
+func (w *Writeback) IsLogged(ops ...Op) bool {
+	if !w.HasLogged() {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for i := range ops {
+		for at := 0; ops[i].Write && at < len(ops[i].Buf); at += format.SmallSize {
+			if w.recent.logged[ops[i].Off+int64(at)] {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// ForgetLogged says that no replay writes the blocks any more that TakeRecent has returned.
+func (w *Writeback) ForgetLogged() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	clear(w.recent.logged)
+	w.recent.hasLogged.Store(false)
 }

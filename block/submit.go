@@ -42,9 +42,9 @@ func (f *File) BeginOp(op *Op) (fd int, ok bool) {
 // EndOp implements [Submitter].
 func (f *File) EndOp(*Op) { f.mu.RUnlock() }
 
-// BeginOp implements [Submitter] for operations that touch no dirty block.
+// BeginOp implements [Submitter] for operations that touch no dirty block, and write no logged one.
 func (w *Writeback) BeginOp(op *Op) (fd int, ok bool) {
-	if w.Overlaps([]Op{*op}) {
+	if w.Overlaps([]Op{*op}) || w.IsLogged(*op) {
 		return 0, false
 	}
 	return BeginOp(w.Device, op)

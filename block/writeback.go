@@ -58,6 +58,7 @@ type batches struct {
 func NewWriteback(d Device) *Writeback {
 	w := &Writeback{Device: d, batches: &batches{filling: newDirtyBatch()}}
 	w.changed.L = &w.mu
+	w.recent.logged = make(map[int64]bool)
 	return w
 }
 

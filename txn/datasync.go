@@ -112,6 +112,6 @@ func (e *Engine) flush() {
 	}
 	r.isDurable = e.record()
 	if r.isDurable {
-		e.admission.recorded(e.recorder.hasData)
+		e.admission.recorded(e.recorder.data.HasLogged())
 	}
 }

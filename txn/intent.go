@@ -120,10 +120,13 @@ const (
 // openLog begins the log of a transaction that nothing holds yet.
 func (e *Engine) openLog(lt *format.LogTrees) {
 	w := &e.recorder
-	w.place, w.blocks, w.blooms, w.hasData = format.FirstIntent(lt), nil, 0, false
+	w.place, w.blocks, w.blooms = format.FirstIntent(lt), nil, 0
+	if w.data != nil {
+		w.data.ForgetRecent()
+		w.data.ForgetLogged()
+	}
 	isOn := w.data != nil && lt.MetaAvail.FirstNr >= leastForLog && time.Since(w.refused) >= askPause
 	if isOn {
-		w.data.ForgetRecent()
 		e.space.keepLog()
 	}
 	l := &e.intents

@@ -24,10 +24,9 @@ type recorder struct {
 	data    *block.Writeback // nil: the engine writes no records
 	refused time.Time        // when the server has last permitted none
 
-	place   format.IntentPlace // of the next record
-	blocks  []format.Blkno     // of the log; nil until the server has permitted records
-	blooms  int                // how many of the engine's are in records
-	hasData bool               // a replay would write file data
+	place  format.IntentPlace // of the next record
+	blocks []format.Blkno     // of the log; nil until the server has permitted records
+	blooms int                // how many of the engine's are in records
 
 	record format.Intent // the last one, for its memory
 	ops    []block.Op
@@ -84,6 +83,9 @@ func (e *Engine) tryRecord() error {
 	if err := e.o.Intents.ConfirmRecord(); err != nil {
 		return err
 	}
+	if r.Flags&format.IntentFlushed != 0 {
+		w.data.ForgetLogged()
+	}
 	e.stats.Records.Add(1)
 	e.stats.RecordBytes.Add(int64(r.Size()))
 	e.noteDurable(epoch)
@@ -128,7 +130,6 @@ func (w *recorder) write(meta block.Device) error {
 		return err
 	}
 	w.place.Off += uint32(len(buf))
-	w.hasData = len(r.Data) > 0 || w.hasData && r.Flags&format.IntentFlushed == 0
 	return nil
 }
 

@@ -76,7 +76,7 @@ func (v *Volume) Attach(c *Caller, ino format.Ino, token uint64, resume bool) (*
 		v.attached.byIno.CompareAndDelete(ino, a)
 		return nil, err
 	}
-	if err := a.commit(); err != nil {
+	if err := a.Sync(); err != nil {
 		return nil, errors.Join(err, a.Detach(c))
 	}
 	return a, nil
@@ -141,12 +141,6 @@ func (a *Attachment) sync(c *Caller) error {
 	return err
 }
 
-// commit leaves no data of the file in an intent record.
-func (a *Attachment) commit() error {
-	defer a.ShowAttributes()
-	return a.v.Commit(&a.caller)
-}
-
 // ShowAttributes lets stat show the times and blocks that writes have left.
 func (a *Attachment) ShowAttributes() { a.v.rules.DropAttributes(a.ino) }
 
@@ -159,16 +153,16 @@ func (a *Attachment) Read(off int64, buf []byte) error {
 	return err
 }
 
-// Write writes all of data. It syncs unless it has only overwritten blocks in place. Such a write
-// must outlast the daemon, so no replay may write the file's blocks, and they are never buffered.
+// Write writes all of data. It syncs unless the write outlasts the daemon anyway.
 func (a *Attachment) Write(off int64, data []byte) error {
 	w := writing{off: uint64(off), data: data, direct: true}
 	o := a.v.start(&a.caller)
 	err := o.await(func() error { return o.write(a.ino, &w) })
+	isLogged := o.wroteLogged
 	o.end()
 	a.DropPages()
 	// also after an error: a later overwrite relies on the blocks of the part that was written
-	if w.mapped || a.archived.Load() {
+	if w.mapped || isLogged || a.archived.Load() {
 		if err = errors.Join(a.Sync(), err); err == nil {
 			a.archived.Store(false) // the write has waited for all of them
 		}

@@ -178,6 +178,26 @@ func TestLogOverflows(t *testing.T) {
 	})
 }
 
+// A direct write that has returned outlasts the daemon without a sync. It costs a record only if
+// the log has older data of its block.
+func TestReplaySparesDirectWrites(t *testing.T) {
+	withLog(t, func(t *testing.T, f *versionFile) {
+		want := pattern(versionFileSize, 1)
+		ok(t, f.m.v().Commit(root))
+		f.m.write(t, f.ino, 0, want[:blockSize])
+		f.sync()
+		for _, step := range []struct{ block, records int }{{1, 0}, {0, 1}, {0, 0}} {
+			before := f.m.Engine.Metrics().Records
+			f.overwrite(step.block)
+			if n := int(f.m.Engine.Metrics().Records - before); n != step.records {
+				t.Errorf("a write of block %d has cost %d records, want %d", step.block, n, step.records)
+			}
+			copy(want[step.block*blockSize:], bytes.Repeat([]byte{9}, blockSize))
+		}
+		f.w.afterPowerCut(t, 100, func(m *mount) { m.holds(t, "the file", f.ino, want) })
+	})
+}
+
 // A replay must not write the data of a record over what a later sync has made durable.
 func TestReplayTakesNothingBack(t *testing.T) {
 	for name, later := range map[string]func(f *versionFile){

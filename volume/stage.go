@@ -136,7 +136,6 @@ func (o *op) stageStep(s *inodeEdit, st *staging) error {
 	end := st.off + uint64(len(st.data))
 	p := piece{pos: st.off, end: end, first: st.off >> format.SmallShift, last: (end - 1) >> format.SmallShift}
 	p.isStage = true
-	p.direct = o.v.attached.get(s.ino) != nil // see Attachment.Write
 	if err := o.mapBlocks(s, &p); err != nil {
 		return err
 	}

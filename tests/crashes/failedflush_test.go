@@ -13,12 +13,13 @@ import (
 )
 
 // The data device loses the blocks of a new file from its cache, and fails one flush. These blocks
-// still have the text of a deleted file.
+// still have the text of a deleted file. A small file has its data in a record, and a large one not.
 func TestFailedFlushEndsTheMount(t *testing.T) {
 	v, r := MountOverRoute(t)
 	v.Sh("echo kept > synced; sync synced")
 	r.LosesCache.Store(true)
-	if out, err := v.TrySh("seq 10000 > new; sync new"); err == nil {
+	out, err := v.TrySh("seq 10000 > small; sync small; echo recorded; seq 100000 > new; sync new")
+	if err == nil {
 		t.Errorf("the sync has succeeded: %s", out)
 	}
 	testenv.Await(t, "the daemon exits", func() bool { return v.PID() == 0 })
@@ -27,6 +28,9 @@ func TestFailedFlushEndsTheMount(t *testing.T) {
 	}
 	v.Mount()
 	v.Prints("kept", "cat "+v.Mnt+"/synced")
+	if strings.HasPrefix(out, "recorded") { // on a slow host, the commit may have come first
+		v.Sh("seq 10000 | cmp - small")
+	}
 	v.Prints("0", "cat "+v.Mnt+"/* | grep -c "+DeletedText+" || true")
 	v.Umount()
 	v.Check()
