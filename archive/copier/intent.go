@@ -338,18 +338,31 @@ func (c *Copier) adopt(ctx context.Context, in intent) error {
 	if err := c.record(ctx, s, in, items, new(env.Report)); err != nil {
 		return err
 	}
-	for f, err := range c.inodes.Each(inos, inode.Brief) {
-		if err != nil {
-			continue
-		}
-		// This drops the copy that the new one replaces. Otherwise the next scan does that.
-		_ = c.inodes.Settle(f)
-		// The read checksums have died with the writer.
-		if f.Rule.ChecksReads() && f.Offline == 0 && len(c.inodes.ComparableCopies(f)) > 0 {
-			if c.inodes.Compare(ctx, f, func(int) error { return nil }) == inode.ErrDiffers {
-				_ = c.inodes.MarkDiffers(f, true) // otherwise the next scrub finds it
-			}
-		}
+	for batch := range slices.Chunk(inos, env.MaxTogether) {
+		c.settleAdopted(ctx, batch)
 	}
 	return ctx.Err()
+}
+
+// settleAdopted does what the writer of an object would have done after recording its copies.
+func (c *Copier) settleAdopted(ctx context.Context, inos []format.Ino) {
+	var files []*inode.File
+	for f, err := range c.inodes.Each(inos, inode.Brief) {
+		if err == nil {
+			files = append(files, f)
+		}
+	}
+	// This drops the copies that the new ones replace. Otherwise the next scan does that.
+	c.inodes.SettleAll(files, func(*inode.File, error) {})
+	// The read checksums have died with the writer.
+	files = slices.DeleteFunc(files, func(f *inode.File) bool {
+		return !f.Rule.ChecksReads() || !c.inodes.CanCompareAll(f)
+	})
+	unpaced := func(int) error { return nil }
+	isRight := c.inodes.CompareSmall(ctx, files, unpaced)
+	for _, f := range files {
+		if !isRight[f] && c.inodes.Compare(ctx, f, unpaced) == inode.ErrDiffers {
+			_ = c.inodes.MarkDiffers(f, true) // otherwise the next scrub finds it
+		}
+	}
 }

@@ -17,14 +17,9 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/client"
 )
 
-const (
-	smallFile = 256 << 10 // such files are read ahead, several at a time
-	readAhead = 8 << 20   // bytes
-	maxData   = 1 << 59   // sizes of objects, and the times to write them, must not overflow
-)
+const maxData = 1 << 59 // sizes of objects, and the times to write them, must not overflow
 
 // errLeftOut says that a file failed after its start was written. An object has no wrong members,
 // so it is written again.
@@ -34,7 +29,7 @@ var errLeftOut = errors.New("a file is left out")
 func (r *round) writeObject(ctx context.Context, s destination.Store, l *objectTree, at destination.Place,
 	items []*item) (err error) {
 	size := int64(-1)
-	if it := items[0]; len(items) == 1 && it.withData && it.Size > smallFile {
+	if it := items[0]; len(items) == 1 && it.withData && it.Size > inode.SmallFile {
 		if size, it.err = l.sizeOf(at, it); it.err != nil {
 			return errLeftOut
 		}
@@ -212,16 +207,14 @@ func addMember(w *container.Writer, it *item, read func(io.WriterAt) error) (*co
 	})
 }
 
-func isSmall(it *item) bool { return it.withData && it.Size <= smallFile }
-
-func roomOf(it *item) int64 { return int64(client.WholeBlocks(it.Size)) }
+func isSmall(it *item) bool { return it.withData && it.Size <= inode.SmallFile }
 
 // nextGroup returns the items that are read ahead together, and the bytes of the small ones.
 func nextGroup(items []*item) (_ []*item, size int64) {
 	n := 0
-	for ; n < min(len(items), env.MaxTogether) && size <= readAhead-smallFile; n++ {
+	for ; n < min(len(items), env.MaxTogether) && size <= inode.ReadAhead-inode.SmallFile; n++ {
 		if isSmall(items[n]) {
-			size += roomOf(items[n])
+			size += items[n].Room()
 		}
 	}
 	return items[:n], size
@@ -237,18 +230,10 @@ func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group 
 		}
 	}
 	online := slices.DeleteFunc(slices.Clone(group), func(it *item) bool { return !isSmall(it) || it.input != nil })
-	slices.SortFunc(online, func(x, y *item) int { return cmp.Compare(x.Ino, y.Ino) }) // as they often lie on the disk
-	offs, end := make([]int64, len(online)), int64(0)
-	for i, it := range online {
-		offs[i] = end
-		end += roomOf(it)
-	}
-	ask := func(i int, it *item) client.TreeEntry {
-		return client.AskData(it.Ino, it.DataVersion, it.Size, offs[i])
-	}
-	inode.Fetching(r.inodes, online, room, ask, func(t *inode.Table, i int, it *item) {
+	fileOf := func(it *item) *inode.File { return it.File }
+	room = inode.FetchingData(r.inodes, online, room, fileOf, func(t *inode.Table, it *item, b []byte) {
 		// A backup should not miss a log file because a line was added since it was examined.
-		read(t, it, room[offs[i]:][:it.Size])
+		read(t, it, b)
 		for try := 1; it.err == unix.ESTALE && r.purpose.reading().rereads && !it.isSparse && try < maxTries; try++ {
 			if !t.Refresh(it.File) || !isSmall(it) {
 				return
@@ -265,8 +250,8 @@ func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group 
 	})
 	for _, it := range group {
 		if isSmall(it) && it.input != nil {
-			read(r.inodes, it, room[end:][:it.Size])
-			end += it.Size
+			read(r.inodes, it, room[:it.Size])
+			room = room[it.Size:]
 		}
 	}
 }

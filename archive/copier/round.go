@@ -191,7 +191,7 @@ func (r *round) chooseInput(ctx context.Context, from *destination.Fetcher, it *
 		it.input = origin
 		// A large file is streamed, so its failure would have the whole object written again. The
 		// question for its layout shows beforehand whether it is cold or has changed.
-		needsProbe = it.Size > smallFile
+		needsProbe = it.Size > inode.SmallFile
 	} else {
 		list := r.inputs(it.File)
 		if len(list) == 0 || list[0].Damaged {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -24,9 +25,51 @@ func (t *Table) ComparableCopies(f *File) []*container.Copy {
 	})
 }
 
-// Compare reads a file that is online and has [Table.ComparableCopies]. It fails with [ErrDiffers]
-// unless the data has their checksum, and otherwise completes the file's read checksums.
+// CanCompareAll reports whether one checksum of a copy covers all online data of a file.
+func (t *Table) CanCompareAll(f *File) bool { return f.Offline == 0 && len(t.ComparableCopies(f)) > 0 }
+
+// Compare reads the online data of a file, and fails with EIO unless that has its checksums. These
+// are the read checksums unless [Table.CanCompareAll] holds.
 func (t *Table) Compare(ctx context.Context, f *File, pace func(int) error) error {
+	if t.CanCompareAll(f) {
+		return t.compareWithCopies(ctx, f, pace)
+	}
+	online, err := t.OnlineRanges(f)
+	if err != nil {
+		return err
+	}
+	return t.CheckRanges(ctx, f, online, pace)
+}
+
+// CompareSmall is [Table.Compare] for those of some files that take one read, and they share their
+// waits for the device. It returns the files that are right. The caller compares the others alone.
+func (t *Table) CompareSmall(ctx context.Context, files []*File, pace func(int) error) map[*File]bool {
+	isRight := make(map[*File]bool)
+	compare := func(t *Table, f *File, _ []byte) { isRight[f] = t.Compare(ctx, f, pace) == nil }
+	room := rooms.Get().(*[ReadAhead]byte)
+	defer rooms.Put(room)
+	for len(files) > 0 && ctx.Err() == nil {
+		var small, others []*File
+		for size, n := int64(0), 0; len(files) > 0 && n < env.MaxTogether && size <= ReadAhead-readSize; n++ {
+			switch f := files[0]; {
+			case f.Size <= SmallFile:
+				small, size = append(small, f), size+f.Room()
+			case f.Size <= readSize: // a tree call would wait once for each or every other one
+				others, size = append(others, f), size+f.Room()
+			}
+			files = files[1:]
+		}
+		FetchingData(t, small, room[:], func(f *File) *File { return f }, compare)
+		Together(t, others, func(t *Table, _ int, f *File) { compare(t, f, nil) })
+	}
+	return isRight
+}
+
+var rooms = sync.Pool{New: func() any { return new([ReadAhead]byte) }}
+
+// compareWithCopies fails with [ErrDiffers] unless the data has the checksum of its copies, and
+// otherwise completes the file's read checksums.
+func (t *Table) compareWithCopies(ctx context.Context, f *File, pace func(int) error) error {
 	extents, err := t.Layout(f)
 	if err != nil {
 		return err

@@ -162,7 +162,8 @@ func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m contai
 			return t.readAt(&o, part.Off, whole[part.Off:part.End])
 		})
 	}
-	if o.isOneRead() { // a single read has nothing to overlap with
+	// A single read has nothing to overlap with, and a small file may be part of a batch.
+	if o.isOneRead() || f.Size <= readSize {
 		return t.compareParts(ctx, w, &o, func(part container.Range) ([]byte, error) {
 			return t.readAt(&o, part.Off, make([]byte, part.End-part.Off))
 		})

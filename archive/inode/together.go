@@ -3,6 +3,7 @@
 package inode
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 
@@ -41,6 +42,35 @@ func Fetching[T any](t *Table, list []T, data []byte, ask func(i int, x T) clien
 		tables[i].volume = v
 		fn(&tables[i], i, list[i])
 	})
+}
+
+// One tree call reads the contents of many files of up to SmallFile bytes, with at most ReadAhead
+// bytes in all.
+const (
+	SmallFile = 256 << 10
+	ReadAhead = 8 << 20
+)
+
+// Room returns the bytes that [FetchingData] needs for a file.
+func (f *File) Room() int64 { return int64(client.WholeBlocks(f.Size)) }
+
+// FetchingData is [Fetching] for the contents of small online files, which it reads from the device
+// with few waits. It sorts the list. fn gets the part of room for its file, and must still read the
+// file through its table. The result is the rest of room.
+func FetchingData[T any](t *Table, list []T, room []byte, fileOf func(T) *File,
+	fn func(t *Table, x T, b []byte)) []byte {
+	// The files often lie on the disk in this order.
+	slices.SortFunc(list, func(x, y T) int { return cmp.Compare(fileOf(x).Ino, fileOf(y).Ino) })
+	offs := make([]int64, len(list)+1)
+	for i, x := range list {
+		offs[i+1] = offs[i] + fileOf(x).Room()
+	}
+	ask := func(i int, x T) client.TreeEntry {
+		f := fileOf(x)
+		return client.AskData(f.Ino, f.DataVersion, f.Size, offs[i])
+	}
+	Fetching(t, list, room, ask, func(t *Table, i int, x T) { fn(t, x, room[offs[i]:][:fileOf(x).Size]) })
+	return room[offs[len(list)]:]
 }
 
 // Volume returns the volume through which the table makes its calls.

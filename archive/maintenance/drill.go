@@ -339,7 +339,7 @@ func (m *Tasks) drillFile(ctx context.Context, from *destination.Fetcher, dir st
 			return errDissents
 		}
 	}
-	err = m.compareOnline(ctx, f, func(int) error { return nil })
+	err = m.inodes.Compare(ctx, f, func(int) error { return nil })
 	if errors.Is(err, unix.EIO) {
 		if err = m.markDiffers(f, true); err == nil {
 			return inode.ErrDiffers

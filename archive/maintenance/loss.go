@@ -93,7 +93,7 @@ func (m *Tasks) acceptFile(ctx context.Context, f *inode.File) error {
 		return m.inodes.Accept(f, false)
 	}
 	// The checksums stay unless a chunk is still bad.
-	err := m.compareOnline(ctx, f, pacer(ctx, 0))
+	err := m.inodes.Compare(ctx, f, pacer(ctx, 0))
 	if err != nil && !errors.Is(err, unix.EIO) {
 		return err
 	}

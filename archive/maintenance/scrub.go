@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -45,28 +46,20 @@ func (m *Tasks) scrub(ctx context.Context, o Options, resume bool, r *env.Report
 	if err := m.NoticeLoss(ctx); err != nil {
 		return err
 	}
-	pace := pacer(ctx, cmp.Or(o.Rate, m.scrubRate()))
+	perSecond := cmp.Or(o.Rate, m.scrubRate())
+	s := &scrubber{
+		Tasks: m, pace: pacer(ctx, perSecond), report: r, afterLoss: o.AfterLoss,
+		limit: min(cmp.Or(perSecond, inode.ReadAhead), inode.ReadAhead), passed: func(*inode.File) error { return nil },
+	}
 	defer m.countBeside(ctx, o.Paths, func(meter *activity.Meter, f *inode.File) {
 		if m.canScrub(f) {
 			meter.Expect(f.Ino, min(f.Online, f.Size))
 		}
 	})()
-	unchecked := 0
-	defer func() { m.warnOfUnchecked(unchecked, r) }()
-	visit := func(f *inode.File) error {
-		if mayBeLost(f) && !f.NeedsDecision() && !m.canCompareAll(f) {
-			if o.AfterLoss {
-				if err := m.inodes.Distrust(f); err != nil {
-					return err
-				}
-			} else if len(m.inodes.ComparableCopies(f)) == 0 {
-				unchecked++
-			}
-		}
-		return m.scrubFile(ctx, f, pace, r)
-	}
+	defer func() { m.warnOfUnchecked(s.unchecked, r) }()
+	visit := func(f *inode.File) error { return s.add(ctx, f) }
 	if len(o.Paths) > 0 {
-		return m.eachFile(ctx, o.Paths, r, visit)
+		return env.First(m.eachFile(ctx, o.Paths, r, visit), s.flush(ctx))
 	}
 	var at position
 	if resume {
@@ -76,22 +69,86 @@ func (m *Tasks) scrub(ctx context.Context, o Options, resume bool, r *env.Report
 		*r = at.Report
 	}
 	saved := time.Now()
-	err := walk{Tasks: m, first: at.Next, report: r, visit: func(f *inode.File) error {
-		if err := visit(f); err != nil {
-			return err
-		}
+	s.passed = func(f *inode.File) error {
 		if at = (position{f.Ino + 1, *r}); !resume || time.Since(saved) < savePosition {
 			return nil
 		}
 		saved = time.Now()
 		return m.dir.SetNote(positionNote, &at)
-	}}.run(ctx)
+	}
+	err := env.First(walk{Tasks: m, first: at.Next, report: r, visit: visit}.run(ctx), s.flush(ctx))
 	if err == nil {
 		at = position{}
 	} else if !resume {
 		return err
 	}
 	return env.First(err, m.dir.SetNote(positionNote, &at))
+}
+
+// scrubber scrubs files in their order. It reads the small files of a batch first, and together.
+type scrubber struct {
+	*Tasks
+	pace      func(int) error
+	report    *env.Report
+	afterLoss bool
+	limit     int64                   // the bytes that end a batch, which the rate allows within a second
+	passed    func(*inode.File) error // is called after each file
+
+	batch     []*inode.File
+	bytes     int64
+	unchecked int // files that may be lost, and have no copy of their present data
+}
+
+func (s *scrubber) add(ctx context.Context, f *inode.File) error {
+	s.batch = append(s.batch, f)
+	s.bytes = env.SumOf(s.bytes, min(f.Online, f.Size)+int64(f.Weight()))
+	if len(s.batch) < env.MaxTogether && s.bytes < s.limit {
+		return nil
+	}
+	return s.flush(ctx)
+}
+
+func (s *scrubber) flush(ctx context.Context) error {
+	batch := s.batch
+	s.batch, s.bytes = nil, 0
+	isRight := s.inodes.CompareSmall(ctx, slices.DeleteFunc(slices.Clone(batch), func(f *inode.File) bool {
+		return !s.canScrub(f) || f.Differs() || s.afterLoss && s.lacksProof(f)
+	}), s.pace)
+	for _, f := range batch {
+		if err := s.noteDoubt(f); err != nil {
+			return err
+		}
+		var err error
+		if isRight[f] {
+			err = s.conclude(ctx, f, s.markRight(f), s.report)
+		} else {
+			err = s.scrubFile(ctx, f, s.pace, s.report)
+		}
+		if err := cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		if err := s.passed(f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lacksProof reports whether a file may have lost data without a scrub noticing that.
+func (s *scrubber) lacksProof(f *inode.File) bool {
+	return mayBeLost(f) && !f.NeedsDecision() && !s.inodes.CanCompareAll(f)
+}
+
+// noteDoubt counts a file that lacks a proof, or marks it as damaged after a loss.
+func (s *scrubber) noteDoubt(f *inode.File) error {
+	switch {
+	case !s.lacksProof(f):
+	case s.afterLoss:
+		return s.inodes.Distrust(f)
+	case len(s.inodes.ComparableCopies(f)) == 0:
+		s.unchecked++
+	}
+	return nil
 }
 
 // warnOfUnchecked tells the administrator that the damage may have hit more files than it shows.
@@ -108,11 +165,6 @@ func (m *Tasks) canScrub(f *inode.File) bool {
 	return f.HasData() && (f.Offline == 0 || hasParts) && len(m.inodes.Healing(f).Copies) > 0
 }
 
-// canCompareAll reports whether one checksum of a copy covers all online data of a file.
-func (m *Tasks) canCompareAll(f *inode.File) bool {
-	return f.Offline == 0 && len(m.inodes.ComparableCopies(f)) > 0
-}
-
 // healFile compares a file, heals it if it has to, and removes its mark of damage.
 func (m *Tasks) healFile(ctx context.Context, f *inode.File, pace func(int) error, r *env.Report) error {
 	if !m.canScrub(f) {
@@ -120,8 +172,8 @@ func (m *Tasks) healFile(ctx context.Context, f *inode.File, pace func(int) erro
 	}
 	// Known damage may lie in a chunk without a read checksum, which only a copy can show.
 	err := error(unix.EIO)
-	if !f.Differs() || m.canCompareAll(f) {
-		err = m.compareOnline(ctx, f, pace)
+	if !f.Differs() || m.inodes.CanCompareAll(f) {
+		err = m.inodes.Compare(ctx, f, pace)
 	}
 	if errors.Is(err, unix.EIO) && ctx.Err() == nil { // the data differs, or the device cannot read it
 		// The mark keeps the file from being released, and has an agent continue after a kill.
@@ -129,9 +181,15 @@ func (m *Tasks) healFile(ctx context.Context, f *inode.File, pace func(int) erro
 			err = m.heal(ctx, f, pace, r)
 		}
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	return m.markRight(f)
+}
+
+// markRight updates the marks of a file whose data has its checksums.
+func (m *Tasks) markRight(f *inode.File) error {
+	switch {
 	case f.NeedsDecision():
 		return inode.ErrUndecided
 	case f.LacksSums() && !f.Differs(): // the comparison has added them
@@ -145,7 +203,11 @@ func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) err
 	if !m.canScrub(f) && !f.Differs() {
 		return nil
 	}
-	err := m.healFile(ctx, f, pace, r)
+	return m.conclude(ctx, f, m.healFile(ctx, f, pace, r), r)
+}
+
+// conclude reports the result for a file. It returns only the error of ctx.
+func (m *Tasks) conclude(ctx context.Context, f *inode.File, err error, r *env.Report) error {
 	if err != nil && err != unix.ESTALE && f.Differs() {
 		m.settleFailure(r)
 	}
@@ -167,18 +229,6 @@ func (m *Tasks) scrubFile(ctx context.Context, f *inode.File, pace func(int) err
 	return nil
 }
 
-// compareOnline fails with EIO unless the online data has its checksums.
-func (m *Tasks) compareOnline(ctx context.Context, f *inode.File, pace func(int) error) error {
-	if m.canCompareAll(f) {
-		return m.inodes.Compare(ctx, f, pace)
-	}
-	online, err := m.inodes.OnlineRanges(f)
-	if err != nil {
-		return err
-	}
-	return m.inodes.CheckRanges(ctx, f, online, pace)
-}
-
 // heal has a damaged file recalled, and reads it again.
 func (m *Tasks) heal(ctx context.Context, f *inode.File, pace func(int) error, r *env.Report) error {
 	if err := m.env.FlushPages(); err != nil { // stores to a mapping make a new version
@@ -186,7 +236,7 @@ func (m *Tasks) heal(ctx context.Context, f *inode.File, pace func(int) error, r
 	}
 	hasReplaced, err := m.recaller.Heal(ctx, f, pace)
 	if err == nil {
-		err = m.compareOnline(ctx, f, pace)
+		err = m.inodes.Compare(ctx, f, pace)
 	}
 	if err == nil && hasReplaced {
 		m.env.Add(r, env.Report{Objects: 1})

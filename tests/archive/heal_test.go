@@ -90,3 +90,12 @@ func TestEachReadHeals(t *testing.T) {
 		says 'healed 1 file' A scrub .; cmp f ../want; all releasable f`, at))
 	WantText(t, a.Log(), fmt.Sprint(" offset=1048576 device_offset=", at))
 }
+
+// TestScrubOfSmallFilesReadsTheDevice has damage behind cached pages, in the middle of a batch.
+func TestScrubOfSmallFilesReadsTheDevice(t *testing.T) {
+	a := NewArchiver(NewVolume(t).Mount())
+	a.Do(`mkdir many; for i in {1..20}; do echo $i >many/$i; done
+		A run --now .; A scrub .; cat many/* >/dev/null; touch -d 2020-01-01 -a many/8`)
+	a.Rot("many/7", 0)
+	a.Do(`says 'healed 1 file' A scrub .; test $(stat -c %X many/8) = $(date -d 2020-01-01 +%s)`)
+}
