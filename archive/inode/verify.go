@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"scoutfs/archive/activity"
 	"scoutfs/archive/container"
@@ -99,7 +100,11 @@ func (v *verification) verify(ctx context.Context, list []Check) {
 func (v *verification) verifyObject(ctx context.Context, from *destination.Fetcher, list []Check) {
 	event := activity.Event{Kind: activity.Verify, Destination: list[0].Copy.Destination, Object: list[0].Copy.Object}
 	live := activity.Of(ctx)
+	var found findings
 	for _, c := range list {
+		if found.isDueBefore(c) {
+			v.record(&found)
+		}
 		if ctx.Err() != nil {
 			break
 		}
@@ -116,33 +121,77 @@ func (v *verification) verifyObject(ctx context.Context, from *destination.Fetch
 		} else if ctx.Err() == nil && !errors.Is(err, objects.ErrCold) {
 			event.Failed++
 		}
-		v.record(ctx, c, hasBadTable, err)
+		if ctx.Err() == nil {
+			found.add(finding{c, hasBadTable, err})
+		}
 	}
+	v.record(&found)
 	if event.Files+event.Failed > 0 {
 		v.env.Record(ctx, event)
 	}
 }
 
-func (v *verification) record(ctx context.Context, c Check, hasBadTable bool, err error) {
+// finding is the result of reading a copy.
+type finding struct {
+	Check
+	hasBadTable bool
+	err         error
+}
+
+// findings wait to be recorded with one request. If the process is killed, their copies are only
+// read once more.
+type findings struct {
+	list  []finding
+	bytes int64
+	since time.Time
+}
+
+func (f *findings) add(x finding) {
+	if len(f.list) == 0 {
+		f.since = time.Now()
+	}
+	f.list, f.bytes = append(f.list, x), env.SumOf(f.bytes, x.Copy.Size)
+}
+
+// isDueBefore reports whether the findings must not wait for another check. A failure never waits,
+// since it may stop the verification or a release.
+func (f *findings) isDueBefore(next Check) bool {
+	n := len(f.list)
+	return n > 0 && (f.list[n-1].err != nil || n == env.MaxTogether || next.Copy.Size > ReadAhead-f.bytes ||
+		time.Since(f.since) >= time.Second)
+}
+
+// record marks the files, and empties the findings.
+func (v *verification) record(found *findings) {
+	list := found.list
+	*found = findings{list: list[:0]}
 	defer v.turn.Acquire()()
-	if ctx.Err() != nil {
-		return
+	Together(v.Table, list, func(t *Table, i int, x finding) {
+		v.set.CountVerification(x.Copy.Destination, x.err)
+		list[i].err = t.markFinding(x)
+	})
+	for _, x := range list {
+		v.done(x.Check, x.err)
 	}
-	if hasBadTable {
-		v.env.Log.Warn("the checksums of a copy's pieces are damaged, so a recall reads it whole: "+
+}
+
+// markFinding returns the error of the copy, or that of recording a good one.
+func (t *Table) markFinding(x finding) error {
+	if x.hasBadTable {
+		t.env.Log.Warn("the checksums of a copy's pieces are damaged, so a recall reads it whole: "+
 			"check the destination",
-			"path", c.File.Path(), "destination", c.Copy.Destination, "object", c.Copy.Object)
-		c.Copy.Pieces = container.Span{}
+			"path", x.File.Path(), "destination", x.Copy.Destination, "object", x.Copy.Object)
+		x.Copy.Pieces = container.Span{}
 	}
-	v.set.CountVerification(c.Copy.Destination, err)
-	if destination.IsLost(err) {
-		v.MarkDamaged(c.File, c.Copy, err)
-	} else if err == nil {
-		err = v.MarkVerified(c.File, c.Copy)
-	} else if !errors.Is(err, objects.ErrCold) {
-		v.markUnreadable(c.File, c.Copy, err)
+	switch {
+	case x.err == nil:
+		return t.MarkVerified(x.File, x.Copy)
+	case destination.IsLost(x.err):
+		t.MarkDamaged(x.File, x.Copy, x.err)
+	case !errors.Is(x.err, objects.ErrCold):
+		t.markUnreadable(x.File, x.Copy, x.err)
 	}
-	v.done(c, err)
+	return x.err
 }
 
 // IsUnreadable reports whether the last verification of a copy has failed without showing that the
