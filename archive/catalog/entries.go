@@ -48,7 +48,7 @@ type Entries struct {
 // record is what [Entries] knows of an inode.
 type record struct {
 	*container.Entry
-	LastSeq uint64 `json:"last_seq"` // the greatest Seq among the entries of the inode
+	LastSeq uint64 // the greatest Seq among the entries of the inode
 }
 
 // NewSet returns an empty set that does not ask whether its inodes were deleted.
@@ -78,15 +78,21 @@ func (tl *Timeline) isCloser(x, y *container.Entry) bool {
 func (m *Entries) Add(e *container.Entry) {
 	m.timeline.noteAge(e)
 	r := record{e, e.Seq}
-	var old record
-	if text, ok := m.records.Get(InoKey(e.Ino)); ok && m.timeline.decode(text, &old) {
+	if old, ok := m.recordOf(e.Ino); ok {
 		if m.timeline.isCloser(old.Entry, e) {
 			r, old = old, r
 		}
 		r.LastSeq = max(r.LastSeq, old.LastSeq)
 		addCopies(r.Entry, old.Entry)
 	}
-	m.records.Put(InoKey(e.Ino), m.timeline.encode(r))
+	m.records.Put(InoKey(e.Ino), m.timeline.pack(r))
+}
+
+func (m *Entries) recordOf(ino format.Ino) (record, bool) {
+	if text, ok := m.records.Get(InoKey(ino)); ok {
+		return m.timeline.unpack(text)
+	}
+	return record{}, false
 }
 
 // addCopies gives an entry the copies of another entry of the same file.
@@ -110,9 +116,9 @@ func addCopies(e, other *container.Entry) {
 
 // open returns nil for an inode that was last seen before a dump began that would have found it.
 func (m *Entries) open(text string) *container.Entry {
-	var r record
+	r, ok := m.timeline.unpack(text)
 	wouldHave := func(d *dump) bool { return r.LastSeq < d.Seq && !d.mayLack(r.Ino) && len(d.from) > 0 }
-	if !m.timeline.decode(text, &r) || slices.ContainsFunc(m.whole, wouldHave) {
+	if !ok || slices.ContainsFunc(m.whole, wouldHave) {
 		return nil
 	}
 	if m.timeline.hasEnd() {
@@ -150,18 +156,18 @@ func (m *Entries) Sorted(keep func(*container.Entry) bool) iter.Seq[*container.E
 		defer order.Clear()
 		for e := range m.All() {
 			if keep(e) {
-				order.Put(Rank(e), m.timeline.encode(e))
+				order.Put(Rank(e), m.timeline.pack(record{Entry: e}))
 			}
 		}
 		m.timeline.entriesOf(order)(yield)
 	}
 }
 
-// entriesOf decodes the values of a map.
+// entriesOf unpacks the values of a map.
 func (tl *Timeline) entriesOf(m *spill.Map) iter.Seq[*container.Entry] {
 	return func(yield func(*container.Entry) bool) {
 		for _, text := range m.Scan("") {
-			if e := new(container.Entry); !tl.decode(text, e) || !yield(e) {
+			if r, ok := tl.unpack(text); !ok || !yield(r.Entry) {
 				return
 			}
 		}

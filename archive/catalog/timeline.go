@@ -254,7 +254,7 @@ func (tl *Timeline) collect(
 			if n++; err != nil {
 				skipped[e.Ino] = err
 			} else if keep(e) {
-				list.Put(spill.Key(n), tl.encode(withMtimes(e)))
+				list.Put(spill.Key(n), tl.pack(record{Entry: withMtimes(e)}))
 			}
 			return tl.Err()
 		})
