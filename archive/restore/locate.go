@@ -30,6 +30,7 @@ type locator struct {
 	top       []string // the path to undelete
 	topPath   string
 	deleted   *catalog.Directories
+	deletions deletions
 	olds      map[format.Ino]format.Ino // the keys of remade, by the new directories
 	remade    map[format.Ino]remade
 	alive     map[format.Ino]bool      // whether each directory still exists
@@ -93,8 +94,7 @@ func (t *locator) isDeleted(ino format.Ino) bool {
 	if t.isAbandoned {
 		return ino != format.RootIno
 	}
-	st, err := t.volume.Stat(ino)
-	return env.IsGone(err) || err == nil && st.Nlink == 0
+	return t.deletions.has(t.volume, ino)
 }
 
 // present returns the inode that is a directory of the archive's entries today, or 0.

@@ -118,3 +118,37 @@ func TestRepackOvertakesBatch(t *testing.T) {
 		}
 	})
 }
+
+// TestUndeleteAsksForGroups deletes every other file, and keeps the inode of one that is open.
+func TestUndeleteAsksForGroups(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		OneCopy(w)
+		w.Mkdir("d")
+		var deleted []string
+		inos := make(map[format.Ino]bool)
+		for i := range 100 {
+			name := fmt.Sprint("d/", i)
+			w.WriteText(name, name)
+			inos[w.Stat(name).Ino] = true
+			if i%2 == 1 {
+				deleted = append(deleted, name)
+			}
+		}
+		w.Do("d/99", func(v *volume.Volume, _ *volume.Caller, ino format.Ino) error {
+			v.OpenUncached(ino, true)
+			return nil
+		})
+		w.BackUpAndRemove(deleted...)
+		counts := newRequestCounts()
+		Watched(w.Node, func(p *simtest.Process, c simtest.Call) error {
+			if c.Op == "Allocated" || c.Op == "Stat" && inos[c.Ino] {
+				return counts.count(p, c)
+			}
+			return nil
+		}, func(p *simtest.Process) (Report, error) { return RunIn(p, Undelete("d")) }).ExpectFailures(0)
+		want := map[string]int{"Stat": 33, "Allocated": 1}
+		if !maps.Equal(counts.of, want) || len(w.List("d")) != 100 {
+			t.Errorf("%v bring back %v", counts.of, w.List("d"))
+		}
+	})
+}
