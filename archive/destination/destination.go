@@ -183,7 +183,9 @@ func (set *Set) sharedStore(ctx context.Context, name string) (Store, error) {
 	if d.Address == "" {
 		return s, fmt.Errorf("the policy has no destination %s: add it again", name)
 	}
-	s, m, err := set.Open(ctx, d.Address)
+	opener := *set
+	opener.given.ReadsMarker = true
+	s, m, err := opener.Open(ctx, d.Address)
 	if err == nil {
 		err = s.CheckMarker(m, Marker{set.dir.ID, name})
 	}

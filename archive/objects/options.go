@@ -24,6 +24,9 @@ type Options struct {
 	// IsUnmarked lets a store be listed and read although it lacks its marker. An object that seems
 	// to be missing then proves nothing.
 	IsUnmarked bool
+	// ReadsMarker says that the caller of [Open] reads the marker next. That shows whether a bucket
+	// exists, so the store needs no request of its own.
+	ReadsMarker bool
 
 	// Reads with the same Versions fail instead of mixing two versions of an object. A store keeps
 	// there, by key, what the first response has said.

@@ -61,6 +61,9 @@ func openBucket(ctx context.Context, address string, opts Options) (Store, error
 		b.class = ""
 		return nil, errorOf(b, "open", "", err)
 	}
+	if opts.ReadsMarker {
+		return b, nil
+	}
 	// A listing, since the response to HEAD does not tell a missing bucket from a missing object.
 	out, err := b.client.ListObjectsV2(ctx, &s3.ListObjectsV2Input{
 		Bucket: &b.bucket, Prefix: b.name(Marker), MaxKeys: aws.Int32(1),

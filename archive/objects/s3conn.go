@@ -74,13 +74,15 @@ func newHTTP(caFile string) (*http.Client, error) {
 		},
 		TLSHandshakeTimeout: 10 * time.Second, ExpectContinueTimeout: time.Second,
 		MaxIdleConnsPerHost: maxIdle, IdleConnTimeout: silence / 2,
+		// A transfer opens many connections at once, and these resume the session of the first.
+		TLSClientConfig: &tls.Config{ClientSessionCache: tls.NewLRUClientSessionCache(0)},
 	}
 	if caFile != "" {
 		pem, err := text.ReadFile(caFile, text.MaxList)
 		if err != nil {
 			return nil, err
 		}
-		t.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
+		t.TLSClientConfig.RootCAs = x509.NewCertPool()
 		if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, fmt.Errorf("%s has no certificate", caFile)
 		}

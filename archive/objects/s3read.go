@@ -81,6 +81,9 @@ func (b *bucket) open(ctx context.Context, key string, off, n int64) (io.ReadClo
 		return nil, b.missing(ctx, key, cause(ctx, err))
 	}
 	b.noteVersion(out.VersionId)
+	if key == Marker {
+		b.marked.Store(true)
+	}
 	r.etag, r.left = out.ETag, aws.ToInt64(out.ContentLength)
 	first, _ := versions.LoadOrStore(key, objectVersion{r.etag, r.version})
 	if aws.ToString(first.(objectVersion).etag) != aws.ToString(r.etag) {

@@ -17,7 +17,6 @@ import (
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
 	"scoutfs/archive/inode"
-	"scoutfs/archive/objects"
 	"scoutfs/archive/state"
 	"scoutfs/base/syncs"
 	"scoutfs/format"
@@ -42,34 +41,30 @@ func Find(ctx context.Context, e *env.Env, inodes *inode.Table, paths []string, 
 
 // Cold returns how many of the objects a store must fetch first.
 func (b Batch) Cold(ctx context.Context, destinations *destination.Set) int {
-	var unreachable sync.Map // destinations
-	var n atomic.Int64
-	var wg sync.WaitGroup
-	slots := make(map[string]env.Lock) // keyed by destination
+	ids := make(map[string][]string) // keyed by destination
 	for at := range b {
-		if slots[at.Destination] == nil {
-			slots[at.Destination] = env.NewLock(destinations.Recalls(at.Destination))
+		ids[at.Destination] = append(ids[at.Destination], at.Object)
+	}
+	var n atomic.Int64
+	env.SideBySide(len(ids), slices.Collect(maps.Keys(ids)), func(_ int, name string) {
+		s, err := destinations.Hasty().Store(ctx, name)
+		if err != nil {
+			return
 		}
-		release := slots[at.Destination].Acquire()
-		wg.Go(func() {
-			defer release()
-			if _, is := unreachable.Load(at.Destination); is {
+		var isUnreachable atomic.Bool
+		env.SideBySide(destinations.Recalls(name), ids[name], func(_ int, id string) {
+			if isUnreachable.Load() {
 				return
 			}
-			s, err := destinations.Hasty().Store(ctx, at.Destination)
-			var info objects.Info
-			if err == nil {
-				info, err = s.StatData(ctx, at.Object)
-			}
+			info, err := s.StatData(ctx, id)
 			if info.Cold {
 				n.Add(1)
 			}
 			if env.Ignore(err, unix.ENOENT) != nil {
-				unreachable.Store(at.Destination, nil)
+				isUnreachable.Store(true)
 			}
 		})
-	}
-	wg.Wait()
+	})
 	return int(n.Load())
 }
 
