@@ -34,8 +34,10 @@ const (
 )
 
 // sharing lets the first object be read back while the next ones are still written. These need
-// little of the data device meanwhile.
-var sharing = map[traffic]pipeline.Sharing{uploads: pipeline.OldestFirst, deviceReads: pipeline.HalfEach}
+// little of the data device meanwhile. The objects of a recall are staged side by side.
+var sharing = map[traffic]pipeline.Sharing{
+	uploads: pipeline.OldestFirst, deviceReads: pipeline.HalfEach, downloads: pipeline.Evenly,
+}
 
 type streamsKey struct {
 	destination string

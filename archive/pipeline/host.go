@@ -6,6 +6,8 @@ import (
 	"math/bits"
 	"sync"
 	"sync/atomic"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -72,10 +74,21 @@ func roundUp(size int) int {
 func poolOf(size int) *sync.Pool {
 	pool, ok := pools.Load(size)
 	if !ok {
-		pool, _ = pools.LoadOrStore(size, &sync.Pool{New: func() any { return new(make([]byte, size)) }})
+		pool, _ = pools.LoadOrStore(size, &sync.Pool{New: func() any { return new(newBuffer(size)) }})
 	}
 	return pool.(*sync.Pool)
 }
+
+// newBuffer asks for huge pages. The faults of small ones cost more than TLS does for their bytes.
+func newBuffer(size int) []byte {
+	b := make([]byte, size)
+	if size >= hugePage {
+		_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // a kernel without them has small ones
+	}
+	return b
+}
+
+const hugePage = 2 << 20
 
 func allocate(size int) *[]byte { return poolOf(roundUp(size)).Get().(*[]byte) }
 

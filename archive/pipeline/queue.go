@@ -10,7 +10,8 @@
 //	            Host     how much memory the steps of the whole process have
 //
 // A transfer can always have one step. It gets further steps only while streams and memory are
-// free, and never waits for those. So a transfer that stands still stops no other.
+// free, and waits for a stream no longer than for its own oldest step. So a transfer that stands
+// still stops no other.
 package pipeline
 
 import (
@@ -26,6 +27,7 @@ type Streams struct {
 	host   *Host
 	budget int64
 	taken  chan struct{}
+	steps  atomic.Int64 // the steps of all queues that [Queue.Next] has not returned
 
 	// Sharing says how transfers share the streams. It must be set before the first one begins.
 	Sharing Sharing
@@ -46,6 +48,10 @@ const (
 	// HalfEach gives a transfer at most half as many steps as there are streams while it is not
 	// alone. It is for steps whose results wait in memory for a slower consumer.
 	HalfEach
+	// Evenly lets a transfer exceed an equal share of the steps only while all transfers together
+	// have fewer steps than there are streams. So results do not pile up before a slower consumer.
+	// A transfer within these limits gets the next stream that becomes free.
+	Evenly
 )
 
 // mayWorkAhead reports whether a transfer may have another step, if a stream and memory are free.
@@ -60,6 +66,8 @@ func (s *Streams) mayWorkAhead(q *Queue) bool {
 		return !slices.ContainsFunc(older, func(other *Queue) bool { return other.isFull.Load() })
 	case s.Sharing == HalfEach:
 		return len(s.queues) == 1 || len(q.steps) < s.Width()/2
+	case s.Sharing == Evenly:
+		return len(q.steps) < s.Width()/len(s.queues) || int(s.steps.Load()) < s.Width()
 	}
 	return true
 }
@@ -97,8 +105,22 @@ func (s *Streams) tryTake() bool {
 	}
 }
 
-// await reports whether it has taken a stream. A stream that becomes free goes to a caller that
-// waits here, and not to a transfer that works ahead.
+// takeAhead reports whether it has taken a stream for a transfer that would otherwise wait for its
+// oldest step. Without this wait, the streams that others free meanwhile would stay unused.
+func (s *Streams) takeAhead(oldest *Step) bool {
+	isTaken := s.tryTake()
+	if isTaken || s.Sharing != Evenly {
+		return isTaken
+	}
+	select {
+	case s.taken <- struct{}{}:
+		return true
+	case <-oldest.done:
+		return false
+	}
+}
+
+// await reports whether it has taken a stream. The callers that wait get streams in their order.
 func (s *Streams) await(ctx context.Context, limit time.Duration) bool {
 	if s.tryTake() {
 		return true
@@ -161,7 +183,7 @@ func (q *Queue) IsReady() bool {
 
 // Add adds a step with a buffer of a size, for which the caller must call [Step.Go] or
 // [Step.Finish]. It returns nil if the transfer cannot work further ahead, but never for an empty
-// queue.
+// queue. It may wait for as long as [Queue.Next] would.
 func (q *Queue) Add(ctx context.Context, size int) *Step {
 	step := q.add(ctx, size)
 	q.isFull.Store(step == nil)
@@ -179,7 +201,7 @@ func (q *Queue) add(ctx context.Context, size int) *Step {
 		s.host.used.Add(charge)
 	case !s.mayWorkAhead(q) || !s.host.tryCharge(charge, s.budget):
 		return nil
-	case !s.tryTake():
+	case !s.takeAhead(q.steps[0]):
 		s.host.used.Add(-charge)
 		return nil
 	}
@@ -189,6 +211,7 @@ func (q *Queue) add(ctx context.Context, size int) *Step {
 		done: make(chan struct{}),
 	}
 	q.steps = append(q.steps, step)
+	s.steps.Add(1)
 	return step
 }
 
@@ -218,6 +241,7 @@ func (q *Queue) Next() ([]byte, error) {
 	q.steps[0] = nil
 	q.steps = q.steps[1:]
 	<-q.last.done
+	q.streams.steps.Add(-1)
 	return q.last.data, q.last.err
 }
 

@@ -72,6 +72,33 @@ func TestTransfersShareStreamsAndMemory(t *testing.T) {
 	})
 }
 
+// TestEvenSharing has a transfer that has taken all streams while it was alone.
+func TestEvenSharing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		streams := new(Host).NewStreams(4, 1<<20)
+		streams.Sharing = Evenly
+		first, second := streams.NewQueue(), streams.NewQueue()
+		for i := range time.Duration(4) {
+			first.Add(t.Context(), 1).Go(func() ([]byte, error) {
+				time.Sleep((i + 1) * time.Second)
+				return nil, nil
+			})
+		}
+		if n := fill(t, second, 1, time.Minute); n != 2 {
+			t.Errorf("the second transfer gets %d of the streams that become free", n)
+		}
+		time.Sleep(10 * time.Second)
+		for taken, want := range []int{0, 0, 1} {
+			_, _ = first.Next()
+			if n := fill(t, first, 1, 0); n != want {
+				t.Errorf("after %d results the first transfer adds %d steps", taken+1, n)
+			}
+		}
+		first.Close()
+		second.Close()
+	})
+}
+
 func TestHungStepsStopNoOtherTransfer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		streams := new(Host).NewStreams(1, 1<<20)
