@@ -19,6 +19,7 @@ import (
 type Lockstep struct {
 	yield      func(waits bool) bool // suspends the task that runs
 	task       func(i int)
+	next       int // the number of the task that starts
 	coroutines []coroutine
 }
 
@@ -30,28 +31,37 @@ type coroutine struct {
 // Run calls task for the numbers below n, in order. Whenever all tasks have finished or wait, it
 // calls serve and then continues those that wait.
 func (g *Lockstep) Run(n int, task func(i int), serve func()) {
-	for i := len(g.coroutines); i < n; i++ {
-		resume, stop := iter.Pull(func(yield func(bool) bool) {
-			for isWanted := true; isWanted; isWanted = yield(false) {
-				g.yield = yield
-				g.task(i)
-			}
-		})
-		g.coroutines = append(g.coroutines, coroutine{resume, stop})
-	}
 	g.task = task
-	for waiting := slices.Clone(g.coroutines[:n]); ; serve() {
+	busy := 0
+	for g.next = 0; g.next < n; g.next++ { // a task that never waits leaves its warm stack to the next
+		if busy == len(g.coroutines) {
+			g.addCoroutine()
+		}
+		if waits, _ := g.coroutines[busy].resume(); waits {
+			busy++
+		}
+	}
+	for waiting := slices.Clone(g.coroutines[:busy]); len(waiting) > 0; {
+		serve()
 		left := waiting[:0]
 		for _, c := range waiting {
 			if waits, _ := c.resume(); waits {
 				left = append(left, c)
 			}
 		}
-		if waiting = left; len(waiting) == 0 {
-			g.task = nil
-			return
-		}
+		waiting = left
 	}
+	g.task = nil
+}
+
+func (g *Lockstep) addCoroutine() {
+	resume, stop := iter.Pull(func(yield func(bool) bool) {
+		for isWanted := true; isWanted; isWanted = yield(false) {
+			g.yield = yield
+			g.task(g.next)
+		}
+	})
+	g.coroutines = append(g.coroutines, coroutine{resume, stop})
 }
 
 // Wait returns after the next call of serve. Only the goroutine of a task may call it.
