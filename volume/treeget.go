@@ -145,7 +145,7 @@ func (o *op) getOnlyName(s *inodeEdit, e *treecall.Entry) error {
 func (t *TreeCall) getXattrs(o *op, s *inodeEdit, e *treecall.Entry) error {
 	value := o.val[:0]
 	for key, ok := format.KeyXattr(s.ino, 0, 0, 0), s.in.NextXattrID != 0; ok; key, ok = afterXattr(key) {
-		stored, err := o.nextXattr(s.lk, &key)
+		x, stored, start, err := o.nextXattrWithValue(s.lk, &key)
 		if notFound(err) {
 			return nil
 		}
@@ -158,12 +158,6 @@ func (t *TreeCall) getXattrs(o *op, s *inodeEdit, e *treecall.Entry) error {
 			continue
 		case !t.isByNumber() && strings.HasPrefix(name, trustedPrefix) && !o.c.Has(CapSysAdmin):
 			continue
-		case (!t.isByNumber() || isACLName(name)) && !o.mayUseXattr(s, name, mayRead):
-			return syscall.EOPNOTSUPP
-		}
-		x, start, err := o.findXattr(s.lk, s.ino, name)
-		if err != nil {
-			return err
 		}
 		value = slices.Grow(value[:0], x.valLen)[:x.valLen]
 		if err := o.readXattr(s.lk, s.ino, name, x, start, value); err != nil {
@@ -171,6 +165,9 @@ func (t *TreeCall) getXattrs(o *op, s *inodeEdit, e *treecall.Entry) error {
 		}
 		if !e.Xattrs.Add(name, value) {
 			return syscall.E2BIG
+		}
+		if (!t.isByNumber() || isACLName(name)) && !o.mayUseXattr(s, name, mayRead) { // it may use the buffers of o
+			return syscall.EOPNOTSUPP
 		}
 	}
 	return nil

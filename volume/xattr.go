@@ -38,6 +38,10 @@ type xattr struct {
 	parts  int
 }
 
+func xattrOf(key *format.Key, h format.XattrHdr) xattr {
+	return xattr{id: key.Third, valLen: int(h.ValLen), parts: format.XattrParts(int(h.NameLen), int(h.ValLen))}
+}
+
 // findXattr looks an xattr up. The beginning of its value is returned in memory
 // of o.buf. ENODATA if it is not there.
 func (o *op) findXattr(lk *lock.Lock, ino format.Ino, name string) (x xattr, val []byte, err error) {
@@ -68,8 +72,7 @@ func (o *op) seekXattr(lk *lock.Lock, ino format.Ino, name string, mayWait bool)
 				return x, nil, corrupt("xattr item %v of %d bytes", key, n)
 			}
 			if string(got) == name {
-				x = xattr{id: key.Third, valLen: int(h.ValLen), parts: format.XattrParts(int(h.NameLen), int(h.ValLen))}
-				return x, val, nil
+				return xattrOf(&key, h), val, nil
 			}
 		}
 		if key.Third == format.MaxKeyU64 {
@@ -457,23 +460,29 @@ func (v *Volume) walkXattrs(c *Caller, ino format.Ino, hash uint32, id uint64,
 // nextXattr reads the first part of an inode's first xattr at or after key, and sets key to
 // its key. The name is in o.buf. ENOENT if there is none.
 func (o *op) nextXattr(lk *lock.Lock, key *format.Key) (name []byte, err error) {
+	_, name, _, err = o.nextXattrWithValue(lk, key)
+	return name, err
+}
+
+// nextXattrWithValue is nextXattr that also returns what findXattr would.
+func (o *op) nextXattrWithValue(lk *lock.Lock, key *format.Key) (x xattr, name, val []byte, err error) {
 	last := format.KeyXattr(format.Ino(key.First), 1<<32-1, format.MaxKeyU64, 255)
 	last.Second = format.MaxKeyU64
 	for {
 		n, err := o.v.engine.Next(&o.wait, lk, key, &last, o.buf[:])
 		if err != nil {
-			return nil, err
+			return x, nil, nil, err
 		}
 		if key.Fourth == 0 {
-			_, name, _, ok := format.ParseXattr(o.buf[:min(n, len(o.buf))])
+			h, name, val, ok := format.ParseXattr(o.buf[:min(n, len(o.buf))])
 			if !ok {
-				return nil, corrupt("xattr item %v of %d bytes", *key, n)
+				return x, nil, nil, corrupt("xattr item %v of %d bytes", *key, n)
 			}
-			return name, nil
+			return xattrOf(key, h), name, val, nil
 		}
 		var ok bool
 		if *key, ok = afterXattr(*key); !ok {
-			return nil, syscall.ENOENT
+			return x, nil, nil, syscall.ENOENT
 		}
 	}
 }
