@@ -58,6 +58,14 @@ func (p *places) init() {
 
 // suspectGroup follows the loss of a lock. Another mount needs it to move a directory of the group.
 func (p *places) suspectGroup(grp uint64) {
+	if len(p.of) < format.LockGroup { // a tree call comes here for each name that it makes
+		for ino := range p.of {
+			if group(ino) == grp {
+				p.suspects[ino] = true
+			}
+		}
+		return
+	}
 	for nr := range uint64(format.LockGroup) {
 		ino := format.Ino(grp*format.LockGroup + nr)
 		if _, ok := p.of[ino]; ok {
