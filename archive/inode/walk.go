@@ -46,7 +46,7 @@ func (w *walker) run(ctx context.Context, hostPaths []string) error {
 	for _, path := range hostPaths {
 		rel, err := v.Relative(path)
 		if err != nil {
-			return err
+			return cmp.Or(w.flush(ctx), err)
 		}
 		w.path = []byte(strings.TrimSuffix(v.Dir(), "/") + "/" + rel)
 		if rel == "." {
@@ -57,12 +57,11 @@ func (w *walker) run(ctx context.Context, hostPaths []string) error {
 			w.env.Fail(w.report, "cannot read a file", string(w.path), err)
 			continue
 		}
-		w.paths = w.newPaths()
 		if err := w.visit(ctx, st.Ino, st.Type()); err != nil {
 			return err
 		}
 	}
-	return nil
+	return w.flush(ctx)
 }
 
 type walker struct {
@@ -72,7 +71,11 @@ type walker struct {
 	fn     func(string, *File) error
 	linked map[format.Ino]bool // nil: each name counts
 	path   []byte              // the path of the inode that is being visited
-	paths  *paths
+
+	// The files that are read together next, of any directories, and their paths.
+	inos  []format.Ino
+	paths []string
+	bytes int // of these paths
 }
 
 func (w *walker) visit(ctx context.Context, ino format.Ino, kind uint32) error {
@@ -80,68 +83,69 @@ func (w *walker) visit(ctx context.Context, ino format.Ino, kind uint32) error {
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case kind == unix.S_IFREG && !w.linked[ino]:
-		return w.found(w.examine(ino, w.detail, w.paths))
+		w.inos, w.paths = append(w.inos, ino), append(w.paths, string(w.path))
+		w.bytes += len(w.path)
+		if len(w.inos) < batchSize && w.bytes < MaxMetadata {
+			return nil
+		}
+		return w.flush(ctx)
 	case kind != unix.S_IFDIR || ino == w.dir.Ino():
 		return nil
 	}
 	list, err := env.List(w.env.Volume, ino)
 	if err != nil {
-		return w.found(nil, err)
+		w.fail(string(w.path), err)
+		return nil
 	}
 	slices.SortFunc(list, func(x, y client.DirEntry) int { return cmp.Compare(x.Name, y.Name) })
 	dir := len(w.path)
-	for len(list) > 0 {
-		n := 1 // a directory, or the files up to the next one
-		for list[0].Type != unix.S_IFDIR && n < min(len(list), batchSize) && list[n].Type != unix.S_IFDIR {
-			n++
-		}
-		if err := w.visitEntries(ctx, ino, dir, list[:n]); err != nil {
-			return err
-		}
-		list = list[n:]
-	}
-	return nil
-}
-
-// visitEntries visits entries of a directory whose path has pathLen bytes. It reads the files
-// together.
-func (w *walker) visitEntries(ctx context.Context, dir format.Ino, pathLen int, list []client.DirEntry) (err error) {
-	isFile := func(e client.DirEntry) bool { return e.Type == unix.S_IFREG && !w.linked[e.Ino] }
-	results := make([]lightRead, len(list))
-	Together(w.Table, list, func(t *Table, i int, e client.DirEntry) {
-		if r := &results[i]; isFile(e) {
-			r.file, r.names, r.err = t.read(e.Ino, w.detail, lightMetadata)
-		}
-	})
-	for i, e := range list {
-		w.path = append(append(w.path[:pathLen], '/'), e.Name...)
-		if isFile(e) {
-			err = w.found(w.complete(e.Ino, results[i], w.detail, w.paths))
-		} else if e.Type == unix.S_IFDIR {
-			if _, lookupErr := w.env.Volume.Lookup(dir, e.Name); lookupErr != unix.EXDEV {
-				err = w.visit(ctx, e.Ino, e.Type)
+	for _, e := range list {
+		if e.Type == unix.S_IFDIR {
+			if _, err := w.env.Volume.Lookup(ino, e.Name); err == unix.EXDEV {
+				continue
 			}
 		}
-		err = cmp.Or(err, ctx.Err())
-		if err != nil {
+		w.path = append(append(w.path[:dir], '/'), e.Name...)
+		if err := w.visit(ctx, e.Ino, e.Type); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// found passes the file at w.path on, or reports why it cannot be read.
-func (w *walker) found(f *File, err error) error {
-	if err != nil {
-		if !env.IsGone(err) {
-			w.env.Fail(w.report, "cannot read a file", string(w.path), err)
+// flush reads the files that were found, and passes them on.
+func (w *walker) flush(ctx context.Context) error {
+	inos, paths := w.inos, w.paths
+	w.inos, w.paths, w.bytes = nil, nil, 0
+	for f, err := range w.Each(inos, w.detail) {
+		i := slices.Index(inos, f.Ino) // deleted files are left out
+		path := paths[i]
+		inos, paths = inos[i+1:], paths[i+1:]
+		if err := cmp.Or(w.found(path, f, err), ctx.Err()); err != nil {
+			return err
 		}
-		return nil
 	}
-	if len(f.Links) > 1 && w.linked != nil {
+	return ctx.Err()
+}
+
+// found passes a file on, or reports why it cannot be read.
+func (w *walker) found(path string, f *File, err error) error {
+	switch {
+	case w.linked[f.Ino]:
+		return nil
+	case err != nil:
+		w.fail(path, err)
+		return nil
+	case len(f.Links) > 1 && w.linked != nil:
 		w.linked[f.Ino] = true
 	}
-	return w.fn(string(w.path), f)
+	return w.fn(path, f)
+}
+
+func (w *walker) fail(path string, err error) {
+	if !env.IsGone(err) {
+		w.env.Fail(w.report, "cannot read a file", path, err)
+	}
 }
 
 // Report says that an inode cannot be read.
