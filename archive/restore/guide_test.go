@@ -327,7 +327,7 @@ func TestRestoreKeepsNoDirectoriesInMemory(t *testing.T) {
 			h, during, files := w.EmptyVolume("restored"), int64(0), 0
 			p := h.Process()
 			defer p.Kill()
-			p.Env.Spill = spill.Options{Dir: t.TempDir(), Memory: 16 << 10,
+			p.Env.Spill = spill.Options{Dir: t.TempDir(), Memory: 8 << 10,
 				Create: func(dir string) (spill.File, error) {
 					files++
 					return spill.CreateTemp(dir)

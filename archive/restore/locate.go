@@ -47,12 +47,14 @@ type remade struct {
 	isFinished bool // it has got its times
 }
 
-func (t *locator) mark(r remade, old format.Ino) error {
+func (t *locator) mark(v env.Volume, r remade, old format.Ino) error {
 	if t.isAbandoned {
 		return nil
 	}
-	return t.volume.SetHidden(r.ino, inode.RemadeMark, fmt.Sprint(old, r.isFinished), 0)
+	return v.SetHidden(r.ino, inode.RemadeMark, remadeText(old, r.isFinished), 0)
 }
+
+func remadeText(old format.Ino, isFinished bool) string { return fmt.Sprint(old, isFinished) }
 
 func newLocator(v env.Volume, top string, tl *catalog.Timeline) (*locator, error) {
 	t := &locator{

@@ -167,6 +167,9 @@ func (b *builder) revive(top string) error {
 	if err := u.timeline.Search(u.Ctx, func() error { wanted = u.search(); return nil }); err != nil {
 		return err
 	}
+	if u.planned == nil {
+		u.makeDirs(wanted)
+	}
 	// Of the inodes that had a name, the last one gets it.
 	for e := range wanted.Sorted(func(e *container.Entry) bool { return !u.timeline.IsShared(e) }) {
 		if err := u.Stopped(); err != nil {
@@ -175,28 +178,18 @@ func (b *builder) revive(top string) error {
 		if u.isAbandoned {
 			dropAnchors(e)
 		}
-		if maker.IsDir(e) {
+		if !maker.IsDir(e) {
+			u.Enqueue(u.shortcut(*e, u.readyDir(e.Links[0])), u.doneInBatch, func() { u.undeleteFile(e) })
+		} else if u.dirs[e.Ino].dir == nil {
 			u.Flush()
 			u.dirOf(container.Link{Dir: e.Ino})
-		} else {
-			u.Enqueue(u.shortcut(*e, u.dirs[e.Links[0].Dir].dir), u.doneInBatch, func() { u.undeleteFile(e) })
 		}
 	}
 	u.Flush()
 	if u.planned != nil || u.Stopped() != nil {
 		return u.Stopped()
 	}
-	for _, old := range sortedKeys(u.unfinished) {
-		d, e := u.unfinished[old], u.deleted.Get(old)
-		if e == nil {
-			return u.Stopped()
-		}
-		u.setTimes(d, e)
-		if err := env.IgnoreGone(u.mark(remade{d.Ino, true}, old)); err != nil {
-			return err
-		}
-	}
-	return env.First(u.Stopped(), u.volume.Commit())
+	return u.finishDirs()
 }
 
 // dirOf returns the directory for a link, and makes it and those above if they were deleted.
@@ -242,7 +235,7 @@ func (u *revival) undeleteDir(e *container.Entry) outcome {
 		return outcome{err: err}
 	}
 	d, isNew, err := u.makeDir(e, at,
-		func(ino format.Ino) error { return u.mark(remade{ino: ino}, e.Ino) },
+		func(ino format.Ino) error { return u.mark(u.volume, remade{ino: ino}, e.Ino) },
 		func(o *occupant) error { return u.mayHold(o, e) })
 	switch {
 	case env.Is(err, unix.EEXIST):

@@ -261,7 +261,7 @@ func TestDeepDirectoriesTakeLinearTime(t *testing.T) {
 		for i, run := range []func() *RestoreRun{
 			func() *RestoreRun { return RestoreInto(w.EmptyVolume("restored"), count, Store1) }, // it moves nothing
 			func() *RestoreRun { return RestoreInto(w.EmptyVolume("old"), singly, Store1) },
-			func() *RestoreRun { return w.WatchUndelete(".", count) },
+			func() *RestoreRun { return w.WatchUndelete(".", singly) },
 		} {
 			r := run().ExpectFailures(0)
 			if n, m := calls.Swap(0), moves.Swap(0); n > 20*levels || m != int64(min(i, 1))*32 {

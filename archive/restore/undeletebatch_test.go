@@ -5,6 +5,7 @@ package restore_test
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -116,6 +117,38 @@ func TestRepackOvertakesBatch(t *testing.T) {
 		if err == nil || len(w.List("home")) != 1 {
 			t.Errorf("a file without copies has appeared: %v, %v", w.List("home"), err)
 		}
+	})
+}
+
+// TestUndeleteMakesDirectoriesInBatches has a file that took the name of an older directory.
+func TestUndeleteMakesDirectoriesInBatches(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		w.Give(1, 0o755, "top/", "top/name/", "top/name/old")
+		w.BackUpAndRemove("top/name/old", "top/name")
+		names := []string{"top", "top/name"}
+		w.Give(1, 0o755, "top/name")
+		for i := range 10 {
+			d := fmt.Sprint("top/", i)
+			w.Give(1, 0o750, d+"/", d+"/sub/", d+"/sub/f")
+			names = append(names, d, d+"/sub", d+"/sub/f")
+		}
+		before := w.Stat("top/3/sub")
+		slices.Reverse(names)
+		w.BackUpAndRemove(names...)
+		counts := newRequestCounts()
+		Watched(w.Node, counts.count, func(p *simtest.Process) (Report, error) { return RunIn(p, Undelete("top")) })
+		if counts.of["Recreate"] != 4 || counts.of["Rename"] != 1 { // three levels of directories, and the files
+			t.Errorf("the undelete has sent %v", counts.of)
+		}
+		w.ExpectState(Released, "top/name")
+		if got := w.Stat("top/3/sub"); got.Mode != before.Mode || got.UID != 1 || got.Mtime != before.Mtime {
+			t.Errorf("the directory was %+v, and is %+v", before, got)
+		}
+		// The marks let the next undelete find the directories under another name.
+		w.Remove("top/3/sub/f")
+		w.Rename("top/3", "top/moved")
+		w.Run(Undelete("top/moved"))
+		w.ExpectState(Released, "top/moved/sub/f")
 	})
 }
 
