@@ -3,7 +3,10 @@
 package objects
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -62,5 +65,31 @@ func TestNoDefaultChain(t *testing.T) {
 	if err != nil || !strings.Contains(string(mod), "aws-sdk-go-v2") ||
 		strings.Contains(string(mod), "aws-sdk-go-v2/config") {
 		t.Errorf("go.mod has the module config of AWS, or none of AWS: %v", err)
+	}
+}
+
+// TestMarkerReplacesListing: the read of the marker alone tells whether the bucket exists.
+func TestMarkerReplacesListing(t *testing.T) {
+	f := newFakeS3(t)
+	s := f.open(t, "")
+	put(t, s, Marker, []byte("marker"))
+	put(t, s, "a", []byte("data"))
+	read := func(bucket string, keys ...string) error {
+		s, err := Open(t.Context(), "s3://"+bucket+"/a/prefix?endpoint="+f.url, Options{ReadsMarker: true})
+		for i := 0; i < len(keys) && err == nil; i++ {
+			var r io.ReadCloser
+			if r, err = s.Open(t.Context(), keys[i], 0, -1, Options{}); err == nil {
+				r.Close()
+			}
+		}
+		return err
+	}
+	clear(f.requests)
+	if err := read("bucket", Marker, "a"); err != nil || !maps.Equal(f.requests, map[string]int{"GET": 2}) {
+		t.Errorf("requests: %v, %v", f.requests, err)
+	}
+	err := read("other", Marker)
+	if errors.Is(err, syscall.ENOENT) || !strings.Contains(fmt.Sprint(err), "NoSuchBucket") {
+		t.Errorf("without the bucket: %v", err)
 	}
 }
