@@ -100,7 +100,7 @@ func MakeVolume(meta, data string, addrs map[int]netip.AddrPort, metaSize, dataS
 	if err != nil {
 		return errors.Join(err, m.Close())
 	}
-	_, err = mkfs.Format(m, d, mkfs.Options{Slots: addrs, AllowSmall: true, Force: true})
+	_, err = mkfs.Format(m, d, mkfs.Options{Slots: addrs, AllowSmall: true, Force: true, ClusterKey: true})
 	return errors.Join(err, m.Close(), d.Close())
 }
 

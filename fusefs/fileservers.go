@@ -31,13 +31,16 @@ func (f *FS) hearsOfCloses() bool { return f.opts.FileLocks != nil || f.commitsE
 // commitAtClose commits for a close that promises it. A signal does not interrupt that, since no
 // program can repeat a close. The NFS server gets errors from its own syncs.
 func (f *FS) commitAtClose(in *fuse.FlushIn) error {
-	c := f.caller(&in.InHeader, nil)
 	switch {
 	case !writable(uint32(in.Fh)):
 		return nil
-	case f.isFileServer(c.PID):
+	case f.isFileServer(int32(in.Pid)):
 		return f.vol.Persist()
-	case !f.commitsEachClose() || f.repeats(&c):
+	case !f.commitsEachClose():
+		return nil
+	}
+	c := f.caller(&in.InHeader, nil)
+	if f.repeats(&c) {
 		return nil
 	}
 	return f.vol.Fdatasync(&c, Ino(in.NodeId))

@@ -18,36 +18,43 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+const arrayDelay = "--delay=1ms"
+
 // syncs compares small synced writes with ext4 on devices with latency, as a SAN has.
 func (f *figures) syncs(ctx context.Context) (err error) {
 	var undo cleanups
 	defer func() { err = errors.Join(err, undo.run()) }()
-	const delay = "--delay=1ms"
-	mounts, err := f.slowCluster(ctx, &undo, 2, delay)
+	mounts, err := f.slowCluster(ctx, &undo, 2, arrayDelay)
 	if err != nil {
 		return err
 	}
-	ext4, err := f.slowExt4(ctx, &undo, delay)
+	ext4, err := f.slowExt4(ctx, &undo, arrayDelay)
 	if err != nil {
 		return err
 	}
 	l := f.newLoads(mounts...)
 	f.sizes("devices with 1 ms of latency, also for a flush, and %s ms for each load", int(l.runtime.Milliseconds()))
-	for _, r := range posixRows(l) {
-		if r.name != "fsync" && r.name != "fdatasync" {
-			continue
-		}
-		s, err := f.interleave(ctx, "syncs, "+r.name, 1,
+	for _, r := range []struct {
+		what string
+		goal float64
+		load load
+	}{
+		{"append 4 KiB, then fsync", 2, l.appendAndSync},
+		{"overwrite 4 KiB, then fdatasync", 0.5, l.overwriteAndSync},
+		{"create and fsync", 2, l.sideBySide(1, createAndSync)},
+		{"create and fsync by 8 threads", 1.7, l.sideBySide(8, slices.Repeat([]writer{createAndSync}, 8)...)},
+	} {
+		s, err := f.interleave(ctx, "syncs, "+r.what, 1,
 			l.on(mounts[0].dir, r.load), l.on(mounts[1].dir, r.load), l.on(ext4, r.load))
 		if err != nil {
 			return err
 		}
 		for i, where := range places {
-			f.rates(posixTitles[r.name]+where, "ext4", "/s", r.goals[0].ratio, s[i], s[2])
+			f.rates(r.what+where, "ext4", "/s", r.goal, s[i], s[2])
 		}
 	}
-	for i, goal := range []float64{1, 0.8} {
-		if err := f.gathering(ctx, l, mounts[i].dir, ext4, places[i], goal); err != nil {
+	for i, where := range places {
+		if err := f.besideSyncs(ctx, l, mounts[i].dir, where); err != nil {
 			return err
 		}
 	}
@@ -56,18 +63,16 @@ func (f *figures) syncs(ctx context.Context) (err error) {
 
 var places = []string{", on the leader", ", on another mount"}
 
-// gathering measures how programs share the commits of a mount. goal is for the threads that sync.
-func (f *figures) gathering(ctx context.Context, l *loads, mount, ext4, where string, goal float64) error {
-	threads := l.sideBySide(8, slices.Repeat([]writer{createAndSync}, 8)...)
-	s, err := f.interleave(ctx, "syncs, several programs"+where, 1, l.on(mount, threads), l.on(ext4, threads),
+// besideSyncs measures how a program that syncs and one that does not share a mount.
+func (f *figures) besideSyncs(ctx context.Context, l *loads, mount, where string) error {
+	s, err := f.interleave(ctx, "syncs, several programs"+where, 1,
 		l.on(mount, l.sideBySide(1, createOnly, appendThenSync)), l.on(mount, l.sideBySide(1, createOnly)),
 		l.on(mount, l.sideBySide(1, appendThenSync, createOnly)), l.on(mount, l.sideBySide(1, appendThenSync)))
 	if err != nil {
 		return err
 	}
-	f.rates("create and fsync by 8 threads"+where, "ext4", "/s", goal, s[0], s[1])
-	f.rates("new files beside a loop of fsync"+where, "the same alone", "/s", 0.4, s[2], s[3])
-	f.rates("a loop of fsync beside new files"+where, "the same alone", "/s", 0.3, s[4], s[5])
+	f.rates("new files beside a loop of fsync"+where, "the same alone", "/s", 0.4, s[0], s[1])
+	f.rates("a loop of fsync beside new files"+where, "the same alone", "/s", 0.3, s[2], s[3])
 	return nil
 }
 

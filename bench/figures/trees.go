@@ -13,7 +13,7 @@ import (
 )
 
 // treeRows are the rows of the part trees. The row in is a part of the row small.
-var treeRows = []string{"in", "small", "large"}
+var treeRows = []string{"in", "small", "large", "array"}
 
 // treePlace is a file system that trees are moved to and from.
 type treePlace struct {
@@ -59,6 +59,9 @@ func (f *figures) trees(ctx context.Context) (err error) {
 	}
 	if err == nil && f.wantsRow("large") {
 		err = f.largeFile(ctx)
+	}
+	if err == nil && f.wantsRow("array") {
+		err = f.coldTreeOnArray(ctx)
 	}
 	return err
 }
@@ -131,6 +134,31 @@ func (f *figures) largeFile(ctx context.Context) (err error) {
 		fmt.Sprintf(`[ $N != 1 ] || seq inf | dd of="$P/large" bs=1M count=%d iflag=fullblock
 			rm -f "$T"/*/large; sync -f "$T"; fstrim "$T"`, mib),
 		`$S cp "$P/large" "$O/large"`, `cmp "$P/large" "$O/large"`})
+}
+
+// coldTreeOnArray runs GNU tar in all places, on devices with latency.
+func (f *figures) coldTreeOnArray(ctx context.Context) (err error) {
+	var undo cleanups
+	defer func() { err = errors.Join(err, undo.run()) }()
+	r, err := f.newTreeRun(ctx, &undo)
+	if err != nil {
+		return err
+	}
+	program := r.places[1].program
+	ext4, ext4Err := f.slowExt4(ctx, &undo, arrayDelay)
+	alone, aloneErr := f.slowCluster(ctx, &undo, 1, arrayDelay)
+	pair, pairErr := f.slowCluster(ctx, &undo, 2, arrayDelay)
+	files, err := copyGoTree(ctx, r.outside+"/src", f.size(3000, 300))
+	if err := errors.Join(ext4Err, aloneErr, pairErr, err, giveToUser(ctx, r.outside+"/src")); err != nil {
+		return err
+	}
+	r.places = []treePlace{
+		{name: "ext4", dir: ext4}, {"one mount", alone[0].dir, program, alone},
+		{"a mount that does not lead", pair[1].dir, program, []*daemon{pair[1], pair[0]}},
+	}
+	f.sizes("%s files of the source tree of Go, on devices with 1 ms of latency", files)
+	return r.compare(ctx, treeLoad{"GNU tar packs a cold tree", 1.0 / 3, true,
+		`[ $N != 1 ] || cp -a "$T/src" "$P"; rm -f "$O/tar"`, `tar -cf "$O/tar" -C "$P" src`, `tar -df "$O/tar" -C "$T"`})
 }
 
 // compare adds a row for each place except ext4.

@@ -81,6 +81,7 @@ func (k *Cache) Write(
 		}
 	}
 	if s.Err == errOldEnd && t.isPlaced && t.fileSize < w.Off {
+		w := w // only this copy moves to the heap
 		k.tasks.Go(func() { k.forgetOldEnd(w) })
 	}
 	k.correctEnd(w, s.N, s.Size)
