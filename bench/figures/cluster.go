@@ -136,7 +136,7 @@ func (f *figures) contended(ctx context.Context, nodes []*daemon) error {
 	committed := func(int) error {
 		x, err := create(nodes[0], "own")
 		if err == nil {
-			err = errors.Join(x.Sync(), x.Close())
+			err = errors.Join(x.Close(), syncAll(nodes[0].dir))
 		}
 		return err
 	}

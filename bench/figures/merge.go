@@ -115,7 +115,7 @@ func (a *aging) fill(ctx context.Context) (rate float64, err error) {
 		v.Forget(x.Ino, 1)
 		a.lat[merging].Add(time.Since(began), 1)
 	}
-	if err := v.Fsync(c, format.RootIno); err != nil {
+	if err := v.Commit(c); err != nil {
 		return 0, err
 	}
 	return float64(a.part) / time.Since(start).Seconds(), ctx.Err()

@@ -206,8 +206,8 @@ func (f *figures) posixRow(ctx context.Context, l *loads, r *posixRow, roots map
 	return nil
 }
 
-// fsyncCrowd compares 100 concurrent fsyncs with a commit of the same changes, and with the
-// smallest commit.
+// fsyncCrowd compares 100 concurrent fsyncs with one fsync of the same changes, and with the
+// smallest one.
 func (f *figures) fsyncCrowd(ctx context.Context, l *loads, root string) error {
 	s, err := f.interleave(ctx, "posix/"+crowdRow, 1, l.on(root, l.fsyncs(100, 100)), l.on(root, l.fsyncs(100, 1)),
 		l.on(root, l.fsyncs(1, 1)))
@@ -219,9 +219,9 @@ func (f *figures) fsyncCrowd(ctx context.Context, l *loads, root string) error {
 	bounds := []float64{3, 12} // the second baseline leaves out 99 of the appends
 	for i, against := range []string{"the same appends", "one append"} {
 		one := median(s[1+i], ms)
-		f.most("posix/"+crowdRow+": 100 fsyncs at once, against a commit of "+against, bench.Number(crowd)+" ms",
+		f.most("posix/"+crowdRow+": 100 fsyncs at once, against one fsync of "+against, bench.Number(crowd)+" ms",
 			bench.Number(one)+" ms", crowd/one, bounds[i], "").
-			ratio("100 fsyncs at once, each after an append", "the time of one commit of "+against, " ms",
+			ratio("100 fsyncs at once, each after an append", "the time of one fsync of "+against, " ms",
 				each(s[0], ms), each(s[1+i], ms))
 	}
 	return nil

@@ -182,7 +182,7 @@ func (r *refill) fill(ctx context.Context) (got rates, err error) {
 		}
 		v.Forget(a.Ino, 1)
 	}
-	if err := v.Fsync(c, format.RootIno); err != nil {
+	if err := v.Commit(c); err != nil {
 		return got, err
 	}
 	got.creates = float64(r.files) / time.Since(began).Seconds()
@@ -196,7 +196,7 @@ func (r *refill) fill(ctx context.Context) (got rates, err error) {
 	if !errors.Is(err, syscall.ENOSPC) {
 		return got, errors.Join(err, ctx.Err())
 	}
-	err = v.Fsync(c, format.RootIno)
+	err = v.Commit(c)
 	got.writes = float64(written>>20) / time.Since(began).Seconds()
 	return got, err
 }
@@ -244,7 +244,7 @@ func (r *refill) empty(ctx context.Context, before freeSpace, merge bool) (free 
 		if merge && n["log_merge_start"] == n["log_merge_complete"] {
 			_ = force.Write([]byte("1"))
 		}
-		if err := errors.Join(v.Fsync(c, format.RootIno), ctx.Err()); err != nil {
+		if err := errors.Join(v.Commit(c), ctx.Err()); err != nil {
 			return free, err
 		}
 		now, err := r.free()
@@ -330,5 +330,5 @@ func litter(v *volume.Volume, dir string, files int) error {
 	if err != nil {
 		return err
 	}
-	return v.Fsync(c, d.Ino)
+	return v.Commit(c)
 }

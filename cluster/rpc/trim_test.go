@@ -57,8 +57,8 @@ func TestOlderSuccessorGetsNoUnknownResponse(t *testing.T) {
 		o := e.options(n.listen(), 1)
 		o.Handle[format.CmdStatfs] = echo
 		replies := make(chan func([]byte, error), 2)
-		o.Handle[format.CmdIntents] = func(_ context.Context, _ format.Rid, _ uint64, _ []byte, reply func([]byte, error)) {
-			replies <- reply
+		o.Handle[format.CmdIntents] = func(_ context.Context, _ format.Rid, _ uint64, _ []byte, r func([]byte, error)) {
+			replies <- r
 		}
 		s := rpc.NewServer(o)
 		defer s.Close()

@@ -13,7 +13,7 @@ import (
 )
 
 // The data device loses the blocks of a new file from its cache, and fails one flush. These blocks
-// still have the text of a deleted file. A small file has its data in a record, and a large one not.
+// still have the text of a deleted file. Only a small file has its data in a record.
 func TestFailedFlushEndsTheMount(t *testing.T) {
 	v, r := MountOverRoute(t)
 	v.Sh("echo kept > synced; sync synced")
