@@ -181,7 +181,7 @@ func isOverwritten(t *testing.T, d block.Device, ref format.BlockRef) bool {
 func readAcrossMerge(t *testing.T, reader, writer *mount, merge func()) {
 	s := &slot{dir: must[volume.Attr](t)(writer.v().Mkdir(root, rootIno, "held", 0o700)).Ino, name: "file"}
 	ok(t, s.advance(writer.v()))
-	ok(t, writer.v().Fsync(root, rootIno))
+	ok(t, writer.v().Commit(root))
 	disk, ref := reader.w.meta, writer.logRoot(t)
 	held, goOn := make(chan struct{}), make(chan struct{})
 	var began atomic.Bool
@@ -249,7 +249,7 @@ func TestProperty33_ReadsThatSpanMergesAreRight(t *testing.T) {
 	readAcrossMerge(t, ms[2], ms[1], func() {
 		merging.Store(true)
 		ok(t, slots[0].advance(ms[0].v()))
-		ok(t, ms[0].v().Fsync(root, rootIno))
+		ok(t, ms[0].v().Commit(root))
 	})
 	var still []*slot // never change, so that one mount keeps their locks
 	dir := must[volume.Attr](t)(ms[2].v().Mkdir(root, rootIno, "still", 0o700)).Ino

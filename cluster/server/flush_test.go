@@ -116,15 +116,33 @@ func TestBrokenDeviceDoesNotFillTheLog(t *testing.T) {
 	}
 }
 
+// refusingDevice can refuse all operations, as the device of a mount does.
+type refusingDevice struct {
+	block.Device
+	refusal atomic.Pointer[error]
+}
+
+func (d *refusingDevice) Do(ops []block.Op) error {
+	refusal := d.refusal.Load()
+	if refusal == nil {
+		return d.Device.Do(ops)
+	}
+	for i := range ops {
+		ops[i].Err = *refusal
+	}
+	return *refusal
+}
+
 // TestForcedEnd cuts a server off from its devices, as a forced unmount of its host or a newer
 // leader does before the server stops: no other mount hears of that as the answer to a request.
 func TestForcedEnd(t *testing.T) {
 	for _, refusal := range []error{block.ErrShut, quorum.ErrSuperseded} {
 		synctest.Test(t, func(t *testing.T) {
 			v := newVolume(t, 1)
-			s := v.start()
+			meta := &refusingDevice{Device: v.meta}
+			s := v.start(func(o *server.Options) { o.Meta = meta })
 			m := v.mount(s, 7, 0, nil)
-			v.meta.SetFault(func(simdisk.FaultOp) error { return refusal })
+			meta.refusal.Store(&refusal)
 			answer := make(chan error, 1)
 			go func() {
 				_, err := m.l.AllocInodes(t.Context(), 1)

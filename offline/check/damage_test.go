@@ -147,8 +147,8 @@ func TestSuperDamage(t *testing.T) {
 			for range 1 + rng.IntN(4) {
 				b[rng.IntN(format.Size[format.Super]())] = byte(rng.Uint32())
 			}
-			if s, _ := format.Load[format.Super](b); s.FmtVers > format.MaxVersion { // see TestNoDamage
-				s.FmtVers = 0
+			if s, _ := format.Load[format.Super](b); s.IsNewer() { // see TestNoDamage
+				s.FmtVers, s.Marks = 0, 0
 				copy(b, format.Bytes(&s))
 			}
 		})
