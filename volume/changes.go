@@ -41,6 +41,7 @@ type changeLog struct {
 	watches      []changeRecord // see watches.go
 
 	damage, storedDamage format.Damage
+	isBlind              bool // a chunk loses its checksum unchecked, since the call is to replace all of it
 
 	room [format.MaxChangesSize]byte
 }
@@ -97,7 +98,7 @@ func (o *op) loadChangeLog(s *inodeEdit, mayWait bool) error {
 	}
 	l.changeRecord = changeRecord{name: format.ChangesName}
 	l.watches = nil
-	l.damage = format.Damage{}
+	l.damage, l.isBlind = format.Damage{}, false
 	if !lacksSums {
 		if err := o.loadChanges(s, l, mayWait); err != nil {
 			return err
@@ -216,6 +217,8 @@ func (o *op) prepareChange(s *inodeEdit, off, end uint64, waits uint8) error {
 	if err := o.checkEdges(s, off, end, waits); err != nil {
 		return err
 	}
+	nextChunk := (off + format.ChunkSize - 1) / format.ChunkSize * format.ChunkSize
+	l.isBlind = nextChunk < s.in.Size && nextChunk+format.ChunkSize <= end
 	isExact := o.addChange(s, &l.changeRecord, off, end)
 	if !isExact && (l.damage.Version != 0 || o.v.bad.hasAny(s.ino, l.changes.Touches)) {
 		l.loseSightOfDamage(&s.in)
@@ -308,7 +311,7 @@ func (o *op) recordDamage(s *inodeEdit, done uint64) error {
 		d.Replaced = max(d.Replaced, done)
 	}
 	// The call may end here, and leave old bytes that count as changed. An append has none.
-	if max(done, l.off) < min(l.end, s.old.Size) {
+	if l.isBlind && max(done, l.off) < min(l.end, s.old.Size) {
 		d.NeedsDecision = true
 	}
 	switch {

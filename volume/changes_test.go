@@ -14,6 +14,7 @@ import (
 
 	"scoutfs/block"
 	"scoutfs/format"
+	"scoutfs/tests/rig/simdisk"
 	"scoutfs/tests/rig/testenv"
 	"scoutfs/tests/rig/testvolume"
 	"scoutfs/volume"
@@ -216,6 +217,20 @@ func TestKnownDamageStays(t *testing.T) {
 			do         func(file)
 		}{
 			{"a write elsewhere", "1", func(f file) { ok(t, f.tryWrite(root, 9, 7, 0)) }},
+			{"writes elsewhere that commit first", "1", func(f file) {
+				for _, off := range []int64{9, 9, chunk, 2*chunk - 3} {
+					f.crowd()
+					ok(t, f.tryWrite(root, off, 7, 0))
+				}
+			}},
+			{"a failed write of the bad chunk", "1 0 undecided", func(f file) {
+				f.crowd()
+				f.w.data.SetFault(func(simdisk.FaultOp) error { return simdisk.ErrInjected })
+				defer f.w.data.SetFault(nil)
+				if f.tryWrite(root, 3*chunk, chunk, volume.WriteDirect) == nil {
+					t.Error("the write has succeeded")
+				}
+			}},
 			{"a write without checksums", "1 0 undecided", func(f file) {
 				withoutSums(f)
 				ok(t, f.tryWrite(root, 9, 7, 0))
