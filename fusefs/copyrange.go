@@ -8,6 +8,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"golang.org/x/sys/unix"
 
+	"scoutfs/base/syncs"
 	"scoutfs/block"
 	"scoutfs/format"
 	"scoutfs/fusefs/fuseconn"
@@ -67,7 +68,8 @@ func (f *FS) CopyFileRange(cancel <-chan struct{}, in *fuse.CopyFileRangeIn) (ui
 		if done == 0 {
 			return 0, status
 		}
-		if done == n || int(written) < len(part) || f.vol.IsRestarting() || f.vol.IsMappable(to) || isClosed(cancel) {
+		mustStop := f.vol.IsRestarting() || f.vol.IsMappable(to) || syncs.IsClosed(cancel)
+		if done == n || int(written) < len(part) || mustStop {
 			return uint32(done), fuse.OK
 		}
 	}
@@ -104,13 +106,4 @@ func (f *FS) writeOfCopy(in *fuse.CopyFileRangeIn) fuse.WriteIn {
 		write.Flags |= syscall.O_DSYNC
 	}
 	return write
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

@@ -48,7 +48,7 @@ type opQueue struct {
 
 // leaveLocked takes an operation out that has come back, or has given up.
 func (q *opQueue) leaveLocked() {
-	if q.n--; q.n == 0 && isClosed(q.opened) {
+	if q.n--; q.n == 0 && syncs.IsClosed(q.opened) {
 		close(q.entered)
 	}
 }
@@ -185,15 +185,6 @@ func (a *admission) requestCommit(always bool) *run {
 		a.kickLocked()
 	}
 	return a.next
-}
-
-func isClosed(ch <-chan struct{}) bool {
-	select {
-	case <-ch:
-		return true
-	default:
-		return false
-	}
 }
 
 // kickLocked starts a commit without delay.

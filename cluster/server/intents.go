@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/base/text"
 	"scoutfs/cluster/rpc"
 	"scoutfs/cluster/server/store"
@@ -230,7 +231,7 @@ func (l *intentLogs) publish(isPatient bool) error {
 		pause := publishPause
 		for rid, p := range waiting {
 			left := l.ask(rid, p)
-			if isClosed(p.over) || !isPatient && left <= 0 {
+			if syncs.IsClosed(p.over) || !isPatient && left <= 0 {
 				delete(waiting, rid)
 				continue
 			}
@@ -257,7 +258,7 @@ func (l *intentLogs) publish(isPatient bool) error {
 func (l *intentLogs) ask(rid format.Rid, p *permit) (left time.Duration) {
 	now := time.Now()
 	l.mu.Lock()
-	isDue := now.Sub(p.lastAsked) >= publishPause && !isClosed(p.over)
+	isDue := now.Sub(p.lastAsked) >= publishPause && !syncs.IsClosed(p.over)
 	if p.firstAsked.IsZero() {
 		p.firstAsked = now
 	}
@@ -270,15 +271,6 @@ func (l *intentLogs) ask(rid format.Rid, p *permit) (left time.Duration) {
 		return 0
 	}
 	return left
-}
-
-func isClosed(ch <-chan struct{}) bool {
-	select {
-	case <-ch:
-		return true
-	default:
-		return false
-	}
 }
 
 // unmark ends all permits and clears the mark. The caller has seen to it that checkLocked fails.
