@@ -4,6 +4,7 @@ package txn
 
 import (
 	"encoding/binary"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -133,6 +134,9 @@ func (e *Engine) openLog(lt *format.LogTrees) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.changes, l.hasRecords = l.changes[:0], false
+	if isOn { // to grow step by step would cost more than the changes themselves
+		l.changes = slices.Grow(l.changes, maxChanges)
+	}
 	l.isOn.Store(isOn)
 }
 
