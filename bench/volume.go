@@ -201,7 +201,7 @@ func (w *volumeWorker) prepare(n int) error {
 			return err
 		}
 	}
-	return w.v.Fsync(w.c, format.RootIno)
+	return w.v.Commit(w.c)
 }
 
 func (w *volumeWorker) prepareData(n int) error {
@@ -220,7 +220,7 @@ func (w *volumeWorker) prepareData(n int) error {
 			return err
 		}
 	}
-	return w.v.Fsync(w.c, a.Ino)
+	return w.v.Commit(w.c)
 }
 
 // create makes file i, without a reference of a kernel.
@@ -288,7 +288,7 @@ func (w *volumeWorker) end() (step, error) {
 	}
 	if changes {
 		w.ended = true
-		return step{dir: Write}, w.v.Fsync(w.c, format.RootIno)
+		return step{dir: Write}, w.v.Commit(w.c)
 	}
 	w.n = 0
 	return step{}, nil
