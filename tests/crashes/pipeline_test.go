@@ -44,7 +44,7 @@ func startDirectLoad(v *Volume) *directLoad {
 	if !strings.Contains(v.Log(), "requests come over io_uring") {
 		v.T.Skip("this kernel has no FUSE over io_uring")
 	}
-	v.Sh(fmt.Sprintf("head -c %d /dev/zero > f; sync f", directThreads*directBlock))
+	v.Sh(fmt.Sprintf("head -c %d /dev/zero > f; sync .", directThreads*directBlock))
 	l := &directLoad{v: v}
 	for i := range directThreads {
 		l.threads.Go(func() { l.errs[i] = l.run(i) })
