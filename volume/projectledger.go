@@ -109,6 +109,7 @@ func (v *Volume) committedUse(id uint64) (use [2]int64, err error) {
 	key := format.KeyTotl(name[0], name[1], name[2])
 	var total [1]txn.WeakItem
 	v.weak.Drop()
+	defer v.weak.Drop() // this state lacks what records have made durable, which other readers need
 	if n, err := v.weak.Read(&key, &key, total[:]); err != nil || n == 0 {
 		return use, err
 	}
@@ -241,15 +242,17 @@ func (p *projectOp) makeRoom(err error, hasWaited *bool) (again bool, _ error) {
 		ctx, cancel := context.WithTimeout(context.Background(), freeingWait)
 		defer cancel()
 		p.op.v.orphans.awaitDeletions(ctx)
+		p.op.v.tryCommits() // another mount may have freed space, and synced
 		return true, nil
 	}
 	return false, err
 }
 
 // ProjectUsage returns the bytes and the inodes that count for a project. They include all changes
-// of this mount, and what other mounts have committed. See
+// of this mount, and what other mounts have made durable. See
 // doc/reference/semantics.md#project-limits.
 func (v *Volume) ProjectUsage(c *Caller, id uint64) (bytes, inodes uint64, err error) {
+	v.tryCommits()
 	o := v.start(c)
 	defer o.end()
 	if err := v.engine.BeginIn(&o.wait, txn.Freeing, &o.hold); err != nil && !errors.Is(err, syscall.EROFS) {

@@ -410,6 +410,25 @@ func TestOtherRulesStillApply(t *testing.T) {
 	})
 }
 
+func TestSyncedUsageCountsElsewhere(t *testing.T) {
+	run(t, func(t *testing.T, vol *testvolume.Volume, a *node) {
+		b, dir := mount(t, vol), a.limited("p", 8*kib)
+		ofB := b.file(b.mkdir(dir, "b"), "f", 0)
+		ofA := a.file(a.mkdir(dir, "a"), "f", 0)
+		id := a.status(dir).Project
+		b.uses("at first", dir, 0, 5) // both mounts now have all the locks that they need
+		a.ok(a.v.Fallocate(user, ofA, 0, 0, 8*kib))
+		a.ok(a.v.Fsync(user, ofA))
+		if used, _, err := b.ProjectUsage(id); used != 8*kib || err != nil {
+			t.Errorf("the other mount sees %d bytes: %v", used, err)
+		}
+		b.want("at the limit", b.v.Fallocate(user, ofB, 0, 0, 8*kib), syscall.EDQUOT)
+		a.ok(a.v.Fallocate(user, ofA, volume.FallocPunchHole|volume.FallocKeepSize, 0, 8*kib))
+		a.ok(a.v.Fsync(user, ofA))
+		b.want("after a synced removal", b.v.Fallocate(user, ofB, 0, 0, 8*kib), nil)
+	})
+}
+
 // TestStraysAreDropped moves a directory out of a tree that is being counted.
 func TestStraysAreDropped(t *testing.T) {
 	run(t, func(t *testing.T, _ *testvolume.Volume, n *node) {
