@@ -55,6 +55,6 @@ func (w *commitWorker) step() (step, error) {
 		w.v.Forget(a.Ino, 1)
 	}
 	start := time.Now()
-	err = w.v.Fsync(w.c, format.RootIno)
+	err = w.v.Commit(w.c)
 	return step{dir: Write, ops: 1, took: time.Since(start)}, err
 }

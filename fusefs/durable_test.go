@@ -30,7 +30,7 @@ type fakeNFSHost struct{ serves, delegates bool }
 func (h fakeNFSHost) MayServe() bool  { return h.serves }
 func (h fakeNFSHost) Delegates() bool { return h.delegates }
 
-func withNFS(t *testing.T, o Options, isExport bool, test func(f *FS, commits func() int64)) {
+func withNFS(t *testing.T, o Options, isExport bool, test func(f *FS, syncs func() int64)) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := testvolume.New(t, testvolume.Options{})
 		m := disks.Mount()
@@ -47,7 +47,7 @@ func withNFS(t *testing.T, o Options, isExport bool, test func(f *FS, commits fu
 				return otherThread
 			}
 			f.nfsHost.kernel = fakeNFSHost{}
-			test(f, m.Commits)
+			test(f, m.Syncs)
 			return nil
 		}))
 	})
@@ -66,7 +66,7 @@ func send(f *FS, opcode uint32, thread int32, body []byte) syscall.Errno {
 	return syscall.Errno(-int32(le.Uint32(out[errorOff:])))
 }
 
-func TestChangesOfNFSAreCommittedBeforeReply(t *testing.T) {
+func TestChangesOfNFSAreDurableBeforeReply(t *testing.T) {
 	mkdir := append(make([]byte, 8), "d\x00"...)
 	touch := make([]byte, 88)
 	binary.LittleEndian.PutUint32(touch, fuse.FATTR_MTIME)
@@ -83,7 +83,7 @@ func TestChangesOfNFSAreCommittedBeforeReply(t *testing.T) {
 		"an unseen thread":           {Options{}, false, 0, 0},
 		"an unseen thread of export": {Options{}, true, 0, 1},
 	} {
-		withNFS(t, c.options, c.isExport, func(f *FS, commits func() int64) {
+		withNFS(t, c.options, c.isExport, func(f *FS, syncs func() int64) {
 			for _, r := range []struct {
 				opcode uint32
 				body   []byte
@@ -93,9 +93,9 @@ func TestChangesOfNFSAreCommittedBeforeReply(t *testing.T) {
 				if r.errno != 0 {
 					want = 0
 				}
-				before := commits()
-				if errno := send(f, r.opcode, c.thread, r.body); errno != r.errno || commits()-before != want {
-					t.Errorf("%s, opcode %d: %v and %d commits, want %d", name, r.opcode, errno, commits()-before, want)
+				before := syncs()
+				if errno := send(f, r.opcode, c.thread, r.body); errno != r.errno || syncs()-before != want {
+					t.Errorf("%s, opcode %d: %v and %d syncs, want %d", name, r.opcode, errno, syncs()-before, want)
 				}
 			}
 		})
@@ -103,14 +103,14 @@ func TestChangesOfNFSAreCommittedBeforeReply(t *testing.T) {
 }
 
 // A daemon in a PID namespace cannot tell the server from other programs outside of it.
-func TestUnseenThreadsAreCommittedBesideServer(t *testing.T) {
-	withNFS(t, Options{}, false, func(f *FS, commits func() int64) {
+func TestUnseenThreadsAreDurableBesideServer(t *testing.T) {
+	withNFS(t, Options{}, false, func(f *FS, syncs func() int64) {
 		f.nfsHost.kernel = fakeNFSHost{serves: true}
 		for thread, want := range map[int32]int64{0: 1, noThread: 0} {
-			before := commits()
+			before := syncs()
 			errno := send(f, opMkdir, thread, fmt.Appendf(make([]byte, 8), "%d\x00", thread))
-			if errno != 0 || commits()-before != want {
-				t.Errorf("thread %d: %v and %d commits, want %d", thread, errno, commits()-before, want)
+			if errno != 0 || syncs()-before != want {
+				t.Errorf("thread %d: %v and %d syncs, want %d", thread, errno, syncs()-before, want)
 			}
 		}
 	})

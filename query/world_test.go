@@ -126,7 +126,7 @@ func (w *world) change(n int) {
 			w.files = slices.DeleteFunc(w.files, func(f *entry) bool { return f == e })
 		}
 	}
-	w.must(w.Fsync(root, format.RootIno))
+	w.must(w.Commit(root))
 }
 
 // merge brings all items to the main tree.

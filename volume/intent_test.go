@@ -431,6 +431,7 @@ func TestMark(t *testing.T) {
 		other := w.loggingMount()
 		before := f.m.Engine.Metrics().Commits
 		ok(t, other.Client.WithdrawIntents(ctx))
+		synctest.Wait()
 		if w.isMarked() || f.m.Engine.Metrics().Commits != before+1 {
 			t.Error("an upgrade would meet records")
 		}

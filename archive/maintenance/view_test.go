@@ -166,7 +166,7 @@ func TestDumpKeepsATreeThatMovesWhileItsViewFails(t *testing.T) {
 					}
 					return nil
 				})
-				return w.Try(func(u simtest.User) { u.Mkdir(fmt.Sprint("new", n)); u.Rename(old, moved); u.Sync() })
+				return w.Try(func(u simtest.User) { u.Mkdir(fmt.Sprint("new", n)); u.Rename(old, moved); u.SyncAll() })
 			})
 			sum, entries := dumpIn(t, p, w.Node)
 			paths := pathsOf(entries)

@@ -32,7 +32,7 @@ func syncedFile(t *testing.T, m *testvolume.Mount, name string, contents []byte)
 		defer v.Forget(a.Ino, 1)
 		_, _, err = v.Write(root, a.Ino, 0, contents, 0)
 		must(t, err)
-		return v.Fsync(root, a.Ino)
+		return v.Commit(root)
 	}))
 }
 

@@ -174,7 +174,7 @@ func (w *world) mount(n int) {
 func (w *world) use(fn func(v *volume.Volume)) {
 	must(w.t, w.mounts[w.rng.IntN(len(w.mounts))].Use(func(v *volume.Volume) error {
 		fn(v)
-		return v.Fsync(root, format.RootIno)
+		return v.Commit(root)
 	}))
 }
 

@@ -134,7 +134,7 @@ func (w *world) do(mount int, script string) {
 				return fmt.Errorf("%s: %w", command, err)
 			}
 		}
-		return v.Fsync(root, format.RootIno)
+		return v.Commit(root)
 	}))
 }
 
@@ -325,7 +325,7 @@ func TestConsumerStaysRight(t *testing.T) {
 						return err
 					}
 				}
-				return v.Fsync(root, format.RootIno)
+				return v.Commit(root)
 			}))
 			if round%10 == 1 {
 				time.Sleep(2 * time.Minute)
@@ -434,7 +434,7 @@ func TestDeletionOfTooLongPath(t *testing.T) {
 				v.Forget(a.Ino, 1)
 				parent, dir = dir, a.Ino
 			}
-			return v.Fsync(root, format.RootIno)
+			return v.Commit(root)
 		}))
 		w.expect()
 		w.must(w.mounts[0].Use(func(v *fs.Volume) error {

@@ -85,7 +85,7 @@ func tables(t *testing.T) (asJSON, asParquet []byte) {
 			made(v.Setattr(root, file, &volume.SetAttr{Valid: volume.SetMtime, Mtime: format.Timespec{Sec: 1 << 62}}))
 			made(v.Link(root, file, format.RootIno, "link"))
 			made(v.Symlink(root, format.RootIno, "symlink", "to"))
-			return v.Fsync(root, format.RootIno)
+			return v.Commit(root)
 		}))
 		v, err := view.Newest(disk.Meta)
 		must(t, err)

@@ -87,7 +87,7 @@ func TestAgesAndTerminals(t *testing.T) {
 				_, err = v.Setattr(root, a.Ino, &volume.SetAttr{Valid: volume.SetMtime, Mtime: mtime})
 				must(err)
 			}
-			return v.Fsync(root, format.RootIno)
+			return v.Commit(root)
 		}))
 		v, err := view.Newest(disk.Meta)
 		must(err)

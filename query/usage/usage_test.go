@@ -75,7 +75,7 @@ func (w *world) release(ino format.Ino, bytes int64) {
 }
 
 func (w *world) query(paths ...string) *query.Query {
-	w.must(w.Fsync(root, format.RootIno))
+	w.must(w.Commit(root))
 	v, err := view.Newest(w.disk.Meta)
 	w.must(err)
 	q, err := query.OfView(v, query.Options{}, paths...)

@@ -5,6 +5,7 @@ package sim_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
@@ -165,7 +166,9 @@ func (r *faultRun) run(base [2]*simdisk.Disk, steps int, seed uint64) int64 {
 	r.f.ended = make(chan struct{})
 	n, err := startNode(r.t, disks{&faulty{r.d[0], r.f}, &faulty{r.d[1], r.f}}, rng)
 	if err != nil {
-		if !isIO(err) || r.f.fired.Load() == nil {
+		// A failed flush ends a real mount. A node that is starting asks its server until it gives up.
+		hasGivenUp := r.f.shut.Load() && errors.Is(err, unix.EINTR)
+		if !isIO(err) && !hasGivenUp || r.f.fired.Load() == nil {
 			r.fail("start: %v", err)
 		}
 		r.restart(r.states)

@@ -84,7 +84,7 @@ func withChain(t *testing.T, n int, fn func(*view.View, []format.Ino)) {
 				v.Forget(a.Ino, 1)
 				chain = append(chain, a.Ino)
 			}
-			return v.Fsync(root, format.RootIno)
+			return v.Commit(root)
 		}))
 		v, err := view.Newest(disk.Meta.Clone())
 		must(t, err)

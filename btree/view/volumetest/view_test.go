@@ -55,7 +55,7 @@ func TestEveryStepOfAMerge(t *testing.T) {
 				w.others = w.others[:len(w.others)-1] // it must stay
 				name := fmt.Sprintf("scoutfs.totl.m%d.1.2.3", i)
 				w.model[ino].xattrs[name] = "21"
-				return errors.Join(v.Setxattr(root, ino, name, []byte("21"), 0), v.Fsync(root, ino))
+				return errors.Join(v.Setxattr(root, ino, name, []byte("21"), 0), v.Commit(root))
 			}))
 			w.change(200)
 		}
@@ -263,7 +263,7 @@ func TestCostOfAScan(t *testing.T) {
 			for range n {
 				w.create(v, format.RootIno, 2)
 			}
-			return v.Fsync(root, format.RootIno)
+			return v.Commit(root)
 		}))
 		w.merge()
 		disk := w.Meta.Clone()

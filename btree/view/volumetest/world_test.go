@@ -129,7 +129,7 @@ func (w *world) change(n int) {
 				w.create(v, w.dirs[w.rng.IntN(len(w.dirs))], w.rng.IntN(20))
 			}
 		}
-		return v.Fsync(root, format.RootIno)
+		return v.Commit(root)
 	}))
 }
 
@@ -199,7 +199,7 @@ func (w *world) merge() {
 	w.must(w.mounts[0].Use(func(v *volume.Volume) error {
 		const name = "trusted.commit"
 		return errors.Join(v.Setxattr(root, format.RootIno, name, nil, 0), v.Removexattr(root, format.RootIno, name),
-			v.Fsync(root, format.RootIno))
+			v.Commit(root))
 	}))
 	time.Sleep(3 * time.Minute)
 	synctest.Wait() // the mounts ask for work at this very moment

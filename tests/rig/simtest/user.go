@@ -346,10 +346,16 @@ func (u User) Xattrs(name string) map[string]string {
 	return all
 }
 
-// Sync commits.
+// Sync is fsync, which usually writes a record.
 func (u User) Sync() {
 	u.t.Helper()
 	u.do("sync", ".", func(r *request) error { return r.Fsync(r.c, 0) })
+}
+
+// SyncAll is syncfs, which commits.
+func (u User) SyncAll() {
+	u.t.Helper()
+	u.do("sync", ".", func(r *request) error { return r.Commit(r.c) })
 }
 
 // Do calls fn with the mount and the inode of a path, for what has no method here.
@@ -378,7 +384,7 @@ func (u User) ReadUnchecked(name string) (data []byte) {
 // Place commits, and returns where a byte of a file is on the data device.
 func (u User) Place(name string, off int64) (at int64) {
 	u.t.Helper()
-	u.Sync()
+	u.SyncAll()
 	u.on("find", name, func(r *request, a volume.Attr) error {
 		iblock := uint64(off) / format.SmallSize
 		list, err := r.Extents(r.c, a.Ino, iblock, 1)

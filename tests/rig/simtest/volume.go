@@ -78,7 +78,7 @@ func (v mount) Relative(hostPath string) (string, error) {
 }
 
 func (v mount) Commit() error {
-	return v.call("Commit", 0, "", func(r *request) error { return r.Fsync(r.c, format.RootIno) })
+	return v.call("Commit", 0, "", func(r *request) error { return r.Commit(r.c) })
 }
 
 func (v mount) FlushPages() error {

@@ -157,5 +157,8 @@ func (m *Mount) abort() {
 	_ = m.stack.Volume().Close(context.Background()) // nothing can be written
 }
 
+// Syncs counts the commits and the records of the mount.
+func (m *Mount) Syncs() int64 { return m.Commits() + int64(m.stack.Engine.Metrics().Records) }
+
 // Commits counts the commits of the mount.
 func (m *Mount) Commits() int64 { return int64(m.stack.Engine.Metrics().Commits) }
