@@ -34,6 +34,8 @@ type bell struct {
 	mnt  int // the descriptor of a bell of the type fuseblk, otherwise 0
 	loop int // the descriptor of the loop device, if the bell is behind one, otherwise 0
 
+	// arm is called once for each WRITE, also if another program answers it.
+	arm func()
 	// commit serves a ring. isLast says that the mount has ended.
 	commit func() (errno unix.Errno, isLast bool)
 	ended  chan struct{} // closed when serve has returned
@@ -107,7 +109,10 @@ func (b *bell) take(in []byte) error {
 		return err
 	}
 	switch binary.LittleEndian.Uint32(in[4:]) {
-	case opWrite, opSyncfs:
+	case opWrite:
+		b.arm()
+		fallthrough
+	case opSyncfs:
 		b.ring = in[:headSize:headSize]
 	case opInit:
 		b.init(in)

@@ -100,7 +100,7 @@ func (c *Conn) attachLoop(first uint32) (loop int, err error) {
 }
 
 func (c *Conn) startBell(b *bell) {
-	c.syncs.bell, b.commit = b, c.commitForRing
+	c.syncs.bell, b.arm, b.commit = b, c.arm, c.commitForRing
 	go b.serve()
 }
 
@@ -137,9 +137,10 @@ func (c *Conn) startRelay() error {
 }
 
 // arm makes the page of the loop device dirty. That must precede the commit for a ring, since a
-// call of sync that finds the page clean only waits until that ring is answered.
+// call of sync that finds the page clean only waits until that ring is answered. It must
+// not be repeated for a ring: a call that finds the page dirty keeps it locked during that wait.
 func (c *Conn) arm() {
-	if !c.HasBellBelow() {
+	if !c.HasBellBelow() || c.syncs.isDestroyed.Load() || c.ended.Load() {
 		return
 	}
 	if _, err := unix.Pwrite(c.syncs.bell.loop, make([]byte, page), 0); err != nil {
@@ -164,7 +165,6 @@ func (c *Conn) commitForRing() (errno unix.Errno, isLast bool) {
 	case c.ended.Load():
 		return unix.EIO, false
 	}
-	c.arm()
 	return c.handleOwn(header), false
 }
 

@@ -118,16 +118,17 @@ func TestSync(t *testing.T) {
 	})
 }
 
-// TestSyncfs also upgrades the daemon while programs call syncfs.
+// TestSyncfs also upgrades the daemon while programs call syncfs. The next program then gets a ring
+// of the bell, behind which another call waits.
 func TestSyncfs(t *testing.T) {
 	overBothWays(t, func(t *testing.T, program string) {
 		v := NewVolume(t)
 		v.MountWith(program)
 		load := &UpgradeLoad{T: t}
-		for range 2 {
+		for range 4 {
 			load.Repeat("syncfs", false, func(uint64) error { return exec.Command("sync", "-f", v.Mnt).Run() })
 		}
-		for range 2 {
+		for range 6 {
 			if out, err := v.Upgrade(); err != nil {
 				t.Errorf("upgrade: %v %s", err, out)
 			}
