@@ -166,7 +166,7 @@ func (r *faultRun) run(base [2]*simdisk.Disk, steps int, seed uint64) int64 {
 	r.f.ended = make(chan struct{})
 	n, err := startNode(r.t, disks{&faulty{r.d[0], r.f}, &faulty{r.d[1], r.f}}, rng)
 	if err != nil {
-		// A failed flush ends a real mount. A node that is starting asks its server until it gives up.
+		// A failed flush ends a real mount. A starting node asks its server until it gives up.
 		hasGivenUp := r.f.shut.Load() && errors.Is(err, unix.EINTR)
 		if !isIO(err) && !hasGivenUp || r.f.fired.Load() == nil {
 			r.fail("start: %v", err)
