@@ -351,9 +351,9 @@ func TestLateCommitMeetsReplay(t *testing.T) {
 		if !dead.PermitRecords(t.Context(), lt.GetTransSeq) || dead.PermitRecords(t.Context(), lt.GetTransSeq+1) {
 			t.Error("only the open transaction gets a permit")
 		}
-		hasCome := false
+		var hasCome atomic.Bool
 		late = func() {
-			hasCome = true
+			hasCome.Store(true)
 			lt.InodeCountDelta = 7
 			writer := block.NewCache(w.meta, block.CacheOptions{}).NewWriter()
 			if w.srv.CommitJointly(lt, writer, func() bool { return true }) {
@@ -363,8 +363,8 @@ func TestLateCommitMeetsReplay(t *testing.T) {
 		dead.Close()
 		defer w.confirmDeath()()
 		time.Sleep(time.Minute)
-		if !hasCome || w.isMarked() {
-			t.Errorf("replayed: %t, marked: %t", hasCome, w.isMarked())
+		if !hasCome.Load() || w.isMarked() {
+			t.Errorf("replayed: %t, marked: %t", hasCome.Load(), w.isMarked())
 		}
 		w.check()
 	})
