@@ -133,12 +133,7 @@ func (c *cluster) again(do func() error) (err error) {
 
 // over reports whether the process was killed, or has found out that it was fenced.
 func (p *process) over() bool {
-	select {
-	case <-p.m.Load().Fenced():
-		return true
-	default:
-		return p.ctx.Err() != nil
-	}
+	return p.m.Load().IsShutOff() || p.ctx.Err() != nil // calls fail before Fenced is closed
 }
 
 func (w *worker) own() (names []string) {
