@@ -52,6 +52,7 @@ func TestBell(t *testing.T) {
 	served := make(chan error, 1)
 	go func() { served <- c.Serve(h) }()
 	defer c.EndSyncs()
+	endByForce(t, dir)
 
 	syncfs := func() error { return exec.Command("sync", "-f", dir).Run() }
 	var callers sync.WaitGroup

@@ -28,13 +28,16 @@ func TestUnmountBesideParkedEntries(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.EndSyncs()
+	endByForce(t, dir)
 	fs := &oneFile{RawFileSystem: fuse.NewDefaultRawFileSystem()}
 	served := make(chan error, 1)
 	go func() { served <- c.Serve(fuse.NewProtocolServer(fs, &fuse.MountOptions{MaxWrite: fuseconn.MaxWrite})) }()
 	if _, err := os.Stat(dir + "/f"); err != nil {
 		t.Fatal(err)
 	}
-	testenv.Await(t, "the anchor is held", func() bool { return c.Busy() == 0 && c.HoldsAnchor() })
+	// One lookup of the anchor may outlast another, and would keep the mount busy behind parked
+	// entries.
+	testenv.Await(t, "all lookups have ended", func() bool { return c.CanPause() == nil && c.Busy() == 0 })
 
 	arrive := c.ExpectEntries()
 	testenv.Await(t, "all entries are parked", c.ParkAll)

@@ -96,6 +96,3 @@ func (c *Conn) ExpectEntries() (arrive func()) {
 		}
 	}
 }
-
-// HoldsAnchor reports whether tokens can be sent.
-func (c *Conn) HoldsAnchor() bool { return c.uring.anchor.held.Load() }

@@ -24,6 +24,7 @@ func serveLate(t *testing.T, over fuseconn.Transport, dir string, before func(*f
 	if err != nil {
 		t.Fatal(err)
 	}
+	endByForce(t, dir)
 	before(c)
 	fs := &oneFile{RawFileSystem: fuse.NewDefaultRawFileSystem(), data: []byte("data")}
 	served := make(chan error)
