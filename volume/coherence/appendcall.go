@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -65,7 +66,7 @@ func (a *appendCalls) tryOpen(ino format.Ino, thread int32) (over <-chan struct{
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	_, continues := a.calls[group(ino)][ino]
-	if over = a.leaving[group(ino)]; over != nil && !continues && !isClosed(over) {
+	if over = a.leaving[group(ino)]; over != nil && !continues && !syncs.IsClosed(over) {
 		return over
 	}
 	a.openLocked(ino, thread)
@@ -113,7 +114,7 @@ func (a *appendCalls) leave(grp uint64, over <-chan struct{}) (inos []format.Ino
 	if a.leaving == nil {
 		a.leaving = make(map[uint64]<-chan struct{})
 	}
-	maps.DeleteFunc(a.leaving, func(_ uint64, over <-chan struct{}) bool { return isClosed(over) })
+	maps.DeleteFunc(a.leaving, func(_ uint64, over <-chan struct{}) bool { return syncs.IsClosed(over) })
 	a.leaving[grp] = over
 	for ino := range a.calls[grp] {
 		inos = append(inos, ino)
@@ -177,7 +178,7 @@ func (k *Cache) finishAppend(ino format.Ino) {
 		k.tasks.Wait(appendPoll, passed, nil)
 		isServed, waits := k.transfers.writeState(ino)
 		switch {
-		case isClosed(passed) || waits:
+		case syncs.IsClosed(passed) || waits:
 			return
 		case !isServed && k.closeIfLeft(ino):
 			return // another call has the inode, such as a rename, and may be waiting for the other mount

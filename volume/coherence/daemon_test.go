@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/cluster/lock"
 	"scoutfs/format"
 )
@@ -88,7 +89,7 @@ func (m *mount) announce(ino format.Ino, size uint64, _ bool, limit time.Duratio
 		bits = m.peer().rules.Grown(ino, size)
 	})
 	m.w.Wait(limit, answered, nil)
-	if !isClosed(answered) {
+	if !syncs.IsClosed(answered) {
 		return GroupBits{}, context.DeadlineExceeded
 	}
 	return bits, nil

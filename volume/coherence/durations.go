@@ -131,7 +131,7 @@ func (l *Limit) IsOver(began time.Time) bool {
 // await reports whether done is closed within the limit.
 func (l *Limit) await(tasks Tasks, done <-chan struct{}) bool {
 	tasks.Wait(l.Duration, done, nil)
-	closed := isClosed(done)
+	closed := syncs.IsClosed(done)
 	if !closed {
 		l.Expire()
 	}

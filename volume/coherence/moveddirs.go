@@ -6,6 +6,7 @@ import (
 	"maps"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -217,7 +218,7 @@ func (n *NameRules) awaitRoundLocked(r *round) {
 	end := time.Now().Add(longestMoveWait)
 	for left := moveWait.Duration; left > 0; {
 		n.unlocked(func() { n.tasks.Wait(left, r.done, nil) })
-		if isClosed(r.done) {
+		if syncs.IsClosed(r.done) {
 			return
 		}
 		left = min(moveWait.Duration-time.Since(n.places.renamed), time.Until(end))

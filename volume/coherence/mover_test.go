@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -101,7 +102,7 @@ func (q queuedTree) MoveName(format.Ino, Name) error {
 }
 
 func (q queuedTree) LookUp(Name) error {
-	if !isClosed(q.free) {
+	if !syncs.IsClosed(q.free) {
 		return syscall.ESTALE
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -104,7 +105,7 @@ func (x *expiry) addLocked(name Name) {
 
 // followLocked keeps a name from escaping by a rename.
 func (x *expiry) followLocked(from, to Name, exchange bool) {
-	mayBeKept := func(name Name) bool { return !isClosed(x.found) || x.left[name.Dir][name.Name] > 0 }
+	mayBeKept := func(name Name) bool { return !syncs.IsClosed(x.found) || x.left[name.Dir][name.Name] > 0 }
 	back := exchange && mayBeKept(to)
 	if mayBeKept(from) {
 		x.addLocked(to)
@@ -132,7 +133,7 @@ func (x *expiry) expireIn(dir format.Ino) {
 }
 
 func (x *expiry) finishLocked() {
-	if isClosed(x.found) && len(x.left) == 0 {
+	if syncs.IsClosed(x.found) && len(x.left) == 0 {
 		x.names.expiry = nil
 		x.names.state = NameState{}
 		close(x.done)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -67,7 +68,7 @@ func (t *leases) isLostSince(dir format.Ino, losses uint64) bool {
 
 func groupStripeOf(dir format.Ino) uint64 { return stripeOf(format.Ino(group(dir))) }
 
-func (l *lease) isLive() bool { return l != nil && !isClosed(l.over) && time.Now().Before(l.end) }
+func (l *lease) isLive() bool { return l != nil && !syncs.IsClosed(l.over) && time.Now().Before(l.end) }
 
 func (t *leases) isDoubted(l *lease) bool {
 	return (l.wrong || t.isLostSince(l.name.Dir, l.losses)) && l.isLive()
@@ -95,7 +96,7 @@ func (t *leases) add(name Name, ino format.Ino, end time.Time) {
 }
 
 func (t *leases) remove(l *lease) {
-	if isClosed(l.over) {
+	if syncs.IsClosed(l.over) {
 		return
 	}
 	close(l.over)

@@ -7,6 +7,7 @@ import (
 	"context"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -53,7 +54,7 @@ func (w *nameWorld) After(time.Duration, func()) { panic("the names have no time
 
 // Wait waits in pieces, since the scheduler takes an idle second for a deadlock.
 func (w *nameWorld) Wait(limit time.Duration, a, b <-chan struct{}) {
-	ready := func() bool { return isClosed(a) || isClosed(b) }
+	ready := func() bool { return syncs.IsClosed(a) || syncs.IsClosed(b) }
 	if limit == noLimit {
 		limit = JoinLimits.Expire.Duration
 	}
@@ -408,7 +409,7 @@ func (w *nameWorld) hashNames() uint64 {
 			h = mix(h, int(l.ino), int(l.losses), int(w.since(l.end)), flags(l.wrong, l.left))
 		}
 		if x := n.expiry; x != nil {
-			h = mix(h, x.left[dir]["x"], flags(isClosed(x.found)))
+			h = mix(h, x.left[dir]["x"], flags(syncs.IsClosed(x.found)))
 		}
 	}
 	for ino, told := range t.told {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -200,7 +201,7 @@ func (k *Cache) dropRanges(ino format.Ino, a *dropAttempt, left <-chan struct{})
 		a.known = k.conn.InvalInode(ino, -1, 0)
 	}
 	for i, x := range a.free {
-		if isClosed(left) {
+		if syncs.IsClosed(left) {
 			return
 		}
 		a.at.Store(int32(i))

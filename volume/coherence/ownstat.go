@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -95,7 +96,7 @@ func (k *Cache) Correct(asked Correction) Corrected {
 	}
 	var running <-chan struct{}
 	for began, stats := time.Now(), 0; !correctWait.IsOver(began); k.tasks.Wait(kernelPoll, running, nil) {
-		wasIgnored := running != nil && isClosed(running) // matters only if the copy is still wrong
+		wasIgnored := running != nil && syncs.IsClosed(running) // matters only if the copy is still wrong
 		reach := k.transfers.reach(c.Ino)
 		have, late, err := k.lookAtCopy(c.Ino, file)
 		want, ok := c.target(have)

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/cluster/lock"
 	"scoutfs/format"
 )
@@ -236,7 +237,7 @@ func (c *Call) admit(ino format.Ino, mode format.LockMode, use Use) (*revocation
 			return shut, err
 		}
 		c.Rules.tasks.Wait(noLimit, changed, c.Context.Done())
-		if !isClosed(changed) {
+		if !syncs.IsClosed(changed) {
 			return nil, syscall.EINTR
 		}
 	}

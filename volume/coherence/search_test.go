@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"scoutfs/base/syncs"
 )
 
 // The search runs the rules as they are, with their loops and waits. Each thread, request and task
@@ -206,8 +208,8 @@ func (s *scheduler) awaitWithin(limit time.Duration, label string, ready func() 
 // be polling for.
 func (s *scheduler) Wait(limit time.Duration, a, b <-chan struct{}) {
 	if a != nil && limit != kernelPoll || b != nil || limit >= listingWait.Duration {
-		s.awaitWithin(limit, "another task", func() bool { return isClosed(a) || isClosed(b) })
-		if limit >= time.Second && !isClosed(a) && !isClosed(b) {
+		s.awaitWithin(limit, "another task", func() bool { return syncs.IsClosed(a) || syncs.IsClosed(b) })
+		if limit >= time.Second && !syncs.IsClosed(a) && !syncs.IsClosed(b) {
 			s.failf("deadlock: only a time limit ends the wait of %s", s.current.name)
 		}
 		return
@@ -223,7 +225,7 @@ func (s *scheduler) Wait(limit time.Duration, a, b <-chan struct{}) {
 		t.past = mix(t.pollBase, t.forks, flags(a != nil))
 	}
 	t.polls = true
-	s.awaitWithin(limit, "a change", func() bool { return isClosed(a) || s.observable() != was })
+	s.awaitWithin(limit, "a change", func() bool { return syncs.IsClosed(a) || s.observable() != was })
 }
 
 func (t *task) canRun() bool {

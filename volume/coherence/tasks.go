@@ -5,6 +5,8 @@ package coherence
 import (
 	"sync"
 	"time"
+
+	"scoutfs/base/syncs"
 )
 
 // Tasks starts and blocks the goroutines of this package. All waits go through it, so that the
@@ -45,15 +47,6 @@ func (Goroutines) Wait(limit time.Duration, a, b <-chan struct{}) {
 	}
 }
 
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
 // turns is a mutex that may be held while the kernel blocks. Tasks get it in the order in which
 // they ask for it.
 type turns struct {
@@ -68,7 +61,7 @@ func (t *turns) take(tasks Tasks) chan<- struct{} {
 	previous := t.last
 	t.last = own
 	t.mu.Unlock()
-	if previous != nil && !isClosed(previous) {
+	if previous != nil && !syncs.IsClosed(previous) {
 		tasks.Wait(noLimit, previous, nil)
 	}
 	return own

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"scoutfs/base/syncs"
 	"scoutfs/format"
 )
 
@@ -209,7 +210,7 @@ func (k *Cache) tryFlush(ino format.Ino, x byteRange, isOver func(began time.Tim
 		k.transfers.updateWritten(ino, func(f *writtenFile) { f.lateDrops = max(f.lateDrops-1, 0) })
 	}
 	k.conn.Notify(nil, flush, func() bool { return !k.transfers.isWritingBack(ino) && isOver(began) })
-	if !isClosed(flushed) {
+	if !syncs.IsClosed(flushed) {
 		return false
 	}
 	k.transfers.updateWritten(ino, func(f *writtenFile) { f.isTailWritten = false }) // no later write has begun
