@@ -13,10 +13,16 @@ import (
 // ProjectTotal is the first part of the names of the totals and rules of projects.
 const ProjectTotal = format.ProjectTotal
 
-// ProjectUsage returns what counts for a project. ENOTTY if the daemon does not count projects.
+// usageAsIs is the flag of [format.OpProjectUsage] with which no mount is asked to commit.
+const usageAsIs = 1
+
+// ProjectUsage returns what counts for a project. Of other mounts it includes only what they have
+// committed, which after [Mount.Search] is all that was durable. ENOTTY if the daemon does not
+// count projects.
 func (m *Mount) ProjectUsage(id uint64) (bytes, inodes uint64, err error) {
 	buf := make([]byte, format.ProjectHeadSize)
-	if _, err = m.inodeCall(&format.InodeArgs{Op: format.OpProjectUsage, Version: id}, buf); err == unix.EINVAL {
+	_, err = m.inodeCall(&format.InodeArgs{Op: format.OpProjectUsage, Flags: usageAsIs, Version: id}, buf)
+	if err == unix.EINVAL {
 		err = unix.ENOTTY
 	}
 	return binary.LittleEndian.Uint64(buf), binary.LittleEndian.Uint64(buf[8:]), err

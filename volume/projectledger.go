@@ -253,6 +253,12 @@ func (p *projectOp) makeRoom(err error, hasWaited *bool) (again bool, _ error) {
 // doc/reference/semantics.md#project-limits.
 func (v *Volume) ProjectUsage(c *Caller, id uint64) (bytes, inodes uint64, err error) {
 	v.tryCommits()
+	return v.ProjectUsageAsIs(c, id)
+}
+
+// ProjectUsageAsIs is [Volume.ProjectUsage] for a caller that has just had all mounts commit, as a
+// search and statfs do. Of other mounts it includes only what they have committed.
+func (v *Volume) ProjectUsageAsIs(c *Caller, id uint64) (bytes, inodes uint64, err error) {
 	o := v.start(c)
 	defer o.end()
 	if err := v.engine.BeginIn(&o.wait, txn.Freeing, &o.hold); err != nil && !errors.Is(err, syscall.EROFS) {

@@ -19,7 +19,7 @@ func (v *Volume) StatfsOf(c *Caller, ino format.Ino) (Statfs, error) {
 	if id == 0 || err != nil {
 		return s, err
 	}
-	bytes, inodes, err := v.ProjectUsage(c, id)
+	bytes, inodes, err := v.ProjectUsageAsIs(c, id) // for Statfs, the server has had all mounts commit
 	if err != nil {
 		return Statfs{}, err
 	}

@@ -388,7 +388,7 @@ func list(v Volume, only uint64) (all []Status, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	marked, err := tops(v)
+	marked, err := tops(v) // its search has all mounts commit, so the usage below is current
 	if err != nil {
 		return nil, err
 	}

@@ -105,7 +105,7 @@ func (n *node) QuotaRules() ([]format.QuotaRule, error) {
 
 func (n *node) AddQuotaRule(r format.QuotaRule) error          { return n.v.AddQuotaRule(root, r) }
 func (n *node) DelQuotaRule(r format.QuotaRule) error          { return n.v.DeleteQuotaRule(root, r) }
-func (n *node) ProjectUsage(id uint64) (uint64, uint64, error) { return n.v.ProjectUsage(root, id) }
+func (n *node) ProjectUsage(id uint64) (uint64, uint64, error) { return n.v.ProjectUsageAsIs(root, id) }
 func (n *node) Commit() error                                  { return n.v.Fsync(root, top) }
 
 func (n *node) CountProject(dir format.Ino, id, pos uint64) ([]format.Ino, uint64, int, error) {
@@ -419,7 +419,7 @@ func TestSyncedUsageCountsElsewhere(t *testing.T) {
 		b.uses("at first", dir, 0, 5) // both mounts now have all the locks that they need
 		a.ok(a.v.Fallocate(user, ofA, 0, 0, 8*kib))
 		a.ok(a.v.Fsync(user, ofA))
-		if used, _, err := b.ProjectUsage(id); used != 8*kib || err != nil {
+		if used, _, err := b.v.ProjectUsage(root, id); used != 8*kib || err != nil {
 			t.Errorf("the other mount sees %d bytes: %v", used, err)
 		}
 		b.want("at the limit", b.v.Fallocate(user, ofB, 0, 0, 8*kib), syscall.EDQUOT)

@@ -5,6 +5,8 @@
 package posix
 
 import (
+	"fmt"
+	"math"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -49,5 +51,60 @@ func TestProjectLimit(t *testing.T) {
 	b.Sh("head -c 2M /dev/zero >>p/big")
 	if out := a.Must("project", "list", "--json", a.Mnt) + a.Must("quota-list", "-p", a.Mnt); out != "" {
 		t.Errorf("left: %q", out)
+	}
+}
+
+// TestProjectUsageAsksOnce counts the messages of a mount that does not lead. Others come between,
+// so it takes the least of some repetitions.
+func TestProjectUsageAsksOnce(t *testing.T) {
+	leader := NewVolume(t).Mount()
+	member := leader.NewPeer("").Mount()
+	for i := range 5 {
+		dir := leader.On(fmt.Sprint("p", i))
+		leader.Sh("mkdir " + dir)
+		leader.Must("project", "set", dir, "--limit", "1M")
+	}
+	used := func() uint64 {
+		var st unix.Statfs_t
+		NoError(t, "statfs", unix.Statfs(member.On("p0"), &st))
+		return st.Blocks - st.Bfree
+	}
+	list := func() string { return member.Must("project", "list", "--json", member.Mnt) }
+	for name, row := range map[string]struct {
+		call func()
+		want int
+	}{
+		// The server asks the mounts when it gets STATFS.
+		"statfs": {func() { used() }, 1},
+		// Each command opens the mount with INTENTS and GET_LAST_SEQ. The search then sends INTENTS
+		// and GET_ROOTS, and a project costs nothing.
+		"project list": {func() { list() }, 4},
+	} {
+		least := math.MaxInt
+		for range 5 {
+			before := member.Counter("net_send_messages")
+			row.call()
+			least = min(least, member.Counter("net_send_messages")-before)
+		}
+		if least != row.want {
+			t.Errorf("%s sends %d messages, want %d", name, least, row.want)
+		}
+	}
+
+	// Both still see what only a record has made durable.
+	records := leader.Counter("txn_records")
+	const write = "dd if=/dev/zero bs=4K count=1 conv=fsync status=none of="
+	for i := range uint64(3) {
+		leader.Sh(fmt.Sprint(write, "p0/f", i))
+		if got := used(); got != i+1 {
+			t.Errorf("statfs shows %d blocks, want %d", got, i+1)
+		}
+		leader.Sh(fmt.Sprint(write, "p1/f", i))
+		if got := list(); !strings.Contains(got, fmt.Sprintf(`"path":"p1","bytes":%d,`, (i+1)*4096)) {
+			t.Errorf("the list lacks file %d: %s", i, got)
+		}
+	}
+	if leader.Counter("txn_records") == records {
+		t.Error("no fsync has written a record")
 	}
 }
