@@ -12,6 +12,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"scoutfs/client"
 	"scoutfs/format"
 	"scoutfs/format/treecall"
 	"scoutfs/tests/rig/simdisk"
@@ -42,13 +43,17 @@ func treeFile(i int) []byte {
 }
 
 // putFiles puts the files [from, to) into the root, and returns how many it has made.
-func (m *mount) putFiles(from, to int) (made int) {
+func (m *mount) putFiles(from, to int) (made int) { return m.putFilesWith(0, from, to) }
+
+// putFilesWith is putFiles with further flags.
+func (m *mount) putFilesWith(flags treecall.Flags, from, to int) (made int) {
 	var list []treecall.Entry
 	var data []byte
 	for i := from; i < to; i++ {
 		b := treeFile(i)
 		e := treecall.Entry{Name: fmt.Sprint(i), Off: uint64(len(data)), Flags: treecall.Sparse | treecall.SetMtime}
 		e.Item = format.Inode{Mode: syscall.S_IFREG, Size: uint64(len(b)), Mtime: format.Timespec{Sec: uint64(i)}}
+		e.Flags |= flags
 		e.Xattrs.Add("user.name", []byte(e.Name))
 		list = append(list, e)
 		data = append(append(data, b...), bytes.Repeat([]byte{1}, -len(b)&4095)...)
@@ -111,6 +116,12 @@ func TestTreeCallsWithPowerCuts(t *testing.T) {
 			m.putFiles(i, i+40)
 			ok(t, m.v().Fsync(root, rootIno))
 			promise(i + 40)
+		}
+		for _, flags := range []treecall.Flags{client.UnlinkFirst, treecall.Replace} { // no name may be missing
+			if n := m.putFilesWith(flags, 0, 80); n != 80 {
+				t.Errorf("%d files were replaced", n)
+			}
+			ok(t, m.v().Fsync(root, rootIno))
 		}
 		promise(0)
 		if n, err := m.treeCall(nil).Remove("", make([]uint64, 1)); n != 80 || err != nil {

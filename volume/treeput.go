@@ -39,6 +39,7 @@ func (t *TreeCall) Put(list []treecall.Entry) int {
 			e.Ino, err = p.restore(e, e.XattrsFor)
 		} else {
 			e.Ino, err = p.put(e)
+			err = p.explain(e, err)
 		}
 		e.Err = t.Errno(err)
 		if err != nil && t.Options&treecall.StopAtError != 0 {
@@ -50,7 +51,7 @@ func (t *TreeCall) Put(list []treecall.Entry) int {
 
 // put makes what the caller's ordinary calls would make at a path.
 func (p *putting) put(e *treecall.Entry) (_ format.Ino, err error) {
-	if e.Flags == treecall.Link {
+	if e.Flags&^unlinkFirst == treecall.Link {
 		return p.link(e)
 	}
 	if err := p.checkOrdinary(e); err != nil {
@@ -69,7 +70,7 @@ func (p *putting) put(e *treecall.Entry) (_ format.Ino, err error) {
 		}
 	}
 	o := p.Volume.start(p.Caller)
-	if e.Flags&treecall.Replace != 0 {
+	if e.Flags&replacing != 0 {
 		s, err := p.replace(o, e, data)
 		return p.end(o, s, e.Name, err)
 	}
@@ -109,7 +110,10 @@ func (p *putting) link(e *treecall.Entry) (format.Ino, error) {
 	if !isReg(&a.Inode) || !c.owns(&a.Inode) { // the host may protect hard links
 		return 0, syscall.EPERM
 	}
-	if _, err := v.Link(c, ino, p.dir, e.Name); err != nil {
+	if _, err = v.Link(c, ino, p.dir, e.Name); err == syscall.EEXIST && e.Flags&unlinkFirst != 0 {
+		err = p.linkOver(ino, e)
+	}
+	if err != nil {
 		return 0, err
 	}
 	v.Forget(ino, 1)
@@ -123,7 +127,7 @@ func checkEntry(e *treecall.Entry) error {
 	if err := checkName(e.Name); err != nil {
 		return err
 	}
-	const flagsOfPuts = (treecall.HasData - 1) | treecall.Replace | treecall.KeepNewer
+	const flagsOfPuts = (treecall.HasData - 1) | replacing | treecall.KeepNewer | keepSpecialBits
 	in := &e.Item
 	hasUnknownBits := in.Mode&^(modeType|modePerm) != 0 || e.Flags&^flagsOfPuts != 0
 	hasBadOwner := max(in.UID, in.GID) == math.MaxUint32
@@ -147,9 +151,8 @@ func (p *putting) checkOrdinary(e *treecall.Entry) error {
 	kind := e.Item.Mode & modeType
 	isPlainKind := kind == modeReg || kind == modeFifo || kind == modeSock
 	isSetID := e.Item.Mode&(modeSUID|modeSGID) != 0
-	replaces := e.Flags&treecall.Replace != 0
 	switch {
-	case replaces && kind != modeReg, !replaces && e.Guard != 0:
+	case !fitsReplacement(e):
 		return syscall.EINVAL
 	case kind == modeDir, kind == modeLnk:
 		return nil
@@ -357,6 +360,9 @@ func (p *putting) finish(e *treecall.Entry) (format.Ino, error) {
 			return syscall.EBUSY
 		case !o.c.owns(&s.in), s.in.Flags&format.InodeRetention != 0:
 			return syscall.EPERM
+		}
+		if e.Flags&keepSpecialBits != 0 {
+			e.Item.Mode = e.Item.Mode&^0o7000 | s.in.Mode&0o7000
 		}
 		if err := o.putAttributes(s, e); err != nil {
 			return err

@@ -9,7 +9,46 @@ import (
 
 	"scoutfs/format"
 	"scoutfs/format/treecall"
+	"scoutfs/txn"
 )
+
+// These flags of a put continue those of package treecall. Package client explains them.
+const (
+	unlinkFirst = treecall.Link << (1 + iota)
+	keepSpecialBits
+)
+
+// replacing has the flags with which an entry takes the place of a file.
+const replacing = treecall.Replace | unlinkFirst
+
+// fitsReplacement reports whether the type and the guard of an entry agree with those flags.
+func fitsReplacement(e *treecall.Entry) bool {
+	switch e.Flags & replacing {
+	case 0:
+		return e.Guard == 0
+	case treecall.Replace:
+		return isReg(&e.Item)
+	case unlinkFirst:
+		return !isDir(&e.Item)
+	}
+	return false
+}
+
+// explain turns the error of a new directory into EISDIR if a directory has its name.
+func (p *putting) explain(e *treecall.Entry, err error) error {
+	if err != syscall.EEXIST && err != syscall.EACCES || !isDir(&e.Item) || e.Flags != 0 || checkName(e.Name) != nil {
+		return err
+	}
+	ino, walkErr := p.walk(e.Dir + "/" + e.Name)
+	if walkErr != nil {
+		return err
+	}
+	a, statErr := p.Volume.Getattr(p.Caller, ino)
+	if statErr != nil || !isDir(&a.Inode) {
+		return err
+	}
+	return syscall.EISDIR
+}
 
 // evictReplaced makes the kernel forget the files that a put is to replace. Those that it keeps are
 // open, watched or mount points, and are left to ordinary calls.
@@ -17,13 +56,17 @@ func (p *putting) evictReplaced(list []treecall.Entry) {
 	var inos []format.Ino
 	for i := range list {
 		e := &list[i]
-		if e.Flags&treecall.Replace == 0 || p.isByNumber() || p.enter(e.Dir) != nil {
+		if e.Flags&replacing == 0 || p.isByNumber() || p.enter(e.Dir) != nil {
 			continue
 		}
 		o := p.Volume.start(p.Caller)
 		ino, err := o.resolve(p.dir, e.Name)
 		o.end()
-		if err == nil && p.Volume.kernelHas(ino) && p.Volume.Access(p.Caller, ino, mayWrite) == nil {
+		changed := ino
+		if e.Flags&unlinkFirst != 0 {
+			changed = p.dir
+		}
+		if err == nil && p.Volume.kernelHas(ino) && p.Volume.Access(p.Caller, changed, mayWrite) == nil {
 			inos = append(inos, ino)
 		}
 	}
@@ -47,34 +90,83 @@ func (p *putting) replace(o *op, e *treecall.Entry, data []byte) (*inodeEdit, er
 	orphans, err := o.lockOrphans(old)
 	if err == nil {
 		err = o.putWhole(dir, s, e.Name, func() error {
-			was := treecall.Entry{Item: old.in, Flags: treecall.SetOwner | treecall.DropACLs | treecall.SetMode}
 			if err := o.checkReplacement(dir, old, e); err != nil {
 				return err
 			}
-			if err := p.getXattrs(o, old, &was); err != nil {
+			was, err := p.inheritance(o, old, e)
+			if err != nil {
 				return err
 			}
 			if err := o.removeIn(dir, old, e.Name, false, orphans); err != nil {
 				return err
 			}
-			return o.fillNew(dir, s, &was, e, data)
+			return o.fillNew(dir, s, was, e, data)
 		})
 	}
+	return s, o.endReplacement(old, err)
+}
+
+// inheritance returns the attributes that an entry gets from the file that it replaces, or nil.
+func (p *putting) inheritance(o *op, old *inodeEdit, e *treecall.Entry) (*treecall.Entry, error) {
+	if e.Flags&unlinkFirst != 0 {
+		return nil, nil
+	}
+	was := &treecall.Entry{Item: old.in, Flags: treecall.SetOwner | treecall.DropACLs | treecall.SetMode}
+	return was, p.getXattrs(o, old, was)
+}
+
+// linkOver is [Volume.Link] to a name in p.dir, which another file loses in the same step.
+func (p *putting) linkOver(ino format.Ino, e *treecall.Entry) error {
+	o := p.Volume.start(p.Caller)
+	defer o.end()
+	oldIno, err := o.resolve(p.dir, e.Name)
+	if err != nil {
+		return err
+	}
+	if oldIno == ino || oldIno == e.Guard || oldIno == p.dir {
+		return syscall.EEXIST
+	}
+	dir, s, old := &o.inodes[o.addInode(p.dir)], &o.inodes[o.addInode(ino)], &o.inodes[o.addInode(oldIno)]
+	if err := o.lockInodes(); err != nil {
+		return err
+	}
+	orphans, err := o.lockOrphans(old)
+	if err == nil {
+		err = o.change(txn.Allocating, func() error {
+			if err := o.checkReplacement(dir, old, e); err != nil {
+				return err
+			}
+			if err := o.removeIn(dir, old, e.Name, false, orphans); err != nil {
+				return err
+			}
+			return o.linkIn(dir, s, e.Name, nil)
+		})
+	}
+	return o.endReplacement(old, err)
+}
+
+// endReplacement follows the change that has replaced old, or has failed with err.
+func (o *op) endReplacement(old *inodeEdit, err error) error {
 	switch err {
 	case nil:
 		o.unlinked(old)
 	case errAgain: // the file has changed since its name was resolved
-		err = syscall.EBUSY
+		return syscall.EBUSY
 	}
-	return s, err
+	return err
 }
 
-// checkReplacement refuses a file of which a new one is no equal substitute, or that the caller may
-// not overwrite.
+// checkReplacement refuses a file that the caller may not remove. If the entry overwrites the file,
+// it also refuses one of which a new one is no equal substitute, or that the caller may not write.
 func (o *op) checkReplacement(dir, old *inodeEdit, e *treecall.Entry) error {
 	in, mtime := &old.in, e.Item.Mtime
 	isOlder := cmp.Or(cmp.Compare(int64(in.Mtime.Sec), int64(mtime.Sec)), cmp.Compare(in.Mtime.Nsec, mtime.Nsec)) < 0
-	if !isReg(in) || in.Nlink != 1 || in.Mode&(modeSUID|modeSGID) != 0 || e.Flags&treecall.KeepNewer != 0 && !isOlder {
+	switch {
+	case isDir(in), e.Flags&treecall.KeepNewer != 0 && !isOlder:
+		return syscall.EEXIST
+	case e.Flags&unlinkFirst != 0:
+		return o.checkUnseenRemoval(dir, old)
+	case !isReg(in), in.Nlink != 1, in.Mode&(modeSUID|modeSGID) != 0:
 		return syscall.EEXIST
 	}
 	return cmp.Or(o.access(old, mayWrite), o.checkUnseenRemoval(dir, old))

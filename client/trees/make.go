@@ -139,18 +139,14 @@ func (s *treeSink) makeDir(e *entry, dir int, name string) error {
 	if err == unix.EEXIST {
 		var old attributes
 		switch old, err = statAt(dir, name, unix.AT_SYMLINK_NOFOLLOW); {
-		case err != nil || e.isImplied || s.isTar && s.NoClobber:
+		case err != nil:
 			return err
 		case old.id == e.id:
 			return errSame
 		case old.isDir():
-			e.isOld = true
-			delete(s.newDirs, e.path)
-			s.special[e.path] = old.mode & 0o7000
-			s.dirs = append(s.dirs, e)
-			if s.isTar { // cp -v names only the directories that it makes
-				s.done(e)
-			}
+			s.foundDir(e, old.mode&0o7000)
+			return nil
+		case e.isImplied || s.isTar && s.NoClobber:
 			return nil
 		case !s.isTar:
 			return unix.ENOTDIR
@@ -165,6 +161,21 @@ func (s *treeSink) makeDir(e *entry, dir int, name string) error {
 		s.madeDir(e)
 	}
 	return err
+}
+
+// foundDir follows a directory that exists. Only cp needs to know its bits 07000.
+func (s *treeSink) foundDir(e *entry, special uint32) {
+	s.noteRealDir(e)
+	if e.isImplied || s.isTar && s.NoClobber {
+		return
+	}
+	e.isOld = true
+	delete(s.newDirs, e.path)
+	s.special[e.path] = special
+	s.dirs = append(s.dirs, e)
+	if s.isTar { // cp -v names only the directories that it makes
+		s.done(e)
+	}
 }
 
 // makeNode makes a symbolic link or a special file.

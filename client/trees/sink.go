@@ -40,6 +40,8 @@ type treeSink struct {
 	drafts  drafts
 	lost    lostXattrs
 
+	realDirs map[string]bool // the directories of a stream whose paths pass no symbolic link
+
 	// These spare requests for each file.
 	newDirs map[string]bool // the unfinished directories that hold only what one source has given
 	lastDir struct {
@@ -125,9 +127,17 @@ func (s *treeSink) done(e *entry) {
 // take is the sink of a [transfer].
 func (s *treeSink) take(b batch) error {
 	made := s.put(b, s.firstCreations())
-	s.putLinks(b, made)
+	if s.isTar {
+		s.putMembersAgain(b, made)
+	} else {
+		s.putLinks(b, made)
+	}
 	for i, isMade := range made {
-		switch e := b.entries[i]; {
+		e := b.entries[i]
+		delete(s.realDirs, e.path) // a file can replace an empty directory
+		switch {
+		case e.isFound:
+			s.foundDir(e, 0)
 		case isMade && e.isDir():
 			s.madeDir(e)
 		case isMade && e.linkTo != "":
@@ -181,10 +191,10 @@ func (s *treeSink) hasSeveralSources() bool { return !s.isTar && len(s.opener.so
 // putLinks offers the daemon the further names of files whose first copy exists, and adds those
 // that it has made to made. Only in a single tree can no other entry replace that copy.
 func (s *treeSink) putLinks(b batch, made []bool) {
-	if !s.hasCalls || s.isTar || s.hasSeveralSources() || len(s.drafts.list) > 0 {
+	if !s.hasCalls || s.hasSeveralSources() || len(s.drafts.list) > 0 {
 		return
 	}
-	firsts, links := map[inodeID]string{}, batch{}
+	firsts := map[inodeID]string{}
 	var places []int
 	for i, e := range b.entries {
 		if !s.linksTo(e) || !e.isRegular() || e.isKept {
@@ -200,14 +210,29 @@ func (s *treeSink) putLinks(b batch, made []bool) {
 			e.linkTo = first.path
 		}
 		if e.linkTo != "" {
-			links.entries, places = append(links.entries, e), append(places, i)
+			places = append(places, i)
 		}
 	}
-	link := func(e *entry, t *treecall.Entry) bool {
-		t.Flags, t.Target = treecall.Link, e.linkTo
-		return true
+	s.putSome(b, places, made, s.link)
+}
+
+// link converts a hard link.
+func (s *treeSink) link(e *entry, t *treecall.Entry) bool {
+	t.Flags, t.Target = treecall.Link, e.linkTo
+	if s.unlinksFirst() {
+		t.Flags |= client.UnlinkFirst
+		t.Guard = s.guard(e)
 	}
-	for i, isMade := range s.put(links, link) {
+	return true
+}
+
+// putSome is [treeSink.put] for the entries at some places of a batch. It adds its results to made.
+func (s *treeSink) putSome(b batch, places []int, made []bool, convert func(*entry, *treecall.Entry) bool) {
+	some := batch{data: b.data}
+	for _, place := range places {
+		some.entries = append(some.entries, b.entries[place])
+	}
+	for i, isMade := range s.put(some, convert) {
 		made[places[i]] = isMade
 	}
 }
@@ -234,11 +259,11 @@ func (s *treeSink) put(b batch, convert func(*entry, *treecall.Entry) bool) []bo
 		places = places[:0]
 		for i, place := range tried {
 			e, call := b.entries[place], &s.calls[i]
-			if call.Err == unix.EEXIST && s.replacement(e, call) {
+			if call.Err == unix.EEXIST && !s.isTar && s.replacement(e, call) {
 				s.calls[len(places)], places = *call, append(places, place)
 				continue
 			}
-			isDone[place] = call.Err == 0
+			isDone[place], e.refusal = call.Err == 0, call.Err
 			for _, x := range e.xattrs {
 				if isDone[place] && e.linkTo == "" && s.leavesOut(x) {
 					s.lost.add(x.name)
@@ -247,25 +272,6 @@ func (s *treeSink) put(b batch, convert func(*entry, *treecall.Entry) bool) []bo
 		}
 	}
 	return isDone
-}
-
-// replacement turns a creation whose name is taken into a second attempt, if the entry overwrites
-// that file without a question. The first attempt lacks these flags, which release 0.7 refuses.
-func (s *treeSink) replacement(e *entry, t *treecall.Entry) bool {
-	if s.isTar || s.NoClobber || s.Interactive || s.RemoveDestination || !e.isRegular() ||
-		t.Flags&(treecall.Replace|treecall.Link) != 0 {
-		return false
-	}
-	t.Flags |= treecall.Replace
-	t.Err = 0
-	if s.Update {
-		t.Flags |= treecall.KeepNewer
-		t.Item.Mtime = timeOf(e.mtime)
-	}
-	if e.id.dev == s.device {
-		t.Guard = format.Ino(e.id.ino)
-	}
-	return true
 }
 
 func timeOf(t unix.Timespec) format.Timespec {
@@ -291,10 +297,15 @@ func (s *treeSink) creation(e *entry, t *treecall.Entry) bool {
 func (s *treeSink) completion(e *entry, t *treecall.Entry) bool {
 	t.Flags = treecall.Existing
 	// It must stay searchable for the subdirectories that the daemon hands back.
-	if e.isOld || e.lent != 0 || e.mode&0o100 == 0 || !s.addAttributes(e, t) {
+	if e.isOld && !e.isFound || e.lent != 0 || e.mode&0o100 == 0 || !s.addAttributes(e, t) {
 		return false
 	}
 	t.Item.Mode = s.finalMode(e.mode, s.special[e.path])
+	if e.isOld && s.Keep&KeepMode == 0 {
+		t.Item.Mode &^= s.umask
+		t.Flags |= treecall.SetMode | client.KeepSpecialBits
+		return t.Item.Mode&0o100 != 0
+	}
 	if s.special[e.path] != 0 && t.Flags&treecall.TryOwner != 0 { // a refusal must not clear these bits
 		t.Flags ^= treecall.TryOwner | treecall.SetOwner
 	}
@@ -380,6 +391,7 @@ func (s *treeSink) linksTo(e *entry) bool {
 }
 
 func (s *treeSink) madeDir(e *entry) {
+	s.noteRealDir(e)
 	parent, _ := split(e.path)
 	if bits := s.special[parent]&unix.S_ISGID | s.firstMode(e)&unix.S_ISVTX; bits != 0 {
 		s.special[e.path] = bits

@@ -65,9 +65,12 @@ type entry struct {
 	isOffline bool
 	err       error // why the source cannot read the path; the entry has nothing else then
 
+	refusal unix.Errno // why the last put has left the entry to ordinary calls
+
 	// The sink sets these for a directory.
-	isOld bool   // it has existed before
-	lent  uint32 // the permissions that it has only while it is filled
+	isOld   bool   // it has existed before
+	isFound bool   // a put has shown that
+	lent    uint32 // the permissions that it has only while it is filled
 
 	// The contents are in data, in stream, or still in the file rel of from.
 	data   []byte

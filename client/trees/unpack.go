@@ -32,7 +32,7 @@ type tarSource struct {
 	wanted   wanted
 	in       *tar.Reader
 	dirs     map[string]bool     // the directories that the sink was given
-	inBatch  map[string]bool     // the paths in the current batch
+	inBatch  map[string]bool     // the paths in the current batch, and the targets of its links
 	ids      map[[2]string]int64 // the numbers of users and groups; -1 if the host knows none
 	warned   map[[2]string]bool  // the unknown names in ACLs that the user was told of
 }
@@ -46,6 +46,7 @@ func Unpack(r io.Reader, names []string, options TarOptions, o Observer) error {
 	}
 	s.path = ""
 	s.isTar = true
+	s.realDirs = map[string]bool{"": true}
 	s.cursor.followsInside = true
 	in := bufio.NewReaderSize(r, 64<<10)
 	rest := io.LimitReader(in, 1<<20) // the writer of a pipe must get rid of its padding
@@ -172,6 +173,9 @@ func (t *tarSource) pass(e *entry) error {
 		clear(t.inBatch)
 	}
 	t.inBatch[e.path] = true
+	if e.linkTo != "" { // a later member must not replace the target before the link is made
+		t.inBatch[e.linkTo] = true
+	}
 	switch {
 	case t.keeps(e):
 		return nil

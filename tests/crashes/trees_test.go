@@ -13,8 +13,8 @@ import (
 	"scoutfs/tests/rig/testenv"
 )
 
-// TestTreeCommandsAfterPowerCuts mounts what a cut leaves at several moments of a copy, and repeats
-// it.
+// TestTreeCommandsAfterPowerCuts mounts what a cut leaves at several moments of a copy, and of an
+// extraction over that copy. It then repeats the copy.
 func TestTreeCommandsAfterPowerCuts(t *testing.T) {
 	for _, kind := range []string{"volume", "ext4"} {
 		t.Run(kind, func(t *testing.T) { cutCopies(t, kind == "ext4") })
@@ -43,7 +43,7 @@ func cutCopies(t *testing.T, isExt4 bool) {
 	v.Trees(`many ../src 6 30; for d in ../src/*; do random 2000000 $d/large; done; mkdir t
 		commit() { touch .; sync .; }
 		until [ -e ../done ]; do commit; done &
-		scoutfs cp -aT ../src t; touch ../done; wait; commit`)
+		scoutfs cp -aT ../src t; scoutfs tar -c -C ../src . | scoutfs tar -x -C t; touch ../done; wait; commit`)
 	end := r.pos()
 	crash()
 	p := newPlayer(t, base, r.recording())

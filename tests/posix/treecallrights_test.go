@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/client"
 	"scoutfs/format"
 	"scoutfs/format/treecall"
 	. "scoutfs/tests/harness"
@@ -48,7 +49,16 @@ func randomTreeEntry(rng *rand.Rand, dir, name string, kind uint32) treecall.Ent
 // putOrdinarily does what the flags of an entry describe.
 func putOrdinarily(top string, e *treecall.Entry) (err error) {
 	name, mode := path.Join(top, e.Dir, e.Name), e.Item.Mode&0o7777
+	if e.Flags&client.UnlinkFirst != 0 {
+		err = unix.Unlink(name)
+	}
 	switch kind := e.Item.Mode & unix.S_IFMT; {
+	case err != nil && (err != unix.ENOENT || e.Flags&treecall.Link == 0): // a link may meet no file
+		return err
+	case e.Flags&client.KeepSpecialBits != 0:
+		var st unix.Stat_t
+		err = unix.Stat(name, &st)
+		mode = mode&0o777 | st.Mode&0o7000
 	case e.Flags&treecall.Existing != 0:
 	case e.Flags&treecall.Link != 0:
 		return unix.Link(path.Join(top, e.Target), name)
@@ -84,6 +94,21 @@ func putOrdinarily(top string, e *treecall.Entry) (err error) {
 	return err
 }
 
+// randomReplacements returns entries that replace the files of a directory, or link to them.
+func randomReplacements(rng *rand.Rand, dir string) (list []treecall.Entry) {
+	add := func(name string, kind uint32, how treecall.Flags) {
+		e := randomTreeEntry(rng, dir, name, kind)
+		e.Flags = treecall.Flags(rng.IntN(int(treecall.SetAtime)))&^treecall.Existing | how
+		list = append(list, e)
+	}
+	add("old", unix.S_IFREG, treecall.Replace)
+	add("2", unix.S_IFREG, treecall.Replace)
+	add("gone", oneOf[uint32](rng, unix.S_IFREG, unix.S_IFIFO), client.UnlinkFirst)
+	add("sub", unix.S_IFREG, client.UnlinkFirst)
+	return append(list, treecall.Entry{Dir: dir, Name: "link", Target: dir + "/old", Flags: treecall.Link},
+		treecall.Entry{Dir: dir, Name: "other", Target: dir + "/old", Flags: treecall.Link | client.UnlinkFirst})
+}
+
 // TestTreeCallsGiveNoRight repeats in a second tree, through the kernel, all that the calls have
 // done for random users.
 func TestTreeCallsGiveNoRight(t *testing.T) {
@@ -93,7 +118,7 @@ func TestTreeCallsGiveNoRight(t *testing.T) {
 	done, data := map[string]int{}, make([]byte, 64<<10)
 	put := func(e treecall.Entry) {
 		if putEntry(f, e) == nil {
-			kind := e.Flags & (treecall.Existing | treecall.Replace | treecall.Link)
+			kind := e.Flags & (treecall.Existing | treecall.Replace | treecall.Link | client.UnlinkFirst)
 			done[fmt.Sprint("put by ", unix.Getuid(), " ", kind)]++
 			NoError(t, fmt.Sprintf("%+v", e), putOrdinarily(twin, &e))
 		}
@@ -104,6 +129,7 @@ func TestTreeCallsGiveNoRight(t *testing.T) {
 			randomTreeEntry(rng, "", fmt.Sprint(i), unix.S_IFDIR),
 			randomTreeEntry(rng, fmt.Sprint(i), "d", unix.S_IFDIR),
 			randomTreeEntry(rng, dir, "old", unix.S_IFREG), randomTreeEntry(rng, dir, "sub", unix.S_IFDIR),
+			randomTreeEntry(rng, dir, "gone", unix.S_IFREG), randomTreeEntry(rng, dir, "other", unix.S_IFREG),
 		} {
 			e.Flags = treecall.SetOwner | treecall.SetMode
 			put(e)
@@ -128,16 +154,13 @@ func TestTreeCallsGiveNoRight(t *testing.T) {
 				e.Flags = treecall.Flags(rng.IntN(int(treecall.SetAtime))) &^ treecall.Existing
 				if n == 0 {
 					e.Name = "sub"
-					e.Flags |= treecall.Existing
+					e.Flags |= treecall.Existing | oneOf(rng, 0, client.KeepSpecialBits)
 				}
 				put(e)
 			}
-			for _, name := range []string{"old", "2"} {
-				e := randomTreeEntry(rng, dir, name, unix.S_IFREG)
-				e.Flags = treecall.Flags(rng.IntN(int(treecall.SetAtime)))&^treecall.Existing | treecall.Replace
+			for _, e := range randomReplacements(rng, dir) {
 				put(e)
 			}
-			put(treecall.Entry{Dir: dir, Name: "link", Target: dir + "/old", Flags: treecall.Link})
 			if i%2 == 0 {
 				n, _ := removeByCall(f, dir)
 				done["remove"] += n
@@ -155,7 +178,8 @@ func TestTreeCallsGiveNoRight(t *testing.T) {
 		diff <(show `+twin+`) <(show `+v.On("calls")+`)`)
 	for _, what := range []string{
 		"put by 1000 0", "put by 1000 1", fmt.Sprint("put by 1000 ", treecall.Replace),
-		fmt.Sprint("put by 1000 ", treecall.Link), "read", "getxattr", "remove",
+		fmt.Sprint("put by 1000 ", treecall.Link), fmt.Sprint("put by 1000 ", client.UnlinkFirst),
+		fmt.Sprint("put by 1000 ", treecall.Link|client.UnlinkFirst), "read", "getxattr", "remove",
 	} {
 		if done[what] < 5 {
 			t.Errorf("the calls have done too little of %q: %v", what, done)

@@ -33,7 +33,10 @@ func TestTreeCommandsKeepAll(t *testing.T) { NewVolume(t).Mount().Trees(treeRoun
 
 func TestTreeCommandsOnRelease(t *testing.T) {
 	_, old := MountBeside(t, ReleaseProgram(t), NewVolume(t), true)
-	old.Trees(treeRoundTrip)
+	old.Trees(treeRoundTrip + `
+		tar -Scf ../tar $keep -C ../want .; mkdir x
+		for round in 1 2; do scoutfs tar -xf ../tar -C x; same ../want x; done
+		scoutfs cp -aT --remove-destination ../want x; same ../want x`)
 }
 
 // TestTreeCommandsGainNoRight has the obstacles that the random trees lack.
@@ -179,7 +182,8 @@ func TestTreeRequests(t *testing.T) {
 	trace := NewRequestTrace(t)
 	v := NewVolume(t).Mount()
 	v.Trees(`many ../src 20 100; tar -cf ../tar -C .. src
-		mkdir ../links; cp -a ../src ../links/a; cp -al ../links/a ../links/b`)
+		mkdir ../links; cp -a ../src ../links/a; cp -al ../links/a ../links/b
+		ln -s d1 ../links/a/symlink; tar -cf ../links.tar -C .. --sort=name links; rm ../links/a/symlink`)
 	for _, row := range [][2]string{
 		{"cp -a MNT/../src MNT/t", "FSYNCDIR:1 IOCTL:5 LOOKUP:1 OPENDIR:2 STATFS:1"},
 		{"cp -auT MNT/../src MNT/t", "FSYNCDIR:1 GETXATTR:42 IOCTL:23 LOOKUP:21 OPENDIR:2 SETATTR:21 STATFS:1"},
@@ -187,6 +191,12 @@ func TestTreeRequests(t *testing.T) {
 		{"cp -a MNT/../links MNT/l", "FSYNCDIR:1 IOCTL:12 LOOKUP:1 OPENDIR:2 STATFS:1"},
 		{"cp -a MNT/t MNT/../out", "IOCTL:22 LISTXATTR:1 LOOKUP:1 OPENDIR:1 STATFS:1"},
 		{"tar -xf MNT/../tar -C MNT", "FSYNCDIR:1 IOCTL:5 OPENDIR:2 STATFS:1"},
+		{"tar -xf MNT/../tar -C MNT", "FSYNCDIR:1 IOCTL:8 OPENDIR:2 STATFS:1"},
+		{"tar -xf MNT/../tar -C MNT --no-same-permissions", "FSYNCDIR:1 IOCTL:8 OPENDIR:2 STATFS:1"},
+		{"tar -xf MNT/../links.tar -C MNT", "FSYNCDIR:1 IOCTL:10 OPENDIR:2 STATFS:1"},
+		{"tar -xf MNT/../links.tar -C MNT", "FSYNCDIR:1 IOCTL:13 OPENDIR:2 STATFS:1"},
+		{"cp -aT --remove-destination MNT/../links MNT/l",
+			"FSYNCDIR:1 GETXATTR:86 IOCTL:14 LOOKUP:43 OPENDIR:2 SETATTR:43 STATFS:1"},
 		{"tar -cf MNT/../tar -C MNT t", "IOCTL:22 LISTXATTR:1 LOOKUP:1 OPENDIR:1 STATFS:1"},
 		{"rm -r MNT/t", "FSYNCDIR:1 IOCTL:2 LOOKUP:1 OPENDIR:2 READDIRPLUS:2 RMDIR:1 STATFS:1"},
 	} {
