@@ -55,11 +55,14 @@ const smbShorthands = `smb() { smbclient -s /dev/null -U kim%secret //${server:-
 
 // newSambaHost mounts a volume as the guide does, and gives this test's namespace the guide's
 // smb.conf and user.
-func newSambaHost(t *testing.T) Archiver {
+func newSambaHost(t *testing.T) Archiver { return newSambaHostOf(NewVolume(t)) }
+
+// newSambaHostOf is newSambaHost with a volume that is not mounted yet.
+func newSambaHostOf(v *Volume) Archiver {
+	t := v.T
 	if _, err := exec.LookPath("smbd"); err != nil {
 		testenv.Missing(t, "samba, samba-vfs-modules and smbclient")
 	}
-	v := NewVolume(t)
 	guide := readBlocks(t, smbPage)
 	v.Options = regexp.MustCompile(`export,\S+`).FindString(guide[oneHostSections[0]][0].text)
 	conf := "[global]\nsmb ports = 445\nmulticast dns register = no\nload printers = no\n"
