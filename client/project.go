@@ -13,15 +13,12 @@ import (
 // ProjectTotal is the first part of the names of the totals and rules of projects.
 const ProjectTotal = format.ProjectTotal
 
-// usageAsIs is the flag of [format.OpProjectUsage] with which no mount is asked to commit.
-const usageAsIs = 1
-
 // ProjectUsage returns what counts for a project. Of other mounts it includes only what they have
 // committed, which after [Mount.Search] is all that was durable. ENOTTY if the daemon does not
 // count projects.
 func (m *Mount) ProjectUsage(id uint64) (bytes, inodes uint64, err error) {
 	buf := make([]byte, format.ProjectHeadSize)
-	_, err = m.inodeCall(&format.InodeArgs{Op: format.OpProjectUsage, Flags: usageAsIs, Version: id}, buf)
+	_, err = m.inodeCall(&format.InodeArgs{Op: format.OpProjectUsage, Flags: format.UsageAsIs, Version: id}, buf)
 	if err == unix.EINVAL {
 		err = unix.ENOTTY
 	}

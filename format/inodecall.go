@@ -67,6 +67,9 @@ const (
 	AwaitHeals  = 1 // the caller heals bad chunks, so reads of these may wait
 )
 
+// UsageAsIs is the flag of [OpProjectUsage] with which no mount is asked to commit.
+const UsageAsIs = 1
+
 // BatchPacked says that the Offset bytes before the buffer of an [OpBatch] have only buffers of its
 // calls.
 const BatchPacked = 1

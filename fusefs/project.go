@@ -9,16 +9,13 @@ import (
 	"scoutfs/format"
 )
 
-// usageAsIs is the flag of [format.OpProjectUsage] with which no mount is asked to commit.
-const usageAsIs = 1
-
 // projectUsage stores the bytes and the inodes of the project a.Version.
 func (r *request) projectUsage(a *format.InodeArgs) error {
 	if a.Length < format.ProjectHeadSize {
 		return syscall.EINVAL
 	}
 	usage := r.f.vol.ProjectUsage
-	if a.Flags&usageAsIs != 0 {
+	if a.Flags&format.UsageAsIs != 0 {
 		usage = r.f.vol.ProjectUsageAsIs
 	}
 	bytes, inodes, err := usage(&r.caller, a.Version)

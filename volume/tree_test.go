@@ -12,7 +12,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"scoutfs/client"
 	"scoutfs/format"
 	"scoutfs/format/treecall"
 	"scoutfs/tests/rig/simdisk"
@@ -117,7 +116,7 @@ func TestTreeCallsWithPowerCuts(t *testing.T) {
 			ok(t, m.v().Fsync(root, rootIno))
 			promise(i + 40)
 		}
-		for _, flags := range []treecall.Flags{client.UnlinkFirst, treecall.Replace} { // no name may be missing
+		for _, flags := range []treecall.Flags{treecall.UnlinkFirst, treecall.Replace} { // no name may be missing
 			if n := m.putFilesWith(flags, 0, 80); n != 80 {
 				t.Errorf("%d files were replaced", n)
 			}

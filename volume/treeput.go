@@ -51,7 +51,7 @@ func (t *TreeCall) Put(list []treecall.Entry) int {
 
 // put makes what the caller's ordinary calls would make at a path.
 func (p *putting) put(e *treecall.Entry) (_ format.Ino, err error) {
-	if e.Flags&^unlinkFirst == treecall.Link {
+	if e.Flags&^treecall.UnlinkFirst == treecall.Link {
 		return p.link(e)
 	}
 	if err := p.checkOrdinary(e); err != nil {
@@ -110,7 +110,7 @@ func (p *putting) link(e *treecall.Entry) (format.Ino, error) {
 	if !isReg(&a.Inode) || !c.owns(&a.Inode) { // the host may protect hard links
 		return 0, syscall.EPERM
 	}
-	if _, err = v.Link(c, ino, p.dir, e.Name); err == syscall.EEXIST && e.Flags&unlinkFirst != 0 {
+	if _, err = v.Link(c, ino, p.dir, e.Name); err == syscall.EEXIST && e.Flags&treecall.UnlinkFirst != 0 {
 		err = p.linkOver(ino, e)
 	}
 	if err != nil {
@@ -127,7 +127,7 @@ func checkEntry(e *treecall.Entry) error {
 	if err := checkName(e.Name); err != nil {
 		return err
 	}
-	const flagsOfPuts = (treecall.HasData - 1) | replacing | treecall.KeepNewer | keepSpecialBits
+	const flagsOfPuts = (treecall.HasData - 1) | replacing | treecall.KeepNewer | treecall.KeepSpecialBits
 	in := &e.Item
 	hasUnknownBits := in.Mode&^(modeType|modePerm) != 0 || e.Flags&^flagsOfPuts != 0
 	hasBadOwner := max(in.UID, in.GID) == math.MaxUint32
@@ -361,7 +361,7 @@ func (p *putting) finish(e *treecall.Entry) (format.Ino, error) {
 		case !o.c.owns(&s.in), s.in.Flags&format.InodeRetention != 0:
 			return syscall.EPERM
 		}
-		if e.Flags&keepSpecialBits != 0 {
+		if e.Flags&treecall.KeepSpecialBits != 0 {
 			e.Item.Mode = e.Item.Mode&^0o7000 | s.in.Mode&0o7000
 		}
 		if err := o.putAttributes(s, e); err != nil {

@@ -12,14 +12,8 @@ import (
 	"scoutfs/txn"
 )
 
-// These flags of a put continue those of package treecall. Package client explains them.
-const (
-	unlinkFirst = treecall.Link << (1 + iota)
-	keepSpecialBits
-)
-
 // replacing has the flags with which an entry takes the place of a file.
-const replacing = treecall.Replace | unlinkFirst
+const replacing = treecall.Replace | treecall.UnlinkFirst
 
 // fitsReplacement reports whether the type and the guard of an entry agree with those flags.
 func fitsReplacement(e *treecall.Entry) bool {
@@ -28,7 +22,7 @@ func fitsReplacement(e *treecall.Entry) bool {
 		return e.Guard == 0
 	case treecall.Replace:
 		return isReg(&e.Item)
-	case unlinkFirst:
+	case treecall.UnlinkFirst:
 		return !isDir(&e.Item)
 	}
 	return false
@@ -63,7 +57,7 @@ func (p *putting) evictReplaced(list []treecall.Entry) {
 		ino, err := o.resolve(p.dir, e.Name)
 		o.end()
 		changed := ino
-		if e.Flags&unlinkFirst != 0 {
+		if e.Flags&treecall.UnlinkFirst != 0 {
 			changed = p.dir
 		}
 		if err == nil && p.Volume.kernelHas(ino) && p.Volume.Access(p.Caller, changed, mayWrite) == nil {
@@ -108,7 +102,7 @@ func (p *putting) replace(o *op, e *treecall.Entry, data []byte) (*inodeEdit, er
 
 // inheritance returns the attributes that an entry gets from the file that it replaces, or nil.
 func (p *putting) inheritance(o *op, old *inodeEdit, e *treecall.Entry) (*treecall.Entry, error) {
-	if e.Flags&unlinkFirst != 0 {
+	if e.Flags&treecall.UnlinkFirst != 0 {
 		return nil, nil
 	}
 	was := &treecall.Entry{Item: old.in, Flags: treecall.SetOwner | treecall.DropACLs | treecall.SetMode}
@@ -164,7 +158,7 @@ func (o *op) checkReplacement(dir, old *inodeEdit, e *treecall.Entry) error {
 	switch {
 	case isDir(in), e.Flags&treecall.KeepNewer != 0 && !isOlder:
 		return syscall.EEXIST
-	case e.Flags&unlinkFirst != 0:
+	case e.Flags&treecall.UnlinkFirst != 0:
 		return o.checkUnseenRemoval(dir, old)
 	case !isReg(in), in.Nlink != 1, in.Mode&(modeSUID|modeSGID) != 0:
 		return syscall.EEXIST

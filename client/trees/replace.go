@@ -5,7 +5,6 @@ package trees
 import (
 	"golang.org/x/sys/unix"
 
-	"scoutfs/client"
 	"scoutfs/format"
 	"scoutfs/format/treecall"
 )
@@ -14,12 +13,12 @@ import (
 // that file without a question. The first attempt lacks these flags, which release 0.7 refuses.
 func (s *treeSink) replacement(e *entry, t *treecall.Entry) bool {
 	switch {
-	case s.NoClobber || s.Interactive || t.Flags&(treecall.Replace|client.UnlinkFirst|treecall.Link) != 0:
+	case s.NoClobber || s.Interactive || t.Flags&(treecall.Replace|treecall.UnlinkFirst|treecall.Link) != 0:
 		return false
 	case e.isDir() || !s.isTar && !e.isRegular(): // for cp, a symbolic link must not replace its target
 		return false
 	case s.unlinksFirst():
-		t.Flags |= client.UnlinkFirst
+		t.Flags |= treecall.UnlinkFirst
 	default:
 		t.Flags |= treecall.Replace
 	}

@@ -220,7 +220,7 @@ func (s *treeSink) putLinks(b batch, made []bool) {
 func (s *treeSink) link(e *entry, t *treecall.Entry) bool {
 	t.Flags, t.Target = treecall.Link, e.linkTo
 	if s.unlinksFirst() {
-		t.Flags |= client.UnlinkFirst
+		t.Flags |= treecall.UnlinkFirst
 		t.Guard = s.guard(e)
 	}
 	return true
@@ -303,7 +303,7 @@ func (s *treeSink) completion(e *entry, t *treecall.Entry) bool {
 	t.Item.Mode = s.finalMode(e.mode, s.special[e.path])
 	if e.isOld && s.Keep&KeepMode == 0 {
 		t.Item.Mode &^= s.umask
-		t.Flags |= treecall.SetMode | client.KeepSpecialBits
+		t.Flags |= treecall.SetMode | treecall.KeepSpecialBits
 		return t.Item.Mode&0o100 != 0
 	}
 	if s.special[e.path] != 0 && t.Flags&treecall.TryOwner != 0 { // a refusal must not clear these bits

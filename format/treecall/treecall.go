@@ -89,6 +89,12 @@ const (
 	Replace
 	KeepNewer // Replace leaves a file whose mtime is not before Item.Mtime
 	Link      // the entry is a hard link to the path in Target, and has nothing else
+
+	// UnlinkFirst lets an entry or a hard link take the place of a file, unless that has the number
+	// Guard. Neither may be a directory. The entry gets nothing from that file, and the caller
+	// needs the right to remove it. KeepNewer applies too.
+	UnlinkFirst
+	KeepSpecialBits // SetMode leaves the bits 07000 of an existing directory alone
 )
 
 // Entry is a name with its inode.

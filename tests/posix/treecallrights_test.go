@@ -14,7 +14,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"scoutfs/client"
 	"scoutfs/format"
 	"scoutfs/format/treecall"
 	. "scoutfs/tests/harness"
@@ -49,13 +48,13 @@ func randomTreeEntry(rng *rand.Rand, dir, name string, kind uint32) treecall.Ent
 // putOrdinarily does what the flags of an entry describe.
 func putOrdinarily(top string, e *treecall.Entry) (err error) {
 	name, mode := path.Join(top, e.Dir, e.Name), e.Item.Mode&0o7777
-	if e.Flags&client.UnlinkFirst != 0 {
+	if e.Flags&treecall.UnlinkFirst != 0 {
 		err = unix.Unlink(name)
 	}
 	switch kind := e.Item.Mode & unix.S_IFMT; {
 	case err != nil && (err != unix.ENOENT || e.Flags&treecall.Link == 0): // a link may meet no file
 		return err
-	case e.Flags&client.KeepSpecialBits != 0:
+	case e.Flags&treecall.KeepSpecialBits != 0:
 		var st unix.Stat_t
 		err = unix.Stat(name, &st)
 		mode = mode&0o777 | st.Mode&0o7000
@@ -103,10 +102,10 @@ func randomReplacements(rng *rand.Rand, dir string) (list []treecall.Entry) {
 	}
 	add("old", unix.S_IFREG, treecall.Replace)
 	add("2", unix.S_IFREG, treecall.Replace)
-	add("gone", oneOf[uint32](rng, unix.S_IFREG, unix.S_IFIFO), client.UnlinkFirst)
-	add("sub", unix.S_IFREG, client.UnlinkFirst)
+	add("gone", oneOf[uint32](rng, unix.S_IFREG, unix.S_IFIFO), treecall.UnlinkFirst)
+	add("sub", unix.S_IFREG, treecall.UnlinkFirst)
 	return append(list, treecall.Entry{Dir: dir, Name: "link", Target: dir + "/old", Flags: treecall.Link},
-		treecall.Entry{Dir: dir, Name: "other", Target: dir + "/old", Flags: treecall.Link | client.UnlinkFirst})
+		treecall.Entry{Dir: dir, Name: "other", Target: dir + "/old", Flags: treecall.Link | treecall.UnlinkFirst})
 }
 
 // TestTreeCallsGiveNoRight repeats in a second tree, through the kernel, all that the calls have
@@ -118,7 +117,7 @@ func TestTreeCallsGiveNoRight(t *testing.T) {
 	done, data := map[string]int{}, make([]byte, 64<<10)
 	put := func(e treecall.Entry) {
 		if putEntry(f, e) == nil {
-			kind := e.Flags & (treecall.Existing | treecall.Replace | treecall.Link | client.UnlinkFirst)
+			kind := e.Flags & (treecall.Existing | treecall.Replace | treecall.Link | treecall.UnlinkFirst)
 			done[fmt.Sprint("put by ", unix.Getuid(), " ", kind)]++
 			NoError(t, fmt.Sprintf("%+v", e), putOrdinarily(twin, &e))
 		}
@@ -154,7 +153,7 @@ func TestTreeCallsGiveNoRight(t *testing.T) {
 				e.Flags = treecall.Flags(rng.IntN(int(treecall.SetAtime))) &^ treecall.Existing
 				if n == 0 {
 					e.Name = "sub"
-					e.Flags |= treecall.Existing | oneOf(rng, 0, client.KeepSpecialBits)
+					e.Flags |= treecall.Existing | oneOf(rng, 0, treecall.KeepSpecialBits)
 				}
 				put(e)
 			}
@@ -178,8 +177,8 @@ func TestTreeCallsGiveNoRight(t *testing.T) {
 		diff <(show `+twin+`) <(show `+v.On("calls")+`)`)
 	for _, what := range []string{
 		"put by 1000 0", "put by 1000 1", fmt.Sprint("put by 1000 ", treecall.Replace),
-		fmt.Sprint("put by 1000 ", treecall.Link), fmt.Sprint("put by 1000 ", client.UnlinkFirst),
-		fmt.Sprint("put by 1000 ", treecall.Link|client.UnlinkFirst), "read", "getxattr", "remove",
+		fmt.Sprint("put by 1000 ", treecall.Link), fmt.Sprint("put by 1000 ", treecall.UnlinkFirst),
+		fmt.Sprint("put by 1000 ", treecall.Link|treecall.UnlinkFirst), "read", "getxattr", "remove",
 	} {
 		if done[what] < 5 {
 			t.Errorf("the calls have done too little of %q: %v", what, done)
