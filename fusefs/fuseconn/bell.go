@@ -17,11 +17,11 @@ import (
 )
 
 // bell tells the daemon of calls of sync that the kernel does not pass to the mount. It is a second
-// FUSE file system, whose root is a file of one page and which no mount table shows. A request that
+// FUSE file system, whose root is a file and which no mount table shows. A request that
 // such a call waits for is a ring, and the daemon commits before it answers.
 //
 // Before Linux 6.18, that file is behind the mount's loop device. sync and syncfs write the
-// device's dirty pages, so the bell keeps its page dirty, and each WRITE is a ring. The kernel also
+// device's dirty pages, so the bell keeps a page dirty, and each WRITE is a ring. The kernel also
 // writes the page by itself when it is 30 s old.
 //
 // A mount that release 0.7 has made has no loop device. There the bell has the type fuseblk, so
@@ -34,8 +34,9 @@ type bell struct {
 	mnt  int // the descriptor of a bell of the type fuseblk, otherwise 0
 	loop int // the descriptor of the loop device, if the bell is behind one, otherwise 0
 
-	// arm is called once for each WRITE, also if another program answers it.
-	arm func()
+	// arm is called once for each WRITE, also if another program answers it. It gets the offset of
+	// the other page.
+	arm func(off int64)
 	// commit serves a ring. isLast says that the mount has ended.
 	commit func() (errno unix.Errno, isLast bool)
 	ended  chan struct{} // closed when serve has returned
@@ -48,6 +49,23 @@ type bell struct {
 type BellState struct {
 	FD, Loop int
 	Ring     []byte
+}
+
+// The bell uses two pages in turns. A compaction of memory can lock the page that is being written
+// until its WRITE is answered, so the daemon must not need that page. For the same reason they lie
+// where no program looks for a signature, since a read waits for that answer too.
+const (
+	bellSize   = 64 << 20
+	firstPage  = 21 << 20
+	secondPage = 43 << 20
+)
+
+// otherPage returns the offset of the page that a WRITE does not have.
+func otherPage(write []byte) int64 {
+	if binary.LittleEndian.Uint64(write[inHeaderSize+8:]) == firstPage {
+		return secondPage
+	}
+	return firstPage
 }
 
 // bellBuffer is the least that the kernel accepts for the read of a request.
@@ -110,14 +128,14 @@ func (b *bell) take(in []byte) error {
 	}
 	switch binary.LittleEndian.Uint32(in[4:]) {
 	case opWrite:
-		b.arm()
+		b.arm(otherPage(in))
 		fallthrough
 	case opSyncfs:
 		b.ring = in[:headSize:headSize]
 	case opInit:
 		b.init(in)
 	case opGetAttr:
-		attr := fuse.Attr{Ino: 1, Size: page, Mode: unix.S_IFREG | 0o600, Nlink: 1}
+		attr := fuse.Attr{Ino: 1, Size: bellSize, Mode: unix.S_IFREG | 0o600, Nlink: 1}
 		b.reply(in, 0, fuse.AttrOut{AttrValid: 1 << 40, Attr: attr})
 	case opOpen:
 		b.reply(in, 0, fuse.OpenOut{OpenFlags: fuse.FOPEN_DIRECT_IO})

@@ -136,14 +136,14 @@ func (c *Conn) startRelay() error {
 	return nil
 }
 
-// arm makes the page of the loop device dirty. That must precede the commit for a ring, since a
-// call of sync that finds the page clean only waits until that ring is answered. It must
-// not be repeated for a ring: a call that finds the page dirty keeps it locked during that wait.
-func (c *Conn) arm() {
+// arm makes a page of the loop device dirty. That must precede the commit for a ring, since a call
+// of sync that finds no dirty page only waits until that ring is answered. It must not be repeated
+// for a ring: a call that finds the page dirty may keep it locked during that wait.
+func (c *Conn) arm(off int64) {
 	if !c.HasBellBelow() || c.syncs.isDestroyed.Load() || c.ended.Load() {
 		return
 	}
-	if _, err := unix.Pwrite(c.syncs.bell.loop, make([]byte, page), 0); err != nil {
+	if _, err := unix.Pwrite(c.syncs.bell.loop, make([]byte, page), off); err != nil {
 		c.log.Error("fuse: sync would no longer commit, so the mount ends: mount again", "dir", c.dir, "err", err)
 		_ = c.Abort() // it fails if the mount is gone or covered
 	}

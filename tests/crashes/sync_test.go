@@ -147,6 +147,22 @@ func TestSyncfs(t *testing.T) {
 	})
 }
 
+// TestSyncBesideCompaction: a full compaction of memory locks a page that is being written, and
+// waits for that write.
+func TestSyncBesideCompaction(t *testing.T) {
+	if !Emulated {
+		t.Skip("it compacts the memory of the whole host: make suite NAME=kernels")
+	}
+	v := NewVolume(t).Mount()
+	load := &UpgradeLoad{T: t}
+	load.Repeat("compaction", false, func(uint64) error {
+		return os.WriteFile("/proc/sys/vm/compact_memory", []byte("1"), 0)
+	})
+	v.Sh("for i in $(seq 100); do echo $i >f; sync -f .; done")
+	load.Stop.Store(true)
+	load.Running.Wait()
+}
+
 // TestSyncKeepsPages: a database that is open for writing stays cached.
 func TestSyncKeepsPages(t *testing.T) {
 	overBothWays(t, func(t *testing.T, program string) {
