@@ -3,27 +3,24 @@
 package format
 
 import (
+	"bytes"
 	"encoding/binary"
 	"iter"
 	"math"
 	"slices"
 )
 
-// ChangesName is the xattr that has the [Changes] of a file. It is removed with the tables.
+// ChangesName is the xattr in which release 0.7 and earlier ones have recorded the [Changes] of a
+// file since its tables.
 const ChangesName = SumsPrefix + "changed"
 
-// WatchNames are the xattrs in which a mount records the [Changes] during up to four copies of a
-// file. Setting one to the empty value begins its record, which is called a watch.
-var WatchNames = [...]string{ChangesName + ".0", ChangesName + ".1", ChangesName + ".2", ChangesName + ".3"}
-
-// AppendsName is the xattr of a watch that passes over appends, and ends at any other change.
-// Setting it to the empty value begins such a watch, unless the file has one.
+// AppendsName is the xattr of [Changes] that pass over appends, and end at any other change.
+// Setting it to the empty value begins them, unless the file has such a record.
 const AppendsName = SumsPrefix + "appended"
 
 const (
 	// ExactChanges is how often [Changes.Add] adds no more than the chunks that a change touches.
-	// Each addition must be committed before these chunks are overwritten in place. So the later
-	// ones take aligned runs of 2, 4, 8 and more chunks, and 32 of them cover any file.
+	// Later additions take aligned runs of 2, 4, 8 and more chunks, and 32 of them cover any file.
 	ExactChanges = 64
 
 	// MaxChangesSize is the size of the largest [Changes], which fits into one item.
@@ -34,13 +31,12 @@ const (
 	lastChunk   = math.MaxUint32 // it stands for all later chunks too
 )
 
-// Changes says which chunks of a file have changed since its read checksums were computed. It has
-// the data version of the tables, the data version up to which it is complete, the number of
-// additions, and then the first and the last chunk of each run, in ascending order. See
+// Changes is a set of chunks of a file. It has a base, a data version that it reaches, the number
+// of additions, and then the first and the last chunk of each run, in ascending order. See
 // doc/reference/semantics.md#read-checksums.
 type Changes []byte
 
-// AppendChanges appends a record without changes for the tables of a data version.
+// AppendChanges appends a record without runs, which reaches its base.
 func AppendChanges(b []byte, base uint64) Changes {
 	le := binary.LittleEndian
 	return le.AppendUint32(le.AppendUint64(le.AppendUint64(b, base), base), 0)
@@ -53,14 +49,28 @@ func (c Changes) Reaches(version uint64) bool {
 	return isWellFormed && binary.LittleEndian.Uint64(c[8:]) >= version
 }
 
-// Base returns the data version of the tables.
+// Base returns the first number of the record.
 func (c Changes) Base() uint64 { return binary.LittleEndian.Uint64(c) }
+
+// Reached returns the data version of [Changes.Reach].
+func (c Changes) Reached() uint64 { return binary.LittleEndian.Uint64(c[8:]) }
 
 // IsEmpty reports whether no chunk counts as changed.
 func (c Changes) IsEmpty() bool { return len(c) == changesHead }
 
-// Rebase says that c is for the tables of a later data version.
-func (c Changes) Rebase(version uint64) { binary.LittleEndian.PutUint64(c, version) }
+// Count sets the number of additions so far.
+func (c Changes) Count(additions uint32) { binary.LittleEndian.PutUint32(c[16:], additions) }
+
+// HasRunsOf reports whether c is an earlier record to which nothing was added.
+func (c Changes) HasRunsOf(earlier Changes) bool {
+	return earlier != nil && c.Base() == earlier.Base() && bytes.Equal(c[16:], earlier[16:])
+}
+
+// WithoutRuns changes c.
+func (c Changes) WithoutRuns() Changes {
+	c.Count(0)
+	return c[:changesHead]
+}
 
 // Reach says that c has all changes up to a data version.
 func (c Changes) Reach(version uint64) { binary.LittleEndian.PutUint64(c[8:], version) }

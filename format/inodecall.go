@@ -39,6 +39,7 @@ const (
 	OpCountProject
 	OpFreePrealloc
 	OpBadChunks
+	OpGaps
 )
 
 // The results of [OpProjectUsage] and [OpCountProject] start with two words. One call of the latter
@@ -64,7 +65,10 @@ const (
 // Flags of [OpRead] and [OpAwaitWaiters].
 const (
 	ReadChecked = 1 // a bad chunk gives EIO
-	AwaitHeals  = 1 // the caller heals bad chunks, so reads of these may wait
+	// ReadSums gives checksums to the chunks that lack them. The data version for that is in From.
+	ReadSums = 2
+
+	AwaitHeals = 1 // the caller heals bad chunks, so reads of these may wait
 )
 
 // UsageAsIs is the flag of [OpProjectUsage] with which no mount is asked to commit.

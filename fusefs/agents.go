@@ -41,8 +41,18 @@ func (r *request) waitingUser(a *format.InodeArgs) error {
 
 func (r *request) badChunks(a *format.InodeArgs) (int, error) {
 	list, err := r.f.vol.BadChunks(&r.caller, a.Ino)
-	list = list[:min(uint64(len(list)), a.Length/uint64(binary.Size(format.BadChunk{})))]
-	if len(list) == 0 {
+	return storeList(r, a, list, err)
+}
+
+func (r *request) gaps(a *format.InodeArgs) (int, error) {
+	list, err := r.f.vol.Gaps(&r.caller, a.Ino, a.Version, a.Offset)
+	return storeList(r, a, list, err)
+}
+
+// storeList stores as many elements as the buffer of a call takes, unless err is set.
+func storeList[T any](r *request, a *format.InodeArgs, list []T, err error) (int, error) {
+	list = list[:min(uint64(len(list)), a.Length/uint64(binary.Size(new(T))))]
+	if len(list) == 0 || err != nil {
 		return 0, err
 	}
 	b, err := binary.Append(nil, binary.LittleEndian, list)

@@ -67,6 +67,8 @@ func (r *request) inodeOp(a *format.InodeArgs) (int, error) {
 		return 0, nil
 	case format.OpBadChunks:
 		return r.badChunks(a)
+	case format.OpGaps:
+		return r.gaps(a)
 	case format.OpWaitingUser:
 		return 0, r.waitingUser(a)
 	case format.OpNames:
@@ -184,6 +186,10 @@ func (r *request) readOnline(a *format.InodeArgs) (int, error) {
 	n, err := read(&r.caller, a.Ino, a.Version, int64(a.Offset), buf[:a.Length])
 	if err != nil {
 		return 0, err
+	}
+	const summed = format.ReadChecked | format.ReadSums
+	if a.Flags&summed == summed && r.mayWrite() == nil {
+		r.f.vol.SumRead(&r.caller, a.Ino, uint64(a.From), int64(a.Offset), buf[:n])
 	}
 	return n, r.mem.write(a.Ptr, buf[:n])
 }

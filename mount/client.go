@@ -14,7 +14,6 @@ import (
 	"scoutfs/mount/mountstate"
 
 	"scoutfs/block"
-	"scoutfs/btree"
 	"scoutfs/cluster/lock"
 	"scoutfs/cluster/rpc"
 	"scoutfs/format"
@@ -315,17 +314,5 @@ func (r *revoker) yield(lk *lock.Lock, over <-chan struct{}) (wait func()) {
 	return nil
 }
 
-// listed looks up a rid in the committed list of the volume's mounts. It may fail with a stale
-// block while a server commits; callers retry.
-func (m *Mount) listed(rid format.Rid) (bool, error) {
-	super, err := m.cache.ReadSuper()
-	if err != nil {
-		return false, fmt.Errorf("mount: %w", err)
-	}
-	key := format.KeyMountedClient(rid)
-	_, err = btree.Lookup(m.cache, &super.MountedClients, &key, nil)
-	if errors.Is(err, syscall.ENOENT) {
-		return false, nil
-	}
-	return err == nil, err
-}
+// listed is [volume.IsListed].
+func (m *Mount) listed(rid format.Rid) (bool, error) { return volume.IsListed(m.cache, rid) }

@@ -101,6 +101,14 @@ func (l *intentLog) take(spare []byte) (changes []byte, epoch uint64, ok bool) {
 	return changes, l.epoch.Add(1) - 1, true
 }
 
+// HasRecords reports whether the open transaction has begun to write a record.
+func (e *Engine) HasRecords() bool {
+	l := &e.intents
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.hasRecords
+}
+
 // ForgoRecords keeps the open transaction from writing further records, and reports whether it has
 // written none. A crash then takes back all of it or nothing.
 func (e *Engine) ForgoRecords() (hasNone bool) {

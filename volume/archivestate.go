@@ -3,6 +3,8 @@
 package volume
 
 import (
+	"context"
+	"sync/atomic"
 	"syscall"
 
 	"scoutfs/format"
@@ -28,5 +30,30 @@ func (o *op) checkArchiveState(dir, s *inodeEdit, name string) error {
 		return nil
 	default:
 		return err
+	}
+}
+
+// archivePresence says whether the volume has an archive, so that new data gets checksums.
+type archivePresence struct {
+	exists    atomic.Bool
+	isLacking atomic.Bool // the root had no state directory, and its lock has stayed here since
+}
+
+// findArchive looks for the state directory, unless the answer is known.
+func (v *Volume) findArchive(ctx context.Context) {
+	a := &v.archive
+	if a.exists.Load() || a.isLacking.Swap(true) {
+		return
+	}
+	o := v.start(&Caller{Cancel: ctx.Done()})
+	dir, err := o.resolve(format.RootIno, archiveStateName)
+	o.end()
+	if err == nil {
+		_, err = v.Getxattr(&Caller{Cancel: ctx.Done()}, dir, archiveIDXattr, nil)
+	}
+	if err == nil {
+		a.exists.Store(true)
+	} else if err != syscall.ENOENT {
+		a.isLacking.Store(false)
 	}
 }

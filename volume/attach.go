@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"scoutfs/block"
+	"scoutfs/btree"
 	"scoutfs/format"
 	"scoutfs/txn"
 )
@@ -29,13 +31,25 @@ func (t *attachments) get(ino format.Ino) *Attachment {
 	return found
 }
 
+// IsListed looks up a rid in the committed list of the volume's mounts. It may fail with a stale
+// block while a server commits; callers retry.
+func IsListed(cache *block.Cache, rid format.Rid) (bool, error) {
+	super, err := cache.ReadSuper()
+	if err != nil {
+		return false, err
+	}
+	key := format.KeyMountedClient(rid)
+	_, err = btree.Lookup(cache, &super.MountedClients, &key, nil)
+	if errors.Is(err, syscall.ENOENT) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 // lives reports whether another mount is still one of the volume's.
 func (t *attachments) lives(rid format.Rid) (lives bool, err error) {
 	if _, gone := t.gone.Load(rid); gone {
 		return false, nil
-	}
-	if t.isMounted == nil {
-		return true, nil
 	}
 	for range 10 { // a commit of the server can make blocks stale
 		if lives, err = t.isMounted(rid); err == nil {

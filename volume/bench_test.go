@@ -4,6 +4,7 @@ package volume_test
 
 import (
 	"fmt"
+	"strconv"
 	"testing"
 
 	"scoutfs/block"
@@ -86,4 +87,44 @@ func BenchmarkHit(b *testing.B) {
 		}
 		n++
 	}
+}
+
+// BenchmarkNewSums measures what the checksums of new data add to small changes.
+func BenchmarkNewSums(b *testing.B) {
+	for _, hasArchive := range []bool{false, true} {
+		for _, op := range []string{"create", "create+unlink", "append"} {
+			b.Run(fmt.Sprintf("archive=%t/op=%s", hasArchive, op), func(b *testing.B) {
+				m := newWorld(b, 2).quietMount()
+				defer m.close()
+				v := m.v()
+				if hasArchive {
+					v.GiveChecksums()
+				}
+				log, data := m.create(b, "log", nil).Ino, pattern(blockSize, 1)
+				for n := 0; b.Loop(); n++ {
+					var err error
+					if op == "append" {
+						_, _, err = v.Write(root, log, 0, data[:12], volume.WriteAppend)
+					} else {
+						err = createWith(v, strconv.Itoa(n), data, op == "create+unlink")
+					}
+					if err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+	}
+}
+
+func createWith(v *volume.Volume, name string, data []byte, unlinks bool) error {
+	a, err := v.Create(root, rootIno, name, 0o600)
+	if err != nil {
+		return err
+	}
+	defer v.Forget(a.Ino, 1)
+	if _, _, err := v.Write(root, a.Ino, 0, data, 0); err != nil || !unlinks {
+		return err
+	}
+	return v.Unlink(root, rootIno, name)
 }

@@ -74,7 +74,7 @@ func (o *op) readFewPages(s *inodeEdit, first, end uint64, buf []byte) error {
 	if err := o.readPartOfChunk(s, first, border, buf[:n]); err != nil || border == end {
 		return err
 	}
-	o.sums[0] = o.sums[1]
+	o.expected[0] = o.expected[1]
 	return o.readPartOfChunk(s, border, end, buf[n:])
 }
 
@@ -84,7 +84,7 @@ func (o *op) readPartOfChunk(s *inodeEdit, first, end uint64, buf []byte) error 
 	if err := o.skipPartlyOffline(s, first, end); err != nil {
 		return err
 	}
-	id := chunkID{ino: s.ino, first: first - first%chunkBlocks, sum: o.sums[0]}
+	id := chunkID{ino: s.ino, first: first - first%chunkBlocks, sum: o.expected[0]}
 	if id.sum == 0 {
 		return o.readChecked(s, first, end, buf)
 	}

@@ -22,13 +22,20 @@ func (o *op) checkAlive(s *inodeEdit) error {
 
 // ReadXattrs calls fn with the xattrs whose names want accepts, hidden ones too, from the cursor
 // (hash, id) on. If fn refuses one, more is true and the next cursor is at that xattr. The value is
-// valid only during the call of fn. Of the tables of read checksums it gives only the first.
+// valid only during the call of fn. Of the read checksums it gives only a summary.
 func (v *Volume) ReadXattrs(c *Caller, ino format.Ino, hash uint32, id uint64, want func(name string) bool,
 	fn func(name string, val []byte) bool) (nextHash uint32, nextID uint64, more bool, err error) {
 	type found struct {
 		hash uint32
 		id   uint64
 		name string
+	}
+	if hash == 0 && id == 0 {
+		give := func(name string, val []byte) bool { return !want(name) || fn(name, val) }
+		err := v.lookAtSums(c, ino, func(f *fileSums) { more = !f.eachOfSummary(give) })
+		if err != nil && err != syscall.ESTALE || more { // a deleted file has no xattrs
+			return 0, 0, more, err
+		}
 	}
 	const batch = 64
 	val := make([]byte, format.MaxValue)
@@ -39,7 +46,7 @@ func (v *Volume) ReadXattrs(c *Caller, ino format.Ino, hash uint32, id uint64, w
 			if len(list) == batch {
 				return errStop
 			}
-			if !format.IsLaterSums(name) && want(string(name)) {
+			if !format.IsOfSums(name) && want(string(name)) {
 				list = append(list, found{h, i, string(name)})
 			}
 			return nil
@@ -112,23 +119,23 @@ func (o *op) compareXattr(s *inodeEdit, name string, want []byte) error {
 // ReadOnline is [Volume.Read] that never waits for an agent. ESTALE if it meets offline data, or if
 // the file does not have the data version afterwards. Version 0 stands for any.
 func (v *Volume) ReadOnline(c *Caller, ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
-	return v.readOnline(c, ino, version, off, buf, false)
+	return v.readOnline(c, ino, version, off, buf, allChecks)
 }
 
 // ReadUnchecked is [Volume.ReadOnline] that also returns bytes which do not have their checksum.
 func (v *Volume) ReadUnchecked(c *Caller, ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
-	return v.readOnline(c, ino, version, off, buf, true)
+	return v.readOnline(c, ino, version, off, buf, noChecks)
 }
 
 func (v *Volume) readOnline(c *Caller, ino format.Ino, version uint64, off int64, buf []byte,
-	unchecked bool) (int, error) {
+	checks readChecks) (int, error) {
 	if off < 0 {
 		return 0, syscall.EINVAL
 	}
 	reader := *c
 	reader.Atime, reader.Kernel = AtimeNever, &KernelRequest{Readahead: true}
 	o := v.start(&reader)
-	o.unchecked = unchecked
+	o.checks = checks
 	var n int
 	err := o.await(func() (err error) {
 		n, err = o.read(ino, uint64(off), buf)

@@ -3,54 +3,50 @@
 package volume
 
 import (
+	"cmp"
 	"math"
-	"slices"
 	"sync/atomic"
 
 	"scoutfs/format"
+	"scoutfs/txn"
 )
 
-// This file keeps the read checksums of the chunks that a change leaves alone, and keeps known
+// This file takes the read checksums from the chunks that a change overwrites, and keeps known
 // damage known. A step that changes file data calls op.prepareChange before it touches any, and
-// op.recordChange when it has raised the data version. Healing cannot take back a write, because:
+// op.recordChange when it has raised the data version. Good data never looks damaged, because:
 //
-//   - The record of changes names the data version up to which it is complete. A change that does
-//     not keep the record, as by release 0.5 or the original, therefore voids all checksums.
-//   - An addition to the record exposes the blocks of the file (version.go). So no chunk is
-//     overwritten in place while the committed record leaves it its checksum.
+//   - The checksums go in a step of their own, which stays if the change fails.
+//   - That step exposes the blocks of the file (version.go), unless an open run covers the chunks
+//     (openruns.go). So no crash brings back the checksum of a chunk that was overwritten in place.
 //
 // See doc/reference/semantics.md#read-checksums.
 
 // toTheEnd is the end of a range that has the rest of a file, however that grows.
 const toTheEnd = math.MaxUint64
 
-// changeRecord is an xattr with changes, as a step has it.
-type changeRecord struct {
-	name     string
-	changes  format.Changes // nil if the file has no valid record
-	key      format.Key     // the item of the record, if isStored
-	isStored bool
-	hasGrown bool
+// dataChange is what a call does to the bytes [off, end) of a file.
+type dataChange struct {
+	off, end uint64
+	waits    uint8 // what the call does, or waitPages if it cannot wait for a bad chunk
+
+	isOpaque bool // the new bytes are not summed, so chunks lose their checksums also in holes
+	isMove   bool // nothing is overwritten in place
 }
 
 // changeLog is what a step knows of the checksums and the damage of a file that it changes.
 type changeLog struct {
-	off, end uint64 // the bytes that the call changes
-
-	changeRecord                // the record for the checksums, in room
-	watches      []changeRecord // see watches.go
+	dataChange
+	appends appendsRecord
 
 	damage, storedDamage format.Damage
-	isBlind              bool // a chunk loses its checksum unchecked, since the call is to replace all of it
+	isBlind              bool // a chunk that may be bad loses its checksum, since the call is to replace all of it
 
-	room [format.MaxChangesSize]byte
+	sums fileSums
 }
 
 // keepsOnlyVersion reports whether recordChange stores nothing but the new data version.
 func (l *changeLog) keepsOnlyVersion() bool {
-	isNew := l.changes != nil && !l.isStored
-	hasGrown := l.hasGrown || slices.ContainsFunc(l.watches, func(w changeRecord) bool { return w.hasGrown })
-	return !isNew && !hasGrown && l.damage.Version == 0
+	return !l.sums.isChanged() && !l.appends.isEnded && l.damage.Version == 0
 }
 
 // absences spares repeated changes of a file the search for something that it lacks. It has one
@@ -69,99 +65,50 @@ func (a *absences) dropGroup(grp uint64) {
 	}
 }
 
-// findChanges copies a record of a file to room, or returns nil if the file has no valid one.
-// Without mayWait it fails unless the items are cached.
-func (o *op) findChanges(s *inodeEdit, name string, room []byte, mayWait bool) (format.Changes, xattr, error) {
-	x, val, err := o.seekXattr(s.lk, s.ino, name, mayWait)
-	if err == errNoAttr {
-		return nil, x, nil
-	}
-	if err != nil || x.parts > 1 || !format.Changes(val).Reaches(s.in.DataVersion) {
-		return nil, x, err
-	}
-	return append(room[:0], val...), x, nil
-}
-
-// loadChangeLog sets s.log, which is nil for a file without valid checksums, watches or damage.
+// loadChangeLog sets s.log, which is nil for a file without checksums, damage or a record of
+// appends. Without mayWait it fails unless the items are cached, and gives no file a first stamp.
 func (o *op) loadChangeLog(s *inodeEdit, mayWait bool) error {
 	s.log = nil
 	known := &o.v.versions
-	lacksSums := s.in.NextXattrID == 0 || known.withoutSums.has(s.ino)
-	lacksDamage := s.in.NextXattrID == 0 || known.withoutDamage.has(s.ino)
-	lacksWatches := s.in.NextXattrID == 0 || known.withoutWatches.has(s.ino)
-	if lacksSums && lacksDamage && lacksWatches {
-		return nil
-	}
 	l := &o.logs[0]
 	if s != &o.inodes[0] { // only a move of blocks changes the data of two files
 		l = &o.logs[1]
 	}
-	l.changeRecord = changeRecord{name: format.ChangesName}
-	l.watches = nil
-	l.damage, l.isBlind = format.Damage{}, false
-	if !lacksSums {
-		if err := o.loadChanges(s, l, mayWait); err != nil {
+	l.appends.changes, l.appends.isEnded = nil, false
+	l.dataChange, l.damage, l.isBlind = dataChange{}, format.Damage{}, false
+	var hasSums bool
+	if mayWait {
+		hasSums = o.beginSums(&l.sums, s)
+	} else {
+		hasSums = l.sums.load(o, s, false)
+	}
+	if s.in.NextXattrID != 0 {
+		if err := o.loadMarks(s, l, mayWait); err != nil {
 			return err
 		}
-	}
-	if !lacksDamage {
-		if err := o.loadDamage(s, l, mayWait); err != nil {
-			return err
+		if !hasSums && s.in.NextXattrID < markedIDs {
+			known.withoutSums.add(s.ino)
 		}
-	}
-	if !lacksWatches {
-		if err := o.loadWatches(s, l, mayWait); err != nil {
-			return err
-		}
-	}
-	if err := o.ignoreIfAttached(s, l, mayWait); err != nil {
-		return err
 	}
 	l.storedDamage = l.damage
-	if l.changes != nil || l.watches != nil || l.damage.Version != 0 {
+	if hasSums || l.appends.changes != nil || l.damage.Version != 0 {
 		s.log = l
 	}
 	return nil
 }
 
-// ignoreIfAttached drops the records of a block device, which overwrites its file without a new
-// version.
-func (o *op) ignoreIfAttached(s *inodeEdit, l *changeLog, mayWait bool) error {
-	if s.in.NextXattrID < markedIDs || l.changes == nil && l.watches == nil {
-		return nil
-	}
-	_, _, err := o.seekXattr(s.lk, s.ino, markName, mayWait)
-	if err == errNoAttr {
-		return nil
-	}
-	l.changes = nil
-	l.watches = nil
-	return err
-}
-
-var changesHash = format.XattrNameHash(format.ChangesName)
-
-// loadChanges reads the record of a file, or begins one if the tables have the present version.
-func (o *op) loadChanges(s *inodeEdit, l *changeLog, mayWait bool) error {
-	changes, x, err := o.findChanges(s, format.ChangesName, l.room[:], mayWait)
-	if err != nil {
-		return err
-	}
-	l.isStored = changes != nil
-	l.key = format.KeyXattr(s.ino, changesHash, x.id, 0)
-	if changes == nil {
-		_, first, err := o.seekXattr(s.lk, s.ino, format.FirstSums, mayWait)
-		if err != nil && err != errNoAttr {
+// loadMarks loads what the archiver may have set.
+func (o *op) loadMarks(s *inodeEdit, l *changeLog, mayWait bool) error {
+	known := &o.v.versions
+	if !known.withoutDamage.has(s.ino) {
+		if err := o.loadDamage(s, l, mayWait); err != nil {
 			return err
 		}
-		if version := format.Sums(first).Version(); version == 0 || version != s.in.DataVersion {
-			o.v.versions.withoutSums.add(s.ino)
-			return nil
-		}
-		changes = format.AppendChanges(l.room[:0], s.in.DataVersion)
 	}
-	l.changes = changes
-	return nil
+	if !known.withoutAppends.has(s.ino) && !l.sums.isAttached() {
+		return cmp.Or(o.loadAppends(s, &l.appends, mayWait), l.sums.err)
+	}
+	return l.sums.err
 }
 
 func (o *op) loadDamage(s *inodeEdit, l *changeLog, mayWait bool) error {
@@ -175,7 +122,7 @@ func (o *op) loadDamage(s *inodeEdit, l *changeLog, mayWait bool) error {
 }
 
 // prepareOverwrite is prepareChange for a write in place that shares the stripe of its file. It
-// waits for nothing, and reports false if the write would change more than the record's version.
+// waits for nothing, and reports false if the write would change more than the stamp's version.
 func (o *op) prepareOverwrite(s *inodeEdit, off, end uint64) bool {
 	if o.loadChangeLog(s, false) != nil {
 		return false
@@ -184,54 +131,136 @@ func (o *op) prepareOverwrite(s *inodeEdit, off, end uint64) bool {
 	if l == nil {
 		return true
 	}
-	lacks := func(r changeRecord) bool { return r.changes != nil && !r.changes.Covers(off, end) }
-	return l.keepsOnlyVersion() && !lacks(l.changeRecord) && !slices.ContainsFunc(l.watches, lacks)
+	for at := chunkStart(off); at < end; at += format.ChunkSize {
+		if l.sums.at(at) != 0 {
+			return false
+		}
+	}
+	return l.sums.err == nil && l.keepsOnlyVersion() && l.appends.changes == nil
 }
 
-// prepareChange takes the checksums from the chunks with the bytes [off, end) of a file, and from
-// the last chunk if the file grows. waits says what the call does, or is waitPages if the call
-// cannot wait for a bad chunk.
-func (o *op) prepareChange(s *inodeEdit, off, end uint64, waits uint8) error {
+// summedError is what a step returns that would overwrite chunks with checksums.
+type summedError struct {
+	s *inodeEdit
+	dataChange
+}
+
+func (*summedError) Error() string { return "volume: checksums have to be removed first" }
+
+// removeFirst is the step that follows e.
+func (o *op) removeFirst(e *summedError) error {
+	return o.changeItems(txn.Freeing, func() error {
+		s := e.s
+		if err := o.prepare(s, e.dataChange, true); err != nil || s.log == nil {
+			return err
+		}
+		l := s.log
+		if l.damage != l.storedDamage {
+			if err := o.recordDamage(s, 0); err != nil {
+				return err
+			}
+		}
+		return o.storeSums(&l.sums)
+	})
+}
+
+// prepareChange takes the checksums from the chunks whose data a change replaces.
+func (o *op) prepareChange(s *inodeEdit, c dataChange) error { return o.prepare(s, c, false) }
+
+// prepare is prepareChange. isOwnStep says that the step does not change the data.
+func (o *op) prepare(s *inodeEdit, c dataChange, isOwnStep bool) error {
 	if err := o.loadChangeLog(s, true); err != nil || s.log == nil {
 		return err
 	}
-	l := s.log
-	l.off = off
-	l.end = end
-	if off >= end {
+	l, f := s.log, &s.log.sums
+	l.dataChange = c
+	if c.off >= c.end {
 		return nil
 	}
-	isAppend := off >= s.in.Size
-	if end >= s.in.Size {
-		off = min(off, s.in.Size)
-		end = toTheEnd
+	if l.appends.changes != nil && c.off < s.in.Size {
+		l.appends.isEnded = true
+		o.v.versions.expose(s, o.tx.Seq(), true)
 	}
-	o.addToWatches(s, off, end, isAppend)
-	if l.changes == nil {
-		l.damage.NeedsDecision = l.damage.Version != 0
-		return nil
+	if l.damage.Version != 0 && f.firstCopied() == 0 {
+		l.damage.NeedsDecision = true
 	}
-	if l.changes.Covers(off, end) {
-		return nil
+	// The copy could no longer heal the last chunk as a whole.
+	if c.end > f.size && f.stamp.Has(format.StampIsCopied) && f.size%format.ChunkSize != 0 {
+		if err := o.checkKept(s, f.size-1); err != nil {
+			return err
+		}
 	}
-	if err := o.checkEdges(s, off, end, waits); err != nil {
+	off, end := f.replaced(c)
+	if off >= end || f.err != nil {
+		return f.err
+	}
+	// A damaged file keeps its checksums if the change fails, so nothing is overwritten in place.
+	isDamaged := o.isDamaged(s)
+	if !isOwnStep && !isDamaged && !c.isMove {
+		return &summedError{s, c}
+	}
+	if err := o.checkReplaced(s, off, end); err != nil {
 		return err
 	}
-	nextChunk := (off + format.ChunkSize - 1) / format.ChunkSize * format.ChunkSize
-	l.isBlind = nextChunk < s.in.Size && nextChunk+format.ChunkSize <= end
-	isExact := o.addChange(s, &l.changeRecord, off, end)
-	if !isExact && (l.damage.Version != 0 || o.v.bad.hasAny(s.ino, l.changes.Touches)) {
-		l.loseSightOfDamage(&s.in)
-	}
-	return nil
+	o.removeReplaced(s, off, end, isDamaged)
+	return f.err
 }
 
-// addChange is [format.Changes.Add] for a record that has to be committed first.
-func (o *op) addChange(s *inodeEdit, r *changeRecord, off, end uint64) (isExact bool) {
-	r.changes, isExact = r.changes.Add(off, end)
-	r.hasGrown = true
-	o.v.versions.expose(s.ino, o.tx.Seq())
-	return isExact
+// isReplaced reports whether a change takes the checksum from the chunk that starts at an offset.
+func (f *fileSums) isReplaced(c dataChange, at uint64) bool {
+	return f.at(at) != 0 && (c.isOpaque || f.hasData(max(at, c.off), min(at+f.lengthOf(at), c.end)))
+}
+
+// isVast reports whether the bytes [off, end) have more tables than a step can change.
+func isVast(off, end uint64) bool { return end-off > sumsPerStep*format.TableSpan }
+
+// replaced returns the bytes from the first to the last chunk whose checksum a change takes.
+func (f *fileSums) replaced(c dataChange) (off, end uint64) {
+	first, last := chunkStart(c.off), min(c.end, f.size)
+	if first >= last || c.off >= f.size && !c.isOpaque {
+		return 0, 0
+	}
+	if isVast(first, last) && f.hasHead() && !f.head.Covers(first, last) && (c.isOpaque || f.hasData(first, last)) {
+		return first, last
+	}
+	if isVast(first, last) { // no table counts
+		first = chunkStart(last - 1)
+	}
+	for at := first; at < last; at += format.ChunkSize {
+		if !f.isReplaced(c, at) {
+			continue
+		}
+		if end == 0 {
+			off = at
+		}
+		end = at + f.lengthOf(at)
+	}
+	return off, end
+}
+
+// removeReplaced removes the checksums in the result of [fileSums.replaced].
+func (o *op) removeReplaced(s *inodeEdit, off, end uint64, isDamaged bool) {
+	l, f := s.log, &s.log.sums
+	isInRun := !isDamaged && !l.isMove && !isVast(off, end) && f.coverRemoval(off, end)
+	if isDamaged {
+		o.v.versions.expose(s, o.tx.Seq(), true)
+	}
+	if isVast(off, end) {
+		if isExact := f.void(off, end); !isExact && isDamaged {
+			l.loseSightOfDamage(&s.in)
+		}
+		return
+	}
+	if isInRun && l.damage == l.storedDamage {
+		o.tx.RecordsOverwrite() // after a crash the run voids these checksums
+	}
+	hadLoss := f.hasLoss
+	for at := off; at < end; at += format.ChunkSize {
+		if f.isReplaced(l.dataChange, at) {
+			f.put(at, 0)
+		}
+	}
+	f.hasLoss = hadLoss || !isInRun
 }
 
 // loseSightOfDamage notes that wrong bytes may stay in a chunk that loses its checksum.
@@ -242,34 +271,47 @@ func (l *changeLog) loseSightOfDamage(in *format.Inode) {
 	l.damage.NeedsDecision = true
 }
 
-// checkEdges checks the chunks of which a change of the bytes [off, end) keeps a part. Otherwise
-// their damage would pass for a part of the new version.
-func (o *op) checkEdges(s *inodeEdit, off, end uint64, waits uint8) error {
+// checkReplaced checks the chunks in [off, end) of which a change keeps a part. Otherwise their
+// damage would pass for a part of the new version. It also sets isBlind.
+func (o *op) checkReplaced(s *inodeEdit, off, end uint64) error {
 	l := s.log
-	isDamaged := l.damage.Version != 0
-	// A program must be able to replace a damaged file in small writes.
-	isRewrite := isDamaged && off <= l.damage.Replaced
-	checked := uint64(toTheEnd)
-	for _, edge := range [...]uint64{off, end} {
-		start := edge - edge%format.ChunkSize
-		if start == edge || start >= s.in.Size || start == checked || l.changes.Touches(start, edge) {
-			continue
+	if off < l.off {
+		if err := o.checkKept(s, off); err != nil {
+			return err
 		}
-		checked = start
-		isChecked, err := o.checkBlocks(s, start>>format.SmallShift, start>>format.SmallShift+1)
-		_, isBad := err.(badChunkError)
-		switch {
-		case isBad && (waits == waitPages || isRewrite), err == nil && !isChecked && isDamaged:
-			l.loseSightOfDamage(&s.in)
-		case err != nil:
-			return o.awaitHealing(err, waits)
+		off = min(off+format.ChunkSize, end)
+	}
+	if last := chunkStart(end - 1); off < end && l.end < min(last+format.ChunkSize, s.in.Size) {
+		if err := o.checkKept(s, last); err != nil {
+			return err
 		}
+		end = last
+	}
+	if off >= end || l.damage.Version == 0 {
+		return nil
+	}
+	l.isBlind = end-off > stageBytes
+	if !l.isBlind {
+		l.isBlind = o.checkBlocks(s, off>>format.SmallShift, blocksOf(end)) != nil
 	}
 	return nil
 }
 
-// recordChange stores what prepareChange has found, for the data version that s.in has now. The
-// call has replaced its bytes up to the offset done. The inode must be stored afterwards.
+// checkKept checks the chunk with an offset.
+func (o *op) checkKept(s *inodeEdit, off uint64) error {
+	l := s.log
+	// A program must be able to replace a damaged file in small writes.
+	isRewrite := l.damage.Version != 0 && l.off <= l.damage.Replaced
+	err := o.checkBlocks(s, off>>format.SmallShift, off>>format.SmallShift+1)
+	if _, isBad := err.(badChunkError); isBad && (l.waits == waitPages || isRewrite) {
+		l.loseSightOfDamage(&s.in)
+		return nil
+	}
+	return o.awaitHealing(err, l.waits)
+}
+
+// recordChange stores what prepareChange has found, for the size and the data version that s.in has
+// now. The call has replaced its bytes up to the offset done. The inode must be stored afterwards.
 func (o *op) recordChange(s *inodeEdit, done uint64) error {
 	l := s.log
 	if l == nil {
@@ -280,28 +322,13 @@ func (o *op) recordChange(s *inodeEdit, done uint64) error {
 			return err
 		}
 	}
-	for i := range l.watches {
-		if err := o.storeRecord(s, &l.watches[i]); err != nil {
-			return err
-		}
+	if err := o.storeAppends(s, &l.appends); err != nil {
+		return err
 	}
-	return o.storeRecord(s, &l.changeRecord)
-}
-
-func (o *op) storeRecord(s *inodeEdit, r *changeRecord) error {
-	if r.changes == nil || !r.hasGrown && r.changes.Base() == s.in.DataVersion {
-		return nil
+	if l.sums.stamp != 0 {
+		l.sums.resize(s.in.Size)
 	}
-	r.changes.Reach(s.in.DataVersion)
-	if r.isStored && !r.hasGrown {
-		item := appendXattrHead(o.val[:0], r.name, len(r.changes))
-		return o.tx.Update(s.lk, &r.key, append(item, r.changes...))
-	}
-	// Without checksums the next writes cost less. A damaged file needs the record to be healed.
-	if r.changes.Covers(0, max(s.in.Size, 1)) && s.log.damage.Version == 0 {
-		r.changes = nil
-	}
-	return o.storeHidden(s, r.name, r.changes)
+	return l.sums.store()
 }
 
 func (o *op) recordDamage(s *inodeEdit, done uint64) error {
@@ -326,25 +353,30 @@ func (o *op) recordDamage(s *inodeEdit, done uint64) error {
 
 // storeHidden sets an xattr with the tag hide, or removes it if val is nil and it exists.
 func (o *op) storeHidden(s *inodeEdit, name string, val []byte) error {
-	_, err := o.storeXattr(s, sumsChange(name, val))
+	x := xattrChange{name: name, val: val, tags: tagged{set: format.TagHide}}
+	if val == nil {
+		x.flags = XattrReplace
+	}
+	_, err := o.storeXattr(s, &x)
 	if err == errNoAttr {
 		return nil
 	}
 	return err
 }
 
-// isHealable reports whether the bytes [off, end) of a damaged file are still those of the earlier
-// data version that its checksums have. A file that never rests could not be healed otherwise.
+// isHealable reports whether the bytes [off, end) of a damaged file are still those of an earlier
+// data version. A file that never rests could not be healed otherwise.
 func (o *op) isHealable(s *inodeEdit, version, off, end uint64) (bool, error) {
-	if err := o.loadChangeLog(s, true); err != nil || s.log == nil || s.log.changes == nil {
+	if err := o.loadChangeLog(s, true); err != nil || s.log == nil {
 		return false, err
 	}
-	l := s.log
-	return o.isDamaged(s) && l.changes.Base() == version && !l.changes.Touches(off, end), nil
+	f := &s.log.sums
+	isHealable := version < s.in.DataVersion && o.isDamaged(s)
+	for at := chunkStart(off); at < end && isHealable; at += format.ChunkSize {
+		isHealable = f.isInCopy(at, version)
+	}
+	return isHealable && f.err == nil, f.err
 }
 
 // isDamaged reports whether a file with a log has known damage or a bad chunk.
-func (o *op) isDamaged(s *inodeEdit) bool {
-	anywhere := func(_, _ uint64) bool { return true }
-	return s.log.damage.Version != 0 || o.v.bad.hasAny(s.ino, anywhere)
-}
+func (o *op) isDamaged(s *inodeEdit) bool { return s.log.damage.Version != 0 || o.v.bad.hasAny(s.ino) }

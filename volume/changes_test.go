@@ -94,6 +94,7 @@ func (f *versionFile) moveOut(off, n uint64) (to *versionFile, _ error) {
 }
 
 // partChanges touch the chunks from first to last, and keep or move the second block of the first.
+// Those that only extend the last chunk leave it its checksum.
 var partChanges = map[string]struct {
 	first, last int
 	do          func(f *versionFile) error
@@ -129,16 +130,20 @@ func TestChangesKeepOtherChecksums(t *testing.T) {
 		for name, c := range partChanges {
 			f := newFile()
 			f.rot(int64(c.first*chunk + blockSize))
+			_, _ = f.readAt(int64(c.first*chunk), 1) // a move would carry the checksum of unknown damage
 			wantErr(t, name+" in a bad chunk", c.do(f), syscall.EIO)
 			f.rot(int64(c.first*chunk + blockSize))
 			ok(t, c.do(f))
-			want := slices.Delete([]int{0, 1, 2, 3, 4, 5, 6, 7}, c.first, c.last+1)
+			want := []int{0, 1, 2, 3, 4, 5, 6, 7}
+			if c.first < 7 {
+				want = slices.Delete(want, c.first, c.last+1)
+			}
 			if got := f.checkedChunks(); !slices.Equal(got, want) {
 				t.Errorf("after %s the chunks %v are checked, want %v", name, got, want)
 			}
 			f.m.addSums(t, f.ino, f.m.read(t, f.ino))
-			if n := f.m.tables(t, f.ino); n != 1 {
-				t.Errorf("after %s and new checksums the file has %d of their xattrs", name, n)
+			if gaps := f.m.gaps(t, f.ino, 0); len(gaps) > 0 {
+				t.Errorf("after %s and the archiver's read %v lack checksums", name, gaps)
 			}
 		}
 	})
@@ -151,15 +156,13 @@ func TestForeignChangeVoidsChecksums(t *testing.T) {
 		old := new(*f)
 		old.m = f.w.quietMount()
 		defer old.m.close()
-		old.m.v().IgnoreChecksums(f.ino)
-		ok(t, old.tryWrite(root, 3*chunk, 7, 0))
+		old.m.changeAsOlder(t, f.ino)
+		f.m.v().GiveChecksums()
+		ok(t, f.tryWrite(root, 0, 2*chunk, volume.WriteAppend)) // it must not revive the tables
 		ok(t, f.tryWrite(root, 0, 7, 0))
 		if got := f.checkedChunks(); got != nil {
 			t.Errorf("the chunks %v are checked", got)
 		}
-		wantErr(t, "a forged record", f.m.v().SetHiddenXattr(root, f.ino, format.ChangesName,
-			format.AppendChanges(nil, f.see()), 0), syscall.EINVAL)
-
 		old.m.addSums(t, f.ino, f.m.read(t, f.ino))
 		ok(t, f.tryWrite(root, 0, 7, 0))
 		if got := f.checkedChunks(); len(got) != 7 {
@@ -197,7 +200,7 @@ func TestChangeCosts(t *testing.T) {
 				ok(t, f.tryWrite(root, 0, 5000, volume.WriteAppend))
 			}
 		})
-		if got := f.checkedChunks(); !slices.Equal(got, []int{2, 3, 4, 5, 6}) {
+		if got := f.checkedChunks(); !slices.Equal(got, []int{2, 3, 4, 5, 6, 7}) {
 			t.Errorf("the chunks %v are checked", got)
 		}
 	})
@@ -222,6 +225,10 @@ func TestKnownDamageStays(t *testing.T) {
 					f.crowd()
 					ok(t, f.tryWrite(root, off, 7, 0))
 				}
+			}},
+			{"a write of whole good chunks that commits first", "1", func(f file) {
+				f.crowd()
+				ok(t, f.tryWrite(root, chunk, 2*chunk, volume.WriteDirect))
 			}},
 			{"a failed write of the bad chunk", "1 0 undecided", func(f file) {
 				f.crowd()
@@ -311,8 +318,8 @@ func TestStageHealsOnlyUnchangedChunks(t *testing.T) {
 }
 
 // TestPowerCutsTakeNoWriteBack cuts the power during changes of files with checksums, on two mounts
-// of which one may work as release 0.5 does. No chunk rots, so a bad one is a write that healing
-// would take back.
+// of which one may work as an older release does. No chunk rots, so a bad one is a write that
+// healing would take back.
 func TestPowerCutsTakeNoWriteBack(t *testing.T) {
 	rng := testenv.Rand(t)
 	r := &versionRun{rng: rng, cut: rand.New(rand.NewPCG(rng.Uint64(), 0)), buf: block.AlignedBuf(8 * blockSize)}
@@ -327,9 +334,7 @@ func TestPowerCutsTakeNoWriteBack(t *testing.T) {
 			for _, ino := range r.files {
 				a := must[volume.Attr](t)(m.v().GetVersion(root, ino))
 				must[int](t)(m.v().ReadOnline(root, ino, 0, 0, make([]byte, a.Size)))
-				buf := make([]byte, format.MaxChangesSize)
-				n, _ := m.v().Getxattr(root, ino, format.ChangesName, buf)
-				if format.Changes(buf[:n]).Reaches(a.DataVersion) {
+				if gaps := m.gaps(t, ino, 0); len(gaps) == 0 || gaps[0].End-gaps[0].Off < a.Size {
 					kept++
 				}
 			}
@@ -406,7 +411,7 @@ func (r *versionRun) changePart(ino format.Ino) {
 		r.write(root, ino, off, random(rng, 1), 0)
 	case 11:
 		if rng.IntN(8) == 0 {
-			r.other.v().IgnoreChecksums(ino)
+			r.other.changeAsOlder(t, ino)
 			must[volume.Attr](t)(writeBlock(r.other.v(), ino, int(start/blockSize), 9))
 		}
 		r.write(root, ino, start, random(rng, 1), volume.WriteDataSync)

@@ -2,14 +2,38 @@
 
 package volume
 
-import "scoutfs/format"
+import (
+	"errors"
+
+	"scoutfs/format"
+	"scoutfs/txn"
+)
 
 // OverwriteInPlace switches the relocation off for the next writes to a file.
 func (v *Volume) OverwriteInPlace(ino format.Ino) { v.versions.create(ino, v.engine.Seq()) }
 
-// IgnoreChecksums makes the mount change a file as release 0.5 does, until it loses the lock.
-func (v *Volume) IgnoreChecksums(ino format.Ino) {
-	v.versions.withoutSums.add(ino)
-	v.versions.withoutDamage.add(ino)
-	v.versions.withoutWatches.add(ino)
+// GiveChecksums makes the mount act as if the volume had an archive.
+func (v *Volume) GiveChecksums() { v.archive.exists.Store(true) }
+
+// MakeBusy makes the next removal of a checksum from a file begin an open run.
+func (v *Volume) MakeBusy(ino format.Ino) {
+	for range format.ExactChanges {
+		v.busy.note(ino, false)
+	}
+}
+
+// ActAsOlder stores what another program would: fn changes the inode, and sets hidden xattrs.
+func (v *Volume) ActAsOlder(ino format.Ino, fn func(in *format.Inode, set func(name string, val []byte))) error {
+	o := v.start(&Caller{})
+	defer o.end()
+	s, err := o.lockInode(ino)
+	if err != nil {
+		return err
+	}
+	return o.change(txn.Allocating, func() (err error) {
+		fn(&s.in, func(name string, val []byte) { err = errors.Join(err, o.storeHidden(s, name, val)) })
+		v.versions.withoutSums.remove(ino)
+		v.versions.expose(s, o.tx.Seq(), true)
+		return errors.Join(err, o.writeInode(s))
+	})
 }

@@ -128,7 +128,7 @@ func (o *op) fallocateIn(
 		}
 	}
 	off, end := f.changed(s.in.Size)
-	if err := o.prepareChange(s, off, end, waitWrite); err != nil {
+	if err := o.prepareChange(s, dataChange{off: off, end: end, waits: waitWrite}); err != nil {
 		return err
 	}
 	if err := o.dropCapabilities(s); err != nil {

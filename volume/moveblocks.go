@@ -3,6 +3,7 @@
 package volume
 
 import (
+	"slices"
 	"syscall"
 
 	"scoutfs/format"
@@ -11,6 +12,7 @@ import (
 
 const (
 	extentsPerMove  = 16 // extents that one transaction moves at most
+	tablesPerMove   = 16 // the same for tables of checksums
 	extentsPerPunch = 32 // extents that one transaction punches at most
 )
 
@@ -79,6 +81,7 @@ type moving struct {
 	win      window // the extents of From; op.win has those of To
 
 	checked       [2]uint64 // the first blocks of From and To that are not compared with their checksums yet
+	carried       []carriedSum
 	spreadsDamage bool
 }
 
@@ -135,37 +138,54 @@ func (o *op) moveStep(m *moving) error {
 	if err := o.checkMove(m); err != nil || m.done {
 		return err
 	}
-	if err := o.prepareMove(m); err != nil {
-		return err
-	}
 	w := &m.win
 	if err := o.load(w, o.v.engine, m.from.lk, m.From, m.next, m.end, extentsPerMove+2); err != nil {
 		return err
 	}
-	next, n := min(w.to, m.end), 0
-	for _, e := range w.old {
-		if e.end() <= m.next || e.Iblock >= next {
-			continue
-		}
-		if n++; n > extentsPerMove {
-			next = e.Iblock
-			break
-		}
-		p := e.part(max(e.Iblock, m.next), min(e.end(), m.end))
-		if err := w.set(Extent{Iblock: p.Iblock, Blocks: p.Blocks}); err != nil {
+	parts, next := m.nextParts()
+	if len(parts) > 0 {
+		if err := o.prepareMove(m, parts); err != nil {
 			return err
 		}
-		if err := o.moveExtent(m, p); err != nil {
-			return err
+		for _, p := range parts {
+			if err := w.set(Extent{Iblock: p.Iblock, Blocks: p.Blocks}); err != nil {
+				return err
+			}
+			if err := o.moveExtent(m, p); err != nil {
+				return err
+			}
 		}
-	}
-	if n > 0 {
 		if err := o.storeMove(m); err != nil {
 			return err
 		}
 	}
 	m.next, m.done = next, next == m.end
 	return nil
+}
+
+// nextParts returns the extents of m.win that a step moves, and the block at which the next step
+// begins. If From has checksums, a step has few tables, and ends with a chunk where it can.
+func (m *moving) nextParts() (parts []Extent, next uint64) {
+	next = min(m.win.to, m.end)
+	list := slices.DeleteFunc(slices.Clone(m.win.old), func(e Extent) bool {
+		return e.end() <= m.next || e.Iblock >= next
+	})
+	if len(list) > extentsPerMove {
+		next = list[extentsPerMove].Iblock
+	}
+	if len(list) > 0 && m.from.in.NextXattrID != 0 {
+		first := max(list[0].Iblock, m.next)
+		next = min(next, first+tablesPerMove*format.TableSpan>>format.SmallShift)
+		if border := next - next%chunkBlocks; next < m.end && border > first {
+			next = border
+		}
+	}
+	for _, e := range list {
+		if e.Iblock < next {
+			parts = append(parts, e.part(max(e.Iblock, m.next), min(e.end(), next)))
+		}
+	}
+	return parts, next
 }
 
 // moveExtent puts an extent of From into its place in To.
@@ -235,9 +255,9 @@ func (o *op) storeMove(m *moving) error {
 			s.in.Mtime, s.in.Ctime = now, now
 			s.in.DataVersion++
 			s.in.Version++
-			if err := o.recordMove(m, s); err != nil {
-				return err
-			}
+		}
+		if err := o.recordMove(m, s); err != nil {
+			return err
 		}
 		if err := o.writeInode(s); err != nil {
 			return err

@@ -4,7 +4,8 @@ package volume
 
 import "scoutfs/format"
 
-// Moved blocks leave their read checksums behind, so a move compares them first.
+// A move carries the read checksums of the chunks that stay whole. It first compares the other
+// chunks with theirs, since they lose them.
 
 // lockChecked locks both files of a move, once their ranges have been compared with their
 // checksums. Other mounts may have the locks in between.
@@ -22,7 +23,9 @@ func (o *op) lockChecked(m *moving) error {
 			if m.Stage || m.checked[0] == toTheEnd && m.checked[1] == toTheEnd {
 				return nil
 			}
-			if err := o.checkMoved(m.from, m.FromOff, m.Len, &m.checked[0]); err != nil {
+			if m.isAligned() {
+				m.checked[0] = toTheEnd
+			} else if err := o.checkMoved(m.from, m.FromOff, m.Len, &m.checked[0]); err != nil {
 				return err
 			}
 			// The data of To that faces a hole of From stays, but loses its checksums too.
@@ -46,13 +49,14 @@ func (o *op) checkMoved(s *inodeEdit, off, n uint64, next *uint64) error {
 	if err := o.readInode(s.lk, s.ino, &s.in); err != nil {
 		return err
 	}
-	if err := o.loadChangeLog(s, true); err != nil {
+	hasSums := o.sums.load(o, s, true)
+	if err := o.sums.takeError(); err != nil {
 		return err
 	}
 	first, end, _ := blockRange(off, n)
 	first = max(first, *next)
 	end = min(end, blocksOf(s.in.Size))
-	if s.log == nil || s.log.changes == nil || s.in.OfflineBlocks > 0 || first >= end {
+	if !hasSums || s.in.OfflineBlocks > 0 || first >= end {
 		*next = toTheEnd
 		return nil
 	}
@@ -68,7 +72,7 @@ func (o *op) checkMoved(s *inodeEdit, off, n uint64, next *uint64) error {
 	end = min(end, e.end())
 	if e.written() {
 		end = min(end, first+maxStep)
-		if _, err := o.checkBlocks(s, first, end); err != nil {
+		if err := o.checkBlocks(s, first, end); err != nil {
 			return o.awaitHealing(err, waitWrite)
 		}
 	}
@@ -76,19 +80,97 @@ func (o *op) checkMoved(s *inodeEdit, off, n uint64, next *uint64) error {
 	return nil
 }
 
-// prepareMove is prepareChange for both files of a move.
-func (o *op) prepareMove(m *moving) error {
-	n := min(m.Len, m.from.in.Size-m.FromOff)
-	if err := o.prepareChange(m.from, m.FromOff, m.FromOff+n, waitWrite); err != nil || m.Stage {
+// isAligned reports whether the chunks of From become chunks of To.
+func (m *moving) isAligned() bool { return (m.FromOff-m.ToOff)%format.ChunkSize == 0 }
+
+// carriedSum is the checksum of a chunk at an offset of To.
+type carriedSum struct {
+	off    uint64
+	length uint64
+	stored uint32
+}
+
+// prepareMove is prepareChange for both files of a step that moves some extents.
+func (o *op) prepareMove(m *moving, parts []Extent) error {
+	off := parts[0].Iblock << format.SmallShift
+	end := min(parts[len(parts)-1].end()<<format.SmallShift, m.from.in.Size)
+	if err := o.takeCarried(m, parts, off, end); err != nil {
 		return err
 	}
+	if err := o.prepareChange(m.from, dataChange{off: off, end: end, waits: waitWrite, isMove: true}); err != nil {
+		return err
+	}
+	if m.Stage {
+		return o.loadChangeLog(m.to, true)
+	}
 	m.spreadsDamage = m.from.log != nil && m.from.log.damage.NeedsDecision
-	return o.prepareChange(m.to, m.ToOff, m.ToOff+n, waitWrite)
+	shift := m.ToOff - m.FromOff
+	return o.prepareChange(m.to, dataChange{
+		off: off + shift, end: end + shift, waits: waitWrite, isMove: true, isOpaque: true,
+	})
+}
+
+// takeCarried sets m.carried for the extents with the bytes [off, end) of From. Of an aligned move
+// it checks the chunks that are not carried.
+func (o *op) takeCarried(m *moving, parts []Extent, off, end uint64) error {
+	m.carried = m.carried[:0]
+	if err := o.loadChangeLog(m.from, true); err != nil || m.from.log == nil || !m.isAligned() {
+		return err
+	}
+	f, isDamaged := &m.from.log.sums, o.isDamaged(m.from)
+	f.settleOpen()
+	var written spans
+	for _, p := range parts {
+		if p.written() {
+			written.add(span{p.Iblock, p.end()})
+		}
+	}
+	for at := chunkStart(off); at < end; at += format.ChunkSize {
+		stored, blocks := f.at(at), blocksAt(at, int(f.lengthOf(at)))
+		i, j := written.around(blocks)
+		isWhole := j == i+1 && written[i].from <= blocks.from && blocks.to <= written[i].to
+		switch {
+		case stored == 0:
+		case isWhole && !isDamaged:
+			m.carried = append(m.carried, carriedSum{at - m.FromOff + m.ToOff, f.lengthOf(at), stored})
+		case !m.Stage:
+			if err := o.checkBlocks(m.from, blocks.from, blocks.to); err != nil {
+				return o.awaitHealing(err, waitWrite)
+			}
+		}
+	}
+	return f.err
+}
+
+// giveCarried precedes the last change of To in a step, when that has its new size and version.
+func (o *op) giveCarried(m *moving) error {
+	if m.to.log == nil || m.to.log.sums.stamp == 0 {
+		return nil
+	}
+	f := &m.to.log.sums
+	f.resize(m.to.in.Size)
+	if m.Stage {
+		f.markCopied()
+	}
+	if m.Stage && f.size != m.to.old.Size { // it has got bytes behind its end
+		f.put(f.size-1, 0)
+	}
+	for _, c := range m.carried {
+		if f.lengthOf(c.off) == c.length {
+			f.renew(c.off, c.stored, m.to.in.DataVersion)
+		}
+	}
+	return f.store()
 }
 
 // recordMove is recordChange for one file of a move. The destination becomes damaged if the source
 // has damage that the checksums may not have shown.
 func (o *op) recordMove(m *moving, s *inodeEdit) error {
+	if s == m.to {
+		if err := o.giveCarried(m); err != nil || m.Stage {
+			return err
+		}
+	}
 	if err := o.recordChange(s, 0); err != nil {
 		return err
 	}

@@ -72,8 +72,8 @@ func (v *Volume) Release(c *Caller, ino format.Ino, off, n, version uint64) erro
 		}
 	}
 	v.placeholders.released()
-	if s.in.OnlineBlocks == 0 && s.in.NextXattrID > 0 { // a recall brings the checksums back
-		if err := o.removeSums(s); err != nil {
+	if s.in.OnlineBlocks == 0 {
+		if err := o.releaseSums(s); err != nil {
 			return err
 		}
 	}

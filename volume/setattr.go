@@ -148,11 +148,13 @@ const capabilities = "security.capability"
 // dropCapabilities is part of each change of a file's data. The kernel does it as well, but
 // does not look again if another mount has set them since.
 func (o *op) dropCapabilities(s *inodeEdit) error {
-	if s.in.NextXattrID == 0 { // it never had an xattr
+	known := &o.v.versions.withoutCapabilities
+	if s.in.NextXattrID == 0 || known.has(s.ino) {
 		return nil
 	}
 	_, err := o.storeXattr(s, &xattrChange{name: capabilities, flags: XattrReplace})
 	if err == errNoAttr {
+		known.add(s.ino)
 		return nil
 	}
 	return err
@@ -213,7 +215,7 @@ func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 		}
 	}
 	changedEnd := max(size, in.Size)
-	err := o.prepareChange(s, min(size, in.Size), changedEnd, waitChangeSize)
+	err := o.prepareResize(s, size)
 	if err != nil {
 		return err
 	}
@@ -248,6 +250,25 @@ func (o *op) setSizeIn(s *inodeEdit, size uint64) error {
 		return err
 	}
 	return o.writeInode(s)
+}
+
+// prepareResize is prepareChange for a new size.
+func (o *op) prepareResize(s *inodeEdit, size uint64) error {
+	old := s.in.Size
+	change := dataChange{off: min(size, old), end: max(size, old), waits: waitChangeSize, isOpaque: size < old}
+	if size > 0 || old == 0 {
+		return o.prepareChange(s, change)
+	}
+	// Nothing is left to check or to overwrite.
+	if err := o.loadChangeLog(s, true); err != nil || s.log == nil {
+		return err
+	}
+	s.log.dataChange = change
+	s.log.appends.isEnded = true
+	if s.log.sums.stamp != 0 {
+		s.log.sums.reset()
+	}
+	return nil
 }
 
 // zeroTail zeroes what the last block of a file of the given size holds behind

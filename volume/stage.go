@@ -146,6 +146,9 @@ func (o *op) stageStep(s *inodeEdit, st *staging) error {
 	if err := o.transfer(s, &p, st.data[:n]); err != nil {
 		return err
 	}
+	if err := o.sumStaged(s, st.version, p.pos, st.data[:n]); err != nil {
+		return err
+	}
 	if err := o.store(&o.win, o.tx, s.lk, s.ino); err != nil {
 		return err
 	}

@@ -3,289 +3,407 @@
 package volume
 
 import (
-	"bytes"
 	"cmp"
-	"slices"
-	"syscall"
+	"sync/atomic"
+	"time"
 
-	"scoutfs/cluster/lock"
 	"scoutfs/format"
-	"scoutfs/txn"
 )
 
-// This file keeps the tables of read checksums, which the archiver computes. A table names its data
-// version, and a write does not touch it: changes.go records the chunks that have changed since.
+// This file gives access to the stored read checksums of a file. Three rules keep them true:
+//
+//   - A checksum is stored in the transaction of the bytes that it describes, or computed from
+//     bytes that no write can change meanwhile.
+//   - A chunk is overwritten in place only if no crash can bring its checksum back (changes.go).
+//   - Doubt removes a checksum, and never gives EIO.
+//
 // See doc/reference/semantics.md#read-checksums.
 
-// sumsPerStep is how many tables one transaction removes.
-const sumsPerStep = 64
+// fileSums are the checksums of a file whose stripe is locked. They are loaded as they are needed,
+// and changed in memory until [fileSums.store]. Only a step may change a table, since it is stored
+// when the next one is loaded. After an error chunks seem to lack checksums, so callers must look
+// at err.
+type fileSums struct {
+	sumsState
 
-// sumsKeys returns the range of keys in which the table for an offset of a file would be.
-func (o *op) sumsKeys(ino format.Ino, off uint64) (first, last format.Key) {
-	hash := format.CRC32C(format.AppendSumsName(o.val[:0], off))
-	return format.KeyXattr(ino, hash, 0, 0), format.KeyXattr(ino, hash, format.MaxKeyU64, 255)
+	// These are the memory of the xattrs, which is not cleared between uses.
+	headRoom, openRoom [format.MaxChangesSize]byte
+	tableRoom          [format.MaxValue]byte
+	historyRoom        [format.MaxHistorySize]byte
 }
 
-// lacksSums reports whether the cached items show that a range of a file has no valid checksums.
-// It neither waits nor allocates.
-func (o *op) lacksSums(s *inodeEdit, off, end uint64) bool {
-	if s.in.NextXattrID == 0 {
-		return true
-	}
-	const span = format.ChunkSize * format.TableChunks
-	hasEarlierTable := false
-	for at := off - off%span; at < end; at += span {
-		for key, last := o.sumsKeys(s.ino, at); ; key.Third, key.Fourth = key.Third+1, 0 {
-			n, err := o.v.engine.CachedNext(s.lk, &key, &last, o.buf[:])
-			if notFound(err) {
-				break
-			}
-			if err != nil {
-				return false
-			}
-			_, _, val, ok := format.ParseXattr(o.buf[:min(n, len(o.buf))])
-			if !ok || format.Sums(val).Version() == s.in.DataVersion || key.Third == format.MaxKeyU64 {
-				return false
-			}
-			hasEarlierTable = true
-		}
-	}
-	if !hasEarlierTable {
-		return true
-	}
-	changes, _, err := o.findChanges(s, format.ChangesName, o.changes[:], false)
-	return err == nil && (changes == nil || changes.Covers(off, end))
+type sumsState struct {
+	o       *op
+	s       *inodeEdit
+	mayWait bool // otherwise an item that is not cached is an error
+	err     error
+
+	stamp format.Stamp // 0 if the file has no checksums, and gets none
+	size  uint64       // the size of the file that the checksums describe
+
+	head, open         format.Changes // nil until they are loaded
+	table              format.Sums
+	history            format.History
+	tableAt, historyAt uint64 // their first offsets
+
+	isHeadChanged, isOpenChanged, isTableChanged, isHistoryChanged bool
+
+	isAdopted bool // release 0.7 or an earlier one has stored them, without a stamp
+	hasLoss   bool // a chunk has lost its checksum
 }
 
-// findSums returns a table in the memory of o.buf, or nil if the file lacks it.
-func (o *op) findSums(lk *lock.Lock, ino format.Ino, name string) (format.Sums, error) {
-	_, val, err := o.findXattr(lk, ino, name)
-	if err == errNoAttr {
-		return nil, nil
-	}
-	return val, err
-}
+// bornBase is set in the base of new tables, so that it is not a data version as in adopted ones.
+const bornBase = 1 << 63
 
-// loadSums sets o.sums to the checksums of the chunks that have the bytes [off, end) of a file. It
-// reports whether there is any.
-func (o *op) loadSums(s *inodeEdit, off, end uint64) (found bool, _ error) {
-	if o.unchecked || o.lacksSums(s, off, end) {
-		return false, nil
-	}
-	// A block device overwrites its file without a new version.
-	if _, isAttached, err := o.marks.read(s); isAttached || err != nil {
-		return false, err
-	}
-	changes, _, err := o.findChanges(s, format.ChangesName, o.changes[:], true)
-	if err != nil {
-		return false, err
-	}
-	version := s.in.DataVersion
-	if changes != nil {
-		version = changes.Base()
-	}
-	o.sums = o.sums[:0]
-	var table format.Sums
-	for at := off - off%format.ChunkSize; at < end; at += format.ChunkSize {
-		if at <= off || at/format.ChunkSize%format.TableChunks == 0 {
-			if table, err = o.findSums(s.lk, s.ino, string(format.AppendSumsName(o.val[:0], at))); err != nil {
-				return false, err
-			}
-			if table.Version() != version {
-				table = nil
-			}
-		}
-		sum := table.At(at)
-		if changes.Touches(at, at+1) {
-			sum = 0
-		}
-		o.sums = append(o.sums, sum)
-		found = found || sum != 0
-	}
-	return found, nil
-}
+func chunkStart(off uint64) uint64 { return off &^ (format.ChunkSize - 1) }
 
-// changeSums is setXattr for a table or a watch.
-func (o *op) changeSums(s *inodeEdit, x *xattrChange) error {
-	if x.val == nil {
-		return o.removeSums(s)
-	}
-	isAnyWatch := slices.Contains(allWatches, x.name)
-	if isAnyWatch && len(x.val) == 0 {
-		return o.beginWatch(s, x.name)
-	}
-	if format.Sums(x.val).Version() == 0 || isAnyWatch || len(x.name) > len(format.SumsPrefix)+20 {
-		return syscall.EINVAL
-	}
-	if o.hasSums(s, x.name, x.val) {
-		return nil
-	}
-	for {
-		err := o.changeFull(nil, txn.Allocating, func() error { return o.addSums(s, x.name, x.val) })
-		if err != errAgain {
-			return err
-		}
-		if err := o.removeTables(s, format.Sums(x.val).Version()); err != nil && err != errAgain {
-			return err
-		}
-	}
-}
-
-// hasSums reports whether a table has some checksums already, as in most recalls. Unlike a change,
-// it does not wait for the reads of the file. It leaves all errors to [op.addSums].
-func (o *op) hasSums(s *inodeEdit, name string, wanted format.Sums) bool {
-	if o.v.versions.withoutSums.has(s.ino) {
+// load reports whether the file has a stamp, or tables that can get one.
+func (f *fileSums) load(o *op, s *inodeEdit, mayWait bool) bool {
+	f.sumsState = sumsState{o: o, s: s, mayWait: mayWait, size: s.in.Size}
+	if !isReg(&s.in) {
 		return false
 	}
-	stripe := &o.v.stripes[stripeOf(s.ino)]
-	stripe.RLock()
-	defer stripe.RUnlock()
-	var in format.Inode
-	if o.readInode(s.lk, s.ino, &in) != nil || checkArchived(&in, wanted.Version()) != nil {
-		return false
+	f.stamp = format.StampOf(&s.in)
+	if f.stamp == 0 && s.in.NextXattrID != 0 && !o.v.versions.withoutSums.has(s.ino) {
+		f.adopt()
 	}
-	table, err := o.findSums(s.lk, s.ino, name)
-	if err != nil || table.Version() != wanted.Version() {
-		return false
+	if f.stamp != 0 && f.isAttached() {
+		f.stamp = 0
 	}
-	for off := uint64(0); off < format.TableChunks*format.ChunkSize; off += format.ChunkSize {
-		if sum := wanted.At(off); sum != 0 && sum != table.At(off) {
-			return false
-		}
+	if f.stamp != 0 && o.v.doubt.covers(&s.in) && f.firstCopied() == 0 {
+		f.reset()
 	}
-	return true
+	return f.stamp != 0
 }
 
-// addSums adds checksums to a table, since the pieces of a recall arrive in any order. It returns
-// errAgain if the file still has the tables of an earlier version.
-func (o *op) addSums(s *inodeEdit, name string, added format.Sums) error {
-	changes, err := o.admitSums(s, added.Version())
-	if err := cmp.Or(o.checkAlive(s), err); err != nil {
-		return err
-	}
-	s.isVersionKnown = true
-	o.v.versions.withoutSums.remove(s.ino)
-	table := format.NewSums(added.Version())
-	switch first, err := o.findSums(s.lk, s.ino, format.FirstSums); {
-	case err != nil:
-		return err
-	case first != nil && first.Version() != added.Version():
-		return errAgain
-	case first == nil:
-		if err := o.beginSums(s, name, table, changes); err != nil {
-			return err
-		}
-	case changes != nil: // the tables have lost their record
-		return errAgain
-	}
-	old, err := o.findSums(s.lk, s.ino, name)
-	if err != nil {
-		return err
-	}
-	if old.Version() == added.Version() {
-		table = slices.Clone(old)
-	}
-	for off := uint64(0); off < format.TableChunks*format.ChunkSize; off += format.ChunkSize {
-		if sum := added.At(off); sum != 0 {
-			table = table.With(off, sum)
-		}
-	}
-	if bytes.Equal(table, old) && s.in == s.old { // a scrub must not make all files look changed
-		return nil
-	}
-	if _, err := o.storeXattr(s, sumsChange(name, table)); err != nil {
-		return err
-	}
-	s.in.Version++
-	return o.writeInode(s)
+// doubt is the time up to which the kernel module may have overwritten data in place and crashed,
+// which leaves no new data version. A file that no copy could heal then loses its checksums.
+type doubt struct {
+	lastCrash func() time.Time // may be nil
+	until     atomic.Int64     // in seconds; 0 if there is no doubt
 }
 
-// beginSums prepares a file without tables for the one with a name. It stores the changes since
-// that table's version if there are any.
-func (o *op) beginSums(s *inodeEdit, name string, first format.Sums, changes format.Changes) error {
-	if err := o.endWatches(s, first.Version()); err != nil {
-		return err
+func (d *doubt) refresh() {
+	if d.lastCrash == nil {
+		return
 	}
-	if changes != nil {
-		if err := o.storeHidden(s, format.ChangesName, changes); err != nil {
-			return err
-		}
+	if last := d.lastCrash(); !last.IsZero() {
+		d.until.Store(last.Unix())
 	}
-	if name == format.FirstSums {
-		return nil
-	}
-	return o.storeHidden(s, format.FirstSums, first)
 }
 
-func sumsChange(name string, table []byte) *xattrChange {
-	x := &xattrChange{name: name, val: table, tags: tagged{set: format.TagHide}}
-	if table == nil {
-		x.flags = XattrReplace
-	}
-	return x
+func (d *doubt) covers(in *format.Inode) bool {
+	until := d.until.Load()
+	return until != 0 && int64(in.Mtime.Sec) <= until
 }
 
-// removeSums removes all tables of a file, and all its records of changes.
-func (o *op) removeSums(s *inodeEdit) error { return o.removeTables(s, 0) }
+// begin lets a file without a stamp get checksums, and reports whether it can.
+func (f *fileSums) begin() bool {
+	if f.stamp == 0 && isReg(&f.s.in) && !f.isAttached() && f.err == nil {
+		f.stamp = format.StampIsValid
+	}
+	return f.stamp != 0
+}
 
-// checkReplaceable fails unless the tables of a file are still in the way of those of a version.
-// Another copy may have stored its tables meanwhile, and ended the watch of this one.
-func (o *op) checkReplaceable(s *inodeEdit, version uint64) error {
-	changes, err := o.admitSums(s, version)
-	if err != nil || changes != nil {
-		return err
-	}
-	first, err := o.findSums(s.lk, s.ino, format.FirstSums)
-	if err == nil && first.Version() == version {
-		return errAgain
-	}
+// takeError returns err, and forgets it.
+func (f *fileSums) takeError() (err error) {
+	err, f.err = f.err, nil
 	return err
 }
 
-// removeTables makes room for the tables of the version next, and keeps the watches for them. With
-// 0 it removes those too. The first table goes last, so that after a crash it shows that some are
-// left.
-func (o *op) removeTables(s *inodeEdit, next uint64) error {
-	if first, err := o.findSums(s.lk, s.ino, format.FirstSums); first == nil {
-		return err
+// isAttached reports whether the file is a block device, which overwrites it without a new version.
+func (f *fileSums) isAttached() bool {
+	return f.s.in.NextXattrID >= markedIDs && f.find(markName, nil) != nil
+}
+
+// find appends the value of an xattr to room, or returns nil if there is none.
+func (f *fileSums) find(name string, room []byte) []byte {
+	x, start, err := f.o.seekXattr(f.s.lk, f.s.ino, name, f.mayWait)
+	if err == nil {
+		room = append(room[:0], make([]byte, x.valLen)...)
+		err = f.o.readXattr(f.s.lk, f.s.ino, name, x, start, room)
 	}
-	key := format.KeyXattr(s.ino, 0, 0, 0)
-	for more := true; more; {
-		var names []string
-		for more && len(names) < sumsPerStep {
-			name, err := o.nextXattr(s.lk, &key)
-			if err != nil && !notFound(err) {
-				return err
-			}
-			stays := next != 0 && isWatch(string(name))
-			if format.IsLaterSums(name) && !stays || string(name) == format.ChangesName {
-				names = append(names, string(name))
-			}
-			if key, more = afterXattr(key); err != nil || !more {
-				names, more = append(names, format.FirstSums), false
-			}
-		}
-		err := o.changeFull(nil, txn.Freeing, func() error {
-			if err := o.checkAlive(s); err != nil {
-				return err
-			}
-			if next != 0 {
-				if err := o.checkReplaceable(s, next); err != nil {
-					return err
-				}
-			}
-			o.v.versions.expose(s.ino, o.tx.Seq()) // a crash brings the tables back
-			for _, name := range names {
-				if err := o.storeHidden(s, name, nil); err != nil {
-					return err
-				}
-			}
-			s.in.Version++
-			return o.writeInode(s)
-		})
-		if err != nil {
-			return err
-		}
+	if err == nil {
+		return room
+	}
+	if err != errNoAttr {
+		f.err = cmp.Or(f.err, err)
 	}
 	return nil
+}
+
+// adopt takes over tables whose base is a data version, with their record of later changes.
+func (f *fileSums) adopt() {
+	version := f.s.in.DataVersion
+	f.head = f.find(format.ChangesName, f.headRoom[:])
+	if !f.head.Reaches(version) {
+		first := format.Sums(f.find(format.FirstSums, f.tableRoom[:]))
+		if version == 0 || first.Base() != version {
+			f.head = nil
+			return
+		}
+		f.head = format.AppendChanges(f.headRoom[:0], version)
+	}
+	f.head.Reach(f.head.Base())
+	f.stamp = format.StampIsValid | format.StampHasHead | format.StampIsCopied
+	f.isAdopted, f.isHeadChanged = true, true
+	f.takeLast()
+	if f.size <= format.ChunkSize && f.stamp.Sum() != 0 {
+		f.dropTables()
+	}
+}
+
+// dropTables voids all tables at once. They stay until a sweep.
+func (f *fileSums) dropTables() {
+	f.stamp &^= format.StampHasHead | format.StampHasOpen
+	f.head, f.open, f.table, f.history = nil, nil, nil, nil
+	f.isHeadChanged, f.isOpenChanged, f.isTableChanged, f.isHistoryChanged = false, false, false, false
+}
+
+// reset removes all checksums.
+func (f *fileSums) reset() {
+	f.dropTables()
+	f.stamp, f.hasLoss = format.StampIsValid, true
+}
+
+// hasHead loads the head. An earlier release may have removed it with the tables.
+func (f *fileSums) hasHead() bool {
+	if f.head == nil && f.stamp.Has(format.StampHasHead) {
+		f.head = f.find(format.HeadName, f.headRoom[:])
+		if !f.head.Reaches(0) {
+			f.reset()
+		}
+	}
+	return f.head != nil
+}
+
+func (f *fileSums) makeHead() {
+	if f.hasHead() {
+		return
+	}
+	in := &f.s.in
+	f.head = format.AppendChanges(f.headRoom[:0], bornBase|in.NextXattrID)
+	in.NextXattrID++ // the next head must not revive these tables
+	f.head.Reach(0)
+	f.stamp |= format.StampHasHead
+	f.isHeadChanged = true
+}
+
+// loadTable needs the head.
+func (f *fileSums) loadTable(off uint64) {
+	off -= off % format.TableSpan
+	if f.table != nil && f.tableAt == off {
+		return
+	}
+	f.storeTable()
+	f.tableAt = off
+	f.table = f.find(f.nameOf(format.SumsPrefix, off), f.tableRoom[:])
+	if f.table.Base() != f.head.Base() {
+		f.table = format.AppendSums(f.tableRoom[:0], f.head.Base())
+	}
+}
+
+// loadHistory needs the head.
+func (f *fileSums) loadHistory(off uint64) {
+	off -= off % format.TableSpan
+	if f.history != nil && f.historyAt == off {
+		return
+	}
+	f.storeHistory()
+	f.historyAt = off
+	f.history = f.find(f.nameOf(format.HistoryPrefix, off), f.historyRoom[:])
+	if f.history.Base() != f.head.Base() {
+		f.history = format.History(format.AppendSums(f.historyRoom[:0], f.head.Base()))
+	}
+}
+
+// nameOf returns the name of a table or a history. The last one is kept, to spare an allocation.
+func (f *fileSums) nameOf(prefix string, off uint64) string {
+	o := f.o
+	if name := format.AppendTableName(o.val[:0], prefix, off); string(name) != o.tableName {
+		o.tableName = string(name)
+	}
+	return o.tableName
+}
+
+func (f *fileSums) isLast(off uint64) bool {
+	return off/format.ChunkSize == (f.size-1)/format.ChunkSize
+}
+
+// lengthOf returns the bytes of the chunk with an offset.
+func (f *fileSums) lengthOf(off uint64) uint64 { return min(f.size-chunkStart(off), format.ChunkSize) }
+
+// at returns the stored checksum of the chunk with an offset.
+func (f *fileSums) at(off uint64) uint32 {
+	switch {
+	case chunkStart(off) >= f.size:
+		return 0
+	case f.isLast(off):
+		return f.stamp.Sum()
+	}
+	return f.inTable(off)
+}
+
+func (f *fileSums) inTable(off uint64) uint32 {
+	if !f.hasHead() || f.head.Touches(off, off+1) {
+		return 0
+	}
+	f.loadTable(off)
+	return f.table.At(off)
+}
+
+// put changes what [fileSums.at] returns.
+func (f *fileSums) put(off uint64, stored uint32) {
+	isLoss := stored == 0 && f.at(off) != 0
+	f.hasLoss = f.hasLoss || isLoss
+	if f.isLast(off) {
+		f.stamp = f.stamp.WithSum(stored)
+	}
+	if isLoss || !f.isLast(off) { // the last chunk may have had its checksum in a table before
+		f.putInTable(off, stored)
+	}
+}
+
+func (f *fileSums) putInTable(off uint64, stored uint32) {
+	if stored != 0 {
+		f.makeHead()
+	} else if !f.hasHead() {
+		return
+	}
+	if stored != 0 && f.head.Touches(off, off+1) { // a later overwrite would not remove it
+		stored, f.hasLoss = 0, true
+	}
+	f.loadTable(off)
+	if f.table.At(off) != stored {
+		f.table, f.isTableChanged = f.table.With(off, stored), true
+	}
+}
+
+// takeLast copies the checksum of the last chunk from its table to the stamp.
+func (f *fileSums) takeLast() {
+	stored := uint32(0)
+	if f.size > 0 {
+		stored = f.inTable(f.size - 1)
+	}
+	f.stamp = f.stamp.WithSum(stored)
+}
+
+// set gives a chunk the checksum of contents that it has since a data version.
+func (f *fileSums) set(off uint64, sum uint32, version uint64) {
+	f.put(off, format.Stored(sum))
+	if f.hasHead() && f.head.Reached() != 0 && version > f.head.Reached() {
+		f.loadHistory(off)
+		f.history, f.isHistoryChanged = f.history.With(off, version), true
+	}
+}
+
+// firstCopied returns the data version in which the archiver has first read the file with its
+// present checksums, or 0 if it has not.
+func (f *fileSums) firstCopied() uint64 {
+	switch {
+	case f.hasHead():
+		return f.head.Reached()
+	case f.stamp.Has(format.StampIsCopied):
+		return f.s.in.DataVersion
+	}
+	return 0
+}
+
+// markCopied begins the history of the chunks, since a copy may have them from now on.
+func (f *fileSums) markCopied() {
+	if f.size > format.ChunkSize {
+		f.makeHead()
+	}
+	if f.hasHead() && f.head.Reached() == 0 {
+		f.head.Reach(f.s.in.DataVersion)
+		f.isHeadChanged = true
+	}
+	f.stamp |= format.StampIsCopied
+}
+
+// isInCopy reports whether a chunk has a checksum, and has at most grown since a data version.
+// Equal checksums would not prove that: a block that ends in its own CRC can change unseen.
+func (f *fileSums) isInCopy(off, version uint64) bool {
+	f.settleOpen()
+	since := f.firstCopied()
+	if since == 0 || since > version || f.at(off) == 0 {
+		return false
+	}
+	if f.hasHead() {
+		f.loadHistory(off)
+	}
+	return f.history.At(off) <= version
+}
+
+// void takes the checksums from the bytes [off, end) without a look at their tables. It reports
+// false if further chunks may have lost theirs.
+func (f *fileSums) void(off, end uint64) (isExact bool) {
+	if off < f.size && end > chunkStart(f.size-1) {
+		f.stamp, f.hasLoss = f.stamp.WithSum(0), true
+	}
+	if !f.hasHead() || f.head.Covers(off, end) {
+		return true
+	}
+	f.head, isExact = f.head.Add(off, end)
+	f.isHeadChanged, f.hasLoss = true, true
+	return isExact
+}
+
+// isChanged reports whether store changes more than the version of the stamp.
+func (f *fileSums) isChanged() bool {
+	isSameStamp := f.stamp.For(0) == format.StampOf(&f.s.in).For(0)
+	return !isSameStamp || f.isHeadChanged || f.isOpenChanged || f.isTableChanged || f.isHistoryChanged
+}
+
+// store stores the xattrs, and stamps the inode for the data version that it has now. The caller
+// must store the inode.
+func (f *fileSums) store() error {
+	if f.stamp == 0 {
+		return f.err
+	}
+	s := f.s
+	isRaised := s.in.DataVersion != s.old.DataVersion
+	if isRaised && (!f.stamp.Has(format.StampHasHead) || s.in.Size != s.old.Size) {
+		f.stamp &^= format.StampIsCopied
+	}
+	f.storeTable()
+	f.storeHistory()
+	if f.isHeadChanged {
+		f.storeXattr(format.HeadName, f.head)
+	}
+	if f.isOpenChanged {
+		f.storeXattr(format.OpenName, f.open)
+	}
+	if f.isAdopted {
+		f.storeXattr(format.ChangesName, nil)
+	}
+	f.isHeadChanged, f.isOpenChanged, f.isAdopted = false, false, false
+	s.in.NextReaddirPos = uint64(f.stamp.For(s.in.DataVersion))
+	s.hasLostSums = s.hasLostSums || f.hasLoss
+	return f.err
+}
+
+func (f *fileSums) storeTable() {
+	if !f.isTableChanged {
+		return
+	}
+	table := f.table
+	if table.IsEmpty() {
+		table = nil
+	}
+	f.storeXattr(f.nameOf(format.SumsPrefix, f.tableAt), table)
+	f.isTableChanged = false
+}
+
+func (f *fileSums) storeHistory() {
+	if f.isHistoryChanged {
+		f.storeXattr(f.nameOf(format.HistoryPrefix, f.historyAt), f.history)
+		f.isHistoryChanged = false
+	}
+}
+
+func (f *fileSums) storeXattr(name string, val []byte) {
+	if f.err == nil {
+		f.err = f.o.storeHidden(f.s, name, val)
+	}
 }

@@ -26,16 +26,37 @@ import (
 
 const chunk = format.ChunkSize
 
-// addSums gives a file read checksums for its present contents, as the manual describes them.
+// addSums gives a file read checksums for its present contents, as the archiver's read does.
 func (m *mount) addSums(t *testing.T, ino format.Ino, data []byte) {
-	version := must[volume.Attr](t)(m.v().GetVersion(root, ino)).DataVersion
-	for n := 0; len(data) > 0; n++ {
-		table := binary.LittleEndian.AppendUint64(nil, version)
-		for part := range slices.Chunk(data[:min(len(data), 200*chunk)], chunk) {
-			table = binary.LittleEndian.AppendUint32(table, crc32.Checksum(part, crc32.MakeTable(crc32.Castagnoli)))
-			data = data[len(part):]
+	m.v().SumRead(root, ino, must[volume.Attr](t)(m.v().GetVersion(root, ino)).DataVersion, 0, data)
+}
+
+// addOlderSums stores the tables of release 0.7, as its manual describes them.
+func (m *mount) addOlderSums(t *testing.T, ino format.Ino, data []byte) {
+	ok(t, m.v().ActAsOlder(ino, func(in *format.Inode, set func(string, []byte)) {
+		for n := 0; len(data) > 0; n++ {
+			table := binary.LittleEndian.AppendUint64(nil, in.DataVersion)
+			for part := range slices.Chunk(data[:min(len(data), 200*chunk)], chunk) {
+				table = binary.LittleEndian.AppendUint32(table, crc32.Checksum(part, crc32.MakeTable(crc32.Castagnoli)))
+				data = data[len(part):]
+			}
+			set(fmt.Sprint("scoutfs.hide.archive.copy.crc.", n), table)
 		}
-		ok(t, m.v().SetHiddenXattr(root, ino, fmt.Sprint("scoutfs.hide.archive.copy.crc.", n), table, 0))
+	}))
+}
+
+// changeAsOlder gives a file the new data version of a change by another program.
+func (m *mount) changeAsOlder(t *testing.T, ino format.Ino) {
+	ok(t, m.v().ActAsOlder(ino, func(in *format.Inode, _ func(string, []byte)) { in.DataVersion++ }))
+}
+
+func (m *mount) gaps(t *testing.T, ino format.Ino, version uint64) (list []format.Gap) {
+	for off := uint64(0); ; off = list[len(list)-1].End {
+		more := must[[]format.Gap](t)(m.v().Gaps(root, ino, version, off))
+		if len(more) == 0 {
+			return slices.DeleteFunc(list, func(g format.Gap) bool { return g.Off == g.End })
+		}
+		list = append(list, more...)
 	}
 }
 
@@ -102,17 +123,16 @@ func TestCheckedReads(t *testing.T) {
 	})
 }
 
-// A recall gives a file the checksums that it has already, while an application reads it.
+// A further copy reads a file that has its checksums, while an application reads it too.
 func TestKnownChecksumsWaitForNoRead(t *testing.T) {
 	withCheckedFile(t, func(t *testing.T, f *versionFile, data []byte) {
 		version := must[volume.Attr](t)(f.m.v().GetVersion(root, f.ino)).DataVersion
-		known := format.NewSums(version).With(chunk, format.ChunkSum(0, data[chunk:2*chunk]))
 		f.w.data.SetFault(func(simdisk.FaultOp) error { time.Sleep(time.Second); return nil })
 		var reading sync.WaitGroup
 		reading.Go(func() { must[[]byte](t)(f.readAt(0, blockSize)) })
 		synctest.Wait()
 		began := time.Now()
-		ok(t, f.m.v().SetHiddenXattr(root, f.ino, format.FirstSums, known, 0))
+		f.m.v().SumRead(root, f.ino, version, 0, data)
 		if time.Since(began) > 0 {
 			t.Error("they have waited for the read")
 		}
@@ -195,10 +215,10 @@ func TestBadChunkAwaitsAgent(t *testing.T) {
 func TestTablesGoWithTheirData(t *testing.T) {
 	withCheckedFile(t, func(t *testing.T, f *versionFile, data []byte) {
 		v := f.m.v()
-		addMany := func(n int) {
-			table := format.NewSums(f.see()).With(0, 7)
+		addMany := func(n uint64) {
+			v.GiveChecksums()
 			for i := range n {
-				ok(t, v.SetHiddenXattr(root, f.ino, fmt.Sprint(format.SumsPrefix, i+1), table, 0))
+				f.m.write(t, f.ino, int64(i+1)*format.TableSpan, []byte{1})
 			}
 		}
 		expect := func(what string, want int) {
@@ -208,20 +228,19 @@ func TestTablesGoWithTheirData(t *testing.T) {
 			}
 		}
 		addMany(200)
-		expect("at first", 201)
-		old := format.NewSums(f.see())
+		expect("at first", 1+200+200) // the head, the tables, and a history for all but the first
+		f.truncate(0)
 		f.m.write(t, f.ino, 0, data)
-		wantErr(t, "a late table", v.SetHiddenXattr(root, f.ino, format.FirstSums, old, 0), syscall.ESTALE)
-		wantErr(t, "a short table", v.Setxattr(root, f.ino, format.FirstSums, old[1:], 0), syscall.EINVAL)
 		f.m.addSums(t, f.ino, data)
-		expect("with a new version", 1)
+		expect("with a new version", 2)
+		ok(t, v.SetHiddenXattr(root, f.ino, format.SumsPrefix+"7", format.AppendSums(nil, f.see()).With(0, 7), 0))
+		expect("after the offer of an older agent", 2)
 		ok(t, v.Release(root, f.ino, blockSize, blockSize, f.see()))
 		must[[]byte](t)(f.readAt(0, blockSize)) // the chunk is partly offline
 		ok(t, v.Release(root, f.ino, 0, 1<<20, f.see()))
 		expect("after a release", 0)
 
 		f.ino = f.m.create(t, "large", make([]byte, 9<<20)).Ino
-		f.truncate(2100 * format.TableChunks * chunk)
 		addMany(2099)
 		user := &volume.Caller{Capable: func(*volume.Caller, int) bool { return false }}
 		ok(t, v.Setxattr(user, f.ino, "user.room", nil, 0))

@@ -18,14 +18,15 @@ type Transfer struct {
 	FD int      // the descriptor of the data device
 	Op block.Op // the caller sets Err
 
-	o *op
-	s *inodeEdit
+	o         *op
+	s         *inodeEdit
+	isChecked bool // o.expected has the checksums of the read
 }
 
 // StartTransfer begins t for the bytes of buf at off, without waiting for anything. It reports
 // false, and has changed nothing, unless they are whole blocks of one written extent, and all locks
-// and items are there. It leaves data with read checksums to [Volume.Read]. c must stay valid until
-// t ends.
+// and items are there. It leaves a part of a chunk with a checksum to [Volume.Read]. c must stay
+// valid until t ends.
 func (v *Volume) StartTransfer(t *Transfer, c *Caller, ino format.Ino, off int64, buf []byte, write bool) bool {
 	if off < 0 || off%format.SmallSize != 0 || !alignedBuf(buf) {
 		return false
@@ -37,7 +38,7 @@ func (v *Volume) StartTransfer(t *Transfer, c *Caller, ino format.Ino, off int64
 		o.end()
 		return false
 	}
-	ok := t.cachedInode() && (!write || t.isPlainOverwrite()) && t.mapBlocks(uint64(off)) && t.needsNoSums(uint64(off))
+	ok := t.cachedInode() && (!write || t.isPlainOverwrite()) && t.mapBlocks(uint64(off)) && t.prepareSums(uint64(off))
 	if ok {
 		t.FD, ok = block.BeginOp(v.data, &t.Op)
 	}
@@ -47,13 +48,17 @@ func (v *Volume) StartTransfer(t *Transfer, c *Caller, ino format.Ino, off int64
 	return ok
 }
 
-// needsNoSums reports whether the chunks of t are known to have no read checksums.
-func (t *Transfer) needsNoSums(off uint64) bool {
+// prepareSums reports whether the chunks of t are known to have no read checksums, or t reads all
+// of their bytes.
+func (t *Transfer) prepareSums(off uint64) bool {
 	end := off + uint64(len(t.Op.Buf))
 	if t.Op.Write {
 		return t.o.prepareOverwrite(t.s, off, end)
 	}
-	return t.o.lacksSums(t.s, off, end)
+	var err error
+	t.isChecked, err = t.o.loadSums(t.s, off>>format.SmallShift, blocksOf(end), false)
+	hasWholeChunks := off == chunkStart(off) && (end == chunkStart(end) || end == t.s.in.Size)
+	return err == nil && (!t.isChecked || hasWholeChunks)
 }
 
 // tryAcquire is acquire without waiting; nil if it would have to.
@@ -196,7 +201,7 @@ func (t *Transfer) finishLocked() (done bool) {
 	block.EndOp(o.v.data, &t.Op)
 	if !t.Op.Write {
 		o.v.accessed(o.c, s.ino, &s.in)
-		return t.Op.Err == nil
+		return t.Op.Err == nil && (!t.isChecked || o.matchesSums(t.Op.Buf))
 	}
 	defer o.v.editsOf(s.ino).Unlock()
 	if t.Op.Err == nil && t.cachedInode() {

@@ -50,6 +50,7 @@ func (t *TreeCall) Get(path string, pos uint64, room int) (list []treecall.Entry
 	for i := range list { // only an ioctl on the open file shows these; see also version.go
 		in := &list[i].Item
 		in.DataVersion, in.MetaSeq, in.DataSeq, in.Proj, in.Flags = 0, 0, 0, 0, 0
+		in.NextReaddirPos = 0 // it has a checksum of data that the caller may be forbidden to read
 	}
 	return list, next, err
 }
@@ -121,7 +122,11 @@ func (t *TreeCall) describeIn(o *op, e *treecall.Entry) (err error) {
 		if shown.Ino != 0 {
 			e.Item = shown.Inode
 		}
-		return cmp.Or(o.getOnlyName(s, e), t.getXattrs(o, s, e))
+		o.sums.load(o, s, true)
+		if !o.sums.eachOfSummary(e.Xattrs.Add) {
+			return syscall.E2BIG
+		}
+		return cmp.Or(o.sums.takeError(), o.getOnlyName(s, e), t.getXattrs(o, s, e))
 	}
 	// An open file may have a lease, or pages that the kernel has not written yet.
 	if isReg(&s.in) && treecall.Room(s.in.Size) <= min(treecall.MaxFile, t.DataLen) && s.in.OfflineBlocks == 0 &&
@@ -154,7 +159,7 @@ func (t *TreeCall) getXattrs(o *op, s *inodeEdit, e *treecall.Entry) error {
 		}
 		name := string(stored)
 		switch tags, ok := format.ParseTags(name); {
-		case format.IsLaterSums(name), !t.isByNumber() && ok && tags&format.TagHide != 0:
+		case format.IsOfSums(name), !t.isByNumber() && ok && tags&format.TagHide != 0:
 			continue
 		case !t.isByNumber() && strings.HasPrefix(name, trustedPrefix) && !o.c.Has(CapSysAdmin):
 			continue

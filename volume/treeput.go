@@ -293,6 +293,9 @@ func (o *op) fillNew(dir, s *inodeEdit, was, e *treecall.Entry, data []byte) err
 	}
 	s.in.Size = e.Item.Size
 	s.in.DataVersion = 1
+	if err := o.sumNewFile(s, data[:s.in.Size]); err != nil {
+		return err
+	}
 	return o.putData(s, data, e.Flags&treecall.Sparse != 0)
 }
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"scoutfs/block"
-	"scoutfs/format"
 	"scoutfs/format/treecall"
 )
 
@@ -40,6 +39,9 @@ func (t *TreeCall) readFiles(list []treecall.Entry) error {
 			}
 			rest := buf[e.Off-first.Off : end(e)] // must show neither other files nor what was cut off
 			if e.Flags&treecall.HasData != 0 {
+				if t.isByNumber() && e.Flags&treecall.Sum != 0 {
+					v.SumRead(t.Caller, e.Ino, e.Item.DataVersion, 0, rest[:e.Item.Size])
+				}
 				rest = rest[e.Item.Size:]
 				if v.accessed(t.Caller, e.Ino, &inodes[i].in) {
 					v.showAttributes(e.Ino)
@@ -87,24 +89,12 @@ func (t *TreeCall) readRun(files []*treecall.Entry, inodes []inodeEdit, buf []by
 		return err
 	}
 	for i, e := range files {
-		if !o.matchesSums(&inodes[i], buf[e.Off-files[0].Off:][:e.Item.Size]) {
+		isChecked, err := o.loadSums(&inodes[i], 0, blocksOf(e.Item.Size), true)
+		if err != nil || isChecked && !o.matchesSums(buf[e.Off-files[0].Off:][:e.Item.Size]) {
 			e.Flags &^= treecall.HasData // an ordinary read reports the damage, and has it healed
 		}
 	}
 	return nil
-}
-
-// matchesSums reports whether the contents of a file have its read checksums, if there are any.
-func (o *op) matchesSums(s *inodeEdit, data []byte) bool {
-	isChecked, err := o.loadSums(s, 0, uint64(len(data)))
-	for i := 0; isChecked && len(data) > 0; i++ {
-		n := min(len(data), format.ChunkSize)
-		if contradicts(o.sums[i], format.ChunkSum(0, data[:n])) {
-			return false
-		}
-		data = data[n:]
-	}
-	return err == nil
 }
 
 // joinReads joins reads into one buffer that are neighbours there and on the device.

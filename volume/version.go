@@ -90,7 +90,7 @@ type exposedError struct {
 	s       *inodeEdit
 	offline uint64 // blocks of the file when the step decided that it need not wait for them
 
-	off, end uint64 // the bytes that the step has passed to prepareChange
+	change dataChange // what the step has passed to prepareChange
 }
 
 func (*exposedError) Error() string { return "volume: a new data version has to be committed first" }
@@ -98,8 +98,8 @@ func (*exposedError) Error() string { return "volume: a new data version has to 
 func (s *inodeEdit) exposed() error {
 	e := &exposedError{s: s, offline: s.old.OfflineBlocks}
 	if s.log != nil {
-		e.off = s.log.off
-		e.end = s.log.end
+		e.change = s.log.dataChange
+		e.change.waits = waitPages
 	}
 	return e
 }
@@ -131,7 +131,7 @@ func (o *op) commitVersion(kind txn.Kind, e *exposedError) error {
 		if s.in.OfflineBlocks > e.offline {
 			return nil
 		}
-		if err := o.prepareChange(s, e.off, e.end, waitPages); err != nil {
+		if err := o.prepare(s, e.change, true); err != nil {
 			return err
 		}
 		c, exposed := o.v.versions.exposure(s, o.tx.Seq())
@@ -143,7 +143,7 @@ func (o *op) commitVersion(kind txn.Kind, e *exposedError) error {
 		if !hasNewVersion {
 			s.in.DataVersion++
 		}
-		if err := o.recordChange(s, e.off); err != nil {
+		if err := o.recordChange(s, e.change.off); err != nil {
 			return err
 		}
 		return o.writeInode(s)

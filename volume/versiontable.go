@@ -26,7 +26,7 @@ type versions struct {
 	// changes under the mutex of the file's shard.
 	lastUnseen [1 << stripeBits]atomic.Uint64
 
-	withoutSums, withoutDamage, withoutWatches absences
+	withoutSums, withoutDamage, withoutAppends, withoutCapabilities absences
 }
 
 type versionShard struct {
@@ -196,11 +196,23 @@ func (t *versions) borrow(s *inodeEdit, seq uint64) {
 	t.clearUnseenLocked(h, s.ino)
 }
 
-// expose keeps the blocks of a file from being overwritten in place until the next commit.
-func (t *versions) expose(ino format.Ino, seq uint64) {
-	h := t.lock(group(ino), seq)
+// expose keeps the committed blocks of a file from being overwritten in place until the next
+// commit. With isForAll that also holds for its newer blocks, which a record may have.
+func (t *versions) expose(s *inodeEdit, seq uint64, isForAll bool) {
+	h := t.lock(group(s.ino), seq)
 	defer h.mu.Unlock()
-	t.clearUnseenLocked(h, ino)
+	t.clearUnseenLocked(h, s.ino)
+	if !isForAll {
+		return
+	}
+	isCreated := h.isCreatedLocked(s.ino, seq)
+	if isCreated {
+		h.groupLocked(s.ino).created.Clear(s.ino)
+	}
+	c := h.changeLocked(s)
+	c.isRaised, c.isZeroed = c.isRaised || isCreated, true
+	c.size, c.from, c.to = max(c.size, blocksOf(s.in.Size)<<format.SmallShift), 0, 0
+	h.storeLocked(s.ino, c)
 }
 
 // see notes that a program knows the version of a file. It reports whether a crash cannot leave the
@@ -236,7 +248,8 @@ func (t *versions) see(ino format.Ino, in *format.Inode, e *txn.Engine) (durable
 func (t *versions) dropGroup(grp uint64) {
 	t.withoutSums.dropGroup(grp)
 	t.withoutDamage.dropGroup(grp)
-	t.withoutWatches.dropGroup(grp)
+	t.withoutAppends.dropGroup(grp)
+	t.withoutCapabilities.dropGroup(grp)
 	h := t.lock(grp, 0)
 	defer h.mu.Unlock()
 	maps.DeleteFunc(h.changes, func(ino format.Ino, _ fileChange) bool { return group(ino) == grp })

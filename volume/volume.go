@@ -79,8 +79,11 @@ type Volume struct {
 	versions     versions
 	placeholders placeholders
 	blockSums    blockSumCache
+	busy         busyFiles
+	archive      archivePresence
+	doubt        doubt
 
-	work syncs.Gate // pauses deleteLoop and atimeLoop
+	work syncs.Gate // pauses deleteLoop, atimeLoop and quietLoop
 
 	stop    context.CancelFunc // ends background work
 	stopped <-chan struct{}    // closed by stop
@@ -112,6 +115,11 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	bg, stop := context.WithCancel(context.Background())
 	v.stop, v.stopped = stop, bg.Done()
 	v.attached.isMounted = o.IsMounted
+	if o.IsMounted == nil {
+		v.attached.isMounted = func(rid format.Rid) (bool, error) { return IsListed(o.Cache, rid) }
+	}
+	v.doubt.lastCrash = o.LastForeignCrash
+	v.doubt.refresh()
 	v.initRules(bg, &o)
 	v.orphans.init()
 	v.atimes.many = make(chan struct{}, 1)
@@ -127,6 +135,7 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 	}
 	v.bg.Go(func() { v.deleteLoop(bg) })
 	v.bg.Go(func() { v.atimeLoop(bg) })
+	v.bg.Go(func() { v.quietLoop(bg, o.Inherit != nil) })
 	if !o.NoOrphanScan && !o.ReadOnly {
 		v.bg.Go(func() { v.scanLoop(bg) })
 	}
@@ -136,6 +145,9 @@ func Open(ctx context.Context, o Options) (*Volume, error) {
 // readRoot loads inode 1. See doc/reference/protocol.md#mount-and-unmount.
 func (v *Volume) readRoot(ctx context.Context) error {
 	_, err := v.Getattr(&Caller{Cancel: ctx.Done()}, format.RootIno)
+	if err == nil {
+		v.findArchive(ctx)
+	}
 	return err
 }
 
@@ -150,6 +162,7 @@ func (v *Volume) Close(ctx context.Context) error {
 	case <-v.stopped: // aborted
 	default:
 		v.StoreAtimes(ctx)
+		v.closeOpenRuns(ctx, true)
 	}
 	for _, ino := range gone {
 		v.orphans.push(ino)
@@ -201,6 +214,9 @@ func (v *Volume) Revoke(lk *lock.Lock, old, new format.LockMode, lastDirty uint6
 		defer v.dropAhead(grp)
 		v.orphans.forgetMap(grp)
 		v.lanes.abandon(grp)
+		if grp == group(format.RootIno) {
+			defer v.archive.isLacking.Store(false)
+		}
 	}
 	if lk.Start.Zone == format.ZoneQuota && new != format.LockRead {
 		v.DropQuota()

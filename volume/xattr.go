@@ -202,8 +202,8 @@ func (v *Volume) setXattr(c *Caller, ino format.Ino, x *xattrChange) error {
 	if x.tags.set != 0 && !c.Has(CapSysAdmin) || strings.HasPrefix(x.name, format.ProjectUsagePrefix) {
 		return syscall.EPERM
 	}
-	if x.name == format.ChangesName && x.val != nil { // only mounts know what has changed
-		return syscall.EINVAL
+	if format.IsOfSums(x.name) && x.name != format.FirstSums || x.name == format.FirstSums && x.val != nil {
+		return nil // only mounts keep checksums, but the agents of release 0.7 offer theirs
 	}
 	o := v.start(c)
 	defer o.end()
@@ -211,9 +211,13 @@ func (v *Volume) setXattr(c *Caller, ino format.Ino, x *xattrChange) error {
 	if err != nil {
 		return err
 	}
-	isOfSums := format.IsLaterSums(x.name) || x.name == format.AppendsName
-	if x.name == format.FirstSums || x.val != nil && isOfSums {
-		return o.changeSums(s, x)
+	switch {
+	case x.name == format.FirstSums:
+		return o.removeSums(s)
+	case x.name == format.AppendsName && len(x.val) > 0:
+		return syscall.EINVAL
+	case x.name == format.AppendsName && x.val != nil:
+		return o.beginAppends(s)
 	}
 	if err := o.lockTags(x); err != nil {
 		return err
@@ -307,8 +311,13 @@ func (o *op) storeXattr(s *inodeEdit, x *xattrChange) (noop bool, err error) {
 			return false, err
 		}
 	}
-	if x.name == format.DamageName {
+	switch x.name {
+	case format.DamageName:
 		o.v.versions.withoutDamage.remove(s.ino)
+	case capabilities:
+		o.v.versions.withoutCapabilities.remove(s.ino)
+	case archiveIDXattr:
+		o.v.archive.exists.Store(true)
 	}
 	id := old.id
 	if !exists {

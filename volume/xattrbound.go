@@ -19,9 +19,12 @@ func (o *op) checkXattrRoom(s *inodeEdit, added int) error {
 	if added <= 0 || s.in.NextXattrID < uint64(maxXattrItems/largest) { // each xattr has had an id
 		return nil
 	}
-	// Read checksums do not count. The file has room for as many tables as its data can need.
-	const span = format.TableChunks * chunkBlocks
-	limit := maxXattrItems + int(min(s.in.OnlineBlocks, (blocksOf(s.in.Size)+span-1)/span))
+	limit := maxXattrItems
+	// Read checksums do not count. Each table has a history of two items.
+	if format.StampOf(&s.in).Has(format.StampHasHead) || format.StampOf(&s.in) == 0 {
+		tables := min(s.in.OnlineBlocks, (s.in.Size+format.TableSpan-1)/format.TableSpan)
+		limit += 3*int(tables) + 2*int(min(tables, 1))
+	}
 	var keys [64]format.Key
 	key := format.KeyXattr(s.ino, 0, 0, 0)
 	last := format.KeyXattr(s.ino, 1<<32-1, format.MaxKeyU64, 255)

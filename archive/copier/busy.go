@@ -3,6 +3,9 @@
 package copier
 
 import (
+	"context"
+	"time"
+
 	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/inode"
@@ -10,25 +13,31 @@ import (
 
 // This file lets a file that never rests get a copy. See doc/design/archive.md#busy-files.
 
+// restTime is how long after its last change an overdue file is expected to rest.
+const restTime = time.Minute
+
 // planOnline prepares an item whose online data is read. Most small files rest, and cost little to
 // read again, so they count as busy only after a read has met a change.
-func (r *round) planOnline(it *item) (err error) {
+func (r *round) planOnline(ctx context.Context, it *item) (err error) {
 	isReadAhead := isSmall(it) && it.Size <= r.dir.Policy().SegmentSize.Bytes
 	if it.isOverdue && !isReadAhead {
-		return r.planBusy(r.inodes, it)
+		return r.planBusy(ctx, r.inodes, it)
 	}
-	r.inodes.Watch(it.File, r.to, false)
 	it.layout, err = r.inodes.Layout(it.File)
 	return err
 }
 
 // planBusy prepares an item that may change while it is read.
-func (r *round) planBusy(t *inode.Table, it *item) (err error) {
+func (r *round) planBusy(ctx context.Context, t *inode.Table, it *item) (err error) {
 	it.anyVersion = true
 	hasChanged := it.err == unix.ESTALE
 	watchesAppends := (hasChanged || !isCompared(t, it)) && t.WatchAppends(it.File)
-	watchesChunks := t.Watch(it.File, r.to, true)
-	if watchesAppends || watchesChunks { // the copy must have a version from after their start
+	// Reads give no checksums to a file that has changed since the start of its copy.
+	isChanging := hasChanged || r.env.Since(time.Unix(it.Mtime[0], 0)) < restTime
+	if isChanging && !isCompared(t, it) {
+		t.FillSums(ctx, it.File, true)
+	}
+	if watchesAppends || isChanging { // the copy must have a version from after all that
 		t.RefreshWithSums(it.File)
 	}
 	it.layout, err = t.Layout(it.File)

@@ -165,8 +165,10 @@ func TestMixedCopyIsNotAdopted(t *testing.T) {
 		time.Sleep(time.Second)
 		ino, p := w.Stat("f").Ino, w.Process()
 		var beforeWrite func() *Node
+		hasSums := false // earlier reads only give the file its checksums
 		p.SetHook(func(c simtest.Call, do func() error) error {
-			if c.Op == "ReadOnline" && c.Ino == ino && beforeWrite == nil {
+			hasSums = hasSums || c.Op == "Gaps"
+			if c.Op == "ReadOnline" && c.Ino == ino && hasSums && beforeWrite == nil {
 				beforeWrite = w.Snapshot()
 				f.Transact()
 			}

@@ -80,6 +80,7 @@ func TestOldestCopyWins(t *testing.T) {
 		w.ExpectFailure(RunNow, "copy2")
 		w.Store2.Set(simtest.Condition{})
 		w.Rot("f", 10)
+		w.RemoveXattr("f", format.FirstSums)
 		marks := w.Xattrs("f")
 		maps.DeleteFunc(marks, func(name, _ string) bool { return !strings.Contains(name, ".copy1.") })
 		for name := range marks {
@@ -450,10 +451,10 @@ func TestCallsForEachFile(t *testing.T) {
 			want    string
 		}{
 			{BackUpOnly,
-				"map[Attrs:1 Names:2 Peek:1 ReadOnline:1 SetHidden:3 Xattrs:3 store.Open:3 store.Put:1 store.Stat:1]"},
+				"map[Attrs:1 Names:2 Peek:1 ReadOnline:1 SetHidden:2 Xattrs:3 store.Open:3 store.Put:1 store.Stat:1]"},
 			{Release("."), "map[Attrs:1 Names:1 Release:1 RemoveHidden:1 SetHidden:1 Xattrs:1 store.Stat:1]"},
 			{Stage("."),
-				"map[Attrs:3 Names:2 Peek:1 RemoveHidden:1 SetHidden:3 Stage:1 Xattrs:3 store.Open:1 store.Stat:1]"},
+				"map[Attrs:3 Names:2 Peek:1 RemoveHidden:1 SetHidden:2 Stage:1 Xattrs:3 store.Open:1 store.Stat:1]"},
 		} {
 			var mu sync.Mutex
 			calls, p := map[string]int{}, w.Process()

@@ -150,8 +150,6 @@ func (c *Copier) record(ctx context.Context, s destination.Store, in intent, ite
 		known.Metadata, known.DataSeq, known.Mtime = inode.MetadataSum(v.Fsid(), &it.Entry), it.DataSeq, it.Mtime
 		if it.err = store(it.Ino, known); it.err == nil && it.copy != nil {
 			c.env.Done(ctx, r, it.Ino, it.Size)
-			// The checksums come last, since no earlier copy can heal a chunk by them.
-			it.err = it.sums.Store(t.Volume(), it.Size)
 		}
 	})
 	c.env.Add(r, env.Report{Objects: 1})
@@ -354,15 +352,5 @@ func (c *Copier) settleAdopted(ctx context.Context, inos []format.Ino) {
 	}
 	// This drops the copies that the new ones replace. Otherwise the next scan does that.
 	c.inodes.SettleAll(files, func(*inode.File, error) {})
-	// The read checksums have died with the writer.
-	files = slices.DeleteFunc(files, func(f *inode.File) bool {
-		return !f.Rule.ChecksReads() || !c.inodes.CanCompareAll(f)
-	})
-	unpaced := func(int) error { return nil }
-	isRight := c.inodes.CompareSmall(ctx, files, unpaced)
-	for _, f := range files {
-		if !isRight[f] && c.inodes.Compare(ctx, f, unpaced) == inode.ErrDiffers {
-			_ = c.inodes.MarkDiffers(f, true) // otherwise the next scrub finds it
-		}
-	}
+
 }

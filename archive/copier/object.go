@@ -165,21 +165,19 @@ func (l *objectTree) sizeOf(at destination.Place, it *item) (int64, error) {
 // add adds an item to an object, and marks its copy if that is mixed.
 func (r *round) add(ctx context.Context, w *container.Writer, from *destination.Fetcher,
 	it *item) (*container.Copy, error) {
-	c, err := addWithSums(w, it, func(w io.WriterAt) error { return r.read(ctx, r.inodes, from, it, w) })
+	c, err := addWithDigest(w, it, func(w io.WriterAt) error { return r.read(ctx, r.inodes, from, it, w) })
 	if err != nil || c == nil {
 		return c, err
+	}
+	if it.input == nil && it.IsUnchecked() && isCompared(r.inodes, it) {
+		r.inodes.FillSums(ctx, it.File, false)
 	}
 	c.IsMixed, err = r.isMixed(it)
 	return c, err
 }
 
-// addWithSums adds an item, and computes its digest and its read checksums in the same pass.
-func addWithSums(w *container.Writer, it *item, contents func(io.WriterAt) error) (*container.Copy, error) {
-	read := contents
-	if it.withData && it.input == nil && !it.HasSums() {
-		it.sums = inode.NewSums(it.File)
-		read = func(w io.WriterAt) error { return contents(container.Tee(it.sums, w)) }
-	}
+// addWithDigest adds an item, and computes its digest in the same pass.
+func addWithDigest(w *container.Writer, it *item, read func(io.WriterAt) error) (*container.Copy, error) {
 	if !it.wantsDigest() {
 		return addMember(w, it, read)
 	}
@@ -244,7 +242,7 @@ func (r *round) readSmall(ctx context.Context, from *destination.Fetcher, group 
 	})
 	busy := slices.DeleteFunc(online, func(it *item) bool { return it.err != unix.ESTALE || !it.isOverdue })
 	inode.Together(r.inodes, busy, func(t *inode.Table, _ int, it *item) {
-		if r.planBusy(t, it) == nil && isSmall(it) {
+		if r.planBusy(ctx, t, it) == nil && isSmall(it) {
 			read(t, it, make([]byte, it.Size))
 		}
 	})

@@ -41,7 +41,6 @@ type item struct {
 	isLinked    bool                // its names are hard links to an earlier object, see tree.go
 	online      *inode.OnlineReader // reads ahead for the large files of its object; may be nil
 	data        []byte              // the contents of the file, if they were read ahead
-	sums        *inode.Sums         // its read checksums, if it lacks them
 	copy        *container.Copy     // the new copy in the object
 	err         error               // why it is left out; ESTALE: the file has changed
 }
@@ -184,7 +183,7 @@ func (r *round) chooseInput(ctx context.Context, from *destination.Fetcher, it *
 	how := r.purpose.reading()
 	if it.Offline == 0 && !it.Differs() {
 		it.isOverdue = how.isOverdue || r.env.Since(latestCopy(it.File, r.to)) >= 0
-		return r.planOnline(it)
+		return r.planOnline(ctx, it)
 	}
 	needsProbe := false
 	if origin := it.Origin(); origin != nil && how.prefersOrigin {
@@ -334,7 +333,11 @@ func (r *round) write(ctx context.Context, items []*item, onBegun func()) error 
 func (r *round) handleDataFault(it *item) bool {
 	switch {
 	case it.err == inode.ErrDiffers: // the next try takes the data from a copy
-		r.env.Fail(r.report, "a file is damaged", it.Path(), cmp.Or(r.inodes.MarkDiffers(it.File, true), it.err))
+		err := r.inodes.MarkDiffers(it.File, true)
+		if err == nil {
+			err = it.DamageError()
+		}
+		r.env.Fail(r.report, "a file is damaged", it.Path(), err)
 		r.again = append(r.again, it)
 	case destination.IsLost(it.err):
 		if it.input != nil {

@@ -57,6 +57,8 @@ type Volume interface {
 	SwapHidden(ino format.Ino, name, old, value string) error
 	Extents(ino format.Ino, off int64) ([]client.Extent, error)
 	ReadOnline(ino format.Ino, version uint64, off int64, buf []byte) (int, error)
+	ReadAndSum(ino format.Ino, version, seen uint64, off int64, buf []byte) (int, error)
+	Gaps(ino format.Ino, version uint64, off int64) ([]format.Gap, error)
 	ReadUnchecked(ino format.Ino, version uint64, off int64, buf []byte) (int, error)
 	Stage(ino format.Ino, version uint64, off int64, b []byte) error
 	StageFrom(ino, from format.Ino, version uint64, off, n int64) error

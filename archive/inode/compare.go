@@ -14,6 +14,7 @@ import (
 	"scoutfs/archive/env"
 	"scoutfs/archive/source"
 	"scoutfs/client"
+	"scoutfs/format"
 )
 
 // This file compares the online data of a file with what its copies have.
@@ -74,15 +75,19 @@ func (t *Table) compareWithCopies(ctx context.Context, f *File, pace func(int) e
 	if err != nil {
 		return err
 	}
-	sums := NewSums(f)
-	if f.HasSums() && !f.Differs() && f.Size <= container.DefaultPieceSize { // one piece has all checksums or none
-		sums = nil
-	}
 	paced := container.WriterFunc(func(b []byte, _ int64) error { return pace(len(b)) })
-	if err := t.ReadOnline(ctx, container.Tee(paced, sums), f, extents, false); err != nil {
+	if err := t.ReadOnline(ctx, paced, f, extents, false); err != nil || !f.Rule.ChecksReads() {
 		return err
 	}
-	return sums.Store(t.volume, f.Size)
+	if f.Differs() { // the data is right, so a checksum may be wrong
+		if err := t.remove(f.Ino, format.FirstSums); err != nil {
+			return err
+		}
+	}
+	if f.Differs() || f.IsUnchecked() || f.Size > format.ChunkSize {
+		t.fillSums(ctx, f, false)
+	}
+	return nil
 }
 
 // OnlineRanges returns the ranges of a file that are on the data device.

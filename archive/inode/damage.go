@@ -3,6 +3,7 @@
 package inode
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -26,8 +27,8 @@ var ErrUndecided = fmt.Errorf("it may have wrong bytes that no copy can heal, so
 // Differs reports whether the online data is marked as damaged.
 func (f *File) Differs() bool { return f.Online > 0 && f.damage.Version != 0 }
 
-// KeepsSums reports whether the file has changed since its read checksums were computed, and the
-// chunks that have not changed still have them.
+// KeepsSums reports whether the file has changed since the archiver has first read it, and the
+// chunks that have not changed still have their read checksums.
 func (f *File) KeepsSums() bool {
 	return f.sums != f.DataVersion && f.changes.Reaches(f.DataVersion) && f.changes.Base() == f.sums
 }
@@ -36,7 +37,14 @@ func (f *File) KeepsSums() bool {
 func (f *File) NeedsDecision() bool {
 	isUnchanged := f.damage.Version >= f.DataVersion
 	hasKnownChanges := f.KeepsSums() && f.sums <= f.damage.Version
-	return f.Differs() && (f.damage.NeedsDecision || !isUnchanged && !hasKnownChanges)
+	return f.Differs() && (f.damage.NeedsDecision || !isUnchanged && !hasKnownChanges || !f.hasCopyToHeal())
+}
+
+// hasCopyToHeal reports whether a copy may have a part of the present data.
+func (f *File) hasCopyToHeal() bool {
+	return slices.ContainsFunc(f.Copies, func(c container.Copy) bool {
+		return c.Version == f.Version || f.KeepsSums() && c.Version >= f.sums
+	})
 }
 
 // stateOfCopies is [File.State] without damage of the online data that a copy can heal.
@@ -59,23 +67,18 @@ func (f *File) DamageError() error {
 
 // Healing says how the online data of a file can be compared with copies.
 type Healing struct {
-	Copies  []*container.Copy // in the order in which to try them
-	Version uint64            // the data version to name when their bytes are staged
+	Copies []*container.Copy // in the order in which to try them
 	// IsPartial says that the file has changed since these copies. They have only the bytes outside
-	// of Changed.
+	// of [Table.Lacking].
 	IsPartial bool
-	Changed   container.Map
 }
 
-// Healing prefers the copies of the present data, and otherwise takes earlier ones.
+// Healing prefers the copies of the present data, and otherwise takes the latest earlier ones.
 func (t *Table) Healing(f *File) Healing {
 	if list := t.ComparableCopies(f); len(list) > 0 || !f.KeepsSums() || f.IsAttached() {
-		return Healing{Copies: list, Version: f.DataVersion}
+		return Healing{Copies: list}
 	}
-	h := Healing{Version: f.sums, IsPartial: true}
-	for off, end := range f.changes.Runs() {
-		h.Changed = append(h.Changed, container.Range{Off: off, End: end})
-	}
+	h := Healing{IsPartial: true}
 	var versions []uint64
 	for _, c := range f.Copies {
 		if f.sums <= c.Version && c.Version <= f.DataVersion {
@@ -83,10 +86,43 @@ func (t *Table) Healing(f *File) Healing {
 		}
 	}
 	slices.Sort(versions)
-	for _, version := range slices.Compact(versions) {
+	for _, version := range slices.Backward(slices.Compact(versions)) {
 		h.Copies = append(h.Copies, t.earlierCopies(f, version)...)
 	}
 	return h
+}
+
+// Lacking returns the ranges of a file that an earlier copy cannot heal.
+func (t *Table) Lacking(f *File, c *container.Copy) (container.Map, error) {
+	gaps, err := t.gaps(f, c.Version)
+	if c.Size >= f.Size {
+		return gaps, err
+	}
+	end := c.Size &^ (container.BlockSize - 1)
+	return gaps.Within(container.Range{End: end}).Add(container.Range{Off: end, End: math.MaxInt64}, 0), err
+}
+
+// MarkUnhealable fails with [ErrUndecided] if a file that is marked as damaged has a bad chunk
+// which is newer than all of its copies. It records that.
+func (t *Table) MarkUnhealable(f *File) error {
+	h := t.Healing(f)
+	if !h.IsPartial || len(h.Copies) == 0 {
+		return nil
+	}
+	lacking, err := t.Lacking(f, h.Copies[0])
+	if err != nil {
+		return err
+	}
+	bad, err := t.volume.BadChunks(f.Ino)
+	isLacking := func(c format.BadChunk) bool {
+		return len(lacking.Within(container.Range{Off: int64(c.Offset), End: int64(c.Offset) + format.ChunkSize})) > 0
+	}
+	if !slices.ContainsFunc(bad, isLacking) {
+		return err
+	}
+	d := f.damage
+	d.NeedsDecision = true
+	return cmp.Or(t.swapDamage(f, d), ErrUndecided)
 }
 
 // earlierCopies returns the copies with a checksum that a recall would have tried when the file had
@@ -136,6 +172,9 @@ func (t *Table) MarkDiffers(f *File, differs bool) error {
 	if !differs {
 		return t.swapDamage(f, format.Damage{})
 	}
+	if err := t.confirmDamage(f); err != nil {
+		return err
+	}
 	err := t.swapDamage(f, format.Damage{Version: f.DataVersion})
 	if err == unix.ESTALE { // another task may have found the same damage
 		if now, _ := t.Nameless(f.Ino); now != nil && now.Differs() && now.DataVersion == f.DataVersion {
@@ -144,6 +183,25 @@ func (t *Table) MarkDiffers(f *File, differs bool) error {
 		}
 	}
 	return err
+}
+
+// confirmDamage deals with damage that no bad chunk shows. Without a copy, a write has replaced
+// that chunk. Otherwise the damage may lie in a gap of the checksums, so they must not vouch for
+// the file after its next change.
+func (t *Table) confirmDamage(f *File) error {
+	switch {
+	case t.hasBadChunks(f):
+		return nil
+	case !f.hasCopyToHeal():
+		return unix.ESTALE
+	case !t.CanCompareAll(f):
+		return nil
+	}
+	gaps, err := t.gaps(f, 0)
+	if len(gaps) == 0 {
+		return env.Ignore(err, unix.EINVAL) // a daemon of release 0.7 leaves no gaps
+	}
+	return t.remove(f.Ino, format.FirstSums)
 }
 
 // swapDamage fails with ESTALE if the mark is not that of f any more.

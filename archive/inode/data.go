@@ -94,10 +94,9 @@ func (t *Table) compareParts(ctx context.Context, w io.WriterAt, o *Online,
 		}
 	}
 	all := container.Tee(writers...)
-	isChecked := f.HasSums() && len(sums) > 0 || f.KeepsSums()
 	for part := range o.Ranges.Cut(readSize) {
 		b, err := read(part)
-		if errors.Is(err, unix.EIO) && isChecked {
+		if errors.Is(err, unix.EIO) && t.hasBadChunks(f) {
 			err = ErrDiffers
 		}
 		if err := cmp.Or(ctx.Err(), err); err != nil {

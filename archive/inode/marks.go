@@ -83,7 +83,7 @@ type Marks struct {
 	growth         format.Growth
 	hasStagingMark bool
 
-	sums    uint64   // the version that has read checksums
+	sums    uint64   // the version in which the archiver has first read the file with its checksums
 	leaving []string // the names of copies
 	totals  []total
 
@@ -132,7 +132,7 @@ func (f *File) takeMark(name, value string) bool {
 	case name == format.GrowthName:
 		f.growth = format.ParseGrowth(value)
 	case name == format.FirstSums:
-		f.sums = format.Sums(value).Version()
+		f.sums = format.Sums(value).Base()
 	case name == format.ChangesName:
 		f.changes = format.Changes(value)
 	case name == format.AppendsName:
@@ -356,7 +356,6 @@ func (f *File) obsoleteMarks() (names []string) {
 	if f.growth != (format.Growth{}) && f.Offline == 0 {
 		names = append(names, format.GrowthName)
 	}
-	// The checksums of an earlier version stay until the next copy replaces them.
 	if f.sums != 0 && (!f.HasData() || !f.Rule.ChecksReads()) {
 		names = append(names, format.FirstSums)
 	}

@@ -19,7 +19,12 @@ import (
 // reports whether it does. That helps a copy of the version that the file has now, or of a later
 // one.
 func (t *Table) WatchAppends(f *File) bool {
-	return t.watch(f, format.AppendsName, "the copy of a file counts as mixed if the file grows meanwhile")
+	err := t.volume.SetHidden(f.Ino, format.AppendsName, "", 0)
+	if env.Ignore(err, unix.ESTALE) != nil {
+		t.env.Rare.Warn("watch", "the copy of a file counts as mixed if the file grows meanwhile: see 'scoutfs health'",
+			"path", f.Path(), "err", err)
+	}
+	return err == nil
 }
 
 // HasMixed reports whether the finished reads of a file may have met other bytes than those of the

@@ -29,6 +29,8 @@ type Online struct {
 	File       *File
 	Ranges     container.Map
 	AnyVersion bool // the file may have changed since it was examined
+
+	getsSums bool // see [Table.getsSumsByRead]
 }
 
 // readerOf returns the call of the volume that reads a file.
@@ -45,7 +47,13 @@ func (t *Table) readAt(o *Online, off int64, b []byte) ([]byte, error) {
 	if o.AnyVersion {
 		version = 0
 	}
-	n, err := t.readerOf(o.File)(o.File.Ino, version, off, b)
+	read := t.readerOf(o.File)
+	if o.getsSums {
+		read = func(ino format.Ino, version uint64, off int64, b []byte) (int, error) {
+			return t.volume.ReadAndSum(ino, version, o.File.DataVersion, off, b)
+		}
+	}
+	n, err := read(o.File.Ino, version, off, b)
 	if err == nil && n < len(b) {
 		err = unix.ESTALE
 	}
@@ -109,6 +117,9 @@ type OnlineReader struct {
 // NewOnlineReader returns a reader for the files of a list, which the caller must close. The table
 // must not be one of [Together].
 func (t *Table) NewOnlineReader(list ...Online) *OnlineReader {
+	for i := range list {
+		list[i].getsSums = t.getsSumsByRead(list[i].File)
+	}
 	r := &OnlineReader{table: t, queue: t.destinations.DeviceStreams().NewQueue(), unread: list}
 	r.next, r.stop = iter.Pull(planReads(list))
 	r.upcoming, r.hasMore = r.next()
@@ -156,7 +167,7 @@ func (r *OnlineReader) Read(ctx context.Context, w io.WriterAt, f *File) error {
 // the file is not as it was examined, unless anyVersion is set. It fails with ErrDiffers if the
 // data lacks the checksum of a copy of its version. What w got is right only if the error is nil.
 func (t *Table) ReadOnline(ctx context.Context, w io.WriterAt, f *File, m container.Map, anyVersion bool) error {
-	o := Online{File: f, Ranges: m, AnyVersion: anyVersion}
+	o := Online{File: f, Ranges: m, AnyVersion: anyVersion, getsSums: t.getsSumsByRead(f)}
 	if whole, ok := w.(container.Buffer); ok {
 		return t.compareParts(ctx, w, &o, func(part container.Range) ([]byte, error) {
 			return t.readAt(&o, part.Off, whole[part.Off:part.End])

@@ -152,6 +152,7 @@ func (s *scanner) collect(p *scanPart, in *view.Inode) error {
 		return nil
 	}
 	if it.isOther = size > scanMetadata; !it.isOther {
+		p.xattrs = summarizeSums(&in.Inode, p.xattrs)
 		f.takeXattrs(p.xattrs)
 		if s.Detail != Brief && f.Type() == unix.S_IFLNK {
 			f.Target = container.Name(in.Target())
@@ -165,7 +166,26 @@ func (s *scanner) collect(p *scanPart, in *view.Inode) error {
 }
 
 func (s *scanner) wantsXattr(name []byte) bool {
-	return (s.Detail != Brief || !client.IsUserXattr(string(name))) && !format.IsLaterSums(name)
+	if format.IsOfSums(name) {
+		return format.IsSummarized(string(name))
+	}
+	return s.Detail != Brief || !client.IsUserXattr(string(name))
+}
+
+// summarizeSums replaces the xattrs of the read checksums by those that a mount would show.
+func summarizeSums(in *format.Inode, list []client.Xattr) []client.Xattr {
+	firstCopied := format.FirstCopied(in, func(name string) []byte {
+		if i := slices.IndexFunc(list, func(x client.Xattr) bool { return x.Name == name }); i >= 0 {
+			return list[i].Value
+		}
+		return nil
+	})
+	list = slices.DeleteFunc(list, func(x client.Xattr) bool { return format.IsOfSums(x.Name) })
+	format.EachOfSummary(firstCopied, in.DataVersion, func(name string, value []byte) bool {
+		list = append(list, client.Xattr{Name: name, Value: value})
+		return true
+	})
+	return list
 }
 
 func (s *scanner) findDirs(p *scanPart, v *view.View, it *scanned) error {

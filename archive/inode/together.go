@@ -67,7 +67,7 @@ func FetchingData[T any](t *Table, list []T, room []byte, fileOf func(T) *File,
 	}
 	ask := func(i int, x T) client.TreeEntry {
 		f := fileOf(x)
-		return client.AskData(f.Ino, f.DataVersion, f.Size, offs[i])
+		return client.AskData(f.Ino, f.DataVersion, f.Size, offs[i], t.getsSumsByRead(f))
 	}
 	Fetching(t, list, room, ask, func(t *Table, i int, x T) { fn(t, x, room[offs[i]:][:fileOf(x).Size]) })
 	return room[offs[len(list)]:]

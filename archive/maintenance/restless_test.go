@@ -6,9 +6,9 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -141,7 +141,7 @@ func TestKilledCopyOfRestlessFile(t *testing.T) {
 	}
 }
 
-func TestRefusedChecksumsAreShown(t *testing.T) {
+func TestMissingChecksumsAreShown(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		expect := func(want int64) {
 			t.Helper()
@@ -154,12 +154,9 @@ func TestRefusedChecksumsAreShown(t *testing.T) {
 		}
 		w.Write("f", Contents("f", 500_000))
 		expect(0)
-		_, _ = RunIn(w.Hooked(func(c simtest.Call, do func() error) error {
-			if c.Op == "SetHidden" && strings.HasPrefix(c.Name, format.SumsPrefix) {
-				return syscall.ESTALE
-			}
-			return do()
-		}), BackUpOnly)
+		w.Run(BackUpOnly)
+		w.RemoveXattr("f", format.FirstSums)
+		w.Run(BackUpOnly)
 		expect(1)
 		w.Run(Task("scrub"))
 		expect(0)
@@ -230,5 +227,57 @@ func TestHealthSumsFindingsUp(t *testing.T) {
 		w.Run(Task("scrub"))
 		w.ExpectFaults(slices.Concat([]string{"archive_no_agent"},
 			slices.Repeat([]string{"archive_file_healed*kept in"}, 20), []string{"archive_file_healed*25 in all"})...)
+	})
+}
+
+// What the device loses before the first copy goes into no copy, and waits for a decision.
+func TestRotInNewDataReachesNoCopy(t *testing.T) {
+	const filesPerWorld = 20
+	rng := testenv.Rand(t)
+	for range testenv.Size(200, 20) / filesPerWorld {
+		Simulate(t, func(t *testing.T, w *World) {
+			rotten := map[string][]byte{}
+			for i := range filesPerWorld {
+				name := fmt.Sprint("f", i)
+				data := Contents(name, 100+rng.IntN([]int{5000, 300_000, 1_500_000}[i%3]))
+				cut, off := rng.IntN(len(data)), rng.IntN(len(data)-32)
+				w.Write(name, data[:cut])
+				w.Append(name, data[cut:])
+				w.Sync()
+				w.Rot(name, int64(off))
+				rotten[name] = WithRotten(data[off:off+32], 0)
+			}
+			w.ExpectFailure(RunNow, "archive accept")
+			for name, part := range rotten {
+				w.ExpectState(Damaged, name)
+				if StoreHolds(w.Store1, part) || StoreHolds(w.Store2, part) {
+					t.Errorf("an object has the rot of %s", name)
+				}
+			}
+			w.Write("f0", []byte("written again"))
+			for name := range rotten {
+				if name != "f0" {
+					w.Run(accept(name))
+				}
+			}
+			w.Run(RunNow)
+			w.ExpectState(Releasable, slices.Collect(maps.Keys(rotten))...)
+		})
+	}
+}
+
+// Only a copy that is later than the last change of a chunk heals it.
+func TestRotBehindTheLastCopyIsUndecided(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		r := newRecording(w)
+		w.Run(BackUpOnly)
+		r.add(2 * format.ChunkSize)
+		w.Sync()
+		w.Rot("f", 5*format.ChunkSize)
+		w.Rot("f", 2*format.ChunkSize)
+		w.ExpectFailure(BackUpOnly, "differs")
+		w.ExpectFailure(Task("scrub"), "archive accept")
+		w.Run(accept("f"), BackUpOnly)
+		w.ExpectData("f", WithRotten(r.data, 5*format.ChunkSize))
 	})
 }

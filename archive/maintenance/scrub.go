@@ -238,6 +238,9 @@ func (m *Tasks) heal(ctx context.Context, f *inode.File, pace func(int) error, r
 	if err == nil {
 		err = m.inodes.Compare(ctx, f, pace)
 	}
+	if errors.Is(err, unix.EIO) {
+		err = cmp.Or(m.inodes.MarkUnhealable(f), err)
+	}
 	if err == nil && hasReplaced {
 		m.env.Add(r, env.Report{Objects: 1})
 	}

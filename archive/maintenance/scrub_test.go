@@ -14,6 +14,7 @@ import (
 
 	. "scoutfs/archive"
 	"scoutfs/archive/recall"
+	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testenv"
@@ -109,9 +110,11 @@ func TestScrubWithoutGoodCopy(t *testing.T) {
 
 func TestScrubLeavesOtherWritersAlone(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		w.EditPolicy("check_reads = true", "check_reads = false") // otherwise the write would wait for the scrub
+		w.EditPolicy("check_reads = true", "check_reads = false")
 		attached := w.ArchiveAndRot("attached", 9000, 100)
 		data := w.ArchiveAndRot("f", 9000, 100)
+		w.RemoveXattr("attached", format.FirstSums)
+		w.RemoveXattr("f", format.FirstSums) // otherwise the write would wait for the scrub
 		p, ino := w.Process(), w.Stat("f").Ino
 		if err := p.Env.Volume.SetHidden(w.Stat("attached").Ino, "scoutfs.hide.block", "", 0); err != nil {
 			t.Fatal(err)

@@ -28,7 +28,7 @@ import (
 //  3. The blocks are staged. The volume refuses that if they may have changed by then.
 //
 // A copy with pieces takes these steps for each piece, so that healing needs no free space. If the
-// file has changed since the copy, only the chunks that have kept their checksums are compared.
+// file has changed since the copy, only the chunks that have not are compared.
 
 const (
 	healStep = 1 << 20
@@ -70,7 +70,6 @@ func (r *Recaller) Heal(ctx context.Context, f *inode.File, pace func(int) error
 	if d.suspects, err = r.inodes.OnlineRanges(f); err != nil {
 		return false, err
 	}
-	_, d.suspects = d.suspects.Split(r.inodes.Healing(f).Changed)
 	defer r.publish(d)
 	r.recallAll(ctx, []*inode.File{f}, options{pace: pace, damage: d}, func(rc *recall) {
 		if err = rc.err; rc.outcome == changed {
@@ -125,12 +124,18 @@ func (r *round) heal(ctx context.Context, rc *recall, c *container.Copy) error {
 		if err != nil {
 			return err
 		}
-		h := r.inodes.Healing(rc.File)
 		p := &patch{
-			round: r, file: rc, version: h.Version, buf: make([]byte, min(max(rc.Size, c.Size), healStep)),
-			good: make(map[int64][]byte),
+			round: r, file: rc, version: rc.DataVersion, online: online, good: make(map[int64][]byte),
+			buf: make([]byte, min(max(rc.Size, c.Size), healStep)),
 		}
-		_, p.online = online.Split(h.Changed)
+		if r.inodes.Healing(rc.File).IsPartial {
+			lacking, err := r.inodes.Lacking(rc.File, c)
+			if err != nil {
+				return err
+			}
+			p.version = c.Version
+			_, p.online = online.Split(lacking)
+		}
 		lost := p.compare(ctx, c)
 		if lost != nil && rc.last.bad == nil {
 			return lost
@@ -160,7 +165,7 @@ func (p *patch) compare(ctx context.Context, c *container.Copy) (lost error) {
 		return err
 	}
 	for i := range table.Len() {
-		if len(p.file.damage.suspects.Within(table.Span(i))) == 0 {
+		if len(p.file.damage.suspects.Within(table.Span(i))) == 0 || len(p.online.Within(table.Span(i))) == 0 {
 			continue
 		}
 		err := p.comparePiece(ctx, c, table, i)

@@ -12,7 +12,6 @@ import (
 
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
-	"scoutfs/archive/inode"
 )
 
 // attempt is what the reading of one copy has achieved, beside its error.
@@ -37,7 +36,6 @@ type pieceRecall struct {
 	from      *destination.Fetcher
 	copy      *container.Copy
 	table     *container.Pieces
-	sums      *inode.Sums
 	hasRanges bool // the store is read ahead, see [destination.Fetcher.ReadsAhead]
 
 	inOrder int // so many pieces from the start were found good
@@ -65,7 +63,7 @@ func (r *round) stageCopy(ctx context.Context, rc *recall, c *container.Copy) er
 	r.releaser.staging.Store(rc.Ino, nil)
 	defer r.releaser.staging.Delete(rc.Ino)
 	p := &pieceRecall{Recaller: r.Recaller, options: r.options, file: rc, from: r.from, copy: c, table: table,
-		sums: inode.NewSums(rc.File), hasRanges: r.destinations.Traits(c.Destination).HasRanges}
+		hasRanges: r.destinations.Traits(c.Destination).HasRanges}
 	defer func() { rc.last.isPartial = p.inOrder < table.Len() }()
 	if r.followsWaiters {
 		return p.followWaiters(ctx)
@@ -179,9 +177,6 @@ func (p *pieceRecall) stagePiece(ctx context.Context, i, end int, room int64) er
 	if i == p.inOrder {
 		p.inOrder++
 	}
-	p.sums.SkipTo(p.table.Span(i).Off)
-	_ = ranges.Scatter(p.sums, b) // it cannot fail
-	p.storeSums(v, p.sums, p.table.Span(i).End)
 	for _, r := range ranges {
 		for ; len(wanted) > 0 && wanted[0].End <= r.End; wanted = wanted[1:] {
 			part := b[wanted[0].Off-r.Off : wanted[0].End-r.Off]

@@ -290,8 +290,7 @@ func (rc *recall) mark(t *inode.Table) {
 	}
 	if rc.damage != nil {
 		// The mark keeps the file from being released, and has an agent try again.
-		isLeft := rc.outcome != staged && len(t.Healing(&f).Copies) > 0
-		if isLeft && t.MarkDiffers(&f, true) == nil && len(f.Links) > 0 {
+		if rc.outcome != staged && t.MarkDiffers(&f, true) == nil && len(f.Links) > 0 {
 			_ = t.Settle(&f)
 		}
 		return
@@ -308,6 +307,10 @@ func (rc *recall) mark(t *inode.Table) {
 		}
 		if !t.Refresh(&f) {
 			return
+		}
+		// A chunk that was staged in parts has no checksum yet.
+		if f.Offline == 0 && (f.Online < f.Size || f.Size > smallFile) {
+			t.FillSums(context.Background(), &f, false)
 		}
 	}
 	if len(f.Links) > 0 {

@@ -9,7 +9,6 @@ import (
 
 	"scoutfs/archive/destination"
 	"scoutfs/archive/env"
-	"scoutfs/archive/inode"
 )
 
 // segmentShare is the pieces that start in one segment, and what their recall has achieved.
@@ -65,8 +64,7 @@ func (p *pieceRecall) stageSegments(ctx context.Context, size int64) (lost error
 
 func (p *pieceRecall) stageShare(ctx context.Context, s *segmentShare, pace func(int) error) {
 	own := pieceRecall{Recaller: p.Recaller, options: p.options, file: &recall{File: p.file.File},
-		from: p.from.Beside(), copy: p.copy, table: p.table, inOrder: s.first,
-		sums: inode.NewSums(p.file.File), hasRanges: p.hasRanges}
+		from: p.from.Beside(), copy: p.copy, table: p.table, inOrder: s.first, hasRanges: p.hasRanges}
 	defer own.from.Close()
 	own.from.Pace = pace
 	s.err = own.stageRange(ctx, s.first, s.end, s.end)

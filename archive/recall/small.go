@@ -53,9 +53,6 @@ func (r *Recaller) stageSmall(ctx context.Context, b *smallBatch, purpose purpos
 	env.Together(r.env.Volume, b.files, func(v env.Volume, i int, f fetched) {
 		undo, err := charge(f.File, f.Offline)
 		if err == nil {
-			sums := inode.NewSums(f.File)
-			_, _ = sums.WriteAt(f.data, 0) // it cannot fail
-			r.storeSums(v, sums, f.Size)
 			if err = v.Stage(f.Ino, f.DataVersion, 0, f.data); err != nil {
 				undo()
 			}

@@ -76,12 +76,10 @@ func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *
 		return err
 	}
 	defer buffer.drop()
-	sums := inode.NewSums(f)
-	has, err := r.inodes.Fetch(ctx, from, inode.Padded(container.Tee(sums, buffer), f.Size), f, c)
+	has, err := r.inodes.Fetch(ctx, from, inode.Padded(buffer, f.Size), f, c)
 	if err != nil {
 		return err
 	}
-	r.storeSums(v, sums, f.Size)
 	data, holes := offline.Split(inode.PaddedMap(has, f.Size))
 	if err := stageHoles(v, f, holes); err != nil {
 		return err
@@ -92,14 +90,6 @@ func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *
 		}
 	}
 	return nil
-}
-
-// storeSums must precede the staging, so that even the first read is checked. A full metadata
-// device must not stop a recall.
-func (r *Recaller) storeSums(v env.Volume, sums *inode.Sums, end int64) {
-	if err := sums.Store(v, end); err != nil {
-		r.env.Rare.Warn("sums", "reads of a recalled file are not checked until the next scrub", "err", err)
-	}
 }
 
 // staleIfStaged converts the errors for a range that is not all offline any more.

@@ -14,7 +14,7 @@ import (
 )
 
 // WitnessFile has known contents on the data device. The metadata cannot show that this device was
-// replaced or erased, and a file without a copy has no checksum that could.
+// replaced or erased, and not each file without a copy has checksums that could.
 const WitnessFile = "witness"
 
 const witnessLine = "If this file loses its text, the archiver takes the data device for lost.\n"
@@ -32,7 +32,7 @@ func (d *Dir) CheckWitness() error {
 		return env.Wrap(env.IgnoreGone(err), "read %s", d.Path(WitnessFile))
 	}
 	buf := make([]byte, container.BlockSize)
-	n, err := v.ReadOnline(st.Ino, 0, 0, buf)
+	n, err := v.ReadUnchecked(st.Ino, 0, 0, buf)
 	if errors.Is(err, unix.EIO) {
 		d.env.Rare.Warn("witness", "the archiver cannot tell whether the data device was erased: check the device, "+
 			"and remove this file to get a new one", "path", d.Path(WitnessFile), "err", err)

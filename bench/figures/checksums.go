@@ -14,18 +14,14 @@ import (
 	"scoutfs/format"
 )
 
-// checksums compares buffered reads of a file that has read checksums with those of a file that has
-// none, and the latter with those of the last release.
+// checksums compares buffered reads and writes on a volume with an archive, whose data has read
+// checksums, with those on a volume without one.
 func (f *figures) checksums(ctx context.Context) (err error) {
-	release := f.release()
-	if release == nil {
-		return nil
-	}
 	var undo cleanups
 	defer func() { err = errors.Join(err, undo.run()) }()
 	var mounts []*daemon
-	for _, program := range []*figures{f, f, release} {
-		d, err := program.loopVolume(ctx, &undo, sparseData, 0, 0)
+	for range 2 {
+		d, err := f.loopVolume(ctx, &undo, sparseData, 0, 0)
 		if err == nil {
 			err = d.mount(ctx, 0)
 		}
@@ -38,12 +34,12 @@ func (f *figures) checksums(ctx context.Context) (err error) {
 	l := f.newLoads(mounts...)
 	l.mib = f.size(512, 32)
 	f.sizes("a file of %s MiB", l.mib)
-	var sides []side
+	var reads, writes []side
 	for _, d := range mounts {
 		if _, err := l.dataFile(d.dir); err != nil {
 			return err
 		}
-		sides = append(sides, l.on(d.dir, l.coldRead))
+		reads, writes = append(reads, l.on(d.dir, l.coldRead)), append(writes, l.on(d.dir, l.bufferedWrite))
 	}
 	target := filepath.Join(filepath.Dir(mounts[0].dir), "archive")
 	err = errors.Join(os.Mkdir(target, 0o700),
@@ -52,13 +48,17 @@ func (f *figures) checksums(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if _, err := unix.Getxattr(filepath.Join(mounts[0].dir, "data"), format.FirstSums, nil); err != nil {
+	if _, err := unix.Getxattr(filepath.Join(mounts[0].dir, "data"), format.HeadName, nil); err != nil {
 		return fmt.Errorf("the file has no read checksums: %w", err)
 	}
-	s, err := f.interleave(ctx, "buffered reads", 4, sides...)
+	s, err := f.interleave(ctx, "buffered reads", 4, reads...)
+	if err != nil {
+		return err
+	}
+	f.rates("buffered reads with checksums", "reads without them", " MiB/s", 0.92, s[0], s[1])
+	s, err = f.interleave(ctx, "buffered writes", 4, writes...)
 	if err == nil {
-		f.rates("buffered reads with checksums", "reads without them", " MiB/s", 0.85, s[0], s[1])
-		f.rates("buffered reads without checksums", "the release", " MiB/s", 0.98, s[1], s[2])
+		f.rates("buffered writes with checksums", "writes without them", " MiB/s", 0.92, s[0], s[1])
 	}
 	return err
 }

@@ -95,6 +95,8 @@ const (
 	// needs the right to remove it. KeepNewer applies too.
 	UnlinkFirst
 	KeepSpecialBits // SetMode leaves the bits 07000 of an existing directory alone
+
+	Sum // with HasData, a get by number gives the file read checksums, as [format.ReadSums] does
 )
 
 // Entry is a name with its inode.

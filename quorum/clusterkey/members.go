@@ -54,6 +54,9 @@ type Member struct {
 	elected                   format.Term
 }
 
+// MayBeModule reports whether the slot was last used by a program that knows no keys.
+func (m *Member) MayBeModule() bool { return m.Rid != 0 && !m.knowsKeys }
+
 // Members returns the slots whose blocks can be read.
 func (b Blocks) Members(cfg *format.QuorumConfig) (list []Member) {
 	buf := block.AlignedBuf(format.SmallSize)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -98,4 +99,37 @@ func TestScrubOfSmallFilesReadsTheDevice(t *testing.T) {
 		A run --now .; A scrub .; cat many/* >/dev/null; touch -d 2020-01-01 -a many/8`)
 	a.Rot("many/7", 0)
 	a.Do(`says 'healed 1 file' A scrub .; test $(stat -c %X many/8) = $(date -d 2020-01-01 +%s)`)
+}
+
+// TestRotInNewDataIsNamed spoils files that each way of writing has made, before their first copy.
+func TestRotInNewDataIsNamed(t *testing.T) {
+	a := NewArchiver(NewVolume(t).Mount())
+	a.Do(`random 700000 ../want; cp ../want cp; scoutfs cp ../want tree; cp cp copied
+		tar -C .. -c want | scoutfs tar -x; mv want tar
+		dd if=../want of=direct oflag=direct bs=64k status=none
+		truncate -s 700000 sized; dd if=../want of=sized bs=8k conv=notrunc status=none`)
+	names := []string{"cp", "tree", "copied", "tar", "direct", "sized"}
+	a.Do(`sed -i 's/age = "0" }/age = "1h" }/g' $policy`)
+	a.Agent()
+	a.Do(`soon says '^agent .*process' A status`)
+	for _, name := range names {
+		a.Rot(name, 300_000)
+		a.Do(`refuses Input/output cmp ../want ` + name)
+	}
+	a.Do(`soon all damaged ` + strings.Join(names, " ") + `
+		soon refuses 'no copy can heal' scoutfs health .
+		refuses 'archive accept' A run --now .
+		cp ../want cp; rm tree copied tar direct; says 'accepted 1 file' A accept sized
+		A run --now .; all releasable cp sized`)
+}
+
+// TestHealingKeepsNewLabel has a change that leaves the checksum of its chunk as it was, since the
+// super block of ext4 ends in its own CRC-32C.
+func TestHealingKeepsNewLabel(t *testing.T) {
+	a := NewArchiver(NewVolume(t).Mount())
+	a.Do(`dd if=/dev/zero of=image bs=1M count=8 status=none
+		mkfs.ext4 -q -O metadata_csum -E nodiscard -L first image; A run --now .
+		e2label image second; A run --now .; echo changed again >>image; cp image ../want`)
+	a.Rot("image", 9000)
+	a.Do(`says 'healed 1 file' A scrub .; cmp image ../want; says '^second$' e2label image`)
 }

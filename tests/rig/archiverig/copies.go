@@ -146,14 +146,23 @@ type slowVolume struct {
 }
 
 func (v slowVolume) ReadOnline(ino format.Ino, version uint64, off int64, b []byte) (int, error) {
+	v.awaitRead(ino, version)
+	return v.Volume.ReadOnline(ino, version, off, b)
+}
+
+func (v slowVolume) ReadAndSum(ino format.Ino, version, seen uint64, off int64, b []byte) (int, error) {
+	v.awaitRead(ino, version)
+	return v.Volume.ReadAndSum(ino, version, seen, off, b)
+}
+
+func (v slowVolume) awaitRead(ino format.Ino, version uint64) {
 	if ino == v.witness {
-		return v.Volume.ReadOnline(ino, version, off, b)
+		return
 	}
 	if version != 0 {
 		v.ExclusiveReads.Add(1)
 	}
 	v.Reads.wait()
-	return v.Volume.ReadOnline(ino, version, off, b)
 }
 
 func hasData(key string) bool {

@@ -302,13 +302,29 @@ func (v mount) ReadOnline(ino format.Ino, version uint64, off int64, buf []byte)
 	return v.read(ino, buf, func(r *request, b []byte) (int, error) { return r.ReadOnline(r.c, ino, version, off, b) })
 }
 
+func (v mount) ReadAndSum(ino format.Ino, version, seen uint64, off int64, buf []byte) (int, error) {
+	return v.read(ino, buf, func(r *request, b []byte) (int, error) {
+		n, err := r.ReadOnline(r.c, ino, version, off, b)
+		if err == nil {
+			r.SumRead(r.c, ino, seen, off, b[:n])
+		}
+		return n, err
+	})
+}
+
+func (v mount) Gaps(ino format.Ino, version uint64, off int64) ([]format.Gap, error) {
+	return get(v, "Gaps", ino, "", func(r *request) ([]format.Gap, error) {
+		return r.Gaps(r.c, ino, version, uint64(off))
+	})
+}
+
 func (v mount) ReadUnchecked(ino format.Ino, version uint64, off int64, buf []byte) (int, error) {
 	return v.read(ino, buf, func(r *request, b []byte) (int, error) {
 		return r.ReadUnchecked(r.c, ino, version, off, b)
 	})
 }
 
-// read serves both kinds of reads, which are one operation of the daemon.
+// read serves all kinds of reads, which are one operation of the daemon.
 func (v mount) read(ino format.Ino, buf []byte, fill func(*request, []byte) (int, error)) (int, error) {
 	return get(v, "ReadOnline", ino, "", func(r *request) (int, error) {
 		if len(buf) == 0 || len(buf) > 4<<20 {
