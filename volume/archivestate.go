@@ -46,14 +46,18 @@ func (v *Volume) findArchive(ctx context.Context) {
 		return
 	}
 	o := v.start(&Caller{Cancel: ctx.Done()})
-	dir, err := o.resolve(format.RootIno, archiveStateName)
+	_, err := o.resolve(format.RootIno, archiveStateName)
 	o.end()
-	if err == nil {
-		_, err = v.Getxattr(&Caller{Cancel: ctx.Done()}, dir, archiveIDXattr, nil)
-	}
 	if err == nil {
 		a.exists.Store(true)
 	} else if err != syscall.ENOENT {
 		a.isLacking.Store(false)
+	}
+}
+
+// noteName follows the creation of a name on this mount.
+func (a *archivePresence) noteName(dir format.Ino, name string) {
+	if dir == format.RootIno && name == archiveStateName {
+		a.exists.Store(true)
 	}
 }

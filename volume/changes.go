@@ -3,7 +3,6 @@
 package volume
 
 import (
-	"cmp"
 	"math"
 	"sync/atomic"
 
@@ -86,7 +85,7 @@ func (o *op) loadChangeLog(s *inodeEdit, mayWait bool) error {
 		if err := o.loadMarks(s, l, mayWait); err != nil {
 			return err
 		}
-		if !hasSums && s.in.NextXattrID < markedIDs {
+		if l.sums.lacksTables {
 			known.withoutSums.add(s.ino)
 		}
 	}
@@ -105,8 +104,13 @@ func (o *op) loadMarks(s *inodeEdit, l *changeLog, mayWait bool) error {
 			return err
 		}
 	}
-	if !known.withoutAppends.has(s.ino) && !l.sums.isAttached() {
-		return cmp.Or(o.loadAppends(s, &l.appends, mayWait), l.sums.err)
+	if !known.withoutAppends.has(s.ino) {
+		if err := o.loadAppends(s, &l.appends, mayWait); err != nil {
+			return err
+		}
+	}
+	if l.appends.changes != nil && l.sums.isAttached() {
+		l.appends.changes = nil
 	}
 	return l.sums.err
 }

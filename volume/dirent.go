@@ -86,6 +86,7 @@ func (o *op) addEntry(dir, target *inodeEdit, name string) error {
 		Type: format.DirentType(target.in.Mode),
 	}
 	dir.in.NextReaddirPos++
+	o.v.archive.noteName(dir.ino, name)
 	val := format.AppendDirent(o.val[:0], d, name)
 	key := format.KeyDirent(dir.ino, d.Hash, d.Pos)
 	if err := o.tx.Create(dir.lk, &key, val); err != nil {

@@ -347,3 +347,28 @@ func TestCrashOfModuleIsDoubt(t *testing.T) {
 		w.check()
 	})
 }
+
+func TestMountsLearnOfArchive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, count := newWorld(t, 2), 0
+		a, b := w.quietMount(), w.quietMount()
+		expect := func(when string, m *mount, want bool) {
+			count++
+			f := &versionFile{t: t, w: w, m: m, ino: m.create(t, fmt.Sprint(count), pattern(5000, 1)).Ino}
+			if f.noticesRot(0) != want {
+				t.Errorf("%s: new data has checksums: %t", when, !want)
+			}
+		}
+		expect("without an archive", a, false)
+		must[volume.Attr](t)(a.v().Mkdir(root, rootIno, ".scoutfs-archive", 0o700))
+		expect("on the mount that has made it", a, true)
+		time.Sleep(61 * time.Second)
+		expect("on another mount", b, true)
+		b.close()
+		b = w.quietMount()
+		expect("on a new mount", b, true)
+		b.close()
+		a.close()
+		w.check()
+	})
+}

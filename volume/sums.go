@@ -48,8 +48,9 @@ type sumsState struct {
 
 	isHeadChanged, isOpenChanged, isTableChanged, isHistoryChanged bool
 
-	isAdopted bool // release 0.7 or an earlier one has stored them, without a stamp
-	hasLoss   bool // a chunk has lost its checksum
+	isAdopted   bool // release 0.7 or an earlier one has stored them, without a stamp
+	lacksTables bool // there is nothing to adopt
+	hasLoss     bool // a chunk has lost its checksum
 }
 
 // bornBase is set in the base of new tables, so that it is not a data version as in adopted ones.
@@ -139,7 +140,7 @@ func (f *fileSums) adopt() {
 	if !f.head.Reaches(version) {
 		first := format.Sums(f.find(format.FirstSums, f.tableRoom[:]))
 		if version == 0 || first.Base() != version {
-			f.head = nil
+			f.head, f.lacksTables = nil, true
 			return
 		}
 		f.head = format.AppendChanges(f.headRoom[:0], version)

@@ -316,8 +316,6 @@ func (o *op) storeXattr(s *inodeEdit, x *xattrChange) (noop bool, err error) {
 		o.v.versions.withoutDamage.remove(s.ino)
 	case capabilities:
 		o.v.versions.withoutCapabilities.remove(s.ino)
-	case archiveIDXattr:
-		o.v.archive.exists.Store(true)
 	}
 	id := old.id
 	if !exists {
