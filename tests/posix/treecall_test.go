@@ -226,7 +226,7 @@ func TestTreeCallsByNumber(t *testing.T) {
 		m.Fetching(asks[:5], nil, compare)
 		for _, version := range []uint64{1, 2} {
 			for i := range 3 {
-				asks[i] = client.AskData(inos[i], version, 7, 4096*int64(i))
+				asks[i] = client.AskData(inos[i], version, 7, 4096*int64(i), false)
 			}
 			m.Fetching(asks[:3], make([]byte, 3*4096), func(m *client.Fetched, i int) {
 				b := make([]byte, 10)
