@@ -130,7 +130,6 @@ func TestChangesKeepOtherChecksums(t *testing.T) {
 		for name, c := range partChanges {
 			f := newFile()
 			f.rot(int64(c.first*chunk + blockSize))
-			_, _ = f.readAt(int64(c.first*chunk), 1) // a move would carry the checksum of unknown damage
 			wantErr(t, name+" in a bad chunk", c.do(f), syscall.EIO)
 			f.rot(int64(c.first*chunk + blockSize))
 			ok(t, c.do(f))

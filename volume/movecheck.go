@@ -5,7 +5,7 @@ package volume
 import "scoutfs/format"
 
 // A move carries the read checksums of the chunks that stay whole. It first compares the other
-// chunks with theirs, since they lose them.
+// chunks with theirs, since they lose them. It compares all chunks if a copy may still heal them.
 
 // lockChecked locks both files of a move, once their ranges have been compared with their
 // checksums. Other mounts may have the locks in between.
@@ -23,13 +23,11 @@ func (o *op) lockChecked(m *moving) error {
 			if m.Stage || m.checked[0] == toTheEnd && m.checked[1] == toTheEnd {
 				return nil
 			}
-			if m.isAligned() {
-				m.checked[0] = toTheEnd
-			} else if err := o.checkMoved(m.from, m.FromOff, m.Len, &m.checked[0]); err != nil {
+			if err := o.checkMoved(m.from, m.FromOff, m.Len, &m.checked[0], m.isAligned()); err != nil {
 				return err
 			}
 			// The data of To that faces a hole of From stays, but loses its checksums too.
-			if err := o.checkMoved(m.to, m.ToOff, m.Len, &m.checked[1]); err != nil {
+			if err := o.checkMoved(m.to, m.ToOff, m.Len, &m.checked[1], false); err != nil {
 				return err
 			}
 		}
@@ -41,22 +39,22 @@ func (o *op) lockChecked(m *moving) error {
 }
 
 // checkMoved compares the next blocks of n bytes at off. *next is the first block that is not
-// compared yet, or toTheEnd.
-func (o *op) checkMoved(s *inodeEdit, off, n uint64, next *uint64) error {
+// compared yet, or toTheEnd. With isCarried, a file that has no copy needs no comparison.
+func (o *op) checkMoved(s *inodeEdit, off, n uint64, next *uint64, isCarried bool) error {
 	st := &o.v.stripes[stripeOf(s.ino)]
 	st.RLock()
 	defer st.RUnlock()
 	if err := o.readInode(s.lk, s.ino, &s.in); err != nil {
 		return err
 	}
-	hasSums := o.sums.load(o, s, true)
+	isNeeded := o.sums.load(o, s, true) && (!isCarried || o.sums.firstCopied() != 0)
 	if err := o.sums.takeError(); err != nil {
 		return err
 	}
 	first, end, _ := blockRange(off, n)
 	first = max(first, *next)
 	end = min(end, blocksOf(s.in.Size))
-	if !hasSums || s.in.OfflineBlocks > 0 || first >= end {
+	if !isNeeded || s.in.OfflineBlocks > 0 || first >= end {
 		*next = toTheEnd
 		return nil
 	}

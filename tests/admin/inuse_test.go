@@ -17,6 +17,7 @@ import (
 
 	"scoutfs/host/mountpoint"
 	. "scoutfs/tests/harness"
+	"scoutfs/tests/rig/testenv"
 )
 
 // A process in another mount namespace keeps a volume mounted after its unmount here. umount
@@ -109,7 +110,14 @@ func TestUmountNamesUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = user.Process.Kill(); _ = user.Wait() }()
-	Refused(t, []string{fmt.Sprintf("in use by sleep (pid %d)", user.Process.Pid)}, "umount", "--run-dir="+v.Run, v.Mnt)
+	// The command gives its search two seconds, which may be too little on an overloaded host.
+	testenv.Await(t, "umount names the program", func() bool {
+		out, err := v.Scoutfs("umount", "--run-dir="+v.Run, v.Mnt)
+		if err == nil {
+			t.Fatal("a volume in use was unmounted")
+		}
+		return strings.Contains(out, fmt.Sprintf("in use by sleep (pid %d)", user.Process.Pid))
+	})
 }
 
 // The only member is unmounted before its client. umount -a then ends both, and their status trees.
