@@ -150,7 +150,7 @@ func (g *agent) start(ctx context.Context) {
 		return sparingly(ctx, func(ctx context.Context) (bool, error) { return false, g.Tasks.HealMarked(ctx) })
 	})
 	g.loop(ctx, "healing what reads have found", healPoll, func() error { return g.Recaller.HealFound(ctx) })
-	g.loop(ctx, "pruning the audit log", time.Hour, g.log.Prune)
+	g.loop(ctx, "pruning the audit log", time.Hour, func() error { return g.log.Prune(ctx) })
 	for _, name := range maintenance.Names {
 		g.lead(ctx, name, taskPoll, func() error { return g.Tasks.RunIfDue(ctx, name) })
 	}
@@ -218,8 +218,8 @@ func (a *Archive) RunOnce(ctx context.Context, anyAge bool) (r Report, _ error) 
 				return err
 			}
 		}
-		if err := a.log.Prune(); err != nil {
-			a.Env.Log.Warn("cannot remove the old files of the audit log", "err", err)
+		if err := a.log.Prune(ctx); err != nil {
+			a.Env.Log.Warn("cannot join or remove the old files of the audit log", "err", err)
 		}
 		if err := a.Dir.RestorePolicyFile(ctx); err != nil {
 			a.Env.Log.Warn("cannot write the policy file again: the last good policy stays in force", "err", err)

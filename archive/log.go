@@ -57,6 +57,16 @@ func (a *Archive) Log(ctx context.Context, q LogQuery, fn func(*Event) error) (l
 	})
 }
 
+// LogCut returns the time up to which the size limit has removed events from the period of a query,
+// or the zero time. Call it after the query, during which an agent may have removed some.
+func (a *Archive) LogCut(q LogQuery) (time.Time, error) {
+	cut, err := a.log.Cut()
+	if cut.Before(q.Since) {
+		return time.Time{}, err
+	}
+	return cut, err
+}
+
 func (q *LogQuery) selects(e *Event) bool {
 	hasKind := len(q.Kinds) == 0 || slices.Contains(q.Kinds, e.Kind)
 	hasUser := q.User == nil || e.Account() != nil && *e.Account() == *q.User

@@ -188,8 +188,7 @@ func TestLogIsBounded(t *testing.T) {
 			w.Run(Stage("a"), Release("a"))
 		}
 		w.Run(RunOnce)
-		const smallFiles = 16 // each counts for 64 KiB
-		if names := w.List(logDir); len(names) != smallFiles {
+		if names := w.List(logDir); len(names) > 2 {
 			t.Errorf("the log has %d files", len(names))
 		}
 		if mode := w.Stat(logDir).Mode & 0o777; mode != 0o700 {

@@ -24,7 +24,7 @@ const clockSlack = time.Minute
 // contents returns the whole lines of a file. Its writer may be in the middle of a further one.
 func (l *Log) contents(dir format.Ino, f file) ([]byte, error) {
 	b, err := l.env.Volume.ReadFile(dir, f.name, 2*maxFile)
-	return b[:bytes.LastIndexByte(b, '\n')+1], env.Wrap(env.IgnoreGone(err), "read %s", l.dir.Path(Dir, f.name))
+	return b[:bytes.LastIndexByte(b, '\n')+1], env.Wrap(err, "read %s", l.dir.Path(Dir, f.name))
 }
 
 func decode(line []byte) (e activity.Event, ok bool) {
@@ -61,60 +61,102 @@ func (c *cursor) advance(lost *int64) bool {
 // zero time is no bound. It returns how many lines are known to be lost. Only the files whose times
 // overlap are in memory together.
 func (l *Log) Read(ctx context.Context, since, until time.Time, fn func(*activity.Event) error) (lost int64, _ error) {
-	dir, unread, err := l.files()
-	if err != nil {
+	r := &reader{
+		Log: l, since: since, until: until, listed: make(map[string]bool), opened: make(map[string]bool),
+	}
+	if err := r.list(); err != nil {
 		return 0, err
 	}
-	isLate := func(t time.Time) bool { return !until.IsZero() && !t.Before(until) }
-	unread = slices.DeleteFunc(unread, func(f file) bool {
-		return f.changed.Add(clockSlack).Before(since) || isLate(env.TimeOf(f.name).Add(-clockSlack))
-	})
-	var open []*cursor
-	for ctx.Err() == nil && len(open)+len(unread) > 0 {
+	for ctx.Err() == nil && len(r.open)+len(r.unread) > 0 {
 		var first *cursor
-		if len(open) > 0 {
-			first = slices.MinFunc(open, func(x, y *cursor) int { return x.event.Time.Compare(y.event.Time) })
+		if len(r.open) > 0 {
+			first = slices.MinFunc(r.open, func(x, y *cursor) int { return x.event.Time.Compare(y.event.Time) })
 		}
-		if len(unread) > 0 && (first == nil || !env.TimeOf(unread[0].name).After(first.event.Time)) {
-			c, err := l.open(dir, unread[0], &lost)
-			if err != nil {
-				return lost, err
+		if len(r.unread) > 0 && (first == nil || !env.TimeOf(r.unread[0].name).After(first.event.Time)) {
+			if err := r.openNext(); err != nil {
+				return r.lost, err
 			}
-			if c != nil {
-				open = append(open, c)
-			}
-			unread = unread[1:]
 			continue
 		}
 		switch e := first.event; {
-		case e.Time.Before(since) || isLate(e.Time):
+		case e.Time.Before(since) || r.isLate(e.Time):
 		case e.Kind == activity.Lost:
-			lost += e.Files
+			r.lost += e.Files
 		default:
 			if err := fn(&e); err != nil {
-				return lost, err
+				return r.lost, err
 			}
 		}
-		if !first.advance(&lost) {
-			open = slices.DeleteFunc(open, func(c *cursor) bool { return c == first })
+		if !first.advance(&r.lost) {
+			r.open = slices.DeleteFunc(r.open, func(c *cursor) bool { return c == first })
 		}
 	}
-	return lost, ctx.Err()
+	return r.lost, ctx.Err()
 }
 
-// open returns nil for a file without events.
-func (l *Log) open(dir format.Ino, f file, lost *int64) (*cursor, error) {
+// reader is one call of [Log.Read].
+type reader struct {
+	*Log
+	since, until time.Time
+
+	logDir format.Ino
+	listed map[string]bool // the names that the directory has had
+	opened map[string]bool // the files and parts whose events are taken
+	unread []file          // by name, and a part before the file from which it was made
+	open   []*cursor
+	lost   int64
+}
+
+func (r *reader) isLate(t time.Time) bool { return !r.until.IsZero() && !t.Before(r.until) }
+
+// list adds the files that are new in the directory.
+func (r *reader) list() error {
+	dir, list, err := r.files(r.listed)
+	r.logDir = dir
+	r.add(list)
+	return err
+}
+
+// add queues the files that can have events of the period.
+func (r *reader) add(list []file) {
+	list = slices.DeleteFunc(list, func(f file) bool {
+		begin, end := env.TimeOf(f.name), f.changed
+		if strings.Contains(f.name, lostMark) {
+			end = begin
+		}
+		return !end.IsZero() && end.Add(clockSlack).Before(r.since) || r.isLate(begin.Add(-clockSlack))
+	})
+	r.unread = append(list, r.unread...)
+	slices.SortStableFunc(r.unread, compareNames)
+}
+
+// openNext takes the first of the unread files.
+func (r *reader) openNext() (err error) {
+	f := r.unread[0]
+	r.unread[0] = file{} // frees the lines
+	r.unread = r.unread[1:]
+	if r.opened[f.name] {
+		return nil
+	}
 	if _, count, isCount := strings.Cut(f.name, lostMark); isCount {
 		n, _ := strconv.ParseInt(count, 10, 64)
-		*lost += n
-		return nil, nil
+		r.lost += n
+	} else if f.ino != 0 {
+		switch f.lines, err = r.contents(r.logDir, f); {
+		case env.IsGone(err): // it may be a part of a new joined file
+			return r.list()
+		case err != nil:
+			return err
+		case isJoined(f.name):
+			r.add(partsOf(f.name, f.lines))
+			return nil
+		}
 	}
-	b, err := l.contents(dir, f)
-	c := &cursor{rest: b}
-	if !c.advance(lost) {
-		return nil, err
+	r.opened[f.name] = true
+	if c := (&cursor{rest: f.lines}); c.advance(&r.lost) {
+		r.open = append(r.open, c)
 	}
-	return c, err
+	return nil
 }
 
 // ErasePaths takes the paths of deleted files out of the log, and blanks damaged lines. Each line
@@ -123,24 +165,38 @@ func (l *Log) ErasePaths(ctx context.Context) error {
 	if err := l.Flush(); err != nil {
 		return err
 	}
-	dir, list, err := l.files()
+	known := make(map[string]bool)
+	dir, list, err := l.files(known)
+	for err == nil {
+		for _, f := range list {
+			if err := env.IgnoreGone(l.erasePathsOf(ctx, dir, f)); err != nil {
+				return env.Wrap(err, "erase the paths in %s", l.dir.Path(Dir, f.name))
+			}
+		}
+		// A join may have read the paths before. It either loses its draft, or has made a new file.
+		if _, err := l.removeDrafts(0); err != nil {
+			return err
+		}
+		dir, list, err = l.files(known)
+		if list = slices.DeleteFunc(list, func(f file) bool { return !isJoined(f.name) }); len(list) == 0 {
+			break
+		}
+	}
+	return err
+}
+
+func (l *Log) erasePathsOf(ctx context.Context, dir format.Ino, f file) error {
+	b, err := l.contents(dir, f)
 	if err != nil {
 		return err
 	}
-	for _, f := range list {
-		b, err := l.contents(dir, f)
-		if err != nil {
-			return err
-		}
-		hasChanged, err := l.erasePathsIn(ctx, b)
-		if err == nil && hasChanged {
-			err = env.IgnoreGone(l.env.Volume.WriteAt(f.ino, b, 0))
-		}
-		if err != nil {
-			return env.Wrap(err, "erase the paths in %s", l.dir.Path(Dir, f.name))
-		}
+	if hasChanged, err := l.erasePathsIn(ctx, b); err != nil || !hasChanged {
+		return err
 	}
-	return nil
+	if err := l.env.Volume.WriteAt(f.ino, b, 0); err != nil || !f.isClosed {
+		return err
+	}
+	return l.setChanged(f.ino, f.changed)
 }
 
 func (l *Log) erasePathsIn(ctx context.Context, b []byte) (hasChanged bool, _ error) {

@@ -3,6 +3,7 @@
 // Package auditlog keeps the events of all archivers of a volume as files of JSON lines in the
 // state directory. Each process appends to a file of its own, so no writer waits for another one.
 // The name of a file begins with a time that is not later than that of its first line.
+// Small files are joined later, as join.go describes.
 package auditlog
 
 import (
@@ -10,6 +11,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -17,6 +19,7 @@ import (
 	"scoutfs/archive/activity"
 	"scoutfs/archive/env"
 	"scoutfs/archive/state"
+	"scoutfs/client"
 	"scoutfs/format"
 )
 
@@ -31,8 +34,8 @@ const (
 	// A file ends after so many bytes, or after a day. The log loses whole files, the oldest first.
 	maxFile  = 8 << 20
 	fileTime = 24 * time.Hour
-	// fileCost is how many bytes a small file counts for, which bounds the number of files.
-	fileCost = 64 << 10
+	// closedMode is the mode of a file to which its writer adds nothing more.
+	closedMode = 0o400
 	// deviceShare says that the log takes at most a hundredth of the data device.
 	deviceShare = 100
 	// spareSpace is how many free bytes the log leaves to recalls. Its writes then need not wait
@@ -73,15 +76,24 @@ func (l *Log) Close() {
 	if err == nil {
 		err = l.Flush() // the count of lost events
 	}
+	defer l.writing.Acquire()()
+	l.closeFile()
 	if err == nil {
 		return
 	}
-	defer l.writing.Acquire()()
 	lines, _ := l.env.Events.Pending()
 	l.env.Events.Discard(len(lines))
 	lost := int64(bytes.Count(lines, []byte("\n"))) + l.env.Events.TakeLost()
 	l.env.Log.Warn("the audit log lacks the last events of this process", "lines", lost, "err", err)
 	_, _ = l.create(fmt.Sprint(l.env.NewID(), lostMark, lost)) // the warning is all that is left then
+}
+
+// closeFile allows other processes to join the present file. The caller holds l.writing.
+func (l *Log) closeFile() {
+	if l.file != 0 {
+		_ = l.env.Volume.Chmod(l.file, closedMode) // otherwise it counts as closed after a day
+		l.file = 0
+	}
 }
 
 func (l *Log) writePending() error {
@@ -100,7 +112,7 @@ func (l *Log) writePending() error {
 	if space.Total-space.Used < spareSpace+int64(len(lines)) {
 		return unix.ENOSPC
 	}
-	fileLimit := min(maxFile, l.limit(space.Total)/8)
+	fileLimit := l.fileLimit(space.Total)
 	for len(lines) > 0 {
 		if err := l.rotate(since, fileLimit); err != nil {
 			return err
@@ -125,8 +137,11 @@ func (l *Log) writePending() error {
 // limit returns the bytes of the whole log.
 func (l *Log) limit(device int64) int64 {
 	_, size := l.dir.Policy().LogLimits()
-	return max(min(size, device/deviceShare), 8*fileCost)
+	return max(min(size, device/deviceShare), 8*smallFile)
 }
+
+// fileLimit returns the bytes after which a file ends.
+func (l *Log) fileLimit(device int64) int64 { return min(maxFile, l.limit(device)/8) }
 
 // rotate begins a new file if there is none, or if the present one is full or old.
 func (l *Log) rotate(since time.Time, fileLimit int64) (err error) {
@@ -134,7 +149,8 @@ func (l *Log) rotate(since time.Time, fileLimit int64) (err error) {
 		return nil
 	}
 	if l.file != 0 {
-		if err := l.Prune(); err != nil {
+		l.closeFile()
+		if err := l.trim(); err != nil {
 			return err
 		}
 	}
@@ -158,49 +174,61 @@ func (l *Log) create(name string) (format.Ino, error) {
 	return l.env.Volume.Mknod(dir, name, unix.S_IFREG|0o600, 0)
 }
 
-// file is a file of the log.
+// file is a file of the log, or a part of a joined file.
 type file struct {
-	name    string
-	ino     format.Ino
-	size    int64
-	changed time.Time
+	name     string
+	ino      format.Ino // 0 for a part
+	size     int64
+	changed  time.Time
+	isClosed bool   // no process appends to it any more
+	lines    []byte // the contents of a part
 }
 
-// files returns the files by the order of their names.
-func (l *Log) files() (dir format.Ino, list []file, _ error) {
-	dir, entries, err := l.dir.List(Dir)
-	for _, e := range entries {
-		st, statErr := l.env.Volume.Stat(e.Ino)
-		err = env.First(err, env.IgnoreGone(statErr))
-		if statErr == nil && st.Type() == unix.S_IFREG && !env.TimeOf(e.Name).IsZero() {
-			list = append(list, file{e.Name, e.Ino, int64(st.Size), st.Modified()})
+func compareNames(x, y file) int { return cmp.Compare(x.name, y.name) }
+
+// files returns the files by the order of their names. It leaves out the names in known, which may
+// be nil, and adds the others to it.
+func (l *Log) files(known map[string]bool) (dir format.Ino, list []file, _ error) {
+	if known == nil {
+		known = make(map[string]bool)
+	}
+	// A file that vanishes may have gone into a joined file, which only the next listing has.
+	for hasVanished := true; hasVanished; {
+		hasVanished = false
+		ino, entries, err := l.dir.List(Dir)
+		if err != nil {
+			return 0, nil, err
+		}
+		dir = ino
+		for _, e := range entries {
+			if known[e.Name] || env.TimeOf(e.Name).IsZero() {
+				continue
+			}
+			known[e.Name] = true
+			switch st, err := l.env.Volume.Stat(e.Ino); {
+			case env.IsGone(err):
+				hasVanished = true
+			case err != nil:
+				return 0, nil, env.Wrap(err, "read %s", l.dir.Path(Dir, e.Name))
+			case st.Type() == unix.S_IFREG:
+				f := file{name: e.Name, ino: e.Ino, size: int64(st.Size), changed: st.Modified()}
+				// A killed writer sets no mode, and neither does one of release 0.7.
+				f.isClosed = st.Mode&0o777 == closedMode || strings.Contains(f.name, lostMark) ||
+					l.env.Since(f.changed) > fileTime+time.Hour
+				list = append(list, f)
+			}
 		}
 	}
-	slices.SortFunc(list, func(x, y file) int { return cmp.Compare(x.name, y.name) })
-	return dir, list, err
+	slices.SortFunc(list, compareNames)
+	return dir, list, nil
 }
 
-// Prune removes the files that the policy's limits of age and size no longer allow.
-func (l *Log) Prune() error {
-	dir, list, err := l.files()
-	if len(list) == 0 || err != nil {
-		return err
-	}
-	space, err := l.env.Volume.Space()
-	if err != nil {
-		return err
-	}
-	keep, _ := l.dir.Policy().LogLimits()
-	room := l.limit(space.Total)
-	slices.SortStableFunc(list, func(x, y file) int { return x.changed.Compare(y.changed) })
-	for _, f := range slices.Backward(list) {
-		room -= max(f.size, fileCost)
-		if room >= 0 && keep > 0 && l.env.Since(f.changed) < keep {
-			continue
-		}
-		if err := env.IgnoreGone(l.env.Volume.Remove(dir, f.name)); err != nil {
-			return env.Wrap(err, "remove %s", l.dir.Path(Dir, f.name))
-		}
-	}
-	return nil
+func (l *Log) remove(dir format.Ino, name string) error {
+	return env.Wrap(env.IgnoreGone(l.env.Volume.Remove(dir, name)), "remove %s", l.dir.Path(Dir, name))
+}
+
+// setChanged sets the time from which the age of a file counts.
+func (l *Log) setChanged(ino format.Ino, t time.Time) error {
+	at := client.Time{t.Unix(), int64(t.Nanosecond())}
+	return l.env.Volume.SetTimes(ino, at, at)
 }

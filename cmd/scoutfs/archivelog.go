@@ -122,6 +122,14 @@ func (a *archiveCall) printLog(q archive.LogQuery, by []string) (err error) {
 		fmt.Fprintf(a.c.ErrOrStderr(), "warning: the log lacks %s of this time, which were damaged or could not be "+
 			"written\n", plural(lost, "line"))
 	}
+	if err != nil {
+		return err
+	}
+	cut, err := a.LogCut(q)
+	if !cut.IsZero() {
+		fmt.Fprintf(a.c.ErrOrStderr(), "warning: the size limit has removed events up to %s from the log: see "+
+			"size under [log] in the policy\n", cut.Local().Format(time.DateTime))
+	}
 	return err
 }
 
