@@ -16,6 +16,12 @@ func TestMoment(t *testing.T) {
 		"Yesterday":                     "2026-02-28T11:00:00Z",
 		"yesterday 14:30":               "2026-02-28T13:30:00Z",
 		"2h ago":                        "2026-03-01T09:00:00Z",
+		"Today":                         "2026-02-28T23:00:00Z",
+		"sunday":                        "2026-02-28T23:00:00Z",
+		"tuesday":                       "2026-02-23T23:00:00Z",
+		"2026-02":                       "2026-01-31T23:00:00Z",
+		"9:00":                          "2026-03-01T08:00:00Z",
+		"1 month ago":                   "2026-02-01T11:00:00Z",
 		"1d":                            "2026-02-28T11:00:00Z",
 		"09:30":                         "2026-03-01T08:30:00Z",
 		"2026-02-03":                    "2026-02-02T23:00:00Z",
@@ -32,10 +38,32 @@ func TestMoment(t *testing.T) {
 		}
 	}
 	for _, text := range []string{
-		"", "0", "20260203", "2026-02-30", "25:00", "0001-01-01", "-2h", "2026-02-03 04:05 CET",
+		"", "0", "2026-13", "20260203", "2026-02-30", "25:00", "0001-01-01", "-2h", "2026-02-03 04:05 CET",
 	} {
 		if got, err := ParseMoment(text, now); !errors.Is(err, syscall.EINVAL) {
 			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+}
+
+func TestEndIncludesItsDayOrMonth(t *testing.T) {
+	zone, err := time.LoadLocation("America/Santiago") // its 6 September 2026 has no midnight
+	if err != nil {
+		t.Skip(err)
+	}
+	now := time.Date(2026, 3, 31, 12, 0, 0, 0, zone)
+	for text, want := range map[string]string{
+		"2026-02-28":       "2026-03-01 00:00:00",
+		"2026-09-05":       "2026-09-06 01:00:00",
+		"2026-09-06":       "2026-09-07 00:00:00",
+		"2026-12":          "2027-01-01 00:00:00",
+		"today":            "2026-04-01 00:00:00",
+		"monday":           "2026-03-31 00:00:00",
+		"2026-02-28 00:00": "2026-02-28 00:00:00",
+		"1 month ago":      "2026-02-28 12:00:00",
+	} {
+		if got, err := ParseEnd(text, now); err != nil || got.Format(time.DateTime) != want {
+			t.Errorf("%q: %v, %v, want %s", text, got, err, want)
 		}
 	}
 }
