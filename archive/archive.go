@@ -176,6 +176,7 @@ func openWith(e *env.Env, loadPolicy func(*state.Dir) error) (*Archive, error) {
 		err = whyNoArchive(e)
 	} else {
 		err = loadPolicy(a.Dir)
+		a.log.Close() // this process may be the first to notice an edit of the policy
 	}
 	if err == nil && e.Keys != nil {
 		err = a.checkNamedKeys()
@@ -186,8 +187,11 @@ func openWith(e *env.Env, loadPolicy func(*state.Dir) error) (*Archive, error) {
 	return a, nil
 }
 
-// Close closes the mount.
-func (a *Archive) Close() { a.close() }
+// Close writes the last events to the audit log, and closes the mount.
+func (a *Archive) Close() {
+	a.log.Close()
+	a.close()
+}
 
 // PolicyFile is the path of the file that administrators edit.
 func (a *Archive) PolicyFile() string { return a.Dir.Path(state.PolicyFile) }

@@ -23,8 +23,17 @@ type Event = activity.Event
 // EventKinds are the kinds of events.
 var EventKinds = []string{
 	activity.Recall, activity.Release, activity.Heal, activity.Accept, activity.Undelete, activity.Copy,
-	activity.Verify, activity.Delete,
+	activity.Verify, activity.Delete, activity.Pause, activity.Resume, activity.Policy,
 }
+
+var (
+	// controlKinds are the kinds that move no data, and so are no part of a bill.
+	controlKinds = []string{activity.Pause, activity.Resume, activity.Policy}
+	// The events of these kinds never have the field.
+	kindsWithoutPath        = []string{activity.Copy, activity.Verify, activity.Pause, activity.Resume, activity.Policy}
+	kindsWithoutDestination = []string{activity.Release, activity.Accept, activity.Undelete, activity.Policy}
+	kindsWithoutUser        = []string{activity.Policy}
+)
 
 // LogQuery selects events. The zero value selects all.
 type LogQuery struct {
@@ -45,7 +54,17 @@ func (a *Archive) Log(ctx context.Context, q LogQuery, fn func(*Event) error) (l
 			return 0, err
 		}
 	}
+	if err := a.checkLogDestination(ctx, q.Destination); err != nil {
+		return 0, err
+	}
+	var edit Event
 	return a.log.Read(ctx, q.Since, q.Until, func(e *Event) error {
+		if e.Kind == activity.Policy {
+			if e.Policy == edit.Policy && e.Time.Sub(edit.Time) < time.Minute {
+				return nil // several hosts have noticed the edit at once
+			}
+			edit = *e
+		}
 		if !q.selects(e) || !inode.IsBelow(e.Path, top) {
 			return nil
 		}
@@ -70,29 +89,37 @@ func (a *Archive) LogCut(q LogQuery) (time.Time, error) {
 func (q *LogQuery) selects(e *Event) bool {
 	hasKind := len(q.Kinds) == 0 || slices.Contains(q.Kinds, e.Kind)
 	hasUser := q.User == nil || e.Account() != nil && *e.Account() == *q.User
-	return hasKind && hasUser && (q.Destination == "" || e.Destination == q.Destination)
+	isForAll := e.Destination == "" && (e.Kind == activity.Pause || e.Kind == activity.Resume)
+	return hasKind && hasUser && (q.Destination == "" || e.Destination == q.Destination || isForAll)
 }
 
 // LogSum is the sum of the events of one kind that agree in the fields of a grouping.
 type LogSum struct {
 	Month       string  `json:"month,omitempty"` // such as 2027-01, in local time
 	User        *uint32 `json:"user,omitempty"`  // see [Event.Account]
+	Group       *uint32 `json:"group,omitempty"` // the group of the files
+	Project     uint64  `json:"project,omitempty"`
 	Destination string  `json:"destination,omitempty"`
 	Kind        string  `json:"kind"`
 	Files       int64   `json:"files"`
 	Bytes       int64   `json:"bytes"`
 }
 
-// SumLog adds up the events of a query. by has some of month, user and destination.
+// SumLog adds up the events of a query. by has some of month, user, group, project and
+// destination. Pauses and edits of the policy are left out.
 func (a *Archive) SumLog(ctx context.Context, q LogQuery, by []string) (_ []LogSum, lost int64, _ error) {
-	type group struct {
+	type key struct {
 		month, destination, kind string
-		user                     int64 // -1 for none
+		user, group              int64 // -1 for none
+		project                  uint64
 	}
-	sums := make(map[group]*LogSum)
+	sums := make(map[key]*LogSum)
 	lost, err := a.Log(ctx, q, func(e *Event) error {
-		g := group{kind: e.Kind, user: -1}
-		var user *uint32
+		if slices.Contains(controlKinds, e.Kind) {
+			return nil
+		}
+		g := key{kind: e.Kind, user: -1, group: -1}
+		var user, group *uint32
 		if slices.Contains(by, "month") {
 			g.month = e.Time.Local().Format("2006-01")
 		}
@@ -100,19 +127,29 @@ func (a *Archive) SumLog(ctx context.Context, q LogQuery, by []string) (_ []LogS
 			user = e.Account()
 			g.user = int64(*user)
 		}
+		if slices.Contains(by, "group") && e.Group != nil {
+			group = e.Group
+			g.group = int64(*group)
+		}
+		if slices.Contains(by, "project") {
+			g.project = e.Project
+		}
 		if slices.Contains(by, "destination") {
 			g.destination = e.Destination
 		}
 		if sums[g] == nil {
-			sums[g] = &LogSum{Month: g.month, User: user, Destination: g.destination, Kind: g.kind}
+			sums[g] = &LogSum{
+				Month: g.month, User: user, Group: group, Project: g.project, Destination: g.destination, Kind: g.kind,
+			}
 		}
 		sums[g].Files += e.Files
 		sums[g].Bytes = env.SumOf(sums[g].Bytes, e.Bytes)
 		return nil
 	})
 	var list []LogSum
-	for _, g := range slices.SortedFunc(maps.Keys(sums), func(x, y group) int {
+	for _, g := range slices.SortedFunc(maps.Keys(sums), func(x, y key) int {
 		return cmp.Or(strings.Compare(x.month, y.month), cmp.Compare(x.user, y.user),
+			cmp.Compare(x.group, y.group), cmp.Compare(x.project, y.project),
 			strings.Compare(x.destination, y.destination), strings.Compare(x.kind, y.kind))
 	}) {
 		list = append(list, *sums[g])

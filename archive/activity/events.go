@@ -20,8 +20,10 @@ type Event struct {
 	Kind        string     `json:"kind"`
 	Host        string     `json:"host,omitempty"`
 	Cause       string     `json:"cause,omitempty"`
-	User        *uint32    `json:"user,omitempty"`  // the user who has asked for it
-	Owner       *uint32    `json:"owner,omitempty"` // the owner of the file
+	User        *uint32    `json:"user,omitempty"`    // the user who has asked for it
+	Owner       *uint32    `json:"owner,omitempty"`   // the owner of the file
+	Group       *uint32    `json:"group,omitempty"`   // the group of the file
+	Project     uint64     `json:"project,omitempty"` // the project of the file
 	Request     string     `json:"request,omitempty"`
 	Ino         format.Ino `json:"ino,omitempty"`
 	Path        string     `json:"path,omitempty"`        // the path that the file had then
@@ -31,6 +33,11 @@ type Event struct {
 	Files       int64      `json:"files"` // 0 for the later parts of a file's recall
 	Bytes       int64      `json:"bytes"`
 	Failed      int64      `json:"failed,omitempty"` // the copies that a verification could not confirm
+
+	Until   time.Time `json:"until,omitzero"`    // the end of a pause
+	Policy  string    `json:"policy,omitempty"`  // the SHA-256 of the policy after an edit
+	Removed []string  `json:"removed,omitempty"` // the lines that an edit has taken out of the policy
+	Added   []string  `json:"added,omitempty"`   // the lines that it has put in
 }
 
 // The kinds of events and of transfers.
@@ -43,6 +50,9 @@ const (
 	Copy     = "copy"
 	Verify   = "verify"
 	Delete   = "delete"
+	Pause    = "pause"
+	Resume   = "resume"
+	Policy   = "policy" // an edit of the policy
 	Repack   = "repack" // a transfer; its event is a Copy
 	Write    = "write"  // the transfer of an application that waits for space
 	Lost     = "lost"   // Files is the number of events that the log lacks

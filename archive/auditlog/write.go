@@ -69,8 +69,8 @@ func (l *Log) Flush() error {
 	return nil
 }
 
-// Close is the last [Log.Flush] of a command. If that fails, it counts the events as lost, in a way
-// that needs no data block.
+// Close is the last [Log.Flush] of a command, after which a further event begins a new file.
+// If it fails, it counts the events as lost, in a way that needs no data block.
 func (l *Log) Close() {
 	err := l.Flush()
 	if err == nil {

@@ -65,7 +65,10 @@ func (f *File) Weight() int { return f.weight }
 
 // Event returns a line of the audit log about the file.
 func (f *File) Event(kind string, bytes int64) activity.Event {
-	return activity.Event{Kind: kind, Owner: new(f.UID), Ino: f.Ino, Path: f.Path(), Files: 1, Bytes: bytes}
+	return activity.Event{
+		Kind: kind, Owner: new(f.UID), Group: new(f.GID), Project: f.Project, Ino: f.Ino, Path: f.Path(),
+		Files: 1, Bytes: bytes,
+	}
 }
 
 // RuleAt returns the rule that the file has at a time, if it does not change. It is that of the

@@ -91,7 +91,8 @@ func (b *builder) undeleted(e *container.Entry, at maker.Spot, ino format.Ino) {
 		cause = activity.Command(b.user.UID)
 	}
 	b.env.Record(activity.WithCause(b.Ctx, cause), activity.Event{
-		Kind: activity.Undelete, Owner: new(e.UID), Ino: ino, Path: at.Path(), Files: 1, Bytes: e.Size,
+		Kind: activity.Undelete, Owner: new(e.UID), Group: new(e.GID), Project: e.Project, Ino: ino,
+		Path: at.Path(), Files: 1, Bytes: e.Size,
 	})
 }
 

@@ -5,6 +5,7 @@ package state
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"scoutfs/archive/activity"
 	"scoutfs/archive/env"
 	"scoutfs/archive/policy"
 	"scoutfs/base/syncs"
@@ -134,9 +136,12 @@ func (d *Dir) keepPolicy(p *policy.Policy) error {
 }
 
 // isGoodPolicy reports whether p is stored as the last good policy.
-func (d *Dir) isGoodPolicy(p *policy.Policy) bool {
+func (d *Dir) isGoodPolicy(p *policy.Policy) bool { return p.Text == d.goodPolicyText() }
+
+// goodPolicyText returns "" if the last good policy cannot be read.
+func (d *Dir) goodPolicyText() string {
 	good, _ := d.env.Volume.GetXattr(d.ino, goodPolicyNote)
-	return p.Text == strings.ReplaceAll(string(good), "#0.5#", "") // release 0.7 writes that prefix
+	return strings.ReplaceAll(string(good), "#0.5#", "") // release 0.7 writes that prefix
 }
 
 // GoodPolicy returns the last policy that was valid.
@@ -169,7 +174,37 @@ func (d *Dir) setGoodPolicy(text string) error {
 			return err
 		}
 	}
-	return d.env.Volume.SetXattr(d.ino, goodPolicyNote, []byte(text))
+	old := d.goodPolicyText()
+	if err := d.env.Volume.SetXattr(d.ino, goodPolicyNote, []byte(text)); err != nil {
+		return err
+	}
+	if old != "" && old != text {
+		d.recordEdit(policy.Redacted(old), policy.Redacted(text))
+	}
+	return nil
+}
+
+// recordEdit tells the audit log that the policy has changed.
+func (d *Dir) recordEdit(old, text string) {
+	d.env.Record(context.Background(), activity.Event{
+		Kind: activity.Policy, Policy: fmt.Sprintf("%x", sha256.Sum256([]byte(text))),
+		Removed: linesOnlyIn(old, text), Added: linesOnlyIn(text, old),
+	})
+}
+
+// linesOnlyIn returns the lines that text has more often than other, without empty ones.
+func linesOnlyIn(text, other string) (lines []string) {
+	count := make(map[string]int)
+	for line := range strings.Lines(other) {
+		count[strings.TrimSpace(line)]++
+	}
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		if count[line]--; count[line] < 0 && line != "" {
+			lines = append(lines, line)
+		}
+	}
+	return lines
 }
 
 // scannedPolicyNote has the text of the policy for which all inodes were last queued.

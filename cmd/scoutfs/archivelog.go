@@ -18,11 +18,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"scoutfs/archive"
+	"scoutfs/archive/activity"
 	"scoutfs/base/text"
 	"scoutfs/host/owners"
 )
 
-var logGroupings = []string{"month", "user", "destination"}
+var logGroupings = []string{"month", "user", "group", "project", "destination"}
 
 func newArchiveLog() *cobra.Command {
 	c := &cobra.Command{
@@ -33,17 +34,25 @@ cause, the bytes, and the file or the destination. The user is the one who has a
 event, or else the owner of its file. With a PATH below the mount point, print only the
 events of the files that were at or below it.
 
-The kinds are ` + strings.Join(archive.EventKinds, ", ") + `.
+The kinds are:
+` + strings.Join(archive.EventKinds, ", ") + `.
 
-With --by, print the sums for each month, user or destination instead, or for several of them.
+With --by, print the sums for each month, user, group, project or destination instead, or for
+several of them. The group and the project are those that the file had then.
+
+A day or a month, such as 2026-03-31, today or 2026-03, is included both by --since and by
+--until. If no event can match the query, the command says why and fails.
 
 ` + timeHelp,
 		Example: `  scoutfs archive log --since yesterday --kind recall /mnt/archive/projects
-  scoutfs archive log --by month,user /mnt/archive`,
+  scoutfs archive log --since 2026-03 --until 2026-03 --by project /mnt/archive`,
 	}
 	var q archive.LogQuery
 	since := addTimeOption(c, "since", "leave out the events before `TIME`")
-	until := addTimeOption(c, "until", "leave out the events from `TIME` on")
+	c.Flags().Func("until", "leave out the events after `TIME`", func(value string) (err error) {
+		q.Until, err = text.ParseEnd(value, time.Now())
+		return err
+	})
 	user := c.Flags().String("user", "", "only the events of `USER`, a name or a number")
 	c.Flags().StringSliceVar(&q.Kinds, "kind", nil, "only the events of `KIND`, or of several with commas")
 	c.Flags().StringVar(&q.Destination, "destination", "", "only the events of the destination `NAME`")
@@ -61,7 +70,10 @@ With --by, print the sums for each month, user or destination instead, or for se
 			}
 		}
 		q.Since = *since
-		q.Until = *until
+		if !q.Until.IsZero() && !q.Since.Before(q.Until) {
+			return usagef("--since %s is not before --until %s: give the earlier time to --since",
+				q.Since.Local().Format(time.DateTime), q.Until.Local().Format(time.DateTime))
+		}
 		if paths := a.paths(); len(paths) > 0 && len(c.Flags().Args()) > 0 {
 			q.Path = paths[0]
 		}
@@ -94,7 +106,11 @@ func (a *archiveCall) printLog(q archive.LogQuery, by []string) (err error) {
 	var lost int64
 	if len(by) > 0 {
 		var sums []archive.LogSum
-		if sums, lost, err = a.SumLog(a.ctx, q, by); err == nil {
+		sums, lost, err = a.SumLog(a.ctx, q, by)
+		if len(sums) == 0 && err == nil {
+			err = a.ExplainNoEvents(a.ctx, q, true)
+		}
+		if err == nil {
 			err = printSums(out, sums, by, wantsJSON(a.c))
 		}
 	} else {
@@ -102,7 +118,9 @@ func (a *archiveCall) printLog(q archive.LogQuery, by []string) (err error) {
 		if !isTerminal(a.c.OutOrStdout()) {
 			width = math.MaxInt
 		}
+		isEmpty := true
 		lost, err = a.Log(a.ctx, q, func(e *archive.Event) error {
+			isEmpty = false
 			// The writer below checks each write for whole characters.
 			if out.Available() < 64<<10 {
 				if err := out.Flush(); err != nil {
@@ -115,6 +133,9 @@ func (a *archiveCall) printLog(q archive.LogQuery, by []string) (err error) {
 			_, err := io.WriteString(out, describeEvent(e, width))
 			return err
 		})
+		if isEmpty && err == nil {
+			err = a.ExplainNoEvents(a.ctx, q, false)
+		}
 	}
 	flushErr := out.Flush() // the events before a failure are printed too
 	err = cmp.Or(err, flushErr)
@@ -142,6 +163,13 @@ func describeEvent(e *archive.Event, width int) string {
 	case e.Path != "":
 	case e.Ino != 0:
 		subject = fmt.Sprint("inode ", e.Ino)
+	case e.Kind == activity.Policy:
+		subject = describeEdit(e)
+	case e.Kind == activity.Pause || e.Kind == activity.Resume:
+		subject = cmp.Or(e.Destination, "all destinations")
+		if !e.Until.IsZero() {
+			subject += " until " + e.Until.Local().Format(time.DateTime)
+		}
 	case e.Failed > 0:
 		subject = fmt.Sprintf("%s, %d FAILED", e.Destination, e.Failed)
 	case e.Files > 0:
@@ -153,6 +181,22 @@ func describeEvent(e *archive.Event, width int) string {
 		line += "\n"
 	}
 	return line + "  " + subject + "\n"
+}
+
+// describeEdit shows the first few lines that an edit of the policy has changed.
+func describeEdit(e *archive.Event) string {
+	const shown = 4
+	var changes []string
+	for _, line := range e.Removed {
+		changes = append(changes, "- "+text.SafeLine(line))
+	}
+	for _, line := range e.Added {
+		changes = append(changes, "+ "+text.SafeLine(line))
+	}
+	if more := len(changes) - shown; more > 0 {
+		changes = append(changes[:shown], fmt.Sprintf("%d more in --json", more))
+	}
+	return cmp.Or(strings.Join(changes, "; "), "the order or the spacing of lines")
 }
 
 func printSums(w io.Writer, sums []archive.LogSum, by []string, asJSON bool) error {
@@ -173,9 +217,17 @@ func printSums(w io.Writer, sums []archive.LogSum, by []string, asJSON bool) err
 		}
 		fmt.Fprintf(table, "%s\t%9v\t%9s\n", rest...)
 	}
-	printRow([]string{"MONTH", "USER", "DESTINATION"}, "KIND", "FILES", "BYTES")
+	printRow([]string{"MONTH", "USER", "GROUP", "PROJECT", "DESTINATION"}, "KIND", "FILES", "BYTES")
 	for _, s := range sums {
-		printRow([]string{s.Month, userName(s.User), s.Destination}, s.Kind, s.Files, base(uint64(s.Bytes)))
+		var group, project string
+		if s.Group != nil {
+			group = cmp.Or(owners.Groups.Name(*s.Group), fmt.Sprint(*s.Group))
+		}
+		if s.Project != 0 {
+			project = fmt.Sprint(s.Project)
+		}
+		printRow([]string{s.Month, userName(s.User), group, project, s.Destination}, s.Kind, s.Files,
+			base(uint64(s.Bytes)))
 	}
 	return table.Flush()
 }

@@ -37,5 +37,9 @@ func TestArchiveSight(t *testing.T) {
 		shows 'recall +47113 +access .*ocean' A log --kind recall set/ocean
 		shows 'recall +root +stage .*sea' A log --since yesterday --user root .
 		says '^47113 +recall +1 ' A log --by user .
+		says '^root +- +recall +2 ' A log --by group,project --since '1 month ago' --until today .
+		says 'pause +root .*all destinations until' A log --kind pause --destination copy1 .
+		shows 'policy .*[+] .limits.' A log --kind policy .
+		refuses 'is not before' A log --since 1h --until 2h .; refuses 'copy1, copy2' A log --destination Copy1 .
 		refuses 'as root' U scoutfs archive log .; refuses 'Permission denied' U ls .scoutfs-archive/log`)
 }
