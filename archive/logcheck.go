@@ -24,7 +24,8 @@ func (a *Archive) ExplainNoEvents(ctx context.Context, q LogQuery, isSum bool) e
 	top := "."
 	if q.Path != "" {
 		var err error
-		if top, err = a.Env.Volume.Relative(q.Path); err != nil {
+		top, err = a.Env.Volume.Relative(q.Path)
+		if err != nil {
 			return err
 		}
 	}
@@ -77,7 +78,8 @@ func (a *Archive) checkLogPath(ctx context.Context, top string) error {
 	ino := format.Ino(format.RootIno)
 	for name := range strings.SplitSeq(top, "/") {
 		st, err := a.Env.Volume.Lookup(ino, name)
-		if ino = st.Ino; err == nil {
+		if err == nil {
+			ino = st.Ino
 			continue
 		}
 		if !env.Is(err, unix.ENOENT, unix.ENOTDIR) {

@@ -178,7 +178,8 @@ func (l *Log) ErasePaths(ctx context.Context) error {
 			return err
 		}
 		dir, list, err = l.files(known)
-		if list = slices.DeleteFunc(list, func(f file) bool { return !isJoined(f.name) }); len(list) == 0 {
+		list = slices.DeleteFunc(list, func(f file) bool { return !isJoined(f.name) })
+		if len(list) == 0 {
 			break
 		}
 	}

@@ -200,7 +200,8 @@ func linesOnlyIn(text, other string) (lines []string) {
 	}
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
-		if count[line]--; count[line] < 0 && line != "" {
+		count[line]--
+		if count[line] < 0 && line != "" {
 			lines = append(lines, line)
 		}
 	}
