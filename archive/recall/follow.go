@@ -16,6 +16,9 @@ import (
 const (
 	// maxWindow is how many pieces one request fetches for an application that reads on.
 	maxWindow = 64
+	// streak is after how many pieces in a row an application streams its file. Programs that only
+	// look at a file, such as file(1) and previews, read up to two or three.
+	streak = 8
 	// linger is how long a recall waits for an application to need another piece.
 	linger     = 100 * time.Millisecond
 	openLinger = time.Second // the same while its request has more pieces
@@ -51,7 +54,7 @@ type follower struct {
 	*pieceRecall
 	stretch
 	isSlowCopy bool      // see [pieceRecall.isSlow]
-	readsOn    bool      // an application has read from piece to piece
+	isStreamed bool      // an application has read a streak of pieces
 	lastStaged time.Time // or when the recall began
 }
 
@@ -87,7 +90,7 @@ func (p *pieceRecall) followWaiters(ctx context.Context) error {
 			syncs.Sleep(ctx, lingerPoll)
 			err = ctx.Err()
 		case leaving:
-			if f.isSlowCopy || f.readsOn {
+			if f.isSlowCopy || f.isStreamed {
 				f.queueRest()
 			}
 			return nil
@@ -135,10 +138,7 @@ func (f *follower) mayReadAhead() bool {
 
 func (f *follower) serve(ctx context.Context, piece int) error {
 	f.follow(&f.stretch, piece)
-	if !f.readsOn && f.behind(piece) > 0 {
-		f.readsOn = true
-		f.sequences.readOn(f.file.File)
-	}
+	f.noteProgress(piece)
 	hasStaged, err := f.stageNext(ctx, f.storedIn(f.next, f.end))
 	if err != nil || hasStaged {
 		return err
@@ -148,6 +148,19 @@ func (f *follower) serve(ctx context.Context, piece int) error {
 	}
 	syncs.Sleep(ctx, lingerPoll) // there was only a hole, or another worker was faster
 	return ctx.Err()
+}
+
+// noteProgress looks at how far the application that waits for a piece has come. It may never wait
+// again in a short file, so there it is enough that its request has reached the end.
+func (f *follower) noteProgress(piece int) {
+	if f.isStreamed {
+		return
+	}
+	behind := f.behind(piece)
+	f.isStreamed = behind >= streak
+	if f.isStreamed || behind > 0 && piece < streak && f.end == f.table.Len() {
+		f.sequences.readThrough(f.file.File, f.isStreamed)
+	}
 }
 
 // serveAside gives the open request its turn afterwards.

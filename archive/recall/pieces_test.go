@@ -86,6 +86,28 @@ func TestReadingOnTakesFewRequests(t *testing.T) {
 	})
 }
 
+// TestLookAtEachFileBeginsNoSequence does what `file *` does.
+func TestLookAtEachFileBeginsNoSequence(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		w.Site.PieceSize = Piece
+		names := []string{"d/a", "d/b", "d/c", "d/d"}
+		for _, name := range names {
+			w.Write(name, Contents(name, 20*Piece))
+		}
+		w.Run(RunNow, Release("d"))
+		w.StartAgent()
+		for _, name := range names {
+			w.ReadAt(name, 0, 7*Piece/4)
+		}
+		time.Sleep(10 * time.Second)
+		for _, name := range names {
+			if online := w.Stat(name).Online; online != 3*Piece {
+				t.Errorf("%d pieces of %s are online, want 3", online/Piece, name)
+			}
+		}
+	})
+}
+
 func TestStageReadsAnObjectWithTwoRequests(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
 		w.Site.PieceSize = Piece
@@ -276,9 +298,9 @@ func TestPartlyOnlineFile(t *testing.T) {
 
 func TestRestIsNotStagedAfterARelease(t *testing.T) {
 	Simulate(t, func(t *testing.T, w *World) {
-		data := w.ReleaseInPieces(4)
+		data := w.ReleaseInPieces(40)
 		w.StartAgent()
-		w.ExpectRange(data, 0, Piece+10)
+		w.ExpectRange(data, 0, 16*Piece)
 		w.Await("the job", 3*time.Second, func() bool { return len(w.Status().Requests) == 1 })
 		w.Run(Release("f"))
 		awaitRecallJobs(w.Node, time.Minute)

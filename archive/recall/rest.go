@@ -12,7 +12,7 @@ import (
 	"scoutfs/format"
 )
 
-// An application that reads on probably wants the rest of its file, and the rest of a copy that is
+// An application that streams its file probably wants the rest, and the rest of a copy that is
 // slow to reach is cheaper now than later.
 
 const (

@@ -20,7 +20,7 @@ import (
 	"scoutfs/format"
 )
 
-// An application that has read on within one file, and then waits for the next released file of the
+// An application that has read through one file, and then waits for the next released file of the
 // directory, probably reads one file after the other. So the files that follow are recalled too.
 // A sequence ends at its first failure. An application that only looks at the start of each file
 // never begins one.
@@ -34,27 +34,35 @@ const (
 	maxSkipped  = 1024     // files that need no recall between two files of a sequence
 )
 
-// sequences knows the file of each directory in which an application has read on last.
+// sequences knows the file of each directory which an application has read through last.
 type sequences struct {
 	mu   sync.Mutex
-	last map[format.Ino]miss // keyed by directory; guarded by mu
+	last map[format.Ino]readFile // keyed by directory; guarded by mu
 }
 
-// readOn notes that an application reads a file from piece to piece.
-func (s *sequences) readOn(f *inode.File) {
+// readFile is a file that an application has read through.
+type readFile struct {
+	miss
+	// isStreamed says that the application has read a [streak] of this file or of one before it.
+	// Otherwise the files were so short that a look at them could have taken all of their pieces.
+	isStreamed bool
+}
+
+// readThrough notes that an application probably reads all of a file.
+func (s *sequences) readThrough(f *inode.File, isStreamed bool) {
 	if len(f.Links) == 0 {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.last == nil || len(s.last) >= maxMissed {
-		s.last = make(map[format.Ino]miss)
+		s.last = make(map[format.Ino]readFile)
 	}
-	s.last[f.Links[0].Dir] = miss{ino: f.Ino, dir: f.Links[0].Dir, size: f.Size, at: time.Now()}
+	s.last[f.Links[0].Dir] = readFile{miss{ino: f.Ino, dir: f.Links[0].Dir, size: f.Size, at: time.Now()}, isStreamed}
 }
 
-// takeBefore returns the other file of f's directory in which an application has just read on.
-func (s *sequences) takeBefore(f *inode.File) (before miss, ok bool) {
+// takeBefore returns the other file of f's directory which an application has just read through.
+func (s *sequences) takeBefore(f *inode.File) (before readFile, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, link := range f.Links {
@@ -82,6 +90,9 @@ func (r *Recaller) sequenceOf(user uint32, at destination.Place, f *inode.File) 
 	if !ok || f.Online > 0 || r.room.left(r.dir.Policy().Release.Low) < min(f.Offline, aheadBytes) {
 		return nil
 	}
+	if f.Size > maxFollower && !before.isStreamed {
+		return nil
+	}
 	var listed []client.DirEntry
 	_ = r.env.Volume.ReadDir(before.dir, func(e client.DirEntry) error { // an error only shortens the list
 		if e.Type == unix.S_IFREG {
@@ -105,7 +116,8 @@ func (r *Recaller) sequenceOf(user uint32, at destination.Place, f *inode.File) 
 			continue
 		}
 		if between, ok := r.sizeOfPresent(inos[from+1 : to]); ok {
-			r.sequences.readOn(f) // it is recalled whole, so the application need not wait in it again
+			// The file is recalled whole, so the application need not wait in it again.
+			r.sequences.readThrough(f, before.isStreamed)
 			ahead := env.SumOf(env.SumOf(before.size, f.Size), 2*between)
 			return &sequence{Recaller: r, user: user, first: at, next: inos[to+1:],
 				ahead: min(max(ahead, minAhead), aheadBytes)}

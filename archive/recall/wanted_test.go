@@ -22,8 +22,16 @@ import (
 	"scoutfs/volume"
 )
 
+// span returns the numbers from first up to, and without, end.
+func span(first, end int64) (list []int64) {
+	for i := first; i < end; i++ {
+		list = append(list, i)
+	}
+	return list
+}
+
 func TestWhoGetsTheRest(t *testing.T) {
-	const all = 16
+	const all = 32
 	cold := simtest.Condition{Cold: time.Second}
 	warm := simtest.Condition{Traits: ColdBucket.Traits}
 	serial := simtest.Condition{Traits: objects.Traits{IsSerial: true}}
@@ -34,9 +42,12 @@ func TestWhoGetsTheRest(t *testing.T) {
 		pieces []int64 // that an application reads
 		online int64
 	}{
-		"head and tail":         {low: "80", pieces: []int64{0, 14, 15}, online: 3},
-		"reads on":              {low: "80", pieces: []int64{0, 1}, online: all},
-		"reads on slowly":       {low: "80", pause: 2 * time.Second, pieces: []int64{5, 6, 7}, online: all},
+		"head and tail":         {low: "80", pieces: []int64{0, 30, 31}, online: 3},
+		"looks at the start":    {low: "80", pieces: []int64{0, 1}, online: 3},
+		"looks at both ends":    {low: "80", pieces: []int64{0, 1, 2, 29, 30, 31}, online: 6},
+		"looks further":         {low: "80", pieces: span(0, 7), online: 7},
+		"streams":               {low: "80", pieces: span(0, 16), online: all},
+		"streams slowly":        {low: "80", pause: 2 * time.Second, pieces: span(5, 14), online: all},
 		"cold":                  {store: cold, low: "80", pieces: []int64{0}, online: all},
 		"may become cold":       {store: warm, low: "80", pieces: []int64{0}, online: 1},
 		"serial":                {store: serial, low: "80", pieces: []int64{0}, online: all},
@@ -67,7 +78,7 @@ func TestWhoGetsTheRest(t *testing.T) {
 // TestRestsShareTheRoom: each agent finds room for one file below the low watermark.
 func TestRestsShareTheRoom(t *testing.T) {
 	SimulateWith(t, testvolume.Options{DataSize: 1 << 30}, func(t *testing.T, w *World) {
-		w.Site.PieceSize = 64 << 10
+		w.Site.PieceSize = 4 << 10
 		names := []string{"a", "b", "c", "d"}
 		for _, name := range names {
 			w.Write(name, Contents(name, 1<<20))

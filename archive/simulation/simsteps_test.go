@@ -108,7 +108,7 @@ func (r *simRun) recallStep() {
 		})
 	}
 	readers := r.eachWriter(func(w *simWriter) {
-		w.each(func(f *simFile) { // an application that stops in the second piece leaves a job for the rest
+		w.each(func(f *simFile) { // an application that stops in the second piece leaves a file partly online
 			_ = w.machine.host().Try(func(u simtest.User) { u.ReadAt(f.names[0], 0, r.world.Site.PieceSize+1) })
 		})
 		if w == r.writers[2] {
