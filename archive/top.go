@@ -4,6 +4,7 @@ package archive
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -92,14 +93,18 @@ func (a *Archive) queued(workers []state.WorkerNote) (rows []activity.Transfer, 
 		if a.Env.Since(j.Due) < 0 { // the worker that has postponed it shows why
 			continue
 		}
-		if _, ok := indexes[j.Group]; !ok {
-			indexes[j.Group] = len(rows)
+		key := j.Group
+		if j.User != nil { // the requests of an agent have the jobs of many users
+			key = fmt.Sprint(j.Group, ".", *j.User)
+		}
+		if _, ok := indexes[key]; !ok {
+			indexes[key] = len(rows)
 			rows = append(rows, activity.Transfer{
 				Kind: activity.Recall, Destination: j.Destination, User: recall.CauseOf(j).User, Request: j.Group,
 				Since: j.Due, WaitsFor: waitsFor,
 			})
 		}
-		rows[indexes[j.Group]].Files += j.Files
+		rows[indexes[key]].Files += j.Files
 	}
 	return rows, err
 }

@@ -454,7 +454,7 @@ func TestCallsForEachFile(t *testing.T) {
 				"map[Attrs:1 Names:2 Peek:1 ReadOnline:1 SetHidden:2 Xattrs:3 store.Open:3 store.Put:1 store.Stat:1]"},
 			{Release("."), "map[Attrs:1 Names:1 Release:1 RemoveHidden:1 SetHidden:1 Xattrs:1 store.Stat:1]"},
 			{Stage("."),
-				"map[Attrs:3 Names:2 Peek:1 RemoveHidden:1 SetHidden:2 Stage:1 Xattrs:3 store.Open:1 store.Stat:1]"},
+				"map[Attrs:3 Names:2 Peek:2 RemoveHidden:1 SetHidden:2 Stage:1 Xattrs:3 store.Open:1 store.Stat:1]"},
 		} {
 			var mu sync.Mutex
 			calls, p := map[string]int{}, w.Process()

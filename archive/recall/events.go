@@ -23,9 +23,9 @@ const accessCause = "access"
 func CauseOf(j *state.Job) activity.Cause {
 	switch j.Group {
 	case restGroup:
-		return activity.Cause{Name: "prefetch"}
+		return activity.Cause{Name: "prefetch", User: j.User}
 	case orderedGroup:
-		return activity.Cause{Name: accessCause}
+		return activity.Cause{Name: accessCause, User: j.User}
 	case state.GatewayGroup:
 		return activity.Cause{Name: "gateway"}
 	}
@@ -108,13 +108,10 @@ func (r *Recaller) report(ctx context.Context, rc *recall, isStaged bool) {
 	event := rc.Event(activity.Recall, rc.last.staged)
 	event.Destination = at.Destination
 	event.Object = at.Object
-	switch {
-	case rc.damage != nil:
+	if rc.damage != nil {
 		event.Kind = activity.Heal
 		event.Bytes = rc.damage.replaced
 		rc.damage.replaced = 0
-	case isStaged && !rc.last.isPartial && event.Bytes == 0:
-		event.Bytes = min(rc.Size, spaceFor(rc.File, rc.untried[0].Copy))
 	}
 	if event.Bytes == 0 {
 		return

@@ -91,7 +91,7 @@ func (p *pieceRecall) followWaiters(ctx context.Context) error {
 			err = ctx.Err()
 		case leaving:
 			if f.isSlowCopy || f.isStreamed {
-				f.queueRest()
+				f.queueRest(ctx)
 			}
 			return nil
 		case complete:

@@ -64,8 +64,7 @@ func (j *job) do(ctx context.Context) error {
 	ctx = activity.WithCause(ctx, CauseOf(j.Job))
 	files := j.examine(inos)
 	if j.Group == restGroup {
-		j.recallRest(ctx, files)
-		return ctx.Err()
+		return j.recallRest(ctx, files)
 	}
 	return j.recallFiles(ctx, files)
 }

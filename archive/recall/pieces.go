@@ -17,7 +17,7 @@ import (
 // attempt is what the reading of one copy has achieved, beside its error.
 type attempt struct {
 	isPartial bool          // not all of the copy was compared
-	staged    int64         // bytes, if isPartial
+	staged    int64         // the bytes that it has brought online
 	bad       container.Map // the parts of the file that the copy cannot give; nil after an error: all
 }
 
@@ -44,17 +44,17 @@ type pieceRecall struct {
 // stageCopy stages a file in pieces, or whole if the copy has no table that can be trusted.
 func (r *round) stageCopy(ctx context.Context, rc *recall, c *container.Copy) error {
 	if !r.canStagePieces(rc, c) {
-		return r.stageWhole(ctx, rc.File, c)
+		return r.stageWhole(ctx, rc, c)
 	}
 	table, err := r.from.Pieces(ctx, c)
 	if errors.Is(err, container.ErrBadPieces) {
-		return r.stageWhole(ctx, rc.File, c)
+		return r.stageWhole(ctx, rc, c)
 	}
 	if err != nil {
 		return err
 	}
 	if err := r.inodes.KeepGrowth(rc.File); err != nil { // a full metadata device must not stop a recall
-		return r.stageWhole(ctx, rc.File, c)
+		return r.stageWhole(ctx, rc, c)
 	}
 	if r.purpose == requested && !r.followsWaiters {
 		// Without this, an agent on another host would release the first pieces as unused.
@@ -99,21 +99,8 @@ func (p *pieceRecall) stageRange(ctx context.Context, first, end, until int) (lo
 	}
 }
 
-// offlineIn returns the offline ranges within a part of the file, and stops after at least limit.
-func (p *pieceRecall) offlineIn(part container.Range, limit int) (m container.Map, _ error) {
-	for part.Off < part.End && len(m) < limit {
-		list, err := p.env.Volume.Extents(p.file.Ino, part.Off)
-		if len(list) == 0 {
-			return m, err
-		}
-		for _, e := range list {
-			r := container.Range{Off: max(e.Off, part.Off), End: min(e.End, part.End)}
-			if part.Off = e.End; e.Offline && r.Off < r.End {
-				m = m.Add(r, 0)
-			}
-		}
-	}
-	return m, nil
+func (p *pieceRecall) offlineIn(part container.Range, limit int) (container.Map, error) {
+	return offlineIn(p.env.Volume, p.file.Ino, part, limit)
 }
 
 // nextOffline returns the first piece from i on that is needed, or end.
@@ -177,30 +164,16 @@ func (p *pieceRecall) stagePiece(ctx context.Context, i, end int, room int64) er
 	if i == p.inOrder {
 		p.inOrder++
 	}
-	for _, r := range ranges {
-		for ; len(wanted) > 0 && wanted[0].End <= r.End; wanted = wanted[1:] {
-			part := b[wanted[0].Off-r.Off : wanted[0].End-r.Off]
-			if err := p.stageBytes(ctx, wanted[0].Off, part, room); err != nil {
-				return err
+	need := min(room, max(spaceFor(f.File, p.copy)-f.last.staged, wanted.Bytes()))
+	return staleIfStaged(p.withRoom(ctx, p.from, p.options, need, func() error {
+		ranges, b := ranges, b
+		return p.stageOffline(f, p.table.Span(i).Off, wanted, func(part container.Range) error {
+			for ; ranges[0].End < part.End; ranges = ranges[1:] {
+				b = b[ranges[0].End-ranges[0].Off:]
 			}
-		}
-		b = b[r.End-r.Off:]
-	}
-	return nil
-}
-
-func (p *pieceRecall) stageBytes(ctx context.Context, off int64, b []byte, room int64) error {
-	f := p.file
-	n := int64(len(b))
-	need := min(room, max(spaceFor(f.File, p.copy)-f.last.staged, n))
-	err := p.withRoom(ctx, p.from, p.options, need, func() error {
-		return p.env.Volume.Stage(f.Ino, f.DataVersion, off, b)
-	})
-	if err == nil {
-		f.last.staged += n
-		p.room.take(n)
-	}
-	return staleIfStaged(err)
+			return v.Stage(f.Ino, f.DataVersion, part.Off, b[part.Off-ranges[0].Off:part.End-ranges[0].Off])
+		})
+	}))
 }
 
 // narrow leaves in rc.unreadable what the copy that was just tried cannot give either.

@@ -49,6 +49,7 @@ type Recaller struct {
 	sequences    sequences
 	fetches      *fetches
 	orders       orders
+	spots        spots
 
 	ordering env.Lock     // is held while a job of orderedGroup is queued
 	keeping  env.Lock     // is held while a healing keeps bytes

@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"scoutfs/archive/activity"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/inode"
 	"scoutfs/archive/state"
@@ -25,27 +26,49 @@ const (
 )
 
 // queueRest needs no result: without the job, the next access stages what it needs.
-func (p *pieceRecall) queueRest() {
+func (p *pieceRecall) queueRest(ctx context.Context) {
 	ino := p.file.Ino
 	if _, was := p.queued.LoadOrStore(ino, nil); was {
 		return
 	}
 	time.AfterFunc(restRepeat, func() { p.queued.Delete(ino) })
 	spec := state.JobSpec{Kind: state.RecallJob, Group: restGroup, Due: p.env.Now().Add(restDelay),
-		Destination: p.copy.Destination}
+		Destination: p.copy.Destination, User: activity.CauseOf(ctx).User}
 	_ = p.worker.Add(spec, []format.Ino{ino})
 }
 
-// recallRest does a job of restGroup.
-func (j *job) recallRest(ctx context.Context, files []*inode.File) {
+// recallRest does a job of restGroup. If an application waits for the file again, its recall would
+// read the same pieces, so the job starts anew later. Recalls from a bucket share their ranges.
+func (j *job) recallRest(ctx context.Context, files []*inode.File) error {
 	defer j.acquire()()
+	var again []format.Ino
 	for _, f := range files {
 		if f.Online == 0 { // it was released again
 			continue
 		}
-		pace := j.yielding(ctx, j.Job, j.slotsOf(BestPlace(j.inodes, f).Destination))
+		from := BestPlace(j.inodes, f).Destination
+		yield := j.yielding(ctx, j.Job, j.slotsOf(from))
+		isOvertaken := false
+		pace := func(n int) error {
+			if _, isWaitedFor := j.active.Load(f.Ino); isWaitedFor && !j.destinations.Traits(from).HasRanges {
+				isOvertaken = true
+			}
+			if isOvertaken {
+				return errGivesWay
+			}
+			return yield(n)
+		}
 		_ = j.prefetch(ctx, []*inode.File{f}, options{kind: forRest, pace: pace}, func(*recall) {})
+		if isOvertaken {
+			again = append(again, f.Ino)
+		}
 	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	spec := j.JobSpec
+	spec.Due = j.env.Now().Add(restDelay)
+	return j.worker.Renew(j.Job, spec, again)
 }
 
 // isSlow reports whether a later read of the copy may have to wait for a fetch or a tape again.

@@ -51,10 +51,20 @@ func (r *Recaller) stageSmall(ctx context.Context, b *smallBatch, purpose purpos
 	charge := r.quota.chargeMany(purpose)
 	errs := make([]error, len(b.files))
 	env.Together(r.env.Volume, b.files, func(v env.Volume, i int, f fetched) {
+		f.last = attempt{}
+		isFirst, leave := r.spots.join(spot{ino: f.Ino})
+		defer leave()
+		if now, err := v.Peek(f.Ino); err != nil || now.Offline == 0 { // another recall was faster
+			errs[i] = err
+			return
+		}
 		undo, err := charge(f.File, f.Offline)
 		if err == nil {
 			if err = v.Stage(f.Ino, f.DataVersion, 0, f.data); err != nil {
 				undo()
+			} else if isFirst(0) {
+				f.last.staged = f.Size
+				r.room.take(f.Offline)
 			}
 		}
 		errs[i] = err
@@ -69,7 +79,6 @@ func (r *Recaller) stageSmall(ctx context.Context, b *smallBatch, purpose purpos
 		f.isUnasked = purpose == unasked
 		r.report(ctx, f.recall, true)
 		f.tried(nil)
-		r.room.take(f.Offline)
 		done, files = append(done, f.recall), append(files, f.File)
 	}
 	r.inodes.Settling(files, func(t *inode.Table, i int, _ *inode.File) { done[i].mark(t) })

@@ -49,18 +49,14 @@ func spaceFor(f *inode.File, c *container.Copy) int64 {
 	return min(f.Offline, cmp.Or(destination.StoredBytes(c), f.Offline)+container.BlockSize)
 }
 
-func (r *round) stageWhole(ctx context.Context, f *inode.File, c *container.Copy) error {
-	need := spaceFor(f, c)
-	err := r.withRoom(ctx, r.from, r.options, need, func() error { return r.stageOnce(ctx, r.from, f, c) })
-	if err == nil {
-		r.room.take(need)
-	}
-	return err
+func (r *round) stageWhole(ctx context.Context, rc *recall, c *container.Copy) error {
+	need := spaceFor(rc.File, c)
+	return r.withRoom(ctx, r.from, r.options, need, func() error { return r.stageOnce(ctx, r.from, rc, c) })
 }
 
 // stageOnce lets programs see no byte before the checksum of all was compared. Holes stay holes.
-func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *inode.File, c *container.Copy) error {
-	v := r.env.Volume
+func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, rc *recall, c *container.Copy) error {
+	v, f := r.env.Volume, rc.File
 	var offline container.Map
 	err := r.inodes.EachExtent(f, func(e client.Extent) error {
 		if e.Offline {
@@ -84,12 +80,7 @@ func (r *Recaller) stageOnce(ctx context.Context, from *destination.Fetcher, f *
 	if err := stageHoles(v, f, holes); err != nil {
 		return err
 	}
-	for _, part := range data {
-		if err := buffer.stage(part); err != nil {
-			return staleIfStaged(err)
-		}
-	}
-	return nil
+	return staleIfStaged(r.stageOffline(rc, 0, data, buffer.stage))
 }
 
 // staleIfStaged converts the errors for a range that is not all offline any more.

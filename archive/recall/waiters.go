@@ -89,7 +89,7 @@ func (r *Recaller) serveNew(ctx context.Context, wg *sync.WaitGroup, inos []form
 	}
 	for user, files := range byUser {
 		for at, group := range r.byObject(files) {
-			wg.Go(func() { r.serve(user.in(ctx), wg, user.turn, at, group) })
+			wg.Go(func() { r.serve(user.in(ctx), wg, user, at, group) })
 		}
 	}
 }
@@ -113,16 +113,21 @@ func (r *Recaller) waiterOf(f *inode.File) waiter {
 
 // in returns the context for the recalls of a waiter, and for the prefetches that follow.
 func (w waiter) in(ctx context.Context) context.Context {
-	cause := activity.Cause{Name: accessCause}
-	if w.isKnown {
-		cause.User = &w.uid
+	return activity.WithCause(ctx, activity.Cause{Name: accessCause, User: w.user()})
+}
+
+// user returns nil if the user is not known.
+func (w waiter) user() *uint32 {
+	if !w.isKnown {
+		return nil
 	}
-	return activity.WithCause(ctx, cause)
+	return &w.uid
 }
 
 // serve recalls files of one object when it is the user's turn at the destination.
-func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, at destination.Place,
+func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, by waiter, at destination.Place,
 	files []*inode.File) {
+	user := by.turn
 	defer r.neighbours.giveWay(at, files)()
 	from, release := r.takeTurn(ctx, user, at.Destination, files)
 	defer release()
@@ -140,7 +145,7 @@ func (r *Recaller) serve(ctx context.Context, wg *sync.WaitGroup, user uint32, a
 	}
 	wasOrdered := r.orders.suspend(files)
 	r.recallAll(ctx, files, o, func(rc *recall) {
-		r.orders.note(rc, at, wasOrdered[rc.Ino])
+		r.orders.note(rc, order{at, by}, wasOrdered[rc.Ino])
 		// While the file counts as active, its waiters start no new recall. That is the backoff.
 		r.fetches.afterPause(ctx, wg, rc, func() { r.active.Delete(rc.Ino) })
 		// Neighbours are recalled only after a whole copy was read.

@@ -49,8 +49,9 @@ type JobSpec struct {
 	Destination string
 
 	// These follow the random part of the name.
-	Objects int64  // how many objects a recall reads; 0 if that is not known
-	Medium  uint64 // the hash of the cartridge with these objects, or 0
+	User    *uint32 // the user whose application has caused a job of an agent, or nil
+	Objects int64   // how many objects a recall reads; 0 if that is not known
+	Medium  uint64  // the hash of the cartridge with these objects, or 0
 }
 
 // Job is a job in the queue or in the directory of a worker.
@@ -69,6 +70,9 @@ func (j *Job) Length() int64 { return max(j.Objects, 1) }
 
 func jobName(s JobSpec, files int) string {
 	name := fmt.Sprintf("%s.%d.%s.%d.%s", s.Kind, s.Due.UnixMicro(), s.Group, files, env.RandomName())
+	if s.User != nil {
+		name += fmt.Sprintf("_%d", *s.User)
+	}
 	if s.Objects > 0 {
 		name += fmt.Sprintf("-%d-%x", s.Objects, s.Medium)
 	}
@@ -90,7 +94,12 @@ func parseJob(dir format.Ino, e client.DirEntry) *Job {
 		return nil
 	}
 	spec := JobSpec{Kind: parts[0], Due: time.UnixMicro(due), Group: parts[2], Destination: parts[5]}
-	if run := strings.Split(parts[4], "-"); len(run) == 3 { // the job can be done without them
+	run := strings.Split(parts[4], "-") // the job can be done without these fields
+	_, user, _ := strings.Cut(run[0], "_")
+	if uid, err := strconv.ParseUint(user, 10, 32); err == nil {
+		spec.User = new(uint32(uid))
+	}
+	if len(run) == 3 {
 		spec.Objects, _ = strconv.ParseInt(run[1], 10, 32)
 		spec.Medium, _ = strconv.ParseUint(run[2], 16, 64)
 	}
