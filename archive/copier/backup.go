@@ -31,8 +31,8 @@ func (b *backup) mayMiss(dir format.Ino, seq uint64) bool {
 }
 
 // Backup does the copy work that is due for all that has changed before the call. With anyAge it
-// does all other work too, also that which other workers have claimed: they may be slow, paused or
-// dead. Each file then has its copies, or the report has a failure.
+// does all other work too, also that which other workers have claimed and do not finish: see
+// beside.go. Each file then has its copies, or the report has a failure.
 func (c *Copier) Backup(ctx context.Context, anyAge bool, r *env.Report) error {
 	if err := c.env.FlushPages(); err != nil {
 		return err
@@ -94,7 +94,9 @@ func (c *Copier) backUpTo(ctx context.Context, to string, jobs []*state.Job, any
 	for len(jobs) > 0 {
 		n := firstBatch(jobs, c.limitsFor(to).batch())
 		err := c.worker.Do(jobs[:n], func(_ []*state.Job, inos []format.Ino) error {
-			return c.copyNow(ctx, to, inos, report, purposeOf)
+			return c.afterOthers(ctx, to, inos, func(inos []format.Ino) error {
+				return c.copyNow(ctx, to, inos, report, purposeOf)
+			})
 		})
 		if jobs = jobs[n:]; err != nil {
 			return err

@@ -278,7 +278,11 @@ func (c *Copier) CopyDue(ctx context.Context, to string) error {
 				// Files wait only once. If there are enough inodes for an object and some need no
 				// work, waiting would not fill the object either.
 				r.awaitsFull = wait.Duration != 0 && groupOf(jobs) != dueGroup && len(inos) < files
-				rest, done := busy.gather(ctx, r, inos)
+				free, err := r.leaveToBackups(inos)
+				if err != nil {
+					return err
+				}
+				rest, done := busy.gather(ctx, r, free)
 				defer done()
 				r.awaitsFull = r.awaitsFull || len(rest) == 0 && len(inos) < files && r.sparesLoad(jobs)
 				spec := state.JobSpec{Kind: state.CopyJob, Group: dueGroup, Due: jobs[0].Due, Destination: to}

@@ -244,6 +244,12 @@ func (q *Queue) All(kind string) ([]*Job, error) {
 	return append(jobs, slices.DeleteFunc(queued, func(j *Job) bool { return isClaimed[j.ino] })...), nil
 }
 
+// HeldBy returns the jobs of a kind that a worker has.
+func (q *Queue) HeldBy(w *WorkerNote, kind string) ([]*Job, error) {
+	list, err := q.list(w.home)
+	return parseJobs(w.home, list, kind), env.Wrap(env.IgnoreGone(err), "read %s", q.dir.Path(WorkersDir, w.Name))
+}
+
 // Snapshot is All as of one moment, with the inodes of each job loaded. It lists the jobs until
 // none has come, gone or moved meanwhile.
 func (q *Queue) Snapshot(ctx context.Context, kind string) ([]*Job, error) {
