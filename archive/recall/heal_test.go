@@ -111,6 +111,9 @@ func TestChecksumsFollowTheData(t *testing.T) {
 				expectChecked(h, want, name, offsets...)
 			}
 		}
+		for name := range places { // as in files that are older than the archive
+			w.RemoveXattr(name, format.FirstSums)
+		}
 		w.EditPolicy("check_reads = true", "check_reads = false")
 		w.Run(RunNow, Task("scrub"))
 		expect(w.Node, false)
@@ -127,8 +130,7 @@ func TestChecksumsFollowTheData(t *testing.T) {
 		w.Run(Release("."), Stage("."))
 		expect(w.Node, true)
 		w.Append("large", []byte("more"))
-		expectChecked(w.Node, true, "large", 0)
-		expectChecked(w.Node, false, "large", 25<<20)
+		expectChecked(w.Node, true, "large", 0, 25<<20)
 		w.Run(RunNow, Task("dump"))
 		expect(w.Node, true)
 

@@ -279,7 +279,7 @@ func TestRequestsForManyFiles(t *testing.T) {
 			for i, step := range []struct {
 				command Command
 				want    int
-			}{{RunNow, 12}, {Release("d"), 6}, {Stage("d"), 14}, {free, 6}} {
+			}{{RunNow, 11}, {Release("d"), 6}, {Stage("d"), 13}, {free, 6}} {
 				var mu sync.Mutex
 				requests, seen, p := 0, map[int64]bool{}, w.Process()
 				p.SetHook(func(c simtest.Call, do func() error) error {
