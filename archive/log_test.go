@@ -224,3 +224,16 @@ func TestPurgeErasesPathsInTheLog(t *testing.T) {
 		}
 	})
 }
+
+// A bad chunk costs only its damaged lines.
+func TestLogWithBadChunk(t *testing.T) {
+	Simulate(t, func(t *testing.T, w *World) {
+		w.Released("a")
+		w.Sync()
+		w.Rot(logDir+"/"+w.List(logDir)[0], 0)
+		w.Run(Stage("a"))
+		if events, lost := readLog(w.Node, LogQuery{Kinds: []string{"recall"}}); len(events) != 1 || lost != 1 {
+			t.Errorf("the log has %+v, and lacks %d lines", events, lost)
+		}
+	})
+}

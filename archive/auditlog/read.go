@@ -6,12 +6,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/goccy/go-json"
+	"golang.org/x/sys/unix"
 
 	"scoutfs/archive/activity"
 	"scoutfs/archive/env"
@@ -24,7 +26,25 @@ const clockSlack = time.Minute
 // contents returns the whole lines of a file. Its writer may be in the middle of a further one.
 func (l *Log) contents(dir format.Ino, f file) ([]byte, error) {
 	b, err := l.env.Volume.ReadFile(dir, f.name, 2*maxFile)
+	if errors.Is(err, unix.EIO) {
+		b, err = l.damagedContents(f)
+	}
 	return b[:bytes.LastIndexByte(b, '\n')+1], env.Wrap(env.IgnoreGone(err), "read %s", l.dir.Path(Dir, f.name))
+}
+
+// damagedContents reads a file with a bad chunk, which would otherwise hide the whole log. Readers
+// pass over the lines that make no sense.
+func (l *Log) damagedContents(f file) ([]byte, error) {
+	b := make([]byte, min(f.size, 2*maxFile))
+	off := 0
+	for part := range slices.Chunk(b, 1<<20) {
+		n, err := l.env.Volume.ReadUnchecked(f.ino, 0, int64(off), part)
+		if err != nil {
+			return nil, err
+		}
+		off += n
+	}
+	return b[:off], nil
 }
 
 func decode(line []byte) (e activity.Event, ok bool) {
