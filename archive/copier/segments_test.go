@@ -16,6 +16,7 @@ import (
 	"scoutfs/archive/container"
 	"scoutfs/archive/destination"
 	"scoutfs/archive/objects"
+	"scoutfs/format"
 	. "scoutfs/tests/rig/archiverig"
 	"scoutfs/tests/rig/simtest"
 	"scoutfs/tests/rig/testenv"
@@ -93,10 +94,12 @@ func TestAbandonedSegmentsAreDeleted(t *testing.T) {
 		change func(w *World)
 		left   int
 	}{
-		"deleted": {func(w *World) { w.Remove("f"); w.Run(RunNow, Task("repack")) }, 0},
-		"changed": {func(w *World) { w.WriteAt("f", []byte("new"), 0); w.Run(RunNow) }, 8},
-		// The data differs from the stored segments, and the version does not tell.
+		"deleted":   {func(w *World) { w.Remove("f"); w.Run(RunNow, Task("repack")) }, 0},
+		"changed":   {func(w *World) { w.WriteAt("f", []byte("new"), 0); w.Run(RunNow) }, 8},
+		"bad chunk": {func(w *World) { w.Rot("f", 0); _, _ = w.Attempt(RunNow) }, 0},
+		// The data differs from the stored segments, and neither the version nor a checksum tells.
 		"rotten": {func(w *World) {
+			w.RemoveXattr("f", format.FirstSums)
 			w.Rot("f", 0)
 			w.Store2.Set(simtest.Condition{Down: true})
 			_, _ = w.Attempt(RunNow)

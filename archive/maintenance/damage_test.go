@@ -176,6 +176,7 @@ func TestKnownDamageAwaitsDecision(t *testing.T) {
 		names := []string{"accepted", "removed", "replaced", "rewritten", "waits"}
 		for _, name := range names {
 			w.ArchiveAndRot(name, 500_000, 5)
+			w.RemoveXattr(name, format.FirstSums)
 		}
 		markWithoutHealing(w)
 		for _, name := range names {
