@@ -82,9 +82,7 @@ func expectOfCall[T comparable](t *testing.T, what string, got, want T) {
 // TestTreeCallsAreSeen changes a directory of which the kernels have cached all that they can.
 func TestTreeCallsAreSeen(t *testing.T) {
 	v := NewVolume(t).Mount()
-	var watch seen
-	watch.follow(v)
-	f, mounts := treeCallsAt(t, v.Mnt), []*Volume{v}
+	f, mounts, dataSeqs := treeCallsAt(t, v.Mnt), []*Volume{v}, map[uint64]uint64{}
 	for _, dir := range []string{"alone", "shared"} {
 		if dir == "shared" {
 			mounts = append(mounts, v.NewPeer("").Mount())
@@ -108,13 +106,19 @@ func TestTreeCallsAreSeen(t *testing.T) {
 		look("2 1 f", "stat -c '%h %s' .; ls")
 		ino, want, err := statMore(fmt.Sprint("/proc/self/fd/", open.Fd))
 		NoError(t, "stat", err)
+		dataSeqs[ino] = want.DataSeq
+	}
+	// The watch comes last: it opens what has changed, which a removal then leaves alone.
+	var watch seen
+	watch.follow(v)
+	for ino, seq := range dataSeqs {
 		testenv.Await(t, "the watch has the file", func() bool {
 			for _, m := range mounts {
 				m.Sh("touch .; sync .")
 			}
 			watch.mu.Lock()
 			defer watch.mu.Unlock()
-			return watch.data[ino] == want.DataSeq
+			return watch.data[ino] == seq
 		})
 	}
 }
