@@ -99,7 +99,9 @@ func playSumModel(t *testing.T, rng *rand.Rand, counts *sumCounts, isMounted fun
 	counts.cuts++
 	w := openWorld(t, r.image.meta, r.image.data)
 	defer w.confirmDeath()()
+	r.mu.Lock() // the server of the first world still writes
 	r.w, r.image, r.left = w, nil, -1
+	r.mu.Unlock()
 	r.m, r.other = w.archiveMount(isMounted), w.archiveMount(isMounted)
 	for _, ino := range r.files {
 		if !r.judge(r.m, ino) || isMounted != nil {
