@@ -25,8 +25,9 @@ func (r *Rule) Stages() []Stage { return r.stages }
 // ruleText is the layout of a rule in the file.
 type ruleText struct {
 	Rule
-	Copies     []copyText
-	CheckReads *bool `toml:"check_reads"`
+	Copies      []copyText
+	CheckReads  *bool     `toml:"check_reads"`
+	KeepDeleted *keepTime `toml:"keep_deleted"`
 }
 
 type copyText struct {
@@ -36,6 +37,7 @@ type copyText struct {
 
 func (t *ruleText) rule(checksReads bool) Rule {
 	r := t.Rule
+	r.keepDeleted = t.KeepDeleted
 	r.checksReads = *cmp.Or(t.CheckReads, &checksReads) && !r.NoArchive
 	for _, c := range t.Copies {
 		r.Copies = append(r.Copies, c.Copy)
@@ -82,4 +84,13 @@ func (r *Rule) lasting() []Copy {
 		return r.stages[n-1].Rule.Copies
 	}
 	return r.Copies
+}
+
+// KeepDeleted returns how long the deleted files and earlier versions of a rule stay. The rule may
+// be nil.
+func (p *Policy) KeepDeleted(r *Rule) time.Duration {
+	if r != nil && r.keepDeleted != nil {
+		return r.keepDeleted.Duration
+	}
+	return p.Maintenance.KeepDeleted.Duration
 }

@@ -35,6 +35,7 @@ type Rule struct {
 	// Fixity is "sha256" if the copies record that digest, and otherwise empty.
 	Fixity string
 
+	keepDeleted    *keepTime // nil if that of [maintenance] applies
 	checksReads    bool
 	conditions     []condition
 	stages         []Stage
